@@ -61,7 +61,8 @@ func (h *Host) watchNetworks(ctx context.Context, addr string, epoch uint64) err
 		return err
 	}
 	defer st.Close()
-	if err := st.Send(&networks.HostSession{HostID: h.cfg.ID, Epoch: epoch}); err != nil {
+	session := networks.HostSession{HostID: h.cfg.ID, Epoch: epoch}
+	if err := st.Send(&networks.WatchRequest{HostSession: session, Edits: true}); err != nil {
 		return err
 	}
 	view := &networks.HostView{} // a new stream begins with everything

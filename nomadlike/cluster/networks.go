@@ -3,8 +3,6 @@ package cluster
 import (
 	"context"
 	"slices"
-	"sync"
-	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
@@ -12,78 +10,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
-
-// networkFeed wakes the streams of the hosts that a change of the networks concerns. A change of
-// one port wakes only the hosts that have its network.
-type networkFeed struct {
-	mu      sync.Mutex
-	readers map[networks.Topic]map[*feedReader]bool
-}
-
-// feedReader is one stream. It is woken when one of its topics changes.
-type feedReader struct {
-	topics []networks.Topic // sorted; guarded by networkFeed.mu
-	wake   chan struct{}
-}
-
-func newNetworkFeed() *networkFeed {
-	return &networkFeed{readers: map[networks.Topic]map[*feedReader]bool{}}
-}
-
-// committed wakes the readers of what was changed.
-func (f *networkFeed) committed(_ uint64, changes []state.Change) {
-	for _, c := range changes {
-		topics := networks.TopicsOf(c)
-		if len(topics) == 0 {
-			continue
-		}
-		f.mu.Lock()
-		for _, topic := range topics {
-			for r := range f.readers[topic] {
-				select {
-				case r.wake <- struct{}{}:
-				default:
-				}
-			}
-		}
-		f.mu.Unlock()
-	}
-}
-
-// restored wakes all readers, because a snapshot has replaced the state.
-func (f *networkFeed) restored() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for r := range f.readers[networks.TopicAgents] { // every reader follows it
-		select {
-		case r.wake <- struct{}{}:
-		default:
-		}
-	}
-}
-
-// follow sets the topics of a reader. It returns false if the reader follows them already, so that
-// it cannot have missed a change.
-func (f *networkFeed) follow(r *feedReader, topics []networks.Topic) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if slices.Equal(r.topics, topics) {
-		return false
-	}
-	for _, topic := range r.topics {
-		if delete(f.readers[topic], r); len(f.readers[topic]) == 0 {
-			delete(f.readers, topic)
-		}
-	}
-	for _, topic := range topics {
-		if f.readers[topic] == nil {
-			f.readers[topic] = map[*feedReader]bool{}
-		}
-		f.readers[topic][r] = true
-	}
-	r.topics = topics
-	return true
-}
 
 // checkHostSession refuses a client whose host has a newer session.
 func checkHostSession(r state.Reader, s networks.HostSession) error {
@@ -125,48 +51,32 @@ func (s *Server) networkReport(ctx context.Context, req *networks.ReportPortsReq
 	return &structs.Ack{}, err
 }
 
-// viewPause is the shortest time between two messages of a stream, so that many small changes
-// travel together.
-const viewPause = 20 * time.Millisecond
-
 // networkWatch is Network.Watch: what the network agent of a host has to build, then every change.
 func (s *Server) networkWatch(ctx context.Context, stream rpc.Stream) error {
-	var req networks.HostSession
+	var req networks.WatchRequest
 	if err := stream.Recv(&req); err != nil {
 		return err
 	}
 	if _, err := s.Read(ctx); err != nil {
 		return err
 	}
-	reader := &feedReader{wake: make(chan struct{}, 1)}
-	defer s.feed.follow(reader, nil)
-	sent := &networks.HostView{}
-	for first := true; ; {
-		r := s.store.Snapshot()
-		if err := checkHostSession(r, req); err != nil {
+	changeTo := (*networks.HostView).ChangeTo
+	if !req.Edits {
+		changeTo = (*networks.HostView).ChangeWithoutEdits
+	}
+	sent, first := &networks.HostView{}, true
+	for view := range s.feed.Views(ctx, req.HostID) {
+		if err := checkHostSession(s.store.Snapshot(), req.HostSession); err != nil {
 			return err
 		}
-		view := networks.ViewOf(r, req.HostID)
-		if s.feed.follow(reader, view.Topics(req.HostID)) {
-			continue // a change of the new topics may have come in between
-		}
-		if change := sent.ChangeTo(view); first || !change.Empty() {
+		if change := changeTo(sent, view); first || !change.Empty() {
 			if err := stream.Send(change); err != nil {
 				return nil // the client has closed the stream
 			}
-			sent, first = view, false
 		}
-		select {
-		case <-time.After(viewPause):
-		case <-ctx.Done():
-			return nil
-		}
-		select {
-		case <-reader.wake:
-		case <-ctx.Done():
-			return nil
-		}
+		sent, first = view, false
 	}
+	return nil
 }
 
 // networkBind is Network.Bind.

@@ -26,6 +26,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/viewfeed"
 )
 
 // Config configures a server.
@@ -104,7 +105,7 @@ type Server struct {
 	broker *broker.Broker
 	plans  broker.PlanQueue
 	leases leases
-	feed   *networkFeed
+	feed   *viewfeed.Feed
 	duties dutyList
 
 	ctx    context.Context // canceled by Close
@@ -123,14 +124,14 @@ type Server struct {
 // caller must then start r and gossip, and call Start.
 func NewServer(cfg Config, r *rpc.Server, pool *rpc.Pool) (*Server, error) {
 	s := &Server{cfg: cfg, logger: cfg.Logger.Named("server"), store: state.NewStore(), events: event.NewBroker(16384),
-		rpc: r, pool: pool, feed: newNetworkFeed()}
+		rpc: r, pool: pool}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.leases.init(cfg.LeaseTTL)
 	s.broker = broker.New(broker.Config{Fail: s.evaluationFailed})
 	s.store.OnCommit(s.events.Publish)
 	s.store.OnCommit(s.enqueueCommitted)
 	s.store.OnCommit(s.leaseCommitted)
-	s.store.OnCommit(s.feed.committed)
+	s.feed = viewfeed.New(s.store)
 	s.store.OnCommit(s.gatewaysCommitted)
 	var err error
 	if s.blobs, err = distribution.New(distribution.Config{ID: cfg.ID, Advertise: cfg.Advertise, DataDir: cfg.DataDir,
@@ -157,7 +158,7 @@ func NewServer(cfg Config, r *rpc.Server, pool *rpc.Pool) (*Server, error) {
 // restored is called after a snapshot has replaced the state. It was not announced as changes.
 func (s *Server) restored(index uint64) {
 	s.events.Restored(index)
-	s.feed.restored()
+	s.feed.Restored()
 }
 
 // Start starts the server's goroutines. The RPC server must already be serving.

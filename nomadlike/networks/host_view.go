@@ -12,7 +12,7 @@ import (
 
 // HostView is everything that the network agent of one host has to build: the networks of the ports
 // on the host, those of the routers that have their gateway on the host, and the networks that
-// routers connect to these. Lists are sorted by id.
+// routers connect to these. Lists are sorted by id, and ports by MAC address.
 type HostView struct {
 	Index    uint64        `codec:"i"` // of the state that the view was made from
 	Networks []HostNetwork `codec:"n"`
@@ -91,7 +91,7 @@ type HostGroup struct {
 	Name      string                  `codec:"nm,omitempty"` // for the metadata of instances
 	Stateless bool                    `codec:"sl,omitempty"`
 	Rules     []SecurityGroupRule     `codec:"r,omitempty"`
-	Members   []netip.Prefix          `codec:"m,omitempty"` // sorted
+	Members   []netip.Prefix          `codec:"m,omitempty"` // sorted; once for each port that has it
 }
 
 // HostRouter is a router that connects networks of the host. Every host has the same interfaces
@@ -194,33 +194,36 @@ func (b *viewBuilder) addNetwork(id structs.NetworkID) {
 	for _, s := range SubnetsOf(b.r, id) {
 		h.Subnets = append(h.Subnets, *s)
 	}
-	peers := map[netip.Addr]bool{}
 	var routers []structs.RouterID
 	for p := range NetworkPorts(b.r, id) {
-		if len(p.AddressPairs) > 0 || p.NoSecurity && !strings.HasPrefix(p.DeviceOwner, "network:") {
-			h.FloodNeighbours = true
-		}
+		h.FloodNeighbours = h.FloodNeighbours || p.floods()
 		switch {
-		case p.DeviceOwner == OwnerDHCP:
+		case p.ownService() && p.ID == ServicePortID(id):
 			h.ServiceMAC, h.ServiceIPs = p.MAC, p.FixedIPs
 		case p.DeviceOwner == OwnerRouterInterface:
 			routers = append(routers, structs.RouterID(p.DeviceID))
-		case p.DeviceOwner == OwnerRouterGateway, p.DeviceOwner == OwnerFloatingIP:
-		default:
-			b.addPort(h, p, peers)
+		case !p.external():
+			b.addPort(h, p)
 		}
 	}
-	for a := range peers { // order-free: sorted below
-		h.Peers = append(h.Peers, a)
-	}
-	slices.SortFunc(h.Peers, netip.Addr.Compare)
 	for _, router := range routers {
 		b.addRouter(router)
 	}
 }
 
+// external reports whether the port connects a router or a floating IP to an external network. Such
+// a port is in views only as a part of its router.
+func (p *Port) external() bool {
+	return p.DeviceOwner == OwnerRouterGateway || p.DeviceOwner == OwnerFloatingIP
+}
+
+// floods reports whether an instance may use other addresses on the port than its fixed IPs.
+func (p *Port) floods() bool {
+	return (len(p.AddressPairs) > 0 || p.NoSecurity) && !strings.HasPrefix(p.DeviceOwner, "network:")
+}
+
 // addPort adds a port of an instance, as one of this host or of another.
-func (b *viewBuilder) addPort(h *HostNetwork, p *Port, peers map[netip.Addr]bool) {
+func (b *viewBuilder) addPort(h *HostNetwork, p *Port) {
 	if here := b.bindingHere(p); here != nil {
 		port := HostPort{ID: p.ID, ProjectID: p.ProjectID, InstanceID: structs.InstanceID(p.DeviceID),
 			Generation: here.Generation, MAC: p.MAC, AdminDown: p.AdminDown, FixedIPs: p.FixedIPs,
@@ -237,17 +240,27 @@ func (b *viewBuilder) addPort(h *HostNetwork, p *Port, peers map[netip.Addr]bool
 	if p.Binding.HostID == b.host || !p.Binding.Bound() {
 		return
 	}
+	remote := remotePort(b.r, p)
+	h.Remote = append(h.Remote, remote)
+	h.addPeer(remote.Tunnel)
+}
+
+// remotePort returns a bound port as the other hosts see it.
+func remotePort(r state.Reader, p *Port) RemotePort {
 	remote := RemotePort{ID: p.ID, MAC: p.MAC, Hostname: p.Hostname}
-	if a := GetAgent(b.r, p.Binding.HostID); a != nil {
+	if a := GetAgent(r, p.Binding.HostID); a != nil {
 		remote.Tunnel = a.Tunnel
-	}
-	if remote.Tunnel.IsValid() {
-		peers[remote.Tunnel] = true
 	}
 	for _, ip := range p.FixedIPs {
 		remote.Addresses = append(remote.Addresses, ip.Address)
 	}
-	h.Remote = append(h.Remote, remote)
+	return remote
+}
+
+func (n *HostNetwork) addPeer(tunnel netip.Addr) {
+	if i, known := slices.BinarySearchFunc(n.Peers, tunnel, netip.Addr.Compare); !known && tunnel.IsValid() {
+		n.Peers = slices.Insert(n.Peers, i, tunnel)
+	}
 }
 
 // addGroup adds a group with its rules, and the members of the groups that these name.
@@ -267,8 +280,10 @@ func (b *viewBuilder) addGroup(id structs.SecurityGroupID, unused bool) {
 // group returns a group of the view, which it adds without rules and members.
 func (b *viewBuilder) group(id structs.SecurityGroupID) *HostGroup {
 	if b.groups[id] == nil {
-		g := GetSecurityGroup(b.r, id)
-		b.groups[id] = &HostGroup{ID: id, Name: g.Name, Stateless: g.Stateless}
+		b.groups[id] = &HostGroup{ID: id}
+		if g := GetSecurityGroup(b.r, id); g != nil {
+			b.groups[id].Name, b.groups[id].Stateless = g.Name, g.Stateless
+		}
 	}
 	return b.groups[id]
 }
@@ -279,30 +294,37 @@ func (b *viewBuilder) addMembers(g *HostGroup) {
 		return
 	}
 	for p := range GroupPorts(b.r, g.ID) {
-		for _, ip := range p.FixedIPs {
-			g.Members = append(g.Members, netip.PrefixFrom(ip.Address, ip.Address.BitLen()))
-		}
-		for _, pair := range p.AddressPairs {
-			g.Members = append(g.Members, pair.Prefix.Masked())
-		}
+		g.Members = p.appendSources(g.Members)
 	}
 	slices.SortFunc(g.Members, comparePrefixes)
-	g.Members = slices.Compact(g.Members)
+}
+
+// appendSources appends the addresses that a port may send from.
+func (p *Port) appendSources(list []netip.Prefix) []netip.Prefix {
+	for _, ip := range p.FixedIPs {
+		list = append(list, netip.PrefixFrom(ip.Address, ip.Address.BitLen()))
+	}
+	for _, pair := range p.AddressPairs {
+		list = append(list, pair.Prefix.Masked())
+	}
+	return list
 }
 
 func comparePrefixes(a, b netip.Prefix) int {
 	return cmp.Or(a.Addr().Compare(b.Addr()), cmp.Compare(a.Bits(), b.Bits()))
 }
 
-// addRouter adds a router, and the networks that it connects.
+// addRouter adds a router, and those of its networks that the host can carry.
 func (b *viewBuilder) addRouter(id structs.RouterID) {
-	if b.routers[id] != nil {
+	v := GetRouter(b.r, id)
+	if v == nil || b.routers[id] != nil { // the owner of a network can give a port any device id
 		return
 	}
-	v := GetRouter(b.r, id)
 	b.routers[id] = v
 	for _, p := range RouterInterfaces(b.r, id) {
-		b.addNetwork(p.NetworkID)
+		if b.reachable(p.NetworkID) {
+			b.addNetwork(p.NetworkID)
+		}
 	}
 	if v.ExternalID != "" && b.reachable(v.ExternalID) {
 		b.addNetwork(v.ExternalID)

@@ -13,3 +13,10 @@ type ReportPortsRequest struct {
 	HostSession
 	Ports []PortReport `codec:"p"`
 }
+
+// WatchRequest opens the stream Network.Watch, whose messages are HostViewChanges. The first one
+// starts from an empty view.
+type WatchRequest struct {
+	HostSession
+	Edits bool `codec:"ed,omitempty"` // the client knows NetworkEdit and GroupEdit
+}

@@ -3,6 +3,8 @@ package cluster
 import (
 	"context"
 	"errors"
+	"slices"
+	"sync"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
@@ -31,37 +33,13 @@ func (s *Server) gatewaysCommitted(_ uint64, changes []state.Change) {
 }
 
 // placeGateways gives each router with an external network a host that translates the addresses of
-// ports without a floating IP. A router moves when its host is down or can no longer reach the
-// network. The host with the fewest routers gets it.
+// ports without a floating IP.
 func (s *Server) placeGateways(ctx context.Context) error {
-	r := s.store.Snapshot()
-	load := map[structs.HostID]int{}
-	var homeless []*networks.Router
-	for v := range networks.Routers(r) {
-		switch {
-		case v.ExternalID == "":
-		case v.GatewayHostID != "" && canBeGateway(r, v.GatewayHostID, v.ExternalID):
-			load[v.GatewayHostID]++
-		default:
-			homeless = append(homeless, v)
-		}
-	}
 	var errs []error
-	for _, v := range homeless {
-		best := structs.HostID("")
-		for a := range networks.Agents(r) {
-			if canBeGateway(r, a.HostID, v.ExternalID) && (best == "" || load[a.HostID] < load[best]) {
-				best = a.HostID
-			}
-		}
-		if best == v.GatewayHostID {
-			continue // neither has one
-		}
-		load[best]++
-		_, err := networks.RouterGatewayHost.Propose(ctx, asLeader{s}, &networks.RouterGatewayHostRequest{ID: v.ID,
-			HostID: best, Generation: v.GatewayGeneration})
+	for _, move := range gatewayMoves(s.store.Snapshot()) {
+		_, err := networks.RouterGatewayHost.Propose(ctx, asLeader{s}, &move)
 		if err == nil {
-			s.logger.Info("moved the gateway of a router", "router_id", v.ID, "from", v.GatewayHostID, "to", best)
+			s.logger.Info("moved the gateway of a router", "router_id", move.ID, "host_id", move.HostID)
 		}
 		if !structs.IsChanged(err) && !structs.IsKind(err, structs.KindNotFound) {
 			errs = append(errs, err)
@@ -70,8 +48,56 @@ func (s *Server) placeGateways(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// canBeGateway reports whether a host is there and is connected to an external network.
-func canBeGateway(r state.Reader, id structs.HostID, external structs.NetworkID) bool {
-	h, a, n := instances.GetHost(r, id), networks.GetAgent(r, id), networks.GetNetwork(r, external)
-	return h != nil && h.Status != instances.HostDown && a != nil && !a.AdminDown && n != nil && a.Refuses(n) == ""
+// gatewayMoves returns the routers that need another gateway host, each with the fitting host that
+// has the fewest routers. A router stays on a host that is down if no other one fits: perhaps only
+// the agent is down, and the gateway still works.
+func gatewayMoves(r state.Reader) (moves []networks.RouterGatewayHostRequest) {
+	load := map[structs.HostID]int{}
+	var misplaced []*networks.Router
+	for v := range networks.Routers(r) {
+		if v.ExternalID == "" {
+			continue
+		}
+		load[v.GatewayHostID]++
+		h := instances.GetHost(r, v.GatewayHostID)
+		if h == nil || h.Status == instances.HostDown || !canRoute(networks.GetAgent(r, h.ID), routerNetworks(r, v)) {
+			misplaced = append(misplaced, v)
+		}
+	}
+	candidates := sync.OnceValue(func() []*networks.Agent {
+		return slices.DeleteFunc(slices.Collect(networks.Agents(r)), func(a *networks.Agent) bool {
+			h := instances.GetHost(r, a.HostID)
+			return h == nil || h.Status != instances.HostUp
+		})
+	})
+	for _, v := range misplaced {
+		best, needed := structs.HostID(""), routerNetworks(r, v)
+		for _, a := range candidates() {
+			if canRoute(a, needed) && (best == "" || load[a.HostID] < load[best]) {
+				best = a.HostID
+			}
+		}
+		if best == v.GatewayHostID || best == "" && canRoute(networks.GetAgent(r, v.GatewayHostID), needed[:1]) {
+			continue
+		}
+		load[best]++
+		moves = append(moves, networks.RouterGatewayHostRequest{ID: v.ID, HostID: best,
+			Generation: v.GatewayGeneration})
+	}
+	return moves
+}
+
+// routerNetworks returns the networks of a router, the external one first.
+func routerNetworks(r state.Reader, v *networks.Router) []*networks.Network {
+	all := []*networks.Network{networks.GetNetwork(r, v.ExternalID)}
+	for _, p := range networks.RouterInterfaces(r, v.ID) {
+		all = append(all, networks.GetNetwork(r, p.NetworkID))
+	}
+	return all
+}
+
+// canRoute reports whether an agent, which may be nil, is enabled and carries all the networks.
+func canRoute(a *networks.Agent, all []*networks.Network) bool {
+	return a != nil && !a.AdminDown &&
+		!slices.ContainsFunc(all, func(n *networks.Network) bool { return n == nil || !a.Carries(n) })
 }

@@ -1,0 +1,49 @@
+package cluster
+
+import (
+	"net/netip"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/networks/networkstest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+func TestGatewayMoves(t *testing.T) {
+	t.Parallel()
+	m := fsmtest.New()
+	_, err := networkstest.New(m, 1, "outside")
+	require.NoError(t, err)
+	// set stores a host, and returns the gateway hosts of the two routers afterwards.
+	set := func(id structs.HostID, status instances.HostStatus, a networks.Agent) (hosts []string) {
+		a.HostID = id
+		m.Write(func(tx *state.Txn) {
+			instances.PutHost(tx, &instances.Host{ID: id, Name: string(id), Status: status})
+			networks.PutAgent(tx, &a)
+		})
+		for _, move := range gatewayMoves(m.Store.Snapshot()) {
+			require.NoError(t, fsmtest.Propose(m, networks.RouterGatewayHost, &move))
+		}
+		for v := range networks.Routers(m.Store.Snapshot()) {
+			hosts = append(hosts, string(v.GatewayHostID))
+		}
+		return hosts
+	}
+	fit := networks.Agent{Tunnel: netip.MustParseAddr("192.0.2.1"), Physical: []string{"outside"}}
+	require.Equal(t, []string{"", ""}, set("no-external", instances.HostUp, networks.Agent{Tunnel: fit.Tunnel}))
+	require.Equal(t, []string{"", ""}, set("no-tunnel", instances.HostUp, networks.Agent{Physical: fit.Physical}))
+	require.Equal(t, []string{"", ""}, set("a", instances.HostSuspect, fit))
+	require.Equal(t, []string{"a", "a"}, set("a", instances.HostUp, fit))
+	require.Equal(t, []string{"a", "a"}, set("a", instances.HostDown, fit), "no other host fits")
+	set("a", instances.HostSuspect, fit)
+	set("b", instances.HostUp, fit)
+	require.Equal(t, []string{"a", "a"}, set("c", instances.HostUp, fit), "a restart of the agent moves nothing")
+	require.Equal(t, []string{"b", "c"}, set("a", instances.HostDown, fit))
+	fit.AdminDown = true
+	require.Equal(t, []string{"c", "c"}, set("b", instances.HostUp, fit))
+}

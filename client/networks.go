@@ -48,10 +48,11 @@ func (h *Host) connectPorts(ctx context.Context, interfaces []instances.Interfac
 	if h.cfg.Network == nil || len(bindings) == 0 {
 		return reports, nil
 	}
-	if _, err := h.cfg.Network.Wired(ctx, bindings); err != nil {
+	wired, err := h.cfg.Network.Wired(ctx, bindings)
+	if err != nil {
 		return nil, structs.Errorf(structs.KindUnavailable, "%w", err)
 	}
-	return reports, nil
+	return portReports(wired), nil
 }
 
 // watchNetworks receives the networks of the host from the server at addr, and builds them.
@@ -66,34 +67,33 @@ func (h *Host) watchNetworks(ctx context.Context, addr string, epoch uint64) err
 		return err
 	}
 	view := &networks.HostView{} // a new stream begins with everything
-	for {
+	for apply := h.cfg.Network.Resume; ; apply = h.cfg.Network.Apply {
 		var change networks.HostViewChange
 		if err := st.Recv(&change); err != nil {
 			return err
 		}
 		view = view.Apply(&change)
-		if err := h.cfg.Network.Apply(ctx, view); err != nil && ctx.Err() == nil {
-			h.c.logger.Error("cannot build all networks of the host, retrying with the next change", "host", h.cfg.Name,
-				"error", err)
+		if err := apply(view); err != nil && ctx.Err() == nil {
+			h.c.logger.Error("cannot build all networks of the host, retrying", "host", h.cfg.Name, "error", err)
 		}
 	}
 }
 
 // reportPorts tells the cluster which ports are connected or have failed.
 func (h *Host) reportPorts(ctx context.Context, epoch uint64) {
-	for {
-		select {
-		case port, open := <-h.cfg.Network.Reports():
-			if !open {
-				return
-			}
-			_ = deliver(ctx, h, "Network.Report", &networks.ReportPortsRequest{
-				HostSession: networks.HostSession{HostID: h.cfg.ID, Epoch: epoch}, Ports: []networks.PortReport{
-					port.Report()}})
-		case <-ctx.Done():
-			return
-		}
+	for ports := range h.cfg.Network.Reports(ctx) {
+		// Delivery fails when the session has ended. The next one reports all ports again.
+		_ = deliver(ctx, h, "Network.Report", &networks.ReportPortsRequest{
+			HostSession: networks.HostSession{HostID: h.cfg.ID, Epoch: epoch}, Ports: portReports(ports)})
 	}
+}
+
+func portReports(ports []network.PortStatus) []networks.PortReport {
+	reports := make([]networks.PortReport, len(ports))
+	for i := range ports {
+		reports[i] = ports[i].Report()
+	}
+	return reports
 }
 
 // portWiring serves Client.PortWiring.
@@ -107,5 +107,5 @@ func (c *Client) portWiring(_ context.Context, req *networks.PortWiringRequest) 
 	}
 	p, known := h.cfg.Network.Status(req.PortID)
 	return &networks.PortWiring{Known: known, Generation: p.Generation, Device: p.Device, Bridge: p.Bridge, MTU: p.MTU,
-		Failed: p.Failed}, nil
+		Failed: p.Failed, Incomplete: p.Incomplete}, nil
 }

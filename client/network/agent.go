@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -21,77 +19,48 @@ type Agent struct {
 	cfg   Config
 	facts networks.Agent
 
-	build   sync.Mutex // serializes changes of the kernel; protects plane, view and awaited
+	build   sync.Mutex // serializes changes of the kernel, and guards this group of fields
 	plane   *dataplane // nil after Close, and if the host cannot carry networks
 	view    *networks.HostView
-	awaited map[structs.PortID]context.CancelFunc // see awaitArrivals
+	built   bool // the kernel agreed with view after the last change
+	journal journal
+	awaited map[structs.PortID]context.CancelFunc // see awaitArrival
 
-	mu      sync.Mutex
-	ports   map[structs.PortID]PortStatus
-	changed chan struct{} // closed and replaced when ports changes
+	mu         sync.Mutex
+	ports      map[structs.PortID]PortStatus
+	unreported map[structs.PortID]PortStatus
+	changed    chan struct{} // closed and replaced when a port is new or has changed
 
-	reports chan PortStatus
-	failed  chan struct{} // receives after an Apply that must be repeated
+	applied chan struct{} // wakes maintain after a view was applied
 	stop    chan struct{}
 	tasks   sync.WaitGroup
 }
 
-// PortBinding is a port in one of its bindings to this host.
-type PortBinding struct {
-	PortID     structs.PortID
-	Generation uint64
-}
-
-// PortStatus says how a port is connected.
-type PortStatus struct {
-	PortBinding
-	NetworkID structs.NetworkID
-	Device    string // tap device
-	Bridge    string
-	MAC       string
-	MTU       int
-	// Inactive is set while the port is active on another host, from which it migrates. Nothing
-	// passes the port.
-	Inactive bool
-	// Arrived is set once the instance of an inactive port runs here. The binding to this host
-	// should become the active one at once.
-	Arrived bool
-	// Failed says why the port is not connected; "" if it is.
-	Failed string
-}
-
-// Report returns what the servers learn of the port.
-func (p *PortStatus) Report() networks.PortReport {
-	r := networks.PortReport{PortID: p.PortID, Generation: p.Generation, Status: networks.PortActive}
-	if p.Failed != "" {
-		r.Status = networks.PortError
-	}
-	return r
-}
-
-// retryInterval is the time until the agent tries again to build what failed.
-const retryInterval = 5 * time.Second
-
-// viewFile has the last view in Config.Dir.
-const viewFile = "view"
+const (
+	// retryInterval is the time until the agent tries again to build what failed.
+	retryInterval = 5 * time.Second
+	// announceInterval is the time between two announcements of a new external address.
+	announceInterval = time.Second
+)
 
 // New returns an agent that has changed nothing yet. What the kernel lacks is in Facts().Missing
 // and no error.
 func New(cfg Config) (*Agent, error) {
 	cfg.setDefaults()
 	a := &Agent{cfg: cfg, awaited: map[structs.PortID]context.CancelFunc{}, ports: map[structs.PortID]PortStatus{},
-		changed: make(chan struct{}),
-		reports: make(chan PortStatus), failed: make(chan struct{}, 1), stop: make(chan struct{})}
+		unreported: map[structs.PortID]PortStatus{}, changed: make(chan struct{}), applied: make(chan struct{}, 1),
+		stop: make(chan struct{})}
+	if cfg.Dir != "" {
+		a.journal.path = filepath.Join(cfg.Dir, journalFile)
+	}
 	a.facts.Tunnel = cfg.Tunnel
 	a.facts.Physical = slices.Sorted(maps.Keys(cfg.BridgeMappings))
 	var err error
 	if a.plane, a.facts.Missing, err = newDataplane(&a.cfg); err != nil {
 		return nil, err
 	}
-	a.tasks.Go(a.sendReports)
-	if a.plane != nil && cfg.CheckInterval > 0 {
-		plane := a.plane // Close sets the field to nil
-		a.tasks.Go(func() { a.checkRegularly(plane) })
+	if plane := a.plane; plane != nil { // Close sets the field to nil
+		a.tasks.Go(func() { a.maintain(plane) })
 	}
 	return a, nil
 }
@@ -118,268 +87,148 @@ func (a *Agent) Close() {
 // errClosed is returned after Close, and on hosts that cannot carry networks.
 var errClosed = errors.New("the network agent does not run")
 
-// Apply makes the kernel agree with the view. It changes only what differs from the last view; the
-// first call after New compares the view with the kernel. An error names everything that failed.
-// Ports that it concerns are reported, and the rest of the view works. The agent tries again after
-// retryInterval.
-func (a *Agent) Apply(ctx context.Context, view *networks.HostView) error {
+// Apply makes the kernel agree with a view from the servers. It changes only what differs from the
+// last view, and keeps the view, which must not change afterwards. An error names everything that
+// failed. Ports that it concerns are reported, and the rest of the view works. The agent tries again
+// after retryInterval.
+func (a *Agent) Apply(view *networks.HostView) error {
 	a.build.Lock()
 	defer a.build.Unlock()
+	return a.apply(view)
+}
+
+// Resume is like Apply, but compares the view with the kernel. It is for the first view after the
+// host has connected to a server.
+func (a *Agent) Resume(view *networks.HostView) error {
+	a.build.Lock()
+	defer a.build.Unlock()
+	a.built = false
+	return a.apply(view)
+}
+
+func (a *Agent) apply(view *networks.HostView) error {
 	if a.plane == nil {
+		if len(view.Networks) == 0 {
+			return nil
+		}
 		return errClosed
 	}
-	err := a.apply(ctx, view, a.view == nil)
+	old := cmp.Or(a.view, &networks.HostView{})
+	change := old.ChangeTo(view)
+	if err := a.journal.write(view, change); err != nil {
+		a.cfg.Logger.Warn("cannot store the host's networks; after a restart, DHCP, DNS and metadata will wait "+
+			"for a server", "err", err)
+	}
 	a.view = view
-	if err != nil {
-		select {
-		case a.failed <- struct{}{}:
-		default:
+	if a.built {
+		before, after := planChange(old, view, change, &a.cfg)
+		failed := a.plane.apply(before, after, true)
+		if len(failed) == 0 {
+			a.finish(before, after, failed)
+			return nil
 		}
+		a.cfg.Logger.Warn("cannot apply a change, comparing all networks with the kernel", "err", failed.all())
 	}
-	return errors.Join(err, a.save(view))
+	return a.compare(true)
 }
 
-// Restore applies the last view that the host received. It does nothing if there is none. It is for
-// hosts that start while the servers are unreachable.
-func (a *Agent) Restore(ctx context.Context) error {
-	if a.cfg.Dir == "" {
-		return nil
-	}
-	data, err := os.ReadFile(filepath.Join(a.cfg.Dir, viewFile))
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	var view networks.HostView
-	if err := structs.Decode(data, &view); err != nil {
-		return fmt.Errorf("read the last view of the host's networks: %w", err)
-	}
-	return a.Apply(ctx, &view)
+// compare makes the kernel agree with the whole view. current says that the view has just come from
+// the servers.
+func (a *Agent) compare(current bool) error {
+	p := newPlan(a.view, &a.cfg)
+	failed := a.plane.apply(nil, p, current)
+	a.finish(nil, p, failed)
+	return failed.all()
 }
 
-func (a *Agent) save(view *networks.HostView) error {
-	if a.cfg.Dir == "" {
-		return nil
+// finish records the result of dataplane.apply.
+func (a *Agent) finish(old, p *plan, failed failures) {
+	a.built = len(failed) == 0
+	a.publish(old, p, failed)
+	select {
+	case a.applied <- struct{}{}:
+	default:
 	}
-	data, err := structs.Encode(view)
-	if err != nil {
+}
+
+// Restore applies the last view that the host received, if there is one, so that a host that starts
+// does not depend on the servers. It must be called before Apply.
+func (a *Agent) Restore() error {
+	a.build.Lock()
+	defer a.build.Unlock()
+	view, err := a.journal.read()
+	if view == nil || a.plane == nil {
 		return err
 	}
-	path := filepath.Join(a.cfg.Dir, viewFile)
-	if err := os.WriteFile(path+".new", data, 0o600); err != nil {
-		return err
+	// After a reboot, the host's external addresses may be on other hosts. Only the servers know.
+	for i := range view.Routers {
+		r := &view.Routers[i]
+		if e := r.External; e != nil && !a.plane.hasDevice(deviceName(gatewayPrefix, e.PortID)) {
+			e.Here = false
+		}
+		r.FloatingIPs = slices.DeleteFunc(r.FloatingIPs, func(f networks.HostFloatingIP) bool {
+			return !a.plane.hasDevice(deviceName(floatingPrefix, f.ID))
+		})
 	}
-	return os.Rename(path+".new", path)
+	a.view = view
+	return a.compare(false)
 }
 
 // Check compares the last view with the kernel, and repairs what other programs changed.
-func (a *Agent) Check(ctx context.Context) error {
+func (a *Agent) Check() error {
 	a.build.Lock()
 	defer a.build.Unlock()
 	if a.plane == nil || a.view == nil {
 		return nil
 	}
-	return a.apply(ctx, a.view, true)
+	return a.compare(false)
 }
 
-func (a *Agent) checkRegularly(plane *dataplane) {
+// maintain announces external addresses and repairs the kernel's state, until Close.
+func (a *Agent) maintain(plane *dataplane) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	deleted := plane.watch(ctx)
-	ticker := time.NewTicker(a.cfg.CheckInterval)
-	defer ticker.Stop()
-	var retry <-chan time.Time
+	var deleted <-chan struct{}
+	var regular, retry, announce <-chan time.Time
+	if a.cfg.CheckInterval > 0 {
+		deleted, regular = plane.watch(ctx), time.Tick(a.cfg.CheckInterval)
+	}
 	for {
 		select {
 		case <-a.stop:
 			return
-		case <-deleted:
-			if !a.filtersDeleted() {
-				continue
+		case <-a.applied:
+			if retry == nil && regular != nil && a.locked(func() bool { return !a.built }) {
+				retry = time.After(retryInterval)
 			}
-			a.cfg.Logger.Warn("another program deleted the filters of ports, loading them again")
-		case <-a.failed:
-			retry = time.After(retryInterval)
-			continue
+		case <-announce:
+			announce = nil
+		case <-deleted:
+			if a.locked(plane.damaged) {
+				a.cfg.Logger.Warn("another program deleted the filters of ports, loading them again")
+				a.repair()
+			}
 		case <-retry:
-		case <-ticker.C:
+			retry = nil
+			a.repair()
+		case <-regular:
+			a.repair()
 		}
-		retry = nil
-		if err := a.Check(ctx); err != nil {
-			a.cfg.Logger.Error("networks are incomplete, retrying", "in", retryInterval, "err", err)
-			retry = time.After(retryInterval)
+		if announce == nil && a.locked(plane.announce) {
+			announce = time.After(announceInterval)
 		}
 	}
 }
 
-func (a *Agent) filtersDeleted() bool {
+func (a *Agent) repair() {
+	if err := a.Check(); err != nil {
+		a.cfg.Logger.Error("networks are incomplete, retrying", "in", retryInterval, "err", err)
+	}
+}
+
+// locked calls f while no change is applied. It returns false after Close.
+func (a *Agent) locked(f func() bool) bool {
 	a.build.Lock()
 	defer a.build.Unlock()
-	return a.plane != nil && a.plane.damaged()
-}
-
-// apply builds the view, and records which ports are connected.
-func (a *Agent) apply(ctx context.Context, view *networks.HostView, all bool) error {
-	p := newPlan(view, &a.cfg)
-	failed, err := a.plane.apply(ctx, p, all)
-	ports := map[structs.PortID]PortStatus{}
-	for i := range p.segments {
-		s := &p.segments[i]
-		for _, port := range s.network.Ports {
-			status := PortStatus{PortBinding: PortBinding{port.ID, port.Generation}, NetworkID: s.network.ID,
-				Device: port.Device(), Bridge: s.bridge, MAC: port.MAC, MTU: s.mtu, Inactive: port.Inactive}
-			if why := failed[s.network.ID]; why != nil {
-				status.Failed = why.Error()
-			}
-			ports[port.ID] = status
-		}
-	}
-	a.mu.Lock()
-	for id, p := range ports { // order-free
-		p.Arrived = p.Inactive && a.ports[id].Arrived
-		ports[id] = p
-	}
-	a.publish(ports)
-	a.mu.Unlock()
-	a.awaitArrivals(ports)
-	return err
-}
-
-// publish replaces the status of the ports. The caller holds mu.
-func (a *Agent) publish(ports map[structs.PortID]PortStatus) {
-	if !maps.Equal(a.ports, ports) {
-		a.ports = ports
-		close(a.changed)
-		a.changed = make(chan struct{})
-	}
-}
-
-// awaitArrivals waits for the instances of inactive ports. A migrated instance is cut off from its
-// network until its port is active here, so the servers should learn at once that it runs.
-func (a *Agent) awaitArrivals(ports map[structs.PortID]PortStatus) {
-	for id, cancel := range a.awaited { // order-free
-		if !ports[id].Inactive {
-			cancel()
-			delete(a.awaited, id)
-		}
-	}
-	for id, p := range ports { // order-free
-		if !p.Inactive || p.Arrived || p.Failed != "" || a.awaited[id] != nil {
-			continue
-		}
-		ctx, cancel := context.WithCancel(context.Background())
-		plane := a.plane
-		a.awaited[id] = cancel
-		a.tasks.Go(func() {
-			if err := plane.awaitFrame(ctx, p.Device); err == nil {
-				a.arrived(id)
-			} else if ctx.Err() == nil {
-				a.cfg.Logger.Warn("cannot see when a migrated instance arrives", "port", id, "err", err)
-			}
-		})
-	}
-}
-
-func (a *Agent) arrived(id structs.PortID) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	ports := maps.Clone(a.ports)
-	if p := ports[id]; p.Inactive {
-		p.Arrived = true
-		ports[id] = p
-		a.publish(ports)
-	}
-}
-
-// Reports sends the status of each port that became connected, failed or arrived, and of all ports
-// after New. Close closes the channel. A port that changes while nobody receives is sent once, with
-// its last status.
-func (a *Agent) Reports() <-chan PortStatus { return a.reports }
-
-func (a *Agent) sendReports() {
-	defer close(a.reports)
-	sent := map[structs.PortID]PortStatus{}
-	for {
-		ports, changed := a.current()
-		next, found := difference(sent, ports)
-		if !found {
-			select {
-			case <-changed:
-				continue
-			case <-a.stop:
-				return
-			}
-		}
-		select {
-		case a.reports <- next:
-			sent[next.PortID] = next
-		case <-changed:
-		case <-a.stop:
-			return
-		}
-	}
-}
-
-// difference returns a port whose status was not sent yet, and forgets the ports that are gone.
-func difference(sent, ports map[structs.PortID]PortStatus) (PortStatus, bool) {
-	maps.DeleteFunc(sent, func(id structs.PortID, _ PortStatus) bool {
-		_, there := ports[id]
-		return !there
-	})
-	for id, p := range ports {
-		if old, known := sent[id]; !known || old.Report() != p.Report() || old.Arrived != p.Arrived {
-			return p, true
-		}
-	}
-	return PortStatus{}, false
-}
-
-func (a *Agent) current() (map[structs.PortID]PortStatus, <-chan struct{}) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.ports, a.changed // the map is replaced and never changed
-}
-
-// Wired waits until the ports are connected in the given bindings, or in newer ones, and returns
-// them in the same order. It fails as soon as one of them cannot be connected.
-func (a *Agent) Wired(ctx context.Context, bindings []PortBinding) ([]PortStatus, error) {
-	for {
-		ports, changed := a.current()
-		var all []PortStatus
-		for _, b := range bindings {
-			p, there := ports[b.PortID]
-			if !there || p.Generation < b.Generation {
-				continue
-			}
-			if p.Failed != "" {
-				return nil, fmt.Errorf("port %s cannot be connected: %s", b.PortID, p.Failed)
-			}
-			all = append(all, p)
-		}
-		if len(all) == len(bindings) {
-			return all, nil
-		}
-		select {
-		case <-changed:
-		case <-a.stop:
-			return nil, errClosed
-		case <-ctx.Done():
-			return nil, fmt.Errorf("%d of %d ports are connected: %w", len(all), len(bindings), ctx.Err())
-		}
-	}
-}
-
-// Status returns how a port is connected, and whether the view of this host has it.
-func (a *Agent) Status(id structs.PortID) (PortStatus, bool) {
-	ports, _ := a.current()
-	p, there := ports[id]
-	return p, there
-}
-
-// Ports returns the status of all ports of the host, sorted by id.
-func (a *Agent) Ports() []PortStatus {
-	ports, _ := a.current()
-	return slices.SortedFunc(maps.Values(ports), func(a, b PortStatus) int { return cmp.Compare(a.PortID, b.PortID) })
+	return a.plane != nil && f()
 }

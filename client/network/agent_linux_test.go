@@ -1,21 +1,23 @@
 package network
 
 import (
-	"bytes"
 	"context"
+	"iter"
 	"net"
 	"net/netip"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/google/nftables"
-	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // stream sends numbered datagrams to an address and counts the answers, until stop. Every datagram
@@ -124,8 +126,8 @@ func TestRestart(t *testing.T) {
 				s.flows(t)
 			}
 			h.start()
-			require.NoError(t, h.agent.Restore(t.Context()))
-			require.NoError(t, h.agent.Check(t.Context()))
+			require.NoError(t, h.agent.Restore())
+			require.NoError(t, h.agent.Check())
 			for _, s := range streams {
 				s.flows(t)
 			}
@@ -143,9 +145,7 @@ func TestRepair(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 1)
 	h := l.hosts[0]
-	h.agent.Close()
-	h.cfg.CheckInterval = time.Hour
-	h.start()
+	h.restart(func(cfg *Config) { cfg.CheckInterval = time.Hour })
 	n := l.network(networks.Network{}, "10.0.0.0/24")
 	a, b := l.port(h, n, nil), l.port(h, n, inGroup(l.group(false)))
 	l.apply()
@@ -170,7 +170,7 @@ func TestRepair(t *testing.T) {
 	c.FlushTable(&nftables.Table{Name: tableName, Family: nftables.TableFamilyBridge})
 	require.NoError(t, c.Flush())
 	require.False(t, untouched())
-	require.NoError(t, h.agent.Check(t.Context()))
+	require.NoError(t, h.agent.Check())
 	one.misses(l, two.address)
 }
 
@@ -186,11 +186,8 @@ func TestFirewallWarning(t *testing.T) {
 		Priority: nftables.ChainPriorityFilter, Policy: &drop,
 		Table: c.AddTable(&nftables.Table{Name: "filter", Family: nftables.TableFamilyIPv4})})
 	require.NoError(t, c.Flush())
-	h.agent.Close()
-	var log bytes.Buffer
-	h.cfg.Logger = hclog.New(&hclog.LoggerOptions{Output: &log})
-	h.start()
-	require.Contains(t, log.String(), "FORWARD")
+	h.restart(func(*Config) {})
+	require.Contains(t, h.log.String(), "FORWARD")
 }
 
 // TestMigration prepares a port on a second host, and moves it there.
@@ -210,11 +207,11 @@ func TestMigration(t *testing.T) {
 	require.True(t, wired[0].Inactive)
 	require.False(t, wired[0].Arrived)
 	target := l.hosts[1].boot(b)
-	for p := range l.hosts[1].agent.Reports() { // ends when the instance sends its first frame
-		if p.PortID == b.ID && p.Arrived {
-			break
-		}
-	}
+	eventually(t, func() bool {
+		target.send((&frame{"ff:ff:ff:ff:ff:ff", b.MAC, etherRARP, make([]byte, 28)}).bytes())
+		p, _ := l.hosts[1].agent.Status(b.ID)
+		return p.Arrived
+	}, "the agent sees the first frame")
 	require.True(t, one.ping(source.address, 5*time.Second), "the source still has the address")
 	target.misses(l, one.address)
 
@@ -232,35 +229,113 @@ func TestReports(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 1)
 	h := l.hosts[0]
-	h.agent.Close()
-	h.cfg.CheckInterval = time.Hour
-	h.start()
+	h.restart(func(cfg *Config) { cfg.CheckInterval = time.Hour })
 	good := l.port(h, l.network(networks.Network{}, "10.0.0.0/24"), nil)
 	bad := l.port(h, l.network(networks.Network{Type: networks.TypeFlat, PhysicalNetwork: physical, MTU: 1500},
 		"10.1.0.0/24"), nil)
 	link, err := h.space.LinkByName("br-ex")
 	require.NoError(t, err)
 	require.NoError(t, h.space.LinkDel(link))
-	require.ErrorContains(t, h.agent.Apply(t.Context(), networks.ViewOf(l.read(), h.id)), "br-ex")
-	want := map[networks.PortReport]bool{{PortID: good.ID, Generation: 1, Status: networks.PortActive}: true,
-		{PortID: bad.ID, Generation: 1, Status: networks.PortError}: true}
-	for range 2 {
-		p := <-h.agent.Reports()
-		require.True(t, want[p.Report()], "%+v", p)
-		delete(want, p.Report())
+	require.ErrorContains(t, h.agent.Apply(networks.ViewOf(l.read(), h.id)), "br-ex")
+	next, stop := iter.Pull(h.agent.Reports(t.Context()))
+	defer func() { stop() }()
+	reported := func() map[structs.PortID]networks.PortStatus {
+		all := map[structs.PortID]networks.PortStatus{}
+		ports, _ := next()
+		for _, p := range ports {
+			all[p.PortID] = p.Report().Status
+		}
+		return all
 	}
+	type statuses = map[structs.PortID]networks.PortStatus
+	require.Equal(t, statuses{good.ID: networks.PortActive, bad.ID: networks.PortError}, reported())
 	_, err = h.agent.Wired(t.Context(), []PortBinding{{good.ID, 1}, {bad.ID, 1}})
 	require.ErrorContains(t, err, "physnet1")
 	wired, err := h.agent.Wired(t.Context(), []PortBinding{{good.ID, 1}})
 	require.NoError(t, err)
 	require.Equal(t, good.MAC, wired[0].MAC)
 	require.NoError(t, h.space.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "br-ex"}}))
-	_, err = h.agent.Wired(t.Context(), []PortBinding{{good.ID, 1}, {bad.ID, 1}})
-	require.Error(t, err)
-	p := <-h.agent.Reports()
-	require.Equal(t, networks.PortReport{PortID: bad.ID, Generation: 1, Status: networks.PortActive}, p.Report())
+	require.Equal(t, statuses{bad.ID: networks.PortActive}, reported(), "the agent tries again")
+
+	l.changePort(good.ID, func(p *networks.Port) { p.AdminDown = true })
+	l.apply()
+	require.Equal(t, statuses{good.ID: networks.PortDown}, reported())
+	stop()
+	next, stop = iter.Pull(h.agent.Reports(t.Context()))
+	require.Len(t, reported(), 2, "a new session gets all ports")
+
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	_, err = h.agent.Wired(ctx, []PortBinding{{good.ID, 2}})
 	require.ErrorIs(t, err, context.Canceled)
+}
+
+// TestResume checks that the first view of a connection repairs the kernel, although it is the same
+// as the last one.
+func TestResume(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 2)
+	h, n := l.hosts[0], l.network(networks.Network{}, "10.0.0.0/24")
+	l.port(h, n, nil)
+	l.port(l.hosts[1], n, nil)
+	l.apply()
+	want := h.state()
+	uplink, err := h.space.LinkByName(deviceName(vxlanPrefix, n))
+	require.NoError(t, err)
+	require.NoError(t, h.space.LinkDel(uplink))
+	require.NoError(t, h.agent.Resume(networks.ViewOf(l.read(), h.id)))
+	require.Equal(t, want, h.state())
+}
+
+// TestOnePortFails checks that a port that cannot be connected leaves the others of its network alone.
+func TestOnePortFails(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 1)
+	h, n := l.hosts[0], l.network(networks.Network{}, "10.0.0.0/24")
+	a := l.port(h, n, nil)
+	l.apply()
+	b, bad := l.port(h, n, nil), l.port(h, n, nil)
+	obstacle := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: networks.DeviceName(bad.ID)}}
+	require.NoError(t, h.space.LinkAdd(obstacle))
+	require.ErrorContains(t, h.agent.Apply(networks.ViewOf(l.read(), h.id)), obstacle.Name)
+	_, err := h.agent.Wired(t.Context(), []PortBinding{{bad.ID, 1}})
+	require.Error(t, err)
+	_, err = h.agent.Wired(t.Context(), []PortBinding{{a.ID, 1}, {b.ID, 1}})
+	require.NoError(t, err)
+	h.boot(a).reaches(l, h.boot(b).address)
+	require.NoError(t, h.space.LinkDel(obstacle))
+}
+
+// TestRestoreAfterFullDisk restarts an agent that could not store its last view. It must not go back
+// to an older one, which lacks the port of a running instance.
+func TestRestoreAfterFullDisk(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 1)
+	h, n := l.hosts[0], l.network(networks.Network{}, "10.0.0.0/24")
+	require.NoError(t, unix.Mount("none", h.cfg.Dir, "tmpfs", 0, "size=4k"))
+	defer func() { require.NoError(t, unix.Unmount(h.cfg.Dir, unix.MNT_DETACH)) }()
+	for !strings.Contains(h.log.String(), "no space left") {
+		l.port(h, n, nil)
+		l.apply()
+	}
+	want := h.state()
+	h.restart(func(*Config) {})
+	require.NoError(t, h.agent.Restore())
+	require.Equal(t, want, h.state())
+}
+
+// TestSecondAgent checks that a second agent on a machine leaves the devices of the first alone.
+func TestSecondAgent(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 1)
+	h := l.hosts[0]
+	l.port(h, l.network(networks.Network{}, "10.0.0.0/24"), nil)
+	l.apply()
+	want := h.state()
+	second, err := New(Config{Namespace: h.cfg.Namespace, Dir: t.TempDir()})
+	require.NoError(t, err)
+	defer second.Close()
+	require.Contains(t, second.Facts().Missing[networks.TypeVXLAN], "another Kilonova agent")
+	require.NoError(t, second.Resume(&networks.HostView{}))
+	require.Equal(t, want, h.state())
 }

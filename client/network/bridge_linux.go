@@ -1,16 +1,14 @@
 package network
 
 import (
+	"crypto/sha256"
 	"errors"
 	"fmt"
-	"net"
-	"slices"
+	"net/netip"
 
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
-
-	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 )
 
 // isGone reports whether an error means that a device or an entry does not exist.
@@ -20,17 +18,17 @@ func isGone(err error) bool {
 }
 
 // makeBridge makes the bridge of a network and its uplink.
-func (d *dataplane) makeBridge(s *segment, devices map[string]netlink.Link) error {
-	bridge := devices[s.bridge]
+func (d *dataplane) makeBridge(s *segment) error {
+	bridge := d.devices[s.bridge]
 	if bridge == nil {
 		snooping := false // groups that nobody queries would lose their frames
-		made := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: s.bridge, MTU: s.mtu}, MulticastSnooping: &snooping}
-		if err := d.add(made, "network "+string(s.network.ID), devices); err != nil {
+		made := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: s.bridge}, MulticastSnooping: &snooping}
+		if err := d.add(made, "network "+string(s.network.ID)); err != nil {
 			return err
 		}
-		bridge = devices[s.bridge]
+		bridge = d.devices[s.bridge]
 	}
-	if err := d.filterBridge(bridge); err != nil {
+	if err := errors.Join(d.filterBridge(bridge), d.fixMAC(bridge)); err != nil {
 		return err
 	}
 	// The host has no address on the bridge. Without IPv6 the bridge could not answer neighbour
@@ -41,16 +39,29 @@ func (d *dataplane) makeBridge(s *segment, devices map[string]netlink.Link) erro
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(d.setMTU(bridge, s.mtu), d.host.LinkSetUp(bridge)); err != nil {
+	// Below minIPv6MTU the kernel would forget these settings. The MTU of the ports limits the frames.
+	if err := errors.Join(d.setMTU(bridge, max(s.mtu, minIPv6MTU)), d.host.LinkSetUp(bridge)); err != nil {
 		return fmt.Errorf("bridge %s: %w", s.bridge, err)
 	}
 	if s.uplink.device == "" {
 		return nil
 	}
-	if err := d.makeUplink(s, devices); err != nil {
+	if err := d.makeUplink(s); err != nil {
 		return fmt.Errorf("uplink %s: %w", s.uplink.device, err)
 	}
 	return nil
+}
+
+// fixMAC gives a bridge a MAC address of its own. Otherwise the address changes when ports come and
+// go, and each time the kernel forgets the neighbours of the bridge.
+func (d *dataplane) fixMAC(bridge netlink.Link) error {
+	sum := sha256.Sum256([]byte(bridge.Attrs().Name))
+	mac := localMAC(sum[:])
+	if bridge.Attrs().HardwareAddr.String() == mac {
+		return nil
+	}
+	bridge.Attrs().HardwareAddr = macBytes(mac)
+	return d.host.LinkSetHardwareAddr(bridge, macBytes(mac))
 }
 
 // filterBridge makes the frames of a bridge pass the inet tables, which know connections, whatever
@@ -77,28 +88,30 @@ func (d *dataplane) filterBridge(bridge netlink.Link) error {
 }
 
 // add creates a device of the agent, and adds it to devices.
-func (d *dataplane) add(l netlink.Link, alias string, devices map[string]netlink.Link) error {
+func (d *dataplane) add(l netlink.Link, alias string) error {
 	name := l.Attrs().Name
 	if err := d.host.LinkAdd(l); err != nil {
 		return fmt.Errorf("create device %s: %w", name, err)
 	}
-	return d.adopt(name, alias, devices)
+	return d.adopt(name, alias)
 }
 
 // adopt marks a device as one of the agent's.
-func (d *dataplane) adopt(name, alias string, devices map[string]netlink.Link) error {
+func (d *dataplane) adopt(name, alias string) error {
 	made, err := d.host.LinkByName(name)
 	if err != nil {
 		return err
 	}
-	devices[name] = made
-	return d.host.LinkSetAlias(made, aliasPrefix+alias)
+	made.Attrs().Alias = aliasPrefix + alias
+	d.devices[name] = made
+	return d.host.LinkSetAlias(made, made.Attrs().Alias)
 }
 
 func (d *dataplane) setMTU(l netlink.Link, mtu int) error {
 	if l.Attrs().MTU == mtu || mtu == 0 {
 		return nil
 	}
+	l.Attrs().MTU = mtu
 	return d.host.LinkSetMTU(l, mtu)
 }
 
@@ -109,9 +122,9 @@ type portFlags struct {
 	suppress bool // answer requests for known neighbours instead of sending them there
 }
 
-// join makes a device a port of the bridge and starts it.
-func (d *dataplane) join(l netlink.Link, bridge string, devices map[string]netlink.Link, f portFlags) error {
-	name, master := l.Attrs().Name, devices[bridge]
+// join makes a device a port of the bridge.
+func (d *dataplane) join(l netlink.Link, bridge string, f portFlags) error {
+	name, master := l.Attrs().Name, d.devices[bridge]
 	if master == nil {
 		return fmt.Errorf("bridge %s does not exist", bridge)
 	}
@@ -123,6 +136,7 @@ func (d *dataplane) join(l netlink.Link, bridge string, devices map[string]netli
 		if err := d.host.LinkSetMaster(l, master); err != nil {
 			return fmt.Errorf("join %s to bridge %s: %w", name, bridge, err)
 		}
+		l.Attrs().MasterIndex = master.Attrs().Index
 	}
 	err := d.host.inside(func() error {
 		req := nl.NewNetlinkRequest(unix.RTM_SETLINK, unix.NLM_F_ACK)
@@ -148,164 +162,22 @@ func (d *dataplane) join(l netlink.Link, bridge string, devices map[string]netli
 	return nil
 }
 
-// tables are the devices of the host, and their forwarding entries by the index of the device or of
-// its bridge.
-type tables struct {
-	devices map[string]netlink.Link
-	entries map[int][]netlink.Neigh
-}
-
-// readTables reads the state of the kernel once for all segments that need it.
-func (d *dataplane) readTables(needed bool) (*tables, error) {
-	if !needed {
-		return nil, nil
-	}
-	devices, err := d.devices()
-	if err != nil {
-		return nil, err
-	}
-	all, err := d.host.NeighList(0, unix.AF_BRIDGE)
-	if err != nil {
-		return nil, fmt.Errorf("read forwarding tables: %w", err)
-	}
-	t := &tables{devices, map[int][]netlink.Neigh{}}
-	for _, e := range all {
-		owner := e.MasterIndex
-		if e.Flags&unix.NTF_SELF != 0 {
-			owner = e.LinkIndex
-		}
-		t.entries[owner] = append(t.entries[owner], e)
-	}
-	return t, nil
-}
-
-// connectSegment tells the bridge where the MAC addresses are, and starts the taps.
-func (d *dataplane) connectSegment(s *segment, now *tables) error {
-	if now == nil {
-		return nil
-	}
-	devices := now.devices
-	if err := d.syncForwarding(s, now); err != nil {
+// connectSegment tells the bridge where the MAC and IP addresses are. old may be nil. forwarding has
+// the entries of the bridge so far.
+func (d *dataplane) connectSegment(old, s *segment, forwarding forwardingTable) error {
+	if err := d.changeForwarding(forwarding, d.forwardingOf(s)); err != nil {
 		return err
 	}
-	if err := syncNeighbours(d.host, devices[s.bridge], s.bridgeNeighbours()); err != nil {
-		return err
+	if s.sameBridge(old) {
+		return changeNeighbours(d.host, d.devices[s.bridge], old.bridgeNeighbours(), s.bridgeNeighbours())
 	}
-	for _, t := range s.taps {
-		if err := d.host.LinkSetUp(devices[t.device]); err != nil {
-			return fmt.Errorf("start %s: %w", t.device, err)
-		}
-	}
-	return nil
+	return syncNeighbours(d.host, d.devices[s.bridge], s.bridgeNeighbours())
 }
 
 // bridgeNeighbours returns the neighbours that the bridge answers for.
-func (s *segment) bridgeNeighbours() map[string]string {
-	all := map[string]string{}
-	if s.suppress() {
-		for a, mac := range s.neighbours { // order-free
-			all[a.String()] = mac
-		}
+func (s *segment) bridgeNeighbours() map[netip.Addr]string {
+	if !s.suppress() {
+		return nil
 	}
-	return all
-}
-
-// forwardingEntry is an entry of a forwarding table: of the bridge, or of a VXLAN device.
-type forwardingEntry struct {
-	device int // index
-	mac    string
-	tunnel string // "" in the table of the bridge
-}
-
-// everyMAC stands for all MAC addresses without an entry, and for broadcasts.
-const everyMAC = "00:00:00:00:00:00"
-
-// syncForwarding makes the forwarding tables of the bridge and its VXLAN uplink agree with the
-// segment.
-func (d *dataplane) syncForwarding(s *segment, now *tables) error {
-	want, devices := map[forwardingEntry]bool{}, now.devices
-	for mac, h := range s.forwarding { // order-free
-		l := devices[h.device]
-		if l == nil {
-			continue // a router that failed, reported there
-		}
-		want[forwardingEntry{l.Attrs().Index, mac, ""}] = true
-		if h.tunnel.IsValid() {
-			want[forwardingEntry{l.Attrs().Index, mac, h.tunnel.String()}] = true
-		}
-	}
-	if s.uplink.kind == networks.TypeVXLAN {
-		for _, peer := range s.uplink.peers {
-			want[forwardingEntry{devices[s.uplink.device].Attrs().Index, everyMAC, peer.String()}] = true
-		}
-	}
-	entries := now.entries[devices[s.bridge].Attrs().Index]
-	if s.uplink.kind == networks.TypeVXLAN {
-		entries = slices.Concat(entries, now.entries[devices[s.uplink.device].Attrs().Index])
-	}
-	var old []forwardingEntry
-	for _, e := range entries {
-		own := forwardingEntry{device: e.LinkIndex, mac: e.HardwareAddr.String()}
-		switch {
-		case e.Flags&unix.NTF_SELF == 0 && e.State&unix.NUD_NOARP != 0: // of the bridge, and not learned
-		case e.Flags&unix.NTF_SELF != 0 && e.IP != nil:
-			own.tunnel = e.IP.String()
-		default:
-			continue
-		}
-		if want[own] {
-			delete(want, own)
-			continue
-		}
-		old = append(old, own)
-	}
-	return d.changeForwarding(old, want)
-}
-
-// changeForwarding adds the new entries before it removes the old ones. A new entry replaces the
-// old one for the same MAC address in the same table.
-func (d *dataplane) changeForwarding(old []forwardingEntry, added map[forwardingEntry]bool) error {
-	replaced := map[forwardingEntry]bool{}
-	for e := range added { // order-free
-		set := d.host.NeighSet
-		if e.mac == everyMAC {
-			set = d.host.NeighAppend // one entry per peer
-		}
-		if err := set(e.neigh()); err != nil {
-			return fmt.Errorf("forward %s to %s: %w", e.mac, e.tunnel, err)
-		}
-		replaced[e.place()] = true
-	}
-	for _, e := range old {
-		if e.mac != everyMAC && replaced[e.place()] {
-			continue
-		}
-		if err := d.host.NeighDel(e.neigh()); err != nil && !isGone(err) {
-			return fmt.Errorf("stop forwarding %s: %w", e.mac, err)
-		}
-	}
-	return nil
-}
-
-// place returns what two entries have in common if one replaces the other.
-func (e *forwardingEntry) place() forwardingEntry {
-	if e.tunnel == "" {
-		return forwardingEntry{mac: e.mac}
-	}
-	return forwardingEntry{device: e.device, mac: e.mac}
-}
-
-// entrySticky is NTF_STICKY of the kernel.
-const entrySticky = 1 << 6
-
-func (e *forwardingEntry) neigh() *netlink.Neigh {
-	mac, _ := net.ParseMAC(e.mac) // from the kernel, or checked by the servers
-	n := &netlink.Neigh{LinkIndex: e.device, Family: unix.AF_BRIDGE, HardwareAddr: mac, Flags: unix.NTF_MASTER,
-		State: unix.NUD_NOARP}
-	if e.tunnel == "" {
-		n.Flags |= entrySticky // frames that arrive elsewhere with the address do not move it
-	} else {
-		n.Flags, n.State, n.IP = unix.NTF_SELF, unix.NUD_PERMANENT, net.ParseIP(e.tunnel)
-	}
-	return n
+	return s.neighbours
 }

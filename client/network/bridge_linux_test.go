@@ -42,3 +42,22 @@ func TestHostWithoutIPv6(t *testing.T) {
 	one, two := l.hosts[0].boot(a), l.hosts[1].boot(b)
 	one.reaches(l, two.port.FixedIPs[1].Address)
 }
+
+// TestHostBridgeStays checks that a flat network changes neither the MAC address nor the MTU of the
+// host's own bridge.
+func TestHostBridgeStays(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 1)
+	h := l.hosts[0]
+	card, err := h.space.LinkByName("eth0")
+	require.NoError(t, err)
+	const high = "fe:fe:00:00:00:01"
+	require.NoError(t, h.space.LinkSetHardwareAddr(card, macBytes(high)))
+	flat := networks.Network{Type: networks.TypeFlat, PhysicalNetwork: physical, MTU: 1300}
+	l.port(h, l.network(flat, "10.0.0.0/24"), nil)
+	l.apply()
+	bridge, err := h.space.LinkByName("br-ex")
+	require.NoError(t, err)
+	require.Equal(t, high, bridge.Attrs().HardwareAddr.String())
+	require.Equal(t, 1500, bridge.Attrs().MTU)
+}

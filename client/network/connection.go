@@ -3,72 +3,111 @@ package network
 import (
 	"net/netip"
 	"reflect"
+	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 )
 
-// connection is a flow between two addresses of one network, seen from the packet that began it.
-type connection struct {
-	segment *segment
-	packet
+// connectionReview applies the security groups of a view to connections that exist. It computes
+// rules only for the ports that have connections.
+type connectionReview struct {
+	view   *networks.HostView
+	rules  ruleset
+	owners map[*networks.HostNetwork]*addressOwners
 }
 
-// local reports whether one of the ends is a port of this host.
-func (c *connection) local() bool {
-	return len(c.segment.portsWith(c.source)) > 0 || len(c.segment.portsWith(c.destination)) > 0
+// addressOwners finds the ports of one network on this host by address.
+type addressOwners struct {
+	fixed  map[netip.Addr]*networks.HostPort
+	paired []*networks.HostPort // with address pairs
 }
 
-// allowsConnection reports whether the security groups would let the connection begin now.
-func (r *ruleset) allowsConnection(c *connection) bool {
-	allowed := func(ports []*networks.HostPort, chains map[string]string) bool {
-		for _, p := range ports {
-			if chain := chains[p.Device()]; chain == "" || r.allows(chain, &c.packet) {
-				return true
-			}
+func newConnectionReview(view *networks.HostView) *connectionReview {
+	return &connectionReview{view: view, rules: newRuleset(&networks.HostView{Groups: view.Groups}),
+		owners: map[*networks.HostNetwork]*addressOwners{}}
+}
+
+// check reports whether one end of a connection is a port of this host, and whether the connection
+// could begin now. first is the packet that began it.
+func (c *connectionReview) check(n *networks.HostNetwork, first *packet) (local, allowed bool) {
+	from, to := c.portsWith(n, first.source), c.portsWith(n, first.destination)
+	return len(from)+len(to) > 0, c.passes(from, c.rules.egress, first) && c.passes(to, c.rules.ingress, first)
+}
+
+// passes reports whether a packet passes the chain of one of the ports, or there are no ports.
+func (c *connectionReview) passes(ports []*networks.HostPort, chains map[string]string, first *packet) bool {
+	for _, p := range ports {
+		device := p.Device()
+		if c.rules.local[device] == "" {
+			c.rules.addPort(p, c.view)
 		}
-		return len(ports) == 0
+		if chain := chains[device]; chain == "" || c.rules.allows(chain, first) {
+			return true
+		}
 	}
-	return allowed(c.segment.portsWith(c.source), r.egress) && allowed(c.segment.portsWith(c.destination), r.ingress)
+	return len(ports) == 0
 }
 
 // portsWith returns the ports of this host that use an address: the one that has it, or those with
 // a fitting address pair.
-func (s *segment) portsWith(a netip.Addr) []*networks.HostPort {
-	var paired []*networks.HostPort
-	for i := range s.network.Ports {
-		p := &s.network.Ports[i]
-		for _, ip := range p.FixedIPs {
-			if ip.Address == a {
-				return []*networks.HostPort{p}
-			}
-		}
-		for _, pair := range p.AddressPairs {
-			if pair.Prefix.Contains(a) {
-				paired = append(paired, p)
-				break
-			}
+func (c *connectionReview) portsWith(n *networks.HostNetwork, a netip.Addr) []*networks.HostPort {
+	if c.owners[n] == nil {
+		c.owners[n] = ownersOf(n)
+	}
+	if p := c.owners[n].fixed[a]; p != nil {
+		return []*networks.HostPort{p}
+	}
+	var ports []*networks.HostPort
+	for _, p := range c.owners[n].paired {
+		if slices.ContainsFunc(p.AddressPairs, func(v networks.AddressPair) bool { return v.Prefix.Contains(a) }) {
+			ports = append(ports, p)
 		}
 	}
-	return paired
+	return ports
 }
 
-// revokes reports whether next may forbid connections that r allows. Additions alone cannot.
+func ownersOf(n *networks.HostNetwork) *addressOwners {
+	owners := &addressOwners{fixed: map[netip.Addr]*networks.HostPort{}}
+	for i := range n.Ports {
+		p := &n.Ports[i]
+		owners.fixed[linkLocal(p.MAC)] = p
+		for _, ip := range p.FixedIPs {
+			owners.fixed[ip.Address] = p
+		}
+		if len(p.AddressPairs) > 0 {
+			owners.paired = append(owners.paired, p)
+		}
+	}
+	return owners
+}
+
+// revokes reports whether next may forbid connections that r allows. New ports, rules and members
+// cannot.
 func (r *ruleset) revokes(next *ruleset) bool {
+	for device := range r.local { // order-free
+		if next.local[device] == "" || r.ingress[device] != next.ingress[device] {
+			return true
+		}
+	}
 	for name, rules := range r.chains { // order-free
-		if !reflect.DeepEqual(rules, next.chains[name]) {
+		if !keepsRules(rules, next.chains[name]) {
 			return true
 		}
 	}
 	for g, old := range r.members { // order-free
-		kept := map[netip.Prefix]bool{}
-		for _, p := range next.members[g] {
-			kept[p] = true
-		}
-		for _, p := range old {
-			if !kept[p] {
-				return true
-			}
+		if len(without(old, next.members[g])) > 0 {
+			return true
 		}
 	}
 	return false
+}
+
+// keepsRules reports whether next has all rules of old in the same order.
+func keepsRules(old, next []rule) bool {
+	for i := range next {
+		if len(old) > 0 && reflect.DeepEqual(&old[0], &next[i]) {
+			old = old[1:]
+		}
+	}
+	return len(old) == 0
 }

@@ -2,10 +2,9 @@ package network
 
 import (
 	"encoding/json"
+	"flag"
 	"fmt"
-	"math/rand/v2"
 	"net"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,113 +17,53 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
-	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/networks/networkstest"
 )
+
+var convergenceSeeds = flag.Int("seeds", 2, "number of seeds for TestChangesConverge")
 
 // TestChangesConverge does random changes to a cloud, and compares each host with a new one that
 // builds the same view at once. It also simulates a reboot.
 func TestChangesConverge(t *testing.T) {
 	t.Parallel()
-	l := newLab(t, 3)
-	spare := l.hosts[2]
-	l.hosts = l.hosts[:2]
-	c := &changes{lab: l, random: rand.New(rand.NewPCG(1, 2)), external: l.external()}
-	c.groups = []structs.SecurityGroupID{l.group(false), l.group(false)}
-	c.networks = []structs.NetworkID{l.network(networks.Network{}, "10.0.1.0/24", "fd00:1::/64"),
-		l.network(networks.Network{}, "10.0.2.0/24")}
-	c.router = l.router(c.external, c.networks...)
-	steps := []func(){c.addPort, c.addPort, c.removePort, c.regroup, c.pair, c.addRule, c.removeRule, c.float,
-		c.moveGateway}
-	for round := range 8 {
-		for range 6 {
-			steps[c.random.IntN(len(steps))]()
-			l.apply()
-		}
-		h := l.hosts[round%2]
-		want := func() string {
-			cfg := spare.cfg
-			cfg.Tunnel, cfg.Dir = h.cfg.Tunnel, t.TempDir()
-			fresh, err := New(cfg)
+	for seed := range uint64(*convergenceSeeds) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			t.Parallel()
+			l := newLab(t, 3)
+			spare := l.hosts[2]
+			l.hosts = l.hosts[:2]
+			cloud, err := networkstest.New(l.m, seed, physical, l.hosts[0].id, l.hosts[1].id)
 			require.NoError(t, err)
-			defer fresh.Close()
-			require.NoError(t, fresh.Apply(t.Context(), networks.ViewOf(l.read(), h.id)))
-			defer func() { require.NoError(t, fresh.Apply(t.Context(), &networks.HostView{})) }()
-			return spare.state()
-		}()
-		require.Equal(t, want, h.state(), "after incremental changes")
-		require.NoError(t, h.agent.Check(t.Context()))
-		require.Equal(t, want, h.state(), "a check must change nothing")
-		if round > 5 {
-			h.reboot()
-			require.Equal(t, want, h.state(), "after a reboot")
-		}
+			for round := range 8 {
+				for i := range 8 {
+					for range 1 + i%3 {
+						cloud.Change()
+					}
+					l.apply()
+				}
+				h := l.hosts[round%2]
+				want := spare.stateAs(h)
+				require.Equal(t, want, h.state(), "after incremental changes")
+				require.NoError(t, h.agent.Check())
+				require.Equal(t, want, h.state(), "a check must change nothing")
+				if round == 7 {
+					h.reboot()
+					l.apply()
+					require.Equal(t, want, h.state(), "after a reboot")
+				}
+			}
+		})
 	}
 }
 
-// changes does random changes.
-type changes struct {
-	*lab
-	random   *rand.Rand
-	networks []structs.NetworkID
-	external structs.NetworkID
-	router   structs.RouterID
-	groups   []structs.SecurityGroupID
-	rules    []structs.SecurityGroupRuleID
-	ports    []structs.PortID
+// stateAs builds the view of another host from nothing, and returns the state of the kernel.
+func (h *labHost) stateAs(other *labHost) string {
+	t := h.lab.t
+	h.restart(func(cfg *Config) { cfg.Tunnel = other.cfg.Tunnel })
+	require.NoError(t, h.agent.Apply(networks.ViewOf(h.lab.read(), other.id)))
+	defer func() { require.NoError(t, h.agent.Apply(&networks.HostView{})) }()
+	return h.state()
 }
-
-func (c *changes) any() *networks.Port {
-	if len(c.ports) == 0 {
-		c.addPort()
-	}
-	return networks.GetPort(c.read(), c.ports[c.random.IntN(len(c.ports))])
-}
-
-func (c *changes) addPort() {
-	p := c.port(c.hosts[c.random.IntN(2)], c.networks[c.random.IntN(2)], inGroup(c.groups[c.random.IntN(2)]))
-	c.ports = append(c.ports, p.ID)
-}
-
-func (c *changes) removePort() {
-	p := c.any()
-	propose(c.lab, networks.PortDelete, &networks.PortDeleteRequest{ID: p.ID, Now: 2})
-	c.ports = slices.DeleteFunc(c.ports, func(id structs.PortID) bool { return id == p.ID })
-}
-
-func (c *changes) regroup() { c.lab.regroup(c.any().ID, c.groups[c.random.IntN(2)]) }
-
-func (c *changes) pair() {
-	p := c.any().Copy()
-	p.AddressPairs = nil
-	if c.random.IntN(2) == 0 {
-		p.AddressPairs = []networks.AddressPair{{Prefix: netip.MustParsePrefix("10.0.1.200/29")}}
-	}
-	propose(c.lab, networks.PortUpdate, &networks.PortUpdateRequest{Port: *p, Now: 2})
-}
-
-func (c *changes) addRule() {
-	port := c.random.IntN(60000)
-	c.rules = append(c.rules, c.rule(networks.SecurityGroupRule{GroupID: c.groups[c.random.IntN(2)], PortMin: &port,
-		Protocol: "tcp", RemoteGroupID: c.groups[c.random.IntN(2)]}))
-}
-
-func (c *changes) removeRule() {
-	if len(c.rules) > 0 {
-		c.dropRule(c.rules[0])
-		c.rules = c.rules[1:]
-	}
-}
-
-func (c *changes) float() {
-	p := c.any()
-	for f := range networks.PortFloatingIPs(c.read(), p.ID) {
-		propose(c.lab, networks.FloatingIPDelete, &networks.FloatingIPDeleteRequest{ID: f.ID})
-		return
-	}
-	c.floatingIP(c.external, p)
-}
-
-func (c *changes) moveGateway() { c.gatewayHost(c.router, c.hosts[c.random.IntN(2)]) }
 
 // reboot loses everything that the kernel has of the agent, and builds the last view again.
 func (h *labHost) reboot() {
@@ -135,14 +74,16 @@ func (h *labHost) reboot() {
 			require.NoError(t, unix.Unmount(path, unix.MNT_DETACH)) // the file stays
 		}
 		if l, err := h.space.LinkByName(name); err == nil {
-			require.NoError(t, h.space.LinkDel(l))
+			err := h.space.LinkDel(l)
+			require.True(t, err == nil || isGone(err), "%v", err)
 		}
 	}
 	c, err := connect(h.space.ns)
 	require.NoError(t, err)
-	require.NoError(t, deleteTables(c))
+	c.FlushRuleset()
+	require.NoError(t, c.Flush())
 	h.start()
-	require.NoError(t, h.agent.Restore(t.Context()))
+	require.NoError(t, h.agent.Restore())
 }
 
 // state describes what the agent made in the kernel of a host.
@@ -151,7 +92,7 @@ func (h *labHost) state() string {
 		return strings.HasPrefix(name, "kn") || strings.HasPrefix(name, "tap")
 	})
 	entries, err := os.ReadDir(h.cfg.NamespaceDir)
-	require.NoError(h.lab.t, err)
+	require.True(h.lab.t, err == nil || os.IsNotExist(err), "%v", err)
 	for _, e := range entries {
 		in, err := openSpace(filepath.Join(h.cfg.NamespaceDir, e.Name()))
 		require.NoError(h.lab.t, err)
@@ -162,7 +103,7 @@ func (h *labHost) state() string {
 	return strings.Join(lines, "\n")
 }
 
-func (s *space) state(t *testing.T, own func(name string) bool) []string {
+func (s *space) state(t testing.TB, own func(name string) bool) []string {
 	links, err := s.LinkList()
 	require.NoError(t, err)
 	names := map[int]string{}
@@ -217,15 +158,14 @@ func (s *space) state(t *testing.T, own func(name string) bool) []string {
 
 // rules describes the nftables of the agent. The host's own MAC address and the numbers of zones
 // differ between hosts.
-func (s *space) rules(t *testing.T) []string {
+func (s *space) rules(t testing.TB) []string {
 	c, err := connect(s.ns)
 	require.NoError(t, err)
 	var lines []string
 	chains, err := c.ListChains()
 	require.NoError(t, err)
 	for _, chain := range chains {
-		if chain.Table.Name != tableName || chain.Name == "postrouting" &&
-			chain.Table.Family == nftables.TableFamilyBridge {
+		if chain.Name == "postrouting" && chain.Table.Family == nftables.TableFamilyBridge {
 			continue
 		}
 		c, err := connect(s.ns)
@@ -247,7 +187,7 @@ func (s *space) rules(t *testing.T) []string {
 			elements, err := c.GetSetElements(set)
 			require.NoError(t, err)
 			for _, e := range elements {
-				if set.Name != zonesMap {
+				if set.Name != zonesMap && set.Name != fencedSet {
 					lines = append(lines, fmt.Sprintf("element %s %x %x %t %+v", set.Name, e.Key, e.Val, e.IntervalEnd,
 						e.VerdictData))
 				}

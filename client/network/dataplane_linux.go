@@ -1,18 +1,17 @@
 package network
 
 import (
-	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"maps"
-	"reflect"
 	"slices"
 	"strings"
 
 	"github.com/google/nftables"
 	"github.com/hashicorp/go-hclog"
 	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -26,16 +25,11 @@ type dataplane struct {
 	host    *space
 	filters filters
 
-	// What was built without an error. It is built again only if the plan changes, or in a check.
-	segments   map[structs.NetworkID]segment
-	namespaces map[string]namespace
-	served     map[structs.NetworkID]served
-}
-
-// served is what the services of a network last received.
-type served struct {
-	network networks.HostNetwork
-	routers []networks.HostRouter
+	// devices has the links of the host by name, as the last comparison with the kernel found them
+	// and as the agent has changed them since.
+	devices       map[string]netlink.Link
+	served        map[structs.NetworkID]bool
+	announcements map[string]*announcement // pending, by device
 }
 
 func newDataplane(cfg *Config) (*dataplane, map[networks.NetworkType]string, error) {
@@ -48,8 +42,13 @@ func newDataplane(cfg *Config) (*dataplane, map[networks.NetworkType]string, err
 		host.close()
 		return nil, missing, nil
 	}
-	d := &dataplane{cfg: cfg, log: cfg.Logger, host: host, filters: filters{host: host.ns, mac: hostMAC(host, cfg)}}
-	d.forget()
+	// Two agents in one namespace would remove each other's devices.
+	if err := unix.Flock(int(host.ns), unix.LOCK_EX|unix.LOCK_NB); errors.Is(err, unix.EWOULDBLOCK) {
+		host.close()
+		return nil, missingAll("another Kilonova agent manages the networks of this machine"), nil
+	}
+	d := &dataplane{cfg: cfg, log: cfg.Logger, host: host, filters: filters{host: host.ns, mac: hostMAC(host, cfg)},
+		served: map[structs.NetworkID]bool{}, announcements: map[string]*announcement{}}
 	d.warnAboutFirewall()
 	return d, missing, nil
 }
@@ -87,118 +86,77 @@ func hostMAC(host *space, cfg *Config) string {
 	return localMAC(sum.Sum(nil))
 }
 
-// forget makes the next apply compare everything with the kernel.
-func (d *dataplane) forget() {
-	d.segments, d.namespaces = map[structs.NetworkID]segment{}, map[string]namespace{}
-	if d.served == nil {
-		d.served = map[structs.NetworkID]served{}
-	}
+func (d *dataplane) close() {
+	_ = unix.Flock(int(d.host.ns), unix.LOCK_UN) // a child process that is starting may share the descriptor
+	d.host.close()
 }
 
-func (d *dataplane) close() { d.host.close() }
-
-// apply makes the kernel agree with the plan. all compares everything with the kernel. It returns
-// the networks whose ports are not connected.
+// apply makes the kernel agree with a plan. If old is not nil, the kernel must agree with old, and
+// apply changes what differs between the two without reading the kernel's tables. Otherwise it
+// compares p, which must have all ports, with the kernel. current says that p has just come from
+// the servers.
 //
 // Filters exist before a port can send its first frame, and as long as it can.
-func (d *dataplane) apply(ctx context.Context, p *plan, all bool) (map[structs.NetworkID]error, error) {
-	if all {
-		d.forget()
+func (d *dataplane) apply(old, p *plan, current bool) failures {
+	failed := failures{}
+	forwarding, err := d.startingPoint(old)
+	if failed.add(wholeHost, err) {
+		return failed
 	}
-	devices, err := d.devices()
-	if err != nil {
-		return failAll(p, err), err
+	failed.add(upkeep, d.removeOld(old, p))
+	if failed.add(wholeHost, d.filters.apply(old, p)) {
+		return failed
 	}
-	failed := map[structs.NetworkID]error{}
-	var errs []error
-	fail := func(id structs.NetworkID, err error) {
-		if err != nil {
-			failed[id] = errors.Join(failed[id], err)
-			errs = append(errs, fmt.Errorf("network %s: %w", id, err))
-		}
+	if old == nil || !slices.Equal(old.fences, p.fences) {
+		failed.add(upkeep, d.loadFences(p.fences, current))
 	}
-	errs = append(errs, d.removeOld(p, devices))
-	changed := d.changedSegments(p)
-	for _, s := range changed {
-		fail(s.network.ID, d.makeBridge(s, devices))
-	}
-	if err := d.loadFilters(p, all); err != nil {
-		return failAll(p, err), errors.Join(append(errs, err)...)
-	}
-	for _, s := range changed {
-		if failed[s.network.ID] == nil {
-			fail(s.network.ID, d.makeTaps(s, devices))
-		}
-	}
-	errs = append(errs, d.makeNamespaces(p, devices))
-	now, err := d.readTables(len(changed) > 0)
-	errs = append(errs, err)
-	for _, s := range changed {
-		if failed[s.network.ID] == nil {
-			fail(s.network.ID, errors.Join(err, d.connectSegment(s, now)))
-		}
-		if failed[s.network.ID] == nil {
-			d.segments[s.network.ID] = *s
-		}
-	}
-	errs = append(errs, d.serve(p), ctx.Err())
-	return failed, errors.Join(errs...)
-}
-
-func failAll(p *plan, err error) map[structs.NetworkID]error {
-	failed := map[structs.NetworkID]error{}
+	var taps []tap
 	for i := range p.segments {
-		failed[p.segments[i].network.ID] = err
+		s, before := &p.segments[i], old.segment(p.segments[i].network.ID)
+		if s.sameBridge(before) || !failed.add(s.bridge, d.makeBridge(s)) {
+			taps = append(taps, d.makeTaps(before, s, failed)...)
+		}
 	}
+	for i := range p.namespaces {
+		n := &p.namespaces[i]
+		failed.add(n.name, d.makeNamespace(old.namespace(n.name), n))
+	}
+	for i := range p.segments {
+		if s := &p.segments[i]; failed[s.bridge] == nil {
+			failed.add(s.bridge, d.connectSegment(old.segment(s.network.ID), s, forwarding[s.bridge]))
+		}
+	}
+	d.startTaps(taps, failed)
+	d.serve(old, p, failed)
+	failed.add(upkeep, d.filters.reviewConnections(old, p))
 	return failed
 }
 
-func (d *dataplane) changedSegments(p *plan) []*segment {
-	var changed []*segment
-	for i := range p.segments {
-		s := &p.segments[i]
-		if old, built := d.segments[s.network.ID]; !built || !reflect.DeepEqual(old, *s) {
-			delete(d.segments, s.network.ID)
-			changed = append(changed, s)
+// startingPoint returns the forwarding entries of each bridge: those of old, or those in the kernel
+// if old is nil. In that case it also reads the devices again.
+func (d *dataplane) startingPoint(old *plan) (map[string]forwardingTable, error) {
+	if old == nil {
+		if err := d.readDevices(); err != nil {
+			return nil, err
 		}
+		return d.readForwarding()
 	}
-	return changed
+	tables := map[string]forwardingTable{}
+	for i := range old.segments {
+		tables[old.segments[i].bridge] = d.forwardingOf(&old.segments[i])
+	}
+	return tables, nil
 }
 
-// loadFilters loads the rules, or removes the tables of a host without networks.
-func (d *dataplane) loadFilters(p *plan, all bool) error {
-	if len(p.segments) == 0 {
-		return d.filters.remove()
-	}
-	old := d.filters.loaded
-	all = all && !d.filters.untouched()
-	if !all && reflect.DeepEqual(old, &p.filters) {
-		return nil
-	}
-	var bridges []string
-	for i := range p.segments {
-		bridges = append(bridges, p.segments[i].bridge)
-	}
-	if err := d.filters.load(&p.filters, bridges, all); err != nil {
-		return err
-	}
-	if old != nil && !all && !old.revokes(&p.filters) {
-		return nil
-	}
-	return d.filters.cutConnections(p)
+func (d *dataplane) readDevices() (err error) {
+	d.devices, err = d.host.links()
+	return err
 }
 
-// devices returns the links of the host by name.
-func (d *dataplane) devices() (map[string]netlink.Link, error) {
-	links, err := d.host.LinkList()
-	if err != nil {
-		return nil, fmt.Errorf("list network devices: %w", err)
-	}
-	devices := make(map[string]netlink.Link, len(links))
-	for _, l := range links {
-		devices[l.Attrs().Name] = l
-	}
-	return devices, nil
+// hasDevice reports whether the kernel has a device in the host's namespace.
+func (d *dataplane) hasDevice(name string) bool {
+	_, err := d.host.LinkByName(name)
+	return err == nil
 }
 
 // isOwn reports whether the agent made the device. An agent that was killed may have left a device
@@ -213,50 +171,33 @@ func isOwn(l netlink.Link) bool {
 
 // removeOld removes what the plan no longer has: first taps and services, then routers, then
 // bridges.
-func (d *dataplane) removeOld(p *plan, devices map[string]netlink.Link) error {
-	wanted := map[string]bool{}
-	for i := range p.segments {
-		s := &p.segments[i]
-		wanted[s.bridge], wanted[s.uplink.device] = true, true
-		wanted[deviceName(physicalPrefix, s.network.ID)] = s.uplink.kind == networks.TypeFlat
-		for _, t := range s.taps {
-			wanted[t.device] = true
-		}
+func (d *dataplane) removeOld(old, p *plan) error {
+	candidates := maps.Keys(d.devices)
+	if old != nil {
+		candidates = maps.Keys(old.devices())
 	}
-	for i := range p.namespaces {
-		for _, l := range p.namespaces[i].links {
-			wanted[l.device] = true
-		}
-	}
+	wanted := p.devices()
 	var errs []error
 	remove := func(bridges bool) {
-		for name, l := range devices { // order-free
-			if wanted[name] || !isOwn(l) || (l.Type() == "bridge") != bridges {
-				continue
+		for name := range candidates {
+			if l := d.devices[name]; l != nil && !wanted[name] && isOwn(l) && (l.Type() == "bridge") == bridges {
+				errs = append(errs, d.removeDevice(l))
 			}
-			if err := d.removeDevice(l); err != nil {
-				errs = append(errs, err)
-				continue
-			}
-			delete(devices, name)
 		}
 	}
 	remove(false)
 	errs = append(errs, d.removeServices(p), d.removeNamespaces(p))
 	remove(true)
-	for id := range d.segments {
-		if !wanted[deviceName(bridgePrefix, id)] {
-			delete(d.segments, id)
-		}
-	}
 	return errors.Join(errs...)
 }
 
-// removeDevice deletes a device. One that is gone is no error: a veth goes with its other end.
+// removeDevice deletes a device. It is no error if the device is gone: a veth goes with its other end.
 func (d *dataplane) removeDevice(l netlink.Link) error {
-	err := d.host.LinkDel(l)
-	if err != nil && !isGone(err) {
-		return fmt.Errorf("remove device %s: %w", l.Attrs().Name, err)
+	name := l.Attrs().Name
+	if err := d.host.LinkDel(l); err != nil && !isGone(err) {
+		return fmt.Errorf("remove device %s: %w", name, err)
 	}
+	delete(d.devices, name)
+	delete(d.announcements, name)
 	return nil
 }

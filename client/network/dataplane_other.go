@@ -6,7 +6,6 @@ import (
 	"context"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
-	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // dataplane exists on Linux only.
@@ -16,9 +15,11 @@ func newDataplane(*Config) (*dataplane, map[networks.NetworkType]string, error) 
 	return nil, missingAll("networks need a Linux host"), nil
 }
 
-func (*dataplane) apply(context.Context, *plan, bool) (map[structs.NetworkID]error, error) {
-	return nil, errClosed
-}
+func (*dataplane) apply(_, _ *plan, _ bool) failures { return failures{wholeHost: errClosed} }
+
+func (*dataplane) hasDevice(string) bool { return false }
+
+func (*dataplane) announce() bool { return false }
 
 func (*dataplane) watch(context.Context) <-chan struct{} { return nil }
 

@@ -3,9 +3,12 @@
 // routers.
 //
 // The files plan*.go and filter*.go compute from the view what the host needs, without the kernel.
-// The files *_linux.go compare that with the kernel and change what differs. Everything that the
-// agent makes has a name that begins with "kn", or is a tap device with an alias that begins with
-// "kilonova". The agent changes nothing else.
+// The files *_linux.go compare that with the kernel and change what differs. They do so at the
+// start, after each reconnect, after a failure and once a minute. In between they compare the plans
+// before and after a change, see planChange.
+//
+// Everything that the agent makes has a name that begins with "kn", or is a tap device with an alias
+// that begins with "kilonova". The agent changes nothing else.
 //
 // A network is a bridge of its own. Ports of the bridge are the tap devices of instances, the
 // uplink to other hosts (a VXLAN device, a VLAN device, or a veth pair to the bridge of a physical

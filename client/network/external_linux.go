@@ -122,9 +122,9 @@ func (a *Agent) UnplugAll(ctx context.Context, id structs.InstanceID) error {
 		return err
 	}
 	defer host.close()
-	links, err := host.LinkList()
+	links, err := host.links()
 	if err != nil {
-		return fmt.Errorf("list network devices: %w", err)
+		return err
 	}
 	var errs []error
 	for _, l := range links {

@@ -28,7 +28,7 @@ func TestExternalPorts(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, bridge.Attrs().Index, link.Attrs().MasterIndex)
 
-	require.NoError(t, h.agent.Apply(ctx, &networks.HostView{}), "the agent's own networks are independent")
+	require.NoError(t, h.agent.Apply(&networks.HostView{}), "the agent's own networks are independent")
 	exists := func(p *ExternalPort) bool {
 		_, err := h.space.LinkByName(networks.DeviceName(p.PortID))
 		return err == nil

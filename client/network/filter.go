@@ -2,6 +2,7 @@ package network
 
 import (
 	"net/netip"
+	"sort"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -24,6 +25,26 @@ type ruleset struct {
 	// routers has the MAC addresses of routers on physical networks. Frames that leave the host
 	// get an address of the host instead, because a switch expects an address at one port only.
 	routers []string
+
+	// tunnels has the identifiers of the VXLAN networks, and peers the hosts that may send into them.
+	// Both are sorted.
+	tunnels []int
+	peers   []netip.Addr
+}
+
+// without returns the elements of a that are not in b, each once.
+func without[T comparable](a, b []T) []T {
+	seen := make(map[T]bool, len(b))
+	for _, v := range b {
+		seen[v] = true
+	}
+	var only []T
+	for _, v := range a {
+		if !seen[v] {
+			only, seen[v] = append(only, v), true
+		}
+	}
+	return only
 }
 
 // blockedChain drops everything. Ports that must be silent lead to it.
@@ -132,12 +153,10 @@ type packet struct {
 func (m *match) matches(r *ruleset, p *packet) bool {
 	within := func(want netip.Prefix, a netip.Addr) bool { return !want.IsValid() || a.IsValid() && want.Contains(a) }
 	member := func(g structs.SecurityGroupID, a netip.Addr) bool {
-		for _, prefix := range r.members[g] {
-			if prefix.Contains(a) {
-				return true
-			}
-		}
-		return g == ""
+		// The members are sorted and disjoint, so only the last one that begins at or before a matters.
+		all := r.members[g]
+		i := sort.Search(len(all), func(i int) bool { return a.Less(all[i].Addr()) })
+		return g == "" || i > 0 && all[i-1].Contains(a)
 	}
 	return (m.etherType == 0 || m.etherType == p.etherType) &&
 		(m.sourceMAC == "" || m.sourceMAC == p.sourceMAC) &&

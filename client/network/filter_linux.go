@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
+	"reflect"
 	"slices"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -40,12 +42,14 @@ const firstZone = 20000
 // filters are the nftables tables of the host. Every change is one transaction.
 type filters struct {
 	host   netns.NsHandle
-	mac    string   // of the host on physical networks, instead of those of routers
-	loaded *ruleset // nil if unknown
+	mac    string             // of the host on physical networks, instead of those of routers
+	loaded *networks.HostView // whose rules the tables have; nil if unknown
 	zones  map[string]uint16
-	// generation is the kernel's number for the state of nftables after the last load. 0 if other
-	// programs made changes at the same time.
+	// generation is the kernel's count of nftables transactions, if all since the tables were
+	// replaced are the agent's own. 0 if it is unknown.
 	generation uint32
+	freedZones []uint16 // of removed bridges, until reviewConnections has emptied them
+	hasCut     bool     // the last review found connections that the rules forbid
 }
 
 // connect returns a connection for one transaction in a network namespace.
@@ -56,42 +60,77 @@ func connect(ns netns.NsHandle) (*nftables.Conn, error) {
 	}))
 }
 
-// load replaces what differs from the rules that are loaded. all replaces the tables, also in one
+// apply loads the rules of a plan, or removes the tables of a host without networks. old is as in
+// dataplane.apply.
+func (f *filters) apply(old, p *plan) error {
+	if len(p.segments) == 0 {
+		return f.remove()
+	}
+	var rules *ruleset
+	switch {
+	case old != nil && f.loaded != nil:
+		rules = &old.filters
+	case f.untouched():
+		rules = new(newRuleset(f.loaded))
+	}
+	var bridges []string
+	for i := range p.segments {
+		bridges = append(bridges, p.segments[i].bridge)
+	}
+	f.loaded = nil
+	if err := f.load(rules, &p.filters, bridges); err != nil {
+		return err
+	}
+	f.loaded = p.view
+	return nil
+}
+
+// load replaces what differs between two rulesets. If old is nil it replaces the tables, also in one
 // transaction, so no packet passes without filters.
-func (f *filters) load(r *ruleset, bridges []string, all bool) error {
+func (f *filters) load(old, r *ruleset, bridges []string) error {
 	c, err := connect(f.host)
 	if err != nil {
 		return err
 	}
-	old := f.loaded
-	if old == nil || all {
+	t := transaction{Conn: c, bridge: &nftables.Table{Name: tableName, Family: nftables.TableFamilyBridge},
+		inet: &nftables.Table{Name: tableName, Family: nftables.TableFamilyINet}}
+	loadedZones := f.zones
+	if old == nil {
 		if f.zones, err = f.readZones(c); err != nil {
 			return err
 		}
-		old = &ruleset{}
+		old, loadedZones, f.generation = &ruleset{}, nil, generation(f.host)
+		t.begin(f.mac)
+	} else if reflect.DeepEqual(old, r) && maps.Equal(f.zones, chooseZones(f.zones, bridges)) {
+		return nil
 	}
 	zones := chooseZones(f.zones, bridges)
-	t := transaction{Conn: c, bridge: &nftables.Table{Name: tableName, Family: nftables.TableFamilyBridge},
-		inet: &nftables.Table{Name: tableName, Family: nftables.TableFamilyINet}}
-	if f.loaded == nil || all {
-		t.begin(f.mac)
-		err = t.addZones(nil, zones)
-	} else {
-		err = t.addZones(f.zones, zones)
-	}
-	if err = errors.Join(err, t.change(old, r)); err != nil {
+	if err := errors.Join(t.addZones(loadedZones, zones), t.change(old, r)); err != nil {
 		return err
 	}
-	f.loaded = nil
-	before := generation(f.host)
-	if err := c.Flush(); err != nil {
+	if err := f.commit(c); err != nil {
 		return fmt.Errorf("load filters: %w", err)
 	}
-	f.loaded, f.zones, f.generation = r, zones, generation(f.host)
-	if f.generation != before+1 {
-		f.generation = 0
-	}
+	f.setZones(zones)
 	return nil
+}
+
+func (f *filters) setZones(zones map[string]uint16) {
+	for bridge, zone := range f.zones { // order-free
+		if zones[bridge] == 0 {
+			f.freedZones = append(f.freedZones, zone)
+		}
+	}
+	f.zones = zones
+}
+
+// commit sends a transaction in the host's namespace, and counts it as the agent's own.
+func (f *filters) commit(c *nftables.Conn) error {
+	err := c.Flush()
+	if err == nil && f.generation != 0 {
+		f.generation++
+	}
+	return err
 }
 
 // untouched reports whether no program has changed nftables since the last load.
@@ -130,18 +169,19 @@ func (f *filters) remove() error {
 	if err != nil {
 		return err
 	}
-	f.loaded, f.zones = nil, nil
-	return deleteTables(c)
+	f.loaded = nil
+	f.setZones(nil)
+	return deleteTables(c, tableName)
 }
 
-// deleteTables deletes all tables of the agent in one network namespace.
-func deleteTables(c *nftables.Conn) error {
+// deleteTables deletes the tables with a name, of all families.
+func deleteTables(c *nftables.Conn, name string) error {
 	tables, err := c.ListTables()
 	if err != nil {
 		return err
 	}
 	for _, t := range tables {
-		if t.Name == tableName {
+		if t.Name == name {
 			c.DelTable(t)
 		}
 	}
@@ -235,6 +275,7 @@ func (t *transaction) begin(mac string) {
 		hideRouter(uplinkPrefix, mac), hideRouter(vlanPrefix, mac))
 	t.hook(t.inet, "zone", nftables.ChainHookPrerouting, -300, zoneOfBridge())
 	t.hook(t.inet, "state", nftables.ChainHookPrerouting, -150, stateRules()...)
+	t.guardTunnels()
 }
 
 // hook adds a chain that the kernel calls, with its rules.
@@ -258,17 +299,15 @@ func (t *transaction) addresses(name string) *nftables.Set {
 	return &nftables.Set{Table: t.bridge, Name: name, KeyType: nftables.TypeEtherAddr}
 }
 
-func (t *transaction) changeAddresses(name string, old, next []string) error {
-	elements := func(a, b []string) []nftables.SetElement {
-		var only []nftables.SetElement
-		for _, mac := range a {
-			if !slices.Contains(b, mac) {
-				only = append(only, nftables.SetElement{Key: macBytes(mac)})
-			}
+// changeKeys changes a set whose elements have only a key.
+func changeKeys[T comparable](t *transaction, set *nftables.Set, old, next []T, key func(T) []byte) error {
+	elements := func(values []T) (all []nftables.SetElement) {
+		for _, v := range values {
+			all = append(all, nftables.SetElement{Key: key(v)})
 		}
-		return only
+		return all
 	}
-	return t.changeElements(t.addresses(name), elements(old, next), elements(next, old))
+	return t.changeElements(set, elements(without(old, next)), elements(without(next, old)))
 }
 
 func (t *transaction) zones() *nftables.Set {
@@ -302,8 +341,9 @@ func (t *transaction) change(old, r *ruleset) error {
 	}
 	err := errors.Join(t.changeVerdicts(localMap, old.local, r.local),
 		t.changeVerdicts(sourceMap, old.source, r.source), t.changeVerdicts(egressMap, old.egress, r.egress),
-		t.changeVerdicts(ingressMap, old.ingress, r.ingress), t.changeAddresses(gatewaySet, old.gateways, r.gateways),
-		t.changeAddresses(routerSet, old.routers, r.routers))
+		t.changeVerdicts(ingressMap, old.ingress, r.ingress), t.changeTunnels(old, r),
+		changeKeys(t, t.addresses(gatewaySet), old.gateways, r.gateways, macBytes),
+		changeKeys(t, t.addresses(routerSet), old.routers, r.routers, macBytes))
 	var gone []string
 	for _, name := range slices.Sorted(maps.Keys(old.chains)) {
 		if r.chains[name] == nil {
@@ -392,19 +432,9 @@ func (t *transaction) changeMembers(old, r *ruleset) error {
 	return nil
 }
 
-// missing returns the prefixes of one IP version that are in a and not in b. Both are sorted.
+// missing returns the prefixes of one IP version that are in a and not in b.
 func missing(a, b []netip.Prefix, ipv6 bool) []netip.Prefix {
-	there := make(map[netip.Prefix]bool, len(b))
-	for _, p := range b {
-		there[p] = true
-	}
-	var only []netip.Prefix
-	for _, p := range a {
-		if !there[p] && p.Addr().Is6() == ipv6 {
-			only = append(only, p)
-		}
-	}
-	return only
+	return slices.DeleteFunc(without(a, b), func(p netip.Prefix) bool { return p.Addr().Is6() != ipv6 })
 }
 
 // intervals returns the elements for prefixes: the first address of each, and the one after its

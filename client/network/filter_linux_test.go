@@ -41,8 +41,12 @@ func (l *lab) dropRule(id structs.SecurityGroupRuleID) {
 
 // regroup replaces the groups of a port.
 func (l *lab) regroup(id structs.PortID, groups ...structs.SecurityGroupID) {
+	l.changePort(id, inGroup(groups...))
+}
+
+func (l *lab) changePort(id structs.PortID, change func(*networks.Port)) {
 	p := networks.GetPort(l.read(), id).Copy()
-	p.Groups = groups
+	change(p)
 	propose(l, networks.PortUpdate, &networks.PortUpdateRequest{Port: *p, Now: 2})
 }
 
@@ -152,6 +156,13 @@ func TestCutConnections(t *testing.T) {
 	l.regroup(a.ID, server)
 	l.apply()
 	require.False(t, echoes(c, 500*time.Millisecond), "the client left the group")
+
+	l.changePort(b.ID, func(p *networks.Port) { p.NoSecurity, p.Groups = true, nil })
+	l.apply()
+	c = one.connect(l, two.address, 80)
+	l.changePort(b.ID, func(p *networks.Port) { p.NoSecurity = false })
+	l.apply()
+	require.False(t, echoes(c, 500*time.Millisecond), "port security is on again")
 }
 
 // TestStatelessGroup checks that replies need rules of their own, and that ports with other groups

@@ -21,24 +21,22 @@ func newRuleset(view *networks.HostView) ruleset {
 		members: map[structs.SecurityGroupID][]netip.Prefix{},
 		local:   map[string]string{}, source: map[string]string{}, egress: map[string]string{},
 		ingress: map[string]string{}}
-	stateless := map[structs.SecurityGroupID]bool{}
 	for i := range view.Groups {
-		stateless[view.Groups[i].ID] = view.Groups[i].Stateless
 		r.addGroup(&view.Groups[i])
 	}
 	for i := range view.Networks {
 		n := &view.Networks[i]
 		r.addUplink(n, view.Routers)
 		for j := range n.Ports {
-			p := &n.Ports[j]
-			r.addPort(p, slices.ContainsFunc(p.Groups, func(g structs.SecurityGroupID) bool { return stateless[g] }))
+			r.addPort(&n.Ports[j], view)
 		}
 	}
+	r.addTunnels(view)
 	return r
 }
 
-// addPort adds the chains of a port.
-func (r *ruleset) addPort(p *networks.HostPort, stateless bool) {
+// addPort adds the chains of a port of the view.
+func (r *ruleset) addPort(p *networks.HostPort, view *networks.HostView) {
 	device, id := p.Device(), string(p.ID)
 	r.local[device] = blockedChain
 	switch {
@@ -48,9 +46,12 @@ func (r *ruleset) addPort(p *networks.HostPort, stateless bool) {
 	case p.NoSecurity:
 		return
 	}
-	for _, g := range p.Groups {
-		if r.chains[groupEgress+string(g)] == nil {
-			r.addGroup(&networks.HostGroup{ID: g})
+	stateless := false
+	for _, group := range p.Groups {
+		if g := view.Group(group); g != nil {
+			stateless = stateless || g.Stateless
+		} else {
+			r.addGroup(&networks.HostGroup{ID: group})
 		}
 	}
 	r.source[device], r.egress[device], r.ingress[device] = sourceChain+id, egressChain+id, ingressChain+id
@@ -91,6 +92,7 @@ func sourceRules(p *networks.HostPort, second string) (rules, addresses []rule) 
 		}
 	}
 	rules = []rule{
+		{match: match{protocol: protoTCP}, verdict: jumpFor, chain: second}, // a short way for most packets
 		{match: match{etherType: etherIPv4, protocol: protoUDP, sourcePort: 67, ports: &portRange{68, 68}},
 			verdict: drop},
 		{match: match{etherType: etherIPv6, protocol: protoUDP, sourcePort: 547, ports: &portRange{546, 546}},
@@ -148,7 +150,7 @@ func egressRules(p *networks.HostPort, stateless bool) []rule {
 		listenerReport2} {
 		rules = append(rules, rule{match: icmpv6(kind), verdict: accept})
 	}
-	return append(rules, groupRules(p, groupEgress, stateless)...)
+	return withGroups(rules, p, groupEgress, stateless)
 }
 
 // ingressRules returns what an instance may receive.
@@ -171,15 +173,15 @@ func ingressRules(p *networks.HostPort, stateless bool) []rule {
 	for _, kind := range kinds {
 		rules = append(rules, rule{match: icmpv6(kind), verdict: accept})
 	}
-	return append(rules, groupRules(p, groupIngress, stateless)...)
+	return withGroups(rules, p, groupIngress, stateless)
 }
 
-// groupRules ends a chain of a port with its security groups. What none of them accepts is dropped.
-func groupRules(p *networks.HostPort, prefix string, stateless bool) []rule {
-	var rules []rule
+// withGroups completes a chain of a port with its security groups. What none of them accepts is
+// dropped. Most packets belong to established connections, so their rule comes first.
+func withGroups(rules []rule, p *networks.HostPort, prefix string, stateless bool) []rule {
 	if !stateless {
-		rules = append(rules, rule{match: match{state: invalid}, verdict: drop},
-			rule{match: match{state: established}, verdict: accept})
+		rules = slices.Concat([]rule{{match: match{state: established}, verdict: accept}}, rules,
+			[]rule{{match: match{state: invalid}, verdict: drop}})
 	}
 	for _, g := range p.Groups {
 		rules = append(rules, rule{verdict: jump, chain: prefix + string(g)})

@@ -2,6 +2,7 @@ package network
 
 import (
 	"net/netip"
+	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 )
@@ -11,6 +12,27 @@ const (
 	uplinkChain   = "uplink-"   // to other hosts
 	physicalChain = "physical-" // from a physical network
 )
+
+// addTunnels lists the VXLAN networks and the hosts that may send into them. A packet is routed on
+// the host of its sender, so these include the hosts of all networks behind routers, and the gateway
+// hosts.
+func (r *ruleset) addTunnels(view *networks.HostView) {
+	for i := range view.Networks {
+		n := &view.Networks[i]
+		r.peers = append(r.peers, n.Peers...)
+		if n.Type == networks.TypeVXLAN {
+			r.tunnels = append(r.tunnels, n.SegmentationID)
+		}
+	}
+	for _, router := range view.Routers {
+		if e := router.External; e != nil && e.Tunnel.IsValid() {
+			r.peers = append(r.peers, e.Tunnel)
+		}
+	}
+	slices.Sort(r.tunnels)
+	slices.SortFunc(r.peers, netip.Addr.Compare)
+	r.peers = slices.Compact(r.peers)
+}
 
 // addUplink keeps the frames of the services and routers on the host. Every host has the same
 // services and routers with the same addresses, so requests to them must not reach other hosts, and

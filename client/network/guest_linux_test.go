@@ -41,22 +41,7 @@ func (h *labHost) boot(p *networks.Port) *guest {
 	g := &guest{lab: h.lab, port: p, space: h.lab.newSpace("guest-" + uuid.NewString()[:8])}
 	g.onHost = openTap(h, h.space, networks.DeviceName(p.ID))
 	g.inGuest = openTap(h, g.space, "eth0")
-	eth0, err := g.LinkByName("eth0")
-	require.NoError(t, err)
-	require.NoError(t, g.sysctls(map[string]int{"ipv6/conf/eth0/accept_dad": 0, "ipv6/conf/eth0/dad_transmits": 0}))
-	mac, err := net.ParseMAC(p.MAC)
-	require.NoError(t, err)
-	require.NoError(t, g.LinkSetHardwareAddr(eth0, mac))
-	require.NoError(t, g.LinkSetMTU(eth0, networks.GetNetwork(h.lab.read(), p.NetworkID).MTU))
-	require.NoError(t, g.LinkSetUp(eth0))
-	for _, ip := range p.FixedIPs {
-		subnet := networks.GetSubnet(h.lab.read(), ip.SubnetID)
-		g.addAddress(netip.PrefixFrom(ip.Address, subnet.CIDR.Bits()))
-		if ip.Address.Is4() && !g.address.IsValid() {
-			g.address = ip.Address
-		}
-		require.NoError(t, g.RouteReplace(&netlink.Route{LinkIndex: eth0.Attrs().Index, Gw: subnet.Gateway.AsSlice()}))
-	}
+	g.configure()
 	var relays sync.WaitGroup
 	relays.Go(func() { g.relay(g.inGuest, g.onHost, nil) })
 	relays.Go(func() { g.relay(g.onHost, g.inGuest, g.record) })
@@ -65,6 +50,27 @@ func (h *labHost) boot(p *networks.Port) *guest {
 		relays.Wait()
 	})
 	return g
+}
+
+// configure gives eth0 the addresses of the port.
+func (g *guest) configure() {
+	t, p := g.lab.t, g.port
+	eth0, err := g.LinkByName("eth0")
+	require.NoError(t, err)
+	require.NoError(t, g.sysctls(map[string]int{"ipv6/conf/eth0/accept_dad": 0, "ipv6/conf/eth0/dad_transmits": 0}))
+	mac, err := net.ParseMAC(p.MAC)
+	require.NoError(t, err)
+	require.NoError(t, g.LinkSetHardwareAddr(eth0, mac))
+	require.NoError(t, g.LinkSetMTU(eth0, networks.GetNetwork(g.lab.read(), p.NetworkID).MTU))
+	require.NoError(t, g.LinkSetUp(eth0))
+	for _, ip := range p.FixedIPs {
+		subnet := networks.GetSubnet(g.lab.read(), ip.SubnetID)
+		g.addAddress(netip.PrefixFrom(ip.Address, subnet.CIDR.Bits()))
+		if ip.Address.Is4() && !g.address.IsValid() {
+			g.address = ip.Address
+		}
+		require.NoError(t, g.RouteReplace(&netlink.Route{LinkIndex: eth0.Attrs().Index, Gw: subnet.Gateway.AsSlice()}))
+	}
 }
 
 func (g *guest) addAddress(p netip.Prefix) {

@@ -21,7 +21,7 @@ func TestDevicesOfKilledAgent(t *testing.T) {
 			Name: deviceName(prefix, "a1b2c3d4-e5f6")}}))
 	}
 	require.NotEmpty(t, h.leftovers())
-	require.NoError(t, h.agent.Apply(t.Context(), &networks.HostView{}))
+	require.NoError(t, h.agent.Apply(&networks.HostView{}))
 	require.Empty(t, h.leftovers())
 }
 

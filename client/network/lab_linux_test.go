@@ -7,12 +7,14 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
 
 	"github.com/google/uuid"
+	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 	"github.com/vishvananda/netlink"
 
@@ -26,7 +28,7 @@ import (
 // lab is a small cloud in network namespaces: a physical network, hosts with an agent each, and the
 // state of the servers.
 type lab struct {
-	t     *testing.T
+	t     testing.TB
 	m     *fsmtest.Machine
 	dir   string
 	wire  *space // has the bridge that connects the hosts
@@ -42,6 +44,25 @@ type labHost struct {
 	tunnel netip.Addr
 	cfg    Config
 	agent  *Agent
+	log    logBuffer
+}
+
+// logBuffer collects the log of an agent.
+type logBuffer struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (b *logBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.Write(p)
+}
+
+func (b *logBuffer) String() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.String()
 }
 
 const (
@@ -56,7 +77,7 @@ var wireNet = netip.MustParsePrefix("192.0.2.0/24")
 
 func wireAddress(last int) netip.Addr { return netip.AddrFrom4([4]byte{192, 0, 2, byte(last)}) }
 
-func newLab(t *testing.T, hosts int) *lab {
+func newLab(t testing.TB, hosts int) *lab {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		testtool.Missing(t, "network namespaces need root")
@@ -130,11 +151,12 @@ func (l *lab) addHost() *labHost {
 		}
 	}
 	h.cfg = Config{Tunnel: h.tunnel, BridgeMappings: map[string]string{physical: "br-ex", inner: "br-in"},
-		Dir:       t.TempDir(),
+		Dir: t.TempDir(), Logger: hclog.New(&hclog.LoggerOptions{Output: &h.log}),
 		Namespace: filepath.Join(l.dir, name), NamespaceDir: filepath.Join(l.dir, name+"-netns"), CheckInterval: -1}
 	h.start()
 	t.Cleanup(func() {
-		err := h.agent.Apply(context.Background(), &networks.HostView{}) // removes everything
+		err := h.agent.Apply(&networks.HostView{}) // removes everything
+		h.agent.Close()
 		if t.Failed() {
 			for _, name := range h.leftovers() {
 				_ = removeNamespace(filepath.Join(h.cfg.NamespaceDir, name))
@@ -142,7 +164,7 @@ func (l *lab) addHost() *labHost {
 			return
 		}
 		require.NoError(t, err)
-		h.agent.Close()
+		require.Empty(t, h.space.rules(t))
 		require.Empty(t, h.leftovers())
 	})
 	l.hosts = append(l.hosts, h)
@@ -158,6 +180,13 @@ func (h *labHost) start() {
 	require.NoError(h.lab.t, err)
 }
 
+// restart replaces the agent by one with another configuration.
+func (h *labHost) restart(change func(*Config)) {
+	h.agent.Close()
+	change(&h.cfg)
+	h.start()
+}
+
 func propose[Request, Result any](l *lab, c fsm.Command[Request, Result], r *Request) {
 	l.t.Helper()
 	require.NoError(l.t, fsmtest.Propose(l.m, c, r))
@@ -169,7 +198,8 @@ func (l *lab) read() state.Reader { return l.m.Store.Snapshot() }
 func (l *lab) apply() {
 	l.t.Helper()
 	for _, h := range l.hosts {
-		require.NoError(l.t, h.agent.Apply(l.t.Context(), networks.ViewOf(l.read(), h.id)))
+		require.NoError(l.t, h.agent.Apply(networks.ViewOf(l.read(), h.id)))
+		require.NotContains(l.t, h.log.String(), "cannot apply a change", "the agent fell back to a full comparison")
 	}
 }
 
@@ -212,7 +242,7 @@ func (l *lab) port(h *labHost, id structs.NetworkID, change func(*networks.Port)
 }
 
 // eventually waits until a condition holds.
-func eventually(t *testing.T, condition func() bool, message string, args ...any) {
+func eventually(t testing.TB, condition func() bool, message string, args ...any) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -15,31 +16,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// makeNamespaces makes the namespaces of services and routers agree with the plan.
-func (d *dataplane) makeNamespaces(p *plan, devices map[string]netlink.Link) error {
-	var errs []error
-	for i := range p.namespaces {
-		n := &p.namespaces[i]
-		old, made := d.namespaces[n.name]
-		if made && reflect.DeepEqual(old, *n) {
-			continue
-		}
-		delete(d.namespaces, n.name)
-		if err := d.makeNamespace(n, &old.nat, devices); err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", n.name, err))
-			continue
-		}
-		d.namespaces[n.name] = *n
-	}
-	return errors.Join(errs...)
-}
-
 func (d *dataplane) namespacePath(name string) string { return filepath.Join(d.cfg.NamespaceDir, name) }
 
-// makeNamespace makes a namespace agree with the plan. old is its translation so far, if known.
-func (d *dataplane) makeNamespace(n *namespace, old *nat, devices map[string]netlink.Link) error {
+// makeNamespace changes the namespace of a router or of services from old to n. If old is nil, it
+// compares n with the kernel.
+func (d *dataplane) makeNamespace(old, n *namespace) error {
+	if reflect.DeepEqual(old, n) {
+		return nil
+	}
 	path := d.namespacePath(n.name)
-	if !isNamespace(path) {
+	if old == nil && !isNamespace(path) {
 		if err := makeNamespace(path); err != nil {
 			return err
 		}
@@ -49,27 +35,50 @@ func (d *dataplane) makeNamespace(n *namespace, old *nat, devices map[string]net
 		return err
 	}
 	defer in.close()
-	if err := in.sysctls(n.parameters()); err != nil {
-		return err
-	}
-	if err := changeNAT(in.ns, &n.nat); err != nil {
-		return err
-	}
-	loopback, err := in.LinkByName("lo")
-	if err != nil {
-		return err
-	}
-	if err := in.LinkSetUp(loopback); err != nil {
-		return err
-	}
-	inner := map[string]netlink.Link{}
-	for i := range n.links {
-		l := &n.links[i]
-		if inner[l.device], err = d.makeLink(in, l, n.name, devices); err != nil {
-			return fmt.Errorf("%s: %w", l.device, err)
+	if old == nil {
+		loopback := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo"}}
+		if err := errors.Join(in.sysctls(n.parameters()), in.LinkSetUp(loopback)); err != nil {
+			return err
 		}
 	}
-	return errors.Join(syncRoutes(in, n, inner), cutTranslations(in.ns, old, &n.nat))
+	if n.forwards && (old == nil || !reflect.DeepEqual(old.nat, n.nat)) {
+		if err := errors.Join(changeNAT(in.ns, &n.nat), cutTranslations(in.ns, &n.nat)); err != nil {
+			return err
+		}
+	}
+	changed, err := d.makeLinks(in, old, n)
+	if changed || old == nil || !slices.Equal(old.routes, n.routes) || !slices.Equal(old.policies, n.policies) {
+		err = errors.Join(err, syncRoutes(in, n))
+	}
+	return err
+}
+
+// makeLinks changes the links of a namespace from those of old, which may be nil, to those of n. It
+// reports whether it changed a device, which can remove routes. A link that fails does not hold up
+// the others.
+func (d *dataplane) makeLinks(in *space, old, n *namespace) (changed bool, err error) {
+	known := map[string]*link{}
+	if old != nil {
+		for i := range old.links {
+			known[old.links[i].device] = &old.links[i]
+		}
+	}
+	for i := range n.links {
+		l, before := &n.links[i], known[n.links[i].device]
+		var failure error
+		if !l.sameDevice(before) {
+			changed, failure = true, d.makeLink(in, l, n.name)
+		} else if !maps.Equal(before.neighbours, l.neighbours) {
+			var inner netlink.Link
+			if inner, failure = in.LinkByName(l.device); failure == nil {
+				failure = changeNeighbours(in, inner, before.neighbours, l.neighbours)
+			}
+		}
+		if failure != nil {
+			err = errors.Join(err, fmt.Errorf("%s: %w", l.device, failure))
+		}
+	}
+	return changed, err
 }
 
 // parameters returns the kernel parameters of a namespace. Other hosts have the same addresses, so
@@ -85,7 +94,7 @@ func (n *namespace) parameters() map[string]int {
 			"ipv4/conf/%s/accept_redirects": 0, "ipv4/conf/%s/arp_ignore": 1, "ipv4/conf/%s/arp_announce": 2,
 			"ipv4/conf/%s/arp_notify": 1, "ipv6/conf/%s/ndisc_notify": 1, "ipv6/conf/%s/accept_ra": 0,
 			"ipv6/conf/%s/accept_redirects": 0, "ipv6/conf/%s/accept_dad": 0, "ipv6/conf/%s/addr_gen_mode": 1,
-			"ipv6/conf/%s/disable_ipv6":  0,
+			"ipv6/conf/%s/disable_ipv6": 0, "ipv4/conf/%s/promote_secondaries": 1,
 			"ipv6/conf/%s/dad_transmits": 0} {
 			values[strings.Replace(name, "%s", which, 1)] = value
 		}
@@ -93,81 +102,69 @@ func (n *namespace) parameters() map[string]int {
 	return values
 }
 
-// makeLink connects a namespace to a bridge, and returns the device in the namespace.
-func (d *dataplane) makeLink(in *space, l *link, owner string, devices map[string]netlink.Link) (netlink.Link, error) {
-	inner, err := in.LinkByName(l.device)
-	if outer := devices[l.device]; outer != nil && err != nil { // leads to a namespace that was lost
-		if err := d.removeDevice(outer); err != nil {
-			return nil, err
-		}
-		delete(devices, l.device)
-	}
-	if devices[l.device] == nil {
-		made := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: l.device, MTU: l.mtu}, PeerName: l.device,
-			PeerNamespace: netlink.NsFd(int(in.ns)), PeerHardwareAddr: macBytes(l.mac), PeerMTU: uint32(l.mtu)}
-		if err := d.add(made, owner, devices); err != nil {
-			return nil, err
-		}
-		inner, err = in.LinkByName(l.device)
-	}
-	if err != nil {
-		return nil, err
-	}
-	if inner.Attrs().HardwareAddr.String() != l.mac {
-		if err := in.LinkSetHardwareAddr(inner, macBytes(l.mac)); err != nil {
-			return nil, err
-		}
-	}
-	outer := devices[l.device]
-	err = errors.Join(d.setMTU(outer, l.mtu), in.LinkSetMTU(inner, l.mtu),
-		d.join(outer, l.bridge, devices, portFlags{}), d.host.LinkSetUp(outer), syncAddresses(in, inner, l))
-	if err != nil {
-		return nil, err
-	}
-	// The kernel announces the addresses to the network when the device starts.
-	if err := in.LinkSetUp(inner); err != nil {
-		return nil, err
-	}
-	known := map[string]string{}
-	for a, mac := range l.neighbours { // order-free
-		known[a.String()] = mac
-	}
-	if l.announce {
-		if err := in.inside(func() error { return announce(inner) }); err != nil {
-			return nil, fmt.Errorf("announce %s: %w", l.mac, err)
-		}
-	}
-	return inner, syncNeighbours(in, inner, known)
-}
-
-// announce sends a frame to all, from which switches learn where the MAC address of a device is.
-// QEMU sends the same after a migration. The regular check repeats it, before switches forget.
-func announce(l netlink.Link) error {
-	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0)
+// makeLink connects a namespace to a bridge. l must have all its neighbours.
+func (d *dataplane) makeLink(in *space, l *link, namespace string) error {
+	inner, err := d.makeVeth(in, l, namespace)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = unix.Close(fd) }()
-	own := l.Attrs().HardwareAddr
-	frame := slices.Concat(macBytes("ff:ff:ff:ff:ff:ff"), own, []byte{etherRARP >> 8, etherRARP & 0xff, 0, 1, 8, 0, 6,
-		4, 0, 3},
-		own, make([]byte, 4), own, make([]byte, 4))
-	return unix.Sendto(fd, frame, 0, &unix.SockaddrLinklayer{Ifindex: l.Attrs().Index})
+	if inner.Attrs().HardwareAddr.String() != l.mac {
+		if err := in.LinkSetHardwareAddr(inner, macBytes(l.mac)); err != nil {
+			return err
+		}
+	}
+	outer := d.devices[l.device]
+	inner.Attrs().MTU = l.mtu
+	err = errors.Join(d.setMTU(outer, l.mtu), in.LinkSetMTU(inner, l.mtu), d.join(outer, l.bridge, portFlags{}),
+		d.host.LinkSetUp(outer), syncAddresses(in, inner, l), in.LinkSetUp(inner))
+	if err != nil {
+		return err
+	}
+	if frames := l.announcements(); len(frames) > 0 {
+		a := &announcement{namespace: namespace, index: inner.Attrs().Index, frames: frames}
+		if wasDown := inner.Attrs().Flags&net.FlagUp == 0; wasDown || d.announcements[l.device] != nil {
+			a.repeats = announceRepeats
+		}
+		d.announcements[l.device] = a
+	}
+	return syncNeighbours(in, inner, l.neighbours)
+}
+
+// makeVeth makes the pair of devices for a link, and returns the one in the namespace. It replaces a
+// pair that leads to another namespace or bridge.
+func (d *dataplane) makeVeth(in *space, l *link, namespace string) (netlink.Link, error) {
+	bridge := d.devices[l.bridge]
+	if bridge == nil {
+		return nil, fmt.Errorf("bridge %s does not exist", l.bridge)
+	}
+	if outer := d.devices[l.device]; outer != nil {
+		if inner, err := in.LinkByName(l.device); err == nil && outer.Attrs().MasterIndex == bridge.Attrs().Index {
+			return inner, nil
+		}
+		if err := d.removeDevice(outer); err != nil {
+			return nil, err
+		}
+	}
+	made := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: l.device, MTU: l.mtu}, PeerName: l.device,
+		PeerNamespace: netlink.NsFd(int(in.ns)), PeerHardwareAddr: macBytes(l.mac), PeerMTU: uint32(l.mtu)}
+	if err := d.add(made, namespace); err != nil {
+		return nil, err
+	}
+	return in.LinkByName(l.device)
 }
 
 // syncAddresses makes the addresses of a device those of the plan.
 func syncAddresses(in *space, l netlink.Link, plan *link) error {
-	old, err := in.AddrList(l, netlink.FAMILY_ALL)
+	old, err := dump(func() ([]netlink.Addr, error) { return in.AddrList(l, netlink.FAMILY_ALL) })
 	if err != nil {
 		return err
 	}
-	want := slices.DeleteFunc(slices.Clone(plan.addresses), func(p netip.Prefix) bool { return !supports(p.Addr()) })
+	want := slices.DeleteFunc(slices.Clone(plan.addresses), func(p netip.Prefix) bool {
+		return !supports(l, p.Addr())
+	})
 	var gone []netlink.Addr
 	for _, a := range old {
-		address, _ := netip.AddrFromSlice(a.IP)
-		bits, _ := a.Mask.Size()
-		prefix := netip.PrefixFrom(address.Unmap(), bits)
-		if i := slices.Index(want, prefix); i >= 0 {
+		if i := slices.Index(want, prefixOf(a.IPNet)); i >= 0 {
 			want = slices.Delete(want, i, i+1)
 		} else {
 			gone = append(gone, a)
@@ -203,10 +200,9 @@ func (d *dataplane) removeNamespaces(p *plan) error {
 	for _, e := range entries {
 		name := e.Name()
 		if !strings.HasPrefix(name, serviceNamespace) && !strings.HasPrefix(name, routerNamespace) ||
-			slices.ContainsFunc(p.namespaces, func(n namespace) bool { return n.name == name }) {
+			p.namespace(name) != nil {
 			continue
 		}
-		delete(d.namespaces, name)
 		errs = append(errs, removeNamespace(d.namespacePath(name)))
 	}
 	return errors.Join(errs...)
@@ -216,7 +212,7 @@ func (d *dataplane) removeNamespaces(p *plan) error {
 func (d *dataplane) removeServices(p *plan) error {
 	var errs []error
 	for _, id := range slices.Sorted(maps.Keys(d.served)) {
-		if !p.has(serviceNamespace + string(id)) {
+		if p.namespace(serviceNamespace+string(id)) == nil {
 			errs = append(errs, d.cfg.Services.Remove(id))
 			delete(d.served, id)
 		}
@@ -224,32 +220,19 @@ func (d *dataplane) removeServices(p *plan) error {
 	return errors.Join(errs...)
 }
 
-// serve tells the services about the networks that changed.
-func (d *dataplane) serve(p *plan) error {
+// serve passes the networks that changed since old, which may be nil, to their services.
+func (d *dataplane) serve(old, p *plan, failed failures) {
 	if d.cfg.Services == nil {
-		return nil
+		return
 	}
-	var errs []error
 	for i := range p.segments {
-		s := &p.segments[i]
-		name := serviceNamespace + string(s.network.ID)
-		next := served{*s.network, s.routers}
-		if _, made := d.namespaces[name]; !made || reflect.DeepEqual(d.served[s.network.ID], next) {
+		s, id := &p.segments[i], p.segments[i].network.ID
+		name := serviceNamespace + string(id)
+		if p.namespace(name) == nil || failed[name] != nil || reflect.DeepEqual(old.segment(id), s) {
 			continue
 		}
-		err := d.cfg.Services.Update(d.namespacePath(name), deviceName(servicePrefix, s.network.ID), s.network,
-			s.routers)
-		if err != nil {
-			errs = append(errs, fmt.Errorf("services of network %s: %w", s.network.ID, err))
-			delete(d.served, s.network.ID)
-			continue
-		}
-		d.served[s.network.ID] = next
+		d.served[id] = true
+		failed.add(name, d.cfg.Services.Update(d.namespacePath(name), deviceName(servicePrefix, id),
+			p.view.Network(id), s.routers))
 	}
-	return errors.Join(errs...)
-}
-
-// has reports whether the plan has a namespace.
-func (p *plan) has(name string) bool {
-	return slices.ContainsFunc(p.namespaces, func(n namespace) bool { return n.name == name })
 }

@@ -1,5 +1,10 @@
 package network
 
+import (
+	"bytes"
+	"net"
+)
+
 // Devices are named after the first 11 characters of the id that they belong to. Their names have
 // at most 15 characters, which is the limit of the kernel.
 const (
@@ -30,3 +35,11 @@ const (
 	serviceNamespace = "kn-network-"
 	routerNamespace  = "kn-router-"
 )
+
+func macBytes(mac string) []byte {
+	hw, err := net.ParseMAC(mac)
+	if err != nil || len(hw) != 6 { // the servers check it; this value matches no source
+		return bytes.Repeat([]byte{0xff}, 6)
+	}
+	return hw
+}

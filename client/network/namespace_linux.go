@@ -42,6 +42,29 @@ func (s *space) close() {
 	_ = s.ns.Close()
 }
 
+// links returns the devices of the namespace by name.
+func (s *space) links() (map[string]netlink.Link, error) {
+	all, err := dump(s.LinkList)
+	if err != nil {
+		return nil, fmt.Errorf("list network devices: %w", err)
+	}
+	byName := make(map[string]netlink.Link, len(all))
+	for _, l := range all {
+		byName[l.Attrs().Name] = l
+	}
+	return byName, nil
+}
+
+// dump reads a table of the kernel, and starts again if the table changed meanwhile.
+func dump[T any](list func() ([]T, error)) (all []T, err error) {
+	for range 10 {
+		if all, err = list(); !errors.Is(err, netlink.ErrDumpInterrupted) {
+			break
+		}
+	}
+	return all, err
+}
+
 // inside runs f in the namespace. Files below /proc/sys/net and new sockets and tap devices belong
 // to it.
 func (s *space) inside(f func() error) error {

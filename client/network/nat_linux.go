@@ -1,6 +1,7 @@
 package network
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -15,22 +16,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// cutTranslations ends the connections of addresses whose translation changed. The kernel would
-// translate their packets as before.
-func cutTranslations(ns netns.NsHandle, old, next *nat) error {
-	changed := map[netip.Addr]bool{}
-	for _, pair := range [][2]*nat{{old, next}, {next, old}} {
-		for floating, fixed := range pair[0].floating { // order-free
-			if pair[1].floating[floating] != fixed {
-				changed[floating], changed[fixed] = true, true
-			}
-		}
-	}
-	if old.external.IsValid() && old.external != next.external {
-		changed[old.external] = true
-	}
-	if len(changed) == 0 {
-		return nil
+// cutTranslations ends the connections that the router would now translate differently. The kernel
+// would translate their packets as before.
+func cutTranslations(ns netns.NsHandle, n *nat) error {
+	floatingOf := map[netip.Addr]netip.Addr{}
+	for floating, fixed := range n.floating { // order-free
+		floatingOf[fixed] = floating
 	}
 	c, err := conntrack.Dial(&netlink.Config{NetNS: int(ns)})
 	if err != nil {
@@ -43,8 +34,7 @@ func cutTranslations(ns netns.NsHandle, old, next *nat) error {
 	}
 	for i := range flows {
 		f := &flows[i]
-		if !changed[f.TupleOrig.IP.SourceAddress] && !changed[f.TupleOrig.IP.DestinationAddress] &&
-			!changed[f.TupleReply.IP.SourceAddress] && !changed[f.TupleReply.IP.DestinationAddress] {
+		if n.agrees(f, floatingOf[f.TupleOrig.IP.SourceAddress]) {
 			continue
 		}
 		err := c.Delete(conntrack.Flow{TupleOrig: f.TupleOrig, TupleReply: f.TupleReply})
@@ -53,6 +43,26 @@ func cutTranslations(ns netns.NsHandle, old, next *nat) error {
 		}
 	}
 	return nil
+}
+
+// agrees reports whether a connection is translated as a new one would be. floating is the floating
+// IP of its source, if that has one.
+func (n *nat) agrees(f *conntrack.Flow, floating netip.Addr) bool {
+	from, to := f.TupleOrig.IP.SourceAddress, f.TupleOrig.IP.DestinationAddress
+	seenFrom, sentTo := f.TupleReply.IP.DestinationAddress, f.TupleReply.IP.SourceAddress
+	inside := func(a netip.Addr) bool {
+		return slices.ContainsFunc(n.inside, func(p netip.Prefix) bool { return p.Contains(a) })
+	}
+	source := cmp.Or(floating, n.external)
+	switch {
+	case sentTo != cmp.Or(n.floating[to], to):
+		return false
+	case seenFrom == from:
+		return !source.IsValid() || !inside(from) || inside(to)
+	case source.IsValid():
+		return seenFrom == source
+	}
+	return inside(seenFrom) // to a floating IP from inside, with the router's own address
 }
 
 // statusDestinationNAT is the conntrack status of connections whose destination was translated.
@@ -66,25 +76,26 @@ func changeNAT(ns netns.NsHandle, n *nat) error {
 		return err
 	}
 	if len(n.floating) == 0 && !n.external.IsValid() {
-		return deleteTables(c)
+		return deleteTables(c, tableName)
 	}
 	table := &nftables.Table{Name: tableName, Family: nftables.TableFamilyIPv4}
 	c.AddTable(table)
 	c.DelTable(table)
 	c.AddTable(table)
-	toFixed := &nftables.Set{Table: table, ID: 1, Name: "fixed", IsMap: true, KeyType: nftables.TypeIPAddr,
+	toFixed := &nftables.Set{Table: table, Name: "fixed", IsMap: true, KeyType: nftables.TypeIPAddr,
 		DataType: nftables.TypeIPAddr}
-	toFloating := &nftables.Set{Table: table, ID: 2, Name: "floating", IsMap: true, KeyType: nftables.TypeIPAddr,
+	toFloating := &nftables.Set{Table: table, Name: "floating", IsMap: true, KeyType: nftables.TypeIPAddr,
 		DataType: nftables.TypeIPAddr}
 	var fixed, floating []nftables.SetElement
 	for _, a := range slices.SortedFunc(maps.Keys(n.floating), netip.Addr.Compare) {
 		fixed = append(fixed, nftables.SetElement{Key: a.AsSlice(), Val: n.floating[a].AsSlice()})
 		floating = append(floating, nftables.SetElement{Key: n.floating[a].AsSlice(), Val: a.AsSlice()})
 	}
-	if err := c.AddSet(toFixed, fixed); err != nil {
-		return err
-	}
-	if err := c.AddSet(toFloating, floating); err != nil {
+	t := transaction{Conn: c}
+	t.addSet(toFixed)
+	t.addSet(toFloating)
+	err = errors.Join(t.changeElements(toFixed, nil, fixed), t.changeElements(toFloating, nil, floating))
+	if err != nil {
 		return err
 	}
 	chain := func(name string, hook *nftables.ChainHook, priority *nftables.ChainPriority, rules [][]expr.Any) {

@@ -1,18 +1,67 @@
 package network
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
+	"sort"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// plan is what a host has to build for a view.
+// plan is what a host has to build for a view. Those of planChange leave out most ports.
 type plan struct {
-	segments   []segment
-	namespaces []namespace
+	view       *networks.HostView // with all ports
+	segments   []segment          // sorted by network id
+	namespaces []namespace        // sorted by name
 	filters    ruleset
+	fences     []fence
+}
+
+// segment returns the segment of a network, or nil. p may be nil.
+func (p *plan) segment(id structs.NetworkID) *segment {
+	if p == nil {
+		return nil
+	}
+	i, found := sort.Find(len(p.segments), func(i int) int { return cmp.Compare(id, p.segments[i].network.ID) })
+	if !found {
+		return nil
+	}
+	return &p.segments[i]
+}
+
+// namespace returns the namespace with a name, or nil. p may be nil.
+func (p *plan) namespace(name string) *namespace {
+	if p == nil {
+		return nil
+	}
+	i, found := sort.Find(len(p.namespaces), func(i int) int { return cmp.Compare(name, p.namespaces[i].name) })
+	if !found {
+		return nil
+	}
+	return &p.namespaces[i]
+}
+
+// devices returns the names of the plan's devices in the host's namespace.
+func (p *plan) devices() map[string]bool {
+	names := map[string]bool{}
+	for i := range p.segments {
+		s := &p.segments[i]
+		names[s.bridge], names[s.uplink.device] = true, true
+		if s.uplink.kind == networks.TypeFlat {
+			names[deviceName(physicalPrefix, s.network.ID)] = true
+		}
+		for _, t := range s.taps {
+			names[t.device] = true
+		}
+	}
+	for i := range p.namespaces {
+		for _, l := range p.namespaces[i].links {
+			names[l.device] = true
+		}
+	}
+	return names
 }
 
 // segment is a network on this host: a bridge and its ports.
@@ -23,6 +72,8 @@ type segment struct {
 	mtu     int
 	uplink  uplink
 	taps    []tap
+	// peers are the hosts behind a VXLAN uplink that receive copies of flooded frames.
+	peers []netip.Addr
 	// forwarding has the port of the bridge for each known MAC address.
 	forwarding map[string]hop
 	// neighbours has the MAC address for each known IP address. The bridge answers requests for
@@ -37,16 +88,20 @@ type uplink struct {
 	id       int        // VXLAN network identifier or VLAN tag
 	tunnel   netip.Addr // address of this host, of a VXLAN uplink
 	physical string     // the host's bridge, of a flat or VLAN uplink
-	// peers receive copies of broadcast and multicast frames, and with flood of frames to unknown
-	// MAC addresses.
-	peers []netip.Addr
-	flood bool
+	flood    bool       // frames to unknown MAC addresses go to the other hosts
+}
+
+// sameBridge reports whether the bridge and the uplink are as in old, which may be nil.
+func (s *segment) sameBridge(old *segment) bool {
+	return old != nil && old.mtu == s.mtu && old.uplink == s.uplink
 }
 
 // tap is the device that connects an instance.
 type tap struct {
 	device string
 	port   structs.PortID
+	bridge string
+	mtu    int
 	flood  bool // the instance may use further MAC addresses
 }
 
@@ -63,6 +118,7 @@ type planner struct {
 	view     *networks.HostView
 	segments map[structs.NetworkID]*segment
 	spaces   []namespace
+	fences   []fence
 }
 
 func newPlan(view *networks.HostView, cfg *Config) *plan {
@@ -79,7 +135,8 @@ func newPlan(view *networks.HostView, cfg *Config) *plan {
 			b.addRouter(&view.Routers[i])
 		}
 	}
-	p := &plan{namespaces: b.spaces, filters: newRuleset(view)}
+	slices.SortFunc(b.spaces, func(a, b namespace) int { return cmp.Compare(a.name, b.name) })
+	p := &plan{view: view, namespaces: b.spaces, filters: newRuleset(view), fences: b.fences}
 	for i := range view.Networks {
 		p.segments = append(p.segments, *b.segments[view.Networks[i].ID])
 	}
@@ -89,10 +146,11 @@ func newPlan(view *networks.HostView, cfg *Config) *plan {
 // newSegment plans the bridge of a network with its taps and the ports on other hosts.
 func (b *planner) newSegment(n *networks.HostNetwork) *segment {
 	s := &segment{network: n, bridge: deviceName(bridgePrefix, n.ID), mtu: n.MTU, uplink: b.newUplink(n),
-		forwarding: map[string]hop{}, neighbours: map[netip.Addr]string{}}
+		peers: n.Peers, forwarding: map[string]hop{}, neighbours: map[netip.Addr]string{}}
 	for i := range n.Ports {
 		p := &n.Ports[i]
-		s.taps = append(s.taps, tap{device: p.Device(), port: p.ID, flood: p.NoSecurity || hasOtherMAC(p)})
+		s.taps = append(s.taps, tap{device: p.Device(), port: p.ID, bridge: s.bridge, mtu: s.mtu,
+			flood: p.NoSecurity || hasOtherMAC(p)})
 		if p.Inactive {
 			continue // its MAC address is on another host
 		}
@@ -123,7 +181,7 @@ func (b *planner) newUplink(n *networks.HostNetwork) uplink {
 	u := uplink{kind: n.Type, id: n.SegmentationID, physical: b.cfg.BridgeMappings[n.PhysicalNetwork]}
 	switch n.Type {
 	case networks.TypeVXLAN:
-		u.device, u.tunnel, u.peers, u.flood = deviceName(vxlanPrefix, n.ID), b.cfg.Tunnel, n.Peers, n.FloodNeighbours
+		u.device, u.tunnel, u.flood = deviceName(vxlanPrefix, n.ID), b.cfg.Tunnel, n.FloodNeighbours
 	case networks.TypeVLAN:
 		u.device, u.flood = deviceName(vlanPrefix, n.ID), true
 	case networks.TypeFlat:

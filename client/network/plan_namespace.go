@@ -29,6 +29,13 @@ type link struct {
 	neighbours map[netip.Addr]string // MAC addresses that are known without asking
 	noRoute    bool                  // leaves the routes of the addresses to namespace.routes
 	announce   bool                  // tells switches regularly where the MAC address is
+	generation uint64                // of external addresses, see fence; 0 for others
+}
+
+// sameDevice reports whether the link differs from old, which may be nil, in its neighbours at most.
+func (l *link) sameDevice(old *link) bool {
+	return old != nil && old.bridge == l.bridge && old.mac == l.mac && old.mtu == l.mtu &&
+		slices.Equal(old.addresses, l.addresses) && old.announce == l.announce && old.generation == l.generation
 }
 
 // route sends packets to a next hop, or directly to a device if via is invalid.

@@ -111,6 +111,9 @@ func (b *planner) neighboursOf(n *networks.HostNetwork, i *networks.RouterInterf
 		}
 	}
 	for _, p := range n.Ports {
+		if p.Inactive {
+			continue // it is among the remote ports
+		}
 		for _, ip := range p.FixedIPs {
 			add(ip.Address, p.MAC)
 		}
@@ -214,8 +217,8 @@ func (b *planner) answerGateway(r *networks.HostRouter) {
 	for _, i := range r.Interfaces {
 		s := b.segments[i.NetworkID]
 		if s != nil && s.uplink.flood && s.uplink.kind == networks.TypeVXLAN &&
-			!slices.Contains(s.uplink.peers, r.External.Tunnel) {
-			s.uplink.peers = append(slices.Clone(s.uplink.peers), r.External.Tunnel)
+			!slices.Contains(s.peers, r.External.Tunnel) {
+			s.peers = append(slices.Clone(s.peers), r.External.Tunnel)
 		}
 	}
 }
@@ -230,9 +233,10 @@ func (b *planner) addGateway(space *namespace, r *networks.HostRouter) {
 	e := r.External
 	s := b.segments[e.NetworkID]
 	l := link{device: deviceName(gatewayPrefix, e.PortID), bridge: s.bridge, mac: e.MAC, mtu: s.mtu,
-		addresses: withLinkLocal(e.Addresses, e.MAC), noRoute: true}
+		addresses: withLinkLocal(e.Addresses, e.MAC), noRoute: true, generation: e.Generation}
 	s.forwarding[e.MAC] = hop{device: l.device}
 	for _, a := range e.Addresses {
+		b.addFence(s, a.Addr(), e.Generation, e.MAC, transitMAC(r.ID))
 		if a.Addr().Is4() && e.SNAT && !space.nat.external.IsValid() {
 			space.nat.external = a.Addr()
 		}
@@ -266,7 +270,8 @@ func (b *planner) addFloatingIPs(space *namespace, r *networks.HostRouter) {
 	space.nat.floating = map[netip.Addr]netip.Addr{}
 	for _, f := range r.FloatingIPs {
 		l := link{device: deviceName(floatingPrefix, f.ID), bridge: s.bridge, mac: f.MAC, mtu: s.mtu,
-			addresses: []netip.Prefix{host(f.Address)}, noRoute: true}
+			addresses: []netip.Prefix{host(f.Address)}, noRoute: true, generation: f.Generation}
+		b.addFence(s, f.Address, f.Generation, f.MAC)
 		table := tableOf(f.ID)
 		s.forwarding[f.MAC] = hop{device: l.device}
 		space.links = append(space.links, l)
@@ -279,7 +284,19 @@ func (b *planner) addFloatingIPs(space *namespace, r *networks.HostRouter) {
 // addExtraRoutes adds the routes that users gave to the router. Those with a next hop on the
 // external network work on the gateway host, to which the other hosts send such packets.
 func (b *planner) addExtraRoutes(space *namespace, r *networks.HostRouter) {
+	// A second route to a destination would replace the first one, or that of a connected subnet.
+	routed := map[netip.Prefix]bool{}
+	for _, i := range r.Interfaces {
+		for _, a := range i.Addresses {
+			routed[a.Masked()] = true
+		}
+	}
 	for _, extra := range r.Routes {
+		to := extra.Destination.Masked()
+		if routed[to] {
+			continue
+		}
+		routed[to] = true
 		for _, l := range space.links {
 			table := mainTable
 			if l.noRoute {
@@ -288,8 +305,10 @@ func (b *planner) addExtraRoutes(space *namespace, r *networks.HostRouter) {
 			if slices.ContainsFunc(l.addresses, func(p netip.Prefix) bool {
 				return p.Bits() < p.Addr().BitLen() && p.Masked().Contains(extra.NextHop)
 			}) {
-				space.routes = append(space.routes, route{destination: extra.Destination.Masked(), via: extra.NextHop,
-					device: l.device, table: table})
+				space.routes = slices.DeleteFunc(space.routes, func(o route) bool {
+					return o.destination == to && o.table == table // the default route of the external subnet
+				})
+				space.routes = append(space.routes, route{to, extra.NextHop, l.device, table})
 				break
 			}
 		}

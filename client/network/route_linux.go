@@ -1,6 +1,7 @@
 package network
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -26,18 +27,16 @@ func prefixOf(n *net.IPNet) netip.Prefix {
 	return netip.PrefixFrom(a.Unmap(), bits)
 }
 
-// syncRoutes makes the routes and policies of a namespace those of the plan. devices has the links
-// in the namespace.
-func syncRoutes(in *space, n *namespace, devices map[string]netlink.Link) error {
-	for _, family := range families() {
-		if err := syncFamilyRoutes(in, n, devices, family); err != nil {
-			return err
-		}
-		if err := syncPolicies(in, n, family); err != nil {
-			return err
-		}
+// syncRoutes makes the routes and policies of a namespace those of the plan.
+func syncRoutes(in *space, n *namespace) error {
+	devices, err := in.links()
+	if err != nil {
+		return err
 	}
-	return nil
+	for _, family := range families() {
+		err = errors.Join(err, syncFamilyRoutes(in, n, devices, family), syncPolicies(in, n, family))
+	}
+	return err
 }
 
 func syncFamilyRoutes(in *space, n *namespace, devices map[string]netlink.Link, family int) error {
@@ -52,7 +51,8 @@ func syncFamilyRoutes(in *space, n *namespace, devices map[string]netlink.Link, 
 	}
 	var want []route
 	for _, r := range n.routes {
-		if r.destination.Addr().Is4() == (family == netlink.FAMILY_V4) {
+		l, to := devices[r.device], r.destination.Addr()
+		if l != nil && supports(l, to) && to.Is4() == (family == netlink.FAMILY_V4) {
 			want = append(want, r)
 		}
 	}
@@ -79,11 +79,11 @@ func syncFamilyRoutes(in *space, n *namespace, devices map[string]netlink.Link, 
 		if r.via.IsValid() {
 			added.Scope, added.Gw, added.Flags = netlink.SCOPE_UNIVERSE, r.via.AsSlice(), int(netlink.FLAG_ONLINK)
 		}
-		if err := in.RouteReplace(added); err != nil {
-			return fmt.Errorf("add route to %s by %s: %w", r.destination, r.device, err)
+		if failure := in.RouteReplace(added); failure != nil {
+			err = errors.Join(err, fmt.Errorf("add route to %s by %s: %w", r.destination, r.device, failure))
 		}
 	}
-	return nil
+	return err
 }
 
 // syncPolicies replaces the policies with the agent's priorities.

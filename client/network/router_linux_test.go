@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net"
 	"net/netip"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/kilonova-cloud/kilonova/client/network/nsthread"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -168,6 +170,11 @@ func TestFloatingIPs(t *testing.T) {
 	three.reaches(l, fa.Address) // on the same host, without a floating IP
 	three.reaches(l, fb.Address)
 
+	// A check keeps the connections that a router translates.
+	hairpin := one.connect(l, fa.Address, 80)
+	require.NoError(t, l.hosts[0].agent.Check())
+	require.Contains(t, l.hosts[0].connections(fa.RouterID), hairpin.LocalAddr().String())
+
 	two.serve(81)
 	connection := w.connect(l, fb.Address, 81)
 	f := *fb
@@ -178,6 +185,19 @@ func TestFloatingIPs(t *testing.T) {
 	four.serve(82)
 	w.connect(l, fb.Address, 82)
 	require.False(t, echoes(connection, 500*time.Millisecond), "the old connection ends")
+}
+
+// connections returns the sources of the connections that a router knows.
+func (h *labHost) connections(router structs.RouterID) (sources []string) {
+	path := filepath.Join(h.cfg.NamespaceDir, routerNamespace+string(router))
+	require.NoError(h.lab.t, nsthread.Inside(path, func() error {
+		flows, err := netlink.ConntrackTableList(netlink.ConntrackTable, unix.AF_INET)
+		for _, f := range flows {
+			sources = append(sources, netip.AddrPortFrom(addressOf(f.Forward.SrcIP), f.Forward.SrcPort).String())
+		}
+		return err
+	}))
+	return sources
 }
 
 // TestVirtualAddress lets an instance take an address that the servers do not know to be its own,

@@ -1,7 +1,6 @@
 package network
 
 import (
-	"bytes"
 	"encoding/binary"
 	"net"
 	"net/netip"
@@ -20,7 +19,7 @@ const (
 	markBits        = markEstablished | markInvalid
 )
 
-// Marks of connections, see cutConnections.
+// Marks of connections, see markConnection.
 const (
 	connectionAllowed = 1
 	connectionCut     = 2
@@ -156,14 +155,6 @@ func within(header expr.PayloadBase, offset uint32, p netip.Prefix) []expr.Any {
 		return equal(header, offset, value)
 	}
 	return masked(header, offset, net.CIDRMask(p.Bits(), len(value)*8), value)
-}
-
-func macBytes(mac string) []byte {
-	hw, err := net.ParseMAC(mac)
-	if err != nil || len(hw) != 6 { // the servers check it; this value matches no source
-		return bytes.Repeat([]byte{0xff}, 6)
-	}
-	return hw
 }
 
 func native(v uint32) []byte { return binary.NativeEndian.AppendUint32(nil, v) }

@@ -125,7 +125,7 @@ func TestServices(t *testing.T) {
 	for _, s := range served {
 		require.Empty(t, s.requests, "requests stay on their host")
 	}
-	require.NoError(t, l.hosts[0].agent.Apply(t.Context(), &networks.HostView{}))
+	require.NoError(t, l.hosts[0].agent.Apply(&networks.HostView{}))
 	require.Empty(t, served[l.hosts[0]].open)
 	served[l.hosts[0]].done.Wait()
 }

@@ -3,6 +3,9 @@ package network
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
+	"fmt"
+	"net"
 	"net/netip"
 	"testing"
 	"time"
@@ -154,5 +157,37 @@ func TestOverlappingNetworks(t *testing.T) {
 			return pairs[i][0].received(func(f []byte) bool { return bytes.Contains(f, token) })
 		}, "packet in network %d", i)
 		require.False(t, pairs[1-i][0].received(func(f []byte) bool { return bytes.Contains(f, token) }))
+	}
+}
+
+// TestForgedTunnelPackets lets an instance send VXLAN packets for another network to a host, through
+// its router. They must not arrive. The same packets from a host of that network do.
+func TestForgedTunnelPackets(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 2)
+	own, foreign := l.network(networks.Network{}, "10.0.0.0/24"), l.network(networks.Network{}, "10.0.1.0/24")
+	l.gatewayHost(l.router(l.external(), own), l.hosts[0])
+	a, b := l.port(l.hosts[0], own, nil), l.port(l.hosts[1], foreign, func(p *networks.Port) { p.NoSecurity = true })
+	l.port(l.hosts[0], foreign, nil)
+	l.apply()
+	attacker, victim, target := l.hosts[0].boot(a), l.hosts[1].boot(b), l.hosts[1].tunnel
+	identifier := uint32(networks.GetNetwork(l.read(), foreign).SegmentationID)
+	arrives := func(from *space, reserved byte, text string) bool {
+		header := binary.BigEndian.AppendUint32([]byte{8, 0, 0, reserved}, identifier<<8)
+		inner := frame{b.MAC, a.MAC, etherIPv4, datagram(attacker.address, victim.address, 1, 1, []byte(text))}
+		require.NoError(t, from.inside(func() error {
+			c, err := net.Dial("udp", netip.AddrPortFrom(target, vxlanPort).String())
+			if err != nil {
+				return err
+			}
+			_, err = c.Write(append(header, inner.bytes()...))
+			return errors.Join(err, c.Close())
+		}))
+		from.reaches(l, target) // by now the host has the packet
+		return victim.received(func(f []byte) bool { return bytes.Contains(f, []byte(text)) })
+	}
+	for i := range 4 {
+		require.False(t, arrives(attacker.space, byte(i%2), "forged"))
+		eventually(t, func() bool { return arrives(l.hosts[0].space, 0, fmt.Sprint("genuine", i)) }, "from a peer")
 	}
 }

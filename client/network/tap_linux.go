@@ -3,31 +3,47 @@ package network
 import (
 	"errors"
 	"fmt"
+	"net"
 
-	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )
 
-// makeTaps makes the tap devices of a network and joins them to the bridge. They stay down until
-// connectSegment.
-func (d *dataplane) makeTaps(s *segment, devices map[string]netlink.Link) error {
-	for _, t := range s.taps {
-		if devices[t.device] == nil {
-			err := d.host.inside(func() error {
-				return makeTap(t.device, d.cfg.TapUser, d.cfg.TapGroup, func() error {
-					return d.adopt(t.device, "port "+string(t.port), devices)
-				})
-			})
-			if err != nil {
-				return err
-			}
+// makeTaps makes the tap devices of a network that are not in old, which may be nil, and joins them
+// to the bridge. It returns them for startTaps.
+func (d *dataplane) makeTaps(old, s *segment, failed failures) (made []tap) {
+	known := map[tap]bool{}
+	if old != nil {
+		for _, t := range old.taps {
+			known[t] = true
 		}
-		l := devices[t.device]
-		if err := errors.Join(d.setMTU(l, s.mtu), d.join(l, s.bridge, devices, portFlags{flood: t.flood})); err != nil {
+	}
+	for _, t := range s.taps {
+		if !known[t] && !failed.add(t.device, d.joinTap(t)) {
+			made = append(made, t)
+		}
+	}
+	return made
+}
+
+func (d *dataplane) joinTap(t tap) error {
+	if d.devices[t.device] == nil {
+		mark := func() error { return d.adopt(t.device, "port "+string(t.port)) }
+		err := d.host.inside(func() error { return makeTap(t.device, d.cfg.TapUser, d.cfg.TapGroup, mark) })
+		if err != nil {
 			return err
 		}
 	}
-	return nil
+	l := d.devices[t.device]
+	return errors.Join(d.setMTU(l, t.mtu), d.join(l, t.bridge, portFlags{flood: t.flood}))
+}
+
+// startTaps lets frames pass the taps whose network is complete.
+func (d *dataplane) startTaps(taps []tap, failed failures) {
+	for _, t := range taps {
+		if l := d.devices[t.device]; failed[t.bridge] == nil && l.Attrs().Flags&net.FlagUp == 0 {
+			failed.add(t.device, d.host.LinkSetUp(l))
+		}
+	}
 }
 
 // makeTap makes a tap device that stays when nobody has it open. Root may always open it, others

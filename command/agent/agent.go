@@ -153,7 +153,7 @@ func (a *agent) start(ctx context.Context) error {
 	}
 	if a.network != nil {
 		// A host that reboots has its networks back before it reaches a server.
-		if err := a.network.Restore(ctx); err != nil {
+		if err := a.network.Restore(); err != nil {
 			a.logger.Warn("the networks of the last run are not complete", "error", err)
 		}
 	}

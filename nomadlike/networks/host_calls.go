@@ -23,4 +23,6 @@ type PortWiring struct {
 	MTU        int    `codec:"mtu,omitempty"`
 	// Failed says why the port is not connected; "" if it is.
 	Failed string `codec:"f,omitempty"`
+	// Incomplete says which services or routers of the port's network the host could not build.
+	Incomplete string `codec:"inc,omitempty"`
 }

@@ -125,6 +125,8 @@ type RouterExternal struct {
 	// ports without a floating IP. The other hosts send such packets to Tunnel.
 	Here   bool       `codec:"here,omitempty"`
 	Tunnel netip.Addr `codec:"tun,omitempty"`
+	// Generation is set with Here. It is higher than that of every host that had the addresses before.
+	Generation uint64 `codec:"gen,omitempty"`
 	// Reachable is set if this host is connected to the external network.
 	Reachable bool `codec:"re,omitempty"`
 }
@@ -135,6 +137,8 @@ type HostFloatingIP struct {
 	Address netip.Addr           `codec:"a"`
 	MAC     string               `codec:"m"` // for the external network
 	FixedIP netip.Addr           `codec:"f"`
+	// Generation is higher than that of every host that had the address before.
+	Generation uint64 `codec:"gen,omitempty"`
 }
 
 // ViewOf returns what the network agent of a host has to build.
@@ -354,30 +358,32 @@ func (b *viewBuilder) router(v *Router) HostRouter {
 			h.External.NextHops = append(h.External.NextHops, s.Gateway)
 		}
 	}
-	if a := GetAgent(b.r, v.GatewayHostID); a != nil && !h.External.Here {
+	if h.External.Here {
+		h.External.Generation = max(v.ModifyIndex, gateway.ModifyIndex)
+	} else if a := GetAgent(b.r, v.GatewayHostID); a != nil {
 		h.External.Tunnel = a.Tunnel
 	}
 	for f := range routerFloatingIPs(b.r, v.ID) {
-		if b.translates(v, f) {
-			h.FloatingIPs = append(h.FloatingIPs, HostFloatingIP{
-				f.ID, f.Address, GetPort(b.r, floatingPortID(f.ID)).MAC,
-				f.FixedIP})
+		host, generation := floatingHost(b.r, v, f)
+		if p := GetPort(b.r, floatingPortID(f.ID)); host == b.host && p != nil {
+			h.FloatingIPs = append(h.FloatingIPs, HostFloatingIP{f.ID, f.Address, p.MAC, f.FixedIP, generation})
 		}
 	}
 	return h
 }
 
-// translates reports whether this host translates a floating IP: the host of the port, if it is
-// connected to the external network, otherwise the gateway host of the router.
-func (b *viewBuilder) translates(v *Router, f *FloatingIP) bool {
-	p := GetPort(b.r, f.PortID)
+// floatingHost returns the host that translates a floating IP: the host of the port, if it is
+// connected to the external network, otherwise the gateway host of the router. generation is the
+// newest log index of the records that decide this.
+func floatingHost(r state.Reader, v *Router, f *FloatingIP) (host structs.HostID, generation uint64) {
+	p := GetPort(r, f.PortID)
 	if p == nil {
-		return false
+		return "", 0
 	}
-	if a := GetAgent(b.r, p.Binding.HostID); a != nil && a.Refuses(GetNetwork(b.r, f.NetworkID)) == "" {
-		return p.Binding.HostID == b.host
+	if a := GetAgent(r, p.Binding.HostID); p.Binding.Bound() && a != nil && a.Carries(GetNetwork(r, f.NetworkID)) {
+		return p.Binding.HostID, max(f.ModifyIndex, p.ModifyIndex)
 	}
-	return v.GatewayHostID == b.host
+	return v.GatewayHostID, max(f.ModifyIndex, p.ModifyIndex, v.ModifyIndex)
 }
 
 // prefixes returns the addresses of a port with the prefix length of their subnets.

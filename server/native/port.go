@@ -95,8 +95,8 @@ func (v *portView) explainNoHost(st state.Reader, p *networks.Port) {
 	switch {
 	case p.DeviceOwner == networks.OwnerRouterGateway:
 		if r := networks.GetRouter(st, structs.RouterID(p.DeviceID)); r != nil && r.GatewayHostID == "" {
-			v.problem("no host can be the gateway of router "+p.DeviceID, "start a host that is connected to the "+
-				"external network; `kilonova host status HOST` shows the physical networks of a host")
+			v.problem("no host can be the gateway of router "+p.DeviceID, "start a host that is connected to all "+
+				"its networks; `kilonova host status HOST` shows the physical networks of a host")
 		}
 	case p.ServesDevice() || p.DeviceOwner == networks.OwnerDHCP:
 	case p.DeviceID == "":
@@ -149,5 +149,9 @@ func (v *portView) addBinding(ctx context.Context, core nomadlike.Core, st state
 			"for errors in the log of its agent")
 	default:
 		here.Connected = true
+	}
+	if w.Incomplete != "" {
+		v.problem(host.Name+" cannot build a router or the services of the network: "+w.Incomplete,
+			"the host tries again every few seconds; check the routes of the router and the log of the agent")
 	}
 }

@@ -93,7 +93,7 @@ func (v *server) replace(n *network) {
 func (v *server) logInvalidOptions(old, n *network) {
 	for i := range n.Ports {
 		p := &n.Ports[i]
-		if old != nil {
+		if old != nil && len(p.DHCPOptions) > 0 {
 			if before := old.port(p.MAC); before != nil && reflect.DeepEqual(before.DHCPOptions, p.DHCPOptions) {
 				continue
 			}

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -71,7 +72,7 @@ func newLab(t *testing.T) *lab {
 		testtool.Missing(t, why)
 	}
 	t.Cleanup(func() {
-		l.build(func() error { return l.agent.Apply(context.Background(), &networks.HostView{}) })
+		l.build(func() error { return l.agent.Apply(&networks.HostView{}) })
 		l.agent.Close()
 		require.Empty(t, l.service.servers, "the agent removes its networks")
 	})
@@ -90,7 +91,7 @@ func (l *lab) path(name string) string { return filepath.Join(l.dir, name) }
 func (l *lab) apply() {
 	l.t.Helper()
 	view := l.view
-	l.build(func() error { return l.agent.Apply(l.t.Context(), &view) })
+	l.build(func() error { return l.agent.Apply(&view) })
 }
 
 // building lets one agent at a time load filters: package nftables has a global counter.
@@ -262,8 +263,7 @@ func TestUDHCPC(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	guest := l.boot(&l.view.Networks[0].Ports[0])
-	script := filepath.Join(l.dir, "script")
-	require.NoError(t, os.WriteFile(script, []byte("#!/bin/sh\n[ \"$1\" = bound ] && set || true\n"), 0o700))
+	script := l.script("#!/bin/sh\n[ \"$1\" = bound ] && set || true\n")
 	out := run(t, guest, "busybox", "udhcpc", "-f", "-n", "-q", "-i", "eth0", "-s", script, "-O", "121", "-O", "mtu",
 		"-O", "domain", "-O", "hostname")
 	for _, want := range []string{"ip='10.0.0.11'", "subnet='255.255.255.0'", "router='10.0.0.1'", "dns='10.0.0.2'",
@@ -273,30 +273,71 @@ func TestUDHCPC(t *testing.T) {
 	}
 }
 
-// TestDHClient gets an IPv4 address, and an IPv6 address of a subnet with DHCPv6, with the client
-// of large Linux images.
+// dhclient runs the DHCP client of large Linux images, and returns what it has learned.
+func (l *lab) dhclient(guest string, args ...string) string {
+	l.t.Helper()
+	if _, err := exec.LookPath("dhclient"); err != nil {
+		testtool.Missing(l.t, "dhclient is not installed")
+	}
+	// The client stays after it has an answer, so its script ends it.
+	const script = "#!/bin/sh\nset\ncase $reason in BOUND*|RENEW6) kill $PPID; esac\n"
+	return run(l.t, guest, "sh", append([]string{"-c", `dhclient "$@" || true`, "sh", "-1", "-d", "--no-pid", "-cf",
+		"/dev/null", "-lf", l.path("leases"), "-sf", l.script(script), "eth0"}, args...)...)
+}
+
+// script writes an executable file. The lock keeps the children of parallel tests from inheriting it
+// while it is open, which would make it "busy".
+func (l *lab) script(text string) string {
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
+	require.NoError(l.t, os.WriteFile(l.path("script"), []byte(text), 0o700))
+	return l.path("script")
+}
+
 func TestDHClient(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	guest := l.boot(&l.view.Networks[0].Ports[0])
-	script := filepath.Join(l.dir, "script")
-	// The client stays after it has an address, so its script ends it.
-	require.NoError(t, os.WriteFile(script, []byte("#!/bin/sh\nset\ncase $reason in BOUND*) kill $PPID; esac\n"),
-		0o700))
-	if _, err := exec.LookPath("dhclient"); err != nil {
-		testtool.Missing(t, "dhclient is not installed")
+	out := l.dhclient(l.boot(&l.view.Networks[0].Ports[0]), "-4")
+	for _, want := range []string{"ip_address='10.0.0.11'", "interface_mtu='1450'", "domain_name='openstacklocal'"} {
+		require.Contains(t, out, "new_"+want)
 	}
-	linkLocalIsReady(t, guest)
-	for version, want := range map[string][]string{
-		"-4": {"new_ip_address='10.0.0.11'", "new_interface_mtu='1450'", "new_domain_name='openstacklocal'"},
-		"-6": {"new_ip6_address='fd00:2::11'", "new_dhcp6_name_servers='fd00:2::2'"},
-	} {
-		out := run(t, guest, "sh", "-c", `dhclient "$@" || true`, "sh", version, "-1", "-d", "--no-pid", "-cf",
-			"/dev/null",
-			"-lf", filepath.Join(l.dir, "leases"+version), "-sf", script, "eth0")
-		for _, one := range want {
-			require.Contains(t, out, one)
-		}
+}
+
+// TestIPv6Modes configures an instance in each mode, by its kernel and by dhclient, and uses the
+// address through the filters.
+func TestIPv6Modes(t *testing.T) {
+	t.Parallel()
+	for _, mode := range []networks.IPv6Mode{networks.ModeSLAAC, networks.ModeStateless, networks.ModeStateful} {
+		t.Run(string(mode), func(t *testing.T) {
+			t.Parallel()
+			l := newLab(t)
+			n := &l.view.Networks[0]
+			n.Subnets, n.Ports = n.Subnets[2:3], n.Ports[:1]
+			n.Subnets[0].RAMode, n.Subnets[0].AddressMode = mode, mode
+			p := &n.Ports[0]
+			if p.FixedIPs = p.FixedIPs[2:3]; mode == networks.ModeStateful {
+				p.FixedIPs[0].Address = addr("fd00:1::11")
+			}
+			n.ServiceIPs = n.ServiceIPs[1:2]
+			guest := l.boot(p)
+			linkLocalIsReady(t, guest)
+			eventually(t, func() bool { return len(defaultRoutes(t, guest)) == 1 }, "no default route")
+			switch mode {
+			case networks.ModeStateless:
+				require.Contains(t, l.dhclient(guest, "-6", "-S"), "new_dhcp6_name_servers='fd00:1::2'")
+			case networks.ModeStateful:
+				out := l.dhclient(guest, "-6")
+				require.Contains(t, out, "new_ip6_address='fd00:1::11'")
+				require.Contains(t, out, "new_dhcp6_name_servers='fd00:1::2'")
+				run(t, guest, "busybox", "ip", "addr", "add", "fd00:1::11/128", "dev", "eth0")
+			}
+			eventually(t, func() bool { return len(addressesOf(t, guest, "fd00::/16")) > 0 }, "no address")
+			require.Equal(t, []netip.Addr{p.FixedIPs[0].Address}, addressesOf(t, guest, "fd00::/16"))
+			eventually(t, func() bool {
+				got, _ := lookup(guest, "tcp", "fd00:1::2", "db.openstacklocal.", dns.TypeAAAA)
+				return slices.Equal(got, []string{"fd00:2::21"})
+			}, "the name service does not answer")
+		})
 	}
 }
 
@@ -472,7 +513,7 @@ func TestLostDevice(t *testing.T) {
 		}
 		return netlink.LinkDel(device)
 	}))
-	l.build(func() error { return l.agent.Check(t.Context()) })
+	l.build(func() error { return l.agent.Check() })
 	linkLocalIsReady(t, guest)
 	eventually(t, func() bool {
 		body, err := get(guest, "fe80::a9fe:a9fe%"+scopeOf(t, guest), "/latest/meta-data/hostname")

@@ -1,0 +1,83 @@
+package network
+
+import (
+	"net/netip"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/client/network/nsthread"
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
+	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
+)
+
+// TestFence moves a gateway and a floating IP away from a host that does not learn of it. The host
+// must stop using both addresses, also after a restart, and use them again when they come back.
+func TestFence(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 2)
+	stale, current := l.hosts[0], l.hosts[1]
+	w, external := l.newWorld(), l.external()
+	n := l.network(networks.Network{}, "10.0.0.0/24")
+	router := l.router(external, n)
+	l.gatewayHost(router, stale)
+	ports := []*networks.Port{l.port(stale, n, nil), l.port(stale, n, nil), l.port(current, n, nil),
+		l.port(current, n, nil)}
+	floating := l.floatingIP(external, ports[0]).ID
+	l.apply()
+	behind := []*guest{stale.boot(ports[0]), stale.boot(ports[1])}
+	ahead := []*guest{current.boot(ports[2]), current.boot(ports[3])}
+	move := func(to *labHost, p *networks.Port) {
+		f := *networks.GetFloatingIP(l.read(), floating)
+		f.PortID, f.FixedIP = p.ID, netip.Addr{}
+		propose(l, networks.FloatingIPUpdate, &networks.FloatingIPUpdateRequest{FloatingIP: f, Now: 2})
+		l.gatewayHost(router, to)
+		require.NoError(t, to.agent.Apply(networks.ViewOf(l.read(), to.id)))
+	}
+	check := func(silent, working []*guest) {
+		t.Helper()
+		for i := range 2 {
+			silent[i].misses(l, w.address)
+			working[i].reaches(l, w.address)
+		}
+	}
+	for _, g := range behind {
+		g.reaches(l, w.address)
+	}
+
+	stale.restart(func(*Config) {}) // the new agent has no view and does nothing
+	move(current, ports[2])
+	stale.awaitFence(current)
+	check(behind, ahead)
+	require.NoError(t, stale.agent.Restore())
+	check(behind, ahead)
+
+	move(stale, ports[0])
+	current.awaitFence(stale)
+	check(ahead, behind)
+
+	current.reboot()
+	require.NotContains(t, current.state(), "veth "+gatewayPrefix, "a rebooted host waits for the servers")
+	require.NotContains(t, current.state(), "veth "+floatingPrefix)
+}
+
+// awaitFence waits until another host has silenced the gateway, its transit device and the floating
+// IP. It lists all rules with nft, as an operator would.
+func (h *labHost) awaitFence(by *labHost) {
+	t := h.lab.t
+	if _, err := exec.LookPath("nft"); err != nil {
+		testtool.Missing(t, "nft is not installed")
+	}
+	eventually(t, func() bool {
+		require.NoError(t, by.agent.Check()) // announces again
+		var out []byte
+		err := nsthread.Inside(h.cfg.Namespace, func() (err error) {
+			out, err = exec.Command("nft", "list", "ruleset").CombinedOutput()
+			return err
+		})
+		require.NoError(t, err, "%s", out)
+		return strings.Count(string(out), " expires ") == 3
+	}, "three devices are fenced")
+}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/client/network"
 	"github.com/kilonova-cloud/kilonova/client/network/service"
@@ -43,6 +44,7 @@ func (a *agent) newNetworkAgent() (*network.Agent, error) {
 	}
 	logger := a.logger.Named("network")
 	return network.New(network.Config{Logger: logger, Dir: dir, Tunnel: tunnel, BridgeMappings: bridges,
+		NamespaceDir: a.namespaceDir(),
 		Services: service.New(service.Config{Logger: logger,
 			// The host exists by the time that the agent builds a network.
 			Guest: func(ctx context.Context, id structs.InstanceID) (*guestdata.Guest, error) {
@@ -61,4 +63,15 @@ func (a *agent) physicalNetworks() []string {
 		names = append(names, devPublic)
 	}
 	return slices.Compact(slices.Sorted(slices.Values(names)))
+}
+
+// namespaceDir returns where the network agent mounts its namespaces; "" is in the data directory.
+// A temporary data directory is never used again, so the development agents of a machine share a
+// place, in which each removes what the last one left.
+func (a *agent) namespaceDir() string {
+	own, err := os.Readlink("/proc/self/ns/net") // "net:[NUMBER]"
+	if !a.config.TempDataDir || err != nil {
+		return ""
+	}
+	return "/run/kilonova-dev/netns-" + strings.Trim(own, "net:[]")
 }

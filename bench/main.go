@@ -1,8 +1,8 @@
 // Command bench measures rates, latencies and memory of a development agent with the fake driver.
 //
-// It starts the agent's binary itself (-bin), creates -n instances from -c concurrent clients,
-// waits until all are ACTIVE, lists them, and deletes them. It also prints the machine, because the
-// results depend on it.
+// It starts the agent's binary itself (-bin), creates -n instances with one port each from -c
+// concurrent clients, waits until all are ACTIVE, lists them, and deletes them. It also prints the
+// machine, because the results depend on it.
 package main
 
 import (
@@ -63,10 +63,11 @@ func run(ctx context.Context, bin string, n, c, hosts, rounds int) error {
 
 // load is a minimal client of the Compute API, so that the client costs little of the machine.
 type load struct {
-	url, token, image string
-	http              *http.Client
-	out               io.Writer     // of the results
-	timeout           time.Duration // for all builds, and for all deletes
+	url, token     string
+	image, network string // of all instances
+	http           *http.Client
+	out            io.Writer     // of the results
+	timeout        time.Duration // for all builds, and for all deletes
 }
 
 func (l *load) printf(format string, args ...any) { _, _ = fmt.Fprintf(l.out, format, args...) }
@@ -108,10 +109,13 @@ type object = map[string]any
 
 func (l *load) login(ctx context.Context) error {
 	domain := object{"id": "default"}
+	var issued struct {
+		Token struct{ Project struct{ ID string } }
+	}
 	h, err := l.do(ctx, "POST", "/identity/v3/auth/tokens", object{"auth": object{
 		"identity": object{"methods": []string{"password"}, "password": object{
 			"user": object{"name": "admin", "password": "kilonova", "domain": domain}}},
-		"scope": object{"project": object{"name": "admin", "domain": domain}}}}, nil, http.StatusCreated)
+		"scope": object{"project": object{"name": "admin", "domain": domain}}}}, &issued, http.StatusCreated)
 	if err != nil {
 		return err
 	}
@@ -124,6 +128,19 @@ func (l *load) login(ctx context.Context) error {
 		return fmt.Errorf("the agent has no image")
 	}
 	l.image = images.Images[0].ID
+	return l.findNetwork(ctx, issued.Token.Project.ID)
+}
+
+func (l *load) findNetwork(ctx context.Context, project string) error {
+	var found struct{ Networks []struct{ ID string } }
+	path := "/network/v2.0/networks?name=private&project_id=" + project
+	if _, err := l.do(ctx, "GET", path, nil, &found, http.StatusOK); err != nil {
+		return err
+	}
+	if len(found.Networks) == 0 {
+		return errors.New("the agent has no network with the name private")
+	}
+	l.network = found.Networks[0].ID
 	return nil
 }
 
@@ -172,7 +189,7 @@ func (l *load) round(ctx context.Context, a *agent, n, c int) error {
 		var out struct{ Server struct{ ID string } }
 		_, err := l.do(ctx, "POST", "/compute/v2.1/servers",
 			object{"server": object{"name": fmt.Sprintf("load-%d", i), "flavorRef": "1", "imageRef": l.image,
-				"networks": []any{}}}, &out, http.StatusAccepted)
+				"networks": []object{{"uuid": l.network}}}}, &out, http.StatusAccepted)
 		ids[i] = out.Server.ID
 		return err
 	})
@@ -219,6 +236,7 @@ func (l *load) lists(ctx context.Context, n int) error {
 	}
 	for _, q := range []struct{ what, path string }{
 		{fmt.Sprintf("GET /servers/detail, %d", len(page)), detail},
+		{fmt.Sprintf("GET /ports, %d", len(page)), fmt.Sprintf("/network/v2.0/ports?limit=%d", len(page))},
 		{"GET /servers/{id}", "/compute/v2.1/servers/" + page[0].ID}, {"GET /flavors", "/compute/v2.1/flavors"}} {
 		took, _, err := each(200, 1, func(int) error {
 			_, err := l.do(ctx, "GET", q.path, nil, nil, http.StatusOK)

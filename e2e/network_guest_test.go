@@ -55,6 +55,8 @@ func TestNetworkGuests(t *testing.T) {
 	one.run("ping -c 1 -W 2 red-2") // the name service of the network
 	one.run("ping -c 1 -W 2 " + f.wire.outside())
 
+	t.Run("outages lose no packet", func(t *testing.T) { f.checkOutages(t, one, "10.1.0.12") })
+	t.Run("gateway failover", func(t *testing.T) { f.checkGatewayFailover(t, s, "red") })
 	t.Run("networks with equal addresses are separate", func(t *testing.T) {
 		create("blue-1", "host-1", "--nic", "net-id=blue,v4-fixed-ip=10.1.0.13")
 		waitBooted(s, "blue-1", "source=openstack")

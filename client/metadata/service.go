@@ -5,20 +5,19 @@ package metadata
 
 import (
 	"context"
-	"io"
 	"net/http"
 	"net/netip"
-	"strconv"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/guestdata"
+	"github.com/kilonova-cloud/kilonova/nomadlike/guestdata/guesthttp"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// requestTimeout limits the work for one request. Vendor data services have shorter timeouts.
-const requestTimeout = 30 * time.Second
+// VendorData adds the operator's data to that of a guest.
+type VendorData = guesthttp.VendorData
 
 // Config connects a Service to the host.
 type Config struct {
@@ -27,7 +26,7 @@ type Config struct {
 	Find func(ctx context.Context, network structs.NetworkID, source netip.Addr) (*guestdata.Guest, error)
 	// SetPassword stores the encrypted password that a guest reports.
 	SetPassword func(ctx context.Context, id structs.InstanceID, password string) error
-	VendorData  *VendorData // nil if the operator has no vendor data services
+	VendorData  *VendorData // nil if the operator has no vendor data
 	Log         hclog.Logger
 }
 
@@ -47,7 +46,7 @@ func (s *Service) Server(network structs.NetworkID) *http.Server {
 		Handler:           s.Handler(network),
 		ReadHeaderTimeout: 10 * time.Second,
 		ReadTimeout:       20 * time.Second,
-		WriteTimeout:      requestTimeout + 30*time.Second,
+		WriteTimeout:      guesthttp.Timeout + 30*time.Second,
 		IdleTimeout:       30 * time.Second,
 		MaxHeaderBytes:    16 << 10,
 		ErrorLog:          s.cfg.Log.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}),
@@ -57,9 +56,8 @@ func (s *Service) Server(network structs.NetworkID) *http.Server {
 // Handler answers requests that arrive in a network. It finds the guest by the address of the
 // connection alone: guests can send any X-Forwarded-For or X-Instance-ID.
 func (s *Service) Handler(network structs.NetworkID) http.Handler {
+	tree := &guesthttp.Tree{SetPassword: s.cfg.SetPassword, VendorData: s.cfg.VendorData}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
-		defer cancel()
 		peer, err := netip.ParseAddrPort(r.RemoteAddr)
 		if err != nil {
 			http.Error(w, "unknown client address", http.StatusInternalServerError)
@@ -71,76 +69,24 @@ func (s *Service) Handler(network structs.NetworkID) http.Handler {
 			http.Error(w, "too many requests", http.StatusTooManyRequests)
 			return
 		}
-		if err := s.answer(ctx, w, r, network, source); err != nil {
-			s.fail(w, network, source, err)
+		err = tree.Serve(w, r, func(ctx context.Context) (*guestdata.Guest, error) {
+			return s.find(ctx, network, source)
+		})
+		if err != nil {
+			s.cfg.Log.Error("metadata request failed", "network", network, "source", source, "error", err)
 		}
 	})
 }
 
-// fail sends the error to the guest if it is about the request. Other errors can name hosts and
-// services, so only the log has them.
-func (s *Service) fail(w http.ResponseWriter, network structs.NetworkID, source netip.Addr, err error) {
-	switch structs.KindOf(err) {
-	case structs.KindNotFound:
-		http.Error(w, err.Error(), http.StatusNotFound)
-	case structs.KindInvalid:
-		http.Error(w, err.Error(), http.StatusBadRequest)
-	case structs.KindConflict:
-		http.Error(w, err.Error(), http.StatusConflict)
-	default:
-		s.cfg.Log.Error("metadata request failed", "network", network, "source", source, "error", err)
-		http.Error(w, "An unknown error has occurred. Please try your request again.", http.StatusInternalServerError)
-	}
-}
-
-func (s *Service) answer(ctx context.Context, w http.ResponseWriter, r *http.Request, network structs.NetworkID,
-	source netip.Addr) error {
-	if page := guestdata.Root(r.URL.Path); page != nil { // needs no guest
-		return send(w, page)
-	}
+// find returns the guest with an address in a network.
+func (s *Service) find(ctx context.Context, network structs.NetworkID, source netip.Addr) (*guestdata.Guest, error) {
 	guest, err := s.cfg.Find(ctx, network, source)
 	if err != nil && !structs.IsKind(err, structs.KindNotFound) {
-		return structs.Errorf(structs.KindInternal, "find the guest: %w", err)
+		return nil, structs.Errorf(structs.KindInternal, "find the guest: %w", err)
 	}
 	if guest == nil {
 		s.cfg.Log.Debug("metadata request of an unknown guest", "network", network, "source", source)
-		return structs.Errorf(structs.KindNotFound, "no instance has this address")
+		return nil, structs.Errorf(structs.KindNotFound, "no instance has this address")
 	}
-	if s.cfg.VendorData != nil && guestdata.WantsDynamicVendorData(r.URL.Path) {
-		withVendorData := *guest
-		if withVendorData.DynamicVendorData, err = s.cfg.VendorData.Fetch(ctx, guest); err != nil {
-			return err
-		}
-		guest = &withVendorData
-	}
-	page := guest.Find(r.URL.Path)
-	switch {
-	case page == nil:
-		return structs.Errorf(structs.KindNotFound, "not found")
-	case !page.Password || r.Method == http.MethodGet || r.Method == http.MethodHead:
-		return send(w, page)
-	case r.Method == http.MethodPost:
-		return s.setPassword(ctx, guest, r.Body)
-	}
-	return structs.Errorf(structs.KindInvalid, "GET and POST only are supported.")
-}
-
-// send answers with a page. The server leaves out the body of an answer to HEAD.
-func send(w http.ResponseWriter, page *guestdata.Page) error {
-	w.Header().Set("Content-Type", page.ContentType)
-	w.Header().Set("Content-Length", strconv.Itoa(len(page.Body)))
-	w.Write(page.Body) // an error means that the guest is gone
-	return nil
-}
-
-// setPassword stores the password that a guest reports. Like Nova, it ignores an empty one.
-func (s *Service) setPassword(ctx context.Context, guest *guestdata.Guest, body io.Reader) error {
-	reported, err := io.ReadAll(io.LimitReader(body, guestdata.MaxPassword+1))
-	if err != nil {
-		return structs.Errorf(structs.KindInvalid, "the request was not received completely")
-	}
-	if err := guest.CheckPassword(reported); err != nil || len(reported) == 0 {
-		return err
-	}
-	return s.cfg.SetPassword(ctx, guest.ID, string(reported))
+	return guest, nil
 }

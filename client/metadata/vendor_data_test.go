@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/guestdata/guesthttp"
 )
 
 const vendorData2 = "/openstack/latest/vendor_data2.json"
@@ -30,7 +32,7 @@ func vendor(t *testing.T) string {
 		case "/text":
 			io.WriteString(w, "no JSON")
 		case "/large":
-			io.WriteString(w, `"`+strings.Repeat("a", maxVendorData)+`"`)
+			io.WriteString(w, `"`+strings.Repeat("a", 1<<20)+`"`)
 		case "/error":
 			http.Error(w, "{}", http.StatusInternalServerError)
 		}
@@ -47,10 +49,11 @@ func TestVendorData(t *testing.T) {
 	h := newHost()
 	url := vendor(t)
 	withPassword := strings.Replace(url, "http://", "http://user:"+secretText+"@", 1)
-	cfg := VendorDataConfig{Log: h.logger(), ReadTimeout: time.Minute, Targets: []string{"echo@" + url + "/echo",
+	cfg := guesthttp.VendorDataConfig{Log: h.logger(), ReadTimeout: time.Minute, Targets: []string{
+		"echo@" + url + "/echo",
 		"text@" + withPassword + "/text?token=" + secretText, "large@" + url + "/large", "error@" + url + "/error",
 		"empty@" + url + "/empty"}}
-	v, err := NewVendorData(cfg)
+	v, err := guesthttp.NewVendorData(cfg)
 	require.NoError(t, err)
 	w := ask(h.service(v).Handler("net"), "GET", vendorData2, "", nil)
 	require.Equal(t, 200, w.Code, w.Body)
@@ -60,7 +63,7 @@ func TestVendorData(t *testing.T) {
 	require.NotContains(t, h.log.String(), secretText)
 
 	cfg.FailureFatal = true
-	v, err = NewVendorData(cfg)
+	v, err = guesthttp.NewVendorData(cfg)
 	require.NoError(t, err)
 	require.Equal(t, 500, ask(h.service(v).Handler("net"), "GET", vendorData2, "", nil).Code)
 	require.Equal(t, 200, ask(h.service(v).Handler("net"), "GET", "/openstack/latest/meta_data.json", "", nil).Code)
@@ -70,7 +73,7 @@ func TestVendorDataTimeout(t *testing.T) {
 	t.Parallel()
 	h := newHost()
 	address := strings.Replace(vendor(t), "http://", "http://user:"+secretText+"@", 1) + "/hang?token=" + secretText
-	v, err := NewVendorData(VendorDataConfig{Log: h.logger(), ReadTimeout: time.Millisecond,
+	v, err := guesthttp.NewVendorData(guesthttp.VendorDataConfig{Log: h.logger(), ReadTimeout: time.Millisecond,
 		Targets: []string{"hang@" + address}})
 	require.NoError(t, err)
 	w := ask(h.service(v).Handler("net"), "GET", vendorData2, "", nil)
@@ -82,8 +85,9 @@ func TestVendorDataTimeout(t *testing.T) {
 func TestInvalidVendorDataTargets(t *testing.T) {
 	t.Parallel()
 	for _, targets := range [][]string{{"http://a/"}, {"@http://a/"}, {"a@"}, {"a@ftp://b/"}, {"a@b"},
-		{"static@http://a/"}, {"a@http://b/", "a@http://c/"}} {
-		_, err := NewVendorData(VendorDataConfig{Targets: targets})
+		{"http://user:" + secretText + "@a/"}, {"static@http://a/"}, {"a@http://b/", "a@http://c/"}} {
+		_, err := guesthttp.NewVendorData(guesthttp.VendorDataConfig{Targets: targets})
 		require.ErrorContains(t, err, "vendor data target", targets)
+		require.NotContains(t, err.Error(), secretText)
 	}
 }

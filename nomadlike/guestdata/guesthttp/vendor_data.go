@@ -1,4 +1,4 @@
-package metadata
+package guesthttp
 
 import (
 	"bytes"
@@ -23,8 +23,9 @@ import (
 // maxVendorData limits the answer of a vendor data service, in bytes.
 const maxVendorData = 1 << 20
 
-// VendorDataConfig lists the operator's vendor data services.
+// VendorDataConfig has the operator's data for guests, and the services that have more.
 type VendorDataConfig struct {
+	Static json.RawMessage // a JSON object for all guests
 	// Targets have the form NAME@URL, as in Nova. The answer of the service is under the name in
 	// vendor_data2.json.
 	Targets        []string
@@ -35,7 +36,7 @@ type VendorDataConfig struct {
 	Log          hclog.Logger
 }
 
-// VendorData fetches data for a guest from the operator's vendor data services.
+// VendorData adds the operator's data to that of a guest. A nil VendorData adds nothing.
 type VendorData struct {
 	cfg     VendorDataConfig
 	targets []vendorTarget
@@ -50,12 +51,13 @@ func NewVendorData(cfg VendorDataConfig) (*VendorData, error) {
 	cfg.ReadTimeout = cmp.Or(cfg.ReadTimeout, 5*time.Second)
 	v := &VendorData{cfg: cfg}
 	names := map[string]bool{"static": true} // the operator's data for all guests
-	for _, target := range cfg.Targets {
+	for i, target := range cfg.Targets {
 		name, address, _ := strings.Cut(target, "@")
 		u, err := url.Parse(address)
 		if err != nil || name == "" || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-			return nil, fmt.Errorf("invalid vendor data target %q (want NAME@URL, for example "+
-				"\"join@https://vendor.example.com/\")", name)
+			// Without a name, the text before the @ can be the password of the URL.
+			return nil, fmt.Errorf("invalid vendor data target number %d (want NAME@URL, for example "+
+				"\"join@https://vendor.example.com/\")", i+1)
 		}
 		if names[name] {
 			return nil, fmt.Errorf("two vendor data targets with the name %q (want different names, and not static)",
@@ -73,8 +75,22 @@ func NewVendorData(cfg VendorDataConfig) (*VendorData, error) {
 	return v, nil
 }
 
-// Fetch asks all services at once. Its result is for guestdata.Guest.DynamicVendorData.
-func (v *VendorData) Fetch(ctx context.Context, g *guestdata.Guest) (map[string]json.RawMessage, error) {
+// Add returns a copy of the guest with the static data. With dynamic it also asks the services.
+func (v *VendorData) Add(ctx context.Context, g *guestdata.Guest, dynamic bool) (*guestdata.Guest, error) {
+	with := *g
+	if v == nil {
+		return &with, nil
+	}
+	with.VendorData = v.cfg.Static
+	var err error
+	if dynamic {
+		with.DynamicVendorData, err = v.fetch(ctx, g)
+	}
+	return &with, err
+}
+
+// fetch asks all services at once.
+func (v *VendorData) fetch(ctx context.Context, g *guestdata.Guest) (map[string]json.RawMessage, error) {
 	answers := make([]json.RawMessage, len(v.targets))
 	request := g.VendorRequest()
 	var group errgroup.Group

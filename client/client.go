@@ -17,6 +17,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/imagecache"
 	"github.com/kilonova-cloud/kilonova/client/network"
 	"github.com/kilonova-cloud/kilonova/client/runner"
+	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blobstream"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
@@ -40,6 +41,8 @@ type Config struct {
 	Scratch string
 	// ConfigDrives is the directory for config drives. "" is for simulated hosts, which need none.
 	ConfigDrives string
+	// SecretKey decrypts the passwords in operations.
+	SecretKey nomadlike.SecretKey
 	// OpenImage opens an image in the local cache, so that other hosts can read it. It returns
 	// KindNotFound if the cache does not have the image. If OpenImage is nil, this agent does not
 	// send images.

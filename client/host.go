@@ -69,7 +69,7 @@ func (h *Host) setDriver(d driver.Driver) {
 	cfg := runner.Config{Driver: d, Images: h.c.cfg.Images, MaxBuilds: h.cfg.MaxBuilds,
 		Logger: h.c.logger.With("host", h.cfg.Name),
 		Report: h.report, Sync: h.observe, Missing: h.wantReconcile, Upload: h.upload, Scratch: h.c.cfg.Scratch,
-		Fetch: h.c.fetchDisks, Connect: h.connect, Disconnect: h.disconnect}
+		Fetch: h.c.fetchDisks, Connect: h.connect, Disconnect: h.disconnect, SecretKey: h.c.cfg.SecretKey}
 	if h.c.cfg.ConfigDrives != "" {
 		cfg.ConfigDrive, cfg.RemoveConfigDrive = h.configDrive, h.removeConfigDrive
 	}

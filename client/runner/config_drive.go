@@ -15,15 +15,11 @@ var definesGuest = map[instances.StepName]bool{
 }
 
 // configDrive returns the path of the config drive of an instance, or "" if it has none. The drive
-// is what the instance was when it was built or rebuilt. op may be nil.
-func (r *Runner) configDrive(ctx context.Context, ins *instances.Instance, op *instances.Operation,
+// is what the instance was when it was built or rebuilt.
+func (r *Runner) configDrive(ctx context.Context, ins *instances.Instance, password string,
 	step instances.StepName) (string, error) {
 	if r.cfg.ConfigDrive == nil || !ins.ConfigDrive && ins.ImageProps["img_config_drive"] != "mandatory" {
 		return "", nil
-	}
-	password := ""
-	if op != nil {
-		password = op.Args.Secret
 	}
 	return r.cfg.ConfigDrive(ctx, ins, password, makesDrive[step])
 }

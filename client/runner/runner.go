@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
@@ -45,6 +46,8 @@ type Config struct {
 	ConfigDrive func(ctx context.Context, ins *instances.Instance, password string, fresh bool) (path string, err error)
 	// RemoveConfigDrive removes the config drive of an instance, if there is one.
 	RemoveConfigDrive func(id structs.InstanceID) error
+	// SecretKey decrypts the passwords in operations.
+	SecretKey nomadlike.SecretKey
 	// Report receives the outcome of each step. It must not block.
 	Report func(instances.Outcome)
 	// Sync receives the present state of a guest that changed without an operation. It must not

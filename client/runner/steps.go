@@ -22,6 +22,8 @@ type job struct {
 	fetched bool
 	release func() // of the image; see ImageSource.Get
 
+	password string // of the guest's administrator, or ""
+
 	signals <-chan instances.MigrationSignal // sent to the operation while the task runs
 	drive   string                           // path of the config drive, or ""
 	data    []byte                           // result of the step for steps on other hosts
@@ -100,6 +102,9 @@ var runsGuest = map[instances.StepName]bool{
 // do executes a step. First it connects the interfaces of a guest that will run, and fetches
 // missing backing files for a step that reads the guest's disks.
 func (j *job) do(ctx context.Context, step instances.StepName) (instances.PowerState, error) {
+	if err := j.openPassword(); err != nil {
+		return j.power(ctx), err
+	}
 	external := slices.ContainsFunc(j.work.Interfaces, instances.Interface.External)
 	if (runsGuest[step] || external && step == instances.StepArrive) && j.r.cfg.Connect != nil {
 		var err error
@@ -109,7 +114,7 @@ func (j *job) do(ctx context.Context, step instances.StepName) (instances.PowerS
 	}
 	if definesGuest[step] {
 		var err error
-		if j.drive, err = j.r.configDrive(ctx, j.work.Instance, j.work.Operation, step); err != nil {
+		if j.drive, err = j.r.configDrive(ctx, j.work.Instance, j.password, step); err != nil {
 			return j.power(ctx), err
 		}
 	}
@@ -125,6 +130,17 @@ func (j *job) do(ctx context.Context, step instances.StepName) (instances.PowerS
 		}
 	}
 	return power, err
+}
+
+// openPassword decrypts the operation's password. Undoing needs none, and must work even if the
+// operation failed for a wrong key.
+func (j *job) openPassword() (err error) {
+	op := j.work.Operation
+	j.password = op.Args.Secret
+	if len(op.Args.SealedSecret) > 0 && op.Status != instances.OpUndoing {
+		j.password, err = j.r.cfg.SecretKey.Open(op.ID, op.Args.SealedSecret)
+	}
+	return err
 }
 
 // restoreImages fetches the backing files of the guest's disks that are missing in the image cache.
@@ -245,7 +261,7 @@ func (r *Runner) Recover(ctx context.Context, spec *driver.InstanceSpec,
 		spec.Image = image
 	}
 	var err error
-	if spec.ConfigDrivePath, err = r.configDrive(ctx, w.Instance, nil, ""); err != nil {
+	if spec.ConfigDrivePath, err = r.configDrive(ctx, w.Instance, "", ""); err != nil {
 		return nil, err
 	}
 	return r.cfg.Driver.Recover(ctx, spec)
@@ -309,7 +325,7 @@ func stepRescue(ctx context.Context, j *job) (instances.PowerState, error) {
 
 func stepSetPassword(ctx context.Context, j *job) (instances.PowerState, error) {
 	return instances.PowerNoState, j.r.cfg.Driver.SetAdminPassword(ctx, &driver.PasswordRequest{
-		InstanceRef: *j.ref(), Password: j.work.Operation.Args.Secret})
+		InstanceRef: *j.ref(), Password: j.password})
 }
 
 // stepDestroy removes the guest, and then the files of its migrations. The driver must come first:
@@ -333,7 +349,7 @@ func (j *job) ref() *driver.InstanceRef {
 
 func (j *job) spec() *driver.InstanceSpec {
 	s := SpecOf(j.work)
-	s.InstanceRef, s.Image, s.ConfigDrivePath = *j.ref(), j.image, j.drive
+	s.InstanceRef, s.Image, s.ConfigDrivePath, s.AdminPassword = *j.ref(), j.image, j.drive, j.password
 	return s
 }
 

@@ -49,7 +49,7 @@ func (a *agent) newClient() error {
 	cfg := client.Config{RPC: a.rpc, Pool: a.pool, Servers: a.servers, Advertise: a.rpcAddr,
 		Version: version.Get().Version,
 		Images:  images, OpenImage: images.cache.OpenOrigin, Prune: images.prune, Upload: images.upload,
-		Scratch: scratch, Logger: a.logger}
+		Scratch: scratch, SecretKey: a.config.Gossip.Key, Logger: a.logger}
 	if c.Drivers[0] != "fake" {
 		cfg.ConfigDrives = filepath.Join(c.StateDir, "config-drives")
 	}

@@ -129,6 +129,7 @@ func (a *agent) handler() (http.Handler, error) {
 		scrape = metrics.Handler(registry)
 	}
 	co := computeOptions(&a.config.Server)
+	co.SecretKey = a.config.Gossip.Key
 	images := image.New(a.server, a.images)
 	co.Images = compute.ClusterImages(images)
 	if a.glance != nil {

@@ -150,7 +150,10 @@ type OperationArgs struct {
 	Pin        *Pin            `codec:"pin,omitempty"` // where an unshelving wants the instance
 	BackupType string          `codec:"bt,omitempty"`
 	Rotation   int64           `codec:"rot,omitempty"` // how many backups of the type stay; of a backup only
-	Secret     string          `codec:"sec,omitempty"` // a password for the guest; gone when the operation ends
+	Secret     string          `codec:"sec,omitempty"` // SealedSecret in the clear, in older logs only
+	// SealedSecret is a password for the guest, encrypted by nomadlike.SecretKey. It is removed when
+	// the operation ends.
+	SealedSecret []byte `codec:"sealed,omitempty"`
 
 	NewFlavor      *Flavor `codec:"nfl,omitempty"`  // that the instance has when it has moved
 	SameHost       bool    `codec:"same,omitempty"` // a resize may stay on its host

@@ -60,7 +60,7 @@ func Cancel(prior *instances.Operation, why string, now structs.Time) *instances
 // passwords only as long as they are needed.
 func clearSecret(op *instances.Operation) *instances.Operation {
 	if op.Status.Final() {
-		op.Args.Secret = ""
+		op.Args.Secret, op.Args.SealedSecret = "", nil
 	}
 	return op
 }

@@ -134,7 +134,7 @@ func TestSecretIsRemovedAtEnd(t *testing.T) {
 	t.Parallel()
 	begin := func() *instances.Operation {
 		op, err := Begin(instances.Operation{Kind: instances.OpSetPassword, Args: instances.OperationArgs{
-			Secret: "s3cret"}}, "h", 1, 1)
+			Secret: "s3cret", SealedSecret: []byte("sealed")}}, "h", 1, 1)
 		require.NoError(t, err)
 		return &op
 	}
@@ -148,6 +148,7 @@ func TestSecretIsRemovedAtEnd(t *testing.T) {
 		end(instances.Outcome{HostLost: true, Error: "lost"}), Cancel(begin(), "why", 2)} {
 		require.True(t, op.Status.Final())
 		require.Empty(t, op.Args.Secret)
+		require.Empty(t, op.Args.SealedSecret)
 	}
 	require.NotEmpty(t, begin().Args.Secret)
 }

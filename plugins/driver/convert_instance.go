@@ -31,6 +31,7 @@ func specToProto(in *InstanceSpec) *driverpb.InstanceSpec {
 		Interfaces:      valuesToProto(in.Interfaces, ifaceToProto),
 		Volumes:         valuesToProto(in.Volumes, volumeToProto),
 		ConfigDrivePath: in.ConfigDrivePath,
+		AdminPassword:   in.AdminPassword,
 		Files:           valuesToProto(in.Files, fileToProto),
 		Placement:       placementToProto(in.Placement),
 	}
@@ -61,6 +62,7 @@ func specFromProto(in *driverpb.InstanceSpec) *InstanceSpec {
 		Interfaces:      valuesFromProto(in.Interfaces, ifaceFromProto),
 		Volumes:         valuesFromProto(in.Volumes, volumeFromProto),
 		ConfigDrivePath: in.ConfigDrivePath,
+		AdminPassword:   in.AdminPassword,
 		Files:           valuesFromProto(in.Files, fileFromProto),
 		Placement:       placementFromProto(in.Placement),
 	}

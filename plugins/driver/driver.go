@@ -272,6 +272,9 @@ type InstanceSpec struct {
 	// Rebuild that makes a disk of an image, and with no other call. They are the user's secrets:
 	// log no contents. A driver that has no way into the disk leaves them out.
 	Files []File
+	// AdminPassword is for the administrator of a system that Create, Rebuild or Rescue makes of an
+	// image; "" for none. Never log it. A driver that has no way into the guest leaves it out.
+	AdminPassword string
 
 	Placement       *Placement // nil: anywhere on the host
 	Interfaces      []Interface

@@ -44,6 +44,7 @@ type CreateSpec struct {
 	DiskConfig     string // AUTO or MANUAL; "" follows the image
 	ConfigDrive    bool
 	KeyName        string // of a keypair of the caller
+	AdminPassword  string // of the guest's administrator; "" sets none
 	UserData       []byte
 	Files          []instances.InjectedFile
 	Metadata       map[string]string
@@ -84,7 +85,8 @@ func (s *Service) Create(ctx context.Context, caller policy.Caller, spec CreateS
 	if err != nil {
 		return nil, err
 	}
-	ids, err := s.createAll(ctx, caller, rd, &template{model, connected}, spec.MinCount, spec.MaxCount)
+	ids, err := s.createAll(ctx, caller, rd, &template{model, connected, spec.AdminPassword}, spec.MinCount,
+		spec.MaxCount)
 	if err != nil {
 		return nil, err
 	}
@@ -228,6 +230,7 @@ const maxPortBytes = 1000
 type template struct {
 	*instances.Instance
 	connected *ConnectedCreate // nil without networks
+	password  string           // of the guests' administrator
 }
 
 // propose commits instances that are copies of the template.
@@ -248,7 +251,7 @@ func (s *Service) createAll(ctx context.Context, caller policy.Caller, rd state.
 	if err != nil {
 		return nil, structs.Errorf(structs.KindInternal, "encode instance: %w", err)
 	}
-	size := len(one) + 600 // for the operation and the evaluation
+	size := len(one) + len(model.password) + 650 // for the operation and the evaluation
 	if model.connected != nil {
 		size += maxPortBytes * model.connected.Ports
 	}
@@ -259,7 +262,7 @@ func (s *Service) createAll(ctx context.Context, caller policy.Caller, rd state.
 	var ids []structs.InstanceID
 	for int64(len(ids)) < most {
 		n := min(perCommand, most-int64(len(ids)))
-		req := s.createRequest(caller, model.Instance, int64(len(ids)), n, numbered)
+		req := s.createRequest(caller, model, int64(len(ids)), n, numbered)
 		req.MinCount = int(max(1, min(n, least-int64(len(ids)))))
 		if allowed < least { // it will be refused: the error has to name the requested number
 			req.MinCount = int(least)
@@ -307,12 +310,12 @@ func quotaAllows(rd state.Reader, model *instances.Instance) int64 {
 
 // createRequest returns the command for n instances, whose launch indexes start at from. numbered
 // adds the number of each instance to its name.
-func (s *Service) createRequest(caller policy.Caller, model *instances.Instance, from, n int64,
+func (s *Service) createRequest(caller policy.Caller, model *template, from, n int64,
 	numbered bool) *instances.InstanceCreateRequest {
 	now := s.Time()
 	req := &instances.InstanceCreateRequest{Now: now}
 	for i := from; i < from+n; i++ {
-		ins := *model
+		ins := *model.Instance
 		ins.ID, ins.LaunchIndex = structs.InstanceID(nomadlike.NewUUID()), int(i)
 		if numbered {
 			ins.Name = fmt.Sprintf("%s-%d", model.Name, i+1)
@@ -321,6 +324,7 @@ func (s *Service) createRequest(caller policy.Caller, model *instances.Instance,
 			ins.Hostname = hostnameOf(ins.Name, ins.ID)
 		}
 		op := newOperation(caller, &ins, instances.OpBuild)
+		op.Args.SealedSecret = s.SecretKey.Seal(op.ID, model.password)
 		req.Instances = append(req.Instances, ins)
 		req.Operations = append(req.Operations, op)
 		req.Evaluations = append(req.Evaluations, instances.Evaluation{ID: structs.EvaluationID(nomadlike.NewUUID()),

@@ -132,6 +132,8 @@ type EvacuateSpec struct {
 	Host    string // name; "" is any
 	Force   bool   // needs a host; the scheduler checks it all the same, to protect its instances
 	StayOff bool   // leave the guest powered off
+
+	AdminPassword string // of the guest's administrator; "" sets none
 }
 
 // Evacuate rebuilds an instance on another host after its own host has failed.
@@ -145,6 +147,7 @@ func (s *Service) Evacuate(ctx context.Context, caller policy.Caller, id structs
 	}
 	op := newOperation(caller, ins, instances.OpEvacuate)
 	op.Args.StayOff = spec.StayOff
+	op.Args.SealedSecret = s.SecretKey.Seal(op.ID, spec.AdminPassword)
 	if spec.Host != "" {
 		if instances.HostByName(rd, spec.Host) == nil {
 			return notFound("Compute host %s not found.", spec.Host)

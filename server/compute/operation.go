@@ -81,14 +81,16 @@ func (s *Service) Restore(ctx context.Context, caller policy.Caller, id structs.
 }
 
 // Rescue boots an instance from another image, with its own disks attached. imageID "" is the image
-// that the instance was built from.
-func (s *Service) Rescue(ctx context.Context, caller policy.Caller, id structs.InstanceID, imageID string) error {
+// that the instance was built from. password is for the administrator of the rescue system.
+func (s *Service) Rescue(ctx context.Context, caller policy.Caller, id structs.InstanceID,
+	imageID, password string) error {
 	_, ins, err := s.Instance(ctx, caller, RuleRescue, id)
 	if err != nil {
 		return err
 	}
 	op := newOperation(caller, ins, instances.OpRescue)
 	op.Args.ImageID = ins.ImageID
+	op.Args.SealedSecret = s.SecretKey.Seal(op.ID, password)
 	if imageID != "" {
 		img, err := s.activeImage(ctx, caller, imageID)
 		if err != nil {
@@ -111,7 +113,7 @@ func (s *Service) SetPassword(ctx context.Context, caller policy.Caller, id stru
 		return err
 	}
 	op := newOperation(caller, ins, instances.OpSetPassword)
-	op.Args.Secret = password
+	op.Args.SealedSecret = s.SecretKey.Seal(op.ID, password)
 	return s.start(ctx, caller, op)
 }
 

@@ -5,6 +5,7 @@ package compute
 import (
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -14,6 +15,7 @@ import (
 type Options struct {
 	// do not return a password for a new instance ([api]enable_instance_password = false)
 	NoAdminPass bool
+	SecretKey   nomadlike.SecretKey // encrypts passwords on their way to hosts
 	// [DEFAULT]default_schedule_zone: zone of instances that request none; "" is any
 	DefaultZone string
 	// largest number of instances in one request; 0 is 10000

@@ -29,6 +29,7 @@ type RebuildSpec struct {
 	UserData          Change[[]byte]
 	TrustedCerts      Change[[]string]
 	Files             []instances.InjectedFile // replace those injected before
+	AdminPassword     string                   // of the guest's administrator; "" sets none
 }
 
 // Rebuild replaces the root disk of an instance by one from an image, and changes the attributes
@@ -61,8 +62,9 @@ func (s *Service) Rebuild(ctx context.Context, caller policy.Caller, id structs.
 	if err != nil {
 		return err
 	}
-	return s.propose(ctx, caller, &instances.OperationCreateRequest{
-		Operation: newOperation(caller, ins, instances.OpRebuild),
+	op := newOperation(caller, ins, instances.OpRebuild)
+	op.Args.SealedSecret = s.SecretKey.Seal(op.ID, spec.AdminPassword)
+	return s.propose(ctx, caller, &instances.OperationCreateRequest{Operation: op,
 		Rebuild: &instances.InstanceRebuild{ImageID: img.ID, ImageSHA512: img.SHA512, ImageProps: img.Properties,
 			ImageMinDisk: img.MinDiskGiB, Name: spec.Name, Metadata: spec.Metadata, Hostname: spec.Hostname,
 			DiskConfig: spec.DiskConfig, AccessIPv4: spec.AccessIPv4, AccessIPv6: spec.AccessIPv6, Files: spec.Files,

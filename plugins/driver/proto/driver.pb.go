@@ -1321,6 +1321,7 @@ type InstanceSpec struct {
 	ConfigDrivePath string                 `protobuf:"bytes,20,opt,name=config_drive_path,json=configDrivePath,proto3" json:"config_drive_path,omitempty"`
 	Files           []*File                `protobuf:"bytes,21,rep,name=files,proto3" json:"files,omitempty"`
 	Placement       *Placement             `protobuf:"bytes,22,opt,name=placement,proto3" json:"placement,omitempty"`
+	AdminPassword   string                 `protobuf:"bytes,23,opt,name=admin_password,json=adminPassword,proto3" json:"admin_password,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1507,6 +1508,13 @@ func (x *InstanceSpec) GetPlacement() *Placement {
 		return x.Placement
 	}
 	return nil
+}
+
+func (x *InstanceSpec) GetAdminPassword() string {
+	if x != nil {
+		return x.AdminPassword
+	}
+	return ""
 }
 
 type File struct {
@@ -5119,7 +5127,7 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\foperation_id\x18\x02 \x01(\tR\voperationId\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x03 \x01(\x04R\n" +
-	"generation\"\x87\b\n" +
+	"generation\"\xae\b\n" +
 	"\fInstanceSpec\x121\n" +
 	"\x03ref\x18\x01 \x01(\v2\x1f.kilonova.driver.v1.InstanceRefR\x03ref\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
@@ -5149,7 +5157,8 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\avolumes\x18\x13 \x03(\v2\x1a.kilonova.driver.v1.VolumeR\avolumes\x12*\n" +
 	"\x11config_drive_path\x18\x14 \x01(\tR\x0fconfigDrivePath\x12.\n" +
 	"\x05files\x18\x15 \x03(\v2\x18.kilonova.driver.v1.FileR\x05files\x12;\n" +
-	"\tplacement\x18\x16 \x01(\v2\x1d.kilonova.driver.v1.PlacementR\tplacement\x1a=\n" +
+	"\tplacement\x18\x16 \x01(\v2\x1d.kilonova.driver.v1.PlacementR\tplacement\x12%\n" +
+	"\x0eadmin_password\x18\x17 \x01(\tR\radminPassword\x1a=\n" +
 	"\x0fExtraSpecsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +

@@ -106,13 +106,14 @@ func (s *service) rescueInstance(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := s.Rescue(r.Context(), r.Caller, instanceID(r), body.Rescue.ImageRef); err != nil {
+	password := passwordOr(body.Rescue.AdminPass)
+	if err := s.Rescue(r.Context(), r.Caller, instanceID(r), body.Rescue.ImageRef, password); err != nil {
 		return nil, err
 	}
 	if s.NoAdminPass {
 		return map[string]any{}, nil
 	}
-	return map[string]string{"adminPass": passwordOr(body.Rescue.AdminPass)}, nil
+	return map[string]string{"adminPass": password}, nil
 }
 
 func (s *service) setPassword(r *httpapi.Request) (any, error) {

@@ -68,7 +68,7 @@ func TestActions(t *testing.T) {
 		}
 	}
 	for _, op := range collectOperations(c, id) {
-		if op.Args.Secret != "" {
+		if len(op.Args.SealedSecret) > 0 {
 			t.Errorf("the password of a finished %s is kept", op.Kind)
 		}
 	}

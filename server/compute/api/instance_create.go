@@ -92,10 +92,10 @@ func (s *service) createInstances(r *httpapi.Request) (any, error) {
 	if body.Server.ReservationOnly {
 		return map[string]string{"reservation_id": created.ReservationID}, nil
 	}
-	return s.createdView(r, &body.Server, created), nil
+	return s.createdView(r, &body.Server, created, spec.AdminPassword), nil
 }
 
-func (s *service) createdView(r *httpapi.Request, in *instanceCreate, created *compute.Created) any {
+func (s *service) createdView(r *httpapi.Request, in *instanceCreate, created *compute.Created, password string) any {
 	id := string(created.IDs[0])
 	groups := in.SecurityGroups
 	if groups == nil {
@@ -104,7 +104,7 @@ func (s *service) createdView(r *httpapi.Request, in *instanceCreate, created *c
 	v := map[string]any{"id": id, "links": r.Links("servers", id), "OS-DCF:diskConfig": created.DiskConfig,
 		"security_groups": groups}
 	if !s.NoAdminPass {
-		v["adminPass"] = passwordOr(in.AdminPass)
+		v["adminPass"] = password
 	}
 	r.Writer.Header().Set("Location", r.Self("servers", id))
 	return map[string]any{"server": v}
@@ -123,8 +123,8 @@ func createSpec(r *httpapi.Request, body *instanceCreateBody) (*compute.CreateSp
 	in := &body.Server
 	spec := &compute.CreateSpec{Name: in.Name, Description: in.Description, Hostname: in.Hostname,
 		FlavorID: string(in.FlavorRef), ImageID: in.ImageRef, MinCount: int64(in.MinCount),
-		MaxCount: int64(in.MaxCount),
-		Zone:     in.AvailabilityZone, Host: in.Host, Node: in.Node, DiskConfig: in.DiskConfig,
+		MaxCount: int64(in.MaxCount), AdminPassword: passwordOr(in.AdminPass),
+		Zone: in.AvailabilityZone, Host: in.Host, Node: in.Node, DiskConfig: in.DiskConfig,
 		ConfigDrive: bool(in.ConfigDrive), KeyName: in.KeyName, Metadata: in.Metadata, Tags: in.Tags,
 		TrustedCerts: in.TrustedCerts, AccessIPv4: in.AccessIPv4, AccessIPv6: in.AccessIPv6}
 	if r.Version < 19 {

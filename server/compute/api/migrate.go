@@ -111,8 +111,11 @@ func (s *service) evacuateInstance(r *httpapi.Request) (any, error) {
 	if in.AdminPass != nil && bool(in.OnSharedStorage) {
 		return nil, httpapi.BadRequest("admin password can't be changed on existing disk")
 	}
-	err = s.Evacuate(r.Context(), r.Caller, instanceID(r),
-		compute.EvacuateSpec{Host: in.Host, Force: bool(in.Force), StayOff: r.Version >= 95})
+	spec := compute.EvacuateSpec{Host: in.Host, Force: bool(in.Force), StayOff: r.Version >= 95}
+	if !in.OnSharedStorage {
+		spec.AdminPassword = passwordOr(in.AdminPass)
+	}
+	err = s.Evacuate(r.Context(), r.Caller, instanceID(r), spec)
 	switch {
 	case err != nil || r.Version >= 14:
 		return nil, err
@@ -121,5 +124,5 @@ func (s *service) evacuateInstance(r *httpapi.Request) (any, error) {
 	case bool(in.OnSharedStorage):
 		return map[string]any{"adminPass": nil}, nil
 	}
-	return map[string]any{"adminPass": passwordOr(in.AdminPass)}, nil
+	return map[string]any{"adminPass": spec.AdminPassword}, nil
 }

@@ -56,6 +56,7 @@ func (s *service) rebuildInstance(r *httpapi.Request) (any, error) {
 	if spec.Files, err = injectedFiles(in.Personality); err != nil {
 		return nil, err
 	}
+	spec.AdminPassword = passwordOr(in.AdminPass)
 	spec.UserData.Set = in.UserData.Set
 	if spec.UserData.Value, err = userData(changed(in.UserData).Value); err != nil {
 		return nil, err
@@ -70,7 +71,7 @@ func (s *service) rebuildInstance(r *httpapi.Request) (any, error) {
 	r.Writer.Header().Set("Location", r.Self("servers", string(ins.ID)))
 	b := newViewer(r, rd).appendDetail(append(make([]byte, 0, 4096), `{"server":`...), ins, shapeRebuild)
 	if !s.NoAdminPass {
-		b = append(body.AppendStringField(b[:len(b)-1], "adminPass", passwordOr(in.AdminPass)), '}')
+		b = append(body.AppendStringField(b[:len(b)-1], "adminPass", spec.AdminPassword), '}')
 	}
 	return json.RawMessage(append(b, '}')), nil
 }

@@ -1,0 +1,41 @@
+package api_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// The password in an answer is the one that the host gets, and no snapshot has it in the clear.
+func TestAdminPasswordReachesTheOperation(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	c.Core.AddHost("host-1")
+	image := c.cirros().ID
+	created := c.want(202, "alice", "2.104", "POST", "/servers", fmt.Sprintf(
+		`{"server": {"name": "a", "imageRef": %q, "flavorRef": %q, "networks": "none"}}`, image, c.small().ID)).
+		json(t)["server"].(map[string]any)
+	id := created["id"].(string)
+	check := func(want any) {
+		t.Helper()
+		r := c.Core.Stale()
+		op := instances.GetOperation(r, instances.GetInstance(r, structs.InstanceID(id)).OperationID)
+		got, err := nomadlike.SecretKey(nil).Open(op.ID, op.Args.SealedSecret)
+		require.NoError(t, err)
+		require.Equal(t, want, got)
+		require.NotContains(t, string(c.state()), got)
+		c.Core.Drive(nil)
+		require.Empty(t, instances.GetOperation(c.Core.Stale(), op.ID).Args.SealedSecret)
+	}
+	check(created["adminPass"])
+	rebuilt := c.act(202, "alice", "2.104", id, fmt.Sprintf(`{"rebuild": {"imageRef": %q}}`, image)).json(t)
+	check(rebuilt["server"].(map[string]any)["adminPass"])
+	c.act(202, "alice", "2.104", id, `{"changePassword": {"adminPass": "changed-s3cret"}}`)
+	check("changed-s3cret")
+	check(c.act(200, "alice", "2.104", id, `{"rescue": {}}`).json(t)["adminPass"])
+}

@@ -14,11 +14,13 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/client/configdrive"
 	"github.com/kilonova-cloud/kilonova/client/imagecache"
 	"github.com/kilonova-cloud/kilonova/client/network"
 	"github.com/kilonova-cloud/kilonova/client/runner"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blobstream"
+	"github.com/kilonova-cloud/kilonova/nomadlike/guestdata/guesthttp"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -40,7 +42,9 @@ type Config struct {
 	Upload  func(ctx context.Context, req blobstream.BlobWriteRequest, path string) error
 	Scratch string
 	// ConfigDrives is the directory for config drives. "" is for simulated hosts, which need none.
-	ConfigDrives string
+	ConfigDrives      string
+	ConfigDriveFormat configdrive.Format    // "" is ISO 9660
+	VendorData        *guesthttp.VendorData // for config drives; may be nil
 	// SecretKey decrypts the passwords in operations.
 	SecretKey nomadlike.SecretKey
 	// OpenImage opens an image in the local cache, so that other hosts can read it. It returns

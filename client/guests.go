@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -99,12 +100,16 @@ func (h *Host) configDrive(ctx context.Context, ins *instances.Instance, passwor
 		return "", structs.Errorf(structs.KindNotFound, "instance %s was deleted before its config drive was made",
 			ins.ID)
 	}
-	g := *data
+	g, err := h.c.cfg.VendorData.Add(ctx, data, true)
+	if err != nil {
+		return "", err
+	}
 	g.AdminPassword = password
 	if err := os.MkdirAll(h.c.cfg.ConfigDrives, 0o711); err != nil {
 		return "", err
 	}
-	return path, configdrive.Write(path, configdrive.ISO9660, g.Drive(), ins.CreatedAt.Time())
+	format := cmp.Or(h.c.cfg.ConfigDriveFormat, configdrive.ISO9660)
+	return path, configdrive.Write(path, format, g.Drive(), ins.CreatedAt.Time())
 }
 
 // removeConfigDrive is runner.Config.RemoveConfigDrive.

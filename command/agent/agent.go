@@ -20,6 +20,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
 	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
+	"github.com/kilonova-cloud/kilonova/nomadlike/guestdata/guesthttp"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/image"
@@ -53,6 +54,8 @@ type agent struct {
 	images  image.Options   // of the Image service; zero on a pure client
 	glance  *glance.Client  // external Image service, or nil if this cluster has the images
 	neutron *neutron.Client // external Network service, or nil if this cluster has the networks
+
+	vendorData *guesthttp.VendorData
 
 	notifications *notification.Runner // nil without webhooks and brokers
 
@@ -116,6 +119,11 @@ func (a *agent) start(ctx context.Context) error {
 	if err := a.lockDataDir(); err != nil {
 		return err
 	}
+	vendorData, err := a.config.VendorData.Source(a.logger.Named("vendor-data"))
+	if err != nil {
+		return err
+	}
+	a.vendorData = vendorData
 	if err := a.listenRPC(); err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/kilonova-cloud/kilonova/client"
+	"github.com/kilonova-cloud/kilonova/client/configdrive"
 	"github.com/kilonova-cloud/kilonova/client/drivermanager"
 	"github.com/kilonova-cloud/kilonova/client/imagecache"
 	"github.com/kilonova-cloud/kilonova/client/runner"
@@ -52,6 +53,7 @@ func (a *agent) newClient() error {
 		Scratch: scratch, SecretKey: a.config.Gossip.Key, Logger: a.logger}
 	if c.Drivers[0] != "fake" {
 		cfg.ConfigDrives = filepath.Join(c.StateDir, "config-drives")
+		cfg.ConfigDriveFormat, cfg.VendorData = configdrive.Format(c.ConfigDriveFormat), a.vendorData
 	}
 	if c.CPUMetrics {
 		cfg.Metrics = client.NewCPUMonitor("/proc", "/sys").Measure

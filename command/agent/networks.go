@@ -45,7 +45,7 @@ func (a *agent) newNetworkAgent() (*network.Agent, error) {
 	logger := a.logger.Named("network")
 	return network.New(network.Config{Logger: logger, Dir: dir, Tunnel: tunnel, BridgeMappings: bridges,
 		NamespaceDir: a.namespaceDir(),
-		Services: service.New(service.Config{Logger: logger,
+		Services: service.New(service.Config{Logger: logger, VendorData: a.vendorData,
 			// The host exists by the time that the agent builds a network.
 			Guest: func(ctx context.Context, id structs.InstanceID) (*guestdata.Guest, error) {
 				return a.host.Guest(ctx, id)

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/client/configdrive"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 )
 
@@ -33,6 +34,8 @@ type Client struct {
 	// With `drivers = ["fake"]`: number of hosts to simulate in one process, named `NAME-1`,
 	// `NAME-2` and so on. 0 means one host, this machine.
 	SimulatedHosts int `hcl:"simulated_hosts,optional" min:"0"`
+	// File system of new [config drives](guest-data.md): `iso9660`, a CD-ROM, or `vfat`, a disk.
+	ConfigDriveFormat string `hcl:"config_drive_format,optional" default:"iso9660"`
 
 	Reserved Reserved `hcl:"reserved,block"`
 	Network  Network  `hcl:"network,block"`
@@ -106,6 +109,9 @@ func (r *resolver) client() {
 		c.StateDir = filepath.Join(r.config.DataDir, "client")
 	} else if c.Enabled && r.absolute("client.state_dir", c.StateDir) {
 		r.writable("client.state_dir", c.StateDir)
+	}
+	if f := configdrive.Format(c.ConfigDriveFormat); f != configdrive.ISO9660 && f != configdrive.VFAT {
+		r.errorf("client.config_drive_format", `invalid format %q (want "iso9660" or "vfat")`, f)
 	}
 	if c.Enabled {
 		r.drivers()

@@ -46,6 +46,8 @@ type Config struct {
 	Addresses Addresses `hcl:"addresses,block" json:"-"`
 	Advertise Advertise `hcl:"advertise,block" json:"-"`
 	Telemetry Telemetry `hcl:"telemetry,block"`
+
+	VendorData VendorData `hcl:"vendor_data,block"`
 	// Plugins has one entry for each plugin block and for each driver in use, sorted by name.
 	Plugins []Plugin `hcl:"plugin,block" json:"plugins"`
 

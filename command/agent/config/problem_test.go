@@ -34,19 +34,19 @@ var refusals = []struct {
 }{
 	{"unknown key with a near miss", serverBase + `zoen = "x"`,
 		[]string{
-			`6,1: An argument named "zoen" is not expected here. Did you mean "zone"? Known here: bind_addr, data_dir, log_json, log_level, name, region, zone, addresses { }, advertise { }, client { }, plugin { }, ports { }, server { }, telemetry { }, tls { }.`,
+			`6,1: An argument named "zoen" is not expected here. Did you mean "zone"? Known here: bind_addr, data_dir, log_json, log_level, name, region, zone, addresses { }, advertise { }, client { }, plugin { }, ports { }, server { }, telemetry { }, tls { }, vendor_data { }.`,
 		}},
 	{"unknown key in a block", serverBase + "client {\n  enable = true\n}",
 		[]string{
-			`7,3: client: An argument named "enable" is not expected here. Did you mean "enabled"? Known here: cpu_metrics, drivers, enabled, encrypt, retry_interval, retry_join, retry_max_attempts, simulated_hosts, state_dir, network { }, reserved { }.`,
+			`7,3: client: An argument named "enable" is not expected here. Did you mean "enabled"? Known here: config_drive_format, cpu_metrics, drivers, enabled, encrypt, retry_interval, retry_join, retry_max_attempts, simulated_hosts, state_dir, network { }, reserved { }.`,
 		}},
 	{"unknown block", serverBase + "clinet { }",
 		[]string{
-			`6,1: Blocks of type "clinet" are not expected here. Did you mean "client"? Known here: bind_addr, data_dir, log_json, log_level, name, region, zone, addresses { }, advertise { }, client { }, plugin { }, ports { }, server { }, telemetry { }, tls { }.`,
+			`6,1: Blocks of type "clinet" are not expected here. Did you mean "client"? Known here: bind_addr, data_dir, log_json, log_level, name, region, zone, addresses { }, advertise { }, client { }, plugin { }, ports { }, server { }, telemetry { }, tls { }, vendor_data { }.`,
 		}},
 	{"block as attribute", serverBase + "client = { enabled = true }",
 		[]string{
-			`6,1: An argument named "client" is not expected here. Did you mean to define a block of type "client"? Known here: bind_addr, data_dir, log_json, log_level, name, region, zone, addresses { }, advertise { }, client { }, plugin { }, ports { }, server { }, telemetry { }, tls { }.`,
+			`6,1: An argument named "client" is not expected here. Did you mean to define a block of type "client"? Known here: bind_addr, data_dir, log_json, log_level, name, region, zone, addresses { }, advertise { }, client { }, plugin { }, ports { }, server { }, telemetry { }, tls { }, vendor_data { }.`,
 		}},
 	{"wrong types", serverBase + "log_json = \"maybe\"\nports {\n  http = \"x\"\n  rpc = 1.5\n}",
 		[]string{

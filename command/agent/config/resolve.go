@@ -40,6 +40,7 @@ func (l *loader) resolve(sys system) {
 	r.top()
 	r.server()
 	r.client()
+	r.vendorData()
 	r.roles()
 	r.gossip()
 	r.endpoints()

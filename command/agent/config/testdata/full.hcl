@@ -182,6 +182,8 @@ client {
   simulated_hosts    = 4
   cpu_metrics        = true
 
+  config_drive_format = "vfat"
+
   reserved {
     vcpus      = 1
     memory_mib = 512
@@ -192,6 +194,13 @@ client {
     tunnel_address  = "192.0.2.7"
     bridge_mappings = { provider = "br0" }
   }
+}
+
+vendor_data {
+  file          = "DIR/vendor.json"
+  targets       = ["join@https://kilonova:hunter2@vendor.example.org/"]
+  timeout       = "2s"
+  failure_fatal = true
 }
 
 tls {

@@ -3,11 +3,14 @@
 package e2e
 
 import (
+	"crypto/hmac"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -44,6 +47,8 @@ server {
   network {
     mode     = "neutron"
     endpoint = %q
+
+    metadata_secret_file = %[3]q
   }
 }
 `, join, keystone, s.secret, neutron)))
@@ -81,6 +86,7 @@ server {
 		ids := u.createServers(t, "spread", fmt.Sprintf(`[{"uuid": %q}]`, u.front), 3)
 		waitStatus(t, u.cloud, 2*time.Minute, "ACTIVE", ids...)
 		require.Contains(t, f.clients[1].out.String(), "Binding failed for port")
+		require.Contains(t, u.metadata(t, f.servers[2], ids[0], "network_data.json"), u.front)
 		for _, id := range ids {
 			_, err := u.send(http.MethodDelete, u.compute+"/servers/"+id, "")
 			require.NoError(t, err)
@@ -101,6 +107,27 @@ type neutronUser struct {
 	*cloud
 	neutron, compute   string // URLs
 	image, front, back string
+}
+
+// metadata reads a page of an instance as Neutron's metadata proxy does.
+func (u *neutronUser) metadata(t *testing.T, server *agent, id, page string) string {
+	t.Helper()
+	var shown struct {
+		Server struct {
+			Project string `json:"tenant_id"`
+		}
+	}
+	require.NoError(t, u.get(u.compute+"/servers/"+id, &shown))
+	mac := hmac.New(sha256.New, []byte(servicePassword))
+	mac.Write([]byte(id))
+	var body []byte
+	eventually(t, time.Minute, "metadata", func() (err error) {
+		body, err = exec.Command("curl", "-sSf", "--noproxy", "*", "-H", "X-Instance-ID: "+id,
+			"-H", "X-Tenant-ID: "+shown.Server.Project, "-H", fmt.Sprintf("X-Instance-ID-Signature: %x", mac.Sum(nil)),
+			server.url()+"/openstack/latest/"+page).Output()
+		return err
+	})
+	return string(body)
 }
 
 // neutronPort is a port as its owner sees it.

@@ -21,6 +21,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/identity/token"
 	"github.com/kilonova-cloud/kilonova/server/image"
 	imageapi "github.com/kilonova-cloud/kilonova/server/image/api"
+	"github.com/kilonova-cloud/kilonova/server/metadata"
 	"github.com/kilonova-cloud/kilonova/server/native"
 	"github.com/kilonova-cloud/kilonova/server/network"
 	networkapi "github.com/kilonova-cloud/kilonova/server/network/api"
@@ -60,6 +61,10 @@ func (a *agent) serveHTTP() error {
 	handler, err := a.handler()
 	if err != nil {
 		return err
+	}
+	if a.neutron != nil {
+		handler = metadata.Handler(a.server, metadata.Options{Secret: a.config.Server.Network.MetadataSecret,
+			VendorData: a.vendorData, Logger: a.logger.Named("metadata")}, handler)
 	}
 	l := a.http.listener
 	if a.config.TLS.HTTP {

@@ -30,6 +30,11 @@ type Proxied struct {
 	Source     netip.Addr // invalid if the proxy did not send it
 }
 
+// IsProxied reports whether a request has a header that only metadata proxies send.
+func IsProxied(header map[string][]string) bool {
+	return len(header[headerInstance])+len(header[headerInstanceSignature])+len(header[headerProvider]) > 0
+}
+
 // CheckProxied verifies the headers of a metadata proxy. A missing or repeated header is
 // KindInvalid, and a wrong signature KindForbidden. Without a secret all signatures are wrong,
 // because anybody could sign. The caller compares the project with that of the instance, and
@@ -86,7 +91,10 @@ func checkSignature(header map[string][]string, name, value, secret string) erro
 	mac.Write([]byte(value))
 	want := hex.EncodeToString(mac.Sum(nil))
 	signature, err := single(header, name)
-	if secret == "" || err != nil || !hmac.Equal([]byte(signature), []byte(want)) {
+	if err != nil {
+		return err
+	}
+	if secret == "" || !hmac.Equal([]byte(signature), []byte(want)) {
 		return structs.Errorf(structs.KindForbidden, "Invalid proxy request signature.")
 	}
 	return nil

@@ -51,7 +51,7 @@ func TestCheckProxied(t *testing.T) {
 		{"no project", good(), func(h http.Header) { h.Del("X-Tenant-ID") }, secret, structs.KindInvalid},
 		{"two projects", good(), func(h http.Header) { h.Add("X-Tenant-ID", "q") }, secret, structs.KindInvalid},
 		{"no signature", good(), func(h http.Header) { h.Del("X-Instance-ID-Signature") }, secret,
-			structs.KindForbidden},
+			structs.KindInvalid},
 		{"other instance", good(), func(h http.Header) { h.Set("X-Instance-ID", "i-2") }, secret,
 			structs.KindForbidden},
 		{"other secret", good(), func(http.Header) {}, "other", structs.KindForbidden},

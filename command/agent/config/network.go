@@ -20,6 +20,12 @@ type ServerNetwork struct {
 	MTU int `hcl:"mtu,optional" default:"1500" min:"1280"`
 
 	Neutron `json:"neutron"`
+
+	// Absolute path of a file with the `metadata_proxy_shared_secret` of Neutron's metadata agents.
+	// With it, the HTTP port [answers their requests](external-neutron.md#metadata).
+	MetadataSecretFile string `hcl:"metadata_secret_file,optional" json:"-"`
+
+	MetadataSecret string `json:"metadata_secret" secret:"true"`
 }
 
 // Neutron holds the settings of the network block that need mode = "neutron". It is zero in other
@@ -53,8 +59,12 @@ func (r *resolver) serverNetwork() {
 	case "builtin":
 		r.requireMode(networkPath, "neutron", n.Neutron)
 		n.Neutron = Neutron{}
+		if n.MetadataSecretFile != "" {
+			r.errorf(networkPath+".metadata_secret_file", `has no effect without %s.mode = "neutron"`, networkPath)
+		}
 	case "neutron":
 		r.externalService(networkPath, n.Mode, "https://neutron.example.org:9696", (*Glance)(&n.Neutron))
+		n.MetadataSecret = r.secret(networkPath, "metadata_secret", "", n.MetadataSecretFile)
 	default:
 		r.errorf(networkPath+".mode", `invalid mode %q (want "builtin" or "neutron")`, n.Mode)
 	}

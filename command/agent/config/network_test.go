@@ -19,6 +19,8 @@ func TestNeutronProblems(t *testing.T) {
 			"server.network.username: missing", "server.network.password_file: missing"}},
 		"no mode": {`endpoint = "https://neutron.example.org:9696"`,
 			[]string{`server.network.endpoint: has no effect without server.network.mode = "neutron"`}},
+		"secret without mode": {`metadata_secret_file = "DIR/secret"`,
+			[]string{"server.network.metadata_secret_file: has no effect"}},
 		"wrong mode": {`mode = "ovn"`, []string{`server.network.mode: invalid mode "ovn"`}},
 	} {
 		path := configtest.WriteFile(t, dir, name+"/agent.hcl",

@@ -61,6 +61,8 @@ server {
     project        = "networks"
     project_domain = "Services"
     ca_file        = "DIR/ca.pem"
+
+    metadata_secret_file = "DIR/neutron-password"
   }
 
   image {

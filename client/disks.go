@@ -26,13 +26,17 @@ func (c *Client) serveDisks(ctx context.Context, st rpc.Stream) error {
 	if err := st.Recv(&req); err != nil {
 		return err
 	}
-	if _, err := c.hostOf(req.HostID); err != nil {
+	h, err := c.hostOf(req.HostID)
+	if err != nil {
 		return err
 	}
 	files, err := runner.Exported(c.cfg.Scratch, req.InstanceID, req.MigrationID)
 	if req.Release && (err == nil || structs.IsKind(err, structs.KindNotFound)) {
 		return errors.Join(runner.RemoveMoved(runner.ExportDir(c.cfg.Scratch, req.InstanceID, req.MigrationID)),
 			st.Send(&instances.DiskChunk{}))
+	}
+	if req.ConfigDrive {
+		files, err = configDrives{h}.offered(req)
 	}
 	if err != nil {
 		return err

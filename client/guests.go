@@ -1,17 +1,11 @@
 package client
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"io/fs"
 	"maps"
-	"os"
-	"path/filepath"
 	"sync"
 	"time"
 
-	"github.com/kilonova-cloud/kilonova/client/configdrive"
 	"github.com/kilonova-cloud/kilonova/nomadlike/guestdata"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
@@ -79,47 +73,4 @@ func (h *Host) SetGuestPassword(ctx context.Context, id structs.InstanceID, pass
 		Password: password})
 	h.guests.forget(id)
 	return err
-}
-
-func (h *Host) configDrivePath(id structs.InstanceID) string {
-	return filepath.Join(h.c.cfg.ConfigDrives, string(id))
-}
-
-// configDrive is runner.Config.ConfigDrive.
-func (h *Host) configDrive(ctx context.Context, ins *instances.Instance, password string, fresh bool) (string, error) {
-	path := h.configDrivePath(ins.ID)
-	if _, err := os.Stat(path); err == nil && !fresh {
-		return path, nil
-	}
-	h.guests.forget(ins.ID) // the drive must have the newest data
-	data, err := h.Guest(ctx, ins.ID)
-	if err != nil {
-		return "", err
-	}
-	if data == nil {
-		return "", structs.Errorf(structs.KindNotFound, "instance %s was deleted before its config drive was made",
-			ins.ID)
-	}
-	g, err := h.c.cfg.VendorData.Add(ctx, data, true)
-	if err != nil {
-		return "", err
-	}
-	g.AdminPassword = password
-	if err := os.MkdirAll(h.c.cfg.ConfigDrives, 0o711); err != nil {
-		return "", err
-	}
-	format := cmp.Or(h.c.cfg.ConfigDriveFormat, configdrive.ISO9660)
-	return path, configdrive.Write(path, format, g.Drive(), ins.CreatedAt.Time())
-}
-
-// removeConfigDrive is runner.Config.RemoveConfigDrive.
-func (h *Host) removeConfigDrive(id structs.InstanceID) error {
-	h.guests.forget(id)
-	if h.c.cfg.ConfigDrives == "" {
-		return nil
-	}
-	if err := os.Remove(h.configDrivePath(id)); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/blobstream"
+	"github.com/kilonova-cloud/kilonova/nomadlike/guestdata"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -37,6 +38,7 @@ func newFront(t testing.TB, w *world) *front {
 	forward[instances.HostLeaveRequest, structs.Ack](f, "Host.Leave")
 	forward[instances.OperationReportRequest, structs.Ack](f, "Host.Report")
 	forward[instances.InstanceSyncRequest, structs.Ack](f, "Host.Sync")
+	forward[instances.GuestRequest, guestdata.Guest](f, "Guest.Get")
 	forward[instances.HostReconcileRequest, instances.HostReconcileResponse](f, "Host.Reconcile")
 	forward[blobstream.BlobFetchedRequest, structs.Ack](f, "Blob.Fetched")
 	rpc.HandleStream(f.rpc, "Host.Watch", rpc.AnyAgent, f.watch)

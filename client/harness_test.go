@@ -49,6 +49,8 @@ type world struct {
 	sameHost bool // allow resizes on the same host
 	far      farStore
 
+	password string // if set, instances have a config drive with it
+
 	srv    *cluster.Server // nil while stopped
 	rpc    *rpc.Server
 	pool   *rpc.Pool
@@ -183,6 +185,8 @@ func (w *world) create(n int) []structs.InstanceID {
 			Kind: instances.OpBuild})
 		req.Evaluations = append(req.Evaluations, instances.Evaluation{ID: structs.EvaluationID(nomadlike.NewUUID()),
 			InstanceID: id, OperationID: op, Status: instances.EvalPending})
+		req.Instances[i].ConfigDrive = w.password != ""
+		req.Operations[i].Args.SealedSecret = secretKey.Seal(op, w.password)
 	}
 	ids, err := commands.InstanceCreate.Propose(callContext(w.t), w.srv, req)
 	require.NoError(w.t, err)
@@ -311,7 +315,8 @@ func (w *world) newAgent(over *wire, nodes ...*node) *agent {
 	a.pool = rpc.NewPool(nil)
 	a.c = New(Config{RPC: a.rpc, Pool: a.pool, Servers: func() []string { return []string{over.addr} },
 		Advertise: a.rpc.Addr().String(), Version: "test",
-		Images: noImages{}, Scratch: nodes[0].scratch(), Logger: logger}, nomadlike.NewUUID())
+		Images: noImages{}, Scratch: nodes[0].scratch(), ConfigDrives: nodes[0].drives(), SecretKey: secretKey,
+		Logger: logger}, nomadlike.NewUUID())
 	go a.rpc.Serve()
 	ctx, cancel := context.WithCancel(context.Background())
 	a.cancel = cancel

@@ -71,7 +71,7 @@ func (h *Host) setDriver(d driver.Driver) {
 		Report: h.report, Sync: h.observe, Missing: h.wantReconcile, Upload: h.upload, Scratch: h.c.cfg.Scratch,
 		Fetch: h.c.fetchDisks, Connect: h.connect, Disconnect: h.disconnect, SecretKey: h.c.cfg.SecretKey}
 	if h.c.cfg.ConfigDrives != "" {
-		cfg.ConfigDrive, cfg.RemoveConfigDrive = h.configDrive, h.removeConfigDrive
+		cfg.ConfigDrives = configDrives{h}
 	}
 	r := runner.New(cfg)
 	h.mu.Lock()
@@ -654,7 +654,7 @@ func (h *Host) destroyLeftover(ctx context.Context, g instances.Guest, task *run
 			return err
 		}
 	}
-	if err := h.removeConfigDrive(g.InstanceID); err != nil {
+	if err := (configDrives{h}).Remove(g.InstanceID); err != nil {
 		return err
 	}
 	h.runner.Forget(g.InstanceID)

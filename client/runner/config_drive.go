@@ -4,7 +4,21 @@ import (
 	"context"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
+
+// ConfigDrives stores the config drives of a host.
+type ConfigDrives interface {
+	// Get returns the path of an instance's drive. It creates the drive if there is none, or if fresh
+	// is set. password is for the guest's administrator; "" for none.
+	Get(ctx context.Context, ins *instances.Instance, password string, fresh bool) (string, error)
+	// Offer permits the destination of a migration to fetch the drive, if there is one.
+	Offer(id structs.InstanceID, m structs.MigrationID) error
+	// Fetch copies the drive from the host at the RPC address addr. KindNotFound: it offers none.
+	Fetch(ctx context.Context, addr string, req instances.DisksRequest) error
+	// Remove removes the drive, if there is one.
+	Remove(id structs.InstanceID) error
+}
 
 // definesGuest are the steps that pass the specification of the guest to the driver, with the path
 // of its config drive.
@@ -14,25 +28,42 @@ var definesGuest = map[instances.StepName]bool{
 	instances.StepPrepare: true, instances.StepRollback: true,
 }
 
-// configDrive returns the path of the config drive of an instance, or "" if it has none. The drive
-// is what the instance was when it was built or rebuilt.
-func (r *Runner) configDrive(ctx context.Context, ins *instances.Instance, password string,
-	step instances.StepName) (string, error) {
-	if r.cfg.ConfigDrive == nil || !ins.ConfigDrive && ins.ImageProps["img_config_drive"] != "mandatory" {
-		return "", nil
-	}
-	return r.cfg.ConfigDrive(ctx, ins, password, makesDrive[step])
+// hasDrive reports whether the instance has a config drive.
+func (r *Runner) hasDrive(ins *instances.Instance) bool {
+	return r.cfg.ConfigDrives != nil && (ins.ConfigDrive || ins.ImageProps["img_config_drive"] == "mandatory")
 }
 
-// makesDrive are the steps before which the host has no drive of the instance, or an outdated one.
-var makesDrive = map[instances.StepName]bool{
-	instances.StepSpawn: true, instances.StepRebuild: true, instances.StepImport: true, instances.StepPrepare: true,
+// prepareDrive provides the config drive for a step. A new root disk gets a new drive. A migration
+// copies the drive, because the guest may have it mounted, and nothing else has its password.
+func (j *job) prepareDrive(ctx context.Context, step instances.StepName) (err error) {
+	ins, op, drives := j.work.Instance, j.work.Operation, j.r.cfg.ConfigDrives
+	if !j.r.hasDrive(ins) {
+		return nil
+	}
+	fresh := step == instances.StepSpawn || step == instances.StepRebuild
+	switch step {
+	case instances.StepExport, instances.StepCheckSource:
+		return drives.Offer(ins.ID, op.MigrationID)
+	case instances.StepImport, instances.StepPrepare:
+		if j.sameHost() || j.imported(ctx) {
+			break
+		}
+		err = drives.Fetch(ctx, j.work.Peer, instances.DisksRequest{HostID: op.SourceID, InstanceID: ins.ID,
+			MigrationID: op.MigrationID})
+		if fresh = structs.IsKind(err, structs.KindNotFound); err != nil && !fresh {
+			return err
+		}
+	}
+	if definesGuest[step] {
+		j.drive, err = drives.Get(ctx, ins, j.password, fresh)
+	}
+	return err
 }
 
 // dropDrive removes the config drive after the guest has left the host: it can have passwords.
 func (j *job) dropDrive() error {
-	if j.r.cfg.RemoveConfigDrive == nil {
+	if j.r.cfg.ConfigDrives == nil {
 		return nil
 	}
-	return j.r.cfg.RemoveConfigDrive(j.work.Instance.ID)
+	return j.r.cfg.ConfigDrives.Remove(j.work.Instance.ID)
 }

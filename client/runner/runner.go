@@ -40,12 +40,8 @@ type Config struct {
 	// Disconnect removes what Connect made for interfaces of an external Network service, after the
 	// guest has lost them.
 	Disconnect func(ctx context.Context, id structs.InstanceID, gone []instances.Interface) error
-	// ConfigDrive returns the config drive of an instance. It creates the drive if there is none,
-	// or if fresh is set. password is for the guest's administrator; "" for none. nil creates no
-	// drives.
-	ConfigDrive func(ctx context.Context, ins *instances.Instance, password string, fresh bool) (path string, err error)
-	// RemoveConfigDrive removes the config drive of an instance, if there is one.
-	RemoveConfigDrive func(id structs.InstanceID) error
+	// ConfigDrives has the config drives of the host. nil creates none.
+	ConfigDrives ConfigDrives
 	// SecretKey decrypts the passwords in operations.
 	SecretKey nomadlike.SecretKey
 	// Report receives the outcome of each step. It must not block.

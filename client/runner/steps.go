@@ -112,11 +112,8 @@ func (j *job) do(ctx context.Context, step instances.StepName) (instances.PowerS
 			return j.power(ctx), err
 		}
 	}
-	if definesGuest[step] {
-		var err error
-		if j.drive, err = j.r.configDrive(ctx, j.work.Instance, j.password, step); err != nil {
-			return j.power(ctx), err
-		}
+	if err := j.prepareDrive(ctx, step); err != nil {
+		return j.power(ctx), err
 	}
 	if readsDisks[step] {
 		if err := j.restoreImages(ctx); err != nil {
@@ -260,9 +257,11 @@ func (r *Runner) Recover(ctx context.Context, spec *driver.InstanceSpec,
 		defer release()
 		spec.Image = image
 	}
-	var err error
-	if spec.ConfigDrivePath, err = r.configDrive(ctx, w.Instance, "", ""); err != nil {
-		return nil, err
+	if r.hasDrive(w.Instance) {
+		var err error
+		if spec.ConfigDrivePath, err = r.cfg.ConfigDrives.Get(ctx, w.Instance, "", false); err != nil {
+			return nil, err
+		}
 	}
 	return r.cfg.Driver.Recover(ctx, spec)
 }

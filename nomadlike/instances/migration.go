@@ -138,6 +138,7 @@ type DisksRequest struct {
 	InstanceID  structs.InstanceID  `codec:"i"`
 	MigrationID structs.MigrationID `codec:"m"`
 	Release     bool                `codec:"r"`
+	ConfigDrive bool                `codec:"cd,omitempty"` // asks for the config drive instead
 }
 
 // DiskChunk is a piece of an exported disk. A chunk with a Name begins the file; the one with a

@@ -16,15 +16,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// guestImage returns the image that `make guest-image` builds, and builds it if necessary.
+// guestImage returns the image that `make guest-image` builds, and builds it if it is outdated.
 func guestImage(t *testing.T) string {
 	t.Helper()
 	dir, err := filepath.Abs("../build/guest-image")
 	require.NoError(t, err)
 	path := filepath.Join(dir, "disk.qcow2")
-	if _, err := os.Stat(path); err == nil {
-		return path
-	}
 	out, err := exec.Command("../scripts/guest-image/build", dir).CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	return path

@@ -46,6 +46,7 @@ func (b *blueprint) domainXML() (string, error) {
 		Generation: b.spec.Generation,
 		Operation:  b.spec.OperationID,
 		Folder:     b.folder.path(),
+		Admin:      adminOf(b.spec.Image),
 	}
 	inner, err := meta.marshal()
 	if err != nil {

@@ -69,7 +69,7 @@ func (d *Driver) Configure(ctx context.Context, config *driver.Configuration) er
 		d.host.stop()
 	}
 	d.host = h
-	h.start()
+	h.start(d.locks)
 	return nil
 }
 
@@ -101,7 +101,7 @@ func (d *Driver) configured() (*host, error) {
 // optional are the methods of driver.Unsupported that this driver has.
 var optional = []string{
 	"AttachInterface", "BackingFiles", "ConsoleEndpoint", "DetachInterface", "Diagnostics", "Pause", "Resume",
-	"SetLease", "Snapshot", "Suspend",
+	"SetAdminPassword", "SetLease", "Snapshot", "Suspend",
 	"TriggerCrashDump", "Unpause",
 }
 

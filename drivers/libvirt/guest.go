@@ -27,6 +27,7 @@ type guest struct {
 
 	devices  []driver.AttachedDevice
 	nicModel string // of its first interface; "" if it has none
+	hasAgent bool   // a QEMU guest agent is connected
 }
 
 // generation is that which the guest was defined with; 0 for no guest.
@@ -67,6 +68,10 @@ type description struct {
 		} `xml:"model"`
 		Address address `xml:"address"`
 	} `xml:"devices>interface"`
+	Channels []struct {
+		Name  string `xml:"name,attr"`
+		State string `xml:"state,attr"`
+	} `xml:"devices>channel>target"`
 }
 
 // address is a device's place in the guest. libvirt writes the numbers in hexadecimal with a
@@ -147,6 +152,9 @@ func (h *host) parseGuest(domain golibvirt.Domain, text string) (*guest, error) 
 	}
 	g := &guest{id: id, domain: domain, meta: *meta, folder: f, vcpus: d.VCPU.Value, memory: d.Memory.Value / 1024}
 	g.devices = d.attached()
+	for _, c := range d.Channels {
+		g.hasAgent = g.hasAgent || c.Name == agentChannel && c.State == "connected"
+	}
 	if len(d.Interfaces) > 0 {
 		g.nicModel = d.Interfaces[0].Model.Type
 	}

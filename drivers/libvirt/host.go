@@ -25,8 +25,11 @@ type host struct {
 	log    hclog.Logger
 	link   *link // for calls that are done at once
 	slow   *link // for those that are not
+	agents *link // for those that wait for a guest agent
 	fences *fencing.Records
 	known  *knownGuests
+
+	credentials credentialFiles
 
 	events       *hub[*driver.Event]
 	fingerprints *hub[*driver.Fingerprint]
@@ -70,6 +73,7 @@ func newHost(ctx context.Context, cfg *Config, log hclog.Logger, events *hub[*dr
 	}
 	h := &host{
 		cfg: cfg, log: log, link: newLink(cfg), slow: newSlowLink(cfg), fences: fences, known: newKnownGuests(),
+		agents: newSlowLink(cfg), credentials: credentialFiles(filepath.Join(cfg.StateDir, "credentials")),
 		events: events, fingerprints: fingerprints,
 		cache: cfg.DiskCache,
 		kick:  make(chan struct{}, 1),
@@ -89,8 +93,10 @@ func newHost(ctx context.Context, cfg *Config, log hclog.Logger, events *hub[*dr
 
 func (h *host) sameConfig(cfg *Config) bool { return reflect.DeepEqual(h.cfg, cfg) }
 
-// start begins to watch libvirtd, to report the host, and to keep the console logs in bounds.
-func (h *host) start() {
+// start begins to watch libvirtd, to report the host, to keep the console logs in bounds, and to
+// give new guests their credentials.
+func (h *host) start(locks *instanceLocks) {
+	h.wait.Go(func() { h.injectCredentials(locks) })
 	for _, loop := range []func(){h.watchEvents, h.reportHost, h.boundConsoleLogs} {
 		h.wait.Go(loop)
 	}
@@ -101,6 +107,7 @@ func (h *host) stop() {
 	h.cancel()
 	h.link.close()
 	h.slow.close()
+	h.agents.close()
 	h.wait.Wait()
 }
 

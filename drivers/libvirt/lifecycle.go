@@ -48,6 +48,9 @@ func (d *Driver) Create(ctx context.Context, spec *driver.InstanceSpec) (*driver
 		if err := h.prepareFolder(ctx, spec, plan.folder, owner); err != nil {
 			return nil, err
 		}
+		if err := h.credentials.store(spec.InstanceID, credentialsOf(spec)); err != nil {
+			return nil, fileError(describe("store the credentials of", spec.InstanceID), err)
+		}
 		if g, err = h.define(ctx, plan); err != nil {
 			return nil, err
 		}
@@ -220,6 +223,9 @@ func (d *Driver) Destroy(ctx context.Context, req *driver.DestroyRequest) error 
 		if err != nil && !isKind(err, driver.KindNotFound) {
 			return err
 		}
+	}
+	if err := h.credentials.remove(req.InstanceID); err != nil {
+		return fileError(describe("remove the credentials of", req.InstanceID), err)
 	}
 	if !req.DestroyDisks {
 		return nil

@@ -31,7 +31,8 @@ var errClosed = errors.New("the driver was closed or configured anew")
 // share it: libvirt answers them in any order, though it works on a few of one connection at a time
 // only (max_client_requests, 5 by default). So the driver has two links: one for calls that are
 // done at once, and one for those that may take minutes, with a limit of its own, so that neither
-// the sign of life nor an Inspect ever queues behind a guest's memory.
+// the sign of life nor an Inspect ever queues behind a guest's memory. A third one, like the
+// second, is for guest agents, which tenants can make slow.
 type link struct {
 	socket, uri string
 	connecting  time.Duration // deadline of dialling and of libvirt's opening handshake

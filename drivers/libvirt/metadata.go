@@ -24,6 +24,8 @@ type metadata struct {
 	Generation uint64   `xml:"generation"` // of the call that defined the domain
 	Operation  string   `xml:"operation"`  // id of the Create that shaped it
 	Folder     string   `xml:"folder"`     // the instance's folder; whose it is, is whose the domain is
+
+	Admin string `xml:"admin,omitempty"` // account of the guest's administrator; "" is root
 }
 
 func (m *metadata) marshal() (string, error) {

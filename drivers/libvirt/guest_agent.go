@@ -1,0 +1,212 @@
+package libvirt
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	golibvirt "github.com/digitalocean/go-libvirt"
+
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+const (
+	// agentTimeout limits the wait for an answer of a guest agent. libvirt's default is no limit, and
+	// the guest's owner controls the agent.
+	agentTimeout = 20 * time.Second
+	// injectEvery is how often the driver looks for the agents of new guests.
+	injectEvery = time.Second
+	// injectWithin is how long after its first start a guest can get its credentials. Later they
+	// could replace a password that the user has set.
+	injectWithin = 15 * time.Minute
+	// injectTries limits the attempts with an agent that is connected.
+	injectTries = 5
+)
+
+// SetAdminPassword sets a password through the QEMU guest agent. Errors: ErrInvalid for an empty
+// password, ErrConflict if the guest or its agent does not run, ErrUnavailable.
+func (d *Driver) SetAdminPassword(ctx context.Context, req *driver.PasswordRequest) error {
+	if req.Password == "" {
+		return invalid("instance %s: the password is empty", req.InstanceID)
+	}
+	return d.act(ctx, req.InstanceRef, "password", func(h *host, g *guest, p power) error {
+		if !p.on() {
+			return notRunning(g, p)
+		}
+		if !g.hasAgent {
+			return conflict("instance %s runs no QEMU guest agent; install and start qemu-guest-agent in it", g.id)
+		}
+		if err := h.setPassword(ctx, g, cmp.Or(req.User, g.admin()), req.Password); err != nil {
+			return err
+		}
+		c, err := h.credentials.load(g.id)
+		if err == nil {
+			c.Password = "" // the first password must not replace this one
+			err = h.credentials.store(g.id, c)
+		}
+		return fileError(describe("remove the first password of", g.id), err)
+	})
+}
+
+// adminOf returns the administrator's account in an image, by Nova's properties. "" is root.
+func adminOf(image *driver.Image) string {
+	if strings.EqualFold(image.Properties["os_type"], "windows") {
+		return cmp.Or(image.Properties["os_admin_user"], "Administrator")
+	}
+	return image.Properties["os_admin_user"]
+}
+
+func (g *guest) admin() string { return cmp.Or(g.meta.Admin, "root") }
+
+// askAgent makes a call that libvirt passes on to the guest's agent.
+func (h *host) askAgent(ctx context.Context, g *guest, what string, f func(*session) error) error {
+	return do(ctx, h.agents, describe(what, g.id), func(s *session) error {
+		if _, err := s.DomainAgentSetResponseTimeout(g.domain, int32(agentTimeout/time.Second), 0); err != nil {
+			return err
+		}
+		return f(s)
+	})
+}
+
+func (h *host) setPassword(ctx context.Context, g *guest, user, password string) error {
+	return h.askAgent(ctx, g, "set the password in", func(s *session) error {
+		return s.DomainSetUserPassword(g.domain, golibvirt.OptString{user}, golibvirt.OptString{password}, 0)
+	})
+}
+
+func (h *host) addKeys(ctx context.Context, g *guest, keys []string) error {
+	return h.askAgent(ctx, g, "add the keys to", func(s *session) error {
+		return s.DomainAuthorizedSshKeysSet(g.domain, g.admin(), keys,
+			uint32(golibvirt.DomainAuthorizedSSHKeysSetAppend))
+	})
+}
+
+// credentials are what a new guest has yet to get through its agent.
+type credentials struct {
+	Password string   `json:"password,omitempty"`
+	Keys     []string `json:"keys,omitempty"`
+	Tries    int      `json:"tries,omitempty"`
+}
+
+// credentialsOf returns none unless the image asks for them: many images have an agent, but lock
+// the account root on purpose. A spec without a password is for a disk that has been in use.
+func credentialsOf(spec *driver.InstanceSpec) (c credentials) {
+	wanted := strings.ToLower(spec.Image.Properties["hw_qemu_guest_agent"])
+	if spec.AdminPassword == "" || !slices.Contains([]string{"1", "t", "true", "on", "y", "yes"}, wanted) {
+		return c
+	}
+	c.Password = spec.AdminPassword
+	for _, key := range spec.PublicKeys {
+		if key = strings.TrimSpace(key); !strings.Contains(key, "\n") { // certificates have several lines
+			c.Keys = append(c.Keys, key)
+		}
+	}
+	return c
+}
+
+// credentialFiles is a directory with the credentials of each guest that waits for some, so that
+// they outlive the driver. It is not in the guest's folder, which QEMU can write. Callers hold the
+// instance's lock.
+type credentialFiles string
+
+func (d credentialFiles) load(id string) (c credentials, err error) {
+	raw, err := os.ReadFile(filepath.Join(string(d), id))
+	if errors.Is(err, os.ErrNotExist) {
+		return c, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(raw, &c)
+	}
+	return c, err
+}
+
+// store removes the file if there is nothing left to try.
+func (d credentialFiles) store(id string, c credentials) error {
+	if c.Password == "" && len(c.Keys) == 0 || c.Tries >= injectTries {
+		return d.remove(id)
+	}
+	raw, err := json.Marshal(c)
+	if err = errors.Join(err, os.MkdirAll(string(d), 0o700)); err != nil {
+		return err
+	}
+	return writeFileAtomic(filepath.Join(string(d), id), raw, 0o600)
+}
+
+func (d credentialFiles) remove(id string) error { return os.RemoveAll(filepath.Join(string(d), id)) }
+
+// injectCredentials gives new guests their credentials when their agents have started. It runs in
+// the background, so that no build depends on an agent.
+func (h *host) injectCredentials(locks *instanceLocks) {
+	var busy sync.Map // by instance: a slow agent must not delay other guests
+	for h.sleep(injectEvery) {
+		files, _ := os.ReadDir(string(h.credentials)) // missing until a guest needs it
+		for _, file := range files {
+			id := file.Name()
+			if !isInstanceID(id) {
+				continue
+			}
+			if _, running := busy.LoadOrStore(id, true); running {
+				continue
+			}
+			h.wait.Go(func() {
+				defer busy.Delete(id)
+				if err := h.inject(h.ctx, locks, id); err != nil {
+					h.log.Debug("cannot look for the guest agent", "instance_id", id, "error", err)
+				}
+			})
+		}
+	}
+}
+
+// inject makes one attempt if the guest's agent is connected.
+func (h *host) inject(ctx context.Context, locks *instanceLocks, id string) error {
+	unlock, err := locks.lock(ctx, id)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	started := newFolder(h.cfg.InstancesDir, id).startedAt()
+	if started.IsZero() {
+		return nil
+	}
+	if time.Since(started) > injectWithin {
+		h.log.Info("no guest agent started, password and keys not injected", "instance_id", id)
+		return h.credentials.remove(id)
+	}
+	g, err := h.find(ctx, id)
+	if err != nil || g == nil || !g.hasAgent {
+		return err
+	}
+	c, err := h.credentials.load(id)
+	if err != nil {
+		return err
+	}
+	c.Tries++
+	if err := h.send(ctx, g, &c); err != nil {
+		h.log.Warn("guest agent failed", "instance_id", id, "attempt", c.Tries, "error", err)
+	}
+	return h.credentials.store(id, c)
+}
+
+// send removes from c what the agent accepts. Old agents can set a password but no keys.
+func (h *host) send(ctx context.Context, g *guest, c *credentials) error {
+	var passwordErr, keysErr error
+	if c.Password != "" {
+		if passwordErr = h.setPassword(ctx, g, g.admin(), c.Password); passwordErr == nil {
+			c.Password = ""
+		}
+	}
+	if len(c.Keys) > 0 {
+		if keysErr = h.addKeys(ctx, g, c.Keys); keysErr == nil {
+			c.Keys = nil
+		}
+	}
+	return errors.Join(passwordErr, keysErr)
+}

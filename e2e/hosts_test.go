@@ -87,7 +87,8 @@ type site struct {
 	wire *wire
 }
 
-func newSite(t *testing.T, servers, hosts int) *site {
+// newSite starts a site. The functions in configure can change its agents before they start.
+func newSite(t *testing.T, servers, hosts int, configure ...func(*site)) *site {
 	t.Helper()
 	w := newWire(t)
 	f := &fleet{t: t, net: w.net}
@@ -123,6 +124,9 @@ plugin "libvirt" {
 `, state, providerNetwork, hostBridge, join, libvirtd(t, space), shortDir(t)))
 		a.space, a.state = space, state
 		f.clients = append(f.clients, a)
+	}
+	for _, change := range configure {
+		change(&site{f, w})
 	}
 	for _, a := range append(f.servers, f.clients...) {
 		a.start()

@@ -78,6 +78,8 @@ func TestNetworkGuests(t *testing.T) {
 		console := waitBooted(s, "static-1", "source=config-drive")
 		require.Contains(t, console, "KILONOVA-USERDATA: file: from the user")
 		require.Contains(t, console, "KILONOVA-USERDATA: address: 10.2.0.12")
+		require.Contains(t, console, "KILONOVA-GUEST: administrator's password set")
+		require.Contains(t, console, "KILONOVA-GUEST: keys 1")
 
 		one.refuse("ip link show eth1")
 		attached := make(chan error, 1)

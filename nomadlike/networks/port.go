@@ -367,23 +367,32 @@ func hasFree(r state.Reader, s *Subnet) bool {
 // chooseAddresses turns the wishes of the port into addresses and marks them as used. old has the
 // addresses of the port so far: it keeps those that it still wants, and releases the others.
 func chooseAddresses(tx *state.Txn, p *Port, old []FixedIP) error {
-	wishes := p.FixedIPs
-	p.FixedIPs = nil
-	for _, wish := range wishes {
-		ip, err := chooseAddress(tx, p, wish, old)
-		if err != nil {
-			return err
-		}
-		if !slices.Contains(p.FixedIPs, ip) {
-			p.FixedIPs = append(p.FixedIPs, ip)
+	chosen := slices.Clone(p.FixedIPs)
+	// Wishes with an address come first, so that no wish for any address takes theirs.
+	for _, exact := range []bool{true, false} {
+		for i, wish := range p.FixedIPs {
+			if wish.Address.IsValid() != exact {
+				continue
+			}
+			var err error
+			if chosen[i], err = chooseAddress(tx, p, wish, old, chosen); err != nil {
+				return err
+			}
 		}
 	}
-	if len(wishes) > 0 && !p.router() && !p.ownService() {
-		for s := range NetworkSubnets(tx, p.NetworkID) {
-			ip := FixedIP{s.ID, EUI64(s.CIDR, p.MAC)}
-			if s.Automatic() && !slices.Contains(p.FixedIPs, ip) {
-				p.FixedIPs = append(p.FixedIPs, ip)
+	for s := range NetworkSubnets(tx, p.NetworkID) {
+		if len(chosen) > 0 && p.derivesAddress(s) {
+			ip, err := claimAddress(tx, p, s, EUI64(s.CIDR, p.MAC))
+			if err != nil {
+				return err
 			}
+			chosen = append(chosen, ip)
+		}
+	}
+	p.FixedIPs = nil
+	for _, ip := range chosen {
+		if !slices.Contains(p.FixedIPs, ip) {
+			p.FixedIPs = append(p.FixedIPs, ip)
 		}
 	}
 	for _, ip := range old {
@@ -394,35 +403,40 @@ func chooseAddresses(tx *state.Txn, p *Port, old []FixedIP) error {
 	return nil
 }
 
-// chooseAddress returns the address for one wish.
-func chooseAddress(tx *state.Txn, p *Port, wish FixedIP, old []FixedIP) (FixedIP, error) {
-	if slices.Contains(old, wish) {
-		return wish, nil
+// derivesAddress reports whether the port's address in a subnet follows from its MAC address.
+func (p *Port) derivesAddress(s *Subnet) bool {
+	return s.Automatic() && !p.ServesDevice() && !p.ownService()
+}
+
+// claimAddress marks an address as used, unless another port has it.
+func claimAddress(tx *state.Txn, p *Port, s *Subnet, a netip.Addr) (FixedIP, error) {
+	if other := AddressOwner(tx, s.ID, a); other != nil && other.ID != p.ID {
+		return FixedIP{}, errorf(ReasonAddressAllocated, "IP address %s already allocated in subnet %s", a, s.ID)
 	}
+	occupy(tx, s.ID, a)
+	return FixedIP{s.ID, a}, nil
+}
+
+// chooseAddress returns the address for one wish. chosen has the addresses for the other wishes.
+func chooseAddress(tx *state.Txn, p *Port, wish FixedIP, old, chosen []FixedIP) (FixedIP, error) {
 	s, err := wishedSubnet(tx, p.NetworkID, wish)
 	if err != nil {
 		return FixedIP{}, err
 	}
-	if s.Automatic() && !p.router() && !p.ownService() {
-		own := EUI64(s.CIDR, p.MAC)
-		if wish.Address.IsValid() && wish.Address != own {
+	if p.derivesAddress(s) {
+		own := EUI64(s.CIDR, p.MAC) // replaces the address of an earlier MAC address
+		if wish.Address.IsValid() && wish.Address != own && !slices.Contains(old, wish) {
 			return FixedIP{}, errorf(ReasonAddressIsAutomatic,
 				"IPv6 address %s can not be directly assigned to a port on subnet %s as the subnet is configured "+
 					"for automatic addresses", wish.Address, s.ID)
 		}
-		return FixedIP{s.ID, own}, nil
+		return claimAddress(tx, p, s, own)
 	}
 	if wish.Address.IsValid() {
-		if other := AddressOwner(tx, s.ID, wish.Address); other != nil && other.ID != p.ID {
-			return FixedIP{}, errorf(ReasonAddressAllocated, "IP address %s already allocated in subnet %s",
-				wish.Address,
-				s.ID)
-		}
-		occupy(tx, s.ID, wish.Address)
-		return FixedIP{s.ID, wish.Address}, nil
+		return claimAddress(tx, p, s, wish.Address)
 	}
 	for _, ip := range old {
-		if ip.SubnetID == s.ID && !slices.Contains(p.FixedIPs, ip) {
+		if ip.SubnetID == s.ID && !slices.Contains(chosen, ip) {
 			return ip, nil
 		}
 	}
@@ -477,7 +491,7 @@ var PortUpdate = fsm.RegisterOnce(122, "port-update", func(tx *state.Txn, r *Por
 			return nil, err
 		}
 	}
-	if !slices.Equal(p.FixedIPs, old.FixedIPs) {
+	if !slices.Equal(p.FixedIPs, old.FixedIPs) || p.MAC != old.MAC {
 		if err := chooseAddresses(tx, p, old.FixedIPs); err != nil {
 			return nil, err
 		}

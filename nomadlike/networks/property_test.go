@@ -24,6 +24,7 @@ func TestAddressesAreNeitherSharedNorLost(t *testing.T) {
 			"":               w.check,
 			"create port":    w.createPort,
 			"move port":      w.movePort,
+			"change MAC":     w.changeMAC,
 			"delete port":    w.deletePort,
 			"change pools":   w.changePools,
 			"slaac subnet":   w.toggleSLAAC,
@@ -80,7 +81,45 @@ func (w *allocationWorld) createPort(t *rapid.T) {
 	spec := PortSpec{Port: Port{ID: structs.PortID(fmt.Sprint("port-", w.n)), NetworkID: testNetwork,
 		FixedIPs: w.wishes(t)}, AutoAddresses: rapid.Bool().Draw(t, "auto")}
 	spec.Port.ProjectID = "p"
-	w.refusable(t, fsmtest.Propose(w.m, PortCreate, &PortCreateRequest{Ports: []PortSpec{spec}, Now: 2}))
+	if rapid.Bool().Draw(t, "own MAC") {
+		spec.Port.MAC = drawMAC(t)
+	}
+	err := fsmtest.Propose(w.m, PortCreate, &PortCreateRequest{Ports: []PortSpec{spec}, Now: 2})
+	w.refusable(t, err)
+	if err == nil && !spec.AutoAddresses {
+		w.checkWishes(t, spec.Port.ID, spec.Port.FixedIPs)
+	}
+}
+
+// checkWishes wants each chosen address on a new port, and one from a pool for each other wish.
+func (w *allocationWorld) checkWishes(t *rapid.T, id structs.PortID, wishes []FixedIP) {
+	has, open := GetPort(w.read(), id).FixedIPs, 0
+	for _, wish := range wishes {
+		if wish.Address.IsValid() {
+			require.Contains(t, has, wish)
+		} else {
+			open++
+		}
+	}
+	for _, ip := range has {
+		if s := GetSubnet(w.read(), ip.SubnetID); !s.Automatic() && !slices.Contains(wishes, ip) {
+			open--
+			require.NotEqual(t, s.Gateway, ip.Address)
+			require.True(t, slices.ContainsFunc(s.Pools, func(p AddressRange) bool { return p.Contains(ip.Address) }))
+		}
+	}
+	require.Zero(t, open, "wishes %v, addresses %v", wishes, has)
+}
+
+// drawMAC draws one of the few MAC addresses whose SLAAC addresses are the pool of subnet v6.
+func drawMAC(t *rapid.T) string {
+	return fmt.Sprintf("02:00:00:00:00:%02d", rapid.IntRange(1, 6).Draw(t, "MAC"))
+}
+
+func (w *allocationWorld) changeMAC(t *rapid.T) {
+	p := w.anyPort(t).Copy()
+	p.MAC = drawMAC(t)
+	w.refusable(t, fsmtest.Propose(w.m, PortUpdate, &PortUpdateRequest{Port: *p, Now: 3}))
 }
 
 // refusable accepts success and the refusals that users see.
@@ -122,8 +161,9 @@ func (w *allocationWorld) toggleSLAAC(t *rapid.T) {
 		require.NoError(t, fsmtest.Propose(w.m, SubnetDelete, &SubnetDeleteRequest{ID: "v6", Now: 6}))
 		return
 	}
-	s := Subnet{ID: "v6", NetworkID: testNetwork, CIDR: netip.MustParsePrefix("fd00::/64"), AddressMode: ModeSLAAC,
-		RAMode: ModeSLAAC}
+	s := Subnet{ID: "v6", NetworkID: testNetwork, CIDR: netip.MustParsePrefix("fd00::/64"), RAMode: ModeSLAAC,
+		AddressMode: rapid.SampledFrom([]IPv6Mode{ModeSLAAC, ""}).Draw(t, "mode")}
+	s.Pools = []AddressRange{{EUI64(s.CIDR, "02:00:00:00:00:01"), EUI64(s.CIDR, "02:00:00:00:00:06")}}
 	s.ProjectID = "p"
 	require.NoError(t, fsmtest.Propose(w.m, SubnetCreate, &SubnetCreateRequest{Subnets: []Subnet{s}, Now: 6}))
 }
@@ -143,12 +183,15 @@ func (w *allocationWorld) check(t *rapid.T) {
 			require.Empty(t, owners[ip.Address], "two ports have address %s", ip.Address)
 			require.NotNil(t, GetSubnet(r, ip.SubnetID), "port %s has an address in a deleted subnet", p.ID)
 			owners[ip.Address] = p.ID
+			if s := GetSubnet(r, ip.SubnetID); s.ID == "v6" && !p.ownService() {
+				require.Equal(t, EUI64(s.CIDR, p.MAC), ip.Address, "SLAAC address of port %s", p.ID)
+			}
 		}
 	}
-	for _, id := range w.subnets {
-		s, last := GetSubnet(r, id), netip.Addr{}
+	for s := range Subnets(r) {
+		last := netip.Addr{}
 		free := map[netip.Addr]bool{}
-		for f := range freeRanges(r, id) {
+		for f := range freeRanges(r, s.ID) {
 			require.NotEqual(t, last, f.First.Prev(), "free ranges must not touch")
 			for a := f.First; a.Compare(f.Last) <= 0; a = a.Next() {
 				free[a] = true

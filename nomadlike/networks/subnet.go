@@ -1,6 +1,7 @@
 package networks
 
 import (
+	"cmp"
 	"iter"
 	"net/netip"
 	"slices"
@@ -55,7 +56,8 @@ func (s *Subnet) IPVersion() int {
 
 // Automatic reports whether instances derive their address from their MAC address.
 func (s *Subnet) Automatic() bool {
-	return s.AddressMode == ModeSLAAC || s.AddressMode == ModeStateless
+	mode := cmp.Or(s.AddressMode, s.RAMode)
+	return mode == ModeSLAAC || mode == ModeStateless
 }
 
 // SubnetCreateRequest creates all the subnets or none.
@@ -136,10 +138,10 @@ func createSubnet(tx *state.Txn, s *Subnet, now structs.Time) error {
 	}
 	s.created(now)
 	subnetTable.Put(tx, s)
-	resetFree(tx, s)
 	if s.Automatic() {
 		addAutomaticAddresses(tx, s, now)
 	}
+	resetFree(tx, s)
 	updateServicePort(tx, n, now)
 	touchNetwork(tx, n.ID, now)
 	return nil
@@ -148,7 +150,7 @@ func createSubnet(tx *state.Txn, s *Subnet, now structs.Time) error {
 // addAutomaticAddresses adds the address in a new SLAAC subnet to the ports that exist already.
 func addAutomaticAddresses(tx *state.Txn, s *Subnet, now structs.Time) {
 	for _, old := range slices.Collect(NetworkPorts(tx, s.NetworkID)) {
-		if old.ownService() || old.router() || len(old.FixedIPs) == 0 {
+		if !old.derivesAddress(s) || len(old.FixedIPs) == 0 {
 			continue
 		}
 		p := old.Copy()

@@ -197,7 +197,7 @@ func checkModes(v *networks.Subnet) error {
 	case ra != "" && address != "" && ra != address:
 		return invalidInput("ipv6_ra_mode set to '%s' with ipv6_address_mode set to '%s' is not valid. If both "+
 			"attributes are set, they must be the same value", ra, address)
-	case (v.Automatic() || ra == networks.ModeSLAAC || ra == networks.ModeStateless) && v.CIDR.Bits() != 64:
+	case v.Automatic() && v.CIDR.Bits() != 64:
 		return invalidInput("Invalid CIDR %s for IPv6 address mode. OpenStack uses the EUI-64 address format, which "+
 			"requires the prefix to be /64", v.CIDR)
 	}

@@ -21,6 +21,27 @@ func (r AddressRange) Contains(a netip.Addr) bool {
 	return a.BitLen() == r.First.BitLen() && r.First.Compare(a) <= 0 && a.Compare(r.Last) <= 0
 }
 
+// HostAddresses returns the addresses of a subnet that hosts can have.
+func HostAddresses(cidr netip.Prefix) AddressRange {
+	all := AddressRange{First: cidr.Addr(), Last: lastAddress(cidr)}
+	switch {
+	case cidr.Addr().Is4() && cidr.Bits() < 31:
+		all.First, all.Last = all.First.Next(), all.Last.Prev()
+	case cidr.Addr().Is6() && cidr.Bits() < 127:
+		all.First = all.First.Next()
+	}
+	return all
+}
+
+func lastAddress(cidr netip.Prefix) netip.Addr {
+	b := cidr.Addr().AsSlice()
+	for i := cidr.Bits(); i < len(b)*8; i++ {
+		b[i/8] |= 0x80 >> (i % 8)
+	}
+	a, _ := netip.AddrFromSlice(b)
+	return a
+}
+
 // freeRange is a range of free addresses in the pools of a subnet. The ranges of a subnet neither
 // overlap nor touch. They make the choice of an address as fast in a large subnet as in a small
 // one.

@@ -148,6 +148,10 @@ func createFloatingIP(tx *state.Txn, spec *FloatingIPSpec, now structs.Time) (*F
 		return nil, err
 	}
 	f.Address = p.FixedIPs[0].Address
+	if !f.Address.Is4() || f.Address == GetSubnet(tx, p.FixedIPs[0].SubnetID).Gateway {
+		return nil, errorf(ReasonBadRequest, "Bad floatingip request: %s cannot be a floating IP (want an IPv4 "+
+			"address other than the gateway).", f.Address)
+	}
 	if err := associate(tx, f); err != nil {
 		return nil, err
 	}
@@ -185,6 +189,8 @@ func associate(tx *state.Txn, f *FloatingIP) error {
 		return ip.Address == f.FixedIP || !f.FixedIP.IsValid() && ip.Address.Is4()
 	})
 	switch {
+	case f.FixedIP.Is6():
+		return errorf(ReasonBadRequest, "Bad floatingip request: fixed IP %s is not an IPv4 address.", f.FixedIP)
 	case i < 0 && f.FixedIP.IsValid():
 		return errorf(ReasonBadRequest, "Bad floatingip request: Port %s does not have fixed ip %s.", p.ID, f.FixedIP)
 	case i < 0:
@@ -201,7 +207,7 @@ func associate(tx *state.Txn, f *FloatingIP) error {
 				f.NetworkID)
 		}
 	}
-	f.RouterID = routerBetween(tx, p.FixedIPs[i].SubnetID, f.NetworkID)
+	f.RouterID = routerBetween(tx, p.FixedIPs[i].SubnetID, f.NetworkID, p.ProjectID)
 	if f.RouterID == "" {
 		return errorf(ReasonGatewayNotFound, "External network %s is not reachable from subnet %s. Therefore, "+
 			"cannot associate Port %s with a Floating IP.", f.NetworkID, p.FixedIPs[i].SubnetID, p.ID)
@@ -211,14 +217,19 @@ func associate(tx *state.Txn, f *FloatingIP) error {
 
 // routerBetween returns a router with an interface on the subnet and its gateway on the external
 // network; "" if there is none. It prefers the router that has the gateway address of the subnet.
-func routerBetween(r state.Reader, id structs.SubnetID, external structs.NetworkID) structs.RouterID {
-	if gateway := GetSubnet(r, id).Gateway; gateway.IsValid() {
-		if v := routerOf(r, AddressOwner(r, id, gateway)); v != nil && v.ExternalID == external {
+// Any other router must belong to the project or to the owner of the subnet, because every user of
+// a shared network can connect one.
+func routerBetween(r state.Reader, id structs.SubnetID, external structs.NetworkID,
+	project structs.ProjectID) structs.RouterID {
+	s := GetSubnet(r, id)
+	if s.Gateway.IsValid() {
+		if v := routerOf(r, AddressOwner(r, id, s.Gateway)); v != nil && v.ExternalID == external {
 			return v.ID
 		}
 	}
 	for p := range SubnetPorts(r, id) {
-		if v := routerOf(r, p); v != nil && v.ExternalID == external {
+		v := routerOf(r, p)
+		if v != nil && v.ExternalID == external && (v.ProjectID == project || v.ProjectID == s.ProjectID) {
 			return v.ID
 		}
 	}

@@ -122,6 +122,9 @@ func (p *Port) router() bool {
 // and remove such ports.
 func (p *Port) ServesDevice() bool { return p.router() || p.DeviceOwner == OwnerFloatingIP }
 
+// Managed reports whether the port comes and goes with a router, a floating IP or the DHCP service.
+func (p *Port) Managed() bool { return p.ServesDevice() || p.ID == ServicePortID(p.NetworkID) }
+
 // describeOwner names the device of a port for error messages.
 func describeOwner(owner string) string {
 	if owner == "" {
@@ -451,7 +454,7 @@ func chooseAddress(tx *state.Txn, p *Port, wish FixedIP, old, chosen []FixedIP) 
 func wishedSubnet(r state.Reader, network structs.NetworkID, wish FixedIP) (*Subnet, error) {
 	if wish.SubnetID == "" {
 		for s := range NetworkSubnets(r, network) {
-			if s.CIDR.Contains(wish.Address) {
+			if s.usable(wish.Address) {
 				return s, nil
 			}
 		}
@@ -465,7 +468,7 @@ func wishedSubnet(r state.Reader, network structs.NetworkID, wish FixedIP) (*Sub
 	case s.NetworkID != network:
 		return nil, errorf(ReasonInvalidInput, "Invalid input for operation: Failed to create port on network %s, "+
 			"because fixed_ips included invalid subnet %s.", network, s.ID)
-	case wish.Address.IsValid() && !s.CIDR.Contains(wish.Address):
+	case wish.Address.IsValid() && !s.usable(wish.Address):
 		return nil, errorf(ReasonAddressNotInSubnet, "IP address %s is not a valid IP for the specified subnet.",
 			wish.Address)
 	}
@@ -495,6 +498,9 @@ var PortUpdate = fsm.RegisterOnce(122, "port-update", func(tx *state.Txn, r *Por
 		if err := chooseAddresses(tx, p, old.FixedIPs); err != nil {
 			return nil, err
 		}
+		if err := checkServiceAddresses(old, p); err != nil {
+			return nil, err
+		}
 		dropFloatingIPs(tx, old, p.FixedIPs, r.Now)
 	}
 	if err := checkGroups(tx, p); err != nil {
@@ -506,8 +512,24 @@ var PortUpdate = fsm.RegisterOnce(122, "port-update", func(tx *state.Txn, r *Por
 	}
 	p.changed(r.Now)
 	portTable.Put(tx, p)
+	if v := routerOf(tx, p); v != nil {
+		return p, checkRoutes(tx, v)
+	}
 	return p, nil
 })
+
+// checkServiceAddresses refuses changes of addresses that other records depend on. The ports of
+// routers and of the DHCP service stay in their subnets, and that of a floating IP keeps its address.
+func checkServiceAddresses(old, p *Port) error {
+	same := func(a, b FixedIP) bool {
+		return a == b || a.SubnetID == b.SubnetID && old.DeviceOwner != OwnerFloatingIP
+	}
+	if old.Managed() && !slices.EqualFunc(old.FixedIPs, p.FixedIPs, same) {
+		return errorf(ReasonServicePortInUse, "Port %s cannot get these addresses via the port API: has device "+
+			"owner %s.", p.ID, old.DeviceOwner)
+	}
+	return nil
+}
 
 // PortDelete removes a port.
 var PortDelete = fsm.RegisterOnce(123, "port-delete", func(tx *state.Txn, r *PortDeleteRequest) (fsm.None, error) {
@@ -515,7 +537,7 @@ var PortDelete = fsm.RegisterOnce(123, "port-delete", func(tx *state.Txn, r *Por
 	switch {
 	case p == nil:
 		return fsm.None{}, portNotFound(r.ID)
-	case p.ServesDevice() || p.ID == ServicePortID(p.NetworkID):
+	case p.Managed():
 		return fsm.None{}, errorf(ReasonServicePortInUse, "Port %s cannot be deleted directly via the port API: has "+
 			"device owner %s.", p.ID, p.DeviceOwner)
 	}

@@ -170,7 +170,13 @@ func setGateway(tx *state.Txn, old *Router, spec *RouterSpec, now structs.Time) 
 		return networkNotFound(v.ExternalID)
 	case !n.External:
 		return errorf(ReasonBadRequest, "Bad router request: Network %s is not an external network.", n.ID)
-	case port != nil:
+	}
+	for s := range NetworkSubnets(tx, n.ID) {
+		if err := checkOverlap(tx, v, s); err != nil {
+			return err
+		}
+	}
+	if port != nil {
 		p := port.Copy()
 		p.FixedIPs = spec.External
 		if err := chooseAddresses(tx, p, port.FixedIPs); err != nil {
@@ -217,7 +223,7 @@ var RouterUpdate = fsm.RegisterOnce(137, "router-update",
 		if err := setGateway(tx, old, &r.RouterSpec, r.Now); err != nil {
 			return nil, err
 		}
-		if !slices.Equal(old.Routes, v.Routes) {
+		if !slices.Equal(old.Routes, v.Routes) || old.ExternalID != v.ExternalID || r.SetExternal {
 			if err := checkRoutes(tx, v); err != nil {
 				return nil, err
 			}
@@ -250,7 +256,7 @@ func checkRoutes(r state.Reader, v *Router) error {
 func reaches(r state.Reader, id structs.RouterID, a netip.Addr) bool {
 	for _, p := range DevicePorts(r, string(id)) {
 		for _, ip := range p.FixedIPs {
-			if s := GetSubnet(r, ip.SubnetID); s != nil && s.CIDR.Contains(a) {
+			if s := GetSubnet(r, ip.SubnetID); s != nil && s.usable(a) {
 				return true
 			}
 		}
@@ -326,7 +332,7 @@ func addSubnet(tx *state.Txn, v *Router, r *RouterInterfaceRequest) (*Port, erro
 	case !s.Gateway.IsValid():
 		return nil, errorf(ReasonBadRequest, "Bad router request: Subnet for router interface must have a gateway IP.")
 	}
-	if err := checkOverlap(tx, v, s); err != nil {
+	if err := checkInterface(tx, v, s); err != nil {
 		return nil, err
 	}
 	spec := PortSpec{Port: Port{
@@ -349,8 +355,11 @@ func addPort(tx *state.Txn, v *Router, r *RouterInterfaceRequest) (*Port, error)
 	case len(old.FixedIPs) == 0:
 		return nil, errorf(ReasonBadRequest, "Bad router request: Router port must have at least one fixed IP.")
 	}
+	for f := range PortFloatingIPs(tx, old.ID) {
+		return nil, errorf(ReasonPortInUse, "Port %s has floating IP %s: disassociate it first.", old.ID, f.Address)
+	}
 	for _, ip := range old.FixedIPs {
-		if err := checkOverlap(tx, v, GetSubnet(tx, ip.SubnetID)); err != nil {
+		if err := checkInterface(tx, v, GetSubnet(tx, ip.SubnetID)); err != nil {
 			return nil, err
 		}
 	}
@@ -360,6 +369,18 @@ func addPort(tx *state.Txn, v *Router, r *RouterInterfaceRequest) (*Port, error)
 	p.changed(r.Now)
 	portTable.Put(tx, p)
 	return p, nil
+}
+
+// checkInterface refuses an interface on a subnet that overlaps with the router's external network
+// or with another interface.
+func checkInterface(r state.Reader, v *Router, s *Subnet) error {
+	for other := range NetworkSubnets(r, v.ExternalID) {
+		if other.CIDR.Overlaps(s.CIDR) {
+			return errorf(ReasonBadRequest, "Bad router request: Cidr %s of subnet %s overlaps with cidr %s of "+
+				"external subnet %s.", s.CIDR, s.ID, other.CIDR, other.ID)
+		}
+	}
+	return checkOverlap(r, v, s)
 }
 
 // checkOverlap refuses a subnet that the router has, or whose addresses overlap with one that it

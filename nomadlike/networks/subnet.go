@@ -60,6 +60,12 @@ func (s *Subnet) Automatic() bool {
 	return mode == ModeSLAAC || mode == ModeStateless
 }
 
+// usable reports whether a port can have the address. The gateway of an IPv6 subnet may be its
+// network address.
+func (s *Subnet) usable(a netip.Addr) bool {
+	return s.CIDR.Contains(a) && (a == s.Gateway || HostAddresses(s.CIDR).Contains(a))
+}
+
 // SubnetCreateRequest creates all the subnets or none.
 type SubnetCreateRequest struct {
 	Subnets []Subnet     `codec:"s"`

@@ -1,6 +1,7 @@
 package network
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"slices"
@@ -15,6 +16,13 @@ import (
 
 // maxAddressPairs limits the allowed address pairs of a port, as in Neutron.
 const maxAddressPairs = 10
+
+// Limits of the addresses of a port. The quota counts ports, so without the second limit a few
+// ports could empty the pool of a shared network.
+const (
+	maxFixedIPs       = 100
+	maxSharedFixedIPs = 5 // on the network of another project
+)
 
 // ownServices is the beginning of the device owners of ports that serve a network.
 const ownServices = "network:"
@@ -99,15 +107,16 @@ const maxDHCPOptions = 32
 
 func (s *Service) checkPort(rd state.Reader, caller policy.Caller, old *networks.Port, spec *networks.PortSpec,
 	given Given) error {
-	p := &spec.Port
-	if err := checkDevice(old, p); err != nil {
+	p, before := &spec.Port, cmp.Or(old, &networks.Port{})
+	if err := checkDeviceChange(rd, caller, before, p); err != nil {
 		return err
 	}
-	if err := checkInstance(rd, caller, old, p); err != nil {
-		return err
+	if before.DeviceID != "" && before.Binding.Bound() && before.VNICType != p.VNICType {
+		return conflict(networks.ReasonPortInUse, "Unable to complete operation on port %s for network %s. Port "+
+			"already has an attached device %s.", p.ID, p.NetworkID, before.DeviceID)
 	}
-	if len(p.DHCPOptions) > maxDHCPOptions {
-		return invalidInput("%d extra_dhcp_opts are too many (want at most %d)", len(p.DHCPOptions), maxDHCPOptions)
+	if err := checkPortLists(rd, caller, before, p); err != nil {
+		return err
 	}
 	if given.Has("binding:host_id") {
 		p.Binding.HostID = ""
@@ -132,37 +141,55 @@ func (s *Service) checkPort(rd state.Reader, caller policy.Caller, old *networks
 	return checkAddressPairs(p)
 }
 
-// checkDevice refuses changes that only routers, floating IPs and instances may cause. old is nil
-// for a new port.
-func checkDevice(old, p *networks.Port) error {
-	if old == nil {
-		old = &networks.Port{}
+// checkPortLists bounds the lists of a port. SLAAC subnets may give it more addresses than a request
+// can.
+func checkPortLists(rd state.Reader, caller policy.Caller, old, p *networks.Port) error {
+	most := maxFixedIPs
+	if networks.GetNetwork(rd, p.NetworkID).ProjectID != caller.ProjectID && !anyProject(caller) {
+		most = maxSharedFixedIPs
 	}
-	changed := old.DeviceOwner != p.DeviceOwner || old.DeviceID != p.DeviceID
 	switch {
-	case changed && p.ServesDevice():
-		return invalidInput("device_owner %s is reserved: add an interface to a router instead", p.DeviceOwner)
-	case changed && old.ServesDevice():
-		return conflict(networks.ReasonPortInUse, "Port %s belongs to %s %s: remove it there.", p.ID, old.DeviceOwner,
-			old.DeviceID)
-	case old.DeviceID != "" && old.Binding.Bound() && old.VNICType != p.VNICType:
-		return conflict(networks.ReasonPortInUse, "Unable to complete operation on port %s for network %s. Port "+
-			"already has an attached device %s.", p.ID, p.NetworkID, old.DeviceID)
+	case len(p.FixedIPs) > max(most, len(old.FixedIPs)):
+		return invalidInput("%d fixed_ips are too many (want at most %d)", len(p.FixedIPs), most)
+	case len(p.DHCPOptions) > maxDHCPOptions:
+		return invalidInput("%d extra_dhcp_opts are too many (want at most %d)", len(p.DHCPOptions), maxDHCPOptions)
 	}
-	return nil
+	return CheckTags(p.Tags)
 }
 
-// checkInstance refuses to give a port to an instance of another project: its guest would get an
-// interface, and the port's user its metadata.
-func checkInstance(rd state.Reader, caller policy.Caller, old, p *networks.Port) error {
-	if old != nil && old.DeviceID == p.DeviceID || anyProject(caller) {
+// checkDeviceChange leaves it to Compute and to routers to connect and disconnect their ports. A
+// port with the id of an instance is an interface of its guest, and may read its metadata.
+func checkDeviceChange(rd state.Reader, caller policy.Caller, old, p *networks.Port) error {
+	if old.DeviceID == p.DeviceID && old.DeviceOwner == p.DeviceOwner {
 		return nil
 	}
-	if ins := instances.GetInstance(rd, structs.InstanceID(p.DeviceID)); ins != nil && ins.ProjectID != p.ProjectID {
+	project := deviceProject(rd, p.DeviceID)
+	switch {
+	case p.ServesDevice():
+		return invalidInput("device_owner %s is reserved: add an interface to a router instead", p.DeviceOwner)
+	case old.Managed() || deviceProject(rd, old.DeviceID) != "":
+		return conflict(networks.ReasonPortInUse, "Port %s belongs to %s %s: remove it there.", p.ID, old.DeviceOwner,
+			old.DeviceID)
+	case p.DeviceOwner == networks.OwnerDHCP && !anyProject(caller):
+		return invalidInput("device_owner %s is reserved: set enable_dhcp on a subnet instead", p.DeviceOwner)
+	case project == "":
+		return nil
+	case project != p.ProjectID:
 		return conflict("DeviceIDNotOwnedByTenant",
 			"The following device_id %s is not owned by your tenant or matches another tenants router.", p.DeviceID)
 	}
-	return nil
+	return invalidInput("device_id %s is an instance or a router: add the port there as an interface", p.DeviceID)
+}
+
+// deviceProject returns the project of the instance or router with an id, or "" if there is none.
+func deviceProject(rd state.Reader, id string) structs.ProjectID {
+	if ins := instances.GetInstance(rd, structs.InstanceID(id)); ins != nil && !ins.Deleted() {
+		return ins.ProjectID
+	}
+	if v := networks.GetRouter(rd, structs.RouterID(id)); v != nil {
+		return v.ProjectID
+	}
+	return ""
 }
 
 // checkPortSecurity refuses security groups and address pairs on a port without port security.

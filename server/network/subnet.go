@@ -18,6 +18,17 @@ const (
 	maxHostRoutes  = 20
 )
 
+// maxPools bounds the work of the state machine for one subnet.
+const maxPools = 100
+
+// reserved are the addresses that no subnet may contain: unspecified, loopback, multicast,
+// IPv4-mapped, IPv6 link-local, and that of the metadata service.
+var reserved = []netip.Prefix{
+	netip.MustParsePrefix("0.0.0.0/32"), netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("224.0.0.0/4"),
+	netip.MustParsePrefix("169.254.169.254/32"), netip.MustParsePrefix("::/80"), netip.MustParsePrefix("fe80::/10"),
+	netip.MustParsePrefix("ff00::/8"),
+}
+
 // SubnetSpec describes a subnet to be created or changed.
 type SubnetSpec struct {
 	Subnet networks.Subnet
@@ -125,8 +136,8 @@ func checkCIDR(spec *SubnetSpec) error {
 	switch {
 	case spec.IPVersion != 0 && spec.IPVersion != version:
 		return invalidInput("The ip_version %d does not match cidr %s", spec.IPVersion, v.CIDR)
-	case bits == 0 || v.CIDR.Addr().IsMulticast() || v.CIDR.Addr().IsLoopback():
-		return invalidInput("%s is not a valid CIDR for a subnet", v.CIDR)
+	case slices.ContainsFunc(reserved, v.CIDR.Overlaps):
+		return invalidInput("%s is not a valid CIDR for a subnet (want none of the addresses %v)", v.CIDR, reserved)
 	case version == 4 && bits >= 31 && !v.NoDHCP:
 		return invalidInput("a subnet with prefix length %d needs enable_dhcp false", bits)
 	case version == 4 && bits == 31 && v.Gateway.IsValid():
@@ -147,30 +158,9 @@ func defaultGateway(cidr netip.Prefix) netip.Addr {
 	return cidr.Addr()
 }
 
-// hostAddresses returns the addresses of a subnet that hosts can have.
-func hostAddresses(cidr netip.Prefix) networks.AddressRange {
-	all := networks.AddressRange{First: cidr.Addr(), Last: lastAddress(cidr)}
-	switch {
-	case cidr.Addr().Is4() && cidr.Bits() < 31:
-		all.First, all.Last = all.First.Next(), all.Last.Prev()
-	case cidr.Addr().Is6() && cidr.Bits() < 127:
-		all.First = all.First.Next()
-	}
-	return all
-}
-
-func lastAddress(cidr netip.Prefix) netip.Addr {
-	b := cidr.Addr().AsSlice()
-	for i := cidr.Bits(); i < len(b)*8; i++ {
-		b[i/8] |= 0x80 >> (i % 8)
-	}
-	a, _ := netip.AddrFromSlice(b)
-	return a
-}
-
 // DefaultPools returns all host addresses of a subnet except the gateway.
 func DefaultPools(cidr netip.Prefix, gateway netip.Addr) []networks.AddressRange {
-	all := hostAddresses(cidr)
+	all := networks.HostAddresses(cidr)
 	if !gateway.IsValid() || !all.Contains(gateway) {
 		return []networks.AddressRange{all}
 	}
@@ -211,7 +201,9 @@ func checkGateway(v *networks.Subnet) error {
 		return nil
 	case g.Is4() != v.CIDR.Addr().Is4():
 		return invalidInput("gateway_ip '%s' does not match the ip_version '%d'", g, v.IPVersion())
-	case g.Is4() && v.CIDR.Bits() < 31 && (g == v.CIDR.Addr() || g == lastAddress(v.CIDR)):
+	case g.IsMulticast() || g.IsLoopback() || g.IsUnspecified():
+		return invalidInput("Gateway %s is not valid on subnet (want a unicast address)", g)
+	case g.Is4() && v.CIDR.Contains(g) && !networks.HostAddresses(v.CIDR).Contains(g):
 		return invalidInput("Gateway %s is not valid on subnet: it is the network or broadcast address", g)
 	}
 	return nil
@@ -219,10 +211,13 @@ func checkGateway(v *networks.Subnet) error {
 
 // checkPools sorts and validates the allocation pools.
 func checkPools(v *networks.Subnet) error {
+	if len(v.Pools) > maxPools {
+		return invalidInput("%d allocation_pools are too many (want at most %d)", len(v.Pools), maxPools)
+	}
 	v.Pools = slices.SortedFunc(slices.Values(v.Pools), func(a, b networks.AddressRange) int {
 		return a.First.Compare(b.First)
 	})
-	all := hostAddresses(v.CIDR)
+	all := networks.HostAddresses(v.CIDR)
 	for i, p := range v.Pools {
 		switch {
 		case p.First.BitLen() != p.Last.BitLen() || p.First.Compare(p.Last) > 0:

@@ -108,6 +108,9 @@ func (k *resource[ID, T, S]) parseOrder(keys, directions []string) (order []sort
 	if len(keys) != len(directions) {
 		return nil, httpapi.BadRequest("The number of sort_keys and sort_dirs must be same")
 	}
+	if len(keys) > len(k.attributes) {
+		return nil, httpapi.BadRequest("%d sort_keys are too many (want each attribute at most once)", len(keys))
+	}
 	for i, name := range keys {
 		if name == "tenant_id" {
 			name = "project_id"

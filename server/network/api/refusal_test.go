@@ -48,8 +48,15 @@ func TestRefusals(t *testing.T) {
 	c.put(admin, "/quotas/p1", `{"quota": {"network": 2}}`).want(200)
 	ids["none"] = "00000000-0000-4000-8000-000000000000"
 
+	c.refuses(ids, refusals)
+}
+
+// refuses sends requests in the form of refusals, in which <NAME> stands for a value of ids.
+func (c *cloud) refuses(ids map[string]string, requests []string) {
+	t := c.t
+	t.Helper()
 	before := c.snapshot()
-	for _, r := range refusals {
+	for _, r := range requests {
 		fields := strings.SplitN(r, " ", 6)
 		token := map[string]string{"member": member, "manager": manager, "admin": admin, "service": serviceFor,
 			"other": other}[fields[0]]
@@ -62,8 +69,9 @@ func TestRefusals(t *testing.T) {
 			text = strings.ReplaceAll(text, "<"+name+">", id)
 		}
 		a := c.do(token, fields[1], fields[2], text)
-		require.Equal(t, fields[3], fmt.Sprint(a.status), "%s\n%s", r, a.body)
-		require.Contains(t, string(a.body), `"type":"`+fields[4]+`"`, r)
+		if fields[3] != fmt.Sprint(a.status) || !strings.Contains(string(a.body), `"type":"`+fields[4]+`"`) {
+			t.Errorf("%s\ngot %d %s", r, a.status, a.body)
+		}
 	}
 	require.Equal(t, before, c.snapshot(), "a refused request must change nothing")
 }

@@ -27,7 +27,8 @@ func show(raw any) string {
 	return string(text)
 }
 
-// text accepts strings of at most max characters.
+// text accepts strings of at most max characters. It refuses NUL, which separates the parts of the
+// keys in the state.
 func text(max int) decoder[string] {
 	return func(raw any) (string, error) {
 		s, ok := raw.(string)
@@ -36,6 +37,8 @@ func text(max int) decoder[string] {
 			return "", fmt.Errorf("%s is not a valid string", show(raw))
 		case utf8.RuneCountInString(s) > max:
 			return "", fmt.Errorf("%s exceeds maximum length of %d", show(raw), max)
+		case strings.ContainsRune(s, 0):
+			return "", fmt.Errorf("%s contains a NUL character", show(raw))
 		}
 		return s, nil
 	}
@@ -105,7 +108,7 @@ func pointer[V any](d decoder[V]) decoder[*V] {
 func address(raw any) (netip.Addr, error) {
 	s, _ := raw.(string)
 	a, err := netip.ParseAddr(s)
-	if err != nil || a.Zone() != "" {
+	if err != nil || a.Zone() != "" || a.Is4In6() {
 		return netip.Addr{}, fmt.Errorf("%s is not a valid IP address", show(raw))
 	}
 	return a, nil
@@ -114,7 +117,7 @@ func address(raw any) (netip.Addr, error) {
 func cidr(raw any) (netip.Prefix, error) {
 	s, _ := raw.(string)
 	p, err := netip.ParsePrefix(s)
-	if err != nil {
+	if err != nil || p.Addr().Is4In6() {
 		return netip.Prefix{}, fmt.Errorf("%s is not a valid IP subnet (want, for example, 10.0.0.0/24)", show(raw))
 	}
 	return p, nil
@@ -137,6 +140,15 @@ func macAddress(raw any) (string, error) {
 	return hw.String(), nil
 }
 
+// unicastMAC accepts the MAC addresses that an interface can have.
+func unicastMAC(raw any) (string, error) {
+	mac, err := macAddress(raw)
+	if hw, _ := net.ParseMAC(mac); err == nil && hw[0]&1 != 0 {
+		return "", fmt.Errorf("%s is a multicast MAC address (want an even first byte)", show(raw))
+	}
+	return mac, err
+}
+
 // oneOf accepts some strings.
 func oneOf[V ~string](values ...V) decoder[V] {
 	return func(raw any) (V, error) {
@@ -147,12 +159,18 @@ func oneOf[V ~string](values ...V) decoder[V] {
 	}
 }
 
+// maxItems bounds every list in a resource, because some checks compare each pair of items.
+const maxItems = 1000
+
 // list accepts lists of what item accepts, and null for the empty list.
 func list[V any](item decoder[V]) decoder[[]V] {
 	return func(raw any) ([]V, error) {
 		values, ok := raw.([]any)
 		if !ok && raw != nil {
 			return nil, fmt.Errorf("%s is not a list", show(raw))
+		}
+		if len(values) > maxItems {
+			return nil, fmt.Errorf("the list has %d items (want at most %d)", len(values), maxItems)
 		}
 		var all []V
 		for _, raw := range values {

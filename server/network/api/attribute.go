@@ -128,15 +128,19 @@ func asAddress(text string) (any, error) {
 	return text, nil
 }
 
+// matchesAny reports whether a value meets a filter with several values.
+func matchesAny(value any, wanted []any) bool {
+	if ips, ok := value.([]fixedIP); ok {
+		return matchesFixedIPs(ips, wanted)
+	}
+	return slices.ContainsFunc(wanted, func(want any) bool { return matches(value, want) })
+}
+
 // matches reports whether a value is the wanted one, or a list that contains it.
 func matches(value, want any) bool {
-	switch value := value.(type) {
-	case []string:
+	if list, ok := value.([]string); ok {
 		text, ok := want.(string)
-		return ok && slices.Contains(value, text)
-	case []fixedIP:
-		want, ok := want.(fixedIPFilter)
-		return ok && slices.ContainsFunc(value, want.matches)
+		return ok && slices.Contains(list, text)
 	}
 	return value == want
 }

@@ -135,7 +135,7 @@ func (k *resource[ID, T, S]) match(v view, q *query[T, S], t *T) bool {
 			return false
 		}
 		have := c.attribute.get(v, t)
-		if !slices.ContainsFunc(c.values, func(want any) bool { return matches(have, want) }) {
+		if !matchesAny(have, c.values) {
 			return false
 		}
 	}

@@ -112,6 +112,21 @@ func asFixedIP(text string) (any, error) {
 	return fixedIPFilter{key, value}, nil
 }
 
+// matchesFixedIPs reports whether the addresses match one value of each key of the filters.
+func matchesFixedIPs(ips []fixedIP, filters []any) bool {
+	met := map[string]bool{}
+	for _, raw := range filters {
+		f, _ := raw.(fixedIPFilter)
+		met[f.key] = met[f.key] || slices.ContainsFunc(ips, f.matches)
+	}
+	for _, ok := range met {
+		if !ok {
+			return false
+		}
+	}
+	return true
+}
+
 func (f fixedIPFilter) matches(ip fixedIP) bool {
 	switch f.key {
 	case "subnet_id":

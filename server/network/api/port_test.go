@@ -36,7 +36,9 @@ func TestPortAddresses(t *testing.T) {
 	c.put(member, one, `{"port": {"fixed_ips": [{"subnet_id": "`+s+`"}]}}`).want(200)
 	require.Equal(t, "10.0.0.1", addresses(c.get(member, one).json("port"))[0], "the subnet alone keeps the address")
 	require.Len(t, c.get(member, "/ports?fixed_ips=ip_address%3D10.0.0.1").list("ports"), 1)
-	require.Len(t, c.get(member, "/ports?fixed_ips=ip_address_substr%3D0.0.1&fixed_ips=subnet_id%3Dx").list("ports"), 1)
+	both := "/ports?fixed_ips=ip_address_substr%3D10.0.0.1&fixed_ips=subnet_id%3Dx"
+	require.Empty(t, c.get(member, both).list("ports"), "each key must match")
+	require.Len(t, c.get(member, both+"&fixed_ips=subnet_id%3D"+s).list("ports"), 1, "one value of a key is enough")
 	require.Len(t, c.get(member, "/ports?mac_address=FA:16:3E:00:00:05").list("ports"), 1)
 }
 

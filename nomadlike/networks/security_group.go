@@ -171,7 +171,7 @@ func DefaultGroupID(p structs.ProjectID) structs.SecurityGroupID {
 }
 
 // ensureDefaultGroup creates the default group of a project if it has none. Its rules allow all
-// egress, and ingress from members of the group.
+// egress, and ingress from members of the group. The group and these rules may exceed the quota.
 func ensureDefaultGroup(tx *state.Txn, p structs.ProjectID, now structs.Time) error {
 	id := DefaultGroupID(p)
 	if p == "" || GetSecurityGroup(tx, id) != nil {
@@ -188,9 +188,10 @@ func ensureDefaultGroup(tx *state.Txn, p structs.ProjectID, now structs.Time) er
 
 // putGroup creates a group with rules that allow all egress.
 func putGroup(tx *state.Txn, g *SecurityGroup, now structs.Time) error {
-	if err := takeQuota(tx, g.ProjectID, QuotaGroup, 1); err != nil {
+	if err := CheckQuota(tx, g.ProjectID, QuotaGroup, 1); err != nil && !g.Default() {
 		return err
 	}
+	addUsage(tx, g.ProjectID, QuotaGroup, 1)
 	g.created(now)
 	groupTable.Put(tx, g)
 	return createRules(tx, []SecurityGroupRule{
@@ -217,12 +218,14 @@ func createRules(tx *state.Txn, rules []SecurityGroupRule, now structs.Time) err
 				return errorf(ReasonRuleExists, "Security group rule already exists. Rule id is %s.", o.ID)
 			}
 		}
+		exempt := r.ID == "" && g.Default()
 		if r.ID == "" {
 			r.ID = structs.SecurityGroupRuleID(derivedID(string(g.ID), "rule-"+strconv.Itoa(len(existing))))
 		}
-		if err := takeQuota(tx, r.ProjectID, QuotaRule, 1); err != nil {
+		if err := CheckQuota(tx, r.ProjectID, QuotaRule, 1); err != nil && !exempt {
 			return err
 		}
+		addUsage(tx, r.ProjectID, QuotaRule, 1)
 		r.created(now)
 		ruleTable.Put(tx, r)
 		touchGroup(tx, g, now)

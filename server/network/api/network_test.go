@@ -160,3 +160,11 @@ func TestSpellingsOfPaths(t *testing.T) {
 	c.get(member, "/nothing").refused(404, "HTTPNotFound")
 	c.do(member, "GET", "/networks", "", "Accept: text/plain").refused(406, "HTTPNotAcceptable")
 }
+
+func TestDefaultGroupNeedsNoQuota(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	c.put(admin, "/quotas/p1", `{"quota": {"security_group": 0, "security_group_rule": 0}}`).want(200)
+	require.Len(t, c.get(member, "/security-groups").list("security_groups"), 1)
+	c.post(member, "/security-groups", `{"security_group": {}}`).refused(409, "OverQuota")
+}

@@ -355,6 +355,9 @@ func PutInstance(t *state.Txn, v *Instance) {
 		case v.HostID != old.HostID:
 			networks.BindDevice(t, v.ID, v.HostID, v.UpdatedAt)
 		}
+		if v.Hostname != old.Hostname {
+			networks.RenameDevice(t, v.ID, v.Hostname, v.UpdatedAt)
+		}
 	}
 	instanceTable.Put(t, v)
 }

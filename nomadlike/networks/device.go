@@ -72,12 +72,12 @@ func DevicesAllowed(r state.Reader, project structs.ProjectID, devices [][]Devic
 	max, used := limit(r, project, QuotaPort), QuotaUsage(r, project)[QuotaPort]
 	for n, ports := range devices {
 		for _, p := range ports {
-			if p.PortID == "" {
-				used++
+			if p.PortID != "" {
+				continue
 			}
-		}
-		if max >= 0 && used > max {
-			return n
+			if used++; max >= 0 && used > max {
+				return n
+			}
 		}
 	}
 	return len(devices)
@@ -146,6 +146,16 @@ func BindDevice(tx *state.Txn, id structs.InstanceID, host structs.HostID, now s
 		if a := GetAgent(tx, host); a != nil {
 			p.DeviceOwner = OwnerCompute + a.Zone
 		}
+		p.changed(now)
+		portTable.Put(tx, p)
+	}
+}
+
+// RenameDevice changes the name that DHCP and DNS give to an instance.
+func RenameDevice(tx *state.Txn, id structs.InstanceID, hostname string, now structs.Time) {
+	for _, old := range DevicePorts(tx, string(id)) {
+		p := old.Copy()
+		p.Hostname = hostname
 		p.changed(now)
 		portTable.Put(tx, p)
 	}

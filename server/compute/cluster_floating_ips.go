@@ -156,7 +156,7 @@ func (c *clusterNetworks) lead(ctx context.Context, caller policy.Caller, id str
 	_, err := c.Service.FloatingIPs.Update(ctx, caller, id, network.Change[networks.FloatingIPSpec]{
 		Given: network.Given{"port_id"},
 		Apply: func(s *networks.FloatingIPSpec) { s.FloatingIP.PortID, s.FloatingIP.FixedIP = port, address }})
-	return err
+	return invalidIf(err, networks.ReasonGatewayNotFound, networks.ReasonFloatingIPAssociated)
 }
 
 // DisassociateFloatingIP makes a floating IP lead nowhere.

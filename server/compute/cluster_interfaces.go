@@ -2,6 +2,7 @@ package compute
 
 import (
 	"context"
+	"errors"
 	"net/netip"
 	"slices"
 	"time"
@@ -27,7 +28,10 @@ func (c *clusterNetworks) AttachInterface(ctx context.Context, caller policy.Cal
 		choice, requests = NetworksListed, []NetworkRequest{{PortID: spec.PortID, NetworkID: spec.NetworkID,
 			FixedIP: spec.Address, Tag: spec.Tag}}
 	}
-	ports, err := c.devicePorts(ctx, caller, choice, requests, nil)
+	ports, err := c.devicePorts(ctx, caller, ins.ProjectID, choice, requests, nil)
+	if errors.Is(err, errAmbiguousNetwork) {
+		return nil, invalid("%s", err)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -35,13 +39,12 @@ func (c *clusterNetworks) AttachInterface(ctx context.Context, caller policy.Cal
 	port.Tag = spec.Tag
 	if port.New != nil {
 		port.New.Port.ID = structs.PortID(nomadlike.NewUUID())
-		port.New.Port.ProjectID = ins.ProjectID
 	}
 	op := newOperation(caller, ins, instances.OpAttachInterface)
 	if _, err := commands.OperationCreate.Propose(ctx, c.core, &instances.OperationCreateRequest{
 		Operation: op, Port: port,
 		Admin: caller.IsAdmin(), Now: structs.TimeOf(time.Now())}); err != nil {
-		return nil, err
+		return nil, invalidIf(err, networks.ReasonNoAddress)
 	}
 	if err := waitFor(ctx, c.core, op.ID); err != nil {
 		return nil, err
@@ -125,18 +128,29 @@ func (c *clusterNetworks) updatePorts(ctx context.Context, caller policy.Caller,
 // AddFixedIP gives an instance another address of a network that it is connected to.
 func (c *clusterNetworks) AddFixedIP(ctx context.Context, caller policy.Caller, ins *instances.Instance,
 	networkID string) error {
-	done := false
-	n, err := c.updatePorts(ctx, caller, ins, func(p *networks.Port) bool {
-		first := !done && string(p.NetworkID) == networkID && len(p.FixedIPs) > 0
-		done = done || first
-		return first
-	}, nil, func(p *networks.Port) {
-		p.FixedIPs = append(slices.Clone(p.FixedIPs), networks.FixedIP{SubnetID: p.FixedIPs[0].SubnetID})
-	})
-	if err == nil && n == 0 {
+	rd, err := c.core.Read(ctx)
+	if err != nil {
+		return err
+	}
+	list := InterfacesOf(rd, ins.ID)
+	i := slices.IndexFunc(list, func(i Interface) bool { return i.NetworkID == networkID })
+	if i < 0 {
 		return notFound("Network %s could not be found for instance %s.", networkID, ins.ID)
 	}
-	return err
+	for _, subnet := range networks.SubnetsOf(rd, structs.NetworkID(networkID)) {
+		if subnet.Automatic() { // a port has only one address there
+			continue
+		}
+		_, err := c.Ports.Update(ctx, caller, structs.PortID(list[i].PortID), network.Change[networks.PortSpec]{
+			Given: network.Given{"fixed_ips", "fixed_ips:subnet_id"},
+			Apply: func(s *networks.PortSpec) {
+				s.Port.FixedIPs = append(s.Port.FixedIPs, networks.FixedIP{SubnetID: subnet.ID})
+			}})
+		if network.ReasonOf(err) != networks.ReasonNoAddress {
+			return err
+		}
+	}
+	return invalid("No fixed IP addresses available for network: %s", networkID)
 }
 
 // RemoveFixedIP takes an address from an instance.
@@ -146,7 +160,7 @@ func (c *clusterNetworks) RemoveFixedIP(ctx context.Context, caller policy.Calle
 	has := func(ip networks.FixedIP) bool { return ip.Address == a }
 	n, err := c.updatePorts(ctx, caller, ins, func(p *networks.Port) bool {
 		return slices.ContainsFunc(p.FixedIPs, has)
-	}, nil, func(p *networks.Port) { p.FixedIPs = slices.DeleteFunc(slices.Clone(p.FixedIPs), has) })
+	}, network.Given{"fixed_ips"}, func(p *networks.Port) { p.FixedIPs = slices.DeleteFunc(p.FixedIPs, has) })
 	if err == nil && n == 0 {
 		return invalid("Instance %s does not have fixed IP '%s'.", ins.ID, address)
 	}

@@ -57,7 +57,10 @@ func (c *clusterNetworks) Network(ctx context.Context, caller policy.Caller, id 
 // Connect finds the ports of new instances, and refuses with the messages of Nova.
 func (c *clusterNetworks) Connect(ctx context.Context, caller policy.Caller, choice NetworkChoice,
 	requests []NetworkRequest, groups []string, _ int64) (*ConnectedCreate, error) {
-	ports, err := c.devicePorts(ctx, caller, choice, requests, groups)
+	ports, err := c.devicePorts(ctx, caller, caller.ProjectID, choice, requests, groups)
+	if structs.IsKind(err, structs.KindNotFound) {
+		return nil, invalid("%s", err)
+	}
 	if err != nil || len(ports) == 0 {
 		return nil, err
 	}
@@ -75,15 +78,28 @@ func (c *clusterNetworks) Connect(ctx context.Context, caller policy.Caller, cho
 			}
 			connected.Ports = append(connected.Ports, own)
 		}
-		return commands.InstanceConnectedCreate.Propose(ctx, c.core, connected)
+		ids, err := commands.InstanceConnectedCreate.Propose(ctx, c.core, connected)
+		return ids, invalidIf(err, networks.ReasonAddressAllocated, networks.ReasonNoAddress)
 	}}, nil
 }
 
-// devicePorts returns the ports of an instance in the order of the requests.
-func (c *clusterNetworks) devicePorts(ctx context.Context, caller policy.Caller, choice NetworkChoice,
-	requests []NetworkRequest, groups []string) ([]networks.DevicePort, error) {
+// invalidIf gives errors with one of the reasons KindInvalid. Nova answers 400 to many requests that
+// are conflicts in the Network API.
+func invalidIf(err error, reasons ...networks.Reason) error {
+	if slices.Contains(reasons, network.ReasonOf(err)) {
+		return invalid("%s", err)
+	}
+	return err
+}
+
+var errAmbiguousNetwork = conflict("Multiple possible networks found, use a Network ID to be more specific.")
+
+// devicePorts returns the ports for an instance of a project in the order of the requests. An
+// unknown network or port is KindNotFound.
+func (c *clusterNetworks) devicePorts(ctx context.Context, caller policy.Caller, project structs.ProjectID,
+	choice NetworkChoice, requests []NetworkRequest, groups []string) ([]networks.DevicePort, error) {
 	if choice != NetworksListed {
-		only, err := c.onlyNetwork(ctx, caller, choice)
+		only, err := c.onlyNetwork(ctx, project, choice)
 		if err != nil || only == nil {
 			return nil, err
 		}
@@ -95,7 +111,7 @@ func (c *clusterNetworks) devicePorts(ctx context.Context, caller policy.Caller,
 	}
 	var ports []networks.DevicePort
 	for _, r := range requests {
-		p, err := c.connect(ctx, caller, r, ids)
+		p, err := c.connect(ctx, caller, project, r, ids)
 		if err != nil {
 			return nil, err
 		}
@@ -105,20 +121,20 @@ func (c *clusterNetworks) devicePorts(ctx context.Context, caller policy.Caller,
 }
 
 // onlyNetwork returns the network of a project that has one, or else the only shared one.
-func (c *clusterNetworks) onlyNetwork(ctx context.Context, caller policy.Caller,
+func (c *clusterNetworks) onlyNetwork(ctx context.Context, project structs.ProjectID,
 	choice NetworkChoice) (*networks.Network, error) {
 	rd, err := c.core.Read(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var own, shared []*networks.Network
-	for n := range networks.ProjectNetworks(rd, caller.ProjectID) {
+	for n := range networks.ProjectNetworks(rd, project) {
 		if !n.Shared && !n.External {
 			own = append(own, n)
 		}
 	}
 	for n := range networks.PublicNetworks(rd) {
-		if n.Shared && !n.External {
+		if n.Shared {
 			shared = append(shared, n)
 		}
 	}
@@ -127,38 +143,35 @@ func (c *clusterNetworks) onlyNetwork(ctx context.Context, caller policy.Caller,
 	}
 	switch {
 	case len(own) > 1:
-		return nil, conflict("Multiple possible networks found, use a Network ID to be more specific.")
+		return nil, errAmbiguousNetwork
 	case len(own) == 1:
 		return own[0], nil
 	case choice == NetworksAuto:
-		return nil, invalid("Unable to automatically allocate a network for project %s", caller.ProjectID)
+		return nil, invalid("Unable to automatically allocate a network for project %s", project)
 	}
 	return nil, nil
 }
 
 // connect returns the interface for one request.
-func (c *clusterNetworks) connect(ctx context.Context, caller policy.Caller, r NetworkRequest,
-	groups []structs.SecurityGroupID) (*networks.DevicePort, error) {
+func (c *clusterNetworks) connect(ctx context.Context, caller policy.Caller, project structs.ProjectID,
+	r NetworkRequest, groups []structs.SecurityGroupID) (*networks.DevicePort, error) {
 	if r.PortID != "" {
-		return c.givenPort(ctx, caller, r)
+		return c.givenPort(ctx, caller, project, r)
 	}
 	rd, n, err := c.Service.Networks.Find(ctx, caller, structs.NetworkID(r.NetworkID))
 	switch {
-	case structs.IsKind(err, structs.KindNotFound):
-		return nil, invalid("Network %s could not be found.", r.NetworkID)
 	case err != nil:
 		return nil, err
-	case n.External && n.ProjectID != caller.ProjectID && !caller.Can(RuleExternalNetwork, caller.Own()):
+	case n.External && !n.Shared && n.ProjectID != caller.ProjectID && !caller.Can(RuleExternalNetwork, caller.Own()):
 		return nil, forbidden("It is not allowed to create an interface on external network %s", n.ID)
 	case !n.NoSecurity && !hasSubnet(rd, n.ID):
 		return nil, invalid("Network %s requires a subnet in order to boot instances on.", n.ID)
+	case n.NoSecurity && len(groups) > 0:
+		return nil, errNoPortSecurity
 	}
 	spec := &networks.PortSpec{Port: networks.Port{NetworkID: n.ID, Groups: groups, NoSecurity: n.NoSecurity},
 		AutoAddresses: r.FixedIP == "", DefaultGroup: len(groups) == 0 && !n.NoSecurity}
-	spec.Port.ProjectID = caller.ProjectID
-	if n.NoSecurity {
-		spec.Port.Groups = nil
-	}
+	spec.Port.ProjectID = project
 	if r.FixedIP != "" {
 		address, err := netip.ParseAddr(r.FixedIP)
 		if err != nil {
@@ -181,19 +194,18 @@ func hasSubnet(rd state.Reader, id structs.NetworkID) bool {
 }
 
 // givenPort checks a port that the caller has made for the instance.
-func (c *clusterNetworks) givenPort(ctx context.Context, caller policy.Caller,
+func (c *clusterNetworks) givenPort(ctx context.Context, caller policy.Caller, project structs.ProjectID,
 	r NetworkRequest) (*networks.DevicePort, error) {
 	_, p, err := c.Ports.Find(ctx, caller, structs.PortID(r.PortID))
 	switch {
-	case structs.IsKind(err, structs.KindNotFound),
-		err == nil && p.ProjectID != caller.ProjectID && !caller.IsAdmin(): // the owner of a network sees all its ports
-		return nil, invalid("Port id %s could not be found.", r.PortID)
+	case structs.IsKind(err, structs.KindNotFound):
+		return nil, NoPort(r.PortID)
 	case err != nil:
 		return nil, err
+	case p.ProjectID != project: // administrators and the owner of the network see it too
+		return nil, invalid("Port %s not usable for an instance of project %s.", p.ID, project)
 	case p.DeviceID != "":
 		return nil, conflict("Port %s is still in use.", p.ID)
-	case len(p.FixedIPs) == 0 && !p.NoSecurity:
-		return nil, invalid("Port %s requires a FixedIP in order to be used.", p.ID)
 	}
 	return &networks.DevicePort{PortID: p.ID, Tag: r.Tag}, nil
 }

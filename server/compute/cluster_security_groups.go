@@ -13,6 +13,9 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
+var errNoPortSecurity = invalid("Network requires port_security_enabled and subnet associated in order to apply " +
+	"security groups.")
+
 // groupIDs returns the ids of security groups that are given by name or id. The default group alone
 // is an empty list, because a project may not have it yet.
 func (c *clusterNetworks) groupIDs(ctx context.Context, caller policy.Caller,
@@ -38,12 +41,16 @@ func (c *clusterNetworks) groupIDs(ctx context.Context, caller policy.Caller,
 	return ids, nil
 }
 
-// groupNamed returns the security group of the caller's project with a name or id.
+// groupNamed returns the security group with an id, or that of the caller's project with a name.
 func (c *clusterNetworks) groupNamed(ctx context.Context, caller policy.Caller,
 	name string) (*networks.SecurityGroup, error) {
+	_, g, err := c.Service.SecurityGroups.Find(ctx, caller, structs.SecurityGroupID(name))
+	if !structs.IsKind(err, structs.KindNotFound) {
+		return g, err
+	}
 	_, found, err := c.Service.SecurityGroups.List(ctx, caller, network.Query[networks.SecurityGroup]{
 		Equal: map[string][]string{"project_id": {string(caller.ProjectID)}},
-		Match: func(_ state.Reader, g *networks.SecurityGroup) bool { return g.Name == name || string(g.ID) == name }})
+		Match: func(_ state.Reader, g *networks.SecurityGroup) bool { return g.Name == name }})
 	switch {
 	case err != nil:
 		return nil, err
@@ -67,15 +74,20 @@ func securityGroupOf(rd state.Reader, g *networks.SecurityGroup) SecurityGroup {
 }
 
 func ruleOf(rd state.Reader, r *networks.SecurityGroupRule) SecurityGroupRule {
-	port := func(n *int) *int64 {
-		if n == nil {
+	port := func(n *int, widest int64) *int64 {
+		switch {
+		case n != nil:
+			return new(int64(*n))
+		case r.Protocol == "":
 			return nil
+		case r.Protocol == "tcp" || r.Protocol == "udp":
+			return &widest
 		}
-		return new(int64(*n))
+		return new(int64(-1))
 	}
 	v := SecurityGroupRule{ID: string(r.ID), GroupID: string(r.GroupID), Protocol: r.Protocol,
-		FromPort: port(r.PortMin),
-		ToPort:   port(r.PortMax)}
+		FromPort: port(r.PortMin, 1),
+		ToPort:   port(r.PortMax, 65535)}
 	switch {
 	case r.RemoteGroupID != "":
 		v.SourceID = string(r.RemoteGroupID)
@@ -112,12 +124,13 @@ func (c *clusterNetworks) SecurityGroups(ctx context.Context, caller policy.Call
 	return list, nil
 }
 
-// groupError gives the error for a group that does not exist the text of Nova.
+// groupError converts an error about a group or rule to that of Nova.
 func groupError(err error, id string) error {
 	if structs.IsKind(err, structs.KindNotFound) {
 		return noSecurityGroup(id)
 	}
-	return err
+	return invalidIf(err, networks.ReasonGroupInUse, networks.ReasonGroupIsDefault, networks.ReasonGroupCannotRename,
+		networks.ReasonDefaultGroupExists, networks.ReasonRuleExists)
 }
 
 // SecurityGroup returns a group by its id.
@@ -136,7 +149,7 @@ func (c *clusterNetworks) CreateSecurityGroup(ctx context.Context, caller policy
 	g.Name, g.Description = name, description
 	made, err := c.Service.SecurityGroups.Create(ctx, caller, []network.Creation[networks.SecurityGroup]{{Spec: g}})
 	if err != nil {
-		return nil, err
+		return nil, groupError(err, name)
 	}
 	return c.SecurityGroup(ctx, caller, string(made[0].ID))
 }
@@ -173,7 +186,7 @@ func (c *clusterNetworks) CreateSecurityGroupRule(ctx context.Context, caller po
 		RemoteGroupID: structs.SecurityGroupID(rule.SourceID)}
 	if rule.CIDR != "" {
 		prefix, err := netip.ParsePrefix(rule.CIDR)
-		if err != nil {
+		if err != nil || prefix.Addr().Is4In6() {
 			return nil, invalid("%s is not a valid IP network.", rule.CIDR)
 		}
 		r.RemotePrefix = prefix
@@ -217,32 +230,42 @@ func (c *clusterNetworks) InstanceSecurityGroups(ctx context.Context, _ policy.C
 	return list, nil
 }
 
-// AddSecurityGroup puts all ports of an instance into a group.
+// AddSecurityGroup puts all ports of an instance into a group. It changes none if one of them has
+// no port security.
 func (c *clusterNetworks) AddSecurityGroup(ctx context.Context, caller policy.Caller, ins *instances.Instance,
 	name string) error {
-	return c.changeGroups(ctx, caller, ins, name, func(groups []structs.SecurityGroupID,
-		id structs.SecurityGroupID) []structs.SecurityGroupID {
-		return append(slices.Clone(groups), id)
-	})
+	g, err := c.groupNamed(ctx, caller, name)
+	if err != nil {
+		return err
+	}
+	rd, err := c.core.Read(ctx)
+	if err != nil {
+		return err
+	}
+	for _, p := range networks.DevicePorts(rd, string(ins.ID)) {
+		if p.NoSecurity {
+			return errNoPortSecurity
+		}
+	}
+	n, err := c.updatePorts(ctx, caller, ins, func(*networks.Port) bool { return true }, nil,
+		func(p *networks.Port) { p.Groups = append(p.Groups, g.ID) })
+	if err == nil && n == 0 {
+		return notFound("instance_id %s could not be found as device id on any ports", ins.ID)
+	}
+	return err
 }
 
 // RemoveSecurityGroup takes all ports of an instance out of a group.
 func (c *clusterNetworks) RemoveSecurityGroup(ctx context.Context, caller policy.Caller, ins *instances.Instance,
 	name string) error {
-	return c.changeGroups(ctx, caller, ins, name, func(groups []structs.SecurityGroupID,
-		id structs.SecurityGroupID) []structs.SecurityGroupID {
-		return slices.DeleteFunc(slices.Clone(groups), func(g structs.SecurityGroupID) bool { return g == id })
-	})
-}
-
-func (c *clusterNetworks) changeGroups(ctx context.Context, caller policy.Caller, ins *instances.Instance, name string,
-	change func([]structs.SecurityGroupID, structs.SecurityGroupID) []structs.SecurityGroupID) error {
 	g, err := c.groupNamed(ctx, caller, name)
 	if err != nil {
 		return err
 	}
-	n, err := c.updatePorts(ctx, caller, ins, func(p *networks.Port) bool { return !p.NoSecurity }, nil,
-		func(p *networks.Port) { p.Groups = change(p.Groups, g.ID) })
+	member := func(p *networks.Port) bool { return slices.Contains(p.Groups, g.ID) }
+	n, err := c.updatePorts(ctx, caller, ins, member, nil, func(p *networks.Port) {
+		p.Groups = slices.DeleteFunc(p.Groups, func(id structs.SecurityGroupID) bool { return id == g.ID })
+	})
 	if err == nil && n == 0 {
 		return notFound("Security group %s is not associated with the instance %s", name, ins.ID)
 	}

@@ -164,8 +164,7 @@ func (a *agent) networkServices() (compute.Services, []*httpapi.Service) {
 	if a.neutron != nil {
 		return compute.NeutronNetworks(a.server, a.neutron, compute.Services{}), nil
 	}
-	own := network.New(a.server, network.Options{MTU: a.config.Server.Network.MTU,
-		Detach: compute.DetachDeletedPorts(a.server)})
+	own := network.New(a.server, network.Options{MTU: a.config.Server.Network.MTU})
 	return compute.ClusterNetworks(a.server, own, compute.Services{}), networkapi.Services(own)
 }
 

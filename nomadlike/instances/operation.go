@@ -210,6 +210,12 @@ type OperationExternalAttachRequest struct {
 	External networks.ExternalPort `codec:"ext"`
 }
 
+// InstancePortDeleteRequest deletes a port, and removes its interface from the guest that has it.
+type InstancePortDeleteRequest struct {
+	networks.PortDeleteRequest
+	UserID structs.UserID `codec:"u"`
+}
+
 // InstanceRebuild is what a rebuild changes of the instance. It does so when the operation begins,
 // as in Nova: a rebuild that failed is repeated, not undone.
 type InstanceRebuild struct {

@@ -133,6 +133,10 @@ func (d Device) own(p *Port, tag string, order int) {
 // bindings that PrepareDevice made for the host, and removes all others.
 func BindDevice(tx *state.Txn, id structs.InstanceID, host structs.HostID, now structs.Time) {
 	for _, old := range DevicePorts(tx, string(id)) {
+		if old.Deleted && host == "" {
+			ReleasePort(tx, old, true, now)
+			continue
+		}
 		if old.Binding.HostID == host && len(old.Others) == 0 {
 			continue
 		}
@@ -186,10 +190,10 @@ func ReleaseDevice(tx *state.Txn, id structs.InstanceID, now structs.Time) {
 	}
 }
 
-// ReleasePort disconnects a port from its instance. It removes a port that goes with the instance,
-// and with remove any port.
+// ReleasePort disconnects a port from its instance. It removes a port that goes with the instance
+// or was deleted, and with remove any port.
 func ReleasePort(tx *state.Txn, old *Port, remove bool, now structs.Time) {
-	if old.OfInstance || remove {
+	if old.OfInstance || old.Deleted || remove {
 		dropFloatingIPs(tx, old, nil, now)
 		deletePort(tx, old)
 		return

@@ -197,6 +197,10 @@ var NetworkDelete = fsm.RegisterOnce(115, "network-delete",
 			return fsm.None{}, err
 		}
 		for p := range NetworkPorts(tx, n.ID) {
+			if p.Deleted {
+				return fsm.None{}, errorf(ReasonNetworkInUse, "network %s still has the deleted port %s, until "+
+					"instance %s is active or stopped and has released it", n.ID, p.ID, p.DeviceID)
+			}
 			if !p.ownService() {
 				return fsm.None{}, errorf(ReasonNetworkInUse,
 					"network %s still has ports, for example %s (%s): delete them first", n.ID, p.ID,

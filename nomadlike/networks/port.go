@@ -81,6 +81,12 @@ type Port struct {
 	Order int `codec:"ord,omitempty"`
 	// Tag names the interface in the instance's metadata.
 	Tag string `codec:"tag,omitempty"`
+
+	// Deleted marks a port that was deleted while a guest has its interface. Users no longer see
+	// it, and it has no addresses and passes no packets. It stays bound until it is detached, because
+	// the guest can neither resume nor migrate without the tap device.
+	Deleted   bool           `codec:"del,omitempty"`
+	DeletedBy structs.UserID `codec:"delby,omitempty"`
 }
 
 // Binding connects a port to a host.
@@ -533,30 +539,59 @@ func checkServiceAddresses(old, p *Port) error {
 
 // PortDelete removes a port.
 var PortDelete = fsm.RegisterOnce(123, "port-delete", func(tx *state.Txn, r *PortDeleteRequest) (fsm.None, error) {
-	p := GetPort(tx, r.ID)
+	return fsm.None{}, DeletePort(tx, r)
+})
+
+// DeletePort removes a port as a part of a command.
+func DeletePort(tx *state.Txn, r *PortDeleteRequest) error {
+	p, err := portToDelete(tx, r)
+	if err == nil {
+		ReleasePort(tx, p, true, r.Now)
+	}
+	return err
+}
+
+// MarkPortDeleted is DeletePort for a port whose interface a guest has: see Port.Deleted.
+func MarkPortDeleted(tx *state.Txn, r *PortDeleteRequest, by structs.UserID) error {
+	old, err := portToDelete(tx, r)
+	if err != nil {
+		return err
+	}
+	dropFloatingIPs(tx, old, nil, r.Now)
+	releaseAddresses(tx, old)
+	p := old.Copy()
+	p.Deleted, p.DeletedBy, p.AdminDown, p.NoSecurity = true, by, true, false
+	p.FixedIPs, p.AddressPairs, p.Groups = nil, nil, nil
+	p.changed(r.Now)
+	portTable.Put(tx, p)
+	return nil
+}
+
+// portToDelete returns the port of a request, or why it cannot be deleted.
+func portToDelete(rd state.Reader, r *PortDeleteRequest) (*Port, error) {
+	p := GetPort(rd, r.ID)
 	switch {
-	case p == nil:
-		return fsm.None{}, portNotFound(r.ID)
+	case p == nil || p.Deleted:
+		return nil, portNotFound(r.ID)
 	case p.Managed():
-		return fsm.None{}, errorf(ReasonServicePortInUse, "Port %s cannot be deleted directly via the port API: has "+
+		return nil, errorf(ReasonServicePortInUse, "Port %s cannot be deleted directly via the port API: has "+
 			"device owner %s.", p.ID, p.DeviceOwner)
 	}
-	if err := checkIndex(p.Meta, r.IfIndex); err != nil {
-		return fsm.None{}, err
-	}
-	dropFloatingIPs(tx, p, nil, r.Now)
-	deletePort(tx, p)
-	return fsm.None{}, nil
-})
+	return p, checkIndex(p.Meta, r.IfIndex)
+}
 
 // deletePort removes a port and releases its addresses. Floating IPs lead nowhere afterwards.
 func deletePort(tx *state.Txn, p *Port) {
 	dropFloatingIPs(tx, p, nil, p.UpdatedAt)
+	releaseAddresses(tx, p)
+	portTable.Delete(tx, string(p.ID))
+	addUsage(tx, p.ProjectID, QuotaPort, -1)
+}
+
+func releaseAddresses(tx *state.Txn, p *Port) {
 	for _, ip := range p.FixedIPs {
 		if s := GetSubnet(tx, ip.SubnetID); s != nil {
 			release(tx, s, ip.Address)
 		}
 	}
-	portTable.Delete(tx, string(p.ID))
-	addUsage(tx, p.ProjectID, QuotaPort, -1)
 }

@@ -113,7 +113,7 @@ func (c *clusterNetworks) updatePorts(ctx context.Context, caller policy.Caller,
 	}
 	n := 0
 	for _, p := range networks.DevicePorts(rd, string(ins.ID)) {
-		if !pick(p) {
+		if p.Deleted || !pick(p) {
 			continue
 		}
 		n++
@@ -165,27 +165,4 @@ func (c *clusterNetworks) RemoveFixedIP(ctx context.Context, caller policy.Calle
 		return invalid("Instance %s does not have fixed IP '%s'.", ins.ID, address)
 	}
 	return err
-}
-
-// DetachDeletedPorts returns the function for network.Options.Detach.
-func DetachDeletedPorts(core nomadlike.Core) func(context.Context, policy.Caller, *networks.Port) (bool, error) {
-	return func(ctx context.Context, caller policy.Caller, p *networks.Port) (bool, error) {
-		rd, err := core.Read(ctx)
-		if err != nil {
-			return false, err
-		}
-		ins := instances.GetInstance(rd, structs.InstanceID(p.DeviceID))
-		if ins == nil || ins.Deleted() || ins.HostID == "" {
-			return false, nil
-		}
-		op := newOperation(caller, ins, instances.OpDetachInterface)
-		op.Args.PortID, op.Args.DeletePort = p.ID, true
-		_, err = commands.OperationCreate.Propose(ctx, core, &instances.OperationCreateRequest{
-			Operation: op, Admin: true,
-			Now: structs.TimeOf(time.Now())})
-		if structs.IsKind(err, structs.KindConflict) || structs.IsKind(err, structs.KindNotSupported) {
-			return false, nil // the state of the instance does not allow it: the guest keeps a dead interface
-		}
-		return err == nil, err
-	}
 }

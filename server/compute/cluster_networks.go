@@ -214,6 +214,9 @@ func (c *clusterNetworks) givenPort(ctx context.Context, caller policy.Caller, p
 func InterfacesOf(rd state.Reader, id structs.InstanceID) []Interface {
 	var list []Interface
 	for _, p := range networks.DevicePorts(rd, string(id)) {
+		if p.Deleted {
+			continue
+		}
 		i := Interface{PortID: string(p.ID), NetworkID: string(p.NetworkID), MAC: p.MAC, State: string(p.Status),
 			Tag: p.Tag}
 		if n := networks.GetNetwork(rd, p.NetworkID); n != nil {

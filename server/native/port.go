@@ -54,7 +54,7 @@ func showPort(r *httpapi.Request) (any, error) {
 		return nil, err
 	}
 	p := networks.GetPort(st, structs.PortID(r.Vars["id"]))
-	if p == nil {
+	if p == nil || p.Deleted {
 		return nil, httpapi.NotFound("Port %s could not be found.", r.Vars["id"])
 	}
 	v := viewPort(st, p)

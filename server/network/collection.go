@@ -27,6 +27,8 @@ type kind[ID ~string, T, S any] struct {
 	// indexes find resources by the value of an attribute of the API. They may return one twice.
 	indexes map[string]func(state.Reader, string) iter.Seq[*T]
 	missing func(ID) error
+	// deleted selects the records that stay for a while after their deletion. nil: none.
+	deleted func(*T) bool
 
 	id     func(*T) *ID
 	record func(*S) *T
@@ -100,10 +102,14 @@ func (c *Collection[ID, T, S]) Find(ctx context.Context, caller policy.Caller, i
 
 func (c *Collection[ID, T, S]) find(rd state.Reader, caller policy.Caller, id ID) (*T, error) {
 	v := c.kind.get(rd, id)
-	if v == nil || caller.Authorize(c.rule("get"), c.Target(rd, v)) != nil {
+	if !c.exists(v) || caller.Authorize(c.rule("get"), c.Target(rd, v)) != nil {
 		return nil, c.kind.missing(id)
 	}
 	return v, nil
+}
+
+func (c *Collection[ID, T, S]) exists(v *T) bool {
+	return v != nil && (c.kind.deleted == nil || !c.kind.deleted(v))
 }
 
 // rule returns the rule of an action on the resources.
@@ -135,7 +141,7 @@ func (c *Collection[ID, T, S]) List(ctx context.Context, caller policy.Caller, q
 	_ = caller.Authorize(rule, caller.Own())
 	var found []*T
 	for v := range c.candidates(rd, caller, q.Equal) {
-		if (q.Match == nil || q.Match(rd, v)) && caller.Can(rule, c.Target(rd, v)) {
+		if c.exists(v) && (q.Match == nil || q.Match(rd, v)) && caller.Can(rule, c.Target(rd, v)) {
 			found = append(found, v)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -45,9 +46,10 @@ func (s *Service) portKind() kind[structs.PortID, networks.Port, networks.PortSp
 		missing: func(id structs.PortID) error {
 			return notFound(networks.ReasonPortNotFound, "Port %s could not be found.", id)
 		},
-		id:     func(p *networks.Port) *structs.PortID { return &p.ID },
-		record: func(p *networks.PortSpec) *networks.Port { return &p.Port },
-		spec:   func(p *networks.Port) *networks.PortSpec { return &networks.PortSpec{Port: *p.Copy()} },
+		deleted: func(p *networks.Port) bool { return p.Deleted },
+		id:      func(p *networks.Port) *structs.PortID { return &p.ID },
+		record:  func(p *networks.PortSpec) *networks.Port { return &p.Port },
+		spec:    func(p *networks.Port) *networks.PortSpec { return &networks.PortSpec{Port: *p.Copy()} },
 		object: func(rd state.Reader, p *networks.Port) policy.Object {
 			return &networkObject{network: networks.GetNetwork(rd, p.NetworkID), port: p}
 		},
@@ -60,14 +62,9 @@ func (s *Service) portKind() kind[structs.PortID, networks.Port, networks.PortSp
 			return networks.PortUpdate.Propose(ctx, s.core, &networks.PortUpdateRequest{Port: p.Port, Now: at})
 		},
 		remove: func(ctx context.Context, caller policy.Caller, id structs.PortID, ifIndex uint64) error {
-			p := networks.GetPort(s.core.Stale(), id)
-			if s.opts.Detach != nil && p != nil && strings.HasPrefix(p.DeviceOwner, networks.OwnerCompute) {
-				if detaches, err := s.opts.Detach(ctx, caller, p); detaches || err != nil {
-					return err
-				}
-			}
-			_, err := networks.PortDelete.Propose(ctx, s.core, &networks.PortDeleteRequest{ID: id, IfIndex: ifIndex,
-				Now: now()})
+			_, err := commands.InstancePortDelete.Propose(ctx, s.core, &instances.InstancePortDeleteRequest{
+				PortDeleteRequest: networks.PortDeleteRequest{ID: id, IfIndex: ifIndex, Now: now()},
+				UserID:            caller.UserID})
 			return err
 		},
 	}

@@ -8,23 +8,17 @@
 package network
 
 import (
-	"context"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
 // Options are the settings of the service.
 type Options struct {
 	// MTU is that of the physical network between the hosts; 0 is 1500.
 	MTU int
-	// Detach begins to remove a port that was deleted from the instance that has it. The port goes
-	// when the guest has released it. It returns false if the port can be deleted at once. nil is
-	// never.
-	Detach func(ctx context.Context, caller policy.Caller, p *networks.Port) (bool, error)
 }
 
 // Service is the Network service on a cluster. It is safe for concurrent use and has no state of

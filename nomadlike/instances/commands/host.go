@@ -43,6 +43,9 @@ func applyHostRegister(tx *state.Txn, r *instances.HostRegisterRequest) (*instan
 		h.StatusAt = old.StatusAt
 	}
 	instances.PutHost(tx, h)
+	if old != nil && old.Status == instances.HostDown {
+		detachDeletedPortsOn(tx, h.ID, r.Now)
+	}
 	return h, nil
 }
 

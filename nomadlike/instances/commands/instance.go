@@ -178,6 +178,7 @@ var InstanceSync = fsm.Register(19, "instance-sync",
 			}
 			if ins := observed(old, s, r.Now); ins != nil {
 				instances.PutInstance(tx, ins)
+				detachDeletedPort(tx, ins.ID, r.Now)
 			}
 		}
 		return fsm.None{}, nil

@@ -54,6 +54,7 @@ var InstanceReset = fsm.RegisterOnce(26, "instance-reset",
 		}
 		instances.PutInstance(tx, ins)
 		recordAction(tx, r.Action, r.Now)
+		detachDeletedPort(tx, ins.ID, r.Now)
 		return fsm.None{}, nil
 	})
 

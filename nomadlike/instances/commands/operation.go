@@ -337,6 +337,10 @@ func advance(tx *state.Txn, o instances.Outcome, now structs.Time) {
 	settle(tx, ins.Copy(), prior, op, decision, o, now)
 	ended(tx, op)
 	hostIsLost(tx, op, now)
+	// A failed detachment is not repeated at once: that would keep the instance busy for ever.
+	if op.Status == instances.OpSucceeded || op.Status.Final() && !operation.Of(op.Kind).ReleasesPort {
+		detachDeletedPort(tx, ins.ID, now)
+	}
 }
 
 func settle(tx *state.Txn, ins *instances.Instance, prior, op *instances.Operation, d steps.Decision,

@@ -193,6 +193,7 @@ func ReleaseDevice(tx *state.Txn, id structs.InstanceID, now structs.Time) {
 // ReleasePort disconnects a port from its instance. It removes a port that goes with the instance
 // or was deleted, and with remove any port.
 func ReleasePort(tx *state.Txn, old *Port, remove bool, now structs.Time) {
+	defer sweepAfter(tx, old)
 	if old.OfInstance || old.Deleted || remove {
 		dropFloatingIPs(tx, old, nil, now)
 		deletePort(tx, old)

@@ -11,8 +11,10 @@ import (
 func init() { identities.OnProjectDelete(dropProject) }
 
 // dropProject removes the resources of a deleted project that no instance uses. Nobody else could
-// remove them but an administrator, who would have to find them first.
+// remove them but an administrator, who would have to find them first. The others go when
+// their last user does: see sweepAfter.
 func dropProject(tx *state.Txn, id structs.ProjectID) {
+	ports := slices.Collect(ProjectPorts(tx, id))
 	for _, f := range slices.Collect(ProjectFloatingIPs(tx, id)) {
 		deleteFloatingIP(tx, f)
 	}
@@ -22,9 +24,39 @@ func dropProject(tx *state.Txn, id structs.ProjectID) {
 		}
 		deleteRouter(tx, v)
 	}
+	quotaTable.Delete(tx, string(id))
+	if u := usageTable.Get(tx, string(id)); u != nil {
+		usageTable.Put(tx, &usage{ProjectID: id, Used: u.Used, Deleted: true})
+	}
+	sweep(tx, id)
+	for _, p := range ports {
+		if n := GetNetwork(tx, p.NetworkID); n != nil && n.ProjectID != id {
+			sweep(tx, n.ProjectID)
+		}
+	}
+}
+
+// sweepAfter removes what deleted projects kept only for a port that was just released or removed.
+func sweepAfter(tx *state.Txn, p *Port) {
+	sweep(tx, p.ProjectID)
+	if n := GetNetwork(tx, p.NetworkID); n != nil {
+		sweep(tx, n.ProjectID)
+	}
+}
+
+// inUse reports whether an instance, a host or a service has the port. DeviceID does not tell,
+// because users can write any text into it.
+func (p *Port) inUse() bool {
+	return p.OfInstance || p.Hostname != "" || p.Binding.Bound() || p.Managed()
+}
+
+// sweep removes the unused resources of a project if it is deleted.
+func sweep(tx *state.Txn, id structs.ProjectID) {
+	if u := usageTable.Get(tx, string(id)); u == nil || !u.Deleted || identities.GetProject(tx, id) != nil {
+		return
+	}
 	for _, p := range slices.Collect(ProjectPorts(tx, id)) {
-		if p.DeviceID == "" {
-			dropFloatingIPs(tx, p, nil, p.UpdatedAt)
+		if !p.inUse() {
 			deletePort(tx, p)
 		}
 	}
@@ -38,8 +70,7 @@ func dropProject(tx *state.Txn, id structs.ProjectID) {
 			deleteGroup(tx, g)
 		}
 	}
-	quotaTable.Delete(tx, string(id))
-	if u := usageTable.Get(tx, string(id)); u != nil && u.none() {
+	if usageTable.Get(tx, string(id)).none() {
 		usageTable.Delete(tx, string(id))
 	}
 }

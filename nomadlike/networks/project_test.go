@@ -25,9 +25,9 @@ func TestDeletedProjectLeavesNothingUnused(t *testing.T) {
 	for id, cidr := range map[structs.NetworkID]string{"public": "192.0.2.0/24", "unused": "10.0.0.0/24",
 		"used": "10.1.0.0/24"} {
 		prefix := netip.MustParsePrefix(cidr)
-		gateway := prefix.Addr().Next()
+		gateway, owner := prefix.Addr().Next(), GetNetwork(m.Store.Snapshot(), id).ProjectID
 		require.NoError(t, fsmtest.Propose(m, SubnetCreate, &SubnetCreateRequest{Now: 1, Subnets: []Subnet{{
-			ID: structs.SubnetID(id), NetworkID: id, Resource: of("p"), CIDR: prefix, Gateway: gateway,
+			ID: structs.SubnetID(id), NetworkID: id, Resource: of(owner), CIDR: prefix, Gateway: gateway,
 			NoDHCP: true, Pools: []AddressRange{{gateway.Next(), gateway.Next().Next().Next().Next()}}}}}))
 	}
 	require.NoError(t, fsmtest.Propose(m, RouterCreate, &RouterCreateRequest{Now: 1, Routers: []RouterSpec{
@@ -37,8 +37,14 @@ func TestDeletedProjectLeavesNothingUnused(t *testing.T) {
 		Now: 1}))
 	require.NoError(t, fsmtest.Propose(m, PortCreate, &PortCreateRequest{Now: 1, Ports: []PortSpec{
 		{Port: Port{ID: "free", NetworkID: "unused", Resource: of("p")}, AutoAddresses: true, DefaultGroup: true},
-		{Port: Port{ID: "nic", NetworkID: "used", Resource: of("p"), DeviceID: "instance", DeviceOwner: OwnerCompute},
-			AutoAddresses: true, DefaultGroup: true}}}))
+		{Port: Port{ID: "nic", NetworkID: "used", Resource: of("p")},
+			AutoAddresses: true, DefaultGroup: true},
+		{Port: Port{ID: "labelled", NetworkID: "unused", Resource: of("p"), DeviceID: "x", DeviceOwner: OwnerCompute}},
+		{Port: Port{ID: "guest", NetworkID: "used", Resource: of("q")}}}}))
+	m.Write(func(tx *state.Txn) {
+		_, err := ConnectDevice(tx, Device{ID: "instance", Hostname: "vm"}, []DevicePort{{PortID: "nic"}}, 1)
+		require.NoError(t, err)
+	})
 	require.NoError(t, fsmtest.Propose(m, FloatingIPCreate, &FloatingIPCreateRequest{
 		Now: 1, FloatingIPs: []FloatingIPSpec{
 			{FloatingIP: FloatingIP{ID: "fip", NetworkID: "public", PortID: "nic", Resource: of("p")}}}}))
@@ -58,4 +64,15 @@ func TestDeletedProjectLeavesNothingUnused(t *testing.T) {
 	used := QuotaUsage(r, "p")
 	require.EqualValues(t, 1, used[QuotaNetwork])
 	require.Zero(t, used[QuotaRouter]+used[QuotaFloatingIP])
+
+	m.Write(func(tx *state.Txn) { ReleaseDevice(tx, "instance", 2) })
+	r = m.Store.Snapshot()
+	require.Nil(t, GetPort(r, "nic"), "the port goes after its instance")
+	require.Nil(t, GetSecurityGroup(r, DefaultGroupID("p")))
+	require.NotNil(t, GetNetwork(r, "used"), "another project still has a port on it")
+
+	require.NoError(t, fsmtest.Propose(m, PortDelete, &PortDeleteRequest{ID: "guest", Now: 3}))
+	r = m.Store.Snapshot()
+	require.Nil(t, GetNetwork(r, "used"))
+	require.Nil(t, usageTable.Get(r, "p"))
 }

@@ -39,6 +39,7 @@ type usage struct {
 	structs.Meta
 	ProjectID structs.ProjectID `codec:"p"`
 	Used      map[string]int64  `codec:"u"`
+	Deleted   bool              `codec:"del,omitempty"` // the project is deleted, and some resources are in use
 }
 
 // none reports whether the project uses nothing.
@@ -136,6 +137,7 @@ func addUsage(tx *state.Txn, p structs.ProjectID, name string, n int64) {
 	u := &usage{ProjectID: p, Used: map[string]int64{}}
 	if old := usageTable.Get(tx, string(p)); old != nil {
 		maps.Copy(u.Used, old.Used)
+		u.Deleted = old.Deleted
 	}
 	u.Used[name] += n
 	usageTable.Put(tx, u)

@@ -415,6 +415,7 @@ var RouterInterfaceRemove = fsm.RegisterOnce(140, "router-interface-remove",
 			}
 		}
 		deletePort(tx, p)
+		sweepAfter(tx, p)
 		touchRouter(tx, v, r.Now)
 		return p, nil
 	})

@@ -20,6 +20,7 @@ type Operation struct {
 	Deadline   Time         `json:"deadline"`
 	HostID     string       `json:"host_id"`
 	History    []StepRecord `json:"history"`
+	VIFEvents  []VIFEvent   `json:"vif_events"`
 	Error      string       `json:"error"`
 	ErrorKind  string       `json:"error_kind"`
 	CreatedAt  Time         `json:"created_at"`
@@ -44,6 +45,15 @@ type StepRecord struct {
 	StartedAt  Time   `json:"started_at"`
 	FinishedAt Time   `json:"finished_at"`
 	Error      string `json:"error"`
+}
+
+// VIFEvent is a change of a network interface during an operation.
+type VIFEvent struct {
+	PortID string `json:"port_id"`
+	Event  string `json:"event"` // plugged, failed, unplugged
+	HostID string `json:"host_id"`
+	At     Time   `json:"at"`
+	Error  string `json:"error"` // reason of a failure
 }
 
 // OperationFilter selects operations. The zero value selects all of the token's project.

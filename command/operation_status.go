@@ -14,8 +14,8 @@ func init() {
 		return &definition{
 			name: "operation status", usage: "[options] ID", synopsis: "Show an operation and its steps", agent: true,
 			output: true, min: 1, max: 1,
-			prose: "Shows an operation and every attempt at each of its steps. The beginning of the id is " +
-				"enough if it is unique.",
+			prose: "Shows an operation, every attempt at each of its steps, and the ports that it plugged or " +
+				"unplugged. The beginning of the id is enough if it is unique.",
 			run: runOperationStatus,
 		}
 	})
@@ -47,7 +47,21 @@ func runOperationStatus(ctx context.Context, s *session, args []string) error {
 				span(r.FinishedAt.Sub(r.StartedAt.Time)), result})
 		}
 		table(w, rows)
+		printVIFEvents(w, operation.VIFEvents)
 	})
+}
+
+func printVIFEvents(w io.Writer, events []api.VIFEvent) {
+	if len(events) == 0 {
+		return
+	}
+	_, _ = fmt.Fprintln(w)
+	rows := [][]string{{"Port", "Host", "Time", "Event"}}
+	for _, e := range events {
+		rows = append(rows, []string{e.PortID, shortID(e.HostID), moment(e.At.Time),
+			e.Event + pick(e.Error == "", "", ": "+e.Error)})
+	}
+	table(w, rows)
 }
 
 const uuidLength = 36

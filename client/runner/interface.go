@@ -3,6 +3,8 @@ package runner
 import (
 	"context"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
@@ -25,6 +27,44 @@ func (j *job) interfaceRequest() (*driver.InterfaceRequest, error) {
 		return nil, structs.Errorf(structs.KindNotFound, "port %s was removed from the instance", id)
 	}
 	return &driver.InterfaceRequest{InstanceRef: *j.ref(), Interface: interfaceOf(j.work.Interfaces[i])}, nil
+}
+
+// connect connects the interfaces to their networks and records the result. A failure counts for
+// the ports that the error names, or for all if it names none, as a timeout does.
+func (j *job) connect(ctx context.Context, step instances.StepName) (err error) {
+	j.ports, err = j.r.cfg.Connect(ctx, &j.work, step)
+	concerned := j.interfaces(func(id structs.PortID) bool {
+		return step != instances.StepPlug || id == j.work.Operation.Args.PortID
+	})
+	if err == nil {
+		j.record(instances.VIFPlugged, concerned, nil)
+		return nil
+	}
+	named := j.interfaces(func(id structs.PortID) bool { return strings.Contains(err.Error(), string(id)) })
+	if len(named) > 0 {
+		concerned = named
+	}
+	j.record(instances.VIFFailed, concerned, err)
+	return err
+}
+
+// interfaces returns the interfaces whose ports pick selects.
+func (j *job) interfaces(pick func(structs.PortID) bool) []instances.Interface {
+	return slices.DeleteFunc(slices.Clone(j.work.Interfaces), func(i instances.Interface) bool {
+		return !pick(i.PortID)
+	})
+}
+
+// record adds an event for each interface to the outcome of the step.
+func (j *job) record(change instances.VIFChange, interfaces []instances.Interface, err error) {
+	e := instances.VIFEvent{Change: change, HostID: j.work.Operation.HostID, At: structs.TimeOf(time.Now())}
+	if err != nil {
+		e.Error, e.ErrorKind, _ = classify(err)
+	}
+	for _, i := range interfaces {
+		e.PortID = i.PortID
+		j.events = append(j.events, e)
+	}
 }
 
 func stepPlug(ctx context.Context, j *job) (instances.PowerState, error) {
@@ -57,9 +97,7 @@ func (j *job) lost(step instances.StepName) []instances.Interface {
 	op := j.work.Operation
 	switch {
 	case step == instances.StepUnplug:
-		return slices.DeleteFunc(slices.Clone(j.work.Interfaces), func(i instances.Interface) bool {
-			return i.PortID != op.Args.PortID
-		})
+		return j.interfaces(func(id structs.PortID) bool { return id == op.Args.PortID })
 	case removesGuest[step] && (op.SourceID == "" || op.SourceID != op.DestID):
 		return j.work.Interfaces
 	}

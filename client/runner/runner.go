@@ -485,10 +485,10 @@ func (r *Runner) attempt(ctx context.Context, j *job, s operation.Step, attempt 
 		StartedAt:  structs.TimeOf(time.Now())}
 	sctx, cancel := context.WithTimeout(ctx, operation.Limit(op, s))
 	defer cancel()
-	j.data, j.completed, j.ports = nil, false, nil
+	j.data, j.completed, j.ports, j.events = nil, false, nil, nil
 	power, err := j.do(sctx, s.Name)
 	o.FinishedAt, o.Power, o.Data, o.Done = structs.TimeOf(time.Now()), power, j.data, j.completed
-	o.Ports = j.ports
+	o.Ports, o.VIFEvents = j.ports, j.events
 	if err != nil {
 		o.Error, o.ErrorKind, o.Retryable = classify(err)
 		if ctx.Err() != nil { // the runner closes or a newer operation came: run discards the outcome

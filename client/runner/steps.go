@@ -28,6 +28,7 @@ type job struct {
 	drive   string                           // path of the config drive, or ""
 	data    []byte                           // result of the step for steps on other hosts
 	ports   []networks.PortReport            // connected by the step
+	events  []instances.VIFEvent             // of the step
 	// completed is set by an undoing step that found that the step to be undone had succeeded, and
 	// left its result in place.
 	completed bool
@@ -107,8 +108,7 @@ func (j *job) do(ctx context.Context, step instances.StepName) (instances.PowerS
 	}
 	external := slices.ContainsFunc(j.work.Interfaces, instances.Interface.External)
 	if (runsGuest[step] || external && step == instances.StepArrive) && j.r.cfg.Connect != nil {
-		var err error
-		if j.ports, err = j.r.cfg.Connect(ctx, &j.work, step); err != nil {
+		if err := j.connect(ctx, step); err != nil {
 			return j.power(ctx), err
 		}
 	}
@@ -125,6 +125,9 @@ func (j *job) do(ctx context.Context, step instances.StepName) (instances.PowerS
 		if gone := j.lost(step); len(gone) > 0 {
 			err = j.r.cfg.Disconnect(ctx, j.work.Instance.ID, gone)
 		}
+	}
+	if err == nil {
+		j.record(instances.VIFUnplugged, j.lost(step), nil)
 	}
 	return power, err
 }

@@ -2,6 +2,7 @@ package instances
 
 import (
 	"iter"
+	"slices"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
@@ -137,6 +138,27 @@ type Operation struct {
 	// there.
 	steps.Progress
 	MigrationID structs.MigrationID `codec:"mig,omitempty"`
+	VIFEvents   []VIFEvent          `codec:"vif,omitempty"` // oldest first
+}
+
+// VIFChange is what happened to a network interface.
+type VIFChange string
+
+// Changes of interfaces.
+const (
+	VIFPlugged   VIFChange = "plugged"   // the host has connected the port to its network
+	VIFFailed    VIFChange = "failed"    // the host could not connect it
+	VIFUnplugged VIFChange = "unplugged" // no guest on the host has the interface any more
+)
+
+// VIFEvent is a change of a network interface during a step of an operation.
+type VIFEvent struct {
+	PortID    structs.PortID `codec:"p"`
+	Change    VIFChange      `codec:"c"`
+	HostID    structs.HostID `codec:"h"`
+	At        structs.Time   `codec:"t"`
+	Error     string         `codec:"e,omitempty"` // reason of VIFFailed
+	ErrorKind structs.Kind   `codec:"k,omitempty"`
 }
 
 // OperationArgs are what the request said beyond its kind.
@@ -182,6 +204,7 @@ type StepRecord = steps.Record
 func (o *Operation) Copy() *Operation {
 	c := *o
 	c.Progress = o.Progress.Copy()
+	c.VIFEvents = slices.Clip(o.VIFEvents)
 	return &c
 }
 
@@ -264,6 +287,8 @@ type Outcome struct {
 	Done bool `codec:"dn,omitempty"`
 	// Ports are those that the step has connected to the host.
 	Ports []networks.PortReport `codec:"pt,omitempty"`
+	// VIFEvents are those of this attempt.
+	VIFEvents []VIFEvent `codec:"vif,omitempty"`
 }
 
 // Of returns what the engine needs of the outcome.

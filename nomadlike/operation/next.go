@@ -39,6 +39,7 @@ func Next(prior *instances.Operation, o instances.Outcome, now structs.Time) (*i
 	if decision == steps.Stale {
 		return prior, decision
 	}
+	op.VIFEvents = append(op.VIFEvents, o.VIFEvents...)
 	return clearSecret(op), decision
 }
 

@@ -110,3 +110,19 @@ func TestDeletedPortGoesWithTheGuest(t *testing.T) {
 		c.call(`alice DELETE /v2.0/networks/<net> 204`)
 	}
 }
+
+func TestActionsShowVIFEvents(t *testing.T) {
+	t.Parallel()
+	c := newTwoPortCloud(t)
+	action(`{"reboot": {"type": "HARD"}}`)(c)
+	rd := c.Core.Stale()
+	op := instances.GetOperation(rd, instances.GetInstance(rd, structs.InstanceID(c.ids["vm"])).OperationID)
+	o := instances.Outcome{OperationID: op.ID, Step: op.Step, Attempt: op.Attempt, Generation: op.Generation,
+		Error: "failed", VIFEvents: []instances.VIFEvent{
+			{PortID: "p", Change: instances.VIFFailed, At: op.StartedAt, Error: "no bridge"}}}
+	apitest.Propose(t, c.Core, commands.OperationReport, &instances.OperationReportRequest{
+		Outcomes: []instances.Outcome{o, o}, Now: op.StartedAt})
+	require.Equal(t, o.VIFEvents, instances.GetOperation(c.Core.Stale(), op.ID).VIFEvents, "a report counts once")
+	require.Regexp(t, `"event":"network-vif-plugged-p"[^}]*"result":"Error"[^}]*"traceback":"no bridge"`,
+		c.call(`admin GET /servers/<vm>/os-instance-actions/`+op.RequestID+` 200`))
+}

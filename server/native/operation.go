@@ -21,27 +21,36 @@ type stepView struct {
 	Error      string `json:"error"`
 }
 
+type vifEventView struct {
+	PortID string `json:"port_id"`
+	Event  string `json:"event"`
+	HostID string `json:"host_id,omitempty"`
+	At     string `json:"at"`
+	Error  string `json:"error"`
+}
+
 type operationView struct {
-	ID          string     `json:"id"`
-	InstanceID  string     `json:"instance_id"`
-	ProjectID   string     `json:"project_id"`
-	UserID      string     `json:"user_id"`
-	RequestID   string     `json:"request_id"`
-	Kind        string     `json:"kind"`
-	Status      string     `json:"status"`
-	Step        string     `json:"step"`
-	Attempt     int        `json:"attempt"`
-	HostID      string     `json:"host_id,omitempty"`
-	Error       string     `json:"error"`
-	ErrorKind   string     `json:"error_kind,omitempty"`
-	History     []stepView `json:"history"`
-	StartedAt   string     `json:"started_at"`
-	Deadline    string     `json:"deadline"`
-	CreatedAt   string     `json:"created_at"`
-	UpdatedAt   string     `json:"updated_at"`
-	FinishedAt  string     `json:"finished_at"`
-	CreateIndex uint64     `json:"create_index"`
-	ModifyIndex uint64     `json:"modify_index"`
+	ID          string         `json:"id"`
+	InstanceID  string         `json:"instance_id"`
+	ProjectID   string         `json:"project_id"`
+	UserID      string         `json:"user_id"`
+	RequestID   string         `json:"request_id"`
+	Kind        string         `json:"kind"`
+	Status      string         `json:"status"`
+	Step        string         `json:"step"`
+	Attempt     int            `json:"attempt"`
+	HostID      string         `json:"host_id,omitempty"`
+	Error       string         `json:"error"`
+	ErrorKind   string         `json:"error_kind,omitempty"`
+	History     []stepView     `json:"history"`
+	VIFEvents   []vifEventView `json:"vif_events"`
+	StartedAt   string         `json:"started_at"`
+	Deadline    string         `json:"deadline"`
+	CreatedAt   string         `json:"created_at"`
+	UpdatedAt   string         `json:"updated_at"`
+	FinishedAt  string         `json:"finished_at"`
+	CreateIndex uint64         `json:"create_index"`
+	ModifyIndex uint64         `json:"modify_index"`
 }
 
 // hiddenError replaces internal errors in responses to users.
@@ -52,7 +61,7 @@ func viewOperation(o *instances.Operation, admin bool) *operationView {
 	v := &operationView{ID: string(o.ID), InstanceID: string(o.InstanceID), ProjectID: string(o.ProjectID),
 		UserID: string(o.UserID), RequestID: o.RequestID,
 		Kind: string(o.Kind), Status: string(o.Status), Step: string(o.Step), Attempt: o.Attempt, Error: o.Error,
-		History: []stepView{}, StartedAt: stamp(o.StartedAt),
+		History: []stepView{}, VIFEvents: viewVIFEvents(o.VIFEvents, admin), StartedAt: stamp(o.StartedAt),
 		Deadline: stamp(o.Deadline), CreatedAt: stamp(o.CreatedAt), UpdatedAt: stamp(o.UpdatedAt),
 		FinishedAt: stamp(o.FinishedAt), CreateIndex: o.CreateIndex,
 		ModifyIndex: o.ModifyIndex}
@@ -76,6 +85,19 @@ func viewOperation(o *instances.Operation, admin bool) *operationView {
 		v.History = append(v.History, step)
 	}
 	return v
+}
+
+func viewVIFEvents(events []instances.VIFEvent, admin bool) []vifEventView {
+	views := make([]vifEventView, len(events))
+	for i, e := range events {
+		views[i] = vifEventView{PortID: string(e.PortID), Event: string(e.Change), At: stamp(e.At), Error: e.Error}
+		if admin {
+			views[i].HostID = string(e.HostID)
+		} else if e.Error != "" && e.ErrorKind == structs.KindInternal {
+			views[i].Error = hiddenError
+		}
+	}
+	return views
 }
 
 // concernsOperations returns a filter for events about operations of an instance, or of any

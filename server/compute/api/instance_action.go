@@ -212,12 +212,30 @@ func eventsOf(rd state.Reader, op *instances.Operation) []actionEvent {
 	return events
 }
 
+// vifEventsOf returns the events of interfaces, newest first. They are named like the external events
+// that Nova waits for, with the port as the tag.
+func vifEventsOf(rd state.Reader, op *instances.Operation) []actionEvent {
+	var events []actionEvent
+	for _, v := range slices.Backward(op.VIFEvents) {
+		e := actionEvent{name: "network-vif-plugged-", started: v.At, finished: v.At, failure: v.Error}
+		if v.Change == instances.VIFUnplugged {
+			e.name = "network-vif-unplugged-"
+		}
+		e.name += string(v.PortID)
+		if h := instances.GetHost(rd, v.HostID); h != nil {
+			e.host = h.Name
+		}
+		events = append(events, e)
+	}
+	return events
+}
+
 // eventViews returns events as the microversion shows them. Only administrators see error messages
 // and the names of hosts. From 2.62 on, all users see a hash of the host's name.
 func eventViews(r *httpapi.Request, rd state.Reader, ins *instances.Instance,
 	op *instances.Operation) []map[string]any {
 	list, details := []map[string]any{}, r.Can(ruleEventDetails, r.Caller.Own())
-	for _, e := range eventsOf(rd, op) {
+	for _, e := range append(eventsOf(rd, op), vifEventsOf(rd, op)...) {
 		v := map[string]any{"event": e.name, "start_time": body.Micros(e.started),
 			"finish_time": body.Micros(e.finished), "result": nil}
 		if !e.finished.IsZero() {

@@ -3,6 +3,7 @@ package notification
 import (
 	"context"
 	"fmt"
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -17,6 +18,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
+	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -130,6 +132,11 @@ func (w *harness) operation(kind instances.OperationKind) {
 	case instances.OpResize:
 		req.Operation.Args.NewFlavor = &instances.Flavor{ID: "f2", Name: "other_flavor", VCPUs: 1, MemoryMiB: 256,
 			RootGiB: 1, RxTxFactor: 1, Public: true}
+	case instances.OpAttachInterface:
+		req.Port = &networks.DevicePort{New: &networks.PortSpec{AutoAddresses: true,
+			Port: networks.Port{ID: structs.PortID(nomadlike.NewUUID()), NetworkID: "net"}}}
+	case instances.OpDetachInterface:
+		req.Operation.Args.PortID = networks.DevicePorts(w.core.Stale(), string(w.id))[0].ID
 	case instances.OpRescue:
 		req.Operation.Args.ImageID = "rescue-image"
 	case instances.OpSetPassword:
@@ -207,6 +214,16 @@ var steps = map[string]func(w *harness){
 			c.Driver = "libvirt"
 			instances.PutHost(tx, c)
 		})
+	},
+	"network": func(w *harness) {
+		_, err := networks.NetworkCreate.Propose(w.t.Context(), w.core, &networks.NetworkCreateRequest{
+			Networks: []networks.Network{{ID: "net", Resource: networks.Resource{Name: "private"}}}})
+		must(w.t, err)
+		cidr := netip.MustParsePrefix("192.168.1.0/24")
+		_, err = networks.SubnetCreate.Propose(w.t.Context(), w.core, &networks.SubnetCreateRequest{
+			Subnets: []networks.Subnet{{ID: "sub", NetworkID: "net", CIDR: cidr, NoDHCP: true,
+				Pools: []networks.AddressRange{networks.HostAddresses(cidr)}}}})
+		must(w.t, err)
 	},
 	"moving": func(w *harness) {
 		w.core.Hold = func(op *instances.Operation) bool { return op.Step == instances.StepMigrate }

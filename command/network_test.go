@@ -112,6 +112,16 @@ func TestSecurityGroups(t *testing.T) {
 	require.NotContains(t, do(t, "security-group list"), "web")
 }
 
+func TestRuleWithAddressGroup(t *testing.T) {
+	c := newNetworkCloud(t)
+	web := structs.SecurityGroupID(do(t, "security-group create web -t {{.id}}"))
+	propose(t, networks.AddressGroupCreate, c.core, &networks.AddressGroupCreateRequest{
+		Groups: []networks.AddressGroup{{ID: "offices"}}})
+	propose(t, networks.SecurityGroupRuleCreate, c.core, &networks.SecurityGroupRuleCreateRequest{
+		Rules: []networks.SecurityGroupRule{{ID: "r", GroupID: web, IPVersion: 4, RemoteAddressGroupID: "offices"}}})
+	require.Contains(t, do(t, "security-group list"), "all from address group offices, IPv4")
+}
+
 func TestPorts(t *testing.T) {
 	c := newNetworkCloud(t)
 	do(t, "network create -cidr 10.1.0.0/24 -router main web")

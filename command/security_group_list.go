@@ -45,6 +45,8 @@ type securityGroupRuleView struct {
 	PortMax   int    `json:"port_max"` // for ICMP the code
 	From      string `json:"from"`     // prefix of the other side; for egress rules its target
 	Group     string `json:"group"`    // id of a group that has the other side; "" is any
+
+	AddressGroup string `json:"address_group"` // id of an address group that has the other side
 }
 
 func viewSecurityGroup(g *groups.SecGroup) securityGroupView {
@@ -58,7 +60,8 @@ func viewSecurityGroup(g *groups.SecGroup) securityGroupView {
 
 func viewSecurityGroupRule(r *rules.SecGroupRule) securityGroupRuleView {
 	return securityGroupRuleView{ID: r.ID, Direction: r.Direction, IPVersion: r.EtherType, Protocol: r.Protocol,
-		PortMin: r.PortRangeMin, PortMax: r.PortRangeMax, From: r.RemoteIPPrefix, Group: r.RemoteGroupID}
+		PortMin: r.PortRangeMin, PortMax: r.PortRangeMax, From: r.RemoteIPPrefix, Group: r.RemoteGroupID,
+		AddressGroup: r.RemoteAddressGroupID}
 }
 
 // text describes a rule, for example "tcp 22 from 10.0.0.0/8". names has the names of groups by id.
@@ -73,6 +76,9 @@ func (r *securityGroupRuleView) text(names map[string]string) string {
 	from := r.From
 	if r.Group != "" {
 		from = "group " + cmp.Or(names[r.Group], r.Group) + ", " + r.IPVersion
+	}
+	if r.AddressGroup != "" {
+		from = "address group " + r.AddressGroup + ", " + r.IPVersion
 	}
 	if from == "" {
 		from = "any " + r.IPVersion

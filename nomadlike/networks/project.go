@@ -24,6 +24,7 @@ func dropProject(tx *state.Txn, id structs.ProjectID) {
 		}
 		deleteRouter(tx, v)
 	}
+	dropAddressGroups(tx, id) // they count in no usage, without which sweep does nothing
 	quotaTable.Delete(tx, string(id))
 	if u := usageTable.Get(tx, string(id)); u != nil {
 		usageTable.Put(tx, &usage{ProjectID: id, Used: u.Used, Deleted: true})
@@ -70,7 +71,17 @@ func sweep(tx *state.Txn, id structs.ProjectID) {
 			deleteGroup(tx, g)
 		}
 	}
+	dropAddressGroups(tx, id)
 	if usageTable.Get(tx, string(id)).none() {
 		usageTable.Delete(tx, string(id))
+	}
+}
+
+// dropAddressGroups removes the address groups of a project that no rule names.
+func dropAddressGroups(tx *state.Txn, id structs.ProjectID) {
+	for _, g := range slices.Collect(ProjectAddressGroups(tx, id)) {
+		if !addressGroupInUse(tx, g.ID) {
+			addressGroupTable.Delete(tx, string(g.ID))
+		}
 	}
 }

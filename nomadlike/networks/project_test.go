@@ -48,6 +48,10 @@ func TestDeletedProjectLeavesNothingUnused(t *testing.T) {
 	require.NoError(t, fsmtest.Propose(m, FloatingIPCreate, &FloatingIPCreateRequest{
 		Now: 1, FloatingIPs: []FloatingIPSpec{
 			{FloatingIP: FloatingIP{ID: "fip", NetworkID: "public", PortID: "nic", Resource: of("p")}}}}))
+	require.NoError(t, fsmtest.Propose(m, AddressGroupCreate, &AddressGroupCreateRequest{
+		Groups: []AddressGroup{{ID: "offices", Resource: of("p")}}}))
+	require.NoError(t, fsmtest.Propose(m, SecurityGroupRuleCreate, &SecurityGroupRuleCreateRequest{
+		Rules: []SecurityGroupRule{{ID: "rule", GroupID: DefaultGroupID("p"), RemoteAddressGroupID: "offices"}}}))
 
 	require.NoError(t, fsmtest.Propose(m, identities.ProjectDelete, &identities.ProjectDeleteRequest{ID: "p"}))
 	r := m.Store.Snapshot()
@@ -61,6 +65,7 @@ func TestDeletedProjectLeavesNothingUnused(t *testing.T) {
 	for p := range NetworkPorts(r, "public") {
 		t.Errorf("port %s (%s) is left on the external network", p.ID, p.DeviceOwner)
 	}
+	require.NotNil(t, GetAddressGroup(r, "offices"))
 	used := QuotaUsage(r, "p")
 	require.EqualValues(t, 1, used[QuotaNetwork])
 	require.Zero(t, used[QuotaRouter]+used[QuotaFloatingIP])
@@ -74,5 +79,6 @@ func TestDeletedProjectLeavesNothingUnused(t *testing.T) {
 	require.NoError(t, fsmtest.Propose(m, PortDelete, &PortDeleteRequest{ID: "guest", Now: 3}))
 	r = m.Store.Snapshot()
 	require.Nil(t, GetNetwork(r, "used"))
+	require.Nil(t, GetAddressGroup(r, "offices"))
 	require.Nil(t, usageTable.Get(r, "p"))
 }

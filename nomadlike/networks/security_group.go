@@ -42,6 +42,8 @@ type SecurityGroupRule struct {
 	RemoteGroupID structs.SecurityGroupID     `codec:"rg,omitempty"`
 	// RemotePrefix is as given: host bits may be set.
 	RemotePrefix netip.Prefix `codec:"rp,omitempty"`
+	// RemoteAddressGroupID must not reach hosts, which would ignore it: see GroupRules.
+	RemoteAddressGroupID structs.AddressGroupID `codec:"rag,omitempty"`
 }
 
 // protocols are the numbers of the protocols that rules may name (IANA).
@@ -67,7 +69,7 @@ func (r *SecurityGroupRule) same(o *SecurityGroupRule) bool {
 	return r.GroupID == o.GroupID && r.Egress == o.Egress && r.IPVersion == o.IPVersion &&
 		ProtocolNumber(r.Protocol) == ProtocolNumber(o.Protocol) &&
 		equal(r.PortMin, o.PortMin) && equal(r.PortMax, o.PortMax) && r.RemoteGroupID == o.RemoteGroupID &&
-		r.RemotePrefix == o.RemotePrefix
+		r.RemotePrefix == o.RemotePrefix && r.RemoteAddressGroupID == o.RemoteAddressGroupID
 }
 
 // SecurityGroupCreateRequest creates all the groups or none. Each gets rules that allow all egress.
@@ -117,6 +119,12 @@ var (
 		func(v *SecurityGroupRule) []string { return []string{string(v.ID)} },
 		state.NewIndex("group", func(v *SecurityGroupRule) []string { return []string{string(v.GroupID)} }),
 		state.NewIndex("project", func(v *SecurityGroupRule) []string { return []string{string(v.ProjectID)} }),
+		state.NewIndex("address_group", func(v *SecurityGroupRule) []string {
+			if v.RemoteAddressGroupID == "" {
+				return nil
+			}
+			return []string{string(v.RemoteAddressGroupID)}
+		}),
 		state.NewIndex("remote", func(v *SecurityGroupRule) []string {
 			if v.RemoteGroupID == "" {
 				return nil
@@ -151,9 +159,29 @@ func ProjectSecurityGroupRules(r state.Reader, p structs.ProjectID) iter.Seq[*Se
 	return ruleTable.Scan(r, "project", string(p))
 }
 
-// GroupRules returns the rules of a group in the order of their creation. Of those that were
-// created together, the rules for egress and for IPv4 come first.
+// GroupRules returns the rules that hosts apply for a group. A rule that names an address group
+// becomes one rule for each of its prefixes with the rule's IP version.
 func GroupRules(r state.Reader, id structs.SecurityGroupID) []*SecurityGroupRule {
+	var rules []*SecurityGroupRule
+	for _, rule := range StoredRules(r, id) {
+		if rule.RemoteAddressGroupID == "" {
+			rules = append(rules, rule)
+			continue
+		}
+		for _, prefix := range GetAddressGroup(r, rule.RemoteAddressGroupID).Addresses {
+			if prefix.Addr().Is4() == (rule.IPVersion == 4) {
+				one := *rule
+				one.Resource, one.RemoteAddressGroupID, one.RemotePrefix = Resource{}, "", prefix
+				rules = append(rules, &one)
+			}
+		}
+	}
+	return rules
+}
+
+// StoredRules returns the rules of a group in the order of their creation. Of those that were
+// created together, the rules for egress and for IPv4 come first.
+func StoredRules(r state.Reader, id structs.SecurityGroupID) []*SecurityGroupRule {
 	ingress := func(r *SecurityGroupRule) int {
 		if r.Egress {
 			return 0
@@ -209,10 +237,13 @@ func createRules(tx *state.Txn, rules []SecurityGroupRule, now structs.Time) err
 		if r.RemoteGroupID != "" && GetSecurityGroup(tx, r.RemoteGroupID) == nil {
 			return groupNotFound(r.RemoteGroupID)
 		}
+		if r.RemoteAddressGroupID != "" && GetAddressGroup(tx, r.RemoteAddressGroupID) == nil {
+			return AddressGroupNotFound(r.RemoteAddressGroupID)
+		}
 		if r.ProjectID == "" {
 			r.ProjectID = g.ProjectID
 		}
-		existing := GroupRules(tx, g.ID)
+		existing := StoredRules(tx, g.ID)
 		for _, o := range existing {
 			if r.same(o) {
 				return errorf(ReasonRuleExists, "Security group rule already exists. Rule id is %s.", o.ID)
@@ -313,7 +344,7 @@ var SecurityGroupDelete = fsm.RegisterOnce(133, "security-group-delete",
 
 // deleteGroup removes a group with its rules, and the rules of other groups that name it.
 func deleteGroup(tx *state.Txn, g *SecurityGroup) {
-	rules := append(GroupRules(tx, g.ID), slices.Collect(ruleTable.Scan(tx, "remote", string(g.ID)))...)
+	rules := append(StoredRules(tx, g.ID), slices.Collect(ruleTable.Scan(tx, "remote", string(g.ID)))...)
 	for _, rule := range rules {
 		deleteRule(tx, rule.ID)
 	}

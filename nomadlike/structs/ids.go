@@ -51,4 +51,6 @@ type (
 	SecurityGroupID string
 	// SecurityGroupRuleID identifies a rule of a security group.
 	SecurityGroupRuleID string
+	// AddressGroupID identifies a list of addresses that rules of security groups can name.
+	AddressGroupID string
 )

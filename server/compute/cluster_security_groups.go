@@ -65,8 +65,8 @@ func (c *clusterNetworks) groupNamed(ctx context.Context, caller policy.Caller,
 // securityGroupOf returns a group as Nova's API has it: with the rules for incoming traffic.
 func securityGroupOf(rd state.Reader, g *networks.SecurityGroup) SecurityGroup {
 	v := SecurityGroup{ID: string(g.ID), Name: g.Name, Description: g.Description, ProjectID: g.ProjectID}
-	for _, r := range networks.GroupRules(rd, g.ID) {
-		if !r.Egress {
+	for _, r := range networks.StoredRules(rd, g.ID) {
+		if !r.Egress && r.RemoteAddressGroupID == "" { // Nova has no form for address groups
 			v.Rules = append(v.Rules, ruleOf(rd, r))
 		}
 	}

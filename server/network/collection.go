@@ -17,7 +17,7 @@ import (
 // says of it, and contains a T.
 type kind[ID ~string, T, S any] struct {
 	name  string // in policy rules: "network" as in create_network
-	quota string
+	quota string // "" is none
 
 	get   func(state.Reader, ID) *T
 	all   func(state.Reader) iter.Seq[*T]
@@ -233,6 +233,9 @@ func (c *Collection[ID, T, S]) Create(ctx context.Context, caller policy.Caller,
 		*c.kind.id(v) = ID(nomadlike.NewUUID())
 		if err := ownProject(caller, &common(v).ProjectID); err != nil {
 			return nil, err
+		}
+		if c.kind.quota == "" {
+			continue
 		}
 		p := common(v).ProjectID
 		counts[p]++

@@ -113,6 +113,13 @@ var rules = defineRules([][2]string{
 	{"create_security_group_rule", CheckAdmin + " or " + CheckGroupMember},
 	{"delete_security_group_rule", CheckAdmin + " or " + CheckGroupMember},
 
+	{"get_address_group", readers},
+	{"create_address_group", members},
+	{"update_address_group", members},
+	{"delete_address_group", members},
+	{"add_addresses", members},
+	{"remove_addresses", members},
+
 	{"get_quota", CheckAdmin + " or " + CheckManager},
 	{"update_quota", CheckAdmin},
 	{"delete_quota", CheckAdmin},

@@ -81,6 +81,11 @@ func (s *Service) securityGroupRuleKind() kind[structs.SecurityGroupRuleID, netw
 					return err
 				}
 			}
+			if r.RemoteAddressGroupID != "" {
+				if _, err := s.AddressGroups.find(rd, caller, r.RemoteAddressGroupID); err != nil {
+					return err
+				}
+			}
 			return checkRule(r)
 		},
 		create: func(ctx context.Context, list []networks.SecurityGroupRule,
@@ -126,6 +131,9 @@ func checkRule(r *networks.SecurityGroupRule) error {
 	case r.Protocol != "" && number < 0:
 		return invalid("SecurityGroupRuleInvalidProtocol", "Security group rule protocol %s not supported. Only "+
 			"known names and integer representations [0 to 255] are supported.", r.Protocol)
+	case r.RemoteAddressGroupID != "" && (r.RemoteGroupID != "" || r.RemotePrefix.IsValid()):
+		return invalid("SecurityGroupMultipleRemoteEntites", "Only one of remote_ip_prefix or remote_group_id or "+
+			"remote_address_group_id may be provided.")
 	case r.RemoteGroupID != "" && r.RemotePrefix.IsValid():
 		return invalid("SecurityGroupRemoteGroupAndRemoteIpPrefix", "Only remote_ip_prefix or remote_group_id may "+
 			"be provided.")
@@ -171,6 +179,6 @@ func checkICMP(r *networks.SecurityGroupRule) error {
 // securityGroupRuleIndexes find rules by their group.
 var securityGroupRuleIndexes = map[string]func(state.Reader, string) iter.Seq[*networks.SecurityGroupRule]{
 	"security_group_id": func(rd state.Reader, id string) iter.Seq[*networks.SecurityGroupRule] {
-		return slices.Values(networks.GroupRules(rd, structs.SecurityGroupID(id)))
+		return slices.Values(networks.StoredRules(rd, structs.SecurityGroupID(id)))
 	},
 }

@@ -34,6 +34,7 @@ type Service struct {
 	FloatingIPs        *Collection[structs.FloatingIPID, networks.FloatingIP, networks.FloatingIPSpec]
 	SecurityGroups     *Collection[structs.SecurityGroupID, networks.SecurityGroup, networks.SecurityGroup]
 	SecurityGroupRules *Collection[structs.SecurityGroupRuleID, networks.SecurityGroupRule, networks.SecurityGroupRule]
+	AddressGroups      *Collection[structs.AddressGroupID, networks.AddressGroup, networks.AddressGroup]
 }
 
 // New returns the Network service. core may be nil if only the routes are needed.
@@ -49,6 +50,7 @@ func New(core nomadlike.Core, o Options) *Service {
 	s.FloatingIPs = newCollection(core, s.floatingIPKind())
 	s.SecurityGroups = newCollection(core, s.securityGroupKind())
 	s.SecurityGroupRules = newCollection(core, s.securityGroupRuleKind())
+	s.AddressGroups = newCollection(core, s.addressGroupKind())
 	return s
 }
 

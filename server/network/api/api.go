@@ -48,6 +48,7 @@ type kinds struct {
 	floatingIPs floatingIPs
 	groups      *resource[structs.SecurityGroupID, networks.SecurityGroup, networks.SecurityGroup]
 	rules       *groupRules
+	addresses   addressGroups
 }
 
 func newKinds(s *network.Service) kinds {
@@ -64,6 +65,7 @@ func newKinds(s *network.Service) kinds {
 			commonAttributes(s.FloatingIPs, false, true), floatingIPAttributes())},
 		rules: newResource(s.SecurityGroupRules, "security_group_rule", "security_group_rules", "/security-group-rules",
 			commonAttributes(s.SecurityGroupRules, false, false), securityGroupRuleAttributes()),
+		addresses: newAddressGroups(s),
 	}
 	k.groups = newResource(s.SecurityGroups, "security_group", "security_groups", "/security-groups",
 		commonAttributes(s.SecurityGroups, true, true), securityGroupAttributes(k.rules))
@@ -82,6 +84,8 @@ func allRoutes(s *network.Service) []httpapi.Route {
 		routers{s, k.routers}.actions(),
 		k.floatingIPs.routes(), k.floatingIPs.updateRoute(k.floatingIPs.update), k.floatingIPs.tagRoutes(),
 		k.groups.routes(), k.groups.updateRoute(k.groups.update), k.groups.tagRoutes(),
+		k.addresses.routes(), k.addresses.updateRoute(k.addresses.update),
+		k.addresses.action("add_addresses", s.AddAddresses), k.addresses.action("remove_addresses", s.RemoveAddresses),
 		k.rules.routes(), quotas{s}.routes(), agents{s}.routes(),
 		[]httpapi.Route{
 			{Method: http.MethodGet, Path: "", Rule: network.RuleInfo, Handler: listResources},
@@ -92,7 +96,7 @@ func allRoutes(s *network.Service) []httpapi.Route {
 }
 
 // collections are the first segments of paths that clients spell with hyphens or underscores.
-var collections = map[string]string{"security_groups": "security-groups",
+var collections = map[string]string{"security_groups": "security-groups", "address_groups": "address-groups",
 	"security_group_rules": "security-group-rules", "availability-zones": "availability_zones"}
 
 // canonicalPath accepts the spellings that Neutron accepts: hyphens for underscores in the names of

@@ -89,7 +89,7 @@ func TestAttributes(t *testing.T) {
 		described(string) map[string]string
 	}{"networks": k.networks, "subnets": k.subnets,
 		"ports": k.ports, "routers": k.routers, "floatingips": k.floatingIPs, "security_groups": k.groups,
-		"security_group_rules": k.rules}
+		"security_group_rules": k.rules, "address_groups": k.addresses}
 	checked := 0
 	for _, want := range table(t, "attributes.tsv") {
 		kind := kinds[want["resource"]]
@@ -178,7 +178,7 @@ func newWorld(c *cloud) world {
 		"protocol": "tcp", "port_range_min": 22, "port_range_max": 23, "remote_ip_prefix": "192.0.2.0/24"`)
 	w := world{map[string]resourcePaths{}}
 	for kind, id := range map[string]string{"networks": n, "subnets": s, "ports": p, "routers": r, "floatingips": f,
-		"security_groups": g, "security_group_rules": rule} {
+		"security_groups": g, "security_group_rules": rule, "address_groups": c.make(admin, "address_group", "")} {
 		path := "/" + strings.ReplaceAll(kind, "_", "-")
 		w.paths[kind] = resourcePaths{path, path + "/" + id}
 	}

@@ -11,6 +11,8 @@ type extension struct{ alias, name, updated, description string }
 // extensions are those of Neutron's extensions that work here. An attribute or route of another
 // extension does not exist.
 var extensions = []extension{
+	{"address-group", "Address group", "2020-07-15T10:00:00-00:00",
+		"Named lists of address prefixes."},
 	{"agent", "agent", "2013-02-03T10:00:00-00:00",
 		"The agent management extension."},
 	{"allowed-address-pairs", "Allowed Address Pairs", "2013-07-23T10:00:00-00:00",
@@ -79,6 +81,8 @@ var extensions = []extension{
 		"The security groups extension."},
 	{"security-groups-normalized-cidr", "Normalized CIDR field for security group rules", "2020-07-28T10:00:00-00:00",
 		"Add new field with normalized remote_ip_prefix cidr in SG rule."},
+	{"security-groups-remote-address-group", "Address groups in security group rules", "2020-08-25T10:00:00-00:00",
+		"A rule can name an address group as its remote side."},
 	{"security-groups-rules-belongs-to-default-sg", "Security group rule belongs to the project's default security " +
 		"group", "2023-05-23T10:00:00-00:00",
 		"Flag to determine if the security group rule belongs to the project's default security group."},

@@ -209,7 +209,7 @@ func (c *cloud) snapshot() string {
 	rd := c.core.Stale()
 	b, err := json.Marshal([]any{slices.Collect(networks.Networks(rd)), slices.Collect(networks.Subnets(rd)),
 		slices.Collect(networks.Ports(rd)), slices.Collect(networks.Routers(rd)),
-		slices.Collect(networks.FloatingIPs(rd)),
+		slices.Collect(networks.FloatingIPs(rd)), slices.Collect(networks.AddressGroups(rd)),
 		slices.Collect(networks.SecurityGroups(rd)), slices.Collect(networks.SecurityGroupRules(rd)),
 		slices.Collect(networks.Quotas(rd)), networks.QuotaUsage(rd, "p1")})
 	require.NoError(c.t, err)

@@ -177,6 +177,8 @@ func validBody(method, kind, rest string) string {
 		return ""
 	case rest == "":
 		return `{"` + strings.TrimSuffix(kind, "s") + `": {"description": "x"}}`
+	case strings.HasSuffix(rest, "_addresses"):
+		return `{"addresses": []}`
 	case rest == "/tags":
 		return `{"tags": ["a"]}`
 	case strings.HasPrefix(rest, "/bindings"):

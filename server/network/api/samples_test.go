@@ -25,7 +25,7 @@ var samples = []string{"security-group-list-first", "network-create", "network-c
 	"error-409-network-in-use", "error-409-subnet-in-use", "error-409-router-interface-in-use", "port-binding-create",
 	"port-binding-activate", "port-binding-list", "port-binding-delete", "floatingip-disassociate",
 	"port-create-dhcp-service",
-	"quota-details", "quota-update", "availability-zone-list", "agent-list"}
+	"quota-details", "quota-update", "availability-zone-list", "agent-list", "address-group-create"}
 
 // ignored are keys whose values the service chooses, or that the recorded cloud has otherwise: its
 // hosts use Open vSwitch. Their presence and type are compared all the same.
@@ -40,6 +40,7 @@ var different = []string{"binding:vif_details", "vif_details", "configurations",
 var exceptions = map[string]string{
 	"floatingip-show-active.floatingip.port_details.status": "the recorded port was not connected by a host",
 	"floatingip-disassociate.floatingip.status":             "the recorded host reports the status later",
+	"address-group-create.address_group.addresses":          "Neutron returns them in no defined order",
 	"port-create-dhcp-service.port.fixed_ips":               "the service's own port needs no SLAAC address",
 }
 
@@ -183,7 +184,7 @@ func TestSamples(t *testing.T) {
 	}
 	for _, name := range []string{"routers.conntrack_helpers", "routers.enable_ndp_proxy",
 		"floatingips.port_forwardings",
-		"security_group_rules.remote_address_group_id", "agents.resources_synced", ".trunk", ".subnetpool",
+		"agents.resources_synced", ".trunk", ".subnetpool",
 		".rbac_policy"} {
 		r.gone[name] = true
 	}

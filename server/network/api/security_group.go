@@ -21,7 +21,7 @@ func securityGroupAttributes(rules *groupRules) []groupAttribute {
 	return []groupAttribute{
 		{name: "security_group_rules", get: func(v view, g *entity) any {
 			all := []any{}
-			for _, r := range networks.GroupRules(v, g.ID) {
+			for _, r := range networks.StoredRules(v, g.ID) {
 				all = append(all, rules.view(v, r, nil))
 			}
 			return all
@@ -56,6 +56,10 @@ func securityGroupRuleAttributes() []ruleAttribute {
 			get: func(_ view, r *entity) any { return orNull(r.RemoteGroupID) },
 			set: with(optional(uuid[structs.SecurityGroupID]),
 				func(r *entity, id structs.SecurityGroupID) { r.RemoteGroupID = id })},
+		{name: "remote_address_group_id", use: creates | sorts, def: nil, filter: exactly,
+			get: func(_ view, r *entity) any { return orNull(r.RemoteAddressGroupID) },
+			set: with(optional(uuid[structs.AddressGroupID]),
+				func(r *entity, id structs.AddressGroupID) { r.RemoteAddressGroupID = id })},
 		{name: "direction", use: creates | sorts | required, filter: exactly,
 			get: func(_ view, r *entity) any {
 				if r.Egress {

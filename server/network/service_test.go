@@ -51,6 +51,31 @@ func TestConcurrentChanges(t *testing.T) {
 	require.Equal(t, want, n.Tags)
 }
 
+// TestConcurrentPorts asks for more addresses than the pool has, all at once.
+func TestConcurrentPorts(t *testing.T) {
+	t.Parallel()
+	core := coretest.New()
+	s, member := New(core, Options{}), caller("p", "member", "reader")
+	n := testNetwork(t, s, member, 28)
+	var work sync.WaitGroup
+	for range 30 {
+		work.Go(func() {
+			_, err := s.Ports.Create(t.Context(), member, []Creation[networks.PortSpec]{
+				{Spec: networks.PortSpec{AutoAddresses: true, Port: networks.Port{NetworkID: n.ID}}}})
+			if err != nil && ReasonOf(err) != networks.ReasonNoAddress {
+				t.Error(err)
+			}
+		})
+	}
+	work.Wait()
+	addresses := map[netip.Addr]bool{}
+	for p := range networks.Ports(core.Stale()) {
+		addresses[p.FixedIPs[0].Address] = true
+	}
+	require.Len(t, addresses, 13)
+	require.EqualValues(t, 13, networks.QuotaUsage(core.Stale(), "p")[networks.QuotaPort])
+}
+
 // TestAttributeRules applies the rule of an attribute only if the request sets the attribute.
 func TestAttributeRules(t *testing.T) {
 	t.Parallel()

@@ -98,6 +98,7 @@ type HostGroup struct {
 // with the same addresses and MAC addresses.
 type HostRouter struct {
 	ID          structs.RouterID  `codec:"id"`
+	ProjectID   structs.ProjectID `codec:"pr,omitempty"`
 	AdminDown   bool              `codec:"down,omitempty"`
 	Interfaces  []RouterInterface `codec:"if"`
 	Routes      []Route           `codec:"rt,omitempty"`
@@ -342,7 +343,7 @@ func (b *viewBuilder) reachable(id structs.NetworkID) bool {
 }
 
 func (b *viewBuilder) router(v *Router) HostRouter {
-	h := HostRouter{ID: v.ID, AdminDown: v.AdminDown, Routes: v.Routes}
+	h := HostRouter{ID: v.ID, ProjectID: v.ProjectID, AdminDown: v.AdminDown, Routes: v.Routes}
 	for _, p := range RouterInterfaces(b.r, v.ID) {
 		h.Interfaces = append(h.Interfaces, RouterInterface{p.ID, p.NetworkID, p.MAC, b.prefixes(p)})
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/mdlayher/ndp"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 const routerSolicitation = 133 // type of the ICMPv6 message
@@ -88,7 +89,7 @@ func (n *network) advertisements() []advertisement {
 			if one.NetworkID != n.ID {
 				continue
 			}
-			if subnets := n.advertised(one); len(subnets) > 0 {
+			if subnets := n.advertised(one, n.routers[i].ProjectID); len(subnets) > 0 {
 				all = append(all, n.advertisement(one.MAC, subnets))
 			}
 		}
@@ -96,13 +97,14 @@ func (n *network) advertisements() []advertisement {
 	return all
 }
 
-// advertised returns the subnets that an interface of a router advertises.
-func (n *network) advertised(i networks.RouterInterface) []*networks.Subnet {
+// advertised returns the subnets that an interface of a router advertises. On a shared network,
+// any project can connect its router to a port. Such a router must not attract the packets of others.
+func (n *network) advertised(i networks.RouterInterface, owner structs.ProjectID) []*networks.Subnet {
 	var subnets []*networks.Subnet
 	for j := range n.Subnets {
 		s := &n.Subnets[j]
 		if s.RAMode != "" && slices.ContainsFunc(i.Addresses, func(a netip.Prefix) bool {
-			return s.CIDR.Contains(a.Addr())
+			return a.Addr() == s.Gateway || owner == n.ProjectID && s.CIDR.Contains(a.Addr())
 		}) {
 			subnets = append(subnets, s)
 		}

@@ -58,6 +58,10 @@ func TestWhoAdvertises(t *testing.T) {
 		"no interface in subnets": {func(_ *networks.HostNetwork, r *networks.HostRouter) {
 			r.Interfaces[0].Addresses = nil
 		}, 0},
+		"gateway of another project": {func(_ *networks.HostNetwork, r *networks.HostRouter) { r.ProjectID = "x" }, 1},
+		"port of another project": {func(_ *networks.HostNetwork, r *networks.HostRouter) {
+			r.ProjectID, r.Interfaces[0].Addresses = "x", []netip.Prefix{prefix("fd00:2::99/64")}
+		}, 0},
 		"other routers advertise": {func(n *networks.HostNetwork, _ *networks.HostRouter) {
 			n.Subnets[2].RAMode, n.Subnets[3].RAMode = "", ""
 		}, 0},

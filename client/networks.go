@@ -107,5 +107,5 @@ func (c *Client) portWiring(_ context.Context, req *networks.PortWiringRequest) 
 	}
 	p, known := h.cfg.Network.Status(req.PortID)
 	return &networks.PortWiring{Known: known, Generation: p.Generation, Device: p.Device, Bridge: p.Bridge, MTU: p.MTU,
-		Failed: p.Failed, Incomplete: p.Incomplete}, nil
+		Failed: p.Failed, Incomplete: p.Incomplete, Detached: known && h.cfg.Network.Detached(req.PortID)}, nil
 }

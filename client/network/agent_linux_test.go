@@ -5,6 +5,8 @@ import (
 	"iter"
 	"net"
 	"net/netip"
+	"os"
+	"os/exec"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -302,7 +304,9 @@ func TestOnePortFails(t *testing.T) {
 	require.Error(t, err)
 	_, err = h.agent.Wired(t.Context(), []PortBinding{{a.ID, 1}, {b.ID, 1}})
 	require.NoError(t, err)
+	require.True(t, h.agent.Detached(a.ID))
 	h.boot(a).reaches(l, h.boot(b).address)
+	require.False(t, h.agent.Detached(a.ID))
 	require.NoError(t, h.space.LinkDel(obstacle))
 }
 
@@ -338,4 +342,23 @@ func TestSecondAgent(t *testing.T) {
 	require.Contains(t, second.Facts().Missing[networks.TypeVXLAN], "another Kilonova agent")
 	require.NoError(t, second.Resume(&networks.HostView{}))
 	require.Equal(t, want, h.state())
+}
+
+// TestWithoutPrivileges starts an agent in a process that may not change networks.
+func TestWithoutPrivileges(t *testing.T) {
+	t.Parallel()
+	if os.Geteuid() == 0 && os.Getenv("KILONOVA_TEST_CHILD") == "" {
+		child := exec.Command("setpriv", "--bounding-set", "-all", "--inh-caps", "-all", os.Args[0],
+			"-test.run", "^"+t.Name()+"$")
+		child.Env = append(os.Environ(), "KILONOVA_TEST_CHILD=1")
+		out, err := child.CombinedOutput()
+		require.NoError(t, err, "%s", out)
+		return
+	}
+	a, err := New(Config{Dir: t.TempDir()})
+	require.NoError(t, err)
+	defer a.Close()
+	require.NotEmpty(t, a.Facts().Missing[networks.TypeLocal])
+	require.NoError(t, a.Resume(&networks.HostView{}))
+	require.NoError(t, a.UnplugAll(t.Context(), "instance"), "every deletion of a guest calls it")
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os/exec"
 	"sync"
 	"testing"
@@ -91,10 +92,13 @@ func BenchmarkFirstPacket(b *testing.B) {
 			awaitHosts := l.follow(feed, all)
 			awaitHosts()
 			receiver := all[1].boot(target)
+			receiver.reaches(l, netip.MustParseAddr("10.0.0.1")) // its bridge port needs up to a second
 			for b.Loop() {
 				p := addPort(all[0])
 				awaitHosts()
+				b.StopTimer() // opening the tap is a part of the guest's start
 				tap := openTap(all[0], all[0].space, networks.DeviceName(p.ID))
+				b.StartTimer()
 				data := datagram(p.FixedIPs[0].Address, receiver.address, 1, 1, []byte(p.ID))
 				for !receiver.received(func(f []byte) bool { return bytes.Contains(f, []byte(p.ID)) }) {
 					_, err := tap.Write((&frame{target.MAC, p.MAC, etherIPv4, data}).bytes())

@@ -33,14 +33,13 @@ type dataplane struct {
 }
 
 func newDataplane(cfg *Config) (*dataplane, map[networks.NetworkType]string, error) {
+	missing := probe()
+	if missing[networks.TypeLocal] != "" { // nothing works
+		return nil, missing, nil
+	}
 	host, err := openSpace(cfg.Namespace)
 	if err != nil {
 		return nil, nil, err
-	}
-	missing := probe()
-	if missing[networks.TypeLocal] != "" { // nothing works
-		host.close()
-		return nil, missing, nil
 	}
 	// Two agents in one namespace would remove each other's devices.
 	if err := unix.Flock(int(host.ns), unix.LOCK_EX|unix.LOCK_NB); errors.Is(err, unix.EWOULDBLOCK) {
@@ -151,6 +150,12 @@ func (d *dataplane) startingPoint(old *plan) (map[string]forwardingTable, error)
 func (d *dataplane) readDevices() (err error) {
 	d.devices, err = d.host.links()
 	return err
+}
+
+// isDetached reports whether no process has a tap device open.
+func (d *dataplane) isDetached(tap string) bool {
+	l, err := d.host.LinkByName(tap)
+	return err != nil || l.Attrs().RawFlags&unix.IFF_LOWER_UP == 0
 }
 
 // hasDevice reports whether the kernel has a device in the host's namespace.

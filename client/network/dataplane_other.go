@@ -17,6 +17,8 @@ func newDataplane(*Config) (*dataplane, map[networks.NetworkType]string, error) 
 
 func (*dataplane) apply(_, _ *plan, _ bool) failures { return failures{wholeHost: errClosed} }
 
+func (*dataplane) isDetached(string) bool { return false }
+
 func (*dataplane) hasDevice(string) bool { return false }
 
 func (*dataplane) announce() bool { return false }

@@ -30,7 +30,11 @@ func openSpace(path string) (*space, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open network namespace %q: %w", path, err)
 	}
-	h, err := netlink.NewHandleAt(ns, unix.NETLINK_ROUTE)
+	enter := ns
+	if path == "" {
+		enter = netns.None() // entering even the present namespace needs root
+	}
+	h, err := netlink.NewHandleAt(enter, unix.NETLINK_ROUTE)
 	if err != nil {
 		return nil, errors.Join(err, ns.Close())
 	}

@@ -238,3 +238,9 @@ func (a *Agent) Status(id structs.PortID) (PortStatus, bool) {
 	p, there := a.ports[id]
 	return p, there
 }
+
+// Detached reports whether no guest uses the tap device of a port. That is so while its instance is
+// off, and after another program has removed the device from a running guest.
+func (a *Agent) Detached(id structs.PortID) bool {
+	return a.locked(func() bool { return a.plane.isDetached(networks.DeviceName(id)) })
+}

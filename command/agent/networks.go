@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"net/netip"
 	"os"
@@ -36,7 +37,9 @@ func (a *agent) newNetworkAgent() (*network.Agent, error) {
 	if a.config.Dev && bridges[devPublic] == "" {
 		gateway := netip.PrefixFrom(devPublicCIDR.Addr().Next(), devPublicCIDR.Bits())
 		if err := network.Outside(devBridge, gateway); err != nil {
-			a.ui.Warn("Instances have no way out of this machine: " + err.Error())
+			if !errors.Is(err, os.ErrPermission) { // then there is no network at all, which fillDev reports
+				a.ui.Warn("Instances have no way out of this machine: " + err.Error())
+			}
 		} else {
 			bridges = map[string]string{devPublic: devBridge}
 			maps.Copy(bridges, c.Network.BridgeMappings)

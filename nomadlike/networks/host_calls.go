@@ -22,7 +22,8 @@ type PortWiring struct {
 	Bridge     string `codec:"b,omitempty"` // of the network
 	MTU        int    `codec:"mtu,omitempty"`
 	// Failed says why the port is not connected; "" if it is.
-	Failed string `codec:"f,omitempty"`
+	Failed   string `codec:"f,omitempty"`
+	Detached bool   `codec:"det,omitempty"` // no guest uses the device
 	// Incomplete says which services or routers of the port's network the host could not build.
 	Incomplete string `codec:"inc,omitempty"`
 }

@@ -147,6 +147,9 @@ func (v *portView) addBinding(ctx context.Context, core nomadlike.Core, st state
 	case !w.Known || w.Generation < b.Generation:
 		v.problem(host.Name+" has not received the port yet", "ask again in a few seconds; if nothing changes, look "+
 			"for errors in the log of its agent")
+	case w.Detached && here.Active && runsIdle(instances.GetInstance(st, structs.InstanceID(p.DeviceID))):
+		v.problem("the guest does not use "+w.Device+", probably because another program removed the device",
+			"connect it again: kilonova instance reboot -hard "+p.DeviceID)
 	default:
 		here.Connected = true
 	}
@@ -154,4 +157,9 @@ func (v *portView) addBinding(ctx context.Context, core nomadlike.Core, st state
 		v.problem(host.Name+" cannot build a router or the services of the network: "+w.Incomplete,
 			"the host tries again every few seconds; check the routes of the router and the log of the agent")
 	}
+}
+
+// runsIdle reports whether an instance, which may be nil, runs and has no operation.
+func runsIdle(ins *instances.Instance) bool {
+	return ins != nil && ins.Power == instances.PowerRunning && ins.OperationID == ""
 }

@@ -4,7 +4,6 @@ import (
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/hex"
-	"net/netip"
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -16,18 +15,13 @@ const (
 	headerInstance          = "X-Instance-Id"
 	headerInstanceSignature = "X-Instance-Id-Signature"
 	headerProject           = "X-Tenant-Id"
-	headerSource            = "X-Forwarded-For"
-	headerProvider          = "X-Metadata-Provider"
-	headerProviderSignature = "X-Metadata-Provider-Signature"
+	headerProvider          = "X-Metadata-Provider" // of load balancers
 )
 
-// Proxied says which guest a request of an external Neutron's metadata proxy comes from: the
-// instance and its project, or else the address at a provider of load balancers.
+// Proxied says which guest a request of an external Neutron's metadata proxy comes from.
 type Proxied struct {
 	InstanceID structs.InstanceID
 	ProjectID  structs.ProjectID
-	Provider   string
-	Source     netip.Addr // invalid if the proxy did not send it
 }
 
 // IsProxied reports whether a request has a header that only metadata proxies send.
@@ -41,7 +35,7 @@ func IsProxied(header map[string][]string) bool {
 // answers 404 if they differ.
 func CheckProxied(header map[string][]string, secret string) (*Proxied, error) {
 	if len(header[headerProvider]) > 0 {
-		return checkProvider(header, secret)
+		return nil, structs.Errorf(structs.KindInvalid, "X-Metadata-Provider is not supported (want X-Instance-ID)")
 	}
 	instance, err := single(header, headerInstance)
 	if err != nil {
@@ -51,26 +45,10 @@ func CheckProxied(header map[string][]string, secret string) (*Proxied, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := checkSignature(header, headerInstanceSignature, instance, secret); err != nil {
+	if err := checkSignature(header, instance, secret); err != nil {
 		return nil, err
 	}
-	return &Proxied{InstanceID: structs.InstanceID(instance), ProjectID: structs.ProjectID(project),
-		Source: firstAddress(header)}, nil
-}
-
-func checkProvider(header map[string][]string, secret string) (*Proxied, error) {
-	provider, err := single(header, headerProvider)
-	if err != nil {
-		return nil, err
-	}
-	source := firstAddress(header)
-	if !source.IsValid() {
-		return nil, structs.Errorf(structs.KindInvalid, "X-Forwarded-For is missing from request or has no address.")
-	}
-	if err := checkSignature(header, headerProviderSignature, provider, secret); err != nil {
-		return nil, err
-	}
-	return &Proxied{Provider: provider, Source: source}, nil
+	return &Proxied{InstanceID: structs.InstanceID(instance), ProjectID: structs.ProjectID(project)}, nil
 }
 
 // single returns the value of a header that must occur exactly once.
@@ -86,11 +64,11 @@ func single(header map[string][]string, name string) (string, error) {
 }
 
 // checkSignature compares a header with the signature of a value: the hexadecimal HMAC-SHA256.
-func checkSignature(header map[string][]string, name, value, secret string) error {
+func checkSignature(header map[string][]string, value, secret string) error {
 	mac := hmac.New(sha256.New, []byte(secret))
 	mac.Write([]byte(value))
 	want := hex.EncodeToString(mac.Sum(nil))
-	signature, err := single(header, name)
+	signature, err := single(header, headerInstanceSignature)
 	if err != nil {
 		return err
 	}
@@ -98,14 +76,4 @@ func checkSignature(header map[string][]string, name, value, secret string) erro
 		return structs.Errorf(structs.KindForbidden, "Invalid proxy request signature.")
 	}
 	return nil
-}
-
-// firstAddress returns the address of the guest: the first in X-Forwarded-For.
-func firstAddress(header map[string][]string) netip.Addr {
-	first, _, _ := strings.Cut(strings.Join(header[headerSource], ","), ",")
-	a, err := netip.ParseAddr(strings.TrimSpace(first))
-	if err != nil {
-		return netip.Addr{}
-	}
-	return a.Unmap()
 }

@@ -2,7 +2,6 @@ package guestdata
 
 import (
 	"net/http"
-	"net/netip"
 	"strings"
 	"testing"
 
@@ -16,22 +15,14 @@ func TestCheckProxied(t *testing.T) {
 	const (
 		secret   = "s3cret"
 		instance = "i-1"
-		// printf i-1 | openssl dgst -sha256 -hmac s3cret, and the same for octavia
-		signature         = "7413ac3c3c6280e254f452677b01835fa69cb624d284e5a6c0e8ed3a657f4484"
-		providerSignature = "4ced248fde3587d6a63b6e69e24a6f8ea5b3d6d6d980d2eedb4949f39f20952b"
+		// printf i-1 | openssl dgst -sha256 -hmac s3cret
+		signature = "7413ac3c3c6280e254f452677b01835fa69cb624d284e5a6c0e8ed3a657f4484"
 	)
 	good := func() http.Header {
 		h := http.Header{}
 		h.Set("X-Instance-ID", instance)
 		h.Set("X-Tenant-ID", "p")
 		h.Set("X-Instance-ID-Signature", signature)
-		h.Set("X-Forwarded-For", "10.0.0.5, 192.0.2.1")
-		return h
-	}
-	balanced := func() http.Header {
-		h := http.Header{}
-		h.Set("X-Metadata-Provider", "octavia")
-		h.Set("X-Metadata-Provider-Signature", providerSignature)
 		h.Set("X-Forwarded-For", "10.0.0.5, 192.0.2.1")
 		return h
 	}
@@ -56,11 +47,7 @@ func TestCheckProxied(t *testing.T) {
 			structs.KindForbidden},
 		{"other secret", good(), func(http.Header) {}, "other", structs.KindForbidden},
 		{"no secret", good(), func(http.Header) {}, "", structs.KindForbidden},
-		{"provider", balanced(), func(http.Header) {}, secret, 0},
-		{"provider, no source", balanced(), func(h http.Header) { h.Del("X-Forwarded-For") }, secret,
-			structs.KindInvalid},
-		{"other provider", balanced(), func(h http.Header) { h.Set("X-Metadata-Provider", "x") }, secret,
-			structs.KindForbidden},
+		{"provider", good(), func(h http.Header) { h.Set("X-Metadata-Provider", "x") }, secret, structs.KindInvalid},
 	} {
 		c.change(c.header)
 		p, err := CheckProxied(c.header, c.secret)
@@ -69,12 +56,7 @@ func TestCheckProxied(t *testing.T) {
 			continue
 		}
 		require.NoError(t, err, c.name)
-		switch c.name {
-		case "instance":
-			require.Equal(t, &Proxied{InstanceID: instance, ProjectID: "p", Source: netip.MustParseAddr("10.0.0.5")}, p)
-		case "provider":
-			require.Equal(t, &Proxied{Provider: "octavia", Source: netip.MustParseAddr("10.0.0.5")}, p)
-		}
+		require.Equal(t, &Proxied{InstanceID: instance, ProjectID: "p"}, p)
 	}
 }
 

@@ -64,9 +64,6 @@ func (s *service) find(ctx context.Context, r *http.Request) (*guestdata.Guest, 
 		s.Logger.Debug("metadata request refused", "proxy", r.RemoteAddr, "error", err)
 		return nil, err
 	}
-	if from.Provider != "" {
-		return nil, structs.Errorf(structs.KindInvalid, "X-Metadata-Provider is not supported (want X-Instance-ID)")
-	}
 	rd, err := s.core.Read(ctx)
 	if err != nil {
 		return nil, err

@@ -189,6 +189,9 @@ func (h *host) inject(ctx context.Context, locks *instanceLocks, id string) erro
 		return err
 	}
 	c.Tries++
+	// Operations on the instance wait for the lock, and slow agents of other guests can fill the queue.
+	ctx, cancel := context.WithTimeout(ctx, agentTimeout)
+	defer cancel()
 	if err := h.send(ctx, g, &c); err != nil {
 		h.log.Warn("guest agent failed", "instance_id", id, "attempt", c.Tries, "error", err)
 	}

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/guestdata"
 )
 
 // nameTTL is the number of seconds for which instances may keep an answer about the network.
@@ -91,7 +93,12 @@ func (n *network) newNames() *names {
 	for a, of := range n.hosts() {
 		host := strings.ToLower(hostname(of, a))
 		full := host + "." + dns.CanonicalName(n.domain)
-		for _, name := range []string{host + ".", full} {
+		known := []string{full}
+		// On a shared network, an instance with the name www.example.org must not get that site's traffic.
+		if !strings.Contains(host, ".") {
+			known = append(known, host+".", host+"."+guestdata.DefaultDomain+".") // as in its metadata
+		}
+		for _, name := range known {
 			if !slices.Contains(all.addresses[name], a) { // a migrating port is on two hosts
 				all.addresses[name] = append(all.addresses[name], a)
 			}

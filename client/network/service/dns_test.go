@@ -10,6 +10,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/miekg/dns"
 	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 )
 
 func TestResolve(t *testing.T) {
@@ -23,6 +25,7 @@ func TestResolve(t *testing.T) {
 	}{
 		{"web-1.openstacklocal.", dns.TypeA, "10.0.0.11 10.0.0.12", dns.RcodeSuccess},
 		{"WEB-1.OpenStackLocal.", dns.TypeA, "10.0.0.11 10.0.0.12", dns.RcodeSuccess},
+		{"db.novalocal.", dns.TypeA, "10.0.0.21", dns.RcodeSuccess},
 		{"web-1.", dns.TypeA, "10.0.0.11 10.0.0.12", dns.RcodeSuccess},
 		{"db.openstacklocal.", dns.TypeAAAA, "fd00:2::21", dns.RcodeSuccess},
 		{"db.openstacklocal.", dns.TypeANY, "10.0.0.21 fd00:2::21", dns.RcodeSuccess},
@@ -86,4 +89,10 @@ func TestQueriesWithoutAnswer(t *testing.T) {
 		require.Equal(t, query.Id, w.reply.Id)
 		require.Equal(t, query.IsEdns0() != nil, w.reply.IsEdns0() != nil)
 	}
+}
+
+func TestInstancesCannotTakeOutsideNames(t *testing.T) {
+	t.Parallel()
+	n := newSample(t, func(n *networks.HostNetwork) { n.Remote[0].Hostname = "www.example.org" })
+	require.Nil(t, n.resolve(new(dns.Msg).SetQuestion("www.example.org.", dns.TypeA)))
 }

@@ -111,6 +111,15 @@ func TestPortProblems(t *testing.T) {
 		"not received": {agent: &networks.Agent{Tunnel: tunnel.Tunnel}, port: bound,
 			prepare: answer(&networks.PortWiring{}, nil), problem: "node1 has not received the port yet",
 			advice: "ask again in a few seconds"},
+		"router not built": {agent: &networks.Agent{Tunnel: tunnel.Tunnel}, port: bound,
+			prepare: answer(&networks.PortWiring{Known: true, Generation: 1, Incomplete: "kn-router-1: no route"}, nil),
+			problem: "kn-router-1: no route", advice: "tries again"},
+		"tap lost": {agent: &networks.Agent{Tunnel: tunnel.Tunnel}, port: func(w *world, p *networks.Port) {
+			w.onHost(p)
+			p.DeviceID = string(w.create("p1", "vm"))
+			w.core.Drive(nil)
+		}, prepare: answer(&networks.PortWiring{Known: true, Generation: 1, Device: "tap1", Detached: true}, nil),
+			problem: "the guest does not use tap1", advice: "reboot -hard"},
 		"not built": {agent: &networks.Agent{Tunnel: tunnel.Tunnel}, port: bound,
 			prepare: answer(&networks.PortWiring{Known: true, Generation: 1, Failed: "no bridge br9"}, nil),
 			problem: "node1 cannot connect the port: no bridge br9", advice: "tries again"},

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -52,6 +53,7 @@ func New(cfg Config) (*Agent, error) {
 		stop: make(chan struct{})}
 	if cfg.Dir != "" {
 		a.journal.path = filepath.Join(cfg.Dir, journalFile)
+		_ = os.Remove(filepath.Join(cfg.Dir, "view")) // of older agents, which would restore it after a downgrade
 	}
 	a.facts.Tunnel = cfg.Tunnel
 	a.facts.Physical = slices.Sorted(maps.Keys(cfg.BridgeMappings))

@@ -239,7 +239,9 @@ func TestReports(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, h.space.LinkDel(link))
 	require.ErrorContains(t, h.agent.Apply(networks.ViewOf(l.read(), h.id)), "br-ex")
-	next, stop := iter.Pull(h.agent.Reports(t.Context()))
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	next, stop := iter.Pull(h.agent.Reports(ctx))
 	defer func() { stop() }()
 	reported := func() map[structs.PortID]networks.PortStatus {
 		all := map[structs.PortID]networks.PortStatus{}
@@ -263,10 +265,9 @@ func TestReports(t *testing.T) {
 	l.apply()
 	require.Equal(t, statuses{good.ID: networks.PortDown}, reported())
 	stop()
-	next, stop = iter.Pull(h.agent.Reports(t.Context()))
+	next, stop = iter.Pull(h.agent.Reports(ctx))
 	require.Len(t, reported(), 2, "a new session gets all ports")
 
-	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	_, err = h.agent.Wired(ctx, []PortBinding{{good.ID, 2}})
 	require.ErrorIs(t, err, context.Canceled)

@@ -23,7 +23,7 @@ type addressOwners struct {
 }
 
 func newConnectionReview(view *networks.HostView) *connectionReview {
-	return &connectionReview{view: view, rules: newRuleset(&networks.HostView{Groups: view.Groups}),
+	return &connectionReview{view: view, rules: newRuleset(&networks.HostView{}),
 		owners: map[*networks.HostNetwork]*addressOwners{}}
 }
 
@@ -39,6 +39,9 @@ func (c *connectionReview) passes(ports []*networks.HostPort, chains map[string]
 	for _, p := range ports {
 		device := p.Device()
 		if c.rules.local[device] == "" {
+			for _, g := range p.Groups {
+				c.addGroup(c.view.Group(g))
+			}
 			c.rules.addPort(p, c.view)
 		}
 		if chain := chains[device]; chain == "" || c.rules.allows(chain, first) {
@@ -46,6 +49,17 @@ func (c *connectionReview) passes(ports []*networks.HostPort, chains map[string]
 		}
 	}
 	return len(ports) == 0
+}
+
+// addGroup computes the rules of a group, which may be nil, and the members of those that it names.
+func (c *connectionReview) addGroup(g *networks.HostGroup) {
+	if g == nil || c.rules.chains[groupEgress+string(g.ID)] != nil {
+		return
+	}
+	c.rules.addGroup(g)
+	for _, r := range remoteGroupRules(g) {
+		c.addGroup(c.view.Group(r.RemoteGroupID))
+	}
 }
 
 // portsWith returns the ports of this host that use an address: the one that has it, or those with

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 
@@ -23,6 +24,7 @@ type dataplane struct {
 	cfg     *Config
 	log     hclog.Logger
 	host    *space
+	lock    *os.File // see space.lock
 	filters filters
 
 	// devices has the links of the host by name, as the last comparison with the kernel found them
@@ -41,13 +43,14 @@ func newDataplane(cfg *Config) (*dataplane, map[networks.NetworkType]string, err
 	if err != nil {
 		return nil, nil, err
 	}
-	// Two agents in one namespace would remove each other's devices.
-	if err := unix.Flock(int(host.ns), unix.LOCK_EX|unix.LOCK_NB); errors.Is(err, unix.EWOULDBLOCK) {
+	lock, err := host.lock()
+	if err != nil {
 		host.close()
-		return nil, missingAll("another Kilonova agent manages the networks of this machine"), nil
+		return nil, missingAll(err.Error()), nil
 	}
-	d := &dataplane{cfg: cfg, log: cfg.Logger, host: host, filters: filters{host: host.ns, mac: hostMAC(host, cfg)},
-		served: map[structs.NetworkID]bool{}, announcements: map[string]*announcement{}}
+	d := &dataplane{cfg: cfg, log: cfg.Logger, host: host, lock: lock,
+		filters: filters{host: host.ns, mac: hostMAC(host, cfg)},
+		served:  map[structs.NetworkID]bool{}, announcements: map[string]*announcement{}}
 	d.warnAboutFirewall()
 	return d, missing, nil
 }
@@ -86,7 +89,8 @@ func hostMAC(host *space, cfg *Config) string {
 }
 
 func (d *dataplane) close() {
-	_ = unix.Flock(int(d.host.ns), unix.LOCK_UN) // a child process that is starting may share the descriptor
+	_ = unix.Flock(int(d.lock.Fd()), unix.LOCK_UN) // a child process that is starting may share the descriptor
+	_ = d.lock.Close()
 	d.host.close()
 }
 

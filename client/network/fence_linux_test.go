@@ -81,3 +81,20 @@ func (h *labHost) awaitFence(by *labHost) {
 		return strings.Count(string(out), " expires ") == 3
 	}, "three devices are fenced")
 }
+
+// TestForgedTakeover lets an instance on the external network announce a gateway as its own.
+func TestForgedTakeover(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 2)
+	external := l.external()
+	router := l.router(external, l.network(networks.Network{}, "10.0.0.0/24"))
+	l.gatewayHost(router, l.hosts[0])
+	p := l.port(l.hosts[1], external, func(p *networks.Port) { p.NoSecurity = true })
+	l.apply()
+	attacker, gateway := l.hosts[1].boot(p), networks.GatewayPort(l.read(), router).FixedIPs[0].Address
+	forged := link{mac: p.MAC, addresses: []netip.Prefix{host(gateway)}, generation: 1 << 62}
+	for range 3 {
+		attacker.reaches(l, gateway)
+		attacker.send(forged.announcements()[0])
+	}
+}

@@ -8,7 +8,7 @@ import (
 )
 
 // ruleset has the filters of a host. It is a small model of what nftables loads: rule_linux.go
-// translates it, and ruleset.allows judges single packets by it.
+// translates it, and ruleset.allows evaluates it for single packets.
 type ruleset struct {
 	chains map[string][]rule
 	// members has the addresses of each remote security group that rules name.
@@ -49,6 +49,9 @@ func without[T comparable](a, b []T) []T {
 
 // blockedChain drops everything. Ports that must be silent lead to it.
 const blockedChain = "blocked"
+
+// unsecuredChain is for frames from ports without port security. Even they must not trigger a fence.
+const unsecuredChain = "unsecured"
 
 // verdict is what a rule does with a packet that matches.
 type verdict string
@@ -176,12 +179,12 @@ func (m *match) matches(r *ruleset, p *packet) bool {
 
 // allows reports whether a chain lets the packet pass.
 func (r *ruleset) allows(chain string, p *packet) bool {
-	v, _ := r.judge(chain, p)
+	v, _ := r.evaluate(chain, p)
 	return v != drop
 }
 
-// judge returns the verdict of a chain, and whether there was one.
-func (r *ruleset) judge(chain string, p *packet) (verdict, bool) {
+// evaluate returns the verdict of a chain, and whether there was one.
+func (r *ruleset) evaluate(chain string, p *packet) (verdict, bool) {
 	for i := range r.chains[chain] {
 		rule := &r.chains[chain][i]
 		if !rule.matches(r, p) {
@@ -191,9 +194,9 @@ func (r *ruleset) judge(chain string, p *packet) (verdict, bool) {
 		case accept, drop:
 			return rule.verdict, true
 		case jumpFor:
-			return r.judge(rule.chain, p)
+			return r.evaluate(rule.chain, p)
 		case jump:
-			if v, final := r.judge(rule.chain, p); final {
+			if v, final := r.evaluate(rule.chain, p); final {
 				return v, true
 			}
 		}

@@ -3,8 +3,6 @@ package network
 import (
 	"net/netip"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 )
@@ -76,31 +74,14 @@ func octet(v *int) *uint8 {
 	return &b
 }
 
-// protocols has the names that the Network API accepts.
-var protocols = map[string]uint8{"ah": 51, "dccp": 33, "egp": 8, "esp": 50, "gre": 47, "icmp": protoICMP,
-	"icmpv6": protoICMPv6, "igmp": 2, "ipip": 4, "ipv6-encap": 41, "ipv6-frag": 44, "ipv6-icmp": protoICMPv6,
-	"ipv6-nonxt": 59, "ipv6-opts": 60, "ipv6-route": 43, "ospf": 89, "pgm": 113, "rsvp": 46, "sctp": 132,
-	"tcp": protoTCP, "udp": protoUDP, "udplite": 136, "vrrp": 112}
-
 // protocolNumber returns the number of a protocol, 0 for any. "icmp" means ICMPv6 in rules for
 // IPv6.
 func protocolNumber(name string, version int) (uint8, bool) {
-	name = strings.ToLower(name)
-	if name == "" || name == "any" || name == "ip" {
-		return 0, true
-	}
-	number, known := protocols[name]
-	if !known {
-		n, err := strconv.ParseUint(name, 10, 8)
-		if err != nil {
-			return 0, false
-		}
-		number = uint8(n)
-	}
+	number := networks.ProtocolNumber(name)
 	if number == protoICMP && version == 6 {
 		number = protoICMPv6
 	}
-	return number, true
+	return uint8(max(number, 0)), name == "" || number >= 0
 }
 
 // disjoint returns the prefixes without those that others contain. nftables refuses overlaps.

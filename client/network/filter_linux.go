@@ -251,13 +251,17 @@ func (t *transaction) addSet(s *nftables.Set) {
 	_ = t.AddSet(s, nil) // only anonymous sets can fail
 }
 
+// replaceTable adds an empty table in the place of an existing one, if there is one.
+func (t *transaction) replaceTable(table *nftables.Table) {
+	t.AddTable(table) // deleting a table that does not exist is an error
+	t.DelTable(table)
+	t.AddTable(table)
+}
+
 // begin replaces both tables by new ones with hooks and without ports.
 func (t *transaction) begin(mac string) {
-	for _, table := range []*nftables.Table{t.bridge, t.inet} {
-		t.AddTable(table) // deleting a table that does not exist is an error
-		t.DelTable(table)
-		t.AddTable(table)
-	}
+	t.replaceTable(t.bridge)
+	t.replaceTable(t.inet)
 	for _, name := range []string{localMap, sourceMap, egressMap, ingressMap} {
 		t.addSet(t.verdicts(name))
 	}
@@ -443,21 +447,11 @@ func intervals(prefixes []netip.Prefix) []nftables.SetElement {
 	var all []nftables.SetElement
 	for _, p := range prefixes {
 		all = append(all, nftables.SetElement{Key: p.Addr().AsSlice()})
-		if after := lastOf(p).Next(); after.IsValid() {
+		if after := networks.LastAddress(p).Next(); after.IsValid() {
 			all = append(all, nftables.SetElement{Key: after.AsSlice(), IntervalEnd: true})
 		}
 	}
 	return all
-}
-
-// lastOf returns the highest address of a prefix.
-func lastOf(p netip.Prefix) netip.Addr {
-	b := p.Addr().AsSlice()
-	for i := p.Bits(); i < len(b)*8; i++ {
-		b[i/8] |= 0x80 >> (i % 8)
-	}
-	a, _ := netip.AddrFromSlice(b)
-	return a
 }
 
 // elementsPerMessage keeps a message below the limit of 64 KiB for an attribute.

@@ -17,7 +17,8 @@ const (
 )
 
 func newRuleset(view *networks.HostView) ruleset {
-	r := ruleset{chains: map[string][]rule{blockedChain: {{verdict: drop}}},
+	r := ruleset{chains: map[string][]rule{blockedChain: {{verdict: drop}},
+		unsecuredChain: {{match: match{etherType: etherTakeover}, verdict: drop}}},
 		members: map[structs.SecurityGroupID][]netip.Prefix{},
 		local:   map[string]string{}, source: map[string]string{}, egress: map[string]string{},
 		ingress: map[string]string{}}
@@ -44,6 +45,7 @@ func (r *ruleset) addPort(p *networks.HostPort, view *networks.HostView) {
 		r.source[device], r.ingress[device] = blockedChain, blockedChain
 		return
 	case p.NoSecurity:
+		r.source[device] = unsecuredChain
 		return
 	}
 	stateless := false
@@ -81,8 +83,8 @@ func allowedPairs(p *networks.HostPort) []allowedPair {
 	return pairs
 }
 
-// sourceRules returns the rules against spoofing. The second list judges the source address; the
-// first sends everything there that it does not judge itself.
+// sourceRules returns the rules against spoofing. The second list checks the source address; the
+// first sends everything there that it does not decide itself.
 func sourceRules(p *networks.HostPort, second string) (rules, addresses []rule) {
 	pairs := allowedPairs(p)
 	macs := []string{p.MAC}

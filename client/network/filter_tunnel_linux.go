@@ -29,9 +29,8 @@ func (t *transaction) guardTunnels() {
 	for _, set := range []*nftables.Set{tunnels, peers4, peers6} {
 		t.addSet(set)
 	}
-	vxlan := match{protocol: protoUDP, ports: &portRange{vxlanPort, vxlanPort}}
 	dropStrangers := func(family byte, source expr.Any, peers *nftables.Set) []expr.Any {
-		return slices.Concat(vxlan.transportExpressions(), []expr.Any{
+		return slices.Concat(isVXLAN(), []expr.Any{
 			&expr.Meta{Key: expr.MetaKeyNFPROTO, Register: 1},
 			&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{family}},
 			source, &expr.Lookup{SourceRegister: 1, SetName: peers.Name, Invert: true},
@@ -54,4 +53,10 @@ func (t *transaction) changeTunnels(old, r *ruleset) error {
 	identifier := func(id int) []byte { return binary.BigEndian.AppendUint32(nil, uint32(id)) }
 	return errors.Join(changeKeys(t, tunnels, old.tunnels, r.tunnels, identifier),
 		changePeers(peers4, netip.Addr.Is6), changePeers(peers6, netip.Addr.Is4))
+}
+
+// isVXLAN matches packets to the port of tunnels.
+func isVXLAN() []expr.Any {
+	vxlan := match{protocol: protoUDP, ports: &portRange{vxlanPort, vxlanPort}}
+	return vxlan.transportExpressions()
 }

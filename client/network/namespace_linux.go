@@ -46,6 +46,27 @@ func (s *space) close() {
 	_ = s.ns.Close()
 }
 
+// lockDir has an empty file for each namespace in which an agent has run. Only root can open them.
+const lockDir = "/run/kilonova-locks"
+
+// lock reserves the namespace until the file is closed. Two agents in one namespace would remove each
+// other's devices.
+func (s *space) lock() (*os.File, error) {
+	var stat unix.Stat_t
+	if err := errors.Join(unix.Fstat(int(s.ns), &stat), os.MkdirAll(lockDir, 0o700)); err != nil {
+		return nil, err
+	}
+	file, err := os.OpenFile(fmt.Sprint(lockDir, "/net-", stat.Ino), os.O_CREATE|os.O_RDONLY, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	if err := unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+		_ = file.Close()
+		return nil, fmt.Errorf("another Kilonova agent manages the networks of this machine (it locks %s)", file.Name())
+	}
+	return file, nil
+}
+
 // links returns the devices of the namespace by name.
 func (s *space) links() (map[string]netlink.Link, error) {
 	all, err := dump(s.LinkList)

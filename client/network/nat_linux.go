@@ -75,13 +75,12 @@ func changeNAT(ns netns.NsHandle, n *nat) error {
 	if err != nil {
 		return err
 	}
-	if len(n.floating) == 0 && !n.external.IsValid() {
+	if len(n.floating) == 0 && len(n.gateway) == 0 {
 		return deleteTables(c, tableName)
 	}
+	t := transaction{Conn: c}
 	table := &nftables.Table{Name: tableName, Family: nftables.TableFamilyIPv4}
-	c.AddTable(table)
-	c.DelTable(table)
-	c.AddTable(table)
+	t.replaceTable(table)
 	toFixed := &nftables.Set{Table: table, Name: "fixed", IsMap: true, KeyType: nftables.TypeIPAddr,
 		DataType: nftables.TypeIPAddr}
 	toFloating := &nftables.Set{Table: table, Name: "floating", IsMap: true, KeyType: nftables.TypeIPAddr,
@@ -91,7 +90,6 @@ func changeNAT(ns netns.NsHandle, n *nat) error {
 		fixed = append(fixed, nftables.SetElement{Key: a.AsSlice(), Val: n.floating[a].AsSlice()})
 		floating = append(floating, nftables.SetElement{Key: n.floating[a].AsSlice(), Val: a.AsSlice()})
 	}
-	t := transaction{Conn: c}
 	t.addSet(toFixed)
 	t.addSet(toFloating)
 	err = errors.Join(t.changeElements(toFixed, nil, fixed), t.changeElements(toFloating, nil, floating))
@@ -108,10 +106,42 @@ func changeNAT(ns netns.NsHandle, n *nat) error {
 	chain("prerouting", nftables.ChainHookPrerouting, nftables.ChainPriorityNATDest,
 		[][]expr.Any{translate(16, toFixed.Name, expr.NATTypeDestNAT)})
 	chain("postrouting", nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource, n.sourceRules(toFloating.Name))
+	t.guardSources(n, toFixed)
 	if err := c.Flush(); err != nil {
 		return fmt.Errorf("load address translations: %w", err)
 	}
 	return nil
+}
+
+// guardSources checks the source of packets that leave for the external network, after translation.
+// The kernel translates neither invalid packets nor replies, and an instance without port security
+// can make any packet look like a reply. floating has the floating IPs as its keys.
+//
+// Without SNAT, and with IPv6, a project chooses its source addresses. Then only VXLAN packets are
+// dropped, which hosts accept by their source.
+func (t *transaction) guardSources(n *nat, floating *nftables.Set) {
+	const afterTranslation = 200
+	pass := []expr.Any{&expr.Verdict{Kind: expr.VerdictAccept}}
+	refuse := []expr.Any{&expr.Verdict{Kind: expr.VerdictDrop}}
+	byGateway := deviceBegins(expr.MetaKeyOIFNAME, gatewayPrefix)
+	noTunnels := slices.Concat(byGateway, isVXLAN(), refuse)
+	rules := [][]expr.Any{slices.Concat([]expr.Any{load(expr.PayloadBaseNetworkHeader, 12, 4),
+		&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: floating.Name}}, pass)}
+	for _, own := range n.gateway {
+		if own.Addr().Is4() {
+			rules = append(rules, slices.Concat(equal(expr.PayloadBaseNetworkHeader, 12, own.Addr().AsSlice()), pass))
+		}
+	}
+	rules = append(rules, slices.Concat(deviceBegins(expr.MetaKeyOIFNAME, floatingPrefix), refuse), noTunnels)
+	if n.external.IsValid() {
+		rules = append(rules, slices.Concat(byGateway, refuse))
+	}
+	t.hook(floating.Table, "sources", nftables.ChainHookPostrouting, afterTranslation, rules...)
+	if hasIPv6() {
+		table := &nftables.Table{Name: tableName, Family: nftables.TableFamilyIPv6}
+		t.replaceTable(table)
+		t.hook(table, "sources", nftables.ChainHookPostrouting, afterTranslation, noTunnels)
+	}
 }
 
 // sourceRules returns the translations of source addresses: to the floating IP of the sender if it

@@ -19,7 +19,7 @@ func planChange(old, next *networks.HostView, c *networks.HostViewChange, cfg *C
 	from, to := old.Copy(), next.Copy()
 	if !changesStatefulness(old, c) {
 		trimPorts(from, to, c)
-		trimMembers(from, to, c)
+		trimGroups(from, to, c)
 	}
 	before, after = newPlan(from, cfg), newPlan(to, cfg)
 	before.view, after.view = old, next
@@ -82,20 +82,35 @@ func reconfiguredNetworks(old *networks.HostView, c *networks.HostViewChange) ma
 	return ids
 }
 
-// trimMembers removes the members that the change does not concern from the groups of both views.
-func trimMembers(from, to *networks.HostView, c *networks.HostViewChange) {
-	changed := map[structs.SecurityGroupID][]netip.Prefix{}
+// trimGroups removes the members and rules that the change does not concern from both views.
+func trimGroups(from, to *networks.HostView, c *networks.HostViewChange) {
+	edits := map[structs.SecurityGroupID]networks.GroupEdit{}
 	for _, e := range c.GroupEdits {
-		changed[e.ID] = slices.Concat(e.Members.Removed, e.Members.Added)
+		edits[e.ID] = e
 	}
 	for i := range to.Groups {
 		next := &to.Groups[i]
 		if slices.ContainsFunc(c.Groups, func(g networks.HostGroup) bool { return g.ID == next.ID }) {
 			continue // replaced as a whole
 		}
-		old, some := from.Group(next.ID), disjoint(changed[next.ID])
-		old.Members, next.Members = overlapping(old.Members, some), overlapping(next.Members, some)
+		old, e := from.Group(next.ID), edits[next.ID]
+		changed := disjoint(slices.Concat(e.Members.Removed, e.Members.Added))
+		old.Members, next.Members = overlapping(old.Members, changed), overlapping(next.Members, changed)
+		if !e.NewRules {
+			next.Rules = remoteGroupRules(next) // the sets of members exist for these
+			old.Rules = next.Rules
+		}
 	}
+}
+
+// remoteGroupRules returns the rules of a group that name a remote group.
+func remoteGroupRules(g *networks.HostGroup) (rules []networks.SecurityGroupRule) {
+	for i := range g.Rules {
+		if g.Rules[i].RemoteGroupID != "" {
+			rules = append(rules, g.Rules[i])
+		}
+	}
+	return rules
 }
 
 // overlapping returns the members that share an address with one of the prefixes. Both lists are

@@ -33,6 +33,7 @@ func TestPlanChangeIsSmall(t *testing.T) {
 		old, next := grow(others), grow(1)
 		before, after := planChange(old, next, old.ChangeTo(next), &Config{})
 		require.False(t, before.filters.revokes(&after.filters))
+		require.Empty(t, after.filters.chains[groupEgress+string(n.Group)], "rules that did not change")
 		s := after.segments[0]
 		return []int{len(s.taps), len(s.forwarding), len(s.neighbours), len(after.filters.chains),
 			len(after.filters.members[n.Group]), len(after.namespaces[1].links[0].neighbours)}

@@ -30,6 +30,7 @@ type nat struct {
 	// keeps it.
 	external netip.Addr
 	inside   []netip.Prefix // subnets of the router
+	gateway  []netip.Prefix // addresses of the gateway, if it is on this host
 }
 
 // transitNextHop stands for the gateway host in the routes of the other hosts. Nothing has the
@@ -235,6 +236,7 @@ func (b *planner) addGateway(space *namespace, r *networks.HostRouter) {
 	l := link{device: deviceName(gatewayPrefix, e.PortID), bridge: s.bridge, mac: e.MAC, mtu: s.mtu,
 		addresses: withLinkLocal(e.Addresses, e.MAC), noRoute: true, generation: e.Generation}
 	s.forwarding[e.MAC] = hop{device: l.device}
+	space.nat.gateway = e.Addresses
 	for _, a := range e.Addresses {
 		b.addFence(s, a.Addr(), e.Generation, e.MAC, transitMAC(r.ID))
 		if a.Addr().Is4() && e.SNAT && !space.nat.external.IsValid() {
@@ -278,6 +280,11 @@ func (b *planner) addFloatingIPs(space *namespace, r *networks.HostRouter) {
 		space.routes = append(space.routes, externalRoutes(s.network, r.External, l.device, table)...)
 		space.policies = append(space.policies, policy{priority: floatingPriority, from: host(f.FixedIP), table: table})
 		space.nat.floating[f.Address] = f.FixedIP
+	}
+	if len(r.FloatingIPs) > 0 && !r.External.Here {
+		// The router's own ICMP errors have a floating IP as their source, which the gateway host drops.
+		space.policies = append(space.policies, policy{priority: floatingPriority + 1, incoming: "lo",
+			table: tableOf(r.FloatingIPs[0].ID)})
 	}
 }
 

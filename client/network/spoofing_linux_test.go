@@ -191,3 +191,44 @@ func TestForgedTunnelPackets(t *testing.T) {
 		eventually(t, func() bool { return arrives(l.hosts[0].space, 0, fmt.Sprint("genuine", i)) }, "from a peer")
 	}
 }
+
+// TestForgedSource lets an instance without port security send a packet with a foreign source to the
+// external network, as the reply of a connection that it has made up. The router must drop it.
+func TestForgedSource(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		noSNAT bool
+		port   uint16
+		leaves bool
+	}{"SNAT": {false, 53, false}, "no SNAT": {true, 53, true}, "no SNAT, VXLAN": {true, vxlanPort, false}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			l := newLab(t, 1)
+			h, external, n := l.hosts[0], l.external(), l.network(networks.Network{}, "10.0.0.0/24")
+			id := l.router(external, n)
+			l.gatewayHost(id, h)
+			open := func(p *networks.Port) { p.NoSecurity = true }
+			a, b, forged := l.port(h, n, open), l.port(h, external, open), wireAddress(200)
+			r := *networks.GetRouter(l.read(), id)
+			r.NoSNAT, r.Routes = c.noSNAT, []networks.Route{{Destination: host(forged), NextHop: a.FixedIPs[0].Address}}
+			propose(l, networks.RouterUpdate, &networks.RouterUpdateRequest{RouterSpec: networks.RouterSpec{Router: r}})
+			l.apply()
+			attacker, outside := h.boot(a), h.boot(b)
+			router := networks.RouterInterfaces(l.read(), id)[0].MAC
+			arrives := func(at *guest, from, to netip.Addr, text string) bool {
+				data := datagram(from, to, c.port, c.port, []byte(text))
+				attacker.send((&frame{router, a.MAC, etherIPv4, data}).bytes())
+				return at.received(func(f []byte) bool { return bytes.Contains(f, []byte(text)) })
+			}
+			eventually(t, func() bool { return arrives(attacker, outside.address, forged, "request") }, "the request")
+			leaves := func() bool { return arrives(outside, forged, outside.address, "forged reply") }
+			if c.leaves {
+				eventually(t, leaves, "the packet is good")
+			}
+			for range 3 {
+				outside.reaches(l, networks.GatewayPort(l.read(), id).FixedIPs[0].Address)
+				require.Equal(t, c.leaves, leaves())
+			}
+		})
+	}
+}

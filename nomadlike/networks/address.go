@@ -23,7 +23,7 @@ func (r AddressRange) Contains(a netip.Addr) bool {
 
 // HostAddresses returns the addresses of a subnet that hosts can have.
 func HostAddresses(cidr netip.Prefix) AddressRange {
-	all := AddressRange{First: cidr.Addr(), Last: lastAddress(cidr)}
+	all := AddressRange{First: cidr.Addr(), Last: LastAddress(cidr)}
 	switch {
 	case cidr.Addr().Is4() && cidr.Bits() < 31:
 		all.First, all.Last = all.First.Next(), all.Last.Prev()
@@ -33,7 +33,8 @@ func HostAddresses(cidr netip.Prefix) AddressRange {
 	return all
 }
 
-func lastAddress(cidr netip.Prefix) netip.Addr {
+// LastAddress returns the highest address of a prefix.
+func LastAddress(cidr netip.Prefix) netip.Addr {
 	b := cidr.Addr().AsSlice()
 	for i := cidr.Bits(); i < len(b)*8; i++ {
 		b[i/8] |= 0x80 >> (i % 8)

@@ -381,10 +381,13 @@ func floatingHost(r state.Reader, v *Router, f *FloatingIP) (host structs.HostID
 	if p == nil {
 		return "", 0
 	}
-	if a := GetAgent(r, p.Binding.HostID); p.Binding.Bound() && a != nil && a.Carries(GetNetwork(r, f.NetworkID)) {
-		return p.Binding.HostID, max(f.ModifyIndex, p.ModifyIndex)
+	generation = max(f.ModifyIndex, p.ModifyIndex)
+	if a := GetAgent(r, p.Binding.HostID); a != nil && p.Binding.Bound() {
+		if generation = max(generation, a.ModifyIndex); a.Carries(GetNetwork(r, f.NetworkID)) {
+			return a.HostID, generation
+		}
 	}
-	return v.GatewayHostID, max(f.ModifyIndex, p.ModifyIndex, v.ModifyIndex)
+	return v.GatewayHostID, max(generation, v.ModifyIndex)
 }
 
 // prefixes returns the addresses of a port with the prefix length of their subnets.

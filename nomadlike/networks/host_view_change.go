@@ -35,11 +35,12 @@ type NetworkEdit struct {
 	Peers  Edit[netip.Addr]  `codec:"h"`
 }
 
-// GroupEdit replaces the rules of a security group and changes its members.
+// GroupEdit changes the rules or the members of a security group.
 type GroupEdit struct {
-	ID      structs.SecurityGroupID `codec:"id"`
-	Rules   []SecurityGroupRule     `codec:"r,omitempty"`
-	Members Edit[netip.Prefix]      `codec:"m"`
+	ID       structs.SecurityGroupID `codec:"id"`
+	NewRules bool                    `codec:"nr,omitempty"` // Rules replaces those of the group
+	Rules    []SecurityGroupRule     `codec:"r,omitempty"`
+	Members  Edit[netip.Prefix]      `codec:"m"`
 }
 
 // Empty reports whether the two views have the same content.
@@ -64,8 +65,11 @@ func (v *HostView) ChangeTo(next *HostView) *HostViewChange {
 	for i := range next.Groups {
 		g := &next.Groups[i]
 		if old := v.Group(g.ID); old != nil && old.sameSettings(g) {
-			e := GroupEdit{g.ID, g.Rules, memberOrder.edit(old.Members, g.Members)}
-			if !e.Members.empty() || !reflect.DeepEqual(old.Rules, g.Rules) {
+			e := GroupEdit{ID: g.ID, Members: memberOrder.edit(old.Members, g.Members)}
+			if !reflect.DeepEqual(old.Rules, g.Rules) {
+				e.NewRules, e.Rules = true, g.Rules
+			}
+			if e.NewRules || !e.Members.empty() {
 				c.GroupEdits = append(c.GroupEdits, e)
 			}
 		}
@@ -104,7 +108,10 @@ func (v *HostView) Apply(c *HostViewChange) *HostView {
 	}
 	for _, e := range c.GroupEdits {
 		if g := next.Group(e.ID); g != nil {
-			g.Rules, g.Members = e.Rules, memberOrder.apply(g.Members, e.Members)
+			g.Members = memberOrder.apply(g.Members, e.Members)
+			if e.NewRules {
+				g.Rules = e.Rules
+			}
 		}
 	}
 	return next

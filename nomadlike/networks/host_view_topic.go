@@ -76,11 +76,6 @@ func TopicsOf(c state.Change) []Topic {
 		}
 		return topics
 	case *Agent:
-		before, _ := c.Before.(*Agent)
-		after, _ := c.After.(*Agent)
-		if before != nil && after != nil && before.SameFacts(after) {
-			return nil
-		}
 		return []Topic{TopicAgents}
 	}
 	return nil

@@ -24,7 +24,7 @@ func dropProject(tx *state.Txn, id structs.ProjectID) {
 		}
 		deleteRouter(tx, v)
 	}
-	dropAddressGroups(tx, id) // they count in no usage, without which sweep does nothing
+	dropAddressGroups(tx, id) // here too, because sweep skips a project that has only address groups
 	quotaTable.Delete(tx, string(id))
 	if u := usageTable.Get(tx, string(id)); u != nil {
 		usageTable.Put(tx, &usage{ProjectID: id, Used: u.Used, Deleted: true})

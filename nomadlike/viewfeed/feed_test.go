@@ -15,6 +15,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks/networkstest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -82,6 +83,33 @@ func (h *host) requireCurrent(t *testing.T, m *fsmtest.Machine) {
 	require.True(t, change.Empty(), "%s has\n%+v\nand lacks\n%+v", h.id, h.view, change)
 }
 
+// holder is the last host that had an external address.
+type holder struct {
+	host       structs.HostID
+	generation uint64
+}
+
+// requireNewer checks that the host has each external address with a higher generation than the host
+// before it. Otherwise that one could silence it.
+func (h *host) requireNewer(t *testing.T, holders map[netip.Addr]holder) {
+	hold := func(a netip.Addr, generation uint64) {
+		if holders[a].host != h.id {
+			require.Greater(t, generation, holders[a].generation, a)
+		}
+		holders[a] = holder{h.id, generation}
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, r := range h.view.Routers {
+		if r.External.Here {
+			hold(r.External.Addresses[0].Addr(), r.External.Generation)
+		}
+		for _, f := range r.FloatingIPs {
+			hold(f.Address, f.Generation)
+		}
+	}
+}
+
 // TestHostsFollowTheState compares what hosts have put together from changes with a view that is
 // built from the state.
 func TestHostsFollowTheState(t *testing.T) {
@@ -93,13 +121,20 @@ func TestHostsFollowTheState(t *testing.T) {
 				hosts, ids := follow(t, m, 4)
 				cloud, err := networkstest.New(m, seed, "physical", ids...)
 				require.NoError(t, err)
+				holders := map[netip.Addr]holder{}
 				for round := range 80 {
 					for range 1 + round%3 {
 						cloud.Change()
 					}
+					if round%7 == 0 {
+						a := *networks.GetAgent(m.Store.Snapshot(), ids[round%4])
+						a.Physical = []string{"physical"}[len(a.Physical):]
+						m.Write(func(tx *state.Txn) { networks.PutAgent(tx, &a) })
+					}
 					settle()
 					for _, h := range hosts {
 						h.requireCurrent(t, m)
+						h.requireNewer(t, holders)
 					}
 				}
 			})

@@ -74,8 +74,8 @@ func (s *Service) AddInterface(ctx context.Context, caller policy.Caller, id str
 		SubnetID: subnet, PortID: port, Now: now()})
 }
 
-// ownsInterface refuses subnets and ports of other projects, also on a shared network. The router
-// would answer for their gateway address.
+// ownsInterface refuses subnets, ports and networks of other projects, also shared ones. The router
+// could answer for their gateway address, and send into them from any address.
 func (s *Service) ownsInterface(rd state.Reader, caller policy.Caller, subnet structs.SubnetID,
 	port structs.PortID) error {
 	if subnet != "" {
@@ -87,10 +87,16 @@ func (s *Service) ownsInterface(rd state.Reader, caller policy.Caller, subnet st
 		return err
 	}
 	p, err := s.Ports.find(rd, caller, port)
-	if err == nil && p.ProjectID != caller.ProjectID && !anyProject(caller) {
-		err = s.Ports.Missing(port)
+	switch {
+	case err != nil || anyProject(caller):
+		return err
+	case p.ProjectID != caller.ProjectID:
+		return s.Ports.Missing(port)
+	case networks.GetNetwork(rd, p.NetworkID).ProjectID != caller.ProjectID:
+		return invalid(networks.ReasonBadRequest, "Bad router request: Cannot add interface to router because "+
+			"network %s is not owned by project making the request; an administrator can add it", p.NetworkID)
 	}
-	return err
+	return nil
 }
 
 // RemoveInterface disconnects a router from a subnet or a port, and returns the port, which is

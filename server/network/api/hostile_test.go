@@ -136,7 +136,8 @@ func TestFloatingIPAvoidsRoutersOfNeighbours(t *testing.T) {
 	c, ids := tenantCloud(t)
 	port := func(token string) string { return c.make(token, "port", `"network_id": "`+ids["shared"]+`"`) }
 	router := c.make(other, "router", `"external_gateway_info": {"network_id": "`+ids["ext"]+`"}`)
-	c.addInterface(other, router, "port_id", port(other))
+	c.put(other, "/routers/"+router+"/add_router_interface", `{"port_id": "`+port(other)+`"}`).want(400)
+	c.addInterface(admin, router, "port_id", port(other))
 	floating := func(token string) answer {
 		return c.post(token, "/floatingips", `{"floatingip": {"floating_network_id": "`+ids["ext"]+`",
 			"port_id": "`+port(token)+`"}}`)

@@ -57,6 +57,15 @@ func (h *Host) connectPorts(ctx context.Context, interfaces []instances.Interfac
 
 // watchNetworks receives the networks of the host from the server at addr, and builds them.
 func (h *Host) watchNetworks(ctx context.Context, addr string, epoch uint64) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() {
+		select {
+		case <-h.cfg.Network.Fenced():
+			cancel() // only the first view of a stream is certain to be current
+		case <-ctx.Done():
+		}
+	}()
 	st, err := h.c.cfg.Pool.OpenStream(ctx, addr, "Network.Watch")
 	if err != nil {
 		return err

@@ -90,6 +90,8 @@ func (f *site) checkGatewayFailover(t *testing.T, s *stock, router string) {
 	require.Len(t, port, 2)
 	device, mac := "kng"+port[0][:11], port[1]
 	hasGateway := func(a *agent) bool { return strings.Contains(f.wire.ip("-n", a.space, "link"), device) }
+	nft := func(a *agent, command string) string { return f.wire.ip("netns", "exec", a.space, "nft", command) }
+	isFenced := func(a *agent) bool { return strings.Contains(nft(a, "list set bridge kilonova-fence fenced"), mac) }
 	wait := func(what string, done func() bool) {
 		eventually(t, 2*time.Minute, what, func() error {
 			if !done() {
@@ -104,13 +106,14 @@ func (f *site) checkGatewayFailover(t *testing.T, s *stock, router string) {
 		old, next = next, old
 	}
 	old.kill()
-	wait("the gateway has moved and the old one is fenced", func() bool {
-		return hasGateway(next) && strings.Contains(
-			f.wire.ip("netns", "exec", old.space, "nft", "list", "set", "bridge", "kilonova-fence", "fenced"), mac)
-	})
+	wait("the gateway has moved and the old one is fenced", func() bool { return hasGateway(next) && isFenced(old) })
 	old.start()
 	wait("the old gateway is removed", func() bool { return !hasGateway(old) })
 	f.waitHosts(len(f.clients))
+
+	// The rightful host lifts a fence, such as one from a forged announcement.
+	nft(next, "add element bridge kilonova-fence fenced { "+mac+" timeout 10m }")
+	wait("the fence is lifted", func() bool { return !isFenced(next) })
 }
 
 // waitLog waits until the current process of an agent has logged a text.

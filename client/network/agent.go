@@ -33,6 +33,7 @@ type Agent struct {
 	changed    chan struct{} // closed and replaced when a port is new or has changed
 
 	applied chan struct{} // wakes maintain after a view was applied
+	fenced  chan struct{} // see Fenced
 	stop    chan struct{}
 	tasks   sync.WaitGroup
 }
@@ -50,7 +51,7 @@ func New(cfg Config) (*Agent, error) {
 	cfg.setDefaults()
 	a := &Agent{cfg: cfg, awaited: map[structs.PortID]context.CancelFunc{}, ports: map[structs.PortID]PortStatus{},
 		unreported: map[structs.PortID]PortStatus{}, changed: make(chan struct{}), applied: make(chan struct{}, 1),
-		stop: make(chan struct{})}
+		fenced: make(chan struct{}), stop: make(chan struct{})}
 	if cfg.Dir != "" {
 		a.journal.path = filepath.Join(cfg.Dir, journalFile)
 		_ = os.Remove(filepath.Join(cfg.Dir, "view")) // of older agents, which would restore it after a downgrade
@@ -63,6 +64,7 @@ func New(cfg Config) (*Agent, error) {
 	}
 	if plane := a.plane; plane != nil { // Close sets the field to nil
 		a.tasks.Go(func() { a.maintain(plane) })
+		a.tasks.Go(func() { a.watchFences(plane) })
 	}
 	return a, nil
 }

@@ -47,6 +47,12 @@ func BenchmarkChange(b *testing.B) {
 				b.Run("add-"+c.name, func(b *testing.B) { measureChange(b, h.agent, old, view) })
 				b.Run("remove-"+c.name, func(b *testing.B) { measureChange(b, h.agent, view, old) })
 			}
+			b.Run("restart", func(b *testing.B) {
+				for b.Loop() {
+					h.restart(func(*Config) {})
+					require.NoError(b, h.agent.Resume(view))
+				}
+			})
 			b.Run("check", func(b *testing.B) {
 				for b.Loop() {
 					require.NoError(b, h.agent.Check())

@@ -65,7 +65,8 @@ func (d *dataplane) fixMAC(bridge netlink.Link) error {
 }
 
 // filterBridge makes the frames of a bridge pass the inet tables, which know connections, whatever
-// the host's own setting is.
+// the host's own setting is. It also makes the bridge forward frames for 01:80:c2:00:00:0e, the
+// address of LLDP. Otherwise the kernel hands them to the host past all filters, even IP packets.
 func (d *dataplane) filterBridge(bridge netlink.Link) error {
 	err := d.host.inside(func() error {
 		req := nl.NewNetlinkRequest(unix.RTM_NEWLINK, unix.NLM_F_ACK)
@@ -77,6 +78,7 @@ func (d *dataplane) filterBridge(bridge netlink.Link) error {
 		data := info.AddRtAttr(nl.IFLA_INFO_DATA, nil)
 		data.AddRtAttr(nl.IFLA_BR_NF_CALL_IPTABLES, []byte{1})
 		data.AddRtAttr(nl.IFLA_BR_NF_CALL_IP6TABLES, []byte{1})
+		data.AddRtAttr(nl.IFLA_BR_GROUP_FWD_MASK, nl.Uint16Attr(1<<0x0e))
 		req.AddData(info)
 		_, err := req.Execute(unix.NETLINK_ROUTE, 0)
 		return err

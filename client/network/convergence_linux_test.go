@@ -1,12 +1,13 @@
 package network
 
 import (
-	"encoding/json"
 	"flag"
 	"fmt"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -16,6 +17,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks/networkstest"
 )
@@ -44,7 +46,13 @@ func TestChangesConverge(t *testing.T) {
 				h := l.hosts[round%2]
 				want := spare.stateAs(h)
 				require.Equal(t, want, h.state(), "after incremental changes")
+				tables := h.tableHandles()
+				if round%3 == 2 {
+					h.restart(func(*Config) {})
+					require.NoError(t, h.agent.Restore())
+				}
 				require.NoError(t, h.agent.Check())
+				require.Equal(t, tables, h.tableHandles(), "neither a restart nor a check replaces tables")
 				require.Equal(t, want, h.state(), "a check must change nothing")
 				if round == 7 {
 					h.reboot()
@@ -159,40 +167,31 @@ func (s *space) state(t testing.TB, own func(name string) bool) []string {
 // rules describes the nftables of the agent. The host's own MAC address and the numbers of zones
 // differ between hosts.
 func (s *space) rules(t testing.TB) []string {
-	c, err := connect(s.ns)
+	filters, err := readTables(s.ns, tableName)
 	require.NoError(t, err)
-	var lines []string
-	chains, err := c.ListChains()
+	fences, err := readTables(s.ns, fenceTable)
 	require.NoError(t, err)
-	for _, chain := range chains {
-		if chain.Name == "postrouting" && chain.Table.Family == nftables.TableFamilyBridge {
-			continue
-		}
-		c, err := connect(s.ns)
-		require.NoError(t, err)
-		rules, err := c.GetRules(chain.Table, chain)
-		require.NoError(t, err)
-		for i, r := range rules {
-			text, err := json.Marshal(r.Exprs)
-			require.NoError(t, err)
-			lines = append(lines, fmt.Sprintf("rule %s %d %s", chain.Name, i, text))
-		}
+	varying := regexp.MustCompile(fmt.Sprintf("^(chain postrouting in family %d|set %s|set %s):",
+		nftables.TableFamilyBridge, zonesMap, fencedSet))
+	return slices.DeleteFunc(append(filters, fences...), varying.MatchString)
+}
+
+// tableHandles returns the kernel's numbers of the tables on the host and in its routers. A table that
+// is replaced gets a new one.
+func (h *labHost) tableHandles() (handles []string) {
+	paths, _ := filepath.Glob(filepath.Join(h.cfg.NamespaceDir, routerNamespace+"*"))
+	for _, path := range append(paths, h.cfg.Namespace) {
+		handles = append(handles, regexp.MustCompile(`table .*`).FindAllString(listRules(h.lab.t, path), -1)...)
 	}
-	tables, err := c.ListTables()
-	require.NoError(t, err)
-	for _, table := range tables {
-		sets, err := c.GetSets(table)
-		require.NoError(t, err)
-		for _, set := range sets {
-			elements, err := c.GetSetElements(set)
-			require.NoError(t, err)
-			for _, e := range elements {
-				if set.Name != zonesMap && set.Name != fencedSet {
-					lines = append(lines, fmt.Sprintf("element %s %x %x %t %+v", set.Name, e.Key, e.Val, e.IntervalEnd,
-						e.VerdictData))
-				}
-			}
-		}
+	return handles
+}
+
+// listRules lists the rules of a namespace with nft, as an operator would.
+func listRules(t testing.TB, namespace string) string {
+	if _, err := exec.LookPath("nft"); err != nil {
+		testtool.Missing(t, "nft is not installed")
 	}
-	return lines
+	out, err := exec.Command("nsenter", "--net="+namespace, "nft", "--handle", "list", "ruleset").CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	return string(out)
 }

@@ -32,6 +32,7 @@ type dataplane struct {
 	devices       map[string]netlink.Link
 	served        map[structs.NetworkID]bool
 	announcements map[string]*announcement // pending, by device
+	translations  map[string]loadedNAT     // by namespace
 }
 
 func newDataplane(cfg *Config) (*dataplane, map[networks.NetworkType]string, error) {
@@ -50,7 +51,8 @@ func newDataplane(cfg *Config) (*dataplane, map[networks.NetworkType]string, err
 	}
 	d := &dataplane{cfg: cfg, log: cfg.Logger, host: host, lock: lock,
 		filters: filters{host: host.ns, mac: hostMAC(host, cfg)},
-		served:  map[structs.NetworkID]bool{}, announcements: map[string]*announcement{}}
+		served:  map[structs.NetworkID]bool{}, announcements: map[string]*announcement{},
+		translations: map[string]loadedNAT{}}
 	d.warnAboutFirewall()
 	return d, missing, nil
 }

@@ -21,6 +21,8 @@ func (*dataplane) isDetached(string) bool { return false }
 
 func (*dataplane) hasDevice(string) bool { return false }
 
+func (*dataplane) isFenced() bool { return false }
+
 func (*dataplane) announce() bool { return false }
 
 func (*dataplane) watch(context.Context) <-chan struct{} { return nil }

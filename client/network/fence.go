@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"net/netip"
 	"slices"
+	"time"
 )
 
 // fence silences an external address on this host once another host has taken it over.
@@ -59,4 +60,31 @@ func (l *link) announcements() [][]byte {
 		}
 	}
 	return frames
+}
+
+// Fenced receives every few seconds while an external address of this host is silenced. The receiver
+// should get a current view from the servers and call Resume, which either removes the address or
+// lifts the fence. An announcement can be wrong: forged, or from before the restore of a backup.
+func (a *Agent) Fenced() <-chan struct{} { return a.fenced }
+
+func (a *Agent) watchFences(plane *dataplane) {
+	for logged := false; ; {
+		select {
+		case <-a.stop:
+			return
+		case <-time.After(retryInterval):
+		}
+		if !a.locked(plane.isFenced) {
+			logged = false
+			continue
+		}
+		if !logged {
+			a.cfg.Logger.Warn("another host announced an external address of this one, asking the servers")
+			logged = true
+		}
+		select {
+		case a.fenced <- struct{}{}:
+		default: // the host is not connected; it calls Resume when it is
+		}
+	}
 }

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// fenceTable is apart from the filters, whose table is replaced when the agent starts.
+	// fenceTable is apart from the filters, so that it survives when their table is replaced.
 	fenceTable = tableName + "-fence"
 	// fencedSet has the MAC addresses of the silenced devices.
 	fencedSet = "fenced"
@@ -31,13 +31,20 @@ const (
 // loadFences replaces the rules of the fences. Silenced devices stay silent unless lift is set,
 // which is right only for fences that have just come from the servers.
 func (d *dataplane) loadFences(fences []fence, lift bool) error {
-	c, err := connect(d.host.ns)
-	if err != nil {
-		return err
-	}
 	if len(fences) == 0 {
-		return deleteTables(c, fenceTable)
+		return deleteTables(d.host.ns, fenceTable)
 	}
+	err := d.filters.commit(func(c *nftables.Conn) error {
+		addFences(c, fences, lift)
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("load the fences of external addresses: %w", err)
+	}
+	return nil
+}
+
+func addFences(c *nftables.Conn, fences []fence, lift bool) {
 	t := transaction{Conn: c, bridge: c.AddTable(&nftables.Table{Name: fenceTable, Family: nftables.TableFamilyBridge})}
 	t.FlushTable(t.bridge) // keeps the elements of sets
 	fenced := &nftables.Set{Table: t.bridge, Name: fencedSet, KeyType: nftables.TypeEtherAddr, Dynamic: true,
@@ -48,10 +55,17 @@ func (d *dataplane) loadFences(fences []fence, lift bool) error {
 	}
 	t.hook(t.bridge, "announcements", nftables.ChainHookPrerouting, -100, takeoverRules(fences)...)
 	t.hook(t.bridge, "silence", nftables.ChainHookForward, -10, silenceRules()...)
-	if err := d.filters.commit(c); err != nil {
-		return fmt.Errorf("load the fences of external addresses: %w", err)
+}
+
+// isFenced reports whether a device is silenced.
+func (d *dataplane) isFenced() bool {
+	c, err := connect(d.host.ns)
+	if err != nil {
+		return false
 	}
-	return nil
+	table := &nftables.Table{Name: fenceTable, Family: nftables.TableFamilyBridge}
+	elements, _ := c.GetSetElements(&nftables.Set{Table: table, Name: fencedSet}) // fails without fences
+	return len(elements) > 0
 }
 
 // takeoverRules returns the rules that add devices to fencedSet.

@@ -2,14 +2,11 @@ package network
 
 import (
 	"net/netip"
-	"os/exec"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kilonova-cloud/kilonova/client/network/nsthread"
-	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 )
 
@@ -64,21 +61,12 @@ func TestFence(t *testing.T) {
 }
 
 // awaitFence waits until another host has silenced the gateway, its transit device and the floating
-// IP. It lists all rules with nft, as an operator would.
+// IP.
 func (h *labHost) awaitFence(by *labHost) {
 	t := h.lab.t
-	if _, err := exec.LookPath("nft"); err != nil {
-		testtool.Missing(t, "nft is not installed")
-	}
 	eventually(t, func() bool {
 		require.NoError(t, by.agent.Check()) // announces again
-		var out []byte
-		err := nsthread.Inside(h.cfg.Namespace, func() (err error) {
-			out, err = exec.Command("nft", "list", "ruleset").CombinedOutput()
-			return err
-		})
-		require.NoError(t, err, "%s", out)
-		return strings.Count(string(out), " expires ") == 3
+		return strings.Count(listRules(t, h.cfg.Namespace), " expires ") == 3
 	}, "three devices are fenced")
 }
 

@@ -8,12 +8,10 @@ import (
 	"net/netip"
 	"reflect"
 	"slices"
-	"time"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/binaryutil"
 	"github.com/google/nftables/expr"
-	"github.com/mdlayher/netlink"
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
@@ -45,19 +43,11 @@ type filters struct {
 	mac    string             // of the host on physical networks, instead of those of routers
 	loaded *networks.HostView // whose rules the tables have; nil if unknown
 	zones  map[string]uint16
-	// generation is the kernel's count of nftables transactions, if all since the tables were
-	// replaced are the agent's own. 0 if it is unknown.
+	// generation is what the kernel's count of nftables transactions is, unless another program has
+	// made one since the last comparison.
 	generation uint32
 	freedZones []uint16 // of removed bridges, until reviewConnections has emptied them
 	hasCut     bool     // the last review found connections that the rules forbid
-}
-
-// connect returns a connection for one transaction in a network namespace.
-func connect(ns netns.NsHandle) (*nftables.Conn, error) {
-	return nftables.New(nftables.WithNetNSFd(int(ns)), nftables.WithSockOptions(func(c *netlink.Conn) error {
-		return errors.Join(c.SetWriteBuffer(64<<20), c.SetReadBuffer(64<<20),
-			c.SetDeadline(time.Now().Add(time.Minute)))
-	}))
 }
 
 // apply loads the rules of a plan, or removes the tables of a host without networks. old is as in
@@ -66,53 +56,58 @@ func (f *filters) apply(old, p *plan) error {
 	if len(p.segments) == 0 {
 		return f.remove()
 	}
-	var rules *ruleset
-	switch {
-	case old != nil && f.loaded != nil:
-		rules = &old.filters
-	case f.untouched():
-		rules = new(newRuleset(f.loaded))
-	}
 	var bridges []string
 	for i := range p.segments {
 		bridges = append(bridges, p.segments[i].bridge)
 	}
-	f.loaded = nil
-	if err := f.load(rules, &p.filters, bridges); err != nil {
-		return err
+	var err error
+	switch {
+	case old != nil && f.loaded != nil:
+		err = f.change(&old.filters, &p.filters, bridges)
+	case f.untouched():
+		err = f.change(new(newRuleset(f.loaded)), &p.filters, bridges)
+	default:
+		err = f.sync(&p.filters, bridges)
+	}
+	if err != nil {
+		f.loaded = nil
+		return fmt.Errorf("load filters: %w", err)
 	}
 	f.loaded = p.view
 	return nil
 }
 
-// load replaces what differs between two rulesets. If old is nil it replaces the tables, also in one
-// transaction, so no packet passes without filters.
-func (f *filters) load(old, r *ruleset, bridges []string) error {
-	c, err := connect(f.host)
-	if err != nil {
+// sync compares the rules with the kernel. If they differ, it replaces the tables in one transaction,
+// so no packet passes without filters.
+func (f *filters) sync(r *ruleset, bridges []string) (err error) {
+	if f.zones, err = f.readZones(); err != nil {
 		return err
 	}
-	t := transaction{Conn: c, bridge: &nftables.Table{Name: tableName, Family: nftables.TableFamilyBridge},
-		inet: &nftables.Table{Name: tableName, Family: nftables.TableFamilyINet}}
-	loadedZones := f.zones
-	if old == nil {
-		if f.zones, err = f.readZones(c); err != nil {
-			return err
-		}
-		old, loadedZones, f.generation = &ruleset{}, nil, generation(f.host)
+	f.setZones(chooseZones(f.zones, bridges))
+	f.generation, err = syncTables(f.host, func(c *nftables.Conn) error {
+		t := hostTransaction(c)
 		t.begin(f.mac)
-	} else if reflect.DeepEqual(old, r) && maps.Equal(f.zones, chooseZones(f.zones, bridges)) {
+		return errors.Join(t.addZones(nil, f.zones), t.change(&ruleset{}, r))
+	})
+	return err
+}
+
+// change replaces what differs between two rulesets.
+func (f *filters) change(old, r *ruleset, bridges []string) error {
+	oldZones := f.zones
+	f.setZones(chooseZones(f.zones, bridges))
+	if reflect.DeepEqual(old, r) && maps.Equal(oldZones, f.zones) {
 		return nil
 	}
-	zones := chooseZones(f.zones, bridges)
-	if err := errors.Join(t.addZones(loadedZones, zones), t.change(old, r)); err != nil {
-		return err
-	}
-	if err := f.commit(c); err != nil {
-		return fmt.Errorf("load filters: %w", err)
-	}
-	f.setZones(zones)
-	return nil
+	return f.commit(func(c *nftables.Conn) error {
+		t := hostTransaction(c)
+		return errors.Join(t.addZones(oldZones, f.zones), t.change(old, r))
+	})
+}
+
+func hostTransaction(c *nftables.Conn) *transaction {
+	return &transaction{Conn: c, bridge: &nftables.Table{Name: tableName, Family: nftables.TableFamilyBridge},
+		inet: &nftables.Table{Name: tableName, Family: nftables.TableFamilyINet}}
 }
 
 func (f *filters) setZones(zones map[string]uint16) {
@@ -125,9 +120,9 @@ func (f *filters) setZones(zones map[string]uint16) {
 }
 
 // commit sends a transaction in the host's namespace, and counts it as the agent's own.
-func (f *filters) commit(c *nftables.Conn) error {
-	err := c.Flush()
-	if err == nil && f.generation != 0 {
+func (f *filters) commit(build func(*nftables.Conn) error) error {
+	err := transact(f.host, build)
+	if err == nil {
 		f.generation++
 	}
 	return err
@@ -138,58 +133,19 @@ func (f *filters) untouched() bool {
 	return f.loaded != nil && f.generation != 0 && f.generation == generation(f.host)
 }
 
-// generation returns the number of changes of nftables in a network namespace; 0 if it is unknown.
-func generation(ns netns.NsHandle) uint32 {
-	c, err := netlink.Dial(unix.NETLINK_NETFILTER, &netlink.Config{NetNS: int(ns)})
-	if err != nil {
-		return 0
-	}
-	defer func() { _ = c.Close() }()
-	answers, err := c.Execute(netlink.Message{Data: make([]byte, 4), Header: netlink.Header{Flags: netlink.Request,
-		Type: unix.NFNL_SUBSYS_NFTABLES<<8 | unix.NFT_MSG_GETGEN}})
-	if err != nil || len(answers) == 0 || len(answers[0].Data) < 4 {
-		return 0
-	}
-	attributes, err := netlink.NewAttributeDecoder(answers[0].Data[4:])
-	if err != nil {
-		return 0
-	}
-	attributes.ByteOrder = binary.BigEndian
-	for attributes.Next() {
-		if attributes.Type() == unix.NFTA_GEN_ID {
-			return attributes.Uint32()
-		}
-	}
-	return 0
-}
-
 // remove deletes the tables.
 func (f *filters) remove() error {
-	c, err := connect(f.host)
-	if err != nil {
-		return err
-	}
 	f.loaded = nil
 	f.setZones(nil)
-	return deleteTables(c, tableName)
-}
-
-// deleteTables deletes the tables with a name, of all families.
-func deleteTables(c *nftables.Conn, name string) error {
-	tables, err := c.ListTables()
-	if err != nil {
-		return err
-	}
-	for _, t := range tables {
-		if t.Name == name {
-			c.DelTable(t)
-		}
-	}
-	return c.Flush()
+	return deleteTables(f.host, tableName)
 }
 
 // readZones returns the zones that are in use. Connections that exist belong to them.
-func (f *filters) readZones(c *nftables.Conn) (map[string]uint16, error) {
+func (f *filters) readZones() (map[string]uint16, error) {
+	c, err := connect(f.host)
+	if err != nil {
+		return nil, err
+	}
 	zones := map[string]uint16{}
 	tables, err := c.ListTablesOfFamily(nftables.TableFamilyINet)
 	if err != nil {

@@ -42,7 +42,7 @@ func (d *dataplane) makeNamespace(old, n *namespace) error {
 		}
 	}
 	if n.forwards && (old == nil || !reflect.DeepEqual(old.nat, n.nat)) {
-		if err := errors.Join(changeNAT(in.ns, &n.nat), cutTranslations(in.ns, &n.nat)); err != nil {
+		if err := errors.Join(d.changeNAT(in, n.name, &n.nat), cutTranslations(in.ns, &n.nat)); err != nil {
 			return err
 		}
 	}
@@ -203,6 +203,7 @@ func (d *dataplane) removeNamespaces(p *plan) error {
 			p.namespace(name) != nil {
 			continue
 		}
+		delete(d.translations, name)
 		errs = append(errs, removeNamespace(d.namespacePath(name)))
 	}
 	return errors.Join(errs...)

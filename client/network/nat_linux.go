@@ -65,37 +65,77 @@ func (n *nat) agrees(f *conntrack.Flow, floating netip.Addr) bool {
 	return inside(seenFrom) // to a floating IP from inside, with the router's own address
 }
 
-// statusDestinationNAT is the conntrack status of connections whose destination was translated.
-const statusDestinationNAT = 1 << 5
+// Bits in the conntrack status of translated connections.
+const (
+	statusSourceNAT      = 1 << 4
+	statusDestinationNAT = 1 << 5
+)
 
-// changeNAT replaces the translations in the namespace of a router, in one transaction. Connections
-// that exist keep theirs.
-func changeNAT(ns netns.NsHandle, n *nat) error {
-	c, err := connect(ns)
-	if err != nil {
-		return err
-	}
+// loadedNAT is what the namespace of a router has while nftables has this generation there.
+type loadedNAT struct {
+	nat
+	generation uint32
+}
+
+// changeNAT makes the translations in the namespace of a router those of n, in one transaction.
+// Connections keep theirs, see cutTranslations.
+func (d *dataplane) changeNAT(in *space, name string, n *nat) (err error) {
+	old, known := d.translations[name]
+	delete(d.translations, name)
 	if len(n.floating) == 0 && len(n.gateway) == 0 {
-		return deleteTables(c, tableName)
+		return deleteTables(in.ns, tableName)
 	}
-	t := transaction{Conn: c}
+	now := generation(in.ns)
+	switch {
+	case !known || old.generation != now || old.external != n.external || !slices.Equal(old.inside, n.inside) ||
+		!slices.Equal(old.gateway, n.gateway):
+		now, err = syncTables(in.ns, n.addTables)
+	case !maps.Equal(old.floating, n.floating):
+		now++
+		err = transact(in.ns, func(c *nftables.Conn) error {
+			return (&transaction{Conn: c}).changeFloating(old.floating, n.floating)
+		})
+	}
+	if err != nil {
+		return fmt.Errorf("load address translations: %w", err)
+	}
+	d.translations[name] = loadedNAT{*n, now}
+	return nil
+}
+
+// floatingMaps returns the maps from floating to fixed IPs, and back.
+func floatingMaps() (toFixed, toFloating *nftables.Set) {
 	table := &nftables.Table{Name: tableName, Family: nftables.TableFamilyIPv4}
-	t.replaceTable(table)
-	toFixed := &nftables.Set{Table: table, Name: "fixed", IsMap: true, KeyType: nftables.TypeIPAddr,
-		DataType: nftables.TypeIPAddr}
-	toFloating := &nftables.Set{Table: table, Name: "floating", IsMap: true, KeyType: nftables.TypeIPAddr,
-		DataType: nftables.TypeIPAddr}
-	var fixed, floating []nftables.SetElement
-	for _, a := range slices.SortedFunc(maps.Keys(n.floating), netip.Addr.Compare) {
-		fixed = append(fixed, nftables.SetElement{Key: a.AsSlice(), Val: n.floating[a].AsSlice()})
-		floating = append(floating, nftables.SetElement{Key: n.floating[a].AsSlice(), Val: a.AsSlice()})
+	addresses := func(name string) *nftables.Set {
+		return &nftables.Set{Table: table, Name: name, IsMap: true, KeyType: nftables.TypeIPAddr,
+			DataType: nftables.TypeIPAddr}
 	}
+	return addresses("fixed"), addresses("floating")
+}
+
+func (t *transaction) changeFloating(old, next map[netip.Addr]netip.Addr) error {
+	only := func(a, b map[netip.Addr]netip.Addr) (forth, back []nftables.SetElement) {
+		for floating, fixed := range a { // order-free
+			if b[floating] != fixed {
+				forth = append(forth, nftables.SetElement{Key: floating.AsSlice(), Val: fixed.AsSlice()})
+				back = append(back, nftables.SetElement{Key: fixed.AsSlice(), Val: floating.AsSlice()})
+			}
+		}
+		return forth, back
+	}
+	toFixed, toFloating := floatingMaps()
+	gone, goneBack := only(old, next)
+	added, addedBack := only(next, old)
+	return errors.Join(t.changeElements(toFixed, gone, added), t.changeElements(toFloating, goneBack, addedBack))
+}
+
+// addTables adds the tables of a router to a transaction.
+func (n *nat) addTables(c *nftables.Conn) error {
+	toFixed, toFloating := floatingMaps()
+	t, table := transaction{Conn: c}, toFixed.Table
+	t.replaceTable(table)
 	t.addSet(toFixed)
 	t.addSet(toFloating)
-	err = errors.Join(t.changeElements(toFixed, nil, fixed), t.changeElements(toFloating, nil, floating))
-	if err != nil {
-		return err
-	}
 	chain := func(name string, hook *nftables.ChainHook, priority *nftables.ChainPriority, rules [][]expr.Any) {
 		made := c.AddChain(&nftables.Chain{Name: name, Table: table, Type: nftables.ChainTypeNAT, Hooknum: hook,
 			Priority: priority})
@@ -107,10 +147,25 @@ func changeNAT(ns netns.NsHandle, n *nat) error {
 		[][]expr.Any{translate(16, toFixed.Name, expr.NATTypeDestNAT)})
 	chain("postrouting", nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource, n.sourceRules(toFloating.Name))
 	t.guardSources(n, toFixed)
-	if err := c.Flush(); err != nil {
-		return fmt.Errorf("load address translations: %w", err)
+	t.hook(table, "arrivals", nftables.ChainHookForward, 0, n.arrivalRules()...)
+	return t.changeFloating(nil, n.floating)
+}
+
+// arrivalRules returns the rules for packets from the external network. With SNAT, only translated
+// connections pass: a neighbour could otherwise route packets to private addresses. DHCP answers never
+// pass, because security groups always accept them.
+func (n *nat) arrivalRules() (rules [][]expr.Any) {
+	dhcp := match{protocol: protoUDP, sourcePort: 67, ports: &portRange{68, 68}}
+	translated := connectionHas(expr.CtKeySTATUS, statusSourceNAT|statusDestinationNAT)
+	for _, prefix := range []string{floatingPrefix, gatewayPrefix} {
+		from := deviceBegins(expr.MetaKeyIIFNAME, prefix)
+		rules = append(rules, slices.Concat(from, dhcp.transportExpressions(), then(expr.VerdictDrop)))
+		if prefix == floatingPrefix || n.external.IsValid() {
+			rules = append(rules, slices.Concat(from, translated, then(expr.VerdictAccept)),
+				slices.Concat(from, then(expr.VerdictDrop)))
+		}
 	}
-	return nil
+	return rules
 }
 
 // guardSources checks the source of packets that leave for the external network, after translation.
@@ -121,8 +176,7 @@ func changeNAT(ns netns.NsHandle, n *nat) error {
 // dropped, which hosts accept by their source.
 func (t *transaction) guardSources(n *nat, floating *nftables.Set) {
 	const afterTranslation = 200
-	pass := []expr.Any{&expr.Verdict{Kind: expr.VerdictAccept}}
-	refuse := []expr.Any{&expr.Verdict{Kind: expr.VerdictDrop}}
+	pass, refuse := then(expr.VerdictAccept), then(expr.VerdictDrop)
 	byGateway := deviceBegins(expr.MetaKeyOIFNAME, gatewayPrefix)
 	noTunnels := slices.Concat(byGateway, isVXLAN(), refuse)
 	rules := [][]expr.Any{slices.Concat([]expr.Any{load(expr.PayloadBaseNetworkHeader, 12, 4),
@@ -151,10 +205,7 @@ func (t *transaction) guardSources(n *nat, floating *nftables.Set) {
 func (n *nat) sourceRules(floating string) [][]expr.Any {
 	out := func(prefix string) []expr.Any { return deviceBegins(expr.MetaKeyOIFNAME, prefix) }
 	hairpin := func(p netip.Prefix) []expr.Any {
-		return slices.Concat([]expr.Any{&expr.Ct{Key: expr.CtKeySTATUS, Register: 1},
-			&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: native(statusDestinationNAT),
-				Xor: native(0)},
-			&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: native(0)}},
+		return slices.Concat(connectionHas(expr.CtKeySTATUS, statusDestinationNAT),
 			within(expr.PayloadBaseNetworkHeader, 12, p))
 	}
 	toFloating := translate(12, floating, expr.NATTypeSourceNAT)

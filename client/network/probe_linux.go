@@ -53,7 +53,7 @@ func probeAll(in *space, missing map[networks.NetworkType]string) error {
 			"to /etc/modules-load.d")
 	}
 	f := filters{host: in.ns}
-	if err := f.load(nil, &ruleset{}, []string{"knb"}); err != nil {
+	if err := f.sync(&ruleset{}, []string{"knb"}); err != nil {
 		return fmt.Errorf("the kernel cannot load the filters of security groups (it needs nftables for the "+
 			"families bridge and inet, and conntrack with zones and marks): %w", err)
 	}

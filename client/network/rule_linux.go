@@ -159,6 +159,15 @@ func within(header expr.PayloadBase, offset uint32, p netip.Prefix) []expr.Any {
 
 func native(v uint32) []byte { return binary.NativeEndian.AppendUint32(nil, v) }
 
+func then(verdict expr.VerdictKind) []expr.Any { return []expr.Any{&expr.Verdict{Kind: verdict}} }
+
+// connectionHas matches packets whose connection has one of the bits in its state or status.
+func connectionHas(key expr.CtKey, bits uint32) []expr.Any {
+	return []expr.Any{&expr.Ct{Key: key, Register: 1},
+		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: native(bits), Xor: native(0)},
+		&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: native(0)}}
+}
+
 // markIs compares some bits of the packet mark.
 func markIs(mask, value uint32) []expr.Any {
 	return []expr.Any{&expr.Meta{Key: expr.MetaKeyMARK, Register: 1},
@@ -219,11 +228,7 @@ func zoneOfBridge() []expr.Any {
 // stateRules store the state of the connection in the mark of packets that cross a bridge of the
 // agent.
 func stateRules() [][]expr.Any {
-	stateIs := func(bits uint32) []expr.Any {
-		return []expr.Any{&expr.Ct{Key: expr.CtKeySTATE, Register: 1},
-			&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: native(bits), Xor: native(0)},
-			&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: native(0)}}
-	}
+	stateIs := func(bits uint32) []expr.Any { return connectionHas(expr.CtKeySTATE, bits) }
 	cut := []expr.Any{&expr.Ct{Key: expr.CtKeyMARK, Register: 1},
 		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: native(connectionCut)}}
 	rule := func(condition []expr.Any, bit uint32) []expr.Any {

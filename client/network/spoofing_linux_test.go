@@ -232,3 +232,66 @@ func TestForgedSource(t *testing.T) {
 		})
 	}
 }
+
+// TestHostIsUnreachable sends IP packets to all MAC addresses that could lead to the host.
+func TestHostIsUnreachable(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 1)
+	h, n := l.hosts[0], l.network(networks.Network{}, "10.0.0.0/24")
+	a, b := l.port(h, n, nil), l.port(h, n, func(p *networks.Port) { p.NoSecurity = true })
+	l.apply()
+	secured, open := h.boot(a), h.boot(b)
+	secured.reaches(l, open.address)
+	var socket net.PacketConn
+	require.NoError(t, h.space.inside(func() (err error) {
+		socket, err = net.ListenPacket("udp4", ":999")
+		return err
+	}))
+	defer socket.Close()
+	targets := []string{"ff:ff:ff:ff:ff:ff"}
+	for i := range 16 {
+		targets = append(targets, fmt.Sprintf("01:80:c2:00:00:%02x", i))
+	}
+	devices, err := h.space.links()
+	require.NoError(t, err)
+	for _, device := range devices {
+		targets = append(targets, device.Attrs().HardwareAddr.String())
+	}
+	for _, g := range []*guest{secured, open} {
+		for _, mac := range targets {
+			g.send((&frame{mac, g.port.MAC, etherIPv4, datagram(g.address, h.tunnel, 1, 999, []byte(mac))}).bytes())
+		}
+	}
+	data := make([]byte, 100)
+	require.NoError(t, socket.SetDeadline(time.Now().Add(300*time.Millisecond)))
+	length, _, err := socket.ReadFrom(data)
+	require.Error(t, err, "the host received a packet for %s", data[:length])
+}
+
+// TestArrivals sends packets from the external network to a router with SNAT.
+func TestArrivals(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 1)
+	h, external, n := l.hosts[0], l.external(), l.network(networks.Network{}, "10.0.0.0/24")
+	router := l.router(external, n)
+	l.gatewayHost(router, h)
+	open := func(p *networks.Port) { p.NoSecurity = true }
+	a, b := l.port(h, n, open), l.port(h, external, open)
+	floating := l.floatingIP(external, a).Address
+	l.apply()
+	inside, outside := h.boot(a), h.boot(b)
+	for p := range networks.NetworkPorts(l.read(), external) {
+		if !p.ServesDevice() {
+			continue
+		}
+		arrives := func(to netip.Addr, port uint16) bool {
+			text := fmt.Append(nil, p.MAC, to, port)
+			outside.send((&frame{p.MAC, b.MAC, etherIPv4, datagram(outside.address, to, 67, port, text)}).bytes())
+			outside.reaches(l, floating) // by now the packet has arrived
+			return inside.received(func(f []byte) bool { return bytes.Contains(f, text) })
+		}
+		eventually(t, func() bool { return arrives(floating, 1) }, "to the floating IP")
+		require.False(t, arrives(inside.address, 2), "to the private address")
+		require.False(t, arrives(floating, 68), "a DHCP answer")
+	}
+}

@@ -65,6 +65,8 @@ func TestGuestData(t *testing.T) {
 	}
 	served := boot("served", "openstack", "10.2.0.11")
 	require.NotContains(t, served.run("page latest/meta_data.json"), "s3cret")
+	require.Contains(t, served.run("timeout 20 wget -qO- 'http://[fe80::a9fe:a9fe%eth0]/openstack'"), "latest")
+	checkSecondLease(s, served, "served")
 	drive := boot("drive", "config-drive", "10.2.0.12", "--config-drive", "true")
 	drive.run(hasPassword("drive-s3cret"))
 	drive.run("ping -c 1 -W 2 10.2.0.11")
@@ -91,6 +93,18 @@ func TestGuestData(t *testing.T) {
 	}
 	requireNoFileWith(t, filepath.Join(f.clients[0].state, "config-drives"), "-s3cret")
 	requireNoFileWith(t, filepath.Join(f.clients[0].state, "plugins"), "-s3cret")
+}
+
+// checkSecondLease plugs a third interface into a guest and configures it by DHCP. The default
+// route must stay on the first one.
+func checkSecondLease(s *stock, guest *shell, name string) {
+	s.t.Helper()
+	s.run("network", "create", "green")
+	s.run("subnet", "create", "--network", "green", "--subnet-range", "10.3.0.0/24", "green")
+	s.run("server", "add", "network", name, "green")
+	guest.run("udhcpc -n -q -i eth2")
+	require.Contains(s.t, guest.run("ip route"), "default via 10.3.0.1 dev eth2")
+	require.Contains(s.t, guest.run("ip route get 192.0.2.1"), "dev eth0")
 }
 
 func tempFile(t *testing.T, content string) string {

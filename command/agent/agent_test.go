@@ -27,3 +27,13 @@ func TestInterruptedStart(t *testing.T) {
 	require.Zero(t, Run(ctx, conf, nil, ui))
 	require.Empty(t, ui.ErrorWriter.String())
 }
+
+func TestBannerSaysHowToContinue(t *testing.T) {
+	t.Parallel()
+	ui := cli.NewMockUi()
+	a := &agent{ui: ui, config: &config.Config{DataDir: "data"}}
+	a.config.Client.Drivers = []string{"libvirt"}
+	a.sayReady("clouds.yaml")
+	require.Contains(t, ui.OutputWriter.String(), "make dev ARGS='-data-dir data'")
+	require.NotContains(t, ui.OutputWriter.String(), "%!")
+}

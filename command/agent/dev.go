@@ -83,10 +83,12 @@ func (a *agent) sayReady(clouds string) {
   export OS_CLIENT_CONFIG_FILE=%s OS_CLOUD=kilonova-admin
   openstack server create --flavor m1.tiny --image %s --wait hello
 
-Ctrl-C stops the agent; guests of a hypervisor keep running.`, a.httpURL(), a.config.Client.Drivers[0],
-		a.config.DataDir,
-		clouds,
-		guestImageName))
+Ctrl-C stops the agent; guests of a hypervisor keep running. To continue with this cloud:
+
+  make dev ARGS='-data-dir %[3]s'
+
+Without -data-dir, the next development agent is a new cloud and disconnects the guests of this one.`,
+		a.httpURL(), a.config.Client.Drivers[0], a.config.DataDir, clouds, guestImageName))
 }
 
 func (a *agent) fillDev(ctx context.Context) error {

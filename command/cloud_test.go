@@ -47,6 +47,7 @@ type cloud struct {
 	url    string
 	core   *coretest.Core
 	logger hclog.InterceptLogger
+	admin  *identities.IdentityUpsertRequest // set by login
 
 	mu   sync.Mutex
 	fail func(*instances.Operation) string // error of a host's step; nil for success
@@ -130,11 +131,23 @@ func (c *cloud) login() {
 		Now: now()})
 	require.NoError(c.t, err)
 	propose(c.t, identities.IdentityUpsert, c.core, request)
+	c.admin = request
 	for _, v := range openrcOf(api.Administrator{UserName: "admin", ProjectName: "admin", DomainName: "Default",
 		Password: "secret", AuthURL: c.url + "/identity/v3",
 		Region: "RegionOne"}, "") {
 		c.t.Setenv(v[0], v[1])
 	}
+}
+
+// switchProject creates a project and makes the administrator use it.
+func (c *cloud) switchProject(name string) {
+	c.t.Helper()
+	project, grant := c.admin.Projects[0], c.admin.Grants[0]
+	project.ID, project.Name = structs.ProjectID(name), name
+	grant.ProjectID = project.ID
+	propose(c.t, identities.IdentityUpsert, c.core, &identities.IdentityUpsertRequest{
+		Projects: []identities.Project{project}, Grants: []identities.Grant{grant}})
+	c.t.Setenv("OS_PROJECT_NAME", name)
 }
 
 // work completes the steps of operations until the test ends.

@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/netip"
+	"slices"
+	"strings"
 
-	"github.com/gophercloud/gophercloud/v2"
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/extensions/layer3/floatingips"
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/ports"
 )
@@ -57,26 +57,35 @@ func (n *networkClient) findFloatingIP(ctx context.Context, asked string) (*floa
 	return &found[0], nil
 }
 
-// attach points a floating IP at the first interface of an instance that can have it: its network
-// must have a router with a gateway to the network of the floating IP.
-func (n *networkClient) attach(ctx context.Context, floating *floatingips.FloatingIP,
-	instance string) (*floatingips.FloatingIP, error) {
-	interfaces, err := n.ports(ctx, ports.ListOpts{DeviceID: instance})
+// interfaceHelp describes the flag that selects a port for choosePort.
+const interfaceHelp = "For an instance with several interfaces: the name or id of the `NETWORK|PORT` to lead to"
+
+// choosePort returns the id of the only port of an instance that matches asked: the name or id of
+// the port or of its network. "" matches all ports.
+func (n *networkClient) choosePort(ctx context.Context, instance, asked string) (string, error) {
+	all, err := n.ports(ctx, ports.ListOpts{DeviceID: instance})
 	if err != nil {
-		return nil, err
+		return "", err
 	}
-	err = errors.New("the instance has no network interface (want one on a network that a router connects to the " +
-		"external network)")
-	for _, p := range interfaces {
-		var attached *floatingips.FloatingIP
-		attached, err = floatingips.Update(ctx, n.ServiceClient, floating.ID, floatingips.UpdateOpts{
-			PortID: &p.ID}).Extract()
-		if err == nil {
-			return attached, nil
-		}
-		if !gophercloud.ResponseCodeIs(err, http.StatusNotFound) { // 404: no router connects the networks
-			break
-		}
+	if len(all) == 0 {
+		return "", errors.New("the instance has no network interface (want one on a network that a router " +
+			"connects to the external network)")
 	}
-	return nil, friendly(err)
+	var found, choices []string
+	for _, p := range all {
+		network, err := n.findNetwork(ctx, p.NetworkID)
+		if err != nil {
+			return "", err
+		}
+		if slices.Contains([]string{"", p.ID, p.Name, network.ID, network.Name}, asked) {
+			found = append(found, p.ID)
+		}
+		choices = append(choices, fmt.Sprintf("  %s  %s  port %s", network.Name, joined(p.addresses()), p.ID))
+	}
+	if len(found) == 1 {
+		return found[0], nil
+	}
+	slices.Sort(choices)
+	return "", fmt.Errorf("the instance has %s (want -interface with the network or port of one of these):\n%s",
+		pick(len(found) == 0, fmt.Sprintf("no interface %q", asked), "several interfaces"), strings.Join(choices, "\n"))
 }

@@ -1,13 +1,19 @@
 package command
 
-import "context"
+import (
+	"context"
+	"flag"
+
+	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/extensions/layer3/floatingips"
+)
 
 func init() {
 	register(func() *definition {
+		c := &floatingIPAttach{}
 		return &definition{
 			name: "floating-ip attach", usage: "[options] ADDRESS|ID INSTANCE",
 			synopsis: "Lead a floating IP to an instance",
-			agent:    true, output: true, min: 2, max: 2, run: runFloatingIPAttach,
+			agent:    true, output: true, min: 2, max: 2, flags: c.flags, run: c.run,
 			prose: "Leads a floating IP to an instance, by name or id. If it leads to another one, it changes " +
 				"over. The " +
 				"instance needs an interface on a network with a router to the external network.",
@@ -15,12 +21,18 @@ func init() {
 	})
 }
 
-func runFloatingIPAttach(ctx context.Context, s *session, args []string) error {
-	c, err := s.connect(ctx)
+type floatingIPAttach struct{ via string }
+
+func (c *floatingIPAttach) flags(set *flag.FlagSet) {
+	set.StringVar(&c.via, "interface", "", interfaceHelp)
+}
+
+func (c *floatingIPAttach) run(ctx context.Context, s *session, args []string) error {
+	connection, err := s.connect(ctx)
 	if err != nil {
 		return err
 	}
-	n, err := c.network()
+	n, err := connection.network()
 	if err != nil {
 		return err
 	}
@@ -28,13 +40,18 @@ func runFloatingIPAttach(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	server, err := c.instance(ctx, args[1])
+	server, err := connection.instance(ctx, args[1])
 	if err != nil {
 		return err
 	}
-	attached, err := n.attach(ctx, floating, server.ID)
+	port, err := n.choosePort(ctx, server.ID, c.via)
 	if err != nil {
 		return err
+	}
+	attached, err := floatingips.Update(ctx, n.ServiceClient, floating.ID,
+		floatingips.UpdateOpts{PortID: &port}).Extract()
+	if err != nil {
+		return friendly(err)
 	}
 	return s.printFloatingIP(viewFloatingIP(attached, server.Name))
 }

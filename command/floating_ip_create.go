@@ -2,7 +2,6 @@ package command
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -24,14 +23,18 @@ func init() {
 	})
 }
 
-type floatingIPCreate struct{ network, instance string }
+type floatingIPCreate struct{ network, instance, via string }
 
 func (c *floatingIPCreate) flags(set *flag.FlagSet) {
 	set.StringVar(&c.network, "network", "", "Name or id of the external `NETWORK`. Default: the only one")
 	set.StringVar(&c.instance, "instance", "", "Attach it to this `INSTANCE`, by name or id")
+	set.StringVar(&c.via, "interface", "", interfaceHelp)
 }
 
 func (c *floatingIPCreate) run(ctx context.Context, s *session, _ []string) error {
+	if c.via != "" && c.instance == "" {
+		return usagef("-interface needs -instance")
+	}
 	connection, err := s.connect(ctx)
 	if err != nil {
 		return err
@@ -40,9 +43,12 @@ func (c *floatingIPCreate) run(ctx context.Context, s *session, _ []string) erro
 	if err != nil {
 		return err
 	}
-	server := &servers.Server{}
+	server, port := &servers.Server{}, ""
 	if c.instance != "" {
 		if server, err = connection.instance(ctx, c.instance); err != nil {
+			return err
+		}
+		if port, err = n.choosePort(ctx, server.ID, c.via); err != nil {
 			return err
 		}
 	}
@@ -51,18 +57,9 @@ func (c *floatingIPCreate) run(ctx context.Context, s *session, _ []string) erro
 		return err
 	}
 	made, err := floatingips.Create(ctx, n.ServiceClient, floatingips.CreateOpts{
-		FloatingNetworkID: external.ID}).Extract()
+		FloatingNetworkID: external.ID, PortID: port}).Extract()
 	if err != nil {
 		return friendly(err)
-	}
-	if c.instance != "" {
-		attached, err := n.attach(ctx, made, server.ID)
-		if err != nil {
-			// An interrupt has cancelled ctx, too.
-			return errors.Join(err, friendly(floatingips.Delete(context.WithoutCancel(ctx), n.ServiceClient,
-				made.ID).ExtractErr()))
-		}
-		made = attached
 	}
 	return s.printFloatingIP(viewFloatingIP(made, server.Name))
 }

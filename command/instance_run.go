@@ -2,11 +2,14 @@ package command
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"slices"
+	"strings"
 
 	"github.com/gophercloud/gophercloud/v2"
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/keypairs"
@@ -56,6 +59,11 @@ func (c *instanceRun) run(ctx context.Context, s *session, args []string) error 
 	if c.flavor == "" || c.image == "" {
 		return usagef("missing -flavor or -image; `kilonova flavor list` and `kilonova image list` list them")
 	}
+	for _, word := range []string{"none", "auto"} {
+		if len(c.networks) > 1 && slices.Contains(c.networks, word) {
+			return usagef("-network %s conflicts with another -network", word)
+		}
+	}
 	connection, err := s.connect(ctx)
 	if err != nil {
 		return err
@@ -69,6 +77,10 @@ func (c *instanceRun) run(ctx context.Context, s *session, args []string) error 
 		return err
 	}
 	created, err := servers.Create(ctx, compute, options, nil).Extract()
+	if gophercloud.ResponseCodeIs(err, http.StatusConflict) &&
+		strings.Contains(err.Error(), "Multiple possible networks") {
+		return errors.New("the project has several networks (want -network; `kilonova network list` lists them)")
+	}
 	if err != nil {
 		return friendly(err)
 	}

@@ -2,7 +2,10 @@ package command
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/gophercloud/gophercloud/v2"
 	"github.com/gophercloud/gophercloud/v2/openstack"
@@ -159,6 +162,14 @@ type portRecord struct {
 	ProjectID   string     `json:"project_id"`
 }
 
+func (p *portRecord) addresses() []string {
+	all := []string{}
+	for _, ip := range p.FixedIPs {
+		all = append(all, ip.IPAddress)
+	}
+	return all
+}
+
 func (n *networkClient) ports(ctx context.Context, options ports.ListOpts) ([]portRecord, error) {
 	pages, err := ports.List(n.ServiceClient, options).AllPages(ctx)
 	if err != nil {
@@ -168,13 +179,30 @@ func (n *networkClient) ports(ctx context.Context, options ports.ListOpts) ([]po
 	return all, ports.ExtractPortsInto(pages, &all)
 }
 
+// findPort returns the port with an id or name, or else the only one whose id begins with asked.
 func (n *networkClient) findPort(ctx context.Context, asked string) (*portRecord, error) {
-	return find("port", asked, "kilonova port list",
+	port, notFound := find("port", asked, "kilonova port list",
 		func(id string) (*portRecord, error) {
 			var found portRecord
 			return &found, ports.Get(ctx, n.ServiceClient, id).ExtractInto(&found)
 		},
 		func() ([]portRecord, error) { return n.ports(ctx, ports.ListOpts{Name: asked, ProjectID: n.project}) })
+	var missing missingError
+	if !errors.As(notFound, &missing) {
+		return port, notFound
+	}
+	all, err := n.ports(ctx, ports.ListOpts{})
+	if err != nil {
+		return nil, err
+	}
+	all = slices.DeleteFunc(all, func(p portRecord) bool { return !strings.HasPrefix(p.ID, asked) })
+	switch len(all) {
+	case 0:
+		return nil, notFound
+	case 1:
+		return &all[0], nil
+	}
+	return nil, fmt.Errorf("several ports have ids that begin with %q (want a longer part of the id)", asked)
 }
 
 func (n *networkClient) findRouter(ctx context.Context, asked string) (*routers.Router, error) {

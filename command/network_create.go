@@ -24,7 +24,7 @@ func init() {
 			prose: "Creates a network and a subnet for each -cidr. Instances get their addresses from it by DHCP, " +
 				"and by router advertisements with IPv6.\n\n" +
 				"With -router, instances reach the other networks of the router and the external network, and can " +
-				"have floating IPs. If anything fails, the command removes the network again.\n\n" +
+				"have floating IPs. If anything fails, the command removes what it has created.\n\n" +
 				"    kilonova network create -cidr 10.1.0.0/24 -router main web",
 		}
 	})
@@ -36,6 +36,8 @@ type networkCreate struct {
 	gateway, pool, router, physical string
 	vlan                            int
 	external, shared                bool
+
+	newRouter string // id of the router, if the command has created it
 }
 
 func (c *networkCreate) flags(set *flag.FlagSet) {
@@ -100,11 +102,36 @@ func (c *networkCreate) create(ctx context.Context, s *session, n *networkClient
 	view, err := c.fill(ctx, n, &made)
 	if err != nil {
 		// An interrupt has cancelled ctx, too.
-		return errors.Join(err, n.removeNetwork(context.WithoutCancel(ctx), made.ID))
+		return errors.Join(err, c.undo(context.WithoutCancel(ctx), n, made.ID))
 	}
+	c.warn(s)
 	return s.print(view, func(w io.Writer) {
 		_, _ = fmt.Fprintf(w, "%s  %s  %s\n", view.ID, view.Name, joined(view.prefixes()))
 	})
+}
+
+// undo removes the network, and the router if it is new.
+func (c *networkCreate) undo(ctx context.Context, n *networkClient, network string) error {
+	if err := n.removeNetwork(ctx, network); err != nil || c.newRouter == "" {
+		return err
+	}
+	return friendly(routers.Delete(ctx, n.ServiceClient, c.newRouter).ExtractErr())
+}
+
+// warn reports subnets that the Network API accepts but most guests cannot use.
+func (c *networkCreate) warn(s *session) {
+	for _, text := range c.prefixes {
+		prefix := netip.MustParsePrefix(text)
+		gateway, err := netip.ParseAddr(c.gateway)
+		if err == nil && !prefix.Contains(gateway) && !gateway.IsLinkLocalUnicast() {
+			s.notef("Warning: the gateway %s is outside %s, so instances may not reach other networks.",
+				gateway, prefix)
+		}
+		if prefix.Addr().Is6() && prefix.Bits() != 64 && !c.external {
+			s.notef("Warning: %s is not a /64, so instances cannot configure their addresses from router "+
+				"advertisements.", prefix)
+		}
+	}
 }
 
 // ToNetworkCreateMap returns the body of the request.
@@ -139,7 +166,7 @@ func (c *networkCreate) fill(ctx context.Context, n *networkClient, made *networ
 	if c.router == "" {
 		return &view, nil
 	}
-	return &view, n.connectRouter(ctx, c.router, &view)
+	return &view, c.connectRouter(ctx, n, &view)
 }
 
 func (c *networkCreate) subnet(network string, prefix netip.Prefix) subnets.CreateOpts {
@@ -164,11 +191,13 @@ func (c *networkCreate) subnet(network string, prefix netip.Prefix) subnets.Crea
 
 // connectRouter makes an external network the gateway of a router, and connects any other network
 // to the router. It creates the router if there is none with the name.
-func (n *networkClient) connectRouter(ctx context.Context, asked string, network *networkView) error {
-	router, err := n.findRouter(ctx, asked)
+func (c *networkCreate) connectRouter(ctx context.Context, n *networkClient, network *networkView) error {
+	router, err := n.findRouter(ctx, c.router)
 	var missing missingError
 	if errors.As(err, &missing) {
-		router, err = n.createRouter(ctx, asked, network)
+		if router, err = n.createRouter(ctx, c.router, network); err == nil {
+			c.newRouter = router.ID
+		}
 	} else if err == nil && network.External {
 		_, err = routers.Update(ctx, n.ServiceClient, router.ID, routers.UpdateOpts{
 			GatewayInfo: &routers.GatewayInfo{NetworkID: network.ID}}).Extract()

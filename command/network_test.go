@@ -81,7 +81,7 @@ func TestInstanceOnSeveralNetworks(t *testing.T) {
 	require.Regexp(t, `Addresses = blue=10\.2\.0\.\d+, red=10\.1\.0\.\d+\n`, do(t, "instance status one"))
 	require.Contains(t, refused(t, "instance run -flavor 1 -image disk -network green two"),
 		`no network with the id or name "green"`)
-	require.Contains(t, refused(t, "instance run -flavor 1 -image disk two"), "Multiple possible networks found")
+	require.Contains(t, refused(t, "instance run -flavor 1 -image disk two"), "-network")
 	require.Contains(t, refused(t, "security-group delete web"), "in use")
 }
 
@@ -92,6 +92,11 @@ func TestFailedNetworkIsRemoved(t *testing.T) {
 	do(t, "network create -cidr 10.1.0.0/24 -router main a")
 	require.Contains(t, refused(t, "network create -cidr 10.1.0.0/24 -router main b"), "overlap")
 	require.Equal(t, "a", do(t, "network list -t {{range.}}{{.name}}{{end}}"))
+
+	do(t, "network create -external -physical provider -cidr 192.0.2.0/24 outside")
+	before := do(t, "port list -all-projects")
+	require.Contains(t, refused(t, "network create -cidr 10.5.0.0/24 -cidr 192.0.2.0/24 -router new c"), "overlap")
+	require.Equal(t, before, do(t, "port list -all-projects"), "the gateway of the new router is gone")
 }
 
 func TestSecurityGroups(t *testing.T) {
@@ -104,7 +109,7 @@ func TestSecurityGroups(t *testing.T) {
 	require.Contains(t, do(t, "security-group allow -protocol icmp -from ::/0 web"), "ipv6-icmp from ::/0")
 	require.Contains(t, do(t, "security-group allow -from default web"), "all from group default")
 	require.Contains(t, refused(t, "security-group allow -from nobody web"), `no security group with the id or name`)
-	require.Contains(t, refused(t, "security-group allow -protocol tcp -port 22 web"), "already exists")
+	require.Contains(t, do(t, "security-group allow -protocol tcp -port 22 web"), "web already lets in tcp 22")
 	list := do(t, "security-group list")
 	require.Contains(t, list, "tcp 22 from 0.0.0.0/0")
 	require.Contains(t, list, "all from group default")
@@ -115,10 +120,12 @@ func TestSecurityGroups(t *testing.T) {
 func TestRuleWithAddressGroup(t *testing.T) {
 	c := newNetworkCloud(t)
 	web := structs.SecurityGroupID(do(t, "security-group create web -t {{.id}}"))
+	offices := networks.AddressGroup{ID: "a1"}
+	offices.Name = "offices"
 	propose(t, networks.AddressGroupCreate, c.core, &networks.AddressGroupCreateRequest{
-		Groups: []networks.AddressGroup{{ID: "offices"}}})
+		Groups: []networks.AddressGroup{offices}})
 	propose(t, networks.SecurityGroupRuleCreate, c.core, &networks.SecurityGroupRuleCreateRequest{
-		Rules: []networks.SecurityGroupRule{{ID: "r", GroupID: web, IPVersion: 4, RemoteAddressGroupID: "offices"}}})
+		Rules: []networks.SecurityGroupRule{{ID: "r", GroupID: web, IPVersion: 4, RemoteAddressGroupID: "a1"}}})
 	require.Contains(t, do(t, "security-group list"), "all from address group offices, IPv4")
 }
 
@@ -131,6 +138,7 @@ func TestPorts(t *testing.T) {
 	require.Contains(t, list, "router ")
 	id := do(t, "port list -instance one -t {{range.}}{{.id}}{{end}}")
 	require.Contains(t, do(t, "port status "+id), "simulated: the fake driver connects ports to nothing")
+	require.Contains(t, do(t, "port status "+id[:8]), id)
 
 	c.core.HostCalls.PortWiring = func(structs.HostID, structs.PortID) (*networks.PortWiring, error) {
 		return &networks.PortWiring{Known: true, Generation: 9, Device: "tap1", Bridge: "knb1", MTU: 1450}, nil
@@ -154,4 +162,58 @@ func TestHostNetworks(t *testing.T) {
 	status := do(t, "host status h1")
 	require.Contains(t, status, "Physical networks = provider\nLacks networks    = vlan: no module\n")
 	require.Contains(t, do(t, "host status h2"), "Lacks networks    = all: the host has no network agent\n")
+}
+
+func TestFloatingIPWithSeveralPorts(t *testing.T) {
+	newNetworkCloud(t)
+	do(t, "network create -external -physical provider -cidr 192.0.2.0/24 outside")
+	do(t, "network create -cidr 10.1.0.0/24 -router main red")
+	do(t, "network create -cidr 10.2.0.0/24 -router main blue")
+	do(t, "instance run -flavor 1 -image disk -network red -network blue one")
+	message := refused(t, "floating-ip create -instance one")
+	for _, want := range []string{"-interface", "red  10.1.0.", "blue  10.2.0."} {
+		require.Contains(t, message, want)
+	}
+	require.Equal(t, "[]", do(t, "floating-ip list -json"))
+
+	address := do(t, "floating-ip create -instance one -interface red -t {{.address}}")
+	port := do(t, "floating-ip list -t {{range.}}{{.port_id}}{{end}}")
+	attach := "floating-ip attach " + address + " one"
+	require.Contains(t, refused(t, attach), port)
+	require.Contains(t, refused(t, attach+" -interface green"), `no interface "green"`)
+	require.Contains(t, do(t, attach+" -interface blue"), "(10.2.0.")
+	require.Contains(t, do(t, attach+" -interface "+port), "(10.1.0.")
+}
+
+func TestAllowFindsRuleWithoutPrefix(t *testing.T) {
+	c := newNetworkCloud(t)
+	web := structs.SecurityGroupID(do(t, "security-group create web -t {{.id}}"))
+	propose(t, networks.SecurityGroupRuleCreate, c.core, &networks.SecurityGroupRuleCreateRequest{
+		Rules: []networks.SecurityGroupRule{{ID: "r", GroupID: web, IPVersion: 4, Protocol: "tcp"},
+			{ID: "replies", GroupID: web, IPVersion: 4, Protocol: "icmp", PortMin: new(0)}}})
+	require.Equal(t, "r", do(t, "security-group allow -protocol tcp web -t {{.id}}"))
+	for _, other := range []string{"-from ::/0", "-from 10.0.0.0/8", "-from web", "-port 22", "-protocol icmp"} {
+		require.NotContains(t, do(t, "security-group allow -protocol tcp web "+other), "already")
+	}
+}
+
+func TestPortsOfAnotherProject(t *testing.T) {
+	c := newNetworkCloud(t)
+	do(t, "network create -cidr 10.1.0.0/24 web")
+	id := do(t, "instance run -flavor 1 -image disk one -t {{.id}}")
+	c.switchProject("other")
+	require.Regexp(t, ` web .* one `, do(t, "port list -instance "+id))
+}
+
+func TestNetworkMistakes(t *testing.T) {
+	newNetworkCloud(t)
+	for line, want := range map[string]string{
+		"instance run -flavor 1 -image disk -network none -network web x": "-network none conflicts",
+		"floating-ip create -interface web":                               "-interface needs -instance",
+		"network create -cidr 10.3.0.0/24 -gateway 10.9.0.1 a":            "Warning: the gateway 10.9.0.1 is outside",
+		"network create -cidr fd00:3::/80 b":                              "Warning: fd00:3::/80 is not a /64",
+	} {
+		require.Contains(t, run(t, strings.Fields(line)...).err, want)
+	}
+	require.Empty(t, run(t, "network", "create", "-cidr", "fd00:4::/64", "c").err)
 }

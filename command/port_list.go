@@ -81,6 +81,9 @@ func (c *portList) run(ctx context.Context, s *session, _ []string) error {
 			return err
 		}
 		options = ports.ListOpts{DeviceID: server.ID}
+		if server.TenantID != n.project { // the names are in that project
+			c.allProjects, n.project = true, ""
+		}
 	}
 	views, err := connection.viewPorts(ctx, n, options, c.allProjects)
 	if err != nil {
@@ -117,11 +120,8 @@ func (c *connection) viewPorts(ctx context.Context, n *networkClient, options po
 	for i, p := range all {
 		views[i] = portView{ID: p.ID, Name: p.Name, Status: p.Status, NetworkID: p.NetworkID,
 			Network: names[p.NetworkID],
-			MAC:     p.MAC, Addresses: []string{}, DeviceOwner: p.DeviceOwner, DeviceID: p.DeviceID,
+			MAC:     p.MAC, Addresses: p.addresses(), DeviceOwner: p.DeviceOwner, DeviceID: p.DeviceID,
 			Instance: instances[p.DeviceID], Host: p.Host, ProjectID: p.ProjectID}
-		for _, ip := range p.FixedIPs {
-			views[i].Addresses = append(views[i].Addresses, ip.IPAddress)
-		}
 	}
 	return views, nil
 }

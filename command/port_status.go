@@ -14,7 +14,7 @@ func init() {
 			name: "port status", usage: "[options] ID|NAME", synopsis: "Show how a port is connected, or why not",
 			agent: true, output: true, min: 1, max: 1, run: runPortStatus,
 			prose: "Asks the host of a port how it has connected the port. If the port does not work, says why and " +
-				"what to do. For administrators.",
+				"what to do. The beginning of the id is enough if it is unique. For administrators.",
 		}
 	})
 }

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/extensions/security/groups"
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/extensions/security/rules"
 )
 
@@ -20,7 +22,7 @@ func init() {
 			synopsis: "Let traffic in to the instances of a group",
 			agent:    true, output: true, min: 1, max: 1, flags: c.flags, run: c.run,
 			prose: "Adds a rule for incoming traffic to a security group. It applies at once, also to running " +
-				"instances.\n\n" +
+				"instances. If the group has the rule already, nothing changes.\n\n" +
 				"    kilonova security-group allow -protocol tcp -port 22 default\n" +
 				"    kilonova security-group allow -protocol tcp -port 5432 -from web database",
 		}
@@ -90,14 +92,48 @@ func (c *securityGroupAllow) allow(ctx context.Context, s *session, n *networkCl
 		}
 		options.RemoteGroupID, names[senders.ID] = senders.ID, senders.Name
 	}
-	made, err := rules.Create(ctx, n.ServiceClient, options).Extract()
+	rule, err := n.equalRule(ctx, &options)
 	if err != nil {
-		return friendly(err)
+		return err
 	}
-	view := viewSecurityGroupRule(made)
+	verb := "already lets in"
+	if rule == nil {
+		if rule, err = rules.Create(ctx, n.ServiceClient, options).Extract(); err != nil {
+			return friendly(err)
+		}
+		verb = "lets in"
+	}
+	view := viewSecurityGroupRule(rule)
 	return s.print(view, func(w io.Writer) {
-		_, _ = fmt.Fprintf(w, "%s  %s lets in %s\n", view.ID, group.Name, view.text(names))
+		_, _ = fmt.Fprintf(w, "%s  %s %s %s\n", view.ID, group.Name, verb, view.text(names))
 	})
+}
+
+// equalRule returns the rule that has the same effect as the options, or nil. A rule without a
+// prefix equals one with the prefix of all addresses.
+func (n *networkClient) equalRule(ctx context.Context, o *rules.CreateOpts) (*rules.SecGroupRule, error) {
+	answer := groups.Get(ctx, n.ServiceClient, o.SecGroupID)
+	group, err := answer.Extract()
+	if err != nil {
+		return nil, friendly(err)
+	}
+	var raw struct { // SecGroupRule has 0 both for ICMP type 0 and for all types
+		Rules []map[string]any `json:"security_group_rules"`
+	}
+	if err := answer.ExtractIntoStructPtr(&raw, "security_group"); err != nil {
+		return nil, err
+	}
+	anywhere := pick(o.EtherType == rules.EtherType4, "0.0.0.0/0", "::/0")
+	for i, r := range group.Rules {
+		sameTraffic := r.Direction == string(o.Direction) && r.EtherType == string(o.EtherType) &&
+			r.Protocol == string(o.Protocol) && r.PortRangeMin == o.PortRangeMin && r.PortRangeMax == o.PortRangeMax
+		sameSenders := r.RemoteGroupID == o.RemoteGroupID && r.RemoteAddressGroupID == "" &&
+			cmp.Or(r.RemoteIPPrefix, anywhere) == cmp.Or(o.RemoteIPPrefix, anywhere)
+		if sameTraffic && sameSenders && raw.Rules[i]["port_range_min"] != 0.0 {
+			return &r, nil
+		}
+	}
+	return nil, nil
 }
 
 // parsePrefix accepts a single address, too.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/extensions/security/addressgroups"
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/extensions/security/groups"
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/extensions/security/rules"
 )
@@ -78,7 +79,7 @@ func (r *securityGroupRuleView) text(names map[string]string) string {
 		from = "group " + cmp.Or(names[r.Group], r.Group) + ", " + r.IPVersion
 	}
 	if r.AddressGroup != "" {
-		from = "address group " + r.AddressGroup + ", " + r.IPVersion
+		from = "address group " + cmp.Or(names[r.AddressGroup], r.AddressGroup) + ", " + r.IPVersion
 	}
 	if from == "" {
 		from = "any " + r.IPVersion
@@ -104,12 +105,25 @@ func (c *securityGroupList) run(ctx context.Context, s *session, n *networkClien
 	views := make([]securityGroupView, len(all))
 	for i := range all {
 		views[i], names[all[i].ID] = viewSecurityGroup(&all[i]), all[i].Name
+		n.nameAddressGroups(ctx, all[i].Rules, names)
 	}
 	rows := [][]string{{"ID", "Name", "Lets in"}}
 	for i := range views {
 		rows = append(rows, views[i].rows(names)...)
 	}
 	return s.print(views, func(w io.Writer) { table(w, rows) })
+}
+
+// nameAddressGroups adds the address groups of rules to names. A group that cannot be read, such as
+// one of another project, is shown by its id.
+func (n *networkClient) nameAddressGroups(ctx context.Context, all []rules.SecGroupRule, names map[string]string) {
+	for _, r := range all {
+		if id := r.RemoteAddressGroupID; id != "" && names[id] == "" {
+			if group, err := addressgroups.Get(ctx, n.ServiceClient, id).Extract(); err == nil {
+				names[id] = group.Name
+			}
+		}
+	}
 }
 
 // rows returns the lines of a group in the table: one for each rule for incoming traffic.

@@ -5,8 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/netip"
 	"os/exec"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -98,13 +98,12 @@ func BenchmarkFirstPacket(b *testing.B) {
 			awaitHosts := l.follow(feed, all)
 			awaitHosts()
 			receiver := all[1].boot(target)
-			receiver.reaches(l, netip.MustParseAddr("10.0.0.1")) // its bridge port needs up to a second
+			var times []time.Duration
 			for b.Loop() {
+				before := b.Elapsed()
 				p := addPort(all[0])
 				awaitHosts()
-				b.StopTimer() // opening the tap is a part of the guest's start
 				tap := openTap(all[0], all[0].space, networks.DeviceName(p.ID))
-				b.StartTimer()
 				data := datagram(p.FixedIPs[0].Address, receiver.address, 1, 1, []byte(p.ID))
 				for !receiver.received(func(f []byte) bool { return bytes.Contains(f, []byte(p.ID)) }) {
 					_, err := tap.Write((&frame{target.MAC, p.MAC, etherIPv4, data}).bytes())
@@ -112,12 +111,16 @@ func BenchmarkFirstPacket(b *testing.B) {
 					<-time.After(100 * time.Microsecond)
 				}
 				b.StopTimer()
+				times = append(times, b.Elapsed()-before)
 				require.NoError(b, tap.Close())
 				propose(l, networks.PortDelete, &networks.PortDeleteRequest{ID: p.ID})
 				awaitHosts()
 				<-time.After(50 * time.Millisecond) // the feed pauses after each change
 				b.StartTimer()
 			}
+			slices.Sort(times)
+			b.ReportMetric(times[len(times)/2].Seconds()*1000, "median-ms")
+			b.ReportMetric(times[len(times)-1].Seconds()*1000, "max-ms")
 		})
 	}
 }

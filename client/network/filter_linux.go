@@ -31,6 +31,7 @@ const (
 	ingressMap = "ingress"
 	gatewaySet = "gateways" // see ruleset.gateways
 	routerSet  = "routers"  // see ruleset.routers
+	tapSet     = "taps"     // in the inet table
 	zonesMap   = "zones"    // in the inet table: from a bridge to its conntrack zone
 )
 
@@ -221,7 +222,7 @@ func (t *transaction) begin(mac string) {
 	for _, name := range []string{localMap, sourceMap, egressMap, ingressMap} {
 		t.addSet(t.verdicts(name))
 	}
-	for _, set := range []*nftables.Set{t.addresses(gatewaySet), t.addresses(routerSet), t.zones()} {
+	for _, set := range []*nftables.Set{t.addresses(gatewaySet), t.addresses(routerSet), t.zones(), t.taps()} {
 		t.addSet(set)
 	}
 	t.hook(t.bridge, "prerouting", nftables.ChainHookPrerouting, -200, lookupDevice(expr.MetaKeyIIFNAME, sourceMap))
@@ -233,7 +234,8 @@ func (t *transaction) begin(mac string) {
 		append(deviceBegins(expr.MetaKeyIIFNAME, "kn"), &expr.Verdict{Kind: expr.VerdictDrop}))
 	t.hook(t.bridge, "postrouting", nftables.ChainHookPostrouting, 300, setMark(^uint32(markBits), 0),
 		hideRouter(uplinkPrefix, mac), hideRouter(vlanPrefix, mac))
-	t.hook(t.inet, "zone", nftables.ChainHookPrerouting, -300, zoneOfBridge())
+	t.hook(t.inet, "zone", nftables.ChainHookPrerouting, -300,
+		append([][]expr.Any{zoneOfBridge()}, strayRules()...)...)
 	t.hook(t.inet, "state", nftables.ChainHookPrerouting, -150, stateRules()...)
 	t.guardTunnels()
 }
@@ -270,6 +272,11 @@ func changeKeys[T comparable](t *transaction, set *nftables.Set, old, next []T, 
 	return t.changeElements(set, elements(without(old, next)), elements(without(next, old)))
 }
 
+func (t *transaction) taps() *nftables.Set {
+	return &nftables.Set{Table: t.inet, Name: tapSet, KeyType: nftables.TypeIFName,
+		KeyByteOrder: binaryutil.NativeEndian}
+}
+
 func (t *transaction) zones() *nftables.Set {
 	zone := nftables.TypeInteger
 	zone.Bytes = 2
@@ -302,6 +309,7 @@ func (t *transaction) change(old, r *ruleset) error {
 	err := errors.Join(t.changeVerdicts(localMap, old.local, r.local),
 		t.changeVerdicts(sourceMap, old.source, r.source), t.changeVerdicts(egressMap, old.egress, r.egress),
 		t.changeVerdicts(ingressMap, old.ingress, r.ingress), t.changeTunnels(old, r),
+		changeKeys(t, t.taps(), slices.Collect(maps.Keys(old.local)), slices.Collect(maps.Keys(r.local)), deviceKey),
 		changeKeys(t, t.addresses(gatewaySet), old.gateways, r.gateways, macBytes),
 		changeKeys(t, t.addresses(routerSet), old.routers, r.routers, macBytes))
 	var gone []string

@@ -172,7 +172,7 @@ func syncAddresses(in *space, l netlink.Link, plan *link) error {
 	}
 	for _, p := range want {
 		a := &netlink.Addr{IPNet: ipNet(p), Flags: unix.IFA_F_NODAD}
-		if plan.noRoute && !p.Addr().IsLinkLocalUnicast() {
+		if plan.table != 0 && !p.Addr().IsLinkLocalUnicast() {
 			a.Flags |= unix.IFA_F_NOPREFIXROUTE
 		}
 		if err := in.AddrAdd(l, a); err != nil {

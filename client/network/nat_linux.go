@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
+	"reflect"
 	"slices"
 
 	"github.com/google/nftables"
@@ -86,9 +87,10 @@ func (d *dataplane) changeNAT(in *space, name string, n *nat) (err error) {
 		return deleteTables(in.ns, tableName)
 	}
 	now := generation(in.ns)
+	rest := old.nat
+	rest.floating = n.floating
 	switch {
-	case !known || old.generation != now || old.external != n.external || !slices.Equal(old.inside, n.inside) ||
-		!slices.Equal(old.gateway, n.gateway):
+	case !known || old.generation != now || !reflect.DeepEqual(&rest, n):
 		now, err = syncTables(in.ns, n.addTables)
 	case !maps.Equal(old.floating, n.floating):
 		now++
@@ -146,56 +148,8 @@ func (n *nat) addTables(c *nftables.Conn) error {
 	chain("prerouting", nftables.ChainHookPrerouting, nftables.ChainPriorityNATDest,
 		[][]expr.Any{translate(16, toFixed.Name, expr.NATTypeDestNAT)})
 	chain("postrouting", nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource, n.sourceRules(toFloating.Name))
-	t.guardSources(n, toFixed)
-	t.hook(table, "arrivals", nftables.ChainHookForward, 0, n.arrivalRules()...)
+	t.guardRouter(n, toFixed)
 	return t.changeFloating(nil, n.floating)
-}
-
-// arrivalRules returns the rules for packets from the external network. With SNAT, only translated
-// connections pass: a neighbour could otherwise route packets to private addresses. DHCP answers never
-// pass, because security groups always accept them.
-func (n *nat) arrivalRules() (rules [][]expr.Any) {
-	dhcp := match{protocol: protoUDP, sourcePort: 67, ports: &portRange{68, 68}}
-	translated := connectionHas(expr.CtKeySTATUS, statusSourceNAT|statusDestinationNAT)
-	for _, prefix := range []string{floatingPrefix, gatewayPrefix} {
-		from := deviceBegins(expr.MetaKeyIIFNAME, prefix)
-		rules = append(rules, slices.Concat(from, dhcp.transportExpressions(), then(expr.VerdictDrop)))
-		if prefix == floatingPrefix || n.external.IsValid() {
-			rules = append(rules, slices.Concat(from, translated, then(expr.VerdictAccept)),
-				slices.Concat(from, then(expr.VerdictDrop)))
-		}
-	}
-	return rules
-}
-
-// guardSources checks the source of packets that leave for the external network, after translation.
-// The kernel translates neither invalid packets nor replies, and an instance without port security
-// can make any packet look like a reply. floating has the floating IPs as its keys.
-//
-// Without SNAT, and with IPv6, a project chooses its source addresses. Then only VXLAN packets are
-// dropped, which hosts accept by their source.
-func (t *transaction) guardSources(n *nat, floating *nftables.Set) {
-	const afterTranslation = 200
-	pass, refuse := then(expr.VerdictAccept), then(expr.VerdictDrop)
-	byGateway := deviceBegins(expr.MetaKeyOIFNAME, gatewayPrefix)
-	noTunnels := slices.Concat(byGateway, isVXLAN(), refuse)
-	rules := [][]expr.Any{slices.Concat([]expr.Any{load(expr.PayloadBaseNetworkHeader, 12, 4),
-		&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: floating.Name}}, pass)}
-	for _, own := range n.gateway {
-		if own.Addr().Is4() {
-			rules = append(rules, slices.Concat(equal(expr.PayloadBaseNetworkHeader, 12, own.Addr().AsSlice()), pass))
-		}
-	}
-	rules = append(rules, slices.Concat(deviceBegins(expr.MetaKeyOIFNAME, floatingPrefix), refuse), noTunnels)
-	if n.external.IsValid() {
-		rules = append(rules, slices.Concat(byGateway, refuse))
-	}
-	t.hook(floating.Table, "sources", nftables.ChainHookPostrouting, afterTranslation, rules...)
-	if hasIPv6() {
-		table := &nftables.Table{Name: tableName, Family: nftables.TableFamilyIPv6}
-		t.replaceTable(table)
-		t.hook(table, "sources", nftables.ChainHookPostrouting, afterTranslation, noTunnels)
-	}
 }
 
 // sourceRules returns the translations of source addresses: to the floating IP of the sender if it

@@ -27,7 +27,7 @@ type link struct {
 	mtu        int
 	addresses  []netip.Prefix
 	neighbours map[netip.Addr]string // MAC addresses that are known without asking
-	noRoute    bool                  // leaves the routes of the addresses to namespace.routes
+	table      int                   // has the routes of an external link; 0 for other links
 	announce   bool                  // tells switches regularly where the MAC address is
 	generation uint64                // of external addresses, see fence; 0 for others
 }

@@ -1,6 +1,7 @@
 package network
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"net"
 	"net/netip"
@@ -29,7 +30,9 @@ type nat struct {
 	// external replaces the source address of other packets that leave by the gateway. Invalid
 	// keeps it.
 	external netip.Addr
-	inside   []netip.Prefix // subnets of the router
+	snat     bool           // the router translates sources, on this host or another
+	inside   []netip.Prefix // IPv4 subnets of the router
+	inside6  []netip.Prefix
 	gateway  []netip.Prefix // addresses of the gateway, if it is on this host
 }
 
@@ -74,6 +77,7 @@ func (b *planner) addRouter(r *networks.HostRouter) {
 		}
 	}
 	if r.External != nil && len(space.links) > 0 {
+		space.nat.snat = r.External.SNAT
 		b.addExternal(&space, r)
 		b.addFloatingIPs(&space, r)
 	}
@@ -94,6 +98,8 @@ func (b *planner) addInterface(space *namespace, i *networks.RouterInterface) {
 		s.neighbours[a.Addr()] = i.MAC
 		if a.Addr().Is4() {
 			space.nat.inside = append(space.nat.inside, a.Masked())
+		} else {
+			space.nat.inside6 = append(space.nat.inside6, a.Masked())
 		}
 	}
 	s.neighbours[linkLocal(i.MAC)] = i.MAC
@@ -234,7 +240,7 @@ func (b *planner) addGateway(space *namespace, r *networks.HostRouter) {
 	e := r.External
 	s := b.segments[e.NetworkID]
 	l := link{device: deviceName(gatewayPrefix, e.PortID), bridge: s.bridge, mac: e.MAC, mtu: s.mtu,
-		addresses: withLinkLocal(e.Addresses, e.MAC), noRoute: true, generation: e.Generation}
+		addresses: withLinkLocal(e.Addresses, e.MAC), table: externalTable, generation: e.Generation}
 	s.forwarding[e.MAC] = hop{device: l.device}
 	space.nat.gateway = e.Addresses
 	for _, a := range e.Addresses {
@@ -271,10 +277,10 @@ func (b *planner) addFloatingIPs(space *namespace, r *networks.HostRouter) {
 	}
 	space.nat.floating = map[netip.Addr]netip.Addr{}
 	for _, f := range r.FloatingIPs {
-		l := link{device: deviceName(floatingPrefix, f.ID), bridge: s.bridge, mac: f.MAC, mtu: s.mtu,
-			addresses: []netip.Prefix{host(f.Address)}, noRoute: true, generation: f.Generation}
-		b.addFence(s, f.Address, f.Generation, f.MAC)
 		table := tableOf(f.ID)
+		l := link{device: deviceName(floatingPrefix, f.ID), bridge: s.bridge, mac: f.MAC, mtu: s.mtu,
+			addresses: []netip.Prefix{host(f.Address)}, table: table, generation: f.Generation}
+		b.addFence(s, f.Address, f.Generation, f.MAC)
 		s.forwarding[f.MAC] = hop{device: l.device}
 		space.links = append(space.links, l)
 		space.routes = append(space.routes, externalRoutes(s.network, r.External, l.device, table)...)
@@ -289,7 +295,7 @@ func (b *planner) addFloatingIPs(space *namespace, r *networks.HostRouter) {
 }
 
 // addExtraRoutes adds the routes that users gave to the router. Those with a next hop on the
-// external network work on the gateway host, to which the other hosts send such packets.
+// external network go into the tables of the gateway and of each floating IP.
 func (b *planner) addExtraRoutes(space *namespace, r *networks.HostRouter) {
 	// A second route to a destination would replace the first one, or that of a connected subnet.
 	routed := map[netip.Prefix]bool{}
@@ -305,19 +311,23 @@ func (b *planner) addExtraRoutes(space *namespace, r *networks.HostRouter) {
 		}
 		routed[to] = true
 		for _, l := range space.links {
-			table := mainTable
-			if l.noRoute {
-				table = externalTable
+			if !l.leadsTo(extra.NextHop, r) {
+				continue
 			}
-			if slices.ContainsFunc(l.addresses, func(p netip.Prefix) bool {
-				return p.Bits() < p.Addr().BitLen() && p.Masked().Contains(extra.NextHop)
-			}) {
-				space.routes = slices.DeleteFunc(space.routes, func(o route) bool {
-					return o.destination == to && o.table == table // the default route of the external subnet
-				})
-				space.routes = append(space.routes, route{to, extra.NextHop, l.device, table})
-				break
-			}
+			table := cmp.Or(l.table, mainTable)
+			space.routes = slices.DeleteFunc(space.routes, func(o route) bool {
+				return o.destination == to && o.table == table // the default route of the external subnet
+			})
+			space.routes = append(space.routes, route{to, extra.NextHop, l.device, table})
 		}
 	}
+}
+
+// leadsTo reports whether a next hop is on the network of a router's link.
+func (l *link) leadsTo(hop netip.Addr, r *networks.HostRouter) bool {
+	subnets := l.addresses
+	if l.table != 0 && hop.Is4() {
+		subnets = r.External.Addresses // a floating IP has no subnet of its own
+	}
+	return slices.ContainsFunc(subnets, func(p netip.Prefix) bool { return p.Contains(hop) })
 }

@@ -1,6 +1,7 @@
 package network
 
 import (
+	"bytes"
 	"errors"
 	"net"
 	"net/netip"
@@ -298,6 +299,12 @@ func TestExternalIPv6(t *testing.T) {
 		g.reaches(l, address)
 		w.reaches(l, g.port.FixedIPs[1].Address)
 	}
+
+	forged := netip.MustParseAddr("2001:db8:1::999")
+	(&guest{lab: l, space: w.space}).addAddress(host(forged))
+	w.misses(l, b.FixedIPs[1].Address) // the kernel chooses the source that is closest to the target
+	require.False(t, two.received(func(f []byte) bool { return bytes.Contains(f, forged.AsSlice()) }),
+		"a packet from outside has a source in the router's own subnet")
 }
 
 // TestPathMTU sends datagrams from the world that are too large for the instance's network. The
@@ -332,5 +339,32 @@ func TestPathMTU(t *testing.T) {
 			return errors.Is(err, unix.EMSGSIZE)
 		}, "the sender learns the MTU")
 		require.NoError(t, c.Close())
+	}
+}
+
+// TestRoutedFloatingIPs uses instances with floating IPs behind a router without SNAT, which has an
+// extra route over the external network.
+func TestRoutedFloatingIPs(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 2)
+	external, n := l.external(), l.network(networks.Network{}, "10.0.0.0/24")
+	id := l.router(external, n)
+	l.gatewayHost(id, l.hosts[0])
+	open := func(p *networks.Port) { p.NoSecurity = true }
+	neighbour, behind := l.port(l.hosts[0], external, open), netip.MustParseAddr("198.51.100.7")
+	r := *networks.GetRouter(l.read(), id)
+	r.NoSNAT, r.Routes = true, []networks.Route{{Destination: host(behind), NextHop: neighbour.FixedIPs[0].Address}}
+	propose(l, networks.RouterUpdate, &networks.RouterUpdateRequest{RouterSpec: networks.RouterSpec{Router: r}})
+	l.apply()
+	outside := l.hosts[0].boot(neighbour)
+	outside.addAddress(host(behind))
+	for _, h := range l.hosts {
+		p := l.port(h, n, open)
+		l.floatingIP(external, p)
+		l.apply()
+		g := h.boot(p)
+		g.reaches(l, behind)
+		outside.route(g.address, networks.GatewayPort(l.read(), id).FixedIPs[0].Address)
+		outside.reaches(l, g.address)
 	}
 }

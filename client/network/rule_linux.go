@@ -225,6 +225,20 @@ func zoneOfBridge() []expr.Any {
 		&expr.Ct{Key: expr.CtKeyZONE, Register: 1, SourceRegister: true}}
 }
 
+// strayRules drop IP packets that reach the host from a port of a bridge, and not from the bridge.
+// That happens when another program removes the bridge, and with it the filters of its ports.
+func strayRules() [][]expr.Any {
+	from := &expr.Meta{Key: expr.MetaKeyIIFNAME, Register: 1}
+	pass, refuse := &expr.Verdict{Kind: expr.VerdictAccept}, &expr.Verdict{Kind: expr.VerdictDrop}
+	rules := [][]expr.Any{append(deviceBegins(expr.MetaKeyIIFNAME, bridgePrefix), pass),
+		{from, &expr.Lookup{SourceRegister: 1, SetName: tapSet}, refuse},
+		{from, &expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: []byte("kn")}, pass}}
+	for _, prefix := range without(devicePrefixes, []string{bridgePrefix}) {
+		rules = append(rules, append(deviceBegins(expr.MetaKeyIIFNAME, prefix), refuse))
+	}
+	return rules
+}
+
 // stateRules store the state of the connection in the mark of packets that cross a bridge of the
 // agent.
 func stateRules() [][]expr.Any {

@@ -257,11 +257,17 @@ func TestHostIsUnreachable(t *testing.T) {
 	for _, device := range devices {
 		targets = append(targets, device.Attrs().HardwareAddr.String())
 	}
-	for _, g := range []*guest{secured, open} {
-		for _, mac := range targets {
-			g.send((&frame{mac, g.port.MAC, etherIPv4, datagram(g.address, h.tunnel, 1, 999, []byte(mac))}).bytes())
+	sendAll := func() {
+		for _, g := range []*guest{secured, open} {
+			for _, mac := range targets {
+				data := datagram(g.address, h.tunnel, 1, 999, []byte(mac))
+				g.send((&frame{mac, g.port.MAC, etherIPv4, data}).bytes())
+			}
 		}
 	}
+	sendAll()
+	require.NoError(t, h.space.LinkDel(devices[deviceName(bridgePrefix, n)]))
+	sendAll()
 	data := make([]byte, 100)
 	require.NoError(t, socket.SetDeadline(time.Now().Add(300*time.Millisecond)))
 	length, _, err := socket.ReadFrom(data)
@@ -284,14 +290,17 @@ func TestArrivals(t *testing.T) {
 		if !p.ServesDevice() {
 			continue
 		}
+		from := outside.address
 		arrives := func(to netip.Addr, port uint16) bool {
 			text := fmt.Append(nil, p.MAC, to, port)
-			outside.send((&frame{p.MAC, b.MAC, etherIPv4, datagram(outside.address, to, 67, port, text)}).bytes())
+			outside.send((&frame{p.MAC, b.MAC, etherIPv4, datagram(from, to, 67, port, text)}).bytes())
 			outside.reaches(l, floating) // by now the packet has arrived
 			return inside.received(func(f []byte) bool { return bytes.Contains(f, text) })
 		}
 		eventually(t, func() bool { return arrives(floating, 1) }, "to the floating IP")
 		require.False(t, arrives(inside.address, 2), "to the private address")
 		require.False(t, arrives(floating, 68), "a DHCP answer")
+		from = netip.MustParseAddr("10.0.0.200")
+		require.False(t, arrives(floating, 3), "from a private address")
 	}
 }

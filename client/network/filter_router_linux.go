@@ -1,0 +1,77 @@
+package network
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/expr"
+)
+
+// guardRouter filters the packets between a router and its external network. floating is a map of the
+// router's IPv4 table that has the floating IPs as its keys.
+func (t *transaction) guardRouter(n *nat, floating *nftables.Set) {
+	const afterTranslation = 200
+	t.hook(floating.Table, "arrivals", nftables.ChainHookForward, 0, n.arrivalRules()...)
+	t.hook(floating.Table, "departures", nftables.ChainHookPostrouting, afterTranslation,
+		n.departureRules(floating)...)
+	if !hasIPv6() {
+		return
+	}
+	table := &nftables.Table{Name: tableName, Family: nftables.TableFamilyIPv6}
+	t.replaceTable(table)
+	t.hook(table, "arrivals", nftables.ChainHookForward, 0, dropSources(gatewayPrefix, 8, n.inside6)...)
+	t.hook(table, "departures", nftables.ChainHookPostrouting, afterTranslation,
+		slices.Concat(deviceBegins(expr.MetaKeyOIFNAME, gatewayPrefix), isVXLAN(), then(expr.VerdictDrop)))
+}
+
+// dropSources drops packets that arrive at a kind of device with a source in one of the router's own
+// subnets. Security groups would take them for packets of their members.
+func dropSources(device string, offset uint32, subnets []netip.Prefix) (rules [][]expr.Any) {
+	for _, p := range subnets {
+		rules = append(rules, slices.Concat(deviceBegins(expr.MetaKeyIIFNAME, device),
+			within(expr.PayloadBaseNetworkHeader, offset, p), then(expr.VerdictDrop)))
+	}
+	return rules
+}
+
+// arrivalRules returns the rules for IPv4 packets from the external network. With SNAT, only
+// translated connections pass: a neighbour could otherwise route packets to private addresses.
+func (n *nat) arrivalRules() [][]expr.Any {
+	rules, devices := dropSources(gatewayPrefix, 12, n.inside), []string{floatingPrefix}
+	if n.snat { // without it, instances reach floating IPs on other hosts with their own addresses
+		rules, devices = append(rules, dropSources(floatingPrefix, 12, n.inside)...), append(devices, gatewayPrefix)
+	}
+	translated := connectionHas(expr.CtKeySTATUS, statusSourceNAT|statusDestinationNAT)
+	for _, device := range devices {
+		from := deviceBegins(expr.MetaKeyIIFNAME, device)
+		rules = append(rules, slices.Concat(from, translated, then(expr.VerdictAccept)),
+			slices.Concat(from, then(expr.VerdictDrop)))
+	}
+	return rules
+}
+
+// departureRules checks IPv4 packets after their translation. DHCP answers never pass, because security
+// groups always accept them.
+//
+// With SNAT, only the router's own addresses may leave for the external network. The kernel translates
+// neither invalid packets nor replies, and an instance can make any packet look like a reply. Without
+// SNAT a project chooses its source addresses. Then only VXLAN packets are dropped, which hosts accept
+// by their source.
+func (n *nat) departureRules(floating *nftables.Set) [][]expr.Any {
+	pass, refuse := then(expr.VerdictAccept), then(expr.VerdictDrop)
+	dhcp := match{protocol: protoUDP, sourcePort: 67, ports: &portRange{68, 68}}
+	fromFloating := []expr.Any{load(expr.PayloadBaseNetworkHeader, 12, 4),
+		&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: floating.Name}}
+	rules := [][]expr.Any{slices.Concat(dhcp.transportExpressions(), refuse), slices.Concat(fromFloating, pass)}
+	for _, own := range n.gateway {
+		if own.Addr().Is4() {
+			rules = append(rules, slices.Concat(equal(expr.PayloadBaseNetworkHeader, 12, own.Addr().AsSlice()), pass))
+		}
+	}
+	if !n.snat {
+		refuse = slices.Concat(isVXLAN(), refuse)
+	}
+	return append(rules, slices.Concat(deviceBegins(expr.MetaKeyOIFNAME, floatingPrefix), refuse),
+		slices.Concat(deviceBegins(expr.MetaKeyOIFNAME, gatewayPrefix), refuse))
+}

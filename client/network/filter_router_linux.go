@@ -20,7 +20,8 @@ func (t *transaction) guardRouter(n *nat, floating *nftables.Set) {
 	}
 	table := &nftables.Table{Name: tableName, Family: nftables.TableFamilyIPv6}
 	t.replaceTable(table)
-	t.hook(table, "arrivals", nftables.ChainHookForward, 0, dropSources(gatewayPrefix, 8, n.inside6)...)
+	t.hook(table, "arrivals", nftables.ChainHookForward, 0, slices.Concat(dropSources(gatewayPrefix, 8, n.inside6),
+		dropSources(floatingPrefix, 8, []netip.Prefix{everyIPv6}))...) // floating IPs are IPv4 only
 	t.hook(table, "departures", nftables.ChainHookPostrouting, afterTranslation,
 		slices.Concat(deviceBegins(expr.MetaKeyOIFNAME, gatewayPrefix), isVXLAN(), then(expr.VerdictDrop)))
 }

@@ -278,7 +278,7 @@ func TestHostIsUnreachable(t *testing.T) {
 func TestArrivals(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 1)
-	h, external, n := l.hosts[0], l.external(), l.network(networks.Network{}, "10.0.0.0/24")
+	h, external, n := l.hosts[0], l.external(), l.network(networks.Network{}, "10.0.0.0/24", "fd00::/64")
 	router := l.router(external, n)
 	l.gatewayHost(router, h)
 	open := func(p *networks.Port) { p.NoSecurity = true }
@@ -293,7 +293,11 @@ func TestArrivals(t *testing.T) {
 		from := outside.address
 		arrives := func(to netip.Addr, port uint16) bool {
 			text := fmt.Append(nil, p.MAC, to, port)
-			outside.send((&frame{p.MAC, b.MAC, etherIPv4, datagram(from, to, 67, port, text)}).bytes())
+			f := frame{p.MAC, b.MAC, etherIPv4, datagram(from, to, 67, port, text)}
+			if to.Is6() {
+				f.kind = etherIPv6
+			}
+			outside.send(f.bytes())
 			outside.reaches(l, floating) // by now the packet has arrived
 			return inside.received(func(f []byte) bool { return bytes.Contains(f, text) })
 		}
@@ -302,5 +306,7 @@ func TestArrivals(t *testing.T) {
 		require.False(t, arrives(floating, 68), "a DHCP answer")
 		from = netip.MustParseAddr("10.0.0.200")
 		require.False(t, arrives(floating, 3), "from a private address")
+		from = netip.MustParseAddr("fd00::200")
+		require.False(t, arrives(a.FixedIPs[1].Address, 4), "from an IPv6 address of the subnet")
 	}
 }

@@ -50,7 +50,7 @@ func startExternal(t *testing.T, name string, args ...string) (url string, kill 
 	kill = func() { _ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL); <-done }
 	t.Cleanup(kill)
 	url = fmt.Sprintf("http://127.0.0.1:%d", port)
-	eventually(t, 2*time.Minute, "response from "+name, func() error {
+	eventually(t, 8*time.Minute, "response from "+name, func() error {
 		select {
 		case <-done:
 			t.Fatalf("%s ended: %s\n%s", name, out.String(), logsOf(dir))

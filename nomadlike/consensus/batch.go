@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -14,6 +15,8 @@ const (
 	// maxQueued is the number of commands that may wait at the leader. The leader refuses more at
 	// once, which is better for callers than a timeout.
 	maxQueued = 4096
+	// maxQueuedBytes limits their total size.
+	maxQueuedBytes = 64 << 20
 	// maxItems is the maximum number of commands in one log entry.
 	maxItems = 512
 	// inFlight is the number of log entries that may be on their way through Raft. With two, Raft
@@ -45,6 +48,8 @@ type batcher struct {
 	slots   chan struct{}
 	stopped chan struct{}
 	idle    chan struct{}
+
+	queuedBytes atomic.Int64
 }
 
 func newBatcher(r *raft.Raft) *batcher {
@@ -87,11 +92,7 @@ func (n *Node) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64, 
 				"of the newest one", typ)
 	}
 	p := &proposal{fsm.Item{Type: typ, Body: body}, make(chan proposed, 1)}
-	select {
-	case n.batch.queue <- p:
-	case <-n.batch.stopped:
-		return 0, nil, structs.Errorf(structs.KindUnavailable, "this server is shutting down")
-	default:
+	if !n.batch.enqueue(p) {
 		return 0, nil, structs.Errorf(structs.KindUnavailable,
 			"the leader is overloaded, nothing was changed: try again")
 	}
@@ -108,6 +109,20 @@ func (n *Node) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64, 
 		return 0, nil, structs.Errorf(structs.KindUnavailable,
 			"this server is shutting down; the change may still be applied")
 	}
+}
+
+// enqueue adds a proposal to the queue, and returns false if the queue is full.
+func (b *batcher) enqueue(p *proposal) bool {
+	size := int64(len(p.item.Body))
+	if b.queuedBytes.Add(size) <= maxQueuedBytes {
+		select {
+		case b.queue <- p:
+			return true
+		default:
+		}
+	}
+	b.queuedBytes.Add(-size)
+	return false
 }
 
 func (b *batcher) run() {
@@ -158,6 +173,7 @@ func (b *batcher) send(batch []*proposal) {
 	items := make([]fsm.Item, len(batch))
 	for i, p := range batch {
 		items[i] = p.item
+		b.queuedBytes.Add(-int64(len(p.item.Body)))
 	}
 	f := b.raft.Apply(fsm.EncodeEntry(items), applyTimeout)
 	go func() {

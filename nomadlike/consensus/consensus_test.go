@@ -209,6 +209,21 @@ func TestUnknownTypesAreRefused(t *testing.T) {
 	require.NoError(t, n.Barrier(10*time.Second))
 }
 
+func TestQueueIsBoundedInBytes(t *testing.T) {
+	t.Parallel()
+	b := &batcher{queue: make(chan *proposal, maxQueued)}
+	large := &proposal{item: fsm.Item{Body: make([]byte, fsm.MaxEntryBytes)}}
+	for b.enqueue(large) {
+	}
+	require.Len(t, b.queue, maxQueuedBytes/fsm.MaxEntryBytes)
+
+	n := alone(t, config("a", listen(t)))
+	defer shut(t, n)
+	_, err := flavor(t.Context(), n, "x")
+	require.NoError(t, err)
+	require.Zero(t, n.batch.queuedBytes.Load(), "a command that left the queue frees its room")
+}
+
 // brokenDisk refuses writes while full is set.
 type brokenDisk struct {
 	raft.LogStore

@@ -10,6 +10,7 @@ package rpc
 import (
 	"bufio"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 
@@ -22,8 +23,12 @@ const (
 	byteRPC  byte = 0x02
 )
 
-// maxFrame is the maximum length of a frame in bytes, which the reader allocates at once.
-const maxFrame = 64 << 20
+const (
+	// maxFrame is the maximum length of a frame in bytes.
+	maxFrame = 64 << 20
+	// firstPart is how much of a frame the reader allocates before the bytes have arrived.
+	firstPart = 64 << 10
+)
 
 // callHeader is the first frame of a call.
 type callHeader struct {
@@ -83,7 +88,13 @@ func readBytes(r *bufio.Reader) ([]byte, error) {
 	if n > maxFrame {
 		return nil, fmt.Errorf("rpc: frame too large: %d bytes (want at most %d)", n, maxFrame)
 	}
-	b := make([]byte, n)
-	_, err = io.ReadFull(r, b)
+	var b []byte
+	for have := 0; have < int(n) && err == nil; have = len(b) {
+		b = append(b, make([]byte, min(int(n)-have, max(firstPart, 4*have)))...)
+		_, err = io.ReadFull(r, b[have:])
+	}
+	if errors.Is(err, io.EOF) {
+		err = io.ErrUnexpectedEOF
+	}
 	return b, err
 }

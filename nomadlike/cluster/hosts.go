@@ -27,7 +27,12 @@ type leases struct {
 	// clock goes evenly whatever is done to the computer's: setting that must end no lease. It is
 	// of use in this process only.
 	clock func() structs.Time
+	// checked is when ended ran last. No lease ends before graceEnd.
+	checked, graceEnd structs.Time
 }
+
+// shortestPause is the time between two checks of the leases from which the server counts as paused.
+const shortestPause = 2 * time.Second
 
 func (l *leases) init(ttl time.Duration) {
 	began := time.Now()
@@ -40,7 +45,7 @@ func (l *leases) init(ttl time.Duration) {
 // renewed it a moment ago.
 func (s *Server) startLeases(parent context.Context) (func(), error) {
 	s.leases.mu.Lock()
-	s.leases.table = lease.New(s.leases.ttl)
+	s.leases.table, s.leases.checked = lease.New(s.leases.ttl), s.leases.clock()
 	s.leases.mu.Unlock()
 	for h := range instances.Hosts(s.store.Snapshot()) { // what is committed after this moment leaseCommitted sees
 		s.leases.cover(h)
@@ -87,22 +92,38 @@ func (l *leases) cover(h *instances.Host) {
 
 // ended adds to pending the hosts whose lease has ended, takes out those that have one again, and
 // returns for how long nothing more ends.
-func (l *leases) ended(pending []instances.HostStatusChange) ([]instances.HostStatusChange, time.Duration) {
+//
+// After a pause of this server, heartbeats wait in its sockets, or their senders have given up. So no
+// lease ends until the hosts have had the time for one more beat.
+func (l *leases) ended(pending []instances.HostStatusChange,
+	beat time.Duration) ([]instances.HostStatusChange, time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, e := range l.table.Expire(l.clock()) {
+	at := l.clock()
+	if at.Sub(l.checked) > shortestPause {
+		l.graceEnd = at.Add(beat + shortestPause)
+	}
+	if l.checked = at; at < l.graceEnd {
+		return l.withoutLease(pending), l.graceEnd.Sub(at)
+	}
+	for _, e := range l.table.Expire(at) {
 		pending = append(pending, instances.HostStatusChange{
 			HostID: e.HostID, Epoch: e.Epoch, Status: instances.HostDown,
 			Reason: "its client did not renew its lease for " + l.ttl.String()})
 	}
-	pending = slices.DeleteFunc(pending, func(c instances.HostStatusChange) bool {
-		_, again := l.table.Epoch(c.HostID)
-		return again
-	})
+	pending = l.withoutLease(pending)
 	if next := l.table.Next(); next != 0 {
 		return pending, max(next.Sub(l.clock()), time.Millisecond)
 	}
 	return pending, time.Minute
+}
+
+// withoutLease removes the hosts that have a lease again. The caller holds mu.
+func (l *leases) withoutLease(pending []instances.HostStatusChange) []instances.HostStatusChange {
+	return slices.DeleteFunc(pending, func(c instances.HostStatusChange) bool {
+		_, again := l.table.Epoch(c.HostID)
+		return again
+	})
 }
 
 // changed makes the watcher look again.
@@ -119,8 +140,9 @@ func (l *leases) changed() {
 func (s *Server) watchLeases(ctx context.Context) {
 	var pending []instances.HostStatusChange
 	var wait time.Duration
+	beat := time.Duration(s.beatMS()) * time.Millisecond
 	for {
-		pending, wait = s.leases.ended(pending)
+		pending, wait = s.leases.ended(pending, beat)
 		if len(pending) > 0 {
 			if _, err := commands.HostStatus.Propose(ctx, asLeader{s}, &instances.HostStatusRequest{
 				Changes: pending, Now: now()}); err == nil {
@@ -132,7 +154,7 @@ func (s *Server) watchLeases(ctx context.Context) {
 			}
 			wait = 100 * time.Millisecond
 		}
-		t := time.NewTimer(wait)
+		t := time.NewTimer(min(wait, shortestPause/4))
 		select {
 		case <-t.C:
 		case <-s.leases.wake:
@@ -217,6 +239,10 @@ func (s *Server) hostHeartbeat(ctx context.Context,
 			return rpc.Call[instances.HostHeartbeatResponse](ctx, s.pool, addr, "Host.Heartbeat", req)
 		}
 		return nil, structs.Errorf(structs.KindUnavailable, "there is no leader to renew the lease with now")
+	}
+	// A deposed leader must not confirm a lease that the new one lets end.
+	if _, err := s.readIndex(ctx); err != nil {
+		return nil, s.noLeader(err)
 	}
 	resp := &instances.HostHeartbeatResponse{LeaseTTLMS: s.leases.ttl.Milliseconds(), BeatMS: s.beatMS()}
 	r := s.store.Snapshot()

@@ -171,18 +171,18 @@ func TestRegistrationCancelsLeaseEnd(t *testing.T) {
 	h := &instances.Host{ID: "h", Epoch: 1, Status: instances.HostUp}
 	l.cover(h)
 	l.cover(&instances.Host{ID: "dead", Epoch: 1, Status: instances.HostUp})
-	pending, _ := l.ended(nil)
+	pending, _ := l.ended(nil, 0)
 	require.Empty(t, pending)
 	at += structs.Time(time.Second)
-	pending, _ = l.ended(pending)
+	pending, _ = l.ended(pending, 0)
 	require.Len(t, pending, 2)
 	l.cover(h) // its registration is committed while the proposal fails
-	pending, wait := l.ended(pending)
+	pending, wait := l.ended(pending, 0)
 	require.Len(t, pending, 1)
 	require.Equal(t, structs.HostID("dead"), pending[0].HostID)
 	require.Equal(t, time.Second, wait)
 	l.cover(&instances.Host{ID: "dead", Epoch: 1, Status: instances.HostDown})
-	pending, _ = l.ended(pending)
+	pending, _ = l.ended(pending, 0)
 	require.Len(t, pending, 1, "a host that is down must not get a lease")
 }
 
@@ -336,4 +336,40 @@ func TestReportWithoutHostIsRefused(t *testing.T) {
 	_, err = commands.OperationReport.Propose(ctx, asLeader{l.Server}, report)
 	require.NoError(t, err)
 	require.True(t, instances.GetInstance(l.Stale(), ids[0]).Deleted(), "the leader's own report counts")
+}
+
+// After a pause of the leader, hosts have the time for one heartbeat before their lease ends.
+func TestPauseEndsNoLease(t *testing.T) {
+	t.Parallel()
+	const beat = 10 * time.Second
+	var l leases
+	l.init(3 * beat)
+	at := structs.Time(1)
+	l.clock, l.table = func() structs.Time { return at }, lease.New(l.ttl)
+	l.cover(&instances.Host{ID: "alive", Epoch: 1, Status: instances.HostUp})
+	l.cover(&instances.Host{ID: "dead", Epoch: 1, Status: instances.HostUp})
+	run := func(d time.Duration) (down []instances.HostStatusChange) {
+		for end := at.Add(d); at < end; at = at.Add(time.Second) {
+			down, _ = l.ended(down, beat)
+		}
+		return down
+	}
+	at = at.Add(time.Hour)
+	require.Empty(t, run(beat))
+	_, renewed := l.table.Renew("alive", 1, at)
+	require.True(t, renewed)
+	down := run(beat)
+	require.Len(t, down, 1)
+	require.EqualValues(t, "dead", down[0].HostID)
+}
+
+// A leader that is cut off renews no lease, even before it notices.
+func TestCutOffLeaderRenewsNoLease(t *testing.T) {
+	t.Parallel()
+	o := options{net: newFaultNet(t), memory: true}
+	c := newClusterWith(t, 3, o)
+	l := c.leader()
+	o.net.isolate(c, l, refused, refused)
+	_, err := l.hostHeartbeat(testContext(t), &instances.HostHeartbeatRequest{})
+	require.True(t, structs.IsKind(err, structs.KindUnavailable), "%v", err)
 }

@@ -122,7 +122,7 @@ func newNode(cfg Config, st stores) (*Node, error) {
 	}
 	go n.transport.relay(n.raft, st.logs)
 	n.batch = newBatcher(n.raft)
-	n.verify = newVerifier(n.raft)
+	n.verify = newVerifier((&termCheck{n.raft, n.transport, rc.LocalID, map[raft.Server]chan struct{}{}}).majority)
 	return n, nil
 }
 

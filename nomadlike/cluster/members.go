@@ -2,8 +2,10 @@ package cluster
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
-	"strings"
+	"sync"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
@@ -13,70 +15,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
-
-// bootstrapLoop founds a new cluster as soon as the expected number of servers have found each
-// other by gossip. All of them use the same list of peers, sorted by id. The loop ends when this
-// server belongs to a cluster.
-func (s *Server) bootstrapLoop(ctx context.Context) {
-	if s.node.HasState() {
-		return
-	}
-	t := time.NewTicker(100 * time.Millisecond)
-	defer t.Stop()
-	for {
-		if peers, err := s.node.Peers(); err == nil && len(peers) > 0 {
-			s.announceState()
-			return
-		}
-		if peers, ok := s.foundingPeers(); ok {
-			if err := s.node.Bootstrap(peers); err != nil {
-				s.logger.Error("cannot bootstrap the cluster", "error", err)
-			} else {
-				s.logger.Info("new cluster bootstrapped", "servers", len(peers))
-			}
-		}
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-// announceState marks this server in gossip as a member of a cluster. Otherwise, servers that have
-// lost their disks could found a new cluster with it, and this empty majority would overwrite its
-// state.
-func (s *Server) announceState() {
-	t := s.gossip.Tags()
-	t.Bootstrap = true
-	if err := s.gossip.SetTags(t); err != nil {
-		s.logger.Warn("cannot announce the cluster membership of this server", "error", err)
-	}
-}
-
-// foundingPeers returns the peers of a new cluster, or false if there are not enough servers yet.
-// It also returns false if one of them already belongs to a cluster, whose leader will add this
-// server.
-func (s *Server) foundingPeers() ([]consensus.Peer, bool) {
-	switch s.cfg.BootstrapExpect {
-	case 0:
-		return nil, false
-	case 1:
-		return []consensus.Peer{{ID: s.cfg.ID, Addr: s.cfg.Advertise, Voter: true}}, true
-	}
-	var peers []consensus.Peer
-	for _, m := range s.gossip.Servers() {
-		if m.Tags.Region != s.cfg.Region {
-			continue
-		}
-		if m.Tags.Bootstrap || m.Tags.Expect != s.cfg.BootstrapExpect {
-			return nil, false
-		}
-		peers = append(peers, consensus.Peer{ID: structs.ServerID(m.Tags.ID), Addr: m.Tags.RPCAddr, Voter: true})
-	}
-	slices.SortFunc(peers, func(a, b consensus.Peer) int { return strings.Compare(string(a.ID), string(b.ID)) })
-	return peers, len(peers) == s.cfg.BootstrapExpect
-}
 
 // membersChanged handles changes in gossip. It does nothing on servers that are not the leader.
 func (s *Server) membersChanged(changed []gossip.Member) {
@@ -114,91 +52,79 @@ func (s *Server) suspectHosts(ctx context.Context, addrs []string) {
 	}
 }
 
-// reconcileMembers adds new servers from gossip to Raft's configuration and updates changed
-// addresses.
+// reconcileMembers adds new servers from gossip to Raft's configuration, without a vote, and updates
+// changed addresses. Every agent can gossip, so a server counts only if it answers at its address.
 //
 // A failed or stopped server remains a peer, because most servers return, for example after an
 // upgrade. If they were removed one by one, the last one would be the only server with the state. A
 // server is removed only if a new one has its address, because it has then been replaced, and Raft
 // does not allow two servers with the same address.
 func (s *Server) reconcileMembers(ctx context.Context) error {
-	s.peersMu.Lock()
-	defer s.peersMu.Unlock()
 	peers, err := s.node.Peers()
 	if err != nil {
 		return err
 	}
-	for _, m := range soleAtAddress(s.gossip.Servers(), func(addr string) (string, error) {
-		return s.identify(ctx, addr)
-	}) {
-		if m.Tags.Region != s.cfg.Region || m.Tags.ID == string(s.cfg.ID) {
-			continue
-		}
-		if err := s.removePredecessor(peers, m); err != nil {
-			return err
-		}
-		id := structs.ServerID(m.Tags.ID)
-		i := slices.IndexFunc(peers, func(p consensus.Peer) bool { return p.ID == id })
-		if i < 0 || peers[i].Addr != m.Tags.RPCAddr {
-			s.logger.Info("adding a server to Raft", "server_id", id, "addr", m.Tags.RPCAddr)
-			if err := s.node.AddVoter(consensus.Peer{ID: id, Addr: m.Tags.RPCAddr, Voter: true}); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// soleAtAddress removes servers from the list at whose address another server listens. Gossip needs
-// some seconds to detect a failed server. If a new server has its address by then, both seem to be
-// alive, and ask returns the id of the one that listens. If ask fails, both are removed.
-func soleAtAddress(servers []gossip.Member, ask func(addr string) (id string, err error)) []gossip.Member {
-	claims := map[string]int{}
-	for _, m := range servers {
-		claims[m.Tags.RPCAddr]++
-	}
-	answers := map[string]string{}
-	for addr, n := range claims {
-		if n > 1 {
-			answers[addr], _ = ask(addr)
-		}
-	}
-	return slices.DeleteFunc(servers, func(m gossip.Member) bool {
-		id, asked := answers[m.Tags.RPCAddr]
-		return asked && id != m.Tags.ID
+	news := slices.DeleteFunc(s.gossip.Servers(), func(m gossip.Member) bool {
+		known := func(p consensus.Peer) bool { return string(p.ID) == m.Tags.ID && p.Addr == m.Tags.RPCAddr }
+		return m.Tags.Region != s.cfg.Region || m.Tags.ID == string(s.cfg.ID) || slices.ContainsFunc(peers, known)
 	})
+	errs := make([]error, len(news))
+	var wg sync.WaitGroup
+	for i, m := range news {
+		wg.Go(func() { // one that hangs must not delay the others
+			if err := s.admit(ctx, structs.ServerID(m.Tags.ID), m.Tags.RPCAddr); err != nil {
+				errs[i] = fmt.Errorf("cannot add server %s at %s: %w", m.Name, m.Tags.RPCAddr, err)
+			}
+		})
+	}
+	wg.Wait()
+	return errors.Join(errs...)
 }
 
-// identify returns the id of the server at addr.
-func (s *Server) identify(ctx context.Context, addr string) (string, error) {
+// admit makes the server at addr a peer, if it has the id.
+func (s *Server) admit(ctx context.Context, id structs.ServerID, addr string) error {
+	if r, err := s.identify(ctx, addr); err != nil {
+		return err
+	} else if r.ID != id || r.Addr != "" && r.Addr != addr { // a proxy could pass the call on to a real server
+		return fmt.Errorf("server %s at %s answers there", r.ID, r.Addr)
+	}
+	s.peersMu.Lock()
+	defer s.peersMu.Unlock()
+	if err := s.removePredecessor(id, addr); err != nil {
+		return err
+	}
+	s.logger.Info("adding a server to Raft", "server_id", id, "addr", addr)
+	return s.node.AddServer(id, addr)
+}
+
+// identify asks the server at addr for its id. With TLS, only a server can answer.
+func (s *Server) identify(ctx context.Context, addr string) (*structs.ServerIdentity, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	r, err := rpc.Call[structs.ServerIdentity](ctx, s.pool, addr, "Server.Identify", &structs.Ack{})
-	if err != nil {
-		s.logger.Warn("several servers have the same address in gossip, and the one that listens there cannot be "+
-			"identified", "addr", addr, "error", err)
-		return "", err
-	}
-	return string(r.ID), nil
+	return rpc.Call[structs.ServerIdentity](ctx, s.pool, addr, "Server.Identify", &structs.Ack{})
 }
 
 func (s *Server) rpcIdentify(context.Context, *structs.Ack) (*structs.ServerIdentity, error) {
-	return &structs.ServerIdentity{ID: s.cfg.ID}, nil
+	id := s.node.Identity()
+	id.Addr = s.cfg.Advertise
+	return id, nil
 }
 
-// removePredecessor removes the server from Raft that had the address of m before. If that server
-// is alive at a new address, it is kept, and reconcileMembers updates its address.
-func (s *Server) removePredecessor(peers []consensus.Peer, m gossip.Member) error {
-	i := slices.IndexFunc(peers, func(p consensus.Peer) bool {
-		return p.Addr == m.Tags.RPCAddr && string(p.ID) != m.Tags.ID
-	})
+func (s *Server) startPromotions(ctx context.Context) (func(), error) {
+	return s.node.PromoteServers(ctx, s.identify, s.logger), nil
+}
+
+// removePredecessor removes the peer that had an address before the server id. If that peer is alive
+// at a new address, it is kept, and reconcileMembers updates its address.
+func (s *Server) removePredecessor(id structs.ServerID, addr string) error {
+	peers, err := s.node.Peers()
+	i := slices.IndexFunc(peers, func(p consensus.Peer) bool { return p.Addr == addr && p.ID != id })
 	if i < 0 || slices.ContainsFunc(s.gossip.Servers(), func(x gossip.Member) bool {
-		return x.Tags.ID == string(peers[i].ID) && x.Tags.RPCAddr != m.Tags.RPCAddr
+		return x.Tags.ID == string(peers[i].ID) && x.Tags.RPCAddr != addr
 	}) {
-		return nil
+		return err
 	}
-	s.logger.Warn("removing a replaced server from Raft", "server_id", peers[i].ID, "addr", peers[i].Addr,
-		"successor", m.Tags.ID)
+	s.logger.Warn("removing a replaced server from Raft", "server_id", peers[i].ID, "addr", addr, "successor", id)
 	return s.node.RemoveServer(peers[i].ID)
 }
 

@@ -1,9 +1,10 @@
 package cluster
 
 import (
-	"errors"
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -169,29 +170,61 @@ func TestRemovable(t *testing.T) {
 	}
 }
 
-// If two servers that seem to be alive have the same address, only the one that listens there
-// counts.
-func TestSoleAtAddress(t *testing.T) {
+// awaitVote waits until a member may vote, and all running members know that.
+func (c *testCluster) awaitVote(voter *member) {
+	c.t.Helper()
+	require.Eventually(c.t, func() bool {
+		for _, m := range c.members {
+			if m.Server == nil {
+				continue
+			}
+			if voters, _ := m.Peers(); !slices.Contains(voters, consensus.Peer{ID: voter.id, Addr: voter.addr,
+				Voter: true}) {
+				return false
+			}
+		}
+		return !voter.node.Abstains()
+	}, 2*testwait.Timeout, 10*time.Millisecond, "%s gets no vote", voter.id)
+}
+
+// Members that only claim in gossip to be servers change nothing in Raft.
+func TestGossipMakesNoPeers(t *testing.T) {
 	t.Parallel()
-	server := func(id, addr string) gossip.Member {
-		return gossip.Member{Name: id, Tags: gossip.Tags{Role: "server", ID: id, RPCAddr: addr}}
+	o := options{net: newFaultNet(t), memory: true}
+	c := newClusterWith(t, 3, o)
+	f := c.follower()
+	want := peerIDs(t, c.leader())
+	proxy, err := o.net.proxy("attacker", f.addr)
+	require.NoError(t, err)
+	lies := []gossip.Tags{{ID: "unreachable", RPCAddr: "127.0.0.1:1"}, {ID: "successor", RPCAddr: f.addr},
+		{ID: string(f.id), RPCAddr: "127.0.0.1:2"}, {ID: string(f.id), RPCAddr: proxy}}
+	for i, tags := range lies {
+		tags.Role, tags.Region = "server", "RegionOne"
+		liar, err := gossip.New(gossip.Config{NodeName: fmt.Sprint("liar-", i), BindAddr: "127.0.0.1:0", Local: true,
+			Tags: tags, Logger: testLogger(t)})
+		require.NoError(t, err)
+		defer liar.Close()
+		require.Eventually(t, func() bool {
+			l := c.leader()
+			_, _ = liar.Join([]string{l.serf()})
+			l.duties.wake("raft-members")
+			return l == f || strings.Contains(fmt.Sprint(l.duties.status()), fmt.Sprint("cannot add server liar-", i))
+		}, testwait.Timeout, 50*time.Millisecond, "the leader does not report %+v", tags)
+		require.Equal(t, want, peerIDs(t, c.leader()))
 	}
-	all := []gossip.Member{server("a", "1"), server("b", "2"), server("b-new", "2"), server("c", "3"),
-		server("c-new", "3")}
-	ids := func(ms []gossip.Member) (out []string) {
-		for _, m := range ms {
-			out = append(out, m.Tags.ID)
-		}
-		return out
-	}
-	got := soleAtAddress(slices.Clone(all), func(addr string) (string, error) {
-		require.NotEqual(t, "1", addr, "the only server at an address must not be asked")
-		if addr == "3" {
-			return "", errors.New("no answer")
-		}
-		return "b-new", nil
-	})
-	require.Equal(t, []string{"a", "b-new"}, ids(got))
-	got = soleAtAddress(slices.Clone(all), func(addr string) (string, error) { return "b", nil })
-	require.Equal(t, []string{"a", "b"}, ids(got))
+}
+
+// A new server gets a vote only if it follows the leader.
+func TestPromotion(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 1)
+	l := c.leader()
+	require.NoError(t, l.node.AddServer("gone", "127.0.0.1:1"))
+	m := &member{t: t, id: "new"}
+	c.members = append(c.members, m)
+	m.startWith(options{memory: true}, c.join())
+	c.awaitVote(m)
+	voters, err := l.Peers()
+	require.NoError(t, err)
+	require.Len(t, voters, 2, "a server that never answered got a vote")
 }

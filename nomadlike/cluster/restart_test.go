@@ -155,6 +155,7 @@ func TestEmptyDisk(t *testing.T) {
 			if old && x.newID {
 				return // with four peers, three must be alive
 			}
+			c.awaitVote(back)
 			// The server is a voter: the cluster works without another one.
 			for _, m := range c.members {
 				if m != back {
@@ -197,4 +198,32 @@ func TestEmptyMajorityFoundsNothing(t *testing.T) {
 	require.Never(t, func() bool { return len(peerIDs(t, c.members[1])) > 0 || len(peerIDs(t, c.members[2])) > 0 },
 		time.Second, 20*time.Millisecond)
 	require.NotNil(t, instances.GetFlavor(keep.Stale(), "precious"))
+}
+
+// One server misses a write, and another one loses its disk. The two must not elect a leader, which
+// would delete the write from the third.
+func TestEmptyServerElectsNobody(t *testing.T) {
+	t.Parallel()
+	var o options
+	c := newClusterWith(t, 3, o)
+	complete := c.leader()
+	c.requireEqualStates()
+	behind, wiped := c.others(complete)[0], c.others(complete)[1]
+	behind.stop()
+	eventuallyFlavor(t, complete, "acknowledged")
+	complete.stop()
+	wiped.stop()
+	require.NoError(t, os.RemoveAll(wiped.dir))
+
+	wiped.startWith(o, nil)
+	behind.startWith(o, c.join())
+	require.Eventually(t, func() bool { return behind.node.Stats()["state"] != "Follower" }, testwait.Timeout,
+		5*time.Millisecond, "no election begins")
+	require.Never(t, behind.node.IsLeader, time.Second, 5*time.Millisecond)
+
+	complete.startWith(o, c.join())
+	c.leader()
+	c.awaitVote(wiped)
+	c.requireEqualStates()
+	require.NotNil(t, instances.GetFlavor(wiped.Stale(), "acknowledged"))
 }

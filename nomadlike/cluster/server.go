@@ -8,7 +8,9 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -108,6 +110,9 @@ type Server struct {
 	feed   *viewfeed.Feed
 	duties dutyList
 
+	consent consent
+	started atomic.Bool // gossip is set
+
 	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
@@ -145,7 +150,7 @@ func NewServer(cfg Config, r *rpc.Server, pool *rpc.Pool) (*Server, error) {
 	}
 	s.node, err = consensus.New(consensus.Config{ID: cfg.ID, DataDir: cfg.DataDir, Layer: r.RaftLayer(pool, addr),
 		Store:  s.store,
-		Logger: cfg.Logger, Alone: cfg.BootstrapExpect == 1, Tuning: cfg.Raft, OnRestore: s.restored})
+		Logger: cfg.Logger, Tuning: cfg.Raft, OnRestore: s.restored})
 	if err != nil {
 		return nil, err
 	}
@@ -164,6 +169,7 @@ func (s *Server) restored(index uint64) {
 // Start starts the server's goroutines. The RPC server must already be serving.
 func (s *Server) Start(g *gossip.Pool) {
 	s.gossip = g
+	s.started.Store(true)
 	g.OnChange(s.membersChanged)
 	s.goRun(s.monitorLeadership)
 	s.goRun(s.blobs.Run)
@@ -199,7 +205,7 @@ func (s *Server) Close(leave bool) error {
 }
 
 func (s *Server) transferLeadership() {
-	peers, err := s.node.Peers()
+	peers, err := s.Peers()
 	if err != nil || len(peers) < 2 {
 		return
 	}
@@ -481,8 +487,11 @@ func (s *Server) Cluster() nomadlike.ClusterInfo {
 // ID returns the id of this server.
 func (s *Server) ID() structs.ServerID { return s.cfg.ID }
 
-// Peers returns the Raft peers.
-func (s *Server) Peers() ([]consensus.Peer, error) { return s.node.Peers() }
+// Peers returns the Raft peers that have a vote.
+func (s *Server) Peers() ([]consensus.Peer, error) {
+	peers, err := s.node.Peers()
+	return slices.DeleteFunc(peers, func(p consensus.Peer) bool { return !p.Voter }), err
+}
 
 // OtherServers returns the RPC addresses of the other servers in the region that are alive.
 func (s *Server) OtherServers() []string {

@@ -40,8 +40,7 @@ func listen(t testing.TB) raft.StreamLayer {
 }
 
 func config(id string, layer raft.StreamLayer) Config {
-	return Config{ID: structs.ServerID(id), Layer: layer, Store: state.NewStore(), Logger: hclog.NewNullLogger(),
-		Alone: true}
+	return Config{ID: structs.ServerID(id), Layer: layer, Store: state.NewStore(), Logger: hclog.NewNullLogger()}
 }
 
 func shut(t testing.TB, n *Node) { require.NoError(t, n.Close()) }
@@ -315,15 +314,15 @@ func TestMembership(t *testing.T) {
 	var peers []Peer
 	for _, id := range []string{"a", "b", "c"} {
 		cfg := config(id, listen(t))
-		cfg.Alone = false
 		n, err := New(cfg)
 		require.NoError(t, err)
 		defer shut(t, n)
 		nodes, peers = append(nodes, n), append(peers, Peer{cfg.ID, cfg.Layer.Addr().String(), true})
 	}
 	for _, n := range nodes {
-		require.NoError(t, n.Bootstrap(peers), "all servers may bootstrap with the same list")
+		require.NoError(t, n.Consent())
 	}
+	require.NoError(t, nodes[0].Bootstrap(peers))
 	leader := func() (found int) {
 		require.Eventually(t, func() bool {
 			for i, n := range nodes {
@@ -348,7 +347,7 @@ func TestMembership(t *testing.T) {
 	require.Len(t, got, 2)
 	require.True(t, structs.IsKind(nodes[out].RemoveServer(peers[l].ID), structs.KindNotLeader),
 		"only the leader can remove a server")
-	require.NoError(t, nodes[l].AddVoter(peers[out]))
+	require.NoError(t, nodes[l].AddServer(peers[out].ID, peers[out].Addr))
 	_, err = flavor(context.Background(), nodes[l], "x")
 	require.NoError(t, err)
 	require.Eventually(t, func() bool { return instances.GetFlavor(nodes[out].store.Snapshot(), "x") != nil },

@@ -28,9 +28,6 @@ type Config struct {
 	Layer   raft.StreamLayer
 	Store   *state.Store
 	Logger  hclog.Logger
-	// Alone shortens the election timeouts. It is meant for a cluster of one server, where no other
-	// leader can exist.
-	Alone bool
 	// OnRestore, if set, is called with the new index after a snapshot has replaced the state.
 	OnRestore func(index uint64)
 	Tuning
@@ -63,6 +60,8 @@ type Node struct {
 	batch     *batcher
 	verify    *verifier
 	disk      *disk
+	votes     *abstention
+	id        structs.ServerID
 	hasState  bool // see HasState
 }
 
@@ -94,16 +93,15 @@ func newNode(cfg Config, st stores) (*Node, error) {
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(cfg.ID)
 	rc.Logger = cfg.Logger.Named("raft")
-	rc.MaxAppendEntries = 128
+	rc.MaxAppendEntries = entriesPerMessage
 	cfg.apply(rc)
 	rc.NoLegacyTelemetry = true
-	if cfg.Alone {
-		rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout = 200*time.Millisecond, 200*time.Millisecond,
-			100*time.Millisecond
-	}
-	n := &Node{store: cfg.Store, logs: st.closer, disk: newDisk(cfg.Logger.Named("raft"))}
+	n := &Node{id: cfg.ID, store: cfg.Store, logs: st.closer, disk: newDisk(cfg.Logger.Named("raft"))}
 	var err error
 	if n.hasState, err = raft.HasExistingState(st.logs, st.stable, st.snaps); err != nil {
+		return nil, fmt.Errorf("consensus: %w", err)
+	}
+	if n.votes, err = newAbstention(st.stable, !n.hasState, rc.Logger); err != nil {
 		return nil, fmt.Errorf("consensus: %w", err)
 	}
 	// One RPC in flight disables pipelining. If a follower refuses an entry while the leader sends
@@ -111,11 +109,11 @@ func newNode(cfg Config, st stores) (*Node, error) {
 	// gets heartbeats but no entries until the leader changes, and Close of the leader never
 	// returns. Group commit makes up for the lost throughput, because the commands that arrive
 	// during a round trip share the next entry.
-	n.transport = newEdgeTransport(raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+	n.transport = newEdgeTransport(n.votes, raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: cfg.Layer, MaxPool: 3, MaxRPCsInFlight: 1, Timeout: 10 * time.Second,
 		Logger: cfg.Logger.Named("raft-net")}))
 	n.raft, err = raft.NewRaft(rc, &machine{cfg.Store, cfg.Logger, cfg.OnRestore}, watchedLogs{st.logs, n.disk},
-		watchedStable{st.stable, n.disk}, st.snaps, n.transport)
+		guardedStable{watchedStable{st.stable, n.disk}, n.votes}, st.snaps, n.transport)
 	if err != nil {
 		_ = n.transport.Close()
 		return nil, fmt.Errorf("consensus: cannot start: %w", err)
@@ -123,6 +121,9 @@ func newNode(cfg Config, st stores) (*Node, error) {
 	go n.transport.relay(n.raft, st.logs)
 	n.batch = newBatcher(n.raft)
 	n.verify = newVerifier((&termCheck{n.raft, n.transport, rc.LocalID, map[raft.Server]chan struct{}{}}).majority)
+	if peers, err := n.Peers(); err == nil && len(peers) == 1 && peers[0].ID == cfg.ID {
+		n.transport.campaign() // no other leader can exist
+	}
 	return n, nil
 }
 
@@ -176,18 +177,35 @@ type Peer struct {
 	Voter bool
 }
 
-// Bootstrap creates a new cluster with the given servers as voters. Several of them may call it,
-// but all must pass the same list. It does nothing if the node already belongs to a cluster.
+// Bootstrap creates a new cluster with the given servers as voters. Only one of them may call it,
+// after the others have called Consent. It does nothing if the node already belongs to a cluster.
 func (n *Node) Bootstrap(peers []Peer) error {
 	var c raft.Configuration
 	for _, p := range peers {
 		c.Servers = append(c.Servers, raft.Server{ID: raft.ServerID(p.ID), Address: raft.ServerAddress(p.Addr)})
 	}
-	if err := n.raft.BootstrapCluster(c).Error(); err != nil && !errors.Is(err, raft.ErrCantBootstrap) {
+	if !n.IsEmpty() {
+		return nil
+	}
+	err := n.Consent()
+	if err == nil {
+		err = n.raft.BootstrapCluster(c).Error()
+	}
+	if err != nil {
 		return fmt.Errorf("consensus: cannot bootstrap: %w", err)
 	}
+	n.transport.campaign()
 	return nil
 }
+
+// IsEmpty reports whether the node has neither a log nor ever heard of a term.
+func (n *Node) IsEmpty() bool { return n.raft.LastIndex() == 0 && n.Term() == 0 }
+
+// Consent lets an empty node vote. The caller must know that the cluster is new.
+func (n *Node) Consent() error { return n.votes.end() }
+
+// Abstains reports whether the node started with an empty disk and has not caught up yet.
+func (n *Node) Abstains() bool { return n.votes.active.Load() }
 
 // Peers returns the servers of the cluster, from the latest Raft configuration that this node
 // knows.
@@ -203,9 +221,10 @@ func (n *Node) Peers() ([]Peer, error) {
 	return out, nil
 }
 
-// AddVoter adds a server to the cluster or changes the address of one. Only the leader can do this.
-func (n *Node) AddVoter(p Peer) error {
-	return wrap(n.raft.AddVoter(raft.ServerID(p.ID), raft.ServerAddress(p.Addr), 0, 10*time.Second).Error())
+// AddServer adds a server without a vote, see PromoteServers. If the server is a peer already, only
+// its address changes. Only the leader can do this.
+func (n *Node) AddServer(id structs.ServerID, addr string) error {
+	return wrap(n.raft.AddNonvoter(raft.ServerID(id), raft.ServerAddress(addr), 0, 10*time.Second).Error())
 }
 
 // RemoveServer removes a server from the cluster. Only the leader can do this.

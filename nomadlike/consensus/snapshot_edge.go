@@ -20,13 +20,14 @@ import (
 // skip its check. Raft still compares the new entries with its log.
 type edgeTransport struct {
 	*raft.NetworkTransport
+	votes *abstention
 	out   chan raft.RPC
 	done  chan struct{} // closed when the node closes
 	ended chan struct{} // closed when relay has returned
 }
 
-func newEdgeTransport(t *raft.NetworkTransport) *edgeTransport {
-	return &edgeTransport{t, make(chan raft.RPC), make(chan struct{}), make(chan struct{})}
+func newEdgeTransport(votes *abstention, t *raft.NetworkTransport) *edgeTransport {
+	return &edgeTransport{t, votes, make(chan raft.RPC), make(chan struct{}), make(chan struct{})}
 }
 
 // Consumer returns the channel that Raft receives messages from.
@@ -39,6 +40,9 @@ func (t *edgeTransport) relay(r *raft.Raft, logs raft.LogStore) {
 	for {
 		select {
 		case m := <-in:
+			if t.votes.active.Load() && !t.votes.screen(&m, t.done) {
+				continue
+			}
 			if req, ok := m.Command.(*raft.AppendEntriesRequest); ok && req.PrevLogEntry > 0 &&
 				req.PrevLogEntry != r.LastIndex() && followsSnapshot(req, logs, r.Stats) {
 				req.PrevLogEntry, req.PrevLogTerm = 0, 0
@@ -51,6 +55,15 @@ func (t *edgeTransport) relay(r *raft.Raft, logs raft.LogStore) {
 		case <-t.done:
 			return
 		}
+	}
+}
+
+// campaign makes this node start an election without waiting for a timeout.
+func (t *edgeTransport) campaign() {
+	req := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
+	select {
+	case t.out <- raft.RPC{Command: req, RespChan: make(chan raft.RPCResponse, 1)}:
+	case <-t.done:
 	}
 }
 

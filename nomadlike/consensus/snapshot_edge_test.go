@@ -33,7 +33,6 @@ func newScripted(t *testing.T) *scripted {
 	b := bytesOf(t, other.store)
 	shut(t, other)
 	cfg := config("follower", listen(t))
-	cfg.Alone = false
 	f, err := New(cfg)
 	require.NoError(t, err)
 	t.Cleanup(func() { shut(t, f) })

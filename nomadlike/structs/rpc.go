@@ -1,5 +1,7 @@
 package structs
 
+import "time"
+
 // ProposeRequest asks the leader to commit a command.
 type ProposeRequest struct {
 	Type uint16 `codec:"t"`
@@ -29,9 +31,20 @@ type RaftRemovePeerRequest struct {
 	Force bool     `codec:"f"`
 }
 
-// ServerIdentity has the id of the server at an address.
+// ConsentRequest is the message of Server.Consent: Founder asks a server to be one of the first voters
+// of a new cluster.
+type ConsentRequest struct {
+	Founder ServerID `codec:"f"`
+	Server  ServerID `codec:"s"`
+}
+
+// ServerIdentity has the id of the server at an address, and how far it has followed the leader.
 type ServerIdentity struct {
-	ID ServerID `codec:"id"`
+	ID        ServerID      `codec:"id"`
+	Addr      string        `codec:"a,omitempty"` // that it advertises
+	LastIndex uint64        `codec:"i,omitempty"`
+	LastTerm  uint64        `codec:"t,omitempty"`
+	Silence   time.Duration `codec:"s,omitempty"` // since the last message of the leader
 }
 
 // Ack is an empty response.

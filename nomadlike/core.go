@@ -31,6 +31,12 @@ type Core interface {
 	// It may be called for unauthenticated clients, because it asks the leader at most 20 times per
 	// second for all callers together.
 	Newer(ctx context.Context, st state.Reader) (state.Reader, bool)
+	// Synced returns KindUnavailable until this server has caught up with a leader once. Before that,
+	// Stale returns its last snapshot, which can be days old. Afterwards Synced does no I/O.
+	Synced(ctx context.Context) error
+	// Health returns nil if this server can answer requests now, otherwise a reason that anybody may
+	// see.
+	Health(ctx context.Context) error
 	// Events returns the stream of committed changes that this server has applied.
 	Events() *event.Broker
 	// Blobs returns the store of image data.

@@ -26,12 +26,12 @@ func (s *Server) registerRPC() {
 	rpc.Handle(s.rpc, "Host.Report", rpc.AnyAgent, s.hostReport)
 	rpc.Handle(s.rpc, "Host.Sync", rpc.AnyAgent, s.hostSync)
 	rpc.Handle(s.rpc, "Host.Reconcile", rpc.AnyAgent, s.hostReconcile)
-	rpc.HandleStream(s.rpc, "Host.Watch", rpc.AnyAgent, s.hostWatch)
+	rpc.HandleStream(s.rpc, "Host.Watch", rpc.AnyAgent, s.whileCurrent(s.hostWatch))
 	rpc.Handle(s.rpc, "Guest.Get", rpc.AnyAgent, s.guestGet)
 	rpc.Handle(s.rpc, "Guest.SetPassword", rpc.AnyAgent, s.guestSetPassword)
 	rpc.Handle(s.rpc, "Network.Report", rpc.AnyAgent, s.networkReport)
 	rpc.Handle(s.rpc, "Network.Bind", rpc.AnyAgent, s.networkBind)
-	rpc.HandleStream(s.rpc, "Network.Watch", rpc.AnyAgent, s.networkWatch)
+	rpc.HandleStream(s.rpc, "Network.Watch", rpc.AnyAgent, s.whileCurrent(s.networkWatch))
 }
 
 // rpcPropose commits here or says that this server does not lead: it does not forward further, so

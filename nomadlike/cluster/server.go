@@ -112,6 +112,8 @@ type Server struct {
 
 	consent consent
 	started atomic.Bool // gossip is set
+	synced  atomic.Bool // see Synced
+	stalls  stalls
 
 	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
@@ -174,6 +176,7 @@ func (s *Server) Start(g *gossip.Pool) {
 	s.goRun(s.monitorLeadership)
 	s.goRun(s.blobs.Run)
 	s.goRun(s.bootstrapLoop)
+	s.goRun(s.watchProgress)
 	s.goRun(func(ctx context.Context) { s.taskWorker().Run(ctx, s, s.cfg.ID) })
 	for n := range max(1, s.cfg.Workers) {
 		s.goRun(func(ctx context.Context) { s.runWorker(ctx, n) })
@@ -354,6 +357,7 @@ func (s *Server) Read(ctx context.Context) (state.Reader, error) {
 				return nil, structs.Errorf(structs.KindUnavailable,
 					"this server is behind the leader and did not catch up in time")
 			}
+			s.synced.Store(true)
 			return s.store.Snapshot(), nil
 		}
 		if s.ctx.Err() != nil || !pause(ctx, attempt) {

@@ -32,6 +32,7 @@ type Core struct {
 	Clock     func() time.Time                   // default time.Now
 	Info      nomadlike.ClusterInfo
 	HostCalls HostCalls
+	Unready   error // the result of Synced and Health
 	// Removable, if set, returns an error to refuse the removal of a Raft peer.
 	Removable func(id structs.ServerID, force bool) error
 
@@ -87,6 +88,12 @@ func (c *Core) Newer(_ context.Context, st state.Reader) (state.Reader, bool) {
 	r := c.store.Snapshot()
 	return r, r.Index() > st.Index()
 }
+
+// Synced returns c.Unready.
+func (c *Core) Synced(context.Context) error { return c.Unready }
+
+// Health returns c.Unready.
+func (c *Core) Health(context.Context) error { return c.Unready }
 
 // Events returns the change stream.
 func (c *Core) Events() *event.Broker { return c.events }

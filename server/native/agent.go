@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"net/http"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 )
@@ -65,30 +64,14 @@ func members(r *httpapi.Request) (any, error) {
 	return map[string]any{"members": out}, nil
 }
 
-// maxLeaderContact is how long ago a healthy follower's last contact with its leader may be.
-const maxLeaderContact = 10_000 // milliseconds
-
-// healthy reports whether this server has a leader and recent contact with it, and if not, why.
-func healthy(c *nomadlike.ClusterInfo) (ok bool, why string) {
-	switch {
-	case c.LeaderID == "" && !c.IsLeader:
-		return false, "there is no leader"
-	case !c.IsLeader && c.LastContactMS > maxLeaderContact:
-		return false, "no contact with the leader for more than 10 s"
-	}
-	return true, "ok"
-}
-
 // health answers load balancers with 200 or 503. It needs no token, so the answer has no details
 // about the cluster.
 func health(r *httpapi.Request) (any, error) {
-	c := r.Core.Cluster()
-	ok, why := healthy(&c)
-	status := http.StatusOK
-	if !ok {
-		status = http.StatusServiceUnavailable
+	if err := r.Core.Health(r.Context()); err != nil {
+		return httpapi.Reply{Status: http.StatusServiceUnavailable,
+			Body: map[string]any{"healthy": false, "message": err.Error()}}, nil
 	}
-	return httpapi.Reply{Status: status, Body: map[string]any{"healthy": ok, "message": why}}, nil
+	return map[string]any{"healthy": true, "message": "ok"}, nil
 }
 
 func join(r *httpapi.Request) (any, error) {

@@ -394,18 +394,8 @@ func TestDeleteHost(t *testing.T) {
 
 func TestHealth(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct {
-		info nomadlike.ClusterInfo
-		ok   bool
-	}{
-		{nomadlike.ClusterInfo{IsLeader: true, LeaderID: "a"}, true},
-		{nomadlike.ClusterInfo{LeaderID: "a", LastContactMS: 100}, true},
-		{nomadlike.ClusterInfo{}, false}, {nomadlike.ClusterInfo{LeaderID: "a", LastContactMS: 60000}, false},
-	} {
-		ok, _ := healthy(&c.info)
-		assert.Equal(t, c.ok, ok)
-	}
 	core := coretest.New()
+	core.Unready = structs.Errorf(structs.KindUnavailable, "there is no leader")
 	h, err := httpapi.NewHandler(core, Services(Options{}), httpapi.Options{})
 	require.NoError(t, err)
 	rec := httptest.NewRecorder()

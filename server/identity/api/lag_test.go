@@ -143,3 +143,16 @@ func TestLeaderIsNotAskedAboutInvalidTokens(t *testing.T) {
 	c.Want(401, "GET", "/auth/projects", "AAAA", "")
 	require.Greater(t, c.Core.Stale().Index(), st.Index(), "a token may be sealed with a newer key")
 }
+
+// A server that has only its old snapshot neither accepts nor rejects passwords and tokens.
+func TestServerThatHasNotCaughtUp(t *testing.T) {
+	t.Parallel()
+	c := newLagging(t, identity.Options{})
+	user, project := c.member("anna")
+	text := c.Token(structs.UserID(user), token.Scope{Project: structs.ProjectID(project)})
+	c.Core.Unready = structs.Errorf(structs.KindUnavailable, "not caught up")
+	for _, password := range []string{"anna-pw", "wrong"} {
+		c.Want(503, "POST", "/auth/tokens", "", apitest.Login("anna", password, `{"project":{"id":"`+project+`"}}`))
+	}
+	c.Want(503, "GET", "/auth/projects", text, "")
+}

@@ -105,6 +105,9 @@ func (a *Authenticator) verify(token string) (verified, error) {
 			return c.verified, nil
 		}
 	}
+	if err := a.core.Synced(context.Background()); err != nil {
+		return verified{}, err
+	}
 	st := a.core.Stale()
 	c, err := check(st, token, now)
 	if err != nil && !finallyInvalid(st, token, now) {

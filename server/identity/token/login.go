@@ -76,6 +76,9 @@ type progress struct {
 // leader. That state may lack a user, password or role that was just created. So if the login
 // fails, Login repeats it with a newer state, if there is one.
 func (s *Service) Login(ctx context.Context, req *LoginRequest) (*Issued, error) {
+	if err := s.auth.core.Synced(ctx); err != nil {
+		return nil, err
+	}
 	st := s.auth.core.Stale()
 	if err := ready(st); err != nil {
 		return nil, err

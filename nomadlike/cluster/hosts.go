@@ -334,15 +334,13 @@ func (s *Server) hostWatch(ctx context.Context, stream rpc.Stream) error {
 	if _, err := s.Read(ctx); err != nil {
 		return err
 	}
-	sent, leftovers := uint64(0), uint64(0)
-	for first := true; ; first = false {
-		ws := state.NewWatchSet()
-		r := s.store.Snapshot()
-		h := instances.GetHost(r.Watching(ws), req.HostID)
+	sent, leftovers, first := uint64(0), uint64(0), true
+	for r := range s.work.states(ctx, req.HostID) {
+		h := instances.GetHost(r, req.HostID)
 		if h == nil || h.Epoch != req.Epoch {
 			return structs.Errorf(structs.KindConflict, "host %s has a newer session", req.HostID)
 		}
-		batch := &instances.WorkBatch{Index: r.Index(), Work: openWork(r.Watching(ws), r, req.HostID, sent),
+		batch := &instances.WorkBatch{Index: r.Index(), Work: openWork(r, req.HostID, sent),
 			Reconcile: !first && h.Leftovers != leftovers}
 		sent, leftovers = r.Index(), h.Leftovers
 		if first || len(batch.Work) > 0 || batch.Reconcile {
@@ -350,17 +348,15 @@ func (s *Server) hostWatch(ctx context.Context, stream rpc.Stream) error {
 				return nil // the client went away
 			}
 		}
-		if err := ws.Wait(ctx); err != nil {
-			return nil
-		}
+		first = false
 	}
+	return nil
 }
 
-// openWork lists what the host is to do that changed after index since. Only the list itself is
-// watched.
-func openWork(watching, r state.Reader, host structs.HostID, since uint64) []instances.Work {
+// openWork lists the host's open work that changed after index since.
+func openWork(r state.Reader, host structs.HostID, since uint64) []instances.Work {
 	var work []instances.Work
-	for op := range instances.OperationsOnHost(watching, host) {
+	for op := range instances.OperationsOnHost(r, host) {
 		if op.ModifyIndex <= since || len(operation.Run(op)) == 0 {
 			continue
 		}

@@ -108,6 +108,7 @@ type Server struct {
 	plans  broker.PlanQueue
 	leases leases
 	feed   *viewfeed.Feed
+	work   *workFeed
 	duties dutyList
 
 	consent consent
@@ -139,6 +140,7 @@ func NewServer(cfg Config, r *rpc.Server, pool *rpc.Pool) (*Server, error) {
 	s.store.OnCommit(s.enqueueCommitted)
 	s.store.OnCommit(s.leaseCommitted)
 	s.feed = viewfeed.New(s.store)
+	s.work = newWorkFeed(s.store)
 	s.store.OnCommit(s.gatewaysCommitted)
 	var err error
 	if s.blobs, err = distribution.New(distribution.Config{ID: cfg.ID, Advertise: cfg.Advertise, DataDir: cfg.DataDir,

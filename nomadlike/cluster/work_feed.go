@@ -1,0 +1,80 @@
+package cluster
+
+import (
+	"context"
+	"iter"
+	"slices"
+	"sync"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// workFeed wakes a host's streams of work when a commit writes one of its operations. A watch of
+// the index cannot do that: an idle host has no node in it, so memdb would watch an ancestor that
+// changes with the operations of other hosts.
+type workFeed struct {
+	store *state.Store
+
+	mu      sync.Mutex // taken during commits, so its holder must not use the store
+	streams map[structs.HostID][]chan struct{}
+}
+
+// newWorkFeed must be called before the store is used.
+func newWorkFeed(store *state.Store) *workFeed {
+	f := &workFeed{store: store, streams: map[structs.HostID][]chan struct{}{}}
+	store.OnCommit(f.committed)
+	return f
+}
+
+// states yields the current state, and a newer one after a write of the host or of an operation on
+// it and after the restore of a snapshot, until ctx ends.
+func (f *workFeed) states(ctx context.Context, host structs.HostID) iter.Seq[state.Reader] {
+	return func(yield func(state.Reader) bool) {
+		wake := f.subscribe(host) // before the first read, so that no commit is missed
+		defer f.unsubscribe(host, wake)
+		for {
+			r, ws := f.store.Snapshot(), state.WatchSet{wake: {}}
+			instances.GetHost(r.Watching(ws), host) // this watch also fires at a restore
+			if !yield(r) || ws.Wait(ctx) != nil {
+				return
+			}
+		}
+	}
+}
+
+func (f *workFeed) subscribe(host structs.HostID) chan struct{} {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	wake := make(chan struct{}, 1)
+	f.streams[host] = append(f.streams[host], wake)
+	return wake
+}
+
+func (f *workFeed) unsubscribe(host structs.HostID, wake chan struct{}) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.streams[host] = slices.DeleteFunc(f.streams[host], func(ch chan struct{}) bool { return ch == wake })
+	if len(f.streams[host]) == 0 {
+		delete(f.streams, host)
+	}
+}
+
+// committed ignores operations that end or leave a host, because streams send only open work.
+func (f *workFeed) committed(_ uint64, changes []state.Change) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, c := range changes {
+		op, ok := c.After.(*instances.Operation)
+		if !ok || op.Status.Final() {
+			continue
+		}
+		for _, wake := range f.streams[op.HostID] {
+			select {
+			case wake <- struct{}{}:
+			default:
+			}
+		}
+	}
+}

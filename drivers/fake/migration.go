@@ -2,9 +2,11 @@ package fake
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"time"
 
@@ -24,6 +26,7 @@ type migration struct {
 type wire struct {
 	Host     string            `json:"host"`
 	Arrivals string            `json:"arrivals,omitempty"` // prefix of a file's path
+	DirID    string            `json:"dir_id,omitempty"`   // of the directory of Arrivals
 	Power    driver.PowerState `json:"power,omitempty"`    // that the guest has on the source
 }
 
@@ -46,11 +49,32 @@ func (w wire) waits(id string) bool {
 	if w.Arrivals == "" {
 		return true
 	}
-	if _, err := os.Stat(filepath.Dir(w.Arrivals)); err != nil {
-		return true // another machine's
-	}
 	_, err := os.Stat(w.awaited(id))
 	return err == nil
+}
+
+// dirID returns the id of the directory of Arrivals on this machine, or "" if it has none. The path
+// does not identify the directory, because hosts on different machines often use the same one.
+func (w wire) dirID() string {
+	id, _ := os.ReadFile(w.dirIDFile())
+	return string(id)
+}
+
+func (w wire) dirIDFile() string { return strings.TrimSuffix(w.Arrivals, arrivedSuffix) + ".id" }
+
+const arrivedSuffix = ".arrived-"
+
+// wireLocked returns the wire to this host, and creates the id of its directory if necessary.
+func (d *Driver) wireLocked() (wire, error) {
+	w := wire{Host: d.config.HypervisorHostname, Arrivals: d.arrivals()}
+	if w.Arrivals == "" {
+		return w, nil
+	}
+	if w.DirID = w.dirID(); w.DirID != "" {
+		return w, nil
+	}
+	w.DirID = rand.Text()
+	return w, os.WriteFile(w.dirIDFile(), []byte(w.DirID), 0o600)
 }
 
 // awaited is the file by which the destination says that it waits.
@@ -61,7 +85,7 @@ func (d *Driver) arrivals() string {
 	if d.journal == nil {
 		return ""
 	}
-	return d.journal.path + ".arrived-"
+	return d.journal.path + arrivedSuffix
 }
 
 // arrivedLocked reports whether the source has let go of the guest for good.
@@ -80,8 +104,11 @@ func (d *Driver) CheckMigrateDestination(ctx context.Context,
 		if err := d.fenceLocked(&req.InstanceRef); err != nil {
 			return err
 		}
-		c = &driver.MigrateCheck{OK: true,
-			Data: encodeWire(wire{Host: d.config.HypervisorHostname, Arrivals: d.arrivals()})}
+		w, err := d.wireLocked()
+		if err != nil {
+			return driver.Errorf(driver.KindInternal, "check_migrate_destination: %v", err)
+		}
+		c = &driver.MigrateCheck{OK: true, Data: encodeWire(w)}
 		if g := d.guests[req.InstanceID]; g != nil && g.State == stateDefined {
 			c = &driver.MigrateCheck{Reason: "the instance is on this host already"}
 		}
@@ -100,6 +127,9 @@ func (d *Driver) CheckMigrateSource(ctx context.Context,
 		}
 		w := decodeWire(req.CheckData)
 		w.Power = g.Power
+		if w.Arrivals != "" && w.dirID() != w.DirID {
+			w.Arrivals = "" // the destination is on another machine
+		}
 		c = &driver.MigrateCheck{OK: true, Data: encodeWire(w)}
 		if g.off() {
 			c = &driver.MigrateCheck{Reason: "the instance does not run"}
@@ -187,7 +217,7 @@ func (d *Driver) LiveMigrate(ctx context.Context, req *driver.MigrateRequest) (<
 			last.Err = "the destination no longer waits for the guest"
 		} else if last.Err == "" {
 			if w.Arrivals != "" {
-				_ = os.WriteFile(w.Arrivals+req.InstanceID, nil, 0o600) // on another machine there is no such folder
+				_ = os.WriteFile(w.Arrivals+req.InstanceID, nil, 0o600)
 			}
 			if err := d.buryLocked(req.InstanceID, req.Generation); err != nil {
 				last.Err = err.Error()

@@ -1,6 +1,7 @@
 package fake
 
 import (
+	"bytes"
 	"os"
 	"path/filepath"
 	"testing"
@@ -202,4 +203,31 @@ func TestRescue(t *testing.T) {
 	c, err := d.VolumeConnector(ctx)
 	require.NoError(t, err)
 	require.Equal(t, "fake", c.Host)
+}
+
+// Hosts on two machines usually have the same path for their different state directories.
+func TestLiveMigrationBetweenMachines(t *testing.T) {
+	t.Parallel()
+	here, there := t.TempDir(), t.TempDir()
+	source, destination := open(t, map[string]any{"state_dir": here}), open(t, map[string]any{"state_dir": there})
+	spec, ctx := create(t, source, "g"), t.Context()
+	for generation := uint64(2); generation <= 3; generation++ { // there and back
+		req := migrate(spec, "m", generation)
+		check, err := destination.CheckMigrateDestination(ctx, req)
+		require.NoError(t, err)
+		req.CheckData = bytes.ReplaceAll(check.Data, []byte(there), []byte(here))
+		check, err = source.CheckMigrateSource(ctx, req)
+		require.NoError(t, err)
+		req.CheckData = check.Data
+		require.NoError(t, destination.PrepareMigration(ctx, req))
+		ch, err := source.LiveMigrate(ctx, req)
+		require.NoError(t, err)
+		require.Empty(t, last(t, ch).Err)
+		require.NoError(t, destination.FinishMigration(ctx, req))
+		require.Equal(t, driver.PowerRunning, power(t, destination, "g"))
+		left, err := filepath.Glob(filepath.Join(here, "*arrived*"))
+		require.NoError(t, err)
+		require.Empty(t, left)
+		source, destination, here, there = destination, source, there, here
+	}
 }

@@ -45,7 +45,9 @@ func (d *Driver) Capabilities(ctx context.Context) (*driver.Capabilities, error)
 
 // Create implements driver.Driver.
 func (d *Driver) Create(ctx context.Context, spec *driver.InstanceSpec) (*driver.InstanceStatus, error) {
-	return ask(ctx, d, func(c *driver.Client) (*driver.InstanceStatus, error) { return c.Create(ctx, spec) })
+	return d.askStatus(ctx, "Create", spec.InstanceID, func(c *driver.Client) (*driver.InstanceStatus, error) {
+		return c.Create(ctx, spec)
+	})
 }
 
 // Destroy implements driver.Driver.
@@ -60,17 +62,23 @@ func (d *Driver) List(ctx context.Context) ([]*driver.InstanceStatus, error) {
 
 // Inspect implements driver.Driver.
 func (d *Driver) Inspect(ctx context.Context, instanceID string) (*driver.InstanceStatus, error) {
-	return ask(ctx, d, func(c *driver.Client) (*driver.InstanceStatus, error) { return c.Inspect(ctx, instanceID) })
+	return d.askStatus(ctx, "Inspect", instanceID, func(c *driver.Client) (*driver.InstanceStatus, error) {
+		return c.Inspect(ctx, instanceID)
+	})
 }
 
 // Recover implements driver.Driver.
 func (d *Driver) Recover(ctx context.Context, spec *driver.InstanceSpec) (*driver.InstanceStatus, error) {
-	return ask(ctx, d, func(c *driver.Client) (*driver.InstanceStatus, error) { return c.Recover(ctx, spec) })
+	return d.askStatus(ctx, "Recover", spec.InstanceID, func(c *driver.Client) (*driver.InstanceStatus, error) {
+		return c.Recover(ctx, spec)
+	})
 }
 
 // Rebuild implements driver.Driver.
 func (d *Driver) Rebuild(ctx context.Context, spec *driver.InstanceSpec) (*driver.InstanceStatus, error) {
-	return ask(ctx, d, func(c *driver.Client) (*driver.InstanceStatus, error) { return c.Rebuild(ctx, spec) })
+	return d.askStatus(ctx, "Rebuild", spec.InstanceID, func(c *driver.Client) (*driver.InstanceStatus, error) {
+		return c.Rebuild(ctx, spec)
+	})
 }
 
 // Resize implements driver.Driver.
@@ -95,7 +103,12 @@ func (d *Driver) Start(ctx context.Context, ref *driver.InstanceRef) error {
 
 // Stop implements driver.Driver.
 func (d *Driver) Stop(ctx context.Context, req *driver.StopRequest) error {
-	return d.act(ctx, func(c *driver.Client) error { return c.Stop(ctx, req) })
+	return d.act(ctx, func(c *driver.Client) error {
+		if err := c.Stop(ctx, req); err != nil {
+			return err
+		}
+		return d.checkStopped(ctx, c, req.InstanceID)
+	})
 }
 
 // Reboot implements driver.Driver.

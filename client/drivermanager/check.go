@@ -130,7 +130,7 @@ func startError(err error) error {
 	if line = strings.TrimSpace(line); line == "" {
 		return errors.New("it wrote nothing to stdout (want the line that driver.Serve writes)")
 	}
-	return fmt.Errorf("the first line on its stdout is %q (want the one that driver.Serve writes)", line)
+	return wrongFirstLine(line)
 }
 
 func (r *Report) capabilities(ctx context.Context, d *driver.Client) error {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"sync"
 	"time"
 
@@ -176,6 +177,16 @@ func (p *Plugin) down() string {
 	return p.lastError
 }
 
+// downDetail is like down, but includes the stderr of a failed start. Only operators may see it.
+func (p *Plugin) downDetail() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.live != nil {
+		return ""
+	}
+	return p.lastDetail
+}
+
 // run serves each process of the plugin in turn, until the Driver is closed.
 func (d *Driver) run() {
 	var last *live
@@ -199,9 +210,11 @@ func (d *Driver) await(last *live) (*live, error) {
 		if err == nil || d.ctx.Err() != nil {
 			return l, err
 		}
-		if why := cmp.Or(d.plugin.down(), notStarted); why != reported {
+		if why := cmp.Or(d.plugin.downDetail(), notStarted); why != reported {
 			reported = why
-			d.unhealthy(driver.Errorf(driver.KindUnavailable, notRunning, d.plugin.config.Name, why))
+			name := d.plugin.config.Name
+			d.setLastError(fmt.Errorf(notRunning, name, cmp.Or(d.plugin.down(), notStarted)))
+			d.markUnhealthy(fmt.Sprintf(notRunning, name, why))
 		}
 	}
 }

@@ -164,9 +164,8 @@ func launch(ctx context.Context, c *Config) (*live, error) {
 	})
 	l, err := dial(ctx, c, client, &s)
 	if err != nil {
-		if s != nil && s.proc != nil {
-			err = errors.Join(err, end(s.proc))
-			_ = killGroup(s.cmd.Process) // a wrapper's children; none of them has a guest yet
+		if s != nil && s.cmd.Process != nil {
+			err = s.abort(err)
 		}
 		r.forget(c)
 		return nil, fmt.Errorf("start driver plugin %s: %w", c.Name, err)

@@ -30,6 +30,7 @@ type Plugin struct {
 	state       State
 	restarts    int
 	lastError   string
+	lastDetail  string // lastError with the stderr of a failed start
 	lastErrorAt time.Time
 	missed      int // consecutive failed pings
 	closed      bool
@@ -140,7 +141,7 @@ func (p *Plugin) supervise() {
 			}
 		}
 		p.fail(err)
-		p.config.Logger.Error("driver plugin is down, restarting", "in", backoff, "error", err)
+		p.config.Logger.Error("driver plugin is down, restarting", "in", backoff, "error", forOperators(err))
 		if !p.pause(backoff) {
 			return
 		}
@@ -235,7 +236,7 @@ func (p *Plugin) fail(err error) {
 }
 
 func (p *Plugin) failLocked(err error) {
-	p.lastError, p.lastErrorAt = err.Error(), time.Now()
+	p.lastError, p.lastDetail, p.lastErrorAt = err.Error(), forOperators(err), time.Now()
 }
 
 // Shutdown closes all Drivers of the plugin and stops supervising it. Running and later calls of

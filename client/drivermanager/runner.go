@@ -56,6 +56,8 @@ type started struct {
 	cmd    *exec.Cmd
 	record *record
 	stdout *handshake
+	// logStart is the offset in the log file at which the output of this process begins.
+	logStart int64
 
 	// If ctx ends before a call of keepRunning, the process is killed. keepRunning returns false if
 	// this has happened.
@@ -66,8 +68,19 @@ type started struct {
 var _ runner.Runner = (*started)(nil)
 
 func (s *started) Start(context.Context) error {
-	out, err := os.OpenFile(filepath.Join(s.config.StateDir, s.config.Name+".handshake"),
-		os.O_CREATE|os.O_TRUNC|os.O_WRONLY|os.O_APPEND, 0o600)
+	if err := s.fork(); err != nil {
+		return err
+	}
+	return s.track()
+}
+
+func (s *started) stdoutPath() string {
+	return filepath.Join(s.config.StateDir, s.config.Name+".handshake")
+}
+
+// fork starts the process with its output in files.
+func (s *started) fork() error {
+	out, err := os.OpenFile(s.stdoutPath(), os.O_CREATE|os.O_TRUNC|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		return err
 	}
@@ -77,11 +90,14 @@ func (s *started) Start(context.Context) error {
 		return err
 	}
 	defer log.Close()
+	s.logStart, _ = log.Seek(0, io.SeekEnd) // fails only for a pipe or a terminal
 	s.cmd.Stdin, s.cmd.Stdout, s.cmd.Stderr = nil, out, log
 	detached(s.cmd)
-	if err := s.cmd.Start(); err != nil {
-		return err
-	}
+	return s.cmd.Start()
+}
+
+// track records the new process and prepares the handshake. After an error the process has ended.
+func (s *started) track() error {
 	if err := s.saveRecord(); err != nil {
 		_ = killGroup(s.cmd.Process)
 		_ = s.cmd.Wait()
@@ -89,7 +105,7 @@ func (s *started) Start(context.Context) error {
 	}
 	proc := s.proc
 	s.keepRunning = context.AfterFunc(s.ctx, func() { _ = proc.kill() })
-	s.stdout = &handshake{path: out.Name(), proc: proc}
+	s.stdout = &handshake{path: s.stdoutPath(), proc: proc}
 	return nil
 }
 
@@ -98,7 +114,7 @@ func (s *started) Start(context.Context) error {
 func (s *started) saveRecord() (err error) {
 	s.record.PID = s.cmd.Process.Pid
 	if s.record.StartTime, err = startTime(s.record.PID); err != nil {
-		return fmt.Errorf("the process exited at once; see %s: %w", s.config.LogFile, err)
+		return fmt.Errorf("read the start time of the process: %w", err)
 	}
 	if s.proc, err = watch(s.record.PID, s.cmd); err != nil {
 		return err

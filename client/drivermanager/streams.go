@@ -137,17 +137,21 @@ func (d *Driver) fingerprint(f *driver.Fingerprint) {
 	}
 }
 
-// unhealthy delivers a copy of the last fingerprint that marks the host as unhealthy, with the
-// reason why.
+// unhealthy records an error and marks the host as unhealthy because of it.
 func (d *Driver) unhealthy(why error) {
+	d.setLastError(why)
+	d.markUnhealthy(why.Error())
+}
+
+// markUnhealthy delivers an unhealthy copy of the last fingerprint.
+func (d *Driver) markUnhealthy(why string) {
 	d.mu.Lock()
 	f := &driver.Fingerprint{}
 	if d.lastPrint != nil {
 		*f = *d.lastPrint
 	}
-	d.lastError = why.Error()
 	d.mu.Unlock()
-	f.Healthy, f.HealthDescription = false, why.Error()
+	f.Healthy, f.HealthDescription = false, why
 	d.fingerprint(f)
 }
 

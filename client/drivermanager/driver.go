@@ -18,12 +18,13 @@ import (
 //
 // The Driver never makes two concurrent calls of the same callback. Close waits for running
 // callbacks, so a callback must not wait for Close, and must return when the Driver's methods fail.
+// Fingerprints and events in quick succession are merged; see throttle.
 type DriverConfig struct {
 	// Host is the name of a simulated host; "" for the machine itself.
 	Host string
 	// DriverConfig is the driver's block of the agent's configuration.
 	DriverConfig json.RawMessage
-	// OnFingerprint receives each fingerprint of the host. It also receives an unhealthy one if the
+	// OnFingerprint receives the fingerprints of the host. It also receives an unhealthy one if the
 	// plugin has been down for unhealthyAfter or refuses its configuration.
 	OnFingerprint func(*driver.Fingerprint)
 	// OnEvent receives changes that guests made themselves, such as a shutdown. Events are lost
@@ -68,7 +69,9 @@ type Driver struct {
 
 	fingerprints fanout.Hub[driver.Fingerprint]
 	events       fanout.Hub[driver.Event]
-	restarts     chan struct{} // capacity 1; has an element if OnRestart must be called
+	printQueue   *throttle[driver.Fingerprint, bool] // for OnFingerprint
+	eventQueue   *throttle[driver.Event, string]     // for OnEvent
+	restarts     chan struct{}                       // capacity 1; requests OnRestart
 
 	// configuring is held during calls of Configure, so that the plugin receives the newest
 	// configuration last. It is locked before mu.
@@ -95,6 +98,7 @@ func (p *Plugin) Driver(config DriverConfig) *Driver {
 	d := &Driver{
 		plugin: p, config: config, logger: p.config.Logger, ctx: ctx, cancel: cancel,
 		raw: config.DriverConfig, changed: make(chan struct{}), restarts: make(chan struct{}, 1),
+		printQueue: newFingerprintThrottle(), eventQueue: newEventThrottle(),
 	}
 	if config.Host != "" {
 		d.logger = d.logger.With("host", config.Host)
@@ -110,6 +114,12 @@ func (p *Plugin) Driver(config DriverConfig) *Driver {
 		return d
 	}
 	d.work.Go(d.run)
+	if config.OnFingerprint != nil {
+		d.work.Go(func() { d.printQueue.run(ctx, config.OnFingerprint) })
+	}
+	if config.OnEvent != nil {
+		d.work.Go(func() { d.eventQueue.run(ctx, config.OnEvent) })
+	}
 	if config.OnRestart != nil {
 		d.work.Go(d.restarted)
 	}

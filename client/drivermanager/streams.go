@@ -133,7 +133,7 @@ func (d *Driver) fingerprint(f *driver.Fingerprint) {
 	d.fingerprints.Publish(f) // under mu, so that a new subscriber sees each value once
 	d.mu.Unlock()
 	if d.config.OnFingerprint != nil {
-		d.config.OnFingerprint(f)
+		d.printQueue.put(f)
 	}
 }
 
@@ -169,7 +169,7 @@ func (d *Driver) silent(why error) {
 func (d *Driver) event(e *driver.Event) {
 	d.events.Publish(e)
 	if d.config.OnEvent != nil {
-		d.config.OnEvent(e)
+		d.eventQueue.put(e)
 	}
 }
 

@@ -54,14 +54,11 @@ type Config struct {
 	// FingerprintTimeout is the time after which a driver without a fingerprint is unhealthy. It
 	// begins when the driver is configured and when its stream of fingerprints ends. 0 is 30 s.
 	FingerprintTimeout time.Duration
-	// PingInterval is the interval of health checks. After one failure the plugin is unhealthy, and
-	// after maxMissed consecutive ones it is killed and started again. 0 is 15 s.
+	// PingInterval is the interval of health checks. See hungAfter and killAfter. 0 is 1 s.
 	PingInterval time.Duration
 }
 
 const (
-	// maxMissed is the number of consecutive failed pings after which a plugin is killed.
-	maxMissed = 4
 	// stableAfter is the time without a crash after which the restart delay is reset.
 	stableAfter = time.Minute
 
@@ -98,7 +95,7 @@ func (c *Config) setDefaults() error {
 	c.Logger = c.Logger.With("driver", c.Name)
 	for d, v := range map[*time.Duration]time.Duration{
 		&c.StartTimeout: defaultStartTimeout, &c.MinBackoff: 100 * time.Millisecond, &c.MaxBackoff: 30 * time.Second,
-		&c.PingInterval: 15 * time.Second, &c.FingerprintTimeout: defaultFingerprintTimeout,
+		&c.PingInterval: time.Second, &c.FingerprintTimeout: defaultFingerprintTimeout,
 	} {
 		if *d <= 0 {
 			*d = v

@@ -25,7 +25,7 @@ type DriverConfig struct {
 	// DriverConfig is the driver's block of the agent's configuration.
 	DriverConfig json.RawMessage
 	// OnFingerprint receives the fingerprints of the host. It also receives an unhealthy one if the
-	// plugin has been down for unhealthyAfter or refuses its configuration.
+	// plugin has been down for unhealthyAfter, hangs or refuses its configuration.
 	OnFingerprint func(*driver.Fingerprint)
 	// OnEvent receives changes that guests made themselves, such as a shutdown. Events are lost
 	// while the plugin is down, so OnRestart must compare the guests with the records.
@@ -84,7 +84,8 @@ type Driver struct {
 	current   *live          // running plugin process, configured or not
 	refused   error          // error with which it permanently refused raw
 	changed   chan struct{}  // closed and replaced when client, current, refused or closed changes
-	lastPrint *driver.Fingerprint
+	health    health
+	lastPrint *driver.Fingerprint // delivered last
 	lastError string
 	closed    bool
 }
@@ -237,19 +238,14 @@ func (d *Driver) serve(l *live, again bool) {
 	gone := make(chan struct{})
 	go func() { // cancels ctx when the process exits
 		defer close(gone)
-		select {
-		case <-l.proc.exited:
-		case <-l.proc.released:
-		case <-ctx.Done():
-		}
+		d.followHangs(ctx, l)
 		cancel()
 	}()
-	defer func() { <-gone }()
+	defer func() { <-gone; d.clearCurrent() }()
 
 	d.mu.Lock()
 	d.current = l
 	d.mu.Unlock()
-	defer d.clearCurrent()
 	if !d.configure(ctx, l) {
 		return
 	}
@@ -270,9 +266,7 @@ func (d *Driver) serve(l *live, again bool) {
 			silent: d.silent, limit: d.plugin.config.FingerprintTimeout,
 		})
 	})
-	streams.Go(func() {
-		follow(ctx, d, stream[driver.Event]{name: "events", watch: client.WatchEvents, deliver: d.event})
-	})
+	streams.Go(func() { d.followEvents(ctx, client) })
 	streams.Wait()
 }
 
@@ -281,6 +275,7 @@ func (d *Driver) clearCurrent() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.client, d.current, d.refused = nil, nil, nil
+	d.health = health{reported: d.lastPrint} // stays until the next process sends a fingerprint
 	d.notifyLocked()
 }
 

@@ -23,6 +23,12 @@ type live struct {
 	record     *record
 	reattached bool
 	since      time.Time
+	hung       bool // the process does not answer pings; guarded by Plugin.mu
+}
+
+func (l *live) ping(ctx context.Context) error {
+	_, err := l.conn.Client("").Describe(ctx)
+	return err
 }
 
 func (l *live) ended() bool {

@@ -25,14 +25,13 @@ type Plugin struct {
 	mu          sync.Mutex
 	command     []string      // argv of the next process
 	live        *live         // the running process, or nil
-	changed     chan struct{} // closed and replaced when live or closed changes
+	changed     chan struct{} // closed and replaced when live, live.hung or closed changes
 	drivers     map[*Driver]struct{}
 	state       State
 	restarts    int
 	lastError   string
 	lastDetail  string // lastError with the stderr of a failed start
 	lastErrorAt time.Time
-	missed      int // consecutive failed pings
 	closed      bool
 }
 
@@ -164,50 +163,48 @@ func (p *Plugin) pause(d time.Duration) bool {
 // watch waits for the exit of the process and returns its cause, or nil after Shutdown. It kills a
 // process that does not answer pings.
 func (p *Plugin) watch(l *live) error {
-	tick := time.NewTicker(p.config.PingInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-p.ctx.Done():
-			return nil
-		case <-l.proc.exited:
-			if l.proc.exit != nil {
-				return fmt.Errorf("process %d exited: %w", l.proc.pid, l.proc.exit)
-			}
-			return fmt.Errorf("process %d exited", l.proc.pid)
-		case <-tick.C:
-			if err := p.ping(l); err != nil {
-				return errors.Join(err, end(l.proc))
-			}
+	ctx, cancel := context.WithCancel(p.ctx)
+	var pinger sync.WaitGroup
+	defer pinger.Wait()
+	defer cancel()
+	hangs := make(chan struct{})
+	pinger.Go(func() {
+		if awaitHang(ctx, time.Tick(p.config.PingInterval), l.ping, func(hung bool) { p.setHung(l, hung) }) {
+			close(hangs)
 		}
+	})
+	select {
+	case <-p.ctx.Done():
+		return nil
+	case <-l.proc.exited:
+		if l.proc.exit != nil {
+			return fmt.Errorf("process %d exited: %w", l.proc.pid, l.proc.exit)
+		}
+		return fmt.Errorf("process %d exited", l.proc.pid)
+	case <-hangs:
+		err := fmt.Errorf("process %d hangs: no answer for %v", l.proc.pid, killAfter*p.config.PingInterval)
+		return errors.Join(err, end(l.proc))
 	}
 }
 
-// ping checks that the plugin answers. It returns an error after maxMissed consecutive failures.
-func (p *Plugin) ping(l *live) error {
-	ctx, cancel := context.WithTimeout(p.ctx, p.config.PingInterval)
-	defer cancel()
-	_, err := l.conn.Client("").Describe(ctx)
+// setHung logs whether the process answers, and notifies the Drivers.
+func (p *Plugin) setHung(l *live, hung bool) {
+	if hung {
+		p.config.Logger.Error("driver plugin does not answer", "pid", l.proc.pid)
+	} else {
+		p.config.Logger.Info("driver plugin answers again", "pid", l.proc.pid)
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if err == nil || p.ctx.Err() != nil {
-		p.missed = 0
-		return nil
-	}
-	p.missed++
-	p.failLocked(fmt.Errorf("process %d does not answer: %w", l.proc.pid, err))
-	if p.missed < maxMissed {
-		return nil
-	}
-	return fmt.Errorf("process %d hangs: no answer to %d pings, sent every %v", l.proc.pid, p.missed,
-		p.config.PingInterval)
+	l.hung = hung
+	p.notifyLocked()
 }
 
 // publish makes a running process available to the Drivers.
 func (p *Plugin) publish(l *live) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.live, p.state, p.missed = l, StateRunning, 0
+	p.live, p.state = l, StateRunning
 	p.notifyLocked()
 }
 

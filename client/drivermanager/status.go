@@ -48,7 +48,7 @@ func (p *Plugin) Status() Status {
 	p.mu.Lock()
 	s := Status{
 		Name: p.config.Name, State: p.state, Restarts: p.restarts, LastError: p.lastError, LastErrorAt: p.lastErrorAt,
-		LogFile: p.config.LogFile, Healthy: p.live != nil && p.missed == 0,
+		LogFile: p.config.LogFile, Healthy: p.live != nil && !p.live.hung,
 	}
 	if l := p.live; l != nil {
 		s.PID, s.Reattached, s.StartedAt = l.proc.pid, l.reattached, l.since

@@ -125,16 +125,9 @@ func (d *Driver) setLastError(err error) {
 	d.lastError = err.Error()
 }
 
-// fingerprint stores and delivers a fingerprint. Calls are never concurrent: they come from run, or
-// from the stream that run is waiting for.
+// fingerprint stores and delivers a fingerprint.
 func (d *Driver) fingerprint(f *driver.Fingerprint) {
-	d.mu.Lock()
-	d.lastPrint = f
-	d.fingerprints.Publish(f) // under mu, so that a new subscriber sees each value once
-	d.mu.Unlock()
-	if d.config.OnFingerprint != nil {
-		d.printQueue.put(f)
-	}
+	d.updateHealth(func(h *health) { h.reported = f })
 }
 
 // unhealthy records an error and marks the host as unhealthy because of it.

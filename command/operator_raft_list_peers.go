@@ -6,10 +6,10 @@ import (
 )
 
 func init() {
-	registerParent("operator", "Manage Raft and gossip",
+	registerParent("operator", "Manage Raft, gossip and backups",
 		"Tools for operators of the cluster.")
 	registerParent("operator raft", "Manage Raft peers",
-		"Lists the servers in the Raft configuration, and removes lost ones.")
+		"Lists the servers in the Raft configuration, removes lost ones, and recovers from a lost quorum.")
 	register(func() *definition {
 		return &definition{
 			name: "operator raft list-peers", usage: "[options]", synopsis: "List the Raft peers", agent: true,

@@ -1,0 +1,46 @@
+package consensus
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+)
+
+// Recover makes the stopped server with the data in dataDir the only member of its cluster, and
+// returns the index of its state. All entries of its log count as committed afterwards, because it
+// cannot know which of them the lost majority had acknowledged.
+func Recover(dataDir string, self Peer) (index uint64, err error) {
+	if _, err := os.Stat(filepath.Join(dataDir, "raft")); err != nil {
+		return 0, fmt.Errorf("no Raft data to recover: %w", err)
+	}
+	logger := hclog.NewNullLogger()
+	st, err := openStores(Config{DataDir: dataDir, Logger: logger})
+	if err != nil {
+		return 0, err
+	}
+	defer func() { err = errors.Join(err, st.closer.Close()) }()
+	// A server that has only seen an election has a term, which RecoverCluster takes for state.
+	last, logErr := st.logs.LastIndex()
+	snaps, snapErr := st.snaps.List()
+	if err := errors.Join(logErr, snapErr); err != nil {
+		return 0, err
+	}
+	if last == 0 && len(snaps) == 0 {
+		return 0, fmt.Errorf("no Raft data to recover: the server of %s has never received any", dataDir)
+	}
+	rc := raft.DefaultConfig()
+	rc.LocalID, rc.Logger = raft.ServerID(self.ID), logger
+	addr, transport := raft.NewInmemTransport(raft.ServerAddress(self.Addr)) // only encodes the address
+	m := &machine{store: state.NewStore(), logger: logger}
+	members := raft.Configuration{Servers: []raft.Server{{ID: rc.LocalID, Address: addr}}}
+	if err := raft.RecoverCluster(rc, m, st.logs, st.stable, st.snaps, transport, members); err != nil {
+		return 0, fmt.Errorf("cannot recover %s: %w", dataDir, err)
+	}
+	return m.store.Index(), nil
+}

@@ -173,7 +173,7 @@ func (c *Client) send(ctx context.Context, method, path string, query url.Values
 	}
 	request.Header.Set("Accept", "application/json")
 	if body != nil {
-		request.Header.Set("Content-Type", "application/json")
+		request.Header.Set("Content-Type", bodyType(path))
 	}
 	if c.token != nil {
 		token, err := c.token(ctx, fresh)

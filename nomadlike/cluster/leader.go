@@ -86,6 +86,13 @@ func (s *Server) monitorLeadership(ctx context.Context) {
 			if leads {
 				stop = s.lead(ctx)
 			}
+		case run := <-s.withoutDuties:
+			led := stop != nil
+			lose()
+			run()
+			if led { // if the leadership has ended meanwhile, LeaderCh reports it next
+				stop = s.lead(ctx)
+			}
 		case <-ctx.Done():
 			return
 		}

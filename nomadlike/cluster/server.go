@@ -110,6 +110,8 @@ type Server struct {
 	feed   *viewfeed.Feed
 	work   *workFeed
 	duties dutyList
+	// withoutDuties takes functions to run while the duties are stopped; see monitorLeadership.
+	withoutDuties chan func()
 
 	consent consent
 	started atomic.Bool // gossip is set
@@ -132,7 +134,7 @@ type Server struct {
 // caller must then start r and gossip, and call Start.
 func NewServer(cfg Config, r *rpc.Server, pool *rpc.Pool) (*Server, error) {
 	s := &Server{cfg: cfg, logger: cfg.Logger.Named("server"), store: state.NewStore(), events: event.NewBroker(16384),
-		rpc: r, pool: pool}
+		rpc: r, pool: pool, withoutDuties: make(chan func())}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.leases.init(cfg.LeaseTTL)
 	s.broker = broker.New(broker.Config{Fail: s.evaluationFailed})

@@ -47,6 +47,7 @@ type Table[T any] struct {
 type anyTable interface {
 	tableName() string
 	empty(r Reader) bool
+	touch(tx *Txn)
 	persist(r Reader, enc encoder) error
 	restore(tx *memdb.Txn, dec decoder, n int) error
 }

@@ -113,7 +113,8 @@ func (v *instanceView) withContext(st state.Reader, i *instances.Instance, admin
 	}
 	var newest *instances.Evaluation
 	for e := range instances.EvaluationsOfInstance(st, i.ID) {
-		if e.Result != nil && (newest == nil || e.ModifyIndex > newest.ModifyIndex) {
+		if e.Result != nil && (newest == nil || e.ModifyIndex > newest.ModifyIndex ||
+			e.ModifyIndex == newest.ModifyIndex && e.CreateIndex > newest.CreateIndex) { // equal after a restore
 			newest = e
 		}
 	}

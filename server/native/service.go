@@ -64,6 +64,10 @@ func (s *service) routes() []httpapi.Route {
 		{Method: get, Path: "/operator/raft/peers", Rule: admin("kilonova:operator:raft:show"), Handler: raftPeers},
 		{Method: http.MethodDelete, Path: "/operator/raft/peers/{id}", Rule: admin("kilonova:operator:raft:remove"),
 			Query: forceQuery, Status: http.StatusNoContent, Handler: removePeer},
+		{Method: get, Path: "/operator/snapshot", Rule: admin("kilonova:operator:snapshot:save"),
+			Handler: s.saveSnapshot, Raw: true},
+		{Method: http.MethodPut, Path: "/operator/snapshot", Rule: admin("kilonova:operator:snapshot:restore"),
+			Query: forceQuery, Handler: restoreSnapshot, Raw: true},
 
 		{Method: get, Path: "/hosts", Rule: admin("kilonova:hosts:list"), Query: listQuery, Handler: listHosts},
 		{Method: get, Path: "/hosts/{id}", Rule: admin("kilonova:hosts:show"), Query: showQuery, Handler: showHost},

@@ -31,7 +31,7 @@ func applyHostRegister(tx *state.Txn, r *instances.HostRegisterRequest) (*instan
 		h.Metrics = old.Metrics
 		h.SetZones(r.Host.Zone, old.AggregateZone)
 		if old.Session != h.Session {
-			if r.Host.Epoch != 0 && r.Host.Epoch != old.Epoch {
+			if r.Host.Epoch != 0 && r.Host.Epoch != old.Epoch && old.Session != instances.RestoredSession {
 				return nil, structs.Errorf(structs.KindConflict, "host %s has a newer session (epoch %d, not %d)",
 					h.Name, old.Epoch, r.Host.Epoch)
 			}

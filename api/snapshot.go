@@ -1,0 +1,47 @@
+package api
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/url"
+)
+
+const snapshotPath = "/v1/operator/snapshot"
+
+// SaveSnapshot returns the cluster's state with all acknowledged changes. It contains secrets.
+func (c *Client) SaveSnapshot(ctx context.Context) ([]byte, error) {
+	response, err := c.do(ctx, http.MethodGet, snapshotPath, nil, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = response.Body.Close() }()
+	return io.ReadAll(response.Body)
+}
+
+// RestoreSnapshot replaces the cluster's state with a result of SaveSnapshot, and returns the new
+// log index. It fails with 400 for a damaged snapshot, and without force with 409 for one that has
+// running operations.
+func (c *Client) RestoreSnapshot(ctx context.Context, snapshot []byte, force bool) (uint64, error) {
+	query := url.Values{}
+	if force {
+		query.Set("force", "true")
+	}
+	response, err := c.do(ctx, http.MethodPut, snapshotPath, query, snapshot)
+	if err != nil {
+		return 0, err
+	}
+	var result struct {
+		Index uint64 `json:"index"`
+	}
+	err = decode(response, &result)
+	return result.Index, err
+}
+
+// bodyType returns the media type of the request bodies for a path.
+func bodyType(path string) string {
+	if path == snapshotPath {
+		return "application/octet-stream"
+	}
+	return "application/json"
+}

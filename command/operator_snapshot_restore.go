@@ -1,0 +1,40 @@
+package command
+
+import (
+	"context"
+	"flag"
+	"os"
+)
+
+func init() {
+	register(func() *definition {
+		var force bool
+		return &definition{
+			name: "operator snapshot restore", usage: "[options] FILE",
+			synopsis: "Replace the cluster's state with a saved one", agent: true, min: 1, max: 1,
+			prose: "Replaces the whole state, including users and passwords, through any server. All changes since " +
+				"FILE was saved are lost. The cluster may be a new one with other servers. A damaged file " +
+				"changes nothing. There is no confirmation. For administrators.",
+			flags: func(set *flag.FlagSet) {
+				set.BoolVar(&force, "force", false, "Restore it even if it has running operations, which are "+
+					"then repeated or undone")
+			},
+			run: func(ctx context.Context, s *session, args []string) error {
+				data, err := os.ReadFile(args[0])
+				if err != nil {
+					return err
+				}
+				client, err := s.native(ctx)
+				if err != nil {
+					return err
+				}
+				index, err := client.RestoreSnapshot(ctx, data, force)
+				if err != nil {
+					return err
+				}
+				s.notef("Restored: the cluster has the state of %s at log index %d.", args[0], index)
+				return nil
+			},
+		}
+	})
+}

@@ -1,0 +1,67 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/backup"
+)
+
+func init() {
+	registerParent("operator snapshot", "Back up and restore the cluster's state",
+		"Saves the state of a running cluster to a file, checks such a file, and restores it.")
+	register(func() *definition {
+		return &definition{
+			name: "operator snapshot save", usage: "[options] FILE",
+			synopsis: "Save the cluster's state to a file", agent: true, min: 1, max: 1,
+			prose: "Saves the state with all acknowledged changes, through any server. FILE is replaced only " +
+				"after the checksum was verified. Only its owner can read it, because it contains password " +
+				"hashes and token keys. Image data and the disks of guests are not included. For administrators.",
+			run: saveSnapshot,
+		}
+	})
+}
+
+func saveSnapshot(ctx context.Context, s *session, args []string) error {
+	client, err := s.native(ctx)
+	if err != nil {
+		return err
+	}
+	data, err := client.SaveSnapshot(ctx)
+	if err != nil {
+		return err
+	}
+	f, err := backup.Parse(data)
+	if err != nil {
+		return err
+	}
+	if err := replaceFile(args[0], data); err != nil {
+		return err
+	}
+	s.notef("Saved: %s has the state of log index %d (%s).", args[0], f.Index, size(int64(len(data))))
+	if f.Running > 0 {
+		s.notef("Warning: it has %s, so its restore needs -force. Save another one when none runs.",
+			count(f.Running, "running operation"))
+	}
+	return nil
+}
+
+// replaceFile creates or replaces a regular file atomically, with mode 0600.
+func replaceFile(path string, data []byte) error {
+	if info, err := os.Lstat(path); err == nil && !info.Mode().IsRegular() {
+		return fmt.Errorf("%s is not a regular file", path)
+	}
+	tmp, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(tmp.Name())
+	_, err = tmp.Write(data)
+	if err := errors.Join(err, tmp.Sync(), tmp.Close()); err != nil {
+		return err
+	}
+	return os.Rename(tmp.Name(), path)
+}

@@ -1,0 +1,116 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/backup"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// restorePart is a message of Raft.Restore: a part of the file, or its end if Data is empty. The
+// leader answers with a restoreResult.
+type restorePart struct {
+	Data []byte `codec:"d"`
+}
+
+type restoreResult struct {
+	Index uint64 `codec:"i"`
+}
+
+const restorePartBytes = 256 << 10
+
+// Restore replaces the cluster's state with a file of package backup. It sends the file to the
+// leader, and waits while there is none.
+func (s *Server) Restore(ctx context.Context, file []byte) (uint64, error) {
+	if _, err := backup.Parse(file); err != nil {
+		return 0, err
+	}
+	waiting, cancel := context.WithTimeout(ctx, proposeTimeout)
+	defer cancel()
+	for attempt := 0; ; attempt++ {
+		index, err := s.restoreOnce(ctx, file)
+		if err == nil {
+			// The caller's next login needs the restored users on this server. The restore is done
+			// even if this server cannot catch up.
+			_, _ = s.Read(ctx)
+			return index, nil
+		}
+		if !structs.IsKind(err, structs.KindNotLeader) || s.ctx.Err() != nil || !pause(waiting, attempt) {
+			return 0, s.noLeader(err)
+		}
+	}
+}
+
+func (s *Server) restoreOnce(ctx context.Context, file []byte) (uint64, error) {
+	addr, ok := s.otherLeader()
+	if !ok {
+		return s.restoreHere(ctx, file)
+	}
+	stream, err := s.pool.OpenStream(ctx, addr, "Raft.Restore")
+	if err != nil {
+		return 0, err
+	}
+	defer stream.Close()
+	for _, part := range append(slices.Collect(slices.Chunk(file, restorePartBytes)), nil) {
+		if err := stream.Send(&restorePart{Data: part}); err != nil {
+			return 0, structs.Errorf(structs.KindUnavailable, "cannot send the snapshot to the leader: %w", err)
+		}
+	}
+	var result restoreResult
+	err = stream.Recv(&result)
+	return result.Index, err
+}
+
+// rpcRestore serves Raft.Restore. Like rpcPropose, it does not forward.
+func (s *Server) rpcRestore(ctx context.Context, stream rpc.Stream) error {
+	var file []byte
+	for len(file) <= backup.MaxBytes {
+		var part restorePart
+		if err := stream.Recv(&part); err != nil {
+			return err
+		}
+		if len(part.Data) == 0 {
+			break
+		}
+		file = append(file, part.Data...)
+	}
+	index, err := s.restoreHere(ctx, file)
+	if err != nil {
+		return err
+	}
+	return stream.Send(&restoreResult{Index: index})
+}
+
+// restoreHere is the leader's part of Restore. The duties stop for it, because their leases, queues
+// and decisions belong to the old state.
+func (s *Server) restoreHere(ctx context.Context, file []byte) (index uint64, err error) {
+	if !s.isEstablished() {
+		return 0, structs.Errorf(structs.KindNotLeader, "this server is not the leader, or not ready yet")
+	}
+	f, err := backup.Parse(file)
+	if err != nil {
+		return 0, err
+	}
+	saved, err := f.Decode()
+	if err != nil {
+		return 0, err
+	}
+	done := make(chan struct{})
+	restore := func() {
+		defer close(done)
+		s.logger.Warn("restoring a snapshot on request of an operator", "saved_at", f.SavedAt, "saved_index", f.Index)
+		index, err = s.node.Restore(saved, instances.EndHostSessions)
+	}
+	select {
+	case s.withoutDuties <- restore:
+		<-done
+		return index, err
+	case <-ctx.Done():
+		return 0, structs.Errorf(structs.KindTimeout, "the restore did not begin in time, nothing was changed")
+	case <-s.ctx.Done():
+		return 0, structs.Errorf(structs.KindUnavailable, "this server is shutting down, nothing was changed")
+	}
+}

@@ -1,0 +1,86 @@
+package cluster
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/backup"
+	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// A cluster takes over the state of another one through a follower, but not from a damaged file.
+func TestRestore(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	source := coretest.New()
+	unlimited(t, source)
+	req := createRequest(1)
+	req.Instances[0].UserData = make([]byte, 2*restorePartBytes)
+	_, err := commands.InstanceCreate.Propose(ctx, source, req)
+	require.NoError(t, err)
+	var file bytes.Buffer
+	require.NoError(t, backup.Write(&file, source.Stale(), "test", time.Now()))
+
+	c := newTestCluster(t, 3)
+	c.leader()
+	f := c.follower()
+	_, before, err := instances.FlavorCreate.ProposeIndex(ctx, f, &instances.FlavorCreateRequest{
+		Flavor: instances.Flavor{ID: "replaced", Name: "replaced"}})
+	require.NoError(t, err)
+
+	cut := bytes.Clone(file.Bytes()[:file.Len()/2])
+	_, err = f.Restore(ctx, cut)
+	requireKind(t, err, structs.KindInvalid, "checksum")
+	sum := sha256.Sum256(cut)
+	_, err = f.Restore(ctx, append(cut, sum[:]...))
+	requireKind(t, err, structs.KindInvalid, "cannot decode")
+	r, err := f.Read(ctx)
+	require.NoError(t, err)
+	require.NotNil(t, instances.GetFlavor(r, "replaced"))
+
+	led := c.leader().established()
+	index, err := f.Restore(ctx, file.Bytes())
+	for structs.IsKind(err, structs.KindUnavailable) && pause(ctx, 0) { // an election on a slow machine
+		index, err = f.Restore(ctx, file.Bytes())
+	}
+	require.NoError(t, err)
+	require.True(t, led == nil || led.ctx.Err() != nil, "the duties must stop")
+	require.Greater(t, index, before)
+	r, err = f.Read(ctx)
+	require.NoError(t, err)
+	require.Nil(t, instances.GetFlavor(r, "replaced"))
+	require.GreaterOrEqual(t, instances.GetInstance(r, req.Instances[0].ID).ModifyIndex, index)
+	c.requireEqualStates()
+}
+
+// A client that has restarted since the backup can register with its newer epoch, and then excludes
+// other sessions again.
+func TestHostRegistersAfterRestore(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	l := newTestCluster(t, 1).leader()
+	register := func(session string, epoch uint64) (*instances.Host, error) {
+		return commands.HostRegister.Propose(ctx, l, &instances.HostRegisterRequest{Now: now(),
+			Host: instances.Host{ID: "h", Name: "h", Session: session, Epoch: epoch}})
+	}
+	first, err := register("first", 0)
+	require.NoError(t, err)
+	var file bytes.Buffer
+	require.NoError(t, backup.Write(&file, l.Stale(), "test", time.Now()))
+	second, err := register("second", 0)
+	require.NoError(t, err)
+	_, err = l.Restore(ctx, file.Bytes())
+	require.NoError(t, err)
+	again, err := register("second", second.Epoch)
+	require.NoError(t, err)
+	require.Greater(t, again.Epoch, second.Epoch)
+	_, err = register("first", first.Epoch)
+	requireKind(t, err, structs.KindConflict, "newer session")
+}

@@ -1,0 +1,44 @@
+package native
+
+import (
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/backup"
+	"github.com/kilonova-cloud/kilonova/server/httpapi"
+)
+
+// snapshotUploadTimeout limits the time in which a client must send a snapshot.
+const snapshotUploadTimeout = 10 * time.Minute
+
+func (s *service) saveSnapshot(r *httpapi.Request) (any, error) {
+	st, err := r.Core.Read(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	r.Writer.Header().Set("Content-Type", "application/octet-stream")
+	r.Writer.Header().Set("Cache-Control", "no-store")
+	return httpapi.Written, backup.Write(r.Writer, st, s.opts.Version, time.Now())
+}
+
+func restoreSnapshot(r *httpapi.Request) (any, error) {
+	control := http.NewResponseController(r.Writer) // not every ResponseWriter supports deadlines
+	_ = control.SetReadDeadline(time.Now().Add(snapshotUploadTimeout))
+	data, err := io.ReadAll(io.LimitReader(r.Request.Body, backup.MaxBytes+1))
+	if err != nil {
+		return nil, httpapi.BadRequest("The snapshot did not arrive completely.")
+	}
+	_ = control.SetReadDeadline(time.Time{})
+	f, err := backup.Parse(data)
+	if err != nil {
+		return nil, err
+	}
+	if f.Running > 0 && !flag(r, "force") {
+		return nil, httpapi.Statusf(http.StatusConflict, "The snapshot has running operations (%d). They would be "+
+			"repeated or undone, which can destroy their guests: use another snapshot, or force the restore.",
+			f.Running)
+	}
+	index, err := r.Core.Restore(r.Context(), data)
+	return map[string]uint64{"index": index}, err
+}

@@ -1,0 +1,177 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// guide executes the code blocks of one section of the operators' guide, in their order. It
+// replaces only paths and addresses, and acts as systemctl.
+type guide struct {
+	*fleet
+	dir    string // working directory, and /backup
+	blocks []string
+}
+
+// newGuide starts a cluster with one client and one instance, and returns the id of its image.
+func newGuide(t *testing.T, heading string) (g *guide, image string) {
+	page, err := os.ReadFile("../website/docs/operating.md")
+	require.NoError(t, err)
+	_, section, found := strings.Cut(string(page), "\n## "+heading+"\n")
+	require.True(t, found)
+	section, _, _ = strings.Cut(section, "\n## ")
+	g = &guide{dir: t.TempDir(), fleet: fleetSpec{clients: 1, lease: time.Minute,
+		clientBlock: func(int) string { return "drivers = [\"fake\"]\n" },
+		clientFile:  func(int) string { return "" }}.start(t)}
+	for i, part := range strings.Split(section, "```\n") {
+		if i%2 == 1 {
+			g.blocks = append(g.blocks, part)
+		}
+	}
+	bin, err := binary()
+	require.NoError(t, err)
+	require.NoError(t, os.Symlink(bin, filepath.Join(g.dir, "kilonova")))
+	require.NoError(t, os.WriteFile(filepath.Join(g.dir, "admin.openrc"), fmt.Appendf(nil,
+		"export OS_AUTH_URL=%s/identity/v3 OS_USERNAME=admin OS_PASSWORD='%s' OS_PROJECT_NAME=admin "+
+			"OS_USER_DOMAIN_NAME=Default OS_PROJECT_DOMAIN_NAME=Default\n", g.servers[0].url(), g.password), 0o600))
+	image, _ = g.prepare(g.cloud, []byte("image data"))
+	g.boot(g.servers[0], "kept")
+	return g, image
+}
+
+// try runs a script as the administrator on the machine of a.
+func (g *guide) try(a *agent, script string) (string, error) {
+	script = strings.NewReplacer("/var/lib/kilonova", a.dir, "/etc/kilonova", filepath.Join(a.dir, "agent.hcl"),
+		"/backup", g.dir, "https://10.0.1.1:4746", a.url(), "10.0.0.11", g.clients[0].ip).Replace(script)
+	cmd := exec.CommandContext(g.t.Context(), "bash", "-ec",
+		". ./admin.openrc\nOS_AUTH_URL="+a.url()+"/identity/v3\n"+script)
+	cmd.Dir, cmd.Env = g.dir, []string{"PATH=" + g.dir + ":" + os.Getenv("PATH"), "HOME=" + g.dir}
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		err = fmt.Errorf("%s: %w\n%s", script, err, out)
+	}
+	return string(out), err
+}
+
+func (g *guide) run(a *agent, script string) string {
+	g.t.Helper()
+	out, err := g.try(a, script)
+	require.NoError(g.t, err)
+	return out
+}
+
+// await repeats a script until it succeeds.
+func (g *guide) await(a *agent, script string) {
+	g.t.Helper()
+	eventually(g.t, time.Minute, "success on "+a.name, func() error {
+		_, err := g.try(a, script)
+		return err
+	})
+}
+
+// next runs the next code block on each of the machines.
+func (g *guide) next(machines ...*agent) {
+	g.t.Helper()
+	require.NotEmpty(g.t, g.blocks)
+	script, stop := strings.CutPrefix(g.blocks[0], "systemctl stop kilonova\n")
+	script, start := strings.CutSuffix(script, "systemctl start kilonova\n")
+	require.NotContains(g.t, script, "systemctl")
+	g.blocks = g.blocks[1:]
+	for _, a := range machines {
+		if stop {
+			a.stop()
+		}
+		g.run(a, script)
+		if start {
+			a.start()
+			g.await(a, "kilonova instance status kept")
+		}
+	}
+}
+
+// boot builds an instance and waits for it.
+func (g *guide) boot(a *agent, name string) {
+	g.t.Helper()
+	g.await(a, "kilonova host status | grep -w up")
+	g.run(a, "kilonova instance run -flavor flavor-test -image test "+name)
+}
+
+// awaitRegistrations waits until the client's present process has begun n sessions.
+func (g *guide) awaitRegistrations(n int) {
+	g.t.Helper()
+	require.Eventually(g.t, func() bool { return strings.Count(g.clients[0].out.String(), "host registered") >= n },
+		time.Minute, 30*time.Millisecond)
+}
+
+func TestGuideBackupAndRestore(t *testing.T) {
+	t.Parallel()
+	g, image := newGuide(t, "Backup and restore")
+	follower := g.follower()
+	g.await(follower, "kilonova instance status kept")
+	g.run(follower, "install -m 644 /dev/null /backup/kilonova.snap")
+	g.next(follower) // save
+	require.Equal(t, "600\n", g.run(follower, "stat -c %a /backup/kilonova.snap"))
+	g.next(g.servers[0]) // archive the images on the server that took the upload
+
+	g.clients[0].restart() // its session is now newer than the backup
+	g.awaitRegistrations(1)
+	g.boot(follower, "forgotten")
+	for _, command := range []string{"inspect", "restore"} {
+		_, err := g.try(follower, "head -c -1 kilonova.snap >cut; kilonova operator snapshot "+command+" cut")
+		require.ErrorContains(t, err, "checksum does not match")
+	}
+	require.Contains(t, g.run(follower, "kilonova instance list"), "forgotten")
+	g.next(follower) // restore
+	require.NotContains(t, g.run(follower, "kilonova instance list"), "forgotten")
+	g.awaitRegistrations(2)
+	g.boot(follower, "after-restore")
+
+	for _, a := range g.servers {
+		a.kill()
+	}
+	fresh := g.config("server-4", g.net+".4",
+		fmt.Sprintf("server {\n enabled = true\n bootstrap_expect = 1\n encrypt = %q\n}\n", gossipKey))
+	fresh.start()
+	require.Eventually(t, func() bool {
+		_, err := g.cloud.send(http.MethodGet, fresh.url()+"/v1/agent/health", "")
+		return err == nil
+	}, time.Minute, 30*time.Millisecond)
+	g.next(fresh) // restore
+	g.next(fresh) // unpack the images
+	g.next(fresh) // join
+	require.Empty(t, g.blocks)
+	g.awaitRegistrations(3)
+	g.run(fresh, "kilonova instance stop kept")
+	g.boot(fresh, "on-new-servers")
+	c := login(t, fresh.url(), "admin", g.password, "admin")
+	data, err := c.send(http.MethodGet, c.image.ServiceURL("images", image, "file"), "")
+	require.NoError(t, err)
+	require.Equal(t, "image data", string(data))
+}
+
+func TestGuideLostQuorum(t *testing.T) {
+	t.Parallel()
+	g, _ := newGuide(t, "Lost quorum")
+	survivor, lost := g.servers[0], g.servers[1:]
+	for _, a := range lost {
+		a.kill()
+	}
+	_, err := g.try(survivor, "kilonova operator raft recover -config /etc/kilonova")
+	require.ErrorContains(t, err, "stop the agent first")
+	g.next(survivor)
+	g.boot(survivor, "alone")
+	g.next(lost...)
+	require.Empty(t, g.blocks)
+	g.await(survivor, "test $(kilonova operator raft list-peers | grep -cw yes) = 3")
+	g.await(lost[0], "kilonova instance status alone")
+}

@@ -142,7 +142,11 @@ func openStores(cfg Config) (stores, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return stores{}, fmt.Errorf("consensus: %w", err)
 	}
-	path := filepath.Join(dir, "raft.db")
+	files := raftDir(dir)
+	if err := files.guard(files.checkFile); err != nil {
+		return stores{}, err
+	}
+	path := files.log()
 	bolt, err := raftboltdb.New(raftboltdb.Options{
 		Path: path, BoltOptions: &bbolt.Options{Timeout: 2 * time.Second, NoFreelistSync: true}})
 	if err != nil {
@@ -154,7 +158,12 @@ func openStores(cfg Config) (stores, error) {
 		_ = bolt.Close()
 		return stores{}, fmt.Errorf("consensus: %w", err)
 	}
-	cache, err := raft.NewLogCache(cachedLogs, bolt)
+	logs := summedLogs{bolt, files, snaps, cfg.Logger.Named("raft")}
+	if err := files.guard(logs.checkHistory); err != nil {
+		_ = bolt.Close()
+		return stores{}, err
+	}
+	cache, err := raft.NewLogCache(cachedLogs, logs)
 	if err != nil {
 		_ = bolt.Close()
 		return stores{}, fmt.Errorf("consensus: %w", err)

@@ -1,0 +1,106 @@
+package consensus
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"runtime/debug"
+	"syscall"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"go.etcd.io/bbolt"
+)
+
+// raftDir is the directory with the log and the snapshots. They are checked before Raft starts,
+// because Raft and bbolt panic on most kinds of damage.
+type raftDir string
+
+func (d raftDir) log() string       { return filepath.Join(string(d), "raft.db") }
+func (d raftDir) snapshots() string { return filepath.Join(string(d), "snapshots") }
+
+// damaged returns the error for a damaged file, with the way to repair the server.
+func (d raftDir) damaged(path string, cause error) error {
+	return fmt.Errorf("%s is damaged: %w. If the other servers have a leader, move %s away and restart this "+
+		"server: the leader sends the state again. Otherwise run `kilonova operator raft recover` on an intact "+
+		"server, or `kilonova operator snapshot restore` in a new cluster", path, cause, d)
+}
+
+// guard runs read, and reports a panic or a fault in the mapped log file as damage.
+func (d raftDir) guard(read func() error) (err error) {
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() {
+		if p := recover(); p != nil {
+			err = d.damaged(d.log(), fmt.Errorf("its structure is invalid (%v)", p))
+		}
+	}()
+	return read()
+}
+
+// checkFile returns an error unless the log file is new or bbolt can open it safely.
+func (d raftDir) checkFile() error {
+	info, err := os.Stat(d.log())
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		if snaps, _ := os.ReadDir(d.snapshots()); len(snaps) > 0 {
+			return d.damaged(d.log(), errors.New("the file is missing"))
+		}
+		return nil
+	case err != nil:
+		return err
+	case info.Size() == 0:
+		return d.damaged(d.log(), errors.New("the file is empty"))
+	}
+	db, err := bbolt.Open(d.log(), 0o600, &bbolt.Options{ReadOnly: true, Timeout: 2 * time.Second})
+	if errors.Is(err, bbolt.ErrTimeout) || errors.As(err, new(syscall.Errno)) {
+		return fmt.Errorf("consensus: cannot open %s (is another agent using this data directory?): %w", d.log(), err)
+	}
+	if err != nil {
+		return d.damaged(d.log(), err)
+	}
+	defer db.Close()
+	if err := db.View(func(tx *bbolt.Tx) error { return checkPages(tx, info.Size()) }); err != nil {
+		return d.damaged(d.log(), err)
+	}
+	return nil
+}
+
+// checkHistory verifies the data from which Raft builds the state: the newest intact snapshot, and
+// all entries after it. These must reach at least as far as any damaged snapshot.
+func (l summedLogs) checkHistory() error {
+	last, logErr := l.LastIndex()
+	snaps, snapErr := l.snaps.List()
+	if err := errors.Join(logErr, snapErr); err != nil {
+		return fmt.Errorf("consensus: %w", err)
+	}
+	var from uint64
+	var badSnapshot error
+	for _, s := range snaps {
+		_, r, err := l.snaps.Open(s.ID) // verifies the checksum
+		if err == nil {
+			_ = r.Close()
+			from = s.Index
+			break
+		}
+		last = max(last, s.Index)
+		badSnapshot = cmp.Or(badSnapshot, l.dir.damaged(filepath.Join(l.dir.snapshots(), s.ID, "state.bin"), err))
+	}
+	if from == 0 && badSnapshot != nil {
+		return badSnapshot
+	}
+	// Raft reads the last entry even if the snapshot includes it.
+	for index := max(1, min(from+1, last)); index <= last; index++ {
+		err := l.read(index, new(raft.Log))
+		if errors.Is(err, raft.ErrLogNotFound) {
+			return cmp.Or(badSnapshot, l.dir.damaged(l.dir.snapshots(),
+				fmt.Errorf("no snapshot includes entry %d, which is not in %s either", index, l.dir.log())))
+		}
+		if err != nil {
+			return l.dir.damaged(l.dir.log(), err)
+		}
+	}
+	return nil
+}

@@ -59,3 +59,16 @@ func TestAbstentionSurvivesRestart(t *testing.T) {
 	require.Eventually(t, func() bool { return n.IsLeader() || n.Term() >= 2 }, testwait.Timeout, time.Millisecond)
 	require.False(t, n.IsLeader())
 }
+
+func TestRecoverRefusesPartialLog(t *testing.T) {
+	t.Parallel()
+	cfg := Config{DataDir: t.TempDir(), Logger: hclog.NewNullLogger()}
+	st, err := openStores(cfg)
+	require.NoError(t, err)
+	_, err = newAbstention(st.stable, true, cfg.Logger)
+	require.NoError(t, err)
+	require.NoError(t, st.logs.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogNoop}))
+	require.NoError(t, st.closer.Close())
+	_, err = Recover(cfg.DataDir, Peer{ID: "a", Addr: "a"})
+	require.ErrorContains(t, err, "still catching up")
+}

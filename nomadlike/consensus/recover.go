@@ -34,6 +34,10 @@ func Recover(dataDir string, self Peer) (index uint64, err error) {
 	if last == 0 && len(snaps) == 0 {
 		return 0, fmt.Errorf("no Raft data to recover: the server of %s has never received any", dataDir)
 	}
+	if abstains, _ := st.stable.GetUint64(abstainKey); abstains == 1 {
+		return 0, fmt.Errorf("the server of %s was still catching up and has only a part of the state: recover "+
+			"another server, or restore a backup", dataDir)
+	}
 	rc := raft.DefaultConfig()
 	rc.LocalID, rc.Logger = raft.ServerID(self.ID), logger
 	addr, transport := raft.NewInmemTransport(raft.ServerAddress(self.Addr)) // only encodes the address

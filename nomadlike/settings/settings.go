@@ -13,8 +13,8 @@ type ClusterSettings struct {
 	Region    string `codec:"region"`
 	// Format is the version of the log and snapshot format that all servers can read. It never
 	// decreases.
-	Format       uint32 `codec:"format"`
-	Bootstrapped bool   `codec:"boot"` // the first administrator was created
+	Format       fsm.Format `codec:"format"`
+	Bootstrapped bool       `codec:"boot"` // the first administrator was created
 	// RolesImply is set after the default implied roles were created, so that they are not created
 	// again after an administrator has removed them.
 	RolesImply bool         `codec:"imply,omitempty"`
@@ -39,13 +39,10 @@ type ClusterSettings struct {
 // ClusterSettingsKey is the id of the only record.
 const ClusterSettingsKey = "cluster"
 
-// FormatCurrent is the newest log and snapshot format that this program writes.
-const FormatCurrent uint32 = 1
-
 // DefaultClusterSettings returns the settings of a new cluster. The proposer must add the id and
 // the time.
 func DefaultClusterSettings() ClusterSettings {
-	return ClusterSettings{Region: "RegionOne", Format: FormatCurrent, CPURatio: 4, MemoryRatio: 1, DiskRatio: 1,
+	return ClusterSettings{Region: "RegionOne", Format: fsm.FormatFirst, CPURatio: 4, MemoryRatio: 1, DiskRatio: 1,
 		DefaultQuota: DefaultQuotaLimits()}
 }
 

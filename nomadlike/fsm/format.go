@@ -1,0 +1,104 @@
+package fsm
+
+import (
+	"reflect"
+	"strconv"
+	"strings"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// Format is a version of the log: a set of command types, of their fields, and of the rules by which
+// they are applied. A cluster uses a format only after every server can apply it.
+type Format uint32
+
+const (
+	// FormatFirst is the format of servers that do not publish one.
+	FormatFirst Format = 1
+	// FormatTrust adds fencing, join tokens, encrypted secrets, state checks and restores.
+	FormatTrust Format = 2
+	// FormatCurrent is the newest format that this program can apply.
+	FormatCurrent = FormatTrust
+)
+
+// typeFormats has the formats that introduced the types which FormatFirst lacks.
+var typeFormats = map[Type]Format{}
+
+// Since records the format that introduced a command. It must be called with Register.
+func (c Command[Req, Resp]) Since(f Format) Command[Req, Resp] {
+	typeFormats[c.Type] = f
+	return c
+}
+
+// TypeFormat returns the format that introduced a command.
+func TypeFormat(t Type) Format { return max(typeFormats[t], FormatFirst) }
+
+// FieldFormat returns the format that introduced a field, from its tag `since:"2"`. With
+// `since:"2,drop"` the command is also useful without the field.
+func FieldFormat(field reflect.StructField) (f Format, drop bool) {
+	number, drop := strings.CutSuffix(field.Tag.Get("since"), ",drop")
+	n, _ := strconv.ParseUint(number, 10, 32)
+	return max(Format(n), FormatFirst), drop
+}
+
+// Fit returns the body of a command for a cluster that uses format f. It clears the newer fields
+// that may be dropped. It returns KindNotSupported if the command is newer, or sets another newer
+// field: older servers would stop at the command, or ignore the field.
+func Fit(f Format, t Type, body []byte) ([]byte, error) {
+	if f >= FormatCurrent || !Known(t) {
+		return body, nil
+	}
+	if TypeFormat(t) > f {
+		return nil, needsUpgrade(CommandName(t), f)
+	}
+	req := NewRequest(t)
+	if err := structs.Decode(body, req); err != nil {
+		return nil, structs.Errorf(structs.KindInvalid, "cannot decode %s: %w", CommandName(t), err)
+	}
+	if name := fitValue(f, reflect.ValueOf(req)); name != "" {
+		return nil, needsUpgrade(name+" in "+CommandName(t), f)
+	}
+	return structs.Encode(req)
+}
+
+func needsUpgrade(what string, f Format) error {
+	return structs.Errorf(structs.KindNotSupported,
+		"%s is not available while the cluster uses log format %d, nothing was changed: upgrade every server", what, f)
+}
+
+// fitValue clears the fields of v that format f lacks, and returns the name of one that must stay.
+func fitValue(f Format, v reflect.Value) (name string) {
+	switch v.Kind() {
+	case reflect.Pointer:
+		return fitValue(f, v.Elem())
+	case reflect.Slice, reflect.Array:
+		for i := 0; i < v.Len() && name == ""; i++ {
+			name = fitValue(f, v.Index(i))
+		}
+	case reflect.Map:
+		for it := v.MapRange(); it.Next() && name == ""; {
+			elem := reflect.New(v.Type().Elem()).Elem()
+			elem.Set(it.Value())
+			name = fitValue(f, elem)
+			v.SetMapIndex(it.Key(), elem)
+		}
+	case reflect.Struct:
+		for i := 0; i < v.NumField() && name == ""; i++ {
+			name = fitField(f, v.Type().Field(i), v.Field(i))
+		}
+	}
+	return name
+}
+
+func fitField(f Format, field reflect.StructField, v reflect.Value) (name string) {
+	switch since, drop := FieldFormat(field); {
+	case !field.IsExported() && !field.Anonymous:
+	case since <= f:
+		return fitValue(f, v)
+	case drop:
+		v.SetZero()
+	case !v.IsZero():
+		return field.Name
+	}
+	return ""
+}

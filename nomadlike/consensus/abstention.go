@@ -14,8 +14,15 @@ import (
 // followers take a message with fewer for the end of the leader's log.
 const entriesPerMessage = 128
 
-// abstainKey is 1 in the stable store while the node abstains, so that a restart changes nothing.
+// abstainKey is in the stable store, so that a restart neither begins nor ends an abstention.
 var abstainKey = []byte("KilonovaAbstains")
+
+// The values of abstainKey.
+const (
+	undecided = iota
+	abstaining
+	voting
+)
 
 var errAbstains = errors.New("this server started with an empty disk, and takes no part in elections until a " +
 	"leader has sent it the whole log")
@@ -35,14 +42,16 @@ func newAbstention(stable raft.StableStore, empty bool, logger hclog.Logger) (*a
 	if err != nil && !errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return nil, err
 	}
-	if a.active.Store(empty || value == 1); empty {
-		return a, stable.SetUint64(abstainKey, 1)
+	if empty && value == undecided {
+		a.active.Store(true)
+		return a, stable.SetUint64(abstainKey, abstaining)
 	}
+	a.active.Store(value == abstaining)
 	return a, nil
 }
 
 func (a *abstention) end() error {
-	err := a.stable.SetUint64(abstainKey, 0)
+	err := a.stable.SetUint64(abstainKey, voting)
 	if err == nil {
 		a.active.Store(false)
 	}

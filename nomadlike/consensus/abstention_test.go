@@ -72,3 +72,22 @@ func TestRecoverRefusesPartialLog(t *testing.T) {
 	_, err = Recover(cfg.DataDir, Peer{ID: "a", Addr: "a"})
 	require.ErrorContains(t, err, "still catching up")
 }
+
+// A server is killed after it has consented to a new cluster, or as the founder between the two
+// writes of Bootstrap. It must still be able to found the cluster.
+func TestKilledWhileFounding(t *testing.T) {
+	t.Parallel()
+	for term := range uint64(2) {
+		mem, cfg := raft.NewInmemStore(), config("a", listen(t))
+		votes, err := newAbstention(mem, true, cfg.Logger)
+		require.NoError(t, err)
+		require.NoError(t, votes.end())
+		require.NoError(t, mem.SetUint64([]byte("CurrentTerm"), term))
+		n, err := newNode(cfg, stores{mem, mem, raft.NewInmemSnapshotStore(), memoryLogs{mem}})
+		require.NoError(t, err)
+		defer shut(t, n)
+		require.False(t, n.Abstains())
+		require.False(t, n.HasState())
+		bootstrap(t, n, cfg)
+	}
+}

@@ -73,6 +73,19 @@ type stores struct {
 	closer io.Closer
 }
 
+// hasState reports whether the node belongs to a cluster. It first undoes an interrupted Bootstrap,
+// which has written term 1 but no log. No election has that term.
+func (st stores) hasState() (bool, error) {
+	termKey := []byte("CurrentTerm")
+	term, _ := st.stable.GetUint64(termKey) // HasExistingState reports the errors
+	if last, err := st.logs.LastIndex(); err == nil && last == 0 && term == 1 {
+		if err := st.stable.SetUint64(termKey, 0); err != nil {
+			return false, err
+		}
+	}
+	return raft.HasExistingState(st.logs, st.stable, st.snaps)
+}
+
 // New starts the node. With earlier state in its directory it rejoins its cluster. Otherwise it
 // waits until Bootstrap is called here or another server adds it.
 func New(cfg Config) (*Node, error) {
@@ -98,7 +111,7 @@ func newNode(cfg Config, st stores) (*Node, error) {
 	rc.NoLegacyTelemetry = true
 	n := &Node{id: cfg.ID, store: cfg.Store, logs: st.closer, disk: newDisk(cfg.Logger.Named("raft"))}
 	var err error
-	if n.hasState, err = raft.HasExistingState(st.logs, st.stable, st.snaps); err != nil {
+	if n.hasState, err = st.hasState(); err != nil {
 		return nil, fmt.Errorf("consensus: %w", err)
 	}
 	if n.votes, err = newAbstention(st.stable, !n.hasState, rc.Logger); err != nil {

@@ -34,7 +34,7 @@ func Recover(dataDir string, self Peer) (index uint64, err error) {
 	if last == 0 && len(snaps) == 0 {
 		return 0, fmt.Errorf("no Raft data to recover: the server of %s has never received any", dataDir)
 	}
-	if abstains, _ := st.stable.GetUint64(abstainKey); abstains == 1 {
+	if abstains, _ := st.stable.GetUint64(abstainKey); abstains == abstaining {
 		return 0, fmt.Errorf("the server of %s was still catching up and has only a part of the state: recover "+
 			"another server, or restore a backup", dataDir)
 	}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"strings"
 	"syscall"
 	"time"
 
@@ -79,6 +80,10 @@ func (l summedLogs) checkHistory() error {
 	var from uint64
 	var badSnapshot error
 	for _, s := range snaps {
+		if !strings.HasPrefix(s.ID, fmt.Sprintf("%d-%d-", s.Term, s.Index)) { // no checksum covers them
+			return l.dir.damaged(filepath.Join(l.dir.snapshots(), s.ID, "meta.json"),
+				errors.New("its term or index differs from the name of the snapshot"))
+		}
 		_, r, err := l.snaps.Open(s.ID) // verifies the checksum
 		if err == nil {
 			_ = r.Close()

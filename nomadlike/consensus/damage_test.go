@@ -36,12 +36,14 @@ func writeHistory(t *testing.T, first uint64) (cfg Config, log, snap string) {
 }
 
 // capitalize changes text in a file without changing the file's length.
-func capitalize(path, text string) error {
+func capitalize(path, text string) error { return replace(path, text, strings.ToUpper(text)) }
+
+func replace(path, text, with string) error {
 	b, err := os.ReadFile(path)
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(path, bytes.ReplaceAll(b, []byte(text), []byte(strings.ToUpper(text))), 0o600)
+	return os.WriteFile(path, bytes.ReplaceAll(b, []byte(text), []byte(with)), 0o600)
 }
 
 func TestDamagedFiles(t *testing.T) {
@@ -57,6 +59,9 @@ func TestDamagedFiles(t *testing.T) {
 		"log gone":         {func(log, _ string) error { return os.Remove(log) }, "raft.db"},
 		"snapshot changed": {func(_, snap string) error { return capitalize(snap, "state") }, "state.bin"},
 		"snapshot gone":    {func(_, snap string) error { return os.RemoveAll(filepath.Dir(snap)) }, "snapshots"},
+		"snapshot's index changed": {func(_, snap string) error {
+			return replace(filepath.Join(filepath.Dir(snap), "meta.json"), `"Index":50`, `"Index":60`)
+		}, "meta.json"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"strconv"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -16,6 +17,8 @@ var (
 	metricCommit    = newDesc("raft_commit_index", "Index of the newest entry known to be committed.")
 	metricTerm      = newDesc("raft_term", "Raft's term.")
 	metricPeers     = newDesc("raft_peers", "Servers in Raft's configuration.")
+	metricContact   = newDesc("raft_last_contact_seconds", "Time since the leader's last message; only on followers.")
+	metricDisk      = newDesc("raft_disk_error", "1 while this server cannot write its log.")
 	metricHosts     = newDesc("hosts", "Hosts by status.", "status")
 	metricInstances = newDesc("instances", "Instances by vm_state.", "vm_state")
 	metricActive    = newDesc("operations_active", "Operations that are not finished, by kind and step.", "kind",
@@ -40,7 +43,7 @@ type collector struct{ s *Server }
 // Describe implements prometheus.Collector.
 func (c collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{metricLeader, metricApplied, metricCommit, metricTerm, metricPeers,
-		metricHosts, metricInstances, metricActive,
+		metricContact, metricDisk, metricHosts, metricInstances, metricActive,
 		metricPending, metricBroker, metricOldest, metricPlans, metricLeases, metricImages} {
 		ch <- d
 	}
@@ -52,11 +55,11 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
 	s := c.s
-	leads := 0.0
-	if s.isEstablished() {
-		leads = 1
+	gauge(metricLeader, oneIf(s.isEstablished()))
+	gauge(metricDisk, oneIf(s.node.DiskError() != nil))
+	if at := s.node.LastContact(); !s.node.IsLeader() && !at.IsZero() {
+		gauge(metricContact, time.Since(at).Seconds())
 	}
-	gauge(metricLeader, leads)
 	gauge(metricApplied, float64(s.store.Index()))
 	gauge(metricCommit, float64(s.node.CommitIndex()))
 	if term, err := strconv.ParseFloat(s.node.Stats()["term"], 64); err == nil {
@@ -115,4 +118,11 @@ func (c collector) collectState(gauge func(*prometheus.Desc, float64, ...string)
 		pending++
 	}
 	gauge(metricPending, float64(pending))
+}
+
+func oneIf(b bool) float64 {
+	if b {
+		return 1
+	}
+	return 0
 }

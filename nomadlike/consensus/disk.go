@@ -91,8 +91,7 @@ func (l watchedLogs) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Lo
 // StoreLogs stores entries. Raft returns the error to the proposers of the entries.
 func (l watchedLogs) StoreLogs(es []*raft.Log) error {
 	if err := l.disk.wrote(l.LogStore.StoreLogs(es)); err != nil {
-		return structs.Errorf(structs.KindUnavailable, "the leader cannot write to its disk: %w",
-			reason(err))
+		return structs.Errorf(structs.KindUnavailable, "the server cannot write to its disk: %w", reason(err))
 	}
 	return nil
 }

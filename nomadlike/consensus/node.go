@@ -105,7 +105,7 @@ func New(cfg Config) (*Node, error) {
 func newNode(cfg Config, st stores) (*Node, error) {
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(cfg.ID)
-	rc.Logger = cfg.Logger.Named("raft")
+	rc.Logger = &quietLogger{Logger: cfg.Logger.Named("raft")}
 	rc.MaxAppendEntries = entriesPerMessage
 	cfg.apply(rc)
 	rc.NoLegacyTelemetry = true

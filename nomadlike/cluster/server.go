@@ -309,7 +309,7 @@ func (s *Server) proposeOnce(ctx context.Context, typ fsm.Type, body []byte) (ui
 	if addr == "" || addr == s.cfg.Advertise {
 		return 0, nil, structs.Errorf(structs.KindNotLeader, "there is no leader now")
 	}
-	actx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	actx, cancel := s.duringTerm(ctx)
 	defer cancel()
 	r, err := rpc.Call[structs.ProposeResponse](actx, s.pool, addr, "Raft.Propose", &structs.ProposeRequest{
 		Type: uint16(typ), Body: body})
@@ -317,6 +317,24 @@ func (s *Server) proposeOnce(ctx context.Context, typ fsm.Type, body []byte) (ui
 		return 0, nil, err
 	}
 	return r.Index, fsm.Encoded(r.Value), nil
+}
+
+// duringTerm returns the context for a call to the leader. It ends when an election has begun. A
+// timeout would repeat the requests to a slow leader, and wait needlessly for a dead one.
+func (s *Server) duringTerm(parent context.Context) (context.Context, context.CancelFunc) {
+	const interval = 100 * time.Millisecond
+	ctx, cancel := context.WithCancel(parent)
+	term := s.node.Term()
+	var check func()
+	check = func() {
+		if s.node.Term() != term {
+			cancel()
+		} else if ctx.Err() == nil {
+			time.AfterFunc(interval, check)
+		}
+	}
+	time.AfterFunc(interval, check)
+	return ctx, cancel
 }
 
 // noLeader replaces an error of KindNotLeader, which is internal, with KindUnavailable and a
@@ -334,10 +352,10 @@ func (s *Server) noLeader(err error) error {
 	return err
 }
 
-// pause waits before a retry, for a random time that grows with each attempt up to 500 ms. It
+// pause waits before a retry, for a random time that grows with each attempt up to 200 ms. It
 // returns false if ctx ends first.
 func pause(ctx context.Context, attempt int) bool {
-	d := min(20*time.Millisecond<<min(attempt, 5), 500*time.Millisecond)
+	d := min(20*time.Millisecond<<min(attempt, 5), 200*time.Millisecond)
 	t := time.NewTimer(d/2 + rand.N(d/2+1))
 	defer t.Stop()
 	select {
@@ -382,6 +400,8 @@ func (s *Server) askReadIndex(ctx context.Context) (uint64, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
+	ctx, stop := s.duringTerm(ctx)
+	defer stop()
 	r, err := rpc.Call[structs.ReadIndexResponse](ctx, s.pool, addr, "Raft.ReadIndex", &structs.ReadIndexRequest{})
 	if err != nil {
 		return 0, err

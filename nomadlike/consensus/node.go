@@ -41,7 +41,12 @@ type Tuning struct {
 	Multiplier        int           // factor for election and heartbeat timeouts on slow machines; default 1
 }
 
+// leaderTimeout is the silence after which followers give up on a leader. Raft checks it at random
+// intervals of up to twice that time, so an election begins after 1.5 s at the latest.
+const leaderTimeout = 500 * time.Millisecond
+
 func (t Tuning) apply(rc *raft.Config) {
+	rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout = leaderTimeout, leaderTimeout, leaderTimeout
 	rc.SnapshotThreshold = cmp.Or(t.SnapshotThreshold, rc.SnapshotThreshold)
 	rc.SnapshotInterval = cmp.Or(t.SnapshotInterval, rc.SnapshotInterval)
 	rc.TrailingLogs = cmp.Or(t.TrailingLogs, rc.TrailingLogs)

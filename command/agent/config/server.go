@@ -41,8 +41,7 @@ type Server struct {
 	RaftSnapshotThreshold int `hcl:"raft_snapshot_threshold,optional" default:"8192" min:"1"`
 	// Log entries that are kept after a snapshot, for followers that lag.
 	RaftTrailingLogs int `hcl:"raft_trailing_logs,optional" default:"10240" min:"1"`
-	// Factor for Raft's timeouts on slow machines. The only server of a cluster has short timeouts
-	// of its own.
+	// Factor for Raft's timeouts on slow machines.
 	RaftMultiplier int `hcl:"raft_multiplier,optional" default:"1" min:"1" max:"10"`
 	// Absolute path of a file with the access rules that differ from the defaults, in the language
 	// of oslo.policy: see [Policies](policies.md). The agent also reads it again when the file

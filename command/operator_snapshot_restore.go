@@ -2,7 +2,10 @@ package command
 
 import (
 	"context"
+	"errors"
 	"flag"
+	"fmt"
+	"net/url"
 	"os"
 )
 
@@ -29,6 +32,9 @@ func init() {
 					return err
 				}
 				index, err := client.RestoreSnapshot(ctx, data, force)
+				if errors.As(err, new(*url.Error)) {
+					return fmt.Errorf("%w; either all servers have restored the state or none has: try again", err)
+				}
 				if err != nil {
 					return err
 				}

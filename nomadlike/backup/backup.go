@@ -66,7 +66,7 @@ func count[T any](all iter.Seq[T]) (n int) {
 // File is a file with a correct checksum.
 type File struct {
 	Info
-	state []byte
+	State []byte // as written by state.Reader.Persist
 }
 
 // Parse verifies the size and the checksum of a file. The result points into data.
@@ -84,7 +84,7 @@ func Parse(data []byte) (*File, error) {
 			"the snapshot is damaged or incomplete: its checksum does not match")
 	}
 	info, rest, _ := bytes.Cut(data[len(magic):end], []byte("\n"))
-	f := &File{state: rest}
+	f := &File{State: rest}
 	if err := json.Unmarshal(info, &f.Info); err != nil {
 		return nil, structs.Errorf(structs.KindInvalid, "cannot decode the snapshot's description: %w", err)
 	}
@@ -94,7 +94,7 @@ func Parse(data []byte) (*File, error) {
 // Decode returns a new store with the file's state.
 func (f *File) Decode() (*state.Store, error) {
 	store := state.NewStore()
-	if err := store.Restore(bytes.NewReader(f.state)); err != nil {
+	if err := store.Restore(bytes.NewReader(f.State)); err != nil {
 		return nil, structs.Errorf(structs.KindInvalid, "cannot decode the snapshot: %w", err)
 	}
 	return store, nil

@@ -25,6 +25,7 @@ type duty struct {
 func (s *Server) leaderDuties() []duty {
 	list := []duty{
 		{"cluster-settings", s.ensureSettings},
+		{"interrupted-restores", s.abortRestores},
 		{"role-implications", s.ensureImplications},
 		{"token-keys", s.periodic("token-keys", time.Minute, nil, s.rotateTokenKeys)},
 		{"evaluation-broker", s.startBroker},

@@ -4,8 +4,9 @@ import (
 	"context"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/backup"
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/restore"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -19,8 +20,6 @@ type restorePart struct {
 type restoreResult struct {
 	Index uint64 `codec:"i"`
 }
-
-const restorePartBytes = 256 << 10
 
 // Restore replaces the cluster's state with a file of package backup. It sends the file to the
 // leader, and waits while there is none.
@@ -54,7 +53,7 @@ func (s *Server) restoreOnce(ctx context.Context, file []byte) (uint64, error) {
 		return 0, err
 	}
 	defer stream.Close()
-	for _, part := range append(slices.Collect(slices.Chunk(file, restorePartBytes)), nil) {
+	for _, part := range append(slices.Collect(slices.Chunk(file, restore.PartBytes)), nil) {
 		if err := stream.Send(&restorePart{Data: part}); err != nil {
 			return 0, structs.Errorf(structs.KindUnavailable, "cannot send the snapshot to the leader: %w", err)
 		}
@@ -84,8 +83,7 @@ func (s *Server) rpcRestore(ctx context.Context, stream rpc.Stream) error {
 	return stream.Send(&restoreResult{Index: index})
 }
 
-// restoreHere is the leader's part of Restore. The duties stop for it, because their leases, queues
-// and decisions belong to the old state.
+// restoreHere is the leader's part of Restore.
 func (s *Server) restoreHere(ctx context.Context, file []byte) (index uint64, err error) {
 	if !s.isEstablished() {
 		return 0, structs.Errorf(structs.KindNotLeader, "this server is not the leader, or not ready yet")
@@ -94,18 +92,30 @@ func (s *Server) restoreHere(ctx context.Context, file []byte) (index uint64, er
 	if err != nil {
 		return 0, err
 	}
-	saved, err := f.Decode()
-	if err != nil {
+	if _, err := f.Decode(); err != nil { // before every server has to decode it
 		return 0, err
 	}
+	s.logger.Warn("restoring a snapshot on request of an operator", "saved_at", f.SavedAt, "saved_index", f.Index)
+	req := &restore.Request{ID: nomadlike.NewUUID()}
+	if err = restore.Stage(ctx, asLeader{s}, req.ID, f.State); err == nil {
+		index, err = s.commitRestore(ctx, req)
+	}
+	if err != nil {
+		_, _ = restore.Abort.Propose(s.ctx, asLeader{s}, req) // or the next leader does it
+	}
+	return index, err
+}
+
+// commitRestore switches to the staged state. The duties stop for it, because their leases, queues
+// and decisions belong to the old state.
+func (s *Server) commitRestore(ctx context.Context, req *restore.Request) (index uint64, err error) {
 	done := make(chan struct{})
-	restore := func() {
+	commit := func() {
 		defer close(done)
-		s.logger.Warn("restoring a snapshot on request of an operator", "saved_at", f.SavedAt, "saved_index", f.Index)
-		index, err = s.node.Restore(saved, instances.EndHostSessions)
+		_, index, err = restore.Commit.ProposeIndex(s.ctx, s.node, req) // a large state takes long
 	}
 	select {
-	case s.withoutDuties <- restore:
+	case s.withoutDuties <- commit:
 		<-done
 		return index, err
 	case <-ctx.Done():
@@ -113,4 +123,14 @@ func (s *Server) restoreHere(ctx context.Context, file []byte) (index uint64, er
 	case <-s.ctx.Done():
 		return 0, structs.Errorf(structs.KindUnavailable, "this server is shutting down, nothing was changed")
 	}
+}
+
+// abortRestores removes the snapshots that earlier leaders have staged.
+func (s *Server) abortRestores(ctx context.Context) (func(), error) {
+	for _, id := range restore.Staged(s.Stale()) {
+		if _, err := restore.Abort.Propose(ctx, asLeader{s}, &restore.Request{ID: id}); err != nil {
+			return nil, err
+		}
+	}
+	return nil, nil
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
+	"github.com/kilonova-cloud/kilonova/nomadlike/restore"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -22,7 +23,7 @@ func TestRestore(t *testing.T) {
 	source := coretest.New()
 	unlimited(t, source)
 	req := createRequest(1)
-	req.Instances[0].UserData = make([]byte, 2*restorePartBytes)
+	req.Instances[0].UserData = make([]byte, 2*restore.PartBytes)
 	_, err := commands.InstanceCreate.Propose(ctx, source, req)
 	require.NoError(t, err)
 	var file bytes.Buffer
@@ -83,4 +84,14 @@ func TestHostRegistersAfterRestore(t *testing.T) {
 	require.Greater(t, again.Epoch, second.Epoch)
 	_, err = register("first", first.Epoch)
 	requireKind(t, err, structs.KindConflict, "newer session")
+}
+
+func TestInterruptedRestoreIsRemoved(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 1)
+	l := c.leader()
+	require.NoError(t, restore.Stage(testContext(t), l, "r", []byte("first part")))
+	l.stop()
+	l.startWith(options{}, nil)
+	require.Empty(t, restore.Staged(c.leader().Stale()))
 }

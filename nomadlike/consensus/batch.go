@@ -33,7 +33,6 @@ type proposal struct {
 
 // proposed is the outcome of a proposal. err is Raft's error, result that of the command.
 type proposed struct {
-	index  uint64
 	result fsm.Result
 	err    error
 }
@@ -99,9 +98,9 @@ func (n *Node) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64, 
 	select {
 	case r := <-p.done:
 		if r.err != nil {
-			return r.index, nil, r.err
+			return 0, nil, r.err
 		}
-		return r.index, r.result.Value, r.result.Err
+		return r.result.Index, r.result.Value, r.result.Err
 	case <-ctx.Done():
 		return 0, nil, structs.Errorf(structs.KindTimeout,
 			"the change was not committed in time and may still be applied")
@@ -186,7 +185,7 @@ func (b *batcher) send(batch []*proposal) {
 		for i, p := range batch {
 			r := proposed{err: wrap(err)}
 			if err == nil {
-				r = proposed{index: f.Index(), result: results[i]}
+				r = proposed{result: results[i]}
 			}
 			p.done <- r
 		}

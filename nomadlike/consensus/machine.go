@@ -31,8 +31,14 @@ func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 			out[i] = fsm.Apply(tx, l.Index, l.Data)
 		}
 	}
-	tx.Commit()
+	m.commit(tx)
 	return out
+}
+
+func (m *machine) commit(tx *state.Txn) {
+	if tx.Commit(); tx.Replaced() {
+		m.restored()
+	}
 }
 
 // Snapshot returns the current state. Raft writes it to the disk while new entries are applied.
@@ -44,11 +50,15 @@ func (m *machine) Restore(rc io.ReadCloser) error {
 	if err := m.store.Restore(rc); err != nil {
 		return err
 	}
+	m.restored()
+	return nil
+}
+
+func (m *machine) restored() {
 	if m.onRestore != nil {
 		m.onRestore(m.store.Index())
 	}
 	m.logger.Info("state restored from a snapshot", "index", m.store.Index())
-	return nil
 }
 
 // snapshot implements raft.FSMSnapshot.

@@ -298,7 +298,9 @@ func (n *Node) Snapshot() error {
 func (n *Node) Stats() map[string]string { return n.raft.Stats() }
 
 // CommitIndex returns the highest log index that this server knows to be committed.
-func (n *Node) CommitIndex() uint64 { return n.raft.CommitIndex() }
+func (n *Node) CommitIndex() uint64 {
+	return n.raft.CommitIndex() + state.IndexOffset(n.store.Snapshot())
+}
 
 // LastContact returns the time of the last message from the leader. It is only meaningful on
 // followers.
@@ -323,8 +325,7 @@ func wrap(err error) error {
 		return nil
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
 		return structs.Errorf(structs.KindNotLeader, "this server is not the leader")
-	case errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrRaftShutdown),
-		errors.Is(err, raft.ErrAbortedByRestore):
+	case errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrRaftShutdown):
 		return structs.Errorf(structs.KindUnavailable,
 			"the leader changed during the request; the change may have been applied")
 	case errors.Is(err, raft.ErrEnqueueTimeout):

@@ -61,7 +61,7 @@ func (c *Core) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64, 
 	tx := c.store.Begin(c.index)
 	r := fsm.Apply(tx, c.index, fsm.EncodeEntry([]fsm.Item{{Type: typ, Body: body}}))
 	tx.Commit()
-	return c.index, r[0].Value, r[0].Err
+	return r[0].Index, r[0].Value, r[0].Err
 }
 
 // Read returns the newest state and ends the effect of Lag.

@@ -171,6 +171,7 @@ func DecodeEntry(data []byte) ([]Item, error) {
 type Result struct {
 	Value any
 	Err   error
+	Index uint64 // of the state after the command
 }
 
 // Apply applies a log entry within tx and returns one result for each command. It panics if it
@@ -181,7 +182,7 @@ func Apply(tx *state.Txn, index uint64, data []byte) []Result {
 	if err != nil {
 		panic(fmt.Sprintf("fsm: entry %d: %v: the log is damaged or was written by a newer version", index, err))
 	}
-	tx.SetIndex(index)
+	tx.SetIndex(index + state.IndexOffset(tx))
 	results := make([]Result, len(items))
 	for i, it := range items {
 		c, known := commands[it.Type]
@@ -200,7 +201,7 @@ func Apply(tx *state.Txn, index uint64, data []byte) []Result {
 			tx.Rollback(mark)
 			v = nil
 		}
-		results[i] = Result{v, err}
+		results[i] = Result{v, err, tx.Index()}
 	}
 	return results
 }

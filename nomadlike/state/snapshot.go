@@ -119,14 +119,7 @@ func (s *Store) Restore(rd io.Reader) error {
 	tx.Commit()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.db, s.index = db, h.Index
-	close(s.abandon)
-	s.abandon = make(chan struct{})
-	close(s.moved)
-	s.moved = make(chan struct{})
-	for _, f := range s.hooks {
-		f(s.index, nil)
-	}
+	s.replace(db, h.Index)
 	return nil
 }
 

@@ -94,7 +94,8 @@ func (s *Store) Snapshot() Reader {
 type Txn struct {
 	now     view
 	store   *Store
-	journal []Change // writes in order, for Rollback and the hooks
+	journal []Change     // writes in order, for Rollback and the hooks
+	next    *memdb.MemDB // the store's database after the commit, if Replace was called
 }
 
 // Begin starts the transaction for the log entry at index. It blocks while another one is open. The
@@ -137,6 +138,10 @@ func (t *Txn) Commit() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t.now.tx.Commit()
+	if t.next != nil {
+		s.replace(t.next, t.now.index)
+		return
+	}
 	if t.now.index > s.index {
 		s.index = t.now.index
 	}

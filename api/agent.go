@@ -16,14 +16,6 @@ type Member struct {
 	Tags   map[string]string `json:"tags"`
 }
 
-// Peer is a server in the Raft configuration.
-type Peer struct {
-	ID     string `json:"id"`
-	Addr   string `json:"addr"`
-	Voter  bool   `json:"voter"`
-	Leader bool   `json:"leader"`
-}
-
 // Leader is the server that leads the cluster.
 type Leader struct {
 	ID   string `json:"id"`
@@ -82,18 +74,6 @@ func (c *Client) Join(ctx context.Context, addrs []string) (joined int, err erro
 // Leader returns the leader. Without one the error has the status 503.
 func (c *Client) Leader(ctx context.Context) (leader Leader, err error) {
 	return leader, c.get(ctx, "/v1/status/leader", nil, &leader)
-}
-
-// Peers returns the servers in the Raft configuration.
-func (c *Client) Peers(ctx context.Context) ([]Peer, error) {
-	return list[Peer](ctx, c, "/v1/operator/raft/peers", nil, "peers")
-}
-
-// RemovePeer removes a lost server from Raft. It fails with 409 for the leader, for a server that
-// is alive and, without force, if no majority of the remaining servers is alive. For
-// administrators.
-func (c *Client) RemovePeer(ctx context.Context, id string, force bool) error {
-	return c.remove(ctx, "/v1/operator/raft/peers/"+url.PathEscape(id), force)
 }
 
 // Monitor streams the agent's log from level up until ctx ends. The caller closes the reader.

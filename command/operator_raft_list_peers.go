@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"fmt"
 	"io"
 )
 
@@ -14,8 +15,9 @@ func init() {
 		return &definition{
 			name: "operator raft list-peers", usage: "[options]", synopsis: "List the Raft peers", agent: true,
 			output: true,
-			prose: "Lists the servers in the Raft configuration, with the leader and who may vote. For " +
-				"administrators.",
+			prose: "Lists the servers in the Raft configuration, with the leader and who may vote. Asks each " +
+				"for its health, the log index that it has applied, and the newest log format that it knows. " +
+				"For administrators.",
 			run: func(ctx context.Context, s *session, _ []string) error {
 				client, err := s.native(ctx)
 				if err != nil {
@@ -26,10 +28,10 @@ func init() {
 					return err
 				}
 				return s.print(peers, func(w io.Writer) {
-					rows := [][]string{{"ID", "Address", "State", "Voter"}}
+					rows := [][]string{{"ID", "Address", "State", "Voter", "Name", "Applied", "Format", "Health"}}
 					for _, p := range peers {
 						rows = append(rows, []string{p.ID, p.Addr, pick(p.Leader, "leader", "follower"),
-							yesNo(p.Voter)})
+							yesNo(p.Voter), p.Name, unlessZero(p.AppliedIndex), unlessZero(p.Format), p.Health})
 					}
 					table(w, rows)
 				})
@@ -37,3 +39,5 @@ func init() {
 		}
 	})
 }
+
+func unlessZero[T uint32 | uint64](n T) string { return pick(n == 0, "", fmt.Sprint(n)) }

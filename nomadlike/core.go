@@ -20,6 +20,7 @@ import (
 type Core interface {
 	// Propose commits a command. Use the typed Propose method of the commands instead.
 	fsm.Proposer
+	Operator
 	// Read returns a linearizable snapshot of the state: it includes every write that any server
 	// acknowledged before the call. It returns KindUnavailable if there is no leader in time.
 	Read(ctx context.Context) (state.Reader, error)

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
@@ -26,7 +25,7 @@ func (s *Server) ensureSettings(ctx context.Context) (func(), error) {
 	}
 	d := settings.DefaultClusterSettings()
 	d.ClusterID, d.Region, d.CreatedAt = nomadlike.NewUUID(), s.cfg.Region, now()
-	d.Format = fsm.FormatCurrent
+	d.Format = commonFormat(s.Survey(ctx))
 	_, err := settings.ClusterSettingsSet.Propose(ctx, asLeader{s}, &settings.ClusterSettingsRequest{
 		Settings: d, OnlyIfAbsent: true})
 	return nil, err

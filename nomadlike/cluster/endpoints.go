@@ -16,6 +16,7 @@ func (s *Server) registerRPC() {
 	rpc.Handle(s.rpc, "Raft.Propose", rpc.ServerOnly, s.rpcPropose)
 	rpc.Handle(s.rpc, "Raft.ReadIndex", rpc.ServerOnly, s.rpcReadIndex)
 	rpc.Handle(s.rpc, "Raft.RemovePeer", rpc.ServerOnly, s.rpcRemovePeer)
+	rpc.Handle(s.rpc, "Raft.TransferLeadership", rpc.ServerOnly, s.rpcTransferLeadership)
 	rpc.HandleStream(s.rpc, "Raft.Restore", rpc.ServerOnly, s.rpcRestore)
 	rpc.Handle(s.rpc, "Evaluation.Dequeue", rpc.ServerOnly, s.rpcDequeue)
 	rpc.Handle(s.rpc, "Evaluation.Settle", rpc.ServerOnly, s.rpcSettle)
@@ -38,7 +39,7 @@ func (s *Server) registerRPC() {
 // rpcPropose commits here or says that this server does not lead: it does not forward further, so
 // that a proposal never goes in circles.
 func (s *Server) rpcPropose(ctx context.Context, req *structs.ProposeRequest) (*structs.ProposeResponse, error) {
-	index, v, err := s.node.Propose(ctx, fsm.Type(req.Type), req.Body)
+	index, v, err := s.proposeHere(ctx, fsm.Type(req.Type), req.Body)
 	if err != nil {
 		return nil, err
 	}

@@ -97,6 +97,7 @@ type options struct {
 	offload time.Duration // Config.OffloadAfter
 	keep    time.Duration // Config.KeepFinished; 0 is an hour
 	duties  func() []Duty // Config.Duties of each server
+	dead    time.Duration // Config.DeadServerAfter
 	copies  int           // Config.ImageCopies
 	verify  time.Duration // Config.ImageVerify
 
@@ -130,7 +131,7 @@ func (m *member) startWith(o options, join []string) {
 		dir = ""
 	}
 	m.Server, err = NewServer(Config{ID: m.id, Name: string(m.id), Region: "RegionOne", DataDir: dir,
-		BootstrapExpect: m.expect, Advertise: m.addr,
+		BootstrapExpect: m.expect, Advertise: m.addr, DeadServerAfter: o.dead,
 		LeaseTTL: max(o.ttl, time.Duration(slowness())*time.Second), TokenTTL: time.Hour, TaskLease: taskLease,
 		KeepFinished: cmp.Or(o.keep, time.Hour),
 		KeepDeleted:  o.keepDeleted, ReclaimAfter: o.reclaim, OffloadAfter: o.offload, ImageCopies: o.copies,

@@ -20,11 +20,8 @@ const (
 // Health returns nil if this server can answer requests now, otherwise the reason. The reason names no
 // server, address or file.
 func (s *Server) Health(ctx context.Context) error {
-	if err := s.node.DiskError(); err != nil {
-		return structs.Errorf(structs.KindUnavailable, "this server cannot write to its disk")
-	}
-	if id, _ := s.node.Leader(); id == "" {
-		return structs.Errorf(structs.KindUnavailable, "there is no leader")
+	if err := s.problem(); err != nil {
+		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
 	defer cancel()
@@ -32,10 +29,25 @@ func (s *Server) Health(ctx context.Context) error {
 	if err != nil {
 		return structs.Errorf(structs.KindUnavailable, "the leader is not ready or cannot be reached")
 	}
-	if s.store.Wait(ctx, index) != nil || s.node.Abstains() {
-		return structs.Errorf(structs.KindUnavailable, "this server is catching up with the leader")
+	if s.store.Wait(ctx, index) != nil {
+		return errCatchingUp
 	}
 	s.synced.Store(true)
+	return nil
+}
+
+var errCatchingUp = structs.Errorf(structs.KindUnavailable, "this server is catching up with the leader")
+
+// problem is the part of Health that needs no other server.
+func (s *Server) problem() error {
+	switch leader, _ := s.node.Leader(); {
+	case s.node.DiskError() != nil:
+		return structs.Errorf(structs.KindUnavailable, "this server cannot write to its disk")
+	case leader == "":
+		return structs.Errorf(structs.KindUnavailable, "there is no leader")
+	case s.node.Abstains():
+		return errCatchingUp
+	}
 	return nil
 }
 

@@ -37,6 +37,7 @@ func (s *Server) leaderDuties() []duty {
 		{"raft-members", s.periodic("raft-members", 10*time.Second, s.duties.signal("raft-members"),
 			s.reconcileMembers)},
 		{"raft-promotions", s.startPromotions},
+		{"server-survey", s.startSurveys},
 		{gatewayDuty, s.periodic(gatewayDuty, 10*time.Second, s.duties.signal(gatewayDuty), s.placeGateways)},
 		{"reclaimer", s.periodic("reclaimer", time.Minute, nil, s.reclaim)},
 		{"shelved-offloader", s.periodic("shelved-offloader", time.Minute, nil, s.offloadShelved)},

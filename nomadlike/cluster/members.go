@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
@@ -55,10 +54,8 @@ func (s *Server) suspectHosts(ctx context.Context, addrs []string) {
 // reconcileMembers adds new servers from gossip to Raft's configuration, without a vote, and updates
 // changed addresses. Every agent can gossip, so a server counts only if it answers at its address.
 //
-// A failed or stopped server remains a peer, because most servers return, for example after an
-// upgrade. If they were removed one by one, the last one would be the only server with the state. A
-// server is removed only if a new one has its address, because it has then been replaced, and Raft
-// does not allow two servers with the same address.
+// It removes a server only if a new one has its address, because Raft does not allow two servers with
+// the same address. See removeDeadServer for the others.
 func (s *Server) reconcileMembers(ctx context.Context) error {
 	peers, err := s.node.Peers()
 	if err != nil {
@@ -83,31 +80,23 @@ func (s *Server) reconcileMembers(ctx context.Context) error {
 
 // admit makes the server at addr a peer, if it has the id.
 func (s *Server) admit(ctx context.Context, id structs.ServerID, addr string) error {
-	if r, err := s.identify(ctx, addr); err != nil {
+	r, err := s.identify(ctx, addr)
+	if err != nil {
 		return err
-	} else if r.ID != id || r.Addr != "" && r.Addr != addr { // a proxy could pass the call on to a real server
+	}
+	if r.ID != id || r.Addr != "" && r.Addr != addr { // a proxy could pass the call on to a real server
 		return fmt.Errorf("server %s at %s answers there", r.ID, r.Addr)
 	}
 	s.peersMu.Lock()
 	defer s.peersMu.Unlock()
+	if has, want := formatOf(r), s.format(); has < want {
+		return fmt.Errorf("it can apply log format %d (want %d): upgrade it", has, want)
+	}
 	if err := s.removePredecessor(id, addr); err != nil {
 		return err
 	}
 	s.logger.Info("adding a server to Raft", "server_id", id, "addr", addr)
 	return s.node.AddServer(id, addr)
-}
-
-// identify asks the server at addr for its id. With TLS, only a server can answer.
-func (s *Server) identify(ctx context.Context, addr string) (*structs.ServerIdentity, error) {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
-	defer cancel()
-	return rpc.Call[structs.ServerIdentity](ctx, s.pool, addr, "Server.Identify", &structs.Ack{})
-}
-
-func (s *Server) rpcIdentify(context.Context, *structs.Ack) (*structs.ServerIdentity, error) {
-	id := s.node.Identity()
-	id.Addr = s.cfg.Advertise
-	return id, nil
 }
 
 func (s *Server) startPromotions(ctx context.Context) (func(), error) {
@@ -132,27 +121,39 @@ func (s *Server) removePredecessor(id structs.ServerID, addr string) error {
 // leader, and waits while there is none. After an error it may be unknown whether the server was
 // removed; the caller can repeat the call safely.
 func (s *Server) RemovePeer(ctx context.Context, id structs.ServerID, force bool) error {
+	return s.askLeader(ctx, "Raft.RemovePeer", &structs.RaftRemovePeerRequest{ID: id, Force: force})
+}
+
+// TransferLeadership makes the leader hand over to another voter.
+func (s *Server) TransferLeadership(ctx context.Context) error {
+	return s.askLeader(ctx, "Raft.TransferLeadership", &structs.Ack{})
+}
+
+func (s *Server) rpcTransferLeadership(context.Context, *structs.Ack) (*structs.Ack, error) {
+	if voters, err := s.Peers(); err == nil && len(voters) < 2 {
+		return nil, structs.Errorf(structs.KindConflict, "No other server has a vote: add one first.")
+	}
+	err := s.node.TransferLeadership()
+	if err != nil && !structs.IsKind(err, structs.KindNotLeader) {
+		err = structs.Errorf(structs.KindUnavailable, "no other server took the leadership: %w", err)
+	}
+	return &structs.Ack{}, err
+}
+
+// askLeader calls a method of the leader, which may be this server, and waits while there is none.
+func (s *Server) askLeader(ctx context.Context, method string, req any) error {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	req := &structs.RaftRemovePeerRequest{ID: id, Force: force}
 	for attempt := 0; ; attempt++ {
-		err := s.removePeerOnce(ctx, req)
+		addr, other := s.otherLeader()
+		if !other {
+			addr = s.cfg.Advertise
+		}
+		_, err := rpc.Call[structs.Ack](ctx, s.pool, addr, method, req)
 		if !structs.IsKind(err, structs.KindNotLeader) || s.ctx.Err() != nil || !pause(ctx, attempt) {
 			return s.noLeader(err)
 		}
 	}
-}
-
-func (s *Server) removePeerOnce(ctx context.Context, req *structs.RaftRemovePeerRequest) error {
-	if s.node.IsLeader() {
-		return s.removePeer(req)
-	}
-	addr, ok := s.otherLeader()
-	if !ok {
-		return structs.Errorf(structs.KindNotLeader, "there is no leader now")
-	}
-	_, err := rpc.Call[structs.Ack](ctx, s.pool, addr, "Raft.RemovePeer", req)
-	return err
 }
 
 // removePeer is the leader's part of RemovePeer. It holds peersMu, so that the checks are still

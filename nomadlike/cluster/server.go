@@ -26,6 +26,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/viewfeed"
@@ -42,6 +43,8 @@ type Config struct {
 	// BootstrapExpect is the number of servers that found a new cluster. With 1, this server founds
 	// a cluster alone; with 0, it only joins an existing one.
 	BootstrapExpect int
+	// DeadServerAfter is the absence after which the leader removes a server from Raft; 0 is never.
+	DeadServerAfter time.Duration
 	// Advertise is the address at which other agents reach this server's RPC listener.
 	Advertise string
 	// LeaseTTL is the time after the last heartbeat at which a host counts as down.
@@ -118,6 +121,8 @@ type Server struct {
 	synced  atomic.Bool // see Synced
 	stalls  stalls
 
+	usedFormat atomic.Uint32 // see format
+
 	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
@@ -138,6 +143,7 @@ func NewServer(cfg Config, r *rpc.Server, pool *rpc.Pool) (*Server, error) {
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.leases.init(cfg.LeaseTTL)
 	s.broker = broker.New(broker.Config{Fail: s.evaluationFailed})
+	s.store.OnCommit(s.formatCommitted)
 	s.store.OnCommit(s.events.Publish)
 	s.store.OnCommit(s.enqueueCommitted)
 	s.store.OnCommit(s.leaseCommitted)
@@ -168,6 +174,7 @@ func NewServer(cfg Config, r *rpc.Server, pool *rpc.Pool) (*Server, error) {
 
 // restored is called after a snapshot has replaced the state. It was not announced as changes.
 func (s *Server) restored(index uint64) {
+	s.setFormat(settings.GetClusterSettings(s.Stale()).Format)
 	s.events.Restored(index)
 	s.feed.Restored()
 }
@@ -240,6 +247,10 @@ const (
 func (s *Server) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64, any, error) {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
+	body, err := s.fit(ctx, typ, body)
+	if err != nil {
+		return 0, nil, err
+	}
 	unknown := false // an earlier attempt may have been applied
 	for attempt := 0; ; attempt++ {
 		index, v, err := s.proposeOnce(ctx, typ, body)
@@ -292,7 +303,7 @@ func (a asLeader) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint6
 	defer cancel()
 	term := a.s.node.Term()
 	for attempt := 0; ; attempt++ {
-		index, v, err := a.s.node.Propose(ctx, typ, body)
+		index, v, err := a.s.proposeHere(ctx, typ, body)
 		if err == nil || !structs.IsKind(err, structs.KindUnavailable) || !fsm.Repeatable(typ) ||
 			a.s.node.Term() != term ||
 			!pause(ctx, attempt) {
@@ -301,9 +312,18 @@ func (a asLeader) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint6
 	}
 }
 
+// proposeHere commits a command if this server is the leader.
+func (s *Server) proposeHere(ctx context.Context, typ fsm.Type, body []byte) (uint64, any, error) {
+	body, err := fsm.Fit(s.format(), typ, body)
+	if err != nil {
+		return 0, nil, err
+	}
+	return s.node.Propose(ctx, typ, body)
+}
+
 func (s *Server) proposeOnce(ctx context.Context, typ fsm.Type, body []byte) (uint64, any, error) {
 	if s.node.IsLeader() {
-		return s.node.Propose(ctx, typ, body)
+		return s.proposeHere(ctx, typ, body)
 	}
 	_, addr := s.node.Leader()
 	if addr == "" || addr == s.cfg.Advertise {
@@ -502,13 +522,7 @@ func (s *Server) Cluster() nomadlike.ClusterInfo {
 				"id": m.Tags.ID, "region": m.Tags.Region, "zone": m.Tags.Zone, "rpc": m.Tags.RPCAddr,
 				"http": m.Tags.HTTPAddr, "version": m.Tags.Version}})
 	}
-	peers, err := s.node.Peers()
-	if err != nil {
-		return info
-	}
-	for _, p := range peers {
-		info.Peers = append(info.Peers, nomadlike.Peer{ID: p.ID, Addr: p.Addr, Voter: p.Voter, Leader: p.ID == id})
-	}
+	info.Peers = s.allPeers()
 	return info
 }
 

@@ -45,6 +45,10 @@ type ServerIdentity struct {
 	LastIndex uint64        `codec:"i,omitempty"`
 	LastTerm  uint64        `codec:"t,omitempty"`
 	Silence   time.Duration `codec:"s,omitempty"` // since the last message of the leader
+	Name      string        `codec:"n,omitempty"`
+	Format    uint32        `codec:"f,omitempty"` // newest log format that it can apply
+	Applied   uint64        `codec:"x,omitempty"` // index of its state
+	Problem   string        `codec:"p,omitempty"` // why it cannot answer requests
 }
 
 // Ack is an empty response.

@@ -37,13 +37,6 @@ type memberView struct {
 	Tags   map[string]string `json:"tags"`
 }
 
-type peerView struct {
-	ID     string `json:"id"`
-	Addr   string `json:"addr"`
-	Voter  bool   `json:"voter"`
-	Leader bool   `json:"leader"`
-}
-
 func (s *service) self(r *httpapi.Request) (any, error) {
 	c := r.Core.Cluster()
 	v := selfView{ServerID: string(c.ServerID), Region: c.Region, Version: s.opts.Version, Leader: c.IsLeader,
@@ -103,18 +96,4 @@ func statusPeers(r *httpapi.Request) (any, error) {
 		out = append(out, p.Addr)
 	}
 	return map[string]any{"peers": out}, nil
-}
-
-// raftPeers returns the Raft peers with their ids and roles.
-func raftPeers(r *httpapi.Request) (any, error) {
-	c := r.Core.Cluster()
-	out := []peerView{}
-	for _, p := range c.Peers {
-		out = append(out, peerView{string(p.ID), p.Addr, p.Voter, p.Leader})
-	}
-	return map[string]any{"peers": out, "applied_index": c.AppliedIndex, "commit_index": c.CommitIndex}, nil
-}
-
-func removePeer(r *httpapi.Request) (any, error) {
-	return nil, r.Core.RemovePeer(r.Context(), structs.ServerID(r.Vars["id"]), flag(r, "force"))
 }

@@ -64,6 +64,8 @@ func (s *service) routes() []httpapi.Route {
 		{Method: get, Path: "/operator/raft/peers", Rule: admin("kilonova:operator:raft:show"), Handler: raftPeers},
 		{Method: http.MethodDelete, Path: "/operator/raft/peers/{id}", Rule: admin("kilonova:operator:raft:remove"),
 			Query: forceQuery, Status: http.StatusNoContent, Handler: removePeer},
+		{Method: http.MethodPost, Path: "/operator/raft/transfer-leadership",
+			Rule: admin("kilonova:operator:raft:transfer"), Handler: transferLeadership},
 		{Method: get, Path: "/operator/snapshot", Rule: admin("kilonova:operator:snapshot:save"),
 			Handler: s.saveSnapshot, Raw: true},
 		{Method: http.MethodPut, Path: "/operator/snapshot", Rule: admin("kilonova:operator:snapshot:restore"),

@@ -35,6 +35,9 @@ type Server struct {
 	LeaseTTL time.Duration `hcl:"lease_ttl,optional" default:"30s" min:"1s"`
 	// How often a host renews its lease; at most half of `lease_ttl`.
 	HeartbeatInterval time.Duration `hcl:"heartbeat_interval,optional" unset:"a third of lease_ttl" min:"100ms"`
+	// How long a server must be unreachable before the leader removes it from Raft. At least three
+	// voters remain, and at least `bootstrap_expect`. `0s` removes none.
+	DeadServerAfter time.Duration `hcl:"dead_server_after,optional" default:"15m" min:"0s"`
 	// How often Raft checks whether a snapshot is due.
 	RaftSnapshotInterval time.Duration `hcl:"raft_snapshot_interval,optional" default:"2m" min:"5s"`
 	// Number of log entries after which a snapshot is taken.

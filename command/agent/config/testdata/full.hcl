@@ -19,6 +19,7 @@ server {
   shelved_offload_after   = "48h"
   lease_ttl               = "40s"
   heartbeat_interval      = "9s"
+  dead_server_after = "1h"
   raft_snapshot_interval  = "3m"
   raft_snapshot_threshold = 100
   raft_trailing_logs      = 200

@@ -1,0 +1,45 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+)
+
+// Peer is a server in the Raft configuration. The fields after Health are empty if it is unreachable.
+type Peer struct {
+	ID           string `json:"id"`
+	Addr         string `json:"addr"`
+	Voter        bool   `json:"voter"`
+	Leader       bool   `json:"leader"`
+	Health       string `json:"health"` // "ok", "unreachable", or why it cannot answer requests
+	Name         string `json:"name"`
+	AppliedIndex uint64 `json:"applied_index"`
+	Format       uint32 `json:"format"` // newest log format that it can apply
+}
+
+// Peers returns the servers in the Raft configuration.
+func (c *Client) Peers(ctx context.Context) ([]Peer, error) {
+	return list[Peer](ctx, c, "/v1/operator/raft/peers", nil, "peers")
+}
+
+// RemovePeer removes a lost server from Raft. It fails with 409 for the leader, for a server that
+// is alive and, without force, if no majority of the remaining servers is alive. For
+// administrators.
+func (c *Client) RemovePeer(ctx context.Context, id string, force bool) error {
+	return c.remove(ctx, "/v1/operator/raft/peers/"+url.PathEscape(id), force)
+}
+
+// TransferLeadership makes another voter the leader, and returns it.
+func (c *Client) TransferLeadership(ctx context.Context) (Leader, error) {
+	return trigger[Leader](ctx, c, "/v1/operator/raft/transfer-leadership")
+}
+
+// trigger sends a POST request without a body and decodes the JSON response.
+func trigger[T any](ctx context.Context, c *Client, path string) (out T, err error) {
+	response, err := c.do(ctx, http.MethodPost, path, nil, nil)
+	if err == nil {
+		err = decode(response, &out)
+	}
+	return out, err
+}

@@ -1,0 +1,96 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// surveyInterval is how often the leader surveys the servers.
+const surveyInterval = 2 * time.Second
+
+// Survey asks all Raft peers for their status. Gossip is no source for it, because every agent can
+// influence gossip.
+func (s *Server) Survey(ctx context.Context) []nomadlike.PeerStatus {
+	peers := s.allPeers()
+	all := make([]nomadlike.PeerStatus, len(peers))
+	var wg sync.WaitGroup
+	for i, p := range peers {
+		all[i].Peer = p
+		if p.ID == s.cfg.ID {
+			all[i].Answer = s.identity()
+			continue
+		}
+		wg.Go(func() {
+			if r, err := s.identify(ctx, p.Addr); err == nil && r.ID == p.ID {
+				all[i].Answer = r
+			}
+		})
+	}
+	wg.Wait()
+	return all
+}
+
+// allPeers returns the Raft peers, with and without a vote.
+func (s *Server) allPeers() (all []nomadlike.Peer) {
+	leader, _ := s.node.Leader()
+	peers, _ := s.node.Peers() // none after an error
+	for _, p := range peers {
+		all = append(all, nomadlike.Peer{ID: p.ID, Addr: p.Addr, Voter: p.Voter, Leader: p.ID == leader})
+	}
+	return all
+}
+
+// identify asks the server at addr for its id and status. With TLS, only a server can answer.
+func (s *Server) identify(ctx context.Context, addr string) (*structs.ServerIdentity, error) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	return rpc.Call[structs.ServerIdentity](ctx, s.pool, addr, "Server.Identify", &structs.Ack{})
+}
+
+func (s *Server) rpcIdentify(context.Context, *structs.Ack) (*structs.ServerIdentity, error) {
+	return s.identity(), nil
+}
+
+func (s *Server) identity() *structs.ServerIdentity {
+	id := s.node.Identity()
+	id.Addr, id.Name, id.Applied = s.cfg.Advertise, s.cfg.Name, s.store.Index()
+	id.Format = uint32(fsm.FormatCurrent)
+	if err := s.problem(); err != nil {
+		id.Problem = err.Error()
+	}
+	return id
+}
+
+// startSurveys starts the leader's work that depends on the answers of all servers.
+func (s *Server) startSurveys(ctx context.Context) (func(), error) {
+	absent := absences{}
+	return s.periodic("server-survey", surveyInterval, nil, func(ctx context.Context) error {
+		all := s.Survey(ctx)
+		if ctx.Err() != nil {
+			return nil
+		}
+		absent = absent.after(all, time.Now())
+		return errors.Join(s.raiseFormat(ctx, all), s.removeDeadServer(all, absent))
+	})(ctx)
+}
+
+// ifPeersAre calls change while Raft's configuration is that of a survey. It does nothing if the
+// configuration has changed since.
+func (s *Server) ifPeersAre(all []nomadlike.PeerStatus, change func() error) error {
+	s.peersMu.Lock()
+	defer s.peersMu.Unlock()
+	if !slices.EqualFunc(all, s.allPeers(), func(a nomadlike.PeerStatus, b nomadlike.Peer) bool {
+		return a.Peer == b
+	}) {
+		return nil
+	}
+	return change()
+}

@@ -1,0 +1,22 @@
+package nomadlike
+
+import (
+	"context"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// Operator is the part of Core that acts on the servers themselves.
+type Operator interface {
+	// Survey asks every Raft peer for its status. It needs no leader.
+	Survey(ctx context.Context) []PeerStatus
+	// TransferLeadership makes the leader hand over to the voter with the newest log. It returns
+	// KindConflict if there is no other voter.
+	TransferLeadership(ctx context.Context) error
+}
+
+// PeerStatus is a Raft peer and its answer to a survey.
+type PeerStatus struct {
+	Peer
+	Answer *structs.ServerIdentity // nil if the server did not answer
+}

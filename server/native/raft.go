@@ -1,0 +1,53 @@
+package native
+
+import (
+	"cmp"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/httpapi"
+)
+
+type peerView struct {
+	ID           string `json:"id"`
+	Name         string `json:"name"`
+	Addr         string `json:"addr"`
+	Voter        bool   `json:"voter"`
+	Leader       bool   `json:"leader"`
+	Health       string `json:"health"`
+	AppliedIndex uint64 `json:"applied_index"`
+	Format       uint32 `json:"format"`
+}
+
+func viewPeers(r *httpapi.Request, all []nomadlike.PeerStatus) any {
+	out := []peerView{}
+	for _, p := range all {
+		v := peerView{ID: string(p.ID), Addr: p.Addr, Voter: p.Voter, Leader: p.Leader, Health: "unreachable"}
+		if a := p.Answer; a != nil {
+			v.Name, v.Health, v.AppliedIndex = a.Name, cmp.Or(a.Problem, "ok"), a.Applied
+			v.Format = max(a.Format, uint32(fsm.FormatFirst))
+		}
+		out = append(out, v)
+	}
+	c := r.Core.Cluster()
+	return map[string]any{"peers": out, "applied_index": c.AppliedIndex, "commit_index": c.CommitIndex,
+		"format": settings.GetClusterSettings(r.Core.Stale()).Format}
+}
+
+func raftPeers(r *httpapi.Request) (any, error) { return viewPeers(r, r.Core.Survey(r.Context())), nil }
+
+func removePeer(r *httpapi.Request) (any, error) {
+	return nil, r.Core.RemovePeer(r.Context(), structs.ServerID(r.Vars["id"]), flag(r, "force"))
+}
+
+func transferLeadership(r *httpapi.Request) (any, error) {
+	if err := r.Core.TransferLeadership(r.Context()); err != nil {
+		return nil, err
+	}
+	if _, err := r.Core.Read(r.Context()); err != nil { // waits for the new leader
+		return nil, err
+	}
+	return leader(r)
+}

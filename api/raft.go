@@ -15,7 +15,9 @@ type Peer struct {
 	Health       string `json:"health"` // "ok", "unreachable", or why it cannot answer requests
 	Name         string `json:"name"`
 	AppliedIndex uint64 `json:"applied_index"`
-	Format       uint32 `json:"format"` // newest log format that it can apply
+	Format       uint32 `json:"format"`      // newest log format that it can apply
+	CheckIndex   uint64 `json:"check_index"` // log index of its newest state check
+	CheckHash    string `json:"check_hash"`  // SHA-256 of its state at that index
 }
 
 // Peers returns the servers in the Raft configuration.
@@ -33,6 +35,12 @@ func (c *Client) RemovePeer(ctx context.Context, id string, force bool) error {
 // TransferLeadership makes another voter the leader, and returns it.
 func (c *Client) TransferLeadership(ctx context.Context) (Leader, error) {
 	return trigger[Leader](ctx, c, "/v1/operator/raft/transfer-leadership")
+}
+
+// CheckState makes all servers compare their states now, and returns them with their hashes.
+func (c *Client) CheckState(ctx context.Context) ([]Peer, error) {
+	answer, err := trigger[struct{ Peers []Peer }](ctx, c, "/v1/operator/raft/check")
+	return answer.Peers, err
 }
 
 // trigger sends a POST request without a body and decodes the JSON response.

@@ -13,6 +13,8 @@ type Operator interface {
 	// TransferLeadership makes the leader hand over to the voter with the newest log. It returns
 	// KindConflict if there is no other voter.
 	TransferLeadership(ctx context.Context) error
+	// CheckState makes all servers hash and compare their states, and returns a survey after that.
+	CheckState(ctx context.Context) ([]PeerStatus, error)
 }
 
 // PeerStatus is a Raft peer and its answer to a survey.

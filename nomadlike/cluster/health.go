@@ -41,6 +41,8 @@ var errCatchingUp = structs.Errorf(structs.KindUnavailable, "this server is catc
 // problem is the part of Health that needs no other server.
 func (s *Server) problem() error {
 	switch leader, _ := s.node.Leader(); {
+	case s.checks.diverged.Load():
+		return errDiverged
 	case s.node.DiskError() != nil:
 		return structs.Errorf(structs.KindUnavailable, "this server cannot write to its disk")
 	case leader == "":
@@ -54,6 +56,9 @@ func (s *Server) problem() error {
 // Synced returns nil if the state has been up to date at some time since the server started. If not,
 // it waits a short time for that.
 func (s *Server) Synced(ctx context.Context) error {
+	if s.checks.diverged.Load() {
+		return errDiverged
+	}
 	if s.synced.Load() {
 		return nil
 	}

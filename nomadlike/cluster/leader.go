@@ -38,6 +38,7 @@ func (s *Server) leaderDuties() []duty {
 			s.reconcileMembers)},
 		{"raft-promotions", s.startPromotions},
 		{"server-survey", s.startSurveys},
+		{"state-checks", s.startStateChecks},
 		{gatewayDuty, s.periodic(gatewayDuty, 10*time.Second, s.duties.signal(gatewayDuty), s.placeGateways)},
 		{"reclaimer", s.periodic("reclaimer", time.Minute, nil, s.reclaim)},
 		{"shelved-offloader", s.periodic("shelved-offloader", time.Minute, nil, s.offloadShelved)},

@@ -122,6 +122,7 @@ type Server struct {
 	stalls  stalls
 
 	usedFormat atomic.Uint32 // see format
+	checks     stateChecks
 
 	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
@@ -141,6 +142,7 @@ func NewServer(cfg Config, r *rpc.Server, pool *rpc.Pool) (*Server, error) {
 	s := &Server{cfg: cfg, logger: cfg.Logger.Named("server"), store: state.NewStore(), events: event.NewBroker(16384),
 		rpc: r, pool: pool, withoutDuties: make(chan func())}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.checks.pending = make(chan state.Reader, 1)
 	s.leases.init(cfg.LeaseTTL)
 	s.broker = broker.New(broker.Config{Fail: s.evaluationFailed})
 	s.store.OnCommit(s.formatCommitted)
@@ -162,7 +164,7 @@ func NewServer(cfg Config, r *rpc.Server, pool *rpc.Pool) (*Server, error) {
 	}
 	s.node, err = consensus.New(consensus.Config{ID: cfg.ID, DataDir: cfg.DataDir, Layer: r.RaftLayer(pool, addr),
 		Store:  s.store,
-		Logger: cfg.Logger, Tuning: cfg.Raft, OnRestore: s.restored})
+		Logger: cfg.Logger, Tuning: cfg.Raft, OnRestore: s.restored, OnCheckpoint: s.checks.add})
 	if err != nil {
 		return nil, err
 	}
@@ -188,6 +190,7 @@ func (s *Server) Start(g *gossip.Pool) {
 	s.goRun(s.blobs.Run)
 	s.goRun(s.bootstrapLoop)
 	s.goRun(s.watchProgress)
+	s.goRun(s.runStateChecks)
 	s.goRun(func(ctx context.Context) { s.taskWorker().Run(ctx, s, s.cfg.ID) })
 	for n := range max(1, s.cfg.Workers) {
 		s.goRun(func(ctx context.Context) { s.runWorker(ctx, n) })
@@ -390,6 +393,9 @@ func pause(ctx context.Context, attempt int) bool {
 // before the call. It requests the read index from the leader, waits until this server has applied
 // the log up to it, and returns the local state. Concurrent reads share one request.
 func (s *Server) Read(ctx context.Context) (state.Reader, error) {
+	if s.checks.diverged.Load() {
+		return nil, errDiverged
+	}
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	for attempt := 0; ; attempt++ {

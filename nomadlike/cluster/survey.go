@@ -63,6 +63,9 @@ func (s *Server) identity() *structs.ServerIdentity {
 	id := s.node.Identity()
 	id.Addr, id.Name, id.Applied = s.cfg.Advertise, s.cfg.Name, s.store.Index()
 	id.Format = uint32(fsm.FormatCurrent)
+	if check := s.checks.newest.Load(); check != nil {
+		id.Check = *check
+	}
 	if err := s.problem(); err != nil {
 		id.Problem = err.Error()
 	}

@@ -20,8 +20,20 @@ import (
 // because Raft and bbolt panic on most kinds of damage.
 type raftDir string
 
-func (d raftDir) log() string       { return filepath.Join(string(d), "raft.db") }
-func (d raftDir) snapshots() string { return filepath.Join(string(d), "snapshots") }
+func (d raftDir) log() string        { return filepath.Join(string(d), "raft.db") }
+func (d raftDir) snapshots() string  { return filepath.Join(string(d), "snapshots") }
+func (d raftDir) quarantine() string { return filepath.Join(string(d), "quarantine") }
+
+// Quarantine closes a node whose state is wrong, so that it cannot lead or pass the state on, and
+// keeps it from starting with its present data. It returns the cause with the way to repair it.
+func (n *Node) Quarantine(cause error) error {
+	if n.dataDir == "" {
+		return errors.Join(cause, n.Close())
+	}
+	d := raftDir(filepath.Join(n.dataDir, "raft"))
+	return errors.Join(d.damaged(string(d), cause), os.WriteFile(d.quarantine(), []byte(cause.Error()), 0o600),
+		n.Close())
+}
 
 // damaged returns the error for a damaged file, with the way to repair the server.
 func (d raftDir) damaged(path string, cause error) error {
@@ -43,6 +55,9 @@ func (d raftDir) guard(read func() error) (err error) {
 
 // checkFile returns an error unless the log file is new or bbolt can open it safely.
 func (d raftDir) checkFile() error {
+	if cause, err := os.ReadFile(d.quarantine()); err == nil {
+		return d.damaged(string(d), errors.New(string(cause)))
+	}
 	info, err := os.Stat(d.log())
 	switch {
 	case errors.Is(err, fs.ErrNotExist):

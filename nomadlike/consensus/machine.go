@@ -3,6 +3,7 @@ package consensus
 import (
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -13,9 +14,10 @@ import (
 
 // machine implements raft.BatchingFSM on a state.Store. Raft calls it from one goroutine.
 type machine struct {
-	store     *state.Store
-	logger    hclog.Logger
-	onRestore func(uint64)
+	store        *state.Store
+	logger       hclog.Logger
+	onRestore    func(uint64)
+	onCheckpoint func(state.Reader)
 }
 
 // Apply applies one log entry and returns the []fsm.Result of its commands.
@@ -27,12 +29,24 @@ func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 	out := make([]any, len(logs))
 	tx := m.store.Begin(m.store.Index())
 	for i, l := range logs {
-		if l.Type == raft.LogCommand {
-			out[i] = fsm.Apply(tx, l.Index, l.Data)
+		if l.Type != raft.LogCommand {
+			continue
+		}
+		results := fsm.Apply(tx, l.Index, l.Data)
+		out[i] = results
+		if m.onCheckpoint != nil && slices.ContainsFunc(results, isCheckpoint) {
+			m.commit(tx)
+			m.onCheckpoint(m.store.Snapshot())
+			tx = m.store.Begin(m.store.Index())
 		}
 	}
 	m.commit(tx)
 	return out
+}
+
+func isCheckpoint(r fsm.Result) bool {
+	_, ok := r.Value.(fsm.Checkpoint)
+	return ok
 }
 
 func (m *machine) commit(tx *state.Txn) {

@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -30,6 +31,8 @@ type Config struct {
 	Logger  hclog.Logger
 	// OnRestore, if set, is called with the new index after a snapshot has replaced the state.
 	OnRestore func(index uint64)
+	// OnCheckpoint, if set, gets the state at each fsm.Checkpoint. It must not block.
+	OnCheckpoint func(state.Reader)
 	Tuning
 }
 
@@ -68,6 +71,8 @@ type Node struct {
 	votes     *abstention
 	id        structs.ServerID
 	hasState  bool // see HasState
+	dataDir   string
+	closed    func() error // calls shutdown once
 }
 
 // stores are the parts of Raft's storage. closer closes all of them.
@@ -115,6 +120,7 @@ func newNode(cfg Config, st stores) (*Node, error) {
 	cfg.apply(rc)
 	rc.NoLegacyTelemetry = true
 	n := &Node{id: cfg.ID, store: cfg.Store, logs: st.closer, disk: newDisk(cfg.Logger.Named("raft"))}
+	n.dataDir, n.closed = cfg.DataDir, sync.OnceValue(n.shutdown)
 	var err error
 	if n.hasState, err = st.hasState(); err != nil {
 		return nil, fmt.Errorf("consensus: %w", err)
@@ -130,7 +136,8 @@ func newNode(cfg Config, st stores) (*Node, error) {
 	n.transport = newEdgeTransport(n.votes, raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: cfg.Layer, MaxPool: 3, MaxRPCsInFlight: 1, Timeout: 10 * time.Second,
 		Logger: cfg.Logger.Named("raft-net")}))
-	n.raft, err = raft.NewRaft(rc, &machine{cfg.Store, cfg.Logger, cfg.OnRestore}, watchedLogs{st.logs, n.disk},
+	m := &machine{cfg.Store, cfg.Logger, cfg.OnRestore, cfg.OnCheckpoint}
+	n.raft, err = raft.NewRaft(rc, m, watchedLogs{st.logs, n.disk},
 		guardedStable{watchedStable{st.stable, n.disk}, n.votes}, st.snaps, n.transport)
 	if err != nil {
 		_ = n.transport.Close()
@@ -307,7 +314,9 @@ func (n *Node) CommitIndex() uint64 {
 func (n *Node) LastContact() time.Time { return n.raft.LastContact() }
 
 // Close stops the node, and closes its files and Config.Layer.
-func (n *Node) Close() error {
+func (n *Node) Close() error { return n.closed() }
+
+func (n *Node) shutdown() error {
 	down := n.raft.Shutdown()
 	n.transport.stop()
 	n.disk.close()

@@ -21,3 +21,8 @@ func (c *Core) Survey(context.Context) (all []nomadlike.PeerStatus) {
 
 // TransferLeadership does nothing.
 func (c *Core) TransferLeadership(context.Context) error { return nil }
+
+// CheckState returns Survey.
+func (c *Core) CheckState(ctx context.Context) ([]nomadlike.PeerStatus, error) {
+	return c.Survey(ctx), nil
+}

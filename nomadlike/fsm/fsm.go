@@ -236,3 +236,7 @@ var onceOnly = map[Type]bool{}
 // Repeatable reports whether a command may be proposed again when it is unknown whether it was
 // applied.
 func Repeatable(t Type) bool { return !onceOnly[t] }
+
+// Checkpoint is the result of a command that wants the state as it is just after its log entry.
+// Otherwise servers apply several entries in one transaction, and each in other groups.
+type Checkpoint struct{}

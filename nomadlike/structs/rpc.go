@@ -49,6 +49,13 @@ type ServerIdentity struct {
 	Format    uint32        `codec:"f,omitempty"` // newest log format that it can apply
 	Applied   uint64        `codec:"x,omitempty"` // index of its state
 	Problem   string        `codec:"p,omitempty"` // why it cannot answer requests
+	Check     StateHash     `codec:"c"`           // result of its newest state check
+}
+
+// StateHash is the SHA-256 of a server's state at a log index.
+type StateHash struct {
+	Index uint64 `codec:"i"`
+	Hash  string `codec:"h"`
 }
 
 // Ack is an empty response.

@@ -19,6 +19,8 @@ type peerView struct {
 	Health       string `json:"health"`
 	AppliedIndex uint64 `json:"applied_index"`
 	Format       uint32 `json:"format"`
+	CheckIndex   uint64 `json:"check_index"`
+	CheckHash    string `json:"check_hash"`
 }
 
 func viewPeers(r *httpapi.Request, all []nomadlike.PeerStatus) any {
@@ -27,6 +29,7 @@ func viewPeers(r *httpapi.Request, all []nomadlike.PeerStatus) any {
 		v := peerView{ID: string(p.ID), Addr: p.Addr, Voter: p.Voter, Leader: p.Leader, Health: "unreachable"}
 		if a := p.Answer; a != nil {
 			v.Name, v.Health, v.AppliedIndex = a.Name, cmp.Or(a.Problem, "ok"), a.Applied
+			v.CheckIndex, v.CheckHash = a.Check.Index, a.Check.Hash
 			v.Format = max(a.Format, uint32(fsm.FormatFirst))
 		}
 		out = append(out, v)
@@ -50,4 +53,9 @@ func transferLeadership(r *httpapi.Request) (any, error) {
 		return nil, err
 	}
 	return leader(r)
+}
+
+func checkState(r *httpapi.Request) (any, error) {
+	all, err := r.Core.CheckState(r.Context())
+	return viewPeers(r, all), err
 }

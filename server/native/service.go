@@ -66,6 +66,8 @@ func (s *service) routes() []httpapi.Route {
 			Query: forceQuery, Status: http.StatusNoContent, Handler: removePeer},
 		{Method: http.MethodPost, Path: "/operator/raft/transfer-leadership",
 			Rule: admin("kilonova:operator:raft:transfer"), Handler: transferLeadership},
+		{Method: http.MethodPost, Path: "/operator/raft/check", Rule: admin("kilonova:operator:raft:check"),
+			Handler: checkState},
 		{Method: get, Path: "/operator/snapshot", Rule: admin("kilonova:operator:snapshot:save"),
 			Handler: s.saveSnapshot, Raw: true},
 		{Method: http.MethodPut, Path: "/operator/snapshot", Rule: admin("kilonova:operator:snapshot:restore"),

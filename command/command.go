@@ -43,6 +43,8 @@ type definition struct {
 	hidden   bool
 	// agent adds the general options of commands that talk to an agent.
 	agent bool
+	// duringOutage implies -stale, for commands about the servers themselves.
+	duringOutage bool
 	// output adds -json and -t.
 	output   bool
 	min, max int // number of arguments; max < 0 is no limit
@@ -138,6 +140,7 @@ func (a *adapter) runWith(s *session, args []string) error {
 	if err := s.output.check(); err != nil {
 		return err
 	}
+	s.general.stale = s.general.stale || a.duringOutage
 	return a.run(a.ctx, s, args)
 }
 

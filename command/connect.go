@@ -39,6 +39,7 @@ type generalFlags struct {
 	cloud    string
 	caCert   string
 	insecure bool
+	stale    bool
 }
 
 func (g *generalFlags) register(set *flag.FlagSet) {
@@ -49,6 +50,8 @@ func (g *generalFlags) register(set *flag.FlagSet) {
 	set.StringVar(&g.caCert, "ca-cert", "", "`FILE` with the CA certificate to verify the agent with. Default: "+
 		"$OS_CACERT, else the cloud's")
 	set.BoolVar(&g.insecure, "insecure", false, "Do not verify the agent's certificate")
+	set.BoolVar(&g.stale, "stale", false, "Log in and read hosts, instances and operations even if the server has "+
+		"no leader. The answer may be old")
 }
 
 // login holds the credentials, and the endpoint to get a token from.
@@ -177,7 +180,7 @@ func (s *session) connect(ctx context.Context) (*connection, error) {
 	if err := l.redirect(s.general.explicitAddress()); err != nil {
 		return nil, err
 	}
-	provider, err := config.NewProviderClient(ctx, l.auth, config.WithTLSConfig(l.tls))
+	provider, err := config.NewProviderClient(ctx, l.auth, config.WithHTTPClient(s.general.httpClient(l.tls)))
 	if err != nil {
 		return nil, fmt.Errorf("log in at %s: %w", l.auth.IdentityEndpoint, friendly(err))
 	}
@@ -257,9 +260,16 @@ func (s *session) anonymous() (*api.Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	return api.New(api.Config{Address: address, HTTP: new(s.general.httpClient(tlsConfig))})
+}
+
+func (g *generalFlags) httpClient(config *tls.Config) http.Client {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
-	transport.TLSClientConfig = tlsConfig
-	return api.New(api.Config{Address: address, HTTP: &http.Client{Transport: transport}})
+	transport.TLSClientConfig = config
+	if g.stale {
+		return http.Client{Transport: staleTransport{transport}}
+	}
+	return http.Client{Transport: transport}
 }
 
 // compute returns the compute API's client.

@@ -13,7 +13,8 @@ func init() {
 		c := &monitor{}
 		return &definition{
 			name: "monitor", usage: "[options]", synopsis: "Follow an agent's log", agent: true, flags: c.flags,
-			run: c.run,
+			run:          c.run,
+			duringOutage: true,
 			prose: "Prints the log of a server as it is written, at any level, whatever the log level of the " +
 				"server is. An interrupt ends it. For administrators.",
 		}

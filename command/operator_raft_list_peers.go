@@ -14,7 +14,8 @@ func init() {
 	register(func() *definition {
 		return &definition{
 			name: "operator raft list-peers", usage: "[options]", synopsis: "List the Raft peers", agent: true,
-			output: true,
+			output:       true,
+			duringOutage: true,
 			prose: "Lists the servers in the Raft configuration, with the leader and who may vote. Asks each " +
 				"for its health, the log index that it has applied, and the newest log format that it knows. " +
 				"For administrators.",

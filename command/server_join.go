@@ -11,6 +11,7 @@ func init() {
 		return &definition{
 			name: "server join", usage: "[options] HOST[:PORT]...", synopsis: "Join other agents", agent: true,
 			output: true, min: 1, max: -1,
+			duringOutage: true,
 			prose: "Makes a server join the gossip pool of other agents, given by their Serf addresses. One " +
 				"that answers is enough to find the rest. For administrators.",
 			run: func(ctx context.Context, s *session, args []string) error {

@@ -16,7 +16,8 @@ func init() {
 		c := &serverMembers{}
 		return &definition{
 			name: "server members", usage: "[options]", synopsis: "List the agents of the cluster", agent: true,
-			output: true,
+			output:       true,
+			duringOutage: true,
 			prose: "Lists the agents in the gossip pool of a server, with their roles, states and RPC " +
 				"addresses. For administrators.",
 			run: c.run,

@@ -35,6 +35,9 @@ type Core interface {
 	// Synced returns KindUnavailable until this server has caught up with a leader once. Before that,
 	// Stale returns its last snapshot, which can be days old. Afterwards Synced does no I/O.
 	Synced(ctx context.Context) error
+	// AwaitIdentities returns nil when Stale has every acknowledged change of users, roles and tokens,
+	// usually without I/O. It returns KindUnavailable if this server is cut off from the leader.
+	AwaitIdentities(ctx context.Context) error
 	// Health returns nil if this server can answer requests now, otherwise a reason that anybody may
 	// see.
 	Health(ctx context.Context) error

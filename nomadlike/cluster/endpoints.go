@@ -13,6 +13,7 @@ import (
 func (s *Server) registerRPC() {
 	rpc.Handle(s.rpc, "Server.Identify", rpc.ServerOnly, s.rpcIdentify)
 	rpc.Handle(s.rpc, "Server.Consent", rpc.ServerOnly, s.rpcConsent)
+	rpc.Handle(s.rpc, "Server.IdentitiesChanged", rpc.ServerOnly, s.identities.rpcChanged)
 	rpc.Handle(s.rpc, "Raft.Propose", rpc.ServerOnly, s.rpcPropose)
 	rpc.Handle(s.rpc, "Raft.ReadIndex", rpc.ServerOnly, s.rpcReadIndex)
 	rpc.Handle(s.rpc, "Raft.RemovePeer", rpc.ServerOnly, s.rpcRemovePeer)
@@ -39,6 +40,9 @@ func (s *Server) registerRPC() {
 // rpcPropose commits here or says that this server does not lead: it does not forward further, so
 // that a proposal never goes in circles.
 func (s *Server) rpcPropose(ctx context.Context, req *structs.ProposeRequest) (*structs.ProposeResponse, error) {
+	if s.format() < fsm.FormatCurrent && !s.isEstablished() { // it may not have applied the format yet
+		return nil, structs.Errorf(structs.KindNotLeader, "this server is not the leader, or not ready yet")
+	}
 	index, v, err := s.proposeHere(ctx, fsm.Type(req.Type), req.Body)
 	if err != nil {
 		return nil, err
@@ -51,12 +55,13 @@ func (s *Server) rpcPropose(ctx context.Context, req *structs.ProposeRequest) (*
 	return &structs.ProposeResponse{Index: index, Value: body}, nil
 }
 
-func (s *Server) rpcReadIndex(ctx context.Context, _ *structs.ReadIndexRequest) (*structs.ReadIndexResponse, error) {
+func (s *Server) rpcReadIndex(ctx context.Context, r *structs.ReadIndexRequest) (*structs.ReadIndexResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	if !s.node.IsLeader() {
 		return nil, structs.Errorf(structs.KindNotLeader, "this server does not lead")
 	}
+	s.identities.grant(r.From) // first, so that each change is either in the index or announced
 	index, err := s.readIndex(ctx)
 	return &structs.ReadIndexResponse{Index: index}, err
 }

@@ -95,7 +95,8 @@ func (s *stalls) report() {
 	}
 }
 
-// watchProgress reads regularly, to notice when the state lags behind the leader's.
+// watchProgress reads regularly, to notice when the state lags behind the leader's. The reads
+// also renew the identityLease.
 func (s *Server) watchProgress(ctx context.Context) {
 	for {
 		limited, cancel := context.WithTimeout(ctx, stallTimeout)
@@ -104,7 +105,7 @@ func (s *Server) watchProgress(ctx context.Context) {
 		}
 		cancel()
 		select {
-		case <-time.After(time.Second):
+		case <-time.After(identityLeaseTime / 3):
 		case <-ctx.Done():
 			return
 		}

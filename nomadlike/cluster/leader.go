@@ -157,7 +157,7 @@ func (s *Server) establish(ctx context.Context) bool {
 			stops = append(stops, stop)
 		}
 	}
-	s.setEstablished(&leadership{ctx, term})
+	s.setEstablished(&leadership{ctx, term, time.Now()})
 	<-ctx.Done()
 	return true
 }

@@ -102,8 +102,10 @@ func (s *Server) restoreHere(ctx context.Context, file []byte) (index uint64, er
 	}
 	if err != nil {
 		_, _ = restore.Abort.Propose(s.ctx, asLeader{s}, req) // or the next leader does it
+		return 0, err
 	}
-	return index, err
+	s.announce(index)
+	return index, nil
 }
 
 // commitRestore switches to the staged state. The duties stop for it, because their leases, queues

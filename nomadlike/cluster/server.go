@@ -22,7 +22,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
-	"github.com/kilonova-cloud/kilonova/nomadlike/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
@@ -122,6 +121,7 @@ type Server struct {
 	stalls  stalls
 
 	usedFormat atomic.Uint32 // see format
+	identities identityLease
 	checks     stateChecks
 
 	ctx    context.Context // canceled by Close
@@ -143,6 +143,7 @@ func NewServer(cfg Config, r *rpc.Server, pool *rpc.Pool) (*Server, error) {
 		rpc: r, pool: pool, withoutDuties: make(chan func())}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.checks.pending = make(chan state.Reader, 1)
+	s.identities.granted = map[string]time.Time{}
 	s.leases.init(cfg.LeaseTTL)
 	s.broker = broker.New(broker.Config{Fail: s.evaluationFailed})
 	s.store.OnCommit(s.formatCommitted)
@@ -258,7 +259,7 @@ func (s *Server) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64
 	for attempt := 0; ; attempt++ {
 		index, v, err := s.proposeOnce(ctx, typ, body)
 		if err == nil {
-			if authenticates[typ] {
+			if authenticates[typ] { // the rest of the request may read it with Stale
 				_ = s.store.Wait(ctx, index) // the change is made, even if this server cannot catch up
 			}
 			return index, v, nil
@@ -277,17 +278,6 @@ func (s *Server) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64
 		return 0, nil, s.noLeader(err)
 	}
 }
-
-// authenticates has the commands that change who is authenticated, or with which rights. Servers
-// check logins and tokens with their own state. So Propose returns after this server has applied
-// such a command: the client's next request may depend on it.
-var authenticates = map[fsm.Type]bool{identities.IdentityUpsert.Type: true, identities.TokenRevoke.Type: true,
-	identities.UserWrite.Type: true, identities.UserDelete.Type: true, identities.GrantWrite.Type: true,
-	identities.GroupDelete.Type: true, identities.MembershipWrite.Type: true, identities.RoleDelete.Type: true,
-	identities.ImpliedRoleWrite.Type: true, identities.ProjectWrite.Type: true, identities.ProjectDelete.Type: true,
-	identities.DomainWrite.Type: true, identities.DomainDelete.Type: true, identities.TrustDelete.Type: true,
-	identities.ApplicationCredentialDelete.Type: true, identities.AccessRuleDelete.Type: true,
-	identities.CredentialWrite.Type: true, identities.CredentialDelete.Type: true}
 
 // resultUnknown reports whether the command may have been applied, or may still be, despite the
 // error.
@@ -321,7 +311,11 @@ func (s *Server) proposeHere(ctx context.Context, typ fsm.Type, body []byte) (ui
 	if err != nil {
 		return 0, nil, err
 	}
-	return s.node.Propose(ctx, typ, body)
+	index, v, err := s.node.Propose(ctx, typ, body)
+	if err == nil && authenticates[typ] {
+		s.announce(index)
+	}
+	return index, v, err
 }
 
 func (s *Server) proposeOnce(ctx context.Context, typ fsm.Type, body []byte) (uint64, any, error) {
@@ -399,6 +393,7 @@ func (s *Server) Read(ctx context.Context) (state.Reader, error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	for attempt := 0; ; attempt++ {
+		asked := time.Now()
 		index, err := s.reads.ask(ctx)
 		if err == nil {
 			if err := s.store.Wait(ctx, index); err != nil {
@@ -406,6 +401,7 @@ func (s *Server) Read(ctx context.Context) (state.Reader, error) {
 					"this server is behind the leader and did not catch up in time")
 			}
 			s.synced.Store(true)
+			s.identities.renew(asked)
 			return s.store.Snapshot(), nil
 		}
 		if s.ctx.Err() != nil || !pause(ctx, attempt) {
@@ -428,7 +424,8 @@ func (s *Server) askReadIndex(ctx context.Context) (uint64, error) {
 	defer cancel()
 	ctx, stop := s.duringTerm(ctx)
 	defer stop()
-	r, err := rpc.Call[structs.ReadIndexResponse](ctx, s.pool, addr, "Raft.ReadIndex", &structs.ReadIndexRequest{})
+	r, err := rpc.Call[structs.ReadIndexResponse](ctx, s.pool, addr, "Raft.ReadIndex",
+		&structs.ReadIndexRequest{From: s.cfg.Advertise})
 	if err != nil {
 		return 0, err
 	}
@@ -457,8 +454,9 @@ func (s *Server) readIndex(ctx context.Context) (uint64, error) {
 // leadership is a period in which this server is the leader. It begins after the barrier, when all
 // duties are running. Before that, the server does not answer linearizable reads.
 type leadership struct {
-	ctx  context.Context // ends when the server learns that it has lost the leadership
-	term uint64
+	ctx   context.Context // ends when the server learns that it has lost the leadership
+	term  uint64
+	began time.Time
 }
 
 // established returns the present leadership, or nil if this server is not the leader as far as it

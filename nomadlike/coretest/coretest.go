@@ -33,6 +33,7 @@ type Core struct {
 	Info      nomadlike.ClusterInfo
 	HostCalls HostCalls
 	Unready   error // the result of Synced and Health
+	CutOff    error // the result of AwaitIdentities
 	// Removable, if set, returns an error to refuse the removal of a Raft peer.
 	Removable func(id structs.ServerID, force bool) error
 
@@ -91,6 +92,9 @@ func (c *Core) Newer(_ context.Context, st state.Reader) (state.Reader, bool) {
 
 // Synced returns c.Unready.
 func (c *Core) Synced(context.Context) error { return c.Unready }
+
+// AwaitIdentities returns c.CutOff.
+func (c *Core) AwaitIdentities(context.Context) error { return c.CutOff }
 
 // Health returns c.Unready.
 func (c *Core) Health(context.Context) error { return c.Unready }

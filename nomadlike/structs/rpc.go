@@ -16,7 +16,15 @@ type ProposeResponse struct {
 
 // ReadIndexRequest asks the leader for the log index that a server must have applied before it
 // answers a linearizable read.
-type ReadIndexRequest struct{}
+type ReadIndexRequest struct {
+	From string `codec:"f,omitempty"` // RPC address of the server that asks
+}
+
+// IdentitiesChanged tells a server the index of a change that it must apply before it authenticates
+// another request.
+type IdentitiesChanged struct {
+	Index uint64 `codec:"i"`
+}
 
 // ReadIndexResponse is the answer to a ReadIndexRequest.
 type ReadIndexResponse struct {

@@ -216,7 +216,10 @@ func (s *Service) maxBody() int64 {
 // missing, invalid or not accepted. m is nil for an unknown path or method.
 func (c *call) authenticate(m *methodRoutes) bool {
 	if m == nil && c.service.OpenPaths || m != nil && m.needNoToken(c.r) {
-		return true
+		return c.r.Method != http.MethodPost || c.awaitIdentities() // a body can have credentials
+	}
+	if !c.awaitIdentities() {
+		return false
 	}
 	t, err := c.verify()
 	switch {

@@ -40,6 +40,9 @@ type Service struct {
 	// Authenticate returns the token that a request is made with, for a service whose clients sign
 	// requests. nil verifies X-Auth-Token. Errors are handled as those of an Authenticator.
 	Authenticate func(*http.Request) (*Token, error)
+	// Stale, if set, selects the requests that a server answers even while it is cut off from the
+	// leader. It then checks their credentials with its own state, which may be old.
+	Stale func(*http.Request) bool
 	// RejectToken, if set, can refuse an otherwise valid token.
 	RejectToken func(*Token) error
 	// Scopes are the scopes of tokens that the service accepts, besides unscoped tokens and tokens

@@ -39,7 +39,7 @@ func view(r *httpapi.Request, concerns func(*event.Event) bool) (state.Reader, e
 		}
 	}
 	st := r.Core.Stale()
-	if !flag(r, "stale") {
+	if !httpapi.WantsStale(r.Request) {
 		var err error
 		if st, err = r.Core.Read(r.Context()); err != nil {
 			return nil, err

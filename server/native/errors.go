@@ -27,5 +27,5 @@ func (errorFormat) Body(f *httpapi.Fault, _ http.Header) any {
 // newService returns a service of Kilonova's own API.
 func newService(prefix string, routes []httpapi.Route) *httpapi.Service {
 	return &httpapi.Service{Name: "native", Prefix: prefix, Routes: routes, FollowsPolicy: true, Errors: errorFormat{},
-		Unauthorized: errorFormat{}, OpenPaths: true}
+		Unauthorized: errorFormat{}, OpenPaths: true, Stale: worksCutOff}
 }

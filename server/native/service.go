@@ -11,6 +11,8 @@ package native
 import (
 	"cmp"
 	"net/http"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
@@ -100,4 +102,17 @@ func (s *service) routes() []httpapi.Route {
 func (s *service) metrics(r *httpapi.Request) (any, error) {
 	s.opts.Metrics.ServeHTTP(r.Writer, r.Request)
 	return httpapi.Written, nil
+}
+
+// worksCutOff selects the requests that operators need during an outage: stale reads, and those about
+// the servers themselves.
+func worksCutOff(r *http.Request) bool {
+	under := func(prefix string) bool { return strings.HasPrefix(r.URL.Path, "/v1/"+prefix) }
+	switch {
+	case r.Method != http.MethodGet:
+		return under("agent/join")
+	case slices.ContainsFunc([]string{"hosts", "instances", "operations"}, under):
+		return httpapi.WantsStale(r)
+	}
+	return slices.ContainsFunc([]string{"agent/", "status/", "operator/raft/peers", "metrics"}, under)
 }

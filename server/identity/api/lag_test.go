@@ -156,3 +156,17 @@ func TestServerThatHasNotCaughtUp(t *testing.T) {
 	}
 	c.Want(503, "GET", "/auth/projects", text, "")
 }
+
+// A server that may have missed a change decides only the logins that ask for it.
+func TestServerThatIsCutOff(t *testing.T) {
+	t.Parallel()
+	c := newLagging(t, identity.Options{})
+	user, project := c.member("anna")
+	text := c.Token(structs.UserID(user), token.Scope{Project: structs.ProjectID(project)})
+	c.Want(200, "GET", "/auth/projects", text, "")
+	c.Core.CutOff = structs.Errorf(structs.KindUnavailable, "no leader")
+	login := apitest.Login("anna", "anna-pw", `{"project":{"id":"`+project+`"}}`)
+	c.Want(503, "POST", "/auth/tokens", "", login)
+	c.Want(201, "POST", "/auth/tokens?stale=true", "", login)
+	c.Want(503, "GET", "/auth/projects?stale=true", text, "")
+}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
@@ -211,4 +212,10 @@ func parseScope(raw json.RawMessage, scope *token.ScopeRequest) error {
 	}
 	scope.Domain, scope.System = in.Domain, in.System != nil
 	return nil
+}
+
+// staleLogin reports whether a request is a login that a server may decide without the leader. Only
+// such a server accepts the token if the credentials have changed.
+func staleLogin(r *http.Request) bool {
+	return r.Method == http.MethodPost && strings.HasSuffix(r.URL.Path, "/auth/tokens") && httpapi.WantsStale(r)
 }

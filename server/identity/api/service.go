@@ -27,6 +27,7 @@ func Services(core nomadlike.Core, auth *token.Authenticator, o identity.Options
 func newService(prefix string, routes []httpapi.Route) *httpapi.Service {
 	return &httpapi.Service{Name: "identity", Prefix: prefix, Routes: routes, FollowsPolicy: true, HeadFromGet: true,
 		Scopes: httpapi.DomainScope | httpapi.SystemScope, Errors: httpapi.TokenErrors{}, OpenPaths: true,
+		Stale:   staleLogin,
 		Refusal: "You are not authorized to perform the requested action: %s.", InvalidField: invalidField}
 }
 

@@ -1,0 +1,35 @@
+package httpapi
+
+import (
+	"context"
+	"net/http"
+	"time"
+)
+
+// staleWait is how long a request that a cut-off server may answer waits for the leader.
+const staleWait = time.Second
+
+// WantsStale reports whether a request accepts an answer from an old state: ?stale=true.
+func WantsStale(r *http.Request) bool {
+	q := r.URL.Query()
+	return q.Has("stale") && q.Get("stale") != "false"
+}
+
+// awaitIdentities waits until this server knows all changes of users, roles and tokens, so that
+// revoked credentials are refused at once. It writes the response and returns false if that fails.
+func (c *call) awaitIdentities() bool {
+	if c.h.core == nil {
+		return true
+	}
+	if c.service.Stale != nil && c.service.Stale(c.r) {
+		ctx, cancel := context.WithTimeout(c.r.Context(), staleWait)
+		defer cancel()
+		_ = c.h.core.AwaitIdentities(ctx)
+		return true
+	}
+	err := c.h.core.AwaitIdentities(c.r.Context())
+	if err != nil {
+		c.fault(err)
+	}
+	return err == nil
+}

@@ -18,6 +18,7 @@ type Peer struct {
 	Format       uint32 `json:"format"`      // newest log format that it can apply
 	CheckIndex   uint64 `json:"check_index"` // log index of its newest state check
 	CheckHash    string `json:"check_hash"`  // SHA-256 of its state at that index
+	RootKey      string `json:"root_key"`    // name of its root key
 }
 
 // Peers returns the servers in the Raft configuration.
@@ -40,6 +41,12 @@ func (c *Client) TransferLeadership(ctx context.Context) (Leader, error) {
 // CheckState makes all servers compare their states now, and returns them with their hashes.
 func (c *Client) CheckState(ctx context.Context) ([]Peer, error) {
 	answer, err := trigger[struct{ Peers []Peer }](ctx, c, "/v1/operator/raft/check")
+	return answer.Peers, err
+}
+
+// RotateRootKey replaces the key that encrypts logs and snapshots, and returns the servers.
+func (c *Client) RotateRootKey(ctx context.Context) ([]Peer, error) {
+	answer, err := trigger[struct{ Peers []Peer }](ctx, c, "/v1/operator/root-key/rotate")
 	return answer.Peers, err
 }
 

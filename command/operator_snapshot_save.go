@@ -2,11 +2,8 @@ package command
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"os"
-	"path/filepath"
 
+	"github.com/kilonova-cloud/kilonova/internal/secretfile"
 	"github.com/kilonova-cloud/kilonova/nomadlike/backup"
 )
 
@@ -38,7 +35,7 @@ func saveSnapshot(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	if err := replaceFile(args[0], data); err != nil {
+	if err := secretfile.Write(args[0], data); err != nil {
 		return err
 	}
 	s.notef("Saved: %s has the state of log index %d (%s).", args[0], f.Index, size(int64(len(data))))
@@ -47,21 +44,4 @@ func saveSnapshot(ctx context.Context, s *session, args []string) error {
 			count(f.Running, "running operation"))
 	}
 	return nil
-}
-
-// replaceFile creates or replaces a regular file atomically, with mode 0600.
-func replaceFile(path string, data []byte) error {
-	if info, err := os.Lstat(path); err == nil && !info.Mode().IsRegular() {
-		return fmt.Errorf("%s is not a regular file", path)
-	}
-	tmp, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(tmp.Name())
-	_, err = tmp.Write(data)
-	if err := errors.Join(err, tmp.Sync(), tmp.Close()); err != nil {
-		return err
-	}
-	return os.Rename(tmp.Name(), path)
 }

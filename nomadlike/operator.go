@@ -15,6 +15,8 @@ type Operator interface {
 	TransferLeadership(ctx context.Context) error
 	// CheckState makes all servers hash and compare their states, and returns a survey after that.
 	CheckState(ctx context.Context) ([]PeerStatus, error)
+	// RotateRootKey replaces the key that encrypts logs and snapshots, and returns a survey after that.
+	RotateRootKey(ctx context.Context) ([]PeerStatus, error)
 }
 
 // PeerStatus is a Raft peer and its answer to a survey.

@@ -9,9 +9,9 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// SecretKey encrypts the passwords that operations carry from the API to a host, so that the Raft
-// log and snapshots do not reveal them. It is the gossip key, which every agent has and the state
-// has not. An empty key works too, but anybody can then decrypt.
+// SecretKey encrypts the passwords that operations carry from the API to a host, in clusters that have
+// no root key because they are not upgraded to fsm.FormatTrust. It is the configured gossip key. An
+// empty key works too, but anybody can then decrypt.
 type SecretKey []byte
 
 // Seal encrypts a secret for one operation. It returns nil for "". It must not be called by the

@@ -250,7 +250,7 @@ func (a *agent) newServer() error {
 			Multiplier: s.RaftMultiplier},
 		Logger: a.logger}
 	cfg.ImageCopies, cfg.ImageVerify = s.Image.Copies, s.Image.VerifyInterval
-	cfg.DeadServerAfter = s.DeadServerAfter
+	cfg.DeadServerAfter, cfg.RootKeyFile = s.DeadServerAfter, a.config.RootKeyFile()
 	a.addDuties(&cfg)
 	if err := a.useGlance(&cfg); err != nil {
 		return err

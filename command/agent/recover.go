@@ -30,5 +30,5 @@ func RecoverRaft(c *config.Config) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	return consensus.Recover(dir, consensus.Peer{ID: structs.ServerID(id), Addr: c.RPC.Advertise})
+	return consensus.Recover(dir, c.RootKeyFile(), consensus.Peer{ID: structs.ServerID(id), Addr: c.RPC.Advertise})
 }

@@ -14,6 +14,7 @@ func (s *Server) registerRPC() {
 	rpc.Handle(s.rpc, "Server.Identify", rpc.ServerOnly, s.rpcIdentify)
 	rpc.Handle(s.rpc, "Server.Consent", rpc.ServerOnly, s.rpcConsent)
 	rpc.Handle(s.rpc, "Server.IdentitiesChanged", rpc.ServerOnly, s.identities.rpcChanged)
+	rpc.Handle(s.rpc, "Server.ExchangeRootKey", rpc.ServerOnly, s.rpcExchangeRootKey)
 	rpc.Handle(s.rpc, "Raft.Propose", rpc.ServerOnly, s.rpcPropose)
 	rpc.Handle(s.rpc, "Raft.ReadIndex", rpc.ServerOnly, s.rpcReadIndex)
 	rpc.Handle(s.rpc, "Raft.RemovePeer", rpc.ServerOnly, s.rpcRemovePeer)

@@ -131,6 +131,7 @@ func (m *member) startWith(o options, join []string) {
 		dir = ""
 	}
 	m.Server, err = NewServer(Config{ID: m.id, Name: string(m.id), Region: "RegionOne", DataDir: dir,
+		RootKeyFile:     filepath.Join(m.dir, "root-key"),
 		BootstrapExpect: m.expect, Advertise: m.addr, DeadServerAfter: o.dead,
 		LeaseTTL: max(o.ttl, time.Duration(slowness())*time.Second), TokenTTL: time.Hour, TaskLease: taskLease,
 		KeepFinished: cmp.Or(o.keep, time.Hour),

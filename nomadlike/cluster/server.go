@@ -39,6 +39,8 @@ type Config struct {
 	// DataDir has Raft's log and snapshots, and the images. If "", Raft keeps its data in memory,
 	// which is for tests.
 	DataDir string
+	// RootKeyFile has the key that encrypts the log and the snapshots; "" encrypts nothing.
+	RootKeyFile string
 	// BootstrapExpect is the number of servers that found a new cluster. With 1, this server founds
 	// a cluster alone; with 0, it only joins an existing one.
 	BootstrapExpect int
@@ -164,7 +166,7 @@ func NewServer(cfg Config, r *rpc.Server, pool *rpc.Pool) (*Server, error) {
 		return nil, fmt.Errorf("cluster: advertised RPC address: %w", err)
 	}
 	s.node, err = consensus.New(consensus.Config{ID: cfg.ID, DataDir: cfg.DataDir, Layer: r.RaftLayer(pool, addr),
-		Store:  s.store,
+		Store: s.store, RootKeyFile: cfg.RootKeyFile,
 		Logger: cfg.Logger, Tuning: cfg.Raft, OnRestore: s.restored, OnCheckpoint: s.checks.add})
 	if err != nil {
 		return nil, err

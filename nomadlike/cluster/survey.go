@@ -62,7 +62,7 @@ func (s *Server) rpcIdentify(context.Context, *structs.Ack) (*structs.ServerIden
 func (s *Server) identity() *structs.ServerIdentity {
 	id := s.node.Identity()
 	id.Addr, id.Name, id.Applied = s.cfg.Advertise, s.cfg.Name, s.store.Index()
-	id.Format = uint32(fsm.FormatCurrent)
+	id.Format, id.RootKey = uint32(fsm.FormatCurrent), s.node.Keys().Root().String()
 	if check := s.checks.newest.Load(); check != nil {
 		id.Check = *check
 	}
@@ -81,7 +81,7 @@ func (s *Server) startSurveys(ctx context.Context) (func(), error) {
 			return nil
 		}
 		absent = absent.after(all, time.Now())
-		return errors.Join(s.raiseFormat(ctx, all), s.removeDeadServer(all, absent))
+		return errors.Join(s.raiseFormat(ctx, all), s.ensureRootKey(ctx, all), s.removeDeadServer(all, absent))
 	})(ctx)
 }
 

@@ -53,7 +53,7 @@ func TestAbstentionSurvivesRestart(t *testing.T) {
 	first := raft.Configuration{Servers: []raft.Server{{ID: "a", Address: "a"}}}
 	require.NoError(t, mem.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration,
 		Data: raft.EncodeConfiguration(first)}))
-	n, err := newNode(cfg, stores{mem, mem, raft.NewInmemSnapshotStore(), memoryLogs{mem}})
+	n, err := newNode(cfg, stores{mem, mem, raft.NewInmemSnapshotStore(), memoryLogs{mem}, nil})
 	require.NoError(t, err)
 	defer shut(t, n)
 	require.Eventually(t, func() bool { return n.IsLeader() || n.Term() >= 2 }, testwait.Timeout, time.Millisecond)
@@ -69,7 +69,7 @@ func TestRecoverRefusesPartialLog(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, st.logs.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogNoop}))
 	require.NoError(t, st.closer.Close())
-	_, err = Recover(cfg.DataDir, Peer{ID: "a", Addr: "a"})
+	_, err = Recover(cfg.DataDir, "", Peer{ID: "a", Addr: "a"})
 	require.ErrorContains(t, err, "still catching up")
 }
 
@@ -83,7 +83,7 @@ func TestKilledWhileFounding(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, votes.end())
 		require.NoError(t, mem.SetUint64([]byte("CurrentTerm"), term))
-		n, err := newNode(cfg, stores{mem, mem, raft.NewInmemSnapshotStore(), memoryLogs{mem}})
+		n, err := newNode(cfg, stores{mem, mem, raft.NewInmemSnapshotStore(), memoryLogs{mem}, nil})
 		require.NoError(t, err)
 		defer shut(t, n)
 		require.False(t, n.Abstains())

@@ -9,6 +9,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/rootkey"
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -19,12 +21,13 @@ func checksum(e *raft.Log) []byte {
 	return binary.BigEndian.AppendUint32(nil, crc32.Update(crc32.Checksum(head, castagnoli), castagnoli, e.Data))
 }
 
-// summedLogs stores a checksum with each entry, in its otherwise unused Extensions. Raft never sees
-// the checksums. Entries that older versions wrote have none, and are accepted.
+// summedLogs encrypts each entry and stores a checksum in its otherwise unused Extensions. Raft sees
+// neither. Entries that older versions wrote have none, and are accepted.
 type summedLogs struct {
 	raft.LogStore
 	dir    raftDir
 	snaps  raft.SnapshotStore
+	keys   *rootkey.Ring
 	logger hclog.Logger
 }
 
@@ -36,7 +39,8 @@ func (l summedLogs) StoreLogs(es []*raft.Log) error {
 	summed := make([]*raft.Log, len(es))
 	for i, e := range es {
 		c := *e
-		c.Extensions = checksum(e)
+		c.Data = l.keys.Seal(e.Data, position(e.Term, e.Index))
+		c.Extensions = checksum(&c)
 		summed[i] = &c
 	}
 	return l.LogStore.StoreLogs(summed)
@@ -66,6 +70,10 @@ func (l summedLogs) read(index uint64, e *raft.Log) error {
 	if e.Index != index || len(e.Extensions) > 0 && !bytes.Equal(e.Extensions, checksum(e)) {
 		return fmt.Errorf("entry %d does not match its checksum", index)
 	}
-	e.Extensions = nil
+	plain, err := l.keys.Open(e.Data, position(e.Term, e.Index))
+	if err != nil {
+		return fmt.Errorf("entry %d: %w", index, err)
+	}
+	e.Data, e.Extensions = plain, nil
 	return nil
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/rootkey"
 )
 
 // writeHistory leaves a snapshot at index 50 and the entries from first to 100 in a new directory.
@@ -124,7 +126,7 @@ func TestDamagedSnapshotWithCompleteLog(t *testing.T) {
 func TestEntriesWithAndWithoutChecksum(t *testing.T) {
 	t.Parallel()
 	disk := raft.NewInmemStore()
-	logs := summedLogs{LogStore: disk, snaps: raft.NewInmemSnapshotStore()}
+	logs := summedLogs{LogStore: disk, keys: new(rootkey.Ring), snaps: raft.NewInmemSnapshotStore()}
 	old, summed := raft.Log{Index: 1, Data: []byte("old")}, raft.Log{Index: 2, Data: []byte("new")}
 	require.NoError(t, disk.StoreLog(&old))
 	require.NoError(t, logs.StoreLog(&summed))

@@ -18,6 +18,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/rootkey"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -29,6 +30,8 @@ type Config struct {
 	Layer   raft.StreamLayer
 	Store   *state.Store
 	Logger  hclog.Logger
+	// RootKeyFile has the key that encrypts the files, and is created if needed; "" encrypts nothing.
+	RootKeyFile string
 	// OnRestore, if set, is called with the new index after a snapshot has replaced the state.
 	OnRestore func(index uint64)
 	// OnCheckpoint, if set, gets the state at each fsm.Checkpoint. It must not block.
@@ -68,6 +71,7 @@ type Node struct {
 	batch     *batcher
 	verify    *verifier
 	disk      *disk
+	keys      *rootkey.Ring
 	votes     *abstention
 	id        structs.ServerID
 	hasState  bool // see HasState
@@ -81,6 +85,7 @@ type stores struct {
 	stable raft.StableStore
 	snaps  raft.SnapshotStore
 	closer io.Closer
+	keys   *rootkey.Ring
 }
 
 // hasState reports whether the node belongs to a cluster. It first undoes an interrupted Bootstrap,
@@ -119,7 +124,7 @@ func newNode(cfg Config, st stores) (*Node, error) {
 	rc.MaxAppendEntries = entriesPerMessage
 	cfg.apply(rc)
 	rc.NoLegacyTelemetry = true
-	n := &Node{id: cfg.ID, store: cfg.Store, logs: st.closer, disk: newDisk(cfg.Logger.Named("raft"))}
+	n := &Node{id: cfg.ID, store: cfg.Store, logs: st.closer, keys: st.keys, disk: newDisk(cfg.Logger.Named("raft"))}
 	n.dataDir, n.closed = cfg.DataDir, sync.OnceValue(n.shutdown)
 	var err error
 	if n.hasState, err = st.hasState(); err != nil {
@@ -161,7 +166,7 @@ func (memoryLogs) Close() error { return nil }
 func openStores(cfg Config) (stores, error) {
 	if cfg.DataDir == "" {
 		m := memoryLogs{raft.NewInmemStore()}
-		return stores{m, m, raft.NewInmemSnapshotStore(), m}, nil
+		return stores{m, m, raft.NewInmemSnapshotStore(), m, new(rootkey.Ring)}, nil
 	}
 	dir := filepath.Join(cfg.DataDir, "raft")
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -171,6 +176,10 @@ func openStores(cfg Config) (stores, error) {
 	if err := files.guard(files.checkFile); err != nil {
 		return stores{}, err
 	}
+	keys, err := files.loadKeys(cfg.RootKeyFile)
+	if err != nil {
+		return stores{}, err
+	}
 	path := files.log()
 	bolt, err := raftboltdb.New(raftboltdb.Options{
 		Path: path, BoltOptions: &bbolt.Options{Timeout: 2 * time.Second, NoFreelistSync: true}})
@@ -178,12 +187,13 @@ func openStores(cfg Config) (stores, error) {
 		return stores{}, fmt.Errorf("consensus: cannot open %s (is another agent using this data directory?): %w", path,
 			err)
 	}
-	snaps, err := raft.NewFileSnapshotStoreWithLogger(dir, 2, cfg.Logger.Named("raft-snapshot"))
+	snapFiles, err := raft.NewFileSnapshotStoreWithLogger(dir, 2, cfg.Logger.Named("raft-snapshot"))
 	if err != nil {
 		_ = bolt.Close()
 		return stores{}, fmt.Errorf("consensus: %w", err)
 	}
-	logs := summedLogs{bolt, files, snaps, cfg.Logger.Named("raft")}
+	snaps := sealedSnapshots{snapFiles, keys}
+	logs := summedLogs{bolt, files, snaps, keys, cfg.Logger.Named("raft")}
 	if err := files.guard(logs.checkHistory); err != nil {
 		_ = bolt.Close()
 		return stores{}, err
@@ -193,7 +203,7 @@ func openStores(cfg Config) (stores, error) {
 		_ = bolt.Close()
 		return stores{}, fmt.Errorf("consensus: %w", err)
 	}
-	return stores{cache, bolt, snaps, bolt}, nil
+	return stores{cache, bolt, snaps, bolt, keys}, nil
 }
 
 // cachedLogs is the number of recent entries kept in memory for followers that are slightly behind.

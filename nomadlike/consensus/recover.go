@@ -15,12 +15,12 @@ import (
 // Recover makes the stopped server with the data in dataDir the only member of its cluster, and
 // returns the index of its state. All entries of its log count as committed afterwards, because it
 // cannot know which of them the lost majority had acknowledged.
-func Recover(dataDir string, self Peer) (index uint64, err error) {
+func Recover(dataDir, rootKeyFile string, self Peer) (index uint64, err error) {
 	if _, err := os.Stat(filepath.Join(dataDir, "raft")); err != nil {
 		return 0, fmt.Errorf("no Raft data to recover: %w", err)
 	}
 	logger := hclog.NewNullLogger()
-	st, err := openStores(Config{DataDir: dataDir, Logger: logger})
+	st, err := openStores(Config{DataDir: dataDir, RootKeyFile: rootKeyFile, Logger: logger})
 	if err != nil {
 		return 0, err
 	}

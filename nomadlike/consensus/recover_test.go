@@ -15,7 +15,7 @@ func TestRecover(t *testing.T) {
 	next := config("a", listen(t))
 	next.DataDir = cfg.DataDir
 	self := Peer{ID: "a", Addr: next.Layer.Addr().String(), Voter: true}
-	_, err := Recover(cfg.DataDir, self)
+	_, err := Recover(cfg.DataDir, "", self)
 	require.ErrorContains(t, err, "no Raft data")
 
 	n := alone(t, cfg)
@@ -27,7 +27,7 @@ func TestRecover(t *testing.T) {
 	require.Len(t, peers, 2)
 	shut(t, n)
 
-	index, err := Recover(cfg.DataDir, self)
+	index, err := Recover(cfg.DataDir, "", self)
 	require.NoError(t, err)
 	require.Equal(t, want, index)
 	n, err = New(next)

@@ -26,3 +26,8 @@ func (c *Core) TransferLeadership(context.Context) error { return nil }
 func (c *Core) CheckState(ctx context.Context) ([]nomadlike.PeerStatus, error) {
 	return c.Survey(ctx), nil
 }
+
+// RotateRootKey returns Survey.
+func (c *Core) RotateRootKey(ctx context.Context) ([]nomadlike.PeerStatus, error) {
+	return c.Survey(ctx), nil
+}

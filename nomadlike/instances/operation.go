@@ -172,9 +172,8 @@ type OperationArgs struct {
 	Pin        *Pin            `codec:"pin,omitempty"` // where an unshelving wants the instance
 	BackupType string          `codec:"bt,omitempty"`
 	Rotation   int64           `codec:"rot,omitempty"` // how many backups of the type stay; of a backup only
-	Secret     string          `codec:"sec,omitempty"` // SealedSecret in the clear, in older logs only
-	// SealedSecret is a password for the guest, encrypted by nomadlike.SecretKey. It is removed when
-	// the operation ends.
+	Secret     string          `codec:"sec,omitempty"` // password for the guest; removed when the operation ends
+	// SealedSecret replaces Secret before fsm.FormatTrust. nomadlike.SecretKey encrypts it.
 	SealedSecret []byte `codec:"sealed,omitempty"`
 
 	NewFlavor      *Flavor `codec:"nfl,omitempty"`  // that the instance has when it has moved

@@ -58,6 +58,7 @@ type ServerIdentity struct {
 	Applied   uint64        `codec:"x,omitempty"` // index of its state
 	Problem   string        `codec:"p,omitempty"` // why it cannot answer requests
 	Check     StateHash     `codec:"c"`           // result of its newest state check
+	RootKey   string        `codec:"k,omitempty"` // name of its root key
 }
 
 // StateHash is the SHA-256 of a server's state at a log index.

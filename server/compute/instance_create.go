@@ -324,7 +324,7 @@ func (s *Service) createRequest(caller policy.Caller, model *template, from, n i
 			ins.Hostname = hostnameOf(ins.Name, ins.ID)
 		}
 		op := newOperation(caller, &ins, instances.OpBuild)
-		op.Args.SealedSecret = s.SecretKey.Seal(op.ID, model.password)
+		s.setPassword(&op.Args, op.ID, model.password)
 		req.Instances = append(req.Instances, ins)
 		req.Operations = append(req.Operations, op)
 		req.Evaluations = append(req.Evaluations, instances.Evaluation{ID: structs.EvaluationID(nomadlike.NewUUID()),

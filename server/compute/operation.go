@@ -4,8 +4,10 @@ import (
 	"context"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
@@ -90,7 +92,7 @@ func (s *Service) Rescue(ctx context.Context, caller policy.Caller, id structs.I
 	}
 	op := newOperation(caller, ins, instances.OpRescue)
 	op.Args.ImageID = ins.ImageID
-	op.Args.SealedSecret = s.SecretKey.Seal(op.ID, password)
+	s.setPassword(&op.Args, op.ID, password)
 	if imageID != "" {
 		img, err := s.activeImage(ctx, caller, imageID)
 		if err != nil {
@@ -113,7 +115,7 @@ func (s *Service) SetPassword(ctx context.Context, caller policy.Caller, id stru
 		return err
 	}
 	op := newOperation(caller, ins, instances.OpSetPassword)
-	op.Args.SealedSecret = s.SecretKey.Seal(op.ID, password)
+	s.setPassword(&op.Args, op.ID, password)
 	return s.start(ctx, caller, op)
 }
 
@@ -169,4 +171,13 @@ func (s *Service) propose(ctx context.Context, caller policy.Caller, req *instan
 	req.Admin, req.Now = caller.IsAdmin(), s.Time()
 	_, err := commands.OperationCreate.Propose(ctx, s.core, req)
 	return err
+}
+
+// setPassword gives an operation a password for the guest.
+func (s *Service) setPassword(args *instances.OperationArgs, id structs.OperationID, password string) {
+	if settings.Reached(s.core.Stale(), fsm.FormatTrust) {
+		args.Secret = password
+	} else { // the log is not encrypted yet
+		args.SealedSecret = s.SecretKey.Seal(id, password)
+	}
 }

@@ -63,7 +63,7 @@ func (s *Service) Rebuild(ctx context.Context, caller policy.Caller, id structs.
 		return err
 	}
 	op := newOperation(caller, ins, instances.OpRebuild)
-	op.Args.SealedSecret = s.SecretKey.Seal(op.ID, spec.AdminPassword)
+	s.setPassword(&op.Args, op.ID, spec.AdminPassword)
 	return s.propose(ctx, caller, &instances.OperationCreateRequest{Operation: op,
 		Rebuild: &instances.InstanceRebuild{ImageID: img.ID, ImageSHA512: img.SHA512, ImageProps: img.Properties,
 			ImageMinDisk: img.MinDiskGiB, Name: spec.Name, Metadata: spec.Metadata, Hostname: spec.Hostname,

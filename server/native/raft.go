@@ -21,6 +21,7 @@ type peerView struct {
 	Format       uint32 `json:"format"`
 	CheckIndex   uint64 `json:"check_index"`
 	CheckHash    string `json:"check_hash"`
+	RootKey      string `json:"root_key"`
 }
 
 func viewPeers(r *httpapi.Request, all []nomadlike.PeerStatus) any {
@@ -29,7 +30,7 @@ func viewPeers(r *httpapi.Request, all []nomadlike.PeerStatus) any {
 		v := peerView{ID: string(p.ID), Addr: p.Addr, Voter: p.Voter, Leader: p.Leader, Health: "unreachable"}
 		if a := p.Answer; a != nil {
 			v.Name, v.Health, v.AppliedIndex = a.Name, cmp.Or(a.Problem, "ok"), a.Applied
-			v.CheckIndex, v.CheckHash = a.Check.Index, a.Check.Hash
+			v.CheckIndex, v.CheckHash, v.RootKey = a.Check.Index, a.Check.Hash, a.RootKey
 			v.Format = max(a.Format, uint32(fsm.FormatFirst))
 		}
 		out = append(out, v)
@@ -57,5 +58,10 @@ func transferLeadership(r *httpapi.Request) (any, error) {
 
 func checkState(r *httpapi.Request) (any, error) {
 	all, err := r.Core.CheckState(r.Context())
+	return viewPeers(r, all), err
+}
+
+func rotateRootKey(r *httpapi.Request) (any, error) {
+	all, err := r.Core.RotateRootKey(r.Context())
 	return viewPeers(r, all), err
 }

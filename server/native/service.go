@@ -70,6 +70,8 @@ func (s *service) routes() []httpapi.Route {
 			Rule: admin("kilonova:operator:raft:transfer"), Handler: transferLeadership},
 		{Method: http.MethodPost, Path: "/operator/raft/check", Rule: admin("kilonova:operator:raft:check"),
 			Handler: checkState},
+		{Method: http.MethodPost, Path: "/operator/root-key/rotate", Rule: admin("kilonova:operator:root_key:rotate"),
+			Handler: rotateRootKey},
 		{Method: get, Path: "/operator/snapshot", Rule: admin("kilonova:operator:snapshot:save"),
 			Handler: s.saveSnapshot, Raw: true},
 		{Method: http.MethodPut, Path: "/operator/snapshot", Rule: admin("kilonova:operator:snapshot:restore"),

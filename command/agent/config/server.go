@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"math"
 	"path/filepath"
 	"runtime"
@@ -38,6 +39,9 @@ type Server struct {
 	// How long a server must be unreachable before the leader removes it from Raft. At least three
 	// voters remain, and at least `bootstrap_expect`. `0s` removes none.
 	DeadServerAfter time.Duration `hcl:"dead_server_after,optional" default:"15m" min:"0s"`
+	// Absolute path of the [root key](secrets.md), which encrypts the log and the snapshots. The agent
+	// creates and replaces the file. On another device than `data_dir`, it protects a stolen disk.
+	RootKeyFile string `hcl:"root_key_file,optional" unset:"server/root-key in data_dir"`
 	// How often Raft checks whether a snapshot is due.
 	RaftSnapshotInterval time.Duration `hcl:"raft_snapshot_interval,optional" default:"2m" min:"5s"`
 	// Number of log entries after which a snapshot is taken.
@@ -60,6 +64,11 @@ type Server struct {
 
 	// ShelvedOffloadAfter is ShelvedOffload as a duration: 0 at once, NeverOffload never.
 	ShelvedOffloadAfter time.Duration `json:"shelved_offload_after"`
+}
+
+// RootKeyFile returns the path of the server's root key.
+func (c *Config) RootKeyFile() string {
+	return cmp.Or(c.Server.RootKeyFile, filepath.Join(c.DataDir, "server", "root-key"))
 }
 
 // NeverOffload is the ShelvedOffloadAfter of "never".
@@ -107,6 +116,9 @@ func (r *resolver) server() {
 	if s.HeartbeatInterval > s.LeaseTTL/2 {
 		r.errorf("server.heartbeat_interval", "invalid interval %s (want at most %s, half of lease_ttl: otherwise one "+
 			"lost heartbeat ends a lease)", s.HeartbeatInterval, s.LeaseTTL/2)
+	}
+	if s.RootKeyFile != "" && !filepath.IsAbs(s.RootKeyFile) {
+		r.errorf("server.root_key_file", "invalid path %q (want an absolute path)", s.RootKeyFile)
 	}
 	r.scheduler()
 	r.policyFile()

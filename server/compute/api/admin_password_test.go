@@ -7,11 +7,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// The password in an answer is the one that the host gets, and no snapshot has it in the clear.
+// The password in an answer is the one that the host gets. The state keeps it no longer.
 func TestAdminPasswordReachesTheOperation(t *testing.T) {
 	t.Parallel()
 	c := newCloud(t)
@@ -27,12 +29,15 @@ func TestAdminPasswordReachesTheOperation(t *testing.T) {
 		op := instances.GetOperation(r, instances.GetInstance(r, structs.InstanceID(id)).OperationID)
 		got, err := nomadlike.SecretKey(nil).Open(op.ID, op.Args.SealedSecret)
 		require.NoError(t, err)
-		require.Equal(t, want, got)
-		require.NotContains(t, string(c.state()), got)
+		require.Equal(t, want, got+op.Args.Secret)
+		require.Equal(t, settings.Reached(r, fsm.FormatTrust), got == "", "sealed until the log is encrypted")
 		c.Core.Drive(nil)
+		require.NotContains(t, string(c.state()), want)
 		require.Empty(t, instances.GetOperation(c.Core.Stale(), op.ID).Args.SealedSecret)
 	}
 	check(created["adminPass"])
+	_, err := settings.FormatRaise.Propose(t.Context(), c.Core, &settings.FormatRaiseRequest{Format: fsm.FormatTrust})
+	require.NoError(t, err)
 	rebuilt := c.act(202, "alice", "2.104", id, fmt.Sprintf(`{"rebuild": {"imageRef": %q}}`, image)).json(t)
 	check(rebuilt["server"].(map[string]any)["adminPass"])
 	c.act(202, "alice", "2.104", id, `{"changePassword": {"adminPass": "changed-s3cret"}}`)

@@ -20,6 +20,7 @@ server {
   lease_ttl               = "40s"
   heartbeat_interval      = "9s"
   dead_server_after = "1h"
+  root_key_file = "/etc/kilonova/root-key"
   raft_snapshot_interval  = "3m"
   raft_snapshot_threshold = 100
   raft_trailing_logs      = 200

@@ -31,6 +31,8 @@ type Client struct {
 	base  *url.URL
 	token TokenFunc
 	http  *http.Client
+	// passphrase is set in the copy of the client that sends one request about a snapshot.
+	passphrase string
 }
 
 // New returns a client. It sends no request.
@@ -174,6 +176,9 @@ func (c *Client) send(ctx context.Context, method, path string, query url.Values
 	request.Header.Set("Accept", "application/json")
 	if body != nil {
 		request.Header.Set("Content-Type", bodyType(path))
+	}
+	if c.passphrase != "" {
+		request.Header.Set("X-Kilonova-Passphrase", c.passphrase)
 	}
 	if c.token != nil {
 		token, err := c.token(ctx, fresh)

@@ -9,9 +9,10 @@ import (
 
 const snapshotPath = "/v1/operator/snapshot"
 
-// SaveSnapshot returns the cluster's state with all acknowledged changes. It contains secrets.
-func (c *Client) SaveSnapshot(ctx context.Context) ([]byte, error) {
-	response, err := c.do(ctx, http.MethodGet, snapshotPath, nil, nil)
+// SaveSnapshot returns the cluster's state with all acknowledged changes, and the servers' keys. The
+// passphrase encrypts both.
+func (c *Client) SaveSnapshot(ctx context.Context, passphrase string) ([]byte, error) {
+	response, err := c.withPassphrase(passphrase).do(ctx, http.MethodGet, snapshotPath, nil, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -22,12 +23,12 @@ func (c *Client) SaveSnapshot(ctx context.Context) ([]byte, error) {
 // RestoreSnapshot replaces the cluster's state with a result of SaveSnapshot, and returns the new
 // log index. It fails with 400 for a damaged snapshot, and without force with 409 for one that has
 // running operations.
-func (c *Client) RestoreSnapshot(ctx context.Context, snapshot []byte, force bool) (uint64, error) {
+func (c *Client) RestoreSnapshot(ctx context.Context, snapshot []byte, passphrase string, force bool) (uint64, error) {
 	query := url.Values{}
 	if force {
 		query.Set("force", "true")
 	}
-	response, err := c.do(ctx, http.MethodPut, snapshotPath, query, snapshot)
+	response, err := c.withPassphrase(passphrase).do(ctx, http.MethodPut, snapshotPath, query, snapshot)
 	if err != nil {
 		return 0, err
 	}
@@ -44,4 +45,9 @@ func bodyType(path string) string {
 		return "application/octet-stream"
 	}
 	return "application/json"
+}
+
+func (c Client) withPassphrase(passphrase string) *Client {
+	c.passphrase = passphrase
+	return &c
 }

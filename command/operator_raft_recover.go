@@ -10,7 +10,7 @@ import (
 
 func init() {
 	register(func() *definition {
-		own, flags := config.NewFlagSet()
+		var server offlineServer
 		return &definition{
 			name: "operator raft recover", usage: "[options]",
 			synopsis: "Make a stopped server a cluster of one",
@@ -19,16 +19,11 @@ func init() {
 				"server leads alone, and servers with empty data directories can join it. Changes that had not " +
 				"reached it are lost. Never start another server with its old data afterwards. There is no " +
 				"confirmation.",
-			flags: func(set *flag.FlagSet) {
-				for _, name := range []string{"config", "data-dir", "bind", "server"} {
-					f := own.Lookup(name)
-					set.Var(f.Value, f.Name, f.Usage)
-				}
-			},
+			flags: server.register,
 			run: func(_ context.Context, s *session, _ []string) error {
-				conf, err := config.Load(*flags)
+				conf, err := server.load()
 				if err != nil {
-					return usagef("The configuration cannot be used:\n%s", indent(err.Error()))
+					return err
 				}
 				index, err := agent.RecoverRaft(conf)
 				if err != nil {
@@ -40,4 +35,24 @@ func init() {
 			},
 		}
 	})
+}
+
+// offlineServer has the flags of commands that work on the files of a stopped server.
+type offlineServer struct{ flags *config.Flags }
+
+func (o *offlineServer) register(set *flag.FlagSet) {
+	var all *flag.FlagSet
+	all, o.flags = config.NewFlagSet()
+	for _, name := range []string{"config", "data-dir", "bind", "server"} {
+		f := all.Lookup(name)
+		set.Var(f.Value, f.Name, f.Usage)
+	}
+}
+
+func (o *offlineServer) load() (*config.Config, error) {
+	conf, err := config.Load(*o.flags)
+	if err != nil {
+		return nil, usagef("The configuration cannot be used:\n%s", indent(err.Error()))
+	}
+	return conf, nil
 }

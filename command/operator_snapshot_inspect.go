@@ -2,35 +2,33 @@ package command
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
-	"os"
-
-	"github.com/kilonova-cloud/kilonova/nomadlike/backup"
 )
 
 func init() {
 	register(func() *definition {
+		var p passphraseFlag
 		return &definition{
 			name: "operator snapshot inspect", usage: "[options] FILE",
 			synopsis: "Check and describe a saved state", output: true, min: 1, max: 1,
-			prose: "Verifies the checksum of FILE, decodes the state in it, and describes it. It needs no cluster.",
-			run:   inspectSnapshot,
+			prose: "Verifies the checksum of FILE and describes it. With the passphrase it also decrypts and decodes " +
+				"the state. It needs no cluster.",
+			flags: p.register,
+			run: func(_ context.Context, s *session, args []string) error {
+				return inspectSnapshot(s, args[0], p)
+			},
 		}
 	})
 }
 
-func inspectSnapshot(_ context.Context, s *session, args []string) error {
-	data, err := os.ReadFile(args[0])
-	if err != nil {
+func inspectSnapshot(s *session, path string, p passphraseFlag) error {
+	f, _, err := p.open(path)
+	if errors.Is(err, errNoPassphrase) {
+		s.notef("Only the checksum was verified, because no passphrase was given.")
+	} else if err != nil {
 		return err
-	}
-	f, err := backup.Parse(data)
-	if err == nil {
-		_, err = f.Decode()
-	}
-	if err != nil {
-		return fmt.Errorf("%s: %w", args[0], err)
 	}
 	return s.print(f.Info, func(w io.Writer) {
 		details(w, [][2]string{{"Saved", moment(f.SavedAt)}, {"Version", f.Version}, {"Cluster", f.ClusterID},

@@ -5,13 +5,15 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"net/url"
 	"os"
+
+	"github.com/kilonova-cloud/kilonova/api"
 )
 
 func init() {
 	register(func() *definition {
 		var force bool
+		var p passphraseFlag
 		return &definition{
 			name: "operator snapshot restore", usage: "[options] FILE",
 			synopsis: "Replace the cluster's state with a saved one", agent: true, min: 1, max: 1,
@@ -19,10 +21,15 @@ func init() {
 				"FILE was saved are lost. The cluster may be a new one with other servers. A damaged file " +
 				"changes nothing. There is no confirmation. For administrators.",
 			flags: func(set *flag.FlagSet) {
+				p.register(set)
 				set.BoolVar(&force, "force", false, "Restore it even if it has running operations, which are "+
 					"then repeated or undone")
 			},
 			run: func(ctx context.Context, s *session, args []string) error {
+				passphrase, err := p.read()
+				if err != nil {
+					return err
+				}
 				data, err := os.ReadFile(args[0])
 				if err != nil {
 					return err
@@ -31,8 +38,8 @@ func init() {
 				if err != nil {
 					return err
 				}
-				index, err := client.RestoreSnapshot(ctx, data, force)
-				if errors.As(err, new(*url.Error)) {
+				index, err := client.RestoreSnapshot(ctx, data, passphrase, force)
+				if err != nil && !errors.As(err, new(*api.Error)) {
 					return fmt.Errorf("%w; either all servers have restored the state or none has: try again", err)
 				}
 				if err != nil {

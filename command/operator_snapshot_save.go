@@ -11,23 +11,31 @@ func init() {
 	registerParent("operator snapshot", "Back up and restore the cluster's state",
 		"Saves the state of a running cluster to a file, checks such a file, and restores it.")
 	register(func() *definition {
+		var p passphraseFlag
 		return &definition{
 			name: "operator snapshot save", usage: "[options] FILE",
 			synopsis: "Save the cluster's state to a file", agent: true, min: 1, max: 1,
 			prose: "Saves the state with all acknowledged changes, through any server. FILE is replaced only " +
-				"after the checksum was verified. Only its owner can read it, because it contains password " +
-				"hashes and token keys. Image data and the disks of guests are not included. For administrators.",
-			run: saveSnapshot,
+				"after the checksum was verified. It also has the servers' keys, and is encrypted with the " +
+				"passphrase. Image data and the disks of guests are not included. For administrators.",
+			flags: p.register,
+			run: func(ctx context.Context, s *session, args []string) error {
+				return saveSnapshot(ctx, s, args[0], p)
+			},
 		}
 	})
 }
 
-func saveSnapshot(ctx context.Context, s *session, args []string) error {
+func saveSnapshot(ctx context.Context, s *session, path string, p passphraseFlag) error {
+	passphrase, err := p.read()
+	if err != nil {
+		return err
+	}
 	client, err := s.native(ctx)
 	if err != nil {
 		return err
 	}
-	data, err := client.SaveSnapshot(ctx)
+	data, err := client.SaveSnapshot(ctx, passphrase)
 	if err != nil {
 		return err
 	}
@@ -35,10 +43,10 @@ func saveSnapshot(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	if err := secretfile.Write(args[0], data); err != nil {
+	if err := secretfile.Write(path, data); err != nil {
 		return err
 	}
-	s.notef("Saved: %s has the state of log index %d (%s).", args[0], f.Index, size(int64(len(data))))
+	s.notef("Saved: %s has the state of log index %d (%s).", path, f.Index, size(int64(len(data))))
 	if f.Running > 0 {
 		s.notef("Warning: it has %s, so its restore needs -force. Save another one when none runs.",
 			count(f.Running, "running operation"))

@@ -119,6 +119,8 @@ func TestGuideBackupAndRestore(t *testing.T) {
 	follower := g.follower()
 	g.await(follower, "kilonova instance status kept")
 	g.run(follower, "install -m 644 /dev/null /backup/kilonova.snap")
+	g.await(follower, "test $(kilonova operator root-key status | grep -c ' 1-') = 3")
+	g.next(follower) // passphrase
 	g.next(follower) // save
 	require.Equal(t, "600\n", g.run(follower, "stat -c %a /backup/kilonova.snap"))
 	g.next(g.servers[0]) // archive the images on the server that took the upload
@@ -127,7 +129,8 @@ func TestGuideBackupAndRestore(t *testing.T) {
 	g.awaitRegistrations(1)
 	g.boot(follower, "forgotten")
 	for _, command := range []string{"inspect", "restore"} {
-		_, err := g.try(follower, "head -c -1 kilonova.snap >cut; kilonova operator snapshot "+command+" cut")
+		_, err := g.try(follower, "head -c -1 kilonova.snap >cut; kilonova operator snapshot "+command+
+			" -passphrase-file passphrase cut")
 		require.ErrorContains(t, err, "checksum does not match")
 	}
 	require.Contains(t, g.run(follower, "kilonova instance list"), "forgotten")
@@ -141,6 +144,8 @@ func TestGuideBackupAndRestore(t *testing.T) {
 	}
 	fresh := g.config("server-4", g.net+".4",
 		fmt.Sprintf("server {\n enabled = true\n bootstrap_expect = 1\n encrypt = %q\n}\n", gossipKey))
+	g.next(fresh) // keys
+	g.run(fresh, "cmp /var/lib/kilonova/server/root-key "+follower.dir+"/server/root-key")
 	fresh.start()
 	require.Eventually(t, func() bool {
 		_, err := g.cloud.send(http.MethodGet, fresh.url()+"/v1/agent/health", "")

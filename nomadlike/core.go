@@ -72,9 +72,9 @@ type Core interface {
 	// server is unknown. It returns KindConflict if the server is the leader or alive, or if fewer
 	// servers than a majority would be alive afterwards. force skips the last check.
 	RemovePeer(ctx context.Context, id structs.ServerID, force bool) error
-	// Restore replaces the state of the cluster with a file of package backup, and returns the new
-	// log index. It returns KindInvalid and changes nothing if the file is damaged.
-	Restore(ctx context.Context, file []byte) (uint64, error)
+	// Restore replaces the state of the cluster with a result of Persist, and returns the new log
+	// index. It returns KindInvalid and changes nothing if the snapshot is damaged.
+	Restore(ctx context.Context, snapshot []byte) (uint64, error)
 	// Join makes this agent gossip with the agents at addrs, the "host:port" of their Serf. It
 	// returns how many of them answered.
 	Join(addrs []string) (int, error)

@@ -149,6 +149,7 @@ func (a *agent) handler() (http.Handler, error) {
 	services = append(services, placement.Services()...)
 	services = append(services, native.Services(native.Options{Auth: auth, Version: version.Get().Version,
 		Metrics:       scrape,
+		Keys:          a.readKeys,
 		Notifications: notificationSettings(a.config.Server.Notifications)})...)
 	services = append(services, native.MonitorService(a.logger))
 	options := httpapi.Options{Logger: a.logger.Named("http"), Auth: auth, Metrics: counts, Policy: a.policy.live}

@@ -1,18 +1,21 @@
 // Package backup reads and writes the files of "kilonova operator snapshot". A file has a line that
-// names the format, a line with Info as JSON, the state, and the SHA-256 of all these. It has no
-// Raft peers, so any cluster can restore it.
+// names the format, a line with Info as JSON, the encrypted Content, and the SHA-256 of all these. It
+// has no Raft peers, so any cluster can restore it.
 package backup
 
 import (
 	"bytes"
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
-	"io"
 	"iter"
 	"time"
 
+	"golang.org/x/crypto/argon2"
+
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/rootkey"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -33,27 +36,48 @@ type Info struct {
 	Hosts     int       `json:"hosts"`
 	Instances int       `json:"instances"`
 	Running   int       `json:"running_operations"`
+	Salt      string    `json:"salt"` // for the key from the passphrase
 }
 
-// Write writes a file with the state r.
-func Write(w io.Writer, r state.Reader, version string, now time.Time) error {
-	cluster := settings.GetClusterSettings(r)
-	info, err := json.Marshal(Info{SavedAt: now.UTC(), Version: version, ClusterID: cluster.ClusterID,
-		Region: cluster.Region, Index: r.Index(), Hosts: count(instances.Hosts(r)),
-		Instances: count(instances.AllInstances(r)), Running: count(instances.ActiveOperations(r))})
+// Content is the part of a file that the passphrase protects.
+type Content struct {
+	State []byte            `codec:"s"` // as written by state.Reader.Persist
+	Keys  map[string][]byte `codec:"k"` // the servers' key files, by name
+}
+
+// MinPassphrase is the least number of bytes in a passphrase.
+const MinPassphrase = 12
+
+// key derives the key of a file with Argon2id, and the second set of parameters of RFC 9106.
+func (i *Info) key(passphrase string) []byte {
+	return argon2.IDKey([]byte(passphrase), []byte(i.Salt), 3, 64<<10, 4, rootkey.Size)
+}
+
+// Create returns a file with the state r and the key files.
+func Create(r state.Reader, keys map[string][]byte, passphrase, version string, now time.Time) ([]byte, error) {
+	if len(passphrase) < MinPassphrase {
+		return nil, structs.Errorf(structs.KindInvalid, "the passphrase has %d characters (want at least %d)",
+			len(passphrase), MinPassphrase)
+	}
+	var snapshot bytes.Buffer
+	if err := r.Persist(&snapshot); err != nil {
+		return nil, err
+	}
+	content, err := structs.Encode(Content{snapshot.Bytes(), keys})
 	if err != nil {
-		return err
+		return nil, err
 	}
-	sum := sha256.New()
-	summed := io.MultiWriter(w, sum)
-	if _, err := fmt.Fprintf(summed, "%s%s\n", magic, info); err != nil {
-		return err
+	cluster := settings.GetClusterSettings(r)
+	info := Info{SavedAt: now.UTC(), Version: version, ClusterID: cluster.ClusterID, Region: cluster.Region,
+		Index: r.Index(), Hosts: count(instances.Hosts(r)), Instances: count(instances.AllInstances(r)),
+		Running: count(instances.ActiveOperations(r)), Salt: rand.Text()}
+	line, err := json.Marshal(info)
+	if err != nil {
+		return nil, err
 	}
-	if err := r.Persist(summed); err != nil {
-		return err
-	}
-	_, err = w.Write(sum.Sum(nil))
-	return err
+	file := rootkey.Encrypt(fmt.Appendf(nil, "%s%s\n", magic, line), info.key(passphrase), content, line)
+	sum := sha256.Sum256(file)
+	return append(file, sum[:]...), nil
 }
 
 func count[T any](all iter.Seq[T]) (n int) {
@@ -66,7 +90,7 @@ func count[T any](all iter.Seq[T]) (n int) {
 // File is a file with a correct checksum.
 type File struct {
 	Info
-	State []byte // as written by state.Reader.Persist
+	infoLine, sealed []byte
 }
 
 // Parse verifies the size and the checksum of a file. The result points into data.
@@ -84,18 +108,27 @@ func Parse(data []byte) (*File, error) {
 			"the snapshot is damaged or incomplete: its checksum does not match")
 	}
 	info, rest, _ := bytes.Cut(data[len(magic):end], []byte("\n"))
-	f := &File{State: rest}
+	f := &File{infoLine: info, sealed: rest}
 	if err := json.Unmarshal(info, &f.Info); err != nil {
 		return nil, structs.Errorf(structs.KindInvalid, "cannot decode the snapshot's description: %w", err)
 	}
 	return f, nil
 }
 
-// Decode returns a new store with the file's state.
-func (f *File) Decode() (*state.Store, error) {
-	store := state.NewStore()
-	if err := store.Restore(bytes.NewReader(f.State)); err != nil {
+// Open decrypts the content and verifies that this program can read the state.
+// A wrong passphrase is KindInvalid.
+func (f *File) Open(passphrase string) (*Content, error) {
+	plain, err := rootkey.Decrypt(f.key(passphrase), f.sealed, f.infoLine)
+	if err != nil {
+		return nil, structs.Errorf(structs.KindInvalid,
+			"wrong passphrase (want the one that the snapshot was saved with)")
+	}
+	c := new(Content)
+	if err = structs.Decode(plain, c); err == nil {
+		err = state.NewStore().Restore(bytes.NewReader(c.State))
+	}
+	if err != nil {
 		return nil, structs.Errorf(structs.KindInvalid, "cannot decode the snapshot: %w", err)
 	}
-	return store, nil
+	return c, nil
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// restorePart is a message of Raft.Restore: a part of the file, or its end if Data is empty. The
+// restorePart is a message of Raft.Restore: a part of the snapshot, or its end if Data is empty. The
 // leader answers with a restoreResult.
 type restorePart struct {
 	Data []byte `codec:"d"`
@@ -21,16 +21,13 @@ type restoreResult struct {
 	Index uint64 `codec:"i"`
 }
 
-// Restore replaces the cluster's state with a file of package backup. It sends the file to the
+// Restore replaces the cluster's state with a saved one. It sends the snapshot to the
 // leader, and waits while there is none.
-func (s *Server) Restore(ctx context.Context, file []byte) (uint64, error) {
-	if _, err := backup.Parse(file); err != nil {
-		return 0, err
-	}
+func (s *Server) Restore(ctx context.Context, snapshot []byte) (uint64, error) {
 	waiting, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	for attempt := 0; ; attempt++ {
-		index, err := s.restoreOnce(ctx, file)
+		index, err := s.restoreOnce(ctx, snapshot)
 		if err == nil {
 			// The caller's next login needs the restored users on this server. The restore is done
 			// even if this server cannot catch up.
@@ -43,17 +40,17 @@ func (s *Server) Restore(ctx context.Context, file []byte) (uint64, error) {
 	}
 }
 
-func (s *Server) restoreOnce(ctx context.Context, file []byte) (uint64, error) {
+func (s *Server) restoreOnce(ctx context.Context, snapshot []byte) (uint64, error) {
 	addr, ok := s.otherLeader()
 	if !ok {
-		return s.restoreHere(ctx, file)
+		return s.restoreHere(ctx, snapshot)
 	}
 	stream, err := s.pool.OpenStream(ctx, addr, "Raft.Restore")
 	if err != nil {
 		return 0, err
 	}
 	defer stream.Close()
-	for _, part := range append(slices.Collect(slices.Chunk(file, restore.PartBytes)), nil) {
+	for _, part := range append(slices.Collect(slices.Chunk(snapshot, restore.PartBytes)), nil) {
 		if err := stream.Send(&restorePart{Data: part}); err != nil {
 			return 0, structs.Errorf(structs.KindUnavailable, "cannot send the snapshot to the leader: %w", err)
 		}
@@ -65,8 +62,8 @@ func (s *Server) restoreOnce(ctx context.Context, file []byte) (uint64, error) {
 
 // rpcRestore serves Raft.Restore. Like rpcPropose, it does not forward.
 func (s *Server) rpcRestore(ctx context.Context, stream rpc.Stream) error {
-	var file []byte
-	for len(file) <= backup.MaxBytes {
+	var snapshot []byte
+	for len(snapshot) <= backup.MaxBytes {
 		var part restorePart
 		if err := stream.Recv(&part); err != nil {
 			return err
@@ -74,9 +71,9 @@ func (s *Server) rpcRestore(ctx context.Context, stream rpc.Stream) error {
 		if len(part.Data) == 0 {
 			break
 		}
-		file = append(file, part.Data...)
+		snapshot = append(snapshot, part.Data...)
 	}
-	index, err := s.restoreHere(ctx, file)
+	index, err := s.restoreHere(ctx, snapshot)
 	if err != nil {
 		return err
 	}
@@ -84,20 +81,13 @@ func (s *Server) rpcRestore(ctx context.Context, stream rpc.Stream) error {
 }
 
 // restoreHere is the leader's part of Restore.
-func (s *Server) restoreHere(ctx context.Context, file []byte) (index uint64, err error) {
+func (s *Server) restoreHere(ctx context.Context, snapshot []byte) (index uint64, err error) {
 	if !s.isEstablished() {
 		return 0, structs.Errorf(structs.KindNotLeader, "this server is not the leader, or not ready yet")
 	}
-	f, err := backup.Parse(file)
-	if err != nil {
-		return 0, err
-	}
-	if _, err := f.Decode(); err != nil { // before every server has to decode it
-		return 0, err
-	}
-	s.logger.Warn("restoring a snapshot on request of an operator", "saved_at", f.SavedAt, "saved_index", f.Index)
+	s.logger.Warn("restoring a snapshot on request of an operator", "bytes", len(snapshot))
 	req := &restore.Request{ID: nomadlike.NewUUID()}
-	if err = restore.Stage(ctx, asLeader{s}, req.ID, f.State); err == nil {
+	if err = restore.Stage(ctx, asLeader{s}, req.ID, snapshot); err == nil {
 		index, err = s.commitRestore(ctx, req)
 	}
 	if err != nil {

@@ -2,13 +2,10 @@ package cluster
 
 import (
 	"bytes"
-	"crypto/sha256"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/backup"
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
@@ -27,7 +24,7 @@ func TestRestore(t *testing.T) {
 	_, err := commands.InstanceCreate.Propose(ctx, source, req)
 	require.NoError(t, err)
 	var file bytes.Buffer
-	require.NoError(t, backup.Write(&file, source.Stale(), "test", time.Now()))
+	require.NoError(t, source.Stale().Persist(&file))
 
 	c := newTestCluster(t, 3)
 	c.leader()
@@ -36,11 +33,7 @@ func TestRestore(t *testing.T) {
 		Flavor: instances.Flavor{ID: "replaced", Name: "replaced"}})
 	require.NoError(t, err)
 
-	cut := bytes.Clone(file.Bytes()[:file.Len()/2])
-	_, err = f.Restore(ctx, cut)
-	requireKind(t, err, structs.KindInvalid, "checksum")
-	sum := sha256.Sum256(cut)
-	_, err = f.Restore(ctx, append(cut, sum[:]...))
+	_, err = f.Restore(ctx, file.Bytes()[:file.Len()/2])
 	requireKind(t, err, structs.KindInvalid, "cannot decode")
 	r, err := f.Read(ctx)
 	require.NoError(t, err)
@@ -74,7 +67,7 @@ func TestHostRegistersAfterRestore(t *testing.T) {
 	first, err := register("first", 0)
 	require.NoError(t, err)
 	var file bytes.Buffer
-	require.NoError(t, backup.Write(&file, l.Stale(), "test", time.Now()))
+	require.NoError(t, l.Stale().Persist(&file))
 	second, err := register("second", 0)
 	require.NoError(t, err)
 	_, err = l.Restore(ctx, file.Bytes())

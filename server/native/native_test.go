@@ -117,6 +117,7 @@ func (w *world) request(ctx context.Context, method, path, token, body string) *
 	if token != "" {
 		r.Header.Set("X-Auth-Token", token)
 	}
+	r.Header.Set(passphraseHeader, "a long passphrase")
 	if body != "" {
 		r.Header.Set("Content-Type", "application/json")
 	}
@@ -328,7 +329,7 @@ func TestAgent(t *testing.T) {
 	_, body, _ = w.get("/status/leader", "admin")
 	assert.JSONEq(t, `{"id":"s1","addr":"10.0.0.1:4747"}`, body)
 	_, body, _ = w.get("/operator/raft/peers", "admin")
-	assert.Contains(t, body, `{"id":"s1","addr":"10.0.0.1:4747","voter":true,"leader":true}`)
+	assert.Contains(t, body, `{"id":"s1","name":"","addr":"10.0.0.1:4747","voter":true,"leader":true,"health":"ok"`)
 	assert.Equal(t, 403, w.request(t.Context(), "PUT", "/agent/join", "p1", `{"addresses":["a:1"]}`).StatusCode)
 	assert.Equal(t, 400, w.request(t.Context(), "PUT", "/agent/join", "admin", `{"addresses":[]}`).StatusCode)
 	assert.Equal(t, 200, w.request(t.Context(), "PUT", "/agent/join", "admin", `{"addresses":["a:1"]}`).StatusCode)

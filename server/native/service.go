@@ -30,6 +30,8 @@ type Options struct {
 	// machine need no token, unless they come through a proxy. The metrics must not name users or
 	// secrets.
 	Metrics http.Handler
+	// Keys returns the key files that a backup holds, by name; nil is none.
+	Keys func() (map[string][]byte, error)
 	// Notifications configures the notifications in the event stream.
 	Notifications notification.Settings
 	// Heartbeat is the interval of heartbeats in an idle event stream; 0 is 10 s.
@@ -46,6 +48,9 @@ type service struct {
 // Services returns the API at /v1.
 func Services(o Options) []*httpapi.Service {
 	o.Heartbeat = cmp.Or(o.Heartbeat, 10*time.Second)
+	if o.Keys == nil {
+		o.Keys = func() (map[string][]byte, error) { return nil, nil }
+	}
 	s := &service{opts: o}
 	native := newService("/v1", s.routes())
 	native.Scopes = httpapi.SystemScope

@@ -12,14 +12,26 @@ import (
 // snapshotUploadTimeout limits the time in which a client must send a snapshot.
 const snapshotUploadTimeout = 10 * time.Minute
 
+// passphraseHeader has the passphrase of a snapshot.
+const passphraseHeader = "X-Kilonova-Passphrase"
+
 func (s *service) saveSnapshot(r *httpapi.Request) (any, error) {
 	st, err := r.Core.Read(r.Context())
 	if err != nil {
 		return nil, err
 	}
+	keys, err := s.opts.Keys()
+	if err != nil {
+		return nil, err
+	}
+	file, err := backup.Create(st, keys, r.Header.Get(passphraseHeader), s.opts.Version, time.Now())
+	if err != nil {
+		return nil, err
+	}
 	r.Writer.Header().Set("Content-Type", "application/octet-stream")
 	r.Writer.Header().Set("Cache-Control", "no-store")
-	return httpapi.Written, backup.Write(r.Writer, st, s.opts.Version, time.Now())
+	_, err = r.Writer.Write(file)
+	return httpapi.Written, err
 }
 
 func restoreSnapshot(r *httpapi.Request) (any, error) {
@@ -39,6 +51,10 @@ func restoreSnapshot(r *httpapi.Request) (any, error) {
 			"repeated or undone, which can destroy their guests: use another snapshot, or force the restore.",
 			f.Running)
 	}
-	index, err := r.Core.Restore(r.Context(), data)
+	content, err := f.Open(r.Header.Get(passphraseHeader))
+	if err != nil {
+		return nil, err
+	}
+	index, err := r.Core.Restore(r.Context(), content.State)
 	return map[string]uint64{"index": index}, err
 }

@@ -1,0 +1,60 @@
+package agent
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/kilonova-cloud/kilonova/command/agent/config"
+	"github.com/kilonova-cloud/kilonova/internal/secretfile"
+)
+
+// keyFiles returns the paths of the keys that all servers share, by their names in a backup.
+func keyFiles(c *config.Config) map[string]string {
+	return map[string]string{"root-key": c.RootKeyFile()}
+}
+
+// readKeys returns the key files that this server has.
+func (a *agent) readKeys() (map[string][]byte, error) {
+	keys := map[string][]byte{}
+	for name, path := range keyFiles(a.config) {
+		content, err := os.ReadFile(path)
+		if err == nil {
+			keys[name] = content
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			return nil, err
+		}
+	}
+	return keys, nil
+}
+
+// RestoreKeys writes the keys of a backup that the server with this configuration lacks. It returns a
+// line about each file. It replaces none, because a server's own key may be the only one for its data.
+func RestoreKeys(c *config.Config, keys map[string][]byte) (report []string, err error) {
+	if !c.Server.Enabled {
+		return nil, errors.New("the configuration is not that of a server")
+	}
+	paths := keyFiles(c)
+	for _, name := range slices.Sorted(maps.Keys(keys)) {
+		path, known := paths[name]
+		if !known {
+			return report, fmt.Errorf("unknown key %q in the snapshot: use a newer version of Kilonova", name)
+		}
+		if _, err := os.Stat(path); err == nil {
+			report = append(report, "Kept: "+path+" exists already.")
+			continue
+		}
+		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+			return report, err
+		}
+		if err := secretfile.Write(path, keys[name]); err != nil {
+			return report, err
+		}
+		report = append(report, "Written: "+path)
+	}
+	return report, nil
+}

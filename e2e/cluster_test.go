@@ -70,7 +70,8 @@ type fleetSpec struct {
 	server      string // extra lines in each server block
 	clientBlock func(i int) string
 	clientFile  func(i int) string
-	controlled  bool // the fake drivers read a control file, see slowDown
+	controlled  bool         // the fake drivers read a control file, see slowDown
+	each        func(*agent) // if set, is called before an agent starts
 }
 
 func (s fleetSpec) start(t *testing.T) *fleet {
@@ -96,6 +97,9 @@ func (s fleetSpec) start(t *testing.T) *fleet {
 		}
 	}
 	for _, a := range append(f.servers, f.clients...) {
+		if s.each != nil {
+			s.each(a)
+		}
 		a.start()
 	}
 	f.bootstrap()

@@ -5,6 +5,7 @@ package e2e
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -71,6 +72,7 @@ type agent struct {
 	dir    string
 	args   []string
 	env    []string
+	bin    string // the program, if it is not binary()
 	socket string // socket of the libvirtd for real guests
 	space  string // network namespace below /run/netns; "" is that of the test
 	state  string // state_dir, if it is not below dir
@@ -99,7 +101,7 @@ func (a *agent) start() {
 	bin, err := binary()
 	require.NoError(a.t, err)
 	a.out = &output{}
-	command := append([]string{bin, "agent"}, a.args...)
+	command := append([]string{cmp.Or(a.bin, bin), "agent"}, a.args...)
 	if a.space != "" {
 		command = append([]string{"nsenter", "--net=/run/netns/" + a.space}, command...)
 	}

@@ -3,8 +3,8 @@ package command
 import (
 	"context"
 
-	"github.com/kilonova-cloud/kilonova/internal/secretfile"
 	"github.com/kilonova-cloud/kilonova/nomadlike/backup"
+	"github.com/kilonova-cloud/kilonova/nomadlike/secretfile"
 )
 
 func init() {

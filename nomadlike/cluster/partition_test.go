@@ -312,11 +312,11 @@ func TestEstablishedInOneTermOnly(t *testing.T) {
 	l.mu.Lock()
 	good := l.leadership
 	l.mu.Unlock()
-	l.setEstablished(&leadership{good.ctx, good.term - 1})
+	l.setEstablished(&leadership{ctx: good.ctx, term: good.term - 1})
 	_, err := l.readIndex(testContext(t))
 	require.True(t, structs.IsKind(err, structs.KindNotLeader), "%v", err)
 	over, cancel := context.WithCancel(good.ctx)
-	l.setEstablished(&leadership{over, good.term})
+	l.setEstablished(&leadership{ctx: over, term: good.term})
 	_, err = l.readIndex(testContext(t))
 	require.NoError(t, err)
 	cancel()

@@ -24,7 +24,7 @@ import (
 // TestWithGlance uses Debian's Keystone and Glance in place of Kilonova's. Instances are built from
 // Glance's images, and snapshots are stored there.
 func TestWithGlance(t *testing.T) {
-	t.Parallel()
+	// Not parallel: beside the tests with real guests, Keystone misses the timeout of the agent.
 	keystone, _ := startKeystone(t)
 	s := newOperator(t, keystone)
 	glance, killGlance := startGlance(t, keystone)

@@ -18,7 +18,7 @@ import (
 // TestWithKeystone uses Debian's Keystone in place of Kilonova's Identity service. The stock client
 // knows only Keystone's address and finds the services in its catalog.
 func TestWithKeystone(t *testing.T) {
-	t.Parallel()
+	// Not parallel: beside the tests with real guests, Keystone misses the timeout of the agent.
 	keystone, kill := startKeystone(t)
 	s := newOperator(t, keystone)
 	f := &fleet{t: t, net: nextNet()}

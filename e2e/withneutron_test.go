@@ -23,7 +23,7 @@ import (
 // TestWithNeutron uses Debian's Neutron in place of Kilonova's Network service. Neutron knows an
 // agent on the first of two hosts, so that no port can be bound on the second.
 func TestWithNeutron(t *testing.T) {
-	t.Parallel()
+	// Not parallel: beside the tests with real guests, Keystone misses the timeout of the agent.
 	keystone, _ := startKeystone(t)
 	s := newOperator(t, keystone)
 	neutron, _ := startExternal(t, "neutron", keystone, "kilonova", servicePassword, "service", "client-1")

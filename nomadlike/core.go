@@ -68,6 +68,9 @@ type Core interface {
 	PortWiring(ctx context.Context, host structs.HostID, port structs.PortID) (*networks.PortWiring, error)
 	// Cluster returns the servers, the clients and the state of Raft.
 	Cluster() ClusterInfo
+	// ForceLeave removes an agent that has failed or left from gossip. It returns KindNotFound for an
+	// unknown name, and KindConflict for an agent that still answers.
+	ForceLeave(name string) error
 	// RemovePeer removes a dead server from the Raft configuration. It returns KindNotFound if the
 	// server is unknown. It returns KindConflict if the server is the leader or alive, or if fewer
 	// servers than a majority would be alive afterwards. force skips the last check.

@@ -32,6 +32,9 @@ func (s *Server) membersChanged(changed []gossip.Member) {
 	}
 }
 
+// ForceLeave implements nomadlike.Core.
+func (s *Server) ForceLeave(name string) error { return s.gossip.ForceLeave(name) }
+
 // suspectHosts marks the hosts with the given RPC addresses as suspect, because gossip cannot reach
 // their clients. They get no new instances from then on. A host is down only when its lease ends.
 func (s *Server) suspectHosts(ctx context.Context, addrs []string) {

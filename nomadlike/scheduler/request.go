@@ -60,11 +60,21 @@ func RequestOf(r state.Reader, e *instances.Evaluation) (Request, bool) {
 			host = pin.Host
 		}
 	}
-	return Request{EvaluationID: e.ID, InstanceID: ins.ID, OperationID: op.ID, ProjectID: ins.ProjectID,
-		Flavor: flavor.Name, ServerGroup: ins.ServerGroupID,
+	req := requestFor(ins, flavor, host)
+	req.EvaluationID, req.OperationID, req.Avoid = e.ID, op.ID, op.AvoidHosts
+	req.Move, req.Networks = move, networks.DeviceNetworks(r, ins.ID)
+	return req, true
+}
+
+// BuildRequest returns the request for an instance that is not stored yet, without its networks.
+func BuildRequest(ins *instances.Instance) Request {
+	return requestFor(ins, &ins.Flavor, ins.RequestedHost)
+}
+
+func requestFor(ins *instances.Instance, flavor *instances.Flavor, host string) Request {
+	return Request{InstanceID: ins.ID, ProjectID: ins.ProjectID, Flavor: flavor.Name, ServerGroup: ins.ServerGroupID,
 		Resources: ResourcesOf(flavor), ExtraSpecs: flavor.ExtraSpecs, ImageProps: ins.ImageProps, Zone: ins.PinnedZone,
-		Host: host, Avoid: op.AvoidHosts,
-		Hints: ins.SchedulerHints, Move: move, Networks: networks.DeviceNetworks(r, ins.ID)}, true
+		Host: host, Hints: ins.SchedulerHints}
 }
 
 // ResourcesOf returns the resources that an instance of the flavor needs. The extra specs

@@ -64,7 +64,7 @@ func (c *clusterNetworks) Connect(ctx context.Context, caller policy.Caller, cho
 	if err != nil || len(ports) == 0 {
 		return nil, err
 	}
-	return &ConnectedCreate{len(ports), func(ctx context.Context,
+	return &ConnectedCreate{Ports: len(ports), own: ports, Propose: func(ctx context.Context,
 		req *instances.InstanceCreateRequest) ([]structs.InstanceID, error) {
 		connected := &instances.InstanceConnectedCreateRequest{InstanceCreateRequest: *req}
 		for range req.Instances {

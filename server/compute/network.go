@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
@@ -42,6 +43,8 @@ type ConnectedCreate struct {
 	// Propose commits the instances, each with ports of its own. Like commands.InstanceCreate, it
 	// returns those that the quota allows.
 	Propose func(ctx context.Context, req *instances.InstanceCreateRequest) ([]structs.InstanceID, error)
+
+	own []networks.DevicePort // ports of each instance on the networks of this cluster
 }
 
 // checkNetworks checks the form of the requests in Nova's order.

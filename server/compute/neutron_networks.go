@@ -71,7 +71,7 @@ func (c *neutronNetworks) Connect(ctx context.Context, caller policy.Caller, cho
 	if err != nil || len(wishes) == 0 {
 		return nil, err
 	}
-	return &ConnectedCreate{len(wishes), func(ctx context.Context,
+	return &ConnectedCreate{Ports: len(wishes), Propose: func(ctx context.Context,
 		req *instances.InstanceCreateRequest) ([]structs.InstanceID, error) {
 		return c.create(ctx, caller, wishes, req)
 	}}, nil

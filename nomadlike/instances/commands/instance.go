@@ -110,6 +110,12 @@ func quotaAllows(tx *state.Txn, r *instances.InstanceCreateRequest) (int, error)
 	return 0, quotaError(limits, used, least, cores, mem)
 }
 
+// CheckQuota returns the error of InstanceCreate if the quota does not allow one more such instance.
+func CheckQuota(r state.Reader, ins *instances.Instance) error {
+	limits, used := instances.QuotaRoom(r, ins.ProjectID, ins.UserID)
+	return quotaError(limits, used, 1, int64(ins.Flavor.VCPUs), ins.Flavor.MemoryMiB)
+}
+
 // quotaError words the refusal of n more instances as Nova does; nil when there is room.
 func quotaError(l settings.QuotaLimits, u instances.QuotaUsage, n, cores, mem int64) error {
 	var names, asked, used, allowed []string

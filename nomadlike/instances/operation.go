@@ -306,6 +306,13 @@ type OperationReportRequest struct {
 	Now      structs.Time   `codec:"now"`
 }
 
+// OperationCancelRequest fails the present step of an operation and undoes the operation. It is
+// refused with KindConflict where that is not safe. A repetition has no effect.
+type OperationCancelRequest struct {
+	ID  structs.OperationID `codec:"o"`
+	Now structs.Time        `codec:"now"`
+}
+
 // ReapRequest removes finished records that nothing needs any more.
 type ReapRequest struct {
 	Operations  []structs.OperationID  `codec:"o"`

@@ -282,6 +282,9 @@ func (c *translation) emitProgress(op, before *instances.Operation) {
 		c.emitSchedulingStart(op)
 	case op.Signal != before.Signal:
 		c.emitOperationEvents(op, spec.signals[op.Signal], nil, false)
+		if op.Status != before.Status { // a cancellation begins the undo in the same commit
+			c.emitStepChange(op, before, spec)
+		}
 	case op.Step != before.Step || op.Status != before.Status:
 		c.emitStepChange(op, before, spec)
 	}

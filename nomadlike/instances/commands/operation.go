@@ -326,9 +326,14 @@ func advance(tx *state.Txn, o instances.Outcome, now structs.Time) {
 		return
 	}
 	op, decision := operation.Next(prior, o, now)
-	if decision == steps.Stale {
-		return
+	if decision != steps.Stale {
+		applyDecision(tx, prior, op, decision, o, now)
 	}
+}
+
+// applyDecision stores an operation after an outcome, and changes its instance accordingly.
+func applyDecision(tx *state.Txn, prior, op *instances.Operation, decision steps.Decision, o instances.Outcome,
+	now structs.Time) {
 	instances.PutOperation(tx, op)
 	ins := instances.GetInstance(tx, op.InstanceID)
 	if ins == nil || ins.OperationID != op.ID {
@@ -502,6 +507,9 @@ func fault(tx *state.Txn, prior, op *instances.Operation, now structs.Time) *ins
 // publicCause words an error for who asked for the operation. What the request itself made
 // impossible is told whole: only its author can put it right.
 func publicCause(op *instances.Operation) string {
+	if wasCancelled(op) {
+		return cancelledCause
+	}
 	switch op.ErrorKind {
 	case structs.KindInvalid, structs.KindNotSupported:
 		return strings.TrimRight(op.Error, ". ")

@@ -1,0 +1,123 @@
+package commands_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
+	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// reach starts an operation and lets the given number of its steps succeed.
+func reach(t *testing.T, k instances.OperationKind, done int) (*world, *instances.Operation) {
+	w := newWorld(t, 3)
+	_, err := settings.FormatRaise.Propose(t.Context(), w, &settings.FormatRaiseRequest{Format: fsm.FormatTrust})
+	require.NoError(t, err)
+	instance := prepare(w, k)
+	id := instances.GetInstance(w.Store.Snapshot(), instance).OperationID
+	for range done {
+		if op := instances.GetOperation(w.Store.Snapshot(), id); !w.schedule() && !op.Status.Final() {
+			w.report(op.HostID, w.do(w.hosts[op.HostID], op, op.Step, op.Attempt))
+		}
+	}
+	return w, instances.GetOperation(w.Store.Snapshot(), id)
+}
+
+func (w *world) cancel(id structs.OperationID) error {
+	_, err := commands.OperationCancel.Propose(context.Background(), w, &instances.OperationCancelRequest{
+		ID: id, Now: w.now})
+	return err
+}
+
+// A host that is ahead has done its whole run, and its reports arrive after the cancellation.
+func TestCancelAtEveryStep(t *testing.T) {
+	t.Parallel()
+	for _, k := range operation.Kinds() {
+		for i, s := range operation.Steps(k) {
+			for _, ahead := range []bool{false, true} {
+				t.Run(fmt.Sprintf("%s/%s/ahead=%v", k, s.Name, ahead), func(t *testing.T) {
+					t.Parallel()
+					cancelAt(t, k, i, ahead)
+				})
+			}
+		}
+	}
+}
+
+func cancelAt(t *testing.T, k instances.OperationKind, step int, ahead bool) {
+	w, op := reach(t, k, step)
+	var late []instances.Outcome
+	if ahead {
+		for _, s := range operation.Run(op) {
+			late = append(late, w.do(w.hosts[op.HostID], op, s.Name, 1))
+		}
+	}
+	want := instances.OpFailed
+	if err := w.cancel(op.ID); err != nil {
+		require.True(t, structs.IsKind(err, structs.KindConflict), err)
+		want = instances.OpSucceeded
+	} else {
+		require.NoError(t, w.cancel(op.ID), "a repetition")
+	}
+	if late != nil {
+		w.report(op.HostID, late...)
+	}
+	w.settle()
+	w.check()
+	ended := instances.GetOperation(w.Store.Snapshot(), op.ID)
+	require.Equal(t, want, ended.Status)
+	require.Empty(t, ended.AvoidHosts, "no other host is tried")
+	require.Equal(t, w.Bytes(t), w.Replay(t))
+}
+
+func TestCancelRefusals(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		kind instances.OperationKind
+		done int
+		want string
+	}{
+		{instances.OpBuild, 3, "it has ended as succeeded"},
+		{instances.OpMigrate, 1, "step poweroff of migrate cannot be undone"},
+		{instances.OpMigrate, 4, "step boot of migrate cannot be undone"},
+		{instances.OpConfirmResize, 0, "cannot be undone"},
+		{instances.OpRevertResize, 0, "cannot be undone"},
+		{instances.OpShelveOffload, 0, "cannot be undone"},
+		{instances.OpLiveMigrate, 4, "kilonova migration abort"},
+		{instances.OpLiveMigrate, 5, "already moved"},
+	} {
+		w, op := reach(t, c.kind, c.done)
+		require.ErrorContains(t, w.cancel(op.ID), c.want)
+	}
+	w, op := reach(t, instances.OpBuild, 2)
+	w.report(op.HostID, instances.Outcome{OperationID: op.ID, Step: op.Step, Attempt: 1, Generation: op.Generation,
+		Error: "it broke"})
+	require.ErrorContains(t, w.cancel(op.ID), "is being undone")
+	require.True(t, structs.IsKind(w.cancel("unknown"), structs.KindNotFound))
+}
+
+func TestCancelledBuildKeepsItsClaimUntilItIsUndone(t *testing.T) {
+	t.Parallel()
+	w, op := reach(t, instances.OpBuild, 1)
+	require.NoError(t, w.cancel(op.ID))
+	require.Len(t, collect(instances.AllClaims(w.Store.Snapshot())), 1, "the host may have begun to spawn")
+	w.settle()
+	require.Contains(t, instances.GetInstance(w.Store.Snapshot(), op.InstanceID).Fault.Public,
+		"create failed at step image: an administrator cancelled it.")
+}
+
+func TestCancelWithoutUndoEndsTheHostsTask(t *testing.T) {
+	t.Parallel()
+	w, op := reach(t, instances.OpSoftReboot, 0)
+	before := instances.GetHost(w.Store.Snapshot(), op.HostID).Leftovers
+	require.NoError(t, w.cancel(op.ID))
+	require.Greater(t, instances.GetHost(w.Store.Snapshot(), op.HostID).Leftovers, before)
+	require.Equal(t, instances.VMActive, instances.GetInstance(w.Store.Snapshot(), op.InstanceID).VM)
+}

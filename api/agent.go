@@ -61,6 +61,12 @@ func (c *Client) Members(ctx context.Context) ([]Member, error) {
 	return list[Member](ctx, c, "/v1/agent/members", nil, "members")
 }
 
+// ForceLeave removes an agent from the gossip pool. It fails with 409 unless the agent has failed or
+// left. For administrators.
+func (c *Client) ForceLeave(ctx context.Context, name string) error {
+	return c.remove(ctx, "/v1/agent/members/"+url.PathEscape(name), false)
+}
+
 // Join makes the agent join others, given by the "host:port" of their Serf, and returns the number
 // of those that answered.
 func (c *Client) Join(ctx context.Context, addrs []string) (joined int, err error) {

@@ -11,6 +11,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -89,9 +90,11 @@ func (c *Client) get(ctx context.Context, path string, query url.Values, out any
 	return decode(response, out)
 }
 
-// list returns all pages of a list. key is the name of the list in the response.
+// list returns all pages of a list, up to the limit in the query. key is the name of the list in the
+// response.
 func list[T any](ctx context.Context, c *Client, path string, query url.Values, key string) ([]T, error) {
 	all := []T{}
+	limit, _ := strconv.Atoi(query.Get("limit"))
 	for {
 		var page map[string]json.RawMessage
 		if err := c.get(ctx, path, query, &page); err != nil {
@@ -102,6 +105,9 @@ func list[T any](ctx context.Context, c *Client, path string, query url.Values, 
 			return nil, fmt.Errorf("decode the response to %s: %w", path, err)
 		}
 		all = append(all, items...)
+		if limit > 0 && len(all) >= limit {
+			return all[:limit], nil
+		}
 		var next string
 		if page["next"] == nil || len(items) == 0 {
 			return all, nil

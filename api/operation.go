@@ -2,7 +2,9 @@ package api
 
 import (
 	"context"
+	"net/http"
 	"net/url"
+	"strconv"
 )
 
 // Operation is a requested change to an instance.
@@ -60,14 +62,26 @@ type VIFEvent struct {
 type OperationFilter struct {
 	InstanceID  string // "" selects all instances
 	Active      bool   // select only running operations
+	Failed      bool   // select only failed operations
+	Kind        string // for example "create"
+	Host        string // name or id of a host that has or had a part in them; for administrators
+	Limit       int    // of the result; 0 is none
 	AllProjects bool   // for administrators
 }
 
-// Operations returns the operations that match the filter.
+// Operations returns the operations that match the filter, newest first.
 func (c *Client) Operations(ctx context.Context, f OperationFilter) ([]Operation, error) {
 	query := url.Values{}
-	if f.InstanceID != "" {
-		query.Set("instance", f.InstanceID)
+	for key, value := range map[string]string{"instance": f.InstanceID, "kind": f.Kind, "host": f.Host} {
+		if value != "" {
+			query.Set(key, value)
+		}
+	}
+	if f.Limit > 0 {
+		query.Set("limit", strconv.Itoa(f.Limit))
+	}
+	if f.Failed {
+		query.Set("failed", "true")
 	}
 	if f.Active {
 		query.Set("active", "true")
@@ -81,4 +95,14 @@ func (c *Client) Operations(ctx context.Context, f OperationFilter) ([]Operation
 // Operation returns an operation by its id.
 func (c *Client) Operation(ctx context.Context, id string) (operation Operation, err error) {
 	return operation, c.get(ctx, "/v1/operations/"+url.PathEscape(id), nil, &operation)
+}
+
+// CancelOperation fails the present step of an operation, and returns before the operation is undone.
+// It fails with 409 at steps where that is not safe. For administrators.
+func (c *Client) CancelOperation(ctx context.Context, id string) error {
+	response, err := c.do(ctx, http.MethodPut, "/v1/operations/"+url.PathEscape(id)+"/cancel", nil, nil)
+	if err != nil {
+		return err
+	}
+	return response.Body.Close()
 }

@@ -109,15 +109,15 @@ func propose[Req, Res any](t *testing.T, command fsm.Command[Req, Res], core *co
 func (c *cloud) handler() http.Handler {
 	auth := token.NewAuthenticator(c.core, nil)
 	net := network.New(c.core, network.Options{})
-	services := append(computeapi.Services(compute.New(c.core, compute.Options{},
-		compute.ClusterNetworks(c.core, net, compute.Services{}))),
+	computing := compute.New(c.core, compute.Options{}, compute.ClusterNetworks(c.core, net, compute.Services{}))
+	services := append(computeapi.Services(computing),
 		native.BootstrapService(), native.MonitorService(c.logger))
 	services = append(services, networkapi.Services(net)...)
 	services = append(services,
 		identityapi.Services(c.core, auth, identity.Options{TokenTTL: time.Hour, Endpoints: []identity.Endpoint{
 			identity.Compute, identity.Identity, identity.Image, identity.Network}})...)
 	services = append(services, imageapi.Services(image.New(c.core, image.Options{}))...)
-	services = append(services, native.Services(native.Options{Auth: auth, Version: "9.9"})...)
+	services = append(services, native.Services(native.Options{Auth: auth, Version: "9.9", Compute: computing})...)
 	handler, err := httpapi.NewHandler(c.core, services, httpapi.Options{Auth: auth})
 	require.NoError(c.t, err)
 	return handler
@@ -161,13 +161,21 @@ func (c *cloud) work() {
 			if _, _, err := sub.Next(ctx); err != nil {
 				return
 			}
-			c.mu.Lock()
-			fail := c.fail
-			c.mu.Unlock()
-			c.core.Drive(fail)
+			c.core.Drive(c.stepError)
 		}
 	}()
 	c.t.Cleanup(func() { cancel(); <-done })
+}
+
+// stepError reads c.fail for each step, because a call of Drive can last beyond a change of it.
+func (c *cloud) stepError(o *instances.Operation) string {
+	c.mu.Lock()
+	fail := c.fail
+	c.mu.Unlock()
+	if fail == nil {
+		return ""
+	}
+	return fail(o)
 }
 
 func (c *cloud) failWith(fail func(*instances.Operation) string) {

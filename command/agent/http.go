@@ -141,13 +141,15 @@ func (a *agent) handler() (http.Handler, error) {
 		co.Images = a.glance.Images(a.server)
 	}
 	others, own := a.networkServices()
-	services := append(computeapi.Services(compute.New(a.server, co, others)), identities...)
+	computing := compute.New(a.server, co, others)
+	services := append(computeapi.Services(computing), identities...)
 	services = append(services, own...)
 	if a.glance == nil {
 		services = append(services, imageapi.Services(images)...)
 	}
 	services = append(services, placement.Services()...)
 	services = append(services, native.Services(native.Options{Auth: auth, Version: version.Get().Version,
+		Compute:       computing,
 		Metrics:       scrape,
 		Keys:          a.readKeys,
 		Notifications: notificationSettings(a.config.Server.Notifications)})...)

@@ -57,6 +57,8 @@ func members(r *httpapi.Request) (any, error) {
 	return map[string]any{"members": out}, nil
 }
 
+func forceLeave(r *httpapi.Request) (any, error) { return nil, r.Core.ForceLeave(r.Vars["name"]) }
+
 // health answers load balancers with 200 or 503. It needs no token, so the answer has no details
 // about the cluster.
 func health(r *httpapi.Request) (any, error) {

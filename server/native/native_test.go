@@ -260,6 +260,9 @@ func TestExplanation(t *testing.T) {
 	assert.Contains(t, body, `"explanation":{"hosts":1,"refused":[{"filter":"ComputeFilter","count":1}]}`)
 	assert.Contains(t, body, "ComputeFilter refused 1")
 	assert.NotContains(t, body, "node1", "the fault must not name the host either")
+	_, body, _ = w.get("/operations/"+string(p.OperationID), "p1")
+	assert.Contains(t, body, "No valid host")
+	assert.NotContains(t, body, "node1")
 }
 
 func TestPages(t *testing.T) {

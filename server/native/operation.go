@@ -1,10 +1,15 @@
 package native
 
 import (
+	"cmp"
 	"iter"
+	"slices"
+	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
+	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
@@ -70,6 +75,9 @@ func viewOperation(o *instances.Operation, admin bool) *operationView {
 		if !admin && o.ErrorKind == structs.KindInternal {
 			v.Error = hiddenError
 		}
+		if !admin && o.ErrorKind == structs.KindNoCapacity { // the scheduler's examples name hosts
+			v.Error = "No valid host was found."
+		}
 	}
 	if admin {
 		v.HostID = string(o.HostID)
@@ -118,6 +126,9 @@ func listOperations(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := checkKind(instances.OperationKind(r.Query().Get("kind"))); err != nil {
+		return nil, err
+	}
 	instance := structs.InstanceID(r.Query().Get("instance"))
 	all = all || instance != "" && r.Caller.IsAdmin()
 	st, err := view(r, concernsOperations(r, instance, all))
@@ -137,28 +148,64 @@ func listOperations(r *httpapi.Request) (any, error) {
 	return page(r, "operations", out, p, func(v *operationView) string { return v.ID }), nil
 }
 
-// operationsMatching iterates over the operations that the request asks for: those of one instance
-// by age, newest first, else by id.
+// operationsMatching iterates over the operations that the request asks for, newest first.
 func operationsMatching(r *httpapi.Request, st state.Reader, instance structs.InstanceID,
 	all bool) iter.Seq[*instances.Operation] {
 	source := instances.Operations(st)
-	active := flag(r, "active")
+	active, failed := flag(r, "active"), flag(r, "failed")
 	switch {
 	case instance != "":
 		source = instances.OperationsOfInstance(st, instance)
 	case active:
 		source = instances.ActiveOperations(st)
 	}
-	return func(yield func(*instances.Operation) bool) {
-		for o := range source {
-			if !all && o.ProjectID != r.Token.ProjectID || active && o.Status.Final() {
-				continue
-			}
-			if !yield(o) {
-				return
-			}
+	kind, host := instances.OperationKind(r.Query().Get("kind")), structs.HostID(r.Query().Get("host"))
+	if h := findHost(st, string(host)); h != nil && host != "" {
+		host = h.ID
+	}
+	admin := r.Caller.IsAdmin()
+	var found []*instances.Operation
+	for o := range source {
+		switch {
+		case !all && o.ProjectID != r.Token.ProjectID:
+		case active && o.Status.Final(), failed && o.Status != instances.OpFailed:
+		case kind != "" && o.Kind != kind:
+		case host != "" && (!admin || !involves(o, host)): // users must not find out their hosts
+		default:
+			found = append(found, o)
 		}
 	}
+	slices.SortStableFunc(found, func(a, b *instances.Operation) int { return cmp.Compare(b.CreatedAt, a.CreatedAt) })
+	return slices.Values(found)
+}
+
+// involves reports whether the host has or had a part in the operation.
+func involves(o *instances.Operation, host structs.HostID) bool {
+	return o.HostID == host || o.SourceID == host || o.DestID == host || slices.Contains(o.AvoidHosts, host)
+}
+
+// checkKind refuses a misspelt kind, which would look like an absence of such operations.
+func checkKind(kind instances.OperationKind) error {
+	kinds := append(operation.Kinds(), instances.OpLock, instances.OpUnlock, instances.OpResetState,
+		instances.OpLiveAbort, instances.OpLiveForce)
+	if kind == "" || slices.Contains(kinds, kind) {
+		return nil
+	}
+	return httpapi.BadRequest("invalid kind %q (want one of %s)", kind, kinds)
+}
+
+func cancelOperation(r *httpapi.Request) (any, error) {
+	st, err := r.Core.Read(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	o := instances.GetOperation(st, structs.OperationID(r.Vars["id"]))
+	if o == nil || !r.Can(policy.SeeProject, policy.Target{ProjectID: o.ProjectID}) {
+		return nil, httpapi.NotFound("Operation %s could not be found.", r.Vars["id"])
+	}
+	_, err = commands.OperationCancel.Propose(r.Context(), r.Core, &instances.OperationCancelRequest{
+		ID: o.ID, Now: structs.TimeOf(time.Now())})
+	return nil, err
 }
 
 func showOperation(r *httpapi.Request) (any, error) {

@@ -24,6 +24,8 @@ var (
 		"all_projects": {"type": "string", "enum": ["true", "false", ""]},`)
 	operationsQuery = querySchema(paging +
 		`"instance": {"type": "string"}, "active": {"type": "string", "enum": ["true", "false", ""]},
+		"failed": {"type": "string", "enum": ["true", "false", ""]},
+		"kind": {"type": "string"}, "host": {"type": "string"},
 		"all_projects": {"type": "string", "enum": ["true", "false", ""]},`)
 	streamQuery = schema.Must(`{"type": "object", "additionalProperties": false, "properties": {
 		"index": {"type": "string", "pattern": "^[0-9]{1,19}$"}, "table": {"type": "string"},

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/notification"
 )
@@ -24,6 +25,8 @@ type Options struct {
 	// Auth verifies the token of an open event stream repeatedly, so that the stream ends when the
 	// token is revoked. If nil, a stream ends only when its token expires.
 	Auth httpapi.Authenticator
+	// Compute answers /plan.
+	Compute *compute.Service
 	// Version is the version of the program, for /agent/self.
 	Version string
 	// Metrics serves /metrics (promhttp.HandlerFor); nil omits the route. Requests from this
@@ -63,6 +66,8 @@ func (s *service) routes() []httpapi.Route {
 	list := []httpapi.Route{
 		{Method: get, Path: "/agent/self", Rule: admin("kilonova:agent:show"), Handler: s.self},
 		{Method: get, Path: "/agent/members", Rule: admin("kilonova:agent:members"), Handler: members},
+		{Method: http.MethodDelete, Path: "/agent/members/{name}", Rule: admin("kilonova:agent:force_leave"),
+			Status: http.StatusNoContent, Handler: forceLeave},
 		{Method: get, Path: "/agent/health", Rule: httpapi.Anyone, Handler: health},
 		{Method: http.MethodPut, Path: "/agent/join", Rule: admin("kilonova:agent:join"), Body: joinSchema,
 			Handler: join},
@@ -94,6 +99,10 @@ func (s *service) routes() []httpapi.Route {
 			Handler: listOperations},
 		{Method: get, Path: "/operations/{id}", Rule: user("kilonova:operations:show"), Query: showQuery,
 			Handler: showOperation},
+		{Method: http.MethodPut, Path: "/operations/{id}/cancel", Rule: admin("kilonova:operations:cancel"),
+			Status: http.StatusNoContent, Handler: cancelOperation},
+		{Method: http.MethodPut, Path: "/plan", Rule: httpapi.MemberOrAdmin("kilonova:instances:plan"),
+			Body: planSchema, Handler: s.plan},
 		{Method: get, Path: "/ports/{id}", Rule: admin("kilonova:ports:show"), Handler: showPort},
 		{Method: get, Path: "/event/stream", Rule: user("kilonova:events:stream"), Query: streamQuery,
 			Handler: s.stream, Raw: true},

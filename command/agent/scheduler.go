@@ -37,6 +37,12 @@ func (a *agent) applyScheduler(ctx context.Context, s config.Scheduler) {
 	}
 }
 
+// CheckScheduler returns an error for settings that a server would not apply, such as unknown filters.
+func CheckScheduler(s config.Scheduler) error {
+	next := overlaySettings(settings.DefaultClusterSettings(), s)
+	return scheduler.Validate(&next)
+}
+
 func overlaySettings(c settings.ClusterSettings, s config.Scheduler) settings.ClusterSettings {
 	if len(s.Filters) > 0 {
 		c.Filters = s.Filters

@@ -18,6 +18,9 @@ type Flags struct {
 	Hosts  int    // -hosts, of -dev
 	TLS    bool   // -tls, of -dev
 
+	// CheckOnly keeps Load from creating the data directory, which could get the wrong owner.
+	CheckOnly bool
+
 	settings []setting // from the other flags
 	Getenv   func(string) string
 	machine  *system // of tests

@@ -15,6 +15,8 @@ type loader struct {
 	sources  sources // of the settings that are set
 	problems Problems
 	broken   bool // a file could not be parsed at all, so that missing settings may be in it
+
+	checkOnly bool // see Flags
 }
 
 func newLoader() *loader { return &loader{config: Default(), sources: sources{}} }
@@ -46,7 +48,7 @@ func (l *loader) set(settings ...setting) {
 // wrong, not only the first problem.
 func Load(f Flags) (*Config, error) {
 	l := newLoader()
-	l.config.Dev = f.Dev
+	l.config.Dev, l.checkOnly = f.Dev, f.CheckOnly
 	f.checkDev(&l.problems)
 	if f.Dev {
 		l.set(f.devSettings()...)

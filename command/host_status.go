@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"io"
 	"maps"
@@ -12,21 +13,28 @@ import (
 )
 
 func init() {
-	registerParent("host", "Show and remove compute hosts",
-		"Shows the compute hosts of the cluster, and removes the records of lost ones.")
+	registerParent("host", "Show, drain and remove compute hosts",
+		"Shows the compute hosts of the cluster, takes them out of service, and removes the records of lost ones.")
 	register(func() *definition {
+		order := hostOrders["name"]
 		return &definition{
 			name: "host status", usage: "[options] [ID|NAME]", synopsis: "List compute hosts, or show one",
 			agent: true, output: true, max: 1,
 			prose: "Without an argument, lists the compute hosts with their states and their used and total " +
 				"capacity. With a name, an id or the beginning of an id, shows the details of one host. For " +
 				"administrators.",
-			run: runHostStatus,
+			flags: func(set *flag.FlagSet) {
+				set.Func("sort", "Sort the list by `KEY`: name, zone, status, instances, vcpus, memory or disk. The "+
+					"fullest or unavailable hosts come first. Default: name", order.set)
+			},
+			run: func(ctx context.Context, s *session, args []string) error {
+				return runHostStatus(ctx, s, args, order)
+			},
 		}
 	})
 }
 
-func runHostStatus(ctx context.Context, s *session, args []string) error {
+func runHostStatus(ctx context.Context, s *session, args []string, order hostOrder) error {
 	client, err := s.native(ctx)
 	if err != nil {
 		return err
@@ -36,13 +44,29 @@ func runHostStatus(ctx context.Context, s *session, args []string) error {
 		return err
 	}
 	if len(args) == 0 {
-		return s.print(hosts, func(w io.Writer) { table(w, hostRows(hosts)) })
+		order.sort(hosts)
+		return s.print(hosts, func(w io.Writer) {
+			table(w, hostRows(hosts))
+			printHostTotals(w, hosts)
+		})
 	}
 	host, err := chooseHost(hosts, args[0])
 	if err != nil {
 		return err
 	}
 	return s.print(host, func(w io.Writer) { details(w, hostDetails(host)) })
+}
+
+// findHost is chooseHost among all hosts of the cluster.
+func (c *connection) findHost(ctx context.Context, asked string) (*api.Host, error) {
+	if asked == "" {
+		return nil, usagef("empty id (want the id or name of a host)")
+	}
+	hosts, err := c.native.Hosts(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return chooseHost(hosts, asked)
 }
 
 // chooseHost returns the host with this name, id or unique beginning of an id.
@@ -83,9 +107,8 @@ func hostState(h *api.Host) string {
 func hostRows(hosts []api.Host) [][]string {
 	rows := [][]string{{"ID", "Name", "Zone", "Status", "Driver", "Instances", "VCPUs", "Memory MiB", "Disk GiB",
 		"Lacks networks"}}
-	sorted := slices.SortedFunc(slices.Values(hosts), func(a, b api.Host) int { return compareText(a.Name, b.Name) })
-	for i := range sorted {
-		h := &sorted[i]
+	for i := range hosts {
+		h := &hosts[i]
 		rows = append(rows, []string{shortID(h.ID), h.Name, h.Zone, hostState(h), h.Driver, fmt.Sprint(h.Instances),
 			used(h.Used.VCPUs, h.Capacity.VCPUs), used(h.Used.MemoryMiB, h.Capacity.MemoryMiB),
 			used(h.Used.DiskGiB, h.Capacity.DiskGiB), joined(lacking(h, false))})

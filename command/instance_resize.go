@@ -52,6 +52,11 @@ func (c *instanceResize) run(ctx context.Context, s *session, args []string) err
 const confirmOrRevert = "`kilonova instance resize -confirm %[1]s` confirms it, `kilonova instance resize -revert " +
 	"%[1]s` reverts it."
 
+var confirmation = move{kind: "confirmResize", doing: "confirmation",
+	ask: func(ctx context.Context, compute *gophercloud.ServiceClient, id string) error {
+		return servers.ConfirmResize(ctx, compute, id).ExtractErr()
+	}}
+
 func (c *instanceResize) moves(ctx context.Context, compute *gophercloud.ServiceClient) (list []move, err error) {
 	if c.flavor != "" {
 		flavor, err := findFlavor(ctx, compute, c.flavor)
@@ -64,10 +69,7 @@ func (c *instanceResize) moves(ctx context.Context, compute *gophercloud.Service
 			}})
 	}
 	if c.confirm {
-		list = append(list, move{kind: "confirmResize", doing: "confirmation",
-			ask: func(ctx context.Context, compute *gophercloud.ServiceClient, id string) error {
-				return servers.ConfirmResize(ctx, compute, id).ExtractErr()
-			}})
+		list = append(list, confirmation)
 	}
 	if c.revert {
 		list = append(list, move{kind: "revertResize", doing: "revert",

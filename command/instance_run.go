@@ -37,7 +37,7 @@ type instanceRun struct {
 	flavor, image, key, zone, userData string
 	networks, groups                   texts
 	metadata                           keyValues
-	configDrive, detach                bool
+	configDrive, detach, dryRun        bool
 }
 
 func (c *instanceRun) flags(set *flag.FlagSet) {
@@ -53,6 +53,8 @@ func (c *instanceRun) flags(set *flag.FlagSet) {
 	set.Var(c.metadata, "meta", "Metadata, `KEY=VALUE`. May be given several times")
 	set.BoolVar(&c.configDrive, "config-drive", false, "Attach a config drive")
 	set.BoolVar(&c.detach, "detach", false, "Do not wait for the build")
+	set.BoolVar(&c.dryRun, "dry-run", false, "Create nothing: show whether a host would take the instance, and "+
+		"which filters refuse the others. The exit code is 1 if none would")
 }
 
 func (c *instanceRun) run(ctx context.Context, s *session, args []string) error {
@@ -76,7 +78,11 @@ func (c *instanceRun) run(ctx context.Context, s *session, args []string) error 
 	if err != nil {
 		return err
 	}
-	created, err := servers.Create(ctx, compute, options, nil).Extract()
+	if c.dryRun {
+		return s.plan(ctx, connection.native, planRequest(options, c.key))
+	}
+	created, err := servers.Create(ctx, compute, keypairs.CreateOptsExt{CreateOptsBuilder: options, KeyName: c.key},
+		nil).Extract()
 	if gophercloud.ResponseCodeIs(err, http.StatusConflict) &&
 		strings.Contains(err.Error(), "Multiple possible networks") {
 		return errors.New("the project has several networks (want -network; `kilonova network list` lists them)")
@@ -88,7 +94,7 @@ func (c *instanceRun) run(ctx context.Context, s *session, args []string) error 
 }
 
 func (c *instanceRun) options(ctx context.Context, s *session, connection *connection,
-	compute *gophercloud.ServiceClient, name string) (servers.CreateOptsBuilder, error) {
+	compute *gophercloud.ServiceClient, name string) (*servers.CreateOpts, error) {
 	flavor, err := findFlavor(ctx, compute, c.flavor)
 	if err != nil {
 		return nil, err
@@ -117,10 +123,7 @@ func (c *instanceRun) options(ctx context.Context, s *session, connection *conne
 	if c.configDrive {
 		options.ConfigDrive = &c.configDrive
 	}
-	if c.key == "" {
-		return options, nil
-	}
-	return keypairs.CreateOptsExt{CreateOptsBuilder: options, KeyName: c.key}, nil
+	return &options, nil
 }
 
 // chooseNetworks returns the networks for the Compute API: a list, "auto" or "none".

@@ -111,6 +111,24 @@ func (g goal) reached(server *servers.Server, err error) (done bool, failure err
 // sentence ends a message with a full stop, so that another one can follow.
 func sentence(text string) string { return strings.TrimRight(text, ". ") + "." }
 
+// waitUntil calls check now and after each change of the instance, until it is done or fails.
+func (c *connection) waitUntil(ctx context.Context, id string, check func() (done bool, err error)) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	changes := c.follow(ctx, id, func(*api.Operation) {})
+	for {
+		if done, err := check(); done || err != nil {
+			return err
+		}
+		select {
+		case <-changes:
+		case <-time.After(lookAgain):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
 // follow returns a channel that receives after each change of the instance or its operations.
 // Without an event stream it receives once per lookWithout. Its goroutine ends with ctx.
 func (c *connection) follow(ctx context.Context, id string, operation func(*api.Operation)) <-chan struct{} {

@@ -4,15 +4,14 @@ import (
 	"context"
 	"flag"
 	"io"
-	"slices"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/api"
 )
 
 func init() {
-	registerParent("operation", "Show operations on instances",
-		"Shows operations: the durable records of changes to instances, step by step.")
+	registerParent("operation", "Show and cancel operations on instances",
+		"Shows and cancels operations: the durable records of changes to instances, step by step.")
 	register(func() *definition {
 		c := &operationList{}
 		return &definition{
@@ -26,21 +25,39 @@ func init() {
 type operationList struct{ filter api.OperationFilter }
 
 func (c *operationList) flags(set *flag.FlagSet) {
-	set.StringVar(&c.filter.InstanceID, "instance", "", "List only operations of the instance with this `ID`")
+	set.StringVar(&c.filter.InstanceID, "instance", "", "List only operations of the `INSTANCE` with this id or name")
+	set.StringVar(&c.filter.Kind, "kind", "", "List only operations of this `KIND`, for example create")
+	set.StringVar(&c.filter.Host, "host", "", "List only operations with a step on this `HOST`, of all projects; "+
+		"for administrators")
+	set.IntVar(&c.filter.Limit, "limit", 50, "List at most `N` operations; 0 lists all")
+	set.BoolVar(&c.filter.Failed, "failed", false, "List only failed operations")
 	set.BoolVar(&c.filter.Active, "running", false, "List only running operations")
 	set.BoolVar(&c.filter.AllProjects, "all-projects", false, "List operations of all projects; for administrators")
 }
 
 func (c *operationList) run(ctx context.Context, s *session, _ []string) error {
-	client, err := s.native(ctx)
+	switch {
+	case c.filter.Limit < 0:
+		return usagef("invalid -limit %d (want 0 or more)", c.filter.Limit)
+	case c.filter.Failed && c.filter.Active:
+		return usagef("-failed conflicts with -running (want only one of them)")
+	}
+	connection, err := s.connect(ctx)
 	if err != nil {
 		return err
 	}
-	operations, err := client.Operations(ctx, c.filter)
+	filter, err := c.resolve(ctx, connection)
 	if err != nil {
 		return err
 	}
-	slices.SortStableFunc(operations, func(a, b api.Operation) int { return b.CreatedAt.Compare(a.CreatedAt.Time) })
+	operations, err := connection.native.Operations(ctx, filter)
+	if err != nil {
+		return err
+	}
+	if limit := c.filter.Limit; limit > 0 && len(operations) > limit {
+		operations = operations[:limit]
+		defer s.notef("These are the newest %d; -limit=0 lists all.", limit)
+	}
 	return s.print(operations, func(w io.Writer) {
 		rows := [][]string{{"ID", "Instance", "Kind", "Status", "Step", "Attempt", "Created", "Took", "Error"}}
 		for i := range operations {
@@ -48,6 +65,34 @@ func (c *operationList) run(ctx context.Context, s *session, _ []string) error {
 		}
 		table(w, rows)
 	})
+}
+
+// resolve returns the filter with ids instead of names. It asks for one operation more than the
+// limit, which shows whether the list is complete.
+func (c *operationList) resolve(ctx context.Context, connection *connection) (api.OperationFilter, error) {
+	f := c.filter
+	if f.Limit > 0 {
+		f.Limit++
+	}
+	if f.Host != "" {
+		host, err := connection.findHost(ctx, f.Host)
+		if err != nil {
+			return f, err
+		}
+		f.Host, f.AllProjects = host.ID, true
+	}
+	if f.InstanceID == "" || len(f.InstanceID) == uuidLength { // an id also finds a deleted instance
+		return f, nil
+	}
+	compute, err := connection.compute()
+	if err != nil {
+		return f, err
+	}
+	server, err := findInstance(ctx, compute, f.InstanceID)
+	if err == nil {
+		f.InstanceID = server.ID
+	}
+	return f, err
 }
 
 func operationRow(o *api.Operation, now time.Time) []string {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net/http"
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/api"
@@ -71,7 +72,10 @@ func findOperation(ctx context.Context, client *api.Client, asked string) (*api.
 		operation, err := client.Operation(ctx, asked)
 		return &operation, err
 	}
-	all, err := client.Operations(ctx, api.OperationFilter{})
+	all, err := client.Operations(ctx, api.OperationFilter{AllProjects: true})
+	if api.IsStatus(err, http.StatusForbidden) {
+		all, err = client.Operations(ctx, api.OperationFilter{})
+	}
 	if err != nil {
 		return nil, err
 	}

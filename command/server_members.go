@@ -10,8 +10,8 @@ import (
 )
 
 func init() {
-	registerParent("server", "List the cluster's agents, and join others",
-		"Lists the agents in the gossip pool, and adds others.")
+	registerParent("server", "List, add and remove the cluster's agents",
+		"Lists the agents in the gossip pool, adds others, and removes dead ones.")
 	register(func() *definition {
 		c := &serverMembers{}
 		return &definition{

@@ -30,14 +30,20 @@ func newGuide(t *testing.T, heading string) (g *guide, image string) {
 	_, section, found := strings.Cut(string(page), "\n## "+heading+"\n")
 	require.True(t, found)
 	section, _, _ = strings.Cut(section, "\n## ")
-	g = &guide{dir: t.TempDir(), fleet: fleetSpec{clients: 1, lease: time.Minute,
+	g, image = startGuide(t, fleetSpec{clients: 1, lease: time.Minute,
 		clientBlock: func(int) string { return "drivers = [\"fake\"]\n" },
-		clientFile:  func(int) string { return "" }}.start(t)}
+		clientFile:  func(int) string { return "" }})
 	for i, part := range strings.Split(section, "```\n") {
 		if i%2 == 1 {
 			g.blocks = append(g.blocks, part)
 		}
 	}
+	return g, image
+}
+
+// startGuide starts a cluster with one instance, and returns the id of its image.
+func startGuide(t *testing.T, spec fleetSpec) (g *guide, image string) {
+	g = &guide{dir: t.TempDir(), fleet: spec.start(t)}
 	bin, err := binary()
 	require.NoError(t, err)
 	require.NoError(t, os.Symlink(bin, filepath.Join(g.dir, "kilonova")))

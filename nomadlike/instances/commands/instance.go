@@ -62,6 +62,10 @@ var InstanceConnectedCreate = fsm.Register(145, "instance-connected-create",
 		if n < max(1, r.MinCount) {
 			return nil, networks.Errorf(networks.ReasonOverQuota, "Maximum number of ports exceeded")
 		}
+		if len(r.Operations) < n || len(r.Evaluations) < n {
+			return nil, structs.Errorf(structs.KindInternal,
+				"instance-connected-create needs an operation and an evaluation for each instance")
+		}
 		r.Instances, r.Operations, r.Evaluations = r.Instances[:n], r.Operations[:n], r.Evaluations[:n]
 		ids, err := applyInstanceCreate(tx, &r.InstanceCreateRequest)
 		if err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
@@ -42,6 +43,8 @@ type Core struct {
 	store  *state.Store
 	events *event.Broker
 	lag    atomic.Pointer[state.Reader] // result of Stale; nil for the newest state
+
+	recorder fsmtest.Recorder
 }
 
 // New returns an empty core.
@@ -60,7 +63,9 @@ func (c *Core) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64, 
 	defer c.mu.Unlock()
 	c.index++
 	tx := c.store.Begin(c.index)
-	r := fsm.Apply(tx, c.index, fsm.EncodeEntry([]fsm.Item{{Type: typ, Body: body}}))
+	entry := fsm.EncodeEntry([]fsm.Item{{Type: typ, Body: body}})
+	c.recorder.Add(c.index, entry)
+	r := fsm.Apply(tx, c.index, entry)
 	tx.Commit()
 	return r[0].Index, r[0].Value, r[0].Err
 }

@@ -17,6 +17,8 @@ type Machine struct {
 	Store *state.Store
 	Log   [][]byte // all entries
 	index uint64
+
+	recorder Recorder
 }
 
 // New returns a machine with an empty state.
@@ -27,6 +29,7 @@ func (m *Machine) Propose(_ context.Context, typ fsm.Type, body []byte) (uint64,
 	entry := fsm.EncodeEntry([]fsm.Item{{Type: typ, Body: body}})
 	m.Log = append(m.Log, entry)
 	m.index++
+	m.recorder.Add(m.index, entry)
 	r := apply(m.Store, m.index, entry)
 	return m.index, r[0].Value, r[0].Err
 }

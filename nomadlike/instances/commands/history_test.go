@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
-	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -19,8 +18,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
-
-var record = flag.String("record", "", "write a new recording of this `name` to testdata")
 
 // scenario is a life that uses every operation, a host lost and back, failures and refusals.
 func scenario(t *testing.T) *world {
@@ -54,7 +51,7 @@ func scenario(t *testing.T) *world {
 
 // recordings are the files of testdata without their extensions. For each there is a log, the
 // snapshot that it gave, and the names of the commands and tables that there were: "command NUMBER
-// NAME" and "table NAME". Later formats add recordings and leave these as they are.
+// NAME" and "table NAME". Newer recordings are in package all.
 func recordings(t *testing.T) []string {
 	logs, err := filepath.Glob(filepath.Join("testdata", "*.log"))
 	require.NoError(t, err)
@@ -63,33 +60,6 @@ func recordings(t *testing.T) []string {
 		logs[i] = strings.TrimSuffix(name, ".log")
 	}
 	return logs
-}
-
-// TestRecord writes a new recording with every command and table of this program. It refuses to
-// replace one.
-func TestRecord(t *testing.T) {
-	if *record == "" {
-		t.Skip("records only with -record NAME")
-	}
-	log := recordAll(t)
-	var entries, names bytes.Buffer
-	for _, e := range log {
-		entries.Write(binary.AppendUvarint(nil, uint64(len(e))))
-		entries.Write(e)
-	}
-	for _, typ := range fsm.Types() {
-		fmt.Fprintf(&names, "command %d %s\n", typ, fsm.CommandName(typ))
-	}
-	for _, name := range state.TableNames() {
-		fmt.Fprintf(&names, "table %s\n", name)
-	}
-	for ext, b := range map[string][]byte{"log": entries.Bytes(), "snapshot": snapshotAfter(t, entries.Bytes()),
-		"names": names.Bytes()} {
-		f, err := os.OpenFile(filepath.Join("testdata", *record+"."+ext), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)
-		require.NoError(t, err)
-		_, err = f.Write(b)
-		require.NoError(t, errors.Join(err, f.Close()))
-	}
 }
 
 // replay applies the log of a recording to an empty store.

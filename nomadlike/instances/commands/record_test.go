@@ -126,8 +126,8 @@ func (r *recorder) idFor(t reflect.Type, field, request string) reflect.Value {
 	return vs[r.rnd.IntN(len(vs))]
 }
 
-// recordAll returns the log of a life that uses every operation, and then every command.
-func recordAll(t *testing.T) [][]byte {
+// everyCommand returns a history that uses every operation and most entities.
+func everyCommand(t *testing.T) *world {
 	w := scenario(t)
 	ids, err := w.create(2)
 	require.NoError(t, err)
@@ -140,23 +140,11 @@ func recordAll(t *testing.T) [][]byte {
 	w.everyEntity(ids[1])
 	_, err = w.create(1) // its evaluation stays pending
 	require.NoError(t, err)
-	var lacks []string
-	for seed := range uint64(5) {
-		r := newRecorder(t, seed)
-		r.now = w.now
-		lacks = r.run(w.Log, 2000)
-		t.Logf("seed %d lacks %v", seed, lacks)
-		if len(lacks) == 0 {
-			return r.log
-		}
-	}
-	require.Empty(t, lacks, "commands without effect and empty tables; add what they need to everyEntity")
-	return nil
+	return w
 }
 
-// run applies the log and then random commands. It returns the commands that never had an effect,
-// and the tables that are empty.
-func (r *recorder) run(log [][]byte, rounds int) (lacks []string) {
+// run applies the log and then random commands.
+func (r *recorder) run(log [][]byte, rounds int) {
 	for _, entry := range log {
 		items, err := fsm.DecodeEntry(entry)
 		require.NoError(r.t, err)
@@ -177,24 +165,13 @@ func (r *recorder) run(log [][]byte, rounds int) (lacks []string) {
 			}
 		}
 	}
-	for _, typ := range fsm.Types() {
-		if r.applied[typ] == 0 {
-			lacks = append(lacks, fsm.CommandName(typ))
-		}
-	}
-	for _, table := range state.TableNames() {
-		if r.rows[table] == 0 {
-			lacks = append(lacks, table)
-		}
-	}
-	return lacks
 }
 
 // A command with random content is applied or refused. It must not panic, for it would do so on
 // every server, and again at each start.
 func TestRandomCommandsDoNotPanic(t *testing.T) {
 	t.Parallel()
-	w := scenario(t)
+	w := everyCommand(t)
 	for seed := range uint64(3) {
 		r := newRecorder(t, seed)
 		r.now = w.now

@@ -28,16 +28,17 @@ func main() {
 	c := flag.Int("c", 32, "number of concurrent clients")
 	hosts := flag.Int("hosts", 4, "number of simulated hosts")
 	rounds := flag.Int("rounds", 1, "number of rounds")
+	idle := flag.Duration("idle", 0, "time for which to watch the memory after the last round")
 	flag.Parse()
 	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer cancel()
-	if err := run(ctx, *bin, *n, *c, *hosts, *rounds); err != nil {
+	if err := run(ctx, *bin, *n, *c, *hosts, *rounds, *idle); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(1)
 	}
 }
 
-func run(ctx context.Context, bin string, n, c, hosts, rounds int) error {
+func run(ctx context.Context, bin string, n, c, hosts, rounds int, idle time.Duration) error {
 	a, err := startAgent(ctx, bin, hosts)
 	if err != nil {
 		return err
@@ -58,7 +59,7 @@ func run(ctx context.Context, bin string, n, c, hosts, rounds int) error {
 			return err
 		}
 	}
-	return nil
+	return l.watchIdle(ctx, a, idle)
 }
 
 // load is a minimal client of the Compute API, so that the client costs little of the machine.

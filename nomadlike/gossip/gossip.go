@@ -4,9 +4,11 @@
 package gossip
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -66,11 +68,12 @@ type Member struct {
 
 // Pool is this agent's view of the members.
 type Pool struct {
-	serf   *serf.Serf
-	events chan serf.Event
-	done   chan struct{}
-	wg     sync.WaitGroup
-	once   sync.Once // closes done
+	serf    *serf.Serf
+	keyring *memberlist.Keyring // nil without encryption
+	events  chan serf.Event
+	done    chan struct{}
+	wg      sync.WaitGroup
+	once    sync.Once // closes done
 
 	mu    sync.Mutex
 	hooks []func([]Member)
@@ -109,7 +112,7 @@ func New(cfg Config) (*Pool, error) {
 	}
 	logger := cfg.Logger.Named("gossip").StandardLogger(&hclog.StandardLoggerOptions{InferLevels: true})
 	sc.Logger, sc.MemberlistConfig.Logger = logger, logger
-	p := &Pool{events: make(chan serf.Event, 256), done: make(chan struct{})}
+	p := &Pool{events: make(chan serf.Event, 256), done: make(chan struct{}), keyring: sc.MemberlistConfig.Keyring}
 	sc.EventCh = p.events
 	if p.serf, err = serf.Create(sc); err != nil {
 		return nil, fmt.Errorf("gossip: cannot start on %s: %w", cfg.BindAddr, err)
@@ -171,10 +174,30 @@ func convert(m serf.Member) Member {
 func (p *Pool) Join(addrs []string) (int, error) {
 	n, err := p.serf.Join(addrs, true)
 	if err != nil && n == 0 {
-		return 0, fmt.Errorf("gossip: cannot join any of %v: %w", addrs, err)
+		return 0, fmt.Errorf("gossip: cannot join any of %v: %s", addrs, joinFailure(err))
 	}
 	return n, nil
 }
+
+// joinFailure turns memberlist's list of errors, which has several lines, into one line.
+func joinFailure(err error) string {
+	var list interface{ WrappedErrors() []error }
+	if !errors.As(err, &list) {
+		return err.Error()
+	}
+	var reasons []string
+	for _, e := range list.WrappedErrors() {
+		reason := e.Error()
+		if strings.Contains(reason, "crypt") || strings.HasSuffix(reason, "EOF") {
+			reason += " (do both agents have the same gossip key?)"
+		}
+		reasons = append(reasons, reason)
+	}
+	return strings.Join(reasons, "; ")
+}
+
+// Addr returns the address at which other agents reach this one.
+func (p *Pool) Addr() string { return convert(p.serf.LocalMember()).Addr }
 
 // Tags returns this agent's tags.
 func (p *Pool) Tags() Tags { return decodeTags(p.serf.LocalMember().Tags) }

@@ -4,6 +4,7 @@
 package all
 
 import (
+	_ "github.com/kilonova-cloud/kilonova/nomadlike/admission"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/identities"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/images"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/instances"

@@ -3,8 +3,10 @@ package commands
 import (
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/admission"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -34,7 +36,7 @@ var HostAdmin = fsm.RegisterOnce(21, "host-admin",
 // HostDelete removes the record of a host that is gone; another one may have its name then. Its
 // client may still come back: it registers as a new host, at an epoch above those that it had
 // (state.Txn.FirstHostEpoch), and destroys the guests of deleted instances that the cluster still
-// has a record of.
+// has a record of. A client whose certificate names the host is locked out instead.
 var HostDelete = fsm.RegisterOnce(24, "host-delete",
 	func(tx *state.Txn, r *instances.HostDeleteRequest) (fsm.None, error) {
 		h := instances.GetHost(tx, r.HostID)
@@ -64,6 +66,9 @@ var HostDelete = fsm.RegisterOnce(24, "host-delete",
 		}
 		instances.LeaveAggregates(tx, h.ID)
 		instances.DeleteHost(tx, h.ID)
+		if settings.Reached(tx, fsm.FormatTrust) {
+			admission.LockOut(tx, h.ID)
+		}
 		return fsm.None{}, nil
 	})
 

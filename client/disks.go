@@ -102,6 +102,7 @@ func (c *Client) fetchDisks(ctx context.Context, addr string, req instances.Disk
 // withDisks sends the request to the client at addr and calls f with the stream.
 func (c *Client) withDisks(ctx context.Context, addr string, req instances.DisksRequest,
 	f func(rpc.Stream) error) error {
+	ctx = rpc.VerifyCallee(ctx, func(source rpc.Identity) error { return source.ActsFor(req.HostID) })
 	st, err := c.cfg.Pool.Clients().OpenStream(ctx, addr, "Client.Disks")
 	if err != nil {
 		return err

@@ -21,6 +21,8 @@ func (c *Client) registerHostCalls() {
 	rpc.Handle(c.cfg.RPC, "Client.MigrationProgress", rpc.ServerOnly, c.migrationProgress)
 	rpc.HandleStream(c.cfg.RPC, "Client.Disks", rpc.AnyAgent, c.serveDisks)
 	rpc.HandleStream(c.cfg.RPC, "Client.ReadImage", rpc.AnyAgent, c.readImage)
+	rpc.Authorize(c.cfg.RPC, "Client.Disks", c.mayFetchDisks)
+	rpc.Authorize(c.cfg.RPC, "Client.ReadImage", c.mayReadImage)
 }
 
 func (c *Client) hostOf(id structs.HostID) (*Host, error) {

@@ -73,6 +73,9 @@ func TestHostsCallEachOtherUnderTLS(t *testing.T) {
 	rpc.HandleStream(server, "Blob.Read", rpc.AnyAgent, func(_ context.Context, st rpc.Stream) error {
 		return st.Send(&blobstream.BlobChunk{Busy: true, Hosts: []string{addr}})
 	})
+	rpc.Authorize(server, "Blob.Read", func(context.Context, rpc.Identity, *blobstream.BlobRequest) error {
+		return nil
+	})
 	go server.Serve()
 	go has.Serve()
 

@@ -36,6 +36,8 @@ func (s *Server) registerRPC() {
 	rpc.Handle(s.rpc, "Network.Report", rpc.AnyAgent, s.networkReport)
 	rpc.Handle(s.rpc, "Network.Bind", rpc.AnyAgent, s.networkBind)
 	rpc.HandleStream(s.rpc, "Network.Watch", rpc.AnyAgent, s.whileCurrent(s.networkWatch))
+	rpc.Handle(s.rpc, "Host.CheckPeer", rpc.AnyAgent, s.hostCheckPeer)
+	s.authorizeHosts()
 }
 
 // rpcPropose commits here or says that this server does not lead: it does not forward further, so

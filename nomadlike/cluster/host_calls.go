@@ -28,7 +28,7 @@ func callHost[Resp any](ctx context.Context, s *Server, id structs.HostID, timeo
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return rpc.Call[Resp](ctx, s.pool.Clients(), h.RPCAddr, method, req)
+	return rpc.Call[Resp](s.ToHost(ctx, id), s.pool.Clients(), h.RPCAddr, method, req)
 }
 
 // HostPower asks the host's driver.

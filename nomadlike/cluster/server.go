@@ -541,6 +541,15 @@ func (s *Server) Peers() ([]consensus.Peer, error) {
 	return slices.DeleteFunc(peers, func(p consensus.Peer) bool { return !p.Voter }), err
 }
 
+// PeerAddrs returns the RPC addresses of all Raft peers. It is empty until this server is in a cluster.
+func (s *Server) PeerAddrs() (addrs []string) {
+	peers, _ := s.node.Peers() // fails only after Close
+	for _, p := range peers {
+		addrs = append(addrs, p.Addr)
+	}
+	return addrs
+}
+
 // OtherServers returns the RPC addresses of the other servers in the region that are alive.
 func (s *Server) OtherServers() []string {
 	var addrs []string

@@ -21,6 +21,7 @@ import (
 const (
 	byteRaft byte = 0x01
 	byteRPC  byte = 0x02
+	byteJoin byte = 0x03
 )
 
 const (
@@ -34,6 +35,8 @@ const (
 type callHeader struct {
 	Method    string `codec:"m"`
 	TimeoutMS int64  `codec:"t"` // time until the caller's deadline; 0 if it has none
+	// For is the agent whose call a server forwards. It is ignored unless a server sends it.
+	For *Identity `codec:"for,omitempty"`
 }
 
 // replyHeader precedes the result of a unary call, and is the end of a stream.

@@ -40,6 +40,7 @@ type Dialer func(ctx context.Context, addr string) (net.Conn, error)
 type session struct {
 	ready chan struct{}
 	conn  *yamux.Session
+	peer  Identity
 	err   error
 }
 
@@ -129,7 +130,7 @@ func (p *Pool) dial(ctx context.Context, addr string, first byte) (net.Conn, err
 }
 
 // session returns the session for addr. It opens one if there is none or if the last one broke.
-func (p *Pool) session(ctx context.Context, addr string) (*yamux.Session, error) {
+func (p *Pool) session(ctx context.Context, addr string) (*session, error) {
 	p.mu.Lock()
 	if p.closed {
 		p.mu.Unlock()
@@ -153,7 +154,7 @@ func (p *Pool) session(ctx context.Context, addr string) (*yamux.Session, error)
 	p.mu.Unlock()
 	select {
 	case <-s.ready:
-		return s.conn, s.err
+		return s, s.err
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -167,6 +168,7 @@ func (p *Pool) connect(addr string, s *session) {
 	defer close(s.ready)
 	conn, err := p.dial(ctx, addr, byteRPC)
 	if err == nil {
+		s.peer, _ = p.tls.peerOf(conn)
 		s.conn, err = yamux.Client(conn, yamuxConfig())
 	}
 	if err != nil {
@@ -206,6 +208,9 @@ func unavailable(addr string, err error) error {
 // when ctx ends.
 func (p *Pool) open(ctx context.Context, addr string, first []byte) (*yamux.Stream, error) {
 	sess, err := p.session(ctx, addr)
+	if err == nil {
+		err = checkCallee(ctx, sess.peer)
+	}
 	if err != nil {
 		return nil, unavailable(addr, err)
 	}
@@ -215,7 +220,7 @@ func (p *Pool) open(ctx context.Context, addr string, first []byte) (*yamux.Stre
 	}
 	c := make(chan opened, 1)
 	go func() {
-		conn, err := sess.OpenStream()
+		conn, err := sess.conn.OpenStream()
 		if err == nil {
 			// the deadline comes first, because Close may block
 			context.AfterFunc(ctx, func() { _ = conn.SetReadDeadline(time.Now()); _ = conn.Close() })
@@ -236,7 +241,7 @@ func (p *Pool) open(ctx context.Context, addr string, first []byte) (*yamux.Stre
 
 // head encodes the first frames of a call: its header and the values.
 func head(ctx context.Context, method string, values ...any) ([]byte, error) {
-	h := callHeader{Method: method}
+	h := callHeader{Method: method, For: forwardedFor(ctx, method)}
 	if dl, ok := ctx.Deadline(); ok {
 		h.TimeoutMS = max(1, time.Until(dl).Milliseconds())
 	}

@@ -37,6 +37,7 @@ func newPeer(t *testing.T, local bool, tls *TLS) *peer {
 	require.NoError(t, err)
 	p := &peer{s: s, pool: NewPool(tls), entered: make(chan struct{}, 16)}
 	Handle(s, "Echo", AnyAgent, func(_ context.Context, r *echo) (*echo, error) { return &echo{r.Text, r.N + 1}, nil })
+	Authorize(s, "Echo", func(context.Context, Identity, *echo) error { return nil })
 	Handle(s, "Fail", AnyAgent, func(context.Context, *echo) (*echo, error) {
 		return nil, structs.Errorf(structs.KindQuota, "too much")
 	})
@@ -251,7 +252,7 @@ func TestReconnect(t *testing.T) {
 	require.NoError(t, err)
 	sess, err := p.pool.session(context.Background(), p.addr())
 	require.NoError(t, err)
-	require.NoError(t, sess.Close())
+	require.NoError(t, sess.conn.Close())
 	_, err = Call[echo](context.Background(), p.pool, p.addr(), "Echo", &echo{})
 	require.NoError(t, err)
 }

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"runtime/debug"
-	"strings"
 	"sync"
 	"time"
 
@@ -24,7 +23,7 @@ type Peer uint8
 
 // Kinds of callers.
 const (
-	AnyAgent   Peer = iota // agents with any certificate of the cluster's CA
+	AnyAgent   Peer = iota // servers, and the agents that the method's rule accepts: see Authorize
 	ServerOnly             // agents with a certificate for a DNS name that begins with "server."
 )
 
@@ -32,6 +31,7 @@ const (
 // for calls within the process. Stream methods set stream.
 type handler struct {
 	who    Peer
+	rule   *rule // nil allows only servers
 	unary  func(ctx context.Context, decode func(any) error) (any, error)
 	local  func(ctx context.Context, req any) (any, error)
 	stream func(ctx context.Context, s Stream) error
@@ -45,6 +45,7 @@ type Server struct {
 	listener net.Listener
 	tls      *TLS
 	raft     chan net.Conn
+	join     func(context.Context, *bufio.Reader) (any, error) // nil without HandleJoin
 
 	mu     sync.Mutex
 	conns  map[io.Closer]struct{}
@@ -79,6 +80,9 @@ func Handle[Req, Resp any](s *Server, method string, who Peer, f func(ctx contex
 			req := new(Req)
 			if err := decode(req); err != nil {
 				return nil, structs.Errorf(structs.KindInvalid, "cannot decode the request of %s: %w", method, err)
+			}
+			if err := s.methods[method].authorize(ctx, req); err != nil {
+				return nil, err
 			}
 			return f(ctx, req)
 		},
@@ -175,23 +179,30 @@ func (s *Server) serveConn(raw net.Conn) {
 		}
 	}()
 	_ = raw.SetDeadline(time.Now().Add(handshakeTimeout))
-	conn, isServer := raw, true
+	conn := raw
 	if s.tls != nil {
-		tc := tls.Server(raw, s.tls.incoming())
+		tc := tls.Server(raw, s.tls.incoming(s.join != nil))
 		if err := tc.Handshake(); err != nil {
 			s.logger.Warn("TLS handshake failed", "remote", raw.RemoteAddr().String(), "error", err)
 			return
 		}
-		conn, isServer = tc, isServerCert(tc.ConnectionState())
+		conn = tc
 	}
 	var first [1]byte
 	if _, err := io.ReadFull(conn, first[:]); err != nil {
 		return
 	}
 	_ = conn.SetDeadline(time.Time{})
+	peer, certified := s.tls.peerOf(conn)
+	if !certified {
+		if first[0] == byteJoin {
+			s.serveJoin(conn)
+		}
+		return
+	}
 	switch first[0] {
 	case byteRaft:
-		if !isServer {
+		if !peer.Server {
 			s.logger.Warn("Raft connection refused: the certificate is not a server's", "remote",
 				raw.RemoteAddr().String())
 			return
@@ -202,26 +213,14 @@ func (s *Server) serveConn(raw net.Conn) {
 		case <-s.ctx.Done():
 		}
 	case byteRPC:
-		s.serveSession(conn, isServer)
+		s.serveSession(conn, peer)
 	default:
 		s.logger.Warn("unknown protocol on the RPC port (is TLS enabled on only one side?)", "first_byte", first[0],
 			"remote", raw.RemoteAddr().String())
 	}
 }
 
-func isServerCert(cs tls.ConnectionState) bool {
-	if len(cs.PeerCertificates) == 0 {
-		return false
-	}
-	for _, n := range cs.PeerCertificates[0].DNSNames {
-		if strings.HasPrefix(n, "server.") {
-			return true
-		}
-	}
-	return false
-}
-
-func (s *Server) serveSession(conn net.Conn, isServer bool) {
+func (s *Server) serveSession(conn net.Conn, peer Identity) {
 	session, err := yamux.Server(conn, yamuxConfig())
 	if err != nil {
 		s.logger.Error("cannot start an RPC session", "error", err)
@@ -240,20 +239,23 @@ func (s *Server) serveSession(conn net.Conn, isServer bool) {
 			defer s.wg.Done()
 			defer s.forget(stream)
 			defer stream.Close()
-			s.serveCall(stream, isServer)
+			s.serveCall(stream, peer)
 		}()
 	}
 }
 
 // serveCall reads the header of a call, checks the caller's permission and runs the handler.
-func (s *Server) serveCall(conn *yamux.Stream, isServer bool) {
+func (s *Server) serveCall(conn *yamux.Stream, peer Identity) {
 	r, w := bufio.NewReader(conn), bufio.NewWriter(conn)
 	var call callHeader
 	if err := readFrame(r, &call); err != nil {
 		return
 	}
+	if peer.Server && call.For != nil {
+		peer = *call.For
+	}
 	h, ok := s.methods[call.Method]
-	if !ok || h.who == ServerOnly && !isServer {
+	if !ok || h.rule == nil && !peer.Server {
 		err := structs.Errorf(structs.KindNotFound, "unknown RPC method %q", call.Method)
 		if ok {
 			err = structs.Errorf(structs.KindForbidden,
@@ -265,6 +267,9 @@ func (s *Server) serveCall(conn *yamux.Stream, isServer bool) {
 	}
 	ctx, cancel := s.callContext(call.TimeoutMS)
 	defer cancel()
+	if !peer.Server {
+		ctx = context.WithValue(ctx, hostCallKey{}, &hostCall{call.Method, peer})
+	}
 	if h.stream != nil {
 		s.serveStream(ctx, cancel, call.Method, h, conn, r, w)
 		return
@@ -327,7 +332,7 @@ func (s *Server) serveStream(ctx context.Context, cancel context.CancelFunc, met
 	stop := context.AfterFunc(ctx, func() {
 		_ = conn.SetWriteDeadline(time.Now().Add(sendGrace))
 	})
-	err := s.guard(method, func() error { return h.stream(ctx, st) })
+	err := s.guard(method, func() error { return h.runStream(ctx, st) })
 	st.finish(err)
 	stop()
 	cancel()

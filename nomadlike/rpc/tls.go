@@ -15,6 +15,8 @@ type TLSFiles struct {
 	// ServerName is the DNS name that a called server's certificate must have, for example
 	// "server.RegionOne.kilonova". "" accepts every certificate of the CA.
 	ServerName string
+	// VerifyHostID makes a client's certificate without host ids valid for no host instead of all.
+	VerifyHostID bool
 }
 
 // TLS has an agent's configuration for mutual TLS. Reload may be called while it is in use.
@@ -22,7 +24,10 @@ type TLS struct{ pair atomic.Pointer[tlsPair] }
 
 // tlsPair has the configurations for incoming connections (in), for calls to servers (out), and for
 // calls to any agent (anyOut).
-type tlsPair struct{ in, out, anyOut *tls.Config }
+type tlsPair struct {
+	in, out, anyOut *tls.Config
+	verifyHostID    bool
+}
 
 // NewTLS returns a configuration from the given files.
 func NewTLS(f TLSFiles) (*TLS, error) {
@@ -55,7 +60,7 @@ func (t *TLS) Reload(f TLSFiles) error {
 		out = &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{cert}, RootCAs: pool,
 			ServerName: f.ServerName}
 	}
-	t.pair.Store(&tlsPair{in, out, anyOut})
+	t.pair.Store(&tlsPair{in, out, anyOut, f.VerifyHostID})
 	return nil
 }
 
@@ -69,7 +74,16 @@ func verifyChain(pool *x509.CertPool, cs tls.ConnectionState) error {
 	return err
 }
 
-func (t *TLS) incoming() *tls.Config { return t.pair.Load().in }
+// incoming returns the configuration for a new connection. With join, the caller may have no
+// certificate.
+func (t *TLS) incoming(join bool) *tls.Config {
+	in := t.pair.Load().in
+	if join {
+		in = in.Clone()
+		in.ClientAuth = tls.VerifyClientCertIfGiven
+	}
+	return in
+}
 
 func (t *TLS) outgoing(anyAgent bool) *tls.Config {
 	if anyAgent {

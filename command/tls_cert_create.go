@@ -4,11 +4,16 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"net/url"
 	"os"
 	"path/filepath"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/kilonova-cloud/kilonova/command/ca"
+	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 func init() {
@@ -33,6 +38,7 @@ type tlsCertCreate struct {
 	region, name        string
 	names               names
 	days                int
+	hosts               []*url.URL
 }
 
 // names is a flag that can be repeated.
@@ -59,6 +65,12 @@ func (c *tlsCertCreate) flags(set *flag.FlagSet) {
 	set.StringVar(&c.region, "region", "RegionOne", "`NAME` of the cluster's region")
 	set.StringVar(&c.name, "name", "", "`NAME` of the files. Default: the role, with -0, -1, ...")
 	set.Var(&c.names, "san", "Additional DNS `NAME` or IP address of the agent. May be given several times")
+	set.Func("host-id", "With -client: `UUID` of the host that the certificate is valid for. An existing host has "+
+		"it in client/host-id; a new one takes it from the certificate", func(text string) error {
+		id, err := uuid.Parse(text)
+		c.hosts = append(c.hosts, rpc.HostURI(structs.HostID(id.String())))
+		return err
+	})
 	set.IntVar(&c.days, "days", 365, "Lifetime in `DAYS`")
 }
 
@@ -75,6 +87,8 @@ func (c *tlsCertCreate) run(_ context.Context, s *session, _ []string) error {
 	switch {
 	case len(roles) == 0:
 		return usagef("missing role (want -server, -client, both of them, or -cli)")
+	case len(c.hosts) > 0 && !c.client:
+		return usagef("-host-id needs -client")
 	case c.days < 1:
 		return usagef("invalid -days %d (want 1 or more)", c.days)
 	}
@@ -82,10 +96,13 @@ func (c *tlsCertCreate) run(_ context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
-	pair, err := authority.Issue(ca.Request{Roles: roles, Region: c.region, Names: c.names,
+	pair, err := authority.Issue(ca.Request{Roles: roles, Region: c.region, Names: c.names, URIs: c.hosts,
 		Lifetime: time.Duration(c.days) * day})
 	if err != nil {
 		return err
+	}
+	if c.client && !c.server && len(c.hosts) == 0 {
+		s.notef("Without -host-id the certificate is valid for every host, or for none with tls.verify_host_id.")
 	}
 	base := filepath.Join(c.dir, c.fileName(roles[0]))
 	return writePair(s.Out, base+".pem", base+"-key.pem", pair)

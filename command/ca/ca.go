@@ -14,6 +14,8 @@ import (
 	"fmt"
 	"math/big"
 	"net"
+	"net/url"
+	"slices"
 	"time"
 )
 
@@ -85,21 +87,23 @@ func Load(pair Pair) (*Authority, error) {
 type Request struct {
 	Roles    []Role // at least one
 	Region   string
-	Names    []string // additional DNS names and IP addresses
+	Names    []string   // additional DNS names and IP addresses
+	URIs     []*url.URL // of hosts
 	Lifetime time.Duration
 }
+
+// LocalNames are the names by which tools on the same machine reach an agent.
+var LocalNames = []string{"localhost", "127.0.0.1", "::1"}
 
 // Issue creates a certificate for both ends of TLS connections, because agents call each other. It
 // is always valid for localhost, too, for tools on the same machine.
 func (a *Authority) Issue(r Request) (Pair, error) {
-	if len(r.Roles) == 0 || r.Region == "" {
-		return Pair{}, errors.New("a certificate needs a role and a region")
-	}
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return Pair{}, fmt.Errorf("generate a key: %w", err)
 	}
-	template, err := template(r.Roles[0].Name(r.Region), r.Lifetime)
+	r.Names = slices.Concat(LocalNames, r.Names)
+	template, err := r.template()
 	if err != nil {
 		return Pair{}, err
 	}
@@ -107,13 +111,23 @@ func (a *Authority) Issue(r Request) (Pair, error) {
 		return Pair{}, fmt.Errorf("the CA expires on %s, before the certificate on %s (want fewer days, or a new CA)",
 			a.certificate.NotAfter.Format(time.DateOnly), template.NotAfter.Format(time.DateOnly))
 	}
+	return sign(template, a.certificate, key, a.key)
+}
+
+func (r Request) template() (*x509.Certificate, error) {
+	if len(r.Roles) == 0 || r.Region == "" {
+		return nil, errors.New("a certificate needs a role and a region")
+	}
+	template, err := template(r.Roles[0].Name(r.Region), r.Lifetime)
+	if err != nil {
+		return nil, err
+	}
 	template.KeyUsage = x509.KeyUsageDigitalSignature
 	template.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 	for _, role := range r.Roles {
 		template.DNSNames = append(template.DNSNames, role.Name(r.Region))
 	}
-	template.DNSNames = append(template.DNSNames, "localhost")
-	template.IPAddresses = []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback}
+	template.URIs = r.URIs
 	for _, name := range r.Names {
 		if ip := net.ParseIP(name); ip != nil {
 			template.IPAddresses = append(template.IPAddresses, ip)
@@ -121,7 +135,7 @@ func (a *Authority) Issue(r Request) (Pair, error) {
 			template.DNSNames = append(template.DNSNames, name)
 		}
 	}
-	return sign(template, a.certificate, key, a.key)
+	return template, nil
 }
 
 func template(commonName string, lifetime time.Duration) (*x509.Certificate, error) {

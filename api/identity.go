@@ -5,6 +5,8 @@ import "context"
 // BootstrapRequest describes the first administrator of a cluster. The agent chooses defaults for
 // empty fields.
 type BootstrapRequest struct {
+	// Secret is the content of the file bootstrap-secret in the data directory of the called server.
+	Secret      string `json:"secret,omitempty"`
 	UserName    string `json:"user_name,omitempty"`
 	ProjectName string `json:"project_name,omitempty"`
 	Password    string `json:"password,omitempty"`

@@ -111,7 +111,7 @@ func (c *cloud) handler() http.Handler {
 	net := network.New(c.core, network.Options{})
 	computing := compute.New(c.core, compute.Options{}, compute.ClusterNetworks(c.core, net, compute.Services{}))
 	services := append(computeapi.Services(computing),
-		native.BootstrapService(), native.MonitorService(c.logger))
+		native.BootstrapService("bootstrap secret"), native.MonitorService(c.logger))
 	services = append(services, networkapi.Services(net)...)
 	services = append(services,
 		identityapi.Services(c.core, auth, identity.Options{TokenTTL: time.Hour, Endpoints: []identity.Endpoint{

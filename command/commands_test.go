@@ -95,6 +95,8 @@ func TestBadArguments(t *testing.T) {
 		{"tls ca create -days 0", "want 1 or more"},
 		{"tls cert create", "missing role"},
 		{"tls cert create -server -days 0", "want 1 or more"},
+		{"join-token create -ttl 0s", "invalid -ttl"},
+		{"tls cert create -client -host-id 7", "invalid UUID"},
 		{"identity bootstrap -openrc -json", "-openrc conflicts with"},
 		{"identity bootstrap -password-stdin", "no password on stdin"},
 		{"identity bootstrap -address nowhere", `invalid address "nowhere"`},
@@ -124,7 +126,8 @@ func TestRefusalsBeforeAnyRequest(t *testing.T) {
 		{"server members -cloud half", `cloud "half" has no auth section`},
 		{"server members -cloud away", "cannot reach an agent at " + closed},
 		{"server members -cloud away -ca-cert none.pem", "none.pem: no such file"},
-		{"identity bootstrap -address " + closed, "cannot reach an agent at " + closed},
+		{"identity bootstrap -secret-file clouds.yaml -address " + closed, "cannot reach an agent at " + closed},
+		{"identity bootstrap -data-dir .", "cannot read the bootstrap secret"},
 		{"image create a none.img", "none.img: no such file"},
 		{"image create a .", "is a directory"},
 		{"driver none", `no driver "none" is built in`},
@@ -205,6 +208,13 @@ func TestAgentRefusesItsConfiguration(t *testing.T) {
 
 func TestBootstrapOnce(t *testing.T) {
 	newCloud(t)
+	dir := t.TempDir()
+	t.Setenv("KILONOVA_DATA_DIR", dir)
+	for _, wrong := range []string{"", "a guess"} {
+		require.NoError(t, os.WriteFile(dir+"/bootstrap-secret", []byte(wrong), 0o600))
+		require.Contains(t, run(t, "identity", "bootstrap").err, "invalid secret")
+	}
+	require.NoError(t, os.WriteFile(dir+"/bootstrap-secret", []byte("bootstrap secret\n"), 0o600))
 	r := runWith(t, t.Context(), "correct horse\n", "identity", "bootstrap", "-user", "root", "-password-stdin",
 		"-json")
 	require.Equal(t, 0, r.code, r.err)

@@ -13,7 +13,7 @@ func init() {
 			agent: true, min: 1, max: 1,
 			prose: "Removes the record of a compute host that does not come back, so that another host can have " +
 				"its name. The host must be down or forced down, and have no instances. The beginning of an " +
-				"id is enough. If a client starts there again, it registers as a new host. There is no " +
+				"id is enough. Certificates that name the host become invalid. There is no " +
 				"confirmation. For administrators.",
 			flags: func(set *flag.FlagSet) {
 				set.BoolVar(&force, "force", false, "Remove it even if its disks may still hold guests of deleted "+

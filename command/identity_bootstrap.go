@@ -2,13 +2,17 @@ package command
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/command/agent"
 )
 
 func init() {
@@ -21,7 +25,9 @@ func init() {
 			agent:  true,
 			output: true, flags: c.flags, run: c.run,
 			prose: "Creates the domain Default, the roles, and the first user with the role admin. A cluster " +
-				"accepts this only once, and without credentials. The command prints the password; the " +
+				"accepts this only once. Run it on a server, as a user who can read its data directory, or " +
+				"copy the file bootstrap-secret from there and use -secret-file and -address. " +
+				"The command prints the password; the " +
 				"cluster keeps only its hash. With -openrc it prints an openrc file:\n\n    kilonova identity " +
 				"bootstrap -openrc >admin.openrc && . ./admin.openrc",
 		}
@@ -29,9 +35,10 @@ func init() {
 }
 
 type identityBootstrap struct {
-	request       api.BootstrapRequest
-	passwordStdin bool
-	openrc        bool
+	request             api.BootstrapRequest
+	passwordStdin       bool
+	openrc              bool
+	dataDir, secretFile string
 }
 
 func (c *identityBootstrap) flags(set *flag.FlagSet) {
@@ -39,6 +46,9 @@ func (c *identityBootstrap) flags(set *flag.FlagSet) {
 	set.StringVar(&c.request.ProjectName, "project", "", "`NAME` of the project. Default: admin")
 	set.BoolVar(&c.passwordStdin, "password-stdin", false,
 		"Read the password from a line of stdin instead of generating one")
+	set.StringVar(&c.dataDir, "data-dir", "", "`PATH` of the server's data directory. Default: $KILONOVA_DATA_DIR, "+
+		"else /var/lib/kilonova")
+	set.StringVar(&c.secretFile, "secret-file", "", "`FILE` with a copy of the server's bootstrap-secret")
 	set.BoolVar(&c.openrc, "openrc", false, "Print the result as an openrc file")
 }
 
@@ -52,8 +62,17 @@ func (c *identityBootstrap) run(ctx context.Context, s *session, _ []string) err
 			return usagef("no password on stdin (%v)", err)
 		}
 	}
+	secretFile := c.useDataDir(&s.general)
 	client, err := s.anonymous()
 	if err != nil {
+		return err
+	}
+	secret, err := os.ReadFile(secretFile)
+	if err != nil {
+		return fmt.Errorf("cannot read the bootstrap secret (want a server's -data-dir, or -secret-file): %w", err)
+	}
+	c.request.Secret = strings.TrimSpace(string(secret))
+	if err := s.protectOutput(); err != nil {
 		return err
 	}
 	admin, err := client.Bootstrap(ctx, c.request)
@@ -73,6 +92,21 @@ func (c *identityBootstrap) run(ctx context.Context, s *session, _ []string) err
 			{"Region", admin.Region}, {"Password", admin.Password}})
 		s.notef("\nKeep the password: it cannot be shown again.")
 	})
+}
+
+// useDataDir returns the file with the secret. Without -secret-file it also takes the address and the
+// CA from the data directory, unless the user has named them.
+func (c *identityBootstrap) useDataDir(g *generalFlags) string {
+	if c.secretFile != "" {
+		return c.secretFile
+	}
+	dir := cmp.Or(c.dataDir, os.Getenv("KILONOVA_DATA_DIR"), "/var/lib/kilonova")
+	if text, err := os.ReadFile(filepath.Join(dir, agent.AddressFile)); err == nil {
+		address, caFile, _ := strings.Cut(strings.TrimSpace(string(text)), "\n")
+		g.address = cmp.Or(g.explicitAddress(), address)
+		g.caCert = cmp.Or(g.caCert, caFile, os.Getenv("OS_CACERT"))
+	}
+	return filepath.Join(dir, agent.BootstrapSecretFile)
 }
 
 func openrcOf(a api.Administrator, caCert string) [][2]string {

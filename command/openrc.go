@@ -20,6 +20,9 @@ func init() {
 				if err := l.redirect(s.general.explicitAddress()); err != nil {
 					return err
 				}
+				if err := s.protectOutput(); err != nil {
+					return err
+				}
 				_, err = io.WriteString(s.Out, openrcText(l.variables()))
 				return err
 			},

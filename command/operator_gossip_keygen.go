@@ -16,6 +16,9 @@ func init() {
 			prose: "Prints a new random key for `encrypt` in the server and client blocks: 32 bytes in base64. " +
 				"All agents of a cluster need the same key.",
 			run: func(_ context.Context, s *session, _ []string) error {
+				if err := s.protectOutput(); err != nil {
+					return err
+				}
 				key := make([]byte, 32)
 				if _, err := rand.Read(key); err != nil {
 					return err

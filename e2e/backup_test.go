@@ -61,7 +61,8 @@ func (g *guide) try(a *agent, script string) (string, error) {
 		"/backup", g.dir, "https://10.0.1.1:4746", a.url(), "10.0.0.11", g.clients[0].ip).Replace(script)
 	cmd := exec.CommandContext(g.t.Context(), "bash", "-ec",
 		". ./admin.openrc\nOS_AUTH_URL="+a.url()+"/identity/v3\n"+script)
-	cmd.Dir, cmd.Env = g.dir, []string{"PATH=" + g.dir + ":" + os.Getenv("PATH"), "HOME=" + g.dir}
+	cmd.Dir, cmd.Env = g.dir, []string{"PATH=" + g.dir + ":" + os.Getenv("PATH"), "HOME=" + g.dir,
+		"KILONOVA_DATA_DIR=" + a.dir}
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		err = fmt.Errorf("%s: %w\n%s", script, err, out)

@@ -41,6 +41,9 @@ func (f *fleet) config(name, ip, role string) *agent {
 	a := &agent{t: f.t, name: name, ip: ip, dir: f.t.TempDir()}
 	// QEMU runs as another user and needs access to the data directory
 	require.NoError(f.t, os.Chmod(filepath.Dir(a.dir), 0o711))
+	if !strings.HasPrefix(ip, "127.") { // a simulated network
+		role = "insecure = true\n" + role
+	}
 	path := filepath.Join(a.dir, "agent.hcl")
 	require.NoError(f.t, os.WriteFile(path,
 		[]byte(fmt.Sprintf("name = %q\nbind_addr = %q\ndata_dir = %q\n%s", name, ip, a.dir, role)), 0o600))
@@ -115,7 +118,11 @@ func (f *fleet) bootstrap() {
 				f.t.Fatalf("%s ended: %s", a.name, tail(a.out.String(), 20))
 			}
 		}
-		req, _ := http.NewRequest(http.MethodPut, f.servers[0].url()+"/v1/identity/bootstrap", strings.NewReader("{}"))
+		in := "{}" // earlier versions have no secret
+		if secret, err := os.ReadFile(filepath.Join(f.servers[0].dir, "bootstrap-secret")); err == nil {
+			in = fmt.Sprintf(`{"secret": %q}`, bytes.TrimSpace(secret))
+		}
+		req, _ := http.NewRequest(http.MethodPut, f.servers[0].url()+"/v1/identity/bootstrap", strings.NewReader(in))
 		req.Header.Set("Content-Type", "application/json")
 		resp, err := http.DefaultClient.Do(req)
 		if err != nil {

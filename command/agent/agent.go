@@ -16,6 +16,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/client"
 	"github.com/kilonova-cloud/kilonova/client/network"
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
+	"github.com/kilonova-cloud/kilonova/command/agent/membership"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
 	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
@@ -43,6 +44,10 @@ type agent struct {
 	pool    *rpc.Pool
 	gossip  *gossip.Pool
 	rpcAddr string // advertised RPC address
+
+	member *membership.Member
+	certMu sync.Mutex
+	certs  config.TLS // names the files that were loaded last
 
 	server  *cluster.Server // nil on a pure client
 	client  *client.Client  // nil on a pure server
@@ -124,6 +129,9 @@ func (a *agent) start(ctx context.Context) error {
 		return err
 	}
 	a.vendorData = vendorData
+	if err := a.newMember(ctx); err != nil {
+		return err
+	}
 	if err := a.listenRPC(); err != nil {
 		return err
 	}
@@ -137,8 +145,12 @@ func (a *agent) start(ctx context.Context) error {
 			return err
 		}
 	}
+	a.member.Register(a.rpc, a.pool, a.rpcAddr, a.server)
 	go a.rpc.Serve()
 	if err := a.listenHTTP(); err != nil {
+		return err
+	}
+	if err := a.useCertificates(a.config.TLS); err != nil {
 		return err
 	}
 	if err := a.startGossip(ctx); err != nil {
@@ -147,6 +159,7 @@ func (a *agent) start(ctx context.Context) error {
 	if a.server != nil {
 		a.server.Start(a.gossip)
 	}
+	a.goRun(func() { a.member.Run(ctx) })
 	if err := a.serveHTTP(); err != nil {
 		return err
 	}
@@ -197,8 +210,11 @@ func (a *agent) lockDataDir() error {
 }
 
 func (a *agent) tlsFiles(t config.TLS) rpc.TLSFiles {
-	f := rpc.TLSFiles{CA: t.CAFile, Cert: t.CertFile, Key: t.KeyFile}
-	if t.VerifyServerHostname {
+	f := rpc.TLSFiles{CA: t.CAFile, Cert: t.CertFile, Key: t.KeyFile, VerifyHostID: a.config.TLS.VerifyHostID}
+	if a.config.TLS.Auto {
+		f.CA, f.Cert, f.Key = a.files().CA(), a.files().Cert(), a.files().Key()
+	}
+	if t.VerifyServerHostname || a.config.TLS.Auto {
 		f.ServerName = a.config.ServerName()
 	}
 	return f
@@ -206,7 +222,7 @@ func (a *agent) tlsFiles(t config.TLS) rpc.TLSFiles {
 
 func (a *agent) listenRPC() error {
 	var err error
-	if a.config.TLS.RPC {
+	if a.config.TLS.RPC || a.config.TLS.Auto {
 		if a.tls, err = rpc.NewTLS(a.tlsFiles(a.config.TLS)); err != nil {
 			return err
 		}
@@ -277,12 +293,15 @@ func (a *agent) startGossip(ctx context.Context) error {
 	}
 	var err error
 	a.gossip, err = gossip.New(gossip.Config{NodeName: a.config.Name, BindAddr: a.config.Serf.Bind,
-		AdvertiseAddr: serfAdvertise(a.config.Serf), Key: a.config.Gossip.Key,
+		AdvertiseAddr: serfAdvertise(a.config.Serf), Key: a.member.GossipKey(),
 		Snapshot: filepath.Join(a.config.DataDir, "serf.snapshot"),
 		Logger:   a.logger, Tags: gossip.Tags{Role: role, ID: id, Region: a.config.Region, Zone: a.config.Zone,
 			RPCAddr: a.rpcAddr, HTTPAddr: a.httpURL(),
 			Expect: expect, Version: version.Get().Version, Bootstrap: hasState}})
 	if err != nil {
+		return err
+	}
+	if err := a.member.SetGossip(a.gossip); err != nil {
 		return err
 	}
 	if len(a.config.Gossip.RetryJoin) > 0 {
@@ -311,21 +330,13 @@ func (a *agent) lonely() bool {
 	return true
 }
 
-// servers returns the RPC addresses of live servers, this agent's own first.
+// servers returns the RPC addresses of the servers, this agent's own first.
 func (a *agent) servers() []string {
 	var out []string
 	if a.server != nil {
 		out = append(out, a.rpcAddr)
 	}
-	if a.gossip == nil {
-		return out
-	}
-	for _, m := range a.gossip.Servers() {
-		if m.Tags.RPCAddr != a.rpcAddr && m.Tags.Region == a.config.Region {
-			out = append(out, m.Tags.RPCAddr)
-		}
-	}
-	return out
+	return append(out, a.member.Servers()...)
 }
 
 // stop stops all parts in the reverse order of their start, except for those that never started.

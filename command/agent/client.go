@@ -66,16 +66,30 @@ func (a *agent) newClient() error {
 	if a.drivers, err = newDriverSet(a, name); err != nil {
 		return err
 	}
-	if c.SimulatedHosts == 0 {
-		return a.addHost(name, a.config.Name, "", filepath.Join(c.StateDir, "host-id"))
-	}
-	for i := 1; i <= c.SimulatedHosts; i++ {
-		host := fmt.Sprintf("%s-%d", a.config.Name, i)
-		if err := a.addHost(name, host, host, filepath.Join(c.StateDir, "hosts", host)); err != nil {
+	for _, h := range a.localHosts() {
+		if err := a.addHost(name, h.name, h.simulated, h.idFile); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// localHost is a host of this agent. simulated is its name for the driver, "" for this machine.
+type localHost struct{ name, simulated, idFile string }
+
+func (a *agent) localHosts() (hosts []localHost) {
+	c := a.config.Client
+	if !c.Enabled {
+		return nil
+	}
+	if c.SimulatedHosts == 0 {
+		return []localHost{{a.config.Name, "", filepath.Join(c.StateDir, "host-id")}}
+	}
+	for i := 1; i <= c.SimulatedHosts; i++ {
+		name := fmt.Sprintf("%s-%d", a.config.Name, i)
+		hosts = append(hosts, localHost{name, name, filepath.Join(c.StateDir, "hosts", name)})
+	}
+	return hosts
 }
 
 // imagesDir returns the directory of the hosts' image cache.

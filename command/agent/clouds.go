@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/secretfile"
 )
 
 // credential is a user's login for clouds.yaml and openrc.
@@ -65,7 +67,7 @@ func (v *invoker) admit(dir string) error {
 // a link there.
 func (v *invoker) write(path string, data []byte) error {
 	if v == nil {
-		return writeDurably(path, data, 0o600)
+		return secretfile.Install(path, data)
 	}
 	tmp, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-")
 	if err != nil {

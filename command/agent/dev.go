@@ -44,6 +44,9 @@ func (a *agent) startDev(ctx context.Context) error {
 	ca := ""
 	if a.config.TLS.HTTP {
 		ca = a.config.TLS.CAFile
+		if a.config.TLS.CertFile == "" {
+			ca = a.files().CA()
+		}
 	}
 	clouds, err := writeClouds(a.config.DataDir, a.httpURL()+"/identity/v3", a.config.Region, ca, []credential{
 		{"kilonova-admin", "admin", devPassword, "admin"}, {"kilonova-demo", "demo", devPassword, "demo"}})

@@ -68,9 +68,6 @@ func (a *agent) serveHTTP() error {
 	}
 	l := a.http.listener
 	if a.config.TLS.HTTP {
-		if err := a.http.loadTLS(a.config.TLS); err != nil {
-			return err
-		}
 		l = tls.NewListener(l, &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: httpProtocols,
 			GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return a.http.tls.Load(), nil }})
 	}
@@ -118,7 +115,7 @@ func (a *agent) handler() (http.Handler, error) {
 	}
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(),
-		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), a.server.Collector())
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), a.server.Collector(), a.member.Collector())
 	if a.notifications != nil {
 		registry.MustRegister(a.notifications.Collector())
 	}
@@ -153,12 +150,13 @@ func (a *agent) handler() (http.Handler, error) {
 		Metrics:       scrape,
 		Keys:          a.readKeys,
 		Notifications: notificationSettings(a.config.Server.Notifications)})...)
-	services = append(services, native.MonitorService(a.logger))
+	services = append(services, native.MonitorService(a.logger), native.MembershipService(a.member))
 	options := httpapi.Options{Logger: a.logger.Named("http"), Auth: auth, Metrics: counts, Policy: a.policy.live}
 	if k := &a.config.Server.Identity.Keystone; k.AuthURL != "" {
 		options.AuthURL = k.AuthURL
 	}
-	return httpapi.NewHandler(a.server, services, options)
+	handler, err := httpapi.NewHandler(a.server, services, options)
+	return withMetricsToken(a.config.Telemetry.Token, scrape, handler), err
 }
 
 // networkServices returns what Compute needs for networks, and the services of the Network API.
@@ -189,5 +187,6 @@ func (a *agent) identityServices() (httpapi.Authenticator, []*httpapi.Service, e
 	}
 	o.TokenTTL, o.Endpoints = a.config.Server.TokenTTL, []identity.Endpoint{identity.Compute, identity.Identity, images,
 		identity.Placement, networks}
-	return auth, append(identityapi.Services(a.server, auth, o), native.BootstrapService()), nil
+	secret, err := a.bootstrapSecret()
+	return auth, append(identityapi.Services(a.server, auth, o), native.BootstrapService(secret)), err
 }

@@ -94,17 +94,13 @@ func (a *agent) reloadLog(_ context.Context, next *config.Config) error {
 // reloadTLS reads the files even if their names are the same, because certificates are renewed in
 // place.
 func (a *agent) reloadTLS(_ context.Context, next *config.Config) error {
-	if a.http != nil && a.config.TLS.HTTP {
-		t := next.TLS
-		t.VerifyHTTPSClient = a.config.TLS.VerifyHTTPSClient
-		if err := a.http.loadTLS(t); err != nil {
+	if a.config.TLS.RPC {
+		if err := a.useCertifiedHostID(next.TLS.CertFile); err != nil {
 			return err
 		}
 	}
-	if a.tls != nil {
-		if err := a.tls.Reload(a.tlsFiles(next.TLS)); err != nil {
-			return err
-		}
+	if err := a.useCertificates(next.TLS); err != nil {
+		return err
 	}
 	a.logger.Info("TLS files reloaded for new connections")
 	return nil

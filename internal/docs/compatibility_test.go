@@ -56,7 +56,7 @@ func pages(t *testing.T) []page {
 		{"network.md", "Network", networkapi.Services(network.New(nil, network.Options{})), nil},
 		{"placement.md", "Placement", placement.Services(), nil},
 		{"native.md", "Kilonova's own API", append(native.Services(native.Options{Metrics: http.NotFoundHandler()}),
-			native.BootstrapService(), native.MonitorService(
+			native.BootstrapService(""), native.MembershipService(nil), native.MonitorService(
 				hclog.NewInterceptLogger(&hclog.LoggerOptions{Output: io.Discard}))), nil},
 	}
 }

@@ -32,3 +32,11 @@ func Write(path string, data []byte) error {
 	}
 	return errors.Join(dir.Sync(), dir.Close())
 }
+
+// Install is like Write, but first creates missing directories with mode 0700.
+func Install(path string, data []byte) error {
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return err
+	}
+	return Write(path, data)
+}

@@ -2,6 +2,7 @@ package native
 
 import (
 	"crypto/rand"
+	"crypto/subtle"
 	"encoding/base32"
 	"encoding/json"
 	"net/http"
@@ -17,14 +18,17 @@ import (
 )
 
 // BootstrapService serves PUT /v1/identity/bootstrap, which creates the administrator of a new
-// cluster. It needs no token, because no user exists yet. It succeeds once per cluster: the state
+// cluster. No user exists yet, so the request must have the secret from the server's data directory
+// instead of a token; with "" all requests are refused. It succeeds once per cluster: the state
 // machine enforces this, so that only one of two simultaneous requests succeeds.
-func BootstrapService() *httpapi.Service {
+func BootstrapService(secret string) *httpapi.Service {
+	handler := func(r *httpapi.Request) (any, error) { return bootstrap(r, secret) }
 	return newService("/v1/identity", []httpapi.Route{
-		{Method: http.MethodPut, Path: "/bootstrap", Rule: httpapi.Anyone, Body: bootstrapSchema, Handler: bootstrap}})
+		{Method: http.MethodPut, Path: "/bootstrap", Rule: httpapi.Anyone, Body: bootstrapSchema, Handler: handler}})
 }
 
 var bootstrapSchema = schema.Must(`{"type": "object", "additionalProperties": false, "properties": {
+	"secret": {"type": "string"},
 	"user_name": {"type": "string", "minLength": 1, "maxLength": 255},
 	"project_name": {"type": "string", "minLength": 1, "maxLength": 64},
 	"password": {"type": "string", "minLength": 8, "maxLength": 72}}}`)
@@ -39,14 +43,19 @@ type administrator struct {
 	Region      string `json:"region"`
 }
 
-func bootstrap(r *httpapi.Request) (any, error) {
+func bootstrap(r *httpapi.Request, secret string) (any, error) {
 	var in struct {
+		Secret      string `json:"secret"`
 		UserName    string `json:"user_name"`
 		ProjectName string `json:"project_name"`
 		Password    string `json:"password"`
 	}
 	if err := json.Unmarshal(r.Body, &in); err != nil {
 		return nil, structs.Errorf(structs.KindInvalid, "Malformed request body")
+	}
+	if secret == "" || subtle.ConstantTimeCompare([]byte(in.Secret), []byte(secret)) != 1 {
+		return nil, structs.Errorf(structs.KindForbidden,
+			"invalid secret (want the content of the file bootstrap-secret in the data directory of this server)")
 	}
 	st, err := r.Core.Read(r.Context())
 	if err != nil {

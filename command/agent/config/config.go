@@ -38,6 +38,12 @@ type Config struct {
 	LogLevel string `hcl:"log_level,optional" default:"info" reload:"true"`
 	// Log as JSON lines.
 	LogJSON bool `hcl:"log_json,optional"`
+	// Token from `kilonova join-token create`. The agent exchanges it for its certificate, the gossip
+	// key and the servers' addresses at its first start. It also enables the token's role.
+	JoinToken string `hcl:"join_token,optional" secret:"true"`
+	// Let RPC and Serf listen on other addresses than loopback without TLS. Everyone who reaches the
+	// RPC port then controls the cluster.
+	Insecure bool `hcl:"insecure,optional"`
 
 	Server    Server    `hcl:"server,block"`
 	Client    Client    `hcl:"client,block"`
@@ -63,6 +69,8 @@ type Config struct {
 
 	Files []string `json:"files"` // configuration files in the order in which they were read
 	Notes []string `json:"notes"` // decisions that the agent logs when it starts
+	// ReadableSecrets are the files with a secret that all users can read.
+	ReadableSecrets []string `json:"-"`
 }
 
 // Endpoint is one of the agent's ports. Both addresses have the form "host:port".
@@ -74,11 +82,13 @@ type Endpoint struct {
 // Gossip holds the settings by which an agent joins the cluster. Servers and clients have the same.
 type Gossip struct {
 	// Gossip key: 32 bytes in base64, as `kilonova operator gossip keygen` prints. It is the same
-	// on every agent. Without a key, gossip is not encrypted.
+	// on every agent. Without a key or `tls.auto`, gossip is not encrypted. After a
+	// [rotation](security.md#gossip-keyring) the keyring in the data directory replaces it.
 	Encrypt string `hcl:"encrypt,optional" secret:"true"`
 	// Serf addresses of other agents, `HOST` or `HOST:PORT` (default port 4748). The agent tries
 	// them until one answers, and again whenever it sees no other server. Its own address may be
-	// among them. Required for a client that is not a server, and with `bootstrap_expect` above 1.
+	// among them. Required for a client that is not a server, and with `bootstrap_expect` above 1,
+	// unless the agent joins with a token.
 	RetryJoin []string `hcl:"retry_join,optional"`
 	// Longest time between two attempts to join; `1s` with `-dev`. The first attempts follow
 	// sooner: after about 1, 2, 4 ... seconds, each up to a quarter less at random.
@@ -123,6 +133,10 @@ type Advertise struct {
 type Telemetry struct {
 	// Serve `/v1/metrics` on servers.
 	Prometheus bool `hcl:"prometheus,optional" default:"true"`
+	// Bearer token that reads `/v1/metrics` and nothing else. It does not expire.
+	Token string `hcl:"token,optional" secret:"true"`
+	// Absolute path of a file that holds `token`.
+	TokenFile string `hcl:"token_file,optional"`
 }
 
 // ServerName returns the name that certificates of servers carry. Clients check it when

@@ -60,8 +60,10 @@ func TestFullFixtureReachesTheConfig(t *testing.T) {
 			same = append(same, path)
 		}
 	})
-	// What the fixture cannot tell apart: roles that -dev has too, and what no setting says.
-	require.ElementsMatch(t, []string{"server.enabled", "client.enabled", "notes", "temp_data_dir"},
+	// What the fixture cannot tell apart: roles that -dev has too, what no setting says, and settings
+	// that conflict with others.
+	require.ElementsMatch(t, []string{"server.enabled", "client.enabled", "temp_data_dir",
+		"tls.auto", "telemetry.token_file"},
 		except(same, "tls.verify_server_hostname"))
 	require.Equal(t, "server.north.kilonova", conf.ServerName())
 	require.Equal(t, []string{"-v"}, conf.Plugin("acme").Args)

@@ -161,7 +161,7 @@ func (r *resolver) gossip() {
 	if c.Client.Enabled {
 		r.join("client", &c.Client.Gossip)
 	}
-	if c.Client.Enabled && !c.Server.Enabled && len(c.Client.RetryJoin) == 0 {
+	if c.Client.Enabled && !c.Server.Enabled && len(c.Client.RetryJoin) == 0 && !c.joinsByToken() {
 		r.errorf("client.retry_join", `missing (want the address of at least one server, for example ["10.0.0.1"])`)
 	}
 }

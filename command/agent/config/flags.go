@@ -51,6 +51,8 @@ func NewFlagSet() (*flag.FlagSet, *Flags) {
 	f.text(set, "bind", "bind_addr", "IP `ADDRESS` to listen on")
 	f.text(set, "log-level", "log_level", "`LEVEL` of the log: trace, debug, info, warn or error")
 	f.bool(set, "log-json", "log_json", "Log as JSON lines")
+	f.text(set, "join", "join_token", "Join a cluster with a `TOKEN` of kilonova join-token create")
+	f.bool(set, "insecure", "insecure", "Listen beyond loopback without TLS. Everyone can then control the cluster")
 	f.bool(set, "server", "server.enabled", "Be a server")
 	f.bool(set, "client", "client.enabled", "Be a client")
 	set.Func("bootstrap-expect", "Number `N` of servers that start a new cluster together", func(v string) error {

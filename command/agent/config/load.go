@@ -145,6 +145,7 @@ var Variables = []Variable{
 	{"KILONOVA_DATA_DIR", "absolute path of the data directory", []string{"data_dir"}},
 	{"KILONOVA_BIND_ADDR", "IP address to listen on", []string{"bind_addr"}},
 	{"KILONOVA_LOG_LEVEL", "trace, debug, info, warn or error", []string{"log_level"}},
+	{"KILONOVA_JOIN_TOKEN", "join token, to keep it out of the process list", []string{"join_token"}},
 	{"KILONOVA_ENCRYPT", "gossip key, to keep it out of files", []string{"server.encrypt", "client.encrypt"}},
 }
 

@@ -27,7 +27,7 @@ var PolicyRules = sync.OnceValue(func() []policy.Entry { return httpapi.PolicyRu
 func allServices() []*httpapi.Service {
 	return slices.Concat(computeapi.Services(compute.New(nil, compute.Options{}, compute.Services{})),
 		native.Services(native.Options{Metrics: http.NotFoundHandler()}), []*httpapi.Service{
-			native.BootstrapService(), native.MonitorService(nil)},
+			native.BootstrapService(""), native.MembershipService(nil), native.MonitorService(nil)},
 		identityapi.Services(nil, nil, identity.Options{}), imageapi.Services(image.New(nil, image.Options{})),
 		networkapi.Services(network.New(nil, network.Options{})))
 }

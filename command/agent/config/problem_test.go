@@ -34,7 +34,7 @@ var refusals = []struct {
 }{
 	{"unknown key with a near miss", serverBase + `zoen = "x"`,
 		[]string{
-			`6,1: An argument named "zoen" is not expected here. Did you mean "zone"? Known here: bind_addr, data_dir, log_json, log_level, name, region, zone, addresses { }, advertise { }, client { }, plugin { }, ports { }, server { }, telemetry { }, tls { }, vendor_data { }.`,
+			`6,1: An argument named "zoen" is not expected here. Did you mean "zone"? Known here: bind_addr, data_dir, insecure, join_token, log_json, log_level, name, region, zone, addresses { }, advertise { }, client { }, plugin { }, ports { }, server { }, telemetry { }, tls { }, vendor_data { }.`,
 		}},
 	{"unknown key in a block", serverBase + "client {\n  enable = true\n}",
 		[]string{
@@ -42,11 +42,11 @@ var refusals = []struct {
 		}},
 	{"unknown block", serverBase + "clinet { }",
 		[]string{
-			`6,1: Blocks of type "clinet" are not expected here. Did you mean "client"? Known here: bind_addr, data_dir, log_json, log_level, name, region, zone, addresses { }, advertise { }, client { }, plugin { }, ports { }, server { }, telemetry { }, tls { }, vendor_data { }.`,
+			`6,1: Blocks of type "clinet" are not expected here. Did you mean "client"? Known here: bind_addr, data_dir, insecure, join_token, log_json, log_level, name, region, zone, addresses { }, advertise { }, client { }, plugin { }, ports { }, server { }, telemetry { }, tls { }, vendor_data { }.`,
 		}},
 	{"block as attribute", serverBase + "client = { enabled = true }",
 		[]string{
-			`6,1: An argument named "client" is not expected here. Did you mean to define a block of type "client"? Known here: bind_addr, data_dir, log_json, log_level, name, region, zone, addresses { }, advertise { }, client { }, plugin { }, ports { }, server { }, telemetry { }, tls { }, vendor_data { }.`,
+			`6,1: An argument named "client" is not expected here. Did you mean to define a block of type "client"? Known here: bind_addr, data_dir, insecure, join_token, log_json, log_level, name, region, zone, addresses { }, advertise { }, client { }, plugin { }, ports { }, server { }, telemetry { }, tls { }, vendor_data { }.`,
 		}},
 	{"wrong types", serverBase + "log_json = \"maybe\"\nports {\n  http = \"x\"\n  rpc = 1.5\n}",
 		[]string{
@@ -207,7 +207,12 @@ var refusals = []struct {
 			`9,2: tls.cert_file: DIR/ca.pem and DIR/agent-key.pem: tls: private key does not match public key`,
 			`8,2: tls.ca_file: DIR/acme: no certificate found (want CA certificates in PEM)`,
 		}},
-	{"verification without tls", serverBase + "tls {\n verify_https_client = true\n verify_server_hostname = true\n}",
+	{"damaged join token", serverBase + `join_token = "knjoin1.e30"`, []string{
+		`6,1: join_token: invalid join token (want the whole line that ` + "`kilonova join-token create` prints)",
+		`6,1: join_token: conflicts with bootstrap_expect = 1, which starts a new cluster (want one of them)`,
+	}},
+	{"verification without tls",
+		serverBase + "tls {\n verify_https_client = true\n verify_server_hostname = true\n auto = false\n}",
 		[]string{
 			`8,2: tls.verify_server_hostname: has no effect without tls.rpc = true`,
 			`7,2: tls.verify_https_client: has no effect without tls.http = true`,

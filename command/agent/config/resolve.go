@@ -38,14 +38,18 @@ func (l *loader) resolve(sys system) {
 	r := &resolver{loader: l, system: sys}
 	r.checkBounds()
 	r.top()
+	r.joinToken()
 	r.server()
 	r.client()
 	r.vendorData()
 	r.roles()
 	r.gossip()
 	r.endpoints()
+	r.autoTLS()
 	r.tls()
+	r.telemetry()
 	r.plugins()
+	r.secretSettings()
 }
 
 // errorf adds a problem with the setting at path.
@@ -172,6 +176,7 @@ func (r *resolver) secret(block, name, value, file string) string {
 		r.errorf(path, "%s: %v", file, withoutPath(err))
 		return ""
 	}
+	r.secretFile(file)
 	value = strings.TrimRight(string(content), "\r\n")
 	if value == "" {
 		r.errorf(path, "%s is empty (want a file that holds the %s)", file, name)

@@ -16,7 +16,7 @@ type Server struct {
 	Enabled bool `hcl:"enabled,optional"`
 	// Number of servers that start a new cluster together: 1, 3 or 5; even numbers are refused. It
 	// has no effect once the cluster exists. 0 means that this server joins an existing cluster and
-	// needs `retry_join`.
+	// needs `join_token` or `retry_join`.
 	BootstrapExpect int `hcl:"bootstrap_expect,optional"`
 
 	Gossip `json:"-"`
@@ -183,13 +183,13 @@ func (r *resolver) bootstrap() {
 	switch {
 	case n < 0:
 		r.errorf(path, "invalid number %d (want 1, 3 or 5 for a new cluster, 0 to join an existing one)", n)
-	case n == 0 && alone:
+	case n == 0 && alone && !r.config.joinsByToken():
 		r.errorf(path, "missing, and server.retry_join too (want bootstrap_expect = 1 for a single server, or "+
 			"retry_join with the address of another one)")
 	case n > 0 && n%2 == 0:
 		r.errorf(path, "invalid number %d (want %d or %d: an even number of servers tolerates no more failures than "+
 			"one server less)", n, n-1, n+1)
-	case n > 1 && alone:
+	case n > 1 && alone && r.config.JoinToken == "":
 		r.errorf("server.retry_join", "missing with bootstrap_expect = %s (want the addresses of all %[1]s servers; "+
 			"this server may be among them)", strconv.Itoa(n))
 	}

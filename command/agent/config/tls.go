@@ -6,29 +6,42 @@ import (
 	"errors"
 	"net/http"
 	"os"
+	"time"
 )
 
 // TLS is the tls block. The files were loaded once and fit together.
 type TLS struct {
+	// Mutual TLS between agents with certificates that the cluster [issues and renews](security.md). It
+	// is on for an agent that joins with a token, for the first server of a new cluster if that
+	// listens beyond loopback without `rpc` or `insecure`, and at all later starts of these agents.
+	Auto bool `hcl:"auto,optional" unset:"see the text"`
+	// Lifetime of the certificates that this server issues with `auto`. Agents renew them after a
+	// third of it.
+	CertTTL time.Duration `hcl:"cert_ttl,optional" default:"8760h" min:"1m"`
+	// Additional DNS names and IP addresses in this server's certificate with `auto`, for example a
+	// load balancer's.
+	Names []string `hcl:"names,optional"`
 	// Serve HTTPS.
-	HTTP bool `hcl:"http,optional"`
-	// Mutual TLS between agents, for RPC and Raft: both sides need a certificate of the cluster's
+	HTTP bool `hcl:"http,optional" unset:"true with auto, except with -dev"`
+	// Mutual TLS between agents with your own certificates: both sides need one of the cluster's
 	// CA. It is the same on every agent.
 	RPC bool `hcl:"rpc,optional"`
 	// Absolute path of the CA's certificate in PEM. Required with `rpc` and with
 	// `verify_https_client`.
 	CAFile string `hcl:"ca_file,optional" reload:"true"`
-	// Absolute path of this agent's certificate in PEM. Required with `rpc` or `http`.
+	// Absolute path of this agent's certificate in PEM. Required with `rpc` or `http`. With `auto` it
+	// is optional, and used for HTTPS only.
 	CertFile string `hcl:"cert_file,optional" reload:"true"`
-	// Absolute path of the certificate's key in PEM. Required with `rpc` or `http`.
+	// Absolute path of the certificate's key in PEM. Required with `cert_file`.
 	KeyFile string `hcl:"key_file,optional" reload:"true"`
 	// Require HTTPS clients to have a certificate of the CA.
 	VerifyHTTPSClient bool `hcl:"verify_https_client,optional"`
 	// Require the certificate of a server to have the name `server.REGION.kilonova`, so that nobody
-	// can impersonate a server with the stolen certificate of a client. Servers accept any
-	// certificate of the CA when they call clients for console output: see
-	// [operating](operating.md#certificates).
+	// can impersonate a server with the stolen certificate of a client. Always on with `auto`.
 	VerifyServerHostname bool `hcl:"verify_server_hostname,optional" unset:"true with rpc" reload:"true"`
+	// Refuse certificates of clients that name no host. Otherwise they are valid for every host: see
+	// [security](security.md#your-own-certificates).
+	VerifyHostID bool `hcl:"verify_host_id,optional" unset:"true with auto"`
 }
 
 func (r *resolver) tls() {
@@ -36,15 +49,16 @@ func (r *resolver) tls() {
 	if !r.isSet("tls.verify_server_hostname") {
 		t.VerifyServerHostname = t.RPC
 	}
-	if t.VerifyServerHostname && !t.RPC {
+	if t.VerifyServerHostname && !t.RPC && !t.Auto {
 		r.errorf("tls.verify_server_hostname", "has no effect without tls.rpc = true")
 	}
 	if t.VerifyHTTPSClient && !t.HTTP {
 		r.errorf("tls.verify_https_client", "has no effect without tls.http = true")
 	}
 	ca := r.tlsFile("tls.ca_file", t.CAFile, t.RPC || t.HTTP && t.VerifyHTTPSClient)
-	cert := r.tlsFile("tls.cert_file", t.CertFile, t.RPC || t.HTTP)
-	key := r.tlsFile("tls.key_file", t.KeyFile, t.RPC || t.HTTP)
+	own := t.RPC || t.HTTP && (!t.Auto || t.CertFile != "" || t.KeyFile != "")
+	cert := r.tlsFile("tls.cert_file", t.CertFile, own)
+	key := r.tlsFile("tls.key_file", t.KeyFile, own)
 	if cert && key {
 		if _, err := tls.LoadX509KeyPair(t.CertFile, t.KeyFile); err != nil {
 			r.errorf("tls.cert_file", "%s and %s: %v (want a certificate and its own key, both in PEM)", t.CertFile,

@@ -207,7 +207,14 @@ vendor_data {
   failure_fatal = true
 }
 
+join_token = "knjoin1.eyJhIjpbIjEwLjAuMC4xOjQ3NDciXX0"
+insecure   = true
+
 tls {
+  auto                   = false # conflicts with rpc
+  cert_ttl               = "48h"
+  names                  = ["cloud.example.org"]
+  verify_host_id         = true
   http                   = true
   rpc                    = true
   ca_file                = "DIR/ca.pem"
@@ -237,6 +244,8 @@ advertise {
 
 telemetry {
   prometheus = false
+  token      = "hunter2"
+  token_file = ""
 }
 
 plugin "fake" {

@@ -1,0 +1,149 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
+	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
+	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
+)
+
+// Config configures a Member.
+type Config struct {
+	Dir    Dir
+	Region string
+	Server bool
+	// Auto is set if the cluster issues the certificates, each for Lifetime. Names are the additional
+	// names in the certificate of a server.
+	Auto     bool
+	Lifetime time.Duration
+	Names    []string
+	// Renewed is called after the agent's certificate file was replaced.
+	Renewed func() error
+	// GossipKey is the configured key, or nil. A stored keyring replaces it.
+	GossipKey []byte
+	Logger    hclog.Logger
+}
+
+// Member keeps the files of one agent up to date. On a server it also admits other agents. Call
+// Register, SetGossip and Run, in this order.
+type Member struct {
+	cfg       Config
+	authority *authority      // nil on a client, and without Config.Auto
+	server    *cluster.Server // nil on a client
+	pool      *rpc.Pool
+	self      string // RPC address
+	gossip    atomic.Pointer[gossip.Pool]
+	wake      chan struct{}
+	rotating  sync.Mutex
+	expiry    expiry
+
+	ringMu sync.Mutex // also held while the keyring is stored
+	ring   keyring
+
+	mu       sync.Mutex
+	servers  []string // RPC addresses that a server has named
+	answered string   // the server that answered last
+
+	olderRing keyring // from the last answer, if that was older than ring; only Run uses it
+}
+
+// New reads the agent's files. A server with Config.Auto gets a new certificate, because its names
+// may have changed.
+func New(cfg Config) (m *Member, err error) {
+	m = &Member{cfg: cfg, wake: make(chan struct{}, 1),
+		expiry: expiry{own: map[string]*watched{}, hosts: map[string]hostReport{}}}
+	if cfg.GossipKey != nil {
+		m.ring.Keys = [][]byte{slices.Clone(cfg.GossipKey)}
+	}
+	if err := errors.Join(readJSON(cfg.Dir.Keyring(), &m.ring), readJSON(cfg.Dir.servers(), &m.servers)); err != nil {
+		return nil, err
+	}
+	if !cfg.Auto {
+		return m, nil
+	}
+	if !cfg.Server {
+		if m.ring.Keys == nil { // the file was lost: stay encrypted until a server sends the keys
+			m.ring.Keys = [][]byte{newKey()}
+		}
+		return m, nil
+	}
+	if m.authority, err = loadAuthority(cfg.Dir); err != nil {
+		return nil, err
+	}
+	if m.ring.Keys == nil {
+		m.ring.Keys = [][]byte{m.authority.firstGossipKey()}
+	}
+	return m, errors.Join(m.adopt(keyring{Version: max(m.ring.Version, 1), Keys: m.ring.Keys}), m.certifySelf())
+}
+
+// Register adds the RPC methods. self is the agent's RPC address; server is nil on a client.
+func (m *Member) Register(r *rpc.Server, pool *rpc.Pool, self string, server *cluster.Server) {
+	m.pool, m.self, m.server = pool, self, server
+	rpc.Handle(r, "Keyring.Set", rpc.ServerOnly, m.rpcSetKeyring)
+	if server == nil {
+		return
+	}
+	rpc.Handle(r, "Keyring.Rotate", rpc.ServerOnly, m.rpcRotate)
+	rpc.Handle(r, "Member.Sync", rpc.AnyAgent, m.rpcSync)
+	rpc.Authorize(r, "Member.Sync", m.maySync)
+	if m.authority != nil {
+		rpc.HandleJoin(r, m.rpcJoin)
+	}
+}
+
+// SetGossip passes the pool that was started with GossipKey.
+func (m *Member) SetGossip(g *gossip.Pool) error {
+	m.gossip.Store(g)
+	g.OnChange(func(changed []gossip.Member) {
+		if slices.ContainsFunc(changed, func(x gossip.Member) bool { return x.Tags.IsServer() }) {
+			select {
+			case m.wake <- struct{}{}:
+			default:
+			}
+		}
+	})
+	return m.adopt(keyring{})
+}
+
+// Run synchronizes with the servers after syncPeriod, or after syncPause if the last attempt has
+// failed or a server has come or gone.
+const syncPeriod, syncPause = 10 * time.Second, time.Second
+
+// Run keeps the files up to date until ctx ends.
+func (m *Member) Run(ctx context.Context) {
+	for logged := ""; ; {
+		err := errors.Join(m.renewSelf(), m.sync(ctx))
+		wait := syncPeriod - syncPause
+		switch {
+		case err == nil:
+			logged = ""
+		case errors.Is(err, errNoAnswer):
+			wait = 0
+		case err.Error() != logged:
+			logged = err.Error()
+			m.cfg.Logger.Warn("cannot update certificate, gossip keys or servers, retrying", "error", err)
+		}
+		m.expiry.warn(m.cfg.Logger, time.Now())
+		if !sleep(ctx, syncPause, nil) || !sleep(ctx, wait, m.wake) {
+			return
+		}
+	}
+}
+
+// sleep waits for d or for wake, which may be nil. It returns false if ctx ends first.
+func sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
+	select {
+	case <-time.After(d):
+	case <-wake:
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}

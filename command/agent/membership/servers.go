@@ -1,0 +1,80 @@
+package membership
+
+import (
+	"math/rand/v2"
+	"slices"
+)
+
+// Servers returns the RPC addresses of the other servers that are worth calling.
+//
+// Every agent can forge gossip, so it only selects among the addresses that a server has named, and
+// cannot exclude the server that answered last. It supplies addresses only until the first answer.
+func (m *Member) Servers() []string {
+	known, answered := m.known()
+	return selectServers(known, answered, m.gossiped())
+}
+
+func selectServers(known []string, answered string, gossiped []string) []string {
+	if len(known) == 0 {
+		return gossiped
+	}
+	alive := slices.DeleteFunc(slices.Clone(known), func(a string) bool { return !slices.Contains(gossiped, a) })
+	if len(alive) == 0 {
+		return toFront(known, answered)
+	}
+	if answered != "" && !slices.Contains(alive, answered) {
+		alive = append(alive, answered)
+	}
+	return alive
+}
+
+// known returns the other servers in random order, and the one of them that answered last, if any.
+func (m *Member) known() (addrs []string, answered string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if slices.Contains(m.servers, m.answered) {
+		answered = m.answered
+	}
+	return shuffled(slices.DeleteFunc(slices.Clone(m.servers), func(a string) bool { return a == m.self })), answered
+}
+
+// gossiped returns the other agents that claim to be live servers, in random order.
+func (m *Member) gossiped() (addrs []string) {
+	g := m.gossip.Load()
+	if g == nil {
+		return nil
+	}
+	for _, s := range g.Servers() {
+		if s.Tags.RPCAddr != m.self && s.Tags.Region == m.cfg.Region {
+			addrs = append(addrs, s.Tags.RPCAddr)
+		}
+	}
+	return shuffled(addrs)
+}
+
+// peers returns the sorted RPC addresses of the Raft peers, with or without a vote.
+func (m *Member) peers() []string { return slices.Sorted(slices.Values(m.server.PeerAddrs())) }
+
+// learn stores the servers that the one at from has named.
+func (m *Member) learn(from string, servers []string) error {
+	m.mu.Lock()
+	same := slices.Equal(m.servers, servers)
+	m.servers, m.answered = servers, from
+	m.mu.Unlock()
+	if same {
+		return nil
+	}
+	return writeJSON(m.cfg.Dir.servers(), servers)
+}
+
+func shuffled(addrs []string) []string {
+	rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
+	return addrs
+}
+
+func toFront(addrs []string, first string) []string {
+	if i := slices.Index(addrs, first); i > 0 {
+		addrs[0], addrs[i] = addrs[i], addrs[0]
+	}
+	return addrs
+}

@@ -1,0 +1,214 @@
+package agent
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/subtle"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/kilonova-cloud/kilonova/command/agent/config"
+	"github.com/kilonova-cloud/kilonova/command/agent/membership"
+	"github.com/kilonova-cloud/kilonova/command/ca"
+	"github.com/kilonova-cloud/kilonova/nomadlike/admission"
+	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
+	"github.com/kilonova-cloud/kilonova/nomadlike/secretfile"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// Files in a server's data directory that `kilonova identity bootstrap` reads.
+const (
+	BootstrapSecretFile = "bootstrap-secret"
+	AddressFile         = "http-address" // the URL, and in a second line the path of the CA if it is the cluster's
+)
+
+func (a *agent) files() membership.Dir { return membership.Dir(a.config.DataDir) }
+
+// checkExposure refuses a configuration that lets strangers in without saying so.
+func (a *agent) checkExposure() error {
+	c := a.config
+	for _, file := range c.ReadableSecrets {
+		a.logger.Warn("all users can read a file with a secret: run chmod o-r on it", "file", file)
+	}
+	switch {
+	case c.TLS.RPC || c.TLS.Auto:
+		if c.Server.Enabled && !c.TLS.VerifyHostID && !c.Dev {
+			a.logger.Warn("a client's certificate without a host id is valid for every host: set tls.verify_host_id")
+		}
+	case c.Insecure:
+		a.logger.Warn("insecure = true: RPC has no TLS, and everyone who reaches it controls the cluster",
+			"address", c.RPC.Bind)
+	case c.Exposed():
+		return fmt.Errorf("RPC on %s and Serf on %s would let everyone control the cluster without TLS (want -join "+
+			"with a token of `kilonova join-token create`, -bootstrap-expect 1 for the first server of a new "+
+			"cluster, your own certificates with tls.rpc, a loopback address, or insecure = true)",
+			c.RPC.Bind, c.Serf.Bind)
+	}
+	return nil
+}
+
+// newMember gets the agent's certificate and gossip keys, before anything listens.
+func (a *agent) newMember(ctx context.Context) (err error) {
+	c := a.config
+	if err := a.checkExposure(); err != nil {
+		return err
+	}
+	cfg := membership.Config{Dir: a.files(), Region: c.Region, Server: c.Server.Enabled, Auto: c.TLS.Auto,
+		Lifetime: c.TLS.CertTTL, Names: c.CertificateNames(), Renewed: a.reloadRenewed, GossipKey: c.Gossip.Key,
+		Logger: a.logger.Named("membership")}
+	switch {
+	case c.TLS.RPC:
+		err = a.useCertifiedHostID(c.TLS.CertFile)
+	case !c.TLS.Auto || cfg.Dir.HasCA():
+	case c.JoinToken != "":
+		err = a.joinWithToken(ctx, cfg)
+	case c.Founds():
+		a.logger.Info("creating the CA of a new cluster", "file", cfg.Dir.CA())
+		err = membership.Found(cfg.Dir)
+	default:
+		err = fmt.Errorf("%s is missing (want -join with a token of `kilonova join-token create`)", cfg.Dir.CA())
+	}
+	if err == nil {
+		a.member, err = membership.New(cfg)
+	}
+	return err
+}
+
+func (a *agent) joinWithToken(ctx context.Context, cfg membership.Config) error {
+	token, err := membership.ParseToken(a.config.JoinToken)
+	if err != nil {
+		return err
+	}
+	if token.HostID != "" {
+		if err := a.useHostID(token.HostID, "the join token"); err != nil {
+			return err
+		}
+	}
+	var hosts []admission.Host
+	for _, h := range a.localHosts() {
+		id, err := persistentID(h.idFile)
+		if err != nil {
+			return err
+		}
+		hosts = append(hosts, admission.Host{ID: structs.HostID(id), Name: h.name})
+	}
+	return membership.Join(ctx, cfg, token, hosts)
+}
+
+// useCertifiedHostID takes the host's id from an operator's certificate.
+func (a *agent) useCertifiedHostID(file string) error {
+	cert, err := ca.ReadCertificate(file)
+	if err != nil {
+		return err
+	}
+	if ids := rpc.IdentityOf(cert).Hosts; len(ids) == 1 {
+		return a.useHostID(ids[0], file)
+	}
+	return nil
+}
+
+// useHostID gives a new host the id that source names. It fails if the host has another one.
+func (a *agent) useHostID(id structs.HostID, source string) error {
+	hosts := a.localHosts()
+	if len(hosts) != 1 {
+		return nil
+	}
+	text, err := os.ReadFile(hosts[0].idFile)
+	if errors.Is(err, fs.ErrNotExist) {
+		return secretfile.Install(hosts[0].idFile, []byte(id+"\n"))
+	}
+	if own := strings.TrimSpace(string(text)); err == nil && own != string(id) {
+		return fmt.Errorf("%s is for host %s, but %s has the id %s (remove that file if its host never registered)",
+			source, id, hosts[0].idFile, own)
+	}
+	return err
+}
+
+// httpsFiles returns t with the cluster's own files where the operator has named none.
+func (a *agent) httpsFiles(t config.TLS) config.TLS {
+	if t.CertFile == "" {
+		t.CertFile, t.KeyFile = a.files().Cert(), a.files().Key()
+	}
+	t.VerifyHTTPSClient = a.config.TLS.VerifyHTTPSClient
+	return t
+}
+
+// loadCertificates reads the files for new connections, and keeps t for reloadRenewed. The caller
+// holds certMu.
+func (a *agent) loadCertificates(t config.TLS) error {
+	if a.http != nil && a.config.TLS.HTTP {
+		f := a.httpsFiles(t)
+		if err := a.http.loadTLS(f); err != nil {
+			return err
+		}
+		if err := a.member.Watch(membership.CertHTTP, f.CertFile); err != nil {
+			return err
+		}
+	}
+	if a.tls != nil {
+		f := a.tlsFiles(t)
+		if err := a.tls.Reload(f); err != nil {
+			return err
+		}
+		err := errors.Join(a.member.Watch(membership.CertRPC, f.Cert), a.member.Watch(membership.CertCA, f.CA))
+		if err != nil {
+			return err
+		}
+	}
+	a.certs = t
+	return nil
+}
+
+func (a *agent) useCertificates(t config.TLS) error {
+	a.certMu.Lock()
+	defer a.certMu.Unlock()
+	return a.loadCertificates(t)
+}
+
+func (a *agent) reloadRenewed() error {
+	a.certMu.Lock()
+	defer a.certMu.Unlock()
+	return a.loadCertificates(a.certs)
+}
+
+// bootstrapSecret returns the secret that creates the first administrator through this server.
+func (a *agent) bootstrapSecret() (string, error) {
+	address := filepath.Join(a.config.DataDir, AddressFile)
+	lines := a.httpURL() + "\n"
+	if a.config.TLS.HTTP && a.config.TLS.CertFile == "" {
+		lines += a.files().CA() + "\n"
+	}
+	if old, _ := os.ReadFile(address); string(old) != lines {
+		if err := secretfile.Install(address, []byte(lines)); err != nil {
+			return "", err
+		}
+	}
+	path := filepath.Join(a.config.DataDir, BootstrapSecretFile)
+	text, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		text = []byte(rand.Text() + "\n")
+		err = secretfile.Install(path, text)
+	}
+	return strings.TrimSpace(string(text)), err
+}
+
+// withMetricsToken serves the metrics to requests with the bearer token, without the Identity
+// service, which needs a leader. All other requests go to next.
+func withMetricsToken(token string, metrics, next http.Handler) http.Handler {
+	if token == "" || metrics == nil {
+		return next
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodGet && r.URL.Path == "/v1/metrics" &&
+			subtle.ConstantTimeCompare([]byte(r.Header.Get("Authorization")), []byte("Bearer "+token)) == 1 {
+			metrics.ServeHTTP(w, r)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}

@@ -1,0 +1,122 @@
+package native
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"net/http"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/admission"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
+)
+
+// Membership has the cluster's CA and gossip keys, which are not in the replicated state.
+type Membership interface {
+	// CreateToken returns the record and the text of a new join token.
+	CreateToken(ctx context.Context, server bool, host structs.HostID,
+		ttl time.Duration) (*admission.Token, string, error)
+	// GossipKeyIDs returns the fingerprints of this server's keys, first of the one that encrypts.
+	GossipKeyIDs() []string
+	// RotateGossipKey replaces the key and returns the agents that it did not reach.
+	RotateGossipKey(ctx context.Context) (missed []string, err error)
+}
+
+// MembershipService serves join tokens and the gossip keyring at /v1/membership.
+func MembershipService(m Membership) *httpapi.Service {
+	h, admin := membership{m}, httpapi.Admin
+	s := newService("/v1/membership", []httpapi.Route{
+		{Method: http.MethodGet, Path: "/tokens", Rule: admin("kilonova:join_tokens:list"), Handler: listJoinTokens},
+		{Method: http.MethodPut, Path: "/tokens", Rule: admin("kilonova:join_tokens:create"), Body: joinTokenSchema,
+			Handler: h.createToken},
+		{Method: http.MethodDelete, Path: "/tokens/{id}", Rule: admin("kilonova:join_tokens:revoke"),
+			Status: http.StatusNoContent, Handler: revokeJoinToken},
+		{Method: http.MethodGet, Path: "/keyring", Rule: admin("kilonova:keyring:list"), Handler: h.listKeys},
+		{Method: http.MethodPut, Path: "/keyring/rotate", Rule: admin("kilonova:keyring:rotate"),
+			Body: schema.Must(`{"type": "object", "additionalProperties": false}`), Handler: h.rotate},
+	})
+	s.Scopes = httpapi.SystemScope
+	return s
+}
+
+type membership struct{ Membership }
+
+var joinTokenSchema = schema.Must(`{"type": "object", "additionalProperties": false, "properties": {
+	"role": {"type": "string", "enum": ["client", "server"]},
+	"host_id": {"type": "string", "minLength": 1, "maxLength": 64},
+	"ttl_seconds": {"type": "integer", "minimum": 1, "maximum": 31536000}}}`)
+
+type joinTokenView struct {
+	ID        string `json:"id"`
+	Role      string `json:"role"`
+	HostID    string `json:"host_id"`
+	CreatedAt string `json:"created_at"`
+	ExpiresAt string `json:"expires_at"`
+	Token     string `json:"token,omitempty"` // only when it is created
+}
+
+func viewJoinToken(t *admission.Token, text string) joinTokenView {
+	v := joinTokenView{t.ID, "client", string(t.HostID), stamp(t.CreatedAt), stamp(t.ExpiresAt), text}
+	if t.Server {
+		v.Role = "server"
+	}
+	return v
+}
+
+func (m membership) createToken(r *httpapi.Request) (any, error) {
+	var in struct {
+		Role   string         `json:"role"`
+		HostID structs.HostID `json:"host_id"`
+		TTL    int64          `json:"ttl_seconds"`
+	}
+	if err := json.Unmarshal(r.Body, &in); err != nil {
+		return nil, structs.Errorf(structs.KindInvalid, "Malformed request body")
+	}
+	st, err := r.Core.Read(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	if in.HostID != "" && instances.GetHost(st, in.HostID) == nil {
+		return nil, structs.Errorf(structs.KindNotFound, "no host has the id %q", in.HostID)
+	}
+	ttl := cmp.Or(time.Duration(in.TTL)*time.Second, time.Hour)
+	t, text, err := m.CreateToken(r.Context(), in.Role == "server", in.HostID, ttl)
+	if err != nil {
+		return nil, err
+	}
+	return viewJoinToken(t, text), nil
+}
+
+func listJoinTokens(r *httpapi.Request) (any, error) {
+	st, err := r.Core.Read(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	out := []joinTokenView{}
+	for t := range admission.Tokens(st) {
+		if t.ExpiresAt > structs.TimeOf(time.Now()) && t.UsedBy == "" {
+			out = append(out, viewJoinToken(t, ""))
+		}
+	}
+	return map[string]any{"tokens": out}, nil
+}
+
+func revokeJoinToken(r *httpapi.Request) (any, error) {
+	_, err := admission.TokenRevoke.Propose(r.Context(), r.Core, &admission.TokenRevokeRequest{ID: r.Vars["id"]})
+	return nil, err
+}
+
+func (m membership) listKeys(*httpapi.Request) (any, error) {
+	return map[string]any{"keys": m.GossipKeyIDs()}, nil
+}
+
+func (m membership) rotate(r *httpapi.Request) (any, error) {
+	missed, err := m.RotateGossipKey(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	return map[string]any{"missed": append([]string{}, missed...)}, nil
+}

@@ -216,7 +216,8 @@ type HostControl interface {
 	// SetLease tells the driver how long the host's lease lasts, and which guests it has to stop
 	// when the lease ends without a newer call, also when the agent is dead by then. It returns at
 	// once; a call replaces the one before. The agent repeats it while it holds the lease, after
-	// Configure, and before it starts a guest that has to be stopped. LeaseTimer does all of it.
+	// Configure, and before it starts a guest that has to be stopped. Serve does all of it for
+	// a driver that lacks the method.
 	SetLease(ctx context.Context, req *LeaseRequest) error
 }
 

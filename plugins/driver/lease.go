@@ -13,7 +13,8 @@ type LeaseRequest struct {
 	// Remaining is how long the lease lasts from now on; 0 or less: it has ended. It is a duration
 	// because the clocks of the agent and the servers may differ.
 	Remaining time.Duration
-	// StopInstances are the ids of all guests whose on_partition policy is stop. The others run on.
+	// StopInstances are the ids of the guests whose on_partition policy is stop, and of unfinished
+	// builds. The others run on.
 	StopInstances []string
 }
 
@@ -23,7 +24,8 @@ const (
 	leaseRetry       = time.Second
 )
 
-// LeaseTimer implements Driver.SetLease for a driver that keeps one:
+// LeaseTimer implements Driver.SetLease for a driver that keeps one. Serve does the same for a
+// driver without the method.
 //
 //	func (d *Driver) SetLease(_ context.Context, req *driver.LeaseRequest) error {
 //		return d.lease.Set(req, d)
@@ -46,7 +48,8 @@ type Stopper interface {
 }
 
 // Set replaces the lease. When it ends, on the monotonic clock, the power of its guests is cut by
-// d.Stop, which is repeated until it succeeds or a newer lease comes.
+// d.Stop. They are checked again until a newer lease comes, because a start or a migration that was
+// under way may still complete.
 func (t *LeaseTimer) Set(req *LeaseRequest, d Stopper) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -96,11 +99,10 @@ func (t *LeaseTimer) end(ctx context.Context, instances []string, d Stopper) {
 		all.Go(func() {
 			for {
 				err := stopGuest(ctx, id, d)
-				if err == nil || ctx.Err() != nil {
-					return
+				if err != nil && ctx.Err() == nil {
+					logger.Error("cannot stop a guest whose host has no lease", "instance_id", id,
+						"retry_in", leaseRetry, "error", err)
 				}
-				logger.Error("cannot stop a guest whose host has no lease", "instance_id", id, "retry_in", leaseRetry,
-					"error", err)
 				select {
 				case <-time.After(leaseRetry):
 				case <-ctx.Done():
@@ -120,7 +122,7 @@ func stopGuest(ctx context.Context, id string, d Stopper) error {
 	if KindOf(err) == KindNotFound {
 		return nil
 	}
-	if err != nil {
+	if err != nil || st.Power == PowerShutdown || st.Power == PowerSuspended {
 		return err
 	}
 	// Without an operation: this is no repetition of any call.

@@ -83,6 +83,7 @@ func Serve(config ServeConfig) error {
 		Logger:           logger.Named("plugin"),
 		GRPCServer: func(options []grpc.ServerOption) *grpc.Server {
 			options = append(options, serverOptions(os.Getenv(EnvToken))...)
+			options = append(options, grpc.ChainUnaryInterceptor(service.hosts.guardLease))
 			server := grpc.NewServer(append(options, grpc.Creds(connections))...)
 			stopOnTerm(server, logger)
 			connections.onOrphan(func(idle time.Duration) {

@@ -55,6 +55,7 @@ func (s *Service) Register(to grpc.ServiceRegistrar) {
 func (s *Service) Close() error {
 	var errs []error
 	s.hosts.drivers.Range(func(_, v any) bool {
+		v.(*hostDriver).timer.Close()
 		if c, ok := v.(*hostDriver).Driver.(io.Closer); ok {
 			errs = append(errs, c.Close())
 		}
@@ -82,6 +83,8 @@ type hosts struct {
 type hostDriver struct {
 	Driver
 	configured atomic.Bool
+	guard      leaseGuard
+	timer      LeaseTimer // for a Driver without SetLease
 }
 
 func (s *hosts) driver(ctx context.Context) *hostDriver {
@@ -101,7 +104,7 @@ func (s *hosts) driver(ctx context.Context) *hostDriver {
 	if host != "" {
 		logger = logger.With("host", host)
 	}
-	d := &hostDriver{Driver: s.new(logger)}
+	d := &hostDriver{Driver: s.new(logger), timer: LeaseTimer{Logger: logger}}
 	s.drivers.Store(host, d)
 	return d
 }
@@ -216,7 +219,7 @@ func (s *hosts) Capabilities(ctx context.Context, _ *driverpb.Empty) (_ *driverp
 	if err != nil {
 		return nil, toWire(ctx, err)
 	}
-	return capabilitiesToProto(out), nil
+	return capabilitiesToProto(withSetLease(*out)), nil
 }
 
 func (s *hosts) ConsoleOutput(ctx context.Context,
@@ -273,9 +276,9 @@ func (s *hosts) HostMaintenance(ctx context.Context, in *driverpb.HostMaintenanc
 }
 
 func (s *hosts) SetLease(ctx context.Context, in *driverpb.LeaseRequest) (*driverpb.Empty, error) {
-	return act(ctx, s, noGuest, func(d Driver) error {
+	return act(ctx, s, noGuest, func(Driver) error {
 		req := leaseFromProto(in)
-		err := d.SetLease(ctx, req)
+		err := s.driver(ctx).setLease(ctx, req)
 		if err == nil && len(req.StopInstances) > 0 {
 			s.needed(req.Remaining + leaseGrace)
 		}

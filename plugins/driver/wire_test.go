@@ -82,7 +82,7 @@ func makeValid(v reflect.Value, n int) {
 		device.File, device.Block, device.NBD, device.RBD, device.ISCSI = nil, nil, nil, nil, nil
 		kinds[n%len(kinds)](device)
 	case *Capabilities:
-		device.Methods = []string{"Pause", "Resume"}
+		device.Methods = []string{"Pause", "Resume", "SetLease"}
 		for _, set := range interfaceKinds() {
 			var i Interface
 			set(&i)

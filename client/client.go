@@ -66,6 +66,7 @@ type Config struct {
 type HostConfig struct {
 	ID         structs.HostID
 	IDFile     string // file that ID was read from; named in errors
+	LeaseFile  string // hands the lease to the next agent; "" for none
 	Name       string
 	Zone       string
 	DriverName string
@@ -140,6 +141,7 @@ func (c *Client) Start() {
 		c.goRun(h.ctx, h.run)
 		c.goRun(h.ctx, h.reconcileLoop)
 		c.goRun(h.ctx, h.reportLoop)
+		c.goRun(c.ctx, h.leaseLoop)
 	}
 	c.goRun(c.ctx, c.heartbeats)
 	c.goRun(c.ctx, c.announceFetched)
@@ -284,6 +286,7 @@ func (c *Client) heartbeats(ctx context.Context) {
 		if len(req.Beats) == 0 {
 			continue
 		}
+		sent := time.Now()
 		bctx, cancel := context.WithTimeout(ctx, max(beat, time.Second))
 		resp, err := call[instances.HostHeartbeatResponse](bctx, c, "Host.Heartbeat", req)
 		cancel()
@@ -298,9 +301,11 @@ func (c *Client) heartbeats(ctx context.Context) {
 		}
 		c.setBeat(resp.BeatMS)
 		c.mu.Lock()
-		for _, id := range resp.Register {
-			if h := c.hosts[id]; h != nil {
+		for _, b := range req.Beats {
+			if h := c.hosts[b.HostID]; slices.Contains(resp.Register, b.HostID) {
 				h.reregister()
+			} else {
+				h.renewLease(sent, resp.LeaseTTLMS, nil)
 			}
 		}
 		c.mu.Unlock()

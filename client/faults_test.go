@@ -168,7 +168,7 @@ func TestNewerGuestsAreKept(t *testing.T) {
 		require.EqualValues(t, 7, n.guest(id).Generation)
 	}
 	a.close(false)
-	w.untilHost(n, instances.HostDown)
+	w.confirmOff(n)
 	w.agentOver(anotherWire(t, w), other)
 	w.untilHost(other, instances.HostUp)
 	w.operate(deleted, instances.OpDelete)
@@ -318,7 +318,7 @@ func TestCutOff(t *testing.T) {
 	w.untilVM(deleted, instances.VMDeleted)
 	require.NotNil(t, first.guest(deleted))
 	select {
-	case <-create.cancelled:
+	case <-stop.cancelled:
 		t.Fatal("the client cannot have received the end of the operation yet")
 	default:
 	}

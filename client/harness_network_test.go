@@ -35,7 +35,7 @@ func newFront(t testing.TB, w *world) *front {
 	require.NoError(t, err)
 	forward[instances.HostRegisterRequest, instances.HostRegisterResponse](f, "Host.Register")
 	forward[instances.HostHeartbeatRequest, instances.HostHeartbeatResponse](f, "Host.Heartbeat")
-	forward[instances.HostLeaveRequest, structs.Ack](f, "Host.Leave")
+	forward[instances.HostLeaveRequest, instances.HostLeaveResponse](f, "Host.Leave")
 	forward[instances.OperationReportRequest, structs.Ack](f, "Host.Report")
 	forward[instances.InstanceSyncRequest, structs.Ack](f, "Host.Sync")
 	forward[instances.GuestRequest, guestdata.Guest](f, "Guest.Get")

@@ -51,6 +51,9 @@ type world struct {
 
 	password string // if set, instances have a config drive with it
 
+	stops   bool // new instances have the partition policy stop
+	clients []*agent
+
 	srv    *cluster.Server // nil while stopped
 	rpc    *rpc.Server
 	pool   *rpc.Pool
@@ -185,6 +188,7 @@ func (w *world) create(n int) []structs.InstanceID {
 			Kind: instances.OpBuild})
 		req.Evaluations = append(req.Evaluations, instances.Evaluation{ID: structs.EvaluationID(nomadlike.NewUUID()),
 			InstanceID: id, OperationID: op, Status: instances.EvalPending})
+		req.Instances[i].StopOnPartition = w.stops
 		req.Instances[i].ConfigDrive = w.password != ""
 		req.Operations[i].Args.SealedSecret = secretKey.Seal(op, w.password)
 	}
@@ -202,9 +206,22 @@ func (w *world) active(n int) []structs.InstanceID {
 	w.t.Helper()
 	ids := w.create(n)
 	for _, id := range ids {
-		w.untilVM(id, instances.VMActive)
+		w.untilKept(w.untilVM(id, instances.VMActive))
 	}
 	return ids
+}
+
+// untilKept waits until the driver no longer counts a guest as an unreported build.
+func (w *world) untilKept(ins *instances.Instance) {
+	for _, a := range w.clients {
+		if h := a.hosts[ins.HostID]; h != nil && !ins.StopOnPartition {
+			eventually(w.t, "the build leaves the stop list", func() bool {
+				h.lease.mu.Lock()
+				defer h.lease.mu.Unlock()
+				return !listed(h.lease.armed, ins.ID)
+			})
+		}
+	}
 }
 
 func (w *world) instance(id structs.InstanceID) *instances.Instance {
@@ -322,7 +339,8 @@ func (w *world) newAgent(over *wire, nodes ...*node) *agent {
 	a.cancel = cancel
 	for _, n := range nodes {
 		a.hosts[n.id] = a.c.AddHost(HostConfig{ID: n.id, IDFile: "/data/of/" + n.name + "/host-id", Name: n.name,
-			Zone: "nova", DriverName: "fake", MaxBuilds: 50}, func(h *Host) driver.Driver {
+			Zone: "nova", DriverName: "fake", MaxBuilds: 50,
+			LeaseFile: n.dir + "/lease"}, func(h *Host) driver.Driver {
 			fps, err := n.drv.Fingerprint(ctx)
 			require.NoError(t, err)
 			events, err := n.drv.Events(ctx)
@@ -340,6 +358,7 @@ func (w *world) newAgent(over *wire, nodes ...*node) *agent {
 			return n.drv
 		})
 	}
+	w.clients = append(w.clients, a)
 	t.Cleanup(func() { a.close(false) })
 	return a
 }

@@ -28,6 +28,7 @@ type Host struct {
 	stop   context.CancelFunc
 	driver driver.Driver
 	runner *runner.Runner
+	lease  *hostLease
 
 	restoring atomic.Bool // missing base images are being fetched
 
@@ -59,14 +60,15 @@ type Host struct {
 
 func newHost(c *Client, cfg HostConfig) *Host {
 	h := &Host{c: c, cfg: cfg, reserved: cfg.Reserved, kick: make(chan struct{}, 1), compare: make(chan struct{}, 1),
-		out: outbox{wake: make(chan struct{}, 1)}, askCaps: true}
+		out: outbox{wake: make(chan struct{}, 1)}, askCaps: true, lease: newHostLease()}
+	h.loadLease()
 	h.ctx, h.stop = context.WithCancel(c.ctx)
 	return h
 }
 
 // setDriver sets the driver. It must be called once, before Start.
 func (h *Host) setDriver(d driver.Driver) {
-	cfg := runner.Config{Driver: d, Images: h.c.cfg.Images, MaxBuilds: h.cfg.MaxBuilds,
+	cfg := runner.Config{Driver: d, Images: h.c.cfg.Images, MaxBuilds: h.cfg.MaxBuilds, Admit: h.admit,
 		Logger: h.c.logger.With("host", h.cfg.Name),
 		Report: h.report, Sync: h.observe, Missing: h.wantReconcile, Upload: h.upload, Scratch: h.c.cfg.Scratch,
 		Fetch: h.c.fetchDisks, Connect: h.connect, Disconnect: h.disconnect, SecretKey: h.c.cfg.SecretKey}
@@ -112,6 +114,7 @@ func (h *Host) Event(e *driver.Event) {
 // Restarted must be called when the driver's process was restarted. The client then reconciles the
 // guests and asks for the capabilities again, which another version of the driver may have changed.
 func (h *Host) Restarted() {
+	h.lease.driverRestarted()
 	h.mu.Lock()
 	h.askCaps, h.register = true, true
 	h.mu.Unlock()
@@ -214,7 +217,7 @@ func transient(err error) bool {
 // run registers the host when necessary, and keeps its stream of work open.
 func (h *Host) run(ctx context.Context) {
 	var stopWatch func()
-	watched := uint64(0)
+	var watched, watchedTerm uint64
 	defer func() {
 		if stopWatch != nil {
 			stopWatch()
@@ -224,11 +227,11 @@ func (h *Host) run(ctx context.Context) {
 		if err := h.catchUp(ctx); err != nil {
 			return err
 		}
-		if epoch := h.currentEpoch(); epoch != watched {
+		if epoch, term := h.currentEpoch(), h.lease.currentTerm(); epoch != watched || term != watchedTerm {
 			if stopWatch != nil {
 				stopWatch()
 			}
-			watched, stopWatch = epoch, h.startWatch(ctx, epoch)
+			watched, watchedTerm, stopWatch = epoch, term, h.startWatch(ctx, epoch)
 		}
 		return nil
 	})
@@ -299,12 +302,20 @@ func (h *Host) giveUp() {
 func (h *Host) close(ctx context.Context, leave bool) {
 	h.runner.Close()
 	epoch := h.currentEpoch()
-	if !leave || epoch == 0 {
+	if !leave {
 		return
 	}
-	if _, err := call[structs.Ack](ctx, h.c, "Host.Leave", &instances.HostLeaveRequest{
-		HostID: h.cfg.ID, Epoch: epoch}); err != nil {
-		h.c.logger.Warn("cannot deregister the host, its lease will expire", "host", h.cfg.Name, "error", err)
+	if epoch != 0 {
+		resp, err := call[instances.HostLeaveResponse](ctx, h.c, "Host.Leave", &instances.HostLeaveRequest{
+			HostID: h.cfg.ID, Epoch: epoch})
+		if err != nil {
+			h.c.logger.Warn("cannot deregister the host, its lease will expire", "host", h.cfg.Name, "error", err)
+		} else {
+			h.lease.setList(resp.Stop)
+		}
+	}
+	if err := h.handOverLease(); err != nil {
+		h.c.logger.Warn("cannot hand over the lease", "host", h.cfg.Name, "error", err)
 	}
 }
 
@@ -364,7 +375,7 @@ func (h *Host) doRegister(ctx context.Context, fp *driver.Fingerprint, epoch uin
 	h.mu.Unlock()
 	host := h.describe(fp, caps, reserved)
 	host.Epoch = epoch
-	facts := h.networkFacts()
+	facts, sent := h.networkFacts(), time.Now()
 	resp, err := call[instances.HostRegisterResponse](ctx, h.c, "Host.Register", &instances.HostRegisterRequest{
 		Host: host, Network: &facts})
 	if err != nil {
@@ -374,6 +385,7 @@ func (h *Host) doRegister(ctx context.Context, fp *driver.Fingerprint, epoch uin
 		return err
 	}
 	h.c.setBeat(resp.BeatMS)
+	h.renewLease(sent, resp.LeaseTTLMS, resp.Stop)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.epoch != resp.Host.Epoch {
@@ -415,6 +427,7 @@ func (h *Host) describe(fp *driver.Fingerprint, caps *driver.Capabilities,
 			Threads: fp.CPU.Threads, Features: fp.CPU.Features},
 		Total: total, Reserved: reserved, Traits: slices.Compact(traits), Attributes: fp.Attributes,
 		ImageFormats: caps.ImageFormats,
+		SelfFences:   slices.Contains(caps.Methods, "SetLease"),
 		Methods:      caps.Methods}
 }
 
@@ -454,6 +467,7 @@ func (h *Host) follow(ctx context.Context, what string, stream func(addr string)
 
 // watch receives work from the server at addr until the stream ends.
 func (h *Host) watch(ctx context.Context, addr string, epoch uint64) error {
+	term := h.lease.currentTerm() // before the server reads its state
 	st, err := h.c.cfg.Pool.OpenStream(ctx, addr, "Host.Watch")
 	if err != nil {
 		return err
@@ -467,8 +481,9 @@ func (h *Host) watch(ctx context.Context, addr string, epoch uint64) error {
 		if err := st.Recv(&b); err != nil {
 			return err
 		}
+		h.lease.setList(b.Stop)
 		for _, w := range b.Work {
-			h.runner.Do(w)
+			h.runner.DoInTerm(w, term)
 		}
 		if b.Reconcile {
 			h.wantReconcile()
@@ -561,6 +576,7 @@ func (h *Host) doReconcile(ctx context.Context) error {
 	for _, w := range resp.Instances {
 		errs = append(errs, h.reconcileOne(ctx, w, byID[w.Instance.ID], tasks[w.Instance.ID]))
 	}
+	errs = append(errs, h.reportStopped(ctx, resp.Instances))
 	return errors.Join(errs...)
 }
 
@@ -654,7 +670,7 @@ func (h *Host) destroyLeftover(ctx context.Context, g instances.Guest, task *run
 			return err
 		}
 	}
-	if err := (configDrives{h}).Remove(g.InstanceID); err != nil {
+	if err := errors.Join((configDrives{h}).Remove(g.InstanceID), h.runner.RemoveMoves(g.InstanceID)); err != nil {
 		return err
 	}
 	h.runner.Forget(g.InstanceID)

@@ -369,7 +369,7 @@ func TestEvacuate(t *testing.T) {
 		Operation: instances.Operation{ID: "e", InstanceID: p.id, Kind: instances.OpEvacuate}})
 	require.ErrorContains(t, err, "is still in use")
 	p.agents[p.source].close(false)
-	p.untilHost(p.source, instances.HostDown)
+	p.confirmOff(p.source)
 	require.Equal(t, instances.OpSucceeded, p.finish(p.operate(p.id, instances.OpEvacuate)).Status)
 	ins := p.untilVM(p.id, instances.VMActive)
 	require.Equal(t, p.dest.id, ins.HostID)

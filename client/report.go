@@ -72,7 +72,10 @@ func (b *outbox) oldest() (outcomes []instances.Outcome, syncs []instances.Insta
 
 func (h *Host) report(o instances.Outcome) { h.out.put(o) }
 
-func (h *Host) observe(s instances.InstanceSync) { h.out.put(s) }
+func (h *Host) observe(s instances.InstanceSync) {
+	s.LeaseEnded = s.Power == instances.PowerShutdown && h.lease.mayHaveStopped(s.InstanceID)
+	h.out.put(s)
+}
 
 // reportLoop sends the reports, one message at a time. Reports that arrive in the meantime are
 // collected for the next message. Messages are repeated until the cluster accepts or refuses them.

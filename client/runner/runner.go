@@ -44,6 +44,10 @@ type Config struct {
 	ConfigDrives ConfigDrives
 	// SecretKey decrypts the passwords in operations.
 	SecretKey nomadlike.SecretKey
+	// Admit is called before a step, with the term that DoInTerm received. The step is cancelled when
+	// the returned context ends. nil admits every step.
+	Admit func(ctx context.Context, id structs.InstanceID, step instances.StepName,
+		term uint64) (context.Context, error)
 	// Report receives the outcome of each step. It must not block.
 	Report func(instances.Outcome)
 	// Sync receives the present state of a guest that changed without an operation. It must not
@@ -93,6 +97,7 @@ type instance struct {
 	current *task           // nil if no task is running
 	last    *task           // ended last; see Runner.instances
 	inspect bool            // inspect the guest after current has ended, because it may have changed
+	term    uint64          // of the lease in which the newest work was received
 }
 
 // task is one run of consecutive host steps.
@@ -101,6 +106,7 @@ type task struct {
 	work     instances.Work
 	cancel   context.CancelFunc
 	done     chan struct{} // closed when the task has ended
+	resent   chan struct{} // capacity 1; the cluster has sent the work again
 	outcomes []instances.Outcome
 	replaced bool // cancelled by a newer operation or by Abandon: its outcomes are discarded
 	removes  bool // the task removes the guest from this host
@@ -153,7 +159,10 @@ func (r *Runner) Close() {
 // Do begins an operation at its present step, which is this host's, and returns at once. It ignores
 // work that is already running and reports again the outcomes of work that is done. A newer
 // operation on the instance cancels the running one.
-func (r *Runner) Do(w instances.Work) {
+func (r *Runner) Do(w instances.Work) { r.DoInTerm(w, 0) }
+
+// DoInTerm is Do for work that was received in a term of the host's lease; see Config.Admit.
+func (r *Runner) DoInTerm(w instances.Work, term uint64) {
 	k := keyOf(w.Operation)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -167,12 +176,17 @@ func (r *Runner) Do(w instances.Work) {
 	}
 	if in.current != nil && in.current.covers(k) {
 		in.current.signal(w.Operation.Signal)
+		in.term = term
+		select {
+		case in.current.resent <- struct{}{}:
+		default:
+		}
 		return
 	}
 	if in.last != nil && in.last.reportAgain(k, r.cfg.Report) {
 		return
 	}
-	in.next = &w
+	in.next, in.term = &w, term
 	if in.current != nil {
 		in.current.replaced = true
 		in.current.cancel()
@@ -234,6 +248,7 @@ func (r *Runner) startNext(id structs.InstanceID, in *instance) {
 	ctx, cancel := context.WithCancel(r.ctx)
 	t := &task{key: keyOf(w.Operation), work: w, cancel: cancel, done: make(chan struct{}),
 		signals:  make(chan instances.MigrationSignal, 4),
+		resent:   make(chan struct{}, 1),
 		signaled: w.Operation.Signal}
 	t.removes = operation.Removes(w.Operation)
 	in.current = t
@@ -459,7 +474,7 @@ func (r *Runner) run(ctx context.Context, t *task) {
 		if i == 0 {
 			attempt = op.Attempt
 		}
-		o := r.attempt(ctx, job, s, attempt)
+		o := r.attemptWithLease(ctx, t, job, s, attempt)
 		r.mu.Lock()
 		discard := t.replaced || ctx.Err() != nil
 		if !discard {
@@ -486,12 +501,12 @@ func (r *Runner) attempt(ctx context.Context, j *job, s operation.Step, attempt 
 	sctx, cancel := context.WithTimeout(ctx, operation.Limit(op, s))
 	defer cancel()
 	j.data, j.completed, j.ports, j.events = nil, false, nil, nil
-	power, err := j.do(sctx, s.Name)
+	power, err := j.doAdmitted(sctx, s.Name)
 	o.FinishedAt, o.Power, o.Data, o.Done = structs.TimeOf(time.Now()), power, j.data, j.completed
 	o.Ports, o.VIFEvents = j.ports, j.events
 	if err != nil {
 		o.Error, o.ErrorKind, o.Retryable = classify(err)
-		if ctx.Err() != nil { // the runner closes or a newer operation came: run discards the outcome
+		if ctx.Err() != nil || j.interrupted { // the outcome is discarded
 			return o
 		}
 		r.cfg.Logger.Warn("step failed", "operation_id", op.ID, "instance_id", op.InstanceID, "step", s.Name,

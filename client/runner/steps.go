@@ -32,6 +32,9 @@ type job struct {
 	// completed is set by an undoing step that found that the step to be undone had succeeded, and
 	// left its result in place.
 	completed bool
+
+	term        uint64 // of the lease, for Config.Admit
+	interrupted bool   // the step did not begin or was cancelled because the lease has ended
 }
 
 // stepFunc executes a step. It returns the guest's power state, or PowerNoState if unknown.
@@ -77,6 +80,7 @@ var stepFuncs = map[instances.StepName]stepFunc{
 	instances.StepDiscard:          stepDiscard,
 	instances.StepReturn:           stepReturn,
 	instances.StepForget:           stepForget,
+	instances.StepFence:            stepFence,
 	instances.StepCheckDestination: checkStep(driver.Driver.CheckMigrateDestination),
 	instances.StepCheckSource:      checkStep(driver.Driver.CheckMigrateSource),
 	instances.StepPrepare:          stepPrepare,
@@ -119,6 +123,9 @@ func (j *job) do(ctx context.Context, step instances.StepName) (instances.PowerS
 		if err := j.restoreImages(ctx); err != nil {
 			return j.power(ctx), err
 		}
+	}
+	if _, err := j.admit(ctx, step); err != nil { // the preparations may have outlasted the lease
+		return instances.PowerNoState, err
 	}
 	power, err := stepFuncs[step](ctx, j)
 	if err == nil && external && j.r.cfg.Disconnect != nil {
@@ -341,7 +348,12 @@ func stepDestroy(ctx context.Context, j *job) (instances.PowerState, error) {
 	if err := j.dropDrive(); err != nil {
 		return instances.PowerNoState, err
 	}
-	return instances.PowerNoState, os.RemoveAll(moveDir(j.r.cfg.Scratch, j.work.Instance.ID))
+	return instances.PowerNoState, j.r.RemoveMoves(j.work.Instance.ID)
+}
+
+// RemoveMoves removes the disks in transit of an instance that is no longer on this host.
+func (r *Runner) RemoveMoves(id structs.InstanceID) error {
+	return os.RemoveAll(moveDir(r.cfg.Scratch, id))
 }
 
 func (j *job) ref() *driver.InstanceRef {

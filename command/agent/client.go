@@ -122,8 +122,8 @@ func (a *agent) addHost(driverName, name, simulated, idFile string) error {
 		return err
 	}
 	h := a.client.AddHost(client.HostConfig{ID: structs.HostID(id), IDFile: idFile, Name: name, Zone: a.config.Zone,
-		DriverName: driverName,
-		Reserved:   a.config.Client.Reserved.Resources(), Network: a.network, Physical: a.physicalNetworks()},
+		DriverName: driverName, LeaseFile: idFile + ".lease",
+		Reserved: a.config.Client.Reserved.Resources(), Network: a.network, Physical: a.physicalNetworks()},
 		func(h *client.Host) driver.Driver { return a.drivers.open(simulated, h) })
 	if simulated == "" {
 		a.host = h
@@ -212,9 +212,10 @@ func (s *driverSet) configure(ctx context.Context, p config.Plugin) error {
 }
 
 // close stops the plugin's process. Guests do not need it, and the next agent starts another one.
-// The process of a killed agent keeps running, and the next agent re-attaches to it.
+// The process of a killed agent keeps running, and the next agent re-attaches to it. So does a
+// process that must stop guests if the agent is not back before the lease ends.
 func (s *driverSet) close() {
-	if err := s.plugin.Shutdown(true); err != nil {
+	if err := s.plugin.Shutdown(!s.a.client.NeedsDriver()); err != nil {
 		s.a.logger.Warn("cannot stop the driver's process cleanly", "error", err)
 	}
 }

@@ -21,14 +21,16 @@ import (
 // leases guards the leader's lease table.
 type leases struct {
 	mu    sync.Mutex
-	ttl   time.Duration
-	table *lease.Table // nil while this server does not lead
+	ttl   time.Duration // with the margin
+	table *lease.Table  // nil while this server does not lead
 	wake  chan struct{}
 	// clock goes evenly whatever is done to the computer's: setting that must end no lease. It is
 	// of use in this process only.
 	clock func() structs.Time
 	// checked is when ended ran last. No lease ends before graceEnd.
 	checked, graceEnd structs.Time
+	// ending has the hosts that are being proposed as down.
+	ending map[structs.HostID]bool
 }
 
 // shortestPause is the time between two checks of the leases from which the server counts as paused.
@@ -70,7 +72,9 @@ func (s *Server) startLeases(parent context.Context) (func(), error) {
 // when it is committed.
 func (s *Server) leaseCommitted(_ uint64, changes []state.Change) {
 	for _, c := range changes {
-		if h, ok := c.After.(*instances.Host); ok {
+		if h, ok := c.After.(*instances.Host); ok && h.Status == instances.HostDown {
+			s.leases.drop(h.ID)
+		} else if ok {
 			s.leases.cover(h)
 		}
 	}
@@ -86,6 +90,7 @@ func (l *leases) cover(h *instances.Host) {
 	}
 	if epoch, ok := l.table.Epoch(h.ID); !ok || epoch < h.Epoch {
 		l.table.Grant(h.ID, h.Epoch, l.clock())
+		l.table.Extend(h.ID, l.clock().Add(withMargin(h.LongestLease))) // of a leader with other settings
 		l.changed()
 	}
 }
@@ -109,7 +114,7 @@ func (l *leases) ended(pending []instances.HostStatusChange,
 	for _, e := range l.table.Expire(at) {
 		pending = append(pending, instances.HostStatusChange{
 			HostID: e.HostID, Epoch: e.Epoch, Status: instances.HostDown,
-			Reason: "its client did not renew its lease for " + l.ttl.String()})
+			Reason: "its client did not renew its lease for " + l.ttl.Round(time.Second).String()})
 	}
 	pending = l.withoutLease(pending)
 	if next := l.table.Next(); next != 0 {
@@ -118,10 +123,13 @@ func (l *leases) ended(pending []instances.HostStatusChange,
 	return pending, time.Minute
 }
 
-// withoutLease removes the hosts that have a lease again. The caller holds mu.
+// withoutLease removes the hosts that have a lease again, and marks the others as ending. The
+// caller holds mu.
 func (l *leases) withoutLease(pending []instances.HostStatusChange) []instances.HostStatusChange {
+	l.ending = map[structs.HostID]bool{}
 	return slices.DeleteFunc(pending, func(c instances.HostStatusChange) bool {
 		_, again := l.table.Epoch(c.HostID)
+		l.ending[c.HostID] = !again
 		return again
 	})
 }
@@ -181,14 +189,24 @@ func (s *Server) suspectFailed(ctx context.Context) (func(), error) {
 	return nil, nil
 }
 
-func (s *Server) grantLease(id structs.HostID, epoch uint64) {
-	s.leases.mu.Lock()
-	defer s.leases.mu.Unlock()
-	if s.leases.table == nil {
-		return
+// renew renews a running lease. It refuses while the end of the previous one is being proposed,
+// because that entry would make a host down that counts on its lease. The caller holds mu.
+func (l *leases) renew(id structs.HostID, epoch uint64) bool {
+	if l.table == nil || l.ending[id] {
+		return false
 	}
-	s.leases.table.Grant(id, epoch, s.leases.clock())
-	s.leases.changed()
+	_, ok := l.table.Renew(id, epoch, l.clock())
+	return ok
+}
+
+// drop removes the lease of a host that is down.
+func (l *leases) drop(id structs.HostID) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.table != nil {
+		l.table.Drop(id)
+	}
+	delete(l.ending, id)
 }
 
 // hostRegister is Host.Register: a client's first word, and whenever what it says of its host
@@ -212,17 +230,24 @@ func (s *Server) hostRegister(ctx context.Context,
 		r.Network = nil
 	}
 	r.Now, r.Host.Class = now(), scheduler.ClassOf(&req.Host)
-	h, err := commands.HostRegister.Propose(ctx, s, &r)
+	r.Host.LongestLease = s.cfg.LeaseTTL
+	h, err := commands.HostRegister.Propose(ctx, asLeader{s}, &r) // the commit proves the leadership
 	if err != nil {
-		return nil, err
+		return nil, s.noLeader(err)
 	}
-	s.grantLease(h.ID, h.Epoch)
-	return &instances.HostRegisterResponse{Host: h, LeaseTTLMS: s.leases.ttl.Milliseconds(), BeatMS: s.beatMS()}, nil
+	s.leases.mu.Lock()
+	ok := s.leases.renew(h.ID, h.Epoch)
+	s.leases.mu.Unlock()
+	if !ok {
+		return nil, structs.Errorf(structs.KindUnavailable, "the lease ended during the registration: try again")
+	}
+	return &instances.HostRegisterResponse{Host: h, LeaseTTLMS: s.cfg.LeaseTTL.Milliseconds(), BeatMS: s.beatMS(),
+		Stop: stopList(s.store.Snapshot(), h.ID, h.Epoch)}, nil
 }
 
 // beatMS is how often clients are to renew their leases.
 func (s *Server) beatMS() int64 {
-	return cmp.Or(s.cfg.HeartbeatInterval, s.leases.ttl/3).Milliseconds()
+	return cmp.Or(s.cfg.HeartbeatInterval, s.cfg.LeaseTTL/3).Milliseconds()
 }
 
 func (s *Server) otherLeader() (string, bool) {
@@ -244,18 +269,14 @@ func (s *Server) hostHeartbeat(ctx context.Context,
 	if _, err := s.readIndex(ctx); err != nil {
 		return nil, s.noLeader(err)
 	}
-	resp := &instances.HostHeartbeatResponse{LeaseTTLMS: s.leases.ttl.Milliseconds(), BeatMS: s.beatMS()}
+	resp := &instances.HostHeartbeatResponse{LeaseTTLMS: s.cfg.LeaseTTL.Milliseconds(), BeatMS: s.beatMS()}
 	r := s.store.Snapshot()
 	var up []instances.HostStatusChange
 	var measured instances.HostMetricsRequest
 	s.leases.mu.Lock()
 	for _, b := range req.Beats {
 		h := instances.GetHost(r, b.HostID)
-		ok := h != nil && h.Status != instances.HostDown && s.leases.table != nil
-		if ok {
-			_, ok = s.leases.table.Renew(b.HostID, b.Epoch, s.leases.clock())
-		}
-		if !ok {
+		if h == nil || h.Status == instances.HostDown || !s.leases.renew(b.HostID, b.Epoch) || !s.leaseRecorded(r, h) {
 			resp.Register = append(resp.Register, b.HostID)
 			continue
 		}
@@ -286,11 +307,16 @@ func (s *Server) hostHeartbeat(ctx context.Context,
 // hostLeave is Host.Leave: the client goes in good order, perhaps to be back in a moment with a
 // newer program. Its host takes no more instances from now on, but keeps its lease: a build that
 // was under way goes on when the client is back in time, and moves elsewhere when the lease ends.
-func (s *Server) hostLeave(ctx context.Context, req *instances.HostLeaveRequest) (*structs.Ack, error) {
-	_, err := commands.HostStatus.Propose(ctx, s, &instances.HostStatusRequest{
+func (s *Server) hostLeave(ctx context.Context,
+	req *instances.HostLeaveRequest) (*instances.HostLeaveResponse, error) {
+	_, index, err := commands.HostStatus.ProposeIndex(ctx, s, &instances.HostStatusRequest{
 		Now: now(), Changes: []instances.HostStatusChange{
-			{HostID: req.HostID, Epoch: req.Epoch, Status: instances.HostSuspect, Reason: "its client was stopped"}}})
-	return &structs.Ack{}, err
+			{HostID: req.HostID, Epoch: req.Epoch, Status: instances.HostSuspect, Reason: "its client was stopped",
+				Left: true}}})
+	if err == nil {
+		err = s.store.Wait(ctx, index)
+	}
+	return &instances.HostLeaveResponse{Stop: stopList(s.store.Snapshot(), req.HostID, req.Epoch)}, err
 }
 
 // requireHost refuses a caller that names no host. In the log, an OperationReportRequest without a
@@ -335,6 +361,7 @@ func (s *Server) hostWatch(ctx context.Context, stream rpc.Stream) error {
 		return err
 	}
 	sent, leftovers, first := uint64(0), uint64(0), true
+	var stop *instances.StopList
 	for r := range s.work.states(ctx, req.HostID) {
 		h := instances.GetHost(r, req.HostID)
 		if h == nil || h.Epoch != req.Epoch {
@@ -343,7 +370,10 @@ func (s *Server) hostWatch(ctx context.Context, stream rpc.Stream) error {
 		batch := &instances.WorkBatch{Index: r.Index(), Work: openWork(r, req.HostID, sent),
 			Reconcile: !first && h.Leftovers != leftovers}
 		sent, leftovers = r.Index(), h.Leftovers
-		if first || len(batch.Work) > 0 || batch.Reconcile {
+		if l := stopList(r, h.ID, h.Epoch); supersedes(l, stop, h) {
+			stop, batch.Stop = l, l
+		}
+		if first || len(batch.Work) > 0 || batch.Reconcile || batch.Stop != nil {
 			if err := stream.Send(batch); err != nil {
 				return nil // the client went away
 			}

@@ -33,6 +33,7 @@ func (s *Server) leaderDuties() []duty {
 		{"evaluation-reviver", s.periodic("evaluation-reviver", 10*time.Second, nil, s.reviveEvaluations)},
 		{"host-leases", s.startLeases},
 		{"host-suspects", s.suspectFailed},
+		{"lost-hosts", s.periodic("lost-hosts", time.Second, nil, (&lostHosts{s: s}).run)},
 		{"operation-deadlines", s.periodic("operation-deadlines", time.Second, nil, s.expireOperations)},
 		{"raft-members", s.periodic("raft-members", 10*time.Second, s.duties.signal("raft-members"),
 			s.reconcileMembers)},

@@ -210,7 +210,8 @@ func TestSuspect(t *testing.T) {
 	require.True(t, x.beat(), "the lease runs")
 	require.Equal(t, instances.HostUp, x.status(l))
 	last := time.Now()
-	_, err = callAny[structs.Ack](x, "Host.Leave", &instances.HostLeaveRequest{HostID: x.id, Epoch: x.epoch})
+	_, err = callAny[instances.HostLeaveResponse](x, "Host.Leave",
+		&instances.HostLeaveRequest{HostID: x.id, Epoch: x.epoch})
 	require.NoError(t, err)
 	require.Equal(t, instances.HostSuspect, x.status(l))
 	require.GreaterOrEqual(t, x.goesDown(l).Sub(last)+50*time.Millisecond, l.leases.ttl,
@@ -294,7 +295,8 @@ func TestOldSessionIsFenced(t *testing.T) {
 	require.True(t, structs.IsKind(err, structs.KindConflict), "%v", err)
 	_, err = watch(a)
 	require.True(t, structs.IsKind(err, structs.KindConflict), "%v", err)
-	_, err = callAny[structs.Ack](a, "Host.Leave", &instances.HostLeaveRequest{HostID: a.id, Epoch: a.epoch})
+	_, err = callAny[instances.HostLeaveResponse](a, "Host.Leave",
+		&instances.HostLeaveRequest{HostID: a.id, Epoch: a.epoch})
 	require.NoError(t, err)
 	require.Equal(t, instances.HostUp, b.status(c.leader()), "a leave of the old session must not affect the host")
 	require.True(t, b.beat())

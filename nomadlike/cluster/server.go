@@ -48,7 +48,7 @@ type Config struct {
 	DeadServerAfter time.Duration
 	// Advertise is the address at which other agents reach this server's RPC listener.
 	Advertise string
-	// LeaseTTL is the time after the last heartbeat at which a host counts as down.
+	// LeaseTTL is the length of a host's lease. The host is down a third of it later.
 	LeaseTTL time.Duration
 	// TokenTTL is the lifetime of a token. A token key is kept for at least this time after it was
 	// last used to sign.
@@ -86,6 +86,8 @@ type Config struct {
 	// returns the interfaces. It is nil if this cluster has the networks.
 	BindPorts func(ctx context.Context, core nomadlike.Core, ins *instances.Instance, host *instances.Host,
 		req *instances.BindPortsRequest) ([]instances.Interface, error)
+	// ManualEvacuation keeps the leader from evacuating instances whose partition policy is stop.
+	ManualEvacuation bool
 	// Duties are additional jobs of the leader. They start after its own.
 	Duties []Duty
 	Raft   consensus.Tuning
@@ -146,7 +148,7 @@ func NewServer(cfg Config, r *rpc.Server, pool *rpc.Pool) (*Server, error) {
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.checks.pending = make(chan state.Reader, 1)
 	s.identities.granted = map[string]time.Time{}
-	s.leases.init(cfg.LeaseTTL)
+	s.leases.init(withMargin(cfg.LeaseTTL))
 	s.broker = broker.New(broker.Config{Fail: s.evaluationFailed})
 	s.store.OnCommit(s.formatCommitted)
 	s.store.OnCommit(s.events.Publish)

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -61,20 +62,27 @@ func (f *workFeed) unsubscribe(host structs.HostID, wake chan struct{}) {
 	}
 }
 
-// committed ignores operations that end or leave a host, because streams send only open work.
+// committed ignores operations that end or leave a host, because streams send only open work,
+// unless that changes the host's stop list.
 func (f *workFeed) committed(_ uint64, changes []state.Change) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, c := range changes {
-		op, ok := c.After.(*instances.Operation)
-		if !ok || op.Status.Final() {
-			continue
+		if op, ok := c.After.(*instances.Operation); ok && !op.Status.Final() {
+			f.wake(op.HostID)
 		}
-		for _, wake := range f.streams[op.HostID] {
-			select {
-			case wake <- struct{}{}:
-			default:
-			}
+		if op, ok := c.Before.(*instances.Operation); ok && operation.Tentative(op) {
+			f.wake(op.HostID)
+		}
+	}
+}
+
+// wake wakes the streams of a host. The caller holds mu.
+func (f *workFeed) wake(host structs.HostID) {
+	for _, wake := range f.streams[host] {
+		select {
+		case wake <- struct{}{}:
+		default:
 		}
 	}
 }

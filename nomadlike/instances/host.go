@@ -3,6 +3,7 @@ package instances
 import (
 	"iter"
 	"maps"
+	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
@@ -92,6 +93,15 @@ type Host struct {
 	Leftovers uint64 `codec:"left,omitempty"`
 	// Metrics are constant; nil when the client measures none.
 	Metrics *HostMetrics `codec:"met,omitempty"`
+
+	// SelfFences is set if the client and its driver follow a StopList.
+	SelfFences bool `codec:"selff,omitempty" since:"2,drop"`
+	// LongestLease is the longest lease that any leader has granted since the host was last down.
+	LongestLease time.Duration `codec:"lease,omitempty" since:"2,drop"`
+	// Left is set after the client has announced its shutdown.
+	Left bool `codec:"gone,omitempty" since:"2,drop"`
+	// Fence is nil without proof that the host is off.
+	Fence *Fence `codec:"fence,omitempty" since:"2,drop"`
 }
 
 // CPUInfo describes a host's processor.
@@ -158,6 +168,7 @@ type Claim struct {
 	Resources   Resources           `codec:"r"`
 	Generation  uint64              `codec:"g"`
 	OperationID structs.OperationID `codec:"o"`
+	Stop        bool                `codec:"stop,omitempty"` // the instance's StopOnPartition
 }
 
 // HostRegisterRequest registers a host or refreshes what it says of itself. A Session other than
@@ -184,6 +195,7 @@ type HostStatusChange struct {
 	Epoch  uint64         `codec:"e"`
 	Status HostStatus     `codec:"s"`
 	Reason string         `codec:"r"`
+	Left   bool           `codec:"l,omitempty" since:"2,drop"` // see Host.Left
 }
 
 var (
@@ -193,6 +205,12 @@ var (
 	claimTable     = state.NewTable("claims", func(v *Claim) []string {
 		return []string{string(v.InstanceID), string(v.HostID)}
 	},
+		state.NewIndex("stop", func(v *Claim) []string {
+			if !v.Stop {
+				return nil
+			}
+			return []string{string(v.HostID)}
+		}),
 		state.NewIndex("host", func(v *Claim) []string { return []string{string(v.HostID)} }))
 )
 

@@ -11,6 +11,7 @@ type HostAdminRequest struct {
 	DisabledReason string         `codec:"r"`
 	ForcedDown     *bool          `codec:"f"`
 	Now            structs.Time   `codec:"now"`
+	UserID         structs.UserID `codec:"u,omitempty" since:"2,drop"` // recorded with ForcedDown
 }
 
 // HostDeleteRequest removes the record of a host that is gone. An unknown host is KindNotFound.

@@ -9,9 +9,10 @@ import (
 
 // HostRegisterResponse answers a registration that a client sent through Host.Register.
 type HostRegisterResponse struct {
-	Host       *Host `codec:"h"`
-	LeaseTTLMS int64 `codec:"ttl"`
-	BeatMS     int64 `codec:"beat"` // how often to renew the lease
+	Host       *Host     `codec:"h"`
+	LeaseTTLMS int64     `codec:"ttl"`
+	BeatMS     int64     `codec:"beat"`           // how often to renew the lease
+	Stop       *StopList `codec:"stop,omitempty"` // nil before fsm.FormatTrust
 }
 
 // HostHeartbeatRequest renews leases. One agent may speak for many simulated hosts.
@@ -27,8 +28,8 @@ type HostBeat struct {
 	Metrics *HostMetrics `codec:"m,omitempty"`
 }
 
-// HostHeartbeatResponse says how long the leases last from now, and which hosts must register
-// again.
+// HostHeartbeatResponse says how long the leases last from the sending of the request, and which
+// hosts got none and must register again.
 type HostHeartbeatResponse struct {
 	LeaseTTLMS int64            `codec:"ttl"`
 	BeatMS     int64            `codec:"beat"`
@@ -48,6 +49,8 @@ type WorkBatch struct {
 	Work  []Work `codec:"w"`
 	// Reconcile: something may be left on the host that does not belong there.
 	Reconcile bool `codec:"r,omitempty"`
+	// Stop is nil if the list has not changed since the previous batch.
+	Stop *StopList `codec:"stop,omitempty"`
 }
 
 // Work is an operation whose present step the host is to do, with what it needs to know.
@@ -162,6 +165,11 @@ type NewerGuest struct {
 type HostLeaveRequest struct {
 	HostID structs.HostID `codec:"h"`
 	Epoch  uint64         `codec:"e"`
+}
+
+// HostLeaveResponse has the guests that the driver must stop if the client is not back in time.
+type HostLeaveResponse struct {
+	Stop *StopList `codec:"stop,omitempty"`
 }
 
 // ConsoleOutputRequest asks a host's client for a guest's console.

@@ -177,6 +177,8 @@ type Instance struct {
 	Cleanup bool `codec:"clean"`
 	// AlsoOn is a second host of which Cleanup speaks.
 	AlsoOn structs.HostID `codec:"also,omitempty"`
+	// StopOnPartition selects PartitionStop. It never changes.
+	StopOnPartition bool `codec:"pstop,omitempty" since:"2"`
 }
 
 // InjectedFile is a file that its user wants in the guest: of Nova's personality, which is a
@@ -247,6 +249,8 @@ type InstanceSync struct {
 	Missing    bool               `codec:"m"` // the hypervisor does not have it any more
 	Reason     string             `codec:"r"`
 	CleanedUp  bool               `codec:"c"` // a deleted instance's leftover was destroyed
+	// LeaseEnded says that the guest is off because the host's lease had ended.
+	LeaseEnded bool `codec:"le,omitempty" since:"2,drop"`
 }
 
 // InstanceUpdateRequest changes what the user may change of an instance (PUT /servers/{id}).

@@ -112,6 +112,7 @@ const (
 	StepDiscard StepName = "discard" // destination: what arrived is gone; or the guest has its old flavor where it is
 	StepReturn  StepName = "return"  // source: the guest that stayed behind runs again, unless it was stopped
 	StepForget  StepName = "forget"  // source: the guest that stayed behind is gone
+	StepFence   StepName = "fence"   // source: the guest is off or missing
 
 	StepCheckDestination StepName = "check-destination" // destination: it can take the running guest
 	StepCheckSource      StepName = "check-source"      // source: it can give it there
@@ -187,6 +188,11 @@ type OperationArgs struct {
 	// OffloadAfter is for how long a shelved instance keeps its host; 0 offloads it at once, and
 	// below 0 is until somebody asks.
 	OffloadAfter time.Duration `codec:"ofa,omitempty"`
+
+	// FenceSource makes an evacuation stop the old guest first, because its host still has a lease.
+	FenceSource bool `codec:"fsrc,omitempty" since:"2"`
+	// Automatic marks an evacuation that the leader began.
+	Automatic bool `codec:"auto,omitempty" since:"2"`
 }
 
 // Pin says where an instance wants to be.

@@ -68,6 +68,14 @@ func (t *Table) Renew(id structs.HostID, epoch uint64, now structs.Time) (ends s
 	return t.Grant(id, epoch, now)
 }
 
+// Extend makes a host's lease, if it has one, last at least until ends.
+func (t *Table) Extend(id structs.HostID, ends structs.Time) {
+	if e, ok := t.byID[id]; ok && e.ends < ends {
+		e.ends = ends
+		heap.Fix(&t.heap, e.pos)
+	}
+}
+
 // Epoch returns the epoch of a host's lease, and false if it has none.
 func (t *Table) Epoch(id structs.HostID) (epoch uint64, ok bool) {
 	e, ok := t.byID[id]

@@ -155,8 +155,9 @@ var migrateTables = []Table{
 				ins.VM, ins.Power = instances.VMStopped, instances.PowerShutdown
 			}
 		},
-		// As in Nova: the instance's host is down, and no other host runs it.
-		Breaks: always,
+		// As in Nova: the instance's host is down, and no other host runs it. An automatic
+		// evacuation leaves the instance as it is, so that it starts again when its host returns.
+		Breaks: func(op *instances.Operation, _ instances.Outcome) bool { return !op.Args.Automatic },
 		Advice: "Evacuate it again once there is a host for it, or start its own host again; an administrator sees " +
 			"the cause.",
 	},

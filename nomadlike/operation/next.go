@@ -11,7 +11,7 @@ import (
 // workOf returns the operation as work for the engine. Work of an unknown kind has no steps.
 func workOf(op *instances.Operation) steps.Work {
 	w := steps.Work{Table: &steps.Table{}, Progress: &op.Progress, Grace: StopTimeout(op)}
-	if t := tables[op.Kind]; t != nil {
+	if t := tableOf(op); t != nil {
 		w.Table = &t.engine
 	}
 	return w
@@ -78,7 +78,7 @@ func Lookup(op *instances.Operation) (Step, bool) {
 // stepOf returns a step of the operation by its name, which must exist.
 func stepOf(op *instances.Operation, name instances.StepName) Step {
 	if op.Status != instances.OpUndoing {
-		for _, s := range tables[op.Kind].Steps {
+		for _, s := range tableOf(op).Steps {
 			if s.Name == name {
 				return s
 			}

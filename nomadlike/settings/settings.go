@@ -34,6 +34,9 @@ type ClusterSettings struct {
 	// MetricsOptional allows instances on hosts without a metric of MetricWeights.
 	MetricsOptional bool     `codec:"mo,omitempty"`
 	MetricMissing   *float64 `codec:"mm,omitempty"` // weight of such a host; nil selects the default
+
+	// StopOnPartition makes stop the default partition policy of new instances.
+	StopOnPartition bool `codec:"pstop,omitempty" since:"2"`
 }
 
 // ClusterSettingsKey is the id of the only record.

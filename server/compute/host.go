@@ -23,7 +23,7 @@ func (s *Service) UpdateHost(ctx context.Context, caller policy.Caller, rule *po
 		return nil, err
 	}
 	return commands.HostAdmin.Propose(ctx, s.core, &instances.HostAdminRequest{HostID: id, Disabled: change.Disabled,
-		DisabledReason: change.DisabledReason, ForcedDown: change.ForcedDown, Now: s.Time()})
+		DisabledReason: change.DisabledReason, ForcedDown: change.ForcedDown, Now: s.Time(), UserID: caller.UserID})
 }
 
 // DeleteHost removes a host without instances. Its client may register it again.

@@ -38,6 +38,7 @@ func applyHostRegister(tx *state.Txn, r *instances.HostRegisterRequest) (*instan
 			h.Epoch++
 		}
 	}
+	carryFencing(h, old)
 	h.Status, h.StatusReason, h.StatusAt, h.UpdatedAt = instances.HostUp, "", r.Now, r.Now
 	if old != nil && old.Status == instances.HostUp && old.Session == h.Session {
 		h.StatusAt = old.StatusAt
@@ -54,11 +55,13 @@ var HostStatus = fsm.RegisterOnce(12, "host-status",
 	func(tx *state.Txn, r *instances.HostStatusRequest) (fsm.None, error) {
 		for _, c := range r.Changes {
 			old := instances.GetHost(tx, c.HostID)
-			if old == nil || old.Epoch != c.Epoch || !leadsTo(old.Status, c.Status) {
+			if old == nil || old.Epoch != c.Epoch || !leadsTo(old.Status, c.Status) &&
+				!(c.Left && old.Status == instances.HostSuspect) {
 				continue
 			}
 			h := old.Copy()
 			h.Status, h.StatusReason, h.StatusAt, h.UpdatedAt = c.Status, c.Reason, r.Now, r.Now
+			h.Left = h.Left || c.Left
 			instances.PutHost(tx, h)
 			if c.Status == instances.HostDown {
 				loseHost(tx, h, r.Now)
@@ -110,7 +113,9 @@ func loseHost(tx *state.Txn, h *instances.Host, now structs.Time) {
 		all = append(all, lost(op, h))
 	}
 	for _, o := range all {
-		advance(tx, o, now)
+		if !abandonUnfenced(tx, h, o, now) {
+			advance(tx, o, now)
+		}
 	}
 }
 

@@ -27,6 +27,7 @@ var HostAdmin = fsm.RegisterOnce(21, "host-admin",
 		}
 		if r.ForcedDown != nil {
 			h.ForcedDown = *r.ForcedDown
+			recordForcedDown(tx, h, r)
 		}
 		h.UpdatedAt = r.Now
 		instances.PutHost(tx, h)

@@ -183,7 +183,8 @@ var InstanceSync = fsm.Register(19, "instance-sync",
 				cleanedUp(tx, old)
 				continue
 			}
-			if s.Generation > old.Generation || old.OperationID != "" || old.Deleted() {
+			if s.Generation > old.Generation || old.OperationID != "" || old.Deleted() ||
+				restartAfterLease(tx, old, s, r.Now) {
 				continue
 			}
 			if ins := observed(old, s, r.Now); ins != nil {

@@ -48,6 +48,11 @@ func applyOperationCreate(tx *state.Txn, r *instances.OperationCreateRequest) (s
 	if err := checkReady(tx, ins, t); err != nil {
 		return "", err
 	}
+	if t.FromDown {
+		if err := requireFenced(tx, ins, &r.Operation); err != nil {
+			return "", err
+		}
+	}
 	if t.TakesQuota {
 		limits, used := instances.QuotaRoom(tx, ins.ProjectID, ins.UserID)
 		if err := quotaError(limits, used, 1, int64(ins.Flavor.VCPUs), ins.Flavor.MemoryMiB); err != nil {
@@ -394,6 +399,9 @@ func ended(tx *state.Txn, op *instances.Operation) {
 	if ins := instances.GetInstance(tx, op.InstanceID); ins != nil && op.SourceID != "" && op.Status.Final() {
 		networks.BindDevice(tx, ins.ID, ins.HostID, op.FinishedAt) // ends the bindings to other hosts
 		tellLeftovers(tx, ins, op)
+		if op.Args.Automatic && op.Status == instances.OpFailed {
+			lookOver(tx, op.SourceID) // a source that has returned starts its guest again
+		}
 	}
 }
 

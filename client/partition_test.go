@@ -1,0 +1,170 @@
+package client
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/client/runner"
+	"github.com/kilonova-cloud/kilonova/internal/testwait"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+func (n *node) runs(id structs.InstanceID) bool {
+	g := n.guest(id)
+	return g != nil && g.Power == driver.PowerRunning
+}
+
+// confirmOff waits until a host is down, and records an operator's statement that it is off.
+func (w *world) confirmOff(n *node) {
+	_, err := commands.HostFence.Propose(callContext(w.t), w.srv, &instances.HostFenceRequest{HostID: n.id,
+		DownSince: w.untilHost(n, instances.HostDown).StatusAt,
+		Fence:     instances.Fence{Method: instances.FenceStatement}})
+	require.NoError(w.t, err)
+}
+
+// keepAndStop creates one active instance with each partition policy.
+func (w *world) keepAndStop() (keep, stop structs.InstanceID) {
+	keep = w.active(1)[0]
+	w.stops = true
+	return keep, w.active(1)[0]
+}
+
+// spare starts another host, whose driver holds each Create before it has an effect.
+func (w *world) spare() (*node, *gate) {
+	n := newNode(w.t, "spare")
+	create := n.drv.hold("create", false)
+	w.agentOver(anotherWire(w.t, w), n)
+	return n, create
+}
+
+// A disconnected host stops one guest, which then moves by itself. It keeps the other one, which
+// moves only with proof.
+func TestEvacuatedGuestNeverRunsTwice(t *testing.T) {
+	t.Parallel()
+	w, a := newWorld(t, shortLease), newNode(t, "a")
+	w.agent(a)
+	keep, stop := w.keepAndStop()
+	b, create := w.spare()
+	w.wire.cut()
+	require.EqualValues(t, stop, testwait.Receive(t, create.entered))
+	require.False(t, a.runs(stop))
+	b.drv.release("create")
+	require.Equal(t, b.id, w.untilVM(stop, instances.VMActive).HostID)
+
+	require.True(t, a.runs(keep))
+	_, err := commands.OperationCreate.Propose(callContext(t), w.srv, &instances.OperationCreateRequest{
+		Operation: instances.Operation{ID: "e", InstanceID: keep, Kind: instances.OpEvacuate}})
+	require.ErrorContains(t, err, "kilonova host fence a")
+	a.power(t, false)
+	w.confirmOff(a)
+	require.Equal(t, instances.OpSucceeded, w.finish(w.operate(keep, instances.OpEvacuate)).Status)
+	require.True(t, b.runs(keep))
+}
+
+// A host that is disconnected after it has created a guest stops it before the build moves.
+func TestUnreportedBuildNeverRunsTwice(t *testing.T) {
+	t.Parallel()
+	w, a := newWorld(t, shortLease), newNode(t, "a")
+	w.agent(a)
+	first := a.drv.hold("create", true)
+	id := w.create(1)[0]
+	testwait.Receive(t, first.entered)
+	require.True(t, a.runs(id))
+	b, second := w.spare()
+	w.wire.cut()
+	a.drv.release("create")
+	testwait.Receive(t, second.entered)
+	require.False(t, a.runs(id))
+	b.drv.release("create")
+	require.Equal(t, b.id, w.untilVM(id, instances.VMActive).HostID)
+}
+
+// A host that is forced down while its client runs stops the guest before the new one is created.
+func TestForcedDownHostStopsGuestFirst(t *testing.T) {
+	t.Parallel()
+	w, a := steadyWorld(t), newNode(t, "a")
+	w.agent(a)
+	id := w.active(1)[0]
+	b, create := w.spare()
+	_, err := commands.HostAdmin.Propose(callContext(t), w.srv, &instances.HostAdminRequest{
+		HostID: a.id, ForcedDown: new(true), Now: structs.TimeOf(time.Now())})
+	require.NoError(t, err)
+	op := w.operate(id, instances.OpEvacuate)
+	testwait.Receive(t, create.entered)
+	require.Equal(t, driver.PowerShutdown, a.guest(id).Power)
+	b.drv.release("create")
+	require.Equal(t, instances.OpSucceeded, w.finish(op).Status)
+	require.Nil(t, a.guest(id))
+}
+
+// An outage of all servers does not touch guests with the policy keep. The others, and a build that
+// was under way, run again afterwards.
+func TestOutageOfAllServers(t *testing.T) {
+	t.Parallel()
+	w, n := newWorld(t, shortLease), newNode(t, "a")
+	w.agent(n)
+	keep, stop := w.keepAndStop()
+	started := n.guest(keep).StartedAt
+	w.stops = false
+	create := n.drv.hold("create", true)
+	building := w.create(1)[0]
+	testwait.Receive(t, create.entered)
+	n.drv.renew("create")
+	w.stop()
+	testwait.Receive(t, create.cancelled)
+	eventually(t, "the guests stop", func() bool { return !n.runs(stop) && !n.runs(building) })
+	w.start()
+	for _, id := range []structs.InstanceID{keep, stop, building} {
+		eventually(t, "the guest runs", func() bool { return n.runs(id) })
+		w.untilVM(id, instances.VMActive)
+	}
+	require.Equal(t, started, n.guest(keep).StartedAt)
+}
+
+// After an upgrade, a new driver gets the deadline although no server answers. The stopped guest
+// starts again when the host is back.
+func TestLeaseSurvivesUpgradeOfAgent(t *testing.T) {
+	t.Parallel()
+	w, n := newWorld(t, shortLease), newNode(t, "a")
+	a := w.agent(n)
+	keep, stop := w.keepAndStop()
+	a.close(true)
+	require.True(t, a.c.NeedsDriver())
+	require.NoError(t, n.drv.SetLease(callContext(t), &driver.LeaseRequest{})) // as in a new process
+	w.wire.cut()
+	w.newAgent(w.wire, n).c.Start()
+	eventually(t, "the guest stops", func() bool { return !n.runs(stop) })
+	w.untilHost(n, instances.HostDown)
+	require.True(t, n.runs(keep))
+	w.wire.heal()
+	eventually(t, "the guest runs again", func() bool { return n.runs(stop) })
+	require.NoFileExists(t, n.dir+"/lease")
+}
+
+// The lease counts from the request, and work from before a gap needs to be sent again.
+func TestNothingStartsWithoutLease(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		h := &Host{lease: newHostLease()}
+		admit := func(term uint64) error {
+			_, err := h.admit(t.Context(), "i", instances.StepStart, term)
+			return err
+		}
+		require.ErrorIs(t, admit(0), runner.ErrNoLease)
+		h.renewLease(time.Now().Add(-20*time.Second), 30_000, nil)
+		require.NoError(t, admit(1))
+		<-time.After(10 * time.Second)
+		require.ErrorIs(t, admit(1), runner.ErrNoLease)
+		h.renewLease(time.Now().Add(-30*time.Second), 30_000, nil)
+		require.ErrorIs(t, admit(h.lease.currentTerm()), runner.ErrNoLease, "the answer came too late")
+		h.renewLease(time.Now(), 30_000, nil)
+		require.ErrorIs(t, admit(1), runner.ErrNoLease)
+		require.NoError(t, admit(2))
+	})
+}

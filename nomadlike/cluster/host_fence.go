@@ -1,0 +1,125 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
+	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// withMargin returns the time after a heartbeat at which a host is down. The margin is for the
+// driver to stop guests, and for clocks that run at different rates.
+func withMargin(lease time.Duration) time.Duration { return lease + lease/3 }
+
+// leaseRecorded reports whether the next leader would wait for a lease as long as this server's. If
+// not, the host must register to record it.
+func (s *Server) leaseRecorded(r state.Reader, h *instances.Host) bool {
+	return h.LongestLease >= s.cfg.LeaseTTL || !settings.Reached(r, fsm.FormatTrust)
+}
+
+// stopList returns the guests that a host must stop when its lease ends. It returns nil while the
+// cluster has older servers, which would never take a finished build off the list.
+func stopList(r state.Reader, host structs.HostID, epoch uint64) *instances.StopList {
+	if !settings.Reached(r, fsm.FormatTrust) {
+		return nil
+	}
+	var ids []structs.InstanceID
+	for c := range instances.StopClaims(r, host) {
+		ids = append(ids, c.InstanceID)
+	}
+	for op := range instances.OperationsOnHost(r, host) {
+		if operation.Tentative(op) {
+			ids = append(ids, op.InstanceID)
+		}
+	}
+	slices.Sort(ids)
+	return &instances.StopList{Epoch: epoch, Index: r.Index(), Instances: slices.Compact(ids)}
+}
+
+// supersedes reports whether a stream that last sent the list sent must send l. A host that has
+// registered in between has received another list, too.
+func supersedes(l, sent *instances.StopList, h *instances.Host) bool {
+	return l != nil && (sent == nil || h.ModifyIndex > sent.Index || !slices.Equal(l.Instances, sent.Instances))
+}
+
+// lostHostRetry is the pause between two attempts to recover the instances of a host.
+const lostHostRetry = time.Minute
+
+// lostHosts is the duty that evacuates the instances which hosts have stopped at the end of their
+// leases.
+type lostHosts struct {
+	s *Server
+	// next has the hosts that are down, with the earliest time of the next attempt.
+	next map[structs.HostID]time.Time
+}
+
+func (l *lostHosts) run(ctx context.Context) error {
+	r := l.s.store.Snapshot()
+	if !settings.Reached(r, fsm.FormatTrust) {
+		return nil
+	}
+	var errs []error
+	for _, h := range l.due(slices.Collect(instances.Hosts(r)), time.Now()) {
+		errs = append(errs, l.evacuate(ctx, h))
+	}
+	return errors.Join(errs...)
+}
+
+// due returns the hosts whose instances are to be recovered now. An evacuation loses local disks,
+// so it waits while the hosts are likely to return: after an orderly shutdown, while most hosts are
+// down, and for one lease after a host has returned or the leader has changed.
+func (l *lostHosts) due(hosts []*instances.Host, at time.Time) (due []*instances.Host) {
+	var lost []*instances.Host
+	up, unfenced, unsettled := 0, 0, l.next == nil
+	for _, h := range hosts {
+		if _, was := l.next[h.ID]; h.Status == instances.HostUp {
+			up, unsettled = up+1, unsettled || was
+		} else if h.Status == instances.HostDown && !h.Left {
+			lost = append(lost, h)
+			if h.Fence == nil {
+				unfenced++
+			}
+		}
+	}
+	next := map[structs.HostID]time.Time{}
+	for _, h := range lost {
+		next[h.ID] = l.next[h.ID]
+		if unsettled {
+			next[h.ID] = at.Add(l.s.cfg.LeaseTTL)
+		} else if up >= max(1, unfenced) && !at.Before(next[h.ID]) {
+			next[h.ID], due = at.Add(lostHostRetry), append(due, h)
+		}
+	}
+	l.next = next
+	return due
+}
+
+// evacuate begins to evacuate the active instances of a host whose partition policy is stop.
+func (l *lostHosts) evacuate(ctx context.Context, h *instances.Host) error {
+	if l.s.cfg.ManualEvacuation || !h.StopsGuests() && h.Fence == nil {
+		return nil
+	}
+	var errs []error
+	for ins := range instances.InstancesOnHost(l.s.store.Snapshot(), h.ID) {
+		if !ins.StopOnPartition || ins.VM != instances.VMActive || ins.OperationID != "" {
+			continue
+		}
+		l.s.logger.Warn("evacuating an instance of a lost host", "instance_id", ins.ID, "host", h.Name)
+		id := nomadlike.NewUUID()
+		_, err := commands.OperationCreate.Propose(ctx, asLeader{l.s}, &instances.OperationCreateRequest{
+			Admin: true, Now: now(), Operation: instances.Operation{ID: structs.OperationID(id), InstanceID: ins.ID,
+				ProjectID: ins.ProjectID, UserID: ins.UserID, RequestID: "req-" + id, Kind: instances.OpEvacuate,
+				Args: instances.OperationArgs{Automatic: true}}})
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,125 @@
+package commands
+
+import (
+	"fmt"
+
+	"github.com/google/uuid"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/steps"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// HostFence records the proof that a host is off. It counts until the host registers again.
+var HostFence = fsm.RegisterOnce(180, "host-fence",
+	func(tx *state.Txn, r *instances.HostFenceRequest) (*instances.Host, error) {
+		old := instances.GetHost(tx, r.HostID)
+		if old == nil {
+			return nil, structs.Errorf(structs.KindNotFound, "Host %s could not be found.", r.HostID)
+		}
+		if old.Status != instances.HostDown || old.StatusAt != r.DownSince {
+			return nil, structs.Errorf(structs.KindConflict,
+				"Host %s has registered in the meantime: fence it again when it is down.", old.Name)
+		}
+		h := old.Copy()
+		h.Fence, h.UpdatedAt = &r.Fence, r.Fence.At
+		instances.PutHost(tx, h)
+		return h, nil
+	}).Since(fsm.FormatTrust)
+
+// recordForcedDown keeps forced_down as the operator's statement that the host is off, which is its
+// meaning in Nova.
+func recordForcedDown(tx *state.Txn, h *instances.Host, r *instances.HostAdminRequest) {
+	switch {
+	case !settings.Reached(tx, fsm.FormatTrust):
+	case h.ForcedDown && h.Fence == nil:
+		h.Fence = &instances.Fence{Method: instances.FenceForcedDown, UserID: r.UserID, At: r.Now}
+	case !h.ForcedDown && h.Fence != nil &&
+		(h.Fence.Method == instances.FenceForcedDown || h.Status != instances.HostDown):
+		h.Fence = nil
+	}
+}
+
+// carryFencing sets the fields of a registering host that its client must not choose. old is nil
+// for a new host.
+func carryFencing(h, old *instances.Host) {
+	h.Fence, h.Left = nil, false
+	if old != nil && old.ForcedDown {
+		h.Fence = old.Fence
+	}
+	if old != nil && old.Status != instances.HostDown {
+		h.LongestLease = max(h.LongestLease, old.LongestLease)
+	}
+}
+
+// requireFenced refuses an evacuation while another guest of the instance may run, or makes op stop
+// that guest first. The instance's host is down or forced down.
+func requireFenced(tx *state.Txn, ins *instances.Instance, op *instances.Operation) error {
+	h := instances.GetHost(tx, ins.HostID)
+	if h == nil || !settings.Reached(tx, fsm.FormatTrust) {
+		return nil
+	}
+	running := instances.GetOperation(tx, ins.OperationID)
+	if running != nil && (op.Args.Automatic || running.DestID != "" && running.DestID != h.ID) {
+		return structs.Errorf(structs.KindConflict,
+			"Cannot 'evacuate' instance %s while its %s is being done: wait until it has ended.", ins.ID, running.Kind)
+	}
+	switch alive := h.Status != instances.HostDown; {
+	case alive && h.SelfFences:
+		op.Args.FenceSource = true
+	case alive && (ins.VM != instances.VMStopped || running != nil):
+		return structs.Errorf(structs.KindConflict, "Cannot 'evacuate' instance %s: host %s still has a lease, and "+
+			"its client or driver is too old to be fenced. Stop the instance, or wait until the lease has ended.",
+			ins.ID, h.Name)
+	case !h.ForcedDown && h.Fence == nil && !(ins.StopOnPartition && h.StopsGuests()):
+		return structs.Errorf(structs.KindConflict, "Cannot 'evacuate' instance %s: its guest may still run on host "+
+			"%[2]s. Power the host off with `kilonova host fence %[2]s`, or state that it is off with `kilonova host "+
+			"fence -confirm-off %[2]s` or `openstack compute service set --down %[2]s nova-compute`.", ins.ID, h.Name)
+	}
+	return nil
+}
+
+// abandonUnfenced ends an operation whose new guest may continue to run on the lost host h, and
+// puts the instance into the state error. It returns false if the operation can go on elsewhere.
+func abandonUnfenced(tx *state.Txn, h *instances.Host, o instances.Outcome, now structs.Time) bool {
+	prior := instances.GetOperation(tx, o.OperationID)
+	if h.StopsGuests() || h.ForcedDown || !operation.Tentative(prior) || !settings.Reached(tx, fsm.FormatTrust) {
+		return false
+	}
+	ins := instances.GetInstance(tx, prior.InstanceID)
+	if ins == nil || ins.OperationID != prior.ID {
+		return false
+	}
+	op := operation.Abandon(prior, o.Error+"; the guest may still run there, because the host's client or driver "+
+		"is too old or unhealthy to stop it", now)
+	instances.PutOperation(tx, op)
+	ins = ins.Copy()
+	ins.VM, ins.Fault = instances.VMError, fault(tx, prior, op, now)
+	settle(tx, ins, prior, op, steps.Abandons, o, now)
+	ended(tx, op)
+	return true
+}
+
+// restartAfterLease starts a guest again that its host stopped at the end of a lease. It returns
+// false if the report is to be handled like any other shutdown.
+func restartAfterLease(tx *state.Txn, old *instances.Instance, s instances.InstanceSync, now structs.Time) bool {
+	if !s.LeaseEnded || old.VM != instances.VMActive || s.Power != instances.PowerShutdown {
+		return false
+	}
+	switch h := instances.GetHost(tx, old.HostID); {
+	case h.Status == instances.HostDown:
+		return true // the host reports the guest again after it has registered
+	case h.ForcedDown:
+		return false
+	}
+	id := uuid.NewSHA1(uuid.NameSpaceOID, fmt.Appendf(nil, "%s/restart/%d", old.ID, tx.Index())).String()
+	op := instances.Operation{ID: structs.OperationID(id), InstanceID: old.ID, ProjectID: old.ProjectID,
+		UserID: old.UserID, RequestID: "req-" + id, Kind: instances.OpStart}
+	op.Args.PriorVM = instances.VMStopped
+	_, _ = begin(tx, observed(old, s, now), op, now) // the kind has a table
+	return true
+}

@@ -1,0 +1,73 @@
+package instances
+
+import (
+	"iter"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// PartitionPolicy says what happens to a guest when the lease of its host ends.
+type PartitionPolicy string
+
+// Partition policies.
+const (
+	PartitionKeep PartitionPolicy = "keep" // the guest continues to run
+	PartitionStop PartitionPolicy = "stop" // the host cuts the guest's power
+)
+
+// OnPartition returns the instance's partition policy.
+func (i *Instance) OnPartition() PartitionPolicy {
+	if i.StopOnPartition {
+		return PartitionStop
+	}
+	return PartitionKeep
+}
+
+// StopList names the guests that a host must stop when its lease ends. Of two lists of an epoch,
+// the one with the higher index counts.
+type StopList struct {
+	Epoch     uint64               `codec:"e"`
+	Index     uint64               `codec:"x"`
+	Instances []structs.InstanceID `codec:"i"` // sorted
+}
+
+// StopClaims iterates over a host's claims for instances with the policy PartitionStop.
+func StopClaims(r state.Reader, id structs.HostID) iter.Seq[*Claim] {
+	return claimTable.Scan(r, "stop", string(id))
+}
+
+// Fence is the proof that a host runs no guests. It is constant.
+type Fence struct {
+	// Method is FenceStatement, FenceForcedDown or the type of a fence agent.
+	Method string         `codec:"m"`
+	UserID structs.UserID `codec:"u"` // "" if the leader fenced the host by itself
+	Reason string         `codec:"r"`
+	At     structs.Time   `codec:"t"`
+}
+
+// Methods of a Fence that rests on an operator's word.
+const (
+	FenceStatement  = "statement"
+	FenceForcedDown = "forced_down"
+)
+
+// HostFenceRequest records a Fence. It is KindConflict unless the host has been down since
+// DownSince, its StatusAt: a host that registered in between may run guests again.
+type HostFenceRequest struct {
+	HostID    structs.HostID `codec:"h"`
+	DownSince structs.Time   `codec:"d"`
+	Fence     Fence          `codec:"f"`
+}
+
+// CheckFenceable returns KindConflict if the host still has a lease.
+func (h *Host) CheckFenceable() error {
+	if h.Status == HostDown {
+		return nil
+	}
+	return structs.Errorf(structs.KindConflict, "Host %s is %s: only a host that is down can be fenced. "+
+		"Wait until its lease has ended, or force it down.", h.Name, h.Status)
+}
+
+// StopsGuests reports whether the host can be relied on to stop the guests of its StopList.
+func (h *Host) StopsGuests() bool { return h.SelfFences && h.DriverHealthy }

@@ -450,7 +450,7 @@ func (r *Runner) newest(id structs.InstanceID) (last *task, busy bool) {
 // a free slot if the operation counts as a build.
 func (r *Runner) run(ctx context.Context, t *task) {
 	op := t.work.Operation
-	if wait := op.Pause(); wait > 0 {
+	if wait := operation.Pause(op); wait > 0 {
 		timer := time.NewTimer(wait)
 		defer timer.Stop()
 		select {

@@ -51,31 +51,6 @@ func (s *Server) rotateTokenKeys(ctx context.Context) error {
 	return err
 }
 
-// expireOperations reports a failure for each attempt whose deadline has passed. The host may still
-// be executing the step. Its later report is stale, because the next attempt has another number.
-func (s *Server) expireOperations(ctx context.Context) error {
-	at := now()
-	var late instances.OperationReportRequest
-	for op := range instances.ActiveOperations(s.store.Snapshot()) {
-		if op.Deadline > at {
-			continue
-		}
-		step, _ := operation.Lookup(op)
-		late.Outcomes = append(late.Outcomes, instances.Outcome{OperationID: op.ID, Step: op.Step, Attempt: op.Attempt,
-			Undo:       op.Status == instances.OpUndoing,
-			Generation: op.Generation, Error: "the step took longer than " + op.Deadline.Sub(op.StartedAt).Round(
-				time.Millisecond).String(),
-			ErrorKind: structs.KindTimeout, Retryable: true})
-		s.logger.Warn("step exceeded its deadline", "operation_id", op.ID, "step", step.Name, "host_id", op.HostID)
-	}
-	if len(late.Outcomes) == 0 {
-		return nil
-	}
-	late.Now = at
-	_, err := commands.OperationReport.Propose(ctx, asLeader{s}, &late)
-	return err
-}
-
 // reclaim deletes the instances that were soft-deleted more than ReclaimAfter ago. From then on
 // they cannot be restored.
 func (s *Server) reclaim(ctx context.Context) error {

@@ -34,7 +34,7 @@ func (s *Server) leaderDuties() []duty {
 		{"host-leases", s.startLeases},
 		{"host-suspects", s.suspectFailed},
 		{"lost-hosts", s.periodic("lost-hosts", time.Second, nil, (&lostHosts{s: s}).run)},
-		{"operation-deadlines", s.periodic("operation-deadlines", time.Second, nil, s.expireOperations)},
+		{"operation-deadlines", s.periodic("operation-deadlines", time.Second, nil, (&deadlines{s: s}).run)},
 		{"raft-members", s.periodic("raft-members", 10*time.Second, s.duties.signal("raft-members"),
 			s.reconcileMembers)},
 		{"raft-promotions", s.startPromotions},

@@ -99,3 +99,10 @@ func Run(op *instances.Operation) []Step {
 
 // Limit returns the time limit for one attempt at the step.
 func Limit(op *instances.Operation, s Step) time.Duration { return workOf(op).Limit(s.engine()) }
+
+// Pause returns the time to wait before the present attempt. The step's backoff limits it, because a
+// signal updates the operation with the clock of another server.
+func Pause(op *instances.Operation) time.Duration {
+	s, _ := Lookup(op)
+	return min(op.Pause(), s.Backoff*time.Duration(op.Attempt-1))
+}

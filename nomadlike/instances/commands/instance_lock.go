@@ -3,6 +3,7 @@ package commands
 import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -48,7 +49,12 @@ var InstanceReset = fsm.RegisterOnce(26, "instance-reset",
 		}
 		endMigration(tx, ins, r.Now)
 		balance(tx, ins, before)
+		before = holds(tx, ins)
 		ins.VM, ins.Task, ins.OperationID, ins.UpdatedAt = r.VM, instances.TaskNone, "", r.Now
+		if old.VM == instances.VMSoftDeleted && settings.Reached(tx, fsm.FormatTrust) {
+			ins.DeletedAt = 0
+			settleQuota(tx, ins, before) // it counts again
+		}
 		if r.VM == instances.VMError && ins.Fault == nil {
 			ins.Fault = &instances.Fault{Code: 500, Message: "An administrator set the instance to error.", At: r.Now}
 		}

@@ -10,11 +10,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
 	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -48,6 +50,12 @@ func newWorld(t require.TestingT, hosts int) *world {
 	for i := range hosts {
 		w.addHost(fmt.Sprintf("host-%d", i))
 	}
+	return w
+}
+
+func (w *world) atFormat(f fsm.Format) *world {
+	_, err := settings.FormatRaise.Propose(context.Background(), w, &settings.FormatRaiseRequest{Format: f})
+	require.NoError(w.t, err)
 	return w
 }
 

@@ -1,5 +1,3 @@
-//go:build proofs
-
 package commands_test
 
 import (
@@ -8,14 +6,15 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 )
 
-// A softly deleted instance whose state is reset counts again, but its project's usage does not
-// grow. When it is deleted the usage falls below what is there.
-func TestProofResetTakesNoQuota(t *testing.T) {
-	w := newWorld(t, 1)
+// A softly deleted instance whose state is reset counts again in its project's usage.
+func TestResetTakesQuota(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1).atFormat(fsm.FormatTrust)
 	ids, err := w.create(1)
 	require.NoError(t, err)
 	w.settle()

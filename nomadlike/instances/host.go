@@ -3,8 +3,10 @@ package instances
 import (
 	"iter"
 	"maps"
+	"math"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -129,8 +131,20 @@ func (h *Host) Copy() *Host {
 // Capacity returns what the scheduler may promise of the host under the cluster's ratios.
 func (h *Host) Capacity(s *settings.ClusterSettings) Resources {
 	free := h.Total.Sub(h.Reserved)
-	return Resources{int64(float64(free.VCPUs) * s.CPURatio), int64(float64(free.MemoryMiB) * s.MemoryRatio),
-		int64(float64(free.DiskGiB) * s.DiskRatio)}
+	return Resources{overcommit(free.VCPUs, s.CPURatio, s.Format), overcommit(free.MemoryMiB, s.MemoryRatio, s.Format),
+		overcommit(free.DiskGiB, s.DiskRatio, s.Format)}
+}
+
+// overcommit multiplies an amount by a ratio. The conversion of a float beyond the range of int64
+// differs between processors, so it is spelled out. The first format has the result of amd64.
+func overcommit(amount int64, ratio float64, f fsm.Format) int64 {
+	switch v := float64(amount) * ratio; {
+	case math.Abs(v) < 1<<63:
+		return int64(v)
+	case v > 0 && f >= fsm.FormatTrust:
+		return math.MaxInt64
+	}
+	return math.MinInt64
 }
 
 // Schedulable reports whether the host may take instances, and why not.

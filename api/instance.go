@@ -24,6 +24,7 @@ type Instance struct {
 	Tags        []string          `json:"tags"`
 	Zone        string            `json:"zone"`
 	Locked      bool              `json:"locked"`
+	OnPartition string            `json:"on_partition"`      // keep or stop
 	HostID      string            `json:"host_id,omitempty"` // this one and the next two only for administrators
 	Host        string            `json:"host,omitempty"`
 	HostStatus  string            `json:"host_status,omitempty"`

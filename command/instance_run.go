@@ -35,6 +35,7 @@ func init() {
 
 type instanceRun struct {
 	flavor, image, key, zone, userData string
+	onPartition                        string
 	networks, groups                   texts
 	metadata                           keyValues
 	configDrive, detach, dryRun        bool
@@ -51,6 +52,8 @@ func (c *instanceRun) flags(set *flag.FlagSet) {
 		"default")
 	set.StringVar(&c.userData, "user-data", "", "`FILE` with user data for the guest; - is stdin")
 	set.Var(c.metadata, "meta", "Metadata, `KEY=VALUE`. May be given several times")
+	set.StringVar(&c.onPartition, "on-partition", "", "`POLICY` when the host is cut off: keep the guest running, "+
+		"or stop it and rebuild it from its image on another host. Default: that of the flavor, image or cluster")
 	set.BoolVar(&c.configDrive, "config-drive", false, "Attach a config drive")
 	set.BoolVar(&c.detach, "detach", false, "Do not wait for the build")
 	set.BoolVar(&c.dryRun, "dry-run", false, "Create nothing: show whether a host would take the instance, and "+
@@ -81,8 +84,12 @@ func (c *instanceRun) run(ctx context.Context, s *session, args []string) error 
 	if c.dryRun {
 		return s.plan(ctx, connection.native, planRequest(options, c.key))
 	}
+	var hints servers.SchedulerHintOptsBuilder
+	if c.onPartition != "" {
+		hints = servers.SchedulerHintOpts{AdditionalProperties: map[string]any{"on_partition": c.onPartition}}
+	}
 	created, err := servers.Create(ctx, compute, keypairs.CreateOptsExt{CreateOptsBuilder: options, KeyName: c.key},
-		nil).Extract()
+		hints).Extract()
 	if gophercloud.ResponseCodeIs(err, http.StatusConflict) &&
 		strings.Contains(err.Error(), "Multiple possible networks") {
 		return errors.New("the project has several networks (want -network; `kilonova network list` lists them)")

@@ -267,6 +267,7 @@ func (a *agent) newServer() error {
 		Logger: a.logger}
 	cfg.ImageCopies, cfg.ImageVerify = s.Image.Copies, s.Image.VerifyInterval
 	cfg.DeadServerAfter, cfg.RootKeyFile = s.DeadServerAfter, a.config.RootKeyFile()
+	cfg.ManualEvacuation = !s.AutoEvacuate
 	a.addDuties(&cfg)
 	if err := a.useGlance(&cfg); err != nil {
 		return err

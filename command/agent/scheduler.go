@@ -56,6 +56,9 @@ func overlaySettings(c settings.ClusterSettings, s config.Scheduler) settings.Cl
 	if s.MetricsRequired != nil {
 		c.MetricsOptional = !*s.MetricsRequired
 	}
+	if s.OnPartition != "" {
+		c.StopOnPartition = s.OnPartition == "stop"
+	}
 	if s.MetricMissing != nil {
 		c.MetricMissing = s.MetricMissing
 	}
@@ -70,6 +73,6 @@ func overlaySettings(c settings.ClusterSettings, s config.Scheduler) settings.Cl
 
 func equalSettings(a, b settings.ClusterSettings) bool {
 	return slices.Equal(a.Filters, b.Filters) && maps.Equal(a.Weights, b.Weights) && a.CPURatio == b.CPURatio &&
-		a.MemoryRatio == b.MemoryRatio && a.DiskRatio == b.DiskRatio &&
+		a.MemoryRatio == b.MemoryRatio && a.DiskRatio == b.DiskRatio && a.StopOnPartition == b.StopOnPartition &&
 		scheduler.SameMetrics(&a, &b)
 }

@@ -159,6 +159,9 @@ func (s *Service) resolve(ctx context.Context, caller policy.Caller, rd state.Re
 	if err := checkFiles(limits, spec.Files); err != nil {
 		return nil, err
 	}
+	if ins.StopOnPartition, err = stopsOnPartition(rd, ins, spec.Hints); err != nil {
+		return nil, err
+	}
 	if ins.ServerGroupID, ins.SchedulerHints, err = resolveHints(caller, rd, spec.Hints); err != nil {
 		return nil, err
 	}

@@ -56,6 +56,7 @@ type instanceView struct {
 	Tags        []string          `json:"tags"`
 	Zone        string            `json:"zone"`
 	Locked      bool              `json:"locked"`
+	OnPartition string            `json:"on_partition"` // keep or stop
 	HostID      string            `json:"host_id,omitempty"`
 	Host        string            `json:"host,omitempty"`
 	HostStatus  string            `json:"host_status,omitempty"`
@@ -77,7 +78,7 @@ func viewInstance(i *instances.Instance, admin bool) *instanceView {
 	v := &instanceView{ID: string(i.ID), Name: i.Name, ProjectID: string(i.ProjectID), UserID: string(i.UserID),
 		VMState: string(i.VM), TaskState: string(i.Task),
 		PowerState: int(i.Power), Progress: i.Progress, ImageID: string(i.ImageID), KeyName: i.KeyName,
-		Metadata: i.Metadata, Tags: list(i.Tags), Zone: i.Zone,
+		Metadata: i.Metadata, Tags: list(i.Tags), Zone: i.Zone, OnPartition: string(i.OnPartition()),
 		Flavor: flavorView{string(i.Flavor.ID), i.Flavor.Name, i.Flavor.VCPUs, i.Flavor.MemoryMiB, i.Flavor.RootGiB},
 		Locked: i.Locked, Generation: i.Generation, OperationID: string(i.OperationID), CreatedAt: stamp(i.CreatedAt),
 		UpdatedAt:  stamp(i.UpdatedAt),

@@ -32,7 +32,8 @@ type Server struct {
 	ShelvedOffload string `hcl:"shelved_offload_after,optional" default:"0s" json:"-"`
 	// Lifetime of an identity token.
 	TokenTTL time.Duration `hcl:"token_ttl,optional" default:"1h" min:"1m"`
-	// How long a host counts as up after its last heartbeat. It is the same on every server.
+	// How long a host's lease lasts after a heartbeat. The host is down a third of this time later.
+	// It is the same on every server.
 	LeaseTTL time.Duration `hcl:"lease_ttl,optional" default:"30s" min:"1s"`
 	// How often a host renews its lease; at most half of `lease_ttl`.
 	HeartbeatInterval time.Duration `hcl:"heartbeat_interval,optional" unset:"a third of lease_ttl" min:"100ms"`
@@ -42,6 +43,9 @@ type Server struct {
 	// Absolute path of the [root key](secrets.md), which encrypts the log and the snapshots. The agent
 	// creates and replaces the file. On another device than `data_dir`, it protects a stolen disk.
 	RootKeyFile string `hcl:"root_key_file,optional" unset:"server/root-key in data_dir"`
+	// The leader evacuates instances with `on_partition = stop` from hosts that are down. They lose
+	// the data on their local disks. It is the same on every server.
+	AutoEvacuate bool `hcl:"auto_evacuate,optional" default:"true"`
 	// How often Raft checks whether a snapshot is due.
 	RaftSnapshotInterval time.Duration `hcl:"raft_snapshot_interval,optional" default:"2m" min:"5s"`
 	// Number of log entries after which a snapshot is taken.
@@ -105,6 +109,9 @@ type Scheduler struct {
 	MemoryRatio *float64 `hcl:"memory_ratio,optional" unset:"1" reload:"true"`
 	// The same for disk.
 	DiskRatio *float64 `hcl:"disk_ratio,optional" unset:"1" reload:"true"`
+	// Default for new instances: `keep` or `stop` the guest when its host's lease ends. See
+	// [Fencing](fencing.md).
+	OnPartition string `hcl:"on_partition,optional" unset:"keep" reload:"true"`
 }
 
 func (r *resolver) server() {
@@ -162,6 +169,9 @@ func (r *resolver) scheduler() {
 	s := &r.config.Server.Scheduler
 	if s.Workers == 0 {
 		s.Workers = max(2, runtime.NumCPU())
+	}
+	if !slices.Contains([]string{"", "keep", "stop"}, s.OnPartition) {
+		r.errorf("server.scheduler.on_partition", `invalid policy %q (want "keep" or "stop")`, s.OnPartition)
 	}
 	for i, name := range s.Filters {
 		if slices.Contains(s.Filters[:i], name) {

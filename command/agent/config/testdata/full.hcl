@@ -17,6 +17,7 @@ server {
   token_ttl               = "2h"
   reclaim_interval        = "24h"
   shelved_offload_after   = "48h"
+  auto_evacuate           = false
   lease_ttl               = "40s"
   heartbeat_interval      = "9s"
   dead_server_after = "1h"
@@ -28,6 +29,8 @@ server {
   policy_file             = "DIR/policy.yaml"
 
   scheduler {
+    on_partition = "stop"
+
     workers      = 3
     filters      = ["ComputeFilter", "ImagePropertiesFilter"]
     weights      = { ram = 1.5, cpu = -1 }

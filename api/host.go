@@ -37,6 +37,8 @@ type Host struct {
 	Disabled           bool              `json:"disabled"`
 	DisabledReason     string            `json:"disabled_reason"`
 	ForcedDown         bool              `json:"forced_down"`
+	SelfFences         bool              `json:"self_fences"` // it stops guests when its lease ends
+	Fence              *Fence            `json:"fence"`       // nil without proof that it is off
 	Schedulable        bool              `json:"schedulable"`
 	UnschedulableWhy   string            `json:"unschedulable_why"`
 	Driver             string            `json:"driver"`
@@ -85,4 +87,19 @@ func (c *Client) Host(ctx context.Context, id string) (host Host, err error) {
 // instances. For administrators.
 func (c *Client) DeleteHost(ctx context.Context, id string, force bool) error {
 	return c.remove(ctx, "/v1/hosts/"+url.PathEscape(id), force)
+}
+
+// Fence is the proof that a host is off.
+type Fence struct {
+	Method string `json:"method"`  // statement, forced_down, ipmi, redfish or command
+	UserID string `json:"user_id"` // "" if the leader fenced the host by itself
+	Reason string `json:"reason"`
+	At     Time   `json:"at"`
+}
+
+// FenceHost powers off a host that is down with its fence agent. With confirmOff it records the
+// caller's statement that the host is off instead. For administrators.
+func (c *Client) FenceHost(ctx context.Context, id string, confirmOff bool, reason string) (host Host, err error) {
+	body := map[string]any{"confirm_off": confirmOff, "reason": reason}
+	return host, c.put(ctx, "/v1/hosts/"+url.PathEscape(id)+"/fence", body, &host)
 }

@@ -13,8 +13,8 @@ import (
 )
 
 func init() {
-	registerParent("host", "Show, drain and remove compute hosts",
-		"Shows the compute hosts of the cluster, takes them out of service, and removes the records of lost ones.")
+	registerParent("host", "Show, drain, fence and remove compute hosts",
+		"Shows the compute hosts of the cluster, takes them out of service, and fences and removes lost ones.")
 	register(func() *definition {
 		order := hostOrders["name"]
 		return &definition{
@@ -142,7 +142,8 @@ func hostDetails(h *api.Host) [][2]string {
 		{"ID", h.ID}, {"Name", h.Name}, {"Zone", h.Zone}, {"Status", hostState(h)}, {"Status reason", h.StatusReason},
 		{"Status since", moment(h.StatusAt.Time)},
 		{"Disabled reason", h.DisabledReason}, {"RPC address", h.Addr}, {"Agent version", h.AgentVersion},
-		{"Lease epoch", fmt.Sprint(h.Epoch)},
+		{"Lease epoch", fmt.Sprint(h.Epoch)}, {"Fences itself", pick(h.SelfFences, "yes", "no")},
+		{"Fenced", fenceText(h.Fence)},
 		{"Takes instances", pick(h.Schedulable, "yes", "no: "+h.UnschedulableWhy)}, {"Driver", h.Driver},
 		{"Driver health", h.DriverHealth}, {"Hypervisor", h.HypervisorType},
 		{"CPU", strings.TrimSpace(h.CPU.Vendor + " " + h.CPU.Model)},

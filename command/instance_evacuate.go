@@ -16,9 +16,9 @@ func init() {
 			max:   1,
 			flags: c.flags, run: c.run,
 			prose: "Rebuilds an instance whose host is down on another host, with the same id and from its " +
-				"image. The data on its disk is lost. Force a host down first if it is only suspect, so that " +
-				"the guest cannot run twice. An interrupt ends only the waiting, not the evacuation. For " +
-				"administrators.",
+				"image. The data on its disk is lost. Unless the instance has the partition policy stop, run " +
+				"`kilonova host fence` first, so that the guest cannot run twice. An interrupt ends only the " +
+				"waiting, not the evacuation. For administrators.",
 		}
 	})
 }

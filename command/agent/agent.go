@@ -268,6 +268,9 @@ func (a *agent) newServer() error {
 	cfg.ImageCopies, cfg.ImageVerify = s.Image.Copies, s.Image.VerifyInterval
 	cfg.DeadServerAfter, cfg.RootKeyFile = s.DeadServerAfter, a.config.RootKeyFile()
 	cfg.ManualEvacuation = !s.AutoEvacuate
+	if cfg.Fences, err = fenceDevices(s.Fences); err != nil {
+		return err
+	}
 	a.addDuties(&cfg)
 	if err := a.useGlance(&cfg); err != nil {
 		return err

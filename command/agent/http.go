@@ -149,6 +149,7 @@ func (a *agent) handler() (http.Handler, error) {
 		Compute:       computing,
 		Metrics:       scrape,
 		Keys:          a.readKeys,
+		Fences:        a.server.Fences(),
 		Notifications: notificationSettings(a.config.Server.Notifications)})...)
 	services = append(services, native.MonitorService(a.logger), native.MembershipService(a.member))
 	options := httpapi.Options{Logger: a.logger.Named("http"), Auth: auth, Metrics: counts, Policy: a.policy.live}

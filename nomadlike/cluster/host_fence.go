@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fence"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
@@ -51,6 +53,9 @@ func supersedes(l, sent *instances.StopList, h *instances.Host) bool {
 	return l != nil && (sent == nil || h.ModifyIndex > sent.Index || !slices.Equal(l.Instances, sent.Instances))
 }
 
+// Fences returns the fence agents that this server has.
+func (s *Server) Fences() fence.Devices { return s.cfg.Fences }
+
 // lostHostRetry is the pause between two attempts to recover the instances of a host.
 const lostHostRetry = time.Minute
 
@@ -67,11 +72,29 @@ func (l *lostHosts) run(ctx context.Context) error {
 	if !settings.Reached(r, fsm.FormatTrust) {
 		return nil
 	}
-	var errs []error
-	for _, h := range l.due(slices.Collect(instances.Hosts(r)), time.Now()) {
-		errs = append(errs, l.evacuate(ctx, h))
+	due := l.due(slices.Collect(instances.Hosts(r)), time.Now())
+	errs := make([]error, len(due))
+	var wg sync.WaitGroup
+	for i, h := range due {
+		wg.Go(func() { errs[i] = l.recoverHost(ctx, h) })
 	}
+	wg.Wait()
 	return errors.Join(errs...)
+}
+
+// recoverHost evacuates a host. One with an automatic fence agent must be confirmed as off first.
+func (l *lostHosts) recoverHost(ctx context.Context, h *instances.Host) error {
+	if l.s.cfg.Fences[h.Name].Automatic && h.Fence == nil {
+		_, err := l.s.readIndex(ctx) // a deposed leader would not know that the host is back
+		if err == nil {
+			h, err = l.s.cfg.Fences.Fence(ctx, asLeader{l.s}, h, instances.Fence{Reason: h.StatusReason})
+		}
+		if err != nil {
+			return err
+		}
+		l.s.logger.Warn("host fenced", "host", h.Name, "method", h.Fence.Method)
+	}
+	return l.evacuate(ctx, h)
 }
 
 // due returns the hosts whose instances are to be recovered now. An evacuation loses local disks,

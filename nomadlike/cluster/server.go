@@ -20,6 +20,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
 	"github.com/kilonova-cloud/kilonova/nomadlike/distribution"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fence"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
@@ -88,6 +89,8 @@ type Config struct {
 		req *instances.BindPortsRequest) ([]instances.Interface, error)
 	// ManualEvacuation keeps the leader from evacuating instances whose partition policy is stop.
 	ManualEvacuation bool
+	// Fences has the fence agents of hosts.
+	Fences fence.Devices
 	// Duties are additional jobs of the leader. They start after its own.
 	Duties []Duty
 	Raft   consensus.Tuning

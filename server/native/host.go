@@ -43,6 +43,8 @@ type hostView struct {
 	Disabled           bool              `json:"disabled"`
 	DisabledReason     string            `json:"disabled_reason"`
 	ForcedDown         bool              `json:"forced_down"`
+	SelfFences         bool              `json:"self_fences"`
+	Fence              *fenceView        `json:"fence"`
 	Schedulable        bool              `json:"schedulable"`
 	UnschedulableWhy   string            `json:"unschedulable_why"`
 	Driver             string            `json:"driver"`
@@ -104,6 +106,7 @@ func viewHost(h *instances.Host) *hostView {
 		Epoch: h.Epoch, Status: string(h.Status),
 		StatusReason: h.StatusReason, StatusAt: stamp(h.StatusAt), Disabled: h.Disabled,
 		DisabledReason: h.DisabledReason, ForcedDown: h.ForcedDown,
+		SelfFences: h.StopsGuests(), Fence: viewFence(h.Fence),
 		Schedulable: ok, UnschedulableWhy: why, Driver: h.Driver, DriverHealthy: h.DriverHealthy,
 		DriverHealth: h.DriverHealth, HypervisorType: h.HypervisorType,
 		HypervisorVersion: h.HypervisorVersion, HypervisorHostname: h.HypervisorHostname,
@@ -227,15 +230,23 @@ func showHost(r *httpapi.Request) (any, error) {
 	return viewHost(h).withUsage(st, h).withNetwork(st), nil
 }
 
-// deleteHost accepts an id or a name.
-func deleteHost(r *httpapi.Request) (any, error) {
+// hostOfPath returns the current state, and the host whose id or name is in the request's path.
+func hostOfPath(r *httpapi.Request) (state.Reader, *instances.Host, error) {
 	st, err := r.Core.Read(r.Context())
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	h := findHost(st, r.Vars["id"])
 	if h == nil {
-		return nil, httpapi.NotFound("Host %s could not be found.", r.Vars["id"])
+		return nil, nil, httpapi.NotFound("Host %s could not be found.", r.Vars["id"])
+	}
+	return st, h, nil
+}
+
+func deleteHost(r *httpapi.Request) (any, error) {
+	_, h, err := hostOfPath(r)
+	if err != nil {
+		return nil, err
 	}
 	_, err = commands.HostDelete.Propose(r.Context(), r.Core, &instances.HostDeleteRequest{
 		HostID: h.ID, Force: flag(r, "force")})

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/fence"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/notification"
@@ -37,6 +38,8 @@ type Options struct {
 	Keys func() (map[string][]byte, error)
 	// Notifications configures the notifications in the event stream.
 	Notifications notification.Settings
+	// Fences has the fence agents of hosts.
+	Fences fence.Devices
 	// Heartbeat is the interval of heartbeats in an idle event stream; 0 is 10 s.
 	Heartbeat time.Duration
 }
@@ -91,6 +94,8 @@ func (s *service) routes() []httpapi.Route {
 		{Method: get, Path: "/hosts/{id}", Rule: admin("kilonova:hosts:show"), Query: showQuery, Handler: showHost},
 		{Method: http.MethodDelete, Path: "/hosts/{id}", Rule: admin("kilonova:hosts:delete"), Query: forceQuery,
 			Status: http.StatusNoContent, Handler: deleteHost},
+		{Method: http.MethodPut, Path: "/hosts/{id}/fence", Rule: admin("kilonova:hosts:fence"), Body: fenceSchema,
+			Handler: s.fenceHost},
 		{Method: get, Path: "/instances", Rule: user("kilonova:instances:list"), Query: instancesQuery,
 			Handler: listInstances},
 		{Method: get, Path: "/instances/{id}", Rule: user("kilonova:instances:show"), Query: showQuery,

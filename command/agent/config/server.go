@@ -65,6 +65,7 @@ type Server struct {
 	Network       ServerNetwork `hcl:"network,block"`
 	Identity      Identity      `hcl:"identity,block"`
 	Notifications Notifications `hcl:"notifications,block"`
+	Fences        []Fence       `hcl:"fence,block" json:"fences"`
 
 	// ShelvedOffloadAfter is ShelvedOffload as a duration: 0 at once, NeverOffload never.
 	ShelvedOffloadAfter time.Duration `json:"shelved_offload_after"`
@@ -130,6 +131,7 @@ func (r *resolver) server() {
 	r.scheduler()
 	r.policyFile()
 	r.notifications()
+	r.fences()
 	r.consoles()
 	r.identity()
 	r.image()

@@ -28,6 +28,29 @@ server {
   raft_multiplier         = 5
   policy_file             = "DIR/policy.yaml"
 
+  fence "host-1" {
+    type            = "redfish"
+    address         = "https://bmc-1.example.org"
+    username        = "fencer"
+    password        = "bmc-password"
+    ca_file         = "/etc/kilonova/bmc.pem"
+    tls_skip_verify = true
+    timeout         = "20s"
+    automatic       = true
+  }
+
+  fence "host-2" {
+    type          = "ipmi"
+    address       = "10.0.9.13"
+    username      = "fencer"
+    password_file = "DIR/s3.secret"
+  }
+
+  fence "host-3" {
+    type    = "command"
+    command = ["/usr/local/bin/pdu-off", "7"]
+  }
+
   scheduler {
     on_partition = "stop"
 

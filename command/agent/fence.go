@@ -1,0 +1,45 @@
+package agent
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"os"
+
+	"github.com/kilonova-cloud/kilonova/command/agent/config"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fence"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fence/bmc"
+)
+
+// fenceDevices returns the devices of the server's fence blocks.
+func fenceDevices(blocks []config.Fence) (fence.Devices, error) {
+	devices := fence.Devices{}
+	for _, f := range blocks {
+		agent, err := fenceAgent(f)
+		if err != nil {
+			return nil, fmt.Errorf("server.fence %q: %w", f.Name, err)
+		}
+		devices[f.Name] = fence.Device{Agent: agent, Type: f.Type, Timeout: f.Timeout, Automatic: f.Automatic}
+	}
+	return devices, nil
+}
+
+func fenceAgent(f config.Fence) (fence.Agent, error) {
+	switch f.Type {
+	case "command":
+		return fence.Command{Host: f.Name, Args: f.Command}, nil
+	case "ipmi":
+		return bmc.IPMI{Address: f.Address, Username: f.Username, Password: f.Password}, nil
+	}
+	trust := &tls.Config{InsecureSkipVerify: f.TLSSkipVerify}
+	if f.CAFile != "" {
+		certificates, err := os.ReadFile(f.CAFile)
+		if err != nil {
+			return nil, err
+		}
+		if trust.RootCAs = x509.NewCertPool(); !trust.RootCAs.AppendCertsFromPEM(certificates) {
+			return nil, fmt.Errorf("invalid ca_file %s (want PEM certificates)", f.CAFile)
+		}
+	}
+	return bmc.Redfish{URL: f.Address, Username: f.Username, Password: f.Password, TLS: trust}, nil
+}

@@ -1,0 +1,75 @@
+package cluster
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
+	"github.com/kilonova-cloud/kilonova/nomadlike/lease"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+func TestNewLeaderWaitsForTheLongestLease(t *testing.T) {
+	t.Parallel()
+	var l leases
+	l.init(time.Second)
+	l.clock, l.table = func() structs.Time { return 1 }, lease.New(l.ttl)
+	l.cover(&instances.Host{ID: "h", Epoch: 1, Status: instances.HostUp, LongestLease: time.Minute})
+	require.True(t, l.renew("h", 1)) // the answer may be lost
+	require.Equal(t, 80*time.Second, l.table.Next().Sub(1))
+}
+
+// A host gets no lease that the next leader would not know of.
+func TestLongerLeaseIsRecordedFirst(t *testing.T) {
+	t.Parallel()
+	c := newClusterWith(t, 1, options{memory: true, ttl: time.Hour})
+	l, x := c.leader(), &compute{t: t, c: c, id: "h", session: "a", epoch: 1}
+	grant := func(d time.Duration) time.Duration { // as another leader
+		req := &instances.HostRegisterRequest{Host: x.hostRecord()}
+		req.Host.LongestLease = d
+		h, err := commands.HostRegister.Propose(testContext(t), l, req)
+		require.NoError(t, err)
+		return h.LongestLease
+	}
+	grant(time.Minute)
+	require.False(t, x.beat())
+	require.True(t, x.register().beat())
+	require.Equal(t, time.Hour, grant(time.Minute))
+}
+
+func TestNoLeaseWhileItsEndIsProposed(t *testing.T) {
+	t.Parallel()
+	var l leases
+	l.init(time.Second)
+	at := structs.Time(1)
+	l.clock, l.table = func() structs.Time { return at }, lease.New(l.ttl)
+	h := &instances.Host{ID: "h", Epoch: 1, Status: instances.HostUp}
+	l.cover(h)
+	at = at.Add(time.Second)
+	l.ended(nil, 0)
+	l.cover(h) // a registration overtakes the proposal
+	require.False(t, l.renew("h", 1))
+	l.drop("h")
+	require.False(t, l.renew("h", 1))
+	l.cover(h)
+	require.True(t, l.renew("h", 1))
+}
+
+func TestHostsThatMayReturnAreNotEvacuated(t *testing.T) {
+	t.Parallel()
+	l, at := &lostHosts{s: &Server{cfg: Config{LeaseTTL: 30 * time.Second}}}, time.Now()
+	hosts := []*instances.Host{{ID: "a", Status: instances.HostDown}, {ID: "b", Status: instances.HostDown},
+		{ID: "left", Status: instances.HostDown, Left: true}, {ID: "up", Status: instances.HostUp}}
+	after := func(d time.Duration) []*instances.Host { at = at.Add(d); return l.due(hosts, at) }
+	require.Empty(t, after(0))
+	require.Empty(t, after(time.Hour), "most hosts are down")
+	hosts[1].Status = instances.HostUp
+	require.Empty(t, after(time.Second))
+	require.Empty(t, after(29*time.Second), "a host has just returned")
+	require.Equal(t, hosts[:1], after(time.Second))
+	require.Empty(t, after(time.Second))
+	require.Equal(t, hosts[:1], after(lostHostRetry))
+}

@@ -1,0 +1,63 @@
+package bmc
+
+import (
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
+	"github.com/kilonova-cloud/kilonova/internal/testwait"
+)
+
+const ipmiConfig = `name "bmc"
+set_working_mc 0x20
+startlan 1
+addr %s 16623
+priv_limit admin
+allowed_auths_operator md5
+allowed_auths_admin md5
+guid 000102030405060708090a0b0c0d0e0f
+endlan
+chassis_control "sh chassis"
+user 2 true "fencer" "secret" operator 10 md5
+`
+
+// startIPMISim starts OpenIPMI's simulator. The file power in dir has the state of its chassis.
+func startIPMISim(t *testing.T, dir string) (address string) {
+	if _, err := exec.LookPath("ipmi_sim"); err != nil {
+		testtool.Missing(t, "ipmi_sim of the package openipmi is not installed")
+	}
+	pid := os.Getpid() // a loopback address of this process alone
+	ip := net.IPv4(127, byte(pid>>16)|128, byte(pid>>8), byte(pid)).String()
+	for name, text := range map[string]string{
+		"lan.conf": fmt.Sprintf(ipmiConfig, ip),
+		"commands": "mc_setbmc 0x20\nmc_add 0x20 0 no-device-sdrs 1 1 1 0x9f 1 1\nmc_enable 0x20\n",
+		"chassis":  `if [ "$1" = set ]; then printf %s "$3" >power; else echo "power:$(cat power)"; fi`,
+		"power":    "1",
+	} {
+		require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
+	}
+	cmd := exec.CommandContext(t.Context(), "ipmi_sim", "-n", "-c", "lan.conf", "-f", "commands", "-s", dir)
+	cmd.Dir, cmd.Stderr = dir, os.Stderr
+	require.NoError(t, cmd.Start())
+	t.Cleanup(func() { _ = cmd.Wait() })
+	return ip + ":16623"
+}
+
+func TestIPMI(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	a := IPMI{Address: startIPMISim(t, dir), Username: "fencer", Password: "secret"}
+	require.Eventually(t, func() bool { return a.PowerOff(t.Context()) == nil }, testwait.Timeout, pollPause)
+	power, err := os.ReadFile(filepath.Join(dir, "power"))
+	require.NoError(t, err)
+	require.Equal(t, "0", string(power))
+
+	a.Password = "mistaken"
+	require.ErrorContains(t, a.PowerOff(t.Context()), "no IPMI 2.0 session")
+}

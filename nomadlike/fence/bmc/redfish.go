@@ -1,0 +1,57 @@
+package bmc
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/stmcginnis/gofish"
+	"github.com/stmcginnis/gofish/redfish"
+)
+
+// Redfish is a fence agent for the Redfish API.
+type Redfish struct {
+	URL                string // of the system, or without a path if the controller has only one
+	Username, Password string
+	TLS                *tls.Config
+}
+
+// PowerOff implements fence.Agent.
+func (a Redfish) PowerOff(ctx context.Context) error {
+	u, err := url.Parse(a.URL)
+	if err != nil {
+		return err
+	}
+	c, err := gofish.ConnectContext(ctx, gofish.ClientConfig{Endpoint: u.Scheme + "://" + u.Host,
+		Username: a.Username, Password: a.Password, BasicAuth: true,
+		HTTPClient: &http.Client{Transport: &http.Transport{TLSClientConfig: a.TLS, DisableKeepAlives: true}}})
+	if err != nil {
+		return fmt.Errorf("connect to %s: %w", u.Host, err)
+	}
+	if strings.Trim(u.Path, "/") == "" {
+		if u.Path, err = onlySystem(c); err != nil {
+			return err
+		}
+	}
+	var system *redfish.ComputerSystem
+	return powerOff(ctx, func() (bool, error) {
+		system, err = redfish.GetComputerSystem(c, u.Path)
+		return err == nil && system.PowerState == redfish.OffPowerState, err
+	}, func() error { return system.Reset(redfish.ForceOffResetType) })
+}
+
+// onlySystem returns the path of the controller's system. It does not guess among several.
+func onlySystem(c *gofish.APIClient) (string, error) {
+	systems, err := c.Service.Systems()
+	if err != nil {
+		return "", fmt.Errorf("list the systems: %w", err)
+	}
+	if len(systems) != 1 {
+		return "", fmt.Errorf("the controller has %d systems (want an address with the path of one, for example "+
+			"/redfish/v1/Systems/1)", len(systems))
+	}
+	return systems[0].ODataID, nil
+}

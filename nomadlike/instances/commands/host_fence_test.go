@@ -1,0 +1,78 @@
+package commands_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+const firstHost structs.HostID = "id-host-0"
+
+// activeInstance returns a world of two hosts that do not fence themselves, with an instance on the
+// first one.
+func activeInstance(t *testing.T, f fsm.Format) (*world, structs.InstanceID) {
+	w := newWorld(t, 2).atFormat(f)
+	ids, err := w.create(1)
+	require.NoError(t, err)
+	w.settle()
+	return w, ids[0]
+}
+
+func TestEvacuationNeedsCurrentProof(t *testing.T) {
+	t.Parallel()
+	w, id := activeInstance(t, fsm.FormatTrust)
+	evacuate := func() error { _, err := w.start(id, instances.OpEvacuate); return err }
+	host := func() *instances.Host { return instances.GetHost(w.Store.Snapshot(), firstHost) }
+	record := func(since structs.Time) error {
+		_, err := commands.HostFence.Propose(t.Context(), w, &instances.HostFenceRequest{
+			HostID: firstHost, DownSince: since})
+		return err
+	}
+	force := func(down bool) {
+		_, err := commands.HostAdmin.Propose(t.Context(), w, &instances.HostAdminRequest{
+			HostID: firstHost, ForcedDown: &down, UserID: "anna", Now: 7})
+		require.NoError(t, err)
+	}
+	require.Error(t, record(host().StatusAt), "the host is up")
+	force(true)
+	require.ErrorContains(t, evacuate(), "too old to be fenced")
+	force(false)
+	w.lose(firstHost)
+	require.ErrorContains(t, evacuate(), "may still run")
+
+	since := host().StatusAt
+	require.NoError(t, record(since))
+	w.now++
+	w.back("host-0")
+	w.lose(firstHost)
+	require.ErrorContains(t, evacuate(), "may still run", "the proof is from before the host's return")
+	require.ErrorContains(t, record(since), "registered in the meantime")
+
+	force(true)
+	require.Equal(t, &instances.Fence{Method: instances.FenceForcedDown, UserID: "anna", At: 7}, host().Fence)
+	require.NoError(t, evacuate())
+	w.schedule()
+	require.ErrorContains(t, evacuate(), "is being done", "the first destination may run the guest")
+	w.settle()
+	w.check()
+}
+
+func TestBuildStaysOnHostThatCannotFenceItself(t *testing.T) {
+	t.Parallel()
+	for f, want := range map[fsm.Format]instances.VMState{fsm.FormatFirst: instances.VMActive,
+		fsm.FormatTrust: instances.VMError} {
+		w := newWorld(t, 2).atFormat(f)
+		ids, err := w.create(1)
+		require.NoError(t, err)
+		w.schedule()
+		w.lose(firstHost)
+		w.settle()
+		w.check()
+		require.Equal(t, want, instances.GetInstance(w.Store.Snapshot(), ids[0]).VM)
+	}
+}

@@ -1,0 +1,55 @@
+package native
+
+import (
+	"encoding/json"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
+)
+
+type fenceView struct {
+	Method string `json:"method"`
+	UserID string `json:"user_id"`
+	Reason string `json:"reason"`
+	At     string `json:"at"`
+}
+
+func viewFence(f *instances.Fence) *fenceView {
+	if f == nil {
+		return nil
+	}
+	return &fenceView{f.Method, string(f.UserID), f.Reason, stamp(f.At)}
+}
+
+var fenceSchema = schema.Must(`{"type": "object", "additionalProperties": false, "properties": {
+	"confirm_off": {"type": "boolean"}, "reason": {"type": "string", "maxLength": 255}}}`)
+
+// fenceHost powers a host off, or records the caller's statement that it is off.
+func (s *service) fenceHost(r *httpapi.Request) (any, error) {
+	var req struct {
+		ConfirmOff bool   `json:"confirm_off"`
+		Reason     string `json:"reason"`
+	}
+	if err := json.Unmarshal(r.Body, &req); err != nil {
+		return nil, httpapi.BadRequest("invalid body (want confirm_off and reason)")
+	}
+	st, h, err := hostOfPath(r)
+	if err != nil {
+		return nil, err
+	}
+	if !settings.Reached(st, fsm.FormatTrust) { // before the power is cut
+		return nil, structs.Errorf(structs.KindNotSupported, "Hosts can be fenced after every server is upgraded.")
+	}
+	proof := instances.Fence{UserID: r.Caller.UserID, Reason: req.Reason}
+	if req.ConfirmOff {
+		proof.Method = instances.FenceStatement
+	}
+	if h, err = s.opts.Fences.Fence(r.Context(), r.Core, h, proof); err != nil {
+		return nil, err
+	}
+	return viewHost(h).withUsage(st, h).withNetwork(st), nil
+}

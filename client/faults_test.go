@@ -148,6 +148,8 @@ func TestDeletedWhileAway(t *testing.T) {
 	require.Equal(t, instances.VMActive, w.instance(kept).VM)
 	require.Equal(t, driver.PowerRunning, n.guest(structs.InstanceID(stranger)).Power,
 		"an unknown guest must not change")
+	a.hosts[n.id].wantReconcile()
+	a.quiet()
 	require.Equal(t, 1, a.log.count("guest that the cluster does not know"))
 	require.Positive(t, a.log.count(stranger))
 }

@@ -31,6 +31,7 @@ type Host struct {
 	lease  *hostLease
 
 	restoring atomic.Bool // missing base images are being fetched
+	orphans   sync.Map    // ids of the orphans that were logged
 
 	kick    chan struct{} // wakes run
 	compare chan struct{} // wakes reconcileLoop
@@ -544,7 +545,7 @@ func (h *Host) doReconcile(ctx context.Context) error {
 		byID[id] = st
 		req.Guests = append(req.Guests, instances.Guest{
 			InstanceID: id, Generation: max(st.Generation, tasks[id].Generation()),
-			Power: instances.PowerState(st.Power)})
+			Power: instances.PowerState(st.Power), VCPUs: int64(st.VCPUs), MemoryMiB: st.MemoryMiB})
 	}
 	for id, t := range tasks { // guests that are being created
 		if byID[id] == nil {
@@ -563,8 +564,7 @@ func (h *Host) doReconcile(ctx context.Context) error {
 	h.mu.Unlock()
 	var errs []error
 	for _, g := range resp.Unknown {
-		h.c.logger.Warn("ignoring a guest that the cluster does not know", "host", h.cfg.Name,
-			"instance_id", g.InstanceID)
+		h.warnOrphan("keeping a guest that the cluster does not know", g.InstanceID)
 	}
 	for _, n := range resp.Newer {
 		h.warnNewer(n.Guest.InstanceID, n.Guest.Generation, n.State)
@@ -631,12 +631,17 @@ func (h *Host) restoreImages(ctx context.Context, known []instances.Work) {
 	})
 }
 
-// warnNewer logs that a guest is kept although its instance is deleted or on another host, because
-// the guest has a higher generation than the state.
+// warnOrphan logs an orphan, once in the life of this process.
+func (h *Host) warnOrphan(what string, id structs.InstanceID, fields ...any) {
+	if _, logged := h.orphans.LoadOrStore(id, true); !logged {
+		h.c.logger.Warn(what+": adopt or remove it with `kilonova host orphans`",
+			append([]any{"host", h.cfg.Name, "instance_id", id}, fields...)...)
+	}
+}
+
 func (h *Host) warnNewer(id structs.InstanceID, guest, state uint64) {
-	h.c.logger.Warn("keeping a guest with a higher generation than its instance, which is deleted or on another "+
-		"host. This happens after the restore of an older backup: remove the guest manually if it is not needed",
-		"host", h.cfg.Name, "instance_id", id, "guest_generation", guest, "state_generation", state)
+	h.warnOrphan("keeping a guest that is newer than its instance", id, "guest_generation", guest,
+		"state_generation", state)
 }
 
 // destroyLeftover destroys the guest of a deleted or moved instance. If the driver refuses because
@@ -694,7 +699,8 @@ func (h *Host) reconcileOne(ctx context.Context, w instances.Work, st *driver.In
 	if st == nil {
 		var err error
 		st, err = h.runner.Recover(ctx, runner.SpecOf(w), w)
-		if errors.Is(err, driver.ErrNotFound) {
+		// ErrConflict: the guest has left this host at a generation that a restored state lacks.
+		if errors.Is(err, driver.ErrNotFound) || errors.Is(err, driver.ErrConflict) && h.lacksGuest(ctx, ins.ID) {
 			h.observe(instances.InstanceSync{InstanceID: ins.ID, Generation: ins.Generation, Missing: true,
 				Reason: "the hypervisor has neither the guest nor its disks"})
 			return nil
@@ -710,4 +716,9 @@ func (h *Host) reconcileOne(ctx context.Context, w instances.Work, st *driver.In
 		return fmt.Errorf("cannot inspect instance %s: %w", ins.ID, err)
 	}
 	return nil
+}
+
+func (h *Host) lacksGuest(ctx context.Context, id structs.InstanceID) bool {
+	_, err := h.driver.Inspect(ctx, string(id))
+	return errors.Is(err, driver.ErrNotFound)
 }

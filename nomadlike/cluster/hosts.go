@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
@@ -14,6 +15,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -450,12 +452,14 @@ func (s *Server) hostReconcile(ctx context.Context,
 	listed := map[structs.InstanceID]bool{}
 	for _, g := range req.Guests {
 		listed[g.InstanceID] = true
-		switch ins := instances.GetInstance(r, g.InstanceID); {
+		switch ins, orphan := instances.GetInstance(r, g.InstanceID), instances.AsOrphan(r, req.HostID, g); {
+		case orphan != nil && orphan.Remove:
+			resp.Destroy = append(resp.Destroy, g)
 		case ins == nil:
 			resp.Unknown = append(resp.Unknown, g)
-		case !ins.Deleted() && (ins.HostID == req.HostID || claimed[ins.ID]): // it belongs here
-		case g.Generation > ins.Generation:
+		case orphan != nil:
 			resp.Newer = append(resp.Newer, instances.NewerGuest{Guest: g, State: ins.Generation})
+		case !ins.Deleted() && (ins.HostID == req.HostID || claimed[ins.ID]): // it belongs here
 		default:
 			resp.Destroy = append(resp.Destroy, g)
 		}
@@ -466,5 +470,22 @@ func (s *Server) hostReconcile(ctx context.Context,
 			resp.Destroy = append(resp.Destroy, instances.Guest{InstanceID: ins.ID, Generation: ins.Generation})
 		}
 	}
-	return resp, nil
+	return resp, s.recordOrphans(ctx, r, req)
+}
+
+// recordOrphans writes a host's orphans to the state, if they have changed.
+func (s *Server) recordOrphans(ctx context.Context, r state.Reader, req *instances.HostReconcileRequest) error {
+	report, changed := &instances.OrphanReportRequest{HostID: req.HostID, Epoch: req.Epoch}, false
+	for _, g := range req.Guests {
+		if o := instances.AsOrphan(r, req.HostID, g); o != nil {
+			old := instances.GetOrphan(r, g.InstanceID, req.HostID)
+			report.Guests, changed = append(report.Guests, g), changed || old == nil || *old != *o
+		}
+	}
+	changed = changed || len(report.Guests) != len(slices.Collect(instances.OrphansOnHost(r, req.HostID)))
+	if !changed || !settings.Reached(r, fsm.FormatTrust) {
+		return nil
+	}
+	_, err := commands.OrphanReport.Propose(ctx, s, report)
+	return err
 }

@@ -4,6 +4,7 @@ import (
 	"iter"
 	"maps"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -162,7 +163,7 @@ func (h *Host) Schedulable() (ok bool, why string) {
 	return true, ""
 }
 
-// HostUsage is what a host's claims add up to; it changes in the same transaction as the claims.
+// HostUsage is what a host's claims and orphans add up to; it changes in the same transaction.
 type HostUsage struct {
 	structs.Meta
 	HostID    structs.HostID `codec:"h"`
@@ -280,6 +281,9 @@ func DeleteHost(t *state.Txn, id structs.HostID) {
 	old := hostTable.Delete(t, string(id))
 	if old == nil {
 		return
+	}
+	for _, o := range slices.Collect(OrphansOnHost(t, id)) {
+		DeleteOrphan(t, o.Guest.InstanceID, id)
 	}
 	hostUsageTable.Delete(t, string(id))
 	networks.AgentForget(t, id)

@@ -131,6 +131,8 @@ type Guest struct {
 	InstanceID structs.InstanceID `codec:"i"`
 	Generation uint64             `codec:"g"`
 	Power      PowerState         `codec:"p"`
+	VCPUs      int64              `codec:"c,omitempty"` // 0 if unknown, as MemoryMiB
+	MemoryMiB  int64              `codec:"m,omitempty"`
 }
 
 // HostReconcileRequest asks what should be on a host, given what is.
@@ -146,7 +148,7 @@ type HostReconcileResponse struct {
 	Instances []Work  `codec:"i"` // idle instances that belong here (Operation is nil)
 	Destroy   []Guest `codec:"d"` // guests that the cluster knows to be deleted or moved: destroy them
 	Unknown   []Guest `codec:"u"` // guests that the cluster knows nothing of: leave them and say so
-	// Newer are guests of instances that were deleted or moved, but at a lower generation than the
+	// Newer are guests of instances that have, or had when they were found, a lower generation than the
 	// guest has. The state is older than the guest, as after the restore of an old backup, so the
 	// guest may be the only copy of the instance: leave it and say so.
 	Newer []NewerGuest `codec:"n,omitempty"`

@@ -170,6 +170,7 @@ func TestAccess(t *testing.T) {
 		{"/operations/" + opOf(other), 401, 404, 200}, {"/operations/nosuch", 401, 404, 404},
 		{"/event/stream?table=token_keys", 401, 400, 400}, {"/event/stream?table=users", 401, 400, 400},
 		{"/event/stream?all_projects=true&table=hosts", 401, 403, -1},
+		{"/orphans", 401, 403, 200},
 		{"/instances?foo=1", 401, 400, 400}, {"/instances?index=x", 401, 400, 400},
 		{"/instances?index=1&wait=soon", 401, 400, 400}, {"/nosuch", 404, 404, 404}, {"/metrics", 200, 200, 200},
 	}

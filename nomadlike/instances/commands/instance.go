@@ -169,6 +169,9 @@ var InstanceSync = fsm.Register(19, "instance-sync",
 			return fsm.None{}, err
 		}
 		for _, s := range r.Syncs {
+			if s.CleanedUp {
+				instances.DeleteOrphan(tx, s.InstanceID, r.HostID)
+			}
 			old := instances.GetInstance(tx, s.InstanceID)
 			if old == nil {
 				continue

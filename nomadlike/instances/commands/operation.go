@@ -48,6 +48,9 @@ func applyOperationCreate(tx *state.Txn, r *instances.OperationCreateRequest) (s
 	if err := checkReady(tx, ins, t); err != nil {
 		return "", err
 	}
+	if err := requireNoOrphan(tx, ins, t); err != nil {
+		return "", err
+	}
 	if t.FromDown {
 		if err := requireFenced(tx, ins, &r.Operation); err != nil {
 			return "", err

@@ -1,0 +1,46 @@
+package api
+
+import (
+	"context"
+	"net/url"
+)
+
+// Orphan is a guest that the cluster does not know, or that is newer than its instance.
+type Orphan struct {
+	InstanceID string `json:"instance_id"`
+	Name       string `json:"name"` // of the instance; "" if the cluster has none
+	HostID     string `json:"host_id"`
+	Host       string `json:"host"`
+	Generation uint64 `json:"generation"`
+	PowerState int    `json:"power_state"`
+	VCPUs      int64  `json:"vcpus"`
+	MemoryMiB  int64  `json:"memory_mib"`
+	Removing   bool   `json:"removing"`
+}
+
+// Adoption describes the instance for an orphan that the cluster has none for. An existing instance
+// takes only the flavor, and needs it only if the guest was resized.
+type Adoption struct {
+	Name      string `json:"name,omitempty"`
+	Flavor    string `json:"flavor,omitempty"`     // id or name
+	ProjectID string `json:"project_id,omitempty"` // "" is the caller's
+}
+
+// Orphans returns the orphans of all hosts. For administrators.
+func (c *Client) Orphans(ctx context.Context) ([]Orphan, error) {
+	return list[Orphan](ctx, c, "/v1/orphans", nil, "orphans")
+}
+
+// AdoptOrphan makes an orphan the guest of its instance. For administrators.
+func (c *Client) AdoptOrphan(ctx context.Context, host, instance string, as Adoption) error {
+	return c.put(ctx, orphanPath(host, instance)+"/adopt", as, &struct{}{})
+}
+
+// RemoveOrphan asks a host to destroy an orphan with its disks. For administrators.
+func (c *Client) RemoveOrphan(ctx context.Context, host, instance string) error {
+	return c.remove(ctx, orphanPath(host, instance), false)
+}
+
+func orphanPath(host, instance string) string {
+	return "/v1/hosts/" + url.PathEscape(host) + "/orphans/" + url.PathEscape(instance)
+}

@@ -1,0 +1,88 @@
+package command
+
+import (
+	"cmp"
+	"context"
+	"flag"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/kilonova-cloud/kilonova/api"
+)
+
+func init() {
+	register(func() *definition {
+		c := &hostOrphans{}
+		return &definition{
+			name: "host orphans", usage: "[options] [HOST]", synopsis: "List, adopt or remove orphaned guests",
+			agent: true, output: true, max: 1, flags: c.flags, run: c.run,
+			prose: "Lists the guests that the cluster does not know, or that are newer than their instances, as " +
+				"after the restore of a backup. They keep running, and their resources count as used. -adopt and " +
+				"-remove need the HOST. There is no confirmation. For administrators.",
+		}
+	})
+}
+
+type hostOrphans struct {
+	adopt, remove string
+	as            api.Adoption
+}
+
+func (c *hostOrphans) flags(set *flag.FlagSet) {
+	set.StringVar(&c.adopt, "adopt", "", "Make the orphan with this `ID` the guest of its instance")
+	set.StringVar(&c.remove, "remove", "", "Destroy the orphan with this `ID` and its disks")
+	set.StringVar(&c.as.Flavor, "flavor", "", "Name or id of the `FLAVOR` of an unknown or resized guest")
+	set.StringVar(&c.as.Name, "name", "", "`NAME` for an unknown guest. Default: its id")
+	set.StringVar(&c.as.ProjectID, "owner", "", "`ID` of the project for an unknown guest. Default: yours")
+}
+
+func (c *hostOrphans) run(ctx context.Context, s *session, args []string) error {
+	switch {
+	case c.adopt != "" && c.remove != "":
+		return usagef("-adopt conflicts with -remove")
+	case c.adopt == "" && c.as != api.Adoption{}:
+		return usagef("-flavor, -name and -owner need -adopt")
+	case c.adopt+c.remove != "" && len(args) == 0:
+		return usagef("missing HOST (want the id or name of the orphan's host)")
+	}
+	client, err := s.native(ctx)
+	if err != nil {
+		return err
+	}
+	var host api.Host
+	if len(args) > 0 {
+		if host, err = client.Host(ctx, args[0]); err != nil {
+			return err
+		}
+	}
+	switch {
+	case c.adopt != "":
+		if err = client.AdoptOrphan(ctx, host.ID, c.adopt, c.as); err == nil {
+			s.notef("Adopted: instance %s on host %s.", c.adopt, host.Name)
+		}
+		return err
+	case c.remove != "":
+		if err = client.RemoveOrphan(ctx, host.ID, c.remove); err == nil {
+			s.notef("Host %s removes guest %s. It is listed until then.", host.Name, c.remove)
+		}
+		return err
+	}
+	orphans, err := client.Orphans(ctx)
+	if err != nil {
+		return err
+	}
+	orphans = slices.DeleteFunc(orphans, func(o api.Orphan) bool { return host.ID != "" && o.HostID != host.ID })
+	return s.print(orphans, func(w io.Writer) { table(w, orphanRows(orphans)) })
+}
+
+func orphanRows(orphans []api.Orphan) [][]string {
+	const running = 1 // Nova's power state
+	rows := [][]string{{"ID", "Host", "Instance", "Generation", "Running", "VCPUs", "Memory MiB", "Removing"}}
+	for _, o := range orphans {
+		rows = append(rows, []string{o.InstanceID, o.Host, cmp.Or(o.Name, "(unknown)"), fmt.Sprint(o.Generation),
+			pick(o.PowerState == running, "yes", "no"), fmt.Sprint(o.VCPUs), fmt.Sprint(o.MemoryMiB),
+			pick(o.Removing, "yes", "no")})
+	}
+	return rows
+}

@@ -1,0 +1,157 @@
+package commands
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
+	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// OrphanReport records the orphans that a reconciliation has found.
+var OrphanReport = fsm.RegisterOnce(181, "orphan-report",
+	func(tx *state.Txn, r *instances.OrphanReportRequest) (fsm.None, error) {
+		if err := checkSession(tx, r.HostID, r.Epoch); err != nil {
+			return fsm.None{}, err
+		}
+		found := map[structs.InstanceID]bool{}
+		for _, g := range r.Guests {
+			if o := instances.AsOrphan(tx, r.HostID, g); o != nil {
+				found[g.InstanceID] = true
+				instances.PutOrphan(tx, o)
+			}
+		}
+		for _, o := range slices.Collect(instances.OrphansOnHost(tx, r.HostID)) {
+			if !found[o.Guest.InstanceID] {
+				instances.DeleteOrphan(tx, o.Guest.InstanceID, r.HostID)
+			}
+		}
+		return fsm.None{}, nil
+	}).Since(fsm.FormatTrust)
+
+// OrphanRemove has a host destroy an orphan with its disks. The record stays until it has done so.
+var OrphanRemove = fsm.RegisterOnce(182, "orphan-remove",
+	func(tx *state.Txn, r *instances.OrphanRequest) (fsm.None, error) {
+		old, err := findOrphan(tx, r)
+		if err != nil {
+			return fsm.None{}, err
+		}
+		if ins := instances.GetInstance(tx, r.InstanceID); ins != nil && !ins.Deleted() && ins.HostID == r.HostID {
+			return fsm.None{}, structs.Errorf(structs.KindConflict, "Instance %s is on this host. Adopt this guest "+
+				"or another one of the instance first.", ins.ID)
+		}
+		o := *old
+		o.Remove = true
+		instances.PutOrphan(tx, &o)
+		lookOver(tx, r.HostID)
+		return fsm.None{}, nil
+	}).Since(fsm.FormatTrust)
+
+func findOrphan(tx *state.Txn, r *instances.OrphanRequest) (*instances.Orphan, error) {
+	if o := instances.GetOrphan(tx, r.InstanceID, r.HostID); o != nil {
+		return o, nil
+	}
+	return nil, structs.Errorf(structs.KindNotFound, "The host has no orphan %s.", r.InstanceID)
+}
+
+// OrphanAdopt changes the state to agree with an orphan. It does not touch the guest, and checks
+// neither quota nor capacity, because the guest already exists.
+var OrphanAdopt = fsm.RegisterOnce(183, "orphan-adopt", applyOrphanAdopt).Since(fsm.FormatTrust)
+
+func applyOrphanAdopt(tx *state.Txn, r *instances.OrphanAdoptRequest) (fsm.None, error) {
+	o, err := findOrphan(tx, &r.OrphanRequest)
+	if err != nil {
+		return fsm.None{}, err
+	}
+	if o.Remove {
+		return fsm.None{}, structs.Errorf(structs.KindConflict, "Orphan %s is being removed.", r.InstanceID)
+	}
+	ins, err := adopter(tx, r)
+	if err != nil {
+		return fsm.None{}, err
+	}
+	before := holds(tx, ins)
+	if err := adoptFlavor(tx, ins, r.FlavorID, o.Guest); err != nil {
+		return fsm.None{}, err
+	}
+	endMigration(tx, ins, r.Now)
+	for _, c := range slices.Collect(instances.Claims(tx, ins.ID)) {
+		instances.DeleteClaim(tx, ins.ID, c.HostID)
+		lookOver(tx, c.HostID)
+	}
+	h := instances.GetHost(tx, r.HostID)
+	ins.HostID, ins.Host, ins.Zone, ins.Generation = h.ID, h.Name, h.Zone, max(ins.Generation, o.Guest.Generation)
+	ins.VM, ins.Power, ins.Fault = cmp.Or(vmOfPower[o.Guest.Power], instances.VMStopped), o.Guest.Power, nil
+	ins.LaunchedAt, ins.UpdatedAt, ins.DeletedAt = cmp.Or(ins.LaunchedAt, r.Now), r.Now, 0
+	instances.PutInstance(tx, ins)
+	settleQuota(tx, ins, before)
+	instances.DeleteOrphan(tx, ins.ID, h.ID)
+	instances.PutClaim(tx, &instances.Claim{InstanceID: ins.ID, HostID: h.ID, ProjectID: ins.ProjectID,
+		UserID: ins.UserID, Resources: scheduler.ResourcesOf(&ins.Flavor), Generation: ins.Generation,
+		Stop: ins.StopOnPartition})
+	lookOver(tx, h.ID)
+	return fsm.None{}, nil
+}
+
+var vmOfPower = map[instances.PowerState]instances.VMState{instances.PowerRunning: instances.VMActive,
+	instances.PowerPaused: instances.VMPaused, instances.PowerSuspended: instances.VMSuspended}
+
+// adopter returns a copy of the orphan's instance, or a new instance that holds no quota yet.
+func adopter(tx *state.Txn, r *instances.OrphanAdoptRequest) (*instances.Instance, error) {
+	old := instances.GetInstance(tx, r.InstanceID)
+	if old == nil || old.Deleted() {
+		if r.ProjectID == "" || r.FlavorID == "" {
+			return nil, structs.Errorf(structs.KindInvalid,
+				"The cluster has no instance %s: name a project and a flavor for it.", r.InstanceID)
+		}
+		return &instances.Instance{ID: r.InstanceID, ProjectID: r.ProjectID, UserID: r.UserID, CreatedAt: r.Now,
+			Name: cmp.Or(r.Name, string(r.InstanceID)), Hostname: string(r.InstanceID), DiskConfig: "MANUAL",
+			VM: instances.VMDeleted}, nil
+	}
+	if old.OperationID != "" {
+		return nil, structs.Errorf(structs.KindConflict, "Instance %s is busy: wait until operation %s has ended.",
+			old.ID, old.OperationID)
+	}
+	if h := instances.GetHost(tx, old.HostID); h != nil && h.ID != r.HostID && h.Status != instances.HostDown &&
+		old.Power == instances.PowerRunning && instances.GetOrphan(tx, old.ID, h.ID) == nil {
+		return nil, structs.Errorf(structs.KindConflict, "Instance %s has a running guest on host %s, which the "+
+			"adoption would destroy. Stop the instance first, or remove the orphan.", old.ID, h.Name)
+	}
+	return old.Copy(), nil
+}
+
+// adoptFlavor sets the flavor, unless id is "", and checks that it has the size of the guest.
+func adoptFlavor(tx *state.Txn, ins *instances.Instance, id structs.FlavorID, g instances.Guest) error {
+	if id != "" {
+		f := instances.GetFlavor(tx, id)
+		if f == nil {
+			return structs.Errorf(structs.KindInvalid, "Flavor %s could not be found.", id)
+		}
+		ins.Flavor = *f.Copy()
+		ins.Flavor.Projects = nil
+	}
+	if g.VCPUs != 0 && (g.VCPUs != int64(ins.Flavor.VCPUs) || g.MemoryMiB != ins.Flavor.MemoryMiB) {
+		return structs.Errorf(structs.KindInvalid, "The guest has %d VCPUs and %d MiB of memory: name a flavor of "+
+			"that size.", g.VCPUs, g.MemoryMiB)
+	}
+	return nil
+}
+
+// requireNoOrphan refuses an operation that could start a second guest beside an orphan, or replace
+// the orphan on its host.
+func requireNoOrphan(tx *state.Txn, ins *instances.Instance, t *operation.Table) error {
+	if t.Steps[0].Name == instances.StepStop {
+		return nil
+	}
+	for o := range instances.OrphansOf(tx, ins.ID) {
+		if o.Guest.Generation > ins.Generation || operation.Places(t.Kind) {
+			return structs.Errorf(structs.KindConflict, "Cannot '%s' instance %s while it has an orphaned guest. An "+
+				"administrator must adopt or remove that first: see `kilonova host orphans`.", t.Action, ins.ID)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,55 @@
+package commands_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+func TestOrphansTakeRoomUntilResolved(t *testing.T) {
+	t.Parallel()
+	const other structs.HostID = "id-host-1"
+	w, id := activeInstance(t, fsm.FormatTrust)
+	used := func() int64 { return instances.GetHostUsage(w.Store.Snapshot(), other).Used.MemoryMiB }
+	report := func(guests ...instances.Guest) {
+		_, err := commands.OrphanReport.Propose(t.Context(), w, &instances.OrphanReportRequest{
+			HostID: other, Epoch: 1, Guests: guests})
+		require.NoError(t, err)
+	}
+	adopt := func(id structs.InstanceID) error {
+		_, err := commands.OrphanAdopt.Propose(t.Context(), w, &instances.OrphanAdoptRequest{
+			OrphanRequest: instances.OrphanRequest{HostID: other, InstanceID: id}})
+		return err
+	}
+	newer := instances.Guest{InstanceID: id, Generation: 2, Power: instances.PowerRunning, VCPUs: 2, MemoryMiB: 512}
+	for range 2 {
+		report(newer, instances.Guest{InstanceID: "unknown", Generation: 1, MemoryMiB: 100})
+		require.EqualValues(t, 612, used())
+	}
+	require.ErrorContains(t, adopt("unknown"), "name a project and a flavor")
+	_, err := commands.OrphanRemove.Propose(t.Context(), w, &instances.OrphanRequest{
+		HostID: other, InstanceID: "unknown"})
+	require.NoError(t, err)
+	require.ErrorContains(t, adopt("unknown"), "being removed")
+	require.EqualValues(t, 612, used())
+
+	_, err = w.start(id, instances.OpMigrate)
+	require.ErrorContains(t, err, "kilonova host orphans")
+	require.ErrorContains(t, adopt(id), "has a running guest on host host-0")
+	w.lose(firstHost)
+	require.ErrorContains(t, adopt(id), "has 2 VCPUs")
+	newer.VCPUs = 1
+	report(newer)
+	require.NoError(t, adopt(id))
+	report(newer) // was on its way
+	require.Empty(t, collect(instances.Orphans(w.Store.Snapshot())))
+	require.EqualValues(t, 512, used())
+	w.hosts[other].guests[id] = 2
+	w.backAll()
+	w.check()
+}

@@ -1,0 +1,105 @@
+package instances
+
+import (
+	"iter"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// Orphan is a guest that the state does not account for: its instance is unknown, or has a lower
+// generation. That happens after the restore of a backup, and the guest may be the only copy. It
+// stays an orphan until an operator adopts or removes it.
+type Orphan struct {
+	structs.Meta
+	HostID structs.HostID `codec:"h"`
+	Guest  Guest          `codec:"g"`
+	Used   Resources      `codec:"u"` // part of the host's usage; zero if a claim covers the guest
+	Remove bool           `codec:"r"` // the host is to destroy it
+}
+
+// OrphanReportRequest replaces the orphans of a host with those among Guests.
+type OrphanReportRequest struct {
+	HostID structs.HostID `codec:"h"`
+	Epoch  uint64         `codec:"e"`
+	Guests []Guest        `codec:"g"`
+}
+
+// OrphanRequest names an orphan. KindNotFound: there is none.
+type OrphanRequest struct {
+	HostID     structs.HostID     `codec:"h"`
+	InstanceID structs.InstanceID `codec:"i"`
+}
+
+// OrphanAdoptRequest makes an orphan the guest of its instance. Name, ProjectID and UserID are for
+// an instance that the state lacks. FlavorID may be "" if the instance's flavor has the guest's size.
+// KindConflict: the instance is busy or has another guest. KindInvalid: the project or flavor is wrong.
+type OrphanAdoptRequest struct {
+	OrphanRequest
+	Name      string            `codec:"n"`
+	ProjectID structs.ProjectID `codec:"p"`
+	UserID    structs.UserID    `codec:"u"`
+	FlavorID  structs.FlavorID  `codec:"f"`
+	Now       structs.Time      `codec:"now"`
+}
+
+var orphanTable = state.NewTable("orphans",
+	func(v *Orphan) []string { return []string{string(v.Guest.InstanceID), string(v.HostID)} },
+	state.NewIndex("host", func(v *Orphan) []string { return []string{string(v.HostID)} }))
+
+// GetOrphan returns an orphan, or nil.
+func GetOrphan(r state.Reader, id structs.InstanceID, host structs.HostID) *Orphan {
+	return orphanTable.Get(r, string(id), string(host))
+}
+
+// Orphans iterates over all orphans by instance.
+func Orphans(r state.Reader) iter.Seq[*Orphan] { return orphanTable.All(r) }
+
+// OrphansOf iterates over the orphans of an instance.
+func OrphansOf(r state.Reader, id structs.InstanceID) iter.Seq[*Orphan] {
+	return orphanTable.Scan(r, "id", string(id))
+}
+
+// OrphansOnHost iterates over the orphans of a host.
+func OrphansOnHost(r state.Reader, host structs.HostID) iter.Seq[*Orphan] {
+	return orphanTable.Scan(r, "host", string(host))
+}
+
+// AsOrphan returns the record that a guest should have, or nil if it is no orphan.
+func AsOrphan(r state.Reader, host structs.HostID, g Guest) *Orphan {
+	ins, old := GetInstance(r, g.InstanceID), GetOrphan(r, g.InstanceID, host)
+	if g.InstanceID == "" || ins != nil && g.Generation <= ins.Generation && old == nil {
+		return nil
+	}
+	o := &Orphan{HostID: host, Guest: g}
+	if old != nil {
+		o.Meta, o.Remove = old.Meta, old.Remove
+	}
+	if claimTable.Get(r, string(g.InstanceID), string(host)) == nil {
+		if ins != nil { // drivers do not report the size of disks
+			o.Used = ins.Flavor.Resources()
+		}
+		o.Used.VCPUs, o.Used.MemoryMiB = max(o.Used.VCPUs, g.VCPUs), max(o.Used.MemoryMiB, g.MemoryMiB)
+	}
+	return o
+}
+
+// PutOrphan writes an orphan and adds it to its host's usage.
+func PutOrphan(t *state.Txn, v *Orphan) {
+	u := GetHostUsage(t, v.HostID)
+	if old := GetOrphan(t, v.Guest.InstanceID, v.HostID); old != nil {
+		u.Used = u.Used.Sub(old.Used)
+	}
+	u.Used = u.Used.Add(v.Used)
+	hostUsageTable.Put(t, &u)
+	orphanTable.Put(t, v)
+}
+
+// DeleteOrphan removes an orphan and takes it off its host's usage; an unknown one is no error.
+func DeleteOrphan(t *state.Txn, id structs.InstanceID, host structs.HostID) {
+	if old := orphanTable.Delete(t, string(id), string(host)); old != nil {
+		u := GetHostUsage(t, host)
+		u.Used = u.Used.Sub(old.Used)
+		hostUsageTable.Put(t, &u)
+	}
+}

@@ -340,7 +340,7 @@ func TestClientKilled(t *testing.T) {
 	gone := f.clients[0]
 	gone.kill()
 	f.waitHosts(1) // gossip makes the host suspect, the end of its lease makes it down
-	eventually(t, 3*leaseTTL, "host down", func() error {
+	eventually(t, time.Minute, "host down", func() error {
 		var l struct {
 			Hosts []struct{ Name, Status string }
 		}

@@ -604,7 +604,7 @@ func (k *killTest) setup(all []*lane) {
 // migrations completed.
 func TestKilledWhileEvacuating(t *testing.T) {
 	t.Parallel()
-	k := newKillTest(t, 3, leaseTTL)
+	k := newKillTest(t, 3, 3*leaseTTL) // the destinations must keep their leases through an election
 	evacuate := func(name, other string) *lane {
 		body := `{"evacuate": {"host": "HOST"}}`
 		if other == "" {
@@ -625,6 +625,7 @@ func TestKilledWhileEvacuating(t *testing.T) {
 	waitRunning(t, k.cloud, k.servers[0], first[2].id, string(instances.OpHardReboot))
 	k.clients[0].kill()
 	k.waitHost(victimHost, "down")
+	k.cli("host", "fence", "-confirm-off", victimHost)
 
 	victim, a := k.leader(), k.follower()
 	c := login(t, a.url(), "admin", k.password, "admin")

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
 // maxReport is the maximum number of elements in one message.
@@ -73,7 +74,8 @@ func (b *outbox) oldest() (outcomes []instances.Outcome, syncs []instances.Insta
 func (h *Host) report(o instances.Outcome) { h.out.put(o) }
 
 func (h *Host) observe(s instances.InstanceSync) {
-	s.LeaseEnded = s.Power == instances.PowerShutdown && h.lease.mayHaveStopped(s.InstanceID)
+	s.LeaseEnded = s.Power == instances.PowerShutdown &&
+		(s.Reason == driver.ReasonLeaseEnded || h.lease.mayHaveStopped(s.InstanceID))
 	h.out.put(s)
 }
 

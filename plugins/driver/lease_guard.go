@@ -25,12 +25,17 @@ type leaseGuard struct {
 	running context.Context // ends with the lease
 	cancel  context.CancelFunc
 	timer   *time.Timer // calls cancel
+	// stopped has the guests of earlier leases that ended, until they are started or destroyed.
+	stopped sync.Map
 }
 
 func (g *leaseGuard) set(req *LeaseRequest) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.timer == nil || !g.timer.Stop() || g.running.Err() != nil {
+		for _, id := range g.guests {
+			g.stopped.Store(id, true)
+		}
 		g.running, g.cancel = context.WithCancel(context.Background())
 	}
 	g.guests, g.timer = req.StopInstances, time.AfterFunc(req.Remaining, g.cancel)
@@ -49,6 +54,24 @@ func (g *leaseGuard) of(id string) context.Context {
 	return g.running
 }
 
+// ReasonLeaseEnded is the Reason with which Serve answers Inspect for a guest that has been off since
+// the end of a lease. An agent that was dead at that time has no other way to find out.
+const ReasonLeaseEnded = "the host's lease has ended"
+
+// explain sets ReasonLeaseEnded where it applies. st may be nil.
+func (g *leaseGuard) explain(st *InstanceStatus) *InstanceStatus {
+	if st == nil || st.Power != PowerShutdown {
+		return st
+	}
+	lease := g.of(st.InstanceID)
+	if _, earlier := g.stopped.Load(st.InstanceID); !earlier && (lease == nil || lease.Err() == nil) {
+		return st
+	}
+	explained := *st
+	explained.Reason = ReasonLeaseEnded
+	return &explained
+}
+
 // guardLease is the gRPC interceptor that applies the leaseGuard of a call's host.
 func (s *hosts) guardLease(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 	next grpc.UnaryHandler) (any, error) {
@@ -59,8 +82,12 @@ func (s *hosts) guardLease(ctx context.Context, req any, info *grpc.UnaryServerI
 	if ref == nil {
 		return next(ctx, req)
 	}
-	lease := s.driver(ctx).guard.of(ref.InstanceId)
-	if lease == nil || lease.Err() != nil && !startsGuest[path.Base(info.FullMethod)] {
+	guard, method := &s.driver(ctx).guard, path.Base(info.FullMethod)
+	if startsGuest[method] && method != "Create" || method == "Destroy" { // a repeated Create may do nothing
+		guard.stopped.Delete(ref.InstanceId)
+	}
+	lease := guard.of(ref.InstanceId)
+	if lease == nil || lease.Err() != nil && !startsGuest[method] {
 		return next(ctx, req)
 	}
 	if lease.Err() == nil {

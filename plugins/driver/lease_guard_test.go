@@ -74,7 +74,14 @@ func TestEveryDriverKeepsTheLease(t *testing.T) {
 			synctest.Wait()
 			require.EqualValues(t, want, d.power.Load())
 		}
+		reason := func(id string) string {
+			return s.driver(ctx).guard.explain(&InstanceStatus{InstanceID: id, Power: PowerShutdown}).Reason
+		}
+		require.Equal(t, ReasonLeaseEnded, reason("stop"))
+		require.Empty(t, reason("keep"))
 		renew()
+		require.Equal(t, ReasonLeaseEnded, reason("stop"))
 		require.NoError(t, call("Start", "stop", false))
+		require.Empty(t, reason("stop"))
 	})
 }

@@ -31,7 +31,7 @@ func (s *hosts) List(ctx context.Context, _ *driverpb.Empty) (*driverpb.Instance
 func (s *hosts) Inspect(ctx context.Context, in *driverpb.InstanceID) (*driverpb.InstanceStatus, error) {
 	return ask(ctx, s, guest(in), func(d Driver) (*driverpb.InstanceStatus, error) {
 		out, err := d.Inspect(ctx, in.InstanceId)
-		return statusToProto(out), err
+		return statusToProto(s.driver(ctx).guard.explain(out)), err
 	})
 }
 

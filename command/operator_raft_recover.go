@@ -43,7 +43,7 @@ type offlineServer struct{ flags *config.Flags }
 func (o *offlineServer) register(set *flag.FlagSet) {
 	var all *flag.FlagSet
 	all, o.flags = config.NewFlagSet()
-	for _, name := range []string{"config", "data-dir", "bind", "server"} {
+	for _, name := range []string{"config", "data-dir", "bind", "server", "bootstrap-expect"} {
 		f := all.Lookup(name)
 		set.Var(f.Value, f.Name, f.Usage)
 	}

@@ -187,3 +187,24 @@ func TestGuideLostQuorum(t *testing.T) {
 	g.await(survivor, "test $(kilonova operator raft list-peers | grep -cw yes) = 3")
 	g.await(lost[0], "kilonova instance status alone")
 }
+
+// The only server of a cluster with its own CA is lost. Its client trusts the successor.
+func TestRestoreKeepsCertificatesValid(t *testing.T) {
+	t.Parallel()
+	const passphrase = "export KILONOVA_PASSPHRASE='a long passphrase'\n"
+	in := newInstaller(t)
+	servers, clients, _ := in.followGuide(1, 1)
+	in.run(passphrase + "kilonova operator snapshot save saved; mv admin.openrc saved.openrc")
+	servers[0].kill()
+
+	in.first = in.machine("server-2", 2, "")
+	in.run(passphrase + "kilonova operator snapshot keys -server -bootstrap-expect 1 -bind " + in.first.ip +
+		" -data-dir " + in.first.dir + " saved")
+	in.start(in.first, codeBlocks(t, operatingPage, "The first server")[0], "")
+	awaitOutput(in.first, "entering leader state")
+	in.run(codeBlocks(t, operatingPage, "The first administrator")[0])
+	in.run(passphrase + "kilonova operator snapshot restore saved; grep OS_PASSWORD saved.openrc >>admin.openrc")
+	in.run("kilonova server join " + clients[0].ip)
+	require.Eventually(t, func() bool { return strings.Count(clients[0].out.String(), "host registered") > 1 },
+		2*time.Minute, 30*time.Millisecond)
+}

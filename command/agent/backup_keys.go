@@ -10,12 +10,15 @@ import (
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
+	"github.com/kilonova-cloud/kilonova/command/agent/membership"
 	"github.com/kilonova-cloud/kilonova/nomadlike/secretfile"
 )
 
 // keyFiles returns the paths of the keys that all servers share, by their names in a backup.
 func keyFiles(c *config.Config) map[string]string {
-	return map[string]string{"root-key": c.RootKeyFile()}
+	dir := membership.Dir(c.DataDir)
+	return map[string]string{"root-key": c.RootKeyFile(), "ca": dir.CA(), "ca-key": dir.CAKey(),
+		"gossip-keyring": dir.Keyring()}
 }
 
 // readKeys returns the key files that this server has.

@@ -142,12 +142,17 @@ func (h *Host) admit(ctx context.Context, id structs.InstanceID, step instances.
 	return nil, ctx.Err()
 }
 
+// leasePause merges the changes of a busy host into few calls. A step does not wait for it.
+const leasePause = 50 * time.Millisecond
+
 // leaseLoop passes each change of the lease to the driver.
 func (h *Host) leaseLoop(ctx context.Context) {
 	h.retry(ctx, h.lease.changed, nil, "pass the lease to the driver", func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, capsTimeout)
 		defer cancel()
-		return runner.Translate(h.armDriver(ctx))
+		err := h.armDriver(ctx)
+		sleep(ctx, leasePause)
+		return runner.Translate(err)
 	})
 }
 

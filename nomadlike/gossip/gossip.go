@@ -114,7 +114,12 @@ func New(cfg Config) (*Pool, error) {
 	sc.Logger, sc.MemberlistConfig.Logger = logger, logger
 	p := &Pool{events: make(chan serf.Event, 256), done: make(chan struct{}), keyring: sc.MemberlistConfig.Keyring}
 	sc.EventCh = p.events
+	t, err := listen(sc.MemberlistConfig)
+	if err != nil {
+		return nil, fmt.Errorf("gossip: cannot start on %s: %w", cfg.BindAddr, err)
+	}
 	if p.serf, err = serf.Create(sc); err != nil {
+		_ = t.Shutdown()
 		return nil, fmt.Errorf("gossip: cannot start on %s: %w", cfg.BindAddr, err)
 	}
 	p.wg.Add(1)

@@ -62,8 +62,7 @@ func (m *Member) GossipKeyIDs() []string {
 // adopt stores and uses a keyring if it is newer than this agent's.
 func (m *Member) adopt(next keyring) error { return m.setKeyring(next, false) }
 
-// setKeyring sets gossip's keys even if it keeps the keyring. That undoes changes by other members,
-// which Serf accepts from all of them.
+// setKeyring sets gossip's keys even if it keeps the keyring. A new pool has only the first one.
 func (m *Member) setKeyring(next keyring, evenOlder bool) error {
 	m.ringMu.Lock()
 	defer m.ringMu.Unlock()

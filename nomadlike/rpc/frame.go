@@ -75,21 +75,13 @@ func writeFrame(w *bufio.Writer, v any) error {
 	return err
 }
 
-func readFrame(r *bufio.Reader, v any) error {
-	b, err := readBytes(r)
-	if err != nil {
-		return err
-	}
-	return structs.Decode(b, v)
-}
-
-func readBytes(r *bufio.Reader) ([]byte, error) {
+func readBytes(r *bufio.Reader, limit uint64) ([]byte, error) {
 	n, err := binary.ReadUvarint(r)
 	if err != nil {
 		return nil, err
 	}
-	if n > maxFrame {
-		return nil, fmt.Errorf("rpc: frame too large: %d bytes (want at most %d)", n, maxFrame)
+	if n > limit {
+		return nil, fmt.Errorf("rpc: frame too large: %d bytes (want at most %d)", n, limit)
 	}
 	var b []byte
 	for have := 0; have < int(n) && err == nil; have = len(b) {

@@ -19,7 +19,7 @@ func TestFrameMemory(t *testing.T) {
 		_, _ = rand.Read(data)
 		read := func(announced int) ([]byte, error) {
 			frame := append(binary.AppendUvarint(nil, uint64(announced)), data...)
-			return readBytes(bufio.NewReader(bytes.NewReader(frame)))
+			return fromServer.readBytes(bufio.NewReader(bytes.NewReader(frame)))
 		}
 		b, err := read(size)
 		require.NoError(t, err)

@@ -23,7 +23,7 @@ const (
 func HandleJoin[Req, Resp any](s *Server, f func(ctx context.Context, req *Req) (*Resp, error)) {
 	s.join = func(ctx context.Context, r *bufio.Reader) (any, error) {
 		req := new(Req)
-		if err := readFrame(r, req); err != nil {
+		if err := clientRequest.readFrame(r, req); err != nil {
 			return nil, structs.Errorf(structs.KindInvalid, "cannot decode the request to join: %w", err)
 		}
 		return f(ctx, req)
@@ -69,11 +69,11 @@ func Join[Resp any](ctx context.Context, addr, pin string, req any) (*Resp, erro
 		err = w.Flush()
 	}
 	if err == nil {
-		err = readFrame(r, &reply)
+		err = fromServer.readFrame(r, &reply)
 	}
 	resp := new(Resp)
 	if err == nil && !reply.Failed {
-		err = readFrame(r, resp)
+		err = fromServer.readFrame(r, resp)
 	}
 	if err != nil {
 		return nil, unavailable(addr, err)

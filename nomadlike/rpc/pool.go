@@ -284,13 +284,13 @@ func Call[Resp any](ctx context.Context, p *Pool, addr, method string, req any) 
 	resp := new(Resp)
 	err = func() error {
 		var h replyHeader
-		if err := readFrame(r, &h); err != nil {
+		if err := p.replyLimits().readFrame(r, &h); err != nil {
 			return err
 		}
 		if err := h.err(); err != nil {
 			return err
 		}
-		return readFrame(r, resp)
+		return p.replyLimits().readFrame(r, resp)
 	}()
 	if err == nil {
 		return resp, nil
@@ -318,7 +318,7 @@ func (p *Pool) OpenStream(ctx context.Context, addr, method string) (Stream, err
 		cancel()
 		return nil, err
 	}
-	return newNetStream(conn, bufio.NewReader(conn), bufio.NewWriter(conn), cancel), nil
+	return newNetStream(conn, bufio.NewReader(conn), bufio.NewWriter(conn), p.replyLimits(), cancel), nil
 }
 
 // Dial opens a Raft connection to another server.

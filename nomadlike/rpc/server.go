@@ -248,7 +248,7 @@ func (s *Server) serveSession(conn net.Conn, peer Identity) {
 func (s *Server) serveCall(conn *yamux.Stream, peer Identity) {
 	r, w := bufio.NewReader(conn), bufio.NewWriter(conn)
 	var call callHeader
-	if err := readFrame(r, &call); err != nil {
+	if err := requestLimits(peer).readFrame(r, &call); err != nil {
 		return
 	}
 	if peer.Server && call.For != nil {
@@ -277,7 +277,7 @@ func (s *Server) serveCall(conn *yamux.Stream, peer Identity) {
 	var value any
 	err := s.guard(call.Method, func() (err error) {
 		value, err = h.unary(ctx, func(v any) error {
-			err := readFrame(r, v)
+			err := requestLimits(peer).readFrame(r, v)
 			go func() { // returns only when the caller closes the stream, because no data follows a request
 				_, _ = r.ReadByte()
 				cancel()
@@ -320,7 +320,7 @@ const sendGrace = time.Second
 // it have ended.
 func (s *Server) serveStream(ctx context.Context, cancel context.CancelFunc, method string, h *handler,
 	conn *yamux.Stream, r *bufio.Reader, w *bufio.Writer) {
-	st := newNetStream(conn, r, w, cancel)
+	st := newNetStream(conn, r, w, requestLimits(Caller(ctx)), cancel)
 	st.ctx, st.ahead = ctx, make(chan received, 1)
 	done := make(chan struct{})
 	go func() {

@@ -37,6 +37,7 @@ type netStream struct {
 	conn   *yamux.Stream
 	r      *bufio.Reader
 	w      *bufio.Writer
+	limits limits
 	cancel context.CancelFunc
 	wmu    sync.Mutex
 	ended  bool
@@ -50,8 +51,9 @@ type received struct {
 	err   error
 }
 
-func newNetStream(conn *yamux.Stream, r *bufio.Reader, w *bufio.Writer, cancel context.CancelFunc) *netStream {
-	return &netStream{conn: conn, r: r, w: w, cancel: cancel}
+func newNetStream(conn *yamux.Stream, r *bufio.Reader, w *bufio.Writer, l limits,
+	cancel context.CancelFunc) *netStream {
+	return &netStream{conn: conn, r: r, w: w, limits: l, cancel: cancel}
 }
 
 // readAhead reads one value in advance. This is how a handler that only sends notices through its
@@ -115,7 +117,7 @@ func (s *netStream) Recv(v any) error {
 // read reads the next encoded value from the connection. Its errors are those of Recv.
 func (s *netStream) read() ([]byte, error) {
 	var p part
-	err := readFrame(s.r, &p)
+	err := s.limits.readFrame(s.r, &p)
 	if err == nil && p.End {
 		if err := p.Reply.err(); err != nil {
 			return nil, err
@@ -124,7 +126,7 @@ func (s *netStream) read() ([]byte, error) {
 	}
 	var frame []byte
 	if err == nil {
-		frame, err = readBytes(s.r)
+		frame, err = s.limits.readBytes(s.r)
 	}
 	if err == nil {
 		return frame, nil

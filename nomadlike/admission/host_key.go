@@ -1,6 +1,8 @@
 package admission
 
 import (
+	"regexp"
+
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -83,7 +85,32 @@ func (j *JoinRequest) Check(r state.Reader) error {
 	return nil
 }
 
+// nameForm excludes the zero byte, among others: an index finds "a\x00" in a search for "a".
+var nameForm = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,254}$`)
+
+// CheckName returns KindForbidden if a search for another host, by name or id, could find this one.
+// It does not check for equal names.
+func (h Host) CheckName(r state.Reader) error {
+	if !nameForm.MatchString(h.Name) {
+		return structs.Errorf(structs.KindForbidden,
+			"invalid host name %.64q (want letters, digits, dots, dashes and underscores)", h.Name)
+	}
+	if own := instances.GetHost(r, h.ID); own != nil && own.Name == h.Name {
+		return nil
+	}
+	for _, other := range []*instances.Host{instances.GetHost(r, structs.HostID(h.Name)),
+		instances.HostByName(r, string(h.ID))} {
+		if other != nil && other.ID != h.ID {
+			return structs.Errorf(structs.KindForbidden, "the name or id of host %s identifies another host", h.Name)
+		}
+	}
+	return nil
+}
+
 func (j *JoinRequest) checkHost(r state.Reader, t *Token, h Host) error {
+	if err := h.CheckName(r); err != nil {
+		return err
+	}
 	const taken = "%s belongs to an existing host: if this machine is that host, it needs a token from " +
 		"`kilonova join-token create -host NAME`"
 	if same := instances.HostByName(r, h.Name); same != nil && same.ID != h.ID {

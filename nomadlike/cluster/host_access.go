@@ -79,7 +79,7 @@ func mayRegister(r state.Reader, caller rpc.Identity, req *instances.HostRegiste
 		return structs.Errorf(structs.KindForbidden, "this host has joined as %q and cannot register as %q", k.Name,
 			req.Host.Name)
 	}
-	return nil
+	return admission.Host{ID: req.Host.ID, Name: req.Host.Name}.CheckName(r)
 }
 
 func mayHeartbeat(_ state.Reader, caller rpc.Identity, req *instances.HostHeartbeatRequest) error {

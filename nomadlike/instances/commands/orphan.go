@@ -148,6 +148,9 @@ func requireNoOrphan(tx *state.Txn, ins *instances.Instance, t *operation.Table)
 		return nil
 	}
 	for o := range instances.OrphansOf(tx, ins.ID) {
+		if o.HostID != ins.HostID && instances.GetHost(tx, o.HostID).ForcedDown {
+			continue // the operator states that it is off; this also overrules a host that lies
+		}
 		if o.Guest.Generation > ins.Generation || operation.Places(t.Kind) {
 			return structs.Errorf(structs.KindConflict, "Cannot '%s' instance %s while it has an orphaned guest. An "+
 				"administrator must adopt or remove that first: see `kilonova host orphans`.", t.Action, ins.ID)

@@ -53,3 +53,22 @@ func TestOrphansTakeRoomUntilResolved(t *testing.T) {
 	w.backAll()
 	w.check()
 }
+
+// A host can invent an orphan of another host's instance, and never remove it.
+func TestOrphanOfForcedDownHostBlocksNothing(t *testing.T) {
+	t.Parallel()
+	const liar structs.HostID = "id-host-1"
+	w, id := activeInstance(t, fsm.FormatTrust)
+	_, err := commands.OrphanReport.Propose(t.Context(), w, &instances.OrphanReportRequest{
+		HostID: liar, Epoch: 1, Guests: []instances.Guest{{InstanceID: id, Generation: 99}}})
+	require.NoError(t, err)
+	_, err = w.start(id, instances.OpMigrate)
+	require.ErrorContains(t, err, "kilonova host orphans")
+
+	_, err = commands.HostAdmin.Propose(t.Context(), w, &instances.HostAdminRequest{
+		HostID: liar, ForcedDown: new(true)})
+	require.NoError(t, err)
+	_, err = w.start(id, instances.OpMigrate)
+	require.NoError(t, err)
+	require.NotNil(t, instances.GetOrphan(w.Store.Snapshot(), id, liar))
+}

@@ -89,7 +89,7 @@ func New(cfg Config) (*Pool, error) {
 	sc.Init()
 	sc.NodeName = cfg.NodeName
 	sc.Tags = cfg.Tags.encode()
-	sc.EnableNameConflictResolution = false
+	sc.EnableNameConflictResolution, sc.DisableCoordinates = false, true
 	sc.LeavePropagateDelay = 500 * time.Millisecond
 	sc.SnapshotPath, sc.RejoinAfterLeave = cfg.Snapshot, true
 	sc.MemberlistConfig = memberlist.DefaultLANConfig()

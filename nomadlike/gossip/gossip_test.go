@@ -18,7 +18,7 @@ import (
 )
 
 // pool starts an agent on a free port.
-func pool(t *testing.T, name string, change func(*Config)) *Pool {
+func pool(t testing.TB, name string, change func(*Config)) *Pool {
 	cfg := Config{NodeName: name, BindAddr: freeAddr(t), Local: true, Logger: hclog.NewNullLogger(), Tags: Tags{
 		Role: "client", ID: name, Region: "RegionOne"}}
 	if change != nil {
@@ -33,7 +33,7 @@ func pool(t *testing.T, name string, change func(*Config)) *Pool {
 // freeAddr returns an unused address. Its port is outside of the range that the system uses for
 // outgoing connections, so that it remains available when a test closes its pool and opens another
 // one there.
-func freeAddr(t *testing.T) string {
+func freeAddr(t testing.TB) string {
 	t.Helper()
 	var addr string
 	require.Eventually(t, func() bool {

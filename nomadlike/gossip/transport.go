@@ -1,21 +1,15 @@
 package gossip
 
 import (
+	"bytes"
+	"encoding/binary"
 	"errors"
+	"io"
 	"net"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/memberlist"
-)
-
-// An encrypted message begins with a version, which is not authenticated.
-// memberlist removes padding from messages of version 0, and panics if there is none. So everyone who
-// has seen a packet could end all agents without the key. Agents send only version 1.
-const (
-	paddedVersion = 0
-	// streamVersionAt is the offset of the version in a stream, after the type and the length.
-	streamVersionAt = 5
 )
 
 // transport keeps messages from memberlist and Serf that agents never send, and that do harm there.
@@ -61,7 +55,7 @@ func (t *transport) passPackets() {
 	for {
 		select {
 		case p := <-t.NetTransport.PacketCh():
-			if len(p.Buf) == 0 || t.encrypted && p.Buf[0] == paddedVersion {
+			if t.encrypted && !validPacket(decrypt(t.config.Keyring.GetKeys(), p.Buf, nil)) {
 				continue
 			}
 			select {
@@ -119,23 +113,48 @@ func (t *transport) checked(conn net.Conn) net.Conn {
 	if !t.encrypted {
 		return conn
 	}
-	return &checkedConn{Conn: conn}
+	return &checkedConn{Conn: conn, keys: t.config.Keyring}
 }
 
-// checkedConn refuses paddedVersion. A stream has one message in each direction.
+// checkedConn receives a whole message before it returns a part. A stream has one in each direction.
 type checkedConn struct {
 	net.Conn
-	offset int
+	keys    *memberlist.Keyring
+	message io.Reader
 }
 
-func (c *checkedConn) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b)
-	if i := streamVersionAt - c.offset; 0 <= i && i < n && b[i] == paddedVersion {
-		_ = c.Close()
-		return 0, errors.New("invalid encryption version 0 (want 1)")
+func (c *checkedConn) Read(b []byte) (n int, err error) {
+	if c.message == nil {
+		if c.message, err = c.receive(); err != nil {
+			_ = c.Close()
+			return 0, err
+		}
 	}
-	c.offset += n
-	return n, err
+	return c.message.Read(b)
+}
+
+var errMessage = errors.New("the message is invalid, or not encrypted with a gossip key of this agent")
+
+func (c *checkedConn) receive() (io.Reader, error) {
+	header := make([]byte, 5) // the type and the length
+	if _, err := io.ReadFull(c.Conn, header); err != nil {
+		return nil, err
+	}
+	size := int64(binary.BigEndian.Uint32(header[1:]))
+	if header[0] != encryptedType || size > maxStreamBytes {
+		return nil, errMessage
+	}
+	body, err := io.ReadAll(io.LimitReader(c.Conn, size))
+	if err != nil {
+		return nil, err
+	}
+	plain := decrypt(c.keys.GetKeys(), body, header)
+	if plain == nil { // pass on harmless bytes, so that memberlist tells the sender about the wrong key
+		body = bytes.Repeat([]byte{1}, len(body))
+	} else if !validStream(plain) {
+		return nil, errMessage
+	}
+	return bytes.NewReader(append(header, body...)), nil
 }
 
 // The first byte of a Serf message is its type.

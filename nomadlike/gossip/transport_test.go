@@ -15,7 +15,7 @@ import (
 
 var testKey = bytes.Repeat([]byte{1}, 32)
 
-func encryptedPool(t *testing.T) *Pool {
+func encryptedPool(t testing.TB) *Pool {
 	return pool(t, "a", func(c *Config) { c.BindAddr, c.Key = "127.0.0.1:0", testKey })
 }
 

@@ -109,7 +109,6 @@ func (l *hostLease) mayHaveStopped(id structs.InstanceID) bool {
 // the host asks for its work again.
 func (h *Host) renewLease(sent time.Time, ttlMS int64, list *instances.StopList) {
 	if h.lease.renew(sent.Add(time.Duration(ttlMS)*time.Millisecond), list) {
-		h.removeLeaseFile()
 		wake(h.kick)
 		h.wantReconcile()
 	}
@@ -178,6 +177,7 @@ func (h *Host) armDriver(ctx context.Context) error {
 		return nil
 	}
 	if !has {
+		h.saveLease(ends, ids) // first, so that the next agent never has an older lease than the driver
 		if err := h.setLease(ctx, ends, ids); err != nil {
 			l.mu.Lock()
 			l.restarts++ // the call may have had an effect
@@ -253,14 +253,22 @@ func (h *Host) reportStopped(ctx context.Context, idle []instances.Work) error {
 
 // NeedsDriver reports whether the driver must stop guests at the end of a lease, so that its
 // process must outlive the agent.
-func (c *Client) NeedsDriver() bool {
+func (c *Client) NeedsDriver() bool { return c.anyLease((*hostLease).hasGuests) }
+
+func (c *Client) anyLease(test func(*hostLease) bool) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	needed := false
 	for _, h := range c.hosts {
-		h.lease.mu.Lock()
-		needed = needed || len(h.lease.armed) > 0
-		h.lease.mu.Unlock()
+		if test(h.lease) {
+			return true
+		}
 	}
-	return needed
+	return false
+}
+
+// hasGuests reports whether the driver may have guests to stop at the end of the lease.
+func (l *hostLease) hasGuests() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.armed) > 0 || len(l.stop.Instances) > 0
 }

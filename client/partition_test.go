@@ -131,20 +131,30 @@ func TestOutageOfAllServers(t *testing.T) {
 // starts again when the host is back.
 func TestLeaseSurvivesUpgradeOfAgent(t *testing.T) {
 	t.Parallel()
+	testLeaseSurvivesAgent(t, true)
+}
+
+func TestLeaseSurvivesCrashOfAgentAndDriver(t *testing.T) {
+	t.Parallel()
+	testLeaseSurvivesAgent(t, false)
+}
+
+func testLeaseSurvivesAgent(t *testing.T, leave bool) {
 	w, n := newWorld(t, shortLease), newNode(t, "a")
 	a := w.agent(n)
 	keep, stop := w.keepAndStop()
-	a.close(true)
+	a.close(leave)
 	require.True(t, a.c.NeedsDriver())
 	require.NoError(t, n.drv.SetLease(callContext(t), &driver.LeaseRequest{})) // as in a new process
 	w.wire.cut()
-	w.newAgent(w.wire, n).c.Start()
+	next := w.newAgent(w.wire, n)
+	next.c.Start()
+	require.True(t, next.c.NeedsDriver())
 	eventually(t, "the guest stops", func() bool { return !n.runs(stop) })
 	w.untilHost(n, instances.HostDown)
 	require.True(t, n.runs(keep))
 	w.wire.heal()
 	eventually(t, "the guest runs again", func() bool { return n.runs(stop) })
-	require.NoFileExists(t, n.dir+"/lease")
 }
 
 // The lease counts from the request, and work from before a gap needs to be sent again.
@@ -167,4 +177,15 @@ func TestNothingStartsWithoutLease(t *testing.T) {
 		require.ErrorIs(t, admit(1), runner.ErrNoLease)
 		require.NoError(t, admit(2))
 	})
+}
+
+func TestNextAgentGetsTheNewestStopList(t *testing.T) {
+	t.Parallel()
+	cfg := HostConfig{LeaseFile: t.TempDir() + "/lease"}
+	for _, ids := range [][]structs.InstanceID{{"a build that ends later", "b"}, {"b"}, nil} {
+		h := &Host{cfg: cfg, lease: newHostLease()}
+		h.saveLease(time.Now(), ids)
+		h.loadLease()
+		require.Equal(t, ids, h.lease.stop.Instances)
+	}
 }

@@ -255,6 +255,15 @@ func (h *Host) reportStopped(ctx context.Context, idle []instances.Work) error {
 // process must outlive the agent.
 func (c *Client) NeedsDriver() bool { return c.anyLease((*hostLease).hasGuests) }
 
+// MustStopGuests reports whether a lease with guests to stop has ended.
+func (c *Client) MustStopGuests() bool { return c.anyLease((*hostLease).mustStop) }
+
+func (l *hostLease) mustStop() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.stop.Instances) > 0 && !time.Now().Before(l.ends)
+}
+
 func (c *Client) anyLease(test func(*hostLease) bool) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -56,6 +56,8 @@ type Config struct {
 	FingerprintTimeout time.Duration
 	// PingInterval is the interval of health checks. See hungAfter and killAfter. 0 is 1 s.
 	PingInterval time.Duration
+	// Urgent, if set, reports whether a process that hangs must be replaced without further waiting.
+	Urgent func() bool
 }
 
 const (

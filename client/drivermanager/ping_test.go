@@ -22,7 +22,7 @@ func TestSlowAnswersAndPausesAreNoHang(t *testing.T) {
 				return ctx.Err()
 			}
 		}
-		go func() { kill <- awaitHang(t.Context(), ticks, ping, func(h bool) { hung <- h }) }()
+		go func() { kill <- awaitHang(t.Context(), ticks, ping, func(h bool) { hung <- h }, nil) }()
 		tick := func(n int, apart time.Duration) {
 			synctest.Wait()
 			for range n {
@@ -46,5 +46,18 @@ func TestSlowAnswersAndPausesAreNoHang(t *testing.T) {
 		tick(killAfter-hungAfter, time.Second)
 		require.True(t, <-kill)
 		require.Empty(t, hung)
+	})
+}
+
+func TestHungDriverIsReplacedWhenGuestsMustStop(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		hang := func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }
+		for _, lease := range []time.Duration{0, 30 * time.Second} {
+			began := time.Now()
+			ended := func() bool { return time.Since(began) >= lease }
+			require.True(t, awaitHang(t.Context(), time.Tick(time.Second), hang, func(bool) {}, ended))
+			require.Equal(t, max(lease, urgentAfter*time.Second), time.Since(began))
+		}
 	})
 }

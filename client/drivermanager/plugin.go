@@ -169,7 +169,8 @@ func (p *Plugin) watch(l *live) error {
 	defer cancel()
 	hangs := make(chan struct{})
 	pinger.Go(func() {
-		if awaitHang(ctx, time.Tick(p.config.PingInterval), l.ping, func(hung bool) { p.setHung(l, hung) }) {
+		setHung := func(hung bool) { p.setHung(l, hung) }
+		if awaitHang(ctx, time.Tick(p.config.PingInterval), l.ping, setHung, p.config.Urgent) {
 			close(hangs)
 		}
 	})
@@ -182,7 +183,7 @@ func (p *Plugin) watch(l *live) error {
 		}
 		return fmt.Errorf("process %d exited", l.proc.pid)
 	case <-hangs:
-		err := fmt.Errorf("process %d hangs: no answer for %v", l.proc.pid, killAfter*p.config.PingInterval)
+		err := fmt.Errorf("process %d hangs: no answer to pings", l.proc.pid)
 		return errors.Join(err, end(l.proc))
 	}
 }

@@ -143,7 +143,7 @@ func newDriverSet(a *agent, name string) (*driverSet, error) {
 	p := a.config.Plugin(name)
 	cfg := drivermanager.Config{Name: name, StateDir: filepath.Join(a.config.Client.StateDir, "plugins"),
 		Logger: a.logger.Named("plugin")}
-	cfg.Command = p.Command()
+	cfg.Command, cfg.Urgent = p.Command(), a.client.MustStopGuests
 	cfg.DataDir = filepath.Join(a.config.DataDir, "drivers", name)
 	cfg.ImagesDir = imagesDir(a.config.Client)
 	plugin, err := drivermanager.New(cfg)

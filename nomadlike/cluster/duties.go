@@ -60,7 +60,7 @@ func (s *Server) reclaim(ctx context.Context) error {
 	var errs []error
 	old := now().Add(-s.cfg.ReclaimAfter)
 	for ins := range instances.AllInstances(s.store.Snapshot()) {
-		if ins.VM != instances.VMSoftDeleted || ins.DeletedAt > old || ins.OperationID != "" {
+		if ins.VM != instances.VMSoftDeleted || ins.DeletedAt.IsZero() || ins.DeletedAt > old || ins.OperationID != "" {
 			continue
 		}
 		_, err := commands.OperationCreate.Propose(ctx, asLeader{s}, &instances.OperationCreateRequest{

@@ -84,6 +84,9 @@ func (l *lostHosts) run(ctx context.Context) error {
 
 // recoverHost evacuates a host. One with an automatic fence agent must be confirmed as off first.
 func (l *lostHosts) recoverHost(ctx context.Context, h *instances.Host) error {
+	if h.Session == instances.RestoredSession {
+		return nil // its instances may have moved, and an evacuation would supersede their newer guests
+	}
 	if l.s.cfg.Fences[h.Name].Automatic && h.Fence == nil {
 		_, err := l.s.readIndex(ctx) // a deposed leader would not know that the host is back
 		if err == nil {

@@ -16,7 +16,24 @@ func EndHostSessions(tx *state.Txn) {
 	for _, old := range slices.Collect(Hosts(tx)) {
 		h := old.Copy()
 		h.Session, h.Epoch = RestoredSession, tx.Index()
+		// The host may have returned since, and may have a lease now.
+		h.Fence, h.ForcedDown = nil, false
+		if h.Status == HostDown {
+			h.Status, h.StatusReason = HostSuspect, "it has not registered since the state was restored"
+		}
 		PutHost(tx, h)
 	}
 	tx.RaiseNum(hostEpochs, int64(tx.Index())) // for hosts that are not in the backup
+}
+
+// CancelExpiries keeps the leader from destroying the guests of soft-deleted and shelved instances
+// of a restored state. Their owners may have put them back into use since.
+func CancelExpiries(tx *state.Txn) {
+	for _, old := range slices.Collect(AllInstances(tx)) {
+		if old.VM == VMSoftDeleted || old.VM == VMShelved {
+			ins := old.Copy()
+			ins.DeletedAt, ins.ShelvedAt = 0, 0
+			PutInstance(tx, ins)
+		}
+	}
 }

@@ -91,5 +91,6 @@ var Commit = fsm.RegisterOnce(173, "restore-commit", func(tx *state.Txn, r *Requ
 	cluster.Format = format
 	settings.PutClusterSettings(tx, &cluster)
 	instances.EndHostSessions(tx)
+	instances.CancelExpiries(tx)
 	return fsm.None{}, nil
 }).Since(fsm.FormatTrust)

@@ -44,7 +44,7 @@ func applyHostRegister(tx *state.Txn, r *instances.HostRegisterRequest) (*instan
 		h.StatusAt = old.StatusAt
 	}
 	instances.PutHost(tx, h)
-	if old != nil && old.Status == instances.HostDown {
+	if old != nil && (old.Status == instances.HostDown || old.Session == instances.RestoredSession) {
 		detachDeletedPortsOn(tx, h.ID, r.Now)
 	}
 	return h, nil

@@ -113,7 +113,7 @@ func restartAfterLease(tx *state.Txn, old *instances.Instance, s instances.Insta
 	switch h := instances.GetHost(tx, old.HostID); {
 	case h.Status == instances.HostDown:
 		return true // the host reports the guest again after it has registered
-	case h.ForcedDown:
+	case h.ForcedDown || requireNoOrphan(tx, old, operation.Of(instances.OpStart)) != nil:
 		return false
 	}
 	id := uuid.NewSHA1(uuid.NameSpaceOID, fmt.Appendf(nil, "%s/restart/%d", old.ID, tx.Index())).String()

@@ -64,6 +64,10 @@ func prepareEnd(tx *state.Txn, ins *instances.Instance, op *instances.Operation,
 	}
 	op.SourceID, op.DestID, op.MigrationID = m.SourceID, m.DestID, m.ID
 	if operation.Of(op.Kind).Reverts {
+		if m.CreateIndex < state.IndexOffset(tx) && m.SourceID != m.DestID {
+			return structs.Errorf(structs.KindConflict, "Cannot 'revertResize' instance %s: the cluster's state was "+
+				"restored, and the old guest may be gone. Confirm the resize, and resize again.", ins.ID)
+		}
 		old := m.OldFlavor
 		op.Args.NewFlavor = &old
 		ins.Generation++

@@ -1,0 +1,45 @@
+package cluster
+
+import (
+	"bytes"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+)
+
+// Each of these instances may have a guest that was in use after the backup.
+func TestLeaderDestroysNoGuestBecauseOfBackup(t *testing.T) {
+	t.Parallel()
+	saved, file := state.NewStore(), new(bytes.Buffer)
+	tx := saved.Begin(1)
+	instances.PutHost(tx, &instances.Host{ID: "h", Name: "h", Status: instances.HostUp, SelfFences: true,
+		DriverHealthy: true})
+	all := []*instances.Instance{{ID: "deleted", VM: instances.VMSoftDeleted, DeletedAt: 1},
+		{ID: "shelved", VM: instances.VMShelved, ShelvedAt: 1}, {ID: "moved", VM: instances.VMActive}}
+	for _, ins := range all {
+		ins.ProjectID, ins.HostID, ins.LaunchedAt, ins.StopOnPartition = "p", "h", 1, true
+		instances.PutInstance(tx, ins)
+	}
+	tx.Commit()
+	require.NoError(t, saved.Snapshot().Persist(file))
+	l, ctx := newClusterWith(t, 1, options{memory: true, ttl: time.Hour, reclaim: time.Hour}).leader(), testContext(t)
+	_, err := l.Restore(ctx, file.Bytes())
+	require.NoError(t, err)
+
+	require.NoError(t, l.reclaim(ctx))
+	require.NoError(t, l.offloadAfter(ctx, time.Hour))
+	h := instances.GetHost(l.Stale(), "h")
+	_, err = commands.HostStatus.Propose(ctx, l, &instances.HostStatusRequest{
+		Changes: []instances.HostStatusChange{{HostID: h.ID, Epoch: h.Epoch, Status: instances.HostDown}}})
+	require.NoError(t, err)
+	require.NoError(t, (&lostHosts{s: l.Server}).recoverHost(ctx, h))
+	for _, ins := range all {
+		require.Empty(t, slices.Collect(instances.OperationsOfInstance(l.Stale(), ins.ID)), ins.ID)
+	}
+}

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"os"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -9,8 +10,10 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/client/runner"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
+	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -188,4 +191,29 @@ func TestNextAgentGetsTheNewestStopList(t *testing.T) {
 		h.loadLease()
 		require.Equal(t, ids, h.lease.stop.Instances)
 	}
+}
+
+// The survivor of a lost quorum lacks an instance. Its host reports the guest, and accepts the stop
+// lists of the older state.
+func TestHostFollowsRecoveredServer(t *testing.T) {
+	t.Parallel()
+	w, n := steadyWorld(t), newNode(t, "a")
+	h, survivor := w.agent(n).hosts[n.id], t.TempDir()
+	w.stop()
+	require.NoError(t, os.CopyFS(survivor, os.DirFS(w.dir)))
+	w.start()
+	lost := w.active(1)[0]
+	w.stop()
+	_, err := consensus.Recover(survivor, "", consensus.Peer{ID: "server", Addr: w.addr})
+	require.NoError(t, err)
+	w.dir, w.stops = survivor, true
+	w.start()
+	w.until("the orphan", func(r state.Reader) bool { return instances.GetOrphan(r, lost, n.id) != nil })
+	w.active(1)
+	require.True(t, h.lease.hasGuests())
+
+	offset := state.IndexOffset(w.srv.Stale())
+	w.stop()
+	w.start()
+	require.Equal(t, offset, state.IndexOffset(w.srv.Stale()), "a restart is no recovery")
 }

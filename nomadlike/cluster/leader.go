@@ -26,6 +26,7 @@ func (s *Server) leaderDuties() []duty {
 	list := []duty{
 		{"cluster-settings", s.ensureSettings},
 		{"interrupted-restores", s.abortRestores},
+		{"recovery", s.finishRecovery},
 		{"role-implications", s.ensureImplications},
 		{"token-keys", s.periodic("token-keys", time.Minute, nil, s.rotateTokenKeys)},
 		{"evaluation-broker", s.startBroker},

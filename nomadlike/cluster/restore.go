@@ -6,6 +6,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/backup"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/restore"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -125,4 +126,14 @@ func (s *Server) abortRestores(ctx context.Context) (func(), error) {
 		}
 	}
 	return nil, nil
+}
+
+// finishRecovery completes `operator raft recover`, before any duty acts on the recovered state.
+func (s *Server) finishRecovery(ctx context.Context) (func(), error) {
+	return nil, s.node.FinishRecovery(func() (err error) {
+		if s.format() >= fsm.FormatTrust {
+			_, err = restore.Recovered.Propose(ctx, s.node, &fsm.None{})
+		}
+		return err
+	})
 }

@@ -38,6 +38,9 @@ func Recover(dataDir, rootKeyFile string, self Peer) (index uint64, err error) {
 		return 0, fmt.Errorf("the server of %s was still catching up and has only a part of the state: recover "+
 			"another server, or restore a backup", dataDir)
 	}
+	if err := st.stable.SetUint64(recoveredKey, 1); err != nil {
+		return 0, err
+	}
 	rc := raft.DefaultConfig()
 	rc.LocalID, rc.Logger = raft.ServerID(self.ID), logger
 	addr, transport := raft.NewInmemTransport(raft.ServerAddress(self.Addr)) // only encodes the address
@@ -47,4 +50,20 @@ func Recover(dataDir, rootKeyFile string, self Peer) (index uint64, err error) {
 		return 0, fmt.Errorf("cannot recover %s: %w", dataDir, err)
 	}
 	return m.store.Index(), nil
+}
+
+// recoveredKey is 1 in the stable store from Recover until FinishRecovery.
+var recoveredKey = []byte("KilonovaRecovered")
+
+// FinishRecovery calls finish if the node's data is the result of Recover, unless an earlier call
+// has succeeded.
+func (n *Node) FinishRecovery(finish func() error) error {
+	stable := n.votes.stable
+	if pending, _ := stable.GetUint64(recoveredKey); pending == 0 { // a missing key is an error
+		return nil
+	}
+	if err := finish(); err != nil {
+		return err
+	}
+	return stable.SetUint64(recoveredKey, 0)
 }

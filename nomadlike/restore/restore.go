@@ -78,8 +78,22 @@ var Commit = fsm.RegisterOnce(173, "restore-commit", func(tx *state.Txn, r *Requ
 	for p := range partTable.Scan(tx, "id", r.ID) {
 		parts = append(parts, bytes.NewReader(p.Data))
 	}
+	return replace(tx, io.MultiReader(parts...))
+}).Since(fsm.FormatTrust)
+
+// Recovered treats the present state as a restored one. The survivor of a lost quorum may lack
+// changes, and would use their indexes again.
+var Recovered = fsm.RegisterOnce(179, "restore-recovered", func(tx *state.Txn, _ *fsm.None) (fsm.None, error) {
+	var own bytes.Buffer
+	if err := tx.Persist(&own); err != nil {
+		return fsm.None{}, err
+	}
+	return replace(tx, &own)
+}).Since(fsm.FormatTrust)
+
+func replace(tx *state.Txn, snapshot io.Reader) (fsm.None, error) {
 	saved := state.NewStore()
-	if err := saved.Restore(io.MultiReader(parts...)); err != nil {
+	if err := saved.Restore(snapshot); err != nil {
 		return fsm.None{}, structs.Errorf(structs.KindInvalid, "cannot decode the snapshot: %w", err)
 	}
 	cluster, format := *settings.GetClusterSettings(saved.Snapshot()), settings.GetClusterSettings(tx).Format
@@ -93,4 +107,4 @@ var Commit = fsm.RegisterOnce(173, "restore-commit", func(tx *state.Txn, r *Requ
 	instances.EndHostSessions(tx)
 	instances.CancelExpiries(tx)
 	return fsm.None{}, nil
-}).Since(fsm.FormatTrust)
+}

@@ -38,8 +38,7 @@ func recordForcedDown(tx *state.Txn, h *instances.Host, r *instances.HostAdminRe
 	case !settings.Reached(tx, fsm.FormatTrust):
 	case h.ForcedDown && h.Fence == nil:
 		h.Fence = &instances.Fence{Method: instances.FenceForcedDown, UserID: r.UserID, At: r.Now}
-	case !h.ForcedDown && h.Fence != nil &&
-		(h.Fence.Method == instances.FenceForcedDown || h.Status != instances.HostDown):
+	case !h.ForcedDown && h.Fence != nil && h.Fence.Method == instances.FenceForcedDown:
 		h.Fence = nil
 	}
 }
@@ -48,8 +47,9 @@ func recordForcedDown(tx *state.Txn, h *instances.Host, r *instances.HostAdminRe
 // for a new host.
 func carryFencing(h, old *instances.Host) {
 	h.Fence, h.Left = nil, false
-	if old != nil && old.ForcedDown {
-		h.Fence = old.Fence
+	if old != nil && old.ForcedDown && old.Fence != nil { // any other proof has ended
+		h.Fence = new(*old.Fence)
+		h.Fence.Method = instances.FenceForcedDown
 	}
 	if old != nil && old.Status != instances.HostDown {
 		h.LongestLease = max(h.LongestLease, old.LongestLease)

@@ -76,3 +76,18 @@ func TestBuildStaysOnHostThatCannotFenceItself(t *testing.T) {
 		require.Equal(t, want, instances.GetInstance(w.Store.Snapshot(), ids[0]).VM)
 	}
 }
+
+func TestProofEndsWhenForcedDownHostReturns(t *testing.T) {
+	t.Parallel()
+	w, id := activeInstance(t, fsm.FormatTrust)
+	w.lose(firstHost)
+	_, err := commands.HostFence.Propose(t.Context(), w, &instances.HostFenceRequest{HostID: firstHost,
+		DownSince: w.now, Fence: instances.Fence{Method: instances.FenceStatement}})
+	require.NoError(t, err)
+	w.forceDown(t, firstHost, true)
+	w.back("host-0")
+	w.lose(firstHost)
+	w.forceDown(t, firstHost, false)
+	_, err = w.start(id, instances.OpEvacuate)
+	require.ErrorContains(t, err, "may still run")
+}

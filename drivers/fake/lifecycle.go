@@ -140,6 +140,9 @@ func (d *Driver) Destroy(ctx context.Context, req *driver.DestroyRequest) error 
 func (d *Driver) List(ctx context.Context) (list []*driver.InstanceStatus, err error) {
 	err = d.do(ctx, "list", "", func() error {
 		for _, g := range d.guests {
+			if err := d.noteArrivalLocked(g); err != nil {
+				return err
+			}
 			if g.State == stateDefined {
 				list = append(list, g.status())
 			}

@@ -217,7 +217,7 @@ func (d *Driver) LiveMigrate(ctx context.Context, req *driver.MigrateRequest) (<
 			last.Err = "the destination no longer waits for the guest"
 		} else if last.Err == "" {
 			if w.Arrivals != "" {
-				_ = os.WriteFile(w.Arrivals+req.InstanceID, nil, 0o600)
+				_ = os.WriteFile(w.Arrivals+req.InstanceID, req.CheckData, 0o600)
 			}
 			if err := d.buryLocked(req.InstanceID, req.Generation); err != nil {
 				last.Err = err.Error()
@@ -294,19 +294,38 @@ func (d *Driver) FinishMigration(ctx context.Context, req *driver.MigrateRequest
 			return missing(req.InstanceID)
 		}
 		if g.State == stateIncoming {
-			g.State = stateDefined
-			g.setPower(driver.PowerRunning, "", d.now())
-			if p := decodeWire(req.CheckData).Power; p == driver.PowerPaused {
-				g.setPower(p, "", d.now())
-			}
-			if d.journal != nil {
-				_ = os.Remove(d.arrivals() + g.ID)
-				_ = os.Remove(wire{Arrivals: d.arrivals()}.awaited(g.ID))
-			}
+			d.landLocked(g, req.CheckData)
 		}
 		g.Generation = max(g.Generation, req.Generation)
 		return d.putLocked(g)
 	})
+}
+
+// landLocked gives an incoming guest the power state that it had on the source.
+func (d *Driver) landLocked(g *guest, checkData []byte) {
+	g.State = stateDefined
+	g.setPower(driver.PowerRunning, "", d.now())
+	if p := decodeWire(checkData).Power; p == driver.PowerPaused {
+		g.setPower(p, "", d.now())
+	}
+	if d.journal != nil {
+		_ = os.Remove(d.arrivals() + g.ID)
+		_ = os.Remove(wire{Arrivals: d.arrivals()}.awaited(g.ID))
+	}
+}
+
+// noteArrivalLocked lands a guest that has arrived: as on a hypervisor, it runs even if
+// FinishMigration is never called.
+func (d *Driver) noteArrivalLocked(g *guest) error {
+	if g.State != stateIncoming || d.journal == nil {
+		return nil
+	}
+	checkData, _ := os.ReadFile(d.arrivals() + g.ID)
+	if len(checkData) == 0 {
+		return nil
+	}
+	d.landLocked(g, checkData)
+	return d.putLocked(g)
 }
 
 // RollbackMigration implements driver.Driver: the destination forgets what was prepared, unless the

@@ -90,12 +90,29 @@ func abandonUnfenced(tx *state.Txn, h *instances.Host, o instances.Outcome, now 
 	if h.StopsGuests() || h.ForcedDown || !operation.Tentative(prior) || !settings.Reached(tx, fsm.FormatTrust) {
 		return false
 	}
+	return abandon(tx, prior, o, "the host's client or driver is too old or unhealthy to stop it", now)
+}
+
+// abandonUndiscarded ends a move whose destination has failed for the last time to remove a guest
+// that it may have started. It returns false if the operation can go on.
+func abandonUndiscarded(tx *state.Txn, prior *instances.Operation, o instances.Outcome, now structs.Time) bool {
+	if prior.Step != instances.StepDiscard || o.Error == "" || o.HostLost || !operation.Tentative(prior) ||
+		!settings.Reached(tx, fsm.FormatTrust) {
+		return false
+	}
+	failed := failedStep(prior)
+	return (failed == instances.StepBoot || failed == instances.StepSpawn) &&
+		abandon(tx, prior, o, "the host cannot remove it", now)
+}
+
+// abandon ends an operation without starting another guest, and puts the instance into the state
+// error. It returns false if the instance no longer has the operation.
+func abandon(tx *state.Txn, prior *instances.Operation, o instances.Outcome, why string, now structs.Time) bool {
 	ins := instances.GetInstance(tx, prior.InstanceID)
 	if ins == nil || ins.OperationID != prior.ID {
 		return false
 	}
-	op := operation.Abandon(prior, o.Error+"; the guest may still run there, because the host's client or driver "+
-		"is too old or unhealthy to stop it", now)
+	op := operation.Abandon(prior, o.Error+"; the guest may still run there, because "+why, now)
 	instances.PutOperation(tx, op)
 	ins = ins.Copy()
 	ins.VM, ins.Fault = instances.VMError, fault(tx, prior, op, now)

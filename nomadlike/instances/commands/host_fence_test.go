@@ -91,3 +91,39 @@ func TestProofEndsWhenForcedDownHostReturns(t *testing.T) {
 	_, err = w.start(id, instances.OpEvacuate)
 	require.ErrorContains(t, err, "may still run")
 }
+
+func TestSourceStaysOffIfDestinationCannotRemoveGuest(t *testing.T) {
+	t.Parallel()
+	w, id := activeInstance(t, fsm.FormatTrust)
+	w.fail = func(_ *instances.Operation, step instances.StepName) *instances.Outcome {
+		require.NotEqual(t, instances.StepReturn, step)
+		if step == instances.StepBoot || step == instances.StepDiscard {
+			return &instances.Outcome{Error: "no answer", ErrorKind: structs.KindTimeout}
+		}
+		return nil
+	}
+	w.run(id, instances.OpMigrate)
+	require.Contains(t, instances.GetInstance(w.Store.Snapshot(), id).Fault.Message, "may still run")
+	w.check()
+}
+
+func TestGuestIsKeptIfBothHostsOfLiveMigrationAreLost(t *testing.T) {
+	t.Parallel()
+	const dest structs.HostID = "id-host-1"
+	w, id := activeInstance(t, fsm.FormatTrust)
+	op, err := w.start(id, instances.OpLiveMigrate)
+	require.NoError(t, err)
+	w.schedule()
+	for instances.GetOperation(w.Store.Snapshot(), op).Step != instances.StepMigrate {
+		require.True(t, w.work())
+	}
+	w.lose(firstHost)
+	w.lose(dest)
+	require.NotNil(t, instances.AsOrphan(w.Store.Snapshot(), dest, instances.Guest{InstanceID: id, Generation: 2}))
+	w.forceDown(t, firstHost, true)
+	_, err = w.start(id, instances.OpEvacuate)
+	require.ErrorContains(t, err, "orphaned guest")
+	_, err = commands.OrphanAdopt.Propose(t.Context(), w, &instances.OrphanAdoptRequest{
+		OrphanRequest: instances.OrphanRequest{HostID: dest, InstanceID: id}})
+	require.ErrorContains(t, err, "has not reported")
+}

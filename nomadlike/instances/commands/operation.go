@@ -334,9 +334,10 @@ func advance(tx *state.Txn, o instances.Outcome, now structs.Time) {
 		return
 	}
 	op, decision := operation.Next(prior, o, now)
-	if decision != steps.Stale {
-		applyDecision(tx, prior, op, decision, o, now)
+	if decision == steps.Stale || decision != steps.Retries && abandonUndiscarded(tx, prior, o, now) {
+		return
 	}
+	applyDecision(tx, prior, op, decision, o, now)
 }
 
 // applyDecision stores an operation after an outcome, and changes its instance accordingly.
@@ -401,6 +402,7 @@ func settle(tx *state.Txn, ins *instances.Instance, prior, op *instances.Operati
 func ended(tx *state.Txn, op *instances.Operation) {
 	if ins := instances.GetInstance(tx, op.InstanceID); ins != nil && op.SourceID != "" && op.Status.Final() {
 		networks.BindDevice(tx, ins.ID, ins.HostID, op.FinishedAt) // ends the bindings to other hosts
+		keepPossibleArrival(tx, ins, op)
 		tellLeftovers(tx, ins, op)
 		if op.Args.Automatic && op.Status == instances.OpFailed {
 			lookOver(tx, op.SourceID) // a source that has returned starts its guest again

@@ -8,6 +8,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
 	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -66,6 +67,10 @@ func applyOrphanAdopt(tx *state.Txn, r *instances.OrphanAdoptRequest) (fsm.None,
 	o, err := findOrphan(tx, &r.OrphanRequest)
 	if err != nil {
 		return fsm.None{}, err
+	}
+	if o.Guest.Power == instances.PowerNoState && o.Guest.MemoryMiB == 0 {
+		return fsm.None{}, structs.Errorf(structs.KindConflict,
+			"The host has not reported the state of orphan %s: wait until it is back.", r.InstanceID)
 	}
 	if o.Remove {
 		return fsm.None{}, structs.Errorf(structs.KindConflict, "Orphan %s is being removed.", r.InstanceID)
@@ -157,4 +162,19 @@ func requireNoOrphan(tx *state.Txn, ins *instances.Instance, t *operation.Table)
 		}
 	}
 	return nil
+}
+
+// keepPossibleArrival records an orphan on the destination of a failed live migration if neither
+// host could say where the guest is. If the destination has no guest, its next reconciliation
+// removes the record.
+func keepPossibleArrival(tx *state.Txn, ins *instances.Instance, op *instances.Operation) {
+	unknown := false
+	for _, r := range op.History {
+		unknown = r.Error != "" && (unknown || r.Step == instances.StepMigrate)
+	}
+	if !unknown || instances.GetHost(tx, op.DestID) == nil || !settings.Reached(tx, fsm.FormatTrust) {
+		return
+	}
+	instances.PutOrphan(tx, &instances.Orphan{HostID: op.DestID,
+		Guest: instances.Guest{InstanceID: ins.ID, Generation: op.Generation}})
 }

@@ -25,6 +25,7 @@ type faultNet struct {
 	counts    map[string]int             // by "sender method"
 	wg        sync.WaitGroup
 	closed    chan struct{}
+	deaf      string // address that accepts no connections
 }
 
 type flowMode int
@@ -113,7 +114,7 @@ func (n *faultNet) proxy(from, addr string) (string, error) {
 		return "", net.ErrClosed
 	default:
 	}
-	if n.flow(from, to).mode == refused || n.flow(to, from).mode == refused {
+	if addr == n.deaf || n.flow(from, to).mode == refused || n.flow(to, from).mode == refused {
 		return "", fmt.Errorf("the test's network refuses connections from %s to %s", from, to)
 	}
 	k := [2]string{from, addr}
@@ -161,6 +162,9 @@ func (n *faultNet) track(from, to string, in, out net.Conn) bool {
 		_, _ = in.Close(), out.Close()
 		return false
 	default:
+	}
+	if out.RemoteAddr().String() == n.deaf { // it was dialled just before refuseCalls
+		_ = out.Close()
 	}
 	for _, f := range []*flow{n.flow(from, to), n.flow(to, from)} {
 		f.conns[in], f.conns[out] = struct{}{}, struct{}{}

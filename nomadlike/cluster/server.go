@@ -141,6 +141,8 @@ type Server struct {
 
 	mu         sync.Mutex  // guards leadership
 	leadership *leadership // last established leadership; see established
+
+	unreachedTerm atomic.Uint64 // see probeLeader
 }
 
 // NewServer starts Raft with the data in DataDir and registers the server's RPC methods with r. The
@@ -198,6 +200,7 @@ func (s *Server) Start(g *gossip.Pool) {
 	s.goRun(s.blobs.Run)
 	s.goRun(s.bootstrapLoop)
 	s.goRun(s.watchProgress)
+	s.goRun(s.probeLeader)
 	s.goRun(s.runStateChecks)
 	s.goRun(func(ctx context.Context) { s.taskWorker().Run(ctx, s, s.cfg.ID) })
 	for n := range max(1, s.cfg.Workers) {

@@ -63,6 +63,7 @@ func (s *Server) identity() *structs.ServerIdentity {
 	id := s.node.Identity()
 	id.Addr, id.Name, id.Applied = s.cfg.Advertise, s.cfg.Name, s.store.Index()
 	id.Format, id.RootKey = uint32(fsm.FormatCurrent), s.node.Keys().Root().String()
+	id.UnreachedTerm = s.unreachedTerm.Load()
 	if check := s.checks.newest.Load(); check != nil {
 		id.Check = *check
 	}
@@ -81,7 +82,8 @@ func (s *Server) startSurveys(ctx context.Context) (func(), error) {
 			return nil
 		}
 		absent = absent.after(all, time.Now())
-		return errors.Join(s.raiseFormat(ctx, all), s.ensureRootKey(ctx, all), s.removeDeadServer(all, absent))
+		return errors.Join(s.raiseFormat(ctx, all), s.ensureRootKey(ctx, all), s.removeDeadServer(all, absent),
+			s.yieldIfUnreachable(all))
 	})(ctx)
 }
 

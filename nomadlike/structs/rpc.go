@@ -59,6 +59,8 @@ type ServerIdentity struct {
 	Problem   string        `codec:"p,omitempty"` // why it cannot answer requests
 	Check     StateHash     `codec:"c"`           // result of its newest state check
 	RootKey   string        `codec:"k,omitempty"` // name of its root key
+	// UnreachedTerm is the Raft term whose leader the server cannot call, or 0.
+	UnreachedTerm uint64 `codec:"unreached,omitempty"`
 }
 
 // StateHash is the SHA-256 of a server's state at a log index.

@@ -175,6 +175,7 @@ func (r *Runner) DoInTerm(w instances.Work, term uint64) {
 		r.instances[w.Instance.ID] = in
 	}
 	if in.current != nil && in.current.covers(k) {
+		in.current.reportAgain(k, r.cfg.Report) // the report of a finished step may have been refused
 		in.current.signal(w.Operation.Signal)
 		in.term = term
 		select {

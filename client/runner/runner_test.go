@@ -172,7 +172,6 @@ func TestBuildRunsItsSteps(t *testing.T) {
 	g := newRig(t, noImages{}, 0)
 	w := work("a", instances.OpBuild, instances.StepImage)
 	g.r.Do(w)
-	g.r.Do(w) // the same work again while it is running
 	require.Equal(t, instances.StepImage, next(t, g.outcomes).Step)
 	o := next(t, g.outcomes)
 	require.Equal(t, instances.StepSpawn, o.Step)
@@ -181,6 +180,23 @@ func TestBuildRunsItsSteps(t *testing.T) {
 	// The same work again after its end, as if the report was lost: only the report is repeated.
 	require.Eventually(t, func() bool { return !g.r.Busy("a") }, 5*time.Second, time.Millisecond)
 	g.r.Do(w)
+	require.Equal(t, instances.StepImage, next(t, g.outcomes).Step)
+	require.Equal(t, instances.StepSpawn, next(t, g.outcomes).Step)
+	require.Equal(t, 1, g.d.count("create"))
+}
+
+// The cluster refuses a report from an old epoch, and sends the work again in the new one.
+func TestLostReportIsRepeatedWhileNextStepRuns(t *testing.T) {
+	t.Parallel()
+	g := newRig(t, noImages{}, 0)
+	hold := make(chan struct{})
+	g.d.hold["create"] = hold
+	w := work("a", instances.OpBuild, instances.StepImage)
+	g.r.Do(w)
+	next(t, g.outcomes)
+	g.until("create")
+	g.r.Do(w)
+	close(hold)
 	require.Equal(t, instances.StepImage, next(t, g.outcomes).Step)
 	require.Equal(t, instances.StepSpawn, next(t, g.outcomes).Step)
 	require.Equal(t, 1, g.d.count("create"))

@@ -709,7 +709,9 @@ func (h *Host) reconcileOne(ctx context.Context, w instances.Work, st *driver.In
 			return fmt.Errorf("cannot recover instance %s: %w", ins.ID, err)
 		}
 	}
-	if task == nil && instances.PowerState(st.Power) == ins.Power {
+	// An operation can leave an instance active although it has recorded that the guest is off.
+	agrees := ins.VM != instances.VMActive || ins.Power == instances.PowerRunning
+	if task == nil && instances.PowerState(st.Power) == ins.Power && agrees {
 		return nil
 	}
 	if err := h.runner.Look(ctx, ins.ID); err != nil { // st may be outdated by now

@@ -383,3 +383,24 @@ func TestEvacuate(t *testing.T) {
 func powerOff(id structs.InstanceID) fake.Control {
 	return fake.Control{Action: fake.GuestPowerOff, Instance: string(id)}
 }
+
+// A migration records the power of the guest, but leaves the instance active.
+func TestGuestThatArrivedOffMakesInstanceStopped(t *testing.T) {
+	t.Parallel()
+	w := steadyWorld(t)
+	source, dest := newNode(t, "a"), newNode(t, "b")
+	w.agent(source)
+	id := w.active(1)[0]
+	a := w.agent(dest)
+	arrive := dest.drv.hold("arrive", true)
+	op := w.operate(id, instances.OpLiveMigrate)
+	testwait.Receive(t, arrive.entered)
+	dest.power(t, false) // without an event
+	dest.power(t, true)
+	dest.drv.release("arrive")
+	require.Equal(t, instances.OpSucceeded, w.finish(op).Status)
+	eventually(t, "the instance is stopped", func() bool {
+		a.hosts[dest.id].wantReconcile()
+		return w.instance(id).VM == instances.VMStopped
+	})
+}

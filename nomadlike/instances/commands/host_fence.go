@@ -75,12 +75,31 @@ func requireFenced(tx *state.Txn, ins *instances.Instance, op *instances.Operati
 		return structs.Errorf(structs.KindConflict, "Cannot 'evacuate' instance %s: host %s still has a lease, and "+
 			"its client or driver is too old to be fenced. Stop the instance, or wait until the lease has ended.",
 			ins.ID, h.Name)
-	case !h.ForcedDown && h.Fence == nil && !(ins.StopOnPartition && h.StopsGuests()):
+	case !provenOff(h, ins):
 		return structs.Errorf(structs.KindConflict, "Cannot 'evacuate' instance %s: its guest may still run on host "+
 			"%[2]s. Power the host off with `kilonova host fence %[2]s`, or state that it is off with `kilonova host "+
 			"fence -confirm-off %[2]s` or `openstack compute service set --down %[2]s nova-compute`.", ins.ID, h.Name)
 	}
 	return nil
+}
+
+// provenOff reports whether the guest of an instance cannot run on h once that host is down.
+func provenOff(h *instances.Host, ins *instances.Instance) bool {
+	return h.ForcedDown || h.Fence != nil || ins.StopOnPartition && h.StopsGuests()
+}
+
+// withoutUnprovenLoss turns the loss of a source that was to stop its guest into a failure of that step,
+// if the operator has withdrawn forced_down since the evacuation began.
+func withoutUnprovenLoss(tx *state.Txn, op *instances.Operation, o instances.Outcome) instances.Outcome {
+	if !o.HostLost || op.Step != instances.StepFence {
+		return o
+	}
+	h, ins := instances.GetHost(tx, op.HostID), instances.GetInstance(tx, op.InstanceID)
+	if h != nil && ins != nil && !provenOff(h, ins) {
+		o.HostLost, o.Retryable, o.Step, o.Attempt = false, false, op.Step, op.Attempt
+		o.Error += "; the guest may still run there, because the host is no longer forced down"
+	}
+	return o
 }
 
 // abandonUnfenced ends an operation whose new guest may continue to run on the lost host h, and

@@ -127,3 +127,24 @@ func TestGuestIsKeptIfBothHostsOfLiveMigrationAreLost(t *testing.T) {
 		OrphanRequest: instances.OrphanRequest{HostID: dest, InstanceID: id}})
 	require.ErrorContains(t, err, "has not reported")
 }
+
+func TestEvacuationFailsIfSourceIsLostWithoutProof(t *testing.T) {
+	t.Parallel()
+	for stillForced, want := range map[bool]instances.OperationStatus{true: instances.OpSucceeded,
+		false: instances.OpFailed} {
+		w, id := activeInstance(t, fsm.FormatTrust)
+		h := instances.GetHost(w.Store.Snapshot(), firstHost).Copy()
+		h.SelfFences = true
+		_, err := commands.HostRegister.Propose(t.Context(), w, &instances.HostRegisterRequest{Host: *h})
+		require.NoError(t, err)
+		w.forceDown(t, firstHost, true)
+		op, err := w.start(id, instances.OpEvacuate)
+		require.NoError(t, err)
+		w.schedule()
+		w.forceDown(t, firstHost, stillForced)
+		w.lose(firstHost)
+		w.settle()
+		w.check()
+		require.Equal(t, want, instances.GetOperation(w.Store.Snapshot(), op).Status)
+	}
+}

@@ -333,7 +333,7 @@ func advance(tx *state.Txn, o instances.Outcome, now structs.Time) {
 	if prior == nil {
 		return
 	}
-	op, decision := operation.Next(prior, o, now)
+	op, decision := operation.Next(prior, withoutUnprovenLoss(tx, prior, o), now)
 	if decision == steps.Stale || decision != steps.Retries && abandonUndiscarded(tx, prior, o, now) {
 		return
 	}

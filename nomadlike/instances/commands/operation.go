@@ -45,6 +45,9 @@ func applyOperationCreate(tx *state.Txn, r *instances.OperationCreateRequest) (s
 	if t.Deletes {
 		return beginDelete(tx, ins, r)
 	}
+	if deletion, err := checkSoftDelete(tx, ins, t); deletion != "" || err != nil {
+		return deletion, err
+	}
 	if err := checkReady(tx, ins, t); err != nil {
 		return "", err
 	}

@@ -1,0 +1,28 @@
+package commands
+
+import (
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// checkSoftDelete keeps a soft delete from cancelling an operation that may already have removed the
+// guest from its host. It returns the id of a running deletion. It refuses during a move, because the
+// soft delete would destroy the guest on the other host, which may be the only one.
+func checkSoftDelete(tx *state.Txn, ins *instances.Instance, t *operation.Table) (structs.OperationID, error) {
+	running := instances.GetOperation(tx, ins.OperationID)
+	if !t.ClosesMigration || running == nil || !settings.Reached(tx, fsm.FormatTrust) {
+		return "", nil
+	}
+	switch other := operation.Of(running.Kind); {
+	case other.Deletes:
+		return running.ID, nil
+	case other.Moves != "" || other.Reverts:
+		return "", structs.Errorf(structs.KindConflict, "Cannot '%s' instance %s while its %s is being done: wait "+
+			"until it has ended, or force the deletion.", t.Action, ins.ID, running.Kind)
+	}
+	return "", nil
+}

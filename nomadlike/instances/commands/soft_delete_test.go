@@ -1,0 +1,35 @@
+package commands_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+)
+
+func TestSoftDeleteDoesNotCancelDelete(t *testing.T) {
+	t.Parallel()
+	w, id := activeInstance(t, fsm.FormatTrust)
+	deletion, err := w.start(id, instances.OpDelete)
+	require.NoError(t, err)
+	second, err := w.start(id, instances.OpSoftDelete)
+	require.NoError(t, err)
+	require.Equal(t, deletion, second)
+	w.settle()
+	require.True(t, instances.GetInstance(w.Store.Snapshot(), id).Deleted())
+}
+
+func TestSoftDeleteIsRefusedDuringMove(t *testing.T) {
+	t.Parallel()
+	w, id := activeInstance(t, fsm.FormatTrust)
+	_, err := w.start(id, instances.OpLiveMigrate)
+	require.NoError(t, err)
+	w.schedule()
+	_, err = w.start(id, instances.OpSoftDelete)
+	require.ErrorContains(t, err, "while its live-migration is being done")
+	w.settle()
+	_, err = w.start(id, instances.OpSoftDelete)
+	require.NoError(t, err)
+}

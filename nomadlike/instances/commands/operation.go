@@ -491,6 +491,7 @@ func failed(tx *state.Txn, ins *instances.Instance, prior, op *instances.Operati
 		releasePort(tx, op, now)
 	}
 	if operation.Of(op.Kind).Breaks(prior, o) {
+		recountSoftDeleted(tx, ins)
 		ins.VM, ins.Fault = instances.VMError, fault(tx, prior, op, now)
 	}
 	instances.PutInstance(tx, ins)

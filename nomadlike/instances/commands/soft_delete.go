@@ -26,3 +26,12 @@ func checkSoftDelete(tx *state.Txn, ins *instances.Instance, t *operation.Table)
 	}
 	return "", nil
 }
+
+// recountSoftDeleted books the quota of a soft-deleted instance that goes into the state error, where it
+// counts again. ins is the caller's copy.
+func recountSoftDeleted(tx *state.Txn, ins *instances.Instance) {
+	if ins.VM == instances.VMSoftDeleted && settings.Reached(tx, fsm.FormatTrust) {
+		ins.VM, ins.DeletedAt = instances.VMError, 0
+		settleQuota(tx, ins, quotaHold{})
+	}
+}

@@ -33,3 +33,17 @@ func TestSoftDeleteIsRefusedDuringMove(t *testing.T) {
 	_, err = w.start(id, instances.OpSoftDelete)
 	require.NoError(t, err)
 }
+
+func TestFailedDeleteOfSoftDeletedInstanceTakesQuota(t *testing.T) {
+	t.Parallel()
+	w, id := activeInstance(t, fsm.FormatTrust)
+	_, err := w.start(id, instances.OpSoftDelete)
+	require.NoError(t, err)
+	w.settle()
+	op, err := w.start(id, instances.OpDelete)
+	require.NoError(t, err)
+	w.report(firstHost, instances.Outcome{OperationID: op, Step: instances.StepDestroy, Attempt: 1, Generation: 1,
+		Error: "refused"})
+	require.Equal(t, instances.VMError, instances.GetInstance(w.Store.Snapshot(), id).VM)
+	require.EqualValues(t, 1, instances.GetQuotaUsage(w.Store.Snapshot(), "p").Instances)
+}

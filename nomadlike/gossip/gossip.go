@@ -27,6 +27,8 @@ type Config struct {
 	Snapshot      string // file with the known members, for a restarted agent to rejoin them; "" disables it
 	Local         bool   // shorter timeouts, for agents on one machine
 	Logger        hclog.Logger
+	// Transport, if set, replaces the sockets, and messages are not compressed. The simulator has one.
+	Transport memberlist.Transport
 }
 
 // Tags describe an agent to the others.
@@ -97,6 +99,7 @@ func New(cfg Config) (*Pool, error) {
 		sc.MemberlistConfig = memberlist.DefaultLocalConfig()
 		sc.LeavePropagateDelay = 100 * time.Millisecond
 	}
+	sc.MemberlistConfig.Transport, sc.MemberlistConfig.EnableCompression = cfg.Transport, cfg.Transport == nil
 	sc.MemberlistConfig.BindAddr, sc.MemberlistConfig.BindPort = host, port
 	sc.MemberlistConfig.AdvertisePort = port
 	if cfg.AdvertiseAddr != "" {
@@ -114,7 +117,10 @@ func New(cfg Config) (*Pool, error) {
 	sc.Logger, sc.MemberlistConfig.Logger = logger, logger
 	p := &Pool{events: make(chan serf.Event, 256), done: make(chan struct{}), keyring: sc.MemberlistConfig.Keyring}
 	sc.EventCh = p.events
-	t, err := listen(sc.MemberlistConfig)
+	t := cfg.Transport
+	if t == nil {
+		t, err = listen(sc.MemberlistConfig)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("gossip: cannot start on %s: %w", cfg.BindAddr, err)
 	}

@@ -62,10 +62,15 @@ func NewServer(addr string, tlsConfig *TLS, logger hclog.Logger) (*Server, error
 	if err != nil {
 		return nil, fmt.Errorf("rpc: cannot listen: %w", err)
 	}
+	return NewServerOn(l, tlsConfig, logger), nil
+}
+
+// NewServerOn is NewServer for an open listener, which Close closes.
+func NewServerOn(l net.Listener, tlsConfig *TLS, logger hclog.Logger) *Server {
 	ctx, cancel := context.WithCancel(context.Background())
 	return &Server{logger: logger.Named("rpc"), methods: map[string]*handler{}, listener: l, tls: tlsConfig,
 		raft:  make(chan net.Conn),
-		conns: map[io.Closer]struct{}{}, ctx: ctx, cancel: cancel}, nil
+		conns: map[io.Closer]struct{}{}, ctx: ctx, cancel: cancel}
 }
 
 // Addr returns the address that the server listens on.

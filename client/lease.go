@@ -11,6 +11,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/client/runner"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/oldfault"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -192,6 +193,9 @@ func (h *Host) armDriver(ctx context.Context) error {
 }
 
 func (h *Host) setLease(ctx context.Context, ends time.Time, ids []structs.InstanceID) error {
+	if oldfault.On(oldfault.NoSelfFencing) {
+		return nil
+	}
 	names := make([]string, len(ids))
 	for i, id := range ids {
 		names[i] = string(id)

@@ -12,6 +12,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/lease"
+	"github.com/kilonova-cloud/kilonova/nomadlike/oldfault"
 	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
@@ -457,7 +458,7 @@ func (s *Server) hostReconcile(ctx context.Context,
 			resp.Destroy = append(resp.Destroy, g)
 		case ins == nil:
 			resp.Unknown = append(resp.Unknown, g)
-		case orphan != nil:
+		case orphan != nil && !oldfault.On(oldfault.NewerGuestsLose):
 			resp.Newer = append(resp.Newer, instances.NewerGuest{Guest: g, State: ins.Generation})
 		case !ins.Deleted() && (ins.HostID == req.HostID || claimed[ins.ID]): // it belongs here
 		default:

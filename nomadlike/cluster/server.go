@@ -25,6 +25,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/oldfault"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -276,7 +277,7 @@ func (s *Server) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64
 		}
 		retry := structs.IsKind(err, structs.KindNotLeader)
 		if resultUnknown(err) {
-			retry, unknown = fsm.Repeatable(typ), true
+			retry, unknown = fsm.Repeatable(typ) || oldfault.On(oldfault.RepeatedWrites), true
 		}
 		if retry && s.ctx.Err() == nil && pause(ctx, attempt) {
 			continue

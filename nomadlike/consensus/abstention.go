@@ -8,6 +8,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/oldfault"
 )
 
 // entriesPerMessage is the most log entries that a leader sends at once. It must never shrink:
@@ -38,6 +40,9 @@ type abstention struct {
 
 func newAbstention(stable raft.StableStore, empty bool, logger hclog.Logger) (*abstention, error) {
 	a := &abstention{stable: stable, logger: logger}
+	if oldfault.On(oldfault.EmptyDiskVotes) {
+		return a, nil
+	}
 	value, err := stable.GetUint64(abstainKey)
 	if err != nil && !errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return nil, err

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/oldfault"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -88,6 +89,9 @@ type termCheck struct {
 // majority returns nil if a majority has accepted a heartbeat that was sent during the call. It must
 // not be called concurrently.
 func (c *termCheck) majority() error {
+	if oldfault.On(oldfault.StaleLeaderReads) {
+		return c.raft.VerifyLeader().Error()
+	}
 	term := c.raft.CurrentTerm()
 	leads := func() bool { return c.raft.State() == raft.Leader && c.raft.CurrentTerm() == term }
 	if !leads() {

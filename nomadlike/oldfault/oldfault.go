@@ -1,0 +1,15 @@
+// Package oldfault puts faults back that Kilonova once had, so that a test can show that the simulator
+// finds them. Without the build tag oldfaults, On is false and the compiler removes the faulty code.
+package oldfault
+
+// Fault names an old fault.
+type Fault string
+
+// The faults that can be put back.
+const (
+	NoSelfFencing    Fault = "no-self-fencing"    // guests outlive the lease of their host
+	EmptyDiskVotes   Fault = "empty-disk-votes"   // a server votes after it has lost its log
+	StaleLeaderReads Fault = "stale-leader-reads" // earlier heartbeats count as a proof of leadership
+	NewerGuestsLose  Fault = "newer-guests-lose"  // a restore destroys the guests that moved since the backup
+	RepeatedWrites   Fault = "repeated-writes"    // every write with an unknown result is proposed again
+)

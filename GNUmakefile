@@ -39,9 +39,19 @@ dev: ## Install what is needed, build, and run a development agent (ARGS='-http-
 	scripts/dev $(ARGS)
 
 .PHONY: test
-test: vet lint-rules ## Vet, the lint tests, then all unit tests under the race detector
+test: vet lint-rules sim-test ## Vet, the lint tests, the simulator, then all unit tests under the race detector
 	$(GO_TEST) -p 2 -timeout 20m $$(go list ./... | grep -v -e /internal/lint$$ -e /drivers/libvirt$$)
 	$(GO_TEST) -timeout 20m $(GUESTS)
+
+# The simulator has one thread, so the race detector would find nothing. See website/docs/simulator.md.
+.PHONY: sim-test
+sim-test: ## Simulate the fixed seeds, and test the simulator itself
+	go test -tags sim -count=1 -timeout 30m ./sim/campaign
+
+SEEDS ?= 1000
+.PHONY: sim
+sim: ## Simulate clusters with faults (SEEDS=1000 or SEEDS=501-600; SEED=17 prints a trace; ARGS=-logs)
+	@go run ./sim/cmd/simulate $(if $(SEED),$(SEED)-$(SEED),$(SEEDS)) $(ARGS)
 
 # Every target of every package that has some, one after the other: a package's targets cannot run together. What one finds is in the package's
 # testdata/fuzz from then on, and in its tests.
@@ -63,6 +73,7 @@ e2e: build ## Test the built binary end to end, with real guests (root)
 .PHONY: e2e-long
 e2e-long: build ## The same, after ten runs of the tests with random faults, each with new seeds
 	go test -race -count=10 -timeout 2h ./nomadlike/cluster ./nomadlike/fsm ./client/...
+	go test -tags sim -race -count=10 -timeout 2h -run TestWithoutSeed ./sim
 	KILONOVA_BIN=$(CURDIR)/bin/kilonova go test -tags e2e -count=1 -parallel 5 -timeout 60m ./e2e/...
 
 .PHONY: bench
@@ -84,6 +95,7 @@ vet:
 	GOOS=windows GOARCH=amd64 go vet ./...
 	go vet -tags e2e ./e2e/...
 	go vet -tags proofs ./...
+	go vet -tags sim ./sim/...
 
 .PHONY: lint-rules
 lint-rules:

@@ -59,7 +59,9 @@ type Config struct {
 	// replicated state, so the interval should not be short.
 	Metrics      func(now time.Time) (*instances.HostMetrics, error)
 	MetricsEvery time.Duration
-	Logger       hclog.Logger
+	// ReconcileEvery is the interval of reconciliations; 0 is ten minutes.
+	ReconcileEvery time.Duration
+	Logger         hclog.Logger
 }
 
 // HostConfig configures one host of the client.

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -505,7 +506,7 @@ const (
 // not run in the loop that registers the host, because a hanging driver would then keep the host
 // from reporting that it is unhealthy.
 func (h *Host) reconcileLoop(ctx context.Context) {
-	periodic := time.NewTicker(reconcilePeriod)
+	periodic := time.NewTicker(cmp.Or(h.c.cfg.ReconcileEvery, reconcilePeriod))
 	defer periodic.Stop()
 	h.retry(ctx, h.compare, periodic.C, "reconcile the guests of the host", func(ctx context.Context) error {
 		h.mu.Lock()

@@ -32,6 +32,7 @@ type Driver struct {
 	events       fanout.Hub[driver.Event]
 	fingerprints fanout.Hub[driver.Fingerprint]
 	lease        driver.LeaseTimer
+	observer     Observer
 
 	// mu guards everything below. It is never held while the driver waits for anything but the
 	// journal's write.

@@ -132,6 +132,7 @@ func (d *Driver) buryLocked(id string, generation uint64) error {
 }
 
 func (d *Driver) appendLocked(e *entry) error {
+	d.observer.notify(e)
 	j := d.journal
 	if j == nil {
 		return nil

@@ -26,6 +26,7 @@ var mayImport = map[string][]string{
 	"website":   {"website"},
 	"e2e":       {"api", "e2e"},
 	"bench":     {"api", "bench"},
+	"sim":       {"sim", "client", "nomadlike", "drivers", "plugins"},
 	"scripts":   {},
 }
 

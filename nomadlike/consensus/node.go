@@ -45,6 +45,7 @@ type Tuning struct {
 	SnapshotInterval  time.Duration // time between two checks of the threshold; default 2 minutes
 	TrailingLogs      uint64        // entries kept after a snapshot for slow followers; default 10240
 	Multiplier        int           // factor for election and heartbeat timeouts on slow machines; default 1
+	Storage           Storage       // only for the simulator; default: files in Config.DataDir
 }
 
 // leaderTimeout is the silence after which followers give up on a leader. Raft checks it at random
@@ -164,6 +165,9 @@ func (memoryLogs) Close() error { return nil }
 
 // openStores opens the storage below cfg.DataDir, or in memory.
 func openStores(cfg Config) (stores, error) {
+	if s := cfg.Storage; s != nil {
+		return stores{s, s, s, s, new(rootkey.Ring)}, nil
+	}
 	if cfg.DataDir == "" {
 		m := memoryLogs{raft.NewInmemStore()}
 		return stores{m, m, raft.NewInmemSnapshotStore(), m, new(rootkey.Ring)}, nil

@@ -1,0 +1,91 @@
+//go:build sim
+
+package campaign
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/oldfault"
+)
+
+var simulator Simulator
+
+func TestMain(m *testing.M) {
+	dir, err := os.MkdirTemp("", "kilonova-sim-")
+	if err != nil {
+		panic(err)
+	}
+	defer os.RemoveAll(dir)
+	if simulator, err = Build(context.Background(), dir); err != nil {
+		panic(err)
+	}
+	m.Run()
+}
+
+func TestSeedsKeepTheInvariants(t *testing.T) {
+	t.Parallel()
+	// A simulation in which nothing happens would keep all invariants, too.
+	missing := map[string]bool{"lost a write that was not synced": true, "is down, epoch": true,
+		"Quota exceeded": true, "succeeded: step arrive": true, "succeeded: step return": true,
+		"succeeded: step unplug": true, "step fence": true, "undoing: step": true, "is off at": true}
+	for r := range simulator.RunAll(t.Context(), 1, 200) {
+		if r.Err != nil {
+			t.Errorf("%v\nRun `make sim SEED=%d` for the trace.", r.Err, r.Seed)
+		}
+		for text := range missing {
+			if strings.Contains(r.Trace, text) {
+				delete(missing, text)
+			}
+		}
+	}
+	require.Empty(t, missing, "no trace has these events")
+}
+
+// TestOneSeedGivesOneTrace compares traces with all logs. Their times count each turn of a goroutine.
+func TestOneSeedGivesOneTrace(t *testing.T) {
+	t.Parallel()
+	for first := range simulator.RunAll(t.Context(), 1, 6, "-logs") {
+		require.Contains(t, first.Trace, "entering leader state")
+		// The long argument, which the next one overrides, changes the addresses of objects.
+		second := simulator.Run(t.Context(), first.Seed, "-logs", "-fault="+strings.Repeat("x", 50_000), "-fault=")
+		want, got := strings.Split(first.Trace, "\n"), strings.Split(second.Trace, "\n")
+		for i := range min(len(want), len(got)) {
+			require.Equal(t, want[i], got[i], "seed %d, line %d", first.Seed, i+1)
+		}
+	}
+}
+
+func TestOldFaultsAreFound(t *testing.T) {
+	t.Parallel()
+	const seeds = 500
+	for fault, invariants := range map[oldfault.Fault]string{
+		oldfault.NoSelfFencing:    "one-running-guest",
+		oldfault.EmptyDiskVotes:   "reads-never-go-back|no-write-lost|same-state",
+		oldfault.StaleLeaderReads: "reads-never-go-back",
+		oldfault.NewerGuestsLose:  "no-guest-lost",
+		oldfault.RepeatedWrites:   "no-write-twice",
+	} {
+		t.Run(string(fault), func(t *testing.T) {
+			want := regexp.MustCompile("^(" + invariants + "):")
+			kinds := "-fault="
+			if fault == oldfault.NoSelfFencing {
+				kinds += "isolation" // the mix of all kinds finds it, too, but can take a hundred seeds
+			}
+			for r := range simulator.RunAll(t.Context(), 1, seeds, kinds, fmt.Sprint("-old-fault=", fault)) {
+				if r.Err != nil && want.MatchString(r.Err.Error()) &&
+					simulator.Run(t.Context(), r.Seed, kinds).Err == nil {
+					t.Logf("seed %d: %v", r.Seed, r.Err)
+					return
+				}
+			}
+			t.Errorf("%d seeds did not find the fault", seeds)
+		})
+	}
+}

@@ -1,0 +1,113 @@
+package sim
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+)
+
+func (f *injection) badDisk() {
+	s, d, how := f.anyServer(), f.duration(), pickWith(f.random, "slow", "full")
+	f.announce("bad-disk: the disk of %s is %s for %s", s.name, how, d)
+	disk := s.disk.Load()
+	disk.degrade(400*time.Millisecond, how == "full")
+	f.sleep(d)
+	disk.degrade(0, false)
+}
+
+// wipedDisk restarts a server with an empty disk. The worst time for that is when one server lags
+// behind and another one fails, so the fault often includes both.
+func (f *injection) wipedDisk() {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	order, worst, d := f.random.Perm(len(f.servers)), f.random.IntN(2) == 0, f.duration()
+	wiped, lagging, failing := f.servers[order[0]], f.servers[order[1]], f.servers[order[2]]
+	if worst {
+		const lag = 4 * time.Second
+		wg.Go(func() { f.killFor("wiped-disk", &lagging.machine, lag) })
+		f.sleep(lag)
+		wg.Go(func() { f.killFor("wiped-disk", &failing.machine, d) })
+	}
+	f.replaceDisk(wiped, func() *disk {
+		f.announce("wiped-disk: %s restarts with an empty disk", wiped.name)
+		return newDisk(&f.history)
+	})
+}
+
+// restoredDisk restarts a server with an earlier image of its disk. The server cannot notice that, so
+// it is safe only after all others have committed a write without it.
+func (f *injection) restoredDisk() {
+	s, age := f.anyServer(), f.duration()/2
+	image, _ := s.disk.Load().image()
+	f.sleep(age)
+	f.replaceDisk(s, func() *disk {
+		f.announce("restored-disk: %s is killed, and gets its disk of %s ago", s.name, age)
+		for _, other := range f.servers {
+			if other != s {
+				f.await(recovers, func() error { return errors.Join(f.operator().setQuota(other), other.health()) })
+			}
+		}
+		return image
+	})
+}
+
+// replaceDisk kills a server, starts it with the disk that next returns, and waits until it is healthy.
+func (f *injection) replaceDisk(s *server, next func() *disk) {
+	if !f.repairing.TryLock() {
+		return
+	}
+	defer f.repairing.Unlock()
+	if !s.faulty.TryLock() {
+		return
+	}
+	s.kill()
+	s.disk.Store(next())
+	s.start()
+	s.faulty.Unlock()
+	f.await(recovers, s.health)
+}
+
+// restore is an operator who saves a backup, and restores it while the hosts have moved on.
+func (f *injection) restore() {
+	if f.restored.Swap(true) {
+		return
+	}
+	saved := f.idleState()
+	var file bytes.Buffer
+	if saved == nil || !f.verify(sameState, saved.Persist(&file)) {
+		return
+	}
+	f.sleep(4*time.Second + f.duration()/2)
+	s := f.anyServer()
+	f.announce("restore: the backup of #%d goes to %s", saved.Index(), s.name)
+	f.guests.backup.Store(saved.Index())
+	index, err := request(s, func(ctx context.Context, srv *cluster.Server) (uint64, error) {
+		return srv.Restore(ctx, file.Bytes())
+	})
+	if err != nil {
+		f.trace.printf("operator", "restore at %s: %v", s.name, err)
+		return
+	}
+	f.trace.printf("operator", "restore at %s: acknowledged #%d", s.name, index)
+	f.ledger.see(index)
+}
+
+// idleState holds the users back until no operation runs, because the CLI refuses to restore any other
+// backup. It returns nil if that takes too long.
+func (f *injection) idleState() state.Reader {
+	f.usersWait.Store(true)
+	defer f.usersWait.Store(false)
+	for began := time.Now(); time.Since(began) < leaseTTL && f.sleep(300*time.Millisecond); {
+		if r, err := f.leader().read(); err == nil && len(slices.Collect(instances.ActiveOperations(r))) == 0 {
+			return r
+		}
+	}
+	return nil
+}

@@ -1,0 +1,158 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// invariant names a promise. website/docs/simulator.md explains each.
+type invariant string
+
+const (
+	oneRunningGuest  invariant = "one-running-guest"
+	noGuestLost      invariant = "no-guest-lost"
+	guestsMatch      invariant = "guests-match-state"
+	claimsMatch      invariant = "claims-match-placement"
+	quotaMatches     invariant = "quota-matches-instances"
+	addressesUnique  invariant = "addresses-unique"
+	portsFollow      invariant = "ports-follow-instances"
+	nothingLost      invariant = "no-write-lost"
+	appliedOnce      invariant = "no-write-twice"
+	operationsEnd    invariant = "operations-end"
+	readsNeverGoBack invariant = "reads-never-go-back"
+	sameState        invariant = "same-state"
+	recovers         invariant = "cluster-recovers"
+)
+
+// verify reports whether err is nil. Otherwise it ends the run and its trace with a violation.
+func (w *world) verify(i invariant, err error) bool {
+	if err != nil {
+		w.trace.printf("VIOLATION", "%s: %v", i, err)
+		w.trace.close()
+		w.end(fmt.Errorf("%s: %w", i, err))
+	}
+	return err == nil
+}
+
+func checkClaims(r state.Reader) error {
+	used, placed := map[structs.HostID]instances.Resources{}, map[structs.InstanceID]bool{}
+	for c := range instances.AllClaims(r) {
+		used[c.HostID] = used[c.HostID].Add(c.Resources)
+		ins := instances.GetInstance(r, c.InstanceID)
+		if ins == nil || ins.Deleted() {
+			return fmt.Errorf("%s does not exist, but has a claim on %s", c.InstanceID, c.HostID)
+		}
+		needs := scheduler.ResourcesOf(&ins.Flavor)
+		if ins.MigrationID == "" && (c.HostID != ins.HostID || c.Resources != needs) {
+			return fmt.Errorf("%s needs %v on %q, but claims %v on %s", ins.ID, needs, ins.HostID, c.Resources,
+				c.HostID)
+		}
+		placed[ins.ID] = placed[ins.ID] || c.HostID == ins.HostID && needs.Fits(c.Resources)
+	}
+	for ins := range instances.AllInstances(r) {
+		if ins.HostID != "" && !placed[ins.ID] {
+			return fmt.Errorf("%s is on %s without a claim for its flavor", ins.ID, ins.HostID)
+		}
+	}
+	orphans := map[structs.HostID]instances.Resources{}
+	for o := range instances.Orphans(r) {
+		orphans[o.HostID] = orphans[o.HostID].Add(o.Used)
+	}
+	cluster := settings.GetClusterSettings(r)
+	for u := range instances.HostUsages(r) {
+		capacity := instances.GetHost(r, u.HostID).Capacity(cluster)
+		if u.Used != used[u.HostID].Add(orphans[u.HostID]) || !used[u.HostID].Fits(capacity) || u.Building < 0 {
+			return fmt.Errorf("%s has claims of %v, a usage of %v with %d builds, and a capacity of %v", u.HostID,
+				used[u.HostID], u.Used, u.Building, capacity)
+		}
+	}
+	return nil
+}
+
+func checkQuota(r state.Reader) error {
+	var sum [3]int64
+	for ins := range instances.AllInstances(r) {
+		n, cores, memory := instances.Holds(r, ins)
+		sum = [3]int64{sum[0] + n, sum[1] + cores, sum[2] + memory}
+	}
+	u := instances.GetQuotaUsage(r, project)
+	if booked := [3]int64{u.Instances, u.Cores, u.MemoryMiB}; booked != sum {
+		return fmt.Errorf("the project has %v instances, cores and MiB, but its usage is %v", sum, booked)
+	}
+	return nil
+}
+
+func checkAddresses(r state.Reader) error {
+	owners := map[string]structs.PortID{}
+	for p := range networks.Ports(r) {
+		addresses := []string{p.MAC}
+		for _, ip := range p.FixedIPs {
+			if !addressPool.Contains(ip.Address) {
+				return fmt.Errorf("%s has %s, which is outside of the pool", p.ID, ip.Address)
+			}
+			addresses = append(addresses, ip.Address.String())
+		}
+		for _, a := range addresses {
+			if owners[a] != "" {
+				return fmt.Errorf("%s and %s both have %s", owners[a], p.ID, a)
+			}
+			owners[a] = p.ID
+		}
+	}
+	return nil
+}
+
+func checkPorts(r state.Reader) error {
+	for p := range networks.Ports(r) {
+		if p.DeviceID == "" || p.Managed() {
+			if p.OfInstance || p.Binding.HostID != "" {
+				return fmt.Errorf("%s is left over from an instance", p.ID)
+			}
+			continue
+		}
+		ins := instances.GetInstance(r, structs.InstanceID(p.DeviceID))
+		if ins == nil || ins.Deleted() {
+			return fmt.Errorf("%s belongs to %s, which does not exist", p.ID, p.DeviceID)
+		}
+		if ins.OperationID == "" && (p.Binding.HostID != ins.HostID || len(p.Others) > 0) {
+			return fmt.Errorf("%s, but its %s is bound to %q and %d more", describe(ins), p.ID, p.Binding.HostID,
+				len(p.Others))
+		}
+	}
+	return nil
+}
+
+func checkOperations(r state.Reader) error {
+	var running []structs.OperationID
+	for op := range instances.ActiveOperations(r) {
+		running = append(running, op.ID)
+		if ins := instances.GetInstance(r, op.InstanceID); op.Deadline == 0 || ins == nil || ins.OperationID != op.ID {
+			return fmt.Errorf("%s runs without a deadline or without its instance", op.ID)
+		}
+	}
+	for ins := range instances.AllInstances(r) {
+		busy := ins.OperationID != "" || ins.Task != instances.TaskNone || ins.VM == instances.VMBuilding
+		if busy && !slices.Contains(running, ins.OperationID) {
+			return fmt.Errorf("%s waits for the operation %q, which does not run", ins.ID, ins.OperationID)
+		}
+	}
+	return nil
+}
+
+// checkChange finds repeated commands that should be idempotent, but begin their operation again.
+func checkChange(c state.Change) error {
+	before, _ := c.Before.(*instances.Operation)
+	after, _ := c.After.(*instances.Operation)
+	if before != nil && after != nil &&
+		(before.Status.Final() && after.Status != before.Status || len(after.History) < len(before.History)) {
+		return fmt.Errorf("%s has begun again", after.ID)
+	}
+	return nil
+}

@@ -60,7 +60,7 @@ func (d *Driver) Control(c Control) error {
 	case HostPowerLoss:
 		return d.losePowerLocked("the host lost power")
 	case HostPowerOn:
-		return d.healthLocked(true, true, "")
+		return d.powerOnLocked()
 	case HostHealth:
 		return d.healthLocked(d.host.Powered, c.Healthy, c.Description)
 	case GuestPowerOff, GuestPowerOn, GuestCrash, GuestRemove:

@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"errors"
+	"io"
 	"runtime"
 	"sync"
 	"syscall"
@@ -110,4 +111,17 @@ func (s watchedStable) Set(k, v []byte) error {
 // SetUint64 saves the value; it blocks while the disk refuses writes.
 func (s watchedStable) SetUint64(k []byte, v uint64) error {
 	return s.disk.insist(func() error { return s.StableStore.SetUint64(k, v) })
+}
+
+// watchedMachine counts a snapshot from the leader as a successful write, because Raft stores it before
+// it restores it. In an idle cluster, no write of the log follows.
+type watchedMachine struct {
+	*machine
+	disk *disk
+}
+
+// Restore replaces the state with that of a stored snapshot.
+func (m watchedMachine) Restore(snapshot io.ReadCloser) error {
+	_ = m.disk.wrote(nil)
+	return m.machine.Restore(snapshot)
 }

@@ -143,7 +143,7 @@ func newNode(cfg Config, st stores) (*Node, error) {
 		Stream: cfg.Layer, MaxPool: 3, MaxRPCsInFlight: 1, Timeout: 10 * time.Second,
 		Logger: cfg.Logger.Named("raft-net")}))
 	m := &machine{cfg.Store, cfg.Logger, cfg.OnRestore, cfg.OnCheckpoint}
-	n.raft, err = raft.NewRaft(rc, m, watchedLogs{st.logs, n.disk},
+	n.raft, err = raft.NewRaft(rc, watchedMachine{m, n.disk}, watchedLogs{st.logs, n.disk},
 		guardedStable{watchedStable{st.stable, n.disk}, n.votes}, st.snaps, n.transport)
 	if err != nil {
 		_ = n.transport.Close()

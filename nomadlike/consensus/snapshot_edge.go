@@ -46,6 +46,9 @@ func (t *edgeTransport) relay(r *raft.Raft, logs raft.LogStore) {
 			if req, ok := m.Command.(*raft.AppendEntriesRequest); ok && req.PrevLogEntry > 0 &&
 				req.PrevLogEntry != r.LastIndex() && followsSnapshot(req, logs, r.Stats) {
 				req.PrevLogEntry, req.PrevLogTerm = 0, 0
+			} else if ok && len(req.Entries) > 0 && req.PrevLogEntry < r.LastIndex() {
+				index, _ := strconv.ParseUint(r.Stats()["last_snapshot_index"], 10, 64)
+				skipCompacted(req, index)
 			}
 			select {
 			case t.out <- m:
@@ -83,4 +86,18 @@ func followsSnapshot(req *raft.AppendEntriesRequest, logs raft.LogStore, stats f
 	s := stats() // the only access to the snapshot's index; slow, but only for messages that Raft would refuse
 	return s["last_snapshot_index"] == strconv.FormatUint(req.PrevLogEntry, 10) &&
 		s["last_snapshot_term"] == strconv.FormatUint(req.PrevLogTerm, 10)
+}
+
+// skipCompacted removes the entries that the follower's snapshot covers. They are committed, so they
+// equal the leader's. The leader goes back one entry for each refusal, also for a full disk. Once it is
+// before the start of the follower's log, Raft would refuse all its messages.
+func skipCompacted(req *raft.AppendEntriesRequest, snapshotIndex uint64) {
+	if req.PrevLogEntry >= snapshotIndex {
+		return
+	}
+	count := uint64(len(req.Entries))
+	// Raft would also commit entries of the follower that this message has not compared.
+	req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+count)
+	req.Entries = req.Entries[min(count, snapshotIndex-req.PrevLogEntry):]
+	req.PrevLogEntry, req.PrevLogTerm = 0, 0
 }

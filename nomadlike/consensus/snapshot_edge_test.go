@@ -93,10 +93,11 @@ func TestEntryAfterSnapshotTwice(t *testing.T) {
 	require.True(t, s.send(2, 65, 2, 65, s.entries(2, 66, "a")...), "sent again")
 	require.False(t, s.send(2, 65, 1, 65, s.entries(2, 66, "a")...),
 		"entry 65 of another term is not the last entry of the snapshot")
-	require.False(t, s.send(2, 64, 2, 65, s.entries(2, 65, "b")...),
-		"entries before the end of the snapshot cannot be checked")
+	require.True(t, s.send(2, 64, 2, 65, s.entries(2, 65, "b")...),
+		"a leader without a snapshot would never get past a refusal of entries that the snapshot covers")
 	require.True(t, s.send(2, 65, 2, 67, s.entries(2, 66, "a", "c")...))
 	s.eventuallyHas("c")
+	require.Nil(t, instances.GetFlavor(s.follower.store.Snapshot(), "b"))
 	require.NotNil(t, instances.GetFlavor(s.follower.store.Snapshot(), "of-the-snapshot"))
 }
 

@@ -267,6 +267,7 @@ func (a *agent) newServer() error {
 		Logger: a.logger}
 	cfg.ImageCopies, cfg.ImageVerify = s.Image.Copies, s.Image.VerifyInterval
 	cfg.DeadServerAfter, cfg.RootKeyFile = s.DeadServerAfter, a.config.RootKeyFile()
+	cfg.MemberFile = filepath.Join(a.config.DataDir, "cluster-member")
 	cfg.ManualEvacuation = !s.AutoEvacuate
 	if cfg.Fences, err = fenceDevices(s.Fences); err != nil {
 		return err

@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
+	"github.com/kilonova-cloud/kilonova/nomadlike/secretfile"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -45,6 +47,7 @@ func (c *consent) give(founder structs.ServerID, now time.Time) bool {
 // other, the one with the lowest id founds it.
 func (s *Server) bootstrapLoop(ctx context.Context) {
 	if s.node.HasState() {
+		s.recordMembership()
 		return
 	}
 	for logged := ""; s.node.IsEmpty(); {
@@ -58,7 +61,24 @@ func (s *Server) bootstrapLoop(ctx context.Context) {
 			return
 		}
 	}
+	s.recordMembership()
 	s.announceState()
+}
+
+// wasMember reports whether this server has ever belonged to a cluster. Gossip cannot tell that in
+// time. A second cluster would have the certificates of the first, and Raft would mix their logs.
+func (s *Server) wasMember() bool {
+	_, err := os.Stat(s.cfg.MemberFile)
+	return err == nil
+}
+
+func (s *Server) recordMembership() {
+	if s.cfg.MemberFile == "" || s.wasMember() {
+		return
+	}
+	if err := secretfile.Install(s.cfg.MemberFile, nil); err != nil {
+		s.logger.Warn("cannot record the cluster membership of this server", "error", err)
+	}
 }
 
 // found founds the cluster, or returns why this server does not.
@@ -114,6 +134,10 @@ func (s *Server) foundingPeers() ([]consensus.Peer, error) {
 	expect := s.cfg.BootstrapExpect
 	if expect == 0 {
 		return nil, errors.New("waiting for the leader of a cluster, because bootstrap_expect is not set")
+	}
+	if s.wasMember() {
+		return nil, fmt.Errorf("waiting for the leader of this server's cluster; if no server has the state any "+
+			"more, stop the clients, remove %s to found an empty cluster, and restore a backup", s.cfg.MemberFile)
 	}
 	peers := []consensus.Peer{{ID: s.cfg.ID, Addr: s.cfg.Advertise, Voter: true}}
 	for _, m := range s.gossip.Servers() {

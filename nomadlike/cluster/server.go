@@ -46,6 +46,9 @@ type Config struct {
 	// BootstrapExpect is the number of servers that found a new cluster. With 1, this server founds
 	// a cluster alone; with 0, it only joins an existing one.
 	BootstrapExpect int
+	// MemberFile, if set, is created when the server belongs to a cluster. While it exists, the server
+	// founds no other one, even without its Raft data.
+	MemberFile string
 	// DeadServerAfter is the absence after which the leader removes a server from Raft; 0 is never.
 	DeadServerAfter time.Duration
 	// Advertise is the address at which other agents reach this server's RPC listener.

@@ -1,0 +1,31 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// The first server is repaired and started with -bootstrap-expect 1 while it reaches no other one.
+func TestRepairedFounderFoundsNoSecondCluster(t *testing.T) {
+	t.Parallel()
+	in := newInstaller(t)
+	servers, _, _ := in.followGuide(3, 0)
+	for _, a := range servers[1:] { // both know that they have a vote
+		in.await("operator raft list-peers -address https://"+a.ip+":4746", "yes", 3)
+		awaitOutput(a, "this server may vote")
+	}
+	for _, a := range servers {
+		a.kill()
+	}
+	in.run("mv " + in.first.dir + "/server/raft damaged")
+	in.first.start()
+	awaitOutput(in.first, "waiting for the leader of this server's cluster")
+	for _, a := range servers[1:] {
+		a.start()
+	}
+	in.await("operator raft check", "ok", 3)
+	require.NotContains(t, in.first.out.String(), "founding a new cluster")
+}

@@ -20,12 +20,12 @@ func init() {
 				"reached it are lost. Never start another server with its old data afterwards. There is no " +
 				"confirmation.",
 			flags: server.register,
-			run: func(_ context.Context, s *session, _ []string) error {
+			run: func(ctx context.Context, s *session, _ []string) error {
 				conf, err := server.load()
 				if err != nil {
 					return err
 				}
-				index, err := agent.RecoverRaft(conf)
+				index, err := agent.RecoverRaft(ctx, conf)
 				if err != nil {
 					return err
 				}

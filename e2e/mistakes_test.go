@@ -29,3 +29,16 @@ func TestRepairedFounderFoundsNoSecondCluster(t *testing.T) {
 	in.await("operator raft check", "ok", 3)
 	require.NotContains(t, in.first.out.String(), "founding a new cluster")
 }
+
+func TestRecoverRefusesWhileAnotherServerRuns(t *testing.T) {
+	t.Parallel()
+	in := newInstaller(t)
+	servers, _, _ := in.followGuide(2, 0)
+	awaitOutput(servers[1], "this server may vote")
+	servers[1].kill()
+	command := "kilonova operator raft recover -server -bind " + servers[1].ip + " -data-dir " + servers[1].dir
+	_, err := in.try(command)
+	require.ErrorContains(t, err, in.first.ip+":4747 is running")
+	in.first.kill()
+	in.run(command)
+}

@@ -1,8 +1,12 @@
 package membership
 
 import (
+	"context"
 	"math/rand/v2"
 	"slices"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // Servers returns the RPC addresses of the other servers that are worth calling.
@@ -65,6 +69,20 @@ func (m *Member) learn(from string, servers []string) error {
 		return nil
 	}
 	return writeJSON(m.cfg.Dir.servers(), servers)
+}
+
+// RunningServer returns the address of a stored server that answers, or "". Only servers can ask.
+func (d Dir) RunningServer(ctx context.Context, pool *rpc.Pool) (string, error) {
+	var addrs []string
+	if err := readJSON(d.servers(), &addrs); err != nil {
+		return "", err
+	}
+	for _, addr := range addrs {
+		if _, err := call[structs.ServerIdentity](ctx, pool, addr, "Server.Identify", &structs.Ack{}); err == nil {
+			return addr, nil
+		}
+	}
+	return "", ctx.Err()
 }
 
 func shuffled(addrs []string) []string {

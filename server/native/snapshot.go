@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/backup"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 )
 
@@ -46,6 +48,9 @@ func restoreSnapshot(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := checkSameCluster(r, f); err != nil {
+		return nil, err
+	}
 	if f.Running > 0 && !flag(r, "force") {
 		return nil, httpapi.Statusf(http.StatusConflict, "The snapshot has running operations (%d). They would be "+
 			"repeated or undone, which can destroy their guests: use another snapshot, or force the restore.",
@@ -57,4 +62,22 @@ func restoreSnapshot(r *httpapi.Request) (any, error) {
 	}
 	index, err := r.Core.Restore(r.Context(), content.State)
 	return map[string]uint64{"index": index}, err
+}
+
+// checkSameCluster protects a cluster that is in use from a wrong file or address. A new cluster has no
+// instances, and takes any snapshot.
+func checkSameCluster(r *httpapi.Request, f *backup.File) error {
+	st, err := r.Core.Read(r.Context())
+	if err != nil {
+		return err
+	}
+	own := settings.GetClusterSettings(st).ClusterID
+	if own == f.ClusterID || flag(r, "force") {
+		return nil
+	}
+	for range instances.AllInstances(st) {
+		return httpapi.Statusf(http.StatusConflict, "The snapshot is of another cluster (%s). This one (%s) would "+
+			"lose all its instances and users: check the file and the address, or force the restore.", f.ClusterID, own)
+	}
+	return nil
 }

@@ -29,7 +29,7 @@ func init() {
 				"copy the file bootstrap-secret from there and use -secret-file and -address. " +
 				"The command prints the password; the " +
 				"cluster keeps only its hash. With -openrc it prints an openrc file:\n\n    kilonova identity " +
-				"bootstrap -openrc >admin.openrc && . ./admin.openrc",
+				"bootstrap -openrc >>admin.openrc && . ./admin.openrc",
 		}
 	})
 }

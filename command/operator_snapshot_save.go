@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"os"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/backup"
 	"github.com/kilonova-cloud/kilonova/nomadlike/secretfile"
@@ -31,6 +32,9 @@ func saveSnapshot(ctx context.Context, s *session, path string, p passphraseFlag
 	if err != nil {
 		return err
 	}
+	if sameFile(path, p.file) {
+		return usagef("%s has the passphrase (want another FILE for the snapshot)", path)
+	}
 	client, err := s.native(ctx)
 	if err != nil {
 		return err
@@ -52,4 +56,10 @@ func saveSnapshot(ctx context.Context, s *session, path string, p passphraseFlag
 			count(f.Running, "running operation"))
 	}
 	return nil
+}
+
+func sameFile(a, b string) bool {
+	x, errA := os.Stat(a)
+	y, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(x, y)
 }

@@ -54,3 +54,20 @@ func TestRestoreRefusesAnotherClustersSnapshot(t *testing.T) {
 	require.ErrorContains(t, err, "of another cluster")
 	g.run(g.servers[0], "kilonova instance status kept; "+snapshot+"restore -force "+other.dir+"/saved")
 }
+
+func TestSlipsKeepPasswordAndPassphrase(t *testing.T) {
+	t.Parallel()
+	in := newInstaller(t)
+	in.followGuide(1, 0)
+	_, err := in.try(codeBlocks(t, operatingPage, "The first administrator")[0])
+	require.ErrorContains(t, err, "already has an administrator")
+	in.run("kilonova server members")
+
+	create := codeBlocks(t, operatingPage, "Backup and restore")[0]
+	passphrase := in.run(create + "cat passphrase")
+	for _, slip := range []string{create, "kilonova operator snapshot save -passphrase-file passphrase ./passphrase"} {
+		_, err = in.try(slip)
+		require.Error(t, err, slip)
+		require.Equal(t, passphrase, in.run("cat passphrase"))
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"flag"
 	"fmt"
 	"io/fs"
+	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -182,7 +183,7 @@ func (s *session) connect(ctx context.Context) (*connection, error) {
 	}
 	provider, err := config.NewProviderClient(ctx, l.auth, config.WithHTTPClient(s.general.httpClient(l.tls)))
 	if err != nil {
-		return nil, fmt.Errorf("log in at %s: %w", l.auth.IdentityEndpoint, friendly(err))
+		return nil, fmt.Errorf("log in at %s: %w%s", l.auth.IdentityEndpoint, friendly(err), s.general.loginAdvice(err))
 	}
 	provider.UserAgent.Prepend("kilonova/" + version.Number())
 	native, err := api.New(api.Config{Address: l.auth.IdentityEndpoint, HTTP: &provider.HTTPClient,
@@ -191,6 +192,17 @@ func (s *session) connect(ctx context.Context) (*connection, error) {
 		return nil, err
 	}
 	return &connection{provider: provider, endpoint: l.endpoint, native: native}, nil
+}
+
+// loginAdvice returns a further line for the error of a login during an outage, or "".
+func (g *generalFlags) loginAdvice(err error) string {
+	switch {
+	case errors.As(err, new(*net.OpError)):
+		return "\nIf this server is down, name another one with -address or $KILONOVA_ADDR."
+	case gophercloud.ResponseCodeIs(err, http.StatusServiceUnavailable) && !g.stale:
+		return "\nWithout a leader, `kilonova operator raft list-peers` and lists with -stale still work."
+	}
+	return ""
 }
 
 // redirect replaces the host of the cloud's auth URL by another agent.

@@ -6,6 +6,8 @@ import (
 	"io"
 
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servers"
+
+	"github.com/kilonova-cloud/kilonova/api"
 )
 
 func init() {
@@ -14,7 +16,8 @@ func init() {
 		return &definition{
 			name: "instance list", usage: "[options]", synopsis: "List instances", agent: true, output: true,
 			flags: c.flags, run: c.run,
-			prose: "Lists the instances of the project, newest first.",
+			prose: "Lists the instances of the project, newest first. With -stale it shows the stored states " +
+				"instead of the status, and -json has the fields of /v1/instances.",
 		}
 	})
 }
@@ -30,6 +33,9 @@ func (c *instanceList) flags(set *flag.FlagSet) {
 }
 
 func (c *instanceList) run(ctx context.Context, s *session, _ []string) error {
+	if s.general.stale {
+		return c.runStale(ctx, s)
+	}
 	connection, err := s.connect(ctx)
 	if err != nil {
 		return err
@@ -54,4 +60,24 @@ func (c *instanceList) run(ctx context.Context, s *session, _ []string) error {
 		rows = append(rows, []string{v.ID, v.Name, v.state(), v.Power, v.Flavor, v.Host, moment(v.Created)})
 	}
 	return s.print(views, func(w io.Writer) { table(w, rows) })
+}
+
+// runStale uses the native API, because the Compute API needs a leader.
+func (c *instanceList) runStale(ctx context.Context, s *session) error {
+	if c.options.Status != "" || c.options.Name != "" {
+		return usagef("-stale conflicts with -status and -name (want only -host or -all-projects with it)")
+	}
+	client, err := s.native(ctx)
+	if err != nil {
+		return err
+	}
+	all, err := client.Instances(ctx, api.InstanceFilter{Host: c.options.Host, AllProjects: c.options.AllTenants})
+	if err != nil {
+		return err
+	}
+	rows := [][]string{{"ID", "Name", "State", "Task", "On partition", "Flavor", "Host"}}
+	for _, i := range all {
+		rows = append(rows, []string{i.ID, i.Name, i.VMState, i.TaskState, i.OnPartition, i.Flavor.Name, i.Host})
+	}
+	return s.print(all, func(w io.Writer) { table(w, rows) })
 }

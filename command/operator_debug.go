@@ -18,7 +18,7 @@ func init() {
 	register(func() *definition {
 		return &definition{
 			name: "operator debug", usage: "[options] [FILE]", synopsis: "Save an archive for a bug report",
-			agent: true, max: 1, run: runOperatorDebug,
+			agent: true, duringOutage: true, max: 1, run: runOperatorDebug,
 			prose: "Saves one server's view of the cluster: its state, health and metrics, the members, Raft peers " +
 				"and hosts, and running and failed operations. Parts that cannot be read are listed in " +
 				"errors.txt. The archive has names, addresses and error messages, but no passwords, keys, tokens " +

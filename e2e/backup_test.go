@@ -178,7 +178,12 @@ func TestGuideLostQuorum(t *testing.T) {
 	for _, a := range lost {
 		a.kill()
 	}
-	_, err := g.try(survivor, "kilonova operator raft recover -config /etc/kilonova")
+	_, err := g.try(lost[0], "kilonova host status")
+	require.ErrorContains(t, err, "name another one with -address")
+	g.await(survivor, "kilonova host status 2>&1 | grep 'with -stale'")
+	require.Contains(t, g.run(survivor, "kilonova instance list -stale"), "kept")
+	require.Contains(t, g.run(survivor, "tar -tf $(kilonova operator debug)"), "hosts.json")
+	_, err = g.try(survivor, "kilonova operator raft recover -config /etc/kilonova")
 	require.ErrorContains(t, err, "stop the agent first")
 	g.next(survivor)
 	g.boot(survivor, "alone")

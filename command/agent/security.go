@@ -64,7 +64,9 @@ func (a *agent) newMember(ctx context.Context) (err error) {
 	switch {
 	case c.TLS.RPC:
 		err = a.useCertifiedHostID(c.TLS.CertFile)
-	case !c.TLS.Auto || cfg.Dir.HasCA():
+	case !c.TLS.Auto:
+	case cfg.Dir.HasCA():
+		a.warnOfForeignToken()
 	case c.JoinToken != "":
 		err = a.joinWithToken(ctx, cfg)
 	case c.Founds():
@@ -77,6 +79,20 @@ func (a *agent) newMember(ctx context.Context) (err error) {
 		a.member, err = membership.New(cfg)
 	}
 	return err
+}
+
+// warnOfForeignToken explains why an agent does not join the cluster of its token. That is no error,
+// because a configuration can keep its token while the CA is replaced.
+func (a *agent) warnOfForeignToken() {
+	token, err := membership.ParseToken(a.config.JoinToken)
+	if err != nil {
+		return
+	}
+	if own, err := ca.ReadCertificate(a.files().CA()); err == nil && rpc.Fingerprint(own.Raw) != token.Pin {
+		a.logger.Warn("ignoring the join token, because this agent belongs to a cluster with another CA: to join "+
+			"the token's cluster, a server needs an empty data directory, a client one without pki",
+			"data_dir", a.config.DataDir)
+	}
 }
 
 func (a *agent) joinWithToken(ctx context.Context, cfg membership.Config) error {

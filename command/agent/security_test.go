@@ -345,6 +345,31 @@ func TestNoExposureWithoutTLS(t *testing.T) {
 	require.Len(t, a.member.GossipKey(), 32)
 }
 
+func TestWarnsOfAnotherClustersToken(t *testing.T) {
+	t.Parallel()
+	_, token, err := startSecure(t, "").member.CreateToken(t.Context(), true, "", time.Hour)
+	require.NoError(t, err)
+	for first, warns := range map[string]bool{"-server -bootstrap-expect 1": true, "-join " + token: false} {
+		dir := t.TempDir()
+		_, _, err := prepare(t, dir, first)
+		require.NoError(t, err)
+		_, log, err := prepare(t, dir, "-join "+token)
+		require.NoError(t, err)
+		require.Equal(t, warns, strings.Contains(log, "ignoring the join token"))
+	}
+}
+
+func TestDamagedKeysAreNamed(t *testing.T) {
+	t.Parallel()
+	for _, file := range []func(membership.Dir) string{membership.Dir.CA, membership.Dir.CAKey, membership.Dir.Key} {
+		a, _, err := prepare(t, t.TempDir(), "-server -bootstrap-expect 1")
+		require.NoError(t, err)
+		require.NoError(t, os.WriteFile(file(a.files()), []byte("damaged"), 0o600))
+		_, _, err = prepare(t, a.config.DataDir, "-server")
+		require.ErrorContains(t, err, file(a.files()))
+	}
+}
+
 func TestMetricsToken(t *testing.T) {
 	t.Parallel()
 	r := startAgent(t, "tls { auto = true }\ntelemetry { token = \"lasting\" }\n")

@@ -162,7 +162,8 @@ func (r *resolver) gossip() {
 		r.join("client", &c.Client.Gossip)
 	}
 	if c.Client.Enabled && !c.Server.Enabled && len(c.Client.RetryJoin) == 0 && !c.joinsByToken() {
-		r.errorf("client.retry_join", `missing (want the address of at least one server, for example ["10.0.0.1"])`)
+		r.errorf("client.retry_join", "missing (want -join with a token of `kilonova join-token create`, or with "+
+			`your own certificates the address of a server, for example ["10.0.0.1"])`)
 	}
 }
 

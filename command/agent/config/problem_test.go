@@ -109,11 +109,11 @@ var refusals = []struct {
 		}},
 	{"server that cannot be part of a cluster", "data_dir = \"DIR/data\"\nserver { enabled = true }",
 		[]string{
-			`2,1: server.bootstrap_expect: missing, and server.retry_join too`,
+			`2,1: server.bootstrap_expect: missing, and server.retry_join too (want -join with a token`,
 		}},
 	{"client without a server", "data_dir = \"DIR/data\"\nclient {\n  enabled = true\n  drivers = [\"fake\"]\n}",
 		[]string{
-			`2,1: client.retry_join: missing (want the address of at least one server, for example ["10.0.0.1"])`,
+			`2,1: client.retry_join: missing (want -join with a token`,
 		}},
 	{"negative shelved_offload_after", "data_dir = \"DIR/data\"\nserver {\n  enabled = true\n  bootstrap_expect = " +
 		"1\n  shelved_offload_after = \"-1h\"\n}",

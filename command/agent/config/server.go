@@ -196,8 +196,8 @@ func (r *resolver) bootstrap() {
 	case n < 0:
 		r.errorf(path, "invalid number %d (want 1, 3 or 5 for a new cluster, 0 to join an existing one)", n)
 	case n == 0 && alone && !r.config.joinsByToken():
-		r.errorf(path, "missing, and server.retry_join too (want bootstrap_expect = 1 for a single server, or "+
-			"retry_join with the address of another one)")
+		r.errorf(path, "missing, and server.retry_join too (want -join with a token of `kilonova join-token "+
+			"create -server`, retry_join with your own certificates, or bootstrap_expect = 1 for a new, empty cluster)")
 	case n > 0 && n%2 == 0:
 		r.errorf(path, "invalid number %d (want %d or %d: an even number of servers tolerates no more failures than "+
 			"one server less)", n, n-1, n+1)

@@ -46,8 +46,10 @@ func loadAuthority(d Dir) (a *authority, err error) {
 	if err := os.Chmod(d.CAKey(), 0o600); err != nil { // an operator may have copied it
 		return nil, err
 	}
-	a.Authority, err = ca.Load(a.pair)
-	return a, err
+	if a.Authority, err = ca.Load(a.pair); err != nil {
+		return nil, fmt.Errorf("cannot use %s and %s (want copies from another server): %w", d.CA(), d.CAKey(), err)
+	}
+	return a, nil
 }
 
 // firstGossipKey derives a key from the CA's, so that servers that were given the same CA agree.

@@ -57,7 +57,7 @@ func (d Dir) csr() ([]byte, error) {
 	}
 	csr, err := ca.NewCSR(key)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", d.Key(), err)
+		return nil, fmt.Errorf("cannot use %s (remove its directory, and join with a new token): %w", d.Key(), err)
 	}
 	return csr, nil
 }

@@ -284,6 +284,9 @@ func TestGuideReplaceCA(t *testing.T) {
 	token := in.run(rejoin[0])
 	clients[0].stop()
 	require.NoError(t, os.Remove(clients[0].dir+"/client/host-id")) // the token has it
+	config := strings.ReplaceAll(codeBlocks(t, operatingPage, "Configuration files")[1], "/var/lib/kilonova",
+		clients[0].dir)
+	require.NoError(t, os.WriteFile(clients[0].dir+"/agent.hcl", []byte(config), 0o600))
 	in.start(clients[0], rejoin[1], token)
 	awaitOutput(clients[0], "host registered")
 	in.await("server members", "alive", 4)

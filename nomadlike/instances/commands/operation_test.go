@@ -56,7 +56,10 @@ func prepare(w *world, k instances.OperationKind) structs.InstanceID {
 		require.Contains(w.t, allowed, instances.GetInstance(w.Store.Snapshot(), ids[0]).VM)
 	}
 	if operation.Of(k).FromDown {
-		w.lose(instances.GetInstance(w.Store.Snapshot(), ids[0]).HostID)
+		host := instances.GetInstance(w.Store.Snapshot(), ids[0]).HostID
+		w.lose(host)
+		commit(w, commands.HostFence, &instances.HostFenceRequest{
+			HostID: host, DownSince: instances.GetHost(w.Store.Snapshot(), host).StatusAt})
 	}
 	w.fail = fail
 	_, err = w.start(ids[0], k)

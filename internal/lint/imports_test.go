@@ -33,8 +33,7 @@ var mayImport = map[string][]string{
 func TestImportsPointOneWay(t *testing.T) {
 	var findings, unknown []string
 	for _, s := range sources(t) {
-		// these programs speak the cluster's internal protocols
-		if s.test || strings.HasPrefix(s.dir(), "e2e/proofs/") {
+		if s.test {
 			continue
 		}
 		folder := firstFolder(s.dir())

@@ -1,5 +1,3 @@
-//go:build proofs
-
 package state_test
 
 import (
@@ -16,8 +14,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// BenchmarkProofSnapshot measures the snapshot of 100,000 instances and its restore.
-func BenchmarkProofSnapshot(b *testing.B) {
+// BenchmarkLargeSnapshot measures the snapshot of 100,000 instances and its restore.
+func BenchmarkLargeSnapshot(b *testing.B) {
 	s := state.NewStore()
 	for i := range 100 {
 		tx := s.Begin(uint64(i + 1))

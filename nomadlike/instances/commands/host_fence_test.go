@@ -15,8 +15,8 @@ const firstHost structs.HostID = "id-host-0"
 
 // activeInstance returns a world of two hosts that do not fence themselves, with an instance on the
 // first one.
-func activeInstance(t *testing.T, f fsm.Format) (*world, structs.InstanceID) {
-	w := newWorld(t, 2).atFormat(f)
+func activeInstance(t *testing.T) (*world, structs.InstanceID) {
+	w := worldOfOldHosts(t, 2, fsm.FormatCurrent)
 	ids, err := w.create(1)
 	require.NoError(t, err)
 	w.settle()
@@ -25,7 +25,7 @@ func activeInstance(t *testing.T, f fsm.Format) (*world, structs.InstanceID) {
 
 func TestEvacuationNeedsCurrentProof(t *testing.T) {
 	t.Parallel()
-	w, id := activeInstance(t, fsm.FormatTrust)
+	w, id := activeInstance(t)
 	evacuate := func() error { _, err := w.start(id, instances.OpEvacuate); return err }
 	host := func() *instances.Host { return instances.GetHost(w.Store.Snapshot(), firstHost) }
 	record := func(since structs.Time) error {
@@ -66,7 +66,7 @@ func TestBuildStaysOnHostThatCannotFenceItself(t *testing.T) {
 	t.Parallel()
 	for f, want := range map[fsm.Format]instances.VMState{fsm.FormatFirst: instances.VMActive,
 		fsm.FormatTrust: instances.VMError} {
-		w := newWorld(t, 2).atFormat(f)
+		w := worldOfOldHosts(t, 2, f)
 		ids, err := w.create(1)
 		require.NoError(t, err)
 		w.schedule()
@@ -79,7 +79,7 @@ func TestBuildStaysOnHostThatCannotFenceItself(t *testing.T) {
 
 func TestProofEndsWhenForcedDownHostReturns(t *testing.T) {
 	t.Parallel()
-	w, id := activeInstance(t, fsm.FormatTrust)
+	w, id := activeInstance(t)
 	w.lose(firstHost)
 	_, err := commands.HostFence.Propose(t.Context(), w, &instances.HostFenceRequest{HostID: firstHost,
 		DownSince: w.now, Fence: instances.Fence{Method: instances.FenceStatement}})
@@ -94,7 +94,7 @@ func TestProofEndsWhenForcedDownHostReturns(t *testing.T) {
 
 func TestSourceStaysOffIfDestinationCannotRemoveGuest(t *testing.T) {
 	t.Parallel()
-	w, id := activeInstance(t, fsm.FormatTrust)
+	w, id := activeInstance(t)
 	w.fail = func(_ *instances.Operation, step instances.StepName) *instances.Outcome {
 		require.NotEqual(t, instances.StepReturn, step)
 		if step == instances.StepBoot || step == instances.StepDiscard {
@@ -110,7 +110,7 @@ func TestSourceStaysOffIfDestinationCannotRemoveGuest(t *testing.T) {
 func TestGuestIsKeptIfBothHostsOfLiveMigrationAreLost(t *testing.T) {
 	t.Parallel()
 	const dest structs.HostID = "id-host-1"
-	w, id := activeInstance(t, fsm.FormatTrust)
+	w, id := activeInstance(t)
 	op, err := w.start(id, instances.OpLiveMigrate)
 	require.NoError(t, err)
 	w.schedule()
@@ -132,7 +132,7 @@ func TestEvacuationFailsIfSourceIsLostWithoutProof(t *testing.T) {
 	t.Parallel()
 	for stillForced, want := range map[bool]instances.OperationStatus{true: instances.OpSucceeded,
 		false: instances.OpFailed} {
-		w, id := activeInstance(t, fsm.FormatTrust)
+		w, id := activeInstance(t)
 		h := instances.GetHost(w.Store.Snapshot(), firstHost).Copy()
 		h.SelfFences = true
 		_, err := commands.HostRegister.Propose(t.Context(), w, &instances.HostRegisterRequest{Host: *h})

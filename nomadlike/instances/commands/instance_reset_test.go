@@ -6,7 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 )
@@ -14,7 +13,7 @@ import (
 // A softly deleted instance whose state is reset counts again in its project's usage.
 func TestResetTakesQuota(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 1).atFormat(fsm.FormatTrust)
+	w := newWorld(t, 1)
 	ids, err := w.create(1)
 	require.NoError(t, err)
 	w.settle()

@@ -7,19 +7,15 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
-	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // reach starts an operation and lets the given number of its steps succeed.
 func reach(t *testing.T, k instances.OperationKind, done int) (*world, *instances.Operation) {
 	w := newWorld(t, 3)
-	_, err := settings.FormatRaise.Propose(t.Context(), w, &settings.FormatRaiseRequest{Format: fsm.FormatTrust})
-	require.NoError(t, err)
 	instance := prepare(w, k)
 	id := instances.GetInstance(w.Store.Snapshot(), instance).OperationID
 	for range done {

@@ -58,8 +58,7 @@ func prepare(w *world, k instances.OperationKind) structs.InstanceID {
 	if operation.Of(k).FromDown {
 		host := instances.GetInstance(w.Store.Snapshot(), ids[0]).HostID
 		w.lose(host)
-		commit(w, commands.HostFence, &instances.HostFenceRequest{
-			HostID: host, DownSince: instances.GetHost(w.Store.Snapshot(), host).StatusAt})
+		w.confirmOff(host)
 	}
 	w.fail = fail
 	_, err = w.start(ids[0], k)
@@ -327,6 +326,9 @@ func TestAnythingInAnyOrder(t *testing.T) {
 			case 6:
 				if !w.hosts[structs.HostID("id-"+host)].lost {
 					w.lose(structs.HostID("id-" + host))
+					if rapid.Bool().Draw(t, "confirmed as off") {
+						w.confirmOff(structs.HostID("id-" + host))
+					}
 				}
 			case 7:
 				w.back(host)
@@ -455,10 +457,10 @@ func BenchmarkApply(b *testing.B) {
 }
 
 // What cuts a migration off and then fails itself leaves the instance where it is, with nothing of
-// the migration.
+// the migration. Only the first format lets a soft delete do that.
 func TestCutOffMigrationLeavesNothing(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 2)
+	w := worldOfOldHosts(t, 2, fsm.FormatFirst)
 	id := prepare(w, instances.OpLiveMigrate)
 	w.schedule()
 	require.Len(t, collect(instances.Claims(w.Store.Snapshot(), id)), 2)

@@ -5,7 +5,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -14,7 +13,7 @@ import (
 func TestOrphansTakeRoomUntilResolved(t *testing.T) {
 	t.Parallel()
 	const other structs.HostID = "id-host-1"
-	w, id := activeInstance(t, fsm.FormatTrust)
+	w, id := activeInstance(t)
 	used := func() int64 { return instances.GetHostUsage(w.Store.Snapshot(), other).Used.MemoryMiB }
 	report := func(guests ...instances.Guest) {
 		_, err := commands.OrphanReport.Propose(t.Context(), w, &instances.OrphanReportRequest{
@@ -58,7 +57,7 @@ func TestOrphansTakeRoomUntilResolved(t *testing.T) {
 func TestOrphanOfForcedDownHostBlocksNothing(t *testing.T) {
 	t.Parallel()
 	const liar structs.HostID = "id-host-1"
-	w, id := activeInstance(t, fsm.FormatTrust)
+	w, id := activeInstance(t)
 	_, err := commands.OrphanReport.Propose(t.Context(), w, &instances.OrphanReportRequest{
 		HostID: liar, Epoch: 1, Guests: []instances.Guest{{InstanceID: id, Generation: 99}}})
 	require.NoError(t, err)

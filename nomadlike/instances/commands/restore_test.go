@@ -5,7 +5,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/restore"
@@ -32,7 +31,7 @@ func (w *world) forceDown(t *testing.T, id structs.HostID, down bool) {
 
 func TestBackupDoesNotProveThatHostIsOff(t *testing.T) {
 	t.Parallel()
-	w, id := activeInstance(t, fsm.FormatTrust)
+	w, id := activeInstance(t)
 	w.lose(firstHost)
 	w.forceDown(t, firstHost, true)
 	w.restore(t)
@@ -44,7 +43,7 @@ func TestBackupDoesNotProveThatHostIsOff(t *testing.T) {
 
 func TestResizeFromBackupIsNotReverted(t *testing.T) {
 	t.Parallel()
-	w, id := activeInstance(t, fsm.FormatTrust)
+	w, id := activeInstance(t)
 	w.run(id, instances.OpMigrate)
 	w.restore(t)
 	_, err := w.start(id, instances.OpRevertResize)
@@ -56,7 +55,7 @@ func TestResizeFromBackupIsNotReverted(t *testing.T) {
 
 func TestOldGuestIsNotRestartedBesideNewerOne(t *testing.T) {
 	t.Parallel()
-	w, id := activeInstance(t, fsm.FormatTrust)
+	w, id := activeInstance(t)
 	_, err := commands.OrphanReport.Propose(t.Context(), w, &instances.OrphanReportRequest{HostID: "id-host-1",
 		Epoch: 1, Guests: []instances.Guest{{InstanceID: id, Generation: 2}}})
 	require.NoError(t, err)

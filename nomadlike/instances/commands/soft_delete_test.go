@@ -5,13 +5,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 )
 
 func TestSoftDeleteDoesNotCancelDelete(t *testing.T) {
 	t.Parallel()
-	w, id := activeInstance(t, fsm.FormatTrust)
+	w, id := activeInstance(t)
 	deletion, err := w.start(id, instances.OpDelete)
 	require.NoError(t, err)
 	second, err := w.start(id, instances.OpSoftDelete)
@@ -23,7 +22,7 @@ func TestSoftDeleteDoesNotCancelDelete(t *testing.T) {
 
 func TestSoftDeleteIsRefusedDuringMove(t *testing.T) {
 	t.Parallel()
-	w, id := activeInstance(t, fsm.FormatTrust)
+	w, id := activeInstance(t)
 	_, err := w.start(id, instances.OpLiveMigrate)
 	require.NoError(t, err)
 	w.schedule()
@@ -36,7 +35,7 @@ func TestSoftDeleteIsRefusedDuringMove(t *testing.T) {
 
 func TestFailedDeleteOfSoftDeletedInstanceTakesQuota(t *testing.T) {
 	t.Parallel()
-	w, id := activeInstance(t, fsm.FormatTrust)
+	w, id := activeInstance(t)
 	_, err := w.start(id, instances.OpSoftDelete)
 	require.NoError(t, err)
 	w.settle()

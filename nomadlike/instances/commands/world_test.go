@@ -34,6 +34,7 @@ type world struct {
 	twice bool
 
 	sameHost bool // resizes may stay on their host
+	oldHosts bool // hosts do not fence themselves
 }
 
 // modelHost is a hypervisor as simple as can be: guests by instance, with the generation that made
@@ -45,17 +46,29 @@ type modelHost struct {
 	epoch  uint64
 }
 
+// newWorld returns a world like a new cluster: it has the current format, and its hosts fence
+// themselves.
 func newWorld(t require.TestingT, hosts int) *world {
+	return emptyWorld(t, fsm.FormatCurrent).withHosts(hosts)
+}
+
+// worldOfOldHosts returns a world whose hosts do not fence themselves.
+func worldOfOldHosts(t require.TestingT, hosts int, f fsm.Format) *world {
+	w := emptyWorld(t, f)
+	w.oldHosts = true
+	return w.withHosts(hosts)
+}
+
+func emptyWorld(t require.TestingT, f fsm.Format) *world {
 	w := &world{t: t, Machine: fsmtest.New(), now: structs.Time(time.Hour), hosts: map[structs.HostID]*modelHost{}}
-	for i := range hosts {
-		w.addHost(fmt.Sprintf("host-%d", i))
-	}
+	commit(w, settings.FormatRaise, &settings.FormatRaiseRequest{Format: f})
 	return w
 }
 
-func (w *world) atFormat(f fsm.Format) *world {
-	_, err := settings.FormatRaise.Propose(context.Background(), w, &settings.FormatRaiseRequest{Format: f})
-	require.NoError(w.t, err)
+func (w *world) withHosts(n int) *world {
+	for i := range n {
+		w.addHost(fmt.Sprintf("host-%d", i))
+	}
 	return w
 }
 
@@ -63,7 +76,7 @@ func (w *world) id(kind string) string { w.ids++; return fmt.Sprintf("%s-%04d", 
 
 func (w *world) addHost(name string) *instances.Host {
 	h, err := commands.HostRegister.Propose(context.Background(), w, &instances.HostRegisterRequest{
-		Now: w.now, Host: instances.Host{ID: structs.HostID("id-" + name),
+		Now: w.now, Host: instances.Host{ID: structs.HostID("id-" + name), SelfFences: !w.oldHosts,
 			Name: name, Zone: "nova", Session: w.id("session"), DriverHealthy: true, Total: instances.Resources{
 				VCPUs: 16, MemoryMiB: 65536, DiskGiB: 1000}}})
 	require.NoError(w.t, err)
@@ -235,6 +248,12 @@ func (w *world) lose(id structs.HostID) {
 		Now: w.now, Changes: []instances.HostStatusChange{
 			{HostID: id, Epoch: h.Epoch, Status: instances.HostDown, Reason: "test"}}})
 	require.NoError(w.t, err)
+}
+
+// confirmOff records the proof that the evacuation of a lost host needs.
+func (w *world) confirmOff(id structs.HostID) {
+	commit(w, commands.HostFence, &instances.HostFenceRequest{
+		HostID: id, DownSince: instances.GetHost(w.Store.Snapshot(), id).StatusAt})
 }
 
 // deleteHost removes a host's record, which the model host outlives.

@@ -119,8 +119,8 @@ func abandonUndiscarded(tx *state.Txn, prior *instances.Operation, o instances.O
 		!settings.Reached(tx, fsm.FormatTrust) {
 		return false
 	}
-	failed := failedStep(prior)
-	return (failed == instances.StepBoot || failed == instances.StepSpawn) &&
+	failed := failedStep(prior) // at a cancellation, the host may have been beyond this step
+	return (failed == instances.StepBoot || failed == instances.StepSpawn || wasCancelled(prior)) &&
 		abandon(tx, prior, o, "the host cannot remove it", now)
 }
 

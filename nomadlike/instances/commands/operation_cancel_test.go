@@ -117,3 +117,18 @@ func TestCancelWithoutUndoEndsTheHostsTask(t *testing.T) {
 	require.Greater(t, instances.GetHost(w.Store.Snapshot(), op.HostID).Leftovers, before)
 	require.Equal(t, instances.VMActive, instances.GetInstance(w.Store.Snapshot(), op.InstanceID).VM)
 }
+
+// The destination goes on from import to boot without waiting for the cluster.
+func TestSourceStaysOffIfCancelledMoveLeavesGuest(t *testing.T) {
+	t.Parallel()
+	w, op := reach(t, instances.OpMigrate, 3)
+	require.Equal(t, instances.StepBoot, operation.Run(op)[1].Name)
+	require.NoError(t, w.cancel(op.ID))
+	w.fail = func(_ *instances.Operation, step instances.StepName) *instances.Outcome {
+		require.Equal(t, instances.StepDiscard, step)
+		return &instances.Outcome{Error: "no answer", ErrorKind: structs.KindTimeout}
+	}
+	w.settle()
+	require.Contains(t, instances.GetInstance(w.Store.Snapshot(), op.InstanceID).Fault.Message, "may still run")
+	w.check()
+}

@@ -68,7 +68,7 @@ func OrphansOnHost(r state.Reader, host structs.HostID) iter.Seq[*Orphan] {
 // AsOrphan returns the record that a guest should have, or nil if it is no orphan.
 func AsOrphan(r state.Reader, host structs.HostID, g Guest) *Orphan {
 	ins, old := GetInstance(r, g.InstanceID), GetOrphan(r, g.InstanceID, host)
-	if g.InstanceID == "" || ins != nil && g.Generation <= ins.Generation && old == nil {
+	if g.InstanceID == "" || ins != nil && g.Generation <= ins.Generation && old == nil && !arrivedLate(r, ins, host, g) {
 		return nil
 	}
 	o := &Orphan{HostID: host, Guest: g}
@@ -82,6 +82,30 @@ func AsOrphan(r state.Reader, host structs.HostID, g Guest) *Orphan {
 		o.Used.VCPUs, o.Used.MemoryMiB = max(o.Used.VCPUs, g.VCPUs), max(o.Used.MemoryMiB, g.MemoryMiB)
 	}
 	return o
+}
+
+// arrivedLate reports whether a guest came with a live migration that the cluster had given up. The
+// copy between two hosts can go on while neither reaches the servers.
+func arrivedLate(r state.Reader, ins *Instance, host structs.HostID, g Guest) bool {
+	if ins.Deleted() || claimTable.Get(r, string(ins.ID), string(host)) != nil {
+		return false
+	}
+	for op := range OperationsOfInstance(r, ins.ID) {
+		if op.SourceID == ins.HostID && op.DestID == host && op.Generation == g.Generation && op.ArrivalUnknown() {
+			return true
+		}
+	}
+	return false
+}
+
+// ArrivalUnknown reports whether the transfer of a live migration and all later steps have failed,
+// so that no host has said where the guest is.
+func (o *Operation) ArrivalUnknown() bool {
+	unknown := false
+	for _, r := range o.History {
+		unknown = r.Error != "" && (unknown || r.Step == StepMigrate)
+	}
+	return unknown
 }
 
 // PutOrphan writes an orphan and adds it to its host's usage.

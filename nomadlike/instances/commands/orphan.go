@@ -166,13 +166,9 @@ func requireNoOrphan(tx *state.Txn, ins *instances.Instance, t *operation.Table)
 
 // keepPossibleArrival records an orphan on the destination of a failed live migration if neither
 // host could say where the guest is. If the destination has no guest, its next reconciliation
-// removes the record.
+// removes the record; a guest that arrives after that gets a new one.
 func keepPossibleArrival(tx *state.Txn, ins *instances.Instance, op *instances.Operation) {
-	unknown := false
-	for _, r := range op.History {
-		unknown = r.Error != "" && (unknown || r.Step == instances.StepMigrate)
-	}
-	if !unknown || instances.GetHost(tx, op.DestID) == nil || !settings.Reached(tx, fsm.FormatTrust) {
+	if !op.ArrivalUnknown() || instances.GetHost(tx, op.DestID) == nil || !settings.Reached(tx, fsm.FormatTrust) {
 		return
 	}
 	instances.PutOrphan(tx, &instances.Orphan{HostID: op.DestID,

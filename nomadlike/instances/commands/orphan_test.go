@@ -71,3 +71,24 @@ func TestOrphanOfForcedDownHostBlocksNothing(t *testing.T) {
 	require.NoError(t, err)
 	require.NotNil(t, instances.GetOrphan(w.Store.Snapshot(), id, liar))
 }
+
+// The destination of an abandoned live migration returns while the copy still runs.
+func TestGuestThatArrivesLateIsKept(t *testing.T) {
+	t.Parallel()
+	w, op := reach(t, instances.OpLiveMigrate, 4)
+	w.lose(op.SourceID)
+	w.lose(op.DestID)
+	w.back("host-1")
+	report := func(guests ...instances.Guest) *instances.Orphan {
+		commit(w, commands.OrphanReport, &instances.OrphanReportRequest{
+			HostID: op.DestID, Epoch: w.hosts[op.DestID].epoch, Guests: guests})
+		return instances.GetOrphan(w.Store.Snapshot(), op.InstanceID, op.DestID)
+	}
+	require.Nil(t, report())
+	require.Nil(t, report(instances.Guest{InstanceID: op.InstanceID, Generation: op.Generation - 1}), "a leftover")
+	arrived := instances.Guest{InstanceID: op.InstanceID, Generation: op.Generation, Power: instances.PowerRunning}
+	require.NotNil(t, report(arrived))
+	commit(w, commands.OrphanAdopt, &instances.OrphanAdoptRequest{
+		OrphanRequest: instances.OrphanRequest{HostID: op.DestID, InstanceID: op.InstanceID}})
+	require.Nil(t, report(arrived))
+}

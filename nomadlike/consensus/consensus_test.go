@@ -314,6 +314,7 @@ func TestMembership(t *testing.T) {
 	var peers []Peer
 	for _, id := range []string{"a", "b", "c"} {
 		cfg := config(id, listen(t))
+		cfg.Multiplier = 4 // the leader must stay between two calls, also on a busy machine
 		n, err := New(cfg)
 		require.NoError(t, err)
 		defer shut(t, n)

@@ -43,6 +43,7 @@ func newGuide(t *testing.T, heading string) (g *guide, image string) {
 
 // startGuide starts a cluster with one instance, and returns the id of its image.
 func startGuide(t *testing.T, spec fleetSpec) (g *guide, image string) {
+	spec.server += steadyLeader
 	g = &guide{dir: t.TempDir(), fleet: spec.start(t)}
 	bin, err := binary()
 	require.NoError(t, err)

@@ -37,6 +37,10 @@ type fleet struct {
 
 const leaseTTL = 5 * time.Second
 
+// steadyLeader is a line for the server block that avoids elections on a busy machine. Tests need it
+// if they do not repeat their commands.
+const steadyLeader = "raft_multiplier = 5\n"
+
 func (f *fleet) config(name, ip, role string) *agent {
 	a := &agent{t: f.t, name: name, ip: ip, dir: f.t.TempDir()}
 	// QEMU runs as another user and needs access to the data directory
@@ -112,7 +116,7 @@ func (s fleetSpec) start(t *testing.T) *fleet {
 }
 
 func (f *fleet) bootstrap() {
-	eventually(f.t, 30*time.Second, "creation of the administrator", func() error {
+	eventually(f.t, 2*time.Minute, "creation of the administrator", func() error {
 		for _, a := range f.servers {
 			if !a.running() {
 				f.t.Fatalf("%s ended: %s", a.name, tail(a.out.String(), 20))
@@ -155,7 +159,7 @@ func (f *fleet) native(path string, into any) error {
 
 func (f *fleet) waitHosts(n int) {
 	f.t.Helper()
-	eventually(f.t, 20*time.Second, fmt.Sprintf("%d hosts are up", n), func() error {
+	eventually(f.t, 2*time.Minute, fmt.Sprintf("%d hosts are up", n), func() error {
 		var list struct {
 			Hypervisors []struct{ State, Status string }
 		}

@@ -69,7 +69,7 @@ func (f *fleet) runOn(a *agent, flavor, policy string) string {
 
 // newFenceFleet starts a cluster of two hosts with the fake driver, and returns a flavor.
 func newFenceFleet(t *testing.T, lease time.Duration, server string) (*fleet, string) {
-	f := fleetSpec{clients: 2, lease: lease, server: server, clientFile: func(int) string { return "" },
+	f := fleetSpec{clients: 2, lease: lease, server: steadyLeader + server, clientFile: func(int) string { return "" },
 		clientBlock: func(int) string { return "drivers = [\"fake\"]\n" }}.start(t)
 	_, flavor := f.prepare(f.cloud, []byte("image data"))
 	return f, flavor

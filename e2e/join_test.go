@@ -126,7 +126,7 @@ func (in *installer) await(command, word string, n int) {
 // followGuide starts servers and clients as the operators' guide says, and returns a used token.
 func (in *installer) followGuide(nServers, nClients int) (servers, clients []*agent, token string) {
 	guide := func(heading string) []string { return codeBlocks(in.t, operatingPage, heading) }
-	const patient = "server { raft_multiplier = 5 }\n"                           // no elections on a busy machine
+	const patient = "server {\n" + steadyLeader + "}\n"
 	servers = []*agent{in.machine("server-1", 1, patient+"tls { auto = true }")} // not the default on loopback
 	in.start(in.first, guide("The first server")[0], "")
 	awaitOutput(in.first, "entering leader state")

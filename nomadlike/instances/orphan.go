@@ -68,7 +68,8 @@ func OrphansOnHost(r state.Reader, host structs.HostID) iter.Seq[*Orphan] {
 // AsOrphan returns the record that a guest should have, or nil if it is no orphan.
 func AsOrphan(r state.Reader, host structs.HostID, g Guest) *Orphan {
 	ins, old := GetInstance(r, g.InstanceID), GetOrphan(r, g.InstanceID, host)
-	if g.InstanceID == "" || ins != nil && g.Generation <= ins.Generation && old == nil && !arrivedLate(r, ins, host, g) {
+	if g.InstanceID == "" || ins != nil && g.Generation <= ins.Generation && old == nil &&
+		!arrivedLate(r, ins, host, g) {
 		return nil
 	}
 	o := &Orphan{HostID: host, Guest: g}

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/memberlist"
 )
 
@@ -158,7 +159,7 @@ func (c *checkedConn) receive() (io.Reader, error) {
 }
 
 // The first byte of a Serf message is its type.
-const serfLeave, serfJoin = 0, 1
+const serfLeave, serfJoin, serfState = 0, 1, 2
 
 // membershipOnly drops Serf's queries, events and relayed messages. With queries, every member could
 // read and replace the keys of all others.
@@ -167,5 +168,20 @@ type membershipOnly struct{ memberlist.Delegate }
 func (d membershipOnly) NotifyMsg(msg []byte) {
 	if len(msg) > 0 && (msg[0] == serfLeave || msg[0] == serfJoin) {
 		d.Delegate.NotifyMsg(msg)
+	}
+}
+
+// MergeRemoteState drops the events in another member's state. Serf would keep them and pass them on
+// for good, and nobody can join an agent whose state has outgrown maxStreamBytes.
+func (d membershipOnly) MergeRemoteState(msg []byte, join bool) {
+	var members struct {
+		LTime        uint64
+		StatusLTimes map[string]uint64
+		LeftMembers  []string
+	}
+	body, ok := bytes.CutPrefix(msg, []byte{serfState})
+	out := bytes.NewBuffer([]byte{serfState})
+	if ok && decodeMap(bytes.NewReader(body), &members) && codec.NewEncoder(out, &wireFormat).Encode(&members) == nil {
+		d.Delegate.MergeRemoteState(out.Bytes(), join)
 	}
 }

@@ -84,3 +84,15 @@ func TestQueriesAreDropped(t *testing.T) {
 	}, time.Minute, 10*time.Millisecond)
 	require.Equal(t, "1", p.serf.Stats()["query_time"])
 }
+
+func TestEventsInStatesAreDropped(t *testing.T) {
+	t.Parallel()
+	const state = "\x02\x82\xa5LTime\x63\xa6Events\x91\x82\xa5LTime\x05\xa6Events\x91\x81\xa4Name\xa1e"
+	p := encryptedPool(t)
+	plain := "\x06\x81\xacUserStateLen" + string([]byte{byte(len(state))}) + state
+	require.Eventually(t, func() bool {
+		_, _ = io.Copy(io.Discard, send(t, "tcp", p, sealedStream(t, 1, plain)))
+		return p.serf.Stats()["member_time"] == "99"
+	}, time.Minute, 10*time.Millisecond)
+	require.Equal(t, "1", p.serf.Stats()["event_time"])
+}

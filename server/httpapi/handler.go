@@ -74,6 +74,7 @@ type call struct {
 	global   string // request id of the client, for the log
 	service  *Service
 	endpoint *endpoint
+	cutOff   bool // see Request.CutOff
 	vars     map[string]string
 	token    *Token
 	policy   *policy.Set

@@ -18,7 +18,7 @@ import (
 // schema and policy rule, then the handler.
 func (c *call) process(m *methodRoutes) error {
 	req := &Request{Request: c.r, Writer: c.w, Core: c.h.core, Token: c.token, RequestID: c.id, Service: c.service,
-		rootURL: c.rootURL(), maxLimit: c.h.opts.MaxLimit}
+		rootURL: c.rootURL(), maxLimit: c.h.opts.MaxLimit, CutOff: c.cutOff}
 	if !c.negotiate(req) {
 		return nil
 	}

@@ -122,6 +122,7 @@ type Request struct {
 	Token     *Token        // nil only if the route needs no token
 	Caller    policy.Caller // the token's user with the policy rules in force; pass it to logic
 	Version   Microversion  // 0 in a service without microversions
+	CutOff    bool          // the server may have missed changes of credentials; see Service.Stale
 	Vars      map[string]string
 	Body      []byte // the JSON body, which matches the schema; for an action the whole body
 	RequestID string // req-<uuid>

@@ -24,7 +24,7 @@ func (c *call) awaitIdentities() bool {
 	if c.service.Stale != nil && c.service.Stale(c.r) {
 		ctx, cancel := context.WithTimeout(c.r.Context(), staleWait)
 		defer cancel()
-		_ = c.h.core.AwaitIdentities(ctx)
+		c.cutOff = c.h.core.AwaitIdentities(ctx) != nil
 		return true
 	}
 	err := c.h.core.AwaitIdentities(c.r.Context())

@@ -170,3 +170,50 @@ func TestServerThatIsCutOff(t *testing.T) {
 	c.Want(201, "POST", "/auth/tokens?stale=true", "", login)
 	c.Want(503, "GET", "/auth/projects?stale=true", text, "")
 }
+
+// Old credentials get no token from a cut-off server that the other servers accept.
+func TestStaleLoginUndoesNoRevocation(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"password", "token after a new password", "revoked token"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newLagging(t, identity.Options{})
+			user, project := c.member("anna")
+			old := c.Token(structs.UserID(user), token.Scope{})
+			login := `{"auth":{"identity":{"methods":["token"],"token":{"id":"` + old + `"}}}}`
+			if name == "password" {
+				login = apitest.Login("anna", "anna-pw", `{"project":{"id":"`+project+`"}}`)
+			}
+			staleLogin := func() string {
+				c.Core.CutOff = structs.Errorf(structs.KindUnavailable, "no leader")
+				a := c.Want(201, "POST", "/auth/tokens?stale=true", "", login)
+				c.Core.CutOff = nil
+				c.Core.Newer(t.Context(), c.Core.Stale())
+				return a.Header.Get("X-Subject-Token")
+			}
+			c.Want(200, "GET", "/auth/projects", staleLogin(), "")
+			c.Pass(time.Minute)
+			c.behind(func() {
+				if name == "revoked token" {
+					c.Want(204, "DELETE", "/auth/tokens", c.AdminToken(), "", "X-Subject-Token", old)
+				} else {
+					c.Want(200, "PATCH", "/users/"+user, c.AdminToken(), `{"user":{"password":"another-pw"}}`)
+				}
+			})
+			c.Pass(time.Minute)
+			c.Want(401, "GET", "/auth/projects", staleLogin(), "")
+		})
+	}
+}
+
+// A receipt would let another server believe the password.
+func TestStaleLoginGetsNoReceipt(t *testing.T) {
+	t.Parallel()
+	c := newLagging(t, identity.Options{})
+	c.Make("users", "user", `{"name": "anna", "password": "anna-pw", "options":
+		{"multi_factor_auth_enabled": true, "multi_factor_auth_rules": [["password", "totp"]]}}`)
+	login := apitest.Login("anna", "anna-pw", "")
+	require.NotEmpty(t, c.Want(401, "POST", "/auth/tokens?stale=true", "", login).Header.Get("Openstack-Auth-Receipt"))
+	c.Core.CutOff = structs.Errorf(structs.KindUnavailable, "no leader")
+	c.Want(503, "POST", "/auth/tokens?stale=true", "", login)
+}

@@ -23,7 +23,7 @@ func (s *service) login(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	req.Receipt = r.Header.Get(receiptHeader)
+	req.Receipt, req.CutOff = r.Header.Get(receiptHeader), r.CutOff
 	issued, err := s.tokens.Login(r.Context(), req)
 	var partial *token.PartialLoginError
 	switch {

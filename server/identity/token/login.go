@@ -24,6 +24,9 @@ type LoginRequest struct {
 	// Receipt is that of an earlier PartialLoginError. Its methods count as if they had been
 	// repeated.
 	Receipt string
+	// CutOff says that the credentials may have changed without this server's knowledge. The token
+	// then ends with any change of its user, and with the token that it was made from.
+	CutOff bool
 }
 
 // Password authenticates a user by password.
@@ -118,8 +121,15 @@ func (a *attempt) run() (*Issued, error) {
 			return nil, err
 		}
 	}
-	if !identity.SufficientMethods(identities.GetUser(a.st, a.user), a.methods...) {
+	u := identities.GetUser(a.st, a.user)
+	if !identity.SufficientMethods(u, a.methods...) {
+		if a.req.CutOff { // other servers would believe the receipt
+			return nil, structs.Errorf(structs.KindUnavailable, "A login in several steps needs the cluster's leader.")
+		}
 		return nil, a.partialLogin()
+	}
+	if a.req.CutOff && u != nil {
+		a.userIndex = u.ModifyIndex
 	}
 	if err := a.req.Scope.apply(a.st, &a.claims); err != nil {
 		return nil, err
@@ -243,6 +253,9 @@ func (a *attempt) checkToken(text string) error {
 		a.appCred, a.project = v.appCred, v.project
 	}
 	a.expires, a.parent = min(a.expires, v.token.ExpiresAt), v.chain()
+	if a.req.CutOff {
+		a.audit, a.issued = v.audit, v.issued
+	}
 	a.methods = append(a.methods, v.token.Methods...)
 	return a.authenticated(v.user, "token")
 }
@@ -287,7 +300,7 @@ func (in *ApplicationCredential) find(st state.Reader) *identities.ApplicationCr
 // recordSuccess clears the user's failed logins and, if inactivity disables users, stores the day
 // of the login. Other logins write nothing. Errors are ignored, because the login is valid anyway.
 func (a *attempt) recordSuccess() {
-	if a.req.Password == nil && a.req.TOTP == nil {
+	if a.req.CutOff || a.req.Password == nil && a.req.TOTP == nil {
 		return
 	}
 	u := identities.GetUser(a.st, a.user)

@@ -29,6 +29,8 @@ type payload struct {
 	Scope   int    // what Project means
 	Trust   []byte // trust that the token was issued for
 	AppCred []byte // application credential that it was issued for
+
+	UserIndex uint64 // if not 0, the token is valid only while this is the user's ModifyIndex
 }
 
 // The values of payload.Scope.
@@ -135,12 +137,13 @@ type claims struct {
 	issued        structs.Time
 	expires       structs.Time
 	audit, parent string
+	userIndex     uint64
 }
 
 func (c claims) payload() *payload {
 	p := &payload{Version: payloadVersion, User: packID(string(c.user)), Methods: packMethods(c.methods),
 		IssuedAt: int64(c.issued), ExpiresAt: int64(c.expires),
-		Audit: packAudit(c.audit), Parent: packAudit(c.parent)}
+		Audit: packAudit(c.audit), Parent: packAudit(c.parent), UserIndex: c.userIndex}
 	switch {
 	case c.system:
 		p.Scope = onSystem
@@ -162,7 +165,7 @@ func (p *payload) claims() claims {
 	c := claims{user: structs.UserID(unpackID(p.User)), methods: unpackMethods(p.Methods), trust: unpackID(p.Trust),
 		appCred: unpackID(p.AppCred),
 		issued:  structs.Time(p.IssuedAt), expires: structs.Time(p.ExpiresAt), audit: unpackAudit(p.Audit),
-		parent: unpackAudit(p.Parent)}
+		parent: unpackAudit(p.Parent), userIndex: p.UserIndex}
 	switch p.Scope {
 	case onProject:
 		c.project = structs.ProjectID(unpackID(p.Project))

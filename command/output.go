@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"strings"
 	"text/tabwriter"
 	"text/template"
+	"unicode"
 )
 
 // outputFlags are -json and -t.
@@ -82,9 +84,7 @@ func table(w io.Writer, rows [][]string) {
 	out := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 	for _, row := range rows {
 		for i, cell := range row {
-			if cell == "" {
-				row[i] = "-"
-			}
+			row[i] = printable(cell)
 		}
 		_, _ = fmt.Fprintln(out, strings.Join(row, "\t"))
 	}
@@ -98,12 +98,14 @@ func details(w io.Writer, pairs [][2]string) {
 		width = max(width, len(p[0]))
 	}
 	for _, p := range pairs {
-		value := p[1]
-		if value == "" {
-			value = "-"
-		}
-		_, _ = fmt.Fprintf(w, "%-*s = %s\n", width, p[0], value)
+		_, _ = fmt.Fprintf(w, "%-*s = %s\n", width, p[0], printable(p[1]))
 	}
+}
+
+// printable returns a value for one line of a terminal. Users and hosts choose names, and could forge
+// rows or send escape sequences with them.
+func printable(value string) string {
+	return cmp.Or(strings.Join(strings.FieldsFunc(value, unicode.IsControl), " "), "-")
 }
 
 // notef writes a note for people.

@@ -25,6 +25,9 @@ type restoreResult struct {
 // Restore replaces the cluster's state with a saved one. It sends the snapshot to the
 // leader, and waits while there is none.
 func (s *Server) Restore(ctx context.Context, snapshot []byte) (uint64, error) {
+	if _, err := s.fit(ctx, restore.Commit.Type, nil); err != nil { // an older leader could not explain it
+		return 0, err
+	}
 	waiting, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	for attempt := 0; ; attempt++ {

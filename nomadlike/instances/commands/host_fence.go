@@ -119,8 +119,9 @@ func abandonUndiscarded(tx *state.Txn, prior *instances.Operation, o instances.O
 		!settings.Reached(tx, fsm.FormatTrust) {
 		return false
 	}
-	failed := failedStep(prior) // at a cancellation, the host may have been beyond this step
-	return (failed == instances.StepBoot || failed == instances.StepSpawn || wasCancelled(prior)) &&
+	failed := failedStep(prior)
+	mayBeAhead := wasCancelled(prior) || prior.ErrorKind == structs.KindTimeout // the host did not report the failure
+	return (failed == instances.StepBoot || failed == instances.StepSpawn || mayBeAhead) &&
 		abandon(tx, prior, o, "the host cannot remove it", now)
 }
 

@@ -94,17 +94,19 @@ func TestProofEndsWhenForcedDownHostReturns(t *testing.T) {
 
 func TestSourceStaysOffIfDestinationCannotRemoveGuest(t *testing.T) {
 	t.Parallel()
-	w, id := activeInstance(t)
-	w.fail = func(_ *instances.Operation, step instances.StepName) *instances.Outcome {
-		require.NotEqual(t, instances.StepReturn, step)
-		if step == instances.StepBoot || step == instances.StepDiscard {
-			return &instances.Outcome{Error: "no answer", ErrorKind: structs.KindTimeout}
+	for _, late := range []instances.StepName{instances.StepImport, instances.StepBoot} {
+		w, id := activeInstance(t)
+		w.fail = func(_ *instances.Operation, step instances.StepName) *instances.Outcome {
+			require.NotEqual(t, instances.StepReturn, step)
+			if step == late || step == instances.StepDiscard {
+				return &instances.Outcome{Error: "no answer", ErrorKind: structs.KindTimeout}
+			}
+			return nil
 		}
-		return nil
+		w.run(id, instances.OpMigrate)
+		require.Contains(t, instances.GetInstance(w.Store.Snapshot(), id).Fault.Message, "may still run")
+		w.check()
 	}
-	w.run(id, instances.OpMigrate)
-	require.Contains(t, instances.GetInstance(w.Store.Snapshot(), id).Fault.Message, "may still run")
-	w.check()
 }
 
 func TestGuestIsKeptIfBothHostsOfLiveMigrationAreLost(t *testing.T) {

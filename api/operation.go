@@ -65,7 +65,7 @@ type OperationFilter struct {
 	Failed      bool   // select only failed operations
 	Kind        string // for example "create"
 	Host        string // name or id of a host that has or had a part in them; for administrators
-	Limit       int    // of the result; 0 is none
+	Limit       int    // maximum number of operations; 0 returns all
 	AllProjects bool   // for administrators
 }
 

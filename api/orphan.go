@@ -31,7 +31,8 @@ func (c *Client) Orphans(ctx context.Context) ([]Orphan, error) {
 	return list[Orphan](ctx, c, "/v1/orphans", nil, "orphans")
 }
 
-// AdoptOrphan makes an orphan the guest of its instance. For administrators.
+// AdoptOrphan changes or creates the instance to match an orphaned guest on the host. It does not
+// touch the guest. For administrators.
 func (c *Client) AdoptOrphan(ctx context.Context, host, instance string, as Adoption) error {
 	return c.put(ctx, orphanPath(host, instance)+"/adopt", as, &struct{}{})
 }

@@ -259,7 +259,7 @@ func (h *Host) reportStopped(ctx context.Context, idle []instances.Work) error {
 // process must outlive the agent.
 func (c *Client) NeedsDriver() bool { return c.anyLease((*hostLease).hasGuests) }
 
-// MustStopGuests reports whether a lease with guests to stop has ended.
+// MustStopGuests reports whether a host's lease has ended while its stop list names guests.
 func (c *Client) MustStopGuests() bool { return c.anyLease((*hostLease).mustStop) }
 
 func (l *hostLease) mustStop() bool {

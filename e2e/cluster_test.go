@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -145,6 +146,17 @@ func (f *fleet) bootstrap() {
 		f.password = b.Password
 		return nil
 	})
+}
+
+// adminCommand returns a command of the CLI that logs in at server a as the administrator.
+func (f *fleet) adminCommand(a *agent, args ...string) *exec.Cmd {
+	bin, err := binary()
+	require.NoError(f.t, err)
+	cmd := exec.CommandContext(f.t.Context(), bin, args...)
+	cmd.Env = []string{"OS_AUTH_URL=" + a.url() + "/identity/v3", "OS_USERNAME=admin", "OS_PASSWORD=" + f.password,
+		"OS_PROJECT_NAME=admin", "OS_USER_DOMAIN_NAME=Default", "OS_PROJECT_DOMAIN_NAME=Default",
+		"KILONOVA_PASSPHRASE=the passphrase of the backups"}
+	return cmd
 }
 
 // native sends a GET request for the native API to any running server.

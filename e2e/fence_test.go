@@ -19,15 +19,9 @@ import (
 
 // tryCLI runs a command of the CLI as the administrator. It returns stdout, or an error with stderr.
 func (f *fleet) tryCLI(args ...string) (string, error) {
-	bin, err := binary()
-	if err != nil {
-		return "", err
-	}
 	var stderr strings.Builder
-	cmd := exec.CommandContext(f.t.Context(), bin, args...)
-	cmd.Stderr, cmd.Env = &stderr, []string{"OS_AUTH_URL=" + f.servers[0].url() + "/identity/v3", "OS_USERNAME=admin",
-		"OS_PASSWORD=" + f.password, "OS_PROJECT_NAME=admin", "OS_USER_DOMAIN_NAME=Default",
-		"OS_PROJECT_DOMAIN_NAME=Default", "KILONOVA_PASSPHRASE=the passphrase of the backups"}
+	cmd := f.adminCommand(f.servers[0], args...)
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
 		err = fmt.Errorf("%v: %w: %s", args, err, &stderr)

@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"os/exec"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -103,14 +102,9 @@ func (f *fleet) awaitHealth(a *agent) {
 // operate repeats a command of the administrator until it succeeds, and returns its output.
 func (f *fleet) operate(a *agent, command string) string {
 	f.t.Helper()
-	bin, err := binary()
-	require.NoError(f.t, err)
 	var out []byte
 	eventually(f.t, 2*time.Minute, command, func() (err error) {
-		cmd := exec.Command(bin, strings.Fields(command)...)
-		cmd.Env = []string{"OS_AUTH_URL=" + a.url() + "/identity/v3", "OS_USERNAME=admin", "OS_PASSWORD=" + f.password,
-			"OS_PROJECT_NAME=admin", "OS_USER_DOMAIN_NAME=Default", "OS_PROJECT_DOMAIN_NAME=Default"}
-		if out, err = cmd.CombinedOutput(); err != nil {
+		if out, err = f.adminCommand(a, strings.Fields(command)...).CombinedOutput(); err != nil {
 			return fmt.Errorf("%w: %s", err, out)
 		}
 		return nil

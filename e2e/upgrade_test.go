@@ -20,6 +20,8 @@ const previousCommit = "4f8530d58633cc250bc4b2d8da318bde2ff6d85f"
 // buildPrevious builds the program of previousCommit and returns its path.
 func buildPrevious(t *testing.T) string {
 	if exec.Command("git", "cat-file", "-e", previousCommit).Run() != nil {
+		shallow, _ := exec.Command("git", "rev-parse", "--is-shallow-repository").Output()
+		require.NotEqual(t, "false\n", string(shallow), "the history is complete, but lacks previousCommit")
 		t.Skip("this checkout lacks the history: run git fetch --unshallow")
 	}
 	dir := t.TempDir()

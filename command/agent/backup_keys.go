@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
@@ -51,10 +50,7 @@ func RestoreKeys(c *config.Config, keys map[string][]byte) (report []string, err
 			report = append(report, "Kept: "+path+" exists already.")
 			continue
 		}
-		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-			return report, err
-		}
-		if err := secretfile.Write(path, keys[name]); err != nil {
+		if err := secretfile.Install(path, keys[name]); err != nil {
 			return report, err
 		}
 		report = append(report, "Written: "+path)

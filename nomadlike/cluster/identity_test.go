@@ -24,7 +24,7 @@ func TestFollowerKnowsItsRevocations(t *testing.T) {
 	}
 }
 
-// Once a revocation is acknowledged, every server either knows it or authenticates nobody.
+// Once a revocation is acknowledged, every server either knows it or refuses to check tokens.
 func TestRevocationCountsOnEveryServer(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)

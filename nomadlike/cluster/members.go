@@ -143,7 +143,7 @@ func (s *Server) rpcTransferLeadership(context.Context, *structs.Ack) (*structs.
 	return &structs.Ack{}, err
 }
 
-// askLeader calls a method of the leader, which may be this server, and waits while there is none.
+// askLeader calls a method of the leader, which may be this server. It retries during an election.
 func (s *Server) askLeader(ctx context.Context, method string, req any) error {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()

@@ -555,8 +555,7 @@ func (s *Server) Peers() ([]consensus.Peer, error) {
 
 // PeerAddrs returns the RPC addresses of all Raft peers. It is empty until this server is in a cluster.
 func (s *Server) PeerAddrs() (addrs []string) {
-	peers, _ := s.node.Peers() // fails only after Close
-	for _, p := range peers {
+	for _, p := range s.allPeers() {
 		addrs = append(addrs, p.Addr)
 	}
 	return addrs

@@ -172,7 +172,7 @@ func (d membershipOnly) NotifyMsg(msg []byte) {
 }
 
 // MergeRemoteState drops the events in another member's state. Serf would keep them and pass them on
-// for good, and nobody can join an agent whose state has outgrown maxStreamBytes.
+// indefinitely. Joins fail once an agent's state is larger than maxStreamBytes.
 func (d membershipOnly) MergeRemoteState(msg []byte, join bool) {
 	var members struct {
 		LTime        uint64

@@ -46,7 +46,7 @@ type Fence struct {
 	At     structs.Time   `codec:"t"`
 }
 
-// Methods of a Fence that rests on an operator's word.
+// Values of Fence.Method for an operator's statement that the host is off.
 const (
 	FenceStatement  = "statement"
 	FenceForcedDown = "forced_down"

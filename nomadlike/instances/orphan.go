@@ -25,7 +25,7 @@ type OrphanReportRequest struct {
 	Guests []Guest        `codec:"g"`
 }
 
-// OrphanRequest names an orphan. KindNotFound: there is none.
+// OrphanRequest identifies an orphan. Commands return KindNotFound for an unknown one.
 type OrphanRequest struct {
 	HostID     structs.HostID     `codec:"h"`
 	InstanceID structs.InstanceID `codec:"i"`

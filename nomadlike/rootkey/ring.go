@@ -30,7 +30,8 @@ type keys struct {
 	data []byte // one after the other; the last one encrypts
 }
 
-// Load reads the keys. If there are none, it creates them for a new server only.
+// Load reads the root key and the data keys. If dataFile is missing, it creates keys when isNew is
+// set, and otherwise returns a Ring that does not encrypt until Adopt is called.
 func Load(rootFile, dataFile string, isNew bool) (*Ring, error) {
 	r := &Ring{rootFile: rootFile, dataFile: dataFile}
 	text, err := os.ReadFile(rootFile)

@@ -10,8 +10,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// The leader applies its own rule to the original caller, so a follower that lags behind lets nobody
-// in. Only a server can name that caller.
+// The leader applies its own rule to the original caller, so a follower with an old state cannot
+// grant access. Only a server can name that caller.
 func TestForwardedCallKeepsItsCaller(t *testing.T) {
 	t.Parallel()
 	ca := newAuthority(t)

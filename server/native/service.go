@@ -34,7 +34,7 @@ type Options struct {
 	// machine need no token, unless they come through a proxy. The metrics must not name users or
 	// secrets.
 	Metrics http.Handler
-	// Keys returns the key files that a backup holds, by name; nil is none.
+	// Keys returns the key files that a backup holds, by name. If nil, backups have no keys.
 	Keys func() (map[string][]byte, error)
 	// Notifications configures the notifications in the event stream.
 	Notifications notification.Settings

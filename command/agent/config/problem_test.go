@@ -34,7 +34,8 @@ var refusals = []struct {
 }{
 	{"unknown key with a near miss", serverBase + `zoen = "x"`,
 		[]string{
-			`6,1: An argument named "zoen" is not expected here. Did you mean "zone"? Known here: bind_addr, data_dir, insecure, join_token, log_json, log_level, name, region, zone, addresses { }, advertise { }, client { }, plugin { }, ports { }, server { }, telemetry { }, tls { }, vendor_data { }.`,
+			`6,1: An argument named "zoen" is not expected here. Did you mean "zone"?` +
+				knownAtTop,
 		}},
 	{"unknown key in a block", serverBase + "client {\n  enable = true\n}",
 		[]string{
@@ -42,11 +43,13 @@ var refusals = []struct {
 		}},
 	{"unknown block", serverBase + "clinet { }",
 		[]string{
-			`6,1: Blocks of type "clinet" are not expected here. Did you mean "client"? Known here: bind_addr, data_dir, insecure, join_token, log_json, log_level, name, region, zone, addresses { }, advertise { }, client { }, plugin { }, ports { }, server { }, telemetry { }, tls { }, vendor_data { }.`,
+			`6,1: Blocks of type "clinet" are not expected here. Did you mean "client"?` +
+				knownAtTop,
 		}},
 	{"block as attribute", serverBase + "client = { enabled = true }",
 		[]string{
-			`6,1: An argument named "client" is not expected here. Did you mean to define a block of type "client"? Known here: bind_addr, data_dir, insecure, join_token, log_json, log_level, name, region, zone, addresses { }, advertise { }, client { }, plugin { }, ports { }, server { }, telemetry { }, tls { }, vendor_data { }.`,
+			`6,1: An argument named "client" is not expected here. Did you mean to define a block of type "client"?` +
+				knownAtTop,
 		}},
 	{"wrong types", serverBase + "log_json = \"maybe\"\nports {\n  http = \"x\"\n  rpc = 1.5\n}",
 		[]string{
@@ -476,3 +479,8 @@ func serverConsoles(settings string) string {
 	return "data_dir = \"DIR/data\"\nserver {\n  enabled = true\n  bootstrap_expect = 1\n  consoles {\n    " +
 		settings + "\n  }\n}"
 }
+
+// knownAtTop ends the messages about unknown names outside of any block.
+const knownAtTop = " Known here: bind_addr, data_dir, insecure, join_token, log_json, log_level, name, region, zone, " +
+	"addresses { }, advertise { }, client { }, plugin { }, ports { }, server { }, " +
+	"telemetry { }, tls { }, vendor_data { }."

@@ -125,8 +125,8 @@ func (r *resolver) server() {
 		r.errorf("server.heartbeat_interval", "invalid interval %s (want at most %s, half of lease_ttl: otherwise one "+
 			"lost heartbeat ends a lease)", s.HeartbeatInterval, s.LeaseTTL/2)
 	}
-	if s.RootKeyFile != "" && !filepath.IsAbs(s.RootKeyFile) {
-		r.errorf("server.root_key_file", "invalid path %q (want an absolute path)", s.RootKeyFile)
+	if s.RootKeyFile != "" {
+		r.absolute("server.root_key_file", s.RootKeyFile)
 	}
 	r.scheduler()
 	r.policyFile()

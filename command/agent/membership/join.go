@@ -36,8 +36,8 @@ type joinResponse struct {
 	Servers []string `codec:"servers"`
 }
 
-// Join exchanges a token for the files of a member. It retries until a server accepts or refuses the
-// token, or ctx ends.
+// Join sends a join token to a server, and stores the credentials, gossip keys and server addresses
+// from the answer. It retries until a server accepts or refuses the token, or ctx ends.
 func Join(ctx context.Context, cfg Config, t *Token, hosts []admission.Host) error {
 	csr, err := cfg.Dir.csr()
 	if err != nil {

@@ -1,0 +1,252 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/client/imagecache"
+	"github.com/kilonova-cloud/kilonova/client/runner"
+	"github.com/kilonova-cloud/kilonova/nomadlike/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+const (
+	// reconcilePeriod is the interval of reconciliations, in addition to those after each
+	// registration. It is the default of Nova's sync_power_state_interval.
+	reconcilePeriod = 10 * time.Minute
+	// driverTimeout limits a call of the driver during a reconciliation. Calls wait while the
+	// driver's process is restarting.
+	driverTimeout = time.Minute
+)
+
+// reconcileLoop reconciles the guests when that was requested and the driver is healthy. It does
+// not run in the loop that registers the host, because a hanging driver would then keep the host
+// from reporting that it is unhealthy.
+func (h *Host) reconcileLoop(ctx context.Context) {
+	periodic := time.NewTicker(cmp.Or(h.c.cfg.ReconcileEvery, reconcilePeriod))
+	defer periodic.Stop()
+	h.retry(ctx, h.compare, periodic.C, "reconcile the guests of the host", func(ctx context.Context) error {
+		h.mu.Lock()
+		wanted := h.reconcile && h.epoch != 0 && !h.doubted && h.fingerprint.Healthy
+		if wanted {
+			h.reconcile, h.reconciling = false, true
+		}
+		h.mu.Unlock()
+		if !wanted {
+			return nil
+		}
+		err := h.doReconcile(ctx)
+		h.mu.Lock()
+		h.reconciling = false
+		h.reconcile = h.reconcile || err != nil
+		h.mu.Unlock()
+		return err
+	})
+}
+
+// doReconcile compares the hypervisor's guests with the cluster's instances. It destroys the guests
+// of deleted and moved instances, recovers guests that the hypervisor has lost, and reports changes
+// of their state. It ignores guests that the cluster does not know. It cancels work for operations
+// that have ended or moved to another host while this client was disconnected.
+func (h *Host) doReconcile(ctx context.Context) error {
+	tasks := h.runner.Tasks() // read before the request, so that the answer covers all of these tasks
+	lctx, cancel := context.WithTimeout(ctx, driverTimeout)
+	found, err := h.driver.List(lctx)
+	cancel()
+	if err != nil {
+		return fmt.Errorf("cannot list the guests: %w", runner.Translate(err))
+	}
+	req := &instances.HostReconcileRequest{HostID: h.cfg.ID, Epoch: h.currentEpoch()}
+	byID := map[structs.InstanceID]*driver.InstanceStatus{}
+	for _, st := range found {
+		id := structs.InstanceID(st.InstanceID)
+		byID[id] = st
+		req.Guests = append(req.Guests, instances.Guest{
+			InstanceID: id, Generation: max(st.Generation, tasks[id].Generation()),
+			Power: instances.PowerState(st.Power), VCPUs: int64(st.VCPUs), MemoryMiB: st.MemoryMiB})
+	}
+	for id, t := range tasks { // guests that are being created
+		if byID[id] == nil {
+			req.Guests = append(req.Guests, instances.Guest{InstanceID: id, Generation: t.Generation()})
+		}
+	}
+	resp, err := call[instances.HostReconcileResponse](ctx, h.c, "Host.Reconcile", req)
+	if err != nil {
+		if structs.IsKind(err, structs.KindConflict) {
+			h.reregister()
+		}
+		return err
+	}
+	h.mu.Lock()
+	h.images = append(make([]string, 0, len(resp.Images)), resp.Images...)
+	h.mu.Unlock()
+	var errs []error
+	for _, g := range resp.Unknown {
+		h.warnOrphan("keeping a guest that the cluster does not know", g.InstanceID)
+	}
+	for _, n := range resp.Newer {
+		h.warnNewer(n.Guest.InstanceID, n.Guest.Generation, n.State)
+	}
+	for _, g := range resp.Destroy {
+		errs = append(errs, h.destroyLeftover(ctx, g, tasks[g.InstanceID]))
+	}
+	h.restoreImages(ctx, resp.Instances)
+	for _, w := range resp.Instances {
+		errs = append(errs, h.reconcileOne(ctx, w, byID[w.Instance.ID], tasks[w.Instance.ID]))
+	}
+	errs = append(errs, h.reportStopped(ctx, resp.Instances))
+	return errors.Join(errs...)
+}
+
+// backingFiles returns the files that disks on this host are overlays of. It returns nil if the
+// driver does not implement the method, because it then uses no overlays.
+func (h *Host) backingFiles(ctx context.Context) ([]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, driverTimeout)
+	defer cancel()
+	files, err := h.driver.BackingFiles(ctx, "")
+	if errors.Is(err, driver.ErrNotSupported) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("cannot list the base images of the host's disks: %w", runner.Translate(err))
+	}
+	return files, nil
+}
+
+// restoreImages fetches missing base images in the background, one after the other, because the
+// transfer can take longer than the reconciliation may. If a guest is started earlier, the runner
+// fetches its image itself.
+func (h *Host) restoreImages(ctx context.Context, known []instances.Work) {
+	files, err := h.backingFiles(ctx)
+	if err != nil {
+		h.c.logger.Warn("cannot check for missing base images, retrying with the next reconciliation", "host",
+			h.cfg.Name,
+			"error", err)
+		return
+	}
+	files = slices.DeleteFunc(files, func(file string) bool {
+		_, err := os.Stat(file)
+		return !errors.Is(err, fs.ErrNotExist)
+	})
+	if len(files) == 0 || !h.restoring.CompareAndSwap(false, true) {
+		return
+	}
+	images := map[string]*images.Image{}
+	for _, w := range known {
+		if w.Image != nil {
+			images[w.Image.SHA512] = w.Image
+		}
+	}
+	h.c.goRun(h.ctx, func(ctx context.Context) {
+		defer h.restoring.Store(false)
+		for _, file := range files {
+			if err := h.c.cfg.Images.Restore(ctx, file, images[imagecache.HashOf(file)]); err != nil &&
+				ctx.Err() == nil {
+				h.c.logger.Error("cannot restore a base image, its guests cannot start", "host", h.cfg.Name,
+					"error", err)
+			}
+		}
+	})
+}
+
+// warnOrphan logs an orphan, once in the life of this process.
+func (h *Host) warnOrphan(what string, id structs.InstanceID, fields ...any) {
+	if _, logged := h.orphans.LoadOrStore(id, true); !logged {
+		h.c.logger.Warn(what+": adopt or remove it with `kilonova host orphans`",
+			append([]any{"host", h.cfg.Name, "instance_id", id}, fields...)...)
+	}
+}
+
+func (h *Host) warnNewer(id structs.InstanceID, guest, state uint64) {
+	h.warnOrphan("keeping a guest that is newer than its instance", id, "guest_generation", guest,
+		"state_generation", state)
+}
+
+// destroyLeftover destroys the guest of a deleted or moved instance. If the driver refuses because
+// the guest has a higher generation than g, the guest remains and destroyLeftover returns nil,
+// because a retry would fail, too.
+func (h *Host) destroyLeftover(ctx context.Context, g instances.Guest, task *runner.Task) error {
+	ctx, cancel := context.WithTimeout(ctx, driverTimeout)
+	defer cancel()
+	h.c.logger.Info("destroying the guest of a deleted or moved instance", "host", h.cfg.Name,
+		"instance_id", g.InstanceID)
+	if err := h.runner.Abandon(ctx, task); err != nil {
+		return err
+	}
+	err := h.driver.Destroy(ctx, &driver.DestroyRequest{DestroyDisks: true,
+		InstanceRef: driver.InstanceRef{InstanceID: string(g.InstanceID), OperationID: "cleanup",
+			Generation: g.Generation}})
+	if errors.Is(err, driver.ErrConflict) {
+		switch st, ierr := h.driver.Inspect(ctx, string(g.InstanceID)); {
+		case ierr == nil && st.Generation > g.Generation:
+			h.warnNewer(g.InstanceID, st.Generation, g.Generation)
+			return nil
+		case errors.Is(ierr, driver.ErrNotFound):
+			err = nil // the guest no longer exists; the driver only remembers its generation
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("cannot destroy the guest of instance %s: %w", g.InstanceID, err)
+	}
+	if h.cfg.Network != nil {
+		if err := h.cfg.Network.UnplugAll(ctx, g.InstanceID); err != nil {
+			return err
+		}
+	}
+	if err := errors.Join((configDrives{h}).Remove(g.InstanceID), h.runner.RemoveMoves(g.InstanceID)); err != nil {
+		return err
+	}
+	h.runner.Forget(g.InstanceID)
+	h.observe(instances.InstanceSync{InstanceID: g.InstanceID, Generation: g.Generation, CleanedUp: true})
+	return nil
+}
+
+// reconcileOne reconciles an instance that belongs to this host and has no running operation. st is
+// its guest, or nil if the driver did not list one. task is work that this client still does for
+// it, or nil.
+func (h *Host) reconcileOne(ctx context.Context, w instances.Work, st *driver.InstanceStatus, task *runner.Task) error {
+	ins := w.Instance
+	ctx, cancel := context.WithTimeout(ctx, driverTimeout)
+	defer cancel()
+	if err := h.runner.Abandon(ctx, task); err != nil {
+		return err
+	}
+	if h.runner.Busy(ins.ID) {
+		return nil // a newer operation has begun, whose result includes the state
+	}
+	if st == nil {
+		var err error
+		st, err = h.runner.Recover(ctx, runner.SpecOf(w), w)
+		// ErrConflict: the guest has left this host at a generation that a restored state lacks.
+		if errors.Is(err, driver.ErrNotFound) || errors.Is(err, driver.ErrConflict) && h.lacksGuest(ctx, ins.ID) {
+			h.observe(instances.InstanceSync{InstanceID: ins.ID, Generation: ins.Generation, Missing: true,
+				Reason: "the hypervisor has neither the guest nor its disks"})
+			return nil
+		}
+		if err != nil {
+			return fmt.Errorf("cannot recover instance %s: %w", ins.ID, err)
+		}
+	}
+	// An operation can leave an instance active although it has recorded that the guest is off.
+	agrees := ins.VM != instances.VMActive || ins.Power == instances.PowerRunning
+	if task == nil && instances.PowerState(st.Power) == ins.Power && agrees {
+		return nil
+	}
+	if err := h.runner.Look(ctx, ins.ID); err != nil { // st may be outdated by now
+		return fmt.Errorf("cannot inspect instance %s: %w", ins.ID, err)
+	}
+	return nil
+}
+
+func (h *Host) lacksGuest(ctx context.Context, id structs.InstanceID) bool {
+	_, err := h.driver.Inspect(ctx, string(id))
+	return errors.Is(err, driver.ErrNotFound)
+}

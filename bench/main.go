@@ -7,6 +7,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -29,10 +30,20 @@ func main() {
 	hosts := flag.Int("hosts", 4, "number of simulated hosts")
 	rounds := flag.Int("rounds", 1, "number of rounds")
 	idle := flag.Duration("idle", 0, "time for which to watch the memory after the last round")
+	var base setup
+	flag.StringVar(&base.bin, "base-bin", "", "compare the rate of creates with that of the agent at this `PATH`")
+	flag.IntVar(&base.hosts, "base-hosts", 0, "compare the rate of creates with that at this number of hosts")
 	flag.Parse()
 	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer cancel()
-	if err := run(ctx, *bin, *n, *c, *hosts, *rounds, *idle); err != nil {
+	var err error
+	if base == (setup{}) {
+		err = run(ctx, *bin, *n, *c, *hosts, *rounds, *idle)
+	} else {
+		base = setup{cmp.Or(base.bin, *bin), cmp.Or(base.hosts, *hosts)}
+		err = compare(ctx, setup{*bin, *hosts}, base, *n, *c, max(*rounds, 1))
+	}
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(1)
 	}
@@ -46,8 +57,7 @@ func run(ctx context.Context, bin string, n, c, hosts, rounds int, idle time.Dur
 	defer a.stop()
 	describeMachine(os.Stdout)
 	fmt.Printf("agent: -dev -driver fake -hosts %d; %d instances, %d concurrent clients\n", hosts, n, c)
-	l := &load{url: a.url, out: os.Stdout, timeout: 2 * time.Minute, http: &http.Client{
-		Transport: &http.Transport{MaxIdleConnsPerHost: c + 4}}}
+	l := a.load(c, os.Stdout)
 	if err := l.login(ctx); err != nil {
 		return err
 	}
@@ -69,6 +79,11 @@ type load struct {
 	http           *http.Client
 	out            io.Writer     // of the results
 	timeout        time.Duration // for all builds, and for all deletes
+}
+
+func (a *agent) load(clients int, out io.Writer) *load {
+	return &load{url: a.url, out: out, timeout: 2 * time.Minute,
+		http: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: clients + 4}}}
 }
 
 func (l *load) printf(format string, args ...any) { _, _ = fmt.Fprintf(l.out, format, args...) }
@@ -183,8 +198,9 @@ func percentiles(d []time.Duration) string {
 		d[len(d)-1].Round(10*time.Microsecond))
 }
 
-func (l *load) round(ctx context.Context, a *agent, n, c int) error {
-	ids := make([]string, n)
+// create creates n instances and waits until all are ACTIVE. It returns their IDs and the rate.
+func (l *load) create(ctx context.Context, n, c int) (ids []string, perSecond float64, err error) {
+	ids = make([]string, n)
 	start := time.Now()
 	took, all, err := each(n, c, func(i int) error {
 		var out struct{ Server struct{ ID string } }
@@ -195,21 +211,29 @@ func (l *load) round(ctx context.Context, a *agent, n, c int) error {
 		return err
 	})
 	if err != nil {
-		return err
+		return nil, 0, err
 	}
 	l.printf("create, accepted (202)   %8.0f /s   %s\n", float64(n)/all.Seconds(), percentiles(took))
 	if err := l.waitActive(ctx); err != nil {
-		return err
+		return nil, 0, err
 	}
 	total := time.Since(start)
-	l.printf("create, POST to ACTIVE   %8.0f /s   %d instances in %v\n", float64(n)/total.Seconds(), n,
-		total.Round(time.Millisecond))
+	perSecond = float64(n) / total.Seconds()
+	l.printf("create, POST to ACTIVE   %8.0f /s   %d instances in %v\n", perSecond, n, total.Round(time.Millisecond))
+	return ids, perSecond, nil
+}
+
+func (l *load) round(ctx context.Context, a *agent, n, c int) error {
+	ids, _, err := l.create(ctx, n, c)
+	if err != nil {
+		return err
+	}
 	l.printf("memory with %d instances: agent %d MiB, driver process %d MiB resident\n", n, a.rss(), a.driverRSS())
 	if err := l.lists(ctx, n); err != nil {
 		return err
 	}
-	start = time.Now()
-	took, all, err = each(n, c, func(i int) error {
+	start := time.Now()
+	took, all, err := each(n, c, func(i int) error {
 		_, err := l.do(ctx, "DELETE", "/compute/v2.1/servers/"+ids[i], nil, nil, http.StatusNoContent)
 		return err
 	})

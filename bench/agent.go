@@ -36,7 +36,6 @@ func startAgent(ctx context.Context, bin string, hosts int) (*agent, error) {
 		return nil, err
 	}
 	a.cmd.Stderr = os.Stderr
-	start := time.Now()
 	if err := a.cmd.Start(); err != nil {
 		return nil, err
 	}
@@ -52,7 +51,6 @@ func startAgent(ctx context.Context, bin string, hosts int) (*agent, error) {
 	}()
 	select {
 	case a.url = <-ready:
-		fmt.Printf("agent ready after %v\n", time.Since(start).Round(time.Millisecond))
 		return a, nil
 	case <-time.After(30 * time.Second):
 		a.stop()

@@ -50,11 +50,13 @@ func main() {
 }
 
 func run(ctx context.Context, bin string, n, c, hosts, rounds int, idle time.Duration) error {
+	start := time.Now()
 	a, err := startAgent(ctx, bin, hosts)
 	if err != nil {
 		return err
 	}
 	defer a.stop()
+	fmt.Printf("agent ready after %v\n", time.Since(start).Round(time.Millisecond))
 	describeMachine(os.Stdout)
 	fmt.Printf("agent: -dev -driver fake -hosts %d; %d instances, %d concurrent clients\n", hosts, n, c)
 	l := a.load(c, os.Stdout)

@@ -35,16 +35,12 @@ type copies struct {
 // restoreGap is the least number of indexes that a restore skips.
 const restoreGap = 1_000_000_000
 
-// rewound reports whether a restore has made the cluster forget where the guests are. It cannot fence
-// them then: that is the operator's task.
+// rewound reports whether a restore has made the cluster forget where the guests are. An operator must
+// adopt them then.
 func (g *guests) rewound(c *copies) bool {
 	backup := g.backup.Load()
 	return backup != 0 && slices.ContainsFunc(c.moves, func(i uint64) bool { return backup < i && i < restoreGap })
 }
-
-// movedAgain reports whether a rewound instance was moved before its host had reported the orphan. That
-// reuses a generation, so the orphan no longer counts as newer.
-func (g *guests) movedAgain(c *copies) bool { return g.rewound(c) && slices.Max(c.moves) > restoreGap }
 
 // note records the changes of the state that limit the invariants of guests.
 func (g *guests) note(batch []event.Event) {
@@ -86,7 +82,7 @@ func (w *world) guestChanged(host structs.HostID, id structs.InstanceID, st *dri
 		case st == nil && existed:
 			delete(c.power, host)
 			w.trace.printf(string(host), "guest %s is gone", id)
-			if len(c.power) == 0 && c.built && !c.givenUp && !w.guests.movedAgain(c) {
+			if len(c.power) == 0 && c.built && !c.givenUp {
 				w.verify(noGuestLost, fmt.Errorf("%s has destroyed the only guest of %s", host, id))
 			}
 		case st != nil && (!existed || before != st.Power):
@@ -94,7 +90,7 @@ func (w *world) guestChanged(host structs.HostID, id structs.InstanceID, st *dri
 			w.trace.printf(string(host), "guest %s is %v, generation %d", id, powerNames[st.Power], st.Generation)
 			for other, power := range c.power {
 				_, declaredOff := w.guests.declaredOff.Load(other)
-				if other != host && runs(power) && runs(st.Power) && !declaredOff && !w.guests.rewound(c) {
+				if other != host && runs(power) && runs(st.Power) && !declaredOff {
 					w.verify(oneRunningGuest, fmt.Errorf("%s runs on %s and on %s", id, other, host))
 				}
 			}

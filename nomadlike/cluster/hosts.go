@@ -476,7 +476,8 @@ func (s *Server) hostReconcile(ctx context.Context,
 
 // recordOrphans writes a host's orphans to the state, if they have changed.
 func (s *Server) recordOrphans(ctx context.Context, r state.Reader, req *instances.HostReconcileRequest) error {
-	report, changed := &instances.OrphanReportRequest{HostID: req.HostID, Epoch: req.Epoch}, false
+	report := &instances.OrphanReportRequest{HostID: req.HostID, Epoch: req.Epoch, Now: now()}
+	changed := instances.Unreported(r, req.HostID)
 	for _, g := range req.Guests {
 		if o := instances.AsOrphan(r, req.HostID, g); o != nil {
 			old := instances.GetOrphan(r, g.InstanceID, req.HostID)

@@ -286,6 +286,7 @@ func DeleteHost(t *state.Txn, id structs.HostID) {
 		DeleteOrphan(t, o.Guest.InstanceID, id)
 	}
 	hostUsageTable.Delete(t, string(id))
+	SetReported(t, id)
 	networks.AgentForget(t, id)
 	t.RaiseNum(hostEpochs, int64(old.Epoch))
 }

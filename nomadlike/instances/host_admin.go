@@ -21,4 +21,5 @@ type HostAdminRequest struct {
 type HostDeleteRequest struct {
 	HostID structs.HostID `codec:"h"`
 	Force  bool           `codec:"f"`
+	Now    structs.Time   `codec:"now,omitempty" since:"2,drop"`
 }

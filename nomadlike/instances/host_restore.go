@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // RestoredSession is the session of a host from a backup. Its client may register with any epoch,
@@ -22,6 +23,7 @@ func EndHostSessions(tx *state.Txn) {
 			h.Status, h.StatusReason = HostSuspect, "it has not registered since the state was restored"
 		}
 		PutHost(tx, h)
+		unreportedTable.Put(tx, &unreported{HostID: h.ID, InBackup: true})
 	}
 	tx.RaiseNum(hostEpochs, int64(tx.Index())) // for hosts that are not in the backup
 }
@@ -36,4 +38,60 @@ func CancelExpiries(tx *state.Txn) {
 			PutInstance(tx, ins)
 		}
 	}
+}
+
+// unreported is a host that has not listed its guests since the state was restored. It may have a
+// newer guest of any instance in the backup.
+type unreported struct {
+	structs.Meta
+	HostID   structs.HostID `codec:"h"`
+	InBackup bool           `codec:"b"`
+}
+
+var unreportedTable = state.NewTable("unreported_hosts",
+	func(v *unreported) []string { return []string{string(v.HostID)} })
+
+// Unreported reports whether a host has yet to list its guests to a restored state.
+func Unreported(r state.Reader, id structs.HostID) bool {
+	return unreportedTable.Get(r, string(id)) != nil
+}
+
+// ExpectReport marks a new host of a restored state as unreported. It may have joined after the
+// backup was taken.
+func ExpectReport(tx *state.Txn, id structs.HostID) {
+	if state.IndexOffset(tx) > 0 {
+		unreportedTable.Put(tx, &unreported{HostID: id})
+	}
+}
+
+// SetReported records that a host has listed its guests, or never will.
+func SetReported(tx *state.Txn, id structs.HostID) { unreportedTable.Delete(tx, string(id)) }
+
+// AwaitedHost returns an unreported host of the backup that is not known to be off, or nil.
+func AwaitedHost(r state.Reader) *Host {
+	for u := range unreportedTable.All(r) {
+		if h := GetHost(r, u.HostID); u.InBackup && h != nil && h.Fence == nil {
+			return h
+		}
+	}
+	return nil
+}
+
+// FromBackup reports whether the instance is older than the last restore of the state.
+func (i *Instance) FromBackup(r state.Reader) bool { return i.CreateIndex < state.IndexOffset(r) }
+
+// RaiseGeneration begins the next generation. The first time after a restore, it keeps the present
+// one, because the lost history may have used the following ones for other guests.
+func (i *Instance) RaiseGeneration(r state.Reader) {
+	if i.FromBackup(r) && i.BackupGeneration == nil {
+		i.BackupGeneration = new(i.Generation)
+	}
+	i.Generation++
+}
+
+// newerThanBackup reports whether a guest is from the history that a restore has lost, although its
+// instance has reached the same generation again.
+func newerThanBackup(r state.Reader, ins *Instance, host structs.HostID, g Guest) bool {
+	return ins.BackupGeneration != nil && g.Generation > *ins.BackupGeneration && Unreported(r, host) &&
+		claimTable.Get(r, string(ins.ID), string(host)) == nil
 }

@@ -179,6 +179,9 @@ type Instance struct {
 	AlsoOn structs.HostID `codec:"also,omitempty"`
 	// StopOnPartition selects PartitionStop. It never changes.
 	StopOnPartition bool `codec:"pstop,omitempty" since:"2"`
+	// BackupGeneration is the generation that the instance had in a restored backup, or nil if it
+	// has not been placed since. The value is constant.
+	BackupGeneration *uint64 `codec:"bgen,omitempty" since:"2"`
 }
 
 // InjectedFile is a file that its user wants in the guest: of Nova's personality, which is a

@@ -23,6 +23,7 @@ type OrphanReportRequest struct {
 	HostID structs.HostID `codec:"h"`
 	Epoch  uint64         `codec:"e"`
 	Guests []Guest        `codec:"g"`
+	Now    structs.Time   `codec:"now"`
 }
 
 // OrphanRequest identifies an orphan. Commands return KindNotFound for an unknown one.
@@ -69,7 +70,7 @@ func OrphansOnHost(r state.Reader, host structs.HostID) iter.Seq[*Orphan] {
 func AsOrphan(r state.Reader, host structs.HostID, g Guest) *Orphan {
 	ins, old := GetInstance(r, g.InstanceID), GetOrphan(r, g.InstanceID, host)
 	if g.InstanceID == "" || ins != nil && g.Generation <= ins.Generation && old == nil &&
-		!arrivedLate(r, ins, host, g) {
+		!arrivedLate(r, ins, host, g) && !newerThanBackup(r, ins, host, g) {
 		return nil
 	}
 	o := &Orphan{HostID: host, Guest: g}

@@ -31,7 +31,7 @@ func (s *Service) DeleteHost(ctx context.Context, caller policy.Caller, id struc
 	if err := caller.Authorize(RuleDeleteService, caller.Own()); err != nil {
 		return err
 	}
-	_, err := commands.HostDelete.Propose(ctx, s.core, &instances.HostDeleteRequest{HostID: id})
+	_, err := commands.HostDelete.Propose(ctx, s.core, &instances.HostDeleteRequest{HostID: id, Now: s.Time()})
 	return err
 }
 

@@ -2,6 +2,7 @@ package native
 
 import (
 	"net/url"
+	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
@@ -249,6 +250,6 @@ func deleteHost(r *httpapi.Request) (any, error) {
 		return nil, err
 	}
 	_, err = commands.HostDelete.Propose(r.Context(), r.Core, &instances.HostDeleteRequest{
-		HostID: h.ID, Force: flag(r, "force")})
+		HostID: h.ID, Force: flag(r, "force"), Now: structs.TimeOf(time.Now())})
 	return nil, err
 }

@@ -74,7 +74,7 @@ func applyPlacement(tx *state.Txn, settings *settings.ClusterSettings, p *instan
 
 func place(tx *state.Txn, ins *instances.Instance, op *instances.Operation, h *instances.Host, want instances.Resources,
 	now structs.Time) {
-	ins.Generation++
+	ins.RaiseGeneration(tx)
 	op = operation.Placed(op, h.ID, ins.Generation, now)
 	step, _ := operation.Lookup(op)
 	ins.Task, ins.UpdatedAt = step.Task, now

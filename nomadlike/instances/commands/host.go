@@ -24,6 +24,7 @@ func applyHostRegister(tx *state.Txn, r *instances.HostRegisterRequest) (*instan
 	if old == nil {
 		h.Num, h.Epoch, h.CreatedAt = tx.NextNum("hosts"), instances.FirstHostEpoch(tx), r.Now
 		h.SetZones(r.Host.Zone, "") // a host that is new is in no aggregate
+		instances.ExpectReport(tx, h.ID)
 	} else {
 		h.Num, h.Epoch, h.CreatedAt = old.Num, old.Epoch, old.CreatedAt
 		h.Disabled, h.DisabledReason, h.ForcedDown, h.Leftovers = old.Disabled, old.DisabledReason, old.ForcedDown,

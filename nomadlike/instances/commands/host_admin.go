@@ -31,6 +31,7 @@ var HostAdmin = fsm.RegisterOnce(21, "host-admin",
 		}
 		h.UpdatedAt = r.Now
 		instances.PutHost(tx, h)
+		resumeStarts(tx, r.Now)
 		return h, nil
 	})
 
@@ -69,6 +70,7 @@ var HostDelete = fsm.RegisterOnce(24, "host-delete",
 		instances.DeleteHost(tx, h.ID)
 		if settings.Reached(tx, fsm.FormatTrust) {
 			admission.LockOut(tx, h.ID)
+			resumeStarts(tx, r.Now)
 		}
 		return fsm.None{}, nil
 	})

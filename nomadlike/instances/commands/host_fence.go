@@ -28,6 +28,7 @@ var HostFence = fsm.RegisterOnce(180, "host-fence",
 		h := old.Copy()
 		h.Fence, h.UpdatedAt = &r.Fence, r.Fence.At
 		instances.PutHost(tx, h)
+		resumeStarts(tx, r.Fence.At)
 		return h, nil
 	}).Since(fsm.FormatTrust)
 
@@ -150,13 +151,23 @@ func restartAfterLease(tx *state.Txn, old *instances.Instance, s instances.Insta
 	switch h := instances.GetHost(tx, old.HostID); {
 	case h.Status == instances.HostDown:
 		return true // the host reports the guest again after it has registered
-	case h.ForcedDown || requireNoOrphan(tx, old, operation.Of(instances.OpStart)) != nil:
+	case old.FromBackup(tx) && instances.AwaitedHost(tx) != nil:
+		postponedTable.Put(tx, &postponedStart{InstanceID: old.ID})
 		return false
 	}
-	id := uuid.NewSHA1(uuid.NameSpaceOID, fmt.Appendf(nil, "%s/restart/%d", old.ID, tx.Index())).String()
-	op := instances.Operation{ID: structs.OperationID(id), InstanceID: old.ID, ProjectID: old.ProjectID,
-		UserID: old.UserID, RequestID: "req-" + id, Kind: instances.OpStart}
+	return restart(tx, observed(old, s, now), now)
+}
+
+// restart starts the guest of ins, a copy of a stopped instance. It returns false if it must not.
+func restart(tx *state.Txn, ins *instances.Instance, now structs.Time) bool {
+	if h := instances.GetHost(tx, ins.HostID); h == nil || h.Status == instances.HostDown || h.ForcedDown ||
+		requireNoOrphan(tx, ins, operation.Of(instances.OpStart)) != nil {
+		return false
+	}
+	id := uuid.NewSHA1(uuid.NameSpaceOID, fmt.Appendf(nil, "%s/restart/%d", ins.ID, tx.Index())).String()
+	op := instances.Operation{ID: structs.OperationID(id), InstanceID: ins.ID, ProjectID: ins.ProjectID,
+		UserID: ins.UserID, RequestID: "req-" + id, Kind: instances.OpStart}
 	op.Args.PriorVM = instances.VMStopped
-	_, _ = begin(tx, observed(old, s, now), op, now) // the kind has a table
+	_, _ = begin(tx, ins, op, now) // the kind has a table
 	return true
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-const firstHost structs.HostID = "id-host-0"
+const firstHost, secondHost structs.HostID = "id-host-0", "id-host-1"
 
 // activeInstance returns a world of two hosts that do not fence themselves, with an instance on the
 // first one.

@@ -70,7 +70,7 @@ func prepareEnd(tx *state.Txn, ins *instances.Instance, op *instances.Operation,
 		}
 		old := m.OldFlavor
 		op.Args.NewFlavor = &old
-		ins.Generation++
+		ins.RaiseGeneration(tx)
 		networks.PrepareDevice(tx, ins.ID, m.SourceID, now)
 	}
 	return nil

@@ -1,6 +1,7 @@
 package commands
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -51,7 +52,7 @@ func applyOperationCreate(tx *state.Txn, r *instances.OperationCreateRequest) (s
 	if err := checkReady(tx, ins, t); err != nil {
 		return "", err
 	}
-	if err := requireNoOrphan(tx, ins, t); err != nil {
+	if err := cmp.Or(requireNoOrphan(tx, ins, t), requireReports(tx, ins, t)); err != nil {
 		return "", err
 	}
 	if t.FromDown {

@@ -31,6 +31,8 @@ var OrphanReport = fsm.RegisterOnce(181, "orphan-report",
 				instances.DeleteOrphan(tx, o.Guest.InstanceID, r.HostID)
 			}
 		}
+		instances.SetReported(tx, r.HostID)
+		resumeStarts(tx, r.Now)
 		return fsm.None{}, nil
 	}).Since(fsm.FormatTrust)
 

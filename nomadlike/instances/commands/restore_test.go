@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/restore"
@@ -16,6 +17,11 @@ func (w *world) restore(t *testing.T) {
 	require.NoError(t, restore.Stage(t.Context(), w, "r", w.Bytes(t)))
 	_, err := restore.Commit.Propose(t.Context(), w, &restore.Request{ID: "r"})
 	require.NoError(t, err)
+}
+
+func (w *world) reportGuests(host structs.HostID, guests ...instances.Guest) {
+	commit(w, commands.OrphanReport, &instances.OrphanReportRequest{HostID: host, Guests: guests, Now: w.now,
+		Epoch: instances.GetHost(w.Store.Snapshot(), host).Epoch})
 }
 
 func (w *world) run(id structs.InstanceID, k instances.OperationKind) {
@@ -37,8 +43,9 @@ func TestBackupDoesNotProveThatHostIsOff(t *testing.T) {
 	w.restore(t)
 	require.Equal(t, instances.HostSuspect, instances.GetHost(w.Store.Snapshot(), firstHost).Status)
 	w.lose(firstHost)
+	w.reportGuests(secondHost)
 	_, err := w.start(id, instances.OpEvacuate)
-	require.ErrorContains(t, err, "may still run")
+	require.ErrorContains(t, err, "kilonova host fence")
 }
 
 func TestResizeFromBackupIsNotReverted(t *testing.T) {
@@ -46,6 +53,8 @@ func TestResizeFromBackupIsNotReverted(t *testing.T) {
 	w, id := activeInstance(t)
 	w.run(id, instances.OpMigrate)
 	w.restore(t)
+	w.reportGuests(firstHost)
+	w.reportGuests(secondHost)
 	_, err := w.start(id, instances.OpRevertResize)
 	require.ErrorContains(t, err, "old guest may be gone")
 	w.run(id, instances.OpConfirmResize)
@@ -64,4 +73,58 @@ func TestOldGuestIsNotRestartedBesideNewerOne(t *testing.T) {
 	require.NoError(t, err)
 	w.settle()
 	require.Equal(t, instances.VMStopped, instances.GetInstance(w.Store.Snapshot(), id).VM)
+}
+
+func TestRestoredInstanceWaitsForAllHosts(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		end  func(*world, structs.InstanceID)
+		want instances.VMState
+	}{
+		"reported":    {func(w *world, _ structs.InstanceID) { w.reportGuests(secondHost) }, instances.VMActive},
+		"forced down": {func(w *world, _ structs.InstanceID) { w.forceDown(t, secondHost, true) }, instances.VMActive},
+		"deleted": {func(w *world, _ structs.InstanceID) {
+			w.lose(secondHost)
+			commit(w, commands.HostDelete, &instances.HostDeleteRequest{HostID: secondHost, Now: w.now})
+		}, instances.VMActive},
+		"has a newer guest": {func(w *world, id structs.InstanceID) {
+			w.reportGuests(secondHost, instances.Guest{InstanceID: id, Generation: 2})
+		}, instances.VMStopped},
+	} {
+		w, id := activeInstance(t)
+		vm := func() instances.VMState { w.settle(); return instances.GetInstance(w.Store.Snapshot(), id).VM }
+		w.restore(t)
+		w.reportGuests(firstHost)
+		_, err := w.start(id, instances.OpMigrate)
+		require.ErrorContains(t, err, "may have a newer guest")
+		commit(w, commands.InstanceSync, &instances.InstanceSyncRequest{HostID: firstHost,
+			Epoch: instances.GetHost(w.Store.Snapshot(), firstHost).Epoch,
+			Syncs: []instances.InstanceSync{{InstanceID: id, Power: instances.PowerShutdown, LeaseEnded: true}}})
+		require.Equal(t, instances.VMStopped, vm())
+		_, err = w.start(id, instances.OpStart)
+		require.ErrorContains(t, err, "may have a newer guest")
+		c.end(w, id)
+		require.Equal(t, c.want, vm(), name)
+	}
+}
+
+func TestNewerGuestIsKeptAfterItsGenerationWasUsedAgain(t *testing.T) {
+	t.Parallel()
+	const late structs.HostID = "id-host-2"
+	w := worldOfOldHosts(t, 3, fsm.FormatCurrent)
+	ids, err := w.create(1)
+	require.NoError(t, err)
+	w.settle()
+	w.restore(t)
+	w.reportGuests(firstHost)
+	w.reportGuests(secondHost)
+	w.forceDown(t, late, true)
+	w.run(ids[0], instances.OpMigrate)
+	require.EqualValues(t, 2, instances.GetInstance(w.Store.Snapshot(), ids[0]).Generation)
+
+	require.Nil(t, instances.AsOrphan(w.Store.Snapshot(), late, instances.Guest{InstanceID: ids[0], Generation: 1}))
+	for range 2 {
+		w.reportGuests(late, instances.Guest{InstanceID: ids[0], Generation: 2})
+		require.NotNil(t, instances.GetOrphan(w.Store.Snapshot(), ids[0], late))
+	}
 }

@@ -217,3 +217,31 @@ func TestStaleLoginGetsNoReceipt(t *testing.T) {
 	c.Core.CutOff = structs.Errorf(structs.KindUnavailable, "no leader")
 	c.Want(503, "POST", "/auth/tokens?stale=true", "", login)
 }
+
+// A revocation gets its time before it is committed, so a login can be later and still miss it.
+func TestLoginDuringRevocation(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"password", "user", "project"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newLagging(t, identity.Options{})
+			user, project := c.member("anna")
+			c.Pass(time.Minute)
+			c.behind(func() {
+				if name == "password" {
+					c.Want(204, "POST", "/users/"+user+"/password", "",
+						`{"user":{"original_password":"anna-pw","password":"another-pw"}}`)
+					return
+				}
+				path := map[string]string{"user": "/users/" + user, "project": "/projects/" + project}[name]
+				c.Want(200, "PATCH", path, c.AdminToken(), `{"`+name+`":{"enabled":false}}`)
+				c.Want(200, "PATCH", path, c.AdminToken(), `{"`+name+`":{"enabled":true}}`)
+			})
+			c.Pass(time.Second)
+			login := apitest.Login("anna", "anna-pw", `{"project":{"id":"`+project+`"}}`)
+			text := c.Want(201, "POST", "/auth/tokens", "", login).Header.Get("X-Subject-Token")
+			c.Core.Newer(t.Context(), c.Core.Stale())
+			c.Want(401, "GET", "/auth/projects", text, "")
+		})
+	}
+}

@@ -18,7 +18,7 @@ func bind(r state.Reader, c claims, now structs.Time) (*policy.Token, error) {
 		return nil, errInvalid
 	}
 	u, d := holderIn(r, c.user, c.issued)
-	if u == nil || c.userIndex != 0 && c.userIndex != u.ModifyIndex {
+	if u == nil || c.userIndex != 0 && c.userIndex != u.ModifyIndex || c.outdated(r) {
 		return nil, errInvalid
 	}
 	t := &policy.Token{IssuedAt: c.issued, ExpiresAt: c.expires, AuditID: c.audit, ParentAuditID: c.parent,

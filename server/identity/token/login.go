@@ -232,6 +232,9 @@ func (a *attempt) checkPassword(p *Password) error {
 // would be more than was delegated.
 func (a *attempt) checkToken(text string) error {
 	v, err := a.auth.verify(text)
+	if err == nil && v.outdated(a.st) { // verify may have used another state
+		err = errInvalid
+	}
 	if structs.IsKind(err, structs.KindUnauthorized) { // Keystone answers 404 here
 		return structs.Errorf(structs.KindNotFound, "Failed to validate token")
 	}

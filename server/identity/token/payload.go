@@ -31,6 +31,7 @@ type payload struct {
 	AppCred []byte // application credential that it was issued for
 
 	UserIndex uint64 // if not 0, the token is valid only while this is the user's ModifyIndex
+	Stamp     uint32 // see claims.stampIn
 }
 
 // The values of payload.Scope.
@@ -138,12 +139,13 @@ type claims struct {
 	expires       structs.Time
 	audit, parent string
 	userIndex     uint64
+	stamp         uint32
 }
 
 func (c claims) payload() *payload {
 	p := &payload{Version: payloadVersion, User: packID(string(c.user)), Methods: packMethods(c.methods),
 		IssuedAt: int64(c.issued), ExpiresAt: int64(c.expires),
-		Audit: packAudit(c.audit), Parent: packAudit(c.parent), UserIndex: c.userIndex}
+		Audit: packAudit(c.audit), Parent: packAudit(c.parent), UserIndex: c.userIndex, Stamp: c.stamp}
 	switch {
 	case c.system:
 		p.Scope = onSystem
@@ -165,7 +167,7 @@ func (p *payload) claims() claims {
 	c := claims{user: structs.UserID(unpackID(p.User)), methods: unpackMethods(p.Methods), trust: unpackID(p.Trust),
 		appCred: unpackID(p.AppCred),
 		issued:  structs.Time(p.IssuedAt), expires: structs.Time(p.ExpiresAt), audit: unpackAudit(p.Audit),
-		parent: unpackAudit(p.Parent), userIndex: p.UserIndex}
+		parent: unpackAudit(p.Parent), userIndex: p.UserIndex, stamp: p.Stamp}
 	switch p.Scope {
 	case onProject:
 		c.project = structs.ProjectID(unpackID(p.Project))

@@ -25,6 +25,7 @@ type receipt struct {
 	Methods   int // bits of methodNames
 	IssuedAt  int64
 	ExpiresAt int64
+	Stamp     uint32 // see claims.stampIn
 }
 
 // PartialLoginError is returned for a login whose methods succeeded, but do not satisfy the user's
@@ -57,7 +58,8 @@ func (a *attempt) addReceipt() error {
 		return errUnknown
 	}
 	user := structs.UserID(unpackID(r.User))
-	if structs.Time(r.ExpiresAt) <= a.now || user != a.user || holder(a.st, user, structs.Time(r.IssuedAt)) == nil {
+	if structs.Time(r.ExpiresAt) <= a.now || user != a.user || holder(a.st, user, structs.Time(r.IssuedAt)) == nil ||
+		(claims{user: user, stamp: r.Stamp}).outdated(a.st) {
 		return errUnknown
 	}
 	a.methods = append(a.methods, unpackMethods(r.Methods)...)
@@ -75,7 +77,7 @@ func (a *attempt) partialLogin() error {
 		}
 	}
 	r := receipt{Version: receiptVersion, User: packID(string(u.ID)), Methods: packMethods(a.methods),
-		IssuedAt: int64(e.IssuedAt), ExpiresAt: int64(e.ExpiresAt)}
+		IssuedAt: int64(e.IssuedAt), ExpiresAt: int64(e.ExpiresAt), Stamp: claims{user: u.ID}.stampIn(a.st)}
 	var msg []byte
 	if err := codec.NewEncoderBytes(&msg, payloadHandle).Encode(&r); err != nil {
 		return structs.Errorf(structs.KindInternal, "encode receipt: %w", err)

@@ -43,6 +43,7 @@ func TestTokenLength(t *testing.T) {
 		"domain": {user: structs.UserID(hex), domain: structs.DomainID(hex), methods: methodNames,
 			issued: far, expires: far, audit: newAuditID(), parent: newAuditID()},
 	} {
+		c.stamp, c.userIndex = 1<<31, 1<<31
 		text, err := w.auth.sign(w.core.Stale(), c)
 		require.NoError(t, err)
 		assert.LessOrEqual(t, len(text), 255, name)

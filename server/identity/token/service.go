@@ -56,6 +56,7 @@ func (s *Service) issue(ctx context.Context, st state.Reader, c claims) (*Issued
 		}
 		return nil, err
 	}
+	c.stamp = c.stampIn(st)
 	text, err := s.auth.sign(st, c)
 	if err != nil {
 		return nil, err

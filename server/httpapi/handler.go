@@ -184,7 +184,9 @@ func (c *call) serve() {
 		return
 	}
 	c.route = c.endpoint.template
-	if err := c.process(m); err != nil {
+	if err := c.process(m); errors.Is(err, errTokenEnded) {
+		c.unauthorized()
+	} else if err != nil {
 		c.fault(err)
 	}
 }

@@ -18,7 +18,7 @@ import (
 // schema and policy rule, then the handler.
 func (c *call) process(m *methodRoutes) error {
 	req := &Request{Request: c.r, Writer: c.w, Core: c.h.core, Token: c.token, RequestID: c.id, Service: c.service,
-		rootURL: c.rootURL(), maxLimit: c.h.opts.MaxLimit, CutOff: c.cutOff}
+		rootURL: c.rootURL(), maxLimit: c.h.opts.MaxLimit, CutOff: c.cutOff, call: c}
 	if !c.negotiate(req) {
 		return nil
 	}
@@ -29,6 +29,9 @@ func (c *call) process(m *methodRoutes) error {
 		return err
 	}
 	value, err := c.readBody(m, req)
+	if err == nil && !m.raw && c.hasBody() && (c.token != nil || c.r.Method == http.MethodPost) {
+		err = req.Reauthenticate()
+	}
 	if err != nil {
 		return err
 	}

@@ -132,6 +132,7 @@ type Request struct {
 	Route   *Route
 	Service *Service
 
+	call      *call
 	query     url.Values // returned by Query
 	raw       rawQuery   // the query before validation
 	rootURL   string     // scheme://host

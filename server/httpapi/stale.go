@@ -18,18 +18,22 @@ func WantsStale(r *http.Request) bool {
 // awaitIdentities waits until this server knows all changes of users, roles and tokens, so that
 // revoked credentials are refused at once. It writes the response and returns false if that fails.
 func (c *call) awaitIdentities() bool {
-	if c.h.core == nil {
-		return true
+	err := c.syncIdentities()
+	if err != nil {
+		c.fault(err)
+	}
+	return err == nil
+}
+
+func (c *call) syncIdentities() error {
+	if c.h.core == nil || c.cutOff {
+		return nil
 	}
 	if c.service.Stale != nil && c.service.Stale(c.r) {
 		ctx, cancel := context.WithTimeout(c.r.Context(), staleWait)
 		defer cancel()
 		c.cutOff = c.h.core.AwaitIdentities(ctx) != nil
-		return true
+		return nil
 	}
-	err := c.h.core.AwaitIdentities(c.r.Context())
-	if err != nil {
-		c.fault(err)
-	}
-	return err == nil
+	return c.h.core.AwaitIdentities(c.r.Context())
 }

@@ -37,6 +37,9 @@ func view(r *httpapi.Request, concerns func(*event.Event) bool) (state.Reader, e
 		if err := await(r, index, wait, concerns); err != nil {
 			return nil, err
 		}
+		if err := r.Reauthenticate(); err != nil {
+			return nil, err
+		}
 	}
 	st := r.Core.Stale()
 	if !httpapi.WantsStale(r.Request) {

@@ -17,6 +17,8 @@ func MonitorService(logger hclog.InterceptLogger) *httpapi.Service {
 		Rule: httpapi.Admin("kilonova:agent:monitor"), Handler: m.stream, Raw: true}})
 }
 
+const monitorEnded = "The log ends here, because the token is no longer accepted.\n"
+
 type monitor struct{ logger hclog.InterceptLogger }
 
 // logLines is a log sink for one client. It drops lines while its buffer is full.
@@ -51,6 +53,10 @@ func (m monitor) stream(r *httpapi.Request) (any, error) {
 	for {
 		select {
 		case line := <-out:
+			if r.VerifyToken() != nil {
+				_, _ = r.Writer.Write([]byte(monitorEnded))
+				return httpapi.Written, nil
+			}
 			if _, err := r.Writer.Write(line); err != nil {
 				return httpapi.Written, nil
 			}

@@ -60,6 +60,9 @@ func restoreSnapshot(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := r.Reauthenticate(); err != nil {
+		return nil, err
+	}
 	index, err := r.Core.Restore(r.Context(), content.State)
 	return map[string]uint64{"index": index}, err
 }

@@ -28,7 +28,7 @@ func (c *Client) CreateJoinToken(ctx context.Context, request JoinTokenRequest) 
 	return token, err
 }
 
-// JoinTokens returns the join tokens that can still be used.
+// JoinTokens returns the join tokens that can still be used, or whose hosts have not registered.
 func (c *Client) JoinTokens(ctx context.Context) ([]JoinToken, error) {
 	return list[JoinToken](ctx, c, "/v1/membership/tokens", nil, "tokens")
 }

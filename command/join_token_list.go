@@ -9,7 +9,8 @@ func init() {
 	register(func() *definition {
 		return &definition{
 			name: "join-token list", usage: "[options]", synopsis: "List join tokens", agent: true, output: true,
-			prose: "Lists the join tokens that can still be used, without their secrets. For administrators.",
+			prose: "Lists the join tokens that can still be used, without their secrets. An expired token is listed " +
+				"while a host that has used it has not registered. For administrators.",
 			run: func(ctx context.Context, s *session, _ []string) error {
 				client, err := s.native(ctx)
 				if err != nil {

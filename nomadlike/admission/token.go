@@ -36,10 +36,23 @@ var tokenTable = state.NewTable("join_tokens", func(t *Token) []string { return 
 // Tokens iterates over the tokens by id. Some may have expired.
 func Tokens(r state.Reader) iter.Seq[*Token] { return tokenTable.All(r) }
 
-// TokenCreate stores a token and removes the expired ones.
+// AwaitedTokens returns the ids of the tokens with which a host has joined that has not registered.
+// Only revoking the token locks such a host out.
+func AwaitedTokens(r state.Reader) map[string]bool {
+	ids := map[string]bool{}
+	for k := range hostKeyTable.All(r) {
+		if !k.LockedOut && instances.GetHost(r, k.HostID) == nil {
+			ids[k.TokenID] = true
+		}
+	}
+	return ids
+}
+
+// TokenCreate stores a token and removes the expired ones, except for AwaitedTokens.
 var TokenCreate = fsm.RegisterOnce(200, "join-token-create", func(tx *state.Txn, t *Token) (fsm.None, error) {
+	awaited := AwaitedTokens(tx)
 	for _, old := range slices.Collect(Tokens(tx)) {
-		if old.ExpiresAt <= t.CreatedAt {
+		if old.ExpiresAt <= t.CreatedAt && !awaited[old.ID] {
 			tokenTable.Delete(tx, old.ID)
 		}
 	}

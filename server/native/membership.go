@@ -95,9 +95,9 @@ func listJoinTokens(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := []joinTokenView{}
+	out, awaited := []joinTokenView{}, admission.AwaitedTokens(st)
 	for t := range admission.Tokens(st) {
-		if t.ExpiresAt > structs.TimeOf(time.Now()) && t.UsedBy == "" {
+		if t.ExpiresAt > structs.TimeOf(time.Now()) && t.UsedBy == "" || awaited[t.ID] {
 			out = append(out, viewJoinToken(t, ""))
 		}
 	}

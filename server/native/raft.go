@@ -25,9 +25,15 @@ type peerView struct {
 }
 
 func viewPeers(r *httpapi.Request, all []nomadlike.PeerStatus) any {
+	c := r.Core.Cluster()
+	gossiped := map[string]string{} // names by id, for servers that do not answer
+	for _, m := range c.Members {
+		gossiped[m.Tags["id"]] = m.Name
+	}
 	out := []peerView{}
 	for _, p := range all {
 		v := peerView{ID: string(p.ID), Addr: p.Addr, Voter: p.Voter, Leader: p.Leader, Health: "unreachable"}
+		v.Name = gossiped[v.ID]
 		if a := p.Answer; a != nil {
 			v.Name, v.Health, v.AppliedIndex = a.Name, cmp.Or(a.Problem, "ok"), a.Applied
 			v.CheckIndex, v.CheckHash, v.RootKey = a.Check.Index, a.Check.Hash, a.RootKey
@@ -35,7 +41,6 @@ func viewPeers(r *httpapi.Request, all []nomadlike.PeerStatus) any {
 		}
 		out = append(out, v)
 	}
-	c := r.Core.Cluster()
 	return map[string]any{"peers": out, "applied_index": c.AppliedIndex, "commit_index": c.CommitIndex,
 		"format": settings.GetClusterSettings(r.Core.Stale()).Format}
 }

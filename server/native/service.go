@@ -137,7 +137,7 @@ func worksCutOff(r *http.Request) bool {
 	switch {
 	case r.Method != http.MethodGet:
 		return under("agent/join")
-	case slices.ContainsFunc([]string{"hosts", "instances", "operations"}, under):
+	case slices.ContainsFunc([]string{"hosts", "instances", "operations", "orphans"}, under):
 		return httpapi.WantsStale(r)
 	}
 	return slices.ContainsFunc([]string{"agent/", "status/", "operator/raft/peers", "metrics"}, under)

@@ -40,7 +40,7 @@ func (s *Server) serveJoin(conn net.Conn) {
 		return err
 	})
 	if err != nil {
-		s.logger.Warn("join refused", "remote", conn.RemoteAddr().String(), "error", err)
+		s.logRefusal(conn, "join refused", "error", err)
 	}
 	w := bufio.NewWriter(conn)
 	if writeFrame(w, replyOf(err)) == nil && err == nil {

@@ -46,6 +46,7 @@ type Server struct {
 	tls      *TLS
 	raft     chan net.Conn
 	join     func(context.Context, *bufio.Reader) (any, error) // nil without HandleJoin
+	refusals refusals
 
 	mu     sync.Mutex
 	conns  map[io.Closer]struct{}
@@ -188,7 +189,7 @@ func (s *Server) serveConn(raw net.Conn) {
 	if s.tls != nil {
 		tc := tls.Server(raw, s.tls.incoming(s.join != nil))
 		if err := tc.Handshake(); err != nil {
-			s.logger.Warn("TLS handshake failed", "remote", raw.RemoteAddr().String(), "error", err)
+			s.logRefusal(raw, "TLS handshake failed", "error", err)
 			return
 		}
 		conn = tc
@@ -208,8 +209,7 @@ func (s *Server) serveConn(raw net.Conn) {
 	switch first[0] {
 	case byteRaft:
 		if !peer.Server {
-			s.logger.Warn("Raft connection refused: the certificate is not a server's", "remote",
-				raw.RemoteAddr().String())
+			s.logRefusal(raw, "Raft connection refused: the certificate is not a server's")
 			return
 		}
 		select {
@@ -220,8 +220,8 @@ func (s *Server) serveConn(raw net.Conn) {
 	case byteRPC:
 		s.serveSession(conn, peer)
 	default:
-		s.logger.Warn("unknown protocol on the RPC port (is TLS enabled on only one side?)", "first_byte", first[0],
-			"remote", raw.RemoteAddr().String())
+		s.logRefusal(raw, "unknown protocol on the RPC port (is TLS enabled on only one side?)",
+			"first_byte", first[0])
 	}
 }
 

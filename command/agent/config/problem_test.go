@@ -210,6 +210,9 @@ var refusals = []struct {
 			`9,2: tls.cert_file: DIR/ca.pem and DIR/agent-key.pem: tls: private key does not match public key`,
 			`8,2: tls.ca_file: DIR/acme: no certificate found (want CA certificates in PEM)`,
 		}},
+	{"damaged join token without a role", "data_dir = \"DIR/data\"\njoin_token = \"x\"", []string{
+		`2,1: join_token: invalid join token (want the whole line that ` + "`kilonova join-token create` prints)",
+	}},
 	{"damaged join token", serverBase + `join_token = "knjoin1.e30"`, []string{
 		`6,1: join_token: invalid join token (want the whole line that ` + "`kilonova join-token create` prints)",
 		`6,1: join_token: conflicts with bootstrap_expect = 1, which starts a new cluster (want one of them)`,

@@ -138,7 +138,8 @@ func (r *resolver) roles() {
 		return
 	}
 	for _, p := range r.problems {
-		if strings.HasPrefix(p.What, "server.enabled: ") || strings.HasPrefix(p.What, "client.enabled: ") {
+		if strings.HasPrefix(p.What, "server.enabled: ") || strings.HasPrefix(p.What, "client.enabled: ") ||
+			strings.HasPrefix(p.What, "join_token: ") {
 			return // it may be meant to be true
 		}
 	}

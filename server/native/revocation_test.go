@@ -58,7 +58,7 @@ func TestOpenRequestEndsWithItsRights(t *testing.T) {
 	require.Equal(t, 200, saved.Code)
 	require.Equal(t, 401, serve("PUT", "/operator/snapshot", saved.Body.String()).Code)
 	require.Equal(t, 401, serve("POST", "/operator/root-key/rotate", "{}").Code)
-	require.Equal(t, 401, serve("GET", "/operator/snapshot", "unwanted body").Code)
+	require.Equal(t, 401, serve("GET", "/hosts", "unwanted body").Code)
 	require.Equal(t, 401, serve("GET", fmt.Sprint("/hosts?wait=1ms&index=", w.core.Stale().Index()), "").Code)
 	require.Equal(t, monitorEnded, serve("GET", "/agent/monitor", "").Body.String())
 }

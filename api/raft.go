@@ -19,6 +19,7 @@ type Peer struct {
 	CheckIndex   uint64 `json:"check_index"` // log index of its newest state check
 	CheckHash    string `json:"check_hash"`  // SHA-256 of its state at that index
 	RootKey      string `json:"root_key"`    // name of its root key
+	Images       string `json:"images"`      // its copies of image data: "complete", "copying" or "waiting"
 }
 
 // Peers returns the servers in the Raft configuration.

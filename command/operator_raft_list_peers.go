@@ -17,8 +17,8 @@ func init() {
 			output:       true,
 			duringOutage: true,
 			prose: "Lists the servers in the Raft configuration, with the leader and who may vote. Asks each " +
-				"for its health, the log index that it has applied, and the newest log format that it knows. " +
-				"For administrators.",
+				"for its health, the log index that it has applied, the newest log format that it knows, " +
+				"and whether it has copied the image data. For administrators.",
 			run: func(ctx context.Context, s *session, _ []string) error {
 				client, err := s.native(ctx)
 				if err != nil {
@@ -29,10 +29,12 @@ func init() {
 					return err
 				}
 				return s.print(peers, func(w io.Writer) {
-					rows := [][]string{{"ID", "Address", "State", "Voter", "Name", "Applied", "Format", "Health"}}
+					rows := [][]string{
+						{"ID", "Address", "State", "Voter", "Name", "Applied", "Format", "Images", "Health"}}
 					for _, p := range peers {
 						rows = append(rows, []string{p.ID, p.Addr, pick(p.Leader, "leader", "follower"),
-							yesNo(p.Voter), p.Name, unlessZero(p.AppliedIndex), unlessZero(p.Format), p.Health})
+							yesNo(p.Voter), p.Name, unlessZero(p.AppliedIndex), unlessZero(p.Format), p.Images,
+							p.Health})
 					}
 					table(w, rows)
 				})

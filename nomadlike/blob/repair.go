@@ -3,7 +3,9 @@ package blob
 import (
 	"errors"
 	"io/fs"
+	"maps"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -12,18 +14,29 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 )
 
-// Missing returns the images whose bytes must be on the servers but are not in this store, once for
-// each hash.
-func Missing(r state.Reader, s *Store) []*images.Image {
-	var out []*images.Image
-	seen := map[string]bool{}
+// Missing returns the hashes of the blobs that the servers must keep and this store lacks, in order.
+// They include the base images of instances, unless another store has them.
+func Missing(r state.Reader, s *Store) []string {
+	wanted := baseImages(r)
 	for i := range images.Images(r) {
-		if i.OnServers() && !seen[i.SHA512] && !s.Has(i.SHA512) {
-			out = append(out, i)
+		if len(i.StoreIDs()) > 0 || i.Staged() {
+			wanted[i.SHA512] = i.OnServers() || images.ImageWithBytes(r, i.SHA512) != nil
 		}
-		seen[i.SHA512] = true
 	}
-	return out
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(wanted)), func(sha string) bool {
+		return !wanted[sha] || !valid(sha) || s.Has(sha)
+	})
+}
+
+// baseImages returns the hashes of the images from which the instances on hosts were created.
+func baseImages(r state.Reader) map[string]bool {
+	all := map[string]bool{}
+	for i := range instances.AllInstances(r) {
+		if i.HostID != "" {
+			all[i.ImageSHA512] = true
+		}
+	}
+	return all
 }
 
 // UnneededSince returns the cutoff for removing blobs that no image refers to: only those stored
@@ -46,15 +59,7 @@ func UnneededSince(r state.Reader, now time.Time, minAge time.Duration) time.Tim
 // an overlay on the image, and the host may have to fetch the image again after it was deleted.
 func needed(r state.Reader) func(sha string) bool {
 	// computed only on demand: it reads all instances, and most blobs belong to an image
-	inUse := sync.OnceValue(func() map[string]bool {
-		all := map[string]bool{}
-		for i := range instances.AllInstances(r) {
-			if i.HostID != "" {
-				all[i.ImageSHA512] = true
-			}
-		}
-		return all
-	})
+	inUse := sync.OnceValue(func() map[string]bool { return baseImages(r) })
 	return func(sha string) bool { return images.ImageWithBytes(r, sha) != nil || inUse()[sha] }
 }
 

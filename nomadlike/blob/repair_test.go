@@ -29,11 +29,12 @@ func TestMissing(t *testing.T) {
 	here, away := put(t, s, []byte("here")), sha([]byte("away"))
 	missing := Missing(world(
 		&images.Image{ID: "a", Status: images.ImageActive, SHA512: here},
+		&images.Image{ID: "a2", Status: images.ImageActive, SHA512: away, Stores: []string{"far"}},
+		&images.Image{ID: "a3", Status: images.ImageActive, SHA512: sha([]byte("far")), Stores: []string{"far"}},
 		&images.Image{ID: "b", Status: images.ImageActive, SHA512: away, CreatedAt: 2},
 		&images.Image{ID: "c", Status: images.ImageActive, SHA512: away, CreatedAt: 1},
 		&images.Image{ID: "d", Status: images.ImageQueued}), s)
-	require.Len(t, missing, 1)
-	require.Equal(t, away, missing[0].SHA512)
+	require.Equal(t, []string{away}, missing)
 }
 
 func TestUnneeded(t *testing.T) {
@@ -95,7 +96,7 @@ func TestUnneededAndImports(t *testing.T) {
 	require.NoError(t, err)
 	require.ElementsMatch(t, []string{elsewhere, coming}, removed)
 	gone := &images.Image{ID: "d", Status: images.ImageUploading, SHA512: coming}
-	require.Equal(t, []*images.Image{gone}, Missing(world(append(all, gone)...), s),
+	require.Equal(t, []string{coming}, Missing(world(append(all, gone)...), s),
 		"staged bytes must be copied, too")
 }
 
@@ -125,4 +126,6 @@ func TestBytesOfADeletedImage(t *testing.T) {
 	removed, err = CollectUnneeded(with(&offloaded), s, time.Minute, nil)
 	require.NoError(t, err)
 	require.Equal(t, []string{base}, removed)
+	require.Empty(t, Missing(with(&offloaded), s))
+	require.Equal(t, []string{base}, Missing(with(instance), s), "a new server must copy it")
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"io"
 	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -55,6 +56,15 @@ func (c *testCluster) repairAll() {
 	}
 }
 
+// awaitImages waits until all members say that they have their image data.
+func (c *testCluster) awaitImages() {
+	c.t.Helper()
+	for _, m := range c.members {
+		require.Eventually(c.t, func() bool { return m.identity().Images == structs.ImagesComplete },
+			testwait.Timeout, 10*time.Millisecond)
+	}
+}
+
 // damage changes the first byte of a blob on a member's disk.
 func (m *member) damage(sha string) {
 	m.t.Helper()
@@ -82,6 +92,7 @@ func (m *member) read(t *testing.T, sha string) ([]byte, error) {
 func TestImageCopies(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, 3, options{copies: 1})
+	c.awaitImages()
 	data := bytes.Repeat([]byte("x"), 1<<20)
 	var shas []string
 	for i := range 6 {
@@ -111,6 +122,7 @@ func TestImageCopies(t *testing.T) {
 func TestSurplusStaysUntilItIsKept(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, 3, options{copies: 2})
+	c.awaitImages()
 	data := []byte("some bytes")
 	sha := upload(t, c.leader(), "i", data)
 	c.repairAll()
@@ -142,6 +154,7 @@ func TestSurplusStaysUntilItIsKept(t *testing.T) {
 func TestDamagedBlobs(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, 3, options{})
+	c.awaitImages()
 	ctx, data := testContext(t), bytes.Repeat([]byte("0123456789"), 100_000)
 	l := c.leader()
 	sha := upload(t, l, "i", data)
@@ -204,4 +217,33 @@ func TestVerifyLoop(t *testing.T) {
 		got, err := io.ReadAll(r)
 		return err == nil && bytes.Equal(data, got)
 	}, testwait.Timeout, 5*time.Millisecond, "it is not mended")
+}
+
+// A new server has the image data when it gets its vote. Data that is lost does not delay that.
+func TestNewServerCopiesImagesBeforeItVotes(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 1)
+	l := c.leader()
+	sha := upload(t, l, "kept", []byte("kept"))
+	require.NoError(t, l.blobs.Local().Delete(upload(t, l, "lost", []byte("lost"))))
+	m := &member{t: t, id: "new"}
+	c.members = append(c.members, m)
+	m.startWith(options{memory: true}, c.join())
+	c.awaitVote(m)
+	require.Contains(t, c.holders(sha), m.id)
+}
+
+// Image data outlasts the disks of all servers, if each is wiped only when all say "complete".
+func TestImagesOutlastAllDisks(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 3)
+	sha := upload(t, c.leader(), "i", []byte("some bytes"))
+	for _, m := range c.members {
+		c.awaitImages()
+		m.stop()
+		require.NoError(t, os.RemoveAll(filepath.Join(m.dir, "images")))
+		m.startWith(options{}, c.join())
+	}
+	c.awaitImages()
+	require.Len(t, c.holders(sha), 3)
 }

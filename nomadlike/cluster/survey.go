@@ -63,7 +63,7 @@ func (s *Server) identity() *structs.ServerIdentity {
 	id := s.node.Identity()
 	id.Addr, id.Name, id.Applied = s.cfg.Advertise, s.cfg.Name, s.store.Index()
 	id.Format, id.RootKey = uint32(fsm.FormatCurrent), s.node.Keys().Root().String()
-	id.UnreachedTerm = s.unreachedTerm.Load()
+	id.UnreachedTerm, id.Images = s.unreachedTerm.Load(), s.blobs.Status()
 	if check := s.checks.newest.Load(); check != nil {
 		id.Check = *check
 	}

@@ -37,8 +37,8 @@ func (n *Node) Identity() *structs.ServerIdentity {
 // IdentifyFunc returns the Identity of the server at an address.
 type IdentifyFunc func(ctx context.Context, addr string) (*structs.ServerIdentity, error)
 
-// PromoteServers gives a vote to each new server that has caught up and is stable, until stop is
-// called. It is for the leader. It never removes a server.
+// PromoteServers gives a vote to each new server that has the log and the image data and is stable,
+// until stop is called. It is for the leader. It never removes a server.
 func (n *Node) PromoteServers(ctx context.Context, identify IdentifyFunc, logger hclog.Logger) (stop func()) {
 	p := &promotion{node: n, identify: identify, began: time.Now()}
 	pilot := autopilot.New(n.raft, p, autopilot.WithLogger(logger), autopilot.WithUpdateInterval(progressInterval),
@@ -82,7 +82,8 @@ func (p *promotion) FetchServerStats(ctx context.Context,
 		stats := &autopilot.ServerStats{} // not healthy; without an entry autopilot keeps the last one
 		all[id] = stats
 		wg.Go(func() {
-			if r, err := p.identify(ctx, string(s.Address)); err == nil && raft.ServerID(r.ID) == id {
+			r, err := p.identify(ctx, string(s.Address))
+			if err == nil && raft.ServerID(r.ID) == id && r.Images != structs.ImagesCopying {
 				*stats = autopilot.ServerStats{LastContact: r.Silence, LastTerm: r.LastTerm, LastIndex: r.LastIndex}
 			}
 		})

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/singleflight"
@@ -35,7 +36,7 @@ type Cluster interface {
 	Read(ctx context.Context) (state.Reader, error)
 	// Stale returns this server's newest snapshot, which may lag behind the leader's.
 	Stale() state.Reader
-	// Peers returns the Raft peers.
+	// Peers returns the Raft peers that have a vote.
 	Peers() ([]consensus.Peer, error)
 	// OtherServers returns the RPC addresses of the other servers of the region that are alive.
 	OtherServers() []string
@@ -71,6 +72,7 @@ type Store struct {
 	tmp       string        // temporary directory to remove at the end; "" if Config.DataDir is set
 	pulls     sync.Map      // SHA-512 to *sync.Mutex: one pull of a blob at a time
 	repairNow chan struct{} // wakes repairLoop
+	progress  atomic.Pointer[progress]
 
 	verifying singleflight.Group // running verifications by SHA-512
 	verified  sync.Map           // SHA-512 to the time.Time of the last successful verification
@@ -151,10 +153,10 @@ func (b *Store) open(ctx context.Context, req *blobstream.BlobRequest) (io.ReadC
 		}
 	}
 	return b.openElsewhere(ctx, req.SHA512, err)
-	// openHere opens a blob in this server's store. Hosts check the hash of everything that they
-	// receive, so the bytes are sent to them without another check, unless the host asks for one.
 }
 
+// openHere opens a blob in this server's store. Hosts check the hash of everything that they
+// receive, so the bytes are sent to them without another check, unless the host asks for one.
 func (b *Store) openHere(ctx context.Context, req *blobstream.BlobRequest) (io.ReadCloser, int64, error) {
 	if req.Sure {
 		if err := b.verifyOnce(ctx, req.SHA512); err != nil {
@@ -204,6 +206,9 @@ func (b *Store) Spread(ctx context.Context, sha512 string) ([]structs.ServerID, 
 	})
 	have := []structs.ServerID{b.ID}
 	need := min(len(peers)/2+1, len(keepers))
+	if !b.isAmong(peers) {
+		need++ // the loss of a server without a vote must do no harm
+	}
 	var lastErr error
 	for _, p := range peers {
 		if len(have) >= need {

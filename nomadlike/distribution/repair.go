@@ -3,6 +3,7 @@ package distribution
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blobstream"
 	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
+	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -18,6 +20,8 @@ const (
 	// unneededAge is the minimum age of a blob that Repair removes because no image refers to it.
 	// An upload stores its blob before it updates its image, so a young blob may still be needed.
 	unneededAge = time.Hour
+	// keepTimeout is how long a server may take to say whether it has a blob.
+	keepTimeout = 30 * time.Second
 	// verifyRate limits the disk reads of VerifyAll, in bytes per second.
 	verifyRate = 64 << 20
 	// verifyDelay is the maximum time from the start of a server to its first VerifyAll.
@@ -26,17 +30,54 @@ const (
 	verifiedAge = 10 * time.Minute
 )
 
-// repairLoop calls Repair every minute, and at once when a damaged blob was found.
+// progress says how far Repair has come with the copies that this server must hold among these voters.
+type progress struct {
+	voters []consensus.Peer
+	copies structs.ImageCopies
+}
+
+// currentProgress returns nil if no repair has begun since the start or since the voters changed.
+func (b *Store) currentProgress() *progress {
+	voters, err := b.cluster.Peers()
+	if p := b.progress.Load(); err == nil && p != nil && slices.Equal(p.voters, voters) {
+		return p
+	}
+	return nil
+}
+
+// Status reports whether this server had its share of the image data at the last repair.
+func (b *Store) Status() structs.ImageCopies {
+	if p := b.currentProgress(); p != nil {
+		return p.copies
+	}
+	return structs.ImagesCopying
+}
+
+// repairLoop calls Repair whenever it is due.
 func (b *Store) repairLoop(ctx context.Context) {
-	t := time.NewTicker(time.Minute)
-	defer t.Stop()
-	for {
+	for ctx.Err() == nil {
 		if err := b.Repair(ctx, unneededAge); err != nil && ctx.Err() == nil {
 			b.Logger.Warn("image store repair failed, retrying", "error", err)
 		}
+		b.awaitRepair(ctx)
+	}
+}
+
+// awaitRepair waits for a minute, or for ten seconds if a server did not answer. It returns earlier if
+// a damaged blob was found, if the voters have changed, or if no repair has reached a leader yet.
+func (b *Store) awaitRepair(ctx context.Context) {
+	seconds := 60
+	if b.Status() == structs.ImagesWaiting {
+		seconds = 10
+	}
+	for range seconds {
 		select {
-		case <-t.C:
+		case <-time.After(time.Second):
+			if b.currentProgress() == nil {
+				return
+			}
 		case <-b.repairNow:
+			return
 		case <-ctx.Done():
 			return
 		}
@@ -50,25 +91,69 @@ func (b *Store) Repair(ctx context.Context, age time.Duration) error {
 	if err != nil {
 		return nil // there is no leader; the next run repairs
 	}
-	peers, err := b.cluster.Peers()
+	voters, err := b.cluster.Peers()
 	if err != nil {
 		return err
 	}
+	peers := voters
+	if !b.isAmong(voters) { // a new server copies its share before it gets a vote
+		peers = append(slices.Clone(voters), consensus.Peer{ID: b.ID})
+	}
 	var errs []error
-	for _, img := range blob.Missing(r, b.local) {
-		if !slices.Contains(b.Keepers(img.SHA512, peers), b.ID) {
+	result := structs.ImagesComplete
+	for _, sha := range blob.Missing(r, b.local) {
+		if !slices.Contains(b.Keepers(sha, peers), b.ID) {
 			continue
 		}
-		var err error
-		for _, from := range b.cluster.OtherServers() {
-			if err = b.Pull(ctx, img.SHA512, from); err == nil {
-				break
-			}
+		status, err := b.fetch(ctx, sha, voters)
+		if status != structs.ImagesComplete && result != structs.ImagesCopying {
+			result = status
 		}
-		errs = append(errs, err)
+		// The base image of an instance may have come from another store.
+		if status == structs.ImagesCopying || images.ImageWithBytes(r, sha) != nil {
+			errs = append(errs, err)
+		}
 	}
+	b.progress.Store(&progress{voters, result})
 	_, err = blob.CollectUnneeded(r, b.local, age, func(sha string) bool { return b.keptElsewhere(ctx, sha, peers) })
 	return errors.Join(append(errs, err)...)
+}
+
+func (b *Store) isAmong(peers []consensus.Peer) bool {
+	return slices.ContainsFunc(peers, func(p consensus.Peer) bool { return p.ID == b.ID })
+}
+
+// fetch copies a blob from any server that has it. If none has, it returns an error with
+// ImagesComplete, because waiting would not help.
+func (b *Store) fetch(ctx context.Context, sha string, voters []consensus.Peer) (structs.ImageCopies, error) {
+	var failed error
+	answered := map[string]bool{}
+	for _, from := range b.cluster.OtherServers() {
+		has, err := b.keptBy(ctx, sha, from)
+		if answered[from] = err == nil; !has {
+			continue
+		}
+		b.progress.Store(&progress{voters, structs.ImagesCopying})
+		if failed = b.Pull(ctx, sha, from); failed == nil {
+			return structs.ImagesComplete, nil
+		}
+	}
+	switch {
+	case failed != nil:
+		return structs.ImagesCopying, failed
+	case slices.ContainsFunc(voters, func(p consensus.Peer) bool { return p.ID != b.ID && !answered[p.Addr] }):
+		return structs.ImagesWaiting, fmt.Errorf("no server that answers has the image data %s", sha)
+	}
+	return structs.ImagesComplete, fmt.Errorf("no server has the image data %s", sha)
+}
+
+// keptBy calls Blob.Keep on the server at addr.
+func (b *Store) keptBy(ctx context.Context, sha, addr string) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, keepTimeout)
+	defer cancel()
+	kept, err := rpc.Call[blobstream.BlobKeepResponse](ctx, b.Pool, addr, "Blob.Keep",
+		&blobstream.BlobKeepRequest{SHA512: sha})
+	return err == nil && kept.Has, err
 }
 
 // keptElsewhere reports whether this server can remove its copy of a blob, because it is not one of
@@ -84,9 +169,7 @@ func (b *Store) keptElsewhere(ctx context.Context, sha string, peers []consensus
 		if !slices.Contains(keepers, p.ID) {
 			continue
 		}
-		kept, err := rpc.Call[blobstream.BlobKeepResponse](ctx, b.Pool, p.Addr, "Blob.Keep",
-			&blobstream.BlobKeepRequest{SHA512: sha})
-		if err != nil || !kept.Has {
+		if has, _ := b.keptBy(ctx, sha, p.Addr); !has {
 			return false
 		}
 	}

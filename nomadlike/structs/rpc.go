@@ -61,7 +61,19 @@ type ServerIdentity struct {
 	RootKey   string        `codec:"k,omitempty"` // name of its root key
 	// UnreachedTerm is the Raft term whose leader the server cannot call, or 0.
 	UnreachedTerm uint64 `codec:"unreached,omitempty"`
+	// Images is empty if the server's program is too old to report it.
+	Images ImageCopies `codec:"images,omitempty"`
 }
+
+// ImageCopies says whether a server has its share of the image data.
+type ImageCopies string
+
+// The values of ImageCopies.
+const (
+	ImagesComplete ImageCopies = "complete" // it lacks nothing that another server has
+	ImagesCopying  ImageCopies = "copying"  // it lacks data that another server has, or has not looked yet
+	ImagesWaiting  ImageCopies = "waiting"  // it lacks data that only an unreachable server can have
+)
 
 // StateHash is the SHA-256 of a server's state at a log index.
 type StateHash struct {

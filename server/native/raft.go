@@ -22,6 +22,7 @@ type peerView struct {
 	CheckIndex   uint64 `json:"check_index"`
 	CheckHash    string `json:"check_hash"`
 	RootKey      string `json:"root_key"`
+	Images       string `json:"images"`
 }
 
 func viewPeers(r *httpapi.Request, all []nomadlike.PeerStatus) any {
@@ -37,6 +38,7 @@ func viewPeers(r *httpapi.Request, all []nomadlike.PeerStatus) any {
 		if a := p.Answer; a != nil {
 			v.Name, v.Health, v.AppliedIndex = a.Name, cmp.Or(a.Problem, "ok"), a.Applied
 			v.CheckIndex, v.CheckHash, v.RootKey = a.Check.Index, a.Check.Hash, a.RootKey
+			v.Images = string(a.Images)
 			v.Format = max(a.Format, uint32(fsm.FormatFirst))
 		}
 		out = append(out, v)

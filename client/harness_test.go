@@ -2,12 +2,9 @@ package client
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"fmt"
 	"io"
-	"math/rand/v2"
-	"net"
 	"os"
 	"sync"
 	"testing"
@@ -17,6 +14,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testport"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
@@ -66,7 +64,7 @@ func newWorld(t testing.TB, ttl time.Duration) *world { return newWorldWithBeat(
 func steadyWorld(t testing.TB) *world { return newWorldWithBeat(t, 5*time.Minute, time.Second) }
 
 func newWorldWithBeat(t testing.TB, ttl, beat time.Duration) *world {
-	w := &world{t: t, ttl: ttl, beat: beat, dir: t.TempDir()}
+	w := &world{t: t, ttl: ttl, beat: beat, dir: t.TempDir(), addr: testport.Reserve(t)}
 	t.Cleanup(w.stop)
 	w.start()
 	w.front = newFront(t, w)
@@ -91,12 +89,9 @@ func (w *world) start() {
 	logger := testLogger(t, "server", io.Discard)
 	var err error
 	eventually(t, "the RPC server listens", func() bool {
-		w.rpc, err = rpc.NewServer(cmp.Or(w.addr, somePort()), nil, logger)
+		w.rpc, err = rpc.NewServer(w.addr, nil, logger)
 		return err == nil
 	})
-	if w.addr == "" { // after a restart it is the same, and the front reads it at any time
-		w.addr = w.rpc.Addr().String()
-	}
 	w.pool = rpc.NewPool(nil)
 	w.pool.SetLocal(w.addr, w.rpc)
 	w.srv, err = cluster.NewServer(cluster.Config{ID: "server", Name: "server", Region: "RegionOne", DataDir: w.dir,
@@ -106,7 +101,8 @@ func (w *world) start() {
 		w.pool)
 	require.NoError(t, err)
 	go w.rpc.Serve()
-	w.gossip, err = gossip.New(gossip.Config{NodeName: "server", BindAddr: freePort(t), Local: true, Logger: logger,
+	w.gossip, err = gossip.New(gossip.Config{NodeName: "server", BindAddr: testport.Reserve(t), Local: true,
+		Logger: logger,
 		Tags: gossip.Tags{Role: "server", ID: "server", Region: "RegionOne", RPCAddr: w.addr, Expect: 1,
 			Bootstrap: w.srv.HasState()}})
 	require.NoError(t, err)
@@ -129,22 +125,6 @@ func (w *world) stop() {
 		w.pool.Close()
 	})
 	w.srv = nil
-}
-
-// somePort returns an address with a random port. Outgoing connections do not use these ports, so a
-// server that restarts finds its port free.
-func somePort() string { return fmt.Sprintf("127.0.0.1:%d", 20000+rand.IntN(12000)) }
-
-// freePort returns an address like somePort on which nothing listens. Serf leaks a goroutine if its
-// port is in use, so trying one port after the other is not enough.
-func freePort(t testing.TB) string {
-	var addr string
-	eventually(t, "a free port", func() bool {
-		addr = somePort()
-		l, err := net.Listen("tcp", addr)
-		return err == nil && l.Close() == nil
-	})
-	return addr
 }
 
 // until waits until the server's state satisfies cond.

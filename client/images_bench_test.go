@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/client/imagecache"
+	"github.com/kilonova-cloud/kilonova/internal/testport"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blobstream"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
@@ -88,7 +89,7 @@ func benchServers(b *testing.B, n int) (addrs []string, srv *cluster.Server) {
 			LeaseTTL: time.Hour, TokenTTL: time.Hour, KeepFinished: time.Hour, Logger: hclog.NewNullLogger()}, r, pool)
 		require.NoError(b, err)
 		go r.Serve()
-		serf := freePort(b)
+		serf := testport.Reserve(b)
 		g, err := gossip.New(gossip.Config{NodeName: id, BindAddr: serf, Local: true, Logger: hclog.NewNullLogger(),
 			Tags: gossip.Tags{Role: "server", ID: id, Region: "RegionOne", RPCAddr: addr, Expect: n}})
 		require.NoError(b, err)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
+	"github.com/kilonova-cloud/kilonova/internal/testport"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -117,10 +117,7 @@ func TestBadArguments(t *testing.T) {
 
 func TestRefusalsBeforeAnyRequest(t *testing.T) {
 	clearEnvironment(t)
-	listener, err := net.Listen("tcp", "127.0.0.1:0") // its port is free once the listener is closed
-	require.NoError(t, err)
-	closed := "http://" + listener.Addr().String()
-	require.NoError(t, listener.Close())
+	closed := "http://" + testport.Reserve(t)
 	require.NoError(t, os.WriteFile("clouds.yaml",
 		[]byte("clouds:\n  half: {}\n  away:\n    auth: {auth_url: '"+closed+"/identity/v3', username: u, "+
 			"password: p, project_name: p, user_domain_name: D, project_domain_name: D}\n"), 0o600))

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/internal/testport"
 )
 
 const keystonePassword = "keystone-s3cret"
@@ -36,12 +38,10 @@ func startGlance(t *testing.T, auth string) (string, func()) {
 // startExternal runs scripts/NAME/start DIR PORT ARGS until the test ends.
 func startExternal(t *testing.T, name string, args ...string) (url string, kill func()) {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	_, port, err := net.SplitHostPort(testport.Reserve(t))
 	require.NoError(t, err)
-	port := l.Addr().(*net.TCPAddr).Port
-	require.NoError(t, l.Close())
 	dir, out := t.TempDir(), &output{}
-	cmd := exec.Command("../scripts/"+name+"/start", append([]string{dir, fmt.Sprint(port)}, args...)...)
+	cmd := exec.Command("../scripts/"+name+"/start", append([]string{dir, port}, args...)...)
 	cmd.Stdout, cmd.Stderr = out, out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	require.NoError(t, cmd.Start())
@@ -49,7 +49,7 @@ func startExternal(t *testing.T, name string, args ...string) (url string, kill 
 	go func() { _ = cmd.Wait(); close(done) }()
 	kill = func() { _ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL); <-done }
 	t.Cleanup(kill)
-	url = fmt.Sprintf("http://127.0.0.1:%d", port)
+	url = fmt.Sprintf("http://127.0.0.1:%s", port)
 	eventually(t, 8*time.Minute, "response from "+name, func() error {
 		select {
 		case <-done:

@@ -5,8 +5,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -20,6 +18,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testport"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
@@ -111,13 +110,15 @@ func (m *member) startWith(o options, join []string) {
 	if o.duties != nil {
 		duties = o.duties()
 	}
+	if m.addr == "" {
+		m.addr = testport.Reserve(m.t)
+	}
 	var err error
 	// After a restart, a closing connection may still use the port.
 	require.Eventually(m.t, func() bool {
-		m.rpc, err = rpc.NewServer(cmp.Or(m.addr, somePort()), nil, testLogger(m.t))
+		m.rpc, err = rpc.NewServer(m.addr, nil, testLogger(m.t))
 		return err == nil
 	}, testwait.Timeout, 10*time.Millisecond)
-	m.addr = m.rpc.Addr().String()
 	m.pool = rpc.NewPool(nil)
 	m.pool.SetLocal(m.addr, m.rpc)
 	if o.net != nil {
@@ -140,7 +141,7 @@ func (m *member) startWith(o options, join []string) {
 	require.NoError(m.t, err)
 	go m.rpc.Serve()
 	m.gossip, err = gossip.New(gossip.Config{
-		NodeName: string(m.id), BindAddr: net.JoinHostPort("127.0.0.1", freePort(m.t)), Local: true,
+		NodeName: string(m.id), BindAddr: testport.Reserve(m.t), Local: true,
 		Logger: testLogger(m.t),
 		Tags: gossip.Tags{Role: "server", ID: string(m.id), Region: "RegionOne", RPCAddr: m.addr, Expect: m.expect,
 			Bootstrap: m.Server.HasState()}})
@@ -153,25 +154,6 @@ func (m *member) startWith(o options, join []string) {
 		}, testwait.Timeout, 10*time.Millisecond, "cannot join %v", join)
 	}
 	m.endpoint.Store(&endpoint{m.pool, m.addr})
-}
-
-// somePort returns an address with a random port. Outgoing connections do not use these ports, so a
-// server that restarts finds its port free.
-func somePort() string { return fmt.Sprintf("127.0.0.1:%d", 20000+rand.IntN(12000)) }
-
-// freePort returns a port like that of somePort on which nothing listens.
-func freePort(t testing.TB) string {
-	t.Helper()
-	var port string
-	require.Eventually(t, func() bool {
-		l, err := net.Listen("tcp", somePort())
-		if err != nil {
-			return false
-		}
-		_, port, _ = net.SplitHostPort(l.Addr().String())
-		return l.Close() == nil
-	}, testwait.Timeout, time.Millisecond)
-	return port
 }
 
 func (m *member) serf() string {

@@ -2,13 +2,13 @@ package cluster
 
 import (
 	"context"
-	"net"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testport"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
@@ -192,7 +192,7 @@ func TestSuspect(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, 1, options{memory: true, ttl: 8 * time.Second})
 	l := c.leader()
-	g, err := gossip.New(gossip.Config{NodeName: "h", BindAddr: net.JoinHostPort("127.0.0.1", freePort(t)), Local: true,
+	g, err := gossip.New(gossip.Config{NodeName: "h", BindAddr: testport.Reserve(t), Local: true,
 		Logger: testLogger(t),
 		Tags:   gossip.Tags{Role: "client", ID: "h", Region: "RegionOne", RPCAddr: "127.0.0.1:2"}})
 	require.NoError(t, err)
@@ -223,7 +223,7 @@ func TestNewLeaderSuspects(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, 3, options{memory: true, ttl: time.Minute})
 	l := c.leader()
-	g, err := gossip.New(gossip.Config{NodeName: "h", BindAddr: net.JoinHostPort("127.0.0.1", freePort(t)), Local: true,
+	g, err := gossip.New(gossip.Config{NodeName: "h", BindAddr: testport.Reserve(t), Local: true,
 		Logger: testLogger(t),
 		Tags:   gossip.Tags{Role: "client", ID: "h", Region: "RegionOne", RPCAddr: "127.0.0.1:2"}})
 	require.NoError(t, err)

@@ -3,9 +3,6 @@ package gossip
 import (
 	"bytes"
 	"cmp"
-	"fmt"
-	"math/rand/v2"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,12 +12,14 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/internal/testport"
 )
 
 // pool starts an agent on a free port.
 func pool(t testing.TB, name string, change func(*Config)) *Pool {
-	cfg := Config{NodeName: name, BindAddr: freeAddr(t), Local: true, Logger: hclog.NewNullLogger(), Tags: Tags{
-		Role: "client", ID: name, Region: "RegionOne"}}
+	cfg := Config{NodeName: name, BindAddr: testport.Reserve(t), Local: true, Logger: hclog.NewNullLogger(),
+		Tags: Tags{Role: "client", ID: name, Region: "RegionOne"}}
 	if change != nil {
 		change(&cfg)
 	}
@@ -28,23 +27,6 @@ func pool(t testing.TB, name string, change func(*Config)) *Pool {
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = p.Close() }) // some tests have closed it already
 	return p
-}
-
-// freeAddr returns an unused address. Its port is outside of the range that the system uses for
-// outgoing connections, so that it remains available when a test closes its pool and opens another
-// one there.
-func freeAddr(t testing.TB) string {
-	t.Helper()
-	var addr string
-	require.Eventually(t, func() bool {
-		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", 20000+rand.IntN(12000)))
-		if err != nil {
-			return false
-		}
-		addr = l.Addr().String()
-		return l.Close() == nil
-	}, 10*time.Second, time.Millisecond)
-	return addr
 }
 
 func (p *Pool) addr(t *testing.T) string {
@@ -167,7 +149,8 @@ func TestKey(t *testing.T) {
 	}
 	join(t, pool(t, "same-key", key(1)), a)
 	becomes(t, a, "same-key", "alive")
-	_, err := New(Config{NodeName: "x", BindAddr: freeAddr(t), Key: make([]byte, 7), Logger: hclog.NewNullLogger()})
+	_, err := New(Config{NodeName: "x", BindAddr: testport.Reserve(t), Key: make([]byte, 7),
+		Logger: hclog.NewNullLogger()})
 	require.ErrorContains(t, err, "of 7 bytes (want 16, 24 or 32)")
 }
 
@@ -178,7 +161,7 @@ func TestRejoin(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			a := pool(t, "a", nil)
-			addr, file := freeAddr(t), filepath.Join(t.TempDir(), "members")
+			addr, file := testport.Reserve(t), filepath.Join(t.TempDir(), "members")
 			settings := func(c *Config) { c.BindAddr, c.Snapshot = addr, file }
 			b := pool(t, "b", settings)
 			join(t, b, a)
@@ -207,11 +190,11 @@ func TestBadAddresses(t *testing.T) {
 	for _, addr := range []string{"", "nonsense", "127.0.0.1", "127.0.0.1:port"} {
 		_, err := New(Config{NodeName: "x", BindAddr: addr, Logger: hclog.NewNullLogger()})
 		require.ErrorContains(t, err, "bind address", addr)
-		_, err = New(Config{NodeName: "x", BindAddr: freeAddr(t), AdvertiseAddr: cmp.Or(addr, "x"),
+		_, err = New(Config{NodeName: "x", BindAddr: testport.Reserve(t), AdvertiseAddr: cmp.Or(addr, "x"),
 			Logger: hclog.NewNullLogger()})
 		require.ErrorContains(t, err, "advertise address", addr)
 	}
 	p := pool(t, "lonely", nil)
-	_, err := p.Join([]string{freeAddr(t)})
+	_, err := p.Join([]string{testport.Reserve(t)})
 	require.ErrorContains(t, err, "cannot join any of")
 }

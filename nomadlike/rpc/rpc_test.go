@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/kilonova-cloud/kilonova/internal/testport"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -232,13 +233,9 @@ func TestCloseCancelsHandlers(t *testing.T) {
 
 func TestUnreachable(t *testing.T) {
 	t.Parallel()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	addr := l.Addr().String()
-	require.NoError(t, l.Close())
-	pool := NewPool(nil)
+	addr, pool := testport.Reserve(t), NewPool(nil)
 	defer pool.Close()
-	_, err = Call[echo](context.Background(), pool, addr, "Echo", &echo{})
+	_, err := Call[echo](context.Background(), pool, addr, "Echo", &echo{})
 	require.True(t, structs.IsKind(err, structs.KindUnavailable), "%v", err)
 	_, err = Call[echo](context.Background(), pool, "", "Echo", &echo{})
 	require.True(t, structs.IsKind(err, structs.KindUnavailable), "%v", err)

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/command/ca"
+	"github.com/kilonova-cloud/kilonova/internal/testport"
 )
 
 // rabbit is a RabbitMQ server for one test, with its own directory, ports, node name and epmd.
@@ -92,10 +93,7 @@ func (b *rabbit) certificates() {
 
 // port returns a free port.
 func port(t *testing.T) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	defer l.Close()
-	_, p, err := net.SplitHostPort(l.Addr().String())
+	_, p, err := net.SplitHostPort(testport.Reserve(t))
 	must(t, err)
 	return p
 }

@@ -3,7 +3,6 @@ package notification
 import (
 	"encoding/json"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"sync"
@@ -11,6 +10,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/internal/testport"
 )
 
 // hook is an HTTP server that records webhook requests. answer returns the status of each request,
@@ -112,14 +113,11 @@ func TestWebhook(t *testing.T) {
 // TestWebhookErrorsHideURL: the URL can contain a password or token, so errors must not contain it.
 func TestWebhookErrorsHideURL(t *testing.T) {
 	t.Parallel()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	addr := l.Addr().String()
-	must(t, l.Close())
+	addr := testport.Reserve(t)
 	sink := NewWebhook(WebhookConfig{Name: "w", URL: "http://user:hunter2@" + addr + "/?token=t0ken",
 		Timeout: time.Second})
 	defer sink.Close()
-	err = sink.Deliver(t.Context(), &Notification{EventType: "x"})
+	err := sink.Deliver(t.Context(), &Notification{EventType: "x"})
 	require.Error(t, err)
 	require.NotErrorIs(t, err, ErrRefused)
 	require.NotContains(t, err.Error(), "hunter2")

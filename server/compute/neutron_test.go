@@ -142,9 +142,9 @@ func TestAttachAndDetachPortsOfNeutron(t *testing.T) {
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
 	driven := make(chan struct{})
+	sub, _ := w.core.Events().Subscribe(w.core.Stale().Index())
 	go func() {
 		defer close(driven)
-		sub, _ := w.core.Events().Subscribe(w.core.Stale().Index())
 		for {
 			if _, _, err := sub.Next(ctx); err != nil {
 				return

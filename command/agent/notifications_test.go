@@ -45,7 +45,7 @@ func TestAgentNotifies(t *testing.T) {
 			}
 		}
 	}`)
-	_, err := instances.KeypairCreate.Propose(t.Context(), r.server, &instances.KeypairCreateRequest{
+	_, index, err := instances.KeypairCreate.ProposeIndex(t.Context(), r.server, &instances.KeypairCreateRequest{
 		Keypair: instances.Keypair{UserID: "u", Name: "k", PublicKey: "p"}})
 	require.NoError(t, err)
 	events := func() string {
@@ -56,8 +56,8 @@ func TestAgentNotifies(t *testing.T) {
 	require.Eventually(t, func() bool { return events() == "keypair.import.end failed keypair.import.end" }, timeout,
 		5*time.Millisecond)
 	require.Eventually(t, func() bool {
-		return settings.GetNotificationCursor(r.server.Stale(),
-			"webhook.audit") != nil
+		c := settings.GetNotificationCursor(r.server.Stale(), "webhook.audit")
+		return c != nil && c.Index >= index // an earlier cursor is written before the delivery is counted
 	}, timeout, 5*time.Millisecond)
 	resp, err := http.Get(r.httpURL() + "/v1/metrics")
 	require.NoError(t, err)

@@ -147,12 +147,16 @@ func TestCancel(t *testing.T) {
 func TestDeadlineCrossesTheWire(t *testing.T) {
 	t.Parallel()
 	p := newPeer(t, false, nil)
-	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
-	defer cancel()
-	_, err := Call[echo](ctx, p.pool, p.addr(), "Wait", &echo{})
-	require.True(t, structs.IsKind(err, structs.KindTimeout) || errors.Is(err, context.DeadlineExceeded) ||
-		structs.IsKind(err, structs.KindInternal), "%v", err)
-	require.Eventually(t, func() bool { return p.canceled.Load() == 1 }, 5*time.Second, time.Millisecond)
+	// A short deadline can pass before the call reaches the handler.
+	for limit := 50 * time.Millisecond; len(p.entered) == 0; limit *= 2 {
+		require.Less(t, limit, time.Minute, "no call reaches the handler")
+		ctx, cancel := context.WithTimeout(context.Background(), limit)
+		defer cancel()
+		_, err := Call[echo](ctx, p.pool, p.addr(), "Wait", &echo{})
+		require.True(t, structs.IsKind(err, structs.KindTimeout) || errors.Is(err, context.DeadlineExceeded) ||
+			structs.IsKind(err, structs.KindInternal), "%v", err)
+	}
+	require.Eventually(t, func() bool { return p.canceled.Load() > 0 }, 5*time.Second, time.Millisecond)
 }
 
 func TestStream(t *testing.T) {

@@ -89,7 +89,7 @@ func TestContextReachesTheDriver(t *testing.T) {
 	d := newScripted()
 	client := connect(t, d)
 
-	entered, ended := make(chan struct{}, 1), make(chan error, 1)
+	entered, ended := make(chan struct{}, 16), make(chan error, 16)
 	d.start = func(ctx context.Context) error {
 		entered <- struct{}{}
 		<-ctx.Done()
@@ -104,7 +104,11 @@ func TestContextReachesTheDriver(t *testing.T) {
 	require.ErrorIs(t, client.Start(ctx, ref), context.Canceled)
 	require.ErrorIs(t, <-ended, context.Canceled)
 
-	require.ErrorIs(t, client.Start(ctxWithin(t, 20*time.Millisecond), ref), context.DeadlineExceeded)
+	// A short deadline can pass before the call reaches the driver.
+	for limit := 20 * time.Millisecond; len(entered) == 0; limit *= 2 {
+		require.Less(t, limit, time.Minute, "no call reaches the driver")
+		require.ErrorIs(t, client.Start(ctxWithin(t, limit), ref), context.DeadlineExceeded)
+	}
 	require.Error(t, <-ended)
 }
 

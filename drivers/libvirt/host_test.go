@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -79,6 +80,9 @@ func emulator(t *testing.T, script string) (path string, runs func() int) {
 	t.Helper()
 	dir := t.TempDir()
 	path, log := filepath.Join(dir, "qemu"), filepath.Join(dir, "log")
+	// A child of another test must not inherit the open file: it could not be executed then.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	require.NoError(t, os.WriteFile(path, []byte("#!/bin/sh\necho run >>"+log+"\n"+script+"\n"), 0o755))
 	return path, func() int {
 		raw, err := os.ReadFile(log)

@@ -133,8 +133,8 @@ func TestCallsEndWithTheConnection(t *testing.T) {
 	s := deafSession(t, l)
 	release := make(chan struct{})
 	t.Cleanup(func() { close(release) })
-	time.AfterFunc(20*time.Millisecond, s.drop)
-	err := do(t.Context(), l, "list", func(*session) error { <-release; return nil }) // go-libvirt that missed the end
+	// The function stands for a go-libvirt that missed the end.
+	err := do(t.Context(), l, "list", func(*session) error { s.drop(); <-release; return nil })
 	require.ErrorIs(t, err, driver.ErrUnavailable)
 	require.ErrorContains(t, err, "connection to libvirtd was lost")
 }
@@ -142,7 +142,7 @@ func TestCallsEndWithTheConnection(t *testing.T) {
 func TestSlots(t *testing.T) {
 	t.Parallel()
 	l := testLink("/nowhere")
-	l.slots = make(chan struct{}, 1)
+	l.timeout, l.slots = time.Hour, make(chan struct{}, 1)
 	deafSession(t, l)
 	release, running := make(chan struct{}), make(chan struct{})
 	first := make(chan error, 1)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -196,20 +197,22 @@ func TestDamagedDataFromHost(t *testing.T) {
 // A stream without progress is closed and replaced.
 func TestStalledStreamIsReplaced(t *testing.T) {
 	t.Parallel()
-	data := bytes.Repeat([]byte("0123456789"), 100)
-	stalled := func(req FetchRequest) (*Stream, error) {
-		silent := &stream{bytes.NewReader(nil), make(chan struct{}), make(chan struct{}), sync.Once{}}
-		return &Stream{ReadCloser: struct {
-			io.Reader
-			io.Closer
-		}{io.MultiReader(bytes.NewReader(data[:300]), silent), silent}, Size: req.Size, From: "a"}, nil
-	}
-	s := &scripted{steps: []func(FetchRequest) (*Stream, error){stalled, gives("", data)}}
-	c := newCache(t, &source{}, func(cfg *Config) { cfg.Fetch, cfg.Stall = s.fetch, 10*time.Millisecond })
-	e, err := c.Get(t.Context(), image((&source{}).add(data), len(data), "raw"), []string{"raw"})
-	require.NoError(t, err)
-	require.Equal(t, data, read(t, e.Path))
-	e.Release()
-	require.Equal(t, []string{"a"}, s.requests[1].Avoid)
-	require.EqualValues(t, 300, s.requests[1].Offset)
+	synctest.Test(t, func(t *testing.T) {
+		data := bytes.Repeat([]byte("0123456789"), 100)
+		stalled := func(req FetchRequest) (*Stream, error) {
+			silent := &stream{bytes.NewReader(nil), make(chan struct{}), make(chan struct{}), sync.Once{}}
+			return &Stream{ReadCloser: struct {
+				io.Reader
+				io.Closer
+			}{io.MultiReader(bytes.NewReader(data[:300]), silent), silent}, Size: req.Size, From: "a"}, nil
+		}
+		s := &scripted{steps: []func(FetchRequest) (*Stream, error){stalled, gives("", data)}}
+		c := newCache(t, &source{}, func(cfg *Config) { cfg.Fetch, cfg.Stall = s.fetch, 10*time.Millisecond })
+		e, err := c.Get(t.Context(), image((&source{}).add(data), len(data), "raw"), []string{"raw"})
+		require.NoError(t, err)
+		require.Equal(t, data, read(t, e.Path))
+		e.Release()
+		require.Equal(t, []string{"a"}, s.requests[1].Avoid)
+		require.EqualValues(t, 300, s.requests[1].Offset)
+	})
 }

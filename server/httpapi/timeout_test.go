@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -23,6 +24,29 @@ func dial(t *testing.T, timeout time.Duration, routes ...Route) net.Conn {
 	t.Cleanup(func() { _ = conn.Close() })
 	require.NoError(t, conn.SetDeadline(time.Now().Add(10*time.Second)))
 	return conn
+}
+
+// pipeListener accepts the connections that are sent to it.
+type pipeListener chan net.Conn
+
+func (l pipeListener) Addr() net.Addr { return &net.TCPAddr{} }
+func (l pipeListener) Close() error   { close(l); return nil }
+func (l pipeListener) Accept() (net.Conn, error) {
+	if conn, ok := <-l; ok {
+		return conn, nil
+	}
+	return nil, net.ErrClosed
+}
+
+// dialPipe is dial for tests on virtual time.
+func dialPipe(t *testing.T, timeout time.Duration, routes ...Route) net.Conn {
+	l := make(pipeListener)
+	srv := &http.Server{Handler: newTestHandler(t, Options{BodyTimeout: timeout}, compute(routes...))}
+	go func() { _ = srv.Serve(l) }()
+	t.Cleanup(func() { _ = srv.Close() })
+	near, far := net.Pipe()
+	l <- far
+	return near
 }
 
 // TestBodyThatDoesNotCome: the answer does not wait for ever, with a good token or with none.
@@ -78,9 +102,13 @@ func TestAnswerThatIsNotTaken(t *testing.T) {
 // next one, with and without a body.
 func TestTimeoutIsPerRequest(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testTimeoutIsPerRequest)
+}
+
+func testTimeoutIsPerRequest(t *testing.T) {
 	began, ended := make(chan struct{}), make(chan error, 1)
 	const wait = 100 * time.Millisecond
-	conn := dial(t, wait, append(conventionRoutes(),
+	conn := dialPipe(t, wait, append(conventionRoutes(),
 		Route{Method: "POST", Path: "/long", Rule: Anyone, Handler: func(r *Request) (any, error) {
 			close(began)
 			select {

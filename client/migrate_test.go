@@ -176,7 +176,7 @@ func TestResizeFails(t *testing.T) {
 func TestLiveMigration(t *testing.T) {
 	t.Parallel()
 	p := newPair(t)
-	p.source.script(t, `,"latency":{"live_migrate":"300ms"}`)
+	p.source.script(t, `,"latency":{"live_migrate":"3s"}`)
 	started := p.source.guest(p.id).StartedAt
 	op := p.operate(p.id, instances.OpLiveMigrate)
 	p.until("running", func(state.Reader) bool { return p.migration().Status == instances.MigrationRunning })

@@ -89,7 +89,7 @@ func TestCheckEndsChildren(t *testing.T) {
 	require.Eventually(t, ended, 10*time.Second, time.Millisecond)
 
 	command, ended = wrapper(t, "sleep 600", "exit 0")
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second) // the shell must have written the pid
 	defer cancel()
 	r = Check(ctx, CheckConfig{Command: command, Settings: settings("{}"), Stderr: io.Discard})
 	require.Equal(t, []string{context.DeadlineExceeded.Error()}, r.Problems)

@@ -526,7 +526,7 @@ func TestShutdownOfHungPlugin(t *testing.T) {
 
 func TestOrphanedPluginExits(t *testing.T) {
 	e := newEnv(t)
-	e.config.OrphanTimeout = 100 * time.Millisecond
+	e.config.OrphanTimeout = 2 * time.Second // also limits the wait for the first connection
 	p := e.plugin()
 	require.NoError(t, p.WaitReady(e.ctx()))
 	pid := p.Status().PID

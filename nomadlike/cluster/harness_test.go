@@ -147,13 +147,18 @@ func (m *member) startWith(o options, join []string) {
 			Bootstrap: m.Server.HasState()}})
 	require.NoError(m.t, err)
 	m.Server.Start(m.gossip)
-	if len(join) > 0 { // gossip has a short timeout of its own, which a busy machine can miss
-		require.Eventually(m.t, func() bool {
-			_, err = m.gossip.Join(join)
-			return err == nil
-		}, testwait.Timeout, 10*time.Millisecond, "cannot join %v", join)
+	if len(join) > 0 {
+		joinGossip(m.t, m.gossip, join...)
 	}
 	m.endpoint.Store(&endpoint{m.pool, m.addr})
+}
+
+// joinGossip repeats a join, which has a short timeout that a busy machine can miss.
+func joinGossip(t testing.TB, g *gossip.Pool, addrs ...string) {
+	require.Eventually(t, func() bool {
+		_, err := g.Join(addrs)
+		return err == nil
+	}, testwait.Timeout, 10*time.Millisecond, "cannot join %v", addrs)
 }
 
 func (m *member) serf() string {

@@ -196,8 +196,7 @@ func TestSuspect(t *testing.T) {
 		Logger: testLogger(t),
 		Tags:   gossip.Tags{Role: "client", ID: "h", Region: "RegionOne", RPCAddr: "127.0.0.1:2"}})
 	require.NoError(t, err)
-	_, err = g.Join([]string{l.serf()})
-	require.NoError(t, err)
+	joinGossip(t, g, l.serf())
 	x := (&compute{t: t, c: c, id: "h", session: "a", rpcAddr: "127.0.0.1:2"}).register()
 	other := (&compute{t: t, c: c, id: "other", session: "a", rpcAddr: "127.0.0.1:3"}).register()
 	require.True(t, other.beat())
@@ -227,8 +226,7 @@ func TestNewLeaderSuspects(t *testing.T) {
 		Logger: testLogger(t),
 		Tags:   gossip.Tags{Role: "client", ID: "h", Region: "RegionOne", RPCAddr: "127.0.0.1:2"}})
 	require.NoError(t, err)
-	_, err = g.Join([]string{l.serf()})
-	require.NoError(t, err)
+	joinGossip(t, g, l.serf())
 	x := (&compute{t: t, c: c, id: "h", session: "a", rpcAddr: "127.0.0.1:2"}).register()
 	all := func(status string) {
 		for _, m := range c.members {

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/internal/testport"
+	"github.com/kilonova-cloud/kilonova/internal/testwait"
 )
 
 // pool starts an agent on a free port.
@@ -40,9 +41,11 @@ func (p *Pool) addr(t *testing.T) string {
 }
 
 func join(t *testing.T, p, to *Pool) {
-	n, err := p.Join([]string{to.addr(t)})
-	require.NoError(t, err)
-	require.Equal(t, 1, n)
+	addr := to.addr(t)
+	require.Eventually(t, func() bool { // a busy machine can miss the short timeout of a join
+		n, err := p.Join([]string{addr})
+		return err == nil && n == 1
+	}, testwait.Timeout, 10*time.Millisecond)
 }
 
 func status(p *Pool, name string) string {

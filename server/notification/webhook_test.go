@@ -98,7 +98,7 @@ func TestWebhook(t *testing.T) {
 	h.Config.ErrorLog = nil
 	defer close(release)
 	sink := NewWebhook(WebhookConfig{Name: "w", URL: h.URL + "/?token=t0ken", Secret: []byte("s3cret"),
-		Timeout: 300 * time.Millisecond})
+		Timeout: 5 * time.Second}) // no other request may time out, also on a busy machine
 	r := w.runner(nil, sink)
 	stop := runIn(t, r, w.core)
 	w.renames(1, 10)

@@ -292,7 +292,7 @@ func TestAnswers(t *testing.T) {
 		mode.Store(m)
 		o.Idle = 0
 		if m == "silent" || m == "mute" {
-			o.Idle = 300 * time.Millisecond
+			o.Idle = 3 * time.Second // also limits the wait for the headers
 		}
 		_, err := read(t, o, s.at("127.0.0.1"))
 		require.ErrorContains(t, err, says, m)

@@ -530,8 +530,8 @@ func TestDriverHangs(t *testing.T) {
 	require.Contains(t, got.Error, "took longer")
 	a.hosts[n.id].Restarted() // the runner has its own deadline, see its tests
 	require.Equal(t, string(running), testwait.Receive(t, stop.cancelled))
+	eventually(t, "the end of the step", func() bool { return !a.hosts[n.id].runner.Busy(running) })
 	a.quiet()
-	require.False(t, a.hosts[n.id].runner.Busy(running))
 	require.Equal(t, instances.VMActive, w.instance(running).VM)
 	n.drv.renew("stop")
 	w.operate(running, instances.OpStop)

@@ -116,6 +116,9 @@ func TestLeaderDiesUnderLoad(t *testing.T) {
 	wg.Wait()
 	require.NotEmpty(t, acked)
 	c.waitActive(acked)
+	for ins := range instances.AllInstances(c.leader().Stale()) { // also those whose answer was lost
+		c.waitActive([]structs.InstanceID{ins.ID})
+	}
 	r := c.leader().Stale()
 	claims, live := map[structs.InstanceID]int{}, 0
 	for cl := range instances.AllClaims(r) {
@@ -220,6 +223,7 @@ func TestBlobsSpread(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3)
 	l := c.leader()
+	c.requireEqualStates() // every server knows its peers
 	ctx := testContext(t)
 	w, err := l.Blobs().Create(ctx)
 	require.NoError(t, err)

@@ -83,9 +83,11 @@ func TestCatchUpBySnapshot(t *testing.T) {
 	o.net.heal(c)
 	ectx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
-	_, whole, err := sub.Next(ectx)
-	require.NoError(t, err)
-	require.False(t, whole, "the reader did not learn that events are missing")
+	for whole { // a duty may have written before the cut
+		var err error
+		_, whole, err = sub.Next(ectx)
+		require.NoError(t, err, "the reader did not learn that events are missing")
+	}
 	c.requireEqualStates()
 	require.Eventually(t, func() bool { return lastSnapshot(f) >= 50 }, testwait.Timeout, 5*time.Millisecond,
 		"it came there without a snapshot")
@@ -195,8 +197,11 @@ func TestEmptyMajorityFoundsNothing(t *testing.T) {
 	for _, m := range c.members[1:] {
 		require.Eventually(t, func() bool { return len(m.gossip.Servers()) == 3 }, testwait.Timeout, 5*time.Millisecond)
 	}
-	require.Never(t, func() bool { return len(peerIDs(t, c.members[1])) > 0 || len(peerIDs(t, c.members[2])) > 0 },
-		time.Second, 20*time.Millisecond)
+	// Not require.Never, whose last check can still run while the members stop.
+	for end := time.Now().Add(time.Second); time.Now().Before(end) && pause(t.Context(), 0); {
+		require.Empty(t, peerIDs(t, c.members[1]))
+		require.Empty(t, peerIDs(t, c.members[2]))
+	}
 	require.NotNil(t, instances.GetFlavor(keep.Stale(), "precious"))
 }
 

@@ -17,10 +17,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/api"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 )
 
 // fails runs a command that must fail with a message.
@@ -65,7 +63,6 @@ func TestOperationListFilters(t *testing.T) {
 
 func TestOperationCancel(t *testing.T) {
 	c, id := newMovers(t, func(o *instances.Operation) bool { return o.Step == instances.StepExport })
-	propose(t, settings.FormatRaise, c.core, &settings.FormatRaiseRequest{Format: fsm.FormatTrust})
 	ok(t, id, "instance", "migrate", "-detach", "one", "-t", "{{.id}}")
 	op := string(c.awaitStep(instances.StepExport).ID)
 	c.becomeMember()

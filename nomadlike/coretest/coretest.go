@@ -17,6 +17,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -47,10 +48,13 @@ type Core struct {
 	recorder fsmtest.Recorder
 }
 
-// New returns an empty core.
+// New returns an empty core with the format of a new cluster.
 func New() *Core {
 	c := &Core{store: state.NewStore(), events: event.NewBroker(4096)}
 	c.store.OnCommit(c.events.Publish)
+	// The command cannot fail.
+	_, _ = settings.FormatRaise.Propose(context.Background(), c,
+		&settings.FormatRaiseRequest{Format: fsm.FormatCurrent})
 	return c
 }
 
@@ -234,4 +238,16 @@ func (c *Core) Drive(fail func(op *instances.Operation) string) {
 		}
 	}
 	panic("coretest: the operations did not end")
+}
+
+// FenceHost makes a host down and records that it is off, so that its instances can be evacuated.
+func (c *Core) FenceHost(ctx context.Context, h *instances.Host, now structs.Time) error {
+	_, err := commands.HostStatus.Propose(ctx, c, &instances.HostStatusRequest{Now: now,
+		Changes: []instances.HostStatusChange{{HostID: h.ID, Epoch: h.Epoch, Status: instances.HostDown}}})
+	if err != nil {
+		return err
+	}
+	_, err = commands.HostFence.Propose(ctx, c, &instances.HostFenceRequest{HostID: h.ID, DownSince: now,
+		Fence: instances.Fence{Method: instances.FenceStatement, At: now}})
+	return err
 }

@@ -5,22 +5,18 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
-	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 )
 
 func TestCancelledMigrationAnnouncesItsRollback(t *testing.T) {
 	t.Parallel()
 	w := newHarness(t)
-	_, err := settings.FormatRaise.Propose(t.Context(), w.core, &settings.FormatRaiseRequest{Format: fsm.FormatTrust})
-	must(t, err)
 	w.script("host create host2")
 	w.core.Hold = func(op *instances.Operation) bool { return op.Step == instances.StepPrepare }
 	w.operation(instances.OpLiveMigrate)
 	w.drive(nil)
-	_, err = commands.OperationCancel.Propose(t.Context(), w.core, &instances.OperationCancelRequest{
+	_, err := commands.OperationCancel.Propose(t.Context(), w.core, &instances.OperationCancelRequest{
 		ID: instances.GetInstance(w.core.Stale(), w.id).OperationID, Now: w.tick()})
 	must(t, err)
 	w.drive(nil)

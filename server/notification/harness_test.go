@@ -234,9 +234,7 @@ var steps = map[string]func(w *harness){
 	"force_complete": func(w *harness) { w.signal(instances.SignalForceComplete) },
 	"host-down": func(w *harness) {
 		h := instances.HostByName(w.core.Stale(), "compute")
-		_, err := commands.HostStatus.Propose(w.t.Context(), w.core, &instances.HostStatusRequest{Now: w.tick(),
-			Changes: []instances.HostStatusChange{{HostID: h.ID, Epoch: h.Epoch, Status: instances.HostDown}}})
-		must(w.t, err)
+		must(w.t, w.core.FenceHost(w.t.Context(), h, w.tick()))
 	},
 	"host-disable": func(w *harness) {
 		yes := true

@@ -10,6 +10,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -17,6 +18,11 @@ import (
 func TestAdminPasswordReachesTheOperation(t *testing.T) {
 	t.Parallel()
 	c := newCloud(t)
+	c.Core.Write(func(tx *state.Txn) { // a cluster that is being upgraded
+		old := *settings.GetClusterSettings(tx)
+		old.Format = fsm.FormatFirst
+		settings.PutClusterSettings(tx, &old)
+	})
 	c.Core.AddHost("host-1")
 	image := c.cirros().ID
 	created := c.want(202, "alice", "2.104", "POST", "/servers", fmt.Sprintf(

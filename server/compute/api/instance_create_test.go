@@ -198,8 +198,10 @@ func TestAdminPass(t *testing.T) {
 	if !strings.Contains(string(a.body), `"adminPass":"s3cret-of-mine"`) {
 		t.Errorf("%s", a.body)
 	}
+	c.Core.AddHost("host-1")
+	c.Core.Drive(nil)
 	if strings.Contains(string(c.state()), "s3cret-of-mine") {
-		t.Error("the state has the password")
+		t.Error("the state has the password after the build")
 	}
 }
 

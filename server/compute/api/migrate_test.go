@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -380,6 +382,8 @@ func TestEvacuate(t *testing.T) {
 		if one.version == "2.95" && first == "host-2" {
 			continue
 		}
+		c.act(409, "admin", one.version, id, one.body)
+		require.NoError(t, c.Core.FenceHost(t.Context(), host, 0))
 		a := c.act(200, "admin", one.version, id, one.body)
 		if got := strings.TrimSpace(string(a.body)); got != one.answer {
 			t.Errorf("%s: answer %q", one.version, got)

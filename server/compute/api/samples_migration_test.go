@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/server/compute/api/apitest"
 )
 
 // looseMigration are what the samples' hosts and flavors are called.
@@ -72,8 +72,7 @@ func (w *world) stranded() {
 	w.movable()
 	h := instances.GetHost(w.Core.Stale(),
 		instances.GetInstance(w.Core.Stale(), structs.InstanceID(w.vars["server"])).HostID)
-	apitest.Propose(w.TB, w.Core, commands.HostStatus, &instances.HostStatusRequest{
-		Changes: []instances.HostStatusChange{{HostID: h.ID, Epoch: h.Epoch, Status: instances.HostDown}}})
+	require.NoError(w.TB, w.Core.FenceHost(w.TB.Context(), h, 0))
 }
 
 // checked is movable where somebody does the checks for which a request of before 2.34 waits.

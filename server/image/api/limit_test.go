@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
@@ -122,7 +123,7 @@ func newLimitedCloud(t *testing.T, l images.ImageLimits) *cloud {
 	t.Helper()
 	c := newCloud(t, func(o *image.Options) { o.Limits = l })
 	_, err := settings.ClusterSettingsSet.Propose(t.Context(), c.core, &settings.ClusterSettingsRequest{
-		Settings: settings.ClusterSettings{Region: "here"}})
+		Settings: settings.ClusterSettings{Region: "here", Format: fsm.FormatCurrent}})
 	require.NoError(t, err)
 	_, err = identities.IdentityUpsert.Propose(t.Context(), c.core, &identities.IdentityUpsertRequest{
 		Domains: []identities.Domain{{ID: "d", Name: "d", Enabled: true}},

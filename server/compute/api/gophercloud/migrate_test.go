@@ -12,7 +12,6 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servers"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 )
 
@@ -188,8 +187,7 @@ func TestEvacuate(t *testing.T) {
 		first := c.get(admin, id).Host
 		target := map[string]string{"host-1": "host-2", "host-2": "host-1"}[first]
 		host := instances.HostByName(c.core.Stale(), first)
-		propose(c, commands.HostStatus, &instances.HostStatusRequest{
-			Changes: []instances.HostStatusChange{{HostID: host.ID, Epoch: host.Epoch, Status: instances.HostDown}}})
+		c.done(c.core.FenceHost(ctx, host, 0))
 		opts := servers.EvacuateOptsBuilder(servers.EvacuateOpts{Host: target, AdminPass: "pass"})
 		if minor(admin) >= 14 {
 			_, err := servers.Evacuate(ctx, admin, id, opts).ExtractAdminPass()

@@ -271,8 +271,9 @@ func TestLostAnswerIsNoSecondWrite(t *testing.T) {
 	c := newClusterWith(t, 3, o)
 	l, f := c.leader(), c.follower()
 	ctx := testContext(t)
-	require.Eventually(t, func() bool { id, _ := f.node.Leader(); return id == l.id }, testwait.Timeout,
-		time.Millisecond)
+	// The follower must have a connection and know the cluster's format before it hears no more.
+	_, err := f.Read(ctx)
+	require.NoError(t, err)
 	o.net.set(string(l.id), string(f.id), held)
 	answer := make(chan error, 1)
 	go func() { answer <- setQuota(ctx, f, 1) }()
@@ -281,7 +282,7 @@ func TestLostAnswerIsNoSecondWrite(t *testing.T) {
 	require.NoError(t, setQuota(ctx, l, 2))
 	o.net.set(string(l.id), string(f.id), refused) // the connection is closed, and the response is lost
 	o.net.set(string(l.id), string(f.id), passing)
-	err := testwait.Receive(t, answer)
+	err = testwait.Receive(t, answer)
 	r, rerr := l.Read(ctx)
 	require.NoError(t, rerr)
 	require.EqualValues(t, 2, instances.GetQuotaLimits(r, "q").Instances,

@@ -178,6 +178,9 @@ func TestDelegationLives(t *testing.T) {
 						id(), "new" + id()}[:n("rules", 2)]}
 				rules := []identities.AccessRule{
 					{ID: "new" + id(), Service: "s", Method: "GET", Path: fmt.Sprint("/", n("path", 1))}}
+				if identities.GetAccessRule(w.Store.Snapshot(), rules[0].ID) != nil {
+					rules = nil // the service gives every new rule a random id
+				}
 				for _, x := range c.AccessRules {
 					if identities.GetAccessRule(w.Store.Snapshot(), x) == nil {
 						rules = append(rules, identities.AccessRule{ID: x, Service: "s", Method: "GET", Path: "/" + x})

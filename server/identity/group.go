@@ -136,6 +136,9 @@ func (s *Service) writeMembership(ctx context.Context, caller policy.Caller, rul
 	if err := AuthorizeMembership(st, caller, rule, req.Membership); err != nil {
 		return err
 	}
+	if !req.Remove && identities.GetMembership(st, req.Membership.UserID, req.Membership.GroupID) != nil {
+		return nil // a write could undo a removal that is being committed
+	}
 	_, err = identities.MembershipWrite.Propose(ctx, s.core, req)
 	return err
 }

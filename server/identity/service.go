@@ -11,5 +11,5 @@ type Service struct {
 
 // New returns the service on a core. Without a core it serves to list the routes of the API only.
 func New(core nomadlike.Core, o Options) *Service {
-	return &Service{Options: o.WithDefaults(), core: core}
+	return &Service{Options: o.WithDefaults(), core: recheckingCore{core}}
 }

@@ -15,12 +15,25 @@ import (
 // Services returns the version list at /identity and the API at /identity/v3. core and auth may be
 // nil if nothing but the routes and their rules are used.
 func Services(core nomadlike.Core, auth *token.Authenticator, o identity.Options) []*httpapi.Service {
-	v3 := newService("/identity/v3", newHandlers(core, auth, o).routes())
+	v3 := newService("/identity/v3", withRecheck(newHandlers(core, auth, o).routes()))
 	v3.RejectToken = rejectSigned
 	return []*httpapi.Service{newService("/identity", []httpapi.Route{
 		{Method: http.MethodGet, Path: "", Rule: httpapi.Anyone, Handler: versions},
 		{Method: http.MethodGet, Path: "/", Rule: httpapi.Anyone, Handler: versions},
 	}), v3}
+}
+
+// withRecheck makes the routes check the caller's token again before they write.
+func withRecheck(routes []httpapi.Route) []httpapi.Route {
+	for i, route := range routes {
+		routes[i].Handler = func(r *httpapi.Request) (any, error) {
+			if r.Token != nil {
+				r.Request = r.WithContext(identity.WithRecheck(r.Context(), r.Reauthenticate))
+			}
+			return route.Handler(r)
+		}
+	}
+	return routes
 }
 
 // newService returns a service with Keystone's conventions.

@@ -31,6 +31,13 @@ func (s *Service) writeImpliedRole(ctx context.Context, caller policy.Caller, ru
 	if err := caller.Authorize(rule, caller.Own()); err != nil {
 		return err
 	}
-	_, err := identities.ImpliedRoleWrite.Propose(ctx, s.core, req)
+	st, err := s.core.Read(ctx)
+	if err != nil {
+		return err
+	}
+	if !req.Remove && identities.GetImpliedRole(st, req.ImpliedRole.PriorID, req.ImpliedRole.ImpliedID) != nil {
+		return nil // a write could undo a removal that is being committed
+	}
+	_, err = identities.ImpliedRoleWrite.Propose(ctx, s.core, req)
 	return err
 }

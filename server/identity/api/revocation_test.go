@@ -47,6 +47,7 @@ func TestRunningRequestUndoesNoRevocation(t *testing.T) {
 		user    = "/users/USER"
 		grant   = "/projects/PROJECT/groups/GROUP/roles/ROLE"
 		member  = "/groups/GROUP/users/USER"
+		implied = "/roles/ROLE/implies/OTHER"
 		disable = `{"user":{"enabled":false}}`
 		reset   = `{"user":{"password":"another-pw"}}`
 	)
@@ -59,19 +60,22 @@ func TestRunningRequestUndoesNoRevocation(t *testing.T) {
 		"password": {"propose", request{"PATCH", user, reset}, request{"PATCH", user, `{"user":{"password":"x"}}`}},
 		"credential": {"read", request{"PATCH", user, reset},
 			request{"POST", user + "/application_credentials", `{"application_credential":{"name":"a"}}`}},
-		"removed grant":  {"read", request{"DELETE", grant, ""}, request{"PUT", grant, ""}},
-		"present grant":  {"propose", request{"DELETE", grant, ""}, request{"PUT", grant, ""}},
-		"removed member": {"read", request{"DELETE", member, ""}, request{"PUT", member, ""}},
-		"present member": {"propose", request{"DELETE", member, ""}, request{"PUT", member, ""}},
+		"removed grant":        {"read", request{"DELETE", grant, ""}, request{"PUT", grant, ""}},
+		"present grant":        {"propose", request{"DELETE", grant, ""}, request{"PUT", grant, ""}},
+		"removed member":       {"read", request{"DELETE", member, ""}, request{"PUT", member, ""}},
+		"present member":       {"propose", request{"DELETE", member, ""}, request{"PUT", member, ""}},
+		"present implied role": {"propose", request{"DELETE", implied, ""}, request{"PUT", implied, ""}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := newLagging(t, identity.Options{})
 			id, project := c.member("anna")
 			fill := strings.NewReplacer("USER", id, "PROJECT", project, "ROLE", string(c.Role("admin")),
+				"OTHER", c.Make("roles", "role", `{"name":"other"}`),
 				"GROUP", c.Make("groups", "group", `{"name":"admins"}`)).Replace
 			c.Want(204, "PUT", fill(grant), c.AdminToken(), "")
 			c.Want(204, "PUT", fill(member), c.AdminToken(), "")
+			c.Want(201, "PUT", fill(implied), c.AdminToken(), "")
 			text := c.Token(structs.UserID(id), token.Scope{Project: structs.ProjectID(project)})
 			c.Pass(time.Minute)
 
@@ -90,7 +94,7 @@ func TestRunningRequestUndoesNoRevocation(t *testing.T) {
 			h.ServeHTTP(out, r)
 
 			if strings.HasPrefix(name, "present") {
-				require.Equal(t, 204, out.Code)
+				require.Contains(t, []int{201, 204}, out.Code)
 				revoke()
 				c.Want(404, "HEAD", fill(tc.attack.path), c.AdminToken(), "")
 			} else {

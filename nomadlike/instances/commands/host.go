@@ -46,6 +46,7 @@ func applyHostRegister(tx *state.Txn, r *instances.HostRegisterRequest) (*instan
 	}
 	instances.PutHost(tx, h)
 	if old != nil && (old.Status == instances.HostDown || old.Session == instances.RestoredSession) {
+		resumeStarts(tx, r.Now)
 		detachDeletedPortsOn(tx, h.ID, r.Now)
 	}
 	return h, nil

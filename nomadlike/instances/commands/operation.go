@@ -104,6 +104,7 @@ func applyOperationCreate(tx *state.Txn, r *instances.OperationCreateRequest) (s
 		}
 		images.PutImage(tx, r.Image)
 	}
+	postponedTable.Delete(tx, string(ins.ID))
 	return begin(tx, ins, r.Operation, r.Now)
 }
 

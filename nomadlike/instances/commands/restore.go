@@ -26,7 +26,7 @@ func requireReports(tx *state.Txn, ins *instances.Instance, t *operation.Table) 
 }
 
 // postponedStart is an instance that its host stopped at the end of a lease, and that cannot start
-// before all hosts of a restored state have reported.
+// before all hosts of a restored state have reported. A requested operation cancels it.
 type postponedStart struct {
 	structs.Meta
 	InstanceID structs.InstanceID `codec:"i"`
@@ -41,10 +41,13 @@ func resumeStarts(tx *state.Txn, now structs.Time) {
 		return
 	}
 	for _, p := range slices.Collect(postponedTable.All(tx)) {
-		postponedTable.Delete(tx, string(p.InstanceID))
 		ins := instances.GetInstance(tx, p.InstanceID)
 		if ins != nil && ins.VM == instances.VMStopped && ins.OperationID == "" {
+			if h := instances.GetHost(tx, ins.HostID); h != nil && (h.Status == instances.HostDown || h.ForcedDown) {
+				continue // until that host is back
+			}
 			restart(tx, ins.Copy(), now)
 		}
+		postponedTable.Delete(tx, string(p.InstanceID))
 	}
 }

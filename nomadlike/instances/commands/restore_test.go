@@ -128,3 +128,24 @@ func TestNewerGuestIsKeptAfterItsGenerationWasUsedAgain(t *testing.T) {
 		require.NotNil(t, instances.GetOrphan(w.Store.Snapshot(), ids[0], late))
 	}
 }
+
+func TestPostponedStartWaitsForItsOwnHost(t *testing.T) {
+	t.Parallel()
+	for evacuate, want := range map[bool]instances.VMState{false: instances.VMActive, true: instances.VMStopped} {
+		w, id := activeInstance(t)
+		w.restore(t)
+		w.reportGuests(firstHost)
+		commit(w, commands.InstanceSync, &instances.InstanceSyncRequest{HostID: firstHost,
+			Epoch: instances.GetHost(w.Store.Snapshot(), firstHost).Epoch,
+			Syncs: []instances.InstanceSync{{InstanceID: id, Power: instances.PowerShutdown, LeaseEnded: true}}})
+		w.lose(firstHost)
+		w.reportGuests(secondHost)
+		if evacuate {
+			w.confirmOff(firstHost)
+			w.run(id, instances.OpEvacuate)
+		}
+		w.back("host-0")
+		w.settle()
+		require.Equal(t, want, instances.GetInstance(w.Store.Snapshot(), id).VM)
+	}
+}

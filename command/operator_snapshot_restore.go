@@ -23,7 +23,7 @@ func init() {
 			flags: func(set *flag.FlagSet) {
 				p.register(set)
 				set.BoolVar(&force, "force", false, "Restore it even if it has running operations, which are "+
-					"then repeated or undone, or if it replaces the instances of another cluster")
+					"then repeated or ended, or if it replaces the instances of another cluster")
 			},
 			run: func(ctx context.Context, s *session, args []string) error {
 				passphrase, err := p.read()

@@ -11,6 +11,9 @@ import (
 // because it may have restarted since the backup.
 const RestoredSession = "restored"
 
+// EndedByRestore is the error of a build or move that was running in a restored state.
+const EndedByRestore = "the cluster's state was restored; look for the guest with `kilonova host orphans`"
+
 // EndHostSessions makes all clients register again and compare their guests with a restored state.
 // The log index serves as an epoch that no client has had.
 func EndHostSessions(tx *state.Txn) {

@@ -101,8 +101,11 @@ func arrivedLate(r state.Reader, ins *Instance, host structs.HostID, g Guest) bo
 }
 
 // ArrivalUnknown reports whether the transfer of a live migration and all later steps have failed,
-// so that no host has said where the guest is.
+// or a restore has ended it, so that no host has said where the guest is.
 func (o *Operation) ArrivalUnknown() bool {
+	if o.Kind == OpLiveMigrate && o.Error == EndedByRestore {
+		return true
+	}
 	unknown := false
 	for _, r := range o.History {
 		unknown = r.Error != "" && (unknown || r.Step == StepMigrate)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -106,5 +107,6 @@ func replace(tx *state.Txn, snapshot io.Reader) (fsm.None, error) {
 	settings.PutClusterSettings(tx, &cluster)
 	instances.EndHostSessions(tx)
 	instances.CancelExpiries(tx)
+	commands.AbandonPlacements(tx)
 	return fsm.None{}, nil
 }

@@ -53,7 +53,7 @@ func restoreSnapshot(r *httpapi.Request) (any, error) {
 	}
 	if f.Running > 0 && !flag(r, "force") {
 		return nil, httpapi.Statusf(http.StatusConflict, "The snapshot has running operations (%d). They would be "+
-			"repeated or undone, which can destroy their guests: use another snapshot, or force the restore.",
+			"repeated or ended, which can destroy their guests: use another snapshot, or force the restore.",
 			f.Running)
 	}
 	content, err := f.Open(r.Header.Get(passphraseHeader))

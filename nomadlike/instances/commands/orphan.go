@@ -158,7 +158,8 @@ func requireNoOrphan(tx *state.Txn, ins *instances.Instance, t *operation.Table)
 		if o.HostID != ins.HostID && instances.GetHost(tx, o.HostID).ForcedDown {
 			continue // the operator states that it is off; this also overrules a host that lies
 		}
-		if o.Guest.Generation > ins.Generation || operation.Places(t.Kind) {
+		mayBeNewer := o.Guest.Generation == ins.Generation && ins.FromBackup(tx)
+		if o.Guest.Generation > ins.Generation || mayBeNewer || operation.Places(t.Kind) {
 			return structs.Errorf(structs.KindConflict, "Cannot '%s' instance %s while it has an orphaned guest. An "+
 				"administrator must adopt or remove that first: see `kilonova host orphans`.", t.Action, ins.ID)
 		}

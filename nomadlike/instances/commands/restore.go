@@ -6,6 +6,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/steps"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -49,5 +50,31 @@ func resumeStarts(tx *state.Txn, now structs.Time) {
 			restart(tx, ins.Copy(), now)
 		}
 		postponedTable.Delete(tx, string(p.InstanceID))
+	}
+}
+
+// AbandonPlacements ends the operations of a restored state that have yet to give their instance a new
+// host. The lost history may have completed them: going on could then start a second guest, and undoing
+// could destroy the only one. What they have left on the new host becomes an orphan.
+func AbandonPlacements(tx *state.Txn) {
+	for _, prior := range slices.Collect(instances.ActiveOperations(tx)) {
+		ins := instances.GetInstance(tx, prior.InstanceID)
+		if !operation.Places(prior.Kind) || prior.OwnerID != "" || ins == nil || ins.OperationID != prior.ID {
+			continue
+		}
+		now, host := prior.UpdatedAt, buildsOn(prior)
+		op := operation.Cancel(prior, instances.EndedByRestore, now)
+		op.Status, op.ErrorKind = instances.OpFailed, structs.KindUnavailable
+		instances.PutOperation(tx, op)
+		ins = ins.Copy()
+		if host != "" {
+			ins.VM, ins.Fault = instances.VMError, fault(tx, prior, op, now)
+		}
+		settle(tx, ins, prior, op, steps.Abandons, instances.Outcome{}, now)
+		ended(tx, op)
+		if instances.GetHost(tx, host) != nil { // its report removes the record if it has no guest
+			instances.PutOrphan(tx, &instances.Orphan{HostID: host,
+				Guest: instances.Guest{InstanceID: ins.ID, Generation: op.Generation}})
+		}
 	}
 }

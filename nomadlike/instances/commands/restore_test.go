@@ -149,3 +149,61 @@ func TestPostponedStartWaitsForItsOwnHost(t *testing.T) {
 		require.Equal(t, want, instances.GetInstance(w.Store.Snapshot(), id).VM)
 	}
 }
+
+// The lost history has completed the move, and the destination is late to say so.
+func TestRestoredMoveKeepsGuestOnDestination(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []instances.OperationKind{instances.OpMigrate, instances.OpLiveMigrate} {
+		for _, placed := range []bool{false, true} {
+			w, id := activeInstance(t)
+			_, err := w.start(id, kind)
+			require.NoError(t, err)
+			if placed {
+				w.schedule()
+			}
+			commit(w, restore.Recovered, &fsm.None{})
+			w.reportGuests(firstHost)
+			w.schedule()
+			w.lose(secondHost)
+			w.settle()
+			w.back("host-1")
+			w.reportGuests(secondHost, instances.Guest{InstanceID: id, Generation: 2, Power: instances.PowerRunning})
+			_, err = w.start(id, instances.OpHardReboot)
+			require.ErrorContains(t, err, "orphaned guest")
+			w.requireAdoption(id, secondHost)
+		}
+	}
+}
+
+func TestRestoredBuildIsNotPlacedAgain(t *testing.T) {
+	t.Parallel()
+	for _, placed := range []bool{false, true} {
+		w := worldOfOldHosts(t, 2, fsm.FormatCurrent)
+		ids, err := w.create(1)
+		require.NoError(t, err)
+		if placed {
+			w.schedule()
+		}
+		w.restore(t)
+		w.lose(firstHost)
+		w.settle()
+		require.Empty(t, w.hosts[secondHost].guests)
+		w.back("host-0")
+		w.reportGuests(firstHost, instances.Guest{InstanceID: ids[0], Generation: 1, Power: instances.PowerRunning})
+		w.requireAdoption(ids[0], firstHost)
+	}
+}
+
+// requireAdoption adopts a running orphan of an instance that has no other running guest.
+func (w *world) requireAdoption(id structs.InstanceID, host structs.HostID) {
+	if host != firstHost {
+		w.lose(firstHost)
+	}
+	commit(w, commands.OrphanAdopt, &instances.OrphanAdoptRequest{Now: w.now,
+		OrphanRequest: instances.OrphanRequest{InstanceID: id, HostID: host}})
+	r := w.Store.Snapshot()
+	ins := instances.GetInstance(r, id)
+	require.Equal(w.t, instances.VMActive, ins.VM)
+	require.Equal(w.t, ins.Flavor.Resources(), instances.GetHostUsage(r, host).Used)
+	require.Zero(w.t, instances.GetHostUsage(r, host).Building)
+}

@@ -24,7 +24,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	computeapi "github.com/kilonova-cloud/kilonova/server/compute/api"
@@ -72,8 +71,6 @@ func newCloud(t *testing.T) *cloud {
 				"id": "s1", "version": "9.9"}}}}
 	core.Console = func(*instances.Instance, int) ([]byte, error) { return []byte("line 1\nline 2\n"), nil }
 	c := &cloud{t: t, core: core, logger: hclog.NewInterceptLogger(&hclog.LoggerOptions{Output: io.Discard})}
-	propose(t, settings.ClusterSettingsSet, core, &settings.ClusterSettingsRequest{
-		Settings: settings.DefaultClusterSettings()})
 	propose(t, identities.TokenKeyRotate, core, nomadlike.RotateTokenKeys(nil, now(), time.Hour))
 	propose(t, instances.FlavorCreate, core, &instances.FlavorCreateRequest{
 		Flavor: instances.Flavor{ID: "1", Name: "m1.tiny", VCPUs: 1, MemoryMiB: 128, RootGiB: 1, Public: true}})

@@ -7,7 +7,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 )
 
 // newMovers returns a cloud with two hosts and the id of an instance on the first one. Operations
@@ -88,8 +87,7 @@ func TestMigrate(t *testing.T) {
 	require.Contains(t, run(t, "instance", "evacuate", "one").err, "is still in use")
 
 	h1 := instances.HostByName(c.core.Stale(), "h1")
-	propose(t, commands.HostStatus, c.core, &instances.HostStatusRequest{
-		Changes: []instances.HostStatusChange{{HostID: h1.ID, Epoch: h1.Epoch, Status: instances.HostDown}}})
+	require.NoError(t, c.core.FenceHost(t.Context(), h1, now()))
 	r = ok(t, "ACTIVE h2", "instance", "evacuate", "-host", "h2", "one", "-t", as)
 	require.Contains(t, r.err, "evacuation: done")
 	require.Equal(t, "evacuation migration live-migration \n",

@@ -45,7 +45,7 @@ func (s *Service) RecordFailure(ctx context.Context, st state.Reader, u *identit
 	}
 	req := &identities.UserLoginRequest{At: now, Wrong: true}
 	if s.CanLogIn(st, u, now) {
-		req.ID, req.Anew = u.ID, s.Security.LockoutExpired(u, now)
+		req.ID, req.Anew = u.ID, s.Security.LockoutExpired(s.newest(u), now)
 	}
 	if _, err := identities.UserLogin.Propose(ctx, s.core, req); err != nil {
 		return err // an attempt that is not counted must not tell whether the password is right
@@ -56,7 +56,15 @@ func (s *Service) RecordFailure(ctx context.Context, st state.Reader, u *identit
 // CanLogIn reports whether a user may log in with a password or passcode: the user is active and
 // not locked out.
 func (s *Service) CanLogIn(st state.Reader, u *identities.User, now structs.Time) bool {
-	return s.IsActive(st, u, now) && !s.Security.Locked(u, now)
+	return s.IsActive(st, u, now) && !s.Security.Locked(s.newest(u), now)
+}
+
+// newest returns the user with the failures that were counted while a request waited for its hash.
+func (s *Service) newest(u *identities.User) *identities.User {
+	if x := identities.GetUser(s.core.Stale(), u.ID); x != nil && x.ModifyIndex > u.ModifyIndex {
+		return x
+	}
+	return u
 }
 
 // IsActive reports whether a user exists, is enabled together with its domain, and has logged in

@@ -245,3 +245,26 @@ func TestLoginDuringRevocation(t *testing.T) {
 		})
 	}
 }
+
+// Guesses that wait for their hashes together get no more attempts than guesses in a row.
+func TestLockoutDuringHash(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"login", "change"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newLagging(t, identity.Options{Security: identity.Security{LockoutFailures: 1}})
+			user, _ := c.member("anna")
+			c.Passwords.Observe = func(int) {
+				_, err := identities.UserLogin.Propose(t.Context(), c.Core, &identities.UserLoginRequest{
+					ID: structs.UserID(user), At: structs.TimeOf(c.Now()), Wrong: true})
+				require.NoError(t, err)
+			}
+			if name == "login" {
+				c.Want(401, "POST", "/auth/tokens", "", apitest.Login("anna", "anna-pw", ""))
+				return
+			}
+			c.Want(401, "POST", "/users/"+user+"/password", "",
+				`{"user":{"original_password":"anna-pw","password":"another-pw"}}`)
+		})
+	}
+}

@@ -32,7 +32,7 @@ func BenchmarkLogin(b *testing.B) {
 			b.ReportAllocs()
 			b.RunParallel(func(pb *testing.PB) {
 				for pb.Next() {
-					r := httptest.NewRequest("POST", "/auth/tokens", strings.NewReader(body))
+					r := httptest.NewRequest("POST", "/identity/v3/auth/tokens", strings.NewReader(body))
 					rec := httptest.NewRecorder()
 					if w.Handler.ServeHTTP(rec, r); rec.Code != 201 {
 						b.Fatal(rec.Code, rec.Body)
@@ -51,7 +51,7 @@ func BenchmarkIssue(b *testing.B) {
 		`"}},"scope":{"project":{"id":"` + string(w.Demo.DefaultProjectID) + `"}}}}`
 	b.ReportAllocs()
 	for b.Loop() {
-		r := httptest.NewRequest("POST", "/auth/tokens", strings.NewReader(body))
+		r := httptest.NewRequest("POST", "/identity/v3/auth/tokens", strings.NewReader(body))
 		rec := httptest.NewRecorder()
 		if w.Handler.ServeHTTP(rec, r); rec.Code != 201 {
 			b.Fatal(rec.Code, rec.Body)

@@ -22,8 +22,8 @@ func init() {
 				"changes nothing. There is no confirmation. For administrators.",
 			flags: func(set *flag.FlagSet) {
 				p.register(set)
-				set.BoolVar(&force, "force", false, "Restore it even if it has running operations, which are "+
-					"then repeated or ended, or if it replaces the instances of another cluster")
+				set.BoolVar(&force, "force", false, "Restore it even if it has running operations, most of "+
+					"which then fail, or if it replaces the instances of another cluster")
 			},
 			run: func(ctx context.Context, s *session, args []string) error {
 				passphrase, err := p.read()

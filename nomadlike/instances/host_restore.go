@@ -11,7 +11,7 @@ import (
 // because it may have restarted since the backup.
 const RestoredSession = "restored"
 
-// EndedByRestore is the error of a build or move that was running in a restored state.
+// EndedByRestore is the error of an operation that was running in a restored state.
 const EndedByRestore = "the cluster's state was restored; look for the guest with `kilonova host orphans`"
 
 // EndHostSessions makes all clients register again and compare their guests with a restored state.

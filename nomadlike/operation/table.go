@@ -275,6 +275,8 @@ func MigrationFailed(op *instances.Operation) instances.MigrationStatus {
 	switch {
 	case op.Signal == instances.SignalAbort:
 		return instances.MigrationCancelled
+	case t.Reverts && op.Error == instances.EndedByRestore: // either guest may be gone
+		return instances.MigrationError
 	case t.Ends && op.OwnerID == "": // the user can confirm or revert again
 		return instances.MigrationFinished
 	case t.Moves == instances.MigrationLive && slices.ContainsFunc(op.History, func(r instances.StepRecord) bool {

@@ -107,6 +107,6 @@ func replace(tx *state.Txn, snapshot io.Reader) (fsm.None, error) {
 	settings.PutClusterSettings(tx, &cluster)
 	instances.EndHostSessions(tx)
 	instances.CancelExpiries(tx)
-	commands.AbandonPlacements(tx)
+	commands.AbandonOperations(tx)
 	return fsm.None{}, nil
 }

@@ -52,8 +52,8 @@ func restoreSnapshot(r *httpapi.Request) (any, error) {
 		return nil, err
 	}
 	if f.Running > 0 && !flag(r, "force") {
-		return nil, httpapi.Statusf(http.StatusConflict, "The snapshot has running operations (%d). They would be "+
-			"repeated or ended, which can destroy their guests: use another snapshot, or force the restore.",
+		return nil, httpapi.Statusf(http.StatusConflict, "The snapshot has running operations (%d). Most would "+
+			"fail, and their instances may need repair: use another snapshot, or force the restore.",
 			f.Running)
 	}
 	content, err := f.Open(r.Header.Get(passphraseHeader))

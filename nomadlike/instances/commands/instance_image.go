@@ -15,8 +15,9 @@ func dropUnfinished(tx *state.Txn, op *instances.Operation) {
 	if op.Args.NewImageID == "" {
 		return
 	}
-	if img := images.GetImage(tx, op.Args.NewImageID); img != nil &&
-		(img.Status != images.ImageActive || operation.Of(op.Kind).DropsImage) {
+	// After a restore, the image of a shelving may be all that is left of the guest.
+	drops := operation.Of(op.Kind).DropsImage && op.Error != instances.EndedByRestore
+	if img := images.GetImage(tx, op.Args.NewImageID); img != nil && (img.Status != images.ImageActive || drops) {
 		images.DropImage(tx, img.ID)
 	}
 }

@@ -355,6 +355,9 @@ func applyDecision(tx *state.Txn, prior, op *instances.Operation, decision steps
 	}
 	settle(tx, ins.Copy(), prior, op, decision, o, now)
 	ended(tx, op)
+	if op.Status.Final() && op.CreateIndex < state.IndexOffset(tx) {
+		lookOver(tx, ins.HostID) // the reconciliation after the restore has skipped the busy instance
+	}
 	hostIsLost(tx, op, now)
 	// A failed detachment is not repeated at once: that would keep the instance busy for ever.
 	if op.Status == instances.OpSucceeded || op.Status.Final() && !operation.Of(op.Kind).ReleasesPort {
@@ -519,6 +522,11 @@ func fault(tx *state.Txn, prior, op *instances.Operation, now structs.Time) *ins
 	step := failedStep(prior)
 	f.Message = fmt.Sprintf("%s failed at step %s%s: %s", op.Kind, step, where, op.Error)
 	f.Public = fmt.Sprintf("%s failed at step %s: %s. %s", op.Kind, step, publicCause(op), operation.Of(op.Kind).Advice)
+	if op.Error == instances.EndedByRestore { // the usual advice could erase a disk that is in use
+		advice = "The guest may be intact: have an administrator check it before you rebuild or delete the instance."
+		f.Public = fmt.Sprintf("%s has an unknown result, because the cluster's state was restored. %s", op.Kind,
+			advice)
+	}
 	f.Details = fmt.Sprintf("operation %s, attempt %d. %s", op.ID, prior.Attempt, advice)
 	return f
 }

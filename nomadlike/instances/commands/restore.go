@@ -26,8 +26,8 @@ func requireReports(tx *state.Txn, ins *instances.Instance, t *operation.Table) 
 		"`kilonova host fence`.", t.Action, ins.ID, h.ID)
 }
 
-// postponedStart is an instance that its host stopped at the end of a lease, and that cannot start
-// before all hosts of a restored state have reported. A requested operation cancels it.
+// postponedStart is an instance that was starting, or that its host stopped at the end of a lease. It
+// waits until all hosts of a restored state have reported. A requested operation cancels it.
 type postponedStart struct {
 	structs.Meta
 	InstanceID structs.InstanceID `codec:"i"`
@@ -53,28 +53,45 @@ func resumeStarts(tx *state.Txn, now structs.Time) {
 	}
 }
 
-// AbandonPlacements ends the operations of a restored state that have yet to give their instance a new
-// host. The lost history may have completed them: going on could then start a second guest, and undoing
-// could destroy the only one. What they have left on the new host becomes an orphan.
-func AbandonPlacements(tx *state.Txn) {
-	for _, prior := range slices.Collect(instances.ActiveOperations(tx)) {
-		ins := instances.GetInstance(tx, prior.InstanceID)
-		if !operation.Places(prior.Kind) || prior.OwnerID != "" || ins == nil || ins.OperationID != prior.ID {
-			continue
+// AbandonOperations ends the operations of a restored state without undoing them. The lost history may
+// have completed them: going on could then erase a disk that is in use or start a second guest, and
+// undoing could destroy the only one.
+func AbandonOperations(tx *state.Txn) {
+	for _, op := range slices.Collect(instances.ActiveOperations(tx)) {
+		ins := instances.GetInstance(tx, op.InstanceID)
+		if ins != nil && ins.OperationID == op.ID && !outlastsRestore(op) {
+			abandonRestored(tx, ins.Copy(), op)
 		}
-		now, host := prior.UpdatedAt, buildsOn(prior)
-		op := operation.Cancel(prior, instances.EndedByRestore, now)
-		op.Status, op.ErrorKind = instances.OpFailed, structs.KindUnavailable
-		instances.PutOperation(tx, op)
-		ins = ins.Copy()
-		if host != "" {
-			ins.VM, ins.Fault = instances.VMError, fault(tx, prior, op, now)
-		}
-		settle(tx, ins, prior, op, steps.Abandons, instances.Outcome{}, now)
-		ended(tx, op)
-		if instances.GetHost(tx, host) != nil { // its report removes the record if it has no guest
-			instances.PutOrphan(tx, &instances.Orphan{HostID: host,
-				Guest: instances.Guest{InstanceID: ins.ID, Generation: op.Generation}})
-		}
+	}
+}
+
+// outlastsRestore reports whether the rest of an operation starts no guest, and removes only what
+// has been given up.
+func outlastsRestore(op *instances.Operation) bool {
+	t := operation.Of(op.Kind)
+	return t.Deletes || t.ConnectsPort || t.ReleasesPort || t.Moves != "" && op.OwnerID != ""
+}
+
+// abandonRestored fails the operation of ins, a copy. A guest on the host that was to get the
+// instance becomes an orphan.
+func abandonRestored(tx *state.Txn, ins *instances.Instance, prior *instances.Operation) {
+	now, host := prior.UpdatedAt, buildsOn(prior)
+	if operation.Of(prior.Kind).Reverts {
+		host = prior.SourceID
+	}
+	op := operation.Cancel(prior, instances.EndedByRestore, now)
+	op.Status, op.ErrorKind = instances.OpFailed, structs.KindUnavailable
+	instances.PutOperation(tx, op)
+	if host != "" {
+		ins.VM, ins.Fault = instances.VMError, fault(tx, prior, op, now)
+	}
+	settle(tx, ins, prior, op, steps.Abandons, instances.Outcome{Power: ins.Power}, now)
+	ended(tx, op)
+	if instances.GetHost(tx, host) != nil { // its report removes the record if it has no guest
+		instances.PutOrphan(tx, &instances.Orphan{HostID: host,
+			Guest: instances.Guest{InstanceID: ins.ID, Generation: op.Generation}})
+	}
+	if op.Kind == instances.OpStart {
+		postponedTable.Put(tx, &postponedStart{InstanceID: ins.ID})
 	}
 }

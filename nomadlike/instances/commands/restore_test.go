@@ -3,11 +3,14 @@ package commands_test
 import (
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
+	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
 	"github.com/kilonova-cloud/kilonova/nomadlike/restore"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -206,4 +209,104 @@ func (w *world) requireAdoption(id structs.InstanceID, host structs.HostID) {
 	require.Equal(w.t, instances.VMActive, ins.VM)
 	require.Equal(w.t, ins.Flavor.Resources(), instances.GetHostUsage(r, host).Used)
 	require.Zero(w.t, instances.GetHostUsage(r, host).Building)
+}
+
+// finishStep executes only the present step of an operation.
+func (w *world) finishStep(id structs.OperationID) {
+	if op := instances.GetOperation(w.Store.Snapshot(), id); !w.schedule() {
+		w.report(op.HostID, w.do(w.hosts[op.HostID], op, op.Step, op.Attempt))
+	}
+}
+
+// atStep returns a world in which an operation has finished n steps.
+func atStep(t *testing.T, kind instances.OperationKind, n int) (*world, *instances.Operation) {
+	w, id := activeInstance(t)
+	before := map[instances.OperationKind]instances.OperationKind{
+		instances.OpStart: instances.OpStop, instances.OpRestore: instances.OpSoftDelete,
+		instances.OpUnpause: instances.OpPause, instances.OpResume: instances.OpSuspend,
+		instances.OpUnrescue: instances.OpRescue, instances.OpUnshelve: instances.OpShelve,
+		instances.OpConfirmResize: instances.OpMigrate, instances.OpRevertResize: instances.OpMigrate}
+	switch {
+	case before[kind] != "":
+		w.run(id, before[kind])
+	case kind == instances.OpEvacuate:
+		w.lose(firstHost)
+		w.confirmOff(firstHost)
+	case kind == instances.OpShelveOffload || kind == instances.OpUnshelveHere:
+		commit(w, commands.OperationCreate, &instances.OperationCreateRequest{Operation: instances.Operation{
+			ID: "shelve", InstanceID: id, Kind: instances.OpShelve, Args: instances.OperationArgs{OffloadAfter: 1}}})
+		w.settle()
+	}
+	op, err := w.start(id, kind)
+	require.NoError(t, err)
+	for range n {
+		w.finishStep(op)
+	}
+	return w, instances.GetOperation(w.Store.Snapshot(), op)
+}
+
+func TestRestoreRepeatsOnlyHarmlessSteps(t *testing.T) {
+	t.Parallel()
+	var repeated []string
+	for _, kind := range operation.Kinds()[1:] {
+		for n := range operation.Steps(kind) {
+			w, op := atStep(t, kind, n)
+			w.restore(t)
+			looked := instances.GetHost(w.Store.Snapshot(), op.HostID)
+			w.fail = func(_ *instances.Operation, step instances.StepName) *instances.Outcome {
+				repeated = append(repeated, string(kind)+" "+string(step))
+				return nil
+			}
+			for w.schedule() || w.work() {
+			}
+			r := w.Store.Snapshot()
+			ins := instances.GetInstance(r, op.InstanceID)
+			require.Empty(t, ins.OperationID, "%s %s", kind, op.Step)
+			require.Equal(t, ins.VM == instances.VMResized, instances.OpenMigration(r, ins).Open(), kind)
+			if kind == instances.OpAttachInterface {
+				assert.Greater(t, instances.GetHost(r, op.HostID).Leftovers, looked.Leftovers)
+			}
+		}
+	}
+	require.Equal(t, []string{"delete destroy", string(instances.OpLiveMigrate) + " arrive",
+		string(instances.OpAttachInterface) + " plug", string(instances.OpDetachInterface) + " unplug"}, repeated)
+}
+
+func TestRestoredRevertKeepsBothGuests(t *testing.T) {
+	t.Parallel()
+	w, op := atStep(t, instances.OpRevertResize, 0)
+	w.restore(t)
+	w.reportGuests(firstHost, instances.Guest{InstanceID: op.InstanceID, Generation: op.Generation,
+		Power: instances.PowerRunning})
+	w.reportGuests(secondHost)
+	_, err := w.start(op.InstanceID, instances.OpHardReboot)
+	require.ErrorContains(t, err, "orphaned guest")
+	require.Equal(t, secondHost, instances.GetInstance(w.Store.Snapshot(), op.InstanceID).HostID)
+	w.lose(secondHost)
+	w.requireAdoption(op.InstanceID, firstHost)
+}
+
+func TestRestoredStartWaitsForAllHosts(t *testing.T) {
+	t.Parallel()
+	for generation, want := range map[uint64]instances.VMState{0: instances.VMActive, 2: instances.VMStopped} {
+		w, op := atStep(t, instances.OpStart, 0)
+		w.restore(t)
+		w.reportGuests(firstHost)
+		w.settle()
+		w.reportGuests(secondHost, instances.Guest{InstanceID: op.InstanceID, Generation: generation})
+		w.settle()
+		require.Equal(t, want, instances.GetInstance(w.Store.Snapshot(), op.InstanceID).VM)
+	}
+}
+
+func TestRestoredShelveKeepsItsImage(t *testing.T) {
+	t.Parallel()
+	w, id := activeInstance(t)
+	commit(w, commands.OperationCreate, &instances.OperationCreateRequest{
+		Image: &images.Image{ID: "disk", Status: images.ImageActive, External: true},
+		Operation: instances.Operation{ID: "shelve", InstanceID: id, Kind: instances.OpShelve,
+			Args: instances.OperationArgs{NewImageID: "disk"}}})
+	w.restore(t)
+	require.Equal(t, instances.OpFailed, instances.GetOperation(w.Store.Snapshot(), "shelve").Status)
+	require.Equal(t, images.ImageActive, images.GetImage(w.Store.Snapshot(), "disk").Status)
 }

@@ -43,3 +43,27 @@ func TestLeaderDestroysNoGuestBecauseOfBackup(t *testing.T) {
 		require.Empty(t, slices.Collect(instances.OperationsOfInstance(l.Stale(), ins.ID)), ins.ID)
 	}
 }
+
+func TestRestoredResizeEndsOnlyWithoutItsGuest(t *testing.T) {
+	t.Parallel()
+	saved, file := state.NewStore(), new(bytes.Buffer)
+	tx := saved.Begin(1)
+	instances.PutHost(tx, &instances.Host{ID: "h", Name: "h", Status: instances.HostUp})
+	for _, ins := range []*instances.Instance{{ID: "here", MigrationID: "m1"}, {ID: "gone", MigrationID: "m2"}} {
+		ins.ProjectID, ins.HostID, ins.VM = "p", "h", instances.VMResized
+		instances.PutInstance(tx, ins)
+		instances.PutMigration(tx, &instances.Migration{ID: ins.MigrationID, InstanceID: ins.ID, ProjectID: "p",
+			SourceID: "old", DestID: "h", Status: instances.MigrationFinished})
+	}
+	tx.Commit()
+	require.NoError(t, saved.Snapshot().Persist(file))
+	l, ctx := newClusterWith(t, 1, options{memory: true, ttl: time.Hour}).leader(), testContext(t)
+	_, err := l.Restore(ctx, file.Bytes())
+	require.NoError(t, err)
+
+	_, err = l.hostReconcile(ctx, &instances.HostReconcileRequest{HostID: "h",
+		Epoch: instances.GetHost(l.Stale(), "h").Epoch, Guests: []instances.Guest{{InstanceID: "here"}}})
+	require.NoError(t, err)
+	require.Equal(t, instances.VMResized, instances.GetInstance(l.Stale(), "here").VM)
+	require.Equal(t, instances.VMError, instances.GetInstance(l.Stale(), "gone").VM)
+}

@@ -98,3 +98,17 @@ func newerThanBackup(r state.Reader, ins *Instance, host structs.HostID, g Guest
 	return ins.BackupGeneration != nil && g.Generation > *ins.BackupGeneration && Unreported(r, host) &&
 		claimTable.Get(r, string(ins.ID), string(host)) == nil
 }
+
+// RestoredResize returns an instance's migration between two hosts if it has been waiting for its
+// confirmation since before a restore, or nil. The lost history may have removed either guest.
+func RestoredResize(r state.Reader, id structs.InstanceID) *Migration {
+	ins := GetInstance(r, id)
+	if ins == nil {
+		return nil
+	}
+	if m := OpenMigration(r, ins); m.Open() && ins.VM == VMResized && m.SourceID != m.DestID &&
+		m.CreateIndex < state.IndexOffset(r) {
+		return m
+	}
+	return nil
+}

@@ -31,6 +31,7 @@ var OrphanReport = fsm.RegisterOnce(181, "orphan-report",
 				instances.DeleteOrphan(tx, o.Guest.InstanceID, r.HostID)
 			}
 		}
+		abandonRevertedResizes(tx, r)
 		instances.SetReported(tx, r.HostID)
 		resumeStarts(tx, r.Now)
 		return fsm.None{}, nil

@@ -95,3 +95,27 @@ func abandonRestored(tx *state.Txn, ins *instances.Instance, prior *instances.Op
 		postponedTable.Put(tx, &postponedStart{InstanceID: ins.ID})
 	}
 }
+
+// abandonRevertedResizes ends the restored resizes whose new guest the reporting host lacks. Their
+// confirmation would destroy the old guest, which may be the only one. It becomes an orphan.
+func abandonRevertedResizes(tx *state.Txn, r *instances.OrphanReportRequest) {
+	for _, old := range slices.Collect(instances.InstancesOnHost(tx, r.HostID)) {
+		m := instances.RestoredResize(tx, old.ID)
+		if m == nil || old.OperationID != "" ||
+			slices.ContainsFunc(r.Guests, func(g instances.Guest) bool { return g.InstanceID == old.ID }) {
+			continue
+		}
+		ins, before := old.Copy(), holds(tx, old)
+		why := "the resized guest is gone: " + instances.EndedByRestore
+		ins.VM, ins.Power, ins.UpdatedAt = instances.VMError, instances.PowerNoState, r.Now
+		ins.Fault = &instances.Fault{Code: 500, At: r.Now, Message: why, Public: why}
+		endMigration(tx, ins, r.Now)
+		balance(tx, ins, before)
+		instances.PutInstance(tx, ins)
+		if instances.GetHost(tx, m.SourceID) != nil && instances.GetOrphan(tx, ins.ID, m.SourceID) == nil {
+			instances.PutOrphan(tx, &instances.Orphan{HostID: m.SourceID,
+				Guest: instances.Guest{InstanceID: ins.ID, Generation: ins.Generation}})
+		}
+		lookOver(tx, m.SourceID)
+	}
+}

@@ -57,7 +57,7 @@ func TestResizeFromBackupIsNotReverted(t *testing.T) {
 	w.run(id, instances.OpMigrate)
 	w.restore(t)
 	w.reportGuests(firstHost)
-	w.reportGuests(secondHost)
+	w.reportGuests(secondHost, instances.Guest{InstanceID: id, Generation: 2})
 	_, err := w.start(id, instances.OpRevertResize)
 	require.ErrorContains(t, err, "old guest may be gone")
 	w.run(id, instances.OpConfirmResize)
@@ -309,4 +309,24 @@ func TestRestoredShelveKeepsItsImage(t *testing.T) {
 	w.restore(t)
 	require.Equal(t, instances.OpFailed, instances.GetOperation(w.Store.Snapshot(), "shelve").Status)
 	require.Equal(t, images.ImageActive, images.GetImage(w.Store.Snapshot(), "disk").Status)
+}
+
+// The lost history has begun a revert, which has removed the new guest and not yet started the old one.
+func TestRestoredResizeWithoutNewGuestKeepsOldOne(t *testing.T) {
+	t.Parallel()
+	w, id := activeInstance(t)
+	w.run(id, instances.OpMigrate)
+	w.restore(t)
+	old := instances.Guest{InstanceID: id, Generation: 2, Power: instances.PowerShutdown}
+	w.reportGuests(firstHost, old)
+	w.reportGuests(secondHost)
+	for _, kind := range []instances.OperationKind{instances.OpConfirmResize, instances.OpSoftDelete} {
+		_, err := w.start(id, kind)
+		require.Error(t, err, kind)
+	}
+	w.reportGuests(firstHost, old)
+	commit(w, commands.OrphanAdopt, &instances.OrphanAdoptRequest{Now: w.now,
+		OrphanRequest: instances.OrphanRequest{InstanceID: id, HostID: firstHost}})
+	w.run(id, instances.OpStart)
+	w.check()
 }

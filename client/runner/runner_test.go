@@ -582,3 +582,14 @@ func TestRecoverPassesImage(t *testing.T) {
 	require.Equal(t, 1, g.d.count("recover"))
 	require.Equal(t, &driver.Image{Path: "/image"}, g.d.recovered.Image)
 }
+
+// A restored state has an instance on a host that its guest has left at a higher generation.
+func TestOutdatedDeleteSucceedsOnlyWithoutGuest(t *testing.T) {
+	t.Parallel()
+	for _, inspected := range []error{nil, driver.ErrNotFound} {
+		g := newRig(t, noImages{}, 0)
+		g.d.fail["destroy"], g.d.fail["inspect"] = driver.Errorf(driver.KindConflict, "stale"), inspected
+		g.r.Do(work("a", instances.OpDelete, instances.StepDestroy))
+		require.Equal(t, inspected != nil, next(t, g.outcomes).Error == "")
+	}
+}

@@ -342,13 +342,23 @@ func stepSetPassword(ctx context.Context, j *job) (instances.PowerState, error) 
 // the operation is outdated and must not remove anything.
 func stepDestroy(ctx context.Context, j *job) (instances.PowerState, error) {
 	if err := j.r.cfg.Driver.Destroy(ctx, &driver.DestroyRequest{
-		InstanceRef: *j.ref(), DestroyDisks: true}); err != nil {
+		InstanceRef: *j.ref(), DestroyDisks: true}); err != nil && !j.deletesAbsentGuest(ctx, err) {
 		return instances.PowerNoState, err
 	}
 	if err := j.dropDrive(); err != nil {
 		return instances.PowerNoState, err
 	}
 	return instances.PowerNoState, j.r.RemoveMoves(j.work.Instance.ID)
+}
+
+// deletesAbsentGuest reports whether the driver has refused a deletion only because it remembers a
+// higher generation of a guest that is gone. A restored state lacks that generation.
+func (j *job) deletesAbsentGuest(ctx context.Context, refusal error) bool {
+	if !errors.Is(refusal, driver.ErrConflict) || !operation.Of(j.work.Operation.Kind).Deletes {
+		return false
+	}
+	_, err := j.r.cfg.Driver.Inspect(ctx, string(j.work.Instance.ID))
+	return errors.Is(err, driver.ErrNotFound)
 }
 
 // RemoveMoves removes the disks in transit of an instance that is no longer on this host.

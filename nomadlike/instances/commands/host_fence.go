@@ -65,7 +65,8 @@ func requireFenced(tx *state.Txn, ins *instances.Instance, op *instances.Operati
 		return nil
 	}
 	running := instances.GetOperation(tx, ins.OperationID)
-	if running != nil && (op.Args.Automatic || running.DestID != "" && running.DestID != h.ID) {
+	if running != nil && (op.Args.Automatic || operation.Of(running.Kind).Deletes ||
+		running.DestID != "" && running.DestID != h.ID) {
 		return structs.Errorf(structs.KindConflict,
 			"Cannot 'evacuate' instance %s while its %s is being done: wait until it has ended.", ins.ID, running.Kind)
 	}

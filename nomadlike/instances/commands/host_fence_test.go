@@ -150,3 +150,14 @@ func TestEvacuationFailsIfSourceIsLostWithoutProof(t *testing.T) {
 		require.Equal(t, want, instances.GetOperation(w.Store.Snapshot(), op).Status)
 	}
 }
+
+// The deletion may have cut off a move, and has yet to remove the guest from its destination.
+func TestEvacuationDoesNotCancelDeletion(t *testing.T) {
+	t.Parallel()
+	w, id := activeInstance(t)
+	w.forceDown(t, firstHost, true)
+	_, err := w.start(id, instances.OpDelete)
+	require.NoError(t, err)
+	_, err = w.start(id, instances.OpEvacuate)
+	require.ErrorContains(t, err, "while its delete is being done")
+}

@@ -4,13 +4,10 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 )
 
 func (f *injection) badDisk() {
@@ -79,9 +76,9 @@ func (f *injection) restore() {
 	if f.restored.Swap(true) {
 		return
 	}
-	saved := f.idleState()
+	saved, err := f.leader().read()
 	var file bytes.Buffer
-	if saved == nil || !f.verify(sameState, saved.Persist(&file)) {
+	if err != nil || !f.verify(sameState, saved.Persist(&file)) {
 		return
 	}
 	f.sleep(4*time.Second + f.duration()/2)
@@ -97,17 +94,4 @@ func (f *injection) restore() {
 	}
 	f.trace.printf("operator", "restore at %s: acknowledged #%d", s.name, index)
 	f.ledger.see(index)
-}
-
-// idleState holds the users back until no operation runs, because the CLI refuses to restore any other
-// backup. It returns nil if that takes too long.
-func (f *injection) idleState() state.Reader {
-	f.usersWait.Store(true)
-	defer f.usersWait.Store(false)
-	for began := time.Now(); time.Since(began) < leaseTTL && f.sleep(300*time.Millisecond); {
-		if r, err := f.leader().read(); err == nil && len(slices.Collect(instances.ActiveOperations(r))) == 0 {
-			return r
-		}
-	}
-	return nil
 }

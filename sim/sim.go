@@ -55,7 +55,6 @@ type world struct {
 	// survive two such losses at once.
 	repairing sync.Mutex
 	restored  atomic.Bool // a run has at most one restore
-	usersWait atomic.Bool
 }
 
 // Run simulates one cluster and returns the first violation of an invariant.

@@ -98,7 +98,7 @@ func (u *user) setQuota(s *server) error {
 // go to the trace.
 func (u *user) act() {
 	r, err := pick(u.w.servers...).read()
-	if err != nil || u.w.usersWait.Load() {
+	if err != nil {
 		return
 	}
 	s, all := pick(u.w.servers...), slices.Collect(instances.AllInstances(r))

@@ -134,7 +134,7 @@ func (s *Service) InjectNetworkInfo(ctx context.Context, caller policy.Caller, i
 	return nil
 }
 
-// ResetState sets an instance's state to active or error, whatever happened to it.
+// ResetState sets an instance's state to active or error, and cancels its operation.
 func (s *Service) ResetState(ctx context.Context, caller policy.Caller, id structs.InstanceID,
 	vm instances.VMState) error {
 	_, ins, err := s.Instance(ctx, caller, RuleResetState, id)

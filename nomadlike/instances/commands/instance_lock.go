@@ -3,6 +3,7 @@ package commands
 import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -42,11 +43,15 @@ var InstanceReset = fsm.RegisterOnce(26, "instance-reset",
 			return fsm.None{}, structs.Errorf(structs.KindInvalid, "an instance is reset to %s or %s, not to %q",
 				instances.VMActive, instances.VMError, r.VM)
 		}
+		if err := checkReset(tx, old); err != nil {
+			return fsm.None{}, err
+		}
 		supersede(tx, old, "an administrator reset the instance's state", r.Now)
 		ins, before := instances.GetInstance(tx, r.ID).Copy(), holds(tx, old)
 		if other := otherHost(tx, ins); other != "" {
 			lookOver(tx, other)
 		}
+		discardCutOffMove(tx, ins)
 		endMigration(tx, ins, r.Now)
 		balance(tx, ins, before)
 		before = holds(tx, ins)
@@ -63,6 +68,20 @@ var InstanceReset = fsm.RegisterOnce(26, "instance-reset",
 		detachDeletedPort(tx, ins.ID, r.Now)
 		return fsm.None{}, nil
 	})
+
+// checkReset refuses a reset while the instance's host may have given up its guest. The reset would
+// destroy the guest on the other host, which is then the only one.
+func checkReset(tx *state.Txn, ins *instances.Instance) error {
+	op := instances.GetOperation(tx, ins.OperationID)
+	if op == nil || op.OwnerID != "" || !settings.Reached(tx, fsm.FormatTrust) {
+		return nil
+	}
+	if op.Step == instances.StepMigrate || op.Step == instances.StepHalt || operation.Of(op.Kind).Reverts {
+		return structs.Errorf(structs.KindConflict, "Cannot 'os-resetState' instance %s during step %s of its %s: "+
+			"its only guest may be on the other host. Wait until the step has ended.", ins.ID, op.Step, op.Kind)
+	}
+	return nil
+}
 
 // recordAction keeps an action that was done at once, for the list of the instance's actions.
 func recordAction(tx *state.Txn, op instances.Operation, now structs.Time) {

@@ -373,6 +373,9 @@ func settle(tx *state.Txn, ins *instances.Instance, prior, op *instances.Operati
 	if op.OwnerID != "" && prior.OwnerID == "" {
 		own(tx, ins, op)
 	}
+	if op.Status == instances.OpFailed && operation.Of(op.Kind).Deletes {
+		discardCutOffMove(tx, ins)
+	}
 	if op.MigrationID != "" || op.Status.Final() && ins.MigrationID != "" { // its own, or one that it has cut off
 		balance(tx, ins, before)
 	}

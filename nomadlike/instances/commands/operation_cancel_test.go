@@ -132,3 +132,40 @@ func TestSourceStaysOffIfCancelledMoveLeavesGuest(t *testing.T) {
 	require.Contains(t, instances.GetInstance(w.Store.Snapshot(), op.InstanceID).Fault.Message, "may still run")
 	w.check()
 }
+
+func (w *world) resetToError(id structs.InstanceID) error {
+	_, err := commands.InstanceReset.Propose(context.Background(), w, &instances.InstanceResetRequest{
+		ID: id, VM: instances.VMError, Now: w.now})
+	return err
+}
+
+func TestSourceStaysOffUntilCutOffMoveIsDiscarded(t *testing.T) {
+	t.Parallel()
+	for name, cutOff := range map[string]func(*world, structs.InstanceID) error{
+		"reset": (*world).resetToError,
+		"cancelled deletion": func(w *world, id structs.InstanceID) error {
+			deletion, err := w.start(id, instances.OpDelete)
+			require.NoError(t, err)
+			return w.cancel(deletion)
+		},
+	} {
+		w, op := reach(t, instances.OpMigrate, 4)
+		require.NoError(t, cutOff(w, op.InstanceID))
+		_, err := w.start(op.InstanceID, instances.OpHardReboot)
+		require.ErrorContains(t, err, "until another host has removed", name)
+		require.NotZero(t, instances.GetHost(w.Store.Snapshot(), op.DestID).Leftovers, name)
+		w.reportGuests(op.DestID)
+		w.run(op.InstanceID, instances.OpHardReboot)
+		w.check()
+	}
+}
+
+func TestResetDoesNotDestroyTheOnlyGuest(t *testing.T) {
+	t.Parallel()
+	for kind, step := range map[instances.OperationKind]int{instances.OpLiveMigrate: 4, instances.OpRevertResize: 0} {
+		w, op := reach(t, kind, step)
+		require.ErrorContains(t, w.resetToError(op.InstanceID), "only guest", kind)
+		w.finishStep(op.ID)
+		require.NoError(t, w.resetToError(op.InstanceID), kind)
+	}
+}

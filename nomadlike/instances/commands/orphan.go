@@ -159,6 +159,10 @@ func requireNoOrphan(tx *state.Txn, ins *instances.Instance, t *operation.Table)
 		if o.HostID != ins.HostID && instances.GetHost(tx, o.HostID).ForcedDown {
 			continue // the operator states that it is off; this also overrules a host that lies
 		}
+		if o.Remove && o.Guest.Generation == ins.Generation {
+			return structs.Errorf(structs.KindConflict, "Cannot '%s' instance %s until another host has removed its "+
+				"orphaned guest: see `kilonova host orphans`.", t.Action, ins.ID)
+		}
 		mayBeNewer := o.Guest.Generation == ins.Generation && ins.FromBackup(tx)
 		if o.Guest.Generation > ins.Generation || mayBeNewer || operation.Places(t.Kind) {
 			return structs.Errorf(structs.KindConflict, "Cannot '%s' instance %s while it has an orphaned guest. An "+
@@ -177,4 +181,18 @@ func keepPossibleArrival(tx *state.Txn, ins *instances.Instance, op *instances.O
 	}
 	instances.PutOrphan(tx, &instances.Orphan{HostID: op.DestID,
 		Guest: instances.Guest{InstanceID: ins.ID, Generation: op.Generation}})
+}
+
+// discardCutOffMove has the destination of a superseded move remove the guest that it may have
+// started. Until then, the orphan keeps the instance from starting on the source.
+func discardCutOffMove(tx *state.Txn, ins *instances.Instance) {
+	m := instances.OpenMigration(tx, ins)
+	if m == nil || m.Open() || m.DestID == ins.HostID || instances.GetHost(tx, m.DestID) == nil ||
+		instances.GetOrphan(tx, ins.ID, m.DestID) != nil || !settings.Reached(tx, fsm.FormatTrust) {
+		return
+	}
+	restored := m.CreateIndex < state.IndexOffset(tx) // the guest there may be a later one
+	instances.PutOrphan(tx, &instances.Orphan{HostID: m.DestID, Remove: !restored,
+		Guest: instances.Guest{InstanceID: ins.ID, Generation: ins.Generation}})
+	lookOver(tx, m.DestID)
 }

@@ -1,6 +1,8 @@
 package commands
 
 import (
+	"cmp"
+
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
@@ -43,7 +45,7 @@ var InstanceReset = fsm.RegisterOnce(26, "instance-reset",
 			return fsm.None{}, structs.Errorf(structs.KindInvalid, "an instance is reset to %s or %s, not to %q",
 				instances.VMActive, instances.VMError, r.VM)
 		}
-		if err := checkReset(tx, old); err != nil {
+		if err := cmp.Or(checkReset(tx, old), checkFailedEnd(tx, old, "os-resetState", false)); err != nil {
 			return fsm.None{}, err
 		}
 		supersede(tx, old, "an administrator reset the instance's state", r.Now)
@@ -76,7 +78,8 @@ func checkReset(tx *state.Txn, ins *instances.Instance) error {
 	if op == nil || op.OwnerID != "" || !settings.Reached(tx, fsm.FormatTrust) {
 		return nil
 	}
-	if op.Step == instances.StepMigrate || op.Step == instances.StepHalt || operation.Of(op.Kind).Reverts {
+	if op.Step == instances.StepMigrate || op.Step == instances.StepHalt || op.ArrivalUnknown() ||
+		operation.Of(op.Kind).Reverts {
 		return structs.Errorf(structs.KindConflict, "Cannot 'os-resetState' instance %s during step %s of its %s: "+
 			"its only guest may be on the other host. Wait until the step has ended.", ins.ID, op.Step, op.Kind)
 	}

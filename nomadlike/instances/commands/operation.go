@@ -55,6 +55,11 @@ func applyOperationCreate(tx *state.Txn, r *instances.OperationCreateRequest) (s
 	if err := cmp.Or(requireNoOrphan(tx, ins, t), requireReports(tx, ins, t)); err != nil {
 		return "", err
 	}
+	if t.Ends || t.ClosesMigration {
+		if err := checkFailedEnd(tx, ins, t.Action, t.Reverts); err != nil {
+			return "", err
+		}
+	}
 	if t.FromDown {
 		if err := requireFenced(tx, ins, &r.Operation); err != nil {
 			return "", err

@@ -169,3 +169,40 @@ func TestResetDoesNotDestroyTheOnlyGuest(t *testing.T) {
 		require.NoError(t, w.resetToError(op.InstanceID), kind)
 	}
 }
+
+func TestResetWaitsUntilDestinationHasLookedForGuest(t *testing.T) {
+	t.Parallel()
+	w, op := reach(t, instances.OpLiveMigrate, 4)
+	w.lose(op.SourceID)
+	require.Equal(t, instances.StepRollback, instances.GetOperation(w.Store.Snapshot(), op.ID).Step)
+	require.ErrorContains(t, w.resetToError(op.InstanceID), "only guest")
+	w.lose(op.DestID)
+	require.NoError(t, w.resetToError(op.InstanceID))
+}
+
+func TestFailedEndOfResizeKeepsTheOtherGuest(t *testing.T) {
+	t.Parallel()
+	for kind, refused := range map[instances.OperationKind][]instances.OperationKind{
+		instances.OpRevertResize:  {instances.OpConfirmResize, instances.OpSoftDelete},
+		instances.OpConfirmResize: {instances.OpRevertResize},
+	} {
+		w, op := atStep(t, kind, 0)
+		w.report(op.HostID, instances.Outcome{OperationID: op.ID, Step: op.Step, Attempt: 1,
+			Generation: op.Generation, Error: "half of it is removed"})
+		for _, other := range refused {
+			_, err := w.start(op.InstanceID, other)
+			require.ErrorContains(t, err, "only guest", other)
+		}
+		w.run(op.InstanceID, kind)
+		require.Equal(t, instances.VMActive, instances.GetInstance(w.Store.Snapshot(), op.InstanceID).VM)
+	}
+}
+
+func TestResetAfterFailedRevertNeedsForcedDown(t *testing.T) {
+	t.Parallel()
+	w, op := atStep(t, instances.OpRevertResize, 0)
+	w.lose(op.DestID)
+	require.ErrorContains(t, w.resetToError(op.InstanceID), "only guest")
+	w.forceDown(t, op.DestID, true)
+	require.NoError(t, w.resetToError(op.InstanceID))
+}

@@ -11,7 +11,8 @@ import (
 
 // checkSoftDelete keeps a soft delete from cancelling an operation that may already have removed the
 // guest from its host. It returns the id of a running deletion. It refuses during a move, because the
-// soft delete would destroy the guest on the other host, which may be the only one.
+// soft delete would destroy the guest on the other host, which may be the only one. It also
+// refuses during an unshelve or offload, where there may be no guest to keep.
 func checkSoftDelete(tx *state.Txn, ins *instances.Instance, t *operation.Table) (structs.OperationID, error) {
 	running := instances.GetOperation(tx, ins.OperationID)
 	if !t.ClosesMigration || running == nil || !settings.Reached(tx, fsm.FormatTrust) {
@@ -20,7 +21,7 @@ func checkSoftDelete(tx *state.Txn, ins *instances.Instance, t *operation.Table)
 	switch other := operation.Of(running.Kind); {
 	case other.Deletes:
 		return running.ID, nil
-	case other.Moves != "" || other.Reverts:
+	case operation.Places(other.Kind) && !other.Creates || other.Reverts || other.FreesClaim:
 		return "", structs.Errorf(structs.KindConflict, "Cannot '%s' instance %s while its %s is being done: wait "+
 			"until it has ended, or force the deletion.", t.Action, ins.ID, running.Kind)
 	}

@@ -46,3 +46,12 @@ func TestFailedDeleteOfSoftDeletedInstanceTakesQuota(t *testing.T) {
 	require.Equal(t, instances.VMError, instances.GetInstance(w.Store.Snapshot(), id).VM)
 	require.EqualValues(t, 1, instances.GetQuotaUsage(w.Store.Snapshot(), "p").Instances)
 }
+
+func TestSoftDeleteIsRefusedWhileGuestMayBeAbsent(t *testing.T) {
+	t.Parallel()
+	for kind, done := range map[instances.OperationKind]int{instances.OpUnshelve: 2, instances.OpShelveOffload: 0} {
+		w, op := atStep(t, kind, done)
+		_, err := w.start(op.InstanceID, instances.OpSoftDelete)
+		require.ErrorContains(t, err, "is being done", kind)
+	}
+}

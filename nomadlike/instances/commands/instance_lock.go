@@ -5,6 +5,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -52,6 +53,9 @@ var InstanceReset = fsm.RegisterOnce(26, "instance-reset",
 		ins, before := instances.GetInstance(tx, r.ID).Copy(), holds(tx, old)
 		if other := otherHost(tx, ins); other != "" {
 			lookOver(tx, other)
+		}
+		if ins.MigrationID != "" && settings.Reached(tx, fsm.FormatTrust) {
+			networks.BindDevice(tx, ins.ID, ins.HostID, r.Now) // ends the bindings to other hosts
 		}
 		discardCutOffMove(tx, ins)
 		endMigration(tx, ins, r.Now)

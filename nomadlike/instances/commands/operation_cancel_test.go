@@ -9,6 +9,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
+	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -205,4 +206,23 @@ func TestResetAfterFailedRevertNeedsForcedDown(t *testing.T) {
 	require.ErrorContains(t, w.resetToError(op.InstanceID), "only guest")
 	w.forceDown(t, op.DestID, true)
 	require.NoError(t, w.resetToError(op.InstanceID))
+}
+
+func TestResetUnbindsPortsFromDestination(t *testing.T) {
+	t.Parallel()
+	w, id := activeInstance(t)
+	owner := networks.Resource{ProjectID: "p"}
+	commit(w, networks.NetworkCreate, &networks.NetworkCreateRequest{
+		Networks: []networks.Network{{Resource: owner, ID: "net", Type: networks.TypeVXLAN, MTU: 1450}}})
+	port := networks.Port{Resource: owner, ID: "port-of-the-guest", NetworkID: "net"}
+	commit(w, commands.OperationCreate, &instances.OperationCreateRequest{
+		Operation: instances.Operation{ID: "attach", InstanceID: id, Kind: instances.OpAttachInterface},
+		Port:      &networks.DevicePort{New: &networks.PortSpec{Port: port}}})
+	w.finishStep("attach")
+	move, err := w.start(id, instances.OpMigrate)
+	require.NoError(t, err)
+	w.finishStep(move)
+	require.Len(t, networks.GetPort(w.Store.Snapshot(), port.ID).Others, 1)
+	require.NoError(t, w.resetToError(id))
+	require.Empty(t, networks.GetPort(w.Store.Snapshot(), port.ID).Others)
 }

@@ -19,7 +19,7 @@ func checkSoftDelete(tx *state.Txn, ins *instances.Instance, t *operation.Table)
 		return "", nil
 	}
 	switch other := operation.Of(running.Kind); {
-	case other.Deletes:
+	case other.Deletes || other.ClosesMigration:
 		return running.ID, nil
 	case operation.Places(other.Kind) && !other.Creates || other.Reverts || other.FreesClaim:
 		return "", structs.Errorf(structs.KindConflict, "Cannot '%s' instance %s while its %s is being done: wait "+

@@ -55,3 +55,18 @@ func TestSoftDeleteIsRefusedWhileGuestMayBeAbsent(t *testing.T) {
 		require.ErrorContains(t, err, "is being done", kind)
 	}
 }
+
+// If a second one replaced the first and failed, a revert would destroy the only guest.
+func TestRepeatedSoftDeleteJoinsTheRunningOne(t *testing.T) {
+	t.Parallel()
+	w, id := activeInstance(t)
+	w.run(id, instances.OpMigrate)
+	first, err := w.start(id, instances.OpSoftDelete)
+	require.NoError(t, err)
+	w.finishStep(first)
+	second, err := w.start(id, instances.OpSoftDelete)
+	require.NoError(t, err)
+	require.Equal(t, first, second)
+	w.finishStep(first)
+	require.Equal(t, instances.VMSoftDeleted, instances.GetInstance(w.Store.Snapshot(), id).VM)
+}

@@ -118,6 +118,37 @@ func (u *user) act() {
 	default:
 		ins := pick(all...)
 		u.operate(s, r, ins, pick(operationsFor(ins)...))
+		if rand.N(4) == 0 {
+			time.Sleep(rand.N(time.Second))
+			u.interrupt(s, ins.ID)
+		}
+	}
+}
+
+// interrupt cancels the operation of an instance, aborts its live migration, or resets its state.
+func (u *user) interrupt(s *server, id structs.InstanceID) {
+	r, err := s.read()
+	if err != nil {
+		return
+	}
+	switch ins := instances.GetInstance(r, id); {
+	case ins == nil:
+	case ins.Task == instances.TaskMigrating && rand.N(3) == 0:
+		req := &instances.MigrationSignalRequest{InstanceID: id, MigrationID: ins.MigrationID, Admin: true,
+			Signal: instances.SignalAbort, Statuses: []instances.MigrationStatus{instances.MigrationQueued,
+				instances.MigrationPreparing, instances.MigrationRunning}}
+		_ = propose(u, s, "abort the migration of "+string(id), commands.MigrationSignal,
+			func(now structs.Time) *instances.MigrationSignalRequest { req.Now = now; return req })
+	case ins.OperationID != "" && pick(true, false):
+		_ = propose(u, s, fmt.Sprintf("cancel %s of %s", ins.OperationID, id), commands.OperationCancel,
+			func(now structs.Time) *instances.OperationCancelRequest {
+				return &instances.OperationCancelRequest{ID: ins.OperationID, Now: now}
+			})
+	default: // never to active: that would be a claim about the guest, which may be wrong
+		_ = propose(u, s, "reset "+string(id), commands.InstanceReset,
+			func(now structs.Time) *instances.InstanceResetRequest {
+				return &instances.InstanceResetRequest{ID: id, VM: instances.VMError, Now: now}
+			})
 	}
 }
 

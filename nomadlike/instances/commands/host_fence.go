@@ -66,6 +66,7 @@ func requireFenced(tx *state.Txn, ins *instances.Instance, op *instances.Operati
 	}
 	running := instances.GetOperation(tx, ins.OperationID)
 	if running != nil && (op.Args.Automatic || operation.Of(running.Kind).Deletes ||
+		running.Step == instances.StepArrive || // the guest could begin to run after it was fenced
 		running.DestID != "" && running.DestID != h.ID) {
 		return structs.Errorf(structs.KindConflict,
 			"Cannot 'evacuate' instance %s while its %s is being done: wait until it has ended.", ins.ID, running.Kind)

@@ -226,3 +226,12 @@ func TestResetUnbindsPortsFromDestination(t *testing.T) {
 	require.NoError(t, w.resetToError(id))
 	require.Empty(t, networks.GetPort(w.Store.Snapshot(), port.ID).Others)
 }
+
+func TestEvacuationWaitsForArrivingGuest(t *testing.T) {
+	t.Parallel()
+	w, op := reach(t, instances.OpLiveMigrate, 5)
+	require.Equal(t, instances.StepArrive, op.Step)
+	w.forceDown(t, op.DestID, true)
+	_, err := w.start(op.InstanceID, instances.OpEvacuate)
+	require.ErrorContains(t, err, "is being done")
+}

@@ -76,16 +76,18 @@ var InstanceReset = fsm.RegisterOnce(26, "instance-reset",
 	})
 
 // checkReset refuses a reset while the instance's host may have given up its guest. The reset would
-// destroy the guest on the other host, which is then the only one.
+// destroy the guest on the other host, which is then the only one. It also refuses while a guest
+// arrives, because that guest could begin to run after an evacuation has fenced it.
 func checkReset(tx *state.Txn, ins *instances.Instance) error {
 	op := instances.GetOperation(tx, ins.OperationID)
-	if op == nil || op.OwnerID != "" || !settings.Reached(tx, fsm.FormatTrust) {
+	if op == nil || !settings.Reached(tx, fsm.FormatTrust) {
 		return nil
 	}
-	if op.Step == instances.StepMigrate || op.Step == instances.StepHalt || op.ArrivalUnknown() ||
-		operation.Of(op.Kind).Reverts {
+	inTransit := op.Step == instances.StepMigrate || op.Step == instances.StepHalt || op.ArrivalUnknown() ||
+		operation.Of(op.Kind).Reverts
+	if inTransit && op.OwnerID == "" || op.Step == instances.StepArrive {
 		return structs.Errorf(structs.KindConflict, "Cannot 'os-resetState' instance %s during step %s of its %s: "+
-			"its only guest may be on the other host. Wait until the step has ended.", ins.ID, op.Step, op.Kind)
+			"its only guest is changing hosts. Wait until the step has ended.", ins.ID, op.Step, op.Kind)
 	}
 	return nil
 }

@@ -167,6 +167,10 @@ func TestResetDoesNotDestroyTheOnlyGuest(t *testing.T) {
 		w, op := reach(t, kind, step)
 		require.ErrorContains(t, w.resetToError(op.InstanceID), "only guest", kind)
 		w.finishStep(op.ID)
+		if kind == instances.OpLiveMigrate {
+			require.ErrorContains(t, w.resetToError(op.InstanceID), "step arrive")
+			w.finishStep(op.ID)
+		}
 		require.NoError(t, w.resetToError(op.InstanceID), kind)
 	}
 }

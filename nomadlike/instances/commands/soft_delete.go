@@ -21,7 +21,7 @@ func checkSoftDelete(tx *state.Txn, ins *instances.Instance, t *operation.Table)
 	switch other := operation.Of(running.Kind); {
 	case other.Deletes || other.ClosesMigration:
 		return running.ID, nil
-	case operation.Places(other.Kind) && !other.Creates || other.Reverts || other.FreesClaim:
+	case operation.Places(other.Kind) && !other.Creates || other.Ends || other.FreesClaim:
 		return "", structs.Errorf(structs.KindConflict, "Cannot '%s' instance %s while its %s is being done: wait "+
 			"until it has ended, or force the deletion.", t.Action, ins.ID, running.Kind)
 	}

@@ -70,3 +70,11 @@ func TestRepeatedSoftDeleteJoinsTheRunningOne(t *testing.T) {
 	w.finishStep(first)
 	require.Equal(t, instances.VMSoftDeleted, instances.GetInstance(w.Store.Snapshot(), id).VM)
 }
+
+// If the soft delete failed, the instance would be resized without a migration to confirm.
+func TestSoftDeleteWaitsForConfirmation(t *testing.T) {
+	t.Parallel()
+	w, op := reach(t, instances.OpConfirmResize, 0)
+	_, err := w.start(op.InstanceID, instances.OpSoftDelete)
+	require.ErrorContains(t, err, "is being done")
+}

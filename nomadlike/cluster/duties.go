@@ -64,7 +64,7 @@ func (s *Server) reclaim(ctx context.Context) error {
 			continue
 		}
 		_, err := commands.OperationCreate.Propose(ctx, asLeader{s}, &instances.OperationCreateRequest{
-			Admin: true, Now: now(), Operation: instances.Operation{
+			Admin: true, Now: now(), IfIndex: ins.ModifyIndex, Operation: instances.Operation{
 				ID: structs.OperationID(nomadlike.NewUUID()), InstanceID: ins.ID, ProjectID: ins.ProjectID,
 				UserID: ins.UserID, Kind: instances.OpDelete}})
 		errs = append(errs, err)
@@ -92,7 +92,7 @@ func (s *Server) offloadAfter(ctx context.Context, after time.Duration) error {
 			continue
 		}
 		_, err := commands.OperationCreate.Propose(ctx, asLeader{s}, &instances.OperationCreateRequest{
-			Admin: true, Now: now(), Operation: instances.Operation{
+			Admin: true, Now: now(), IfIndex: ins.ModifyIndex, Operation: instances.Operation{
 				ID: structs.OperationID(nomadlike.NewUUID()), InstanceID: ins.ID, ProjectID: ins.ProjectID,
 				UserID: ins.UserID, Kind: instances.OpShelveOffload}})
 		errs = append(errs, err)

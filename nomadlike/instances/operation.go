@@ -229,6 +229,9 @@ type OperationCreateRequest struct {
 	// DiskConfig is what a resize makes the instance's disk config; "" leaves it.
 	DiskConfig string       `codec:"dc,omitempty"`
 	Now        structs.Time `codec:"now"`
+	// IfIndex, unless 0, is the instance's ModifyIndex on which the proposer decided. If the
+	// instance has changed since, nothing begins and the result is "".
+	IfIndex uint64 `codec:"ifx,omitempty" since:"2,drop"`
 }
 
 // OperationExternalAttachRequest begins the attachment of a port of an external Network service.

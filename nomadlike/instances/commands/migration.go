@@ -69,6 +69,11 @@ func prepareEnd(tx *state.Txn, ins *instances.Instance, op *instances.Operation,
 			return structs.Errorf(structs.KindConflict, "Cannot 'revertResize' instance %s: the cluster's state was "+
 				"restored, and the old guest may be gone. Confirm the resize, and resize again.", ins.ID)
 		}
+		h := instances.GetHost(tx, m.SourceID)
+		if (h == nil || h.Status == instances.HostDown || h.ForcedDown) && settings.Reached(tx, fsm.FormatTrust) {
+			return structs.Errorf(structs.KindConflict, "Cannot 'revertResize' instance %s while its former host is "+
+				"down: wait until that host is back, or confirm the resize.", ins.ID)
+		}
 		old := m.OldFlavor
 		op.Args.NewFlavor = &old
 		ins.RaiseGeneration(tx)

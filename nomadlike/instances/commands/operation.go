@@ -30,6 +30,9 @@ func applyOperationCreate(tx *state.Txn, r *instances.OperationCreateRequest) (s
 	if ins == nil || ins.Deleted() {
 		return "", instances.NotFound(r.Operation.InstanceID)
 	}
+	if r.IfIndex != 0 && r.IfIndex != ins.ModifyIndex {
+		return "", nil
+	}
 	t := operation.Of(r.Operation.Kind)
 	if t != nil && t.InPlace != "" && r.Operation.Args.Pin == nil {
 		if here := operation.Of(t.InPlace); slices.Contains(here.Allow.VM, ins.VM) {

@@ -239,3 +239,14 @@ func TestEvacuationWaitsForArrivingGuest(t *testing.T) {
 	_, err := w.start(op.InstanceID, instances.OpEvacuate)
 	require.ErrorContains(t, err, "is being done")
 }
+
+func TestRevertNeedsTheFormerHost(t *testing.T) {
+	t.Parallel()
+	w, id := activeInstance(t)
+	w.run(id, instances.OpMigrate)
+	w.lose(firstHost)
+	_, err := w.start(id, instances.OpRevertResize)
+	require.ErrorContains(t, err, "former host is down")
+	w.back("host-0")
+	w.run(id, instances.OpRevertResize)
+}

@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 )
 
 func TestSoftDeleteDoesNotCancelDelete(t *testing.T) {
@@ -77,4 +78,20 @@ func TestSoftDeleteWaitsForConfirmation(t *testing.T) {
 	w, op := reach(t, instances.OpConfirmResize, 0)
 	_, err := w.start(op.InstanceID, instances.OpSoftDelete)
 	require.ErrorContains(t, err, "is being done")
+}
+
+func TestReclaimSparesInstanceThatWasRestoredMeanwhile(t *testing.T) {
+	t.Parallel()
+	for restored, want := range map[bool]instances.VMState{true: instances.VMActive, false: instances.VMDeleted} {
+		w, id := activeInstance(t)
+		w.run(id, instances.OpSoftDelete)
+		due := instances.GetInstance(w.Store.Snapshot(), id)
+		if restored {
+			w.run(id, instances.OpRestore)
+		}
+		commit(w, commands.OperationCreate, &instances.OperationCreateRequest{IfIndex: due.ModifyIndex, Now: w.now,
+			Operation: instances.Operation{ID: "reclaim", InstanceID: id, Kind: instances.OpDelete}})
+		w.settle()
+		require.Equal(t, want, instances.GetInstance(w.Store.Snapshot(), id).VM)
+	}
 }

@@ -133,7 +133,7 @@ func TestCallsEndWithTheConnection(t *testing.T) {
 	s := deafSession(t, l)
 	release := make(chan struct{})
 	t.Cleanup(func() { close(release) })
-	// The function stands for a go-libvirt that missed the end.
+	// The call keeps waiting after its connection has closed, as go-libvirt can.
 	err := do(t.Context(), l, "list", func(*session) error { s.drop(); <-release; return nil })
 	require.ErrorIs(t, err, driver.ErrUnavailable)
 	require.ErrorContains(t, err, "connection to libvirtd was lost")

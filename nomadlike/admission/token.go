@@ -36,7 +36,7 @@ var tokenTable = state.NewTable("join_tokens", func(t *Token) []string { return 
 // Tokens iterates over the tokens by id. Some may have expired.
 func Tokens(r state.Reader) iter.Seq[*Token] { return tokenTable.All(r) }
 
-// AwaitedTokens returns the ids of the tokens with which a host has joined that has not registered.
+// AwaitedTokens returns the ids of tokens used by hosts that have joined but not yet registered.
 // Only revoking the token locks such a host out.
 func AwaitedTokens(r state.Reader) map[string]bool {
 	ids := map[string]bool{}

@@ -233,7 +233,7 @@ func TestNewServerCopiesImagesBeforeItVotes(t *testing.T) {
 	require.Contains(t, c.holders(sha), m.id)
 }
 
-// Image data outlasts the disks of all servers, if each is wiped only when all say "complete".
+// Wiping the servers one by one loses no image, if each has its copies before the next is wiped.
 func TestImagesOutlastAllDisks(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3)

@@ -52,7 +52,7 @@ type Core struct {
 func New() *Core {
 	c := &Core{store: state.NewStore(), events: event.NewBroker(4096)}
 	c.store.OnCommit(c.events.Publish)
-	// The command cannot fail.
+	// FormatRaise accepts every format, so there is no error to handle.
 	_, _ = settings.FormatRaise.Propose(context.Background(), c,
 		&settings.FormatRaiseRequest{Format: fsm.FormatCurrent})
 	return c

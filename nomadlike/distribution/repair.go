@@ -109,7 +109,7 @@ func (b *Store) Repair(ctx context.Context, age time.Duration) error {
 		if status != structs.ImagesComplete && result != structs.ImagesCopying {
 			result = status
 		}
-		// The base image of an instance may have come from another store.
+		// It is no error if no server has a deleted image's data: it may have been in S3 or Glance.
 		if status == structs.ImagesCopying || images.ImageWithBytes(r, sha) != nil {
 			errs = append(errs, err)
 		}

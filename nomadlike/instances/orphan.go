@@ -18,8 +18,8 @@ type Orphan struct {
 	Remove bool           `codec:"r"` // the host is to destroy it
 }
 
-// OrphanReportRequest replaces the orphans of a host with those among Guests. Guests must also have
-// those of instances with a RestoredResize.
+// OrphanReportRequest replaces the orphans of a host with those among Guests. Also list the guest
+// of each instance with a RestoredResize: if it is not listed, it counts as lost.
 type OrphanReportRequest struct {
 	HostID structs.HostID `codec:"h"`
 	Epoch  uint64         `codec:"e"`

@@ -68,7 +68,7 @@ type ServerIdentity struct {
 // ImageCopies says whether a server has its share of the image data.
 type ImageCopies string
 
-// The values of ImageCopies.
+// A new server gets no vote while it reports ImagesCopying.
 const (
 	ImagesComplete ImageCopies = "complete" // it lacks nothing that another server has
 	ImagesCopying  ImageCopies = "copying"  // it lacks data that another server has, or has not looked yet

@@ -153,7 +153,7 @@ func TestPostponedStartWaitsForItsOwnHost(t *testing.T) {
 	}
 }
 
-// The lost history has completed the move, and the destination is late to say so.
+// The move ended after the backup was taken. After the restore, its destination reports late.
 func TestRestoredMoveKeepsGuestOnDestination(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []instances.OperationKind{instances.OpMigrate, instances.OpLiveMigrate} {

@@ -20,6 +20,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/runner"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blobstream"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/guestdata/guesthttp"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
@@ -281,7 +282,8 @@ func (c *Client) heartbeats(ctx context.Context) {
 		c.mu.Lock()
 		for id, h := range c.hosts {
 			if e := h.currentEpoch(); e != 0 {
-				req.Beats = append(req.Beats, instances.HostBeat{HostID: id, Epoch: e, Metrics: measured})
+				req.Beats = append(req.Beats, instances.HostBeat{HostID: id, Epoch: e, Metrics: measured,
+					Format: fsm.FormatCurrent})
 			}
 		}
 		c.mu.Unlock()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/client/runner"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blobstream"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -423,6 +424,7 @@ func (h *Host) describe(fp *driver.Fingerprint, caps *driver.Capabilities,
 			Threads: fp.CPU.Threads, Features: fp.CPU.Features},
 		Total: total, Reserved: reserved, Traits: slices.Compact(traits), Attributes: fp.Attributes,
 		ImageFormats: caps.ImageFormats,
+		Format:       fsm.FormatCurrent,
 		SelfFences:   slices.Contains(caps.Methods, "SetLease"),
 		Methods:      caps.Methods}
 }

@@ -404,3 +404,16 @@ func TestGuestThatArrivedOffMakesInstanceStopped(t *testing.T) {
 		return w.instance(id).VM == instances.VMStopped
 	})
 }
+
+// The source's disk was replaced while the resize waited, and nothing has told the cluster.
+func TestRevertKeepsNewGuestIfOldOneIsGone(t *testing.T) {
+	t.Parallel()
+	p := newPair(t)
+	p.done(instances.OpResize)
+	require.NoError(t, p.source.drv.Destroy(callContext(t), &driver.DestroyRequest{DestroyDisks: true,
+		InstanceRef: driver.InstanceRef{InstanceID: string(p.id), Generation: p.instance(p.id).Generation}}))
+	op := p.finish(p.operate(p.id, instances.OpRevertResize))
+	require.Contains(t, op.Error, "the other guest was kept")
+	require.Equal(t, driver.PowerRunning, p.dest.guest(p.id).Power)
+	p.done(instances.OpConfirmResize)
+}

@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"net/http"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -15,7 +14,7 @@ import (
 )
 
 // previousCommit is the last commit with the log format before the current one.
-const previousCommit = "4f8530d58633cc250bc4b2d8da318bde2ff6d85f"
+const previousCommit = "21a47d5dcd92acc45b8ffeb05782e56976405fbf"
 
 // buildPrevious builds the program of previousCommit and returns its path.
 func buildPrevious(t *testing.T) string {
@@ -68,11 +67,13 @@ func upgrade(t *testing.T, previous string, leaderLast bool) {
 	for !leaderLast && f.leader() == order[2] { // a new leader must serve an old follower
 		install(order[2], previous)
 	}
-	require.Eventually(t, func() bool {
-		_, err := f.cloud.send(http.MethodPost, order[0].url()+"/v1/operator/raft/check", "")
-		return err != nil && strings.Contains(err.Error(), "upgrade every server")
-	}, time.Minute, 100*time.Millisecond, "a command of the new format must be refused")
+	const raised = "raising the log format"
+	f.operate(order[0], "operator raft check") // both programs have applied the log alike
+	require.NotContains(t, order[0].out.String()+order[1].out.String(), raised)
 	install(order[2], "")
+	require.Eventually(t, func() bool {
+		return slices.ContainsFunc(order, func(a *agent) bool { return strings.Contains(a.out.String(), raised) })
+	}, 2*time.Minute, 100*time.Millisecond)
 	f.operate(order[0], "operator raft check")
 	f.operate(order[0], "operator root-key rotate")
 	install(f.clients[1], "")

@@ -3,6 +3,7 @@ package runner
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"time"
@@ -206,6 +207,27 @@ func stepReturn(ctx context.Context, j *job) (instances.PowerState, error) {
 		return instances.PowerShutdown, nil
 	}
 	return startOrRecover(ctx, j, j.specOf(&m.OldFlavor))
+}
+
+// stepVerify succeeds if this host has the guest that remains after a resize. If the hypervisor has
+// lost only its definition, the guest is defined again.
+func stepVerify(ctx context.Context, j *job) (instances.PowerState, error) {
+	m, err := j.migration()
+	if err != nil {
+		return instances.PowerNoState, err
+	}
+	st, err := j.r.cfg.Driver.Inspect(ctx, string(m.InstanceID))
+	if errors.Is(err, driver.ErrNotFound) {
+		flavor := &m.NewFlavor
+		if j.work.Operation.HostID == m.SourceID {
+			flavor = &m.OldFlavor
+		}
+		st, err = j.r.Recover(ctx, j.specOf(flavor), j.work)
+	}
+	if err != nil {
+		return instances.PowerNoState, fmt.Errorf("the other guest was kept, because this one cannot be found: %w", err)
+	}
+	return instances.PowerState(st.Power), nil
 }
 
 // stepForget destroys the source's copy of the guest.

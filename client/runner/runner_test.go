@@ -593,3 +593,15 @@ func TestOutdatedDeleteSucceedsOnlyWithoutGuest(t *testing.T) {
 		require.Equal(t, inspected != nil, next(t, g.outcomes).Error == "")
 	}
 }
+
+func TestSoftDeleteAcceptsMissingGuestUnlessItDestroysAnother(t *testing.T) {
+	t.Parallel()
+	for _, other := range []structs.HostID{"", "source"} {
+		g := newRig(t, noImages{}, 0)
+		g.d.fail["stop"] = driver.ErrNotFound
+		w := work("a", instances.OpSoftDelete, instances.StepPowerOff)
+		w.Operation.SourceID = other
+		g.r.Do(w)
+		require.Equal(t, other == "", next(t, g.outcomes).Error == "")
+	}
+}

@@ -67,7 +67,7 @@ var stepFuncs = map[instances.StepName]stepFunc{
 	instances.StepResume:      refStep(driver.Driver.Resume, instances.PowerRunning),
 	instances.StepCrashDump:   refStep(driver.Driver.TriggerCrashDump, instances.PowerNoState),
 	instances.StepSetPassword: stepSetPassword,
-	instances.StepPowerOff:    stepStop,
+	instances.StepPowerOff:    stepPowerOff,
 	instances.StepSnapshot:    stepSnapshot,
 	instances.StepUpload:      stepUpload,
 
@@ -80,6 +80,7 @@ var stepFuncs = map[instances.StepName]stepFunc{
 	instances.StepDiscard:          stepDiscard,
 	instances.StepReturn:           stepReturn,
 	instances.StepForget:           stepForget,
+	instances.StepVerify:           stepVerify,
 	instances.StepFence:            stepFence,
 	instances.StepCheckDestination: checkStep(driver.Driver.CheckMigrateDestination),
 	instances.StepCheckSource:      checkStep(driver.Driver.CheckMigrateSource),
@@ -280,6 +281,17 @@ func stepStop(ctx context.Context, j *job) (instances.PowerState, error) {
 	err := j.r.cfg.Driver.Stop(ctx, &driver.StopRequest{
 		InstanceRef: *j.ref(), Timeout: operation.StopTimeout(j.work.Operation)})
 	return instances.PowerShutdown, err
+}
+
+// stepPowerOff stops the guest on the way to something else. A soft delete accepts a missing guest,
+// unless it goes on to destroy the old guest of a resize.
+func stepPowerOff(ctx context.Context, j *job) (instances.PowerState, error) {
+	power, err := stepStop(ctx, j)
+	op := j.work.Operation
+	if errors.Is(err, driver.ErrNotFound) && operation.Of(op.Kind).ClosesMigration && op.SourceID == "" {
+		return instances.PowerNoState, nil
+	}
+	return power, err
 }
 
 // stepReboot reboots the guest: with a shutdown if the step is graceful, else at once.

@@ -91,9 +91,8 @@ func TestHistoriesDoNotChange(t *testing.T) {
 	}
 	require.NotEmpty(t, seen)
 	for _, typ := range fsm.Types() {
-		if !slices.ContainsFunc(slices.Collect(maps.Keys(seen)), func(e effect) bool { return e.command == typ }) {
-			t.Logf("no history has %s", fsm.CommandName(typ))
-		}
+		has := slices.ContainsFunc(slices.Collect(maps.Keys(seen)), func(e effect) bool { return e.command == typ })
+		require.True(t, has, "no history has %s: see \"A log entry type\" in CONTRIBUTING.md", fsm.CommandName(typ))
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -76,19 +77,22 @@ func (s *Server) offloadShelved(ctx context.Context) error {
 	return s.offloadAfter(ctx, s.cfg.OffloadAfter)
 }
 
-// offloadAfter removes instances from their hosts that were shelved more than the given time ago.
-// It skips instances on hosts that are down.
+// offloadAfter removes instances from their hosts that were shelved more than the given time ago, if
+// that is above 0. It also repeats offloads that have failed.
 func (s *Server) offloadAfter(ctx context.Context, after time.Duration) error {
-	if after <= 0 {
-		return nil
-	}
 	var errs []error
 	r, old := s.store.Snapshot(), now().Add(-after)
 	for ins := range instances.AllInstances(r) {
-		if ins.VM != instances.VMShelved || ins.ShelvedAt.IsZero() || ins.ShelvedAt > old || ins.OperationID != "" {
+		if ins.VM != instances.VMShelved || ins.OperationID != "" {
 			continue
 		}
-		if h := instances.GetHost(r, ins.HostID); h == nil || h.Status == instances.HostDown {
+		c, h := instances.GetClaim(r, ins.ID, ins.HostID), instances.GetHost(r, ins.HostID)
+		if c == nil || h == nil || h.Status == instances.HostDown && h.Fence == nil || !ins.HasShelvedImage(r) {
+			continue
+		}
+		expired := after > 0 && !ins.ShelvedAt.IsZero() && ins.ShelvedAt <= old
+		failed := c.Presence != instances.Present && c.ModifyIndex > state.IndexOffset(r) // not before a restore
+		if !expired && !failed {
 			continue
 		}
 		_, err := commands.OperationCreate.Propose(ctx, asLeader{s}, &instances.OperationCreateRequest{

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -71,4 +72,10 @@ func (s *Server) raiseFormat(ctx context.Context, all []nomadlike.PeerStatus) er
 		_, err := settings.FormatRaise.Propose(ctx, s.node, &settings.FormatRaiseRequest{Format: common})
 		return err
 	})
+}
+
+// formatRecorded reports whether a host's record has what its client can do. A client that was
+// upgraded before the servers must register again, because the old format has dropped its new fields.
+func formatRecorded(r state.Reader, h *instances.Host, b instances.HostBeat) bool {
+	return h.Format >= b.Format || !settings.Reached(r, fsm.FormatGuests)
 }

@@ -6,6 +6,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testwait"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/lease"
@@ -72,4 +75,52 @@ func TestHostsThatMayReturnAreNotEvacuated(t *testing.T) {
 	require.Equal(t, hosts[:1], after(time.Second))
 	require.Empty(t, after(time.Second))
 	require.Equal(t, hosts[:1], after(lostHostRetry))
+}
+
+func TestUpgradedClientRegistersAgain(t *testing.T) {
+	t.Parallel()
+	c := newClusterWith(t, 1, options{memory: true, ttl: time.Hour})
+	c.leader()
+	x := (&compute{t: t, c: c, id: "h", session: "a"}).register() // as the old format has recorded it
+	require.True(t, x.beat())
+	r, err := callAny[instances.HostHeartbeatResponse](x, "Host.Heartbeat", &instances.HostHeartbeatRequest{
+		Beats: []instances.HostBeat{{HostID: x.id, Epoch: x.epoch, Format: fsm.FormatCurrent}}})
+	require.NoError(t, err)
+	require.Equal(t, []structs.HostID{x.id}, r.Register)
+}
+
+func TestOffloadIsRepeatedWhenItsHostIsFenced(t *testing.T) {
+	t.Parallel()
+	c := newClusterWith(t, 1, options{memory: true, ttl: time.Hour})
+	l, ctx := c.leader(), testContext(t)
+	x := (&compute{t: t, c: c, id: "h", session: "a"}).register()
+	ids, err := commands.InstanceCreate.Propose(ctx, l, createRequest(1))
+	require.NoError(t, err)
+	instance := func() *instances.Instance { return instances.GetInstance(l.Stale(), ids[0]) }
+	workUntil := func(vm instances.VMState) {
+		require.Eventually(t, func() bool {
+			if op := instances.GetOperation(l.Stale(), instance().OperationID); op != nil && op.HostID != "" {
+				_, _ = commands.OperationReport.Propose(ctx, l, &instances.OperationReportRequest{Now: now(),
+					Outcomes: []instances.Outcome{{OperationID: op.ID, Step: op.Step, Attempt: op.Attempt,
+						Generation: op.Generation}}})
+			}
+			return instance().VM == vm
+		}, testwait.Timeout, time.Millisecond)
+	}
+	workUntil(instances.VMActive)
+	_, err = commands.OperationCreate.Propose(ctx, l, &instances.OperationCreateRequest{Now: now(),
+		Image: &images.Image{ID: "disk", Status: images.ImageActive}, Operation: instances.Operation{ID: "shelve",
+			InstanceID: ids[0], Kind: instances.OpShelve, Args: instances.OperationArgs{NewImageID: "disk"}}})
+	require.NoError(t, err)
+	workUntil(instances.VMShelved)
+
+	_, err = commands.HostStatus.Propose(ctx, l, &instances.HostStatusRequest{Now: 1,
+		Changes: []instances.HostStatusChange{{HostID: x.id, Epoch: x.epoch, Status: instances.HostDown}}})
+	require.NoError(t, err)
+	require.NoError(t, l.offloadShelved(ctx))
+	require.Equal(t, instances.VMShelved, instance().VM)
+	_, err = commands.HostFence.Propose(ctx, l, &instances.HostFenceRequest{HostID: x.id, DownSince: 1})
+	require.NoError(t, err)
+	require.NoError(t, l.offloadShelved(ctx))
+	require.Equal(t, instances.VMShelvedOffloaded, instance().VM)
 }

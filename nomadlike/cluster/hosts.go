@@ -279,7 +279,8 @@ func (s *Server) hostHeartbeat(ctx context.Context,
 	s.leases.mu.Lock()
 	for _, b := range req.Beats {
 		h := instances.GetHost(r, b.HostID)
-		if h == nil || h.Status == instances.HostDown || !s.leases.renew(b.HostID, b.Epoch) || !s.leaseRecorded(r, h) {
+		if h == nil || h.Status == instances.HostDown || !s.leases.renew(b.HostID, b.Epoch) || !s.leaseRecorded(r, h) ||
+			!formatRecorded(r, h, b) {
 			resp.Register = append(resp.Register, b.HostID)
 			continue
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
+	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -118,8 +119,9 @@ func TestOffloadShelved(t *testing.T) {
 	c.waitActive(ids)
 	shelve := func(id structs.InstanceID, after time.Duration) {
 		op := instances.Operation{ID: structs.OperationID("shelve-" + id), InstanceID: id, Kind: instances.OpShelve}
-		op.Args.OffloadAfter = after
-		_, err := commands.OperationCreate.Propose(ctx, l, &instances.OperationCreateRequest{Now: now(), Operation: op})
+		op.Args.OffloadAfter, op.Args.NewImageID = after, structs.ImageID("image-"+id)
+		_, err := commands.OperationCreate.Propose(ctx, l, &instances.OperationCreateRequest{Now: now(), Operation: op,
+			Image: &images.Image{ID: op.Args.NewImageID, Status: images.ImageActive}})
 		require.NoError(t, err)
 		require.Eventually(t, func() bool {
 			ins := instances.GetInstance(l.Stale(), id)

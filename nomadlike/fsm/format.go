@@ -17,8 +17,10 @@ const (
 	FormatFirst Format = 1
 	// FormatTrust adds fencing, join tokens, encrypted secrets, state checks and restores.
 	FormatTrust Format = 2
+	// FormatGuests adds the presence of guests, by which none is destroyed without a successor.
+	FormatGuests Format = 3
 	// FormatCurrent is the newest format that this program can apply.
-	FormatCurrent = FormatTrust
+	FormatCurrent = FormatGuests
 )
 
 // typeFormats has the formats that introduced the types which FormatFirst lacks.

@@ -105,6 +105,8 @@ type Host struct {
 	Left bool `codec:"gone,omitempty" since:"2,drop"`
 	// Fence is nil without proof that the host is off.
 	Fence *Fence `codec:"fence,omitempty" since:"2,drop"`
+	// Format is the newest log format whose steps the client knows; 0 before fsm.FormatGuests.
+	Format fsm.Format `codec:"fmt,omitempty" since:"3,drop"`
 }
 
 // CPUInfo describes a host's processor.
@@ -184,7 +186,23 @@ type Claim struct {
 	Generation  uint64              `codec:"g"`
 	OperationID structs.OperationID `codec:"o"`
 	Stop        bool                `codec:"stop,omitempty"` // the instance's StopOnPartition
+	Presence    Presence            `codec:"pres,omitempty"` // always Present before fsm.FormatGuests
 }
+
+// Presence is what the cluster knows about the guest that a claim is for.
+type Presence string
+
+// Presences of guests.
+const (
+	// Present means that the host has made or found the guest, and was not told to remove it since.
+	Present Presence = ""
+	// Uncertain means that the guest is arriving or being removed, or that either has failed.
+	Uncertain Presence = "uncertain"
+	// Candidate is a new guest that may exist and run, but has not replaced the instance's guest.
+	Candidate Presence = "candidate"
+	// Absent means that the host has no guest, or one that is off and has been given up.
+	Absent Presence = "absent"
+)
 
 // HostRegisterRequest registers a host or refreshes what it says of itself. A Session other than
 // the stored one starts a new epoch. Host.Epoch is what the session had last, and 0 of one that
@@ -248,6 +266,20 @@ func GetHostUsage(r state.Reader, id structs.HostID) HostUsage {
 
 // HostUsages iterates over the usage of hosts that ever had a claim, by host id.
 func HostUsages(r state.Reader) iter.Seq[*HostUsage] { return hostUsageTable.All(r) }
+
+// GetClaim returns the claim of an instance on a host, or nil.
+func GetClaim(r state.Reader, id structs.InstanceID, host structs.HostID) *Claim {
+	return claimTable.Get(r, string(id), string(host))
+}
+
+// SetPresence changes the presence of a stored claim.
+func SetPresence(t *state.Txn, c *Claim, p Presence) {
+	if c.Presence != p {
+		changed := *c
+		changed.Presence = p
+		claimTable.Put(t, &changed)
+	}
+}
 
 // Claims iterates over an instance's claims.
 func Claims(r state.Reader, id structs.InstanceID) iter.Seq[*Claim] {

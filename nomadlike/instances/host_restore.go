@@ -96,7 +96,7 @@ func (i *Instance) RaiseGeneration(r state.Reader) {
 // instance has reached the same generation again.
 func newerThanBackup(r state.Reader, ins *Instance, host structs.HostID, g Guest) bool {
 	return ins.BackupGeneration != nil && g.Generation > *ins.BackupGeneration && Unreported(r, host) &&
-		claimTable.Get(r, string(ins.ID), string(host)) == nil
+		GetClaim(r, ins.ID, host) == nil
 }
 
 // RestoredResize returns an instance's migration between two hosts if it has been waiting for its

@@ -1,6 +1,7 @@
 package instances
 
 import (
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -26,6 +27,7 @@ type HostBeat struct {
 	Epoch  uint64         `codec:"e"`
 	// Metrics are in few beats: each costs an entry of the log.
 	Metrics *HostMetrics `codec:"m,omitempty"`
+	Format  fsm.Format   `codec:"f,omitempty"` // see Host.Format
 }
 
 // HostHeartbeatResponse says how long the leases last from the sending of the request, and which

@@ -113,6 +113,7 @@ const (
 	StepReturn  StepName = "return"  // source: the guest that stayed behind runs again, unless it was stopped
 	StepForget  StepName = "forget"  // source: the guest that stayed behind is gone
 	StepFence   StepName = "fence"   // source: the guest is off or missing
+	StepVerify  StepName = "verify"  // either host: it has the guest that is to remain
 
 	StepCheckDestination StepName = "check-destination" // destination: it can take the running guest
 	StepCheckSource      StepName = "check-source"      // source: it can give it there
@@ -193,6 +194,8 @@ type OperationArgs struct {
 	FenceSource bool `codec:"fsrc,omitempty" since:"2"`
 	// Automatic marks an evacuation that the leader began.
 	Automatic bool `codec:"auto,omitempty" since:"2"`
+	// Verify makes the end of a resize look for the guest that remains before it destroys the other.
+	Verify bool `codec:"vfy,omitempty" since:"3"`
 }
 
 // Pin says where an instance wants to be.

@@ -8,14 +8,16 @@ import (
 )
 
 // Orphan is a guest that the state does not account for: its instance is unknown, or has a lower
-// generation. That happens after the restore of a backup, and the guest may be the only copy. It
-// stays an orphan until an operator adopts or removes it.
+// generation, as after the restore of a backup; or a move has ended without a certain result. The
+// guest may be the only copy. It stays an orphan until an operator adopts or removes it.
 type Orphan struct {
 	structs.Meta
 	HostID structs.HostID `codec:"h"`
 	Guest  Guest          `codec:"g"`
 	Used   Resources      `codec:"u"` // part of the host's usage; zero if a claim covers the guest
 	Remove bool           `codec:"r"` // the host is to destroy it
+	// OfMove marks a guest that a move has left. The deletion of its instance removes it.
+	OfMove bool `codec:"mv,omitempty"`
 }
 
 // OrphanReportRequest replaces the orphans of a host with those among Guests. Also list the guest
@@ -70,15 +72,16 @@ func OrphansOnHost(r state.Reader, host structs.HostID) iter.Seq[*Orphan] {
 // AsOrphan returns the record that a guest should have, or nil if it is no orphan.
 func AsOrphan(r state.Reader, host structs.HostID, g Guest) *Orphan {
 	ins, old := GetInstance(r, g.InstanceID), GetOrphan(r, g.InstanceID, host)
-	if g.InstanceID == "" || ins != nil && g.Generation <= ins.Generation && old == nil &&
+	ofMove := ins != nil && lacksSuccessor(r, ins, host, g)
+	if g.InstanceID == "" || ins != nil && g.Generation <= ins.Generation && old == nil && !ofMove &&
 		!arrivedLate(r, ins, host, g) && !newerThanBackup(r, ins, host, g) {
 		return nil
 	}
-	o := &Orphan{HostID: host, Guest: g}
+	o := &Orphan{HostID: host, Guest: g, OfMove: ofMove}
 	if old != nil {
-		o.Meta, o.Remove = old.Meta, old.Remove
+		o.Meta, o.Remove, o.OfMove = old.Meta, old.Remove, old.OfMove
 	}
-	if claimTable.Get(r, string(g.InstanceID), string(host)) == nil {
+	if GetClaim(r, g.InstanceID, host) == nil {
 		if ins != nil { // drivers do not report the size of disks
 			o.Used = ins.Flavor.Resources()
 		}
@@ -87,10 +90,20 @@ func AsOrphan(r state.Reader, host structs.HostID, g Guest) *Orphan {
 	return o
 }
 
+// lacksSuccessor reports whether a guest without a claim is as new as its instance, whose own guest
+// may be gone.
+func lacksSuccessor(r state.Reader, ins *Instance, host structs.HostID, g Guest) bool {
+	if g.Generation != ins.Generation || GetClaim(r, ins.ID, host) != nil {
+		return false
+	}
+	own := GetClaim(r, ins.ID, ins.HostID)
+	return own != nil && own.Presence != Present
+}
+
 // arrivedLate reports whether a guest came with a live migration that the cluster had given up. The
 // copy between two hosts can go on while neither reaches the servers.
 func arrivedLate(r state.Reader, ins *Instance, host structs.HostID, g Guest) bool {
-	if ins.Deleted() || claimTable.Get(r, string(ins.ID), string(host)) != nil {
+	if ins.Deleted() || GetClaim(r, ins.ID, host) != nil {
 		return false
 	}
 	for op := range OperationsOfInstance(r, ins.ID) {

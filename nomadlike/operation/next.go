@@ -72,19 +72,7 @@ func Lookup(op *instances.Operation) (Step, bool) {
 	if !ok {
 		return Step{}, false
 	}
-	return stepOf(op, s.Name), true
-}
-
-// stepOf returns a step of the operation by its name, which must exist.
-func stepOf(op *instances.Operation, name instances.StepName) Step {
-	if op.Status != instances.OpUndoing {
-		for _, s := range tableOf(op).Steps {
-			if s.Name == name {
-				return s
-			}
-		}
-	}
-	return undoSteps[name]
+	return tableOf(op).step(s.Name, op.Status == instances.OpUndoing), true
 }
 
 // Run returns the operation's present step and the following ones that the same host executes
@@ -92,7 +80,7 @@ func stepOf(op *instances.Operation, name instances.StepName) Step {
 func Run(op *instances.Operation) []Step {
 	var run []Step
 	for _, s := range workOf(op).Run() {
-		run = append(run, stepOf(op, s.Name))
+		run = append(run, tableOf(op).step(s.Name, op.Status == instances.OpUndoing))
 	}
 	return run
 }

@@ -176,6 +176,14 @@ func (t *Table) Lacks(methods []string) string {
 	return ""
 }
 
+// step returns one of the table's steps, or an undoing step, by its name.
+func (t *Table) step(name instances.StepName, undo bool) Step {
+	if i := slices.IndexFunc(t.Steps, func(s Step) bool { return s.Name == name }); i >= 0 && !undo {
+		return t.Steps[i]
+	}
+	return undoSteps[name]
+}
+
 func never(*instances.Operation, instances.Outcome) bool  { return false }
 func always(*instances.Operation, instances.Outcome) bool { return true }
 

@@ -89,6 +89,7 @@ func place(tx *state.Txn, ins *instances.Instance, op *instances.Operation, h *i
 	instances.PutClaim(tx, &instances.Claim{InstanceID: ins.ID, HostID: h.ID, ProjectID: ins.ProjectID,
 		UserID: ins.UserID, Resources: want,
 		Generation: ins.Generation, OperationID: op.ID, Stop: ins.StopOnPartition})
+	trackPresence(tx, op)
 	instances.AddHostBuilding(tx, h.ID, 1)
 	hostIsLost(tx, op, now)
 }

@@ -91,16 +91,28 @@ func provenOff(h *instances.Host, ins *instances.Instance) bool {
 	return h.ForcedDown || h.Fence != nil || ins.StopOnPartition && h.StopsGuests()
 }
 
-// withoutUnprovenLoss turns the loss of a source that was to stop its guest into a failure of that step,
-// if the operator has withdrawn forced_down since the evacuation began.
-func withoutUnprovenLoss(tx *state.Txn, op *instances.Operation, o instances.Outcome) instances.Outcome {
-	if !o.HostLost || op.Step != instances.StepFence {
+// offloadsWithout reports whether an offload can do without the instance's host h, which is down. The
+// image has the disk, and the host destroys the guest when it is back. A failed unshelve may have
+// started that guest, so the host must be proven off.
+func offloadsWithout(tx *state.Txn, h *instances.Host, ins *instances.Instance, t *operation.Table) bool {
+	return t.FreesClaim && h != nil && provenOff(h, ins) && settings.Reached(tx, fsm.FormatGuests)
+}
+
+// afterLoss adapts the outcome that a host is lost to the proof that it is off. With proof, an
+// offload succeeds. Without, as when the operator has withdrawn forced_down since an evacuation
+// began, the step that was to stop the guest fails.
+func afterLoss(tx *state.Txn, op *instances.Operation, o instances.Outcome) instances.Outcome {
+	if !o.HostLost {
 		return o
 	}
 	h, ins := instances.GetHost(tx, op.HostID), instances.GetInstance(tx, op.InstanceID)
-	if h != nil && ins != nil && !provenOff(h, ins) {
+	switch {
+	case h == nil || ins == nil:
+	case op.Step == instances.StepFence && !provenOff(h, ins):
 		o.HostLost, o.Retryable, o.Step, o.Attempt = false, false, op.Step, op.Attempt
 		o.Error += "; the guest may still run there, because the host is no longer forced down"
+	case offloadsWithout(tx, h, ins, operation.Of(op.Kind)):
+		return instances.Outcome{OperationID: op.ID, Generation: o.Generation, Step: op.Step, Attempt: op.Attempt}
 	}
 	return o
 }

@@ -82,29 +82,6 @@ func prepareEnd(tx *state.Txn, ins *instances.Instance, op *instances.Operation,
 	return nil
 }
 
-// checkFailedEnd refuses to destroy one guest of a resize after a failed confirmation or revert may
-// have destroyed the other. The action destroys the new guest if reverts is set, else the old one.
-// Forcing either host down gives up the old guest. The check does not apply to a restored resize,
-// which cannot be reverted.
-func checkFailedEnd(tx *state.Txn, ins *instances.Instance, action string, reverts bool) error {
-	m := instances.OpenMigration(tx, ins)
-	if m == nil || ins.VM != instances.VMResized || m.SourceID == m.DestID ||
-		m.CreateIndex < state.IndexOffset(tx) || !settings.Reached(tx, fsm.FormatTrust) {
-		return nil
-	}
-	last := instances.GetOperation(tx, m.OperationID)
-	if last == nil || last.Status != instances.OpFailed || operation.Of(last.Kind).Reverts == reverts {
-		return nil
-	}
-	for _, id := range []structs.HostID{m.SourceID, m.DestID} {
-		if h := instances.GetHost(tx, id); !reverts && (h == nil || h.ForcedDown) {
-			return nil
-		}
-	}
-	return structs.Errorf(structs.KindConflict, "Cannot '%s' instance %s: after its failed '%s', that could destroy "+
-		"its only guest. Repeat '%[3]s'.", action, ins.ID, operation.Of(last.Kind).Action)
-}
-
 // otherHost is where an instance has a claim besides where it is; "" is nowhere.
 func otherHost(tx *state.Txn, ins *instances.Instance) structs.HostID {
 	for c := range instances.Claims(tx, ins.ID) {
@@ -201,6 +178,7 @@ func balance(tx *state.Txn, ins *instances.Instance, before quotaHold) {
 		r, ok := want[c.HostID]
 		switch {
 		case !ok:
+			releaseGuest(tx, ins, c)
 			instances.DeleteClaim(tx, ins.ID, c.HostID)
 		case r != c.Resources:
 			changed := *c

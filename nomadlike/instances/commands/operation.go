@@ -13,6 +13,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/steps"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -55,18 +56,8 @@ func applyOperationCreate(tx *state.Txn, r *instances.OperationCreateRequest) (s
 	if err := checkReady(tx, ins, t); err != nil {
 		return "", err
 	}
-	if err := cmp.Or(requireNoOrphan(tx, ins, t), requireReports(tx, ins, t)); err != nil {
+	if err := protectGuests(tx, ins, t, &r.Operation); err != nil {
 		return "", err
-	}
-	if t.Ends || t.ClosesMigration {
-		if err := checkFailedEnd(tx, ins, t.Action, t.Reverts); err != nil {
-			return "", err
-		}
-	}
-	if t.FromDown {
-		if err := requireFenced(tx, ins, &r.Operation); err != nil {
-			return "", err
-		}
 	}
 	if t.TakesQuota {
 		limits, used := instances.QuotaRoom(tx, ins.ProjectID, ins.UserID)
@@ -88,6 +79,9 @@ func applyOperationCreate(tx *state.Txn, r *instances.OperationCreateRequest) (s
 	before := holds(tx, ins)
 	ins, err := prepareTwo(tx, ins, t, r)
 	if err != nil {
+		return "", err
+	}
+	if err := requireSuccessor(tx, ins, t, &r.Operation); err != nil {
 		return "", err
 	}
 	settleQuota(tx, ins, before)
@@ -114,6 +108,21 @@ func applyOperationCreate(tx *state.Txn, r *instances.OperationCreateRequest) (s
 	}
 	postponedTable.Delete(tx, string(ins.ID))
 	return begin(tx, ins, r.Operation, r.Now)
+}
+
+// protectGuests refuses an operation that could start a second guest or replace a newer one. It may
+// add a step to op.
+func protectGuests(tx *state.Txn, ins *instances.Instance, t *operation.Table, op *instances.Operation) error {
+	if err := cmp.Or(requireNoOrphan(tx, ins, t), requireReports(tx, ins, t)); err != nil {
+		return err
+	}
+	if t.FromDown {
+		return requireFenced(tx, ins, op)
+	}
+	if t.Ends || t.ClosesMigration {
+		return checkFailedEnd(tx, ins, t.Action, t.Reverts)
+	}
+	return nil
 }
 
 // deviceOf returns an instance as its ports know it.
@@ -176,6 +185,7 @@ func checkReady(tx *state.Txn, ins *instances.Instance, t *operation.Table) erro
 	}
 	h := instances.GetHost(tx, ins.HostID)
 	switch down := h == nil || h.Status == instances.HostDown || t.FromDown && h.ForcedDown; {
+	case down && offloadsWithout(tx, h, ins, t):
 	case down && !t.FromDown:
 		return structs.Errorf(structs.KindConflict, "Instance %s is not ready: its host %s is down", ins.ID, ins.Host)
 	case t.FromDown && !down:
@@ -240,6 +250,7 @@ func begin(tx *state.Txn, old *instances.Instance, op instances.Operation,
 	instances.PutOperation(tx, &op)
 	instances.PutInstance(tx, ins)
 	trackMigration(tx, &op, now)
+	trackPresence(tx, &op)
 	hostIsLost(tx, &op, now)
 	if operation.Places(op.Kind) {
 		instances.PutEvaluation(tx, &instances.Evaluation{ID: derivedEvaluation(&op), InstanceID: ins.ID,
@@ -251,6 +262,7 @@ func begin(tx *state.Txn, old *instances.Instance, op instances.Operation,
 // supersede cancels what runs on the instance.
 func supersede(tx *state.Txn, ins *instances.Instance, why string, now structs.Time) {
 	if running := instances.GetOperation(tx, ins.OperationID); running != nil && !running.Status.Final() {
+		trackPresence(tx, running) // it may have begun before the upgrade to this log format
 		before, cancelled := holds(tx, ins), operation.Cancel(running, why, now)
 		instances.PutOperation(tx, cancelled)
 		trackMigration(tx, cancelled, now) // its hosts keep their claims until the instance's next end
@@ -346,7 +358,7 @@ func advance(tx *state.Txn, o instances.Outcome, now structs.Time) {
 	if prior == nil {
 		return
 	}
-	op, decision := operation.Next(prior, withoutUnprovenLoss(tx, prior, o), now)
+	op, decision := operation.Next(prior, afterLoss(tx, prior, o), now)
 	if decision == steps.Stale || decision != steps.Retries && abandonUndiscarded(tx, prior, o, now) {
 		return
 	}
@@ -361,6 +373,7 @@ func applyDecision(tx *state.Txn, prior, op *instances.Operation, decision steps
 	if ins == nil || ins.OperationID != op.ID {
 		return
 	}
+	trackPresence(tx, op)
 	settle(tx, ins.Copy(), prior, op, decision, o, now)
 	ended(tx, op)
 	if op.Status.Final() && op.CreateIndex < state.IndexOffset(tx) {
@@ -377,14 +390,18 @@ func settle(tx *state.Txn, ins *instances.Instance, prior, op *instances.Operati
 	o instances.Outcome, now structs.Time) {
 	ins.UpdatedAt = now
 	before := holds(tx, ins)
+	moved := op.MigrationID != "" || op.Status.Final() && ins.MigrationID != "" // by op, or by one that it cut off
 	trackMigration(tx, op, now)
 	if op.OwnerID != "" && prior.OwnerID == "" {
 		own(tx, ins, op)
 	}
 	if op.Status == instances.OpFailed && operation.Of(op.Kind).Deletes {
 		discardCutOffMove(tx, ins)
+		if settings.Reached(tx, fsm.FormatGuests) { // an instance in error can neither confirm nor revert
+			endMigration(tx, ins, now)
+		}
 	}
-	if op.MigrationID != "" || op.Status.Final() && ins.MigrationID != "" { // its own, or one that it has cut off
+	if moved {
 		balance(tx, ins, before)
 	}
 	switch d {
@@ -600,6 +617,7 @@ func deleteInstance(tx *state.Txn, old *instances.Instance, left []structs.HostI
 	settleQuota(tx, ins, before)
 	ins.TerminatedAt, ins.DeletedAt, ins.UpdatedAt = now, now, now
 	ins.UserData, ins.Files = nil, nil
+	removeOrphansOfMoves(tx, ins.ID)
 	if ins.ShelvedImageID != "" {
 		images.DropImage(tx, ins.ShelvedImageID)
 	}

@@ -153,7 +153,7 @@ func TestSourceStaysOffUntilCutOffMoveIsDiscarded(t *testing.T) {
 		w, op := reach(t, instances.OpMigrate, 4)
 		require.NoError(t, cutOff(w, op.InstanceID))
 		_, err := w.start(op.InstanceID, instances.OpHardReboot)
-		require.ErrorContains(t, err, "until another host has removed", name)
+		require.ErrorContains(t, err, "kilonova host orphans", name)
 		require.NotZero(t, instances.GetHost(w.Store.Snapshot(), op.DestID).Leftovers, name)
 		w.reportGuests(op.DestID)
 		w.run(op.InstanceID, instances.OpHardReboot)
@@ -203,13 +203,13 @@ func TestFailedEndOfResizeKeepsTheOtherGuest(t *testing.T) {
 	}
 }
 
-func TestResetAfterFailedRevertNeedsForcedDown(t *testing.T) {
+func TestResetAfterFailedRevertKeepsOldGuest(t *testing.T) {
 	t.Parallel()
 	w, op := atStep(t, instances.OpRevertResize, 0)
 	w.lose(op.DestID)
-	require.ErrorContains(t, w.resetToError(op.InstanceID), "only guest")
-	w.forceDown(t, op.DestID, true)
+	w.back("host-1")
 	require.NoError(t, w.resetToError(op.InstanceID))
+	require.False(t, instances.GetOrphan(w.Store.Snapshot(), op.InstanceID, op.SourceID).Remove)
 }
 
 func TestResetUnbindsPortsFromDestination(t *testing.T) {

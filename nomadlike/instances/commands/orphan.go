@@ -48,12 +48,16 @@ var OrphanRemove = fsm.RegisterOnce(182, "orphan-remove",
 			return fsm.None{}, structs.Errorf(structs.KindConflict, "Instance %s is on this host. Adopt this guest "+
 				"or another one of the instance first.", ins.ID)
 		}
-		o := *old
-		o.Remove = true
-		instances.PutOrphan(tx, &o)
-		lookOver(tx, r.HostID)
+		removeOrphan(tx, old)
 		return fsm.None{}, nil
 	}).Since(fsm.FormatTrust)
+
+func removeOrphan(tx *state.Txn, old *instances.Orphan) {
+	o := *old
+	o.Remove = true
+	instances.PutOrphan(tx, &o)
+	lookOver(tx, o.HostID)
+}
 
 func findOrphan(tx *state.Txn, r *instances.OrphanRequest) (*instances.Orphan, error) {
 	if o := instances.GetOrphan(tx, r.InstanceID, r.HostID); o != nil {
@@ -80,6 +84,9 @@ func applyOrphanAdopt(tx *state.Txn, r *instances.OrphanAdoptRequest) (fsm.None,
 	}
 	ins, err := adopter(tx, r)
 	if err != nil {
+		return fsm.None{}, err
+	}
+	if err := checkReplacement(tx, ins, o); err != nil {
 		return fsm.None{}, err
 	}
 	before := holds(tx, ins)
@@ -132,6 +139,23 @@ func adopter(tx *state.Txn, r *instances.OrphanAdoptRequest) (*instances.Instanc
 	return old.Copy(), nil
 }
 
+// checkReplacement refuses to replace the guest of ins with an orphan that cannot be reached, or with
+// one that could then be started while the replaced guest still runs.
+func checkReplacement(tx *state.Txn, ins *instances.Instance, o *instances.Orphan) error {
+	from, to := instances.GetHost(tx, ins.HostID), instances.GetHost(tx, o.HostID)
+	switch {
+	case from == nil || from.ID == to.ID || !settings.Reached(tx, fsm.FormatGuests):
+		return nil
+	case to.Status == instances.HostDown:
+		return structs.Errorf(structs.KindConflict, "Host %s is down, and the adoption would destroy the guest on "+
+			"host %s. Wait until it is back.", to.Name, from.Name)
+	case from.Status == instances.HostDown && !provenOff(from, ins) && o.Guest.Power != instances.PowerRunning:
+		return structs.Errorf(structs.KindConflict, "The guest of instance %s may still run on host %s. Fence that "+
+			"host first: see `kilonova host fence`.", ins.ID, from.Name)
+	}
+	return nil
+}
+
 // adoptFlavor sets the flavor, unless id is "", and checks that it has the size of the guest.
 func adoptFlavor(tx *state.Txn, ins *instances.Instance, id structs.FlavorID, g instances.Guest) error {
 	if id != "" {
@@ -164,35 +188,10 @@ func requireNoOrphan(tx *state.Txn, ins *instances.Instance, t *operation.Table)
 				"orphaned guest: see `kilonova host orphans`.", t.Action, ins.ID)
 		}
 		mayBeNewer := o.Guest.Generation == ins.Generation && ins.FromBackup(tx)
-		if o.Guest.Generation > ins.Generation || mayBeNewer || operation.Places(t.Kind) {
+		if o.Guest.Generation > ins.Generation || mayBeNewer || mayRunBeside(tx, o, ins) || operation.Places(t.Kind) {
 			return structs.Errorf(structs.KindConflict, "Cannot '%s' instance %s while it has an orphaned guest. An "+
 				"administrator must adopt or remove that first: see `kilonova host orphans`.", t.Action, ins.ID)
 		}
 	}
 	return nil
-}
-
-// keepPossibleArrival records an orphan on the destination of a failed live migration if neither
-// host could say where the guest is. If the destination has no guest, its next reconciliation
-// removes the record; a guest that arrives after that gets a new one.
-func keepPossibleArrival(tx *state.Txn, ins *instances.Instance, op *instances.Operation) {
-	if !op.ArrivalUnknown() || instances.GetHost(tx, op.DestID) == nil || !settings.Reached(tx, fsm.FormatTrust) {
-		return
-	}
-	instances.PutOrphan(tx, &instances.Orphan{HostID: op.DestID,
-		Guest: instances.Guest{InstanceID: ins.ID, Generation: op.Generation}})
-}
-
-// discardCutOffMove has the destination of a superseded move remove the guest that it may have
-// started. Until then, the orphan keeps the instance from starting on the source.
-func discardCutOffMove(tx *state.Txn, ins *instances.Instance) {
-	m := instances.OpenMigration(tx, ins)
-	if m == nil || m.Open() || m.DestID == ins.HostID || instances.GetHost(tx, m.DestID) == nil ||
-		instances.GetOrphan(tx, ins.ID, m.DestID) != nil || !settings.Reached(tx, fsm.FormatTrust) {
-		return
-	}
-	restored := m.CreateIndex < state.IndexOffset(tx) // the guest there may be a later one
-	instances.PutOrphan(tx, &instances.Orphan{HostID: m.DestID, Remove: !restored,
-		Guest: instances.Guest{InstanceID: ins.ID, Generation: ins.Generation}})
-	lookOver(tx, m.DestID)
 }

@@ -109,13 +109,13 @@ func abandonRevertedResizes(tx *state.Txn, r *instances.OrphanReportRequest) {
 		why := "the resized guest is gone: " + instances.EndedByRestore
 		ins.VM, ins.Power, ins.UpdatedAt = instances.VMError, instances.PowerNoState, r.Now
 		ins.Fault = &instances.Fault{Code: 500, At: r.Now, Message: why, Public: why}
-		endMigration(tx, ins, r.Now)
-		balance(tx, ins, before)
-		instances.PutInstance(tx, ins)
 		if instances.GetHost(tx, m.SourceID) != nil && instances.GetOrphan(tx, ins.ID, m.SourceID) == nil {
 			instances.PutOrphan(tx, &instances.Orphan{HostID: m.SourceID,
 				Guest: instances.Guest{InstanceID: ins.ID, Generation: ins.Generation}})
 		}
+		endMigration(tx, ins, r.Now)
+		balance(tx, ins, before)
+		instances.PutInstance(tx, ins)
 		lookOver(tx, m.SourceID)
 	}
 }

@@ -234,7 +234,9 @@ func atStep(t *testing.T, kind instances.OperationKind, n int) (*world, *instanc
 		w.confirmOff(firstHost)
 	case kind == instances.OpShelveOffload || kind == instances.OpUnshelveHere:
 		commit(w, commands.OperationCreate, &instances.OperationCreateRequest{Operation: instances.Operation{
-			ID: "shelve", InstanceID: id, Kind: instances.OpShelve, Args: instances.OperationArgs{OffloadAfter: 1}}})
+			ID: "shelve", InstanceID: id, Kind: instances.OpShelve,
+			Args: instances.OperationArgs{OffloadAfter: 1, NewImageID: "shelved"}},
+			Image: &images.Image{ID: "shelved", Status: images.ImageActive}})
 		w.settle()
 	}
 	op, err := w.start(id, kind)

@@ -10,6 +10,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 )
 
 // What the shelving says decides, wherever it is applied: the instance goes off its host at once,
@@ -23,9 +24,9 @@ func TestShelvedStaysAsLongAsItsShelvingSays(t *testing.T) {
 		w.settle()
 		id := ids[0]
 		shelve := instances.Operation{ID: "shelve", InstanceID: id, ProjectID: "p", Kind: instances.OpShelve}
-		shelve.Args.OffloadAfter = after
+		shelve.Args.OffloadAfter, shelve.Args.NewImageID = after, "shelved"
 		_, err = commands.OperationCreate.Propose(context.Background(), w, &instances.OperationCreateRequest{
-			Now: w.now, Operation: shelve})
+			Now: w.now, Operation: shelve, Image: &images.Image{ID: "shelved", Status: images.ImageActive}})
 		require.NoError(t, err)
 		w.settle()
 		w.check()
@@ -79,4 +80,30 @@ func TestUnshelvedWhereItIs(t *testing.T) {
 	require.Zero(t, ins.ShelvedAt)
 	require.Empty(t, ins.ShelvedImageID)
 	require.Nil(t, images.GetImage(w.Store.Snapshot(), "shelved"))
+}
+
+func TestOffloadNeedsTheImage(t *testing.T) {
+	t.Parallel()
+	w, op := reach(t, instances.OpShelveOffload, 0)
+	w.report(op.HostID, instances.Outcome{OperationID: op.ID, Step: op.Step, Attempt: 1, Generation: op.Generation,
+		Error: "not now"})
+	image := instances.GetInstance(w.Store.Snapshot(), op.InstanceID).ShelvedImageID
+	w.Write(func(tx *state.Txn) { images.DropImage(tx, image) })
+	_, err := w.start(op.InstanceID, instances.OpShelveOffload)
+	require.ErrorContains(t, err, "its guest is the only copy")
+	w.run(op.InstanceID, instances.OpUnshelve)
+}
+
+func TestOffloadFromLostHostNeedsProof(t *testing.T) {
+	t.Parallel()
+	w, op := reach(t, instances.OpShelveOffload, 0)
+	w.lose(op.HostID)
+	_, err := w.start(op.InstanceID, instances.OpShelveOffload)
+	require.ErrorContains(t, err, "is down")
+	w.confirmOff(op.HostID)
+	w.run(op.InstanceID, instances.OpShelveOffload)
+	w.run(op.InstanceID, instances.OpUnshelve)
+	require.Equal(t, instances.VMActive, instances.GetInstance(w.Store.Snapshot(), op.InstanceID).VM)
+	w.backAll()
+	w.check()
 }

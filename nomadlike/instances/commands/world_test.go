@@ -12,6 +12,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
@@ -35,6 +36,7 @@ type world struct {
 
 	sameHost bool // resizes may stay on their host
 	oldHosts bool // hosts do not fence themselves
+	verify   bool // hosts that register know the step verify
 }
 
 // modelHost is a hypervisor as simple as can be: guests by instance, with the generation that made
@@ -75,8 +77,12 @@ func (w *world) withHosts(n int) *world {
 func (w *world) id(kind string) string { w.ids++; return fmt.Sprintf("%s-%04d", kind, w.ids) }
 
 func (w *world) addHost(name string) *instances.Host {
+	var format fsm.Format
+	if w.verify {
+		format = fsm.FormatCurrent
+	}
 	h, err := commands.HostRegister.Propose(context.Background(), w, &instances.HostRegisterRequest{
-		Now: w.now, Host: instances.Host{ID: structs.HostID("id-" + name), SelfFences: !w.oldHosts,
+		Now: w.now, Host: instances.Host{ID: structs.HostID("id-" + name), SelfFences: !w.oldHosts, Format: format,
 			Name: name, Zone: "nova", Session: w.id("session"), DriverHealthy: true, Total: instances.Resources{
 				VCPUs: 16, MemoryMiB: 65536, DiskGiB: 1000}}})
 	require.NoError(w.t, err)
@@ -111,8 +117,12 @@ func (w *world) start(id structs.InstanceID, k instances.OperationKind) (structs
 	if k == instances.OpResize {
 		op.Args.NewFlavor, op.Args.SameHost = &larger, w.sameHost
 	}
-	return commands.OperationCreate.Propose(context.Background(), w, &instances.OperationCreateRequest{
-		Now: w.now, Operation: op})
+	req := &instances.OperationCreateRequest{Now: w.now, Operation: op}
+	if k == instances.OpShelve {
+		req.Image = &images.Image{ID: structs.ImageID(w.id("image")), Status: images.ImageActive}
+		req.Operation.Args.NewImageID = req.Image.ID
+	}
+	return commands.OperationCreate.Propose(context.Background(), w, req)
 }
 
 // signal asks something of an instance's live migration.
@@ -226,7 +236,7 @@ func (w *world) act(h *modelHost, op *instances.Operation, step instances.StepNa
 		o.Done = !here
 	case instances.StepRollback:
 		o.Done = here
-	case instances.StepArrive, instances.StepReturn, instances.StepBoot:
+	case instances.StepArrive, instances.StepReturn, instances.StepBoot, instances.StepVerify:
 		if !here {
 			o.Error, o.ErrorKind = "the guest is not here", structs.KindNotFound
 		}
@@ -306,6 +316,9 @@ func belongs(r state.Reader, ins *instances.Instance, h structs.HostID) bool {
 	claimed := slices.ContainsFunc(slices.Collect(instances.Claims(r, ins.ID)), func(c *instances.Claim) bool {
 		return c.HostID == h
 	})
+	if o := instances.GetOrphan(r, ins.ID, h); o != nil && o.OfMove {
+		return !o.Remove
+	}
 	return !ins.Deleted() && (ins.HostID == h || claimed)
 }
 

@@ -411,7 +411,9 @@ func (w *world) rekeyed() {
 func (w *world) kept() {
 	w.server()
 	w.act(`{"os-stop": null}`)
-	w.alter(w.vars["server"], func(i *instances.Instance) { i.VM = instances.VMShelved })
+	w.alter(w.vars["server"], func(i *instances.Instance) {
+		i.VM, i.ShelvedImageID = instances.VMShelved, i.ImageID
+	})
 }
 
 func (w *world) softDeleted() {

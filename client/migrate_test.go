@@ -417,3 +417,14 @@ func TestRevertKeepsNewGuestIfOldOneIsGone(t *testing.T) {
 	require.Equal(t, driver.PowerRunning, p.dest.guest(p.id).Power)
 	p.done(instances.OpConfirmResize)
 }
+
+func TestResetOfResizeRemovesOldGuestOnceNewOneIsReported(t *testing.T) {
+	t.Parallel()
+	p := newPair(t)
+	p.done(instances.OpResize)
+	_, err := commands.InstanceReset.Propose(callContext(t), p.srv, &instances.InstanceResetRequest{
+		ID: p.id, VM: instances.VMActive})
+	require.NoError(t, err)
+	p.settled()
+	p.until("no orphan", func(r state.Reader) bool { return instances.GetOrphan(r, p.id, p.source.id) == nil })
+}

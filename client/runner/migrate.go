@@ -402,6 +402,9 @@ func stepRollback(ctx context.Context, j *job) (instances.PowerState, error) {
 	}
 	switch err = j.r.cfg.Driver.RollbackMigration(ctx, req); {
 	case errors.Is(err, driver.ErrConflict):
+		if _, missing := j.r.cfg.Driver.Inspect(ctx, req.InstanceID); missing != nil { // another conflict
+			return instances.PowerNoState, err
+		}
 		j.completed = true
 		return instances.PowerNoState, nil
 	case err != nil:

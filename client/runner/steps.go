@@ -283,7 +283,8 @@ func stepStop(ctx context.Context, j *job) (instances.PowerState, error) {
 	return instances.PowerShutdown, err
 }
 
-// stepPowerOff stops the guest on the way to something else. A soft delete accepts a missing guest,
+// stepPowerOff stops the guest for a move, a shelve or a soft delete.
+// A soft delete accepts a missing guest,
 // unless it goes on to destroy the old guest of a resize.
 func stepPowerOff(ctx context.Context, j *job) (instances.PowerState, error) {
 	power, err := stepStop(ctx, j)

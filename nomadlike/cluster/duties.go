@@ -13,7 +13,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
-	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -91,8 +90,7 @@ func (s *Server) offloadAfter(ctx context.Context, after time.Duration) error {
 			continue
 		}
 		expired := after > 0 && !ins.ShelvedAt.IsZero() && ins.ShelvedAt <= old
-		failed := c.Presence != instances.Present && c.ModifyIndex > state.IndexOffset(r) // not before a restore
-		if !expired && !failed {
+		if failed := c.Presence == instances.Uncertain; !expired && !failed {
 			continue
 		}
 		_, err := commands.OperationCreate.Propose(ctx, asLeader{s}, &instances.OperationCreateRequest{

@@ -479,20 +479,21 @@ func (s *Server) hostReconcile(ctx context.Context,
 func (s *Server) recordOrphans(ctx context.Context, r state.Reader, req *instances.HostReconcileRequest) error {
 	report := &instances.OrphanReportRequest{HostID: req.HostID, Epoch: req.Epoch, Now: now()}
 	changed := instances.Unreported(r, req.HostID)
-	var resized []instances.Guest
+	var successors []instances.Guest
 	for _, g := range req.Guests {
 		if o := instances.AsOrphan(r, req.HostID, g); o != nil {
 			old := instances.GetOrphan(r, g.InstanceID, req.HostID)
 			report.Guests, changed = append(report.Guests, g), changed || old == nil || *old != *o
-		} else if instances.RestoredResize(r, g.InstanceID) != nil {
-			resized = append(resized, g)
+		} else if replaces := instances.ReplacesOrphan(r, req.HostID, g); replaces ||
+			instances.RestoredResize(r, g.InstanceID) != nil {
+			successors, changed = append(successors, g), changed || replaces
 		}
 	}
 	changed = changed || len(report.Guests) != len(slices.Collect(instances.OrphansOnHost(r, req.HostID)))
 	if !changed || !settings.Reached(r, fsm.FormatTrust) {
 		return nil
 	}
-	report.Guests = append(report.Guests, resized...)
+	report.Guests = append(report.Guests, successors...)
 	_, err := commands.OrphanReport.Propose(ctx, s, report)
 	return err
 }

@@ -194,13 +194,16 @@ type Presence string
 
 // Presences of guests.
 const (
-	// Present means that the host has made or found the guest, and was not told to remove it since.
+	// Present means that the host has made or found the guest, and has got no step since that
+	// removes it.
 	Present Presence = ""
+	// Unverified is a guest that was Present until its host failed to find it.
+	Unverified Presence = "unverified"
 	// Uncertain means that the guest is arriving or being removed, or that either has failed.
 	Uncertain Presence = "uncertain"
 	// Candidate is a new guest that may exist and run, but has not replaced the instance's guest.
 	Candidate Presence = "candidate"
-	// Absent means that the host has no guest, or one that is off and has been given up.
+	// Absent means that the host has no guest, or only a useless one that is off.
 	Absent Presence = "absent"
 )
 

@@ -31,14 +31,24 @@ func EndHostSessions(tx *state.Txn) {
 	tx.RaiseNum(hostEpochs, int64(tx.Index())) // for hosts that are not in the backup
 }
 
-// CancelExpiries keeps the leader from destroying the guests of soft-deleted and shelved instances
-// of a restored state. Their owners may have put them back into use since.
+// CancelExpiries keeps a restored state from destroying guests by itself: those of soft-deleted and
+// shelved instances, and those that moves have left. They may have been put back into use since.
 func CancelExpiries(tx *state.Txn) {
 	for _, old := range slices.Collect(AllInstances(tx)) {
 		if old.VM == VMSoftDeleted || old.VM == VMShelved {
 			ins := old.Copy()
 			ins.DeletedAt, ins.ShelvedAt = 0, 0
 			PutInstance(tx, ins)
+		}
+		if c := GetClaim(tx, old.ID, old.HostID); old.VM == VMShelved && c != nil && c.Presence == Uncertain {
+			SetPresence(tx, c, Unverified) // the failed offload is not repeated
+		}
+	}
+	for _, old := range slices.Collect(Orphans(tx)) {
+		if old.LeftByMove {
+			o := *old
+			o.LeftByMove, o.Remove = false, false
+			PutOrphan(tx, &o)
 		}
 	}
 }

@@ -16,12 +16,14 @@ type Orphan struct {
 	Guest  Guest          `codec:"g"`
 	Used   Resources      `codec:"u"` // part of the host's usage; zero if a claim covers the guest
 	Remove bool           `codec:"r"` // the host is to destroy it
-	// OfMove marks a guest that a move has left. The deletion of its instance removes it.
-	OfMove bool `codec:"mv,omitempty"`
+	// LeftByMove marks a guest that a move or an adoption has left. It is removed when its successor
+	// is reported, or its instance is deleted.
+	LeftByMove bool `codec:"mv,omitempty"`
 }
 
 // OrphanReportRequest replaces the orphans of a host with those among Guests. Also list the guest
-// of each instance with a RestoredResize: if it is not listed, it counts as lost.
+// of each instance with a RestoredResize, which otherwise counts as lost, and each guest that
+// ReplacesOrphan.
 type OrphanReportRequest struct {
 	HostID structs.HostID `codec:"h"`
 	Epoch  uint64         `codec:"e"`
@@ -72,14 +74,14 @@ func OrphansOnHost(r state.Reader, host structs.HostID) iter.Seq[*Orphan] {
 // AsOrphan returns the record that a guest should have, or nil if it is no orphan.
 func AsOrphan(r state.Reader, host structs.HostID, g Guest) *Orphan {
 	ins, old := GetInstance(r, g.InstanceID), GetOrphan(r, g.InstanceID, host)
-	ofMove := ins != nil && lacksSuccessor(r, ins, host, g)
-	if g.InstanceID == "" || ins != nil && g.Generation <= ins.Generation && old == nil && !ofMove &&
+	leftByMove := ins != nil && lacksSuccessor(r, ins, host, g)
+	if g.InstanceID == "" || ins != nil && g.Generation <= ins.Generation && old == nil && !leftByMove &&
 		!arrivedLate(r, ins, host, g) && !newerThanBackup(r, ins, host, g) {
 		return nil
 	}
-	o := &Orphan{HostID: host, Guest: g, OfMove: ofMove}
+	o := &Orphan{HostID: host, Guest: g, LeftByMove: leftByMove}
 	if old != nil {
-		o.Meta, o.Remove, o.OfMove = old.Meta, old.Remove, old.OfMove
+		o.Meta, o.Remove, o.LeftByMove = old.Meta, old.Remove, old.LeftByMove
 	}
 	if GetClaim(r, g.InstanceID, host) == nil {
 		if ins != nil { // drivers do not report the size of disks
@@ -98,6 +100,18 @@ func lacksSuccessor(r state.Reader, ins *Instance, host structs.HostID, g Guest)
 	}
 	own := GetClaim(r, ins.ID, ins.HostID)
 	return own != nil && own.Presence != Present
+}
+
+// ReplacesOrphan reports whether a guest that a host has just listed is the successor of an orphan,
+// which can therefore be removed.
+func ReplacesOrphan(r state.Reader, host structs.HostID, g Guest) bool {
+	for o := range OrphansOf(r, g.InstanceID) {
+		if o.LeftByMove && !o.Remove && o.HostID != host && g.Power != PowerNoState {
+			c := GetClaim(r, g.InstanceID, host)
+			return c != nil && c.Presence == Present && GetInstance(r, g.InstanceID).HostID == host
+		}
+	}
+	return false
 }
 
 // arrivedLate reports whether a guest came with a live migration that the cluster had given up. The

@@ -28,7 +28,7 @@ func cold(k instances.OperationKind, action, event string, as instances.Migratio
 				Backoff: 5 * time.Second,
 				Task:    instances.TaskResizeMigrated, Migration: instances.MigrationPostMigrating},
 			{Name: instances.StepBoot, On: OnDest, Owns: OnDest, Deadline: 5 * time.Minute, Retries: 1,
-				Backoff: time.Second, Task: instances.TaskResizeFinish},
+				Backoff: time.Second, Awaits: true, Task: instances.TaskResizeFinish},
 		},
 		Done: func(ins *instances.Instance, op *instances.Operation, _ instances.Outcome, now structs.Time) {
 			ins.VM, ins.Power, ins.LaunchedAt = instances.VMResized, ranBefore(op.Args.PriorVM), now

@@ -13,12 +13,12 @@ var (
 	// findsGuest has the steps that succeed only if the host has the guest.
 	findsGuest = []instances.StepName{instances.StepStart, instances.StepReboot, instances.StepStop,
 		instances.StepPowerOff, instances.StepRebuild, instances.StepHalt, instances.StepArrive, instances.StepVerify}
-	// makesGuest has the steps that create a guest which the same run starts.
+	// makesGuest has the steps that create a guest which is about to start.
 	makesGuest = []instances.StepName{instances.StepImport, instances.StepSpawn}
 )
 
 // Presence returns what is known about the guest on a host, given what was known before the
-// operation. Every step that the host was told to execute may have taken effect, even if it has
+// operation. Every step that was sent to the host may have taken effect, even if it has
 // failed or is not reported yet. For an operation that is cut off, pass its last running state.
 func Presence(op *instances.Operation, host structs.HostID, before instances.Presence) instances.Presence {
 	t := tableOf(op)
@@ -53,6 +53,8 @@ func afterStep(p instances.Presence, s Step, ok bool) instances.Presence {
 		return instances.Candidate
 	case ok && slices.Contains(findsGuest, s.Name):
 		return instances.Present
+	case s.Name == instances.StepVerify && p == instances.Present:
+		return instances.Unverified
 	}
 	return p
 }
@@ -72,9 +74,22 @@ func afterDecision(op *instances.Operation, host structs.HostID, p instances.Pre
 		return instances.Absent
 	case host == op.SourceID && p == instances.Uncertain && op.Status == instances.OpSucceeded:
 		return instances.Absent // its host is to finish the removal
-	case p == instances.Candidate && moves != "" &&
-		(op.Status.Final() || op.Step == instances.StepReturn || host != op.DestID):
-		return instances.Absent // the engine goes on only if the guest never ran, or its lease has ended
+	case p != instances.Candidate || moves == "" || host == op.DestID && needsDestination(op):
+		return p
+	case HasCopy(op) && slices.Contains(op.Lost, host):
+		return instances.Uncertain // its lease has stopped it
 	}
-	return p
+	return instances.Absent // the engine goes on without the candidate only if that cannot be running
+}
+
+// needsDestination reports whether a move has yet to complete or undo its steps on the destination.
+func needsDestination(op *instances.Operation) bool {
+	return !op.Status.Final() && op.Step != instances.StepReturn
+}
+
+// HasCopy reports whether the destination of a cold move has received the complete disks.
+func HasCopy(op *instances.Operation) bool {
+	return slices.ContainsFunc(op.History, func(r instances.StepRecord) bool {
+		return r.Step == instances.StepImport && r.Error == ""
+	})
 }

@@ -25,7 +25,7 @@ const (
 	OnDest      = steps.OnDest
 )
 
-// Step is a step of an operation. See steps.Step for the fields up to Elsewhere.
+// Step is a step of an operation. See steps.Step for the fields up to Awaits.
 type Step struct {
 	Name     instances.StepName
 	On       steps.Place
@@ -39,6 +39,7 @@ type Step struct {
 	Retries   int
 	Backoff   time.Duration
 	Elsewhere bool
+	Awaits    bool
 	// Removes marks a step after which the guest is gone from the step's host, unless the host is
 	// both source and destination.
 	Removes bool
@@ -54,7 +55,8 @@ type Step struct {
 // engine returns the fields of the step that the engine uses.
 func (s Step) engine() steps.Step {
 	return steps.Step{Name: s.Name, On: s.On, Undo: s.Undo, Owns: s.Owns, LostOK: s.LostOK, Spare: s.Spare,
-		Deadline: s.Deadline, Graceful: s.Graceful, Retries: s.Retries, Backoff: s.Backoff, Elsewhere: s.Elsewhere}
+		Deadline: s.Deadline, Graceful: s.Graceful, Retries: s.Retries, Backoff: s.Backoff, Elsewhere: s.Elsewhere,
+		Awaits: s.Awaits}
 }
 
 // Table defines a kind of operation. Properties of a kind must be fields of its table, so that

@@ -103,8 +103,10 @@ func replace(tx *state.Txn, snapshot io.Reader) (fsm.None, error) {
 			"the snapshot has log format %d (want at most %d): upgrade every server", cluster.Format, format)
 	}
 	tx.Replace(saved, max(tx.Index(), saved.Index())+gap)
+	savedFormat := cluster.Format
 	cluster.Format = format
 	settings.PutClusterSettings(tx, &cluster)
+	settings.Convert(tx, savedFormat)
 	instances.EndHostSessions(tx)
 	instances.CancelExpiries(tx)
 	commands.AbandonOperations(tx)

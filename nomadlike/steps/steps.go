@@ -56,6 +56,9 @@ type Step struct {
 	Backoff time.Duration
 	// Elsewhere allows the work to continue on another host after the step has failed on this one.
 	Elsewhere bool
+	// Awaits makes the step begin only after the success of the previous one is committed, even on
+	// the same host. A failure of that step then proves that this one has not run.
+	Awaits bool
 }
 
 // Table has the steps of one kind of work, in order. Their names must be unique, because an outcome
@@ -217,7 +220,7 @@ func (w Work) Run() []Step {
 	}
 	rest := w.Steps[i:]
 	n := 0
-	for n < len(rest) && onHost(rest[n].On) && rest[n].On == rest[0].On {
+	for n < len(rest) && onHost(rest[n].On) && rest[n].On == rest[0].On && (n == 0 || !rest[n].Awaits) {
 		n++
 	}
 	return rest[:n]

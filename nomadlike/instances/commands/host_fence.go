@@ -91,17 +91,17 @@ func provenOff(h *instances.Host, ins *instances.Instance) bool {
 	return h.ForcedDown || h.Fence != nil || ins.StopOnPartition && h.StopsGuests()
 }
 
-// offloadsWithout reports whether an offload can do without the instance's host h, which is down. The
+// offloadsFromFencedHost reports whether an offload can do without the instance's host h, which is down. The
 // image has the disk, and the host destroys the guest when it is back. A failed unshelve may have
 // started that guest, so the host must be proven off.
-func offloadsWithout(tx *state.Txn, h *instances.Host, ins *instances.Instance, t *operation.Table) bool {
+func offloadsFromFencedHost(tx *state.Txn, h *instances.Host, ins *instances.Instance, t *operation.Table) bool {
 	return t.FreesClaim && h != nil && provenOff(h, ins) && settings.Reached(tx, fsm.FormatGuests)
 }
 
-// afterLoss adapts the outcome that a host is lost to the proof that it is off. With proof, an
+// outcomeOfHostLoss adapts the outcome that a host is lost to the proof that it is off. With proof, an
 // offload succeeds. Without, as when the operator has withdrawn forced_down since an evacuation
 // began, the step that was to stop the guest fails.
-func afterLoss(tx *state.Txn, op *instances.Operation, o instances.Outcome) instances.Outcome {
+func outcomeOfHostLoss(tx *state.Txn, op *instances.Operation, o instances.Outcome) instances.Outcome {
 	if !o.HostLost {
 		return o
 	}
@@ -111,7 +111,7 @@ func afterLoss(tx *state.Txn, op *instances.Operation, o instances.Outcome) inst
 	case op.Step == instances.StepFence && !provenOff(h, ins):
 		o.HostLost, o.Retryable, o.Step, o.Attempt = false, false, op.Step, op.Attempt
 		o.Error += "; the guest may still run there, because the host is no longer forced down"
-	case offloadsWithout(tx, h, ins, operation.Of(op.Kind)):
+	case offloadsFromFencedHost(tx, h, ins, operation.Of(op.Kind)):
 		return instances.Outcome{OperationID: op.ID, Generation: o.Generation, Step: op.Step, Attempt: op.Attempt}
 	}
 	return o
@@ -169,7 +169,7 @@ func restartAfterLease(tx *state.Txn, old *instances.Instance, s instances.Insta
 		postponedTable.Put(tx, &postponedStart{InstanceID: old.ID})
 		return false
 	}
-	return restart(tx, observed(old, s, now), now)
+	return restart(tx, observed(tx, old, s, now), now)
 }
 
 // restart starts the guest of ins, a copy of a stopped instance. It returns false if it must not.

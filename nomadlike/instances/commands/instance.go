@@ -1,7 +1,9 @@
 package commands
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -190,7 +192,7 @@ var InstanceSync = fsm.Register(19, "instance-sync",
 				restartAfterLease(tx, old, s, r.Now) {
 				continue
 			}
-			if ins := observed(old, s, r.Now); ins != nil {
+			if ins := observed(tx, old, s, r.Now); ins != nil {
 				instances.PutInstance(tx, ins)
 				detachDeletedPort(tx, ins.ID, r.Now)
 			}
@@ -228,28 +230,31 @@ func evacuationComplete(tx *state.Txn, ins *instances.Instance, h structs.HostID
 	}
 }
 
-// observed returns the instance as the hypervisor's word changes it, or nil when it does not. An
-// active instance whose guest went off is stopped; an instance that was stopped or failed and whose
-// guest runs is active. (Nova powers the latter off again; we take the guest's word, because
-// whoever started it on the host meant it.)
-func observed(old *instances.Instance, s instances.InstanceSync, now structs.Time) *instances.Instance {
+// observed returns the instance as the hypervisor's report changes it, or nil if it does not. An
+// instance that is active, paused, suspended or stopped takes the state of its guest. Nova powers a
+// guest off again that was started on its host; Kilonova assumes that the operator meant to start it.
+func observed(tx *state.Txn, old *instances.Instance, s instances.InstanceSync, now structs.Time) *instances.Instance {
 	ins := old.Copy()
-	ins.Power = s.Power
-	switch {
-	case s.Missing && old.VM == instances.VMActive:
-		ins.VM, ins.Power = instances.VMStopped, instances.PowerNoState
-	case s.Missing:
+	if ins.Power = s.Power; s.Missing {
 		ins.Power = instances.PowerNoState
-	case old.VM == instances.VMActive && (s.Power == instances.PowerShutdown || s.Power == instances.PowerCrashed):
-		ins.VM = instances.VMStopped
-	case old.VM == instances.VMActive && s.Power == instances.PowerPaused:
-		ins.VM = instances.VMPaused
-	case s.Power == instances.PowerRunning && (old.VM == instances.VMStopped || old.VM == instances.VMPaused):
-		ins.VM = instances.VMActive
+	}
+	vm := cmp.Or(vmOfPower[ins.Power], instances.VMStopped)
+	if known := s.Missing || s.Power != instances.PowerNoState; known && followsGuest(tx, old.VM, vm) {
+		ins.VM = vm
 	}
 	if ins.VM == old.VM && ins.Power == old.Power {
 		return nil
 	}
 	ins.UpdatedAt = now
 	return ins
+}
+
+// followsGuest reports whether an instance goes from one state to another because its guest has.
+func followsGuest(tx *state.Txn, from, to instances.VMState) bool {
+	if !settings.Reached(tx, fsm.FormatGuests) {
+		return from == instances.VMActive && to != instances.VMSuspended ||
+			to == instances.VMActive && (from == instances.VMStopped || from == instances.VMPaused)
+	}
+	return slices.Contains([]instances.VMState{instances.VMActive, instances.VMPaused, instances.VMSuspended,
+		instances.VMStopped}, from)
 }

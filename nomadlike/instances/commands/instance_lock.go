@@ -79,6 +79,12 @@ var InstanceReset = fsm.RegisterOnce(26, "instance-reset",
 // destroy the guest on the other host, which is then the only one. It also refuses while a guest
 // arrives, because that guest could begin to run after an evacuation has fenced it.
 func checkReset(tx *state.Txn, ins *instances.Instance) error {
+	c := instances.GetClaim(tx, ins.ID, ins.HostID)
+	offloading := ins.VM == instances.VMShelved && c != nil && c.Presence == instances.Uncertain
+	if (offloading || ins.VM == instances.VMShelvedOffloaded) && settings.Reached(tx, fsm.FormatGuests) {
+		return structs.Errorf(structs.KindConflict, "Cannot 'os-resetState' instance %s while it is in vm_state %s: "+
+			"its disk is in an image, and only a shelved instance can be unshelved.", ins.ID, ins.VM)
+	}
 	op := instances.GetOperation(tx, ins.OperationID)
 	if op == nil || !settings.Reached(tx, fsm.FormatTrust) {
 		return nil

@@ -76,3 +76,20 @@ func TestInstancePassword(t *testing.T) {
 	_, err = commands.InstancePassword.Propose(ctx, w, &instances.InstancePasswordRequest{ID: ids[0], Password: "x"})
 	require.True(t, structs.IsKind(err, structs.KindNotFound), "%v", err)
 }
+
+func TestInstanceFollowsItsGuest(t *testing.T) {
+	t.Parallel()
+	states := map[instances.PowerState]instances.VMState{instances.PowerRunning: instances.VMActive,
+		instances.PowerPaused: instances.VMPaused, instances.PowerSuspended: instances.VMSuspended,
+		instances.PowerShutdown: instances.VMStopped, instances.PowerCrashed: instances.VMStopped}
+	w, id := activeInstance(t)
+	for first := range states {
+		for second := range states {
+			for _, power := range []instances.PowerState{first, second} {
+				commit(w, commands.InstanceSync, &instances.InstanceSyncRequest{HostID: firstHost, Epoch: 1,
+					Syncs: []instances.InstanceSync{{InstanceID: id, Generation: 1, Power: power}}})
+				require.Equal(t, states[power], instances.GetInstance(w.Store.Snapshot(), id).VM)
+			}
+		}
+	}
+}

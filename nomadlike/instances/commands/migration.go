@@ -178,8 +178,7 @@ func balance(tx *state.Txn, ins *instances.Instance, before quotaHold) {
 		r, ok := want[c.HostID]
 		switch {
 		case !ok:
-			releaseGuest(tx, ins, c)
-			instances.DeleteClaim(tx, ins.ID, c.HostID)
+			endClaim(tx, ins, c)
 		case r != c.Resources:
 			changed := *c
 			changed.Resources = r

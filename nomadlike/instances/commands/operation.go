@@ -185,7 +185,7 @@ func checkReady(tx *state.Txn, ins *instances.Instance, t *operation.Table) erro
 	}
 	h := instances.GetHost(tx, ins.HostID)
 	switch down := h == nil || h.Status == instances.HostDown || t.FromDown && h.ForcedDown; {
-	case down && offloadsWithout(tx, h, ins, t):
+	case down && offloadsFromFencedHost(tx, h, ins, t):
 	case down && !t.FromDown:
 		return structs.Errorf(structs.KindConflict, "Instance %s is not ready: its host %s is down", ins.ID, ins.Host)
 	case t.FromDown && !down:
@@ -262,7 +262,6 @@ func begin(tx *state.Txn, old *instances.Instance, op instances.Operation,
 // supersede cancels what runs on the instance.
 func supersede(tx *state.Txn, ins *instances.Instance, why string, now structs.Time) {
 	if running := instances.GetOperation(tx, ins.OperationID); running != nil && !running.Status.Final() {
-		trackPresence(tx, running) // it may have begun before the upgrade to this log format
 		before, cancelled := holds(tx, ins), operation.Cancel(running, why, now)
 		instances.PutOperation(tx, cancelled)
 		trackMigration(tx, cancelled, now) // its hosts keep their claims until the instance's next end
@@ -358,8 +357,9 @@ func advance(tx *state.Txn, o instances.Outcome, now structs.Time) {
 	if prior == nil {
 		return
 	}
-	op, decision := operation.Next(prior, afterLoss(tx, prior, o), now)
-	if decision == steps.Stale || decision != steps.Retries && abandonUndiscarded(tx, prior, o, now) {
+	op, decision := operation.Next(prior, outcomeOfHostLoss(tx, prior, o), now)
+	if decision == steps.Stale || decision != steps.Retries && abandonUndiscarded(tx, prior, o, now) ||
+		decision == steps.Undoes && abandonToKeepCopy(tx, prior, o, now) {
 		return
 	}
 	applyDecision(tx, prior, op, decision, o, now)
@@ -390,7 +390,8 @@ func settle(tx *state.Txn, ins *instances.Instance, prior, op *instances.Operati
 	o instances.Outcome, now structs.Time) {
 	ins.UpdatedAt = now
 	before := holds(tx, ins)
-	moved := op.MigrationID != "" || op.Status.Final() && ins.MigrationID != "" // by op, or by one that it cut off
+	// The migration is that of op, or of a move that op has superseded.
+	moved := op.MigrationID != "" || op.Status.Final() && ins.MigrationID != ""
 	trackMigration(tx, op, now)
 	if op.OwnerID != "" && prior.OwnerID == "" {
 		own(tx, ins, op)
@@ -502,6 +503,9 @@ func follow(tx *state.Txn, ins *instances.Instance, first *instances.Operation, 
 	next := instances.Operation{ID: id, InstanceID: ins.ID, ProjectID: first.ProjectID, UserID: first.UserID,
 		RequestID: first.RequestID, Kind: k}
 	next.Args.PriorVM = ins.VM
+	if requireSuccessor(tx, ins, operation.Of(k), &next) != nil {
+		return
+	}
 	_, _ = begin(tx, ins, next, now) // the kind has a table
 }
 

@@ -119,11 +119,10 @@ func TestCancelWithoutUndoEndsTheHostsTask(t *testing.T) {
 	require.Equal(t, instances.VMActive, instances.GetInstance(w.Store.Snapshot(), op.InstanceID).VM)
 }
 
-// The destination goes on from import to boot without waiting for the cluster.
+// The client of an older version goes on from import to boot without waiting for the cluster.
 func TestSourceStaysOffIfCancelledMoveLeavesGuest(t *testing.T) {
 	t.Parallel()
 	w, op := reach(t, instances.OpMigrate, 3)
-	require.Equal(t, instances.StepBoot, operation.Run(op)[1].Name)
 	require.NoError(t, w.cancel(op.ID))
 	w.fail = func(_ *instances.Operation, step instances.StepName) *instances.Outcome {
 		require.Equal(t, instances.StepDiscard, step)

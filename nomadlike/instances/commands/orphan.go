@@ -24,6 +24,8 @@ var OrphanReport = fsm.RegisterOnce(181, "orphan-report",
 			if o := instances.AsOrphan(tx, r.HostID, g); o != nil {
 				found[g.InstanceID] = true
 				instances.PutOrphan(tx, o)
+			} else if instances.ReplacesOrphan(tx, r.HostID, g) {
+				removeOrphansOfMoves(tx, g.InstanceID)
 			}
 		}
 		for _, o := range slices.Collect(instances.OrphansOnHost(tx, r.HostID)) {
@@ -96,6 +98,9 @@ func applyOrphanAdopt(tx *state.Txn, r *instances.OrphanAdoptRequest) (fsm.None,
 	endMigration(tx, ins, r.Now)
 	for _, c := range slices.Collect(instances.Claims(tx, ins.ID)) {
 		instances.DeleteClaim(tx, ins.ID, c.HostID)
+		if c.HostID != r.HostID {
+			keepUntilReplaced(tx, c.HostID, instances.Guest{InstanceID: ins.ID})
+		}
 		lookOver(tx, c.HostID)
 	}
 	h := instances.GetHost(tx, r.HostID)
@@ -146,7 +151,7 @@ func checkReplacement(tx *state.Txn, ins *instances.Instance, o *instances.Orpha
 	switch {
 	case from == nil || from.ID == to.ID || !settings.Reached(tx, fsm.FormatGuests):
 		return nil
-	case to.Status == instances.HostDown:
+	case !reachable(to):
 		return structs.Errorf(structs.KindConflict, "Host %s is down, and the adoption would destroy the guest on "+
 			"host %s. Wait until it is back.", to.Name, from.Name)
 	case from.Status == instances.HostDown && !provenOff(from, ins) && o.Guest.Power != instances.PowerRunning:
@@ -180,15 +185,20 @@ func requireNoOrphan(tx *state.Txn, ins *instances.Instance, t *operation.Table)
 		return nil
 	}
 	for o := range instances.OrphansOf(tx, ins.ID) {
-		if o.HostID != ins.HostID && instances.GetHost(tx, o.HostID).ForcedDown {
-			continue // the operator states that it is off; this also overrules a host that lies
+		h := instances.GetHost(tx, o.HostID)
+		if h.ID != ins.HostID && (h.ForcedDown || o.LeftByMove && h.Fence != nil) {
+			continue // it is off; forced_down also overrules a host that lies
 		}
-		if o.Remove && o.Guest.Generation == ins.Generation {
+		beingRemoved := o.Remove && o.Guest.Generation == ins.Generation
+		mayBeInUse := o.Guest.Generation == ins.Generation && ins.FromBackup(tx)
+		if o.LeftByMove {
+			beingRemoved, mayBeInUse = o.Remove && orphanMayRun(o, ins), orphanMayRun(o, ins)
+		}
+		if beingRemoved {
 			return structs.Errorf(structs.KindConflict, "Cannot '%s' instance %s until another host has removed its "+
 				"orphaned guest: see `kilonova host orphans`.", t.Action, ins.ID)
 		}
-		mayBeNewer := o.Guest.Generation == ins.Generation && ins.FromBackup(tx)
-		if o.Guest.Generation > ins.Generation || mayBeNewer || mayRunBeside(tx, o, ins) || operation.Places(t.Kind) {
+		if o.Guest.Generation > ins.Generation || mayBeInUse || operation.Places(t.Kind) {
 			return structs.Errorf(structs.KindConflict, "Cannot '%s' instance %s while it has an orphaned guest. An "+
 				"administrator must adopt or remove that first: see `kilonova host orphans`.", t.Action, ins.ID)
 		}

@@ -46,7 +46,8 @@ func TestOrphansTakeRoomUntilResolved(t *testing.T) {
 	report(newer)
 	require.NoError(t, adopt(id))
 	report(newer) // was on its way
-	require.Empty(t, collect(instances.Orphans(w.Store.Snapshot())))
+	require.Nil(t, instances.GetOrphan(w.Store.Snapshot(), id, other))
+	require.True(t, instances.GetOrphan(w.Store.Snapshot(), id, firstHost).Remove, "the replaced guest")
 	require.EqualValues(t, 512, used())
 	w.hosts[other].guests[id] = 2
 	w.backAll()

@@ -11,13 +11,42 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// This file has one rule: unless its instance is deleted, a guest is destroyed only if its successor
-// is known to exist. trackPresence keeps that knowledge in the claims. A guest is destroyed either
-// by a step, which requireSuccessor guards, or after the end of its claim, which releaseGuest does.
+// This file has one rule: unless its instance is deleted or evacuated, a guest is destroyed only if
+// its successor is known to exist. The successor is the guest or image that remains; after a revert or
+// an undo, that is the older guest. trackPresence keeps the knowledge in the claims. The rule applies
+// wherever a guest can end:
+//
+//   - by an operation: requireSuccessor
+//   - by the undo of a move: abandonToKeepCopy
+//   - by the end of its claim: endClaim
+//   - by the adoption of another guest: checkReplacement and keepUntilReplaced
 
-// trackPresence records what an operation may have done to the guests of its instance.
+func init() { settings.OnFormat(fsm.FormatGuests, derivePresence) }
+
+// derivePresence begins to track the instances of an older format, whose claims all read Present.
+func derivePresence(tx *state.Txn) {
+	for _, ins := range slices.Collect(instances.AllInstances(tx)) {
+		if m := instances.OpenMigration(tx, ins); m != nil {
+			trackPresence(tx, instances.GetOperation(tx, m.OperationID))
+		}
+		if ins.VM == instances.VMShelved {
+			for newest := range instances.OperationsOfInstance(tx, ins.ID) {
+				if newest.Kind == instances.OpShelveOffload {
+					trackPresence(tx, newest)
+				}
+				break
+			}
+		}
+		trackPresence(tx, instances.GetOperation(tx, ins.OperationID))
+	}
+}
+
+// trackPresence records what an operation may have done to the guests of its instance. op may be nil.
 func trackPresence(tx *state.Txn, op *instances.Operation) {
-	if operation.Places(op.Kind) && !operation.Moves(op.Kind) || !settings.Reached(tx, fsm.FormatGuests) {
+	if op == nil || !settings.Reached(tx, fsm.FormatGuests) {
+		return
+	}
+	if operation.Places(op.Kind) && !operation.Moves(op.Kind) {
 		return // a build or unshelve has no other guest to lose
 	}
 	for _, c := range slices.Collect(instances.Claims(tx, op.InstanceID)) {
@@ -25,14 +54,19 @@ func trackPresence(tx *state.Txn, op *instances.Operation) {
 	}
 }
 
-// hasGuest reports whether a host is known to have a guest of the instance, and can be reached.
-func hasGuest(tx *state.Txn, ins *instances.Instance, id structs.HostID) bool {
-	c, h := instances.GetClaim(tx, ins.ID, id), instances.GetHost(tx, id)
-	if c == nil || h == nil || h.Status == instances.HostDown || h.ForcedDown || instances.Unreported(tx, id) {
-		return false
-	}
+// reachablePresence returns the presence of the instance's guest on a host. It is Uncertain if the
+// host cannot be asked, or has reported the guest as missing.
+func reachablePresence(tx *state.Txn, ins *instances.Instance, id structs.HostID) instances.Presence {
+	c := instances.GetClaim(tx, ins.ID, id)
 	reportedMissing := id == ins.HostID && ins.Power == instances.PowerNoState
-	return c.Presence == instances.Present && !reportedMissing
+	if c == nil || reportedMissing || !reachable(instances.GetHost(tx, id)) || instances.Unreported(tx, id) {
+		return instances.Uncertain
+	}
+	return c.Presence
+}
+
+func reachable(h *instances.Host) bool {
+	return h != nil && h.Status != instances.HostDown && !h.ForcedDown
 }
 
 // requireSuccessor refuses an operation that destroys a guest whose successor may not exist. If the
@@ -52,12 +86,14 @@ func requireSuccessor(tx *state.Txn, ins *instances.Instance, t *operation.Table
 	if t.Reverts {
 		successor, which, advice = m.SourceID, "old", "Confirm the resize"
 	}
-	if !hasGuest(tx, ins, successor) {
+	h := instances.GetHost(tx, successor)
+	op.Args.Verify = t.Ends && h != nil && h.Format >= fsm.FormatGuests
+	if p := reachablePresence(tx, ins, successor); p != instances.Present &&
+		(p != instances.Unverified || !op.Args.Verify) {
 		return structs.Errorf(structs.KindConflict, "Cannot '%s' instance %s: its %s guest is not known to exist, so "+
 			"that could destroy its only guest. %s, or have an administrator reset the state.", t.Action, ins.ID,
 			which, advice)
 	}
-	op.Args.Verify = t.Ends && instances.GetHost(tx, successor).Format >= fsm.FormatGuests
 	return nil
 }
 
@@ -70,35 +106,54 @@ func requireShelvedImage(tx *state.Txn, ins *instances.Instance, t *operation.Ta
 	return nil
 }
 
-// releaseGuest decides about the guest of a claim that ends while its instance stays on another
-// host. Without an orphan's record, the next reconciliation of the claim's host destroys the guest.
-// If that host has none, the reconciliation removes the record.
-func releaseGuest(tx *state.Txn, ins *instances.Instance, c *instances.Claim) {
+// abandonToKeepCopy ends a cold move instead of undoing it, if the undo would destroy complete disks
+// while the source's are out of reach. It returns false if the move can be undone.
+func abandonToKeepCopy(tx *state.Txn, prior *instances.Operation, o instances.Outcome, now structs.Time) bool {
+	ins := instances.GetInstance(tx, prior.InstanceID)
+	if prior.Step != instances.StepBoot || o.HostLost || ins == nil || prior.SourceID == prior.DestID ||
+		!settings.Reached(tx, fsm.FormatGuests) || reachablePresence(tx, ins, prior.SourceID) == instances.Present {
+		return false
+	}
+	return abandon(tx, prior, o, "it was kept while the guest on the former host is out of reach", now)
+}
+
+// endClaim removes a claim while its instance stays on another host. If an operation has just found
+// the successor, the next reconciliation of the claim's host destroys the guest.
+func endClaim(tx *state.Txn, ins *instances.Instance, c *instances.Claim) {
+	instances.DeleteClaim(tx, ins.ID, c.HostID)
 	if c.Presence == instances.Absent || !settings.Reached(tx, fsm.FormatGuests) {
 		return
 	}
-	lookOver(tx, c.HostID)
-	replaced := hasGuest(tx, ins, ins.HostID)
-	if replaced && c.Presence != instances.Candidate || instances.GetOrphan(tx, ins.ID, c.HostID) != nil {
-		return
+	op := instances.GetOperation(tx, ins.OperationID)
+	justFound := op != nil && op.Status != instances.OpCancelled &&
+		reachablePresence(tx, ins, ins.HostID) == instances.Present
+	if !justFound || c.Presence == instances.Candidate { // a candidate may be running
+		keepUntilReplaced(tx, c.HostID, instances.Guest{InstanceID: ins.ID, Generation: c.Generation})
+		lookOver(tx, ins.HostID)
 	}
-	// A candidate may be running. Its record keeps the instance from starting until it is removed.
-	instances.PutOrphan(tx, &instances.Orphan{HostID: c.HostID, Remove: replaced, OfMove: true,
-		Guest: instances.Guest{InstanceID: ins.ID, Generation: c.Generation}})
+	lookOver(tx, c.HostID)
 }
 
-// removeOrphansOfMoves has hosts destroy the guests that moves of a deleted instance have left.
+// keepUntilReplaced records a guest whose claim has ended as an orphan, until the instance's host
+// reports the successor. If the host has no such guest, its report removes the record.
+func keepUntilReplaced(tx *state.Txn, host structs.HostID, g instances.Guest) {
+	if instances.GetOrphan(tx, g.InstanceID, host) == nil && settings.Reached(tx, fsm.FormatGuests) {
+		instances.PutOrphan(tx, &instances.Orphan{HostID: host, Guest: g, LeftByMove: true})
+	}
+}
+
+// removeOrphansOfMoves has hosts destroy the guests that moves of an instance have left.
 func removeOrphansOfMoves(tx *state.Txn, id structs.InstanceID) {
 	for _, old := range slices.Collect(instances.OrphansOf(tx, id)) {
-		if old.OfMove {
+		if old.LeftByMove {
 			removeOrphan(tx, old)
 		}
 	}
 }
 
-// mayRunBeside reports whether an orphan may be running while its instance is on another host.
-func mayRunBeside(tx *state.Txn, o *instances.Orphan, ins *instances.Instance) bool {
-	if !o.OfMove || o.HostID == ins.HostID || instances.GetHost(tx, o.HostID).Fence != nil {
+// orphanMayRun reports whether an orphan may be running while its instance is on another host.
+func orphanMayRun(o *instances.Orphan, ins *instances.Instance) bool {
+	if o.HostID == ins.HostID {
 		return false
 	}
 	if o.Guest.Power == instances.PowerNoState { // not reported yet; a guest that was replaced is off

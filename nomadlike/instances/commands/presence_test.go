@@ -10,9 +10,12 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -110,7 +113,6 @@ func (m *guestModel) step(t *rapid.T) {
 	case "works":
 		m.report(op.HostID, m.execute(op, op.Step))
 	case "fails":
-		failure.ErrorKind = structs.KindTimeout // an earlier, unreported run may have been ahead
 		m.repeat(op, func() {}, failure)
 	case "fails late":
 		failure.ErrorKind = structs.KindTimeout
@@ -247,17 +249,6 @@ func resized(t *testing.T) *guestModel {
 	return m
 }
 
-// finish runs an operation to its end.
-func (m *guestModel) finish(k instances.OperationKind) {
-	_, err := m.start(m.id, k)
-	require.NoError(m.t, err)
-	for op := m.running(); op != nil; op = m.running() {
-		if !m.schedule() {
-			m.report(op.HostID, m.execute(op, op.Step))
-		}
-	}
-}
-
 func TestResetKeepsOldGuestIfNewHostIsDown(t *testing.T) {
 	t.Parallel()
 	m := resized(t)
@@ -314,4 +305,169 @@ func TestDeletionRemovesTheGuestsThatMovesHaveLeft(t *testing.T) {
 	m.reconcile(firstHost)
 	require.Empty(t, m.guests)
 	require.Empty(t, collect(instances.Orphans(m.Store.Snapshot())))
+}
+
+// until begins an operation, and lets it work until it has reached a step.
+func (m *guestModel) until(k instances.OperationKind, s instances.StepName) *instances.Operation {
+	_, err := m.start(m.id, k)
+	require.NoError(m.t, err)
+	m.workUntil(s)
+	return m.running()
+}
+
+// workUntil lets the running operation work until it has reached a step, or has ended.
+func (m *guestModel) workUntil(s instances.StepName) {
+	for op := m.running(); op != nil && op.Step != s; op = m.running() {
+		if !m.schedule() {
+			m.report(op.HostID, m.execute(op, op.Step))
+		}
+	}
+}
+
+// finish runs an operation to its end.
+func (m *guestModel) finish(k instances.OperationKind) { m.until(k, "") }
+
+// failStep fails the present step for good, after it has taken effect.
+func (m *guestModel) failStep() {
+	op := m.running()
+	m.repeat(op, func() { m.execute(op, op.Step) }, instances.Outcome{OperationID: op.ID, Step: op.Step,
+		Generation: op.Generation, Undo: op.Status == instances.OpUndoing, Error: "it broke"})
+}
+
+func (w *world) upgrade() {
+	commit(w, settings.FormatRaise, &settings.FormatRaiseRequest{Format: fsm.FormatCurrent})
+}
+
+func TestUpgradeRemembersFailedRevert(t *testing.T) {
+	t.Parallel()
+	m := newGuestModel(t, fsm.FormatTrust, false)
+	m.finish(instances.OpMigrate)
+	m.until(instances.OpRevertResize, instances.StepDiscard)
+	m.failStep()
+	m.upgrade()
+	_, err := m.start(m.id, instances.OpConfirmResize)
+	require.ErrorContains(t, err, "only guest")
+}
+
+func TestUpgradeRemembersRunningMove(t *testing.T) {
+	t.Parallel()
+	m := newGuestModel(t, fsm.FormatTrust, false)
+	m.until(instances.OpMigrate, instances.StepBoot)
+	m.upgrade()
+	require.NoError(t, m.resetToError(m.id))
+	m.reconcile(firstHost)
+	_, err := m.start(m.id, instances.OpHardReboot)
+	require.ErrorContains(t, err, "until another host has removed")
+
+	m.lose(secondHost)
+	m.confirmOff(secondHost)
+	m.finish(instances.OpHardReboot)
+}
+
+func TestUpgradeRemembersFailedOffload(t *testing.T) {
+	t.Parallel()
+	m := newGuestModel(t, fsm.FormatTrust, false)
+	m.until(instances.OpShelve, instances.StepDestroy)
+	m.failStep()
+	m.upgrade()
+	require.Equal(t, instances.Uncertain, instances.GetClaim(m.Store.Snapshot(), m.id, firstHost).Presence)
+}
+
+func TestFailedVerificationCountsUntilOneSucceeds(t *testing.T) {
+	t.Parallel()
+	for _, repeated := range []bool{false, true} {
+		m := resized(t)
+		m.until(instances.OpConfirmResize, instances.StepVerify)
+		m.failStep()
+		if repeated {
+			m.finish(instances.OpConfirmResize)
+		}
+		require.NoError(t, m.resetToError(m.id))
+		m.reconcile(firstHost)
+		require.Equal(t, !repeated, m.guests[firstHost] != nil)
+	}
+}
+
+func TestCopyIsKeptWhileSourceIsDown(t *testing.T) {
+	t.Parallel()
+	for name, fail := range map[string]func(*guestModel){
+		"boot fails": (*guestModel).failStep,
+		"destination is lost": func(m *guestModel) {
+			m.lose(secondHost)
+			m.addHost("host-1")
+		},
+	} {
+		m := newGuestModel(t, fsm.FormatCurrent, true)
+		m.until(instances.OpMigrate, instances.StepBoot)
+		m.lose(firstHost)
+		fail(m)
+		m.workUntil("")
+		m.reconcile(secondHost)
+		require.Contains(t, m.guests, secondHost, name)
+
+		m.confirmOff(firstHost)
+		adopt := &instances.OrphanAdoptRequest{
+			OrphanRequest: instances.OrphanRequest{HostID: secondHost, InstanceID: m.id}}
+		m.forceDown(t, secondHost, true)
+		require.ErrorContains(t, fsmtest.Propose(m, commands.OrphanAdopt, adopt), "Wait until it is back", name)
+		m.forceDown(t, secondHost, false)
+		require.NoError(t, fsmtest.Propose(m, commands.OrphanAdopt, adopt), name)
+	}
+}
+
+func TestShelveDoesNotOffloadWithoutItsImage(t *testing.T) {
+	t.Parallel()
+	w, op := reach(t, instances.OpShelve, 2)
+	w.Write(func(tx *state.Txn) { images.DropImage(tx, op.Args.NewImageID) })
+	w.settle()
+	require.Equal(t, instances.VMShelved, instances.GetInstance(w.Store.Snapshot(), op.InstanceID).VM)
+}
+
+// The new host has lost its disk, and its lease has not ended yet.
+func TestResetWaitsForReportOfTheSuccessor(t *testing.T) {
+	t.Parallel()
+	for _, lost := range []bool{false, true} {
+		m := resized(t)
+		if lost {
+			delete(m.guests, secondHost)
+		}
+		require.NoError(t, m.resetToError(m.id))
+		for _, host := range []structs.HostID{firstHost, secondHost, firstHost} {
+			m.reconcile(host)
+		}
+		require.Len(t, m.guests, 1)
+		require.Equal(t, lost, m.guests[firstHost] != nil)
+	}
+}
+
+func TestAdoptionWaitsForReportOfTheSuccessor(t *testing.T) {
+	t.Parallel()
+	m := resized(t)
+	require.NoError(t, m.resetToError(m.id))
+	m.finish(instances.OpStop)
+	m.reconcile(firstHost)
+	delete(m.guests, firstHost)
+	commit(m.world, commands.OrphanAdopt, &instances.OrphanAdoptRequest{
+		OrphanRequest: instances.OrphanRequest{HostID: firstHost, InstanceID: m.id}})
+	m.reconcile(firstHost)
+	m.reconcile(secondHost)
+	require.Contains(t, m.guests, secondHost)
+}
+
+func TestRestoreCancelsRepetitionOfOffload(t *testing.T) {
+	t.Parallel()
+	m := newGuestModel(t, fsm.FormatCurrent, true)
+	m.until(instances.OpShelve, instances.StepDestroy)
+	m.failStep()
+	m.restore(t)
+	require.Equal(t, instances.Unverified, instances.GetClaim(m.Store.Snapshot(), m.id, firstHost).Presence)
+}
+
+func TestResetLeavesOffloadedInstanceShelved(t *testing.T) {
+	t.Parallel()
+	m := newGuestModel(t, fsm.FormatCurrent, true)
+	m.until(instances.OpShelve, instances.StepDestroy)
+	require.ErrorContains(t, m.resetToError(m.id), "its disk is in an image")
+	m.workUntil("")
+	require.ErrorContains(t, m.resetToError(m.id), "its disk is in an image")
 }

@@ -316,7 +316,7 @@ func belongs(r state.Reader, ins *instances.Instance, h structs.HostID) bool {
 	claimed := slices.ContainsFunc(slices.Collect(instances.Claims(r, ins.ID)), func(c *instances.Claim) bool {
 		return c.HostID == h
 	})
-	if o := instances.GetOrphan(r, ins.ID, h); o != nil && o.OfMove {
+	if o := instances.GetOrphan(r, ins.ID, h); o != nil && o.LeftByMove {
 		return !o.Remove
 	}
 	return !ins.Deleted() && (ins.HostID == h || claimed)

@@ -189,24 +189,6 @@ type Claim struct {
 	Presence    Presence            `codec:"pres,omitempty"` // always Present before fsm.FormatGuests
 }
 
-// Presence is what the cluster knows about the guest that a claim is for.
-type Presence string
-
-// Presences of guests.
-const (
-	// Present means that the host has made or found the guest, and has got no step since that
-	// removes it.
-	Present Presence = ""
-	// Unverified is a guest that was Present until its host failed to find it.
-	Unverified Presence = "unverified"
-	// Uncertain means that the guest is arriving or being removed, or that either has failed.
-	Uncertain Presence = "uncertain"
-	// Candidate is a new guest that may exist and run, but has not replaced the instance's guest.
-	Candidate Presence = "candidate"
-	// Absent means that the host has no guest, or only a useless one that is off.
-	Absent Presence = "absent"
-)
-
 // HostRegisterRequest registers a host or refreshes what it says of itself. A Session other than
 // the stored one starts a new epoch. Host.Epoch is what the session had last, and 0 of one that
 // begins: a session whose host another one has taken is refused. The answer is the stored *Host.
@@ -273,15 +255,6 @@ func HostUsages(r state.Reader) iter.Seq[*HostUsage] { return hostUsageTable.All
 // GetClaim returns the claim of an instance on a host, or nil.
 func GetClaim(r state.Reader, id structs.InstanceID, host structs.HostID) *Claim {
 	return claimTable.Get(r, string(id), string(host))
-}
-
-// SetPresence changes the presence of a stored claim.
-func SetPresence(t *state.Txn, c *Claim, p Presence) {
-	if c.Presence != p {
-		changed := *c
-		changed.Presence = p
-		claimTable.Put(t, &changed)
-	}
 }
 
 // Claims iterates over an instance's claims.

@@ -3,6 +3,8 @@ package instances
 import (
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -40,8 +42,9 @@ func CancelExpiries(tx *state.Txn) {
 			ins.DeletedAt, ins.ShelvedAt = 0, 0
 			PutInstance(tx, ins)
 		}
-		if c := GetClaim(tx, old.ID, old.HostID); old.VM == VMShelved && c != nil && c.Presence == Uncertain {
-			SetPresence(tx, c, Unverified) // the failed offload is not repeated
+		c := GetClaim(tx, old.ID, old.HostID)
+		if old.VM == VMShelved && c != nil && settings.Reached(tx, fsm.FormatGuests) {
+			SetPresence(tx, c, Unverified)
 		}
 	}
 	for _, old := range slices.Collect(Orphans(tx)) {

@@ -83,6 +83,9 @@ func AsOrphan(r state.Reader, host structs.HostID, g Guest) *Orphan {
 	if old != nil {
 		o.Meta, o.Remove, o.LeftByMove = old.Meta, old.Remove, old.LeftByMove
 	}
+	if o.LeftByMove && ins != nil && !ins.Deleted() && ins.HostID != "" && ins.PresenceOn(r, ins.HostID) != Present {
+		o.Remove = false // the successor was lost before this host came to remove the guest
+	}
 	if GetClaim(r, g.InstanceID, host) == nil {
 		if ins != nil { // drivers do not report the size of disks
 			o.Used = ins.Flavor.Resources()

@@ -50,7 +50,9 @@ var OrphanRemove = fsm.RegisterOnce(182, "orphan-remove",
 			return fsm.None{}, structs.Errorf(structs.KindConflict, "Instance %s is on this host. Adopt this guest "+
 				"or another one of the instance first.", ins.ID)
 		}
-		removeOrphan(tx, old)
+		decided := *old
+		decided.LeftByMove = false // the removal no longer depends on a successor
+		removeOrphan(tx, &decided)
 		return fsm.None{}, nil
 	}).Since(fsm.FormatTrust)
 
@@ -105,6 +107,9 @@ func applyOrphanAdopt(tx *state.Txn, r *instances.OrphanAdoptRequest) (fsm.None,
 	}
 	h := instances.GetHost(tx, r.HostID)
 	ins.HostID, ins.Host, ins.Zone, ins.Generation = h.ID, h.Name, h.Zone, max(ins.Generation, o.Guest.Generation)
+	if settings.Reached(tx, fsm.FormatGuests) {
+		ins.RaiseGeneration(tx) // once the guest is used, it is newer than any backup from before
+	}
 	ins.VM, ins.Power, ins.Fault = cmp.Or(vmOfPower[o.Guest.Power], instances.VMStopped), o.Guest.Power, nil
 	ins.LaunchedAt, ins.UpdatedAt, ins.DeletedAt = cmp.Or(ins.LaunchedAt, r.Now), r.Now, 0
 	instances.PutInstance(tx, ins)
@@ -151,7 +156,7 @@ func checkReplacement(tx *state.Txn, ins *instances.Instance, o *instances.Orpha
 	switch {
 	case from == nil || from.ID == to.ID || !settings.Reached(tx, fsm.FormatGuests):
 		return nil
-	case !reachable(to):
+	case !to.Reachable():
 		return structs.Errorf(structs.KindConflict, "Host %s is down, and the adoption would destroy the guest on "+
 			"host %s. Wait until it is back.", to.Name, from.Name)
 	case from.Status == instances.HostDown && !provenOff(from, ins) && o.Guest.Power != instances.PowerRunning:

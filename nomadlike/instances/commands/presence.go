@@ -43,30 +43,15 @@ func derivePresence(tx *state.Txn) {
 
 // trackPresence records what an operation may have done to the guests of its instance. op may be nil.
 func trackPresence(tx *state.Txn, op *instances.Operation) {
-	if op == nil || !settings.Reached(tx, fsm.FormatGuests) {
-		return
-	}
-	if operation.Places(op.Kind) && !operation.Moves(op.Kind) {
+	if op == nil || operation.Places(op.Kind) && !operation.Moves(op.Kind) {
 		return // a build or unshelve has no other guest to lose
+	}
+	if !settings.Reached(tx, fsm.FormatGuests) {
+		return
 	}
 	for _, c := range slices.Collect(instances.Claims(tx, op.InstanceID)) {
 		instances.SetPresence(tx, c, operation.Presence(op, c.HostID, c.Presence))
 	}
-}
-
-// reachablePresence returns the presence of the instance's guest on a host. It is Uncertain if the
-// host cannot be asked, or has reported the guest as missing.
-func reachablePresence(tx *state.Txn, ins *instances.Instance, id structs.HostID) instances.Presence {
-	c := instances.GetClaim(tx, ins.ID, id)
-	reportedMissing := id == ins.HostID && ins.Power == instances.PowerNoState
-	if c == nil || reportedMissing || !reachable(instances.GetHost(tx, id)) || instances.Unreported(tx, id) {
-		return instances.Uncertain
-	}
-	return c.Presence
-}
-
-func reachable(h *instances.Host) bool {
-	return h != nil && h.Status != instances.HostDown && !h.ForcedDown
 }
 
 // requireSuccessor refuses an operation that destroys a guest whose successor may not exist. If the
@@ -88,7 +73,7 @@ func requireSuccessor(tx *state.Txn, ins *instances.Instance, t *operation.Table
 	}
 	h := instances.GetHost(tx, successor)
 	op.Args.Verify = t.Ends && h != nil && h.Format >= fsm.FormatGuests
-	if p := reachablePresence(tx, ins, successor); p != instances.Present &&
+	if p := ins.PresenceOn(tx, successor); p != instances.Present &&
 		(p != instances.Unverified || !op.Args.Verify) {
 		return structs.Errorf(structs.KindConflict, "Cannot '%s' instance %s: its %s guest is not known to exist, so "+
 			"that could destroy its only guest. %s, or have an administrator reset the state.", t.Action, ins.ID,
@@ -103,6 +88,12 @@ func requireShelvedImage(tx *state.Txn, ins *instances.Instance, t *operation.Ta
 		return structs.Errorf(structs.KindConflict, "Cannot '%s' instance %s: the image of its disk was deleted, so "+
 			"its guest is the only copy. Unshelve it, and shelve it again.", t.Action, ins.ID)
 	}
+	c := instances.GetClaim(tx, ins.ID, ins.HostID)
+	if c != nil && c.Presence == instances.Unverified && ins.Power != instances.PowerNoState &&
+		instances.GetHost(tx, ins.HostID).Reachable() {
+		return structs.Errorf(structs.KindConflict, "Cannot '%s' instance %s: the cluster's state was restored, and "+
+			"its guest may be newer than the image. Unshelve it, and shelve it again.", t.Action, ins.ID)
+	}
 	return nil
 }
 
@@ -111,7 +102,7 @@ func requireShelvedImage(tx *state.Txn, ins *instances.Instance, t *operation.Ta
 func abandonToKeepCopy(tx *state.Txn, prior *instances.Operation, o instances.Outcome, now structs.Time) bool {
 	ins := instances.GetInstance(tx, prior.InstanceID)
 	if prior.Step != instances.StepBoot || o.HostLost || ins == nil || prior.SourceID == prior.DestID ||
-		!settings.Reached(tx, fsm.FormatGuests) || reachablePresence(tx, ins, prior.SourceID) == instances.Present {
+		!settings.Reached(tx, fsm.FormatGuests) || ins.PresenceOn(tx, prior.SourceID) == instances.Present {
 		return false
 	}
 	return abandon(tx, prior, o, "it was kept while the guest on the former host is out of reach", now)
@@ -126,7 +117,7 @@ func endClaim(tx *state.Txn, ins *instances.Instance, c *instances.Claim) {
 	}
 	op := instances.GetOperation(tx, ins.OperationID)
 	justFound := op != nil && op.Status != instances.OpCancelled &&
-		reachablePresence(tx, ins, ins.HostID) == instances.Present
+		ins.PresenceOn(tx, ins.HostID) == instances.Present
 	if !justFound || c.Presence == instances.Candidate { // a candidate may be running
 		keepUntilReplaced(tx, c.HostID, instances.Guest{InstanceID: ins.ID, Generation: c.Generation})
 		lookOver(tx, ins.HostID)

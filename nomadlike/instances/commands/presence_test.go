@@ -14,6 +14,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
+	"github.com/kilonova-cloud/kilonova/nomadlike/restore"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -454,13 +455,22 @@ func TestAdoptionWaitsForReportOfTheSuccessor(t *testing.T) {
 	require.Contains(t, m.guests, secondHost)
 }
 
-func TestRestoreCancelsRepetitionOfOffload(t *testing.T) {
+func TestRestoredInstanceIsNotOffloadedWhileItHasAGuest(t *testing.T) {
 	t.Parallel()
 	m := newGuestModel(t, fsm.FormatCurrent, true)
 	m.until(instances.OpShelve, instances.StepDestroy)
 	m.failStep()
 	m.restore(t)
 	require.Equal(t, instances.Unverified, instances.GetClaim(m.Store.Snapshot(), m.id, firstHost).Presence)
+	for _, host := range modelHosts {
+		m.reconcile(host)
+	}
+	_, err := m.start(m.id, instances.OpShelveOffload)
+	require.ErrorContains(t, err, "may be newer than the image")
+	commit(m.world, commands.InstanceSync, &instances.InstanceSyncRequest{HostID: firstHost,
+		Epoch: instances.GetHost(m.Store.Snapshot(), firstHost).Epoch,
+		Syncs: []instances.InstanceSync{{InstanceID: m.id, Missing: true}}})
+	m.finish(instances.OpShelveOffload)
 }
 
 func TestResetLeavesOffloadedInstanceShelved(t *testing.T) {
@@ -470,4 +480,43 @@ func TestResetLeavesOffloadedInstanceShelved(t *testing.T) {
 	require.ErrorContains(t, m.resetToError(m.id), "its disk is in an image")
 	m.workUntil("")
 	require.ErrorContains(t, m.resetToError(m.id), "its disk is in an image")
+}
+
+func TestRemovalIsWithdrawnIfSuccessorIsLostFirst(t *testing.T) {
+	t.Parallel()
+	m := resized(t)
+	m.lose(firstHost)
+	require.NoError(t, m.resetToError(m.id))
+	m.reconcile(secondHost)
+	require.True(t, instances.GetOrphan(m.Store.Snapshot(), m.id, firstHost).Remove)
+	m.lose(secondHost)
+	m.addHost("host-0")
+	m.reconcile(firstHost)
+	require.Contains(t, m.guests, firstHost)
+
+	m.addHost("host-1")
+	m.reconcile(secondHost)
+	m.reconcile(firstHost)
+	require.NotContains(t, m.guests, firstHost)
+}
+
+func TestAdoptedGuestIsNewerThanEarlierBackup(t *testing.T) {
+	t.Parallel()
+	m := resized(t)
+	backup := m.Bytes(t)
+	m.lose(secondHost)
+	m.confirmOff(secondHost)
+	require.NoError(t, m.resetToError(m.id))
+	m.reconcile(firstHost)
+	commit(m.world, commands.OrphanAdopt, &instances.OrphanAdoptRequest{
+		OrphanRequest: instances.OrphanRequest{HostID: firstHost, InstanceID: m.id}})
+	m.finish(instances.OpStart)
+
+	require.NoError(t, restore.Stage(t.Context(), m, "r", backup))
+	commit(m.world, restore.Commit, &restore.Request{ID: "r"})
+	for _, host := range modelHosts {
+		m.reconcile(host)
+	}
+	_, err := m.start(m.id, instances.OpConfirmResize)
+	require.ErrorContains(t, err, "orphaned guest")
 }

@@ -3,6 +3,8 @@ package instances
 import (
 	"iter"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -95,14 +97,20 @@ func AsOrphan(r state.Reader, host structs.HostID, g Guest) *Orphan {
 	return o
 }
 
-// lacksSuccessor reports whether a guest without a claim is as new as its instance, whose own guest
-// may be gone.
+// lacksSuccessor reports whether a guest without a claim is to be kept, because the instance's own
+// guest may be gone. An older guest that runs is not kept: the instance's own may be running, too.
 func lacksSuccessor(r state.Reader, ins *Instance, host structs.HostID, g Guest) bool {
-	if g.Generation != ins.Generation || GetClaim(r, ins.ID, host) != nil {
+	own := GetClaim(r, ins.ID, ins.HostID)
+	if own == nil || g.Generation > ins.Generation || GetClaim(r, ins.ID, host) != nil ||
+		!settings.Reached(r, fsm.FormatGuests) {
 		return false
 	}
-	own := GetClaim(r, ins.ID, ins.HostID)
-	return own != nil && own.Presence != Present
+	if g.Generation == ins.Generation && own.Presence != Present {
+		return true
+	}
+	hasData := !ins.LaunchedAt.IsZero() && ins.ShelvedImageID == ""
+	off := g.Power != PowerRunning && g.Power != PowerPaused && g.Power != PowerNoState
+	return hasData && off && ins.PresenceOn(r, ins.HostID) != Present
 }
 
 // ReplacesOrphan reports whether a guest that a host has just listed is the successor of an orphan,

@@ -36,9 +36,9 @@ func SetPresence(t *state.Txn, c *Claim, p Presence) {
 // PresenceOn returns the presence of the instance's guest on a host. It is Uncertain if the host
 // cannot be asked, or has reported the guest as missing.
 func (i *Instance) PresenceOn(r state.Reader, id structs.HostID) Presence {
-	c := GetClaim(r, i.ID, id)
+	c, h := GetClaim(r, i.ID, id), GetHost(r, id)
 	reportedMissing := id == i.HostID && i.Power == PowerNoState
-	if c == nil || reportedMissing || !GetHost(r, id).Reachable() || Unreported(r, id) {
+	if c == nil || reportedMissing || !h.Reachable() || !h.DriverHealthy || Unreported(r, id) {
 		return Uncertain
 	}
 	return c.Presence

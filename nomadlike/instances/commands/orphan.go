@@ -23,6 +23,9 @@ var OrphanReport = fsm.RegisterOnce(181, "orphan-report",
 		for _, g := range r.Guests {
 			if o := instances.AsOrphan(tx, r.HostID, g); o != nil {
 				found[g.InstanceID] = true
+				if o.LeftByMove && instances.GetOrphan(tx, g.InstanceID, r.HostID) == nil {
+					lookOver(tx, instances.GetInstance(tx, g.InstanceID).HostID) // it may have the successor
+				}
 				instances.PutOrphan(tx, o)
 			} else if instances.ReplacesOrphan(tx, r.HostID, g) {
 				removeOrphansOfMoves(tx, g.InstanceID)

@@ -90,9 +90,10 @@ func requireShelvedImage(tx *state.Txn, ins *instances.Instance, t *operation.Ta
 	}
 	c := instances.GetClaim(tx, ins.ID, ins.HostID)
 	if c != nil && c.Presence == instances.Unverified && ins.Power != instances.PowerNoState &&
-		instances.GetHost(tx, ins.HostID).Reachable() {
+		!instances.GetHost(tx, ins.HostID).ForcedDown {
 		return structs.Errorf(structs.KindConflict, "Cannot '%s' instance %s: the cluster's state was restored, and "+
-			"its guest may be newer than the image. Unshelve it, and shelve it again.", t.Action, ins.ID)
+			"its guest may be newer than the image. Unshelve it, and shelve it again. To give the guest up, force "+
+			"its host down first.", t.Action, ins.ID)
 	}
 	return nil
 }

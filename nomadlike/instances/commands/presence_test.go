@@ -467,6 +467,11 @@ func TestRestoredInstanceIsNotOffloadedWhileItHasAGuest(t *testing.T) {
 	}
 	_, err := m.start(m.id, instances.OpShelveOffload)
 	require.ErrorContains(t, err, "may be newer than the image")
+	m.lose(firstHost)
+	m.confirmOff(firstHost)
+	_, err = m.start(m.id, instances.OpShelveOffload)
+	require.ErrorContains(t, err, "may be newer than the image")
+	m.addHost("host-0")
 	commit(m.world, commands.InstanceSync, &instances.InstanceSyncRequest{HostID: firstHost,
 		Epoch: instances.GetHost(m.Store.Snapshot(), firstHost).Epoch,
 		Syncs: []instances.InstanceSync{{InstanceID: m.id, Missing: true}}})
@@ -519,4 +524,29 @@ func TestAdoptedGuestIsNewerThanEarlierBackup(t *testing.T) {
 	}
 	_, err := m.start(m.id, instances.OpConfirmResize)
 	require.ErrorContains(t, err, "orphaned guest")
+}
+
+// The old host returns long after the confirmation.
+func TestLeftoverIsKeptWhileSuccessorIsInDoubt(t *testing.T) {
+	t.Parallel()
+	for name, doubt := range map[string]func(*guestModel){
+		"down": func(m *guestModel) { m.lose(secondHost) },
+		"missing": func(m *guestModel) {
+			commit(m.world, commands.InstanceSync, &instances.InstanceSyncRequest{HostID: secondHost, Epoch: 1,
+				Syncs: []instances.InstanceSync{{InstanceID: m.id, Missing: true}}})
+		},
+		"unhealthy": func(m *guestModel) {
+			h := instances.GetHost(m.Store.Snapshot(), secondHost).Copy()
+			h.DriverHealthy = false
+			commit(m.world, commands.HostRegister, &instances.HostRegisterRequest{Host: *h})
+		},
+	} {
+		m := resized(t)
+		m.lose(firstHost)
+		m.finish(instances.OpConfirmResize)
+		doubt(m)
+		m.addHost("host-0")
+		m.reconcile(firstHost)
+		require.Contains(t, m.guests, firstHost, name)
+	}
 }

@@ -86,6 +86,11 @@ func (d *Driver) Resize(ctx context.Context, spec *driver.InstanceSpec) error {
 	return d.act(ctx, func(c *driver.Client) error { return c.Resize(ctx, spec) })
 }
 
+// Redefine implements driver.Driver.
+func (d *Driver) Redefine(ctx context.Context, spec *driver.InstanceSpec) error {
+	return d.act(ctx, func(c *driver.Client) error { return c.Redefine(ctx, spec) })
+}
+
 // Rescue implements driver.Driver.
 func (d *Driver) Rescue(ctx context.Context, spec *driver.InstanceSpec) error {
 	return d.act(ctx, func(c *driver.Client) error { return c.Rescue(ctx, spec) })

@@ -230,6 +230,18 @@ func (d *Driver) Resize(ctx context.Context, spec *driver.InstanceSpec) error {
 	})
 }
 
+// Redefine implements driver.Driver.
+func (d *Driver) Redefine(ctx context.Context, spec *driver.InstanceSpec) error {
+	return d.do(ctx, "redefine", spec.InstanceID, func() error {
+		g, err := d.findLocked(&spec.InstanceRef)
+		if err != nil || !g.Rescued {
+			return err
+		}
+		g.Rescued = false
+		return d.putLocked(g)
+	})
+}
+
 // Rescue implements driver.Driver.
 func (d *Driver) Rescue(ctx context.Context, spec *driver.InstanceSpec) error {
 	return d.change(ctx, "rescue", &spec.InstanceRef, func(g *guest) error {

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -40,15 +41,8 @@ type Config struct {
 	Socket string `json:"socket"`
 	// VirtType is auto (default), kvm or qemu.
 	VirtType VirtType `json:"virt_type"`
-	// CPUMode is custom, host-model, host-passthrough or maximum. Default: host-model on KVM,
-	// custom on QEMU. host-passthrough needs KVM.
-	CPUMode string `json:"cpu_mode"`
-	// CPUModel is the model of cpu_mode custom. Default: qemu64, which every host has and so
-	// migrates everywhere.
-	CPUModel string `json:"cpu_model"`
-	// MachineType is what a guest gets whose image has no hw_machine_type: pc (default), q35 or a
-	// versioned name of them.
-	MachineType string `json:"machine_type"`
+	// Settings has the keys that shape every guest.
+	domain.Settings
 	// Emulator is QEMU's path. Default: the one that libvirt names.
 	Emulator string `json:"emulator"`
 	// QemuImg is the program that makes overlays. Default: qemu-img, found in PATH.
@@ -63,13 +57,6 @@ type Config struct {
 	// or auto (default), which is none where instances_dir's file system can do direct I/O and
 	// writeback elsewhere.
 	DiskCache string `json:"disk_cache"`
-	// TBCacheMiB bounds QEMU's cache of translated code per guest, in MiB, under emulation.
-	// Default: 64. 0 leaves the size to QEMU, which takes a good part of the guest's own memory's
-	// size on top.
-	TBCacheMiB *int `json:"tb_cache_mib"`
-	// VNC is socket (default: a unix socket in the instance's folder), an IP address to listen on,
-	// or none.
-	VNC string `json:"vnc"`
 	// ConsoleLogKiB bounds each guest's console log on disk, in KiB. Default: 4096.
 	ConsoleLogKiB int `json:"console_log_kib"`
 	// SoftRebootTimeout is how long a soft reboot waits, when the call does not say, until it turns
@@ -151,8 +138,8 @@ func explainJSON(err error) error {
 // configKeys returns every key, in the order of the struct.
 func configKeys() []string {
 	var keys []string
-	for field := range reflect.TypeFor[Config]().Fields() {
-		if field.IsExported() {
+	for _, field := range reflect.VisibleFields(reflect.TypeFor[Config]()) {
+		if field.IsExported() && !field.Anonymous {
 			keys = append(keys, field.Tag.Get("json"))
 		}
 	}
@@ -236,7 +223,7 @@ func (c *Config) check() error {
 	if c.CPUModel != "" && c.CPUMode != "custom" {
 		return invalid("cpu_model %q needs cpu_mode custom, not %s", c.CPUModel, c.CPUMode)
 	}
-	if !isMachineType(c.MachineType) {
+	if !domain.IsMachineType(c.MachineType) {
 		return invalid("machine_type %q is not supported; it may be pc, q35, or a versioned name of them such as "+
 			"pc-i440fx-7.2", c.MachineType)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -60,11 +61,12 @@ func TestConfigEveryKey(t *testing.T) {
 	require.NoError(t, err)
 	zero := 0
 	require.Equal(t, &Config{
-		URI: "qemu:///session", Socket: "/s/sock", VirtType: VirtQEMU, CPUMode: "custom", CPUModel: "EPYC",
-		MachineType: "q35",
-		Emulator:    "/usr/bin/qemu", QemuImg: "/usr/bin/qi", InstancesDir: "/i", StateDir: "/d",
-		DiskCache:  "writeback",
-		TBCacheMiB: &zero, VNC: "127.0.0.1", ConsoleLogKiB: 128, SoftRebootTimeout: Duration(5 * time.Second),
+		URI: "qemu:///session", Socket: "/s/sock", VirtType: VirtQEMU,
+		Settings: domain.Settings{CPUMode: "custom", CPUModel: "EPYC", MachineType: "q35", TBCacheMiB: &zero,
+			VNC: "127.0.0.1"},
+		Emulator: "/usr/bin/qemu", QemuImg: "/usr/bin/qi", InstancesDir: "/i", StateDir: "/d",
+		DiskCache:     "writeback",
+		ConsoleLogKiB: 128, SoftRebootTimeout: Duration(5 * time.Second),
 		ShutdownRetry: Duration(time.Second), CallTimeout: Duration(2 * time.Second),
 	}, c)
 }

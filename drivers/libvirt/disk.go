@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -169,7 +170,7 @@ func (h *host) run(ctx context.Context, program string, args ...string) ([]byte,
 
 // configDriveDevice says how to show the agent's config drive to the guest: an ISO 9660 image as a
 // CD, anything else (vfat) as a disk. "" when there is none.
-func configDriveDevice(path string) (string, error) {
+func configDriveDevice(path string) (domain.Role, error) {
 	if path == "" {
 		return "", nil
 	}
@@ -184,7 +185,7 @@ func configDriveDevice(path string) (string, error) {
 		return "", invalid("the config drive cannot be read: %v", err)
 	}
 	if bytes.Equal(magic[1:], []byte("CD001")) {
-		return "cdrom", nil
+		return domain.ConfigCD, nil
 	}
-	return "disk", nil
+	return domain.ConfigDisk, nil
 }

@@ -9,11 +9,9 @@ import (
 	golibvirt "github.com/digitalocean/go-libvirt"
 	"libvirt.org/go/libvirtxml"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
-
-// guestArch is the architecture of every guest.
-const guestArch = "x86_64"
 
 // facts are what libvirtd knows of its host and of QEMU. They do not change while it runs.
 type facts struct {
@@ -43,7 +41,7 @@ func readFacts(s *session, cfg *Config, virtType VirtType) (*facts, error) {
 	if err := f.readHost(text); err != nil {
 		return nil, err
 	}
-	text, err = s.ConnectGetDomainCapabilities(given(cfg.Emulator), given(guestArch), given(cfg.MachineType),
+	text, err = s.ConnectGetDomainCapabilities(given(cfg.Emulator), given(domain.Arch), given(cfg.MachineType),
 		given(string(virtType)), 0)
 	if err != nil {
 		return nil, err
@@ -89,7 +87,7 @@ func (f *facts) readHost(text string) error {
 		}
 	}
 	for _, guest := range caps.Guests {
-		if guest.Arch.Name != guestArch {
+		if guest.Arch.Name != domain.Arch {
 			continue
 		}
 		for _, machine := range guest.Arch.Machines {
@@ -139,7 +137,7 @@ func guestFeatures(s *session, cfg *Config, virtType VirtType, caps *libvirtxml.
 	if err != nil {
 		return nil, err
 	}
-	text, err = s.ConnectBaselineHypervisorCPU(given(caps.Path), given(guestArch), given(cfg.MachineType),
+	text, err = s.ConnectBaselineHypervisorCPU(given(caps.Path), given(domain.Arch), given(cfg.MachineType),
 		given(string(virtType)), []string{text}, uint32(golibvirt.ConnectBaselineCPUExpandFeatures))
 	if err != nil {
 		var answered golibvirt.Error
@@ -167,8 +165,8 @@ func guestFeatures(s *session, cfg *Config, virtType VirtType, caps *libvirtxml.
 // libvirt spells out.
 func guestCPU(cfg *Config, virtType VirtType, caps *libvirtxml.DomainCaps) *libvirtxml.DomainCPU {
 	cpu := &libvirtxml.DomainCPU{Mode: "custom", Match: "exact"}
-	if cpuMode(cfg, virtType) == "custom" {
-		cpu.Model = &libvirtxml.DomainCPUModel{Fallback: "forbid", Value: cpuModel(cfg)}
+	if cfg.CPUModeOn(string(virtType)) == "custom" {
+		cpu.Model = &libvirtxml.DomainCPUModel{Fallback: "forbid", Value: cfg.CustomCPUModel()}
 		return cpu
 	}
 	if caps.CPU == nil {

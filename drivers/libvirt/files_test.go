@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -165,7 +166,7 @@ func TestConfigDriveDevice(t *testing.T) {
 	t.Parallel()
 	iso := make([]byte, 40<<10)
 	copy(iso[16*2048:], "\x01CD001")
-	for want, content := range map[string][]byte{"cdrom": iso, "disk": make([]byte, 512)} {
+	for want, content := range map[domain.Role][]byte{domain.ConfigCD: iso, domain.ConfigDisk: make([]byte, 512)} {
 		path := filepath.Join(t.TempDir(), "drive")
 		require.NoError(t, os.WriteFile(path, content, 0o600))
 		got, err := configDriveDevice(path)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -52,7 +53,7 @@ func (h *host) fingerprint(ctx context.Context) *driver.Fingerprint {
 		HealthDescription:  h.virtNote,
 		HypervisorType:     strings.ToUpper(string(h.virtType)),
 		HypervisorHostname: hostname(),
-		Architectures:      []string{guestArch},
+		Architectures:      []string{domain.Arch},
 		Attributes: map[string]string{
 			"driver.libvirt.uri":           h.cfg.URI,
 			"driver.libvirt.socket":        h.cfg.Socket,

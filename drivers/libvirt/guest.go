@@ -12,6 +12,7 @@ import (
 	golibvirt "github.com/digitalocean/go-libvirt"
 	"github.com/google/uuid"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -104,7 +105,7 @@ func (a *address) pci() string {
 func (d *description) attached() []driver.AttachedDevice {
 	var devices []driver.AttachedDevice
 	for _, nic := range d.Interfaces {
-		id, ours := strings.CutPrefix(nic.Alias.Name, aliasPrefix)
+		id, ours := strings.CutPrefix(nic.Alias.Name, domain.AliasPrefix)
 		if !ours {
 			continue
 		}
@@ -129,18 +130,18 @@ func (e *foreignError) Error() string {
 }
 
 // parseGuest reads a domain's XML. The error is foreignError when the domain is not this driver's.
-func (h *host) parseGuest(domain golibvirt.Domain, text string) (*guest, error) {
-	id := instanceOf(domain)
+func (h *host) parseGuest(handle golibvirt.Domain, text string) (*guest, error) {
+	id := instanceOf(handle)
 	if id == "" {
 		return nil, &foreignError{}
 	}
 	d := &description{}
 	if err := xml.Unmarshal([]byte(text), d); err != nil {
-		return nil, driver.Errorf(driver.KindInternal, "the XML of domain %s is not understood: %v", domain.Name, err)
+		return nil, driver.Errorf(driver.KindInternal, "the XML of domain %s is not understood: %v", handle.Name, err)
 	}
 	meta, err := parseMetadata(d.Metadata.Inner)
 	if err != nil {
-		return nil, driver.Errorf(driver.KindInternal, "the metadata of domain %s is not understood: %v", domain.Name,
+		return nil, driver.Errorf(driver.KindInternal, "the metadata of domain %s is not understood: %v", handle.Name,
 			err)
 	}
 	f := newFolder(h.cfg.InstancesDir, id)
@@ -150,10 +151,10 @@ func (h *host) parseGuest(domain golibvirt.Domain, text string) (*guest, error) 
 	if meta.Folder != f.path() {
 		return nil, &foreignError{folder: meta.Folder}
 	}
-	g := &guest{id: id, domain: domain, meta: *meta, folder: f, vcpus: d.VCPU.Value, memory: d.Memory.Value / 1024}
+	g := &guest{id: id, domain: handle, meta: *meta, folder: f, vcpus: d.VCPU.Value, memory: d.Memory.Value / 1024}
 	g.devices = d.attached()
 	for _, c := range d.Channels {
-		g.hasAgent = g.hasAgent || c.Name == agentChannel && c.State == "connected"
+		g.hasAgent = g.hasAgent || c.Name == domain.AgentChannel && c.State == "connected"
 	}
 	if len(d.Interfaces) > 0 {
 		g.nicModel = d.Interfaces[0].Model.Type

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 	"github.com/kilonova-cloud/kilonova/plugins/fencing"
 )
@@ -133,12 +134,13 @@ func (h *host) askFingerprint() {
 
 // platform returns what every guest of the host has in common. Errors: ErrUnavailable, ErrTimeout,
 // ctx's.
-func (h *host) platform(ctx context.Context) (platform, fileOwner, error) {
+func (h *host) platform(ctx context.Context) (*domain.Host, fileOwner, error) {
 	f, err := h.hypervisor(ctx)
 	if err != nil {
-		return platform{}, fileOwner{}, err
+		return nil, fileOwner{}, err
 	}
-	return platform{virtType: h.virtType, emulator: f.emulator, cacheMode: h.cache, machines: f.machines}, f.owner, nil
+	return &domain.Host{VirtType: string(h.virtType), Emulator: f.emulator, CacheMode: h.cache,
+		Machines: f.machines}, f.owner, nil
 }
 
 // hypervisor returns what libvirtd says of itself and of QEMU, read once on each connection: both

@@ -1,13 +1,13 @@
 package libvirt
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"time"
 
 	golibvirt "github.com/digitalocean/go-libvirt"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -89,8 +89,7 @@ func (h *host) changeInterface(ctx context.Context, g *guest, nic *driver.Interf
 	if err != nil {
 		return err
 	}
-	model := cmp.Or(nicModels[nic.Model], g.nicModel, "virtio")
-	device := domainInterface(nic, model)
+	device := domain.Interface(nic, g.nicModel)
 	text, err := device.Marshal()
 	if err != nil {
 		return err

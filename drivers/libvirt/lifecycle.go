@@ -12,6 +12,7 @@ import (
 
 	golibvirt "github.com/digitalocean/go-libvirt"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -45,7 +46,7 @@ func (d *Driver) Create(ctx context.Context, spec *driver.InstanceSpec) (*driver
 			g.meta.Operation)
 	}
 	if g == nil {
-		if err := h.prepareFolder(ctx, spec, plan.folder, owner); err != nil {
+		if err := h.prepareFolder(ctx, spec, folder(plan.Dir), owner); err != nil {
 			return nil, err
 		}
 		if err := h.credentials.store(spec.InstanceID, credentialsOf(spec)); err != nil {
@@ -56,7 +57,7 @@ func (d *Driver) Create(ctx context.Context, spec *driver.InstanceSpec) (*driver
 		}
 	}
 	// A guest that was started and went off by itself stays off when the call is repeated.
-	if spec.PowerOn && plan.folder.startedAt().IsZero() {
+	if spec.PowerOn && folder(plan.Dir).startedAt().IsZero() {
 		if err := h.powerOn(ctx, g); err != nil {
 			return nil, err
 		}
@@ -76,7 +77,7 @@ func (d *Driver) begin(ctx context.Context, instanceID string) (*host, func(), e
 
 // plan checks the spec and resolves everything that the domain depends on, without touching
 // anything.
-func (h *host) plan(ctx context.Context, spec *driver.InstanceSpec) (*blueprint, fileOwner, error) {
+func (h *host) plan(ctx context.Context, spec *driver.InstanceSpec) (*domain.Plan, fileOwner, error) {
 	if err := checkSpec(spec); err != nil {
 		return nil, fileOwner{}, err
 	}
@@ -84,18 +85,34 @@ func (h *host) plan(ctx context.Context, spec *driver.InstanceSpec) (*blueprint,
 	if err != nil {
 		return nil, owner, err
 	}
-	hardware, err := hardwareFor(h.cfg, spec, platform.machines)
-	if err != nil {
-		return nil, owner, err
-	}
 	drive, err := configDriveDevice(spec.ConfigDrivePath)
 	if err != nil {
 		return nil, owner, err
 	}
-	return &blueprint{
-		cfg: h.cfg, platform: platform, spec: spec, hardware: hardware, configDrive: drive,
-		folder: newFolder(h.cfg.InstancesDir, spec.InstanceID),
-	}, owner, nil
+	f := newFolder(h.cfg.InstancesDir, spec.InstanceID)
+	meta := metadata{Name: spec.Name, Hostname: spec.Hostname, Project: spec.ProjectID, User: spec.UserID,
+		Image: spec.Image.ID, Generation: spec.Generation, Operation: spec.OperationID, Folder: f.path(),
+		Admin: adminOf(spec.Image)}
+	plan := &domain.Plan{Settings: &h.cfg.Settings, Host: platform, Spec: spec, Name: domainName(spec.InstanceID),
+		Dir: f.path(), Disks: []domain.Disk{{Role: domain.Root, Path: f.rootDisk(), Format: "qcow2",
+			Base: &domain.Disk{Path: spec.Image.Path, Format: spec.Image.Format}}}}
+	if spec.EphemeralGiB > 0 {
+		plan.Disks = append(plan.Disks, domain.Disk{Role: domain.Ephemeral, Path: f.ephemeral(), Format: "raw"})
+	}
+	if spec.SwapMiB > 0 {
+		plan.Disks = append(plan.Disks, domain.Disk{Role: domain.Swap, Path: f.swap(), Format: "raw"})
+	}
+	if drive != "" {
+		plan.Disks = append(plan.Disks, domain.Disk{Role: drive, Path: spec.ConfigDrivePath, Format: "raw"})
+		err = owner.admit(spec.ConfigDrivePath)
+	}
+	if err == nil {
+		plan.Metadata, err = meta.marshal()
+	}
+	if err == nil {
+		_, err = plan.Build()
+	}
+	return plan, owner, err
 }
 
 // checkSpec refuses what no host could make a guest of.
@@ -129,10 +146,6 @@ func checkSpec(spec *driver.InstanceSpec) error {
 		if nic.Tap == nil || nic.Tap.Device == "" {
 			return invalid("interface %s has no tap device", nic.ID)
 		}
-		if _, known := nicModels[nic.Model]; nic.Model != "" && !known {
-			return invalid("interface %s: model %q is not supported by the libvirt driver; it may be %s",
-				nic.ID, nic.Model, alternatives(nicModels))
-		}
 	}
 	return nil
 }
@@ -163,12 +176,16 @@ func (h *host) prepareFolder(ctx context.Context, spec *driver.InstanceSpec, f f
 }
 
 // define makes the domain known to libvirt, or replaces its definition.
-func (h *host) define(ctx context.Context, plan *blueprint) (*guest, error) {
-	text, err := plan.domainXML()
+func (h *host) define(ctx context.Context, plan *domain.Plan) (*guest, error) {
+	built, err := plan.Build()
 	if err != nil {
 		return nil, err
 	}
-	id := plan.spec.InstanceID
+	text, err := built.Marshal()
+	if err != nil {
+		return nil, err
+	}
+	id := plan.Spec.InstanceID
 	// libvirt replaces a definition of the same uuid without asking whose it is.
 	var foreign *foreignError
 	if _, err := h.findAny(ctx, id); errors.As(err, &foreign) {

@@ -1,8 +1,6 @@
 package libvirt
 
 import (
-	"strings"
-
 	golibvirt "github.com/digitalocean/go-libvirt"
 	"github.com/google/uuid"
 )
@@ -29,12 +27,3 @@ func instanceOf(domain golibvirt.Domain) string {
 	}
 	return id
 }
-
-// isMachineType says whether the name is of a machine that this driver can lay out devices for.
-func isMachineType(name string) bool {
-	return name == "pc" || name == "q35" || strings.HasPrefix(name, "pc-i440fx-") || strings.HasPrefix(name, "pc-q35-")
-}
-
-// isQ35 tells PCI Express machines, which have SATA and no IDE, from the older ones, where it is
-// the other way.
-func isQ35(machine string) bool { return machine == "q35" || strings.HasPrefix(machine, "pc-q35-") }

@@ -3,7 +3,7 @@ package driver
 import (
 	"context"
 
-	"github.com/kilonova-cloud/kilonova/plugins/driver/proto"
+	driverpb "github.com/kilonova-cloud/kilonova/plugins/driver/proto"
 )
 
 // Create implements Driver.
@@ -60,6 +60,12 @@ func (c *Client) Rebuild(ctx context.Context, spec *InstanceSpec) (*InstanceStat
 // Resize implements Driver.
 func (c *Client) Resize(ctx context.Context, spec *InstanceSpec) error {
 	_, err := c.pb.Resize(c.outgoing(ctx), specToProto(spec))
+	return fromWire(ctx, err)
+}
+
+// Redefine implements Driver.
+func (c *Client) Redefine(ctx context.Context, spec *InstanceSpec) error {
+	_, err := c.pb.Redefine(c.outgoing(ctx), specToProto(spec))
 	return fromWire(ctx, err)
 }
 

@@ -3,7 +3,7 @@ package driver
 import (
 	"time"
 
-	"github.com/kilonova-cloud/kilonova/plugins/driver/proto"
+	driverpb "github.com/kilonova-cloud/kilonova/plugins/driver/proto"
 )
 
 func specToProto(in *InstanceSpec) *driverpb.InstanceSpec {
@@ -34,6 +34,10 @@ func specToProto(in *InstanceSpec) *driverpb.InstanceSpec {
 		AdminPassword:   in.AdminPassword,
 		Files:           valuesToProto(in.Files, fileToProto),
 		Placement:       placementToProto(in.Placement),
+		ImageProperties: in.ImageProperties,
+		MachineType:     in.MachineType,
+		Kernel:          imageToProto(in.Kernel),
+		Ramdisk:         imageToProto(in.Ramdisk),
 	}
 }
 
@@ -65,6 +69,10 @@ func specFromProto(in *driverpb.InstanceSpec) *InstanceSpec {
 		AdminPassword:   in.AdminPassword,
 		Files:           valuesFromProto(in.Files, fileFromProto),
 		Placement:       placementFromProto(in.Placement),
+		ImageProperties: in.ImageProperties,
+		MachineType:     in.MachineType,
+		Kernel:          imageFromProto(in.Kernel),
+		Ramdisk:         imageFromProto(in.Ramdisk),
 	}
 }
 
@@ -99,6 +107,7 @@ func imageToProto(in *Image) *driverpb.Image {
 		Sha512:      in.SHA512,
 		VirtualSize: in.VirtualSize,
 		Properties:  in.Properties,
+		DiskFormat:  in.DiskFormat,
 	}
 }
 
@@ -113,6 +122,7 @@ func imageFromProto(in *driverpb.Image) *Image {
 		SHA512:      in.Sha512,
 		VirtualSize: in.VirtualSize,
 		Properties:  in.Properties,
+		DiskFormat:  in.DiskFormat,
 	}
 }
 
@@ -130,6 +140,7 @@ func statusToProto(in *InstanceStatus) *driverpb.InstanceStatus {
 		Vcpus:       int64(in.VCPUs),
 		MemoryMib:   in.MemoryMiB,
 		Devices:     valuesToProto(in.Devices, deviceToProto),
+		MachineType: in.MachineType,
 	}
 }
 
@@ -147,6 +158,7 @@ func statusFromProto(in *driverpb.InstanceStatus) *InstanceStatus {
 		VCPUs:       int(in.Vcpus),
 		MemoryMiB:   in.MemoryMib,
 		Devices:     valuesFromProto(in.Devices, deviceFromProto),
+		MachineType: in.MachineType,
 	}
 }
 

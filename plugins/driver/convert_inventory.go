@@ -163,10 +163,13 @@ func placementToProto(in *Placement) *driverpb.Placement {
 		return nil
 	}
 	return &driverpb.Placement{
-		Cpus:        cpuSetsToProto(in.CPUs),
-		Cells:       valuesToProto(in.Cells, guestCellToProto),
-		PageSizeKib: in.PageSizeKiB,
-		Devices:     valuesToProto(in.Devices, placedDeviceToProto),
+		Cpus:           cpuSetsToProto(in.CPUs),
+		Cells:          valuesToProto(in.Cells, guestCellToProto),
+		PageSizeKib:    in.PageSizeKiB,
+		Devices:        valuesToProto(in.Devices, placedDeviceToProto),
+		EmulatorCpus:   numbersTo[int64](in.EmulatorCPUs),
+		RealtimeCpus:   numbersTo[int64](in.RealtimeCPUs),
+		ThreadsPerCore: int64(in.ThreadsPerCore),
 	}
 }
 
@@ -175,10 +178,13 @@ func placementFromProto(in *driverpb.Placement) *Placement {
 		return nil
 	}
 	return &Placement{
-		CPUs:        cpuSetsFromProto(in.Cpus),
-		Cells:       valuesFromProto(in.Cells, guestCellFromProto),
-		PageSizeKiB: in.PageSizeKib,
-		Devices:     valuesFromProto(in.Devices, placedDeviceFromProto),
+		CPUs:           cpuSetsFromProto(in.Cpus),
+		Cells:          valuesFromProto(in.Cells, guestCellFromProto),
+		PageSizeKiB:    in.PageSizeKib,
+		Devices:        valuesFromProto(in.Devices, placedDeviceFromProto),
+		EmulatorCPUs:   numbersTo[int](in.EmulatorCpus),
+		RealtimeCPUs:   numbersTo[int](in.RealtimeCpus),
+		ThreadsPerCore: int(in.ThreadsPerCore),
 	}
 }
 

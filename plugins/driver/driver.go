@@ -101,6 +101,10 @@ type Lifecycle interface {
 	Rebuild(ctx context.Context, spec *InstanceSpec) (*InstanceStatus, error)
 	// Resize applies spec's flavor to a stopped guest on the same host.
 	Resize(ctx context.Context, spec *InstanceSpec) error
+	// Redefine makes the definition of a guest anew, from spec and the driver's present settings, for
+	// its next start. It touches neither the running guest nor its disks, and ends a rescue. The agent
+	// calls it before Start and before a hard Reboot. spec.Image is nil.
+	Redefine(ctx context.Context, spec *InstanceSpec) error
 	// Rescue boots spec.Image with the instance's disks attached; Unrescue goes back.
 	Rescue(ctx context.Context, spec *InstanceSpec) error
 	Unrescue(ctx context.Context, ref *InstanceRef) error
@@ -263,7 +267,18 @@ type InstanceSpec struct {
 	SwapMiB      int64
 	ExtraSpecs   map[string]string // of the flavor, e.g. hw:cpu_policy
 
-	Image      *Image // nil: no root image (volume-backed)
+	// Image is for calls that make a disk of it, and for Recover unless it was deleted; otherwise nil.
+	Image *Image
+	// ImageProperties are those that the instance's image had when the root disk was made. In Rescue
+	// they differ from those of Image.
+	ImageProperties map[string]string
+	// Kernel and Ramdisk are the images that the properties kernel_id and ramdisk_id name, or nil. They
+	// come with Create, Rebuild, Rescue and PrepareMigration.
+	Kernel, Ramdisk *Image
+	// MachineType is the InstanceStatus.MachineType of the instance's first guest; "" for a new one. A
+	// driver keeps it if its hypervisor can.
+	MachineType string
+
 	PowerOn    bool
 	KeyName    string
 	PublicKeys []string
@@ -283,6 +298,15 @@ type InstanceSpec struct {
 	ConfigDrivePath string // an ISO 9660 or vfat image that the agent made; "" for none
 }
 
+// Properties returns the properties of the instance's image. An older agent sends them only as part
+// of Image.
+func (s *InstanceSpec) Properties() map[string]string {
+	if len(s.ImageProperties) == 0 && s.Image != nil {
+		return s.Image.Properties
+	}
+	return s.ImageProperties
+}
+
 // File is a file that is put into a guest.
 type File struct {
 	Path     string // as the user gave it; it may be anything
@@ -295,6 +319,7 @@ type Image struct {
 	ID          string
 	Path        string            // read-only for the driver; stays as long as an instance uses it
 	Format      string            // one of Capabilities.ImageFormats
+	DiskFormat  string            // in the image service; "iso" is a CD to boot from
 	SHA512      string            // hex, of the file as the image service holds it
 	VirtualSize int64             // bytes
 	Properties  map[string]string // hw_disk_bus, hw_vif_model, ...
@@ -310,6 +335,7 @@ type InstanceStatus struct {
 	Reason      string    // why it is in this state, when the hypervisor says
 	VCPUs       int
 	MemoryMiB   int64
+	MachineType string // exact version of the virtual hardware, such as pc-q35-7.2; "" if there is none
 	// Devices are the volumes and interfaces of the guest as it sees them. Create, Rebuild, Recover
 	// and Inspect return them; List may leave them out.
 	Devices []AttachedDevice

@@ -85,6 +85,11 @@ func (e *echo) Resize(_ context.Context, spec *InstanceSpec) error {
 	return nil
 }
 
+func (e *echo) Redefine(_ context.Context, spec *InstanceSpec) error {
+	e.note("Redefine", spec)
+	return nil
+}
+
 func (e *echo) Rescue(_ context.Context, spec *InstanceSpec) error {
 	e.note("Rescue", spec)
 	return nil

@@ -65,6 +65,10 @@ type Placement struct {
 	Cells       []GuestCell
 	PageSizeKiB int64 // 0: the host's smallest
 	Devices     []PlacedDevice
+
+	EmulatorCPUs   []int // the host's processors for the hypervisor's own threads; nil: all in CPUs
+	RealtimeCPUs   []int // the guest's processors that run with real-time priority
+	ThreadsPerCore int   // consecutive processors of the guest that share a core of the host; 0: no matter
 }
 
 // GuestCell is a NUMA cell of the guest.

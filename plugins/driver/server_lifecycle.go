@@ -3,7 +3,7 @@ package driver
 import (
 	"context"
 
-	"github.com/kilonova-cloud/kilonova/plugins/driver/proto"
+	driverpb "github.com/kilonova-cloud/kilonova/plugins/driver/proto"
 )
 
 func (s *hosts) Create(ctx context.Context, in *driverpb.InstanceSpec) (*driverpb.InstanceStatus, error) {
@@ -64,6 +64,16 @@ func (s *hosts) Resize(ctx context.Context, in *driverpb.InstanceSpec) (*driverp
 			return err
 		}
 		return d.Resize(ctx, spec)
+	})
+}
+
+func (s *hosts) Redefine(ctx context.Context, in *driverpb.InstanceSpec) (*driverpb.Empty, error) {
+	return act(ctx, s, guest(in.Ref), func(d Driver) error {
+		spec := specFromProto(in)
+		if err := admitSpec(ctx, d, "Redefine", spec); err != nil {
+			return err
+		}
+		return d.Redefine(ctx, spec)
 	})
 }
 

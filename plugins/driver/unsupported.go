@@ -20,6 +20,9 @@ func (Unsupported) Rebuild(context.Context, *InstanceSpec) (*InstanceStatus, err
 // Resize answers ErrNotSupported.
 func (Unsupported) Resize(context.Context, *InstanceSpec) error { return notSupported("Resize") }
 
+// Redefine answers ErrNotSupported.
+func (Unsupported) Redefine(context.Context, *InstanceSpec) error { return notSupported("Redefine") }
+
 // Rescue answers ErrNotSupported.
 func (Unsupported) Rescue(context.Context, *InstanceSpec) error { return notSupported("Rescue") }
 

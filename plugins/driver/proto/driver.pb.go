@@ -854,13 +854,16 @@ func (x *MediatedType) GetAvailable() int64 {
 }
 
 type Placement struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Cpus          []*CPUSet              `protobuf:"bytes,1,rep,name=cpus,proto3" json:"cpus,omitempty"`
-	Cells         []*GuestCell           `protobuf:"bytes,2,rep,name=cells,proto3" json:"cells,omitempty"`
-	PageSizeKib   int64                  `protobuf:"varint,3,opt,name=page_size_kib,json=pageSizeKib,proto3" json:"page_size_kib,omitempty"`
-	Devices       []*PlacedDevice        `protobuf:"bytes,4,rep,name=devices,proto3" json:"devices,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Cpus           []*CPUSet              `protobuf:"bytes,1,rep,name=cpus,proto3" json:"cpus,omitempty"`
+	Cells          []*GuestCell           `protobuf:"bytes,2,rep,name=cells,proto3" json:"cells,omitempty"`
+	PageSizeKib    int64                  `protobuf:"varint,3,opt,name=page_size_kib,json=pageSizeKib,proto3" json:"page_size_kib,omitempty"`
+	Devices        []*PlacedDevice        `protobuf:"bytes,4,rep,name=devices,proto3" json:"devices,omitempty"`
+	EmulatorCpus   []int64                `protobuf:"varint,5,rep,packed,name=emulator_cpus,json=emulatorCpus,proto3" json:"emulator_cpus,omitempty"`
+	RealtimeCpus   []int64                `protobuf:"varint,6,rep,packed,name=realtime_cpus,json=realtimeCpus,proto3" json:"realtime_cpus,omitempty"`
+	ThreadsPerCore int64                  `protobuf:"varint,7,opt,name=threads_per_core,json=threadsPerCore,proto3" json:"threads_per_core,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Placement) Reset() {
@@ -919,6 +922,27 @@ func (x *Placement) GetDevices() []*PlacedDevice {
 		return x.Devices
 	}
 	return nil
+}
+
+func (x *Placement) GetEmulatorCpus() []int64 {
+	if x != nil {
+		return x.EmulatorCpus
+	}
+	return nil
+}
+
+func (x *Placement) GetRealtimeCpus() []int64 {
+	if x != nil {
+		return x.RealtimeCpus
+	}
+	return nil
+}
+
+func (x *Placement) GetThreadsPerCore() int64 {
+	if x != nil {
+		return x.ThreadsPerCore
+	}
+	return 0
 }
 
 type GuestCell struct {
@@ -1322,6 +1346,10 @@ type InstanceSpec struct {
 	Files           []*File                `protobuf:"bytes,21,rep,name=files,proto3" json:"files,omitempty"`
 	Placement       *Placement             `protobuf:"bytes,22,opt,name=placement,proto3" json:"placement,omitempty"`
 	AdminPassword   string                 `protobuf:"bytes,23,opt,name=admin_password,json=adminPassword,proto3" json:"admin_password,omitempty"`
+	ImageProperties map[string]string      `protobuf:"bytes,24,rep,name=image_properties,json=imageProperties,proto3" json:"image_properties,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	MachineType     string                 `protobuf:"bytes,25,opt,name=machine_type,json=machineType,proto3" json:"machine_type,omitempty"`
+	Kernel          *Image                 `protobuf:"bytes,26,opt,name=kernel,proto3" json:"kernel,omitempty"`
+	Ramdisk         *Image                 `protobuf:"bytes,27,opt,name=ramdisk,proto3" json:"ramdisk,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1517,6 +1545,34 @@ func (x *InstanceSpec) GetAdminPassword() string {
 	return ""
 }
 
+func (x *InstanceSpec) GetImageProperties() map[string]string {
+	if x != nil {
+		return x.ImageProperties
+	}
+	return nil
+}
+
+func (x *InstanceSpec) GetMachineType() string {
+	if x != nil {
+		return x.MachineType
+	}
+	return ""
+}
+
+func (x *InstanceSpec) GetKernel() *Image {
+	if x != nil {
+		return x.Kernel
+	}
+	return nil
+}
+
+func (x *InstanceSpec) GetRamdisk() *Image {
+	if x != nil {
+		return x.Ramdisk
+	}
+	return nil
+}
+
 type File struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
@@ -1577,6 +1633,7 @@ type Image struct {
 	Sha512        string                 `protobuf:"bytes,4,opt,name=sha512,proto3" json:"sha512,omitempty"`
 	VirtualSize   int64                  `protobuf:"varint,5,opt,name=virtual_size,json=virtualSize,proto3" json:"virtual_size,omitempty"`
 	Properties    map[string]string      `protobuf:"bytes,6,rep,name=properties,proto3" json:"properties,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	DiskFormat    string                 `protobuf:"bytes,7,opt,name=disk_format,json=diskFormat,proto3" json:"disk_format,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1651,6 +1708,13 @@ func (x *Image) GetProperties() map[string]string {
 		return x.Properties
 	}
 	return nil
+}
+
+func (x *Image) GetDiskFormat() string {
+	if x != nil {
+		return x.DiskFormat
+	}
+	return ""
 }
 
 type Interface struct {
@@ -2816,6 +2880,7 @@ type InstanceStatus struct {
 	Vcpus         int64                  `protobuf:"varint,7,opt,name=vcpus,proto3" json:"vcpus,omitempty"`
 	MemoryMib     int64                  `protobuf:"varint,8,opt,name=memory_mib,json=memoryMib,proto3" json:"memory_mib,omitempty"`
 	Devices       []*AttachedDevice      `protobuf:"bytes,9,rep,name=devices,proto3" json:"devices,omitempty"`
+	MachineType   string                 `protobuf:"bytes,10,opt,name=machine_type,json=machineType,proto3" json:"machine_type,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2911,6 +2976,13 @@ func (x *InstanceStatus) GetDevices() []*AttachedDevice {
 		return x.Devices
 	}
 	return nil
+}
+
+func (x *InstanceStatus) GetMachineType() string {
+	if x != nil {
+		return x.MachineType
+	}
+	return ""
 }
 
 type InstanceList struct {
@@ -5089,12 +5161,15 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x0emediated_types\x18\a \x03(\v2 .kilonova.driver.v1.MediatedTypeR\rmediatedTypes\"@\n" +
 	"\fMediatedType\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
-	"\tavailable\x18\x02 \x01(\x03R\tavailable\"\xd0\x01\n" +
+	"\tavailable\x18\x02 \x01(\x03R\tavailable\"\xc4\x02\n" +
 	"\tPlacement\x12.\n" +
 	"\x04cpus\x18\x01 \x03(\v2\x1a.kilonova.driver.v1.CPUSetR\x04cpus\x123\n" +
 	"\x05cells\x18\x02 \x03(\v2\x1d.kilonova.driver.v1.GuestCellR\x05cells\x12\"\n" +
 	"\rpage_size_kib\x18\x03 \x01(\x03R\vpageSizeKib\x12:\n" +
-	"\adevices\x18\x04 \x03(\v2 .kilonova.driver.v1.PlacedDeviceR\adevices\"[\n" +
+	"\adevices\x18\x04 \x03(\v2 .kilonova.driver.v1.PlacedDeviceR\adevices\x12#\n" +
+	"\remulator_cpus\x18\x05 \x03(\x03R\femulatorCpus\x12#\n" +
+	"\rrealtime_cpus\x18\x06 \x03(\x03R\frealtimeCpus\x12(\n" +
+	"\x10threads_per_core\x18\a \x01(\x03R\x0ethreadsPerCore\"[\n" +
 	"\tGuestCell\x12\x1b\n" +
 	"\thost_cell\x18\x01 \x01(\x03R\bhostCell\x12\x12\n" +
 	"\x04cpus\x18\x02 \x03(\x03R\x04cpus\x12\x1d\n" +
@@ -5127,7 +5202,8 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\foperation_id\x18\x02 \x01(\tR\voperationId\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x03 \x01(\x04R\n" +
-	"generation\"\xae\b\n" +
+	"generation\"\xdf\n" +
+	"\n" +
 	"\fInstanceSpec\x121\n" +
 	"\x03ref\x18\x01 \x01(\v2\x1f.kilonova.driver.v1.InstanceRefR\x03ref\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
@@ -5158,16 +5234,23 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x11config_drive_path\x18\x14 \x01(\tR\x0fconfigDrivePath\x12.\n" +
 	"\x05files\x18\x15 \x03(\v2\x18.kilonova.driver.v1.FileR\x05files\x12;\n" +
 	"\tplacement\x18\x16 \x01(\v2\x1d.kilonova.driver.v1.PlacementR\tplacement\x12%\n" +
-	"\x0eadmin_password\x18\x17 \x01(\tR\radminPassword\x1a=\n" +
+	"\x0eadmin_password\x18\x17 \x01(\tR\radminPassword\x12`\n" +
+	"\x10image_properties\x18\x18 \x03(\v25.kilonova.driver.v1.InstanceSpec.ImagePropertiesEntryR\x0fimageProperties\x12!\n" +
+	"\fmachine_type\x18\x19 \x01(\tR\vmachineType\x121\n" +
+	"\x06kernel\x18\x1a \x01(\v2\x19.kilonova.driver.v1.ImageR\x06kernel\x123\n" +
+	"\aramdisk\x18\x1b \x01(\v2\x19.kilonova.driver.v1.ImageR\aramdisk\x1a=\n" +
 	"\x0fExtraSpecsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aB\n" +
+	"\x14ImagePropertiesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"6\n" +
 	"\x04File\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1a\n" +
-	"\bcontents\x18\x02 \x01(\fR\bcontents\"\x88\x02\n" +
+	"\bcontents\x18\x02 \x01(\fR\bcontents\"\xa9\x02\n" +
 	"\x05Image\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x16\n" +
@@ -5176,7 +5259,9 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\fvirtual_size\x18\x05 \x01(\x03R\vvirtualSize\x12I\n" +
 	"\n" +
 	"properties\x18\x06 \x03(\v2).kilonova.driver.v1.Image.PropertiesEntryR\n" +
-	"properties\x1a=\n" +
+	"properties\x12\x1f\n" +
+	"\vdisk_format\x18\a \x01(\tR\n" +
+	"diskFormat\x1a=\n" +
 	"\x0fPropertiesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc2\x03\n" +
@@ -5275,7 +5360,7 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
 	"\x03bus\x18\x03 \x01(\tR\x03bus\x12\x18\n" +
-	"\aaddress\x18\x04 \x01(\tR\aaddress\"\xb4\x02\n" +
+	"\aaddress\x18\x04 \x01(\tR\aaddress\"\xd7\x02\n" +
 	"\x0eInstanceStatus\x12\x1f\n" +
 	"\vinstance_id\x18\x01 \x01(\tR\n" +
 	"instanceId\x12\x14\n" +
@@ -5290,7 +5375,9 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x05vcpus\x18\a \x01(\x03R\x05vcpus\x12\x1d\n" +
 	"\n" +
 	"memory_mib\x18\b \x01(\x03R\tmemoryMib\x12<\n" +
-	"\adevices\x18\t \x03(\v2\".kilonova.driver.v1.AttachedDeviceR\adevices\"P\n" +
+	"\adevices\x18\t \x03(\v2\".kilonova.driver.v1.AttachedDeviceR\adevices\x12!\n" +
+	"\fmachine_type\x18\n" +
+	" \x01(\tR\vmachineType\"P\n" +
 	"\fInstanceList\x12@\n" +
 	"\tinstances\x18\x01 \x03(\v2\".kilonova.driver.v1.InstanceStatusR\tinstances\"h\n" +
 	"\x0eDestroyRequest\x121\n" +
@@ -5458,7 +5545,7 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x16HostMaintenanceRequest\x12\x0e\n" +
 	"\x02on\x18\x01 \x01(\bR\x02on2V\n" +
 	"\x06Plugin\x12L\n" +
-	"\bDescribe\x12\x19.kilonova.driver.v1.Empty\x1a%.kilonova.driver.v1.PluginDescription2\xd5\"\n" +
+	"\bDescribe\x12\x19.kilonova.driver.v1.Empty\x1a%.kilonova.driver.v1.PluginDescription2\x9e#\n" +
 	"\x06Driver\x12L\n" +
 	"\tConfigure\x12$.kilonova.driver.v1.ConfigureRequest\x1a\x19.kilonova.driver.v1.Empty\x12S\n" +
 	"\fCapabilities\x12\x19.kilonova.driver.v1.Empty\x1a(.kilonova.driver.v1.CapabilitiesResponse\x12S\n" +
@@ -5470,7 +5557,8 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\aInspect\x12\x1e.kilonova.driver.v1.InstanceID\x1a\".kilonova.driver.v1.InstanceStatus\x12O\n" +
 	"\aRecover\x12 .kilonova.driver.v1.InstanceSpec\x1a\".kilonova.driver.v1.InstanceStatus\x12O\n" +
 	"\aRebuild\x12 .kilonova.driver.v1.InstanceSpec\x1a\".kilonova.driver.v1.InstanceStatus\x12E\n" +
-	"\x06Resize\x12 .kilonova.driver.v1.InstanceSpec\x1a\x19.kilonova.driver.v1.Empty\x12E\n" +
+	"\x06Resize\x12 .kilonova.driver.v1.InstanceSpec\x1a\x19.kilonova.driver.v1.Empty\x12G\n" +
+	"\bRedefine\x12 .kilonova.driver.v1.InstanceSpec\x1a\x19.kilonova.driver.v1.Empty\x12E\n" +
 	"\x06Rescue\x12 .kilonova.driver.v1.InstanceSpec\x1a\x19.kilonova.driver.v1.Empty\x12F\n" +
 	"\bUnrescue\x12\x1f.kilonova.driver.v1.InstanceRef\x1a\x19.kilonova.driver.v1.Empty\x12C\n" +
 	"\x05Start\x12\x1f.kilonova.driver.v1.InstanceRef\x1a\x19.kilonova.driver.v1.Empty\x12B\n" +
@@ -5530,7 +5618,7 @@ func file_proto_driver_proto_rawDescGZIP() []byte {
 	return file_proto_driver_proto_rawDescData
 }
 
-var file_proto_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 76)
+var file_proto_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 77)
 var file_proto_driver_proto_goTypes = []any{
 	(*Empty)(nil),                   // 0: kilonova.driver.v1.Empty
 	(*PluginDescription)(nil),       // 1: kilonova.driver.v1.PluginDescription
@@ -5606,8 +5694,9 @@ var file_proto_driver_proto_goTypes = []any{
 	nil,                             // 71: kilonova.driver.v1.FingerprintResponse.AttributesEntry
 	nil,                             // 72: kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
 	nil,                             // 73: kilonova.driver.v1.InstanceSpec.MetadataEntry
-	nil,                             // 74: kilonova.driver.v1.Image.PropertiesEntry
-	nil,                             // 75: kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
+	nil,                             // 74: kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
+	nil,                             // 75: kilonova.driver.v1.Image.PropertiesEntry
+	nil,                             // 76: kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
 }
 var file_proto_driver_proto_depIdxs = []int32{
 	6,   // 0: kilonova.driver.v1.FingerprintResponse.inventory:type_name -> kilonova.driver.v1.Inventory
@@ -5629,161 +5718,166 @@ var file_proto_driver_proto_depIdxs = []int32{
 	28,  // 16: kilonova.driver.v1.InstanceSpec.volumes:type_name -> kilonova.driver.v1.Volume
 	20,  // 17: kilonova.driver.v1.InstanceSpec.files:type_name -> kilonova.driver.v1.File
 	12,  // 18: kilonova.driver.v1.InstanceSpec.placement:type_name -> kilonova.driver.v1.Placement
-	74,  // 19: kilonova.driver.v1.Image.properties:type_name -> kilonova.driver.v1.Image.PropertiesEntry
-	23,  // 20: kilonova.driver.v1.Interface.tap:type_name -> kilonova.driver.v1.TapInterface
-	24,  // 21: kilonova.driver.v1.Interface.vhost_user:type_name -> kilonova.driver.v1.VhostUserInterface
-	25,  // 22: kilonova.driver.v1.Interface.host_device:type_name -> kilonova.driver.v1.HostDeviceInterface
-	26,  // 23: kilonova.driver.v1.Interface.macvtap:type_name -> kilonova.driver.v1.MacvtapInterface
-	27,  // 24: kilonova.driver.v1.Interface.switch_port:type_name -> kilonova.driver.v1.SwitchPortInterface
-	29,  // 25: kilonova.driver.v1.Volume.limits:type_name -> kilonova.driver.v1.VolumeLimits
-	30,  // 26: kilonova.driver.v1.Volume.encryption:type_name -> kilonova.driver.v1.VolumeEncryption
-	31,  // 27: kilonova.driver.v1.Volume.file:type_name -> kilonova.driver.v1.FileVolume
-	32,  // 28: kilonova.driver.v1.Volume.block:type_name -> kilonova.driver.v1.BlockVolume
-	33,  // 29: kilonova.driver.v1.Volume.nbd:type_name -> kilonova.driver.v1.NBDVolume
-	34,  // 30: kilonova.driver.v1.Volume.rbd:type_name -> kilonova.driver.v1.RBDVolume
-	35,  // 31: kilonova.driver.v1.Volume.iscsi:type_name -> kilonova.driver.v1.ISCSIVolume
-	36,  // 32: kilonova.driver.v1.InstanceStatus.devices:type_name -> kilonova.driver.v1.AttachedDevice
-	37,  // 33: kilonova.driver.v1.InstanceList.instances:type_name -> kilonova.driver.v1.InstanceStatus
-	18,  // 34: kilonova.driver.v1.DestroyRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	18,  // 35: kilonova.driver.v1.StopRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	18,  // 36: kilonova.driver.v1.RebootRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	18,  // 37: kilonova.driver.v1.PasswordRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	18,  // 38: kilonova.driver.v1.VolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	28,  // 39: kilonova.driver.v1.VolumeRequest.volume:type_name -> kilonova.driver.v1.Volume
-	18,  // 40: kilonova.driver.v1.SwapVolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	28,  // 41: kilonova.driver.v1.SwapVolumeRequest.old:type_name -> kilonova.driver.v1.Volume
-	28,  // 42: kilonova.driver.v1.SwapVolumeRequest.new:type_name -> kilonova.driver.v1.Volume
-	18,  // 43: kilonova.driver.v1.ExtendVolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	18,  // 44: kilonova.driver.v1.SnapshotRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	18,  // 45: kilonova.driver.v1.VolumeSnapshotRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	75,  // 46: kilonova.driver.v1.VolumeConnectorResponse.attributes:type_name -> kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
-	18,  // 47: kilonova.driver.v1.ShareRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	18,  // 48: kilonova.driver.v1.InterfaceRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	22,  // 49: kilonova.driver.v1.InterfaceRequest.interface:type_name -> kilonova.driver.v1.Interface
-	18,  // 50: kilonova.driver.v1.MigrateRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	19,  // 51: kilonova.driver.v1.MigrateRequest.spec:type_name -> kilonova.driver.v1.InstanceSpec
-	54,  // 52: kilonova.driver.v1.DiskFiles.files:type_name -> kilonova.driver.v1.DiskFile
-	61,  // 53: kilonova.driver.v1.DiagnosticsResponse.cpus:type_name -> kilonova.driver.v1.CPUTime
-	62,  // 54: kilonova.driver.v1.DiagnosticsResponse.disks:type_name -> kilonova.driver.v1.DiskStats
-	63,  // 55: kilonova.driver.v1.DiagnosticsResponse.nics:type_name -> kilonova.driver.v1.NICStats
-	65,  // 56: kilonova.driver.v1.VolumeUsages.volumes:type_name -> kilonova.driver.v1.VolumeUsageEntry
-	0,   // 57: kilonova.driver.v1.Plugin.Describe:input_type -> kilonova.driver.v1.Empty
-	3,   // 58: kilonova.driver.v1.Driver.Configure:input_type -> kilonova.driver.v1.ConfigureRequest
-	0,   // 59: kilonova.driver.v1.Driver.Capabilities:input_type -> kilonova.driver.v1.Empty
-	0,   // 60: kilonova.driver.v1.Driver.Fingerprint:input_type -> kilonova.driver.v1.Empty
-	0,   // 61: kilonova.driver.v1.Driver.Events:input_type -> kilonova.driver.v1.Empty
-	19,  // 62: kilonova.driver.v1.Driver.Create:input_type -> kilonova.driver.v1.InstanceSpec
-	39,  // 63: kilonova.driver.v1.Driver.Destroy:input_type -> kilonova.driver.v1.DestroyRequest
-	0,   // 64: kilonova.driver.v1.Driver.List:input_type -> kilonova.driver.v1.Empty
-	17,  // 65: kilonova.driver.v1.Driver.Inspect:input_type -> kilonova.driver.v1.InstanceID
-	19,  // 66: kilonova.driver.v1.Driver.Recover:input_type -> kilonova.driver.v1.InstanceSpec
-	19,  // 67: kilonova.driver.v1.Driver.Rebuild:input_type -> kilonova.driver.v1.InstanceSpec
-	19,  // 68: kilonova.driver.v1.Driver.Resize:input_type -> kilonova.driver.v1.InstanceSpec
-	19,  // 69: kilonova.driver.v1.Driver.Rescue:input_type -> kilonova.driver.v1.InstanceSpec
-	18,  // 70: kilonova.driver.v1.Driver.Unrescue:input_type -> kilonova.driver.v1.InstanceRef
-	18,  // 71: kilonova.driver.v1.Driver.Start:input_type -> kilonova.driver.v1.InstanceRef
-	40,  // 72: kilonova.driver.v1.Driver.Stop:input_type -> kilonova.driver.v1.StopRequest
-	41,  // 73: kilonova.driver.v1.Driver.Reboot:input_type -> kilonova.driver.v1.RebootRequest
-	18,  // 74: kilonova.driver.v1.Driver.Pause:input_type -> kilonova.driver.v1.InstanceRef
-	18,  // 75: kilonova.driver.v1.Driver.Unpause:input_type -> kilonova.driver.v1.InstanceRef
-	18,  // 76: kilonova.driver.v1.Driver.Suspend:input_type -> kilonova.driver.v1.InstanceRef
-	18,  // 77: kilonova.driver.v1.Driver.Resume:input_type -> kilonova.driver.v1.InstanceRef
-	18,  // 78: kilonova.driver.v1.Driver.TriggerCrashDump:input_type -> kilonova.driver.v1.InstanceRef
-	42,  // 79: kilonova.driver.v1.Driver.SetAdminPassword:input_type -> kilonova.driver.v1.PasswordRequest
-	18,  // 80: kilonova.driver.v1.Driver.Quiesce:input_type -> kilonova.driver.v1.InstanceRef
-	18,  // 81: kilonova.driver.v1.Driver.Unquiesce:input_type -> kilonova.driver.v1.InstanceRef
-	43,  // 82: kilonova.driver.v1.Driver.AttachVolume:input_type -> kilonova.driver.v1.VolumeRequest
-	43,  // 83: kilonova.driver.v1.Driver.DetachVolume:input_type -> kilonova.driver.v1.VolumeRequest
-	44,  // 84: kilonova.driver.v1.Driver.SwapVolume:input_type -> kilonova.driver.v1.SwapVolumeRequest
-	45,  // 85: kilonova.driver.v1.Driver.ExtendVolume:input_type -> kilonova.driver.v1.ExtendVolumeRequest
-	46,  // 86: kilonova.driver.v1.Driver.Snapshot:input_type -> kilonova.driver.v1.SnapshotRequest
-	47,  // 87: kilonova.driver.v1.Driver.VolumeSnapshotCreate:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
-	47,  // 88: kilonova.driver.v1.Driver.VolumeSnapshotDelete:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
-	0,   // 89: kilonova.driver.v1.Driver.VolumeConnector:input_type -> kilonova.driver.v1.Empty
-	49,  // 90: kilonova.driver.v1.Driver.MountShare:input_type -> kilonova.driver.v1.ShareRequest
-	49,  // 91: kilonova.driver.v1.Driver.UnmountShare:input_type -> kilonova.driver.v1.ShareRequest
-	50,  // 92: kilonova.driver.v1.Driver.AttachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
-	50,  // 93: kilonova.driver.v1.Driver.DetachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
-	51,  // 94: kilonova.driver.v1.Driver.CheckMigrateDestination:input_type -> kilonova.driver.v1.MigrateRequest
-	51,  // 95: kilonova.driver.v1.Driver.CheckMigrateSource:input_type -> kilonova.driver.v1.MigrateRequest
-	51,  // 96: kilonova.driver.v1.Driver.PrepareMigration:input_type -> kilonova.driver.v1.MigrateRequest
-	51,  // 97: kilonova.driver.v1.Driver.LiveMigrate:input_type -> kilonova.driver.v1.MigrateRequest
-	18,  // 98: kilonova.driver.v1.Driver.ForceCompleteMigration:input_type -> kilonova.driver.v1.InstanceRef
-	18,  // 99: kilonova.driver.v1.Driver.AbortMigration:input_type -> kilonova.driver.v1.InstanceRef
-	51,  // 100: kilonova.driver.v1.Driver.FinishMigration:input_type -> kilonova.driver.v1.MigrateRequest
-	51,  // 101: kilonova.driver.v1.Driver.RollbackMigration:input_type -> kilonova.driver.v1.MigrateRequest
-	51,  // 102: kilonova.driver.v1.Driver.ExportDisks:input_type -> kilonova.driver.v1.MigrateRequest
-	51,  // 103: kilonova.driver.v1.Driver.ImportDisks:input_type -> kilonova.driver.v1.MigrateRequest
-	56,  // 104: kilonova.driver.v1.Driver.ConsoleOutput:input_type -> kilonova.driver.v1.ConsoleOutputRequest
-	58,  // 105: kilonova.driver.v1.Driver.ConsoleEndpoint:input_type -> kilonova.driver.v1.ConsoleEndpointRequest
-	18,  // 106: kilonova.driver.v1.Driver.Diagnostics:input_type -> kilonova.driver.v1.InstanceRef
-	0,   // 107: kilonova.driver.v1.Driver.VolumeUsage:input_type -> kilonova.driver.v1.Empty
-	0,   // 108: kilonova.driver.v1.Driver.HostStats:input_type -> kilonova.driver.v1.Empty
-	17,  // 109: kilonova.driver.v1.Driver.BackingFiles:input_type -> kilonova.driver.v1.InstanceID
-	69,  // 110: kilonova.driver.v1.Driver.HostPower:input_type -> kilonova.driver.v1.HostPowerRequest
-	70,  // 111: kilonova.driver.v1.Driver.HostMaintenance:input_type -> kilonova.driver.v1.HostMaintenanceRequest
-	68,  // 112: kilonova.driver.v1.Driver.SetLease:input_type -> kilonova.driver.v1.LeaseRequest
-	1,   // 113: kilonova.driver.v1.Plugin.Describe:output_type -> kilonova.driver.v1.PluginDescription
-	0,   // 114: kilonova.driver.v1.Driver.Configure:output_type -> kilonova.driver.v1.Empty
-	4,   // 115: kilonova.driver.v1.Driver.Capabilities:output_type -> kilonova.driver.v1.CapabilitiesResponse
-	5,   // 116: kilonova.driver.v1.Driver.Fingerprint:output_type -> kilonova.driver.v1.FingerprintResponse
-	16,  // 117: kilonova.driver.v1.Driver.Events:output_type -> kilonova.driver.v1.Event
-	37,  // 118: kilonova.driver.v1.Driver.Create:output_type -> kilonova.driver.v1.InstanceStatus
-	0,   // 119: kilonova.driver.v1.Driver.Destroy:output_type -> kilonova.driver.v1.Empty
-	38,  // 120: kilonova.driver.v1.Driver.List:output_type -> kilonova.driver.v1.InstanceList
-	37,  // 121: kilonova.driver.v1.Driver.Inspect:output_type -> kilonova.driver.v1.InstanceStatus
-	37,  // 122: kilonova.driver.v1.Driver.Recover:output_type -> kilonova.driver.v1.InstanceStatus
-	37,  // 123: kilonova.driver.v1.Driver.Rebuild:output_type -> kilonova.driver.v1.InstanceStatus
-	0,   // 124: kilonova.driver.v1.Driver.Resize:output_type -> kilonova.driver.v1.Empty
-	0,   // 125: kilonova.driver.v1.Driver.Rescue:output_type -> kilonova.driver.v1.Empty
-	0,   // 126: kilonova.driver.v1.Driver.Unrescue:output_type -> kilonova.driver.v1.Empty
-	0,   // 127: kilonova.driver.v1.Driver.Start:output_type -> kilonova.driver.v1.Empty
-	0,   // 128: kilonova.driver.v1.Driver.Stop:output_type -> kilonova.driver.v1.Empty
-	0,   // 129: kilonova.driver.v1.Driver.Reboot:output_type -> kilonova.driver.v1.Empty
-	0,   // 130: kilonova.driver.v1.Driver.Pause:output_type -> kilonova.driver.v1.Empty
-	0,   // 131: kilonova.driver.v1.Driver.Unpause:output_type -> kilonova.driver.v1.Empty
-	0,   // 132: kilonova.driver.v1.Driver.Suspend:output_type -> kilonova.driver.v1.Empty
-	0,   // 133: kilonova.driver.v1.Driver.Resume:output_type -> kilonova.driver.v1.Empty
-	0,   // 134: kilonova.driver.v1.Driver.TriggerCrashDump:output_type -> kilonova.driver.v1.Empty
-	0,   // 135: kilonova.driver.v1.Driver.SetAdminPassword:output_type -> kilonova.driver.v1.Empty
-	0,   // 136: kilonova.driver.v1.Driver.Quiesce:output_type -> kilonova.driver.v1.Empty
-	0,   // 137: kilonova.driver.v1.Driver.Unquiesce:output_type -> kilonova.driver.v1.Empty
-	36,  // 138: kilonova.driver.v1.Driver.AttachVolume:output_type -> kilonova.driver.v1.AttachedDevice
-	0,   // 139: kilonova.driver.v1.Driver.DetachVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 140: kilonova.driver.v1.Driver.SwapVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 141: kilonova.driver.v1.Driver.ExtendVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 142: kilonova.driver.v1.Driver.Snapshot:output_type -> kilonova.driver.v1.Empty
-	0,   // 143: kilonova.driver.v1.Driver.VolumeSnapshotCreate:output_type -> kilonova.driver.v1.Empty
-	0,   // 144: kilonova.driver.v1.Driver.VolumeSnapshotDelete:output_type -> kilonova.driver.v1.Empty
-	48,  // 145: kilonova.driver.v1.Driver.VolumeConnector:output_type -> kilonova.driver.v1.VolumeConnectorResponse
-	0,   // 146: kilonova.driver.v1.Driver.MountShare:output_type -> kilonova.driver.v1.Empty
-	0,   // 147: kilonova.driver.v1.Driver.UnmountShare:output_type -> kilonova.driver.v1.Empty
-	36,  // 148: kilonova.driver.v1.Driver.AttachInterface:output_type -> kilonova.driver.v1.AttachedDevice
-	0,   // 149: kilonova.driver.v1.Driver.DetachInterface:output_type -> kilonova.driver.v1.Empty
-	52,  // 150: kilonova.driver.v1.Driver.CheckMigrateDestination:output_type -> kilonova.driver.v1.MigrateCheck
-	52,  // 151: kilonova.driver.v1.Driver.CheckMigrateSource:output_type -> kilonova.driver.v1.MigrateCheck
-	0,   // 152: kilonova.driver.v1.Driver.PrepareMigration:output_type -> kilonova.driver.v1.Empty
-	53,  // 153: kilonova.driver.v1.Driver.LiveMigrate:output_type -> kilonova.driver.v1.MigrateProgress
-	0,   // 154: kilonova.driver.v1.Driver.ForceCompleteMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 155: kilonova.driver.v1.Driver.AbortMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 156: kilonova.driver.v1.Driver.FinishMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 157: kilonova.driver.v1.Driver.RollbackMigration:output_type -> kilonova.driver.v1.Empty
-	55,  // 158: kilonova.driver.v1.Driver.ExportDisks:output_type -> kilonova.driver.v1.DiskFiles
-	0,   // 159: kilonova.driver.v1.Driver.ImportDisks:output_type -> kilonova.driver.v1.Empty
-	57,  // 160: kilonova.driver.v1.Driver.ConsoleOutput:output_type -> kilonova.driver.v1.ConsoleOutputResponse
-	59,  // 161: kilonova.driver.v1.Driver.ConsoleEndpoint:output_type -> kilonova.driver.v1.ConsoleEndpointResponse
-	60,  // 162: kilonova.driver.v1.Driver.Diagnostics:output_type -> kilonova.driver.v1.DiagnosticsResponse
-	64,  // 163: kilonova.driver.v1.Driver.VolumeUsage:output_type -> kilonova.driver.v1.VolumeUsages
-	67,  // 164: kilonova.driver.v1.Driver.HostStats:output_type -> kilonova.driver.v1.HostStatsResponse
-	66,  // 165: kilonova.driver.v1.Driver.BackingFiles:output_type -> kilonova.driver.v1.FilePaths
-	0,   // 166: kilonova.driver.v1.Driver.HostPower:output_type -> kilonova.driver.v1.Empty
-	0,   // 167: kilonova.driver.v1.Driver.HostMaintenance:output_type -> kilonova.driver.v1.Empty
-	0,   // 168: kilonova.driver.v1.Driver.SetLease:output_type -> kilonova.driver.v1.Empty
-	113, // [113:169] is the sub-list for method output_type
-	57,  // [57:113] is the sub-list for method input_type
-	57,  // [57:57] is the sub-list for extension type_name
-	57,  // [57:57] is the sub-list for extension extendee
-	0,   // [0:57] is the sub-list for field type_name
+	74,  // 19: kilonova.driver.v1.InstanceSpec.image_properties:type_name -> kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
+	21,  // 20: kilonova.driver.v1.InstanceSpec.kernel:type_name -> kilonova.driver.v1.Image
+	21,  // 21: kilonova.driver.v1.InstanceSpec.ramdisk:type_name -> kilonova.driver.v1.Image
+	75,  // 22: kilonova.driver.v1.Image.properties:type_name -> kilonova.driver.v1.Image.PropertiesEntry
+	23,  // 23: kilonova.driver.v1.Interface.tap:type_name -> kilonova.driver.v1.TapInterface
+	24,  // 24: kilonova.driver.v1.Interface.vhost_user:type_name -> kilonova.driver.v1.VhostUserInterface
+	25,  // 25: kilonova.driver.v1.Interface.host_device:type_name -> kilonova.driver.v1.HostDeviceInterface
+	26,  // 26: kilonova.driver.v1.Interface.macvtap:type_name -> kilonova.driver.v1.MacvtapInterface
+	27,  // 27: kilonova.driver.v1.Interface.switch_port:type_name -> kilonova.driver.v1.SwitchPortInterface
+	29,  // 28: kilonova.driver.v1.Volume.limits:type_name -> kilonova.driver.v1.VolumeLimits
+	30,  // 29: kilonova.driver.v1.Volume.encryption:type_name -> kilonova.driver.v1.VolumeEncryption
+	31,  // 30: kilonova.driver.v1.Volume.file:type_name -> kilonova.driver.v1.FileVolume
+	32,  // 31: kilonova.driver.v1.Volume.block:type_name -> kilonova.driver.v1.BlockVolume
+	33,  // 32: kilonova.driver.v1.Volume.nbd:type_name -> kilonova.driver.v1.NBDVolume
+	34,  // 33: kilonova.driver.v1.Volume.rbd:type_name -> kilonova.driver.v1.RBDVolume
+	35,  // 34: kilonova.driver.v1.Volume.iscsi:type_name -> kilonova.driver.v1.ISCSIVolume
+	36,  // 35: kilonova.driver.v1.InstanceStatus.devices:type_name -> kilonova.driver.v1.AttachedDevice
+	37,  // 36: kilonova.driver.v1.InstanceList.instances:type_name -> kilonova.driver.v1.InstanceStatus
+	18,  // 37: kilonova.driver.v1.DestroyRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	18,  // 38: kilonova.driver.v1.StopRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	18,  // 39: kilonova.driver.v1.RebootRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	18,  // 40: kilonova.driver.v1.PasswordRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	18,  // 41: kilonova.driver.v1.VolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	28,  // 42: kilonova.driver.v1.VolumeRequest.volume:type_name -> kilonova.driver.v1.Volume
+	18,  // 43: kilonova.driver.v1.SwapVolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	28,  // 44: kilonova.driver.v1.SwapVolumeRequest.old:type_name -> kilonova.driver.v1.Volume
+	28,  // 45: kilonova.driver.v1.SwapVolumeRequest.new:type_name -> kilonova.driver.v1.Volume
+	18,  // 46: kilonova.driver.v1.ExtendVolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	18,  // 47: kilonova.driver.v1.SnapshotRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	18,  // 48: kilonova.driver.v1.VolumeSnapshotRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	76,  // 49: kilonova.driver.v1.VolumeConnectorResponse.attributes:type_name -> kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
+	18,  // 50: kilonova.driver.v1.ShareRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	18,  // 51: kilonova.driver.v1.InterfaceRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	22,  // 52: kilonova.driver.v1.InterfaceRequest.interface:type_name -> kilonova.driver.v1.Interface
+	18,  // 53: kilonova.driver.v1.MigrateRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	19,  // 54: kilonova.driver.v1.MigrateRequest.spec:type_name -> kilonova.driver.v1.InstanceSpec
+	54,  // 55: kilonova.driver.v1.DiskFiles.files:type_name -> kilonova.driver.v1.DiskFile
+	61,  // 56: kilonova.driver.v1.DiagnosticsResponse.cpus:type_name -> kilonova.driver.v1.CPUTime
+	62,  // 57: kilonova.driver.v1.DiagnosticsResponse.disks:type_name -> kilonova.driver.v1.DiskStats
+	63,  // 58: kilonova.driver.v1.DiagnosticsResponse.nics:type_name -> kilonova.driver.v1.NICStats
+	65,  // 59: kilonova.driver.v1.VolumeUsages.volumes:type_name -> kilonova.driver.v1.VolumeUsageEntry
+	0,   // 60: kilonova.driver.v1.Plugin.Describe:input_type -> kilonova.driver.v1.Empty
+	3,   // 61: kilonova.driver.v1.Driver.Configure:input_type -> kilonova.driver.v1.ConfigureRequest
+	0,   // 62: kilonova.driver.v1.Driver.Capabilities:input_type -> kilonova.driver.v1.Empty
+	0,   // 63: kilonova.driver.v1.Driver.Fingerprint:input_type -> kilonova.driver.v1.Empty
+	0,   // 64: kilonova.driver.v1.Driver.Events:input_type -> kilonova.driver.v1.Empty
+	19,  // 65: kilonova.driver.v1.Driver.Create:input_type -> kilonova.driver.v1.InstanceSpec
+	39,  // 66: kilonova.driver.v1.Driver.Destroy:input_type -> kilonova.driver.v1.DestroyRequest
+	0,   // 67: kilonova.driver.v1.Driver.List:input_type -> kilonova.driver.v1.Empty
+	17,  // 68: kilonova.driver.v1.Driver.Inspect:input_type -> kilonova.driver.v1.InstanceID
+	19,  // 69: kilonova.driver.v1.Driver.Recover:input_type -> kilonova.driver.v1.InstanceSpec
+	19,  // 70: kilonova.driver.v1.Driver.Rebuild:input_type -> kilonova.driver.v1.InstanceSpec
+	19,  // 71: kilonova.driver.v1.Driver.Resize:input_type -> kilonova.driver.v1.InstanceSpec
+	19,  // 72: kilonova.driver.v1.Driver.Redefine:input_type -> kilonova.driver.v1.InstanceSpec
+	19,  // 73: kilonova.driver.v1.Driver.Rescue:input_type -> kilonova.driver.v1.InstanceSpec
+	18,  // 74: kilonova.driver.v1.Driver.Unrescue:input_type -> kilonova.driver.v1.InstanceRef
+	18,  // 75: kilonova.driver.v1.Driver.Start:input_type -> kilonova.driver.v1.InstanceRef
+	40,  // 76: kilonova.driver.v1.Driver.Stop:input_type -> kilonova.driver.v1.StopRequest
+	41,  // 77: kilonova.driver.v1.Driver.Reboot:input_type -> kilonova.driver.v1.RebootRequest
+	18,  // 78: kilonova.driver.v1.Driver.Pause:input_type -> kilonova.driver.v1.InstanceRef
+	18,  // 79: kilonova.driver.v1.Driver.Unpause:input_type -> kilonova.driver.v1.InstanceRef
+	18,  // 80: kilonova.driver.v1.Driver.Suspend:input_type -> kilonova.driver.v1.InstanceRef
+	18,  // 81: kilonova.driver.v1.Driver.Resume:input_type -> kilonova.driver.v1.InstanceRef
+	18,  // 82: kilonova.driver.v1.Driver.TriggerCrashDump:input_type -> kilonova.driver.v1.InstanceRef
+	42,  // 83: kilonova.driver.v1.Driver.SetAdminPassword:input_type -> kilonova.driver.v1.PasswordRequest
+	18,  // 84: kilonova.driver.v1.Driver.Quiesce:input_type -> kilonova.driver.v1.InstanceRef
+	18,  // 85: kilonova.driver.v1.Driver.Unquiesce:input_type -> kilonova.driver.v1.InstanceRef
+	43,  // 86: kilonova.driver.v1.Driver.AttachVolume:input_type -> kilonova.driver.v1.VolumeRequest
+	43,  // 87: kilonova.driver.v1.Driver.DetachVolume:input_type -> kilonova.driver.v1.VolumeRequest
+	44,  // 88: kilonova.driver.v1.Driver.SwapVolume:input_type -> kilonova.driver.v1.SwapVolumeRequest
+	45,  // 89: kilonova.driver.v1.Driver.ExtendVolume:input_type -> kilonova.driver.v1.ExtendVolumeRequest
+	46,  // 90: kilonova.driver.v1.Driver.Snapshot:input_type -> kilonova.driver.v1.SnapshotRequest
+	47,  // 91: kilonova.driver.v1.Driver.VolumeSnapshotCreate:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
+	47,  // 92: kilonova.driver.v1.Driver.VolumeSnapshotDelete:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
+	0,   // 93: kilonova.driver.v1.Driver.VolumeConnector:input_type -> kilonova.driver.v1.Empty
+	49,  // 94: kilonova.driver.v1.Driver.MountShare:input_type -> kilonova.driver.v1.ShareRequest
+	49,  // 95: kilonova.driver.v1.Driver.UnmountShare:input_type -> kilonova.driver.v1.ShareRequest
+	50,  // 96: kilonova.driver.v1.Driver.AttachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
+	50,  // 97: kilonova.driver.v1.Driver.DetachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
+	51,  // 98: kilonova.driver.v1.Driver.CheckMigrateDestination:input_type -> kilonova.driver.v1.MigrateRequest
+	51,  // 99: kilonova.driver.v1.Driver.CheckMigrateSource:input_type -> kilonova.driver.v1.MigrateRequest
+	51,  // 100: kilonova.driver.v1.Driver.PrepareMigration:input_type -> kilonova.driver.v1.MigrateRequest
+	51,  // 101: kilonova.driver.v1.Driver.LiveMigrate:input_type -> kilonova.driver.v1.MigrateRequest
+	18,  // 102: kilonova.driver.v1.Driver.ForceCompleteMigration:input_type -> kilonova.driver.v1.InstanceRef
+	18,  // 103: kilonova.driver.v1.Driver.AbortMigration:input_type -> kilonova.driver.v1.InstanceRef
+	51,  // 104: kilonova.driver.v1.Driver.FinishMigration:input_type -> kilonova.driver.v1.MigrateRequest
+	51,  // 105: kilonova.driver.v1.Driver.RollbackMigration:input_type -> kilonova.driver.v1.MigrateRequest
+	51,  // 106: kilonova.driver.v1.Driver.ExportDisks:input_type -> kilonova.driver.v1.MigrateRequest
+	51,  // 107: kilonova.driver.v1.Driver.ImportDisks:input_type -> kilonova.driver.v1.MigrateRequest
+	56,  // 108: kilonova.driver.v1.Driver.ConsoleOutput:input_type -> kilonova.driver.v1.ConsoleOutputRequest
+	58,  // 109: kilonova.driver.v1.Driver.ConsoleEndpoint:input_type -> kilonova.driver.v1.ConsoleEndpointRequest
+	18,  // 110: kilonova.driver.v1.Driver.Diagnostics:input_type -> kilonova.driver.v1.InstanceRef
+	0,   // 111: kilonova.driver.v1.Driver.VolumeUsage:input_type -> kilonova.driver.v1.Empty
+	0,   // 112: kilonova.driver.v1.Driver.HostStats:input_type -> kilonova.driver.v1.Empty
+	17,  // 113: kilonova.driver.v1.Driver.BackingFiles:input_type -> kilonova.driver.v1.InstanceID
+	69,  // 114: kilonova.driver.v1.Driver.HostPower:input_type -> kilonova.driver.v1.HostPowerRequest
+	70,  // 115: kilonova.driver.v1.Driver.HostMaintenance:input_type -> kilonova.driver.v1.HostMaintenanceRequest
+	68,  // 116: kilonova.driver.v1.Driver.SetLease:input_type -> kilonova.driver.v1.LeaseRequest
+	1,   // 117: kilonova.driver.v1.Plugin.Describe:output_type -> kilonova.driver.v1.PluginDescription
+	0,   // 118: kilonova.driver.v1.Driver.Configure:output_type -> kilonova.driver.v1.Empty
+	4,   // 119: kilonova.driver.v1.Driver.Capabilities:output_type -> kilonova.driver.v1.CapabilitiesResponse
+	5,   // 120: kilonova.driver.v1.Driver.Fingerprint:output_type -> kilonova.driver.v1.FingerprintResponse
+	16,  // 121: kilonova.driver.v1.Driver.Events:output_type -> kilonova.driver.v1.Event
+	37,  // 122: kilonova.driver.v1.Driver.Create:output_type -> kilonova.driver.v1.InstanceStatus
+	0,   // 123: kilonova.driver.v1.Driver.Destroy:output_type -> kilonova.driver.v1.Empty
+	38,  // 124: kilonova.driver.v1.Driver.List:output_type -> kilonova.driver.v1.InstanceList
+	37,  // 125: kilonova.driver.v1.Driver.Inspect:output_type -> kilonova.driver.v1.InstanceStatus
+	37,  // 126: kilonova.driver.v1.Driver.Recover:output_type -> kilonova.driver.v1.InstanceStatus
+	37,  // 127: kilonova.driver.v1.Driver.Rebuild:output_type -> kilonova.driver.v1.InstanceStatus
+	0,   // 128: kilonova.driver.v1.Driver.Resize:output_type -> kilonova.driver.v1.Empty
+	0,   // 129: kilonova.driver.v1.Driver.Redefine:output_type -> kilonova.driver.v1.Empty
+	0,   // 130: kilonova.driver.v1.Driver.Rescue:output_type -> kilonova.driver.v1.Empty
+	0,   // 131: kilonova.driver.v1.Driver.Unrescue:output_type -> kilonova.driver.v1.Empty
+	0,   // 132: kilonova.driver.v1.Driver.Start:output_type -> kilonova.driver.v1.Empty
+	0,   // 133: kilonova.driver.v1.Driver.Stop:output_type -> kilonova.driver.v1.Empty
+	0,   // 134: kilonova.driver.v1.Driver.Reboot:output_type -> kilonova.driver.v1.Empty
+	0,   // 135: kilonova.driver.v1.Driver.Pause:output_type -> kilonova.driver.v1.Empty
+	0,   // 136: kilonova.driver.v1.Driver.Unpause:output_type -> kilonova.driver.v1.Empty
+	0,   // 137: kilonova.driver.v1.Driver.Suspend:output_type -> kilonova.driver.v1.Empty
+	0,   // 138: kilonova.driver.v1.Driver.Resume:output_type -> kilonova.driver.v1.Empty
+	0,   // 139: kilonova.driver.v1.Driver.TriggerCrashDump:output_type -> kilonova.driver.v1.Empty
+	0,   // 140: kilonova.driver.v1.Driver.SetAdminPassword:output_type -> kilonova.driver.v1.Empty
+	0,   // 141: kilonova.driver.v1.Driver.Quiesce:output_type -> kilonova.driver.v1.Empty
+	0,   // 142: kilonova.driver.v1.Driver.Unquiesce:output_type -> kilonova.driver.v1.Empty
+	36,  // 143: kilonova.driver.v1.Driver.AttachVolume:output_type -> kilonova.driver.v1.AttachedDevice
+	0,   // 144: kilonova.driver.v1.Driver.DetachVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 145: kilonova.driver.v1.Driver.SwapVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 146: kilonova.driver.v1.Driver.ExtendVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 147: kilonova.driver.v1.Driver.Snapshot:output_type -> kilonova.driver.v1.Empty
+	0,   // 148: kilonova.driver.v1.Driver.VolumeSnapshotCreate:output_type -> kilonova.driver.v1.Empty
+	0,   // 149: kilonova.driver.v1.Driver.VolumeSnapshotDelete:output_type -> kilonova.driver.v1.Empty
+	48,  // 150: kilonova.driver.v1.Driver.VolumeConnector:output_type -> kilonova.driver.v1.VolumeConnectorResponse
+	0,   // 151: kilonova.driver.v1.Driver.MountShare:output_type -> kilonova.driver.v1.Empty
+	0,   // 152: kilonova.driver.v1.Driver.UnmountShare:output_type -> kilonova.driver.v1.Empty
+	36,  // 153: kilonova.driver.v1.Driver.AttachInterface:output_type -> kilonova.driver.v1.AttachedDevice
+	0,   // 154: kilonova.driver.v1.Driver.DetachInterface:output_type -> kilonova.driver.v1.Empty
+	52,  // 155: kilonova.driver.v1.Driver.CheckMigrateDestination:output_type -> kilonova.driver.v1.MigrateCheck
+	52,  // 156: kilonova.driver.v1.Driver.CheckMigrateSource:output_type -> kilonova.driver.v1.MigrateCheck
+	0,   // 157: kilonova.driver.v1.Driver.PrepareMigration:output_type -> kilonova.driver.v1.Empty
+	53,  // 158: kilonova.driver.v1.Driver.LiveMigrate:output_type -> kilonova.driver.v1.MigrateProgress
+	0,   // 159: kilonova.driver.v1.Driver.ForceCompleteMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 160: kilonova.driver.v1.Driver.AbortMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 161: kilonova.driver.v1.Driver.FinishMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 162: kilonova.driver.v1.Driver.RollbackMigration:output_type -> kilonova.driver.v1.Empty
+	55,  // 163: kilonova.driver.v1.Driver.ExportDisks:output_type -> kilonova.driver.v1.DiskFiles
+	0,   // 164: kilonova.driver.v1.Driver.ImportDisks:output_type -> kilonova.driver.v1.Empty
+	57,  // 165: kilonova.driver.v1.Driver.ConsoleOutput:output_type -> kilonova.driver.v1.ConsoleOutputResponse
+	59,  // 166: kilonova.driver.v1.Driver.ConsoleEndpoint:output_type -> kilonova.driver.v1.ConsoleEndpointResponse
+	60,  // 167: kilonova.driver.v1.Driver.Diagnostics:output_type -> kilonova.driver.v1.DiagnosticsResponse
+	64,  // 168: kilonova.driver.v1.Driver.VolumeUsage:output_type -> kilonova.driver.v1.VolumeUsages
+	67,  // 169: kilonova.driver.v1.Driver.HostStats:output_type -> kilonova.driver.v1.HostStatsResponse
+	66,  // 170: kilonova.driver.v1.Driver.BackingFiles:output_type -> kilonova.driver.v1.FilePaths
+	0,   // 171: kilonova.driver.v1.Driver.HostPower:output_type -> kilonova.driver.v1.Empty
+	0,   // 172: kilonova.driver.v1.Driver.HostMaintenance:output_type -> kilonova.driver.v1.Empty
+	0,   // 173: kilonova.driver.v1.Driver.SetLease:output_type -> kilonova.driver.v1.Empty
+	117, // [117:174] is the sub-list for method output_type
+	60,  // [60:117] is the sub-list for method input_type
+	60,  // [60:60] is the sub-list for extension type_name
+	60,  // [60:60] is the sub-list for extension extendee
+	0,   // [0:60] is the sub-list for field type_name
 }
 
 func init() { file_proto_driver_proto_init() }
@@ -5811,7 +5905,7 @@ func file_proto_driver_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_driver_proto_rawDesc), len(file_proto_driver_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   76,
+			NumMessages:   77,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

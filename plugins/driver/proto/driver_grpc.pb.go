@@ -143,6 +143,7 @@ const (
 	Driver_Recover_FullMethodName                 = "/kilonova.driver.v1.Driver/Recover"
 	Driver_Rebuild_FullMethodName                 = "/kilonova.driver.v1.Driver/Rebuild"
 	Driver_Resize_FullMethodName                  = "/kilonova.driver.v1.Driver/Resize"
+	Driver_Redefine_FullMethodName                = "/kilonova.driver.v1.Driver/Redefine"
 	Driver_Rescue_FullMethodName                  = "/kilonova.driver.v1.Driver/Rescue"
 	Driver_Unrescue_FullMethodName                = "/kilonova.driver.v1.Driver/Unrescue"
 	Driver_Start_FullMethodName                   = "/kilonova.driver.v1.Driver/Start"
@@ -206,6 +207,7 @@ type DriverClient interface {
 	Recover(ctx context.Context, in *InstanceSpec, opts ...grpc.CallOption) (*InstanceStatus, error)
 	Rebuild(ctx context.Context, in *InstanceSpec, opts ...grpc.CallOption) (*InstanceStatus, error)
 	Resize(ctx context.Context, in *InstanceSpec, opts ...grpc.CallOption) (*Empty, error)
+	Redefine(ctx context.Context, in *InstanceSpec, opts ...grpc.CallOption) (*Empty, error)
 	Rescue(ctx context.Context, in *InstanceSpec, opts ...grpc.CallOption) (*Empty, error)
 	Unrescue(ctx context.Context, in *InstanceRef, opts ...grpc.CallOption) (*Empty, error)
 	Start(ctx context.Context, in *InstanceRef, opts ...grpc.CallOption) (*Empty, error)
@@ -382,6 +384,16 @@ func (c *driverClient) Resize(ctx context.Context, in *InstanceSpec, opts ...grp
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(Empty)
 	err := c.cc.Invoke(ctx, Driver_Resize_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *driverClient) Redefine(ctx context.Context, in *InstanceSpec, opts ...grpc.CallOption) (*Empty, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Empty)
+	err := c.cc.Invoke(ctx, Driver_Redefine_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -854,6 +866,7 @@ type DriverServer interface {
 	Recover(context.Context, *InstanceSpec) (*InstanceStatus, error)
 	Rebuild(context.Context, *InstanceSpec) (*InstanceStatus, error)
 	Resize(context.Context, *InstanceSpec) (*Empty, error)
+	Redefine(context.Context, *InstanceSpec) (*Empty, error)
 	Rescue(context.Context, *InstanceSpec) (*Empty, error)
 	Unrescue(context.Context, *InstanceRef) (*Empty, error)
 	Start(context.Context, *InstanceRef) (*Empty, error)
@@ -940,6 +953,9 @@ func (UnimplementedDriverServer) Rebuild(context.Context, *InstanceSpec) (*Insta
 }
 func (UnimplementedDriverServer) Resize(context.Context, *InstanceSpec) (*Empty, error) {
 	return nil, status.Error(codes.Unimplemented, "method Resize not implemented")
+}
+func (UnimplementedDriverServer) Redefine(context.Context, *InstanceSpec) (*Empty, error) {
+	return nil, status.Error(codes.Unimplemented, "method Redefine not implemented")
 }
 func (UnimplementedDriverServer) Rescue(context.Context, *InstanceSpec) (*Empty, error) {
 	return nil, status.Error(codes.Unimplemented, "method Rescue not implemented")
@@ -1274,6 +1290,24 @@ func _Driver_Resize_Handler(srv interface{}, ctx context.Context, dec func(inter
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(DriverServer).Resize(ctx, req.(*InstanceSpec))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Driver_Redefine_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(InstanceSpec)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DriverServer).Redefine(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Driver_Redefine_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DriverServer).Redefine(ctx, req.(*InstanceSpec))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -2105,6 +2139,10 @@ var Driver_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Resize",
 			Handler:    _Driver_Resize_Handler,
+		},
+		{
+			MethodName: "Redefine",
+			Handler:    _Driver_Redefine_Handler,
 		},
 		{
 			MethodName: "Rescue",

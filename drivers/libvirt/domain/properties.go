@@ -1,4 +1,4 @@
-package libvirt
+package domain
 
 import (
 	"maps"
@@ -45,20 +45,26 @@ func set(values ...string) map[string]string {
 // hardwareFor resolves the properties of spec's image. Errors are ErrInvalid and name the property
 // and what it may be. machines are the names that the hypervisor knows, or nil when that is not
 // known.
-func hardwareFor(cfg *Config, spec *driver.InstanceSpec, machines []string) (*hardware, error) {
-	properties := spec.Image.Properties
+func hardwareFor(p *Plan) (*hardware, error) {
+	cfg, spec, machines, properties := p.Settings, p.Spec, p.Host.Machines, p.Spec.Properties()
+	for _, nic := range spec.Interfaces {
+		if _, known := nicModels[nic.Model]; nic.Model != "" && !known {
+			return nil, invalid("interface %s: model %q is not supported by the libvirt driver; it may be %s",
+				nic.ID, nic.Model, alternatives(nicModels))
+		}
+	}
 	machine := properties["hw_machine_type"]
 	if machine == "" {
 		machine = cfg.MachineType
 	}
-	if !isMachineType(machine) || machines != nil && !slices.Contains(machines, machine) {
+	if !IsMachineType(machine) || machines != nil && !slices.Contains(machines, machine) {
 		return nil, invalid("image property hw_machine_type %q is not supported on this host; it may be pc, q35, "+
 			"or a versioned "+
 			"name of them that this QEMU knows", machine)
 	}
-	if arch := properties["hw_architecture"]; arch != "" && arch != guestArch {
+	if arch := properties["hw_architecture"]; arch != "" && arch != Arch {
 		return nil, invalid("image property hw_architecture %q is not supported on this host; it may be %s", arch,
-			guestArch)
+			Arch)
 	}
 	h := &hardware{machine: machine}
 	cdrom := "ide"
@@ -141,4 +147,17 @@ func checkExtraSpecs(specs map[string]string) error {
 
 func alternatives(m map[string]string) string {
 	return strings.Join(slices.Sorted(maps.Keys(m)), ", ")
+}
+
+// IsMachineType says whether the name is of a machine that this driver can lay out devices for.
+func IsMachineType(name string) bool {
+	return name == "pc" || name == "q35" || strings.HasPrefix(name, "pc-i440fx-") || strings.HasPrefix(name, "pc-q35-")
+}
+
+// isQ35 tells PCI Express machines, which have SATA and no IDE, from the older ones, where it is
+// the other way.
+func isQ35(machine string) bool { return machine == "q35" || strings.HasPrefix(machine, "pc-q35-") }
+
+func invalid(format string, args ...any) error {
+	return driver.Errorf(driver.KindInvalid, format, args...)
 }

@@ -1,0 +1,109 @@
+package domain
+
+import (
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// Arch is the architecture of every guest.
+const Arch = "x86_64"
+
+// Names of the files in Plan.Dir that a domain refers to.
+const (
+	ConsoleLog   = "console.log"
+	VNCSocket    = "vnc.sock"
+	SerialSocket = "serial.sock"
+	SPICESocket  = "spice.sock"
+	NVRAM        = "nvram"
+)
+
+// Plan is all that a domain is made of.
+type Plan struct {
+	Settings *Settings
+	Host     *Host
+	Spec     *driver.InstanceSpec
+	Name     string // of the domain
+	Metadata string // XML for the element metadata
+	Dir      string // of the instance's files
+	// Disks are in the order root, ephemeral, swap, ISO, config drive, with a rescue disk first.
+	Disks []Disk
+	// Kernel and Ramdisk are the files of a direct boot; "" for none.
+	Kernel, Ramdisk string
+	// Rescue is the image of the disk with the role Rescue, or nil.
+	Rescue *driver.Image
+}
+
+// Settings are the keys of the driver's configuration that shape every guest.
+type Settings struct {
+	// CPUMode is custom, host-model, host-passthrough or maximum. Default: host-model on KVM,
+	// custom on QEMU. host-passthrough needs KVM.
+	CPUMode string `json:"cpu_mode"`
+	// CPUModel is the model of cpu_mode custom. Default: qemu64, which every host has and so
+	// migrates everywhere.
+	CPUModel string `json:"cpu_model"`
+	// MachineType is what a guest gets whose image has no hw_machine_type: pc (default), q35 or a
+	// versioned name of them.
+	MachineType string `json:"machine_type"`
+	// TBCacheMiB bounds QEMU's cache of translated code per guest, in MiB, under emulation.
+	// Default: 64. 0 leaves the size to QEMU, which takes a good part of the guest's own memory's
+	// size on top.
+	TBCacheMiB *int `json:"tb_cache_mib"`
+	// VNC is socket (default: a unix socket in the instance's folder), an IP address to listen on,
+	// or none.
+	VNC string `json:"vnc"`
+}
+
+// Host is what the hypervisor offers.
+type Host struct {
+	VirtType  string // kvm or qemu
+	Emulator  string
+	CacheMode string
+	Machines  []string // nil if not known
+}
+
+// Role says what a disk is for.
+type Role string
+
+// Roles of disks.
+const (
+	Root       Role = "root"
+	Ephemeral  Role = "ephemeral0"
+	Swap       Role = "swap"
+	ISO        Role = "iso" // a CD to boot from while the root disk has no system
+	Rescue     Role = "rescue"
+	ConfigCD   Role = "config-cd"
+	ConfigDisk Role = "config-disk"
+)
+
+// Disk is a file or block device of a guest.
+type Disk struct {
+	Role   Role
+	Path   string
+	Format string // qcow2 or raw
+	Block  bool
+	// Base is the image that a qcow2 disk is an overlay on, or nil. Only its Path and Format count.
+	Base *Disk
+}
+
+// Source returns the disk's element source. The driver gives the disk to QEMU's user, so libvirt
+// must not change its owner: a base image would become writable, and a disk that two hosts share
+// would be taken from the guest when it has migrated.
+func (d *Disk) Source() *libvirtxml.DomainDiskSource {
+	keepOwner := []libvirtxml.DomainDeviceSecLabel{{Model: "dac", Relabel: "no"}}
+	if d.Block { // udev resets the owner of devices
+		return &libvirtxml.DomainDiskSource{Block: &libvirtxml.DomainDiskSourceBlock{Dev: d.Path}}
+	}
+	return &libvirtxml.DomainDiskSource{File: &libvirtxml.DomainDiskSourceFile{File: d.Path, SecLabel: keepOwner}}
+}
+
+// BackingStore returns the whole chain below the disk. libvirt would otherwise read it from the
+// disk's header, which QEMU can write, and which could name any file of the host.
+func (d *Disk) BackingStore() *libvirtxml.DomainDiskBackingStore {
+	end := &libvirtxml.DomainDiskBackingStore{}
+	if d.Base == nil {
+		return end
+	}
+	return &libvirtxml.DomainDiskBackingStore{Format: &libvirtxml.DomainDiskFormat{Type: d.Base.Format},
+		Source: d.Base.Source(), BackingStore: end}
+}

@@ -15,6 +15,7 @@ type Instance struct {
 	VMState     string            `json:"vm_state"`
 	TaskState   string            `json:"task_state"`
 	PowerState  int               `json:"power_state"`
+	PowerReason string            `json:"power_reason,omitempty"` // why the guest changed its state by itself
 	Fault       *Fault            `json:"fault"`
 	Progress    int               `json:"progress"`
 	Flavor      Flavor            `json:"flavor"`

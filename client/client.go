@@ -67,9 +67,12 @@ type Config struct {
 
 // HostConfig configures one host of the client.
 type HostConfig struct {
-	ID         structs.HostID
-	IDFile     string // file that ID was read from; named in errors
-	LeaseFile  string // hands the lease to the next agent; "" for none
+	ID        structs.HostID
+	IDFile    string // file that ID was read from; named in errors
+	LeaseFile string // hands the lease to the next agent; "" for none
+	// BootFile records the boot of the machine in which its guests were last seen. After another boot,
+	// the guests of active instances are started again. "" leaves them off.
+	BootFile   string
 	Name       string
 	Zone       string
 	DriverName string
@@ -350,5 +353,8 @@ func (c *Client) consoleOutput(ctx context.Context,
 	if err != nil {
 		return nil, runner.Translate(err)
 	}
-	return &instances.ConsoleOutputResponse{Output: out}, nil
+	return &instances.ConsoleOutputResponse{Output: out[max(0, len(out)-maxConsoleOutput):]}, nil
 }
+
+// maxConsoleOutput is the most bytes of a console log in one answer, as in Nova.
+const maxConsoleOutput = 100 << 10

@@ -66,8 +66,9 @@ func newHost(c *Client, cfg HostConfig) *Host {
 // setDriver sets the driver. It must be called once, before Start.
 func (h *Host) setDriver(d driver.Driver) {
 	cfg := runner.Config{Driver: d, Images: h.c.cfg.Images, MaxBuilds: h.cfg.MaxBuilds, Admit: h.admit,
-		Logger: h.c.logger.With("host", h.cfg.Name),
-		Report: h.report, Sync: h.observe, Missing: h.wantReconcile, Upload: h.upload, Scratch: h.c.cfg.Scratch,
+		AwaitDriver: h.awaitDriver,
+		Logger:      h.c.logger.With("host", h.cfg.Name),
+		Report:      h.report, Sync: h.observe, Missing: h.wantReconcile, Upload: h.upload, Scratch: h.c.cfg.Scratch,
 		Fetch: h.c.fetchDisks, Connect: h.connect, Disconnect: h.disconnect, SecretKey: h.c.cfg.SecretKey}
 	if h.c.cfg.ConfigDrives != "" {
 		cfg.ConfigDrives = configDrives{h}
@@ -76,6 +77,30 @@ func (h *Host) setDriver(d driver.Driver) {
 	h.mu.Lock()
 	h.driver, h.runner = d, r
 	h.mu.Unlock()
+}
+
+// driverRestart is how long a step waits for an unhealthy driver, as while its hypervisor restarts.
+const driverRestart = 30 * time.Second
+
+// awaitDriver is runner.Config.AwaitDriver.
+func (h *Host) awaitDriver(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, driverRestart)
+	defer cancel()
+	tick := time.NewTicker(100 * time.Millisecond)
+	defer tick.Stop()
+	for {
+		h.mu.Lock()
+		healthy := h.fingerprint == nil || h.fingerprint.Healthy
+		h.mu.Unlock()
+		if healthy {
+			return
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 // upload uploads a file as the data of an image.

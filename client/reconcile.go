@@ -64,6 +64,7 @@ func (h *Host) doReconcile(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("cannot list the guests: %w", runner.Translate(err))
 	}
+	booted := h.noteBoot(found)
 	req := &instances.HostReconcileRequest{HostID: h.cfg.ID, Epoch: h.currentEpoch()}
 	byID := map[structs.InstanceID]*driver.InstanceStatus{}
 	for _, st := range found {
@@ -102,7 +103,7 @@ func (h *Host) doReconcile(ctx context.Context) error {
 	for _, w := range resp.Instances {
 		errs = append(errs, h.reconcileOne(ctx, w, byID[w.Instance.ID], tasks[w.Instance.ID]))
 	}
-	errs = append(errs, h.reportStopped(ctx, resp.Instances))
+	errs = append(errs, h.reportStopped(ctx, resp.Instances), booted())
 	return errors.Join(errs...)
 }
 
@@ -237,7 +238,7 @@ func (h *Host) reconcileOne(ctx context.Context, w instances.Work, st *driver.In
 	}
 	// An operation can leave an instance active although it has recorded that the guest is off.
 	agrees := ins.VM != instances.VMActive || ins.Power == instances.PowerRunning
-	if task == nil && instances.PowerState(st.Power) == ins.Power && agrees {
+	if task == nil && instances.PowerState(st.Power) == ins.Power && agrees && ins.HasMachine(runner.MachineOf(st)) {
 		return nil
 	}
 	if err := h.runner.Look(ctx, ins.ID); err != nil { // st may be outdated by now

@@ -45,6 +45,7 @@ func runInstanceStatus(ctx context.Context, s *session, args []string) error {
 		return err
 	}
 	status := instanceStatus{viewInstance(server), native.OnPartition, native.Operation, native.Explanation}
+	status.PowerReason = native.PowerReason
 	return s.print(status, func(w io.Writer) { status.write(w) })
 }
 

@@ -11,27 +11,28 @@ import (
 
 // instanceView is an instance as the command line prints it.
 type instanceView struct {
-	ID        string            `json:"id"`
-	Name      string            `json:"name"`
-	Status    string            `json:"status"`
-	Task      string            `json:"task_state"`
-	VMState   string            `json:"vm_state"`
-	Power     string            `json:"power_state"`
-	Flavor    string            `json:"flavor"`
-	VCPUs     int64             `json:"vcpus"`
-	MemoryMiB int64             `json:"memory_mib"`
-	DiskGiB   int64             `json:"disk_gib"`
-	ImageID   string            `json:"image_id"`
-	Host      string            `json:"host"` // for administrators
-	Zone      string            `json:"zone"`
-	ProjectID string            `json:"project_id"`
-	UserID    string            `json:"user_id"`
-	KeyName   string            `json:"key_name"`
-	Metadata  map[string]string `json:"metadata"`
-	Addresses []string          `json:"addresses"`
-	Created   time.Time         `json:"created_at"`
-	Updated   time.Time         `json:"updated_at"`
-	Fault     string            `json:"fault"`
+	ID          string            `json:"id"`
+	Name        string            `json:"name"`
+	Status      string            `json:"status"`
+	Task        string            `json:"task_state"`
+	VMState     string            `json:"vm_state"`
+	Power       string            `json:"power_state"`
+	PowerReason string            `json:"power_reason,omitempty"`
+	Flavor      string            `json:"flavor"`
+	VCPUs       int64             `json:"vcpus"`
+	MemoryMiB   int64             `json:"memory_mib"`
+	DiskGiB     int64             `json:"disk_gib"`
+	ImageID     string            `json:"image_id"`
+	Host        string            `json:"host"` // for administrators
+	Zone        string            `json:"zone"`
+	ProjectID   string            `json:"project_id"`
+	UserID      string            `json:"user_id"`
+	KeyName     string            `json:"key_name"`
+	Metadata    map[string]string `json:"metadata"`
+	Addresses   []string          `json:"addresses"`
+	Created     time.Time         `json:"created_at"`
+	Updated     time.Time         `json:"updated_at"`
+	Fault       string            `json:"fault"`
 }
 
 func viewInstance(s *servers.Server) instanceView {
@@ -79,7 +80,7 @@ func (v *instanceView) state() string {
 func (v *instanceView) details() [][2]string {
 	return [][2]string{
 		{"ID", v.ID}, {"Name", v.Name}, {"Status", v.state()}, {"VM state", v.VMState}, {"Power", v.Power},
-		{"Fault", v.Fault},
+		{"Power reason", v.PowerReason}, {"Fault", v.Fault},
 		{"Flavor", fmt.Sprintf("%s: %d VCPUs, %d MiB memory, %d GiB disk", v.Flavor, v.VCPUs, v.MemoryMiB, v.DiskGiB)},
 		{"Image", v.ImageID},
 		{"Host", v.Host}, {"Zone", v.Zone}, {"Project", v.ProjectID}, {"User", v.UserID}, {"Key", v.KeyName},

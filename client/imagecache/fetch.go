@@ -1,6 +1,7 @@
 package imagecache
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha512"
 	"encoding/hex"
@@ -11,6 +12,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
 
@@ -194,7 +196,7 @@ func (d *download) stream(ctx context.Context, res *reservation) error {
 		n, err := r.Read(buf[:min(int64(len(buf)), d.img.Size-d.have)])
 		stalled.Stop()
 		if n > 0 {
-			if _, err := d.file.Write(buf[:n]); err != nil {
+			if err := appendSparse(d.file, buf[:n]); err != nil {
 				return d.cache.diskError(err)
 			}
 			_, _ = d.hash.Write(buf[:n])
@@ -209,6 +211,29 @@ func (d *download) stream(ctx context.Context, res *reservation) error {
 		}
 	}
 	return nil
+}
+
+var zeros = make([]byte, 64<<10)
+
+// appendSparse writes data at the end of a file, and leaves holes for long runs of zeros. Most of a raw
+// image consists of them.
+func appendSparse(f *os.File, data []byte) error {
+	var end int64
+	for block := range slices.Chunk(data, len(zeros)) {
+		var err error
+		if end = 0; bytes.Equal(block, zeros[:len(block)]) {
+			end, err = f.Seek(int64(len(block)), io.SeekCurrent)
+		} else {
+			_, err = f.Write(block)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if end == 0 {
+		return nil
+	}
+	return f.Truncate(end) // a hole at the end counts only by the size
 }
 
 // publish moves a complete and synced file to its final name.

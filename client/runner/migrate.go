@@ -277,6 +277,15 @@ func stepPrepare(ctx context.Context, j *job) (instances.PowerState, error) {
 	if err != nil {
 		return instances.PowerNoState, err
 	}
+	if err := j.fetchKernel(ctx); err != nil {
+		return instances.PowerNoState, structs.Errorf(structs.KindConflict, "%w", err)
+	}
+	req.Spec.Kernel, req.Spec.Ramdisk = j.kernel, j.ramdisk
+	if img := j.work.Image; img != nil && img.DiskFormat == "iso" { // no hypervisor copies a CD
+		if req.Spec.Image, err = j.get(ctx, img); err != nil {
+			return instances.PowerNoState, err
+		}
+	}
 	return instances.PowerNoState, j.r.cfg.Driver.PrepareMigration(ctx, req)
 }
 

@@ -48,6 +48,9 @@ type Config struct {
 	// the returned context ends. nil admits every step.
 	Admit func(ctx context.Context, id structs.InstanceID, step instances.StepName,
 		term uint64) (context.Context, error)
+	// AwaitDriver is called before a retry. It returns when the driver is healthy, or has had time to
+	// become so. nil does not wait.
+	AwaitDriver func(ctx context.Context)
 	// Report receives the outcome of each step. It must not block.
 	Report func(instances.Outcome)
 	// Sync receives the present state of a guest that changed without an operation. It must not
@@ -427,10 +430,13 @@ func (r *Runner) Look(ctx context.Context, id structs.InstanceID) error {
 	if err != nil {
 		return err
 	}
+	if st.Power == driver.PowerPaused && st.Reason != "" || st.Power == driver.PowerCrashed {
+		r.cfg.Logger.Warn("guest does not run", "instance_id", id, "reason", st.Reason)
+	}
 	// With the lock held, so that an operation that begins now reports its outcome after this
 	// state.
 	r.cfg.Sync(instances.InstanceSync{InstanceID: id, Generation: st.Generation, Power: instances.PowerState(st.Power),
-		Reason: st.Reason})
+		Reason: st.Reason, Machine: MachineOf(st)})
 	return nil
 }
 
@@ -501,10 +507,13 @@ func (r *Runner) attempt(ctx context.Context, j *job, s operation.Step, attempt 
 		StartedAt:  structs.TimeOf(time.Now())}
 	sctx, cancel := context.WithTimeout(ctx, operation.Limit(op, s))
 	defer cancel()
-	j.data, j.completed, j.ports, j.events = nil, false, nil, nil
+	j.data, j.completed, j.ports, j.events, j.machine = nil, false, nil, nil, nil
+	if attempt > 1 && r.cfg.AwaitDriver != nil {
+		r.cfg.AwaitDriver(sctx)
+	}
 	power, err := j.doAdmitted(sctx, s.Name)
 	o.FinishedAt, o.Power, o.Data, o.Done = structs.TimeOf(time.Now()), power, j.data, j.completed
-	o.Ports, o.VIFEvents = j.ports, j.events
+	o.Ports, o.VIFEvents, o.Machine = j.ports, j.events, j.machine
 	if err != nil {
 		o.Error, o.ErrorKind, o.Retryable = classify(err)
 		if ctx.Err() != nil || j.interrupted { // the outcome is discarded

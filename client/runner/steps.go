@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
@@ -16,11 +17,12 @@ import (
 
 // job has the state that the steps of one task share.
 type job struct {
-	r       *Runner
-	work    instances.Work
-	image   *driver.Image // of the operation, once fetched is true
-	fetched bool
-	release func() // of the image; see ImageSource.Get
+	r               *Runner
+	work            instances.Work
+	image           *driver.Image // of the operation, once fetched is true
+	fetched         bool
+	kernel, ramdisk *driver.Image // that the guest boots from, or nil
+	releases        []func()      // of the images; see ImageSource.Get
 
 	password string // of the guest's administrator, or ""
 
@@ -29,6 +31,7 @@ type job struct {
 	data    []byte                           // result of the step for steps on other hosts
 	ports   []networks.PortReport            // connected by the step
 	events  []instances.VIFEvent             // of the step
+	machine *instances.Machine               // of the guest that the step has made
 	// completed is set by an undoing step that found that the step to be undone had succeeded, and
 	// left its result in place.
 	completed bool
@@ -40,10 +43,10 @@ type job struct {
 // stepFunc executes a step. It returns the guest's power state, or PowerNoState if unknown.
 type stepFunc func(ctx context.Context, j *job) (instances.PowerState, error)
 
-// done releases the job's image.
+// done releases the job's images.
 func (j *job) done() {
-	if j.release != nil {
-		j.release()
+	for _, release := range j.releases {
+		release()
 	}
 }
 
@@ -195,15 +198,39 @@ func (j *job) fetch(ctx context.Context) error {
 	if j.work.Image == nil {
 		return structs.Errorf(structs.KindInvalid, "image %s was deleted before the host fetched it", id)
 	}
+	var err error
+	if j.image, err = j.get(ctx, j.work.Image); err == nil {
+		err = j.fetchKernel(ctx)
+	}
+	j.fetched = err == nil
+	return err
+}
+
+// fetchKernel gets the kernel and ramdisk that the guest boots from, if it has any.
+func (j *job) fetchKernel(ctx context.Context) (err error) {
+	boot := j.work.Operation.BootImages(j.work.Instance)
+	if boot.Kernel != "" && j.work.Kernel == nil || boot.Ramdisk != "" && j.work.Ramdisk == nil {
+		return structs.Errorf(structs.KindInvalid, "the image of the guest's kernel or ramdisk was deleted")
+	}
+	if j.kernel, err = j.get(ctx, j.work.Kernel); err == nil {
+		j.ramdisk, err = j.get(ctx, j.work.Ramdisk)
+	}
+	return err
+}
+
+// get returns an image from the cache, where it stays until the job is done. img may be nil.
+func (j *job) get(ctx context.Context, img *images.Image) (*driver.Image, error) {
+	if img == nil {
+		return nil, nil
+	}
 	j.r.mu.Lock()
 	formats := j.r.formats
 	j.r.mu.Unlock()
-	img, release, err := j.r.cfg.Images.Get(ctx, j.work.Image, formats)
-	if err != nil {
-		return err
+	file, release, err := j.r.cfg.Images.Get(ctx, img, formats)
+	if err == nil {
+		j.releases = append(j.releases, release)
 	}
-	j.image, j.release, j.fetched = img, release, true
-	return nil
+	return file, err
 }
 
 // stepSpawn creates the guest with its disks, and starts it unless staysOff.
@@ -218,10 +245,15 @@ func stepSpawn(ctx context.Context, j *job) (instances.PowerState, error) {
 	if operation.Creates(j.work.Operation.Kind) {
 		spec.Files = j.files()
 	}
+	if spec.Image != nil && spec.Image.ID == string(j.work.Instance.ShelvedImageID) &&
+		spec.Image.VirtualSize > spec.RootGiB<<30 {
+		spec.RootGiB = 0 // a reverted resize has left the disk larger than the flavor
+	}
 	st, err := j.r.cfg.Driver.Create(ctx, spec)
 	if err != nil {
 		return instances.PowerNoState, err
 	}
+	j.machine = MachineOf(st)
 	return instances.PowerState(st.Power), nil
 }
 
@@ -234,7 +266,25 @@ func (j *job) staysOff() bool {
 
 // stepStart starts the guest.
 func stepStart(ctx context.Context, j *job) (instances.PowerState, error) {
+	j.redefine(ctx)
 	return startOrRecover(ctx, j, j.spec())
+}
+
+// redefine has the driver apply its present settings to a guest that is about to start. If it cannot,
+// the guest starts as it was.
+func (j *job) redefine(ctx context.Context) {
+	err := j.r.cfg.Driver.Redefine(ctx, j.spec())
+	if err != nil && !errors.Is(err, driver.ErrNotSupported) && !errors.Is(err, driver.ErrNotFound) {
+		j.r.cfg.Logger.Warn("guest keeps its old definition", "instance_id", j.work.Instance.ID, "error", err)
+	}
+}
+
+// MachineOf returns what the driver has chosen for a guest, or nil if it has reported nothing.
+func MachineOf(st *driver.InstanceStatus) *instances.Machine {
+	if st.HypervisorName == "" && st.MachineType == "" {
+		return nil
+	}
+	return &instances.Machine{Name: st.HypervisorName, Type: st.MachineType}
 }
 
 // startOrRecover starts the guest. If the hypervisor has lost its definition, it is defined again
@@ -300,6 +350,8 @@ func stepReboot(ctx context.Context, j *job) (instances.PowerState, error) {
 	req := &driver.RebootRequest{InstanceRef: *j.ref(), Type: driver.RebootHard}
 	if s, _ := operation.Lookup(j.work.Operation); s.Graceful {
 		req.Type, req.Timeout = driver.RebootSoft, operation.StopTimeout(j.work.Operation)
+	} else {
+		j.redefine(ctx)
 	}
 	err := j.r.cfg.Driver.Reboot(ctx, req)
 	if errors.Is(err, driver.ErrNotFound) && req.Type == driver.RebootHard {
@@ -332,6 +384,7 @@ func stepRebuild(ctx context.Context, j *job) (instances.PowerState, error) {
 	if err != nil {
 		return j.power(ctx), err
 	}
+	j.machine = MachineOf(st)
 	return instances.PowerState(st.Power), nil
 }
 
@@ -387,6 +440,7 @@ func (j *job) ref() *driver.InstanceRef {
 func (j *job) spec() *driver.InstanceSpec {
 	s := SpecOf(j.work)
 	s.InstanceRef, s.Image, s.ConfigDrivePath, s.AdminPassword = *j.ref(), j.image, j.drive, j.password
+	s.Kernel, s.Ramdisk = j.kernel, j.ramdisk
 	return s
 }
 
@@ -411,6 +465,10 @@ func SpecOf(w instances.Work) *driver.InstanceSpec {
 		SwapMiB:      ins.Flavor.SwapMiB, ExtraSpecs: ins.Flavor.ExtraSpecs, PowerOn: true, KeyName: ins.KeyName,
 		PublicKeys: ins.PublicKeys,
 		UserData:   ins.UserData, Metadata: ins.Metadata,
+	}
+	spec.ImageProperties, spec.HypervisorName = ins.ImageProps, ins.NumberedName()
+	if ins.Machine != nil {
+		spec.MachineType = ins.Machine.Type
 	}
 	for _, i := range w.Interfaces {
 		spec.Interfaces = append(spec.Interfaces, interfaceOf(i))

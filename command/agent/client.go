@@ -122,7 +122,7 @@ func (a *agent) addHost(driverName, name, simulated, idFile string) error {
 		return err
 	}
 	h := a.client.AddHost(client.HostConfig{ID: structs.HostID(id), IDFile: idFile, Name: name, Zone: a.config.Zone,
-		DriverName: driverName, LeaseFile: idFile + ".lease",
+		DriverName: driverName, LeaseFile: idFile + ".lease", BootFile: a.bootFile(idFile),
 		Reserved: a.config.Client.Reserved.Resources(), Network: a.network, Physical: a.physicalNetworks()},
 		func(h *client.Host) driver.Driver { return a.drivers.open(simulated, h) })
 	if simulated == "" {
@@ -291,5 +291,13 @@ func (i *imageSource) Get(ctx context.Context, img *images.Image, formats []stri
 		return nil, e.Release, nil
 	}
 	return &driver.Image{ID: string(img.ID), Path: e.Path, Format: e.Format, SHA512: e.SHA512,
-		VirtualSize: e.VirtualSize, Properties: img.Properties}, e.Release, nil
+		DiskFormat: img.DiskFormat, VirtualSize: e.VirtualSize, Properties: img.Properties}, e.Release, nil
+}
+
+// bootFile returns client.HostConfig.BootFile for the host whose id is in idFile.
+func (a *agent) bootFile(idFile string) string {
+	if !a.config.Client.ResumeGuests {
+		return ""
+	}
+	return idFile + ".boot"
 }

@@ -69,6 +69,9 @@ type Config struct {
 	// call on it; then the connection is dropped. Default: 30s.
 	CallTimeout Duration `json:"call_timeout"`
 
+	StorageConfig
+	MigrationConfig
+
 	// dataDir is the driver's data directory, as the agent gave it.
 	dataDir string
 	// imagesDir is where the agent keeps the base images, "" when not known. It is only looked at
@@ -191,6 +194,8 @@ func (c *Config) setDefaults() {
 			*d.value = Duration(d.fallback)
 		}
 	}
+	c.StorageConfig.setDefaults()
+	c.MigrationConfig.setDefaults()
 	if c.TBCacheMiB == nil {
 		c.TBCacheMiB = new(64)
 	}
@@ -233,13 +238,13 @@ func (c *Config) check() error {
 	if c.ConsoleLogKiB < 64 {
 		return invalid("console_log_kib %d is too small; 64 or more", c.ConsoleLogKiB)
 	}
-	return c.checkPaths()
+	return cmp.Or(c.StorageConfig.check(), c.MigrationConfig.check(), c.checkPaths())
 }
 
 func (c *Config) checkPaths() error {
 	for key, path := range map[string]string{
 		"socket": c.Socket, "instances_dir": c.InstancesDir, "state_dir": c.StateDir,
-		"emulator": c.Emulator,
+		"emulator": c.Emulator, "tpm_state_dir": c.TPMStateDir,
 	} {
 		if path != "" && !filepath.IsAbs(path) {
 			return invalid("%s %q must be an absolute path", key, path)

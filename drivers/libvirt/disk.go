@@ -3,16 +3,12 @@ package libvirt
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"os"
-	"os/exec"
-	"strings"
-	"syscall"
-	"time"
+
+	golibvirt "github.com/digitalocean/go-libvirt"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -22,40 +18,6 @@ const (
 	mib = int64(1) << 20
 	gib = int64(1) << 30
 )
-
-// imageInfo is what qemu-img says of an image, as far as it matters here.
-type imageInfo struct {
-	VirtualSize    int64  `json:"virtual-size"` // bytes
-	BackingFile    string `json:"backing-filename"`
-	FormatSpecific struct {
-		Data struct {
-			DataFile string `json:"data-file"`
-		} `json:"data"`
-	} `json:"format-specific"`
-}
-
-// inspectImage reads an image's header in the stated format. An image that points at other files is
-// refused: they would be files of the host, chosen by whoever made the image.
-func (h *host) inspectImage(ctx context.Context, image *driver.Image) (*imageInfo, error) {
-	if _, err := os.Stat(image.Path); err != nil {
-		return nil, invalid("image %s: its file cannot be read: %v", image.ID, err)
-	}
-	raw, err := h.run(ctx, h.cfg.QemuImg, "info", "--output=json", "--force-share", "-f", image.Format, "--",
-		image.Path)
-	if err != nil {
-		return nil, invalid("image %s: %s is no %s image: %v", image.ID, image.Path, image.Format, err)
-	}
-	info := &imageInfo{}
-	if err := json.Unmarshal(raw, info); err != nil {
-		return nil, driver.Errorf(driver.KindInternal, "image %s: qemu-img's answer is not understood: %v", image.ID,
-			err)
-	}
-	if other := info.BackingFile + info.FormatSpecific.Data.DataFile; other != "" {
-		return nil, invalid("image %s refers to another file (%s), which is not allowed; flatten it with: qemu-img "+
-			"convert", image.ID, other)
-	}
-	return info, nil
-}
 
 // rootBytes returns the size of the root disk. A disk smaller than its image would cut the image's
 // end off.
@@ -71,47 +33,138 @@ func rootBytes(spec *driver.InstanceSpec, info *imageInfo) (int64, error) {
 	return size, nil
 }
 
-// makeDisks makes what is missing of the instance's disks. Each is written beside its name and
-// renamed, so that a disk that exists is whole; a repetition after a crash goes on where it
-// stopped.
-func (h *host) makeDisks(ctx context.Context, spec *driver.InstanceSpec, f folder, owner fileOwner) error {
-	info, err := h.inspectImage(ctx, spec.Image)
-	if err != nil {
-		return err
+// makeDisks makes what is missing of the disks and boot files of a new guest. A repetition after a
+// crash goes on where it stopped.
+func (h *host) makeDisks(ctx context.Context, spec *driver.InstanceSpec, size int64) error {
+	f, base := newFolder(h.cfg.InstancesDir, spec.InstanceID), diskOf(spec.Image)
+	if spec.Image.DiskFormat == "iso" {
+		base = nil
 	}
-	size, err := rootBytes(spec, info)
-	if err != nil {
-		return err
-	}
-	err = makeFile(f.rootDisk(), owner, func(path string) error {
-		_, err := h.run(ctx, h.cfg.QemuImg, "create", "-q", "-f", "qcow2", "-F", spec.Image.Format, "-b",
-			spec.Image.Path,
-			"--", path, fmt.Sprint(size))
-		return err
-	})
-	if err == nil && spec.EphemeralGiB > 0 {
-		err = makeFile(f.ephemeral(), owner, func(path string) error {
-			if err := sparse(path, spec.EphemeralGiB*gib); err != nil {
-				return err
-			}
-			_, err := h.run(ctx, "mkfs.ext4", "-q", "-F", "-L", "ephemeral0", path)
-			return err
-		})
-	}
-	if err == nil && spec.SwapMiB > 0 {
-		err = makeFile(f.swap(), owner, func(path string) error {
-			if err := sparse(path, spec.SwapMiB*mib); err != nil {
-				return err
-			}
-			_, err := h.run(ctx, "mkswap", path)
-			return err
-		})
+	err := h.storage.create(ctx, spec.InstanceID, domain.Root, size, base, nil)
+	if err == nil {
+		err = errors.Join(h.makeScratchDisks(ctx, spec), copyBootFiles(f, spec))
 	}
 	return fileError(describe("make the disks of", spec.InstanceID), err)
 }
 
+func diskOf(image *driver.Image) *domain.Disk {
+	return &domain.Disk{Path: image.Path, Format: image.Format}
+}
+
+// rootSize inspects the image of a new guest, and returns the bytes of its root disk.
+func (h *host) rootSize(ctx context.Context, spec *driver.InstanceSpec) (int64, error) {
+	info, err := h.storage.qemuImg.inspect(ctx, spec.Image)
+	if err != nil {
+		return 0, err
+	}
+	return rootBytes(spec, info)
+}
+
+// makeScratchDisks makes and formats the ephemeral and the swap disk, unless they exist.
+func (h *host) makeScratchDisks(ctx context.Context, spec *driver.InstanceSpec) error {
+	for _, d := range []struct {
+		role    domain.Role
+		size    int64
+		command []string
+	}{
+		{domain.Ephemeral, spec.EphemeralGiB * gib, mkfs(spec)},
+		{domain.Swap, spec.SwapMiB * mib, []string{"mkswap"}},
+	} {
+		if d.size == 0 {
+			continue
+		}
+		if err := h.storage.create(ctx, spec.InstanceID, d.role, d.size, nil, func(fresh *domain.Disk) error {
+			_, err := run(ctx, d.command[0], append(d.command[1:], fresh.Path)...)
+			return err
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// mkfs returns the command that formats an ephemeral disk for the guest's system.
+func mkfs(spec *driver.InstanceSpec) []string {
+	if isWindows(spec.Properties()) {
+		return []string{"mkfs.ntfs", "--force", "--fast", "--label", "ephemeral0"}
+	}
+	return []string{"mkfs.ext4", "-q", "-F", "-L", "ephemeral0"}
+}
+
+// copyBootFiles gives a guest the CD, kernel and ramdisk of its images, so that it outlives them.
+func copyBootFiles(f folder, spec *driver.InstanceSpec) error {
+	if spec.Image != nil && spec.Image.DiskFormat == "iso" {
+		if err := linkOrCopy(spec.Image.Path, f.file(isoFile)); err != nil {
+			return err
+		}
+	}
+	return copyKernel(f, spec, "")
+}
+
+// copyKernel makes copies, because libvirt gives a kernel and a ramdisk to QEMU's user.
+func copyKernel(f folder, spec *driver.InstanceSpec, suffix string) error {
+	for name, image := range map[string]*driver.Image{kernelFile: spec.Kernel, ramdiskFile: spec.Ramdisk} {
+		if image == nil {
+			continue
+		}
+		if err := copyOnce(image.Path, f.file(name+suffix)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// linkOrCopy is copyOnce for a file that neither side changes or that its old owner gives up.
+func linkOrCopy(from, to string) error {
+	if err := os.Link(from, to); err == nil || errors.Is(err, fs.ErrExist) {
+		return nil
+	}
+	return copyOnce(from, to)
+}
+
+// copyOnce copies a file, unless the copy exists.
+func copyOnce(from, to string) error {
+	return makeFile(to, func(path string) error {
+		source, err := os.Open(from)
+		if err != nil {
+			return err
+		}
+		defer source.Close()
+		target, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+		if err != nil {
+			return err
+		}
+		_, err = io.Copy(target, source)
+		return errors.Join(err, target.Close())
+	})
+}
+
+func syncFile(path string) error {
+	file, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(file.Sync(), file.Close())
+}
+
+// checkAfterCrash inspects the qcow2 disks of a guest whose process did not end in good order.
+func (h *host) checkAfterCrash(ctx context.Context, g *guest, p power) error {
+	reason := golibvirt.DomainShutoffReason(p.reason)
+	crashed := reason == golibvirt.DomainShutoffCrashed || reason == golibvirt.DomainShutoffUnknown
+	root := h.storage.find(g.id, domain.Root)
+	if !crashed || p.saved || g.folder.startedAt().IsZero() || root == nil || root.Format != "qcow2" {
+		return nil
+	}
+	err := h.storage.qemuImg.check(ctx, root.Path)
+	if err != nil && ctx.Err() == nil {
+		return driver.Errorf(driver.KindInternal, "%s: its disk is not sound after a crash (%v); copy %s, then "+
+			"repair it with: qemu-img check -r all", describe("start", g.id), err, root.Path)
+	}
+	return err
+}
+
 // makeFile has make write a file beside path and renames it, unless path is there already.
-func makeFile(path string, owner fileOwner, make func(path string) error) error {
+func makeFile(path string, make func(path string) error) error {
 	if _, err := os.Stat(path); err == nil || !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -122,7 +175,7 @@ func makeFile(path string, owner fileOwner, make func(path string) error) error 
 	if err := make(temporary); err != nil {
 		return err
 	}
-	if err := owner.take(temporary); err != nil {
+	if err := syncFile(temporary); err != nil {
 		return err
 	}
 	return os.Rename(temporary, path)
@@ -134,38 +187,6 @@ func sparse(path string, size int64) error {
 		return err
 	}
 	return errors.Join(file.Truncate(size), file.Close())
-}
-
-// run executes a program and returns what it printed. The error carries the program's own words.
-// The program is killed when ctx ends.
-func (h *host) run(ctx context.Context, program string, args ...string) ([]byte, error) {
-	var stdout, stderr bytes.Buffer
-	command := exec.CommandContext(ctx, program, args...)
-	command.Stdout, command.Stderr = &stdout, &stderr
-	command.Env = append(os.Environ(), "LC_ALL=C")
-	if command.Err != nil { // mkfs and mkswap are in folders that an ordinary user's PATH lacks
-		for _, dir := range []string{"/usr/sbin/", "/sbin/"} {
-			if _, err := os.Stat(dir + program); err == nil {
-				command.Path, command.Err = dir+program, nil
-				break
-			}
-		}
-	}
-	// A killed program's children may hold the pipes open.
-	command.WaitDelay = 2 * time.Second
-	err := command.Run()
-	switch {
-	case ctx.Err() != nil:
-		return nil, ctx.Err()
-	case errors.Is(err, exec.ErrNotFound):
-		return nil, driver.Errorf(driver.KindInternal,
-			"%s is not installed on this host (Debian: qemu-utils, e2fsprogs, util-linux)", program)
-	case err != nil && strings.Contains(stderr.String(), "No space left on device"):
-		return nil, fmt.Errorf("%s: %w", program, syscall.ENOSPC)
-	case err != nil:
-		return nil, fmt.Errorf("%s: %w: %s", program, err, oneLine(strings.TrimSpace(stderr.String())))
-	}
-	return stdout.Bytes(), nil
 }
 
 // configDriveDevice says how to show the agent's config drive to the guest: an ISO 9660 image as a

@@ -4,8 +4,8 @@
 //
 // # What belongs to this driver
 //
-// A guest is a persistent libvirt domain kilonova-<instance id> whose uuid is the instance id, and
-// a folder <instances_dir>/<instance id> with its disks, console log and VNC socket. The domain's
+// A guest is a persistent libvirt domain whose uuid is the instance id (names.go has its name), and
+// a folder <instances_dir>/<instance id> with its disks, console log and sockets. The domain's
 // metadata carries generation, operation, names and folder (metadata.go), so that nothing need be
 // remembered elsewhere: whatever dies between two steps, the domain or the folder says how far it
 // came. A domain whose metadata names another folder belongs to somebody else, an agent with

@@ -132,16 +132,16 @@ func TestMakeFile(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "disk")
 	fails := errors.New("fails")
-	require.ErrorIs(t, makeFile(path, fileOwner{}, func(p string) error {
+	require.ErrorIs(t, makeFile(path, func(p string) error {
 		require.NoError(t, os.WriteFile(p, []byte("half"), 0o600))
 		return fails
 	}), fails)
 	require.NoFileExists(t, path)
-	require.NoError(t, makeFile(path, fileOwner{}, func(p string) error {
+	require.NoError(t, makeFile(path, func(p string) error {
 		require.NoFileExists(t, p)
 		return os.WriteFile(p, []byte("whole"), 0o600)
 	}))
-	require.NoError(t, makeFile(path, fileOwner{}, func(string) error { return fails }))
+	require.NoError(t, makeFile(path, func(string) error { return fails }))
 	content, err := os.ReadFile(path)
 	require.NoError(t, err)
 	require.Equal(t, "whole", string(content))

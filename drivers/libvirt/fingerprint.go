@@ -2,8 +2,10 @@ package libvirt
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"reflect"
+	"slices"
 	"strings"
 	"time"
 
@@ -65,11 +67,16 @@ func (h *host) fingerprint(ctx context.Context) *driver.Fingerprint {
 	if err != nil {
 		f.HealthDescription = err.Error()
 	}
-	inventory, err := takeInventory(os.DirFS("/"), h.cfg.InstancesDir)
+	inventory, err := takeInventory(os.DirFS("/"))
+	total, free, storageErr := h.storage.space(ctx)
+	if storageErr != nil {
+		err = fmt.Errorf("the storage of the disks cannot be measured: %w", storageErr)
+	}
 	if err != nil && f.Healthy {
 		f.Healthy, f.HealthDescription = false, err.Error()
 	}
 	f.Inventory = inventory
+	f.Inventory.DiskGiB = total / gib
 	if known := h.lastFacts(); known != nil {
 		f.HypervisorVersion = int64(known.qemuVersion)
 		f.CPU = known.cpu
@@ -77,6 +84,11 @@ func (h *host) fingerprint(ctx context.Context) *driver.Fingerprint {
 		f.Attributes["driver.libvirt.version"] = versionText(known.libvirtVersion)
 		f.Attributes["driver.libvirt.qemu_version"] = versionText(known.qemuVersion)
 		f.Attributes["driver.libvirt.emulator"] = known.emulator
+	}
+	if f.Healthy && free < h.cfg.MinFreeMiB*mib {
+		f.Traits = slices.Sorted(slices.Values(append(f.Traits, "COMPUTE_STATUS_DISABLED")))
+		f.HealthDescription = fmt.Sprintf("less than %d MiB are free for disks (min_free_disk_mib): the host takes no "+
+			"instances, and guests pause when they cannot write", h.cfg.MinFreeMiB)
 	}
 	return f
 }

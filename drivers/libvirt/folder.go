@@ -10,17 +10,27 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 )
 
 // folder is an instance's place on disk:
 //
-//	disk          the root disk, a qcow2 overlay on the image
+//	disk          the root disk as qcow2: an overlay on the image, or whole after a move
+//	disk.raw      the root disk as a raw file
 //	disk.eph0     the ephemeral disk, raw, ext4 with the label ephemeral0
 //	disk.swap     the swap disk, raw
+//	disk.iso      the CD of an ISO image
+//	disk.rescue   an overlay on the rescue image
+//	disk.config   the config drive of a guest that came by a live migration
+//	kernel        with ramdisk, for a direct boot; with the suffix .rescue those of the rescue image
 //	console.log   what the serial console said, across stops and starts, bounded (consolelog.go)
-//	vnc.sock      the VNC server of the running guest
+//	host          the name of the machine that made the folder
 //	operation     the id of the operation that made the disks
+//	incoming      exists while the disks are being filled by a live migration
 //	started       touched when the guest was started
+//
+// Package domain names further files.
 //
 // It exists from Create's first step until Destroy with DestroyDisks, and is renamed away before it
 // is removed, so that no half of it is ever found under its name.
@@ -33,15 +43,64 @@ func newFolder(instancesDir, instanceID string) folder {
 	return folder(filepath.Join(instancesDir, instanceID))
 }
 
-func (f folder) path() string       { return string(f) }
-func (f folder) rootDisk() string   { return filepath.Join(string(f), "disk") }
-func (f folder) ephemeral() string  { return filepath.Join(string(f), "disk.eph0") }
-func (f folder) snapshot() string   { return filepath.Join(string(f), "snapshot.new") }
-func (f folder) swap() string       { return filepath.Join(string(f), "disk.swap") }
-func (f folder) consoleLog() string { return filepath.Join(string(f), "console.log") }
-func (f folder) vncSocket() string  { return filepath.Join(string(f), "vnc.sock") }
-func (f folder) operation() string  { return filepath.Join(string(f), "operation") }
-func (f folder) started() string    { return filepath.Join(string(f), "started") }
+// Names of files in a folder.
+const (
+	isoFile      = "disk.iso"
+	configFile   = "disk.config"
+	kernelFile   = "kernel"
+	ramdiskFile  = "ramdisk"
+	rescueSuffix = ".rescue"
+)
+
+func (f folder) path() string            { return string(f) }
+func (f folder) file(name string) string { return filepath.Join(string(f), name) }
+func (f folder) snapshot() string        { return f.file("snapshot.new") }
+func (f folder) consoleLog() string      { return f.file(domain.ConsoleLog) }
+func (f folder) vncSocket() string       { return f.file(domain.VNCSocket) }
+func (f folder) operation() string       { return f.file("operation") }
+func (f folder) incoming() string        { return f.file("incoming") }
+func (f folder) started() string         { return f.file("started") }
+
+// existing returns the path of a regular file in the folder, or "". It follows no link, because QEMU
+// can write the folder.
+func (f folder) existing(name string) string {
+	if isFile(f.file(name)) {
+		return f.file(name)
+	}
+	return ""
+}
+
+func isFile(path string) bool {
+	info, err := os.Lstat(path)
+	return err == nil && info.Mode().IsRegular()
+}
+
+// otherHost returns the name of the machine that made the folder, if that is not this one. Two hosts
+// that are wrongly given one instances_dir on shared storage must not remove each other's disks.
+func (f folder) otherHost() string {
+	if name, err := os.ReadFile(f.file("host")); err == nil && string(name) != hostname() {
+		return string(name)
+	}
+	return ""
+}
+
+// claim records that this machine has made the folder's disks for an operation.
+func (f folder) claim(operation string) error {
+	if err := writeFileAtomic(f.file("host"), []byte(hostname()), 0o600); err != nil {
+		return err
+	}
+	return writeFileAtomic(f.operation(), []byte(operation), 0o600)
+}
+
+// removeFiles removes files, of which missing ones are no error.
+func removeFiles(paths ...string) error {
+	for _, path := range paths {
+		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
+}
 
 // prepare makes the folder and an empty console log, both of the user that QEMU runs as: QEMU
 // itself creates the VNC socket, and opens the log where no virtlogd does it.
@@ -131,7 +190,7 @@ func (o fileOwner) take(path string) error {
 	if !o.known || o.uid == os.Getuid() && o.gid == os.Getgid() {
 		return nil
 	}
-	return os.Chown(path, o.uid, o.gid)
+	return os.Lchown(path, o.uid, o.gid)
 }
 
 // name returns the user's name, or its number when it has none.

@@ -5,9 +5,12 @@ import (
 	"encoding/xml"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"libvirt.org/go/libvirtxml"
 
 	golibvirt "github.com/digitalocean/go-libvirt"
 	"github.com/google/uuid"
@@ -24,7 +27,10 @@ type guest struct {
 	vcpus  int
 	memory int64 // MiB
 	folder folder
-	bases  []string // files that its disks are overlays on, as its definition has them
+
+	machine string // with its version
+	disks   []guestDisk
+	hasTPM  bool
 
 	devices  []driver.AttachedDevice
 	nicModel string // of its first interface; "" if it has none
@@ -37,6 +43,60 @@ func (g *guest) generation() uint64 {
 		return 0
 	}
 	return g.meta.Generation
+}
+
+// guestDisk is a disk as a guest's definition has it.
+type guestDisk struct {
+	path            string // "" unless it is a file or block device
+	target          string // such as vda
+	serial          string
+	block, readOnly bool
+	base            *domain.Disk
+}
+
+func guestDiskOf(d *libvirtxml.DomainDisk) guestDisk {
+	disk := guestDisk{path: pathOf(d.Source), serial: d.Serial, readOnly: d.ReadOnly != nil,
+		block: d.Source != nil && d.Source.Block != nil}
+	if d.Target != nil {
+		disk.target = d.Target.Dev
+	}
+	if b := d.BackingStore; b != nil && b.Format != nil && pathOf(b.Source) != "" {
+		disk.base = &domain.Disk{Path: pathOf(b.Source), Format: b.Format.Type}
+	}
+	return disk
+}
+
+func pathOf(s *libvirtxml.DomainDiskSource) string {
+	switch {
+	case s != nil && s.File != nil:
+		return s.File.File
+	case s != nil && s.Block != nil:
+		return s.Block.Dev
+	}
+	return ""
+}
+
+func (d *guestDisk) isConfigDrive() bool {
+	return d.serial == string(domain.ConfigDisk) || d.serial == string(domain.ConfigCD) ||
+		d.serial == "" && d.readOnly // defined before disks had serials
+}
+
+// disk returns the guest's disk with a path, or nil.
+func (g *guest) disk(path string) *guestDisk {
+	if i := slices.IndexFunc(g.disks, func(d guestDisk) bool { return d.path == path }); i >= 0 {
+		return &g.disks[i]
+	}
+	return nil
+}
+
+// base returns the base image with a path from the definition of g, or nil. g may be nil.
+func (g *guest) base(path string) *domain.Disk {
+	for i := 0; g != nil && i < len(g.disks); i++ {
+		if b := g.disks[i].base; b != nil && b.Path == path {
+			return b
+		}
+	}
+	return nil
 }
 
 // description is the part of a domain's XML that is read back.
@@ -52,11 +112,11 @@ type description struct {
 		Current int `xml:"current,attr"`
 		Value   int `xml:",chardata"`
 	} `xml:"vcpu"`
-	Disks []struct {
-		Base struct {
-			File string `xml:"file,attr"`
-		} `xml:"backingStore>source"`
-	} `xml:"devices>disk"`
+	Machine struct {
+		Name string `xml:"machine,attr"`
+	} `xml:"os>type"`
+	Disks      []libvirtxml.DomainDisk `xml:"devices>disk"`
+	TPMs       []struct{}              `xml:"devices>tpm"`
 	Interfaces []struct {
 		Alias struct {
 			Name string `xml:"name,attr"`
@@ -162,11 +222,10 @@ func (h *host) parseGuest(handle golibvirt.Domain, text string) (*guest, error) 
 	if d.VCPU.Current > 0 {
 		g.vcpus = d.VCPU.Current
 	}
-	for _, disk := range d.Disks {
-		if disk.Base.File != "" {
-			g.bases = append(g.bases, disk.Base.File)
-		}
+	for i := range d.Disks {
+		g.disks = append(g.disks, guestDiskOf(&d.Disks[i]))
 	}
+	g.machine, g.hasTPM = d.Machine.Name, len(d.TPMs) > 0
 	return g, nil
 }
 
@@ -281,14 +340,16 @@ func (h *host) status(ctx context.Context, g *guest) (*driver.InstanceStatus, er
 		return nil, err
 	}
 	status := &driver.InstanceStatus{
-		InstanceID:  g.id,
-		Power:       p.driverState(),
-		Generation:  max(generation, g.meta.Generation),
-		OperationID: g.meta.Operation,
-		Reason:      p.text(),
-		VCPUs:       g.vcpus,
-		MemoryMiB:   g.memory,
-		Devices:     g.devices,
+		InstanceID:     g.id,
+		Power:          p.driverState(),
+		Generation:     max(generation, g.meta.Generation),
+		OperationID:    g.meta.Operation,
+		Reason:         p.text(),
+		VCPUs:          g.vcpus,
+		MemoryMiB:      g.memory,
+		MachineType:    g.machine,
+		HypervisorName: g.domain.Name,
+		Devices:        g.devices,
 	}
 	if p.on() {
 		status.StartedAt = g.folder.startedAt().Truncate(time.Millisecond)

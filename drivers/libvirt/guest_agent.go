@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -41,7 +40,7 @@ func (d *Driver) SetAdminPassword(ctx context.Context, req *driver.PasswordReque
 			return notRunning(g, p)
 		}
 		if !g.hasAgent {
-			return conflict("instance %s runs no QEMU guest agent; install and start qemu-guest-agent in it", g.id)
+			return noAgent(g)
 		}
 		if err := h.setPassword(ctx, g, cmp.Or(req.User, g.admin()), req.Password); err != nil {
 			return err
@@ -56,11 +55,15 @@ func (d *Driver) SetAdminPassword(ctx context.Context, req *driver.PasswordReque
 }
 
 // adminOf returns the administrator's account in an image, by Nova's properties. "" is root.
-func adminOf(image *driver.Image) string {
-	if strings.EqualFold(image.Properties["os_type"], "windows") {
-		return cmp.Or(image.Properties["os_admin_user"], "Administrator")
+func adminOf(properties map[string]string) string {
+	if isWindows(properties) {
+		return cmp.Or(properties["os_admin_user"], "Administrator")
 	}
-	return image.Properties["os_admin_user"]
+	return properties["os_admin_user"]
+}
+
+func isWindows(properties map[string]string) bool {
+	return strings.EqualFold(properties["os_type"], "windows")
 }
 
 func (g *guest) admin() string { return cmp.Or(g.meta.Admin, "root") }
@@ -88,6 +91,59 @@ func (h *host) addKeys(ctx context.Context, g *guest, keys []string) error {
 	})
 }
 
+// Quiesce freezes the guest's file systems through its agent. Errors: ErrConflict if the guest or its
+// agent does not run.
+func (d *Driver) Quiesce(ctx context.Context, ref *driver.InstanceRef) error {
+	return d.act(ctx, *ref, "quiesce", func(h *host, g *guest, _ power) error { return h.freeze(ctx, g) })
+}
+
+// Unquiesce thaws the guest's file systems.
+func (d *Driver) Unquiesce(ctx context.Context, ref *driver.InstanceRef) error {
+	return d.act(ctx, *ref, "unquiesce", func(h *host, g *guest, _ power) error { return h.thaw(ctx, g) })
+}
+
+// freeze thaws first: an agent refuses to freeze twice, and a driver may have died in between.
+func (h *host) freeze(ctx context.Context, g *guest) error {
+	if err := h.thaw(ctx, g); err != nil {
+		return err
+	}
+	return h.askAgent(ctx, g, "freeze the file systems of", func(s *session) error {
+		_, err := s.DomainFsfreeze(g.domain, nil, 0)
+		return err
+	})
+}
+
+func (h *host) thaw(ctx context.Context, g *guest) error {
+	if !g.hasAgent {
+		return noAgent(g)
+	}
+	return h.askAgent(ctx, g, "thaw the file systems of", func(s *session) error {
+		_, err := s.DomainFsthaw(g.domain, nil, 0)
+		return err
+	})
+}
+
+func noAgent(g *guest) error {
+	return conflict("instance %s runs no QEMU guest agent; install and start qemu-guest-agent in it", g.id)
+}
+
+// setClock sets the clock of a guest that has stood still, if it has an agent. It does not wait,
+// because the guest's owner controls the agent.
+func (h *host) setClock(id string) {
+	h.background(func() {
+		g, err := h.find(h.ctx, id)
+		if err != nil || g == nil || !g.hasAgent {
+			return
+		}
+		if err := h.askAgent(h.ctx, g, "set the clock of", func(s *session) error {
+			now := time.Now()
+			return s.DomainSetTime(g.domain, now.Unix(), uint32(now.Nanosecond()), 0)
+		}); err != nil {
+			h.log.Debug("clock not set", "instance_id", id, "error", err)
+		}
+	})
+}
+
 // credentials are what a new guest has yet to get through its agent.
 type credentials struct {
 	Password string   `json:"password,omitempty"`
@@ -111,13 +167,12 @@ func credentialsOf(spec *driver.InstanceSpec) (c credentials) {
 	return c
 }
 
-// credentialFiles is a directory with the credentials of each guest that waits for some, so that
-// they outlive the driver. It is not in the guest's folder, which QEMU can write. Callers hold the
-// instance's lock.
-type credentialFiles string
+// credentialFiles has the credentials of each guest that waits for some, so that they outlive the
+// driver.
+type credentialFiles records
 
 func (d credentialFiles) load(id string) (c credentials, err error) {
-	raw, err := os.ReadFile(filepath.Join(string(d), id))
+	raw, err := records(d).read(id)
 	if errors.Is(err, os.ErrNotExist) {
 		return c, nil
 	}
@@ -133,13 +188,13 @@ func (d credentialFiles) store(id string, c credentials) error {
 		return d.remove(id)
 	}
 	raw, err := json.Marshal(c)
-	if err = errors.Join(err, os.MkdirAll(string(d), 0o700)); err != nil {
+	if err != nil {
 		return err
 	}
-	return writeFileAtomic(filepath.Join(string(d), id), raw, 0o600)
+	return records(d).write(id, raw)
 }
 
-func (d credentialFiles) remove(id string) error { return os.RemoveAll(filepath.Join(string(d), id)) }
+func (d credentialFiles) remove(id string) error { return records(d).remove(id) }
 
 // injectCredentials gives new guests their credentials when their agents have started. It runs in
 // the background, so that no build depends on an agent.

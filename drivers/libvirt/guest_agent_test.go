@@ -19,7 +19,7 @@ func TestCredentialsNeedTheImageProperty(t *testing.T) {
 	require.Zero(t, credentialsOf(spec))
 	spec.Image.Properties = map[string]string{"hw_qemu_guest_agent": "Yes", "os_type": "windows"}
 	require.Equal(t, credentials{Password: "s3cret", Keys: []string{"ssh-ed25519 AAAA"}}, credentialsOf(spec))
-	require.Equal(t, "Administrator", adminOf(spec.Image))
+	require.Equal(t, "Administrator", adminOf(spec.Image.Properties))
 	spec.AdminPassword = ""
 	require.Zero(t, credentialsOf(spec), "an unshelved guest keeps its keys")
 }

@@ -30,7 +30,12 @@ type host struct {
 	fences *fencing.Records
 	known  *knownGuests
 
+	storage     *storage
 	credentials credentialFiles
+	unrescued   records  // the definitions of guests from before their rescue
+	departures  records  // of guests whose live migration may have taken them away
+	transfers   sync.Map // *transfer by instance id
+	locks       *instanceLocks
 
 	events       *hub[*driver.Event]
 	fingerprints *hub[*driver.Fingerprint]
@@ -75,7 +80,9 @@ func newHost(ctx context.Context, cfg *Config, log hclog.Logger, events *hub[*dr
 	h := &host{
 		cfg: cfg, log: log, link: newLink(cfg), slow: newSlowLink(cfg), fences: fences, known: newKnownGuests(),
 		agents: newSlowLink(cfg), credentials: credentialFiles(filepath.Join(cfg.StateDir, "credentials")),
-		events: events, fingerprints: fingerprints,
+		storage: newStorage(cfg), unrescued: records(filepath.Join(cfg.StateDir, "unrescued")),
+		departures: records(filepath.Join(cfg.StateDir, "departures")),
+		events:     events, fingerprints: fingerprints,
 		cache: cfg.DiskCache,
 		kick:  make(chan struct{}, 1),
 	}
@@ -97,19 +104,49 @@ func (h *host) sameConfig(cfg *Config) bool { return reflect.DeepEqual(h.cfg, cf
 // start begins to watch libvirtd, to report the host, to keep the console logs in bounds, and to
 // give new guests their credentials.
 func (h *host) start(locks *instanceLocks) {
+	h.locks = locks
 	h.wait.Go(func() { h.injectCredentials(locks) })
-	for _, loop := range []func(){h.watchEvents, h.reportHost, h.boundConsoleLogs} {
+	for _, loop := range []func(){h.watchEvents, h.reportHost, h.boundConsoleLogs, h.sweepMigrations} {
 		h.wait.Go(loop)
 	}
 }
 
 // stop ends what start began and closes the link.
 func (h *host) stop() {
+	h.mu.Lock()
 	h.cancel()
+	h.mu.Unlock()
 	h.link.close()
 	h.slow.close()
 	h.agents.close()
 	h.wait.Wait()
+}
+
+// background runs f in a goroutine that stop waits for. It returns false if the host has stopped.
+func (h *host) background(f func()) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.ctx.Err() != nil {
+		return false
+	}
+	h.wait.Go(f)
+	return true
+}
+
+// poll calls done at an interval until it returns true or an error, or ctx ends.
+func poll(ctx context.Context, every time.Duration, done func() (bool, error)) error {
+	tick := time.NewTicker(every)
+	defer tick.Stop()
+	for {
+		if ok, err := done(); ok || err != nil {
+			return err
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
 }
 
 // sleep waits, and reports false when the host is being stopped.

@@ -15,7 +15,7 @@ import (
 
 // takeInventory counts what the machine has, from the kernel: libvirt would say the same, and only
 // while it answers. root is the root of the file system.
-func takeInventory(root fs.FS, instancesDir string) (driver.Inventory, error) {
+func takeInventory(root fs.FS) (driver.Inventory, error) {
 	var inventory driver.Inventory
 	online, err := readLine(root, "sys/devices/system/cpu/online")
 	if err != nil {
@@ -33,11 +33,6 @@ func takeInventory(root fs.FS, instancesDir string) (driver.Inventory, error) {
 	if inventory.MemoryMiB, err = totalMemory(string(memory)); err != nil {
 		return inventory, err
 	}
-	bytes, err := fileSystemBytes(instancesDir)
-	if err != nil {
-		return inventory, fmt.Errorf("the file system of instances_dir %s cannot be measured: %w", instancesDir, err)
-	}
-	inventory.DiskGiB = bytes / gib
 	if inventory.Cells, err = readCells(root); err != nil {
 		return inventory, fmt.Errorf("the NUMA cells cannot be read: %w", err)
 	}

@@ -81,7 +81,7 @@ func TestInventoryOfThisMachine(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("the inventory is read from Linux")
 	}
-	inventory, err := takeInventory(os.DirFS("/"), t.TempDir())
+	inventory, err := takeInventory(os.DirFS("/"))
 	require.NoError(t, err)
 	if len(inventory.Cells) == 0 {
 		t.Skip("this kernel does not know of NUMA")

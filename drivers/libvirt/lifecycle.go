@@ -1,11 +1,10 @@
 package libvirt
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"io/fs"
 	"net"
-	"os"
 	"strings"
 	"time"
 	"unicode"
@@ -30,8 +29,8 @@ func (d *Driver) Create(ctx context.Context, spec *driver.InstanceSpec) (*driver
 		return nil, err
 	}
 	defer unlock()
-	plan, owner, err := h.plan(ctx, spec)
-	if err != nil {
+	def := definition{spec: spec, operation: spec.OperationID}
+	if err := cmp.Or(checkImage(spec), h.checkPlan(ctx, def)); err != nil {
 		return nil, err
 	}
 	if err := h.fences.Admit(spec.InstanceRef, 0); err != nil {
@@ -42,27 +41,78 @@ func (d *Driver) Create(ctx context.Context, spec *driver.InstanceSpec) (*driver
 		return nil, err
 	}
 	if g != nil && g.meta.Operation != spec.OperationID {
-		return nil, conflict("instance %s is here already, made by operation %s; destroy it first", spec.InstanceID,
-			g.meta.Operation)
+		return nil, alreadyHere(g)
 	}
 	if g == nil {
-		if err := h.prepareFolder(ctx, spec, folder(plan.Dir), owner); err != nil {
+		size, err := h.rootSize(ctx, spec)
+		if err != nil {
 			return nil, err
 		}
-		if err := h.credentials.store(spec.InstanceID, credentialsOf(spec)); err != nil {
-			return nil, fileError(describe("store the credentials of", spec.InstanceID), err)
+		if err := h.prepareFolder(ctx, spec.InstanceRef); err != nil {
+			return nil, err
 		}
-		if g, err = h.define(ctx, plan); err != nil {
+		if g, err = h.build(ctx, def, size); err != nil {
 			return nil, err
 		}
 	}
-	// A guest that was started and went off by itself stays off when the call is repeated.
-	if spec.PowerOn && folder(plan.Dir).startedAt().IsZero() {
+	return h.firstStart(ctx, g, spec)
+}
+
+// build makes the disks of a new system, with a root disk of size bytes, and defines its guest.
+func (h *host) build(ctx context.Context, def definition, size int64) (*guest, error) {
+	id := def.spec.InstanceID
+	if err := h.makeDisks(ctx, def.spec, size); err != nil {
+		return nil, err
+	}
+	if err := h.credentials.store(id, credentialsOf(def.spec)); err != nil {
+		return nil, fileError(describe("store the credentials of", id), err)
+	}
+	return h.define(ctx, def)
+}
+
+// firstStart starts a new guest if the spec asks for it. A guest that was started and went off by
+// itself stays off when the call is repeated.
+func (h *host) firstStart(ctx context.Context, g *guest, spec *driver.InstanceSpec) (*driver.InstanceStatus, error) {
+	if spec.PowerOn && g.folder.startedAt().IsZero() {
 		if err := h.powerOn(ctx, g); err != nil {
 			return nil, err
 		}
 	}
 	return h.status(ctx, g)
+}
+
+// prepareFolder makes the folder for the disks of an operation. Disks that another operation made are
+// never taken over: they may be somebody's data, and a guest that was asked for with a new disk
+// must not get an old one.
+func (h *host) prepareFolder(ctx context.Context, ref driver.InstanceRef) error {
+	_, owner, err := h.platform(ctx)
+	if err != nil {
+		return err
+	}
+	f, what := newFolder(h.cfg.InstancesDir, ref.InstanceID), describe("prepare the folder of", ref.InstanceID)
+	if other := f.otherHost(); other != "" {
+		return sameDirError(other)
+	}
+	made, err := f.madeBy()
+	if err == nil && made != ref.OperationID && (isFile(f.incoming()) || h.departures.has(ref.InstanceID)) {
+		made, err = "", h.removeDisks(ctx, ref.InstanceID) // a live migration has left them
+	}
+	if err != nil {
+		return fileError(what, err)
+	}
+	if made != "" && made != ref.OperationID {
+		return conflict("instance %s: disks of operation %s are still in %s; destroy the instance with its disks, "+
+			"or recover it", ref.InstanceID, made, f.path())
+	}
+	if err := f.prepare(owner); err != nil {
+		return fileError(what, err)
+	}
+	return fileError(what, f.claim(ref.OperationID))
+}
+
+func sameDirError(other string) error {
+	return conflict("host %s has the same instances_dir; on shared storage, give each host a directory of its own",
+		other)
 }
 
 // begin returns the configured host and locks the instance.
@@ -75,44 +125,15 @@ func (d *Driver) begin(ctx context.Context, instanceID string) (*host, func(), e
 	return h, unlock, err
 }
 
-// plan checks the spec and resolves everything that the domain depends on, without touching
-// anything.
-func (h *host) plan(ctx context.Context, spec *driver.InstanceSpec) (*domain.Plan, fileOwner, error) {
-	if err := checkSpec(spec); err != nil {
-		return nil, fileOwner{}, err
+// checkImage refuses a spec of whose image no disk can be made.
+func checkImage(spec *driver.InstanceSpec) error {
+	switch {
+	case spec.Image == nil:
+		return invalid("instance %s has no image; the libvirt driver boots from an image only", spec.InstanceID)
+	case spec.Image.Format != "qcow2" && spec.Image.Format != "raw":
+		return invalid("image %s: format %q is not supported; it may be qcow2 or raw", spec.Image.ID, spec.Image.Format)
 	}
-	platform, owner, err := h.platform(ctx)
-	if err != nil {
-		return nil, owner, err
-	}
-	drive, err := configDriveDevice(spec.ConfigDrivePath)
-	if err != nil {
-		return nil, owner, err
-	}
-	f := newFolder(h.cfg.InstancesDir, spec.InstanceID)
-	meta := metadata{Name: spec.Name, Hostname: spec.Hostname, Project: spec.ProjectID, User: spec.UserID,
-		Image: spec.Image.ID, Generation: spec.Generation, Operation: spec.OperationID, Folder: f.path(),
-		Admin: adminOf(spec.Image)}
-	plan := &domain.Plan{Settings: &h.cfg.Settings, Host: platform, Spec: spec, Name: domainName(spec.InstanceID),
-		Dir: f.path(), Disks: []domain.Disk{{Role: domain.Root, Path: f.rootDisk(), Format: "qcow2",
-			Base: &domain.Disk{Path: spec.Image.Path, Format: spec.Image.Format}}}}
-	if spec.EphemeralGiB > 0 {
-		plan.Disks = append(plan.Disks, domain.Disk{Role: domain.Ephemeral, Path: f.ephemeral(), Format: "raw"})
-	}
-	if spec.SwapMiB > 0 {
-		plan.Disks = append(plan.Disks, domain.Disk{Role: domain.Swap, Path: f.swap(), Format: "raw"})
-	}
-	if drive != "" {
-		plan.Disks = append(plan.Disks, domain.Disk{Role: drive, Path: spec.ConfigDrivePath, Format: "raw"})
-		err = owner.admit(spec.ConfigDrivePath)
-	}
-	if err == nil {
-		plan.Metadata, err = meta.marshal()
-	}
-	if err == nil {
-		_, err = plan.Build()
-	}
-	return plan, owner, err
+	return nil
 }
 
 // checkSpec refuses what no host could make a guest of.
@@ -126,10 +147,6 @@ func checkSpec(spec *driver.InstanceSpec) error {
 		return invalid("instance %s: %d MiB of memory; 1 or more", spec.InstanceID, spec.MemoryMiB)
 	case spec.RootGiB < 0 || spec.EphemeralGiB < 0 || spec.SwapMiB < 0:
 		return invalid("instance %s: a disk has a negative size", spec.InstanceID)
-	case spec.Image == nil:
-		return invalid("instance %s has no image; the libvirt driver boots from an image only", spec.InstanceID)
-	case spec.Image.Format != "qcow2" && spec.Image.Format != "raw":
-		return invalid("image %s: format %q is not supported; it may be qcow2 or raw", spec.Image.ID, spec.Image.Format)
 	case len(spec.Volumes) > 0:
 		return invalid("instance %s: the libvirt driver attaches no volumes", spec.InstanceID)
 	case spec.Placement != nil:
@@ -148,62 +165,6 @@ func checkSpec(spec *driver.InstanceSpec) error {
 		}
 	}
 	return nil
-}
-
-// prepareFolder makes the folder and the disks for a spec. Disks that another operation made are
-// never taken over: they may be somebody's data, and a guest that was asked for with a new disk
-// must not get an old one.
-func (h *host) prepareFolder(ctx context.Context, spec *driver.InstanceSpec, f folder, owner fileOwner) error {
-	what := describe("prepare the folder of", spec.InstanceID)
-	made, err := f.madeBy()
-	if err != nil {
-		return fileError(what, err)
-	}
-	if made != "" && made != spec.OperationID {
-		return conflict("instance %s: disks of operation %s are still in %s; destroy the instance with its disks, "+
-			"or recover it",
-			spec.InstanceID, made, f.path())
-	}
-	if err := f.prepare(owner); err != nil {
-		return fileError(what, err)
-	}
-	if made == "" {
-		if err := writeFileAtomic(f.operation(), []byte(spec.OperationID), 0o600); err != nil {
-			return fileError(what, err)
-		}
-	}
-	return h.makeDisks(ctx, spec, f, owner)
-}
-
-// define makes the domain known to libvirt, or replaces its definition.
-func (h *host) define(ctx context.Context, plan *domain.Plan) (*guest, error) {
-	built, err := plan.Build()
-	if err != nil {
-		return nil, err
-	}
-	text, err := built.Marshal()
-	if err != nil {
-		return nil, err
-	}
-	id := plan.Spec.InstanceID
-	// libvirt replaces a definition of the same uuid without asking whose it is.
-	var foreign *foreignError
-	if _, err := h.findAny(ctx, id); errors.As(err, &foreign) {
-		return nil, conflict("instance %s cannot be made here: %v", id, foreign)
-	}
-	err = do(ctx, h.link, describe("define", id), func(s *session) error {
-		_, err := s.DomainDefineXMLFlags(text, golibvirt.DomainDefineValidate)
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	g, err := h.find(ctx, id)
-	if err == nil && g == nil {
-		err = driver.Errorf(driver.KindInternal, "instance %s was defined and is not there; somebody else removes "+
-			"domains", id)
-	}
-	return g, err
 }
 
 // Destroy cuts the guest's power, removes its definition with what libvirt keeps of it, and its
@@ -232,23 +193,49 @@ func (d *Driver) Destroy(ctx context.Context, req *driver.DestroyRequest) error 
 		if err := h.powerOff(ctx, g); err != nil {
 			return err
 		}
-		err := do(ctx, h.link, describe("undefine", g.id), func(s *session) error {
-			return s.DomainUndefineFlags(g.domain, golibvirt.DomainUndefineManagedSave|
-				golibvirt.DomainUndefineSnapshotsMetadata|golibvirt.DomainUndefineCheckpointsMetadata|
-				golibvirt.DomainUndefineNvram)
-		})
-		if err != nil && !isKind(err, driver.KindNotFound) {
+		if err := h.undefine(ctx, g, req.DestroyDisks); err != nil {
 			return err
 		}
 	}
 	if err := h.credentials.remove(req.InstanceID); err != nil {
 		return fileError(describe("remove the credentials of", req.InstanceID), err)
 	}
-	if !req.DestroyDisks {
+	if !req.DestroyDisks || g == nil && newFolder(h.cfg.InstancesDir, req.InstanceID).otherHost() != "" {
 		return nil
 	}
-	return fileError(describe("remove the folder of", req.InstanceID), newFolder(h.cfg.InstancesDir, req.InstanceID).
-		remove())
+	return h.removeDisks(ctx, req.InstanceID)
+}
+
+// undefine removes a guest's definition with what libvirt keeps of it. The variables of its firmware
+// and its TPM count as disks.
+func (h *host) undefine(ctx context.Context, g *guest, withDisks bool) error {
+	flags := golibvirt.DomainUndefineManagedSave | golibvirt.DomainUndefineSnapshotsMetadata |
+		golibvirt.DomainUndefineCheckpointsMetadata
+	switch {
+	case withDisks:
+		flags |= golibvirt.DomainUndefineNvram
+	case g.hasTPM:
+		flags |= golibvirt.DomainUndefineKeepNvram | golibvirt.DomainUndefineKeepTpm
+	default:
+		flags |= golibvirt.DomainUndefineKeepNvram
+	}
+	err := do(ctx, h.link, describe("undefine", g.id), func(s *session) error {
+		return s.DomainUndefineFlags(g.domain, flags)
+	})
+	if isKind(err, driver.KindNotFound) {
+		return nil
+	}
+	return err
+}
+
+// removeDisks removes all that the host has of an instance without a domain.
+func (h *host) removeDisks(ctx context.Context, id string) error {
+	err := h.storage.removeAll(ctx, id)
+	if err == nil {
+		err = errors.Join(h.credentials.remove(id), h.unrescued.remove(id), h.departures.remove(id),
+			removeFiles(h.probeFile(id)))
+	}
+	return fileError(describe("remove the disks of", id), err)
 }
 
 // powerOff ends the hypervisor process. A guest that is off, or gone, is success.
@@ -319,17 +306,14 @@ func (d *Driver) Recover(ctx context.Context, spec *driver.InstanceSpec) (*drive
 	if err != nil {
 		return nil, err
 	}
-	f := newFolder(h.cfg.InstancesDir, spec.InstanceID)
-	if g == nil {
-		if _, err := os.Stat(f.rootDisk()); !isInstanceID(spec.InstanceID) || errors.Is(err, fs.ErrNotExist) {
-			return nil, notFound(spec.InstanceID)
-		}
+	if g == nil && !h.hasDisks(spec.InstanceID) {
+		return nil, notFound(spec.InstanceID)
 	}
 	if err := h.fences.Admit(spec.InstanceRef, g.generation()); err != nil {
 		return nil, err
 	}
 	if g == nil || !h.persistent(ctx, g) {
-		if g, err = h.redefine(ctx, spec, f); err != nil {
+		if g, err = h.restoreDefinition(ctx, spec, g); err != nil {
 			return nil, err
 		}
 	}
@@ -345,24 +329,26 @@ func (h *host) persistent(ctx context.Context, g *guest) bool {
 	return err != nil || answer == 1
 }
 
-// redefine makes the definition of a guest whose disks are there. The operation that its status
-// names stays that of the disks' maker.
-func (h *host) redefine(ctx context.Context, spec *driver.InstanceSpec, f folder) (*guest, error) {
-	made, err := f.madeBy()
-	if err != nil {
-		return nil, fileError(describe("recover", spec.InstanceID), err)
-	}
-	shaped := *spec
-	if made != "" {
-		shaped.OperationID = made
-	}
-	plan, owner, err := h.plan(ctx, &shaped)
+// hasDisks reports whether the host has the current disks of an instance: not those that a live
+// migration has yet to fill, or has taken elsewhere.
+func (h *host) hasDisks(id string) bool {
+	f := newFolder(h.cfg.InstancesDir, id)
+	return isInstanceID(id) && h.storage.find(id, domain.Root) != nil && f.otherHost() == "" &&
+		!isFile(f.incoming()) && !h.departures.has(id)
+}
+
+// restoreDefinition defines a guest whose disks are there. old is its running process, or nil. The
+// operation that its status names stays that of the disks' maker.
+func (h *host) restoreDefinition(ctx context.Context, spec *driver.InstanceSpec, old *guest) (*guest, error) {
+	_, owner, err := h.platform(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if err := f.prepare(owner); err != nil {
+	f := newFolder(h.cfg.InstancesDir, spec.InstanceID)
+	made, err := f.madeBy()
+	if err = errors.Join(err, f.prepare(owner)); err != nil {
 		return nil, fileError(describe("recover", spec.InstanceID), err)
 	}
 	h.log.Warn("the definition of an instance was lost and is made again", "instance_id", spec.InstanceID)
-	return h.define(ctx, plan)
+	return h.define(ctx, definition{spec: spec, operation: cmp.Or(made, spec.OperationID), old: old})
 }

@@ -25,7 +25,8 @@ type metadata struct {
 	Operation  string   `xml:"operation"`  // id of the Create that shaped it
 	Folder     string   `xml:"folder"`     // the instance's folder; whose it is, is whose the domain is
 
-	Admin string `xml:"admin,omitempty"` // account of the guest's administrator; "" is root
+	Admin  string `xml:"admin,omitempty"`  // account of the guest's administrator; "" is root
+	Rescue string `xml:"rescue,omitempty"` // id of the Rescue that defined the domain
 }
 
 func (m *metadata) marshal() (string, error) {

@@ -1,6 +1,7 @@
 package libvirt
 
 import (
+	"cmp"
 	"encoding/xml"
 	"testing"
 
@@ -52,7 +53,7 @@ func TestSpecsThatNoHostCanMake(t *testing.T) {
 			Image: &driver.Image{Format: "qcow2"}}
 		require.NoError(t, checkSpec(spec))
 		change(spec)
-		err := checkSpec(spec)
+		err := cmp.Or(checkSpec(spec), checkImage(spec))
 		require.ErrorIs(t, err, driver.ErrInvalid, want)
 		require.ErrorContains(t, err, want)
 	}

@@ -23,13 +23,13 @@ func endWithParent(command *exec.Cmd) {
 	command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 }
 
-// fileSystemBytes returns the size of the file system that holds dir.
-func fileSystemBytes(dir string) (int64, error) {
-	var fs unix.Statfs_t
-	if err := unix.Statfs(dir, &fs); err != nil {
-		return 0, err
+// fileSystemBytes returns the size of the file system that holds dir, and its free part.
+func fileSystemBytes(dir string) (total, free int64, err error) {
+	var stat unix.Statfs_t
+	if err := unix.Statfs(dir, &stat); err != nil {
+		return 0, 0, err
 	}
-	return int64(fs.Blocks) * int64(fs.Bsize), nil
+	return int64(stat.Blocks) * stat.Bsize, int64(stat.Bavail) * stat.Bsize, nil
 }
 
 // directIO says whether files in dir can be opened past the page cache, which cache mode none

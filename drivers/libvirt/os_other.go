@@ -19,7 +19,7 @@ func checkSystem() error {
 
 func endWithParent(*exec.Cmd) {}
 
-func fileSystemBytes(string) (int64, error) { return 0, errors.ErrUnsupported }
+func fileSystemBytes(string) (total, free int64, err error) { return 0, 0, errors.ErrUnsupported }
 
 func directIO(string) bool { return false }
 

@@ -1,14 +1,13 @@
 package libvirt
 
 import (
+	"cmp"
 	"context"
-	"errors"
-	"io/fs"
-	"os"
 	"time"
 
 	golibvirt "github.com/digitalocean/go-libvirt"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -61,7 +60,10 @@ func (d *Driver) act(ctx context.Context, ref driver.InstanceRef, method string,
 	if err := f(h, g, p); err != nil {
 		return err
 	}
-	return h.fences.Note(ref, method)
+	if err := h.fences.Note(ref, method); err != nil { // as on a full disk; the call has worked all the same
+		h.log.Warn("completed call not recorded", "method", method, "instance_id", g.id, "error", err)
+	}
+	return nil
 }
 
 // Start powers the guest on; one whose memory is saved goes on where it was. A running guest is
@@ -85,14 +87,13 @@ func (h *host) powerOn(ctx context.Context, g *guest) error {
 		// It was started by a call that went on after its caller had left.
 		return fileError(describe("start", g.id), g.folder.noteStart())
 	}
-	// What an earlier run left behind would be a wrong time of start, or keep QEMU from listening.
-	for _, stale := range []string{g.folder.started(), g.folder.vncSocket()} {
-		if err := os.Remove(stale); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fileError(describe("start", g.id), err)
-		}
-	}
-	if err := h.admitBases(ctx, g); err != nil {
+	if err := cmp.Or(h.admitDisks(ctx, g), h.checkAfterCrash(ctx, g, p)); err != nil {
 		return err
+	}
+	// What an earlier run left behind would be a wrong time of start, or keep QEMU from listening.
+	if err := removeFiles(g.folder.started(), g.folder.vncSocket(), g.folder.file(domain.SerialSocket),
+		g.folder.file(domain.SPICESocket), g.folder.incoming()); err != nil {
+		return fileError(describe("start", g.id), err)
 	}
 	err = do(ctx, h.slow, describe("start", g.id), func(s *session) error {
 		_, err := s.DomainCreateWithFlags(g.domain, 0)
@@ -128,14 +129,19 @@ func (h *host) settled(ctx context.Context, g *guest) (power, error) {
 // would be when the power is cut.
 func (d *Driver) Stop(ctx context.Context, req *driver.StopRequest) error {
 	return d.act(ctx, req.InstanceRef, "stop", func(h *host, g *guest, p power) error {
-		if !p.on() {
-			return h.forgetMemory(ctx, g, p)
-		}
-		if down, err := h.shutDown(ctx, g, req.Timeout); down || err != nil {
-			return err
-		}
-		return h.powerOff(ctx, g)
+		return h.turnOff(ctx, g, p, req.Timeout)
 	})
+}
+
+// turnOff turns a guest off, by itself within the timeout or else by cutting its power.
+func (h *host) turnOff(ctx context.Context, g *guest, p power, timeout time.Duration) error {
+	if !p.on() {
+		return h.forgetMemory(ctx, g, p)
+	}
+	if down, err := h.shutDown(ctx, g, timeout); down || err != nil {
+		return err
+	}
+	return h.powerOff(ctx, g)
 }
 
 // forgetMemory removes a saved memory image.
@@ -203,24 +209,16 @@ func (d *Driver) Reboot(ctx context.Context, req *driver.RebootRequest) error {
 			driver.RebootHard)
 	}
 	return d.act(ctx, req.InstanceRef, "reboot", func(h *host, g *guest, p power) error {
-		if err := h.forgetMemory(ctx, g, p); err != nil {
+		var timeout time.Duration
+		if req.Type == driver.RebootSoft {
+			timeout = cmp.Or(max(0, req.Timeout), time.Duration(h.cfg.SoftRebootTimeout))
+		}
+		if err := h.turnOff(ctx, g, p, timeout); err != nil {
 			return err
 		}
-		down := !p.on()
-		if !down && req.Type == driver.RebootSoft {
-			timeout := req.Timeout
-			if timeout <= 0 {
-				timeout = time.Duration(h.cfg.SoftRebootTimeout)
-			}
-			var err error
-			if down, err = h.shutDown(ctx, g, timeout); err != nil {
-				return err
-			}
-		}
-		if !down {
-			if err := h.powerOff(ctx, g); err != nil {
-				return err
-			}
+		g, err := h.mustFind(ctx, g.id) // Redefine may have changed the disks of the next start
+		if err != nil {
+			return err
 		}
 		return h.powerOn(ctx, g)
 	})
@@ -249,6 +247,7 @@ func (d *Driver) Unpause(ctx context.Context, ref *driver.InstanceRef) error {
 		case p.state != golibvirt.DomainPaused:
 			return nil
 		}
+		defer h.setClock(g.id)
 		return do(ctx, h.link, describe("unpause", g.id), func(s *session) error { return s.DomainResume(g.domain) })
 	})
 }
@@ -279,6 +278,7 @@ func (d *Driver) Resume(ctx context.Context, ref *driver.InstanceRef) error {
 		case !p.saved:
 			return conflict("instance %s is not suspended (%s); start it instead", g.id, p.text())
 		}
+		defer h.setClock(g.id)
 		return h.powerOn(ctx, g)
 	})
 }

@@ -42,10 +42,10 @@ func (h *host) checkReach(owner fileOwner) error {
 	return nil
 }
 
-// admitBases makes sure that the base images of a guest's disks are there and that QEMU can read
-// them. Both can have changed since the guest was made: an image was fetched again, or QEMU runs as
-// another user.
-func (h *host) admitBases(ctx context.Context, g *guest) error {
+// admitDisks makes sure that a guest's disks and base images are there and that QEMU can use them.
+// Both can have changed since the guest was made: an image was fetched again, or QEMU runs as another
+// user.
+func (h *host) admitDisks(ctx context.Context, g *guest) error {
 	_, owner, err := h.platform(ctx)
 	if err != nil {
 		return err
@@ -53,14 +53,20 @@ func (h *host) admitBases(ctx context.Context, g *guest) error {
 	if err := h.checkReach(owner); err != nil {
 		return err
 	}
-	for _, base := range g.bases {
-		err := owner.admit(base)
-		if err == nil {
-			_, err = os.Stat(base)
+	for _, d := range g.disks {
+		switch {
+		case d.path == "" || d.block:
+		case d.readOnly && isFile(d.path):
+			err = owner.admit(d.path)
+		default:
+			err = owner.take(d.path)
 		}
-		if errors.Is(err, fs.ErrNotExist) {
-			return driver.Errorf(driver.KindInternal,
-				"%s: its disk is an overlay on %s, which is missing; put the file back", describe("start", g.id), base)
+		if err == nil && d.base != nil {
+			if _, err = os.Stat(d.base.Path); errors.Is(err, fs.ErrNotExist) {
+				return driver.Errorf(driver.KindInternal, "%s: its disk is an overlay on %s, which is missing; put the "+
+					"file back", describe("start", g.id), d.base.Path)
+			}
+			err = owner.admit(d.base.Path)
 		}
 		if err != nil {
 			return fileError(describe("start", g.id), err)

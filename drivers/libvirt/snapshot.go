@@ -2,74 +2,63 @@ package libvirt
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"io/fs"
 	"os"
-	"syscall"
 	"time"
 
 	golibvirt "github.com/digitalocean/go-libvirt"
 	"libvirt.org/go/libvirtxml"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
-// Snapshot writes the root disk as of one moment, whole and without its base image. Of a guest that
-// runs QEMU copies it while the guest goes on; what the guest writes meanwhile is not in it. The
-// guest's file systems are as after a power cut.
+// Snapshot writes the root disk as of one moment, whole and without its base image. QEMU copies the
+// disk of a running guest while that goes on. If the guest has an agent, its file systems are frozen
+// for that moment; otherwise they are as after a power cut. Errors: ErrConflict if req.Quiesce
+// cannot be met.
 func (d *Driver) Snapshot(ctx context.Context, req *driver.SnapshotRequest) error {
 	if req.Format != "qcow2" && req.Format != "raw" {
 		return invalid("snapshot format %q: qcow2 or raw is right", req.Format)
 	}
-	if req.Quiesce {
-		return driver.Errorf(driver.KindNotSupported,
-			"guests' file systems cannot be frozen: ask for a snapshot without that, or stop the guest before")
-	}
 	return d.act(ctx, req.InstanceRef, "snapshot", func(h *host, g *guest, p power) error {
-		f := newFolder(h.cfg.InstancesDir, g.id)
-		made := f.snapshot()
-		defer os.Remove(made)
-		if err := os.Remove(made); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fileError(describe("snapshot", g.id), err)
+		root, err := h.rootDisk(ctx, g.id, g, nil)
+		if err != nil {
+			return err
 		}
-		var err error
-		if p.on() {
-			err = h.backUp(ctx, g, f.rootDisk(), made, req.Format)
-		} else {
-			_, err = h.run(ctx, h.cfg.QemuImg, "convert", "-q", "-f", "qcow2", "-O", req.Format, "--", f.rootDisk(),
-				made)
+		copied, whole := g.folder.snapshot(), req.Path+".new"
+		defer os.Remove(copied)
+		defer os.Remove(whole)
+		if err = removeFiles(copied); err == nil && p.on() {
+			err = h.backUp(ctx, g, root.Path, copied, p.state == golibvirt.DomainRunning, req.Quiesce)
+			root = &domain.Disk{Path: copied, Format: "qcow2"}
+		}
+		if err == nil { // also after a backup, which writes out the zeros of a raw disk
+			err = h.storage.qemuImg.copyTo(ctx, root, whole, req.Format)
 		}
 		if err == nil {
-			err = moveFile(made, req.Path)
+			err = os.Rename(whole, req.Path)
 		}
 		return fileError(describe("snapshot", g.id), err)
 	})
 }
 
-// moveFile gives a file its place, whole or not at all, on this file system or another.
-func moveFile(from, to string) error {
-	if err := os.Chown(from, os.Geteuid(), os.Getegid()); err != nil {
+// frozen calls f while the file systems of a running guest are frozen. If they cannot be, it calls f
+// all the same, unless required is set.
+func (h *host) frozen(ctx context.Context, g *guest, required bool, f func() error) error {
+	if g.hasAgent {
+		defer func() { // also after a freeze that has failed halfway, and after the end of ctx
+			if err := h.thaw(h.ctx, g); err != nil {
+				h.log.Warn("file systems not thawed", "instance_id", g.id, "error", err)
+			}
+		}()
+	}
+	if err := h.freeze(ctx, g); err != nil && required {
 		return err
+	} else if err != nil && g.hasAgent {
+		h.log.Warn("file systems not frozen for a snapshot", "instance_id", g.id, "error", err)
 	}
-	if err := os.Rename(from, to); !errors.Is(err, syscall.EXDEV) {
-		return err
-	}
-	src, err := os.Open(from)
-	if err != nil {
-		return err
-	}
-	defer src.Close()
-	dst, err := os.OpenFile(to+".new", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(dst, src)
-	if err = errors.Join(err, dst.Close()); err != nil {
-		return errors.Join(err, os.Remove(to+".new"))
-	}
-	return os.Rename(to+".new", to)
+	return f()
 }
 
 // backupPoll is how often a copy that QEMU makes is looked at.
@@ -77,25 +66,30 @@ const backupPoll = 200 * time.Millisecond
 
 // backUp has QEMU copy a running guest's disk as it is in this moment. The copy of an earlier call
 // that nobody waits for any more is ended first. When ctx ends the copy does, too.
-func (h *host) backUp(ctx context.Context, g *guest, disk, to, format string) error {
-	name, err := h.diskName(ctx, g, disk)
-	if err != nil {
-		return err
+func (h *host) backUp(ctx context.Context, g *guest, path, to string, freeze, mustFreeze bool) error {
+	disk := g.disk(path)
+	if disk == nil {
+		return driver.Errorf(driver.KindInternal, "%s: its domain has no disk %s", describe("snapshot", g.id), path)
 	}
 	text, err := (&libvirtxml.DomainBackup{
 		Push: &libvirtxml.DomainBackupPush{
 			Disks: &libvirtxml.DomainBackupPushDisks{Disks: []libvirtxml.DomainBackupPushDisk{{
-				Name: name, Backup: "yes", Driver: &libvirtxml.DomainBackupDiskDriver{Type: format},
+				Name: disk.target, Backup: "yes", Driver: &libvirtxml.DomainBackupDiskDriver{Type: "qcow2"},
 				Target: &libvirtxml.DomainDiskSource{File: &libvirtxml.DomainDiskSourceFile{File: to}}}}}}}).Marshal()
 	if err != nil {
 		return fmt.Errorf("describe the copy: %w", err)
 	}
 	what := describe("snapshot", g.id)
-	begin := func(s *session) error { return s.DomainBackupBegin(g.domain, text, nil, 0) }
-	err = do(ctx, h.link, what, begin)
-	if busy, _ := h.backupState(ctx, g, 0); err != nil && busy == golibvirt.DomainJobUnbounded {
+	if busy, _ := h.backupState(ctx, g, 0); busy == golibvirt.DomainJobUnbounded {
 		h.endBackup(g)
-		err = do(ctx, h.link, what, begin)
+	}
+	begin := func() error {
+		return do(ctx, h.link, what, func(s *session) error { return s.DomainBackupBegin(g.domain, text, nil, 0) })
+	}
+	if freeze {
+		err = h.frozen(ctx, g, mustFreeze, begin)
+	} else {
+		err = begin()
 	}
 	if err != nil {
 		return err
@@ -126,20 +120,6 @@ func (h *host) backUp(ctx context.Context, g *guest, disk, to, format string) er
 		}
 		return nil
 	}
-}
-
-// diskName is what the running guest's domain calls the disk with that file.
-func (h *host) diskName(ctx context.Context, g *guest, file string) (string, error) {
-	domain, err := h.liveXML(ctx, g)
-	if err != nil {
-		return "", err
-	}
-	for _, d := range domain.Devices.Disks {
-		if d.Source != nil && d.Source.File != nil && d.Source.File.File == file && d.Target != nil {
-			return d.Target.Dev, nil
-		}
-	}
-	return "", driver.Errorf(driver.KindInternal, "%s: its domain has no disk %s", describe("snapshot", g.id), file)
 }
 
 func (h *host) backupState(ctx context.Context, g *guest,

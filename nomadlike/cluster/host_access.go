@@ -127,6 +127,9 @@ func needsImage(r state.Reader, host structs.HostID, sha512 string) bool {
 			if has(op.Args.ImageID) { // of a rescue
 				return true
 			}
+			if ins != nil && !op.Status.Final() && (has(op.BootImages(ins).Kernel) || has(op.BootImages(ins).Ramdisk)) {
+				return true
+			}
 		}
 	}
 	for c := range instances.ImageCachings(r) {

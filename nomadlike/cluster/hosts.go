@@ -412,7 +412,13 @@ func workOf(r state.Reader, op *instances.Operation, ins *instances.Instance, ho
 	if image != "" {
 		w.Image = images.GetImage(r, image)
 	}
-	if op == nil || op.MigrationID == "" {
+	if op == nil {
+		return w
+	}
+	if boot := op.BootImages(ins); boot.Kernel != "" {
+		w.Kernel, w.Ramdisk = images.GetImage(r, boot.Kernel), images.GetImage(r, boot.Ramdisk)
+	}
+	if op.MigrationID == "" {
 		return w
 	}
 	w.Migration = instances.GetMigration(r, op.MigrationID)

@@ -60,7 +60,10 @@ type Work struct {
 	Operation *Operation `codec:"o"`
 	Instance  *Instance  `codec:"i"`
 	// that the operation needs, else the one that the instance was made from; nil when it is gone
-	Image     *images.Image `codec:"img"`
+	Image *images.Image `codec:"img"`
+	// Kernel and Ramdisk are the operation's BootImages; nil if there is none, or it is gone.
+	Kernel    *images.Image `codec:"kern,omitempty"`
+	Ramdisk   *images.Image `codec:"rd,omitempty"`
 	Migration *Migration    `codec:"mig,omitempty"`
 	Peer      string        `codec:"peer,omitempty"` // RPC address of the operation's other host
 	// Interfaces are the instance's, in their order, as far as they are bound to this host.

@@ -1,8 +1,10 @@
 package instances
 
 import (
+	"fmt"
 	"iter"
 	"maps"
+	"regexp"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
@@ -108,7 +110,7 @@ func (f *Fault) For(admin bool) string {
 type Instance struct {
 	structs.Meta
 	ID structs.InstanceID `codec:"id"`
-	// a small number, assigned by the state; instance_name is instance-%08x of it
+	// a small number, assigned by the state; see NumberedName
 	Num           int64             `codec:"num"`
 	ProjectID     structs.ProjectID `codec:"p"`
 	UserID        structs.UserID    `codec:"u"`
@@ -183,7 +185,45 @@ type Instance struct {
 	// BackupGeneration is the generation that the instance had in a restored backup, or nil if it
 	// has not been placed since. The value is constant.
 	BackupGeneration *uint64 `codec:"bgen,omitempty" since:"2"`
+	// Machine is constant; nil if the driver has reported nothing of it.
+	Machine *Machine `codec:"mach,omitempty" since:"3"`
+	// PowerReason is why the guest left its last state by itself, in the driver's words, or "".
+	PowerReason string `codec:"powwhy,omitempty" since:"3"`
 }
+
+// Machine is what a driver has chosen for a guest.
+type Machine struct {
+	Name string `codec:"n,omitempty"` // in the hypervisor; "" is Instance.NumberedName
+	Type string `codec:"t,omitempty"` // version of the virtual hardware, which later guests keep
+}
+
+// NumberedName returns the name that drivers are asked to give the guest, as Nova's default
+// instance_name_template.
+func (i *Instance) NumberedName() string { return fmt.Sprintf("instance-%08x", i.Num) }
+
+// HypervisorName returns the name of the guest in its hypervisor.
+func (i *Instance) HypervisorName() string {
+	if i.Machine != nil && i.Machine.Name != "" {
+		return i.Machine.Name
+	}
+	return i.NumberedName()
+}
+
+// HasMachine reports whether a driver's report tells nothing new. A host cannot be trusted, so a report
+// with values that are no short names counts as none. m may be nil.
+func (i *Instance) HasMachine(m *Machine) bool {
+	return m == nil || !machineName.MatchString(m.Name) || !machineName.MatchString(m.Type) ||
+		i.Machine != nil && *i.Machine == *m
+}
+
+// SetMachine records what a driver has reported, which may be nil.
+func (i *Instance) SetMachine(m *Machine) {
+	if !i.HasMachine(m) {
+		i.Machine = m
+	}
+}
+
+var machineName = regexp.MustCompile(`^[\w.-]{0,128}$`)
 
 // InjectedFile is a file that its user wants in the guest: of Nova's personality, which is a
 // secret.
@@ -259,8 +299,10 @@ type InstanceSync struct {
 	Missing    bool               `codec:"m"` // the hypervisor does not have it any more
 	Reason     string             `codec:"r"`
 	CleanedUp  bool               `codec:"c"` // a deleted instance's leftover was destroyed
-	// LeaseEnded says that the guest is off because the host's lease had ended.
-	LeaseEnded bool `codec:"le,omitempty" since:"2,drop"`
+	// LeaseEnded says that the guest is off because the host's lease had ended, or the host has
+	// rebooted. The cluster starts it again.
+	LeaseEnded bool     `codec:"le,omitempty" since:"2,drop"`
+	Machine    *Machine `codec:"mach,omitempty" since:"3,drop"`
 }
 
 // InstanceUpdateRequest changes what the user may change of an instance (PUT /servers/{id}).

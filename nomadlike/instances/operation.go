@@ -196,6 +196,33 @@ type OperationArgs struct {
 	Automatic bool `codec:"auto,omitempty" since:"2"`
 	// Verify makes the end of a resize look for the guest that remains before it destroys the other.
 	Verify bool `codec:"vfy,omitempty" since:"3"`
+	// Boot has the kernel and ramdisk of a rescue image, which its user was allowed to use.
+	Boot *BootImages `codec:"boot,omitempty" since:"3,drop"`
+}
+
+// BootImages are the images for the direct boot of a kernel; "" for none.
+type BootImages struct {
+	Kernel  structs.ImageID `codec:"k,omitempty"`
+	Ramdisk structs.ImageID `codec:"r,omitempty"`
+}
+
+// BootImagesOf returns the images that the properties of an image name.
+func BootImagesOf(properties map[string]string) BootImages {
+	if kernel := properties["kernel_id"]; kernel != "" && kernel != "nokernel" {
+		return BootImages{structs.ImageID(kernel), structs.ImageID(properties["ramdisk_id"])}
+	}
+	return BootImages{}
+}
+
+// BootImages returns those that the operation's guest boots from.
+func (o *Operation) BootImages(ins *Instance) BootImages {
+	switch {
+	case o.Args.Boot != nil:
+		return *o.Args.Boot
+	case o.Kind == OpRescue && o.Args.ImageID != ins.ImageID:
+		return BootImages{}
+	}
+	return BootImagesOf(ins.ImageProps)
 }
 
 // Pin says where an instance wants to be.
@@ -300,6 +327,8 @@ type Outcome struct {
 	Ports []networks.PortReport `codec:"pt,omitempty"`
 	// VIFEvents are those of this attempt.
 	VIFEvents []VIFEvent `codec:"vif,omitempty"`
+	// Machine is that of the guest that the step has made, or nil.
+	Machine *Machine `codec:"mach,omitempty" since:"3,drop"`
 }
 
 // Of returns what the engine needs of the outcome.

@@ -41,6 +41,10 @@ type Harness struct {
 	// side exists, and is removed with t.Cleanup.
 	Volume    func(t testing.TB) driver.Volume
 	Interface func(t testing.TB) driver.Interface
+	// Peer returns another host, to and from which guests of Spec can migrate live. Address is how
+	// that host reaches this one: MigrateRequest.Destination.
+	Peer    func(t testing.TB) *Harness
+	Address string
 	// ConsoleContains appears on the console of a guest made of Spec within Timeout of its start.
 	ConsoleContains string
 
@@ -104,15 +108,18 @@ const (
 	Concurrency Part = "concurrency"
 	// Paused: pause, unpause, suspend and resume, as far as Capabilities has them.
 	Paused Part = "paused"
-	// Reshape: rebuild and resize, as far as Capabilities has them.
+	// Reshape: rebuild, resize and a new definition, as far as Capabilities has them.
 	Reshape Part = "reshape"
 	// Snapshot: the root disk of a running and of a stopped guest, which goes on. This part and the
-	// next four check what Capabilities has.
+	// next five check what Capabilities has.
 	Snapshot Part = "snapshot"
 	// Rescue: into rescue and out of it, also after a restart of the driver.
 	Rescue Part = "rescue"
 	// Move: the disks of a stopped guest leave the host and come back as a new guest.
 	Move Part = "move"
+	// LiveMigration: a running and a paused guest move to another host and back; a migration that is
+	// prepared and rolled back leaves nothing. Needs Peer.
+	LiveMigration Part = "live_migration"
 	// Endpoint: where consoles listen.
 	Endpoint Part = "endpoint"
 	// Diagnostics of a running guest.
@@ -151,6 +158,7 @@ var checks = []struct {
 	{Snapshot, checkSnapshot},
 	{Rescue, checkRescue},
 	{Move, checkMove},
+	{LiveMigration, checkLiveMigration},
 	{Endpoint, checkEndpoint},
 	{Diagnostics, checkDiagnostics},
 	{Lease, checkLease},
@@ -182,6 +190,8 @@ func (h *Harness) lacks(p Part) string {
 		return "no ConsoleContains"
 	case p == Devices && h.Volume == nil && h.Interface == nil:
 		return "neither Volume nor Interface"
+	case p == LiveMigration && h.Peer == nil:
+		return "no Peer"
 	case p == Events && h.PowerOffInside == nil:
 		return "no PowerOffInside"
 	}

@@ -36,6 +36,7 @@ func specToProto(in *InstanceSpec) *driverpb.InstanceSpec {
 		Placement:       placementToProto(in.Placement),
 		ImageProperties: in.ImageProperties,
 		MachineType:     in.MachineType,
+		HypervisorName:  in.HypervisorName,
 		Kernel:          imageToProto(in.Kernel),
 		Ramdisk:         imageToProto(in.Ramdisk),
 	}
@@ -71,6 +72,7 @@ func specFromProto(in *driverpb.InstanceSpec) *InstanceSpec {
 		Placement:       placementFromProto(in.Placement),
 		ImageProperties: in.ImageProperties,
 		MachineType:     in.MachineType,
+		HypervisorName:  in.HypervisorName,
 		Kernel:          imageFromProto(in.Kernel),
 		Ramdisk:         imageFromProto(in.Ramdisk),
 	}
@@ -131,16 +133,17 @@ func statusToProto(in *InstanceStatus) *driverpb.InstanceStatus {
 		return nil
 	}
 	return &driverpb.InstanceStatus{
-		InstanceId:  in.InstanceID,
-		Power:       int32(in.Power),
-		Generation:  in.Generation,
-		OperationId: in.OperationID,
-		StartedAt:   timeToProto(in.StartedAt),
-		Reason:      in.Reason,
-		Vcpus:       int64(in.VCPUs),
-		MemoryMib:   in.MemoryMiB,
-		Devices:     valuesToProto(in.Devices, deviceToProto),
-		MachineType: in.MachineType,
+		InstanceId:     in.InstanceID,
+		Power:          int32(in.Power),
+		Generation:     in.Generation,
+		OperationId:    in.OperationID,
+		StartedAt:      timeToProto(in.StartedAt),
+		Reason:         in.Reason,
+		Vcpus:          int64(in.VCPUs),
+		MemoryMib:      in.MemoryMiB,
+		Devices:        valuesToProto(in.Devices, deviceToProto),
+		MachineType:    in.MachineType,
+		HypervisorName: in.HypervisorName,
 	}
 }
 
@@ -149,16 +152,17 @@ func statusFromProto(in *driverpb.InstanceStatus) *InstanceStatus {
 		return nil
 	}
 	return &InstanceStatus{
-		InstanceID:  in.InstanceId,
-		Power:       PowerState(in.Power),
-		Generation:  in.Generation,
-		OperationID: in.OperationId,
-		StartedAt:   timeFromProto(in.StartedAt),
-		Reason:      in.Reason,
-		VCPUs:       int(in.Vcpus),
-		MemoryMiB:   in.MemoryMib,
-		Devices:     valuesFromProto(in.Devices, deviceFromProto),
-		MachineType: in.MachineType,
+		InstanceID:     in.InstanceId,
+		Power:          PowerState(in.Power),
+		Generation:     in.Generation,
+		OperationID:    in.OperationId,
+		StartedAt:      timeFromProto(in.StartedAt),
+		Reason:         in.Reason,
+		VCPUs:          int(in.Vcpus),
+		MemoryMiB:      in.MemoryMib,
+		Devices:        valuesFromProto(in.Devices, deviceFromProto),
+		MachineType:    in.MachineType,
+		HypervisorName: in.HypervisorName,
 	}
 }
 

@@ -14,7 +14,7 @@
 //     and does nothing again;
 //     an empty operation id is never a repetition.
 //   - The driver may die at any moment. It takes no guest with it, and Recover finds the guests again.
-//   - A guest's hypervisor name derives from the instance id alone, so that nothing is lost when the driver or the
+//   - A guest is found by its instance id alone, so that nothing is lost when the driver or the
 //     agent dies between making it and saying so.
 //   - A call of a generation lower than the highest that the driver has seen for the instance is ErrConflict and has no
 //     effect. That holds for at least a day after Destroy, and after the driver's restart: a call
@@ -252,6 +252,10 @@ type InstanceRef struct {
 type InstanceSpec struct {
 	InstanceRef
 	Name string // the user's name for it: for display only
+	// HypervisorName is what the API shows as the guest's name in the hypervisor, such as
+	// instance-0000002a. It is unique only within one cluster: a driver that uses it must still find
+	// its guests by their instance ids, and may choose another name.
+	HypervisorName string
 	// Hostname is what the guest is to call itself. cloud-init reads it from the config drive or
 	// the metadata service, which the agent makes. For images without cloud-init a driver also
 	// passes "kilonova.hostname=NAME" as an OEM string of the guest's SMBIOS (type 11), where its
@@ -327,15 +331,16 @@ type Image struct {
 
 // InstanceStatus is a guest as the hypervisor has it.
 type InstanceStatus struct {
-	InstanceID  string
-	Power       PowerState
-	Generation  uint64
-	OperationID string    // of the Create, Rebuild, Resize or ImportDisks that shaped it
-	StartedAt   time.Time // zero when not running or not known
-	Reason      string    // why it is in this state, when the hypervisor says
-	VCPUs       int
-	MemoryMiB   int64
-	MachineType string // exact version of the virtual hardware, such as pc-q35-7.2; "" if there is none
+	InstanceID     string
+	Power          PowerState
+	Generation     uint64
+	OperationID    string    // of the Create, Rebuild, Resize or ImportDisks that shaped it
+	StartedAt      time.Time // zero when not running or not known
+	Reason         string    // why it is in this state, when the hypervisor says
+	VCPUs          int
+	MemoryMiB      int64
+	HypervisorName string // "" counts as that of the spec
+	MachineType    string // exact version of the virtual hardware, such as pc-q35-7.2; "" if there is none
 	// Devices are the volumes and interfaces of the guest as it sees them. Create, Rebuild, Recover
 	// and Inspect return them; List may leave them out.
 	Devices []AttachedDevice

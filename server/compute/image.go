@@ -25,6 +25,27 @@ func (s *Service) activeImage(ctx context.Context, caller policy.Caller, id stri
 	return img, nil
 }
 
+// bootableImage is activeImage for an image to boot from. The caller must also be allowed to use the
+// kernel and ramdisk that it names.
+func (s *Service) bootableImage(ctx context.Context, caller policy.Caller, id string) (*images.Image, error) {
+	img, err := s.activeImage(ctx, caller, id)
+	if err != nil {
+		return nil, err
+	}
+	boot := instances.BootImagesOf(img.Properties)
+	for _, part := range []structs.ImageID{boot.Kernel, boot.Ramdisk} {
+		if part == "" {
+			continue
+		}
+		if _, err := s.activeImage(ctx, caller, string(part)); structs.IsKind(err, structs.KindInvalid) {
+			return nil, invalid("Image %s needs image %s as its kernel or ramdisk: %v", img.ID, part, err)
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	return img, nil
+}
+
 // resolveImage sets the image of a new instance and what follows from its properties. The
 // instance's flavor has to be set.
 func (s *Service) resolveImage(ctx context.Context, caller policy.Caller, spec *CreateSpec,
@@ -32,7 +53,7 @@ func (s *Service) resolveImage(ctx context.Context, caller policy.Caller, spec *
 	if spec.ImageID == "" {
 		return invalid("Missing imageRef attribute")
 	}
-	img, err := s.activeImage(ctx, caller, spec.ImageID)
+	img, err := s.bootableImage(ctx, caller, spec.ImageID)
 	if err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package compute
 
 import (
 	"context"
+	"strconv"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -94,11 +95,11 @@ func (s *Service) Rescue(ctx context.Context, caller policy.Caller, id structs.I
 	op.Args.ImageID = ins.ImageID
 	s.setPassword(&op.Args, op.ID, password)
 	if imageID != "" {
-		img, err := s.activeImage(ctx, caller, imageID)
+		img, err := s.bootableImage(ctx, caller, imageID)
 		if err != nil {
 			return err
 		}
-		op.Args.ImageID = img.ID
+		op.Args.ImageID, op.Args.Boot = img.ID, new(instances.BootImagesOf(img.Properties))
 	}
 	return s.start(ctx, caller, op)
 }
@@ -159,7 +160,20 @@ func (s *Service) begin(ctx context.Context, caller policy.Caller, rule *policy.
 // newOperation returns the record of an operation that the caller requests.
 func newOperation(caller policy.Caller, ins *instances.Instance, kind instances.OperationKind) instances.Operation {
 	return instances.Operation{ID: structs.OperationID(nomadlike.NewUUID()), InstanceID: ins.ID,
-		ProjectID: caller.ProjectID, UserID: caller.UserID, RequestID: caller.RequestID, Kind: kind}
+		ProjectID: caller.ProjectID, UserID: caller.UserID, RequestID: caller.RequestID, Kind: kind,
+		Args: instances.OperationArgs{StopTimeout: stopTimeout(ins)}}
+}
+
+// maxStopTimeout limits the seconds that an image can ask for, because the instance is busy meanwhile.
+const maxStopTimeout = 3600
+
+// stopTimeout returns the seconds that the instance's image asks for to shut down; 0 if it does not.
+func stopTimeout(ins *instances.Instance) int64 {
+	seconds, err := strconv.ParseInt(ins.ImageProps["os_shutdown_timeout"], 10, 64)
+	if err != nil || seconds < 0 {
+		return 0
+	}
+	return min(max(seconds, 1), maxStopTimeout)
 }
 
 func (s *Service) start(ctx context.Context, caller policy.Caller, op instances.Operation) error {

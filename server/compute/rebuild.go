@@ -42,7 +42,7 @@ func (s *Service) Rebuild(ctx context.Context, caller policy.Caller, id structs.
 	if spec.PreserveEphemeral {
 		return invalid("The current driver does not support preserving ephemeral partitions.")
 	}
-	img, err := s.activeImage(ctx, caller, spec.ImageID)
+	img, err := s.bootableImage(ctx, caller, spec.ImageID)
 	if err != nil {
 		return err
 	}

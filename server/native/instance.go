@@ -47,6 +47,7 @@ type instanceView struct {
 	VMState     string            `json:"vm_state"`
 	TaskState   string            `json:"task_state"`
 	PowerState  int               `json:"power_state"`
+	PowerReason string            `json:"power_reason,omitempty"`
 	Fault       *faultView        `json:"fault"`
 	Progress    int               `json:"progress"`
 	Flavor      flavorView        `json:"flavor"`
@@ -87,6 +88,7 @@ func viewInstance(i *instances.Instance, admin bool) *instanceView {
 	if v.Metadata == nil {
 		v.Metadata = map[string]string{}
 	}
+	v.PowerReason = i.PowerReason
 	if f := i.Fault; f != nil {
 		v.Fault = &faultView{Code: f.Code, Message: f.For(admin), At: stamp(f.At)}
 		if admin || f.Code != 500 { // as in Nova, users do not see the details of internal errors

@@ -98,7 +98,7 @@ func createPayload(c *translation, ins *instances.Instance, op *instances.Operat
 		keys = append(keys, keypairPayload(k))
 	}
 	return object("InstanceCreatePayload", "1.13", c.actionData(ins, op, fault, map[string]any{
-		"keypairs": keys, "tags": stringList(ins.Tags), "instance_name": fmt.Sprintf("instance-%08x", ins.Num),
+		"keypairs": keys, "tags": stringList(ins.Tags), "instance_name": ins.HypervisorName(),
 		"trusted_image_certificates": certificates(ins)}))
 }
 

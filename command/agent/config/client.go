@@ -36,6 +36,9 @@ type Client struct {
 	SimulatedHosts int `hcl:"simulated_hosts,optional" min:"0"`
 	// File system of new [config drives](guest-data.md): `iso9660`, a CD-ROM, or `vfat`, a disk.
 	ConfigDriveFormat string `hcl:"config_drive_format,optional" default:"iso9660"`
+	// After a reboot of this machine, start the guests of ACTIVE instances again (Linux only). Nova
+	// does not by default.
+	ResumeGuests bool `hcl:"resume_guests_state_on_host_boot,optional" default:"true"`
 
 	Reserved Reserved `hcl:"reserved,block"`
 	Network  Network  `hcl:"network,block"`

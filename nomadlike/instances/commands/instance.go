@@ -230,6 +230,9 @@ func evacuationComplete(tx *state.Txn, ins *instances.Instance, h structs.HostID
 	}
 }
 
+// maxPowerReason limits the bytes of Instance.PowerReason.
+const maxPowerReason = 256
+
 // observed returns the instance as the hypervisor's report changes it, or nil if it does not. An
 // instance that is active, paused, suspended or stopped takes the state of its guest. Nova powers a
 // guest off again that was started on its host; Kilonova assumes that the operator meant to start it.
@@ -242,7 +245,10 @@ func observed(tx *state.Txn, old *instances.Instance, s instances.InstanceSync, 
 	if known := s.Missing || s.Power != instances.PowerNoState; known && followsGuest(tx, old.VM, vm) {
 		ins.VM = vm
 	}
-	if ins.VM == old.VM && ins.Power == old.Power {
+	if ins.Power != old.Power && settings.Reached(tx, fsm.FormatGuests) {
+		ins.PowerReason = strings.ToValidUTF8(s.Reason[:min(len(s.Reason), maxPowerReason)], "")
+	}
+	if ins.SetMachine(s.Machine); ins.VM == old.VM && ins.Power == old.Power && ins.Machine == old.Machine {
 		return nil
 	}
 	ins.UpdatedAt = now

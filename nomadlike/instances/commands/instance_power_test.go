@@ -93,3 +93,19 @@ func TestInstanceFollowsItsGuest(t *testing.T) {
 		}
 	}
 }
+
+func TestInstanceKeepsWhatItsDriverSays(t *testing.T) {
+	t.Parallel()
+	w, id := activeInstance(t)
+	report := func(m *instances.Machine) *instances.Instance {
+		commit(w, commands.InstanceSync, &instances.InstanceSyncRequest{HostID: firstHost, Epoch: 1,
+			Syncs: []instances.InstanceSync{{InstanceID: id, Power: instances.PowerPaused, Reason: "disk full", Machine: m}}})
+		return instances.GetInstance(w.Store.Snapshot(), id)
+	}
+	require.Equal(t, "instance-00000001", report(&instances.Machine{Name: "\x1b[2J"}).HypervisorName())
+	ins := report(&instances.Machine{Name: "other", Type: "pc-q35-7.2"})
+	require.Equal(t, "other", ins.HypervisorName())
+	require.Equal(t, "disk full", ins.PowerReason)
+	w.run(id, instances.OpUnpause)
+	require.Empty(t, instances.GetInstance(w.Store.Snapshot(), id).PowerReason)
+}

@@ -389,6 +389,7 @@ func applyDecision(tx *state.Txn, prior, op *instances.Operation, decision steps
 func settle(tx *state.Txn, ins *instances.Instance, prior, op *instances.Operation, d steps.Decision,
 	o instances.Outcome, now structs.Time) {
 	ins.UpdatedAt = now
+	ins.SetMachine(o.Machine)
 	before := holds(tx, ins)
 	// The migration is that of op, or of a move that op has superseded.
 	moved := op.MigrationID != "" || op.Status.Final() && ins.MigrationID != ""
@@ -441,6 +442,10 @@ func ended(tx *state.Txn, op *instances.Operation) {
 		networks.BindDevice(tx, ins.ID, ins.HostID, op.FinishedAt) // ends the bindings to other hosts
 		keepPossibleArrival(tx, ins, op)
 		tellLeftovers(tx, ins, op)
+		halted := slices.ContainsFunc(op.History, func(r instances.StepRecord) bool { return r.Step == instances.StepHalt })
+		if halted && settings.Reached(tx, fsm.FormatGuests) {
+			lookOver(tx, op.SourceID) // its guest may be left there, or may be paused
+		}
 		if op.Args.Automatic && op.Status == instances.OpFailed {
 			lookOver(tx, op.SourceID) // a source that has returned starts its guest again
 		}
@@ -464,8 +469,11 @@ func succeeded(tx *state.Txn, ins *instances.Instance, op *instances.Operation, 
 		instances.AddHostBuilding(tx, h, -1)
 	}
 	ins.OperationID, ins.Task, ins.Fault = "", instances.TaskNone, nil
+	power := ins.Power
 	before, shelved := holds(tx, ins), ins.ShelvedImageID
-	t.Done(ins, op, o, now)
+	if t.Done(ins, op, o, now); ins.Power != power {
+		ins.PowerReason = ""
+	}
 	if t.ClosesMigration && ins.MigrationID != "" {
 		endMigration(tx, ins, now)
 		balance(tx, ins, before)

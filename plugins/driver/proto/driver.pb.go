@@ -1350,6 +1350,7 @@ type InstanceSpec struct {
 	MachineType     string                 `protobuf:"bytes,25,opt,name=machine_type,json=machineType,proto3" json:"machine_type,omitempty"`
 	Kernel          *Image                 `protobuf:"bytes,26,opt,name=kernel,proto3" json:"kernel,omitempty"`
 	Ramdisk         *Image                 `protobuf:"bytes,27,opt,name=ramdisk,proto3" json:"ramdisk,omitempty"`
+	HypervisorName  string                 `protobuf:"bytes,28,opt,name=hypervisor_name,json=hypervisorName,proto3" json:"hypervisor_name,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1571,6 +1572,13 @@ func (x *InstanceSpec) GetRamdisk() *Image {
 		return x.Ramdisk
 	}
 	return nil
+}
+
+func (x *InstanceSpec) GetHypervisorName() string {
+	if x != nil {
+		return x.HypervisorName
+	}
+	return ""
 }
 
 type File struct {
@@ -2870,19 +2878,20 @@ func (x *AttachedDevice) GetAddress() string {
 }
 
 type InstanceStatus struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	InstanceId    string                 `protobuf:"bytes,1,opt,name=instance_id,json=instanceId,proto3" json:"instance_id,omitempty"`
-	Power         int32                  `protobuf:"varint,2,opt,name=power,proto3" json:"power,omitempty"` // Nova's power state numbers
-	Generation    uint64                 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
-	OperationId   string                 `protobuf:"bytes,4,opt,name=operation_id,json=operationId,proto3" json:"operation_id,omitempty"`
-	StartedAt     int64                  `protobuf:"varint,5,opt,name=started_at,json=startedAt,proto3" json:"started_at,omitempty"`
-	Reason        string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
-	Vcpus         int64                  `protobuf:"varint,7,opt,name=vcpus,proto3" json:"vcpus,omitempty"`
-	MemoryMib     int64                  `protobuf:"varint,8,opt,name=memory_mib,json=memoryMib,proto3" json:"memory_mib,omitempty"`
-	Devices       []*AttachedDevice      `protobuf:"bytes,9,rep,name=devices,proto3" json:"devices,omitempty"`
-	MachineType   string                 `protobuf:"bytes,10,opt,name=machine_type,json=machineType,proto3" json:"machine_type,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	InstanceId     string                 `protobuf:"bytes,1,opt,name=instance_id,json=instanceId,proto3" json:"instance_id,omitempty"`
+	Power          int32                  `protobuf:"varint,2,opt,name=power,proto3" json:"power,omitempty"` // Nova's power state numbers
+	Generation     uint64                 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	OperationId    string                 `protobuf:"bytes,4,opt,name=operation_id,json=operationId,proto3" json:"operation_id,omitempty"`
+	StartedAt      int64                  `protobuf:"varint,5,opt,name=started_at,json=startedAt,proto3" json:"started_at,omitempty"`
+	Reason         string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
+	Vcpus          int64                  `protobuf:"varint,7,opt,name=vcpus,proto3" json:"vcpus,omitempty"`
+	MemoryMib      int64                  `protobuf:"varint,8,opt,name=memory_mib,json=memoryMib,proto3" json:"memory_mib,omitempty"`
+	Devices        []*AttachedDevice      `protobuf:"bytes,9,rep,name=devices,proto3" json:"devices,omitempty"`
+	MachineType    string                 `protobuf:"bytes,10,opt,name=machine_type,json=machineType,proto3" json:"machine_type,omitempty"`
+	HypervisorName string                 `protobuf:"bytes,11,opt,name=hypervisor_name,json=hypervisorName,proto3" json:"hypervisor_name,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *InstanceStatus) Reset() {
@@ -2981,6 +2990,13 @@ func (x *InstanceStatus) GetDevices() []*AttachedDevice {
 func (x *InstanceStatus) GetMachineType() string {
 	if x != nil {
 		return x.MachineType
+	}
+	return ""
+}
+
+func (x *InstanceStatus) GetHypervisorName() string {
+	if x != nil {
+		return x.HypervisorName
 	}
 	return ""
 }
@@ -5202,8 +5218,7 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\foperation_id\x18\x02 \x01(\tR\voperationId\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x03 \x01(\x04R\n" +
-	"generation\"\xdf\n" +
-	"\n" +
+	"generation\"\x88\v\n" +
 	"\fInstanceSpec\x121\n" +
 	"\x03ref\x18\x01 \x01(\v2\x1f.kilonova.driver.v1.InstanceRefR\x03ref\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
@@ -5238,7 +5253,8 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x10image_properties\x18\x18 \x03(\v25.kilonova.driver.v1.InstanceSpec.ImagePropertiesEntryR\x0fimageProperties\x12!\n" +
 	"\fmachine_type\x18\x19 \x01(\tR\vmachineType\x121\n" +
 	"\x06kernel\x18\x1a \x01(\v2\x19.kilonova.driver.v1.ImageR\x06kernel\x123\n" +
-	"\aramdisk\x18\x1b \x01(\v2\x19.kilonova.driver.v1.ImageR\aramdisk\x1a=\n" +
+	"\aramdisk\x18\x1b \x01(\v2\x19.kilonova.driver.v1.ImageR\aramdisk\x12'\n" +
+	"\x0fhypervisor_name\x18\x1c \x01(\tR\x0ehypervisorName\x1a=\n" +
 	"\x0fExtraSpecsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
@@ -5360,7 +5376,7 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
 	"\x03bus\x18\x03 \x01(\tR\x03bus\x12\x18\n" +
-	"\aaddress\x18\x04 \x01(\tR\aaddress\"\xd7\x02\n" +
+	"\aaddress\x18\x04 \x01(\tR\aaddress\"\x80\x03\n" +
 	"\x0eInstanceStatus\x12\x1f\n" +
 	"\vinstance_id\x18\x01 \x01(\tR\n" +
 	"instanceId\x12\x14\n" +
@@ -5377,7 +5393,8 @@ const file_proto_driver_proto_rawDesc = "" +
 	"memory_mib\x18\b \x01(\x03R\tmemoryMib\x12<\n" +
 	"\adevices\x18\t \x03(\v2\".kilonova.driver.v1.AttachedDeviceR\adevices\x12!\n" +
 	"\fmachine_type\x18\n" +
-	" \x01(\tR\vmachineType\"P\n" +
+	" \x01(\tR\vmachineType\x12'\n" +
+	"\x0fhypervisor_name\x18\v \x01(\tR\x0ehypervisorName\"P\n" +
 	"\fInstanceList\x12@\n" +
 	"\tinstances\x18\x01 \x03(\v2\".kilonova.driver.v1.InstanceStatusR\tinstances\"h\n" +
 	"\x0eDestroyRequest\x121\n" +

@@ -119,7 +119,7 @@ func (w hypervisorView) view(h *instances.Host) map[string]any {
 		list := []map[string]any{}
 		for i := range instances.InstancesOnHost(w.rd, h.ID) {
 			if !i.Deleted() {
-				list = append(list, map[string]any{"name": compute.InstanceName(i), "uuid": i.ID})
+				list = append(list, map[string]any{"name": i.HypervisorName(), "uuid": i.ID})
 			}
 		}
 		if len(list) > 0 || w.r.Version >= 75 {

@@ -303,8 +303,12 @@ func (w *viewer) appendAdmin(b []byte, i *instances.Instance, s shape) []byte {
 	}
 	b = body.AppendNullable(b, "OS-EXT-SRV-ATTR:host", i.Host)
 	b = body.AppendNullable(b, "OS-EXT-SRV-ATTR:hypervisor_hostname", node)
-	b = append(body.AppendField(b, "OS-EXT-SRV-ATTR:instance_name"), `"instance-`...)
-	b = append(appendHex8(b, uint64(i.Num)), '"')
+	if i.Machine != nil && i.Machine.Name != "" {
+		b = body.AppendStringField(b, "OS-EXT-SRV-ATTR:instance_name", i.HypervisorName())
+	} else { // the same without an allocation
+		b = append(body.AppendField(b, "OS-EXT-SRV-ATTR:instance_name"), `"instance-`...)
+		b = append(appendHex8(b, uint64(i.Num)), '"')
+	}
 	if w.version >= 16 && w.status {
 		b = body.AppendStringField(b, "host_status", hostStatus(i, h))
 	}

@@ -99,6 +99,8 @@ func neededImages(rd state.Reader) func(*images.Image) bool {
 	used, existing := map[structs.ImageID]bool{}, map[string]bool{}
 	for ins := range instances.AllInstances(rd) {
 		used[ins.ImageID], used[ins.ShelvedImageID], existing[string(ins.ID)] = true, true, true
+		boot := instances.BootImagesOf(ins.ImageProps)
+		used[boot.Kernel], used[boot.Ramdisk] = true, true
 	}
 	for op := range instances.ActiveOperations(rd) {
 		used[op.Args.ImageID], used[op.Args.NewImageID] = true, true

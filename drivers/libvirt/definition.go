@@ -1,0 +1,230 @@
+package libvirt
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"path/filepath"
+	"slices"
+
+	golibvirt "github.com/digitalocean/go-libvirt"
+
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// definition is what a domain is made of besides the disks in the storage.
+type definition struct {
+	spec *driver.InstanceSpec
+	// operation is the one that shaped the guest; see driver.InstanceStatus.
+	operation string
+	// old is the guest that the definition replaces, or nil. Its machine type and base image are kept.
+	old *guest
+	// rescue says that spec.Image is a rescue image, whose disk exists.
+	rescue bool
+}
+
+// Redefine replaces the guest's definition for its next start. Errors: ErrConflict if the definition
+// has disks that were attached behind the driver's back, and those of Create.
+func (d *Driver) Redefine(ctx context.Context, spec *driver.InstanceSpec) error {
+	h, g, unlock, err := d.beginPower(ctx, spec.InstanceRef)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	if _, err := h.define(ctx, definition{spec: spec, operation: g.meta.Operation, old: g}); err != nil {
+		return err
+	}
+	return h.removeRescue(ctx, g)
+}
+
+// plan returns the plan of a domain without its disks. It touches nothing.
+func (h *host) plan(ctx context.Context, def definition) (*domain.Plan, error) {
+	spec := *def.spec
+	if err := checkSpec(&spec); err != nil {
+		return nil, err
+	}
+	platform, _, err := h.platform(ctx)
+	if err != nil {
+		return nil, err
+	}
+	f := newFolder(h.cfg.InstancesDir, spec.InstanceID)
+	plan := &domain.Plan{Settings: &h.cfg.Settings, Host: platform, Spec: &spec, Dir: f.path()}
+	if plan.Name, err = h.nameFor(ctx, &spec); err != nil {
+		return nil, err
+	}
+	meta := metadata{Name: spec.Name, Hostname: spec.Hostname, Project: spec.ProjectID, User: spec.UserID,
+		Generation: spec.Generation, Operation: def.operation, Folder: f.path(), Admin: adminOf(spec.Properties())}
+	if def.old != nil {
+		meta.Image, spec.MachineType = def.old.meta.Image, def.old.machine
+	}
+	if def.rescue {
+		plan.Rescue, spec.Image = spec.Image, nil
+		meta.Rescue, meta.Admin = spec.OperationID, adminOf(plan.Rescue.Properties)
+	} else if spec.Image != nil {
+		meta.Image = spec.Image.ID
+	}
+	plan.Metadata, err = meta.marshal()
+	return plan, err
+}
+
+// checkPlan refuses a spec of which this host can make no domain, before any disk is touched.
+func (h *host) checkPlan(ctx context.Context, def definition) error {
+	plan, err := h.plan(ctx, def)
+	if err != nil {
+		return err
+	}
+	plan.Disks = []domain.Disk{*h.storage.place(def.spec.InstanceID, domain.Root, h.storage.kind)}
+	if def.rescue {
+		plan.Disks = slices.Insert(plan.Disks, 0, *h.storage.place(def.spec.InstanceID, domain.Rescue, ""))
+	}
+	if err := addConfigDrive(plan); err != nil {
+		return err
+	}
+	_, err = plan.Build()
+	return cmp.Or(err, h.checkOwnDisks(def.old))
+}
+
+// checkOwnDisks refuses to go on with a guest that writes to a disk which the driver has not made,
+// such as the overlay of a snapshot made with virsh. A new definition or a move would lose it.
+func (h *host) checkOwnDisks(g *guest) error {
+	if g == nil {
+		return nil
+	}
+	for _, d := range g.disks {
+		if !d.readOnly && !d.isConfigDrive() && h.roleOf(g.id, d.path) == "" {
+			return conflict("instance %s has the disk %q, which the driver has not made; detach or merge it with "+
+				"virsh first", g.id, d.path)
+		}
+	}
+	return nil
+}
+
+// roleOf returns the role of one of the instance's disks in the storage, or "" for another path.
+func (h *host) roleOf(id, path string) domain.Role {
+	if path == h.storage.place(id, domain.Rescue, "").Path { // also after its removal
+		return domain.Rescue
+	}
+	for _, role := range diskRoles {
+		if d := h.storage.find(id, role); d != nil && d.Path == path {
+			return role
+		}
+	}
+	return ""
+}
+
+// addDisks adds the disks and boot files that the guest has.
+func (h *host) addDisks(ctx context.Context, plan *domain.Plan, def definition) error {
+	spec, f, suffix := plan.Spec, folder(plan.Dir), ""
+	if def.rescue {
+		rescue := h.storage.place(spec.InstanceID, domain.Rescue, "")
+		rescue.Base, suffix = diskOf(plan.Rescue), rescueSuffix
+		plan.Disks = append(plan.Disks, *rescue)
+	}
+	root, err := h.rootDisk(ctx, spec.InstanceID, def.old, spec.Image)
+	if err != nil {
+		return err
+	}
+	plan.Disks = append(plan.Disks, *root)
+	if d := h.storage.find(spec.InstanceID, domain.Ephemeral); d != nil && spec.EphemeralGiB > 0 {
+		plan.Disks = append(plan.Disks, *d)
+	}
+	if d := h.storage.find(spec.InstanceID, domain.Swap); d != nil && spec.SwapMiB > 0 {
+		plan.Disks = append(plan.Disks, *d)
+	}
+	if iso := f.existing(isoFile); iso != "" {
+		plan.Disks = append(plan.Disks, domain.Disk{Role: domain.ISO, Path: iso, Format: "raw"})
+	}
+	plan.Kernel, plan.Ramdisk = f.existing(kernelFile+suffix), f.existing(ramdiskFile+suffix)
+	return addConfigDrive(plan)
+}
+
+func addConfigDrive(plan *domain.Plan) error {
+	role, err := configDriveDevice(plan.Spec.ConfigDrivePath)
+	if role != "" {
+		plan.Disks = append(plan.Disks, domain.Disk{Role: role, Path: plan.Spec.ConfigDrivePath, Format: "raw"})
+	}
+	return err
+}
+
+// rootDisk returns the instance's root disk with its base image. QEMU can write the disk's header, so
+// the file that it names must be known from g or image, or be one of the agent's images. g and image
+// may be nil.
+func (h *host) rootDisk(ctx context.Context, id string, g *guest, image *driver.Image) (*domain.Disk, error) {
+	root := h.storage.find(id, domain.Root)
+	if root == nil {
+		return nil, driver.Errorf(driver.KindInternal, "the root disk of instance %s is missing in %s", id,
+			newFolder(h.cfg.InstancesDir, id).path())
+	}
+	if root.Format != "qcow2" {
+		return root, nil
+	}
+	path, err := backingFile(root.Path)
+	if err != nil || path == "" {
+		return root, fileError(describe("read the root disk of", id), err)
+	}
+	if image != nil && image.Path == path {
+		root.Base = diskOf(image)
+		return root, nil
+	}
+	if root.Base = g.base(path); root.Base != nil {
+		return root, nil
+	}
+	info, err := h.storage.qemuImg.info(ctx, root.Path, root.Format)
+	if err != nil {
+		return nil, fileError(describe("read the root disk of", id), err)
+	}
+	if filepath.Dir(path) != h.cfg.imagesDir || info.BackingFormat != "qcow2" && info.BackingFormat != "raw" {
+		return nil, invalid("the root disk of instance %s is an overlay on %s, which is no image of this host", id, path)
+	}
+	root.Base = &domain.Disk{Path: path, Format: info.BackingFormat}
+	return root, nil
+}
+
+// define makes the domain known to libvirt, or replaces its definition.
+func (h *host) define(ctx context.Context, def definition) (*guest, error) {
+	plan, err := h.plan(ctx, def)
+	if err != nil {
+		return nil, err
+	}
+	if err := cmp.Or(h.checkOwnDisks(def.old), h.addDisks(ctx, plan, def)); err != nil {
+		return nil, err
+	}
+	built, err := plan.Build()
+	if err != nil {
+		return nil, err
+	}
+	text, err := built.Marshal()
+	if err != nil {
+		return nil, driver.Errorf(driver.KindInternal, "write the domain's XML: %v", err)
+	}
+	return h.defineXML(ctx, def.spec.InstanceID, text)
+}
+
+func (h *host) defineXML(ctx context.Context, id, text string) (*guest, error) {
+	// libvirt replaces a definition of the same uuid without asking whose it is.
+	var foreign *foreignError
+	if _, err := h.findAny(ctx, id); errors.As(err, &foreign) {
+		return nil, conflict("instance %s cannot be made here: %v", id, foreign)
+	}
+	err := do(ctx, h.link, describe("define", id), func(s *session) error {
+		_, err := s.DomainDefineXMLFlags(text, golibvirt.DomainDefineValidate)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	g, err := h.find(ctx, id)
+	if err == nil && g == nil {
+		err = driver.Errorf(driver.KindInternal, "instance %s was defined and is not there; somebody else removes "+
+			"domains", id)
+	}
+	return g, err
+}
+
+// xmlOf returns one of the forms of a guest's definition.
+func (h *host) xmlOf(ctx context.Context, g *guest, flags golibvirt.DomainXMLFlags) (string, error) {
+	return call(ctx, h.link, describe("read the definition of", g.id), func(s *session) (string, error) {
+		return s.DomainGetXMLDesc(g.domain, flags)
+	})
+}

@@ -1,0 +1,180 @@
+package libvirt
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// This file has the checks of a live migration. migration_source.go sends the guest, and
+// migration_destination.go receives it.
+
+// handshake is the check data of a live migration. The destination fills in its part, then the source.
+type handshake struct {
+	Dest   destination `json:"dest"`
+	Source source      `json:"source"`
+}
+
+type destination struct {
+	Host     string `json:"host"`
+	URI      string `json:"uri"`
+	Address  string `json:"address"` // in the form of a URI's host
+	Folder   string `json:"folder"`
+	Emulator string `json:"emulator"`
+	VNC      string `json:"vnc"`
+	// Disks are where the guest's disks will be.
+	Disks map[domain.Role]*domain.Disk `json:"disks"`
+	// Probe is a file with the content Secret, by which the source sees whether the storage is shared.
+	Probe  string `json:"probe"`
+	Secret string `json:"secret"`
+	Shares bool   `json:"shares"` // shared_storage
+}
+
+type source struct {
+	Folder   string `json:"folder"`
+	Shared   bool   `json:"shared"`
+	VirtType string `json:"virt_type"`
+	Machine  string `json:"machine"`
+	CPU      string `json:"cpu"` // XML
+	// Sizes has the bytes of each disk that moves.
+	Sizes map[domain.Role]int64 `json:"sizes"`
+	// Files are those of plainFiles that the guest's process has open or has loaded.
+	Files     []string  `json:"files"`
+	StartedAt time.Time `json:"started_at"`
+}
+
+func (k *handshake) answer() *driver.MigrateCheck {
+	data, _ := json.Marshal(k) // of strings and numbers
+	return &driver.MigrateCheck{OK: true, Data: data}
+}
+
+func refusal(format string, args ...any) (*driver.MigrateCheck, error) {
+	return &driver.MigrateCheck{Reason: fmt.Sprintf(format, args...)}, nil
+}
+
+func handshakeOf(req *driver.MigrateRequest) (*handshake, error) {
+	k := &handshake{}
+	if err := json.Unmarshal(req.CheckData, k); err != nil || k.Dest.URI == "" || req.Spec == nil {
+		return nil, invalid("instance %s: the other host of the migration does not have the libvirt driver",
+			req.InstanceID)
+	}
+	return k, checkMigrationURI(k.Dest.URI)
+}
+
+func (h *host) probeFile(id string) string { return filepath.Join(h.cfg.InstancesDir, ".probe-"+id) }
+
+// CheckMigrateDestination tells the source how to reach this host, and where the guest's files will be.
+func (d *Driver) CheckMigrateDestination(ctx context.Context,
+	req *driver.MigrateRequest) (*driver.MigrateCheck, error) {
+	h, g, unlock, err := d.beginArrival(ctx, req.InstanceRef)
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	if g != nil {
+		return refusal("the instance is on this host already")
+	}
+	platform, _, err := h.platform(ctx)
+	if err != nil {
+		return nil, err
+	}
+	address := cmp.Or(h.cfg.MigrationAddress, req.Destination)
+	if strings.Contains(address, ":") {
+		address = "[" + address + "]"
+	}
+	dest := destination{Host: hostname(), URI: strings.ReplaceAll(h.cfg.MigrationURI, "%s", address),
+		Address: address, Folder: newFolder(h.cfg.InstancesDir, req.InstanceID).path(), Emulator: platform.Emulator,
+		VNC: h.cfg.VNC, Disks: map[domain.Role]*domain.Disk{}, Probe: h.probeFile(req.InstanceID),
+		Secret: rand.Text(), Shares: h.cfg.SharedStorage}
+	for _, role := range diskRoles {
+		dest.Disks[role] = h.storage.place(req.InstanceID, role, h.storage.kind)
+	}
+	if err := writeFileAtomic(dest.Probe, []byte(dest.Secret), 0o600); err != nil {
+		return nil, fileError(describe("check the storage for", req.InstanceID), err)
+	}
+	return (&handshake{Dest: dest}).answer(), nil
+}
+
+// CheckMigrateSource describes the running guest for the destination.
+func (d *Driver) CheckMigrateSource(ctx context.Context, req *driver.MigrateRequest) (*driver.MigrateCheck, error) {
+	h, g, unlock, err := d.beginPower(ctx, req.InstanceRef)
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	k, err := handshakeOf(req)
+	if err != nil {
+		return refusal("%v", err)
+	}
+	p, err := h.settled(ctx, g)
+	if err != nil {
+		return nil, err
+	}
+	if !p.on() || g.meta.Rescue != "" {
+		return refusal("the guest does not run, or is in rescue")
+	}
+	if err := h.checkOwnDisks(g); err != nil {
+		return refusal("%v", err)
+	}
+	if hasContent(h.probeFile(g.id), k.Dest.Secret) {
+		return refusal("%v", sameDirError(k.Dest.Host))
+	}
+	k.Source = source{Folder: g.folder.path(), VirtType: string(h.virtType), Machine: g.machine,
+		StartedAt: g.folder.startedAt(), Shared: h.cfg.SharedStorage && k.Dest.Shares &&
+			filepath.Base(k.Dest.Probe) == filepath.Base(h.probeFile(g.id)) && hasContent(k.Dest.Probe, k.Dest.Secret)}
+	if k.Source.Shared && h.cache != "none" && h.cache != "directsync" {
+		return refusal("disk_cache %s could lose data on shared storage; it may be none or directsync", h.cache)
+	}
+	if err := h.describeSource(ctx, g, &k.Source); err != nil {
+		return nil, err
+	}
+	return k.answer(), nil
+}
+
+func hasContent(path, content string) bool {
+	raw, err := os.ReadFile(path)
+	return err == nil && string(raw) == content
+}
+
+// describeSource adds the guest's processor, disks and files.
+func (h *host) describeSource(ctx context.Context, g *guest, s *source) error {
+	running, err := h.migratableXML(ctx, g)
+	if err != nil {
+		return err
+	}
+	if running.CPU != nil && running.CPU.Model != nil { // libvirt checks the other modes when the copy begins
+		cpu := *running.CPU
+		cpu.Topology, cpu.Numa = nil, nil
+		if s.CPU, err = cpu.Marshal(); err != nil {
+			return driver.Errorf(driver.KindInternal, "describe the processor of instance %s: %v", g.id, err)
+		}
+	}
+	s.Sizes = map[domain.Role]int64{}
+	for _, disk := range g.disks {
+		role := h.roleOf(g.id, disk.path)
+		if role == "" {
+			continue
+		}
+		if s.Sizes[role], err = call(ctx, h.link, describe("measure a disk of", g.id), func(c *session) (int64, error) {
+			_, capacity, _, err := c.DomainGetBlockInfo(g.domain, disk.target, 0)
+			return int64(capacity), err
+		}); err != nil {
+			return err
+		}
+	}
+	for _, name := range []string{isoFile, kernelFile, ramdiskFile} {
+		if g.folder.existing(name) != "" {
+			s.Files = append(s.Files, name)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,164 @@
+package libvirt
+
+import (
+	"cmp"
+	"context"
+	"encoding/xml"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	golibvirt "github.com/digitalocean/go-libvirt"
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// flatten copies the base image into the root disk of a guest on shared storage, because the
+// destination cannot read this host's images.
+func (h *host) flatten(t *transfer, g *guest, k *handshake) error {
+	i := slices.IndexFunc(g.disks, func(d guestDisk) bool { return d.base != nil })
+	if !k.Source.Shared || i < 0 {
+		return nil
+	}
+	what, target, begun := describe("copy the base image into the disk of", g.id), g.disks[i].target, false
+	return poll(h.ctx, transferPoll, func() (bool, error) {
+		now, err := h.mustFind(h.ctx, g.id)
+		if err != nil || now.disks[i].base == nil {
+			return true, err
+		}
+		return false, do(h.ctx, h.link, what, func(s *session) error {
+			found, _, _, _, _, err := s.DomainGetBlockJobInfo(g.domain, target, 0)
+			switch {
+			case err != nil:
+				return err
+			case t.abort.Load():
+				_ = s.DomainBlockJobAbort(g.domain, target, 0) // there may be none
+				return conflict("the migration was aborted")
+			case found != 0:
+				return nil
+			case begun:
+				text, err := s.DomainGetXMLDesc(g.domain, 0)
+				if err == nil && strings.Contains(text, g.disks[i].base.Path) {
+					return driver.Errorf(driver.KindInternal, "%s: QEMU did not finish; is there room?", what)
+				}
+				return err
+			}
+			begun = true
+			return s.DomainBlockPull(g.domain, target, 0, 0)
+		})
+	})
+}
+
+// perform returns when libvirtd has moved the guest or has given up.
+func (h *host) perform(g *guest, k *handshake, spec *driver.InstanceSpec) error {
+	moved, err := h.migratableXML(h.ctx, g)
+	if err != nil {
+		return err
+	}
+	copied := h.relocate(moved, g, k)
+	domain.Place(moved, spec)
+	text, err := moved.Marshal()
+	if err != nil {
+		return driver.Errorf(driver.KindInternal, "write the domain's XML: %v", err)
+	}
+	text = strings.ReplaceAll(text, escaped(g.folder.path()), escaped(k.Dest.Folder))
+	params, flags := h.transferParams(k, text, copied)
+	own := newLink(h.cfg) // the call lasts as long as the copy
+	own.timeout = 24 * time.Hour
+	defer own.close()
+	err = do(h.ctx, own, describe("migrate", g.id), func(s *session) error {
+		downtime := time.Duration(h.cfg.MigrationDowntime).Milliseconds()
+		if err := s.DomainMigrateSetMaxDowntime(g.domain, uint64(downtime), 0); err != nil {
+			return err
+		}
+		_, err := s.DomainMigratePerform3Params(g.domain, golibvirt.OptString{k.Dest.URI}, params, nil, flags)
+		return err
+	})
+	if err != nil && strings.Contains(err.Error(), "Failed to connect to remote libvirt URI") {
+		return fmt.Errorf("%w; libvirtd on the destination must listen there, or set its live_migration_uri", err)
+	}
+	return err
+}
+
+func escaped(text string) string {
+	var b strings.Builder
+	_ = xml.EscapeText(&b, []byte(text)) // a Builder does not fail
+	return b.String()
+}
+
+func (h *host) migratableXML(ctx context.Context, g *guest) (*libvirtxml.Domain, error) {
+	text, err := h.xmlOf(ctx, g, golibvirt.DomainXMLMigratable|golibvirt.DomainXMLSecure)
+	if err != nil {
+		return nil, err
+	}
+	d := &libvirtxml.Domain{}
+	if err := d.Unmarshal(text); err != nil || d.Devices == nil {
+		return nil, driver.Errorf(driver.KindInternal, "the XML of instance %s is not understood: %v", g.id, err)
+	}
+	return d, nil
+}
+
+// relocate points the devices of a guest at what the destination has prepared. It returns the names of
+// the disks to copy.
+func (h *host) relocate(d *libvirtxml.Domain, g *guest, k *handshake) (copied []string) {
+	d.Devices.Emulator = k.Dest.Emulator
+	for i := range d.Devices.Disks {
+		disk := &d.Devices.Disks[i]
+		old := guestDiskOf(disk)
+		there := k.Dest.Disks[h.roleOf(g.id, old.path)]
+		switch {
+		case there != nil && !k.Source.Shared:
+			copied = append(copied, old.target)
+		case old.isConfigDrive():
+			there = &domain.Disk{Path: folder(k.Dest.Folder).file(configFile), Format: "raw"}
+		case old.path == "":
+			continue
+		default:
+			there = &domain.Disk{Path: old.path, Format: disk.Driver.Type} // it keeps its name in the folder
+		}
+		disk.Source, disk.BackingStore, disk.Driver.Type = there.Source(), there.BackingStore(), there.Format
+	}
+	for _, graphics := range d.Devices.Graphics {
+		if vnc := graphics.VNC; vnc != nil && vnc.Listen != "" && net.ParseIP(k.Dest.VNC) != nil {
+			vnc.Listen, vnc.Listeners = k.Dest.VNC, nil
+		}
+	}
+	return copied
+}
+
+func (h *host) transferParams(k *handshake, text string, copied []string) ([]golibvirt.TypedParam,
+	golibvirt.DomainMigrateFlags) {
+	var params []golibvirt.TypedParam
+	add := func(field string, v *golibvirt.TypedParamValue) {
+		params = append(params, golibvirt.TypedParam{Field: field, Value: *v})
+	}
+	add(golibvirt.MigrateParamDestXML, golibvirt.NewTypedParamValueString(text))
+	add(golibvirt.MigrateParamPersistXML, golibvirt.NewTypedParamValueString(text))
+	add(golibvirt.MigrateParamURI, golibvirt.NewTypedParamValueString("tcp://"+k.Dest.Address))
+	add(golibvirt.MigrateParamBandwidth, golibvirt.NewTypedParamValueUllong(cmp.Or(h.cfg.MigrationBandwidth, 1<<30)))
+	for _, target := range copied {
+		add(golibvirt.MigrateParamMigrateDisks, golibvirt.NewTypedParamValueString(target))
+	}
+	if n := h.cfg.MigrationConnections; n > 1 {
+		add(golibvirt.MigrateParamParallelConnections, golibvirt.NewTypedParamValueInt(n))
+	}
+	flags := golibvirt.MigrateLive | golibvirt.MigratePeer2peer | golibvirt.MigratePersistDest |
+		golibvirt.MigrateUndefineSource | golibvirt.MigrateAbortOnError
+	for flag, wanted := range map[golibvirt.DomainMigrateFlags]bool{
+		golibvirt.MigrateNonSharedDisk: len(copied) > 0,
+		golibvirt.MigrateUnsafe:        k.Source.Shared, // libvirt knows few shared file systems; the probe has proven it
+		golibvirt.MigrateTLS:           *h.cfg.MigrationTLS,
+		golibvirt.MigrateParallel:      h.cfg.MigrationConnections > 1,
+		golibvirt.MigrateAutoConverge:  *h.cfg.AutoConverge,
+		golibvirt.MigratePostcopy:      h.cfg.PostCopy,
+	} {
+		if wanted {
+			flags |= flag
+		}
+	}
+	return params, flags
+}

@@ -1,0 +1,174 @@
+package libvirt
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+)
+
+// StorageConfig has the keys that say where the guests' disks are.
+type StorageConfig struct {
+	// ImagesType is how new disks are stored: qcow2 (default) for overlays on shared base images, raw
+	// for whole files, or lvm for logical volumes. Existing disks stay as they are.
+	ImagesType string `json:"images_type"`
+	// VolumeGroup has the logical volumes of images_type lvm.
+	VolumeGroup string `json:"images_volume_group"`
+	// SharedStorage says that other hosts see instances_dir under the same path, each in a directory of
+	// its own on one file system. A live migration between such hosts copies no disks.
+	SharedStorage bool `json:"shared_storage"`
+	// MinFreeMiB is the free space in instances_dir below which the host takes no more instances.
+	// Default: 256.
+	MinFreeMiB int64 `json:"min_free_disk_mib"`
+	// TPMStateDir is where libvirt keeps the state of virtual TPMs. Default: /var/lib/libvirt/swtpm.
+	TPMStateDir string `json:"tpm_state_dir"`
+}
+
+func (c *StorageConfig) setDefaults() {
+	c.ImagesType = cmp.Or(c.ImagesType, "qcow2")
+	c.MinFreeMiB = cmp.Or(c.MinFreeMiB, 256)
+	c.TPMStateDir = cmp.Or(c.TPMStateDir, "/var/lib/libvirt/swtpm")
+}
+
+func (c *StorageConfig) check() error {
+	switch {
+	case !slices.Contains([]string{"qcow2", "raw", "lvm"}, c.ImagesType):
+		return invalid("images_type %q is not known; it may be qcow2, raw or lvm", c.ImagesType)
+	case c.ImagesType == "lvm" && c.VolumeGroup == "":
+		return invalid("images_type lvm needs images_volume_group")
+	case c.ImagesType == "lvm" && c.SharedStorage:
+		return invalid("shared_storage needs images_type qcow2 or raw, not lvm")
+	}
+	return nil
+}
+
+// diskRoles are the disks that a guest writes and that move with it, in the guest's order.
+var diskRoles = []domain.Role{domain.Root, domain.Ephemeral, domain.Swap}
+
+// storage makes, finds and removes the disks of guests. A disk's name determines its format, because
+// the content is the guest's and must never be probed.
+type storage struct {
+	dir     string // instances_dir
+	kind    string // images_type
+	qemuImg qemuImg
+	volumes *volumeGroup // nil without images_volume_group
+}
+
+func newStorage(cfg *Config) *storage {
+	s := &storage{dir: cfg.InstancesDir, kind: cfg.ImagesType, qemuImg: qemuImg(cfg.QemuImg)}
+	if cfg.VolumeGroup != "" {
+		s.volumes = &volumeGroup{name: cfg.VolumeGroup, devices: "/dev", run: run}
+	}
+	return s
+}
+
+// place returns where a disk is with an images_type.
+func (s *storage) place(id string, role domain.Role, kind string) *domain.Disk {
+	d, f := &domain.Disk{Role: role, Format: "raw"}, newFolder(s.dir, id)
+	switch {
+	case role == domain.Rescue:
+		d.Path, d.Format = f.file("disk"+rescueSuffix), "qcow2"
+	case kind == "lvm":
+		d.Path, d.Block = s.volumes.path(id+"_"+string(role)), true
+	case role == domain.Ephemeral:
+		d.Path = f.file("disk.eph0")
+	case role == domain.Swap:
+		d.Path = f.file("disk.swap")
+	case kind == "raw":
+		d.Path = f.file("disk.raw")
+	default:
+		d.Path, d.Format = f.file("disk"), "qcow2"
+	}
+	return d
+}
+
+// find returns an existing disk without its base, or nil.
+func (s *storage) find(id string, role domain.Role) *domain.Disk {
+	for _, kind := range []string{"qcow2", "raw"} {
+		if d := s.place(id, role, kind); isFile(d.Path) {
+			return d
+		}
+	}
+	if s.volumes != nil {
+		if d := s.place(id, role, "lvm"); s.volumes.has(d.Path) {
+			return d
+		}
+	}
+	return nil
+}
+
+// create makes a disk of size bytes, unless it exists. It is an overlay on base, if that is not nil
+// and the format allows it, and otherwise a copy. fill, if set, writes the first content. The disk
+// gets its name last, so that a disk that exists is whole.
+func (s *storage) create(ctx context.Context, id string, role domain.Role, size int64, base *domain.Disk,
+	fill func(*domain.Disk) error) error {
+	if s.find(id, role) != nil {
+		return nil
+	}
+	d := s.place(id, role, s.kind)
+	write := func(path string) error {
+		fresh := &domain.Disk{Path: path, Format: d.Format, Block: d.Block}
+		var err error
+		switch {
+		case d.Format == "qcow2":
+			err = s.qemuImg.create(ctx, path, size, base)
+		case !d.Block:
+			err = sparse(path, size)
+		}
+		if err == nil && base != nil && d.Format != "qcow2" {
+			err = s.qemuImg.copyInto(ctx, base, fresh)
+		}
+		if err == nil && fill != nil {
+			err = fill(fresh)
+		}
+		return err
+	}
+	if d.Block {
+		return s.volumes.create(ctx, d.Path, size, write)
+	}
+	return makeFile(d.Path, write)
+}
+
+// grow enlarges a disk to size bytes. It never shrinks one.
+func (s *storage) grow(ctx context.Context, d *domain.Disk, size int64) error {
+	have, err := s.qemuImg.size(ctx, d)
+	switch {
+	case err != nil || have >= size:
+		return err
+	case d.Block:
+		return s.volumes.grow(ctx, d.Path, size)
+	}
+	return s.qemuImg.resize(ctx, d, size)
+}
+
+// remove removes disks, of which missing ones are no error.
+func (s *storage) remove(ctx context.Context, id string, roles ...domain.Role) error {
+	for _, role := range roles {
+		if err := removeFiles(s.place(id, role, "qcow2").Path, s.place(id, role, "raw").Path); err != nil {
+			return err
+		}
+		if s.volumes != nil && role != domain.Rescue {
+			if err := s.volumes.remove(ctx, s.place(id, role, "lvm").Path); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// removeAll removes the instance's folder and disks.
+func (s *storage) removeAll(ctx context.Context, id string) error {
+	if err := newFolder(s.dir, id).remove(); err != nil {
+		return err
+	}
+	return s.remove(ctx, id, diskRoles...)
+}
+
+// space returns the size of the storage and its free part, in bytes.
+func (s *storage) space(ctx context.Context) (total, free int64, err error) {
+	if s.kind == "lvm" {
+		return s.volumes.space(ctx)
+	}
+	return fileSystemBytes(s.dir)
+}

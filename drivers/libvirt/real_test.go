@@ -7,6 +7,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -21,6 +23,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -302,10 +305,10 @@ func waitEvent(t testing.TB, events <-chan *driver.Event, id string, kind driver
 
 // login is a person at the guest's serial console.
 type login struct {
-	t   testing.TB
-	d   *Driver
-	id  string
-	pty *os.File
+	t    testing.TB
+	d    *Driver
+	id   string
+	port net.Conn
 }
 
 // logIn opens the serial console and logs in as root. The caller closes it.
@@ -315,19 +318,13 @@ func logIn(t testing.TB, d *Driver, id string) *login {
 	if err != nil {
 		t.Fatal(err)
 	}
-	g, err := h.mustFind(t.Context(), id)
+	port, err := net.Dial("unix", filepath.Join(h.cfg.InstancesDir, id, domain.SerialSocket))
 	if err != nil {
 		t.Fatal(err)
 	}
-	domain, err := h.liveXML(t.Context(), g)
-	if err != nil {
-		t.Fatal(err)
-	}
-	pty, err := os.OpenFile(domain.Devices.Serials[0].Source.Pty.Path, os.O_RDWR, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	l := &login{t: t, d: d, id: id, pty: pty}
+	// The guest stalls when its output is not read. The tests read it from the log.
+	go func() { _, _ = io.Copy(io.Discard, port) }()
+	l := &login{t: t, d: d, id: id, port: port}
 	prompts := strings.Count(console(t, d, id), "Password: ")
 	shells := strings.Count(console(t, d, id), "built-in shell")
 	l.enter("root")
@@ -340,12 +337,12 @@ func logIn(t testing.TB, d *Driver, id string) *login {
 // close hangs up. The shell in the guest stays.
 func (l *login) close() {
 	l.t.Helper()
-	must(l.t, l.pty.Close())
+	must(l.t, l.port.Close())
 }
 
 func (l *login) enter(line string) {
 	l.t.Helper()
-	if _, err := l.pty.WriteString(line + "\r"); err != nil {
+	if _, err := io.WriteString(l.port, line+"\r"); err != nil {
 		l.t.Fatal(err)
 	}
 }

@@ -4,7 +4,6 @@ package domain
 
 import (
 	"cmp"
-	"fmt"
 	"net"
 	"path/filepath"
 
@@ -28,6 +27,10 @@ func (p *Plan) Build() (*libvirtxml.Domain, error) {
 		return nil, err
 	}
 	b := &builder{p, hardware}
+	disks, controllers, err := b.disks()
+	if err != nil {
+		return nil, err
+	}
 	return &libvirtxml.Domain{
 		Type:       b.Host.VirtType,
 		Name:       b.Name,
@@ -43,7 +46,7 @@ func (p *Plan) Build() (*libvirtxml.Domain, error) {
 		OnPoweroff: "destroy",
 		OnReboot:   "restart",
 		OnCrash:    "destroy",
-		Devices:    b.devices(),
+		Devices:    b.devices(disks, controllers),
 	}, nil
 }
 
@@ -70,9 +73,11 @@ func (b *builder) smbios() *libvirtxml.DomainSysInfoSMBIOS {
 
 func (b *builder) firmware() *libvirtxml.DomainOS {
 	return &libvirtxml.DomainOS{
-		Type:        &libvirtxml.DomainOSType{Arch: Arch, Machine: b.hardware.machine, Type: "hvm"},
-		BootDevices: []libvirtxml.DomainBootDevice{{Dev: "hd"}},
-		SMBios:      &libvirtxml.DomainSMBios{Mode: "sysinfo"},
+		Type:    &libvirtxml.DomainOSType{Arch: Arch, Machine: b.hardware.machine, Type: "hvm"},
+		Kernel:  b.Kernel,
+		Initrd:  b.Ramdisk,
+		Cmdline: b.commandLine(),
+		SMBios:  &libvirtxml.DomainSMBios{Mode: "sysinfo"},
 	}
 }
 
@@ -136,18 +141,14 @@ func (b *builder) clock() *libvirtxml.DomainClock {
 	return clock
 }
 
-func (b *builder) devices() *libvirtxml.DomainDeviceList {
-	disks, controllers := b.disks()
+func (b *builder) devices(disks []libvirtxml.DomainDisk,
+	controllers []libvirtxml.DomainController) *libvirtxml.DomainDeviceList {
 	devices := &libvirtxml.DomainDeviceList{
 		Emulator:    b.Host.Emulator,
 		Disks:       disks,
 		Controllers: controllers,
 		Interfaces:  b.interfaces(),
 		Serials:     []libvirtxml.DomainSerial{b.serial()},
-		Consoles: []libvirtxml.DomainConsole{{
-			Source: &libvirtxml.DomainChardevSource{Pty: &libvirtxml.DomainChardevSourcePty{}},
-			Target: &libvirtxml.DomainConsoleTarget{Type: "serial", Port: new(uint(0))},
-		}},
 		Channels: []libvirtxml.DomainChannel{{
 			Source: &libvirtxml.DomainChardevSource{UNIX: &libvirtxml.DomainChardevSourceUNIX{}},
 			Target: &libvirtxml.DomainChannelTarget{VirtIO: &libvirtxml.DomainChannelTargetVirtIO{Name: AgentChannel}},
@@ -162,11 +163,13 @@ func (b *builder) devices() *libvirtxml.DomainDeviceList {
 	return devices
 }
 
-// serial is the guest's first serial port: a pseudo terminal for people, and a log that is appended
+// serial is the guest's first serial port: a socket for people, and a log that is appended
 // to, so that what the guest said before it was stopped stays readable.
 func (b *builder) serial() libvirtxml.DomainSerial {
 	return libvirtxml.DomainSerial{
-		Source: &libvirtxml.DomainChardevSource{Pty: &libvirtxml.DomainChardevSourcePty{}},
+		Source: &libvirtxml.DomainChardevSource{
+			UNIX: &libvirtxml.DomainChardevSourceUNIX{Mode: "bind", Path: filepath.Join(b.Dir, SerialSocket)},
+		},
 		Target: &libvirtxml.DomainSerialTarget{Port: new(uint(0))},
 		Log:    &libvirtxml.DomainChardevLog{File: filepath.Join(b.Dir, ConsoleLog), Append: "on"},
 	}
@@ -230,50 +233,13 @@ func Interface(nic *driver.Interface, model string) libvirtxml.DomainInterface {
 	return device
 }
 
-// disks lists the guest's disks in the order in which it is to see them, and the controllers that
-// they need beyond those that libvirt adds by itself.
-func (b *builder) disks() (disks []libvirtxml.DomainDisk, controllers []libvirtxml.DomainController) {
-	targets := targets{}
-	for _, d := range b.Disks {
-		device, bus := "disk", b.hardware.diskBus
-		if d.Role == ISO || d.Role == ConfigCD {
-			device, bus = "cdrom", b.hardware.cdromBus
-		}
-		disk := libvirtxml.DomainDisk{Device: device, Source: d.Source(), BackingStore: d.BackingStore(),
-			Driver: &libvirtxml.DomainDiskDriver{Name: "qemu", Type: d.Format, Cache: b.Host.CacheMode},
-			Target: &libvirtxml.DomainDiskTarget{Dev: targets.next(bus), Bus: bus}}
-		if device == "disk" {
-			disk.Driver.Discard = "unmap"
-		}
-		if device == "cdrom" || d.Role == ConfigDisk && bus != "ide" && bus != "sata" { // those cannot be read-only
-			disk.ReadOnly = &libvirtxml.DomainDiskReadOnly{}
-		}
-		if bus == "scsi" {
-			controllers = []libvirtxml.DomainController{{Type: "scsi", Index: new(uint(0)), Model: "virtio-scsi"}}
-		}
-		disks = append(disks, disk)
-	}
-	return disks, controllers
-}
-
-// targets hands out device names, counting for each prefix on its own.
-type targets map[string]int
-
-// next returns vda, vdb, ... for virtio, hda, ... for IDE, sda, ... for the rest. A guest has five
-// disks of the driver's own at most, so the letters do not run out.
-func (t targets) next(bus string) string {
-	prefix := "sd"
-	switch bus {
-	case "virtio":
-		prefix = "vd"
-	case "ide":
-		prefix = "hd"
-	}
-	letter := 'a' + rune(t[prefix])
-	t[prefix]++
-	return fmt.Sprintf("%s%c", prefix, letter)
-}
-
 // Place replaces the host's processors and memory cells in the domain of a running guest with those
 // of spec.Placement, for its live migration. It changes nothing that the guest can see.
 func Place(d *libvirtxml.Domain, spec *driver.InstanceSpec) {}
+
+func (b *builder) commandLine() string {
+	if b.Kernel == "" {
+		return ""
+	}
+	return cmp.Or(b.Spec.Properties()["os_command_line"], "root=/dev/vda console=tty0 console=ttyS0 console=hvc0")
+}

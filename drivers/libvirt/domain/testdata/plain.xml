@@ -17,7 +17,6 @@
   </sysinfo>
   <os>
     <type arch="x86_64" machine="pc">hvm</type>
-    <boot dev="hd"></boot>
     <smbios mode="sysinfo"></smbios>
   </os>
   <features>
@@ -37,7 +36,7 @@
   <on_crash>destroy</on_crash>
   <devices>
     <disk type="file" device="disk">
-      <driver name="qemu" type="qcow2" cache="none" discard="unmap"></driver>
+      <driver name="qemu" type="qcow2" cache="none" error_policy="enospace" discard="unmap"></driver>
       <source file="/i/disk">
         <seclabel model="dac" relabel="no"></seclabel>
       </source>
@@ -49,14 +48,15 @@
         <backingStore></backingStore>
       </backingStore>
       <target dev="vda" bus="virtio"></target>
+      <serial>root</serial>
+      <boot order="1"></boot>
+      <alias name="ua-disk-root"></alias>
     </disk>
-    <serial type="pty">
+    <serial type="unix">
+      <source mode="bind" path="/i/serial.sock"></source>
       <target port="0"></target>
       <log file="/i/console.log" append="on"></log>
     </serial>
-    <console type="pty">
-      <target type="serial" port="0"></target>
-    </console>
     <channel type="unix">
       <target type="virtio" name="org.qemu.guest_agent.0"></target>
     </channel>

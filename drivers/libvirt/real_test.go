@@ -325,6 +325,14 @@ func logIn(t testing.TB, d *Driver, id string) *login {
 	// The guest stalls when its output is not read. The tests read it from the log.
 	go func() { _, _ = io.Copy(io.Discard, port) }()
 	l := &login{t: t, d: d, id: id, port: port}
+	// getty discards what was typed before its prompt.
+	eventually(t, bootTime, func() string {
+		text := console(t, d, id)
+		if strings.LastIndex(text, " login: ") > strings.LastIndex(text, "KILONOVA-GUEST: hostname=") {
+			return ""
+		}
+		return "the console has no login prompt"
+	})
 	prompts := strings.Count(console(t, d, id), "Password: ")
 	shells := strings.Count(console(t, d, id), "built-in shell")
 	l.enter("root")

@@ -13,33 +13,36 @@ import (
 
 func TestConformance(t *testing.T) {
 	t.Parallel()
-	conformance.Run(t, func(t testing.TB) *conformance.Harness {
-		var current *Driver
-		return &conformance.Harness{
-			New: func(l hclog.Logger) driver.Driver {
-				current = New(l)
-				return current
-			},
-			Config: []byte(`{"host": "h1"}`),
-			Spec:   func(testing.TB) *driver.InstanceSpec { return testSpec() },
-			StubbornSpec: func(testing.TB) *driver.InstanceSpec {
-				spec := testSpec()
-				spec.Metadata = map[string]string{StubbornKey: "true"}
-				return spec
-			},
-			PowerOffInside: func(t testing.TB, id string) {
-				require.NoError(t, current.Control(Control{Action: GuestPowerOff, Instance: id}))
-			},
-			Volume: func(testing.TB) driver.Volume {
-				return driver.Volume{ID: rand.Text(), NBD: &driver.NBDVolume{Socket: "/run/nbd.sock"}}
-			},
-			Interface: func(testing.TB) driver.Interface {
-				return driver.Interface{ID: rand.Text(), MAC: "fa:16:3e:00:00:01", Tap: &driver.TapInterface{
-					Device: "tap0"}}
-			},
-			ConsoleContains: "LAST LINE",
-		}
-	})
+	conformance.Run(t, harness)
+}
+
+func harness(testing.TB) *conformance.Harness {
+	var current *Driver
+	return &conformance.Harness{
+		New: func(l hclog.Logger) driver.Driver {
+			current = New(l)
+			return current
+		},
+		Config: []byte(`{"host": "h1"}`),
+		Spec:   func(testing.TB) *driver.InstanceSpec { return testSpec() },
+		StubbornSpec: func(testing.TB) *driver.InstanceSpec {
+			spec := testSpec()
+			spec.Metadata = map[string]string{StubbornKey: "true"}
+			return spec
+		},
+		PowerOffInside: func(t testing.TB, id string) {
+			require.NoError(t, current.Control(Control{Action: GuestPowerOff, Instance: id}))
+		},
+		Volume: func(testing.TB) driver.Volume {
+			return driver.Volume{ID: rand.Text(), NBD: &driver.NBDVolume{Socket: "/run/nbd.sock"}}
+		},
+		Interface: func(testing.TB) driver.Interface {
+			return driver.Interface{ID: rand.Text(), MAC: "fa:16:3e:00:00:01", Tap: &driver.TapInterface{
+				Device: "tap0"}}
+		},
+		ConsoleContains: "LAST LINE",
+		Peer:            harness,
+	}
 }
 
 func testSpec() *driver.InstanceSpec {

@@ -58,7 +58,7 @@ func (h *host) checkCompatible(ctx context.Context, s *source) error {
 		return conflict("the guest runs on %s, and this host has virt_type %s", s.VirtType, platform.VirtType)
 	case !slices.Contains(platform.Machines, s.Machine):
 		return conflict("the QEMU of this host lacks the guest's machine type %s; upgrade it", s.Machine)
-	case s.CPU == "" || h.virtType == VirtQEMU: // emulation offers the same processors on every host
+	case s.CPU == "":
 		return nil
 	}
 	err = do(ctx, h.link, "compare the processors", func(c *session) error {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -210,6 +211,9 @@ func (h *host) drive(t *transfer, g *guest, k *handshake, spec *driver.InstanceS
 	for {
 		select {
 		case err := <-result:
+			if err != nil && time.Now().After(deadline) {
+				return fmt.Errorf("it took longer than live_migration_completion_timeout allows: %w", err)
+			}
 			return err
 		case <-h.ctx.Done():
 			return h.ctx.Err()
@@ -249,6 +253,9 @@ func (h *host) steer(t *transfer, g *guest, j job, late, forced bool) bool {
 	case force && !forced:
 		err = do(h.ctx, h.link, describe("force the migration of", g.id), func(s *session) error {
 			const unlimited = 1 << 30 // MiB/s
+			for _, disk := range g.disks {
+				_ = s.DomainBlockJobSetSpeed(g.domain, disk.target, 0, 0) // fails for a disk that is not copied
+			}
 			if err := s.DomainMigrateSetMaxSpeed(g.domain, unlimited, 0); err != nil {
 				return err
 			}

@@ -35,6 +35,11 @@ import (
 // testBed is the libvirtd, the guest image and the folders that all real tests share.
 type testBed struct {
 	dir, socket, image string
+
+	pairOnce sync.Once
+	pair     [2]*testBed // see migrating
+	pairErr  error
+	address  string // at which its libvirtd accepts migrations; "" if it does not
 }
 
 var (
@@ -134,7 +139,35 @@ func script(path string, args ...string) (string, error) {
 	return text[strings.LastIndexByte(text, '\n')+1:], nil
 }
 
+// migrating returns two more test beds, whose libvirtds migrate guests to each other over TLS.
+func (b *testBed) migrating(t testing.TB) [2]*testBed {
+	t.Helper()
+	b.pairOnce.Do(func() {
+		for i := range b.pair {
+			p := &testBed{dir: filepath.Join(b.dir, strconv.Itoa(i)), image: b.image,
+				address: fmt.Sprintf("127.%d.%d.%d", 128+os.Getpid()>>8%128, os.Getpid()%256, i+1)}
+			b.pair[i] = p
+			if _, b.pairErr = script(filepath.Join("..", "..", "scripts", "libvirtd", "certify"),
+				filepath.Join(b.dir, "ca"), filepath.Join(p.dir, "v"), p.address); b.pairErr != nil {
+				return
+			}
+			if p.socket, b.pairErr = p.startLibvirtd(); b.pairErr != nil {
+				return
+			}
+		}
+	})
+	must(t, b.pairErr)
+	return b.pair
+}
+
 func (b *testBed) end() error {
+	for _, p := range b.pair {
+		if p != nil {
+			if err := p.end(); err != nil {
+				return err
+			}
+		}
+	}
 	_, err := script(filepath.Join("..", "..", "scripts", "libvirtd", "stop"), "--guests", filepath.Join(b.dir, "v"))
 	return errors.Join(err, os.RemoveAll(b.dir))
 }

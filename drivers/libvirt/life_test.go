@@ -1,0 +1,304 @@
+//go:build linux
+
+package libvirt
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// testHost is a driver with directories of its own.
+type testHost struct {
+	*Driver
+	t        *testing.T
+	bed      *testBed
+	settings map[string]any
+}
+
+func (b *testBed) host(t *testing.T, settings map[string]any) *testHost {
+	h := &testHost{t: t, bed: b, settings: b.ownDirs(t), Driver: New(testLogger(t))}
+	h.configure(settings)
+	t.Cleanup(func() {
+		all, err := h.List(context.Background())
+		for _, g := range all {
+			err = errors.Join(err, h.Destroy(context.Background(), &driver.DestroyRequest{DestroyDisks: true,
+				InstanceRef: driver.InstanceRef{InstanceID: g.InstanceID, Generation: g.Generation}}))
+		}
+		require.NoError(t, errors.Join(err, h.Close()))
+	})
+	return h
+}
+
+// configure changes settings. The bed's directory stands for the agent's images.
+func (h *testHost) configure(settings map[string]any) {
+	maps.Copy(h.settings, settings)
+	must(h.t, h.Configure(h.t.Context(), &driver.Configuration{ImagesDir: h.bed.dir,
+		Settings: h.bed.config(h.t, h.settings)}))
+}
+
+// restart replaces the driver, as after its crash.
+func (h *testHost) restart() {
+	must(h.t, h.Close())
+	h.Driver = New(testLogger(h.t))
+	h.configure(nil)
+}
+
+func (h *testHost) create(spec *driver.InstanceSpec) *driver.InstanceStatus {
+	status, err := h.Create(h.t.Context(), spec)
+	must(h.t, err)
+	return status
+}
+
+func (h *testHost) stop(spec *driver.InstanceSpec) {
+	must(h.t, h.Stop(h.t.Context(), &driver.StopRequest{InstanceRef: next(spec).InstanceRef}))
+}
+
+func (h *testHost) guest(spec *driver.InstanceSpec) *guest {
+	g, err := h.host.mustFind(h.t.Context(), spec.InstanceID)
+	must(h.t, err)
+	return g
+}
+
+func (h *testHost) disk(spec *driver.InstanceSpec, role domain.Role) *domain.Disk {
+	if role == domain.Root {
+		root, err := h.host.rootDisk(h.t.Context(), spec.InstanceID, nil, nil)
+		must(h.t, err)
+		return root
+	}
+	return h.host.storage.find(spec.InstanceID, role)
+}
+
+// io runs a command of qemu-io on a disk of a stopped guest.
+func (h *testHost) io(spec *driver.InstanceSpec, role domain.Role, command string) error {
+	_, err := run(h.t.Context(), "qemu-io", "-c", command, chainOf(h.disk(spec, role)))
+	return err
+}
+
+func (h *testHost) size(spec *driver.InstanceSpec, role domain.Role) int64 {
+	size, err := h.host.storage.qemuImg.size(h.t.Context(), h.disk(spec, role))
+	must(h.t, err)
+	return size
+}
+
+// files returns what the host has of any instance.
+func (h *testHost) files() []string {
+	var all []string
+	for _, pattern := range []string{h.host.cfg.InstancesDir + "/*", string(h.host.departures) + "/*",
+		string(h.host.unrescued) + "/*"} {
+		found, err := filepath.Glob(pattern)
+		must(h.t, err)
+		all = append(all, found...)
+	}
+	return all
+}
+
+// Marks in a disk: one from the image, and one that the guest has written.
+const (
+	writeImageMark, readImageMark = "write -P 0x11 512k 4k", "read -P 0x11 512k 4k"
+	writeMark, readMark           = "write -P 0x22 768k 4k", "read -P 0x22 768k 4k"
+)
+
+// marked creates a stopped guest with all kinds of disks and both marks.
+func (h *testHost) marked() *driver.InstanceSpec {
+	spec := h.bed.blankSpec(h.t)
+	spec.PowerOn, spec.RootGiB, spec.EphemeralGiB, spec.SwapMiB = false, 1, 1, 1
+	_, err := run(h.t.Context(), "qemu-io", "-f", "raw", "-c", writeImageMark, spec.Image.Path)
+	must(h.t, err)
+	h.create(spec)
+	must(h.t, errors.Join(h.io(spec, domain.Root, writeMark), h.io(spec, domain.Ephemeral, writeMark)))
+	return spec
+}
+
+func (h *testHost) requireMarks(spec *driver.InstanceSpec) {
+	h.t.Helper()
+	must(h.t, errors.Join(h.io(spec, domain.Root, readImageMark), h.io(spec, domain.Root, readMark),
+		h.io(spec, domain.Ephemeral, readMark)))
+}
+
+// next returns the spec of a new operation, as the agent sends it: without the image.
+func next(spec *driver.InstanceSpec) *driver.InstanceSpec {
+	s := *spec
+	s.OperationID, s.Image, s.ImageProperties = uuid.NewString(), nil, spec.Properties()
+	return &s
+}
+
+func TestColdMoveKeepsAndGrowsDisks(t *testing.T) {
+	t.Parallel()
+	b := realBed(t)
+	for _, kinds := range [][2]string{{"qcow2", "raw"}, {"raw", "qcow2"}} {
+		from, to := b.host(t, map[string]any{"images_type": kinds[0]}), b.host(t, map[string]any{"images_type": kinds[1]})
+		spec, dir := from.marked(), t.TempDir()
+		machine := from.guest(spec).machine
+		_, err := from.ExportDisks(t.Context(), &driver.MigrateRequest{InstanceRef: next(spec).InstanceRef, DiskDir: dir})
+		must(t, err)
+		must(t, from.Destroy(t.Context(), &driver.DestroyRequest{InstanceRef: spec.InstanceRef, DestroyDisks: true}))
+		must(t, os.Remove(spec.Image.Path))
+		require.Empty(t, from.files())
+
+		to.configure(map[string]any{"machine_type": "pc-i440fx-6.2"})
+		larger := next(spec)
+		larger.RootGiB, larger.EphemeralGiB, larger.SwapMiB = 2, 3, 4
+		must(t, to.ImportDisks(t.Context(), &driver.MigrateRequest{InstanceRef: larger.InstanceRef, Spec: larger,
+			DiskDir: dir}))
+		to.requireMarks(spec)
+		require.Equal(t, kinds[1], to.disk(spec, domain.Root).Format)
+		require.Equal(t, []int64{2 * gib, 3 * gib, 4 * mib},
+			[]int64{to.size(spec, domain.Root), to.size(spec, domain.Ephemeral), to.size(spec, domain.Swap)})
+		require.Equal(t, machine, to.guest(spec).machine)
+		must(t, to.Start(t.Context(), &next(spec).InstanceRef))
+	}
+}
+
+func TestImportRefusesDiskThatNamesAnotherFile(t *testing.T) {
+	t.Parallel()
+	h := realBed(t).host(t, nil)
+	spec, dir := h.bed.blankSpec(t), t.TempDir()
+	must(t, h.host.storage.qemuImg.create(t.Context(), exportedDisk(dir, domain.Root), mib, diskOf(spec.Image)))
+	err := h.ImportDisks(t.Context(), &driver.MigrateRequest{InstanceRef: spec.InstanceRef, Spec: spec, DiskDir: dir})
+	require.ErrorContains(t, err, "refers to another file")
+}
+
+func TestRevertedResizeLosesNoData(t *testing.T) {
+	t.Parallel()
+	h := realBed(t).host(t, nil)
+	spec := h.marked()
+	other := next(spec)
+	other.RootGiB, other.EphemeralGiB, other.SwapMiB = 2, 0, 0
+	must(t, h.Resize(t.Context(), other))
+	require.Len(t, h.guest(spec).disks, 1)
+	must(t, h.Resize(t.Context(), next(spec)))
+	require.Len(t, h.guest(spec).disks, 3)
+	h.requireMarks(spec)
+	require.Equal(t, 2*gib, h.size(spec, domain.Root))
+}
+
+func TestRebuildReplacesDisksOnlyForAGoodImage(t *testing.T) {
+	t.Parallel()
+	h := realBed(t).host(t, nil)
+	spec := h.marked()
+	rebuilt := next(spec)
+	rebuilt.Image = &driver.Image{ID: "missing", Path: "/nowhere", Format: "raw"}
+	_, err := h.Rebuild(t.Context(), rebuilt)
+	wantKind(t, err, driver.KindInvalid)
+	h.requireMarks(spec)
+
+	rebuilt.Image = spec.Image
+	_, err = h.Rebuild(t.Context(), rebuilt)
+	must(t, err)
+	must(t, h.io(spec, domain.Root, readImageMark))
+	require.Error(t, h.io(spec, domain.Root, readMark))
+	require.Error(t, h.io(spec, domain.Ephemeral, readMark))
+}
+
+func TestNewSettingsReachAnExistingGuest(t *testing.T) {
+	t.Parallel()
+	h := realBed(t).host(t, nil)
+	spec := h.bed.blankSpec(t)
+	machine := h.create(spec).MachineType
+	h.configure(map[string]any{"cpu_model": "Nehalem", "machine_type": "pc-i440fx-6.2"})
+	must(t, h.Redefine(t.Context(), next(spec)))
+	must(t, h.Reboot(t.Context(), &driver.RebootRequest{InstanceRef: next(spec).InstanceRef, Type: driver.RebootHard}))
+	require.Contains(t, processes(t, spec.InstanceID)[0], "-cpu Nehalem")
+	require.Equal(t, machine, inspect(t, h.Driver, spec.InstanceID).MachineType, "a guest keeps its machine type")
+}
+
+func TestRedefineEndsARescue(t *testing.T) {
+	t.Parallel()
+	h := realBed(t).host(t, nil)
+	spec := h.marked()
+	rescue := next(spec)
+	rescue.Image = h.bed.blankSpec(t).Image
+	must(t, h.Rescue(t.Context(), rescue))
+	require.Equal(t, rescue.Image.Path, h.guest(spec).disks[0].base.Path)
+	must(t, h.Redefine(t.Context(), next(spec)))
+	must(t, h.Reboot(t.Context(), &driver.RebootRequest{InstanceRef: next(spec).InstanceRef, Type: driver.RebootHard}))
+	require.Equal(t, spec.Image.Path, h.guest(spec).disks[0].base.Path)
+	require.Nil(t, h.disk(spec, domain.Rescue))
+}
+
+// An operator's snapshot has put an overlay on the root disk. A new definition would drop it.
+func TestDisksMadeWithVirshAreNotDropped(t *testing.T) {
+	t.Parallel()
+	h := realBed(t).host(t, nil)
+	spec := h.bed.blankSpec(t)
+	name := h.create(spec).HypervisorName
+	_, err := run(t.Context(), "virsh", "-c", "qemu:///system?socket="+h.bed.socket, "snapshot-create-as", name,
+		"--disk-only", "--no-metadata")
+	must(t, err)
+	require.ErrorContains(t, h.Redefine(t.Context(), next(spec)), "which the driver has not made")
+}
+
+func TestHeaderCannotNameAFileOfTheHost(t *testing.T) {
+	t.Parallel()
+	h := realBed(t).host(t, nil)
+	spec := h.marked()
+	_, err := run(t.Context(), "qemu-img", "rebase", "-u", "-F", "raw", "-b", "/etc/shadow", h.disk(spec, domain.Root).Path)
+	must(t, err)
+	err = h.Snapshot(t.Context(), &driver.SnapshotRequest{InstanceRef: next(spec).InstanceRef, Format: "raw",
+		Path: filepath.Join(t.TempDir(), "snapshot")})
+	require.ErrorContains(t, err, "no image of this host")
+}
+
+func TestDamagedDiskDoesNotStartAfterACrash(t *testing.T) {
+	t.Parallel()
+	h := realBed(t).host(t, nil)
+	spec := h.marked()
+	crash := func() {
+		must(t, h.Start(t.Context(), &next(spec).InstanceRef))
+		must(t, exec.Command("pkill", "-9", "-f", "uuid "+spec.InstanceID).Run())
+		require.Eventually(t, func() bool { return inspect(t, h.Driver, spec.InstanceID).Power == driver.PowerCrashed },
+			bootTime, 10*time.Millisecond)
+	}
+	crash()
+	crash()                      // a sound disk starts
+	const refcounts = "128k 64k" // the third cluster of a new file
+	_, err := run(t.Context(), "qemu-io", "-f", "raw", "-c", "write -z "+refcounts, h.disk(spec, domain.Root).Path)
+	must(t, err)
+	require.ErrorContains(t, h.Start(t.Context(), &next(spec).InstanceRef), "not sound after a crash")
+}
+
+func TestDomainGetsTheNameThatTheAPIShows(t *testing.T) {
+	t.Parallel()
+	h := realBed(t).host(t, nil)
+	first, second := h.bed.blankSpec(t), h.bed.blankSpec(t)
+	for _, spec := range []*driver.InstanceSpec{first, second} {
+		spec.HypervisorName, spec.PowerOn = "instance-0000002a", false
+	}
+	require.Equal(t, "instance-0000002a", h.create(first).HypervisorName)
+	require.Equal(t, domainName(second.InstanceID), h.create(second).HypervisorName, "the name is taken")
+	must(t, h.Destroy(t.Context(), &driver.DestroyRequest{InstanceRef: first.InstanceRef, DestroyDisks: true}))
+	must(t, h.Redefine(t.Context(), next(second)))
+}
+
+func TestFolderOfAnotherHostIsLeftAlone(t *testing.T) {
+	t.Parallel()
+	h := realBed(t).host(t, nil)
+	spec := h.marked()
+	must(t, h.Destroy(t.Context(), &driver.DestroyRequest{InstanceRef: spec.InstanceRef}))
+	must(t, os.WriteFile(newFolder(h.host.cfg.InstancesDir, spec.InstanceID).file("host"), []byte("other"), 0o600))
+	_, err := h.Create(t.Context(), spec)
+	require.ErrorContains(t, err, "host other has the same instances_dir")
+	must(t, h.Destroy(t.Context(), &driver.DestroyRequest{InstanceRef: spec.InstanceRef, DestroyDisks: true}))
+	h.requireMarks(spec)
+}
+
+func TestFullHostTakesNoInstances(t *testing.T) {
+	t.Parallel()
+	h := realBed(t).host(t, map[string]any{"min_free_disk_mib": 1 << 40})
+	f := h.host.fingerprint(t.Context())
+	require.True(t, f.Healthy, "its guests can still be stopped and deleted")
+	require.Contains(t, f.Traits, "COMPUTE_STATUS_DISABLED")
+	require.Contains(t, f.HealthDescription, "min_free_disk_mib")
+}

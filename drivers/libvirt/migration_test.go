@@ -1,0 +1,217 @@
+//go:build linux
+
+package libvirt
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// move is a live migration of a marked guest that is ready to begin.
+type move struct {
+	t        *testing.T
+	from, to *testHost
+	spec     *driver.InstanceSpec
+	req      *driver.MigrateRequest
+}
+
+func newMove(t *testing.T, source, dest map[string]any) *move {
+	pair := realBed(t).migrating(t)
+	m := &move{t: t, from: pair[0].host(t, source), to: pair[1].host(t, dest)}
+	m.spec = m.from.marked()
+	return m
+}
+
+// prepare starts the guest and does the steps before the transfer.
+func (m *move) prepare() *move {
+	t := m.t
+	must(t, m.from.Start(t.Context(), &next(m.spec).InstanceRef))
+	spec := next(m.spec)
+	m.req = &driver.MigrateRequest{InstanceRef: spec.InstanceRef, Spec: spec, Destination: m.to.bed.address}
+	for _, check := range []func(context.Context, *driver.MigrateRequest) (*driver.MigrateCheck, error){
+		m.to.CheckMigrateDestination, m.from.CheckMigrateSource} {
+		answer, err := check(t.Context(), m.req)
+		must(t, err)
+		require.True(t, answer.OK, answer.Reason)
+		m.req.CheckData = answer.Data
+	}
+	must(t, m.to.PrepareMigration(t.Context(), m.req))
+	return m
+}
+
+func (m *move) begin() <-chan *driver.MigrateProgress {
+	progress, err := m.from.LiveMigrate(m.t.Context(), m.req)
+	must(m.t, err)
+	return progress
+}
+
+// slow begins a migration that takes minutes, and returns when it is under way.
+func slow(t *testing.T, settings map[string]any) (*move, <-chan *driver.MigrateProgress) {
+	settings["live_migration_bandwidth"] = 1
+	m := newMove(t, settings, nil)
+	must(t, m.from.io(m.spec, domain.Root, "write -P 0x33 1M 100M"))
+	progress := m.prepare().begin()
+	for p := range progress {
+		require.False(t, p.Done, p.Err)
+		if p.DiskRemaining > 0 {
+			break
+		}
+	}
+	return m, progress
+}
+
+func result(progress <-chan *driver.MigrateProgress) string {
+	for p := range progress {
+		if p.Done {
+			return p.Err
+		}
+	}
+	return "the progress ended without a result"
+}
+
+// requireArrived checks that the guest runs on the destination, with its data, and nowhere else.
+func (m *move) requireArrived() {
+	m.t.Helper()
+	must(m.t, m.to.FinishMigration(m.t.Context(), m.req))
+	m.requireOnlyOn(m.to, m.from)
+}
+
+func (m *move) requireStayed() {
+	m.t.Helper()
+	must(m.t, m.to.RollbackMigration(m.t.Context(), m.req))
+	m.requireOnlyOn(m.from, m.to)
+}
+
+func (m *move) requireOnlyOn(here, there *testHost) {
+	m.t.Helper()
+	eventually(m.t, bootTime, func() string {
+		status, err := here.Inspect(m.t.Context(), m.spec.InstanceID)
+		if running := processes(m.t, m.spec.InstanceID); err != nil || status.Power != driver.PowerRunning ||
+			len(running) != 1 {
+			return fmt.Sprintf("%+v, %v, %d processes", status, err, len(running))
+		}
+		return ""
+	})
+	require.Empty(m.t, there.files())
+	here.stop(m.spec)
+	here.requireMarks(m.spec)
+	must(m.t, here.Start(m.t.Context(), &next(m.spec).InstanceRef))
+}
+
+func TestLiveMigrationKeepsDisks(t *testing.T) {
+	t.Parallel()
+	shared := map[string]any{"shared_storage": true, "disk_cache": "none"}
+	for name, hosts := range map[string][2]map[string]any{
+		"to raw":             {nil, {"images_type": "raw"}},
+		"from raw, parallel": {{"images_type": "raw", "live_migration_parallel_connections": 2}, nil},
+		"shared":             {shared, shared},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newMove(t, hosts[0], hosts[1])
+			before, err := os.Stat(m.from.disk(m.spec, domain.Root).Path)
+			must(t, err)
+			require.Empty(t, result(m.prepare().begin()))
+			must(t, os.Remove(m.spec.Image.Path)) // the destination never had it
+			after, err := os.Stat(m.to.disk(m.spec, domain.Root).Path)
+			must(t, err)
+			require.Equal(t, name == "shared", os.SameFile(before, after))
+			m.requireArrived()
+		})
+	}
+}
+
+func TestLiveMigrationIsAborted(t *testing.T) {
+	t.Parallel()
+	m, progress := slow(t, map[string]any{})
+	must(t, m.from.AbortMigration(t.Context(), &m.req.InstanceRef))
+	require.Contains(t, result(progress), "cancel")
+	m.requireStayed()
+}
+
+func TestLiveMigrationTimesOut(t *testing.T) {
+	t.Parallel()
+	m := newMove(t, map[string]any{"live_migration_bandwidth": 1, "live_migration_completion_timeout": "1ms"}, nil)
+	must(t, m.from.io(m.spec, domain.Root, "write -P 0x33 1M 100M"))
+	require.Contains(t, result(m.prepare().begin()), "live_migration_completion_timeout")
+	m.requireStayed()
+}
+
+func TestLiveMigrationIsForced(t *testing.T) {
+	t.Parallel()
+	for _, postCopy := range []bool{false, true} {
+		m, progress := slow(t, map[string]any{"live_migration_permit_post_copy": postCopy})
+		must(t, m.from.ForceCompleteMigration(t.Context(), &m.req.InstanceRef))
+		require.Empty(t, result(progress))
+		m.requireArrived()
+	}
+}
+
+func TestLiveMigrationOutlivesTheDriver(t *testing.T) {
+	t.Parallel()
+	m, _ := slow(t, map[string]any{})
+	m.from.restart()
+	progress := m.begin()
+	must(t, m.from.ForceCompleteMigration(t.Context(), &m.req.InstanceRef))
+	require.Empty(t, result(progress))
+	m.requireArrived()
+}
+
+// It is not parallel, because all migrations share the libvirtds.
+func TestLibvirtdIsKilledDuringLiveMigration(t *testing.T) {
+	for i := range 2 {
+		m, progress := slow(t, map[string]any{})
+		victim := []*testBed{m.from.bed, m.to.bed}[i]
+		must(t, victim.libvirtd(t).Kill())
+		eventually(t, bootTime, func() string {
+			_, err := victim.startLibvirtd()
+			return strings.TrimPrefix(fmt.Sprint(err), "<nil>")
+		})
+		require.NotEmpty(t, result(progress))
+		eventually(t, bootTime, func() string {
+			if err := m.from.AbortMigration(t.Context(), &m.req.InstanceRef); !isKind(err, driver.KindConflict) {
+				return fmt.Sprint("the migration has not ended: ", err)
+			}
+			return ""
+		})
+		m.requireStayed()
+	}
+}
+
+func TestDestinationRefusesWhatItCannotRun(t *testing.T) {
+	t.Parallel()
+	h := realBed(t).host(t, nil)
+	require.ErrorContains(t, h.host.checkCompatible(t.Context(), &source{VirtType: "kvm"}), "virt_type qemu")
+	require.ErrorContains(t, h.host.checkCompatible(t.Context(), &source{VirtType: "qemu", Machine: "pc-i440fx-99.0"}),
+		"machine type pc-i440fx-99.0")
+	require.ErrorContains(t, h.host.checkCompatible(t.Context(), &source{VirtType: "qemu", Machine: "pc",
+		CPU: `<cpu mode="custom"><model>qemu64</model><feature policy="require" name="avx512f"/></cpu>`}), "avx512f")
+}
+
+func TestAbandonedPreparationIsSwept(t *testing.T) {
+	t.Parallel()
+	m := newMove(t, nil, nil).prepare()
+	m.to.host.sweep(time.Now().Add(-time.Hour))
+	require.NotEmpty(t, m.to.files())
+	m.to.host.sweep(time.Now().Add(time.Hour))
+	require.Empty(t, m.to.files())
+	require.NotEmpty(t, result(m.begin()), "a source that comes too late")
+	m.requireStayed()
+}
+
+func TestDestinationCannotMakeTheSourceRunAProgram(t *testing.T) {
+	t.Parallel()
+	for _, uri := range []string{"qemu+ext:///system?command=/bin/sh", "qemu+ssh://h/system?command=/bin/sh",
+		"qemu+ssh://-oProxyCommand=x/system", "qemu:///system"} {
+		require.Error(t, checkMigrationURI(uri), uri)
+	}
+	require.NoError(t, checkMigrationURI("qemu+ssh://nova@[fd00::1]:22/system"))
+}

@@ -325,10 +325,10 @@ func logIn(t testing.TB, d *Driver, id string) *login {
 	// The guest stalls when its output is not read. The tests read it from the log.
 	go func() { _, _ = io.Copy(io.Discard, port) }()
 	l := &login{t: t, d: d, id: id, port: port}
-	// getty discards what was typed before its prompt.
+	// getty discards what was typed before its prompt. Each boot prints its memory before getty starts.
 	eventually(t, bootTime, func() string {
 		text := console(t, d, id)
-		if strings.LastIndex(text, " login: ") > strings.LastIndex(text, "KILONOVA-GUEST: hostname=") {
+		if strings.LastIndex(text, " login: ") > strings.LastIndex(text, " memory_kib=") {
 			return ""
 		}
 		return "the console has no login prompt"

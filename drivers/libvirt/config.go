@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -168,12 +167,10 @@ func (c *Config) setDefaults() {
 		{&c.URI, "qemu:///system"},
 		{&c.Socket, "/run/libvirt/libvirt-sock"},
 		{(*string)(&c.VirtType), string(VirtAuto)},
-		{&c.MachineType, "pc"},
 		{&c.QemuImg, "qemu-img"},
 		{&c.InstancesDir, firstDir(earlierDir(dataDir, "instances"), filepath.Join(dataDir, "instances"))},
 		{&c.StateDir, firstDir(earlierDir(dataDir, "libvirt"), filepath.Join(dataDir, "state"))},
 		{&c.DiskCache, "auto"},
-		{&c.VNC, "socket"},
 	} {
 		if *d.value == "" {
 			*d.value = d.fallback
@@ -191,14 +188,9 @@ func (c *Config) setDefaults() {
 			*d.value = Duration(d.fallback)
 		}
 	}
-	if c.TBCacheMiB == nil {
-		c.TBCacheMiB = new(64)
-	}
+	c.Settings.SetDefaults()
 	if c.ConsoleLogKiB == 0 {
 		c.ConsoleLogKiB = 4096
-	}
-	if c.CPUModel != "" && c.CPUMode == "" {
-		c.CPUMode = "custom"
 	}
 }
 
@@ -209,7 +201,6 @@ func (c *Config) check() error {
 	}{
 		{"uri", c.URI, []string{"qemu:///system", "qemu:///session"}},
 		{"virt_type", string(c.VirtType), []string{"auto", "kvm", "qemu"}},
-		{"cpu_mode", c.CPUMode, []string{"", "custom", "host-model", "host-passthrough", "maximum"}},
 		{"disk_cache", c.DiskCache, []string{"auto", "none", "writeback", "writethrough", "directsync", "unsafe"}},
 	} {
 		if !slices.Contains(choice.allowed, choice.value) {
@@ -217,18 +208,8 @@ func (c *Config) check() error {
 				strings.TrimPrefix(strings.Join(choice.allowed, ", "), ", "))
 		}
 	}
-	if c.CPUMode == "host-passthrough" && c.VirtType == VirtQEMU {
-		return invalid("cpu_mode host-passthrough needs virt_type kvm: emulation has no host processor to pass through")
-	}
-	if c.CPUModel != "" && c.CPUMode != "custom" {
-		return invalid("cpu_model %q needs cpu_mode custom, not %s", c.CPUModel, c.CPUMode)
-	}
-	if !domain.IsMachineType(c.MachineType) {
-		return invalid("machine_type %q is not supported; it may be pc, q35, or a versioned name of them such as "+
-			"pc-i440fx-7.2", c.MachineType)
-	}
-	if *c.TBCacheMiB < 0 {
-		return invalid("tb_cache_mib %d is negative; 0 leaves the size to QEMU", *c.TBCacheMiB)
+	if err := c.Settings.Check(string(c.VirtType)); err != nil {
+		return err
 	}
 	if c.ConsoleLogKiB < 64 {
 		return invalid("console_log_kib %d is too small; 64 or more", c.ConsoleLogKiB)
@@ -246,17 +227,10 @@ func (c *Config) checkPaths() error {
 		}
 	}
 	c.InstancesDir = filepath.Clean(c.InstancesDir)
-	switch {
-	case c.VNC == "none" || net.ParseIP(c.VNC) != nil:
-	case c.VNC != "socket":
-		return invalid("vnc %q is not known; it may be socket, none, or an IP address to listen on", c.VNC)
-	default:
-		const anyID = "00000000-0000-4000-8000-000000000000"
-		if path := newFolder(c.InstancesDir, anyID).vncSocket(); len(path) > sunPathMax {
-			return invalid("instances_dir %s is too long: VNC sockets in it would have paths of %d bytes, and %d "+
-				"is the most; "+
-				"choose a shorter one, or set vnc to 127.0.0.1", c.InstancesDir, len(path), sunPathMax)
-		}
+	const anyID = "00000000-0000-4000-8000-000000000000"
+	if path := filepath.Join(c.InstancesDir, anyID, domain.SerialSocket); len(path) > sunPathMax {
+		return invalid("instances_dir %s is too long: console sockets in it would have paths of %d bytes, and %d is "+
+			"the most; choose a shorter one", c.InstancesDir, len(path), sunPathMax)
 	}
 	return nil
 }

@@ -34,7 +34,9 @@ func TestConfigDefaults(t *testing.T) {
 // A host whose guests were made before drivers had a data directory finds them where they are.
 func TestConfigKeepsEarlierDirectories(t *testing.T) {
 	t.Parallel()
-	agent := t.TempDir()
+	agent, err := os.MkdirTemp("", "k") // short, for the paths of unix sockets
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = os.RemoveAll(agent) })
 	for _, dir := range []string{"instances", "libvirt", "drivers/libvirt"} {
 		require.NoError(t, os.MkdirAll(filepath.Join(agent, dir), 0o700))
 	}
@@ -52,7 +54,9 @@ func TestConfigEveryKey(t *testing.T) {
 		"uri": "qemu:///session", "socket": "/s/sock", "virt_type": "qemu", "cpu_mode": "custom", "cpu_model": "EPYC",
 		"machine_type": "q35", "emulator": "/usr/bin/qemu", "qemu_img": "/usr/bin/qi", "instances_dir": "/i/", "state_dir": "/d",
 		"disk_cache": "writeback", "tb_cache_mib": 0, "vnc": "127.0.0.1", "console_log_kib": 128,
-		"soft_reboot_timeout": "5s", "shutdown_retry": "1s", "call_timeout": "2s"
+		"soft_reboot_timeout": "5s", "shutdown_retry": "1s", "call_timeout": "2s",
+		"cpu_model_extra_flags": ["+pcid"], "spare_pcie_ports": 4, "disk_io": "io_uring", "disk_io_thread": false,
+		"spice": true
 	}`
 	for _, key := range configKeys() {
 		require.Contains(t, raw, `"`+key+`"`)
@@ -63,7 +67,8 @@ func TestConfigEveryKey(t *testing.T) {
 	require.Equal(t, &Config{
 		URI: "qemu:///session", Socket: "/s/sock", VirtType: VirtQEMU,
 		Settings: domain.Settings{CPUMode: "custom", CPUModel: "EPYC", MachineType: "q35", TBCacheMiB: &zero,
-			VNC: "127.0.0.1"},
+			VNC: "127.0.0.1", CPUModelExtraFlags: []string{"+pcid"}, SparePCIePorts: new(4), DiskIO: "io_uring",
+			DiskIOThread: new(false), SPICE: true},
 		Emulator: "/usr/bin/qemu", QemuImg: "/usr/bin/qi", InstancesDir: "/i", StateDir: "/d",
 		DiskCache:     "writeback",
 		ConsoleLogKiB: 128, SoftRebootTimeout: Duration(5 * time.Second),
@@ -82,6 +87,9 @@ func TestConfigErrorsNameTheKey(t *testing.T) {
 		`{"cpu_mode": "maximum", "cpu_model": "x"}`: {"cpu_model", "custom"},
 		`{"cpu_mode": "host-passthrough", "virt_type": "qemu"}`: {"cpu_mode", "kvm"},
 		`{"machine_type": "virt"}`:                              {"machine_type", "q35"},
+		`{"disk_io": "fast"}`:                                   {"disk_io", "io_uring"},
+		`{"spare_pcie_ports": 33}`:                              {"spare_pcie_ports", "0 to 32"},
+		`{"cpu_model_extra_flags": ["pcid", "-pcid"]}`:          {"cpu_model_extra_flags", "once"},
 		`{"tb_cache_mib": -1}`:                                  {"tb_cache_mib"},
 		`{"console_log_kib": 1}`:                                {"console_log_kib"},
 		`{"disk_cache": "lots"}`:                                {"disk_cache", "writeback"},
@@ -89,7 +97,7 @@ func TestConfigErrorsNameTheKey(t *testing.T) {
 		`{"shutdown_retry": "-3s"}`:                             {"duration", `"90s"`},
 		`{"vnc": "somewhere"}`:                                  {"vnc", "IP address"},
 		`{"instances_dir": "relative"}`:                         {"instances_dir", "absolute"},
-		`{"instances_dir": "/` + strings.Repeat("x", 70) + `"}`: {"instances_dir", "too long", "vnc to 127.0.0.1"},
+		`{"instances_dir": "/` + strings.Repeat("x", 70) + `"}`: {"instances_dir", "too long"},
 		`{} {}`: {"more than one"},
 		`[]`:    {"driver configuration"},
 	} {
@@ -99,7 +107,4 @@ func TestConfigErrorsNameTheKey(t *testing.T) {
 			require.ErrorContains(t, err, part, raw)
 		}
 	}
-	_, err := ParseConfig(&driver.Configuration{
-		Settings: []byte(`{"vnc": "none", "instances_dir": "/` + strings.Repeat("x", 70) + `"}`)})
-	require.NoError(t, err, "without sockets the length does not matter")
 }

@@ -1,6 +1,7 @@
 package libvirt
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"strconv"
@@ -17,16 +18,16 @@ import (
 type facts struct {
 	libvirtVersion, qemuVersion uint64 // major*1e6 + minor*1e3 + micro
 	emulator                    string
-	machines                    []string
 	owner                       fileOwner
 	cpu                         driver.CPUInfo // of the host
 	guestFeatures               []string       // that a guest's processor has, by libvirt's names
-	diskBuses, videoModels      []string       // that this QEMU has
+	host                        domain.Host
+	hardwareTraits              []string
 }
 
-// readFacts asks libvirtd. It runs as one call, under its deadline.
-func readFacts(s *session, cfg *Config, virtType VirtType) (*facts, error) {
-	f := &facts{}
+// readFacts asks libvirtd. It runs as one call, under its deadline. It completes host.
+func readFacts(ctx context.Context, s *session, cfg *Config, host domain.Host) (*facts, error) {
+	f, virtType := &facts{host: host}, VirtType(host.VirtType)
 	var err error
 	if f.libvirtVersion, err = s.ConnectGetLibVersion(); err != nil {
 		return nil, err
@@ -41,16 +42,15 @@ func readFacts(s *session, cfg *Config, virtType VirtType) (*facts, error) {
 	if err := f.readHost(text); err != nil {
 		return nil, err
 	}
-	text, err = s.ConnectGetDomainCapabilities(given(cfg.Emulator), given(domain.Arch), given(cfg.MachineType),
-		given(string(virtType)), 0)
+	caps, err := domainCaps(s, cfg, virtType, cfg.MachineType)
 	if err != nil {
 		return nil, err
 	}
-	caps := &libvirtxml.DomainCaps{}
-	if err := caps.Unmarshal(text); err != nil {
-		return nil, driver.Errorf(driver.KindInternal, "libvirt's domain capabilities are not understood: %v", err)
+	f.emulator, f.host.Emulator, f.host.Libvirt = caps.Path, caps.Path, f.libvirtVersion
+	if err := readHardware(ctx, s, cfg, caps, &f.host); err != nil {
+		return nil, err
 	}
-	f.readDomain(caps)
+	f.hardwareTraits = domain.Traits(&f.host, &cfg.Settings)
 	f.guestFeatures, err = guestFeatures(s, cfg, virtType, caps)
 	return f, err
 }
@@ -91,7 +91,7 @@ func (f *facts) readHost(text string) error {
 			continue
 		}
 		for _, machine := range guest.Arch.Machines {
-			f.machines = append(f.machines, machine.Name)
+			f.host.Machines = append(f.host.Machines, machine.Name)
 		}
 	}
 	return nil
@@ -105,25 +105,18 @@ func parseOwner(label string) fileOwner {
 	return fileOwner{known: found && err1 == nil && err2 == nil, uid: uid, gid: gid}
 }
 
-// readDomain reads what this QEMU can give to a guest.
-func (f *facts) readDomain(caps *libvirtxml.DomainCaps) {
-	f.emulator = caps.Path
-	if caps.Devices == nil {
-		return
+// domainCaps returns what QEMU can give to a guest of a machine type.
+func domainCaps(s *session, cfg *Config, virtType VirtType, machine string) (*libvirtxml.DomainCaps, error) {
+	text, err := s.ConnectGetDomainCapabilities(given(cfg.Emulator), given(domain.Arch), given(machine),
+		given(string(virtType)), 0)
+	if err != nil {
+		return nil, err
 	}
-	enum := func(device *libvirtxml.DomainCapsDevice, name string) []string {
-		if device == nil {
-			return nil
-		}
-		for _, e := range device.Enums {
-			if e.Name == name {
-				return e.Values
-			}
-		}
-		return nil
+	caps := &libvirtxml.DomainCaps{}
+	if err := caps.Unmarshal(text); err != nil {
+		return nil, driver.Errorf(driver.KindInternal, "libvirt's domain capabilities are not understood: %v", err)
 	}
-	f.diskBuses = enum(caps.Devices.Disk, "bus")
-	f.videoModels = enum(caps.Devices.Video, "modelType")
+	return caps, nil
 }
 
 // guestFeatures returns what a guest's processor can do, with every feature that a model implies
@@ -132,6 +125,10 @@ func guestFeatures(s *session, cfg *Config, virtType VirtType, caps *libvirtxml.
 	cpu := guestCPU(cfg, virtType, caps)
 	if cpu == nil {
 		return nil, nil
+	}
+	for _, extra := range cfg.CPUFeatures() {
+		same := func(f libvirtxml.DomainCPUFeature) bool { return f.Name == extra.Name }
+		cpu.Features = append(slices.DeleteFunc(cpu.Features, same), extra)
 	}
 	text, err := cpu.Marshal()
 	if err != nil {

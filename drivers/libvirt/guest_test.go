@@ -523,7 +523,7 @@ func TestRefusals(t *testing.T) {
 		"bus": {func(s *driver.InstanceSpec) { s.Image.Properties = map[string]string{"hw_disk_bus": "xen"} },
 			"hw_disk_bus"},
 		"firmware": {func(s *driver.InstanceSpec) {
-			s.Image.Properties = map[string]string{"hw_firmware_type": "uefi"}
+			s.Image.Properties = map[string]string{"hw_firmware_type": "coreboot"}
 		}, "bios"},
 		"drive": {func(s *driver.InstanceSpec) { s.ConfigDrivePath = "/nowhere" }, "config drive"},
 	} {

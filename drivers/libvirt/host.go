@@ -139,8 +139,8 @@ func (h *host) platform(ctx context.Context) (*domain.Host, fileOwner, error) {
 	if err != nil {
 		return nil, fileOwner{}, err
 	}
-	return &domain.Host{VirtType: string(h.virtType), Emulator: f.emulator, CacheMode: h.cache,
-		Machines: f.machines}, f.owner, nil
+	platform := f.host
+	return &platform, f.owner, nil
 }
 
 // hypervisor returns what libvirtd says of itself and of QEMU, read once on each connection: both
@@ -157,7 +157,7 @@ func (h *host) hypervisor(ctx context.Context) (*facts, error) {
 		return f, nil
 	}
 	f, err = call(ctx, h.slow, "read the hypervisor's capabilities", func(s *session) (*facts, error) {
-		return readFacts(s, h.cfg, h.virtType)
+		return readFacts(ctx, s, h.cfg, domain.Host{VirtType: string(h.virtType), CacheMode: h.cache})
 	})
 	if err != nil {
 		return nil, err

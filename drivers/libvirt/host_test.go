@@ -37,8 +37,8 @@ func TestCountCPUsAndMemory(t *testing.T) {
 
 func TestTraits(t *testing.T) {
 	t.Parallel()
-	traits := hostTraits(&facts{guestFeatures: []string{"svm", "sse2", "unheard-of"}, diskBuses: []string{
-		"virtio", "fdc"}, videoModels: []string{"vga"}})
+	traits := hostTraits(&facts{guestFeatures: []string{"svm", "sse2", "unheard-of"},
+		hardwareTraits: []string{"COMPUTE_STORAGE_BUS_VIRTIO", "COMPUTE_GRAPHICS_MODEL_VGA"}})
 	require.IsIncreasing(t, traits)
 	for _, want := range []string{"HW_CPU_X86_SVM", "HW_CPU_X86_AMD_SVM", "HW_CPU_X86_SSE2",
 		"COMPUTE_STORAGE_BUS_VIRTIO", "COMPUTE_GRAPHICS_MODEL_VGA"} {

@@ -89,7 +89,11 @@ func (h *host) changeInterface(ctx context.Context, g *guest, nic *driver.Interf
 	if err != nil {
 		return err
 	}
-	device := domain.Interface(nic, g.nicModel)
+	defined, err := h.liveXML(ctx, g)
+	if err != nil {
+		return err
+	}
+	device := domain.InterfaceFor(defined, nic, g.nicModel)
 	text, err := device.Marshal()
 	if err != nil {
 		return err

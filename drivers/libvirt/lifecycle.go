@@ -132,10 +132,6 @@ func checkSpec(spec *driver.InstanceSpec) error {
 		return invalid("image %s: format %q is not supported; it may be qcow2 or raw", spec.Image.ID, spec.Image.Format)
 	case len(spec.Volumes) > 0:
 		return invalid("instance %s: the libvirt driver attaches no volumes", spec.InstanceID)
-	case spec.Placement != nil:
-		return driver.Errorf(driver.KindNotSupported,
-			"instance %s: the libvirt driver cannot place guests on chosen processors, "+
-				"memory cells or devices", spec.InstanceID)
 	case strings.ContainsFunc(spec.Hostname, unicode.IsControl):
 		return invalid("instance %s: hostname %q has control characters", spec.InstanceID, spec.Hostname)
 	}
@@ -240,6 +236,9 @@ func (d *Driver) Destroy(ctx context.Context, req *driver.DestroyRequest) error 
 		if err != nil && !isKind(err, driver.KindNotFound) {
 			return err
 		}
+	}
+	if err := hostMediated.remove(req.InstanceID, nil); err != nil {
+		return err
 	}
 	if err := h.credentials.remove(req.InstanceID); err != nil {
 		return fileError(describe("remove the credentials of", req.InstanceID), err)

@@ -91,6 +91,9 @@ func (h *host) powerOn(ctx context.Context, g *guest) error {
 			return fileError(describe("start", g.id), err)
 		}
 	}
+	if err := h.createMediated(ctx, g); err != nil {
+		return err
+	}
 	if err := h.admitBases(ctx, g); err != nil {
 		return err
 	}

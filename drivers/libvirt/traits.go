@@ -33,44 +33,15 @@ var oldCPUTraits = map[string]string{
 	"HW_CPU_X86_INTEL_VMX": "HW_CPU_X86_VMX",
 }
 
-var busTraits = map[string]string{
-	"ide": "COMPUTE_STORAGE_BUS_IDE", "sata": "COMPUTE_STORAGE_BUS_SATA", "scsi": "COMPUTE_STORAGE_BUS_SCSI",
-	"usb": "COMPUTE_STORAGE_BUS_USB", "virtio": "COMPUTE_STORAGE_BUS_VIRTIO",
-}
-
-var videoTraits = map[string]string{
-	"bochs": "COMPUTE_GRAPHICS_MODEL_BOCHS", "cirrus": "COMPUTE_GRAPHICS_MODEL_CIRRUS",
-	"none": "COMPUTE_GRAPHICS_MODEL_NONE",
-	"qxl":  "COMPUTE_GRAPHICS_MODEL_QXL", "vga": "COMPUTE_GRAPHICS_MODEL_VGA",
-	"virtio": "COMPUTE_GRAPHICS_MODEL_VIRTIO",
-	"vmvga":  "COMPUTE_GRAPHICS_MODEL_VMVGA",
-}
-
-// fixedTraits hold on every host: what the driver itself offers with any QEMU for x86_64.
-var fixedTraits = []string{
-	"COMPUTE_ARCH_X86_64", "COMPUTE_FIRMWARE_BIOS", "COMPUTE_NET_VIF_MODEL_E1000", "COMPUTE_NET_VIF_MODEL_E1000E",
-	"COMPUTE_NET_VIF_MODEL_NE2K_PCI", "COMPUTE_NET_VIF_MODEL_PCNET", "COMPUTE_NET_VIF_MODEL_RTL8139",
-	"COMPUTE_NET_VIF_MODEL_VIRTIO", "COMPUTE_NET_VIF_MODEL_VMXNET3", "HW_ARCH_X86_64",
-}
-
 // hostTraits returns the traits of a host, sorted and each once.
 func hostTraits(f *facts) []string {
 	traits := map[string]bool{}
-	for _, trait := range fixedTraits {
+	for _, trait := range append([]string{"COMPUTE_ARCH_X86_64", "HW_ARCH_X86_64"}, f.hardwareTraits...) {
 		traits[trait] = true
 	}
-	for _, group := range []struct {
-		table map[string]string
-		names []string
-	}{
-		{cpuTraits, f.guestFeatures},
-		{busTraits, f.diskBuses},
-		{videoTraits, f.videoModels},
-	} {
-		for _, name := range group.names {
-			if trait, ok := group.table[name]; ok {
-				traits[trait] = true
-			}
+	for _, name := range f.guestFeatures {
+		if trait, ok := cpuTraits[name]; ok {
+			traits[trait] = true
 		}
 	}
 	for trait, old := range oldCPUTraits {

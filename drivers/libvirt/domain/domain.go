@@ -1,12 +1,11 @@
 // Package domain lays out the libvirt domain of a guest. It is pure: the same Plan gives the same XML,
 // and nothing here touches the host.
+//
+// website/docs/virtual-hardware.md describes the effect of each extra spec and image property, and
+// testdata/cases shows it.
 package domain
 
 import (
-	"cmp"
-	"net"
-	"path/filepath"
-
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -19,41 +18,65 @@ const AgentChannel = "org.qemu.guest_agent.0"
 // that the cluster has for it, by which the device is found again.
 const AliasPrefix = "ua-"
 
+// builder fills in a domain. Its steps go on after a refusal; Build returns the first one.
+type builder struct {
+	*Plan
+	*request
+	domain  *libvirtxml.Domain
+	devices *libvirtxml.DomainDeviceList
+	notes   notes
+}
+
 // Build returns the guest's domain. Errors are ErrInvalid, and name the extra spec or image property
 // that cannot be met.
 func (p *Plan) Build() (*libvirtxml.Domain, error) {
-	hardware, err := hardwareFor(p)
-	if err != nil {
-		return nil, err
-	}
-	b := &builder{p, hardware}
-	disks, controllers, err := b.disks()
-	if err != nil {
-		return nil, err
-	}
-	return &libvirtxml.Domain{
-		Type:       b.Host.VirtType,
-		Name:       b.Name,
-		UUID:       b.Spec.InstanceID,
-		Metadata:   &libvirtxml.DomainMetadata{XML: b.Metadata},
-		Memory:     &libvirtxml.DomainMemory{Value: uint(b.Spec.MemoryMiB), Unit: "MiB"},
-		VCPU:       &libvirtxml.DomainVCPU{Placement: "static", Value: uint(b.Spec.VCPUs)},
+	b := &builder{Plan: p, request: newRequest(p), devices: &libvirtxml.DomainDeviceList{Emulator: p.Host.Emulator}}
+	// A guest in S3 or S4 would look stopped or hung, and the API has no call that wakes it.
+	noSleep := &libvirtxml.DomainPMPolicy{Enabled: "no"}
+	b.domain = &libvirtxml.Domain{
+		Type:       p.Host.VirtType,
+		Name:       p.Name,
+		UUID:       p.Spec.InstanceID,
+		Memory:     &libvirtxml.DomainMemory{Value: uint(p.Spec.MemoryMiB), Unit: "MiB"},
+		VCPU:       &libvirtxml.DomainVCPU{Placement: "static", Value: uint(p.Spec.VCPUs)},
 		SysInfo:    []libvirtxml.DomainSysInfo{{SMBIOS: b.smbios()}},
-		OS:         b.firmware(),
-		Features:   b.features(),
-		CPU:        b.cpu(),
-		Clock:      b.clock(),
 		OnPoweroff: "destroy",
 		OnReboot:   "restart",
-		OnCrash:    "destroy",
-		Devices:    b.devices(disks, controllers),
-	}, nil
-}
-
-// builder is a plan with its resolved hardware.
-type builder struct {
-	*Plan
-	hardware *hardware
+		// libvirt then reports a panicked guest as shut off with the reason "crashed", and it can be
+		// started again.
+		OnCrash: "destroy",
+		PM:      &libvirtxml.DomainPM{SuspendToMem: noSleep, SuspendToDisk: noSleep},
+		Devices: b.devices,
+	}
+	b.refuseUnsupported()
+	b.addFeatures()
+	b.addClock()
+	b.addCPU()
+	b.addDisks()
+	b.addInterfaces()
+	b.addSerialPorts()
+	b.addScreen()
+	b.addSound()
+	b.addRNG()
+	b.addWatchdog()
+	b.addTPM()
+	b.addIOMMU()
+	b.addMemoryBacking()
+	b.addHostDevices()
+	// The remaining steps depend on the devices above.
+	b.addUSB()
+	b.addFirmware()
+	b.addKernel()
+	b.addBalloon()
+	b.addEncryption()
+	b.addPlacement()
+	b.addRootPorts()
+	if b.err != nil {
+		return nil, b.err
+	}
+	b.domain.Metadata = &libvirtxml.DomainMetadata{XML: p.Metadata}
+	b.notes.write(b.domain)
+	return b.domain, nil
 }
 
 // smbios is how the guest learns who it is without network or config drive. The product name is
@@ -71,175 +94,24 @@ func (b *builder) smbios() *libvirtxml.DomainSysInfoSMBIOS {
 	}
 }
 
-func (b *builder) firmware() *libvirtxml.DomainOS {
-	return &libvirtxml.DomainOS{
-		Type:    &libvirtxml.DomainOSType{Arch: Arch, Machine: b.hardware.machine, Type: "hvm"},
-		Kernel:  b.Kernel,
-		Initrd:  b.Ramdisk,
-		Cmdline: b.commandLine(),
-		SMBios:  &libvirtxml.DomainSMBios{Mode: "sysinfo"},
+// refuseUnsupported refuses the promises that the driver cannot keep on any host.
+func (b *builder) refuseUnsupported() {
+	for _, key := range []string{"hw_architecture", "architecture"} {
+		b.image(key).oneOf(Arch, "amd64", "x86-64", "x64", "i386", "i486", "i586", "i686")
+	}
+	b.image("hw_emulation_architecture").oneOf(Arch, "amd64", "x86-64")
+	b.image("hw_vm_mode").or(b.image("vm_mode")).oneOf("hvm", "hv", "baremetal")
+	if v := b.agreed("ephemeral_encryption"); v.isTrue() {
+		v.refuse("the libvirt driver does not encrypt local disks")
+	}
+	if v := b.flavor("hw:pmem"); v.given() {
+		v.refuse("the libvirt driver has no persistent memory")
+	}
+	if v := b.flavor("accel:device_profile"); v.given() {
+		v.refuse("the libvirt driver has no Cyborg accelerators (use pci_passthrough:alias)")
 	}
 }
 
-func (b *builder) features() *libvirtxml.DomainFeatureList {
-	features := &libvirtxml.DomainFeatureList{
-		ACPI: &libvirtxml.DomainFeature{},
-		APIC: &libvirtxml.DomainFeatureAPIC{},
-	}
-	if size := *b.Settings.TBCacheMiB; b.Host.VirtType == "qemu" && size > 0 {
-		features.TCG = &libvirtxml.DomainFeatureTCG{
-			TBCache: &libvirtxml.DomainFeatureTCGTBCache{Unit: "MiB", Size: uint(size)},
-		}
-	}
-	return features
-}
-
-// cpu gives each virtual processor a socket of its own, as Nova does when nothing else is asked
-// for.
-func (b *builder) cpu() *libvirtxml.DomainCPU {
-	cpu := &libvirtxml.DomainCPU{
-		Mode:     b.Settings.CPUModeOn(b.Host.VirtType),
-		Topology: &libvirtxml.DomainCPUTopology{Sockets: b.Spec.VCPUs, Cores: 1, Threads: 1},
-	}
-	if cpu.Mode == "custom" {
-		cpu.Match = "exact"
-		cpu.Model = &libvirtxml.DomainCPUModel{Fallback: "forbid", Value: b.Settings.CustomCPUModel()}
-	}
-	return cpu
-}
-
-// CPUModeOn returns the mode of the guests' processors on a type of host.
-func (cfg *Settings) CPUModeOn(virtType string) string {
-	switch {
-	case cfg.CPUMode != "":
-		return cfg.CPUMode
-	case virtType == "kvm":
-		return "host-model"
-	default:
-		return "custom"
-	}
-}
-
-// CustomCPUModel returns the model of the mode custom.
-func (cfg *Settings) CustomCPUModel() string {
-	if cfg.CPUModel != "" {
-		return cfg.CPUModel
-	}
-	return "qemu64"
-}
-
-// clock keeps time right in guests that count ticks, on KVM, where ticks can be lost.
-func (b *builder) clock() *libvirtxml.DomainClock {
-	clock := &libvirtxml.DomainClock{Offset: "utc"}
-	if b.Host.VirtType == "kvm" {
-		clock.Timer = []libvirtxml.DomainTimer{
-			{Name: "pit", TickPolicy: "delay"},
-			{Name: "rtc", TickPolicy: "catchup"},
-			{Name: "hpet", Present: "no"},
-		}
-	}
-	return clock
-}
-
-func (b *builder) devices(disks []libvirtxml.DomainDisk,
-	controllers []libvirtxml.DomainController) *libvirtxml.DomainDeviceList {
-	devices := &libvirtxml.DomainDeviceList{
-		Emulator:    b.Host.Emulator,
-		Disks:       disks,
-		Controllers: controllers,
-		Interfaces:  b.interfaces(),
-		Serials:     []libvirtxml.DomainSerial{b.serial()},
-		Channels: []libvirtxml.DomainChannel{{
-			Source: &libvirtxml.DomainChardevSource{UNIX: &libvirtxml.DomainChardevSourceUNIX{}},
-			Target: &libvirtxml.DomainChannelTarget{VirtIO: &libvirtxml.DomainChannelTargetVirtIO{Name: AgentChannel}},
-		}},
-		RNGs: []libvirtxml.DomainRNG{{
-			Model:   "virtio",
-			Backend: &libvirtxml.DomainRNGBackend{Random: &libvirtxml.DomainRNGBackendRandom{Device: "/dev/urandom"}},
-		}},
-		MemBalloon: &libvirtxml.DomainMemBalloon{Model: "virtio", Stats: &libvirtxml.DomainMemBalloonStats{Period: 10}},
-	}
-	b.addScreen(devices)
-	return devices
-}
-
-// serial is the guest's first serial port: a socket for people, and a log that is appended
-// to, so that what the guest said before it was stopped stays readable.
-func (b *builder) serial() libvirtxml.DomainSerial {
-	return libvirtxml.DomainSerial{
-		Source: &libvirtxml.DomainChardevSource{
-			UNIX: &libvirtxml.DomainChardevSourceUNIX{Mode: "bind", Path: filepath.Join(b.Dir, SerialSocket)},
-		},
-		Target: &libvirtxml.DomainSerialTarget{Port: new(uint(0))},
-		Log:    &libvirtxml.DomainChardevLog{File: filepath.Join(b.Dir, ConsoleLog), Append: "on"},
-	}
-}
-
-// addScreen gives the guest a display, a way to see it, and a pointer that follows the viewer's.
-func (b *builder) addScreen(devices *libvirtxml.DomainDeviceList) {
-	model := libvirtxml.DomainVideoModel{Type: "none"}
-	if b.hardware.video != "" {
-		model = libvirtxml.DomainVideoModel{Type: b.hardware.video, Heads: 1}
-	}
-	devices.Videos = []libvirtxml.DomainVideo{{Model: model}}
-	if b.Settings.VNC == "none" || b.hardware.video == "" {
-		return
-	}
-	vnc := &libvirtxml.DomainGraphicVNC{}
-	if net.ParseIP(b.Settings.VNC) != nil {
-		vnc.Port, vnc.AutoPort = -1, "yes"
-		vnc.Listeners = []libvirtxml.DomainGraphicListener{{
-			Address: &libvirtxml.DomainGraphicListenerAddress{Address: b.Settings.VNC},
-		}}
-	} else {
-		vnc.Listeners = []libvirtxml.DomainGraphicListener{{
-			Socket: &libvirtxml.DomainGraphicListenerSocket{Socket: filepath.Join(b.Dir, VNCSocket)},
-		}}
-	}
-	devices.Graphics = []libvirtxml.DomainGraphic{{VNC: vnc}}
-	if b.hardware.pointer == "usbtablet" {
-		devices.Inputs = []libvirtxml.DomainInput{{Type: "tablet", Bus: "usb"}}
-	}
-}
-
-// interfaces attach to taps that the agent made; libvirt neither creates nor removes them.
-func (b *builder) interfaces() []libvirtxml.DomainInterface {
-	var interfaces []libvirtxml.DomainInterface
-	for _, nic := range b.Spec.Interfaces {
-		interfaces = append(interfaces, Interface(&nic, b.hardware.nicModel))
-	}
-	return interfaces
-}
-
-// Interface connects a guest to the tap device of an interface. model applies if nic names none.
-func Interface(nic *driver.Interface, model string) libvirtxml.DomainInterface {
-	model = cmp.Or(nicModels[nic.Model], model, "virtio")
-	device := libvirtxml.DomainInterface{
-		MAC:    &libvirtxml.DomainInterfaceMAC{Address: nic.MAC},
-		Source: &libvirtxml.DomainInterfaceSource{Ethernet: &libvirtxml.DomainInterfaceSourceEthernet{}},
-		Target: &libvirtxml.DomainInterfaceTarget{Dev: nic.Tap.Device, Managed: "no"},
-		Model:  &libvirtxml.DomainInterfaceModel{Type: model},
-	}
-	if nic.ID != "" {
-		device.Alias = &libvirtxml.DomainAlias{Name: AliasPrefix + nic.ID}
-	}
-	if nic.Tap.Queues > 1 && model == "virtio" {
-		device.Driver = &libvirtxml.DomainInterfaceDriver{Queues: uint(nic.Tap.Queues)}
-	}
-	// Only virtio can tell the guest.
-	if nic.MTU > 0 && model == "virtio" {
-		device.MTU = &libvirtxml.DomainInterfaceMTU{Size: uint(nic.MTU)}
-	}
-	return device
-}
-
-// Place replaces the host's processors and memory cells in the domain of a running guest with those
-// of spec.Placement, for its live migration. It changes nothing that the guest can see.
-func Place(d *libvirtxml.Domain, spec *driver.InstanceSpec) {}
-
-func (b *builder) commandLine() string {
-	if b.Kernel == "" {
-		return ""
-	}
-	return cmp.Or(b.Spec.Properties()["os_command_line"], "root=/dev/vda console=tty0 console=ttyS0 console=hvc0")
+func invalid(format string, args ...any) error {
+	return driver.Errorf(driver.KindInvalid, format, args...)
 }

@@ -1,6 +1,8 @@
 package domain
 
 import (
+	"slices"
+
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -34,32 +36,38 @@ type Plan struct {
 	Rescue *driver.Image
 }
 
-// Settings are the keys of the driver's configuration that shape every guest.
-type Settings struct {
-	// CPUMode is custom, host-model, host-passthrough or maximum. Default: host-model on KVM,
-	// custom on QEMU. host-passthrough needs KVM.
-	CPUMode string `json:"cpu_mode"`
-	// CPUModel is the model of cpu_mode custom. Default: qemu64, which every host has and so
-	// migrates everywhere.
-	CPUModel string `json:"cpu_model"`
-	// MachineType is what a guest gets whose image has no hw_machine_type: pc (default), q35 or a
-	// versioned name of them.
-	MachineType string `json:"machine_type"`
-	// TBCacheMiB bounds QEMU's cache of translated code per guest, in MiB, under emulation.
-	// Default: 64. 0 leaves the size to QEMU, which takes a good part of the guest's own memory's
-	// size on top.
-	TBCacheMiB *int `json:"tb_cache_mib"`
-	// VNC is socket (default: a unix socket in the instance's folder), an IP address to listen on,
-	// or none.
-	VNC string `json:"vnc"`
-}
-
 // Host is what the hypervisor offers.
 type Host struct {
 	VirtType  string // kvm or qemu
 	Emulator  string
 	CacheMode string
 	Machines  []string // nil if not known
+	Devices   []string // QEMU's names of its devices; nil if not known
+	Libvirt   uint64   // version: major*1e6 + minor*1e3 + micro
+
+	UEFI              []string // the machine families with such firmware: pc, q35
+	SecureBoot        bool     // q35 has firmware with enrolled keys
+	StatelessFirmware bool
+	TPMVersions       []string // that swtpm can emulate
+	SPICE             bool
+	HyperV            []string // enlightenments, by libvirt's names; nil if not known
+	SEV               SEV
+}
+
+// SEV describes the memory encryption of a host.
+type SEV struct {
+	Models                   []string // amd-sev, amd-sev-es, amd-sev-snp
+	CBitPos, ReducedPhysBits uint
+}
+
+func (h *Host) kvm() bool { return h.VirtType == "kvm" }
+
+func (h *Host) hasDevice(name string) bool {
+	return h.Devices == nil || slices.Contains(h.Devices, name)
+}
+
+func (h *Host) hasMachine(name string) bool {
+	return h.Machines == nil || slices.Contains(h.Machines, name)
 }
 
 // Role says what a disk is for.

@@ -1,0 +1,140 @@
+package domain
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// nicModels maps each model to QEMU's device.
+var nicModels = map[string]string{
+	"virtio": "virtio-net-pci", "e1000": "e1000", "e1000e": "e1000e", "igb": "igb", "rtl8139": "rtl8139",
+	"ne2k_pci": "ne2k_pci", "pcnet": "pcnet", "vmxnet3": "vmxnet3",
+}
+
+// nicOptions are what flavor and image ask of every interface of a guest.
+type nicOptions struct {
+	Model     string                               `xml:"model,attr,omitempty"`
+	Packed    string                               `xml:"packed,attr,omitempty"`
+	IOMMU     string                               `xml:"iommu,attr,omitempty"`
+	Bandwidth *libvirtxml.DomainInterfaceBandwidth `xml:"bandwidth"`
+}
+
+// nicModelName translates VMware's name of a model, which Nova also accepts.
+func nicModelName(name string) string { return strings.Replace(name, "VirtualVmxnet3", "vmxnet3", 1) }
+
+// addInterfaces attaches to taps that the agent made; libvirt neither creates nor removes them.
+func (b *builder) addInterfaces() {
+	model := b.image("hw_vif_model")
+	model.text = nicModelName(model.text)
+	options := nicOptions{Model: model.model(b.Host, nicModels), Bandwidth: b.bandwidth()}
+	if b.agreed("virtio_packed_ring").isTrue() {
+		options.Packed = "on"
+	}
+	if b.encrypted() {
+		options.IOMMU = "on"
+	}
+	if options != (nicOptions{}) {
+		b.notes.Interface = &options
+	}
+	for _, nic := range b.Spec.Interfaces {
+		device := nicModels[nicModelName(nic.Model)]
+		if nic.Model != "" && (device == "" || !b.Host.hasDevice(device)) {
+			b.fail("interface %s: model %q is not supported (want one that this host's QEMU has of %s)", nic.ID,
+				nic.Model, strings.Join(slices.Sorted(maps.Keys(nicModels)), ", "))
+		}
+		b.devices.Interfaces = append(b.devices.Interfaces, options.device(&nic))
+	}
+	b.checkMultiqueue(options.Model)
+}
+
+// checkMultiqueue refuses queues that the taps lack: the kernel fixes the mode of a tap when the agent
+// creates it.
+func (b *builder) checkMultiqueue(model string) {
+	v := b.agreed("vif_multiqueue_enabled")
+	if !v.isTrue() || b.Spec.VCPUs == 1 || cmp.Or(model, "virtio") != "virtio" {
+		return
+	}
+	single := func(nic driver.Interface) bool { return nic.Tap.Queues < 2 }
+	if len(b.Spec.Interfaces) == 0 || slices.ContainsFunc(b.Spec.Interfaces, single) {
+		v.refuse("the tap devices of this host have one queue")
+	}
+}
+
+// bandwidth returns the limits of each interface, or nil.
+func (b *builder) bandwidth() *libvirtxml.DomainInterfaceBandwidth {
+	limits := func(direction string) *libvirtxml.DomainInterfaceBandwidthParams {
+		prefix := "quota:vif_" + direction
+		average := int(b.flavor(prefix+"_average").number(0, math.MaxInt32))
+		optional := func(v value) *int {
+			n := int(v.number(0, math.MaxInt32))
+			if n == 0 {
+				return nil
+			}
+			if average == 0 {
+				v.refuse("it needs %s_average", prefix)
+			}
+			return &n
+		}
+		peak, burst := optional(b.flavor(prefix+"_peak")), optional(b.flavor(prefix+"_burst"))
+		if average == 0 {
+			return nil
+		}
+		return &libvirtxml.DomainInterfaceBandwidthParams{Average: &average, Peak: peak, Burst: burst}
+	}
+	inbound, outbound := limits("inbound"), limits("outbound")
+	if inbound == nil && outbound == nil {
+		return nil
+	}
+	return &libvirtxml.DomainInterfaceBandwidth{Inbound: inbound, Outbound: outbound}
+}
+
+// Interface connects a guest to the tap device of an interface. model applies if nic names none.
+func Interface(nic *driver.Interface, model string) libvirtxml.DomainInterface {
+	return nicOptions{Model: model}.device(nic)
+}
+
+// InterfaceFor is Interface for a guest that is defined already. The device gets the model, limits
+// and options that the guest's flavor and image asked for.
+func InterfaceFor(d *libvirtxml.Domain, nic *driver.Interface, model string) libvirtxml.DomainInterface {
+	options := cmp.Or(readNotes(d).Interface, &nicOptions{})
+	options.Model = cmp.Or(options.Model, model)
+	return options.device(nic)
+}
+
+func (o nicOptions) device(nic *driver.Interface) libvirtxml.DomainInterface {
+	model := cmp.Or(o.Model, "virtio")
+	if own := nicModelName(nic.Model); nicModels[own] != "" {
+		model = own
+	}
+	device := libvirtxml.DomainInterface{
+		MAC:       &libvirtxml.DomainInterfaceMAC{Address: nic.MAC},
+		Source:    &libvirtxml.DomainInterfaceSource{Ethernet: &libvirtxml.DomainInterfaceSourceEthernet{}},
+		Target:    &libvirtxml.DomainInterfaceTarget{Dev: nic.Tap.Device, Managed: "no"},
+		Model:     &libvirtxml.DomainInterfaceModel{Type: model},
+		Bandwidth: o.Bandwidth,
+	}
+	if nic.ID != "" {
+		device.Alias = &libvirtxml.DomainAlias{Name: AliasPrefix + nic.ID}
+	}
+	if model != "virtio" {
+		return device
+	}
+	tuning := libvirtxml.DomainInterfaceDriver{Packed: o.Packed, IOMMU: o.IOMMU}
+	if nic.Tap.Queues > 1 {
+		tuning.Queues = uint(nic.Tap.Queues)
+	}
+	if tuning != (libvirtxml.DomainInterfaceDriver{}) {
+		device.Driver = &tuning
+	}
+	if nic.MTU > 0 {
+		device.MTU = &libvirtxml.DomainInterfaceMTU{Size: uint(nic.MTU)}
+	}
+	return device
+}

@@ -87,7 +87,7 @@ func (h *host) powerOn(ctx context.Context, g *guest) error {
 		// It was started by a call that went on after its caller had left.
 		return fileError(describe("start", g.id), g.folder.noteStart())
 	}
-	if err := cmp.Or(h.admitDisks(ctx, g), h.checkAfterCrash(ctx, g, p)); err != nil {
+	if err := cmp.Or(h.admitDisks(ctx, g), h.checkAfterCrash(ctx, g, p), h.createMediated(ctx, g)); err != nil {
 		return err
 	}
 	// What an earlier run left behind would be a wrong time of start, or keep QEMU from listening.

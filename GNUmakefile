@@ -71,10 +71,10 @@ e2e: build ## Test the built binary end to end, with real guests (root)
 	KILONOVA_BIN=$(CURDIR)/bin/kilonova go test -tags e2e -count=1 -parallel 5 -timeout 60m ./e2e/...
 
 .PHONY: e2e-long
-e2e-long: build ## The same, after ten runs of the tests with random faults, each with new seeds
+e2e-long: build ## The same with kills at every step of moves, after ten runs of the tests with random faults
 	go test -race -count=10 -timeout 2h ./nomadlike/cluster ./nomadlike/fsm ./client/...
 	go test -tags sim -race -count=10 -timeout 2h -run TestWithoutSeed ./sim
-	KILONOVA_BIN=$(CURDIR)/bin/kilonova go test -tags e2e -count=1 -parallel 5 -timeout 60m ./e2e/...
+	KILONOVA_BIN=$(CURDIR)/bin/kilonova go test -tags e2e -count=1 -parallel 5 -timeout 3h ./e2e/... -long
 
 .PHONY: bench
 bench: build ## Benchmarks, then load on a development agent (ARGS='-n 10000 -hosts 50')

@@ -27,10 +27,7 @@ func TestClusterRealGuest(t *testing.T) {
 		return strings.Contains(c, "KILONOVA-GUEST-READY hostname=guest-one")
 	})
 
-	var v struct {
-		Host string `json:"OS-EXT-SRV-ATTR:host"`
-	}
-	s.json(&v, "server", "show", "guest-one")
+	v := s.server("guest-one")
 	leader := f.leader()
 	leader.kill()
 	s = f.stock(f.follower())

@@ -27,40 +27,21 @@ func guestImage(t *testing.T) string {
 	return path
 }
 
-// libvirtd starts a libvirtd on a simulated host and returns its socket. The test fails without
-// root or the packages: skipping it would hide that no test has booted a guest.
-func libvirtd(t *testing.T, space string) string {
-	t.Helper()
-	dir, err := os.MkdirTemp("", "kn-lv-") // keep the path short: the directory contains Unix sockets
-	require.NoError(t, err)
-	out, err := exec.Command("nsenter", "--net=/run/netns/"+space, "../scripts/libvirtd/start", dir).CombinedOutput()
-	require.NoError(t, err, "real guests need root, libvirt and QEMU (scripts/deps): %s", out)
-	t.Cleanup(func() {
-		out, err := exec.Command("../scripts/libvirtd/stop", "--guests", dir).CombinedOutput()
-		if err != nil {
-			t.Errorf("stop libvirtd: %v %s", err, out)
-		}
-		_ = os.RemoveAll(dir)
-	})
-	lines := strings.Fields(strings.TrimSpace(string(out)))
-	return lines[len(lines)-1]
-}
-
 // newLibvirtDev starts a development agent with real guests on a simulated host.
 func newLibvirtDev(t *testing.T) *agent {
 	t.Helper()
 	w := newWire(t)
 	space := w.addHost(1)
-	socket := libvirtd(t, space)
+	virt := w.startLibvirtd(space, w.net+".1")
 	dir, err := os.MkdirTemp("", "kn-")
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	require.NoError(t, os.Chmod(dir, 0o711)) // QEMU runs as another user and needs access to the data directory
 	conf := filepath.Join(dir, "plugin.hcl")
 	require.NoError(t, os.WriteFile(conf, fmt.Appendf(nil, "plugin \"libvirt\" {\n config {\n  socket = %q\n  "+
-		"virt_type = \"qemu\"\n }\n}\nserver {\n lease_ttl = \"1m\"\n heartbeat_interval = \"1s\"\n}\n", socket),
+		"virt_type = \"qemu\"\n }\n}\nserver {\n lease_ttl = \"1m\"\n heartbeat_interval = \"1s\"\n}\n", virt.socket),
 		0o600))
-	a := &agent{t: t, name: "dev", ip: w.net + ".1", dir: filepath.Join(dir, "d"), socket: socket, space: space,
+	a := &agent{t: t, name: "dev", ip: w.net + ".1", dir: filepath.Join(dir, "d"), virt: virt, space: space,
 		state: filepath.Join(dir, "d", "client"), env: []string{"KILONOVA_GUEST_IMAGE=" + guestImage(t)}}
 	require.NoError(t, os.Mkdir(a.dir, 0o700))
 	t.Cleanup(func() { removeMounts(a.state) })
@@ -105,6 +86,14 @@ type serverView struct {
 	Name   string `json:"name"`
 	Status string `json:"status"`
 	Fault  any    `json:"fault"`
+	Host   string `json:"OS-EXT-SRV-ATTR:host"`
+	Domain string `json:"OS-EXT-SRV-ATTR:instance_name"`
+}
+
+func (s *stock) server(name string) (v serverView) {
+	s.t.Helper()
+	s.json(&v, "server", "show", name)
+	return v
 }
 
 func (s *stock) waitStatus(name, status string, limit time.Duration) {
@@ -177,10 +166,6 @@ func TestStockClientRealGuest(t *testing.T) {
 				s.waitStatus("guest-one", "ACTIVE", time.Minute)
 			}
 		})
-		_, err := s.try("server", "rescue", "guest-one")
-		require.ErrorContains(t, err, "cannot rescue", "unsupported actions must be refused before anything changes")
-		require.Equal(t, "ACTIVE", strings.TrimSpace(s.run("server", "show", "guest-one", "-f", "value", "-c",
-			"status")))
 	})
 	t.Run("snapshot of a running guest, shelve, unshelve", func(t *testing.T) {
 		survives(t, a, s, func() { s.run("server", "image", "create", "--name", "snap", "--wait", "guest-one") })
@@ -219,16 +204,13 @@ func TestStockClientRealGuest(t *testing.T) {
 		})
 	})
 	t.Run("a guest that powers off becomes SHUTOFF", func(t *testing.T) {
-		var v serverView
-		s.json(&v, "server", "show", "guest-one")
-		out, err := exec.Command("virsh", "-c", "qemu+unix:///system?socket="+a.socket, "destroy",
-			"kilonova-"+v.ID).CombinedOutput()
-		require.NoError(t, err, "%s", out)
+		_, err := a.virt.virsh("destroy", s.server("guest-one").Domain)
+		require.NoError(t, err)
 		s.waitStatus("guest-one", "SHUTOFF", 20*time.Second)
 	})
 	s.run("server", "delete", "--wait", "guest-one")
 	require.NotContains(t, s.run("server", "list"), "guest-one")
-	left, err := exec.Command("pgrep", "-f", "guest=kilonova-.*"+filepath.Base(filepath.Dir(a.dir))).Output()
+	left, err := exec.Command("pgrep", "-f", "guest=instance-.*"+filepath.Base(filepath.Dir(a.dir))).Output()
 	require.Error(t, err, "the guest's process still runs: %s", left)
 	s.run("image", "delete", "mine")
 	s.run("flavor", "delete", "small")

@@ -66,19 +66,19 @@ func nextNet() string {
 
 // agent is one process of the binary.
 type agent struct {
-	t      *testing.T
-	name   string
-	ip     string
-	dir    string
-	args   []string
-	env    []string
-	bin    string // the program, if it is not binary()
-	socket string // socket of the libvirtd for real guests
-	space  string // network namespace below /run/netns; "" is that of the test
-	state  string // state_dir, if it is not below dir
-	cmd    *exec.Cmd
-	out    *output
-	done   chan struct{} // closed when the process has ended
+	t     *testing.T
+	name  string
+	ip    string
+	dir   string
+	args  []string
+	env   []string
+	bin   string    // the program, if it is not binary()
+	virt  *libvirtd // for real guests
+	space string    // network namespace below /run/netns; "" is that of the test
+	state string    // state_dir, if it is not below dir
+	cmd   *exec.Cmd
+	out   *output
+	done  chan struct{} // closed when the process has ended
 }
 
 // output collects the output of a process. It can be read while the process runs.
@@ -173,11 +173,15 @@ func (a *agent) pluginPIDs() []int {
 	return pids
 }
 
-func (a *agent) cleanup() {
-	a.stop()
+func (a *agent) killPlugins() {
 	for _, pid := range a.pluginPIDs() {
 		_ = syscall.Kill(pid, syscall.SIGKILL)
 	}
+}
+
+func (a *agent) cleanup() {
+	a.stop()
+	a.killPlugins()
 	if a.t.Failed() {
 		a.t.Logf("---- output of %s\n%s", a.name, tail(a.out.String(), 60))
 	}

@@ -26,6 +26,7 @@ type wire struct {
 	net  string // first three numbers of the addresses, a /24
 
 	device string // of the test
+	ca     string // directory of the CA of the libvirtds
 }
 
 // hostBridge is the bridge of a simulated host. providerNetwork is the physical network behind it.
@@ -36,7 +37,7 @@ func newWire(t *testing.T) *wire {
 	n := int(network.Add(1))
 	// 198.18.0.0/15 is for tests of network devices, so no real network has these addresses.
 	w := &wire{t: t, name: fmt.Sprintf("kn-e2e-%d-%d", os.Getpid(), n),
-		net: fmt.Sprintf("198.%d.%d", 18+os.Getpid()%2, (os.Getpid()/2+n)%256)}
+		net: fmt.Sprintf("198.%d.%d", 18+os.Getpid()%2, (os.Getpid()/2+n)%256), ca: t.TempDir()}
 	w.addSpace("wire")
 	w.ip("-n", w.space("wire"), "link", "add", "wire", "type", "bridge")
 	w.ip("-n", w.space("wire"), "link", "set", "wire", "up")
@@ -105,7 +106,9 @@ func newSite(t *testing.T, servers, hosts int, configure ...func(*site)) *site {
 	for i := 1; i <= hosts; i++ {
 		space, state := w.addHost(i), shortDir(t)
 		t.Cleanup(func() { removeMounts(state) })
-		a := f.config(fmt.Sprint("host-", i), fmt.Sprintf("%s.%d", w.net, i), fmt.Sprintf(`client {
+		address := fmt.Sprintf("%s.%d", w.net, i)
+		virt := w.startLibvirtd(space, address)
+		a := f.config(fmt.Sprint("host-", i), address, fmt.Sprintf(`client {
  enabled = true
  drivers = ["libvirt"]
  state_dir = %q
@@ -121,8 +124,8 @@ plugin "libvirt" {
   virt_type = "qemu"
  }
 }
-`, state, providerNetwork, hostBridge, join, libvirtd(t, space), shortDir(t)))
-		a.space, a.state = space, state
+`, state, providerNetwork, hostBridge, join, virt.socket, virt.instances))
+		a.space, a.state, a.virt = space, state, virt
 		f.clients = append(f.clients, a)
 	}
 	for _, change := range configure {

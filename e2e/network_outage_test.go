@@ -51,6 +51,16 @@ func (p *pings) requireNoLoss(t *testing.T, when string) {
 	})
 }
 
+// longestGap returns the highest number of successive pings that got no answer.
+func (p *pings) longestGap() (gap int) {
+	last := -1
+	for _, m := range pingAnswer.FindAllStringSubmatch(p.from.run("cat "+p.file), -1) {
+		n, _ := strconv.Atoi(m[1])
+		gap, last = max(gap, n-last-1), max(last, n)
+	}
+	return gap
+}
+
 // checkOutages kills the server and the agents while a guest with a floating IP pings a guest on the
 // other host, and the outside. No packet may be lost.
 func (f *site) checkOutages(t *testing.T, from *shell, peer string) {

@@ -56,7 +56,12 @@ func TestConfigEveryKey(t *testing.T) {
 		"disk_cache": "writeback", "tb_cache_mib": 0, "vnc": "127.0.0.1", "console_log_kib": 128,
 		"soft_reboot_timeout": "5s", "shutdown_retry": "1s", "call_timeout": "2s",
 		"cpu_model_extra_flags": ["+pcid"], "spare_pcie_ports": 4, "disk_io": "io_uring", "disk_io_thread": false,
-		"spice": true
+		"spice": true, "images_type": "raw", "images_volume_group": "vg", "shared_storage": true,
+		"min_free_disk_mib": 1, "tpm_state_dir": "/t", "live_migration_uri": "qemu+ssh://%s/system",
+		"live_migration_inbound_addr": "10.0.0.1", "live_migration_with_native_tls": true,
+		"live_migration_bandwidth": 9, "live_migration_downtime": "1s", "live_migration_parallel_connections": 1,
+		"live_migration_completion_timeout": "3s", "live_migration_timeout_action": "force_complete",
+		"live_migration_permit_auto_converge": false, "live_migration_permit_post_copy": true
 	}`
 	for _, key := range configKeys() {
 		require.Contains(t, raw, `"`+key+`"`)
@@ -73,6 +78,12 @@ func TestConfigEveryKey(t *testing.T) {
 		DiskCache:     "writeback",
 		ConsoleLogKiB: 128, SoftRebootTimeout: Duration(5 * time.Second),
 		ShutdownRetry: Duration(time.Second), CallTimeout: Duration(2 * time.Second),
+		StorageConfig: StorageConfig{ImagesType: "raw", VolumeGroup: "vg", SharedStorage: true, MinFreeMiB: 1,
+			TPMStateDir: "/t"},
+		MigrationConfig: MigrationConfig{MigrationURI: "qemu+ssh://%s/system", MigrationAddress: "10.0.0.1",
+			MigrationTLS: new(true), MigrationBandwidth: 9, MigrationDowntime: Duration(time.Second),
+			MigrationConnections: 1, MigrationTimeout: Duration(3 * time.Second),
+			MigrationTimeoutAction: "force_complete", AutoConverge: new(false), PostCopy: true},
 	}, c)
 }
 

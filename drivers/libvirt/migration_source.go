@@ -206,12 +206,16 @@ func (h *host) drive(t *transfer, g *guest, k *handshake, spec *driver.InstanceS
 		h.wait.Go(func() { result <- h.perform(g, k, spec) })
 	}
 	deadline, forced := time.Now().Add(h.transferLimit(g, k)), false
+	stall := stallWatch{limit: time.Duration(h.cfg.CallTimeout)}
 	tick := time.NewTicker(transferPoll)
 	defer tick.Stop()
 	for {
 		select {
 		case err := <-result:
-			if err != nil && time.Now().After(deadline) {
+			switch {
+			case err != nil && stall.stalled:
+				return fmt.Errorf("nothing was copied for %s: %w", stall.limit, err)
+			case err != nil && time.Now().After(deadline):
 				return fmt.Errorf("it took longer than live_migration_completion_timeout allows: %w", err)
 			}
 			return err
@@ -223,10 +227,32 @@ func (h *host) drive(t *transfer, g *guest, k *handshake, spec *driver.InstanceS
 		if result == nil && (err != nil || !j.migrates()) {
 			return err
 		}
-		if j.migrates() {
-			forced = h.steer(t, g, j, time.Now().After(deadline), forced)
+		if !j.migrates() {
+			continue
 		}
+		if stall.observe(j.stats["data_processed"], time.Now()) {
+			t.abort.Store(true)
+		}
+		forced = h.steer(t, g, j, time.Now().After(deadline), forced)
 	}
+}
+
+// stallWatch notices a copy that has begun and no longer advances. libvirt can wait for ever for a
+// destination that has died; an abort ends that.
+type stallWatch struct {
+	limit   time.Duration
+	copied  int64
+	since   time.Time
+	stalled bool
+}
+
+// observe takes the bytes copied so far, and reports whether the copy has stalled.
+func (w *stallWatch) observe(copied int64, now time.Time) bool {
+	if copied != w.copied {
+		w.copied, w.since = copied, now
+	}
+	w.stalled = w.stalled || copied > 0 && now.Sub(w.since) > w.limit
+	return w.stalled
 }
 
 func (h *host) transferLimit(g *guest, k *handshake) time.Duration {

@@ -186,6 +186,16 @@ func TestLibvirtdIsKilledDuringLiveMigration(t *testing.T) {
 	}
 }
 
+func TestStallWatch(t *testing.T) {
+	t.Parallel()
+	w, at := stallWatch{limit: time.Minute}, func(seconds int64) time.Time { return time.Unix(seconds, 0) }
+	require.False(t, w.observe(0, at(1000)), "the destination may take long to start")
+	require.False(t, w.observe(1, at(2000)))
+	require.False(t, w.observe(2, at(2061)))
+	require.False(t, w.observe(2, at(2121)))
+	require.True(t, w.observe(2, at(2122)))
+}
+
 func TestDestinationRefusesWhatItCannotRun(t *testing.T) {
 	t.Parallel()
 	h := realBed(t).host(t, nil)

@@ -42,8 +42,8 @@ var stepMethods = map[instances.StepName][]string{
 }
 
 // anyStep are methods that steps call besides: to look at a guest, to find one that was lost, to
-// find base images.
-var anyStep = []string{"Inspect", "Recover", "BackingFiles"}
+// find base images, to apply new settings.
+var anyStep = []string{"Inspect", "Recover", "BackingFiles", "Redefine"}
 
 // directCalls are API actions that are no operation: the driver has as long as the request.
 var directCalls = [][2]string{

@@ -324,3 +324,16 @@ func TestSnapshotNeedsAddImage(t *testing.T) {
 	}
 	t.Error("there is no image of the instance")
 }
+
+// An image must not give its user the bytes of another project's private image.
+func TestKernelOfAnotherProjectIsRefused(t *testing.T) {
+	t.Parallel()
+	c := newImageCloud(t)
+	kernel, public := testImages()[0], testImages()[6]
+	public.Properties = map[string]string{"kernel_id": string(kernel.ID)}
+	c.reset(kernel)
+	c.reset(public)
+	boot := fmt.Sprintf(`{"server": {"name": "a", "flavorRef": "1", "imageRef": %q}}`, public.ID)
+	require.Contains(t, c.want(400, "otherMember", "POST", api.Prefix+"/servers", boot), "as its kernel or ramdisk")
+	c.want(202, "member", "POST", api.Prefix+"/servers", boot)
+}

@@ -214,6 +214,8 @@ client {
 
   config_drive_format = "vfat"
 
+  resume_guests_state_on_host_boot = false
+
   reserved {
     vcpus      = 1
     memory_mib = 512

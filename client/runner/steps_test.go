@@ -1,0 +1,46 @@
+package runner
+
+import (
+	"context"
+	"testing"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+func TestBuildPassesKernelAndRamdisk(t *testing.T) {
+	t.Parallel()
+	d, outcomes := &specs{newScripted(), make(chan *driver.InstanceSpec, 1)}, make(chan instances.Outcome, 10)
+	r := New(Config{Driver: d, Images: noImages{}, Logger: hclog.NewNullLogger(),
+		Report: func(o instances.Outcome) { outcomes <- o }, Sync: func(instances.InstanceSync) {}, Missing: func() {}})
+	t.Cleanup(r.Close)
+	build := func(id string, ramdisk *images.Image) instances.Outcome {
+		w := work(id, instances.OpBuild, instances.StepSpawn)
+		w.Instance.ImageProps = map[string]string{"kernel_id": "k", "ramdisk_id": "r"}
+		w.Kernel, w.Ramdisk = &images.Image{ID: "k"}, ramdisk
+		r.Do(w)
+		return next(t, outcomes)
+	}
+	require.Contains(t, build("a", nil).Error, "kernel or ramdisk was deleted")
+	require.Empty(t, build("b", &images.Image{ID: "r"}).Error)
+	spec := next(t, d.seen)
+	require.NotNil(t, spec.Kernel)
+	require.NotNil(t, spec.Ramdisk)
+}
+
+func TestRetryAwaitsTheDriver(t *testing.T) {
+	t.Parallel()
+	g := newRig(t, noImages{}, 0)
+	g.r.cfg.AwaitDriver = func(ctx context.Context) { _ = g.d.call(ctx, "await") }
+	for attempt, id := range []string{"first", "second"} {
+		w := work(id, instances.OpBuild, instances.StepSpawn)
+		w.Operation.Attempt = attempt + 1
+		g.r.Do(w)
+		require.Empty(t, next(t, g.outcomes).Error)
+	}
+	require.Equal(t, []string{"create", "await", "create"}, g.d.calls)
+}

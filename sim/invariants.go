@@ -49,7 +49,7 @@ func checkClaims(r state.Reader) error {
 		if ins == nil || ins.Deleted() {
 			return fmt.Errorf("%s does not exist, but has a claim on %s", c.InstanceID, c.HostID)
 		}
-		needs := scheduler.ResourcesOf(&ins.Flavor)
+		needs := scheduler.ResourcesWith(&ins.Flavor, ins.Assignment(r))
 		if ins.MigrationID == "" && (c.HostID != ins.HostID || c.Resources != needs) {
 			return fmt.Errorf("%s needs %v on %q, but claims %v on %s", ins.ID, needs, ins.HostID, c.Resources,
 				c.HostID)

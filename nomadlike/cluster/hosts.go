@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"reflect"
 	"slices"
 	"sync"
 	"time"
@@ -405,6 +406,7 @@ func openWork(r state.Reader, host structs.HostID, since uint64) []instances.Wor
 
 func workOf(r state.Reader, op *instances.Operation, ins *instances.Instance, host structs.HostID) instances.Work {
 	w := instances.Work{Operation: op, Instance: ins, Interfaces: instances.InterfacesOn(r, ins.ID, host)}
+	w.SetHardware(r, host)
 	image := ins.ImageID // also where no step asks for it: a host that lost the file fetches it again
 	if op != nil {
 		image = cmp.Or(operation.ImageOf(op, ins), image)
@@ -483,7 +485,7 @@ func (s *Server) recordOrphans(ctx context.Context, r state.Reader, req *instanc
 	for _, g := range req.Guests {
 		if o := instances.AsOrphan(r, req.HostID, g); o != nil {
 			old := instances.GetOrphan(r, g.InstanceID, req.HostID)
-			report.Guests, changed = append(report.Guests, g), changed || old == nil || *old != *o
+			report.Guests, changed = append(report.Guests, g), changed || old == nil || !reflect.DeepEqual(old, o)
 		} else if replaces := instances.ReplacesOrphan(r, req.HostID, g); replaces ||
 			instances.RestoredResize(r, g.InstanceID) != nil {
 			successors, changed = append(successors, g), changed || replaces

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -107,6 +108,10 @@ type Host struct {
 	Fence *Fence `codec:"fence,omitempty" since:"2,drop"`
 	// Format is the newest log format whose steps the client knows; 0 before fsm.FormatGuests.
 	Format fsm.Format `codec:"fmt,omitempty" since:"3,drop"`
+	// Topology has the cells and devices for guests. Total.VCPUs counts only its shared processors.
+	Topology *hardware.Topology `codec:"topo,omitempty" since:"3,drop"`
+	// DriverDisabled is set by the state while the host has the trait TraitDisabled.
+	DriverDisabled bool `codec:"ddis,omitempty" since:"3,drop"`
 }
 
 // CPUInfo describes a host's processor.
@@ -161,6 +166,8 @@ func (h *Host) Schedulable() (ok bool, why string) {
 		return false, "host is " + string(h.Status)
 	case !h.DriverHealthy:
 		return false, "driver is unhealthy"
+	case h.DriverDisabled:
+		return false, "driver reports " + TraitDisabled + ", for example because its disk is nearly full"
 	}
 	return true, ""
 }
@@ -187,6 +194,7 @@ type Claim struct {
 	OperationID structs.OperationID `codec:"o"`
 	Stop        bool                `codec:"stop,omitempty"` // the instance's StopOnPartition
 	Presence    Presence            `codec:"pres,omitempty"` // always Present before fsm.FormatGuests
+	Hardware    Holdings            `codec:"hw,omitempty" since:"3"`
 }
 
 // HostRegisterRequest registers a host or refreshes what it says of itself. A Session other than

@@ -65,6 +65,10 @@ type Work struct {
 	Peer      string        `codec:"peer,omitempty"` // RPC address of the operation's other host
 	// Interfaces are the instance's, in their order, as far as they are bound to this host.
 	Interfaces []Interface `codec:"if,omitempty"`
+	// Hardware is that of the instance's claim on this host.
+	Hardware Holdings `codec:"hw,omitempty"`
+	// SharedCPUs has the host's shared processors by cell. It is nil if the guest may use all.
+	SharedCPUs map[int]string `codec:"cpus,omitempty"`
 }
 
 // Interface connects an instance to a network through a port.

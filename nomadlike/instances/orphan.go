@@ -21,6 +21,8 @@ type Orphan struct {
 	// LeftByMove marks a guest that a move or an adoption has left. It is removed when its successor
 	// is reported, or its instance is deleted.
 	LeftByMove bool `codec:"mv,omitempty"`
+	// Hardware is that of the claim that the guest had, if the state knew it.
+	Hardware Holdings `codec:"hw,omitempty" since:"3"`
 }
 
 // OrphanReportRequest replaces the orphans of a host with those among Guests. Also list the guest
@@ -83,7 +85,7 @@ func AsOrphan(r state.Reader, host structs.HostID, g Guest) *Orphan {
 	}
 	o := &Orphan{HostID: host, Guest: g, LeftByMove: leftByMove}
 	if old != nil {
-		o.Meta, o.Remove, o.LeftByMove = old.Meta, old.Remove, old.LeftByMove
+		o.Meta, o.Remove, o.LeftByMove, o.Hardware = old.Meta, old.Remove, old.LeftByMove, old.Hardware
 	}
 	if o.LeftByMove && ins != nil && !ins.Deleted() && ins.HostID != "" && ins.PresenceOn(r, ins.HostID) != Present {
 		o.Remove = false // the successor was lost before this host came to remove the guest

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -18,6 +19,7 @@ const maxProfiles = 1024
 type candidate struct {
 	host      *instances.Host
 	usage     *instances.HostUsage // nil if the host never had a claim
+	held      *hardware.Usage      // nil until a request needs it
 	used      instances.Resources
 	free      instances.Resources // capacity with the overcommit ratios minus used; may be negative
 	instances int32
@@ -252,6 +254,7 @@ func (c *Cache) setUsage(h *candidate, u *instances.HostUsage) {
 // recount computes the load of a host from its usage and the settings.
 func (c *Cache) recount(h *candidate) {
 	h.used, h.instances, h.building = instances.Resources{}, 0, 0
+	h.held = nil
 	if h.usage != nil {
 		h.used, h.instances, h.building = h.usage.Used, int32(h.usage.Instances), int32(h.usage.Building)
 	}

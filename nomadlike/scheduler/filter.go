@@ -42,7 +42,7 @@ type liveFilter interface {
 	// applies reports whether the filter has anything to check for this request.
 	applies(q *query) bool
 	// pass reports whether the host passes. It runs for each host and request, so it must not
-	// allocate memory.
+	// allocate memory, unless it applies to few requests.
 	pass(q *query, h *candidate) bool
 	// why returns the reason why pass refuses the host, without its name.
 	why(q *query, h *candidate) string
@@ -59,11 +59,14 @@ var known = []filter{allHostsFilter{}, computeFilter{}, computeCapabilitiesFilte
 	differentHostFilter{}, simpleCIDRAffinityFilter{}, jsonFilter{}, ioOpsFilter{}, numInstancesFilter{},
 	aggregateInstanceExtraSpecs{}, aggregateImageProperties{}, aggregateMultiTenancy{}, aggregateTypeAffinity{},
 	aggregateIoOps{}, aggregateNumInstances{},
-	antiAffinityFilter{}, affinityFilter{}, metricsFilter{}}
+	antiAffinityFilter{}, affinityFilter{}, metricsFilter{}, pciPassthroughFilter{}, numaTopologyFilter{}}
 
 // enforced has filters that run even if they are not configured, because the plan applier makes the
 // same checks.
 var enforced = []filter{computeFilter{}, antiAffinityFilter{}, affinityFilter{}}
+
+// enforcedLast is like enforced for the expensive filters, which run after the configured ones.
+var enforcedLast = []filter{pciPassthroughFilter{}, numaTopologyFilter{}}
 
 // defaultFilters are those of Nova's option [filter_scheduler]enabled_filters.
 var defaultFilters = []string{"ComputeFilter", "ComputeCapabilitiesFilter", "ImagePropertiesFilter",
@@ -87,7 +90,7 @@ var removedFilters = map[string]string{
 }
 
 // unsupportedFilters are filters of Nova that Kilonova does not support.
-var unsupportedFilters = []string{"IsolatedHostsFilter", "NUMATopologyFilter", "PciPassthroughFilter"}
+var unsupportedFilters = []string{"IsolatedHostsFilter"}
 
 // FilterNames returns the names that are allowed in ClusterSettings.Filters.
 func FilterNames() []string { return names(known) }
@@ -150,6 +153,11 @@ func filtersOf(s *settings.ClusterSettings) ([]filter, error) {
 			return nil, err
 		}
 		out = append(out, f)
+	}
+	for _, f := range enforcedLast {
+		if !slices.Contains(want, f.name()) {
+			out = append(out, f)
+		}
 	}
 	return out, nil
 }

@@ -45,7 +45,8 @@ func (avoidHosts) why(*query, *candidate) string {
 
 // placementTraits selects hosts with all required traits and no forbidden one. They come from
 // trait[G]:T=required and =forbidden of the flavor, and from trait:T=required of the image. The
-// groups G do not matter, because a host is a single resource provider.
+// groups G do not matter, because a host is a single resource provider. Devices of the guest need
+// traits, too: see hardware.Traits.
 type placementTraits struct{}
 
 func (placementTraits) name() string { return "PlacementTraits" }
@@ -53,6 +54,11 @@ func (placementTraits) refuse(p *profile, h *candidate) string {
 	for _, t := range p.required {
 		if !slices.Contains(h.host.Traits, t) {
 			return "lacks the required trait " + t
+		}
+	}
+	for _, t := range p.devices {
+		if !t.MetBy(h.host.Traits) {
+			return "lacks the trait " + t.Name + " for " + t.Setting
 		}
 	}
 	for _, t := range p.forbidden {

@@ -332,7 +332,7 @@ func TestValidate(t *testing.T) {
 	refuse(
 		`"RamFilter" was removed from Nova in 22.0.0 (Victoria); capacity is always respected: take it out of the list`,
 		filters("RamFilter"))
-	refuse(`"NUMATopologyFilter" is one of Nova's, but`, filters("NUMATopologyFilter"))
+	refuse(`"IsolatedHostsFilter" is one of Nova's, but`, filters("IsolatedHostsFilter"))
 	refuse(`"PlacementCapacity" always runs`, filters("PlacementCapacity"))
 	refuse(`"JsonFilter" is listed twice`, filters("JsonFilter", "JsonFilter"))
 	refuse(`unknown weigher "RamWeigher" (want one of RAMWeigher`, func(s *settings.ClusterSettings) {

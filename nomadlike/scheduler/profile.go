@@ -4,17 +4,20 @@ import (
 	"encoding/binary"
 	"slices"
 	"strings"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
 )
 
 // profile has the parsed extra specs and image properties of a request, without amounts and names.
 // Requests with the same signature share a profile and the filter results that it caches.
 type profile struct {
 	zone         string
-	capabilities []capability // on attributes that ClassOf includes
-	liveCaps     []capability // on load and names
-	required     []string     // traits, sorted
-	forbidden    []string     // traits, sorted
-	classes      []string     // requested resource classes that no host has, sorted
+	capabilities []capability     // on attributes that ClassOf includes
+	liveCaps     []capability     // on load and names
+	required     []string         // traits, sorted
+	forbidden    []string         // traits, sorted
+	devices      []hardware.Trait // traits that the guest's devices need
+	classes      []string         // requested resource classes that no host has, sorted
 	image        imageNeeds
 
 	// For the aggregate filters. The fields are empty unless a filter that uses them is enabled and
@@ -42,6 +45,7 @@ type query struct {
 	hints     hints
 	servers   serverGroup
 	scheduler *Scheduler
+	rules     hardware.Rules // set if the request has Hardware
 }
 
 // query parses a request. The result is valid until the next call.
@@ -50,6 +54,9 @@ func (s *Scheduler) query(r *Request) *query {
 	*q = query{Request: r, profile: s.cache.profileOf(r), scheduler: s}
 	if len(r.Hints) > 2 { // not empty, "{}" or "[]"
 		q.hints = s.parseHints(r.Hints)
+	}
+	if r.Hardware != nil {
+		q.rules = HardwareRules(s.reader)
 	}
 	q.servers = s.serverGroup(r)
 	return q
@@ -120,7 +127,7 @@ func appendString(b []byte, s string) []byte {
 // specMatters reports whether a filter of this package reads the extra spec.
 func specMatters(key string) bool {
 	if !strings.Contains(key, ":") || key == specMaxPhysAddr || strings.HasPrefix(key, "capabilities:") ||
-		strings.HasPrefix(key, aggregateScope) {
+		strings.HasPrefix(key, aggregateScope) || hardware.ReadForTraits(key) {
 		return true
 	}
 	if _, ok := grouped(key, "trait"); ok {
@@ -132,11 +139,12 @@ func specMatters(key string) bool {
 
 // propertyMatters reports whether a filter of this package reads the image property.
 func propertyMatters(key string) bool {
-	return strings.HasPrefix(key, "trait:") || slices.Contains(imageKeys, key)
+	return strings.HasPrefix(key, "trait:") || slices.Contains(imageKeys, key) || hardware.ReadForTraits(key)
 }
 
 func (c *Cache) parseProfile(r *Request) *profile {
-	p := &profile{zone: r.Zone, image: parseImageNeeds(r.ImageProps)}
+	p := &profile{zone: r.Zone, image: parseImageNeeds(r.ImageProps),
+		devices: hardware.Traits(r.ExtraSpecs, r.ImageProps)}
 	// order-free: a host has to meet all of the requirements
 	for key, value := range r.ExtraSpecs {
 		p.addCapability(key, value)
@@ -179,8 +187,8 @@ func (c *Cache) parseProfile(r *Request) *profile {
 	return p
 }
 
-// standardClasses are the resource classes that all hosts have.
-var standardClasses = []string{"VCPU", "MEMORY_MB", "DISK_GB"}
+// standardClasses are the resource classes that hosts can have.
+var standardClasses = []string{"VCPU", "MEMORY_MB", "DISK_GB", "PCPU", "VGPU"}
 
 // verdict returns the position of the first static filter that refuses the host's class, or passes.
 // The result is cached in the profile.

@@ -4,6 +4,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -28,6 +29,9 @@ type Request struct {
 	Hints        []byte           // scheduler hints as a JSON object; empty if there are none
 	Move         *Move            // for an instance that already has a host; otherwise nil
 	Networks     []*networks.Network
+	// Hardware is nil if any place inside a host will do. With HardwareError no host will.
+	Hardware      *hardware.Request
+	HardwareError error
 }
 
 // needs returns the resources that the instance needs on host in addition to those that it already
@@ -55,7 +59,7 @@ func RequestOf(r state.Reader, e *instances.Evaluation) (Request, bool) {
 		flavor = op.Args.NewFlavor
 	}
 	if move != nil { // the host requested at its creation no longer matters
-		host, move.Holds = "", ResourcesOf(&ins.Flavor)
+		host, move.Holds = "", ResourcesWith(&ins.Flavor, ins.Assignment(r))
 		if pin := op.Args.Pin; pin != nil {
 			host = pin.Host
 		}
@@ -63,12 +67,15 @@ func RequestOf(r state.Reader, e *instances.Evaluation) (Request, bool) {
 	req := requestFor(ins, flavor, host)
 	req.EvaluationID, req.OperationID, req.Avoid = e.ID, op.ID, op.AvoidHosts
 	req.Move, req.Networks = move, networks.DeviceNetworks(r, ins.ID)
+	req.setHardware(HardwareOf(r, ins, flavor, op))
 	return req, true
 }
 
 // BuildRequest returns the request for an instance that is not stored yet, without its networks.
 func BuildRequest(ins *instances.Instance) Request {
-	return requestFor(ins, &ins.Flavor, ins.RequestedHost)
+	req := requestFor(ins, &ins.Flavor, ins.RequestedHost)
+	req.setHardware(hardware.Parse(ins.Flavor.HardwareInput(ins.ImageProps)))
+	return req
 }
 
 func requestFor(ins *instances.Instance, flavor *instances.Flavor, host string) Request {

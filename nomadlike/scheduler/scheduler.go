@@ -68,6 +68,11 @@ func (s *Scheduler) place(r *Request) instances.Placement {
 	if i := s.best(); i >= 0 {
 		c := &s.cache.hosts[i]
 		p.HostID = c.host.ID
+		if r.Hardware != nil {
+			if a, err := q.fit(c); err == nil {
+				s.held(c).Add(a)
+			}
+		}
 		s.cache.plan(i, r.needs(c.host.ID))
 		if s.placed == nil {
 			s.placed = map[structs.InstanceID]structs.HostID{}

@@ -2,6 +2,7 @@ package settings
 
 import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -37,6 +38,8 @@ type ClusterSettings struct {
 
 	// StopOnPartition makes stop the default partition policy of new instances.
 	StopOnPartition bool `codec:"pstop,omitempty" since:"2"`
+	// PCIAliases has the devices that flavors can ask for, by name.
+	PCIAliases map[string][]hardware.Selector `codec:"pci,omitempty" since:"3"`
 }
 
 // ClusterSettingsKey is the id of the only record.

@@ -1,6 +1,7 @@
 package commands
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -56,15 +57,18 @@ func applyPlacement(tx *state.Txn, settings *settings.ClusterSettings, p *instan
 	if why := instances.GroupRefuses(tx, ins, h); why != "" {
 		return instances.PlacementResult{Reason: why}
 	}
-	want, used := scheduler.ResourcesOf(&ins.Flavor), instances.GetHostUsage(tx, h.ID).Used
-	if op.Args.NewFlavor != nil {
-		want = scheduler.ResourcesOf(op.Args.NewFlavor)
+	flavor := cmp.Or(op.Args.NewFlavor, &ins.Flavor)
+	assigned, err := assign(tx, ins, flavor, op, h)
+	if err != nil {
+		return instances.PlacementResult{Reason: err.Error()}
 	}
+	want := share{scheduler.ResourcesWith(flavor, assigned), instances.Holdings(nil).With(flavor, assigned)}
+	used := instances.GetHostUsage(tx, h.ID).Used
 	if h.ID == ins.HostID { // a resize where it is
-		had := scheduler.ResourcesOf(&ins.Flavor)
-		want, used = larger(want, had), used.Sub(had)
+		had := ins.Assignment(tx)
+		want, used = want.with(&ins.Flavor, had), used.Sub(scheduler.ResourcesWith(&ins.Flavor, had))
 	}
-	if !used.Add(want).Fits(h.Capacity(settings)) {
+	if !used.Add(want.resources).Fits(h.Capacity(settings)) {
 		return instances.PlacementResult{Reason: "another placement took the room"}
 	}
 	place(tx, ins.Copy(), op, h, want, now)
@@ -72,7 +76,7 @@ func applyPlacement(tx *state.Txn, settings *settings.ClusterSettings, p *instan
 	return instances.PlacementResult{Applied: true}
 }
 
-func place(tx *state.Txn, ins *instances.Instance, op *instances.Operation, h *instances.Host, want instances.Resources,
+func place(tx *state.Txn, ins *instances.Instance, op *instances.Operation, h *instances.Host, want share,
 	now structs.Time) {
 	ins.RaiseGeneration(tx)
 	op = operation.Placed(op, h.ID, ins.Generation, now)
@@ -87,7 +91,7 @@ func place(tx *state.Txn, ins *instances.Instance, op *instances.Operation, h *i
 	instances.PutOperation(tx, op)
 	trackMigration(tx, op, now)
 	instances.PutClaim(tx, &instances.Claim{InstanceID: ins.ID, HostID: h.ID, ProjectID: ins.ProjectID,
-		UserID: ins.UserID, Resources: want,
+		UserID: ins.UserID, Resources: want.resources, Hardware: want.hardware,
 		Generation: ins.Generation, OperationID: op.ID, Stop: ins.StopOnPartition})
 	trackPresence(tx, op)
 	instances.AddHostBuilding(tx, h.ID, 1)

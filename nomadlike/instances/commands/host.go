@@ -2,10 +2,12 @@ package commands
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -29,7 +31,7 @@ func applyHostRegister(tx *state.Txn, r *instances.HostRegisterRequest) (*instan
 		h.Num, h.Epoch, h.CreatedAt = old.Num, old.Epoch, old.CreatedAt
 		h.Disabled, h.DisabledReason, h.ForcedDown, h.Leftovers = old.Disabled, old.DisabledReason, old.ForcedDown,
 			old.Leftovers
-		h.Metrics = old.Metrics
+		h.Metrics, h.Topology = old.Metrics, h.Topology.WithSlotsOf(old.Topology)
 		h.SetZones(r.Host.Zone, old.AggregateZone)
 		if old.Session != h.Session {
 			if r.Host.Epoch != 0 && r.Host.Epoch != old.Epoch && old.Session != instances.RestoredSession {
@@ -40,6 +42,7 @@ func applyHostRegister(tx *state.Txn, r *instances.HostRegisterRequest) (*instan
 		}
 	}
 	carryFencing(h, old)
+	h.DriverDisabled = slices.Contains(h.Traits, instances.TraitDisabled) && settings.Reached(tx, fsm.FormatGuests)
 	h.Status, h.StatusReason, h.StatusAt, h.UpdatedAt = instances.HostUp, "", r.Now, r.Now
 	if old != nil && old.Status == instances.HostUp && old.Session == h.Session {
 		h.StatusAt = old.StatusAt

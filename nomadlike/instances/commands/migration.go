@@ -8,7 +8,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
-	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -163,10 +162,10 @@ func balance(tx *state.Txn, ins *instances.Instance, before quotaHold) {
 	if m := instances.OpenMigration(tx, ins); m != nil && !m.Open() {
 		ins.MigrationID = ""
 	}
-	want := map[structs.HostID]instances.Resources{}
+	want := map[structs.HostID]share{}
 	need := func(h structs.HostID, f *instances.Flavor) {
-		if h != "" {
-			want[h] = larger(want[h], scheduler.ResourcesOf(f))
+		if c := instances.GetClaim(tx, ins.ID, h); c != nil {
+			want[h] = want[h].with(f, c.Hardware.For(f))
 		}
 	}
 	need(ins.HostID, &ins.Flavor)
@@ -179,9 +178,9 @@ func balance(tx *state.Txn, ins *instances.Instance, before quotaHold) {
 		switch {
 		case !ok:
 			endClaim(tx, ins, c)
-		case r != c.Resources:
+		case r.resources != c.Resources || len(r.hardware) != len(c.Hardware):
 			changed := *c
-			changed.Resources = r
+			changed.Resources, changed.Hardware = r.resources, r.hardware
 			instances.PutClaim(tx, &changed)
 		}
 	}

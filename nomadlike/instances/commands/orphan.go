@@ -100,11 +100,17 @@ func applyOrphanAdopt(tx *state.Txn, r *instances.OrphanAdoptRequest) (fsm.None,
 	if err := adoptFlavor(tx, ins, r.FlavorID, o.Guest); err != nil {
 		return fsm.None{}, err
 	}
+	assigned, err := adoptHardware(tx, ins, o)
+	if err != nil {
+		return fsm.None{}, err
+	}
+	held := share{scheduler.ResourcesWith(&ins.Flavor, assigned), instances.Holdings(nil).With(&ins.Flavor, assigned)}
 	endMigration(tx, ins, r.Now)
 	for _, c := range slices.Collect(instances.Claims(tx, ins.ID)) {
 		instances.DeleteClaim(tx, ins.ID, c.HostID)
 		if c.HostID != r.HostID {
 			keepUntilReplaced(tx, c.HostID, instances.Guest{InstanceID: ins.ID})
+			keepHardware(tx, c)
 		}
 		lookOver(tx, c.HostID)
 	}
@@ -119,7 +125,7 @@ func applyOrphanAdopt(tx *state.Txn, r *instances.OrphanAdoptRequest) (fsm.None,
 	settleQuota(tx, ins, before)
 	instances.DeleteOrphan(tx, ins.ID, h.ID)
 	instances.PutClaim(tx, &instances.Claim{InstanceID: ins.ID, HostID: h.ID, ProjectID: ins.ProjectID,
-		UserID: ins.UserID, Resources: scheduler.ResourcesOf(&ins.Flavor), Generation: ins.Generation,
+		UserID: ins.UserID, Resources: held.resources, Hardware: held.hardware, Generation: ins.Generation,
 		Stop: ins.StopOnPartition})
 	lookOver(tx, h.ID)
 	return fsm.None{}, nil

@@ -121,6 +121,7 @@ func endClaim(tx *state.Txn, ins *instances.Instance, c *instances.Claim) {
 		ins.PresenceOn(tx, ins.HostID) == instances.Present
 	if !justFound || c.Presence == instances.Candidate { // a candidate may be running
 		keepUntilReplaced(tx, c.HostID, instances.Guest{InstanceID: ins.ID, Generation: c.Generation})
+		keepHardware(tx, c)
 		lookOver(tx, ins.HostID)
 	}
 	lookOver(tx, c.HostID)

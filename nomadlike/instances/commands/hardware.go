@@ -1,0 +1,58 @@
+package commands
+
+import (
+	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// share is what a claim holds of its host.
+type share struct {
+	resources instances.Resources
+	hardware  instances.Holdings
+}
+
+// with returns the share with room for the instance in one more flavor. a may be nil.
+func (s share) with(f *instances.Flavor, a *hardware.Assignment) share {
+	return share{larger(s.resources, scheduler.ResourcesWith(f, a)), s.hardware.With(f, a)}
+}
+
+// assign chooses the hardware for an instance with a flavor on a host, from what other instances do
+// not hold. It returns nil for an instance that needs none. op may be nil.
+func assign(tx *state.Txn, ins *instances.Instance, f *instances.Flavor, op *instances.Operation,
+	h *instances.Host) (*hardware.Assignment, error) {
+	r, err := scheduler.HardwareOf(tx, ins, f, op)
+	if r == nil {
+		return nil, err
+	}
+	return hardware.Fit(r, h.Topology, instances.HardwareUsage(tx, h.ID, ins.ID), scheduler.HardwareRules(tx))
+}
+
+// adoptHardware returns the hardware of an orphan's guest: what it is known to hold, or else a new
+// choice, because drivers do not report it.
+func adoptHardware(tx *state.Txn, ins *instances.Instance, o *instances.Orphan) (*hardware.Assignment, error) {
+	held := o.Hardware
+	if c := instances.GetClaim(tx, ins.ID, o.HostID); c != nil {
+		held = c.Hardware
+	}
+	if a := held.For(&ins.Flavor); a != nil {
+		return a, nil
+	}
+	a, err := assign(tx, ins, &ins.Flavor, nil, instances.GetHost(tx, o.HostID))
+	if err != nil {
+		return nil, structs.Errorf(structs.KindConflict, "The host cannot give orphan %s what its flavor and image "+
+			"ask for: %v.", ins.ID, err)
+	}
+	return a, nil
+}
+
+// keepHardware passes the hardware of an ended claim on to the orphan that remains of its guest.
+func keepHardware(tx *state.Txn, c *instances.Claim) {
+	if old := instances.GetOrphan(tx, c.InstanceID, c.HostID); old != nil && len(c.Hardware) > 0 {
+		o := *old
+		o.Hardware = c.Hardware
+		instances.PutOrphan(tx, &o)
+	}
+}

@@ -1,0 +1,102 @@
+package instances
+
+import (
+	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// TraitDisabled is the trait by which a driver asks for no more instances.
+const TraitDisabled = "COMPUTE_STATUS_DISABLED"
+
+// Holding is the hardware of a host that an instance has with one flavor.
+type Holding struct {
+	FlavorID      structs.FlavorID    `codec:"f"`
+	FlavorCreated structs.Time        `codec:"t"` // tells apart flavors that had the same id
+	Assignment    hardware.Assignment `codec:"a"`
+}
+
+// Holdings is the hardware of an instance on one host. It is constant, and empty for most instances.
+// A resize on the host has a holding for each of its flavors until it is confirmed or reverted.
+type Holdings []Holding
+
+// For returns the assignment for a flavor, or nil.
+func (hs Holdings) For(f *Flavor) *hardware.Assignment {
+	for i := range hs {
+		if hs[i].FlavorID == f.ID && hs[i].FlavorCreated == f.CreatedAt {
+			return &hs[i].Assignment
+		}
+	}
+	return nil
+}
+
+// With returns the holdings with an assignment for a flavor that has none. a may be nil.
+func (hs Holdings) With(f *Flavor, a *hardware.Assignment) Holdings {
+	if a == nil || hs.For(f) != nil {
+		return hs
+	}
+	return append(hs[:len(hs):len(hs)], Holding{f.ID, f.CreatedAt, *a})
+}
+
+// AddTo adds the holdings to a usage.
+func (hs Holdings) AddTo(u *hardware.Usage) {
+	if len(hs) == 0 {
+		return
+	}
+	var all []*hardware.Assignment
+	for i := range hs {
+		all = append(all, &hs[i].Assignment)
+	}
+	u.Add(all...)
+}
+
+// HardwareInput returns what a flavor and the properties of an image say about an instance.
+func (f *Flavor) HardwareInput(imageProps map[string]string) hardware.Input {
+	return hardware.Input{VCPUs: f.VCPUs, MemoryMiB: f.MemoryMiB, Specs: f.ExtraSpecs, Props: imageProps}
+}
+
+// Assignment returns the hardware that the instance has on its host, or nil.
+func (i *Instance) Assignment(r state.Reader) *hardware.Assignment {
+	if c := GetClaim(r, i.ID, i.HostID); c != nil {
+		return c.Hardware.For(&i.Flavor)
+	}
+	return nil
+}
+
+// HardwareUsage returns what the claims and orphans of a host hold, without those of one instance.
+// except may be "".
+func HardwareUsage(r state.Reader, host structs.HostID, except structs.InstanceID) *hardware.Usage {
+	u := &hardware.Usage{}
+	for c := range ClaimsOnHost(r, host) {
+		if c.InstanceID != except {
+			c.Hardware.AddTo(u)
+		}
+	}
+	for o := range OrphansOnHost(r, host) {
+		if o.Guest.InstanceID != except {
+			o.Hardware.AddTo(u)
+		}
+	}
+	return u
+}
+
+// SetHardware tells the work where the guest is placed inside the host.
+func (w *Work) SetHardware(r state.Reader, host structs.HostID) {
+	h := GetHost(r, host)
+	if h == nil || h.Topology == nil {
+		return
+	}
+	if c := GetClaim(r, w.Instance.ID, host); c != nil {
+		w.Hardware = c.Hardware
+	}
+	confined := h.Topology.Confined
+	for _, held := range w.Hardware {
+		confined = confined || held.Assignment.Cells != nil
+	}
+	if confined {
+		w.SharedCPUs = map[int]string{}
+		for _, c := range h.Topology.Cells {
+			w.SharedCPUs[c.ID] = c.Shared
+		}
+	}
+}

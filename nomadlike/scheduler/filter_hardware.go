@@ -1,0 +1,108 @@
+package scheduler
+
+import (
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+)
+
+// HardwareOf returns what an instance with a flavor needs inside its next host, or nil. A live
+// migration keeps the shape that the guest has. op may be nil.
+func HardwareOf(r state.Reader, ins *instances.Instance, f *instances.Flavor,
+	op *instances.Operation) (*hardware.Request, error) {
+	want, err := hardware.Parse(f.HardwareInput(ins.ImageProps))
+	if want == nil && err == nil || !settings.Reached(r, fsm.FormatGuests) {
+		return nil, nil
+	}
+	if op == nil || op.Kind != instances.OpLiveMigrate {
+		return want, err
+	}
+	has := ins.Assignment(r)
+	if has == nil || err != nil { // it was placed before fsm.FormatGuests
+		return nil, nil
+	}
+	return want.Like(has), nil
+}
+
+// HardwareRules returns the cluster's rules for hardware.Fit.
+func HardwareRules(r state.Reader) hardware.Rules {
+	s := settings.GetClusterSettings(r)
+	return hardware.Rules{CPURatio: s.CPURatio, MemoryRatio: s.MemoryRatio, Aliases: s.PCIAliases}
+}
+
+// ResourcesWith is ResourcesOf for an instance with an assignment, which may be nil. Its dedicated
+// processors do not count as VCPUs.
+func ResourcesWith(f *instances.Flavor, a *hardware.Assignment) instances.Resources {
+	r := ResourcesOf(f)
+	if a != nil {
+		if shared, pinned := a.SharedCPUs(); pinned {
+			r.VCPUs = int64(shared)
+		}
+	}
+	return r
+}
+
+// setHardware adds the result of HardwareOf to the request.
+func (r *Request) setHardware(want *hardware.Request, err error) {
+	r.Hardware, r.HardwareError = want, err
+	if want != nil {
+		if shared, pinned := want.SharedCPUs(); pinned {
+			r.Resources.VCPUs = int64(shared)
+		}
+	}
+}
+
+// usage returns what other instances hold of a host.
+func (q *query) usage(h *candidate) *hardware.Usage {
+	if q.Move != nil && q.Move.Source == h.host.ID {
+		return instances.HardwareUsage(q.scheduler.reader, h.host.ID, q.InstanceID)
+	}
+	return q.scheduler.held(h)
+}
+
+// held returns what all instances hold of a host, including those of the running Place.
+func (s *Scheduler) held(h *candidate) *hardware.Usage {
+	if h.held == nil {
+		h.held = instances.HardwareUsage(s.reader, h.host.ID, "")
+	}
+	return h.held
+}
+
+func (q *query) fit(h *candidate) (*hardware.Assignment, error) {
+	if q.HardwareError != nil {
+		return nil, q.HardwareError
+	}
+	return hardware.Fit(q.Hardware, h.host.Topology, q.usage(h), q.rules)
+}
+
+// pciPassthroughFilter is Nova's PciPassthroughFilter. The host must have the requested PCI devices
+// free. It also checks mediated devices, which Nova leaves to Placement.
+type pciPassthroughFilter struct{}
+
+func (pciPassthroughFilter) name() string                       { return "PciPassthroughFilter" }
+func (pciPassthroughFilter) applies(q *query) bool              { return q.Hardware != nil }
+func (f pciPassthroughFilter) pass(q *query, h *candidate) bool { return f.why(q, h) == "" }
+func (pciPassthroughFilter) why(q *query, h *candidate) string {
+	return reason(hardware.FitDevices(q.Hardware, h.host.Topology, q.usage(h), q.rules))
+}
+
+// numaTopologyFilter is Nova's NUMATopologyFilter. The guest's cells, processors and pages must fit
+// into the host, near its devices. The plan applier makes the final choice.
+type numaTopologyFilter struct{}
+
+func (numaTopologyFilter) name() string                       { return "NUMATopologyFilter" }
+func (numaTopologyFilter) applies(q *query) bool              { return q.Hardware != nil || q.HardwareError != nil }
+func (f numaTopologyFilter) pass(q *query, h *candidate) bool { return f.why(q, h) == "" }
+func (numaTopologyFilter) why(q *query, h *candidate) string {
+	_, err := q.fit(h)
+	return reason(err)
+}
+
+func reason(err error) string {
+	if err == nil {
+		return ""
+	}
+	return err.Error()
+}

@@ -22,6 +22,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/blobstream"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/guestdata/guesthttp"
+	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -74,6 +75,7 @@ type HostConfig struct {
 	Zone       string
 	DriverName string
 	Reserved   instances.Resources
+	Offer      hardware.Offer // processors and devices for guests
 	MaxBuilds  int
 	// Network connects the host's instances to their networks. nil is for simulated hosts: their
 	// ports count as connected at once.

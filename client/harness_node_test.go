@@ -11,16 +11,18 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/drivers/fake"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
 // node is the machine of a compute host. It outlives its client.
 type node struct {
-	id   structs.HostID
-	name string
-	drv  *gated
-	dir  string // files of the client and the driver
+	id    structs.HostID
+	name  string
+	drv   *gated
+	dir   string // files of the client and the driver
+	offer hardware.Offer
 }
 
 func newNode(t testing.TB, name string) *node {

@@ -319,7 +319,7 @@ func (w *world) newAgent(over *wire, nodes ...*node) *agent {
 	a.cancel = cancel
 	for _, n := range nodes {
 		a.hosts[n.id] = a.c.AddHost(HostConfig{ID: n.id, IDFile: "/data/of/" + n.name + "/host-id", Name: n.name,
-			Zone: "nova", DriverName: "fake", MaxBuilds: 50,
+			Zone: "nova", DriverName: "fake", MaxBuilds: 50, Offer: n.offer,
 			LeaseFile: n.dir + "/lease"}, func(h *Host) driver.Driver {
 			fps, err := n.drv.Fingerprint(ctx)
 			require.NoError(t, err)

@@ -407,7 +407,11 @@ func (h *Host) describe(fp *driver.Fingerprint, caps *driver.Capabilities,
 	inv := fp.Inventory
 	traits := slices.Concat(fp.Traits, caps.Traits)
 	slices.Sort(traits)
-	total := instances.Resources{VCPUs: int64(inv.VCPUs), MemoryMiB: inv.MemoryMiB, DiskGiB: inv.DiskGiB}
+	topology, shared := topologyOf(&inv, &h.cfg.Offer)
+	if fp.Healthy {
+		h.warnOfMissingCPUs(topology, shared)
+	}
+	total := instances.Resources{VCPUs: int64(shared), MemoryMiB: inv.MemoryMiB, DiskGiB: inv.DiskGiB}
 	if fp.Healthy && !reserved.Fits(total) {
 		h.c.logger.Warn("more resources are reserved than the host has, so it takes no instances", "host", h.cfg.Name,
 			"reserved", reserved, "total", total)
@@ -424,6 +428,7 @@ func (h *Host) describe(fp *driver.Fingerprint, caps *driver.Capabilities,
 			Threads: fp.CPU.Threads, Features: fp.CPU.Features},
 		Total: total, Reserved: reserved, Traits: slices.Compact(traits), Attributes: fp.Attributes,
 		ImageFormats: caps.ImageFormats,
+		Topology:     topology,
 		Format:       fsm.FormatCurrent,
 		SelfFences:   slices.Contains(caps.Methods, "SetLease"),
 		Methods:      caps.Methods}

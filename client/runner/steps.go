@@ -412,6 +412,7 @@ func SpecOf(w instances.Work) *driver.InstanceSpec {
 		PublicKeys: ins.PublicKeys,
 		UserData:   ins.UserData, Metadata: ins.Metadata,
 	}
+	spec.Placement = placementOf(w)
 	for _, i := range w.Interfaces {
 		spec.Interfaces = append(spec.Interfaces, interfaceOf(i))
 	}

@@ -122,7 +122,7 @@ func (a *agent) addHost(driverName, name, simulated, idFile string) error {
 		return err
 	}
 	h := a.client.AddHost(client.HostConfig{ID: structs.HostID(id), IDFile: idFile, Name: name, Zone: a.config.Zone,
-		DriverName: driverName, LeaseFile: idFile + ".lease",
+		DriverName: driverName, LeaseFile: idFile + ".lease", Offer: a.config.Client.Offer,
 		Reserved: a.config.Client.Reserved.Resources(), Network: a.network, Physical: a.physicalNetworks()},
 		func(h *client.Host) driver.Driver { return a.drivers.open(simulated, h) })
 	if simulated == "" {

@@ -59,6 +59,9 @@ func overlaySettings(c settings.ClusterSettings, s config.Scheduler) settings.Cl
 	if s.OnPartition != "" {
 		c.StopOnPartition = s.OnPartition == "stop"
 	}
+	if len(s.PCIAliases) > 0 {
+		c.PCIAliases = s.Aliases()
+	}
 	if s.MetricMissing != nil {
 		c.MetricMissing = s.MetricMissing
 	}
@@ -74,5 +77,5 @@ func overlaySettings(c settings.ClusterSettings, s config.Scheduler) settings.Cl
 func equalSettings(a, b settings.ClusterSettings) bool {
 	return slices.Equal(a.Filters, b.Filters) && maps.Equal(a.Weights, b.Weights) && a.CPURatio == b.CPURatio &&
 		a.MemoryRatio == b.MemoryRatio && a.DiskRatio == b.DiskRatio && a.StopOnPartition == b.StopOnPartition &&
-		scheduler.SameMetrics(&a, &b)
+		scheduler.SameMetrics(&a, &b) && maps.EqualFunc(a.PCIAliases, b.PCIAliases, slices.Equal)
 }

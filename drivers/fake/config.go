@@ -2,10 +2,12 @@ package fake
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 
@@ -22,6 +24,10 @@ type Config struct {
 	NUMACells int `json:"numa_cells"`
 	// HugePages is how many pages of 2 MiB each cell has set aside.
 	HugePages int64 `json:"huge_pages"`
+	// ThreadsPerCore is how many consecutive processors of a cell share a core; the default is 1.
+	ThreadsPerCore int `json:"threads_per_core"`
+	// Devices are the PCI devices of the host.
+	Devices []Device `json:"devices"`
 
 	// StateDir is where the guests are kept, so that they outlive the driver's process. The default
 	// is the driver's data directory; "" keeps them in memory.
@@ -43,6 +49,18 @@ type Config struct {
 	ImageFormats []string `json:"image_formats"`
 
 	Script
+}
+
+// Device is a PCI device of the host.
+type Device struct {
+	Address string                `json:"address"`
+	Vendor  string                `json:"vendor_id"`
+	Product string                `json:"product_id"`
+	Type    driver.HostDeviceType `json:"type"` // default: pci
+	Parent  string                `json:"parent"`
+	Cell    int                   `json:"cell"`
+	// MediatedTypes has the number of virtual devices that it can be split into, by type.
+	MediatedTypes map[string]int `json:"mediated_types"`
 }
 
 // Script says how the driver misbehaves. It stands in the configuration, and a Control can replace
@@ -84,7 +102,7 @@ type Crash struct {
 
 func defaults() *Config {
 	return &Config{
-		VCPUs: 1000, MemoryMiB: 800_000, DiskGiB: 600_000, NUMACells: 1,
+		VCPUs: 1000, MemoryMiB: 800_000, DiskGiB: 600_000, NUMACells: 1, ThreadsPerCore: 1,
 		HypervisorType: "fake", HypervisorVersion: 1_000_000,
 		Architectures: []string{"x86_64"},
 		ImageFormats: []string{"none", "raw", "qcow2", "vmdk", "vhd", "vhdx", "vdi", "iso", "ami", "aki", "ari",
@@ -104,7 +122,19 @@ func (c *Config) inventory() driver.Inventory {
 			{SizeKiB: 4, Total: (cell.MemoryMiB - 2*c.HugePages) * 256},
 			{SizeKiB: 2048, Total: c.HugePages, Free: c.HugePages},
 		}
+		if c.ThreadsPerCore > 1 {
+			cell.Siblings = slices.Collect(slices.Chunk(cell.CPUs, c.ThreadsPerCore))
+		}
 		inv.Cells = append(inv.Cells, cell)
+	}
+	for _, d := range c.Devices {
+		device := driver.HostDevice{Address: d.Address, Vendor: d.Vendor, Product: d.Product,
+			Type: cmp.Or(d.Type, driver.HostDevicePCI), Parent: d.Parent, Cell: d.Cell}
+		for _, name := range slices.Sorted(maps.Keys(d.MediatedTypes)) {
+			device.MediatedTypes = append(device.MediatedTypes,
+				driver.MediatedType{Name: name, Available: d.MediatedTypes[name]})
+		}
+		inv.Devices = append(inv.Devices, device)
 	}
 	return inv
 }
@@ -140,6 +170,8 @@ func parseConfig(from *driver.Configuration) (*Config, error) {
 	case c.HugePages < 0 || c.HugePages*2 > c.MemoryMiB/int64(c.NUMACells):
 		return nil, invalid("fake driver: huge_pages is %d: 0 to %d fit into a cell", c.HugePages,
 			c.MemoryMiB/int64(c.NUMACells)/2)
+	case c.ThreadsPerCore < 1:
+		return nil, invalid("fake driver: threads_per_core is %d: 1 or more is right", c.ThreadsPerCore)
 	case c.HypervisorVersion < 0:
 		return nil, invalid("fake driver: hypervisor_version is %d: 0 or more is right", c.HypervisorVersion)
 	case len(c.ImageFormats) == 0:

@@ -179,7 +179,7 @@ func (d *Driver) fingerprintLocked() *driver.Fingerprint {
 		Architectures:      c.Architectures,
 		CPU: driver.CPUInfo{
 			Arch: c.Architectures[0], Model: "fake", Vendor: "Kilonova",
-			Sockets: 1, Cores: c.VCPUs, Threads: 1, Features: c.CPUFeatures,
+			Sockets: 1, Cores: c.VCPUs / c.ThreadsPerCore, Threads: c.ThreadsPerCore, Features: c.CPUFeatures,
 		},
 		Attributes: c.Attributes,
 	}

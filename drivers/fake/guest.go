@@ -35,6 +35,8 @@ type guest struct {
 	Files      []driver.File           `json:"files,omitempty"`  // on its root disk
 	// the image's file that its root disk would be an overlay on
 	Base string `json:"base,omitempty"`
+	// of the spec that shaped it; constant
+	Placement *driver.Placement `json:"place,omitempty"`
 }
 
 // state is what of a guest is on the host.
@@ -75,9 +77,19 @@ func newGuest(spec *driver.InstanceSpec) *guest {
 func (g *guest) shape(spec *driver.InstanceSpec) {
 	g.Generation = max(g.Generation, spec.Generation)
 	g.Shape = spec.OperationID
-	g.Name, g.Hostname = spec.Name, spec.Hostname
+	g.Name, g.Hostname, g.Placement = spec.Name, spec.Hostname, spec.Placement
 	g.VCPUs, g.MemoryMiB, g.RootGiB = spec.VCPUs, spec.MemoryMiB, spec.RootGiB
 	g.Stubborn = spec.Metadata[StubbornKey] == "true" || spec.ExtraSpecs[StubbornKey] == "true"
+}
+
+// Placement returns the placement that a guest was last given, or nil. It must not be changed.
+func (d *Driver) Placement(instanceID string) *driver.Placement {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if g := d.guests[instanceID]; g != nil {
+		return g.Placement
+	}
+	return nil
 }
 
 func (g *guest) status() *driver.InstanceStatus {

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/client/configdrive"
+	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 )
 
@@ -36,6 +37,19 @@ type Client struct {
 	SimulatedHosts int `hcl:"simulated_hosts,optional" min:"0"`
 	// File system of new [config drives](guest-data.md): `iso9660`, a CD-ROM, or `vfat`, a disk.
 	ConfigDriveFormat string `hcl:"config_drive_format,optional" default:"iso9660"`
+	// Processors that instances with the CPU policy `dedicated` or `mixed` get for themselves, for
+	// example `"4-15,^8"`. See [Placement inside hosts](placement.md).
+	CPUDedicatedSet string `hcl:"cpu_dedicated_set,optional"`
+	// Processors that all other instances share.
+	CPUSharedSet string `hcl:"cpu_shared_set,optional" unset:"all that are not dedicated"`
+	// PCI devices that instances can be given, for example `["vendor_id=10de,product_id=1db4"]`.
+	// Other keys are `address`, which may have wildcards, and `device_type`.
+	DeviceSpec []string `hcl:"device_spec,optional"`
+	// Types of mediated devices (vGPUs), each with the devices to make them on, selected as in
+	// `device_spec`: `{ nvidia-35 = "address=0000:84:00.0" }`.
+	MediatedTypes map[string]string `hcl:"mediated_types,optional"`
+
+	Offer hardware.Offer `json:"-"` // the four settings above, parsed
 
 	Reserved Reserved `hcl:"reserved,block"`
 	Network  Network  `hcl:"network,block"`
@@ -58,7 +72,7 @@ type Reserved struct {
 	// Processors.
 	VCPUs int `hcl:"vcpus,optional" min:"0" reload:"true"`
 	// Memory in MiB.
-	MemoryMiB int `hcl:"memory_mib,optional" min:"0" reload:"true"`
+	MemoryMiB int `hcl:"memory_mib,optional" unset:"512, or 0 with the fake driver" min:"0" reload:"true"`
 	// Disk in GiB.
 	DiskGiB int `hcl:"disk_gib,optional" min:"0" reload:"true"`
 }
@@ -113,6 +127,7 @@ func (r *resolver) client() {
 	if f := configdrive.Format(c.ConfigDriveFormat); f != configdrive.ISO9660 && f != configdrive.VFAT {
 		r.errorf("client.config_drive_format", `invalid format %q (want "iso9660" or "vfat")`, f)
 	}
+	r.hardware(c)
 	if c.Enabled {
 		r.drivers()
 		r.network(&c.Network)

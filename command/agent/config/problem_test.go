@@ -32,6 +32,11 @@ var refusals = []struct {
 	name, text string
 	want       []string
 }{
+	{"hardware of a client", strings.TrimSuffix(clientBase, "}\n") + "cpu_dedicated_set = \"1-2\"\n" +
+		"cpu_shared_set = \"0-1\"\ndevice_spec = [\"vendor=1\"]\n}",
+		[]string{"CPU 1 is also in cpu_dedicated_set", `invalid "vendor=1" in the device selector`}},
+	{"PCI alias", strings.TrimSuffix(serverBase, "}\n") + "scheduler {\npci_aliases = { a = \"vendor_id=x\" }\n}\n}",
+		[]string{"want four hexadecimal digits"}},
 	{"unknown key with a near miss", serverBase + `zoen = "x"`,
 		[]string{
 			`6,1: An argument named "zoen" is not expected here. Did you mean "zone"?` +
@@ -39,7 +44,7 @@ var refusals = []struct {
 		}},
 	{"unknown key in a block", serverBase + "client {\n  enable = true\n}",
 		[]string{
-			`7,3: client: An argument named "enable" is not expected here. Did you mean "enabled"? Known here: config_drive_format, cpu_metrics, drivers, enabled, encrypt, retry_interval, retry_join, retry_max_attempts, simulated_hosts, state_dir, network { }, reserved { }.`,
+			`7,3: client: An argument named "enable" is not expected here. Did you mean "enabled"? Known here: config_drive_format, cpu_dedicated_set, cpu_metrics, cpu_shared_set, device_spec, drivers, enabled, encrypt, mediated_types, retry_interval, retry_join, retry_max_attempts, simulated_hosts, state_dir, network { }, reserved { }.`,
 		}},
 	{"unknown block", serverBase + "clinet { }",
 		[]string{

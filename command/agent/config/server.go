@@ -113,11 +113,16 @@ type Scheduler struct {
 	// Default for new instances: `keep` or `stop` the guest when its host's lease ends. See
 	// [Fencing](fencing.md).
 	OnPartition string `hcl:"on_partition,optional" unset:"keep" reload:"true"`
+	// Names by which flavors ask for PCI devices, for example
+	// `{ gpu = "vendor_id=10de,product_id=1db4" }`. Nova's `[pci]alias`. See
+	// [Placement inside hosts](placement.md).
+	PCIAliases map[string]string `hcl:"pci_aliases,optional" reload:"true"`
 }
 
 func (r *resolver) server() {
 	s := &r.config.Server
 	r.shelvedOffload()
+	r.pciAliases(&s.Scheduler)
 	if !r.isSet("server.heartbeat_interval") {
 		s.HeartbeatInterval = s.LeaseTTL / 3
 	}

@@ -53,6 +53,7 @@ server {
 
   scheduler {
     on_partition = "stop"
+    pci_aliases  = { gpu = "vendor_id=10de,product_id=1db4,numa_policy=preferred" }
 
     workers      = 3
     filters      = ["ComputeFilter", "ImagePropertiesFilter"]
@@ -214,9 +215,14 @@ client {
 
   config_drive_format = "vfat"
 
+  cpu_dedicated_set = "4-15,^8"
+  cpu_shared_set    = "1-3"
+  device_spec       = ["vendor_id=10de,product_id=1db4"]
+  mediated_types    = { nvidia-35 = "address=0000:84:00.0" }
+
   reserved {
     vcpus      = 1
-    memory_mib = 512
+    memory_mib = 768
     disk_gib   = 10
   }
 

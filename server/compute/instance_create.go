@@ -149,6 +149,9 @@ func (s *Service) resolve(ctx context.Context, caller policy.Caller, rd state.Re
 	if err := s.resolveImage(ctx, caller, spec, ins); err != nil {
 		return nil, err
 	}
+	if err := checkHardware(rd, ins.Flavor.HardwareInput(ins.ImageProps)); err != nil {
+		return nil, err
+	}
 	if ins.PublicKeys, err = publicKeys(rd, caller.UserID, spec.KeyName); err != nil {
 		return nil, err
 	}

@@ -40,6 +40,9 @@ func (s *Service) Resize(ctx context.Context, caller policy.Caller, id structs.I
 	if img := images.GetImage(rd, ins.ImageID); img != nil && img.MinMemoryMiB > f.MemoryMiB {
 		return invalid("Flavor's memory is too small for requested image.")
 	}
+	if err := checkHardware(rd, f.HardwareInput(ins.ImageProps)); err != nil {
+		return err
+	}
 	op := newOperation(caller, ins, instances.OpResize)
 	op.Args.NewFlavor, op.Args.SameHost = f, s.ResizeToSameHost
 	return s.move(ctx, caller, op, diskConfig)
@@ -87,6 +90,9 @@ func (s *Service) LiveMigrate(ctx context.Context, caller policy.Caller, id stru
 		return "", err
 	}
 	if err := checkForce(spec.Force, spec.Host); err != nil {
+		return "", err
+	}
+	if err := checkMemoryCanMove(rd, ins, "live-migration"); err != nil {
 		return "", err
 	}
 	op := newOperation(caller, ins, instances.OpLiveMigrate)

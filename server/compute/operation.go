@@ -46,7 +46,14 @@ func (s *Service) Unpause(ctx context.Context, caller policy.Caller, id structs.
 
 // Suspend saves an instance's memory to disk and powers it off.
 func (s *Service) Suspend(ctx context.Context, caller policy.Caller, id structs.InstanceID) error {
-	return s.begin(ctx, caller, RuleSuspend, id, instances.OpSuspend)
+	rd, ins, err := s.Instance(ctx, caller, RuleSuspend, id)
+	if err != nil {
+		return err
+	}
+	if err := checkMemoryCanMove(rd, ins, "suspend"); err != nil {
+		return err
+	}
+	return s.start(ctx, caller, newOperation(caller, ins, instances.OpSuspend))
 }
 
 // Resume continues a suspended instance.

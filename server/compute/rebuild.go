@@ -49,6 +49,9 @@ func (s *Service) Rebuild(ctx context.Context, caller policy.Caller, id structs.
 	if err := checkFit(caller, img, &ins.Flavor); err != nil {
 		return err
 	}
+	if err := checkRebuildHardware(rd, ins, img.Properties); err != nil {
+		return err
+	}
 	if spec.Metadata != nil {
 		if err := checkMetadata(instances.UserQuotaLimits(rd, ins.ProjectID, ""), *spec.Metadata); err != nil {
 			return err

@@ -15,6 +15,9 @@ func (s *Service) Shelve(ctx context.Context, caller policy.Caller, id structs.I
 	if err != nil {
 		return err
 	}
+	if ins.Flavor.HardwareInput(ins.ImageProps).HasTPM() { // the image would lack the TPM's state
+		return invalid("Operation 'shelve' not supported for vTPM-enabled instance (%s).", ins.ID)
+	}
 	img, op := s.newImage(rd, ins, ins.Name+"-shelved", nil), newOperation(caller, ins, instances.OpShelve)
 	op.Args.OffloadAfter = s.OffloadAfter
 	return s.makeImage(ctx, caller, rd, op, img)

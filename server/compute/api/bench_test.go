@@ -36,7 +36,7 @@ func fill(tb testing.TB, core *coretest.Core, n int) {
 				Description: &description, ReservationID: "r-12345678",
 				Flavor: instances.Flavor{ID: "1", Name: "m1.small", VCPUs: 1, MemoryMiB: 512, RootGiB: 1,
 					ExtraSpecs: map[string]string{"hw:cpu_policy": "shared",
-						"hw:numa_nodes": "1"}},
+						"hw:cpu_cores": "1"}},
 				ImageID: "70a599e0-31e7-49b7-b260-868f441e862b", ImageProps: map[string]string{
 					"architecture": "x86_64", "os_distro": "debian"}, DiskConfig: "MANUAL",
 				Metadata: map[string]string{"role": "web", "tier": "front"}, Tags: []string{"prod", "web"},

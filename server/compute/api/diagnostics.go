@@ -106,12 +106,3 @@ func rateOrNull(n int64) any {
 	}
 	return n
 }
-
-// showTopology returns an empty topology: no driver gives a guest a NUMA topology, whatever its
-// flavor requests. So the rule compute:server:topology:host:index has no effect yet.
-func (s *service) showTopology(r *httpapi.Request) (any, error) {
-	if _, _, err := s.instance(r); err != nil {
-		return nil, err
-	}
-	return map[string]any{"nodes": []any{}, "pagesize_kb": nil}, nil
-}

@@ -17,6 +17,3 @@ var (
 	ruleOtherLimits        = httpapi.Admin("os_compute_api:limits:other_project")
 	ruleAllGroups          = httpapi.Admin(groupPolicy + "index:all_projects")
 )
-
-// Policy files may contain this rule. It has no effect yet, because no instance has a topology.
-var _ = httpapi.Admin("compute:server:topology:host:index")

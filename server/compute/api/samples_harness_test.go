@@ -18,6 +18,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -437,6 +438,8 @@ func (w *world) host(name, node string) *instances.Host {
 		RPCAddr: "1.1.1.1:4747", Architectures: []string{"x86_64"},
 		Total: instances.Resources{VCPUs: 2, MemoryMiB: 8192, DiskGiB: 1028}, Reserved: instances.Resources{
 			MemoryMiB: 512},
+		Topology: &hardware.Topology{Cells: []hardware.Cell{
+			{Shared: "0-1", SharedCount: 2, Pages: []hardware.Pages{{SizeKiB: 4, Total: 8192 << 8}}}}},
 		CPUInfo: instances.CPUInfo{Arch: "x86_64", Model: "Nehalem", Vendor: "Intel", Sockets: 4, Cores: 1, Threads: 1,
 			Features: []string{"pge", "clflush"}}})
 }

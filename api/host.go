@@ -58,7 +58,8 @@ type Host struct {
 	Traits             []string          `json:"traits"`
 	Attributes         map[string]string `json:"attributes"`
 	ImageFormats       []string          `json:"image_formats"`
-	Network            *HostNetwork      `json:"network"` // nil without a network agent; not in events
+	Hardware           *HostHardware     `json:"hardware"` // nil if the driver reports none; not in events
+	Network            *HostNetwork      `json:"network"`  // nil without a network agent; not in events
 	CreatedAt          Time              `json:"created_at"`
 	UpdatedAt          Time              `json:"updated_at"`
 	CreateIndex        uint64            `json:"create_index"`

@@ -31,6 +31,7 @@ type Instance struct {
 	Generation  uint64            `json:"generation"`
 	OperationID string            `json:"operation_id"` // of the running operation
 	Operation   *Operation        `json:"operation,omitempty"`
+	Hardware    *InstanceHardware `json:"hardware,omitempty"` // only for administrators
 	Explanation *Explanation      `json:"explanation,omitempty"`
 	CreatedAt   Time              `json:"created_at"`
 	UpdatedAt   Time              `json:"updated_at"`

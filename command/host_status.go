@@ -54,7 +54,9 @@ func runHostStatus(ctx context.Context, s *session, args []string, order hostOrd
 	if err != nil {
 		return err
 	}
-	return s.print(host, func(w io.Writer) { details(w, hostDetails(host)) })
+	return s.print(host, func(w io.Writer) {
+		details(w, append(hostDetails(host), hostHardwareDetails(host.Hardware)...))
+	})
 }
 
 // findHost is chooseHost among all hosts of the cluster.
@@ -100,6 +102,9 @@ func hostState(h *api.Host) string {
 	}
 	if !h.DriverHealthy {
 		state += ", driver unhealthy"
+	}
+	if slices.Contains(h.Traits, "COMPUTE_STATUS_DISABLED") {
+		state += ", disabled by driver"
 	}
 	return state
 }

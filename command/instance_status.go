@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/kilonova-cloud/kilonova/api"
 )
@@ -22,9 +23,10 @@ func init() {
 // instanceStatus is an instance with its data from the Compute API and from the agent's own API.
 type instanceStatus struct {
 	instanceView
-	OnPartition string           `json:"on_partition"`
-	Operation   *api.Operation   `json:"operation"`
-	Explanation *api.Explanation `json:"explanation"`
+	OnPartition string                `json:"on_partition"`
+	Operation   *api.Operation        `json:"operation"`
+	Explanation *api.Explanation      `json:"explanation"`
+	Hardware    *api.InstanceHardware `json:"hardware,omitempty"`
 }
 
 func runInstanceStatus(ctx context.Context, s *session, args []string) error {
@@ -44,12 +46,14 @@ func runInstanceStatus(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	status := instanceStatus{viewInstance(server), native.OnPartition, native.Operation, native.Explanation}
+	status := instanceStatus{viewInstance(server), native.OnPartition, native.Operation, native.Explanation,
+		native.Hardware}
 	return s.print(status, func(w io.Writer) { status.write(w) })
 }
 
 func (i *instanceStatus) write(w io.Writer) {
-	details(w, append(i.details(), [2]string{"Partition", i.OnPartition}))
+	details(w, slices.Concat(i.details(), [][2]string{{"Partition", i.OnPartition}},
+		instanceHardwareDetails(i.Hardware)))
 	if o := i.Operation; o != nil {
 		_, _ = fmt.Fprintf(w, "\nOperation %s: %s, %s, step %s, attempt %d\n", o.ID, o.Kind, o.Status, o.Step,
 			o.Attempt)

@@ -65,6 +65,7 @@ type hostView struct {
 	Traits             []string          `json:"traits"`
 	Attributes         map[string]string `json:"attributes"`
 	ImageFormats       []string          `json:"image_formats"`
+	Hardware           *hostHardwareView `json:"hardware,omitempty"`
 	Network            *hostNetworkView  `json:"network,omitempty"`
 	CreatedAt          string            `json:"created_at"`
 	UpdatedAt          string            `json:"updated_at"`
@@ -125,6 +126,7 @@ func (v *hostView) withUsage(st state.Reader, h *instances.Host) *hostView {
 	u := instances.GetHostUsage(st, h.ID)
 	used, capacity := resources(u.Used), resources(h.Capacity(settings.GetClusterSettings(st)))
 	v.Used, v.Capacity, v.Instances, v.Building = &used, &capacity, &u.Instances, &u.Building
+	v.Hardware = viewHostHardware(st, h)
 	return v
 }
 

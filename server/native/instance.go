@@ -40,36 +40,37 @@ type explanationView struct {
 // instanceView is an instance without its user data, keys and scheduler hints. Only administrators
 // see the fields that name hosts.
 type instanceView struct {
-	ID          string            `json:"id"`
-	Name        string            `json:"name"`
-	ProjectID   string            `json:"project_id"`
-	UserID      string            `json:"user_id"`
-	VMState     string            `json:"vm_state"`
-	TaskState   string            `json:"task_state"`
-	PowerState  int               `json:"power_state"`
-	Fault       *faultView        `json:"fault"`
-	Progress    int               `json:"progress"`
-	Flavor      flavorView        `json:"flavor"`
-	ImageID     string            `json:"image_id"`
-	KeyName     string            `json:"key_name"`
-	Metadata    map[string]string `json:"metadata"`
-	Tags        []string          `json:"tags"`
-	Zone        string            `json:"zone"`
-	Locked      bool              `json:"locked"`
-	OnPartition string            `json:"on_partition"` // keep or stop
-	HostID      string            `json:"host_id,omitempty"`
-	Host        string            `json:"host,omitempty"`
-	HostStatus  string            `json:"host_status,omitempty"`
-	Generation  uint64            `json:"generation"`
-	OperationID string            `json:"operation_id"`
-	Operation   *operationView    `json:"operation,omitempty"`
-	Explanation *explanationView  `json:"explanation,omitempty"`
-	CreatedAt   string            `json:"created_at"`
-	UpdatedAt   string            `json:"updated_at"`
-	LaunchedAt  string            `json:"launched_at"`
-	DeletedAt   string            `json:"deleted_at"`
-	CreateIndex uint64            `json:"create_index"`
-	ModifyIndex uint64            `json:"modify_index"`
+	ID          string                `json:"id"`
+	Name        string                `json:"name"`
+	ProjectID   string                `json:"project_id"`
+	UserID      string                `json:"user_id"`
+	VMState     string                `json:"vm_state"`
+	TaskState   string                `json:"task_state"`
+	PowerState  int                   `json:"power_state"`
+	Fault       *faultView            `json:"fault"`
+	Progress    int                   `json:"progress"`
+	Flavor      flavorView            `json:"flavor"`
+	ImageID     string                `json:"image_id"`
+	KeyName     string                `json:"key_name"`
+	Metadata    map[string]string     `json:"metadata"`
+	Tags        []string              `json:"tags"`
+	Zone        string                `json:"zone"`
+	Locked      bool                  `json:"locked"`
+	OnPartition string                `json:"on_partition"` // keep or stop
+	HostID      string                `json:"host_id,omitempty"`
+	Host        string                `json:"host,omitempty"`
+	HostStatus  string                `json:"host_status,omitempty"`
+	Generation  uint64                `json:"generation"`
+	OperationID string                `json:"operation_id"`
+	Operation   *operationView        `json:"operation,omitempty"`
+	Hardware    *instanceHardwareView `json:"hardware,omitempty"`
+	Explanation *explanationView      `json:"explanation,omitempty"`
+	CreatedAt   string                `json:"created_at"`
+	UpdatedAt   string                `json:"updated_at"`
+	LaunchedAt  string                `json:"launched_at"`
+	DeletedAt   string                `json:"deleted_at"`
+	CreateIndex uint64                `json:"create_index"`
+	ModifyIndex uint64                `json:"modify_index"`
 }
 
 // viewInstance converts an instance's record. See withContext for the fields that come from other
@@ -108,6 +109,7 @@ func (v *instanceView) withContext(st state.Reader, i *instances.Instance, admin
 		}
 	}
 	if admin && i.HostID != "" {
+		v.Hardware = viewInstanceHardware(i.Assignment(st))
 		if h := instances.GetHost(st, i.HostID); h != nil {
 			v.HostStatus = string(h.Status)
 		}

@@ -26,7 +26,7 @@ type providerAllocation struct {
 func providerAllocations(r *httpapi.Request, st state.Reader, h *instances.Host) (any, error) {
 	out := map[string]providerAllocation{}
 	for c := range instances.ClaimsOnHost(st, h.ID) {
-		a := providerAllocation{Resources: amounts(c.Resources)}
+		a := providerAllocation{Resources: amounts(claimed(c))}
 		if r.Version >= 28 {
 			a.ConsumerGeneration = &c.Generation
 		}
@@ -51,7 +51,7 @@ func consumerAllocations(r *httpapi.Request) (any, error) {
 	out := map[string]consumerAllocation{}
 	answer := map[string]any{"allocations": out}
 	for c := range instances.Claims(st, structs.InstanceID(r.Vars["consumer"])) {
-		a := consumerAllocation{Resources: amounts(c.Resources)}
+		a := consumerAllocation{Resources: amounts(claimed(c))}
 		if h := instances.GetHost(st, c.HostID); h != nil {
 			a.Generation = generation(st, h)
 		}
@@ -91,17 +91,17 @@ func projectUsages(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	var sum instances.Resources
+	var claims []*instances.Claim
 	consumers := map[structs.InstanceID]bool{}
 	for c := range instances.AllClaims(st) {
 		if c.ProjectID == project && (user == "" || c.UserID == user) &&
 			(kind == "" || kind == "all" || kind == consumerType) {
-			sum = sum.Add(c.Resources)
+			claims = append(claims, c)
 			consumers[c.InstanceID] = true
 		}
 	}
 	modified(r, 0)
-	used := amounts(sum)
+	used := amounts(claimed(claims...))
 	if r.Version < 38 {
 		return map[string]any{"usages": used}, nil
 	}

@@ -23,9 +23,9 @@ type inventoryOf struct {
 
 // inventoryFor returns the host's inventory of a resource class; ok is false if it has none.
 func inventoryFor(c *class, h *instances.Host, s *settings.ClusterSettings) (inv inventory, ok bool) {
-	total := c.amount(h.Total)
-	return inventory{AllocationRatio: c.ratio(s), MaxUnit: total, MinUnit: 1, Reserved: c.amount(h.Reserved),
-		StepSize: 1, Total: total}, total > 0
+	total := c.amount(withHardware(h.Total, h.Topology))
+	return inventory{AllocationRatio: c.ratio(s), MaxUnit: total, MinUnit: 1,
+		Reserved: c.amount(resources{Resources: h.Reserved}), StepSize: 1, Total: total}, total > 0
 }
 
 func listInventories(_ *httpapi.Request, st state.Reader, h *instances.Host) (any, error) {
@@ -49,7 +49,7 @@ func showInventory(r *httpapi.Request, st state.Reader, h *instances.Host) (any,
 }
 
 func providerUsages(_ *httpapi.Request, st state.Reader, h *instances.Host) (any, error) {
-	used, settings, out := instances.GetHostUsage(st, h.ID).Used, settings.GetClusterSettings(st), map[string]int64{}
+	used, settings, out := usedOn(st, h), settings.GetClusterSettings(st), map[string]int64{}
 	for i := range classes {
 		if _, ok := inventoryFor(&classes[i], h, settings); ok {
 			out[classes[i].name] = classes[i].amount(used)

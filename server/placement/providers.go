@@ -147,9 +147,9 @@ func hasCapacity(text string) (filter, error) {
 		want[c] = n
 	}
 	return func(st state.Reader, h *instances.Host) bool {
-		capacity, used := h.Capacity(settings.GetClusterSettings(st)), instances.GetHostUsage(st, h.ID).Used
+		capacity, used := withHardware(h.Capacity(settings.GetClusterSettings(st)), h.Topology), usedOn(st, h)
 		for c, n := range want {
-			if n > c.amount(h.Total) || c.amount(used)+n > c.amount(capacity) {
+			if n > c.amount(withHardware(h.Total, h.Topology)) || c.amount(used)+n > c.amount(capacity) {
 				return false
 			}
 		}

@@ -1,29 +1,66 @@
 package placement
 
 import (
+	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 )
 
+// resources is an amount of each class.
+type resources struct {
+	instances.Resources
+	pcpus, vgpus int
+}
+
+// withHardware adds the dedicated processors and mediated devices of t to r.
+func withHardware(r instances.Resources, t interface{ Totals() (int, int) }) resources {
+	pcpus, vgpus := t.Totals()
+	return resources{r, pcpus, vgpus}
+}
+
+// claimed returns the sum of claims.
+func claimed(claims ...*instances.Claim) resources {
+	var sum instances.Resources
+	var held hardware.Usage
+	for _, c := range claims {
+		sum = sum.Add(c.Resources)
+		c.Hardware.AddTo(&held)
+	}
+	return withHardware(sum, &held)
+}
+
+// usedOn returns what the claims and orphans of a host hold.
+func usedOn(st state.Reader, h *instances.Host) resources {
+	used := instances.GetHostUsage(st, h.ID).Used
+	if pcpus, vgpus := h.Topology.Totals(); pcpus+vgpus == 0 {
+		return resources{Resources: used}
+	}
+	return withHardware(used, instances.HardwareUsage(st, h.ID, ""))
+}
+
 // class is a standard resource class with functions that read its values from stored records.
 type class struct {
 	name   string
-	amount func(instances.Resources) int64
+	amount func(resources) int64
 	ratio  func(*settings.ClusterSettings) float64
 }
 
+func noOvercommit(*settings.ClusterSettings) float64 { return 1 }
+
 // classes has the resource classes of hosts, sorted by name.
 var classes = []class{
-	{"DISK_GB", func(r instances.Resources) int64 { return r.DiskGiB }, func(s *settings.ClusterSettings) float64 {
+	{"DISK_GB", func(r resources) int64 { return r.DiskGiB }, func(s *settings.ClusterSettings) float64 {
 		return s.DiskRatio
 	}},
-	{"MEMORY_MB", func(r instances.Resources) int64 { return r.MemoryMiB }, func(s *settings.ClusterSettings) float64 {
+	{"MEMORY_MB", func(r resources) int64 { return r.MemoryMiB }, func(s *settings.ClusterSettings) float64 {
 		return s.MemoryRatio
 	}},
-	{"VCPU", func(r instances.Resources) int64 { return r.VCPUs }, func(s *settings.ClusterSettings) float64 {
+	{"PCPU", func(r resources) int64 { return int64(r.pcpus) }, noOvercommit},
+	{"VCPU", func(r resources) int64 { return r.VCPUs }, func(s *settings.ClusterSettings) float64 {
 		return s.CPURatio
 	}},
+	{"VGPU", func(r resources) int64 { return int64(r.vgpus) }, noOvercommit},
 }
 
 // classNamed returns the class with the name, or nil.
@@ -37,7 +74,7 @@ func classNamed(name string) *class {
 }
 
 // amounts returns the resources that are not zero, by name of the class.
-func amounts(r instances.Resources) map[string]int64 {
+func amounts(r resources) map[string]int64 {
 	out := map[string]int64{}
 	for _, c := range classes {
 		if n := c.amount(r); n != 0 {

@@ -4,7 +4,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -19,7 +18,6 @@ const maxProfiles = 1024
 type candidate struct {
 	host      *instances.Host
 	usage     *instances.HostUsage // nil if the host never had a claim
-	held      *hardware.Usage      // nil until a request needs it
 	used      instances.Resources
 	free      instances.Resources // capacity with the overcommit ratios minus used; may be negative
 	instances int32
@@ -57,6 +55,9 @@ type Cache struct {
 	profiles   map[string]*profile
 	groups     grouping
 	agents     agents
+	// held is filled only for requests with hardware. It is not in candidate, whose size sets the
+	// cost of all requests.
+	held map[structs.HostID]heldHardware
 
 	planned []int // hosts with placements of the running Place
 
@@ -73,7 +74,8 @@ type Cache struct {
 
 // NewCache returns an empty cache.
 func NewCache() *Cache {
-	return &Cache{classes: map[classKey]int32{}, profiles: map[string]*profile{}}
+	return &Cache{classes: map[classKey]int32{}, profiles: map[string]*profile{},
+		held: map[structs.HostID]heldHardware{}}
 }
 
 // refresh updates the cache to the state r, which may also be older than the last one. It skips
@@ -186,6 +188,7 @@ func (c *Cache) relist(r state.Reader) {
 		}
 	}
 	c.hosts = next
+	clear(c.held)
 }
 
 // setHost updates a candidate for a new version of its host.
@@ -254,7 +257,6 @@ func (c *Cache) setUsage(h *candidate, u *instances.HostUsage) {
 // recount computes the load of a host from its usage and the settings.
 func (c *Cache) recount(h *candidate) {
 	h.used, h.instances, h.building = instances.Resources{}, 0, 0
-	h.held = nil
 	if h.usage != nil {
 		h.used, h.instances, h.building = h.usage.Used, int32(h.usage.Instances), int32(h.usage.Building)
 	}
@@ -277,6 +279,7 @@ func (c *Cache) plan(i int, r instances.Resources) {
 func (c *Cache) resetPlanned() {
 	for _, i := range c.planned {
 		c.recount(&c.hosts[i])
+		delete(c.held, c.hosts[i].host.ID)
 	}
 	c.planned = c.planned[:0]
 }

@@ -62,12 +62,20 @@ func (q *query) usage(h *candidate) *hardware.Usage {
 	return q.scheduler.held(h)
 }
 
+// heldHardware is the hardware usage of a host. Each change of it also replaces the HostUsage.
+type heldHardware struct {
+	version *instances.HostUsage
+	usage   *hardware.Usage
+}
+
 // held returns what all instances hold of a host, including those of the running Place.
 func (s *Scheduler) held(h *candidate) *hardware.Usage {
-	if h.held == nil {
-		h.held = instances.HardwareUsage(s.reader, h.host.ID, "")
+	held, ok := s.cache.held[h.host.ID]
+	if !ok || held.version != h.usage {
+		held = heldHardware{h.usage, instances.HardwareUsage(s.reader, h.host.ID, "")}
+		s.cache.held[h.host.ID] = held
 	}
-	return h.held
+	return held.usage
 }
 
 func (q *query) fit(h *candidate) (*hardware.Assignment, error) {

@@ -12,8 +12,9 @@ import (
 // contradicts another, or promises what no driver offers. It includes the errors of Parse. Unknown
 // names and hints for other hypervisors pass.
 func Check(in Input) error {
-	if len(in.Specs)+len(in.Props) == 0 {
-		return nil
+	if !hasSetting(in.Specs) && !hasSetting(in.Props) {
+		_, err := Parse(in)
+		return err
 	}
 	p := &parser{Input: in}
 	for _, m := range []map[string]string{in.Specs, in.Props} {
@@ -23,7 +24,7 @@ func Check(in Input) error {
 			}
 		}
 	}
-	if p.err == nil && (hasSetting(in.Specs) || hasSetting(in.Props)) {
+	if p.err == nil {
 		p.checkTwins()
 		p.checkTopology()
 		p.checkSecurity()
@@ -36,14 +37,15 @@ func Check(in Input) error {
 	return err
 }
 
-// isSetting reports whether a key is in a namespace of virtual hardware.
+// isSetting reports whether a key may be a setting of virtual hardware.
 func isSetting(key string) bool {
-	for _, prefix := range [...]string{"hw:", "hw_", "os:", "os_", "img_", "quota:", "accel:", "hide_hypervisor_id"} {
+	for _, prefix := range [...]string{"hw:", "hw_", "quota:", "accel:"} {
 		if strings.HasPrefix(key, prefix) {
 			return true
 		}
 	}
-	return false
+	return key == "hide_hypervisor_id" || (strings.HasPrefix(key, "os") || strings.HasPrefix(key, "img_")) &&
+		rules[key] != nil
 }
 
 func hasSetting(m map[string]string) bool {

@@ -199,7 +199,7 @@ func (f *fitter) pin(n int, c *Cell) *pinning {
 	var cores [][]int // the free processors of each core
 	for _, core := range c.Cores {
 		free := f.usage.FreeCPUs(core.CPUs)
-		whole := !core.Partial && len(free) == len(core.CPUs)
+		whole := !core.Partial && len(free) > 0 && len(free) == len(core.CPUs)
 		if f.ThreadPolicy == "isolate" && whole && len(p.pins) < n {
 			p.pins, p.idle = append(p.pins, free[0]), append(p.idle, free[1:]...)
 		} else if f.ThreadPolicy != "isolate" && (len(free) > 1 || len(free) == 1 && f.ThreadPolicy != "require") {

@@ -44,6 +44,9 @@ func oneOf(list string) rule {
 }
 
 func cpuSet(v string) (string, error) {
+	if len(v) > 255 { // as in extra specs; a longer image property could cost much memory
+		return "", errors.New("at most 255 characters")
+	}
 	if _, err := ParseCPUs(v); err != nil {
 		return "", errors.New("a CPU set such as 0-3,^2")
 	}
@@ -132,8 +135,15 @@ func (p *parser) value(m map[string]string, key string) string {
 	return v
 }
 
-func (p *parser) spec(name string) string { return p.value(p.Specs, "hw:"+name) }
-func (p *parser) prop(name string) string { return p.value(p.Props, "hw_"+name) }
+func (p *parser) spec(name string) string { return p.prefixed(p.Specs, "hw:", name) }
+func (p *parser) prop(name string) string { return p.prefixed(p.Props, "hw_", name) }
+
+func (p *parser) prefixed(m map[string]string, prefix, name string) string {
+	if m[prefix+name] == "" { // this key is not allocated, unlike the one that an error may keep
+		return ""
+	}
+	return p.value(m, prefix+name)
+}
 
 func (p *parser) conflict(name, flavor, image string) {
 	p.fail("the flavor's hw:%[1]s=%[2]s conflicts with the image's hw_%[1]s=%[3]s", name, flavor, image)

@@ -59,7 +59,7 @@ func viewHostHardware(st state.Reader, h *instances.Host) *hostHardwareView {
 		cell := hostCellView{c.ID, c.Shared, hardware.FormatCPUs(dedicated), hardware.FormatCPUs(u.FreeCPUs(dedicated)),
 			[]hugePagesView{}}
 		for i, p := range c.Pages {
-			if i > 0 && p.Total > 0 {
+			if i > 0 && p.Total > 0 && p.SizeKiB > 0 {
 				cell.HugePages = append(cell.HugePages,
 					hugePagesView{p.SizeKiB, p.Total, u.MemoryMiB(c.ID, p.SizeKiB) << 10 / p.SizeKiB})
 			}

@@ -470,6 +470,7 @@ func SpecOf(w instances.Work) *driver.InstanceSpec {
 	if ins.Machine != nil {
 		spec.MachineType = ins.Machine.Type
 	}
+	spec.Placement = placementOf(w)
 	for _, i := range w.Interfaces {
 		spec.Interfaces = append(spec.Interfaces, interfaceOf(i))
 	}

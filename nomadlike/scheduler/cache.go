@@ -55,6 +55,9 @@ type Cache struct {
 	profiles   map[string]*profile
 	groups     grouping
 	agents     agents
+	// held is filled only for requests with hardware. It is not in candidate, whose size sets the
+	// cost of all requests.
+	held map[structs.HostID]heldHardware
 
 	planned []int // hosts with placements of the running Place
 
@@ -71,7 +74,8 @@ type Cache struct {
 
 // NewCache returns an empty cache.
 func NewCache() *Cache {
-	return &Cache{classes: map[classKey]int32{}, profiles: map[string]*profile{}}
+	return &Cache{classes: map[classKey]int32{}, profiles: map[string]*profile{},
+		held: map[structs.HostID]heldHardware{}}
 }
 
 // refresh updates the cache to the state r, which may also be older than the last one. It skips
@@ -184,6 +188,7 @@ func (c *Cache) relist(r state.Reader) {
 		}
 	}
 	c.hosts = next
+	clear(c.held)
 }
 
 // setHost updates a candidate for a new version of its host.
@@ -274,6 +279,7 @@ func (c *Cache) plan(i int, r instances.Resources) {
 func (c *Cache) resetPlanned() {
 	for _, i := range c.planned {
 		c.recount(&c.hosts[i])
+		delete(c.held, c.hosts[i].host.ID)
 	}
 	c.planned = c.planned[:0]
 }

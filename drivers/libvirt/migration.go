@@ -33,6 +33,8 @@ type destination struct {
 	VNC      string `json:"vnc"`
 	// Disks are where the guest's disks will be.
 	Disks map[domain.Role]*domain.Disk `json:"disks"`
+	// Placement has the processors and memory that the guest will get.
+	Placement *driver.Placement `json:"placement"`
 	// Probe is a file with the content Secret, by which the source sees whether the storage is shared.
 	Probe  string `json:"probe"`
 	Secret string `json:"secret"`
@@ -95,6 +97,9 @@ func (d *Driver) CheckMigrateDestination(ctx context.Context,
 		Address: address, Folder: newFolder(h.cfg.InstancesDir, req.InstanceID).path(), Emulator: platform.Emulator,
 		VNC: h.cfg.VNC, Disks: map[domain.Role]*domain.Disk{}, Probe: h.probeFile(req.InstanceID),
 		Secret: rand.Text(), Shares: h.cfg.SharedStorage}
+	if req.Spec != nil {
+		dest.Placement = req.Spec.Placement
+	}
 	for _, role := range diskRoles {
 		dest.Disks[role] = h.storage.place(req.InstanceID, role, h.storage.kind)
 	}

@@ -60,7 +60,7 @@ func (h *host) perform(g *guest, k *handshake, spec *driver.InstanceSpec) error 
 		return err
 	}
 	copied := h.relocate(moved, g, k)
-	domain.Place(moved, spec)
+	domain.Place(moved, &driver.InstanceSpec{InstanceRef: spec.InstanceRef, Placement: k.Dest.Placement})
 	text, err := moved.Marshal()
 	if err != nil {
 		return driver.Errorf(driver.KindInternal, "write the domain's XML: %v", err)

@@ -22,6 +22,7 @@ type move struct {
 	from, to *testHost
 	spec     *driver.InstanceSpec
 	req      *driver.MigrateRequest
+	arrival  *driver.Placement // on the destination
 }
 
 func newMove(t *testing.T, source, dest map[string]any) *move {
@@ -37,13 +38,16 @@ func (m *move) prepare() *move {
 	must(t, m.from.Start(t.Context(), &next(m.spec).InstanceRef))
 	spec := next(m.spec)
 	m.req = &driver.MigrateRequest{InstanceRef: spec.InstanceRef, Spec: spec, Destination: m.to.bed.address}
-	for _, check := range []func(context.Context, *driver.MigrateRequest) (*driver.MigrateCheck, error){
-		m.to.CheckMigrateDestination, m.from.CheckMigrateSource} {
-		answer, err := check(t.Context(), m.req)
+	check := func(f func(context.Context, *driver.MigrateRequest) (*driver.MigrateCheck, error), p *driver.Placement) {
+		spec.Placement = p
+		answer, err := f(t.Context(), m.req)
 		must(t, err)
 		require.True(t, answer.OK, answer.Reason)
 		m.req.CheckData = answer.Data
 	}
+	own := spec.Placement
+	check(m.to.CheckMigrateDestination, m.arrival)
+	check(m.from.CheckMigrateSource, own)
 	must(t, m.to.PrepareMigration(t.Context(), m.req))
 	return m
 }
@@ -127,6 +131,19 @@ func TestLiveMigrationKeepsDisks(t *testing.T) {
 			m.requireArrived()
 		})
 	}
+}
+
+func TestLiveMigrationPinsToTheDestinationsProcessors(t *testing.T) {
+	t.Parallel()
+	m := newMove(t, nil, nil)
+	m.arrival = &driver.Placement{CPUs: [][]int{{0}}}
+	require.Empty(t, result(m.prepare().begin()))
+	g, err := m.to.host.mustFind(t.Context(), m.spec.InstanceID)
+	must(t, err)
+	moved, err := m.to.host.migratableXML(t.Context(), g)
+	must(t, err)
+	require.Equal(t, "0", moved.CPUTune.VCPUPin[0].CPUSet)
+	m.requireArrived()
 }
 
 func TestLiveMigrationIsAborted(t *testing.T) {

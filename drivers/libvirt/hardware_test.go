@@ -117,7 +117,9 @@ func TestHardwareCases(t *testing.T) {
 				t.Skip("the case needs other hardware or firmware")
 			}
 			handle := w.define(t, plan)
-			if *startAll && plan.Host.VirtType == "qemu" && plan.Spec.Placement == nil && plan.Spec.Interfaces == nil {
+			// The others need KVM, more processors, taps or the right to lock memory.
+			if *startAll && plan.Host.VirtType == "qemu" && plan.Spec.Placement == nil &&
+				plan.Spec.Interfaces == nil && c.Name != "locked-memory" {
 				w.startAndSuspend(t, handle)
 			}
 		})

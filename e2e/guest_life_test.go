@@ -188,7 +188,7 @@ func (r *resident) checkRescue() {
 	r.bootID()
 	r.shell.refuse("test -e /kept")
 	require.Equal(r.t, "kept",
-		r.shell.run("mkdir /own; mount /dev/vdb /own; touch /own/repaired && sync && cat /own/kept"))
+		r.shell.run("mkdir /own; mount /dev/vdb2 /own; touch /own/repaired && sync && cat /own/kept"))
 	r.do("unrescue", "ACTIVE")
 	r.requireOneGuest()
 	r.shell.run("test -e /repaired")

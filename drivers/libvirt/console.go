@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"regexp"
 
 	golibvirt "github.com/digitalocean/go-libvirt"
 	"libvirt.org/go/libvirtxml"
@@ -31,8 +32,13 @@ func (d *Driver) ConsoleOutput(ctx context.Context, req *driver.ConsoleOutputReq
 		return nil, err
 	}
 	text, err := consoleTail(f.consoleLog(), req.Lines)
+	text = firmwareControls.ReplaceAll(text, nil)
 	return text, fileError(describe("read the console log of", req.InstanceID), err)
 }
+
+// firmwareControls matches what the BIOS sends to reset and clear a terminal. It would do so to the
+// terminal of whoever reads the log.
+var firmwareControls = regexp.MustCompile(`\x1b(c|\[\?7[hl]|\[2J)`)
 
 // ConsoleEndpoint says where the guest's VNC server listens. Errors: ErrNotSupported for another
 // kind of console and for a guest that has no screen, ErrConflict for one that does not run,

@@ -97,7 +97,7 @@ func TestPowerStates(t *testing.T) {
 		{power{state: golibvirt.DomainShutoff, reason: 1}, driver.PowerShutdown, false, "the guest shut down"},
 		{power{state: golibvirt.DomainShutoff, reason: 2}, driver.PowerShutdown, false, "its power was cut"},
 		{power{state: golibvirt.DomainShutoff, reason: 3}, driver.PowerCrashed, false,
-			"the hypervisor process ended unexpectedly"},
+			"its kernel panicked, or the hypervisor process ended unexpectedly"},
 		{power{state: golibvirt.DomainShutoff, reason: 5, saved: true}, driver.PowerSuspended, false,
 			"its memory is saved on disk"},
 		{power{state: golibvirt.DomainCrashed}, driver.PowerCrashed, true, ""},

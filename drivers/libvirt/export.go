@@ -20,7 +20,7 @@ const (
 
 var (
 	exportedRoles = []domain.Role{domain.Root, domain.Ephemeral}
-	plainFiles    = []string{isoFile, kernelFile, ramdiskFile, domain.NVRAM}
+	plainFiles    = []string{isoFile, kernelFile, ramdiskFile, domain.NVRAM, domain.SecureNVRAM}
 	tpmVersions   = []string{"tpm1.2", "tpm2"}
 )
 

@@ -424,7 +424,7 @@ func (p power) text() string {
 		case golibvirt.DomainShutoffDestroyed:
 			return "its power was cut"
 		case golibvirt.DomainShutoffCrashed:
-			return "the hypervisor process ended unexpectedly"
+			return "its kernel panicked, or the hypervisor process ended unexpectedly"
 		case golibvirt.DomainShutoffSaved:
 			return "its memory is saved on disk"
 		case golibvirt.DomainShutoffFailed:

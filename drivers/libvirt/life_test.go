@@ -22,12 +22,12 @@ import (
 // testHost is a driver with directories of its own.
 type testHost struct {
 	*Driver
-	t        *testing.T
+	t        testing.TB
 	bed      *testBed
 	settings map[string]any
 }
 
-func (b *testBed) host(t *testing.T, settings map[string]any) *testHost {
+func (b *testBed) host(t testing.TB, settings map[string]any) *testHost {
 	h := &testHost{t: t, bed: b, settings: b.ownDirs(t), Driver: New(testLogger(t))}
 	h.configure(settings)
 	t.Cleanup(func() {

@@ -18,14 +18,14 @@ import (
 
 // move is a live migration of a marked guest that is ready to begin.
 type move struct {
-	t        *testing.T
+	t        testing.TB
 	from, to *testHost
 	spec     *driver.InstanceSpec
 	req      *driver.MigrateRequest
 	arrival  *driver.Placement // on the destination
 }
 
-func newMove(t *testing.T, source, dest map[string]any) *move {
+func newMove(t testing.TB, source, dest map[string]any) *move {
 	pair := realBed(t).migrating(t)
 	m := &move{t: t, from: pair[0].host(t, source), to: pair[1].host(t, dest)}
 	m.spec = m.from.marked()

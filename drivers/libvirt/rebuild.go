@@ -77,7 +77,8 @@ func (h *host) erase(ctx context.Context, ref driver.InstanceRef) error {
 	if err := errors.Join(h.storage.remove(ctx, ref.InstanceID, diskRoles...),
 		h.removeRescue(ctx, &guest{id: ref.InstanceID, folder: f}),
 		removeFiles(f.started(), f.file(isoFile), f.file(kernelFile), f.file(ramdiskFile), f.file(domain.NVRAM),
-			f.file(configFile), f.consoleLog(), f.consoleLog()+".0"), f.prepare(owner)); err != nil {
+			f.file(domain.SecureNVRAM), f.file(configFile), f.consoleLog(), f.consoleLog()+".0"),
+		f.prepare(owner)); err != nil {
 		return err
 	}
 	return f.claim(ref.OperationID)

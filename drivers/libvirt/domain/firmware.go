@@ -60,13 +60,14 @@ func (b *builder) addFirmware() {
 	os.FirmwareInfo = &libvirtxml.DomainOSFirmwareInfo{Features: []libvirtxml.DomainOSFirmwareFeature{
 		{Name: "enrolled-keys", Enabled: yesNo(secure)}, {Name: "secure-boot", Enabled: yesNo(secure)},
 	}}
+	variables := NVRAM
 	if secure {
-		b.domain.Features.SMM = &libvirtxml.DomainFeatureSMM{State: "on"}
+		b.domain.Features.SMM, variables = &libvirtxml.DomainFeatureSMM{State: "on"}, SecureNVRAM
 	}
 	if stateless {
 		os.Loader = &libvirtxml.DomainLoader{Stateless: "yes"}
 	} else {
-		os.NVRam = &libvirtxml.DomainNVRam{NVRam: filepath.Join(b.Dir, NVRAM)}
+		os.NVRam = &libvirtxml.DomainNVRam{NVRam: filepath.Join(b.Dir, variables)}
 	}
 }
 

@@ -18,6 +18,9 @@ const (
 	SerialSocket = "serial.sock"
 	SPICESocket  = "spice.sock"
 	NVRAM        = "nvram"
+	// SecureNVRAM has the variables while secure boot is on. NVRAM has no keys, so with it a guest that
+	// gets secure boot by a resize would boot anything.
+	SecureNVRAM = "nvram.secure"
 )
 
 // Plan is all that a domain is made of.

@@ -166,7 +166,9 @@ func (b *builder) devices() *libvirtxml.DomainDeviceList {
 // to, so that what the guest said before it was stopped stays readable.
 func (b *builder) serial() libvirtxml.DomainSerial {
 	return libvirtxml.DomainSerial{
-		Source: &libvirtxml.DomainChardevSource{Pty: &libvirtxml.DomainChardevSourcePty{}},
+		Source: &libvirtxml.DomainChardevSource{
+			UNIX: &libvirtxml.DomainChardevSourceUNIX{Mode: "bind", Path: filepath.Join(b.Dir, SerialSocket)},
+		},
 		Target: &libvirtxml.DomainSerialTarget{Port: new(uint(0))},
 		Log:    &libvirtxml.DomainChardevLog{File: filepath.Join(b.Dir, ConsoleLog), Append: "on"},
 	}

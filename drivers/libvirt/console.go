@@ -34,9 +34,9 @@ func (d *Driver) ConsoleOutput(ctx context.Context, req *driver.ConsoleOutputReq
 	return text, fileError(describe("read the console log of", req.InstanceID), err)
 }
 
-// ConsoleEndpoint says where the guest's VNC server listens. Errors: ErrNotSupported for another
-// kind of console and for a guest that has no screen, ErrConflict for one that does not run,
-// ErrNotFound.
+// ConsoleEndpoint returns where the guest's VNC server, SPICE server or first serial port listens.
+// Errors: ErrNotSupported for a console that the guest does not have, ErrConflict for a guest that
+// does not run, ErrNotFound.
 func (d *Driver) ConsoleEndpoint(ctx context.Context,
 	req *driver.ConsoleEndpointRequest) (*driver.ConsoleEndpoint, error) {
 	h, err := d.configured()
@@ -47,9 +47,10 @@ func (d *Driver) ConsoleEndpoint(ctx context.Context,
 	if err != nil {
 		return nil, err
 	}
-	if req.Kind != driver.ConsoleVNC {
-		return nil, driver.Errorf(driver.KindNotSupported, "the libvirt driver has no %s console; it has %s", req.Kind,
-			driver.ConsoleVNC)
+	find := endpointFinders[req.Kind]
+	if find == nil {
+		return nil, driver.Errorf(driver.KindNotSupported,
+			"the libvirt driver has no %s console; it has vnc, spice and serial", req.Kind)
 	}
 	p, err := h.power(ctx, g)
 	if err != nil {
@@ -62,21 +63,56 @@ func (d *Driver) ConsoleEndpoint(ctx context.Context,
 	if err != nil {
 		return nil, err
 	}
-	for _, graphics := range domain.Devices.Graphics {
-		if graphics.VNC == nil {
-			continue
-		}
-		for _, listener := range graphics.VNC.Listeners {
-			switch {
-			case listener.Socket != nil:
-				return &driver.ConsoleEndpoint{Socket: listener.Socket.Socket}, nil
-			case listener.Address != nil:
-				return &driver.ConsoleEndpoint{Host: listener.Address.Address, Port: graphics.VNC.Port}, nil
-			}
-		}
+	if e := find(domain.Devices); e != nil {
+		return e, nil
 	}
 	return nil, driver.Errorf(driver.KindNotSupported,
-		"instance %s has no VNC console: its image asks for no screen, or the driver's vnc is none", g.id)
+		"instance %s has no %s console: its image or the driver's settings ask for none", g.id, req.Kind)
+}
+
+// endpointFinders return nil if the devices do not include the console.
+var endpointFinders = map[driver.ConsoleKind]func(*libvirtxml.DomainDeviceList) *driver.ConsoleEndpoint{
+	driver.ConsoleVNC: vncEndpoint, driver.ConsoleSPICE: spiceEndpoint, driver.ConsoleSerial: serialEndpoint,
+}
+
+func vncEndpoint(devices *libvirtxml.DomainDeviceList) *driver.ConsoleEndpoint {
+	for _, graphics := range devices.Graphics {
+		if vnc := graphics.VNC; vnc != nil {
+			return listenerEndpoint(vnc.Listeners, vnc.Port, 0)
+		}
+	}
+	return nil
+}
+
+func spiceEndpoint(devices *libvirtxml.DomainDeviceList) *driver.ConsoleEndpoint {
+	for _, graphics := range devices.Graphics {
+		if spice := graphics.Spice; spice != nil {
+			return listenerEndpoint(spice.Listeners, spice.Port, spice.TLSPort)
+		}
+	}
+	return nil
+}
+
+// listenerEndpoint returns the first socket or address. libvirt writes -1 for an unused port.
+func listenerEndpoint(listeners []libvirtxml.DomainGraphicListener, port, tlsPort int) *driver.ConsoleEndpoint {
+	for _, listener := range listeners {
+		switch {
+		case listener.Socket != nil:
+			return &driver.ConsoleEndpoint{Socket: listener.Socket.Socket}
+		case listener.Address != nil:
+			return &driver.ConsoleEndpoint{Host: listener.Address.Address, Port: max(port, 0), TLSPort: max(tlsPort, 0)}
+		}
+	}
+	return nil
+}
+
+func serialEndpoint(devices *libvirtxml.DomainDeviceList) *driver.ConsoleEndpoint {
+	for _, serial := range devices.Serials {
+		if source := serial.Source; source != nil && source.UNIX != nil && source.UNIX.Mode == "bind" {
+			return &driver.ConsoleEndpoint{Socket: source.UNIX.Path}
+		}
+	}
+	return nil
 }
 
 // liveXML returns the guest's definition with what was chosen at its start: ports, device names.

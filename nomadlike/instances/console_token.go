@@ -11,13 +11,17 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// ConsoleEndpoint is where a guest's remote console listens, for a proxy that connects to it.
+// ConsoleEndpoint is where a guest's remote console listens, for a proxy that connects to it. It
+// is empty for a console on a Unix socket, which only the host's client can reach.
 type ConsoleEndpoint struct {
 	Host    string `codec:"host"` // address or name
 	Port    int    `codec:"port"`
 	TLSPort int    `codec:"tls,omitempty"`  // 0 is none
 	Path    string `codec:"path,omitempty"` // what the proxy asks for once it is connected; Nova's internal_access_path
 }
+
+// TCP reports whether the console listens on a TCP port.
+func (e ConsoleEndpoint) TCP() bool { return e.Host != "" && (e.Port != 0 || e.TLSPort != 0) }
 
 // ConsoleEndpointRequest asks a host's client where a guest's console of a kind (the driver
 // contract's words: vnc, spice, serial, mks) listens.
@@ -39,8 +43,16 @@ type ConsoleToken struct {
 	Kind       string             `codec:"kind"` // the driver's word for it
 	Endpoint   ConsoleEndpoint    `codec:"at"`
 	CreatedAt  structs.Time       `codec:"created"`
-	ExpiresAt  structs.Time       `codec:"expires"`
+	ExpiresAt  structs.Time       `codec:"expires"` // no session begins after it
+	// SessionsEndAt is when open sessions end. The record stays until then, so that its removal can
+	// end them earlier.
+	SessionsEndAt structs.Time   `codec:"end,omitempty" since:"3,drop"`
+	UserID        structs.UserID `codec:"user,omitempty" since:"3,drop"` // who asked for it
+	ReadOnly      bool           `codec:"ro,omitempty" since:"3"`        // sessions cannot send input
 }
+
+// End returns when the token's sessions end and its record can be removed.
+func (t *ConsoleToken) End() structs.Time { return max(t.ExpiresAt, t.SessionsEndAt) }
 
 // Valid reports whether the token still opens its console.
 func (t *ConsoleToken) Valid(now structs.Time) bool { return now < t.ExpiresAt }
@@ -63,18 +75,25 @@ type ConsoleTokenExpireRequest struct {
 	Limit int          `codec:"n"`
 }
 
+// ConsoleTokenRevokeRequest removes the token of an instance with a hash, or all its tokens if Hash
+// is "". Unknown tokens are no error.
+type ConsoleTokenRevokeRequest struct {
+	InstanceID structs.InstanceID `codec:"i"`
+	Hash       string             `codec:"hash,omitempty"`
+}
+
 var consoleTokenTable = state.NewTable("console_tokens", func(v *ConsoleToken) []string { return []string{v.Hash} },
 	state.NewIndex("instance", func(v *ConsoleToken) []string {
 		return []string{string(v.InstanceID), state.Ascending(int64(v.CreatedAt))}
 	}),
-	state.NewIndex("expires", func(v *ConsoleToken) []string { return []string{state.Ascending(int64(v.ExpiresAt))} }))
+	state.NewIndex("expires", func(v *ConsoleToken) []string { return []string{state.Ascending(int64(v.End()))} }))
 
 // GetConsoleToken returns the token with that hash, expired or not, or nil.
 func GetConsoleToken(r state.Reader, hash string) *ConsoleToken {
 	return consoleTokenTable.Get(r, hash)
 }
 
-// ConsoleTokens iterates over all tokens, those that expire first first.
+// ConsoleTokens iterates over all tokens, in the order of their End.
 func ConsoleTokens(r state.Reader) iter.Seq[*ConsoleToken] {
 	return consoleTokenTable.Scan(r, "expires")
 }
@@ -135,7 +154,7 @@ var ConsoleTokenExpire = fsm.Register(48, "console-token-expire",
 	func(tx *state.Txn, r *ConsoleTokenExpireRequest) (fsm.None, error) {
 		var old []string
 		for t := range ConsoleTokens(tx) {
-			if t.Valid(r.Now) || len(old) >= r.Limit {
+			if r.Now < t.End() || len(old) >= r.Limit {
 				break
 			}
 			old = append(old, t.Hash)
@@ -145,3 +164,15 @@ var ConsoleTokenExpire = fsm.Register(48, "console-token-expire",
 		}
 		return fsm.None{}, nil
 	})
+
+// ConsoleTokenRevoke removes tokens, which ends their sessions. A repetition would remove tokens
+// that were created in between.
+var ConsoleTokenRevoke = fsm.RegisterOnce(230, "console-token-revoke",
+	func(tx *state.Txn, r *ConsoleTokenRevokeRequest) (fsm.None, error) {
+		for _, t := range slices.Collect(ConsoleTokensOfInstance(tx, r.InstanceID)) {
+			if r.Hash == "" || r.Hash == t.Hash {
+				DeleteConsoleToken(tx, t.Hash)
+			}
+		}
+		return fsm.None{}, nil
+	}).Since(fsm.FormatGuests)

@@ -129,3 +129,52 @@ func TestConsoleTokensLeaveWithTheirInstance(t *testing.T) {
 		require.Equal(t, leaves, len(w.hashes()) == 0, "%s", kind)
 	}
 }
+
+func TestConsoleTokensAreRevoked(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	ids, err := w.create(2)
+	require.NoError(t, err)
+	w.settle()
+	for i, hash := range []string{"a", "b", "c", "d", "e"} {
+		require.NoError(t, w.console(ids[i%2], hash, structs.Time(10+i)))
+	}
+	revoke := func(id structs.InstanceID, hash string) []string {
+		t.Helper()
+		_, err := instances.ConsoleTokenRevoke.Propose(t.Context(), w, &instances.ConsoleTokenRevokeRequest{
+			InstanceID: id, Hash: hash})
+		require.NoError(t, err)
+		return w.hashes()
+	}
+	require.Len(t, revoke(ids[1], "a"), 5, "the token belongs to another instance")
+	require.Equal(t, []string{"b", "c", "d", "e"}, revoke(ids[0], "a"))
+	require.Equal(t, []string{"b", "d"}, revoke(ids[0], ""))
+	require.Equal(t, w.Bytes(t), w.Replay(t))
+}
+
+// An expired token stays while its sessions may be open.
+func TestConsoleTokenStaysForSessions(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	ids, err := w.create(1)
+	require.NoError(t, err)
+	w.settle()
+	token := instances.ConsoleToken{Hash: "long", InstanceID: ids[0], ExpiresAt: 10, SessionsEndAt: 30, UserID: "u",
+		ReadOnly: true, HostID: instances.GetInstance(w.Store.Snapshot(), ids[0]).HostID}
+	_, err = instances.ConsoleTokenCreate.Propose(t.Context(), w, &instances.ConsoleTokenCreateRequest{Token: token})
+	require.NoError(t, err)
+	require.NoError(t, w.console(ids[0], "short", 20))
+	expire := func(now structs.Time) []string {
+		t.Helper()
+		_, err := instances.ConsoleTokenExpire.Propose(t.Context(), w, &instances.ConsoleTokenExpireRequest{
+			Now: now, Limit: 10})
+		require.NoError(t, err)
+		return w.hashes()
+	}
+	require.Equal(t, []string{"long"}, expire(29))
+	kept := instances.GetConsoleToken(w.Store.Snapshot(), "long")
+	require.True(t, kept.ReadOnly)
+	require.False(t, kept.Valid(29))
+	require.Equal(t, w.Bytes(t), w.Replay(t))
+	require.Empty(t, expire(30))
+}

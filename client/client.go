@@ -6,6 +6,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"io"
 	"maps"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/client/configdrive"
+	"github.com/kilonova-cloud/kilonova/client/console"
 	"github.com/kilonova-cloud/kilonova/client/imagecache"
 	"github.com/kilonova-cloud/kilonova/client/network"
 	"github.com/kilonova-cloud/kilonova/client/runner"
@@ -46,6 +48,8 @@ type Config struct {
 	ConfigDrives      string
 	ConfigDriveFormat configdrive.Format    // "" is ISO 9660
 	VendorData        *guesthttp.VendorData // for config drives; may be nil
+	// VeNCrypt, if set, is required of VNC consoles on TCP ports. See console.Dialer.
+	VeNCrypt func() (*tls.Config, error)
 	// SecretKey decrypts the passwords in operations.
 	SecretKey nomadlike.SecretKey
 	// OpenImage opens an image in the local cache, so that other hosts can read it. It returns
@@ -96,6 +100,7 @@ type Client struct {
 	beat  time.Duration // interval of the heartbeats
 
 	beatChanged chan struct{}
+	consoles    console.Dialer
 
 	fetched    chan string   // SHA-512 of fetched images to report to the servers
 	imageReads chan struct{} // one element for each host that is reading an image
@@ -107,6 +112,7 @@ func New(cfg Config, session string) *Client {
 	c := &Client{cfg: cfg, logger: cfg.Logger.Named("client"), session: session, hosts: map[structs.HostID]*Host{},
 		beat: time.Second, beatChanged: make(chan struct{}, 1),
 		fetched: make(chan string, 64), imageReads: make(chan struct{}, imageReaders)}
+	c.consoles.VeNCrypt = cfg.VeNCrypt
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	rpc.Handle(cfg.RPC, "Client.ConsoleOutput", rpc.ServerOnly, c.consoleOutput)
 	c.registerHostCalls()

@@ -2,10 +2,12 @@ package client
 
 import (
 	"context"
+	"io"
 
 	"github.com/kilonova-cloud/kilonova/client/runner"
+	"github.com/kilonova-cloud/kilonova/nomadlike/consolestream"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -22,8 +24,8 @@ func (c *Client) diagnostics(ctx context.Context, req *instances.DiagnosticsRequ
 	return diagnosticsOf(d), nil
 }
 
-// consoleEndpoint serves Client.ConsoleEndpoint: the address of a guest's console. It refuses
-// consoles that only listen on a Unix socket, because the proxy that asks runs on another machine.
+// consoleEndpoint serves Client.ConsoleEndpoint: the address of a guest's console. The path of a
+// Unix socket and the password stay on the host.
 func (c *Client) consoleEndpoint(ctx context.Context,
 	req *instances.ConsoleEndpointRequest) (*instances.ConsoleEndpoint, error) {
 	h, err := c.hostOf(req.HostID)
@@ -35,12 +37,24 @@ func (c *Client) consoleEndpoint(ctx context.Context,
 	if err != nil {
 		return nil, runner.Translate(err)
 	}
-	if e.Host == "" || e.Port == 0 && e.TLSPort == 0 {
-		return nil, structs.Errorf(structs.KindNotSupported,
-			"the %s console of instance %s does not listen on a TCP port, so the proxy cannot reach it: for the "+
-				"libvirt driver, set vnc = \"127.0.0.1\" or another address of this host", req.Kind, req.InstanceID)
-	}
 	return &instances.ConsoleEndpoint{Host: e.Host, Port: e.Port, TLSPort: e.TLSPort}, nil
+}
+
+// serveConsole serves Client.Console: it connects the stream to a guest's console.
+func (c *Client) serveConsole(ctx context.Context, st rpc.Stream) error {
+	return consolestream.Serve(ctx, st, func(ctx context.Context, req *consolestream.Request) (io.ReadWriteCloser,
+		error) {
+		h, err := c.hostOf(req.HostID)
+		if err != nil {
+			return nil, err
+		}
+		e, err := h.driver.ConsoleEndpoint(ctx, &driver.ConsoleEndpointRequest{
+			InstanceID: string(req.InstanceID), Kind: driver.ConsoleKind(req.Kind)})
+		if err != nil {
+			return nil, runner.Translate(err)
+		}
+		return c.consoles.Open(ctx, req, e)
+	})
 }
 
 func diagnosticsOf(d *driver.Diagnostics) *instances.Diagnostics {

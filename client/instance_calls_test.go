@@ -97,9 +97,8 @@ func TestConsoleEndpoint(t *testing.T) {
 	require.True(t, structs.IsKind(err, structs.KindConflict), "%v", err)
 }
 
-// A console without a TCP port is refused, because the proxy cannot reach it. The password of a
-// console is not sent to the servers.
-func TestConsoleEndpointUnreachable(t *testing.T) {
+// The path of a console's socket and its password are not sent to the servers.
+func TestConsoleEndpointStaysOnHost(t *testing.T) {
 	t.Parallel()
 	n := newNode(t, "host-000")
 	ask := func(host structs.HostID, at *driver.ConsoleEndpoint) (*instances.ConsoleEndpoint, error) {
@@ -107,11 +106,12 @@ func TestConsoleEndpointUnreachable(t *testing.T) {
 		return c.consoleEndpoint(callContext(t), &instances.ConsoleEndpointRequest{
 			HostID: host, InstanceID: "i", Kind: "vnc"})
 	}
-	for _, at := range []*driver.ConsoleEndpoint{{Socket: "/run/vnc.sock"}, {Host: "127.0.0.1"}, nil} {
-		_, err := ask(n.id, at)
-		require.True(t, structs.IsKind(err, structs.KindNotSupported), "%v: %v", at, err)
-	}
-	got, err := ask(n.id, &driver.ConsoleEndpoint{Host: "::1", TLSPort: 5, Password: "secret"})
+	_, err := ask(n.id, nil)
+	require.True(t, structs.IsKind(err, structs.KindNotSupported), "%v", err)
+	got, err := ask(n.id, &driver.ConsoleEndpoint{Socket: "/run/vnc.sock"})
+	require.NoError(t, err)
+	require.Zero(t, *got)
+	got, err = ask(n.id, &driver.ConsoleEndpoint{Host: "::1", TLSPort: 5, Password: "secret"})
 	require.NoError(t, err)
 	require.Equal(t, instances.ConsoleEndpoint{Host: "::1", TLSPort: 5}, *got)
 	_, err = ask("another", nil)

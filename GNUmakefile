@@ -6,6 +6,7 @@ export PATH := $(PATH):/usr/local/go/bin
 
 # 2026.2.2, the first that knows Go 1.26.
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
+ESBUILD     := github.com/evanw/esbuild/cmd/esbuild@v0.28.2
 
 MODULE  := github.com/kilonova-cloud/kilonova
 COMMIT  := $(shell git describe --always --dirty=+changes --exclude='*' 2>/dev/null)
@@ -24,8 +25,12 @@ help: ## List what can be done
 deps: ## Install what building and testing needs (Debian; root or sudo)
 	scripts/deps/install test
 
+.PHONY: console
+console: ## Build the pages of consoles, which the binary embeds (needs npm)
+	scripts/console-pages $(ESBUILD)
+
 .PHONY: build
-build: ## Build bin/kilonova
+build: console ## Build bin/kilonova
 	CGO_ENABLED=0 go build -trimpath -ldflags '$(LDFLAGS)' -o bin/kilonova .
 
 .PHONY: guest-image
@@ -111,4 +116,5 @@ docs: ## Write the generated pages and tables of website/docs again
 
 .PHONY: clean
 clean: ## Remove what was built
-	rm -rf bin build
+	rm -rf bin build website/console/node_modules
+	find server/console/dist -type f ! -name README -delete

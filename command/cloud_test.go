@@ -27,6 +27,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	computeapi "github.com/kilonova-cloud/kilonova/server/compute/api"
+	"github.com/kilonova-cloud/kilonova/server/console"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/identity"
 	identityapi "github.com/kilonova-cloud/kilonova/server/identity/api"
@@ -106,7 +107,8 @@ func propose[Req, Res any](t *testing.T, command fsm.Command[Req, Res], core *co
 func (c *cloud) handler() http.Handler {
 	auth := token.NewAuthenticator(c.core, nil)
 	net := network.New(c.core, network.Options{})
-	computing := compute.New(c.core, compute.Options{}, compute.ClusterNetworks(c.core, net, compute.Services{}))
+	computing := compute.New(c.core, compute.Options{Consoles: compute.Consoles{BuiltIn: true}},
+		compute.ClusterNetworks(c.core, net, compute.Services{}))
 	services := append(computeapi.Services(computing),
 		native.BootstrapService("bootstrap secret"), native.MonitorService(c.logger))
 	services = append(services, networkapi.Services(net)...)
@@ -117,7 +119,7 @@ func (c *cloud) handler() http.Handler {
 	services = append(services, native.Services(native.Options{Auth: auth, Version: "9.9", Compute: computing})...)
 	handler, err := httpapi.NewHandler(c.core, services, httpapi.Options{Auth: auth})
 	require.NoError(c.t, err)
-	return handler
+	return console.Handler(echoingGuests{c.core}, console.Options{MaxPerServer: 10, Logger: c.logger}, handler)
 }
 
 // login creates the administrator and sets the environment for commands. The hash of the password

@@ -1,14 +1,20 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"flag"
+	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/gophercloud/gophercloud/v2"
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servers"
+
+	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/command/attach"
 )
 
 func init() {
@@ -16,10 +22,13 @@ func init() {
 		c := &instanceConsole{}
 		return &definition{
 			name: "instance console", usage: "[options] ID|NAME",
-			synopsis: "Print the console output of an instance", agent: true, min: 1, max: 1, flags: c.flags,
-			run: c.run,
+			synopsis: "Print the console output of an instance, or use its console", agent: true, min: 1, max: 1,
+			flags: c.flags, run: c.run,
 			prose: "Prints the output of the guest on its serial console, as far as the host keeps it. With -f " +
-				"the command prints new output until it is interrupted.",
+				"the command prints new output until it is interrupted.\n\n" +
+				"With -attach the terminal becomes the guest's serial console, until you press Ctrl-].\n\n" +
+				"With -url the command prints the URL of a console for a browser. Anyone who has the URL can use " +
+				"the console, until it expires or you run the command with -revoke.",
 		}
 	})
 }
@@ -28,18 +37,47 @@ func init() {
 const consoleInterval = time.Second
 
 type instanceConsole struct {
-	lines  int
-	follow bool
+	lines                         int
+	follow                        bool
+	attach, url, revoke, readOnly bool
+	protocol                      string
 }
 
 func (c *instanceConsole) flags(set *flag.FlagSet) {
 	set.IntVar(&c.lines, "n", 0, "Print only the last `LINES`; 0 prints all")
 	set.BoolVar(&c.follow, "f", false, "Follow: print new output as it appears")
+	set.BoolVar(&c.attach, "attach", false, "Connect the terminal to the serial console; Ctrl-] leaves")
+	set.BoolVar(&c.url, "url", false, "Print the URL of a console for a browser")
+	set.StringVar(&c.protocol, "protocol", "", "With -url: the console's `PROTOCOL`, vnc (default), serial or spice")
+	set.BoolVar(&c.readOnly, "read-only", false, "With -attach or -url: the server drops all input")
+	set.BoolVar(&c.revoke, "revoke", false, "Make all console URLs of the instance invalid, and end their sessions")
+}
+
+func (c *instanceConsole) check() error {
+	modes := 0
+	for _, chosen := range []bool{c.follow || c.lines != 0, c.attach, c.url, c.revoke} {
+		if chosen {
+			modes++
+		}
+	}
+	switch {
+	case c.lines < 0:
+		return usagef("invalid -n %d (want a number of lines, or 0 for all)", c.lines)
+	case modes > 1:
+		return usagef("-attach, -url and -revoke exclude each other, -f and -n")
+	case c.readOnly && !c.attach && !c.url:
+		return usagef("-read-only needs -attach or -url")
+	case c.protocol != "" && !c.url:
+		return usagef("-protocol needs -url")
+	case !slices.Contains([]string{"", "vnc", "serial", "spice"}, c.protocol):
+		return usagef("invalid -protocol %q (want vnc, serial or spice)", c.protocol)
+	}
+	return nil
 }
 
 func (c *instanceConsole) run(ctx context.Context, s *session, args []string) error {
-	if c.lines < 0 {
-		return usagef("invalid -n %d (want a number of lines, or 0 for all)", c.lines)
+	if err := c.check(); err != nil {
+		return err
 	}
 	connection, err := s.connect(ctx)
 	if err != nil {
@@ -51,6 +89,21 @@ func (c *instanceConsole) run(ctx context.Context, s *session, args []string) er
 	}
 	server, err := findInstance(ctx, compute, args[0])
 	if err != nil {
+		return err
+	}
+	switch {
+	case c.attach:
+		terminal := attach.Session{API: connection.native, HTTP: &connection.provider.HTTPClient, In: s.In, Out: s.Out,
+			Err: s.Err, ReadOnly: c.readOnly}
+		return terminal.Run(ctx, server.ID)
+	case c.revoke:
+		return connection.native.RevokeConsoles(ctx, server.ID)
+	case c.url:
+		console, err := connection.native.CreateConsole(ctx, server.ID, api.ConsoleRequest{
+			Protocol: cmp.Or(c.protocol, "vnc"), ReadOnly: c.readOnly})
+		if err == nil {
+			_, err = fmt.Fprintln(s.Out, console.URL)
+		}
 		return err
 	}
 	output, err := servers.ShowConsoleOutput(ctx, compute, server.ID, servers.ShowConsoleOutputOpts{

@@ -55,6 +55,9 @@ func (a *agent) newClient() error {
 		cfg.ConfigDrives = filepath.Join(c.StateDir, "config-drives")
 		cfg.ConfigDriveFormat, cfg.VendorData = configdrive.Format(c.ConfigDriveFormat), a.vendorData
 	}
+	if c.VeNCrypt.CAFile != "" {
+		cfg.VeNCrypt = c.VeNCrypt.TLS
+	}
 	if c.CPUMetrics {
 		cfg.Metrics = client.NewCPUMonitor("/proc", "/sys").Measure
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	computeapi "github.com/kilonova-cloud/kilonova/server/compute/api"
+	"github.com/kilonova-cloud/kilonova/server/console"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/metrics"
 	"github.com/kilonova-cloud/kilonova/server/identity"
@@ -66,6 +67,11 @@ func (a *agent) serveHTTP() error {
 		handler = metadata.Handler(a.server, metadata.Options{Secret: a.config.Server.Network.MetadataSecret,
 			VendorData: a.vendorData, Logger: a.logger.Named("metadata")}, handler)
 	}
+	if c := a.config.Server.Consoles; c.BuiltIn {
+		handler = console.Handler(a.server, console.Options{Origins: append([]string{c.PublicURL}, c.AllowedOrigins...),
+			MaxPerInstance: c.MaxSessionsPerInstance, MaxPerServer: c.MaxSessionsPerServer,
+			Logger: a.logger.Named("console")}, handler)
+	}
 	l := a.http.listener
 	if a.config.TLS.HTTP {
 		l = tls.NewListener(l, &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: httpProtocols,
@@ -103,8 +109,14 @@ func (h *httpServer) loadTLS(t config.TLS) error {
 func computeOptions(s *config.Server) compute.Options {
 	return compute.Options{ReclaimAfter: s.ReclaimInterval, OffloadAfter: s.ShelvedOffloadAfter,
 		ResizeToSameHost: s.Scheduler.ResizeToSameHost,
-		ImageLimits:      s.Image.Limits(), Consoles: compute.Consoles(s.Consoles),
+		ImageLimits:      s.Image.Limits(), Consoles: consoleSettings(s.Consoles),
 		UsagePeriod: usagePeriod(s.Notifications)}
+}
+
+func consoleSettings(c config.Consoles) compute.Consoles {
+	return compute.Consoles{BuiltIn: c.BuiltIn, PublicURL: c.PublicURL, VNCURL: c.VNCURL, SPICEURL: c.SPICEURL,
+		SPICEDirectURL: c.SPICEDirectURL, SerialURL: c.SerialURL, MKSURL: c.MKSURL, TokenTTL: c.TokenTTL,
+		SessionTTL: c.SessionTTL}
 }
 
 // handler returns the handler of all services.

@@ -135,13 +135,15 @@ func TestComputeOptions(t *testing.T) {
 		require.NoError(t, err)
 		return computeOptions(&conf.Server)
 	}
-	consoles, limits := compute.Consoles{TokenTTL: 10 * time.Minute}, config.Default().Server.Image.Limits()
+	consoles := compute.Consoles{BuiltIn: true, TokenTTL: 10 * time.Minute, SessionTTL: 8 * time.Hour}
+	limits := config.Default().Server.Image.Limits()
 	require.Equal(t, compute.Options{ResizeToSameHost: true, Consoles: consoles, ImageLimits: limits}, options(""))
 	require.Equal(t, compute.Options{OffloadAfter: time.Hour, ReclaimAfter: time.Minute, Consoles: consoles,
 		ImageLimits: limits},
 		options("  shelved_offload_after = \"1h\"\n  reclaim_interval = \"1m\"\n  scheduler {\n    "+
 			"resize_to_same_host = false\n  }"))
-	require.Equal(t, compute.Consoles{VNCURL: "https://c/v", SPICEURL: "https://c/s", SPICEDirectURL: "https://c/d",
+	require.Equal(t, compute.Consoles{BuiltIn: true, SessionTTL: 8 * time.Hour,
+		VNCURL: "https://c/v", SPICEURL: "https://c/s", SPICEDirectURL: "https://c/d",
 		SerialURL: "wss://c/", MKSURL: "https://c/m", TokenTTL: time.Hour},
 		options("  consoles {\n    vnc_url = \"https://c/v\"\n    spice_url = \"https://c/s\"\n    "+
 			"spice_direct_url = \"https://c/d\"\n    serial_url = \"wss://c/\"\n"+

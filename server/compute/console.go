@@ -1,8 +1,10 @@
 package compute
 
 import (
+	"cmp"
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
@@ -60,35 +62,106 @@ func hostError(caller policy.Caller, ins *instances.Instance, err error) error {
 	}
 }
 
+// ConsoleRequest asks for a remote console.
+type ConsoleRequest struct {
+	Protocol string // Nova's, such as vnc
+	Type     string // Nova's, such as novnc
+	Root     string // scheme and host at which the caller has reached the API
+}
+
 // CreateConsole returns a URL for a remote console of an instance. Its token is valid for
-// Options.Consoles.TokenTTL. protocol and name are Nova's, such as vnc and novnc.
-func (s *Service) CreateConsole(ctx context.Context, caller policy.Caller, id structs.InstanceID, protocol,
-	name string) (url string, err error) {
+// Options.Consoles.TokenTTL.
+func (s *Service) CreateConsole(ctx context.Context, caller policy.Caller, id structs.InstanceID,
+	req ConsoleRequest) (url string, err error) {
 	rd, ins, err := s.Instance(ctx, caller, RuleRemoteConsole, id)
 	if err != nil {
 		return "", err
 	}
-	console, err := s.consoleType(ins, protocol, name)
+	console, err := s.Consoles.withBuiltIn(req.Root).choose(ins, req.Protocol, req.Type)
 	if err != nil {
 		return "", err
 	}
-	endpoint, err := s.core.ConsoleEndpoint(ctx, ins, console.Kind)
+	token, _, err := s.issueConsoleToken(ctx, caller, rd, ins, console, false)
 	if err != nil {
-		return "", endpointError(caller, rd, ins, console.Name, err)
-	}
-	token, now := nomadlike.NewUUID(), s.Time()
-	if _, err := instances.ConsoleTokenCreate.Propose(ctx, s.core, &instances.ConsoleTokenCreateRequest{
-		Token: instances.ConsoleToken{Hash: instances.ConsoleTokenHash(token), InstanceID: ins.ID, HostID: ins.HostID,
-			Type: console.Name, Kind: console.Kind, Endpoint: *endpoint, CreatedAt: now,
-			ExpiresAt: now.Add(s.Consoles.TokenTTL)}}); err != nil {
 		return "", err
 	}
 	return console.URL(token), nil
 }
 
+// BuiltInConsole is a console of the built-in proxy.
+type BuiltInConsole struct {
+	ID                    string // for RevokeConsoles; it does not open the console
+	PageURL, WebSocketURL string
+	ExpiresAt             structs.Time
+}
+
+// CreateBuiltInConsole is CreateConsole for the built-in proxy, even if the protocol has an
+// external one. req.Type is ignored. Sessions of a read-only console cannot send input.
+func (s *Service) CreateBuiltInConsole(ctx context.Context, caller policy.Caller, id structs.InstanceID,
+	req ConsoleRequest, readOnly bool) (*BuiltInConsole, error) {
+	rd, ins, err := s.Instance(ctx, caller, RuleRemoteConsole, id)
+	name := map[string]string{"vnc": "novnc", "spice": "spice-html5", "serial": "serial"}[req.Protocol]
+	switch {
+	case err != nil:
+		return nil, err
+	case !s.Consoles.BuiltIn:
+		return nil, structs.Errorf(structs.KindNotSupported, "The built-in consoles are disabled in this cluster.")
+	case name == "":
+		return nil, invalid("Invalid console protocol %q (want vnc, spice or serial).", req.Protocol)
+	case readOnly && req.Protocol == "spice":
+		return nil, invalid("A SPICE console cannot be read-only (use vnc or serial).")
+	}
+	console, err := s.Consoles.withBuiltIn(req.Root).choose(ins, req.Protocol, name)
+	if err != nil {
+		return nil, err
+	}
+	token, record, err := s.issueConsoleToken(ctx, caller, rd, ins, console, readOnly)
+	if err != nil {
+		return nil, err
+	}
+	root := strings.TrimSuffix(cmp.Or(s.Consoles.PublicURL, req.Root), "/")
+	page := root + "/console/" + console.Kind + "?token=" + token
+	return &BuiltInConsole{ID: record.Hash, PageURL: page, WebSocketURL: webSocketURL(page),
+		ExpiresAt: record.ExpiresAt}, nil
+}
+
+// issueConsoleToken checks that the guest has the console, and records a new token for it.
+func (s *Service) issueConsoleToken(ctx context.Context, caller policy.Caller, rd state.Reader,
+	ins *instances.Instance, console *ConsoleType, readOnly bool) (string, *instances.ConsoleToken, error) {
+	endpoint, err := s.core.ConsoleEndpoint(ctx, ins, console.Kind)
+	if err != nil {
+		return "", nil, endpointError(caller, rd, ins, console.Name, err)
+	}
+	if console.Name == "spice-direct" && !endpoint.TCP() {
+		return "", nil, noConsole(console.Name)
+	}
+	token, now := nomadlike.NewUUID(), s.Time()
+	record := instances.ConsoleToken{Hash: instances.ConsoleTokenHash(token), InstanceID: ins.ID, HostID: ins.HostID,
+		Type: console.Name, Kind: console.Kind, Endpoint: *endpoint, CreatedAt: now,
+		ExpiresAt: now.Add(s.Consoles.TokenTTL), UserID: caller.UserID, ReadOnly: readOnly}
+	if s.Consoles.BuiltIn {
+		record.SessionsEndAt = now.Add(s.Consoles.SessionTTL)
+	}
+	_, err = instances.ConsoleTokenCreate.Propose(ctx, s.core, &instances.ConsoleTokenCreateRequest{Token: record})
+	return token, &record, err
+}
+
+// RevokeConsoles revokes the console of an instance with a BuiltInConsole.ID, or all its consoles
+// if consoleID is "". Their sessions on the built-in proxy end.
+func (s *Service) RevokeConsoles(ctx context.Context, caller policy.Caller, id structs.InstanceID,
+	consoleID string) error {
+	if _, _, err := s.Instance(ctx, caller, RuleRemoteConsole, id); err != nil {
+		return err
+	}
+	_, err := instances.ConsoleTokenRevoke.Propose(ctx, s.core, &instances.ConsoleTokenRevokeRequest{
+		InstanceID: id, Hash: consoleID})
+	return err
+}
+
 // ConsoleToken returns the console that a token of CreateConsole was issued for. The token is
 // KindNotFound if it has expired, or if the host no longer has the console at the same address:
-// after a restart of the guest another console may use its port.
+// after a restart of the guest another console may use its port. A read-only token is
+// KindNotFound, too, because an external proxy would pass input on.
 func (s *Service) ConsoleToken(ctx context.Context, caller policy.Caller, token string) (*instances.ConsoleToken,
 	error) {
 	if err := caller.Authorize(RuleConsoleToken, caller.Own()); err != nil {
@@ -99,7 +172,7 @@ func (s *Service) ConsoleToken(ctx context.Context, caller policy.Caller, token 
 		return nil, err
 	}
 	t := instances.GetConsoleToken(rd, instances.ConsoleTokenHash(token))
-	if t == nil || !t.Valid(s.Time()) {
+	if t == nil || !t.Valid(s.Time()) || t.ReadOnly {
 		return nil, errNoToken
 	}
 	ins := instances.GetInstance(rd, t.InstanceID)
@@ -109,12 +182,15 @@ func (s *Service) ConsoleToken(ctx context.Context, caller policy.Caller, token 
 	if endpoint, err := s.core.ConsoleEndpoint(ctx, ins, t.Kind); err != nil || *endpoint != t.Endpoint {
 		return nil, errNoToken
 	}
+	if !t.Endpoint.TCP() {
+		return nil, invalid("The requested console type details are not accessible: the console has no TCP port.")
+	}
 	return t, nil
 }
 
-// consoleType returns the type of a requested console. It checks the request in Nova's order.
-func (s *Service) consoleType(ins *instances.Instance, protocol, name string) (*ConsoleType, error) {
-	switch console := s.Consoles.Type(protocol, name); {
+// choose returns the type of a requested console. It checks the request in Nova's order.
+func (c *Consoles) choose(ins *instances.Instance, protocol, name string) (*ConsoleType, error) {
+	switch console := c.Type(protocol, name); {
 	case protocol == "rdp": // removed from Nova with Hyper-V, for all instances
 		return nil, noConsole(name)
 	case ins.HostID == "":
@@ -122,7 +198,7 @@ func (s *Service) consoleType(ins *instances.Instance, protocol, name string) (*
 	case ins.Task == instances.TaskDeleting || ins.Task == instances.TaskMigrating:
 		return nil, conflict("Cannot 'get_%s_console' instance %s while it is in task_state %s", protocol, ins.ID,
 			ins.Task)
-	case !s.Consoles.Enabled(protocol):
+	case !c.Enabled(protocol):
 		return nil, noConsole(name)
 	case console == nil:
 		return nil, invalid("Invalid console type %s", name)

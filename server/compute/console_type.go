@@ -1,20 +1,41 @@
 package compute
 
 import (
+	"cmp"
 	"net/url"
 	"strings"
 	"time"
 )
 
-// Consoles has the URLs of the console proxies for browsers. A kind whose URL is "" is disabled.
+// Consoles has the settings of remote consoles. The URLs are those of external proxies. A type
+// without one uses the built-in proxy, or is disabled.
 type Consoles struct {
+	BuiltIn        bool          // servers serve /console
+	PublicURL      string        // scheme and host of the built-in proxy; "" is those of the request
 	VNCURL         string        // [vnc]novncproxy_base_url
 	SPICEURL       string        // [spice]html5proxy_base_url
 	SPICEDirectURL string        // [spice]spice_direct_proxy_base_url
 	SerialURL      string        // [serial_console]base_url
 	MKSURL         string        // [mks]mksproxy_base_url
 	TokenTTL       time.Duration // [consoleauth]token_ttl; 0 is 10 minutes
+	SessionTTL     time.Duration // how long sessions last at most after their token was created
 }
+
+// withBuiltIn returns the settings with the built-in proxy for the types that have no URL. root is
+// the scheme and host at which the caller has reached the API.
+func (c Consoles) withBuiltIn(root string) *Consoles {
+	if c.BuiltIn {
+		root = strings.TrimSuffix(cmp.Or(c.PublicURL, root), "/")
+		// Tools take the path of noVNC's WebSocket from the parameter path.
+		c.VNCURL = cmp.Or(c.VNCURL, root+"/console/vnc?path=console/vnc")
+		c.SPICEURL = cmp.Or(c.SPICEURL, root+"/console/spice")
+		c.SerialURL = cmp.Or(c.SerialURL, webSocketURL(root)+"/console/serial")
+	}
+	return &c
+}
+
+// webSocketURL replaces the scheme http by ws, and https by wss.
+func webSocketURL(page string) string { return "ws" + strings.TrimPrefix(page, "http") }
 
 // ConsoleType is a type of remote console.
 type ConsoleType struct {

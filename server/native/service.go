@@ -26,7 +26,7 @@ type Options struct {
 	// Auth verifies the token of an open event stream repeatedly, so that the stream ends when the
 	// token is revoked. If nil, a stream ends only when its token expires.
 	Auth httpapi.Authenticator
-	// Compute answers /plan.
+	// Compute answers /plan and the routes of consoles.
 	Compute *compute.Service
 	// Version is the version of the program, for /agent/self.
 	Version string
@@ -105,6 +105,12 @@ func (s *service) routes() []httpapi.Route {
 			Handler: listInstances},
 		{Method: get, Path: "/instances/{id}", Rule: user("kilonova:instances:show"), Query: showQuery,
 			Handler: showInstance},
+		{Method: http.MethodPost, Path: "/instances/{id}/consoles", Rule: ruleCreateConsole, Body: consoleSchema,
+			Handler: s.createConsole},
+		{Method: http.MethodDelete, Path: "/instances/{id}/consoles", Rule: ruleRevokeConsole,
+			Status: http.StatusNoContent, Handler: s.revokeConsoles},
+		{Method: http.MethodDelete, Path: "/instances/{id}/consoles/{console}", Rule: ruleRevokeConsole,
+			Status: http.StatusNoContent, Handler: s.revokeConsoles},
 		{Method: get, Path: "/operations", Rule: user("kilonova:operations:list"), Query: operationsQuery,
 			Handler: listOperations},
 		{Method: get, Path: "/operations/{id}", Rule: user("kilonova:operations:show"), Query: showQuery,

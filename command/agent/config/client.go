@@ -39,6 +39,7 @@ type Client struct {
 
 	Reserved Reserved `hcl:"reserved,block"`
 	Network  Network  `hcl:"network,block"`
+	VeNCrypt VeNCrypt `hcl:"vencrypt,block"`
 }
 
 // Network is the network block within client: how instances of this host are connected. The fake
@@ -116,6 +117,7 @@ func (r *resolver) client() {
 	if c.Enabled {
 		r.drivers()
 		r.network(&c.Network)
+		r.veNCrypt(c.VeNCrypt)
 	}
 }
 

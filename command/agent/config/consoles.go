@@ -1,26 +1,46 @@
 package config
 
 import (
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
 	"net/url"
+	"os"
+	"regexp"
 	"slices"
 	"time"
 )
 
-// Consoles is the consoles block within server. Users can ask for a kind of console if it has a
-// URL.
+// Consoles is the consoles block within server.
 type Consoles struct {
-	// `http://` or `https://` URL of noVNC's page. The token is part of its parameter `path`.
-	// Nova's `[vnc]novncproxy_base_url`.
+	// Servers serve VNC, SPICE and serial consoles at `/console`. If false, only the types with a URL
+	// below are available.
+	BuiltIn bool `hcl:"built_in,optional" default:"true"`
+	// Scheme and host at which browsers reach `/console`, for example those of a load balancer that
+	// ends TLS, or of `kilonova console-proxy`.
+	PublicURL string `hcl:"public_url,optional" unset:"those of the request for the console"`
+	// Other sites whose pages may show consoles in a frame and open their WebSockets, such as
+	// `["https://horizon.example.org"]`: `[console]allowed_origins`.
+	AllowedOrigins []string `hcl:"allowed_origins,optional"`
+	// Open sessions end this long after their URL was created, but not before `token_ttl`.
+	SessionTTL time.Duration `hcl:"session_ttl,optional" default:"8h" min:"1s"`
+	// Connections to the consoles of one instance, through all servers together. A SPICE viewer needs
+	// up to six.
+	MaxSessionsPerInstance int `hcl:"max_sessions_per_instance,optional" default:"16" min:"1"`
+	// Connections to consoles through one server.
+	MaxSessionsPerServer int `hcl:"max_sessions_per_server,optional" default:"1000" min:"1"`
+	// `http://` or `https://` URL of an external noVNC page. The token is part of its parameter
+	// `path`. Nova's `[vnc]novncproxy_base_url`.
 	VNCURL string `hcl:"vnc_url,optional"`
-	// URL of the page for `spice-html5`: `[spice]html5proxy_base_url`.
+	// URL of an external page for `spice-html5`: `[spice]html5proxy_base_url`.
 	SPICEURL string `hcl:"spice_url,optional"`
 	// URL for `spice-direct` (2.99): `[spice]spice_direct_proxy_base_url`.
 	SPICEDirectURL string `hcl:"spice_direct_url,optional"`
-	// `ws://` or `wss://` URL of serial consoles: `[serial_console]base_url`.
+	// `ws://` or `wss://` URL of an external serial proxy: `[serial_console]base_url`.
 	SerialURL string `hcl:"serial_url,optional"`
 	// `http://` or `https://` URL of `webmks`: `[mks]mksproxy_base_url`.
 	MKSURL string `hcl:"mks_url,optional"`
-	// How long a console's URL is valid: `[consoleauth]token_ttl`.
+	// How long a console's URL opens new sessions: `[consoleauth]token_ttl`.
 	TokenTTL time.Duration `hcl:"token_ttl,optional" default:"10m" min:"1s"`
 }
 
@@ -31,6 +51,64 @@ func (r *resolver) consoles() {
 		r.consoleURL(name, value, []string{"https", "http"}, "https://consoles.example.org:6080/vnc_auto.html")
 	}
 	r.consoleURL("serial_url", c.SerialURL, []string{"wss", "ws"}, "wss://consoles.example.org:6083/")
+	if c.PublicURL != "" {
+		r.origin("server.consoles.public_url", c.PublicURL)
+	}
+	for _, origin := range c.AllowedOrigins {
+		r.origin("server.consoles.allowed_origins", origin)
+	}
+}
+
+var originPattern = regexp.MustCompile(`^https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]+)?/?$`)
+
+func (r *resolver) origin(path, value string) {
+	if !originPattern.MatchString(value) {
+		r.errorf(path, `invalid URL %q (want only a scheme and a host, for example "https://cloud.example.org")`, value)
+	}
+}
+
+// VeNCrypt is the vencrypt block within client. The files are read for each connection.
+type VeNCrypt struct {
+	// PEM file of the CA that signs the certificates of VNC servers. If set, VNC consoles on TCP ports
+	// must offer VeNCrypt with X.509: `[vnc]vencrypt_ca_certs`.
+	CAFile string `hcl:"ca_file,optional"`
+	// Certificate that the client shows to VNC servers: `[vnc]vencrypt_client_cert`.
+	CertFile string `hcl:"cert_file,optional"`
+	// Key of that certificate: `[vnc]vencrypt_client_key`.
+	KeyFile string `hcl:"key_file,optional"`
+	// Name that the certificates of VNC servers must have.
+	ServerName string `hcl:"server_name,optional" unset:"the address of the console"`
+}
+
+// TLS reads the files.
+func (v VeNCrypt) TLS() (*tls.Config, error) {
+	pem, err := os.ReadFile(v.CAFile)
+	if err != nil {
+		return nil, err
+	}
+	config := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: x509.NewCertPool(), ServerName: v.ServerName}
+	if !config.RootCAs.AppendCertsFromPEM(pem) {
+		return nil, fmt.Errorf("no certificate in %s (want PEM)", v.CAFile)
+	}
+	if v.CertFile != "" || v.KeyFile != "" {
+		cert, err := tls.LoadX509KeyPair(v.CertFile, v.KeyFile)
+		if err != nil {
+			return nil, fmt.Errorf("load cert_file and key_file: %w", err)
+		}
+		config.Certificates = []tls.Certificate{cert}
+	}
+	return config, nil
+}
+
+func (r *resolver) veNCrypt(v VeNCrypt) {
+	if v == (VeNCrypt{}) {
+		return
+	}
+	if v.CAFile == "" {
+		r.errorf("client.vencrypt", "ca_file is missing (want the CA of the VNC servers)")
+	} else if _, err := v.TLS(); err != nil {
+		r.errorf("client.vencrypt", "%v", err)
+	}
 }
 
 // consoleURL rejects URLs that a browser cannot open after the server appended the token.

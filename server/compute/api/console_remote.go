@@ -40,13 +40,17 @@ func (s *service) consoleRoutes() []httpapi.Route {
 // askedConsole is what either form of the request says.
 type askedConsole struct{ Protocol, Type string }
 
+func (a askedConsole) request(r *httpapi.Request) compute.ConsoleRequest {
+	return compute.ConsoleRequest{Protocol: a.Protocol, Type: a.Type, Root: r.RootURL()}
+}
+
 func (s *service) createRemoteConsole(r *httpapi.Request) (any, error) {
 	body, err := body.Decode[map[string]askedConsole](r)
 	if err != nil {
 		return nil, err
 	}
 	asked := (*body)["remote_console"]
-	url, err := s.CreateConsole(r.Context(), r.Caller, instanceID(r), asked.Protocol, asked.Type)
+	url, err := s.CreateConsole(r.Context(), r.Caller, instanceID(r), asked.request(r))
 	if err != nil {
 		return nil, err
 	}
@@ -61,7 +65,7 @@ func (s *service) oldConsole(action, protocol string) httpapi.Handler {
 			return nil, err
 		}
 		asked := askedConsole{protocol, (*body)[action].Type}
-		url, err := s.CreateConsole(r.Context(), r.Caller, instanceID(r), asked.Protocol, asked.Type)
+		url, err := s.CreateConsole(r.Context(), r.Caller, instanceID(r), asked.request(r))
 		if err != nil {
 			return nil, err
 		}

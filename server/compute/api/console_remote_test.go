@@ -363,3 +363,37 @@ func TestConsoleOfALeaver(t *testing.T) {
 		t.Errorf("%d %s", a.StatusCode, a.body)
 	}
 }
+
+// Types without a URL use the built-in proxy, which also reaches consoles without a TCP port.
+func TestBuiltInConsoles(t *testing.T) {
+	t.Parallel()
+	s := newScreens(t, compute.Consoles{BuiltIn: true, PublicURL: "https://c/", SPICEURL: "https://other/spice",
+		SPICEDirectURL: "https://other/direct"})
+	s.Core.Endpoint = func(*instances.Instance, string) (*instances.ConsoleEndpoint, error) {
+		return &instances.ConsoleEndpoint{}, nil
+	}
+	for _, c := range []struct{ protocol, kind, want string }{
+		{"vnc", "novnc", `"https://c/console/vnc?path=console%2Fvnc%3Ftoken%3D`},
+		{"serial", "serial", `"wss://c/console/serial?token=`},
+		{"spice", "spice-html5", `"https://other/spice?token=`},
+		{"spice", "spice-direct", "Unavailable console type spice-direct."},
+	} {
+		if a := s.ask("alice", "2.99", c.protocol, c.kind); !strings.Contains(string(a.body), c.want) {
+			t.Errorf("%s, want %s", a.body, c.want)
+		}
+	}
+	s.want(400, "admin", "2.31", "GET", "/os-console-auth-tokens/"+s.open("vnc", "novnc"), "")
+}
+
+// An external proxy would not drop the input of a read-only console.
+func TestReadOnlyTokenIsHiddenFromExternalProxies(t *testing.T) {
+	t.Parallel()
+	s := newScreens(t, everyConsole)
+	token := s.open("vnc", "novnc")
+	s.Core.Write(func(tx *state.Txn) {
+		record := *instances.GetConsoleToken(tx, instances.ConsoleTokenHash(token))
+		record.ReadOnly = true
+		instances.PutConsoleToken(tx, &record)
+	})
+	s.closed(token)
+}

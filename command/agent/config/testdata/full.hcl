@@ -76,6 +76,13 @@ server {
     serial_url       = "wss://consoles.example.org:6083/"
     mks_url          = "https://consoles.example.org:6090/"
     token_ttl        = "5m"
+
+    built_in                  = false
+    public_url                = "https://consoles.example.org"
+    allowed_origins           = ["https://horizon.example.org"]
+    session_ttl               = "2h"
+    max_sessions_per_instance = 8
+    max_sessions_per_server   = 200
   }
 
   network {
@@ -218,6 +225,13 @@ client {
     vcpus      = 1
     memory_mib = 512
     disk_gib   = 10
+  }
+
+  vencrypt {
+    ca_file     = "DIR/ca.pem"
+    cert_file   = "DIR/agent.pem"
+    key_file    = "DIR/agent-key.pem"
+    server_name = "vnc.example.org"
   }
 
   network {

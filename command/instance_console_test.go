@@ -1,0 +1,69 @@
+package command
+
+import (
+	"context"
+	"io"
+	"net"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/command/attach"
+	"github.com/kilonova-cloud/kilonova/nomadlike/consolestream"
+	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+)
+
+// echoingGuests has consoles that print a prompt and then their input.
+type echoingGuests struct{ *coretest.Core }
+
+func (echoingGuests) OpenConsole(context.Context, *consolestream.Request) (io.ReadWriteCloser, error) {
+	here, guest := net.Pipe()
+	go func() { _, _ = io.Copy(guest, io.MultiReader(strings.NewReader("login: "), guest)) }()
+	return here, nil
+}
+
+func TestRemoteConsole(t *testing.T) {
+	c := newCloud(t)
+	c.core.Endpoint = func(*instances.Instance, string) (*instances.ConsoleEndpoint, error) {
+		return &instances.ConsoleEndpoint{}, nil
+	}
+	c.login()
+	c.core.AddHost("h1")
+	c.work()
+	c.upload("disk")
+	require.Equal(t, 0, run(t, "instance", "run", "-flavor", "1", "-image", "disk", "one").code)
+	tokens := func() []*instances.ConsoleToken { return slices.Collect(instances.ConsoleTokens(c.core.Stale())) }
+
+	require.Contains(t, run(t, "instance", "console", "-url", "-read-only", "one").out, c.url+"/console/vnc?token=")
+	require.True(t, tokens()[0].ReadOnly)
+	refused := run(t, "instance", "console", "-url", "-read-only", "-protocol", "spice", "one")
+	require.Equal(t, ExitFailed, refused.code)
+
+	var errs safeBuffer
+	ended := make(chan int)
+	connect := func() io.Writer {
+		in, keys := io.Pipe()
+		t.Cleanup(func() { _ = keys.Close() })
+		var out safeBuffer
+		go func() {
+			ended <- Main(t.Context(), Env{In: in, Out: &out, Err: &errs}, []string{"instance", "console", "-attach", "one"})
+		}()
+		go func() { _, _ = io.WriteString(keys, "root") }()
+		require.Eventually(t, func() bool { return out.String() == "login: root" }, time.Minute, time.Millisecond)
+		return keys
+	}
+	_, err := connect().Write([]byte{attach.EscapeKey})
+	require.NoError(t, err)
+	require.Equal(t, ExitDone, <-ended, errs.String())
+	require.Len(t, tokens(), 1, "the command revokes its own token only")
+
+	connect()
+	require.Equal(t, ExitDone, run(t, "instance", "console", "-revoke", "one").code)
+	require.Equal(t, ExitFailed, <-ended)
+	require.Contains(t, errs.String(), "the console was revoked")
+	require.Empty(t, tokens())
+}

@@ -1,0 +1,53 @@
+package native
+
+import (
+	"encoding/json"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/compute"
+	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
+)
+
+// The caller also needs Compute's rule for remote consoles.
+var (
+	ruleCreateConsole = httpapi.MemberOrAdmin("kilonova:consoles:create")
+	ruleRevokeConsole = httpapi.MemberOrAdmin("kilonova:consoles:revoke")
+)
+
+var consoleSchema = schema.Must(`{"type": "object", "additionalProperties": false, "required": ["protocol"],
+	"properties": {"protocol": {"type": "string", "enum": ["vnc", "spice", "serial"]},
+	"read_only": {"type": "boolean"}}}`)
+
+type consoleView struct {
+	ID           string    `json:"id"`
+	URL          string    `json:"url"`
+	WebSocketURL string    `json:"websocket_url"`
+	ReadOnly     bool      `json:"read_only"`
+	ExpiresAt    time.Time `json:"expires_at"`
+}
+
+func (s *service) createConsole(r *httpapi.Request) (any, error) {
+	var req struct {
+		Protocol string `json:"protocol"`
+		ReadOnly bool   `json:"read_only"`
+	}
+	if err := json.Unmarshal(r.Body, &req); err != nil {
+		return nil, httpapi.BadRequest("invalid body (want protocol and read_only)")
+	}
+	c, err := s.opts.Compute.CreateBuiltInConsole(r.Context(), r.Caller, structs.InstanceID(r.Vars["id"]),
+		compute.ConsoleRequest{Protocol: req.Protocol, Root: r.RootURL()}, req.ReadOnly)
+	if err != nil {
+		return nil, err
+	}
+	r.Writer.Header().Set("Cache-Control", "no-store")
+	return &consoleView{ID: c.ID, URL: c.PageURL, WebSocketURL: c.WebSocketURL, ReadOnly: req.ReadOnly,
+		ExpiresAt: c.ExpiresAt.Time()}, nil
+}
+
+// revokeConsoles revokes the console that the path names, or all of the instance.
+func (s *service) revokeConsoles(r *httpapi.Request) (any, error) {
+	return nil, s.opts.Compute.RevokeConsoles(r.Context(), r.Caller, structs.InstanceID(r.Vars["id"]),
+		r.Vars["console"])
+}

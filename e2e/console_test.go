@@ -1,0 +1,239 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"image"
+	"image/png"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chromedp/cdproto/input"
+	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
+	"github.com/stretchr/testify/require"
+)
+
+// TestConsolesRealGuest logs in to a real guest through noVNC, uses its serial console in a browser
+// and in a terminal, and revokes the consoles.
+func TestConsolesRealGuest(t *testing.T) {
+	t.Parallel()
+	a := newLibvirtDev(t)
+	s := newStock(t, a, "kilonova-admin")
+	bin, err := binary()
+	require.NoError(t, err)
+	run := func(args ...string) string {
+		cmd := exec.CommandContext(t.Context(), bin, args...)
+		cmd.Env = s.env
+		out, err := cmd.CombinedOutput()
+		require.NoError(t, err, "%s", out)
+		return strings.TrimSpace(string(out))
+	}
+	s.run("image", "create", "--disk-format", "qcow2", "--container-format", "bare", "--file", guestImage(t), "mine")
+	s.run("flavor", "create", "--ram", "128", "--disk", "1", "--vcpus", "1", "small")
+	s.run("server", "create", "--image", "mine", "--flavor", "small", "logged-on")
+	s.waitStatus("logged-on", "ACTIVE", 2*time.Minute)
+	waitConsole(s, "logged-on", 5*time.Minute, "the guest has booted", func(c string) bool {
+		return strings.Contains(c, "KILONOVA-GUEST-READY")
+	})
+	var vnc, serial struct{ URL string }
+	s.json(&vnc, "console", "url", "show", "logged-on")
+	s.json(&serial, "console", "url", "show", "--serial", "logged-on")
+	require.True(t, strings.HasPrefix(serial.URL, "ws://"+a.ip), serial.URL)
+
+	b := newBrowser(t)
+	b.open(vnc.URL)
+	b.do(chromedp.Click(chromedp.CSS("#fit")))
+	b.enter("\r") // the guest may have printed lines below its prompt
+	b.waitScreen("logged-on.novalocal login:")
+	b.enter("root\r")
+	b.waitScreen("Password: ")
+	b.enter("kilonova\r")
+	b.waitScreen("logged-on# ")
+	b.enter("expr 123123123000 / 1000 \r")
+	b.waitScreen("123123123 ")
+
+	// The terminal and the page share the serial port. script provides the terminal.
+	attach := exec.CommandContext(t.Context(), "script", "-qec", `"$BIN" instance console -attach logged-on`, os.DevNull)
+	attach.Env = append(s.env, "BIN="+bin, "SHELL=/bin/sh")
+	keys, err := attach.StdinPipe()
+	require.NoError(t, err)
+	var terminal output
+	attach.Stdout, attach.Stderr = &terminal, &terminal
+	require.NoError(t, attach.Start())
+	answer := func(prompt, text string) {
+		t.Helper()
+		eventually(t, time.Minute, "the terminal shows "+prompt, func() error {
+			if !strings.Contains(terminal.String(), prompt) {
+				return fmt.Errorf("it ends with %q", tail(terminal.String(), 5))
+			}
+			return nil
+		})
+		_, err := io.WriteString(keys, text)
+		require.NoError(t, err)
+	}
+	answer("Ctrl-] leaves", "\r")
+	answer("login:", "root\r")
+	answer("Password:", "kilonova\r")
+	answer("# ", "echo terminal-$((6*7))\r")
+	answer("terminal-42", "")
+	b.open("http" + strings.TrimPrefix(serial.URL, "ws"))
+	b.enter("echo page-$((6*7))\r")
+	b.waitText("page-42")
+	b.screenshot("serial", chromedp.CaptureScreenshot())
+	answer("page-42", "\x1d")
+	require.NoError(t, attach.Wait(), terminal.String())
+
+	b.open(run("instance", "console", "-url", "-read-only", "logged-on"))
+	b.waitText("read-only")
+	b.do(chromedp.Click(chromedp.CSS("#fit")))
+	b.waitScreen("123123123 ")
+	run("instance", "console", "-revoke", "logged-on")
+	b.waitText("the console was revoked")
+	b.do(chromedp.Navigate(vnc.URL))
+	b.waitText("invalid, expired or revoked")
+	require.NotContains(t, a.out.String(), regexp.MustCompile(`[0-9a-f-]{36}$`).FindString(vnc.URL))
+}
+
+// browser is a tab of a headless Chromium.
+type browser struct {
+	t   *testing.T
+	ctx context.Context
+}
+
+func newBrowser(t *testing.T) *browser {
+	t.Helper()
+	path, err := exec.LookPath("chromium")
+	require.NoError(t, err, "install Debian's chromium (scripts/deps)")
+	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.DisableGPU,
+		chromedp.Flag("no-proxy-server", true), chromedp.WSURLReadTimeout(2*time.Minute))
+	if os.Getuid() == 0 {
+		options = append(options, chromedp.NoSandbox)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Minute)
+	t.Cleanup(cancel)
+	ctx, cancel = chromedp.NewExecAllocator(ctx, options...)
+	t.Cleanup(cancel)
+	ctx, cancel = chromedp.NewContext(ctx)
+	t.Cleanup(cancel)
+	b := &browser{t, ctx}
+	b.do(chromedp.EmulateViewport(1400, 1000))
+	return b
+}
+
+func (b *browser) do(action chromedp.Action[chromedp.Void]) {
+	b.t.Helper()
+	require.NoError(b.t, chromedp.Do(b.ctx, action))
+}
+
+// open opens the page of a console and waits for its connection.
+func (b *browser) open(url string) {
+	b.t.Helper()
+	b.do(chromedp.Navigate(url))
+	b.waitText("Connected")
+}
+
+// enter presses keys. chromedp.KeyEvent sends each character as an event of its own, which a page
+// cannot prevent as it can with a real keyboard, so xterm.js would get it twice.
+func (b *browser) enter(keys string) {
+	b.t.Helper()
+	for _, key := range keys {
+		events := kb.Encode(key)
+		down, up := events[0], events[len(events)-1]
+		down.Text = string(key)
+		for _, event := range []*input.DispatchKeyEventParams{down, up} {
+			_, err := chromedp.Call(b.ctx, input.DispatchKeyEvent, *event)
+			require.NoError(b.t, err)
+		}
+	}
+}
+
+func (b *browser) waitText(text string) {
+	b.t.Helper()
+	eventually(b.t, time.Minute, "the page shows "+text, func() error {
+		page, err := chromedp.Run(b.ctx, chromedp.Evaluate[string]("document.body.innerText"))
+		if err == nil && !strings.Contains(page, text) {
+			return fmt.Errorf("it shows %q (`make build` builds the pages)", page)
+		}
+		return err
+	})
+}
+
+// screenshot also saves the picture in the directory $KILONOVA_SCREENSHOTS, if that is set.
+func (b *browser) screenshot(name string, take chromedp.Action[[]byte]) image.Image {
+	b.t.Helper()
+	data, err := chromedp.Run(b.ctx, take)
+	require.NoError(b.t, err)
+	if dir := os.Getenv("KILONOVA_SCREENSHOTS"); dir != "" {
+		require.NoError(b.t, os.WriteFile(filepath.Join(dir, name+".png"), data, 0o644))
+	}
+	picture, err := png.Decode(bytes.NewReader(data))
+	require.NoError(b.t, err)
+	return picture
+}
+
+// waitScreen waits until a line of the guest's screen begins with text.
+func (b *browser) waitScreen(text string) {
+	b.t.Helper()
+	eventually(b.t, time.Minute, "the screen shows "+text, func() error {
+		for _, line := range glyphs(b.screenshot("vnc", chromedp.Screenshot(chromedp.CSS("#screen canvas")))) {
+			if spells(line, text) {
+				return nil
+			}
+		}
+		return fmt.Errorf("no line matches; set KILONOVA_SCREENSHOTS to see the screen")
+	})
+}
+
+// glyphs splits the picture of a text console into lines of cells. A cell is the list of its
+// bright pixels, so a blank one is "".
+func glyphs(picture image.Image) (lines [][]string) {
+	const height = 16
+	size, width := picture.Bounds().Size(), 8
+	if size.X == 720 { // VGA's text mode
+		width = 9
+	}
+	for top := 0; top+height <= size.Y; top += height {
+		var line []string
+		for left := 0; left+width <= size.X; left += width {
+			var cell []byte
+			for i := range width * height {
+				if _, green, _, _ := picture.At(left+i%width, top+i/width).RGBA(); green > 0x5000 {
+					cell = append(cell, byte(i))
+				}
+			}
+			line = append(line, string(cell))
+		}
+		lines = append(lines, line)
+	}
+	return lines
+}
+
+// spells reports whether a line begins with text in some font: spaces are blank, and two cells are
+// equal exactly if their characters are. That needs no copy of the guest's font, but only
+// recognizes a text with repeated characters.
+func spells(line []string, text string) bool {
+	if len(line) < len(text) {
+		return false
+	}
+	for i := range len(text) {
+		if (text[i] == ' ') != (line[i] == "") {
+			return false
+		}
+		for j := range i {
+			if (text[i] == text[j]) != (line[i] == line[j]) {
+				return false
+			}
+		}
+	}
+	return true
+}

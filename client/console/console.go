@@ -9,6 +9,7 @@ import (
 	"net"
 	"strconv"
 	"sync"
+	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/consolestream"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -105,7 +106,18 @@ func dial(ctx context.Context, e *driver.ConsoleEndpoint) (net.Conn, error) {
 	if err != nil {
 		return nil, structs.Errorf(structs.KindUnavailable, "connect to the console: %w", err)
 	}
-	return conn, nil
+	return timedConn{conn}, nil
+}
+
+// writeTimeout ends a session whose guest reads no input. While a write waits, the session would
+// not notice that its viewer has left, and would count towards the limit.
+const writeTimeout = time.Minute
+
+type timedConn struct{ net.Conn }
+
+func (c timedConn) Write(p []byte) (int, error) {
+	_ = c.SetWriteDeadline(time.Now().Add(writeTimeout))
+	return c.Conn.Write(p)
 }
 
 // dialHost returns the console's host, or the loopback address if it listens on all addresses.

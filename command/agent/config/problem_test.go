@@ -39,7 +39,7 @@ var refusals = []struct {
 		}},
 	{"unknown key in a block", serverBase + "client {\n  enable = true\n}",
 		[]string{
-			`7,3: client: An argument named "enable" is not expected here. Did you mean "enabled"? Known here: config_drive_format, cpu_metrics, drivers, enabled, encrypt, retry_interval, retry_join, retry_max_attempts, simulated_hosts, state_dir, network { }, reserved { }.`,
+			`7,3: client: An argument named "enable" is not expected here. Did you mean "enabled"? Known here: config_drive_format, cpu_metrics, drivers, enabled, encrypt, retry_interval, retry_join, retry_max_attempts, simulated_hosts, state_dir, network { }, reserved { }, vencrypt { }.`,
 		}},
 	{"unknown block", serverBase + "clinet { }",
 		[]string{
@@ -123,6 +123,9 @@ var refusals = []struct {
 		[]string{
 			`5,3: server.shelved_offload_after: invalid duration "-1h" (want a duration, for example "1h", or "never")`,
 		}},
+	{"console origins", serverConsoles("public_url = \"https://c/path\"\n    allowed_origins = [\"*\"]"), []string{
+		`6,5: server.consoles.public_url: invalid URL "https://c/path"`,
+		`7,5: server.consoles.allowed_origins: invalid URL "*"`}},
 	{"console URLs", serverConsoles("vnc_url = \"consoles:6080\"\n    serial_url = \"http://c/\"\n    mks_url = " +
 		"\"https:///x\"\n    spice_url = \"http://c/#a\"\n    token_ttl = \"0s\""), []string{
 		`10,5: server.consoles.token_ttl: invalid value 0s (want 1s or more)`,

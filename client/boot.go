@@ -12,24 +12,37 @@ import (
 const bootIDFile = "/proc/sys/kernel/random/boot_id"
 
 // noteBoot makes the cluster start the guests again that a reboot of the machine has turned off. found
-// has all guests. The caller calls done when it has reported them.
-func (h *Host) noteBoot(found []*driver.InstanceStatus) (done func() error) {
-	nothing := func() error { return nil }
-	if h.cfg.BootFile == "" {
-		return nothing
+// has all guests. Only the first call of a process has an effect.
+func (h *Host) noteBoot(found []*driver.InstanceStatus) {
+	if h.cfg.BootFile == "" || h.bootNoted.Swap(true) {
+		return
 	}
 	now, err := os.ReadFile(bootIDFile)
 	before, _ := os.ReadFile(h.cfg.BootFile) // missing at the first start
-	if err != nil || bytes.Equal(now, before) {
-		return nothing
+	if err != nil || len(before) == 0 || bytes.Equal(now, before) {
+		return
 	}
-	if len(before) > 0 {
-		h.c.logger.Info("the machine has rebooted, resuming its guests", "host", h.cfg.Name, "guests", len(found))
-		h.lease.mu.Lock()
-		for _, st := range found {
-			h.lease.stopped[structs.InstanceID(st.InstanceID)] = true
-		}
-		h.lease.mu.Unlock()
+	h.c.logger.Info("the machine has rebooted, resuming its guests", "host", h.cfg.Name, "guests", len(found))
+	h.lease.mu.Lock()
+	defer h.lease.mu.Unlock()
+	for _, st := range found {
+		h.lease.stopped[structs.InstanceID(st.InstanceID)] = true
 	}
-	return func() error { return os.WriteFile(h.cfg.BootFile, now, 0o600) }
+}
+
+// recordBoot stores the id of this boot once the servers know of all guests that it has turned off.
+// Until then, an agent that restarts reports them again.
+func (h *Host) recordBoot() error {
+	if h.cfg.BootFile == "" {
+		return nil
+	}
+	now, err := os.ReadFile(bootIDFile)
+	before, _ := os.ReadFile(h.cfg.BootFile)
+	h.lease.mu.Lock()
+	unreported := len(h.lease.stopped) > 0
+	h.lease.mu.Unlock()
+	if err != nil || bytes.Equal(now, before) || len(before) > 0 && (unreported || h.out.pending() > 0) {
+		return nil
+	}
+	return os.WriteFile(h.cfg.BootFile, now, 0o600)
 }

@@ -27,7 +27,8 @@ type Host struct {
 	lease  *hostLease
 
 	restoring atomic.Bool // missing base images are being fetched
-	orphans   sync.Map    // ids of the orphans that were logged
+	bootNoted atomic.Bool
+	orphans   sync.Map // ids of the orphans that were logged
 
 	kick    chan struct{} // wakes run
 	compare chan struct{} // wakes reconcileLoop

@@ -64,7 +64,7 @@ func (h *Host) doReconcile(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("cannot list the guests: %w", runner.Translate(err))
 	}
-	booted := h.noteBoot(found)
+	h.noteBoot(found)
 	req := &instances.HostReconcileRequest{HostID: h.cfg.ID, Epoch: h.currentEpoch()}
 	byID := map[structs.InstanceID]*driver.InstanceStatus{}
 	for _, st := range found {
@@ -103,7 +103,7 @@ func (h *Host) doReconcile(ctx context.Context) error {
 	for _, w := range resp.Instances {
 		errs = append(errs, h.reconcileOne(ctx, w, byID[w.Instance.ID], tasks[w.Instance.ID]))
 	}
-	errs = append(errs, h.reportStopped(ctx, resp.Instances), booted())
+	errs = append(errs, h.reportStopped(ctx, resp.Instances), h.recordBoot())
 	return errors.Join(errs...)
 }
 

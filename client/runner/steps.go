@@ -266,17 +266,24 @@ func (j *job) staysOff() bool {
 
 // stepStart starts the guest.
 func stepStart(ctx context.Context, j *job) (instances.PowerState, error) {
-	j.redefine(ctx)
+	if err := j.redefine(ctx); err != nil {
+		return j.power(ctx), err
+	}
 	return startOrRecover(ctx, j, j.spec())
 }
 
 // redefine has the driver apply its present settings to a guest that is about to start. If it cannot,
-// the guest starts as it was.
-func (j *job) redefine(ctx context.Context) {
+// the guest starts as it was, unless that is with a rescue image.
+func (j *job) redefine(ctx context.Context) error {
 	err := j.r.cfg.Driver.Redefine(ctx, j.spec())
-	if err != nil && !errors.Is(err, driver.ErrNotSupported) && !errors.Is(err, driver.ErrNotFound) {
-		j.r.cfg.Logger.Warn("guest keeps its old definition", "instance_id", j.work.Instance.ID, "error", err)
+	switch {
+	case err == nil || errors.Is(err, driver.ErrNotSupported) || errors.Is(err, driver.ErrNotFound):
+		return nil
+	case j.work.Instance.VM == instances.VMRescued:
+		return err
 	}
+	j.r.cfg.Logger.Warn("guest keeps its old definition", "instance_id", j.work.Instance.ID, "error", err)
+	return nil
 }
 
 // MachineOf returns what the driver has chosen for a guest, or nil if it has reported nothing.
@@ -350,8 +357,8 @@ func stepReboot(ctx context.Context, j *job) (instances.PowerState, error) {
 	req := &driver.RebootRequest{InstanceRef: *j.ref(), Type: driver.RebootHard}
 	if s, _ := operation.Lookup(j.work.Operation); s.Graceful {
 		req.Type, req.Timeout = driver.RebootSoft, operation.StopTimeout(j.work.Operation)
-	} else {
-		j.redefine(ctx)
+	} else if err := j.redefine(ctx); err != nil {
+		return j.power(ctx), err
 	}
 	err := j.r.cfg.Driver.Reboot(ctx, req)
 	if errors.Is(err, driver.ErrNotFound) && req.Type == driver.RebootHard {

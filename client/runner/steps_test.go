@@ -44,3 +44,22 @@ func TestRetryAwaitsTheDriver(t *testing.T) {
 	}
 	require.Equal(t, []string{"create", "await", "create"}, g.d.calls)
 }
+
+// undefinable is a driver whose Redefine fails.
+type undefinable struct{ *scripted }
+
+func (undefinable) Redefine(context.Context, *driver.InstanceSpec) error {
+	return driver.Errorf(driver.KindUnavailable, "no answer")
+}
+
+func TestHardRebootDoesNotStayInRescue(t *testing.T) {
+	t.Parallel()
+	g := newRig(t, noImages{}, 0)
+	g.r.cfg.Driver = undefinable{g.d}
+	for vm, fails := range map[instances.VMState]bool{instances.VMActive: false, instances.VMRescued: true} {
+		w := work(string(vm), instances.OpHardReboot, instances.StepReboot)
+		w.Instance.VM = vm
+		g.r.Do(w)
+		require.Equal(t, fails, next(t, g.outcomes).Error != "", vm)
+	}
+}

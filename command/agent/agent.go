@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/cli"
@@ -65,6 +66,8 @@ type agent struct {
 	notifications *notification.Runner // nil without webhooks and brokers
 
 	wg sync.WaitGroup
+
+	schedulerCalls atomic.Uint64 // counts the calls of applyScheduler
 }
 
 // Run runs an agent until ctx ends, and returns the program's exit code.

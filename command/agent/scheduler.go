@@ -7,34 +7,68 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 )
 
 // applyScheduler writes this server's scheduler settings to the replicated settings, as soon as
 // there is a leader. Settings that are not configured keep their replicated values.
+// Those that older servers would not understand wait for the end of an upgrade.
 func (a *agent) applyScheduler(ctx context.Context, s config.Scheduler) {
+	call := a.schedulerCalls.Add(1)
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	for complete := a.proposeScheduler(ctx, s); !complete; {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		if a.schedulerCalls.Load() != call { // a reload has replaced s
+			return
+		}
+		complete = settings.Reached(a.server.Stale(), fsm.FormatGuests) && a.proposeScheduler(ctx, s)
+	}
+}
+
+// withoutHardware returns s without the settings that came with fsm.FormatGuests, and whether it had none.
+func withoutHardware(s config.Scheduler) (rest config.Scheduler, same bool) {
+	rest = s
+	rest.PCIAliases = nil
+	rest.Filters = slices.DeleteFunc(slices.Clone(s.Filters), func(name string) bool {
+		return name == "NUMATopologyFilter" || name == "PciPassthroughFilter"
+	})
+	return rest, len(s.PCIAliases) == 0 && len(rest.Filters) == len(s.Filters)
+}
+
+// proposeScheduler returns false if some settings have to wait for a newer log format.
+func (a *agent) proposeScheduler(ctx context.Context, s config.Scheduler) (complete bool) {
 	r, err := a.server.Read(ctx)
 	for err != nil {
 		if ctx.Err() != nil {
-			return
+			return true
 		}
 		r, err = a.server.Read(ctx) // each waits for a leader
+	}
+	if complete = settings.Reached(r, fsm.FormatGuests); !complete {
+		s, complete = withoutHardware(s)
 	}
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	next := overlaySettings(*settings.GetClusterSettings(r), s)
 	if equalSettings(*settings.GetClusterSettings(r), next) {
-		return
+		return complete
 	}
 	if err := scheduler.Validate(&next); err != nil {
 		a.logger.Error("cannot apply scheduler settings", "error", err)
-		return
+		return complete
 	}
 	if _, err := settings.ClusterSettingsSet.Propose(ctx, a.server, &settings.ClusterSettingsRequest{
 		Settings: next}); err != nil {
 		a.logger.Error("cannot apply scheduler settings", "error", err)
 	}
+	return complete
 }
 
 // CheckScheduler returns an error for settings that a server would not apply, such as unknown filters.

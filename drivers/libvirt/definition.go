@@ -101,13 +101,16 @@ func (h *host) checkOwnDisks(g *guest) error {
 }
 
 // roleOf returns the role of one of the instance's disks in the storage, or "" for another path.
+// The disk need not exist: an interrupted call may have removed it before it changed the definition.
 func (h *host) roleOf(id, path string) domain.Role {
-	if path == h.storage.place(id, domain.Rescue, "").Path { // also after its removal
+	if path == h.storage.place(id, domain.Rescue, "").Path {
 		return domain.Rescue
 	}
 	for _, role := range diskRoles {
-		if d := h.storage.find(id, role); d != nil && d.Path == path {
-			return role
+		for _, kind := range []string{"qcow2", "raw", "lvm"} {
+			if (kind != "lvm" || h.storage.volumes != nil) && h.storage.place(id, role, kind).Path == path {
+				return role
+			}
 		}
 	}
 	return ""

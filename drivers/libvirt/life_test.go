@@ -184,6 +184,45 @@ func TestRevertedResizeLosesNoData(t *testing.T) {
 	require.Equal(t, 2*gib, h.size(spec, domain.Root))
 }
 
+func TestResizeIsRepeatedWithoutItsSwapDisk(t *testing.T) {
+	t.Parallel()
+	h := realBed(t).host(t, nil)
+	spec := h.marked()
+	must(t, os.Remove(h.disk(spec, domain.Swap).Path)) // as a Resize that was killed leaves it
+	must(t, h.Resize(t.Context(), next(spec)))
+	must(t, h.Start(t.Context(), &next(spec).InstanceRef))
+}
+
+func TestGuestCannotForgeAnOverlay(t *testing.T) {
+	t.Parallel()
+	h := realBed(t).host(t, nil)
+	spec := h.marked()
+	must(t, h.host.storage.qemuImg.create(t.Context(), h.disk(spec, domain.Ephemeral).Path, mib,
+		&domain.Disk{Path: h.bed.blankSpec(t).Image.Path, Format: "raw"}))
+	files, err := h.BackingFiles(t.Context(), "")
+	must(t, err)
+	require.Equal(t, []string{spec.Image.Path}, files)
+}
+
+func TestExternalDataFileIsNotRead(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	disk := &domain.Disk{Path: dir + "/disk", Format: "qcow2"}
+	_, err := run(t.Context(), "qemu-img", "create", "-f", "qcow2", "-o", "data_file="+dir+"/secret", disk.Path, "1M")
+	must(t, err)
+	require.ErrorContains(t, qemuImg("qemu-img").copyTo(t.Context(), disk, dir+"/copy", "raw"), "external data file")
+}
+
+func TestDestroyRemovesATPMThatTheDomainLacks(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	h := realBed(t).host(t, map[string]any{"tpm_state_dir": dir})
+	spec := h.marked()
+	must(t, os.Mkdir(filepath.Join(dir, spec.InstanceID), 0o700))
+	must(t, h.Destroy(t.Context(), &driver.DestroyRequest{InstanceRef: next(spec).InstanceRef, DestroyDisks: true}))
+	require.NoDirExists(t, filepath.Join(dir, spec.InstanceID))
+}
+
 func TestRebuildReplacesDisksOnlyForAGoodImage(t *testing.T) {
 	t.Parallel()
 	h := realBed(t).host(t, nil)

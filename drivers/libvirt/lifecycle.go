@@ -4,7 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io/fs"
 	"net"
+	"os"
+	"path/filepath"
 	"strings"
 	"time"
 	"unicode"
@@ -229,7 +232,11 @@ func (h *host) undefine(ctx context.Context, g *guest, withDisks bool) error {
 
 // removeDisks removes all that the host has of an instance without a domain.
 func (h *host) removeDisks(ctx context.Context, id string) error {
-	err := h.storage.removeAll(ctx, id)
+	err := errors.Join(h.storage.removeAll(ctx, id), os.RemoveAll(newFolder(h.cfg.InstancesDir, id).path()+closedSuffix))
+	// libvirt removes the TPM only with a definition that has one.
+	if tpm := os.RemoveAll(filepath.Join(h.cfg.TPMStateDir, id)); !errors.Is(tpm, fs.ErrPermission) {
+		err = errors.Join(err, tpm)
+	}
 	if err == nil {
 		err = errors.Join(h.credentials.remove(id), h.unrescued.remove(id), h.departures.remove(id),
 			removeFiles(h.probeFile(id)))

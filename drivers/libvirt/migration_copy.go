@@ -139,7 +139,13 @@ func (h *host) transferParams(k *handshake, text string, copied []string) ([]gol
 	add(golibvirt.MigrateParamDestXML, golibvirt.NewTypedParamValueString(text))
 	add(golibvirt.MigrateParamPersistXML, golibvirt.NewTypedParamValueString(text))
 	add(golibvirt.MigrateParamURI, golibvirt.NewTypedParamValueString("tcp://"+k.Dest.Address))
-	add(golibvirt.MigrateParamBandwidth, golibvirt.NewTypedParamValueUllong(cmp.Or(h.cfg.MigrationBandwidth, 1<<30)))
+	bandwidth := cmp.Or(h.cfg.MigrationBandwidth, unlimitedMiB)
+	add(golibvirt.MigrateParamBandwidth, golibvirt.NewTypedParamValueUllong(bandwidth))
+	address := strings.Trim(k.Dest.Address, "[]")
+	add(golibvirt.MigrateParamListenAddress, golibvirt.NewTypedParamValueString(address)) // instead of all addresses
+	if *h.cfg.MigrationTLS { // with parallel connections, libvirt 9.0 gives QEMU no name for the disks' connections
+		add(golibvirt.MigrateParamTLSDestination, golibvirt.NewTypedParamValueString(address))
+	}
 	for _, target := range copied {
 		add(golibvirt.MigrateParamMigrateDisks, golibvirt.NewTypedParamValueString(target))
 	}

@@ -163,6 +163,9 @@ func (d *Driver) FinishMigration(ctx context.Context, req *driver.MigrateRequest
 		return err
 	}
 	defer unlock()
+	if err := reopenFolder(newFolder(h.cfg.InstancesDir, req.InstanceID)); err != nil {
+		return fileError(describe("finish the migration of", req.InstanceID), err)
+	}
 	g, err := h.awaitArrival(ctx, req.InstanceID)
 	if err != nil || g == nil {
 		return cmp.Or[error](err, notFound(req.InstanceID))
@@ -192,16 +195,17 @@ func (d *Driver) RollbackMigration(ctx context.Context, req *driver.MigrateReque
 		return err
 	}
 	defer unlock()
-	return h.rollBack(ctx, req.InstanceID)
+	return h.rollBack(ctx, req.InstanceID, req.OperationID)
 }
 
-func (h *host) rollBack(ctx context.Context, id string) error {
+// rollBack removes a folder that waits for a guest, or that the operation has begun to prepare.
+func (h *host) rollBack(ctx context.Context, id, operation string) error {
 	f := newFolder(h.cfg.InstancesDir, id)
-	if err := removeFiles(h.probeFile(id)); err != nil {
+	if err := errors.Join(removeFiles(h.probeFile(id)), reopenFolder(f)); err != nil {
 		return fileError(describe("roll back", id), err)
 	}
 	g, err := h.awaitArrival(ctx, id)
-	if err == nil && g == nil && isFile(f.incoming()) {
+	if err == nil && g == nil && (isFile(f.incoming()) || operation != "" && f.isMadeBy(operation)) {
 		g, err = h.closeFolder(ctx, f, id)
 	}
 	if err == nil && g != nil {
@@ -214,7 +218,7 @@ func (h *host) rollBack(ctx context.Context, id string) error {
 // begin its copy at this moment. So the folder is renamed first, which keeps QEMU from starting, and
 // gets its name back if QEMU was faster; that guest is returned if it arrives.
 func (h *host) closeFolder(ctx context.Context, f folder, id string) (*guest, error) {
-	closed := f.path() + ".closed"
+	closed := f.path() + closedSuffix
 	if err := errors.Join(os.RemoveAll(closed), os.Rename(f.path(), closed)); err != nil {
 		return nil, fileError(describe("roll back", id), err)
 	}
@@ -227,4 +231,21 @@ func (h *host) closeFolder(ctx context.Context, f folder, id string) (*guest, er
 		}
 	}
 	return nil, cmp.Or(fileError(describe("roll back", id), os.RemoveAll(closed)), h.removeDisks(ctx, id))
+}
+
+// closedSuffix ends the name of a folder while closeFolder removes it.
+const closedSuffix = ".closed"
+
+// reopenFolder gives a folder its name back after a closeFolder that was interrupted.
+func reopenFolder(f folder) error {
+	closed := f.path() + closedSuffix
+	if _, err := os.Stat(f.path()); err == nil || !isFile(folder(closed).incoming()) {
+		return os.RemoveAll(closed)
+	}
+	return os.Rename(closed, f.path())
+}
+
+func (f folder) isMadeBy(operation string) bool {
+	made, err := f.madeBy()
+	return err == nil && made == operation && f.otherHost() == ""
 }

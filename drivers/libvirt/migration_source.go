@@ -16,6 +16,9 @@ import (
 // transferPoll is how often a running migration is looked at.
 const transferPoll = 100 * time.Millisecond
 
+// unlimitedMiB is a bandwidth, per second, that no network reaches.
+const unlimitedMiB = 1 << 30
+
 // transfer is a live migration from this host. It goes on when its caller leaves. libvirtd makes the
 // copy, so that also outlives the driver; the next LiveMigrate then watches it.
 type transfer struct {
@@ -276,19 +279,12 @@ func (h *host) steer(t *transfer, g *guest, j job, late, forced bool) bool {
 	switch {
 	case t.abort.Load() || late && !force:
 		err = h.abortJob(h.ctx, g)
-	case force && !forced:
+	case force && !forced && j.stats["memory_processed"] > 0: // libvirt cannot speed up the copy of disks
 		err = do(h.ctx, h.link, describe("force the migration of", g.id), func(s *session) error {
-			const unlimited = 1 << 30 // MiB/s
-			for _, disk := range g.disks {
-				_ = s.DomainBlockJobSetSpeed(g.domain, disk.target, 0, 0) // fails for a disk that is not copied
-			}
-			if err := s.DomainMigrateSetMaxSpeed(g.domain, unlimited, 0); err != nil {
+			if err := s.DomainMigrateSetMaxSpeed(g.domain, unlimitedMiB, 0); err != nil {
 				return err
 			}
-			switch {
-			case j.stats["memory_processed"] == 0:
-				return conflict("its disks are still being copied")
-			case h.cfg.PostCopy:
+			if h.cfg.PostCopy {
 				return s.DomainMigrateStartPostCopy(g.domain, 0)
 			}
 			return s.DomainSuspend(g.domain) // libvirt lets it go on, on whichever host it ends

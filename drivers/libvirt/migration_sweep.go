@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -37,11 +38,12 @@ func (h *host) sweep(before time.Time) {
 		h.sweepOne(filepath.Base(path), h.settleDeparture)
 	}
 	for _, path := range incoming {
-		h.sweepOne(filepath.Base(filepath.Dir(path)), func(ctx context.Context, id string) error {
+		id := strings.TrimSuffix(filepath.Base(filepath.Dir(path)), closedSuffix)
+		h.sweepOne(id, func(ctx context.Context, id string) error {
 			if !isOld(path) || folder(filepath.Dir(path)).otherHost() != "" {
 				return nil
 			}
-			err := h.rollBack(ctx, id)
+			err := h.rollBack(ctx, id, "")
 			if isKind(err, driver.KindConflict) {
 				return removeFiles(path)
 			}

@@ -95,7 +95,7 @@ func (m *move) requireStayed() {
 	m.requireOnlyOn(m.from, m.to)
 }
 
-func (m *move) requireOnlyOn(here, there *testHost) {
+func (m *move) requireRunsOn(here, there *testHost) {
 	m.t.Helper()
 	eventually(m.t, bootTime, func() string {
 		status, err := here.Inspect(m.t.Context(), m.spec.InstanceID)
@@ -106,6 +106,12 @@ func (m *move) requireOnlyOn(here, there *testHost) {
 		return ""
 	})
 	require.Empty(m.t, there.files())
+}
+
+// requireOnlyOn is requireRunsOn that also checks the marks on the disks.
+func (m *move) requireOnlyOn(here, there *testHost) {
+	m.t.Helper()
+	m.requireRunsOn(here, there)
 	here.stop(m.spec)
 	here.requireMarks(m.spec)
 	must(m.t, here.Start(m.t.Context(), &next(m.spec).InstanceRef))
@@ -162,24 +168,52 @@ func TestLiveMigrationTimesOut(t *testing.T) {
 	m.requireStayed()
 }
 
-func TestLiveMigrationIsForced(t *testing.T) {
-	t.Parallel()
-	for _, postCopy := range []bool{false, true} {
-		m, progress := slow(t, map[string]any{"live_migration_permit_post_copy": postCopy})
-		must(t, m.from.ForceCompleteMigration(t.Context(), &m.req.InstanceRef))
-		require.Empty(t, result(progress))
-		m.requireArrived()
+// endless begins the migration of a guest that writes its memory faster than it is copied, and returns
+// when the copy of the memory is under way.
+func endless(t *testing.T, pair [2]*testBed, postCopy bool) (*move, <-chan *driver.MigrateProgress) {
+	m := &move{t: t, spec: pair[0].spec(t, "busy"),
+		from: pair[0].host(t, map[string]any{"shared_storage": true, "disk_cache": "none", "live_migration_bandwidth": 1,
+			"live_migration_permit_auto_converge": false, "live_migration_permit_post_copy": postCopy}),
+		to: pair[1].host(t, map[string]any{"shared_storage": true, "disk_cache": "none"})}
+	m.from.create(m.spec)
+	guest := logIn(t, m.from.Driver, m.spec.InstanceID)
+	guest.enter("while :; do dd if=/dev/urandom of=/tmp/noise bs=1M count=8 2>/dev/null; done &")
+	guest.close()
+	progress := m.prepare().begin()
+	for p := range progress {
+		require.False(t, p.Done, p.Err)
+		if p.MemoryRemaining > 0 {
+			break
+		}
 	}
+	return m, progress
 }
 
-func TestLiveMigrationOutlivesTheDriver(t *testing.T) {
+func (m *move) force(progress <-chan *driver.MigrateProgress) {
+	m.t.Helper()
+	must(m.t, m.from.ForceCompleteMigration(m.t.Context(), &m.req.InstanceRef))
+	require.Empty(m.t, result(progress))
+	must(m.t, m.to.FinishMigration(m.t.Context(), m.req))
+	m.requireRunsOn(m.to, m.from)
+}
+
+func TestLiveMigrationIsForcedByPostCopy(t *testing.T) {
 	t.Parallel()
-	m, _ := slow(t, map[string]any{})
+	var pair [2]*testBed
+	for i := range pair { // by default, Linux lets only root use userfaultfd
+		var err error
+		pair[i], err = realBed(t).addPeer(2+i, "user = \"root\"\ngroup = \"root\"\n")
+		must(t, err)
+	}
+	m, progress := endless(t, pair, true)
+	m.force(progress)
+}
+
+func TestLiveMigrationOutlivesTheDriverAndIsForced(t *testing.T) {
+	t.Parallel()
+	m, _ := endless(t, realBed(t).migrating(t), false)
 	m.from.restart()
-	progress := m.begin()
-	must(t, m.from.ForceCompleteMigration(t.Context(), &m.req.InstanceRef))
-	require.Empty(t, result(progress))
-	m.requireArrived()
+	m.force(m.begin())
 }
 
 // It is not parallel, because all migrations share the libvirtds.
@@ -232,6 +266,19 @@ func TestAbandonedPreparationIsSwept(t *testing.T) {
 	require.Empty(t, m.to.files())
 	require.NotEmpty(t, result(m.begin()), "a source that comes too late")
 	m.requireStayed()
+}
+
+func TestRollbackAfterAKill(t *testing.T) {
+	t.Parallel()
+	for _, interrupt := range []func(f folder) error{
+		func(f folder) error { return os.Rename(f.path(), f.path()+closedSuffix) }, // in a rollback
+		func(f folder) error { return os.Remove(f.incoming()) },                    // in the preparation
+	} {
+		m := newMove(t, nil, nil).prepare()
+		must(t, interrupt(newFolder(m.to.host.cfg.InstancesDir, m.spec.InstanceID)))
+		must(t, m.to.RollbackMigration(t.Context(), m.req))
+		require.Empty(t, m.to.files())
+	}
 }
 
 func TestDestinationCannotMakeTheSourceRunAProgram(t *testing.T) {

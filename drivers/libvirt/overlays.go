@@ -6,9 +6,13 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
+
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 )
 
 // BackingFiles reads the headers of the disks, and so finds also those of guests whose definition
@@ -36,6 +40,9 @@ func (d *Driver) BackingFiles(ctx context.Context, instanceID string) ([]string,
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
+		if isRaw(filepath.Base(path)) {
+			continue
+		}
 		backing, err := backingFile(path)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, fileError("read the header of "+path, err)
@@ -46,6 +53,13 @@ func (d *Driver) BackingFiles(ctx context.Context, instanceID string) ([]string,
 	}
 	slices.Sort(found)
 	return slices.Compact(found), nil
+}
+
+// isRaw reports whether a file in an instance's folder has content that a tenant chooses, so that what
+// looks like a header means nothing.
+func isRaw(name string) bool {
+	return slices.ContainsFunc([]string{"disk.raw", "disk.eph0", "disk.swap", isoFile, configFile, kernelFile,
+		ramdiskFile, domain.NVRAM, domain.ConsoleLog}, func(raw string) bool { return strings.HasPrefix(name, raw) })
 }
 
 // backingFile returns the file that a qcow2 file is an overlay on; "" when it is none, or no qcow2
@@ -72,7 +86,9 @@ func backingFile(path string) (string, error) {
 		return "", nil
 	}
 	name := make([]byte, length)
-	if _, err := file.ReadAt(name, int64(offset)); err != nil {
+	if _, err := file.ReadAt(name, int64(offset)); errors.Is(err, io.EOF) || offset > math.MaxInt64 {
+		return "", nil // a damaged header must not hide the other disks of the host
+	} else if err != nil {
 		return "", err
 	}
 	if !filepath.IsAbs(string(name)) {

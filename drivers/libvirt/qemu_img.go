@@ -2,12 +2,14 @@ package libvirt
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -85,8 +87,7 @@ func (q qemuImg) create(ctx context.Context, path string, size int64, base *doma
 
 // copyTo writes the content of a disk to a new file that needs no other.
 func (q qemuImg) copyTo(ctx context.Context, from *domain.Disk, path, format string) error {
-	_, err := run(ctx, string(q), "convert", "-q", "-O", format, "--", chainOf(from), path)
-	return err
+	return q.runOn(ctx, from, []string{"convert", "-q", "-O", format}, path)
 }
 
 // copyInto writes the content of a disk to the beginning of a new disk without a base.
@@ -95,23 +96,46 @@ func (q qemuImg) copyInto(ctx context.Context, from, to *domain.Disk) error {
 	if !to.Block {
 		args = append(args, "--target-is-zero")
 	}
-	_, err := run(ctx, string(q), append(args, "--", chainOf(from), to.Path)...)
-	return err
+	return q.runOn(ctx, from, args, to.Path)
 }
 
 func (q qemuImg) resize(ctx context.Context, d *domain.Disk, size int64) error {
-	_, err := run(ctx, string(q), "resize", "-q", "--", chainOf(d), fmt.Sprint(size))
-	return err
+	return q.runOn(ctx, d, []string{"resize", "-q"}, fmt.Sprint(size))
 }
 
 // check frees the clusters that a crash has leaked in a qcow2 file. It fails if the file is damaged.
 func (q qemuImg) check(ctx context.Context, path string) error {
-	_, err := run(ctx, string(q), "check", "-q", "-r", "leaks", "--", chainOf(&domain.Disk{Path: path, Format: "qcow2"}))
+	return q.runOn(ctx, &domain.Disk{Path: path, Format: "qcow2"}, []string{"check", "-q", "-r", "leaks"})
+}
+
+// runOn runs a command with a disk as its first argument. It refuses a disk that keeps its data in
+// another file: QEMU can write the header, and qemu-img would open that file with the driver's rights.
+func (q qemuImg) runOn(ctx context.Context, d *domain.Disk, command []string, args ...string) error {
+	if d.Format == "qcow2" {
+		if external, err := hasDataFile(d.Path); err != nil || external {
+			return cmp.Or[error](err, invalid("the disk %s names an external data file, which is not allowed", d.Path))
+		}
+	}
+	_, err := run(ctx, string(q), slices.Concat(command, []string{"--", chainOf(d)}, args)...)
 	return err
 }
 
-// chainOf returns a name under which qemu-img opens a disk with its base, and with no file that a
-// header names.
+// hasDataFile reads bit 2 of the incompatible features in a qcow2 header, which version 2 lacks.
+func hasDataFile(path string) (bool, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return false, err
+	}
+	defer func() { _ = file.Close() }()
+	var header [80]byte
+	if _, err := file.ReadAt(header[:], 0); err != nil {
+		return false, fmt.Errorf("read the header of %s: %w", path, err)
+	}
+	return header[7] != 2 && header[79]&4 != 0, nil
+}
+
+// chainOf returns a name under which qemu-img opens a disk with its base, and with no backing file
+// that a header names.
 func chainOf(d *domain.Disk) string {
 	var node func(*domain.Disk) map[string]any
 	node = func(d *domain.Disk) map[string]any {

@@ -39,6 +39,8 @@ type testBed struct {
 	pairOnce sync.Once
 	pair     [2]*testBed // see migrating
 	pairErr  error
+	peersMu  sync.Mutex
+	peers    []*testBed
 	address  string // at which its libvirtd accepts migrations; "" if it does not
 }
 
@@ -143,29 +145,35 @@ func script(path string, args ...string) (string, error) {
 func (b *testBed) migrating(t testing.TB) [2]*testBed {
 	t.Helper()
 	b.pairOnce.Do(func() {
-		for i := range b.pair {
-			p := &testBed{dir: filepath.Join(b.dir, strconv.Itoa(i)), image: b.image,
-				address: fmt.Sprintf("127.%d.%d.%d", 128+os.Getpid()>>8%128, os.Getpid()%256, i+1)}
-			b.pair[i] = p
-			if _, b.pairErr = script(filepath.Join("..", "..", "scripts", "libvirtd", "certify"),
-				filepath.Join(b.dir, "ca"), filepath.Join(p.dir, "v"), p.address); b.pairErr != nil {
-				return
-			}
-			if p.socket, b.pairErr = p.startLibvirtd(); b.pairErr != nil {
-				return
-			}
+		for i := 0; i < len(b.pair) && b.pairErr == nil; i++ {
+			b.pair[i], b.pairErr = b.addPeer(i, "")
 		}
 	})
 	must(t, b.pairErr)
 	return b.pair
 }
 
+// addPeer starts a libvirtd that migrates guests over TLS. qemuConf has its settings of QEMU.
+func (b *testBed) addPeer(number int, qemuConf string) (*testBed, error) {
+	p := &testBed{dir: filepath.Join(b.dir, strconv.Itoa(number)), image: b.image,
+		address: fmt.Sprintf("127.%d.%d.%d", 128+os.Getpid()>>8%128, os.Getpid()%256, number+1)}
+	b.peersMu.Lock()
+	defer b.peersMu.Unlock()
+	b.peers = append(b.peers, p)
+	etc := filepath.Join(p.dir, "v", "etc")
+	_, err := script(filepath.Join("..", "..", "scripts", "libvirtd", "certify"), filepath.Join(b.dir, "ca"),
+		filepath.Join(p.dir, "v"), p.address)
+	err = errors.Join(err, os.MkdirAll(etc, 0o755), os.WriteFile(filepath.Join(etc, "qemu.conf"), []byte(qemuConf), 0o600))
+	if err == nil {
+		p.socket, err = p.startLibvirtd()
+	}
+	return p, err
+}
+
 func (b *testBed) end() error {
-	for _, p := range b.pair {
-		if p != nil {
-			if err := p.end(); err != nil {
-				return err
-			}
+	for _, p := range b.peers {
+		if err := p.end(); err != nil {
+			return err
 		}
 	}
 	_, err := script(filepath.Join("..", "..", "scripts", "libvirtd", "stop"), "--guests", filepath.Join(b.dir, "v"))

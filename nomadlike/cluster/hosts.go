@@ -226,6 +226,9 @@ func (s *Server) hostRegister(ctx context.Context,
 	if err := requireHost(req.Host.ID); err != nil {
 		return nil, err
 	}
+	if err := req.Host.Topology.Validate(); err != nil {
+		return nil, structs.Errorf(structs.KindInvalid, "host %s reports invalid hardware: %v", req.Host.Name, err)
+	}
 	r := *req
 	if r.Network != nil {
 		if err := s.registerNetwork(ctx, &r.Host, *r.Network); err != nil {

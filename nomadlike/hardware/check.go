@@ -19,7 +19,7 @@ func Check(in Input) error {
 	p := &parser{Input: in}
 	for _, m := range []map[string]string{in.Specs, in.Props} {
 		for _, key := range slices.Sorted(maps.Keys(m)) {
-			if isSetting(key) && p.value(m, key) != "" && unsupported(key) != "" {
+			if p.err == nil && isSetting(key) && p.value(m, key) != "" && unsupported(key) != "" {
 				p.fail("%s is not supported: no driver %s", key, unsupported(key))
 			}
 		}

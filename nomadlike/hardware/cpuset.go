@@ -7,6 +7,8 @@ package hardware
 
 import (
 	"fmt"
+	"math"
+	"math/bits"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,7 +19,7 @@ const maxCPU = 8191
 
 // ParseCPUs parses numbers, ranges and exceptions, such as "0-3,^2", and returns the sorted numbers.
 func ParseCPUs(s string) ([]int, error) {
-	var in, out []int
+	var in, out cpuBits
 	for part := range strings.SplitSeq(s, ",") {
 		if part = strings.TrimSpace(part); part == "" {
 			continue
@@ -33,12 +35,32 @@ func ParseCPUs(s string) ([]int, error) {
 			return nil, fmt.Errorf("invalid CPU set %q (want numbers up to %d, for example \"0-3,^2\")", s, maxCPU)
 		}
 		if except {
-			out = append(out, span(low, high+1)...)
+			out.add(low, high)
 		} else {
-			in = append(in, span(low, high+1)...)
+			in.add(low, high)
 		}
 	}
-	return without(slices.Compact(slices.Sorted(slices.Values(in))), out), nil
+	var cpus []int
+	for i := range in {
+		for word := in[i] &^ out[i]; word != 0; word &= word - 1 {
+			cpus = append(cpus, 64*i+bits.TrailingZeros64(word))
+		}
+	}
+	return cpus, nil
+}
+
+// cpuBits is a set of processors. Users choose the ranges, so adding one must be cheap.
+type cpuBits [maxCPU/64 + 1]uint64
+
+func (b *cpuBits) add(low, high int) {
+	for n := low; n <= high; n++ {
+		if n%64 == 0 && n+63 <= high {
+			b[n/64] = math.MaxUint64
+			n += 63
+		} else {
+			b[n/64] |= 1 << (n % 64)
+		}
+	}
 }
 
 // FormatCPUs returns a set in the form that ParseCPUs reads.

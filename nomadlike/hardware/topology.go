@@ -80,14 +80,46 @@ func (t *Topology) WithSlotsOf(old *Topology) *Topology {
 	}
 	next := *t
 	next.Devices = slices.Clone(t.Devices)
-	for i := range next.Devices {
-		for _, o := range old.Devices {
-			if d := &next.Devices[i]; o.Address == d.Address && o.MediatedType == d.MediatedType {
-				d.Slots = max(d.Slots, o.Slots)
-			}
-		}
+	slots := map[[2]string]int{}
+	for _, d := range old.Devices {
+		slots[[2]string{d.Address, d.MediatedType}] = d.Slots
+	}
+	for i, d := range next.Devices {
+		next.Devices[i].Slots = max(d.Slots, slots[[2]string{d.Address, d.MediatedType}])
 	}
 	return &next
+}
+
+// The most that a host may report. The state machine searches topologies, and a host cannot be trusted.
+const (
+	maxHostCells   = 128
+	maxPageSizes   = 8
+	maxHostDevices = 4096
+)
+
+// Validate returns an error for a topology that no machine has. t may be nil.
+func (t *Topology) Validate() error {
+	if t == nil {
+		return nil
+	}
+	if len(t.Cells) > maxHostCells || len(t.Devices) > maxHostDevices {
+		return fmt.Errorf("%d NUMA cells and %d devices are too many (want at most %d and %d)", len(t.Cells),
+			len(t.Devices), maxHostCells, maxHostDevices)
+	}
+	cpus := 0
+	for _, c := range t.Cells {
+		if len(c.Pages) == 0 || len(c.Pages) > maxPageSizes ||
+			slices.ContainsFunc(c.Pages, func(p Pages) bool { return p.SizeKiB <= 0 }) {
+			return fmt.Errorf("cell %d has invalid page sizes (want 1 to %d positive ones)", c.ID, maxPageSizes)
+		}
+		for _, core := range c.Cores {
+			cpus += max(1, len(core.CPUs))
+		}
+	}
+	if cpus > maxCPU+1 {
+		return fmt.Errorf("%d dedicated processors are too many (want at most %d)", cpus, maxCPU+1)
+	}
+	return nil
 }
 
 // Offer is the part of a client's settings that says what guests may have.

@@ -16,11 +16,17 @@ func HardwareOf(r state.Reader, ins *instances.Instance, f *instances.Flavor,
 	if want == nil && err == nil || !settings.Reached(r, fsm.FormatGuests) {
 		return nil, nil
 	}
-	if op == nil || op.Kind != instances.OpLiveMigrate {
+	if op == nil || op.Kind == instances.OpBuild || op.Kind == instances.OpResize {
 		return want, err
 	}
+	if err != nil { // it was built before fsm.FormatGuests, and its settings cannot be corrected
+		return nil, nil
+	}
+	if op.Kind != instances.OpLiveMigrate {
+		return want, nil
+	}
 	has := ins.Assignment(r)
-	if has == nil || err != nil { // it was placed before fsm.FormatGuests
+	if has == nil { // it was placed before fsm.FormatGuests
 		return nil, nil
 	}
 	return want.Like(has), nil

@@ -32,6 +32,9 @@ func applyHostRegister(tx *state.Txn, r *instances.HostRegisterRequest) (*instan
 		h.Disabled, h.DisabledReason, h.ForcedDown, h.Leftovers = old.Disabled, old.DisabledReason, old.ForcedDown,
 			old.Leftovers
 		h.Metrics, h.Topology = old.Metrics, h.Topology.WithSlotsOf(old.Topology)
+		if !h.DriverHealthy { // its driver may have reported nothing
+			h.Topology = old.Topology
+		}
 		h.SetZones(r.Host.Zone, old.AggregateZone)
 		if old.Session != h.Session {
 			if r.Host.Epoch != 0 && r.Host.Epoch != old.Epoch && old.Session != instances.RestoredSession {

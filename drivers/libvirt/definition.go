@@ -178,7 +178,8 @@ func (h *host) rootDisk(ctx context.Context, id string, g *guest, image *driver.
 		return nil, fileError(describe("read the root disk of", id), err)
 	}
 	if filepath.Dir(path) != h.cfg.imagesDir || info.BackingFormat != "qcow2" && info.BackingFormat != "raw" {
-		return nil, invalid("the root disk of instance %s is an overlay on %s, which is no image of this host", id, path)
+		return nil, invalid("the root disk of instance %s is an overlay on %s, which is no image of this host", id,
+			path)
 	}
 	root.Base = &domain.Disk{Path: path, Format: info.BackingFormat}
 	return root, nil

@@ -83,7 +83,8 @@ func (h *host) export(ctx context.Context, g *guest, dir string) error {
 		}
 	}
 	for name, path := range files {
-		if err := errors.Join(removeFiles(filepath.Join(dir, name)), copyOnce(path, filepath.Join(dir, name))); err != nil {
+		if err := errors.Join(removeFiles(filepath.Join(dir, name)),
+			copyOnce(path, filepath.Join(dir, name))); err != nil {
 			return err
 		}
 	}

@@ -138,10 +138,12 @@ func TestColdMoveKeepsAndGrowsDisks(t *testing.T) {
 	t.Parallel()
 	b := realBed(t)
 	for _, kinds := range [][2]string{{"qcow2", "raw"}, {"raw", "qcow2"}} {
-		from, to := b.host(t, map[string]any{"images_type": kinds[0]}), b.host(t, map[string]any{"images_type": kinds[1]})
+		from, to := b.host(t, map[string]any{"images_type": kinds[0]}), b.host(t,
+			map[string]any{"images_type": kinds[1]})
 		spec, dir := from.marked(), t.TempDir()
 		machine := from.guest(spec).machine
-		_, err := from.ExportDisks(t.Context(), &driver.MigrateRequest{InstanceRef: next(spec).InstanceRef, DiskDir: dir})
+		_, err := from.ExportDisks(t.Context(),
+			&driver.MigrateRequest{InstanceRef: next(spec).InstanceRef, DiskDir: dir})
 		must(t, err)
 		must(t, from.Destroy(t.Context(), &driver.DestroyRequest{InstanceRef: spec.InstanceRef, DestroyDisks: true}))
 		must(t, os.Remove(spec.Image.Path))
@@ -283,7 +285,8 @@ func TestHeaderCannotNameAFileOfTheHost(t *testing.T) {
 	t.Parallel()
 	h := realBed(t).host(t, nil)
 	spec := h.marked()
-	_, err := run(t.Context(), "qemu-img", "rebase", "-u", "-F", "raw", "-b", "/etc/shadow", h.disk(spec, domain.Root).Path)
+	_, err := run(t.Context(), "qemu-img", "rebase", "-u", "-F", "raw", "-b", "/etc/shadow",
+		h.disk(spec, domain.Root).Path)
 	must(t, err)
 	err = h.Snapshot(t.Context(), &driver.SnapshotRequest{InstanceRef: next(spec).InstanceRef, Format: "raw",
 		Path: filepath.Join(t.TempDir(), "snapshot")})

@@ -232,7 +232,8 @@ func (h *host) undefine(ctx context.Context, g *guest, withDisks bool) error {
 
 // removeDisks removes all that the host has of an instance without a domain.
 func (h *host) removeDisks(ctx context.Context, id string) error {
-	err := errors.Join(h.storage.removeAll(ctx, id), os.RemoveAll(newFolder(h.cfg.InstancesDir, id).path()+closedSuffix))
+	err := errors.Join(h.storage.removeAll(ctx, id),
+		os.RemoveAll(newFolder(h.cfg.InstancesDir, id).path()+closedSuffix))
 	// libvirt removes the TPM only with a definition that has one.
 	if tpm := os.RemoveAll(filepath.Join(h.cfg.TPMStateDir, id)); !errors.Is(tpm, fs.ErrPermission) {
 		err = errors.Join(err, tpm)

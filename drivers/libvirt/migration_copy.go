@@ -142,8 +142,8 @@ func (h *host) transferParams(k *handshake, text string, copied []string) ([]gol
 	bandwidth := cmp.Or(h.cfg.MigrationBandwidth, unlimitedMiB)
 	add(golibvirt.MigrateParamBandwidth, golibvirt.NewTypedParamValueUllong(bandwidth))
 	address := strings.Trim(k.Dest.Address, "[]")
-	add(golibvirt.MigrateParamListenAddress, golibvirt.NewTypedParamValueString(address)) // instead of all addresses
-	if *h.cfg.MigrationTLS { // with parallel connections, libvirt 9.0 gives QEMU no name for the disks' connections
+	add(golibvirt.MigrateParamListenAddress, golibvirt.NewTypedParamValueString(address))
+	if *h.cfg.MigrationTLS {                                                              // with parallel connections, libvirt 9.0 gives QEMU no name for disks
 		add(golibvirt.MigrateParamTLSDestination, golibvirt.NewTypedParamValueString(address))
 	}
 	for _, target := range copied {
@@ -156,7 +156,7 @@ func (h *host) transferParams(k *handshake, text string, copied []string) ([]gol
 		golibvirt.MigrateUndefineSource | golibvirt.MigrateAbortOnError
 	for flag, wanted := range map[golibvirt.DomainMigrateFlags]bool{
 		golibvirt.MigrateNonSharedDisk: len(copied) > 0,
-		golibvirt.MigrateUnsafe:        k.Source.Shared, // libvirt knows few shared file systems; the probe has proven it
+		golibvirt.MigrateUnsafe:        k.Source.Shared, // libvirt knows few shared file systems
 		golibvirt.MigrateTLS:           *h.cfg.MigrationTLS,
 		golibvirt.MigrateParallel:      h.cfg.MigrationConnections > 1,
 		golibvirt.MigrateAutoConverge:  *h.cfg.AutoConverge,

@@ -163,7 +163,8 @@ func (b *testBed) addPeer(number int, qemuConf string) (*testBed, error) {
 	etc := filepath.Join(p.dir, "v", "etc")
 	_, err := script(filepath.Join("..", "..", "scripts", "libvirtd", "certify"), filepath.Join(b.dir, "ca"),
 		filepath.Join(p.dir, "v"), p.address)
-	err = errors.Join(err, os.MkdirAll(etc, 0o755), os.WriteFile(filepath.Join(etc, "qemu.conf"), []byte(qemuConf), 0o600))
+	err = errors.Join(err, os.MkdirAll(etc, 0o755),
+		os.WriteFile(filepath.Join(etc, "qemu.conf"), []byte(qemuConf), 0o600))
 	if err == nil {
 		p.socket, err = p.startLibvirtd()
 	}

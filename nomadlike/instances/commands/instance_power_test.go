@@ -99,7 +99,8 @@ func TestInstanceKeepsWhatItsDriverSays(t *testing.T) {
 	w, id := activeInstance(t)
 	report := func(m *instances.Machine) *instances.Instance {
 		commit(w, commands.InstanceSync, &instances.InstanceSyncRequest{HostID: firstHost, Epoch: 1,
-			Syncs: []instances.InstanceSync{{InstanceID: id, Power: instances.PowerPaused, Reason: "disk full", Machine: m}}})
+			Syncs: []instances.InstanceSync{{InstanceID: id, Power: instances.PowerPaused, Reason: "disk full",
+				Machine: m}}})
 		return instances.GetInstance(w.Store.Snapshot(), id)
 	}
 	require.Equal(t, "instance-00000001", report(&instances.Machine{Name: "\x1b[2J"}).HypervisorName())

@@ -442,7 +442,9 @@ func ended(tx *state.Txn, op *instances.Operation) {
 		networks.BindDevice(tx, ins.ID, ins.HostID, op.FinishedAt) // ends the bindings to other hosts
 		keepPossibleArrival(tx, ins, op)
 		tellLeftovers(tx, ins, op)
-		halted := slices.ContainsFunc(op.History, func(r instances.StepRecord) bool { return r.Step == instances.StepHalt })
+		halted := slices.ContainsFunc(op.History, func(r instances.StepRecord) bool {
+			return r.Step == instances.StepHalt
+		})
 		if halted && settings.Reached(tx, fsm.FormatGuests) {
 			lookOver(tx, op.SourceID) // its guest may be left there, or may be paused
 		}

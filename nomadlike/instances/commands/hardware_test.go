@@ -9,6 +9,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
+	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -129,5 +130,26 @@ func TestMediatedDevicesInUseStillCount(t *testing.T) {
 				{Address: "a", MediatedType: "m", Slots: available}}}
 		})
 		require.Equal(t, 4, h.Topology.Devices[0].Slots)
+	}
+}
+
+func TestUnhealthyDriverKeepsTheTopology(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	w.dedicate(firstHost, 4, 5)
+	require.NotNil(t,
+		w.register(firstHost, func(h *instances.Host) { h.DriverHealthy, h.Topology = false, nil }).Topology)
+}
+
+// Older versions accepted settings that are invalid now, and an instance's copy cannot be corrected.
+func TestInstanceWithInvalidSettingsCanMove(t *testing.T) {
+	t.Parallel()
+	r := newWorld(t, 1).Store.Snapshot()
+	ins := &instances.Instance{ImageProps: map[string]string{"hw_mem_page_size": "large"},
+		Flavor: instances.Flavor{VCPUs: 1, MemoryMiB: 512}}
+	for kind, refused := range map[instances.OperationKind]bool{instances.OpBuild: true, instances.OpResize: true,
+		instances.OpEvacuate: false, instances.OpMigrate: false, instances.OpUnshelve: false} {
+		_, err := scheduler.HardwareOf(r, ins, &ins.Flavor, &instances.Operation{Kind: kind})
+		require.Equal(t, refused, err != nil, kind)
 	}
 }

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"time"
 
+	golibvirt "github.com/digitalocean/go-libvirt"
+
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -126,6 +128,11 @@ func (d *Driver) CheckMigrateSource(ctx context.Context, req *driver.MigrateRequ
 	}
 	if !p.on() || g.meta.Rescue != "" {
 		return refusal("the guest does not run, or is in rescue")
+	}
+	// QEMU writes the variables to the destination's file only when the guest runs there.
+	uefi := isFile(g.folder.file(domain.NVRAM)) || isFile(g.folder.file(domain.SecureNVRAM))
+	if uefi && p.state == golibvirt.DomainPaused {
+		return refusal("a paused guest could lose its UEFI variables; unpause it first")
 	}
 	if err := h.checkOwnDisks(g); err != nil {
 		return refusal("%v", err)

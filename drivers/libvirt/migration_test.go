@@ -237,6 +237,16 @@ func TestLibvirtdIsKilledDuringLiveMigration(t *testing.T) {
 	}
 }
 
+func TestPausedGuestWithUEFIVariablesStays(t *testing.T) {
+	t.Parallel()
+	m := newMove(t, nil, nil).prepare()
+	must(t, os.WriteFile(m.from.guest(m.spec).folder.file(domain.NVRAM), nil, 0o600))
+	must(t, m.from.Pause(t.Context(), &next(m.spec).InstanceRef))
+	answer, err := m.from.CheckMigrateSource(t.Context(), m.req)
+	must(t, err)
+	require.Contains(t, answer.Reason, "UEFI variables")
+}
+
 func TestStallWatch(t *testing.T) {
 	t.Parallel()
 	w, at := stallWatch{limit: time.Minute}, func(seconds int64) time.Time { return time.Unix(seconds, 0) }

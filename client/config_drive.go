@@ -18,8 +18,9 @@ type configDrives struct{ h *Host }
 
 // Suffixes of the files beside a drive.
 const (
-	offerSuffix = ".offer" // has the id of the migration that may fetch the drive
-	fetchSuffix = ".fetch" // directory of a drive that is being received
+	offerSuffix  = ".offer"  // has the id of the migration that may fetch the drive
+	fetchSuffix  = ".fetch"  // directory of a drive that is being received
+	rescueSuffix = ".rescue" // the drive of a rescue system
 )
 
 func (d configDrives) path(id structs.InstanceID) string {
@@ -28,10 +29,27 @@ func (d configDrives) path(id structs.InstanceID) string {
 
 // Get implements runner.ConfigDrives.
 func (d configDrives) Get(ctx context.Context, ins *instances.Instance, password string, fresh bool) (string, error) {
-	h, path := d.h, d.path(ins.ID)
+	path := d.path(ins.ID)
 	if _, err := os.Stat(path); err == nil && !fresh {
 		return path, nil
 	}
+	return d.write(ctx, path, ins, password)
+}
+
+// Rescue implements runner.ConfigDrives.
+func (d configDrives) Rescue(ctx context.Context, ins *instances.Instance, password string) (string, error) {
+	return d.write(ctx, d.path(ins.ID)+rescueSuffix, ins, password)
+}
+
+// RemoveRescue implements runner.ConfigDrives.
+func (d configDrives) RemoveRescue(id structs.InstanceID) error {
+	return os.RemoveAll(d.path(id) + rescueSuffix)
+}
+
+// write creates a drive at path, and returns path.
+func (d configDrives) write(ctx context.Context, path string, ins *instances.Instance,
+	password string) (string, error) {
+	h := d.h
 	h.guests.forget(ins.ID) // the drive must have the newest data
 	data, err := h.Guest(ctx, ins.ID)
 	if err != nil {
@@ -96,5 +114,5 @@ func (d configDrives) Remove(id structs.InstanceID) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	return errors.Join(os.RemoveAll(path+offerSuffix), os.RemoveAll(path+fetchSuffix))
+	return errors.Join(os.RemoveAll(path+offerSuffix), os.RemoveAll(path+fetchSuffix), d.RemoveRescue(id))
 }

@@ -83,6 +83,26 @@ func TestRebuildWritesANewConfigDrive(t *testing.T) {
 	require.Zero(t, p.agents[p.source].log.count("s3cret"))
 }
 
+func TestRescueHasAConfigDriveOfItsOwn(t *testing.T) {
+	t.Parallel()
+	p := newPairWithDrive(t)
+	first := p.drive(p.source, p.dest)
+	op := instances.Operation{ID: structs.OperationID(nomadlike.NewUUID()), InstanceID: p.id, ProjectID: "p",
+		Kind: instances.OpRescue}
+	op.Args.SealedSecret = secretKey.Seal(op.ID, "rescue-s3cret")
+	_, err := commands.OperationCreate.Propose(callContext(t), p.srv, &instances.OperationCreateRequest{Operation: op,
+		Now: structs.TimeOf(time.Now())})
+	require.NoError(t, err)
+	require.Equal(t, instances.OpSucceeded, p.finish(op.ID).Status)
+	path := filepath.Join(p.source.drives(), string(p.id)+rescueSuffix)
+	drive, err := os.ReadFile(path)
+	require.NoError(t, err)
+	require.True(t, bytes.Contains(drive, []byte("rescue-s3cret")))
+	p.done(instances.OpUnrescue)
+	require.NoFileExists(t, path)
+	require.True(t, bytes.Equal(first, p.drive(p.source, p.dest)))
+}
+
 func TestConfigDriveIsSentOnlyForItsMigration(t *testing.T) {
 	t.Parallel()
 	p := newPairWithDrive(t)

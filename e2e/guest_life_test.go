@@ -34,8 +34,8 @@ func newResident(t *testing.T, servers int) *resident {
 	r.s.run("image", "set", "--property", "hw_qemu_guest_agent=yes", "guest")
 	r.s.run("flavor", "create", "--ram", "160", "--disk", "2", "--vcpus", "2", "large")
 	r.s.run("server", "create", "--image", "guest", "--flavor", "small", "--key-name", "k", "--network", "red",
-		residentName)
-	waitBooted(r.s, residentName, "source=openstack")
+		"--config-drive", "true", residentName)
+	waitBooted(r.s, residentName, "source=config-drive")
 	r.shell = f.floatingIP(r.s, residentName, key)
 	r.shell.run("echo kept >/kept && sync")
 	return r
@@ -184,8 +184,9 @@ func (r *resident) checkQuiescedSnapshot() {
 }
 
 func (r *resident) checkRescue() {
-	r.do("rescue", "RESCUE")
+	r.do("rescue --password rescue-s3cret", "RESCUE")
 	r.bootID()
+	r.shell.run(hasPassword("rescue-s3cret"))
 	r.shell.refuse("test -e /kept")
 	require.Equal(r.t, "kept",
 		r.shell.run("mkdir /own; mount /dev/vdb2 /own; touch /own/repaired && sync && cat /own/kept"))

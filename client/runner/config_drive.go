@@ -12,11 +12,15 @@ type ConfigDrives interface {
 	// Get returns the path of an instance's drive. It creates the drive if there is none, or if fresh
 	// is set. password is for the guest's administrator; "" for none.
 	Get(ctx context.Context, ins *instances.Instance, password string, fresh bool) (string, error)
+	// Rescue creates a second drive, with the password of a rescue system, and returns its path.
+	Rescue(ctx context.Context, ins *instances.Instance, password string) (string, error)
+	// RemoveRescue removes that drive, if there is one.
+	RemoveRescue(id structs.InstanceID) error
 	// Offer permits the destination of a migration to fetch the drive, if there is one.
 	Offer(id structs.InstanceID, m structs.MigrationID) error
 	// Fetch copies the drive from the host at the RPC address addr. KindNotFound: it offers none.
 	Fetch(ctx context.Context, addr string, req instances.DisksRequest) error
-	// Remove removes the drive, if there is one.
+	// Remove removes all drives of an instance.
 	Remove(id structs.InstanceID) error
 }
 
@@ -24,7 +28,7 @@ type ConfigDrives interface {
 // of its config drive.
 var definesGuest = map[instances.StepName]bool{
 	instances.StepSpawn: true, instances.StepStart: true, instances.StepReboot: true, instances.StepRebuild: true,
-	instances.StepRescue: true, instances.StepImport: true, instances.StepDiscard: true, instances.StepReturn: true,
+	instances.StepImport: true, instances.StepDiscard: true, instances.StepReturn: true,
 	instances.StepPrepare: true, instances.StepRollback: true,
 }
 
@@ -42,6 +46,9 @@ func (j *job) prepareDrive(ctx context.Context, step instances.StepName) (err er
 	}
 	fresh := step == instances.StepSpawn || step == instances.StepRebuild
 	switch step {
+	case instances.StepRescue:
+		j.drive, err = drives.Rescue(ctx, ins, j.password)
+		return err
 	case instances.StepExport, instances.StepCheckSource:
 		return drives.Offer(ins.ID, op.MigrationID)
 	case instances.StepImport, instances.StepPrepare:
@@ -66,4 +73,14 @@ func (j *job) dropDrive() error {
 		return nil
 	}
 	return j.r.cfg.ConfigDrives.Remove(j.work.Instance.ID)
+}
+
+// dropRescueDrive removes the drive of a rescue that has ended. If that fails, dropDrive does.
+func (j *job) dropRescueDrive() {
+	if !j.r.hasDrive(j.work.Instance) {
+		return
+	}
+	if err := j.r.cfg.ConfigDrives.RemoveRescue(j.work.Instance.ID); err != nil {
+		j.r.cfg.Logger.Warn("config drive of a rescue not removed", "instance_id", j.work.Instance.ID, "error", err)
+	}
 }

@@ -63,7 +63,7 @@ var stepFuncs = map[instances.StepName]stepFunc{
 
 	instances.StepRebuild:     stepRebuild,
 	instances.StepRescue:      stepRescue,
-	instances.StepUnrescue:    refStep(driver.Driver.Unrescue, instances.PowerRunning),
+	instances.StepUnrescue:    stepUnrescue,
 	instances.StepPause:       refStep(driver.Driver.Pause, instances.PowerPaused),
 	instances.StepUnpause:     refStep(driver.Driver.Unpause, instances.PowerRunning),
 	instances.StepSuspend:     refStep(driver.Driver.Suspend, instances.PowerSuspended),
@@ -367,6 +367,9 @@ func stepReboot(ctx context.Context, j *job) (instances.PowerState, error) {
 	if err != nil {
 		return j.power(ctx), err
 	}
+	if j.work.Instance.VM == instances.VMRescued {
+		j.dropRescueDrive()
+	}
 	return instances.PowerRunning, nil
 }
 
@@ -403,6 +406,14 @@ func stepRescue(ctx context.Context, j *job) (instances.PowerState, error) {
 		return j.power(ctx), err
 	}
 	return instances.PowerRunning, nil
+}
+
+func stepUnrescue(ctx context.Context, j *job) (instances.PowerState, error) {
+	power, err := refStep(driver.Driver.Unrescue, instances.PowerRunning)(ctx, j)
+	if err == nil {
+		j.dropRescueDrive()
+	}
+	return power, err
 }
 
 func stepSetPassword(ctx context.Context, j *job) (instances.PowerState, error) {

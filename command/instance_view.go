@@ -78,9 +78,13 @@ func (v *instanceView) state() string {
 }
 
 func (v *instanceView) details() [][2]string {
+	power := v.Power
+	if v.PowerReason != "" {
+		power += " (" + v.PowerReason + ")"
+	}
 	return [][2]string{
-		{"ID", v.ID}, {"Name", v.Name}, {"Status", v.state()}, {"VM state", v.VMState}, {"Power", v.Power},
-		{"Power reason", v.PowerReason}, {"Fault", v.Fault},
+		{"ID", v.ID}, {"Name", v.Name}, {"Status", v.state()}, {"VM state", v.VMState}, {"Power", power},
+		{"Fault", v.Fault},
 		{"Flavor", fmt.Sprintf("%s: %d VCPUs, %d MiB memory, %d GiB disk", v.Flavor, v.VCPUs, v.MemoryMiB, v.DiskGiB)},
 		{"Image", v.ImageID},
 		{"Host", v.Host}, {"Zone", v.Zone}, {"Project", v.ProjectID}, {"User", v.UserID}, {"Key", v.KeyName},

@@ -143,7 +143,8 @@ func (h *host) transferParams(k *handshake, text string, copied []string) ([]gol
 	add(golibvirt.MigrateParamBandwidth, golibvirt.NewTypedParamValueUllong(bandwidth))
 	address := strings.Trim(k.Dest.Address, "[]")
 	add(golibvirt.MigrateParamListenAddress, golibvirt.NewTypedParamValueString(address))
-	if *h.cfg.MigrationTLS {                                                              // with parallel connections, libvirt 9.0 gives QEMU no name for disks
+	// With parallel connections, libvirt 9.0 gives QEMU no name to verify for the copy of disks.
+	if *h.cfg.MigrationTLS {
 		add(golibvirt.MigrateParamTLSDestination, golibvirt.NewTypedParamValueString(address))
 	}
 	for _, target := range copied {

@@ -13,7 +13,7 @@ COMMIT  := $(shell git describe --always --dirty=+changes --exclude='*' 2>/dev/n
 DATE    := $(shell git log -1 --format=%cI 2>/dev/null)
 LDFLAGS := -s -w -X $(MODULE)/version.Commit=$(COMMIT) -X $(MODULE)/version.Date=$(DATE)
 
-# Packages whose tests run real guests, and so want the processors for themselves.
+# Packages whose tests run real guests, and so want the processors for themselves. -short leaves the guests out.
 GUESTS := ./drivers/libvirt
 GO_TEST := go test -race -count=1
 
@@ -46,7 +46,7 @@ dev: ## Install what is needed, build, and run a development agent (ARGS='-http-
 .PHONY: test
 test: vet lint-rules sim-test ## Vet, the lint tests, the simulator, then all unit tests under the race detector
 	$(GO_TEST) -p 2 -timeout 20m $$(go list ./... | grep -v -e /internal/lint$$ -e /drivers/libvirt$$)
-	$(GO_TEST) -timeout 20m $(GUESTS)
+	$(GO_TEST) -short $(GUESTS)
 
 # The simulator has one thread, so the race detector would find nothing. See website/docs/simulator.md.
 .PHONY: sim-test
@@ -72,7 +72,8 @@ fuzz: ## Run each fuzz target for a while (FUZZTIME=1m, PKG=./server/compute/api
 
 # Most of what these tests do is wait for processes: more of them run at once than there are processors.
 .PHONY: e2e
-e2e: build ## Test the built binary end to end, with real guests (root)
+e2e: build ## Test the libvirt driver, then the built binary end to end, with real guests (root)
+	$(GO_TEST) -timeout 20m $(GUESTS)
 	KILONOVA_BIN=$(CURDIR)/bin/kilonova go test -tags e2e -count=1 -parallel 5 -timeout 60m ./e2e/...
 
 .PHONY: e2e-long
@@ -84,6 +85,7 @@ e2e-long: build ## The same with kills at every step of moves, after ten runs of
 .PHONY: bench
 bench: build ## Benchmarks, then load on a development agent (ARGS='-n 10000 -hosts 50')
 	go test -run '^$$' -bench . -benchmem -p 1 $$(go list ./... | grep -v -e /e2e -e /drivers/libvirt$$)
+	go test -run '^$$' -bench . -benchtime 5x $(GUESTS)
 	go run ./bench -bin bin/kilonova $(ARGS)
 
 .PHONY: lint

@@ -17,20 +17,34 @@ import (
 // Those that older servers would not understand wait for the end of an upgrade.
 func (a *agent) applyScheduler(ctx context.Context, s config.Scheduler) {
 	call := a.schedulerCalls.Add(1)
-	tick := time.NewTicker(time.Second)
+	tick := time.NewTicker(5 * time.Second)
 	defer tick.Stop()
-	for complete := a.proposeScheduler(ctx, s); !complete; {
+	for result := a.proposeScheduler(ctx, s); result != schedulerDone; {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return
 		}
-		if a.schedulerCalls.Load() != call { // a reload has replaced s
+		switch {
+		case a.schedulerCalls.Load() != call: // a reload has replaced s
 			return
+		case result == schedulerFailed:
+			result = a.proposeScheduler(ctx, s)
+		case settings.Reached(a.server.Stale(), fsm.FormatGuests):
+			s = config.Scheduler{Filters: s.Filters, PCIAliases: s.PCIAliases} // others may have changed the rest
+			result = a.proposeScheduler(ctx, s)
 		}
-		complete = settings.Reached(a.server.Stale(), fsm.FormatGuests) && a.proposeScheduler(ctx, s)
 	}
 }
+
+// schedulerResult is how far proposeScheduler got.
+type schedulerResult int
+
+const (
+	schedulerDone schedulerResult = iota
+	schedulerFailed
+	schedulerPartial // some settings wait for a newer log format
+)
 
 // withoutHardware returns s without the settings that came with fsm.FormatGuests, and whether it had none.
 func withoutHardware(s config.Scheduler) (rest config.Scheduler, same bool) {
@@ -42,33 +56,34 @@ func withoutHardware(s config.Scheduler) (rest config.Scheduler, same bool) {
 	return rest, len(s.PCIAliases) == 0 && len(rest.Filters) == len(s.Filters)
 }
 
-// proposeScheduler returns false if some settings have to wait for a newer log format.
-func (a *agent) proposeScheduler(ctx context.Context, s config.Scheduler) (complete bool) {
+// proposeScheduler proposes the settings that all servers understand.
+func (a *agent) proposeScheduler(ctx context.Context, s config.Scheduler) (result schedulerResult) {
 	r, err := a.server.Read(ctx)
 	for err != nil {
 		if ctx.Err() != nil {
-			return true
+			return schedulerDone
 		}
 		r, err = a.server.Read(ctx) // each waits for a leader
 	}
-	if complete = settings.Reached(r, fsm.FormatGuests); !complete {
-		s, complete = withoutHardware(s)
+	if rest, same := withoutHardware(s); !same && !settings.Reached(r, fsm.FormatGuests) {
+		s, result = rest, schedulerPartial
 	}
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	next := overlaySettings(*settings.GetClusterSettings(r), s)
 	if equalSettings(*settings.GetClusterSettings(r), next) {
-		return complete
+		return result
 	}
 	if err := scheduler.Validate(&next); err != nil {
 		a.logger.Error("cannot apply scheduler settings", "error", err)
-		return complete
+		return result
 	}
 	if _, err := settings.ClusterSettingsSet.Propose(ctx, a.server, &settings.ClusterSettingsRequest{
 		Settings: next}); err != nil {
-		a.logger.Error("cannot apply scheduler settings", "error", err)
+		a.logger.Warn("cannot apply scheduler settings, retrying", "error", err)
+		return schedulerFailed
 	}
-	return complete
+	return result
 }
 
 // CheckScheduler returns an error for settings that a server would not apply, such as unknown filters.

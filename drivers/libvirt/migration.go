@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -30,6 +31,7 @@ type destination struct {
 	Host     string `json:"host"`
 	URI      string `json:"uri"`
 	Address  string `json:"address"` // in the form of a URI's host
+	Listen   string `json:"listen"`  // IP address for QEMU; "" for all
 	Folder   string `json:"folder"`
 	Emulator string `json:"emulator"`
 	VNC      string `json:"vnc"`
@@ -99,6 +101,7 @@ func (d *Driver) CheckMigrateDestination(ctx context.Context,
 		Address: address, Folder: newFolder(h.cfg.InstancesDir, req.InstanceID).path(), Emulator: platform.Emulator,
 		VNC: h.cfg.VNC, Disks: map[domain.Role]*domain.Disk{}, Probe: h.probeFile(req.InstanceID),
 		Secret: rand.Text(), Shares: h.cfg.SharedStorage}
+	dest.Listen = localIP(strings.Trim(address, "[]"))
 	if req.Spec != nil {
 		dest.Placement = req.Spec.Placement
 	}
@@ -109,6 +112,20 @@ func (d *Driver) CheckMigrateDestination(ctx context.Context,
 		return nil, fileError(describe("check the storage for", req.InstanceID), err)
 	}
 	return (&handshake{Dest: dest}).answer(), nil
+}
+
+// localIP returns address if this host can listen on it. It returns "" for a name, which may resolve
+// differently here, and for an address behind NAT.
+func localIP(address string) string {
+	if net.ParseIP(address) == nil {
+		return ""
+	}
+	l, err := net.Listen("tcp", net.JoinHostPort(address, "0"))
+	if err != nil {
+		return ""
+	}
+	_ = l.Close()
+	return address
 }
 
 // CheckMigrateSource describes the running guest for the destination.

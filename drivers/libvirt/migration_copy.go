@@ -142,7 +142,9 @@ func (h *host) transferParams(k *handshake, text string, copied []string) ([]gol
 	bandwidth := cmp.Or(h.cfg.MigrationBandwidth, unlimitedMiB)
 	add(golibvirt.MigrateParamBandwidth, golibvirt.NewTypedParamValueUllong(bandwidth))
 	address := strings.Trim(k.Dest.Address, "[]")
-	add(golibvirt.MigrateParamListenAddress, golibvirt.NewTypedParamValueString(address))
+	if k.Dest.Listen != "" {
+		add(golibvirt.MigrateParamListenAddress, golibvirt.NewTypedParamValueString(k.Dest.Listen))
+	}
 	// With parallel connections, libvirt 9.0 gives QEMU no name to verify for the copy of disks.
 	if *h.cfg.MigrationTLS {
 		add(golibvirt.MigrateParamTLSDestination, golibvirt.NewTypedParamValueString(address))

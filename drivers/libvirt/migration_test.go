@@ -247,6 +247,13 @@ func TestPausedGuestWithUEFIVariablesStays(t *testing.T) {
 	require.Contains(t, answer.Reason, "UEFI variables")
 }
 
+func TestLocalIP(t *testing.T) {
+	t.Parallel()
+	require.Equal(t, "127.0.0.1", localIP("127.0.0.1"))
+	require.Empty(t, localIP("localhost"))
+	require.Empty(t, localIP("203.0.113.77"))
+}
+
 func TestStallWatch(t *testing.T) {
 	t.Parallel()
 	w, at := stallWatch{limit: time.Minute}, func(seconds int64) time.Time { return time.Unix(seconds, 0) }

@@ -272,17 +272,18 @@ func stepStart(ctx context.Context, j *job) (instances.PowerState, error) {
 	return startOrRecover(ctx, j, j.spec())
 }
 
-// redefine has the driver apply its present settings to a guest that is about to start. If it cannot,
-// the guest starts as it was, unless that is with a rescue image.
+// redefine has the driver apply its present settings to a guest that is about to start, which also ends
+// a rescue that has failed halfway. If the driver refuses the settings, the guest starts as it was.
 func (j *job) redefine(ctx context.Context) error {
 	err := j.r.cfg.Driver.Redefine(ctx, j.spec())
 	switch {
-	case err == nil || errors.Is(err, driver.ErrNotSupported) || errors.Is(err, driver.ErrNotFound):
-		return nil
-	case j.work.Instance.VM == instances.VMRescued:
+	case err == nil:
+		j.dropRescueDrive()
+	case errors.Is(err, driver.ErrInvalid) || errors.Is(err, driver.ErrConflict):
+		j.r.cfg.Logger.Warn("guest keeps its old definition", "instance_id", j.work.Instance.ID, "error", err)
+	case !errors.Is(err, driver.ErrNotSupported) && !errors.Is(err, driver.ErrNotFound):
 		return err
 	}
-	j.r.cfg.Logger.Warn("guest keeps its old definition", "instance_id", j.work.Instance.ID, "error", err)
 	return nil
 }
 
@@ -366,9 +367,6 @@ func stepReboot(ctx context.Context, j *job) (instances.PowerState, error) {
 	}
 	if err != nil {
 		return j.power(ctx), err
-	}
-	if j.work.Instance.VM == instances.VMRescued {
-		j.dropRescueDrive()
 	}
 	return instances.PowerRunning, nil
 }

@@ -46,20 +46,23 @@ func TestRetryAwaitsTheDriver(t *testing.T) {
 }
 
 // undefinable is a driver whose Redefine fails.
-type undefinable struct{ *scripted }
-
-func (undefinable) Redefine(context.Context, *driver.InstanceSpec) error {
-	return driver.Errorf(driver.KindUnavailable, "no answer")
+type undefinable struct {
+	*scripted
+	kind driver.Kind
 }
 
-func TestHardRebootDoesNotStayInRescue(t *testing.T) {
+func (d undefinable) Redefine(context.Context, *driver.InstanceSpec) error {
+	return driver.Errorf(d.kind, "no")
+}
+
+// After an error other than a refusal, the old definition may be that of a rescue.
+func TestHardRebootGoesOnOnlyAfterARefusedDefinition(t *testing.T) {
 	t.Parallel()
-	g := newRig(t, noImages{}, 0)
-	g.r.cfg.Driver = undefinable{g.d}
-	for vm, fails := range map[instances.VMState]bool{instances.VMActive: false, instances.VMRescued: true} {
-		w := work(string(vm), instances.OpHardReboot, instances.StepReboot)
-		w.Instance.VM = vm
-		g.r.Do(w)
-		require.Equal(t, fails, next(t, g.outcomes).Error != "", vm)
+	for kind, fails := range map[driver.Kind]bool{driver.KindInvalid: false, driver.KindNotSupported: false,
+		driver.KindUnavailable: true, driver.KindInternal: true} {
+		g := newRig(t, noImages{}, 0)
+		g.r.cfg.Driver = undefinable{g.d, kind}
+		g.r.Do(work("a", instances.OpHardReboot, instances.StepReboot))
+		require.Equal(t, fails, next(t, g.outcomes).Error != "", kind)
 	}
 }

@@ -32,7 +32,12 @@ func (d *Driver) Redefine(ctx context.Context, spec *driver.InstanceSpec) error 
 		return err
 	}
 	defer unlock()
-	if _, err := h.define(ctx, definition{spec: spec, operation: g.meta.Operation, old: g}); err != nil {
+	_, err = h.define(ctx, definition{spec: spec, operation: g.meta.Operation, old: g})
+	if g.meta.Rescue != "" && (isKind(err, driver.KindInvalid) || isKind(err, driver.KindConflict)) {
+		// After a mere refusal, the agent would start the rescue system.
+		return driver.Errorf(driver.KindInternal, "instance %s cannot leave its rescue: %v", g.id, err)
+	}
+	if err != nil {
 		return err
 	}
 	return h.removeRescue(ctx, g)

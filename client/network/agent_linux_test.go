@@ -217,10 +217,15 @@ func TestMigration(t *testing.T) {
 	require.True(t, one.ping(source.address, 5*time.Second), "the source still has the address")
 	target.misses(l, one.address)
 
-	propose(l, networks.BindingActivate, &networks.BindingActivateRequest{PortID: b.ID, HostID: l.hosts[1].id, Now: 3})
+	arrived, _ := l.hosts[1].agent.Status(b.ID)
+	propose(l, networks.PortReported, &networks.PortReportRequest{HostID: l.hosts[1].id, Now: 3,
+		Ports: []networks.PortReport{arrived.Report()}})
 	l.apply()
 	target.reaches(l, one.address)
 	source.misses(l, one.address)
+	for _, h := range l.hosts { // back, and there again
+		propose(l, networks.BindingActivate, &networks.BindingActivateRequest{PortID: b.ID, HostID: h.id, Now: 3})
+	}
 	propose(l, networks.BindingDelete, &networks.BindingDeleteRequest{PortID: b.ID, HostID: l.hosts[0].id, Now: 4})
 	l.apply()
 	one.reaches(l, target.address)

@@ -42,7 +42,8 @@ type PortStatus struct {
 
 // Report returns what the servers learn of the port.
 func (p *PortStatus) Report() networks.PortReport {
-	r := networks.PortReport{PortID: p.PortID, Generation: p.Generation, Status: networks.PortActive}
+	r := networks.PortReport{PortID: p.PortID, Generation: p.Generation, Status: networks.PortActive,
+		Arrived: p.Arrived}
 	if p.Failed != "" {
 		r.Status = networks.PortError
 	} else if p.AdminDown {

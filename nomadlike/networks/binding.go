@@ -72,6 +72,8 @@ type PortReport struct {
 	PortID     structs.PortID `codec:"p"`
 	Generation uint64         `codec:"g"` // of the binding; reports about earlier bindings are ignored
 	Status     PortStatus     `codec:"s"`
+	// Arrived says that a migrated guest has begun to send on the host's inactive binding.
+	Arrived bool `codec:"a,omitempty" since:"3,drop"`
 }
 
 // PortReportRequest reports which ports a host has connected.
@@ -81,6 +83,12 @@ type PortReportRequest struct {
 	Now    structs.Time   `codec:"now"`
 }
 
+// activates reports whether the report makes an inactive binding the active one. The guest would
+// otherwise be cut off until its old host has reported the end of the migration.
+func (r PortReport) activates(b *Binding) bool {
+	return r.Arrived && r.Generation == b.Generation && !b.Left
+}
+
 // Reported reports whether the state has a report already, or would ignore it.
 func Reported(r state.Reader, host structs.HostID, report PortReport) bool {
 	p := GetPort(r, report.PortID)
@@ -88,6 +96,9 @@ func Reported(r state.Reader, host structs.HostID, report PortReport) bool {
 		return true
 	}
 	b := p.BindingTo(host)
+	if b != nil && b != &p.Binding && report.activates(b) {
+		return false
+	}
 	return b == nil || b.Generation != report.Generation || b.Wired == (report.Status == PortActive) &&
 		(b != &p.Binding || p.Status == report.Status)
 }
@@ -102,6 +113,9 @@ func ReportPorts(tx *state.Txn, host structs.HostID, reports []PortReport, now s
 		p := old.Copy()
 		if i := findBinding(p, host); i >= 0 && p.Others[i].Generation == report.Generation {
 			p.Others[i].Wired = report.Status == PortActive
+			if report.activates(&p.Others[i]) {
+				p.activate(i)
+			}
 		} else if b := &p.Binding; b.HostID == host && b.Generation == report.Generation && p.Status != report.Status {
 			p.Status, b.Wired = report.Status, report.Status == PortActive
 		} else {

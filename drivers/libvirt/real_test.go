@@ -65,8 +65,8 @@ func TestMain(m *testing.M) {
 func realBed(t testing.TB) *testBed {
 	t.Helper()
 	required := os.Getenv("KILONOVA_TEST_LIBVIRT") == "1"
-	if testing.Short() && !required {
-		t.Skip("-short: no real guests")
+	if testing.Short() {
+		t.Skip("-short: make e2e runs the real guests")
 	}
 	if missing := missingTools(); missing != "" {
 		if required {

@@ -303,8 +303,8 @@ func (h *host) abortJob(ctx context.Context, g *guest) error {
 	})
 }
 
-// AbortMigration asks the guest's migration to end, and does not wait. One that is in post-copy goes
-// on. Errors: ErrConflict if none is running.
+// AbortMigration asks the guest's migration to end, and does not wait. A migration in post-copy
+// cannot be aborted. Errors: ErrConflict if none is running.
 func (d *Driver) AbortMigration(ctx context.Context, ref *driver.InstanceRef) error {
 	h, g, unlock, err := d.beginDeparture(ctx, *ref)
 	if err != nil {

@@ -20,7 +20,7 @@ const (
 	Uncertain Presence = "uncertain"
 	// Candidate is a new guest that may exist and run, but has not replaced the instance's guest.
 	Candidate Presence = "candidate"
-	// Absent means that the host has no guest, or only a useless one that is off.
+	// Absent means that the host has no guest, or only a stopped guest whose disks are not needed.
 	Absent Presence = "absent"
 )
 

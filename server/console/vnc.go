@@ -85,7 +85,8 @@ func copyReadOnlyVNC(guest io.Writer, v io.Reader) error {
 	}
 }
 
-// nextReadOnly reads one message. It returns nil for one that is dropped.
+// nextReadOnly reads one message of a read-only viewer. It returns nil if the message must not
+// reach the guest.
 func nextReadOnly(v io.Reader) ([]byte, error) {
 	m, err := readMore(v, nil, 1)
 	if err != nil {

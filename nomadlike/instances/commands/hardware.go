@@ -30,8 +30,8 @@ func assign(tx *state.Txn, ins *instances.Instance, f *instances.Flavor, op *ins
 	return hardware.Fit(r, h.Topology, instances.HardwareUsage(tx, h.ID, ins.ID), scheduler.HardwareRules(tx))
 }
 
-// adoptHardware returns the hardware of an orphan's guest: what it is known to hold, or else a new
-// choice, because drivers do not report it.
+// adoptHardware returns the recorded assignment of an orphan's guest. Without a record it chooses
+// a new assignment, because drivers do not report placements.
 func adoptHardware(tx *state.Txn, ins *instances.Instance, o *instances.Orphan) (*hardware.Assignment, error) {
 	held := o.Hardware
 	if c := instances.GetClaim(tx, ins.ID, o.HostID); c != nil {

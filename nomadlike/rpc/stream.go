@@ -161,7 +161,8 @@ type localStream struct {
 	in, out chan any
 	ctx     context.Context // shared by both ends
 	cancel  context.CancelFunc
-	result  chan error // result of the handler, sent once
+	result  chan error // receives the handler's result; nil at the handler's end
+	peer    *localStream
 	final   error
 	ended   bool
 }
@@ -172,10 +173,9 @@ func newLocalPair(caller, server context.Context) (here, there *localStream, ctx
 	ctx, cancel := context.WithCancel(caller)
 	stop := context.AfterFunc(server, cancel)
 	a, b := make(chan any, 16), make(chan any, 16)
-	result := make(chan error, 1)
 	end := func() { stop(); cancel() }
-	here = &localStream{in: a, out: b, ctx: ctx, cancel: end, result: result}
-	there = &localStream{in: b, out: a, ctx: ctx, cancel: end, result: result}
+	here = &localStream{in: a, out: b, ctx: ctx, cancel: end, result: make(chan error, 1)}
+	there = &localStream{in: b, out: a, ctx: ctx, cancel: end, peer: here}
 	return here, there, ctx
 }
 
@@ -230,6 +230,6 @@ func assign(dst, src any) error {
 	return nil
 }
 
-func (s *localStream) finish(err error) { s.result <- err }
+func (s *localStream) finish(err error) { s.peer.result <- err }
 
 func (s *localStream) Close() { s.cancel() }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/client/network"
+	"github.com/kilonova-cloud/kilonova/client/runner"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -30,11 +31,12 @@ func (h *Host) connect(ctx context.Context, w *instances.Work, step instances.St
 	if slices.ContainsFunc(w.Interfaces, instances.Interface.External) {
 		return nil, h.connectExternal(ctx, w, step)
 	}
-	return h.connectPorts(ctx, w.Interfaces)
+	return h.connectPorts(ctx, w.Interfaces, runner.Multiqueue(w, step))
 }
 
 // connectPorts waits until the network agent has connected the interfaces.
-func (h *Host) connectPorts(ctx context.Context, interfaces []instances.Interface) ([]networks.PortReport, error) {
+func (h *Host) connectPorts(ctx context.Context, interfaces []instances.Interface,
+	multiqueue bool) ([]networks.PortReport, error) {
 	var reports []networks.PortReport
 	var bindings []network.PortBinding
 	for _, i := range interfaces {
@@ -49,6 +51,12 @@ func (h *Host) connectPorts(ctx context.Context, interfaces []instances.Interfac
 		return reports, nil
 	}
 	wired, err := h.cfg.Network.Wired(ctx, bindings)
+	if err == nil {
+		err = h.cfg.Network.SetMultiqueue(bindings, multiqueue)
+	}
+	if err == nil {
+		wired, err = h.cfg.Network.Wired(ctx, bindings) // a device may have been replaced
+	}
 	if err != nil {
 		return nil, structs.Errorf(structs.KindUnavailable, "%w", err)
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/client/network"
+	"github.com/kilonova-cloud/kilonova/client/runner"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -30,6 +31,7 @@ func (h *Host) connectExternal(ctx context.Context, w *instances.Work, step inst
 		return nil
 	}
 	for _, p := range externalPorts(w.Instance.ID, w.Interfaces) {
+		p.Multiqueue = runner.Multiqueue(w, step)
 		if err := h.cfg.Network.Plug(ctx, &p); err != nil {
 			return structs.Errorf(structs.KindUnavailable, "connect port %s: %w", p.PortID, err)
 		}

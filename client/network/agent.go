@@ -188,6 +188,32 @@ func (a *Agent) Check() error {
 	return a.compare(false)
 }
 
+// SetMultiqueue gives the tap devices of connected ports several queues, or one. The kernel fixes
+// this when a device is made, and a hypervisor can only open a device in its mode. A device in the
+// other mode is therefore replaced, which disconnects a guest that still uses it. Wired tells
+// whether the new device is connected.
+func (a *Agent) SetMultiqueue(ports []PortBinding, multiqueue bool) error {
+	a.build.Lock()
+	defer a.build.Unlock()
+	if a.plane == nil {
+		return errClosed
+	}
+	var errs []error
+	changed := false
+	for _, p := range ports {
+		replaced, err := a.plane.replaceTap(p.PortID, multiqueue)
+		errs, changed = append(errs, err), changed || replaced
+		if cancel := a.awaited[p.PortID]; replaced && cancel != nil {
+			cancel() // it listens on the old device
+			delete(a.awaited, p.PortID)
+		}
+	}
+	if changed {
+		_ = a.compare(false) // failures are in the status of their ports
+	}
+	return errors.Join(errs...)
+}
+
 // maintain announces external addresses and repairs the kernel's state, until Close.
 func (a *Agent) maintain(plane *dataplane) {
 	ctx, cancel := context.WithCancel(context.Background())

@@ -176,6 +176,28 @@ func TestRepair(t *testing.T) {
 	one.misses(l, two.address)
 }
 
+// TestMultiqueue replaces a tap device twice. The port keeps its network and its filters.
+func TestMultiqueue(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 1)
+	h := l.hosts[0]
+	n := l.network(networks.Network{}, "10.0.0.0/24")
+	a, open, closed := l.port(h, n, nil), l.port(h, n, nil), l.port(h, n, inGroup(l.group(false)))
+	l.apply()
+	for _, multiqueue := range []bool{true, true, false} {
+		require.NoError(t, h.agent.SetMultiqueue([]PortBinding{{PortID: open.ID}, {PortID: closed.ID}}, multiqueue))
+		h.restart(func(*Config) {})
+		l.apply()
+		link, err := h.space.LinkByName(networks.DeviceName(open.ID))
+		require.NoError(t, err)
+		require.Equal(t, multiqueue, isMultiqueue(link))
+		require.NotZero(t, link.Attrs().MasterIndex)
+	}
+	one := h.boot(a)
+	one.reaches(l, h.boot(open).address)
+	one.misses(l, h.boot(closed).address)
+}
+
 // TestFirewallWarning checks that the log says why instances would not reach each other.
 func TestFirewallWarning(t *testing.T) {
 	t.Parallel()

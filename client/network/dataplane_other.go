@@ -6,6 +6,7 @@ import (
 	"context"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // dataplane exists on Linux only.
@@ -16,6 +17,8 @@ func newDataplane(*Config) (*dataplane, map[networks.NetworkType]string, error) 
 }
 
 func (*dataplane) apply(_, _ *plan, _ bool) failures { return failures{wholeHost: errClosed} }
+
+func (*dataplane) replaceTap(structs.PortID, bool) (bool, error) { return false, errClosed }
 
 func (*dataplane) isDetached(string) bool { return false }
 

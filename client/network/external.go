@@ -12,6 +12,7 @@ type ExternalPort struct {
 	PortID     structs.PortID
 	MAC        string
 	MTU        int // 0 if unknown
+	Multiqueue bool
 	VIF        networks.VIF
 }
 

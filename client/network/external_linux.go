@@ -33,9 +33,13 @@ func (a *Agent) Plug(ctx context.Context, p *ExternalPort) error {
 		}
 		return host.LinkSetAlias(l, externalAlias+string(p.InstanceID))
 	}
-	err = find()
-	if isNoLink(err) {
-		err = host.inside(func() error { return makeTap(name, a.cfg.TapUser, a.cfg.TapGroup, find) })
+	create := func() error { return makeTap(name, &a.cfg, p.Multiqueue, find) }
+	if err = find(); isNoLink(err) {
+		err = host.inside(create)
+	} else if err == nil && isMultiqueue(l) != p.Multiqueue { // see SetMultiqueue
+		if err = host.unplug(ctx, l); err == nil {
+			err = host.inside(create)
+		}
 	}
 	if err != nil {
 		return err

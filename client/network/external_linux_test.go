@@ -28,6 +28,13 @@ func TestExternalPorts(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, bridge.Attrs().Index, link.Attrs().MasterIndex)
 
+	bridged.Multiqueue = true
+	require.NoError(t, h.agent.Plug(ctx, bridged))
+	link, err = h.space.LinkByName(networks.DeviceName(bridged.PortID))
+	require.NoError(t, err)
+	require.True(t, isMultiqueue(link))
+	require.Equal(t, bridge.Attrs().Index, link.Attrs().MasterIndex)
+
 	require.NoError(t, h.agent.Apply(&networks.HostView{}), "the agent's own networks are independent")
 	exists := func(p *ExternalPort) bool {
 		_, err := h.space.LinkByName(networks.DeviceName(p.PortID))

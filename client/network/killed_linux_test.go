@@ -32,7 +32,7 @@ func TestTapIsMarkedFirst(t *testing.T) {
 	h := newLab(t, 1).hosts[0]
 	failure := errors.New("no alias")
 	err := h.space.inside(func() error {
-		return makeTap("tap-a1b2", 0, 0, func() error {
+		return makeTap("tap-a1b2", &Config{}, false, func() error {
 			_, err := h.space.LinkByName("tap-a1b2")
 			return errors.Join(failure, err)
 		})

@@ -44,7 +44,7 @@ func probeAll(in *space, missing map[networks.NetworkType]string) error {
 	if err := in.LinkAdd(&netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "kn0"}, PeerName: "kn1"}); err != nil {
 		return fmt.Errorf("the kernel cannot make veth devices: %w", err)
 	}
-	if err := makeTap("kn2", 0, 0, func() error { return nil }); err != nil {
+	if err := makeTap("kn2", &Config{}, false, func() error { return nil }); err != nil {
 		return fmt.Errorf("the kernel cannot make tap devices: %w", err)
 	}
 	if _, err := os.Stat("/proc/sys/net/bridge/bridge-nf-call-iptables"); err != nil {

@@ -5,7 +5,11 @@ import (
 	"fmt"
 	"net"
 
+	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // makeTaps makes the tap devices of a network that are not in old, which may be nil, and joins them
@@ -27,14 +31,36 @@ func (d *dataplane) makeTaps(old, s *segment, failed failures) (made []tap) {
 
 func (d *dataplane) joinTap(t tap) error {
 	if d.devices[t.device] == nil {
-		mark := func() error { return d.adopt(t.device, "port "+string(t.port)) }
-		err := d.host.inside(func() error { return makeTap(t.device, d.cfg.TapUser, d.cfg.TapGroup, mark) })
-		if err != nil {
+		if err := d.makeTap(t.port, false); err != nil {
 			return err
 		}
 	}
 	l := d.devices[t.device]
 	return errors.Join(d.setMTU(l, t.mtu), d.join(l, t.bridge, portFlags{flood: t.flood}))
+}
+
+func (d *dataplane) makeTap(port structs.PortID, multiqueue bool) error {
+	name := networks.DeviceName(port)
+	mark := func() error { return d.adopt(name, "port "+string(port)) }
+	return d.host.inside(func() error { return makeTap(name, d.cfg, multiqueue, mark) })
+}
+
+// replaceTap makes the tap device of a port anew if it has the other mode. The new device is down
+// and on no bridge.
+func (d *dataplane) replaceTap(port structs.PortID, multiqueue bool) (replaced bool, err error) {
+	l := d.devices[networks.DeviceName(port)]
+	if l == nil || isMultiqueue(l) == multiqueue {
+		return false, nil
+	}
+	if err := d.removeDevice(l); err != nil {
+		return false, err
+	}
+	return true, d.makeTap(port, multiqueue)
+}
+
+func isMultiqueue(l netlink.Link) bool {
+	t, ok := l.(*netlink.Tuntap)
+	return ok && t.Flags&netlink.TUNTAP_MULTI_QUEUE != 0
 }
 
 // startTaps lets frames pass the taps whose network is complete.
@@ -47,10 +73,10 @@ func (d *dataplane) startTaps(taps []tap, failed failures) {
 }
 
 // makeTap makes a tap device that stays when nobody has it open. Root may always open it, others
-// only if user and group allow it. mark sets the alias by which the agent finds the device again.
-// It comes before the device becomes permanent: if the agent is killed, the device is gone or has
-// one.
-func makeTap(name string, user, group int, mark func() error) error {
+// only if TapUser and TapGroup allow it. mark sets the alias by which the agent finds the device
+// again. It comes before the device becomes permanent: if the agent is killed, the device is gone
+// or has one.
+func makeTap(name string, cfg *Config, multiqueue bool, mark func() error) error {
 	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return fmt.Errorf("open /dev/net/tun: %w", err)
@@ -61,14 +87,17 @@ func makeTap(name string, user, group int, mark func() error) error {
 		return err
 	}
 	req.SetUint16(unix.IFF_TAP | unix.IFF_NO_PI | unix.IFF_VNET_HDR)
+	if multiqueue {
+		req.SetUint16(req.Uint16() | unix.IFF_MULTI_QUEUE)
+	}
 	if err := unix.IoctlIfreq(fd, unix.TUNSETIFF, req); err != nil {
 		return fmt.Errorf("make tap device %s: %w", name, err)
 	}
 	if err := mark(); err != nil {
 		return err
 	}
-	err = errors.Join(unix.IoctlSetInt(fd, unix.TUNSETOWNER, user), unix.IoctlSetInt(fd, unix.TUNSETGROUP, group),
-		unix.IoctlSetInt(fd, unix.TUNSETPERSIST, 1))
+	err = errors.Join(unix.IoctlSetInt(fd, unix.TUNSETOWNER, cfg.TapUser),
+		unix.IoctlSetInt(fd, unix.TUNSETGROUP, cfg.TapGroup), unix.IoctlSetInt(fd, unix.TUNSETPERSIST, 1))
 	if err != nil {
 		return fmt.Errorf("keep tap device %s: %w", name, err)
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -13,9 +14,24 @@ import (
 )
 
 // interfaceOf returns an interface for the driver. The network agent has made the tap device.
-func interfaceOf(i instances.Interface) driver.Interface {
+func interfaceOf(ins *instances.Instance, i instances.Interface) driver.Interface {
 	return driver.Interface{ID: string(i.PortID), MAC: i.MAC, MTU: i.MTU,
-		Tap: &driver.TapInterface{Device: networks.DeviceName(i.PortID)}}
+		Tap: &driver.TapInterface{Device: networks.DeviceName(i.PortID), Queues: queuesOf(&ins.Flavor, ins)}}
+}
+
+func queuesOf(f *instances.Flavor, ins *instances.Instance) int {
+	return hardware.Input{VCPUs: f.VCPUs, Specs: f.ExtraSpecs, Props: ins.ImageProps}.InterfaceQueues()
+}
+
+// Multiqueue reports whether the guest that a step starts needs tap devices with several queues.
+func Multiqueue(w *instances.Work, step instances.StepName) bool {
+	flavor := &w.Instance.Flavor
+	if m := w.Migration; m != nil && step == instances.StepBoot {
+		flavor = &m.NewFlavor
+	} else if m != nil && step == instances.StepReturn {
+		flavor = &m.OldFlavor
+	}
+	return queuesOf(flavor, w.Instance) > 1
 }
 
 // interfaceRequest returns the driver's request about the interface that the operation attaches or
@@ -26,7 +42,8 @@ func (j *job) interfaceRequest() (*driver.InterfaceRequest, error) {
 	if i < 0 {
 		return nil, structs.Errorf(structs.KindNotFound, "port %s was removed from the instance", id)
 	}
-	return &driver.InterfaceRequest{InstanceRef: *j.ref(), Interface: interfaceOf(j.work.Interfaces[i])}, nil
+	nic := interfaceOf(j.work.Instance, j.work.Interfaces[i])
+	return &driver.InterfaceRequest{InstanceRef: *j.ref(), Interface: nic}, nil
 }
 
 // connect connects the interfaces to their networks and records the result. A failure counts for

@@ -488,7 +488,7 @@ func SpecOf(w instances.Work) *driver.InstanceSpec {
 	}
 	spec.Placement = placementOf(w)
 	for _, i := range w.Interfaces {
-		spec.Interfaces = append(spec.Interfaces, interfaceOf(i))
+		spec.Interfaces = append(spec.Interfaces, interfaceOf(ins, i))
 	}
 	return spec
 }

@@ -29,6 +29,8 @@ func Check(in Input) error {
 		p.checkTopology()
 		p.checkSecurity()
 		p.checkDevices()
+		p.checkMachine()
+		p.checkQuotas()
 	}
 	if p.err != nil {
 		return p.err
@@ -69,8 +71,6 @@ func unsupported(key string) string {
 		return "emulates another architecture"
 	case key == "hw_ephemeral_encryption_secret_uuid":
 		return "reads encrypted images"
-	case strings.HasPrefix(key, "quota:vif_inbound_") || strings.HasPrefix(key, "quota:vif_outbound_"):
-		return "limits the bandwidth of interfaces"
 	}
 	return ""
 }
@@ -134,6 +134,9 @@ func (p *parser) checkSecurity() {
 	if p.secureBoot() && !uefi {
 		p.fail("secure boot needs an image with hw_firmware_type=uefi")
 	}
+	if p.agreed("mem_encryption_model") == "amd-sev-snp" && p.prop("firmware_stateless") != "true" {
+		p.fail("amd-sev-snp needs an image with hw_firmware_stateless=true")
+	}
 	if p.prop("firmware_stateless") == "true" && !uefi {
 		p.fail("hw_firmware_stateless needs hw_firmware_type=uefi")
 	}
@@ -159,11 +162,42 @@ func (p *parser) checkSecurity() {
 
 func (p *parser) checkDevices() {
 	mode, bits := p.agreed("maxphysaddr_mode"), p.agreed("maxphysaddr_bits")
-	if mode == "emulate" && bits == "" || mode == "passthrough" && bits != "" {
-		p.fail("maxphysaddr_mode=emulate needs maxphysaddr_bits, and passthrough does not allow it")
+	if (mode == "emulate") != (bits != "") {
+		p.fail("maxphysaddr_mode=emulate needs maxphysaddr_bits, and no other mode allows it")
 	}
 	if usb := p.agreed("usb_model"); number(p.agreed("redirected_usb_ports")) > 0 && (usb == "" || usb == "none") {
 		p.fail("redirected USB ports need hw:usb_model nec-xhci or qemu-xhci")
+	}
+	if model := p.agreed("sound_model"); model == "pcspk" || model == "usb" || model == "virtio" {
+		p.fail("the sound model %s is not supported: no driver can start, suspend and migrate a guest with it "+
+			"(want ich9, ich6, ac97, es1370 or sb16)", model)
+	}
+	onUSB := p.prop("pointer_model") == "usbtablet" || p.prop("input_bus") == "usb" || p.prop("disk_bus") == "usb" ||
+		p.prop("cdrom_bus") == "usb"
+	if onUSB && p.agreed("usb_model") == "none" {
+		p.fail("the USB model none conflicts with the image's disk or input device on USB")
+	}
+	if p.prop("video_model") == "virtio" && number(p.prop("video_ram")) > 0 {
+		p.fail("hw_video_ram cannot be set for the video model virtio")
+	}
+}
+
+// checkMachine refuses settings that need different machine types.
+func (p *parser) checkMachine() {
+	machine := p.prop("machine_type")
+	pc := machine == "pc" || strings.HasPrefix(machine, "pc-i440fx") || p.prop("disk_bus") == "ide"
+	if pc && (strings.Contains(machine, "q35") || p.secureBoot() || p.agreed("viommu_model") == "intel") {
+		p.fail("the machine type pc and IDE disks conflict with the machine type q35, which secure boot and " +
+			"the IOMMU intel need")
+	}
+}
+
+func (p *parser) checkQuotas() {
+	for _, way := range []string{"quota:vif_inbound", "quota:vif_outbound"} {
+		limit := func(name string) int { return number(p.value(p.Specs, way+name)) }
+		if limit("_average") == 0 && limit("_peak")+limit("_burst") > 0 {
+			p.fail("%[1]s_peak and %[1]s_burst need %[1]s_average", way)
+		}
 	}
 	for _, unit := range []string{"bytes", "iops"} {
 		limit := func(way string) int { return number(p.value(p.Specs, "quota:disk_"+way+"_"+unit+"_sec")) }
@@ -178,6 +212,19 @@ func (in Input) HasTPM() bool { return (&parser{Input: in}).agreed("tpm_version"
 
 // EncryptsMemory reports whether the guest's memory is encrypted.
 func (in Input) EncryptsMemory() bool { return (&parser{Input: in}).agreed("mem_encryption") == "true" }
+
+// maxQueues is the most queues that Linux gives a tap device.
+const maxQueues = 256
+
+// InterfaceQueues returns the number of queues of each network interface, or 0 without multiqueue.
+func (in Input) InterfaceQueues() int {
+	p := &parser{Input: in}
+	if in.VCPUs < 2 || p.agreed("vif_multiqueue_enabled") != "true" ||
+		cmp.Or(p.prop("vif_model"), "virtio") != "virtio" {
+		return 0
+	}
+	return min(in.VCPUs, maxQueues)
+}
 
 // Trait is a trait that a host needs for a device of the guest.
 type Trait struct {
@@ -217,12 +264,20 @@ func Traits(specs, props map[string]string) (all []Trait) {
 		if name == "" {
 			continue
 		}
-		all = append(all, Trait{Name: name, Setting: t.setting + "=" + value})
+		all = append(all, Trait{Name: name, Setting: p.keyOf(t.setting) + "=" + value})
 		if t.family {
 			all[len(all)-1].Family = t.prefix
 		}
 	}
 	return all
+}
+
+// keyOf returns the key by which the flavor or else the image has a setting.
+func (p *parser) keyOf(name string) string {
+	if p.spec(name) != "" {
+		return "hw:" + name
+	}
+	return "hw_" + name
 }
 
 var traitLetters = strings.NewReplacer("-", "_", ".", "_")

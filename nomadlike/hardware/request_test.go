@@ -102,17 +102,39 @@ func TestCheckRefuses(t *testing.T) {
 		hw:mem_encryption=true hw_firmware_type=uefi hw_machine_type=pc | q35
 		hw:tpm_model=tpm-tis | needs hw:tpm_version
 		hw:tpm_version=1.2 hw_tpm_model=tpm-crb | version 2.0
+		hw_sound_model=pcspk | want ich9
 		hw:maxphysaddr_mode=emulate | needs maxphysaddr_bits
 		hw:redirected_usb_ports=1 | need hw:usb_model
 		quota:disk_total_iops_sec=5 quota:disk_read_iops_sec=5 | cannot be combined
 		hw:pmem=a | not supported
 		accel:device_profile=a | not supported
-		quota:vif_inbound_peak=1 | not supported
+		quota:vif_inbound_peak=1 | need quota:vif_inbound_average
+		quota:cpu_period=10 | from 1000
+		hw:serial_port_count=5 | from 0 to 4
+		hw_cdrom_bus=virtio | one of ide
+		hw_maxphysaddr_bits=42 | no other mode
+		hw_disk_bus=ide hw_machine_type=q35 | conflict with the machine type q35
+		hw:usb_model=none hw_pointer_model=usbtablet | on USB
+		hw_video_model=virtio hw_video_ram=64 | cannot be set
 		hw_emulation_architecture=aarch64 | not supported`), "\n") {
 		settings, want, _ := strings.Cut(line, " | ")
 		require.ErrorContains(t, Check(input(settings)), want, settings)
 	}
 	require.NoError(t, Check(input("vmware:hw_version=x quota:cpu_shares_level=high hw_foo=1 os_type=Windows")))
+}
+
+func TestInterfaceQueues(t *testing.T) {
+	t.Parallel()
+	queues := func(vcpus int, settings string) int {
+		in := input(settings)
+		in.VCPUs = vcpus
+		return in.InterfaceQueues()
+	}
+	require.Equal(t, 4, queues(4, "hw:vif_multiqueue_enabled=True"))
+	require.Equal(t, 256, queues(300, "hw_vif_multiqueue_enabled=yes hw_vif_model=virtio"))
+	require.Zero(t, queues(1, "hw:vif_multiqueue_enabled=true"))
+	require.Zero(t, queues(4, "hw:vif_multiqueue_enabled=true hw_vif_model=e1000"))
+	require.Zero(t, queues(4, "hw:vif_multiqueue_enabled=false"))
 }
 
 func TestTraits(t *testing.T) {

@@ -72,11 +72,15 @@ var rules = func() map[string]rule {
 	add(between(1, math.MaxInt32), `cpu_sockets cpu_cores cpu_threads cpu_max_sockets cpu_max_cores cpu_max_threads
 		numa_mem maxphysaddr_bits`)
 	add(between(1, 128), "numa_nodes")
-	add(between(0, math.MaxInt32), "serial_port_count video_ram hw_video:ram_max_mb os_shutdown_timeout")
-	add(between(0, math.MaxInt64), `hw_rng:rate_bytes hw_rng:rate_period quota:cpu_shares quota:cpu_period
+	add(between(0, math.MaxInt32), "video_ram hw_video:ram_max_mb os_shutdown_timeout")
+	add(between(0, math.MaxInt64), `hw_rng:rate_bytes hw_rng:rate_period quota:cpu_shares
 		quota:disk_read_bytes_sec quota:disk_read_iops_sec quota:disk_write_bytes_sec quota:disk_write_iops_sec
 		quota:disk_total_bytes_sec quota:disk_total_iops_sec`)
 	add(between(math.MinInt64, math.MaxInt64), "quota:cpu_quota")
+	add(between(1000, 1_000_000), "quota:cpu_period")
+	add(between(0, 4), "serial_port_count")
+	add(between(0, math.MaxInt32), `quota:vif_inbound_average quota:vif_inbound_peak quota:vif_inbound_burst
+		quota:vif_outbound_average quota:vif_outbound_peak quota:vif_outbound_burst`)
 	add(between(0, 15), "redirected_usb_ports")
 	add(cpuSet, "cpu_dedicated_mask cpu_realtime_mask numa_cpus")
 	add(pageSize, "mem_page_size")
@@ -94,14 +98,15 @@ var rules = func() map[string]rule {
 	add(oneOf("passthrough emulate"), "maxphysaddr_mode")
 	add(oneOf("sb16 es1370 pcspk ac97 ich6 ich9 usb virtio"), "sound_model")
 	add(oneOf("none nec-xhci qemu-xhci"), "usb_model")
-	add(oneOf("fdc ide sata scsi usb virtio xen lxc uml"), "cdrom_bus disk_bus floppy_bus rescue_bus")
+	add(oneOf("fdc ide sata scsi usb virtio xen lxc uml"), "disk_bus floppy_bus rescue_bus")
+	add(oneOf("ide sata scsi usb"), "cdrom_bus")
 	add(oneOf("cdrom disk floppy fs lun"), "rescue_device")
-	add(oneOf("virtio-scsi lsilogic lsisas1068 lsisas1078 ibmvscsi vmpvscsi buslogic"), "scsi_model")
+	add(oneOf("virtio-scsi lsilogic lsisas1068 lsisas1078 vmpvscsi"), "scsi_model")
 	add(oneOf("virtio e1000 e1000e igb rtl8139 ne2k_pci pcnet lan9118 netfront spapr-vlan sriov vmxnet vmxnet3"),
 		"vif_model")
 	add(oneOf("vga cirrus qxl virtio bochs vmvga xen gop none"), "video_model")
 	add(oneOf("usb virtio"), "input_bus")
-	add(oneOf("usbtablet"), "pointer_model")
+	add(oneOf("usbtablet ps2mouse"), "pointer_model")
 	add(oneOf("virtio"), "rng_model")
 	add(oneOf("bios uefi"), "firmware_type")
 	add(oneOf("required disabled"), "os:secure_boot")

@@ -62,7 +62,7 @@ func (b *builder) checkMultiqueue(model string) {
 		return
 	}
 	single := func(nic driver.Interface) bool { return nic.Tap.Queues < 2 }
-	if len(b.Spec.Interfaces) == 0 || slices.ContainsFunc(b.Spec.Interfaces, single) {
+	if slices.ContainsFunc(b.Spec.Interfaces, single) {
 		v.refuse("the tap devices of this host have one queue")
 	}
 }

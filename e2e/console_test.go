@@ -9,6 +9,7 @@ import (
 	"image"
 	"image/png"
 	"io"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -24,7 +25,7 @@ import (
 )
 
 // TestConsolesRealGuest logs in to a real guest through noVNC, uses its serial console in a browser
-// and in a terminal, and revokes the consoles.
+// and in a terminal, uses SPICE through a separate proxy, and revokes the consoles.
 func TestConsolesRealGuest(t *testing.T) {
 	t.Parallel()
 	a := newLibvirtDev(t)
@@ -93,6 +94,12 @@ func TestConsolesRealGuest(t *testing.T) {
 	answer("page-42", "\x1d")
 	require.NoError(t, attach.Wait(), terminal.String())
 
+	b.open(throughProxy(t, run("instance", "console", "-url", "-protocol", "spice", "logged-on")))
+	b.waitScreen("123123123 ")
+	b.do(chromedp.Click(chromedp.CSS("#screen canvas")))
+	b.enter("expr 456456456000 / 1000 \r")
+	b.waitScreen("456456456 ")
+
 	b.open(run("instance", "console", "-url", "-read-only", "logged-on"))
 	b.waitText("read-only")
 	b.do(chromedp.Click(chromedp.CSS("#fit")))
@@ -102,6 +109,36 @@ func TestConsolesRealGuest(t *testing.T) {
 	b.do(chromedp.Navigate(vnc.URL))
 	b.waitText("invalid, expired or revoked")
 	require.NotContains(t, a.out.String(), regexp.MustCompile(`[0-9a-f-]{36}$`).FindString(vnc.URL))
+}
+
+// throughProxy starts a console proxy with TLS, and returns the address of a page there.
+func throughProxy(t *testing.T, page string) string {
+	t.Helper()
+	bin, err := binary()
+	require.NoError(t, err)
+	u, err := url.Parse(page)
+	require.NoError(t, err)
+	dir := t.TempDir()
+	command := func(line string) *exec.Cmd {
+		cmd := exec.CommandContext(t.Context(), bin, strings.Fields(line)...)
+		cmd.Dir = dir
+		return cmd
+	}
+	require.NoError(t, command("tls ca create").Run())
+	require.NoError(t, command("tls cert create -server -name proxy").Run())
+	proxy := command("console-proxy -listen 127.0.0.1:0 -cert-file proxy.pem -key-file proxy-key.pem http://" + u.Host)
+	var log output
+	proxy.Stderr = &log
+	require.NoError(t, proxy.Start())
+	t.Cleanup(func() { _ = proxy.Wait() })
+	eventually(t, time.Minute, "the proxy listens", func() error {
+		if u.Host = regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(log.String()); u.Host == "" {
+			return fmt.Errorf("its log is %q", log.String())
+		}
+		return nil
+	})
+	u.Scheme = "https"
+	return u.String()
 }
 
 // browser is a tab of a headless Chromium.
@@ -115,7 +152,7 @@ func newBrowser(t *testing.T) *browser {
 	path, err := exec.LookPath("chromium")
 	require.NoError(t, err, "install Debian's chromium (scripts/deps)")
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.DisableGPU,
-		chromedp.Flag("no-proxy-server", true), chromedp.WSURLReadTimeout(2*time.Minute))
+		chromedp.Flag("no-proxy-server", true), chromedp.IgnoreCertErrors, chromedp.WSURLReadTimeout(2*time.Minute))
 	if os.Getuid() == 0 {
 		options = append(options, chromedp.NoSandbox)
 	}

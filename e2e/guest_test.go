@@ -39,8 +39,8 @@ func newLibvirtDev(t *testing.T) *agent {
 	require.NoError(t, os.Chmod(dir, 0o711)) // QEMU runs as another user and needs access to the data directory
 	conf := filepath.Join(dir, "plugin.hcl")
 	require.NoError(t, os.WriteFile(conf, fmt.Appendf(nil, "plugin \"libvirt\" {\n config {\n  socket = %q\n  "+
-		"virt_type = \"qemu\"\n }\n}\nserver {\n lease_ttl = \"1m\"\n heartbeat_interval = \"1s\"\n}\n", virt.socket),
-		0o600))
+		"virt_type = \"qemu\"\n spice = true\n }\n}\nserver {\n lease_ttl = \"1m\"\n heartbeat_interval = \"1s\"\n}\n",
+		virt.socket), 0o600))
 	a := &agent{t: t, name: "dev", ip: w.net + ".1", dir: filepath.Join(dir, "d"), virt: virt, space: space,
 		state: filepath.Join(dir, "d", "client"), env: []string{"KILONOVA_GUEST_IMAGE=" + guestImage(t)}}
 	require.NoError(t, os.Mkdir(a.dir, 0o700))

@@ -25,7 +25,7 @@ const (
 	endRevoked  ending = "the console was revoked, or the instance was moved or deleted"
 	endExpired  ending = "the session reached its time limit"
 	endGuest    ending = "the guest stopped, or the connection to its host ended"
-	endViewer   ending = "the viewer left or sent invalid data"
+	endViewer   ending = "the viewer's connection ended"
 	endCutOff   ending = "the server lost contact with the cluster"
 	endShutdown ending = "the server is stopping"
 )
@@ -92,6 +92,10 @@ func relay(v io.ReadWriter, guest io.ReadWriter, t *instances.ConsoleToken, end 
 		end(endGuest)
 	}()
 	switch {
+	case !t.ReadOnly && t.Kind == "vnc":
+		if initSharedVNC(guest, v) == nil {
+			_, _ = io.Copy(guest, v)
+		}
 	case !t.ReadOnly:
 		_, _ = io.Copy(guest, v)
 	case t.Kind == "vnc":

@@ -68,21 +68,24 @@ var withheldEncodings = map[int32]bool{-259: true, -312: true, -313: true, -316:
 // ClientInit. It writes whole messages that it has parsed, so no other bytes can become input. An
 // unknown message is an error, because its size is unknown.
 func copyReadOnlyVNC(guest io.Writer, v io.Reader) error {
-	if _, err := readMore(v, nil, 1); err != nil {
-		return err
-	}
-	// Always ask for a shared session: an exclusive one would disconnect the other viewers.
-	for message := []byte{1}; ; {
-		if len(message) > 0 {
-			if _, err := guest.Write(message); err != nil {
-				return err
-			}
-		}
-		var err error
-		if message, err = nextReadOnly(v); err != nil {
-			return err
+	err := initSharedVNC(guest, v)
+	for err == nil {
+		var message []byte
+		if message, err = nextReadOnly(v); err == nil && len(message) > 0 {
+			_, err = guest.Write(message)
 		}
 	}
+	return err
+}
+
+// initSharedVNC replaces the viewer's ClientInit by one for a shared session. An exclusive one would
+// disconnect the other viewers.
+func initSharedVNC(guest io.Writer, v io.Reader) error {
+	_, err := readMore(v, nil, 1)
+	if err == nil {
+		_, err = guest.Write([]byte{1})
+	}
+	return err
 }
 
 // nextReadOnly reads one message of a read-only viewer. It returns nil if the message must not

@@ -36,7 +36,7 @@ func TestVNCSession(t *testing.T) {
 		send(t, v, c.version)
 		expect(t, v, c.offer)
 		send(t, v, c.choice+"\x00"+inputs)
-		expect(t, g, "\x00"+inputs)
+		expect(t, g, "\x01"+inputs) // always a shared session
 		send(t, g, "ServerInit")
 		expect(t, v, c.result+"ServerInit")
 	}

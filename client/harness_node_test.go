@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -82,6 +83,8 @@ type gated struct {
 	mu    sync.Mutex
 	gates map[string]*gate
 	calls map[string]int
+
+	damaged atomic.Bool // Inspect reports damage
 }
 
 // gate holds the calls of a method until it is opened or their context ends.
@@ -170,7 +173,11 @@ func (g *gated) Create(ctx context.Context, s *driver.InstanceSpec) (*driver.Ins
 }
 
 func (g *gated) Inspect(ctx context.Context, id string) (*driver.InstanceStatus, error) {
-	return through(ctx, g, "inspect", id, func() (*driver.InstanceStatus, error) { return g.Driver.Inspect(ctx, id) })
+	st, err := through(ctx, g, "inspect", id, func() (*driver.InstanceStatus, error) { return g.Driver.Inspect(ctx, id) })
+	if err == nil && g.damaged.Load() {
+		st.Damage = "no disk"
+	}
+	return st, err
 }
 
 func (g *gated) Stop(ctx context.Context, r *driver.StopRequest) error {

@@ -418,6 +418,15 @@ func TestRevertKeepsNewGuestIfOldOneIsGone(t *testing.T) {
 	p.done(instances.OpConfirmResize)
 }
 
+func TestRevertKeepsNewGuestIfOldOneIsDamaged(t *testing.T) {
+	t.Parallel()
+	p := newPair(t)
+	p.done(instances.OpResize)
+	p.source.drv.damaged.Store(true)
+	require.Contains(t, p.finish(p.operate(p.id, instances.OpRevertResize)).Error, "is damaged: no disk")
+	require.Equal(t, driver.PowerRunning, p.dest.guest(p.id).Power)
+}
+
 func TestResetOfResizeRemovesOldGuestOnceNewOneIsReported(t *testing.T) {
 	t.Parallel()
 	p := newPair(t)

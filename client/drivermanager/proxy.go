@@ -86,6 +86,16 @@ func (d *Driver) Resize(ctx context.Context, spec *driver.InstanceSpec) error {
 	return d.act(ctx, func(c *driver.Client) error { return c.Resize(ctx, spec) })
 }
 
+// RevertResize implements driver.Driver.
+func (d *Driver) RevertResize(ctx context.Context, spec *driver.InstanceSpec) error {
+	return d.act(ctx, func(c *driver.Client) error { return c.RevertResize(ctx, spec) })
+}
+
+// ConfirmResize implements driver.Driver.
+func (d *Driver) ConfirmResize(ctx context.Context, ref *driver.InstanceRef) error {
+	return d.act(ctx, func(c *driver.Client) error { return c.ConfirmResize(ctx, ref) })
+}
+
 // Redefine implements driver.Driver.
 func (d *Driver) Redefine(ctx context.Context, spec *driver.InstanceSpec) error {
 	return d.act(ctx, func(c *driver.Client) error { return c.Redefine(ctx, spec) })

@@ -127,6 +127,7 @@ func stepImport(ctx context.Context, j *job) (instances.PowerState, error) {
 	}
 	spec := j.specOf(&m.NewFlavor)
 	if j.sameHost() {
+		spec.OperationID = string(m.ID) // a revert is another operation, and must name this call
 		return instances.PowerShutdown, j.r.cfg.Driver.Resize(ctx, spec)
 	}
 	dir := j.importDir()
@@ -172,7 +173,7 @@ func stepBoot(ctx context.Context, j *job) (instances.PowerState, error) {
 }
 
 // stepDiscard removes the guest and its disks from the destination. On a resize within one host it
-// restores the old flavor instead; the root disk keeps its new size, because disks cannot shrink.
+// restores the old flavor and the old disks instead.
 func stepDiscard(ctx context.Context, j *job) (instances.PowerState, error) {
 	if err := RemoveMoved(j.importDir()); err != nil {
 		return instances.PowerNoState, err
@@ -185,11 +186,16 @@ func stepDiscard(ctx context.Context, j *job) (instances.PowerState, error) {
 		return instances.PowerNoState, err
 	}
 	spec := j.specOf(&m.OldFlavor)
-	spec.RootGiB = max(spec.RootGiB, m.NewFlavor.RootGiB)
-	spec.OperationID += "/discard" // the driver ignores a second Resize with the same operation id
+	own := spec.OperationID + "/discard" // the driver ignores a second call with the same operation id
+	spec.OperationID = own
 	if err := j.r.cfg.Driver.Stop(ctx, &driver.StopRequest{InstanceRef: spec.InstanceRef}); err != nil {
 		return j.power(ctx), err
 	}
+	spec.OperationID = string(m.ID)
+	if err := j.r.cfg.Driver.RevertResize(ctx, spec); !errors.Is(err, driver.ErrNotSupported) {
+		return instances.PowerShutdown, err
+	}
+	spec.OperationID, spec.RootGiB = own, max(spec.RootGiB, m.NewFlavor.RootGiB) // disks cannot shrink
 	return instances.PowerShutdown, j.r.cfg.Driver.Resize(ctx, spec)
 }
 
@@ -203,7 +209,7 @@ func stepReturn(ctx context.Context, j *job) (instances.PowerState, error) {
 	if err != nil {
 		return j.power(ctx), err
 	}
-	if m.PriorVM == instances.VMStopped {
+	if m.PriorVM == instances.VMStopped && j.power(ctx) != instances.PowerRunning { // an operator may have started it
 		return instances.PowerShutdown, nil
 	}
 	return startOrRecover(ctx, j, j.specOf(&m.OldFlavor))
@@ -227,15 +233,23 @@ func stepVerify(ctx context.Context, j *job) (instances.PowerState, error) {
 	if err != nil {
 		return instances.PowerNoState, fmt.Errorf("the other guest was kept, because this one cannot be found: %w", err)
 	}
+	if st.Damage != "" {
+		return instances.PowerNoState, structs.Errorf(structs.KindNotFound,
+			"the other guest was kept, because this one is damaged: %s", st.Damage)
+	}
 	return instances.PowerState(st.Power), nil
 }
 
 // stepForget destroys the source's copy of the guest.
 func stepForget(ctx context.Context, j *job) (instances.PowerState, error) {
-	if j.sameHost() {
-		return j.power(ctx), RemoveMoved(j.exportDir())
+	if !j.sameHost() {
+		return stepDestroy(ctx, j)
 	}
-	return stepDestroy(ctx, j)
+	err := j.r.cfg.Driver.ConfirmResize(ctx, j.ref())
+	if err != nil && !errors.Is(err, driver.ErrNotSupported) && !errors.Is(err, driver.ErrNotFound) {
+		return j.power(ctx), err
+	}
+	return j.power(ctx), RemoveMoved(j.exportDir())
 }
 
 // migrateRequest returns the argument of the driver's live migration methods.

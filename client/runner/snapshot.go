@@ -2,7 +2,9 @@ package runner
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -55,11 +57,33 @@ func stepSnapshot(ctx context.Context, j *job) (instances.PowerState, error) {
 	return j.power(ctx), err
 }
 
+// snapshotSize returns the bytes of the disk in the snapshot file. That is the flavor's size, unless
+// the flavor has none or the disk is larger.
+func (j *job) snapshotSize() int64 {
+	size := j.work.Instance.Flavor.RootGiB << 30
+	f, err := os.Open(j.snapshotFile())
+	if err != nil {
+		return size
+	}
+	defer func() { _ = f.Close() }()
+	var header struct { // of qcow2
+		Magic [4]byte
+		_     [20]byte
+		Size  int64
+	}
+	if j.snapshotFormat() == "raw" {
+		header.Size, _ = f.Seek(0, io.SeekEnd)
+	} else if binary.Read(f, binary.BigEndian, &header) != nil || string(header.Magic[:]) != "QFI\xfb" {
+		return size
+	}
+	return max(size, header.Size)
+}
+
 // stepUpload uploads the snapshot file. It removes the file after success and after an error that
 // is not retried.
 func stepUpload(ctx context.Context, j *job) (instances.PowerState, error) {
 	err := j.r.cfg.Upload(ctx, j.work.Operation.Args.NewImageID, j.snapshotFormat(), j.snapshotFile(),
-		j.work.Instance.Flavor.RootGiB<<30)
+		j.snapshotSize())
 	if err == nil {
 		return j.power(ctx), os.Remove(j.snapshotFile())
 	}

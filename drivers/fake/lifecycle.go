@@ -230,6 +230,22 @@ func (d *Driver) Resize(ctx context.Context, spec *driver.InstanceSpec) error {
 	})
 }
 
+// RevertResize implements driver.Driver.
+func (d *Driver) RevertResize(ctx context.Context, spec *driver.InstanceSpec) error {
+	return d.change(ctx, "revert_resize", &spec.InstanceRef, func(g *guest) error {
+		if !g.off() {
+			return wrongState(g, "given its old flavor")
+		}
+		g.shape(spec)
+		return nil
+	})
+}
+
+// ConfirmResize implements driver.Driver.
+func (d *Driver) ConfirmResize(ctx context.Context, ref *driver.InstanceRef) error {
+	return d.change(ctx, "confirm_resize", ref, func(*guest) error { return nil })
+}
+
 // Redefine implements driver.Driver.
 func (d *Driver) Redefine(ctx context.Context, spec *driver.InstanceSpec) error {
 	return d.do(ctx, "redefine", spec.InstanceID, func() error {

@@ -101,10 +101,10 @@ func (d *Driver) configured() (*host, error) {
 // optional are the methods of driver.Unsupported that this driver has.
 var optional = []string{
 	"AbortMigration", "AttachInterface", "BackingFiles", "CheckMigrateDestination", "CheckMigrateSource",
-	"ConsoleEndpoint", "DetachInterface", "Diagnostics", "ExportDisks", "FinishMigration", "ForceCompleteMigration",
-	"ImportDisks", "LiveMigrate", "Pause", "PrepareMigration", "Quiesce", "Rebuild", "Redefine", "Rescue", "Resize",
-	"Resume", "RollbackMigration", "SetAdminPassword", "SetLease", "Snapshot", "Suspend", "TriggerCrashDump",
-	"Unpause", "Unquiesce", "Unrescue",
+	"ConfirmResize", "ConsoleEndpoint", "DetachInterface", "Diagnostics", "ExportDisks", "FinishMigration",
+	"ForceCompleteMigration", "ImportDisks", "LiveMigrate", "Pause", "PrepareMigration", "Quiesce", "Rebuild",
+	"Redefine", "Rescue", "Resize", "Resume", "RevertResize", "RollbackMigration", "SetAdminPassword", "SetLease",
+	"Snapshot", "Suspend", "TriggerCrashDump", "Unpause", "Unquiesce", "Unrescue",
 }
 
 // Capabilities says what the driver can do on any host; what depends on the host is in the

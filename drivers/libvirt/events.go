@@ -99,6 +99,8 @@ func (h *host) lifecycle(message golibvirt.DomainEventLifecycleMsg) {
 	}
 	if news := h.known.change(id, kind); news != "" {
 		h.publish(id, news, detail)
+	} else if kind == driver.EventResumed { // a guest that is restored counts as started while it is still paused
+		h.publish(id, kind, detail)
 	}
 }
 

@@ -351,6 +351,9 @@ func (h *host) status(ctx context.Context, g *guest) (*driver.InstanceStatus, er
 		HypervisorName: g.domain.Name,
 		Devices:        g.devices,
 	}
+	if h.storage.find(g.id, domain.Root) == nil {
+		status.Damage = "its root disk is missing in " + g.folder.path()
+	}
 	if p.on() {
 		status.StartedAt = g.folder.startedAt().Truncate(time.Millisecond)
 	}

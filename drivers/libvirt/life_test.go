@@ -172,18 +172,42 @@ func TestImportRefusesDiskThatNamesAnotherFile(t *testing.T) {
 	require.ErrorContains(t, err, "refers to another file")
 }
 
-func TestRevertedResizeLosesNoData(t *testing.T) {
+func TestRevertedResizeRestoresTheDisks(t *testing.T) {
 	t.Parallel()
 	h := realBed(t).host(t, nil)
 	spec := h.marked()
-	other := next(spec)
-	other.RootGiB, other.EphemeralGiB, other.SwapMiB = 2, 0, 0
-	must(t, h.Resize(t.Context(), other))
-	require.Len(t, h.guest(spec).disks, 1)
-	must(t, h.Resize(t.Context(), next(spec)))
+	larger, old := next(spec), next(spec)
+	larger.RootGiB, larger.EphemeralGiB, larger.SwapMiB, old.OperationID = 2, 2, 0, larger.OperationID
+	must(t, h.Resize(t.Context(), larger))
+	require.Len(t, h.guest(spec).disks, 2)
+	must(t, h.io(spec, domain.Root, "write -P 0x33 768k 4k"))
+	for range 2 {
+		must(t, h.RevertResize(t.Context(), old))
+	}
 	require.Len(t, h.guest(spec).disks, 3)
 	h.requireMarks(spec)
+	require.Equal(t, []int64{gib, gib}, []int64{h.size(spec, domain.Root), h.size(spec, domain.Ephemeral)})
+
+	// The disks of a resize that was never confirmed must not come back when a later one fails.
+	larger.OperationID = uuid.NewString()
+	must(t, h.Resize(t.Context(), larger))
+	must(t, h.RevertResize(t.Context(), next(larger)))
 	require.Equal(t, 2*gib, h.size(spec, domain.Root))
+
+	must(t, h.Resize(t.Context(), next(larger)))
+	must(t, h.Start(t.Context(), &next(spec).InstanceRef))
+	must(t, h.ConfirmResize(t.Context(), &next(spec).InstanceRef))
+	require.NoDirExists(t, h.guest(spec).folder.file(keptDir))
+}
+
+func TestMissingRootDiskIsDamage(t *testing.T) {
+	t.Parallel()
+	h := realBed(t).host(t, nil)
+	spec := h.marked()
+	must(t, os.Remove(h.disk(spec, domain.Root).Path))
+	status, err := h.Inspect(t.Context(), spec.InstanceID)
+	must(t, err)
+	require.Contains(t, status.Damage, "root disk is missing")
 }
 
 func TestResizeIsRepeatedWithoutItsSwapDisk(t *testing.T) {

@@ -276,7 +276,7 @@ func (d *Driver) Resume(ctx context.Context, ref *driver.InstanceRef) error {
 		case p.on():
 			return nil
 		case !p.saved:
-			return conflict("instance %s is not suspended (%s); start it instead", g.id, p.text())
+			return conflict("instance %s has no saved memory; start it instead", g.id)
 		}
 		defer h.setClock(g.id)
 		return h.powerOn(ctx, g)

@@ -33,7 +33,8 @@ var stepMethods = map[instances.StepName][]string{
 	instances.StepSnapshot: {"Snapshot"},
 	instances.StepExport:   {"ExportDisks"}, instances.StepImport: {"ImportDisks", "Resize"}, instances.StepBoot: {
 		"Start"},
-	instances.StepDiscard: {"Destroy", "Resize"}, instances.StepReturn: {"Start"}, instances.StepForget: {"Destroy"},
+	instances.StepDiscard: {"Destroy", "RevertResize", "Resize"}, instances.StepReturn: {"Start"},
+	instances.StepForget:           {"Destroy", "ConfirmResize"},
 	instances.StepCheckDestination: {"CheckMigrateDestination"}, instances.StepCheckSource: {"CheckMigrateSource"},
 	instances.StepPrepare: {"PrepareMigration"}, instances.StepArrive: {"FinishMigration"},
 	instances.StepMigrate: {"LiveMigrate", "AbortMigration", "ForceCompleteMigration"},

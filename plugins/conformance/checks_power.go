@@ -273,6 +273,14 @@ func checkReshape(s *session) {
 			require.Equal(s, bigger.VCPUs, st.VCPUs)
 			require.Equal(s, bigger.MemoryMiB, st.MemoryMiB)
 		}
+		if s.has("RevertResize") {
+			bigger.VCPUs, bigger.MemoryMiB = spec.VCPUs, spec.MemoryMiB
+			for range 2 {
+				require.NoError(s, s.d.RevertResize(s.call(), &bigger))
+				require.Equal(s, spec.VCPUs, s.inspect(spec.InstanceID).VCPUs)
+			}
+			require.NoError(s, s.d.ConfirmResize(s.call(), again(spec)), "ConfirmResize with nothing to remove")
+		}
 		require.NoError(s, s.d.Start(s.call(), again(spec)))
 		spec = &bigger
 	}

@@ -63,6 +63,18 @@ func (c *Client) Resize(ctx context.Context, spec *InstanceSpec) error {
 	return fromWire(ctx, err)
 }
 
+// RevertResize implements Driver.
+func (c *Client) RevertResize(ctx context.Context, spec *InstanceSpec) error {
+	_, err := c.pb.RevertResize(c.outgoing(ctx), specToProto(spec))
+	return fromWire(ctx, err)
+}
+
+// ConfirmResize implements Driver.
+func (c *Client) ConfirmResize(ctx context.Context, ref *InstanceRef) error {
+	_, err := c.pb.ConfirmResize(c.outgoing(ctx), refToProto(ref))
+	return fromWire(ctx, err)
+}
+
 // Redefine implements Driver.
 func (c *Client) Redefine(ctx context.Context, spec *InstanceSpec) error {
 	_, err := c.pb.Redefine(c.outgoing(ctx), specToProto(spec))

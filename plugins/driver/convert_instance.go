@@ -144,6 +144,7 @@ func statusToProto(in *InstanceStatus) *driverpb.InstanceStatus {
 		Devices:        valuesToProto(in.Devices, deviceToProto),
 		MachineType:    in.MachineType,
 		HypervisorName: in.HypervisorName,
+		Damage:         in.Damage,
 	}
 }
 
@@ -163,6 +164,7 @@ func statusFromProto(in *driverpb.InstanceStatus) *InstanceStatus {
 		Devices:        valuesFromProto(in.Devices, deviceFromProto),
 		MachineType:    in.MachineType,
 		HypervisorName: in.HypervisorName,
+		Damage:         in.Damage,
 	}
 }
 

@@ -101,6 +101,12 @@ type Lifecycle interface {
 	Rebuild(ctx context.Context, spec *InstanceSpec) (*InstanceStatus, error)
 	// Resize applies spec's flavor to a stopped guest on the same host.
 	Resize(ctx context.Context, spec *InstanceSpec) error
+	// RevertResize gives a stopped guest the flavor of spec, and the disks that it had before the
+	// Resize with the same operation id, if that has changed them. Without this method the agent calls
+	// Resize again, and the disks keep their size and content.
+	RevertResize(ctx context.Context, spec *InstanceSpec) error
+	// ConfirmResize removes what Resize has kept for RevertResize. The guest may run.
+	ConfirmResize(ctx context.Context, ref *InstanceRef) error
 	// Redefine makes the definition of a guest anew, from spec and the driver's present settings, for
 	// its next start. It touches neither the running guest nor its disks, and ends a rescue. The agent
 	// calls it before Start and before a hard Reboot. spec.Image is nil.
@@ -341,6 +347,9 @@ type InstanceStatus struct {
 	MemoryMiB      int64
 	HypervisorName string // "" counts as that of the spec
 	MachineType    string // exact version of the virtual hardware, such as pc-q35-7.2; "" if there is none
+	// Damage says why the guest cannot start again, for example that a disk is missing; "" if the
+	// driver knows no reason. The agent then destroys no other guest of the instance.
+	Damage string
 	// Devices are the volumes and interfaces of the guest as it sees them. Create, Rebuild, Recover
 	// and Inspect return them; List may leave them out.
 	Devices []AttachedDevice

@@ -85,6 +85,16 @@ func (e *echo) Resize(_ context.Context, spec *InstanceSpec) error {
 	return nil
 }
 
+func (e *echo) RevertResize(_ context.Context, spec *InstanceSpec) error {
+	e.note("RevertResize", spec)
+	return nil
+}
+
+func (e *echo) ConfirmResize(_ context.Context, ref *InstanceRef) error {
+	e.note("ConfirmResize", ref)
+	return nil
+}
+
 func (e *echo) Redefine(_ context.Context, spec *InstanceSpec) error {
 	e.note("Redefine", spec)
 	return nil

@@ -67,6 +67,21 @@ func (s *hosts) Resize(ctx context.Context, in *driverpb.InstanceSpec) (*driverp
 	})
 }
 
+func (s *hosts) RevertResize(ctx context.Context, in *driverpb.InstanceSpec) (*driverpb.Empty, error) {
+	return act(ctx, s, guest(in.Ref), func(d Driver) error {
+		spec := specFromProto(in)
+		if err := admitSpec(ctx, d, "RevertResize", spec); err != nil {
+			return err
+		}
+		return d.RevertResize(ctx, spec)
+	})
+}
+
+func (s *hosts) ConfirmResize(ctx context.Context, in *driverpb.InstanceRef) (*driverpb.Empty, error) {
+	ref := refFromProto(in)
+	return act(ctx, s, guest(in), func(d Driver) error { return d.ConfirmResize(ctx, &ref) })
+}
+
 func (s *hosts) Redefine(ctx context.Context, in *driverpb.InstanceSpec) (*driverpb.Empty, error) {
 	return act(ctx, s, guest(in.Ref), func(d Driver) error {
 		spec := specFromProto(in)

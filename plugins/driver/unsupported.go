@@ -20,6 +20,16 @@ func (Unsupported) Rebuild(context.Context, *InstanceSpec) (*InstanceStatus, err
 // Resize answers ErrNotSupported.
 func (Unsupported) Resize(context.Context, *InstanceSpec) error { return notSupported("Resize") }
 
+// RevertResize answers ErrNotSupported.
+func (Unsupported) RevertResize(context.Context, *InstanceSpec) error {
+	return notSupported("RevertResize")
+}
+
+// ConfirmResize answers ErrNotSupported.
+func (Unsupported) ConfirmResize(context.Context, *InstanceRef) error {
+	return notSupported("ConfirmResize")
+}
+
 // Redefine answers ErrNotSupported.
 func (Unsupported) Redefine(context.Context, *InstanceSpec) error { return notSupported("Redefine") }
 

@@ -2890,6 +2890,7 @@ type InstanceStatus struct {
 	Devices        []*AttachedDevice      `protobuf:"bytes,9,rep,name=devices,proto3" json:"devices,omitempty"`
 	MachineType    string                 `protobuf:"bytes,10,opt,name=machine_type,json=machineType,proto3" json:"machine_type,omitempty"`
 	HypervisorName string                 `protobuf:"bytes,11,opt,name=hypervisor_name,json=hypervisorName,proto3" json:"hypervisor_name,omitempty"`
+	Damage         string                 `protobuf:"bytes,12,opt,name=damage,proto3" json:"damage,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -2997,6 +2998,13 @@ func (x *InstanceStatus) GetMachineType() string {
 func (x *InstanceStatus) GetHypervisorName() string {
 	if x != nil {
 		return x.HypervisorName
+	}
+	return ""
+}
+
+func (x *InstanceStatus) GetDamage() string {
+	if x != nil {
+		return x.Damage
 	}
 	return ""
 }
@@ -5376,7 +5384,7 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
 	"\x03bus\x18\x03 \x01(\tR\x03bus\x12\x18\n" +
-	"\aaddress\x18\x04 \x01(\tR\aaddress\"\x80\x03\n" +
+	"\aaddress\x18\x04 \x01(\tR\aaddress\"\x98\x03\n" +
 	"\x0eInstanceStatus\x12\x1f\n" +
 	"\vinstance_id\x18\x01 \x01(\tR\n" +
 	"instanceId\x12\x14\n" +
@@ -5394,7 +5402,8 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\adevices\x18\t \x03(\v2\".kilonova.driver.v1.AttachedDeviceR\adevices\x12!\n" +
 	"\fmachine_type\x18\n" +
 	" \x01(\tR\vmachineType\x12'\n" +
-	"\x0fhypervisor_name\x18\v \x01(\tR\x0ehypervisorName\"P\n" +
+	"\x0fhypervisor_name\x18\v \x01(\tR\x0ehypervisorName\x12\x16\n" +
+	"\x06damage\x18\f \x01(\tR\x06damage\"P\n" +
 	"\fInstanceList\x12@\n" +
 	"\tinstances\x18\x01 \x03(\v2\".kilonova.driver.v1.InstanceStatusR\tinstances\"h\n" +
 	"\x0eDestroyRequest\x121\n" +
@@ -5562,7 +5571,7 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x16HostMaintenanceRequest\x12\x0e\n" +
 	"\x02on\x18\x01 \x01(\bR\x02on2V\n" +
 	"\x06Plugin\x12L\n" +
-	"\bDescribe\x12\x19.kilonova.driver.v1.Empty\x1a%.kilonova.driver.v1.PluginDescription2\x9e#\n" +
+	"\bDescribe\x12\x19.kilonova.driver.v1.Empty\x1a%.kilonova.driver.v1.PluginDescription2\xb8$\n" +
 	"\x06Driver\x12L\n" +
 	"\tConfigure\x12$.kilonova.driver.v1.ConfigureRequest\x1a\x19.kilonova.driver.v1.Empty\x12S\n" +
 	"\fCapabilities\x12\x19.kilonova.driver.v1.Empty\x1a(.kilonova.driver.v1.CapabilitiesResponse\x12S\n" +
@@ -5574,7 +5583,9 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\aInspect\x12\x1e.kilonova.driver.v1.InstanceID\x1a\".kilonova.driver.v1.InstanceStatus\x12O\n" +
 	"\aRecover\x12 .kilonova.driver.v1.InstanceSpec\x1a\".kilonova.driver.v1.InstanceStatus\x12O\n" +
 	"\aRebuild\x12 .kilonova.driver.v1.InstanceSpec\x1a\".kilonova.driver.v1.InstanceStatus\x12E\n" +
-	"\x06Resize\x12 .kilonova.driver.v1.InstanceSpec\x1a\x19.kilonova.driver.v1.Empty\x12G\n" +
+	"\x06Resize\x12 .kilonova.driver.v1.InstanceSpec\x1a\x19.kilonova.driver.v1.Empty\x12K\n" +
+	"\fRevertResize\x12 .kilonova.driver.v1.InstanceSpec\x1a\x19.kilonova.driver.v1.Empty\x12K\n" +
+	"\rConfirmResize\x12\x1f.kilonova.driver.v1.InstanceRef\x1a\x19.kilonova.driver.v1.Empty\x12G\n" +
 	"\bRedefine\x12 .kilonova.driver.v1.InstanceSpec\x1a\x19.kilonova.driver.v1.Empty\x12E\n" +
 	"\x06Rescue\x12 .kilonova.driver.v1.InstanceSpec\x1a\x19.kilonova.driver.v1.Empty\x12F\n" +
 	"\bUnrescue\x12\x1f.kilonova.driver.v1.InstanceRef\x1a\x19.kilonova.driver.v1.Empty\x12C\n" +
@@ -5788,110 +5799,114 @@ var file_proto_driver_proto_depIdxs = []int32{
 	19,  // 69: kilonova.driver.v1.Driver.Recover:input_type -> kilonova.driver.v1.InstanceSpec
 	19,  // 70: kilonova.driver.v1.Driver.Rebuild:input_type -> kilonova.driver.v1.InstanceSpec
 	19,  // 71: kilonova.driver.v1.Driver.Resize:input_type -> kilonova.driver.v1.InstanceSpec
-	19,  // 72: kilonova.driver.v1.Driver.Redefine:input_type -> kilonova.driver.v1.InstanceSpec
-	19,  // 73: kilonova.driver.v1.Driver.Rescue:input_type -> kilonova.driver.v1.InstanceSpec
-	18,  // 74: kilonova.driver.v1.Driver.Unrescue:input_type -> kilonova.driver.v1.InstanceRef
-	18,  // 75: kilonova.driver.v1.Driver.Start:input_type -> kilonova.driver.v1.InstanceRef
-	40,  // 76: kilonova.driver.v1.Driver.Stop:input_type -> kilonova.driver.v1.StopRequest
-	41,  // 77: kilonova.driver.v1.Driver.Reboot:input_type -> kilonova.driver.v1.RebootRequest
-	18,  // 78: kilonova.driver.v1.Driver.Pause:input_type -> kilonova.driver.v1.InstanceRef
-	18,  // 79: kilonova.driver.v1.Driver.Unpause:input_type -> kilonova.driver.v1.InstanceRef
-	18,  // 80: kilonova.driver.v1.Driver.Suspend:input_type -> kilonova.driver.v1.InstanceRef
-	18,  // 81: kilonova.driver.v1.Driver.Resume:input_type -> kilonova.driver.v1.InstanceRef
-	18,  // 82: kilonova.driver.v1.Driver.TriggerCrashDump:input_type -> kilonova.driver.v1.InstanceRef
-	42,  // 83: kilonova.driver.v1.Driver.SetAdminPassword:input_type -> kilonova.driver.v1.PasswordRequest
-	18,  // 84: kilonova.driver.v1.Driver.Quiesce:input_type -> kilonova.driver.v1.InstanceRef
-	18,  // 85: kilonova.driver.v1.Driver.Unquiesce:input_type -> kilonova.driver.v1.InstanceRef
-	43,  // 86: kilonova.driver.v1.Driver.AttachVolume:input_type -> kilonova.driver.v1.VolumeRequest
-	43,  // 87: kilonova.driver.v1.Driver.DetachVolume:input_type -> kilonova.driver.v1.VolumeRequest
-	44,  // 88: kilonova.driver.v1.Driver.SwapVolume:input_type -> kilonova.driver.v1.SwapVolumeRequest
-	45,  // 89: kilonova.driver.v1.Driver.ExtendVolume:input_type -> kilonova.driver.v1.ExtendVolumeRequest
-	46,  // 90: kilonova.driver.v1.Driver.Snapshot:input_type -> kilonova.driver.v1.SnapshotRequest
-	47,  // 91: kilonova.driver.v1.Driver.VolumeSnapshotCreate:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
-	47,  // 92: kilonova.driver.v1.Driver.VolumeSnapshotDelete:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
-	0,   // 93: kilonova.driver.v1.Driver.VolumeConnector:input_type -> kilonova.driver.v1.Empty
-	49,  // 94: kilonova.driver.v1.Driver.MountShare:input_type -> kilonova.driver.v1.ShareRequest
-	49,  // 95: kilonova.driver.v1.Driver.UnmountShare:input_type -> kilonova.driver.v1.ShareRequest
-	50,  // 96: kilonova.driver.v1.Driver.AttachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
-	50,  // 97: kilonova.driver.v1.Driver.DetachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
-	51,  // 98: kilonova.driver.v1.Driver.CheckMigrateDestination:input_type -> kilonova.driver.v1.MigrateRequest
-	51,  // 99: kilonova.driver.v1.Driver.CheckMigrateSource:input_type -> kilonova.driver.v1.MigrateRequest
-	51,  // 100: kilonova.driver.v1.Driver.PrepareMigration:input_type -> kilonova.driver.v1.MigrateRequest
-	51,  // 101: kilonova.driver.v1.Driver.LiveMigrate:input_type -> kilonova.driver.v1.MigrateRequest
-	18,  // 102: kilonova.driver.v1.Driver.ForceCompleteMigration:input_type -> kilonova.driver.v1.InstanceRef
-	18,  // 103: kilonova.driver.v1.Driver.AbortMigration:input_type -> kilonova.driver.v1.InstanceRef
-	51,  // 104: kilonova.driver.v1.Driver.FinishMigration:input_type -> kilonova.driver.v1.MigrateRequest
-	51,  // 105: kilonova.driver.v1.Driver.RollbackMigration:input_type -> kilonova.driver.v1.MigrateRequest
-	51,  // 106: kilonova.driver.v1.Driver.ExportDisks:input_type -> kilonova.driver.v1.MigrateRequest
-	51,  // 107: kilonova.driver.v1.Driver.ImportDisks:input_type -> kilonova.driver.v1.MigrateRequest
-	56,  // 108: kilonova.driver.v1.Driver.ConsoleOutput:input_type -> kilonova.driver.v1.ConsoleOutputRequest
-	58,  // 109: kilonova.driver.v1.Driver.ConsoleEndpoint:input_type -> kilonova.driver.v1.ConsoleEndpointRequest
-	18,  // 110: kilonova.driver.v1.Driver.Diagnostics:input_type -> kilonova.driver.v1.InstanceRef
-	0,   // 111: kilonova.driver.v1.Driver.VolumeUsage:input_type -> kilonova.driver.v1.Empty
-	0,   // 112: kilonova.driver.v1.Driver.HostStats:input_type -> kilonova.driver.v1.Empty
-	17,  // 113: kilonova.driver.v1.Driver.BackingFiles:input_type -> kilonova.driver.v1.InstanceID
-	69,  // 114: kilonova.driver.v1.Driver.HostPower:input_type -> kilonova.driver.v1.HostPowerRequest
-	70,  // 115: kilonova.driver.v1.Driver.HostMaintenance:input_type -> kilonova.driver.v1.HostMaintenanceRequest
-	68,  // 116: kilonova.driver.v1.Driver.SetLease:input_type -> kilonova.driver.v1.LeaseRequest
-	1,   // 117: kilonova.driver.v1.Plugin.Describe:output_type -> kilonova.driver.v1.PluginDescription
-	0,   // 118: kilonova.driver.v1.Driver.Configure:output_type -> kilonova.driver.v1.Empty
-	4,   // 119: kilonova.driver.v1.Driver.Capabilities:output_type -> kilonova.driver.v1.CapabilitiesResponse
-	5,   // 120: kilonova.driver.v1.Driver.Fingerprint:output_type -> kilonova.driver.v1.FingerprintResponse
-	16,  // 121: kilonova.driver.v1.Driver.Events:output_type -> kilonova.driver.v1.Event
-	37,  // 122: kilonova.driver.v1.Driver.Create:output_type -> kilonova.driver.v1.InstanceStatus
-	0,   // 123: kilonova.driver.v1.Driver.Destroy:output_type -> kilonova.driver.v1.Empty
-	38,  // 124: kilonova.driver.v1.Driver.List:output_type -> kilonova.driver.v1.InstanceList
-	37,  // 125: kilonova.driver.v1.Driver.Inspect:output_type -> kilonova.driver.v1.InstanceStatus
-	37,  // 126: kilonova.driver.v1.Driver.Recover:output_type -> kilonova.driver.v1.InstanceStatus
-	37,  // 127: kilonova.driver.v1.Driver.Rebuild:output_type -> kilonova.driver.v1.InstanceStatus
-	0,   // 128: kilonova.driver.v1.Driver.Resize:output_type -> kilonova.driver.v1.Empty
-	0,   // 129: kilonova.driver.v1.Driver.Redefine:output_type -> kilonova.driver.v1.Empty
-	0,   // 130: kilonova.driver.v1.Driver.Rescue:output_type -> kilonova.driver.v1.Empty
-	0,   // 131: kilonova.driver.v1.Driver.Unrescue:output_type -> kilonova.driver.v1.Empty
-	0,   // 132: kilonova.driver.v1.Driver.Start:output_type -> kilonova.driver.v1.Empty
-	0,   // 133: kilonova.driver.v1.Driver.Stop:output_type -> kilonova.driver.v1.Empty
-	0,   // 134: kilonova.driver.v1.Driver.Reboot:output_type -> kilonova.driver.v1.Empty
-	0,   // 135: kilonova.driver.v1.Driver.Pause:output_type -> kilonova.driver.v1.Empty
-	0,   // 136: kilonova.driver.v1.Driver.Unpause:output_type -> kilonova.driver.v1.Empty
-	0,   // 137: kilonova.driver.v1.Driver.Suspend:output_type -> kilonova.driver.v1.Empty
-	0,   // 138: kilonova.driver.v1.Driver.Resume:output_type -> kilonova.driver.v1.Empty
-	0,   // 139: kilonova.driver.v1.Driver.TriggerCrashDump:output_type -> kilonova.driver.v1.Empty
-	0,   // 140: kilonova.driver.v1.Driver.SetAdminPassword:output_type -> kilonova.driver.v1.Empty
-	0,   // 141: kilonova.driver.v1.Driver.Quiesce:output_type -> kilonova.driver.v1.Empty
-	0,   // 142: kilonova.driver.v1.Driver.Unquiesce:output_type -> kilonova.driver.v1.Empty
-	36,  // 143: kilonova.driver.v1.Driver.AttachVolume:output_type -> kilonova.driver.v1.AttachedDevice
-	0,   // 144: kilonova.driver.v1.Driver.DetachVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 145: kilonova.driver.v1.Driver.SwapVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 146: kilonova.driver.v1.Driver.ExtendVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 147: kilonova.driver.v1.Driver.Snapshot:output_type -> kilonova.driver.v1.Empty
-	0,   // 148: kilonova.driver.v1.Driver.VolumeSnapshotCreate:output_type -> kilonova.driver.v1.Empty
-	0,   // 149: kilonova.driver.v1.Driver.VolumeSnapshotDelete:output_type -> kilonova.driver.v1.Empty
-	48,  // 150: kilonova.driver.v1.Driver.VolumeConnector:output_type -> kilonova.driver.v1.VolumeConnectorResponse
-	0,   // 151: kilonova.driver.v1.Driver.MountShare:output_type -> kilonova.driver.v1.Empty
-	0,   // 152: kilonova.driver.v1.Driver.UnmountShare:output_type -> kilonova.driver.v1.Empty
-	36,  // 153: kilonova.driver.v1.Driver.AttachInterface:output_type -> kilonova.driver.v1.AttachedDevice
-	0,   // 154: kilonova.driver.v1.Driver.DetachInterface:output_type -> kilonova.driver.v1.Empty
-	52,  // 155: kilonova.driver.v1.Driver.CheckMigrateDestination:output_type -> kilonova.driver.v1.MigrateCheck
-	52,  // 156: kilonova.driver.v1.Driver.CheckMigrateSource:output_type -> kilonova.driver.v1.MigrateCheck
-	0,   // 157: kilonova.driver.v1.Driver.PrepareMigration:output_type -> kilonova.driver.v1.Empty
-	53,  // 158: kilonova.driver.v1.Driver.LiveMigrate:output_type -> kilonova.driver.v1.MigrateProgress
-	0,   // 159: kilonova.driver.v1.Driver.ForceCompleteMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 160: kilonova.driver.v1.Driver.AbortMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 161: kilonova.driver.v1.Driver.FinishMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 162: kilonova.driver.v1.Driver.RollbackMigration:output_type -> kilonova.driver.v1.Empty
-	55,  // 163: kilonova.driver.v1.Driver.ExportDisks:output_type -> kilonova.driver.v1.DiskFiles
-	0,   // 164: kilonova.driver.v1.Driver.ImportDisks:output_type -> kilonova.driver.v1.Empty
-	57,  // 165: kilonova.driver.v1.Driver.ConsoleOutput:output_type -> kilonova.driver.v1.ConsoleOutputResponse
-	59,  // 166: kilonova.driver.v1.Driver.ConsoleEndpoint:output_type -> kilonova.driver.v1.ConsoleEndpointResponse
-	60,  // 167: kilonova.driver.v1.Driver.Diagnostics:output_type -> kilonova.driver.v1.DiagnosticsResponse
-	64,  // 168: kilonova.driver.v1.Driver.VolumeUsage:output_type -> kilonova.driver.v1.VolumeUsages
-	67,  // 169: kilonova.driver.v1.Driver.HostStats:output_type -> kilonova.driver.v1.HostStatsResponse
-	66,  // 170: kilonova.driver.v1.Driver.BackingFiles:output_type -> kilonova.driver.v1.FilePaths
-	0,   // 171: kilonova.driver.v1.Driver.HostPower:output_type -> kilonova.driver.v1.Empty
-	0,   // 172: kilonova.driver.v1.Driver.HostMaintenance:output_type -> kilonova.driver.v1.Empty
-	0,   // 173: kilonova.driver.v1.Driver.SetLease:output_type -> kilonova.driver.v1.Empty
-	117, // [117:174] is the sub-list for method output_type
-	60,  // [60:117] is the sub-list for method input_type
+	19,  // 72: kilonova.driver.v1.Driver.RevertResize:input_type -> kilonova.driver.v1.InstanceSpec
+	18,  // 73: kilonova.driver.v1.Driver.ConfirmResize:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 74: kilonova.driver.v1.Driver.Redefine:input_type -> kilonova.driver.v1.InstanceSpec
+	19,  // 75: kilonova.driver.v1.Driver.Rescue:input_type -> kilonova.driver.v1.InstanceSpec
+	18,  // 76: kilonova.driver.v1.Driver.Unrescue:input_type -> kilonova.driver.v1.InstanceRef
+	18,  // 77: kilonova.driver.v1.Driver.Start:input_type -> kilonova.driver.v1.InstanceRef
+	40,  // 78: kilonova.driver.v1.Driver.Stop:input_type -> kilonova.driver.v1.StopRequest
+	41,  // 79: kilonova.driver.v1.Driver.Reboot:input_type -> kilonova.driver.v1.RebootRequest
+	18,  // 80: kilonova.driver.v1.Driver.Pause:input_type -> kilonova.driver.v1.InstanceRef
+	18,  // 81: kilonova.driver.v1.Driver.Unpause:input_type -> kilonova.driver.v1.InstanceRef
+	18,  // 82: kilonova.driver.v1.Driver.Suspend:input_type -> kilonova.driver.v1.InstanceRef
+	18,  // 83: kilonova.driver.v1.Driver.Resume:input_type -> kilonova.driver.v1.InstanceRef
+	18,  // 84: kilonova.driver.v1.Driver.TriggerCrashDump:input_type -> kilonova.driver.v1.InstanceRef
+	42,  // 85: kilonova.driver.v1.Driver.SetAdminPassword:input_type -> kilonova.driver.v1.PasswordRequest
+	18,  // 86: kilonova.driver.v1.Driver.Quiesce:input_type -> kilonova.driver.v1.InstanceRef
+	18,  // 87: kilonova.driver.v1.Driver.Unquiesce:input_type -> kilonova.driver.v1.InstanceRef
+	43,  // 88: kilonova.driver.v1.Driver.AttachVolume:input_type -> kilonova.driver.v1.VolumeRequest
+	43,  // 89: kilonova.driver.v1.Driver.DetachVolume:input_type -> kilonova.driver.v1.VolumeRequest
+	44,  // 90: kilonova.driver.v1.Driver.SwapVolume:input_type -> kilonova.driver.v1.SwapVolumeRequest
+	45,  // 91: kilonova.driver.v1.Driver.ExtendVolume:input_type -> kilonova.driver.v1.ExtendVolumeRequest
+	46,  // 92: kilonova.driver.v1.Driver.Snapshot:input_type -> kilonova.driver.v1.SnapshotRequest
+	47,  // 93: kilonova.driver.v1.Driver.VolumeSnapshotCreate:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
+	47,  // 94: kilonova.driver.v1.Driver.VolumeSnapshotDelete:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
+	0,   // 95: kilonova.driver.v1.Driver.VolumeConnector:input_type -> kilonova.driver.v1.Empty
+	49,  // 96: kilonova.driver.v1.Driver.MountShare:input_type -> kilonova.driver.v1.ShareRequest
+	49,  // 97: kilonova.driver.v1.Driver.UnmountShare:input_type -> kilonova.driver.v1.ShareRequest
+	50,  // 98: kilonova.driver.v1.Driver.AttachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
+	50,  // 99: kilonova.driver.v1.Driver.DetachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
+	51,  // 100: kilonova.driver.v1.Driver.CheckMigrateDestination:input_type -> kilonova.driver.v1.MigrateRequest
+	51,  // 101: kilonova.driver.v1.Driver.CheckMigrateSource:input_type -> kilonova.driver.v1.MigrateRequest
+	51,  // 102: kilonova.driver.v1.Driver.PrepareMigration:input_type -> kilonova.driver.v1.MigrateRequest
+	51,  // 103: kilonova.driver.v1.Driver.LiveMigrate:input_type -> kilonova.driver.v1.MigrateRequest
+	18,  // 104: kilonova.driver.v1.Driver.ForceCompleteMigration:input_type -> kilonova.driver.v1.InstanceRef
+	18,  // 105: kilonova.driver.v1.Driver.AbortMigration:input_type -> kilonova.driver.v1.InstanceRef
+	51,  // 106: kilonova.driver.v1.Driver.FinishMigration:input_type -> kilonova.driver.v1.MigrateRequest
+	51,  // 107: kilonova.driver.v1.Driver.RollbackMigration:input_type -> kilonova.driver.v1.MigrateRequest
+	51,  // 108: kilonova.driver.v1.Driver.ExportDisks:input_type -> kilonova.driver.v1.MigrateRequest
+	51,  // 109: kilonova.driver.v1.Driver.ImportDisks:input_type -> kilonova.driver.v1.MigrateRequest
+	56,  // 110: kilonova.driver.v1.Driver.ConsoleOutput:input_type -> kilonova.driver.v1.ConsoleOutputRequest
+	58,  // 111: kilonova.driver.v1.Driver.ConsoleEndpoint:input_type -> kilonova.driver.v1.ConsoleEndpointRequest
+	18,  // 112: kilonova.driver.v1.Driver.Diagnostics:input_type -> kilonova.driver.v1.InstanceRef
+	0,   // 113: kilonova.driver.v1.Driver.VolumeUsage:input_type -> kilonova.driver.v1.Empty
+	0,   // 114: kilonova.driver.v1.Driver.HostStats:input_type -> kilonova.driver.v1.Empty
+	17,  // 115: kilonova.driver.v1.Driver.BackingFiles:input_type -> kilonova.driver.v1.InstanceID
+	69,  // 116: kilonova.driver.v1.Driver.HostPower:input_type -> kilonova.driver.v1.HostPowerRequest
+	70,  // 117: kilonova.driver.v1.Driver.HostMaintenance:input_type -> kilonova.driver.v1.HostMaintenanceRequest
+	68,  // 118: kilonova.driver.v1.Driver.SetLease:input_type -> kilonova.driver.v1.LeaseRequest
+	1,   // 119: kilonova.driver.v1.Plugin.Describe:output_type -> kilonova.driver.v1.PluginDescription
+	0,   // 120: kilonova.driver.v1.Driver.Configure:output_type -> kilonova.driver.v1.Empty
+	4,   // 121: kilonova.driver.v1.Driver.Capabilities:output_type -> kilonova.driver.v1.CapabilitiesResponse
+	5,   // 122: kilonova.driver.v1.Driver.Fingerprint:output_type -> kilonova.driver.v1.FingerprintResponse
+	16,  // 123: kilonova.driver.v1.Driver.Events:output_type -> kilonova.driver.v1.Event
+	37,  // 124: kilonova.driver.v1.Driver.Create:output_type -> kilonova.driver.v1.InstanceStatus
+	0,   // 125: kilonova.driver.v1.Driver.Destroy:output_type -> kilonova.driver.v1.Empty
+	38,  // 126: kilonova.driver.v1.Driver.List:output_type -> kilonova.driver.v1.InstanceList
+	37,  // 127: kilonova.driver.v1.Driver.Inspect:output_type -> kilonova.driver.v1.InstanceStatus
+	37,  // 128: kilonova.driver.v1.Driver.Recover:output_type -> kilonova.driver.v1.InstanceStatus
+	37,  // 129: kilonova.driver.v1.Driver.Rebuild:output_type -> kilonova.driver.v1.InstanceStatus
+	0,   // 130: kilonova.driver.v1.Driver.Resize:output_type -> kilonova.driver.v1.Empty
+	0,   // 131: kilonova.driver.v1.Driver.RevertResize:output_type -> kilonova.driver.v1.Empty
+	0,   // 132: kilonova.driver.v1.Driver.ConfirmResize:output_type -> kilonova.driver.v1.Empty
+	0,   // 133: kilonova.driver.v1.Driver.Redefine:output_type -> kilonova.driver.v1.Empty
+	0,   // 134: kilonova.driver.v1.Driver.Rescue:output_type -> kilonova.driver.v1.Empty
+	0,   // 135: kilonova.driver.v1.Driver.Unrescue:output_type -> kilonova.driver.v1.Empty
+	0,   // 136: kilonova.driver.v1.Driver.Start:output_type -> kilonova.driver.v1.Empty
+	0,   // 137: kilonova.driver.v1.Driver.Stop:output_type -> kilonova.driver.v1.Empty
+	0,   // 138: kilonova.driver.v1.Driver.Reboot:output_type -> kilonova.driver.v1.Empty
+	0,   // 139: kilonova.driver.v1.Driver.Pause:output_type -> kilonova.driver.v1.Empty
+	0,   // 140: kilonova.driver.v1.Driver.Unpause:output_type -> kilonova.driver.v1.Empty
+	0,   // 141: kilonova.driver.v1.Driver.Suspend:output_type -> kilonova.driver.v1.Empty
+	0,   // 142: kilonova.driver.v1.Driver.Resume:output_type -> kilonova.driver.v1.Empty
+	0,   // 143: kilonova.driver.v1.Driver.TriggerCrashDump:output_type -> kilonova.driver.v1.Empty
+	0,   // 144: kilonova.driver.v1.Driver.SetAdminPassword:output_type -> kilonova.driver.v1.Empty
+	0,   // 145: kilonova.driver.v1.Driver.Quiesce:output_type -> kilonova.driver.v1.Empty
+	0,   // 146: kilonova.driver.v1.Driver.Unquiesce:output_type -> kilonova.driver.v1.Empty
+	36,  // 147: kilonova.driver.v1.Driver.AttachVolume:output_type -> kilonova.driver.v1.AttachedDevice
+	0,   // 148: kilonova.driver.v1.Driver.DetachVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 149: kilonova.driver.v1.Driver.SwapVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 150: kilonova.driver.v1.Driver.ExtendVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 151: kilonova.driver.v1.Driver.Snapshot:output_type -> kilonova.driver.v1.Empty
+	0,   // 152: kilonova.driver.v1.Driver.VolumeSnapshotCreate:output_type -> kilonova.driver.v1.Empty
+	0,   // 153: kilonova.driver.v1.Driver.VolumeSnapshotDelete:output_type -> kilonova.driver.v1.Empty
+	48,  // 154: kilonova.driver.v1.Driver.VolumeConnector:output_type -> kilonova.driver.v1.VolumeConnectorResponse
+	0,   // 155: kilonova.driver.v1.Driver.MountShare:output_type -> kilonova.driver.v1.Empty
+	0,   // 156: kilonova.driver.v1.Driver.UnmountShare:output_type -> kilonova.driver.v1.Empty
+	36,  // 157: kilonova.driver.v1.Driver.AttachInterface:output_type -> kilonova.driver.v1.AttachedDevice
+	0,   // 158: kilonova.driver.v1.Driver.DetachInterface:output_type -> kilonova.driver.v1.Empty
+	52,  // 159: kilonova.driver.v1.Driver.CheckMigrateDestination:output_type -> kilonova.driver.v1.MigrateCheck
+	52,  // 160: kilonova.driver.v1.Driver.CheckMigrateSource:output_type -> kilonova.driver.v1.MigrateCheck
+	0,   // 161: kilonova.driver.v1.Driver.PrepareMigration:output_type -> kilonova.driver.v1.Empty
+	53,  // 162: kilonova.driver.v1.Driver.LiveMigrate:output_type -> kilonova.driver.v1.MigrateProgress
+	0,   // 163: kilonova.driver.v1.Driver.ForceCompleteMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 164: kilonova.driver.v1.Driver.AbortMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 165: kilonova.driver.v1.Driver.FinishMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 166: kilonova.driver.v1.Driver.RollbackMigration:output_type -> kilonova.driver.v1.Empty
+	55,  // 167: kilonova.driver.v1.Driver.ExportDisks:output_type -> kilonova.driver.v1.DiskFiles
+	0,   // 168: kilonova.driver.v1.Driver.ImportDisks:output_type -> kilonova.driver.v1.Empty
+	57,  // 169: kilonova.driver.v1.Driver.ConsoleOutput:output_type -> kilonova.driver.v1.ConsoleOutputResponse
+	59,  // 170: kilonova.driver.v1.Driver.ConsoleEndpoint:output_type -> kilonova.driver.v1.ConsoleEndpointResponse
+	60,  // 171: kilonova.driver.v1.Driver.Diagnostics:output_type -> kilonova.driver.v1.DiagnosticsResponse
+	64,  // 172: kilonova.driver.v1.Driver.VolumeUsage:output_type -> kilonova.driver.v1.VolumeUsages
+	67,  // 173: kilonova.driver.v1.Driver.HostStats:output_type -> kilonova.driver.v1.HostStatsResponse
+	66,  // 174: kilonova.driver.v1.Driver.BackingFiles:output_type -> kilonova.driver.v1.FilePaths
+	0,   // 175: kilonova.driver.v1.Driver.HostPower:output_type -> kilonova.driver.v1.Empty
+	0,   // 176: kilonova.driver.v1.Driver.HostMaintenance:output_type -> kilonova.driver.v1.Empty
+	0,   // 177: kilonova.driver.v1.Driver.SetLease:output_type -> kilonova.driver.v1.Empty
+	119, // [119:178] is the sub-list for method output_type
+	60,  // [60:119] is the sub-list for method input_type
 	60,  // [60:60] is the sub-list for extension type_name
 	60,  // [60:60] is the sub-list for extension extendee
 	0,   // [0:60] is the sub-list for field type_name

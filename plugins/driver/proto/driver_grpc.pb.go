@@ -143,6 +143,8 @@ const (
 	Driver_Recover_FullMethodName                 = "/kilonova.driver.v1.Driver/Recover"
 	Driver_Rebuild_FullMethodName                 = "/kilonova.driver.v1.Driver/Rebuild"
 	Driver_Resize_FullMethodName                  = "/kilonova.driver.v1.Driver/Resize"
+	Driver_RevertResize_FullMethodName            = "/kilonova.driver.v1.Driver/RevertResize"
+	Driver_ConfirmResize_FullMethodName           = "/kilonova.driver.v1.Driver/ConfirmResize"
 	Driver_Redefine_FullMethodName                = "/kilonova.driver.v1.Driver/Redefine"
 	Driver_Rescue_FullMethodName                  = "/kilonova.driver.v1.Driver/Rescue"
 	Driver_Unrescue_FullMethodName                = "/kilonova.driver.v1.Driver/Unrescue"
@@ -207,6 +209,8 @@ type DriverClient interface {
 	Recover(ctx context.Context, in *InstanceSpec, opts ...grpc.CallOption) (*InstanceStatus, error)
 	Rebuild(ctx context.Context, in *InstanceSpec, opts ...grpc.CallOption) (*InstanceStatus, error)
 	Resize(ctx context.Context, in *InstanceSpec, opts ...grpc.CallOption) (*Empty, error)
+	RevertResize(ctx context.Context, in *InstanceSpec, opts ...grpc.CallOption) (*Empty, error)
+	ConfirmResize(ctx context.Context, in *InstanceRef, opts ...grpc.CallOption) (*Empty, error)
 	Redefine(ctx context.Context, in *InstanceSpec, opts ...grpc.CallOption) (*Empty, error)
 	Rescue(ctx context.Context, in *InstanceSpec, opts ...grpc.CallOption) (*Empty, error)
 	Unrescue(ctx context.Context, in *InstanceRef, opts ...grpc.CallOption) (*Empty, error)
@@ -384,6 +388,26 @@ func (c *driverClient) Resize(ctx context.Context, in *InstanceSpec, opts ...grp
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(Empty)
 	err := c.cc.Invoke(ctx, Driver_Resize_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *driverClient) RevertResize(ctx context.Context, in *InstanceSpec, opts ...grpc.CallOption) (*Empty, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Empty)
+	err := c.cc.Invoke(ctx, Driver_RevertResize_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *driverClient) ConfirmResize(ctx context.Context, in *InstanceRef, opts ...grpc.CallOption) (*Empty, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Empty)
+	err := c.cc.Invoke(ctx, Driver_ConfirmResize_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -866,6 +890,8 @@ type DriverServer interface {
 	Recover(context.Context, *InstanceSpec) (*InstanceStatus, error)
 	Rebuild(context.Context, *InstanceSpec) (*InstanceStatus, error)
 	Resize(context.Context, *InstanceSpec) (*Empty, error)
+	RevertResize(context.Context, *InstanceSpec) (*Empty, error)
+	ConfirmResize(context.Context, *InstanceRef) (*Empty, error)
 	Redefine(context.Context, *InstanceSpec) (*Empty, error)
 	Rescue(context.Context, *InstanceSpec) (*Empty, error)
 	Unrescue(context.Context, *InstanceRef) (*Empty, error)
@@ -953,6 +979,12 @@ func (UnimplementedDriverServer) Rebuild(context.Context, *InstanceSpec) (*Insta
 }
 func (UnimplementedDriverServer) Resize(context.Context, *InstanceSpec) (*Empty, error) {
 	return nil, status.Error(codes.Unimplemented, "method Resize not implemented")
+}
+func (UnimplementedDriverServer) RevertResize(context.Context, *InstanceSpec) (*Empty, error) {
+	return nil, status.Error(codes.Unimplemented, "method RevertResize not implemented")
+}
+func (UnimplementedDriverServer) ConfirmResize(context.Context, *InstanceRef) (*Empty, error) {
+	return nil, status.Error(codes.Unimplemented, "method ConfirmResize not implemented")
 }
 func (UnimplementedDriverServer) Redefine(context.Context, *InstanceSpec) (*Empty, error) {
 	return nil, status.Error(codes.Unimplemented, "method Redefine not implemented")
@@ -1290,6 +1322,42 @@ func _Driver_Resize_Handler(srv interface{}, ctx context.Context, dec func(inter
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(DriverServer).Resize(ctx, req.(*InstanceSpec))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Driver_RevertResize_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(InstanceSpec)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DriverServer).RevertResize(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Driver_RevertResize_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DriverServer).RevertResize(ctx, req.(*InstanceSpec))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Driver_ConfirmResize_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(InstanceRef)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DriverServer).ConfirmResize(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Driver_ConfirmResize_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DriverServer).ConfirmResize(ctx, req.(*InstanceRef))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -2139,6 +2207,14 @@ var Driver_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Resize",
 			Handler:    _Driver_Resize_Handler,
+		},
+		{
+			MethodName: "RevertResize",
+			Handler:    _Driver_RevertResize_Handler,
+		},
+		{
+			MethodName: "ConfirmResize",
+			Handler:    _Driver_ConfirmResize_Handler,
 		},
 		{
 			MethodName: "Redefine",

@@ -62,6 +62,9 @@ func (c *instanceMove) do(ctx context.Context, s *session, name string,
 			break
 		}
 		if err := s.waitOperation(ctx, connection, server.ID, m, before); err != nil {
+			if ctx.Err() != nil && m.next != "" {
+				s.notef("When it is done, "+m.next, server.ID)
+			}
 			return fmt.Errorf("%s of instance %s: %w", m.doing, server.ID, err)
 		}
 		if i == len(list)-1 && m.next != "" {

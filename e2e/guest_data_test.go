@@ -16,8 +16,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 )
 
 // dataScript is user data. It creates the command "page", which reads from the vfat drive if there
@@ -72,7 +70,8 @@ func TestGuestData(t *testing.T) {
 	drive.run("ping -c 1 -W 2 10.2.0.11")
 
 	// Both guests were built without the agent that their image announces.
-	require.Equal(t, string(instances.OpFailed), f.changePassword(s, "drive", "refused-s3cret"))
+	_, refusal := s.try("server", "set", "--password", "refused-s3cret", "drive")
+	require.ErrorContains(t, refusal, "guest agent")
 	s.waitStatus("drive", "ACTIVE", time.Minute)
 	served.run(hasPassword("kilonova"))
 
@@ -82,7 +81,7 @@ func TestGuestData(t *testing.T) {
 		_, err := served.try(hasPassword("served-s3cret"))
 		return err
 	})
-	require.Equal(t, string(instances.OpSucceeded), f.changePassword(s, "served", "changed-s3cret"))
+	s.run("server", "set", "--password", "changed-s3cret", "served")
 	served.run(hasPassword("changed-s3cret"))
 
 	s.run("server", "delete", "--wait", "served", "drive")
@@ -167,27 +166,6 @@ func (c *shell) requireInterfaces(tags ...string) {
 // hasPassword returns a command that succeeds if root has the password.
 func hasPassword(password string) string {
 	return `grep -F "root:$(mkpasswd -m sha256 -S "$(cut -d '$' -f 3 /etc/shadow)" ` + password + `):" /etc/shadow`
-}
-
-// changePassword changes the password of an instance for the first time, and returns the final
-// status of the operation.
-func (f *site) changePassword(s *stock, name, password string) (status string) {
-	f.t.Helper()
-	var v serverView
-	s.json(&v, "server", "show", name)
-	s.run("server", "set", "--password", password, name)
-	eventually(f.t, 2*time.Minute, "the change of the password has ended", func() error {
-		var l struct{ Operations []operationView }
-		err := f.native("/v1/operations?instance="+v.ID, &l)
-		for _, o := range l.Operations {
-			if o.Kind == string(instances.OpSetPassword) && instances.OperationStatus(o.Status).Final() {
-				status = o.Status
-				return nil
-			}
-		}
-		return fmt.Errorf("operations %+v, error %v", l.Operations, err)
-	})
-	return status
 }
 
 func requireNoFileWith(t *testing.T, dir, text string) {

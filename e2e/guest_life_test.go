@@ -32,7 +32,8 @@ func newResident(t *testing.T, servers int) *resident {
 	r.s.quick = true
 	key := f.prepareGuests(r.s)
 	r.s.run("image", "set", "--property", "hw_qemu_guest_agent=yes", "guest")
-	r.s.run("flavor", "create", "--ram", "160", "--disk", "2", "--vcpus", "2", "large")
+	r.s.run("flavor", "create", "--ram", "160", "--disk", "2", "--vcpus", "2",
+		"--property", "hw:vif_multiqueue_enabled=true", "large")
 	r.s.run("server", "create", "--image", "guest", "--flavor", "small", "--key-name", "k", "--network", "red",
 		"--config-drive", "true", residentName)
 	waitBooted(r.s, residentName, "source=config-drive")
@@ -94,11 +95,13 @@ func (r *resident) requireOneGuest() {
 	require.Equal(r.t, "kept", r.shell.run("cat /kept"))
 }
 
-// size returns the guest's processors and the size of its root file system in whole GiB.
+// size returns the guest's processors, the queues of its interface, and the size of its root file
+// system in whole GiB.
 func (r *resident) size() string {
 	r.t.Helper()
 	r.bootID()
-	return r.shell.run(`echo $(nproc) $(df -m / | awk 'NR == 2 { print int($2 / 1024 + 0.5) }')`)
+	return r.shell.run(`echo $(nproc) $(ls /sys/class/net/eth0/queues | grep -c rx) ` +
+		`$(df -m / | awk 'NR == 2 { print int($2 / 1024 + 0.5) }')`)
 }
 
 // TestLifeOfARealGuest takes one guest through the operations that change its disks or its host.
@@ -106,8 +109,8 @@ func TestLifeOfARealGuest(t *testing.T) {
 	t.Parallel()
 	r := newResident(t, 1)
 	require.Regexp(t, `^instance-[0-9a-f]{8}$`, r.s.server(residentName).Domain)
-	for _, check := range []func(){r.checkLiveMigration, r.checkResize, r.checkHostReboot, r.checkQuiescedSnapshot,
-		r.checkRescue, r.checkRebuild} {
+	for _, check := range []func(){r.checkLiveMigration, r.checkResize, r.checkResume, r.checkHostReboot, r.checkQuiescedSnapshot,
+		r.checkRescue, r.checkRebuild, r.checkMultiqueue} {
 		check()
 	}
 	v := r.s.server(residentName)
@@ -140,12 +143,12 @@ func (r *resident) checkLiveMigration() {
 
 func (r *resident) checkResize() {
 	own, _ := r.hosts()
-	require.Equal(r.t, "1 1", r.size())
+	require.Equal(r.t, "1 1 1", r.size())
 	r.do("resize --flavor large", "VERIFY_RESIZE")
-	require.Equal(r.t, "2 2", r.size())
+	require.Equal(r.t, "2 2 2", r.size())
 	r.shell.run("touch /after-resize && sync")
 	r.do("resize revert", "ACTIVE")
-	require.Equal(r.t, "1 1", r.size())
+	require.Equal(r.t, "1 1 1", r.size())
 	require.Equal(r.t, own.name, r.s.server(residentName).Host)
 	r.shell.refuse("test -e /after-resize")
 	r.requireOneGuest()
@@ -154,6 +157,16 @@ func (r *resident) checkResize() {
 	r.do("migration confirm", "ACTIVE")
 	require.NotEqual(r.t, own.name, r.s.server(residentName).Host)
 	r.requireOneGuest()
+}
+
+// checkResume resumes the guest behind the agent's back. libvirt reports its start while it is paused.
+func (r *resident) checkResume() {
+	r.do("suspend", "SUSPENDED")
+	own, _ := r.hosts()
+	_, err := own.virt.virsh("start", r.s.server(residentName).Domain)
+	require.NoError(r.t, err)
+	r.bootID()
+	r.s.waitStatus(residentName, "ACTIVE", time.Minute)
 }
 
 // checkHostReboot cuts the power of the guest's host. All simulated hosts share one kernel, so the
@@ -175,7 +188,7 @@ func (r *resident) checkHostReboot() {
 // snapshot.
 func (r *resident) checkQuiescedSnapshot() {
 	r.shell.run("pidof qemu-ga || /etc/init.d/guest-agent")
-	require.Equal(r.t, "succeeded", r.changePassword(r.s, residentName, "moved-s3cret"))
+	r.s.run("server", "set", "--password", "moved-s3cret", residentName)
 	r.shell.run(hasPassword("moved-s3cret"))
 	r.shell.run("cd /proc/sys/vm && echo 0 >dirty_writeback_centisecs && echo cached >/cached")
 	r.s.run("server", "image", "create", "--name", "snap", "--wait", residentName)
@@ -201,4 +214,15 @@ func (r *resident) checkRebuild() {
 	r.requireOneGuest()
 	require.Equal(r.t, "cached", r.shell.run("cat /cached"))
 	r.shell.refuse("test -e /after-snapshot")
+}
+
+// checkMultiqueue moves a guest with two queues to a host where its tap device is made with one.
+func (r *resident) checkMultiqueue() {
+	r.do("resize --flavor large", "VERIFY_RESIZE")
+	r.do("resize confirm", "ACTIVE")
+	boot := r.bootID()
+	r.do("migrate --live-migration", "ACTIVE")
+	r.requireOneGuest()
+	require.Equal(r.t, boot, r.bootID(), "the guest was restarted")
+	require.Equal(r.t, "2 2 2", r.size())
 }

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -143,7 +144,7 @@ func (a *agent) handler() (http.Handler, error) {
 		scrape = metrics.Handler(registry)
 	}
 	co := computeOptions(&a.config.Server)
-	co.SecretKey = a.config.Gossip.Key
+	co.SecretKey, co.PasswordWait = a.config.Gossip.Key, 30*time.Second
 	images := image.New(a.server, a.images)
 	co.Images = compute.ClusterImages(images)
 	if a.glance != nil {

@@ -36,9 +36,14 @@ func (s *Service) Resize(ctx context.Context, caller policy.Caller, id structs.I
 		return invalid("Server disk was unable to be resized because: Resize to zero disk flavor is not allowed.")
 	case ins.ImageMinDisk > f.RootGiB && f.RootGiB > 0:
 		return diskTooSmall(f.RootGiB*gibibyte, ins.ImageMinDisk*gibibyte)
+	case f.RootGiB < ins.Flavor.RootGiB || f.EphemeralGiB < ins.Flavor.EphemeralGiB:
+		return invalid("Unable to resize disk down: choose a flavor with a root disk of at least %d GiB and an "+
+			"ephemeral disk of at least %d GiB.", ins.Flavor.RootGiB, ins.Flavor.EphemeralGiB)
 	}
 	if img := images.GetImage(rd, ins.ImageID); img != nil && img.MinMemoryMiB > f.MemoryMiB {
 		return invalid("Flavor's memory is too small for requested image.")
+	} else if img != nil && ins.Flavor.RootGiB == 0 && f.RootGiB > 0 && img.VirtualSize > f.RootGiB*gibibyte {
+		return diskTooSmall(f.RootGiB*gibibyte, img.VirtualSize) // the disk is as large as the image
 	}
 	if err := checkHardware(rd, f.HardwareInput(ins.ImageProps)); err != nil {
 		return err
@@ -110,27 +115,14 @@ const preCheckTimeout = 30 * time.Second
 // WaitForPreCheck waits until the hosts have checked a live migration, for at most 30 seconds. It
 // returns an error if they refuse the migration, and nil if it goes on.
 func (s *Service) WaitForPreCheck(ctx context.Context, id structs.OperationID) error {
-	ctx, cancel := context.WithTimeout(ctx, preCheckTimeout)
-	defer cancel()
-	index := s.core.Stale().Index()
-	for {
-		sub, _ := s.core.Events().Subscribe(index) // before the read, so that no change is missed
-		rd := s.core.Stale()
-		if op := instances.GetOperation(rd, id); op != nil {
-			if op.Status == instances.OpFailed {
-				return invalid("Migration pre-check error: %s", op.Error)
-			}
-			checking := op.Step == instances.StepPlace || op.Step == instances.StepCheckDestination ||
-				op.Step == instances.StepCheckSource
-			if op.Status != instances.OpRunning || !checking {
-				return nil
-			}
-		}
-		index = rd.Index()
-		if _, _, err := sub.Next(ctx); err != nil {
-			return nil // the record of the migration shows how it ends
-		}
+	op := s.awaitOperation(ctx, id, preCheckTimeout, func(op *instances.Operation) bool {
+		return op.Status != instances.OpRunning || op.Step != instances.StepPlace &&
+			op.Step != instances.StepCheckDestination && op.Step != instances.StepCheckSource
+	})
+	if op != nil && op.Status == instances.OpFailed {
+		return invalid("Migration pre-check error: %s", op.Error)
 	}
+	return nil // the record of the migration shows how it ends
 }
 
 // EvacuateSpec describes an evacuation.

@@ -3,12 +3,14 @@ package compute
 import (
 	"context"
 	"strconv"
+	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
@@ -116,7 +118,8 @@ func (s *Service) Unrescue(ctx context.Context, caller policy.Caller, id structs
 	return s.begin(ctx, caller, RuleUnrescue, id, instances.OpUnrescue)
 }
 
-// SetPassword changes the password of the guest's administrator.
+// SetPassword changes the password of the guest's administrator. It returns KindConflict if that
+// fails within Options.PasswordWait.
 func (s *Service) SetPassword(ctx context.Context, caller policy.Caller, id structs.InstanceID, password string) error {
 	_, ins, err := s.Instance(ctx, caller, RuleSetPassword, id)
 	if err != nil {
@@ -124,7 +127,34 @@ func (s *Service) SetPassword(ctx context.Context, caller policy.Caller, id stru
 	}
 	op := newOperation(caller, ins, instances.OpSetPassword)
 	s.setPassword(&op.Args, op.ID, password)
-	return s.start(ctx, caller, op)
+	if err := s.start(ctx, caller, op); err != nil {
+		return err
+	}
+	ended := s.awaitOperation(ctx, op.ID, s.PasswordWait, func(op *instances.Operation) bool { return op.Status.Final() })
+	if ended == nil || ended.Status != instances.OpFailed {
+		return nil
+	}
+	reason := "the guest needs a running guest agent"
+	if caller.IsAdmin() { // the host's words may name its paths
+		reason = ended.Error
+	}
+	return conflict("Failed to set admin password on %s because %s", ins.ID, reason)
+}
+
+// awaitOperation returns an operation as soon as done accepts it, or nil after the time limit.
+func (s *Service) awaitOperation(ctx context.Context, id structs.OperationID, limit time.Duration,
+	done func(*instances.Operation) bool) *instances.Operation {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	for {
+		watch := state.NewWatchSet()
+		if op := instances.GetOperation(s.core.Stale().Watching(watch), id); op != nil && done(op) {
+			return op
+		}
+		if watch.Wait(ctx) != nil {
+			return nil
+		}
+	}
 }
 
 // InjectNetworkInfo has no effect, as with Nova's libvirt driver: guests get their network

@@ -16,6 +16,8 @@ type Options struct {
 	// do not return a password for a new instance ([api]enable_instance_password = false)
 	NoAdminPass bool
 	SecretKey   nomadlike.SecretKey // encrypts passwords on their way to hosts
+	// PasswordWait is how long SetPassword waits for the guest.
+	PasswordWait time.Duration
 	// [DEFAULT]default_schedule_zone: zone of instances that request none; "" is any
 	DefaultZone string
 	// largest number of instances in one request; 0 is 10000

@@ -101,7 +101,7 @@ func TestResizeConfirmed(t *testing.T) {
 	if c.where(id) == first || c.flavorName(id) != "m1.large" || c.claims(id) != 2 {
 		t.Errorf("on %s as %s with %d claims", c.where(id), c.flavorName(id), c.claims(id))
 	}
-	c.act(409, "alice", "2.104", id, `{"resize": {"flavorRef": "1"}}`)
+	c.act(409, "admin", "2.104", id, `{"migrate": null}`)
 	c.act(204, "alice", "2.104", id, `{"confirmResize": null}`)
 	if got := c.migrations(); got != "resize confirming" {
 		t.Error(got)
@@ -178,6 +178,21 @@ func TestResizeRefusals(t *testing.T) {
 
 // A resize that finds no host, or fails on the way, leaves the instance as it was, with its
 // migration in error.
+func TestResizeToSmallerDisksIsRefused(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	c.Core.AddHost("host-1")
+	for id, disks := range map[string][2]int64{"1": {2, 2}, "root": {1, 2}, "ephemeral": {2, 1}} {
+		c.addFlavor(instances.Flavor{ID: structs.FlavorID(id), Name: id, VCPUs: 1, MemoryMiB: 512, RootGiB: disks[0],
+			EphemeralGiB: disks[1], Public: true})
+	}
+	id := c.boot("alice", map[string]any{"imageRef": c.cirros().ID})
+	for _, flavor := range []string{"root", "ephemeral"} {
+		a := c.act(400, "alice", "", id, `{"resize": {"flavorRef": "`+flavor+`"}}`)
+		require.Contains(t, string(a.body), "Unable to resize disk down")
+	}
+}
+
 func TestResizeFails(t *testing.T) {
 	t.Parallel()
 	c, id := twoHosts(t, nil)

@@ -19,8 +19,10 @@ const (
 	FormatTrust Format = 2
 	// FormatGuests adds the presence of guests, by which none is destroyed without a successor.
 	FormatGuests Format = 3
+	// FormatPlacement adds the writes of Placement, metadata definitions and configurations of domains.
+	FormatPlacement Format = 4
 	// FormatCurrent is the newest format that this program can apply.
-	FormatCurrent = FormatGuests
+	FormatCurrent = FormatPlacement
 )
 
 // typeFormats has the formats that introduced the types which FormatFirst lacks.

@@ -17,3 +17,9 @@ func NewHexID() string {
 	_, _ = rand.Read(b[:]) // crypto/rand never fails
 	return hex.EncodeToString(b[:])
 }
+
+// NewOrderedHexID is like NewHexID, but later ids sort after earlier ones. They reveal the time.
+func NewOrderedHexID() string {
+	id := uuid.Must(uuid.NewV7()) // crypto/rand never fails
+	return hex.EncodeToString(id[:])
+}

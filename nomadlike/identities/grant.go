@@ -4,6 +4,7 @@ import (
 	"iter"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -163,7 +164,8 @@ func checkGrant(tx *state.Txn, g *Grant) error {
 		(g.ProjectID == "") == (g.DomainID == "") {
 		return structs.Errorf(structs.KindInvalid, "invalid grant: want one of a project, a domain or the system")
 	}
-	if role.DomainID != "" && role.DomainID != domain {
+	if role.DomainID != "" && role.DomainID != domain &&
+		(g.DomainID == "" || !settings.Reached(tx, fsm.FormatPlacement)) { // Keystone accepts any domain
 		return structs.Errorf(structs.KindForbidden, "Project %s must be in the same domain as the role %s being "+
 			"assigned.", grantedOn(g), role.ID)
 	}

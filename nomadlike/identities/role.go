@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -186,7 +187,8 @@ var ImpliedRoleWrite = fsm.RegisterOnce(76, "implied-role-write",
 			return fsm.None{}, nil
 		case implied.Name == "admin" && implied.DomainID == "":
 			return fsm.None{}, structs.Errorf(structs.KindForbidden, "%s cannot be an implied roles.", i.ImpliedID)
-		case implied.DomainID != "" && implied.DomainID != prior.DomainID:
+		case implied.DomainID != "" && implied.DomainID != prior.DomainID &&
+			(prior.DomainID == "" || !settings.Reached(tx, fsm.FormatPlacement)):
 			return fsm.None{}, structs.Errorf(structs.KindForbidden,
 				"Global role cannot imply a domain-specific role: role %s is not of the domain of %s.", i.ImpliedID,
 				i.PriorID)

@@ -177,7 +177,7 @@ func accessRules(st state.Reader, caller policy.Caller, requested []identities.A
 		if a.Service == "" || a.Method == "" || a.Path == "" {
 			return nil, nil, Missing("service, method and path", "access rule")
 		}
-		a.ID, a.UserID = nomadlike.NewHexID(), caller.UserID
+		a.ID, a.UserID = nomadlike.NewOrderedHexID(), caller.UserID // rules are listed by id
 		ids, all, created = append(ids, a.ID), append(all, a), append(created, a)
 	}
 	return ids, created, checkAccessRules(caller.Claims, all)

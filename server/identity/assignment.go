@@ -27,7 +27,7 @@ type AssignmentFilter struct {
 	Domain    structs.DomainID
 	System    bool
 	Inherited *bool
-	// Effective rescopes groups by tinherit members, inherited grants by the projects that inherit
+	// Effective replaces groups by their members, inherited grants by the projects that inherit
 	// them, and adds implied roles.
 	Effective bool
 }
@@ -69,9 +69,9 @@ func (f *AssignmentFilter) matches(r state.Reader, a *Assignment) bool {
 		return false
 	}
 	p := identities.GetProject(r, a.ProjectID)
-	return p != nil && slices.ContainsFunc(Ancestors(r, p), func(a *identities.Project) bool {
-		return a.ID == f.Project
-	})
+	isRoot := func(a *identities.Project) bool { return a.ID == f.Project }
+	// A domain is also the project above all of its projects.
+	return p != nil && (string(p.DomainID) == string(f.Project) || slices.ContainsFunc(Ancestors(r, p), isRoot))
 }
 
 // expandGrant returns the assignments of users that result from a grant, without implied roles.

@@ -101,6 +101,12 @@ func FindEC2Credential(st state.Reader, caller policy.Caller, rule *policy.Rule,
 	if c != nil && (!IsEC2(c) || c.UserID != user) {
 		c = nil
 	}
+	if c == nil { // users may learn which keys they do not have
+		if err := caller.Authorize(rule, CredentialTarget(&identities.Credential{UserID: user})); err != nil {
+			return nil, err
+		}
+		return nil, NotFound("credential", id)
+	}
 	return authorizeCredential(caller, rule, c, id)
 }
 

@@ -85,8 +85,11 @@ func (s *service) listAssignments(r *httpapi.Request) (any, error) {
 func authorizeAssignments(r *httpapi.Request, st state.Reader) error {
 	target := policy.Target{Attributes: map[string]string{}}
 	if resource.Flag(r, "include_subtree") {
-		if p := identities.GetProject(st, structs.ProjectID(r.Query().Get("scope.project.id"))); p != nil {
+		root := r.Query().Get("scope.project.id")
+		if p := identities.GetProject(st, structs.ProjectID(root)); p != nil {
 			target.Attributes["target.domain_id"] = string(p.DomainID)
+		} else if identities.GetDomain(st, structs.DomainID(root)) != nil {
+			target.Attributes["target.domain_id"] = root
 		}
 		return r.Authorize(r.Caller.RequireInstead(ruleListTree), target)
 	}

@@ -146,7 +146,7 @@ func TestEC2Credentials(t *testing.T) {
 	c.Want(403, "POST", path, c.on(bob), body)
 	c.Want(403, "GET", path, c.on(bob), "")
 	c.Want(403, "GET", path+"/"+access, c.on(bob), "")
-	c.Want(403, "GET", "/users/"+string(bob)+"/credentials/OS-EC2/"+access, c.on(bob), "")
+	c.Want(404, "GET", "/users/"+string(bob)+"/credentials/OS-EC2/"+access, c.on(bob), "")
 	c.Want(403, "DELETE", path+"/"+access, c.on(bob), "")
 	c.Want(404, "GET", path+"/nothing", c.AdminToken(), "")
 	c.Want(404, "GET", "/users/nobody/credentials/OS-EC2", c.AdminToken(), "")

@@ -252,12 +252,13 @@ func TestCredentialsOfOthers(t *testing.T) {
 	for _, x := range [][3]string{
 		{"GET", "/credentials/" + mine, ""}, {"DELETE", "/credentials/" + mine, ""},
 		{"PATCH", "/credentials/" + mine, `{"credential":{"user_id":"` + string(bob) + `"}}`},
-		{"GET", "/users/" + string(bob) + "/credentials/OS-EC2/anns", ""},
-		{"DELETE", "/users/" + string(bob) + "/credentials/OS-EC2/anns", ""},
 		{"POST", "/credentials", credentialBody(string(ann), string(c.project), "ec2", `{"access":"x","secret":"x"}`)},
 		{"POST", "/credentials", credentialBody(string(ann), "", "totp", "AAAA")},
 	} {
 		assert.Equal(t, 403, c.Do(x[0], x[1], c.on(bob), x[2]).Status, x)
+	}
+	for _, method := range []string{"GET", "DELETE"} { // as for a key that nobody has
+		c.Want(404, method, "/users/"+string(bob)+"/credentials/OS-EC2/anns", c.on(bob), "")
 	}
 	own := c.object(201, "POST", "/credentials", c.on(bob), credentialBody(string(bob), string(c.project), "cert", "x"),
 		"credential")["id"].(string)

@@ -17,6 +17,7 @@ import (
 func Services(core nomadlike.Core, auth *token.Authenticator, o identity.Options) []*httpapi.Service {
 	v3 := newService("/identity/v3", withRecheck(newHandlers(core, auth, o).routes()))
 	v3.RejectToken = rejectSigned
+	v3.CanonicalPath = func(path string) string { return strings.TrimSuffix(path, "/") } // as Keystone does
 	return []*httpapi.Service{newService("/identity", []httpapi.Route{
 		{Method: http.MethodGet, Path: "", Rule: httpapi.Anyone, Handler: versions},
 		{Method: http.MethodGet, Path: "/", Rule: httpapi.Anyone, Handler: versions},
@@ -79,7 +80,6 @@ func newHandlers(core nomadlike.Core, auth *token.Authenticator, o identity.Opti
 func (s *service) routes() []httpapi.Route {
 	versions := []httpapi.Route{
 		{Method: http.MethodGet, Path: "", Rule: httpapi.Anyone, Handler: version},
-		{Method: http.MethodGet, Path: "/", Rule: httpapi.Anyone, Handler: version},
 	}
 	return slices.Concat(versions, s.domainRoutes(), s.configRoutes(), s.projectRoutes(), s.tagRoutes(), s.userRoutes(),
 		s.groupRoutes(), s.tokenRoutes(), s.credentialRoutes(), s.ec2Routes(), s.appCredRoutes(), s.accessRuleRoutes(),

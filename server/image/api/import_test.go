@@ -253,6 +253,9 @@ func TestWebDownload(t *testing.T) {
 		c.waitFor(id, "queued")
 		i := c.stored(id)
 		require.Equal(t, []any{"", int64(0), ""}, []any{i.SHA512, i.Size, i.Properties[images.PropertyImporting]})
+		if row.says != "qcow2" { // which is downloaded
+			require.Equal(t, "servers", i.Properties[images.PropertyFailedImport])
+		}
 		task := c.lastTask(id)
 		require.Equal(t, "failure", task["status"])
 		require.Contains(t, task["message"], row.says)

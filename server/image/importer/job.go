@@ -144,6 +144,7 @@ func (j *job) run(ctx context.Context) error {
 			return structs.Errorf(structs.KindConflict, "the image has no staged data")
 		}
 		if i, err = j.download(ctx, i); err != nil {
+			j.failed = j.task.Stores // none of them gets the data
 			return err
 		}
 	}

@@ -15,6 +15,7 @@ import (
 func (c *Client) registerHostCalls() {
 	rpc.Handle(c.cfg.RPC, "Client.HostPower", rpc.ServerOnly, c.hostPower)
 	rpc.Handle(c.cfg.RPC, "Client.HostMaintenance", rpc.ServerOnly, c.hostMaintenance)
+	rpc.Handle(c.cfg.RPC, "Client.HostUptime", rpc.ServerOnly, new(uptime).serve)
 	rpc.Handle(c.cfg.RPC, "Client.CacheImage", rpc.ServerOnly, c.cacheImage)
 	rpc.Handle(c.cfg.RPC, "Client.PortWiring", rpc.ServerOnly, c.portWiring)
 	rpc.Handle(c.cfg.RPC, "Client.Diagnostics", rpc.ServerOnly, c.diagnostics)

@@ -63,6 +63,8 @@ type Core interface {
 	// does not answer.
 	HostPower(ctx context.Context, id structs.HostID, action string) error
 	HostMaintenance(ctx context.Context, id structs.HostID, on bool) error
+	// HostUptime returns what the program uptime prints on a host.
+	HostUptime(ctx context.Context, host structs.HostID) (string, error)
 	// PortWiring returns how a host has connected a port. It returns KindUnavailable or KindTimeout
 	// if the host does not answer.
 	PortWiring(ctx context.Context, host structs.HostID, port structs.PortID) (*networks.PortWiring, error)

@@ -477,8 +477,7 @@ func SpecOf(w instances.Work) *driver.InstanceSpec {
 			Generation: ins.Generation},
 		Name: ins.Name, Hostname: ins.Hostname, ProjectID: string(ins.ProjectID), UserID: string(ins.UserID),
 		VCPUs: ins.Flavor.VCPUs, MemoryMiB: ins.Flavor.MemoryMiB, RootGiB: ins.Flavor.RootGiB,
-		EphemeralGiB: ins.Flavor.EphemeralGiB,
-		SwapMiB:      ins.Flavor.SwapMiB, ExtraSpecs: ins.Flavor.ExtraSpecs, PowerOn: true, KeyName: ins.KeyName,
+		SwapMiB: ins.SwapMiB(), ExtraSpecs: ins.Flavor.ExtraSpecs, PowerOn: true, KeyName: ins.KeyName,
 		PublicKeys: ins.PublicKeys,
 		UserData:   ins.UserData, Metadata: ins.Metadata,
 	}
@@ -487,6 +486,10 @@ func SpecOf(w instances.Work) *driver.InstanceSpec {
 		spec.MachineType = ins.Machine.Type
 	}
 	spec.Placement = placementOf(w)
+	for _, d := range ins.EphemeralDisks() {
+		spec.EphemeralGiB += d.GiB
+		spec.EphemeralDisks = append(spec.EphemeralDisks, driver.EphemeralDisk{GiB: d.GiB, FileSystem: d.FileSystem})
+	}
 	for _, i := range w.Interfaces {
 		spec.Interfaces = append(spec.Interfaces, interfaceOf(ins, i))
 	}

@@ -134,8 +134,10 @@ func (h *host) addDisks(ctx context.Context, plan *domain.Plan, def definition) 
 		return err
 	}
 	plan.Disks = append(plan.Disks, *root)
-	if d := h.storage.find(spec.InstanceID, domain.Ephemeral); d != nil && spec.EphemeralGiB > 0 {
-		plan.Disks = append(plan.Disks, *d)
+	for i, role := range ephemeralRoles {
+		if d := h.storage.find(spec.InstanceID, role); d != nil && i < len(spec.Ephemerals()) {
+			plan.Disks = append(plan.Disks, *d)
+		}
 	}
 	if d := h.storage.find(spec.InstanceID, domain.Swap); d != nil && spec.SwapMiB > 0 {
 		plan.Disks = append(plan.Disks, *d)

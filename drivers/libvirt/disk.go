@@ -2,11 +2,13 @@ package libvirt
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
 	"io/fs"
 	"os"
+	"slices"
 
 	golibvirt "github.com/digitalocean/go-libvirt"
 
@@ -60,35 +62,42 @@ func (h *host) rootSize(ctx context.Context, spec *driver.InstanceSpec) (int64, 
 	return rootBytes(spec, info)
 }
 
-// makeScratchDisks makes and formats the ephemeral and the swap disk, unless they exist.
+// makeScratchDisks makes and formats the ephemeral and swap disks, unless they exist.
 func (h *host) makeScratchDisks(ctx context.Context, spec *driver.InstanceSpec) error {
-	for _, d := range []struct {
-		role    domain.Role
-		size    int64
-		command []string
-	}{
-		{domain.Ephemeral, spec.EphemeralGiB * gib, mkfs(spec)},
-		{domain.Swap, spec.SwapMiB * mib, []string{"mkswap"}},
-	} {
-		if d.size == 0 {
-			continue
-		}
-		if err := h.storage.create(ctx, spec.InstanceID, d.role, d.size, nil, func(fresh *domain.Disk) error {
-			_, err := run(ctx, d.command[0], append(d.command[1:], fresh.Path)...)
+	create := func(role domain.Role, size int64, command ...string) error {
+		return h.storage.create(ctx, spec.InstanceID, role, size, nil, func(fresh *domain.Disk) error {
+			_, err := run(ctx, command[0], append(command[1:], fresh.Path)...)
 			return err
-		}); err != nil {
+		})
+	}
+	for i, e := range spec.Ephemerals() {
+		command := slices.Concat(mkfs[cmp.Or(e.FileSystem, defaultFileSystem(spec))], []string{string(ephemeralRoles[i])})
+		if err := create(ephemeralRoles[i], e.GiB*gib, command...); err != nil {
 			return err
 		}
 	}
-	return nil
+	if spec.SwapMiB == 0 {
+		return nil
+	}
+	return create(domain.Swap, spec.SwapMiB*mib, "mkswap")
 }
 
-// mkfs returns the command that formats an ephemeral disk for the guest's system.
-func mkfs(spec *driver.InstanceSpec) []string {
+// mkfs has the command for each file system. A label and the disk follow.
+var mkfs = map[string][]string{
+	"ext2": {"mkfs.ext2", "-q", "-F", "-L"}, "ext3": {"mkfs.ext3", "-q", "-F", "-L"},
+	"ext4": {"mkfs.ext4", "-q", "-F", "-L"}, "xfs": {"mkfs.xfs", "-q", "-f", "-L"}, "vfat": {"mkfs.vfat", "-I", "-n"},
+	"ntfs": {"mkfs.ntfs", "--force", "--fast", "--label"},
+}
+
+func defaultFileSystem(spec *driver.InstanceSpec) string {
 	if isWindows(spec.Properties()) {
-		return []string{"mkfs.ntfs", "--force", "--fast", "--label", "ephemeral0"}
+		return "ntfs"
 	}
-	return []string{"mkfs.ext4", "-q", "-F", "-L", "ephemeral0"}
+	return "ext4"
+}
+
+func isInvalidEphemeral(e driver.EphemeralDisk) bool {
+	return e.GiB < 1 || e.FileSystem != "" && mkfs[e.FileSystem] == nil
 }
 
 // copyBootFiles gives a guest the CD, kernel and ramdisk of its images, so that it outlives them.

@@ -19,7 +19,7 @@ const (
 )
 
 var (
-	exportedRoles = []domain.Role{domain.Root, domain.Ephemeral}
+	exportedRoles = []domain.Role{domain.Root, domain.Ephemeral, domain.Ephemeral1}
 	plainFiles    = []string{isoFile, kernelFile, ramdiskFile, domain.NVRAM, domain.SecureNVRAM}
 	tpmVersions   = []string{"tpm1.2", "tpm2"}
 )
@@ -65,7 +65,8 @@ func (h *host) export(ctx context.Context, g *guest, dir string) error {
 	if err != nil {
 		return err
 	}
-	for _, disk := range []*domain.Disk{root, h.storage.find(g.id, domain.Ephemeral)} {
+	for _, disk := range []*domain.Disk{root, h.storage.find(g.id, domain.Ephemeral),
+		h.storage.find(g.id, domain.Ephemeral1)} {
 		if disk == nil {
 			continue
 		}

@@ -134,6 +134,30 @@ func next(spec *driver.InstanceSpec) *driver.InstanceSpec {
 	return &s
 }
 
+func TestEphemeralDisksAreFormattedAsAsked(t *testing.T) {
+	t.Parallel()
+	b := realBed(t)
+	from, to, dir := b.host(t, nil), b.host(t, nil), t.TempDir()
+	spec := b.blankSpec(t)
+	spec.PowerOn, spec.EphemeralGiB = false, 3
+	spec.EphemeralDisks = []driver.EphemeralDisk{{GiB: 1, FileSystem: "vfat"}, {GiB: 2, FileSystem: "ext2"}}
+	from.create(spec)
+	must(t, from.io(spec, domain.Ephemeral1, writeMark))
+	move := &driver.MigrateRequest{InstanceRef: next(spec).InstanceRef, Spec: next(spec), DiskDir: dir}
+	_, err := from.ExportDisks(t.Context(), move)
+	must(t, err)
+	must(t, from.Destroy(t.Context(), &driver.DestroyRequest{InstanceRef: spec.InstanceRef, DestroyDisks: true}))
+	must(t, to.ImportDisks(t.Context(), move))
+	must(t, to.io(spec, domain.Ephemeral1, readMark))
+	for i, role := range ephemeralRoles {
+		found, err := run(t.Context(), "blkid", "-p", to.disk(spec, role).Path)
+		must(t, err)
+		require.Contains(t, string(found), `TYPE="`+spec.EphemeralDisks[i].FileSystem+`"`)
+		require.Equal(t, spec.EphemeralDisks[i].GiB*gib, to.size(spec, role))
+	}
+	must(t, to.Start(t.Context(), &next(spec).InstanceRef))
+}
+
 func TestColdMoveKeepsAndGrowsDisks(t *testing.T) {
 	t.Parallel()
 	b := realBed(t)

@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -150,6 +151,9 @@ func checkSpec(spec *driver.InstanceSpec) error {
 		return invalid("instance %s: %d MiB of memory; 1 or more", spec.InstanceID, spec.MemoryMiB)
 	case spec.RootGiB < 0 || spec.EphemeralGiB < 0 || spec.SwapMiB < 0:
 		return invalid("instance %s: a disk has a negative size", spec.InstanceID)
+	case len(spec.EphemeralDisks) > len(ephemeralRoles) || slices.ContainsFunc(spec.EphemeralDisks, isInvalidEphemeral):
+		return invalid("instance %s: invalid ephemeral disks %v (want at most two, with ext2, ext3, ext4, xfs, vfat "+
+			"or ntfs)", spec.InstanceID, spec.EphemeralDisks)
 	case len(spec.Volumes) > 0:
 		return invalid("instance %s: the libvirt driver attaches no volumes", spec.InstanceID)
 	case strings.ContainsFunc(spec.Hostname, unicode.IsControl):

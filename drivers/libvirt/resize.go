@@ -126,8 +126,10 @@ func (h *host) fitDisks(ctx context.Context, spec *driver.InstanceSpec, g *guest
 	if err == nil {
 		err = h.storage.grow(ctx, root, spec.RootGiB*gib)
 	}
-	if ephemeral := h.storage.find(spec.InstanceID, domain.Ephemeral); err == nil && ephemeral != nil {
-		err = h.storage.grow(ctx, ephemeral, spec.EphemeralGiB*gib)
+	for i, e := range spec.Ephemerals() {
+		if disk := h.storage.find(spec.InstanceID, ephemeralRoles[i]); err == nil && disk != nil {
+			err = h.storage.grow(ctx, disk, e.GiB*gib)
+		}
 	}
 	if err == nil {
 		err = h.makeScratchDisks(ctx, spec)

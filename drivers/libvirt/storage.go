@@ -44,7 +44,9 @@ func (c *StorageConfig) check() error {
 }
 
 // diskRoles are the disks that a guest writes and that move with it, in the guest's order.
-var diskRoles = []domain.Role{domain.Root, domain.Ephemeral, domain.Swap}
+var diskRoles = []domain.Role{domain.Root, domain.Ephemeral, domain.Ephemeral1, domain.Swap}
+
+var ephemeralRoles = []domain.Role{domain.Ephemeral, domain.Ephemeral1}
 
 // storage makes, finds and removes the disks of guests. A disk's name determines its format, because
 // the content is the guest's and must never be probed.
@@ -73,6 +75,8 @@ func (s *storage) place(id string, role domain.Role, kind string) *domain.Disk {
 		d.Path, d.Block = s.volumes.path(id+"_"+string(role)), true
 	case role == domain.Ephemeral:
 		d.Path = f.file("disk.eph0")
+	case role == domain.Ephemeral1:
+		d.Path = f.file("disk.eph1")
 	case role == domain.Swap:
 		d.Path = f.file("disk.swap")
 	case kind == "raw":

@@ -45,6 +45,15 @@ func (s *Server) HostMaintenance(ctx context.Context, id structs.HostID, on bool
 	return err
 }
 
+// HostUptime asks the host's client.
+func (s *Server) HostUptime(ctx context.Context, id structs.HostID) (string, error) {
+	resp, err := callHost[instances.HostUptime](ctx, s, id, hostCallTimeout, "Client.HostUptime", &structs.Ack{})
+	if err != nil {
+		return "", err
+	}
+	return resp.Text, nil
+}
+
 // PortWiring asks the host's network agent.
 func (s *Server) PortWiring(ctx context.Context, host structs.HostID,
 	port structs.PortID) (*networks.PortWiring, error) {

@@ -12,6 +12,7 @@ import (
 type HostCalls struct {
 	Power       func(id structs.HostID, action string) error
 	Maintenance func(id structs.HostID, on bool) error
+	Uptime      string // of every host; "" if they cannot tell
 	PortWiring  func(host structs.HostID, port structs.PortID) (*networks.PortWiring, error)
 }
 
@@ -29,6 +30,14 @@ func (c *Core) HostMaintenance(_ context.Context, id structs.HostID, on bool) er
 		return structs.Errorf(structs.KindNotSupported, "the driver does not have HostMaintenance")
 	}
 	return c.HostCalls.Maintenance(id, on)
+}
+
+// HostUptime returns HostCalls.Uptime.
+func (c *Core) HostUptime(context.Context, structs.HostID) (string, error) {
+	if c.HostCalls.Uptime == "" {
+		return "", structs.Errorf(structs.KindNotSupported, "The requested functionality is not supported.")
+	}
+	return c.HostCalls.Uptime, nil
 }
 
 // PortWiring calls HostCalls.PortWiring. Without it, hosts answer as simulated ones.

@@ -55,11 +55,11 @@ func disksOf(ins *instances.Instance) Disks {
 	}
 	d := Disks{Root: root}
 	next := 'b'
-	if ins.Flavor.EphemeralGiB > 0 {
-		d.Ephemeral = []string{prefix + string(next)}
+	for range ins.EphemeralDisks() {
+		d.Ephemeral = append(d.Ephemeral, prefix+string(next))
 		next++
 	}
-	if ins.Flavor.SwapMiB > 0 {
+	if ins.SwapMiB() > 0 {
 		d.Swap = prefix + string(next)
 	}
 	return d

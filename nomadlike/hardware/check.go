@@ -46,8 +46,8 @@ func isSetting(key string) bool {
 			return true
 		}
 	}
-	return key == "hide_hypervisor_id" || (strings.HasPrefix(key, "os") || strings.HasPrefix(key, "img_")) &&
-		rules[key] != nil
+	return key == "hide_hypervisor_id" || key == "vm_mode" ||
+		(strings.HasPrefix(key, "os") || strings.HasPrefix(key, "img_")) && rules[key] != nil
 }
 
 func hasSetting(m map[string]string) bool {

@@ -43,6 +43,10 @@ func oneOf(list string) rule {
 	}
 }
 
+func anyCase(r rule) rule {
+	return func(v string) (string, error) { return r(strings.ToLower(v)) }
+}
+
 func cpuSet(v string) (string, error) {
 	if len(v) > 255 { // as in extra specs; a longer image property could cost much memory
 		return "", errors.New("at most 255 characters")
@@ -111,7 +115,8 @@ var rules = func() map[string]rule {
 	add(oneOf("bios uefi"), "firmware_type")
 	add(oneOf("required disabled"), "os:secure_boot")
 	add(oneOf("required disabled optional"), "os_secure_boot")
-	add(oneOf("linux windows"), "os_type")
+	add(anyCase(oneOf("linux windows")), "os_type")
+	add(anyCase(oneOf("hvm xen uml exe pv hv baremetal")), "vm_mode")
 	return all
 }()
 
@@ -128,9 +133,6 @@ func (p *parser) value(m map[string]string, key string) string {
 	}
 	if r == nil {
 		return v
-	}
-	if key == "os_type" { // Nova accepts "Windows", too
-		v = strings.ToLower(v)
 	}
 	v, err := r(v)
 	if err != nil {

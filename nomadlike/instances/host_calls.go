@@ -30,3 +30,8 @@ type CacheImageRequest struct {
 type CacheImageResponse struct {
 	Unneeded bool `codec:"u"` // the host's driver needs no image files
 }
+
+// HostUptime is the answer of Client.HostUptime.
+type HostUptime struct {
+	Text string `codec:"t"` // as the program uptime prints it
+}

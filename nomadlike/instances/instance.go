@@ -189,6 +189,8 @@ type Instance struct {
 	Machine *Machine `codec:"mach,omitempty" since:"3"`
 	// PowerReason is why the guest left its last state by itself, in the driver's words, or "".
 	PowerReason string `codec:"powwhy,omitempty" since:"3"`
+	// Scratch is constant; nil if the instance has the ephemeral and swap disks of its flavor.
+	Scratch *ScratchDisks `codec:"scratch,omitempty" since:"4"`
 }
 
 // Machine is what a driver has chosen for a guest.

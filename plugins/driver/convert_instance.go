@@ -20,6 +20,7 @@ func specToProto(in *InstanceSpec) *driverpb.InstanceSpec {
 		MemoryMib:       in.MemoryMiB,
 		RootGib:         in.RootGiB,
 		EphemeralGib:    in.EphemeralGiB,
+		EphemeralDisks:  valuesToProto(in.EphemeralDisks, ephemeralToProto),
 		SwapMib:         in.SwapMiB,
 		ExtraSpecs:      in.ExtraSpecs,
 		Image:           imageToProto(in.Image),
@@ -56,6 +57,7 @@ func specFromProto(in *driverpb.InstanceSpec) *InstanceSpec {
 		MemoryMiB:       in.MemoryMib,
 		RootGiB:         in.RootGib,
 		EphemeralGiB:    in.EphemeralGib,
+		EphemeralDisks:  valuesFromProto(in.EphemeralDisks, ephemeralFromProto),
 		SwapMiB:         in.SwapMib,
 		ExtraSpecs:      in.ExtraSpecs,
 		Image:           imageFromProto(in.Image),
@@ -76,6 +78,20 @@ func specFromProto(in *driverpb.InstanceSpec) *InstanceSpec {
 		Kernel:          imageFromProto(in.Kernel),
 		Ramdisk:         imageFromProto(in.Ramdisk),
 	}
+}
+
+func ephemeralToProto(in *EphemeralDisk) *driverpb.EphemeralDisk {
+	if in == nil {
+		return nil
+	}
+	return &driverpb.EphemeralDisk{Gib: in.GiB, FileSystem: in.FileSystem}
+}
+
+func ephemeralFromProto(in *driverpb.EphemeralDisk) *EphemeralDisk {
+	if in == nil {
+		return nil
+	}
+	return &EphemeralDisk{GiB: in.Gib, FileSystem: in.FileSystem}
 }
 
 func fileToProto(in *File) *driverpb.File {

@@ -276,6 +276,9 @@ type InstanceSpec struct {
 	EphemeralGiB int64
 	SwapMiB      int64
 	ExtraSpecs   map[string]string // of the flavor, e.g. hw:cpu_policy
+	// EphemeralDisks divides EphemeralGiB into at most two disks. Older agents leave it empty; see
+	// Ephemerals.
+	EphemeralDisks []EphemeralDisk
 
 	// Image is for calls that make a disk of it, and for Recover unless it was deleted; otherwise nil.
 	Image *Image

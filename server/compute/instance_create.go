@@ -121,8 +121,8 @@ func (s *Service) resolve(ctx context.Context, caller policy.Caller, rd state.Re
 	ins := &instances.Instance{ProjectID: caller.ProjectID, UserID: caller.UserID, Name: strings.TrimSpace(spec.Name),
 		Description: spec.Description, Hostname: spec.Hostname, ReservationID: "r-" + randomText(reservationLetters, 8),
 		Metadata: spec.Metadata, Tags: slices.Compact(slices.Sorted(slices.Values(spec.Tags))),
-		AccessIPv4: spec.AccessIPv4, AccessIPv6: spec.AccessIPv6, KeyName: spec.KeyName, UserData: spec.UserData,
-		Files: spec.Files, TrustedCerts: spec.TrustedCerts}
+		AccessIPv4: spec.AccessIPv4, AccessIPv6: *shortIPv6(&spec.AccessIPv6), KeyName: spec.KeyName,
+		UserData: spec.UserData, Files: spec.Files, TrustedCerts: spec.TrustedCerts}
 	var err error
 	if ins.PinnedZone, ins.RequestedHost, err = s.resolveZone(caller, rd, spec); err != nil {
 		return nil, err
@@ -138,6 +138,9 @@ func (s *Service) resolve(ctx context.Context, caller policy.Caller, rd state.Re
 		return nil, err
 	}
 	ins.Flavor = *flavor
+	if ins.Scratch, err = scratchDisks(spec.Devices, flavor); err != nil {
+		return nil, err
+	}
 	if spec.Hostname != "" && spec.MaxCount > 1 {
 		return nil, invalid("Unable to allocate a single hostname to multiple instances")
 	}

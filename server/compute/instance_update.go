@@ -2,6 +2,7 @@ package compute
 
 import (
 	"context"
+	"net/netip"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
@@ -34,6 +35,18 @@ func (s *Service) Update(ctx context.Context, caller policy.Caller, id structs.I
 	}
 	_, err = commands.InstanceUpdate.Propose(ctx, s.core, &instances.InstanceUpdateRequest{ID: ins.ID, Name: spec.Name,
 		SetDescription: spec.Description.Set, NewDescription: spec.Description.Value, Hostname: spec.Hostname,
-		AccessIPv4: spec.AccessIPv4, AccessIPv6: spec.AccessIPv6, DiskConfig: spec.DiskConfig, Now: s.Time()})
+		AccessIPv4: spec.AccessIPv4, AccessIPv6: shortIPv6(spec.AccessIPv6), DiskConfig: spec.DiskConfig,
+		Now: s.Time()})
 	return err
+}
+
+// shortIPv6 returns an address in its canonical form. Other text, and nil, stay as they are.
+func shortIPv6(text *string) *string {
+	if text == nil {
+		return nil
+	}
+	if a, err := netip.ParseAddr(*text); err == nil {
+		return new(a.String())
+	}
+	return text
 }

@@ -59,7 +59,7 @@ func (s *Service) CreateKeypair(ctx context.Context, caller policy.Caller,
 	}
 	if spec.PublicKey != nil {
 		k.PublicKey = *spec.PublicKey
-	} else if private, k.PublicKey, err = generateKeypair(k.Type); err != nil {
+	} else if private, k.PublicKey, err = generateKeypair(k); err != nil {
 		return nil, "", err
 	}
 	if k.Fingerprint, err = fingerprint(k.Type, k.PublicKey); err != nil {

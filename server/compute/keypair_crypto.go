@@ -6,15 +6,21 @@ import (
 	"crypto/rsa"
 	"crypto/sha1"
 	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/asn1"
 	"encoding/base64"
 	"encoding/hex"
 	"encoding/pem"
 	"fmt"
 	"strings"
+	"time"
 	"unicode"
 	"unicode/utf8"
 
 	"golang.org/x/crypto/ssh"
+	"software.sslmate.com/src/go-pkcs12"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 )
 
 // The types of a keypair.
@@ -32,15 +38,15 @@ func invalidKeypair(reason string) error {
 	return invalid("Keypair data is invalid: %s", reason)
 }
 
-// generateKeypair returns an RSA pair in the formats of ssh-keygen. It refuses x509, because the
-// private key would be an unprotected PKCS #12 file.
-func generateKeypair(kind string) (private, public string, err error) {
-	if kind != keypairSSH {
-		return "", "", invalidKeypair("x509 certificates are not generated here: make one and send it as public_key")
-	}
+// generateKeypair returns an RSA pair of the keypair's type. SSH keys are in the formats of
+// ssh-keygen.
+func generateKeypair(k *instances.Keypair) (private, public string, err error) {
 	key, err := rsa.GenerateKey(rand.Reader, generatedBits)
 	if err != nil {
 		return "", "", err
+	}
+	if k.Type == keypairX509 {
+		return certify(key, string(k.UserID), k.CreatedAt.Time())
 	}
 	pub, err := ssh.NewPublicKey(&key.PublicKey)
 	if err != nil {
@@ -48,6 +54,36 @@ func generateKeypair(kind string) (private, public string, err error) {
 	}
 	block := pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)})
 	return string(block), strings.TrimSpace(string(ssh.MarshalAuthorizedKey(pub))) + " " + generatedComment, nil
+}
+
+var (
+	oidAlternativeName = asn1.ObjectIdentifier{2, 5, 29, 17}
+	oidPrincipalName   = asn1.ObjectIdentifier{1, 3, 6, 1, 4, 1, 311, 20, 2, 3}
+)
+
+// certify returns a self-signed certificate by which a user logs in to WinRM. As in Nova, the
+// private half is a PKCS #12 file with an empty password, in base64.
+func certify(key *rsa.PrivateKey, user string, now time.Time) (private, public string, err error) {
+	type otherName struct {
+		Type  asn1.ObjectIdentifier
+		Value string `asn1:"tag:0,explicit,utf8"`
+	}
+	names, err := asn1.Marshal(struct {
+		Name otherName `asn1:"tag:0"`
+	}{otherName{oidPrincipalName, user + "@localhost"}})
+	if err != nil {
+		return "", "", err
+	}
+	template := &x509.Certificate{Subject: pkix.Name{CommonName: user}, NotBefore: now, NotAfter: now.AddDate(10, 0, 0),
+		ExtKeyUsage:     []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+		ExtraExtensions: []pkix.Extension{{Id: oidAlternativeName, Value: names}}}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
+	if err != nil {
+		return "", "", err
+	}
+	file, err := pkcs12.Modern2023.Encode(key, &x509.Certificate{Raw: der}, nil, "")
+	block := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
+	return base64.StdEncoding.EncodeToString(file), string(block), err
 }
 
 // control returns the first control character in a public key that is not among the allowed ones.

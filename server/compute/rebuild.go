@@ -70,8 +70,8 @@ func (s *Service) Rebuild(ctx context.Context, caller policy.Caller, id structs.
 	return s.propose(ctx, caller, &instances.OperationCreateRequest{Operation: op,
 		Rebuild: &instances.InstanceRebuild{ImageID: img.ID, ImageSHA512: img.SHA512, ImageProps: img.Properties,
 			ImageMinDisk: img.MinDiskGiB, Name: spec.Name, Metadata: spec.Metadata, Hostname: spec.Hostname,
-			DiskConfig: spec.DiskConfig, AccessIPv4: spec.AccessIPv4, AccessIPv6: spec.AccessIPv6, Files: spec.Files,
-			SetDescription: spec.Description.Set, Description: spec.Description.Value,
+			DiskConfig: spec.DiskConfig, AccessIPv4: spec.AccessIPv4, AccessIPv6: shortIPv6(spec.AccessIPv6),
+			Files: spec.Files, SetDescription: spec.Description.Set, Description: spec.Description.Value,
 			SetKey: spec.KeyName.Set, KeyName: spec.KeyName.Value, PublicKeys: keys,
 			SetUserData: spec.UserData.Set, UserData: spec.UserData.Value,
 			SetTrusted: spec.TrustedCerts.Set, TrustedCerts: spec.TrustedCerts.Value}})

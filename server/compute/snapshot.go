@@ -100,9 +100,10 @@ func (s *Service) newImage(rd state.Reader, ins *instances.Instance, name string
 	for _, name := range notInherited {
 		delete(properties, name)
 	}
+	properties["image_type"] = "snapshot"
 	maps.Copy(properties, metadata)
-	properties["image_type"], properties["instance_uuid"] = "snapshot", string(ins.ID)
-	properties["user_id"], properties["base_image_ref"] = string(ins.UserID), string(ins.ImageID)
+	properties["instance_uuid"], properties["user_id"] = string(ins.ID), string(ins.UserID)
+	properties["base_image_ref"] = string(ins.ImageID)
 	now := s.Time()
 	img := &images.Image{ID: structs.ImageID(nomadlike.NewUUID()), Name: strings.TrimSpace(name),
 		ProjectID: ins.ProjectID, Visibility: "private", Status: images.ImageQueued, ContainerFormat: "bare",

@@ -80,6 +80,7 @@ type Role string
 const (
 	Root       Role = "root"
 	Ephemeral  Role = "ephemeral0"
+	Ephemeral1 Role = "ephemeral1"
 	Swap       Role = "swap"
 	ISO        Role = "iso" // a CD to boot from while the root disk has no system
 	Rescue     Role = "rescue"

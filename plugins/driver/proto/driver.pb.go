@@ -1351,6 +1351,7 @@ type InstanceSpec struct {
 	Kernel          *Image                 `protobuf:"bytes,26,opt,name=kernel,proto3" json:"kernel,omitempty"`
 	Ramdisk         *Image                 `protobuf:"bytes,27,opt,name=ramdisk,proto3" json:"ramdisk,omitempty"`
 	HypervisorName  string                 `protobuf:"bytes,28,opt,name=hypervisor_name,json=hypervisorName,proto3" json:"hypervisor_name,omitempty"`
+	EphemeralDisks  []*EphemeralDisk       `protobuf:"bytes,29,rep,name=ephemeral_disks,json=ephemeralDisks,proto3" json:"ephemeral_disks,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1581,6 +1582,65 @@ func (x *InstanceSpec) GetHypervisorName() string {
 	return ""
 }
 
+func (x *InstanceSpec) GetEphemeralDisks() []*EphemeralDisk {
+	if x != nil {
+		return x.EphemeralDisks
+	}
+	return nil
+}
+
+type EphemeralDisk struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Gib           int64                  `protobuf:"varint,1,opt,name=gib,proto3" json:"gib,omitempty"`
+	FileSystem    string                 `protobuf:"bytes,2,opt,name=file_system,json=fileSystem,proto3" json:"file_system,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EphemeralDisk) Reset() {
+	*x = EphemeralDisk{}
+	mi := &file_proto_driver_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EphemeralDisk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EphemeralDisk) ProtoMessage() {}
+
+func (x *EphemeralDisk) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_driver_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EphemeralDisk.ProtoReflect.Descriptor instead.
+func (*EphemeralDisk) Descriptor() ([]byte, []int) {
+	return file_proto_driver_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *EphemeralDisk) GetGib() int64 {
+	if x != nil {
+		return x.Gib
+	}
+	return 0
+}
+
+func (x *EphemeralDisk) GetFileSystem() string {
+	if x != nil {
+		return x.FileSystem
+	}
+	return ""
+}
+
 type File struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
@@ -1591,7 +1651,7 @@ type File struct {
 
 func (x *File) Reset() {
 	*x = File{}
-	mi := &file_proto_driver_proto_msgTypes[20]
+	mi := &file_proto_driver_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1603,7 +1663,7 @@ func (x *File) String() string {
 func (*File) ProtoMessage() {}
 
 func (x *File) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[20]
+	mi := &file_proto_driver_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1616,7 +1676,7 @@ func (x *File) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use File.ProtoReflect.Descriptor instead.
 func (*File) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{20}
+	return file_proto_driver_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *File) GetPath() string {
@@ -1648,7 +1708,7 @@ type Image struct {
 
 func (x *Image) Reset() {
 	*x = Image{}
-	mi := &file_proto_driver_proto_msgTypes[21]
+	mi := &file_proto_driver_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1660,7 +1720,7 @@ func (x *Image) String() string {
 func (*Image) ProtoMessage() {}
 
 func (x *Image) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[21]
+	mi := &file_proto_driver_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1673,7 +1733,7 @@ func (x *Image) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Image.ProtoReflect.Descriptor instead.
 func (*Image) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{21}
+	return file_proto_driver_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Image) GetId() string {
@@ -1745,7 +1805,7 @@ type Interface struct {
 
 func (x *Interface) Reset() {
 	*x = Interface{}
-	mi := &file_proto_driver_proto_msgTypes[22]
+	mi := &file_proto_driver_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1757,7 +1817,7 @@ func (x *Interface) String() string {
 func (*Interface) ProtoMessage() {}
 
 func (x *Interface) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[22]
+	mi := &file_proto_driver_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1770,7 +1830,7 @@ func (x *Interface) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Interface.ProtoReflect.Descriptor instead.
 func (*Interface) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{22}
+	return file_proto_driver_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Interface) GetId() string {
@@ -1897,7 +1957,7 @@ type TapInterface struct {
 
 func (x *TapInterface) Reset() {
 	*x = TapInterface{}
-	mi := &file_proto_driver_proto_msgTypes[23]
+	mi := &file_proto_driver_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1909,7 +1969,7 @@ func (x *TapInterface) String() string {
 func (*TapInterface) ProtoMessage() {}
 
 func (x *TapInterface) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[23]
+	mi := &file_proto_driver_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1922,7 +1982,7 @@ func (x *TapInterface) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TapInterface.ProtoReflect.Descriptor instead.
 func (*TapInterface) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{23}
+	return file_proto_driver_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TapInterface) GetDevice() string {
@@ -1950,7 +2010,7 @@ type VhostUserInterface struct {
 
 func (x *VhostUserInterface) Reset() {
 	*x = VhostUserInterface{}
-	mi := &file_proto_driver_proto_msgTypes[24]
+	mi := &file_proto_driver_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1962,7 +2022,7 @@ func (x *VhostUserInterface) String() string {
 func (*VhostUserInterface) ProtoMessage() {}
 
 func (x *VhostUserInterface) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[24]
+	mi := &file_proto_driver_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1975,7 +2035,7 @@ func (x *VhostUserInterface) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VhostUserInterface.ProtoReflect.Descriptor instead.
 func (*VhostUserInterface) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{24}
+	return file_proto_driver_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *VhostUserInterface) GetSocket() string {
@@ -2009,7 +2069,7 @@ type HostDeviceInterface struct {
 
 func (x *HostDeviceInterface) Reset() {
 	*x = HostDeviceInterface{}
-	mi := &file_proto_driver_proto_msgTypes[25]
+	mi := &file_proto_driver_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2021,7 +2081,7 @@ func (x *HostDeviceInterface) String() string {
 func (*HostDeviceInterface) ProtoMessage() {}
 
 func (x *HostDeviceInterface) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[25]
+	mi := &file_proto_driver_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2034,7 +2094,7 @@ func (x *HostDeviceInterface) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostDeviceInterface.ProtoReflect.Descriptor instead.
 func (*HostDeviceInterface) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{25}
+	return file_proto_driver_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *HostDeviceInterface) GetAddress() string {
@@ -2061,7 +2121,7 @@ type MacvtapInterface struct {
 
 func (x *MacvtapInterface) Reset() {
 	*x = MacvtapInterface{}
-	mi := &file_proto_driver_proto_msgTypes[26]
+	mi := &file_proto_driver_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2073,7 +2133,7 @@ func (x *MacvtapInterface) String() string {
 func (*MacvtapInterface) ProtoMessage() {}
 
 func (x *MacvtapInterface) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[26]
+	mi := &file_proto_driver_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2086,7 +2146,7 @@ func (x *MacvtapInterface) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MacvtapInterface.ProtoReflect.Descriptor instead.
 func (*MacvtapInterface) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{26}
+	return file_proto_driver_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *MacvtapInterface) GetDevice() string {
@@ -2113,7 +2173,7 @@ type SwitchPortInterface struct {
 
 func (x *SwitchPortInterface) Reset() {
 	*x = SwitchPortInterface{}
-	mi := &file_proto_driver_proto_msgTypes[27]
+	mi := &file_proto_driver_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2125,7 +2185,7 @@ func (x *SwitchPortInterface) String() string {
 func (*SwitchPortInterface) ProtoMessage() {}
 
 func (x *SwitchPortInterface) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[27]
+	mi := &file_proto_driver_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2138,7 +2198,7 @@ func (x *SwitchPortInterface) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchPortInterface.ProtoReflect.Descriptor instead.
 func (*SwitchPortInterface) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{27}
+	return file_proto_driver_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SwitchPortInterface) GetSwitch() string {
@@ -2181,7 +2241,7 @@ type Volume struct {
 
 func (x *Volume) Reset() {
 	*x = Volume{}
-	mi := &file_proto_driver_proto_msgTypes[28]
+	mi := &file_proto_driver_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2193,7 +2253,7 @@ func (x *Volume) String() string {
 func (*Volume) ProtoMessage() {}
 
 func (x *Volume) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[28]
+	mi := &file_proto_driver_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2206,7 +2266,7 @@ func (x *Volume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Volume.ProtoReflect.Descriptor instead.
 func (*Volume) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{28}
+	return file_proto_driver_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Volume) GetId() string {
@@ -2379,7 +2439,7 @@ type VolumeLimits struct {
 
 func (x *VolumeLimits) Reset() {
 	*x = VolumeLimits{}
-	mi := &file_proto_driver_proto_msgTypes[29]
+	mi := &file_proto_driver_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2391,7 +2451,7 @@ func (x *VolumeLimits) String() string {
 func (*VolumeLimits) ProtoMessage() {}
 
 func (x *VolumeLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[29]
+	mi := &file_proto_driver_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2404,7 +2464,7 @@ func (x *VolumeLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeLimits.ProtoReflect.Descriptor instead.
 func (*VolumeLimits) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{29}
+	return file_proto_driver_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *VolumeLimits) GetTotalBytes() int64 {
@@ -2459,7 +2519,7 @@ type VolumeEncryption struct {
 
 func (x *VolumeEncryption) Reset() {
 	*x = VolumeEncryption{}
-	mi := &file_proto_driver_proto_msgTypes[30]
+	mi := &file_proto_driver_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2471,7 +2531,7 @@ func (x *VolumeEncryption) String() string {
 func (*VolumeEncryption) ProtoMessage() {}
 
 func (x *VolumeEncryption) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[30]
+	mi := &file_proto_driver_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2484,7 +2544,7 @@ func (x *VolumeEncryption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeEncryption.ProtoReflect.Descriptor instead.
 func (*VolumeEncryption) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{30}
+	return file_proto_driver_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *VolumeEncryption) GetFormat() string {
@@ -2511,7 +2571,7 @@ type FileVolume struct {
 
 func (x *FileVolume) Reset() {
 	*x = FileVolume{}
-	mi := &file_proto_driver_proto_msgTypes[31]
+	mi := &file_proto_driver_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2523,7 +2583,7 @@ func (x *FileVolume) String() string {
 func (*FileVolume) ProtoMessage() {}
 
 func (x *FileVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[31]
+	mi := &file_proto_driver_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2536,7 +2596,7 @@ func (x *FileVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileVolume.ProtoReflect.Descriptor instead.
 func (*FileVolume) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{31}
+	return file_proto_driver_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *FileVolume) GetPath() string {
@@ -2562,7 +2622,7 @@ type BlockVolume struct {
 
 func (x *BlockVolume) Reset() {
 	*x = BlockVolume{}
-	mi := &file_proto_driver_proto_msgTypes[32]
+	mi := &file_proto_driver_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2574,7 +2634,7 @@ func (x *BlockVolume) String() string {
 func (*BlockVolume) ProtoMessage() {}
 
 func (x *BlockVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[32]
+	mi := &file_proto_driver_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2587,7 +2647,7 @@ func (x *BlockVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockVolume.ProtoReflect.Descriptor instead.
 func (*BlockVolume) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{32}
+	return file_proto_driver_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *BlockVolume) GetPath() string {
@@ -2608,7 +2668,7 @@ type NBDVolume struct {
 
 func (x *NBDVolume) Reset() {
 	*x = NBDVolume{}
-	mi := &file_proto_driver_proto_msgTypes[33]
+	mi := &file_proto_driver_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2620,7 +2680,7 @@ func (x *NBDVolume) String() string {
 func (*NBDVolume) ProtoMessage() {}
 
 func (x *NBDVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[33]
+	mi := &file_proto_driver_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2633,7 +2693,7 @@ func (x *NBDVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NBDVolume.ProtoReflect.Descriptor instead.
 func (*NBDVolume) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{33}
+	return file_proto_driver_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *NBDVolume) GetSocket() string {
@@ -2670,7 +2730,7 @@ type RBDVolume struct {
 
 func (x *RBDVolume) Reset() {
 	*x = RBDVolume{}
-	mi := &file_proto_driver_proto_msgTypes[34]
+	mi := &file_proto_driver_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2682,7 +2742,7 @@ func (x *RBDVolume) String() string {
 func (*RBDVolume) ProtoMessage() {}
 
 func (x *RBDVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[34]
+	mi := &file_proto_driver_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2695,7 +2755,7 @@ func (x *RBDVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RBDVolume.ProtoReflect.Descriptor instead.
 func (*RBDVolume) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{34}
+	return file_proto_driver_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RBDVolume) GetMonitors() []string {
@@ -2746,7 +2806,7 @@ type ISCSIVolume struct {
 
 func (x *ISCSIVolume) Reset() {
 	*x = ISCSIVolume{}
-	mi := &file_proto_driver_proto_msgTypes[35]
+	mi := &file_proto_driver_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2758,7 +2818,7 @@ func (x *ISCSIVolume) String() string {
 func (*ISCSIVolume) ProtoMessage() {}
 
 func (x *ISCSIVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[35]
+	mi := &file_proto_driver_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2771,7 +2831,7 @@ func (x *ISCSIVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ISCSIVolume.ProtoReflect.Descriptor instead.
 func (*ISCSIVolume) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{35}
+	return file_proto_driver_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ISCSIVolume) GetPortals() []string {
@@ -2821,7 +2881,7 @@ type AttachedDevice struct {
 
 func (x *AttachedDevice) Reset() {
 	*x = AttachedDevice{}
-	mi := &file_proto_driver_proto_msgTypes[36]
+	mi := &file_proto_driver_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2833,7 +2893,7 @@ func (x *AttachedDevice) String() string {
 func (*AttachedDevice) ProtoMessage() {}
 
 func (x *AttachedDevice) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[36]
+	mi := &file_proto_driver_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2846,7 +2906,7 @@ func (x *AttachedDevice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachedDevice.ProtoReflect.Descriptor instead.
 func (*AttachedDevice) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{36}
+	return file_proto_driver_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *AttachedDevice) GetId() string {
@@ -2897,7 +2957,7 @@ type InstanceStatus struct {
 
 func (x *InstanceStatus) Reset() {
 	*x = InstanceStatus{}
-	mi := &file_proto_driver_proto_msgTypes[37]
+	mi := &file_proto_driver_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2909,7 +2969,7 @@ func (x *InstanceStatus) String() string {
 func (*InstanceStatus) ProtoMessage() {}
 
 func (x *InstanceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[37]
+	mi := &file_proto_driver_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2922,7 +2982,7 @@ func (x *InstanceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstanceStatus.ProtoReflect.Descriptor instead.
 func (*InstanceStatus) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{37}
+	return file_proto_driver_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *InstanceStatus) GetInstanceId() string {
@@ -3018,7 +3078,7 @@ type InstanceList struct {
 
 func (x *InstanceList) Reset() {
 	*x = InstanceList{}
-	mi := &file_proto_driver_proto_msgTypes[38]
+	mi := &file_proto_driver_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3030,7 +3090,7 @@ func (x *InstanceList) String() string {
 func (*InstanceList) ProtoMessage() {}
 
 func (x *InstanceList) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[38]
+	mi := &file_proto_driver_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3043,7 +3103,7 @@ func (x *InstanceList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstanceList.ProtoReflect.Descriptor instead.
 func (*InstanceList) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{38}
+	return file_proto_driver_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *InstanceList) GetInstances() []*InstanceStatus {
@@ -3063,7 +3123,7 @@ type DestroyRequest struct {
 
 func (x *DestroyRequest) Reset() {
 	*x = DestroyRequest{}
-	mi := &file_proto_driver_proto_msgTypes[39]
+	mi := &file_proto_driver_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3075,7 +3135,7 @@ func (x *DestroyRequest) String() string {
 func (*DestroyRequest) ProtoMessage() {}
 
 func (x *DestroyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[39]
+	mi := &file_proto_driver_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3088,7 +3148,7 @@ func (x *DestroyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyRequest.ProtoReflect.Descriptor instead.
 func (*DestroyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{39}
+	return file_proto_driver_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *DestroyRequest) GetRef() *InstanceRef {
@@ -3115,7 +3175,7 @@ type StopRequest struct {
 
 func (x *StopRequest) Reset() {
 	*x = StopRequest{}
-	mi := &file_proto_driver_proto_msgTypes[40]
+	mi := &file_proto_driver_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3127,7 +3187,7 @@ func (x *StopRequest) String() string {
 func (*StopRequest) ProtoMessage() {}
 
 func (x *StopRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[40]
+	mi := &file_proto_driver_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3140,7 +3200,7 @@ func (x *StopRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopRequest.ProtoReflect.Descriptor instead.
 func (*StopRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{40}
+	return file_proto_driver_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *StopRequest) GetRef() *InstanceRef {
@@ -3168,7 +3228,7 @@ type RebootRequest struct {
 
 func (x *RebootRequest) Reset() {
 	*x = RebootRequest{}
-	mi := &file_proto_driver_proto_msgTypes[41]
+	mi := &file_proto_driver_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3180,7 +3240,7 @@ func (x *RebootRequest) String() string {
 func (*RebootRequest) ProtoMessage() {}
 
 func (x *RebootRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[41]
+	mi := &file_proto_driver_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3193,7 +3253,7 @@ func (x *RebootRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebootRequest.ProtoReflect.Descriptor instead.
 func (*RebootRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{41}
+	return file_proto_driver_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RebootRequest) GetRef() *InstanceRef {
@@ -3228,7 +3288,7 @@ type PasswordRequest struct {
 
 func (x *PasswordRequest) Reset() {
 	*x = PasswordRequest{}
-	mi := &file_proto_driver_proto_msgTypes[42]
+	mi := &file_proto_driver_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3240,7 +3300,7 @@ func (x *PasswordRequest) String() string {
 func (*PasswordRequest) ProtoMessage() {}
 
 func (x *PasswordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[42]
+	mi := &file_proto_driver_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3253,7 +3313,7 @@ func (x *PasswordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PasswordRequest.ProtoReflect.Descriptor instead.
 func (*PasswordRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{42}
+	return file_proto_driver_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *PasswordRequest) GetRef() *InstanceRef {
@@ -3287,7 +3347,7 @@ type VolumeRequest struct {
 
 func (x *VolumeRequest) Reset() {
 	*x = VolumeRequest{}
-	mi := &file_proto_driver_proto_msgTypes[43]
+	mi := &file_proto_driver_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3299,7 +3359,7 @@ func (x *VolumeRequest) String() string {
 func (*VolumeRequest) ProtoMessage() {}
 
 func (x *VolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[43]
+	mi := &file_proto_driver_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3312,7 +3372,7 @@ func (x *VolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeRequest.ProtoReflect.Descriptor instead.
 func (*VolumeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{43}
+	return file_proto_driver_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *VolumeRequest) GetRef() *InstanceRef {
@@ -3340,7 +3400,7 @@ type SwapVolumeRequest struct {
 
 func (x *SwapVolumeRequest) Reset() {
 	*x = SwapVolumeRequest{}
-	mi := &file_proto_driver_proto_msgTypes[44]
+	mi := &file_proto_driver_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3352,7 +3412,7 @@ func (x *SwapVolumeRequest) String() string {
 func (*SwapVolumeRequest) ProtoMessage() {}
 
 func (x *SwapVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[44]
+	mi := &file_proto_driver_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3365,7 +3425,7 @@ func (x *SwapVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwapVolumeRequest.ProtoReflect.Descriptor instead.
 func (*SwapVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{44}
+	return file_proto_driver_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SwapVolumeRequest) GetRef() *InstanceRef {
@@ -3400,7 +3460,7 @@ type ExtendVolumeRequest struct {
 
 func (x *ExtendVolumeRequest) Reset() {
 	*x = ExtendVolumeRequest{}
-	mi := &file_proto_driver_proto_msgTypes[45]
+	mi := &file_proto_driver_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3412,7 +3472,7 @@ func (x *ExtendVolumeRequest) String() string {
 func (*ExtendVolumeRequest) ProtoMessage() {}
 
 func (x *ExtendVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[45]
+	mi := &file_proto_driver_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3425,7 +3485,7 @@ func (x *ExtendVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendVolumeRequest.ProtoReflect.Descriptor instead.
 func (*ExtendVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{45}
+	return file_proto_driver_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ExtendVolumeRequest) GetRef() *InstanceRef {
@@ -3461,7 +3521,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_proto_driver_proto_msgTypes[46]
+	mi := &file_proto_driver_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3473,7 +3533,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[46]
+	mi := &file_proto_driver_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3486,7 +3546,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{46}
+	return file_proto_driver_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SnapshotRequest) GetRef() *InstanceRef {
@@ -3530,7 +3590,7 @@ type VolumeSnapshotRequest struct {
 
 func (x *VolumeSnapshotRequest) Reset() {
 	*x = VolumeSnapshotRequest{}
-	mi := &file_proto_driver_proto_msgTypes[47]
+	mi := &file_proto_driver_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3542,7 +3602,7 @@ func (x *VolumeSnapshotRequest) String() string {
 func (*VolumeSnapshotRequest) ProtoMessage() {}
 
 func (x *VolumeSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[47]
+	mi := &file_proto_driver_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3555,7 +3615,7 @@ func (x *VolumeSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*VolumeSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{47}
+	return file_proto_driver_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *VolumeSnapshotRequest) GetRef() *InstanceRef {
@@ -3606,7 +3666,7 @@ type VolumeConnectorResponse struct {
 
 func (x *VolumeConnectorResponse) Reset() {
 	*x = VolumeConnectorResponse{}
-	mi := &file_proto_driver_proto_msgTypes[48]
+	mi := &file_proto_driver_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3618,7 +3678,7 @@ func (x *VolumeConnectorResponse) String() string {
 func (*VolumeConnectorResponse) ProtoMessage() {}
 
 func (x *VolumeConnectorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[48]
+	mi := &file_proto_driver_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3631,7 +3691,7 @@ func (x *VolumeConnectorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeConnectorResponse.ProtoReflect.Descriptor instead.
 func (*VolumeConnectorResponse) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{48}
+	return file_proto_driver_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *VolumeConnectorResponse) GetIp() string {
@@ -3682,7 +3742,7 @@ type ShareRequest struct {
 
 func (x *ShareRequest) Reset() {
 	*x = ShareRequest{}
-	mi := &file_proto_driver_proto_msgTypes[49]
+	mi := &file_proto_driver_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3694,7 +3754,7 @@ func (x *ShareRequest) String() string {
 func (*ShareRequest) ProtoMessage() {}
 
 func (x *ShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[49]
+	mi := &file_proto_driver_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3707,7 +3767,7 @@ func (x *ShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareRequest.ProtoReflect.Descriptor instead.
 func (*ShareRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{49}
+	return file_proto_driver_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ShareRequest) GetRef() *InstanceRef {
@@ -3755,7 +3815,7 @@ type InterfaceRequest struct {
 
 func (x *InterfaceRequest) Reset() {
 	*x = InterfaceRequest{}
-	mi := &file_proto_driver_proto_msgTypes[50]
+	mi := &file_proto_driver_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3767,7 +3827,7 @@ func (x *InterfaceRequest) String() string {
 func (*InterfaceRequest) ProtoMessage() {}
 
 func (x *InterfaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[50]
+	mi := &file_proto_driver_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3780,7 +3840,7 @@ func (x *InterfaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InterfaceRequest.ProtoReflect.Descriptor instead.
 func (*InterfaceRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{50}
+	return file_proto_driver_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *InterfaceRequest) GetRef() *InstanceRef {
@@ -3811,7 +3871,7 @@ type MigrateRequest struct {
 
 func (x *MigrateRequest) Reset() {
 	*x = MigrateRequest{}
-	mi := &file_proto_driver_proto_msgTypes[51]
+	mi := &file_proto_driver_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3823,7 +3883,7 @@ func (x *MigrateRequest) String() string {
 func (*MigrateRequest) ProtoMessage() {}
 
 func (x *MigrateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[51]
+	mi := &file_proto_driver_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3836,7 +3896,7 @@ func (x *MigrateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MigrateRequest.ProtoReflect.Descriptor instead.
 func (*MigrateRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{51}
+	return file_proto_driver_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *MigrateRequest) GetRef() *InstanceRef {
@@ -3892,7 +3952,7 @@ type MigrateCheck struct {
 
 func (x *MigrateCheck) Reset() {
 	*x = MigrateCheck{}
-	mi := &file_proto_driver_proto_msgTypes[52]
+	mi := &file_proto_driver_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3904,7 +3964,7 @@ func (x *MigrateCheck) String() string {
 func (*MigrateCheck) ProtoMessage() {}
 
 func (x *MigrateCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[52]
+	mi := &file_proto_driver_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3917,7 +3977,7 @@ func (x *MigrateCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MigrateCheck.ProtoReflect.Descriptor instead.
 func (*MigrateCheck) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{52}
+	return file_proto_driver_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *MigrateCheck) GetOk() bool {
@@ -3955,7 +4015,7 @@ type MigrateProgress struct {
 
 func (x *MigrateProgress) Reset() {
 	*x = MigrateProgress{}
-	mi := &file_proto_driver_proto_msgTypes[53]
+	mi := &file_proto_driver_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3967,7 +4027,7 @@ func (x *MigrateProgress) String() string {
 func (*MigrateProgress) ProtoMessage() {}
 
 func (x *MigrateProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[53]
+	mi := &file_proto_driver_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3980,7 +4040,7 @@ func (x *MigrateProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MigrateProgress.ProtoReflect.Descriptor instead.
 func (*MigrateProgress) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{53}
+	return file_proto_driver_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *MigrateProgress) GetDone() bool {
@@ -4036,7 +4096,7 @@ type DiskFile struct {
 
 func (x *DiskFile) Reset() {
 	*x = DiskFile{}
-	mi := &file_proto_driver_proto_msgTypes[54]
+	mi := &file_proto_driver_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4048,7 +4108,7 @@ func (x *DiskFile) String() string {
 func (*DiskFile) ProtoMessage() {}
 
 func (x *DiskFile) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[54]
+	mi := &file_proto_driver_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4061,7 +4121,7 @@ func (x *DiskFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskFile.ProtoReflect.Descriptor instead.
 func (*DiskFile) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{54}
+	return file_proto_driver_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *DiskFile) GetPath() string {
@@ -4094,7 +4154,7 @@ type DiskFiles struct {
 
 func (x *DiskFiles) Reset() {
 	*x = DiskFiles{}
-	mi := &file_proto_driver_proto_msgTypes[55]
+	mi := &file_proto_driver_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4106,7 +4166,7 @@ func (x *DiskFiles) String() string {
 func (*DiskFiles) ProtoMessage() {}
 
 func (x *DiskFiles) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[55]
+	mi := &file_proto_driver_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4119,7 +4179,7 @@ func (x *DiskFiles) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskFiles.ProtoReflect.Descriptor instead.
 func (*DiskFiles) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{55}
+	return file_proto_driver_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *DiskFiles) GetFiles() []*DiskFile {
@@ -4139,7 +4199,7 @@ type ConsoleOutputRequest struct {
 
 func (x *ConsoleOutputRequest) Reset() {
 	*x = ConsoleOutputRequest{}
-	mi := &file_proto_driver_proto_msgTypes[56]
+	mi := &file_proto_driver_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4151,7 +4211,7 @@ func (x *ConsoleOutputRequest) String() string {
 func (*ConsoleOutputRequest) ProtoMessage() {}
 
 func (x *ConsoleOutputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[56]
+	mi := &file_proto_driver_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4164,7 +4224,7 @@ func (x *ConsoleOutputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleOutputRequest.ProtoReflect.Descriptor instead.
 func (*ConsoleOutputRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{56}
+	return file_proto_driver_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ConsoleOutputRequest) GetInstanceId() string {
@@ -4190,7 +4250,7 @@ type ConsoleOutputResponse struct {
 
 func (x *ConsoleOutputResponse) Reset() {
 	*x = ConsoleOutputResponse{}
-	mi := &file_proto_driver_proto_msgTypes[57]
+	mi := &file_proto_driver_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4202,7 +4262,7 @@ func (x *ConsoleOutputResponse) String() string {
 func (*ConsoleOutputResponse) ProtoMessage() {}
 
 func (x *ConsoleOutputResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[57]
+	mi := &file_proto_driver_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4215,7 +4275,7 @@ func (x *ConsoleOutputResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleOutputResponse.ProtoReflect.Descriptor instead.
 func (*ConsoleOutputResponse) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{57}
+	return file_proto_driver_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ConsoleOutputResponse) GetOutput() []byte {
@@ -4235,7 +4295,7 @@ type ConsoleEndpointRequest struct {
 
 func (x *ConsoleEndpointRequest) Reset() {
 	*x = ConsoleEndpointRequest{}
-	mi := &file_proto_driver_proto_msgTypes[58]
+	mi := &file_proto_driver_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4247,7 +4307,7 @@ func (x *ConsoleEndpointRequest) String() string {
 func (*ConsoleEndpointRequest) ProtoMessage() {}
 
 func (x *ConsoleEndpointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[58]
+	mi := &file_proto_driver_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4260,7 +4320,7 @@ func (x *ConsoleEndpointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleEndpointRequest.ProtoReflect.Descriptor instead.
 func (*ConsoleEndpointRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{58}
+	return file_proto_driver_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ConsoleEndpointRequest) GetInstanceId() string {
@@ -4290,7 +4350,7 @@ type ConsoleEndpointResponse struct {
 
 func (x *ConsoleEndpointResponse) Reset() {
 	*x = ConsoleEndpointResponse{}
-	mi := &file_proto_driver_proto_msgTypes[59]
+	mi := &file_proto_driver_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4302,7 +4362,7 @@ func (x *ConsoleEndpointResponse) String() string {
 func (*ConsoleEndpointResponse) ProtoMessage() {}
 
 func (x *ConsoleEndpointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[59]
+	mi := &file_proto_driver_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4315,7 +4375,7 @@ func (x *ConsoleEndpointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleEndpointResponse.ProtoReflect.Descriptor instead.
 func (*ConsoleEndpointResponse) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{59}
+	return file_proto_driver_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ConsoleEndpointResponse) GetHost() string {
@@ -4368,7 +4428,7 @@ type DiagnosticsResponse struct {
 
 func (x *DiagnosticsResponse) Reset() {
 	*x = DiagnosticsResponse{}
-	mi := &file_proto_driver_proto_msgTypes[60]
+	mi := &file_proto_driver_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4380,7 +4440,7 @@ func (x *DiagnosticsResponse) String() string {
 func (*DiagnosticsResponse) ProtoMessage() {}
 
 func (x *DiagnosticsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[60]
+	mi := &file_proto_driver_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4393,7 +4453,7 @@ func (x *DiagnosticsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnosticsResponse.ProtoReflect.Descriptor instead.
 func (*DiagnosticsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{60}
+	return file_proto_driver_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *DiagnosticsResponse) GetState() string {
@@ -4456,7 +4516,7 @@ type CPUTime struct {
 
 func (x *CPUTime) Reset() {
 	*x = CPUTime{}
-	mi := &file_proto_driver_proto_msgTypes[61]
+	mi := &file_proto_driver_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4468,7 +4528,7 @@ func (x *CPUTime) String() string {
 func (*CPUTime) ProtoMessage() {}
 
 func (x *CPUTime) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[61]
+	mi := &file_proto_driver_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4481,7 +4541,7 @@ func (x *CPUTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CPUTime.ProtoReflect.Descriptor instead.
 func (*CPUTime) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{61}
+	return file_proto_driver_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *CPUTime) GetId() int64 {
@@ -4519,7 +4579,7 @@ type DiskStats struct {
 
 func (x *DiskStats) Reset() {
 	*x = DiskStats{}
-	mi := &file_proto_driver_proto_msgTypes[62]
+	mi := &file_proto_driver_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4531,7 +4591,7 @@ func (x *DiskStats) String() string {
 func (*DiskStats) ProtoMessage() {}
 
 func (x *DiskStats) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[62]
+	mi := &file_proto_driver_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4544,7 +4604,7 @@ func (x *DiskStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskStats.ProtoReflect.Descriptor instead.
 func (*DiskStats) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{62}
+	return file_proto_driver_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *DiskStats) GetDevice() string {
@@ -4608,7 +4668,7 @@ type NICStats struct {
 
 func (x *NICStats) Reset() {
 	*x = NICStats{}
-	mi := &file_proto_driver_proto_msgTypes[63]
+	mi := &file_proto_driver_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4620,7 +4680,7 @@ func (x *NICStats) String() string {
 func (*NICStats) ProtoMessage() {}
 
 func (x *NICStats) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[63]
+	mi := &file_proto_driver_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4633,7 +4693,7 @@ func (x *NICStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NICStats.ProtoReflect.Descriptor instead.
 func (*NICStats) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{63}
+	return file_proto_driver_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *NICStats) GetMac() string {
@@ -4722,7 +4782,7 @@ type VolumeUsages struct {
 
 func (x *VolumeUsages) Reset() {
 	*x = VolumeUsages{}
-	mi := &file_proto_driver_proto_msgTypes[64]
+	mi := &file_proto_driver_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4734,7 +4794,7 @@ func (x *VolumeUsages) String() string {
 func (*VolumeUsages) ProtoMessage() {}
 
 func (x *VolumeUsages) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[64]
+	mi := &file_proto_driver_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4747,7 +4807,7 @@ func (x *VolumeUsages) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeUsages.ProtoReflect.Descriptor instead.
 func (*VolumeUsages) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{64}
+	return file_proto_driver_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *VolumeUsages) GetVolumes() []*VolumeUsageEntry {
@@ -4771,7 +4831,7 @@ type VolumeUsageEntry struct {
 
 func (x *VolumeUsageEntry) Reset() {
 	*x = VolumeUsageEntry{}
-	mi := &file_proto_driver_proto_msgTypes[65]
+	mi := &file_proto_driver_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4783,7 +4843,7 @@ func (x *VolumeUsageEntry) String() string {
 func (*VolumeUsageEntry) ProtoMessage() {}
 
 func (x *VolumeUsageEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[65]
+	mi := &file_proto_driver_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4796,7 +4856,7 @@ func (x *VolumeUsageEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeUsageEntry.ProtoReflect.Descriptor instead.
 func (*VolumeUsageEntry) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{65}
+	return file_proto_driver_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *VolumeUsageEntry) GetInstanceId() string {
@@ -4850,7 +4910,7 @@ type FilePaths struct {
 
 func (x *FilePaths) Reset() {
 	*x = FilePaths{}
-	mi := &file_proto_driver_proto_msgTypes[66]
+	mi := &file_proto_driver_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4862,7 +4922,7 @@ func (x *FilePaths) String() string {
 func (*FilePaths) ProtoMessage() {}
 
 func (x *FilePaths) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[66]
+	mi := &file_proto_driver_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4875,7 +4935,7 @@ func (x *FilePaths) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FilePaths.ProtoReflect.Descriptor instead.
 func (*FilePaths) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{66}
+	return file_proto_driver_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *FilePaths) GetPaths() []string {
@@ -4899,7 +4959,7 @@ type HostStatsResponse struct {
 
 func (x *HostStatsResponse) Reset() {
 	*x = HostStatsResponse{}
-	mi := &file_proto_driver_proto_msgTypes[67]
+	mi := &file_proto_driver_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4911,7 +4971,7 @@ func (x *HostStatsResponse) String() string {
 func (*HostStatsResponse) ProtoMessage() {}
 
 func (x *HostStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[67]
+	mi := &file_proto_driver_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4924,7 +4984,7 @@ func (x *HostStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostStatsResponse.ProtoReflect.Descriptor instead.
 func (*HostStatsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{67}
+	return file_proto_driver_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *HostStatsResponse) GetKernelNanoseconds() int64 {
@@ -4979,7 +5039,7 @@ type LeaseRequest struct {
 
 func (x *LeaseRequest) Reset() {
 	*x = LeaseRequest{}
-	mi := &file_proto_driver_proto_msgTypes[68]
+	mi := &file_proto_driver_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4991,7 +5051,7 @@ func (x *LeaseRequest) String() string {
 func (*LeaseRequest) ProtoMessage() {}
 
 func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[68]
+	mi := &file_proto_driver_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5004,7 +5064,7 @@ func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseRequest.ProtoReflect.Descriptor instead.
 func (*LeaseRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{68}
+	return file_proto_driver_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *LeaseRequest) GetRemaining() int64 {
@@ -5030,7 +5090,7 @@ type HostPowerRequest struct {
 
 func (x *HostPowerRequest) Reset() {
 	*x = HostPowerRequest{}
-	mi := &file_proto_driver_proto_msgTypes[69]
+	mi := &file_proto_driver_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5042,7 +5102,7 @@ func (x *HostPowerRequest) String() string {
 func (*HostPowerRequest) ProtoMessage() {}
 
 func (x *HostPowerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[69]
+	mi := &file_proto_driver_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5055,7 +5115,7 @@ func (x *HostPowerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostPowerRequest.ProtoReflect.Descriptor instead.
 func (*HostPowerRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{69}
+	return file_proto_driver_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *HostPowerRequest) GetAction() string {
@@ -5074,7 +5134,7 @@ type HostMaintenanceRequest struct {
 
 func (x *HostMaintenanceRequest) Reset() {
 	*x = HostMaintenanceRequest{}
-	mi := &file_proto_driver_proto_msgTypes[70]
+	mi := &file_proto_driver_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5086,7 +5146,7 @@ func (x *HostMaintenanceRequest) String() string {
 func (*HostMaintenanceRequest) ProtoMessage() {}
 
 func (x *HostMaintenanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[70]
+	mi := &file_proto_driver_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5099,7 +5159,7 @@ func (x *HostMaintenanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostMaintenanceRequest.ProtoReflect.Descriptor instead.
 func (*HostMaintenanceRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{70}
+	return file_proto_driver_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *HostMaintenanceRequest) GetOn() bool {
@@ -5226,7 +5286,7 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\foperation_id\x18\x02 \x01(\tR\voperationId\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x03 \x01(\x04R\n" +
-	"generation\"\x88\v\n" +
+	"generation\"\xd4\v\n" +
 	"\fInstanceSpec\x121\n" +
 	"\x03ref\x18\x01 \x01(\v2\x1f.kilonova.driver.v1.InstanceRefR\x03ref\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
@@ -5262,7 +5322,8 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\fmachine_type\x18\x19 \x01(\tR\vmachineType\x121\n" +
 	"\x06kernel\x18\x1a \x01(\v2\x19.kilonova.driver.v1.ImageR\x06kernel\x123\n" +
 	"\aramdisk\x18\x1b \x01(\v2\x19.kilonova.driver.v1.ImageR\aramdisk\x12'\n" +
-	"\x0fhypervisor_name\x18\x1c \x01(\tR\x0ehypervisorName\x1a=\n" +
+	"\x0fhypervisor_name\x18\x1c \x01(\tR\x0ehypervisorName\x12J\n" +
+	"\x0fephemeral_disks\x18\x1d \x03(\v2!.kilonova.driver.v1.EphemeralDiskR\x0eephemeralDisks\x1a=\n" +
 	"\x0fExtraSpecsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
@@ -5271,7 +5332,11 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aB\n" +
 	"\x14ImagePropertiesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"6\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"B\n" +
+	"\rEphemeralDisk\x12\x10\n" +
+	"\x03gib\x18\x01 \x01(\x03R\x03gib\x12\x1f\n" +
+	"\vfile_system\x18\x02 \x01(\tR\n" +
+	"fileSystem\"6\n" +
 	"\x04File\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1a\n" +
 	"\bcontents\x18\x02 \x01(\fR\bcontents\"\xa9\x02\n" +
@@ -5646,7 +5711,7 @@ func file_proto_driver_proto_rawDescGZIP() []byte {
 	return file_proto_driver_proto_rawDescData
 }
 
-var file_proto_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 77)
+var file_proto_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 78)
 var file_proto_driver_proto_goTypes = []any{
 	(*Empty)(nil),                   // 0: kilonova.driver.v1.Empty
 	(*PluginDescription)(nil),       // 1: kilonova.driver.v1.PluginDescription
@@ -5668,68 +5733,69 @@ var file_proto_driver_proto_goTypes = []any{
 	(*InstanceID)(nil),              // 17: kilonova.driver.v1.InstanceID
 	(*InstanceRef)(nil),             // 18: kilonova.driver.v1.InstanceRef
 	(*InstanceSpec)(nil),            // 19: kilonova.driver.v1.InstanceSpec
-	(*File)(nil),                    // 20: kilonova.driver.v1.File
-	(*Image)(nil),                   // 21: kilonova.driver.v1.Image
-	(*Interface)(nil),               // 22: kilonova.driver.v1.Interface
-	(*TapInterface)(nil),            // 23: kilonova.driver.v1.TapInterface
-	(*VhostUserInterface)(nil),      // 24: kilonova.driver.v1.VhostUserInterface
-	(*HostDeviceInterface)(nil),     // 25: kilonova.driver.v1.HostDeviceInterface
-	(*MacvtapInterface)(nil),        // 26: kilonova.driver.v1.MacvtapInterface
-	(*SwitchPortInterface)(nil),     // 27: kilonova.driver.v1.SwitchPortInterface
-	(*Volume)(nil),                  // 28: kilonova.driver.v1.Volume
-	(*VolumeLimits)(nil),            // 29: kilonova.driver.v1.VolumeLimits
-	(*VolumeEncryption)(nil),        // 30: kilonova.driver.v1.VolumeEncryption
-	(*FileVolume)(nil),              // 31: kilonova.driver.v1.FileVolume
-	(*BlockVolume)(nil),             // 32: kilonova.driver.v1.BlockVolume
-	(*NBDVolume)(nil),               // 33: kilonova.driver.v1.NBDVolume
-	(*RBDVolume)(nil),               // 34: kilonova.driver.v1.RBDVolume
-	(*ISCSIVolume)(nil),             // 35: kilonova.driver.v1.ISCSIVolume
-	(*AttachedDevice)(nil),          // 36: kilonova.driver.v1.AttachedDevice
-	(*InstanceStatus)(nil),          // 37: kilonova.driver.v1.InstanceStatus
-	(*InstanceList)(nil),            // 38: kilonova.driver.v1.InstanceList
-	(*DestroyRequest)(nil),          // 39: kilonova.driver.v1.DestroyRequest
-	(*StopRequest)(nil),             // 40: kilonova.driver.v1.StopRequest
-	(*RebootRequest)(nil),           // 41: kilonova.driver.v1.RebootRequest
-	(*PasswordRequest)(nil),         // 42: kilonova.driver.v1.PasswordRequest
-	(*VolumeRequest)(nil),           // 43: kilonova.driver.v1.VolumeRequest
-	(*SwapVolumeRequest)(nil),       // 44: kilonova.driver.v1.SwapVolumeRequest
-	(*ExtendVolumeRequest)(nil),     // 45: kilonova.driver.v1.ExtendVolumeRequest
-	(*SnapshotRequest)(nil),         // 46: kilonova.driver.v1.SnapshotRequest
-	(*VolumeSnapshotRequest)(nil),   // 47: kilonova.driver.v1.VolumeSnapshotRequest
-	(*VolumeConnectorResponse)(nil), // 48: kilonova.driver.v1.VolumeConnectorResponse
-	(*ShareRequest)(nil),            // 49: kilonova.driver.v1.ShareRequest
-	(*InterfaceRequest)(nil),        // 50: kilonova.driver.v1.InterfaceRequest
-	(*MigrateRequest)(nil),          // 51: kilonova.driver.v1.MigrateRequest
-	(*MigrateCheck)(nil),            // 52: kilonova.driver.v1.MigrateCheck
-	(*MigrateProgress)(nil),         // 53: kilonova.driver.v1.MigrateProgress
-	(*DiskFile)(nil),                // 54: kilonova.driver.v1.DiskFile
-	(*DiskFiles)(nil),               // 55: kilonova.driver.v1.DiskFiles
-	(*ConsoleOutputRequest)(nil),    // 56: kilonova.driver.v1.ConsoleOutputRequest
-	(*ConsoleOutputResponse)(nil),   // 57: kilonova.driver.v1.ConsoleOutputResponse
-	(*ConsoleEndpointRequest)(nil),  // 58: kilonova.driver.v1.ConsoleEndpointRequest
-	(*ConsoleEndpointResponse)(nil), // 59: kilonova.driver.v1.ConsoleEndpointResponse
-	(*DiagnosticsResponse)(nil),     // 60: kilonova.driver.v1.DiagnosticsResponse
-	(*CPUTime)(nil),                 // 61: kilonova.driver.v1.CPUTime
-	(*DiskStats)(nil),               // 62: kilonova.driver.v1.DiskStats
-	(*NICStats)(nil),                // 63: kilonova.driver.v1.NICStats
-	(*VolumeUsages)(nil),            // 64: kilonova.driver.v1.VolumeUsages
-	(*VolumeUsageEntry)(nil),        // 65: kilonova.driver.v1.VolumeUsageEntry
-	(*FilePaths)(nil),               // 66: kilonova.driver.v1.FilePaths
-	(*HostStatsResponse)(nil),       // 67: kilonova.driver.v1.HostStatsResponse
-	(*LeaseRequest)(nil),            // 68: kilonova.driver.v1.LeaseRequest
-	(*HostPowerRequest)(nil),        // 69: kilonova.driver.v1.HostPowerRequest
-	(*HostMaintenanceRequest)(nil),  // 70: kilonova.driver.v1.HostMaintenanceRequest
-	nil,                             // 71: kilonova.driver.v1.FingerprintResponse.AttributesEntry
-	nil,                             // 72: kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
-	nil,                             // 73: kilonova.driver.v1.InstanceSpec.MetadataEntry
-	nil,                             // 74: kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
-	nil,                             // 75: kilonova.driver.v1.Image.PropertiesEntry
-	nil,                             // 76: kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
+	(*EphemeralDisk)(nil),           // 20: kilonova.driver.v1.EphemeralDisk
+	(*File)(nil),                    // 21: kilonova.driver.v1.File
+	(*Image)(nil),                   // 22: kilonova.driver.v1.Image
+	(*Interface)(nil),               // 23: kilonova.driver.v1.Interface
+	(*TapInterface)(nil),            // 24: kilonova.driver.v1.TapInterface
+	(*VhostUserInterface)(nil),      // 25: kilonova.driver.v1.VhostUserInterface
+	(*HostDeviceInterface)(nil),     // 26: kilonova.driver.v1.HostDeviceInterface
+	(*MacvtapInterface)(nil),        // 27: kilonova.driver.v1.MacvtapInterface
+	(*SwitchPortInterface)(nil),     // 28: kilonova.driver.v1.SwitchPortInterface
+	(*Volume)(nil),                  // 29: kilonova.driver.v1.Volume
+	(*VolumeLimits)(nil),            // 30: kilonova.driver.v1.VolumeLimits
+	(*VolumeEncryption)(nil),        // 31: kilonova.driver.v1.VolumeEncryption
+	(*FileVolume)(nil),              // 32: kilonova.driver.v1.FileVolume
+	(*BlockVolume)(nil),             // 33: kilonova.driver.v1.BlockVolume
+	(*NBDVolume)(nil),               // 34: kilonova.driver.v1.NBDVolume
+	(*RBDVolume)(nil),               // 35: kilonova.driver.v1.RBDVolume
+	(*ISCSIVolume)(nil),             // 36: kilonova.driver.v1.ISCSIVolume
+	(*AttachedDevice)(nil),          // 37: kilonova.driver.v1.AttachedDevice
+	(*InstanceStatus)(nil),          // 38: kilonova.driver.v1.InstanceStatus
+	(*InstanceList)(nil),            // 39: kilonova.driver.v1.InstanceList
+	(*DestroyRequest)(nil),          // 40: kilonova.driver.v1.DestroyRequest
+	(*StopRequest)(nil),             // 41: kilonova.driver.v1.StopRequest
+	(*RebootRequest)(nil),           // 42: kilonova.driver.v1.RebootRequest
+	(*PasswordRequest)(nil),         // 43: kilonova.driver.v1.PasswordRequest
+	(*VolumeRequest)(nil),           // 44: kilonova.driver.v1.VolumeRequest
+	(*SwapVolumeRequest)(nil),       // 45: kilonova.driver.v1.SwapVolumeRequest
+	(*ExtendVolumeRequest)(nil),     // 46: kilonova.driver.v1.ExtendVolumeRequest
+	(*SnapshotRequest)(nil),         // 47: kilonova.driver.v1.SnapshotRequest
+	(*VolumeSnapshotRequest)(nil),   // 48: kilonova.driver.v1.VolumeSnapshotRequest
+	(*VolumeConnectorResponse)(nil), // 49: kilonova.driver.v1.VolumeConnectorResponse
+	(*ShareRequest)(nil),            // 50: kilonova.driver.v1.ShareRequest
+	(*InterfaceRequest)(nil),        // 51: kilonova.driver.v1.InterfaceRequest
+	(*MigrateRequest)(nil),          // 52: kilonova.driver.v1.MigrateRequest
+	(*MigrateCheck)(nil),            // 53: kilonova.driver.v1.MigrateCheck
+	(*MigrateProgress)(nil),         // 54: kilonova.driver.v1.MigrateProgress
+	(*DiskFile)(nil),                // 55: kilonova.driver.v1.DiskFile
+	(*DiskFiles)(nil),               // 56: kilonova.driver.v1.DiskFiles
+	(*ConsoleOutputRequest)(nil),    // 57: kilonova.driver.v1.ConsoleOutputRequest
+	(*ConsoleOutputResponse)(nil),   // 58: kilonova.driver.v1.ConsoleOutputResponse
+	(*ConsoleEndpointRequest)(nil),  // 59: kilonova.driver.v1.ConsoleEndpointRequest
+	(*ConsoleEndpointResponse)(nil), // 60: kilonova.driver.v1.ConsoleEndpointResponse
+	(*DiagnosticsResponse)(nil),     // 61: kilonova.driver.v1.DiagnosticsResponse
+	(*CPUTime)(nil),                 // 62: kilonova.driver.v1.CPUTime
+	(*DiskStats)(nil),               // 63: kilonova.driver.v1.DiskStats
+	(*NICStats)(nil),                // 64: kilonova.driver.v1.NICStats
+	(*VolumeUsages)(nil),            // 65: kilonova.driver.v1.VolumeUsages
+	(*VolumeUsageEntry)(nil),        // 66: kilonova.driver.v1.VolumeUsageEntry
+	(*FilePaths)(nil),               // 67: kilonova.driver.v1.FilePaths
+	(*HostStatsResponse)(nil),       // 68: kilonova.driver.v1.HostStatsResponse
+	(*LeaseRequest)(nil),            // 69: kilonova.driver.v1.LeaseRequest
+	(*HostPowerRequest)(nil),        // 70: kilonova.driver.v1.HostPowerRequest
+	(*HostMaintenanceRequest)(nil),  // 71: kilonova.driver.v1.HostMaintenanceRequest
+	nil,                             // 72: kilonova.driver.v1.FingerprintResponse.AttributesEntry
+	nil,                             // 73: kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
+	nil,                             // 74: kilonova.driver.v1.InstanceSpec.MetadataEntry
+	nil,                             // 75: kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
+	nil,                             // 76: kilonova.driver.v1.Image.PropertiesEntry
+	nil,                             // 77: kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
 }
 var file_proto_driver_proto_depIdxs = []int32{
 	6,   // 0: kilonova.driver.v1.FingerprintResponse.inventory:type_name -> kilonova.driver.v1.Inventory
 	15,  // 1: kilonova.driver.v1.FingerprintResponse.cpu:type_name -> kilonova.driver.v1.CPUInfo
-	71,  // 2: kilonova.driver.v1.FingerprintResponse.attributes:type_name -> kilonova.driver.v1.FingerprintResponse.AttributesEntry
+	72,  // 2: kilonova.driver.v1.FingerprintResponse.attributes:type_name -> kilonova.driver.v1.FingerprintResponse.AttributesEntry
 	8,   // 3: kilonova.driver.v1.Inventory.cells:type_name -> kilonova.driver.v1.NUMACell
 	10,  // 4: kilonova.driver.v1.Inventory.devices:type_name -> kilonova.driver.v1.HostDevice
 	7,   // 5: kilonova.driver.v1.NUMACell.siblings:type_name -> kilonova.driver.v1.CPUSet
@@ -5739,177 +5805,178 @@ var file_proto_driver_proto_depIdxs = []int32{
 	13,  // 9: kilonova.driver.v1.Placement.cells:type_name -> kilonova.driver.v1.GuestCell
 	14,  // 10: kilonova.driver.v1.Placement.devices:type_name -> kilonova.driver.v1.PlacedDevice
 	18,  // 11: kilonova.driver.v1.InstanceSpec.ref:type_name -> kilonova.driver.v1.InstanceRef
-	72,  // 12: kilonova.driver.v1.InstanceSpec.extra_specs:type_name -> kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
-	21,  // 13: kilonova.driver.v1.InstanceSpec.image:type_name -> kilonova.driver.v1.Image
-	73,  // 14: kilonova.driver.v1.InstanceSpec.metadata:type_name -> kilonova.driver.v1.InstanceSpec.MetadataEntry
-	22,  // 15: kilonova.driver.v1.InstanceSpec.interfaces:type_name -> kilonova.driver.v1.Interface
-	28,  // 16: kilonova.driver.v1.InstanceSpec.volumes:type_name -> kilonova.driver.v1.Volume
-	20,  // 17: kilonova.driver.v1.InstanceSpec.files:type_name -> kilonova.driver.v1.File
+	73,  // 12: kilonova.driver.v1.InstanceSpec.extra_specs:type_name -> kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
+	22,  // 13: kilonova.driver.v1.InstanceSpec.image:type_name -> kilonova.driver.v1.Image
+	74,  // 14: kilonova.driver.v1.InstanceSpec.metadata:type_name -> kilonova.driver.v1.InstanceSpec.MetadataEntry
+	23,  // 15: kilonova.driver.v1.InstanceSpec.interfaces:type_name -> kilonova.driver.v1.Interface
+	29,  // 16: kilonova.driver.v1.InstanceSpec.volumes:type_name -> kilonova.driver.v1.Volume
+	21,  // 17: kilonova.driver.v1.InstanceSpec.files:type_name -> kilonova.driver.v1.File
 	12,  // 18: kilonova.driver.v1.InstanceSpec.placement:type_name -> kilonova.driver.v1.Placement
-	74,  // 19: kilonova.driver.v1.InstanceSpec.image_properties:type_name -> kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
-	21,  // 20: kilonova.driver.v1.InstanceSpec.kernel:type_name -> kilonova.driver.v1.Image
-	21,  // 21: kilonova.driver.v1.InstanceSpec.ramdisk:type_name -> kilonova.driver.v1.Image
-	75,  // 22: kilonova.driver.v1.Image.properties:type_name -> kilonova.driver.v1.Image.PropertiesEntry
-	23,  // 23: kilonova.driver.v1.Interface.tap:type_name -> kilonova.driver.v1.TapInterface
-	24,  // 24: kilonova.driver.v1.Interface.vhost_user:type_name -> kilonova.driver.v1.VhostUserInterface
-	25,  // 25: kilonova.driver.v1.Interface.host_device:type_name -> kilonova.driver.v1.HostDeviceInterface
-	26,  // 26: kilonova.driver.v1.Interface.macvtap:type_name -> kilonova.driver.v1.MacvtapInterface
-	27,  // 27: kilonova.driver.v1.Interface.switch_port:type_name -> kilonova.driver.v1.SwitchPortInterface
-	29,  // 28: kilonova.driver.v1.Volume.limits:type_name -> kilonova.driver.v1.VolumeLimits
-	30,  // 29: kilonova.driver.v1.Volume.encryption:type_name -> kilonova.driver.v1.VolumeEncryption
-	31,  // 30: kilonova.driver.v1.Volume.file:type_name -> kilonova.driver.v1.FileVolume
-	32,  // 31: kilonova.driver.v1.Volume.block:type_name -> kilonova.driver.v1.BlockVolume
-	33,  // 32: kilonova.driver.v1.Volume.nbd:type_name -> kilonova.driver.v1.NBDVolume
-	34,  // 33: kilonova.driver.v1.Volume.rbd:type_name -> kilonova.driver.v1.RBDVolume
-	35,  // 34: kilonova.driver.v1.Volume.iscsi:type_name -> kilonova.driver.v1.ISCSIVolume
-	36,  // 35: kilonova.driver.v1.InstanceStatus.devices:type_name -> kilonova.driver.v1.AttachedDevice
-	37,  // 36: kilonova.driver.v1.InstanceList.instances:type_name -> kilonova.driver.v1.InstanceStatus
-	18,  // 37: kilonova.driver.v1.DestroyRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	18,  // 38: kilonova.driver.v1.StopRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	18,  // 39: kilonova.driver.v1.RebootRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	18,  // 40: kilonova.driver.v1.PasswordRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	18,  // 41: kilonova.driver.v1.VolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	28,  // 42: kilonova.driver.v1.VolumeRequest.volume:type_name -> kilonova.driver.v1.Volume
-	18,  // 43: kilonova.driver.v1.SwapVolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	28,  // 44: kilonova.driver.v1.SwapVolumeRequest.old:type_name -> kilonova.driver.v1.Volume
-	28,  // 45: kilonova.driver.v1.SwapVolumeRequest.new:type_name -> kilonova.driver.v1.Volume
-	18,  // 46: kilonova.driver.v1.ExtendVolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	18,  // 47: kilonova.driver.v1.SnapshotRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	18,  // 48: kilonova.driver.v1.VolumeSnapshotRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	76,  // 49: kilonova.driver.v1.VolumeConnectorResponse.attributes:type_name -> kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
-	18,  // 50: kilonova.driver.v1.ShareRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	18,  // 51: kilonova.driver.v1.InterfaceRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	22,  // 52: kilonova.driver.v1.InterfaceRequest.interface:type_name -> kilonova.driver.v1.Interface
-	18,  // 53: kilonova.driver.v1.MigrateRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	19,  // 54: kilonova.driver.v1.MigrateRequest.spec:type_name -> kilonova.driver.v1.InstanceSpec
-	54,  // 55: kilonova.driver.v1.DiskFiles.files:type_name -> kilonova.driver.v1.DiskFile
-	61,  // 56: kilonova.driver.v1.DiagnosticsResponse.cpus:type_name -> kilonova.driver.v1.CPUTime
-	62,  // 57: kilonova.driver.v1.DiagnosticsResponse.disks:type_name -> kilonova.driver.v1.DiskStats
-	63,  // 58: kilonova.driver.v1.DiagnosticsResponse.nics:type_name -> kilonova.driver.v1.NICStats
-	65,  // 59: kilonova.driver.v1.VolumeUsages.volumes:type_name -> kilonova.driver.v1.VolumeUsageEntry
-	0,   // 60: kilonova.driver.v1.Plugin.Describe:input_type -> kilonova.driver.v1.Empty
-	3,   // 61: kilonova.driver.v1.Driver.Configure:input_type -> kilonova.driver.v1.ConfigureRequest
-	0,   // 62: kilonova.driver.v1.Driver.Capabilities:input_type -> kilonova.driver.v1.Empty
-	0,   // 63: kilonova.driver.v1.Driver.Fingerprint:input_type -> kilonova.driver.v1.Empty
-	0,   // 64: kilonova.driver.v1.Driver.Events:input_type -> kilonova.driver.v1.Empty
-	19,  // 65: kilonova.driver.v1.Driver.Create:input_type -> kilonova.driver.v1.InstanceSpec
-	39,  // 66: kilonova.driver.v1.Driver.Destroy:input_type -> kilonova.driver.v1.DestroyRequest
-	0,   // 67: kilonova.driver.v1.Driver.List:input_type -> kilonova.driver.v1.Empty
-	17,  // 68: kilonova.driver.v1.Driver.Inspect:input_type -> kilonova.driver.v1.InstanceID
-	19,  // 69: kilonova.driver.v1.Driver.Recover:input_type -> kilonova.driver.v1.InstanceSpec
-	19,  // 70: kilonova.driver.v1.Driver.Rebuild:input_type -> kilonova.driver.v1.InstanceSpec
-	19,  // 71: kilonova.driver.v1.Driver.Resize:input_type -> kilonova.driver.v1.InstanceSpec
-	19,  // 72: kilonova.driver.v1.Driver.RevertResize:input_type -> kilonova.driver.v1.InstanceSpec
-	18,  // 73: kilonova.driver.v1.Driver.ConfirmResize:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 74: kilonova.driver.v1.Driver.Redefine:input_type -> kilonova.driver.v1.InstanceSpec
-	19,  // 75: kilonova.driver.v1.Driver.Rescue:input_type -> kilonova.driver.v1.InstanceSpec
-	18,  // 76: kilonova.driver.v1.Driver.Unrescue:input_type -> kilonova.driver.v1.InstanceRef
-	18,  // 77: kilonova.driver.v1.Driver.Start:input_type -> kilonova.driver.v1.InstanceRef
-	40,  // 78: kilonova.driver.v1.Driver.Stop:input_type -> kilonova.driver.v1.StopRequest
-	41,  // 79: kilonova.driver.v1.Driver.Reboot:input_type -> kilonova.driver.v1.RebootRequest
-	18,  // 80: kilonova.driver.v1.Driver.Pause:input_type -> kilonova.driver.v1.InstanceRef
-	18,  // 81: kilonova.driver.v1.Driver.Unpause:input_type -> kilonova.driver.v1.InstanceRef
-	18,  // 82: kilonova.driver.v1.Driver.Suspend:input_type -> kilonova.driver.v1.InstanceRef
-	18,  // 83: kilonova.driver.v1.Driver.Resume:input_type -> kilonova.driver.v1.InstanceRef
-	18,  // 84: kilonova.driver.v1.Driver.TriggerCrashDump:input_type -> kilonova.driver.v1.InstanceRef
-	42,  // 85: kilonova.driver.v1.Driver.SetAdminPassword:input_type -> kilonova.driver.v1.PasswordRequest
-	18,  // 86: kilonova.driver.v1.Driver.Quiesce:input_type -> kilonova.driver.v1.InstanceRef
-	18,  // 87: kilonova.driver.v1.Driver.Unquiesce:input_type -> kilonova.driver.v1.InstanceRef
-	43,  // 88: kilonova.driver.v1.Driver.AttachVolume:input_type -> kilonova.driver.v1.VolumeRequest
-	43,  // 89: kilonova.driver.v1.Driver.DetachVolume:input_type -> kilonova.driver.v1.VolumeRequest
-	44,  // 90: kilonova.driver.v1.Driver.SwapVolume:input_type -> kilonova.driver.v1.SwapVolumeRequest
-	45,  // 91: kilonova.driver.v1.Driver.ExtendVolume:input_type -> kilonova.driver.v1.ExtendVolumeRequest
-	46,  // 92: kilonova.driver.v1.Driver.Snapshot:input_type -> kilonova.driver.v1.SnapshotRequest
-	47,  // 93: kilonova.driver.v1.Driver.VolumeSnapshotCreate:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
-	47,  // 94: kilonova.driver.v1.Driver.VolumeSnapshotDelete:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
-	0,   // 95: kilonova.driver.v1.Driver.VolumeConnector:input_type -> kilonova.driver.v1.Empty
-	49,  // 96: kilonova.driver.v1.Driver.MountShare:input_type -> kilonova.driver.v1.ShareRequest
-	49,  // 97: kilonova.driver.v1.Driver.UnmountShare:input_type -> kilonova.driver.v1.ShareRequest
-	50,  // 98: kilonova.driver.v1.Driver.AttachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
-	50,  // 99: kilonova.driver.v1.Driver.DetachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
-	51,  // 100: kilonova.driver.v1.Driver.CheckMigrateDestination:input_type -> kilonova.driver.v1.MigrateRequest
-	51,  // 101: kilonova.driver.v1.Driver.CheckMigrateSource:input_type -> kilonova.driver.v1.MigrateRequest
-	51,  // 102: kilonova.driver.v1.Driver.PrepareMigration:input_type -> kilonova.driver.v1.MigrateRequest
-	51,  // 103: kilonova.driver.v1.Driver.LiveMigrate:input_type -> kilonova.driver.v1.MigrateRequest
-	18,  // 104: kilonova.driver.v1.Driver.ForceCompleteMigration:input_type -> kilonova.driver.v1.InstanceRef
-	18,  // 105: kilonova.driver.v1.Driver.AbortMigration:input_type -> kilonova.driver.v1.InstanceRef
-	51,  // 106: kilonova.driver.v1.Driver.FinishMigration:input_type -> kilonova.driver.v1.MigrateRequest
-	51,  // 107: kilonova.driver.v1.Driver.RollbackMigration:input_type -> kilonova.driver.v1.MigrateRequest
-	51,  // 108: kilonova.driver.v1.Driver.ExportDisks:input_type -> kilonova.driver.v1.MigrateRequest
-	51,  // 109: kilonova.driver.v1.Driver.ImportDisks:input_type -> kilonova.driver.v1.MigrateRequest
-	56,  // 110: kilonova.driver.v1.Driver.ConsoleOutput:input_type -> kilonova.driver.v1.ConsoleOutputRequest
-	58,  // 111: kilonova.driver.v1.Driver.ConsoleEndpoint:input_type -> kilonova.driver.v1.ConsoleEndpointRequest
-	18,  // 112: kilonova.driver.v1.Driver.Diagnostics:input_type -> kilonova.driver.v1.InstanceRef
-	0,   // 113: kilonova.driver.v1.Driver.VolumeUsage:input_type -> kilonova.driver.v1.Empty
-	0,   // 114: kilonova.driver.v1.Driver.HostStats:input_type -> kilonova.driver.v1.Empty
-	17,  // 115: kilonova.driver.v1.Driver.BackingFiles:input_type -> kilonova.driver.v1.InstanceID
-	69,  // 116: kilonova.driver.v1.Driver.HostPower:input_type -> kilonova.driver.v1.HostPowerRequest
-	70,  // 117: kilonova.driver.v1.Driver.HostMaintenance:input_type -> kilonova.driver.v1.HostMaintenanceRequest
-	68,  // 118: kilonova.driver.v1.Driver.SetLease:input_type -> kilonova.driver.v1.LeaseRequest
-	1,   // 119: kilonova.driver.v1.Plugin.Describe:output_type -> kilonova.driver.v1.PluginDescription
-	0,   // 120: kilonova.driver.v1.Driver.Configure:output_type -> kilonova.driver.v1.Empty
-	4,   // 121: kilonova.driver.v1.Driver.Capabilities:output_type -> kilonova.driver.v1.CapabilitiesResponse
-	5,   // 122: kilonova.driver.v1.Driver.Fingerprint:output_type -> kilonova.driver.v1.FingerprintResponse
-	16,  // 123: kilonova.driver.v1.Driver.Events:output_type -> kilonova.driver.v1.Event
-	37,  // 124: kilonova.driver.v1.Driver.Create:output_type -> kilonova.driver.v1.InstanceStatus
-	0,   // 125: kilonova.driver.v1.Driver.Destroy:output_type -> kilonova.driver.v1.Empty
-	38,  // 126: kilonova.driver.v1.Driver.List:output_type -> kilonova.driver.v1.InstanceList
-	37,  // 127: kilonova.driver.v1.Driver.Inspect:output_type -> kilonova.driver.v1.InstanceStatus
-	37,  // 128: kilonova.driver.v1.Driver.Recover:output_type -> kilonova.driver.v1.InstanceStatus
-	37,  // 129: kilonova.driver.v1.Driver.Rebuild:output_type -> kilonova.driver.v1.InstanceStatus
-	0,   // 130: kilonova.driver.v1.Driver.Resize:output_type -> kilonova.driver.v1.Empty
-	0,   // 131: kilonova.driver.v1.Driver.RevertResize:output_type -> kilonova.driver.v1.Empty
-	0,   // 132: kilonova.driver.v1.Driver.ConfirmResize:output_type -> kilonova.driver.v1.Empty
-	0,   // 133: kilonova.driver.v1.Driver.Redefine:output_type -> kilonova.driver.v1.Empty
-	0,   // 134: kilonova.driver.v1.Driver.Rescue:output_type -> kilonova.driver.v1.Empty
-	0,   // 135: kilonova.driver.v1.Driver.Unrescue:output_type -> kilonova.driver.v1.Empty
-	0,   // 136: kilonova.driver.v1.Driver.Start:output_type -> kilonova.driver.v1.Empty
-	0,   // 137: kilonova.driver.v1.Driver.Stop:output_type -> kilonova.driver.v1.Empty
-	0,   // 138: kilonova.driver.v1.Driver.Reboot:output_type -> kilonova.driver.v1.Empty
-	0,   // 139: kilonova.driver.v1.Driver.Pause:output_type -> kilonova.driver.v1.Empty
-	0,   // 140: kilonova.driver.v1.Driver.Unpause:output_type -> kilonova.driver.v1.Empty
-	0,   // 141: kilonova.driver.v1.Driver.Suspend:output_type -> kilonova.driver.v1.Empty
-	0,   // 142: kilonova.driver.v1.Driver.Resume:output_type -> kilonova.driver.v1.Empty
-	0,   // 143: kilonova.driver.v1.Driver.TriggerCrashDump:output_type -> kilonova.driver.v1.Empty
-	0,   // 144: kilonova.driver.v1.Driver.SetAdminPassword:output_type -> kilonova.driver.v1.Empty
-	0,   // 145: kilonova.driver.v1.Driver.Quiesce:output_type -> kilonova.driver.v1.Empty
-	0,   // 146: kilonova.driver.v1.Driver.Unquiesce:output_type -> kilonova.driver.v1.Empty
-	36,  // 147: kilonova.driver.v1.Driver.AttachVolume:output_type -> kilonova.driver.v1.AttachedDevice
-	0,   // 148: kilonova.driver.v1.Driver.DetachVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 149: kilonova.driver.v1.Driver.SwapVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 150: kilonova.driver.v1.Driver.ExtendVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 151: kilonova.driver.v1.Driver.Snapshot:output_type -> kilonova.driver.v1.Empty
-	0,   // 152: kilonova.driver.v1.Driver.VolumeSnapshotCreate:output_type -> kilonova.driver.v1.Empty
-	0,   // 153: kilonova.driver.v1.Driver.VolumeSnapshotDelete:output_type -> kilonova.driver.v1.Empty
-	48,  // 154: kilonova.driver.v1.Driver.VolumeConnector:output_type -> kilonova.driver.v1.VolumeConnectorResponse
-	0,   // 155: kilonova.driver.v1.Driver.MountShare:output_type -> kilonova.driver.v1.Empty
-	0,   // 156: kilonova.driver.v1.Driver.UnmountShare:output_type -> kilonova.driver.v1.Empty
-	36,  // 157: kilonova.driver.v1.Driver.AttachInterface:output_type -> kilonova.driver.v1.AttachedDevice
-	0,   // 158: kilonova.driver.v1.Driver.DetachInterface:output_type -> kilonova.driver.v1.Empty
-	52,  // 159: kilonova.driver.v1.Driver.CheckMigrateDestination:output_type -> kilonova.driver.v1.MigrateCheck
-	52,  // 160: kilonova.driver.v1.Driver.CheckMigrateSource:output_type -> kilonova.driver.v1.MigrateCheck
-	0,   // 161: kilonova.driver.v1.Driver.PrepareMigration:output_type -> kilonova.driver.v1.Empty
-	53,  // 162: kilonova.driver.v1.Driver.LiveMigrate:output_type -> kilonova.driver.v1.MigrateProgress
-	0,   // 163: kilonova.driver.v1.Driver.ForceCompleteMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 164: kilonova.driver.v1.Driver.AbortMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 165: kilonova.driver.v1.Driver.FinishMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 166: kilonova.driver.v1.Driver.RollbackMigration:output_type -> kilonova.driver.v1.Empty
-	55,  // 167: kilonova.driver.v1.Driver.ExportDisks:output_type -> kilonova.driver.v1.DiskFiles
-	0,   // 168: kilonova.driver.v1.Driver.ImportDisks:output_type -> kilonova.driver.v1.Empty
-	57,  // 169: kilonova.driver.v1.Driver.ConsoleOutput:output_type -> kilonova.driver.v1.ConsoleOutputResponse
-	59,  // 170: kilonova.driver.v1.Driver.ConsoleEndpoint:output_type -> kilonova.driver.v1.ConsoleEndpointResponse
-	60,  // 171: kilonova.driver.v1.Driver.Diagnostics:output_type -> kilonova.driver.v1.DiagnosticsResponse
-	64,  // 172: kilonova.driver.v1.Driver.VolumeUsage:output_type -> kilonova.driver.v1.VolumeUsages
-	67,  // 173: kilonova.driver.v1.Driver.HostStats:output_type -> kilonova.driver.v1.HostStatsResponse
-	66,  // 174: kilonova.driver.v1.Driver.BackingFiles:output_type -> kilonova.driver.v1.FilePaths
-	0,   // 175: kilonova.driver.v1.Driver.HostPower:output_type -> kilonova.driver.v1.Empty
-	0,   // 176: kilonova.driver.v1.Driver.HostMaintenance:output_type -> kilonova.driver.v1.Empty
-	0,   // 177: kilonova.driver.v1.Driver.SetLease:output_type -> kilonova.driver.v1.Empty
-	119, // [119:178] is the sub-list for method output_type
-	60,  // [60:119] is the sub-list for method input_type
-	60,  // [60:60] is the sub-list for extension type_name
-	60,  // [60:60] is the sub-list for extension extendee
-	0,   // [0:60] is the sub-list for field type_name
+	75,  // 19: kilonova.driver.v1.InstanceSpec.image_properties:type_name -> kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
+	22,  // 20: kilonova.driver.v1.InstanceSpec.kernel:type_name -> kilonova.driver.v1.Image
+	22,  // 21: kilonova.driver.v1.InstanceSpec.ramdisk:type_name -> kilonova.driver.v1.Image
+	20,  // 22: kilonova.driver.v1.InstanceSpec.ephemeral_disks:type_name -> kilonova.driver.v1.EphemeralDisk
+	76,  // 23: kilonova.driver.v1.Image.properties:type_name -> kilonova.driver.v1.Image.PropertiesEntry
+	24,  // 24: kilonova.driver.v1.Interface.tap:type_name -> kilonova.driver.v1.TapInterface
+	25,  // 25: kilonova.driver.v1.Interface.vhost_user:type_name -> kilonova.driver.v1.VhostUserInterface
+	26,  // 26: kilonova.driver.v1.Interface.host_device:type_name -> kilonova.driver.v1.HostDeviceInterface
+	27,  // 27: kilonova.driver.v1.Interface.macvtap:type_name -> kilonova.driver.v1.MacvtapInterface
+	28,  // 28: kilonova.driver.v1.Interface.switch_port:type_name -> kilonova.driver.v1.SwitchPortInterface
+	30,  // 29: kilonova.driver.v1.Volume.limits:type_name -> kilonova.driver.v1.VolumeLimits
+	31,  // 30: kilonova.driver.v1.Volume.encryption:type_name -> kilonova.driver.v1.VolumeEncryption
+	32,  // 31: kilonova.driver.v1.Volume.file:type_name -> kilonova.driver.v1.FileVolume
+	33,  // 32: kilonova.driver.v1.Volume.block:type_name -> kilonova.driver.v1.BlockVolume
+	34,  // 33: kilonova.driver.v1.Volume.nbd:type_name -> kilonova.driver.v1.NBDVolume
+	35,  // 34: kilonova.driver.v1.Volume.rbd:type_name -> kilonova.driver.v1.RBDVolume
+	36,  // 35: kilonova.driver.v1.Volume.iscsi:type_name -> kilonova.driver.v1.ISCSIVolume
+	37,  // 36: kilonova.driver.v1.InstanceStatus.devices:type_name -> kilonova.driver.v1.AttachedDevice
+	38,  // 37: kilonova.driver.v1.InstanceList.instances:type_name -> kilonova.driver.v1.InstanceStatus
+	18,  // 38: kilonova.driver.v1.DestroyRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	18,  // 39: kilonova.driver.v1.StopRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	18,  // 40: kilonova.driver.v1.RebootRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	18,  // 41: kilonova.driver.v1.PasswordRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	18,  // 42: kilonova.driver.v1.VolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	29,  // 43: kilonova.driver.v1.VolumeRequest.volume:type_name -> kilonova.driver.v1.Volume
+	18,  // 44: kilonova.driver.v1.SwapVolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	29,  // 45: kilonova.driver.v1.SwapVolumeRequest.old:type_name -> kilonova.driver.v1.Volume
+	29,  // 46: kilonova.driver.v1.SwapVolumeRequest.new:type_name -> kilonova.driver.v1.Volume
+	18,  // 47: kilonova.driver.v1.ExtendVolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	18,  // 48: kilonova.driver.v1.SnapshotRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	18,  // 49: kilonova.driver.v1.VolumeSnapshotRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	77,  // 50: kilonova.driver.v1.VolumeConnectorResponse.attributes:type_name -> kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
+	18,  // 51: kilonova.driver.v1.ShareRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	18,  // 52: kilonova.driver.v1.InterfaceRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	23,  // 53: kilonova.driver.v1.InterfaceRequest.interface:type_name -> kilonova.driver.v1.Interface
+	18,  // 54: kilonova.driver.v1.MigrateRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	19,  // 55: kilonova.driver.v1.MigrateRequest.spec:type_name -> kilonova.driver.v1.InstanceSpec
+	55,  // 56: kilonova.driver.v1.DiskFiles.files:type_name -> kilonova.driver.v1.DiskFile
+	62,  // 57: kilonova.driver.v1.DiagnosticsResponse.cpus:type_name -> kilonova.driver.v1.CPUTime
+	63,  // 58: kilonova.driver.v1.DiagnosticsResponse.disks:type_name -> kilonova.driver.v1.DiskStats
+	64,  // 59: kilonova.driver.v1.DiagnosticsResponse.nics:type_name -> kilonova.driver.v1.NICStats
+	66,  // 60: kilonova.driver.v1.VolumeUsages.volumes:type_name -> kilonova.driver.v1.VolumeUsageEntry
+	0,   // 61: kilonova.driver.v1.Plugin.Describe:input_type -> kilonova.driver.v1.Empty
+	3,   // 62: kilonova.driver.v1.Driver.Configure:input_type -> kilonova.driver.v1.ConfigureRequest
+	0,   // 63: kilonova.driver.v1.Driver.Capabilities:input_type -> kilonova.driver.v1.Empty
+	0,   // 64: kilonova.driver.v1.Driver.Fingerprint:input_type -> kilonova.driver.v1.Empty
+	0,   // 65: kilonova.driver.v1.Driver.Events:input_type -> kilonova.driver.v1.Empty
+	19,  // 66: kilonova.driver.v1.Driver.Create:input_type -> kilonova.driver.v1.InstanceSpec
+	40,  // 67: kilonova.driver.v1.Driver.Destroy:input_type -> kilonova.driver.v1.DestroyRequest
+	0,   // 68: kilonova.driver.v1.Driver.List:input_type -> kilonova.driver.v1.Empty
+	17,  // 69: kilonova.driver.v1.Driver.Inspect:input_type -> kilonova.driver.v1.InstanceID
+	19,  // 70: kilonova.driver.v1.Driver.Recover:input_type -> kilonova.driver.v1.InstanceSpec
+	19,  // 71: kilonova.driver.v1.Driver.Rebuild:input_type -> kilonova.driver.v1.InstanceSpec
+	19,  // 72: kilonova.driver.v1.Driver.Resize:input_type -> kilonova.driver.v1.InstanceSpec
+	19,  // 73: kilonova.driver.v1.Driver.RevertResize:input_type -> kilonova.driver.v1.InstanceSpec
+	18,  // 74: kilonova.driver.v1.Driver.ConfirmResize:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 75: kilonova.driver.v1.Driver.Redefine:input_type -> kilonova.driver.v1.InstanceSpec
+	19,  // 76: kilonova.driver.v1.Driver.Rescue:input_type -> kilonova.driver.v1.InstanceSpec
+	18,  // 77: kilonova.driver.v1.Driver.Unrescue:input_type -> kilonova.driver.v1.InstanceRef
+	18,  // 78: kilonova.driver.v1.Driver.Start:input_type -> kilonova.driver.v1.InstanceRef
+	41,  // 79: kilonova.driver.v1.Driver.Stop:input_type -> kilonova.driver.v1.StopRequest
+	42,  // 80: kilonova.driver.v1.Driver.Reboot:input_type -> kilonova.driver.v1.RebootRequest
+	18,  // 81: kilonova.driver.v1.Driver.Pause:input_type -> kilonova.driver.v1.InstanceRef
+	18,  // 82: kilonova.driver.v1.Driver.Unpause:input_type -> kilonova.driver.v1.InstanceRef
+	18,  // 83: kilonova.driver.v1.Driver.Suspend:input_type -> kilonova.driver.v1.InstanceRef
+	18,  // 84: kilonova.driver.v1.Driver.Resume:input_type -> kilonova.driver.v1.InstanceRef
+	18,  // 85: kilonova.driver.v1.Driver.TriggerCrashDump:input_type -> kilonova.driver.v1.InstanceRef
+	43,  // 86: kilonova.driver.v1.Driver.SetAdminPassword:input_type -> kilonova.driver.v1.PasswordRequest
+	18,  // 87: kilonova.driver.v1.Driver.Quiesce:input_type -> kilonova.driver.v1.InstanceRef
+	18,  // 88: kilonova.driver.v1.Driver.Unquiesce:input_type -> kilonova.driver.v1.InstanceRef
+	44,  // 89: kilonova.driver.v1.Driver.AttachVolume:input_type -> kilonova.driver.v1.VolumeRequest
+	44,  // 90: kilonova.driver.v1.Driver.DetachVolume:input_type -> kilonova.driver.v1.VolumeRequest
+	45,  // 91: kilonova.driver.v1.Driver.SwapVolume:input_type -> kilonova.driver.v1.SwapVolumeRequest
+	46,  // 92: kilonova.driver.v1.Driver.ExtendVolume:input_type -> kilonova.driver.v1.ExtendVolumeRequest
+	47,  // 93: kilonova.driver.v1.Driver.Snapshot:input_type -> kilonova.driver.v1.SnapshotRequest
+	48,  // 94: kilonova.driver.v1.Driver.VolumeSnapshotCreate:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
+	48,  // 95: kilonova.driver.v1.Driver.VolumeSnapshotDelete:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
+	0,   // 96: kilonova.driver.v1.Driver.VolumeConnector:input_type -> kilonova.driver.v1.Empty
+	50,  // 97: kilonova.driver.v1.Driver.MountShare:input_type -> kilonova.driver.v1.ShareRequest
+	50,  // 98: kilonova.driver.v1.Driver.UnmountShare:input_type -> kilonova.driver.v1.ShareRequest
+	51,  // 99: kilonova.driver.v1.Driver.AttachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
+	51,  // 100: kilonova.driver.v1.Driver.DetachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
+	52,  // 101: kilonova.driver.v1.Driver.CheckMigrateDestination:input_type -> kilonova.driver.v1.MigrateRequest
+	52,  // 102: kilonova.driver.v1.Driver.CheckMigrateSource:input_type -> kilonova.driver.v1.MigrateRequest
+	52,  // 103: kilonova.driver.v1.Driver.PrepareMigration:input_type -> kilonova.driver.v1.MigrateRequest
+	52,  // 104: kilonova.driver.v1.Driver.LiveMigrate:input_type -> kilonova.driver.v1.MigrateRequest
+	18,  // 105: kilonova.driver.v1.Driver.ForceCompleteMigration:input_type -> kilonova.driver.v1.InstanceRef
+	18,  // 106: kilonova.driver.v1.Driver.AbortMigration:input_type -> kilonova.driver.v1.InstanceRef
+	52,  // 107: kilonova.driver.v1.Driver.FinishMigration:input_type -> kilonova.driver.v1.MigrateRequest
+	52,  // 108: kilonova.driver.v1.Driver.RollbackMigration:input_type -> kilonova.driver.v1.MigrateRequest
+	52,  // 109: kilonova.driver.v1.Driver.ExportDisks:input_type -> kilonova.driver.v1.MigrateRequest
+	52,  // 110: kilonova.driver.v1.Driver.ImportDisks:input_type -> kilonova.driver.v1.MigrateRequest
+	57,  // 111: kilonova.driver.v1.Driver.ConsoleOutput:input_type -> kilonova.driver.v1.ConsoleOutputRequest
+	59,  // 112: kilonova.driver.v1.Driver.ConsoleEndpoint:input_type -> kilonova.driver.v1.ConsoleEndpointRequest
+	18,  // 113: kilonova.driver.v1.Driver.Diagnostics:input_type -> kilonova.driver.v1.InstanceRef
+	0,   // 114: kilonova.driver.v1.Driver.VolumeUsage:input_type -> kilonova.driver.v1.Empty
+	0,   // 115: kilonova.driver.v1.Driver.HostStats:input_type -> kilonova.driver.v1.Empty
+	17,  // 116: kilonova.driver.v1.Driver.BackingFiles:input_type -> kilonova.driver.v1.InstanceID
+	70,  // 117: kilonova.driver.v1.Driver.HostPower:input_type -> kilonova.driver.v1.HostPowerRequest
+	71,  // 118: kilonova.driver.v1.Driver.HostMaintenance:input_type -> kilonova.driver.v1.HostMaintenanceRequest
+	69,  // 119: kilonova.driver.v1.Driver.SetLease:input_type -> kilonova.driver.v1.LeaseRequest
+	1,   // 120: kilonova.driver.v1.Plugin.Describe:output_type -> kilonova.driver.v1.PluginDescription
+	0,   // 121: kilonova.driver.v1.Driver.Configure:output_type -> kilonova.driver.v1.Empty
+	4,   // 122: kilonova.driver.v1.Driver.Capabilities:output_type -> kilonova.driver.v1.CapabilitiesResponse
+	5,   // 123: kilonova.driver.v1.Driver.Fingerprint:output_type -> kilonova.driver.v1.FingerprintResponse
+	16,  // 124: kilonova.driver.v1.Driver.Events:output_type -> kilonova.driver.v1.Event
+	38,  // 125: kilonova.driver.v1.Driver.Create:output_type -> kilonova.driver.v1.InstanceStatus
+	0,   // 126: kilonova.driver.v1.Driver.Destroy:output_type -> kilonova.driver.v1.Empty
+	39,  // 127: kilonova.driver.v1.Driver.List:output_type -> kilonova.driver.v1.InstanceList
+	38,  // 128: kilonova.driver.v1.Driver.Inspect:output_type -> kilonova.driver.v1.InstanceStatus
+	38,  // 129: kilonova.driver.v1.Driver.Recover:output_type -> kilonova.driver.v1.InstanceStatus
+	38,  // 130: kilonova.driver.v1.Driver.Rebuild:output_type -> kilonova.driver.v1.InstanceStatus
+	0,   // 131: kilonova.driver.v1.Driver.Resize:output_type -> kilonova.driver.v1.Empty
+	0,   // 132: kilonova.driver.v1.Driver.RevertResize:output_type -> kilonova.driver.v1.Empty
+	0,   // 133: kilonova.driver.v1.Driver.ConfirmResize:output_type -> kilonova.driver.v1.Empty
+	0,   // 134: kilonova.driver.v1.Driver.Redefine:output_type -> kilonova.driver.v1.Empty
+	0,   // 135: kilonova.driver.v1.Driver.Rescue:output_type -> kilonova.driver.v1.Empty
+	0,   // 136: kilonova.driver.v1.Driver.Unrescue:output_type -> kilonova.driver.v1.Empty
+	0,   // 137: kilonova.driver.v1.Driver.Start:output_type -> kilonova.driver.v1.Empty
+	0,   // 138: kilonova.driver.v1.Driver.Stop:output_type -> kilonova.driver.v1.Empty
+	0,   // 139: kilonova.driver.v1.Driver.Reboot:output_type -> kilonova.driver.v1.Empty
+	0,   // 140: kilonova.driver.v1.Driver.Pause:output_type -> kilonova.driver.v1.Empty
+	0,   // 141: kilonova.driver.v1.Driver.Unpause:output_type -> kilonova.driver.v1.Empty
+	0,   // 142: kilonova.driver.v1.Driver.Suspend:output_type -> kilonova.driver.v1.Empty
+	0,   // 143: kilonova.driver.v1.Driver.Resume:output_type -> kilonova.driver.v1.Empty
+	0,   // 144: kilonova.driver.v1.Driver.TriggerCrashDump:output_type -> kilonova.driver.v1.Empty
+	0,   // 145: kilonova.driver.v1.Driver.SetAdminPassword:output_type -> kilonova.driver.v1.Empty
+	0,   // 146: kilonova.driver.v1.Driver.Quiesce:output_type -> kilonova.driver.v1.Empty
+	0,   // 147: kilonova.driver.v1.Driver.Unquiesce:output_type -> kilonova.driver.v1.Empty
+	37,  // 148: kilonova.driver.v1.Driver.AttachVolume:output_type -> kilonova.driver.v1.AttachedDevice
+	0,   // 149: kilonova.driver.v1.Driver.DetachVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 150: kilonova.driver.v1.Driver.SwapVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 151: kilonova.driver.v1.Driver.ExtendVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 152: kilonova.driver.v1.Driver.Snapshot:output_type -> kilonova.driver.v1.Empty
+	0,   // 153: kilonova.driver.v1.Driver.VolumeSnapshotCreate:output_type -> kilonova.driver.v1.Empty
+	0,   // 154: kilonova.driver.v1.Driver.VolumeSnapshotDelete:output_type -> kilonova.driver.v1.Empty
+	49,  // 155: kilonova.driver.v1.Driver.VolumeConnector:output_type -> kilonova.driver.v1.VolumeConnectorResponse
+	0,   // 156: kilonova.driver.v1.Driver.MountShare:output_type -> kilonova.driver.v1.Empty
+	0,   // 157: kilonova.driver.v1.Driver.UnmountShare:output_type -> kilonova.driver.v1.Empty
+	37,  // 158: kilonova.driver.v1.Driver.AttachInterface:output_type -> kilonova.driver.v1.AttachedDevice
+	0,   // 159: kilonova.driver.v1.Driver.DetachInterface:output_type -> kilonova.driver.v1.Empty
+	53,  // 160: kilonova.driver.v1.Driver.CheckMigrateDestination:output_type -> kilonova.driver.v1.MigrateCheck
+	53,  // 161: kilonova.driver.v1.Driver.CheckMigrateSource:output_type -> kilonova.driver.v1.MigrateCheck
+	0,   // 162: kilonova.driver.v1.Driver.PrepareMigration:output_type -> kilonova.driver.v1.Empty
+	54,  // 163: kilonova.driver.v1.Driver.LiveMigrate:output_type -> kilonova.driver.v1.MigrateProgress
+	0,   // 164: kilonova.driver.v1.Driver.ForceCompleteMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 165: kilonova.driver.v1.Driver.AbortMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 166: kilonova.driver.v1.Driver.FinishMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 167: kilonova.driver.v1.Driver.RollbackMigration:output_type -> kilonova.driver.v1.Empty
+	56,  // 168: kilonova.driver.v1.Driver.ExportDisks:output_type -> kilonova.driver.v1.DiskFiles
+	0,   // 169: kilonova.driver.v1.Driver.ImportDisks:output_type -> kilonova.driver.v1.Empty
+	58,  // 170: kilonova.driver.v1.Driver.ConsoleOutput:output_type -> kilonova.driver.v1.ConsoleOutputResponse
+	60,  // 171: kilonova.driver.v1.Driver.ConsoleEndpoint:output_type -> kilonova.driver.v1.ConsoleEndpointResponse
+	61,  // 172: kilonova.driver.v1.Driver.Diagnostics:output_type -> kilonova.driver.v1.DiagnosticsResponse
+	65,  // 173: kilonova.driver.v1.Driver.VolumeUsage:output_type -> kilonova.driver.v1.VolumeUsages
+	68,  // 174: kilonova.driver.v1.Driver.HostStats:output_type -> kilonova.driver.v1.HostStatsResponse
+	67,  // 175: kilonova.driver.v1.Driver.BackingFiles:output_type -> kilonova.driver.v1.FilePaths
+	0,   // 176: kilonova.driver.v1.Driver.HostPower:output_type -> kilonova.driver.v1.Empty
+	0,   // 177: kilonova.driver.v1.Driver.HostMaintenance:output_type -> kilonova.driver.v1.Empty
+	0,   // 178: kilonova.driver.v1.Driver.SetLease:output_type -> kilonova.driver.v1.Empty
+	120, // [120:179] is the sub-list for method output_type
+	61,  // [61:120] is the sub-list for method input_type
+	61,  // [61:61] is the sub-list for extension type_name
+	61,  // [61:61] is the sub-list for extension extendee
+	0,   // [0:61] is the sub-list for field type_name
 }
 
 func init() { file_proto_driver_proto_init() }
@@ -5917,14 +5984,14 @@ func file_proto_driver_proto_init() {
 	if File_proto_driver_proto != nil {
 		return
 	}
-	file_proto_driver_proto_msgTypes[22].OneofWrappers = []any{
+	file_proto_driver_proto_msgTypes[23].OneofWrappers = []any{
 		(*Interface_Tap)(nil),
 		(*Interface_VhostUser)(nil),
 		(*Interface_HostDevice)(nil),
 		(*Interface_Macvtap)(nil),
 		(*Interface_SwitchPort)(nil),
 	}
-	file_proto_driver_proto_msgTypes[28].OneofWrappers = []any{
+	file_proto_driver_proto_msgTypes[29].OneofWrappers = []any{
 		(*Volume_File)(nil),
 		(*Volume_Block)(nil),
 		(*Volume_Nbd)(nil),
@@ -5937,7 +6004,7 @@ func file_proto_driver_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_driver_proto_rawDesc), len(file_proto_driver_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   77,
+			NumMessages:   78,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
@@ -231,6 +233,17 @@ func TestRebuild(t *testing.T) {
 
 // The image of an instance is queued together with the operation that makes it, and deleted if the
 // operation fails. Backups beyond the rotation are deleted.
+func TestImageTypeOfTheCallerWins(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	c.Core.AddHost("host-1")
+	c.small()
+	id := c.boot("alice", map[string]any{"imageRef": c.cirros().ID})
+	a := c.act(202, "alice", "2.45", id, `{"createImage": {"name": "snap", "metadata": {"image_type": "test"}}}`)
+	img := images.GetImage(c.Core.Stale(), structs.ImageID(a.json(t)["image_id"].(string)))
+	require.Equal(t, "test", img.Properties["image_type"])
+}
+
 func TestCreateImage(t *testing.T) {
 	t.Parallel()
 	c := newCloud(t)

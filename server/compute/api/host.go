@@ -2,12 +2,17 @@ package api
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"net"
 	"net/http"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -107,6 +112,36 @@ type hypervisorView struct {
 	rd      state.Reader
 	detail  bool
 	servers bool // include the instances of each host
+	uptimes map[structs.HostID]*string
+}
+
+// uptimeWait is how long a list waits for the uptimes of its hosts.
+const uptimeWait = 5 * time.Second
+
+// withUptimes asks the hosts for their uptimes if the view has them. A host that does not answer
+// has none.
+func (w hypervisorView) withUptimes(hosts ...*instances.Host) hypervisorView {
+	if !w.detail || w.r.Version < 88 {
+		return w
+	}
+	ctx, cancel := context.WithTimeout(w.r.Context(), uptimeWait)
+	defer cancel()
+	var mu sync.Mutex
+	var calls errgroup.Group
+	calls.SetLimit(32)
+	w.uptimes = map[structs.HostID]*string{}
+	for _, h := range hosts {
+		calls.Go(func() error {
+			if text, err := w.r.Core.HostUptime(ctx, h.ID); err == nil {
+				mu.Lock()
+				defer mu.Unlock()
+				w.uptimes[h.ID] = &text
+			}
+			return nil
+		})
+	}
+	_ = calls.Wait() // no call returns an error
+	return w
 }
 
 func (w hypervisorView) view(h *instances.Host) map[string]any {
@@ -136,7 +171,7 @@ func (w hypervisorView) addDetail(v map[string]any, h *instances.Host) {
 	}
 	v["service"] = map[string]any{"id": hostKeyOf(w.r, h), "host": h.Name, "disabled_reason": disabledReason(h)}
 	if w.r.Version >= 88 {
-		v["uptime"] = uptimeOf(h)
+		v["uptime"] = w.uptimes[h.ID]
 		return
 	}
 	for k, n := range capacityOf(w.rd, h) {
@@ -156,14 +191,6 @@ func (w hypervisorView) addDetail(v map[string]any, h *instances.Host) {
 			v["cpu_info"] = string(b)
 		}
 	}
-}
-
-// uptimeOf returns the uptime that the host's client reports, or nil.
-func uptimeOf(h *instances.Host) any {
-	if u := h.Attributes["uptime"]; u != "" {
-		return u
-	}
-	return nil
 }
 
 func cpuInfo(h *instances.Host) map[string]any {
@@ -231,6 +258,7 @@ func (s *service) listHypervisors(r *httpapi.Request) (any, error) {
 }
 
 func (w hypervisorView) list(hosts []*instances.Host) map[string]any {
+	w = w.withUptimes(hosts...)
 	list := make([]map[string]any, len(hosts))
 	for i, h := range hosts {
 		list[i] = w.view(h)
@@ -300,7 +328,7 @@ func (s *service) showHypervisor(r *httpapi.Request) (any, error) {
 	}
 	w := hypervisorView{r: r, rd: rd, detail: true}
 	w.servers, _ = oslo.ParseBool(body.Last(r.Query()["with_servers"]))
-	return map[string]any{"hypervisor": w.view(h)}, nil
+	return map[string]any{"hypervisor": w.withUptimes(h).view(h)}, nil
 }
 
 func (s *service) hypervisorUptime(r *httpapi.Request) (any, error) {
@@ -315,9 +343,9 @@ func (s *service) hypervisorUptime(r *httpapi.Request) (any, error) {
 	if hostState(h) == "down" {
 		return nil, httpapi.BadRequest("Compute service of %s is unavailable at this time.", h.Name)
 	}
-	uptime := uptimeOf(h)
-	if uptime == nil {
-		return nil, structs.Errorf(structs.KindNotSupported, "The requested functionality is not supported.")
+	uptime, err := r.Core.HostUptime(r.Context(), h.ID)
+	if err != nil {
+		return nil, err
 	}
 	v := hypervisorView{r: r, rd: rd}.view(h)
 	v["uptime"] = uptime

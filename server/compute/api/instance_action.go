@@ -37,9 +37,10 @@ func (s *service) instanceOfActions(r *httpapi.Request) (state.Reader, *instance
 	return s.InstanceOrDeleted(r.Context(), r.Caller, r.Route.Rule, instanceID(r))
 }
 
-// actionName returns Nova's name of an operation. Soft and hard reboots have the same name.
+// actionName returns Nova's name of an operation. Soft and hard reboots have the same name. Only a
+// live migration is not named like the request that starts it.
 func actionName(k instances.OperationKind) string {
-	if t := operation.Of(k); t != nil {
+	if t := operation.Of(k); t != nil && k != instances.OpLiveMigrate {
 		return t.Action
 	}
 	return string(k)

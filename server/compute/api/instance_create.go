@@ -60,6 +60,8 @@ type blockDevice struct {
 	DestinationType string        `json:"destination_type"`
 	BootIndex       *body.FlexInt `json:"boot_index"`
 	VolumeType      string        `json:"volume_type"`
+	Size            body.FlexInt  `json:"volume_size"`
+	GuestFormat     string        `json:"guest_format"`
 }
 
 // personalityFile is a file to inject, up to microversion 2.56. Nova's schema does not require the
@@ -164,7 +166,7 @@ func devices(in *instanceCreate) (list []compute.BlockDevice, err error) {
 			index = int64(*d.BootIndex)
 		}
 		list = append(list, compute.BlockDevice{SourceType: d.SourceType, DestinationType: d.DestinationType,
-			UUID: d.UUID, VolumeType: d.VolumeType, BootIndex: index})
+			UUID: d.UUID, VolumeType: d.VolumeType, BootIndex: index, Size: int64(d.Size), GuestFormat: d.GuestFormat})
 	}
 	return list, nil
 }

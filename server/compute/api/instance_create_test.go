@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
@@ -291,6 +293,67 @@ func TestUpdate(t *testing.T) {
 	}
 	if v := put("2.1", `{"server": {}}`); v["name"] != "new" || v["OS-EXT-STS:vm_state"] != nil {
 		t.Errorf("unexpected %v", v)
+	}
+}
+
+func TestBlankLocalDisks(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	c.addFlavor(instances.Flavor{ID: "1", Name: "f", VCPUs: 1, MemoryMiB: 512, RootGiB: 1, EphemeralGiB: 3, SwapMiB: 128,
+		Public: true})
+	img := c.cirros()
+	server := func(disks ...string) map[string]any { // each a format and a size
+		var list []any
+		for _, d := range disks {
+			format, size, _ := strings.Cut(d, " ")
+			list = append(list, map[string]any{"source_type": "blank", "destination_type": "local", "boot_index": -1,
+				"guest_format": format, "volume_size": size})
+		}
+		return map[string]any{"name": "x", "flavorRef": "1", "imageRef": img.ID, "block_device_mapping_v2": list}
+	}
+	ins := c.made("alice", "", server("vfat 1", " 2"), nil)
+	require.Equal(t, []instances.EphemeralDisk{{GiB: 1, FileSystem: "vfat"}, {GiB: 2}}, ins.EphemeralDisks())
+	require.EqualValues(t, 128, ins.SwapMiB())
+	ins = c.made("alice", "", server("swap 64"), nil)
+	require.Equal(t, []instances.EphemeralDisk{{GiB: 3}}, ins.EphemeralDisks())
+	require.EqualValues(t, 64, ins.SwapMiB())
+
+	for says, disks := range map[string][]string{
+		"Ephemeral disks requested are larger": {" 2", " 2"},
+		"Swap drive requested is larger":       {"swap 129"},
+		"More than one swap":                   {"swap 1", "swap 1"},
+		"more local devices":                   {" 1", " 1", "swap 1"},
+		"want swap, ext2":                      {"zfs 1"},
+	} {
+		a := c.want(400, "alice", "", "POST", "/servers", map[string]any{"server": server(disks...)})
+		require.Contains(t, string(a.body), says)
+	}
+}
+
+func TestAccessAddressesAreShort(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	c.Core.AddHost("host-1")
+	c.small()
+	img := c.cirros().ID
+	id := c.boot("alice", map[string]any{"imageRef": img, "accessIPv6": "2001:0DB8:0:0:0:0:0:0001"})
+	shown := func(a answer) any { return a.json(t)["server"].(map[string]any)["accessIPv6"] }
+	require.Equal(t, "2001:db8::1", shown(c.want(200, "alice", "", "GET", "/servers/"+id, nil)))
+	require.Equal(t, "::2", shown(c.want(200, "alice", "", "PUT", "/servers/"+id, `{"server": {"accessIPv6": "0::02"}}`)))
+	rebuild := `{"rebuild": {"imageRef": "` + string(img) + `", "accessIPv6": "0::03"}}`
+	require.Equal(t, "::3", shown(c.act(202, "alice", "", id, rebuild)))
+}
+
+func TestInvalidModeOfImage(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	c.small()
+	for _, key := range []string{"hw_vm_mode", "vm_mode"} {
+		for mode, status := range map[string]int{"HVM": 202, "pv": 202, "tiny": 400} {
+			img := c.addImage(images.Image{Properties: map[string]string{key: mode}})
+			c.want(status, "alice", "", "POST", "/servers", map[string]any{
+				"server": map[string]any{"name": "x", "flavorRef": "1", "imageRef": img.ID}})
+		}
 	}
 }
 

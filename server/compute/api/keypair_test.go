@@ -1,11 +1,13 @@
 package api_test
 
 import (
+	"crypto"
 	"crypto/ed25519"
 	"crypto/rand"
 	"crypto/sha1"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"encoding/base64"
 	"encoding/pem"
 	"fmt"
 	"math/big"
@@ -13,7 +15,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
 	"golang.org/x/crypto/ssh"
+	"software.sslmate.com/src/go-pkcs12"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -44,6 +48,21 @@ func TestGeneratedKeypair(t *testing.T) {
 		"private") {
 		t.Errorf("%s", show.body)
 	}
+}
+
+func TestGeneratedCertificate(t *testing.T) {
+	t.Parallel()
+	a := newCloud(t).want(201, "alice", "2.2", "POST", "/os-keypairs", `{"keypair": {"name": "k", "type": "x509"}}`)
+	k := a.json(t)["keypair"].(map[string]any)
+	file, err := base64.StdEncoding.DecodeString(k["private_key"].(string))
+	require.NoError(t, err)
+	key, cert, err := pkcs12.Decode(file, "")
+	require.NoError(t, err)
+	require.Equal(t, key.(crypto.Signer).Public(), cert.PublicKey)
+	block, _ := pem.Decode([]byte(k["public_key"].(string)))
+	require.Equal(t, cert.Raw, block.Bytes)
+	require.Equal(t, k["user_id"], cert.Subject.CommonName)
+	require.Contains(t, string(cert.Raw), cert.Subject.CommonName+"@localhost")
 }
 
 func TestCertificateImport(t *testing.T) {

@@ -26,8 +26,8 @@ func TestHypervisorFacts(t *testing.T) {
 		HypervisorHostname: "host-1.example", Total: instances.Resources{VCPUs: 8, MemoryMiB: 16384, DiskGiB: 100},
 		Reserved: instances.Resources{MemoryMiB: 512},
 		CPUInfo: instances.CPUInfo{Arch: "x86_64", Model: "Skylake", Vendor: "Intel", Sockets: 1, Cores: 4,
-			Threads: 2, Features: []string{"vmx"}},
-		Attributes: map[string]string{"uptime": " 08:32:11 up 93 days"}})
+			Threads: 2, Features: []string{"vmx"}}})
+	c.Core.HostCalls.Uptime = " 08:32:11 up 93 days"
 	c.small()
 	id := c.boot("alice", map[string]any{"imageRef": c.cirros().ID})
 	show := func(version, path string) map[string]any {

@@ -569,10 +569,8 @@ func (w *world) twoServers() {
 }
 
 func (w *world) upHost() {
-	h := w.host("compute", "fake-mini")
-	up := *h
-	up.Attributes = map[string]string{"uptime": " 08:32:11 up 93 days"}
-	w.setHost(up)
+	w.host("compute", "fake-mini")
+	w.Core.HostCalls.Uptime = " 08:32:11 up 93 days"
 	w.hypervisor()
 }
 

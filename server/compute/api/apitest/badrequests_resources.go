@@ -217,8 +217,6 @@ func keypairs(w World) []BadRequest {
 				"character U+0000"),
 		post("certificate that is none", "2.2", `"name": "x", "type": "x509", "public_key": "hello"`, 400, bad,
 			"Keypair data is invalid: failed to generate X509 fingerprint. Error message:…"),
-		post("generate a certificate", "2.2", `"name": "x", "type": "x509"`, 400, bad,
-			"Keypair data is invalid: x509 certificates are not generated here…"),
 		post("generate at 2.92", "2.92", `"name": "x"`, 400, bad,
 			field("keypair", "{'name': 'x'}", "'public_key' is a required property")),
 		post("type before its time", "2.1", `"name": "x", "type": "ssh", `+key, 400, bad,

@@ -1,0 +1,15 @@
+package driver
+
+// EphemeralDisk is a local disk that begins with an empty file system.
+type EphemeralDisk struct {
+	GiB        int64
+	FileSystem string // ext2, ext3, ext4, xfs, vfat or ntfs; "" is the driver's choice
+}
+
+// Ephemerals returns the ephemeral disks in the guest's order.
+func (s *InstanceSpec) Ephemerals() []EphemeralDisk {
+	if len(s.EphemeralDisks) == 0 && s.EphemeralGiB > 0 {
+		return []EphemeralDisk{{GiB: s.EphemeralGiB}}
+	}
+	return s.EphemeralDisks
+}

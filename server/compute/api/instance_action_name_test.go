@@ -1,0 +1,23 @@
+package api
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
+)
+
+func TestActionsHaveNovasNames(t *testing.T) {
+	t.Parallel()
+	names := strings.Fields(`create delete evacuate restore stop start reboot rebuild revertResize confirmResize resize
+		migrate pause unpause suspend resume rescue unrescue changePassword shelve shelveOffload unshelve live-migration
+		live_migration_cancel live_migration_force_complete trigger_crash_dump attach_interface detach_interface lock
+		unlock createBackup createImage resetState`)
+	for _, kind := range append(operation.Kinds(), instances.OpLock, instances.OpUnlock, instances.OpResetState,
+		instances.OpLiveAbort, instances.OpLiveForce) {
+		require.Contains(t, names, actionName(kind), kind)
+	}
+}

@@ -25,6 +25,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/guestdata/guesthttp"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/audit"
 	"github.com/kilonova-cloud/kilonova/server/image"
 	"github.com/kilonova-cloud/kilonova/server/image/glance"
 	"github.com/kilonova-cloud/kilonova/server/network/neutron"
@@ -63,6 +64,7 @@ type agent struct {
 
 	vendorData *guesthttp.VendorData
 
+	audit         *audit.Log           // nil on a pure client
 	notifications *notification.Runner // nil without webhooks and brokers
 
 	wg sync.WaitGroup
@@ -354,6 +356,9 @@ func (a *agent) stop() {
 		if err := a.http.close(); err != nil {
 			a.logger.Warn("closed HTTP connections with unfinished requests", "error", err)
 		}
+	}
+	if a.audit != nil {
+		a.audit.Close()
 	}
 	if a.client != nil {
 		a.client.Close(true)

@@ -13,10 +13,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
+	"github.com/kilonova-cloud/kilonova/server/audit"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	computeapi "github.com/kilonova-cloud/kilonova/server/compute/api"
 	"github.com/kilonova-cloud/kilonova/server/console"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/connlimit"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/metrics"
 	"github.com/kilonova-cloud/kilonova/server/identity"
 	identityapi "github.com/kilonova-cloud/kilonova/server/identity/api"
@@ -41,7 +43,7 @@ func (a *agent) listenHTTP() error {
 	if err != nil {
 		return fmt.Errorf("HTTP: %w", err)
 	}
-	a.http = &httpServer{listener: l, errs: make(chan error, 1)}
+	a.http = &httpServer{listener: connlimit.New(l, a.connectionLimits()), errs: make(chan error, 1)}
 	return nil
 }
 
@@ -60,7 +62,14 @@ func (a *agent) serveHTTP() error {
 	if a.http == nil {
 		return nil
 	}
-	handler, err := a.handler()
+	auth, identities, err := a.identityServices()
+	if err != nil {
+		return err
+	}
+	if err := a.openAudit(); err != nil {
+		return err
+	}
+	handler, err := a.handler(auth, identities)
 	if err != nil {
 		return err
 	}
@@ -70,10 +79,11 @@ func (a *agent) serveHTTP() error {
 	}
 	if c := a.config.Server.Consoles; c.BuiltIn {
 		handler = console.Handler(a.server, console.Options{Origins: append([]string{c.PublicURL}, c.AllowedOrigins...),
-			MaxPerInstance: c.MaxSessionsPerInstance, MaxPerServer: c.MaxSessionsPerServer,
+			MaxPerInstance: c.MaxSessionsPerInstance, MaxPerServer: c.MaxSessionsPerServer, Tokens: auth,
 			Logger: a.logger.Named("console")}, handler)
 	}
-	l := a.http.listener
+	handler = httpapi.BehindProxies(a.config.Server.API.Proxies(), handler)
+	var l net.Listener = a.http.listener
 	if a.config.TLS.HTTP {
 		l = tls.NewListener(l, &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: httpProtocols,
 			GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return a.http.tls.Load(), nil }})
@@ -121,14 +131,12 @@ func consoleSettings(c config.Consoles) compute.Consoles {
 }
 
 // handler returns the handler of all services.
-func (a *agent) handler() (http.Handler, error) {
-	auth, identities, err := a.identityServices()
-	if err != nil {
-		return nil, err
-	}
+func (a *agent) handler(auth httpapi.Authenticator, identities []*httpapi.Service) (http.Handler, error) {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), a.server.Collector(), a.member.Collector())
+	registry.MustRegister(a.audit.Collector())
+	registry.MustRegister(a.connectionMetrics()...)
 	if a.notifications != nil {
 		registry.MustRegister(a.notifications.Collector())
 	}
@@ -144,7 +152,7 @@ func (a *agent) handler() (http.Handler, error) {
 		scrape = metrics.Handler(registry)
 	}
 	co := computeOptions(&a.config.Server)
-	co.SecretKey, co.PasswordWait = a.config.Gossip.Key, 30*time.Second
+	co.SecretKey, co.Tokens, co.PasswordWait = a.config.Gossip.Key, auth, 30*time.Second
 	images := image.New(a.server, a.images)
 	co.Images = compute.ClusterImages(images)
 	if a.glance != nil {
@@ -165,12 +173,23 @@ func (a *agent) handler() (http.Handler, error) {
 		Fences:        a.server.Fences(),
 		Notifications: notificationSettings(a.config.Server.Notifications)})...)
 	services = append(services, native.MonitorService(a.logger), native.MembershipService(a.member))
-	options := httpapi.Options{Logger: a.logger.Named("http"), Auth: auth, Metrics: counts, Policy: a.policy.live}
+	options := httpapi.Options{Logger: a.logger.Named("http"), Auth: auth, Metrics: counts, Policy: a.policy.live,
+		Audit: a.audit.Write, MaxPerUser: a.config.Server.API.MaxRequestsPerUser,
+		TrustForwarded: len(a.config.Server.API.TrustedProxies) > 0}
 	if k := &a.config.Server.Identity.Keystone; k.AuthURL != "" {
 		options.AuthURL = k.AuthURL
 	}
 	handler, err := httpapi.NewHandler(a.server, services, options)
 	return withMetricsToken(a.config.Telemetry.Token, scrape, handler), err
+}
+
+func (a *agent) openAudit() (err error) {
+	o := a.config.AuditOptions()
+	o.Logger = a.logger.Named("audit")
+	if a.audit, err = audit.Open(o); err != nil {
+		return fmt.Errorf("audit log: %w", err)
+	}
+	return nil
 }
 
 // networkServices returns what Compute needs for networks, and the services of the Network API.

@@ -12,11 +12,14 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/kilonova-cloud/kilonova/server/httpapi/connlimit"
 )
 
 // httpServer serves the agent's HTTP port.
 type httpServer struct {
-	listener net.Listener
+	listener *connlimit.Listener
+	refused  atomic.Int64 // connections
 	srv      *http.Server
 	errs     chan error
 	cancel   context.CancelFunc         // ends every request's context
@@ -33,6 +36,9 @@ func (h *httpServer) failed() <-chan error {
 	return h.errs
 }
 
+// maxHeader limits the request line and the headers together, in bytes.
+const maxHeader = 32 << 10
+
 // serve starts to serve the connections of l.
 func (h *httpServer) serve(l net.Listener, handler http.Handler, logger hclog.Logger) {
 	// There is no write timeout, because uploads and event streams have no time limit. Headers and
@@ -40,7 +46,7 @@ func (h *httpServer) serve(l net.Listener, handler http.Handler, logger hclog.Lo
 	base, cancel := context.WithCancel(context.Background())
 	h.cancel, h.fresh = cancel, map[net.Conn]struct{}{}
 	h.srv = &http.Server{Handler: handler, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute,
-		ConnState:   h.track,
+		ConnState: h.track, MaxHeaderBytes: maxHeader,
 		ErrorLog:    logger.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}),
 		BaseContext: func(net.Listener) context.Context { return base }}
 	go func() {
@@ -51,6 +57,7 @@ func (h *httpServer) serve(l net.Listener, handler http.Handler, logger hclog.Lo
 }
 
 func (h *httpServer) track(c net.Conn, state http.ConnState) {
+	h.listener.Track(c, state)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if state == http.StateNew {

@@ -15,6 +15,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/command/agent/config/configtest"
 	"github.com/kilonova-cloud/kilonova/server/compute"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/connlimit"
 )
 
 // pipes is a listener with in-memory connections, as testing/synctest needs them.
@@ -56,7 +57,8 @@ func TestHTTPEndsSoonAndLosesNothing(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l := &pipes{conns: make(chan net.Conn), closed: make(chan struct{})}
-		h := &httpServer{listener: l, errs: make(chan error, 1)}
+		h := &httpServer{listener: connlimit.New(l, connlimit.Limits{Total: 100, PerAddress: 100}),
+			errs: make(chan error, 1)}
 		mux := http.NewServeMux()
 		mux.HandleFunc("/quick", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "done") })
 		mux.HandleFunc("/work", func(w http.ResponseWriter, _ *http.Request) {
@@ -103,7 +105,8 @@ func TestHTTPEndsStreams(t *testing.T) {
 	for path, within := range map[string]time.Duration{"/stream": 1200 * time.Millisecond, "/deaf": 4 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			l := &pipes{conns: make(chan net.Conn), closed: make(chan struct{})}
-			h := &httpServer{listener: l, errs: make(chan error, 1)}
+			h := &httpServer{listener: connlimit.New(l, connlimit.Limits{Total: 100, PerAddress: 100}),
+				errs: make(chan error, 1)}
 			release := make(chan struct{})
 			mux := http.NewServeMux()
 			mux.HandleFunc("/stream", func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })

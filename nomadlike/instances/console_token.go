@@ -49,6 +49,8 @@ type ConsoleToken struct {
 	SessionsEndAt structs.Time   `codec:"end,omitempty" since:"3,drop"`
 	UserID        structs.UserID `codec:"user,omitempty" since:"3,drop"` // who asked for it
 	ReadOnly      bool           `codec:"ro,omitempty" since:"3"`        // sessions cannot send input
+	// Rights are those of the request for the console, encrypted with the console's token.
+	Rights []byte `codec:"rights,omitempty" since:"4,drop"`
 }
 
 // End returns when the token's sessions end and its record can be removed.

@@ -11,6 +11,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"
+	"github.com/kilonova-cloud/kilonova/server/revocation"
 )
 
 var (
@@ -138,7 +139,8 @@ func (s *Service) issueConsoleToken(ctx context.Context, caller policy.Caller, r
 	token, now := nomadlike.NewUUID(), s.Time()
 	record := instances.ConsoleToken{Hash: instances.ConsoleTokenHash(token), InstanceID: ins.ID, HostID: ins.HostID,
 		Type: console.Name, Kind: console.Kind, Endpoint: *endpoint, CreatedAt: now,
-		ExpiresAt: now.Add(s.Consoles.TokenTTL), UserID: caller.UserID, ReadOnly: readOnly}
+		ExpiresAt: now.Add(s.Consoles.TokenTTL), UserID: caller.UserID, ReadOnly: readOnly,
+		Rights: revocation.Of(caller).Seal(token)}
 	if s.Consoles.BuiltIn {
 		record.SessionsEndAt = now.Add(s.Consoles.SessionTTL)
 	}
@@ -173,6 +175,9 @@ func (s *Service) ConsoleToken(ctx context.Context, caller policy.Caller, token 
 	}
 	t := instances.GetConsoleToken(rd, instances.ConsoleTokenHash(token))
 	if t == nil || !t.Valid(s.Time()) || t.ReadOnly {
+		return nil, errNoToken
+	}
+	if rights, err := revocation.Open(token, t.Rights); err != nil || rights.Check(s.Tokens) != nil {
 		return nil, errNoToken
 	}
 	ins := instances.GetInstance(rd, t.InstanceID)

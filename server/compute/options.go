@@ -9,12 +9,14 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/revocation"
 )
 
 // Options are the operator's settings. The zero value has Nova's defaults, without remote consoles.
 type Options struct {
 	// do not return a password for a new instance ([api]enable_instance_password = false)
 	NoAdminPass bool
+	Tokens      revocation.Verifier // ends consoles with the rights of their users; nil never does
 	SecretKey   nomadlike.SecretKey // encrypts passwords on their way to hosts
 	// PasswordWait is how long SetPassword waits for the guest.
 	PasswordWait time.Duration

@@ -23,6 +23,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/revocation"
 )
 
 // prefix begins every path of this package.
@@ -47,7 +48,9 @@ type Options struct {
 	// MaxPerInstance limits the WebSockets of an instance on all servers together, MaxPerServer those
 	// of this handler.
 	MaxPerInstance, MaxPerServer int
-	Logger                       hclog.Logger
+	// Tokens ends URLs and sessions with the rights of the user who asked for them; nil never does.
+	Tokens revocation.Verifier
+	Logger hclog.Logger
 }
 
 type handler struct {
@@ -127,11 +130,23 @@ func (h *handler) authenticate(r *http.Request) (*instances.ConsoleToken, *insta
 	if t == nil || !t.Valid(structs.TimeOf(time.Now())) {
 		return nil, nil, errToken
 	}
+	if err := h.checkRights(r, t); err != nil {
+		return nil, nil, err
+	}
 	ins := instances.GetInstance(st, t.InstanceID)
 	if ins == nil || ins.Deleted() || ins.HostID != t.HostID {
 		return nil, nil, errToken
 	}
 	return t, ins, nil
+}
+
+// checkRights returns an error if the user who asked for the request's console has lost rights since.
+func (h *handler) checkRights(r *http.Request, t *instances.ConsoleToken) error {
+	rights, err := revocation.Open(tokenOf(r.URL), t.Rights)
+	if err != nil {
+		return err
+	}
+	return rights.Check(h.Tokens)
 }
 
 // describe tells a page what its token opens. Browsers hide from scripts why a WebSocket was

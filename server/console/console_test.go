@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/fstest"
 	"time"
@@ -25,6 +26,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/policy"
+	"github.com/kilonova-cloud/kilonova/server/revocation"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -252,6 +255,31 @@ func TestSessionsEnd(t *testing.T) {
 			expect(t, other, "still here")
 		})
 	}
+}
+
+// revocable accepts every token until it is revoked.
+type revocable struct{ revoked atomic.Bool }
+
+func (a *revocable) Verify(string) (*policy.Token, error) {
+	if a.revoked.Load() {
+		return nil, errToken
+	}
+	return &policy.Token{}, nil
+}
+
+func TestConsoleEndsWithTheRightsOfItsUser(t *testing.T) {
+	t.Parallel()
+	tokens := &revocable{}
+	w := newWorld(t, func(w *world) { w.handler.Tokens = tokens })
+	const token = "of-ann"
+	w.token("serial", func(t *instances.ConsoleToken) {
+		ann := policy.Caller{Token: policy.NewSecret("ann"), Claims: &policy.Token{ExpiresAt: t.ExpiresAt}}
+		t.Hash, t.Rights = instances.ConsoleTokenHash(token), revocation.Of(ann).Seal(token)
+	})
+	v, g := w.open("serial", token)
+	tokens.revoked.Store(true)
+	expectEnd(t, v, g, endRights)
+	require.Equal(t, http.StatusForbidden, w.status("serial?token="+token))
 }
 
 func TestSessionTimeLimit(t *testing.T) {

@@ -23,6 +23,7 @@ func (e ending) Error() string { return string(e) }
 
 const (
 	endRevoked  ending = "the console was revoked, or the instance was moved or deleted"
+	endRights   ending = "the user who asked for the console has lost access"
 	endExpired  ending = "the session reached its time limit"
 	endGuest    ending = "the guest stopped, or the connection to its host ended"
 	endViewer   ending = "the viewer's connection ended"
@@ -70,6 +71,7 @@ func (h *handler) serveWebSocket(w http.ResponseWriter, r *http.Request, kind st
 	ws.SetReadLimit(-1) // messages are streamed, never held
 	logger.Info("console opened", "read_only", t.ReadOnly)
 	go func() { end(h.awaitRevocation(ctx, t)) }()
+	go func() { end(h.awaitLossOfRights(ctx, r, t)) }()
 	go func() { end(h.keepAlive(ctx, ws)) }()
 	go relay(&viewer{ws: ws}, guest, t, end)
 	<-ctx.Done()
@@ -119,6 +121,23 @@ func (h *handler) awaitRevocation(ctx context.Context, t *instances.ConsoleToken
 			return context.Cause(ctx)
 		}
 	}
+}
+
+// rightsInterval is the time between two checks of the rights that a session began with.
+const rightsInterval = time.Second
+
+// awaitLossOfRights returns when checkRights fails or ctx ends.
+func (h *handler) awaitLossOfRights(ctx context.Context, r *http.Request, t *instances.ConsoleToken) error {
+	tick := time.NewTicker(rightsInterval)
+	defer tick.Stop()
+	for h.checkRights(r, t) == nil {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+	return endRights
 }
 
 // keepAlive pings the viewer, so that load balancers keep an idle connection and a dead one does

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"runtime/debug"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/gorilla/mux"
@@ -16,6 +17,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"
+	"github.com/kilonova-cloud/kilonova/server/revocation"
 )
 
 // handler is the wrapper around all services.
@@ -25,13 +27,14 @@ type handler struct {
 	router   *mux.Router
 	opts     Options
 	log      hclog.Logger
+	inFlight inFlight
 }
 
 // NewHandler returns the handler of all services. It returns an error that names the route if a
 // route has no policy rule, is a duplicate, has an action on a path that takes none, or has a
 // schema that does not compile.
 func NewHandler(core nomadlike.Core, services []*Service, opts Options) (http.Handler, error) {
-	h := &handler{core: core, opts: opts, log: opts.Logger}
+	h := &handler{core: core, opts: opts, log: opts.Logger, inFlight: inFlight{byUser: map[structs.UserID]int{}}}
 	if h.log == nil {
 		h.log = hclog.NewNullLogger()
 	}
@@ -81,6 +84,9 @@ type call struct {
 	version  Microversion
 	route    string // for metrics
 	started  time.Time
+	request  *Request                    // nil until the route is known
+	refused  atomic.Pointer[policy.Rule] // the last rule that has refused the caller
+	head     []byte                      // of the response to an audited POST
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -109,6 +115,7 @@ func (c *call) finish() {
 			c.fault(structs.Errorf(structs.KindInternal, "panic"))
 		}
 	}
+	c.audit()
 	took := time.Since(c.started)
 	name := "none"
 	if c.service != nil {
@@ -184,7 +191,14 @@ func (c *call) serve() {
 		return
 	}
 	c.route = c.endpoint.template
-	if err := c.process(m); errors.Is(err, errTokenEnded) {
+	if limit := c.h.opts.MaxPerUser; limit > 0 && c.token != nil {
+		if err := c.h.inFlight.begin(c.token.UserID, limit); err != nil {
+			c.fault(err)
+			return
+		}
+		defer c.h.inFlight.end(c.token.UserID)
+	}
+	if err := c.process(m); errors.Is(err, errTokenEnded) || errors.Is(err, revocation.ErrRevoked) {
 		c.unauthorized()
 	} else if err != nil {
 		c.fault(err)
@@ -229,7 +243,13 @@ func (c *call) authenticate(m *methodRoutes) bool {
 	case structs.IsKind(err, structs.KindUnavailable): // after a 401 the client would discard a good token
 		c.fault(err)
 		return false
-	case err != nil || !permits(t, c.service, m, c.r):
+	case err != nil:
+		c.unauthorized()
+		return false
+	}
+	c.token = t
+	if !permits(t, c.service, m, c.r) {
+		c.refused.Store(ruleAccessRules)
 		c.unauthorized()
 		return false
 	}
@@ -239,7 +259,6 @@ func (c *call) authenticate(m *methodRoutes) bool {
 			return false
 		}
 	}
-	c.token = t
 	if c.service.FollowsPolicy {
 		c.policy = c.h.opts.Policy.Set()
 	}

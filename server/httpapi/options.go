@@ -5,6 +5,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/server/audit"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
@@ -38,11 +39,15 @@ type Options struct {
 	// and host of each request.
 	PublicURL string
 	// TrustForwarded uses X-Forwarded-Proto and X-Forwarded-Host if PublicURL is "". Set it only
-	// behind a proxy that sets these headers.
+	// together with BehindProxies.
 	TrustForwarded bool
 	// MaxLimit is the default and the largest page size; 0 is 1000 ([api]max_limit).
 	MaxLimit int
 	// BodyTimeout bounds how long a client may take to send a JSON body, and to read each part of a
 	// response; 0 is 30 seconds.
 	BodyTimeout time.Duration
+	// MaxPerUser is how many requests of one user are served at the same time; 0 is any number.
+	MaxPerUser int
+	// Audit receives refusals, and changes by administrators; nil: none. It must not block.
+	Audit func(*audit.Record)
 }

@@ -19,6 +19,7 @@ import (
 func (c *call) process(m *methodRoutes) error {
 	req := &Request{Request: c.r, Writer: c.w, Core: c.h.core, Token: c.token, RequestID: c.id, Service: c.service,
 		rootURL: c.rootURL(), maxLimit: c.h.opts.MaxLimit, CutOff: c.cutOff, call: c}
+	c.request = req
 	if !c.negotiate(req) {
 		return nil
 	}
@@ -44,7 +45,10 @@ func (c *call) process(m *methodRoutes) error {
 	if err := c.authorize(req); err != nil {
 		return err
 	}
-	answer, err := req.Route.Handler(req)
+	if c.r.Method == http.MethodPost && req.Route.Action == "" && c.isAudited() {
+		c.w.head = &c.head
+	}
+	answer, err := c.handle(req)
 	if err != nil {
 		return err
 	}
@@ -80,7 +84,8 @@ func (c *call) authorize(req *Request) error {
 	req.Caller = c.token.Caller(c.policy)
 	req.Caller.RequestID, req.Caller.Refusal = c.id, c.service.Refusal
 	req.Caller.Token = policy.NewSecret(c.r.Header.Get("X-Auth-Token"))
-	req.Caller.WrongScope = !c.service.accepts(c.token)
+	req.Caller.WrongScope = !c.service.Scopes.Accepts(&req.Caller)
+	req.Caller.Refused = &c.refused
 	switch {
 	case rule == Anyone || c.token == nil && req.Route.needsNoToken(c.r):
 		return nil

@@ -33,7 +33,9 @@ type recorder struct {
 	http.ResponseWriter
 	control *http.ResponseController
 	timeout time.Duration
-	status  int // 0 until the response has begun
+	status  int          // 0 until the response has begun
+	check   func() error // if set, is asked before each chunk
+	head    *[]byte      // if set, receives the first chunk of the body
 }
 
 func (r *recorder) WriteHeader(status int) {

@@ -48,7 +48,7 @@ type Service struct {
 	// Scopes are the scopes of tokens that the service accepts, besides unscoped tokens and tokens
 	// for a project. Every rule refuses other tokens: the administrator of a domain is not an
 	// administrator of the cloud.
-	Scopes Scope
+	Scopes policy.Scope
 	// FollowsPolicy lets a policy file override the service's rules. Without it all rules have to
 	// be made by policy.Fixed.
 	FollowsPolicy bool
@@ -66,20 +66,6 @@ type Service struct {
 	OpenPaths bool
 	// HideMethods answers a wrong method with the 404 of an unknown path instead of a 405.
 	HideMethods bool
-}
-
-// Scope is a set of token scopes.
-type Scope uint8
-
-// The scopes besides projects.
-const (
-	DomainScope Scope = 1 << iota
-	SystemScope
-)
-
-// accepts reports whether the service accepts the token's scope.
-func (s *Service) accepts(t *Token) bool {
-	return t == nil || (t.DomainID == "" || s.Scopes&DomainScope != 0) && (!t.System || s.Scopes&SystemScope != 0)
 }
 
 // Route is an entry of a service's route table. The agent refuses to start if a route has no rule.
@@ -103,6 +89,11 @@ type Route struct {
 	Raw bool
 	// Loopback lets processes on this machine use the route without a token.
 	Loopback bool
+	// Audited puts every successful request into the audit log, not only changes by administrators.
+	Audited bool
+	// WatchesToken is set for a Raw route whose handler ends by itself when its token does. For
+	// other Raw routes, reads and writes fail as soon as the token is revoked.
+	WatchesToken bool
 	// IgnoreAccessRules lets a token use the route even if its access rules do not list it.
 	IgnoreAccessRules bool
 }

@@ -27,10 +27,10 @@ func TestScopesOfServices(t *testing.T) {
 		"domain": {UserID: "u", DomainID: "d", Roles: roles},
 		"system": {UserID: "u", System: true, Roles: roles}}
 	for _, c := range []struct {
-		scopes                                  Scope
+		scopes                                  policy.Scope
 		anybody, project, domain, system, admin int
-	}{{0, 200, 200, 403, 403, 403}, {SystemScope, 200, 200, 403, 200, 403},
-		{SystemScope | DomainScope, 200, 200, 200, 200, 403}} {
+	}{{0, 200, 200, 403, 403, 403}, {policy.SystemScope, 200, 200, 403, 200, 403},
+		{policy.SystemScope | policy.DomainScope, 200, 200, 200, 200, 403}} {
 		s := &Service{Name: "native", Prefix: "/v1", Errors: TokenErrors{}, FollowsPolicy: true, Scopes: c.scopes,
 			Routes: []Route{
 				{Method: "GET", Path: "/any", Rule: Authenticated("any"), Handler: ok(1)},

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"slices"
 	"time"
 )
 
@@ -20,6 +21,11 @@ func (c *call) startBody() {
 	_ = c.w.control.SetWriteDeadline(time.Time{})
 	if c.hasBody() {
 		_ = c.w.control.SetReadDeadline(time.Now().Add(c.h.opts.BodyTimeout))
+	}
+	// net/http hides a Content-Length beside chunks. A proxy that went by the length could disagree
+	// about where the next request begins (RFC 9112, section 6.1).
+	if len(c.r.TransferEncoding) > 0 {
+		c.w.Header().Set("Connection", "close")
 	}
 }
 
@@ -68,8 +74,16 @@ func (r *recorder) Write(b []byte) (int, error) {
 	if r.status == 0 {
 		r.status = http.StatusOK
 	}
+	if r.head != nil && *r.head == nil {
+		*r.head = slices.Clone(b[:min(len(b), chunkSize)])
+	}
 	n := 0
 	for first := true; first || len(b) > 0; first = false {
+		if r.check != nil {
+			if err := r.check(); err != nil {
+				return n, err
+			}
+		}
 		r.startChunk()
 		m, err := r.ResponseWriter.Write(b[:min(len(b), chunkSize)])
 		n += m

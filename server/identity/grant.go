@@ -29,8 +29,8 @@ var (
 
 const roleOfDomain = "(domain_id:%(target.role.domain_id)s or None:%(target.role.domain_id)s)"
 
-var changeGrant = "(" + Admin + ") or (" + inOneDomain("admin") + ") and " + roleOfDomain + " or (" +
-	inOneDomain("manager") + ") and rule:domain_managed_target_role"
+var changeGrant = "(" + Admin + ") or (" + inOneDomain("admin") + ") and " + roleOfDomain +
+	" and not rule:cloud_wide_target_role or (" + inOneDomain("manager") + ") and rule:domain_managed_target_role"
 
 // inOneDomain returns the check for a caller with a role on the domain that has both the user or
 // group and the project, or is the domain of the grant.

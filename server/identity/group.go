@@ -66,6 +66,9 @@ func (s *Service) UpdateGroup(ctx context.Context, caller policy.Caller, id stru
 	apply func(*identities.Group) error) (*identities.Group, error) {
 	return fsm.Retry(ctx, s.core, func(st state.Reader) (*identities.Group, error) {
 		old, err := FindGroup(st, caller, RuleUpdateGroup, id)
+		if err == nil {
+			err = authorizeGroupChange(st, caller, id)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -86,6 +89,9 @@ func (s *Service) DeleteGroup(ctx context.Context, caller policy.Caller, id stru
 		return err
 	}
 	if _, err := FindGroup(st, caller, RuleDeleteGroup, id); err != nil {
+		return err
+	}
+	if err := authorizeGroupChange(st, caller, id); err != nil {
 		return err
 	}
 	_, err = identities.GroupDelete.Propose(ctx, s.core, &identities.GroupDeleteRequest{ID: id})
@@ -134,6 +140,9 @@ func (s *Service) writeMembership(ctx context.Context, caller policy.Caller, rul
 		return err
 	}
 	if err := AuthorizeMembership(st, caller, rule, req.Membership); err != nil {
+		return err
+	}
+	if err := authorizeGroupChange(st, caller, req.Membership.GroupID); err != nil {
 		return err
 	}
 	if !req.Remove && identities.GetMembership(st, req.Membership.UserID, req.Membership.GroupID) != nil {

@@ -39,6 +39,9 @@ type Options struct {
 	// ReceiptTTL is how long a user has to complete a multi-factor login, Keystone's [receipt]
 	// expiration; 0 is DefaultReceiptTTL.
 	ReceiptTTL time.Duration
+	// ForbidRescoping lets only unscoped tokens be exchanged for others. It is the opposite of
+	// Keystone's [token] allow_rescope_scoped_token.
+	ForbidRescoping bool
 }
 
 // WithDefaults returns the options with the defaults for unset fields.

@@ -8,10 +8,8 @@ import (
 	"errors"
 	"runtime"
 	"sync"
-	"sync/atomic"
 
 	"golang.org/x/crypto/bcrypt"
-	"golang.org/x/sync/semaphore"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -30,19 +28,17 @@ type Passwords struct {
 	// Observe, if set before the first use, is called with the bcrypt cost of every comparison.
 	Observe func(cost int)
 
-	hashing *semaphore.Weighted
-	waiting atomic.Int64
-	queue   int64 // limit of waiting
+	queue   passwordQueue
 	cost    int
 	dummies sync.Map // cost to func() []byte
 }
 
 // NewPasswords returns a Passwords that hashes with a bcrypt cost (0: bcrypt.DefaultCost), at most
 // atOnce passwords at the same time (0: half the processors, at least one), with at most queue
-// callers waiting (0: 64 for each that hashes).
+// callers waiting (0: 128 for each that hashes).
 func NewPasswords(cost, atOnce, queue int) *Passwords {
 	atOnce = cmp.Or(atOnce, max(1, runtime.GOMAXPROCS(0)/2))
-	return &Passwords{hashing: semaphore.NewWeighted(int64(atOnce)), queue: int64(cmp.Or(queue, 64*atOnce)),
+	return &Passwords{queue: passwordQueue{free: atOnce, limit: cmp.Or(queue, 128*atOnce)},
 		cost: cmp.Or(cost, bcrypt.DefaultCost)}
 }
 
@@ -53,16 +49,10 @@ var ErrBusy = structs.Errorf(structs.KindBusy,
 
 // acquire waits until a password may be hashed. Call the returned function after that.
 func (p *Passwords) acquire(ctx context.Context) (release func(), err error) {
-	if p.waiting.Add(1) > p.queue {
-		p.waiting.Add(-1)
+	if ctx.Err() != nil || !p.queue.acquire(ctx) {
 		return nil, ErrBusy
 	}
-	err = p.hashing.Acquire(ctx, 1)
-	p.waiting.Add(-1)
-	if err != nil {
-		return nil, ErrBusy
-	}
-	return func() { p.hashing.Release(1) }, nil
+	return p.queue.release, nil
 }
 
 // Hash hashes a password. Its errors never contain the password.

@@ -50,7 +50,7 @@ func TestPasswordsAreBounded(t *testing.T) {
 			assert.False(t, ok)
 		})
 	}
-	require.Eventually(t, func() bool { return p.waiting.Load() == 3 }, 10*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return p.queue.length() == 3 }, 10*time.Second, time.Millisecond)
 	_, err = p.Matches(t.Context(), nil, "x", 0)
 	require.ErrorIs(t, err, ErrBusy)
 	done()

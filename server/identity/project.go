@@ -120,6 +120,9 @@ func (s *Service) UpdateProject(ctx context.Context, caller policy.Caller, id st
 	change Change[Node]) (Node, error) {
 	return fsm.Retry(ctx, s.core, func(st state.Reader) (Node, error) {
 		n, err := FindProject(st, caller, RuleUpdateProject, id)
+		if err == nil {
+			err = authorizeProjectChange(st, caller, id)
+		}
 		if err != nil {
 			return n, err
 		}
@@ -155,6 +158,9 @@ func (s *Service) DeleteProject(ctx context.Context, caller policy.Caller, id st
 		return err
 	}
 	n, err := FindProject(st, caller, RuleDeleteProject, id)
+	if err == nil {
+		err = authorizeProjectChange(st, caller, id)
+	}
 	switch {
 	case err != nil:
 		return err

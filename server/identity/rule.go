@@ -16,7 +16,10 @@ const (
 var _ = policy.Register(policy.Service{
 	Project: "Keystone",
 	Common: []policy.Entry{
-		{Name: "admin_required", Check: "role:admin"},
+		// Unlike in Keystone, the administrator of a domain does not administer the cloud.
+		{Name: "admin_required", Check: "role:admin and domain_id:None"},
+		// These roles have power over the whole cloud, wherever they are granted.
+		{Name: "cloud_wide_target_role", Check: "'admin':%(target.role.name)s or 'service':%(target.role.name)s"},
 		{Name: "service_role", Check: "role:service"},
 		{Name: "owner", Check: "user_id:%(user_id)s"},
 		{Name: "token_subject", Check: "user_id:%(target.token.user_id)s"},
@@ -29,6 +32,24 @@ var _ = policy.Register(policy.Service{
 		"target.credential.user_id", "target.trust.trustor_user_id", "target.trust.trustee_user_id",
 		"target.token.user_id", "target.limit.project_id", "target.limit.domain_id", "target.limit.domain.id",
 		"target.limit.project.domain_id"},
+	Scopes: &policy.ScopeTypes{Prefix: "identity:", Default: policy.SystemScope, Other: map[policy.Scope]string{
+		0: "create_application_credential create_trust",
+		policy.SystemScope | policy.DomainScope: `
+			get_auth_catalog get_auth_projects get_auth_domains get_auth_system
+			check_token validate_token revoke_token s3tokens_validate ec2tokens_validate
+			get_credential list_credentials create_credential update_credential delete_credential
+			get_domain list_domains get_security_compliance_domain_config
+			get_user list_users create_user update_user delete_user list_projects_for_user list_domains_for_user
+			get_group list_groups create_group update_group delete_group list_groups_for_user
+			list_users_in_group check_user_in_group add_user_to_group remove_user_from_group
+			get_project list_projects create_project update_project delete_project list_user_projects
+			list_project_tags get_project_tag update_project_tags create_project_tag delete_project_tags
+			delete_project_tag
+			check_grant list_grants create_grant revoke_grant get_role list_roles
+			list_role_assignments list_role_assignments_for_tree
+			get_limit_model get_limit list_limits get_registered_limit list_registered_limits
+			get_region list_regions change_privileged`,
+	}},
 })
 
 // NewTarget returns the target of a rule with attributes, given as names and values in turn.

@@ -112,6 +112,9 @@ func (s *Service) UpdateUser(ctx context.Context, caller policy.Caller, id struc
 	var hash []byte // hashed once, even if the update is repeated
 	return fsm.Retry(ctx, s.core, func(st state.Reader) (*identities.User, error) {
 		old, err := FindUser(st, caller, RuleUpdateUser, id)
+		if err == nil {
+			err = authorizeUserChange(st, caller, id)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -150,6 +153,9 @@ func (s *Service) DeleteUser(ctx context.Context, caller policy.Caller, id struc
 		return err
 	}
 	if _, err := FindUser(st, caller, RuleDeleteUser, id); err != nil {
+		return err
+	}
+	if err := authorizeUserChange(st, caller, id); err != nil {
 		return err
 	}
 	_, err = identities.UserDelete.Propose(ctx, s.core, &identities.UserDeleteRequest{ID: id})

@@ -13,7 +13,7 @@ import (
 // ChangePassword sets a new password for a user who knows the current one. It needs no token, so
 // that users can replace a password that has expired.
 func (s *Service) ChangePassword(ctx context.Context, id structs.UserID, current, password string) error {
-	now := s.Time()
+	ctx, now := WithAccount(ctx, string(id)), s.Time()
 	u, err := s.verifyCurrentPassword(ctx, id, current, now)
 	if err != nil {
 		return err

@@ -66,11 +66,14 @@ func (s *Service) List(ctx context.Context, caller policy.Caller, q ListQuery) (
 		}
 	}
 	var found []*images.Image
-	for i := range images.Images(rd) {
+	for i := range state.Until(ctx, images.Images(rd)) {
 		if (marker == nil || q.Compare(i, marker) > 0) && (q.Match == nil || q.Match(i)) &&
 			a.listed(rd, i, cmp.Or(q.MemberStatus, images.ImageMemberAccepted)) {
 			found = append(found, i)
 		}
+	}
+	if err := state.Interrupted(ctx); err != nil {
+		return nil, err
 	}
 	slices.SortFunc(found, q.Compare)
 	return found[:min(q.Limit, len(found))], nil

@@ -24,7 +24,8 @@ import (
 func BootstrapService(secret string) *httpapi.Service {
 	handler := func(r *httpapi.Request) (any, error) { return bootstrap(r, secret) }
 	return newService("/v1/identity", []httpapi.Route{
-		{Method: http.MethodPut, Path: "/bootstrap", Rule: httpapi.Anyone, Body: bootstrapSchema, Handler: handler}})
+		{Method: http.MethodPut, Path: "/bootstrap", Rule: httpapi.Anyone, Body: bootstrapSchema, Handler: handler,
+			Audited: true}})
 }
 
 var bootstrapSchema = schema.Must(`{"type": "object", "additionalProperties": false, "properties": {

@@ -12,6 +12,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
+	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
 // Membership has the cluster's CA and gossip keys, which are not in the replicated state.
@@ -38,7 +39,7 @@ func MembershipService(m Membership) *httpapi.Service {
 		{Method: http.MethodPut, Path: "/keyring/rotate", Rule: admin("kilonova:keyring:rotate"),
 			Body: schema.Must(`{"type": "object", "additionalProperties": false}`), Handler: h.rotate},
 	})
-	s.Scopes = httpapi.SystemScope
+	s.Scopes = policy.SystemScope
 	return s
 }
 

@@ -14,7 +14,7 @@ import (
 func MonitorService(logger hclog.InterceptLogger) *httpapi.Service {
 	m := monitor{logger}
 	return newService("/v1/agent/monitor", []httpapi.Route{{Method: http.MethodGet, Path: "",
-		Rule: httpapi.Admin("kilonova:agent:monitor"), Handler: m.stream, Raw: true}})
+		Rule: httpapi.Admin("kilonova:agent:monitor"), Handler: m.stream, Raw: true, WatchesToken: true}})
 }
 
 const monitorEnded = "The log ends here, because the token is no longer accepted.\n"

@@ -38,9 +38,14 @@ func (talkingLogger) DeregisterSink(hclog.SinkAdapter) {}
 func TestOpenRequestEndsWithItsRights(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
+	revoke := false
 	serve := func(method, path, body string) *httptest.ResponseRecorder {
+		var auth httpapi.Authenticator = &fakeAuth{}
+		if revoke {
+			auth = &onceAuth{}
+		}
 		h, err := httpapi.NewHandler(w.core, append(Services(Options{}), MonitorService(talkingLogger{})),
-			httpapi.Options{Auth: &onceAuth{}})
+			httpapi.Options{Auth: auth})
 		require.NoError(t, err)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -56,6 +61,8 @@ func TestOpenRequestEndsWithItsRights(t *testing.T) {
 	}
 	saved := serve("GET", "/operator/snapshot", "")
 	require.Equal(t, 200, saved.Code)
+	revoke = true
+	require.PanicsWithValue(t, http.ErrAbortHandler, func() { serve("GET", "/operator/snapshot", "") })
 	require.Equal(t, 401, serve("PUT", "/operator/snapshot", saved.Body.String()).Code)
 	require.Equal(t, 401, serve("POST", "/operator/root-key/rotate", "{}").Code)
 	require.Equal(t, 401, serve("GET", "/hosts", "unwanted body").Code)

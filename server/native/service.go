@@ -19,6 +19,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/notification"
+	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
 // Options configure the service.
@@ -59,7 +60,7 @@ func Services(o Options) []*httpapi.Service {
 	}
 	s := &service{opts: o}
 	native := newService("/v1", s.routes())
-	native.Scopes = httpapi.SystemScope
+	native.Scopes = policy.SystemScope
 	return []*httpapi.Service{native}
 }
 
@@ -86,7 +87,7 @@ func (s *service) routes() []httpapi.Route {
 		{Method: http.MethodPost, Path: "/operator/root-key/rotate", Rule: admin("kilonova:operator:root_key:rotate"),
 			Handler: rotateRootKey},
 		{Method: get, Path: "/operator/snapshot", Rule: admin("kilonova:operator:snapshot:save"),
-			Handler: s.saveSnapshot, Raw: true},
+			Handler: s.saveSnapshot, Raw: true, Audited: true},
 		{Method: http.MethodPut, Path: "/operator/snapshot", Rule: admin("kilonova:operator:snapshot:restore"),
 			Query: forceQuery, Handler: restoreSnapshot, Raw: true},
 
@@ -121,7 +122,7 @@ func (s *service) routes() []httpapi.Route {
 			Body: planSchema, Handler: s.plan},
 		{Method: get, Path: "/ports/{id}", Rule: admin("kilonova:ports:show"), Handler: showPort},
 		{Method: get, Path: "/event/stream", Rule: user("kilonova:events:stream"), Query: streamQuery,
-			Handler: s.stream, Raw: true},
+			Handler: s.stream, Raw: true, WatchesToken: true},
 	}
 	if s.opts.Metrics != nil {
 		list = append(list, httpapi.Route{

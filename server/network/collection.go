@@ -140,12 +140,12 @@ func (c *Collection[ID, T, S]) List(ctx context.Context, caller policy.Caller, q
 	// the rule applies to each resource; this marks it as checked if there is none
 	_ = caller.Authorize(rule, caller.Own())
 	var found []*T
-	for v := range c.candidates(rd, caller, q.Equal) {
+	for v := range state.Until(ctx, c.candidates(rd, caller, q.Equal)) {
 		if c.exists(v) && (q.Match == nil || q.Match(rd, v)) && caller.Can(rule, c.Target(rd, v)) {
 			found = append(found, v)
 		}
 	}
-	return rd, found, nil
+	return rd, found, state.Interrupted(ctx)
 }
 
 // candidates iterates over the resources that a list can have. As in Neutron, callers who are

@@ -22,8 +22,8 @@ type WebhookConfig struct {
 	Timeout time.Duration // limit for one request
 }
 
-// webhook sends each notification as the JSON body of a POST request.
-type webhook struct {
+// Webhook is a Sink that sends each notification as the JSON body of a POST request.
+type Webhook struct {
 	cfg    WebhookConfig
 	client *http.Client
 }
@@ -37,10 +37,10 @@ const (
 )
 
 // NewWebhook returns a sink that posts to cfg.URL. Check the URL with CheckWebhookURL first.
-func NewWebhook(cfg WebhookConfig) Sink {
+func NewWebhook(cfg WebhookConfig) *Webhook {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.MaxIdleConnsPerHost, transport.MaxConnsPerHost = 1, 1
-	return &webhook{cfg: cfg, client: &http.Client{Transport: transport, Timeout: cfg.Timeout,
+	return &Webhook{cfg: cfg, client: &http.Client{Transport: transport, Timeout: cfg.Timeout,
 		// Do not follow redirects: they would send the signed body to an address that no operator
 		// configured.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}}
@@ -56,23 +56,31 @@ func CheckWebhookURL(text string) error {
 	return nil
 }
 
-func (w *webhook) Name() string { return "webhook." + w.cfg.Name }
+// Name implements Sink.
+func (w *Webhook) Name() string { return "webhook." + w.cfg.Name }
 
-func (w *webhook) Close() { w.client.CloseIdleConnections() }
+// Close implements Sink.
+func (w *Webhook) Close() { w.client.CloseIdleConnections() }
 
-func (w *webhook) Deliver(ctx context.Context, n *Notification) error {
+// Deliver implements Sink.
+func (w *Webhook) Deliver(ctx context.Context, n *Notification) error {
 	body, err := n.Bytes()
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrRefused, err)
 	}
+	return w.Post(ctx, n.EventType, n.MessageID, body)
+}
+
+// Post sends a JSON body. event and id are the values of HeaderEvent and HeaderDelivery.
+func (w *Webhook) Post(ctx context.Context, event, id string, body []byte) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, w.cfg.URL, bytes.NewReader(body))
 	if err != nil {
 		return errors.New("invalid webhook URL") // err contains the URL and its secrets
 	}
 	req.Header.Set("Content-Type", "application/json")
 	req.Header.Set("User-Agent", "kilonova")
-	req.Header.Set(HeaderEvent, n.EventType)
-	req.Header.Set(HeaderDelivery, n.MessageID)
+	req.Header.Set(HeaderEvent, event)
+	req.Header.Set(HeaderDelivery, id)
 	if len(w.cfg.Secret) > 0 {
 		req.Header.Set(HeaderSignature, "sha256="+Sign(w.cfg.Secret, body))
 	}

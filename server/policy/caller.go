@@ -38,6 +38,8 @@ type Caller struct {
 	WrongScope bool
 	// Refusal is the format of the error of Authorize, with %s for the rule's name; "" is Nova's.
 	Refusal string
+	// Refused, if not nil, receives the rule whenever Authorize fails.
+	Refused *atomic.Pointer[Rule]
 
 	required *requirement
 }
@@ -71,7 +73,7 @@ func Flag(b bool) string {
 
 // Can reports whether a rule allows the caller to act on the target.
 func (c Caller) Can(rule *Rule, target Target) bool {
-	if !c.Authenticated || c.WrongScope {
+	if !c.Authenticated || c.WrongScope || !c.inScope(rule.block, rule.name) {
 		return false
 	}
 	return c.rules().check(rule).holds(&c, &target)
@@ -85,6 +87,9 @@ func (c Caller) Authorize(rule *Rule, target Target) error {
 	}
 	if c.Can(rule, target) {
 		return nil
+	}
+	if c.Refused != nil {
+		c.Refused.Store(rule)
 	}
 	return structs.Errorf(structs.KindForbidden, cmp.Or(c.Refusal, "Policy doesn't allow %s to be performed."),
 		rule.name)

@@ -127,7 +127,7 @@ func (s *Set) read(text key) *check {
 // the set lacks denies access.
 func (s *Set) Evaluate(rule Entry, c Caller, target Target) bool {
 	d := s.rules[key{rule.Block, rule.Name}]
-	return d != nil && c.Authenticated && d.check.holds(&c, &target)
+	return d != nil && c.Authenticated && c.inScope(rule.Block, rule.Name) && d.check.holds(&c, &target)
 }
 
 // Rules returns all rules with the checks in force, sorted by block and name.

@@ -30,6 +30,8 @@ type Service struct {
 	// Names are the project's rules, separated by white space. Those that no code here defines are
 	// accepted in a policy file and have no effect.
 	Names string
+	// Scopes is nil for a service whose rules all accept the same scopes.
+	Scopes *ScopeTypes
 }
 
 // vocabulary is what the checks of one block can contain. The top level is the block "".
@@ -39,6 +41,7 @@ type vocabulary struct {
 	attributes    []string
 	flags, fields []string
 	tenantID      bool
+	scopes        []scopeTypes
 	projects      map[string]string // by the names of their rules
 }
 
@@ -68,6 +71,9 @@ func Register(s Service) *Service {
 	v.attributes = union(v.attributes, s.Attributes)
 	v.flags, v.fields = union(v.flags, s.Flags), union(v.fields, s.Fields)
 	v.tenantID = v.tenantID || s.TenantID
+	if s.Scopes != nil {
+		v.scopes = append(v.scopes, s.Scopes.index())
+	}
 	for name := range strings.FieldsSeq(s.Names) {
 		v.projects[name] = s.Project
 	}

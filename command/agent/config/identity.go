@@ -56,6 +56,9 @@ type Identity struct {
 	// How long a user who logs in with several factors has for the next one. Keystone's
 	// `[receipt] expiration`, which is in seconds.
 	ReceiptTTL time.Duration `hcl:"receipt_expiration,optional" default:"5m" min:"1s" max:"24h"`
+	// A token for one project can be exchanged for a token for any other project of its user. With
+	// `false` only unscoped tokens can be exchanged. Keystone's `[token] allow_rescope_scoped_token`.
+	AllowRescoping bool `hcl:"allow_rescope_scoped_token,optional" default:"true"`
 	// bcrypt cost of new passwords. Each step doubles the time of a login.
 	HashRounds int `hcl:"password_hash_rounds,optional" default:"10" min:"4" max:"16"`
 	// Number of passwords that are hashed at the same time. Further logins wait, then fail with
@@ -144,8 +147,8 @@ func (k *Keystone) Authenticator(logger hclog.Logger) (*keystone.Authenticator, 
 // Options returns the options of the Identity service.
 func (i *Identity) Options() identity.Options {
 	return identity.Options{Passwords: identity.NewPasswords(i.HashRounds, i.ChecksAtOnce, 0),
-		MaxProjectDepth: i.MaxProjectDepth,
-		SignatureTTL:    i.SignatureTTL, MaxRedelegations: &i.MaxRedelegations, ReceiptTTL: i.ReceiptTTL,
+		MaxProjectDepth: i.MaxProjectDepth, ForbidRescoping: !i.AllowRescoping,
+		SignatureTTL: i.SignatureTTL, MaxRedelegations: &i.MaxRedelegations, ReceiptTTL: i.ReceiptTTL,
 		Security: identity.Security{LockoutFailures: i.LockoutFailures, LockoutDuration: i.LockoutDuration,
 			PasswordExpiresDays: i.PasswordExpiresDays,
 			MinimumAgeDays:      i.MinimumPasswordAge, UniquePasswords: i.UniquePasswords,

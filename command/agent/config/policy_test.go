@@ -60,7 +60,7 @@ func TestEveryRuleCanBeOverridden(t *testing.T) {
 		UserID: "u", System: true, Roles: roles}}
 	live := policy.NewLive(nil)
 	h, err := httpapi.NewHandler(coretest.New(), []*httpapi.Service{{Name: "test", Prefix: "/test", FollowsPolicy: true,
-		Scopes: httpapi.SystemScope, Errors: httpapi.TokenErrors{}, Routes: routes}},
+		Scopes: policy.SystemScope, Errors: httpapi.TokenErrors{}, Routes: routes}},
 		httpapi.Options{Auth: tokens, Policy: live})
 	require.NoError(t, err)
 	allowed := func(path string) bool {

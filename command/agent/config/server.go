@@ -60,6 +60,8 @@ type Server struct {
 	PolicyFile string `hcl:"policy_file,optional" reload:"true"`
 
 	Scheduler     Scheduler     `hcl:"scheduler,block"`
+	API           API           `hcl:"api,block"`
+	Audit         Audit         `hcl:"audit,block"`
 	Consoles      Consoles      `hcl:"consoles,block"`
 	Image         Image         `hcl:"image,block"`
 	Network       ServerNetwork `hcl:"network,block"`
@@ -137,6 +139,8 @@ func (r *resolver) server() {
 	r.policyFile()
 	r.notifications()
 	r.fences()
+	r.api()
+	r.audit()
 	r.consoles()
 	r.identity()
 	r.image()

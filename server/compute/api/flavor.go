@@ -2,6 +2,7 @@ package api
 
 import (
 	"cmp"
+	"iter"
 	"net/http"
 	"regexp"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/compute/api/request"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/pattern"
 	"github.com/kilonova-cloud/kilonova/server/oslo"
 )
 
@@ -106,7 +108,10 @@ func (s *service) listFlavors(r *httpapi.Request) (any, error) {
 			return nil, httpapi.MarkerNotFound(p.Marker)
 		}
 	}
-	found := pickFlavors(rd, matches, order, marker, p.Limit)
+	found := pickFlavors(state.Until(r.Context(), instances.Flavors(rd)), matches, order, marker, p.Limit)
+	if err := state.Interrupted(r.Context()); err != nil {
+		return nil, err
+	}
 	view := flavorBasic
 	if strings.HasSuffix(r.Route.Path, "/detail") {
 		view = flavorView
@@ -125,10 +130,10 @@ func (s *service) listFlavors(r *httpapi.Request) (any, error) {
 }
 
 // pickFlavors returns the first limit flavors after marker that match, in the given order.
-func pickFlavors(rd state.Reader, matches func(*instances.Flavor) bool, order func(a, b *instances.Flavor) int,
-	marker *instances.Flavor, limit int) []*instances.Flavor {
+func pickFlavors(all iter.Seq[*instances.Flavor], matches func(*instances.Flavor) bool,
+	order func(a, b *instances.Flavor) int, marker *instances.Flavor, limit int) []*instances.Flavor {
 	var found []*instances.Flavor
-	for f := range instances.Flavors(rd) {
+	for f := range all {
 		if matches(f) && (marker == nil || order(f, marker) > 0) {
 			found = append(found, f)
 		}
@@ -167,8 +172,8 @@ func flavorFilter(r *httpapi.Request) (func(*instances.Flavor) bool, error) {
 	var name *regexp.Regexp
 	if v := body.Last(q["name"]); v != "" {
 		var err error
-		if name, err = regexp.Compile("(?i:" + v + ")"); err != nil {
-			return nil, httpapi.BadRequest("Invalid name filter [%s]: it is not a regular expression", v)
+		if name, err = pattern.Compile(v); err != nil {
+			return nil, httpapi.BadRequest("Invalid name filter: %v.", err)
 		}
 	}
 	return func(f *instances.Flavor) bool {

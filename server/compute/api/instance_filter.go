@@ -2,7 +2,6 @@ package api
 
 import (
 	"iter"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/pattern"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
 	"github.com/kilonova-cloud/kilonova/server/oslo"
 )
@@ -22,11 +22,12 @@ import (
 // instanceFilter selects the instances of a list. Which filters exist, and who may use them,
 // follows Nova.
 type instanceFilter struct {
-	project structs.ProjectID                // "" is all projects
-	live    bool                             // include instances that are not deleted
-	deleted bool                             // include deleted instances
-	empty   bool                             // no instance can match
-	tests   []func(*instances.Instance) bool // all have to pass
+	project     structs.ProjectID                // "" is all projects
+	allProjects bool                             // the caller has asked for other projects, and may list them
+	live        bool                             // include instances that are not deleted
+	deleted     bool                             // include deleted instances
+	empty       bool                             // no instance can match
+	tests       []func(*instances.Instance) bool // all have to pass
 }
 
 // userFilters are the parameters that users may filter by, with their first microversion.
@@ -237,6 +238,7 @@ func (f *instanceFilter) byProject(r *httpapi.Request, opts map[string]string, d
 	if err := r.Authorize(rule, r.Caller.Own()); err != nil {
 		return err
 	}
+	f.allProjects = true
 	for _, k := range []string{"tenant_id", "project_id"} {
 		if v, ok := opts[k]; ok {
 			f.project = structs.ProjectID(v)
@@ -385,10 +387,9 @@ func (f *instanceFilter) byColumns(rd state.Reader, opts map[string]string) erro
 		if !ok {
 			continue
 		}
-		re, err := regexp.Compile("(?i:" + v + ")")
+		re, err := pattern.Compile(v)
 		if err != nil {
-			return httpapi.BadRequest("Invalid input for query parameters %s. Value: %s. '%s' is not a 'regex'", k, v,
-				v)
+			return httpapi.BadRequest("Invalid input for query parameters %s: %v.", k, err)
 		}
 		f.test(func(i *instances.Instance) bool { have, ok := c(i, rd); return ok && re.MatchString(have) })
 	}

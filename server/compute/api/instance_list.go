@@ -11,6 +11,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
+	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
 // listInstances handles GET /servers and GET /servers/detail.
@@ -35,15 +36,18 @@ func (s *service) listInstances(r *httpapi.Request) (any, error) {
 	order.natural = order.natural && f.sorted()
 	var marker *instances.Instance
 	if p.Marker != "" && p.Limit > 0 { // like Nova, ignore the marker of an empty page
-		if marker = instances.GetInstance(rd, structs.InstanceID(p.Marker)); marker == nil {
-			return nil, httpapi.MarkerNotFound(p.Marker)
+		if marker, err = f.marker(r, rd, p.Marker); err != nil {
+			return nil, err
 		}
 	}
 	var from *instances.Instance
 	if order.natural {
 		from = marker
 	}
-	found := pick(f.candidates(rd, from), f.match, order, marker, p.Limit)
+	found := pick(state.Until(r.Context(), f.candidates(rd, from)), f.match, order, marker, p.Limit)
+	if err := state.Interrupted(r.Context()); err != nil {
+		return nil, err
+	}
 	return encodeInstances(r, rd, found, p, detail), nil
 }
 
@@ -99,4 +103,15 @@ func encodeInstances(r *httpapi.Request, rd state.Reader, found []*instances.Ins
 		}
 	}
 	return append(b, '}')
+}
+
+// marker returns the instance after which a page begins. The order of a list would reveal the name
+// and other fields of an instance that the caller may not see.
+func (f *instanceFilter) marker(r *httpapi.Request, rd state.Reader, id string) (*instances.Instance, error) {
+	i := instances.GetInstance(rd, structs.InstanceID(id))
+	if i == nil || i.ProjectID != r.Caller.ProjectID && !f.allProjects &&
+		!r.Can(policy.SeeProject, policy.Target{ProjectID: i.ProjectID}) {
+		return nil, httpapi.MarkerNotFound(id)
+	}
+	return i, nil
 }

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
@@ -237,5 +239,22 @@ func TestMarkerMayBeDeleted(t *testing.T) {
 	ids := gallery(c)
 	if got := strings.Join(c.names("alice", "", "marker="+ids["dead"]), " "); got != "broken db web-2 web-1" {
 		t.Errorf("after a deleted marker: %s", got)
+	}
+}
+
+func TestMarkerOfAnotherProjectIsUnknown(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	path := "/servers?sort_key=display_name&marker=" + gallery(c)["bobs"]
+	require.Contains(t, string(c.want(400, "alice", "", "GET", path, nil).body), "not found")
+	c.want(200, "admin", "", "GET", path, nil)
+}
+
+func TestLargePatternsAreRefused(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	large := url.QueryEscape("(a?){1000}b")
+	for _, path := range []string{"/servers?name=", "/servers/detail?key_name=", "/servers?tags=", "/flavors?name="} {
+		require.Contains(t, string(c.want(400, "alice", "2.104", "GET", path+large, nil).body), "too large")
 	}
 }

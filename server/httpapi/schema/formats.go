@@ -15,9 +15,11 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6/kind"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/pattern"
 )
 
-// formats are the formats that schemas may name, with Nova's meaning; "regex" is the library's.
+// formats are the formats that schemas may name, with Nova's meaning. Nova's "regex" is
+// called "filter", because the library has a format of that name without limits.
 var formats = makeFormats()
 
 var errFormat = errors.New("wrong format")
@@ -47,6 +49,13 @@ func makeFormats() map[string]*jsonschema.Format {
 	text("date-time", func(s string) bool { _, err := ParseTime(s); return err == nil })
 	text("base64", isBase64)
 	text("uri", regexp.MustCompile(`^[A-Za-z][A-Za-z0-9+.-]*:[^\s]+$`).MatchString)
+
+	formats["filter"] = &jsonschema.Format{Name: "filter", Validate: func(v any) (err error) {
+		if s, is := v.(string); is {
+			_, err = pattern.Compile(s)
+		}
+		return err
+	}}
 
 	name := func(format, reason string, ok func(string) bool) {
 		formats[format] = &jsonschema.Format{Name: format, Validate: func(v any) error {

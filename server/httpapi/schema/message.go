@@ -15,6 +15,7 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6/kind"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/pattern"
 )
 
 // explain returns a validation error with Nova's message (nova/api/validation/validators.py). Of
@@ -33,6 +34,10 @@ func (c *variant) explain(err error, text []byte, u use, invalidField func([]str
 	})
 	value := newInstance(text, e.InstanceLocation)
 	if f, ok := e.ErrorKind.(*kind.Format); ok {
+		if errors.Is(f.Err, pattern.ErrTooLarge) {
+			return structs.Errorf(structs.KindInvalid, "Invalid input for query parameters %s: %v.",
+				strings.Join(e.InstanceLocation[:min(1, len(e.InstanceLocation))], ""), f.Err)
+		}
 		var ne *nameError
 		if errors.As(f.Err, &ne) {
 			return structs.Errorf(structs.KindInvalid, "%s", ne.Error())
@@ -100,7 +105,7 @@ func (c *variant) sentence(e *jsonschema.ValidationError, v instance) string {
 	case *kind.Const:
 		return pyRepr(node["const"]) + " was expected"
 	case *kind.Format:
-		return v.repr() + " is not a " + pyString(k.Want)
+		return v.repr() + " is not a " + pyString(strings.Replace(k.Want, "filter", "regex", 1))
 	case *kind.Pattern:
 		return v.repr() + " does not match " + pyString(k.Want)
 	case *kind.MinLength, *kind.MinItems:

@@ -106,7 +106,7 @@ func TestFormats(t *testing.T) {
 		{"date-time", "2011-01-24T17:08Z", true}, {"date-time", "2011-01-24", true},
 		{"date-time", "2011-01-24T17:08:00.5+01:00", true}, {"date-time", "yesterday", false},
 		{"base64", "aGVsbG8=", true}, {"base64", "aGVsbG8", false}, {"base64", "aGVs\nbG8=", true},
-		{"regex", "^a+$", true}, {"regex", "(", false},
+		{"filter", "^a+$", true}, {"filter", "(", false}, {"filter", "(a?){1000}", false},
 		{"name", "a b", true}, {"name", "a\x00b", false}, {"name", "", false}, {"az_name", "a:b", false},
 		{"name_with_leading_trailing_spaces", " a ", true},
 		{"cidr", "10.0.0.0/8", true}, {"mac-address", "aa:bb:cc:dd:ee:ff", true}, {"mac-address", "aa-bb", false},

@@ -230,7 +230,7 @@ func knownFormats(v any) error {
 			}
 		}
 	case map[string]any:
-		if f, ok := n["format"].(string); ok && f != "regex" && formats[f] == nil {
+		if f, ok := n["format"].(string); ok && formats[f] == nil {
 			return fmt.Errorf("schema has the unknown format %q", f)
 		}
 		for k, e := range n {

@@ -87,7 +87,7 @@ func (s *service) listLimits(r *httpapi.Request) (any, error) {
 		return nil, err
 	}
 	t, out := r.Token, []resource.View{}
-	all := t.System || t.Has("admin") || t.Has("service")
+	all := t.System || t.DomainID == "" && (t.Has("admin") || t.Has("service"))
 	for l := range identities.Limits(st) {
 		visible := all || t.ProjectID != "" && l.ProjectID == t.ProjectID
 		if t.DomainID != "" {

@@ -8,14 +8,16 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/connlimit"
 	"github.com/kilonova-cloud/kilonova/server/identity"
 	"github.com/kilonova-cloud/kilonova/server/identity/token"
+	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
 // Services returns the version list at /identity and the API at /identity/v3. core and auth may be
 // nil if nothing but the routes and their rules are used.
 func Services(core nomadlike.Core, auth *token.Authenticator, o identity.Options) []*httpapi.Service {
-	v3 := newService("/identity/v3", withRecheck(newHandlers(core, auth, o).routes()))
+	v3 := newService("/identity/v3", withRequester(newHandlers(core, auth, o).routes()))
 	v3.RejectToken = rejectSigned
 	v3.CanonicalPath = func(path string) string { return strings.TrimSuffix(path, "/") } // as Keystone does
 	return []*httpapi.Service{newService("/identity", []httpapi.Route{
@@ -24,13 +26,16 @@ func Services(core nomadlike.Core, auth *token.Authenticator, o identity.Options
 	}), v3}
 }
 
-// withRecheck makes the routes check the caller's token again before they write.
-func withRecheck(routes []httpapi.Route) []httpapi.Route {
+// withRequester makes the routes check the caller's token again before they write, and counts their
+// password checks for the caller.
+func withRequester(routes []httpapi.Route) []httpapi.Route {
 	for i, route := range routes {
 		routes[i].Handler = func(r *httpapi.Request) (any, error) {
+			ctx, source := r.Context(), connlimit.Source(r.RemoteAddr).String()
 			if r.Token != nil {
-				r.Request = r.WithContext(identity.WithRecheck(r.Context(), r.Reauthenticate))
+				ctx, source = identity.WithRecheck(ctx, r.Reauthenticate), string(r.Token.UserID)
 			}
+			r.Request = r.WithContext(identity.WithSource(ctx, source))
 			return route.Handler(r)
 		}
 	}
@@ -40,7 +45,7 @@ func withRecheck(routes []httpapi.Route) []httpapi.Route {
 // newService returns a service with Keystone's conventions.
 func newService(prefix string, routes []httpapi.Route) *httpapi.Service {
 	return &httpapi.Service{Name: "identity", Prefix: prefix, Routes: routes, FollowsPolicy: true, HeadFromGet: true,
-		Scopes: httpapi.DomainScope | httpapi.SystemScope, Errors: httpapi.TokenErrors{}, OpenPaths: true,
+		Scopes: policy.DomainScope | policy.SystemScope, Errors: httpapi.TokenErrors{}, OpenPaths: true,
 		Stale:   staleLogin,
 		Refusal: "You are not authorized to perform the requested action: %s.", InvalidField: invalidField}
 }

@@ -3,6 +3,7 @@ package token
 import (
 	"context"
 	"crypto/sha256"
+	"math"
 	"time"
 
 	"github.com/fernet/fernet-go"
@@ -90,6 +91,18 @@ func (a *Authenticator) Verify(token string) (*policy.Token, error) {
 		return nil, err
 	}
 	return v.token, nil
+}
+
+// Recheck returns a token that Verify has accepted as it is now, ignoring its expiry. It implements
+// revocation.Rechecker.
+func (a *Authenticator) Recheck(t *policy.Token) (*policy.Token, error) {
+	st := a.core.Stale()
+	c := claims{user: t.UserID, project: t.ProjectID, domain: t.DomainID, system: t.System, trust: t.TrustID,
+		appCred: t.ApplicationCredID, issued: t.IssuedAt, expires: math.MaxInt64, audit: t.AuditID}
+	if trust := identities.GetTrust(st, t.TrustID); trust != nil {
+		c.user = trust.TrusteeID
+	}
+	return bind(st, c, structs.TimeOf(a.now()))
 }
 
 func (a *Authenticator) verify(token string) (verified, error) {

@@ -193,12 +193,12 @@ func (a *attempt) refuse(u *identities.User) error {
 }
 
 // compare is identity.Service.CompareSecret, but hashes a secret once per login.
-func (a *attempt) compare(hash []byte, secret string) (bool, error) {
+func (a *attempt) compare(account string, hash []byte, secret string) (bool, error) {
 	key := string(hash) + "\x00" + secret
 	if matches, ok := a.compared[key]; ok {
 		return matches, nil
 	}
-	matches, err := a.users.CompareSecret(a.ctx, a.st, hash, secret)
+	matches, err := a.users.CompareSecret(identity.WithAccount(a.ctx, account), a.st, hash, secret)
 	if err == nil {
 		a.compared[key] = matches
 	}
@@ -213,7 +213,7 @@ func (a *attempt) checkPassword(p *Password) error {
 	if u != nil {
 		hash = u.PasswordHash
 	}
-	matches, err := a.compare(hash, p.Password)
+	matches, err := a.compare(p.User.ID+p.User.Name, hash, p.Password)
 	if err != nil {
 		return err
 	}
@@ -249,6 +249,10 @@ func (a *attempt) checkToken(text string) error {
 	case v.system && (scope.Project != nil || scope.Domain != nil):
 		return identity.Forbidden(
 			"Using a system-scoped token to create a project-scoped or domain-scoped token is not allowed.")
+	case slices.Contains(v.token.Methods, "ec2credential"): // its key is for one project
+		return identity.Forbidden("Using an EC2 credential token to create another token is not allowed.")
+	case a.users.ForbidRescoping && (v.project != "" || v.domain != "" || v.system):
+		return identity.Forbidden("rescope a scoped token")
 	case v.appCred != "" && scope.Explicit:
 		return identity.Forbidden("Using an application credential token to create a scoped token is not allowed.")
 	}
@@ -271,7 +275,7 @@ func (a *attempt) checkApplicationCredential(in *ApplicationCredential) error {
 	if c != nil {
 		hash = c.SecretHash
 	}
-	matches, err := a.compare(hash, in.Secret)
+	matches, err := a.compare(in.ID+in.Name, hash, in.Secret)
 	if err != nil {
 		return err
 	}

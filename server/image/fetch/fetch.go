@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -138,16 +137,16 @@ func (c *Client) dial(ctx context.Context, network, address string) (net.Conn, e
 	if a, err := netip.ParseAddr(host); err == nil {
 		addrs = append(addrs, a)
 	} else if addrs, err = c.opts.Lookup(ctx, host); err != nil {
-		return nil, fmt.Errorf("cannot resolve %s", host)
+		return nil, errNoAddress(host)
 	}
 	dialer := &net.Dialer{Timeout: dialTime, FallbackDelay: -1, Control: func(_, to string, _ syscall.RawConn) error {
 		at, err := netip.ParseAddrPort(to)
 		if err != nil {
-			return structs.Errorf(structs.KindInvalid, "%s has an address that web-download may not access", host)
+			return errNoAddress(host)
 		}
 		return c.opts.Rules.checkAddress(host, at)
 	}}
-	err = fmt.Errorf("%s has no address", host)
+	err = errNoAddress(host)
 	for _, a := range addrs {
 		var conn net.Conn
 		if conn, err = dialer.DialContext(ctx, network, net.JoinHostPort(a.String(), port)); err == nil {

@@ -161,7 +161,7 @@ func TestInternalAddresses(t *testing.T) {
 	}
 	require.Zero(t, s.requests.Load())
 	_, err := read(t, Options{Rules: s.rules(), Lookup: lookup}, s.at("metadata.example.org"))
-	require.EqualError(t, err, "metadata.example.org has an address that web-download may not access")
+	require.EqualError(t, err, "metadata.example.org has no address that web-download may access")
 
 	listed := s.rules()
 	listed.AllowedHosts = []string{"inside.example.org"}
@@ -237,7 +237,7 @@ func TestRedirects(t *testing.T) {
 	_, err = read(t, Options{Rules: open,
 		Lookup: names(map[string][]string{"good.example.org": {"127.0.0.1"}, "evil.example.org": {"127.0.0.2"}})},
 		to(inside.at("evil.example.org")))
-	require.ErrorContains(t, err, "evil.example.org has an address that web-download may not access")
+	require.ErrorContains(t, err, "evil.example.org has no address that web-download may access")
 	require.Zero(t, inside.requests.Load())
 
 	loop := func(n int) string {
@@ -312,7 +312,7 @@ func TestNoProxy(t *testing.T) {
 	t.Setenv("HTTP_PROXY", proxy.URL)
 	t.Setenv("http_proxy", proxy.URL)
 	_, err := read(t, Options{Rules: Defaults(), Lookup: names(nil)}, "http://example.org/")
-	require.ErrorContains(t, err, "cannot resolve example.org")
+	require.ErrorContains(t, err, "example.org has no address that web-download may access")
 	require.Zero(t, proxy.requests.Load())
 }
 

@@ -154,11 +154,17 @@ func (r *Rules) checkAddress(host string, to netip.AddrPort) error {
 		func(p netip.Prefix) bool { return p.Contains(a) })
 	switch {
 	case Internal(to.Addr()) && !listed:
-		return structs.Errorf(structs.KindInvalid, "%s has an address that web-download may not access", host)
+		return errNoAddress(host)
 	case !permits(normalizeHosts(r.AllowedHosts), normalizeHosts(r.DisallowedHosts), host), len(r.AllowedHosts) == 0 &&
 		slices.Contains(normalizeHosts(r.DisallowedHosts), a.String()),
 		!permits(r.AllowedPorts, r.DisallowedPorts, int(to.Port())):
-		return structs.Errorf(structs.KindInvalid, "web-download may not access %s", host)
+		return errNoAddress(host)
 	}
 	return nil
+}
+
+// errNoAddress is the same for unknown and for internal names, so that users cannot probe for the
+// latter.
+func errNoAddress(host string) error {
+	return structs.Errorf(structs.KindInvalid, "%s has no address that web-download may access", host)
 }

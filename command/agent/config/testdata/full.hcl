@@ -70,6 +70,23 @@ server {
     resize_to_same_host = false
   }
 
+  api {
+    max_connections             = 5000
+    max_connections_per_address = 50
+    max_requests_per_user       = 40
+    trusted_proxies             = ["10.0.0.0/29", "10.0.1.1"]
+  }
+
+  audit {
+    files          = false
+    directory      = "/var/log/kilonova"
+    max_file_mib   = 10
+    max_files      = 2
+    syslog         = "tcp://logs.example.org:514"
+    webhook_url    = "https://audit.example.org/hook"
+    webhook_secret = "audit-secret"
+  }
+
   consoles {
     vnc_url          = "https://consoles.example.org:6080/vnc_auto.html"
     spice_url        = "https://consoles.example.org:6082/spice_auto.html"
@@ -172,6 +189,7 @@ server {
     max_project_tree_depth             = 7
     credential_auth_ttl                = "20m"
     max_redelegation_count             = 2
+    allow_rescope_scoped_token = false
     receipt_expiration                 = "10m"
     password_hash_rounds               = 11
     password_checks_at_once            = 2

@@ -22,7 +22,7 @@ var shared = strings.NewReplacer(
 	`@amount`, `{"type": ["integer", "string"], "pattern": "^[0-9]+$", "minimum": 1, "maximum": 2147483647}`,
 	`@uuid`, `{"type": "string", "format": "uuid"}`,
 	`@host`, `{"type": "string", "pattern": "^[a-zA-Z0-9-._]*$", "minLength": 1, "maxLength": 255}`,
-	`@regex`, `{"type": "string", "format": "regex", "minLength": 1}`,
+	`@regex`, `{"type": "string", "format": "filter", "minLength": 1}`,
 	`@text255`, `{"type": "string", "maxLength": 255}`,
 	`@text`, `{"type": "string"}`,
 	`@time`, `{"type": "string", "format": "date-time"}`,

@@ -1,0 +1,46 @@
+package config
+
+import (
+	"net/netip"
+)
+
+// API is the api block within server: limits of the HTTP port. See [Securing the API](api-security.md).
+type API struct {
+	// Connections to this server's HTTP port. The server lowers it to a third of its limit of open
+	// files. At the limit, a new connection replaces an idle one.
+	MaxConnections int `hcl:"max_connections,optional" default:"10000" min:"1"`
+	// The same for one IPv4 address or IPv6 /64, other than `trusted_proxies`.
+	MaxConnectionsPerAddress int `hcl:"max_connections_per_address,optional" default:"256" min:"1"`
+	// Requests of one user that this server works on at the same time, including streams and blocking
+	// queries. Further ones get 429.
+	MaxRequestsPerUser int `hcl:"max_requests_per_user,optional" default:"256" min:"1"`
+	// Addresses or networks of load balancers and console proxies, such as `["10.0.0.0/29"]`. The
+	// server believes their `X-Forwarded-For`, `X-Forwarded-Proto` and `X-Forwarded-Host`.
+	TrustedProxies []string `hcl:"trusted_proxies,optional"`
+}
+
+func (r *resolver) api() {
+	for _, text := range r.config.Server.API.TrustedProxies {
+		if !parseNetwork(text).IsValid() {
+			r.errorf("server.api.trusted_proxies", `invalid address %q (want, for example, "10.0.0.1" or "10.0.0.0/29")`,
+				text)
+		}
+	}
+}
+
+// Proxies returns TrustedProxies as networks.
+func (a *API) Proxies() (networks []netip.Prefix) {
+	for _, text := range a.TrustedProxies {
+		networks = append(networks, parseNetwork(text))
+	}
+	return networks
+}
+
+// parseNetwork parses a network or a single address. The result is invalid for other text.
+func parseNetwork(text string) netip.Prefix {
+	if a, err := netip.ParseAddr(text); err == nil {
+		return netip.PrefixFrom(a, a.BitLen())
+	}
+	p, _ := netip.ParsePrefix(text)
+	return p
+}

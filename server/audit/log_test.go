@@ -1,0 +1,136 @@
+package audit
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
+
+	"github.com/kilonova-cloud/kilonova/server/notification"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+func open(t *testing.T, dir string, sinks ...Sink) *Log {
+	l, err := Open(Options{Server: "s1", Directory: dir, MaxFileMiB: 1, MaxFiles: 2, Sinks: sinks,
+		Logger: hclog.NewNullLogger()})
+	require.NoError(t, err)
+	t.Cleanup(l.Close)
+	return l
+}
+
+func TestRefusalsDisplaceNoChange(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	l := open(t, dir)
+	l.Write(&Record{Path: "/first", Result: Done})
+	for range 5000 {
+		l.Write(&Record{Path: strings.Repeat("x", 1000), Result: Refused})
+	}
+	l.Close()
+	open(t, dir).Write(&Record{Path: "/second", Result: Failed})
+
+	files, err := filepath.Glob(filepath.Join(dir, "refusals.log*"))
+	require.NoError(t, err)
+	require.Len(t, files, 3)
+	for _, name := range files {
+		info, err := os.Stat(name)
+		require.NoError(t, err)
+		require.LessOrEqual(t, info.Size(), int64(1<<20))
+		require.Equal(t, os.FileMode(0o600), info.Mode())
+	}
+	text, err := os.ReadFile(filepath.Join(dir, "changes.log"))
+	require.NoError(t, err)
+	require.Regexp(t, `^\{.*"server":"s1".*/first.*\}\n\{.*/second.*\}\n$`, string(text))
+}
+
+func TestWebhookIsSignedAndRetried(t *testing.T) {
+	t.Parallel()
+	var calls atomic.Int32
+	got := make(chan []Record, 1)
+	hook := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		var records []Record
+		if calls.Add(1) == 1 || json.Unmarshal(body, &records) != nil ||
+			r.Header.Get(notification.HeaderSignature) != "sha256="+notification.Sign([]byte("key"), body) {
+			w.WriteHeader(http.StatusServiceUnavailable)
+			return
+		}
+		got <- records
+	}))
+	t.Cleanup(hook.Close)
+	open(t, "", NewWebhook(hook.URL, "key")).Write(&Record{Path: "/one"})
+	require.Equal(t, "/one", (<-got)[0].Path)
+}
+
+func TestSyslog(t *testing.T) {
+	t.Parallel()
+	daemon, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer daemon.Close()
+	sink, err := NewSyslog("tcp://" + daemon.Addr().String())
+	require.NoError(t, err)
+	open(t, "", sink).Write(&Record{Path: "/a\n<0>forged"})
+	conn, err := daemon.Accept()
+	require.NoError(t, err)
+	defer conn.Close()
+	line, err := bufio.NewReader(conn).ReadString('\n')
+	require.NoError(t, err)
+	require.Regexp(t, `^<85>\w+ +\d+ [\d:]+ kilonova-audit: \{.*forged.*\}\n$`, line)
+
+	_, err = NewSyslog("logs:514")
+	require.ErrorContains(t, err, "want udp://")
+}
+
+// outage is a sink that fails until it is repaired.
+type outage struct {
+	repaired atomic.Bool
+	got      []string
+}
+
+func (*outage) Name() string { return "outage" }
+func (*outage) Close()       {}
+
+func (o *outage) Send(_ context.Context, records [][]byte) error {
+	if !o.repaired.Load() {
+		return errors.New("unreachable")
+	}
+	for _, r := range records {
+		o.got = append(o.got, string(r))
+	}
+	return nil
+}
+
+func TestOutageLosesRefusalsFirst(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		sink := &outage{}
+		l := open(t, "", sink)
+		l.Write(&Record{Result: Refused})
+		synctest.Wait()
+		for range maxQueued + 7 {
+			l.Write(&Record{Result: Refused})
+		}
+		l.Write(&Record{Path: "/change", Result: Done})
+		sink.repaired.Store(true)
+		l.Close()
+		require.Equal(t, 7.0, testutil.ToFloat64(l.Collector()))
+		require.Len(t, sink.got, maxQueued+2)
+		require.Contains(t, strings.Join(sink.got[:3], ""), "/change")
+	})
+}

@@ -2,20 +2,18 @@ package command
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/gophercloud/gophercloud/v2"
 	"github.com/gophercloud/gophercloud/v2/openstack/image/v2/imagedata"
 	"github.com/gophercloud/gophercloud/v2/openstack/image/v2/images"
+
+	"github.com/kilonova-cloud/kilonova/command/imagefile"
 )
 
 func init() {
@@ -47,15 +45,15 @@ func (c *imageCreate) flags(set *flag.FlagSet) {
 }
 
 func (c *imageCreate) run(ctx context.Context, s *session, args []string) error {
-	file, total, err := openInput(args[1], s.In)
+	file, total, err := imagefile.Open(args[1], s.In)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = file.Close() }()
 	content := bufio.NewReaderSize(file, 1<<20)
 	if c.format == "" {
-		head, _ := content.Peek(formatHead)
-		c.format = guessFormat(head, args[1])
+		head, _ := content.Peek(imagefile.FormatHead)
+		c.format = imagefile.GuessFormat(head, args[1])
 	}
 	connection, err := s.connect(ctx)
 	if err != nil {
@@ -91,25 +89,6 @@ func (c *imageCreate) options(name string) images.CreateOpts {
 		MinRAM: c.minRAM, Visibility: &visibility, Properties: c.properties}
 }
 
-// openInput opens a file, or stdin for "-", and returns its size, or 0 if that is unknown.
-func openInput(path string, stdin io.Reader) (io.ReadCloser, int64, error) {
-	if path == "-" {
-		return io.NopCloser(stdin), 0, nil
-	}
-	file, err := os.Open(path)
-	if err != nil {
-		return nil, 0, err
-	}
-	info, err := file.Stat()
-	if err == nil && info.IsDir() {
-		err = fmt.Errorf("%s is a directory (want a disk image)", path)
-	}
-	if err != nil {
-		return nil, 0, errors.Join(err, file.Close())
-	}
-	return file, info.Size(), nil
-}
-
 // upload sends the data and shows the progress.
 func (s *session) upload(ctx context.Context, glance *gophercloud.ServiceClient, id string, content io.Reader,
 	total int64) error {
@@ -136,27 +115,4 @@ func removeImage(ctx context.Context, glance *gophercloud.ServiceClient, id stri
 		return fmt.Errorf("remove the unfinished image %s: %w", id, friendly(err))
 	}
 	return nil
-}
-
-// formatHead is the number of bytes that guessFormat needs.
-const formatHead = 32774
-
-// guessFormat detects the format of a disk image from its first bytes. The server inspects the data
-// itself and rejects a wrong format.
-func guessFormat(head []byte, path string) string {
-	for _, magic := range []struct {
-		at     int
-		text   string
-		format string
-	}{{0, "QFI\xfb", "qcow2"}, {0, "KDMV", "vmdk"}, {0, "# Disk DescriptorFile", "vmdk"}, {0, "vhdxfile", "vhdx"},
-		{0, "conectix", "vhd"},
-		{64, "\x7f\x10\xda\xbe", "vdi"}, {32769, "CD001", "iso"}} {
-		if len(head) >= magic.at+len(magic.text) && bytes.HasPrefix(head[magic.at:], []byte(magic.text)) {
-			return magic.format
-		}
-	}
-	if ext := strings.ToLower(filepath.Ext(path)); ext == ".vhd" { // fixed-size ones have their magic bytes at the end
-		return "vhd"
-	}
-	return "raw"
 }

@@ -46,8 +46,8 @@ type DomainWriteRequest struct {
 	Index  uint64 `codec:"ix,omitempty"` // ModifyIndex of the version to replace; 0 creates a new record
 }
 
-// DomainDeleteRequest removes a domain with all of its projects, users, groups, roles and grants.
-// It fails with KindForbidden if the domain is enabled.
+// DomainDeleteRequest removes a domain with its configuration and all of its projects, users,
+// groups, roles and grants. It fails with KindForbidden if the domain is enabled.
 type DomainDeleteRequest struct {
 	ID structs.DomainID `codec:"id"`
 }
@@ -122,6 +122,7 @@ var DomainDelete = fsm.RegisterOnce(65, "domain-delete", func(tx *state.Txn, r *
 	for _, l := range slices.Collect(LimitsOfDomain(tx, r.ID)) {
 		DeleteLimit(tx, l.ID)
 	}
+	domainConfigTable.Delete(tx, string(r.ID))
 	DeleteDomain(tx, r.ID)
 	return fsm.None{}, nil
 })

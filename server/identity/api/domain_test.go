@@ -103,7 +103,7 @@ func TestExplicitDomainID(t *testing.T) {
 	assert.Equal(t, d1, project["explicit_domain_id"])
 }
 
-// No domain has a configuration: reads return what Keystone returns then, and writes are refused.
+// A domain without a configuration, the defaults, and the rules for passwords.
 func TestDomainConfig(t *testing.T) {
 	t.Parallel()
 	w := newDomainsCloud(t, identity.Options{Security: identity.Security{
@@ -123,9 +123,7 @@ func TestDomainConfig(t *testing.T) {
 			"domain specific configurations."},
 		{"GET", of + "/ldap/colour", "", 403, "Option colour in group ldap"},
 		{"GET", "/domains/none/config", "", 404, "Could not find domain: none."},
-		{"PUT", of, `{"config": {"identity": {"driver": "ldap"}}}`, 403, "no domain has options of its own"},
 		{"PUT", of, `{"config": []}`, 400, ""},
-		{"PATCH", of, `{"config": {"identity": {"driver": "ldap"}}}`, 403, "no domain has options of its own"},
 		{"PATCH", of + "/ldap", `{"config": {"ldap": {"url": "x"}}}`, 404, "Could not find group ldap"},
 		{"PATCH", of + "/ldap/url", `{"config": {"url": "x"}}`, 404, "Could not find option url"},
 		{"DELETE", of + "/ldap", "", 404, "Could not find group ldap"},
@@ -140,6 +138,7 @@ func TestDomainConfig(t *testing.T) {
 		{"GET", "/domains/config/identity/default", "", 200,
 			`{"config":{"identity":{"driver":"sql","list_limit":null}}}`},
 		{"GET", "/domains/config/ldap/url/default", "", 200, `{"config":{"url":null}}`},
+		{"GET", "/domains/config/ldap/password/default", "", 403, "Reading the default for option password"},
 		{"GET", "/domains/config/sql/default", "", 403, "Group sql is not supported"},
 	} {
 		a := w.Want(c.status, c.method, c.path, admin, c.body)

@@ -46,10 +46,10 @@ var accessCases = []struct {
 	{"get_domain_config", "GET", "/domains/" + d1 + "/config", "", 404, "/domains/none/config", "system reader"},
 	{"get_domain_config", "GET", "/domains/" + d1 + "/config/ldap", "", 404, "", "system reader"},
 	{"get_domain_config_default", "GET", "/domains/config/default", "", 200, "", "system reader"},
-	{"create_domain_config", "PUT", "/domains/" + d1 + "/config", `{"config": {"identity": {"driver": "ldap"}}}`, 403,
-		"", ""},
-	{"update_domain_config", "PATCH", "/domains/" + d1 + "/config", `{"config": {"identity": {"driver": "ldap"}}}`, 403,
-		"", ""},
+	{"create_domain_config", "PUT", "/domains/" + d1 + "/config", `{"config": {"identity": {"driver": "ldap"}}}`, 201,
+		"/domains/none/config", ""},
+	{"update_domain_config", "PATCH", "/domains/" + d1 + "/config", `{"config": {"identity": {"driver": "ldap"}}}`, 200,
+		"/domains/none/config", ""},
 	{"delete_domain_config", "DELETE", "/domains/" + d1 + "/config", "", 204, "/domains/none/config", ""},
 	{"get_security_compliance_domain_config", "GET", "/domains/default/config/security_compliance", "", 200, "",
 		"system reader, reader of d1, manager of d1, reader of d2, manager of d2, member of p1, member of p2, " +
@@ -173,6 +173,8 @@ func (w *domainsCloud) restore(rule string) {
 	switch rule {
 	case "delete_project_tag", "delete_project_tags":
 		w.Want(http.StatusOK, "PUT", "/projects/"+p1+"/tags", w.AdminToken(), `{"tags": ["blue"]}`)
+	case "create_domain_config":
+		w.Want(http.StatusNoContent, "DELETE", "/domains/"+d1+"/config", w.AdminToken(), "")
 	case "remove_user_from_group":
 		w.Want(http.StatusNoContent, "PUT", "/groups/"+g1+"/users/"+u1, w.AdminToken(), "")
 	}

@@ -9,6 +9,7 @@ import (
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/images"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
+	_ "github.com/kilonova-cloud/kilonova/nomadlike/metadefs"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/restore"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/settings"

@@ -11,6 +11,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/image/fetch"
 	"github.com/kilonova-cloud/kilonova/server/image/importer"
+	"github.com/kilonova-cloud/kilonova/server/image/metadef"
 	"github.com/kilonova-cloud/kilonova/server/image/store"
 )
 
@@ -84,6 +85,9 @@ func New(core nomadlike.Core, o Options) *Service {
 
 // Options returns the settings of the service, with defaults in place of zero values.
 func (s *Service) Options() Options { return s.opts }
+
+// Metadefs returns the metadata definitions.
+func (s *Service) Metadefs() *metadef.Service { return metadef.New(s.core) }
 
 func defaults(o *Options) {
 	if o.Logger == nil {

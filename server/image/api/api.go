@@ -11,6 +11,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/image"
+	"github.com/kilonova-cloud/kilonova/server/image/api/metadefapi"
 )
 
 // service has what the handlers need besides the request.
@@ -74,7 +75,7 @@ func (s *service) routes() []httpapi.Route {
 		{Method: http.MethodGet, Path: "/info/stores", Rule: image.RuleInfo, Handler: s.storesInfo},
 		{Method: http.MethodGet, Path: "/info/stores/detail", Rule: image.RuleStoresDetail, Handler: s.storesDetail},
 		{Method: http.MethodGet, Path: "/info/usage", Rule: image.RuleInfo, Handler: s.usage},
-	}, slices.Concat(s.importRoutes(), cacheRoutes(), versionRoutes()[:2])...)
+	}, slices.Concat(s.importRoutes(), s.metadefRoutes(), cacheRoutes(), versionRoutes()[:2])...)
 }
 
 // importRoutes returns the routes of imports, tasks and stores.
@@ -95,6 +96,15 @@ func (s *service) importRoutes() []httpapi.Route {
 		{Method: http.MethodDelete, Path: "/tasks/{task_id}", Rule: image.RuleTasks, Status: http.StatusNoContent,
 			Handler: s.deleteTask},
 	}
+}
+
+// metadefRoutes returns the routes of metadata definitions.
+func (s *service) metadefRoutes() []httpapi.Route {
+	routes := metadefapi.Routes(s.images)
+	for i := range routes {
+		routes[i].Handler = untyped(routes[i].Handler)
+	}
+	return routes
 }
 
 // constant returns a handler that always returns v.

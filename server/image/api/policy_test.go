@@ -1,6 +1,7 @@
 package api
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -39,6 +40,18 @@ func TestRulesAreGlances(t *testing.T) {
 		"cache_prune":           "rule:context_is_admin",
 		"kilonova:image:import": "@", "kilonova:image:schemas": "@", "kilonova:image:info": "@",
 	}
+	for _, name := range strings.Fields(`get_metadef_namespace get_metadef_object get_metadef_objects
+		list_metadef_resource_types get_metadef_resource_type get_metadef_property get_metadef_properties
+		get_metadef_tag get_metadef_tags`) {
+		want[name] = "rule:context_is_admin or (role:reader and (" + owner + " or 'public':%(visibility)s))"
+	}
+	for _, name := range strings.Fields(`add_metadef_namespace modify_metadef_namespace delete_metadef_namespace
+		add_metadef_object modify_metadef_object delete_metadef_object add_metadef_resource_type_association
+		remove_metadef_resource_type_association add_metadef_property modify_metadef_property remove_metadef_property
+		add_metadef_tag add_metadef_tags modify_metadef_tag delete_metadef_tag delete_metadef_tags`) {
+		want[name] = "rule:metadef_admin"
+	}
+	want["get_metadef_namespaces"] = reads
 	got := map[string]string{}
 	for _, r := range rules {
 		got[r.Name] = r.Check

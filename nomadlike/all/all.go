@@ -11,6 +11,7 @@ import (
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/metadefs"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/networks"
+	_ "github.com/kilonova-cloud/kilonova/nomadlike/providers"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/restore"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/tasks"

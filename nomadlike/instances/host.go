@@ -112,6 +112,8 @@ type Host struct {
 	Topology *hardware.Topology `codec:"topo,omitempty" since:"3,drop"`
 	// DriverDisabled is set by the state while the host has the trait TraitDisabled.
 	DriverDisabled bool `codec:"ddis,omitempty" since:"3,drop"`
+	// Adjustment is set by the state; nil unless operators have changed inventories or traits.
+	Adjustment *Adjustment `codec:"adj,omitempty" since:"4,drop"`
 }
 
 // CPUInfo describes a host's processor.
@@ -136,11 +138,12 @@ func (h *Host) Copy() *Host {
 	return &c
 }
 
-// Capacity returns what the scheduler may promise of the host under the cluster's ratios.
+// Capacity returns what the scheduler may promise of the host under its ratios.
 func (h *Host) Capacity(s *settings.ClusterSettings) Resources {
 	free := h.Total.Sub(h.Reserved)
-	return Resources{overcommit(free.VCPUs, s.CPURatio, s.Format), overcommit(free.MemoryMiB, s.MemoryRatio, s.Format),
-		overcommit(free.DiskGiB, s.DiskRatio, s.Format)}
+	return Resources{overcommit(free.VCPUs, h.Ratio(ClassVCPU, s.CPURatio), s.Format),
+		overcommit(free.MemoryMiB, h.Ratio(ClassMemory, s.MemoryRatio), s.Format),
+		overcommit(free.DiskGiB, h.Ratio(ClassDisk, s.DiskRatio), s.Format)}
 }
 
 // overcommit multiplies an amount by a ratio. The conversion of a float beyond the range of int64
@@ -172,13 +175,16 @@ func (h *Host) Schedulable() (ok bool, why string) {
 	return true, ""
 }
 
-// HostUsage is what a host's claims and orphans add up to; it changes in the same transaction.
+// HostUsage is what a host's claims, its orphans and the allocations of other consumers add up to;
+// it changes in the same transaction.
 type HostUsage struct {
 	structs.Meta
 	HostID    structs.HostID `codec:"h"`
 	Used      Resources      `codec:"u"`
 	Instances int64          `codec:"n"`
 	Building  int64          `codec:"b"` // instances whose build or other disk-heavy operation runs here
+	// Generation counts the changes of claims; see ProviderGeneration.
+	Generation uint64 `codec:"g,omitempty" since:"4"`
 }
 
 // Claim is what an instance holds of a host. Its key is (InstanceID, HostID): a migration holds
@@ -195,6 +201,7 @@ type Claim struct {
 	Stop        bool                `codec:"stop,omitempty"` // the instance's StopOnPartition
 	Presence    Presence            `codec:"pres,omitempty"` // always Present before fsm.FormatGuests
 	Hardware    Holdings            `codec:"hw,omitempty" since:"3"`
+	Extras      Extras              `codec:"x,omitempty" since:"4"`
 }
 
 // HostRegisterRequest registers a host or refreshes what it says of itself. A Session other than
@@ -237,6 +244,14 @@ var (
 			}
 			return []string{string(v.HostID)}
 		}),
+		state.NewListIndex("extras", func(v *Claim) (keys [][]string) {
+			for _, a := range v.Extras.Allocations() {
+				if !slices.ContainsFunc(keys, func(k []string) bool { return k[0] == string(a.ProviderID) }) {
+					keys = append(keys, []string{string(a.ProviderID)})
+				}
+			}
+			return keys
+		}),
 		state.NewIndex("host", func(v *Claim) []string { return []string{string(v.HostID)} }))
 )
 
@@ -275,6 +290,11 @@ func ClaimsOnHost(r state.Reader, id structs.HostID) iter.Seq[*Claim] {
 	return claimTable.Scan(r, "host", string(id))
 }
 
+// ClaimsWithExtras iterates over the claims that have extra classes from a provider.
+func ClaimsWithExtras(r state.Reader, id structs.ProviderID) iter.Seq[*Claim] {
+	return claimTable.Scan(r, "extras", string(id))
+}
+
 // AllClaims iterates over every claim.
 func AllClaims(r state.Reader) iter.Seq[*Claim] { return claimTable.All(r) }
 
@@ -310,11 +330,12 @@ func DeleteHost(t *state.Txn, id structs.HostID) {
 // PutClaim writes a claim and adds it to its host's usage; a claim that is there already (same
 // instance and host) is replaced, not counted twice.
 func PutClaim(t *state.Txn, v *Claim) {
-	u := GetHostUsage(t, v.HostID)
+	u, before := GetHostUsage(t, v.HostID), &Claim{}
 	if old := claimTable.Get(t, string(v.InstanceID), string(v.HostID)); old != nil {
-		u.Used = u.Used.Sub(old.Resources)
+		u.Used, before = u.Used.Sub(old.Resources), old
 		u.Instances--
 	}
+	countClaim(t, &u, before, v)
 	u.Used = u.Used.Add(v.Resources)
 	u.Instances++
 	hostUsageTable.Put(t, &u)
@@ -330,6 +351,7 @@ func DeleteClaim(t *state.Txn, i structs.InstanceID, h structs.HostID) {
 	u := GetHostUsage(t, h)
 	u.Used = u.Used.Sub(old.Resources)
 	u.Instances--
+	countClaim(t, &u, old, &Claim{})
 	hostUsageTable.Put(t, &u)
 }
 

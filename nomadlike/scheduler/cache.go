@@ -27,6 +27,7 @@ type candidate struct {
 	class     int32                 // number of its class in this cache
 	up        bool                  // Host.Schedulable
 	measured  bool                  // has the metrics that the settings weigh
+	adjusted  bool                  // operators have set inventories
 	metric    float64               // weighted sum of the metrics
 }
 
@@ -195,6 +196,7 @@ func (c *Cache) relist(r state.Reader) {
 func (c *Cache) setHost(h *candidate, host *instances.Host) {
 	h.host = host
 	h.up, _ = host.Schedulable()
+	h.adjusted = host.Adjustment != nil && len(host.Adjustment.Inventories) > 0
 	h.group = c.groupOf(host.ID)
 	h.class = c.classNumber(h)
 	c.recount(h)

@@ -32,7 +32,7 @@ type staticFilter interface {
 
 // Check at compile time that these filters are static. With another signature of refuse, a filter
 // would silently never run.
-var _ = []staticFilter{availabilityZone{}, placementTraits{}, placementCapacity{}, computeCapabilitiesFilter{},
+var _ = []staticFilter{availabilityZone{}, placementTraits{}, computeCapabilitiesFilter{},
 	imagePropertiesFilter{}, aggregateInstanceExtraSpecs{},
 	aggregateImageProperties{}, aggregateMultiTenancy{}, aggregateTypeAffinity{}}
 

@@ -38,6 +38,13 @@ func HardwareRules(r state.Reader) hardware.Rules {
 	return hardware.Rules{CPURatio: s.CPURatio, MemoryRatio: s.MemoryRatio, Aliases: s.PCIAliases}
 }
 
+// RulesOn returns the cluster's rules with the ratios of a host.
+func RulesOn(h *instances.Host, rules hardware.Rules) hardware.Rules {
+	rules.CPURatio = h.Ratio(instances.ClassVCPU, rules.CPURatio)
+	rules.MemoryRatio = h.Ratio(instances.ClassMemory, rules.MemoryRatio)
+	return rules
+}
+
 // ResourcesWith is ResourcesOf for an instance with an assignment, which may be nil. Its dedicated
 // processors do not count as VCPUs.
 func ResourcesWith(f *instances.Flavor, a *hardware.Assignment) instances.Resources {
@@ -88,7 +95,7 @@ func (q *query) fit(h *candidate) (*hardware.Assignment, error) {
 	if q.HardwareError != nil {
 		return nil, q.HardwareError
 	}
-	return hardware.Fit(q.Hardware, h.host.Topology, q.usage(h), q.rules)
+	return hardware.Fit(q.Hardware, h.host.Topology, q.usage(h), RulesOn(h.host, q.rules))
 }
 
 // pciPassthroughFilter is Nova's PciPassthroughFilter. The host must have the requested PCI devices
@@ -99,7 +106,7 @@ func (pciPassthroughFilter) name() string                       { return "PciPas
 func (pciPassthroughFilter) applies(q *query) bool              { return q.Hardware != nil }
 func (f pciPassthroughFilter) pass(q *query, h *candidate) bool { return f.why(q, h) == "" }
 func (pciPassthroughFilter) why(q *query, h *candidate) string {
-	return reason(hardware.FitDevices(q.Hardware, h.host.Topology, q.usage(h), q.rules))
+	return reason(hardware.FitDevices(q.Hardware, h.host.Topology, q.usage(h), RulesOn(h.host, q.rules)))
 }
 
 // numaTopologyFilter is Nova's NUMATopologyFilter. The guest's cells, processors and pages must fit

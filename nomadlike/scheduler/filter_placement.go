@@ -45,8 +45,8 @@ func (avoidHosts) why(*query, *candidate) string {
 
 // placementTraits selects hosts with all required traits and no forbidden one. They come from
 // trait[G]:T=required and =forbidden of the flavor, and from trait:T=required of the image. The
-// groups G do not matter, because a host is a single resource provider. Devices of the guest need
-// traits, too: see hardware.Traits.
+// traits of a group G with extra classes apply to its provider instead: see NeedsOf. Devices of the
+// guest need traits, too: see hardware.Traits.
 type placementTraits struct{}
 
 func (placementTraits) name() string { return "PlacementTraits" }
@@ -69,8 +69,8 @@ func (placementTraits) refuse(p *profile, h *candidate) string {
 	return ""
 }
 
-// placementCapacity selects hosts with enough free capacity, including the overcommit ratios. If a
-// resource class is requested that no host has, it refuses all.
+// placementCapacity selects hosts with enough free capacity, including the overcommit ratios, and
+// with providers for the extra resource classes of the flavor.
 //
 // Like fsm.PlanApply it refuses a host that is over its capacity in any class, even if the instance
 // needs nothing of that class. Nova's Placement only checks the requested classes.
@@ -80,10 +80,14 @@ func (placementCapacity) name() string        { return "PlacementCapacity" }
 func (placementCapacity) applies(*query) bool { return true }
 func (placementCapacity) pass(q *query, h *candidate) bool {
 	r := q.needs(h.host.ID)
-	return r.VCPUs <= h.free.VCPUs && r.MemoryMiB <= h.free.MemoryMiB && r.DiskGiB <= h.free.DiskGiB
+	return r.VCPUs <= h.free.VCPUs && r.MemoryMiB <= h.free.MemoryMiB && r.DiskGiB <= h.free.DiskGiB &&
+		(!h.adjusted && q.extras == nil || q.inventoryRefuses(h) == "")
 }
 
 func (placementCapacity) why(q *query, h *candidate) string {
+	if why := q.inventoryRefuses(h); why != "" {
+		return why
+	}
 	var parts []string
 	r := q.needs(h.host.ID)
 	for _, c := range []struct {
@@ -96,11 +100,4 @@ func (placementCapacity) why(q *query, h *candidate) string {
 		}
 	}
 	return strings.Join(parts, "; ")
-}
-
-func (placementCapacity) refuse(p *profile, _ *candidate) string {
-	if len(p.classes) == 0 {
-		return ""
-	}
-	return "the host does not have the resource class " + p.classes[0]
 }

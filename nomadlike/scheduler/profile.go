@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
+	"github.com/kilonova-cloud/kilonova/nomadlike/providers"
 )
 
 // profile has the parsed extra specs and image properties of a request, without amounts and names.
@@ -17,7 +18,7 @@ type profile struct {
 	required     []string         // traits, sorted
 	forbidden    []string         // traits, sorted
 	devices      []hardware.Trait // traits that the guest's devices need
-	classes      []string         // requested resource classes that no host has, sorted
+	extras       []providers.Need // resource classes that clients do not report
 	image        imageNeeds
 
 	// For the aggregate filters. The fields are empty unless a filter that uses them is enabled and
@@ -145,20 +146,19 @@ func propertyMatters(key string) bool {
 func (c *Cache) parseProfile(r *Request) *profile {
 	p := &profile{zone: r.Zone, image: parseImageNeeds(r.ImageProps),
 		devices: hardware.Traits(r.ExtraSpecs, r.ImageProps)}
+	var groups map[string]*providers.Need
+	p.extras, groups = parseNeeds(r.ExtraSpecs)
 	// order-free: a host has to meet all of the requirements
 	for key, value := range r.ExtraSpecs {
 		p.addCapability(key, value)
 		p.addAggregateSpec(key, value)
-		if t, ok := grouped(key, "trait"); ok {
+		if t, ok := grouped(key, "trait"); ok && groups[groupOfSpec(key, "trait")] == nil {
 			switch value {
 			case "required":
 				p.required = append(p.required, t)
 			case "forbidden":
 				p.forbidden = append(p.forbidden, t)
 			}
-		}
-		if class, n, ok := resourceSpec(key, value); ok && n > 0 && !slices.Contains(standardClasses, class) {
-			p.classes = append(p.classes, class)
 		}
 	}
 	// order-free: a host has to meet all of the requirements
@@ -179,16 +179,12 @@ func (c *Cache) parseProfile(r *Request) *profile {
 	slices.Sort(p.required)
 	p.required = slices.Compact(p.required)
 	slices.Sort(p.forbidden)
-	slices.Sort(p.classes)
 	slices.SortFunc(p.capabilities, compareCapabilities)
 	slices.SortFunc(p.liveCaps, compareCapabilities)
 	slices.SortFunc(p.aggregateSpecs, compareAggregateSpecs)
 	slices.SortFunc(p.imageProperties, func(a, b imageProperty) int { return strings.Compare(a.key, b.key) })
 	return p
 }
-
-// standardClasses are the resource classes that hosts can have.
-var standardClasses = []string{"VCPU", "MEMORY_MB", "DISK_GB", "PCPU", "VGPU"}
 
 // verdict returns the position of the first static filter that refuses the host's class, or passes.
 // The result is cached in the profile.

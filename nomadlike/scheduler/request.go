@@ -86,7 +86,7 @@ func requestFor(ins *instances.Instance, flavor *instances.Flavor, host string) 
 
 // ResourcesOf returns the resources that an instance of the flavor needs. The extra specs
 // resources[G]:CLASS replace the flavor's own amount of a class with their sum (Nova's
-// resource_request). The groups G do not matter, because a host is a single resource provider here.
+// resource_request). The groups G do not matter, because the host itself supplies these classes.
 // As in Nova, specs are ignored if their value is not a whole number of at least 0.
 func ResourcesOf(f *instances.Flavor) instances.Resources {
 	r := f.Resources()

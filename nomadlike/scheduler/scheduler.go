@@ -18,6 +18,7 @@ import (
 	"math/rand/v2"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/providers"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -29,6 +30,7 @@ type Scheduler struct {
 	rng    *rand.Rand
 	cache  *Cache
 	placed map[structs.InstanceID]structs.HostID // hosts chosen by the running call of Place
+	pool   *providers.Pool                       // nil until a request of that call has extra classes
 }
 
 // New returns a scheduler for the state r. rng only chooses between hosts of equal weight: equal
@@ -55,6 +57,7 @@ func (s *Scheduler) Place(requests []Request) []instances.Placement {
 	}
 	s.cache.resetPlanned()
 	clear(s.placed)
+	s.pool = nil
 	return out
 }
 
@@ -71,6 +74,11 @@ func (s *Scheduler) place(r *Request) instances.Placement {
 		if r.Hardware != nil {
 			if a, err := q.fit(c); err == nil {
 				s.held(c).Add(a)
+			}
+		}
+		if q.extras != nil {
+			if list, err := q.chooseExtras(c); err == nil {
+				s.pool.Plan(list)
 			}
 		}
 		s.cache.plan(i, r.needs(c.host.ID))

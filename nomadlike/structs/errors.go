@@ -46,7 +46,7 @@ type Error struct {
 	// is KindConflict.
 	Changed bool `codec:"c,omitempty"`
 	// Reason names the cause for clients that distinguish causes of the same kind. Only the network
-	// service sets it.
+	// and placement services set it.
 	Reason string `codec:"r,omitempty"`
 	cause  error
 }

@@ -54,3 +54,9 @@ type (
 	// AddressGroupID identifies a list of addresses that rules of security groups can name.
 	AddressGroupID string
 )
+
+// ProviderID identifies a resource provider of the Placement API. That of a host is its HostID.
+type ProviderID string
+
+// ConsumerID identifies the holder of allocations in the Placement API.
+type ConsumerID string

@@ -1,7 +1,6 @@
 package compute
 
 import (
-	_ "embed"
 	"math"
 	"math/big"
 	"regexp"
@@ -10,6 +9,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/providers"
 	"github.com/kilonova-cloud/kilonova/server/oslo"
 )
 
@@ -123,10 +123,6 @@ var namedRules = []struct {
 
 const group = `([a-zA-Z0-9_-]{1,64})?`
 
-const resourceClasses = `VCPU|MEMORY_MB|DISK_GB|PCI_DEVICE|SRIOV_NET_VF|NUMA_SOCKET|NUMA_CORE|NUMA_THREAD|NUMA_MEMORY_MB|IPV4_ADDRESS|VGPU|VGPU_DISPLAY_HEAD|` +
-	`NET_BW_EGR_KILOBIT_PER_SEC|NET_BW_IGR_KILOBIT_PER_SEC|PCPU|MEM_ENCRYPTION_CONTEXT|FPGA|PGPU|NET_PACKET_RATE_KILOPACKET_PER_SEC|` +
-	`NET_PACKET_RATE_EGR_KILOPACKET_PER_SEC|NET_PACKET_RATE_IGR_KILOPACKET_PER_SEC|CUSTOM_[A-Z0-9_]+`
-
 type patternRule struct {
 	name  *regexp.Regexp
 	value valueRule
@@ -144,8 +140,9 @@ var patternRules = sync.OnceValue(func() []patternRule {
 			`capabilities:(cpu_info|instances|limits|metrics|nodename|numa_topology|pci_device_pools|pci_stats|stats|supported_hv_specs|supported_instances)(:\w+)*`, anyText),
 		rule(`hw:numa_cpus\.\d+`, like(cpuList)),
 		rule(`hw:numa_mem\.\d+`, atLeast(1)),
-		rule(`resources`+group+`:(`+resourceClasses+`)`, integer),
-		rule(`trait`+group+`:(CUSTOM_[A-Z0-9_]+|`+strings.Join(traits(), "|")+`)`, oneOf("required", "forbidden")),
+		rule(`resources`+group+`:(CUSTOM_[A-Z0-9_]+|`+strings.Join(providers.StandardClasses(), "|")+`)`, integer),
+		rule(`trait`+group+`:(CUSTOM_[A-Z0-9_]+|`+strings.Join(providers.StandardTraits(), "|")+`)`,
+			oneOf("required", "forbidden")),
 	}
 })
 
@@ -153,13 +150,6 @@ var patternRules = sync.OnceValue(func() []patternRule {
 var namespaces = like(
 	`accel|aggregate_instance_extra_specs|capabilities|hw|hw_rng|hw_video|os|pci_passthrough|quota|vmware|resources` +
 		group + `|trait` + group)
-
-//go:embed traits.txt
-var traitsText string
-
-func traits() []string {
-	return slices.DeleteFunc(strings.Split(traitsText, "\n"), func(s string) bool { return s == "" || s[0] == '#' })
-}
 
 var exactRules = func() map[string]valueRule {
 	m := map[string]valueRule{"hide_hypervisor_id": boolean, "group_policy": oneOf("isolate", "none")}

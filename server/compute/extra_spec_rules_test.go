@@ -3,6 +3,8 @@ package compute
 import (
 	"strings"
 	"testing"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/providers"
 )
 
 // TestExtraSpecRules has accepted (good) and refused (bad) values for every kind of rule.
@@ -75,10 +77,10 @@ func TestExtraSpecRules(t *testing.T) {
 
 func TestTraitsAreAll(t *testing.T) {
 	t.Parallel()
-	if n := len(traits()); n != 377 {
+	if n := len(providers.StandardTraits()); n != 377 {
 		t.Errorf("%d traits", n)
 	}
-	for _, name := range traits() {
+	for _, name := range providers.StandardTraits() {
 		if CheckExtraSpec("trait:"+name, "required") != nil || CheckExtraSpec("trait9:"+name, "x") == nil {
 			t.Error(name)
 		}

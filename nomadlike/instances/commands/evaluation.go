@@ -62,11 +62,20 @@ func applyPlacement(tx *state.Txn, settings *settings.ClusterSettings, p *instan
 	if err != nil {
 		return instances.PlacementResult{Reason: err.Error()}
 	}
-	want := share{scheduler.ResourcesWith(flavor, assigned), instances.Holdings(nil).With(flavor, assigned)}
+	extras, err := chooseExtras(tx, ins, flavor, h)
+	if err != nil {
+		return instances.PlacementResult{Reason: err.Error()}
+	}
+	want := share{scheduler.ResourcesWith(flavor, assigned), instances.Holdings(nil).With(flavor, assigned),
+		instances.Extras(nil).With(flavor, extras)}
+	if why := h.UnitsRefuse(want.resources); why != "" {
+		return instances.PlacementResult{Reason: why}
+	}
 	used := instances.GetHostUsage(tx, h.ID).Used
 	if h.ID == ins.HostID { // a resize where it is
 		had := ins.Assignment(tx)
-		want, used = want.with(&ins.Flavor, had), used.Sub(scheduler.ResourcesWith(&ins.Flavor, had))
+		want = want.with(&ins.Flavor, had, heldExtras(tx, ins, h.ID))
+		used = used.Sub(scheduler.ResourcesWith(&ins.Flavor, had))
 	}
 	if !used.Add(want.resources).Fits(h.Capacity(settings)) {
 		return instances.PlacementResult{Reason: "another placement took the room"}
@@ -91,7 +100,7 @@ func place(tx *state.Txn, ins *instances.Instance, op *instances.Operation, h *i
 	instances.PutOperation(tx, op)
 	trackMigration(tx, op, now)
 	instances.PutClaim(tx, &instances.Claim{InstanceID: ins.ID, HostID: h.ID, ProjectID: ins.ProjectID,
-		UserID: ins.UserID, Resources: want.resources, Hardware: want.hardware,
+		UserID: ins.UserID, Resources: want.resources, Hardware: want.hardware, Extras: want.extras,
 		Generation: ins.Generation, OperationID: op.ID, Stop: ins.StopOnPartition})
 	trackPresence(tx, op)
 	instances.AddHostBuilding(tx, h.ID, 1)

@@ -1,9 +1,12 @@
 package commands
 
 import (
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/providers"
 	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -12,11 +15,12 @@ import (
 type share struct {
 	resources instances.Resources
 	hardware  instances.Holdings
+	extras    instances.Extras
 }
 
-// with returns the share with room for the instance in one more flavor. a may be nil.
-func (s share) with(f *instances.Flavor, a *hardware.Assignment) share {
-	return share{larger(s.resources, scheduler.ResourcesWith(f, a)), s.hardware.With(f, a)}
+// with returns the share with room for the instance in one more flavor. a and extras may be nil.
+func (s share) with(f *instances.Flavor, a *hardware.Assignment, extras []instances.Allocation) share {
+	return share{larger(s.resources, scheduler.ResourcesWith(f, a)), s.hardware.With(f, a), s.extras.With(f, extras)}
 }
 
 // assign chooses the hardware for an instance with a flavor on a host, from what other instances do
@@ -27,7 +31,27 @@ func assign(tx *state.Txn, ins *instances.Instance, f *instances.Flavor, op *ins
 	if r == nil {
 		return nil, err
 	}
-	return hardware.Fit(r, h.Topology, instances.HardwareUsage(tx, h.ID, ins.ID), scheduler.HardwareRules(tx))
+	return hardware.Fit(r, h.Topology, instances.HardwareUsage(tx, h.ID, ins.ID),
+		scheduler.RulesOn(h, scheduler.HardwareRules(tx)))
+}
+
+// chooseExtras chooses the providers for the extra resource classes of a flavor. It returns nil for a
+// flavor without such classes.
+func chooseExtras(tx *state.Txn, ins *instances.Instance, f *instances.Flavor,
+	h *instances.Host) ([]instances.Allocation, error) {
+	needs := scheduler.NeedsOf(f.ExtraSpecs)
+	if needs == nil || !settings.Reached(tx, fsm.FormatPlacement) {
+		return nil, nil
+	}
+	return providers.NewPool(tx).Choose(h, ins.ID, needs)
+}
+
+// heldExtras returns the allocations of extra classes that an instance has on a host with its flavor.
+func heldExtras(tx *state.Txn, ins *instances.Instance, host structs.HostID) []instances.Allocation {
+	if c := instances.GetClaim(tx, ins.ID, host); c != nil {
+		return c.Extras.For(&ins.Flavor)
+	}
+	return nil
 }
 
 // adoptHardware returns the recorded assignment of an orphan's guest. Without a record it chooses

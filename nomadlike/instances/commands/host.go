@@ -7,6 +7,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/providers"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -46,6 +47,11 @@ func applyHostRegister(tx *state.Txn, r *instances.HostRegisterRequest) (*instan
 	}
 	carryFencing(h, old)
 	h.DriverDisabled = slices.Contains(h.Traits, instances.TraitDisabled) && settings.Reached(tx, fsm.FormatGuests)
+	if settings.Reached(tx, fsm.FormatPlacement) {
+		if err := providers.Register(tx, h, old); err != nil {
+			return nil, err
+		}
+	}
 	h.Status, h.StatusReason, h.StatusAt, h.UpdatedAt = instances.HostUp, "", r.Now, r.Now
 	if old != nil && old.Status == instances.HostUp && old.Session == h.Session {
 		h.StatusAt = old.StatusAt

@@ -6,6 +6,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/admission"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/providers"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -64,6 +65,11 @@ var HostDelete = fsm.RegisterOnce(24, "host-delete",
 				ins := old.Copy()
 				ins.AlsoOn = ""
 				instances.PutInstance(tx, ins)
+			}
+		}
+		if settings.Reached(tx, fsm.FormatPlacement) {
+			if err := providers.Remove(tx, structs.ProviderID(h.ID)); err != nil {
+				return fsm.None{}, err
 			}
 		}
 		instances.LeaveAggregates(tx, h.ID)

@@ -165,7 +165,7 @@ func balance(tx *state.Txn, ins *instances.Instance, before quotaHold) {
 	want := map[structs.HostID]share{}
 	need := func(h structs.HostID, f *instances.Flavor) {
 		if c := instances.GetClaim(tx, ins.ID, h); c != nil {
-			want[h] = want[h].with(f, c.Hardware.For(f))
+			want[h] = want[h].with(f, c.Hardware.For(f), c.Extras.For(f))
 		}
 	}
 	need(ins.HostID, &ins.Flavor)
@@ -178,9 +178,9 @@ func balance(tx *state.Txn, ins *instances.Instance, before quotaHold) {
 		switch {
 		case !ok:
 			endClaim(tx, ins, c)
-		case r.resources != c.Resources || len(r.hardware) != len(c.Hardware):
+		case r.resources != c.Resources || len(r.hardware) != len(c.Hardware) || len(r.extras) != len(c.Extras):
 			changed := *c
-			changed.Resources, changed.Hardware = r.resources, r.hardware
+			changed.Resources, changed.Hardware, changed.Extras = r.resources, r.hardware, r.extras
 			instances.PutClaim(tx, &changed)
 		}
 	}

@@ -104,7 +104,7 @@ func applyOrphanAdopt(tx *state.Txn, r *instances.OrphanAdoptRequest) (fsm.None,
 	if err != nil {
 		return fsm.None{}, err
 	}
-	held := share{scheduler.ResourcesWith(&ins.Flavor, assigned), instances.Holdings(nil).With(&ins.Flavor, assigned)}
+	extras := heldExtras(tx, ins, r.HostID)
 	endMigration(tx, ins, r.Now)
 	for _, c := range slices.Collect(instances.Claims(tx, ins.ID)) {
 		instances.DeleteClaim(tx, ins.ID, c.HostID)
@@ -115,6 +115,14 @@ func applyOrphanAdopt(tx *state.Txn, r *instances.OrphanAdoptRequest) (fsm.None,
 		lookOver(tx, c.HostID)
 	}
 	h := instances.GetHost(tx, r.HostID)
+	if extras == nil { // chosen after the old claims have ended, which may have used a sharing provider
+		if extras, err = chooseExtras(tx, ins, &ins.Flavor, h); err != nil {
+			return fsm.None{}, structs.Errorf(structs.KindConflict,
+				"The host cannot give orphan %s what its flavor asks for: %v.", ins.ID, err)
+		}
+	}
+	held := share{scheduler.ResourcesWith(&ins.Flavor, assigned), instances.Holdings(nil).With(&ins.Flavor, assigned),
+		instances.Extras(nil).With(&ins.Flavor, extras)}
 	ins.HostID, ins.Host, ins.Zone, ins.Generation = h.ID, h.Name, h.Zone, max(ins.Generation, o.Guest.Generation)
 	if settings.Reached(tx, fsm.FormatGuests) {
 		ins.RaiseGeneration(tx) // once the guest is used, it is newer than any backup from before
@@ -126,7 +134,7 @@ func applyOrphanAdopt(tx *state.Txn, r *instances.OrphanAdoptRequest) (fsm.None,
 	instances.DeleteOrphan(tx, ins.ID, h.ID)
 	instances.PutClaim(tx, &instances.Claim{InstanceID: ins.ID, HostID: h.ID, ProjectID: ins.ProjectID,
 		UserID: ins.UserID, Resources: held.resources, Hardware: held.hardware, Generation: ins.Generation,
-		Stop: ins.StopOnPartition})
+		Extras: held.extras, Stop: ins.StopOnPartition})
 	lookOver(tx, h.ID)
 	return fsm.None{}, nil
 }

@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -136,7 +137,9 @@ func (k *killTest) waitConsistent(c *cloud, a *agent) map[string]instanceView {
 			}
 			byID[i.ID] = i
 		}
+		moved := map[string]string{}
 		for _, m := range m.Migrations {
+			moved[m.UUID] = m.Instance
 			resized := byID[m.Instance].VM == instances.VMResized
 			switch {
 			case m.Status == "finished" && resized:
@@ -146,7 +149,7 @@ func (k *killTest) waitConsistent(c *cloud, a *agent) map[string]instanceView {
 				return fmt.Errorf("migration %+v", m)
 			}
 		}
-		return errors.Join(k.guestsAre(c, a, want), k.claimsAre(c, a, want), k.portsAre(c, a, byID))
+		return errors.Join(k.guestsAre(c, a, want), k.claimsAre(c, a, want, moved), k.portsAre(c, a, byID))
 	})
 	return byID
 }
@@ -209,8 +212,10 @@ func (k *killTest) guestsAre(c *cloud, a *agent, want map[string]map[string]driv
 	return nil
 }
 
-// claimsAre compares the claims on each host with the expected guests.
-func (k *killTest) claimsAre(c *cloud, a *agent, want map[string]map[string]driver.PowerState) error {
+// claimsAre compares the claims on each host with the expected guests. moved has the instance of each
+// migration, which is the consumer of the claim on its source host.
+func (k *killTest) claimsAre(c *cloud, a *agent, want map[string]map[string]driver.PowerState,
+	moved map[string]string) error {
 	var providers struct {
 		ResourceProviders []struct{ UUID, Name string } `json:"resource_providers"`
 	}
@@ -222,8 +227,12 @@ func (k *killTest) claimsAre(c *cloud, a *agent, want map[string]map[string]driv
 		if err := c.get(a.url()+"/placement/resource_providers/"+p.UUID+"/allocations", &v); err != nil {
 			return err
 		}
-		have, guests := slices.Sorted(maps.Keys(v.Allocations)), slices.Sorted(maps.Keys(want[p.Name]))
-		if !slices.Equal(have, guests) {
+		var have []string
+		for consumer := range v.Allocations {
+			have = append(have, cmp.Or(moved[consumer], consumer))
+		}
+		slices.Sort(have)
+		if guests := slices.Sorted(maps.Keys(want[p.Name])); !slices.Equal(have, guests) {
 			return fmt.Errorf("claims on %s are %v, want %v", p.Name, have, guests)
 		}
 	}

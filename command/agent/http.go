@@ -29,7 +29,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/native"
 	"github.com/kilonova-cloud/kilonova/server/network"
 	networkapi "github.com/kilonova-cloud/kilonova/server/network/api"
-	"github.com/kilonova-cloud/kilonova/server/placement"
+	placementapi "github.com/kilonova-cloud/kilonova/server/placement/api"
 	"github.com/kilonova-cloud/kilonova/version"
 )
 
@@ -165,7 +165,7 @@ func (a *agent) handler(auth httpapi.Authenticator, identities []*httpapi.Servic
 	if a.glance == nil {
 		services = append(services, imageapi.Services(images)...)
 	}
-	services = append(services, placement.Services()...)
+	services = append(services, placementapi.Services()...)
 	services = append(services, native.Services(native.Options{Auth: auth, Version: version.Get().Version,
 		Compute:       computing,
 		Metrics:       scrape,

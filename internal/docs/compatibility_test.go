@@ -31,7 +31,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/native"
 	"github.com/kilonova-cloud/kilonova/server/network"
 	networkapi "github.com/kilonova-cloud/kilonova/server/network/api"
-	"github.com/kilonova-cloud/kilonova/server/placement"
+	placementapi "github.com/kilonova-cloud/kilonova/server/placement/api"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
@@ -54,7 +54,7 @@ func pages(t *testing.T) []page {
 		{"identity.md", "Identity", identityapi.Services(nil, nil, identity.Options{}), nil},
 		{"image.md", "Image", imageapi.Services(image.New(nil, image.Options{})), nil},
 		{"network.md", "Network", networkapi.Services(network.New(nil, network.Options{})), nil},
-		{"placement.md", "Placement", placement.Services(), nil},
+		{"placement.md", "Placement", placementapi.Services(), nil},
 		{"native.md", "Kilonova's own API", append(native.Services(native.Options{Metrics: http.NotFoundHandler()}),
 			native.BootstrapService(""), native.MembershipService(nil), native.MonitorService(
 				hclog.NewInterceptLogger(&hclog.LoggerOptions{Output: io.Discard}))), nil},
@@ -302,9 +302,12 @@ func defaultRole(r *httpapi.Route) string {
 	text := map[string]string{policy.Anybody: "any token", policy.Admin: "administrators",
 		policy.ReaderOrAdmin: "readers of the project",
 		policy.MemberOrAdmin: "members of the project", policy.ManagerOrAdmin: "managers of the project",
-		policy.ServiceOrAdmin: "services",
-		policy.SelfOrAdmin:    "the user",
-		network.CheckAdmin:    "administrators", network.CheckService: "services, but not administrators",
+		policy.ServiceOrAdmin:                         "services",
+		policy.SelfOrAdmin:                            "the user",
+		"rule:admin_or_service_api":                   "services",
+		"rule:admin_or_project_reader_or_service_api": "services, and readers of the project",
+
+		network.CheckAdmin: "administrators", network.CheckService: "services, but not administrators",
 		network.CheckAdmin + " or " + network.CheckReader:  "readers of the project",
 		network.CheckAdmin + " or " + network.CheckMember:  "members of the project",
 		network.CheckAdmin + " or " + network.CheckManager: "managers of the project",
@@ -498,6 +501,9 @@ func changeText(what string, c schema.Change) string {
 		return "unknown " + what + "s are rejected"
 	case schema.KeysOpen:
 		return "unknown " + what + "s are accepted"
+	}
+	if path == "``" { // patternProperties of the whole body or query
+		return "further " + what + "s are accepted"
 	}
 	return path + " accepts other values"
 }

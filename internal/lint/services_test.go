@@ -67,7 +67,7 @@ func TestEveryServiceIsListed(t *testing.T) {
 	all := sources(t)
 	found := apis(all)
 	require.Subset(t, found, map[string]bool{"server/compute/api": true, "server/identity/api": true,
-		"server/image/api": true, "server/native": true, "server/placement": false})
+		"server/image/api": true, "server/native": true, "server/placement/api": true})
 	for _, list := range []struct {
 		file, advice string
 		onlyPolicy   bool

@@ -15,11 +15,12 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/native"
 	"github.com/kilonova-cloud/kilonova/server/network"
 	networkapi "github.com/kilonova-cloud/kilonova/server/network/api"
+	placementapi "github.com/kilonova-cloud/kilonova/server/placement/api"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
 // PolicyRules returns the rules that server.policy_file may override, with their defaults: those of
-// Compute, Identity, Image, Network and the agent's own API.
+// Compute, Identity, Image, Network, Placement and the agent's own API.
 var PolicyRules = sync.OnceValue(func() []policy.Entry { return httpapi.PolicyRules(allServices()) })
 
 // allServices returns the services whose rules a policy file may override. Creating them defines
@@ -29,7 +30,7 @@ func allServices() []*httpapi.Service {
 		native.Services(native.Options{Metrics: http.NotFoundHandler()}), []*httpapi.Service{
 			native.BootstrapService(""), native.MembershipService(nil), native.MonitorService(nil)},
 		identityapi.Services(nil, nil, identity.Options{}), imageapi.Services(image.New(nil, image.Options{})),
-		networkapi.Services(network.New(nil, network.Options{})))
+		networkapi.Services(network.New(nil, network.Options{})), placementapi.Services())
 }
 
 // LoadPolicy returns the defaults with the overrides of a policy file; "" means the defaults alone.

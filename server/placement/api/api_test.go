@@ -1,4 +1,4 @@
-package placement
+package api
 
 import (
 	"context"
@@ -70,7 +70,14 @@ func newWorld(t *testing.T) *world {
 }
 
 func (w *world) get(version, role, path string) (int, string, http.Header) {
-	r := httptest.NewRequest("GET", "/placement"+path, nil)
+	return w.send(version, role, "GET", path, "")
+}
+
+func (w *world) send(version, role, method, path, body string) (int, string, http.Header) {
+	r := httptest.NewRequest(method, "/placement"+path, strings.NewReader(body))
+	if body != "" {
+		r.Header.Set("Content-Type", "application/json")
+	}
 	if role != "" {
 		r.Header.Set("X-Auth-Token", role)
 	}
@@ -86,7 +93,7 @@ func TestShapes(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	st := w.core.Stale()
-	id, gen := string(w.host.ID), generation(st, instances.GetHost(st, w.host.ID))
+	id, gen := string(w.host.ID), instances.ProviderGeneration(st, structs.ProviderID(w.host.ID))
 	var claimed uint64
 	for c := range instances.Claims(st, w.vm) {
 		claimed = c.Generation
@@ -139,10 +146,10 @@ func TestShapes(t *testing.T) {
 		{"1.38", "/usages?project_id=p1&consumer_type=all",
 			`{"usages":{"all":{"consumer_count":1,"DISK_GB":10,"MEMORY_MB":1024,"VCPU":2}}}`},
 		{"1.38", "/usages?project_id=p1&consumer_type=MIGRATION", `{"usages":{}}`},
-		{"1.6", "/traits", `{"traits":["COMPUTE_NODE","HW_CPU_X86_SSE2"]}`},
-		{"1.6", "/traits?name=startswith:HW_", `{"traits":["HW_CPU_X86_SSE2"]}`},
+		{"1.6", "/traits?associated=true", `{"traits":["COMPUTE_NODE","HW_CPU_X86_SSE2"]}`},
+		{"1.6", "/traits?name=startswith:HW_CPU_X86_SSE2", `{"traits":["HW_CPU_X86_SSE2"]}`},
 		{"1.6", "/traits?name=in:COMPUTE_NODE,X", `{"traits":["COMPUTE_NODE"]}`},
-		{"1.6", "/traits?associated=false", `{"traits":[]}`},
+		{"1.6", "/traits?associated=false&name=in:COMPUTE_NODE", `{"traits":[]}`},
 		{"1.2", "/resource_classes/VCPU",
 			`{"name":"VCPU","links":[{"rel":"self","href":"/placement/resource_classes/VCPU"}]}`},
 	} {
@@ -156,7 +163,7 @@ func TestShapes(t *testing.T) {
 		want := strings.ReplaceAll(fill(strings.ReplaceAll(c.want, "_MB", "~")), "~", "_MB")
 		assert.JSONEq(t, want, body, "%s at %s", c.path, c.version)
 		assert.Equal(t, "placement "+c.version, h.Get("OpenStack-API-Version"))
-		if minor := c.version[2:]; len(minor) == 2 && minor >= "15" && c.path != "/" {
+		if minor := c.version[2:]; len(minor) == 2 && minor >= "15" {
 			assert.NotEmpty(t, h.Get("Last-Modified"), c.path)
 			assert.Equal(t, "no-cache", h.Get("Cache-Control"))
 		} else {
@@ -173,12 +180,14 @@ func TestFilters(t *testing.T) {
 		want           int
 	}{
 		{"1.39", "", 2}, {"1.39", "name=node2.example", 1}, {"1.39", "name=node2", 0},
-		{"1.39", "in_tree=" + string(w.host.ID), 1}, {"1.39", "member_of=x", 0}, {"1.39", "member_of=!x", 2},
+		{"1.39", "in_tree=" + string(w.host.ID), 1}, {"1.39", "member_of=x", -1},
+		{"1.39", "member_of=" + string(w.vm), 0}, {"1.39", "member_of=!" + string(w.vm), 2},
 		{"1.39", "resources=VCPU:2,MEMORY_MB:1024", 1}, {"1.39", "resources=VCPU:1001", 0},
 		{"1.39", "resources=VCPU:1000", 1}, {"1.39", "resources=MEMORY_MB:8388608", 0},
 		{"1.39", "required=COMPUTE_NODE", 1}, {"1.39", "required=!COMPUTE_NODE", 1},
 		{"1.39", "required=COMPUTE_NODE,!HW_CPU_X86_SSE2", 0},
-		{"1.39", "required=in:NOPE,COMPUTE_NODE", 1}, {"1.39", "required=in:COMPUTE_NODE&required=NOPE", 0},
+		{"1.39", "required=in:HW_NUMA_ROOT,COMPUTE_NODE", 1}, {"1.39", "required=NOPE", -1},
+		{"1.39", "required=in:COMPUTE_NODE&required=HW_NUMA_ROOT", 0},
 		{"1.39", "resources=PONY:1", -1}, {"1.39", "resources=VCPU", -1}, {"1.39", "resources=VCPU:0", -1},
 		{"1.39", "required=", -1}, {"1.38", "required=in:A", -1}, {"1.21", "required=!A", -1},
 		{"1.17", "required=A", -1}, {"1.13", "in_tree=" + string(w.host.ID), -1}, {"1.39", "uuid=x", -1},
@@ -204,10 +213,16 @@ func TestAccess(t *testing.T) {
 	code, body, _ := w.get("1.39", "", "/")
 	assert.Equal(t, 200, code, body)
 	for _, r := range routes()[2:] {
+		if r.Method != "GET" {
+			continue
+		}
 		path := strings.NewReplacer("{uuid}", string(w.host.ID), "{class}", "VCPU", "{name}", "VCPU", "{consumer}",
 			"x").Replace(r.Path)
 		if r.Path == "/usages" {
 			path += "?project_id=p2"
+		}
+		if r.Path == "/allocation_candidates" {
+			path += "?resources=VCPU:1"
 		}
 		if r.Path == "/traits/{name}" {
 			path = "/traits/COMPUTE_NODE"

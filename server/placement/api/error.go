@@ -1,6 +1,7 @@
-package placement
+package api
 
 import (
+	"cmp"
 	"net/http"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -35,11 +36,8 @@ func (errorFormat) Body(f *httpapi.Fault, _ http.Header) any {
 
 // errorCode returns Placement's error code, or "" before microversion 1.23, which introduced it.
 func errorCode(f *httpapi.Fault) string {
-	switch {
-	case f.Version < 23:
+	if f.Version < 23 {
 		return ""
-	case f.Kind == structs.KindConflict:
-		return "placement.concurrent_update"
 	}
-	return "placement.undefined_code"
+	return cmp.Or(f.Reason, "placement.undefined_code")
 }

@@ -1,4 +1,4 @@
-package placement
+package api
 
 import (
 	"encoding/json"
@@ -14,7 +14,7 @@ import (
 func TestErrorFormat(t *testing.T) {
 	t.Parallel()
 	text, err := json.Marshal(errorFormat{}.Body(&httpapi.Fault{Status: http.StatusConflict, Message: "m",
-		Kind: structs.KindConflict, RequestID: "id", Version: 30}, nil))
+		Kind: structs.KindConflict, Reason: "placement.concurrent_update", RequestID: "id", Version: 30}, nil))
 	require.NoError(t, err)
 	require.JSONEq(t,
 		`{"errors":[{"status":409,"title":"Conflict","detail":"m","request_id":"id","code":"placement.concurrent_update"}]}`, string(text))

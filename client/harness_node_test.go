@@ -173,7 +173,8 @@ func (g *gated) Create(ctx context.Context, s *driver.InstanceSpec) (*driver.Ins
 }
 
 func (g *gated) Inspect(ctx context.Context, id string) (*driver.InstanceStatus, error) {
-	st, err := through(ctx, g, "inspect", id, func() (*driver.InstanceStatus, error) { return g.Driver.Inspect(ctx, id) })
+	st, err := through(ctx, g, "inspect", id,
+		func() (*driver.InstanceStatus, error) { return g.Driver.Inspect(ctx, id) })
 	if err == nil && g.damaged.Load() {
 		st.Damage = "no disk"
 	}

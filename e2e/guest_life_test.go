@@ -109,8 +109,8 @@ func TestLifeOfARealGuest(t *testing.T) {
 	t.Parallel()
 	r := newResident(t, 1)
 	require.Regexp(t, `^instance-[0-9a-f]{8}$`, r.s.server(residentName).Domain)
-	for _, check := range []func(){r.checkLiveMigration, r.checkResize, r.checkResume, r.checkHostReboot, r.checkQuiescedSnapshot,
-		r.checkRescue, r.checkRebuild, r.checkMultiqueue} {
+	for _, check := range []func(){r.checkLiveMigration, r.checkResize, r.checkResume, r.checkHostReboot,
+		r.checkQuiescedSnapshot, r.checkRescue, r.checkRebuild, r.checkMultiqueue} {
 		check()
 	}
 	v := r.s.server(residentName)

@@ -14,7 +14,7 @@ import (
 )
 
 // previousCommit is the last commit with the log format before the current one.
-const previousCommit = "21a47d5dcd92acc45b8ffeb05782e56976405fbf"
+const previousCommit = "822a50c88ecf7c478e8991f1081306b6569f3e3a"
 
 // buildPrevious builds the program of previousCommit and returns its path.
 func buildPrevious(t *testing.T) string {

@@ -42,6 +42,7 @@ func (a *agent) connectionMetrics() []prometheus.Collector {
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "kilonova_http_connections",
 			Help: "Open connections to the HTTP port."}, func() float64 { return float64(a.http.listener.Open()) }),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "kilonova_http_connections_refused_total",
-			Help: "Connections that were refused at a limit."}, func() float64 { return float64(a.http.refused.Load()) }),
+			Help: "Connections that were refused at a limit."},
+			func() float64 { return float64(a.http.refused.Load()) }),
 	}
 }

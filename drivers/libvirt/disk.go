@@ -71,7 +71,8 @@ func (h *host) makeScratchDisks(ctx context.Context, spec *driver.InstanceSpec) 
 		})
 	}
 	for i, e := range spec.Ephemerals() {
-		command := slices.Concat(mkfs[cmp.Or(e.FileSystem, defaultFileSystem(spec))], []string{string(ephemeralRoles[i])})
+		command := slices.Concat(mkfs[cmp.Or(e.FileSystem, defaultFileSystem(spec))],
+			[]string{string(ephemeralRoles[i])})
 		if err := create(ephemeralRoles[i], e.GiB*gib, command...); err != nil {
 			return err
 		}

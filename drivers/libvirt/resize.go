@@ -60,7 +60,8 @@ func (d *Driver) ConfirmResize(ctx context.Context, ref *driver.InstanceRef) err
 // reshape fits the disks to a flavor and defines the guest with it.
 func (h *host) reshape(ctx context.Context, def definition) error {
 	removeSwap := func() error {
-		return fileError(describe("remove the swap disk of", def.old.id), h.storage.remove(ctx, def.old.id, domain.Swap))
+		return fileError(describe("remove the swap disk of", def.old.id),
+			h.storage.remove(ctx, def.old.id, domain.Swap))
 	}
 	if def.spec.SwapMiB > 0 { // otherwise the old definition needs it until the new one exists
 		if err := removeSwap(); err != nil {

@@ -130,7 +130,8 @@ func (s *Service) SetPassword(ctx context.Context, caller policy.Caller, id stru
 	if err := s.start(ctx, caller, op); err != nil {
 		return err
 	}
-	ended := s.awaitOperation(ctx, op.ID, s.PasswordWait, func(op *instances.Operation) bool { return op.Status.Final() })
+	ended := s.awaitOperation(ctx, op.ID, s.PasswordWait,
+		func(op *instances.Operation) bool { return op.Status.Final() })
 	if ended == nil || ended.Status != instances.OpFailed {
 		return nil
 	}

@@ -299,8 +299,8 @@ func TestUpdate(t *testing.T) {
 func TestBlankLocalDisks(t *testing.T) {
 	t.Parallel()
 	c := newCloud(t)
-	c.addFlavor(instances.Flavor{ID: "1", Name: "f", VCPUs: 1, MemoryMiB: 512, RootGiB: 1, EphemeralGiB: 3, SwapMiB: 128,
-		Public: true})
+	c.addFlavor(instances.Flavor{ID: "1", Name: "f", VCPUs: 1, MemoryMiB: 512, RootGiB: 1, EphemeralGiB: 3,
+		SwapMiB: 128, Public: true})
 	img := c.cirros()
 	server := func(disks ...string) map[string]any { // each a format and a size
 		var list []any

@@ -170,7 +170,8 @@ func (h *Host) SetTraits(traits []string) {
 // client's report or the cluster's ratio keeps following it, and so does a class that is left out.
 // Hardware classes are ignored.
 func (h *Host) SetInventories(all map[string]Inventory, s *settings.ClusterSettings) {
-	a := h.adjustment()
+	a, shown := h.adjustment(), h.Inventories(s)
+	before := a.Inventories
 	a.Inventories = map[string]Inventory{}
 	// order-free: each class is set by itself
 	for class, inv := range all {
@@ -178,6 +179,13 @@ func (h *Host) SetInventories(all map[string]Inventory, s *settings.ClusterSetti
 			a.Inventories[class] = inv
 		} else if def := a.Report.inventory(class, s); !HardwareClass(class) && inv != def {
 			a.Inventories[class] = inv.without(def)
+		}
+	}
+	// The caller has not changed a class that it returns as it was, or that it could not see because
+	// the driver reports nothing at present.
+	for _, class := range basicClasses {
+		if set, ok := before[class]; ok && all[class] == shown[class] {
+			a.Inventories[class] = set
 		}
 	}
 	h.adjust(a)

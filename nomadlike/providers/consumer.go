@@ -197,9 +197,27 @@ var Allocate = fsm.RegisterOnce(252, "allocations-set", func(tx *state.Txn, r *A
 	return fsm.None{}, allocate(tx, r)
 }).Since(fsm.FormatPlacement)
 
+// The state machine's work for a request grows with the product of these limits.
+const (
+	maxClasses     = 200  // of a provider
+	maxAllocations = 1000 // that a request sets or replaces
+)
+
+// countAllocations returns the number of allocations that a request sets or replaces.
+func countAllocations(rd state.Reader, r *AllocateRequest) (n int) {
+	for _, c := range r.Consumers {
+		old := cmp.Or(consumerTable.Get(rd, string(c.ID)), &Consumer{})
+		n += max(len(c.Allocations), len(old.Allocations))
+	}
+	return n
+}
+
 // allocate releases all old allocations first, so that consumers can swap resources and inventories
 // can move to other providers together with their allocations.
 func allocate(tx *state.Txn, r *AllocateRequest) error {
+	if countAllocations(tx, r) > maxAllocations {
+		return invalid("A request can set or replace at most %d allocations.", maxAllocations)
+	}
 	var next []*Consumer
 	var changed []instances.Allocation
 	for i := range r.Consumers {

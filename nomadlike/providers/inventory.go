@@ -42,6 +42,9 @@ func setInventories(tx *state.Txn, in *Inventories, now structs.Time) error {
 	if err != nil {
 		return err
 	}
+	if len(in.ByClass) > maxClasses {
+		return invalid("A resource provider can have at most %d inventories.", maxClasses)
+	}
 	for _, class := range slices.Sorted(maps.Keys(in.ByClass)) {
 		if Custom(class) && !HasCustomClass(tx, class) {
 			return UnknownClass(v.ID, class)

@@ -69,7 +69,8 @@ func (p *Pool) Plan(list []instances.Allocation) {
 
 // Choose returns allocations that meet the needs of an instance on a host, or the reason why there
 // are none. It prefers the host, then the providers below it, then sharing providers. What the
-// instance has with its claim on that host counts as free.
+// instance has with its claim on that host counts as free, and so does its claim on a host that it is
+// evacuated from.
 func (p *Pool) Choose(h *instances.Host, id structs.InstanceID, needs []Need) ([]instances.Allocation, error) {
 	host := &Provider{ID: structs.ProviderID(h.ID), OfHost: true, Traits: h.Traits}
 	if h.Adjustment != nil {
@@ -84,15 +85,30 @@ func (p *Pool) Choose(h *instances.Host, id structs.InstanceID, needs []Need) ([
 			}
 		}
 	}
-	if claim := instances.GetClaim(p.reader, id, h.ID); claim != nil {
-		c.own = claim.Extras.Allocations()
+	for claim := range instances.Claims(p.reader, id) {
+		if claim.HostID == h.ID || isEvacuated(p.reader, id, claim.HostID) {
+			c.own = append(c.own, claim.Extras.Allocations()...)
+		}
 	}
+	needs = c.hardestFirst(needs)
 	if out, ok := c.meet(needs, nil, nil); ok {
 		return out, nil
+	}
+	if c.tries > maxChoices {
+		return nil, fmt.Errorf("none of the first %d combinations of its resource providers fits", maxChoices)
 	}
 	a := needs[c.reached].Amounts[0]
 	return nil, fmt.Errorf("needs %d %s, and no suitable resource provider of the host can allocate that", a.Amount,
 		a.Class)
+}
+
+func isEvacuated(r state.Reader, id structs.InstanceID, from structs.HostID) bool {
+	ins := instances.GetInstance(r, id)
+	if ins == nil {
+		return false
+	}
+	op := instances.GetOperation(r, ins.OperationID)
+	return op != nil && op.Kind == instances.OpEvacuate && op.SourceID == from
 }
 
 // choice is a search of Pool.Choose.
@@ -103,6 +119,20 @@ type choice struct {
 	tries     int
 	depth     int // index of the need that is being met
 	reached   int // highest depth
+}
+
+// hardestFirst sorts needs by the number of providers that could meet them, so that no other need
+// takes the only provider of one.
+func (c *choice) hardestFirst(needs []Need) []Need {
+	suitable := func(n Need) (count int) {
+		for _, p := range c.providers {
+			if _, fits := c.add(nil, p, &n); fits && n.accepts(p) {
+				count++
+			}
+		}
+		return count
+	}
+	return slices.SortedStableFunc(slices.Values(needs), func(a, b Need) int { return suitable(a) - suitable(b) })
 }
 
 // meet returns taken with allocations for the needs. isolated has the providers of isolated needs.
@@ -159,8 +189,10 @@ func (c *choice) add(taken []instances.Allocation, p *Provider, n *Need) ([]inst
 		}
 		used := instances.GetProviderUsage(c.pool.reader, p.ID).Used[a.Class]
 		used += c.pool.planned[inventoryKey{p.ID, a.Class}]
-		if i := slices.IndexFunc(c.own, a.SameInventory); i >= 0 {
-			used -= c.own[i].Amount
+		for _, own := range c.own {
+			if own.SameInventory(a) {
+				used -= own.Amount
+			}
 		}
 		if !inv.Fits(used, a.Amount) {
 			return nil, false

@@ -1,7 +1,9 @@
 package providers_test
 
 import (
+	"fmt"
 	"maps"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -164,4 +166,27 @@ func TestReshapeIsAtomic(t *testing.T) {
 	commit(w, providers.Allocate, reshape)
 	require.Empty(t, w.get("host").Used)
 	require.Equal(t, map[string]int64{"CUSTOM_X": 2}, w.get("a").Used)
+}
+
+func TestAdjustmentsSurviveADriverThatReportsNothing(t *testing.T) {
+	w := newWorld(t)
+	cpu := w.get("host").Inventories["VCPU"]
+	cpu.Ratio = 1
+	commit(w, providers.SetInventories, w.amended("host", "VCPU", cpu))
+	w.register(0)
+	commit(w, providers.SetInventories, w.amended("host", "CUSTOM_X", inventory(3)))
+	w.register(8)
+	require.Equal(t, cpu, w.get("host").Inventories["VCPU"])
+}
+
+func TestRequestsAreBounded(t *testing.T) {
+	w := newWorld(t)
+	wide := w.amended("host", "CUSTOM_X", inventory(1))
+	for i := range 200 {
+		wide.Inventories.ByClass[fmt.Sprint("CUSTOM_", i)] = inventory(1)
+	}
+	refuse(w, providers.SetInventories, wide, structs.KindInvalid, "at most 200 inventories")
+	many := allocating("c", "host", "VCPU", 1)
+	many.Consumers = slices.Repeat(many.Consumers, 1001)
+	refuse(w, providers.Allocate, many, structs.KindInvalid, "at most 1000 allocations")
 }

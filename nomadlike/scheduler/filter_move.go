@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -17,6 +18,7 @@ type Move struct {
 	SameHost bool                // the instance may stay on its host if the driver can resize it there
 	Carries  bool                // the source's driver can move instances to other hosts
 	Needs    string              // driver method that the other host needs to receive the instance; "" for none
+	Format   fsm.Format          // that the other host's client must know, to take over all disks
 	Holds    instances.Resources // resources that the instance has on the source
 }
 
@@ -30,6 +32,9 @@ func MoveOf(r state.Reader, op *instances.Operation) *Move {
 	m := &Move{Source: op.SourceID, SameHost: op.Args.SameHost, Carries: true, Needs: t.Takes}
 	if h := instances.GetHost(r, op.SourceID); h != nil && m.Needs != "" {
 		m.Driver, m.Carries = h.Driver, can(h, t.Gives)
+	}
+	if ins := instances.GetInstance(r, op.InstanceID); ins != nil && ins.Scratch != nil {
+		m.Format = fsm.FormatPlacement
 	}
 	return m
 }
@@ -50,6 +55,8 @@ func MoveRefuses(m *Move, h *instances.Host) string {
 		return fmt.Sprintf("its driver %s cannot change an instance's flavor where it is (Resize)", h.Driver)
 	case h.ID == m.Source:
 		return ""
+	case h.Format < m.Format:
+		return "its client is too old for the instance's ephemeral and swap disks"
 	case !m.Carries:
 		return fmt.Sprintf("the driver %s of the instance's host cannot give it to another host", m.Driver)
 	case m.Driver != "" && m.Driver != h.Driver:

@@ -2,6 +2,7 @@ package commands_test
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"math/rand/v2"
 	"testing"
@@ -185,4 +186,35 @@ func TestResizeOnTheHostKeepsExtraClassesUntilItIsConfirmed(t *testing.T) {
 		w.settle()
 		require.Equal(t, step.used, w.usedX(firstProvider), step.kind)
 	}
+}
+
+func TestGroupWithOneSuitableProviderIsMetFirst(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	specs := map[string]string{"group_policy": "isolate", "trait8:HW_CPU_X86_AVX": "required"}
+	w.addProvider("card0", firstProvider, 1, "HW_CPU_X86_AVX")
+	for i := 1; i <= 8; i++ {
+		w.addProvider(structs.ProviderID(fmt.Sprint("card", i)), firstProvider, 1)
+		specs[fmt.Sprintf("resources%d:CUSTOM_X", i)] = "1"
+	}
+	w.createWith(specs)
+	require.Equal(t, []structs.HostID{structs.HostID(firstProvider)}, w.plan(nil))
+}
+
+func TestEvacuationReusesTheAllocationOfASharingProvider(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 2)
+	w.addProvider("pool", "", 1, "MISC_SHARES_VIA_AGGREGATE")
+	for _, id := range []structs.ProviderID{"pool", firstProvider, secondProvider} {
+		commit(w, providers.SetAggregates, &providers.SetAggregatesRequest{ID: id, Aggregates: []string{"site"}})
+	}
+	id := w.createWith(needsOneX)
+	w.settle()
+	source := instances.GetInstance(w.Store.Snapshot(), id).HostID
+	w.forceDown(t, source, true)
+	_, err := w.start(id, instances.OpEvacuate)
+	require.NoError(t, err)
+	w.settle()
+	require.NotEqual(t, source, instances.GetInstance(w.Store.Snapshot(), id).HostID)
+	require.EqualValues(t, 1, w.usedX("pool"))
 }

@@ -118,7 +118,8 @@ func applyOrphanAdopt(tx *state.Txn, r *instances.OrphanAdoptRequest) (fsm.None,
 	if extras == nil { // chosen after the old claims have ended, which may have used a sharing provider
 		if extras, err = chooseExtras(tx, ins, &ins.Flavor, h); err != nil {
 			return fsm.None{}, structs.Errorf(structs.KindConflict,
-				"The host cannot give orphan %s what its flavor asks for: %v.", ins.ID, err)
+				"The host cannot give orphan %s what its flavor asks for: %v. Raise the inventory, and try again.",
+				ins.ID, err)
 		}
 	}
 	held := share{scheduler.ResourcesWith(&ins.Flavor, assigned), instances.Holdings(nil).With(&ins.Flavor, assigned),

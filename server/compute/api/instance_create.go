@@ -62,6 +62,7 @@ type blockDevice struct {
 	VolumeType      string        `json:"volume_type"`
 	Size            body.FlexInt  `json:"volume_size"`
 	GuestFormat     string        `json:"guest_format"`
+	NoDevice        any           `json:"no_device"`
 }
 
 // personalityFile is a file to inject, up to microversion 2.56. Nova's schema does not require the
@@ -161,6 +162,9 @@ func devices(in *instanceCreate) (list []compute.BlockDevice, err error) {
 		return nil, compute.ErrNoVolumes
 	}
 	for _, d := range in.DevicesV2 {
+		if d.NoDevice == true || d.NoDevice == "true" {
+			continue
+		}
 		index := int64(-1)
 		if d.BootIndex != nil {
 			index = int64(*d.BootIndex)

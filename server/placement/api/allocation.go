@@ -36,8 +36,8 @@ const (
 	resourcesSchema = `{"type": "object", "minProperties": 1, "additionalProperties": false,
 		"patternProperties": {"^[A-Z0-9_]+$": {"type": "integer", "minimum": 1}}}`
 	ownerProperties = `
-		"project_id": {"type": "string", "minLength": 1, "maxLength": 255, "x-min": 8},
-		"user_id": {"type": "string", "minLength": 1, "maxLength": 255, "x-min": 8},`
+		"project_id": {"type": "string", "minLength": 1, "maxLength": 255, "pattern": "^[^\\x00]*$", "x-min": 8},
+		"user_id": {"type": "string", "minLength": 1, "maxLength": 255, "pattern": "^[^\\x00]*$", "x-min": 8},`
 )
 
 var allocationListBody = schema.Must(`{"type": "object", "additionalProperties": false, "required": ["allocations"],

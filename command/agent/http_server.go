@@ -45,15 +45,27 @@ func (h *httpServer) serve(l net.Listener, handler http.Handler, logger hclog.Lo
 	// idle connections have one.
 	base, cancel := context.WithCancel(context.Background())
 	h.cancel, h.fresh = cancel, map[net.Conn]struct{}{}
-	h.srv = &http.Server{Handler: handler, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute,
-		ConnState: h.track, MaxHeaderBytes: maxHeader,
-		ErrorLog:    logger.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}),
-		BaseContext: func(net.Listener) context.Context { return base }}
+	h.srv = &http.Server{Handler: withBodyDeadline(handler), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute,
+		ConnState: h.track, ConnContext: connlimit.WithConn, MaxHeaderBytes: maxHeader,
+		DisableGeneralOptionsHandler: true, // it would read a body without a deadline
+		ErrorLog:                     logger.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}),
+		BaseContext:                  func(net.Listener) context.Context { return base }}
 	go func() {
 		if err := h.srv.Serve(l); !errors.Is(err, http.ErrServerClosed) && !errors.Is(err, net.ErrClosed) {
 			h.errs <- err
 		}
 	}()
+}
+
+// withBodyDeadline limits the time for a body that no handler reads, because net/http waits for it.
+// Handlers that read one set their own deadlines.
+func withBodyDeadline(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Body != http.NoBody {
+			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(30 * time.Second))
+		}
+		next.ServeHTTP(w, r)
+	})
 }
 
 func (h *httpServer) track(c net.Conn, state http.ConnState) {

@@ -17,7 +17,7 @@ import (
 // Options configure a Log.
 type Options struct {
 	Server    string // name of this server
-	Directory string // of changes.log and refusals.log; "" writes no files
+	Directory string // of the files; "" writes no files
 	// MaxFileMiB is the size at which a file is rotated, MaxFiles the number of rotated files that are
 	// kept of each kind.
 	MaxFileMiB, MaxFiles int
@@ -38,7 +38,8 @@ type Log struct {
 
 // The kinds of records, in the order in which they are sent.
 const (
-	changes = iota
+	changes = iota // by administrators
+	users          // changes by others
 	refusals
 	kinds
 )
@@ -50,7 +51,7 @@ func Open(o Options) (*Log, error) {
 		[]string{"destination"})}
 	ctx, stop := context.WithCancel(context.Background())
 	l.stop = stop
-	for kind, name := range [kinds]string{"changes.log", "refusals.log"} {
+	for kind, name := range [kinds]string{"changes.log", "users.log", "refusals.log"} {
 		if o.Directory == "" {
 			break
 		}
@@ -74,9 +75,11 @@ func Open(o Options) (*Log, error) {
 func (l *Log) Write(r *Record) {
 	r.Server = l.opts.Server
 	line, _ := json.Marshal(r) // of strings and numbers
-	kind := changes
+	kind := users
 	if r.Result == Refused {
 		kind = refusals
+	} else if r.ByAdministrator {
+		kind = changes
 	}
 	if f := l.files[kind]; f != nil {
 		if err := f.write(append(line, '\n')); err != nil {

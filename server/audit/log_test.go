@@ -34,16 +34,17 @@ func open(t *testing.T, dir string, sinks ...Sink) *Log {
 	return l
 }
 
-func TestRefusalsDisplaceNoChange(t *testing.T) {
+func TestUsersDisplaceNoChangeOfAnAdministrator(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	l := open(t, dir)
-	l.Write(&Record{Path: "/first", Result: Done})
+	l.Write(&Record{Path: "/first", Result: Done, ByAdministrator: true})
 	for range 5000 {
-		l.Write(&Record{Path: strings.Repeat("x", 1000), Result: Refused})
+		l.Write(&Record{Path: strings.Repeat("x", 1000), Result: Refused, ByAdministrator: true})
+		l.Write(&Record{Path: strings.Repeat("x", 1000), Result: Done})
 	}
 	l.Close()
-	open(t, dir).Write(&Record{Path: "/second", Result: Failed})
+	open(t, dir).Write(&Record{Path: "/second", Result: Failed, ByAdministrator: true})
 
 	files, err := filepath.Glob(filepath.Join(dir, "refusals.log*"))
 	require.NoError(t, err)

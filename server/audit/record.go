@@ -2,8 +2,8 @@
 // server writes the records of its own requests to files, and can also send them to syslog and to a
 // webhook.
 //
-// Any user can cause refusals without end. They therefore have files and queues of their own, and
-// cannot displace the records of changes.
+// Anybody can cause refusals without end, and any user changes of their own. Each kind of record
+// therefore has its own files and queues, and cannot displace the others.
 package audit
 
 import (
@@ -18,7 +18,8 @@ type Result string
 // The results of requests.
 const (
 	Done    Result = "done"    // or accepted, if the request starts an operation
-	Failed  Result = "failed"  // for another reason than a rule; after a 5xx it may have had its effect
+	Failed  Result = "failed"  // for another reason than a rule
+	Unknown Result = "unknown" // the client left or the server failed; the request may have had its effect
 	Refused Result = "refused" // by a rule, or for wrong credentials
 )
 
@@ -29,16 +30,20 @@ type Record struct {
 	Server    string    `json:"server"`
 	RequestID string    `json:"request_id"`
 	Caller    *Caller   `json:"caller,omitempty"` // nil without a token
-	Address   string    `json:"address"`
-	Service   string    `json:"service"`
-	Method    string    `json:"method"`
-	Path      string    `json:"path"`
-	Action    string    `json:"action,omitempty"`  // of a POST to .../action
-	Fields    []string  `json:"fields,omitempty"`  // names in the body
-	Created   string    `json:"created,omitempty"` // id of the new resource
-	Rule      string    `json:"rule,omitempty"`    // that has refused the request, or else the route's
-	Status    int       `json:"status"`
-	Result    Result    `json:"result"`
+	// Account is the user whom a failed login names, if that user exists.
+	Account structs.UserID `json:"account,omitempty"`
+	Address string         `json:"address"`
+	Service string         `json:"service"`
+	Method  string         `json:"method"`
+	Path    string         `json:"path"`
+	Action  string         `json:"action,omitempty"`  // of a POST to .../action
+	Fields  []string       `json:"fields,omitempty"`  // names in the body
+	Created string         `json:"created,omitempty"` // id of the new resource
+	Rule    string         `json:"rule,omitempty"`    // that has refused the request, or else the route's
+	Status  int            `json:"status"`
+	Result  Result         `json:"result"`
+	// ByAdministrator is set for a request of an administrator of the cloud.
+	ByAdministrator bool `json:"-"`
 }
 
 // Caller describes the token of a request.

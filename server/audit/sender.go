@@ -35,7 +35,11 @@ type sender struct {
 }
 
 func newSender(sink Sink, log *Log) *sender {
-	return &sender{sink, log, [kinds]chan []byte{make(chan []byte, maxQueued), make(chan []byte, maxQueued)}}
+	s := &sender{sink: sink, log: log}
+	for kind := range s.queues {
+		s.queues[kind] = make(chan []byte, maxQueued)
+	}
+	return s
 }
 
 func (s *sender) add(kind int, line []byte) {
@@ -56,6 +60,8 @@ func (s *sender) run(stopping context.Context) {
 		var batch [][]byte
 		select {
 		case line := <-s.queues[changes]:
+			batch = append(batch, line)
+		case line := <-s.queues[users]:
 			batch = append(batch, line)
 		case line := <-s.queues[refusals]:
 			batch = append(batch, line)

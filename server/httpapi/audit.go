@@ -18,19 +18,24 @@ var ruleAccessRules = policy.Fixed("access_rules", "!")
 
 // Limits of what a client can put into a record.
 const (
-	maxAuditText   = 512
+	maxAuditText   = 256
 	maxAuditFields = 32
 )
 
-// isAudited reports whether the request is recorded even if no rule refuses it. Those who manage a
-// domain count as administrators.
+// byAdministrator reports whether the request has the token of an administrator of the cloud.
+func (c *call) byAdministrator() bool {
+	t := c.token
+	return t != nil && t.DomainID == "" && (t.Has("admin") || c.request != nil && c.request.Caller.IsAdmin())
+}
+
+// isAudited reports whether the request is recorded even if no rule refuses it.
 func (c *call) isAudited() bool {
-	if c.h.opts.Audit == nil || c.request == nil || c.request.Route == nil {
+	if c.h.opts.Audit == nil || c.request == nil {
 		return false
 	}
-	t, reads := c.token, c.r.Method == http.MethodGet || c.r.Method == http.MethodHead
-	return c.request.Route.Audited || t != nil && !reads &&
-		(t.System || t.DomainID != "" || t.Has("admin") || c.request.Caller.IsAdmin())
+	writes := c.r.Method != http.MethodGet && c.r.Method != http.MethodHead
+	return c.request.Route != nil && c.request.Route.Audited ||
+		writes && (c.byAdministrator() || c.token.Has("service"))
 }
 
 // isRefused reports whether a rule has refused the request, or the credentials in its body were
@@ -43,38 +48,55 @@ func (c *call) isRefused() bool {
 
 // audit records the request after its response, if it belongs in the audit log.
 func (c *call) audit() {
-	if c.h.opts.Audit == nil || !c.isRefused() && !c.isAudited() {
+	if c.h.opts.Audit == nil {
+		return
+	}
+	result, byAdministrator := c.result(), c.byAdministrator()
+	if result != audit.Refused && (!c.isAudited() || result == audit.Failed && !byAdministrator) {
 		return
 	}
 	address, _, _ := net.SplitHostPort(c.r.RemoteAddr)
 	r := &audit.Record{Time: c.started.UTC(), RequestID: c.id, Address: address, Service: c.service.Name,
-		Method: c.r.Method, Path: clip(loggedPath(c.r.URL.Path)), Status: c.w.code(), Result: audit.Done}
+		Method: c.r.Method, Path: plain(loggedPath(c.r.URL.Path)), Status: c.w.code(), Result: result,
+		ByAdministrator: byAdministrator}
 	if t := c.token; t != nil {
 		r.Caller = &audit.Caller{UserID: t.UserID, UserName: t.UserName, ProjectID: t.ProjectID, DomainID: t.DomainID,
 			System: t.System, TrustID: t.TrustID, ApplicationCredentialID: t.ApplicationCredID, AuditID: t.AuditID}
 	}
 	if req := c.request; req != nil && req.Route != nil {
-		r.Action, r.Fields = req.Route.Action, fieldsOf(req.Body)
+		r.Action, r.Fields, r.Account = req.Route.Action, fieldsOf(req.Body), req.Account
 		if req.Route.Rule != Anyone {
 			r.Rule = req.Route.Rule.Name()
 		}
 	}
-	switch {
-	case c.isRefused():
-		r.Result = audit.Refused
-		if rule := c.refused.Load(); rule != nil {
-			r.Rule = rule.Name()
-		}
-	case r.Status >= 400:
-		r.Result = audit.Failed
-	default:
+	if rule := c.refused.Load(); rule != nil && result == audit.Refused {
+		r.Rule = rule.Name()
+	} else if result == audit.Done {
 		r.Created = idOf(c.head)
 	}
 	c.h.opts.Audit(r)
 }
 
-func clip(text string) string {
-	return strings.ToValidUTF8(text[:min(len(text), maxAuditText)], "")
+func (c *call) result() audit.Result {
+	switch status := c.w.code(); {
+	case c.isRefused():
+		return audit.Refused
+	case status >= 500 && status != http.StatusNotImplemented:
+		return audit.Unknown
+	case status >= 400:
+		return audit.Failed
+	}
+	return audit.Done
+}
+
+// plain shortens a client's text, and replaces the characters that JSON would write as escapes.
+func plain(text string) string {
+	return strings.Map(func(r rune) rune {
+		if r < ' ' || r > '~' || strings.ContainsRune(`"\<>&`, r) {
+			return '?'
+		}
+		return r
+	}, text[:min(len(text), maxAuditText)])
 }
 
 // objectOf returns the members of a JSON object, or those of its only member if that is an object.
@@ -91,16 +113,32 @@ func objectOf(body []byte) (members map[string]json.RawMessage) {
 	return members
 }
 
-// fieldsOf returns the names of the fields in a request's body. Their values may be secrets.
+// fieldsOf returns the names of the fields in a request's body, or the paths of a JSON patch. Their
+// values may be secrets. "..." stands for those that do not fit.
 func fieldsOf(body []byte) []string {
 	names := slices.Sorted(maps.Keys(objectOf(body)))
-	names = slices.DeleteFunc(names, func(name string) bool { return len(name) > 64 })
-	return names[:min(len(names), maxAuditFields)]
+	var patch []struct{ Path string }
+	if len(names) == 0 && json.Unmarshal(body, &patch) == nil {
+		for _, change := range patch {
+			names = append(names, change.Path)
+		}
+	}
+	if len(names) > maxAuditFields {
+		rest := names[maxAuditFields:]
+		names = append(names[:maxAuditFields:maxAuditFields], "...")
+		if slices.Contains(rest, "password") { // it must not be hidden behind others
+			names = append(names, "password")
+		}
+	}
+	for i, name := range names {
+		names[i] = plain(name[:min(len(name), 64)])
+	}
+	return names
 }
 
 // idOf returns the id of the resource in a response, or "".
 func idOf(body []byte) string {
 	members := objectOf(body)
 	id := cmp.Or(string(members["id"]), string(members["uuid"]))
-	return clip(strings.Trim(id, `"`))
+	return plain(strings.Trim(id, `"`))
 }

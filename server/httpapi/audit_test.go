@@ -2,6 +2,8 @@ package httpapi
 
 import (
 	"encoding/json"
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -23,6 +25,8 @@ func TestAudit(t *testing.T) {
 			Handler: ok(map[string]any{"user": map[string]string{"id": "new", "secret": "made-s3cret"}})},
 		Route{Method: "GET", Path: "/users", Rule: anyone, Handler: ok(nil)},
 		Route{Method: "DELETE", Path: "/users", Rule: anyone, Handler: fails(BadRequest("no"))},
+		Route{Method: "PUT", Path: "/users", Rule: anyone, Handler: fails(structs.Errorf(structs.KindUnavailable, "no"))},
+		Route{Method: "POST", Path: "/open", Rule: Anyone, Audited: true, Handler: fails(BadRequest("no"))},
 		Route{Method: "GET", Path: "/hidden", Rule: anyone, Handler: func(r *Request) (any, error) {
 			_ = r.Authorize(inner, policy.Target{})
 			return nil, NotFound("no")
@@ -43,6 +47,8 @@ func TestAudit(t *testing.T) {
 			&audit.Record{Fields: fields, Created: "new", Rule: "test:auditCreate", Status: 201, Result: audit.Done}},
 		{"reader", "POST", "/users", user,
 			&audit.Record{Fields: fields, Rule: "test:auditCreate", Status: 403, Result: audit.Refused}},
+		{"", "POST", "/open", user, nil},
+		{"admin", "PUT", "/users", "", &audit.Record{Rule: "test:audit", Status: 503, Result: audit.Unknown}},
 		{"admin", "DELETE", "/users", "", &audit.Record{Rule: "test:audit", Status: 400, Result: audit.Failed}},
 		{"member", "GET", "/hidden", "", &audit.Record{Rule: "test:auditInner", Status: 404, Result: audit.Refused}},
 		{"member", "GET", "/os-console-auth-tokens/s3cret", "",
@@ -60,6 +66,7 @@ func TestAudit(t *testing.T) {
 		require.NoError(t, err)
 		require.NotContains(t, string(line), "s3cret")
 		want := *c.want
+		want.ByAdministrator = c.roles == "admin"
 		want.RequestID, want.Address = response.Header.Get("X-Openstack-Request-Id"), "192.0.2.1"
 		want.Service, want.Method, want.Path = "compute", c.method, loggedPath("/compute/v2.1"+c.path)
 		if got[0].Time = (time.Time{}); c.roles != "" {
@@ -67,4 +74,19 @@ func TestAudit(t *testing.T) {
 		}
 		require.Equal(t, &want, got[0])
 	}
+}
+
+func TestFieldsAreBounded(t *testing.T) {
+	t.Parallel()
+	require.Equal(t, []string{"/name"}, fieldsOf([]byte(`[{"op": "add", "path": "/name", "value": "s3cret"}]`)))
+	fields := map[string]int{"password": 0}
+	for i := range 100 {
+		fields[fmt.Sprint(i, strings.Repeat("\x01<", 100))] = 0
+	}
+	body, err := json.Marshal(fields)
+	require.NoError(t, err)
+	line, err := json.Marshal(fieldsOf(body))
+	require.NoError(t, err)
+	require.Less(t, len(line), 2500)
+	require.Contains(t, string(line), `"...","password"`)
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/connlimit"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 	"github.com/kilonova-cloud/kilonova/server/revocation"
 )
@@ -197,6 +198,7 @@ func (c *call) serve() {
 			return
 		}
 		defer c.h.inFlight.end(c.token.UserID)
+		connlimit.Keep(c.r.Context())
 	}
 	if err := c.process(m); errors.Is(err, errTokenEnded) || errors.Is(err, revocation.ErrRevoked) {
 		c.unauthorized()

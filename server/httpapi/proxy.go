@@ -28,6 +28,9 @@ func BehindProxies(proxies []netip.Prefix, next http.Handler) http.Handler {
 		client, hops := peer.Addr(), strings.Split(strings.Join(r.Header.Values("X-Forwarded-For"), ","), ",")
 		for _, hop := range slices.Backward(hops) {
 			a, err := netip.ParseAddr(strings.TrimSpace(hop))
+			if withPort, portErr := netip.ParseAddrPort(strings.TrimSpace(hop)); portErr == nil {
+				a, err = withPort.Addr(), nil
+			}
 			if err != nil || !isProxy(client) {
 				break
 			}

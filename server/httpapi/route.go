@@ -10,6 +10,7 @@ import (
 	"net/url"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
@@ -89,7 +90,7 @@ type Route struct {
 	Raw bool
 	// Loopback lets processes on this machine use the route without a token.
 	Loopback bool
-	// Audited puts every successful request into the audit log, not only changes by administrators.
+	// Audited puts the requests of all users into the audit log, unless they fail without effect.
 	Audited bool
 	// WatchesToken is set for a Raw route whose handler ends by itself when its token does. For
 	// other Raw routes, reads and writes fail as soon as the token is revoked.
@@ -122,6 +123,8 @@ type Request struct {
 	BaseURL string
 	Route   *Route
 	Service *Service
+	// Account may be set by a handler that checks credentials, for the audit log: the user they name.
+	Account structs.UserID
 
 	call      *call
 	query     url.Values // returned by Query

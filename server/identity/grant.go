@@ -181,6 +181,9 @@ func (s *Service) writeGrant(ctx context.Context, caller policy.Caller, rule *po
 	if err := authorizeGrant(st, caller, rule, &req.Grant); err != nil {
 		return err
 	}
+	if err := authorizeGrantChange(st, caller, &req.Grant); err != nil {
+		return err
+	}
 	if !req.Remove && identities.GetGrant(st, &req.Grant) != nil {
 		return nil // a write could undo a removal that is being committed
 	}

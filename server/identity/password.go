@@ -109,7 +109,11 @@ func (p *Passwords) Matches(ctx context.Context, hash []byte, password string, u
 	if err != nil && !errors.Is(err, bcrypt.ErrMismatchedHashAndPassword) && known {
 		return false, structs.Errorf(structs.KindInternal, "a stored password hash is damaged")
 	}
-	return err == nil && known && len(password) <= MaxPassword, nil
+	matches := err == nil && known && len(password) <= MaxPassword
+	if matches {
+		p.queue.remember(ctx)
+	}
+	return matches, nil
 }
 
 // dummy returns a hash to compare with if a user has none. It is created once for each cost.

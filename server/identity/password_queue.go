@@ -2,7 +2,9 @@ package identity
 
 import (
 	"context"
+	"hash/maphash"
 	"slices"
+	"strconv"
 	"sync"
 )
 
@@ -29,11 +31,31 @@ func WithAccount(ctx context.Context, account string) context.Context {
 // passwordQueue gives out turns to hash a password. Sources take turns, and so do the accounts of
 // one source. If the queue is full, the source with the most waiting checks loses one. So a flood of
 // logins delays the login from another address by one hash, and never has it refused.
+//
+// Requesters whose password was right before share every second turn, which protects them also from
+// a flood that comes from their own address or from many.
 type passwordQueue struct {
 	mu      sync.Mutex
 	free    int // turns that nobody has
 	limit   int // of waiting checks
 	waiting lane
+	known   map[uint64]bool // hashes of requesters
+}
+
+// maxKnown bounds the memory for requesters whose password was right.
+const maxKnown = 100_000
+
+var requesterSeed = maphash.MakeSeed()
+
+// remember notes that the password of a context's requester was right.
+func (q *passwordQueue) remember(ctx context.Context) {
+	r, _ := ctx.Value(requesterKey{}).(Requester)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.known == nil || len(q.known) >= maxKnown {
+		q.known = map[uint64]bool{}
+	}
+	q.known[maphash.Comparable(requesterSeed, r)] = true
 }
 
 // acquire waits for a turn, which the caller must release. It returns false if the check is refused
@@ -46,7 +68,7 @@ func (q *passwordQueue) acquire(ctx context.Context) bool {
 		q.mu.Unlock()
 		return true
 	}
-	own := q.waiting.add(r.Source, r.Account)
+	own := q.waiting.add(strconv.FormatBool(q.known[maphash.Comparable(requesterSeed, r)]), r.Source, r.Account)
 	if q.waiting.size > q.limit {
 		q.waiting.longest().answer(false)
 	}
@@ -69,7 +91,8 @@ func (q *passwordQueue) release() {
 	q.waiting.next().answer(true)
 }
 
-// lane is a node in the tree of waiting checks: the root, a source, an account, or one check.
+// lane is a node in the tree of waiting checks: the root, the known or the unknown requesters, a
+// source, an account, or one check.
 type lane struct {
 	key      string
 	parent   *lane

@@ -3,6 +3,7 @@ package identity
 import (
 	"context"
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -18,13 +19,17 @@ func (q *passwordQueue) length() int {
 func TestFloodOfLoginsDelaysOthersByOneTurn(t *testing.T) {
 	t.Parallel()
 	for name, flood := range map[string]func(i int) Requester{
-		"one address, many names": func(i int) Requester { return Requester{"attacker", fmt.Sprint(i)} },
-		"same address, one name":  func(int) Requester { return Requester{"office", "admin"} },
+		"one address, many names":    func(i int) Requester { return Requester{"attacker", fmt.Sprint(i)} },
+		"known user, many addresses": func(i int) Requester { return Requester{fmt.Sprint(i), "ann "} },
+		"same address, one name":     func(int) Requester { return Requester{"office", "admin"} },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				q := &passwordQueue{limit: 10}
 				ctx, cancel := context.WithCancel(t.Context())
+				if strings.HasPrefix(name, "known") {
+					q.remember(WithAccount(WithSource(ctx, "office"), "ann"))
+				}
 				served := make(chan string, 200)
 				ask := func(r Requester) {
 					go func() {

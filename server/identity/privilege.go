@@ -32,9 +32,27 @@ func authorizePrivileged(caller policy.Caller, what string, grants iter.Seq[*ide
 	return nil
 }
 
+// cloudWide returns a function that reports whether a grant's role, or one that it implies, has
+// power over the whole cloud.
+func cloudWide(st state.Reader, caller policy.Caller) func(*identities.Grant) bool {
+	return func(g *identities.Grant) bool {
+		return slices.ContainsFunc(Expand(st, []structs.RoleID{g.RoleID}), func(role *identities.Role) bool {
+			return caller.Can(ruleCloudWideRole, roleTarget(role))
+		})
+	}
+}
+
 // beyond returns a function that reports whether the caller could not create a grant.
 func beyond(st state.Reader, caller policy.Caller) func(*identities.Grant) bool {
-	return func(g *identities.Grant) bool { return !caller.Can(grantRules(g).Create, grantTarget(st, g)) }
+	return func(g *identities.Grant) bool {
+		return !caller.Can(grantRules(g).Create, grantTarget(st, g)) || cloudWide(st, caller)(g)
+	}
+}
+
+// authorizeGrantChange protects cloud-wide roles. The rules for grants see only the granted role,
+// not those that it implies.
+func authorizeGrantChange(st state.Reader, caller policy.Caller, g *identities.Grant) error {
+	return authorizePrivileged(caller, "request", slices.Values([]*identities.Grant{g}), cloudWide(st, caller))
 }
 
 // authorizeUserChange protects the roles that a user has directly, through groups and through trusts.
@@ -61,7 +79,5 @@ func authorizeGroupChange(st state.Reader, caller policy.Caller, id structs.Grou
 // authorizeProjectChange keeps the manager of a domain from locking out the administrators and
 // services that log in to one of its projects.
 func authorizeProjectChange(st state.Reader, caller policy.Caller, id structs.ProjectID) error {
-	return authorizePrivileged(caller, "project", identities.GrantsOnProject(st, id), func(g *identities.Grant) bool {
-		return caller.Can(ruleCloudWideRole, grantTarget(st, g))
-	})
+	return authorizePrivileged(caller, "project", identities.GrantsOnProject(st, id), cloudWide(st, caller))
 }

@@ -48,6 +48,8 @@ type Options struct {
 // ruleAllProjects is the policy rule for reading the records of other projects.
 var ruleAllProjects = httpapi.Admin("kilonova:all_projects")
 
+var ruleMetrics = policy.Define("kilonova:metrics:show", policy.Admin+" or (role:reader and system_scope:all)")
+
 type service struct {
 	opts Options
 }
@@ -126,7 +128,7 @@ func (s *service) routes() []httpapi.Route {
 	}
 	if s.opts.Metrics != nil {
 		list = append(list, httpapi.Route{
-			Method: get, Path: "/metrics", Rule: httpapi.Authenticated("kilonova:metrics:show"), Loopback: true,
+			Method: get, Path: "/metrics", Rule: ruleMetrics, Loopback: true,
 			Handler: s.metrics, Raw: true})
 	}
 	return list

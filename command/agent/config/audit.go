@@ -10,13 +10,13 @@ import (
 
 // Audit is the audit block within server: the [audit log](api-security.md#the-audit-log).
 type Audit struct {
-	// Write `changes.log` and `refusals.log`.
+	// Write `changes.log`, `users.log` and `refusals.log`.
 	Files bool `hcl:"files,optional" default:"true"`
 	// Absolute path of the directory of these files.
 	Directory string `hcl:"directory,optional" unset:"audit in data_dir"`
 	// Size at which a file is renamed and a new one begun.
 	MaxFileMiB int `hcl:"max_file_mib,optional" default:"50" min:"1"`
-	// Renamed files that are kept, of changes and of refusals each.
+	// Renamed files that are kept, of each kind.
 	MaxFiles int `hcl:"max_files,optional" default:"5" min:"1"`
 	// Also send the records to `udp://HOST:PORT`, `tcp://HOST:PORT` or `unix:///dev/log`.
 	Syslog string `hcl:"syslog,optional"`

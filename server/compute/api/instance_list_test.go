@@ -254,7 +254,7 @@ func TestLargePatternsAreRefused(t *testing.T) {
 	t.Parallel()
 	c := newCloud(t)
 	large := url.QueryEscape("(a?){1000}b")
-	for _, path := range []string{"/servers?name=", "/servers/detail?key_name=", "/servers?tags=", "/flavors?name="} {
+	for _, path := range []string{"/servers?name=", "/servers/detail?key_name=", "/flavors?name="} {
 		require.Contains(t, string(c.want(400, "alice", "2.104", "GET", path+large, nil).body), "too large")
 	}
 }

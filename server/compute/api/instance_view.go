@@ -120,8 +120,8 @@ func (w *viewer) appendBasic(b []byte, i *instances.Instance) []byte {
 // Server Details).
 func (w *viewer) appendDetail(b []byte, i *instances.Instance, s shape) []byte {
 	b = append(b, '{')
-	b = w.appendBase(b, i)
 	full := s < shapeUpdate || w.version >= 75
+	b = w.appendBase(b, i, full)
 	if full {
 		b = w.appendExtended(b, i, s)
 	}
@@ -144,7 +144,7 @@ func (w *viewer) appendRebuilt(b []byte, i *instances.Instance, full bool) []byt
 }
 
 // appendBase appends the fields that all detailed views have had since 2.1.
-func (w *viewer) appendBase(b []byte, i *instances.Instance) []byte {
+func (w *viewer) appendBase(b []byte, i *instances.Instance, full bool) []byte {
 	status := compute.StatusOf(i.VM, i.Task)
 	b = body.AppendStringField(b, "id", string(i.ID))
 	b = body.AppendStringField(b, "name", i.Name)
@@ -157,7 +157,7 @@ func (w *viewer) appendBase(b []byte, i *instances.Instance) []byte {
 	b = w.appendFlavor(b, &i.Flavor)
 	b = body.AppendTime(b, "created", body.SecondsLayout, i.CreatedAt)
 	b = body.AppendTime(b, "updated", body.SecondsLayout, i.UpdatedAt)
-	b = w.appendAddresses(body.AppendField(b, "addresses"), i)
+	b = w.appendAddresses(body.AppendField(b, "addresses"), i, full)
 	b = body.AppendStringField(b, "accessIPv4", i.AccessIPv4)
 	b = body.AppendStringField(b, "accessIPv6", i.AccessIPv6)
 	b = w.appendLinks(b, string(i.ID))
@@ -172,7 +172,7 @@ func (w *viewer) appendBase(b []byte, i *instances.Instance) []byte {
 }
 
 // appendAddresses appends the addresses of an instance by network, in the order of its interfaces.
-func (w *viewer) appendAddresses(b []byte, i *instances.Instance) []byte {
+func (w *viewer) appendAddresses(b []byte, i *instances.Instance, full bool) []byte {
 	b = append(b, '{')
 	if !w.connected {
 		return append(b, '}')
@@ -188,9 +188,9 @@ func (w *viewer) appendAddresses(b []byte, i *instances.Instance) []byte {
 				continue
 			}
 			for _, ip := range nic.FixedIPs {
-				b = appendAddress(b, ip.Address, nic.MAC, "fixed")
+				b = appendAddress(b, ip.Address, nic.MAC, "fixed", full)
 				for _, f := range ip.Floating {
-					b = appendAddress(b, f, nic.MAC, "floating")
+					b = appendAddress(b, f, nic.MAC, "floating", full)
 				}
 			}
 		}
@@ -199,13 +199,16 @@ func (w *viewer) appendAddresses(b []byte, i *instances.Instance) []byte {
 	return append(b, '}')
 }
 
-func appendAddress(b []byte, address, mac, kind string) []byte {
+func appendAddress(b []byte, address, mac, kind string, full bool) []byte {
 	if b[len(b)-1] == '}' {
 		b = append(b, ',')
 	}
 	b = append(b, '{')
 	b = body.AppendIntField(b, "version", int64(viewAddress(address).Version))
 	b = body.AppendStringField(b, "addr", address)
+	if !full {
+		return append(b, '}')
+	}
 	b = body.AppendStringField(b, "OS-EXT-IPS:type", kind)
 	return append(body.AppendStringField(b, "OS-EXT-IPS-MAC:mac_addr", mac), '}')
 }

@@ -1,13 +1,14 @@
 // Package connlimit bounds the connections of an HTTP server, in total and for each address, so that
 // its clients cannot use up the file descriptors of the process.
 //
-// At a limit, a new connection replaces the one that has been without a request for the longest
-// time. So nobody can keep others out by holding connections open, or by sending headers slowly. A
-// connection is refused only if all others have a request in progress.
+// At a limit, a new connection replaces the one that has been idle for the longest time. A request
+// without valid credentials counts as idle, so nobody can keep others out by holding connections open
+// or by sending slowly. A connection is refused only if all others serve an authenticated request.
 package connlimit
 
 import (
 	"container/list"
+	"context"
 	"crypto/tls"
 	"net"
 	"net/http"
@@ -25,7 +26,8 @@ type Limits struct {
 	Refuse func(net.Conn)
 }
 
-// Listener is a TCP listener with limits. Set its Track as the ConnState of the http.Server.
+// Listener is a TCP listener with limits. The http.Server needs its Track as ConnState, and
+// WithConn as ConnContext.
 type Listener struct {
 	net.Listener
 	limits Limits
@@ -46,7 +48,7 @@ type conn struct {
 	listener *Listener
 	source   netip.Prefix
 	pools    []*pool          // the source's and the listener's; nil when it no longer counts
-	idle     [2]*list.Element // in the pools; nil during a request
+	idle     [2]*list.Element // in the pools; nil after Keep
 }
 
 // New limits the connections of a TCP listener.
@@ -118,15 +120,38 @@ func (l *Listener) isProxy(c *conn) bool {
 	return slices.ContainsFunc(l.limits.Proxies, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// Track tells the listener which connections have a request in progress.
+// Track tells the listener when a connection was last used. One that a handler takes over, for a
+// WebSocket, is kept.
 func (l *Listener) Track(c net.Conn, state http.ConnState) {
+	if c := own(c); c != nil && state != http.StateNew && state != http.StateClosed {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		c.setIdle(state != http.StateHijacked)
+	}
+}
+
+// own returns the connection of a Listener below c, or nil.
+func own(c net.Conn) *conn {
 	if t, ok := c.(*tls.Conn); ok {
 		c = t.NetConn()
 	}
-	if c, ok := c.(*conn); ok && (state == http.StateActive || state == http.StateIdle) {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		c.setIdle(state == http.StateIdle)
+	limited, _ := c.(*conn)
+	return limited
+}
+
+type connKey struct{}
+
+// WithConn returns the context for the requests of a connection.
+func WithConn(ctx context.Context, c net.Conn) context.Context {
+	return context.WithValue(ctx, connKey{}, own(c))
+}
+
+// Keep protects the connection of an authenticated request from being replaced until its end.
+func Keep(ctx context.Context) {
+	if c, _ := ctx.Value(connKey{}).(*conn); c != nil {
+		c.listener.mu.Lock()
+		defer c.listener.mu.Unlock()
+		c.setIdle(false)
 	}
 }
 

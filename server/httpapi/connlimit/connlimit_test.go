@@ -12,7 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// site is a server whose requests for /hold last until their client leaves.
+// site is a server whose requests last until their client leaves, except those for /. Those for
+// /hold count as authenticated.
 type site struct {
 	t        *testing.T
 	listener *Listener
@@ -22,12 +23,16 @@ func newSite(t *testing.T, limits Limits) *site {
 	tcp, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	l := New(tcp, limits)
-	server := &http.Server{ConnState: l.Track, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	server := &http.Server{ConnState: l.Track, ConnContext: WithConn}
+	server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/hold" {
+			Keep(r.Context())
+		}
+		if r.URL.Path != "/" {
 			w.(http.Flusher).Flush()
 			<-r.Context().Done()
 		}
-	})}
+	})
 	go func() { _ = server.Serve(l) }()
 	t.Cleanup(func() { _ = server.Close() })
 	return &site{t, l}
@@ -55,6 +60,9 @@ func TestIdleConnectionsKeepNobodyOut(t *testing.T) {
 	require.True(t, answers(busy, "/hold"))
 	for i := range 60 {
 		_, _ = io.WriteString(s.dial(byte(2+i%3)), "GET / HTTP/1.1\r\nSlow: ")
+	}
+	for i := range 20 {
+		require.True(t, answers(s.dial(byte(2+i%3)), "/anonymous"))
 	}
 	require.True(t, answers(s.dial(2), "/"))
 	require.True(t, answers(s.dial(9), "/"))

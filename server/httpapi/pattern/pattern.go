@@ -21,10 +21,23 @@ const (
 var ErrTooLarge = fmt.Errorf("the regular expression is too large (want at most %d bytes, and %d characters and "+
 	"operators with all repetitions written out)", maxBytes, maxSize)
 
+// costly matches what makes the parser slow when it ignores case: Unicode classes, and ranges that
+// end beyond ASCII. It matches some harmless texts, too.
+var costly = regexp.MustCompile(`(?s)\\[pP]|\[.*-([^\x00-\x7f]|\\x|\\[0-7]).*\]`)
+
+// escapedPair matches the escapes with which clients quote a name. They begin no class and no range.
+var escapedPair = regexp.MustCompile(`\\[\\\[]`)
+
+// ErrCostly is returned for an expression that would take long to compile.
+var ErrCostly = errors.New(`the regular expression has a Unicode class (\p), or a range that ends beyond ASCII`)
+
 // Compile compiles an expression that ignores case.
 func Compile(text string) (*regexp.Regexp, error) {
 	if len(text) > maxBytes {
 		return nil, ErrTooLarge
+	}
+	if costly.MatchString(escapedPair.ReplaceAllString(text, "_")) {
+		return nil, ErrCostly
 	}
 	tree, err := syntax.Parse(text, syntax.Perl)
 	if e := new(syntax.Error); errors.As(err, &e) && e.Code == syntax.ErrLarge || err == nil && size(tree) > maxSize {

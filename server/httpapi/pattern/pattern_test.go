@@ -28,9 +28,21 @@ func TestLargePatternsAreRefused(t *testing.T) {
 	}
 }
 
+func TestCostlyClassesAreRefused(t *testing.T) {
+	t.Parallel()
+	for _, text := range []string{"[B-\U0001e942]", `[]B-\x{1e942}]`, `\\[B-\777]`, `\pL`, "[\nB-\U0001e942]"} {
+		_, err := Compile(text)
+		require.ErrorIs(t, err, ErrCostly, text)
+	}
+	for _, text := range []string{"web-服务", "[a-z]+-服务", regexp.QuoteMeta(`[eu]-服务[1]\p`)} {
+		_, err := Compile(text)
+		require.NoError(t, err, text)
+	}
+}
+
 // FuzzSizeBoundsTheProgram checks the estimate against the compiler.
 func FuzzSizeBoundsTheProgram(f *testing.F) {
-	for _, seed := range []string{"(a?){90}b", "(|a|bc){0,40}", "(((a*)*)*){50,}", `\pL{150}`, "(){199}"} {
+	for _, seed := range []string{"(a?){90}b", "(|a|bc){0,40}", "(((a*)*)*){50,}", `\w{150}`, "(){199}"} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {

@@ -34,7 +34,7 @@ func (c *variant) explain(err error, text []byte, u use, invalidField func([]str
 	})
 	value := newInstance(text, e.InstanceLocation)
 	if f, ok := e.ErrorKind.(*kind.Format); ok {
-		if errors.Is(f.Err, pattern.ErrTooLarge) {
+		if errors.Is(f.Err, pattern.ErrTooLarge) || errors.Is(f.Err, pattern.ErrCostly) {
 			return structs.Errorf(structs.KindInvalid, "Invalid input for query parameters %s: %v.",
 				strings.Join(e.InstanceLocation[:min(1, len(e.InstanceLocation))], ""), f.Err)
 		}

@@ -180,7 +180,7 @@ func TestGophercloudTokens(t *testing.T) {
 	scope := tokens.Scope{ProjectID: string(c.project)}
 	r := tokens.Create(ctx, client, &tokens.AuthOptions{
 		UserID: string(ann), Passcode: token.Passcode([]byte("12345678901234567890"), c.Now()), Scope: scope})
-	require.NoError(t, r.Err, "a passcode alone")
+	require.Error(t, r.Err, "a passcode alone")
 	c.set(ann, func(u *identities.User) {
 		u.Options = &identities.UserOptions{MultiFactorRules: [][]string{{"password", "totp"}}}
 	})

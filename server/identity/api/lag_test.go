@@ -76,6 +76,7 @@ func TestLoginAtServerThatLags(t *testing.T) {
 	c.behind(func() {
 		c.Make("credentials", "credential", `{"type":"totp","user_id":"`+user+`","blob":"`+
 			base32.StdEncoding.EncodeToString(seed)+`"}`)
+		c.Want(200, "PATCH", "/users/"+user, c.AdminToken(), passcodeSuffices)
 	})
 	passcode := func() string {
 		return `{"user":{"id":"` + user + `","passcode":"` + token.Passcode(seed, c.Now()) + `"}}`

@@ -30,6 +30,7 @@ func (s *service) login(r *httpapi.Request) (any, error) {
 	case errors.As(err, &partial):
 		return partialLoginReply(r, partial), nil
 	case err != nil:
+		r.Account = req.Account(r.Core.Stale())
 		return nil, err
 	}
 	return s.issuedReply(r, issued), nil

@@ -52,10 +52,14 @@ func byPasswordID(u identities.User, password string) string {
 	return fmt.Sprintf(`{"methods":["password"],"password":{"user":{"id":%q,"password":%q}}}`, u.ID, password)
 }
 
+const passcodeSuffices = `{"user": {"options": {"multi_factor_auth_rules": [["totp"], ["password"]]}}}`
+
 func TestTOTPLogin(t *testing.T) {
 	t.Parallel()
 	w := newAuthCloud(t, identity.Options{})
 	w.giveSeed(w.Demo.ID, "seed")
+	assert.Equal(t, generic401, w.login(w.byTOTP(w.Demo, w.code(0))).Body, "no rule allows a passcode alone")
+	w.Want(200, "PATCH", "/users/"+string(w.Demo.ID), w.AdminToken(), passcodeSuffices)
 	for name, code := range map[string]string{"none": "", "wrong": "000000x", "two steps ago": w.code(-2),
 		"the next": w.code(1)} {
 		assert.Equal(t, generic401, w.login(w.byTOTP(w.Demo, code)).Body, name)
@@ -88,6 +92,7 @@ func TestPasscodesAreUsedOnce(t *testing.T) {
 	t.Parallel()
 	w := newAuthCloud(t, identity.Options{})
 	w.giveSeed(w.Demo.ID, "seed")
+	w.Want(200, "PATCH", "/users/"+string(w.Demo.ID), w.AdminToken(), passcodeSuffices)
 	codes := make(chan int, 8)
 	for range cap(codes) {
 		go func() { codes <- w.login(w.byTOTP(w.Demo, w.code(0))).Status }()

@@ -35,6 +35,8 @@ func TestAdministratorOfADomainStaysInIt(t *testing.T) {
 	w.Want(201, "POST", "/users", own, `{"user": {"name": "new", "domain_id": "`+d1+`"}}`)
 	custom := w.Make("roles", "role", `{"name": "auditor"}`)
 	w.Want(204, "PUT", "/projects/"+p1+"/users/"+u1+"/roles/"+custom, own, "")
+	w.Want(201, "PUT", "/roles/"+custom+"/implies/"+service, w.AdminToken(), "")
+	w.Want(403, "PUT", "/domains/"+d1+"/users/"+u1+"/roles/"+custom, own, "")
 }
 
 func TestScopeTypesHoldWhateverTheCheck(t *testing.T) {

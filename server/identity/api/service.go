@@ -27,9 +27,11 @@ func Services(core nomadlike.Core, auth *token.Authenticator, o identity.Options
 }
 
 // withRequester makes the routes check the caller's token again before they write, and counts their
-// password checks for the caller.
+// password checks for the caller. It marks all changes for the audit log.
 func withRequester(routes []httpapi.Route) []httpapi.Route {
 	for i, route := range routes {
+		routes[i].Audited = route.Method != http.MethodGet && route.Method != http.MethodHead &&
+			!strings.HasSuffix(route.Path, "tokens")
 		routes[i].Handler = func(r *httpapi.Request) (any, error) {
 			ctx, source := r.Context(), connlimit.Source(r.RemoteAddr).String()
 			if r.Token != nil {

@@ -38,7 +38,7 @@ func (s *service) userRoutes() []httpapi.Route {
 		{Method: http.MethodDelete, Path: one, Rule: identity.RuleDeleteUser,
 			Status: http.StatusNoContent, Handler: s.deleteUser},
 		{Method: http.MethodPost, Path: one + "/password", Rule: httpapi.Anyone, Body: userPassword,
-			Status: http.StatusNoContent, Handler: s.changePassword, Audited: true},
+			Status: http.StatusNoContent, Handler: s.changePassword},
 	}
 }
 

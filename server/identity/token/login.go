@@ -29,6 +29,21 @@ type LoginRequest struct {
 	CutOff bool
 }
 
+// Account returns the user whom the request's password or passcode is for, or "" if there is no such
+// user. A name that no user has may be a mistyped password.
+func (r *LoginRequest) Account(st state.Reader) structs.UserID {
+	var u *identities.User
+	if r.Password != nil {
+		u = r.Password.User.findUser(st)
+	} else if r.TOTP != nil {
+		u = r.TOTP.User.findUser(st)
+	}
+	if u == nil {
+		return ""
+	}
+	return u.ID
+}
+
 // Password authenticates a user by password.
 type Password struct {
 	User     Ref

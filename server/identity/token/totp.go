@@ -12,6 +12,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/identity"
 )
 
 const (
@@ -66,7 +67,15 @@ func totpStep(c *identities.Credential, passcode string, now structs.Time) int64
 // lets only one login use a passcode.
 func (a *attempt) checkTOTP(p *TOTP) error {
 	u := p.User.findUser(a.st)
-	if !a.users.CanLogIn(a.st, u, a.now) {
+	// A passcode has few digits, so each guess must take as long as one of a password.
+	if a.req.Password == nil {
+		if _, err := a.compare(p.User.ID+p.User.Name, nil, p.Passcode); err != nil {
+			return err
+		}
+	}
+	// Users create their own seeds. One must not be a password that outlasts every reset.
+	alone := a.user == "" && a.req.ApplicationCredential == nil
+	if !a.users.CanLogIn(a.st, u, a.now) || alone && identity.MultiFactorRules(u) == nil {
 		return a.refuse(u)
 	}
 	for c := range identities.CredentialsOfUser(a.st, u.ID) {

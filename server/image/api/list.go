@@ -38,6 +38,9 @@ func (s *service) list(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if n := images.FitPage(found); n < len(found) {
+		found, limit = found[:n], n
+	}
 	return page(q, found, limit), nil
 }
 

@@ -200,3 +200,14 @@ func TestListPages(t *testing.T) {
 	require.Equal(t, "/v2/images", v["first"])
 	require.Contains(t, v["next"], "/v2/images?marker=")
 }
+
+func TestPageOfLargeImagesEndsEarly(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t, nil)
+	for range 40 {
+		c.image(member, `{"text": "`+strings.Repeat("x", 60_000)+`"}`)
+	}
+	first := c.get(member, "/v2/images?limit=1000").want(t, 200).json(t)
+	require.Len(t, first["images"], 35)
+	require.Len(t, c.get(member, first["next"].(string)).want(t, 200).json(t)["images"], 5)
+}

@@ -128,6 +128,9 @@ func (s *service) listImages(view func(*httpapi.Request, *images.Image) map[stri
 		if err != nil {
 			return nil, err
 		}
+		if n := images.FitPage(found); n < len(found) {
+			found, p.Limit = found[:n], n
+		}
 		list := make([]map[string]any, len(found))
 		for n, i := range found {
 			list[n] = view(r, i)

@@ -13,3 +13,10 @@ func TestAppendHex8(t *testing.T) {
 		}
 	}
 }
+
+func TestShortViewsHavePlainAddresses(t *testing.T) {
+	if got := string(appendAddress([]byte("["), "10.0.0.7", "fa:16:3e:00:00:01", "fixed", false)); got !=
+		`[{"version":4,"addr":"10.0.0.7"}` {
+		t.Error(got)
+	}
+}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/gophercloud/gophercloud/v2"
@@ -211,9 +210,6 @@ func TestInterfaces(t *testing.T) {
 		addresses := must[map[string][]servers.Address](t)(
 			servers.ExtractAddresses(must[pagination.Page](t)(servers.ListAddresses(client, id).AllPages(ctx))))
 		equal(t, "addresses", addresses, "map[net:[{4 10.0.0.7} {4 10.0.0.2}]]")
-		updated := must[*servers.Server](t)(servers.Update(ctx, client, id, servers.UpdateOpts{}).Extract())
-		equal(t, "extended addresses after an update", strings.Contains(fmt.Sprint(updated.Addresses), "OS-EXT-IPS"),
-			version == "2.104")
 		of, _ := everything(t, servers.ListAddressesByNetwork(client, id, "net"), servers.ExtractNetworkAddresses)
 		equal(t, "addresses of the network", of, addresses["net"])
 		c.done(attachinterfaces.Delete(ctx, client, id, made.PortID).ExtractErr())

@@ -350,9 +350,7 @@ func (h *host) status(ctx context.Context, g *guest) (*driver.InstanceStatus, er
 		MachineType:    g.machine,
 		HypervisorName: g.domain.Name,
 		Devices:        g.devices,
-	}
-	if h.storage.find(g.id, domain.Root) == nil {
-		status.Damage = "its root disk is missing in " + g.folder.path()
+		Damage:         h.damage(g),
 	}
 	if p.on() {
 		status.StartedAt = g.folder.startedAt().Truncate(time.Millisecond)

@@ -42,6 +42,13 @@ func (d *Driver) SetAdminPassword(ctx context.Context, req *driver.PasswordReque
 		if !g.hasAgent {
 			return noAgent(g)
 		}
+		// An agent that hangs would execute the change later, after it has been reported as failed.
+		if err := h.askAgent(ctx, g, "reach the guest agent of", func(s *session) error {
+			_, _, err := s.DomainGetTime(g.domain, 0)
+			return err
+		}); err != nil {
+			return err
+		}
 		if err := h.setPassword(ctx, g, cmp.Or(req.User, g.admin()), req.Password); err != nil {
 			return err
 		}

@@ -202,14 +202,20 @@ func TestRevertedResizeRestoresTheDisks(t *testing.T) {
 	spec := h.marked()
 	larger, old := next(spec), next(spec)
 	larger.RootGiB, larger.EphemeralGiB, larger.SwapMiB, old.OperationID = 2, 2, 0, larger.OperationID
+	variables := h.guest(spec).folder.file(domain.NVRAM)
+	must(t, os.WriteFile(variables, []byte("old"), 0o600))
 	must(t, h.Resize(t.Context(), larger))
 	require.Len(t, h.guest(spec).disks, 2)
+	must(t, os.WriteFile(variables, []byte("new"), 0o600))
 	must(t, h.io(spec, domain.Root, "write -P 0x33 768k 4k"))
 	for range 2 {
 		must(t, h.RevertResize(t.Context(), old))
 	}
 	require.Len(t, h.guest(spec).disks, 3)
 	h.requireMarks(spec)
+	restored, err := os.ReadFile(variables)
+	must(t, err)
+	require.Equal(t, "old", string(restored))
 	require.Equal(t, []int64{gib, gib}, []int64{h.size(spec, domain.Root), h.size(spec, domain.Ephemeral)})
 
 	// The disks of a resize that was never confirmed must not come back when a later one fails.
@@ -224,14 +230,32 @@ func TestRevertedResizeRestoresTheDisks(t *testing.T) {
 	require.NoDirExists(t, h.guest(spec).folder.file(keptDir))
 }
 
-func TestMissingRootDiskIsDamage(t *testing.T) {
+func TestResizeEndsOnlyIfTheRemainingDisksExist(t *testing.T) {
 	t.Parallel()
 	h := realBed(t).host(t, nil)
 	spec := h.marked()
-	must(t, os.Remove(h.disk(spec, domain.Root).Path))
+	resized := next(spec)
+	must(t, h.Resize(t.Context(), resized))
+	must(t, os.Remove(h.disk(spec, domain.Ephemeral).Path))
 	status, err := h.Inspect(t.Context(), spec.InstanceID)
 	must(t, err)
-	require.Contains(t, status.Damage, "root disk is missing")
+	require.Contains(t, status.Damage, "ephemeral0 disk is missing")
+	require.ErrorIs(t, h.ConfirmResize(t.Context(), &next(spec).InstanceRef), driver.ErrConflict)
+	must(t, h.RevertResize(t.Context(), resized))
+	h.requireMarks(spec)
+
+	resized = next(spec)
+	must(t, h.Resize(t.Context(), resized))
+	must(t, os.RemoveAll(h.guest(spec).folder.file(keptDir)))
+	require.ErrorIs(t, h.RevertResize(t.Context(), resized), driver.ErrConflict)
+}
+
+func TestResizeLeavesTheHostItsFreeSpace(t *testing.T) {
+	t.Parallel()
+	h := realBed(t).host(t, nil)
+	spec := h.marked()
+	h.configure(map[string]any{"min_free_disk_mib": 1 << 30})
+	require.ErrorContains(t, h.Resize(t.Context(), next(spec)), "MiB are free")
 }
 
 func TestResizeIsRepeatedWithoutItsSwapDisk(t *testing.T) {

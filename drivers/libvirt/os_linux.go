@@ -136,3 +136,10 @@ func (o fileOwner) groups() []uint32 {
 	}
 	return groups
 }
+
+// usedBytes returns the space that a file takes, or 0 if that is unknown.
+func usedBytes(path string) int64 {
+	var stat syscall.Stat_t
+	_ = syscall.Stat(path, &stat)
+	return stat.Blocks * 512
+}

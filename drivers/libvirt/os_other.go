@@ -26,3 +26,5 @@ func directIO(string) bool { return false }
 func collapseHead(*os.File, int64) error { return errors.ErrUnsupported }
 
 func blockedDir(fileOwner, string) (string, error) { return "", nil }
+
+func usedBytes(string) int64 { return 0 }

@@ -175,7 +175,8 @@ func run(ctx context.Context, program string, args ...string) ([]byte, error) {
 		return nil, ctx.Err()
 	case errors.Is(err, exec.ErrNotFound):
 		return nil, driver.Errorf(driver.KindInternal,
-			"%s is not installed on this host (Debian: qemu-utils, e2fsprogs, util-linux, lvm2)", program)
+			"%s is not installed on this host (Debian: qemu-utils, e2fsprogs, util-linux, lvm2, xfsprogs, "+
+				"dosfstools, ntfs-3g)", program)
 	case err != nil && strings.Contains(stderr.String(), "No space left on device"):
 		return nil, fmt.Errorf("%s: %w", program, syscall.ENOSPC)
 	case err != nil:

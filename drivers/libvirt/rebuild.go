@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"os"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -78,7 +79,7 @@ func (h *host) erase(ctx context.Context, ref driver.InstanceRef) error {
 		h.removeRescue(ctx, &guest{id: ref.InstanceID, folder: f}),
 		removeFiles(f.started(), f.file(isoFile), f.file(kernelFile), f.file(ramdiskFile), f.file(domain.NVRAM),
 			f.file(domain.SecureNVRAM), f.file(configFile), f.consoleLog(), f.consoleLog()+".0"),
-		f.prepare(owner)); err != nil {
+		os.RemoveAll(f.file(keptDir)), f.prepare(owner)); err != nil {
 		return err
 	}
 	return f.claim(ref.OperationID)

@@ -5,9 +5,13 @@ import (
 	"context"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -32,29 +36,49 @@ func (d *Driver) Resize(ctx context.Context, spec *driver.InstanceSpec) error {
 	})
 }
 
-// RevertResize puts the disks back that Resize has kept, and gives the guest the flavor of spec. Errors
-// are those of Resize.
+// RevertResize puts the disks back that Resize has kept, and gives the guest the flavor of spec. Errors:
+// ErrConflict if they are gone, and those of Resize.
 func (d *Driver) RevertResize(ctx context.Context, spec *driver.InstanceSpec) error {
 	return d.act(ctx, spec.InstanceRef, "revert-resize", func(h *host, g *guest, p power) error {
 		if p.on() || p.saved {
 			return conflict("instance %s is not stopped; stop it before its resize is reverted", g.id)
 		}
-		if err := restoreDisks(g.folder, spec.OperationID); err != nil {
+		kept := keptBy(g.folder, spec.OperationID)
+		if _, err := os.Stat(kept); err != nil && g.meta.Operation == spec.OperationID {
+			return conflict("the disks of instance %s from before the resize are missing in %s", g.id, kept)
+		}
+		if err := h.restoreDisks(ctx, g, kept); err != nil {
 			return fileError(describe("restore the disks of", g.id), err)
 		}
-		err := h.reshape(ctx, definition{spec: spec, operation: spec.OperationID, old: g})
-		if err == nil && spec.EphemeralGiB == 0 { // the resize has made it
-			err = h.storage.remove(ctx, g.id, domain.Ephemeral)
+		if err := h.reshape(ctx, definition{spec: spec, operation: spec.OperationID + "/reverted", old: g}); err != nil {
+			return err
 		}
-		return err
+		err := os.RemoveAll(g.folder.file(keptDir))
+		if len(spec.Ephemerals()) == 0 { // the resize may have made one
+			err = errors.Join(err, h.storage.remove(ctx, g.id, domain.Ephemeral))
+		}
+		return fileError(describe("remove the new disks of", g.id), err)
 	})
 }
 
-// ConfirmResize removes the disks that Resize has kept.
+// ConfirmResize removes the disks that Resize has kept. Errors: ErrConflict if the guest has lost one.
 func (d *Driver) ConfirmResize(ctx context.Context, ref *driver.InstanceRef) error {
-	return d.act(ctx, *ref, "confirm-resize", func(_ *host, g *guest, _ power) error {
+	return d.act(ctx, *ref, "confirm-resize", func(h *host, g *guest, _ power) error {
+		if damage := h.damage(g); damage != "" {
+			return conflict("the old disks of instance %s were kept, because %s", g.id, damage)
+		}
 		return fileError(describe("remove the old disks of", g.id), os.RemoveAll(g.folder.file(keptDir)))
 	})
+}
+
+// damage names a disk with data that the guest's definition has and the host lacks, or is "".
+func (h *host) damage(g *guest) string {
+	for _, d := range g.disks {
+		if role := h.roleOf(g.id, d.path); slices.Contains(exportedRoles, role) && h.storage.find(g.id, role) == nil {
+			return fmt.Sprintf("its %s disk is missing in %s", role, g.folder.path())
+		}
+	}
+	return ""
 }
 
 // reshape fits the disks to a flavor and defines the guest with it.
@@ -71,8 +95,13 @@ func (h *host) reshape(ctx context.Context, def definition) error {
 	if err := h.fitDisks(ctx, def.spec, def.old); err != nil {
 		return err
 	}
-	if _, err := h.define(ctx, def); err != nil || def.spec.SwapMiB > 0 {
+	g, err := h.define(ctx, def)
+	if err != nil {
 		return err
+	}
+	_ = h.admitDisks(ctx, g) // for virsh start; the driver's own start reports what is wrong
+	if def.spec.SwapMiB > 0 {
+		return nil
 	}
 	return removeSwap()
 }
@@ -85,40 +114,77 @@ func keptBy(f folder, operation string) string {
 	return filepath.Join(f.file(keptDir), hex.EncodeToString([]byte(operation))+".disks")
 }
 
-// keepDisks copies the disks that are files, unless an earlier attempt of the operation has done so.
+// stateFiles returns the files that a guest writes, by their names in keptDir: the disks that are files,
+// the variables of its firmware, and the state of its TPM.
+func (h *host) stateFiles(g *guest) map[string]string {
+	files, err := h.tpmFiles(g)
+	if err != nil { // tpm_state_dir is wrong, which need not prevent a resize on this host
+		files = map[string]string{}
+	}
+	for _, role := range exportedRoles {
+		if d := h.storage.find(g.id, role); d != nil && !d.Block {
+			files[filepath.Base(d.Path)] = d.Path
+		}
+	}
+	for _, name := range []string{domain.NVRAM, domain.SecureNVRAM} {
+		if path := g.folder.existing(name); path != "" {
+			files[name] = path
+		}
+	}
+	return files
+}
+
+// keepDisks copies the guest's stateFiles, unless an earlier attempt of the operation has done so.
 func (h *host) keepDisks(ctx context.Context, g *guest, operation string) error {
 	if _, err := os.Stat(keptBy(g.folder, operation)); err == nil {
 		return nil
 	}
-	fresh := filepath.Join(g.folder.file(keptDir), "new")
+	fresh, files := filepath.Join(g.folder.file(keptDir), "new"), h.stateFiles(g)
 	if err := cmp.Or(os.RemoveAll(g.folder.file(keptDir)), os.MkdirAll(fresh, 0o700)); err != nil {
 		return err
 	}
-	for _, role := range exportedRoles {
-		if d := h.storage.find(g.id, role); d != nil && !d.Block {
-			if err := makeFile(filepath.Join(fresh, filepath.Base(d.Path)), func(path string) error {
-				_, err := run(ctx, "cp", "--reflink=auto", "--preserve=mode,ownership", d.Path, path)
-				return err
-			}); err != nil {
-				return err
-			}
+	needed := h.cfg.MinFreeMiB * mib // other guests pause if the file system fills up
+	for _, path := range files {
+		needed += usedBytes(path)
+	}
+	if _, free, err := fileSystemBytes(fresh); err == nil && free < needed {
+		return fmt.Errorf("%d MiB are needed and %d MiB are free: %w", needed/mib, free/mib, syscall.ENOSPC)
+	}
+	for name, path := range files {
+		if err := clone(ctx, path, filepath.Join(fresh, name)); err != nil {
+			return err
 		}
 	}
 	return os.Rename(fresh, keptBy(g.folder, operation))
 }
 
-// restoreDisks moves the disks back that keepDisks has copied for the operation, if any.
-func restoreDisks(f folder, operation string) error {
-	entries, err := os.ReadDir(keptBy(f, operation))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+// clone copies a file with its owner and its holes, and replaces the target only when that is done.
+func clone(ctx context.Context, from, to string) error {
+	temporary := to + ".clone"
+	if _, err := run(ctx, "cp", "--reflink=auto", "--preserve=mode,ownership", from, temporary); err != nil {
 		return err
 	}
+	if err := syncFile(temporary); err != nil {
+		return err
+	}
+	return os.Rename(temporary, to)
+}
+
+// restoreDisks moves the files back that keepDisks has copied to a directory, if that exists.
+func (h *host) restoreDisks(ctx context.Context, g *guest, kept string) error {
+	entries, err := os.ReadDir(kept)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
 	for _, e := range entries {
-		if err := os.Rename(filepath.Join(keptBy(f, operation), e.Name()), f.file(e.Name())); err != nil {
-			return err
+		from := filepath.Join(kept, e.Name())
+		if !strings.HasPrefix(e.Name(), tpmPrefix) {
+			err = errors.Join(err, os.Rename(from, g.folder.file(e.Name())))
+		} else if to := h.stateFiles(g)[e.Name()]; to != "" { // it may be on another file system
+			err = errors.Join(err, clone(ctx, from, to))
 		}
 	}
-	return os.RemoveAll(f.file(keptDir))
+	return err
 }
 
 // fitDisks brings the existing disks to the sizes of spec, and makes the missing ones. g may be nil.

@@ -12,24 +12,20 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
+	"github.com/kilonova-cloud/kilonova/command/agent/apis"
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/server/audit"
 	"github.com/kilonova-cloud/kilonova/server/compute"
-	computeapi "github.com/kilonova-cloud/kilonova/server/compute/api"
 	"github.com/kilonova-cloud/kilonova/server/console"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/connlimit"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/metrics"
 	"github.com/kilonova-cloud/kilonova/server/identity"
-	identityapi "github.com/kilonova-cloud/kilonova/server/identity/api"
 	"github.com/kilonova-cloud/kilonova/server/identity/token"
 	"github.com/kilonova-cloud/kilonova/server/image"
-	imageapi "github.com/kilonova-cloud/kilonova/server/image/api"
 	"github.com/kilonova-cloud/kilonova/server/metadata"
 	"github.com/kilonova-cloud/kilonova/server/native"
 	"github.com/kilonova-cloud/kilonova/server/network"
-	networkapi "github.com/kilonova-cloud/kilonova/server/network/api"
-	placementapi "github.com/kilonova-cloud/kilonova/server/placement/api"
 	"github.com/kilonova-cloud/kilonova/version"
 )
 
@@ -131,7 +127,7 @@ func consoleSettings(c config.Consoles) compute.Consoles {
 }
 
 // handler returns the handler of all services.
-func (a *agent) handler(auth httpapi.Authenticator, identities []*httpapi.Service) (http.Handler, error) {
+func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (http.Handler, error) {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), a.server.Collector(), a.member.Collector())
@@ -160,26 +156,23 @@ func (a *agent) handler(auth httpapi.Authenticator, identities []*httpapi.Servic
 	}
 	others, own := a.networkServices()
 	computing := compute.New(a.server, co, others)
-	services := append(computeapi.Services(computing), identities...)
-	services = append(services, own...)
+	parts := apis.Parts{Core: a.server, Compute: computing, Identity: identities, Network: own, Log: a.logger,
+		Membership: a.member, Native: native.Options{Auth: auth, Version: version.Get().Version,
+			Compute:       computing,
+			Metrics:       scrape,
+			Keys:          a.readKeys,
+			Fences:        a.server.Fences(),
+			Notifications: notificationSettings(a.config.Server.Notifications)}}
 	if a.glance == nil {
-		services = append(services, imageapi.Services(images)...)
+		parts.Image = images
 	}
-	services = append(services, placementapi.Services()...)
-	services = append(services, native.Services(native.Options{Auth: auth, Version: version.Get().Version,
-		Compute:       computing,
-		Metrics:       scrape,
-		Keys:          a.readKeys,
-		Fences:        a.server.Fences(),
-		Notifications: notificationSettings(a.config.Server.Notifications)})...)
-	services = append(services, native.MonitorService(a.logger), native.MembershipService(a.member))
 	options := httpapi.Options{Logger: a.logger.Named("http"), Auth: auth, Metrics: counts, Policy: a.policy.live,
 		Audit: a.audit.Write, MaxPerUser: a.config.Server.API.MaxRequestsPerUser,
 		TrustForwarded: len(a.config.Server.API.TrustedProxies) > 0}
 	if k := &a.config.Server.Identity.Keystone; k.AuthURL != "" {
 		options.AuthURL = k.AuthURL
 	}
-	handler, err := httpapi.NewHandler(a.server, services, options)
+	handler, err := httpapi.NewHandler(a.server, apis.Services(parts), options)
 	return withMetricsToken(a.config.Telemetry.Token, scrape, handler), err
 }
 
@@ -192,19 +185,19 @@ func (a *agent) openAudit() (err error) {
 	return nil
 }
 
-// networkServices returns what Compute needs for networks, and the services of the Network API.
-// There are none if the agent uses a Neutron.
-func (a *agent) networkServices() (compute.Services, []*httpapi.Service) {
+// networkServices returns what Compute needs for networks, and the Network service, which is nil
+// if the agent uses a Neutron.
+func (a *agent) networkServices() (compute.Services, *network.Service) {
 	if a.neutron != nil {
 		return compute.NeutronNetworks(a.server, a.neutron, compute.Services{}), nil
 	}
 	own := network.New(a.server, network.Options{MTU: a.config.Server.Network.MTU})
-	return compute.ClusterNetworks(a.server, own, compute.Services{}), networkapi.Services(own)
+	return compute.ClusterNetworks(a.server, own, compute.Services{}), own
 }
 
-// identityServices returns the authenticator for tokens and the services of the Identity API. There
-// are no services if the agent uses a Keystone.
-func (a *agent) identityServices() (httpapi.Authenticator, []*httpapi.Service, error) {
+// identityServices returns the authenticator for tokens and the parts of the Identity service,
+// which are nil if the agent uses a Keystone.
+func (a *agent) identityServices() (httpapi.Authenticator, *apis.Identity, error) {
 	if k := &a.config.Server.Identity.Keystone; k.AuthURL != "" {
 		auth, err := k.Authenticator(a.logger.Named("keystone"))
 		return auth, nil, err
@@ -221,5 +214,5 @@ func (a *agent) identityServices() (httpapi.Authenticator, []*httpapi.Service, e
 	o.TokenTTL, o.Endpoints = a.config.Server.TokenTTL, []identity.Endpoint{identity.Compute, identity.Identity, images,
 		identity.Placement, networks}
 	secret, err := a.bootstrapSecret()
-	return auth, append(identityapi.Services(a.server, auth, o), native.BootstrapService(secret)), err
+	return auth, &apis.Identity{Tokens: auth, Options: o, BootstrapSecret: secret}, err
 }

@@ -72,7 +72,7 @@ func TestEveryServiceIsListed(t *testing.T) {
 		file, advice string
 		onlyPolicy   bool
 	}{
-		{file: "command/agent/http.go", advice: "The agent does not serve these APIs. Add them to handler"},
+		{file: "command/agent/apis/apis.go", advice: "The agent does not serve these APIs. Add them to Services"},
 		{file: "command/agent/config/policy.go", onlyPolicy: true,
 			advice: "A policy file cannot have the rules of these APIs. Add them to allServices"},
 		{file: "internal/docs/compatibility_test.go",

@@ -1,0 +1,58 @@
+// Package apis lists the HTTP services of a server. The agent serves this list, and the tests of
+// server/walk check who may use each of its routes.
+package apis
+
+import (
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/server/compute"
+	computeapi "github.com/kilonova-cloud/kilonova/server/compute/api"
+	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/identity"
+	identityapi "github.com/kilonova-cloud/kilonova/server/identity/api"
+	"github.com/kilonova-cloud/kilonova/server/identity/token"
+	"github.com/kilonova-cloud/kilonova/server/image"
+	imageapi "github.com/kilonova-cloud/kilonova/server/image/api"
+	"github.com/kilonova-cloud/kilonova/server/native"
+	"github.com/kilonova-cloud/kilonova/server/network"
+	networkapi "github.com/kilonova-cloud/kilonova/server/network/api"
+	placementapi "github.com/kilonova-cloud/kilonova/server/placement/api"
+)
+
+// Parts are what the services are made of.
+type Parts struct {
+	Core       nomadlike.Core
+	Compute    *compute.Service
+	Identity   *Identity        // nil with an external Keystone
+	Image      *image.Service   // nil with an external Glance
+	Network    *network.Service // nil with an external Neutron
+	Native     native.Options
+	Log        hclog.InterceptLogger // the log that /v1/agent/monitor streams
+	Membership native.Membership
+}
+
+// Identity has the parts of the built-in Identity service.
+type Identity struct {
+	Tokens          *token.Authenticator
+	Options         identity.Options
+	BootstrapSecret string
+}
+
+// Services returns all services of a server.
+func Services(p Parts) []*httpapi.Service {
+	all := computeapi.Services(p.Compute)
+	if i := p.Identity; i != nil {
+		all = append(all, identityapi.Services(p.Core, i.Tokens, i.Options)...)
+		all = append(all, native.BootstrapService(i.BootstrapSecret))
+	}
+	if p.Network != nil {
+		all = append(all, networkapi.Services(p.Network)...)
+	}
+	if p.Image != nil {
+		all = append(all, imageapi.Services(p.Image)...)
+	}
+	all = append(all, placementapi.Services()...)
+	all = append(all, native.Services(p.Native)...)
+	return append(all, native.MonitorService(p.Log), native.MembershipService(p.Membership))
+}

@@ -46,12 +46,15 @@ type Core struct {
 	lag    atomic.Pointer[state.Reader] // result of Stale; nil for the newest state
 
 	recorder fsmtest.Recorder
+	history  []state.Change // since the first Checkpoint
+	records  bool           // whether commits are added to history
 }
 
 // New returns an empty core with the format of a new cluster.
 func New() *Core {
 	c := &Core{store: state.NewStore(), events: event.NewBroker(4096)}
 	c.store.OnCommit(c.events.Publish)
+	c.store.OnCommit(c.record)
 	// FormatRaise accepts every format, so there is no error to handle.
 	_, _ = settings.FormatRaise.Propose(context.Background(), c,
 		&settings.FormatRaiseRequest{Format: fsm.FormatCurrent})

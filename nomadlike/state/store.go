@@ -132,6 +132,14 @@ func (t *Txn) Rollback(mark int) {
 	t.journal = t.journal[:mark]
 }
 
+// Undo reverts changes that were committed, given in the order of their commits. It is for tests:
+// the commit hooks do not learn of it.
+func (t *Txn) Undo(changes []Change) {
+	mark := t.Mark()
+	t.journal = append(t.journal, changes...)
+	t.Rollback(mark)
+}
+
 // Commit makes the writes visible and calls the hooks.
 func (t *Txn) Commit() {
 	s := t.store

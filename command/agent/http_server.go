@@ -45,8 +45,8 @@ func (h *httpServer) serve(l net.Listener, handler http.Handler, logger hclog.Lo
 	// idle connections have one.
 	base, cancel := context.WithCancel(context.Background())
 	h.cancel, h.fresh = cancel, map[net.Conn]struct{}{}
-	h.srv = &http.Server{Handler: withBodyDeadline(handler), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute,
-		ConnState: h.track, ConnContext: connlimit.WithConn, MaxHeaderBytes: maxHeader,
+	h.srv = &http.Server{Handler: withBodyDeadline(handler), ConnState: h.track, ConnContext: connlimit.WithConn,
+		ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: maxHeader,
 		DisableGeneralOptionsHandler: true, // it would read a body without a deadline
 		ErrorLog:                     logger.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}),
 		BaseContext:                  func(net.Listener) context.Context { return base }}

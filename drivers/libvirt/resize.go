@@ -50,7 +50,8 @@ func (d *Driver) RevertResize(ctx context.Context, spec *driver.InstanceSpec) er
 		if err := h.restoreDisks(ctx, g, kept); err != nil {
 			return fileError(describe("restore the disks of", g.id), err)
 		}
-		if err := h.reshape(ctx, definition{spec: spec, operation: spec.OperationID + "/reverted", old: g}); err != nil {
+		reverted := definition{spec: spec, operation: spec.OperationID + "/reverted", old: g}
+		if err := h.reshape(ctx, reverted); err != nil {
 			return err
 		}
 		err := os.RemoveAll(g.folder.file(keptDir))

@@ -7,14 +7,17 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
 // MonitorService serves GET /v1/agent/monitor, a stream of the agent's log lines of ?log_level and
 // above. A client that reads too slowly misses lines, so that it cannot block the agent.
 func MonitorService(logger hclog.InterceptLogger) *httpapi.Service {
 	m := monitor{logger}
-	return newService("/v1/agent/monitor", []httpapi.Route{{Method: http.MethodGet, Path: "",
+	s := newService("/v1/agent/monitor", []httpapi.Route{{Method: http.MethodGet, Path: "",
 		Rule: httpapi.Admin("kilonova:agent:monitor"), Handler: m.stream, Raw: true, WatchesToken: true}})
+	s.Scopes = policy.SystemScope
+	return s
 }
 
 const monitorEnded = "The log ends here, because the token is no longer accepted.\n"

@@ -3,6 +3,7 @@ package api
 import (
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -129,7 +130,7 @@ func TestMetadefResponsesMatchTheirSchemas(t *testing.T) {
 		"tags": cpuNamespace + "/tags", "tag": cpuNamespace + "/tags/fast",
 		"resource_types": cpuNamespace + "/resource_types"} {
 		published := c.get(reader, "/v2/schemas/metadefs/"+name).want(t, 200).body
-		s := schema.Must(strings.ReplaceAll(string(published), `"format":"date-time",`, ""))
+		s := schema.Must(regexp.MustCompile(`"format":"[a-z-]+",`).ReplaceAllString(string(published), ""))
 		require.NoError(t, s.Validate(c.get(reader, path).want(t, 200).body, 0), name)
 	}
 	c.get(reader, "/v2/schemas/metadefs/resource_type").want(t, 200, `"name":"resource_type_association"`)

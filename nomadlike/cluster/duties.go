@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
@@ -109,7 +110,7 @@ const reapBatch = 2000
 //
 //   - Instances that were deleted more than KeepFinished ago, with their operations, evaluations and
 //     migrations. They stay longer if KeepDeleted requires it, or if a guest may remain on a host
-//     that is down. If there are more than keepDeleted, the oldest are deleted earlier.
+//     that is down. If there are more than keepDeleted, some are deleted earlier; see surplus.
 //   - Operations and migrations of existing instances, except the newest keepOperations.
 //   - Evaluations that ended more than KeepFinished ago.
 //   - Expired console tokens and revocations of tokens.
@@ -133,8 +134,9 @@ func (s *Server) reap(ctx context.Context) error {
 		return i.Cleanup
 	})
 	slices.SortFunc(gone, func(a, b *instances.Instance) int { return cmp.Compare(a.DeletedAt, b.DeletedAt) })
-	for i, ins := range gone {
-		if full() || ins.DeletedAt >= kept && len(gone)-i <= keepDeleted {
+	expired := sort.Search(len(gone), func(i int) bool { return gone[i].DeletedAt >= kept })
+	for _, ins := range slices.Concat(gone[:expired], surplus(gone[expired:], keepDeleted)) {
+		if full() {
 			break
 		}
 		req.Instances = append(req.Instances, ins.ID)
@@ -184,6 +186,25 @@ func (s *Server) reap(ctx context.Context) error {
 
 func reaped(r *instances.ReapRequest) int {
 	return len(r.Instances) + len(r.Operations) + len(r.Evaluations) + len(r.Revocations) + len(r.Migrations)
+}
+
+// surplus returns the deleted instances that have to go so that keep remain. They are the oldest of
+// the projects that have the most, so that no project can displace another's records of usage. The
+// list must begin with the oldest.
+func surplus(gone []*instances.Instance, keep int) []*instances.Instance {
+	if len(gone) <= keep {
+		return nil
+	}
+	newer := make(map[*instances.Instance]int, len(gone)) // the number of newer ones in its project
+	counts := map[structs.ProjectID]int{}
+	for _, ins := range slices.Backward(gone) {
+		newer[ins] = counts[ins.ProjectID]
+		counts[ins.ProjectID]++
+	}
+	order := slices.SortedStableFunc(slices.Values(gone), func(a, b *instances.Instance) int {
+		return cmp.Compare(newer[b], newer[a])
+	})
+	return order[:len(gone)-keep]
 }
 
 // keepDeleted is the maximum number of deleted instances whose records are kept. Each one uses

@@ -26,6 +26,10 @@ func (f *file) write(line []byte) error {
 	if f.closed {
 		return os.ErrClosed
 	}
+	if _, err := os.Stat(f.path); f.out != nil && errors.Is(err, fs.ErrNotExist) { // moved or deleted by others
+		_ = f.out.Close()
+		f.out = nil
+	}
 	if f.out != nil && f.size+int64(len(line)) > f.maxBytes {
 		if err := f.rotate(); err != nil {
 			return err

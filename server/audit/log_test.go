@@ -135,3 +135,14 @@ func TestOutageLosesRefusalsFirst(t *testing.T) {
 		require.Contains(t, strings.Join(sink.got[:3], ""), "/change")
 	})
 }
+
+func TestDeletedFileIsCreatedAgain(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	l, path := open(t, dir), filepath.Join(dir, "users.log")
+	require.NoError(t, os.Remove(path))
+	l.Write(&Record{Path: "/after", Result: Done})
+	text, err := os.ReadFile(path)
+	require.NoError(t, err)
+	require.Contains(t, string(text), "/after")
+}

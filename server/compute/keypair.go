@@ -3,6 +3,7 @@ package compute
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
@@ -48,6 +49,9 @@ func (s *Service) Keypair(ctx context.Context, caller policy.Caller, user struct
 	return k, nil
 }
 
+// maxPublicKey is five times the size of an RSA key of 16,384 bits.
+const maxPublicKey = 16 << 10
+
 // CreateKeypair stores a public key. If it generates the pair, it also returns the private key,
 // which is not stored.
 func (s *Service) CreateKeypair(ctx context.Context, caller policy.Caller,
@@ -61,6 +65,9 @@ func (s *Service) CreateKeypair(ctx context.Context, caller policy.Caller,
 		k.PublicKey = *spec.PublicKey
 	} else if private, k.PublicKey, err = generateKeypair(k); err != nil {
 		return nil, "", err
+	}
+	if len(k.PublicKey) > maxPublicKey {
+		return nil, "", invalidKeypair(fmt.Sprintf("the public key has more than %d bytes", maxPublicKey))
 	}
 	if k.Fingerprint, err = fingerprint(k.Type, k.PublicKey); err != nil {
 		return nil, "", err

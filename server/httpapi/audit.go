@@ -22,10 +22,10 @@ const (
 	maxAuditFields = 32
 )
 
-// byAdministrator reports whether the request has the token of an administrator of the cloud.
+// byAdministrator reports whether an administrator of the cloud has sent the request.
 func (c *call) byAdministrator() bool {
-	t := c.token
-	return t != nil && t.DomainID == "" && (t.Has("admin") || c.request != nil && c.request.Caller.IsAdmin())
+	t, r := c.token, c.request
+	return administers(t) || r != nil && (r.ByAdministrator || t != nil && t.DomainID == "" && r.Caller.IsAdmin())
 }
 
 // isAudited reports whether the request is recorded even if no rule refuses it.

@@ -26,8 +26,13 @@ var jsonType = []string{"application/json"}
 // still answer 500 if v cannot be encoded; the error is then an *encodeError. Any other error is
 // the connection's.
 func encodeJSON(w http.ResponseWriter, status int, v any) error {
+	return withJSON(v, func(body []byte) error { return writeBody(w, status, body) })
+}
+
+// withJSON calls use with the encoding of v, which is valid until use returns.
+func withJSON(v any, use func([]byte) error) error {
 	if raw, ok := v.(json.RawMessage); ok {
-		return writeBody(w, status, raw)
+		return use(raw)
 	}
 	buf := buffers.Get().(*bytes.Buffer)
 	buf.Reset()
@@ -37,7 +42,7 @@ func encodeJSON(w http.ResponseWriter, status int, v any) error {
 		buffers.Put(buf)
 		return &encodeError{err}
 	}
-	err := writeBody(w, status, bytes.TrimSuffix(buf.Bytes(), []byte{'\n'}))
+	err := use(bytes.TrimSuffix(buf.Bytes(), []byte{'\n'}))
 	if buf.Cap() <= keepBuffer {
 		buffers.Put(buf)
 	}

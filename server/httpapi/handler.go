@@ -28,14 +28,17 @@ type handler struct {
 	router   *mux.Router
 	opts     Options
 	log      hclog.Logger
-	inFlight inFlight
+	requests *budget
+	unread   *budget // bytes of responses
 }
 
 // NewHandler returns the handler of all services. It returns an error that names the route if a
 // route has no policy rule, is a duplicate, has an action on a path that takes none, or has a
 // schema that does not compile.
 func NewHandler(core nomadlike.Core, services []*Service, opts Options) (http.Handler, error) {
-	h := &handler{core: core, opts: opts, log: opts.Logger, inFlight: inFlight{byUser: map[structs.UserID]int{}}}
+	h := &handler{core: core, opts: opts, log: opts.Logger,
+		requests: newBudget("requests in progress", opts.MaxPerUser, opts.MaxRequests),
+		unread:   newBudget("bytes of unread responses", maxUnreadPerUser, maxUnread)}
 	if h.log == nil {
 		h.log = hclog.NewNullLogger()
 	}
@@ -192,12 +195,12 @@ func (c *call) serve() {
 		return
 	}
 	c.route = c.endpoint.template
-	if limit := c.h.opts.MaxPerUser; limit > 0 && c.token != nil {
-		if err := c.h.inFlight.begin(c.token.UserID, limit); err != nil {
+	if c.token != nil {
+		if err := c.h.requests.take(c.token, 1); err != nil {
 			c.fault(err)
 			return
 		}
-		defer c.h.inFlight.end(c.token.UserID)
+		defer c.h.requests.give(c.token, 1)
 		connlimit.Keep(c.r.Context())
 	}
 	if err := c.process(m); errors.Is(err, errTokenEnded) || errors.Is(err, revocation.ErrRevoked) {

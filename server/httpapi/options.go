@@ -48,6 +48,9 @@ type Options struct {
 	BodyTimeout time.Duration
 	// MaxPerUser is how many requests of one user are served at the same time; 0 is any number.
 	MaxPerUser int
+	// MaxRequests is how many requests the server can serve at the same time, of which no domain gets
+	// all; 0 is any number.
+	MaxRequests int
 	// Audit receives refusals, and changes by administrators; nil: none. It must not block.
 	Audit func(*audit.Record)
 }

@@ -244,8 +244,7 @@ func (c *call) answer(route *Route, v any) error {
 		writeEmpty(c.w, status)
 		return nil
 	}
-	c.wrote(encodeJSON(c.w, status, v))
-	return nil
+	return withJSON(v, func(body []byte) error { return c.send(status, body) })
 }
 
 // unknownPath answers a request that matches no route: with 405 if the path has routes for other

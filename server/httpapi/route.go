@@ -125,6 +125,9 @@ type Request struct {
 	Service *Service
 	// Account may be set by a handler that checks credentials, for the audit log: the user they name.
 	Account structs.UserID
+	// ByAdministrator may be set, for the audit log, if the user is an administrator of the cloud with
+	// a token that does not show it.
+	ByAdministrator bool
 
 	call      *call
 	query     url.Values // returned by Query

@@ -55,15 +55,29 @@ func authorizeGrantChange(st state.Reader, caller policy.Caller, g *identities.G
 	return authorizePrivileged(caller, "request", slices.Values([]*identities.Grant{g}), cloudWide(st, caller))
 }
 
+// heldGrants returns the grants of a user and of the user's groups.
+func heldGrants(st state.Reader, id structs.UserID) []*identities.Grant {
+	grants := slices.Collect(identities.GrantsOfUser(st, id))
+	for m := range identities.MembershipsOfUser(st, id) {
+		grants = slices.AppendSeq(grants, identities.GrantsOfGroup(st, m.GroupID))
+	}
+	return grants
+}
+
+// IsAdministrator reports whether a user can get a token with the role admin for the whole cloud.
+func IsAdministrator(st state.Reader, id structs.UserID) bool {
+	return slices.ContainsFunc(heldGrants(st, id), func(g *identities.Grant) bool {
+		return (g.DomainID == "" || g.Inherited) && slices.ContainsFunc(Expand(st, []structs.RoleID{g.RoleID}),
+			func(role *identities.Role) bool { return role.Name == "admin" })
+	})
+}
+
 // authorizeUserChange protects the roles that a user has directly, through groups and through trusts.
 func authorizeUserChange(st state.Reader, caller policy.Caller, id structs.UserID) error {
 	if id == caller.UserID {
 		return nil
 	}
-	grants := slices.Collect(identities.GrantsOfUser(st, id))
-	for m := range identities.MembershipsOfUser(st, id) {
-		grants = slices.AppendSeq(grants, identities.GrantsOfGroup(st, m.GroupID))
-	}
+	grants := heldGrants(st, id)
 	for t := range identities.TrustsOfTrustee(st, id) {
 		for _, role := range t.RoleIDs {
 			grants = append(grants, &identities.Grant{UserID: t.TrustorID, ProjectID: t.ProjectID, RoleID: role})

@@ -78,11 +78,19 @@ func pick(all iter.Seq[*instances.Instance], match func(*instances.Instance) boo
 	return found[:min(limit, len(found))]
 }
 
+// maxPageBytes is the size at which a page of instances ends before its limit. Users choose the size
+// of their instances' metadata, and deleted instances count towards no quota.
+const maxPageBytes = 8 << 20
+
 func encodeInstances(r *httpapi.Request, rd state.Reader, found []*instances.Instance, p httpapi.Page,
 	detail bool) json.RawMessage {
 	w := newViewer(r, rd)
 	b := append(make([]byte, 0, 4096), `{"servers":[`...)
 	for n, i := range found {
+		if len(b) > maxPageBytes {
+			found, p.Limit = found[:n], n
+			break
+		}
 		if n > 0 {
 			b = append(b, ',')
 		}
@@ -92,7 +100,7 @@ func encodeInstances(r *httpapi.Request, rd state.Reader, found []*instances.Ins
 			b = w.appendBasic(b, i)
 		}
 		if n == 0 { // assume that the others are at most a tenth larger
-			b = slices.Grow(b, len(b)*(len(found)-1)*11/10+256)
+			b = slices.Grow(b, min(len(b)*(len(found)-1)*11/10, maxPageBytes+len(b))+256)
 		}
 	}
 	b = append(b, ']')

@@ -258,3 +258,17 @@ func TestLargePatternsAreRefused(t *testing.T) {
 		require.Contains(t, string(c.want(400, "alice", "2.104", "GET", path+large, nil).body), "too large")
 	}
 }
+
+func TestPageOfLargeInstancesEndsEarly(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	for n := range 10 {
+		c.plant(instances.Instance{Name: "large", Metadata: map[string]string{"k": strings.Repeat("x", 1<<20)}},
+			at(n), false)
+	}
+	first := c.want(200, "alice", "", "GET", "/servers/detail", nil).json(t)
+	require.Len(t, first["servers"], 8)
+	next, err := url.Parse(first["servers_links"].([]any)[0].(map[string]any)["href"].(string))
+	require.NoError(t, err)
+	require.Len(t, c.names("alice", "", next.RawQuery), 2)
+}

@@ -33,6 +33,10 @@ func withRequester(routes []httpapi.Route) []httpapi.Route {
 		routes[i].Audited = route.Method != http.MethodGet && route.Method != http.MethodHead &&
 			!strings.HasSuffix(route.Path, "tokens")
 		routes[i].Handler = func(r *httpapi.Request) (any, error) {
+			// An administrator's token without a scope is enough to give the role away in a trust.
+			if t := r.Token; r.Route.Audited && t != nil && t.TrustID == "" && t.ApplicationCredID == "" {
+				r.ByAdministrator = identity.IsAdministrator(r.Core.Stale(), t.UserID)
+			}
 			ctx, source := r.Context(), connlimit.Source(r.RemoteAddr).String()
 			if r.Token != nil {
 				ctx, source = identity.WithRecheck(ctx, r.Reauthenticate), string(r.Token.UserID)

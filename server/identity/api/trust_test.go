@@ -13,7 +13,10 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/audit"
+	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/identity"
+	identityapi "github.com/kilonova-cloud/kilonova/server/identity/api"
 	"github.com/kilonova-cloud/kilonova/server/identity/api/apitest"
 )
 
@@ -265,4 +268,19 @@ func TestLongChainsOfTrusts(t *testing.T) {
 	}
 	first := c.token(byPassword(bob, password), trustScope("d0000000000000000000000000000000"))
 	c.Want(204, "DELETE", "/OS-TRUST/trusts/"+last, first, "")
+}
+
+func TestTrustOfAnAdministratorIsAuditedAsTheirs(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	var got []bool
+	var err error
+	c.Handler, err = httpapi.NewHandler(c.Core, identityapi.Services(c.Core, c.Auth, identity.Options{Now: c.Now}),
+		httpapi.Options{Auth: c.Auth, Audit: func(r *audit.Record) { got = append(got, r.ByAdministrator) }})
+	require.NoError(t, err)
+	c.Upsert(&identities.IdentityUpsertRequest{Grants: []identities.Grant{{UserID: ann, ProjectID: c.project,
+		RoleID: identities.RoleByName(c.Core.Stale(), "", "admin").ID}}})
+	c.trustID(c.Token(ann, scopeless), ann, cat, true, rolesOf("admin"), "")
+	c.trustID(c.Token(bob, scopeless), bob, cat, true, rolesOf("member"), "")
+	assert.Equal(t, []bool{true, false}, got)
 }

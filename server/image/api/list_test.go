@@ -211,3 +211,16 @@ func TestPageOfLargeImagesEndsEarly(t *testing.T) {
 	require.Len(t, first["images"], 35)
 	require.Len(t, c.get(member, first["next"].(string)).want(t, 200).json(t)["images"], 5)
 }
+
+func TestPageOfImagesWithManyTagsEndsEarly(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t, nil)
+	var tags []string
+	for n := range 128 {
+		tags = append(tags, fmt.Sprintf(`"%0255d"`, n))
+	}
+	for range 70 {
+		c.image(member, `{"tags": [`+strings.Join(tags, ",")+`]}`)
+	}
+	require.Len(t, c.get(member, "/v2/images?limit=1000").want(t, 200).json(t)["images"], 65)
+}

@@ -3,6 +3,7 @@ package api
 import (
 	"encoding/json"
 	"iter"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -82,8 +83,19 @@ func pick(all iter.Seq[*instances.Instance], match func(*instances.Instance) boo
 // of their instances' metadata, and deleted instances count towards no quota.
 const maxPageBytes = 8 << 20
 
+// encoders has a place for each processor. More long pages at a time would be done no sooner, and
+// each takes memory before the limit of unread responses can count it.
+var encoders = make(chan struct{}, runtime.GOMAXPROCS(0))
+
+// shortPage is the number of instances up to which a page does not wait for encoders.
+const shortPage = 10
+
 func encodeInstances(r *httpapi.Request, rd state.Reader, found []*instances.Instance, p httpapi.Page,
 	detail bool) json.RawMessage {
+	if detail && len(found) > shortPage {
+		encoders <- struct{}{}
+		defer func() { <-encoders }()
+	}
 	w := newViewer(r, rd)
 	b := append(make([]byte, 0, 4096), `{"servers":[`...)
 	for n, i := range found {

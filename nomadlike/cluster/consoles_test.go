@@ -1,18 +1,21 @@
 package cluster
 
 import (
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
+	"github.com/kilonova-cloud/kilonova/nomadlike/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// The leader's reaper deletes expired console tokens, and no others.
+// The leader's reaper deletes expired console tokens, and no others. It keeps the revocations that
+// may concern a console.
 func TestConsoleTokensAreReaped(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -31,8 +34,13 @@ func TestConsoleTokensAreReaped(t *testing.T) {
 	ins := instances.GetInstance(l.Stale(), ids[0])
 	for hash, ends := range map[string]structs.Time{"over": now().Add(-time.Second), "on": now().Add(time.Hour)} {
 		_, err := instances.ConsoleTokenCreate.Propose(ctx, l, &instances.ConsoleTokenCreateRequest{
-			Token: instances.ConsoleToken{
-				Hash: hash, InstanceID: ins.ID, HostID: ins.HostID, CreatedAt: now(), ExpiresAt: ends}})
+			Token: instances.ConsoleToken{Hash: hash, InstanceID: ins.ID, HostID: ins.HostID,
+				CreatedAt: now().Add(-time.Minute), ExpiresAt: ends}})
+		require.NoError(t, err)
+	}
+	for id, ago := range map[string]time.Duration{"before": time.Hour, "since": time.Second} {
+		_, err := identities.TokenRevoke.Propose(ctx, l, &identities.TokenRevokeRequest{
+			Revocation: identities.Revocation{AuditID: id, ExpiresAt: now().Add(-ago)}})
 		require.NoError(t, err)
 	}
 	require.NotNil(t, instances.GetConsoleToken(l.Stale(), "over"))
@@ -40,6 +48,13 @@ func TestConsoleTokensAreReaped(t *testing.T) {
 	require.Eventually(t, func() bool { return instances.GetConsoleToken(l.Stale(), "over") == nil }, testwait.Timeout,
 		2*time.Millisecond)
 	require.NotNil(t, instances.GetConsoleToken(l.Stale(), "on"))
+	var left []*identities.Revocation
+	require.Eventually(t, func() bool {
+		left = slices.Collect(identities.Revocations(l.Stale()))
+		return len(left) < 2
+	}, testwait.Timeout, 2*time.Millisecond)
+	require.Len(t, left, 1)
+	require.Equal(t, "since", left[0].AuditID)
 }
 
 // For a console that listens on all addresses of its host, the address of the client is returned.

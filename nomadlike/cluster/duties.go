@@ -14,6 +14,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -169,8 +170,9 @@ func (s *Server) reap(ctx context.Context) error {
 			req.Evaluations = append(req.Evaluations, e.ID)
 		}
 	}
+	needed := revocationsNeededFrom(r, at)
 	for rev := range identities.Revocations(r) {
-		if rev.ExpiresAt < at && !full() {
+		if rev.ExpiresAt < needed && !full() {
 			req.Revocations = append(req.Revocations, rev.AuditID)
 		}
 	}
@@ -182,6 +184,15 @@ func (s *Server) reap(ctx context.Context) error {
 	}
 	_, err := commands.Reap.Propose(ctx, asLeader{s}, &req)
 	return err
+}
+
+// revocationsNeededFrom returns the earliest expiry of a token whose revocation still matters. A
+// console outlives the token that asked for it, and must not open again.
+func revocationsNeededFrom(r state.Reader, at structs.Time) structs.Time {
+	for t := range instances.ConsoleTokens(r) {
+		at = min(at, t.CreatedAt)
+	}
+	return at
 }
 
 func reaped(r *instances.ReapRequest) int {

@@ -23,7 +23,7 @@ func (e ending) Error() string { return string(e) }
 
 const (
 	endRevoked  ending = "the console was revoked, or the instance was moved or deleted"
-	endRights   ending = "the user who asked for the console has lost access"
+	endRights   ending = "the user who asked for the console has lost access, or that cannot be checked"
 	endExpired  ending = "the session reached its time limit"
 	endGuest    ending = "the guest stopped, or the connection to its host ended"
 	endViewer   ending = "the viewer's connection ended"

@@ -202,6 +202,7 @@ func (c *call) serve() {
 		}
 		defer c.h.requests.give(c.token, 1)
 		connlimit.Keep(c.r.Context())
+		defer connlimit.Release(c.r.Context())
 	}
 	if err := c.process(m); errors.Is(err, errTokenEnded) || errors.Is(err, revocation.ErrRevoked) {
 		c.unauthorized()

@@ -2,6 +2,8 @@ package httpapi
 
 import (
 	"fmt"
+	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -10,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/connlimit"
 )
 
 func TestRequestsOfOneUserAreLimited(t *testing.T) {
@@ -72,4 +75,31 @@ func TestUnreadResponsesAreLimited(t *testing.T) {
 	}}, r)
 	require.Equal(t, []int{429, 200, 200}, meanwhile)
 	require.Equal(t, 200, status("GET", "/large"))
+}
+
+func TestWithheldBodyOfAnEndedRequestKeepsNobodyOut(t *testing.T) {
+	t.Parallel()
+	h := newTestHandler(t, Options{},
+		compute(Route{Method: "POST", Path: "/x", Rule: Authenticated("test:withheld"), Handler: ok("x")}))
+	ended := make(chan bool, 2)
+	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		h.ServeHTTP(w, r)
+		ended <- true
+	}))
+	l := connlimit.New(s.Listener, connlimit.Limits{Total: 1, PerAddress: 1})
+	s.Listener, s.Config.ConnContext = l, connlimit.WithConn
+	s.Config.ConnState = l.Track
+	s.Start()
+	defer s.Close()
+
+	c, err := net.Dial("tcp", l.Addr().String())
+	require.NoError(t, err)
+	defer c.Close()
+	_, err = io.WriteString(c, "POST /compute/v2.1/x HTTP/1.1\r\nHost: a\r\nX-Auth-Token: member\r\n"+
+		"Content-Type: a/b\r\nContent-Length: 10\r\n\r\n")
+	require.NoError(t, err)
+	<-ended
+	response, err := s.Client().Get(s.URL)
+	require.NoError(t, err)
+	require.NoError(t, response.Body.Close())
 }

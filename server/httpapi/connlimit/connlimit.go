@@ -146,12 +146,18 @@ func WithConn(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, own(c))
 }
 
-// Keep protects the connection of an authenticated request from being replaced until its end.
-func Keep(ctx context.Context) {
+// Keep protects the connection of an authenticated request from being replaced until Release.
+func Keep(ctx context.Context) { mark(ctx, false) }
+
+// Release ends the protection of Keep. A handler calls it at its end, because the server may then
+// wait for a body that was not read, which the client need never send.
+func Release(ctx context.Context) { mark(ctx, true) }
+
+func mark(ctx context.Context, idle bool) {
 	if c, _ := ctx.Value(connKey{}).(*conn); c != nil {
 		c.listener.mu.Lock()
 		defer c.listener.mu.Unlock()
-		c.setIdle(false)
+		c.setIdle(idle)
 	}
 }
 

@@ -120,6 +120,9 @@ func fingerprint(kind, public string) (string, error) {
 		return colons(sum[:]), nil
 	}
 	line := strings.Trim(public, " \t\r\n")
+	if strings.HasPrefix(line, "-----BEGIN CERTIFICATE") {
+		return "", invalidKeypair("failed to generate fingerprint: a certificate needs the type x509, not ssh")
+	}
 	fields := strings.Fields(line)
 	if len(fields) < 2 || strings.ContainsAny(line, "\n\r") {
 		return "", invalidKeypair("failed to generate fingerprint")

@@ -46,6 +46,13 @@ func (s *service) listInstances(r *httpapi.Request) (any, error) {
 		from = marker
 	}
 	found := pick(state.Until(r.Context(), f.candidates(rd, from)), f.match, order, marker, p.Limit)
+	if detail && len(found) > shortPage {
+		select {
+		case encoders <- struct{}{}:
+			defer func() { <-encoders }()
+		case <-r.Context().Done():
+		}
+	}
 	if err := state.Interrupted(r.Context()); err != nil {
 		return nil, err
 	}
@@ -92,10 +99,6 @@ const shortPage = 10
 
 func encodeInstances(r *httpapi.Request, rd state.Reader, found []*instances.Instance, p httpapi.Page,
 	detail bool) json.RawMessage {
-	if detail && len(found) > shortPage {
-		encoders <- struct{}{}
-		defer func() { <-encoders }()
-	}
 	w := newViewer(r, rd)
 	b := append(make([]byte, 0, 4096), `{"servers":[`...)
 	for n, i := range found {

@@ -262,7 +262,8 @@ func TestLargePatternsAreRefused(t *testing.T) {
 func TestPageOfLargeInstancesEndsEarly(t *testing.T) {
 	t.Parallel()
 	c := newCloud(t)
-	for n := range 10 {
+	c.want(200, "admin", "", "PUT", "/os-quota-class-sets/default", `{"quota_class_set": {"instances": 12}}`)
+	for n := range 12 {
 		c.plant(instances.Instance{Name: "large", Metadata: map[string]string{"k": strings.Repeat("x", 1<<20)}},
 			at(n), false)
 	}
@@ -270,5 +271,5 @@ func TestPageOfLargeInstancesEndsEarly(t *testing.T) {
 	require.Len(t, first["servers"], 8)
 	next, err := url.Parse(first["servers_links"].([]any)[0].(map[string]any)["href"].(string))
 	require.NoError(t, err)
-	require.Len(t, c.names("alice", "", next.RawQuery), 2)
+	require.Len(t, c.names("alice", "", next.RawQuery), 4)
 }

@@ -203,6 +203,8 @@ func keypairs(w World) []BadRequest {
 		post("no key", "", `"name": "x", "public_key": ""`, 400, bad, unfit),
 		post("key with a huge comment", "", `"name": "x", `+key[:len(key)-1]+strings.Repeat("a", 16<<10)+`"`, 400, bad,
 			"Keypair data is invalid: the public key has more than 16384 bytes"),
+		post("certificate without a type", "", `"name": "x", "public_key": "-----BEGIN CERTIFICATE-----"`, 400, bad,
+			"Keypair data is invalid: failed to generate fingerprint: a certificate needs the type x509, not ssh"),
 		post("key is no base64", "", `"name": "x", "public_key": "ssh-rsa %%%"`, 400, bad, unfit),
 		post("key of another type than it says", "",
 			`"name": "x", "public_key": "ssh-rsa AAAAC3NzaC1lZDI1NTE5AAAAIA8FIhjWOnf5yb7BmAM+dDsv3e8r7LXhRRcVWKUOqGcd"`,

@@ -39,7 +39,7 @@ func TestPolicyRules(t *testing.T) {
 		"os_compute_api:limits":       policy.Anybody, "os_compute_api:limits:other_project": policy.Admin,
 		"os_compute_api:os-keypairs:show":                      policy.SelfOrAdmin,
 		"os_compute_api:os-lock-server:unlock:unlock_override": policy.Admin, "kilonova:all_projects": policy.Admin,
-		"kilonova:metrics:show": policy.Anybody,
+		"kilonova:metrics:show": "rule:context_is_admin or (role:reader and system_scope:all)",
 		"project_member_api":    "role:member and project_id:%(project_id)s", "context_is_admin": "role:admin",
 	} {
 		require.Equal(t, check, defaults[name], name)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"sync"
 )
 
@@ -15,7 +16,8 @@ type file struct {
 	keep     int
 
 	mu     sync.Mutex
-	out    *os.File // nil while the file cannot be opened
+	out    *os.File    // nil while the file cannot be opened
+	info   fs.FileInfo // of out
 	size   int64
 	closed bool
 }
@@ -26,14 +28,12 @@ func (f *file) write(line []byte) error {
 	if f.closed {
 		return os.ErrClosed
 	}
-	if _, err := os.Stat(f.path); f.out != nil && errors.Is(err, fs.ErrNotExist) { // moved or deleted by others
-		_ = f.out.Close()
-		f.out = nil
-	}
 	if f.out != nil && f.size+int64(len(line)) > f.maxBytes {
-		if err := f.rotate(); err != nil {
-			return err
-		}
+		_ = f.rotate() // a file that cannot be renamed, such as an append-only one, keeps growing
+	}
+	if f.out != nil && f.isMoved() {
+		_ = f.out.Close() // every write has reported its error
+		f.out = nil
 	}
 	if f.out == nil {
 		if err := f.open(); err != nil {
@@ -48,7 +48,16 @@ func (f *file) write(line []byte) error {
 	return err
 }
 
+// isMoved reports whether the open file has been renamed or deleted, also by a tool like logrotate.
+func (f *file) isMoved() bool {
+	info, err := os.Stat(f.path)
+	return errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(info, f.info)
+}
+
 func (f *file) open() error {
+	if err := os.MkdirAll(filepath.Dir(f.path), 0o700); err != nil {
+		return err
+	}
 	out, err := os.OpenFile(f.path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		return err
@@ -57,20 +66,24 @@ func (f *file) open() error {
 	if err != nil {
 		return errors.Join(err, out.Close())
 	}
-	f.out, f.size = out, info.Size()
+	f.out, f.info, f.size = out, info, info.Size()
 	return nil
 }
 
+// rotate begins with the current file, as path.0, so that no old file is lost if that fails.
 func (f *file) rotate() error {
-	_ = f.out.Close() // every write has reported its error
+	_ = f.out.Close() // Windows renames no open file
 	f.out = nil
-	for n := f.keep; n > 1; n-- {
+	if err := os.Rename(f.path, f.path+".0"); err != nil {
+		return err
+	}
+	for n := f.keep; n > 0; n-- {
 		err := os.Rename(fmt.Sprint(f.path, ".", n-1), fmt.Sprint(f.path, ".", n))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
-	return os.Rename(f.path, f.path+".1")
+	return nil
 }
 
 func (f *file) close() {

@@ -1,10 +1,8 @@
 package audit
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
-	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -57,12 +55,14 @@ func Open(o Options) (*Log, error) {
 		}
 		l.files[kind] = &file{path: filepath.Join(o.Directory, name), maxBytes: int64(o.MaxFileMiB) << 20,
 			keep: o.MaxFiles}
-		if err := cmp.Or(os.MkdirAll(o.Directory, 0o700), l.files[kind].open()); err != nil {
+		l.lost.WithLabelValues("file") // an alert sees no increase in a counter's first value
+		if err := l.files[kind].open(); err != nil {
 			l.Close()
 			return nil, err
 		}
 	}
 	for _, sink := range o.Sinks {
+		l.lost.WithLabelValues(sink.Name())
 		s := newSender(sink, l)
 		l.senders = append(l.senders, s)
 		l.running.Go(func() { s.run(ctx) })

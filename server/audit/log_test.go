@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus/testutil"
@@ -94,8 +95,10 @@ func TestSyslog(t *testing.T) {
 	require.NoError(t, err)
 	require.Regexp(t, `^<85>\w+ +\d+ [\d:]+ kilonova-audit: \{.*forged.*\}\n$`, line)
 
-	_, err = NewSyslog("logs:514")
-	require.ErrorContains(t, err, "want udp://")
+	for _, wrong := range []string{"logs:514", "tcp://logs", "tcp://logs:99999"} {
+		_, err = NewSyslog(wrong)
+		require.ErrorContains(t, err, "want udp://")
+	}
 }
 
 // outage is a sink that fails until it is repaired.
@@ -136,13 +139,49 @@ func TestOutageLosesRefusalsFirst(t *testing.T) {
 	})
 }
 
-func TestDeletedFileIsCreatedAgain(t *testing.T) {
+func TestSyslogNoticesARestartBeforeItWrites(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	l, path := open(t, dir), filepath.Join(dir, "users.log")
-	require.NoError(t, os.Remove(path))
-	l.Write(&Record{Path: "/after", Result: Done})
-	text, err := os.ReadFile(path)
+	daemon, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	require.Contains(t, string(text), "/after")
+	defer daemon.Close()
+	sink := &syslog{network: "tcp", address: daemon.Addr().String()}
+	defer sink.Close()
+	require.NoError(t, sink.Send(t.Context(), nil))
+	first := sink.conn
+	require.False(t, closedByPeer(first))
+	conn, err := daemon.Accept()
+	require.NoError(t, err)
+	require.NoError(t, conn.Close())
+	require.Eventually(t, func() bool {
+		return sink.Send(t.Context(), nil) == nil && sink.conn != first
+	}, time.Minute, time.Millisecond)
+}
+
+func TestFileFollowsItsName(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "audit")
+	l, path := open(t, dir), filepath.Join(dir, "users.log")
+	for name, disturb := range map[string]func() error{
+		"deleted":  func() error { return os.RemoveAll(dir) },
+		"replaced": func() error { return errors.Join(os.Rename(path, path+".old"), os.WriteFile(path, nil, 0o600)) },
+	} {
+		require.NoError(t, disturb())
+		l.Write(&Record{Path: name, Result: Done})
+		text, err := os.ReadFile(path)
+		require.NoError(t, err)
+		require.Contains(t, string(text), name)
+	}
+}
+
+func TestFailedRotationKeepsOldFiles(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), "log")
+	require.NoError(t, os.WriteFile(path+".1", []byte("old"), 0o600))
+	require.NoError(t, os.MkdirAll(filepath.Join(path+".0", "in the way"), 0o700))
+	f := &file{path: path, maxBytes: 1, keep: 2}
+	defer f.close()
+	for range 5 {
+		require.NoError(t, f.write([]byte("line")))
+	}
+	require.FileExists(t, path+".1")
 }

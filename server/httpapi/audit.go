@@ -39,11 +39,12 @@ func (c *call) isAudited() bool {
 }
 
 // isRefused reports whether a rule has refused the request, or the credentials in its body were
-// wrong. Requests without a valid token say nothing about anybody.
+// wrong. Requests without a valid token say nothing about anybody. An administrator's change that
+// gets 403 for another reason, such as a quota, stays with the other changes.
 func (c *call) isRefused() bool {
 	status := c.w.code()
-	return status == http.StatusForbidden || status >= 400 && c.refused.Load() != nil ||
-		status == http.StatusUnauthorized && c.request != nil
+	return status >= 400 && c.refused.Load() != nil || status == http.StatusUnauthorized && c.request != nil ||
+		status == http.StatusForbidden && !(c.byAdministrator() && c.isAudited())
 }
 
 // audit records the request after its response, if it belongs in the audit log.
@@ -65,7 +66,7 @@ func (c *call) audit() {
 	}
 	if req := c.request; req != nil && req.Route != nil {
 		r.Action, r.Fields, r.Account = req.Route.Action, fieldsOf(req.Body), req.Account
-		if req.Route.Rule != Anyone {
+		if req.Route.Rule != Anyone && result != audit.Refused {
 			r.Rule = req.Route.Rule.Name()
 		}
 	}
@@ -81,7 +82,7 @@ func (c *call) result() audit.Result {
 	switch status := c.w.code(); {
 	case c.isRefused():
 		return audit.Refused
-	case status >= 500 && status != http.StatusNotImplemented:
+	case c.aborted || status >= 500 && status != http.StatusNotImplemented:
 		return audit.Unknown
 	case status >= 400:
 		return audit.Failed

@@ -26,6 +26,7 @@ func TestAudit(t *testing.T) {
 		Route{Method: "GET", Path: "/users", Rule: anyone, Handler: ok(nil)},
 		Route{Method: "DELETE", Path: "/users", Rule: anyone, Handler: fails(BadRequest("no"))},
 		Route{Method: "PUT", Path: "/users", Rule: anyone, Handler: fails(structs.Errorf(structs.KindUnavailable, "no"))},
+		Route{Method: "PATCH", Path: "/users", Rule: anyone, Handler: fails(structs.Errorf(structs.KindQuota, "no"))},
 		Route{Method: "POST", Path: "/open", Rule: Anyone, Audited: true, Handler: fails(BadRequest("no"))},
 		Route{Method: "GET", Path: "/hidden", Rule: anyone, Handler: func(r *Request) (any, error) {
 			_ = r.Authorize(inner, policy.Target{})
@@ -50,6 +51,8 @@ func TestAudit(t *testing.T) {
 		{"", "POST", "/open", user, nil},
 		{"admin", "PUT", "/users", "", &audit.Record{Rule: "test:audit", Status: 503, Result: audit.Unknown}},
 		{"admin", "DELETE", "/users", "", &audit.Record{Rule: "test:audit", Status: 400, Result: audit.Failed}},
+		{"admin", "PATCH", "/users", "", &audit.Record{Rule: "test:audit", Status: 403, Result: audit.Failed}},
+		{"member", "PATCH", "/users", "", &audit.Record{Status: 403, Result: audit.Refused}},
 		{"member", "GET", "/hidden", "", &audit.Record{Rule: "test:auditInner", Status: 404, Result: audit.Refused}},
 		{"member", "GET", "/os-console-auth-tokens/s3cret", "",
 			&audit.Record{Rule: "test:audit", Status: 200, Result: audit.Done}},

@@ -82,6 +82,7 @@ type call struct {
 	service  *Service
 	endpoint *endpoint
 	cutOff   bool // see Request.CutOff
+	aborted  bool // the response was cut short
 	vars     map[string]string
 	token    *Token
 	policy   *policy.Set
@@ -112,6 +113,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (c *call) finish() {
 	if p := recover(); p != nil {
 		if p == http.ErrAbortHandler {
+			c.aborted = true
 			defer panic(p) // the documented way to close the connection
 		} else {
 			c.h.log.Error("handler panicked", "request_id", c.id, "route", c.route, "panic", fmt.Sprint(p), "stack",

@@ -36,7 +36,7 @@ func TestDevicesNeedTraits(t *testing.T) {
 	firmware.ImageProps = map[string]string{"hw_firmware_type": "uefi"}
 	bus.ImageProps = map[string]string{"hw_disk_bus": "ide"}
 	got := w.scheduler(t, nil).Place([]Request{firmware, bus})
-	require.Equal(t, "host-1: lacks the trait COMPUTE_FIRMWARE_UEFI for firmware_type=uefi",
+	require.Equal(t, "host-1: lacks the trait COMPUTE_FIRMWARE_UEFI for hw_firmware_type=uefi",
 		got[0].Explanation.Refused[0].Example)
 	require.Equal(t, uefi.ID, got[0].HostID)
 	require.Equal(t, plain.ID, got[1].HostID, "it reports no buses")

@@ -20,11 +20,7 @@ import (
 func TestHypervisors(t *testing.T) {
 	at(t, "2.28 2.33 2.52 2.53 2.75 2.87 2.88 2.104", func(t *testing.T, version string) {
 		c := newCloud(t, 3, compute.Services{})
-		for h := range instances.Hosts(c.core.Stale()) {
-			again := *h
-			again.Attributes = map[string]string{"uptime": "up 3 days"}
-			propose(c, commands.HostRegister, &instances.HostRegisterRequest{Host: again, Now: h.CreatedAt})
-		}
+		c.core.HostCalls.Uptime = "up 3 days"
 		ctx, client := t.Context(), c.client("admin", version)
 		n := minor(client)
 		id := c.boot(c.client("alice", version), servers.CreateOpts{}, nil)

@@ -131,7 +131,7 @@ func lanes() []*lane {
 		here("unshelved", shelve, becomes(instances.OpUnshelveHere, "unshelve", instances.VMActive)),
 		here("deleted", interruption{instances.OpSoftDelete, http.MethodDelete, "", false, instances.VMSoftDeleted},
 			becomes(instances.OpRestore, "restore", instances.VMActive), resize),
-		here("guest", active(instances.OpSetPassword, `{"changePassword": {"adminPass": "s3cret"}}`),
+		here("guest", active(instances.OpSetPassword, changePassword),
 			becomes(instances.OpCrashDump, "trigger_crash_dump", instances.VMActive),
 			active(instances.OpSoftReboot, `{"reboot": {"type": "SOFT"}}`)),
 		here("new", interruption{instances.OpBuild, "", instances.StepSpawn, false, instances.VMActive},
@@ -271,6 +271,8 @@ func (k *killTest) request(c *cloud, l *lane) (err error) {
 			_, _ = c.send(http.MethodPost, c.compute.Endpoint+"servers/"+l.id+"/os-interface",
 				fmt.Sprintf(`{"interfaceAttachment": {"net_id": %q}}`, k.network))
 		})
+	case changePassword: // likewise
+		k.requests.Go(func() { _ = c.act(l.id, body) })
 	case detach:
 		var ports []portView
 		if ports, err = k.portsOf(c, l.id); err == nil {

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"sync"
 	"testing"
 	"time"
 
@@ -21,6 +22,9 @@ func (c *cloud) act(id, body string) error {
 	_, err := c.send(http.MethodPost, c.compute.Endpoint+"servers/"+id+"/action", body)
 	return err
 }
+
+// changePassword is an action whose response waits for the guest.
+const changePassword = `{"changePassword": {"adminPass": "s3cret"}}`
 
 // waitRunning waits until an operation of the kind runs on the instance.
 func waitRunning(t *testing.T, c *cloud, a *agent, instance, kind string) {
@@ -68,7 +72,7 @@ func TestAgentKilledInEveryOperation(t *testing.T) {
 		{`{"resume": null}`, "resume", "ACTIVE"},
 		{`{"rescue": null}`, "rescue", "RESCUE"},
 		{`{"unrescue": null}`, "unrescue", "ACTIVE"},
-		{`{"changePassword": {"adminPass": "s3cret"}}`, "changePassword", "ACTIVE"},
+		{changePassword, "changePassword", "ACTIVE"},
 		{`{"reboot": {"type": "HARD"}}`, "reboot-hard", "ACTIVE"},
 		{fmt.Sprintf(`{"rebuild": {"imageRef": %q}}`, image), "rebuild", "ACTIVE"},
 		{`{"createImage": {"name": "snap"}}`, "createImage", "ACTIVE"},
@@ -77,11 +81,17 @@ func TestAgentKilledInEveryOperation(t *testing.T) {
 		{`{"shelve": null}`, "shelve", "SHELVED_OFFLOADED"},
 		{`{"unshelve": null}`, "unshelve", "ACTIVE"},
 	} {
-		require.NoError(t, c.act(s.ID, one.body))
+		var request sync.WaitGroup
+		if one.body == changePassword {
+			request.Go(func() { _ = c.act(s.ID, one.body) }) // the kill cuts it off
+		} else {
+			require.NoError(t, c.act(s.ID, one.body))
+		}
 		if one.kind != "unshelve" { // too short to observe, so it is killed at a random step
 			waitRunning(t, c, a, s.ID, one.kind)
 		}
 		a.kill()
+		request.Wait()
 		a.start()
 		a.waitReady()
 		eventually(t, 40*time.Second, one.kind+" completed", func() error {

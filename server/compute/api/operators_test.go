@@ -27,6 +27,7 @@ func TestHypervisorFacts(t *testing.T) {
 		Reserved: instances.Resources{MemoryMiB: 512},
 		CPUInfo: instances.CPUInfo{Arch: "x86_64", Model: "Skylake", Vendor: "Intel", Sockets: 1, Cores: 4,
 			Threads: 2, Features: []string{"vmx"}}})
+	c.want(501, "admin", "2.87", "GET", "/os-hypervisors/"+string(h.ID)+"/uptime", nil) // an older client
 	c.Core.HostCalls.Uptime = " 08:32:11 up 93 days"
 	c.small()
 	id := c.boot("alice", map[string]any{"imageRef": c.cirros().ID})

@@ -29,7 +29,7 @@ type World struct {
 	ZeroDisk string // public, root disk 0
 
 	Keypair string // Member's
-	Host    string // UUID of a host that is up and whose client reports no uptime
+	Host    string // UUID of a host that is up
 	Name    string // of that host
 }
 

@@ -264,8 +264,6 @@ func hosts(w World) []BadRequest {
 		get("unknown marker", Admin, "2.53", "?marker="+nowhere, 400, bad, "marker ["+nowhere+"] not found"),
 		get("search after its time", Admin, "2.53", "/h/search", 404, missing, never),
 		get("statistics after their time", Admin, "2.88", "/statistics", 404, missing, never),
-		get("uptime that nobody reports", Admin, "2.53", "/"+w.Host+"/uptime", 501, "notImplemented",
-			"The requested functionality is not supported."),
 	}
 }
 

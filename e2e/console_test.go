@@ -14,6 +14,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -54,14 +55,11 @@ func TestConsolesRealGuest(t *testing.T) {
 	b := newBrowser(t)
 	b.open(vnc.URL)
 	b.do(chromedp.Click(chromedp.CSS("#fit")))
-	b.enter("\r") // the guest may have printed lines below its prompt
-	b.waitScreen("logged-on.novalocal login:")
-	b.enter("root\r")
-	b.waitScreen("Password: ")
-	b.enter("kilonova\r")
-	b.waitScreen("logged-on# ")
-	b.enter("expr 123123123000 / 1000 \r")
-	b.waitScreen("123123123 ")
+	b.answerUntil("123123123 ", map[string]string{
+		"logged-on.novalocal login:": "root\r",
+		"Password: ":                 "kilonova\r",
+		"logged-on# ":                "expr 123123123000 / 1000 \r",
+	})
 
 	// The terminal and the page share the serial port. script provides the terminal.
 	attach := exec.CommandContext(t.Context(), "script", "-qec", `"$BIN" instance console -attach logged-on`, os.DevNull)
@@ -97,8 +95,7 @@ func TestConsolesRealGuest(t *testing.T) {
 	b.open(throughProxy(t, run("instance", "console", "-url", "-protocol", "spice", "logged-on")))
 	b.waitScreen("123123123 ")
 	b.do(chromedp.Click(chromedp.CSS("#screen canvas")))
-	b.enter("expr 456456456000 / 1000 \r")
-	b.waitScreen("456456456 ")
+	b.answerUntil("456456456 ", map[string]string{"logged-on# ": "expr 456456456000 / 1000 \r"})
 
 	b.open(run("instance", "console", "-url", "-read-only", "logged-on"))
 	b.waitText("read-only")
@@ -222,13 +219,51 @@ func (b *browser) screenshot(name string, take chromedp.Action[[]byte]) image.Im
 func (b *browser) waitScreen(text string) {
 	b.t.Helper()
 	eventually(b.t, time.Minute, "the screen shows "+text, func() error {
-		for _, line := range glyphs(b.screenshot("vnc", chromedp.Screenshot(chromedp.CSS("#screen canvas")))) {
-			if spells(line, text) {
-				return nil
+		return shows(b.screen(), text)
+	})
+}
+
+// answerUntil answers the prompt on the last line of the guest's screen, again and again, until a
+// line begins with text. One try is not enough: the emulated keyboard holds 16 bytes, and drops
+// keys while a guest on a busy machine does not read them.
+func (b *browser) answerUntil(text string, answers map[string]string) {
+	b.t.Helper()
+	const retryAfter = 15 * time.Second
+	var answered string
+	var answeredAt time.Time
+	eventually(b.t, 5*time.Minute, "the screen shows "+text, func() error {
+		screen := b.screen()
+		missing := shows(screen, text)
+		if missing == nil {
+			return nil
+		}
+		answer := "\r" // brings back a prompt that other output has pushed up
+		for prompt, keys := range answers {
+			if len(screen) > 0 && spells(screen[len(screen)-1], prompt) {
+				answer = keys
 			}
 		}
-		return fmt.Errorf("no line matches; set KILONOVA_SCREENSHOTS to see the screen")
+		if time.Since(answeredAt) > retryAfter || (answer != answered && answer != "\r") {
+			b.enter(answer)
+			answered, answeredAt = answer, time.Now()
+		}
+		return missing
 	})
+}
+
+// screen returns the lines of the guest's screen that are not blank.
+func (b *browser) screen() [][]string {
+	b.t.Helper()
+	lines := glyphs(b.screenshot("vnc", chromedp.Screenshot(chromedp.CSS("#screen canvas"))))
+	return slices.DeleteFunc(lines, func(line []string) bool { return strings.Join(line, "") == "" })
+}
+
+// shows returns an error unless a line of the screen begins with text.
+func shows(screen [][]string, text string) error {
+	if slices.ContainsFunc(screen, func(line []string) bool { return spells(line, text) }) {
+		return nil
+	}
+	return fmt.Errorf("none of its %d lines matches; set KILONOVA_SCREENSHOTS to see the screen", len(screen))
 }
 
 // glyphs splits the picture of a text console into lines of cells. A cell is the list of its

@@ -8,8 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// apis returns the packages of server that make an httpapi.Service, and whether it follows the
-// policy file.
+// apis returns the packages of server that make an httpapi.Service.
 func apis(all []*source) map[string]bool {
 	found := map[string]bool{}
 	for _, s := range all {
@@ -18,11 +17,11 @@ func apis(all []*source) map[string]bool {
 		}
 		ast.Inspect(s.file, func(n ast.Node) bool {
 			if l, ok := n.(*ast.CompositeLit); ok && isService(l.Type) {
-				found[s.dir()] = found[s.dir()] || followsPolicy(l)
+				found[s.dir()] = true
 			} else if ok && isListOfServices(l.Type) {
 				for _, e := range l.Elts {
 					if l, ok := e.(*ast.CompositeLit); ok && l.Type == nil {
-						found[s.dir()] = found[s.dir()] || followsPolicy(l)
+						found[s.dir()] = true
 					}
 				}
 			}
@@ -50,17 +49,6 @@ func isListOfServices(t ast.Expr) bool {
 	return ok && isService(element.X)
 }
 
-func followsPolicy(service *ast.CompositeLit) bool {
-	return slices.ContainsFunc(service.Elts, func(e ast.Expr) bool {
-		field, ok := e.(*ast.KeyValueExpr)
-		if !ok {
-			return false
-		}
-		name, ok := field.Key.(*ast.Ident)
-		return ok && name.Name == "FollowsPolicy"
-	})
-}
-
 // TestEveryServiceIsListed finds services that are missing where the agent and the documentation
 // list them.
 func TestEveryServiceIsListed(t *testing.T) {
@@ -68,26 +56,21 @@ func TestEveryServiceIsListed(t *testing.T) {
 	found := apis(all)
 	require.Subset(t, found, map[string]bool{"server/compute/api": true, "server/identity/api": true,
 		"server/image/api": true, "server/native": true, "server/placement/api": true})
-	for _, list := range []struct {
-		file, advice string
-		onlyPolicy   bool
-	}{
+	for _, list := range []struct{ file, advice string }{
 		{file: "command/agent/apis/apis.go", advice: "The agent does not serve these APIs. Add them to Services"},
-		{file: "command/agent/config/policy.go", onlyPolicy: true,
-			advice: "A policy file cannot have the rules of these APIs. Add them to allServices"},
 		{file: "internal/docs/compatibility_test.go",
 			advice: "These APIs have no page with their routes. Add them to pages and run make docs"},
 	} {
 		i := slices.IndexFunc(all, func(s *source) bool { return s.path == list.file })
 		require.GreaterOrEqual(t, i, 0, "%s has moved", list.file)
-		report(t, missing(found, all[i], list.onlyPolicy), list.advice+" in "+list.file+":")
+		report(t, missing(found, all[i]), list.advice+" in "+list.file+":")
 	}
 }
 
 // missing returns the APIs that a file does not import.
-func missing(apis map[string]bool, list *source, onlyPolicy bool) (findings []string) {
-	for dir, policy := range apis {
-		if (policy || !onlyPolicy) && !slices.Contains(ours(list), dir) {
+func missing(apis map[string]bool, list *source) (findings []string) {
+	for dir := range apis {
+		if !slices.Contains(ours(list), dir) {
 			findings = append(findings, dir)
 		}
 	}
@@ -102,8 +85,7 @@ func TestPlantedServices(t *testing.T) {
 		plant(t, "server/b/b.go", "package b\n"+imports+"var s = []*httpapi.Service{{Name: \"b\"}}"),
 		plant(t, "server/c/c.go", "package c\n"+imports+"var s []*httpapi.Service"),
 	})
-	require.Equal(t, map[string]bool{"server/a/api": true, "server/b": false}, found)
+	require.Equal(t, map[string]bool{"server/a/api": true, "server/b": true}, found)
 	list := plant(t, "command/agent/http.go", "package agent\nimport _ \""+module+"/server/c\"")
-	require.Equal(t, []string{"server/a/api", "server/b"}, missing(found, list, false))
-	require.Equal(t, []string{"server/a/api"}, missing(found, list, true))
+	require.Equal(t, []string{"server/a/api", "server/b"}, missing(found, list))
 }

@@ -1,5 +1,5 @@
-// Package apis lists the HTTP services of a server. The agent serves this list, and the tests of
-// server/walk check who may use each of its routes.
+// Package apis lists the HTTP services of a server. The agent serves this list, a policy file can
+// override its rules, and the tests of server/walk check who may use each of its routes.
 package apis
 
 import (
@@ -39,7 +39,7 @@ type Identity struct {
 	BootstrapSecret string
 }
 
-// Services returns all services of a server.
+// Services returns the HTTP services that a server with these parts offers.
 func Services(p Parts) []*httpapi.Service {
 	all := computeapi.Services(p.Compute)
 	if i := p.Identity; i != nil {

@@ -2,20 +2,14 @@ package config
 
 import (
 	"net/http"
-	"slices"
 	"sync"
 
+	"github.com/kilonova-cloud/kilonova/command/agent/apis"
 	"github.com/kilonova-cloud/kilonova/server/compute"
-	computeapi "github.com/kilonova-cloud/kilonova/server/compute/api"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
-	"github.com/kilonova-cloud/kilonova/server/identity"
-	identityapi "github.com/kilonova-cloud/kilonova/server/identity/api"
 	"github.com/kilonova-cloud/kilonova/server/image"
-	imageapi "github.com/kilonova-cloud/kilonova/server/image/api"
 	"github.com/kilonova-cloud/kilonova/server/native"
 	"github.com/kilonova-cloud/kilonova/server/network"
-	networkapi "github.com/kilonova-cloud/kilonova/server/network/api"
-	placementapi "github.com/kilonova-cloud/kilonova/server/placement/api"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
@@ -26,11 +20,9 @@ var PolicyRules = sync.OnceValue(func() []policy.Entry { return httpapi.PolicyRu
 // allServices returns the services whose rules a policy file may override. Creating them defines
 // their rules.
 func allServices() []*httpapi.Service {
-	return slices.Concat(computeapi.Services(compute.New(nil, compute.Options{}, compute.Services{})),
-		native.Services(native.Options{Metrics: http.NotFoundHandler()}), []*httpapi.Service{
-			native.BootstrapService(""), native.MembershipService(nil), native.MonitorService(nil)},
-		identityapi.Services(nil, nil, identity.Options{}), imageapi.Services(image.New(nil, image.Options{})),
-		networkapi.Services(network.New(nil, network.Options{})), placementapi.Services())
+	return apis.Services(apis.Parts{Compute: compute.New(nil, compute.Options{}, compute.Services{}),
+		Identity: &apis.Identity{}, Image: image.New(nil, image.Options{}),
+		Network: network.New(nil, network.Options{}), Native: native.Options{Metrics: http.NotFoundHandler()}})
 }
 
 // LoadPolicy returns the defaults with the overrides of a policy file; "" means the defaults alone.

@@ -168,8 +168,7 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 	}
 	options := httpapi.Options{Logger: a.logger.Named("http"), Auth: auth, Metrics: counts, Policy: a.policy.live,
 		Audit: a.audit.Write, MaxPerUser: a.config.Server.API.MaxRequestsPerUser,
-		MaxRequests:    min(a.config.Server.API.MaxConnections, connlimit.MaxTotal()),
-		TrustForwarded: len(a.config.Server.API.TrustedProxies) > 0}
+		MaxRequests: a.config.Server.API.Connections(), TrustForwarded: len(a.config.Server.API.TrustedProxies) > 0}
 	if k := &a.config.Server.Identity.Keystone; k.AuthURL != "" {
 		options.AuthURL = k.AuthURL
 	}

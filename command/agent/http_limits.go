@@ -17,8 +17,8 @@ const tooManyConnections = "HTTP/1.1 429 Too Many Requests\r\nConnection: close\
 // connectionLimits returns the limits of the HTTP port.
 func (a *agent) connectionLimits() connlimit.Limits {
 	api := &a.config.Server.API
-	limits := connlimit.Limits{Total: min(api.MaxConnections, connlimit.MaxTotal()),
-		PerAddress: api.MaxConnectionsPerAddress, Proxies: api.Proxies()}
+	limits := connlimit.Limits{Total: api.Connections(), PerAddress: api.MaxConnectionsPerAddress,
+		Proxies: api.Proxies()}
 	if limits.Total < api.MaxConnections {
 		a.logger.Info("HTTP connections are limited by the limit of open files", "max_connections", limits.Total)
 	}

@@ -33,8 +33,8 @@ func Open(path string, stdin io.Reader) (io.ReadCloser, int64, error) {
 // FormatHead is the number of bytes that GuessFormat needs.
 const FormatHead = 32774
 
-// GuessFormat detects the format of a disk image from its first bytes. The server inspects the data
-// itself and rejects a wrong format.
+// GuessFormat detects the format of a disk image from its first bytes. It returns "raw" for unknown
+// data. A wrong guess is safe, because the server inspects every upload.
 func GuessFormat(head []byte, path string) string {
 	for _, magic := range []struct {
 		at     int

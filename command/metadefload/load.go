@@ -103,7 +103,8 @@ func Rows(results []Result) [][]string {
 	return rows
 }
 
-// Loader creates namespaces. It uses only Glance's API, so it also works with an external Glance.
+// Loader uploads files of metadata definitions through the Image API. It also works with an external
+// Glance.
 type Loader struct {
 	Glance    *gophercloud.ServiceClient
 	Overwrite bool              // replace namespaces that exist, instead of keeping them

@@ -65,11 +65,13 @@ func (h *host) export(ctx context.Context, g *guest, dir string) error {
 	if err != nil {
 		return err
 	}
-	for _, disk := range []*domain.Disk{root, h.storage.find(g.id, domain.Ephemeral),
-		h.storage.find(g.id, domain.Ephemeral1)} {
-		if disk == nil {
-			continue
+	disks := []*domain.Disk{root}
+	for _, role := range ephemeralRoles {
+		if disk := h.storage.find(g.id, role); disk != nil {
+			disks = append(disks, disk)
 		}
+	}
+	for _, disk := range disks {
 		if err := h.storage.qemuImg.copyTo(ctx, disk, exportedDisk(dir, disk.Role), "qcow2"); err != nil {
 			return err
 		}

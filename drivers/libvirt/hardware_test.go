@@ -100,19 +100,23 @@ func (w *workbench) startAndSuspend(t *testing.T, handle golibvirt.Domain) {
 // TestHardwareCases defines each golden case that this host supports.
 func TestHardwareCases(t *testing.T) {
 	w := newWorkbench(t)
-	var refused atomic.Int32
-	t.Cleanup(func() { require.Less(t, refused.Load(), int32(20), "too many cases were refused to prove much") })
+	var skipped atomic.Int32
+	t.Cleanup(func() { require.Less(t, skipped.Load(), int32(20), "too many cases were skipped to prove much") })
 	for _, c := range domaintest.Load(t, filepath.Join("domain", "testdata", "cases")) {
 		if strings.HasPrefix(c.Name, "refused-") {
 			continue
 		}
 		t.Run(c.Name, func(t *testing.T) {
 			t.Parallel()
+			defer func() {
+				if t.Skipped() {
+					skipped.Add(1)
+				}
+			}()
 			plan := w.plan(t, c.Request)
 			_, kvmErr := w.session.ConnectGetDomainCapabilities(nil, nil, nil, given(plan.Host.VirtType), 0)
 			switch _, err := plan.Build(); {
 			case err != nil:
-				refused.Add(1)
 				t.Skip(err)
 			case kvmErr != nil:
 				t.Skip(kvmErr)

@@ -2,9 +2,9 @@ package coretest
 
 import "github.com/kilonova-cloud/kilonova/nomadlike/state"
 
-// Checkpoint returns a function that takes all entities back to what they are now. It can be called
-// repeatedly, until an earlier checkpoint is used or a snapshot restored. Its cost is that of the
-// changes since. The index keeps rising, and published events stay.
+// Checkpoint returns a function that undoes all later changes of the state. The function can be
+// called repeatedly, but not after an earlier checkpoint was rewound or a snapshot restored. It does
+// not reset the log index or remove published events.
 func (c *Core) Checkpoint() (rewind func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

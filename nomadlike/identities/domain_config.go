@@ -25,7 +25,7 @@ type DomainOption struct {
 // date.
 type DomainConfigWriteRequest struct {
 	Config DomainConfig `codec:"c"`
-	Index  uint64       `codec:"ix,omitempty"` // ModifyIndex of the version to replace; 0 if there is none
+	Index  uint64       `codec:"ix,omitempty"` // ModifyIndex of the version to replace; 0 creates a new record
 }
 
 var domainConfigTable = state.NewTable("domain_configs",

@@ -23,7 +23,8 @@ func (i *Instance) EphemeralDisks() []EphemeralDisk {
 	return nil
 }
 
-// SwapMiB returns the size of the instance's swap disk. A resize can make it smaller than requested.
+// SwapMiB returns the size of the instance's swap disk: the size that the user asked for, but at
+// most that of the current flavor.
 func (i *Instance) SwapMiB() int64 {
 	if i.Scratch != nil && i.Scratch.SwapMiB > 0 {
 		return min(i.Scratch.SwapMiB, i.Flavor.SwapMiB)

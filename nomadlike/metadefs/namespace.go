@@ -81,7 +81,7 @@ var namespaceTable = state.NewTable("metadef_namespaces", func(v *Namespace) []s
 // GetNamespace returns a namespace by name, or nil.
 func GetNamespace(r state.Reader, name string) *Namespace { return namespaceTable.Get(r, name) }
 
-// Namespaces iterates over all namespaces by name.
+// Namespaces iterates over all namespaces, sorted by name.
 func Namespaces(r state.Reader) iter.Seq[*Namespace] { return namespaceTable.All(r) }
 
 // NamespaceWrite stores a namespace, and the resource types that it is the first to name.

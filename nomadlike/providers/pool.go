@@ -67,16 +67,15 @@ func (p *Pool) Plan(list []instances.Allocation) {
 	}
 }
 
-// Choose returns allocations that meet the needs of an instance on a host, or the reason why there
-// are none. It prefers the host, then the providers below it, then sharing providers. What the
-// instance has with its claim on that host counts as free, and so does its claim on a host that it is
-// evacuated from.
+// Choose returns allocations that meet the needs of an instance on a host, or an error that says why
+// the host cannot meet them. It prefers the host, then its child providers, then sharing providers.
+// The instance's own allocations on that host, or on a host that it is evacuated from, count as free.
 func (p *Pool) Choose(h *instances.Host, id structs.InstanceID, needs []Need) ([]instances.Allocation, error) {
 	host := &Provider{ID: structs.ProviderID(h.ID), OfHost: true, Traits: h.Traits}
 	if h.Adjustment != nil {
 		host.Inventories = h.Adjustment.Inventories
 	}
-	c := choice{pool: p,
+	c := choice{pool: p, unmet: len(needs),
 		providers: slices.Concat([]*Provider{host}, descendants(p.reader, host.ID), p.sharing[host.ID])}
 	for _, n := range needs {
 		for _, a := range n.Amounts {
@@ -97,7 +96,7 @@ func (p *Pool) Choose(h *instances.Host, id structs.InstanceID, needs []Need) ([
 	if c.tries > maxChoices {
 		return nil, fmt.Errorf("none of the first %d combinations of its resource providers fits", maxChoices)
 	}
-	a := needs[c.reached].Amounts[0]
+	a := needs[len(needs)-c.unmet].Amounts[0]
 	return nil, fmt.Errorf("needs %d %s, and no suitable resource provider of the host can allocate that", a.Amount,
 		a.Class)
 }
@@ -117,8 +116,7 @@ type choice struct {
 	providers []*Provider
 	own       []instances.Allocation
 	tries     int
-	depth     int // index of the need that is being met
-	reached   int // highest depth
+	unmet     int // the fewest needs that any attempt has left
 }
 
 // hardestFirst sorts needs by the number of providers that could meet them, so that no other need
@@ -140,7 +138,7 @@ func (c *choice) meet(needs []Need, taken []instances.Allocation, isolated []*Pr
 	if len(needs) == 0 {
 		return taken, true
 	}
-	c.reached = max(c.reached, c.depth)
+	c.unmet = min(c.unmet, len(needs))
 	n := &needs[0]
 	for _, p := range c.providers {
 		if !n.accepts(p) || n.Isolated && slices.Contains(isolated, p) {
@@ -157,11 +155,9 @@ func (c *choice) meet(needs []Need, taken []instances.Allocation, isolated []*Pr
 		if n.Isolated {
 			others = append(slices.Clip(isolated), p)
 		}
-		c.depth++
 		if out, ok := c.meet(needs[1:], next, others); ok {
 			return out, true
 		}
-		c.depth--
 	}
 	return nil, false
 }

@@ -39,7 +39,7 @@ type Record struct {
 	Action  string         `json:"action,omitempty"`  // of a POST to .../action
 	Fields  []string       `json:"fields,omitempty"`  // names in the body
 	Created string         `json:"created,omitempty"` // id of the new resource
-	Rule    string         `json:"rule,omitempty"`    // that has refused the request, or else the route's
+	Rule    string         `json:"rule,omitempty"`    // that refused the request; if it was allowed, the route's
 	Status  int            `json:"status"`
 	Result  Result         `json:"result"`
 	// ByAdministrator is set for a request of an administrator of the cloud.

@@ -66,24 +66,13 @@ func (c *clusterNetworks) AttachInterface(ctx context.Context, caller policy.Cal
 
 // waitFor waits until an operation has ended. It returns the error of one that failed.
 func waitFor(ctx context.Context, core nomadlike.Core, id structs.OperationID) error {
-	ctx, cancel := context.WithTimeout(ctx, attachTimeout)
-	defer cancel()
-	index := core.Stale().Index()
-	for {
-		sub, _ := core.Events().Subscribe(index) // before the read, so that no change is missed
-		rd := core.Stale()
-		if op := instances.GetOperation(rd, id); op != nil && op.Status.Final() {
-			if op.Status == instances.OpSucceeded {
-				return nil
-			}
-			return structs.Errorf(structs.KindInternal, "Failed to attach network adapter device to %s", op.InstanceID)
-		}
-		index = rd.Index()
-		if _, _, err := sub.Next(ctx); err != nil {
-			return structs.Errorf(structs.KindTimeout,
-				"the interface is not attached yet: see the actions of the instance")
-		}
+	switch op := awaitOperation(ctx, core, id, attachTimeout, hasEnded); {
+	case op == nil:
+		return structs.Errorf(structs.KindTimeout, "the interface is not attached yet: see the actions of the instance")
+	case op.Status != instances.OpSucceeded:
+		return structs.Errorf(structs.KindInternal, "Failed to attach network adapter device to %s", op.InstanceID)
 	}
+	return nil
 }
 
 // DetachInterface begins to remove an interface from an instance.

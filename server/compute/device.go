@@ -88,7 +88,8 @@ func (d *BlockDevice) checkBlank() error {
 	return nil
 }
 
-// scratchDisks returns the blank disks among checked devices, or nil if there are none.
+// scratchDisks returns the ephemeral and swap disks that the devices ask for, or nil if the instance
+// gets those of its flavor. It returns an error if they exceed the flavor. Call checkDevices first.
 func scratchDisks(devices []BlockDevice, flavor *instances.Flavor) (*instances.ScratchDisks, error) {
 	var s instances.ScratchDisks
 	free, swaps := flavor.EphemeralGiB, 0

@@ -115,7 +115,7 @@ const preCheckTimeout = 30 * time.Second
 // WaitForPreCheck waits until the hosts have checked a live migration, for at most 30 seconds. It
 // returns an error if they refuse the migration, and nil if it goes on.
 func (s *Service) WaitForPreCheck(ctx context.Context, id structs.OperationID) error {
-	op := s.awaitOperation(ctx, id, preCheckTimeout, func(op *instances.Operation) bool {
+	op := awaitOperation(ctx, s.core, id, preCheckTimeout, func(op *instances.Operation) bool {
 		return op.Status != instances.OpRunning || op.Step != instances.StepPlace &&
 			op.Step != instances.StepCheckDestination && op.Step != instances.StepCheckSource
 	})

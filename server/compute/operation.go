@@ -130,8 +130,7 @@ func (s *Service) SetPassword(ctx context.Context, caller policy.Caller, id stru
 	if err := s.start(ctx, caller, op); err != nil {
 		return err
 	}
-	ended := s.awaitOperation(ctx, op.ID, s.PasswordWait,
-		func(op *instances.Operation) bool { return op.Status.Final() })
+	ended := awaitOperation(ctx, s.core, op.ID, s.PasswordWait, hasEnded)
 	if ended == nil || ended.Status != instances.OpFailed {
 		return nil
 	}
@@ -142,14 +141,16 @@ func (s *Service) SetPassword(ctx context.Context, caller policy.Caller, id stru
 	return conflict("Failed to set admin password on %s because %s", ins.ID, reason)
 }
 
+func hasEnded(op *instances.Operation) bool { return op.Status.Final() }
+
 // awaitOperation returns an operation as soon as done accepts it, or nil after the time limit.
-func (s *Service) awaitOperation(ctx context.Context, id structs.OperationID, limit time.Duration,
+func awaitOperation(ctx context.Context, core nomadlike.Core, id structs.OperationID, limit time.Duration,
 	done func(*instances.Operation) bool) *instances.Operation {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for {
 		watch := state.NewWatchSet()
-		if op := instances.GetOperation(s.core.Stale().Watching(watch), id); op != nil && done(op) {
+		if op := instances.GetOperation(core.Stale().Watching(watch), id); op != nil && done(op) {
 			return op
 		}
 		if watch.Wait(ctx) != nil {

@@ -36,7 +36,7 @@ func WithAccount(ctx context.Context, account string) context.Context {
 // a flood that comes from their own address or from many.
 type passwordQueue struct {
 	mu      sync.Mutex
-	free    int // turns that nobody has
+	free    int // number of checks that can start without waiting
 	limit   int // of waiting checks
 	waiting lane
 	known   map[uint64]bool // hashes of requesters

@@ -2,6 +2,8 @@ package config
 
 import (
 	"net/netip"
+
+	"github.com/kilonova-cloud/kilonova/server/httpapi/connlimit"
 )
 
 // API is the api block within server: limits of the HTTP port. See [Securing the API](api-security.md).
@@ -27,6 +29,9 @@ func (r *resolver) api() {
 		}
 	}
 }
+
+// Connections returns MaxConnections, lowered to what the limit of open files allows.
+func (a *API) Connections() int { return min(a.MaxConnections, connlimit.MaxTotal()) }
 
 // Proxies returns TrustedProxies as networks.
 func (a *API) Proxies() (networks []netip.Prefix) {

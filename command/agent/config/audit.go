@@ -16,7 +16,7 @@ type Audit struct {
 	Directory string `hcl:"directory,optional" unset:"audit in data_dir"`
 	// Size at which a file is renamed and a new one begun.
 	MaxFileMiB int `hcl:"max_file_mib,optional" default:"50" min:"1"`
-	// Renamed files that are kept, of each kind.
+	// Number of old files to keep of each of the three logs.
 	MaxFiles int `hcl:"max_files,optional" default:"5" min:"1"`
 	// Also send the records to `udp://HOST:PORT`, `tcp://HOST:PORT` or `unix:///dev/log`.
 	Syslog string `hcl:"syslog,optional"`

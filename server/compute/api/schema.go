@@ -136,7 +136,8 @@ const instanceListParams = `
 		{"max": 74, "schema": {"enum": [` + sortKeys + `, ` + ignoredSortKeys + `]}},
 		{"min": 75, "schema": {"enum": [` + sortKeys + `]}}]},
 	"tags": {"x-min": 26, "type": "string", "minLength": 1}, "tags-any": {"x-min": 26, "type": "string", "minLength": 1},
-	"not-tags": {"x-min": 26, "type": "string", "minLength": 1}, "not-tags-any": {"x-min": 26, "type": "string", "minLength": 1},
+	"not-tags": {"x-min": 26, "type": "string", "minLength": 1},
+	"not-tags-any": {"x-min": 26, "type": "string", "minLength": 1},
 	"changes-before": {"x-min": 66, "type": "string", "format": "date-time"},
 	"locked": {"x-min": 73, "type": "string"}`
 

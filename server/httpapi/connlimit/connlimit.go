@@ -2,8 +2,8 @@
 // its clients cannot use up the file descriptors of the process.
 //
 // At a limit, a new connection replaces the one that has been idle for the longest time. A request
-// without valid credentials counts as idle, so nobody can keep others out by holding connections open
-// or by sending slowly. A connection is refused only if all others serve an authenticated request.
+// without valid credentials counts as idle, so an anonymous client cannot block the port with open
+// or slow connections. A connection is refused only if all others serve an authenticated request.
 package connlimit
 
 import (

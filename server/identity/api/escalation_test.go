@@ -257,7 +257,7 @@ func TestCredentialsOfOthers(t *testing.T) {
 	} {
 		assert.Equal(t, 403, c.Do(x[0], x[1], c.on(bob), x[2]).Status, x)
 	}
-	for _, method := range []string{"GET", "DELETE"} { // as for a key that nobody has
+	for _, method := range []string{"GET", "DELETE"} { // the answer for an unknown key
 		c.Want(404, method, "/users/"+string(bob)+"/credentials/OS-EC2/anns", c.on(bob), "")
 	}
 	own := c.object(201, "POST", "/credentials", c.on(bob), credentialBody(string(bob), string(c.project), "cert", "x"),

@@ -67,7 +67,7 @@ func totpStep(c *identities.Credential, passcode string, now structs.Time) int64
 // lets only one login use a passcode.
 func (a *attempt) checkTOTP(p *TOTP) error {
 	u := p.User.findUser(a.st)
-	// A passcode has few digits, so each guess must take as long as one of a password.
+	// A passcode has few digits. Hashing it makes guessing as slow as guessing a password.
 	if a.req.Password == nil {
 		if _, err := a.compare(p.User.ID+p.User.Name, nil, p.Passcode); err != nil {
 			return err

@@ -71,11 +71,6 @@ func idOf[ID ~string](text string) ID {
 	return ID(id)
 }
 
-type link struct {
-	Rel  string `json:"rel"`
-	Href string `json:"href"`
-}
-
 // locate sets the Location header to a path of the service.
 func locate(r *httpapi.Request, path string) { r.Writer.Header().Set("Location", r.BaseURL+path) }
 

@@ -8,16 +8,9 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
 	"github.com/kilonova-cloud/kilonova/server/placement"
 )
-
-// last returns the value of a query parameter. As in Placement, the last one counts.
-func last(q url.Values, key string) string {
-	if values := q[key]; len(values) > 0 {
-		return values[len(values)-1]
-	}
-	return ""
-}
 
 // splitList splits a list at commas and trims its elements.
 func splitList(text string) []string {
@@ -32,7 +25,7 @@ func splitList(text string) []string {
 func parseGroup(q url.Values, suffix string, v httpapi.Microversion) (g placement.Group, err error) {
 	g.Suffix = suffix
 	if key := "resources" + suffix; q.Has(key) {
-		if g.Resources, err = parseResources(last(q, key)); err != nil {
+		if g.Resources, err = parseResources(body.Last(q[key])); err != nil {
 			return g, err
 		}
 	}
@@ -58,7 +51,7 @@ func parseGroup(q url.Values, suffix string, v httpapi.Microversion) (g placemen
 			suffix)
 	}
 	if key := "in_tree" + suffix; q.Has(key) {
-		id, ok := canonical(strings.TrimSpace(last(q, key)))
+		id, ok := canonical(strings.TrimSpace(body.Last(q[key])))
 		if !ok {
 			return g, httpapi.BadRequest("Invalid query string parameters: Expected 'in_tree' parameter to be a "+
 				"format of uuid. Got: %s", id)

@@ -8,6 +8,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/providers"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
 	"github.com/kilonova-cloud/kilonova/server/placement"
 )
@@ -50,10 +51,10 @@ var providerLinks = []struct {
 
 func viewProvider(r *httpapi.Request, v *providers.View) any {
 	self := r.Service.Prefix + "/resource_providers/" + string(v.ID)
-	links := []link{{"self", self}}
+	links := []httpapi.Link{{Rel: "self", Href: self}}
 	for _, l := range providerLinks {
 		if r.Version >= l.from {
-			links = append(links, link{l.rel, self + "/" + l.rel})
+			links = append(links, httpapi.Link{Rel: l.rel, Href: self + "/" + l.rel})
 		}
 	}
 	out := map[string]any{"uuid": v.ID, "name": v.Name, "generation": v.Generation, "links": links}
@@ -100,8 +101,8 @@ func listProviders(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	filter := placement.ProviderFilter{Group: group, ID: idOf[structs.ProviderID](last(q, "uuid"))}
-	if name := last(q, "name"); q.Has("name") {
+	filter := placement.ProviderFilter{Group: group, ID: idOf[structs.ProviderID](body.Last(q["uuid"]))}
+	if name := body.Last(q["name"]); q.Has("name") {
 		filter.Name = &name
 	}
 	found, err := service(r).Providers(r.Context(), r.Caller, filter)

@@ -27,12 +27,12 @@ var classBody = schema.Must(`{"type": "object", "additionalProperties": false, "
 	"properties": {"name": {"type": "string"}}}`)
 
 type class struct {
-	Name  string `json:"name"`
-	Links []link `json:"links"`
+	Name  string         `json:"name"`
+	Links []httpapi.Link `json:"links"`
 }
 
 func viewClass(r *httpapi.Request, name string) class {
-	return class{name, []link{{"self", r.Service.Prefix + "/resource_classes/" + name}}}
+	return class{name, []httpapi.Link{{Rel: "self", Href: r.Service.Prefix + "/resource_classes/" + name}}}
 }
 
 func listClasses(r *httpapi.Request) (any, error) {

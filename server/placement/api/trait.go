@@ -7,6 +7,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/providers"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
 	"github.com/kilonova-cloud/kilonova/server/placement"
 )
@@ -43,12 +44,12 @@ var (
 // another operator in name selects all traits.
 func listTraits(r *httpapi.Request) (any, error) {
 	q := r.Query()
-	operator, operand, ok := strings.Cut(last(q, "name"), ":")
+	operator, operand, ok := strings.Cut(body.Last(q["name"]), ":")
 	if q.Has("name") && !ok {
 		return nil, httpapi.BadRequest("Badly formatted name parameter. Expected name query string parameter "+
 			"in form: ?name=[in|startswith]:[name1,name2|prefix]. Got: %q", operator)
 	}
-	associated := strings.ToLower(last(q, "associated"))
+	associated := strings.ToLower(body.Last(q["associated"]))
 	if q.Has("associated") && associated != "true" && associated != "false" {
 		return nil, httpapi.BadRequest(`The query parameter "associated" only accepts "true" or "false"`)
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/providers"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
 	"github.com/kilonova-cloud/kilonova/server/placement"
 )
@@ -33,12 +34,12 @@ func viewUsages(_ *httpapi.Request, v *providers.View) any {
 
 func projectUsages(r *httpapi.Request) (any, error) {
 	q := r.Query()
-	kind := last(q, "consumer_type")
+	kind := body.Last(q["consumer_type"])
 	if r.Version < 38 {
 		kind = placement.AllConsumers
 	}
-	byType, err := service(r).Usages(r.Context(), r.Caller, structs.ProjectID(last(q, "project_id")),
-		structs.UserID(last(q, "user_id")), kind)
+	byType, err := service(r).Usages(r.Context(), r.Caller, structs.ProjectID(body.Last(q["project_id"])),
+		structs.UserID(body.Last(q["user_id"])), kind)
 	if err != nil {
 		return nil, err
 	}

@@ -1,12 +1,10 @@
 package metadefapi
 
 import (
-	"slices"
-	"strings"
-
 	"github.com/kilonova-cloud/kilonova/nomadlike/metadefs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/image/metadef"
+	"github.com/kilonova-cloud/kilonova/server/oslo"
 )
 
 // handlers has the handlers that are alike for all kinds of definitions.
@@ -113,8 +111,7 @@ func (s *service) setTags(r *httpapi.Request) (any, error) {
 		return nil, err
 	}
 	list := listField(body, "tags", toEntry)
-	keep := slices.Contains([]string{"1", "t", "true", "on", "y", "yes"},
-		strings.ToLower(r.Header.Get("X-Openstack-Append")))
+	keep, _ := oslo.ParseBool(r.Header.Get("X-Openstack-Append"))
 	err = s.metadefs.SetTags(r.Context(), r.Caller, namespace(r), list, keep)
 	return object{"tags": views(namespace(r), list, nameView)}, err
 }

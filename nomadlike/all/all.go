@@ -15,4 +15,5 @@ import (
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/restore"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/tasks"
+	_ "github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )

@@ -21,8 +21,10 @@ const (
 	FormatGuests Format = 3
 	// FormatPlacement adds the writes of Placement, metadata definitions and configurations of domains.
 	FormatPlacement Format = 4
+	// FormatVolumes adds volumes.
+	FormatVolumes Format = 5
 	// FormatCurrent is the newest format that this program can apply.
-	FormatCurrent = FormatPlacement
+	FormatCurrent = FormatVolumes
 )
 
 // typeFormats has the formats that introduced the types which FormatFirst lacks.

@@ -60,3 +60,17 @@ type ProviderID string
 
 // ConsumerID identifies the holder of allocations in the Placement API.
 type ConsumerID string
+
+// Ids of the Block Storage API.
+type (
+	// VolumeID identifies a volume.
+	VolumeID string
+	// SnapshotID identifies a snapshot of a volume.
+	SnapshotID string
+	// AttachmentID identifies the attachment of a volume to an instance or an outside host.
+	AttachmentID string
+	// VolumeTypeID identifies a volume type.
+	VolumeTypeID string
+	// BackupID identifies a backup of a volume.
+	BackupID string
+)

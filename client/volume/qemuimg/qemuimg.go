@@ -1,0 +1,168 @@
+// Package qemuimg creates and copies disks with the program qemu-img. It always names the format and
+// the backing file of a disk itself, so that no content can make QEMU open another file. Passphrases
+// reach the program on its standard input.
+package qemuimg
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// Program is the name of the program, which is looked up in PATH.
+const Program = "qemu-img"
+
+// Write copies an image of format raw or qcow2 to the beginning of an existing disk, through its
+// encryption if it has one. The rest of the disk is unchanged. An image that is larger than the disk
+// or refers to other files is KindInvalid.
+func Write(ctx context.Context, path, format string, to *driver.Volume) error {
+	source, err := Image(path, format)
+	if err != nil {
+		return err
+	}
+	target, err := diskOf(to)
+	if err != nil {
+		return err
+	}
+	return Copy(ctx, source, target, false)
+}
+
+// Read copies a disk to a new sparse file of format raw or qcow2. It decrypts the data if
+// from.Encryption is set.
+func Read(ctx context.Context, from *driver.Volume, path, format string) error {
+	if err := checkFormat(format); err != nil {
+		return err
+	}
+	source, err := diskOf(from)
+	if err != nil {
+		return err
+	}
+	// qemu-img keeps the mode of an existing file, and would create one that all users can read.
+	if err := os.WriteFile(path, nil, 0o600); err != nil {
+		return err
+	}
+	if _, err = run(ctx, source.Passphrase, "convert", "-O", format, source.Node.name(), literal(path)); err != nil {
+		_ = os.Remove(path)
+	}
+	return err
+}
+
+// Copy writes all of source to the beginning of target and flushes it. If the target is known to
+// read as zeros, the holes of the source are skipped. Only one of the disks may have a passphrase.
+func Copy(ctx context.Context, source, target Disk, targetIsZero bool) error {
+	need, err := Size(ctx, source)
+	if err != nil {
+		return err
+	}
+	have, err := Size(ctx, target)
+	if err != nil {
+		return err
+	}
+	if need > have {
+		return structs.Errorf(structs.KindInvalid, "the image has %d bytes, but the volume only %d", need, have)
+	}
+	args := []string{"-n", "-t", "writeback", "-O", target.Node.driver()}
+	if targetIsZero {
+		args = append(args, "--target-is-zero")
+	}
+	passphrase := target.Passphrase
+	if passphrase == nil {
+		passphrase = source.Passphrase
+	}
+	_, err = run(ctx, passphrase, "convert", append(args, source.Node.name(), target.Node.name())...)
+	return err
+}
+
+// Size returns the number of bytes that a guest sees.
+func Size(ctx context.Context, d Disk) (int64, error) {
+	out, err := run(ctx, d.Passphrase, "info", "--output=json", d.Node.name())
+	if err != nil {
+		return 0, err
+	}
+	var info struct {
+		Size int64 `json:"virtual-size"`
+	}
+	if err := json.Unmarshal(out, &info); err != nil {
+		return 0, fmt.Errorf("cannot parse the output of qemu-img info: %w", err)
+	}
+	return info.Size, nil
+}
+
+// Create makes an empty qcow2 file.
+func Create(ctx context.Context, path string, size int64) error {
+	_, err := run(ctx, nil, "create", "-f", "qcow2", literal(path), strconv.FormatInt(size, 10))
+	return err
+}
+
+// CreateLUKS makes a sparse raw file with a LUKS header and size bytes after it. The key derivation
+// is short, so the passphrase must be random.
+func CreateLUKS(ctx context.Context, path string, size int64, passphrase []byte) (err error) {
+	// QEMU times the key derivation, and gives up if the kernel has accounted no CPU time to it yet.
+	for range 10 {
+		_, err = run(ctx, passphrase, "create", "-f", "luks", "-o", "iter-time=10,key-secret="+secretID,
+			literal(path), strconv.FormatInt(size, 10))
+		if err == nil || !strings.Contains(err.Error(), "accurate CPU usage") {
+			break
+		}
+	}
+	return err
+}
+
+// Grow sets the size of a disk that no other process has open. It fails if the disk is larger.
+func Grow(ctx context.Context, n Node, size int64) error {
+	_, err := run(ctx, nil, "resize", "-f", n.driver(), n.name(), strconv.FormatInt(size, 10))
+	return err
+}
+
+// literal keeps QEMU from taking the start of a relative path for a protocol or an option.
+func literal(path string) string {
+	if strings.HasPrefix(path, "/") {
+		return path
+	}
+	return "./" + path
+}
+
+func run(ctx context.Context, passphrase []byte, command string, args ...string) ([]byte, error) {
+	cmd := exec.CommandContext(ctx, Program, command)
+	if passphrase != nil {
+		cmd.Args = append(cmd.Args, "--object", "secret,file=/dev/stdin,id="+secretID)
+		cmd.Stdin = bytes.NewReader(passphrase)
+	}
+	cmd.Args = append(cmd.Args, args...)
+	cmd.Env = append(os.Environ(), "LC_ALL=C")
+	endWithParent(cmd)
+	out, err := cmd.Output()
+	var exit *exec.ExitError
+	switch {
+	case err == nil:
+		return out, nil
+	case ctx.Err() != nil:
+		return nil, ctx.Err()
+	case errors.Is(err, exec.ErrNotFound):
+		return nil, structs.Errorf(structs.KindNotSupported, "%w: install the Debian package qemu-utils", err)
+	case !errors.As(err, &exit):
+		return nil, err
+	}
+	message := strings.TrimSpace(string(exit.Stderr))
+	return nil, structs.Errorf(kindOf(message), "qemu-img %s: %w: %s", command, err, message)
+}
+
+// kindOf classifies a message of qemu-img.
+func kindOf(message string) structs.Kind {
+	switch {
+	case strings.Contains(message, "No space left"), strings.Contains(message, "quota exceeded"):
+		return structs.KindNoCapacity
+	case strings.Contains(message, "Invalid password"):
+		return structs.KindInvalid
+	}
+	return structs.KindUnavailable
+}

@@ -88,7 +88,8 @@ func (s *Server) offloadAfter(ctx context.Context, after time.Duration) error {
 			continue
 		}
 		c, h := instances.GetClaim(r, ins.ID, ins.HostID), instances.GetHost(r, ins.HostID)
-		if c == nil || h == nil || h.Status == instances.HostDown && h.Fence == nil || !ins.HasShelvedImage(r) {
+		saved := ins.Flavor.RootOnVolume || ins.HasShelvedImage(r)
+		if c == nil || h == nil || h.Status == instances.HostDown && h.Fence == nil || !saved {
 			continue
 		}
 		expired := after > 0 && !ins.ShelvedAt.IsZero() && ins.ShelvedAt <= old

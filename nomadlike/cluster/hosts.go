@@ -20,6 +20,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
 // leases guards the leader's lease table.
@@ -411,9 +412,11 @@ func workOf(r state.Reader, op *instances.Operation, ins *instances.Instance, ho
 	w := instances.Work{Operation: op, Instance: ins, Interfaces: instances.InterfacesOn(r, ins.ID, host)}
 	w.SetHardware(r, host)
 	image := ins.ImageID // also where no step asks for it: a host that lost the file fetches it again
+	var attaching structs.VolumeID
 	if op != nil {
-		image = cmp.Or(operation.ImageOf(op, ins), image)
+		image, attaching = cmp.Or(operation.ImageOf(op, ins), image), op.Args.VolumeID
 	}
+	w.Volumes = volumes.GuestDisks(r, ins.ID, attaching)
 	if image != "" {
 		w.Image = images.GetImage(r, image)
 	}

@@ -31,6 +31,9 @@ type Flavor struct {
 	Projects []structs.ProjectID `codec:"projs,omitempty"`
 	// the integer by which migrations name it, assigned by the state
 	Num int64 `codec:"num,omitempty"`
+	// RootOnVolume is set in the copy of an instance that boots from a volume. RootGiB then has no
+	// effect.
+	RootOnVolume bool `codec:"rvol,omitempty" since:"5"`
 }
 
 // Grants reports whether a project may use the flavor: everybody a public one.
@@ -45,8 +48,16 @@ func (f *Flavor) Grants(p structs.ProjectID) bool {
 // Resources returns what an instance of this flavor claims of a host: DISK_GB counts root,
 // ephemeral and swap rounded up, as Nova does.
 func (f *Flavor) Resources() Resources {
-	return Resources{VCPUs: int64(f.VCPUs), MemoryMiB: f.MemoryMiB, DiskGiB: f.RootGiB + f.EphemeralGiB +
+	return Resources{VCPUs: int64(f.VCPUs), MemoryMiB: f.MemoryMiB, DiskGiB: f.LocalRootGiB() + f.EphemeralGiB +
 		(f.SwapMiB+1023)/1024}
+}
+
+// LocalRootGiB returns the size of the root disk on the host.
+func (f *Flavor) LocalRootGiB() int64 {
+	if f.RootOnVolume {
+		return 0
+	}
+	return f.RootGiB
 }
 
 // Copy returns a deep copy.

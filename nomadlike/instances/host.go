@@ -13,6 +13,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
 // HostStatus is what the cluster believes of a host.
@@ -309,7 +310,10 @@ const hostEpochs = "host-epochs"
 func FirstHostEpoch(t *state.Txn) uint64 { return uint64(t.LastNum(hostEpochs)) + 1 }
 
 // PutHost writes a host.
-func PutHost(t *state.Txn, v *Host) { hostTable.Put(t, v) }
+func PutHost(t *state.Txn, v *Host) {
+	hostTable.Put(t, v)
+	volumes.HostChanged(t, v.ForVolumes(), v.UpdatedAt)
+}
 
 // DeleteHost removes a host's record and its usage; an unknown one is no error. The caller has made
 // sure that nothing is on it.

@@ -6,6 +6,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
 // HostRegisterResponse answers a registration that a client sent through Host.Register.
@@ -68,6 +69,8 @@ type Work struct {
 	Peer      string        `codec:"peer,omitempty"` // RPC address of the operation's other host
 	// Interfaces are the instance's, in their order, as far as they are bound to this host.
 	Interfaces []Interface `codec:"if,omitempty"`
+	// Volumes are those of the guest, by their devices.
+	Volumes []volumes.GuestDisk `codec:"vol,omitempty"`
 	// Hardware is that of the instance's claim on this host.
 	Hardware Holdings `codec:"hw,omitempty"`
 	// SharedCPUs has the host's shared processors by cell. It is nil if the guest may use all.

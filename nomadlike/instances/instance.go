@@ -10,6 +10,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
 // VMState is Nova's vm_state: the settled state of an instance.
@@ -267,6 +268,9 @@ type InstanceCreateRequest struct {
 	Evaluations []Evaluation `codec:"e"`
 	MinCount    int          `codec:"min"`
 	Now         structs.Time `codec:"now"`
+	// Disks has the volumes of each instance, or is empty. Their quota does not reduce the number of
+	// instances: if it is too small, none is created.
+	Disks [][]volumes.DiskSpec `codec:"disks,omitempty" since:"5"`
 }
 
 // InstanceConnectedCreateRequest creates instances as InstanceCreateRequest does, and connects them
@@ -398,7 +402,7 @@ func InstancesOnHost(r state.Reader, h structs.HostID) iter.Seq[*Instance] {
 	return instanceTable.Scan(r, "host", string(h))
 }
 
-// PutInstance writes an instance. A new one gets its small number. The ports of the instance follow
+// PutInstance writes an instance. A new one gets its small number. Its ports and volumes follow
 // it to its host, or are released when it is deleted. An instance that is deleted or leaves its
 // host loses the tokens of its consoles.
 func PutInstance(t *state.Txn, v *Instance) {
@@ -410,14 +414,27 @@ func PutInstance(t *state.Txn, v *Instance) {
 		switch {
 		case v.Deleted():
 			networks.ReleaseDevice(t, v.ID, v.UpdatedAt)
+			volumes.ReleaseInstance(t, v.ID, false, v.UpdatedAt)
 		case v.HostID != old.HostID:
-			networks.BindDevice(t, v.ID, v.HostID, v.UpdatedAt)
+			v.BindDevices(t, v.UpdatedAt)
 		}
 		if v.Hostname != old.Hostname {
 			networks.RenameDevice(t, v.ID, v.Hostname, v.UpdatedAt)
 		}
 	}
 	instanceTable.Put(t, v)
+}
+
+// BindDevices binds the ports and volumes of the instance to its host, and to no other.
+func (i *Instance) BindDevices(t *state.Txn, now structs.Time) {
+	networks.BindDevice(t, i.ID, i.HostID, now)
+	volumes.BindInstance(t, i.ID, i.HostID, now)
+}
+
+// PrepareDevices binds the ports and volumes of the instance to a host that it will move to, too.
+func (i *Instance) PrepareDevices(t *state.Txn, host structs.HostID, now structs.Time) {
+	networks.PrepareDevice(t, i.ID, host, now)
+	volumes.PrepareInstance(t, i.ID, i.HostID, host, now)
 }
 
 // DeleteInstance removes an instance's record; an unknown one is no error.

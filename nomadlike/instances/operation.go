@@ -36,6 +36,9 @@ const (
 	OpCrashDump       OperationKind = "trigger_crash_dump"
 	OpAttachInterface OperationKind = "attach_interface"
 	OpDetachInterface OperationKind = "detach_interface"
+	OpAttachVolume    OperationKind = "attach_volume"
+	OpDetachVolume    OperationKind = "detach_volume"
+	OpExtendVolume    OperationKind = "extend_volume"
 
 	OpSnapshot OperationKind = "createImage"
 	OpBackup   OperationKind = "createBackup"
@@ -103,6 +106,9 @@ const (
 
 	StepPlug   StepName = "plug"   // host: the guest has an interface more
 	StepUnplug StepName = "unplug" // host: the guest has an interface less
+	StepAttach StepName = "attach" // host: the guest has a volume more
+	StepDetach StepName = "detach" // host: the guest has a volume less
+	StepExtend StepName = "extend" // host: the guest knows the size of a volume
 
 	StepExport StepName = "export" // source: the disks of the stopped guest are files that another host can fetch
 	// destination: the files are fetched, and the guest is defined with the new flavor; or it gets
@@ -168,7 +174,7 @@ type OperationArgs struct {
 	// seconds the guest may take to shut down by itself; 0 uses the default
 	StopTimeout int64           `codec:"st"`
 	PriorVM     VMState         `codec:"pvm"`           // vm_state before the operation, to go back to
-	ImageID     structs.ImageID `codec:"img,omitempty"` // that a rescue boots
+	ImageID     structs.ImageID `codec:"img,omitempty"` // that a rescue boots, or a rebuild writes to a volume
 	// that the operation makes; queued until it is active, and removed when the operation fails
 	NewImageID structs.ImageID `codec:"nimg,omitempty"`
 	Pin        *Pin            `codec:"pin,omitempty"` // where an unshelving wants the instance
@@ -198,6 +204,10 @@ type OperationArgs struct {
 	Verify bool `codec:"vfy,omitempty" since:"3"`
 	// Boot has the kernel and ramdisk of a rescue image, which its user was allowed to use.
 	Boot *BootImages `codec:"boot,omitempty" since:"3,drop"`
+	// VolumeID is the volume that an operation attaches, detaches or extends.
+	VolumeID structs.VolumeID `codec:"vol,omitempty" since:"5"`
+	// RootOnVolume makes a shelving omit the image, and a rebuild write ImageID to the root volume.
+	RootOnVolume bool `codec:"rvol,omitempty" since:"5"`
 }
 
 // BootImages are the images for the direct boot of a kernel; "" for none.

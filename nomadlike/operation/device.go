@@ -6,6 +6,11 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 )
 
+// volumeStates allow the attachment and detachment of volumes. An offloaded instance needs no
+// operation for that.
+var volumeStates = from(instances.VMActive, instances.VMPaused, instances.VMStopped, instances.VMResized,
+	instances.VMSoftDeleted, instances.VMShelved, instances.VMShelvedOffloaded)
+
 // deviceTables are how running instances get and lose devices.
 var deviceTables = []Table{
 	{
@@ -24,6 +29,27 @@ var deviceTables = []Table{
 			Launched: true},
 		Steps: []Step{{Name: instances.StepUnplug, On: OnHost, Deadline: time.Minute, Retries: 3,
 			Backoff: 2 * time.Second, Needs: "DetachInterface"}},
+		Done: unchanged, Breaks: never,
+	},
+	{
+		Kind: instances.OpAttachVolume, Action: "attach_volume", Event: "compute_attach_volume",
+		ChangesDisk: true, Internal: true, Allow: volumeStates,
+		Steps: []Step{{Name: instances.StepAttach, On: OnHost, Undo: instances.StepDetach, Deadline: 2 * time.Minute,
+			Retries: 1, Backoff: time.Second, Needs: "AttachVolume"}},
+		Done: unchanged, Breaks: never,
+	},
+	{
+		Kind: instances.OpDetachVolume, Action: "detach_volume", Event: "compute_detach_volume",
+		ChangesDisk: true, Internal: true, Allow: volumeStates,
+		Steps: []Step{{Name: instances.StepDetach, On: OnHost, Deadline: time.Minute, Retries: 3,
+			Backoff: 2 * time.Second, Needs: "DetachVolume"}},
+		Done: unchanged, Breaks: never,
+	},
+	{
+		Kind: instances.OpExtendVolume, Action: "extend_volume", Event: "compute_extend_volume", Internal: true,
+		Allow: from(instances.VMActive, instances.VMPaused, instances.VMResized, instances.VMStopped),
+		Steps: []Step{{Name: instances.StepExtend, On: OnHost, Deadline: 2 * time.Minute, Retries: 3,
+			Backoff: 2 * time.Second, Needs: "ExtendVolume"}},
 		Done: unchanged, Breaks: never,
 	},
 }

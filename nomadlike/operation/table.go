@@ -107,6 +107,10 @@ type Table struct {
 	// ConnectsPort marks an operation that begins with a port of its own, which it releases after a
 	// failure. ReleasesPort marks one that releases its port after success.
 	ConnectsPort, ReleasesPort bool
+	// ChangesDisk marks an operation that makes the pending change of an attachment.
+	ChangesDisk bool
+	// Internal marks an operation that only the state machine begins.
+	Internal bool
 
 	// Moves is the type of the migration record that the operation creates; "" for none.
 	// MigrationDone is the status of the open migration after success, whichever operation created
@@ -208,6 +212,8 @@ var undoSteps = map[instances.StepName]Step{
 		Retries: 5,
 		Backoff: 5 * time.Second},
 	instances.StepUnplug: {Name: instances.StepUnplug, On: OnHost, Deadline: time.Minute, Retries: 5,
+		Backoff: 5 * time.Second},
+	instances.StepDetach: {Name: instances.StepDetach, On: OnHost, Deadline: time.Minute, Retries: 5,
 		Backoff: 5 * time.Second},
 	instances.StepHalt: {Name: instances.StepHalt, On: OnSource, Deadline: 2 * time.Minute, Retries: 5,
 		Backoff: 5 * time.Second},

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/extraspec"
 )
 
 // aggregateSpec is an extra spec for the metadata of a host's aggregates.
@@ -37,7 +39,7 @@ func (aggregateInstanceExtraSpecs) name() string { return "AggregateInstanceExtr
 func (aggregateInstanceExtraSpecs) refuse(p *profile, h *candidate) string {
 	for _, s := range p.aggregateSpecs {
 		values := h.group.metadata[s.key]
-		if !slices.ContainsFunc(values, func(v string) bool { return match(v, s.expr) }) {
+		if !slices.ContainsFunc(values, func(v string) bool { return extraspec.Match(v, s.expr) }) {
 			return fmt.Sprintf("%s wants %q, its aggregates have %q", s.key, s.expr, values)
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/extraspec"
 )
 
 // specMaxPhysAddr requests a minimum width of physical addresses. Nova turns it into a check of
@@ -90,7 +92,7 @@ func (c *capability) holds(root any, there bool) bool {
 		return c.optional
 	}
 	v, ok := descend(root, c.path[1:])
-	return ok && match(textOf(v), c.expr)
+	return ok && extraspec.Match(textOf(v), c.expr)
 }
 
 func (c *capability) why(root any, there bool) string {

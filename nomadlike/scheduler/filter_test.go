@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/extraspec"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -311,7 +312,7 @@ func TestOperators(t *testing.T) {
 		{"['a', 'b']", "<all-in> a b", true}, {"['a']", "<all-in> a b", false}, {"['a']", "<all-in>", false},
 		{"b", "<or> a <or> b", true}, {"c", "<or> a <or> b", false}, {"a", "<or>", false},
 	} {
-		require.Equal(t, c.want, match(c.value, c.expr), "%q %q", c.value, c.expr)
+		require.Equal(t, c.want, extraspec.Match(c.value, c.expr), "%q %q", c.value, c.expr)
 	}
 }
 

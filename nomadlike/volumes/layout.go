@@ -134,6 +134,11 @@ func (l *Layout) Use(hosts ...structs.HostID) {
 	} else if inSync := l.InSync(); len(inSync) > 0 && !slices.Contains(inSync, engine) {
 		engine = inSync[0]
 	}
+	l.assign(engine, hosts)
+}
+
+// assign sets the engine and the hosts, and raises the generation if a host loses a right.
+func (l *Layout) assign(engine structs.HostID, hosts []structs.HostID) {
 	if engine != l.Engine || slices.ContainsFunc(l.Hosts, func(h structs.HostID) bool {
 		return !slices.Contains(hosts, h)
 	}) {

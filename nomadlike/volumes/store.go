@@ -1,5 +1,19 @@
 package volumes
 
+import (
+	"iter"
+	"slices"
+	"strconv"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// Overcommit is how many times its size a store promises to volumes, which take room only as they
+// are written. It is the default of Cinder's max_over_subscription_ratio.
+const Overcommit = 20
+
 // StoreInfo is what a store reports about itself.
 type StoreInfo struct {
 	Kind     string `codec:"k"` // local or fake
@@ -8,3 +22,121 @@ type StoreInfo struct {
 	// Replicates says that a volume can have copies on several hosts.
 	Replicates bool `codec:"r,omitempty"`
 }
+
+// StoreFacts are what a host reports about one of its stores.
+type StoreFacts struct {
+	Name string `codec:"n"`
+	StoreInfo
+	Copies int `codec:"c,omitempty"` // of a volume whose type does not say; 0 is 1
+	// Problem says why the store takes no new volumes; "" if it does.
+	Problem string `codec:"p,omitempty"`
+}
+
+// Store is a place for volumes on a host. The API shows it as a service with one pool.
+type Store struct {
+	structs.Meta
+	StoreFacts
+	HostID structs.HostID `codec:"h"`
+	Host   string         `codec:"hn"`
+	Zone   string         `codec:"z"`
+	// DownAt is since when the host is down; 0 while it is up.
+	DownAt         structs.Time `codec:"down,omitempty"`
+	Disabled       bool         `codec:"dis,omitempty"`
+	DisabledReason string       `codec:"why,omitempty"`
+	// PromisedGiB and Volumes count the copies in the store.
+	PromisedGiB int64        `codec:"pr"`
+	Volumes     int64        `codec:"nv"`
+	UpdatedAt   structs.Time `codec:"updated"`
+}
+
+// Service returns the name of the store as a service of the API.
+func (s *Store) Service() string { return s.Host + "@" + s.Name }
+
+// Pool returns the name of the store as a pool of the API.
+func (s *Store) Pool() string { return s.Service() + "#" + s.Name }
+
+// Capabilities returns the values that extra specs are compared with.
+func (s *Store) Capabilities() map[string]string {
+	return map[string]string{"volume_backend_name": s.Name, "pool_name": s.Name, "vendor_name": "Kilonova",
+		"storage_protocol": "nbd", "multiattach": "True", "thin_provisioning_support": "True",
+		"thick_provisioning_support": "False", "online_extend_support": "True", "replication_enabled": "False",
+		"total_capacity_gb": strconv.FormatInt(s.TotalGiB, 10), "free_capacity_gb": strconv.FormatInt(s.FreeGiB, 10)}
+}
+
+func (s *Store) hasRoom(gib int64) bool {
+	return gib <= s.FreeGiB*Overcommit && s.PromisedGiB+gib <= s.TotalGiB*Overcommit
+}
+
+var storeTable = state.NewTable("volume_stores", func(v *Store) []string { return []string{string(v.HostID), v.Name} },
+	state.NewIndex("load", func(v *Store) []string {
+		return []string{state.Ascending(v.PromisedGiB << 16 / max(v.TotalGiB, 1))}
+	}),
+	state.NewIndex("down", func(v *Store) []string {
+		if v.DownAt == 0 {
+			return nil
+		}
+		return []string{}
+	}))
+
+// GetStore returns a store of a host, or nil.
+func GetStore(r state.Reader, h structs.HostID, name string) *Store {
+	return storeTable.Get(r, string(h), name)
+}
+
+// Stores iterates over all stores.
+func Stores(r state.Reader) iter.Seq[*Store] { return storeTable.All(r) }
+
+// HostStores iterates over the stores of a host.
+func HostStores(r state.Reader, h structs.HostID) iter.Seq[*Store] {
+	return storeTable.Scan(r, "id", string(h))
+}
+
+// reachable reports whether a host is up and has the store.
+func reachable(r state.Reader, h structs.HostID, name string) bool {
+	s := GetStore(r, h, name)
+	return s != nil && s.DownAt == 0
+}
+
+// accountStores books the copies of two states of a volume. Either may be nil.
+func accountStores(tx *state.Txn, before, after *Volume) {
+	if before != nil && after != nil && before.PromisedGiB() == after.PromisedGiB() &&
+		slices.Equal(before.Copies, after.Copies) && before.Store == after.Store {
+		return
+	}
+	book := func(v *Volume, sign int64) {
+		for _, c := range v.Copies {
+			if old := GetStore(tx, c.HostID, v.Store); old != nil {
+				s := *old
+				s.PromisedGiB, s.Volumes = s.PromisedGiB+sign*v.PromisedGiB(), s.Volumes+sign
+				storeTable.Put(tx, &s)
+			}
+		}
+	}
+	if before != nil {
+		book(before, -1)
+	}
+	if after != nil {
+		book(after, 1)
+	}
+}
+
+// StoreDisableRequest keeps new volumes out of a store, or lets them in again.
+type StoreDisableRequest struct {
+	HostID   structs.HostID `codec:"h"`
+	Name     string         `codec:"n"`
+	Disabled bool           `codec:"d"`
+	Reason   string         `codec:"r,omitempty"`
+}
+
+// StoreDisable disables or enables a store.
+var StoreDisable = fsm.RegisterOnce(311, "volume-store-disable",
+	func(tx *state.Txn, r *StoreDisableRequest) (fsm.None, error) {
+		old := GetStore(tx, r.HostID, r.Name)
+		if old == nil {
+			return fsm.None{}, NotFound("Service", r.Name)
+		}
+		s := *old
+		s.Disabled, s.DisabledReason = r.Disabled, r.Reason
+		storeTable.Put(tx, &s)
+		return fsm.None{}, nil
+	}).Since(fsm.FormatVolumes)

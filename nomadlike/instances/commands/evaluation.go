@@ -14,6 +14,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
 // PlanApply commits placements, each checked against the newest state: two schedulers may propose
@@ -91,10 +92,14 @@ func place(tx *state.Txn, ins *instances.Instance, op *instances.Operation, h *i
 	op = operation.Placed(op, h.ID, ins.Generation, now)
 	step, _ := operation.Lookup(op)
 	ins.Task, ins.UpdatedAt = step.Task, now
-	if !operation.Moves(op.Kind) {
+	switch {
+	case !operation.Moves(op.Kind):
 		ins.HostID, ins.Host, ins.Zone = h.ID, h.Name, h.Zone
-	} else {
+	case operation.Of(op.Kind).FromDown:
 		networks.PrepareDevice(tx, ins.ID, h.ID, now)
+		volumes.BindInstance(tx, ins.ID, h.ID, now) // fences the old guest before the new one starts
+	default:
+		ins.PrepareDevices(tx, h.ID, now)
 	}
 	instances.PutInstance(tx, ins)
 	instances.PutOperation(tx, op)

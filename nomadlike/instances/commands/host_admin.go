@@ -10,6 +10,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
 // HostAdmin changes what an operator says of a host. What runs on the host goes on.
@@ -57,6 +58,12 @@ var HostDelete = fsm.RegisterOnce(24, "host-delete",
 					"or delete the host by force when its disks are gone (`kilonova host delete -force`).", h.Name,
 				len(left))
 		}
+		if ids := volumes.OnlyCopies(tx, h.ID); len(ids) > 0 && !r.Force {
+			return fsm.None{}, structs.Errorf(structs.KindConflict, "Host %s has the only copy of %d volumes, such as "+
+				"%s: start its client and migrate them, or delete the host by force when its disks are gone "+
+				"(`kilonova host delete -force`).", h.Name, len(ids), ids[0])
+		}
+		volumes.ForgetHost(tx, h.ID, r.Now)
 		for _, old := range left {
 			cleanedUp(tx, old)
 		}

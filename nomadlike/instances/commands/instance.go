@@ -46,6 +46,11 @@ func applyInstanceCreate(tx *state.Txn, r *instances.InstanceCreateRequest) ([]s
 		instances.PutOperation(tx, &op)
 		instances.PutEvaluation(tx, &r.Evaluations[i])
 		instances.AddQuotaUsage(tx, ins.ProjectID, 1, int64(ins.Flavor.VCPUs), ins.Flavor.MemoryMiB)
+		if i < len(r.Disks) {
+			if err := addDisks(tx, ins, r.Disks[i], op.RequestID, r.Now); err != nil {
+				return nil, err
+			}
+		}
 		ids[i] = ins.ID
 	}
 	return ids, nil

@@ -5,7 +5,6 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -55,7 +54,7 @@ var InstanceReset = fsm.RegisterOnce(26, "instance-reset",
 			lookOver(tx, other)
 		}
 		if ins.MigrationID != "" && settings.Reached(tx, fsm.FormatTrust) {
-			networks.BindDevice(tx, ins.ID, ins.HostID, r.Now) // ends the bindings to other hosts
+			ins.BindDevices(tx, r.Now) // ends the bindings to other hosts
 		}
 		discardCutOffMove(tx, ins)
 		endMigration(tx, ins, r.Now)
@@ -71,6 +70,10 @@ var InstanceReset = fsm.RegisterOnce(26, "instance-reset",
 		}
 		instances.PutInstance(tx, ins)
 		recordAction(tx, r.Action, r.Now)
+		if r.VM == instances.VMActive && old.VM == instances.VMBuilding && ins.HostID != "" {
+			completeDisks(tx, ins.ID, r.Now)
+		}
+		changeNextDisk(tx, ins.ID, r.Now)
 		detachDeletedPort(tx, ins.ID, r.Now)
 		return fsm.None{}, nil
 	})

@@ -6,7 +6,6 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -27,6 +26,7 @@ func prepareMove(tx *state.Txn, ins *instances.Instance, t *operation.Table,
 		m.ID = structs.MigrationID(op.ID)
 	}
 	if f := op.Args.NewFlavor; f != nil {
+		f.RootOnVolume = ins.Flavor.RootOnVolume
 		m.NewFlavor = *f
 		if err := upsizeAllowed(tx, ins, f); err != nil {
 			return err
@@ -76,7 +76,7 @@ func prepareEnd(tx *state.Txn, ins *instances.Instance, op *instances.Operation,
 		old := m.OldFlavor
 		op.Args.NewFlavor = &old
 		ins.RaiseGeneration(tx)
-		networks.PrepareDevice(tx, ins.ID, m.SourceID, now)
+		ins.PrepareDevices(tx, m.SourceID, now)
 	}
 	return nil
 }

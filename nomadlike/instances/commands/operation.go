@@ -40,7 +40,7 @@ func applyOperationCreate(tx *state.Txn, r *instances.OperationCreateRequest) (s
 			t, r.Operation.Kind = here, here.Kind
 		}
 	}
-	if t == nil || t.Creates {
+	if t == nil || t.Creates || t.Internal {
 		return "", structs.Errorf(structs.KindInvalid, "there is no operation %q on an existing instance",
 			r.Operation.Kind)
 	}
@@ -95,6 +95,11 @@ func applyOperationCreate(tx *state.Txn, r *instances.OperationCreateRequest) (s
 	}
 	if r.Rebuild != nil {
 		ins = rebuilt(ins, r.Rebuild)
+	}
+	if r.Rebuild != nil && r.Operation.Args.RootOnVolume {
+		if err := reimageRoot(tx, &r.Operation, r.Now); err != nil {
+			return "", err
+		}
 	}
 	if r.Image != nil {
 		if images.GetImage(tx, r.Image.ID) != nil {
@@ -270,6 +275,7 @@ func supersede(tx *state.Txn, ins *instances.Instance, why string, now structs.T
 		if operation.Of(running.Kind).ConnectsPort {
 			releasePort(tx, running, now)
 		}
+		settleDisks(tx, cancelled, now)
 		if h := buildsOn(running); h != "" {
 			instances.AddHostBuilding(tx, h, -1)
 		}
@@ -434,12 +440,16 @@ func settle(tx *state.Txn, ins *instances.Instance, prior, op *instances.Operati
 	case steps.Abandons:
 		failed(tx, ins, prior, op, true, o, now)
 	}
+	if op.Status.Final() {
+		settleDisks(tx, op, now)
+		changeNextDisk(tx, ins.ID, now)
+	}
 }
 
 // ended has hosts look for what an operation with two of them may have left.
 func ended(tx *state.Txn, op *instances.Operation) {
 	if ins := instances.GetInstance(tx, op.InstanceID); ins != nil && op.SourceID != "" && op.Status.Final() {
-		networks.BindDevice(tx, ins.ID, ins.HostID, op.FinishedAt) // ends the bindings to other hosts
+		ins.BindDevices(tx, op.FinishedAt) // ends the bindings to other hosts
 		keepPossibleArrival(tx, ins, op)
 		tellLeftovers(tx, ins, op)
 		halted := slices.ContainsFunc(op.History, func(r instances.StepRecord) bool {

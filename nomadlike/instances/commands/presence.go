@@ -60,7 +60,7 @@ func requireSuccessor(tx *state.Txn, ins *instances.Instance, t *operation.Table
 	if !settings.Reached(tx, fsm.FormatGuests) {
 		return nil
 	}
-	if t.FreesClaim {
+	if t.FreesClaim && !ins.Flavor.RootOnVolume {
 		return requireShelvedImage(tx, ins, t)
 	}
 	m := instances.OpenMigration(tx, ins)

@@ -1,4 +1,5 @@
-package scheduler
+// Package extraspec evaluates the expressions in extra specs of flavors and volume types.
+package extraspec
 
 import (
 	"slices"
@@ -6,11 +7,11 @@ import (
 	"strings"
 )
 
-// match compares an attribute with the expression of an extra spec (Nova's extra_specs_ops). The
+// Match compares an attribute with the expression of an extra spec (Nova's extra_specs_ops). The
 // first word of the expression is the operator. Without an operator, the strings must be equal. As
 // in Nova, "=" means "at least". The result is false if the operand is missing, or if a numeric
 // operator gets something other than a number.
-func match(value, expr string) bool {
+func Match(value, expr string) bool {
 	words := strings.Fields(expr)
 	if len(words) == 0 {
 		return value == expr

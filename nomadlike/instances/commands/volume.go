@@ -1,0 +1,217 @@
+package commands
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/google/uuid"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+)
+
+// A request to attach or detach a volume is stored with the attachment, and the instance executes
+// such requests one after the other. So a client can send several at once, as Terraform does.
+
+// VolumeReport takes in the stores of a host and the outcomes of its jobs.
+var VolumeReport = fsm.Register(316, "volume-report", func(tx *state.Txn, r *volumes.ReportRequest) (fsm.None, error) {
+	if err := checkSession(tx, r.HostID, r.Epoch); err != nil {
+		return fsm.None{}, err
+	}
+	if r.Stores != nil {
+		volumes.RegisterStores(tx, instances.GetHost(tx, r.HostID).ForVolumes(), *r.Stores, r.Now)
+	}
+	for i := range r.Outcomes {
+		volumes.Report(tx, r.HostID, &r.Outcomes[i], r.Now)
+		for _, a := range slices.Collect(volumes.VolumeAttachments(tx, r.Outcomes[i].VolumeID)) {
+			if a.Disk != nil {
+				changeNextDisk(tx, a.InstanceID, r.Now) // the volume may have grown
+			}
+		}
+	}
+	return fsm.None{}, nil
+}).Since(fsm.FormatVolumes)
+
+// InstanceVolumeAttach gives a volume to an instance, and returns the attachment.
+var InstanceVolumeAttach = fsm.RegisterOnce(317, "instance-volume-attach",
+	func(tx *state.Txn, r *instances.VolumeAttachRequest) (*volumes.Attachment, error) {
+		ins, err := checkDiskChange(tx, &r.VolumeRequest, instances.OpAttachVolume)
+		if err != nil {
+			return nil, err
+		}
+		if r.Spec.Disk.Pending = nil; ins.HostID != "" {
+			r.Spec.Disk.Pending = &r.By
+		}
+		a, err := volumes.AddDisk(tx, ins.ForVolumes(), &r.Spec, r.By.RequestID, r.Now)
+		if err == nil {
+			changeNextDisk(tx, ins.ID, r.Now)
+		}
+		return a, err
+	}).Since(fsm.FormatVolumes)
+
+// InstanceVolumeDetach takes a volume from an instance.
+var InstanceVolumeDetach = fsm.RegisterOnce(318, "instance-volume-detach",
+	func(tx *state.Txn, r *instances.VolumeDetachRequest) (fsm.None, error) {
+		ins, err := checkDiskChange(tx, &r.VolumeRequest, instances.OpDetachVolume)
+		if err != nil {
+			return fsm.None{}, err
+		}
+		a := volumes.DiskOf(tx, ins.ID, r.VolumeID)
+		switch {
+		case a == nil:
+			return fsm.None{}, instances.NotAttached(ins.ID, r.VolumeID)
+		case a.Disk.BootIndex == 0:
+			return fsm.None{}, structs.Errorf(structs.KindInvalid, "Cannot detach a root device volume")
+		case ins.HostID == "":
+			volumes.RemoveDisk(tx, a, false, r.Now)
+			return fsm.None{}, nil
+		}
+		if err := volumes.BeginDetach(tx, a, r.By, r.Now); err != nil {
+			return fsm.None{}, err
+		}
+		changeNextDisk(tx, ins.ID, r.Now)
+		return fsm.None{}, nil
+	}).Since(fsm.FormatVolumes)
+
+// InstanceVolumeUpdate sets whether a volume is deleted with its instance.
+var InstanceVolumeUpdate = fsm.RegisterOnce(319, "instance-volume-update",
+	func(tx *state.Txn, r *instances.VolumeUpdateRequest) (fsm.None, error) {
+		a := volumes.DiskOf(tx, r.InstanceID, r.VolumeID)
+		if a == nil {
+			return fsm.None{}, instances.NotAttached(r.InstanceID, r.VolumeID)
+		}
+		volumes.UpdateDisk(tx, a, r.Now, func(d *volumes.Disk) { d.DeleteOnTermination = r.DeleteOnTermination })
+		return fsm.None{}, nil
+	}).Since(fsm.FormatVolumes)
+
+// InstanceVolumesSnapshot takes a snapshot of every volume of an instance, and creates the image that
+// names them.
+var InstanceVolumesSnapshot = fsm.RegisterOnce(360, "instance-volumes-snapshot",
+	func(tx *state.Txn, r *instances.VolumesSnapshotRequest) (fsm.None, error) {
+		ins := instances.GetInstance(tx, r.Action.InstanceID)
+		if ins == nil || ins.Deleted() {
+			return fsm.None{}, instances.NotFound(r.Action.InstanceID)
+		}
+		if err := cmp.Or(operation.Of(instances.OpSnapshot).Check(ins), images.WithinImageLimits(r.Image.ProjectID,
+			images.GetImageUsage(tx, r.Image.ProjectID), r.ImageLimits, images.Made)); err != nil {
+			return fsm.None{}, err
+		}
+		for _, s := range r.Snapshots {
+			if _, err := volumes.CreateSnapshot(tx, &volumes.SnapshotCreateRequest{Snapshot: s, InUse: true,
+				RequestID: r.Action.RequestID, Now: r.Now}); err != nil {
+				return fsm.None{}, err
+			}
+		}
+		images.PutImage(tx, &r.Image)
+		recordAction(tx, r.Action, r.Now)
+		return fsm.None{}, nil
+	}).Since(fsm.FormatVolumes)
+
+// checkDiskChange returns the instance if its volumes may be changed now.
+func checkDiskChange(tx *state.Txn, r *instances.VolumeRequest,
+	k instances.OperationKind) (*instances.Instance, error) {
+	ins := instances.GetInstance(tx, r.InstanceID)
+	switch {
+	case ins == nil || ins.Deleted():
+		return nil, instances.NotFound(r.InstanceID)
+	case ins.Locked && !r.Admin:
+		return nil, locked(ins)
+	case ins.VM == instances.VMShelvedOffloaded:
+		return ins, operation.Of(k).Check(ins)
+	}
+	return ins, checkReady(tx, ins, operation.Of(k))
+}
+
+// addDisks gives a new instance its volumes.
+func addDisks(tx *state.Txn, ins *instances.Instance, specs []volumes.DiskSpec, requestID string,
+	now structs.Time) error {
+	for i := range specs {
+		if _, err := volumes.AddDisk(tx, ins.ForVolumes(), &specs[i], requestID, now); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// changeNextDisk begins the next change of an idle instance's volumes, and gives up those that its
+// state does not allow. Every command that ends an operation calls it.
+func changeNextDisk(tx *state.Txn, id structs.InstanceID, now structs.Time) {
+	for _, a := range slices.Collect(volumes.InstanceDisks(tx, id)) {
+		ins := instances.GetInstance(tx, id)
+		if a = volumes.GetAttachment(tx, a.ID); a == nil || ins.OperationID != "" {
+			continue
+		}
+		kind, by := instances.OpAttachVolume, a.Disk.Pending
+		switch {
+		case by != nil && by.Detach:
+			kind = instances.OpDetachVolume
+		case by == nil && volumes.GetVolume(tx, a.VolumeID).SizeGiB > a.Disk.SizeGiB:
+			kind, by = instances.OpExtendVolume, &volumes.Pending{UserID: ins.UserID}
+		case by == nil:
+			continue
+		}
+		if err := checkReady(tx, ins, operation.Of(kind)); err != nil {
+			if a.Disk.Pending != nil {
+				volumes.FailDisk(tx, a, "the instance or its host is not ready for it any more", err.Error(), now)
+			}
+			continue
+		}
+		derived := uuid.NewSHA1(uuid.NameSpaceOID, fmt.Appendf(nil, "%s/%s/%d/%d", a.ID, kind, a.ModifyIndex, now))
+		op := instances.Operation{ID: structs.OperationID(derived.String()), InstanceID: id, ProjectID: ins.ProjectID,
+			UserID: by.UserID, RequestID: cmp.Or(by.RequestID, "req-"+derived.String()), Kind: kind,
+			Args: instances.OperationArgs{PriorVM: ins.VM, VolumeID: a.VolumeID}}
+		if kind == instances.OpExtendVolume { // it is tried once, as in Nova
+			size := volumes.GetVolume(tx, a.VolumeID).SizeGiB
+			volumes.UpdateDisk(tx, a, now, func(d *volumes.Disk) { d.SizeGiB = size })
+		}
+		_, _ = begin(tx, ins, op, now) // the kind has a table
+	}
+}
+
+// settleDisks applies the end of an operation to the volumes of its instance.
+func settleDisks(tx *state.Txn, op *instances.Operation, now structs.Time) {
+	t, succeeded := operation.Of(op.Kind), op.Status == instances.OpSucceeded
+	if t.Creates && op.Status == instances.OpFailed {
+		volumes.ReleaseInstance(tx, op.InstanceID, true, now)
+	}
+	if succeeded && operation.Places(op.Kind) {
+		completeDisks(tx, op.InstanceID, now)
+	}
+	if !t.ChangesDisk {
+		return
+	}
+	switch a := volumes.DiskOf(tx, op.InstanceID, op.Args.VolumeID); {
+	case a == nil || a.Disk.Pending == nil:
+	case !succeeded:
+		volumes.FailDisk(tx, a, publicCause(op), op.Error, now)
+	case a.Disk.Pending.Detach:
+		volumes.RemoveDisk(tx, a, false, now)
+	default:
+		volumes.CompleteDisk(tx, a, now)
+	}
+}
+
+// completeDisks records that a new guest has the volumes of its instance.
+func completeDisks(tx *state.Txn, id structs.InstanceID, now structs.Time) {
+	for _, a := range slices.Collect(volumes.InstanceDisks(tx, id)) {
+		if a.Disk.Pending == nil && a.Status == volumes.AttachmentAttaching {
+			volumes.CompleteDisk(tx, a, now)
+		}
+	}
+}
+
+// reimageRoot prepares a rebuild that writes an image to the volume that its instance boots from.
+func reimageRoot(tx *state.Txn, op *instances.Operation, now structs.Time) error {
+	for a := range volumes.InstanceDisks(tx, op.InstanceID) {
+		if a.Disk.BootIndex == 0 {
+			return volumes.ReimageDisk(tx, a, op.Args.ImageID, now)
+		}
+	}
+	return structs.Errorf(structs.KindConflict, "Instance %s has no root volume any more.", op.InstanceID)
+}

@@ -1,0 +1,71 @@
+package instances
+
+import (
+	"cmp"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+)
+
+// VolumeRequest has the fields of the requests to attach and detach a volume. They are refused like
+// an OperationCreateRequest, but wait behind an operation that has no task.
+type VolumeRequest struct {
+	InstanceID structs.InstanceID `codec:"i"`
+	By         volumes.Pending    `codec:"by"`
+	Admin      bool               `codec:"adm"`
+	Now        structs.Time       `codec:"now"`
+}
+
+// VolumeAttachRequest attaches an existing volume.
+type VolumeAttachRequest struct {
+	VolumeRequest
+	Spec volumes.DiskSpec `codec:"s"`
+}
+
+// VolumeDetachRequest detaches a volume that is not the root disk.
+type VolumeDetachRequest struct {
+	VolumeRequest
+	VolumeID structs.VolumeID `codec:"v"`
+}
+
+// VolumeUpdateRequest changes an attachment.
+type VolumeUpdateRequest struct {
+	InstanceID          structs.InstanceID `codec:"i"`
+	VolumeID            structs.VolumeID   `codec:"v"`
+	DeleteOnTermination bool               `codec:"d"`
+	Now                 structs.Time       `codec:"now"`
+}
+
+// VolumesSnapshotRequest makes an image of an instance that boots from a volume. The image has no
+// data; its properties name the snapshots.
+type VolumesSnapshotRequest struct {
+	Action      Operation          `codec:"a"`
+	Snapshots   []volumes.Snapshot `codec:"s"`
+	Image       images.Image       `codec:"img"`
+	ImageLimits images.ImageLimits `codec:"il,omitempty"`
+	Now         structs.Time       `codec:"now"`
+}
+
+// NotAttached returns the error for a volume that an instance does not have.
+func NotAttached(id structs.InstanceID, volume structs.VolumeID) error {
+	return structs.Errorf(structs.KindNotFound, "Instance %s is not attached to volume %s", id, volume)
+}
+
+// ForVolumes returns the instance as its volumes know it.
+func (i *Instance) ForVolumes() volumes.Instance {
+	local := len(i.EphemeralDisks())
+	if !i.Flavor.RootOnVolume {
+		local++
+	}
+	if i.SwapMiB() > 0 {
+		local++
+	}
+	return volumes.Instance{ID: i.ID, HostID: i.HostID, LocalDisks: local,
+		Bus: cmp.Or(i.ImageProps["hw_disk_bus"], "virtio")}
+}
+
+// ForVolumes returns the host as its stores know it.
+func (h *Host) ForVolumes() volumes.Host {
+	return volumes.Host{ID: h.ID, Name: h.Name, Zone: h.Zone, Down: h.Status == HostDown || h.ForcedDown}
+}

@@ -1,0 +1,287 @@
+package volumes
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// The functions of this file are parts of the commands that create, place, move and delete an
+// instance. So only the hosts of an instance can use its volumes, and it leaves no attachment behind.
+
+// Disk is a volume as a device of an instance.
+type Disk struct {
+	Bus                 string `codec:"bus,omitempty"`
+	Tag                 string `codec:"t,omitempty"`
+	BootIndex           int    `codec:"bi"` // -1 if the guest does not boot from it
+	DeleteOnTermination bool   `codec:"del,omitempty"`
+	// Pending is a change that waits for an operation of the instance, or is being made by one.
+	Pending *Pending `codec:"p,omitempty"`
+
+	// The state sets the other fields.
+	// Hosts may run the guest. The first one is the instance's host; a second one is that of a move.
+	Hosts   []structs.HostID `codec:"h,omitempty"`
+	SizeGiB int64            `codec:"sz"`          // that the guest knows
+	Made    bool             `codec:"m,omitempty"` // the volume was created with the instance
+}
+
+// Pending is the request to attach or detach a volume.
+type Pending struct {
+	Detach    bool           `codec:"d,omitempty"`
+	UserID    structs.UserID `codec:"u"`
+	RequestID string         `codec:"r"`
+}
+
+// DiskSpec describes a volume that an instance gets.
+type DiskSpec struct {
+	AttachmentID structs.AttachmentID `codec:"id"`
+	// VolumeID is a volume that exists. If it is "", New is created.
+	VolumeID structs.VolumeID `codec:"v,omitempty"`
+	New      *Spec            `codec:"n,omitempty"`
+	Disk     Disk             `codec:"d"`
+}
+
+// Instance is an instance as its volumes know it.
+type Instance struct {
+	ID     structs.InstanceID
+	HostID structs.HostID // "" if it has none
+	// LocalDisks counts its root, ephemeral and swap disks that are not volumes. They are on Bus,
+	// which is also the bus of a volume that names none.
+	LocalDisks int
+	Bus        string
+}
+
+// maxDevices is the number of device names with one letter.
+const maxDevices = 26
+
+// AddDisk gives a volume to an instance. A new volume is placed when the instance is. After an error
+// the command must fail.
+func AddDisk(tx *state.Txn, ins Instance, s *DiskSpec, requestID string, now structs.Time) (*Attachment, error) {
+	v, err := diskVolume(tx, ins, s, requestID, now)
+	if err != nil {
+		return nil, err
+	}
+	d := s.Disk
+	d.Bus, d.SizeGiB, d.Made, d.Hosts = cmp.Or(d.Bus, ins.Bus), v.SizeGiB, s.New != nil, nil
+	a := &Attachment{ID: s.AttachmentID, VolumeID: v.ID, InstanceID: ins.ID, Status: AttachmentReserved, Disk: &d,
+		ReadOnly: v.ReadOnly != nil && *v.ReadOnly, Device: freeDevice(tx, ins, d.Bus), CreatedAt: now}
+	if a.Device == "" {
+		return nil, structs.Errorf(structs.KindForbidden, "The maximum allowed number of disk devices (%d) to "+
+			"attach to a single instance has been exceeded.", maxDevices)
+	}
+	a.bind(tx, v, ins.HostID)
+	attachmentTable.Put(tx, a)
+	attachmentsChanged(tx, v, now)
+	return a, nil
+}
+
+// diskVolume returns the new volume of a disk, or a copy of the existing one if it can be attached.
+func diskVolume(tx *state.Txn, ins Instance, s *DiskSpec, requestID string, now structs.Time) (*Volume, error) {
+	if s.New != nil {
+		return newVolume(tx, s.New, requestID, now)
+	}
+	v, err := edit(tx, s.VolumeID)
+	if err != nil {
+		return nil, err
+	}
+	allowed := []Status{Available}
+	if v.Multiattach {
+		allowed = append(allowed, InUse, Attaching, Reserved)
+	}
+	switch {
+	case DiskOf(tx, ins.ID, v.ID) != nil:
+		return nil, Invalid("volume", "volume %s already attached", v.ID)
+	case v.NoData || v.Engine == "":
+		return nil, Invalid("volume", "Volume %s has no data.", v.ID)
+	case ins.HostID != "" && GetStore(tx, ins.HostID, v.Store) == nil:
+		return nil, Invalid("volume", "The instance's host cannot reach the store of volume %s.", v.ID)
+	}
+	return v, v.Require("attach it", allowed...)
+}
+
+// freeDevice returns the first unused device name on a bus, or "".
+func freeDevice(r state.Reader, ins Instance, bus string) string {
+	prefix := func(bus string) string {
+		return "/dev/" + cmp.Or(map[string]string{"scsi": "sd", "sata": "sd", "usb": "sd", "ide": "hd"}[bus], "vd")
+	}
+	var used []string
+	for a := range InstanceDisks(r, ins.ID) {
+		used = append(used, a.Device)
+	}
+	for i := range maxDevices {
+		name := prefix(bus) + string(rune('a'+i))
+		if !slices.Contains(used, name) && (i >= ins.LocalDisks || !strings.HasPrefix(name, prefix(ins.Bus))) {
+			return name
+		}
+	}
+	return ""
+}
+
+// DiskOf returns the attachment by which an instance has a volume, or nil.
+func DiskOf(r state.Reader, ins structs.InstanceID, id structs.VolumeID) *Attachment {
+	for a := range InstanceDisks(r, ins) {
+		if a.VolumeID == id {
+			return a
+		}
+	}
+	return nil
+}
+
+// bind sets the host of a disk; "" is none.
+func (a *Attachment) bind(r state.Reader, v *Volume, host structs.HostID) {
+	a.Disk.Hosts, a.HostName = nil, ""
+	if host == "" {
+		a.Status, a.AttachedAt = AttachmentReserved, 0
+		return
+	}
+	if a.Disk.Hosts = []structs.HostID{host}; a.Status == AttachmentReserved {
+		a.Status, a.Disk.SizeGiB = AttachmentAttaching, v.SizeGiB
+	}
+	if s := storeTable.First(r, "id", string(host)); s != nil {
+		a.HostName = s.Host
+	}
+}
+
+// changeDisk calls change with copies of an attachment and its volume, and writes both.
+func changeDisk(tx *state.Txn, old *Attachment, now structs.Time, change func(*Attachment, *Volume)) {
+	a, v := *old, GetVolume(tx, old.VolumeID).Copy()
+	a.Disk = new(*old.Disk)
+	change(&a, v)
+	attachmentTable.Put(tx, &a)
+	attachmentsChanged(tx, v, now)
+}
+
+// BindInstance lets one host use the volumes of an instance, or none if host is "". It places the
+// volumes that have waited for that.
+func BindInstance(tx *state.Txn, id structs.InstanceID, host structs.HostID, now structs.Time) {
+	for _, old := range slices.Collect(InstanceDisks(tx, id)) {
+		if slices.Equal(old.Disk.Hosts, []structs.HostID{host}) {
+			continue
+		}
+		changeDisk(tx, old, now, func(a *Attachment, v *Volume) {
+			if host != "" && v.awaitsInstance() {
+				place(tx, v, host, now)
+			}
+			a.bind(tx, v, host)
+		})
+	}
+}
+
+// PrepareInstance also lets the host that an instance will move to use its volumes.
+func PrepareInstance(tx *state.Txn, id structs.InstanceID, from, to structs.HostID, now structs.Time) {
+	for _, old := range slices.Collect(InstanceDisks(tx, id)) {
+		changeDisk(tx, old, now, func(a *Attachment, _ *Volume) {
+			a.Disk.Hosts = slices.Compact([]structs.HostID{from, to})
+		})
+	}
+}
+
+// CompleteDisk records that the guest has a volume, and ends a pending change.
+func CompleteDisk(tx *state.Txn, old *Attachment, now structs.Time) {
+	changeDisk(tx, old, now, func(a *Attachment, _ *Volume) {
+		if a.Disk.Pending = nil; a.Status == AttachmentAttaching {
+			a.Status, a.AttachedAt = AttachmentAttached, now
+		}
+	})
+}
+
+// BeginDetach records the request to detach a volume.
+func BeginDetach(tx *state.Txn, old *Attachment, p Pending, now structs.Time) error {
+	if old.Disk.Pending != nil {
+		return Invalid("volume", "Volume %s is being attached to or detached from this instance.", old.VolumeID)
+	}
+	if err := GetVolume(tx, old.VolumeID).Require("detach it", InUse, Detaching, Reserved, Error); err != nil {
+		return err
+	}
+	p.Detach = true
+	changeDisk(tx, old, now, func(a *Attachment, _ *Volume) { a.Disk.Pending = &p })
+	return nil
+}
+
+// UpdateDisk changes the settings of a disk.
+func UpdateDisk(tx *state.Txn, old *Attachment, now structs.Time, change func(*Disk)) {
+	changeDisk(tx, old, now, func(a *Attachment, _ *Volume) { change(a.Disk) })
+}
+
+// ReimageDisk records that a rebuild writes an image to a volume of its instance.
+func ReimageDisk(tx *state.Txn, a *Attachment, image structs.ImageID, now structs.Time) error {
+	v := GetVolume(tx, a.VolumeID).Copy()
+	if err := cmp.Or(v.Require("rebuild its instance", InUse), takeImage(tx, v, image)); err != nil {
+		return err
+	}
+	putVolume(tx, v, now)
+	return nil
+}
+
+// FailDisk gives up the pending change of a disk, and tells the user why.
+func FailDisk(tx *state.Txn, a *Attachment, cause, detail string, now structs.Time) {
+	p := a.Disk.Pending
+	job := &Job{Kind: ActionAttach, RequestID: p.RequestID}
+	if p.Detach {
+		job.Kind = ActionDetach
+		CompleteDisk(tx, a, now)
+	} else {
+		RemoveDisk(tx, a, false, now)
+	}
+	addMessage(tx, GetVolume(tx, a.VolumeID), job, structs.KindUnavailable, cause, detail, now)
+}
+
+// RemoveDisk takes a volume from its instance. With remove the volume is deleted, unless something
+// else depends on it. A volume that was never placed is always deleted.
+func RemoveDisk(tx *state.Txn, a *Attachment, remove bool, now structs.Time) {
+	attachmentTable.Delete(tx, string(a.ID))
+	v := GetVolume(tx, a.VolumeID).Copy()
+	if v.awaitsInstance() {
+		removeVolume(tx, v.ID)
+		return
+	}
+	attachmentsChanged(tx, v, now)
+	if remove && checkUnused(tx, v, false) == nil {
+		v = v.Copy()
+		beginDelete(tx, v, "", now)
+		dispatch(tx, v, now)
+	}
+}
+
+// ReleaseInstance takes all volumes from an instance, and deletes those that go with it. After a
+// failed build these are only the volumes that were created for it.
+func ReleaseInstance(tx *state.Txn, id structs.InstanceID, failedBuild bool, now structs.Time) {
+	for _, a := range slices.Collect(InstanceDisks(tx, id)) {
+		attached := a.Disk.Pending == nil || a.Disk.Pending.Detach
+		RemoveDisk(tx, a, a.Disk.DeleteOnTermination && attached && (a.Disk.Made || !failedBuild), now)
+	}
+}
+
+// GuestDisk is a volume as the host of its instance needs to know it.
+type GuestDisk struct {
+	VolumeID   structs.VolumeID `codec:"v"`
+	Store      string           `codec:"st"`
+	Generation uint64           `codec:"g"` // at which the host may use it
+	SizeGiB    int64            `codec:"sz"`
+	Device     string           `codec:"dev"`
+	Bus        string           `codec:"bus,omitempty"`
+	BootIndex  int              `codec:"bi"`
+	ReadOnly   bool             `codec:"ro,omitempty"`
+	Shared     bool             `codec:"sh,omitempty"`
+	Limits     Limits           `codec:"l"`
+	// NoData says that the volume could not be created, or was lost.
+	NoData bool `codec:"nd,omitempty"`
+}
+
+// GuestDisks returns the volumes that the guest of an instance has, and the one that is being
+// attached, which may be "".
+func GuestDisks(r state.Reader, id structs.InstanceID, attaching structs.VolumeID) (disks []GuestDisk) {
+	for a := range InstanceDisks(r, id) {
+		if p := a.Disk.Pending; p != nil && !p.Detach && a.VolumeID != attaching {
+			continue
+		}
+		v := GetVolume(r, a.VolumeID)
+		disks = append(disks, GuestDisk{VolumeID: v.ID, Store: v.Store, Generation: v.Generation, SizeGiB: v.SizeGiB,
+			Device: a.Device, Bus: a.Disk.Bus, BootIndex: a.Disk.BootIndex, ReadOnly: a.ReadOnly,
+			Shared: v.Multiattach, Limits: LimitsOf(r, v), NoData: v.NoData})
+	}
+	return disks
+}

@@ -1,0 +1,109 @@
+package volumes
+
+import (
+	"slices"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// The functions of this file are parts of the commands that change a host.
+
+// Host is a host as its stores know it.
+type Host struct {
+	ID   structs.HostID
+	Name string
+	Zone string
+	Down bool
+}
+
+// RegisterStores stores what a host reports about its stores. One that it no longer has stays while
+// a volume has a copy in it.
+func RegisterStores(tx *state.Txn, h Host, facts []StoreFacts, now structs.Time) {
+	for _, old := range slices.Collect(HostStores(tx, h.ID)) {
+		if slices.ContainsFunc(facts, func(f StoreFacts) bool { return f.Name == old.Name }) {
+			continue
+		}
+		if old.Volumes == 0 {
+			storeTable.Delete(tx, string(h.ID), old.Name)
+			continue
+		}
+		missing := old.StoreFacts
+		missing.Problem = "the host's configuration no longer has this store"
+		facts = append(facts, missing)
+	}
+	for _, f := range facts {
+		s := Store{HostID: h.ID}
+		if old := GetStore(tx, h.ID, f.Name); old != nil {
+			s = *old
+		}
+		s.StoreFacts, s.UpdatedAt = f, now
+		storeTable.Put(tx, &s)
+	}
+	HostChanged(tx, h, now)
+}
+
+// HostChanged updates the stores of a host. If it has gone down, other hosts take over its jobs, or
+// they fail. If it is back, its copies take over from lost engines.
+func HostChanged(tx *state.Txn, h Host, now structs.Time) {
+	turned := false
+	for _, old := range slices.Collect(HostStores(tx, h.ID)) {
+		s := *old
+		if s.Host, s.Zone = h.Name, h.Zone; h.Down != (s.DownAt != 0) {
+			if s.DownAt, turned = 0, true; h.Down {
+				s.DownAt = max(now, 1)
+			}
+		}
+		if s != *old {
+			storeTable.Put(tx, &s)
+		}
+	}
+	if !turned {
+		return
+	}
+	for _, old := range slices.Collect(HostVolumes(tx, h.ID)) {
+		v := old.Copy()
+		if len(v.Hosts) > 0 {
+			route(tx, v, now)
+		}
+		if len(v.Jobs) > 0 || v.Generation != old.Generation {
+			dispatch(tx, v, now)
+		}
+	}
+}
+
+// OnlyCopies returns the volumes whose data is on no other host.
+func OnlyCopies(r state.Reader, host structs.HostID) (ids []structs.VolumeID) {
+	for v := range HostVolumes(r, host) {
+		if slices.Equal(v.InSync(), []structs.HostID{host}) {
+			ids = append(ids, v.ID)
+		}
+	}
+	return ids
+}
+
+// ForgetHost removes the stores of a host that has no instance. Its copies are replaced at once. A
+// volume whose data is on no other host gets the status error.
+func ForgetHost(tx *state.Txn, host structs.HostID, now structs.Time) {
+	for _, old := range slices.Collect(HostVolumes(tx, host)) {
+		v := old.Copy()
+		others := slices.DeleteFunc(v.InSync(), func(h structs.HostID) bool { return h == host })
+		if len(others) > 0 && v.Engine == host {
+			v.TakeOver(others[0], now)
+		}
+		switch {
+		case len(others) == 0:
+			v.Copies, v.Engine, v.Hosts, v.Status, v.NoData = nil, "", nil, Error, true
+			v.Generation++
+		case v.CopyOn(host) != nil && !replaceCopy(tx, v, host, now):
+			v.keepCopies(slices.DeleteFunc(v.Copies, func(c Copy) bool { return c.HostID == host }))
+		}
+		dispatch(tx, v, now)
+	}
+	for _, s := range slices.Collect(HostStores(tx, host)) {
+		storeTable.Delete(tx, string(host), s.Name)
+	}
+	for _, r := range slices.Collect(Remnants(tx, host)) {
+		remnantTable.Delete(tx, string(host), string(r.VolumeID))
+	}
+}

@@ -1,0 +1,185 @@
+package volumes
+
+import (
+	"cmp"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/extraspec"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// Hints limit the hosts of a new volume's first copy.
+type Hints struct {
+	// Hosts, unless empty, are the only ones.
+	Hosts []structs.HostID `codec:"h,omitempty"`
+	Avoid []structs.HostID `codec:"a,omitempty"`
+}
+
+// wish has what the store of a new copy must satisfy.
+type wish struct {
+	t       *Type
+	sizeGiB int64
+	store   string // "" is any
+	zone    string // "" is any
+	hints   Hints
+	beside  []*Store // of the other copies
+}
+
+// refusal returns why a store cannot have the copy, or "". It names no host, because users read it.
+func (w *wish) refusal(s *Store) string {
+	distinct := w.t.ExtraSpecs[SpecDistinctZones] == specTrue && len(w.beside) > 0
+	switch zones := w.t.Zones(); {
+	case w.store != "" && s.Name != w.store:
+		return "is another kind of store"
+	case slices.ContainsFunc(w.beside, func(o *Store) bool { return o.HostID == s.HostID }):
+		return "has another copy"
+	case s.DownAt != 0 || s.Problem != "":
+		return "is down"
+	case s.Disabled:
+		return "is disabled"
+	case w.zone != "" && s.Zone != w.zone && !distinct, len(zones) > 0 && !slices.Contains(zones, s.Zone):
+		return "is in another availability zone"
+	case distinct && slices.ContainsFunc(w.beside, func(o *Store) bool { return o.Zone == s.Zone }):
+		return "is in the availability zone of another copy"
+	case slices.Contains(w.hints.Avoid, s.HostID),
+		len(w.hints.Hosts) > 0 && !slices.Contains(w.hints.Hosts, s.HostID):
+		return "is excluded by a hint or an earlier failure"
+	case !s.hasRoom(w.sizeGiB):
+		return "has no room"
+	case w.t.copies(s) > 1 && !s.Replicates:
+		return "cannot keep several copies"
+	case w.t.Unmet(s) != "":
+		return "does not match an extra spec of the type"
+	}
+	return ""
+}
+
+// Unmet returns the first extra spec that the capabilities of a store do not match, or "".
+func (t *Type) Unmet(s *Store) string {
+	if len(t.ExtraSpecs) == 0 {
+		return ""
+	}
+	capabilities := s.Capabilities()
+	for _, key := range slices.Sorted(maps.Keys(t.ExtraSpecs)) {
+		name := strings.TrimPrefix(key, "capabilities:")
+		if strings.Contains(name, ":") || name == SpecMultiattach {
+			continue
+		}
+		value, known := capabilities[name]
+		want, boolean := strings.CutPrefix(t.ExtraSpecs[key], "<is> ")
+		if !known || boolean && !strings.EqualFold(value, want) || !boolean && !extraspec.Match(value, want) {
+			return key
+		}
+	}
+	return ""
+}
+
+// choose returns the first store of the preferred hosts that satisfies the wish, or else the least
+// loaded one. Its error counts the refusals.
+func (w *wish) choose(r state.Reader, preferred ...structs.HostID) (*Store, *structs.Error) {
+	for _, h := range preferred {
+		if s, _ := w.first(HostStores(r, h)); s != nil {
+			return s, nil
+		}
+	}
+	s, refused := w.first(storeTable.Scan(r, "load"))
+	if s != nil {
+		return s, nil
+	}
+	why := []string{"no host has a volume store"}
+	if len(refused) > 0 {
+		why = nil
+		for _, reason := range slices.Sorted(maps.Keys(refused)) {
+			why = append(why, fmt.Sprintf("%s (%d)", reason, refused[reason]))
+		}
+		why[0] = "every store " + why[0]
+	}
+	return nil, &structs.Error{Kind: structs.KindNoCapacity, Reason: reasonPublic, Message: fmt.Sprintf(
+		"No store was found for copy %d of the volume: %s", len(w.beside)+1, strings.Join(why, " or "))}
+}
+
+func (w *wish) first(stores iter.Seq[*Store]) (*Store, map[string]int) {
+	refused := map[string]int{}
+	for s := range stores {
+		why := w.refusal(s)
+		if why == "" {
+			return s, nil
+		}
+		refused[why]++
+	}
+	return nil, refused
+}
+
+// place schedules a new volume, or ends its creation with a message.
+func place(tx *state.Txn, v *Volume, near structs.HostID, now structs.Time) {
+	if err := schedule(tx, v, near); err != nil {
+		endJob(tx, v, err, now)
+	}
+}
+
+// schedule chooses the stores of a volume whose first job creates it. It prefers the hosts of the
+// volume's source, which copy fastest, and then the host near, which may be "". After an error the
+// volume is unchanged.
+func schedule(r state.Reader, v *Volume, near structs.HostID) *structs.Error {
+	j := &v.Jobs[0]
+	w := wish{t: GetType(r, v.TypeID), sizeGiB: v.SizeGiB, zone: v.Zone, store: v.Store}
+	if j.Hints != nil {
+		w.hints = Hints{Hosts: j.Hints.Hosts, Avoid: slices.Concat(j.Hints.Avoid, j.Failed)}
+	}
+	var preferred []structs.HostID
+	if source := GetVolume(r, j.SourceID); source != nil {
+		w.store, preferred = source.Store, source.InSync()
+	}
+	if s := storeTable.First(r, "id", string(near)); s != nil {
+		w.store, preferred = cmp.Or(w.store, s.Name), append(preferred, near)
+	}
+	var copies []Copy
+	for len(copies) == 0 || len(copies) < w.t.copies(w.beside[0]) {
+		s, err := w.choose(r, preferred...)
+		if err != nil {
+			return err
+		}
+		copies, w.beside = append(copies, Copy{HostID: s.HostID}), append(w.beside, s)
+		w.store, w.hints = s.Name, Hints{Avoid: j.Failed}
+	}
+	v.Store, v.Zone, v.Copies, v.Engine = w.store, w.beside[0].Zone, copies, copies[0].HostID
+	v.Generation++
+	return nil
+}
+
+// route gives a volume the hosts of its instances, and moves its engine to where it should be.
+func route(r state.Reader, v *Volume, now structs.Time) {
+	if v.Engine == "" {
+		return
+	}
+	var current, all []structs.HostID
+	for a := range VolumeAttachments(r, v.ID) {
+		if a.Disk != nil && len(a.Disk.Hosts) > 0 {
+			current, all = append(current, a.Disk.Hosts[0]), append(all, a.Disk.Hosts...)
+		}
+	}
+	up := func(h structs.HostID) bool { return reachable(r, h, v.Store) }
+	engine := v.Engine
+	// The engine stays with a guest even if its host is down: only its agent may be gone.
+	if len(v.Copies) > 1 && !slices.Contains(current, engine) && !v.creating() {
+		inSync := v.InSync()
+		survivor := slices.IndexFunc(inSync, up)
+		if !up(engine) && survivor >= 0 {
+			v.TakeOver(inSync[survivor], now)
+			engine = v.Engine
+		}
+		if guest := slices.IndexFunc(current, up); guest >= 0 && up(engine) {
+			engine = current[guest]
+		} else if survivor >= 0 && !slices.Contains(inSync, engine) {
+			engine = inSync[survivor]
+		}
+	}
+	v.assign(engine, all)
+}
+
+func (v *Volume) creating() bool { return len(v.Jobs) > 0 && v.Jobs[0].Kind == JobCreate }

@@ -1,0 +1,106 @@
+// Package volumestest acts as the hosts of volumes, for tests of the state and of the APIs.
+package volumestest
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+)
+
+// StoreName is the name of the store that AddStore gives a host.
+const StoreName = "local"
+
+// Hosts reports for all registered hosts.
+type Hosts struct {
+	Proposer fsm.Proposer
+	State    func() state.Reader
+}
+
+// AddHost registers a host with a store. Its id is its name.
+func (h Hosts) AddHost(name, zone string) error {
+	_, err := commands.HostRegister.Propose(context.Background(), h.Proposer, &instances.HostRegisterRequest{
+		Host: instances.Host{ID: structs.HostID(name), Name: name, Zone: zone, Session: "session", DriverHealthy: true,
+			Total: instances.Resources{VCPUs: 64, MemoryMiB: 1 << 17, DiskGiB: 1000}}, Now: now()})
+	if err != nil {
+		return err
+	}
+	return h.AddStore(structs.HostID(name))
+}
+
+// AddStore gives a registered host a store of 1000 GiB.
+func (h Hosts) AddStore(host structs.HostID) error {
+	return h.report(host, &volumes.ReportRequest{Stores: &[]volumes.StoreFacts{{Name: StoreName,
+		StoreInfo: volumes.StoreInfo{Kind: "fake", TotalGiB: 1000, FreeGiB: 1000, Replicates: true}}}})
+}
+
+// Finish ends all jobs with success, removes all remnants and rebuilds all stale copies, as far as
+// their hosts are up.
+func (h Hosts) Finish() error {
+	for worked := true; worked; {
+		worked = false
+		for _, s := range slices.Collect(volumes.Stores(h.State())) {
+			for _, id := range volumes.Assigned(h.State(), s.HostID) {
+				did, err := h.work(s, volumes.AssignmentOf(h.State(), s.HostID, id))
+				if err != nil {
+					return err
+				}
+				worked = worked || did
+			}
+		}
+	}
+	return nil
+}
+
+// work does the next thing that an assignment asks for, and reports whether there was one.
+func (h Hosts) work(s *volumes.Store, a *volumes.Assignment) (bool, error) {
+	switch {
+	case s.DownAt != 0 || a == nil:
+		return false, nil
+	case a.Remove:
+		return true, h.report(s.HostID, &volumes.ReportRequest{Outcomes: []volumes.Outcome{{VolumeID: a.ID,
+			Generation: a.Generation}}})
+	case a.Job != nil:
+		return true, h.EndJob(a.ID, nil)
+	}
+	for _, c := range a.Copies {
+		if c.Stale && a.Engine == s.HostID && volumes.GetStore(h.State(), c.HostID, a.Store).DownAt == 0 {
+			_, err := volumes.CopiesChange.Propose(context.Background(), h.Proposer, &volumes.CopyChangeRequest{
+				HostID: s.HostID, Change: volumes.CopyChange{VolumeID: a.ID, Generation: a.Generation, Rebuilt: c.HostID},
+				Now: now()})
+			return true, err
+		}
+	}
+	return false, nil
+}
+
+// EndJob ends the first job of a volume. failure is nil for a success.
+func (h Hosts) EndJob(id structs.VolumeID, failure *structs.Error) error {
+	v := volumes.GetVolume(h.State(), id)
+	j := v.Jobs[0]
+	uploads := j.Kind == volumes.JobUpload || j.Kind == volumes.JobBackup
+	if uploads && failure == nil && images.GetImage(h.State(), j.ImageID) != nil {
+		if _, err := images.ImageFinish.Propose(context.Background(), h.Proposer, &images.ImageFinishRequest{
+			ID: j.ImageID, DiskFormat: "qcow2", Size: 1, VirtualSize: v.SizeGiB << 30, SHA512: string(j.ImageID),
+			Now: now()}); err != nil {
+			return err
+		}
+	}
+	return h.report(v.Engine, &volumes.ReportRequest{Outcomes: []volumes.Outcome{{VolumeID: id, Job: j.Number,
+		Error: failure}}})
+}
+
+func (h Hosts) report(host structs.HostID, r *volumes.ReportRequest) error {
+	r.HostID, r.Epoch, r.Now = host, instances.GetHost(h.State(), host).Epoch, now()
+	_, err := commands.VolumeReport.Propose(context.Background(), h.Proposer, r)
+	return err
+}
+
+func now() structs.Time { return structs.TimeOf(time.Now()) }

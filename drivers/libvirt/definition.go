@@ -9,6 +9,7 @@ import (
 
 	golibvirt "github.com/digitalocean/go-libvirt"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -169,7 +170,7 @@ func (h *host) rootDisk(ctx context.Context, id string, g *guest, image *driver.
 	if root.Format != "qcow2" {
 		return root, nil
 	}
-	path, err := backingFile(root.Path)
+	path, err := disktool.BackingFile(root.Path)
 	if err != nil || path == "" {
 		return root, fileError(describe("read the root disk of", id), err)
 	}
@@ -180,7 +181,7 @@ func (h *host) rootDisk(ctx context.Context, id string, g *guest, image *driver.
 	if root.Base = g.base(path); root.Base != nil {
 		return root, nil
 	}
-	info, err := h.storage.qemuImg.info(ctx, root.Path, root.Format)
+	info, err := h.storage.qemuImg.Info(ctx, root.Path, root.Format)
 	if err != nil {
 		return nil, fileError(describe("read the root disk of", id), err)
 	}

@@ -12,6 +12,7 @@ import (
 
 	golibvirt "github.com/digitalocean/go-libvirt"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -23,7 +24,7 @@ const (
 
 // rootBytes returns the size of the root disk. A disk smaller than its image would cut the image's
 // end off.
-func rootBytes(spec *driver.InstanceSpec, info *imageInfo) (int64, error) {
+func rootBytes(spec *driver.InstanceSpec, info *disktool.ImageInfo) (int64, error) {
 	if spec.RootGiB == 0 {
 		return info.VirtualSize, nil
 	}
@@ -55,7 +56,7 @@ func diskOf(image *driver.Image) *domain.Disk {
 
 // rootSize inspects the image of a new guest, and returns the bytes of its root disk.
 func (h *host) rootSize(ctx context.Context, spec *driver.InstanceSpec) (int64, error) {
-	info, err := h.storage.qemuImg.inspect(ctx, spec.Image)
+	info, err := h.storage.qemuImg.Inspect(ctx, spec.Image)
 	if err != nil {
 		return 0, err
 	}
@@ -66,7 +67,7 @@ func (h *host) rootSize(ctx context.Context, spec *driver.InstanceSpec) (int64, 
 func (h *host) makeScratchDisks(ctx context.Context, spec *driver.InstanceSpec) error {
 	create := func(role domain.Role, size int64, command ...string) error {
 		return h.storage.create(ctx, spec.InstanceID, role, size, nil, func(fresh *domain.Disk) error {
-			_, err := run(ctx, command[0], append(command[1:], fresh.Path)...)
+			_, err := disktool.Run(ctx, command[0], append(command[1:], fresh.Path)...)
 			return err
 		})
 	}
@@ -165,7 +166,7 @@ func (h *host) checkAfterCrash(ctx context.Context, g *guest, p power) error {
 	if !crashed || p.saved || g.folder.startedAt().IsZero() || root == nil || root.Format != "qcow2" {
 		return nil
 	}
-	err := h.storage.qemuImg.check(ctx, root.Path)
+	err := h.storage.qemuImg.Check(ctx, root.Path)
 	if err != nil && ctx.Err() == nil {
 		return driver.Errorf(driver.KindInternal, "%s: its disk is not sound after a crash (%v); copy %s, then "+
 			"repair it with: qemu-img check -r all", describe("start", g.id), err, root.Path)

@@ -72,7 +72,7 @@ func (h *host) export(ctx context.Context, g *guest, dir string) error {
 		}
 	}
 	for _, disk := range disks {
-		if err := h.storage.qemuImg.copyTo(ctx, disk, exportedDisk(dir, disk.Role), "qcow2"); err != nil {
+		if err := h.storage.qemuImg.CopyTo(ctx, disk, exportedDisk(dir, disk.Role), "qcow2"); err != nil {
 			return err
 		}
 	}
@@ -198,7 +198,7 @@ func (h *host) importFiles(ctx context.Context, id, dir string) error {
 // importDisk treats the file like an image: it comes from another machine.
 func (h *host) importDisk(ctx context.Context, id string, role domain.Role, path string) error {
 	image := &driver.Image{ID: filepath.Base(path), Path: path, Format: "qcow2"}
-	info, err := h.storage.qemuImg.inspect(ctx, image)
+	info, err := h.storage.qemuImg.Inspect(ctx, image)
 	if err != nil {
 		return err
 	}

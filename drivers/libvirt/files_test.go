@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -150,14 +151,14 @@ func TestMakeFile(t *testing.T) {
 func TestRootBytes(t *testing.T) {
 	t.Parallel()
 	spec := &driver.InstanceSpec{Image: &driver.Image{ID: "i"}}
-	size, err := rootBytes(spec, &imageInfo{VirtualSize: 33 * mib})
+	size, err := rootBytes(spec, &disktool.ImageInfo{VirtualSize: 33 * mib})
 	require.NoError(t, err)
 	require.Equal(t, 33*mib, size)
 	spec.RootGiB = 1
-	size, err = rootBytes(spec, &imageInfo{VirtualSize: gib})
+	size, err = rootBytes(spec, &disktool.ImageInfo{VirtualSize: gib})
 	require.NoError(t, err)
 	require.Equal(t, gib, size)
-	_, err = rootBytes(spec, &imageInfo{VirtualSize: gib + 1})
+	_, err = rootBytes(spec, &disktool.ImageInfo{VirtualSize: gib + 1})
 	require.ErrorIs(t, err, driver.ErrInvalid)
 	require.ErrorContains(t, err, "needs 2 GiB")
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/inventory"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -67,7 +68,7 @@ func (h *host) fingerprint(ctx context.Context) *driver.Fingerprint {
 	if err != nil {
 		f.HealthDescription = err.Error()
 	}
-	inventory, err := takeInventory(os.DirFS("/"))
+	counted, err := inventory.Take(os.DirFS("/"))
 	total, free, storageErr := h.storage.space(ctx)
 	if storageErr != nil {
 		err = fmt.Errorf("the storage of the disks cannot be measured: %w", storageErr)
@@ -75,7 +76,7 @@ func (h *host) fingerprint(ctx context.Context) *driver.Fingerprint {
 	if err != nil && f.Healthy {
 		f.Healthy, f.HealthDescription = false, err.Error()
 	}
-	f.Inventory = inventory
+	f.Inventory = counted
 	f.Inventory.DiskGiB = total / gib
 	if known := h.lastFacts(); known != nil {
 		f.HypervisorVersion = int64(known.qemuVersion)

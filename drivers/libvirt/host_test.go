@@ -14,26 +14,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"libvirt.org/go/libvirtxml"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/kvmprobe"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
-
-func TestCountCPUsAndMemory(t *testing.T) {
-	t.Parallel()
-	for list, want := range map[string]int{"0": 1, "0-1": 2, "0-3,8,10-11": 7} {
-		got, err := parseCPUs(list)
-		require.NoError(t, err)
-		require.Len(t, got, want)
-	}
-	for _, wrong := range []string{"x", "3-1", "1,"} {
-		_, err := parseCPUs(wrong)
-		require.Error(t, err, wrong)
-	}
-	memory, err := totalMemory("MemFree: 1 kB\nMemTotal:       24684084 kB\n")
-	require.NoError(t, err)
-	require.EqualValues(t, 24105, memory)
-	_, err = totalMemory("")
-	require.Error(t, err)
-}
 
 func TestTraits(t *testing.T) {
 	t.Parallel()
@@ -142,7 +125,7 @@ func TestChooseVirtType(t *testing.T) {
 func TestProbeTimesOut(t *testing.T) {
 	t.Parallel()
 	mute, _ := emulator(t, "exec sleep 60")
-	require.Contains(t, probe(t.Context(), mute, "kvm", 200*time.Millisecond), "no sign of life within 200ms")
+	require.Contains(t, kvmprobe.Run(t.Context(), mute, "kvm", 200*time.Millisecond), "no sign of life within 200ms")
 }
 
 // TestProbeInChild is the driver that TestProbeEndsWithDriver kills.
@@ -151,7 +134,7 @@ func TestProbeInChild(t *testing.T) {
 	if emulator == "" {
 		t.Skip("a part of TestProbeEndsWithDriver")
 	}
-	probe(t.Context(), emulator, "kvm", time.Minute)
+	kvmprobe.Run(t.Context(), emulator, "kvm", time.Minute)
 }
 
 // A driver that is killed while it tries KVM leaves no QEMU and no files.
@@ -179,34 +162,4 @@ func TestProbeEndsWithDriver(t *testing.T) {
 	left, err := os.ReadDir(temporary)
 	require.NoError(t, err)
 	require.Empty(t, left)
-}
-
-// The probe guest itself is sound: under emulation, which always works, it comes to its end.
-func TestProbeGuest(t *testing.T) {
-	t.Parallel()
-	path, err := exec.LookPath("qemu-system-x86_64")
-	if err != nil {
-		t.Skip(err)
-	}
-	require.Empty(t, probe(t.Context(), path, "tcg", time.Minute))
-}
-
-// probe.bin is what probe.S says.
-func TestProbeBinary(t *testing.T) {
-	t.Parallel()
-	for _, tool := range []string{"as", "ld"} {
-		if _, err := exec.LookPath(tool); err != nil {
-			t.Skip(err)
-		}
-	}
-	dir := t.TempDir()
-	object, binary := filepath.Join(dir, "probe.o"), filepath.Join(dir, "probe.bin")
-	output, err := exec.Command("as", "--32", "-o", object, "kvmprobe/probe.S").CombinedOutput()
-	require.NoError(t, err, string(output))
-	output, err = exec.Command("ld", "-m", "elf_i386", "-Ttext", "0x7c00", "--oformat", "binary", "-o", binary, object).
-		CombinedOutput()
-	require.NoError(t, err, string(output))
-	built, err := os.ReadFile(binary)
-	require.NoError(t, err)
-	require.Equal(t, probeGuest, built)
 }

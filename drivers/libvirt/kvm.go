@@ -2,18 +2,17 @@ package libvirt
 
 import (
 	"context"
-	_ "embed" // the probe guest
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/kvmprobe"
 )
 
 // kvmProbeTimeout is how long the probe guest may take. It takes half a second even under
@@ -22,16 +21,6 @@ const kvmProbeTimeout = 10 * time.Second
 
 // kvmDevice is a variable for tests.
 var kvmDevice = "/dev/kvm"
-
-// probeGuest is a boot sector, the whole of a guest; kvmprobe/probe.S says what it goes through. It
-// runs on top of the BIOS, which has to work before it.
-//
-//go:embed kvmprobe/probe.bin
-var probeGuest []byte
-
-// probeExit is what QEMU returns when the probe guest came to its end and wrote 0x29 to QEMU's exit
-// device.
-const probeExit = 2*0x29 + 1
 
 // kvmVerdict is the result of a probe, kept until the machine boots again or gets another QEMU.
 type kvmVerdict struct {
@@ -126,7 +115,7 @@ func cachedVerdict(ctx context.Context, file, emulator string, log hclog.Logger)
 		return verdict, nil
 	}
 	begun := time.Now()
-	reason := probe(ctx, emulator, "kvm", kvmProbeTimeout)
+	reason := kvmprobe.Run(ctx, emulator, "kvm", kvmProbeTimeout)
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
@@ -147,66 +136,4 @@ func bootID() string {
 		return ""
 	}
 	return strings.TrimSpace(string(raw))
-}
-
-// probeDisk returns a file with the probe guest. It has no name, so nothing stays when the driver
-// is killed.
-func probeDisk() (*os.File, error) {
-	f, err := os.CreateTemp("", "kilonova-kvm-")
-	if err != nil {
-		return nil, err
-	}
-	_, err = f.Write(probeGuest)
-	if err = errors.Join(err, os.Remove(f.Name())); err != nil {
-		_ = f.Close()
-		return nil, err
-	}
-	return f, nil
-}
-
-// probe runs the probe guest on an accelerator and returns why it did not work, or "". It does not
-// wait for a QEMU that cannot be killed because it hangs in the kernel.
-func probe(ctx context.Context, emulator, accelerator string, timeout time.Duration) string {
-	disk, err := probeDisk()
-	if err != nil {
-		return err.Error()
-	}
-	defer func() { _ = disk.Close() }()
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	complaints := newComplaints(cancel)
-	command := exec.CommandContext(ctx, emulator, "-nodefaults", "-no-user-config", "-display", "none", "-no-reboot",
-		"-machine", "pc,accel="+accelerator, "-m", "16", "-drive", "file=/proc/self/fd/3,format=raw,if=floppy", "-boot",
-		"a",
-		"-device", "isa-debug-exit,iobase=0xf4,iosize=1")
-	command.Stderr = complaints
-	command.WaitDelay = time.Second
-	command.ExtraFiles = []*os.File{disk}
-	endWithParent(command)
-	ended := make(chan error, 1)
-	go func() {
-		runtime.LockOSThread() // Linux takes the end of the thread that started QEMU for that of the driver
-		defer runtime.UnlockOSThread()
-		ended <- command.Run()
-	}()
-	select {
-	case err = <-ended:
-	case <-ctx.Done():
-		select {
-		case err = <-ended:
-		case <-time.After(2 * time.Second):
-			err = context.DeadlineExceeded
-		}
-	}
-	var exit *exec.ExitError
-	switch {
-	case errors.As(err, &exit) && exit.ExitCode() == probeExit:
-		return ""
-	case complaints.text() != "":
-		return "the probe guest failed: " + complaints.text()
-	case ctx.Err() != nil:
-		return fmt.Sprintf("the probe guest gave no sign of life within %s", timeout)
-	default:
-		return fmt.Sprintf("the probe guest ended wrongly: %v", err)
-	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -82,12 +83,12 @@ func (h *testHost) disk(spec *driver.InstanceSpec, role domain.Role) *domain.Dis
 
 // io runs a command of qemu-io on a disk of a stopped guest.
 func (h *testHost) io(spec *driver.InstanceSpec, role domain.Role, command string) error {
-	_, err := run(h.t.Context(), "qemu-io", "-c", command, chainOf(h.disk(spec, role)))
+	_, err := disktool.Run(h.t.Context(), "qemu-io", "-c", command, disktool.ChainOf(h.disk(spec, role)))
 	return err
 }
 
 func (h *testHost) size(spec *driver.InstanceSpec, role domain.Role) int64 {
-	size, err := h.host.storage.qemuImg.size(h.t.Context(), h.disk(spec, role))
+	size, err := h.host.storage.qemuImg.Size(h.t.Context(), h.disk(spec, role))
 	must(h.t, err)
 	return size
 }
@@ -114,7 +115,7 @@ const (
 func (h *testHost) marked() *driver.InstanceSpec {
 	spec := h.bed.blankSpec(h.t)
 	spec.PowerOn, spec.RootGiB, spec.EphemeralGiB, spec.SwapMiB = false, 1, 1, 1
-	_, err := run(h.t.Context(), "qemu-io", "-f", "raw", "-c", writeImageMark, spec.Image.Path)
+	_, err := disktool.Run(h.t.Context(), "qemu-io", "-f", "raw", "-c", writeImageMark, spec.Image.Path)
 	must(h.t, err)
 	h.create(spec)
 	must(h.t, errors.Join(h.io(spec, domain.Root, writeMark), h.io(spec, domain.Ephemeral, writeMark)))
@@ -150,7 +151,7 @@ func TestEphemeralDisksAreFormattedAsAsked(t *testing.T) {
 	must(t, to.ImportDisks(t.Context(), move))
 	must(t, to.io(spec, domain.Ephemeral1, readMark))
 	for i, role := range ephemeralRoles {
-		found, err := run(t.Context(), "blkid", "-p", to.disk(spec, role).Path)
+		found, err := disktool.Run(t.Context(), "blkid", "-p", to.disk(spec, role).Path)
 		must(t, err)
 		require.Contains(t, string(found), `TYPE="`+spec.EphemeralDisks[i].FileSystem+`"`)
 		require.Equal(t, spec.EphemeralDisks[i].GiB*gib, to.size(spec, role))
@@ -191,7 +192,7 @@ func TestImportRefusesDiskThatNamesAnotherFile(t *testing.T) {
 	t.Parallel()
 	h := realBed(t).host(t, nil)
 	spec, dir := h.bed.blankSpec(t), t.TempDir()
-	must(t, h.host.storage.qemuImg.create(t.Context(), exportedDisk(dir, domain.Root), mib, diskOf(spec.Image)))
+	must(t, h.host.storage.qemuImg.Create(t.Context(), exportedDisk(dir, domain.Root), mib, diskOf(spec.Image)))
 	err := h.ImportDisks(t.Context(), &driver.MigrateRequest{InstanceRef: spec.InstanceRef, Spec: spec, DiskDir: dir})
 	require.ErrorContains(t, err, "refers to another file")
 }
@@ -271,7 +272,7 @@ func TestGuestCannotForgeAnOverlay(t *testing.T) {
 	t.Parallel()
 	h := realBed(t).host(t, nil)
 	spec := h.marked()
-	must(t, h.host.storage.qemuImg.create(t.Context(), h.disk(spec, domain.Ephemeral).Path, mib,
+	must(t, h.host.storage.qemuImg.Create(t.Context(), h.disk(spec, domain.Ephemeral).Path, mib,
 		&domain.Disk{Path: h.bed.blankSpec(t).Image.Path, Format: "raw"}))
 	files, err := h.BackingFiles(t.Context(), "")
 	must(t, err)
@@ -282,9 +283,10 @@ func TestExternalDataFileIsNotRead(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	disk := &domain.Disk{Path: dir + "/disk", Format: "qcow2"}
-	_, err := run(t.Context(), "qemu-img", "create", "-f", "qcow2", "-o", "data_file="+dir+"/secret", disk.Path, "1M")
+	_, err := disktool.Run(t.Context(), "qemu-img", "create", "-f", "qcow2", "-o", "data_file="+dir+"/secret",
+		disk.Path, "1M")
 	must(t, err)
-	require.ErrorContains(t, qemuImg("qemu-img").copyTo(t.Context(), disk, dir+"/copy", "raw"), "external data file")
+	require.ErrorContains(t, disktool.QemuImg("qemu-img").CopyTo(t.Context(), disk, dir+"/copy", "raw"), "external data file")
 }
 
 func TestDestroyRemovesATPMThatTheDomainLacks(t *testing.T) {
@@ -347,7 +349,8 @@ func TestDisksMadeWithVirshAreNotDropped(t *testing.T) {
 	h := realBed(t).host(t, nil)
 	spec := h.bed.blankSpec(t)
 	name := h.create(spec).HypervisorName
-	_, err := run(t.Context(), "virsh", "-c", "qemu:///system?socket="+h.bed.socket, "snapshot-create-as", name,
+	_, err := disktool.Run(t.Context(), "virsh", "-c", "qemu:///system?socket="+h.bed.socket,
+		"snapshot-create-as", name,
 		"--disk-only", "--no-metadata")
 	must(t, err)
 	require.ErrorContains(t, h.Redefine(t.Context(), next(spec)), "which the driver has not made")
@@ -357,7 +360,7 @@ func TestHeaderCannotNameAFileOfTheHost(t *testing.T) {
 	t.Parallel()
 	h := realBed(t).host(t, nil)
 	spec := h.marked()
-	_, err := run(t.Context(), "qemu-img", "rebase", "-u", "-F", "raw", "-b", "/etc/shadow",
+	_, err := disktool.Run(t.Context(), "qemu-img", "rebase", "-u", "-F", "raw", "-b", "/etc/shadow",
 		h.disk(spec, domain.Root).Path)
 	must(t, err)
 	err = h.Snapshot(t.Context(), &driver.SnapshotRequest{InstanceRef: next(spec).InstanceRef, Format: "raw",
@@ -378,7 +381,8 @@ func TestDamagedDiskDoesNotStartAfterACrash(t *testing.T) {
 	crash()
 	crash()                      // a sound disk starts
 	const refcounts = "128k 64k" // the third cluster of a new file
-	_, err := run(t.Context(), "qemu-io", "-f", "raw", "-c", "write -z "+refcounts, h.disk(spec, domain.Root).Path)
+	_, err := disktool.Run(t.Context(), "qemu-io", "-f", "raw", "-c", "write -z "+refcounts, h.disk(spec,
+		domain.Root).Path)
 	must(t, err)
 	require.ErrorContains(t, h.Start(t.Context(), &next(spec).InstanceRef), "not sound after a crash")
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 )
 
@@ -37,7 +38,8 @@ func TestLogicalVolumes(t *testing.T) {
 		}
 		return []byte("  4096 1024\n"), nil
 	}
-	s := &storage{dir: dir, kind: "lvm", qemuImg: "qemu-img", volumes: &volumeGroup{name: "vg", devices: dir, run: lvm}}
+	s := &storage{dir: dir, kind: "lvm", qemuImg: "qemu-img",
+		volumes: &disktool.VolumeGroup{Name: "vg", Devices: dir, Run: lvm}}
 	image := &domain.Disk{Path: filepath.Join(dir, "image"), Format: "raw"}
 	require.NoError(t, os.WriteFile(image.Path, bytes.Repeat([]byte("data"), 1024), 0o600))
 

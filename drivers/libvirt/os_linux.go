@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io/fs"
 	"os"
-	"os/exec"
 	"os/user"
 	"path/filepath"
 	"runtime"
@@ -17,11 +16,6 @@ import (
 
 // checkSystem says whether the driver can run here at all.
 func checkSystem() error { return nil }
-
-// endWithParent lets the kernel kill a process when the thread that started it ends.
-func endWithParent(command *exec.Cmd) {
-	command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-}
 
 // fileSystemBytes returns the size of the file system that holds dir, and its free part.
 func fileSystemBytes(dir string) (total, free int64, err error) {

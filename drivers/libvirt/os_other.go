@@ -5,7 +5,6 @@ package libvirt
 import (
 	"errors"
 	"os"
-	"os/exec"
 
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -16,8 +15,6 @@ import (
 func checkSystem() error {
 	return driver.Errorf(driver.KindNotSupported, "the libvirt driver runs on Linux only")
 }
-
-func endWithParent(*exec.Cmd) {}
 
 func fileSystemBytes(string) (total, free int64, err error) { return 0, 0, errors.ErrUnsupported }
 

@@ -2,16 +2,13 @@ package libvirt
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
-	"io"
 	"io/fs"
-	"math"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 )
 
@@ -43,7 +40,7 @@ func (d *Driver) BackingFiles(ctx context.Context, instanceID string) ([]string,
 		if isRaw(filepath.Base(path)) {
 			continue
 		}
-		backing, err := backingFile(path)
+		backing, err := disktool.BackingFile(path)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, fileError("read the header of "+path, err)
 		}
@@ -60,39 +57,4 @@ func (d *Driver) BackingFiles(ctx context.Context, instanceID string) ([]string,
 func isRaw(name string) bool {
 	return slices.ContainsFunc([]string{"disk.raw", "disk.eph0", "disk.swap", isoFile, configFile, kernelFile,
 		ramdiskFile, domain.NVRAM, domain.ConsoleLog}, func(raw string) bool { return strings.HasPrefix(name, raw) })
-}
-
-// backingFile returns the file that a qcow2 file is an overlay on; "" when it is none, or no qcow2
-// file. The layout is that of QEMU's docs/interop/qcow2.txt.
-func backingFile(path string) (string, error) {
-	if info, err := os.Lstat(path); err != nil || !info.Mode().IsRegular() {
-		return "", err
-	}
-	file, err := os.Open(path)
-	if err != nil {
-		return "", err
-	}
-	defer func() { _ = file.Close() }()
-	header := make([]byte, 20)
-	if _, err := file.ReadAt(header, 0); err != nil || string(header[:4]) != "QFI\xfb" {
-		if errors.Is(err, io.EOF) {
-			err = nil
-		}
-		return "", err
-	}
-	offset, length := binary.BigEndian.Uint64(header[8:]), binary.BigEndian.Uint32(header[16:])
-	const longest = 1023 // by the format
-	if offset == 0 || length == 0 || length > longest {
-		return "", nil
-	}
-	name := make([]byte, length)
-	if _, err := file.ReadAt(name, int64(offset)); errors.Is(err, io.EOF) || offset > math.MaxInt64 {
-		return "", nil // a damaged header must not hide the other disks of the host
-	} else if err != nil {
-		return "", err
-	}
-	if !filepath.IsAbs(string(name)) {
-		return filepath.Join(filepath.Dir(path), string(name)), nil
-	}
-	return filepath.Clean(string(name)), nil
 }

@@ -36,7 +36,7 @@ func (h *host) defineRescue(ctx context.Context, g *guest, p power, spec *driver
 	if err := h.checkPlan(ctx, def); err != nil {
 		return nil, err
 	}
-	info, err := h.storage.qemuImg.inspect(ctx, spec.Image)
+	info, err := h.storage.qemuImg.Inspect(ctx, spec.Image)
 	if err != nil {
 		return nil, err
 	}

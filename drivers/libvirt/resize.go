@@ -13,6 +13,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -162,7 +163,7 @@ func (h *host) keepDisks(ctx context.Context, g *guest, operation string) error 
 // clone copies a file with its owner and its holes, and replaces the target only when that is done.
 func clone(ctx context.Context, from, to string) error {
 	temporary := to + ".clone"
-	if _, err := run(ctx, "cp", "--reflink=auto", "--preserve=mode,ownership", from, temporary); err != nil {
+	if _, err := disktool.Run(ctx, "cp", "--reflink=auto", "--preserve=mode,ownership", from, temporary); err != nil {
 		return err
 	}
 	if err := syncFile(temporary); err != nil {

@@ -34,7 +34,7 @@ func (d *Driver) Snapshot(ctx context.Context, req *driver.SnapshotRequest) erro
 			root = &domain.Disk{Path: copied, Format: "qcow2"}
 		}
 		if err == nil { // also after a backup, which writes out the zeros of a raw disk
-			err = h.storage.qemuImg.copyTo(ctx, root, whole, req.Format)
+			err = h.storage.qemuImg.CopyTo(ctx, root, whole, req.Format)
 		}
 		if err == nil {
 			err = os.Rename(whole, req.Path)

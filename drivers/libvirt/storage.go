@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 )
 
@@ -53,14 +54,14 @@ var ephemeralRoles = []domain.Role{domain.Ephemeral, domain.Ephemeral1}
 type storage struct {
 	dir     string // instances_dir
 	kind    string // images_type
-	qemuImg qemuImg
-	volumes *volumeGroup // nil without images_volume_group
+	qemuImg disktool.QemuImg
+	volumes *disktool.VolumeGroup // nil without images_volume_group
 }
 
 func newStorage(cfg *Config) *storage {
-	s := &storage{dir: cfg.InstancesDir, kind: cfg.ImagesType, qemuImg: qemuImg(cfg.QemuImg)}
+	s := &storage{dir: cfg.InstancesDir, kind: cfg.ImagesType, qemuImg: disktool.QemuImg(cfg.QemuImg)}
 	if cfg.VolumeGroup != "" {
-		s.volumes = &volumeGroup{name: cfg.VolumeGroup, devices: "/dev", run: run}
+		s.volumes = &disktool.VolumeGroup{Name: cfg.VolumeGroup, Devices: "/dev", Run: disktool.Run}
 	}
 	return s
 }
@@ -72,7 +73,7 @@ func (s *storage) place(id string, role domain.Role, kind string) *domain.Disk {
 	case role == domain.Rescue:
 		d.Path, d.Format = f.file("disk"+rescueSuffix), "qcow2"
 	case kind == "lvm":
-		d.Path, d.Block = s.volumes.path(id+"_"+string(role)), true
+		d.Path, d.Block = s.volumes.Path(id+"_"+string(role)), true
 	case role == domain.Ephemeral:
 		d.Path = f.file("disk.eph0")
 	case role == domain.Ephemeral1:
@@ -95,7 +96,7 @@ func (s *storage) find(id string, role domain.Role) *domain.Disk {
 		}
 	}
 	if s.volumes != nil {
-		if d := s.place(id, role, "lvm"); s.volumes.has(d.Path) {
+		if d := s.place(id, role, "lvm"); s.volumes.Has(d.Path) {
 			return d
 		}
 	}
@@ -116,12 +117,12 @@ func (s *storage) create(ctx context.Context, id string, role domain.Role, size 
 		var err error
 		switch {
 		case d.Format == "qcow2":
-			err = s.qemuImg.create(ctx, path, size, base)
+			err = s.qemuImg.Create(ctx, path, size, base)
 		case !d.Block:
 			err = sparse(path, size)
 		}
 		if err == nil && base != nil && d.Format != "qcow2" {
-			err = s.qemuImg.copyInto(ctx, base, fresh)
+			err = s.qemuImg.CopyInto(ctx, base, fresh)
 		}
 		if err == nil && fill != nil {
 			err = fill(fresh)
@@ -129,21 +130,21 @@ func (s *storage) create(ctx context.Context, id string, role domain.Role, size 
 		return err
 	}
 	if d.Block {
-		return s.volumes.create(ctx, d.Path, size, write)
+		return s.volumes.Create(ctx, d.Path, size, write)
 	}
 	return makeFile(d.Path, write)
 }
 
 // grow enlarges a disk to size bytes. It never shrinks one.
 func (s *storage) grow(ctx context.Context, d *domain.Disk, size int64) error {
-	have, err := s.qemuImg.size(ctx, d)
+	have, err := s.qemuImg.Size(ctx, d)
 	switch {
 	case err != nil || have >= size:
 		return err
 	case d.Block:
-		return s.volumes.grow(ctx, d.Path, size)
+		return s.volumes.Grow(ctx, d.Path, size)
 	}
-	return s.qemuImg.resize(ctx, d, size)
+	return s.qemuImg.Resize(ctx, d, size)
 }
 
 // remove removes disks, of which missing ones are no error.
@@ -153,7 +154,7 @@ func (s *storage) remove(ctx context.Context, id string, roles ...domain.Role) e
 			return err
 		}
 		if s.volumes != nil && role != domain.Rescue {
-			if err := s.volumes.remove(ctx, s.place(id, role, "lvm").Path); err != nil {
+			if err := s.volumes.Remove(ctx, s.place(id, role, "lvm").Path); err != nil {
 				return err
 			}
 		}
@@ -172,7 +173,7 @@ func (s *storage) removeAll(ctx context.Context, id string) error {
 // space returns the size of the storage and its free part, in bytes.
 func (s *storage) space(ctx context.Context) (total, free int64, err error) {
 	if s.kind == "lvm" {
-		return s.volumes.space(ctx)
+		return s.volumes.Space(ctx)
 	}
 	return fileSystemBytes(s.dir)
 }

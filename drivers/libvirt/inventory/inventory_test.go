@@ -1,4 +1,4 @@
-package libvirt
+package inventory
 
 import (
 	"io/fs"
@@ -81,7 +81,7 @@ func TestInventoryOfThisMachine(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("the inventory is read from Linux")
 	}
-	inventory, err := takeInventory(os.DirFS("/"))
+	inventory, err := Take(os.DirFS("/"))
 	require.NoError(t, err)
 	if len(inventory.Cells) == 0 {
 		t.Skip("this kernel does not know of NUMA")
@@ -97,4 +97,22 @@ func TestInventoryOfThisMachine(t *testing.T) {
 	}
 	slices.Sort(cpus)
 	require.Len(t, slices.Compact(cpus), inventory.VCPUs)
+}
+
+func TestCountCPUsAndMemory(t *testing.T) {
+	t.Parallel()
+	for list, want := range map[string]int{"0": 1, "0-1": 2, "0-3,8,10-11": 7} {
+		got, err := parseCPUs(list)
+		require.NoError(t, err)
+		require.Len(t, got, want)
+	}
+	for _, wrong := range []string{"x", "3-1", "1,"} {
+		_, err := parseCPUs(wrong)
+		require.Error(t, err, wrong)
+	}
+	memory, err := totalMemory("MemFree: 1 kB\nMemTotal:       24684084 kB\n")
+	require.NoError(t, err)
+	require.EqualValues(t, 24105, memory)
+	_, err = totalMemory("")
+	require.Error(t, err)
 }

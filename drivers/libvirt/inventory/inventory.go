@@ -1,4 +1,5 @@
-package libvirt
+// Package inventory reads the processors, memory and PCI devices of a Linux host.
+package inventory
 
 import (
 	"cmp"
@@ -13,9 +14,9 @@ import (
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
-// takeInventory counts what the machine has, from the kernel: libvirt would say the same, and only
+// Take counts what the machine has, from the kernel: libvirt would say the same, and only
 // while it answers. root is the root of the file system.
-func takeInventory(root fs.FS) (driver.Inventory, error) {
+func Take(root fs.FS) (driver.Inventory, error) {
 	var inventory driver.Inventory
 	online, err := readLine(root, "sys/devices/system/cpu/online")
 	if err != nil {

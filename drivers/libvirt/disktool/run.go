@@ -1,0 +1,50 @@
+// Package disktool runs the programs that make and change the disks of guests: qemu-img and LVM.
+package disktool
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// Run executes a program and returns what it printed. The error carries the program's own words.
+// The program is killed when ctx ends.
+func Run(ctx context.Context, program string, args ...string) ([]byte, error) {
+	var stdout, stderr bytes.Buffer
+	command := exec.CommandContext(ctx, program, args...)
+	command.Stdout, command.Stderr = &stdout, &stderr
+	command.Env = append(os.Environ(), "LC_ALL=C")
+	if command.Err != nil { // mkfs and mkswap are in folders that an ordinary user's PATH lacks
+		for _, dir := range []string{"/usr/sbin/", "/sbin/"} {
+			if _, err := os.Stat(dir + program); err == nil {
+				command.Path, command.Err = dir+program, nil
+				break
+			}
+		}
+	}
+	// A killed program's children may hold the pipes open.
+	command.WaitDelay = 2 * time.Second
+	err := command.Run()
+	switch {
+	case ctx.Err() != nil:
+		return nil, ctx.Err()
+	case errors.Is(err, exec.ErrNotFound):
+		return nil, driver.Errorf(driver.KindInternal,
+			"%s is not installed on this host (Debian: qemu-utils, e2fsprogs, util-linux, lvm2, xfsprogs, "+
+				"dosfstools, ntfs-3g)", program)
+	case err != nil && strings.Contains(stderr.String(), "No space left on device"):
+		return nil, fmt.Errorf("%s: %w", program, syscall.ENOSPC)
+	case err != nil:
+		return nil, fmt.Errorf("%s: %w: %s", program, err,
+			strings.ReplaceAll(strings.TrimSpace(stderr.String()), "\n", "; "))
+	}
+	return stdout.Bytes(), nil
+}

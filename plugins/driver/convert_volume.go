@@ -1,7 +1,7 @@
 package driver
 
 import (
-	"github.com/kilonova-cloud/kilonova/plugins/driver/proto"
+	driverpb "github.com/kilonova-cloud/kilonova/plugins/driver/proto"
 )
 
 func volumeRequestToProto(in *VolumeRequest) *driverpb.VolumeRequest {
@@ -153,6 +153,7 @@ func volumeToProto(in *Volume) *driverpb.Volume {
 		Device:     in.Device,
 		Bus:        in.Bus,
 		Serial:     in.Serial,
+		Cdrom:      in.CDROM,
 		ReadOnly:   in.ReadOnly,
 		Shared:     in.Shared,
 		BootIndex:  int64(in.BootIndex),
@@ -184,6 +185,7 @@ func volumeFromProto(in *driverpb.Volume) *Volume {
 		Device:     in.Device,
 		Bus:        in.Bus,
 		Serial:     in.Serial,
+		CDROM:      in.Cdrom,
 		ReadOnly:   in.ReadOnly,
 		Shared:     in.Shared,
 		BootIndex:  int(in.BootIndex),

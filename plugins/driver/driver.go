@@ -83,7 +83,8 @@ type Lifecycle interface {
 	//
 	// The driver makes and formats the disks, and the guest sees them in this order: root disk;
 	// ephemeral disk, ext4 with the label ephemeral0; swap disk, made with mkswap; config drive;
-	// volumes in the order of spec.Volumes. A size of 0 is no disk.
+	// volumes in the order of spec.Volumes. A size of 0 is no disk. A root volume takes the place of
+	// the root disk; see InstanceSpec.RootVolume.
 	Create(ctx context.Context, spec *InstanceSpec) (*InstanceStatus, error)
 	// Destroy stops the guest at once and removes it, and its disks when req.DestroyDisks. Missing
 	// is success.
@@ -149,8 +150,11 @@ type Disks interface {
 	// disconnect it. A volume that is not attached is success.
 	DetachVolume(ctx context.Context, req *VolumeRequest) error
 	SwapVolume(ctx context.Context, req *SwapVolumeRequest) error
+	// ExtendVolume makes a running guest see the new size of a volume. A stopped guest is success, a
+	// volume that is not attached ErrNotFound.
 	ExtendVolume(ctx context.Context, req *ExtendVolumeRequest) error
 	// Snapshot writes the guest's root disk to req.Path in req.Format, consistent as of one moment.
+	// A guest with a root volume is ErrConflict.
 	Snapshot(ctx context.Context, req *SnapshotRequest) error
 	VolumeSnapshotCreate(ctx context.Context, req *VolumeSnapshotRequest) error
 	VolumeSnapshotDelete(ctx context.Context, req *VolumeSnapshotRequest) error
@@ -305,8 +309,10 @@ type InstanceSpec struct {
 	// image; "" for none. Never log it. A driver that has no way into the guest leaves it out.
 	AdminPassword string
 
-	Placement       *Placement // nil: anywhere on the host
-	Interfaces      []Interface
+	Placement  *Placement // nil: anywhere on the host
+	Interfaces []Interface
+	// Volumes are all that the instance has now, as the host of the call reaches them. They replace
+	// those of a definition. In a live migration, each side gets its own.
 	Volumes         []Volume
 	ConfigDrivePath string // an ISO 9660 or vfat image that the agent made; "" for none
 }

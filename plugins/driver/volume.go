@@ -24,9 +24,10 @@ type Volume struct {
 	Device    string // the name that the user asked for, such as vdb; "" leaves the choice to the driver
 	Bus       string // virtio, scsi, sata, ide, usb; "" leaves the choice to the driver
 	Serial    string // the serial number that the guest reads; "" is ID, as guests find their disks by it
+	CDROM     bool   // the guest sees a CD drive instead of a hard disk
 	ReadOnly  bool
 	Shared    bool      // other guests may have it attached at the same time
-	BootIndex int       // the firmware boots from the lowest; -1: not bootable
+	BootIndex int       // the firmware boots from the lowest; 0: the root volume; -1: not bootable
 	Cache     CacheMode // "" leaves the choice to the driver
 	Limits    *VolumeLimits
 	// Encryption is nil for a volume that the guest's hypervisor need not decrypt.
@@ -74,7 +75,9 @@ type BlockVolume struct {
 	Path string // such as /dev/disk/by-id/...
 }
 
-// NBDVolume is an export of an NBD server, on a unix socket or a TCP address.
+// NBDVolume is an export of an NBD server, on a unix socket or a TCP address. The hypervisor's user
+// must be able to connect to it, and several times at once. The agent may replace the server while
+// the guest runs; the driver then has the guest's requests wait.
 type NBDVolume struct {
 	Socket  string // path; "" when Address is set
 	Address string // host:port
@@ -106,6 +109,34 @@ func (v *Volume) Kind() VolumeKind {
 		{VolumeFile, v.File != nil}, {VolumeBlock, v.Block != nil}, {VolumeNBD, v.NBD != nil},
 		{VolumeRBD, v.RBD != nil}, {VolumeISCSI, v.ISCSI != nil},
 	})
+}
+
+// WithoutSecrets returns a copy without passphrase, key and password, which may be stored or sent to
+// another host.
+func (v Volume) WithoutSecrets() Volume {
+	if v.Encryption != nil {
+		v.Encryption = &VolumeEncryption{Format: v.Encryption.Format}
+	}
+	if v.RBD != nil {
+		v.RBD = new(*v.RBD)
+		v.RBD.Key = ""
+	}
+	if v.ISCSI != nil {
+		v.ISCSI = new(*v.ISCSI)
+		v.ISCSI.Password = ""
+	}
+	return v
+}
+
+// RootVolume returns the volume with BootIndex 0, or nil. A guest with such a volume gets no root
+// disk on its host, whatever Image and RootGiB say.
+func (s *InstanceSpec) RootVolume() *Volume {
+	for i := range s.Volumes {
+		if s.Volumes[i].BootIndex == 0 {
+			return &s.Volumes[i]
+		}
+	}
+	return nil
 }
 
 // Validate returns an ErrInvalid that names the field that is wrong.
@@ -182,7 +213,9 @@ type SwapVolumeRequest struct {
 	Old, New Volume
 }
 
-// ExtendVolumeRequest tells the guest that an attached volume has grown to SizeBytes.
+// ExtendVolumeRequest tells the guest that an attached volume has grown to SizeBytes. If
+// the header of an encrypted volume lies within that size, the guest sees that much less. The agent
+// has grown the storage before; only a file is left to the driver, because the hypervisor has it open.
 type ExtendVolumeRequest struct {
 	InstanceRef
 	VolumeID  string

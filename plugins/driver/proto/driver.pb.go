@@ -2227,6 +2227,7 @@ type Volume struct {
 	Cache      string                 `protobuf:"bytes,10,opt,name=cache,proto3" json:"cache,omitempty"`
 	Limits     *VolumeLimits          `protobuf:"bytes,11,opt,name=limits,proto3" json:"limits,omitempty"`
 	Encryption *VolumeEncryption      `protobuf:"bytes,12,opt,name=encryption,proto3" json:"encryption,omitempty"`
+	Cdrom      bool                   `protobuf:"varint,18,opt,name=cdrom,proto3" json:"cdrom,omitempty"`
 	// Types that are valid to be assigned to Kind:
 	//
 	//	*Volume_File
@@ -2337,6 +2338,13 @@ func (x *Volume) GetEncryption() *VolumeEncryption {
 		return x.Encryption
 	}
 	return nil
+}
+
+func (x *Volume) GetCdrom() bool {
+	if x != nil {
+		return x.Cdrom
+	}
+	return false
 }
 
 func (x *Volume) GetKind() isVolume_Kind {
@@ -5384,7 +5392,7 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x04mode\x18\x02 \x01(\tR\x04mode\"A\n" +
 	"\x13SwitchPortInterface\x12\x16\n" +
 	"\x06switch\x18\x01 \x01(\tR\x06switch\x12\x12\n" +
-	"\x04vlan\x18\x02 \x01(\x03R\x04vlan\"\xe6\x04\n" +
+	"\x04vlan\x18\x02 \x01(\x03R\x04vlan\"\xfc\x04\n" +
 	"\x06Volume\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06device\x18\x02 \x01(\tR\x06device\x12\x10\n" +
@@ -5399,7 +5407,8 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x06limits\x18\v \x01(\v2 .kilonova.driver.v1.VolumeLimitsR\x06limits\x12D\n" +
 	"\n" +
 	"encryption\x18\f \x01(\v2$.kilonova.driver.v1.VolumeEncryptionR\n" +
-	"encryption\x124\n" +
+	"encryption\x12\x14\n" +
+	"\x05cdrom\x18\x12 \x01(\bR\x05cdrom\x124\n" +
 	"\x04file\x18\r \x01(\v2\x1e.kilonova.driver.v1.FileVolumeH\x00R\x04file\x127\n" +
 	"\x05block\x18\x0e \x01(\v2\x1f.kilonova.driver.v1.BlockVolumeH\x00R\x05block\x121\n" +
 	"\x03nbd\x18\x0f \x01(\v2\x1d.kilonova.driver.v1.NBDVolumeH\x00R\x03nbd\x121\n" +

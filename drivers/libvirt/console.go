@@ -7,7 +7,6 @@ import (
 	"os"
 	"regexp"
 
-	golibvirt "github.com/digitalocean/go-libvirt"
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -119,22 +118,4 @@ func serialEndpoint(devices *libvirtxml.DomainDeviceList) *driver.ConsoleEndpoin
 		}
 	}
 	return nil
-}
-
-// liveXML returns the guest's definition with what was chosen at its start: ports, device names.
-func (h *host) liveXML(ctx context.Context, g *guest) (*libvirtxml.Domain, error) {
-	text, err := call(ctx, h.link, describe("read the definition of", g.id), func(s *session) (string, error) {
-		return s.DomainGetXMLDesc(g.domain, golibvirt.DomainXMLFlags(0))
-	})
-	if err != nil {
-		return nil, err
-	}
-	domain := &libvirtxml.Domain{}
-	if err := domain.Unmarshal(text); err != nil {
-		return nil, driver.Errorf(driver.KindInternal, "the XML of instance %s is not understood: %v", g.id, err)
-	}
-	if domain.Devices == nil {
-		domain.Devices = &libvirtxml.DomainDeviceList{}
-	}
-	return domain, nil
 }

@@ -60,7 +60,7 @@ func guestOutlivesLibvirtd(t *testing.T, b *testBed, d *Driver, id string) {
 	}
 }
 
-func waitHealth(t *testing.T, health <-chan *driver.Fingerprint, healthy bool) *driver.Fingerprint {
+func waitHealth(t testing.TB, health <-chan *driver.Fingerprint, healthy bool) *driver.Fingerprint {
 	t.Helper()
 	deadline := time.After(60 * time.Second)
 	for {

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	golibvirt "github.com/digitalocean/go-libvirt"
+	"libvirt.org/go/libvirtxml"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
@@ -80,7 +81,9 @@ func (h *host) checkPlan(ctx context.Context, def definition) error {
 	if err != nil {
 		return err
 	}
-	plan.Disks = []domain.Disk{*h.storage.place(def.spec.InstanceID, domain.Root, h.storage.kind)}
+	if !h.bootsFromVolume(def.spec) {
+		plan.Disks = []domain.Disk{*h.storage.place(def.spec.InstanceID, domain.Root, h.storage.kind)}
+	}
 	if def.rescue {
 		plan.Disks = slices.Insert(plan.Disks, 0, *h.storage.place(def.spec.InstanceID, domain.Rescue, ""))
 	}
@@ -89,6 +92,18 @@ func (h *host) checkPlan(ctx context.Context, def definition) error {
 	}
 	_, err = plan.Build()
 	return cmp.Or(err, h.checkOwnDisks(def.old))
+}
+
+// bootsFromVolume reports whether a volume takes the place of the instance's root disk. A root disk
+// that exists is never dropped for one.
+func (h *host) bootsFromVolume(spec *driver.InstanceSpec) bool {
+	return spec.RootVolume() != nil && h.storage.find(spec.InstanceID, domain.Root) == nil
+}
+
+// hasRootDisk reports whether a guest has, or should have, a root disk on this host.
+func (h *host) hasRootDisk(g *guest) bool {
+	return len(g.volumes) == 0 || h.storage.find(g.id, domain.Root) != nil ||
+		slices.ContainsFunc(g.disks, func(d guestDisk) bool { return h.roleOf(g.id, d.path) == domain.Root })
 }
 
 // checkOwnDisks refuses to go on with a guest that writes to a disk which the driver has not made,
@@ -130,11 +145,13 @@ func (h *host) addDisks(ctx context.Context, plan *domain.Plan, def definition) 
 		rescue.Base, suffix = diskOf(plan.Rescue), rescueSuffix
 		plan.Disks = append(plan.Disks, *rescue)
 	}
-	root, err := h.rootDisk(ctx, spec.InstanceID, def.old, spec.Image)
-	if err != nil {
-		return err
+	if !h.bootsFromVolume(spec) {
+		root, err := h.rootDisk(ctx, spec.InstanceID, def.old, spec.Image)
+		if err != nil {
+			return err
+		}
+		plan.Disks = append(plan.Disks, *root)
 	}
-	plan.Disks = append(plan.Disks, *root)
 	for i, role := range ephemeralRoles {
 		if d := h.storage.find(spec.InstanceID, role); d != nil && i < len(spec.Ephemerals()) {
 			plan.Disks = append(plan.Disks, *d)
@@ -210,7 +227,11 @@ func (h *host) define(ctx context.Context, def definition) (*guest, error) {
 	if err != nil {
 		return nil, driver.Errorf(driver.KindInternal, "write the domain's XML: %v", err)
 	}
-	return h.defineXML(ctx, def.spec.InstanceID, text)
+	g, err := h.defineXML(ctx, def.spec.InstanceID, text)
+	if err != nil {
+		return nil, err
+	}
+	return g, h.setSecrets(ctx, g.id, "", def.spec.Volumes...)
 }
 
 func (h *host) defineXML(ctx context.Context, id, text string) (*guest, error) {
@@ -239,4 +260,31 @@ func (h *host) xmlOf(ctx context.Context, g *guest, flags golibvirt.DomainXMLFla
 	return call(ctx, h.link, describe("read the definition of", g.id), func(s *session) (string, error) {
 		return s.DomainGetXMLDesc(g.domain, flags)
 	})
+}
+
+// liveXML returns the guest as it runs, or its definition if it is off.
+func (h *host) liveXML(ctx context.Context, g *guest) (*libvirtxml.Domain, error) {
+	return h.parsedXML(ctx, g, 0)
+}
+
+// inactiveXML returns the definition for the guest's next start.
+func (h *host) inactiveXML(ctx context.Context, g *guest) (*libvirtxml.Domain, error) {
+	return h.parsedXML(ctx, g, golibvirt.DomainXMLInactive)
+}
+
+// migratableXML returns the running guest in the form that another libvirtd accepts.
+func (h *host) migratableXML(ctx context.Context, g *guest) (*libvirtxml.Domain, error) {
+	return h.parsedXML(ctx, g, golibvirt.DomainXMLMigratable|golibvirt.DomainXMLSecure)
+}
+
+func (h *host) parsedXML(ctx context.Context, g *guest, flags golibvirt.DomainXMLFlags) (*libvirtxml.Domain, error) {
+	text, err := h.xmlOf(ctx, g, flags)
+	if err != nil {
+		return nil, err
+	}
+	d := &libvirtxml.Domain{}
+	if err := d.Unmarshal(text); err != nil || d.Devices == nil {
+		return nil, driver.Errorf(driver.KindInternal, "the XML of instance %s is not understood: %v", g.id, err)
+	}
+	return d, nil
 }

@@ -39,6 +39,9 @@ func rootBytes(spec *driver.InstanceSpec, info *disktool.ImageInfo) (int64, erro
 // makeDisks makes what is missing of the disks and boot files of a new guest. A repetition after a
 // crash goes on where it stopped.
 func (h *host) makeDisks(ctx context.Context, spec *driver.InstanceSpec, size int64) error {
+	if spec.RootVolume() != nil {
+		return fileError(describe("make the disks of", spec.InstanceID), h.makeScratchDisks(ctx, spec))
+	}
 	f, base := newFolder(h.cfg.InstancesDir, spec.InstanceID), diskOf(spec.Image)
 	if spec.Image.DiskFormat == "iso" {
 		base = nil
@@ -54,8 +57,12 @@ func diskOf(image *driver.Image) *domain.Disk {
 	return &domain.Disk{Path: image.Path, Format: image.Format}
 }
 
-// rootSize inspects the image of a new guest, and returns the bytes of its root disk.
+// rootSize inspects the image of a new guest, and returns the bytes of its root disk: 0 with a
+// root volume.
 func (h *host) rootSize(ctx context.Context, spec *driver.InstanceSpec) (int64, error) {
+	if spec.RootVolume() != nil {
+		return 0, nil
+	}
 	info, err := h.storage.qemuImg.Inspect(ctx, spec.Image)
 	if err != nil {
 		return 0, err

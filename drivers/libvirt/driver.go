@@ -26,6 +26,7 @@ type Driver struct {
 	events       *hub[*driver.Event]
 	fingerprints *hub[*driver.Fingerprint]
 	locks        *instanceLocks
+	keys         keyring
 	lease        driver.LeaseTimer
 
 	mu   sync.Mutex // guards host
@@ -69,7 +70,7 @@ func (d *Driver) Configure(ctx context.Context, config *driver.Configuration) er
 		d.host.stop()
 	}
 	d.host = h
-	h.start(d.locks)
+	h.start(d.locks, &d.keys)
 	return nil
 }
 
@@ -100,11 +101,12 @@ func (d *Driver) configured() (*host, error) {
 
 // optional are the methods of driver.Unsupported that this driver has.
 var optional = []string{
-	"AbortMigration", "AttachInterface", "BackingFiles", "CheckMigrateDestination", "CheckMigrateSource",
-	"ConfirmResize", "ConsoleEndpoint", "DetachInterface", "Diagnostics", "ExportDisks", "FinishMigration",
-	"ForceCompleteMigration", "ImportDisks", "LiveMigrate", "Pause", "PrepareMigration", "Quiesce", "Rebuild",
-	"Redefine", "Rescue", "Resize", "Resume", "RevertResize", "RollbackMigration", "SetAdminPassword", "SetLease",
-	"Snapshot", "Suspend", "TriggerCrashDump", "Unpause", "Unquiesce", "Unrescue",
+	"AbortMigration", "AttachInterface", "AttachVolume", "BackingFiles", "CheckMigrateDestination",
+	"CheckMigrateSource", "ConfirmResize", "ConsoleEndpoint", "DetachInterface", "DetachVolume", "Diagnostics",
+	"ExportDisks", "ExtendVolume", "FinishMigration", "ForceCompleteMigration", "ImportDisks", "LiveMigrate", "Pause",
+	"PrepareMigration", "Quiesce", "Rebuild", "Redefine", "Rescue", "Resize", "Resume", "RevertResize",
+	"RollbackMigration", "SetAdminPassword", "SetLease", "Snapshot", "Suspend", "TriggerCrashDump", "Unpause",
+	"Unquiesce", "Unrescue",
 }
 
 // Capabilities says what the driver can do on any host; what depends on the host is in the
@@ -116,6 +118,10 @@ func (d *Driver) Capabilities(context.Context) (*driver.Capabilities, error) {
 		ImageFormats:   []string{"qcow2", "raw"},
 		Methods:        slices.Clone(optional),
 		InterfaceKinds: []driver.InterfaceKind{driver.InterfaceTap},
+		VolumeKinds: []driver.VolumeKind{
+			driver.VolumeFile, driver.VolumeBlock, driver.VolumeNBD, driver.VolumeRBD, driver.VolumeISCSI,
+		},
+		Traits: []string{"COMPUTE_RESCUE_BFV", "COMPUTE_VOLUME_ATTACH_WITH_TAG", "COMPUTE_VOLUME_MULTI_ATTACH"},
 	}, nil
 }
 

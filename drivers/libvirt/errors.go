@@ -97,6 +97,8 @@ func hint(message string) string {
 		{"Failed to get \"write\" lock", "another process has the disk open; look for a QEMU of the same instance " +
 			"with: ps ax | grep qemu"},
 		{"Could not access KVM kernel module", "set virt_type to qemu, or let libvirt's user open /dev/kvm"},
+		{"Failed to connect to '", "QEMU's user must be able to enter the directory of the socket, and to write " +
+			"to the socket"},
 		{"Permission denied", "QEMU's user must be able to read the image and every folder above it and above " +
 			"instances_dir"},
 		{"Cannot allocate memory", "the host has too little free memory for this guest"},

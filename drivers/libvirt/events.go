@@ -97,6 +97,7 @@ func (h *host) lifecycle(message golibvirt.DomainEventLifecycleMsg) {
 	if kind == "" || !h.known.has(id) && !h.hasFolder(id) {
 		return
 	}
+	h.watch.add(id)
 	if news := h.known.change(id, kind); news != "" {
 		h.publish(id, news, detail)
 	} else if kind == driver.EventResumed { // a guest that is restored counts as started while it is still paused
@@ -125,6 +126,7 @@ func (h *host) compare() error {
 	now := make(map[string]driver.EventType, len(guests))
 	for _, guest := range guests {
 		now[guest.InstanceID] = eventOfPower(guest.Power)
+		h.watch.add(guest.InstanceID)
 	}
 	for id, kind := range h.known.replace(now) {
 		h.publish(id, kind, "noticed after libvirtd was not reachable for a while")

@@ -13,6 +13,7 @@ import (
 
 // An export has the root and the ephemeral disk as ROLE.qcow2, those of plainFiles that the guest has,
 // the state of its TPM as tpm-VERSION-FILE, and its machine type. The swap disk is made anew.
+// Volumes stay where they are.
 const (
 	machineFile = "machine"
 	tpmPrefix   = "tpm-"
@@ -61,11 +62,14 @@ func (d *Driver) ExportDisks(ctx context.Context, req *driver.MigrateRequest) ([
 }
 
 func (h *host) export(ctx context.Context, g *guest, dir string) error {
-	root, err := h.rootDisk(ctx, g.id, g, nil)
-	if err != nil {
-		return err
+	var disks []*domain.Disk
+	if h.hasRootDisk(g) {
+		root, err := h.rootDisk(ctx, g.id, g, nil)
+		if err != nil {
+			return err
+		}
+		disks = append(disks, root)
 	}
-	disks := []*domain.Disk{root}
 	for _, role := range ephemeralRoles {
 		if disk := h.storage.find(g.id, role); disk != nil {
 			disks = append(disks, disk)
@@ -142,7 +146,7 @@ func (d *Driver) ImportDisks(ctx context.Context, req *driver.MigrateRequest) er
 	if err := h.prepareFolder(ctx, req.InstanceRef); err != nil {
 		return err
 	}
-	if err := h.importFiles(ctx, req.InstanceID, req.DiskDir); err != nil {
+	if err := h.importFiles(ctx, req.InstanceID, req.DiskDir, spec.RootVolume() == nil); err != nil {
 		return fileError(describe("import", req.InstanceID), err)
 	}
 	if err := h.fitDisks(ctx, &spec, nil); err != nil {
@@ -176,9 +180,9 @@ func alreadyHere(g *guest) error {
 	return conflict("instance %s is here already, made by operation %s; destroy it first", g.id, g.meta.Operation)
 }
 
-func (h *host) importFiles(ctx context.Context, id, dir string) error {
+func (h *host) importFiles(ctx context.Context, id, dir string, needsRoot bool) error {
 	for _, role := range exportedRoles {
-		if path := exportedDisk(dir, role); role == domain.Root || isFile(path) {
+		if path := exportedDisk(dir, role); role == domain.Root && needsRoot || isFile(path) {
 			if err := h.importDisk(ctx, id, role, path); err != nil {
 				return err
 			}

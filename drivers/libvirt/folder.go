@@ -29,6 +29,8 @@ import (
 //	operation     the id of the operation that made the disks
 //	incoming      exists while the disks are being filled by a live migration
 //	started       touched when the guest was started
+//	held          exists while a guest that an I/O error has paused is to stay paused
+//	woken         exists while a paused guest runs to release a volume
 //
 // Package domain names further files.
 //
@@ -59,6 +61,8 @@ func (f folder) consoleLog() string      { return f.file(domain.ConsoleLog) }
 func (f folder) vncSocket() string       { return f.file(domain.VNCSocket) }
 func (f folder) operation() string       { return f.file("operation") }
 func (f folder) incoming() string        { return f.file("incoming") }
+func (f folder) held() string            { return f.file("held") }
+func (f folder) woken() string           { return f.file("woken") }
 func (f folder) started() string         { return f.file("started") }
 
 // existing returns the path of a regular file in the folder, or "". It follows no link, because QEMU

@@ -28,8 +28,9 @@ type guest struct {
 	memory int64 // MiB
 	folder folder
 
-	machine string // with its version
-	disks   []guestDisk
+	machine string      // with its version
+	disks   []guestDisk // without volumes
+	volumes []libvirtxml.DomainDisk
 	hasTPM  bool
 
 	devices  []driver.AttachedDevice
@@ -158,7 +159,7 @@ func (a *address) pci() string {
 		}
 		numbers[i] = n
 	}
-	return fmt.Sprintf("%04x:%02x:%02x.%x", numbers[0], numbers[1], numbers[2], numbers[3])
+	return fmt.Sprintf(domain.PCIFormat, numbers[0], numbers[1], numbers[2], numbers[3])
 }
 
 // attached lists the interfaces that the cluster gave to the guest.
@@ -223,7 +224,11 @@ func (h *host) parseGuest(handle golibvirt.Domain, text string) (*guest, error) 
 		g.vcpus = d.VCPU.Current
 	}
 	for i := range d.Disks {
-		g.disks = append(g.disks, guestDiskOf(&d.Disks[i]))
+		if disk := &d.Disks[i]; domain.VolumeID(disk) == "" {
+			g.disks = append(g.disks, guestDiskOf(disk))
+		} else {
+			g.volumes, g.devices = append(g.volumes, *disk), append(g.devices, domain.VolumeDevice(disk))
+		}
 	}
 	g.machine, g.hasTPM = d.Machine.Name, len(d.TPMs) > 0
 	return g, nil
@@ -372,6 +377,11 @@ func (p power) on() bool {
 func (p power) starting() bool {
 	return p.state == golibvirt.DomainPaused &&
 		golibvirt.DomainPausedReason(p.reason) == golibvirt.DomainPausedStartingUp
+}
+
+// ioError says whether QEMU has paused the guest because a disk failed.
+func (p power) ioError() bool {
+	return p.state == golibvirt.DomainPaused && golibvirt.DomainPausedReason(p.reason) == golibvirt.DomainPausedIoerror
 }
 
 func (p power) driverState() driver.PowerState {

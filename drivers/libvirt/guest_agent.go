@@ -161,7 +161,11 @@ type credentials struct {
 // credentialsOf returns none unless the image asks for them: many images have an agent, but lock
 // the account root on purpose. A spec without a password is for a disk that has been in use.
 func credentialsOf(spec *driver.InstanceSpec) (c credentials) {
-	wanted := strings.ToLower(spec.Image.Properties["hw_qemu_guest_agent"])
+	properties := spec.ImageProperties // of a root volume
+	if spec.Image != nil {
+		properties = spec.Image.Properties
+	}
+	wanted := strings.ToLower(properties["hw_qemu_guest_agent"])
 	if spec.AdminPassword == "" || !slices.Contains([]string{"1", "t", "true", "on", "y", "yes"}, wanted) {
 		return c
 	}

@@ -36,6 +36,8 @@ type host struct {
 	departures  records  // of guests whose live migration may have taken them away
 	transfers   sync.Map // *transfer by instance id
 	locks       *instanceLocks
+	keys        *keyring
+	watch       volumeWatch
 
 	events       *hub[*driver.Event]
 	fingerprints *hub[*driver.Fingerprint]
@@ -101,12 +103,12 @@ func newHost(ctx context.Context, cfg *Config, log hclog.Logger, events *hub[*dr
 
 func (h *host) sameConfig(cfg *Config) bool { return reflect.DeepEqual(h.cfg, cfg) }
 
-// start begins to watch libvirtd, to report the host, to keep the console logs in bounds, and to
-// give new guests their credentials.
-func (h *host) start(locks *instanceLocks) {
-	h.locks = locks
+// start begins to watch libvirtd and the volumes, to report the host, to keep the console logs in
+// bounds, and to give new guests their credentials.
+func (h *host) start(locks *instanceLocks, keys *keyring) {
+	h.locks, h.keys = locks, keys
 	h.wait.Go(func() { h.injectCredentials(locks) })
-	for _, loop := range []func(){h.watchEvents, h.reportHost, h.boundConsoleLogs, h.sweepMigrations} {
+	for _, loop := range []func(){h.watchEvents, h.reportHost, h.boundConsoleLogs, h.sweepMigrations, h.watchVolumes} {
 		h.wait.Go(loop)
 	}
 }

@@ -16,6 +16,7 @@ import (
 	golibvirt "github.com/digitalocean/go-libvirt"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/mdev"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -34,7 +35,7 @@ func (d *Driver) Create(ctx context.Context, spec *driver.InstanceSpec) (*driver
 	}
 	defer unlock()
 	def := definition{spec: spec, operation: spec.OperationID}
-	if err := cmp.Or(checkImage(spec), h.checkPlan(ctx, def)); err != nil {
+	if err := cmp.Or(checkRoot(spec), h.checkPlan(ctx, def)); err != nil {
 		return nil, err
 	}
 	if err := h.fences.Admit(spec.InstanceRef, 0); err != nil {
@@ -47,7 +48,11 @@ func (d *Driver) Create(ctx context.Context, spec *driver.InstanceSpec) (*driver
 	if g != nil && g.meta.Operation != spec.OperationID {
 		return nil, alreadyHere(g)
 	}
-	if g == nil {
+	if g != nil { // the driver may have restarted since the first attempt
+		if err := h.setSecrets(ctx, g.id, "", spec.Volumes...); err != nil {
+			return nil, err
+		}
+	} else {
 		size, err := h.rootSize(ctx, spec)
 		if err != nil {
 			return nil, err
@@ -129,11 +134,19 @@ func (d *Driver) begin(ctx context.Context, instanceID string) (*host, func(), e
 	return h, unlock, err
 }
 
+// checkRoot refuses a spec with neither a root volume nor an image for a root disk.
+func checkRoot(spec *driver.InstanceSpec) error {
+	if spec.RootVolume() != nil {
+		return nil
+	}
+	return checkImage(spec)
+}
+
 // checkImage refuses a spec of whose image no disk can be made.
 func checkImage(spec *driver.InstanceSpec) error {
 	switch {
 	case spec.Image == nil:
-		return invalid("instance %s has no image; the libvirt driver boots from an image only", spec.InstanceID)
+		return invalid("instance %s has no image to make a disk of", spec.InstanceID)
 	case spec.Image.Format != "qcow2" && spec.Image.Format != "raw":
 		return invalid("image %s: format %q is not supported; it may be qcow2 or raw", spec.Image.ID, spec.Image.Format)
 	}
@@ -154,8 +167,6 @@ func checkSpec(spec *driver.InstanceSpec) error {
 	case len(spec.EphemeralDisks) > len(ephemeralRoles) || slices.ContainsFunc(spec.EphemeralDisks, isInvalidEphemeral):
 		return invalid("instance %s: invalid ephemeral disks %v (want at most two, with ext2, ext3, ext4, xfs, vfat "+
 			"or ntfs)", spec.InstanceID, spec.EphemeralDisks)
-	case len(spec.Volumes) > 0:
-		return invalid("instance %s: the libvirt driver attaches no volumes", spec.InstanceID)
 	case strings.ContainsFunc(spec.Hostname, unicode.IsControl):
 		return invalid("instance %s: hostname %q has control characters", spec.InstanceID, spec.Hostname)
 	}
@@ -167,7 +178,13 @@ func checkSpec(spec *driver.InstanceSpec) error {
 			return invalid("interface %s has no tap device", nic.ID)
 		}
 	}
-	return nil
+	for _, v := range spec.Volumes {
+		if err := v.Validate(); err != nil {
+			return err
+		}
+	}
+	_, err := domain.Secrets(spec.InstanceID, spec.Volumes...)
+	return err
 }
 
 // Destroy cuts the guest's power, removes its definition with what libvirt keeps of it, and its
@@ -200,7 +217,8 @@ func (d *Driver) Destroy(ctx context.Context, req *driver.DestroyRequest) error 
 			return err
 		}
 	}
-	if err := hostMediated.remove(req.InstanceID, nil); err != nil {
+	h.watch.resumes.Delete(req.InstanceID)
+	if err := cmp.Or(mdev.Host.Remove(req.InstanceID, nil), h.setSecrets(ctx, req.InstanceID, "")); err != nil {
 		return err
 	}
 	if err := h.credentials.remove(req.InstanceID); err != nil {
@@ -246,7 +264,7 @@ func (h *host) removeDisks(ctx context.Context, id string) error {
 		err = errors.Join(h.credentials.remove(id), h.unrescued.remove(id), h.departures.remove(id),
 			removeFiles(h.probeFile(id)))
 	}
-	return fileError(describe("remove the disks of", id), err)
+	return cmp.Or(fileError(describe("remove the disks of", id), err), h.setSecrets(ctx, id, ""))
 }
 
 // powerOff ends the hypervisor process. A guest that is off, or gone, is success.
@@ -301,7 +319,7 @@ func (d *Driver) Inspect(ctx context.Context, instanceID string) (*driver.Instan
 }
 
 // Recover finds the guest again. A running one is not touched, except that a definition that
-// libvirt lost is given back to it; one that is only a folder with a root disk is defined and stays
+// libvirt lost is given back to it; one that is only a folder with its disks is defined and stays
 // off. Errors: ErrNotFound when there is neither, ErrConflict for a stale generation, and those of
 // Create.
 func (d *Driver) Recover(ctx context.Context, spec *driver.InstanceSpec) (*driver.InstanceStatus, error) {
@@ -317,16 +335,19 @@ func (d *Driver) Recover(ctx context.Context, spec *driver.InstanceSpec) (*drive
 	if err != nil {
 		return nil, err
 	}
-	if g == nil && !h.hasDisks(spec.InstanceID) {
+	if g == nil && !h.hasDisks(spec) {
 		return nil, notFound(spec.InstanceID)
 	}
 	if err := h.fences.Admit(spec.InstanceRef, g.generation()); err != nil {
 		return nil, err
 	}
 	if g == nil || !h.persistent(ctx, g) {
-		if g, err = h.restoreDefinition(ctx, spec, g); err != nil {
-			return nil, err
-		}
+		g, err = h.restoreDefinition(ctx, spec, g)
+	} else {
+		err = h.setSecrets(ctx, g.id, "", spec.Volumes...)
+	}
+	if err != nil {
+		return nil, err
 	}
 	return h.status(ctx, g)
 }
@@ -342,10 +363,13 @@ func (h *host) persistent(ctx context.Context, g *guest) bool {
 
 // hasDisks reports whether the host has the current disks of an instance: not those that a live
 // migration has yet to fill, or has taken elsewhere.
-func (h *host) hasDisks(id string) bool {
+func (h *host) hasDisks(spec *driver.InstanceSpec) bool {
+	id := spec.InstanceID
 	f := newFolder(h.cfg.InstancesDir, id)
-	return isInstanceID(id) && h.storage.find(id, domain.Root) != nil && f.otherHost() == "" &&
-		!isFile(f.incoming()) && !h.departures.has(id)
+	if !isInstanceID(id) || f.otherHost() != "" || isFile(f.incoming()) || h.departures.has(id) {
+		return false
+	}
+	return h.storage.find(id, domain.Root) != nil || spec.RootVolume() != nil && isFile(f.operation())
 }
 
 // restoreDefinition defines a guest whose disks are there. old is its running process, or nil. The

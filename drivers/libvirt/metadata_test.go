@@ -42,7 +42,7 @@ func TestSpecsThatNoHostCanMake(t *testing.T) {
 		"negative":           func(s *driver.InstanceSpec) { s.SwapMiB = -1 },
 		"no image":           func(s *driver.InstanceSpec) { s.Image = nil },
 		"qcow2 or raw":       func(s *driver.InstanceSpec) { s.Image.Format = "vmdk" },
-		"no volumes":         func(s *driver.InstanceSpec) { s.Volumes = []driver.Volume{{ID: "v"}} },
+		"exactly one of":     func(s *driver.InstanceSpec) { s.Volumes = []driver.Volume{{ID: "v"}} },
 		"control characters": func(s *driver.InstanceSpec) { s.Hostname = "a\nb" },
 		"MAC address": func(s *driver.InstanceSpec) {
 			s.Interfaces = []driver.Interface{{MAC: "x", Tap: &driver.TapInterface{Device: "t"}}}

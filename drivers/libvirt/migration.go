@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -37,6 +38,8 @@ type destination struct {
 	VNC      string `json:"vnc"`
 	// Disks are where the guest's disks will be.
 	Disks map[domain.Role]*domain.Disk `json:"disks"`
+	// Volumes are as the destination reaches them, without their secrets.
+	Volumes []driver.Volume `json:"volumes,omitempty"`
 	// Placement has the processors and memory that the guest will get.
 	Placement *driver.Placement `json:"placement"`
 	// Probe is a file with the content Secret, by which the source sees whether the storage is shared.
@@ -104,6 +107,9 @@ func (d *Driver) CheckMigrateDestination(ctx context.Context,
 	dest.Listen = localIP(strings.Trim(address, "[]"))
 	if req.Spec != nil {
 		dest.Placement = req.Spec.Placement
+		for _, v := range req.Spec.Volumes {
+			dest.Volumes = append(dest.Volumes, v.WithoutSecrets())
+		}
 	}
 	for _, role := range diskRoles {
 		dest.Disks[role] = h.storage.place(req.InstanceID, role, h.storage.kind)
@@ -151,7 +157,7 @@ func (d *Driver) CheckMigrateSource(ctx context.Context, req *driver.MigrateRequ
 	if uefi && p.state == golibvirt.DomainPaused {
 		return refusal("a paused guest could lose its UEFI variables; unpause it first")
 	}
-	if err := h.checkOwnDisks(g); err != nil {
+	if err := cmp.Or(h.checkOwnDisks(g), checkVolumesMove(g, &k.Dest)); err != nil {
 		return refusal("%v", err)
 	}
 	if hasContent(h.probeFile(g.id), k.Dest.Secret) {
@@ -167,6 +173,30 @@ func (d *Driver) CheckMigrateSource(ctx context.Context, req *driver.MigrateRequ
 		return nil, err
 	}
 	return k.answer(), nil
+}
+
+// checkVolumesMove refuses a guest with a volume that the destination lacks, or that this host's page
+// cache could hide writes of.
+func checkVolumesMove(g *guest, dest *destination) error {
+	for _, disk := range g.volumes {
+		id, cache := domain.VolumeID(&disk), disk.Driver.Cache
+		if dest.volume(id) == nil {
+			return conflict("volume %s is not connected on host %s", id, dest.Host)
+		}
+		if disk.Source.Network == nil && disk.ReadOnly == nil && cache != "none" && cache != "directsync" {
+			return conflict("volume %s has the cache mode %s, which could lose data (want none or directsync)", id,
+				cache)
+		}
+	}
+	return nil
+}
+
+// volume returns the volume with an id, or nil.
+func (d *destination) volume(id string) *driver.Volume {
+	if i := slices.IndexFunc(d.Volumes, func(v driver.Volume) bool { return v.ID == id }); i >= 0 {
+		return &d.Volumes[i]
+	}
+	return nil
 }
 
 func hasContent(path, content string) bool {

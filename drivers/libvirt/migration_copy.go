@@ -2,7 +2,6 @@ package libvirt
 
 import (
 	"cmp"
-	"context"
 	"encoding/xml"
 	"fmt"
 	"net"
@@ -90,24 +89,16 @@ func escaped(text string) string {
 	return b.String()
 }
 
-func (h *host) migratableXML(ctx context.Context, g *guest) (*libvirtxml.Domain, error) {
-	text, err := h.xmlOf(ctx, g, golibvirt.DomainXMLMigratable|golibvirt.DomainXMLSecure)
-	if err != nil {
-		return nil, err
-	}
-	d := &libvirtxml.Domain{}
-	if err := d.Unmarshal(text); err != nil || d.Devices == nil {
-		return nil, driver.Errorf(driver.KindInternal, "the XML of instance %s is not understood: %v", g.id, err)
-	}
-	return d, nil
-}
-
 // relocate points the devices of a guest at what the destination has prepared. It returns the names of
 // the disks to copy.
 func (h *host) relocate(d *libvirtxml.Domain, g *guest, k *handshake) (copied []string) {
 	d.Devices.Emulator = k.Dest.Emulator
 	for i := range d.Devices.Disks {
 		disk := &d.Devices.Disks[i]
+		if v := k.Dest.volume(domain.VolumeID(disk)); v != nil {
+			domain.MoveVolume(disk, g.id, v)
+			continue
+		}
 		old := guestDiskOf(disk)
 		there := k.Dest.Disks[h.roleOf(g.id, old.path)]
 		switch {
@@ -155,11 +146,13 @@ func (h *host) transferParams(k *handshake, text string, copied []string) ([]gol
 	if n := h.cfg.MigrationConnections; n > 1 {
 		add(golibvirt.MigrateParamParallelConnections, golibvirt.NewTypedParamValueInt(n))
 	}
+	shared := k.Source.Shared ||
+		slices.ContainsFunc(k.Dest.Volumes, func(v driver.Volume) bool { return v.File != nil })
 	flags := golibvirt.MigrateLive | golibvirt.MigratePeer2peer | golibvirt.MigratePersistDest |
 		golibvirt.MigrateUndefineSource | golibvirt.MigrateAbortOnError
 	for flag, wanted := range map[golibvirt.DomainMigrateFlags]bool{
 		golibvirt.MigrateNonSharedDisk: len(copied) > 0,
-		golibvirt.MigrateUnsafe:        k.Source.Shared, // libvirt knows few shared file systems
+		golibvirt.MigrateUnsafe:        shared, // libvirt knows few shared file systems
 		golibvirt.MigrateTLS:           *h.cfg.MigrationTLS,
 		golibvirt.MigrateParallel:      h.cfg.MigrationConnections > 1,
 		golibvirt.MigrateAutoConverge:  *h.cfg.AutoConverge,

@@ -45,6 +45,9 @@ func (d *Driver) PrepareMigration(ctx context.Context, req *driver.MigrateReques
 	if err == nil {
 		err = h.prepareFiles(ctx, req.Spec, &k.Source)
 	}
+	if err == nil {
+		err = h.prepareVolumes(ctx, req.Spec)
+	}
 	return fileError(describe("prepare the disks of", req.InstanceID), err)
 }
 
@@ -129,6 +132,19 @@ func (h *host) prepareFiles(ctx context.Context, spec *driver.InstanceSpec, s *s
 	return err
 }
 
+// prepareVolumes defines the secrets of the guest's volumes, and lets QEMU use those that are files.
+func (h *host) prepareVolumes(ctx context.Context, spec *driver.InstanceSpec) error {
+	for _, v := range spec.Volumes {
+		if v.File == nil {
+			continue
+		}
+		if err := h.admitVolumeFile(ctx, v.File.Path, v.File.Format, v.ReadOnly || v.CDROM); err != nil {
+			return err
+		}
+	}
+	return h.setSecrets(ctx, spec.InstanceID, "", spec.Volumes...)
+}
+
 // awaitArrival returns the instance's guest once no migration brings it here any more; nil if it has
 // not come. The guest is never ended meanwhile: the source may give up its own at any moment.
 func (h *host) awaitArrival(ctx context.Context, id string) (g *guest, err error) {
@@ -184,6 +200,7 @@ func (d *Driver) FinishMigration(ctx context.Context, req *driver.MigrateRequest
 		err = os.Chtimes(g.folder.started(), k.Source.StartedAt, k.Source.StartedAt)
 	}
 	h.setClock(g.id)
+	h.protectVolumes(ctx, g.id)
 	return fileError(describe("finish the migration of", g.id), errors.Join(err, removeFiles(g.folder.incoming())))
 }
 

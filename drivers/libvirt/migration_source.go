@@ -86,6 +86,9 @@ func (d *Driver) LiveMigrate(ctx context.Context, req *driver.MigrateRequest) (<
 	if !p.on() {
 		return nil, notRunning(g, p)
 	}
+	if err := checkVolumesMove(g, &k.Dest); err != nil { // one may have been attached since the check
+		return nil, err
+	}
 	if err := h.departures.write(g.id, nil); err != nil {
 		return nil, fileError(describe("migrate", g.id), err)
 	}

@@ -23,6 +23,7 @@ type move struct {
 	spec     *driver.InstanceSpec
 	req      *driver.MigrateRequest
 	arrival  *driver.Placement // on the destination
+	volumes  []driver.Volume   // as the destination reaches them
 }
 
 func newMove(t testing.TB, source, dest map[string]any) *move {
@@ -34,9 +35,13 @@ func newMove(t testing.TB, source, dest map[string]any) *move {
 
 // prepare starts the guest and does the steps before the transfer.
 func (m *move) prepare() *move {
-	t := m.t
-	must(t, m.from.Start(t.Context(), &next(m.spec).InstanceRef))
-	spec := next(m.spec)
+	must(m.t, m.from.Start(m.t.Context(), &next(m.spec).InstanceRef))
+	return m.check()
+}
+
+// check does the steps before the transfer.
+func (m *move) check() *move {
+	t, spec := m.t, next(m.spec)
 	m.req = &driver.MigrateRequest{InstanceRef: spec.InstanceRef, Spec: spec, Destination: m.to.bed.address}
 	check := func(f func(context.Context, *driver.MigrateRequest) (*driver.MigrateCheck, error), p *driver.Placement) {
 		spec.Placement = p
@@ -46,9 +51,13 @@ func (m *move) prepare() *move {
 		m.req.CheckData = answer.Data
 	}
 	own := spec.Placement
+	spec.Volumes = m.volumes
 	check(m.to.CheckMigrateDestination, m.arrival)
+	spec.Volumes = m.spec.Volumes
 	check(m.from.CheckMigrateSource, own)
+	spec.Volumes = m.volumes
 	must(t, m.to.PrepareMigration(t.Context(), m.req))
+	spec.Volumes = m.spec.Volumes
 	return m
 }
 

@@ -90,9 +90,12 @@ func (h *host) powerOn(ctx context.Context, g *guest) error {
 	if err := cmp.Or(h.admitDisks(ctx, g), h.checkAfterCrash(ctx, g, p), h.createMediated(ctx, g)); err != nil {
 		return err
 	}
+	if err := cmp.Or(h.defineSecrets(ctx, g.id), h.admitVolumes(ctx, g.volumes...)); err != nil {
+		return err
+	}
 	// What an earlier run left behind would be a wrong time of start, or keep QEMU from listening.
 	if err := removeFiles(g.folder.started(), g.folder.vncSocket(), g.folder.file(domain.SerialSocket),
-		g.folder.file(domain.SPICESocket), g.folder.incoming()); err != nil {
+		g.folder.file(domain.SPICESocket), g.folder.incoming(), g.folder.held(), g.folder.woken()); err != nil {
 		return fileError(describe("start", g.id), err)
 	}
 	err = do(ctx, h.slow, describe("start", g.id), func(s *session) error {
@@ -104,6 +107,9 @@ func (h *host) powerOn(ctx context.Context, g *guest) error {
 		if p, stateErr := h.settled(ctx, g); stateErr != nil || !p.on() {
 			return err
 		}
+	}
+	if len(g.volumes) > 0 {
+		defer h.protectVolumes(ctx, g.id)
 	}
 	return fileError(describe("start", g.id), g.folder.noteStart())
 }
@@ -229,6 +235,8 @@ func (d *Driver) Reboot(ctx context.Context, req *driver.RebootRequest) error {
 func (d *Driver) Pause(ctx context.Context, ref *driver.InstanceRef) error {
 	return d.act(ctx, *ref, "pause", func(h *host, g *guest, p power) error {
 		switch {
+		case p.ioError(): // libvirt keeps the reason, and the driver would resume the guest
+			return fileError(describe("pause", g.id), writeFileAtomic(g.folder.held(), nil, 0o600))
 		case p.state == golibvirt.DomainPaused:
 			return nil
 		case !p.on():
@@ -241,6 +249,9 @@ func (d *Driver) Pause(ctx context.Context, ref *driver.InstanceRef) error {
 // Unpause lets a paused guest go on. A running guest is success, one that is off ErrConflict.
 func (d *Driver) Unpause(ctx context.Context, ref *driver.InstanceRef) error {
 	return d.act(ctx, *ref, "unpause", func(h *host, g *guest, p power) error {
+		if err := removeFiles(g.folder.held(), g.folder.woken()); err != nil {
+			return fileError(describe("unpause", g.id), err)
+		}
 		switch {
 		case !p.on():
 			return notRunning(g, p)

@@ -86,7 +86,7 @@ func missingTools() string {
 		return "the tests need root on Linux"
 	}
 	for _, tool := range []string{"libvirtd", "virsh", "qemu-system-x86_64", "qemu-img", "mke2fs", "syslinux", "mcopy",
-		"mkfs.vfat"} {
+		"mkfs.vfat", "qemu-storage-daemon"} {
 		if _, err := exec.LookPath(tool); err == nil {
 			continue
 		}
@@ -356,17 +356,7 @@ type login struct {
 // logIn opens the serial console and logs in as root. The caller closes it.
 func logIn(t testing.TB, d *Driver, id string) *login {
 	t.Helper()
-	h, err := d.configured()
-	if err != nil {
-		t.Fatal(err)
-	}
-	port, err := net.Dial("unix", filepath.Join(h.cfg.InstancesDir, id, domain.SerialSocket))
-	if err != nil {
-		t.Fatal(err)
-	}
-	// The guest stalls when its output is not read. The tests read it from the log.
-	go func() { _, _ = io.Copy(io.Discard, port) }()
-	l := &login{t: t, d: d, id: id, port: port}
+	l := (&login{t: t, id: id}).reconnect(d)
 	// getty discards what was typed before its prompt. Each boot prints its memory before getty starts.
 	eventually(t, bootTime, func() string {
 		text := console(t, d, id)
@@ -382,6 +372,23 @@ func logIn(t testing.TB, d *Driver, id string) *login {
 	l.enter("kilonova")
 	waitConsole(t, d, id, "built-in shell", shells+1)
 	return l
+}
+
+// reconnect opens the console again, through the driver that has the guest now.
+func (l *login) reconnect(d *Driver) *login {
+	t, id := l.t, l.id
+	t.Helper()
+	h, err := d.configured()
+	if err != nil {
+		t.Fatal(err)
+	}
+	port, err := net.Dial("unix", filepath.Join(h.cfg.InstancesDir, id, domain.SerialSocket))
+	if err != nil {
+		t.Fatal(err)
+	}
+	// The guest stalls when its output is not read. The tests read it from the log.
+	go func() { _, _ = io.Copy(io.Discard, port) }()
+	return &login{t: t, d: d, id: id, port: port}
 }
 
 // close hangs up. The shell in the guest stays.

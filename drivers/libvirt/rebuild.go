@@ -11,8 +11,8 @@ import (
 )
 
 // Rebuild replaces the guest's disks by new ones, as Nova does: the ephemeral disk and the firmware's
-// variables go, too. Its id, interfaces and TPM stay. An image that is refused leaves the guest as it
-// is.
+// variables go, too. Its id, interfaces, volumes and TPM stay. An image that is refused leaves the
+// guest as it is.
 func (d *Driver) Rebuild(ctx context.Context, spec *driver.InstanceSpec) (*driver.InstanceStatus, error) {
 	h, unlock, err := d.begin(ctx, spec.InstanceID)
 	if err != nil {
@@ -43,7 +43,7 @@ func (h *host) rebuild(ctx context.Context, g *guest, spec *driver.InstanceSpec)
 	fresh := *spec
 	fresh.MachineType = "" // the new system gets today's hardware
 	def := definition{spec: &fresh, operation: spec.OperationID}
-	if err := cmp.Or(checkImage(spec), h.checkPlan(ctx, def)); err != nil {
+	if err := cmp.Or(checkRoot(spec), h.checkPlan(ctx, def)); err != nil {
 		return nil, err
 	}
 	size, err := h.rootSize(ctx, spec)

@@ -190,10 +190,12 @@ func (h *host) restoreDisks(ctx context.Context, g *guest, kept string) error {
 }
 
 // fitDisks brings the existing disks to the sizes of spec, and makes the missing ones. g may be nil.
-func (h *host) fitDisks(ctx context.Context, spec *driver.InstanceSpec, g *guest) error {
-	root, err := h.rootDisk(ctx, spec.InstanceID, g, nil)
-	if err == nil {
-		err = h.storage.grow(ctx, root, spec.RootGiB*gib)
+func (h *host) fitDisks(ctx context.Context, spec *driver.InstanceSpec, g *guest) (err error) {
+	if !h.bootsFromVolume(spec) {
+		var root *domain.Disk
+		if root, err = h.rootDisk(ctx, spec.InstanceID, g, nil); err == nil {
+			err = h.storage.grow(ctx, root, spec.RootGiB*gib)
+		}
 	}
 	for i, e := range spec.Ephemerals() {
 		if disk := h.storage.find(spec.InstanceID, ephemeralRoles[i]); err == nil && disk != nil {

@@ -16,12 +16,15 @@ import (
 // Snapshot writes the root disk as of one moment, whole and without its base image. QEMU copies the
 // disk of a running guest while that goes on. If the guest has an agent, its file systems are frozen
 // for that moment; otherwise they are as after a power cut. Errors: ErrConflict if req.Quiesce
-// cannot be met.
+// cannot be met, or the guest has a root volume.
 func (d *Driver) Snapshot(ctx context.Context, req *driver.SnapshotRequest) error {
 	if req.Format != "qcow2" && req.Format != "raw" {
 		return invalid("snapshot format %q: qcow2 or raw is right", req.Format)
 	}
 	return d.act(ctx, req.InstanceRef, "snapshot", func(h *host, g *guest, p power) error {
+		if !h.hasRootDisk(g) {
+			return conflict("instance %s boots from a volume; take a snapshot of the volume", g.id)
+		}
 		root, err := h.rootDisk(ctx, g.id, g, nil)
 		if err != nil {
 			return err

@@ -2,7 +2,7 @@ package domain
 
 import (
 	"cmp"
-	"fmt"
+	"regexp"
 	"slices"
 
 	"libvirt.org/go/libvirtxml"
@@ -39,7 +39,7 @@ func (b *builder) addDisks() {
 	}
 	diskBus := cmp.Or(b.booted("hw_disk_bus").model(b.Host, diskBuses), "virtio")
 	cdBus := b.cdBus()
-	limits, names := b.diskQuota(), targets{}
+	limits := b.diskQuota()
 	for _, d := range ordered {
 		cd, bus := d.Role == ISO || d.Role == ConfigCD, ""
 		if d.Role == Rescue {
@@ -52,17 +52,50 @@ func (b *builder) addDisks() {
 			disk = b.drive(&d, "disk", cmp.Or(bus, diskBus))
 			disk.IOTune = limits
 		}
-		disk.Target.Dev = names.next(disk.Target.Bus)
 		if i := slices.Index(boot, d.Role); i >= 0 {
 			disk.Boot = &libvirtxml.DomainDeviceBoot{Order: uint(i + 1)}
 		}
 		b.devices.Disks = append(b.devices.Disks, disk)
 	}
-	if names["hd"] > maxIDEDrives {
-		b.fail("the guest has %d drives on IDE, which takes %d (set the image property hw_disk_bus or hw_cdrom_bus "+
-			"to sata)", names["hd"], maxIDEDrives)
-	}
+	b.addVolumes(diskBus, cdBus)
+	b.nameDisks()
 	b.addSCSIController()
+}
+
+func (b *builder) hasDisk(role Role) bool {
+	return slices.ContainsFunc(b.Disks, func(d Disk) bool { return d.Role == role })
+}
+
+// rescueFirst reports whether a rescue disk comes before the guest's own.
+func (b *builder) rescueFirst() bool { return b.hasDisk(Rescue) && !b.stableRescue() }
+
+// nameDisks gives the root disk the first name, each volume the one that it asks for, and the other
+// disks the free ones. libvirt orders disks by name, so behind a rescue disk all are named anew.
+func (b *builder) nameDisks() {
+	disks, names, onIDE := b.devices.Disks, targets{}, 0
+	for i := range disks {
+		if b.rescueFirst() || disks[i].Alias.Name == DiskAlias(Root) {
+			names.assign(&disks[i], "")
+		}
+	}
+	for _, v := range b.Spec.Volumes {
+		i := slices.IndexFunc(disks, func(d libvirtxml.DomainDisk) bool { return VolumeID(&d) == v.ID })
+		if disks[i].Target.Dev == "" && v.Device != "" {
+			names.assign(&disks[i], v.Device)
+		}
+	}
+	for i := range disks {
+		if disks[i].Target.Dev == "" {
+			names.assign(&disks[i], "")
+		}
+		if disks[i].Target.Bus == "ide" {
+			onIDE++
+		}
+	}
+	if onIDE > maxIDEDrives {
+		b.fail("the guest has %d drives on IDE, which takes %d (set the image property hw_disk_bus or hw_cdrom_bus "+
+			"to sata)", onIDE, maxIDEDrives)
+	}
 }
 
 func (b *builder) cdBus() string {
@@ -141,20 +174,41 @@ func (b *builder) diskQuota() *libvirtxml.DomainDiskIOTune {
 	return &tune
 }
 
-// targets hands out device names, counting for each prefix on its own.
-type targets map[string]int
+// targets is the set of the device names that are taken.
+type targets map[string]bool
 
-// next returns vda, vdb, ... for virtio, hda, ... for IDE, sda, ... for the rest. A guest has six
-// disks of the driver's own at most, so the letters do not run out.
-func (t targets) next(bus string) string {
-	prefix := "sd"
-	switch bus {
-	case "virtio":
-		prefix = "vd"
-	case "ide":
-		prefix = "hd"
+// narrowSCSI is the number of disks after which libvirt would add another SCSI controller.
+const narrowSCSI = 7
+
+var deviceName = regexp.MustCompile(`^(?:/dev/)?(?:xv|v|s|h)d([a-z]{1,2})$`)
+
+// assign names a disk: vda, vdb, ... on virtio, hda, ... on IDE, sda, ... on the other buses. It
+// takes the last letters of wish if that name is free, and otherwise the first free name.
+func (t targets) assign(disk *libvirtxml.DomainDisk, wish string) {
+	prefix := cmp.Or(map[string]string{"virtio": "vd", "ide": "hd"}[disk.Target.Bus], "sd")
+	index := 0
+	if match := deviceName.FindStringSubmatch(wish); match != nil && !t[prefix+match[1]] {
+		for letters(index) != match[1] {
+			index++
+		}
 	}
-	letter := 'a' + rune(t[prefix])
-	t[prefix]++
-	return fmt.Sprintf("%s%c", prefix, letter)
+	if prefix == "hd" && index >= maxIDEDrives {
+		index = 0
+	}
+	for t[prefix+letters(index)] {
+		index++
+	}
+	disk.Target.Dev = prefix + letters(index)
+	t[disk.Target.Dev] = true
+	if disk.Target.Bus == "scsi" && index >= narrowSCSI {
+		disk.Address = &libvirtxml.DomainAddress{Drive: &libvirtxml.DomainAddressDrive{Unit: new(uint(index))}}
+	}
+}
+
+// letters returns a for 0, z for 25, aa for 26, and so on.
+func letters(index int) (text string) {
+	for ; index >= 0; index = index/26 - 1 {
+		text = string(rune('a'+index%26)) + text
+	}
+	return text
 }

@@ -31,7 +31,8 @@ type Plan struct {
 	Name     string // of the domain
 	Metadata string // XML for the element metadata
 	Dir      string // of the instance's files
-	// Disks are in the order root, ephemeral, swap, ISO, config drive, with a rescue disk first.
+	// Disks are in the order root, ephemeral, swap, ISO, config drive, with a rescue disk first. The
+	// volumes are in Spec.
 	Disks []Disk
 	// Kernel and Ramdisk are the files of a direct boot; "" for none.
 	Kernel, Ramdisk string

@@ -1,4 +1,5 @@
-// Package inventory reads the processors, memory and PCI devices of a Linux host.
+// Package inventory reads the processors, memory and PCI devices of a Linux host, and what its QEMU
+// offers.
 package inventory
 
 import (

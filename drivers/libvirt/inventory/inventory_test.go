@@ -116,3 +116,21 @@ func TestCountCPUsAndMemory(t *testing.T) {
 	_, err = totalMemory("")
 	require.Error(t, err)
 }
+
+func TestFirmwareFeatures(t *testing.T) {
+	t.Parallel()
+	descriptor := func(arch, rest string) *fstest.MapFile {
+		return &fstest.MapFile{
+			Data: []byte(`{"interface-types": ["uefi"], "targets": [{"architecture": "` + arch + `"}], ` + rest + `}`)}
+	}
+	root := fstest.MapFS{
+		"usr/share/qemu/firmware/40.json": descriptor("x86_64", `"features": ["enrolled-keys"]`),
+		"usr/share/qemu/firmware/50.json": descriptor("aarch64", `"mapping": {"mode": "stateless"}`),
+	}
+	require.True(t, FirmwareFeatures(root)["enrolled-keys"])
+	require.False(t, FirmwareFeatures(root)["stateless"])
+	root["etc/qemu/firmware/40.json"] = &fstest.MapFile{}
+	root["etc/qemu/firmware/60.json"] = descriptor("x86_64", `"mapping": {"mode": "stateless"}`)
+	require.False(t, FirmwareFeatures(root)["enrolled-keys"], "an empty file hides a descriptor")
+	require.True(t, FirmwareFeatures(root)["stateless"])
+}

@@ -1,0 +1,68 @@
+package domain
+
+import (
+	"encoding/base64"
+
+	"github.com/google/uuid"
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// libvirt's names of the uses of secrets.
+const (
+	secretLUKS  = "volume"
+	secretCeph  = "ceph"
+	secretISCSI = "iscsi"
+)
+
+// Secret is a libvirt secret that the disk of a volume names. Never log Value.
+type Secret struct {
+	// Usage is libvirt's usage id. It begins with SecretPrefix.
+	Usage string
+	// XML defines the secret. libvirt keeps it in memory only, and shows it to no client.
+	XML   string
+	Value []byte
+}
+
+// SecretPrefix begins the usage ids of the secrets of a volume of an instance, or with "" of all its
+// volumes.
+func SecretPrefix(instanceID, volumeID string) string {
+	if volumeID == "" {
+		return "/kilonova/" + instanceID + "/"
+	}
+	return SecretPrefix(instanceID, "") + volumeID + "/"
+}
+
+// secretUUID is the same on every host, so that a domain finds its secrets after a migration.
+func secretUUID(instanceID, volumeID, kind string) string {
+	return uuid.NewSHA1(uuid.NameSpaceURL, []byte(SecretPrefix(instanceID, volumeID)+kind)).String()
+}
+
+// Secrets returns the secrets that the volumes of an instance need. Errors: ErrInvalid.
+func Secrets(instanceID string, volumes ...driver.Volume) ([]Secret, error) {
+	var secrets []Secret
+	for _, v := range volumes {
+		prefix := SecretPrefix(instanceID, v.ID)
+		add := func(usage libvirtxml.SecretUsage, value []byte) {
+			text, _ := (&libvirtxml.Secret{Ephemeral: "yes", Private: "yes", Usage: &usage, // strings cannot fail
+				UUID: secretUUID(instanceID, v.ID, usage.Type)}).Marshal()
+			secrets = append(secrets, Secret{Usage: prefix + usage.Type, XML: text, Value: value})
+		}
+		if v.Encryption != nil {
+			add(libvirtxml.SecretUsage{Type: secretLUKS, Volume: prefix + secretLUKS}, v.Encryption.Passphrase)
+		}
+		if v.ISCSI != nil && v.ISCSI.User != "" {
+			add(libvirtxml.SecretUsage{Type: secretISCSI, Target: prefix + secretISCSI}, []byte(v.ISCSI.Password))
+		}
+		if v.RBD != nil && v.RBD.User != "" {
+			key, err := base64.StdEncoding.DecodeString(v.RBD.Key)
+			if err != nil || len(key) == 0 {
+				return nil, invalid("volume %s: invalid key of Ceph user %s (want base64, as ceph auth get-key "+
+					"prints it)", v.ID, v.RBD.User)
+			}
+			add(libvirtxml.SecretUsage{Type: secretCeph, Name: prefix + secretCeph}, key)
+		}
+	}
+	return secrets, nil
+}

@@ -1,0 +1,88 @@
+package libvirt
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+
+	golibvirt "github.com/digitalocean/go-libvirt"
+
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// keyring has the secrets of volumes, in memory only. libvirtd forgets them when it ends, and calls
+// such as Resume bring none. After a restart of the driver, Recover fills it again.
+type keyring struct {
+	mu      sync.Mutex
+	secrets map[string]domain.Secret // by usage id
+}
+
+// replace puts secrets in the place of those whose usage id has the prefix.
+func (k *keyring) replace(prefix string, secrets []domain.Secret) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.secrets == nil {
+		k.secrets = map[string]domain.Secret{}
+	}
+	maps.DeleteFunc(k.secrets, func(usage string, _ domain.Secret) bool { return strings.HasPrefix(usage, prefix) })
+	for _, secret := range secrets {
+		k.secrets[secret.Usage] = secret
+	}
+}
+
+// find returns the secrets whose usage id has the prefix.
+func (k *keyring) find(prefix string) (secrets []domain.Secret) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for usage, secret := range k.secrets {
+		if strings.HasPrefix(usage, prefix) {
+			secrets = append(secrets, secret)
+		}
+	}
+	return secrets
+}
+
+// setSecrets makes the secrets of volumes the only ones that the driver and libvirtd have for one
+// volume of an instance, or with the volume id "" for the whole instance. The caller holds its lock.
+func (h *host) setSecrets(ctx context.Context, id, volumeID string, volumes ...driver.Volume) error {
+	secrets, err := domain.Secrets(id, volumes...)
+	if err != nil {
+		return err
+	}
+	prefix := domain.SecretPrefix(id, volumeID)
+	h.keys.replace(prefix, secrets)
+	err = do(ctx, h.link, describe("remove secrets of", id), func(s *session) error {
+		defined, _, err := s.ConnectListAllSecrets(1, golibvirt.ConnectListSecretsEphemeral)
+		for _, old := range defined {
+			wanted := slices.ContainsFunc(secrets, func(s domain.Secret) bool { return s.Usage == old.UsageID })
+			if err == nil && !wanted && strings.HasPrefix(old.UsageID, prefix) {
+				err = s.SecretUndefine(old)
+			}
+		}
+		return err
+	})
+	if err != nil && !isKind(err, driver.KindNotSupported) { // libvirtd may lack its driver for secrets
+		return err
+	}
+	return h.defineSecrets(ctx, id)
+}
+
+// defineSecrets gives libvirtd the secrets that the keyring has for an instance. The caller holds
+// its lock.
+func (h *host) defineSecrets(ctx context.Context, id string) error {
+	for _, secret := range h.keys.find(domain.SecretPrefix(id, "")) {
+		if err := do(ctx, h.link, describe("define a secret of", id), func(s *session) error {
+			defined, err := s.SecretDefineXML(secret.XML, 0)
+			if err != nil {
+				return err
+			}
+			return s.SecretSetValue(defined, secret.Value, 0)
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
+}

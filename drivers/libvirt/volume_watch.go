@@ -1,0 +1,158 @@
+package libvirt
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	golibvirt "github.com/digitalocean/go-libvirt"
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/nbd"
+)
+
+const (
+	// volumePoll is how often the driver looks at the guests whose volumes need attention.
+	volumePoll = 500 * time.Millisecond
+	// resumeAtLeastEvery bounds the growing wait between the resumes of a guest whose volume keeps
+	// failing, as on a full store.
+	resumeAtLeastEvery = 30 * time.Second
+)
+
+// volumeWatch has the guests whose volumes may need attention: each one that has started, was paused
+// or was resumed, and all of them after a new connection to libvirtd.
+type volumeWatch struct {
+	pending sync.Map // by instance id
+	resumes sync.Map // lastResume by instance id
+}
+
+// lastResume is when a guest was resumed after an I/O error, and how long the next resume waits.
+type lastResume struct {
+	at   time.Time
+	wait time.Duration
+}
+
+func (w *volumeWatch) add(id string) { w.pending.Store(id, true) }
+
+// mayResume reports whether a guest may be resumed now, and if so counts the attempt.
+func (w *volumeWatch) mayResume(id string, now time.Time) bool {
+	stored, _ := w.resumes.Load(id)
+	last, _ := stored.(lastResume)
+	since := now.Sub(last.at)
+	if since < last.wait {
+		return false
+	}
+	if since > 2*resumeAtLeastEvery {
+		last.wait = 0
+	}
+	w.resumes.Store(id, lastResume{at: now, wait: min(max(2*last.wait, volumePoll), resumeAtLeastEvery)})
+	return true
+}
+
+// watchVolumes calls tendVolumes for each pending guest, until that has nothing left to do.
+func (h *host) watchVolumes() {
+	var busy sync.Map // by instance: a QEMU that hangs must not delay other guests
+	for h.sleep(volumePoll) {
+		for key := range h.watch.pending.Range {
+			id := key.(string)
+			if _, running := busy.LoadOrStore(id, true); running {
+				continue
+			}
+			h.watch.pending.Delete(id)
+			h.wait.Go(func() {
+				defer busy.Delete(id)
+				if unlock, err := h.locks.lock(h.ctx, id); err == nil {
+					defer unlock()
+					h.protectVolumes(h.ctx, id)
+				}
+			})
+		}
+	}
+}
+
+// protectVolumes calls tendVolumes, and leaves what fails to watchVolumes: meanwhile a guest without
+// a reconnect delay is paused when its server goes, and loses nothing. The caller holds the lock.
+func (h *host) protectVolumes(ctx context.Context, id string) {
+	ctx, cancel := context.WithTimeout(ctx, time.Duration(h.cfg.CallTimeout))
+	defer cancel()
+	if err := h.tendVolumes(ctx, id); err != nil {
+		h.log.Debug("volumes need another look", "instance_id", id, "error", err)
+		h.watch.add(id)
+	}
+}
+
+// tendVolumes gives the NBD disks of a running guest their reconnect delay, and resumes a guest that
+// an I/O error of a volume has paused. It returns an error if it has to be called again.
+func (h *host) tendVolumes(ctx context.Context, id string) error {
+	g, err := h.find(ctx, id)
+	if err != nil || g == nil || len(g.volumes) == 0 {
+		return err
+	}
+	p, err := h.power(ctx, g)
+	if err != nil || p.state != golibvirt.DomainRunning && !p.ioError() {
+		return err
+	}
+	if j, err := h.job(ctx, g); err != nil || j.migrates() {
+		return errors.Join(err, errors.New("the guest is being migrated"))
+	}
+	if p.ioError() {
+		return h.resumeAfterError(ctx, g)
+	}
+	err = removeFiles(g.folder.held())
+	for i := range g.volumes {
+		if disk := &g.volumes[i]; nbd.NeedsDelay(disk) {
+			err = errors.Join(err, h.setDelay(ctx, g, disk))
+		}
+	}
+	return err
+}
+
+func (h *host) setDelay(ctx context.Context, g *guest, disk *libvirtxml.DomainDisk) error {
+	// QEMU's monitor would hang with a server that accepts connections and does not answer.
+	if err := checkServer(ctx, disk); err != nil {
+		return err
+	}
+	return nbd.SetDelay(h.monitor(ctx, g), disk, domain.ReconnectDelay)
+}
+
+// checkServer returns an error if a disk is on NBD and its server is away.
+func checkServer(ctx context.Context, disk *libvirtxml.DomainDisk) (err error) {
+	if export, ok := nbd.ExportOf(disk); ok {
+		_, err = export.Size(ctx)
+	}
+	return err
+}
+
+// resumeAfterError resumes a guest whose failed disks are all volumes, when their servers answer.
+// QEMU repeats the failed requests, and pauses the guest again if they still fail.
+func (h *host) resumeAfterError(ctx context.Context, g *guest) error {
+	if isFile(g.folder.held()) {
+		return nil
+	}
+	failed, err := call(ctx, h.slow, describe("read the disk errors of", g.id),
+		func(s *session) ([]golibvirt.DomainDiskError, error) {
+			failed, _, err := s.DomainGetDiskErrors(g.domain, uint32(len(g.disks)+len(g.volumes)), 0)
+			return failed, err
+		})
+	if err != nil {
+		return err
+	}
+	for _, f := range failed {
+		i := slices.IndexFunc(g.volumes, func(d libvirtxml.DomainDisk) bool { return d.Target.Dev == f.Disk })
+		if i < 0 {
+			return nil
+		}
+		if err := checkServer(ctx, &g.volumes[i]); err != nil {
+			return err
+		}
+	}
+	if !h.watch.mayResume(g.id, time.Now()) {
+		return errors.New("the guest was resumed a moment ago")
+	}
+	h.log.Info("resuming a guest after an I/O error of a volume", "instance_id", g.id)
+	h.watch.add(g.id)
+	return do(ctx, h.slow, describe("unpause", g.id), func(s *session) error { return s.DomainResume(g.domain) })
+}

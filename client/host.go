@@ -9,8 +9,10 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/client/runner"
+	"github.com/kilonova-cloud/kilonova/client/volume"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blobstream"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -18,17 +20,19 @@ import (
 
 // Host is one host's session with the cluster.
 type Host struct {
-	c      *Client
-	cfg    HostConfig
-	ctx    context.Context // canceled by Close, and when another client has taken over the host
-	stop   context.CancelFunc
-	driver driver.Driver
-	runner *runner.Runner
-	lease  *hostLease
+	c       *Client
+	cfg     HostConfig
+	ctx     context.Context // canceled by Close, and when another client has taken over the host
+	stop    context.CancelFunc
+	driver  driver.Driver
+	runner  *runner.Runner
+	lease   *hostLease
+	volumes *volume.Agent
 
 	restoring atomic.Bool // missing base images are being fetched
 	bootNoted atomic.Bool
-	orphans   sync.Map // ids of the orphans that were logged
+	strays    sync.Once // logs the volumes that the cluster does not know
+	orphans   sync.Map  // ids of the orphans that were logged
 
 	kick    chan struct{} // wakes run
 	compare chan struct{} // wakes reconcileLoop
@@ -59,6 +63,10 @@ type Host struct {
 func newHost(c *Client, cfg HostConfig) *Host {
 	h := &Host{c: c, cfg: cfg, reserved: cfg.Reserved, kick: make(chan struct{}, 1), compare: make(chan struct{}, 1),
 		out: outbox{wake: make(chan struct{}, 1)}, askCaps: true, lease: newHostLease()}
+	h.volumes = volume.New(volume.Config{HostID: cfg.ID, Upload: h.upload, Scratch: c.cfg.Scratch,
+		Image: func(ctx context.Context, img *images.Image, formats []string) (*driver.Image, func(), error) {
+			return c.cfg.Images.Get(ctx, img, formats)
+		}, Logger: c.logger.With("host", cfg.Name)})
 	h.loadLease()
 	h.ctx, h.stop = context.WithCancel(c.ctx)
 	return h
@@ -70,7 +78,8 @@ func (h *Host) setDriver(d driver.Driver) {
 		AwaitDriver: h.awaitDriver,
 		Logger:      h.c.logger.With("host", h.cfg.Name),
 		Report:      h.report, Sync: h.observe, Missing: h.wantReconcile, Upload: h.upload, Scratch: h.c.cfg.Scratch,
-		Fetch: h.c.fetchDisks, Connect: h.connect, Disconnect: h.disconnect, SecretKey: h.c.cfg.SecretKey}
+		Fetch: h.c.fetchDisks, Connect: h.connect, Disconnect: h.disconnect, SecretKey: h.c.cfg.SecretKey,
+		Volumes: h.volumes}
 	if h.c.cfg.ConfigDrives != "" {
 		cfg.ConfigDrives = configDrives{h}
 	}
@@ -318,12 +327,14 @@ func (h *Host) giveUp() {
 	h.mu.Unlock()
 	h.stop()
 	h.runner.Close()
+	h.volumes.Close()
 }
 
 // close cancels the running work. With leave it also tells the cluster that the host leaves. The
 // host's loops must have ended.
 func (h *Host) close(ctx context.Context, leave bool) {
 	h.runner.Close()
+	h.volumes.Close()
 	epoch := h.currentEpoch()
 	if !leave {
 		return
@@ -398,9 +409,9 @@ func (h *Host) doRegister(ctx context.Context, fp *driver.Fingerprint, epoch uin
 	h.mu.Unlock()
 	host := h.describe(fp, caps, reserved)
 	host.Epoch = epoch
-	facts, sent := h.networkFacts(), time.Now()
+	facts, stores, sent := h.networkFacts(), h.volumes.Facts(ctx), time.Now()
 	resp, err := call[instances.HostRegisterResponse](ctx, h.c, "Host.Register", &instances.HostRegisterRequest{
-		Host: host, Network: &facts})
+		Host: host, Network: &facts, Stores: &stores})
 	if err != nil {
 		if structs.IsKind(err, structs.KindConflict) {
 			err = fmt.Errorf("the cluster refused the registration: %w", err)
@@ -460,7 +471,7 @@ func (h *Host) describe(fp *driver.Fingerprint, caps *driver.Capabilities,
 		Methods:      caps.Methods}
 }
 
-// startWatch starts to receive work and networks for the given epoch. The returned function stops
+// startWatch starts to receive work, networks and volumes for the given epoch. The returned function stops
 // it and waits for its end.
 func (h *Host) startWatch(parent context.Context, epoch uint64) (stop func()) {
 	ctx, cancel := context.WithCancel(parent)
@@ -471,6 +482,9 @@ func (h *Host) startWatch(parent context.Context, epoch uint64) (stop func()) {
 			h.follow(ctx, "networks", func(addr string) error { return h.watchNetworks(ctx, addr, epoch) })
 		})
 		wg.Go(func() { h.reportPorts(ctx, epoch) })
+	}
+	if h.volumes.HasStores() {
+		wg.Go(func() { h.serveVolumes(ctx, epoch) })
 	}
 	return func() { cancel(); wg.Wait() }
 }

@@ -24,6 +24,8 @@ func (c *Client) registerHostCalls() {
 	rpc.HandleStream(c.cfg.RPC, consolestream.Method, rpc.ServerOnly, c.serveConsole)
 	rpc.HandleStream(c.cfg.RPC, "Client.Disks", rpc.AnyAgent, c.serveDisks)
 	rpc.HandleStream(c.cfg.RPC, "Client.ReadImage", rpc.AnyAgent, c.readImage)
+	rpc.HandleStream(c.cfg.RPC, "Client.Volume", rpc.AnyAgent, c.serveStore)
+	rpc.Authorize(c.cfg.RPC, "Client.Volume", c.mayReachStore)
 	rpc.Authorize(c.cfg.RPC, "Client.Disks", c.mayFetchDisks)
 	rpc.Authorize(c.cfg.RPC, "Client.ReadImage", c.mayReadImage)
 }

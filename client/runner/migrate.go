@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -89,7 +90,7 @@ func (j *job) specOf(flavor *instances.Flavor) *driver.InstanceSpec {
 	ins.Flavor = *flavor
 	w.Instance = &ins
 	s := SpecOf(w)
-	s.InstanceRef, s.ConfigDrivePath = *j.ref(), j.drive
+	s.InstanceRef, s.ConfigDrivePath, s.Volumes = *j.ref(), j.drive, j.volumes
 	return s
 }
 
@@ -195,7 +196,7 @@ func stepDiscard(ctx context.Context, j *job) (instances.PowerState, error) {
 	if err := j.r.cfg.Driver.RevertResize(ctx, spec); !errors.Is(err, driver.ErrNotSupported) {
 		return instances.PowerShutdown, err
 	}
-	spec.OperationID, spec.RootGiB = own, max(spec.RootGiB, m.NewFlavor.RootGiB) // disks cannot shrink
+	spec.OperationID, spec.RootGiB = own, max(spec.RootGiB, m.NewFlavor.LocalRootGiB()) // disks cannot shrink
 	return instances.PowerShutdown, j.r.cfg.Driver.Resize(ctx, spec)
 }
 
@@ -212,7 +213,13 @@ func stepReturn(ctx context.Context, j *job) (instances.PowerState, error) {
 	if m.PriorVM == instances.VMStopped && j.power(ctx) != instances.PowerRunning { // an operator may have started it
 		return instances.PowerShutdown, nil
 	}
-	return startOrRecover(ctx, j, j.specOf(&m.OldFlavor))
+	spec := j.specOf(&m.OldFlavor)
+	if operation.Of(j.work.Operation.Kind).Reverts && j.hasOtherVolumes(ctx) {
+		if err := j.r.cfg.Driver.Redefine(ctx, spec); err != nil {
+			return j.power(ctx), err
+		}
+	}
+	return startOrRecover(ctx, j, spec)
 }
 
 // stepVerify succeeds if this host has the guest that remains after a resize. If the hypervisor has

@@ -40,6 +40,8 @@ type Config struct {
 	// Disconnect removes what Connect made for interfaces of an external Network service, after the
 	// guest has lost them.
 	Disconnect func(ctx context.Context, id structs.InstanceID, gone []instances.Interface) error
+	// Volumes connects the volumes of guests. It may be nil if no guest has one.
+	Volumes Volumes
 	// ConfigDrives has the config drives of the host. nil creates none.
 	ConfigDrives ConfigDrives
 	// SecretKey decrypts the passwords in operations.

@@ -28,6 +28,7 @@ type job struct {
 
 	signals <-chan instances.MigrationSignal // sent to the operation while the task runs
 	drive   string                           // path of the config drive, or ""
+	volumes []driver.Volume                  // of the guest, if the step needs them
 	data    []byte                           // result of the step for steps on other hosts
 	ports   []networks.PortReport            // connected by the step
 	events  []instances.VIFEvent             // of the step
@@ -76,6 +77,9 @@ var stepFuncs = map[instances.StepName]stepFunc{
 
 	instances.StepPlug:   stepPlug,
 	instances.StepUnplug: stepUnplug,
+	instances.StepAttach: stepAttach,
+	instances.StepDetach: stepDetach,
+	instances.StepExtend: stepExtend,
 
 	instances.StepExport:           stepExport,
 	instances.StepImport:           stepImport,
@@ -108,8 +112,8 @@ var runsGuest = map[instances.StepName]bool{
 	instances.StepReturn: true, instances.StepPrepare: true, instances.StepPlug: true,
 }
 
-// do executes a step. First it connects the interfaces of a guest that will run, and fetches
-// missing backing files for a step that reads the guest's disks.
+// do executes a step. First it connects the interfaces and volumes of a guest that will run, and
+// fetches missing backing files for a step that reads the guest's disks.
 func (j *job) do(ctx context.Context, step instances.StepName) (instances.PowerState, error) {
 	if err := j.openPassword(); err != nil {
 		return j.power(ctx), err
@@ -119,6 +123,9 @@ func (j *job) do(ctx context.Context, step instances.StepName) (instances.PowerS
 		if err := j.connect(ctx, step); err != nil {
 			return j.power(ctx), err
 		}
+	}
+	if err := j.prepareVolumes(ctx, step); err != nil {
+		return j.power(ctx), err
 	}
 	if err := j.prepareDrive(ctx, step); err != nil {
 		return j.power(ctx), err
@@ -332,6 +339,10 @@ func (r *Runner) Recover(ctx context.Context, spec *driver.InstanceSpec,
 			return nil, err
 		}
 	}
+	var err error
+	if spec.Volumes, err = r.connectVolumes(ctx, w.Volumes); err != nil {
+		return nil, err
+	}
 	return r.cfg.Driver.Recover(ctx, spec)
 }
 
@@ -388,6 +399,12 @@ func stepRebuild(ctx context.Context, j *job) (instances.PowerState, error) {
 	}
 	spec := j.spec()
 	spec.PowerOn, spec.Files = j.work.Operation.Args.PriorVM != instances.VMStopped, j.files()
+	if j.work.Operation.Args.RootOnVolume {
+		if err := j.reimageRoot(ctx); err != nil {
+			return j.power(ctx), err
+		}
+		spec.Image = nil
+	}
 	st, err := j.r.cfg.Driver.Rebuild(ctx, spec)
 	if err != nil {
 		return j.power(ctx), err
@@ -456,7 +473,7 @@ func (j *job) ref() *driver.InstanceRef {
 func (j *job) spec() *driver.InstanceSpec {
 	s := SpecOf(j.work)
 	s.InstanceRef, s.Image, s.ConfigDrivePath, s.AdminPassword = *j.ref(), j.image, j.drive, j.password
-	s.Kernel, s.Ramdisk = j.kernel, j.ramdisk
+	s.Kernel, s.Ramdisk, s.Volumes = j.kernel, j.ramdisk, j.volumes
 	return s
 }
 
@@ -469,14 +486,15 @@ func (j *job) files() []driver.File {
 	return files
 }
 
-// SpecOf converts an instance to the specification for a driver. It does not set Image and Files.
+// SpecOf converts an instance to the specification for a driver. It does not set Image, Files and
+// Volumes.
 func SpecOf(w instances.Work) *driver.InstanceSpec {
 	ins := w.Instance
 	spec := &driver.InstanceSpec{
 		InstanceRef: driver.InstanceRef{InstanceID: string(ins.ID), OperationID: string(ins.OperationID),
 			Generation: ins.Generation},
 		Name: ins.Name, Hostname: ins.Hostname, ProjectID: string(ins.ProjectID), UserID: string(ins.UserID),
-		VCPUs: ins.Flavor.VCPUs, MemoryMiB: ins.Flavor.MemoryMiB, RootGiB: ins.Flavor.RootGiB,
+		VCPUs: ins.Flavor.VCPUs, MemoryMiB: ins.Flavor.MemoryMiB, RootGiB: ins.Flavor.LocalRootGiB(),
 		SwapMiB: ins.SwapMiB(), ExtraSpecs: ins.Flavor.ExtraSpecs, PowerOn: true, KeyName: ins.KeyName,
 		PublicKeys: ins.PublicKeys,
 		UserData:   ins.UserData, Metadata: ins.Metadata,

@@ -132,7 +132,7 @@ func (a *agent) addHost(driverName, name, simulated, idFile string) error {
 	if simulated == "" {
 		a.host = h
 	}
-	return nil
+	return a.addStores(h, structs.HostID(id), driverName)
 }
 
 // driverSet is the plugin process of this agent, with a driver for each of its hosts.

@@ -149,4 +149,7 @@ type PeerRequest struct {
 
 	Disks  *instances.DisksRequest `codec:"disks,omitempty"`
 	SHA512 string                  `codec:"sha,omitempty"`
+	// Store asks only whether the other host is still admitted. It connects to a volume store, which
+	// checks each of its requests.
+	Store bool `codec:"store,omitempty"`
 }

@@ -36,6 +36,11 @@ func (s *Server) registerRPC() {
 	rpc.Handle(s.rpc, "Network.Report", rpc.AnyAgent, s.networkReport)
 	rpc.Handle(s.rpc, "Network.Bind", rpc.AnyAgent, s.networkBind)
 	rpc.HandleStream(s.rpc, "Network.Watch", rpc.AnyAgent, s.whileCurrent(s.networkWatch))
+	rpc.Handle(s.rpc, "Volume.Report", rpc.AnyAgent, s.volumeReport)
+	rpc.Handle(s.rpc, "Volume.Layout", rpc.AnyAgent, s.volumeLayout)
+	rpc.Handle(s.rpc, "Volume.ChangeCopies", rpc.AnyAgent, s.volumeChangeCopies)
+	rpc.Handle(s.rpc, "Volume.Address", rpc.AnyAgent, s.volumeAddress)
+	rpc.HandleStream(s.rpc, "Volume.Watch", rpc.AnyAgent, s.whileCurrent(s.volumeWatch))
 	rpc.Handle(s.rpc, "Host.CheckPeer", rpc.AnyAgent, s.hostCheckPeer)
 	s.authorizeHosts()
 }

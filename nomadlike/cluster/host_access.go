@@ -12,6 +12,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
 // authorizeHosts sets the rules of the methods that hosts call. Package rpc refuses hosts every
@@ -33,6 +34,11 @@ func (s *Server) authorizeHosts() {
 	allowHost(s, "Network.Report", func(r *networks.ReportPortsRequest) structs.HostID { return r.HostID })
 	allowHost(s, "Network.Bind", func(r *instances.BindPortsRequest) structs.HostID { return r.HostID })
 	allowHost(s, "Network.Watch", func(r *networks.WatchRequest) structs.HostID { return r.HostID })
+	allowHost(s, "Volume.Report", func(r *volumes.ReportRequest) structs.HostID { return r.HostID })
+	allowHost(s, "Volume.Layout", func(r *volumes.LayoutRequest) structs.HostID { return r.HostID })
+	allowHost(s, "Volume.ChangeCopies", func(r *volumes.CopyChangeRequest) structs.HostID { return r.HostID })
+	allowHost(s, "Volume.Address", func(r *volumes.AddressRequest) structs.HostID { return r.HostID })
+	allowHost(s, "Volume.Watch", func(r *volumes.HostSession) structs.HostID { return r.HostID })
 }
 
 // allowHost opens a method to the host that the request names. The handler must limit itself to the
@@ -100,6 +106,9 @@ func mayWriteBlob(r state.Reader, caller rpc.Identity, req *blobstream.BlobWrite
 			return nil
 		}
 	}
+	if volumes.HasJob(r, req.HostID, func(j *volumes.Job) bool { return j.ImageID == req.ImageID && !j.Writes() }) {
+		return nil
+	}
 	return structs.Errorf(structs.KindForbidden, "no operation on host %s creates image %s", req.HostID, req.ImageID)
 }
 
@@ -112,7 +121,7 @@ func mayReadBlob(r state.Reader, caller rpc.Identity, req *blobstream.BlobReques
 }
 
 // needsImage reports whether the data belong to an instance on the host, or to an image that the
-// host is to cache.
+// host is to cache or to write to a volume.
 func needsImage(r state.Reader, host structs.HostID, sha512 string) bool {
 	has := func(id structs.ImageID) bool {
 		img := images.GetImage(r, id)
@@ -137,7 +146,7 @@ func needsImage(r state.Reader, host structs.HostID, sha512 string) bool {
 			return true
 		}
 	}
-	return false
+	return volumes.HasJob(r, host, func(j *volumes.Job) bool { return has(j.ImageID) })
 }
 
 func mayCheckPeer(_ state.Reader, caller rpc.Identity, req *admission.PeerRequest) error {
@@ -158,7 +167,7 @@ func (s *Server) hostCheckPeer(ctx context.Context, req *admission.PeerRequest) 
 
 // checkPeer allows the images that a server would send, and the disks of a migration to the peer.
 func checkPeer(r state.Reader, req *admission.PeerRequest) error {
-	if err := admission.CheckKey(r, req.Key, req.Hosts...); err != nil {
+	if err := admission.CheckKey(r, req.Key, req.Hosts...); err != nil || req.Store {
 		return err
 	}
 	peer, d := rpc.Identity{Hosts: req.Hosts}, req.Disks

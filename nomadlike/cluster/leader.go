@@ -42,6 +42,7 @@ func (s *Server) leaderDuties() []duty {
 		{"server-survey", s.startSurveys},
 		{"state-checks", s.startStateChecks},
 		{gatewayDuty, s.periodic(gatewayDuty, 10*time.Second, s.duties.signal(gatewayDuty), s.placeGateways)},
+		{"volume-repair", s.periodic("volume-repair", 10*time.Second, nil, s.repairVolumes)},
 		{"reclaimer", s.periodic("reclaimer", time.Minute, nil, s.reclaim)},
 		{"shelved-offloader", s.periodic("shelved-offloader", time.Minute, nil, s.offloadShelved)},
 		{"reaper", s.periodic("reaper", time.Minute, s.duties.signal("reaper"), s.reap)},

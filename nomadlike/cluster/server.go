@@ -117,12 +117,13 @@ type Server struct {
 	// to one per secondLookPause.
 	secondLooks *shared[uint64]
 
-	broker *broker.Broker
-	plans  broker.PlanQueue
-	leases leases
-	feed   *viewfeed.Feed
-	work   *workFeed
-	duties dutyList
+	broker  *broker.Broker
+	plans   broker.PlanQueue
+	leases  leases
+	feed    *viewfeed.Feed
+	work    *workFeed
+	volumes *volumeFeed
+	duties  dutyList
 	// withoutDuties takes functions to run while the duties are stopped; see monitorLeadership.
 	withoutDuties chan func()
 
@@ -165,6 +166,8 @@ func NewServer(cfg Config, r *rpc.Server, pool *rpc.Pool) (*Server, error) {
 	s.store.OnCommit(s.leaseCommitted)
 	s.feed = viewfeed.New(s.store)
 	s.work = newWorkFeed(s.store)
+	s.volumes = &volumeFeed{streams: map[structs.HostID][]*volumeStream{}}
+	s.store.OnCommit(s.volumes.committed)
 	s.store.OnCommit(s.gatewaysCommitted)
 	var err error
 	if s.blobs, err = distribution.New(distribution.Config{ID: cfg.ID, Advertise: cfg.Advertise, DataDir: cfg.DataDir,
@@ -193,6 +196,7 @@ func (s *Server) restored(index uint64) {
 	s.setFormat(settings.GetClusterSettings(s.Stale()).Format)
 	s.events.Restored(index)
 	s.feed.Restored()
+	s.volumes.restored()
 }
 
 // Start starts the server's goroutines. The RPC server must already be serving.

@@ -214,6 +214,8 @@ type HostRegisterRequest struct {
 	// Network is what the network agent of the host can do. It travels in the client's message, and
 	// has a log entry of its own.
 	Network *networks.Agent `codec:"net,omitempty"`
+	// Stores replaces the host's volume stores, unless it is nil.
+	Stores *[]volumes.StoreFacts `codec:"stores,omitempty" since:"5,drop"`
 }
 
 // HostStatusRequest changes the status of hosts. An element whose Epoch is not the host's is

@@ -32,6 +32,14 @@ type StoreFacts struct {
 	Problem string `codec:"p,omitempty"`
 }
 
+// Near reports whether two reports differ at most by a little free space, which is not worth an entry
+// of the log.
+func (f StoreFacts) Near(other StoreFacts) bool {
+	change := max(f.FreeGiB, other.FreeGiB) - min(f.FreeGiB, other.FreeGiB)
+	f.FreeGiB = other.FreeGiB
+	return f == other && change*20 <= other.FreeGiB
+}
+
 // Store is a place for volumes on a host. The API shows it as a service with one pool.
 type Store struct {
 	structs.Meta

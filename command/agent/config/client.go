@@ -57,6 +57,26 @@ type Client struct {
 	Reserved Reserved `hcl:"reserved,block"`
 	Network  Network  `hcl:"network,block"`
 	VeNCrypt VeNCrypt `hcl:"vencrypt,block"`
+	Volumes  Volumes  `hcl:"volumes,block"`
+}
+
+// Volumes is the volumes block within client: the host's [volume store](storage.md). With the fake
+// driver the store keeps no data.
+type Volumes struct {
+	// This host stores volumes, and its instances can use volumes.
+	Enabled bool `hcl:"enabled,optional" default:"true"`
+	// Number of hosts that keep a new volume whose type has no extra spec `kilonova:copies`. Set it
+	// alike on all hosts.
+	Copies int `hcl:"copies,optional" default:"1" min:"1" max:"3"`
+	// Absolute path for the data of volumes.
+	Dir string `hcl:"dir,optional" unset:"volumes below state_dir"`
+	// Space in GiB that must be free in the file system of `dir` for it to take a new volume.
+	ReserveGiB int `hcl:"reserve_gib,optional" default:"1" min:"0"`
+	// First TCP port on which other hosts reach the volumes of this one (NBD with TLS). Each volume
+	// that another host uses takes a port or two.
+	MinPort int `hcl:"min_port,optional" default:"20000" min:"1024" max:"65535"`
+	// Last such port.
+	MaxPort int `hcl:"max_port,optional" default:"24999" min:"1024" max:"65535"`
 }
 
 // Network is the network block within client: how instances of this host are connected. The fake
@@ -136,6 +156,19 @@ func (r *resolver) client() {
 		r.drivers()
 		r.network(&c.Network)
 		r.veNCrypt(c.VeNCrypt)
+	}
+	r.volumes(c)
+}
+
+func (r *resolver) volumes(c *Client) {
+	v := &c.Volumes
+	if !r.isSet("client.volumes.dir") {
+		v.Dir = filepath.Join(c.StateDir, "volumes")
+	} else if c.Enabled && v.Enabled && r.absolute("client.volumes.dir", v.Dir) {
+		r.writable("client.volumes.dir", v.Dir)
+	}
+	if v.MaxPort < v.MinPort {
+		r.errorf("client.volumes.max_port", "invalid port %d (want at least min_port, which is %d)", v.MaxPort, v.MinPort)
 	}
 }
 

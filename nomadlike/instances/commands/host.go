@@ -11,6 +11,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
 // HostRegister registers a host, or refreshes what its client says of it.
@@ -57,6 +58,9 @@ func applyHostRegister(tx *state.Txn, r *instances.HostRegisterRequest) (*instan
 		h.StatusAt = old.StatusAt
 	}
 	instances.PutHost(tx, h)
+	if r.Stores != nil {
+		volumes.RegisterStores(tx, h.ForVolumes(), *r.Stores, r.Now)
+	}
 	if old != nil && (old.Status == instances.HostDown || old.Session == instances.RestoredSession) {
 		resumeStarts(tx, r.Now)
 		detachDeletedPortsOn(tx, h.ID, r.Now)

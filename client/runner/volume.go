@@ -1,0 +1,137 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// Volumes makes the volumes of guests usable on the host.
+type Volumes interface {
+	// Disk waits until a guest can use a volume, and returns it for the driver.
+	Disk(ctx context.Context, d *volumes.GuestDisk) (*driver.Volume, error)
+	// Reimage writes an image to a volume of a guest that is powered off.
+	Reimage(ctx context.Context, d *volumes.GuestDisk, img *images.Image) error
+}
+
+// needsVolumes has the steps that give the driver a specification. The image step is among them
+// because its deadline allows for the creation of a volume.
+var needsVolumes = map[instances.StepName]bool{
+	instances.StepImage: true, instances.StepSpawn: true, instances.StepStart: true, instances.StepReboot: true,
+	instances.StepResume: true, instances.StepRebuild: true, instances.StepRescue: true, instances.StepUnrescue: true,
+	instances.StepImport: true, instances.StepBoot: true, instances.StepReturn: true, instances.StepPrepare: true,
+	instances.StepMigrate: true, instances.StepArrive: true, instances.StepCheckSource: true,
+	instances.StepCheckDestination: true,
+}
+
+// connectVolumes returns the volumes of a guest for the driver.
+func (r *Runner) connectVolumes(ctx context.Context, disks []volumes.GuestDisk) ([]driver.Volume, error) {
+	var all []driver.Volume
+	for i := range disks {
+		v, err := r.cfg.Volumes.Disk(ctx, &disks[i])
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, *v)
+	}
+	return all, nil
+}
+
+// prepareVolumes connects the volumes that a step needs.
+func (j *job) prepareVolumes(ctx context.Context, step instances.StepName) (err error) {
+	if needsVolumes[step] || step == instances.StepDiscard && j.sameHost() {
+		j.volumes, err = j.r.connectVolumes(ctx, j.work.Volumes)
+	}
+	return err
+}
+
+// changedDisk returns the volume that the operation attaches, detaches or extends.
+func (j *job) changedDisk() (*volumes.GuestDisk, error) {
+	id := j.work.Operation.Args.VolumeID
+	i := slices.IndexFunc(j.work.Volumes, func(d volumes.GuestDisk) bool { return d.VolumeID == id })
+	if i < 0 {
+		return nil, structs.Errorf(structs.KindNotFound, "volume %s was removed from the instance", id)
+	}
+	return &j.work.Volumes[i], nil
+}
+
+func stepAttach(ctx context.Context, j *job) (instances.PowerState, error) {
+	d, err := j.changedDisk()
+	if err != nil {
+		return instances.PowerNoState, err
+	}
+	v, err := j.r.cfg.Volumes.Disk(ctx, d)
+	if err == nil {
+		_, err = j.r.cfg.Driver.AttachVolume(ctx, &driver.VolumeRequest{InstanceRef: *j.ref(), Volume: *v})
+	}
+	return instances.PowerNoState, err
+}
+
+// detachConnect limits how long stepDetach waits for the details of a volume.
+const detachConnect = 10 * time.Second
+
+// stepDetach also detaches a volume whose store is lost. The driver then gets only its id.
+func stepDetach(ctx context.Context, j *job) (instances.PowerState, error) {
+	req := &driver.VolumeRequest{InstanceRef: *j.ref(), Volume: driver.Volume{ID: string(j.work.Operation.Args.VolumeID)}}
+	if d, err := j.changedDisk(); err == nil {
+		short, cancel := context.WithTimeout(ctx, detachConnect)
+		defer cancel()
+		if v, err := j.r.cfg.Volumes.Disk(short, d); err == nil {
+			req.Volume = *v
+		}
+	}
+	err := j.r.cfg.Driver.DetachVolume(ctx, req)
+	if errors.Is(err, driver.ErrNotFound) { // the guest is gone
+		err = nil
+	}
+	return instances.PowerNoState, err
+}
+
+func stepExtend(ctx context.Context, j *job) (instances.PowerState, error) {
+	d, err := j.changedDisk()
+	if err != nil {
+		return instances.PowerNoState, err
+	}
+	return instances.PowerNoState, j.r.cfg.Driver.ExtendVolume(ctx, &driver.ExtendVolumeRequest{InstanceRef: *j.ref(),
+		VolumeID: string(d.VolumeID), SizeBytes: d.SizeGiB << 30})
+}
+
+// reimageRoot powers the guest off and writes the image of a rebuild to its root volume.
+func (j *job) reimageRoot(ctx context.Context) error {
+	ref := *j.ref()
+	ref.OperationID += "/reimage" // the driver ignores a second call with the same operation id
+	if err := j.r.cfg.Driver.Stop(ctx, &driver.StopRequest{InstanceRef: ref}); err != nil &&
+		!errors.Is(err, driver.ErrNotFound) {
+		return err
+	}
+	for i := range j.work.Volumes {
+		if d := &j.work.Volumes[i]; d.BootIndex == 0 {
+			return j.r.cfg.Volumes.Reimage(ctx, d, j.work.Image)
+		}
+	}
+	return structs.Errorf(structs.KindNotFound, "the instance has no root volume")
+}
+
+// hasOtherVolumes reports whether the definition of a guest differs from its instance in the volumes,
+// because some were attached or detached while the instance was on another host.
+func (j *job) hasOtherVolumes(ctx context.Context) bool {
+	st, err := j.r.cfg.Driver.Inspect(ctx, string(j.work.Instance.ID))
+	if err != nil {
+		return false
+	}
+	ids := map[string]bool{}
+	for _, d := range st.Devices {
+		ids[d.ID] = true
+	}
+	for _, i := range j.work.Interfaces {
+		delete(ids, string(i.PortID))
+	}
+	return len(ids) != len(j.volumes) || slices.ContainsFunc(j.volumes, func(v driver.Volume) bool { return !ids[v.ID] })
+}

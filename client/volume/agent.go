@@ -1,0 +1,302 @@
+package volume
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// Config configures an Agent.
+type Config struct {
+	HostID structs.HostID
+	// Image returns an image as a file in one of the formats, which stays until release is called.
+	Image func(ctx context.Context, img *images.Image, formats []string) (file *driver.Image, release func(),
+		err error)
+	// Upload uploads the file at path as the data of an image. virtualSize is in bytes.
+	Upload func(ctx context.Context, image structs.ImageID, format, path string, virtualSize int64) error
+	// Scratch is the directory for such files.
+	Scratch string
+	Logger  hclog.Logger
+}
+
+// Agent does what the assignments of one host ask for. Each volume with work has a goroutine.
+type Agent struct {
+	cfg     Config
+	stores  map[string]namedStore // constant after the first Apply
+	copying chan struct{}         // one element for each job that copies data
+	report  chan struct{}         // capacity 1; outcomes is not empty
+	ctx     context.Context
+	cancel  context.CancelFunc
+	wg      sync.WaitGroup
+
+	mu       sync.Mutex
+	volumes  map[structs.VolumeID]*entry
+	changed  chan struct{} // closed and replaced by Apply
+	outcomes []volumes.Outcome
+}
+
+type namedStore struct {
+	Store
+	copies int
+}
+
+// entry is the state of one volume. Agent.mu guards its fields, except for connected.
+type entry struct {
+	assignment *volumes.Assignment
+	dirty      bool               // the assignment is newer than the last pass
+	working    bool               // the goroutine runs
+	job        uint64             // number of the running job, or 0
+	cancel     context.CancelFunc // of the running job
+	last       volumes.Outcome    // of the last job or removal; it is sent again to a new stream
+	finished   bool               // last is set
+
+	// connection is held during Connect, Disconnect and Delete. It guards idle.
+	connection sync.Mutex
+	idle       bool // the store is known to have no connection of the volume
+}
+
+// maxCopying limits the jobs that copy data at once.
+const maxCopying = 4
+
+// New returns an agent without stores.
+func New(cfg Config) *Agent {
+	a := &Agent{cfg: cfg, stores: map[string]namedStore{}, copying: make(chan struct{}, maxCopying),
+		report: make(chan struct{}, 1), volumes: map[structs.VolumeID]*entry{}, changed: make(chan struct{})}
+	a.ctx, a.cancel = context.WithCancel(context.Background())
+	return a
+}
+
+// AddStore adds a store, whose volumes have the given number of copies unless their type says
+// otherwise. It must be called before any other method.
+func (a *Agent) AddStore(name string, s Store, copies int) { a.stores[name] = namedStore{s, copies} }
+
+// HasStores reports whether the host has a store.
+func (a *Agent) HasStores() bool { return len(a.stores) > 0 }
+
+// Replicator returns the store with a name if it talks to other hosts, or nil.
+func (a *Agent) Replicator(name string) Replicator {
+	r, _ := a.stores[name].Store.(Replicator)
+	return r
+}
+
+// Facts asks the stores what they can do and how full they are.
+func (a *Agent) Facts(ctx context.Context) []volumes.StoreFacts {
+	facts := []volumes.StoreFacts{}
+	for _, name := range slices.Sorted(maps.Keys(a.stores)) {
+		f := volumes.StoreFacts{Name: name, Copies: a.stores[name].copies}
+		if info, err := a.stores[name].Info(ctx); err != nil {
+			f.Problem = err.Error()
+		} else {
+			f.StoreInfo = *info
+		}
+		facts = append(facts, f)
+	}
+	return facts
+}
+
+// Close cancels the running jobs and waits for them. Guests keep their volumes.
+func (a *Agent) Close() {
+	a.mu.Lock()
+	a.cancel()
+	a.mu.Unlock()
+	a.wg.Wait()
+	for name := range a.stores {
+		if r := a.Replicator(name); r != nil {
+			r.Close()
+		}
+	}
+}
+
+// Apply takes in new assignments. It does not wait for their work.
+func (a *Agent) Apply(b *volumes.AssignmentBatch) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.ctx.Err() != nil {
+		return
+	}
+	gone := b.Gone
+	if b.All {
+		gone = a.unassigned(b.Assignments)
+	}
+	for _, id := range gone {
+		a.forget(id)
+	}
+	for _, as := range b.Assignments {
+		a.assign(as, b.All)
+	}
+	close(a.changed)
+	a.changed = make(chan struct{})
+}
+
+// unassigned returns the known volumes that are not in a list. The caller holds mu.
+func (a *Agent) unassigned(all []*volumes.Assignment) []structs.VolumeID {
+	rest := maps.Clone(a.volumes)
+	for _, as := range all {
+		delete(rest, as.ID)
+	}
+	return slices.Collect(maps.Keys(rest))
+}
+
+// forget stops the work on a volume, and leaves its data and processes alone: the state may have
+// been restored from a backup that does not know the volume. The caller holds mu.
+func (a *Agent) forget(id structs.VolumeID) {
+	e := a.volumes[id]
+	if e == nil {
+		return
+	}
+	if e.assignment = nil; e.cancel != nil {
+		e.cancel()
+	}
+	if !e.working {
+		delete(a.volumes, id)
+	}
+}
+
+// assign records an assignment and starts its work. With again it also repeats the report of finished
+// work, which may have been lost. The caller holds mu.
+func (a *Agent) assign(as *volumes.Assignment, again bool) {
+	e := a.volumes[as.ID]
+	if e == nil {
+		e = &entry{}
+		a.volumes[as.ID] = e
+	}
+	e.assignment, e.dirty = as, true
+	if r := a.Replicator(as.Store); r != nil {
+		r.Follow(&as.Layout)
+	}
+	if e.cancel != nil && (as.Job == nil || as.Job.Number != e.job) {
+		e.cancel()
+	}
+	if !e.hasDone(as) {
+		e.finished = false
+	} else if again {
+		a.queue(e.last)
+	}
+	if !e.working {
+		e.working = true
+		a.wg.Go(func() { a.work(as.ID, e) })
+	}
+}
+
+// hasDone reports whether the job or removal that an assignment asks for is finished.
+func (e *entry) hasDone(as *volumes.Assignment) bool {
+	if as.Remove {
+		return e.finished && e.last.Job == 0 && e.last.Generation == as.Generation
+	}
+	return e.finished && as.Job != nil && e.last.Job == as.Job.Number
+}
+
+// queue adds an outcome to those that wait for Outcomes. The caller holds mu.
+func (a *Agent) queue(o volumes.Outcome) {
+	a.outcomes = append(a.outcomes, o)
+	select {
+	case a.report <- struct{}{}:
+	default:
+	}
+}
+
+// Reports receives a value when Outcomes has something to return.
+func (a *Agent) Reports() <-chan struct{} { return a.report }
+
+// Outcomes returns the outcomes since its last call. Those that do not reach the cluster are returned
+// again after the next batch that has all assignments.
+func (a *Agent) Outcomes() []volumes.Outcome {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	outcomes := a.outcomes
+	a.outcomes = nil
+	return outcomes
+}
+
+// Pauses between two attempts at a job or a connection.
+const (
+	minPause = 100 * time.Millisecond
+	maxPause = 5 * time.Second
+)
+
+// work makes passes over a volume until its newest assignment is fulfilled.
+func (a *Agent) work(id structs.VolumeID, e *entry) {
+	pause, logged := minPause, ""
+	for failed := false; a.hasWork(id, e, failed); {
+		err := a.connect(a.ctx, e)
+		a.runJob(e)
+		if failed = err != nil && a.ctx.Err() == nil; !failed {
+			continue
+		}
+		if logged != err.Error() {
+			logged = err.Error()
+			a.cfg.Logger.Warn("cannot connect, disconnect or remove a volume, retrying", "volume_id", id, "error", err)
+		}
+		a.pause(a.ctx, pause)
+		pause = min(2*pause, maxPause)
+	}
+}
+
+// hasWork reports whether another pass is needed, and records the end of the goroutine if not.
+func (a *Agent) hasWork(id structs.VolumeID, e *entry, failed bool) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	e.working = (e.dirty || failed) && e.assignment != nil && a.ctx.Err() == nil
+	if e.dirty = false; e.assignment == nil {
+		delete(a.volumes, id)
+	}
+	return e.working
+}
+
+// pause waits for d, or until ctx ends.
+func (a *Agent) pause(ctx context.Context, d time.Duration) {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+	case <-ctx.Done():
+	}
+}
+
+// current returns the newest assignment of a volume, which may be nil, and whether its job or
+// removal is finished.
+func (a *Agent) current(e *entry) (as *volumes.Assignment, done bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return e.assignment, e.assignment != nil && e.hasDone(e.assignment)
+}
+
+// finish records and reports the end of a job or removal.
+func (a *Agent) finish(e *entry, o volumes.Outcome) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	e.last, e.finished = o, true
+	a.queue(o)
+}
+
+func (a *Agent) store(name string) (Store, error) {
+	if s := a.stores[name].Store; s != nil {
+		return s, nil
+	}
+	return nil, structs.Errorf(structs.KindNotSupported, "the host has no volume store %q", name)
+}
+
+// WarnOfStrays logs the volumes that the stores have and the cluster does not know. It must be called
+// after the first Apply.
+func (a *Agent) WarnOfStrays(ctx context.Context) {
+	for name, s := range a.stores {
+		found, _ := s.List(ctx) // Facts reports a store that does not work
+		a.mu.Lock()
+		for _, f := range found {
+			if a.volumes[f.ID] == nil && f.SizeGiB > 0 {
+				a.cfg.Logger.Warn("keeping the data of a volume that the cluster does not know", "store", name,
+					"volume_id", f.ID)
+			}
+		}
+		a.mu.Unlock()
+	}
+}

@@ -1,0 +1,147 @@
+package volume
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// connectTimeout limits one call of Connect, Disconnect or Delete.
+const connectTimeout = 2 * time.Minute
+
+// connect connects, disconnects or removes a volume, as its newest assignment says.
+func (a *Agent) connect(ctx context.Context, e *entry) error {
+	e.connection.Lock()
+	defer e.connection.Unlock()
+	as, done := a.current(e)
+	if as == nil || as.Job != nil && as.Job.Kind == volumes.JobDelete {
+		return nil
+	}
+	s, err := a.store(as.Store)
+	if err != nil {
+		return nil // the data stays until the store is configured again, and jobs fail
+	}
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	switch {
+	case as.Remove && !done:
+		return a.remove(ctx, s, e, as)
+	case as.Remove:
+	case a.usable(as):
+		e.idle = false
+		_, err = s.Connect(ctx, &as.Layout)
+	case !e.idle:
+		err = s.Disconnect(ctx, &as.Layout)
+		e.idle = err == nil
+	}
+	return err
+}
+
+// remove deletes what the store has of a volume in which the host is no longer involved.
+func (a *Agent) remove(ctx context.Context, s Store, e *entry, as *volumes.Assignment) error {
+	err := s.Delete(ctx, &as.Layout)
+	if structs.IsKind(err, structs.KindConflict) {
+		a.cfg.Logger.Warn("keeping a volume that is newer than its removal", "volume_id", as.ID, "error", err)
+	} else if err != nil {
+		return err
+	}
+	a.finish(e, volumes.Outcome{VolumeID: as.ID, Generation: as.Generation})
+	if newer, _ := a.current(e); newer != nil && !newer.Remove && a.Replicator(newer.Store) != nil {
+		a.Replicator(newer.Store).Follow(&newer.Layout) // Delete has dropped what the store knew
+	}
+	return nil
+}
+
+// usable reports whether a guest on this host may use the volume.
+func (a *Agent) usable(as *volumes.Assignment) bool {
+	return slices.Contains(as.Hosts, a.cfg.HostID) && !as.Writing && !as.NoData
+}
+
+// Disk waits until a guest can use a volume, and returns it for the driver.
+func (a *Agent) Disk(ctx context.Context, d *volumes.GuestDisk) (*driver.Volume, error) {
+	if d.NoData {
+		return nil, noData(d)
+	}
+	s, err := a.store(d.Store)
+	if err != nil {
+		return nil, err
+	}
+	for pause := minPause; ; pause = min(2*pause, maxPause) {
+		e, err := a.await(ctx, d)
+		if err != nil {
+			return nil, err
+		}
+		disk, err := a.connectFor(ctx, s, e, d)
+		if !structs.IsKind(err, structs.KindConflict) { // a conflict means that a newer layout is on its way
+			return disk, err
+		}
+		a.pause(ctx, pause)
+	}
+}
+
+// await waits for the assignment that lets this host use a volume.
+func (a *Agent) await(ctx context.Context, d *volumes.GuestDisk) (*entry, error) {
+	for ctx.Err() == nil {
+		a.mu.Lock()
+		e, changed := a.volumes[d.VolumeID], a.changed
+		var as *volumes.Assignment
+		if e != nil {
+			as = e.assignment
+		}
+		a.mu.Unlock()
+		switch {
+		case as == nil || as.Generation < d.Generation:
+		case as.NoData:
+			return nil, noData(d)
+		case a.usable(as):
+			return e, nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+	return nil, structs.Errorf(structs.KindTimeout, "volume %s is not ready on this host: %w", d.VolumeID, ctx.Err())
+}
+
+func noData(d *volumes.GuestDisk) error {
+	return structs.Errorf(structs.KindInvalid, "volume %s could not be created or was lost; `openstack volume message "+
+		"list` has the cause", d.VolumeID)
+}
+
+// connectFor connects a volume and describes it as the guest is to have it.
+func (a *Agent) connectFor(ctx context.Context, s Store, e *entry, d *volumes.GuestDisk) (*driver.Volume, error) {
+	e.connection.Lock()
+	defer e.connection.Unlock()
+	as, _ := a.current(e)
+	if as == nil || !a.usable(as) {
+		return nil, structs.Errorf(structs.KindConflict, "the assignment of volume %s has changed", d.VolumeID)
+	}
+	e.idle = false
+	connected, err := s.Connect(ctx, &as.Layout)
+	if err != nil {
+		return nil, structs.Errorf(structs.KindOf(err), "connect volume %s: %w", d.VolumeID, err)
+	}
+	disk := *encrypted(connected, as)
+	disk.Device, disk.Bus, disk.BootIndex = strings.TrimPrefix(d.Device, "/dev/"), d.Bus, d.BootIndex
+	disk.ReadOnly, disk.Shared, disk.Cache = d.ReadOnly, d.Shared, driver.CacheNone
+	if d.Limits != (volumes.Limits{}) {
+		disk.Limits = new(driver.VolumeLimits(d.Limits))
+	}
+	return &disk, nil
+}
+
+// encrypted returns the disk with the key of the volume, if that has one.
+func encrypted(disk *driver.Volume, as *volumes.Assignment) *driver.Volume {
+	if !as.Encrypted {
+		return disk
+	}
+	with := *disk
+	with.Encryption = &driver.VolumeEncryption{Format: "luks", Passphrase: as.Passphrase}
+	return &with
+}

@@ -1,0 +1,231 @@
+package volume
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
+	"github.com/kilonova-cloud/kilonova/nomadlike/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+const (
+	// jobTimeout limits a job. Copying a large volume, or merging its snapshots, takes hours.
+	jobTimeout = 12 * time.Hour
+	// retryFor is how long a job is tried again after its first failure.
+	retryFor = time.Minute
+)
+
+// Copier moves data between image files and the disks of a store. A Store that has no real data
+// implements it. For other stores the agent uses qemu-img.
+type Copier interface {
+	// Formats returns the formats of the files that Write takes.
+	Formats() []string
+	Write(ctx context.Context, from File, to *driver.Volume) error
+	Read(ctx context.Context, from *driver.Volume, to File) error
+}
+
+type qemuCopier struct{}
+
+func (qemuCopier) Formats() []string { return []string{"qcow2", "raw"} }
+
+func (qemuCopier) Write(ctx context.Context, from File, to *driver.Volume) error {
+	return qemuimg.Write(ctx, from.Path, from.Format, to)
+}
+
+func (qemuCopier) Read(ctx context.Context, from *driver.Volume, to File) error {
+	return qemuimg.Read(ctx, from, to.Path, to.Format)
+}
+
+func copierOf(s Store) Copier {
+	if c, ok := s.(Copier); ok {
+		return c
+	}
+	return qemuCopier{}
+}
+
+// runJob executes the job of a volume's assignment, if it has one, and reports its outcome. A job that
+// the cluster has withdrawn is cancelled and not reported.
+func (a *Agent) runJob(e *entry) {
+	a.mu.Lock()
+	as := e.assignment
+	if as == nil || as.Job == nil || e.hasDone(as) {
+		a.mu.Unlock()
+		return
+	}
+	ctx, cancel := context.WithTimeout(a.ctx, jobTimeout)
+	defer cancel()
+	e.job, e.cancel = as.Job.Number, cancel
+	a.mu.Unlock()
+
+	err := a.retryJob(ctx, e)
+	a.mu.Lock()
+	e.job, e.cancel = 0, nil
+	a.mu.Unlock()
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return
+	}
+	o := volumes.Outcome{VolumeID: as.ID, Job: as.Job.Number}
+	if err != nil {
+		a.cfg.Logger.Warn("job of a volume failed", "job", as.Job.Kind, "volume_id", as.ID, "error", err)
+		if o.Error = structs.Errorf(structs.KindOf(err), "%s", err); ctx.Err() != nil {
+			o.Error.Kind = structs.KindTimeout
+		}
+	}
+	a.finish(e, o)
+}
+
+// retryJob makes attempts at a job, each with the newest layout.
+func (a *Agent) retryJob(ctx context.Context, e *entry) error {
+	var firstFailure time.Time
+	for pause := minPause; ; pause = min(2*pause, maxPause) {
+		as, _ := a.current(e)
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		err := a.attempt(ctx, e, as)
+		if k := structs.KindOf(err); k != structs.KindUnavailable && k != structs.KindTimeout && k != structs.KindConflict {
+			return err
+		}
+		if firstFailure.IsZero() {
+			firstFailure = time.Now()
+		} else if time.Since(firstFailure) > retryFor {
+			return err
+		}
+		a.pause(ctx, pause)
+	}
+}
+
+func (a *Agent) attempt(ctx context.Context, e *entry, as *volumes.Assignment) error {
+	s, err := a.store(as.Store)
+	if err != nil {
+		return err
+	}
+	j, l := as.Job, &as.Layout
+	if j.ImageID != "" || j.SourceID != "" {
+		select {
+		case a.copying <- struct{}{}:
+			defer func() { <-a.copying }()
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	switch j.Kind {
+	case volumes.JobCreate:
+		return a.create(ctx, s, e, as)
+	case volumes.JobDelete:
+		return s.Delete(ctx, l)
+	case volumes.JobGrow:
+		return s.Grow(ctx, l, j.SizeGiB)
+	case volumes.JobSnapshot:
+		return s.Snapshot(ctx, l, j.SnapshotID)
+	case volumes.JobDeleteSnapshot:
+		return s.DeleteSnapshot(ctx, l, j.SnapshotID)
+	case volumes.JobRevert:
+		return s.Revert(ctx, l, j.SnapshotID)
+	case volumes.JobReimage, volumes.JobRestore:
+		return a.overwrite(ctx, s, e, as)
+	case volumes.JobUpload, volumes.JobBackup:
+		return a.upload(ctx, s, as)
+	}
+	return structs.Errorf(structs.KindNotSupported, "this host cannot %s: upgrade it", j.Kind)
+}
+
+func (a *Agent) create(ctx context.Context, s Store, e *entry, as *volumes.Assignment) error {
+	j, from := as.Job, Source{Volume: as.Source, Snapshot: as.Job.SnapshotID, Passphrase: as.Passphrase}
+	if j.SourceID != "" && as.Source == nil {
+		return structs.Errorf(structs.KindInvalid, "volume %s was deleted before it was copied", j.SourceID)
+	}
+	if j.ImageID != "" && j.BackupID == "" {
+		file, release, err := a.fetch(ctx, s, as.Image)
+		if err != nil {
+			return err
+		}
+		defer release()
+		from.Image = &file
+	}
+	if err := s.Create(ctx, &as.Layout, from); err != nil || j.BackupID == "" {
+		return err
+	}
+	return a.overwrite(ctx, s, e, as)
+}
+
+// fetch returns an image as a file that a store can take. img is nil if it was deleted.
+func (a *Agent) fetch(ctx context.Context, s Store, img *images.Image) (File, func(), error) {
+	if img == nil {
+		return File{}, nil, structs.Errorf(structs.KindInvalid, "the image was deleted before the host fetched it")
+	}
+	file, release, err := a.cfg.Image(ctx, img, copierOf(s).Formats())
+	if err != nil || file == nil {
+		return File{}, release, err
+	}
+	return File{file.Path, file.Format}, release, nil
+}
+
+// overwrite writes the image of a job to a volume that no guest uses. A backup has the volume's bytes
+// as they were, so it is not encrypted again.
+func (a *Agent) overwrite(ctx context.Context, s Store, e *entry, as *volumes.Assignment) error {
+	e.connection.Lock()
+	defer e.connection.Unlock()
+	e.idle = false
+	disk, err := s.Connect(ctx, &as.Layout)
+	if err != nil {
+		return err
+	}
+	if as.Job.BackupID == "" {
+		disk = encrypted(disk, as)
+	}
+	if err := a.write(ctx, s, as.Image, disk); err != nil {
+		return err // the next pass disconnects
+	}
+	return s.Disconnect(ctx, &as.Layout)
+}
+
+func (a *Agent) write(ctx context.Context, s Store, img *images.Image, to *driver.Volume) error {
+	file, release, err := a.fetch(ctx, s, img)
+	if err != nil {
+		return err
+	}
+	defer release()
+	return copierOf(s).Write(ctx, file, to)
+}
+
+// Reimage writes an image to a volume of a guest that is powered off.
+func (a *Agent) Reimage(ctx context.Context, d *volumes.GuestDisk, img *images.Image) error {
+	disk, err := a.Disk(ctx, d)
+	if err != nil {
+		return err
+	}
+	return a.write(ctx, a.stores[d.Store].Store, img, disk)
+}
+
+// upload copies a volume or snapshot to the image of a job.
+func (a *Agent) upload(ctx context.Context, s Store, as *volumes.Assignment) error {
+	switch {
+	case as.Image == nil || as.Image.Status == images.ImageDeleted:
+		return structs.Errorf(structs.KindInvalid, "image %s was deleted before its data was uploaded", as.Job.ImageID)
+	case as.Image.HasData(): // by an earlier attempt
+		return nil
+	}
+	if err := os.MkdirAll(a.cfg.Scratch, 0o700); err != nil {
+		return err
+	}
+	// The prefix makes the runner remove the file if this process is killed.
+	file := File{filepath.Join(a.cfg.Scratch, "snapshot-"+string(as.Image.ID)), as.Image.DiskFormat}
+	defer os.Remove(file.Path)
+	disk, release, err := s.Export(ctx, &as.Layout, as.Job.SnapshotID)
+	if err != nil {
+		return err
+	}
+	err = copierOf(s).Read(ctx, disk, file)
+	release()
+	if err != nil {
+		return err
+	}
+	return a.cfg.Upload(ctx, as.Image.ID, file.Format, file.Path, as.SizeGiB<<30)
+}

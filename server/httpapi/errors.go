@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,6 +52,32 @@ func (TokenErrors) Body(f *Fault, _ http.Header) any {
 		Message string `json:"message"`
 	}
 	return map[string]body{"error": {f.Status, f.Title(), f.Message}}
+}
+
+// NamedErrors has the Body of Nova's and Cinder's format: {"badRequest": {"code": 400, "message":
+// ...}}. Embed it in an Errors.
+type NamedErrors struct{}
+
+// faultNames maps statuses to the keys of errors (api-guide, Faults). The key of other statuses is
+// computeFault.
+var faultNames = map[int]string{400: "badRequest", 401: "unauthorized", 403: "forbidden", 404: "itemNotFound",
+	405: "badMethod", 409: "conflictingRequest", 413: "overLimit", 415: "badMediaType", 429: "overLimit",
+	501: "notImplemented", 503: "serviceUnavailable"}
+
+type fault struct {
+	Code       int    `json:"code"`
+	Message    string `json:"message"`
+	RetryAfter string `json:"retryAfter,omitempty"`
+}
+
+// Body implements Errors.
+func (NamedErrors) Body(f *Fault, h http.Header) any {
+	v := fault{Code: f.Status, Message: f.Message}
+	if f.Status == http.StatusRequestEntityTooLarge || f.Status == http.StatusTooManyRequests {
+		h.Set("Retry-After", "0")
+		v.RetryAfter = "0"
+	}
+	return map[string]fault{cmp.Or(faultNames[f.Status], "computeFault"): v}
 }
 
 // StatusError is an error with a status that no kind of structs.Error maps to, such as 405, 410 and

@@ -26,6 +26,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/metadata"
 	"github.com/kilonova-cloud/kilonova/server/native"
 	"github.com/kilonova-cloud/kilonova/server/network"
+	"github.com/kilonova-cloud/kilonova/server/volume"
 	"github.com/kilonova-cloud/kilonova/version"
 )
 
@@ -154,10 +155,11 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 	if a.glance != nil {
 		co.Images = a.glance.Images(a.server)
 	}
+	storage := volume.New(a.server, volume.Options{Images: co.Images, ImageLimits: co.ImageLimits})
 	others, own := a.networkServices()
 	computing := compute.New(a.server, co, others)
-	parts := apis.Parts{Core: a.server, Compute: computing, Identity: identities, Network: own, Log: a.logger,
-		Membership: a.member, Native: native.Options{Auth: auth, Version: version.Get().Version,
+	parts := apis.Parts{Core: a.server, Compute: computing, Identity: identities, Network: own, Volume: storage,
+		Log: a.logger, Membership: a.member, Native: native.Options{Auth: auth, Version: version.Get().Version,
 			Compute:       computing,
 			Metrics:       scrape,
 			Keys:          a.readKeys,
@@ -212,7 +214,7 @@ func (a *agent) identityServices() (httpapi.Authenticator, *apis.Identity, error
 		networks.Path = a.config.Server.Network.Neutron.Endpoint
 	}
 	o.TokenTTL, o.Endpoints = a.config.Server.TokenTTL, []identity.Endpoint{identity.Compute, identity.Identity, images,
-		identity.Placement, networks}
+		identity.Placement, networks, identity.BlockStorage, identity.VolumeV3}
 	secret, err := a.bootstrapSecret()
 	return auth, &apis.Identity{Tokens: auth, Options: o, BootstrapSecret: secret}, err
 }

@@ -33,6 +33,7 @@ import (
 	networkapi "github.com/kilonova-cloud/kilonova/server/network/api"
 	placementapi "github.com/kilonova-cloud/kilonova/server/placement/api"
 	"github.com/kilonova-cloud/kilonova/server/policy"
+	volumeapi "github.com/kilonova-cloud/kilonova/server/volume/api"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write the pages instead of comparing them")
@@ -54,6 +55,7 @@ func pages(t *testing.T) []page {
 		{"identity.md", "Identity", identityapi.Services(nil, nil, identity.Options{}), nil},
 		{"image.md", "Image", imageapi.Services(image.New(nil, image.Options{})), nil},
 		{"network.md", "Network", networkapi.Services(network.New(nil, network.Options{})), nil},
+		{"volume.md", "Block Storage", volumeapi.Services(nil), nil},
 		{"placement.md", "Placement", placementapi.Services(), nil},
 		{"native.md", "Kilonova's own API", append(native.Services(native.Options{Metrics: http.NotFoundHandler()}),
 			native.BootstrapService(""), native.MembershipService(nil), native.MonitorService(

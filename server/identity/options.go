@@ -79,6 +79,10 @@ var (
 	Image     = Endpoint{"image", "glance", "/image"}
 	Placement = Endpoint{"placement", "placement", "/placement"}
 	Network   = Endpoint{"network", "neutron", "/network"} // clients append the version
+
+	// Clients look for the Block Storage service under either type.
+	BlockStorage = Endpoint{"block-storage", "cinder", "/volume/v3"}
+	VolumeV3     = Endpoint{"volumev3", "cinderv3", "/volume/v3"}
 )
 
 // Security has the options of Keystone's [security_compliance]. The zero value of each disables it.

@@ -18,6 +18,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/network"
 	networkapi "github.com/kilonova-cloud/kilonova/server/network/api"
 	placementapi "github.com/kilonova-cloud/kilonova/server/placement/api"
+	"github.com/kilonova-cloud/kilonova/server/volume"
+	volumeapi "github.com/kilonova-cloud/kilonova/server/volume/api"
 )
 
 // Parts are what the services are made of.
@@ -27,6 +29,7 @@ type Parts struct {
 	Identity   *Identity        // nil with an external Keystone
 	Image      *image.Service   // nil with an external Glance
 	Network    *network.Service // nil with an external Neutron
+	Volume     *volume.Service
 	Native     native.Options
 	Log        hclog.InterceptLogger // the log that /v1/agent/monitor streams
 	Membership native.Membership
@@ -52,6 +55,7 @@ func Services(p Parts) []*httpapi.Service {
 	if p.Image != nil {
 		all = append(all, imageapi.Services(p.Image)...)
 	}
+	all = append(all, volumeapi.Services(p.Volume)...)
 	all = append(all, placementapi.Services()...)
 	all = append(all, native.Services(p.Native)...)
 	return append(all, native.MonitorService(p.Log), native.MembershipService(p.Membership))

@@ -14,7 +14,7 @@ import (
 )
 
 // PolicyRules returns the rules that server.policy_file may override, with their defaults: those of
-// Compute, Identity, Image, Network, Placement and the agent's own API.
+// Compute, Identity, Image, Network, Block Storage, Placement and the agent's own API.
 var PolicyRules = sync.OnceValue(func() []policy.Entry { return httpapi.PolicyRules(allServices()) })
 
 // allServices returns the services whose rules a policy file may override. Creating them defines

@@ -1,0 +1,122 @@
+// Package volume is the Block Storage service: volumes, snapshots, backups, attachments, transfers,
+// types and quotas. Its functions authorize the caller with Cinder's rules and propose the commands
+// of nomadlike/volumes, which check statuses and quotas. Package api below it serves Cinder's API.
+//
+// A record of another project is KindNotFound, unless the caller is an administrator. Functions that
+// return a state.Reader return the state in which they found the records.
+package volume
+
+import (
+	"context"
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+	"github.com/kilonova-cloud/kilonova/server/policy"
+)
+
+// Options are the settings of the service.
+type Options struct {
+	Images Images
+	// ImageLimits apply to each project for which Keystone has no limit; nil is no limit.
+	ImageLimits images.ImageLimits
+}
+
+// Service is the Block Storage service on a cluster. It is safe for concurrent use and has no state
+// of its own.
+type Service struct {
+	core nomadlike.Core
+	opts Options
+}
+
+// New returns the Block Storage service. core may be nil if only the routes are needed.
+func New(core nomadlike.Core, o Options) *Service { return &Service{core, o} }
+
+// Scope selects the projects of a list. The zero Scope is the caller's project, and the only one for
+// a caller who is not an administrator.
+type Scope struct {
+	AllProjects bool
+	ProjectID   structs.ProjectID // narrows AllProjects
+}
+
+// kind describes records that belong to projects.
+type kind[ID ~string, T any] struct {
+	noun      string
+	get       func(state.Reader, ID) *T
+	all       func(state.Reader) iter.Seq[*T]
+	ofProject func(state.Reader, structs.ProjectID) iter.Seq[*T]
+	owner     func(state.Reader, *T) policy.Target
+	// hides, if not nil, makes a record KindNotFound for callers whom it refuses.
+	hides *policy.Rule
+}
+
+// in returns a record if all rules allow the caller to act on it.
+func (k *kind[ID, T]) in(rd state.Reader, caller policy.Caller, id ID, rules ...*policy.Rule) (*T, error) {
+	v := k.get(rd, id)
+	if v == nil {
+		return nil, volumes.NotFound(k.noun, id)
+	}
+	owner := k.owner(rd, v)
+	if !caller.Can(policy.SeeProject, owner) || k.hides != nil && caller.Authorize(k.hides, owner) != nil {
+		return nil, volumes.NotFound(k.noun, id)
+	}
+	for _, rule := range rules {
+		if err := caller.Authorize(rule, owner); err != nil {
+			return nil, err
+		}
+	}
+	return v, nil
+}
+
+// find calls in with the newest state.
+func (k *kind[ID, T]) find(ctx context.Context, s *Service, caller policy.Caller, id ID,
+	rules ...*policy.Rule) (state.Reader, *T, error) {
+	rd, err := s.core.Read(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	v, err := k.in(rd, caller, id, rules...)
+	return rd, v, err
+}
+
+// list returns the records of a scope. Those of one project are ordered from new to old.
+func (k *kind[ID, T]) list(ctx context.Context, s *Service, caller policy.Caller, rule *policy.Rule,
+	scope Scope) (state.Reader, []*T, error) {
+	rd, err := s.read(ctx, caller, rule)
+	if err != nil {
+		return nil, nil, err
+	}
+	found := k.all(rd)
+	if !scope.AllProjects || !caller.IsAdmin() {
+		found = k.ofProject(rd, caller.ProjectID)
+	} else if scope.ProjectID != "" {
+		found = k.ofProject(rd, scope.ProjectID)
+	}
+	return rd, slices.Collect(state.Until(ctx, found)), state.Interrupted(ctx)
+}
+
+// read authorizes the caller with a rule that has no target, and returns the newest state.
+func (s *Service) read(ctx context.Context, caller policy.Caller, rule *policy.Rule) (state.Reader, error) {
+	if err := caller.Authorize(rule, caller.Own()); err != nil {
+		return nil, err
+	}
+	return s.core.Read(ctx)
+}
+
+// propose commits a command whose result is not needed.
+func propose[Req, Resp any](ctx context.Context, s *Service, c fsm.Command[Req, Resp], r *Req) error {
+	_, err := c.Propose(ctx, s.core, r)
+	return err
+}
+
+func now() structs.Time { return structs.TimeOf(time.Now()) }
+
+func invalidInput(format string, args ...any) error {
+	return volumes.Invalid("input received", format, args...)
+}

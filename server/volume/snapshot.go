@@ -1,0 +1,91 @@
+package volume
+
+import (
+	"context"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+	"github.com/kilonova-cloud/kilonova/server/policy"
+)
+
+// The rules of snapshots. RuleSnapshotAttributes hides the project and the progress.
+var (
+	RuleListSnapshots      = Policy.Define("volume:get_all_snapshots", reader)
+	RuleShowSnapshot       = Policy.DefineForTarget("volume:get_snapshot", reader)
+	RuleCreateSnapshot     = Policy.DefineForTarget("volume:create_snapshot", member)
+	RuleDeleteSnapshot     = Policy.DefineForTarget("volume:delete_snapshot", member)
+	RuleSnapshotAttributes = Policy.DefineForTarget("volume_extension:extended_snapshot_attributes", reader)
+)
+
+var snapshotKind = kind[structs.SnapshotID, volumes.Snapshot]{noun: "Snapshot", get: volumes.GetSnapshot,
+	all: volumes.Snapshots, ofProject: volumes.ProjectSnapshots,
+	owner: func(_ state.Reader, s *volumes.Snapshot) policy.Target {
+		return policy.Target{UserID: s.UserID, ProjectID: s.ProjectID}
+	}}
+
+// Snapshot returns a snapshot.
+func (s *Service) Snapshot(ctx context.Context, caller policy.Caller,
+	id structs.SnapshotID) (*volumes.Snapshot, error) {
+	return s.snapshot(ctx, caller, id, RuleShowSnapshot)
+}
+
+func (s *Service) snapshot(ctx context.Context, caller policy.Caller, id structs.SnapshotID,
+	rules ...*policy.Rule) (*volumes.Snapshot, error) {
+	_, snap, err := snapshotKind.find(ctx, s, caller, id, rules...)
+	return snap, err
+}
+
+// ListSnapshots returns the snapshots of a scope.
+func (s *Service) ListSnapshots(ctx context.Context, caller policy.Caller,
+	scope Scope) (state.Reader, []*volumes.Snapshot, error) {
+	return snapshotKind.list(ctx, s, caller, RuleListSnapshots, scope)
+}
+
+// Snapshots returns the snapshots of the caller's project, newest first.
+func (s *Service) Snapshots(ctx context.Context, caller policy.Caller) ([]*volumes.Snapshot, error) {
+	_, all, err := s.ListSnapshots(ctx, caller, Scope{})
+	return all, err
+}
+
+// MaySnapshot returns an error unless the caller may take snapshots of a volume.
+func (s *Service) MaySnapshot(ctx context.Context, caller policy.Caller, id structs.VolumeID) error {
+	_, err := s.volume(ctx, caller, id, RuleCreateSnapshot)
+	return err
+}
+
+// SnapshotSpec describes a new snapshot.
+type SnapshotSpec struct {
+	VolumeID          structs.VolumeID
+	Name, Description *string
+	Metadata          map[string]string
+	InUse             bool // allows it for an attached volume
+}
+
+// CreateSnapshot begins to take a snapshot, which belongs to the project of its volume.
+func (s *Service) CreateSnapshot(ctx context.Context, caller policy.Caller,
+	spec SnapshotSpec) (*volumes.Snapshot, error) {
+	if err := s.MaySnapshot(ctx, caller, spec.VolumeID); err != nil {
+		return nil, err
+	}
+	return volumes.SnapshotCreate.Propose(ctx, s.core, &volumes.SnapshotCreateRequest{
+		Snapshot: volumes.Snapshot{ID: structs.SnapshotID(nomadlike.NewUUID()), VolumeID: spec.VolumeID,
+			UserID: caller.UserID, Name: spec.Name, Description: spec.Description, Metadata: spec.Metadata},
+		InUse: spec.InUse, RequestID: caller.RequestID, Now: now()})
+}
+
+// DeleteSnapshot begins to delete a snapshot.
+func (s *Service) DeleteSnapshot(ctx context.Context, caller policy.Caller, id structs.SnapshotID) error {
+	return s.deleteSnapshot(ctx, caller, id, false, RuleShowSnapshot, RuleDeleteSnapshot)
+}
+
+func (s *Service) deleteSnapshot(ctx context.Context, caller policy.Caller, id structs.SnapshotID, force bool,
+	rules ...*policy.Rule) error {
+	snap, err := s.snapshot(ctx, caller, id, rules...)
+	if err != nil {
+		return err
+	}
+	return propose(ctx, s, volumes.SnapshotDelete, &volumes.SnapshotDeleteRequest{
+		Action: action(caller, snap.VolumeID), SnapshotID: id, Force: force})
+}

@@ -1,0 +1,95 @@
+package volume
+
+import (
+	"context"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+	"github.com/kilonova-cloud/kilonova/server/policy"
+)
+
+// The rules of volumes.
+var (
+	RuleList   = Policy.Define("volume:get_all", reader)
+	RuleShow   = Policy.DefineForTarget("volume:get", reader)
+	RuleDelete = Policy.DefineForTarget("volume:delete", member)
+
+	ruleForceDelete = Policy.DefineForTarget("volume:force_delete", admin)
+)
+
+// The rules that hide fields of a volume.
+var (
+	RuleShowProject       = Policy.DefineForTarget("volume_extension:volume_tenant_attribute", reader)
+	RuleShowHost          = Policy.DefineForTarget("volume_extension:volume_host_attribute", admin)
+	RuleShowMigration     = Policy.DefineForTarget("volume_extension:volume_mig_status_attribute", admin)
+	RuleShowImageMetadata = Policy.DefineForTarget("volume_extension:volume_image_metadata:show", reader)
+)
+
+var volumeKind = kind[structs.VolumeID, volumes.Volume]{noun: "Volume", get: volumes.GetVolume, all: volumes.Volumes,
+	ofProject: volumes.ProjectVolumes, hides: RuleShow,
+	owner: func(_ state.Reader, v *volumes.Volume) policy.Target { return Owner(v) }}
+
+// Owner returns a volume as the target of rules.
+func Owner(v *volumes.Volume) policy.Target {
+	return policy.Target{UserID: v.UserID, ProjectID: v.ProjectID}
+}
+
+// ShowVolume returns a volume.
+func (s *Service) ShowVolume(ctx context.Context, caller policy.Caller,
+	id structs.VolumeID) (state.Reader, *volumes.Volume, error) {
+	return volumeKind.find(ctx, s, caller, id)
+}
+
+// Volume is ShowVolume without the state.
+func (s *Service) Volume(ctx context.Context, caller policy.Caller, id structs.VolumeID) (*volumes.Volume, error) {
+	return s.volume(ctx, caller, id)
+}
+
+// volume returns a volume if all rules allow the caller to act on it.
+func (s *Service) volume(ctx context.Context, caller policy.Caller, id structs.VolumeID,
+	rules ...*policy.Rule) (*volumes.Volume, error) {
+	_, v, err := volumeKind.find(ctx, s, caller, id, rules...)
+	return v, err
+}
+
+// ListVolumes returns the volumes of a scope.
+func (s *Service) ListVolumes(ctx context.Context, caller policy.Caller,
+	scope Scope) (state.Reader, []*volumes.Volume, error) {
+	return volumeKind.list(ctx, s, caller, RuleList, scope)
+}
+
+// Volumes returns the volumes of the caller's project, newest first.
+func (s *Service) Volumes(ctx context.Context, caller policy.Caller) ([]*volumes.Volume, error) {
+	_, all, err := s.ListVolumes(ctx, caller, Scope{})
+	return all, err
+}
+
+// action returns the common fields of a command that the caller asks for.
+func action(caller policy.Caller, id structs.VolumeID) volumes.Action {
+	return volumes.Action{VolumeID: id, RequestID: caller.RequestID, Now: now()}
+}
+
+// DeleteOptions widen what Delete does.
+type DeleteOptions struct {
+	Cascade bool // deletes the snapshots, too
+	Force   bool // allows any status; for administrators
+}
+
+// Delete begins to delete a volume.
+func (s *Service) Delete(ctx context.Context, caller policy.Caller, id structs.VolumeID, o DeleteOptions) error {
+	rules := []*policy.Rule{RuleDelete}
+	if o.Force {
+		rules = append(rules, ruleForceDelete)
+	}
+	return s.delete(ctx, caller, id, o, rules...)
+}
+
+func (s *Service) delete(ctx context.Context, caller policy.Caller, id structs.VolumeID, o DeleteOptions,
+	rules ...*policy.Rule) error {
+	if _, err := s.volume(ctx, caller, id, rules...); err != nil {
+		return err
+	}
+	return propose(ctx, s, volumes.VolumeDelete, &volumes.DeleteRequest{Action: action(caller, id),
+		Cascade: o.Cascade, Force: o.Force})
+}

@@ -43,8 +43,28 @@ func letters(n int) string {
 }
 
 func (g *guest) plugVolume(v driver.Volume) {
-	g.Volumes = append(g.Volumes, v)
+	g.Volumes = append(g.Volumes, v.WithoutSecrets())
 	g.plug(v.ID, v.Device, true)
+}
+
+// takeVolumes gives the guest the volumes of a spec. Those that it has already keep their places.
+func (g *guest) takeVolumes(spec *driver.InstanceSpec) {
+	for _, old := range g.Volumes {
+		if !slices.ContainsFunc(spec.Volumes, func(v driver.Volume) bool { return v.ID == old.ID }) {
+			g.unplug(old.ID)
+		}
+	}
+	g.Volumes = nil
+	for _, v := range spec.Volumes {
+		g.Volumes = append(g.Volumes, v.WithoutSecrets())
+		if g.device(v.ID) != nil {
+			continue
+		}
+		if v.BootIndex == 0 && v.Device == "" {
+			v.Device = "vda"
+		}
+		g.plug(v.ID, v.Device, true)
+	}
 }
 
 func (g *guest) plugInterface(i driver.Interface) {
@@ -118,7 +138,7 @@ func (d *Driver) SwapVolume(ctx context.Context, req *driver.SwapVolumeRequest) 
 		if i < 0 {
 			return driver.Errorf(driver.KindNotFound, "volume %s is not attached to instance %s", req.Old.ID, g.ID)
 		}
-		g.Volumes[i] = req.New
+		g.Volumes[i] = req.New.WithoutSecrets()
 		for i := range g.Devices {
 			if g.Devices[i].ID == req.Old.ID {
 				g.Devices[i].ID = req.New.ID // the guest sees no difference

@@ -508,3 +508,17 @@ func TestCells(t *testing.T) {
 		require.ErrorIs(t, err, driver.ErrInvalid, wrong)
 	}
 }
+
+func TestSecretsOfVolumesAreNotKept(t *testing.T) {
+	t.Parallel()
+	d, spec := open(t, nil), testSpec()
+	volume := driver.Volume{ID: "v1", RBD: &driver.RBDVolume{Key: "secret"}}
+	spec.Volumes = []driver.Volume{volume}
+	_, err := d.Create(t.Context(), spec)
+	require.NoError(t, err)
+	volume.ID = "v2"
+	_, err = d.AttachVolume(t.Context(), &driver.VolumeRequest{InstanceRef: spec.InstanceRef, Volume: volume})
+	require.NoError(t, err)
+	require.Len(t, d.guests[spec.InstanceID].Volumes, 2)
+	require.NotContains(t, string(marshal(t, d.guests)), "secret")
+}

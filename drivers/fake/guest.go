@@ -35,6 +35,8 @@ type guest struct {
 	Files      []driver.File           `json:"files,omitempty"`  // on its root disk
 	// the image's file that its root disk would be an overlay on
 	Base string `json:"base,omitempty"`
+	// it has a root volume and no root disk
+	OnVolume bool `json:"on_volume,omitempty"`
 	// of the spec that shaped it; constant
 	Placement *driver.Placement `json:"place,omitempty"`
 }
@@ -52,9 +54,13 @@ const (
 // "true", makes a guest that does not shut down when asked.
 const StubbornKey = "fake:ignore_shutdown"
 
-// takeImage gives the guest a new root disk.
+// takeImage gives the guest a new root disk, unless it has a root volume.
 func (g *guest) takeImage(spec *driver.InstanceSpec) {
-	g.Files, g.Base = slices.Clone(spec.Files), ""
+	g.Files, g.Base, g.OnVolume = nil, "", spec.RootVolume() != nil
+	if g.OnVolume {
+		return
+	}
+	g.Files = slices.Clone(spec.Files)
 	if spec.Image != nil {
 		g.Base = spec.Image.Path
 	}
@@ -63,9 +69,6 @@ func (g *guest) takeImage(spec *driver.InstanceSpec) {
 func newGuest(spec *driver.InstanceSpec) *guest {
 	g := &guest{ID: spec.InstanceID}
 	g.shape(spec)
-	for _, v := range spec.Volumes {
-		g.plugVolume(v)
-	}
 	for _, i := range spec.Interfaces {
 		g.plugInterface(i)
 	}
@@ -80,6 +83,7 @@ func (g *guest) shape(spec *driver.InstanceSpec) {
 	g.Name, g.Hostname, g.Placement = spec.Name, spec.Hostname, spec.Placement
 	g.VCPUs, g.MemoryMiB, g.RootGiB = spec.VCPUs, spec.MemoryMiB, spec.RootGiB
 	g.Stubborn = spec.Metadata[StubbornKey] == "true" || spec.ExtraSpecs[StubbornKey] == "true"
+	g.takeVolumes(spec)
 }
 
 // Placement returns the placement that a guest was last given, or nil. It must not be changed.

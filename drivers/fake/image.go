@@ -17,7 +17,12 @@ func (d *Driver) Snapshot(ctx context.Context, req *driver.SnapshotRequest) erro
 	if req.Format != "raw" && req.Format != "qcow2" {
 		return invalid("snapshot format %q: raw or qcow2 is right", req.Format)
 	}
-	if err := d.change(ctx, "snapshot", &req.InstanceRef, func(*guest) error { return nil }); err != nil {
+	if err := d.change(ctx, "snapshot", &req.InstanceRef, func(g *guest) error {
+		if g.OnVolume {
+			return driver.Errorf(driver.KindConflict, "instance %s has a root volume and no root disk", g.ID)
+		}
+		return nil
+	}); err != nil {
 		return err
 	}
 	d.mu.Lock()

@@ -222,7 +222,7 @@ func (d *Driver) Resize(ctx context.Context, spec *driver.InstanceSpec) error {
 		if !g.off() {
 			return driver.Errorf(driver.KindConflict, "instance %s is not stopped: stop it before it is resized", g.ID)
 		}
-		if spec.RootGiB != 0 && spec.RootGiB < g.RootGiB {
+		if !g.OnVolume && spec.RootGiB != 0 && spec.RootGiB < g.RootGiB {
 			return invalid("instance %s: the root disk cannot shrink from %d to %d GiB", g.ID, g.RootGiB, spec.RootGiB)
 		}
 		g.shape(spec)
@@ -246,14 +246,15 @@ func (d *Driver) ConfirmResize(ctx context.Context, ref *driver.InstanceRef) err
 	return d.change(ctx, "confirm_resize", ref, func(*guest) error { return nil })
 }
 
-// Redefine implements driver.Driver.
+// Redefine implements driver.Driver. The volumes change at once, also those of a running guest.
 func (d *Driver) Redefine(ctx context.Context, spec *driver.InstanceSpec) error {
 	return d.do(ctx, "redefine", spec.InstanceID, func() error {
 		g, err := d.findLocked(&spec.InstanceRef)
-		if err != nil || !g.Rescued {
+		if err != nil || !g.Rescued && len(g.Volumes)+len(spec.Volumes) == 0 {
 			return err
 		}
 		g.Rescued = false
+		g.takeVolumes(spec)
 		return d.putLocked(g)
 	})
 }
@@ -265,6 +266,7 @@ func (d *Driver) Rescue(ctx context.Context, spec *driver.InstanceSpec) error {
 			return driver.Errorf(driver.KindConflict, "instance %s is in rescue already", g.ID)
 		}
 		g.Rescued = true
+		g.takeVolumes(spec)
 		g.setPower(driver.PowerShutdown, "", d.now())
 		g.setPower(driver.PowerRunning, "", d.now())
 		return nil

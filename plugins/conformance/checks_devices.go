@@ -9,7 +9,7 @@ import (
 func checkDevices(s *session) {
 	if s.h.Volume != nil {
 		s.deviceComesAndGoes("AttachVolume", func(spec *driver.InstanceSpec) (string, attachFunc, detachFunc) {
-			v := s.h.Volume(s.tb)
+			v := s.volume()
 			if spec != nil {
 				spec.Volumes = []driver.Volume{v}
 			}

@@ -38,9 +38,8 @@ func checkLiveMigration(s *session) {
 func (s *session) prepareMigration(to *session, spec *driver.InstanceSpec) *driver.MigrateRequest {
 	s.Helper()
 	spec.Generation++
-	moved := *spec
-	moved.InstanceRef, moved.Image, moved.ImageProperties = *again(spec), nil, spec.Properties()
-	req := &driver.MigrateRequest{InstanceRef: moved.InstanceRef, Spec: &moved, Destination: to.h.Address,
+	moved := present(spec)
+	req := &driver.MigrateRequest{InstanceRef: moved.InstanceRef, Spec: moved, Destination: to.h.Address,
 		BlockMigration: true}
 	check, err := to.d.CheckMigrateDestination(s.call(), req)
 	require.NoError(s, err)

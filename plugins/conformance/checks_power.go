@@ -254,9 +254,8 @@ func checkPaused(s *session) {
 func checkReshape(s *session) {
 	spec := s.create(true)
 	if s.has("Redefine") {
-		before, same := s.inspect(spec.InstanceID), *spec
-		same.InstanceRef, same.Image, same.ImageProperties = *again(spec), nil, spec.Properties()
-		require.NoError(s, s.d.Redefine(s.call(), &same), "Redefine of a running guest, without its image")
+		before := s.inspect(spec.InstanceID)
+		require.NoError(s, s.d.Redefine(s.call(), present(spec)), "Redefine of a running guest, without its image")
 		require.Equal(s, before, s.inspect(spec.InstanceID), "Redefine does not touch the running guest")
 		require.NoError(s, s.d.Reboot(s.call(), rebootReq(again(spec), driver.RebootHard, 0)))
 		require.Equal(s, before.OperationID, s.wantPower(spec.InstanceID, driver.PowerRunning).OperationID)

@@ -38,7 +38,8 @@ type Harness struct {
 	// PowerOffInside makes the guest switch itself off, as its own user would.
 	PowerOffInside func(t testing.TB, instanceID string)
 	// Volume and Interface return a device that can be attached to a guest of Spec. Their host's
-	// side exists, and is removed with t.Cleanup.
+	// side exists, and is removed with t.Cleanup. Peer must reach a volume in the same way. The suite
+	// sets BootIndex.
 	Volume    func(t testing.TB) driver.Volume
 	Interface func(t testing.TB) driver.Interface
 	// Peer returns another host, to and from which guests of Spec can migrate live. Address is how
@@ -130,6 +131,11 @@ const (
 	// Devices: volumes and interfaces, given to Create and attached later, are where the driver
 	// says. Needs Volume or Interface.
 	Devices Part = "devices"
+	// Volumes: a guest keeps its volumes through all that Capabilities has, and a spec replaces them.
+	// Needs Volume. With Peer the guest also migrates live.
+	Volumes Part = "volumes"
+	// RootVolume is Volumes for a guest with a root volume and no image. It need not boot.
+	RootVolume Part = "root_volume"
 )
 
 var checks = []struct {
@@ -163,6 +169,8 @@ var checks = []struct {
 	{Diagnostics, checkDiagnostics},
 	{Lease, checkLease},
 	{Devices, checkDevices},
+	{Volumes, checkVolumes},
+	{RootVolume, checkRootVolume},
 }
 
 // Run runs every part as a parallel subtest.
@@ -190,6 +198,8 @@ func (h *Harness) lacks(p Part) string {
 		return "no ConsoleContains"
 	case p == Devices && h.Volume == nil && h.Interface == nil:
 		return "neither Volume nor Interface"
+	case (p == Volumes || p == RootVolume) && h.Volume == nil:
+		return "no Volume"
 	case p == LiveMigration && h.Peer == nil:
 		return "no Peer"
 	case p == Events && h.PowerOffInside == nil:

@@ -178,3 +178,14 @@ func TestTraitsFollowFromWhatADriverDeclares(t *testing.T) {
 		require.Contains(t, OptionalMethods(), method)
 	}
 }
+
+func TestVolumeWithoutSecrets(t *testing.T) {
+	t.Parallel()
+	secret := func(text string) Volume {
+		return Volume{ID: "v", RBD: &RBDVolume{User: "u", Key: text}, ISCSI: &ISCSIVolume{User: "u", Password: text},
+			Encryption: &VolumeEncryption{Format: "luks", Passphrase: append([]byte(nil), text...)}}
+	}
+	v := secret("secret")
+	require.Equal(t, secret(""), v.WithoutSecrets())
+	require.Equal(t, secret("secret"), v, "the original is unchanged")
+}

@@ -120,14 +120,15 @@ func TestHardwareCases(t *testing.T) {
 				t.Skip(err)
 			case kvmErr != nil:
 				t.Skip(kvmErr)
-			case len(plan.Host.SEV.Models) > 0, plan.Host.StatelessFirmware != w.platform.StatelessFirmware,
+			case len(plan.Host.SEV.Models) > 0, plan.Host.Libvirt > w.platform.Libvirt,
+				plan.Host.StatelessFirmware != w.platform.StatelessFirmware,
 				plan.Spec.Placement != nil && len(plan.Spec.Placement.Devices) > 0:
 				t.Skip("the case needs other hardware or firmware")
 			}
 			handle := w.define(t, plan)
-			// The others need KVM, more processors, taps or the right to lock memory.
+			// The others need KVM, more processors, taps, volumes or the right to lock memory.
 			if *startAll && plan.Host.VirtType == "qemu" && plan.Spec.Placement == nil &&
-				plan.Spec.Interfaces == nil && c.Name != "locked-memory" {
+				plan.Spec.Interfaces == nil && plan.Spec.Volumes == nil && c.Name != "locked-memory" {
 				w.startAndSuspend(t, handle)
 			}
 		})

@@ -9,6 +9,7 @@
 //	disks ROLE...       the disks, in place of a root disk
 //	kernel              a direct boot with kernel and ramdisk
 //	interface QUEUES    an interface whose tap has so many queues
+//	volume JSON         fields of a driver.Volume, by default one on NBD that is not bootable
 //	spec JSON           fields of driver.InstanceSpec
 //	host JSON           fields of domain.Host
 //	settings JSON       keys of the driver's configuration
@@ -16,6 +17,7 @@ package domaintest
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -112,6 +114,15 @@ func apply(p *domain.Plan, line string) error {
 			MAC: fmt.Sprintf("fa:16:3e:00:00:%02x", n),
 			Tap: &driver.TapInterface{Device: fmt.Sprint("tap", n), Queues: queues}})
 		return err
+	case "volume":
+		id := fmt.Sprint("v", len(p.Spec.Volumes))
+		v := driver.Volume{ID: id, BootIndex: -1}
+		err := decoder.Decode(&v)
+		if v.Kind() == "" {
+			v.NBD = &driver.NBDVolume{Socket: "/run/" + id, Export: id}
+		}
+		p.Spec.Volumes = append(p.Spec.Volumes, v)
+		return errors.Join(err, v.Validate())
 	case "spec":
 		return decoder.Decode(p.Spec)
 	case "host":

@@ -20,12 +20,15 @@ import (
 // guestParts are the parts of the suite that need a guest with an operating system in it. The
 // others get one with an empty disk: its BIOS finds nothing to boot and halts, which costs next to
 // no processor time, and it ignores the power button like the most stubborn of guests.
-var guestParts = []conformance.Part{conformance.SoftStop, conformance.Console, conformance.Events}
+var guestParts = []conformance.Part{conformance.SoftStop, conformance.Console, conformance.Events,
+	conformance.Devices}
+
+var migratingParts = []conformance.Part{conformance.LiveMigration, conformance.Volumes, conformance.RootVolume}
 
 func TestConformance(t *testing.T) {
 	b := realBed(t)
 	conformance.Run(t, func(t testing.TB) *conformance.Harness {
-		if conformance.Part(filepath.Base(t.Name())) != conformance.LiveMigration {
+		if !slices.Contains(migratingParts, conformance.Part(filepath.Base(t.Name()))) {
 			return b.harness(t)
 		}
 		pair := b.migrating(t)
@@ -54,6 +57,7 @@ func (b *testBed) harness(t testing.TB) *conformance.Harness {
 		Config:       b.config(t, b.ownDirs(t)),
 		Spec:         b.blankSpec,
 		StubbornSpec: b.blankSpec,
+		Volume:       func(t testing.TB) driver.Volume { return b.blankVolume(t, "").Volume },
 		Address:      b.address,
 		Timeout:      bootTime,
 		Grace:        10 * time.Second,

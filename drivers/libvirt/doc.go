@@ -18,6 +18,8 @@
 //     and what to do; link.go dials again, events.go compares what it knew with what is there and says what changed.
 //   - libvirtd hangs: go-libvirt's calls take no context, so each runs under a deadline that closes the connection
 //     (ErrTimeout) and so ends every call that waits on it.
+//   - The NBD server of a volume is away: the guest's requests wait, and after two minutes the guest is paused.
+//     volume_watch.go resumes it.
 //   - The driver dies: guests are libvirtd's children, not ours. Recover finds them.
 //   - The machine loses power: definitions and disks are on disk; Recover reports the guests as powered off.
 //

@@ -217,7 +217,6 @@ func (d *Driver) Destroy(ctx context.Context, req *driver.DestroyRequest) error 
 			return err
 		}
 	}
-	h.watch.resumes.Delete(req.InstanceID)
 	if err := cmp.Or(mdev.Host.Remove(req.InstanceID, nil), h.setSecrets(ctx, req.InstanceID, "")); err != nil {
 		return err
 	}

@@ -348,3 +348,11 @@ func (d *Driver) ForceCompleteMigration(ctx context.Context, ref *driver.Instanc
 }
 
 func notMigrating(g *guest) error { return conflict("instance %s is not being migrated", g.id) }
+
+func (h *host) checkNotMigrating(ctx context.Context, g *guest) error {
+	j, err := h.job(ctx, g)
+	if err == nil && j.migrates() {
+		return conflict("instance %s is being migrated; wait for the end of that", g.id)
+	}
+	return err
+}

@@ -259,6 +259,7 @@ func (d *Driver) Unpause(ctx context.Context, ref *driver.InstanceRef) error {
 			return nil
 		}
 		defer h.setClock(g.id)
+		defer h.protectVolumes(ctx, g.id)
 		return do(ctx, h.link, describe("unpause", g.id), func(s *session) error { return s.DomainResume(g.domain) })
 	})
 }

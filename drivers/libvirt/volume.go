@@ -54,15 +54,17 @@ func (d *Driver) AttachVolume(ctx context.Context, req *driver.VolumeRequest) (*
 	if err == nil {
 		err = h.plug(ctx, g, v, golibvirt.DomainAffectConfig)
 	}
-	g, findErr := h.mustFind(ctx, g.id)
-	if findErr == nil && g.volume(v.ID) == nil {
-		return nil, errors.Join(err, h.setSecrets(ctx, g.id, v.ID))
+	now, findErr := h.mustFind(ctx, g.id)
+	if findErr == nil && now.volume(v.ID) == nil {
+		return nil, cmp.Or[error](err, h.setSecrets(ctx, g.id, v.ID),
+			conflict("instance %s has released volume %s meanwhile", g.id, v.ID))
 	}
 	if err = cmp.Or(err, findErr); err != nil {
+		h.watch.add(g.id)
 		return nil, err
 	}
 	h.protectVolumes(ctx, g.id)
-	return g.device(v.ID), nil
+	return now.device(v.ID), nil
 }
 
 // checkVolumesMayChange refuses a guest that will go back to a definition which is stored elsewhere.
@@ -229,27 +231,30 @@ func (h *host) detachDisk(ctx context.Context, g *guest, disk *libvirtxml.Domain
 func (h *host) unplug(ctx context.Context, g *guest, p power, id string) (err error) {
 	defer func() { err = errors.Join(err, h.pauseAgain(g)) }()
 	disk := g.volume(id)
-	if disk == nil {
-		return nil
-	}
-	if err := checkHotPlug(g, disk); err != nil {
-		return err
-	}
-	if p.state == golibvirt.DomainPaused && disk.Target.Bus == "virtio" {
-		if err := h.runBriefly(ctx, g, p); err != nil {
+	if disk != nil {
+		err = checkHotPlug(g, disk)
+		if err == nil && p.state == golibvirt.DomainPaused && disk.Target.Bus == "virtio" {
+			err = h.runBriefly(ctx, g, p)
+		}
+		if err == nil {
+			err = h.awaitRelease(ctx, g, disk)
+		}
+		if err != nil {
 			return err
 		}
 	}
-	if err := h.awaitRelease(ctx, g, disk); err != nil || !nbd.NeedsDelay(disk) {
-		return err
+	// libvirt drops a disk from the XML before QEMU has flushed and closed it. A call that needs the
+	// monitor waits for that.
+	if _, err = h.diskErrors(ctx, g); err == nil && disk != nil && nbd.NeedsDelay(disk) {
+		err = nbd.RemoveSpares(h.monitor(ctx, g))
 	}
-	if err := nbd.RemoveSpares(h.monitor(ctx, g)); !isKind(err, driver.KindConflict) { // else it has shut down
-		return err
+	if isKind(err, driver.KindConflict) { // the guest has shut down
+		return nil
 	}
-	return nil
+	return err
 }
 
-// awaitRelease asks a guest to release a disk until QEMU has closed it or has ended.
+// awaitRelease asks a guest to release a disk until it has done so or is off.
 func (h *host) awaitRelease(ctx context.Context, g *guest, disk *libvirtxml.DomainDisk) error {
 	id, deadline := domain.VolumeID(disk), time.Now().Add(unplugWithin)
 	var asked time.Time
@@ -315,8 +320,8 @@ func (d *Driver) ExtendVolume(ctx context.Context, req *driver.ExtendVolumeReque
 	if err != nil || !p.on() {
 		return err
 	}
-	if j, err := h.job(ctx, g); err != nil || j.migrates() {
-		return cmp.Or[error](err, conflict("instance %s is being migrated; extend its volume afterwards", g.id))
+	if err := h.checkNotMigrating(ctx, g); err != nil {
+		return err
 	}
 	// The disks of a guest that has arrived paused are inactive until it runs, and QEMU aborts when
 	// such a disk is resized. Neither QEMU nor libvirt says which guests these are.

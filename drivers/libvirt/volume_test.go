@@ -3,16 +3,25 @@
 package libvirt
 
 import (
+	"context"
 	"encoding/base64"
 	"fmt"
+	"io"
+	"os/exec"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain/domaintest"
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/nbd"
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/qmp"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -142,13 +151,47 @@ func TestGuestWithVolumes(t *testing.T) {
 	must(t, h.Unpause(t.Context(), &next(spec).InstanceRef))
 	h.detach(spec, plain.ID)
 	l.await("[ $(ls -d /sys/block/vd* | wc -l) = 2 ]")
-	l.close()
 	nodes, err := h.host.monitor(t.Context(), h.guest(spec)).Nodes()
 	must(t, err)
 	require.Len(t, nodes, 4, "QEMU has closed the other volumes")
+	detachWaitsForTheLastFlush(h, spec, l, late)
+	l.close()
+
+	t.Log("a rescue system finds the root volume after its own disk")
+	rescue := next(spec)
+	rescue.Image, rescue.Volumes = b.spec(t, "rescue").Image, []driver.Volume{root.Volume}
+	must(t, h.Rescue(t.Context(), rescue))
+	waitConsole(t, h.Driver, spec.InstanceID, " memory_kib=", 2)
+	l = logIn(t, h.Driver, spec.InstanceID)
+	l.require("grep '^/dev/vda' /proc/mounts && [ $(cat /sys/block/vdb/serial) = " + root.ID[:20] + " ]")
+	l.close()
 }
 
-// volumeFails has the server of a volume refuse the writes of a guest, which must then wait for it.
+// shortenDelay gives a volume a reconnect delay of a second, in attempts that end after each command
+// in turn.
+func (h *testHost) shortenDelay(spec *driver.InstanceSpec, id string) {
+	t, g := h.t, h.guest(spec)
+	unlock, err := h.locks.lock(t.Context(), g.id)
+	must(t, err)
+	defer unlock()
+	monitor := h.host.monitor(t.Context(), g)
+	_, storage := qmp.NodeNames(g.volume(id))
+	for commands, done := 1, false; !done; commands++ {
+		must(t, monitor.Execute("block-set-write-threshold", qmp.Object{"node-name": storage, "write-threshold": 0},
+			nil))
+		left := commands
+		done = nbd.SetDelay(func(command string) (string, error) {
+			if left--; left < 0 {
+				return "", io.ErrUnexpectedEOF
+			}
+			return monitor(command)
+		}, g.volume(id), 1) == nil
+		must(t, nbd.SetDelay(monitor, g.volume(id), 1))
+	}
+}
+
+// volumeFails has the server of a volume refuse the writes of a guest, or stay away for longer than
+// the reconnect delay. The guest must wait for it.
 func volumeFails(h *testHost, spec *driver.InstanceSpec, s *volumeServer) {
 	t := h.t
 	events, err := h.Events(t.Context())
@@ -164,6 +207,15 @@ func volumeFails(h *testHost, spec *driver.InstanceSpec, s *volumeServer) {
 	s.awaitWrites()
 
 	drainEvents(events)
+	h.shortenDelay(spec, s.ID)
+	s.kill()
+	waitEvent(t, events, spec.InstanceID, driver.EventPaused)
+	h.host.watch.resumes.Clear()
+	require.ErrorContains(t, h.host.tendVolumes(t.Context(), spec.InstanceID), "connection refused")
+	s.start()
+	s.awaitWrites()
+
+	drainEvents(events)
 	fail()
 	must(t, h.Pause(t.Context(), &next(spec).InstanceRef))
 	s.kill()
@@ -173,6 +225,19 @@ func volumeFails(h *testHost, spec *driver.InstanceSpec, s *volumeServer) {
 	require.Equal(t, driver.PowerPaused, h.power(spec), "the guest was asked to pause")
 	must(t, h.Unpause(t.Context(), &next(spec).InstanceRef))
 	s.awaitWrites()
+}
+
+// detachWaitsForTheLastFlush detaches a volume with unflushed data while its server is away.
+func detachWaitsForTheLastFlush(h *testHost, spec *driver.InstanceSpec, l *login, s *volumeServer) {
+	l.require("dd if=/dev/zero of=/dev/$(ls /sys/block | grep 'vd[b-z]') count=1 oflag=direct")
+	s.kill()
+	for range 2 { // the second call no longer finds the disk in the XML
+		ctx, cancel := context.WithTimeout(h.t.Context(), time.Second)
+		require.ErrorIs(h.t, h.DetachVolume(ctx, volumeRequest(spec, s.Volume)), context.DeadlineExceeded)
+		cancel()
+	}
+	s.start()
+	h.detach(spec, s.ID)
 }
 
 // filesComeAndGo attaches a qcow2 file and a read-only raw one to a guest without a SCSI controller.
@@ -227,7 +292,7 @@ func TestLiveMigrationOfAWritingGuest(t *testing.T) {
 	l.writeBlocks()
 	l.close()
 
-	m.prepare()
+	m.check()
 	require.NotContains(t, string(m.req.CheckData), base64.StdEncoding.EncodeToString([]byte(passphrase)))
 	var copied int64
 	for p := range m.begin() {
@@ -264,4 +329,153 @@ func TestLiveMigrationOfAWritingGuest(t *testing.T) {
 	l.close()
 	must(t, m.to.Reboot(t.Context(), &driver.RebootRequest{InstanceRef: next(m.spec).InstanceRef,
 		Type: driver.RebootHard}))
+}
+
+func TestVolumesThatCannotMigrate(t *testing.T) {
+	t.Parallel()
+	p := domaintest.Plan(t, `volume {"File": {"Path": "/v", "Format": "raw"}, "Cache": "writeback"}`,
+		domaintest.Host(), "/i")
+	built, err := p.Build()
+	must(t, err)
+	g := &guest{volumes: built.Devices.Disks[1:]}
+	require.ErrorContains(t, checkVolumesMove(g, &destination{}), "not connected")
+	require.ErrorContains(t, checkVolumesMove(g, &destination{Volumes: p.Spec.Volumes}), "cache mode writeback")
+}
+
+func TestSecretsFollowTheirVolumes(t *testing.T) {
+	t.Parallel()
+	b := realBed(t)
+	const secret = "c2VjcmV0IG9mIGEgdGVzdA=="
+	ceph := driver.Volume{ID: "ceph", Device: "vdb", BootIndex: -1,
+		Encryption: &driver.VolumeEncryption{Format: "luks", Passphrase: []byte(secret)},
+		RBD: &driver.RBDVolume{Monitors: []string{"192.0.2.1:6789"}, Pool: "p", Image: "i", User: "u",
+			Key: secret}}
+	chap := driver.Volume{ID: "chap", Device: "vdc", BootIndex: -1,
+		ISCSI: &driver.ISCSIVolume{Portals: []string{"192.0.2.1:3260"}, IQN: "iqn.a", User: "u", Password: secret}}
+	h, spec := b.host(t, nil), b.blankSpec(t)
+	spec.PowerOn, spec.Volumes = false, []driver.Volume{ceph}
+	h.create(spec)
+	require.Equal(t, 2, h.secrets(spec))
+	h.attach(spec, chap)
+	require.Equal(t, 3, h.secrets(spec))
+	found, _ := exec.Command("grep", "-rlF", "-D", "skip", secret, filepath.Dir(h.host.cfg.StateDir),
+		filepath.Join(b.dir, "v")).Output()
+	require.Empty(t, string(found))
+	h.detach(spec, ceph.ID)
+	require.Equal(t, 1, h.secrets(spec))
+	spec.Volumes = []driver.Volume{ceph}
+	must(t, h.Redefine(t.Context(), next(spec)))
+	require.Equal(t, 2, h.secrets(spec))
+	h.restart()
+	must(t, h.Destroy(t.Context(), &driver.DestroyRequest{InstanceRef: spec.InstanceRef}))
+	require.Zero(t, h.secrets(spec))
+}
+
+func TestVolumesThatAreRefused(t *testing.T) {
+	t.Parallel()
+	b := realBed(t)
+	wrongKey, sata, away := b.encryptedVolume(t, "vdb"), b.blankVolume(t, "vdb"), b.blankVolume(t, "vdb")
+	wrongKey.Encryption.Passphrase, sata.Bus = []byte("wrong"), "sata"
+	away.kill()
+	h, spec := b.host(t, nil), b.blankSpec(t)
+	h.create(spec)
+	overlay := driver.Volume{ID: "overlay", File: &driver.FileVolume{Path: b.volumeFile(t), Format: "qcow2"}}
+	must(t, h.host.storage.qemuImg.Create(t.Context(), overlay.File.Path, mib, diskOf(spec.Image)))
+	for want, v := range map[string]driver.Volume{
+		"Invalid password": wrongKey.Volume, "stop it first": sata.Volume, "is an overlay": overlay,
+	} {
+		_, err := h.AttachVolume(t.Context(), volumeRequest(spec, v))
+		require.ErrorContains(t, err, want)
+	}
+	require.Zero(t, h.secrets(spec))
+	require.Empty(t, h.guest(spec).devices)
+
+	h.stop(spec)
+	h.attach(spec, away.Volume)
+	h.configure(map[string]any{"call_timeout": "3s"})
+	wantKind(t, h.Start(t.Context(), &next(spec).InstanceRef), driver.KindUnavailable)
+}
+
+func TestEachKindOfNBDDiskGetsItsDelay(t *testing.T) {
+	t.Parallel()
+	b := realBed(t)
+	server := b.blankVolume(t, "")
+	h, spec := b.host(t, map[string]any{"machine_type": "q35"}), b.blankSpec(t)
+	volumes := []driver.Volume{
+		{CDROM: true}, {Bus: "sata", Cache: driver.CacheWritethrough}, {Bus: "usb", Cache: driver.CacheUnsafe},
+		{Bus: "scsi", Shared: true}, {ReadOnly: true}, {Limits: &driver.VolumeLimits{TotalIOPS: 10}},
+	}
+	for i := range volumes {
+		volumes[i].ID, volumes[i].BootIndex, volumes[i].NBD = fmt.Sprint(i), -1, server.NBD
+	}
+	spec.Volumes = slices.Clone(volumes[:3])
+	h.create(spec)
+	for _, v := range volumes[3:] {
+		h.attach(spec, v)
+	}
+	g := h.guest(spec)
+	nodes, err := h.host.monitor(t.Context(), g).Nodes()
+	must(t, err)
+	for _, v := range volumes {
+		format, storage := qmp.NodeNames(g.volume(v.ID))
+		require.NotZero(t, nodes[storage].WriteThreshold, "the mark of the delay of %+v", v)
+		require.Equal(t, v.ReadOnly || v.CDROM, nodes[format].ReadOnly)
+	}
+}
+
+func TestDetachWaitsForTheGuest(t *testing.T) {
+	t.Parallel()
+	b := realBed(t)
+	v := b.blankVolume(t, "vdb")
+	h, spec := b.host(t, nil), b.blankSpec(t) // without a system, it releases nothing
+	h.create(spec)
+	h.attach(spec, v.Volume)
+	must(t, h.Pause(t.Context(), &next(spec).InstanceRef))
+	ctx, cancel := context.WithTimeout(t.Context(), unplugEvery+time.Second)
+	defer cancel()
+	require.ErrorIs(t, h.DetachVolume(ctx, volumeRequest(spec, v.Volume)), context.DeadlineExceeded)
+	require.Equal(t, driver.PowerPaused, h.power(spec))
+	h.stop(spec)
+	require.NotNil(t, h.guest(spec).device(v.ID), "the definition keeps the volume")
+}
+
+func TestVolumesStayBehindInAColdMove(t *testing.T) {
+	t.Parallel()
+	b := realBed(t)
+	here := b.rootVolume(t)
+	there := here.elsewhere(b)
+	from, to, spec, dir := b.host(t, nil), b.host(t, nil), b.spec(t, "moved"), t.TempDir()
+	spec.Image, spec.PowerOn, spec.Volumes = nil, false, []driver.Volume{here.Volume}
+	from.create(spec)
+	files, err := from.ExportDisks(t.Context(), &driver.MigrateRequest{InstanceRef: spec.InstanceRef, DiskDir: dir})
+	must(t, err)
+	require.Len(t, files, 1, "only the machine type")
+	must(t, from.Destroy(t.Context(), &driver.DestroyRequest{InstanceRef: spec.InstanceRef, DestroyDisks: true}))
+	here.kill()
+	spec = next(spec)
+	spec.Volumes, spec.RootGiB = []driver.Volume{there.Volume}, 1
+	must(t, to.ImportDisks(t.Context(),
+		&driver.MigrateRequest{InstanceRef: spec.InstanceRef, Spec: spec, DiskDir: dir}))
+	_, err = disktool.Run(t.Context(), "qemu-img", "compare", b.image, there.file)
+	must(t, err)
+
+	rebuilt := next(spec)
+	rebuilt.Image, rebuilt.PowerOn = b.blankSpec(t).Image, true
+	_, err = to.Rebuild(t.Context(), rebuilt)
+	must(t, err)
+	require.Nil(t, to.host.storage.find(spec.InstanceID, domain.Root))
+}
+
+func TestBackoff(t *testing.T) {
+	t.Parallel()
+	var b backoff
+	var allowed []int
+	for second := range 100 {
+		if b.allow("i", time.Unix(int64(second), 0)) {
+			allowed = append(allowed, second)
+		}
+	}
+	require.Equal(t, []int{0, 1, 2, 4, 8, 16, 32, 62, 92}, allowed)
+	require.True(t, b.allow("i", time.Unix(200, 0)))
+	require.True(t, b.allow("i", time.Unix(201, 0)), "a quiet minute ends the backoff")
 }

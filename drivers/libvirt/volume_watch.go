@@ -17,38 +17,42 @@ import (
 const (
 	// volumePoll is how often the driver looks at the guests whose volumes need attention.
 	volumePoll = 500 * time.Millisecond
-	// resumeAtLeastEvery bounds the growing wait between the resumes of a guest whose volume keeps
+	// longestBackoff bounds the growing wait between the resumes of a guest whose volume keeps
 	// failing, as on a full store.
-	resumeAtLeastEvery = 30 * time.Second
+	longestBackoff = 30 * time.Second
 )
 
-// volumeWatch has the guests whose volumes may need attention: each one that has started, was paused
-// or was resumed, and all of them after a new connection to libvirtd.
+// volumeWatch has the guests whose volumes may need attention: each one that has had an event, and
+// all of them after a new connection to libvirtd.
 type volumeWatch struct {
-	pending sync.Map // by instance id
-	resumes sync.Map // lastResume by instance id
-}
-
-// lastResume is when a guest was resumed after an I/O error, and how long the next resume waits.
-type lastResume struct {
-	at   time.Time
-	wait time.Duration
+	pending           sync.Map // by instance id
+	resumes, warnings backoff
 }
 
 func (w *volumeWatch) add(id string) { w.pending.Store(id, true) }
 
-// mayResume reports whether a guest may be resumed now, and if so counts the attempt.
-func (w *volumeWatch) mayResume(id string, now time.Time) bool {
-	stored, _ := w.resumes.Load(id)
-	last, _ := stored.(lastResume)
+// backoff spaces out the repetitions of an action for each instance.
+type backoff struct {
+	sync.Map // lastTry by instance id
+}
+
+type lastTry struct {
+	at   time.Time
+	wait time.Duration
+}
+
+// allow reports whether the action is due, and if so doubles the wait for the next one.
+func (b *backoff) allow(id string, now time.Time) bool {
+	stored, _ := b.Load(id)
+	last, _ := stored.(lastTry)
 	since := now.Sub(last.at)
 	if since < last.wait {
 		return false
 	}
-	if since > 2*resumeAtLeastEvery {
+	if since > 2*longestBackoff {
 		last.wait = 0
 	}
-	w.resumes.Store(id, lastResume{at: now, wait: min(max(2*last.wait, volumePoll), resumeAtLeastEvery)})
+	b.Store(id, lastTry{at: now, wait: min(max(2*last.wait, volumePoll), longestBackoff)})
 	return true
 }
 
@@ -89,14 +93,16 @@ func (h *host) protectVolumes(ctx context.Context, id string) {
 func (h *host) tendVolumes(ctx context.Context, id string) error {
 	g, err := h.find(ctx, id)
 	if err != nil || g == nil || len(g.volumes) == 0 {
+		h.watch.resumes.Delete(id)
+		h.watch.warnings.Delete(id)
 		return err
 	}
 	p, err := h.power(ctx, g)
 	if err != nil || p.state != golibvirt.DomainRunning && !p.ioError() {
 		return err
 	}
-	if j, err := h.job(ctx, g); err != nil || j.migrates() {
-		return errors.Join(err, errors.New("the guest is being migrated"))
+	if err := h.checkNotMigrating(ctx, g); err != nil {
+		return err
 	}
 	if p.ioError() {
 		return h.resumeAfterError(ctx, g)
@@ -115,7 +121,11 @@ func (h *host) setDelay(ctx context.Context, g *guest, disk *libvirtxml.DomainDi
 	if err := checkServer(ctx, disk); err != nil {
 		return err
 	}
-	return nbd.SetDelay(h.monitor(ctx, g), disk, domain.ReconnectDelay)
+	err := nbd.SetDelay(h.monitor(ctx, g), disk, domain.ReconnectDelay)
+	if err != nil && h.watch.warnings.allow(g.id, time.Now()) {
+		h.log.Warn("reconnect delay not set", "instance_id", g.id, "volume", domain.VolumeID(disk), "error", err)
+	}
+	return err
 }
 
 // checkServer returns an error if a disk is on NBD and its server is away.
@@ -132,11 +142,7 @@ func (h *host) resumeAfterError(ctx context.Context, g *guest) error {
 	if isFile(g.folder.held()) {
 		return nil
 	}
-	failed, err := call(ctx, h.slow, describe("read the disk errors of", g.id),
-		func(s *session) ([]golibvirt.DomainDiskError, error) {
-			failed, _, err := s.DomainGetDiskErrors(g.domain, uint32(len(g.disks)+len(g.volumes)), 0)
-			return failed, err
-		})
+	failed, err := h.diskErrors(ctx, g)
 	if err != nil {
 		return err
 	}
@@ -149,10 +155,19 @@ func (h *host) resumeAfterError(ctx context.Context, g *guest) error {
 			return err
 		}
 	}
-	if !h.watch.mayResume(g.id, time.Now()) {
+	if !h.watch.resumes.allow(g.id, time.Now()) {
 		return errors.New("the guest was resumed a moment ago")
 	}
 	h.log.Info("resuming a guest after an I/O error of a volume", "instance_id", g.id)
 	h.watch.add(g.id)
 	return do(ctx, h.slow, describe("unpause", g.id), func(s *session) error { return s.DomainResume(g.domain) })
+}
+
+// diskErrors returns the disks of a running guest whose last request has failed.
+func (h *host) diskErrors(ctx context.Context, g *guest) ([]golibvirt.DomainDiskError, error) {
+	return call(ctx, h.slow, describe("read the disk errors of", g.id),
+		func(s *session) ([]golibvirt.DomainDiskError, error) {
+			failed, _, err := s.DomainGetDiskErrors(g.domain, uint32(len(g.disks)+len(g.volumes)), 0)
+			return failed, err
+		})
 }

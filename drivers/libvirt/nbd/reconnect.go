@@ -45,7 +45,8 @@ func NeedsDelay(disk *libvirtxml.DomainDisk) bool {
 //
 // QEMU cannot change the delay of a node. So the disk moves to a spare node, libvirt's node is made
 // anew under its name, and the disk moves back. A repetition completes a call that was interrupted
-// at any step, and does nothing after one that was not.
+// at any step, and does nothing after one that was not. A disk without a format node cannot move,
+// and stays as it is: its guest has migrated from an old libvirt to a new one.
 func SetDelay(m qmp.Monitor, disk *libvirtxml.DomainDisk, seconds int) error {
 	nodes, err := m.Nodes()
 	if err != nil {
@@ -53,7 +54,7 @@ func SetDelay(m qmp.Monitor, disk *libvirtxml.DomainDisk, seconds int) error {
 	}
 	format, storage := qmp.NodeNames(disk)
 	spare := sparePrefix + format
-	if nodes[storage].WriteThreshold == patched {
+	if nodes[storage].WriteThreshold == patched || nodes[format].Name == "" {
 		return nil
 	}
 	top, err := formatOptions(m, disk, nodes[format])
@@ -98,9 +99,6 @@ func RemoveSpares(m qmp.Monitor) error {
 // formatOptions repeats the options of a disk's upper node, because a reopen resets those that it
 // lacks.
 func formatOptions(m qmp.Monitor, disk *libvirtxml.DomainDisk, node qmp.Node) (qmp.Object, error) {
-	if node.Name == "" {
-		return nil, fmt.Errorf("QEMU has no format node for the disk %s; restart the guest", disk.Target.Dev)
-	}
 	options := sharedOptions(disk, node.Name, node)
 	options["driver"] = node.Driver
 	if node.Driver != "luks" {

@@ -84,7 +84,9 @@ type Header struct {
 	ClusterBits   uint32
 	Size          int64
 	Encryption    uint32
-	Tables        [36]byte
+	TableEntries  uint32 // of the L1 table
+	TableOffset   int64
+	_             [24]byte
 	Incompatible  uint64 // feature bits, since version 3
 }
 
@@ -104,7 +106,8 @@ func ReadHeader(r io.Reader) (*Header, error) {
 	return h, nil
 }
 
-func diskOf(v *driver.Volume) (d Disk, err error) {
+// DiskOf returns the disk of a volume of kind file, block or nbd.
+func DiskOf(v *driver.Volume) (d Disk, err error) {
 	switch v.Kind() {
 	case driver.VolumeFile:
 		d, err = Image(v.File.Path, v.File.Format)

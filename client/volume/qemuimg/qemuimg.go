@@ -9,8 +9,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
+	"runtime"
 	"strconv"
 	"strings"
 
@@ -29,7 +31,7 @@ func Write(ctx context.Context, path, format string, to *driver.Volume) error {
 	if err != nil {
 		return err
 	}
-	target, err := diskOf(to)
+	target, err := DiskOf(to)
 	if err != nil {
 		return err
 	}
@@ -42,7 +44,7 @@ func Read(ctx context.Context, from *driver.Volume, path, format string) error {
 	if err := checkFormat(format); err != nil {
 		return err
 	}
-	source, err := diskOf(from)
+	source, err := DiskOf(from)
 	if err != nil {
 		return err
 	}
@@ -84,7 +86,11 @@ func Copy(ctx context.Context, source, target Disk, targetIsZero bool) error {
 
 // Size returns the number of bytes that a guest sees.
 func Size(ctx context.Context, d Disk) (int64, error) {
-	out, err := run(ctx, d.Passphrase, "info", "--output=json", d.Node.name())
+	top := maps.Clone(d.Node)
+	if _, chained := top["backing"]; chained {
+		top["backing"] = nil // this command refuses options for the files that it does not open
+	}
+	out, err := run(ctx, d.Passphrase, "info", "--output=json", top.name())
 	if err != nil {
 		return 0, err
 	}
@@ -123,6 +129,13 @@ func Grow(ctx context.Context, n Node, size int64) error {
 	return err
 }
 
+// Commit writes the data of a qcow2 node into its backing node, and leaves the node itself
+// unchanged. A rate of 0 bytes per second is no limit.
+func Commit(ctx context.Context, n Node, rate int64) error {
+	_, err := run(ctx, nil, "commit", "-d", "-t", "writeback", "-r", strconv.FormatInt(rate, 10), n.name())
+	return err
+}
+
 // literal keeps QEMU from taking the start of a relative path for a protocol or an option.
 func literal(path string) string {
 	if strings.HasPrefix(path, "/") {
@@ -140,6 +153,9 @@ func run(ctx context.Context, passphrase []byte, command string, args ...string)
 	cmd.Args = append(cmd.Args, args...)
 	cmd.Env = append(os.Environ(), "LC_ALL=C")
 	endWithParent(cmd)
+	// To Linux the parent is the thread, which another goroutine could lock and end.
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
 	out, err := cmd.Output()
 	var exit *exec.ExitError
 	switch {

@@ -1,0 +1,171 @@
+// Package nbd is a client of the Network Block Device protocol for health checks and tests. It sends
+// one request at a time, and neither encrypts nor reconnects.
+package nbd
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+)
+
+// Numbers of the protocol.
+const (
+	greetingMagic = 0x4e42444d41474943
+	optionMagic   = 0x49484156454f5054
+	requestMagic  = 0x25609513
+	replyMagic    = 0x67446698
+
+	fixedNewstyleNoZeroes = 3
+	optionGo              = 7
+	replyAck              = 1
+	replyInfo             = 3
+	infoExport            = 0
+	maxOptionReply        = 8192
+
+	commandRead  = 0
+	commandWrite = 1
+	commandFlush = 3
+)
+
+// Errno is an error with which the server has answered a request.
+type Errno uint32
+
+func (e Errno) Error() string { return fmt.Sprintf("the NBD server reports error %d", uint32(e)) }
+
+// Conn is a connection to an export. It is not safe for concurrent use.
+type Conn struct {
+	// Size is the size of the export in bytes.
+	Size int64
+
+	conn net.Conn
+	stop func() bool
+}
+
+// Dial connects to an export on a unix socket. The connection ends with ctx.
+func Dial(ctx context.Context, socket, export string) (*Conn, error) {
+	c, err := greet(ctx, "unix", socket)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.open(export); err != nil {
+		c.Close()
+		return nil, fmt.Errorf("cannot open the NBD export %q: %w", export, err)
+	}
+	return c, nil
+}
+
+// open selects an export with NBD_OPT_GO. QEMU 7.2 crashes if a client leaves during the simpler
+// NBD_OPT_EXPORT_NAME.
+func (c *Conn) open(export string) error {
+	option := struct {
+		Flags                      uint32
+		Magic                      uint64
+		Option, Length, NameLength uint32
+	}{fixedNewstyleNoZeroes, optionMagic, optionGo, uint32(4 + len(export) + 2), uint32(len(export))}
+	var reply struct {
+		Magic                uint64
+		Option, Type, Length uint32
+	}
+	err := c.exchange(option, append([]byte(export), 0, 0), &reply) // no further information is asked for
+	for ; err == nil && reply.Type != replyAck; err = binary.Read(c.conn, binary.BigEndian, &reply) {
+		data, err := io.ReadAll(io.LimitReader(c.conn, int64(min(reply.Length, maxOptionReply))))
+		if err != nil {
+			return err
+		}
+		if reply.Type != replyInfo {
+			return fmt.Errorf("refused: %s", data)
+		}
+		if len(data) >= 10 && binary.BigEndian.Uint16(data) == infoExport {
+			c.Size = int64(binary.BigEndian.Uint64(data[2:]))
+		}
+	}
+	return err
+}
+
+// Ping returns nil if an NBD server answers on a TCP address.
+func Ping(ctx context.Context, address string) error {
+	c, err := greet(ctx, "tcp", address)
+	if err == nil {
+		c.Close()
+	}
+	return err
+}
+
+func greet(ctx context.Context, network, address string) (*Conn, error) {
+	conn, err := new(net.Dialer).DialContext(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	c := &Conn{conn: conn, stop: context.AfterFunc(ctx, func() { _ = conn.Close() })}
+	var greeting struct {
+		Magic, Style uint64
+		Flags        uint16
+	}
+	err = binary.Read(conn, binary.BigEndian, &greeting)
+	if err == nil && (greeting.Magic != greetingMagic || greeting.Style != optionMagic) {
+		err = errors.New("unknown protocol")
+	}
+	if err != nil {
+		c.Close()
+		return nil, fmt.Errorf("no NBD server answers on %s: %w", address, err)
+	}
+	return c, nil
+}
+
+// Close ends the connection.
+func (c *Conn) Close() {
+	c.stop()
+	_ = c.conn.Close()
+}
+
+// Read fills p with the data at offset.
+func (c *Conn) Read(p []byte, offset int64) error {
+	if err := c.request(commandRead, offset, len(p), nil); err != nil {
+		return err
+	}
+	_, err := io.ReadFull(c.conn, p)
+	return err
+}
+
+// Write returns nil when the server has acknowledged the data.
+func (c *Conn) Write(p []byte, offset int64) error { return c.request(commandWrite, offset, len(p), p) }
+
+// Flush returns nil when all acknowledged writes are durable.
+func (c *Conn) Flush() error { return c.request(commandFlush, 0, 0, nil) }
+
+func (c *Conn) request(command uint16, offset int64, length int, payload []byte) error {
+	request := struct {
+		Magic          uint32
+		Flags, Command uint16
+		Cookie, Offset int64
+		Length         uint32
+	}{Magic: requestMagic, Command: command, Offset: offset, Length: uint32(length)}
+	var reply struct {
+		Magic  uint32
+		Error  Errno
+		Cookie int64
+	}
+	switch err := c.exchange(request, payload, &reply); {
+	case err != nil:
+		return err
+	case reply.Magic != replyMagic:
+		return fmt.Errorf("invalid NBD reply with magic %#x", reply.Magic)
+	case reply.Error != 0:
+		return reply.Error
+	}
+	return nil
+}
+
+func (c *Conn) exchange(header any, payload []byte, reply any) error {
+	message, err := binary.Append(nil, binary.BigEndian, header)
+	if err != nil {
+		return err
+	}
+	if _, err := c.conn.Write(append(message, payload...)); err != nil {
+		return err
+	}
+	return binary.Read(c.conn, binary.BigEndian, reply)
+}

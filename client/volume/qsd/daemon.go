@@ -1,0 +1,186 @@
+// Package qsd runs qemu-storage-daemon. A daemon is no child of the process that starts it. All that
+// is known about it lies in a directory, so any later process can watch, call and kill it.
+package qsd
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"time"
+)
+
+// Program is the name of the program, which is looked up in PATH.
+const Program = "qemu-storage-daemon"
+
+// Files in the directory of a daemon.
+const (
+	pidFile     = "pid" // locked for as long as the daemon lives
+	monitorFile = "qmp"
+	eventsFile  = "events"
+	logFile     = "log"
+)
+
+// ListenerFD is the number under which the daemon has the listener that was passed to Start.
+const ListenerFD = "6"
+
+// Daemon is the directory of a daemon, which may or may not be running. Callers must not run Start
+// concurrently with Start or Kill.
+type Daemon string
+
+func (d Daemon) path(name string) string { return filepath.Join(string(d), name) }
+
+// Start runs the daemon in its existing directory, and returns when it has processed its arguments.
+// It closes listener. If the daemon fails, the error has its messages.
+func (d Daemon) Start(ctx context.Context, listener *os.File, args ...string) error {
+	if err := d.spawn(listener, args); err != nil {
+		return fmt.Errorf("cannot start %s: %w", Program, err)
+	}
+	err := d.Call(ctx, "query-version", nil, nil)
+	if err == nil {
+		return nil
+	}
+	killErr := d.Kill()
+	messages, _ := os.ReadFile(d.path(logFile))
+	return errors.Join(fmt.Errorf("%s did not start: %w: %s", Program, err, bytes.TrimSpace(messages)), killErr)
+}
+
+func (d Daemon) spawn(listener *os.File, args []string) error {
+	defer func() { _ = listener.Close() }()
+	program, err := exec.LookPath(Program)
+	if err != nil {
+		return err
+	}
+	var files []*os.File
+	var failures error
+	keep := func(f *os.File, err error) *os.File {
+		files, failures = append(files, f), errors.Join(failures, err)
+		return f
+	}
+	defer func() {
+		for _, f := range files {
+			_ = f.Close()
+		}
+	}()
+
+	// The shell records the pid even if this process is killed meanwhile.
+	cmd := exec.Command("/bin/sh", append([]string{"-c", `"$0" "$@" <&7 & echo $! >&3`, program}, args...)...)
+	// A second monitor writes events to a file, also while no caller is connected. The daemon holds
+	// both ends of its input, because the end of the input would turn the events off.
+	cmd.Args = append(cmd.Args, "--chardev", "stdio,id=events,signal=off", "--monitor", "chardev=events",
+		"--chardev", "socket,id=qmp,fd=4,server=on,wait=off", "--monitor", "chardev=qmp")
+	input, feed, err := os.Pipe()
+	keep(input, err)
+	_, err = feed.WriteString(`{"execute":"qmp_capabilities"}`)
+	cmd.ExtraFiles = []*os.File{keep(createLocked(d.path(pidFile))), keep(Listen(d.path(monitorFile), -1)),
+		keep(feed, err), listener, input}
+	cmd.Stdout, cmd.Stderr = keep(os.Create(d.path(eventsFile))), keep(os.Create(d.path(logFile)))
+	cmd.Dir, cmd.Env = "/", append(os.Environ(), "LC_ALL=C")
+	if failures != nil {
+		return failures
+	}
+	ownSession(cmd)
+	return cmd.Run()
+}
+
+// Running reports whether the daemon's process exists.
+func (d Daemon) Running() bool { return isLocked(d.path(pidFile)) }
+
+// Process returns the daemon's process, or nil if it has none. The caller must release it.
+func (d Daemon) Process() *os.Process {
+	text, _ := os.ReadFile(d.path(pidFile))
+	pid, err := strconv.Atoi(string(bytes.TrimSpace(text)))
+	if err != nil || pid <= 0 {
+		return nil
+	}
+	// The handle is taken first: if the lock is held afterwards, the pid has not been reused.
+	p, err := os.FindProcess(pid)
+	if err != nil {
+		return nil
+	}
+	if !d.Running() {
+		_ = p.Release()
+		return nil
+	}
+	return p
+}
+
+// Kill ends the daemon at once, and returns nil when it can no longer read or write.
+func (d Daemon) Kill() error {
+	const timeout = 30 * time.Second
+	for began := time.Now(); d.Running(); time.Sleep(2 * time.Millisecond) {
+		if time.Since(began) > timeout {
+			return fmt.Errorf("the %s in %s has not exited %s after it was killed", Program, d, timeout)
+		}
+		if p := d.Process(); p != nil {
+			_ = p.Kill()
+			_ = p.Release()
+		}
+	}
+	return nil
+}
+
+// Listen returns a listening unix socket to which only its owner can connect. An owner of -1 is this
+// process's user. It replaces an existing socket atomically, so clients always find one. The length
+// of the path is not limited.
+func Listen(path string, owner int) (*os.File, error) {
+	// Only this user can enter the directory, so the socket is never open to others.
+	private, err := os.MkdirTemp(filepath.Dir(path), ".socket")
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = os.RemoveAll(private) }()
+	name := filepath.Join(private, "new")
+	var l *net.UnixListener
+	err = withShortPath(name, func(short string) (err error) {
+		l, err = net.ListenUnix("unix", &net.UnixAddr{Name: short})
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	l.SetUnlinkOnClose(false)
+	defer func() { _ = l.Close() }()
+	if err := errors.Join(os.Chmod(name, 0o600), os.Chown(name, owner, -1)); err != nil {
+		return nil, err
+	}
+	if err := os.Rename(name, path); err != nil {
+		return nil, err
+	}
+	return l.File()
+}
+
+// withShortPath calls f with a name of the file that fits into the address of a unix socket.
+func withShortPath(path string, f func(short string) error) error {
+	dir, err := os.Open(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	defer func() { _ = dir.Close() }()
+	return f(fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), filepath.Base(path)))
+}
+
+// Event is an event of QMP.
+type Event struct {
+	Name string          `json:"event"`
+	Data json.RawMessage `json:"data"`
+}
+
+// Events returns the events since the last Start, also those of a daemon that has exited.
+func (d Daemon) Events() []Event {
+	text, _ := os.ReadFile(d.path(eventsFile))
+	var events []Event
+	for line := range bytes.Lines(text) {
+		var e Event
+		if json.Unmarshal(line, &e) == nil && e.Name != "" {
+			events = append(events, e)
+		}
+	}
+	return events
+}

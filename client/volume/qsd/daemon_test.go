@@ -1,0 +1,81 @@
+package qsd
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
+
+	"github.com/kilonova-cloud/kilonova/client/volume/nbd"
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
+	"github.com/kilonova-cloud/kilonova/internal/testwait"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// start runs a daemon that exports a node as "disk", in a directory that is too long for a socket.
+func start(t *testing.T, node string) (d Daemon, socket string, err error) {
+	if _, err := exec.LookPath(Program); err != nil {
+		testtool.Missing(t, err.Error())
+	}
+	d = Daemon(filepath.Join(t.TempDir(), strings.Repeat("long", 30)))
+	require.NoError(t, os.Mkdir(string(d), 0o700))
+	t.Cleanup(func() { require.NoError(t, d.Kill()) })
+	socket = filepath.Join(t.TempDir(), "s")
+	listener, err := Listen(socket, -1)
+	require.NoError(t, err)
+	return d, socket, d.Start(t.Context(), listener, "--blockdev", node+",node-name=disk",
+		"--nbd-server", "addr.type=fd,addr.str="+ListenerFD, "--export", "nbd,id=e,node-name=disk,writable=on")
+}
+
+func TestLifeOfADaemon(t *testing.T) {
+	t.Parallel()
+	d, socket, err := start(t, "null-co,size=8192,read-zeroes=on")
+	require.NoError(t, err)
+	require.True(t, d.Running())
+	require.ErrorContains(t, d.Call(t.Context(), "no-such-command", nil, nil), "not been found")
+
+	_, err = nbd.Dial(t.Context(), socket, "other")
+	require.ErrorContains(t, err, "not present")
+	conn, err := nbd.Dial(t.Context(), socket, "disk")
+	require.NoError(t, err)
+	defer conn.Close()
+	require.EqualValues(t, 8192, conn.Size)
+	require.NoError(t, conn.Read(make([]byte, 512), 0))
+	require.ErrorAs(t, conn.Write(make([]byte, 512), 8192), new(nbd.Errno))
+
+	require.NoError(t, d.Call(t.Context(), "nbd-server-stop", nil, nil))
+	require.Eventually(t, func() bool { return len(d.Events()) > 0 }, testwait.Timeout, time.Millisecond)
+	require.NoError(t, d.Kill())
+	require.False(t, d.Running())
+	require.Nil(t, d.Process())
+	require.Equal(t, "BLOCK_EXPORT_DELETED", d.Events()[0].Name)
+}
+
+func TestFailedStartSaysWhy(t *testing.T) {
+	t.Parallel()
+	d, _, err := start(t, "file,filename=missing")
+	require.ErrorContains(t, err, "Could not open 'missing'")
+	require.False(t, d.Running())
+}
+
+func TestDaemonSurvivesClientsThatGiveUp(t *testing.T) {
+	t.Parallel()
+	d, socket, err := start(t, "null-co")
+	require.NoError(t, err)
+	for i := range 1000 {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Duration(i)*time.Microsecond/2)
+		if conn, err := nbd.Dial(ctx, socket, "disk"); err == nil {
+			_ = conn.Flush()
+			conn.Close()
+		}
+		cancel()
+	}
+	require.NoError(t, d.Call(t.Context(), "query-version", nil, nil))
+}

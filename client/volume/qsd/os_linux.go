@@ -1,0 +1,40 @@
+package qsd
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"os/exec"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// createLocked replaces a file by a locked one. The lock lasts until every process that has
+// inherited the file has closed it.
+func createLocked(path string) (*os.File, error) {
+	if isLocked(path) {
+		return nil, errors.New("it is running already")
+	}
+	f, err := os.Create(path + ".new")
+	if err != nil {
+		return nil, err
+	}
+	if err = unix.Flock(int(f.Fd()), unix.LOCK_EX); err == nil {
+		err = os.Rename(f.Name(), path)
+	}
+	return f, err
+}
+
+// isLocked answers true if it cannot tell, so that no caller takes a daemon for dead by mistake.
+func isLocked(path string) bool {
+	f, err := os.Open(path)
+	if err != nil {
+		return !errors.Is(err, fs.ErrNotExist)
+	}
+	defer func() { _ = f.Close() }()
+	return unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB) != nil
+}
+
+// ownSession keeps signals for this process's group or terminal from the daemon.
+func ownSession(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} }

@@ -1,0 +1,15 @@
+//go:build !linux
+
+package qsd
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+)
+
+func createLocked(string) (*os.File, error) { return nil, errors.New("storage daemons need Linux") }
+
+func isLocked(string) bool { return false }
+
+func ownSession(*exec.Cmd) {}

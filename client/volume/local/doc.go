@@ -1,0 +1,35 @@
+// Package local is the volume store that needs nothing but QEMU and a directory on each host.
+//
+// # Files
+//
+// A copy of a volume is a chain of qcow2 layers. Only the top one is written; a snapshot is a frozen
+// layer with a name. A state file lists the layers and has the highest generation seen. Backing file
+// names in the layers are never used. Frozen layers without a name are merged in the background.
+//
+// # Processes
+//
+// The data path consists of storage daemons, which do not need the agent:
+//
+//	guest → engine → own copy
+//	          ↑    ↘ replica → copy on another host
+//	       gateway ← forwarder ← guest on another host
+//
+// The engine runs on Layout.Engine and acknowledges a write when all copies that are in sync have
+// it. Guests connect to the engine or a forwarder on a unix socket. Replicas and gateways listen on
+// TCP, each for one client with its own TLS key.
+//
+// A daemon is never reconfigured, but replaced. Its clients wait, reconnect and repeat their open
+// requests. They cannot know that a cache was lost meanwhile, so every write is made durable before
+// it is acknowledged, and killing a daemon is always safe.
+//
+// # Rules
+//
+//   - The engine never drops a copy by itself. Writes wait until the servers have marked the copy
+//     stale, and a new engine runs without it.
+//   - A copy serves one engine at a time. It records the generation before it opens, and refuses
+//     lower ones. Every new engine gets a new key, so late packets of an old one change nothing.
+//   - Copies may differ in writes that were never acknowledged. A guest that outlives the engine
+//     repeats them. Otherwise all copies but one become stale.
+//   - A stale copy fetches frozen layers in rounds that get shorter, the last one while the engine is
+//     stopped. From then on it gets all writes, and only then is it reported as in sync.
+package local

@@ -1,0 +1,236 @@
+package local
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"maps"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/client/volume/qsd"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// Connect implements volume.Store.
+func (s *Store) Connect(ctx context.Context, l *volumes.Layout) (disk *driver.Volume, err error) {
+	err = s.call(ctx, l, func(ctx context.Context, v *vol) error {
+		return v.withFront(ctx, func(ctx context.Context, now *volumes.Layout) error {
+			reason := useGuest
+			if !slices.Contains(l.Hosts, v.host) {
+				reason = useJob
+			}
+			if !v.mayUse(now, reason) {
+				return structs.Errorf(structs.KindConflict, "host %s may not use volume %s", v.host, v.id)
+			}
+			before := v.run.get().Use
+			if err := v.updateRun(func(r *runState) { r.Use = reason }); err != nil {
+				return err
+			}
+			err := v.converge(ctx, now)
+			if before == "" && structs.IsKind(err, structs.KindNotFound) {
+				return errors.Join(err, v.updateRun(func(r *runState) { r.Use = "" }))
+			}
+			return err
+		})
+	})
+	if err != nil {
+		return nil, err
+	}
+	return nbdDisk(l.ID, s.socket(string(l.ID))), nil
+}
+
+func nbdDisk(id structs.VolumeID, socket string) *driver.Volume {
+	return &driver.Volume{ID: string(id), NBD: &driver.NBDVolume{Socket: socket, Export: string(id)}}
+}
+
+func (v *vol) mayUse(l *volumes.Layout, reason use) bool {
+	return slices.Contains(l.Hosts, v.host) || reason == useJob && l.Engine == v.host
+}
+
+// Disconnect implements volume.Store.
+func (s *Store) Disconnect(ctx context.Context, l *volumes.Layout) error {
+	return s.call(ctx, l, func(ctx context.Context, v *vol) error {
+		return v.withFront(ctx, func(ctx context.Context, l *volumes.Layout) error {
+			if err := v.updateRun(func(r *runState) { r.Use = "" }); err != nil {
+				return err
+			}
+			return v.converge(ctx, l)
+		})
+	})
+}
+
+// Fence implements volume.Store.
+func (s *Store) Fence(ctx context.Context, l *volumes.Layout) error {
+	return s.call(ctx, l, func(ctx context.Context, v *vol) error { return v.withFront(ctx, v.fence) })
+}
+
+// fence cuts off guests of hosts that have left, and engines of lower generations. Such an engine
+// writes to every copy that is in sync now, so one copy that refuses it is enough.
+func (v *vol) fence(ctx context.Context, l *volumes.Layout) error {
+	if l.Engine != v.host {
+		if _, err := v.ask(ctx, l, l.Engine, request{Op: opFence}); err != nil {
+			return err
+		}
+		return errors.Join(v.converge(ctx, l), v.recordGeneration())
+	}
+	if err := v.converge(ctx, l); err != nil {
+		return err
+	}
+	err := v.noData()
+	for _, host := range v.members(l) {
+		if _, err = v.askRepeatedly(ctx, l, host, request{Op: opStatus}); err == nil {
+			break
+		}
+	}
+	return err
+}
+
+// converge runs the engine, forwarder and gateways that the layout and the users need, and no others.
+// The caller holds the front.
+func (v *vol) converge(ctx context.Context, l *volumes.Layout) error {
+	if err := v.dismissUsers(l); err != nil {
+		return err
+	}
+	r := v.run.get()
+	if l.Engine == v.host && r.inUse() {
+		if err := v.ensureEngine(ctx, l); err != nil {
+			return err
+		}
+		return v.ensureGateways(ctx)
+	}
+	if _, err := v.stopEngine(ctx, l); err != nil {
+		return err
+	}
+	if r.Use != "" {
+		return errors.Join(v.ensureForwarder(ctx, l), v.closeMembers(ctx, l))
+	}
+	return v.rest(ctx, l)
+}
+
+// dismissUsers forgets the users that the layout no longer allows, and ends their gateways.
+func (v *vol) dismissUsers(l *volumes.Layout) error {
+	left := func(host structs.HostID, _ endpoint) bool {
+		return l.Engine != v.host || !slices.Contains(l.Hosts, host)
+	}
+	for host, e := range v.run.get().Gateways {
+		if left(host, e) {
+			if err := v.kill(gatewayDaemon(host)); err != nil {
+				return err
+			}
+		}
+	}
+	return v.updateRun(func(r *runState) {
+		maps.DeleteFunc(r.Gateways, left)
+		if !v.mayUse(l, r.Use) {
+			r.Use = ""
+		}
+	})
+}
+
+// rest removes the front of a volume that has no users here, after its engine has stopped.
+func (v *vol) rest(ctx context.Context, l *volumes.Layout) error {
+	if s := v.run.get().Forwarder; s != nil {
+		if err := v.kill(forwarderDaemon); err != nil {
+			return err
+		}
+		// If this fails, the gateway ends when this host leaves the layout.
+		limited, cancel := context.WithTimeout(ctx, v.store.cfg.CopyTimeout/4)
+		defer cancel()
+		_, _ = v.ask(limited, l, s.Peer, request{Op: opDetach, Session: s.Endpoint.id()})
+	}
+	v.closeListener()
+	if err := removeFile(v.socket()); err != nil {
+		return err
+	}
+	if err := v.updateRun(func(r *runState) { r.Forwarder, r.Served = nil, false }); err != nil {
+		return err
+	}
+	if err := v.closeMembers(ctx, l); err != nil {
+		return err
+	}
+	return v.tidy()
+}
+
+func removeFile(path string) error {
+	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// holdSocket puts a new listener in the place of the guests' socket. A guest whose daemon ends then
+// waits in its queue for the next one; a refused guest would pause for seconds before it tries again.
+func (v *vol) holdSocket() error {
+	err := v.updateRun(func(r *runState) { r.Listening = false })
+	if err == nil && v.listener == nil {
+		v.listener, err = qsd.Listen(v.socket(), v.store.guestUID)
+	}
+	return err
+}
+
+// listens reports whether the engine or the forwarder accepts guests.
+func (v *vol) listens(daemon string) bool { return v.run.get().Listening && v.daemon(daemon).Running() }
+
+func (v *vol) takeListener() *os.File {
+	listener := v.listener
+	v.listener = nil
+	return listener
+}
+
+func (v *vol) closeListener() {
+	if listener := v.takeListener(); listener != nil {
+		_ = listener.Close()
+	}
+}
+
+// tendFront converges, reports a rebuilt copy, and checks that the data path answers.
+func (v *vol) tendFront(ctx context.Context) (again bool, err error) {
+	if l, _ := v.current(); l == nil {
+		return false, nil
+	}
+	err = v.withFront(ctx, func(ctx context.Context, l *volumes.Layout) error {
+		if err := v.converge(ctx, l); err != nil || l.Engine != v.host {
+			return err
+		}
+		if host := v.joining(l); host != "" {
+			return v.reportRebuilt(ctx, l, host)
+		}
+		again, err = v.checkIdle(ctx, l)
+		return err
+	})
+	_, epoch := v.current()
+	probing, cancel := within(ctx, epoch)
+	defer cancel()
+	r := v.run.get()
+	switch {
+	case r.Engine != nil && r.Engine.Plan.Generation != 0:
+		err = errors.Join(err, v.checkEngine(probing, r.Engine))
+	case r.Forwarder != nil && err == nil:
+		err = v.checkForwarder(probing)
+	}
+	if epoch.Err() != nil {
+		return true, nil
+	}
+	return again || r.inUse() || len(r.Opened) > 0, err
+}
+
+// checkIdle surveys the copies of an unused volume whose last engine has not closed them. It gives
+// an engine on another host some time to do so, and reports whether it is still waiting.
+func (v *vol) checkIdle(ctx context.Context, l *volumes.Layout) (waiting bool, err error) {
+	if v.run.get().inUse() || v.state.get().OpenBy == "" || len(v.members(l)) < 2 {
+		v.openSince = time.Time{}
+		return false, nil
+	}
+	if v.openSince.IsZero() {
+		v.openSince = time.Now()
+	}
+	if time.Since(v.openSince) < v.store.cfg.CopyTimeout {
+		return true, nil
+	}
+	_, _, err = v.survey(ctx, l)
+	return false, err
+}

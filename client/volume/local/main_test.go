@@ -1,0 +1,73 @@
+package local
+
+import (
+	"flag"
+	"math/rand/v2"
+	"net/netip"
+	"os/exec"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"go.uber.org/goleak"
+
+	"github.com/kilonova-cloud/kilonova/client/volume"
+	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
+	"github.com/kilonova-cloud/kilonova/client/volume/qsd"
+	"github.com/kilonova-cloud/kilonova/client/volume/storetest"
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+var long = flag.Bool("long", false, "crash at every step of each method, not only at some")
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+func needQEMU(t testing.TB) {
+	for _, program := range []string{qsd.Program, qemuimg.Program} {
+		if _, err := exec.LookPath(program); err != nil {
+			testtool.Missing(t, err.Error())
+		}
+	}
+}
+
+// open returns stores that check often, but wait long for a copy, because the machine may be busy.
+func open(t testing.TB, configure func(*Config)) storetest.Open {
+	needQEMU(t)
+	return func(h storetest.Host) (volume.Store, error) {
+		cfg := Config{Dir: h.Dir, RunDir: h.RunDir, HostID: h.ID, Cluster: h.Cluster,
+			Address: netip.MustParseAddr("127.0.0.1"), CheckInterval: 200 * time.Millisecond,
+			CopyTimeout: 20 * time.Second,
+			Logger: hclog.New(&hclog.LoggerOptions{Name: string(h.ID), Output: t.Output(), Level: hclog.Debug,
+				TimeFormat: "04:05.000"})}
+		if configure != nil {
+			configure(&cfg)
+		}
+		s, err := New(cfg)
+		if err != nil {
+			return nil, err
+		}
+		s.step = h.Step
+		return s, nil
+	}
+}
+
+func TestConformance(t *testing.T) {
+	t.Parallel()
+	for name, cfg := range map[string]storetest.Config{
+		"one copy":          {Copies: []structs.HostID{"a"}, Guest: "a"},
+		"one remote copy":   {Copies: []structs.HostID{"a"}, Guest: "b"},
+		"two copies":        {Copies: []structs.HostID{"a", "b"}, Guest: "a"},
+		"two remote copies": {Copies: []structs.HostID{"a", "b"}, Guest: "c"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			cfg.Open = open(t, nil)
+			if !*long {
+				cfg.Stride = 10
+				cfg.FirstStep = 1 + rand.IntN(cfg.Stride)
+			}
+			storetest.Run(t, cfg)
+		})
+	}
+}

@@ -1,0 +1,394 @@
+package local
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+)
+
+// stallTimeout is how long a transfer may make no progress.
+func (s *Store) stallTimeout() time.Duration { return 3 * s.cfg.CopyTimeout }
+
+// read returns the frozen layers up to a snapshot, or with "" all of them. With freeze they include
+// every write that was acknowledged before the call. They are not merged until done is called.
+func (v *vol) read(ctx context.Context, id structs.SnapshotID, freeze bool) (_ []layer, done func(), err error) {
+	v.readers.Add(1)
+	release := func() {
+		v.lastRead.Store(time.Now().UnixNano())
+		v.readers.Add(-1)
+		v.mergeWorker.wake()
+	}
+	defer func() {
+		if err != nil {
+			release()
+		}
+	}()
+	err = v.withLock(ctx, func() error {
+		v.stopMerge()
+		v.mergeRounds = 0
+		if top := v.state.get().Top; top != "" {
+			freeze = freeze && !isEmpty(v.path(top))
+			return nil
+		}
+		return v.noData()
+	})
+	if err == nil && freeze {
+		token := randomName()
+		err = v.interrupt(ctx, func() error { return v.freeze(ctx, token, "") })
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	s := v.state.get()
+	if id == "" {
+		return s.Frozen, release, nil
+	}
+	if i := s.find(id); i >= 0 {
+		return s.Frozen[:i+1], release, nil
+	}
+	return nil, nil, v.noSnapshot(id)
+}
+
+// sendLayers answers a read with the files that the reader lacks.
+func (v *vol) sendLayers(ctx context.Context, r *request, conn io.WriteCloser) error {
+	layers, done, err := v.read(ctx, r.Snapshot, r.Freeze)
+	if err != nil {
+		return err
+	}
+	defer done()
+	answer := &response{}
+	if answer.Size, err = v.size(); err != nil {
+		return err
+	}
+	var files []*os.File
+	known := knownLayers(layers, r.Have)
+	for i, l := range layers {
+		info := layerInfo{Token: l.Token, Snapshot: l.Snapshot}
+		if i >= known {
+			f, err := os.Open(v.path(l.File))
+			if err != nil {
+				return err
+			}
+			defer func() { _ = f.Close() }()
+			if info.Length, err = f.Seek(0, io.SeekEnd); err != nil {
+				return err
+			}
+			files, info.Allocated = append(files, f), allocated(f.Name())
+		}
+		answer.Layers = append(answer.Layers, info)
+	}
+	watchdog := time.AfterFunc(v.store.stallTimeout(), func() { _ = conn.Close() })
+	defer watchdog.Stop()
+	err = send(conn, answer)
+	for i, f := range files {
+		data := io.NewSectionReader(f, 0, answer.Layers[known+i].Length)
+		for err == nil {
+			watchdog.Reset(v.store.stallTimeout())
+			_, err = io.CopyN(conn, data, clusterSize)
+		}
+		if errors.Is(err, io.EOF) {
+			err = nil
+		}
+	}
+	if err != nil {
+		_ = conn.Close() // an answer would be taken for data
+	}
+	return nil
+}
+
+// knownLayers returns how many of the lowest layers a reader does not need: it has the data as of
+// the last of them, and of each snapshot among them.
+func knownLayers(layers []layer, have []string) (count int) {
+	for i, l := range layers {
+		if slices.Contains(have, l.Token) {
+			count = i + 1
+		} else if l.Snapshot != "" {
+			break
+		}
+	}
+	return count
+}
+
+// download receives the files of a read.
+type download struct {
+	store    *Store
+	data     io.Reader
+	size     int64 // of the disk
+	rate     int64 // bytes per second; 0 is no limit
+	watchdog *time.Timer
+	began    time.Time
+	received int64
+}
+
+// download sends a read to a host and calls f with its answer.
+func (s *Store) download(ctx context.Context, host structs.HostID, r *request,
+	f func(*response, *download) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	watchdog := time.AfterFunc(s.stallTimeout(), cancel)
+	defer watchdog.Stop()
+	r.Op = opRead
+	return s.exchange(ctx, host, r, func(answer *response, data io.Reader) error {
+		if err := checkSize(answer.Size / gib); err != nil {
+			return err
+		}
+		return f(answer, &download{store: s, data: data, size: answer.Size, watchdog: watchdog, began: time.Now()})
+	})
+}
+
+// next writes the next file to path, sparse. It refuses a file that is not a plain qcow2 layer of the
+// disk, and erases the name of its backing file.
+func (d *download) next(ctx context.Context, info layerInfo, path string) (err error) {
+	if info.Length <= 0 || info.Length > 2*d.size {
+		return fmt.Errorf("invalid layer of %d bytes for a disk of %d", info.Length, d.size)
+	}
+	if err := d.store.checkSpace(info.Allocated); err != nil {
+		return err
+	}
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	buffer, zeros := make([]byte, clusterSize), make([]byte, clusterSize)
+	for offset := int64(0); offset < info.Length; offset += clusterSize {
+		chunk := buffer[:min(clusterSize, info.Length-offset)]
+		if _, err := io.ReadFull(d.data, chunk); err != nil {
+			return err
+		}
+		if offset == 0 {
+			if err := d.cleanHeader(chunk); err != nil {
+				return err
+			}
+		}
+		if !bytes.Equal(chunk, zeros[:len(chunk)]) {
+			if _, err := f.WriteAt(chunk, offset); err != nil {
+				return err
+			}
+		}
+		if err := d.pace(ctx, f); err != nil {
+			return err
+		}
+	}
+	return f.Truncate(info.Length)
+}
+
+func (d *download) cleanHeader(chunk []byte) error {
+	h, err := qemuimg.ReadHeader(bytes.NewReader(chunk))
+	if err != nil {
+		return err
+	}
+	if h.Version != 3 || h.Incompatible != 0 || 1<<h.ClusterBits != clusterSize || h.Size <= 0 || h.Size > d.size {
+		return structs.Errorf(structs.KindInvalid, "the received qcow2 file is not a layer of the volume")
+	}
+	clear(chunk[8:20]) // the offset and the length of the backing file's name
+	return nil
+}
+
+// pace follows each cluster. It keeps the rate, and bounds the data in the page cache and on the disk.
+func (d *download) pace(ctx context.Context, f *os.File) error {
+	d.received += clusterSize
+	d.watchdog.Reset(d.store.stallTimeout())
+	if d.received%(64*mib) == 0 {
+		if err := errors.Join(f.Sync(), d.store.checkSpace(0)); err != nil {
+			return err
+		}
+	}
+	if d.rate == 0 {
+		return nil
+	}
+	due := d.began.Add(time.Duration(float64(d.received) / float64(d.rate) * float64(time.Second)))
+	return sleep(ctx, time.Until(due))
+}
+
+// pull makes this host's copy, which is stale or new, equal to the present data of another one. With
+// r.Last it also gets a top layer. An interrupted pull keeps the layers that it has received.
+func (v *vol) pull(ctx context.Context, r *request, answer *response) error {
+	l, epoch := v.current()
+	ctx, cancel := within(ctx, epoch)
+	defer cancel()
+	if r.Limited {
+		if err := v.store.pulls.lock(ctx); err != nil {
+			return err
+		}
+		defer v.store.pulls.unlock()
+	}
+	if err := v.pulling.lock(ctx); err != nil {
+		return err
+	}
+	defer v.pulling.unlock()
+	defer v.state.hold()()
+	err := v.withClosedFiles(ctx, r, func() error {
+		if l == nil || !slices.Contains(l.InSync(), r.From) || r.From == v.host ||
+			slices.Contains(l.InSync(), v.host) && v.state.get().Top != "" {
+			return structs.Errorf(structs.KindConflict, "host %s may not replace its copy of volume %s by that of %s",
+				v.host, v.id, r.From)
+		}
+		return v.endReplica()
+	})
+	if err != nil {
+		return err
+	}
+	// The source freezes a layer only when the earlier ones have arrived, so that attempts that fail
+	// do not lengthen its chain.
+	for _, freeze := range []bool{false, true} {
+		if err := v.pullLayers(ctx, r, freeze, answer); err != nil {
+			return err
+		}
+	}
+	if !r.Last {
+		return nil
+	}
+	return v.withLock(ctx, func() error { return v.newTop(ctx, answer.Size, func(*state) {}) })
+}
+
+func (v *vol) pullLayers(ctx context.Context, r *request, freeze bool, result *response) error {
+	read := &request{Volume: v.id, Generation: r.Generation, Freeze: freeze}
+	for _, l := range v.state.get().Frozen {
+		read.Have = append(read.Have, l.Token)
+	}
+	dir, remove, err := v.tempDir()
+	if err != nil {
+		return err
+	}
+	defer remove()
+	return v.store.download(ctx, r.From, read, func(answer *response, d *download) error {
+		if r.Limited {
+			d.rate = v.store.cfg.RebuildRate
+		}
+		known := slices.IndexFunc(answer.Layers, func(l layerInfo) bool { return l.Length != 0 })
+		if known < 0 {
+			known = len(answer.Layers)
+		}
+		if err := v.withLock(ctx, func() error { return v.keepLayers(answer.Layers[:known]) }); err != nil {
+			return err
+		}
+		for _, info := range answer.Layers[known:] {
+			path := filepath.Join(dir, "layer")
+			if err := d.next(ctx, info, path); err != nil {
+				return err
+			}
+			if err := v.withLock(ctx, func() error { return v.appendLayer(path, info) }); err != nil {
+				return err
+			}
+		}
+		result.Size, result.Pulled, result.Took = answer.Size, result.Pulled+d.received, result.Took+time.Since(d.began)
+		return nil
+	})
+}
+
+// keepLayers drops all above the last of the source's layers, and takes over their names.
+func (v *vol) keepLayers(source []layerInfo) error {
+	names := map[string]structs.SnapshotID{}
+	count := 0
+	for _, info := range source {
+		names[info.Token] = info.Snapshot
+		count = 1 + slices.IndexFunc(v.state.get().Frozen, func(l layer) bool { return l.Token == info.Token })
+	}
+	if count == 0 && len(source) > 0 {
+		return errors.New("the source has left out a layer that this host lacks")
+	}
+	return v.updateLayers(func(s *state) {
+		s.Frozen, s.Top, s.OpenBy = s.Frozen[:count], "", ""
+		for i := range s.Frozen {
+			s.Frozen[i].Snapshot = names[s.Frozen[i].Token]
+		}
+	})
+}
+
+func (v *vol) appendLayer(path string, info layerInfo) error {
+	file, err := v.install(path)
+	if err != nil {
+		return err
+	}
+	return v.updateLayers(func(s *state) {
+		s.Frozen = append(s.Frozen, layer{File: file, Token: info.Token, Snapshot: info.Snapshot})
+	})
+}
+
+// obtain returns files with a snapshot of the source, or with "" its present data. The source is this
+// volume or another one, on any host. The files do not change until done is called.
+func (v *vol) obtain(ctx context.Context, source *volumes.Layout, id structs.SnapshotID) (paths []string, done func(),
+	err error) {
+	dir, remove, err := v.tempDir()
+	if err != nil {
+		return nil, nil, err
+	}
+	var size int64
+	release := func() {}
+	if slices.Contains(source.InSync(), v.host) {
+		paths, size, release, err = v.store.readOwn(ctx, source, id)
+	} else {
+		paths, size, err = v.store.readOthers(ctx, source, id, dir)
+	}
+	if err != nil {
+		remove()
+		return nil, nil, err
+	}
+	done = func() {
+		release()
+		remove()
+	}
+	if id == "" { // the volume may have no layers, or have grown since the last one
+		paths = append(paths, filepath.Join(dir, "top"))
+		if err := qemuimg.Create(ctx, paths[len(paths)-1], size); err != nil {
+			done()
+			return nil, nil, err
+		}
+	}
+	return paths, done, nil
+}
+
+func (s *Store) readOwn(ctx context.Context, l *volumes.Layout, id structs.SnapshotID) (paths []string, size int64,
+	done func(), err error) {
+	err = s.call(ctx, l, func(ctx context.Context, v *vol) (err error) {
+		if size, err = v.size(); err != nil {
+			return err
+		}
+		var layers []layer
+		layers, done, err = v.read(ctx, id, id == "")
+		paths = v.pathsOf(layers)
+		return err
+	})
+	return paths, size, done, err
+}
+
+// readOthers downloads layers into dir from the first copy that can send them.
+func (s *Store) readOthers(ctx context.Context, l *volumes.Layout, id structs.SnapshotID, dir string) (paths []string,
+	size int64, err error) {
+	err = structs.Errorf(structs.KindNotFound, "volume %s has no copy", l.ID)
+	for _, host := range l.InSync() {
+		for _, path := range paths {
+			_ = os.Remove(path)
+		}
+		paths = nil
+		r := &request{Volume: l.ID, Generation: l.Generation, Snapshot: id, Freeze: id == ""}
+		err = s.download(ctx, host, r, func(answer *response, d *download) (err error) {
+			size = answer.Size
+			for _, info := range answer.Layers {
+				paths = append(paths, filepath.Join(dir, randomName()))
+				if err = d.next(ctx, info, paths[len(paths)-1]); err != nil {
+					return err
+				}
+			}
+			if id != "" && len(paths) == 0 {
+				return fmt.Errorf("host %s has sent no layer of snapshot %s", host, id)
+			}
+			return nil
+		})
+		if err == nil {
+			break
+		}
+	}
+	return paths, size, err
+}

@@ -170,13 +170,13 @@ func (a *Agent) assign(as *volumes.Assignment, again bool) {
 		a.volumes[as.ID] = e
 	}
 	e.assignment, e.dirty = as, true
-	if r := a.Replicator(as.Store); r != nil {
+	if r := a.Replicator(as.Store); r != nil && !as.Verify {
 		r.Follow(&as.Layout)
 	}
 	if e.cancel != nil && (as.Job == nil || as.Job.Number != e.job) {
 		e.cancel()
 	}
-	if !e.hasDone(as) {
+	if !e.hasDone(as) || as.Verify && again { // a further restore asks again
 		e.finished = false
 	} else if again {
 		a.queue(e.last)
@@ -189,10 +189,15 @@ func (a *Agent) assign(as *volumes.Assignment, again bool) {
 
 // hasDone reports whether the job or removal that an assignment asks for is finished.
 func (e *entry) hasDone(as *volumes.Assignment) bool {
-	if as.Remove {
-		return e.finished && e.last.Job == 0 && e.last.Generation == as.Generation
+	switch {
+	case !e.finished:
+		return false
+	case as.Verify:
+		return e.last.Verified
+	case as.Remove:
+		return e.last == volumes.Outcome{VolumeID: as.ID, Generation: as.Generation}
 	}
-	return e.finished && as.Job != nil && e.last.Job == as.Job.Number
+	return as.Job != nil && e.last.Job == as.Job.Number
 }
 
 // queue adds an outcome to those that wait for Outcomes. The caller holds mu.

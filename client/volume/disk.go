@@ -29,9 +29,11 @@ func (a *Agent) connect(ctx context.Context, e *entry) error {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	switch {
-	case as.Remove && !done:
-		return a.remove(ctx, s, e, as)
+	case done && as.Job == nil:
 	case as.Remove:
+		return a.remove(ctx, s, e, as)
+	case as.Verify:
+		return a.verify(ctx, s, e, as)
 	case a.usable(as):
 		e.idle = false
 		_, err = s.Connect(ctx, &as.Layout)
@@ -51,15 +53,30 @@ func (a *Agent) remove(ctx context.Context, s Store, e *entry, as *volumes.Assig
 		return err
 	}
 	a.finish(e, volumes.Outcome{VolumeID: as.ID, Generation: as.Generation})
-	if newer, _ := a.current(e); newer != nil && !newer.Remove && a.Replicator(newer.Store) != nil {
+	if newer, _ := a.current(e); newer != nil && !newer.Remove && !newer.Verify &&
+		a.Replicator(newer.Store) != nil {
 		a.Replicator(newer.Store).Follow(&newer.Layout) // Delete has dropped what the store knew
 	}
 	return nil
 }
 
+// verify reports the generation of the host's copy.
+func (a *Agent) verify(ctx context.Context, s Store, e *entry, as *volumes.Assignment) error {
+	found, err := s.List(ctx)
+	if err != nil {
+		return err
+	}
+	o := volumes.Outcome{VolumeID: as.ID, Verified: true}
+	if i := slices.IndexFunc(found, func(f Found) bool { return f.ID == as.ID && f.SizeGiB > 0 }); i >= 0 {
+		o.Generation = found[i].Generation
+	}
+	a.finish(e, o)
+	return nil
+}
+
 // usable reports whether a guest on this host may use the volume.
 func (a *Agent) usable(as *volumes.Assignment) bool {
-	return slices.Contains(as.Hosts, a.cfg.HostID) && !as.Writing && !as.NoData
+	return slices.Contains(as.Hosts, a.cfg.HostID) && !as.Writing && !as.NoData && !as.Verify
 }
 
 // Disk waits until a guest can use a volume, and returns it for the driver.
@@ -129,7 +146,7 @@ func (a *Agent) connectFor(ctx context.Context, s Store, e *entry, d *volumes.Gu
 	}
 	disk := *encrypted(connected, as)
 	disk.Device, disk.Bus, disk.BootIndex = strings.TrimPrefix(d.Device, "/dev/"), d.Bus, d.BootIndex
-	disk.ReadOnly, disk.Shared, disk.Cache = d.ReadOnly, d.Shared, driver.CacheNone
+	disk.CDROM, disk.ReadOnly, disk.Shared, disk.Cache = d.CDROM, d.ReadOnly || d.CDROM, d.Shared, driver.CacheNone
 	if d.Limits != (volumes.Limits{}) {
 		disk.Limits = new(driver.VolumeLimits(d.Limits))
 	}

@@ -157,7 +157,7 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 	}
 	storage := volume.New(a.server, volume.Options{Images: co.Images, ImageLimits: co.ImageLimits})
 	others, own := a.networkServices()
-	computing := compute.New(a.server, co, others)
+	computing := compute.New(a.server, co, compute.ClusterVolumes(a.server, storage, others))
 	parts := apis.Parts{Core: a.server, Compute: computing, Identity: identities, Network: own, Volume: storage,
 		Log: a.logger, Membership: a.member, Native: native.Options{Auth: auth, Version: version.Get().Version,
 			Compute:       computing,

@@ -33,6 +33,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
 // startSecure starts a development agent with a CA. Leases do not end during a test.
@@ -119,19 +120,24 @@ func requestsAs(h *instances.Host) map[string]any {
 	id, epoch := h.ID, h.Epoch
 	session := networks.HostSession{HostID: id, Epoch: epoch}
 	return map[string]any{
-		"Host.Register":     &instances.HostRegisterRequest{Host: *h},
-		"Host.Heartbeat":    &instances.HostHeartbeatRequest{Beats: []instances.HostBeat{{HostID: id, Epoch: epoch}}},
-		"Host.Leave":        &instances.HostLeaveRequest{HostID: id, Epoch: epoch},
-		"Host.Report":       &instances.OperationReportRequest{HostID: id, Epoch: epoch},
-		"Host.Sync":         &instances.InstanceSyncRequest{HostID: id, Epoch: epoch},
-		"Host.Reconcile":    &instances.HostReconcileRequest{HostID: id, Epoch: epoch},
-		"Host.Watch":        streamed{&instances.HostWatchRequest{HostID: id, Epoch: epoch}},
-		"Blob.Fetched":      &blobstream.BlobFetchedRequest{HostID: id, Epoch: epoch, SHA512: "a"},
-		"Guest.Get":         &instances.GuestRequest{HostSession: session},
-		"Guest.SetPassword": &instances.GuestPasswordRequest{HostSession: session},
-		"Network.Report":    &networks.ReportPortsRequest{HostSession: session},
-		"Network.Bind":      &instances.BindPortsRequest{HostSession: session},
-		"Network.Watch":     streamed{&networks.WatchRequest{HostSession: session}},
+		"Host.Register":       &instances.HostRegisterRequest{Host: *h},
+		"Host.Heartbeat":      &instances.HostHeartbeatRequest{Beats: []instances.HostBeat{{HostID: id, Epoch: epoch}}},
+		"Host.Leave":          &instances.HostLeaveRequest{HostID: id, Epoch: epoch},
+		"Host.Report":         &instances.OperationReportRequest{HostID: id, Epoch: epoch},
+		"Host.Sync":           &instances.InstanceSyncRequest{HostID: id, Epoch: epoch},
+		"Host.Reconcile":      &instances.HostReconcileRequest{HostID: id, Epoch: epoch},
+		"Host.Watch":          streamed{&instances.HostWatchRequest{HostID: id, Epoch: epoch}},
+		"Blob.Fetched":        &blobstream.BlobFetchedRequest{HostID: id, Epoch: epoch, SHA512: "a"},
+		"Guest.Get":           &instances.GuestRequest{HostSession: session},
+		"Guest.SetPassword":   &instances.GuestPasswordRequest{HostSession: session},
+		"Network.Report":      &networks.ReportPortsRequest{HostSession: session},
+		"Network.Bind":        &instances.BindPortsRequest{HostSession: session},
+		"Network.Watch":       streamed{&networks.WatchRequest{HostSession: session}},
+		"Volume.Report":       &volumes.ReportRequest{HostSession: volumes.HostSession(session)},
+		"Volume.Watch":        streamed{new(volumes.HostSession(session))},
+		"Volume.Layout":       &volumes.LayoutRequest{HostID: session.HostID},
+		"Volume.ChangeCopies": &volumes.CopyChangeRequest{HostID: session.HostID},
+		"Volume.Address":      &volumes.AddressRequest{HostID: session.HostID},
 	}
 }
 
@@ -151,6 +157,7 @@ func (m *machine) attacks() map[string]any {
 	all["Client.ReadImage"] = all["Blob.Read"]
 	all["Blob.Write"] = streamed{&blobstream.BlobWriteRequest{HostID: m.ID, Epoch: m.record().Epoch, ImageID: img.ID}}
 	all["Client.Disks"] = streamed{disks}
+	all["Client.Volume"] = streamed{&volumes.PeerRequest{From: m.ID, To: m.ID, Store: "fake"}}
 	all["Host.CheckPeer"] = &admission.PeerRequest{Disks: disks}
 	all["Member.Sync"] = map[string][]byte{"csr": csr}
 	return all

@@ -38,6 +38,7 @@ func (s *Server) guestGet(ctx context.Context, req *instances.GuestRequest) (*gu
 		return nil, err
 	}
 	g := guestdata.Of(ins, guestdata.Interfaces(r, ins.ID))
+	g.AddVolumes(r)
 	g.Domain = guestdata.DefaultDomain
 	return g, nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
 // Of returns what the state knows of a guest. The interfaces are those of Interfaces or
@@ -32,6 +33,21 @@ func Of(ins *instances.Instance, interfaces []Interface) *Guest {
 	slices.Sort(g.SecurityGroups)
 	g.SecurityGroups = slices.Compact(g.SecurityGroups)
 	return g
+}
+
+// AddVolumes adds the volumes that the guest has.
+func (g *Guest) AddVolumes(r state.Reader) {
+	for a := range volumes.InstanceDisks(r, g.ID) {
+		if a.Disk.BootIndex == 0 {
+			g.Disks.Root = a.Device
+		} else {
+			g.Disks.Volumes = append(g.Disks.Volumes, a.Device)
+		}
+		if a.Disk.Tag != "" {
+			g.Devices = append(g.Devices, Device{Type: DeviceDisk, Serial: string(a.VolumeID), Path: a.Device,
+				Tags: []string{a.Disk.Tag}})
+		}
+	}
 }
 
 func keyOf(ins *instances.Instance) *Key {

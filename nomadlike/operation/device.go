@@ -33,20 +33,20 @@ var deviceTables = []Table{
 	},
 	{
 		Kind: instances.OpAttachVolume, Action: "attach_volume", Event: "compute_attach_volume",
-		ChangesDisk: true, Internal: true, Allow: volumeStates,
+		ChangesDisk: true, Allow: volumeStates,
 		Steps: []Step{{Name: instances.StepAttach, On: OnHost, Undo: instances.StepDetach, Deadline: 2 * time.Minute,
 			Retries: 1, Backoff: time.Second, Needs: "AttachVolume"}},
 		Done: unchanged, Breaks: never,
 	},
 	{
 		Kind: instances.OpDetachVolume, Action: "detach_volume", Event: "compute_detach_volume",
-		ChangesDisk: true, Internal: true, Allow: volumeStates,
+		ChangesDisk: true, Allow: volumeStates,
 		Steps: []Step{{Name: instances.StepDetach, On: OnHost, Deadline: time.Minute, Retries: 3,
 			Backoff: 2 * time.Second, Needs: "DetachVolume"}},
 		Done: unchanged, Breaks: never,
 	},
 	{
-		Kind: instances.OpExtendVolume, Action: "extend_volume", Event: "compute_extend_volume", Internal: true,
+		Kind: instances.OpExtendVolume, Action: "extend_volume", Event: "compute_extend_volume",
 		Allow: from(instances.VMActive, instances.VMPaused, instances.VMResized, instances.VMStopped),
 		Steps: []Step{{Name: instances.StepExtend, On: OnHost, Deadline: 2 * time.Minute, Retries: 3,
 			Backoff: 2 * time.Second, Needs: "ExtendVolume"}},

@@ -28,6 +28,7 @@ var interruptible = map[instances.OperationKind][]instances.StepName{
 	instances.OpBackup:          {instances.StepSnapshot, instances.StepUpload},
 	instances.OpShelve:          {instances.StepSnapshot, instances.StepUpload},
 	instances.OpAttachInterface: {instances.StepPlug},
+	instances.OpAttachVolume:    {instances.StepAttach},
 
 	// Not poweroff: the guest would finish its shutdown after the undo. Not boot: the guest may have
 	// written to the disk that the undo removes.

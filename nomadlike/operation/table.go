@@ -109,8 +109,6 @@ type Table struct {
 	ConnectsPort, ReleasesPort bool
 	// ChangesDisk marks an operation that makes the pending change of an attachment.
 	ChangesDisk bool
-	// Internal marks an operation that only the state machine begins.
-	Internal bool
 
 	// Moves is the type of the migration record that the operation creates; "" for none.
 	// MigrationDone is the status of the open migration after success, whichever operation created

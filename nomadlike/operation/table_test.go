@@ -43,6 +43,9 @@ var allowed = map[instances.OperationKind]struct{ vm, tasks string }{
 
 	instances.OpAttachInterface: {"active paused stopped", ""},
 	instances.OpDetachInterface: {"active paused stopped", ""},
+	instances.OpAttachVolume:    {"active paused stopped resized soft-delete shelved shelved_offloaded", ""},
+	instances.OpDetachVolume:    {"active paused stopped resized soft-delete shelved shelved_offloaded", ""},
+	instances.OpExtendVolume:    {"active paused stopped resized", ""},
 
 	instances.OpResize:        {"active stopped", ""},
 	instances.OpMigrate:       {"active stopped", ""},

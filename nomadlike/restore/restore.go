@@ -15,6 +15,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
 // PartBytes is the size of the parts.
@@ -109,6 +110,7 @@ func replace(tx *state.Txn, snapshot io.Reader) (fsm.None, error) {
 	settings.Convert(tx, savedFormat)
 	instances.EndHostSessions(tx)
 	instances.CancelExpiries(tx)
+	volumes.Restored(tx)
 	commands.AbandonOperations(tx)
 	return fsm.None{}, nil
 }

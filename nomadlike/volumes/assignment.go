@@ -13,6 +13,8 @@ type Assignment struct {
 	Layout
 	// Remove says that the host is no longer involved, and must remove what it has of the volume.
 	Remove bool `codec:"rm,omitempty"`
+	// Verify says that the layout may be wrong. The host must only report the generation of its copy.
+	Verify bool `codec:"vf,omitempty"`
 	// Writing says that a job is going to replace the volume's data. NoData says that its creation
 	// has failed.
 	Writing bool `codec:"w,omitempty"`
@@ -35,6 +37,9 @@ func AssignmentOf(r state.Reader, host structs.HostID, id structs.VolumeID) *Ass
 	v := GetVolume(r, id)
 	if v == nil || !slices.Contains(v.Involved(), host) {
 		return nil
+	}
+	if v.Doubt != nil {
+		return &Assignment{Layout: v.Layout, Verify: true, NoData: v.Doubt.Refuted}
 	}
 	a := &Assignment{Layout: v.Layout, NoData: v.NoData,
 		Writing: slices.ContainsFunc(v.Jobs, func(j Job) bool { return j.Writes() })}

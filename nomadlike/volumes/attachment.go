@@ -64,3 +64,6 @@ func VolumeAttachments(r state.Reader, id structs.VolumeID) iter.Seq[*Attachment
 func InstanceDisks(r state.Reader, id structs.InstanceID) iter.Seq[*Attachment] {
 	return attachmentTable.Scan(r, "instance", string(id))
 }
+
+// AnyDisk reports whether any instance has a volume.
+func AnyDisk(r state.Reader) bool { return attachmentTable.First(r, "instance") != nil }

@@ -15,6 +15,7 @@ import (
 // Disk is a volume as a device of an instance.
 type Disk struct {
 	Bus                 string `codec:"bus,omitempty"`
+	CDROM               bool   `codec:"cd,omitempty"`
 	Tag                 string `codec:"t,omitempty"`
 	BootIndex           int    `codec:"bi"` // -1 if the guest does not boot from it
 	DeleteOnTermination bool   `codec:"del,omitempty"`
@@ -65,6 +66,9 @@ func AddDisk(tx *state.Txn, ins Instance, s *DiskSpec, requestID string, now str
 		return nil, err
 	}
 	d := s.Disk
+	if d.CDROM {
+		d.Bus = cmp.Or(d.Bus, "sata")
+	}
 	d.Bus, d.SizeGiB, d.Made, d.Hosts = cmp.Or(d.Bus, ins.Bus), v.SizeGiB, s.New != nil, nil
 	a := &Attachment{ID: s.AttachmentID, VolumeID: v.ID, InstanceID: ins.ID, Status: AttachmentReserved, Disk: &d,
 		ReadOnly: v.ReadOnly != nil && *v.ReadOnly, Device: freeDevice(tx, ins, d.Bus), CreatedAt: now}
@@ -124,6 +128,16 @@ func freeDevice(r state.Reader, ins Instance, bus string) string {
 func DiskOf(r state.Reader, ins structs.InstanceID, id structs.VolumeID) *Attachment {
 	for a := range InstanceDisks(r, ins) {
 		if a.VolumeID == id {
+			return a
+		}
+	}
+	return nil
+}
+
+// RootDisk returns the attachment of the volume that an instance boots from, or nil.
+func RootDisk(r state.Reader, ins structs.InstanceID) *Attachment {
+	for a := range InstanceDisks(r, ins) {
+		if a.Disk.BootIndex == 0 {
 			return a
 		}
 	}
@@ -263,6 +277,7 @@ type GuestDisk struct {
 	SizeGiB    int64            `codec:"sz"`
 	Device     string           `codec:"dev"`
 	Bus        string           `codec:"bus,omitempty"`
+	CDROM      bool             `codec:"cd,omitempty"`
 	BootIndex  int              `codec:"bi"`
 	ReadOnly   bool             `codec:"ro,omitempty"`
 	Shared     bool             `codec:"sh,omitempty"`
@@ -280,7 +295,7 @@ func GuestDisks(r state.Reader, id structs.InstanceID, attaching structs.VolumeI
 		}
 		v := GetVolume(r, a.VolumeID)
 		disks = append(disks, GuestDisk{VolumeID: v.ID, Store: v.Store, Generation: v.Generation, SizeGiB: v.SizeGiB,
-			Device: a.Device, Bus: a.Disk.Bus, BootIndex: a.Disk.BootIndex, ReadOnly: a.ReadOnly,
+			Device: a.Device, Bus: a.Disk.Bus, CDROM: a.Disk.CDROM, BootIndex: a.Disk.BootIndex, ReadOnly: a.ReadOnly,
 			Shared: v.Multiattach, Limits: LimitsOf(r, v), NoData: v.NoData})
 	}
 	return disks

@@ -87,7 +87,7 @@ func OnlyCopies(r state.Reader, host structs.HostID) (ids []structs.VolumeID) {
 func ForgetHost(tx *state.Txn, host structs.HostID, now structs.Time) {
 	for _, old := range slices.Collect(HostVolumes(tx, host)) {
 		v := old.Copy()
-		others := slices.DeleteFunc(v.InSync(), func(h structs.HostID) bool { return h == host })
+		others := without(v.InSync(), host)
 		if len(others) > 0 && v.Engine == host {
 			v.TakeOver(others[0], now)
 		}

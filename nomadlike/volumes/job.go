@@ -27,6 +27,7 @@ const (
 	// These are actions of messages only.
 	ActionAttach JobKind = "attach volume"
 	ActionDetach JobKind = "detach volume"
+	ActionVerify JobKind = "verify volume"
 )
 
 // Job is work on the data of a volume. The host of the volume's engine executes it, and repeats it
@@ -56,8 +57,9 @@ func (j *Job) Writes() bool {
 // Outcome is how a job has ended.
 type Outcome struct {
 	VolumeID structs.VolumeID `codec:"v"`
-	Job      uint64           `codec:"j"` // 0 reports the removal of a remnant
-	// Generation is that of the removed remnant.
+	Job      uint64           `codec:"j"` // 0 reports a verification or the removal of a remnant
+	Verified bool             `codec:"vf,omitempty"`
+	// Generation is that of the removed remnant, or of the verified copy.
 	Generation uint64         `codec:"g,omitempty"`
 	Error      *structs.Error `codec:"e,omitempty"`
 }
@@ -98,7 +100,7 @@ func dispatch(tx *state.Txn, v *Volume, now structs.Time) {
 	if len(v.Jobs) > 0 {
 		route(tx, v, now)
 	}
-	for len(v.Jobs) > 0 && !v.awaitsInstance() && !reachable(tx, v.Engine, v.Store) {
+	for len(v.Jobs) > 0 && !v.awaitsInstance() && (v.Doubt != nil || !reachable(tx, v.Engine, v.Store)) {
 		if v.Jobs[0].Kind == JobDelete {
 			removeVolume(tx, v.ID)
 			return
@@ -111,16 +113,19 @@ func dispatch(tx *state.Txn, v *Volume, now structs.Time) {
 // awaitsInstance reports whether the volume is not placed because its instance is not yet.
 func (v *Volume) awaitsInstance() bool { return v.Engine == "" && v.creating() }
 
-// Report applies the outcome of a job or of a remnant's removal. It ignores one that is out of date
-// or from the wrong host.
+// Report applies an outcome. It ignores one that is out of date or from the wrong host.
 func Report(tx *state.Txn, host structs.HostID, o *Outcome, now structs.Time) {
-	if o.Job == 0 {
+	if o.Job == 0 && !o.Verified {
 		if r := remnantTable.Get(tx, string(host), string(o.VolumeID)); r != nil && r.Generation == o.Generation {
 			remnantTable.Delete(tx, string(host), string(o.VolumeID))
 		}
 		return
 	}
 	v, err := edit(tx, o.VolumeID)
+	if err == nil && o.Verified {
+		verify(tx, v, host, o.Generation, now)
+		return
+	}
 	if err != nil || v.Engine != host || len(v.Jobs) == 0 || v.Jobs[0].Number != o.Job {
 		return
 	}

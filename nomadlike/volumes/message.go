@@ -82,6 +82,10 @@ func addMessage(tx *state.Txn, v *Volume, j *Job, kind structs.Kind, cause, deta
 // reasonPublic marks the errors whose message a user may read.
 const reasonPublic = "public"
 
+func publicError(kind structs.Kind, message string) *structs.Error {
+	return &structs.Error{Kind: kind, Reason: reasonPublic, Message: message}
+}
+
 // publicCause words an error without the names of hosts and files. err may be nil.
 func publicCause(err *structs.Error) string {
 	switch {

@@ -99,8 +99,8 @@ func (w *wish) choose(r state.Reader, preferred ...structs.HostID) (*Store, *str
 		}
 		why[0] = "every store " + why[0]
 	}
-	return nil, &structs.Error{Kind: structs.KindNoCapacity, Reason: reasonPublic, Message: fmt.Sprintf(
-		"No store was found for copy %d of the volume: %s", len(w.beside)+1, strings.Join(why, " or "))}
+	return nil, publicError(structs.KindNoCapacity, fmt.Sprintf("No store was found for copy %d of the volume: %s",
+		len(w.beside)+1, strings.Join(why, " or ")))
 }
 
 func (w *wish) first(stores iter.Seq[*Store]) (*Store, map[string]int) {

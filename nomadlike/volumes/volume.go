@@ -59,7 +59,8 @@ type Volume struct {
 	Migration string `codec:"mig,omitempty"`
 	Origin    Origin `codec:"o"`
 	// NoData says that the creation has failed, or that the only copy was lost with its host.
-	NoData bool `codec:"nd,omitempty"`
+	NoData bool   `codec:"nd,omitempty"`
+	Doubt  *Doubt `codec:"doubt,omitempty"` // constant
 	// Jobs are executed in their order. LastJob is the number of the newest one.
 	Jobs      []Job        `codec:"j,omitempty"`
 	LastJob   uint64       `codec:"lj"`

@@ -86,7 +86,9 @@ func beginDelete(tx *state.Txn, v *Volume, requestID string, now structs.Time) {
 	for _, s := range slices.Collect(VolumeSnapshots(tx, v.ID)) {
 		setSnapshotStatus(tx, s.ID, Deleting, now)
 	}
-	v.Status = Deleting
+	if v.Status = Deleting; v.Doubt != nil {
+		v.overrule(tx)
+	}
 	v.enqueue(Job{Kind: JobDelete, RequestID: requestID})
 }
 

@@ -129,10 +129,19 @@ func originOf(r state.Reader, o Origin, job *Job) (source, error) {
 	return source{}, nil
 }
 
+// Content returns Bootable and ImageMetadata of a volume that would be created from an origin.
+func Content(r state.Reader, o Origin) (Attributes, error) {
+	from, err := originOf(r, o, &Job{})
+	return Attributes{Bootable: from.bootable, ImageMetadata: from.imageMetadata}, err
+}
+
 func imageSource(r state.Reader, id structs.ImageID) (source, error) {
 	img := images.GetImage(r, id)
 	if img == nil || img.Status != images.ImageActive {
 		return source{}, Invalid("input received", "Image %s is not active.", id)
+	}
+	if img.SHA512 == "" {
+		return source{}, Invalid("input received", "Image %s has no data.", id)
 	}
 	const gib = 1 << 30
 	size := max(img.MinDiskGiB, (max(img.Size, img.VirtualSize)+gib-1)/gib)

@@ -55,7 +55,7 @@ func (v *Volume) checkMovable(action string) error {
 	if err := v.Require(action, Available, InUse); err != nil {
 		return err
 	}
-	if len(v.Copies) == 0 || len(v.InSync()) < len(v.Copies) {
+	if len(v.Copies) == 0 || len(v.InSync()) < len(v.Copies) || v.Doubt != nil {
 		return Invalid("volume", "All copies of volume %s must be in sync to %s.", v.ID, action)
 	}
 	return nil
@@ -172,6 +172,9 @@ var CopiesChange = fsm.RegisterOnce(314, "volume-copies-change",
 		if err != nil {
 			return nil, err
 		}
+		if v.Doubt != nil {
+			return nil, structs.Errorf(structs.KindConflict, "the copies of volume %s are in doubt after a restore", v.ID)
+		}
 		if err := v.Change(r.HostID, &r.Change, r.Now); err != nil {
 			return nil, err
 		}
@@ -217,17 +220,12 @@ func repair(r state.Reader, v *Volume, now structs.Time) bool {
 		s := GetStore(r, c.HostID, v.Store)
 		return s.DownAt != 0 && now.Sub(s.DownAt) >= RepairAfter
 	})
-	if lost < 0 {
+	if lost < 0 || v.Doubt != nil {
 		return false
 	}
 	host := v.Copies[lost].HostID
 	route(r, v, now)
-	if !reachable(r, v.Engine, v.Store) || !slices.ContainsFunc(v.InSync(), func(h structs.HostID) bool {
-		return reachable(r, h, v.Store)
-	}) {
-		return false
-	}
-	return replaceCopy(r, v, host, now)
+	return reachable(r, v.Engine, v.Store) && v.Reachable(r) && replaceCopy(r, v, host, now)
 }
 
 // replaceCopy removes the copy on a host if another store takes its place or none is needed. A volume

@@ -5,15 +5,14 @@ import (
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
 var (
-	volumeStates = []instances.VMState{instances.VMActive, instances.VMPaused, instances.VMStopped, instances.VMResized,
-		instances.VMSoftDeleted, instances.VMShelved, instances.VMShelvedOffloaded}
-	attachVolume = hotplug("attach_volume", volumeStates...)
-	detachVolume = hotplug("detach_volume", volumeStates...)
+	attachVolume = operation.Of(instances.OpAttachVolume)
+	detachVolume = operation.Of(instances.OpDetachVolume)
 	swapVolume   = hotplug("swap_volume", instances.VMActive, instances.VMPaused, instances.VMResized)
 )
 
@@ -40,7 +39,7 @@ func (s *Service) Attachment(ctx context.Context, caller policy.Caller, ins *ins
 
 // NotAttached is the error for a volume that is not attached to the instance.
 func NotAttached(ins *instances.Instance, volumeID string) error {
-	return notFound("Instance %s is not attached to volume %s", ins.ID, volumeID)
+	return instances.NotAttached(ins.ID, structs.VolumeID(volumeID))
 }
 
 // AttachVolume attaches a volume to an instance; shelved allows it for shelved instances, too.
@@ -56,7 +55,8 @@ func (s *Service) AttachVolume(ctx context.Context, caller policy.Caller, id str
 	if err := checkHotplug(caller, ins, attachVolume); err != nil {
 		return nil, err
 	}
-	if _, err := s.Volumes.Volume(ctx, caller, spec.VolumeID); err != nil {
+	v, err := s.Volumes.Volume(ctx, caller, spec.VolumeID)
+	if err != nil {
 		return nil, err
 	}
 	a, err := s.Attachment(ctx, caller, ins, spec.VolumeID)
@@ -67,6 +67,10 @@ func (s *Service) AttachVolume(ctx context.Context, caller policy.Caller, id str
 		return nil, invalid("Invalid volume: volume %s already attached", spec.VolumeID)
 	case ins.VM == instances.VMShelvedOffloaded && spec.Tag != "":
 		return nil, invalid("Tagged volume attachment is not supported for shelved-offloaded instances.")
+	case v.Multiattach && !spec.Multiattach:
+		return nil, errMultiattach
+	case v.Multiattach && ins.VM == instances.VMShelvedOffloaded:
+		return nil, invalid("Attaching multiattach volumes is not supported for shelved-offloaded instances.")
 	}
 	return s.Attachments.AttachVolume(ctx, caller, ins, spec)
 }

@@ -1,6 +1,7 @@
 package compute_test
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/netip"
@@ -21,8 +22,9 @@ import (
 // networkCloud has the Compute and Network APIs of one cluster. Alice has the network <net>.
 type networkCloud struct {
 	*apitest.Cloud
-	t   *testing.T
-	ids map[string]string // values for <NAME> in paths and bodies
+	t       *testing.T
+	ids     map[string]string // values for <NAME> in paths and bodies
+	version string            // of Compute; "" is the last one with proxies
 }
 
 func newNetworkCloud(t *testing.T) *networkCloud {
@@ -46,14 +48,17 @@ func (c *networkCloud) expand(text string) string {
 }
 
 // call sends "USER METHOD PATH STATUS BODY", checks the status and returns the response. Paths that
-// begin with /v2.0 are those of the Network API. Compute gets the last microversion with proxies.
+// begin with /v2.0 are those of the Network API, and with /v3 of the Block Storage API.
 func (c *networkCloud) call(line string) string {
 	c.t.Helper()
 	f := append(strings.SplitN(c.expand(line), " ", 5), "")
+	version := cmp.Or(c.version, "2.35")
 	if strings.HasPrefix(f[2], "/v2.0/") {
 		f[2] = c.Server.URL + "/network" + f[2]
+	} else if strings.HasPrefix(f[2], "/v3/") {
+		f[2], version = c.Server.URL+"/volume"+f[2], ""
 	}
-	resp, body := c.Do(f[0], "2.35", f[1], f[2], f[4])
+	resp, body := c.Do(f[0], version, f[1], f[2], f[4])
 	if fmt.Sprint(resp.StatusCode) != f[3] {
 		c.t.Errorf("%s: got %d %s", line, resp.StatusCode, body)
 	}

@@ -12,17 +12,39 @@ import (
 // block_device_mapping_v2.
 type BlockDevice struct {
 	SourceType      string // volume, image, snapshot or blank
-	DestinationType string // local or volume
+	DestinationType string // local or volume; "" follows the source
 	UUID            string // of the source
 	VolumeType      string
 	BootIndex       int64  // -1 is a disk that the instance does not boot from
-	Size            int64  // in MiB for swap, else in GiB; 0 is the flavor's
+	Size            int64  // in MiB for swap, else in GiB; 0 is the flavor's or the source's
 	GuestFormat     string // swap, or the file system of a blank local disk
+	// Name is the device name in the request. As with Nova's libvirt driver, the guest gets the next
+	// free one; Name only replaces a device that the image lists.
+	Name string
+	// Suppressed marks an entry that only removes the image's device with that name.
+	Suppressed bool
+
+	// The other fields are for volumes.
+	Bus                 string // "" is that of the image
+	DeviceType          string // disk, cdrom or ""
+	Tag                 string
+	DeleteOnTermination bool
 }
 
-// ErrNoVolumes is the error for a device that needs a volume.
-var ErrNoVolumes = invalid(badMapping + "this cloud has no volume service; map source_type image with boot_index 0, " +
-	"or source_type blank, to destination_type local.")
+// Sources and destinations of block devices.
+const (
+	sourceVolume      = "volume"
+	sourceImage       = "image"
+	sourceSnapshot    = "snapshot"
+	sourceBlank       = "blank"
+	destinationLocal  = "local"
+	destinationVolume = "volume"
+)
+
+func (d *BlockDevice) isVolume() bool {
+	return d.DestinationType == destinationVolume ||
+		d.DestinationType == "" && (d.SourceType == sourceVolume || d.SourceType == sourceSnapshot)
+}
 
 const (
 	badMapping      = "Block Device Mapping is Invalid: "
@@ -34,22 +56,32 @@ const (
 
 var fileSystems = []string{"ext2", "ext3", "ext4", "xfs", "vfat", "ntfs"}
 
-// checkDevices accepts local disks: the image as the root disk, and blank ones. Other devices need
-// volumes.
+var buses = []string{"virtio", "scsi", "sata", "ide", "usb"}
+
+// checkDevices checks the devices of a request as far as that needs no other service.
 func checkDevices(devices []BlockDevice, imageID string) error {
-	roots, blanks := 0, 0
+	var order []int64
+	blanks := 0
 	for i := range devices {
-		if err := devices[i].check(imageID); err != nil {
+		d := &devices[i]
+		if err := d.check(imageID); err != nil {
 			return err
 		}
-		if devices[i].SourceType == "blank" {
+		if d.BootIndex >= 0 {
+			order = append(order, d.BootIndex)
+		}
+		if d.SourceType == sourceBlank && !d.isVolume() {
 			blanks++
-		} else {
-			roots++
 		}
 	}
-	if roots > 1 {
-		return invalid(badBootSequence)
+	if imageID != "" && !slices.Contains(order, 0) { // the image is the root disk
+		order = append(order, 0)
+	}
+	slices.Sort(order)
+	for i, index := range order {
+		if index != int64(i) {
+			return invalid(badBootSequence)
+		}
 	}
 	if blanks >= maxLocalDisks {
 		return invalid(badMapping+"You specified more local devices than the limit allows (%d with the root disk)",
@@ -60,20 +92,40 @@ func checkDevices(devices []BlockDevice, imageID string) error {
 
 func (d *BlockDevice) check(imageID string) error {
 	switch {
-	case d.SourceType == "blank" && d.UUID != "":
+	case d.SourceType == "":
+		return invalid(badMapping + "Invalid source_type field (want volume, image, snapshot or blank).")
+	case d.SourceType == sourceBlank && d.UUID != "":
 		return invalid(badMapping + "Invalid device UUID.")
-	case d.SourceType != "blank" && d.UUID == "":
+	case d.SourceType != sourceBlank && d.UUID == "":
 		return invalid(badMapping + "Missing device UUID.")
-	case d.DestinationType == "local" && d.VolumeType != "":
+	case d.isVolume():
+		return d.checkVolume()
+	case d.VolumeType != "":
 		return invalid(badMapping + "Specifying a volume_type with destination_type=local is not supported.")
-	case d.SourceType == "blank" && d.DestinationType == "local":
+	case d.SourceType == sourceBlank:
 		return d.checkBlank()
-	case d.SourceType != "image" || d.DestinationType != "local":
-		return ErrNoVolumes
-	case imageID == "" || d.BootIndex != 0:
-		return invalid(badMapping + "Mapping image to local is not supported.")
+	case d.SourceType != sourceImage || imageID == "" || d.BootIndex != 0:
+		return invalid(badMapping+"Mapping %s to local is not supported.", d.SourceType)
 	case !strings.EqualFold(d.UUID, imageID):
 		return invalid(badBootSequence)
+	}
+	return nil
+}
+
+func (d *BlockDevice) checkVolume() error {
+	switch {
+	case d.SourceType == sourceVolume && d.VolumeType != "":
+		return invalid(badMapping + "Specifying volume type to existing volume is not supported.")
+	case d.SourceType == sourceImage && d.Size == 0:
+		return invalid(badMapping + "Images with destination_type 'volume' need to have a non-zero size specified")
+	case d.SourceType == sourceBlank && d.Size == 0:
+		return invalid(badMapping + "Blank volumes (source: 'blank', dest: 'volume') need to have non-zero size")
+	case d.Bus != "" && !slices.Contains(buses, d.Bus):
+		return invalid(badMapping+"disk_bus %q is not supported (want %s).", d.Bus, strings.Join(buses, ", "))
+	case d.DeviceType != "" && d.DeviceType != "disk" && d.DeviceType != "cdrom":
+		return invalid(badMapping+"device_type %q is not supported (want disk or cdrom).", d.DeviceType)
+	case d.DeviceType == "cdrom" && d.Bus == "virtio":
+		return invalid(badMapping + "a cdrom cannot be on the bus virtio (want scsi, sata, ide or usb).")
 	}
 	return nil
 }
@@ -94,7 +146,7 @@ func scratchDisks(devices []BlockDevice, flavor *instances.Flavor) (*instances.S
 	var s instances.ScratchDisks
 	free, swaps := flavor.EphemeralGiB, 0
 	for _, d := range devices {
-		if d.SourceType != "blank" {
+		if d.SourceType != sourceBlank || d.isVolume() {
 			continue
 		}
 		if d.GuestFormat == "swap" {

@@ -2,11 +2,14 @@ package compute
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 	"github.com/kilonova-cloud/kilonova/server/oslo"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
@@ -46,17 +49,45 @@ func (s *Service) bootableImage(ctx context.Context, caller policy.Caller, id st
 	return img, nil
 }
 
-// resolveImage sets the image of a new instance and what follows from its properties. The
+// resolveBoot sets the image and the local disks of a new instance, and returns its volumes. The
 // instance's flavor has to be set.
-func (s *Service) resolveImage(ctx context.Context, caller policy.Caller, spec *CreateSpec,
-	ins *instances.Instance) error {
-	if spec.ImageID == "" {
-		return invalid("Missing imageRef attribute")
+func (s *Service) resolveBoot(ctx context.Context, caller policy.Caller, rd state.Reader, spec *CreateSpec,
+	ins *instances.Instance) (disks []volumes.DiskSpec, err error) {
+	var img *images.Image
+	if spec.ImageID != "" {
+		if img, err = s.bootableImage(ctx, caller, spec.ImageID); err != nil {
+			return nil, err
+		}
+		if spec.Devices, err = withImageDevices(spec.Devices, img); err != nil {
+			return nil, err
+		}
 	}
-	img, err := s.bootableImage(ctx, caller, spec.ImageID)
-	if err != nil {
-		return err
+	spec.Devices = slices.DeleteFunc(slices.Clone(spec.Devices), suppressed)
+	if err := checkDevices(spec.Devices, spec.ImageID); err != nil { // again, for those of the image
+		return nil, err
 	}
+	if ins.Scratch, err = scratchDisks(spec.Devices, &ins.Flavor); err != nil {
+		return nil, err
+	}
+	disks, root, err := s.resolveDisks(ctx, caller, rd, spec)
+	switch {
+	case err != nil:
+		return nil, err
+	case root != nil:
+		if img != nil && img.Properties[mappingProperty] != "" { // an image of an instance has its settings
+			root = imageOnVolume(img.Properties)
+		}
+		img, ins.Flavor.RootOnVolume = root, true
+	case img == nil:
+		return nil, invalid("Missing imageRef attribute")
+	case img.Size == 0 && img.Properties[mappingProperty] != "":
+		return nil, invalid(badMapping+"image %s has no data, and needs the root volume that it lists.", img.ID)
+	}
+	return disks, takeImage(caller, spec, ins, img)
+}
+
+// takeImage sets the image of a new instance and what follows from its properties.
+func takeImage(caller policy.Caller, spec *CreateSpec, ins *instances.Instance, img *images.Image) (err error) {
 	if err := checkFit(caller, img, &ins.Flavor); err != nil {
 		return err
 	}
@@ -81,6 +112,9 @@ const gibibyte = int64(1) << 30
 func checkFit(caller policy.Caller, img *images.Image, f *instances.Flavor) error {
 	if img.MinMemoryMiB > f.MemoryMiB {
 		return invalid("Flavor's memory is too small for requested image.")
+	}
+	if f.RootOnVolume {
+		return nil
 	}
 	disk := f.RootGiB * gibibyte
 	if disk == 0 { // the disk gets the image's size, which has no limit

@@ -16,10 +16,12 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
-// CreateSpec describes instances to create. Name, FlavorID and ImageID are required.
+// CreateSpec describes instances to create. Name and FlavorID are required, and so is ImageID
+// unless a device is a root volume.
 type CreateSpec struct {
 	Name        string
 	Description *string
@@ -41,6 +43,7 @@ type CreateSpec struct {
 	Networks       []NetworkRequest
 	SecurityGroups []string // names or ids; empty is the default group of the project
 	Devices        []BlockDevice
+	Multiattach    bool   // the client knows volumes with several attachments
 	DiskConfig     string // AUTO or MANUAL; "" follows the image
 	ConfigDrive    bool
 	KeyName        string // of a keypair of the caller
@@ -80,13 +83,13 @@ func (s *Service) Create(ctx context.Context, caller policy.Caller, spec CreateS
 	if err != nil {
 		return nil, err
 	}
-	connected, err := s.Connector.Connect(ctx, caller, spec.NetworkChoice, spec.Networks, spec.SecurityGroups,
+	model.password = spec.AdminPassword
+	model.connected, err = s.Connector.Connect(ctx, caller, spec.NetworkChoice, spec.Networks, spec.SecurityGroups,
 		spec.MaxCount)
 	if err != nil {
 		return nil, err
 	}
-	ids, err := s.createAll(ctx, caller, rd, &template{model, connected, spec.AdminPassword}, spec.MinCount,
-		spec.MaxCount)
+	ids, err := s.createAll(ctx, caller, rd, model, spec.MinCount, spec.MaxCount)
 	if err != nil {
 		return nil, err
 	}
@@ -114,7 +117,7 @@ func (s *Service) checkCounts(spec *CreateSpec) error {
 // resolve returns the instance that all instances of the request are copies of. It checks the spec
 // in Nova's order, so that clients get the same error for a request with several mistakes.
 func (s *Service) resolve(ctx context.Context, caller policy.Caller, rd state.Reader,
-	spec *CreateSpec) (*instances.Instance, error) {
+	spec *CreateSpec) (*template, error) {
 	if caller.ProjectID == "" {
 		return nil, forbidden("Policy doesn't allow %s to be performed.", RuleCreate.Name())
 	}
@@ -127,7 +130,7 @@ func (s *Service) resolve(ctx context.Context, caller policy.Caller, rd state.Re
 	if ins.PinnedZone, ins.RequestedHost, err = s.resolveZone(caller, rd, spec); err != nil {
 		return nil, err
 	}
-	if err := checkDevices(spec.Devices, spec.ImageID); err != nil {
+	if err := checkDevices(slices.DeleteFunc(slices.Clone(spec.Devices), suppressed), spec.ImageID); err != nil {
 		return nil, err
 	}
 	if err := checkNetworks(spec.Networks, spec.MaxCount); err != nil {
@@ -138,9 +141,6 @@ func (s *Service) resolve(ctx context.Context, caller policy.Caller, rd state.Re
 		return nil, err
 	}
 	ins.Flavor = *flavor
-	if ins.Scratch, err = scratchDisks(spec.Devices, flavor); err != nil {
-		return nil, err
-	}
 	if spec.Hostname != "" && spec.MaxCount > 1 {
 		return nil, invalid("Unable to allocate a single hostname to multiple instances")
 	}
@@ -149,7 +149,8 @@ func (s *Service) resolve(ctx context.Context, caller policy.Caller, rd state.Re
 			return nil, err
 		}
 	}
-	if err := s.resolveImage(ctx, caller, spec, ins); err != nil {
+	model := &template{Instance: ins}
+	if model.disks, err = s.resolveBoot(ctx, caller, rd, spec, ins); err != nil {
 		return nil, err
 	}
 	if err := checkHardware(rd, ins.Flavor.HardwareInput(ins.ImageProps)); err != nil {
@@ -171,8 +172,10 @@ func (s *Service) resolve(ctx context.Context, caller policy.Caller, rd state.Re
 	if ins.ServerGroupID, ins.SchedulerHints, err = resolveHints(caller, rd, spec.Hints); err != nil {
 		return nil, err
 	}
-	return ins, nil
+	return model, nil
 }
+
+func suppressed(d BlockDevice) bool { return d.Suppressed }
 
 // publicKeys returns the key of a user's keypair, or none for the name "".
 func publicKeys(rd state.Reader, user structs.UserID, name string) ([]string, error) {
@@ -235,11 +238,15 @@ const maxEntryBytes = fsm.MaxEntryBytes / 2
 // maxPortBytes is the usual size of a port with its subnets in a command.
 const maxPortBytes = 1000
 
+// maxDiskBytes is the size of a new volume in a command.
+const maxDiskBytes = 600
+
 // template is what all instances of a request are copies of.
 type template struct {
 	*instances.Instance
 	connected *ConnectedCreate // nil without networks
-	password  string           // of the guests' administrator
+	disks     []volumes.DiskSpec
+	password  string // of the guests' administrator
 }
 
 // propose commits instances that are copies of the template.
@@ -261,6 +268,7 @@ func (s *Service) createAll(ctx context.Context, caller policy.Caller, rd state.
 		return nil, structs.Errorf(structs.KindInternal, "encode instance: %w", err)
 	}
 	size := len(one) + len(model.password) + 650 // for the operation and the evaluation
+	size += maxDiskBytes * len(model.disks)
 	if model.connected != nil {
 		size += maxPortBytes * model.connected.Ports
 	}
@@ -336,6 +344,9 @@ func (s *Service) createRequest(caller policy.Caller, model *template, from, n i
 		s.setPassword(&op.Args, op.ID, model.password)
 		req.Instances = append(req.Instances, ins)
 		req.Operations = append(req.Operations, op)
+		if len(model.disks) > 0 {
+			req.Disks = append(req.Disks, disksFor(model.disks, ins.ID))
+		}
 		req.Evaluations = append(req.Evaluations, instances.Evaluation{ID: structs.EvaluationID(nomadlike.NewUUID()),
 			InstanceID: ins.ID, OperationID: op.ID, Status: instances.EvalPending, Attempt: 1, CreatedAt: now,
 			UpdatedAt: now})

@@ -55,11 +55,11 @@ func (s *Service) planRequest(ctx context.Context, caller policy.Caller, rd stat
 	if err != nil {
 		return nil, err
 	}
-	request := scheduler.BuildRequest(ins)
+	request := scheduler.BuildRequest(ins.Instance)
 	if connected != nil {
 		request.Networks = portNetworks(rd, connected.own)
 	}
-	return &request, commands.CheckQuota(rd, ins)
+	return &request, commands.CheckQuota(rd, ins.Instance)
 }
 
 // portNetworks returns the networks of new and existing ports.

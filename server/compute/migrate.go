@@ -29,16 +29,18 @@ func (s *Service) Resize(ctx context.Context, caller policy.Caller, id structs.I
 	if err != nil {
 		return err
 	}
+	f = f.Copy()
+	f.RootOnVolume = ins.Flavor.RootOnVolume
 	switch {
 	case f.ID == ins.Flavor.ID && f.CreatedAt == ins.Flavor.CreatedAt:
 		return invalid("When resizing, instances must change flavor!")
-	case f.RootGiB == 0 && ins.Flavor.RootGiB != 0:
+	case f.RootGiB == 0 && ins.Flavor.LocalRootGiB() != 0:
 		return invalid("Server disk was unable to be resized because: Resize to zero disk flavor is not allowed.")
 	case ins.ImageMinDisk > f.RootGiB && f.RootGiB > 0:
 		return diskTooSmall(f.RootGiB*gibibyte, ins.ImageMinDisk*gibibyte)
-	case f.RootGiB < ins.Flavor.RootGiB || f.EphemeralGiB < ins.Flavor.EphemeralGiB:
+	case f.RootGiB < ins.Flavor.LocalRootGiB() || f.EphemeralGiB < ins.Flavor.EphemeralGiB:
 		return invalid("Unable to resize disk down: choose a flavor with a root disk of at least %d GiB and an "+
-			"ephemeral disk of at least %d GiB.", ins.Flavor.RootGiB, ins.Flavor.EphemeralGiB)
+			"ephemeral disk of at least %d GiB.", ins.Flavor.LocalRootGiB(), ins.Flavor.EphemeralGiB)
 	}
 	if img := images.GetImage(rd, ins.ImageID); img != nil && img.MinMemoryMiB > f.MemoryMiB {
 		return invalid("Flavor's memory is too small for requested image.")

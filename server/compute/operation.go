@@ -1,6 +1,7 @@
 package compute
 
 import (
+	"cmp"
 	"context"
 	"strconv"
 	"time"
@@ -94,11 +95,20 @@ func (s *Service) Restore(ctx context.Context, caller policy.Caller, id structs.
 
 // Rescue boots an instance from another image, with its own disks attached. imageID "" is the image
 // that the instance was built from. password is for the administrator of the rescue system.
+// rootVolume allows it for an instance that boots from a volume.
 func (s *Service) Rescue(ctx context.Context, caller policy.Caller, id structs.InstanceID,
-	imageID, password string) error {
-	_, ins, err := s.Instance(ctx, caller, RuleRescue, id)
+	imageID, password string, rootVolume bool) error {
+	rd, ins, err := s.Instance(ctx, caller, RuleRescue, id)
 	if err != nil {
 		return err
+	}
+	if ins.Flavor.RootOnVolume {
+		if !rootVolume {
+			return invalid("Instance %s cannot be rescued: Cannot rescue a volume-backed instance", id)
+		}
+		if imageID = cmp.Or(imageID, rootImageID(rd, id)); imageID == "" {
+			return invalid("Instance %s cannot be rescued: its root volume names no image (want rescue_image_ref)", id)
+		}
 	}
 	op := newOperation(caller, ins, instances.OpRescue)
 	op.Args.ImageID = ins.ImageID

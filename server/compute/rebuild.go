@@ -17,6 +17,7 @@ type Change[T any] struct {
 // RebuildSpec describes a rebuild. nil keeps an attribute of the instance.
 type RebuildSpec struct {
 	ImageID           string
+	Reimage           bool // allows writing the image to a root volume, which is kept otherwise
 	PreserveEphemeral bool // not supported by any driver
 	Name              *string
 	Metadata          *map[string]string
@@ -46,6 +47,9 @@ func (s *Service) Rebuild(ctx context.Context, caller policy.Caller, id structs.
 	if err != nil {
 		return err
 	}
+	if img.Size == 0 && img.Properties[mappingProperty] != "" {
+		return invalid("Image %s has no data: it lists snapshots of volumes. Create a new instance from it.", img.ID)
+	}
 	if err := checkFit(caller, img, &ins.Flavor); err != nil {
 		return err
 	}
@@ -67,6 +71,15 @@ func (s *Service) Rebuild(ctx context.Context, caller policy.Caller, id structs.
 	}
 	op := newOperation(caller, ins, instances.OpRebuild)
 	s.setPassword(&op.Args, op.ID, spec.AdminPassword)
+	if ins.Flavor.RootOnVolume {
+		if spec.Reimage {
+			op.Args.ImageID, op.Args.RootOnVolume = img.ID, true
+		} else if rootImageID(rd, ins.ID) != string(img.ID) {
+			return invalid("Unable to rebuild with a different image for a volume-backed server. Use compute API " +
+				"version 2.93 or later.")
+		}
+		img = imageOnVolume(img.Properties)
+	}
 	return s.propose(ctx, caller, &instances.OperationCreateRequest{Operation: op,
 		Rebuild: &instances.InstanceRebuild{ImageID: img.ID, ImageSHA512: img.SHA512, ImageProps: img.Properties,
 			ImageMinDisk: img.MinDiskGiB, Name: spec.Name, Metadata: spec.Metadata, Hostname: spec.Hostname,

@@ -19,6 +19,7 @@ type Services struct {
 	Snapshots      Snapshots
 	Interfaces     Interfaces
 	Attachments    Attachments
+	Disks          Disks
 	Shares         Shares
 	PortEvents     PortEvents
 }
@@ -99,7 +100,8 @@ type Volume struct {
 	Metadata          map[string]string
 	AttachedTo        structs.InstanceID // "" if it is not attached; the first of several
 	Device            string             // in that instance
-	Migrating         bool               // to another backend, which is the only reason to swap it
+	Multiattach       bool
+	Migrating         bool // to another backend, which is the only reason to swap it
 }
 
 // VolumeSpec describes a volume to create.
@@ -155,6 +157,9 @@ func (s Services) WithDefaults() Services {
 	}
 	if s.Snapshots == nil {
 		s.Snapshots = absentService{}
+	}
+	if s.Disks == nil {
+		s.Disks = absentService{}
 	}
 	if s.Interfaces == nil {
 		s.Interfaces = absentService{}

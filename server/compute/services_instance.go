@@ -68,6 +68,7 @@ type Attachment struct {
 type AttachmentSpec struct {
 	VolumeID, Device, Tag string
 	DeleteOnTermination   bool
+	Multiattach           bool // the client knows volumes with several attachments
 }
 
 // AssistedSnapshot is a snapshot that the hypervisor makes for the volume service, of a volume in a

@@ -18,9 +18,13 @@ func (s *Service) Shelve(ctx context.Context, caller policy.Caller, id structs.I
 	if ins.Flavor.HardwareInput(ins.ImageProps).HasTPM() { // the image would lack the TPM's state
 		return invalid("Operation 'shelve' not supported for vTPM-enabled instance (%s).", ins.ID)
 	}
-	img, op := s.newImage(rd, ins, ins.Name+"-shelved", nil), newOperation(caller, ins, instances.OpShelve)
+	op := newOperation(caller, ins, instances.OpShelve)
+	if ins.Flavor.RootOnVolume { // it needs no image, and leaves its host at once
+		op.Args.RootOnVolume = true
+		return s.start(ctx, caller, op)
+	}
 	op.Args.OffloadAfter = s.OffloadAfter
-	return s.makeImage(ctx, caller, rd, op, img)
+	return s.makeImage(ctx, caller, rd, op, s.newImage(rd, ins, ins.Name+"-shelved", nil))
 }
 
 // ShelveOffload takes a shelved instance off its host at once.

@@ -39,6 +39,9 @@ func (s *Service) Snapshot(ctx context.Context, caller policy.Caller, id structs
 		return "", err
 	}
 	img, op := s.newImage(rd, ins, spec.Name, spec.Metadata), newOperation(caller, ins, instances.OpSnapshot)
+	if ins.Flavor.RootOnVolume {
+		return img.ID, s.snapshotVolumes(ctx, caller, rd, ins, img)
+	}
 	return img.ID, s.makeImage(ctx, caller, rd, op, img)
 }
 
@@ -51,6 +54,9 @@ func (s *Service) Backup(ctx context.Context, caller policy.Caller, id structs.I
 	}
 	if err := spec.check(rd, ins); err != nil {
 		return "", err
+	}
+	if ins.Flavor.RootOnVolume {
+		return "", invalid("Backup is not supported for volume-backed instances.")
 	}
 	img, op := s.newImage(rd, ins, spec.Name, spec.Metadata), newOperation(caller, ins, instances.OpBackup)
 	img.Properties["image_type"], img.Properties["backup_type"] = "backup", spec.Type
@@ -76,12 +82,17 @@ func (s *Service) makeImage(ctx context.Context, caller policy.Caller, rd state.
 	op.Args.NewImageID = img.ID
 	err = s.propose(ctx, caller, &instances.OperationCreateRequest{Operation: op, Image: img,
 		ImageLimits: images.GetImageLimits(rd, img.ProjectID, s.ImageLimits)})
-	if structs.IsKind(err, structs.KindTooLarge) { // a limit of the Image service
-		err = forbidden("Quota exceeded or out of space for image %s in the image service.", img.ID)
-	}
 	// After a timeout the operation may have started, and then it needs the image.
 	if err != nil && !structs.IsKind(err, structs.KindUnavailable) && !structs.IsKind(err, structs.KindTimeout) {
 		undo()
+	}
+	return imageLimitError(err, img)
+}
+
+// imageLimitError gives the refusal by a limit of the Image service the words of Nova.
+func imageLimitError(err error, img *images.Image) error {
+	if structs.IsKind(err, structs.KindTooLarge) {
+		return forbidden("Quota exceeded or out of space for image %s in the image service.", img.ID)
 	}
 	return err
 }
@@ -89,7 +100,7 @@ func (s *Service) makeImage(ctx context.Context, caller policy.Caller, rd state.
 // notInherited are properties that describe the data of one image, like
 // [DEFAULT]non_inheritable_image_properties of Nova.
 var notInherited = []string{"cache_in_nova", "bittorrent", "img_signature_hash_method", "img_signature",
-	"img_signature_key_type", "img_signature_certificate_uuid", "backup_type"}
+	"img_signature_key_type", "img_signature_certificate_uuid", "backup_type", mappingProperty, "bdm_v2"}
 
 // newImage returns the record of an image for an instance's root disk. It has the properties of the
 // image that the instance was built from, so that new instances boot in the same way.

@@ -75,6 +75,7 @@ func (s *service) find(ctx context.Context, r *http.Request) (*guestdata.Guest, 
 		return nil, instances.NotFound(from.InstanceID)
 	}
 	g := guestdata.Of(ins, guestdata.Interfaces(rd, ins.ID))
+	g.AddVolumes(rd)
 	g.Domain = guestdata.DefaultDomain
 	return g, nil
 }

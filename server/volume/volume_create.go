@@ -73,13 +73,16 @@ func (s *Service) Prepare(ctx context.Context, caller policy.Caller, spec Spec) 
 	if err := cmp.Or(err, checkMultiattach(caller, t), checkZone(rd, t, spec.Zone)); err != nil {
 		return nil, err
 	}
-	out := &volumes.Spec{ID: structs.VolumeID(nomadlike.NewUUID()), ProjectID: caller.ProjectID, UserID: caller.UserID,
+	return Fresh(volumes.Spec{ProjectID: caller.ProjectID, UserID: caller.UserID,
 		Attributes: volumes.Attributes{Name: spec.Name, Description: spec.Description, Metadata: spec.Metadata},
-		TypeID:     t.ID, SizeGiB: cmp.Or(spec.SizeGiB, from.sizeGiB), Zone: spec.Zone, Origin: from.Origin, Hints: hints}
-	if t.Encryption != nil {
-		out.KeyID, out.Passphrase = nomadlike.NewUUID(), []byte(nomadlike.NewHexID()+nomadlike.NewHexID())
-	}
-	return out, nil
+		TypeID:     t.ID, SizeGiB: cmp.Or(spec.SizeGiB, from.sizeGiB), Zone: spec.Zone, Origin: from.Origin, Hints: hints}), nil
+}
+
+// Fresh returns the spec with a new id and key. The state drops the key unless the type is encrypted.
+func Fresh(spec volumes.Spec) *volumes.Spec {
+	spec.ID, spec.KeyID = structs.VolumeID(nomadlike.NewUUID()), nomadlike.NewUUID()
+	spec.Passphrase = []byte(nomadlike.NewHexID() + nomadlike.NewHexID())
+	return &spec
 }
 
 // origin is the source of a new volume's data, with the defaults that it gives the volume.

@@ -142,6 +142,9 @@ func (*Store) Read(_ context.Context, from *driver.Volume, to volume.File) error
 func (s *Store) Follow(l *volumes.Layout) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if f := s.found[l.ID]; l.CopyOn(s.host) != nil && l.Generation >= f.Generation {
+		s.found[l.ID] = volume.Found{ID: l.ID, SizeGiB: max(f.SizeGiB, l.SizeGiB), Generation: l.Generation}
+	}
 	running := s.rebuilding[l.ID] != nil
 	if running || s.mustRebuild(l) {
 		s.rebuilding[l.ID] = l

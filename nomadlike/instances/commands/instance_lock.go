@@ -70,9 +70,6 @@ var InstanceReset = fsm.RegisterOnce(26, "instance-reset",
 		}
 		instances.PutInstance(tx, ins)
 		recordAction(tx, r.Action, r.Now)
-		if r.VM == instances.VMActive && old.VM == instances.VMBuilding && ins.HostID != "" {
-			completeDisks(tx, ins.ID, r.Now)
-		}
 		changeNextDisk(tx, ins.ID, r.Now)
 		detachDeletedPort(tx, ins.ID, r.Now)
 		return fsm.None{}, nil

@@ -26,7 +26,6 @@ func prepareMove(tx *state.Txn, ins *instances.Instance, t *operation.Table,
 		m.ID = structs.MigrationID(op.ID)
 	}
 	if f := op.Args.NewFlavor; f != nil {
-		f.RootOnVolume = ins.Flavor.RootOnVolume
 		m.NewFlavor = *f
 		if err := upsizeAllowed(tx, ins, f); err != nil {
 			return err

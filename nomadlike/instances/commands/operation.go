@@ -40,7 +40,7 @@ func applyOperationCreate(tx *state.Txn, r *instances.OperationCreateRequest) (s
 			t, r.Operation.Kind = here, here.Kind
 		}
 	}
-	if t == nil || t.Creates || t.Internal {
+	if t == nil || t.Creates {
 		return "", structs.Errorf(structs.KindInvalid, "there is no operation %q on an existing instance",
 			r.Operation.Kind)
 	}

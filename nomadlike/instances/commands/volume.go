@@ -139,39 +139,50 @@ func addDisks(tx *state.Txn, ins *instances.Instance, specs []volumes.DiskSpec, 
 	return nil
 }
 
-// changeNextDisk begins the next change of an idle instance's volumes, and gives up those that its
-// state does not allow. Every command that ends an operation calls it.
+// changeNextDisk brings the volumes of an idle instance to rest, or begins the next operation on one.
+// Every command that ends an operation calls it.
 func changeNextDisk(tx *state.Txn, id structs.InstanceID, now structs.Time) {
-	for _, a := range slices.Collect(volumes.InstanceDisks(tx, id)) {
-		ins := instances.GetInstance(tx, id)
-		if a = volumes.GetAttachment(tx, a.ID); a == nil || ins.OperationID != "" {
-			continue
-		}
-		kind, by := instances.OpAttachVolume, a.Disk.Pending
+	for _, listed := range slices.Collect(volumes.InstanceDisks(tx, id)) {
+		ins, a := instances.GetInstance(tx, id), volumes.GetAttachment(tx, listed.ID)
 		switch {
-		case by != nil && by.Detach:
-			kind = instances.OpDetachVolume
-		case by == nil && volumes.GetVolume(tx, a.VolumeID).SizeGiB > a.Disk.SizeGiB:
-			kind, by = instances.OpExtendVolume, &volumes.Pending{UserID: ins.UserID}
-		case by == nil:
-			continue
+		case a == nil || ins.OperationID != "":
+		case ins.HostID == "" && ins.LaunchedAt.IsZero(): // its build was cancelled
+			volumes.ReleaseInstance(tx, id, true, now)
+		case a.Disk.Pending != nil && a.Disk.Pending.Detach:
+			beginDiskChange(tx, ins, a, instances.OpDetachVolume, now)
+		case a.Disk.Pending != nil:
+			beginDiskChange(tx, ins, a, instances.OpAttachVolume, now)
+		case a.Status == volumes.AttachmentAttaching: // a new guest has the volume, or may have it
+			volumes.CompleteDisk(tx, a, now)
+			changeNextDisk(tx, id, now)
+			return
+		case volumes.GetVolume(tx, a.VolumeID).SizeGiB > a.Disk.SizeGiB:
+			beginDiskChange(tx, ins, a, instances.OpExtendVolume, now)
 		}
-		if err := checkReady(tx, ins, operation.Of(kind)); err != nil {
-			if a.Disk.Pending != nil {
-				volumes.FailDisk(tx, a, "the instance or its host is not ready for it any more", err.Error(), now)
-			}
-			continue
-		}
-		derived := uuid.NewSHA1(uuid.NameSpaceOID, fmt.Appendf(nil, "%s/%s/%d/%d", a.ID, kind, a.ModifyIndex, now))
-		op := instances.Operation{ID: structs.OperationID(derived.String()), InstanceID: id, ProjectID: ins.ProjectID,
-			UserID: by.UserID, RequestID: cmp.Or(by.RequestID, "req-"+derived.String()), Kind: kind,
-			Args: instances.OperationArgs{PriorVM: ins.VM, VolumeID: a.VolumeID}}
-		if kind == instances.OpExtendVolume { // it is tried once, as in Nova
-			size := volumes.GetVolume(tx, a.VolumeID).SizeGiB
-			volumes.UpdateDisk(tx, a, now, func(d *volumes.Disk) { d.SizeGiB = size })
-		}
-		_, _ = begin(tx, ins, op, now) // the kind has a table
 	}
+}
+
+// beginDiskChange begins an operation on a volume of an instance. If the state of the instance does
+// not allow that, a pending change is given up, and a growth waits.
+func beginDiskChange(tx *state.Txn, ins *instances.Instance, a *volumes.Attachment, k instances.OperationKind,
+	now structs.Time) {
+	if err := checkReady(tx, ins, operation.Of(k)); err != nil {
+		if a.Disk.Pending != nil {
+			volumes.FailDisk(tx, a, "the instance or its host is not ready for it any more", err.Error(), now)
+		}
+		return
+	}
+	derived := uuid.NewSHA1(uuid.NameSpaceOID, fmt.Appendf(nil, "%s/%s/%d/%d", a.ID, k, a.ModifyIndex, now)).String()
+	op := instances.Operation{ID: structs.OperationID(derived), InstanceID: ins.ID, ProjectID: ins.ProjectID,
+		UserID: ins.UserID, RequestID: "req-" + derived, Kind: k,
+		Args: instances.OperationArgs{PriorVM: ins.VM, VolumeID: a.VolumeID}}
+	if p := a.Disk.Pending; p != nil {
+		op.UserID, op.RequestID = p.UserID, p.RequestID
+	} else { // a growth is tried once, as in Nova
+		size := volumes.GetVolume(tx, a.VolumeID).SizeGiB
+		volumes.UpdateDisk(tx, a, now, func(d *volumes.Disk) { d.SizeGiB = size })
+	}
+	_, _ = begin(tx, ins, op, now) // the kind has a table
 }
 
 // settleDisks applies the end of an operation to the volumes of its instance.
@@ -179,9 +190,6 @@ func settleDisks(tx *state.Txn, op *instances.Operation, now structs.Time) {
 	t, succeeded := operation.Of(op.Kind), op.Status == instances.OpSucceeded
 	if t.Creates && op.Status == instances.OpFailed {
 		volumes.ReleaseInstance(tx, op.InstanceID, true, now)
-	}
-	if succeeded && operation.Places(op.Kind) {
-		completeDisks(tx, op.InstanceID, now)
 	}
 	if !t.ChangesDisk {
 		return
@@ -197,21 +205,10 @@ func settleDisks(tx *state.Txn, op *instances.Operation, now structs.Time) {
 	}
 }
 
-// completeDisks records that a new guest has the volumes of its instance.
-func completeDisks(tx *state.Txn, id structs.InstanceID, now structs.Time) {
-	for _, a := range slices.Collect(volumes.InstanceDisks(tx, id)) {
-		if a.Disk.Pending == nil && a.Status == volumes.AttachmentAttaching {
-			volumes.CompleteDisk(tx, a, now)
-		}
-	}
-}
-
 // reimageRoot prepares a rebuild that writes an image to the volume that its instance boots from.
 func reimageRoot(tx *state.Txn, op *instances.Operation, now structs.Time) error {
-	for a := range volumes.InstanceDisks(tx, op.InstanceID) {
-		if a.Disk.BootIndex == 0 {
-			return volumes.ReimageDisk(tx, a, op.Args.ImageID, now)
-		}
+	if a := volumes.RootDisk(tx, op.InstanceID); a != nil {
+		return volumes.ReimageDisk(tx, a, op.Args.ImageID, now)
 	}
 	return structs.Errorf(structs.KindConflict, "Instance %s has no root volume any more.", op.InstanceID)
 }

@@ -22,6 +22,7 @@ const StoreName = "local"
 type Hosts struct {
 	Proposer fsm.Proposer
 	State    func() state.Reader
+	Copies   int // that the stores give a volume; 0 is 1
 }
 
 // AddHost registers a host with a store. Its id is its name.
@@ -37,7 +38,7 @@ func (h Hosts) AddHost(name, zone string) error {
 
 // AddStore gives a registered host a store of 1000 GiB.
 func (h Hosts) AddStore(host structs.HostID) error {
-	return h.report(host, &volumes.ReportRequest{Stores: &[]volumes.StoreFacts{{Name: StoreName,
+	return h.Report(host, &volumes.ReportRequest{Stores: &[]volumes.StoreFacts{{Name: StoreName, Copies: h.Copies,
 		StoreInfo: volumes.StoreInfo{Kind: "fake", TotalGiB: 1000, FreeGiB: 1000, Replicates: true}}}})
 }
 
@@ -65,7 +66,7 @@ func (h Hosts) work(s *volumes.Store, a *volumes.Assignment) (bool, error) {
 	case s.DownAt != 0 || a == nil:
 		return false, nil
 	case a.Remove:
-		return true, h.report(s.HostID, &volumes.ReportRequest{Outcomes: []volumes.Outcome{{VolumeID: a.ID,
+		return true, h.Report(s.HostID, &volumes.ReportRequest{Outcomes: []volumes.Outcome{{VolumeID: a.ID,
 			Generation: a.Generation}}})
 	case a.Job != nil:
 		return true, h.EndJob(a.ID, nil)
@@ -93,11 +94,12 @@ func (h Hosts) EndJob(id structs.VolumeID, failure *structs.Error) error {
 			return err
 		}
 	}
-	return h.report(v.Engine, &volumes.ReportRequest{Outcomes: []volumes.Outcome{{VolumeID: id, Job: j.Number,
+	return h.Report(v.Engine, &volumes.ReportRequest{Outcomes: []volumes.Outcome{{VolumeID: id, Job: j.Number,
 		Error: failure}}})
 }
 
-func (h Hosts) report(host structs.HostID, r *volumes.ReportRequest) error {
+// Report sends a report in the present session of a host.
+func (h Hosts) Report(host structs.HostID, r *volumes.ReportRequest) error {
 	r.HostID, r.Epoch, r.Now = host, instances.GetHost(h.State(), host).Epoch, now()
 	_, err := commands.VolumeReport.Propose(context.Background(), h.Proposer, r)
 	return err

@@ -107,7 +107,8 @@ func (s *service) rescueInstance(r *httpapi.Request) (any, error) {
 		return nil, err
 	}
 	password := passwordOr(body.Rescue.AdminPass)
-	if err := s.Rescue(r.Context(), r.Caller, instanceID(r), body.Rescue.ImageRef, password); err != nil {
+	if err := s.Rescue(r.Context(), r.Caller, instanceID(r), body.Rescue.ImageRef, password,
+		r.Version >= 87); err != nil {
 		return nil, err
 	}
 	if s.NoAdminPass {

@@ -61,6 +61,9 @@ var (
 // shelvedSince is the first microversion that attaches and detaches volumes of shelved instances.
 const shelvedSince = 20
 
+// multiattachSince is the first microversion that takes volumes with several attachments.
+const multiattachSince = 60
+
 func attachmentView(r *httpapi.Request, ins *instances.Instance, a *compute.Attachment) map[string]any {
 	v := map[string]any{"volumeId": a.VolumeID, "serverId": ins.ID}
 	if a.Device != "" {
@@ -127,7 +130,8 @@ func (s *service) attachVolume(r *httpapi.Request) (any, error) {
 	}
 	in := &body.Attachment
 	made, err := s.AttachVolume(r.Context(), r.Caller, instanceID(r), compute.AttachmentSpec{VolumeID: in.VolumeID,
-		Device: in.Device, Tag: in.Tag, DeleteOnTermination: bool(in.Delete)}, r.Version >= shelvedSince)
+		Device: in.Device, Tag: in.Tag, DeleteOnTermination: bool(in.Delete),
+		Multiattach: r.Version >= multiattachSince}, r.Version >= shelvedSince)
 	if err != nil {
 		return nil, err
 	}

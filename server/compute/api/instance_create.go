@@ -2,9 +2,12 @@ package api
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
+	"path"
+	"slices"
 	"strings"
 	"unicode"
 
@@ -32,7 +35,7 @@ type instanceCreate struct {
 	AccessIPv6       string            `json:"accessIPv6"`
 	Personality      []personalityFile `json:"personality"`
 	AvailabilityZone string            `json:"availability_zone"`
-	Devices          []json.RawMessage `json:"block_device_mapping"`
+	Devices          []blockDevice     `json:"block_device_mapping"`
 	DevicesV2        []blockDevice     `json:"block_device_mapping_v2"`
 	ConfigDrive      body.FlexBool     `json:"config_drive"`
 	KeyName          string            `json:"key_name"`
@@ -53,7 +56,7 @@ type securityGroup struct {
 	Name string `json:"name"`
 }
 
-// blockDevice is an element of block_device_mapping_v2.
+// blockDevice is an element of block_device_mapping_v2, or of the older block_device_mapping.
 type blockDevice struct {
 	UUID            string        `json:"uuid"`
 	SourceType      string        `json:"source_type"`
@@ -63,6 +66,14 @@ type blockDevice struct {
 	Size            body.FlexInt  `json:"volume_size"`
 	GuestFormat     string        `json:"guest_format"`
 	NoDevice        any           `json:"no_device"`
+	Name            string        `json:"device_name"`
+	Bus             string        `json:"disk_bus"`
+	DeviceType      string        `json:"device_type"`
+	Tag             string        `json:"tag"`
+	Delete          body.FlexBool `json:"delete_on_termination"`
+	VirtualName     string        `json:"virtual_name"`
+	VolumeID        string        `json:"volume_id"`
+	SnapshotID      string        `json:"snapshot_id"`
 }
 
 // personalityFile is a file to inject, up to microversion 2.56. Nova's schema does not require the
@@ -129,7 +140,8 @@ func createSpec(r *httpapi.Request, body *instanceCreateBody) (*compute.CreateSp
 		MaxCount: int64(in.MaxCount), AdminPassword: passwordOr(in.AdminPass),
 		Zone: in.AvailabilityZone, Host: in.Host, Node: in.Node, DiskConfig: in.DiskConfig,
 		ConfigDrive: bool(in.ConfigDrive), KeyName: in.KeyName, Metadata: in.Metadata, Tags: in.Tags,
-		TrustedCerts: in.TrustedCerts, AccessIPv4: in.AccessIPv4, AccessIPv6: in.AccessIPv6}
+		TrustedCerts: in.TrustedCerts, AccessIPv4: in.AccessIPv4, AccessIPv6: in.AccessIPv6,
+		Multiattach: r.Version >= multiattachSince}
 	if r.Version < 19 {
 		spec.Description = &in.Name
 	}
@@ -158,21 +170,40 @@ func devices(in *instanceCreate) (list []compute.BlockDevice, err error) {
 		return nil, httpapi.BadRequest("Using different block_device_mapping syntaxes is not allowed in the same " +
 			"request.")
 	}
-	if len(in.Devices) > 0 { // this syntax maps volumes and their snapshots only
-		return nil, compute.ErrNoVolumes
+	for _, d := range in.Devices {
+		list = append(list, d.upgraded(in.ImageRef != "").device())
 	}
 	for _, d := range in.DevicesV2 {
-		if d.NoDevice == true || d.NoDevice == "true" {
-			continue
-		}
-		index := int64(-1)
-		if d.BootIndex != nil {
-			index = int64(*d.BootIndex)
-		}
-		list = append(list, compute.BlockDevice{SourceType: d.SourceType, DestinationType: d.DestinationType,
-			UUID: d.UUID, VolumeType: d.VolumeType, BootIndex: index, Size: int64(d.Size), GuestFormat: d.GuestFormat})
+		list = append(list, d.device())
 	}
 	return list, nil
+}
+
+func (d blockDevice) device() compute.BlockDevice {
+	return compute.BlockDevice{SourceType: d.SourceType, DestinationType: d.DestinationType, UUID: d.UUID,
+		VolumeType: d.VolumeType, BootIndex: int64(*cmp.Or(d.BootIndex, new(body.FlexInt(-1)))), Size: int64(d.Size),
+		GuestFormat: d.GuestFormat, Name: d.Name, Suppressed: d.NoDevice == true || d.NoDevice == "true", Bus: d.Bus,
+		DeviceType: d.DeviceType, Tag: d.Tag, DeleteOnTermination: bool(d.Delete)}
+}
+
+// upgraded translates an element of block_device_mapping, in which the name of the first disk marks
+// the root device. As in Nova, only vda does so if the request has an image.
+func (d blockDevice) upgraded(hasImage bool) blockDevice {
+	d.SourceType, d.DestinationType, d.UUID = "volume", "volume", d.VolumeID
+	switch {
+	case d.VirtualName == "swap" || strings.HasPrefix(d.VirtualName, "ephemeral"):
+		d.SourceType, d.DestinationType, d.UUID = "blank", "local", ""
+		if d.VirtualName == "swap" {
+			d.GuestFormat = "swap"
+		}
+		return d
+	case d.SnapshotID != "":
+		d.SourceType, d.UUID = "snapshot", d.SnapshotID
+	}
+	if name := path.Base(d.Name); name == "vda" || !hasImage && slices.Contains([]string{"sda", "hda", "xvda"}, name) {
+		d.BootIndex = new(body.FlexInt(0))
+	}
+	return d
 }
 
 // networkRequests decodes the networks of a request: a list, or one of the words "none" and "auto". A request

@@ -14,6 +14,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
@@ -44,8 +45,8 @@ type viewer struct {
 	flavor   string
 	hosts    map[structs.HostID]*instances.Host
 	hostIDs  map[hostKey]string
-	// connected reports whether any instance of the cluster has an interface.
-	connected bool
+	// connected and hasVolumes report whether any instance of the cluster has an interface or a volume.
+	connected, hasVolumes bool
 }
 
 type hostKey struct {
@@ -62,7 +63,7 @@ func newViewer(r *httpapi.Request, rd state.Reader) *viewer {
 		bookmark: open(r.Bookmark("servers", "")),
 		image:    open(r.Bookmark("images", "")), flavor: open(r.Bookmark("flavors", "")),
 		hosts: map[structs.HostID]*instances.Host{}, hostIDs: map[hostKey]string{},
-		connected: networks.AnyDevice(rd)}
+		connected: networks.AnyDevice(rd), hasVolumes: volumes.AnyDisk(rd)}
 }
 
 // host returns a host, or nil if the id is "" or unknown.
@@ -233,6 +234,24 @@ func (w *viewer) appendSecurityGroups(b []byte, i *instances.Instance) []byte {
 	return append(b, ']')
 }
 
+func (w *viewer) appendVolumes(b []byte, i *instances.Instance) []byte {
+	b = append(body.AppendField(b, "os-extended-volumes:volumes_attached"), '[')
+	if !w.hasVolumes {
+		return append(b, ']')
+	}
+	for a := range volumes.InstanceDisks(w.rd, i.ID) {
+		if b[len(b)-1] == '}' {
+			b = append(b, ',')
+		}
+		b = body.AppendStringField(append(b, '{'), "id", string(a.VolumeID))
+		if w.version >= 3 {
+			b = strconv.AppendBool(body.AppendField(b, "delete_on_termination"), a.Disk.DeleteOnTermination)
+		}
+		b = append(b, '}')
+	}
+	return append(b, ']')
+}
+
 func (w *viewer) appendFault(b []byte, f *instances.Fault) []byte {
 	b = append(body.AppendField(b, "fault"), '{')
 	b = body.AppendIntField(b, "code", int64(f.Code))
@@ -276,7 +295,7 @@ func (w *viewer) appendFlavor(b []byte, f *instances.Flavor) []byte {
 }
 
 // appendExtended appends the fields of Nova's former extensions, which GET always has, and PUT
-// since 2.75. No volume is attached, because there is no volume service yet.
+// since 2.75.
 func (w *viewer) appendExtended(b []byte, i *instances.Instance, s shape) []byte {
 	b = body.AppendStringField(b, "OS-EXT-AZ:availability_zone", zoneOf(i))
 	b = body.AppendStringField(b, "config_drive", configDriveText(i))
@@ -286,7 +305,7 @@ func (w *viewer) appendExtended(b []byte, i *instances.Instance, s shape) []byte
 	b = body.AppendNullable(b, "OS-EXT-STS:task_state", string(i.Task))
 	b = body.AppendStringField(b, "OS-EXT-STS:vm_state", string(i.VM))
 	b = body.AppendIntField(b, "OS-EXT-STS:power_state", int64(i.Power))
-	b = append(body.AppendField(b, "os-extended-volumes:volumes_attached"), "[]"...)
+	b = w.appendVolumes(b, i)
 	b = w.appendSecurityGroups(b, i)
 	if w.extended {
 		b = w.appendAdmin(b, i, s)

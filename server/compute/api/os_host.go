@@ -75,7 +75,7 @@ type hostResource struct {
 }
 
 func (h *hostResource) add(f *instances.Flavor) {
-	h.CPU, h.Memory, h.Disk = h.CPU+int64(f.VCPUs), h.Memory+f.MemoryMiB, h.Disk+f.RootGiB+f.EphemeralGiB
+	h.CPU, h.Memory, h.Disk = h.CPU+int64(f.VCPUs), h.Memory+f.MemoryMiB, h.Disk+f.LocalRootGiB()+f.EphemeralGiB
 }
 
 // showHost returns the resources of a host: its total, its present usage, the sum of its instances'

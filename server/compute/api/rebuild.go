@@ -51,7 +51,8 @@ func (s *service) rebuildInstance(r *httpapi.Request) (any, error) {
 	in := &request.Rebuild
 	spec := compute.RebuildSpec{ImageID: in.ImageRef, PreserveEphemeral: bool(in.Preserve), Name: in.Name,
 		Metadata: in.Metadata, DiskConfig: in.DiskConfig, AccessIPv4: in.AccessIPv4, AccessIPv6: in.AccessIPv6,
-		Hostname: in.Hostname, KeyName: changed(in.KeyName), TrustedCerts: changed(in.TrustedCerts),
+		Reimage: r.Version >= 93, Hostname: in.Hostname,
+		KeyName: changed(in.KeyName), TrustedCerts: changed(in.TrustedCerts),
 		Description: compute.Change[*string]{Set: in.Description.Set, Value: in.Description.Value}}
 	if spec.Files, err = injectedFiles(in.Personality); err != nil {
 		return nil, err

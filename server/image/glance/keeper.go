@@ -10,6 +10,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
 // retention is how long the state keeps an image that nothing uses. A build from the same image
@@ -94,7 +95,8 @@ func (k *Keeper) expired(id structs.ImageID, needed bool) bool {
 }
 
 // neededImages returns a function that reports whether an image is in use: by an instance that was
-// built or shelved with it, by an active operation, or as a snapshot of an existing instance.
+// built or shelved with it, by an active operation or a job of a volume, or as a snapshot of an
+// existing instance.
 func neededImages(rd state.Reader) func(*images.Image) bool {
 	used, existing := map[structs.ImageID]bool{}, map[string]bool{}
 	for ins := range instances.AllInstances(rd) {
@@ -104,6 +106,11 @@ func neededImages(rd state.Reader) func(*images.Image) bool {
 	}
 	for op := range instances.ActiveOperations(rd) {
 		used[op.Args.ImageID], used[op.Args.NewImageID] = true, true
+	}
+	for v := range volumes.Volumes(rd) {
+		for i := range v.Jobs {
+			used[v.Jobs[i].ImageID] = true
+		}
 	}
 	return func(i *images.Image) bool { return used[i.ID] || existing[i.Properties["instance_uuid"]] }
 }

@@ -252,6 +252,15 @@ client {
     disk_gib   = 10
   }
 
+  volumes {
+    enabled     = false
+    copies      = 2
+    dir         = "DIR/volumes"
+    reserve_gib = 20
+    min_port    = 21000
+    max_port    = 21999
+  }
+
   vencrypt {
     ca_file     = "DIR/ca.pem"
     cert_file   = "DIR/agent.pem"

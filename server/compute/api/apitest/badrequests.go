@@ -326,13 +326,12 @@ func creationPlaces(w World) []BadRequest {
 			"Bad networks format: network uuid is not in proper format (net)"),
 		post("legacy volume", "", create(w, `"block_device_mapping": [{"device_name": "vda", "volume_id": "`+nowhere+
 			`"}]`), 400, bad,
-			"Block Device Mapping is Invalid: this cloud has no volume service…"),
+			"Block Device Mapping is Invalid: …"),
 		post("volume", "", v2(`"source_type": "volume", "uuid": "`+nowhere+
 			`", "destination_type": "volume", "boot_index": 0`), 400, bad,
-			"Block Device Mapping is Invalid: this cloud has no volume service…"),
-		post("image to volume", "", v2(image+`"destination_type": "volume", "boot_index": 0, "volume_size": 1`), 400,
-			bad,
-			"Block Device Mapping is Invalid: this cloud has no volume service…"),
+			"Block Device Mapping is Invalid: …"),
+		post("image to volume without a size", "", v2(image+`"destination_type": "volume", "boot_index": 0`), 400, bad,
+			"Block Device Mapping is Invalid: Images with destination_type 'volume' need to have a non-zero size…"),
 		post("image to a second local disk", "", v2(image+`"destination_type": "local", "boot_index": 1`), 400, bad,
 			"Block Device Mapping is Invalid: Mapping image to local is not supported."),
 		post("device without source", "", v2(`"source_type": "volume", "destination_type": "volume"`), 400, bad,

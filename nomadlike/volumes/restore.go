@@ -1,0 +1,94 @@
+package volumes
+
+import (
+	"slices"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// Doubt says that the state was restored from a backup, and may be wrong about which copies of a
+// volume are in sync. No host acts on the layout until the doubt has ended.
+type Doubt struct {
+	// Hosts have yet to report that their copy has at most Generation, which is that of the backup.
+	Hosts      []structs.HostID `codec:"h"`
+	Generation uint64           `codec:"g"`
+	// Refuted says that a host has reported a newer copy, or none. An operator must choose the copy.
+	Refuted bool `codec:"r,omitempty"`
+}
+
+// Restored adapts the volumes of a restored state to stores that may have seen a later history. It
+// ends their jobs, because repeating one could overwrite newer data.
+func Restored(tx *state.Txn) {
+	for _, old := range slices.Collect(Volumes(tx)) {
+		v := old.Copy()
+		if v.Engine == "" {
+			continue
+		}
+		for len(v.Jobs) > 0 && v.Jobs[0].Kind != JobDelete {
+			endJob(tx, v, publicError(structs.KindUnavailable, "its result is unknown, because the cluster's state was "+
+				"restored"), v.UpdatedAt)
+		}
+		if len(v.Copies) > 1 && len(v.Jobs) == 0 {
+			v.Doubt = &Doubt{Hosts: v.InSync(), Generation: v.Generation}
+		} else {
+			v.overrule(tx)
+		}
+		putVolume(tx, v, v.UpdatedAt)
+	}
+}
+
+// overrule ends a doubt, and raises the generation above any that a lost history has used.
+func (v *Volume) overrule(r state.Reader) {
+	v.Doubt, v.Generation = nil, max(v.Generation+1, state.IndexOffset(r))
+}
+
+// verify applies a host's report of the generation of its copy; 0 is no copy.
+func verify(tx *state.Txn, v *Volume, host structs.HostID, generation uint64, now structs.Time) {
+	if v.Doubt == nil || v.Doubt.Refuted || !slices.Contains(v.Doubt.Hosts, host) {
+		return
+	}
+	d := *v.Doubt
+	if v.Doubt = &d; generation == 0 || generation > d.Generation {
+		d.Refuted, v.Status = true, Error
+		const cause = "the cluster's state was restored, and an administrator must choose the copy that has its data"
+		addMessage(tx, v, &Job{Kind: ActionVerify}, structs.KindConflict, cause, "see `kilonova volume recover -help`", now)
+	} else if d.Hosts = without(d.Hosts, host); len(d.Hosts) == 0 {
+		v.Doubt = nil
+	}
+	putVolume(tx, v, now)
+}
+
+func without(hosts []structs.HostID, host structs.HostID) []structs.HostID {
+	return slices.DeleteFunc(slices.Clone(hosts), func(h structs.HostID) bool { return h == host })
+}
+
+// RecoverRequest declares that the copy on a host has the data of a volume. All others are rebuilt
+// from it, so writes that only they have are lost. It is KindConflict for a volume that works.
+type RecoverRequest struct {
+	Action
+	HostID structs.HostID `codec:"h"`
+}
+
+// VolumeRecover makes a volume usable again whose copies in sync are lost or in doubt.
+var VolumeRecover = registerAction(361, "volume-recover", func(tx *state.Txn, v *Volume, r *RecoverRequest) error {
+	if v.Doubt == nil && !v.NoData && v.Reachable(tx) {
+		return structs.Errorf(structs.KindConflict, "volume %s has a copy that is in sync on a host that is up", v.ID)
+	}
+	if v.CopyOn(r.HostID) == nil || !reachable(tx, r.HostID, v.Store) {
+		return structs.Errorf(structs.KindInvalid, "host %s is down or has no copy of volume %s", r.HostID, v.ID)
+	}
+	*v.CopyOn(r.HostID) = Copy{HostID: r.HostID}
+	v.TakeOver(r.HostID, r.Now)
+	v.overrule(tx)
+	if v.NoData = false; v.Status == Error {
+		v.Status = attachedStatus(tx, v.ID)
+	}
+	route(tx, v, r.Now)
+	return nil
+})
+
+// Reachable reports whether a host that is up has a copy that is in sync.
+func (v *Volume) Reachable(r state.Reader) bool {
+	return slices.ContainsFunc(v.InSync(), func(h structs.HostID) bool { return reachable(r, h, v.Store) })
+}

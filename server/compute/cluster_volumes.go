@@ -1,0 +1,181 @@
+package compute
+
+import (
+	"context"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+	"github.com/kilonova-cloud/kilonova/server/policy"
+	"github.com/kilonova-cloud/kilonova/server/volume"
+)
+
+// clusterVolumes gives instances the volumes of this cluster. It implements the interfaces Volumes,
+// Snapshots, Attachments and Disks. Swaps and assisted snapshots are those of absentService: the
+// stores move volumes and take snapshots without the hypervisor.
+type clusterVolumes struct {
+	absentService
+	storage *volume.Service
+	core    nomadlike.Core
+}
+
+// ClusterVolumes adds the volumes of this cluster to the other services.
+func ClusterVolumes(core nomadlike.Core, storage *volume.Service, others Services) Services {
+	c := &clusterVolumes{storage: storage, core: core}
+	others.Volumes, others.Snapshots, others.Attachments, others.Disks = c, c, c, c
+	return others
+}
+
+func volumeOf(rd state.Reader, v *volumes.Volume) Volume {
+	out := Volume{ID: string(v.ID), Status: string(v.Status), Zone: v.Zone, SizeGiB: v.SizeGiB, CreatedAt: v.CreatedAt,
+		Name: v.Name, Description: v.Description, SnapshotID: string(v.Origin.SnapshotID), Metadata: v.Metadata,
+		Multiattach: v.Multiattach}
+	if t := volumes.GetType(rd, v.TypeID); t != nil {
+		out.Type = t.Name
+	}
+	for a := range volumes.VolumeAttachments(rd, v.ID) {
+		if a.Status == volumes.AttachmentAttached && out.AttachedTo == "" {
+			out.AttachedTo, out.Device = a.InstanceID, a.Device
+		}
+	}
+	return out
+}
+
+func (c *clusterVolumes) Volumes(ctx context.Context, caller policy.Caller) (list []Volume, err error) {
+	rd, all, err := c.storage.ListVolumes(ctx, caller, volume.Scope{})
+	for _, v := range all {
+		list = append(list, volumeOf(rd, v))
+	}
+	return list, err
+}
+
+func (c *clusterVolumes) Volume(ctx context.Context, caller policy.Caller, id string) (*Volume, error) {
+	rd, v, err := c.storage.ShowVolume(ctx, caller, structs.VolumeID(id))
+	if err != nil {
+		return nil, err
+	}
+	return new(volumeOf(rd, v)), nil
+}
+
+func (c *clusterVolumes) CreateVolume(ctx context.Context, caller policy.Caller, spec VolumeSpec) (*Volume, error) {
+	v, err := c.storage.Create(ctx, caller, volume.Spec{Name: spec.Name, Description: spec.Description,
+		SizeGiB: spec.SizeGiB, Type: spec.Type, Zone: spec.Zone, Metadata: spec.Metadata,
+		Origin: volumes.Origin{SnapshotID: structs.SnapshotID(spec.SnapshotID)}})
+	if err != nil {
+		return nil, err
+	}
+	return new(volumeOf(c.core.Stale(), v)), nil
+}
+
+func (c *clusterVolumes) DeleteVolume(ctx context.Context, caller policy.Caller, id string) error {
+	return c.storage.Delete(ctx, caller, structs.VolumeID(id), volume.DeleteOptions{})
+}
+
+func snapshotOf(s *volumes.Snapshot, err error) (*Snapshot, error) {
+	if err != nil {
+		return nil, err
+	}
+	return &Snapshot{ID: string(s.ID), VolumeID: string(s.VolumeID), Status: string(s.Status), SizeGiB: s.SizeGiB,
+		CreatedAt: s.CreatedAt, Name: s.Name, Description: s.Description}, nil
+}
+
+func (c *clusterVolumes) Snapshots(ctx context.Context, caller policy.Caller) (list []Snapshot, err error) {
+	all, err := c.storage.Snapshots(ctx, caller)
+	for _, s := range all {
+		converted, _ := snapshotOf(s, nil)
+		list = append(list, *converted)
+	}
+	return list, err
+}
+
+func (c *clusterVolumes) Snapshot(ctx context.Context, caller policy.Caller, id string) (*Snapshot, error) {
+	return snapshotOf(c.storage.Snapshot(ctx, caller, structs.SnapshotID(id)))
+}
+
+func (c *clusterVolumes) CreateSnapshot(ctx context.Context, caller policy.Caller, volumeID string, name,
+	description *string, force bool) (*Snapshot, error) {
+	return snapshotOf(c.storage.CreateSnapshot(ctx, caller, volume.SnapshotSpec{VolumeID: structs.VolumeID(volumeID),
+		Name: name, Description: description, InUse: force}))
+}
+
+func (c *clusterVolumes) DeleteSnapshot(ctx context.Context, caller policy.Caller, id string) error {
+	return c.storage.DeleteSnapshot(ctx, caller, structs.SnapshotID(id))
+}
+
+func attachmentOf(a *volumes.Attachment) Attachment {
+	return Attachment{VolumeID: string(a.VolumeID), ID: string(a.ID), Device: a.Device, Tag: a.Disk.Tag,
+		DeviceID:            uuid.NewSHA1(uuid.NameSpaceOID, []byte(a.ID)).String(),
+		DeleteOnTermination: a.Disk.DeleteOnTermination, Root: a.Disk.BootIndex == 0}
+}
+
+func (c *clusterVolumes) Attachments(ctx context.Context, _ policy.Caller,
+	ins *instances.Instance) (list []Attachment, err error) {
+	rd, err := c.core.Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for a := range volumes.InstanceDisks(rd, ins.ID) {
+		list = append(list, attachmentOf(a))
+	}
+	return list, nil
+}
+
+func volumeRequest(caller policy.Caller, ins *instances.Instance) instances.VolumeRequest {
+	return instances.VolumeRequest{InstanceID: ins.ID, Admin: caller.IsAdmin(), Now: structs.TimeOf(time.Now()),
+		By: volumes.Pending{UserID: caller.UserID, RequestID: caller.RequestID}}
+}
+
+func (c *clusterVolumes) AttachVolume(ctx context.Context, caller policy.Caller, ins *instances.Instance,
+	spec AttachmentSpec) (*Attachment, error) {
+	v, err := c.storage.Attachable(ctx, caller, structs.VolumeID(spec.VolumeID))
+	if err != nil {
+		return nil, err
+	}
+	a, err := commands.InstanceVolumeAttach.Propose(ctx, c.core, &instances.VolumeAttachRequest{
+		VolumeRequest: volumeRequest(caller, ins), Spec: volumes.DiskSpec{
+			AttachmentID: structs.AttachmentID(nomadlike.NewUUID()), VolumeID: v.ID,
+			Disk: volumes.Disk{Tag: spec.Tag, BootIndex: -1, DeleteOnTermination: spec.DeleteOnTermination}}})
+	if err != nil {
+		return nil, err
+	}
+	return new(attachmentOf(a)), nil
+}
+
+func (c *clusterVolumes) DetachVolume(ctx context.Context, caller policy.Caller, ins *instances.Instance,
+	volumeID string) error {
+	_, err := commands.InstanceVolumeDetach.Propose(ctx, c.core, &instances.VolumeDetachRequest{
+		VolumeRequest: volumeRequest(caller, ins), VolumeID: structs.VolumeID(volumeID)})
+	return err
+}
+
+func (c *clusterVolumes) SetDeleteOnTermination(ctx context.Context, _ policy.Caller, ins *instances.Instance,
+	volumeID string, deleteOnTermination bool) error {
+	_, err := commands.InstanceVolumeUpdate.Propose(ctx, c.core, &instances.VolumeUpdateRequest{InstanceID: ins.ID,
+		VolumeID: structs.VolumeID(volumeID), DeleteOnTermination: deleteOnTermination, Now: structs.TimeOf(time.Now())})
+	return err
+}
+
+func (c *clusterVolumes) ExistingVolume(ctx context.Context, caller policy.Caller, id string) (*volumes.Volume, error) {
+	return c.storage.Attachable(ctx, caller, structs.VolumeID(id))
+}
+
+func (c *clusterVolumes) NewVolume(ctx context.Context, caller policy.Caller, d *BlockDevice) (*volumes.Spec, error) {
+	spec := volume.Spec{Name: new(""), SizeGiB: d.Size, Type: d.VolumeType}
+	switch d.SourceType {
+	case sourceImage:
+		spec.Origin.ImageID = structs.ImageID(d.UUID)
+	case sourceSnapshot:
+		spec.Origin.SnapshotID = structs.SnapshotID(d.UUID)
+	}
+	return c.storage.Prepare(ctx, caller, spec)
+}
+
+func (c *clusterVolumes) MaySnapshot(ctx context.Context, caller policy.Caller, id structs.VolumeID) error {
+	return c.storage.MaySnapshot(ctx, caller, id)
+}

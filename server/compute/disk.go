@@ -1,0 +1,259 @@
+package compute
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"maps"
+	"path"
+	"slices"
+	"strconv"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+	"github.com/kilonova-cloud/kilonova/server/policy"
+	"github.com/kilonova-cloud/kilonova/server/volume"
+)
+
+// Disks authorizes the volumes of new instances, and the snapshots of an instance's volumes. The
+// commands of instances create them.
+type Disks interface {
+	// ExistingVolume returns a volume that the caller may attach.
+	ExistingVolume(ctx context.Context, caller policy.Caller, id string) (*volumes.Volume, error)
+	// NewVolume describes the volume for a device whose source is an image, a snapshot or blank.
+	NewVolume(ctx context.Context, caller policy.Caller, d *BlockDevice) (*volumes.Spec, error)
+	MaySnapshot(ctx context.Context, caller policy.Caller, id structs.VolumeID) error
+}
+
+func (absentService) ExistingVolume(context.Context, policy.Caller, string) (*volumes.Volume, error) {
+	return nil, errNoVolumes
+}
+
+func (absentService) NewVolume(context.Context, policy.Caller, *BlockDevice) (*volumes.Spec, error) {
+	return nil, errNoVolumes
+}
+
+func (absentService) MaySnapshot(_ context.Context, _ policy.Caller, id structs.VolumeID) error {
+	return noVolume(string(id))
+}
+
+var errNoVolumes = invalid(badMapping + "this cloud has no volume service; map source_type image with boot_index 0, " +
+	"or source_type blank, to destination_type local.")
+
+// errMultiattach is for clients that predate volumes with several attachments.
+var errMultiattach = invalid("Multiattach volumes are only supported starting with compute API version 2.60.")
+
+// resolveDisks returns the volumes of a new instance, the root volume first. root stands for the image
+// that is on the root volume; it is nil if the instance has a local root disk.
+func (s *Service) resolveDisks(ctx context.Context, caller policy.Caller, rd state.Reader,
+	spec *CreateSpec) (disks []volumes.DiskSpec, root *images.Image, err error) {
+	devices := slices.DeleteFunc(slices.Clone(spec.Devices), func(d BlockDevice) bool { return !d.isVolume() })
+	if len(devices) == 0 {
+		return nil, nil, nil
+	}
+	if err := caller.Authorize(ruleCreateWithVolume, caller.Own()); err != nil {
+		return nil, nil, err
+	}
+	if i := slices.IndexFunc(devices, func(d BlockDevice) bool { return d.BootIndex == 0 }); i > 0 {
+		devices = slices.Concat(devices[i:i+1], devices[:i], devices[i+1:])
+	}
+	for i := range devices {
+		d := &devices[i]
+		disk, content, err := s.resolveDisk(ctx, caller, rd, spec, d)
+		if structs.IsKind(err, structs.KindNotFound) {
+			return nil, nil, invalid(badMapping+"failed to get %s %s. %v", d.SourceType, d.UUID, err)
+		} else if err != nil {
+			return nil, nil, err
+		}
+		if d.BootIndex == 0 {
+			if !content.Bootable {
+				return nil, nil, invalid("Block Device %s is not bootable.", cmp.Or(d.UUID, d.SourceType))
+			}
+			root = imageOnVolume(content.ImageMetadata)
+		}
+		disks = append(disks, disk)
+	}
+	return disks, root, nil
+}
+
+// resolveDisk returns the disk for a device, and what is known of the data on it.
+func (s *Service) resolveDisk(ctx context.Context, caller policy.Caller, rd state.Reader, spec *CreateSpec,
+	d *BlockDevice) (disk volumes.DiskSpec, content volumes.Attributes, err error) {
+	disk.Disk = volumes.Disk{Bus: d.Bus, CDROM: d.DeviceType == "cdrom", Tag: d.Tag, BootIndex: int(max(d.BootIndex, -1)),
+		DeleteOnTermination: d.DeleteOnTermination}
+	if d.SourceType != sourceVolume {
+		if disk.New, err = s.Disks.NewVolume(ctx, caller, d); err != nil {
+			return disk, content, err
+		}
+		if o := disk.New.Origin; o.ImageID != "" || o.SnapshotID != "" {
+			if rd, err = s.core.Read(ctx); err != nil { // it has the record of an external image now
+				return disk, content, err
+			}
+			content, err = volumes.Content(rd, o)
+		}
+		return disk, content, err
+	}
+	v, err := s.Disks.ExistingVolume(ctx, caller, d.UUID)
+	switch {
+	case err != nil:
+		return disk, content, err
+	case v.Multiattach && !spec.Multiattach:
+		return disk, content, errMultiattach
+	case spec.MaxCount > 1:
+		return disk, content, invalid("Cannot attach one or more volumes to multiple instances")
+	}
+	disk.VolumeID = v.ID
+	return disk, v.Attributes, nil
+}
+
+// imageOnVolume returns the image that the metadata of a volume describes. A guest boots such an image
+// through its firmware, so the result names no kernel.
+func imageOnVolume(metadata map[string]string) *images.Image {
+	img := &images.Image{Properties: maps.Clone(metadata)}
+	img.MinMemoryMiB, _ = strconv.ParseInt(metadata["min_ram"], 10, 64) // users can write any text there
+	for _, name := range []string{"image_id", "image_name", "checksum", "container_format", "disk_format", "min_disk",
+		"min_ram", "size", "kernel_id", "ramdisk_id", mappingProperty, "bdm_v2"} {
+		delete(img.Properties, name)
+	}
+	return img
+}
+
+// disksFor returns the disks of one instance of a request, with ids and keys of their own.
+func disksFor(model []volumes.DiskSpec, id structs.InstanceID) []volumes.DiskSpec {
+	disks := slices.Clone(model)
+	for i := range disks {
+		d := &disks[i]
+		if d.AttachmentID = structs.AttachmentID(nomadlike.NewUUID()); d.New == nil {
+			continue
+		}
+		if d.New = volume.Fresh(*d.New); d.New.Origin == (volumes.Origin{}) {
+			d.New.Attributes.Name = new(string(id) + "-blank-vol")
+		}
+	}
+	return disks
+}
+
+// mappingProperty is the property in which an image lists block devices, as JSON.
+const mappingProperty = "block_device_mapping"
+
+// mappedDevice is an element of mappingProperty, in the form of Nova.
+type mappedDevice struct {
+	SourceType          string  `json:"source_type"`
+	DestinationType     string  `json:"destination_type"`
+	BootIndex           *int64  `json:"boot_index"`
+	DeviceName          string  `json:"device_name"`
+	DeviceType          string  `json:"device_type"`
+	Bus                 string  `json:"disk_bus"`
+	GuestFormat         *string `json:"guest_format"`
+	SnapshotID          *string `json:"snapshot_id"`
+	VolumeID            *string `json:"volume_id"`
+	ImageID             *string `json:"image_id"`
+	Size                int64   `json:"volume_size"`
+	DeleteOnTermination bool    `json:"delete_on_termination"`
+	Tag                 *string `json:"tag"`
+}
+
+// withImageDevices adds the devices that an image lists to those of a request. The request wins if
+// both name a device, and a root volume of the image replaces the image as the root disk.
+func withImageDevices(devices []BlockDevice, img *images.Image) ([]BlockDevice, error) {
+	text := img.Properties[mappingProperty]
+	if text == "" {
+		return devices, nil
+	}
+	var mapped []mappedDevice
+	if err := json.Unmarshal([]byte(text), &mapped); err != nil {
+		return nil, invalid(badMapping+"the property %s of image %s is not a list of devices.", mappingProperty, img.ID)
+	}
+	all := slices.Clone(devices)
+	for _, m := range mapped {
+		value := func(s *string) string { return *cmp.Or(s, new("")) }
+		d := BlockDevice{SourceType: m.SourceType, DestinationType: m.DestinationType, Name: m.DeviceName,
+			UUID:      value(cmp.Or(m.SnapshotID, m.VolumeID, m.ImageID)),
+			BootIndex: *cmp.Or(m.BootIndex, new(int64(-1))), Size: m.Size, GuestFormat: value(m.GuestFormat), Bus: m.Bus,
+			DeviceType: m.DeviceType, Tag: value(m.Tag), DeleteOnTermination: m.DeleteOnTermination}
+		if slices.ContainsFunc(devices, func(given BlockDevice) bool { return given.replaces(&d) }) {
+			continue
+		}
+		if d.BootIndex == 0 {
+			all = slices.DeleteFunc(all, func(given BlockDevice) bool { return given.BootIndex == 0 })
+		}
+		all = append(all, d)
+	}
+	return all, nil
+}
+
+// replaces reports whether a device of a request takes the place of one that the image lists.
+func (d *BlockDevice) replaces(listed *BlockDevice) bool {
+	return d.Name != "" && path.Base(d.Name) == path.Base(listed.Name) && (d.isVolume() || d.BootIndex != 0) ||
+		d.isVolume() && d.BootIndex == 0 && listed.BootIndex == 0
+}
+
+// snapshotVolumes makes an image of an instance that boots from a volume: a snapshot of each of its
+// volumes, and an image without data that lists them.
+func (s *Service) snapshotVolumes(ctx context.Context, caller policy.Caller, rd state.Reader,
+	ins *instances.Instance, img *images.Image) error {
+	if err := caller.Authorize(ruleSnapshotVolumes, owner(ins)); err != nil {
+		return err
+	}
+	if s.Images.Endpoint() != "" {
+		return invalid("An external Image service cannot keep an image of a volume-backed instance. Take snapshots " +
+			"of its volumes instead.")
+	}
+	req := &instances.VolumesSnapshotRequest{Action: newOperation(caller, ins, instances.OpSnapshot), Now: s.Time(),
+		ImageLimits: images.GetImageLimits(rd, img.ProjectID, s.ImageLimits)}
+	var mapped []mappedDevice
+	for a := range volumes.InstanceDisks(rd, ins.ID) {
+		if err := s.Disks.MaySnapshot(ctx, caller, a.VolumeID); err != nil {
+			return err
+		}
+		id := nomadlike.NewUUID()
+		req.Snapshots = append(req.Snapshots, volumes.Snapshot{ID: structs.SnapshotID(id), VolumeID: a.VolumeID,
+			UserID: caller.UserID, Name: new("snapshot for " + img.Name)})
+		mapped = append(mapped, mappingOf(a, id, volumes.GetVolume(rd, a.VolumeID).SizeGiB))
+		if a.Disk.BootIndex == 0 {
+			img.Properties["root_device_name"] = a.Device
+		}
+	}
+	list, err := json.Marshal(mapped)
+	if err != nil {
+		return err
+	}
+	img.Properties[mappingProperty], img.Properties["bdm_v2"] = string(list), "True"
+	if _, err := s.Images.Create(ctx, caller, img); err != nil {
+		return err
+	}
+	img.Status, img.MinDiskGiB = images.ImageActive, 0
+	req.Image, req.Action.Args.NewImageID = *img, img.ID
+	_, err = commands.InstanceVolumesSnapshot.Propose(ctx, s.core, req)
+	return imageLimitError(err, img)
+}
+
+// mappingOf returns the device that an instance gets from the snapshot of an attached volume.
+func mappingOf(a *volumes.Attachment, snapshotID string, sizeGiB int64) mappedDevice {
+	m := mappedDevice{SourceType: sourceSnapshot, DestinationType: destinationVolume, DeviceName: a.Device,
+		DeviceType: "disk", Bus: a.Disk.Bus, SnapshotID: &snapshotID, Size: sizeGiB,
+		DeleteOnTermination: a.Disk.DeleteOnTermination}
+	if a.Disk.CDROM {
+		m.DeviceType = "cdrom"
+	}
+	if a.Disk.BootIndex >= 0 {
+		m.BootIndex = new(int64(a.Disk.BootIndex))
+	}
+	if a.Disk.Tag != "" {
+		m.Tag = &a.Disk.Tag
+	}
+	return m
+}
+
+// rootImageID returns the image that was written to the volume that an instance boots from, or "".
+func rootImageID(rd state.Reader, id structs.InstanceID) string {
+	if a := volumes.RootDisk(rd, id); a != nil {
+		return volumes.GetVolume(rd, a.VolumeID).ImageMetadata["image_id"]
+	}
+	return ""
+}

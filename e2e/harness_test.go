@@ -160,7 +160,13 @@ func (a *agent) stop() {
 func (a *agent) pluginPIDs() []int {
 	bin, err := binary()
 	require.NoError(a.t, err)
-	out, _ := exec.Command("pgrep", "-f", filepath.Base(bin)+" driver ").Output()
+	return a.childPIDs(filepath.Base(bin) + " driver ")
+}
+
+// childPIDs returns the processes with a pattern in their command line that the agent, or an earlier
+// one with its data directory, has started.
+func (a *agent) childPIDs(pattern string) []int {
+	out, _ := exec.Command("pgrep", "-f", pattern).Output()
 	var pids []int
 	for _, f := range strings.Fields(string(out)) {
 		env, err := os.ReadFile("/proc/" + f + "/environ")
@@ -182,6 +188,7 @@ func (a *agent) killPlugins() {
 func (a *agent) cleanup() {
 	a.stop()
 	a.killPlugins()
+	a.killDaemons()
 	if a.t.Failed() {
 		a.t.Logf("---- output of %s\n%s", a.name, tail(a.out.String(), 60))
 	}
@@ -285,6 +292,9 @@ func (c *cloud) send(method, url, body string) ([]byte, error) {
 	req.Header.Set("X-Auth-Token", c.provider.Token())
 	req.Header.Set("X-Subject-Token", c.provider.Token()) // used by requests that validate a token
 	req.Header.Set("OpenStack-API-Version", "compute 2.90")
+	if strings.Contains(url, "/volume/v3/") {
+		req.Header.Set("OpenStack-API-Version", "volume 3.70")
+	}
 	if body != "" {
 		req.Header.Set("Content-Type", "application/json")
 	}

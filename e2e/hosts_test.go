@@ -115,6 +115,9 @@ func newSite(t *testing.T, servers, hosts int, configure ...func(*site)) *site {
  network {
   bridge_mappings = { %s = %q }
  }
+ volumes {
+  run_dir = %q
+ }
  %s
 }
 plugin "libvirt" {
@@ -124,7 +127,7 @@ plugin "libvirt" {
   virt_type = "qemu"
  }
 }
-`, state, providerNetwork, hostBridge, join, virt.socket, virt.instances))
+`, state, providerNetwork, hostBridge, filepath.Join(state, "run"), join, virt.socket, virt.instances))
 		a.space, a.state, a.virt = space, state, virt
 		f.clients = append(f.clients, a)
 	}

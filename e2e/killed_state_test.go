@@ -149,7 +149,8 @@ func (k *killTest) waitConsistent(c *cloud, a *agent) map[string]instanceView {
 				return fmt.Errorf("migration %+v", m)
 			}
 		}
-		return errors.Join(k.guestsAre(c, a, want), k.claimsAre(c, a, want, moved), k.portsAre(c, a, byID))
+		return errors.Join(k.guestsAre(c, a, want), k.claimsAre(c, a, want, moved), k.portsAre(c, a, byID),
+			k.volumesAre(c, a, byID))
 	})
 	return byID
 }

@@ -45,6 +45,7 @@ type lane struct {
 	name, host, other string
 	rounds            []interruption
 	id                string
+	volume string // its second one
 	round             int // index of the current round
 }
 
@@ -138,6 +139,8 @@ func lanes() []*lane {
 			active(instances.OpHardReboot, `{"reboot": {"type": "HARD"}}`), remove),
 		here("plugged", plug, unplug, remove),
 		here("plugged-and-removed", plug, remove),
+		here("stored", active(instances.OpAttachVolume, attachVolume), active(instances.OpExtendVolume, extendVolume),
+			active(instances.OpDetachVolume, detachVolume)),
 		here("resized", resize, confirm, livePrepares),
 		here("migrated", migrate, revertReturns),
 		here("live", live, livePrepares),
@@ -168,7 +171,8 @@ func TestEveryKindIsInterrupted(t *testing.T) {
 const (
 	earlySlow = "import_disks live_migrate start"
 	slow      = "create destroy stop reboot pause unpause suspend resume rescue unrescue rebuild snapshot " +
-		"set_admin_password trigger_crash_dump prepare_migration attach_interface detach_interface"
+		"set_admin_password trigger_crash_dump prepare_migration attach_interface detach_interface " +
+		"attach_volume extend_volume detach_volume"
 )
 
 // slowDown sets the latency of the fake drivers: 8 s for the given methods, less for those in slow,
@@ -241,6 +245,8 @@ func newKillTest(t *testing.T, clients int, lease time.Duration) *killTest {
 	_, err = f.cloud.send(http.MethodPut, f.cloud.compute.Endpoint+"os-quota-sets/"+k.project,
 		`{"quota_set": {"instances": 100, "cores": 100}}`)
 	require.NoError(t, err)
+	_, err = f.cloud.send(http.MethodPut, volumeURL(f.cloud)+"os-quota-sets/"+k.project, `{"quota_set": {"volumes": 100}}`)
+	require.NoError(t, err)
 	k.network = f.createNetwork()
 	t.Cleanup(k.requests.Wait)
 	return k
@@ -249,7 +255,7 @@ func newKillTest(t *testing.T, clients int, lease time.Duration) *killTest {
 // build creates an instance on a host.
 func (k *killTest) build(c *cloud, name, host string) (id string, err error) {
 	body := fmt.Sprintf(`{"server": {"name": %q, "imageRef": %q, "flavorRef": %q, "networks": [{"uuid": %q}], `+
-		`"host": %q}}`, name, k.image, k.flavor, k.network, host)
+		`"host": %q, "block_device_mapping_v2": [%s]}}`, name, k.image, k.flavor, k.network, host, blankVolume)
 	b, err := c.send(http.MethodPost, c.compute.Endpoint+"servers", body)
 	if err != nil {
 		return "", err
@@ -271,7 +277,9 @@ func (k *killTest) request(c *cloud, l *lane) (err error) {
 			_, _ = c.send(http.MethodPost, c.compute.Endpoint+"servers/"+l.id+"/os-interface",
 				fmt.Sprintf(`{"interfaceAttachment": {"net_id": %q}}`, k.network))
 		})
-	case changePassword: // likewise
+	case attachVolume, extendVolume, detachVolume:
+		err = k.changeVolume(c, l)
+	case changePassword: // as for attach
 		k.requests.Go(func() { _ = c.act(l.id, body) })
 	case detach:
 		var ports []portView

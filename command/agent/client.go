@@ -132,7 +132,8 @@ func (a *agent) addHost(driverName, name, simulated, idFile string) error {
 	if simulated == "" {
 		a.host = h
 	}
-	return a.addStores(h, structs.HostID(id), driverName)
+	a.addStores(h, structs.HostID(id), driverName)
+	return nil
 }
 
 // driverSet is the plugin process of this agent, with a driver for each of its hosts.

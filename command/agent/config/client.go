@@ -70,6 +70,11 @@ type Volumes struct {
 	Copies int `hcl:"copies,optional" default:"1" min:"1" max:"3"`
 	// Absolute path for the data of volumes.
 	Dir string `hcl:"dir,optional" unset:"volumes below state_dir"`
+	// Absolute path for the sockets of volumes, at most 86 bytes long. The hypervisor's user must be
+	// able to enter its parents. Changing it disconnects running guests from their volumes.
+	RunDir string `hcl:"run_dir,optional" unset:"below /run/kilonova/volumes, or below state_dir for a development agent and without root"`
+	// Limit in MiB per second for each rebuild of a copy and each merge of a deleted snapshot.
+	RebuildMiBPerSecond int `hcl:"rebuild_mib_per_second,optional" default:"100" min:"1"`
 	// Space in GiB that must be free in the file system of `dir` for it to take a new volume.
 	ReserveGiB int `hcl:"reserve_gib,optional" default:"1" min:"0"`
 	// First TCP port on which other hosts reach the volumes of this one (NBD with TLS). Each volume
@@ -166,6 +171,9 @@ func (r *resolver) volumes(c *Client) {
 		v.Dir = filepath.Join(c.StateDir, "volumes")
 	} else if c.Enabled && v.Enabled && r.absolute("client.volumes.dir", v.Dir) {
 		r.writable("client.volumes.dir", v.Dir)
+	}
+	if v.RunDir != "" {
+		r.absolute("client.volumes.run_dir", v.RunDir)
 	}
 	if v.MaxPort < v.MinPort {
 		r.errorf("client.volumes.max_port", "invalid port %d (want at least min_port, which is %d)", v.MaxPort, v.MinPort)

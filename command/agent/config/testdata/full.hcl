@@ -256,9 +256,12 @@ client {
     enabled     = false
     copies      = 2
     dir         = "DIR/volumes"
+    run_dir     = "DIR/run"
     reserve_gib = 20
     min_port    = 21000
     max_port    = 21999
+
+    rebuild_mib_per_second = 50
   }
 
   vencrypt {

@@ -30,6 +30,7 @@ func main() {
 	hosts := flag.Int("hosts", 4, "number of simulated hosts")
 	rounds := flag.Int("rounds", 1, "number of rounds")
 	idle := flag.Duration("idle", 0, "time for which to watch the memory after the last round")
+	volumes := flag.Bool("volumes", false, "measure volumes: create, attach, detach and delete one for each instance")
 	var base setup
 	flag.StringVar(&base.bin, "base-bin", "", "compare the rate of creates with that of the agent at this `PATH`")
 	flag.IntVar(&base.hosts, "base-hosts", 0, "compare the rate of creates with that at this number of hosts")
@@ -38,7 +39,7 @@ func main() {
 	defer cancel()
 	var err error
 	if base == (setup{}) {
-		err = run(ctx, *bin, *n, *c, *hosts, *rounds, *idle)
+		err = run(ctx, *bin, *n, *c, *hosts, *rounds, *idle, *volumes)
 	} else {
 		base = setup{cmp.Or(base.bin, *bin), cmp.Or(base.hosts, *hosts)}
 		err = compare(ctx, setup{*bin, *hosts}, base, *n, *c, max(*rounds, 1))
@@ -49,7 +50,7 @@ func main() {
 	}
 }
 
-func run(ctx context.Context, bin string, n, c, hosts, rounds int, idle time.Duration) error {
+func run(ctx context.Context, bin string, n, c, hosts, rounds int, idle time.Duration, volumes bool) error {
 	start := time.Now()
 	a, err := startAgent(ctx, bin, hosts)
 	if err != nil {
@@ -62,6 +63,9 @@ func run(ctx context.Context, bin string, n, c, hosts, rounds int, idle time.Dur
 	l := a.load(c, os.Stdout)
 	if err := l.login(ctx); err != nil {
 		return err
+	}
+	if volumes {
+		return l.volumeRound(ctx, n, c)
 	}
 	for round := range rounds {
 		if rounds > 1 {
@@ -77,6 +81,7 @@ func run(ctx context.Context, bin string, n, c, hosts, rounds int, idle time.Dur
 // load is a minimal client of the Compute API, so that the client costs little of the machine.
 type load struct {
 	url, token     string
+	project        string
 	image, network string // of all instances
 	http           *http.Client
 	out            io.Writer     // of the results
@@ -137,7 +142,7 @@ func (l *load) login(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	l.token = h.Get("X-Subject-Token")
+	l.token, l.project = h.Get("X-Subject-Token"), issued.Token.Project.ID
 	var images struct{ Images []struct{ ID, Name string } }
 	if _, err := l.do(ctx, "GET", "/image/v2/images", nil, &images, http.StatusOK); err != nil {
 		return err
@@ -146,7 +151,7 @@ func (l *load) login(ctx context.Context) error {
 		return fmt.Errorf("the agent has no image")
 	}
 	l.image = images.Images[0].ID
-	return l.findNetwork(ctx, issued.Token.Project.ID)
+	return l.findNetwork(ctx, l.project)
 }
 
 func (l *load) findNetwork(ctx context.Context, project string) error {

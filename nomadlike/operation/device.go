@@ -41,7 +41,7 @@ var deviceTables = []Table{
 	{
 		Kind: instances.OpDetachVolume, Action: "detach_volume", Event: "compute_detach_volume",
 		ChangesDisk: true, Allow: volumeStates,
-		Steps: []Step{{Name: instances.StepDetach, On: OnHost, Deadline: time.Minute, Retries: 3,
+		Steps: []Step{{Name: instances.StepDetach, On: OnHost, Deadline: 3 * time.Minute, Retries: 2,
 			Backoff: 2 * time.Second, Needs: "DetachVolume"}},
 		Done: unchanged, Breaks: never,
 	},

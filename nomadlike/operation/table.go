@@ -211,7 +211,7 @@ var undoSteps = map[instances.StepName]Step{
 		Backoff: 5 * time.Second},
 	instances.StepUnplug: {Name: instances.StepUnplug, On: OnHost, Deadline: time.Minute, Retries: 5,
 		Backoff: 5 * time.Second},
-	instances.StepDetach: {Name: instances.StepDetach, On: OnHost, Deadline: time.Minute, Retries: 5,
+	instances.StepDetach: {Name: instances.StepDetach, On: OnHost, Deadline: 3 * time.Minute, Retries: 5,
 		Backoff: 5 * time.Second},
 	instances.StepHalt: {Name: instances.StepHalt, On: OnSource, Deadline: 2 * time.Minute, Retries: 5,
 		Backoff: 5 * time.Second},

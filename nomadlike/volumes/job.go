@@ -44,6 +44,7 @@ type Job struct {
 	ImageID  structs.ImageID  `codec:"i,omitempty"`
 	BackupID structs.BackupID `codec:"b,omitempty"`
 	Hints    *Hints           `codec:"h,omitempty"` // of JobCreate
+	Zone     string           `codec:"z,omitempty"` // that the user of JobCreate asked for
 	// Failed are the hosts on which JobCreate has failed.
 	Failed []structs.HostID `codec:"f,omitempty"`
 }

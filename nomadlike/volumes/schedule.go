@@ -127,7 +127,7 @@ func place(tx *state.Txn, v *Volume, near structs.HostID, now structs.Time) {
 // volume is unchanged.
 func schedule(r state.Reader, v *Volume, near structs.HostID) *structs.Error {
 	j := &v.Jobs[0]
-	w := wish{t: GetType(r, v.TypeID), sizeGiB: v.SizeGiB, zone: v.Zone, store: v.Store}
+	w := wish{t: GetType(r, v.TypeID), sizeGiB: v.SizeGiB, zone: j.Zone, store: v.Store}
 	if j.Hints != nil {
 		w.hints = Hints{Hosts: j.Hints.Hosts, Avoid: slices.Concat(j.Hints.Avoid, j.Failed)}
 	}

@@ -62,7 +62,7 @@ func newVolume(tx *state.Txn, s *Spec, requestID string, now structs.Time) (*Vol
 	v := &Volume{Layout: Layout{ID: s.ID, SizeGiB: s.SizeGiB, Encrypted: t.Encryption != nil},
 		Attributes: s.Attributes, ProjectID: s.ProjectID, UserID: s.UserID, TypeID: t.ID, Status: Creating,
 		Zone: s.Zone, Multiattach: t.Multiattach(), Origin: s.Origin, CreatedAt: now}
-	job := Job{Kind: JobCreate, RequestID: requestID, Hints: &s.Hints}
+	job := Job{Kind: JobCreate, RequestID: requestID, Hints: &s.Hints, Zone: s.Zone}
 	from, err := originOf(tx, s.Origin, &job)
 	if err != nil {
 		return nil, err

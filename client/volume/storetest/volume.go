@@ -11,7 +11,6 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/client/volume"
 	"github.com/kilonova-cloud/kilonova/client/volume/nbd"
-	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -19,6 +18,9 @@ import (
 
 // BlockSize is the size of the blocks of Fill and Expect.
 const BlockSize = 4096
+
+// timeout is long, because the machine may be busy.
+const timeout = 2 * time.Minute
 
 // Volume does for one volume what the servers and the agents would.
 type Volume struct {
@@ -58,7 +60,7 @@ func (v *Volume) Try(host structs.HostID, m Method) error {
 	if s == nil {
 		return structs.Errorf(structs.KindUnavailable, "the agent of host %s is not running", host)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), testwait.Timeout)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	return m(ctx, s, l)
 }
@@ -70,7 +72,7 @@ func (v *Volume) Must(host structs.HostID, m Method) {
 		generation := v.Layout().Generation
 		err := v.Try(host, m)
 		again := structs.IsKind(err, structs.KindUnavailable) || v.Layout().Generation != generation
-		if err == nil || !again || time.Since(began) > testwait.Timeout {
+		if err == nil || !again || time.Since(began) > timeout {
 			require.NoError(v.t, err)
 			return
 		}
@@ -173,7 +175,7 @@ func Delete(ctx context.Context, s volume.Store, l *volumes.Layout) error { retu
 // the connection is lost, and fails the test if the server answers with an error.
 func WithDisk(t testing.TB, disk *driver.Volume, f func(*nbd.Conn) error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), testwait.Timeout)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	for ; ; <-time.After(20 * time.Millisecond) {
 		conn, err := nbd.Dial(ctx, disk.NBD.Socket, disk.NBD.Export)

@@ -134,6 +134,9 @@ func (v *vol) clone(ctx context.Context, path string, l *volumes.Layout, from vo
 		return err
 	}
 	paths, done, err := v.obtain(ctx, source, from.Snapshot)
+	if structs.IsKind(err, structs.KindConflict) { // about the generation of the source
+		return structs.Errorf(structs.KindUnavailable, "%w", err)
+	}
 	if err != nil {
 		return err
 	}

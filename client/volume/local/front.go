@@ -199,6 +199,9 @@ func (v *vol) tendFront(ctx context.Context) (again bool, err error) {
 		if host := v.joining(l); host != "" {
 			return v.reportRebuilt(ctx, l, host)
 		}
+		if copyMayLeave(l) {
+			return v.changeCopies(ctx, l, &volumes.CopyChange{})
+		}
 		again, err = v.checkIdle(ctx, l)
 		return err
 	})
@@ -216,6 +219,13 @@ func (v *vol) tendFront(ctx context.Context) (again bool, err error) {
 		return true, nil
 	}
 	return again || r.inUse() || len(r.Opened) > 0, err
+}
+
+// copyMayLeave reports whether a copy is leaving although no rebuild is left to remove it.
+func copyMayLeave(l *volumes.Layout) bool {
+	staying := slices.DeleteFunc(slices.Clone(l.Copies), func(c volumes.Copy) bool { return c.Leaving })
+	return len(staying) > 0 && len(staying) < len(l.Copies) &&
+		!slices.ContainsFunc(staying, func(c volumes.Copy) bool { return c.Stale })
 }
 
 // checkIdle surveys the copies of an unused volume whose last engine has not closed them. It gives

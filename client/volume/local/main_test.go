@@ -31,6 +31,11 @@ func needQEMU(t testing.TB) {
 	}
 }
 
+// qemuIO runs a command of qemu-io on a qcow2 file, with the backing file that its header names.
+func qemuIO(path, command string) error {
+	return exec.Command("qemu-io", "-f", "qcow2", "-c", command, path).Run()
+}
+
 // open returns stores that check often, but wait long for a copy, because the machine may be busy.
 func open(t testing.TB, configure func(*Config)) storetest.Open {
 	needQEMU(t)

@@ -163,6 +163,9 @@ func (v *vol) mergeTop(ctx context.Context) error {
 	if allocated(v.path(s.Top)) > smallLayer {
 		return v.freeze(ctx, randomName(), "")
 	}
+	// A small file can still discard much.
+	ctx, cancel := context.WithTimeout(ctx, v.store.cfg.CopyTimeout/4)
+	defer cancel()
 	chain, err := v.prepareMerge(i)
 	if err == nil {
 		err = qemuimg.Commit(ctx, chain, 0)

@@ -125,7 +125,8 @@ func (v *vol) checkNewest(status *response, id structs.SnapshotID) error {
 
 // revertMembers marks the copies as open first. If it is interrupted, the next survey keeps only one.
 func (v *vol) revertMembers(ctx context.Context, l *volumes.Layout, id structs.SnapshotID) error {
-	if err := v.updateRun(func(r *runState) { r.Opened, r.Settled, r.Served = v.members(l), false, false }); err != nil {
+	members := v.members(l)
+	if err := v.updateRun(func(r *runState) { r.Opened, r.Settled, r.Served = members, false, false }); err != nil {
 		return err
 	}
 	for _, o := range []op{opMark, opRevert} {

@@ -273,6 +273,9 @@ func (v *vol) pullLayers(ctx context.Context, r *request, freeze bool, result *r
 		if err := v.withLock(ctx, func() error { return v.keepLayers(answer.Layers[:known]) }); err != nil {
 			return err
 		}
+		if err := v.store.checkSpace(0); err != nil {
+			return err
+		}
 		for _, info := range answer.Layers[known:] {
 			path := filepath.Join(dir, "layer")
 			if err := d.next(ctx, info, path); err != nil {

@@ -124,7 +124,8 @@ func (r *volumeSite) requireNothingLeft() {
 	r.t.Helper()
 	eventually(r.t, 2*time.Minute, "nothing is left of the volumes", func() error {
 		for _, a := range r.clients {
-			if files, _ := filepath.Glob(filepath.Join(a.state, "volumes", "*", "*")); len(files)+len(a.daemonPIDs()) > 0 {
+			files, _ := filepath.Glob(filepath.Join(a.state, "volumes", "*", "*"))
+			if len(files)+len(a.daemonPIDs()) > 0 {
 				return fmt.Errorf("%s has the files %v and the processes %v", a.name, files, a.daemonPIDs())
 			}
 		}

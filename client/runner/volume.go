@@ -79,7 +79,8 @@ const detachConnect = 10 * time.Second
 
 // stepDetach also detaches a volume whose store is lost. The driver then gets only its id.
 func stepDetach(ctx context.Context, j *job) (instances.PowerState, error) {
-	req := &driver.VolumeRequest{InstanceRef: *j.ref(), Volume: driver.Volume{ID: string(j.work.Operation.Args.VolumeID)}}
+	req := &driver.VolumeRequest{InstanceRef: *j.ref()}
+	req.Volume.ID = string(j.work.Operation.Args.VolumeID)
 	if d, err := j.changedDisk(); err == nil {
 		short, cancel := context.WithTimeout(ctx, detachConnect)
 		defer cancel()
@@ -133,5 +134,6 @@ func (j *job) hasOtherVolumes(ctx context.Context) bool {
 	for _, i := range j.work.Interfaces {
 		delete(ids, string(i.PortID))
 	}
-	return len(ids) != len(j.volumes) || slices.ContainsFunc(j.volumes, func(v driver.Volume) bool { return !ids[v.ID] })
+	missing := func(v driver.Volume) bool { return !ids[v.ID] }
+	return len(ids) != len(j.volumes) || slices.ContainsFunc(j.volumes, missing)
 }

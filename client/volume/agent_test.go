@@ -143,8 +143,8 @@ func TestDiskWaitsForItsGenerationAndItsData(t *testing.T) {
 	withAgent(t, func(t *testing.T, a *Agent, s *scripted) {
 		here := volumes.Layout{Hosts: []structs.HostID{"here"}, Encrypted: true}
 		d := &volumes.GuestDisk{VolumeID: "v", Store: "local", Generation: 2, Device: "/dev/vdb"}
-		for generation, as := range map[uint64]volumes.Assignment{1: {Layout: here}, 2: {Layout: here, Writing: true}, 3: {}} {
-			assign(a, generation, true, as)
+		for i, as := range []volumes.Assignment{{Layout: here}, {Layout: here, Writing: true}, {}} {
+			assign(a, uint64(i+1), true, as)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			_, err := a.Disk(ctx, d)
 			cancel()

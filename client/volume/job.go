@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
@@ -80,6 +81,10 @@ func (a *Agent) runJob(e *entry) {
 	a.finish(e, o)
 }
 
+// retryable has the kinds of errors after which a job is tried again. A conflict means that a newer
+// layout is on its way.
+var retryable = []structs.Kind{structs.KindUnavailable, structs.KindTimeout, structs.KindConflict}
+
 // retryJob makes attempts at a job, each with the newest layout.
 func (a *Agent) retryJob(ctx context.Context, e *entry) error {
 	var firstFailure time.Time
@@ -89,7 +94,7 @@ func (a *Agent) retryJob(ctx context.Context, e *entry) error {
 			return ctx.Err()
 		}
 		err := a.attempt(ctx, e, as)
-		if k := structs.KindOf(err); k != structs.KindUnavailable && k != structs.KindTimeout && k != structs.KindConflict {
+		if !slices.Contains(retryable, structs.KindOf(err)) {
 			return err
 		}
 		if firstFailure.IsZero() {

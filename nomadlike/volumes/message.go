@@ -58,8 +58,8 @@ func ProjectMessages(r state.Reader, p structs.ProjectID) iter.Seq[*Message] {
 
 // addMessage records the failure of a job, and removes the project's oldest messages.
 func addMessage(tx *state.Txn, v *Volume, j *Job, kind structs.Kind, cause, detail string, now structs.Time) {
-	m := &Message{ID: uuid.NewSHA1(uuid.NameSpaceOID, fmt.Appendf(nil, "%s/%d/%s", v.ID, j.Number, j.RequestID)).String(),
-		ProjectID: v.ProjectID, VolumeID: v.ID, Action: j.Kind, Kind: kind, Cause: cause,
+	id := uuid.NewSHA1(uuid.NameSpaceOID, fmt.Appendf(nil, "%s/%d/%s", v.ID, j.Number, j.RequestID))
+	m := &Message{ID: id.String(), ProjectID: v.ProjectID, VolumeID: v.ID, Action: j.Kind, Kind: kind, Cause: cause,
 		Detail: strings.ToValidUTF8(detail[:min(len(detail), maxDetail)], ""), RequestID: j.RequestID,
 		CreatedAt: now}
 	switch j.Kind {

@@ -71,7 +71,8 @@ type charge struct {
 }
 
 func typeCharge(t structs.VolumeTypeID, name string, count, gib int64) []charge {
-	return []charge{{name, count}, {QuotaGigabytes, gib}, {TypeQuota(name, t), count}, {TypeQuota(QuotaGigabytes, t), gib}}
+	return []charge{{name, count}, {QuotaGigabytes, gib},
+		{TypeQuota(name, t), count}, {TypeQuota(QuotaGigabytes, t), gib}}
 }
 
 func (v *Volume) charge() []charge { return typeCharge(v.TypeID, QuotaVolumes, 1, v.PromisedGiB()) }

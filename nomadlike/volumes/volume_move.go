@@ -173,7 +173,7 @@ var CopiesChange = fsm.RegisterOnce(314, "volume-copies-change",
 			return nil, err
 		}
 		if v.Doubt != nil {
-			return nil, structs.Errorf(structs.KindConflict, "the copies of volume %s are in doubt after a restore", v.ID)
+			return nil, structs.Errorf(structs.KindConflict, "volume %s is in doubt after a restore", v.ID)
 		}
 		if err := v.Change(r.HostID, &r.Change, r.Now); err != nil {
 			return nil, err

@@ -157,7 +157,8 @@ func (c *clusterVolumes) DetachVolume(ctx context.Context, caller policy.Caller,
 func (c *clusterVolumes) SetDeleteOnTermination(ctx context.Context, _ policy.Caller, ins *instances.Instance,
 	volumeID string, deleteOnTermination bool) error {
 	_, err := commands.InstanceVolumeUpdate.Propose(ctx, c.core, &instances.VolumeUpdateRequest{InstanceID: ins.ID,
-		VolumeID: structs.VolumeID(volumeID), DeleteOnTermination: deleteOnTermination, Now: structs.TimeOf(time.Now())})
+		VolumeID: structs.VolumeID(volumeID), DeleteOnTermination: deleteOnTermination,
+		Now: structs.TimeOf(time.Now())})
 	return err
 }
 

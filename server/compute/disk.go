@@ -84,8 +84,8 @@ func (s *Service) resolveDisks(ctx context.Context, caller policy.Caller, rd sta
 // resolveDisk returns the disk for a device, and what is known of the data on it.
 func (s *Service) resolveDisk(ctx context.Context, caller policy.Caller, rd state.Reader, spec *CreateSpec,
 	d *BlockDevice) (disk volumes.DiskSpec, content volumes.Attributes, err error) {
-	disk.Disk = volumes.Disk{Bus: d.Bus, CDROM: d.DeviceType == "cdrom", Tag: d.Tag, BootIndex: int(max(d.BootIndex, -1)),
-		DeleteOnTermination: d.DeleteOnTermination}
+	disk.Disk = volumes.Disk{Bus: d.Bus, CDROM: d.DeviceType == "cdrom", Tag: d.Tag,
+		BootIndex: int(max(d.BootIndex, -1)), DeleteOnTermination: d.DeleteOnTermination}
 	if d.SourceType != sourceVolume {
 		if disk.New, err = s.Disks.NewVolume(ctx, caller, d); err != nil {
 			return disk, content, err
@@ -173,8 +173,8 @@ func withImageDevices(devices []BlockDevice, img *images.Image) ([]BlockDevice, 
 	for _, m := range mapped {
 		value := func(s *string) string { return *cmp.Or(s, new("")) }
 		d := BlockDevice{SourceType: m.SourceType, DestinationType: m.DestinationType, Name: m.DeviceName,
-			UUID:      value(cmp.Or(m.SnapshotID, m.VolumeID, m.ImageID)),
-			BootIndex: *cmp.Or(m.BootIndex, new(int64(-1))), Size: m.Size, GuestFormat: value(m.GuestFormat), Bus: m.Bus,
+			UUID: value(cmp.Or(m.SnapshotID, m.VolumeID, m.ImageID)), Size: m.Size, Bus: m.Bus,
+			BootIndex: *cmp.Or(m.BootIndex, new(int64(-1))), GuestFormat: value(m.GuestFormat),
 			DeviceType: m.DeviceType, Tag: value(m.Tag), DeleteOnTermination: m.DeleteOnTermination}
 		if slices.ContainsFunc(devices, func(given BlockDevice) bool { return given.replaces(&d) }) {
 			continue

@@ -135,7 +135,8 @@ var (
 	RuleAttachInterface  = policy.Define("os_compute_api:os-attach-interfaces:create", policy.MemberOrAdmin)
 	RuleDetachInterface  = policy.Define("os_compute_api:os-attach-interfaces:delete", policy.MemberOrAdmin)
 	ruleCreateWithVolume = policy.Define("os_compute_api:servers:create:attach_volume", policy.MemberOrAdmin)
-	ruleSnapshotVolumes  = policy.Define("os_compute_api:servers:create_image:allow_volume_backed", policy.MemberOrAdmin)
+	ruleSnapshotVolumes  = policy.Define("os_compute_api:servers:create_image:allow_volume_backed",
+		policy.MemberOrAdmin)
 	RuleAttachVolume     = policy.Define(attachmentRules+"create", policy.MemberOrAdmin)
 	RuleUpdateAttachment = policy.Define(attachmentRules+"update", policy.MemberOrAdmin)
 	RuleSwapVolume       = policy.Define(attachmentRules+"swap", policy.ServiceOrAdmin)

@@ -100,12 +100,13 @@ func (s *Store) Revert(_ context.Context, l *volumes.Layout, _ structs.SnapshotI
 	return s.record(l, 0)
 }
 
-// Connect implements volume.Store. Nothing listens at the socket of the result.
+// Connect implements volume.Store. Nothing listens at the address of the result.
 func (s *Store) Connect(_ context.Context, l *volumes.Layout) (*driver.Volume, error) {
 	if err := s.record(l, 0); err != nil {
 		return nil, err
 	}
-	return &driver.Volume{ID: string(l.ID), NBD: &driver.NBDVolume{Address: "localhost:10809", Export: string(l.ID)}}, nil
+	id := string(l.ID)
+	return &driver.Volume{ID: id, NBD: &driver.NBDVolume{Address: "localhost:10809", Export: id}}, nil
 }
 
 // Disconnect implements volume.Store.

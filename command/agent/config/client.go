@@ -176,7 +176,8 @@ func (r *resolver) volumes(c *Client) {
 		r.absolute("client.volumes.run_dir", v.RunDir)
 	}
 	if v.MaxPort < v.MinPort {
-		r.errorf("client.volumes.max_port", "invalid port %d (want at least min_port, which is %d)", v.MaxPort, v.MinPort)
+		r.errorf("client.volumes.max_port", "invalid port %d (want at least min_port, which is %d)", v.MaxPort,
+			v.MinPort)
 	}
 }
 

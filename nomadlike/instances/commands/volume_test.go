@@ -38,7 +38,8 @@ func newStorageWorld(t require.TestingT, hosts, copies int) *storageWorld {
 func (w *storageWorld) state() state.Reader { return w.Store.Snapshot() }
 
 func (w *storageWorld) spec() *volumes.Spec {
-	return &volumes.Spec{ID: structs.VolumeID(w.id("volume")), ProjectID: "p", TypeID: volumes.DefaultTypeID, SizeGiB: 1}
+	return &volumes.Spec{ID: structs.VolumeID(w.id("volume")), ProjectID: "p", SizeGiB: 1,
+		TypeID: volumes.DefaultTypeID}
 }
 
 func (w *storageWorld) newVolume() structs.VolumeID {
@@ -66,7 +67,8 @@ func (w *storageWorld) request(id structs.InstanceID) instances.VolumeRequest {
 }
 
 func (w *storageWorld) attach(id structs.InstanceID, v structs.VolumeID) error {
-	return fsmtest.Propose(w, commands.InstanceVolumeAttach, &instances.VolumeAttachRequest{VolumeRequest: w.request(id),
+	return fsmtest.Propose(w, commands.InstanceVolumeAttach, &instances.VolumeAttachRequest{
+		VolumeRequest: w.request(id),
 		Spec: volumes.DiskSpec{AttachmentID: structs.AttachmentID(w.id("attachment")), VolumeID: v,
 			Disk: volumes.Disk{BootIndex: -1}}})
 }
@@ -147,7 +149,8 @@ func TestVolumesAreNeverLeftInTransition(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newStorageWorld(t, 3, rapid.IntRange(1, 2).Draw(t, "copies"))
 		first, root := w.bootFromVolume()
-		ids, vols, hosts := []structs.InstanceID{first}, []structs.VolumeID{root, w.newVolume()}, slices.Sorted(maps.Keys(w.hosts))
+		ids, vols := []structs.InstanceID{first}, []structs.VolumeID{root, w.newVolume()}
+		hosts := slices.Sorted(maps.Keys(w.hosts))
 		w.rest()
 		instance := func() structs.InstanceID { return rapid.SampledFrom(ids).Draw(t, "instance") }
 		volume := func() structs.VolumeID { return rapid.SampledFrom(vols).Draw(t, "volume") }

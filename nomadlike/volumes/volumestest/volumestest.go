@@ -73,9 +73,9 @@ func (h Hosts) work(s *volumes.Store, a *volumes.Assignment) (bool, error) {
 	}
 	for _, c := range a.Copies {
 		if c.Stale && a.Engine == s.HostID && volumes.GetStore(h.State(), c.HostID, a.Store).DownAt == 0 {
-			_, err := volumes.CopiesChange.Propose(context.Background(), h.Proposer, &volumes.CopyChangeRequest{
-				HostID: s.HostID, Change: volumes.CopyChange{VolumeID: a.ID, Generation: a.Generation, Rebuilt: c.HostID},
-				Now: now()})
+			change := volumes.CopyChange{VolumeID: a.ID, Generation: a.Generation, Rebuilt: c.HostID}
+			_, err := volumes.CopiesChange.Propose(context.Background(), h.Proposer,
+				&volumes.CopyChangeRequest{HostID: s.HostID, Change: change, Now: now()})
 			return true, err
 		}
 	}

@@ -14,7 +14,7 @@ import (
 )
 
 // previousCommit is the last commit with the log format before the current one.
-const previousCommit = "822a50c88ecf7c478e8991f1081306b6569f3e3a"
+const previousCommit = "d62c6267a26f59aef4db406efe227646a63ff88b"
 
 // buildPrevious builds the program of previousCommit and returns its path.
 func buildPrevious(t *testing.T) string {

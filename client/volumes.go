@@ -142,10 +142,10 @@ func (s storeCluster) Dial(ctx context.Context, host structs.HostID) (net.Conn, 
 
 // mayReachStore authorizes Client.Volume. The store checks what the peer then asks for.
 func (c *Client) mayReachStore(ctx context.Context, peer rpc.Identity, req *volumes.PeerRequest) error {
-	if err := peer.ActsFor(req.From); err != nil {
+	if err := c.checkPeer(ctx, peer, &admission.PeerRequest{Store: true}); err != nil {
 		return err
 	}
-	return c.checkPeer(ctx, peer, &admission.PeerRequest{Store: true})
+	return peer.ActsFor(req.From)
 }
 
 // serveStore serves Client.Volume.

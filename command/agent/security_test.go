@@ -157,7 +157,7 @@ func (m *machine) attacks() map[string]any {
 	all["Client.ReadImage"] = all["Blob.Read"]
 	all["Blob.Write"] = streamed{&blobstream.BlobWriteRequest{HostID: m.ID, Epoch: m.record().Epoch, ImageID: img.ID}}
 	all["Client.Disks"] = streamed{disks}
-	all["Client.Volume"] = streamed{&volumes.PeerRequest{From: m.ID, To: m.ID, Store: "fake"}}
+	all["Client.Volume"] = streamed{&volumes.PeerRequest{From: victim.ID, To: victim.ID, Store: "fake"}}
 	all["Host.CheckPeer"] = &admission.PeerRequest{Disks: disks}
 	all["Member.Sync"] = map[string][]byte{"csr": csr}
 	return all

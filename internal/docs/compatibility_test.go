@@ -343,12 +343,10 @@ const noConsoles = "400 unless that console is enabled"
 // missingServices maps groups of routes and actions to the reason why they are refused or return
 // nothing.
 var missingServices = map[string]string{
-	"`/os-volumes`": "no Volume service", "`/os-snapshots`": "no Volume service",
-	"`/os-assisted-volume-snapshots`":       "no Volume service",
-	"`/servers/{id}/os-volume_attachments`": "no Volume service",
-	"`/servers/{id}/shares`":                "no Shared File System service",
-	"`/os-baremetal-nodes`":                 "no Bare Metal service",
-	"os-getRDPConsole":                      "always 400: Nova has removed RDP", "os-getSPICEConsole": noConsoles,
+	"`/os-assisted-volume-snapshots`": "always refused: the stores take snapshots without the hypervisor",
+	"`/servers/{id}/shares`":          "no Shared File System service",
+	"`/os-baremetal-nodes`":           "no Bare Metal service",
+	"os-getRDPConsole":                "always 400: Nova has removed RDP", "os-getSPICEConsole": noConsoles,
 	"os-getSerialConsole": noConsoles, "os-getVNCConsole": noConsoles,
 	"`/servers/{id}/remote-consoles`": noConsoles,
 }
@@ -357,6 +355,9 @@ var missingServices = map[string]string{
 var ownRoutes = map[string]string{
 	"attach_interface": "POST /servers/{server_id}/os-interface",
 	"detach_interface": "DELETE /servers/{server_id}/os-interface/{id}",
+	"attach_volume":    "POST /servers/{server_id}/os-volume_attachments",
+	"detach_volume":    "DELETE /servers/{server_id}/os-volume_attachments/{id}",
+	"extend_volume":    "", // it follows a request to the Block Storage API
 }
 
 func routeKey(r *httpapi.Route) string {
@@ -371,11 +372,11 @@ func methodsNeeded(t *testing.T, routes []httpapi.Route) map[string][]string {
 	for _, k := range operation.Kinds() {
 		table := operation.Of(k)
 		for _, step := range table.Steps {
-			if step.Needs == "" {
-				continue
+			key, own := ownRoutes[table.Action]
+			if !own {
+				key = actions + table.Action
 			}
-			key := cmp.Or(ownRoutes[table.Action], actions+table.Action)
-			if !slices.Contains(all[key], step.Needs) {
+			if step.Needs != "" && key != "" && !slices.Contains(all[key], step.Needs) {
 				all[key] = append(all[key], step.Needs)
 			}
 		}

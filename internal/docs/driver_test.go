@@ -39,7 +39,9 @@ var stepMethods = map[instances.StepName][]string{
 	instances.StepPrepare: {"PrepareMigration"}, instances.StepArrive: {"FinishMigration"},
 	instances.StepMigrate: {"LiveMigrate", "AbortMigration", "ForceCompleteMigration"},
 	instances.StepPlug:    {"AttachInterface"}, instances.StepUnplug: {"DetachInterface"},
-	instances.StepHalt: {"AbortMigration"}, instances.StepRollback: {"RollbackMigration"},
+	instances.StepAttach: {"AttachVolume"}, instances.StepDetach: {"DetachVolume"},
+	instances.StepExtend: {"ExtendVolume"},
+	instances.StepHalt:   {"AbortMigration"}, instances.StepRollback: {"RollbackMigration"},
 }
 
 // anyStep are methods that steps call besides: to look at a guest, to find one that was lost, to

@@ -161,7 +161,8 @@ func authorizeCreate(a access, attributes map[string]any) error {
 // AuthorizeSnapshot authorizes an image whose data a host is going to make, and removes the
 // properties that clients may not write. The operation that makes the data writes the record.
 func (s *Service) AuthorizeSnapshot(caller policy.Caller, i *images.Image) error {
-	if err := (access{caller}).allow(RuleAdd, i); err != nil {
+	a := access{caller}
+	if err := cmp.Or(a.allow(RuleAdd, i), a.allowVisibility(i, i.Visibility)); err != nil {
 		return err
 	}
 	maps.DeleteFunc(i.Properties, func(name, _ string) bool { return !IsProperty(name) })

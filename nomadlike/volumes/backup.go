@@ -233,3 +233,30 @@ var BackupDelete = fsm.RegisterOnce(310, "volume-backup-delete",
 		images.DropImage(tx, b.ImageID())
 		return fsm.None{}, nil
 	}).Since(fsm.FormatVolumes)
+
+// BackupUpdateRequest changes the record of a backup. The status available is KindInvalid for a
+// backup without data.
+type BackupUpdateRequest struct {
+	ID     structs.BackupID `codec:"id"`
+	Edit   Edit             `codec:"e"`
+	Status Status           `codec:"s,omitempty"` // "" keeps it
+	Now    structs.Time     `codec:"now"`
+}
+
+// BackupUpdate changes the record of a backup and returns it.
+var BackupUpdate = register(327, "volume-backup-update", func(tx *state.Txn, r *BackupUpdateRequest) (*Backup, error) {
+	old := GetBackup(tx, r.ID)
+	if old == nil {
+		return nil, NotFound("Backup", r.ID)
+	}
+	b := *old
+	if img := images.GetImage(tx, b.ImageID()); r.Status == Available && (img == nil || !img.HasData()) {
+		return nil, Invalid("backup", "Backup %s has no data, so it cannot be available.", b.ID)
+	}
+	if err := r.Edit.apply(&b.Name, &b.Description, &b.Metadata); err != nil {
+		return nil, err
+	}
+	b.Status, b.UpdatedAt = cmp.Or(r.Status, b.Status), r.Now
+	backupTable.Put(tx, &b)
+	return &b, nil
+})

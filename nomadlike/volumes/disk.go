@@ -98,6 +98,8 @@ func diskVolume(tx *state.Txn, ins Instance, s *DiskSpec, requestID string, now 
 	switch {
 	case DiskOf(tx, ins.ID, v.ID) != nil:
 		return nil, Invalid("volume", "volume %s already attached", v.ID)
+	case !v.Multiattach && v.Status == Available && attachmentTable.First(tx, "volume", string(v.ID)) != nil:
+		return nil, Invalid("volume", "Volume %s has an attachment, although its status was reset.", v.ID)
 	case v.NoData || v.Engine == "":
 		return nil, Invalid("volume", "Volume %s has no data.", v.ID)
 	case ins.HostID != "" && GetStore(tx, ins.HostID, v.Store) == nil:

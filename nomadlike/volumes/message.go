@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -104,3 +105,17 @@ func publicCause(err *structs.Error) string {
 	}
 	return "the store has failed; an administrator sees the cause"
 }
+
+// MessageDeleteRequest deletes a message.
+type MessageDeleteRequest struct {
+	ID string `codec:"id"`
+}
+
+// MessageDelete deletes a message.
+var MessageDelete = register(328, "volume-message-delete",
+	func(tx *state.Txn, r *MessageDeleteRequest) (fsm.None, error) {
+		if messageTable.Delete(tx, r.ID) == nil {
+			return fsm.None{}, NotFound("Message", r.ID)
+		}
+		return fsm.None{}, nil
+	})

@@ -3,8 +3,10 @@ package volumes
 import (
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -136,4 +138,86 @@ func checkSize(r state.Reader, p structs.ProjectID, sizeGiB int64) error {
 			"maximum allowed limit %dG.", sizeGiB, limit)
 	}
 	return nil
+}
+
+// QuotaNames returns the names of all quotas in the state by their names in the API. Those of a
+// type are included if the function accepts it.
+func QuotaNames(r state.Reader, include func(*Type) bool) map[string]string {
+	names := map[string]string{}
+	for t := range Types(r) {
+		for _, name := range perType {
+			if include(t) {
+				names[name+"_"+t.Name] = TypeQuota(name, t.ID)
+			}
+		}
+	}
+	for name := range defaultQuotas { // order-free: fills a map
+		names[name] = name
+	}
+	return names
+}
+
+// perType are the quotas that also exist for each type.
+var perType = []string{QuotaVolumes, QuotaSnapshots, QuotaGigabytes}
+
+// QuotaRequest sets limits of a project or of DefaultClass, by their names in the API. An unknown
+// name and a limit below the project's usage are KindInvalid. Reset first returns to the inherited
+// limits.
+type QuotaRequest struct {
+	ProjectID structs.ProjectID `codec:"p"`
+	Limits    map[string]int64  `codec:"l,omitempty"`
+	Reset     bool              `codec:"r,omitempty"`
+}
+
+// QuotaSet sets limits.
+var QuotaSet = register(329, "volume-quota-set", func(tx *state.Txn, r *QuotaRequest) (fsm.None, error) {
+	limits := map[string]int64{}
+	if old := quotaTable.Get(tx, string(r.ProjectID)); old != nil && !r.Reset {
+		maps.Copy(limits, old.Of)
+	}
+	names, used := QuotaNames(tx, func(*Type) bool { return true }), QuotaUsage(tx, r.ProjectID)
+	for _, key := range slices.Sorted(maps.Keys(r.Limits)) {
+		name, limit := names[key], r.Limits[key]
+		switch {
+		case name == "":
+			return fsm.None{}, structs.Errorf(structs.KindInvalid, "Bad key(s) in quota set: %s", key)
+		case limit != -1 && limit < used[name]:
+			return fsm.None{}, structs.Errorf(structs.KindInvalid, "Quota %s limit must be equal or greater than "+
+				"existing resources. Current usage is %d and the requested limit is %d.", key, used[name], limit)
+		}
+		limits[name] = limit
+	}
+	putLimits(tx, r.ProjectID, limits)
+	return fsm.None{}, nil
+})
+
+func putLimits(tx *state.Txn, p structs.ProjectID, limits map[string]int64) {
+	if len(limits) == 0 {
+		quotaTable.Delete(tx, string(p))
+		return
+	}
+	quotaTable.Put(tx, &amounts{ProjectID: p, Of: limits})
+}
+
+// dropTypeQuotas removes the limits of a type from all projects.
+func dropTypeQuotas(tx *state.Txn, t structs.VolumeTypeID) {
+	for _, q := range slices.Collect(quotaTable.All(tx)) {
+		limits := maps.Clone(q.Of)
+		for _, name := range perType {
+			delete(limits, TypeQuota(name, t))
+		}
+		if len(limits) < len(q.Of) {
+			putLimits(tx, q.ProjectID, limits)
+		}
+	}
+}
+
+// typeUsed reports whether any project uses one of the quotas of a type.
+func typeUsed(r state.Reader, t structs.VolumeTypeID, quota string) bool {
+	for u := range usageTable.All(r) {
+		if u.Of[TypeQuota(quota, t)] > 0 {
+			return true
+		}
+	}
+	return false
 }

@@ -3,6 +3,7 @@ package volumes
 import (
 	"cmp"
 	"iter"
+	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -26,7 +27,8 @@ type Snapshot struct {
 	SizeGiB       int64                `codec:"sz"`
 	Bootable      bool                 `codec:"b,omitempty"`
 	ImageMetadata map[string]string    `codec:"imd,omitempty"`
-	Job           uint64               `codec:"j"` // that took it; the order of a volume's snapshots
+	Job           uint64               `codec:"j"`            // that took it; the order of a volume's snapshots
+	Progress      string               `codec:"pg,omitempty"` // as a client has reported it, such as 80%
 	CreatedAt     structs.Time         `codec:"created"`
 	UpdatedAt     structs.Time         `codec:"updated"`
 }
@@ -172,3 +174,43 @@ func snapshotDeleted(tx *state.Txn, v *Volume, j *Job, err *structs.Error, now s
 	}
 	removeSnapshot(tx, j.SnapshotID)
 }
+
+// SnapshotUpdateRequest changes the record of a snapshot.
+type SnapshotUpdateRequest struct {
+	ID     structs.SnapshotID `codec:"id"`
+	Edit   Edit               `codec:"e"`
+	Status Status             `codec:"s,omitempty"` // "" keeps it
+	// Reported says that Status is the outcome of a creation or deletion outside the cluster. It is
+	// KindInvalid for any other change of the status, and while a host works on the snapshot.
+	Reported bool         `codec:"rep,omitempty"`
+	Progress string       `codec:"pg,omitempty"`
+	Now      structs.Time `codec:"now"`
+}
+
+// reportable has the statuses that may be reported for a snapshot, by its present one.
+var reportable = map[Status][]Status{Creating: {Creating, Available, Error}, Deleting: {Deleting, ErrorDeleting}}
+
+// SnapshotUpdate changes the record of a snapshot and returns it.
+var SnapshotUpdate = register(326, "volume-snapshot-update",
+	func(tx *state.Txn, r *SnapshotUpdateRequest) (*Snapshot, error) {
+		old := GetSnapshot(tx, r.ID)
+		if old == nil {
+			return nil, NotFound("Snapshot", r.ID)
+		}
+		s := *old
+		busy := slices.ContainsFunc(GetVolume(tx, s.VolumeID).Jobs, func(j Job) bool {
+			return j.SnapshotID == s.ID || j.Kind == JobDelete
+		})
+		if r.Reported && (busy || !slices.Contains(reportable[s.Status], r.Status)) {
+			return nil, Invalid("snapshot", "The status %s cannot be reported for snapshot %s, which is %s.", r.Status,
+				s.ID, s.Status)
+		}
+		if err := r.Edit.apply(&s.Name, &s.Description, &s.Metadata); err != nil {
+			return nil, err
+		}
+		if r.Status != "" {
+			s.Status, s.Progress = r.Status, r.Progress
+		}
+		putSnapshot(tx, &s, r.Now)
+		return &s, nil
+	})

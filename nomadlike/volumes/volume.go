@@ -177,8 +177,8 @@ func putVolume(tx *state.Txn, v *Volume, now structs.Time) {
 	volumeTable.Put(tx, v)
 }
 
-// removeVolume deletes the record of a volume with its snapshots, attachments and key. Its hosts
-// are left with remnants.
+// removeVolume deletes the record of a volume with its snapshots, attachments, transfer and key.
+// Its hosts are left with remnants.
 func removeVolume(tx *state.Txn, id structs.VolumeID) {
 	for _, s := range slices.Collect(VolumeSnapshots(tx, id)) {
 		removeSnapshot(tx, s.ID)
@@ -186,6 +186,7 @@ func removeVolume(tx *state.Txn, id structs.VolumeID) {
 	for _, a := range slices.Collect(VolumeAttachments(tx, id)) {
 		attachmentTable.Delete(tx, string(a.ID))
 	}
+	removeTransfer(tx, id)
 	keyTable.Delete(tx, string(id))
 	account(tx, volumeTable.Delete(tx, string(id)), nil)
 }
@@ -223,11 +224,16 @@ func attachedStatus(r state.Reader, id structs.VolumeID) Status {
 	return status
 }
 
+// followAttachments gives a volume the status of its attachments, unless its status says more.
+func (v *Volume) followAttachments(r state.Reader) {
+	if slices.Contains(followsAttachments, v.Status) {
+		v.Status = attachedStatus(r, v.ID)
+	}
+}
+
 // attachmentsChanged writes a copy of a volume after a change of its attachments.
 func attachmentsChanged(tx *state.Txn, v *Volume, now structs.Time) {
-	if slices.Contains(followsAttachments, v.Status) {
-		v.Status = attachedStatus(tx, v.ID)
-	}
+	v.followAttachments(tx)
 	route(tx, v, now)
 	dispatch(tx, v, now)
 }

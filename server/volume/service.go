@@ -2,8 +2,8 @@
 // types and quotas. Its functions authorize the caller with Cinder's rules and propose the commands
 // of nomadlike/volumes, which check statuses and quotas. Package api below it serves Cinder's API.
 //
-// A record of another project is KindNotFound, unless the caller is an administrator. Functions that
-// return a state.Reader return the state in which they found the records.
+// A record of another project is KindNotFound, unless the caller is an administrator. Functions
+// that return a state.Reader return the state in which they found the records.
 package volume
 
 import (
@@ -38,8 +38,8 @@ type Service struct {
 // New returns the Block Storage service. core may be nil if only the routes are needed.
 func New(core nomadlike.Core, o Options) *Service { return &Service{core, o} }
 
-// Scope selects the projects of a list. The zero Scope is the caller's project, and the only one for
-// a caller who is not an administrator.
+// Scope selects the projects of a list. The zero Scope is the caller's project, and the only one
+// for a caller who is not an administrator.
 type Scope struct {
 	AllProjects bool
 	ProjectID   structs.ProjectID // narrows AllProjects
@@ -114,6 +114,18 @@ func propose[Req, Resp any](ctx context.Context, s *Service, c fsm.Command[Req, 
 	_, err := c.Propose(ctx, s.core, r)
 	return err
 }
+
+// proposeAs is propose after a rule that has no target has allowed the caller.
+func proposeAs[Req, Resp any](ctx context.Context, s *Service, caller policy.Caller, rule *policy.Rule,
+	c fsm.Command[Req, Resp], r *Req) error {
+	if err := caller.Authorize(rule, caller.Own()); err != nil {
+		return err
+	}
+	return propose(ctx, s, c, r)
+}
+
+// errNoProject refuses a caller whom a policy file allows to own volumes without a project.
+var errNoProject = structs.Errorf(structs.KindForbidden, "The request needs a token for a project.")
 
 func now() structs.Time { return structs.TimeOf(time.Now()) }
 

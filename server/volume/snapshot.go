@@ -12,11 +12,16 @@ import (
 
 // The rules of snapshots. RuleSnapshotAttributes hides the project and the progress.
 var (
-	RuleListSnapshots      = Policy.Define("volume:get_all_snapshots", reader)
-	RuleShowSnapshot       = Policy.DefineForTarget("volume:get_snapshot", reader)
-	RuleCreateSnapshot     = Policy.DefineForTarget("volume:create_snapshot", member)
-	RuleDeleteSnapshot     = Policy.DefineForTarget("volume:delete_snapshot", member)
-	RuleSnapshotAttributes = Policy.DefineForTarget("volume_extension:extended_snapshot_attributes", reader)
+	RuleListSnapshots       = Policy.Define("volume:get_all_snapshots", reader)
+	RuleShowSnapshot        = Policy.DefineForTarget("volume:get_snapshot", reader)
+	RuleCreateSnapshot      = Policy.DefineForTarget("volume:create_snapshot", member)
+	RuleDeleteSnapshot      = Policy.DefineForTarget("volume:delete_snapshot", member)
+	RuleUpdateSnapshot      = Policy.DefineForTarget("volume:update_snapshot", member)
+	RuleResetSnapshot       = Policy.DefineForTarget("volume_extension:snapshot_admin_actions:reset_status", admin)
+	RuleForceDeleteSnapshot = Policy.DefineForTarget("volume_extension:snapshot_admin_actions:force_delete", admin)
+	RuleSnapshotAttributes  = Policy.DefineForTarget("volume_extension:extended_snapshot_attributes", reader)
+
+	RuleReportSnapshot = Policy.DefineForTarget("snapshot_extension:snapshot_actions:update_snapshot_status", member)
 )
 
 var snapshotKind = kind[structs.SnapshotID, volumes.Snapshot]{noun: "Snapshot", get: volumes.GetSnapshot,
@@ -80,6 +85,11 @@ func (s *Service) DeleteSnapshot(ctx context.Context, caller policy.Caller, id s
 	return s.deleteSnapshot(ctx, caller, id, false, RuleShowSnapshot, RuleDeleteSnapshot)
 }
 
+// ForceDeleteSnapshot begins to delete a snapshot in any status.
+func (s *Service) ForceDeleteSnapshot(ctx context.Context, caller policy.Caller, id structs.SnapshotID) error {
+	return s.deleteSnapshot(ctx, caller, id, true, RuleShowSnapshot, RuleForceDeleteSnapshot, RuleDeleteSnapshot)
+}
+
 func (s *Service) deleteSnapshot(ctx context.Context, caller policy.Caller, id structs.SnapshotID, force bool,
 	rules ...*policy.Rule) error {
 	snap, err := s.snapshot(ctx, caller, id, rules...)
@@ -88,4 +98,35 @@ func (s *Service) deleteSnapshot(ctx context.Context, caller policy.Caller, id s
 	}
 	return propose(ctx, s, volumes.SnapshotDelete, &volumes.SnapshotDeleteRequest{
 		Action: action(caller, snap.VolumeID), SnapshotID: id, Force: force})
+}
+
+// UpdateSnapshot changes the name or description of a snapshot.
+func (s *Service) UpdateSnapshot(ctx context.Context, caller policy.Caller, id structs.SnapshotID,
+	name, description volumes.Text) (*volumes.Snapshot, error) {
+	return s.updateSnapshot(ctx, caller, &volumes.SnapshotUpdateRequest{ID: id,
+		Edit: volumes.Edit{Name: name, Description: description}}, RuleShowSnapshot, RuleUpdateSnapshot)
+}
+
+// ResetSnapshot overwrites the status of a snapshot.
+func (s *Service) ResetSnapshot(ctx context.Context, caller policy.Caller, id structs.SnapshotID,
+	status volumes.Status) error {
+	_, err := s.updateSnapshot(ctx, caller, &volumes.SnapshotUpdateRequest{ID: id, Status: status}, RuleResetSnapshot)
+	return err
+}
+
+// ReportSnapshot records how the creation or deletion of a snapshot goes on outside the cluster.
+func (s *Service) ReportSnapshot(ctx context.Context, caller policy.Caller, id structs.SnapshotID,
+	status volumes.Status, progress string) error {
+	_, err := s.updateSnapshot(ctx, caller, &volumes.SnapshotUpdateRequest{ID: id, Status: status, Reported: true,
+		Progress: progress}, RuleReportSnapshot)
+	return err
+}
+
+func (s *Service) updateSnapshot(ctx context.Context, caller policy.Caller, r *volumes.SnapshotUpdateRequest,
+	rules ...*policy.Rule) (*volumes.Snapshot, error) {
+	if _, err := s.snapshot(ctx, caller, r.ID, rules...); err != nil {
+		return nil, err
+	}
+	r.Now = now()
+	return volumes.SnapshotUpdate.Propose(ctx, s.core, r)
 }

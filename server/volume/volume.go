@@ -11,11 +11,16 @@ import (
 
 // The rules of volumes.
 var (
-	RuleList   = Policy.Define("volume:get_all", reader)
-	RuleShow   = Policy.DefineForTarget("volume:get", reader)
-	RuleDelete = Policy.DefineForTarget("volume:delete", member)
+	RuleList           = Policy.Define("volume:get_all", reader)
+	RuleShow           = Policy.DefineForTarget("volume:get", reader)
+	RuleDelete         = Policy.DefineForTarget("volume:delete", member)
+	RuleUpdate         = Policy.DefineForTarget("volume:update", member)
+	RuleSetReadOnly    = Policy.DefineForTarget("volume:update_readonly_flag", member)
+	RuleReset          = Policy.DefineForTarget("volume_extension:volume_admin_actions:reset_status", admin)
+	RuleForceDelete    = Policy.DefineForTarget("volume_extension:volume_admin_actions:force_delete", admin)
+	RuleShowEncryption = Policy.DefineForTarget("volume_extension:volume_encryption_metadata", reader)
 
-	ruleForceDelete = Policy.DefineForTarget("volume:force_delete", admin)
+	ruleDeleteAnyStatus = Policy.DefineForTarget("volume:force_delete", admin)
 )
 
 // The rules that hide fields of a volume.
@@ -80,9 +85,14 @@ type DeleteOptions struct {
 func (s *Service) Delete(ctx context.Context, caller policy.Caller, id structs.VolumeID, o DeleteOptions) error {
 	rules := []*policy.Rule{RuleDelete}
 	if o.Force {
-		rules = append(rules, ruleForceDelete)
+		rules = append(rules, ruleDeleteAnyStatus)
 	}
 	return s.delete(ctx, caller, id, o, rules...)
+}
+
+// ForceDelete begins to delete a volume in any status.
+func (s *Service) ForceDelete(ctx context.Context, caller policy.Caller, id structs.VolumeID) error {
+	return s.delete(ctx, caller, id, DeleteOptions{Force: true}, RuleForceDelete, RuleDelete)
 }
 
 func (s *Service) delete(ctx context.Context, caller policy.Caller, id structs.VolumeID, o DeleteOptions,
@@ -92,4 +102,48 @@ func (s *Service) delete(ctx context.Context, caller policy.Caller, id structs.V
 	}
 	return propose(ctx, s, volumes.VolumeDelete, &volumes.DeleteRequest{Action: action(caller, id),
 		Cascade: o.Cascade, Force: o.Force})
+}
+
+// Update changes the name, description or metadata of a volume.
+func (s *Service) Update(ctx context.Context, caller policy.Caller, id structs.VolumeID,
+	e volumes.Edit) (*volumes.Volume, error) {
+	return s.update(ctx, caller, id, volumes.Changes{Edit: e}, RuleUpdate)
+}
+
+// SetBootable says whether instances may boot from a volume.
+func (s *Service) SetBootable(ctx context.Context, caller policy.Caller, id structs.VolumeID, bootable bool) error {
+	_, err := s.update(ctx, caller, id, volumes.Changes{Bootable: &bootable}, RuleUpdate)
+	return err
+}
+
+// SetReadOnly says whether the future attachments of a volume are read-only.
+func (s *Service) SetReadOnly(ctx context.Context, caller policy.Caller, id structs.VolumeID, readOnly bool) error {
+	_, err := s.update(ctx, caller, id, volumes.Changes{ReadOnly: &readOnly}, RuleSetReadOnly)
+	return err
+}
+
+func (s *Service) update(ctx context.Context, caller policy.Caller, id structs.VolumeID, c volumes.Changes,
+	rules ...*policy.Rule) (*volumes.Volume, error) {
+	if _, err := s.volume(ctx, caller, id, rules...); err != nil {
+		return nil, err
+	}
+	return volumes.VolumeUpdate.Propose(ctx, s.core, &volumes.UpdateRequest{Action: action(caller, id), Changes: c})
+}
+
+// Reset overwrites the statuses of a volume.
+func (s *Service) Reset(ctx context.Context, caller policy.Caller, id structs.VolumeID, reset volumes.Reset) error {
+	if _, err := s.volume(ctx, caller, id, RuleReset); err != nil {
+		return err
+	}
+	return propose(ctx, s, volumes.VolumeReset, &volumes.ResetRequest{Action: action(caller, id), Reset: reset})
+}
+
+// Encryption returns the id of a volume's key and the encryption of its type, or "" and nil.
+func (s *Service) Encryption(ctx context.Context, caller policy.Caller,
+	id structs.VolumeID) (keyID string, e *volumes.Encryption, err error) {
+	rd, v, err := volumeKind.find(ctx, s, caller, id, RuleShowEncryption)
+	if err != nil {
+		return "", nil, err
+	}
+	return v.KeyID, volumes.GetType(rd, v.TypeID).Encryption, nil
 }

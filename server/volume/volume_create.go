@@ -58,6 +58,9 @@ func (s *Service) Prepare(ctx context.Context, caller policy.Caller, spec Spec) 
 	if err != nil {
 		return nil, err
 	}
+	if caller.ProjectID == "" {
+		return nil, errNoProject
+	}
 	var t *volumes.Type
 	if spec.Type != "" {
 		if t, err = typeNamed(rd, caller, spec.Type); err != nil {
@@ -75,10 +78,12 @@ func (s *Service) Prepare(ctx context.Context, caller policy.Caller, spec Spec) 
 	}
 	return Fresh(volumes.Spec{ProjectID: caller.ProjectID, UserID: caller.UserID,
 		Attributes: volumes.Attributes{Name: spec.Name, Description: spec.Description, Metadata: spec.Metadata},
-		TypeID:     t.ID, SizeGiB: cmp.Or(spec.SizeGiB, from.sizeGiB), Zone: spec.Zone, Origin: from.Origin, Hints: hints}), nil
+		TypeID:     t.ID, SizeGiB: cmp.Or(spec.SizeGiB, from.sizeGiB), Zone: spec.Zone, Origin: from.Origin,
+		Hints: hints}), nil
 }
 
-// Fresh returns the spec with a new id and key. The state drops the key unless the type is encrypted.
+// Fresh returns the spec with a new id and key. The state drops the key unless the type is
+// encrypted.
 func Fresh(spec volumes.Spec) *volumes.Spec {
 	spec.ID, spec.KeyID = structs.VolumeID(nomadlike.NewUUID()), nomadlike.NewUUID()
 	spec.Passphrase = []byte(nomadlike.NewHexID() + nomadlike.NewHexID())

@@ -27,6 +27,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes/volumestest"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/identity"
@@ -36,6 +37,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/native"
 	"github.com/kilonova-cloud/kilonova/server/network"
 	"github.com/kilonova-cloud/kilonova/server/policy"
+	"github.com/kilonova-cloud/kilonova/server/volume"
 )
 
 // A side is a domain with a project, a user and one object of each kind. All callers are the user
@@ -78,6 +80,7 @@ func newCloud(t *testing.T, overrides string) *cloud {
 		Consoles: compute.Consoles{BuiltIn: true, TokenTTL: time.Hour, SessionTTL: time.Hour}},
 		compute.ClusterNetworks(c.core, nets, compute.Services{}))
 	c.services = apis.Services(apis.Parts{Core: c.core, Compute: computing, Image: images, Network: nets,
+		Volume: volume.New(c.core, volume.Options{Images: compute.ClusterImages(images)}),
 		Identity: &apis.Identity{Tokens: auth, BootstrapSecret: "bootstrap", Options: identity.Options{
 			Passwords: ids.Passwords, TokenTTL: time.Hour, Endpoints: []identity.Endpoint{identity.Compute}}},
 		Native: native.Options{Auth: auth, Compute: computing,
@@ -115,11 +118,16 @@ func (c *cloud) addMachines() {
 		_, err := networks.AgentRegister.Propose(c.t.Context(), c.core, &networks.AgentRegisterRequest{
 			Agent: networks.Agent{HostID: h.ID, Host: h.Name, Tunnel: netip.AddrFrom4([4]byte{192, 0, 2, byte(i)})}})
 		require.NoError(c.t, err)
+		require.NoError(c.t, c.stores().AddStore(h.ID))
 	}
 	// Drive fills the hosts in this order, so the last one stays empty.
 	for h := range instances.Hosts(c.core.Stale()) {
 		c.vars[shared]["host"], c.vars[shared]["host_id"] = h.Name, string(h.ID)
 	}
+}
+
+func (c *cloud) stores() volumestest.Hosts {
+	return volumestest.Hosts{Proposer: c.core, State: c.core.Stale}
 }
 
 type membership struct{}
@@ -164,9 +172,10 @@ func (c *cloud) run(section, side string) {
 		default:
 			method, path, _ := strings.Cut(c.expand(l.fields[1], side), " ")
 			a := c.send(request{method: method, path: path, body: c.expand(l.fields[2], side),
-				token: c.expand(l.fields[0], side), version: "compute 2.100, placement 1.39"})
+				token: c.expand(l.fields[0], side), version: "compute 2.100, placement 1.39, volume 3.71"})
 			require.Less(c.t, a.Code, 300, "%s: %s", l.place, a.Body)
 			c.core.Drive(nil)
+			require.NoError(c.t, c.stores().Finish())
 			for definition := range strings.FieldsSeq(l.fields[3]) {
 				name, source, _ := strings.Cut(definition, "=")
 				c.vars[side][name] = extract(a, source)

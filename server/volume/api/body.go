@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
@@ -21,12 +22,18 @@ const (
 	aUUIDOrNull = `{"type": ["string", "null"], "format": "uuid"}`
 	aBool       = `{"type": ["boolean", "string"], "pattern": "^(?i:true|false|[01tfyn]|yes|no|on|off)$"}`
 	aSize       = `{"type": ["integer", "string"], "pattern": "^[0-9]+$", "minimum": 1, "maximum": 2147483647}`
+	aMode       = `{"enum": ["rw", "ro"]}`
 	aMetadata   = `{"type": "object", "additionalProperties": false,
 		"patternProperties": {"^[a-zA-Z0-9_:. /-]{1,255}$": {"type": "string", "maxLength": 255}}}`
 )
 
 // orNull returns a schema that also accepts null.
 func orNull(part string) string { return `{"anyOf": [{"type": "null"}, ` + part + `]}` }
+
+// oneOf returns the schema of a string that is one of the words, in any case.
+func oneOf(words string) string {
+	return `{"type": "string", "pattern": "^(?i:` + strings.Join(strings.Fields(words), "|") + `)$"}`
+}
 
 // since returns the schema of a property that a microversion has added.
 func since(v httpapi.Microversion, part string) string {
@@ -58,8 +65,8 @@ func wrapped(key string, value any) *schema.Schema {
 		"properties": object{key: value}})
 }
 
-// decode returns the value under a key of a body that has passed its schema; the zero value if the key
-// is missing. Unlike package json it ignores properties that differ from a field's tag in case,
+// decode returns the value under a key of a body that has passed its schema; the zero value if the
+// key is missing. Unlike package json it ignores properties that differ from a field's tag in case,
 // because the schema has not checked them.
 func decode[T any](r *httpapi.Request, key string) (v T, err error) {
 	var whole, properties map[string]json.RawMessage
@@ -97,6 +104,11 @@ func withBody[T any](key string, handle func(*httpapi.Request, T) (any, error)) 
 	}
 }
 
+// withAction is withBody for the value of the route's action.
+func withAction[T any](handle func(*httpapi.Request, T) (any, error)) httpapi.Handler {
+	return func(r *httpapi.Request) (any, error) { return withBody(r.Route.Action, handle)(r) }
+}
+
 // labels are the name and description in a body, also under their names of the first API.
 type labels struct {
 	Name               body.Optional[string] `json:"name"`
@@ -117,6 +129,31 @@ func (l labels) name() *string { return trimmed(cmp.Or(l.Name, l.DisplayName).Va
 func (l labels) description() *string {
 	return trimmed(cmp.Or(l.Description, l.DisplayDescription).Value)
 }
+
+// edit returns the change of the labels that the body has.
+func (l labels) edit() volumes.Edit {
+	return volumes.Edit{Name: volumes.Text{Set: l.Name.Set || l.DisplayName.Set, Value: l.name()},
+		Description: volumes.Text{Set: l.Description.Set || l.DisplayDescription.Set, Value: l.description()}}
+}
+
+// updateBody is the body of a PUT. Its metadata replaces all keys.
+type updateBody struct {
+	labels
+	Metadata map[string]string `json:"metadata"`
+}
+
+func (b updateBody) edit() volumes.Edit {
+	e := b.labels.edit()
+	e.Metadata = volumes.MapEdit{Replace: b.Metadata != nil, Set: b.Metadata}
+	return e
+}
+
+// statusBody is the body of os-reset_status.
+type statusBody struct {
+	Status string `json:"status"`
+}
+
+func (b statusBody) status() volumes.Status { return volumes.Status(strings.ToLower(b.Status)) }
 
 func trimmed(s *string) *string {
 	if s == nil {

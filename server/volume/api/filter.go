@@ -1,12 +1,12 @@
 package api
 
 import (
-	"cmp"
 	"encoding/json"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
@@ -14,8 +14,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/oslo"
 )
 
-// matcher returns the test of a column's values for the text of a filter. sample is any value of the
-// column. partial finds parts of strings.
+// matcher returns the test of a column's values for the text of a filter. sample is any value of
+// the column. partial finds parts of strings.
 func matcher(r *httpapi.Request, key string, sample any, want string, partial bool) (func(any) bool, error) {
 	invalid := func(accepted string) error {
 		return httpapi.BadRequest("Invalid input received: Invalid filter %s=%s (want %s).", key, want, accepted)
@@ -55,7 +55,7 @@ var timeOperators = map[string][]int{"gt": {1}, "gte": {0, 1}, "eq": {0}, "neq":
 // timeMatcher returns the test for conditions such as "gt:2026-01-01,lt:2026-02-01", or nil if they
 // are invalid. A time without an operator must be equal.
 func timeMatcher(conditions string) func(any) bool {
-	var times []structs.Time
+	var times []time.Time
 	var accepted [][]int
 	for condition := range strings.SplitSeq(conditions, ",") {
 		operator, text, _ := strings.Cut(condition, ":")
@@ -66,11 +66,12 @@ func timeMatcher(conditions string) func(any) bool {
 		if err != nil {
 			return nil
 		}
-		times, accepted = append(times, structs.TimeOf(t)), append(accepted, timeOperators[operator])
+		times, accepted = append(times, t), append(accepted, timeOperators[operator])
 	}
 	return func(v any) bool {
+		shown := v.(structs.Time).Time().Truncate(time.Microsecond)
 		for i, t := range times {
-			if !slices.Contains(accepted[i], cmp.Compare(v.(structs.Time), t)) {
+			if !slices.Contains(accepted[i], shown.Compare(t)) {
 				return false
 			}
 		}

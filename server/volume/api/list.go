@@ -27,11 +27,13 @@ type listing[T any] struct {
 	linksKey string // of the link to the next page; "" is key + "_links"
 	// columns have at least id and created_at. Administrators may filter by all of them.
 	columns map[string]column[T]
-	// filters are the columns by which every user may filter. A name that ends in ~ also finds parts
-	// of values.
+	// filters are the columns by which every user may filter. A name that ends in ~ also finds
+	// parts of values.
 	filters []string
 	// since has the microversions of filters that earlier ones ignore.
 	since map[string]httpapi.Microversion
+	// handled are filters that the handler has applied.
+	handled []string
 	// lenient ignores an unknown marker.
 	lenient bool
 }
@@ -90,11 +92,8 @@ func (l *listing[T]) answer(r *httpapi.Request, rd state.Reader, all []*T, view 
 	slices.SortFunc(all, compare)
 	all = all[min(page.Offset, len(all)):]
 	all = all[:min(page.Limit, len(all))]
-	items := make([]object, len(all))
-	for i, v := range all {
-		items[i] = view(r, rd, v)
-	}
-	if out[l.key] = items; len(all) > 0 && len(all) == page.Limit {
+	out[l.key] = viewAll(all, func(v *T) object { return view(r, rd, v) })
+	if len(all) > 0 && len(all) == page.Limit {
 		out[cmp.Or(l.linksKey, l.key+"_links")] = r.NextLinks(page, len(all), id(all[len(all)-1]))
 	}
 	return out, nil
@@ -169,10 +168,11 @@ func compareValues(a, b any) int {
 
 // notFilters are the other parameters of lists.
 var notFilters = []string{"limit", "marker", "offset", "sort", "sort_key", "sort_dir", "all_tenants", "project_id",
-	"tenant_id", "with_count", "is_public"}
+	"tenant_id", "with_count"}
 
 // filter returns the function that selects records. As in Cinder, an unknown filter of an
-// administrator selects nothing. That of another user is ignored, and refused from microversion 3.31.
+// administrator selects nothing. That of another user is ignored, and refused from microversion
+// 3.31.
 func (l *listing[T]) filter(r *httpapi.Request, rd state.Reader) (func(*T) bool, error) {
 	var tests []func(*T) bool
 	for _, key := range slices.Sorted(maps.Keys(r.Query())) {
@@ -181,9 +181,9 @@ func (l *listing[T]) filter(r *httpapi.Request, rd state.Reader) (func(*T) bool,
 			name, partial = strings.CutSuffix(name, "~")
 		}
 		column := l.columns[name]
-		public := slices.Contains(l.filters, name+"~") || !partial && slices.Contains(l.filters, name)
+		public := slices.Contains(l.filters, name+"~") || !partial && column != nil && slices.Contains(l.filters, name)
 		switch {
-		case slices.Contains(notFilters, key), r.Version < l.since[name]:
+		case slices.Contains(notFilters, key), slices.Contains(l.handled, key), r.Version < l.since[name]:
 		case !public && !r.Caller.IsAdmin():
 			if r.Version >= 31 {
 				return nil, httpapi.BadRequest("Invalid filters %s are found in query options.", key)

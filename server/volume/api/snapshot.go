@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"net/http"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -13,18 +14,27 @@ import (
 )
 
 func (s service) snapshotRoutes() []httpapi.Route {
-	return []httpapi.Route{
+	return append([]httpapi.Route{
 		{Method: http.MethodGet, Path: "/snapshots", Rule: volume.RuleListSnapshots,
 			Handler: snapshotListing.handler(s.ListSnapshots, viewSnapshotSummary)},
 		{Method: http.MethodGet, Path: "/snapshots/detail", Rule: volume.RuleListSnapshots,
 			Handler: snapshotListing.handler(s.ListSnapshots, viewSnapshotDetail)},
 		{Method: http.MethodPost, Path: "/snapshots", Rule: volume.RuleCreateSnapshot, Status: http.StatusAccepted,
-			Body:    fields{"volume_id!": aUUID, "force": aBool, "metadata": orNull(aMetadata)}.withLabels().in("snapshot"),
+			Body: fields{"volume_id!": aUUID, "force": aBool,
+				"metadata": orNull(aMetadata)}.withLabels().in("snapshot"),
 			Handler: withBody("snapshot", s.createSnapshot)},
 		{Method: http.MethodGet, Path: "/snapshots/{id}", Rule: volume.RuleShowSnapshot, Handler: s.showSnapshot},
 		{Method: http.MethodDelete, Path: "/snapshots/{id}", Rule: volume.RuleDeleteSnapshot,
 			Status: http.StatusAccepted, Handler: byID(s.DeleteSnapshot)},
-	}
+		{Method: http.MethodPut, Path: "/snapshots/{id}", Rule: volume.RuleUpdateSnapshot,
+			Body: fields{}.withLabels().in("snapshot"), Handler: withBody("snapshot", s.updateSnapshot)},
+	}, actions("/snapshots",
+		action{name: "os-force_delete", rule: volume.RuleForceDeleteSnapshot, handle: byID(s.ForceDeleteSnapshot)},
+		action{name: "os-reset_status", rule: volume.RuleResetSnapshot, handle: withAction(s.resetSnapshot),
+			fields: fields{"status!": oneOf("creating available deleting error error_deleting backing-up restoring")}},
+		action{name: "os-update_snapshot_status", rule: volume.RuleReportSnapshot, handle: withAction(s.reportSnapshot),
+			fields: fields{"status!": aText, "progress": `{"type": "string", "pattern": "^(100|[0-9]{1,2})%$"}`}},
+	)...)
 }
 
 var snapshotListing = listing[volumes.Snapshot]{key: "snapshots",
@@ -71,7 +81,7 @@ func viewSnapshotDetail(r *httpapi.Request, _ state.Reader, s *volumes.Snapshot)
 	if r.Can(volume.RuleSnapshotAttributes, policy.Target{UserID: s.UserID, ProjectID: s.ProjectID}) {
 		progress := "100%"
 		if s.Status == volumes.Creating || s.Status == volumes.Error {
-			progress = "0%"
+			progress = cmp.Or(s.Progress, "0%")
 		}
 		o["os-extended-snapshot-attributes:project_id"] = s.ProjectID
 		o["os-extended-snapshot-attributes:progress"] = progress
@@ -105,4 +115,26 @@ func (s service) createSnapshot(r *httpapi.Request, b createSnapshotBody) (any, 
 		return nil, err
 	}
 	return object{"snapshot": viewSnapshot(r, snap)}, nil
+}
+
+func (s service) updateSnapshot(r *httpapi.Request, b labels) (any, error) {
+	e := b.edit()
+	snap, err := s.UpdateSnapshot(r.Context(), r.Caller, pathID[structs.SnapshotID](r), e.Name, e.Description)
+	if err != nil {
+		return nil, err
+	}
+	return object{"snapshot": viewSnapshot(r, snap)}, nil
+}
+
+func (s service) resetSnapshot(r *httpapi.Request, b statusBody) (any, error) {
+	return nil, s.ResetSnapshot(r.Context(), r.Caller, pathID[structs.SnapshotID](r), b.status())
+}
+
+type reportBody struct {
+	statusBody
+	Progress string `json:"progress"`
+}
+
+func (s service) reportSnapshot(r *httpapi.Request, b reportBody) (any, error) {
+	return nil, s.ReportSnapshot(r.Context(), r.Caller, pathID[structs.SnapshotID](r), b.status(), b.Progress)
 }

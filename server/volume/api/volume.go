@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"maps"
 	"net/http"
+	"slices"
 	"strconv"
 
 	"github.com/google/uuid"
@@ -25,9 +26,13 @@ func (s service) volumeRoutes() []httpapi.Route {
 			Handler: volumeListing.handler(s.ListVolumes, viewVolumeName)},
 		{Method: http.MethodGet, Path: "/volumes/detail", Rule: volume.RuleList,
 			Handler: volumeListing.handler(s.ListVolumes, viewVolumeDetail)},
+		{Method: http.MethodGet, Path: "/volumes/summary", Min: 12, Rule: volume.RuleList, Handler: s.summarizeVolumes},
 		{Method: http.MethodPost, Path: "/volumes", Rule: volume.RuleCreate, Body: createVolumeSchema(),
 			Status: http.StatusAccepted, Handler: withBody("volume", s.createVolume)},
-		{Method: http.MethodGet, Path: "/volumes/{id}", Rule: volume.RuleShow, Handler: s.showVolume},
+		{Method: http.MethodGet, Path: "/volumes/{id}", Rule: volume.RuleShow,
+			Handler: show("volume", s.ShowVolume, viewVolumeDetail)},
+		{Method: http.MethodPut, Path: "/volumes/{id}", Rule: volume.RuleUpdate,
+			Body: fields{"metadata": aMetadata}.withLabels().in("volume"), Handler: withBody("volume", s.updateVolume)},
 		{Method: http.MethodDelete, Path: "/volumes/{id}", Rule: volume.RuleDelete, Status: http.StatusAccepted,
 			Handler: s.deleteVolume},
 	}
@@ -193,13 +198,44 @@ func serviceID(v *volumes.Volume) any {
 	return uuid.NewSHA1(uuid.NameSpaceOID, []byte(v.Store)).String()
 }
 
-func (s service) showVolume(r *httpapi.Request) (any, error) {
-	rd, v, err := s.ShowVolume(r.Context(), r.Caller, pathID[structs.VolumeID](r))
+func (s service) summarizeVolumes(r *httpapi.Request) (any, error) {
+	scope, err := scopeOf(r)
 	if err != nil {
 		return nil, err
 	}
-	return object{"volume": viewVolumeDetail(r, rd, v)}, nil
+	_, all, err := s.ListVolumes(r.Context(), r.Caller, scope)
+	if err != nil {
+		return nil, err
+	}
+	size, values := int64(0), map[string][]string{}
+	for _, v := range all {
+		size += v.SizeGiB
+		for key, value := range v.Metadata {
+			values[key] = append(values[key], value)
+		}
+	}
+	for key := range values {
+		slices.Sort(values[key])
+		values[key] = slices.Compact(values[key])
+	}
+	o := object{"total_count": len(all), "total_size": size}
+	adder(r, o)(36, "metadata", values)
+	return object{"volume-summary": o}, nil
 }
+
+func (s service) updateVolume(r *httpapi.Request, b updateBody) (any, error) {
+	e := b.edit()
+	if r.Version >= 53 && !e.Name.Set && !e.Description.Set && e.Metadata.IsZero() {
+		return nil, httpapi.BadRequest("Specify the name, description or metadata to update.")
+	}
+	v, err := s.Update(r.Context(), r.Caller, volumeID(r), e)
+	if err != nil {
+		return nil, err
+	}
+	return object{"volume": viewVolume(r, r.Core.Stale(), v)}, nil
+}
+
+func volumeID(r *httpapi.Request) structs.VolumeID { return pathID[structs.VolumeID](r) }
 
 const hintsKey = "OS-SCH-HNT:scheduler_hints"
 
@@ -288,5 +324,5 @@ func (s service) deleteVolume(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return nil, s.Delete(r.Context(), r.Caller, pathID[structs.VolumeID](r), o)
+	return nil, s.Delete(r.Context(), r.Caller, volumeID(r), o)
 }

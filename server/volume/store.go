@@ -1,0 +1,109 @@
+package volume
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+	"github.com/kilonova-cloud/kilonova/server/policy"
+)
+
+// The rules of stores, which the API shows as services, hosts and pools.
+var (
+	RuleListServices     = Policy.Define("volume_extension:services:index", admin)
+	RuleUpdateService    = Policy.Define("volume_extension:services:update", admin)
+	RuleListHosts        = Policy.Define("volume_extension:hosts", admin)
+	RuleListPools        = Policy.Define("scheduler_extension:scheduler_stats:get_pools", admin)
+	RuleShowCapabilities = Policy.Define("volume_extension:capabilities", admin)
+)
+
+// storeNamed returns the store with the name of a service or pool, or nil.
+func storeNamed(rd state.Reader, name string) *volumes.Store {
+	for store := range volumes.Stores(rd) {
+		if store.Service() == name || store.Pool() == name {
+			return store
+		}
+	}
+	return nil
+}
+
+// stores returns all stores, ordered by their names as services.
+func (s *Service) stores(ctx context.Context, caller policy.Caller,
+	rule *policy.Rule) (state.Reader, []*volumes.Store, error) {
+	rd, err := s.read(ctx, caller, rule)
+	if err != nil {
+		return nil, nil, err
+	}
+	return rd, slices.SortedFunc(volumes.Stores(rd), func(a, b *volumes.Store) int {
+		return cmp.Or(cmp.Compare(a.Host, b.Host), cmp.Compare(a.Name, b.Name))
+	}), nil
+}
+
+// Services returns all stores.
+func (s *Service) Services(ctx context.Context, caller policy.Caller) ([]*volumes.Store, error) {
+	_, all, err := s.stores(ctx, caller, RuleListServices)
+	return all, err
+}
+
+// Hosts is Services with the rule of hosts.
+func (s *Service) Hosts(ctx context.Context, caller policy.Caller) ([]*volumes.Store, error) {
+	_, all, err := s.stores(ctx, caller, RuleListHosts)
+	return all, err
+}
+
+// Pools returns the stores that take new volumes. A type, by id or name, selects those that match
+// its extra specs; "" selects all.
+func (s *Service) Pools(ctx context.Context, caller policy.Caller, typeRef string) ([]*volumes.Store, error) {
+	rd, all, err := s.stores(ctx, caller, RuleListPools)
+	if err != nil {
+		return nil, err
+	}
+	t := visibleType(rd, caller, typeRef)
+	return slices.DeleteFunc(all, func(store *volumes.Store) bool {
+		return !Working(store) || store.Disabled || typeRef != "" && (t == nil || t.Unmet(store) != "")
+	}), nil
+}
+
+// Working reports whether the host of a store is up and reports no problem with it.
+func Working(store *volumes.Store) bool { return store.DownAt == 0 && store.Problem == "" }
+
+// Capabilities returns the store with the name of a service or pool.
+func (s *Service) Capabilities(ctx context.Context, caller policy.Caller, name string) (*volumes.Store, error) {
+	return s.findStore(ctx, caller, RuleShowCapabilities, name)
+}
+
+func (s *Service) findStore(ctx context.Context, caller policy.Caller, rule *policy.Rule,
+	name string) (*volumes.Store, error) {
+	rd, err := s.read(ctx, caller, rule)
+	if err != nil {
+		return nil, err
+	}
+	if store := storeNamed(rd, name); store != nil {
+		return store, nil
+	}
+	return nil, volumes.NotFound("Service", name)
+}
+
+// DisableService keeps new volumes out of the store with the name of a service, or lets them in
+// again.
+func (s *Service) DisableService(ctx context.Context, caller policy.Caller, name string, disabled bool,
+	reason string) error {
+	store, err := s.findStore(ctx, caller, RuleUpdateService, name)
+	if err != nil {
+		return err
+	}
+	return propose(ctx, s, volumes.StoreDisable, &volumes.StoreDisableRequest{HostID: store.HostID, Name: store.Name,
+		Disabled: disabled, Reason: reason})
+}
+
+// Zones returns the availability zones that have stores, each with whether one of them is enabled.
+func (s *Service) Zones(ctx context.Context, caller policy.Caller) (map[string]bool, error) {
+	_, all, err := s.stores(ctx, caller, RuleAnyUser)
+	zones := map[string]bool{}
+	for _, store := range all {
+		zones[store.Zone] = zones[store.Zone] || !store.Disabled
+	}
+	return zones, err
+}

@@ -42,13 +42,27 @@ func (d Daemon) Start(ctx context.Context, listener *os.File, args ...string) er
 	if err := d.spawn(listener, args); err != nil {
 		return fmt.Errorf("cannot start %s: %w", Program, err)
 	}
-	err := d.Call(ctx, "query-version", nil, nil)
+	err := d.awaitStart(ctx)
 	if err == nil {
 		return nil
 	}
 	killErr := d.Kill()
 	messages, _ := os.ReadFile(d.path(logFile))
 	return errors.Join(fmt.Errorf("%s did not start: %w: %s", Program, err, bytes.TrimSpace(messages)), killErr)
+}
+
+// awaitStart waits until the monitor of the events has answered, which the main loop does. It must
+// not connect to the other monitor: QEMU 7.2 may hang or crash if a client comes while it sets that up.
+func (d Daemon) awaitStart(ctx context.Context) error {
+	for ; ctx.Err() == nil; time.Sleep(2 * time.Millisecond) {
+		if text, _ := os.ReadFile(d.path(eventsFile)); bytes.Contains(text, []byte(`"return"`)) {
+			return nil
+		}
+		if !d.Running() {
+			return errors.New("it has exited")
+		}
+	}
+	return ctx.Err()
 }
 
 func (d Daemon) spawn(listener *os.File, args []string) error {
@@ -71,10 +85,10 @@ func (d Daemon) spawn(listener *os.File, args []string) error {
 
 	// The shell records the pid even if this process is killed meanwhile.
 	cmd := exec.Command("/bin/sh", append([]string{"-c", `"$0" "$@" <&7 & echo $! >&3`, program}, args...)...)
+	cmd.Args = append(cmd.Args, "--chardev", "socket,id=qmp,fd=4,server=on,wait=off", "--monitor", "chardev=qmp")
 	// A second monitor writes events to a file, also while no caller is connected. The daemon holds
 	// both ends of its input, because the end of the input would turn the events off.
-	cmd.Args = append(cmd.Args, "--chardev", "stdio,id=events,signal=off", "--monitor", "chardev=events",
-		"--chardev", "socket,id=qmp,fd=4,server=on,wait=off", "--monitor", "chardev=qmp")
+	cmd.Args = append(cmd.Args, "--chardev", "stdio,id=events,signal=off", "--monitor", "chardev=events")
 	input, feed, err := os.Pipe()
 	keep(input, err)
 	_, err = feed.WriteString(`{"execute":"qmp_capabilities"}`)

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -56,6 +57,21 @@ func TestLifeOfADaemon(t *testing.T) {
 	require.False(t, d.Running())
 	require.Nil(t, d.Process())
 	require.Equal(t, "BLOCK_EXPORT_DELETED", d.Events()[0].Name)
+}
+
+// One start in 200 failed when the monitor was called too early.
+func TestMonitorAnswersAfterEveryStart(t *testing.T) {
+	t.Parallel()
+	for i := range 100 {
+		t.Run(strconv.Itoa(i), func(t *testing.T) {
+			t.Parallel()
+			d, _, err := start(t, "null-co")
+			require.NoError(t, err)
+			ctx, cancel := context.WithTimeout(t.Context(), testwait.Timeout)
+			defer cancel()
+			require.NoError(t, d.Call(ctx, "query-version", nil, nil))
+		})
+	}
 }
 
 func TestFailedStartSaysWhy(t *testing.T) {

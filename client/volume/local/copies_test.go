@@ -105,6 +105,19 @@ func TestHostsRemainWhenOneLeaves(t *testing.T) {
 	l.checkCopies("", l.model.history())
 }
 
+// A guest does not notice that a daemon has lost its cache, so it would not repeat the write.
+func TestWritesWithoutFlushSurviveAKill(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, nil, "a", "b")
+	disk := l.Attach("a")
+	l.cluster.Stop("a") // its health checks flush
+	storetest.Fill(t, disk, 0, 7)
+	for _, host := range []structs.HostID{"a", "b"} {
+		l.powerOff(host)
+		require.NoError(t, qemuIO(l.layerFiles(host)[0], "read -P 7 0 4096"), host)
+	}
+}
+
 func TestDeadDaemonsRestartWithoutServers(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, nil, "a", "b")
@@ -195,11 +208,10 @@ func TestRebuildSlowsAGuestThatOutrunsIt(t *testing.T) {
 	defer writer.Wait()
 	defer stop()
 	writer.Go(func() {
-		// One small write for each cluster makes the layers large at little cost.
-		block := bytes.Repeat([]byte{2}, storetest.BlockSize)
+		data, pace := bytes.Repeat([]byte{2}, mib), time.Tick(time.Second*mib/(3*rate))
 		for i := int64(0); ctx.Err() == nil; i++ {
-			offset := 100*mib + i*clusterSize%(sizeMiB*mib)
-			storetest.WithDisk(t, disk, func(c *nbd.Conn) error { return c.Write(block, offset) })
+			storetest.WithDisk(t, disk, func(c *nbd.Conn) error { return c.Write(data, (100+i%sizeMiB)*mib) })
+			<-pace
 		}
 	})
 	began := time.Now()

@@ -201,7 +201,8 @@ func (v *vol) drain(ctx context.Context, l *volumes.Layout, e *engineRecord) (dr
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 	defer cancel()
 	d := v.daemon(engineDaemon)
-	if d.Call(ctx, "nbd-server-stop", nil, nil) != nil {
+	if err := d.Call(ctx, "nbd-server-stop", nil, nil); err != nil {
+		v.log.Debug("ending the engine with open requests", "error", err)
 		return false, false
 	}
 	type stats struct {
@@ -253,12 +254,11 @@ func (v *vol) writeErrors(l *volumes.Layout) failures {
 	return failed
 }
 
-// checkEngine reads from each member through the engine, and drops those that do not answer. It
-// takes the front only afterwards.
-func (v *vol) checkEngine(ctx context.Context, e *engineRecord) error {
+// probeMembers reads from each member through the engine. It does not need the front.
+func (v *vol) probeMembers(ctx context.Context, e *engineRecord) failures {
 	probing, cancel := context.WithTimeout(ctx, v.store.cfg.CopyTimeout)
 	defer cancel()
-	failed := forEach(e.Plan.Members, func(i int, _ structs.HostID) error {
+	return forEach(e.Plan.Members, func(i int, _ structs.HostID) error {
 		err := v.probe(probing, memberNode(i))
 		switch {
 		case errors.Is(probing.Err(), context.DeadlineExceeded) && err != nil:
@@ -268,18 +268,17 @@ func (v *vol) checkEngine(ctx context.Context, e *engineRecord) error {
 		}
 		return nil // a lost connection is the end of the engine, not of a member
 	})
-	if len(failed) == 0 {
-		return nil
+}
+
+// repairEngine acts on the failed probes of an engine, unless that has been replaced since.
+func (v *vol) repairEngine(ctx context.Context, l *volumes.Layout, e *engineRecord, failed failures) error {
+	switch now := v.run.get().Engine; {
+	case now == nil || now.ID != e.ID || l.Generation != e.Plan.Generation:
+		return v.converge(ctx, l)
+	case len(failed) == len(e.Plan.Members): // the engine hangs, or its replicas have lost their keys
+		return v.replaceEngine(ctx, l)
 	}
-	return v.withFront(ctx, func(ctx context.Context, l *volumes.Layout) error {
-		switch now := v.run.get().Engine; {
-		case now == nil || now.ID != e.ID || l.Generation != e.Plan.Generation:
-			return v.converge(ctx, l)
-		case len(failed) == len(e.Plan.Members): // the engine hangs, or its replicas have lost their keys
-			return v.replaceEngine(ctx, l)
-		}
-		return v.drop(ctx, l, failed)
-	})
+	return v.drop(ctx, l, failed)
 }
 
 // probe reads and flushes an export on the guests' socket. The flush waits for a disk that hangs even

@@ -65,22 +65,13 @@ func (v *vol) stopForwarder() error {
 	return v.updateRun(func(r *runState) { r.Forwarder = nil })
 }
 
-// checkForwarder asks for the gateway again if reads do not return. Its host may have rebooted.
-func (v *vol) checkForwarder(ctx context.Context) error {
-	probing, cancel := context.WithTimeout(ctx, v.store.cfg.CopyTimeout/4)
-	defer cancel()
-	if v.probe(probing, string(v.id)) == nil {
-		return nil
-	}
-	return v.withForwarder(ctx, true)
-}
-
 // reattach replaces the forwarder, which learns the size of the volume only when it starts.
 func (v *vol) reattach(ctx context.Context) error {
 	defer v.frontWorker.wake()
 	return v.withForwarder(ctx, false)
 }
 
+// withForwarder is renewForwarder for callers without the front. It does nothing without a forwarder.
 func (v *vol) withForwarder(ctx context.Context, keep bool) error {
 	return v.withFront(ctx, func(ctx context.Context, l *volumes.Layout) error {
 		if r := v.run.get(); r.Forwarder == nil || r.Use == "" || l.Engine == v.host {

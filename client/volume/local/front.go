@@ -166,6 +166,10 @@ func removeFile(path string) error {
 // waits in its queue for the next one; a refused guest would pause for seconds before it tries again.
 func (v *vol) holdSocket() error {
 	err := v.updateRun(func(r *runState) { r.Listening = false })
+	// A check would wait in that queue, too, and keep the worker from starting the next daemon.
+	v.mu.Lock()
+	v.endCheck()
+	v.mu.Unlock()
 	if err == nil && v.listener == nil {
 		v.listener, err = qsd.Listen(v.socket(), v.store.guestUID)
 	}
@@ -189,9 +193,6 @@ func (v *vol) closeListener() {
 
 // tendFront converges, reports a rebuilt copy, and checks that the data path answers.
 func (v *vol) tendFront(ctx context.Context) (again bool, err error) {
-	if l, _ := v.current(); l == nil {
-		return false, nil
-	}
 	err = v.withFront(ctx, func(ctx context.Context, l *volumes.Layout) error {
 		if err := v.converge(ctx, l); err != nil || l.Engine != v.host {
 			return err
@@ -205,20 +206,38 @@ func (v *vol) tendFront(ctx context.Context) (again bool, err error) {
 		again, err = v.checkIdle(ctx, l)
 		return err
 	})
-	_, epoch := v.current()
-	probing, cancel := within(ctx, epoch)
-	defer cancel()
+	if l, _ := v.current(); l == nil { // not yet known, or deleted
+		return false, nil
+	}
+	err = errors.Join(err, v.checkDataPath(ctx))
 	r := v.run.get()
-	switch {
-	case r.Engine != nil && r.Engine.Plan.Generation != 0:
-		err = errors.Join(err, v.checkEngine(probing, r.Engine))
-	case r.Forwarder != nil && err == nil:
-		err = v.checkForwarder(probing)
-	}
-	if epoch.Err() != nil {
-		return true, nil
-	}
 	return again || r.inUse() || len(r.Opened) > 0, err
+}
+
+// checkDataPath reads through the daemon of the guests' socket if it depends on other hosts, and
+// repairs what does not answer. The reading ends with the generation and with the daemon.
+func (v *vol) checkDataPath(ctx context.Context) error {
+	v.mu.Lock()
+	checking, cancel := within(ctx, v.epoch)
+	v.endCheck = cancel
+	v.mu.Unlock()
+	defer cancel()
+	switch r := v.run.get(); {
+	case !r.Listening:
+	case r.Engine != nil && r.Engine.Plan.Generation != 0:
+		if failed := v.probeMembers(checking, r.Engine); len(failed) > 0 {
+			return v.withFront(ctx, func(ctx context.Context, l *volumes.Layout) error {
+				return v.repairEngine(ctx, l, r.Engine, failed)
+			})
+		}
+	case r.Forwarder != nil:
+		limited, cancel := context.WithTimeout(checking, v.store.cfg.CopyTimeout/4)
+		defer cancel()
+		if v.probe(limited, string(v.id)) != nil && checking.Err() == nil {
+			return v.withForwarder(ctx, true) // the host of the gateway may have rebooted
+		}
+	}
+	return nil
 }
 
 // copyMayLeave reports whether a copy is leaving although no rebuild is left to remove it.

@@ -68,6 +68,7 @@ func (v *vol) transfer(ctx context.Context, l *volumes.Layout, host structs.Host
 		if err != nil {
 			return err
 		}
+		v.log.Debug("layers transferred", "host", host, "round", round, "bytes", answer.Pulled, "took", answer.Took)
 		if answer.Pulled <= smallLayer {
 			break
 		}

@@ -33,6 +33,7 @@ type vol struct {
 	layout   *volumes.Layout // nil until the first call, and after Delete; never modified
 	epoch    context.Context // ends with the layout's generation
 	endEpoch context.CancelFunc
+	endCheck context.CancelFunc // of the running check of the data path
 
 	// front guards the engine, the forwarder, the gateways and the following fields.
 	front     semaphore
@@ -59,6 +60,7 @@ func newVolume(s *Store, id structs.VolumeID) *vol {
 		front: make(semaphore, 1), files: make(semaphore, 1), pulling: make(semaphore, 1)}
 	v.state.path, v.run.path = filepath.Join(v.dir, stateFile), filepath.Join(v.runDir, runFile)
 	v.epoch, v.endEpoch = context.WithCancel(context.Background())
+	v.endCheck = func() {}
 	v.frontWorker = v.newWorker("serve guests", 2, v.tendFront)
 	v.copyWorker = v.newWorker("serve the copy", 2, v.tendCopy)
 	v.mergeWorker = v.newWorker("merge layers", 64, v.mergeLayers)

@@ -79,7 +79,7 @@ e2e: build ## Test the libvirt driver, then the built binary end to end, with re
 .PHONY: e2e-long
 e2e-long: build ## The same with kills at every step of moves, after ten runs of the tests with random faults
 	go test -race -count=10 -timeout 2h ./nomadlike/cluster ./nomadlike/fsm ./client/...
-	go test -race -count=1 -parallel 4 -timeout 2h ./client/volume/local -long -seeds 200
+	go test -race -count=1 -timeout 2h ./client/volume/local -long -seeds 200
 	go test -tags sim -race -count=10 -timeout 2h -run TestWithoutSeed ./sim
 	KILONOVA_BIN=$(CURDIR)/bin/kilonova go test -tags e2e -count=1 -parallel 5 -timeout 3h ./e2e/... -long
 

@@ -19,9 +19,14 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-var long = flag.Bool("long", false, "crash at every step of each method, not only at some")
+var long = flag.Bool("long", false, "crash at every step of each method, also with an engine that has no copy")
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	// The tests mostly wait for daemons, so more of them run at once than there are processors. The
+	// command line is parsed later, and can override this.
+	_ = flag.Set("test.parallel", "6")
+	goleak.VerifyTestMain(m)
+}
 
 func needQEMU(t testing.TB) {
 	for _, program := range []string{qsd.Program, qemuimg.Program} {
@@ -59,12 +64,15 @@ func open(t testing.TB, configure func(*Config)) storetest.Open {
 
 func TestConformance(t *testing.T) {
 	t.Parallel()
-	for name, cfg := range map[string]storetest.Config{
-		"one copy":          {Copies: []structs.HostID{"a"}, Guest: "a"},
-		"one remote copy":   {Copies: []structs.HostID{"a"}, Guest: "b"},
-		"two copies":        {Copies: []structs.HostID{"a", "b"}, Guest: "a"},
-		"two remote copies": {Copies: []structs.HostID{"a", "b"}, Guest: "c"},
-	} {
+	places := map[string]storetest.Config{
+		"one copy":        {Copies: []structs.HostID{"a"}, Guest: "a"},
+		"one remote copy": {Copies: []structs.HostID{"a"}, Guest: "b"},
+		"two copies":      {Copies: []structs.HostID{"a", "b"}, Guest: "a"},
+	}
+	if *long {
+		places["two remote copies"] = storetest.Config{Copies: []structs.HostID{"a", "b"}, Guest: "c"}
+	}
+	for name, cfg := range places {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			cfg.Open = open(t, nil)

@@ -96,7 +96,8 @@ func TestOnlyTheGuestUserReachesTheSocket(t *testing.T) {
 	l := newLab(t, func(c *Config) { c.GuestUser = nobody.Username }, "a")
 	disk := l.Attach("a").NBD
 	readAs := func(uid int) string {
-		cmd := exec.Command("qemu-io", "-f", "raw", "-c", "read 0 512", "nbd+unix:///"+disk.Export+"?socket="+disk.Socket)
+		url := "nbd+unix:///" + disk.Export + "?socket=" + disk.Socket
+		cmd := exec.Command("qemu-io", "-f", "raw", "-c", "read 0 512", url)
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uint32(uid), Gid: uint32(uid)}}
 		cmd.Dir = "/"
 		out, _ := cmd.CombinedOutput()

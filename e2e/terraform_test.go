@@ -98,3 +98,21 @@ func TestTerraformNetworks(t *testing.T) {
 	require.Contains(t, run("destroy", "-auto-approve", "-no-color"), "Destroy complete!")
 	require.Equal(t, before, existing())
 }
+
+// TestTerraformVolumes does the same with a type, a quota and volumes, which it also grows in use.
+func TestTerraformVolumes(t *testing.T) {
+	t.Parallel()
+	a := newDev(t, "-driver", "fake", "-hosts", "2")
+	s := newStock(t, a, "kilonova-admin")
+	s.quick = true
+	s.run("volume", "create", "--size", "1", "seed")
+	s.run("volume", "snapshot", "create", "--volume", "seed", "seed") // the provider has no such resource
+	statuses := func() string { return s.run("volume", "list", "-f", "value", "-c", "Status", "-c", "Size") }
+	run := terraform(t, a, "terraform-volume")
+	require.Contains(t, run("apply", "-auto-approve", "-no-color"), "Apply complete!")
+	require.Contains(t, run("plan", "-detailed-exitcode", "-no-color"), "No changes")
+	require.Contains(t, run("apply", "-auto-approve", "-no-color", "-var", "size=2"), "2 changed")
+	require.Equal(t, 3, strings.Count(statuses(), "in-use 2"))
+	require.Contains(t, run("destroy", "-auto-approve", "-no-color"), "Destroy complete!")
+	require.Equal(t, "available 1", strings.TrimSpace(statuses()))
+}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/client/volume"
 	"github.com/kilonova-cloud/kilonova/client/volume/nbd"
 	"github.com/kilonova-cloud/kilonova/client/volume/storetest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -267,4 +268,15 @@ func TestDeletedSnapshotsFreeTheirSpace(t *testing.T) {
 	storetest.Expect(t, disk, 100*mib, 1)
 	l.checkCopies("", l.model.history())
 	require.Zero(t, l.reports.Load())
+}
+
+// An image that is too large for one round is sent once: no merge changes it between the rounds.
+func TestLargeImageReachesTheSecondCopy(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, nil, "a", "b")
+	image := &volume.File{Path: filepath.Join(t.TempDir(), "image"), Format: "raw"}
+	require.NoError(t, os.WriteFile(image.Path, bytes.Repeat([]byte{7}, smallLayer+4*mib), 0o600))
+	v := l.cluster.Place("a", "b")
+	require.NoError(t, v.Try("", storetest.Create(volume.Source{Image: image})))
+	storetest.Expect(t, v.Attach("b"), smallLayer, 7)
 }

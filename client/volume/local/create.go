@@ -31,6 +31,7 @@ func (s *Store) Create(ctx context.Context, l *volumes.Layout, from volume.Sourc
 				return err
 			}
 		}
+		defer v.holdLayers()() // a merge between two rounds of a transfer would make it begin again
 		for _, host := range l.InSync() {
 			_, err := v.askRepeatedly(ctx, l, host, request{Op: opStatus})
 			if structs.IsKind(err, structs.KindNotFound) && own && host != v.host {

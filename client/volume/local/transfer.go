@@ -19,15 +19,20 @@ import (
 // stallTimeout is how long a transfer may make no progress.
 func (s *Store) stallTimeout() time.Duration { return 3 * s.cfg.CopyTimeout }
 
-// read returns the frozen layers up to a snapshot, or with "" all of them. With freeze they include
-// every write that was acknowledged before the call. They are not merged until done is called.
-func (v *vol) read(ctx context.Context, id structs.SnapshotID, freeze bool) (_ []layer, done func(), err error) {
+// holdLayers keeps new merges from beginning until release is called.
+func (v *vol) holdLayers() (release func()) {
 	v.readers.Add(1)
-	release := func() {
+	return func() {
 		v.lastRead.Store(time.Now().UnixNano())
 		v.readers.Add(-1)
 		v.mergeWorker.wake()
 	}
+}
+
+// read returns the frozen layers up to a snapshot, or with "" all of them. With freeze they include
+// every write that was acknowledged before the call. They are not merged until done is called.
+func (v *vol) read(ctx context.Context, id structs.SnapshotID, freeze bool) (_ []layer, done func(), err error) {
+	release := v.holdLayers()
 	defer func() {
 		if err != nil {
 			release()

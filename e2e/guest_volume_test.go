@@ -5,6 +5,7 @@ package e2e
 import (
 	"cmp"
 	"fmt"
+	"net/http"
 	"os/exec"
 	"path/filepath"
 	"strconv"
@@ -205,7 +206,10 @@ func (r *volumeSite) checkBackup() {
 	r.os("volume backup create --force --name saved locked")
 	r.await("backup saved", "status", "available")
 	r.create("restored", "--size 2 --type secret")
-	r.os("volume backup restore --force saved restored")
+	// The stock client of Debian 12 sends this request, but cannot read any answer to it.
+	_, err := r.cloud.send(http.MethodPost, volumeURL(r.cloud)+"backups/"+r.os("volume backup show -f value -c id saved")+
+		"/restore", fmt.Sprintf(`{"restore": {"volume_id": %q}}`, r.os("volume show -f value -c id restored")))
+	require.NoError(r.t, err)
 	r.await("backup saved", "status", "available")
 	r.await("restored", "status", "available")
 	r.shell.run("mount -t ext4 " + r.attach("restored") + " /past")

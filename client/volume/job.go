@@ -16,8 +16,10 @@ import (
 )
 
 const (
-	// jobTimeout limits a job. Copying a large volume, or merging its snapshots, takes hours.
-	jobTimeout = 12 * time.Hour
+	// copyTimeout limits a job that copies data, which takes hours for a large volume. jobTimeout limits
+	// the others.
+	copyTimeout = 12 * time.Hour
+	jobTimeout  = 30 * time.Minute
 	// retryFor is how long a job is tried again after its first failure.
 	retryFor = time.Minute
 )
@@ -59,7 +61,11 @@ func (a *Agent) runJob(e *entry) {
 		a.mu.Unlock()
 		return
 	}
-	ctx, cancel := context.WithTimeout(a.ctx, jobTimeout)
+	timeout := jobTimeout
+	if as.Job.Copies() {
+		timeout = copyTimeout
+	}
+	ctx, cancel := context.WithTimeout(a.ctx, timeout)
 	defer cancel()
 	e.job, e.cancel = as.Job.Number, cancel
 	a.mu.Unlock()
@@ -112,7 +118,7 @@ func (a *Agent) attempt(ctx context.Context, e *entry, as *volumes.Assignment) e
 		return err
 	}
 	j, l := as.Job, &as.Layout
-	if j.ImageID != "" || j.SourceID != "" {
+	if j.Copies() {
 		select {
 		case a.copying <- struct{}{}:
 			defer func() { <-a.copying }()

@@ -9,6 +9,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
 // Request describes the host that an instance needs. Its maps and slices belong to the state and
@@ -29,6 +30,7 @@ type Request struct {
 	Hints        []byte           // scheduler hints as a JSON object; empty if there are none
 	Move         *Move            // for an instance that already has a host; otherwise nil
 	Networks     []*networks.Network
+	Stores       []string // of the instance's volumes; "" is any store
 	// Hardware is nil if any place inside a host will do. With HardwareError no host will.
 	Hardware      *hardware.Request
 	HardwareError error
@@ -67,6 +69,7 @@ func RequestOf(r state.Reader, e *instances.Evaluation) (Request, bool) {
 	req := requestFor(ins, flavor, host)
 	req.EvaluationID, req.OperationID, req.Avoid = e.ID, op.ID, op.AvoidHosts
 	req.Move, req.Networks = move, networks.DeviceNetworks(r, ins.ID)
+	req.Stores = volumes.InstanceStores(r, ins.ID)
 	req.setHardware(HardwareOf(r, ins, flavor, op))
 	return req, true
 }

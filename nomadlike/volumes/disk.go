@@ -100,9 +100,11 @@ func diskVolume(tx *state.Txn, ins Instance, s *DiskSpec, requestID string, now 
 		return nil, Invalid("volume", "volume %s already attached", v.ID)
 	case !v.Multiattach && v.Status == Available && attachmentTable.First(tx, "volume", string(v.ID)) != nil:
 		return nil, Invalid("volume", "Volume %s has an attachment, although its status was reset.", v.ID)
-	case v.NoData || v.Engine == "":
+	case v.NoData || v.Engine == "" || len(v.Jobs) > 0 && v.Jobs[0].Kind == JobDelete:
 		return nil, Invalid("volume", "Volume %s has no data.", v.ID)
-	case ins.HostID != "" && GetStore(tx, ins.HostID, v.Store) == nil:
+	case !v.Reachable(tx) || v.Doubt != nil:
+		return nil, Invalid("volume", "The data of volume %s cannot be reached now: its host is down.", v.ID)
+	case ins.HostID != "" && !CanConnect(tx, ins.HostID, v.Store):
 		return nil, Invalid("volume", "The instance's host cannot reach the store of volume %s.", v.ID)
 	}
 	return v, v.Require("attach it", allowed...)
@@ -144,6 +146,24 @@ func RootDisk(r state.Reader, ins structs.InstanceID) *Attachment {
 		}
 	}
 	return nil
+}
+
+// InstanceStores returns the stores of an instance's volumes, with "" for one that is not placed.
+func InstanceStores(r state.Reader, ins structs.InstanceID) (names []string) {
+	for a := range InstanceDisks(r, ins) {
+		names = append(names, GetVolume(r, a.VolumeID).Store)
+	}
+	return names
+}
+
+// UnreachableDisk returns a volume of an instance whose data no host that is up has, or "".
+func UnreachableDisk(r state.Reader, ins structs.InstanceID) structs.VolumeID {
+	for a := range InstanceDisks(r, ins) {
+		if !GetVolume(r, a.VolumeID).Reachable(r) {
+			return a.VolumeID
+		}
+	}
+	return ""
 }
 
 // bind sets the host of a disk; "" is none.
@@ -234,7 +254,7 @@ func ReimageDisk(tx *state.Txn, a *Attachment, image structs.ImageID, now struct
 
 // FailDisk gives up the pending change of a disk, and tells the user why.
 func FailDisk(tx *state.Txn, a *Attachment, cause, detail string, now structs.Time) {
-	p := a.Disk.Pending
+	p, v := a.Disk.Pending, GetVolume(tx, a.VolumeID)
 	job := &Job{Kind: ActionAttach, RequestID: p.RequestID}
 	if p.Detach {
 		job.Kind = ActionDetach
@@ -242,7 +262,7 @@ func FailDisk(tx *state.Txn, a *Attachment, cause, detail string, now structs.Ti
 	} else {
 		RemoveDisk(tx, a, false, now)
 	}
-	addMessage(tx, GetVolume(tx, a.VolumeID), job, structs.KindUnavailable, cause, detail, now)
+	addMessage(tx, v, job, structs.KindUnavailable, cause, detail, now)
 }
 
 // RemoveDisk takes a volume from its instance. With remove the volume is deleted, unless something

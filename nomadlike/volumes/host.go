@@ -28,16 +28,16 @@ func RegisterStores(tx *state.Txn, h Host, facts []StoreFacts, now structs.Time)
 			storeTable.Delete(tx, string(h.ID), old.Name)
 			continue
 		}
-		missing := old.StoreFacts
-		missing.Problem = "the host's configuration no longer has this store"
-		facts = append(facts, missing)
+		s := *old
+		s.Missing, s.Problem = true, "the host has disabled this store, or cannot open it"
+		storeTable.Put(tx, &s)
 	}
 	for _, f := range facts {
 		s := Store{HostID: h.ID}
 		if old := GetStore(tx, h.ID, f.Name); old != nil {
 			s = *old
 		}
-		s.StoreFacts, s.UpdatedAt = f, now
+		s.StoreFacts, s.Missing, s.UpdatedAt = f, false, now
 		storeTable.Put(tx, &s)
 	}
 	HostChanged(tx, h, now)
@@ -49,8 +49,9 @@ func HostChanged(tx *state.Txn, h Host, now structs.Time) {
 	turned := false
 	for _, old := range slices.Collect(HostStores(tx, h.ID)) {
 		s := *old
-		if s.Host, s.Zone = h.Name, h.Zone; h.Down != (s.DownAt != 0) {
-			if s.DownAt, turned = 0, true; h.Down {
+		s.Host, s.Zone = h.Name, h.Zone
+		if down := h.Down || s.Missing; down != (s.DownAt != 0) {
+			if s.DownAt, turned = 0, true; down {
 				s.DownAt = max(now, 1)
 			}
 		}

@@ -55,6 +55,9 @@ func (j *Job) Writes() bool {
 	return j.Kind == JobCreate || j.Kind == JobReimage || j.Kind == JobRestore || j.Kind == JobRevert
 }
 
+// Copies reports whether the job moves all data of the volume.
+func (j *Job) Copies() bool { return j.ImageID != "" || j.SourceID != "" }
+
 // Outcome is how a job has ended.
 type Outcome struct {
 	VolumeID structs.VolumeID `codec:"v"`
@@ -137,8 +140,8 @@ func Report(tx *state.Txn, host structs.HostID, o *Outcome, now structs.Time) {
 			remnantTable.Delete(tx, string(host), string(v.ID))
 		}
 		return
-	case o.Error != nil:
-		failJob(tx, v, o.Error, now)
+	case o.Error != nil: // without its Reason, so that a host cannot choose what users read
+		failJob(tx, v, &structs.Error{Kind: o.Error.Kind, Message: o.Error.Message}, now)
 	default:
 		endJob(tx, v, nil, now)
 	}

@@ -159,3 +159,14 @@ func TestOnlyTheEngineEndsAJob(t *testing.T) {
 func without(host structs.HostID, all ...structs.HostID) []structs.HostID {
 	return slices.DeleteFunc(all, func(h structs.HostID) bool { return h == host })
 }
+
+func TestJobFailsWhenItsStoreIsDisabledInTheConfiguration(t *testing.T) {
+	s := newSite(t, 1)
+	v := s.available()
+	require.NoError(t, fsmtest.Propose(s.Machine, volumes.VolumeExtend,
+		&volumes.ExtendRequest{Action: volumes.Action{VolumeID: v.ID}, SizeGiB: 2}))
+	require.NoError(t, s.hosts.Report(v.Engine, &volumes.ReportRequest{Stores: &[]volumes.StoreFacts{}}))
+	require.Equal(t, volumes.Available, s.get(v).Status)
+	require.Equal(t, "the store was not available", s.cause())
+	require.False(t, volumes.CanConnect(s.read(), v.Engine, ""))
+}

@@ -47,7 +47,9 @@ type Store struct {
 	HostID structs.HostID `codec:"h"`
 	Host   string         `codec:"hn"`
 	Zone   string         `codec:"z"`
-	// DownAt is since when the host is down; 0 while it is up.
+	// Missing says that the host no longer reports the store.
+	Missing bool `codec:"miss,omitempty"`
+	// DownAt is since when the host is down or the store is missing; 0 while it is up.
 	DownAt         structs.Time `codec:"down,omitempty"`
 	Disabled       bool         `codec:"dis,omitempty"`
 	DisabledReason string       `codec:"why,omitempty"`
@@ -103,6 +105,16 @@ func HostStores(r state.Reader, h structs.HostID) iter.Seq[*Store] {
 func reachable(r state.Reader, h structs.HostID, name string) bool {
 	s := GetStore(r, h, name)
 	return s != nil && s.DownAt == 0
+}
+
+// CanConnect reports whether guests on a host can use the volumes of a store; "" is any store.
+func CanConnect(r state.Reader, h structs.HostID, name string) bool {
+	for s := range HostStores(r, h) {
+		if (name == "" || s.Name == name) && !s.Missing && s.Problem == "" {
+			return true
+		}
+	}
+	return false
 }
 
 // accountStores books the copies of two states of a volume. Either may be nil.

@@ -17,6 +17,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/steps"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
 // OperationCreate starts an operation on an instance; it answers the id of the operation that now
@@ -122,6 +123,10 @@ func protectGuests(tx *state.Txn, ins *instances.Instance, t *operation.Table, o
 		return err
 	}
 	if t.FromDown {
+		if id := volumes.UnreachableDisk(tx, ins.ID); id != "" {
+			return structs.Errorf(structs.KindConflict, "Cannot 'evacuate' instance %s: no host that is up has the "+
+				"data of its volume %s. Start the host of that volume again.", ins.ID, id)
+		}
 		return requireFenced(tx, ins, op)
 	}
 	if t.Ends || t.ClosesMigration {

@@ -321,3 +321,13 @@ func TestRestoredVolumes(t *testing.T) {
 	require.Equal(t, []any{volumes.Available, []structs.HostID{chosen}}, []any{v.Status, v.InSync()})
 	require.GreaterOrEqual(t, v.Generation, state.IndexOffset(w.state()))
 }
+
+func TestEvacuationNeedsTheDataOfAllVolumes(t *testing.T) {
+	t.Parallel()
+	w := newStorageWorld(t, 2, 1)
+	id, root := w.bootFromVolume()
+	w.rest()
+	w.down(w.volume(root).Engine)
+	_, err := w.start(id, instances.OpEvacuate)
+	require.ErrorContains(t, err, "no host that is up has the data of its volume "+string(root))
+}

@@ -1,0 +1,25 @@
+package scheduler
+
+import (
+	"slices"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+)
+
+// volumeStoreFilter refuses hosts that cannot connect the instance's volumes, because they have no
+// store of the same name. That includes clients of versions without volumes.
+type volumeStoreFilter struct{}
+
+func (volumeStoreFilter) name() string { return "VolumeStoreFilter" }
+
+func (volumeStoreFilter) applies(q *query) bool { return len(q.Stores) > 0 }
+
+func (volumeStoreFilter) pass(q *query, h *candidate) bool {
+	return !slices.ContainsFunc(q.Stores, func(name string) bool {
+		return !volumes.CanConnect(q.scheduler.reader, h.host.ID, name)
+	})
+}
+
+func (volumeStoreFilter) why(*query, *candidate) string {
+	return "the host has no working volume store for the instance's volumes"
+}

@@ -1,7 +1,6 @@
 package command
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -14,16 +13,15 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/gophercloud/gophercloud/v2"
 	"github.com/gophercloud/gophercloud/v2/openstack"
 	"github.com/gophercloud/gophercloud/v2/openstack/config"
 	"github.com/gophercloud/gophercloud/v2/openstack/config/clouds"
-	"go.yaml.in/yaml/v3"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/command/cloudsyaml"
 	"github.com/kilonova-cloud/kilonova/version"
 )
 
@@ -78,10 +76,11 @@ func (g *generalFlags) login() (*login, error) {
 	name := cmp.Or(g.cloud, os.Getenv("OS_CLOUD"))
 	switch {
 	case name != "":
-		options = append(options, clouds.WithCloudName(name), clouds.WithLocations(cloudsFiles()...))
-		caFile = cmp.Or(caFile, cloudCAFile(name))
+		options = append(options, clouds.WithCloudName(name), clouds.WithLocations(cloudsyaml.Files()...))
+		caFile = cmp.Or(caFile, cloudsyaml.CAFile(name))
 	case os.Getenv("OS_AUTH_URL") != "" || os.Getenv("OS_USERNAME") != "":
-		options = append(options, clouds.WithCloudName("environment"), clouds.WithCloudsYAML(cloudOfEnvironment()))
+		options = append(options, clouds.WithCloudName("environment"),
+			clouds.WithCloudsYAML(cloudsyaml.OfEnvironment()))
 	default:
 		return nil, errNoCredentials
 	}
@@ -90,22 +89,6 @@ func (g *generalFlags) login() (*login, error) {
 		l.caFile = caFile
 	}
 	return l, err
-}
-
-// cloudCAFile returns the cacert of a cloud. The library uses it but does not return it.
-func cloudCAFile(name string) string {
-	for _, file := range cloudsFiles() {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			continue
-		}
-		var all clouds.Clouds
-		if yaml.Unmarshal(text, &all) != nil {
-			return ""
-		}
-		return all.Clouds[name].CACertFile
-	}
-	return ""
 }
 
 // parseCloud returns an error where the library panics: on incomplete files.
@@ -121,43 +104,6 @@ func parseCloud(name string, options []clouds.ParseOption) (l *login, err error)
 	}
 	auth.AllowReauth = true
 	return &login{auth: auth, endpoint: endpoint, tls: tlsConfig}, nil
-}
-
-// cloudsFiles returns the paths to look for a clouds.yaml at, in this order: those of
-// openstackclient, and the data directory of an agent on this machine, where a development agent
-// writes one.
-func cloudsFiles() []string {
-	if file := os.Getenv("OS_CLIENT_CONFIG_FILE"); file != "" {
-		return []string{file}
-	}
-	files := []string{"clouds.yaml"}
-	if dir := os.Getenv("KILONOVA_DATA_DIR"); dir != "" {
-		files = append(files, filepath.Join(dir, "clouds.yaml"))
-	}
-	if dir, err := os.UserHomeDir(); err == nil {
-		files = append(files, filepath.Join(cmp.Or(os.Getenv("XDG_CONFIG_HOME"), filepath.Join(dir, ".config")),
-			"openstack", "clouds.yaml"))
-	}
-	return append(files, "/etc/openstack/clouds.yaml")
-}
-
-// cloudOfEnvironment returns a clouds.yaml with the variables of openrc files. JSON is valid YAML.
-func cloudOfEnvironment() *bytes.Reader {
-	env := os.Getenv
-	auth := clouds.AuthInfo{
-		AuthURL: env("OS_AUTH_URL"), Token: env("OS_TOKEN"), Username: env("OS_USERNAME"), UserID: env("OS_USER_ID"),
-		Password:    env("OS_PASSWORD"),
-		ProjectName: env("OS_PROJECT_NAME"), ProjectID: env("OS_PROJECT_ID"), SystemScope: env("OS_SYSTEM_SCOPE"),
-		UserDomainName: env("OS_USER_DOMAIN_NAME"), UserDomainID: env("OS_USER_DOMAIN_ID"),
-		ProjectDomainName: env("OS_PROJECT_DOMAIN_NAME"), ProjectDomainID: env("OS_PROJECT_DOMAIN_ID"),
-		DomainName: env("OS_DOMAIN_NAME"), DomainID: env("OS_DOMAIN_ID"),
-		ApplicationCredentialID:     env("OS_APPLICATION_CREDENTIAL_ID"),
-		ApplicationCredentialName:   env("OS_APPLICATION_CREDENTIAL_NAME"),
-		ApplicationCredentialSecret: env("OS_APPLICATION_CREDENTIAL_SECRET"),
-	}
-	text, _ := json.Marshal(clouds.Clouds{
-		Clouds: map[string]clouds.Cloud{"environment": {AuthInfo: &auth, RegionName: env("OS_REGION_NAME")}}})
-	return bytes.NewReader(text)
 }
 
 // explicitAddress returns the agent's address from the flag or the environment, or "".
@@ -264,7 +210,7 @@ func (s *session) anonymous() (*api.Client, error) {
 		return nil, err
 	}
 	options := []clouds.ParseOption{clouds.WithCACertPath(s.general.caCert), clouds.WithCloudName("environment"),
-		clouds.WithCloudsYAML(cloudOfEnvironment())}
+		clouds.WithCloudsYAML(cloudsyaml.OfEnvironment())}
 	if s.general.insecure {
 		options = append(options, clouds.WithInsecure(true))
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/image/v2/images"
 
 	"github.com/kilonova-cloud/kilonova/command/imagefile"
+	"github.com/kilonova-cloud/kilonova/command/progress"
 )
 
 func init() {
@@ -92,18 +93,18 @@ func (c *imageCreate) options(name string) images.CreateOpts {
 // upload sends the data and shows the progress.
 func (s *session) upload(ctx context.Context, glance *gophercloud.ServiceClient, id string, content io.Reader,
 	total int64) error {
-	p := s.newProgress()
-	defer p.stop()
-	p.say("uploading %s", bar(0, total))
-	counted := &countingReader{Reader: content, notify: func(n int64) {
+	p := progress.Start(s.Err, s.Terminal)
+	defer p.Stop()
+	p.Say("uploading %s", progress.Bar(0, total))
+	counted := &progress.Reader{Reader: content, Notify: func(n int64) {
 		if s.Terminal {
-			p.say("uploading %s", bar(n, total))
+			p.Say("uploading %s", progress.Bar(n, total))
 		}
 	}}
 	if err := imagedata.Upload(ctx, glance, id, counted).ExtractErr(); err != nil {
 		return friendly(err)
 	}
-	p.say("uploaded %s", size(counted.read))
+	p.Say("uploaded %s", progress.Size(counted.Count))
 	return nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servers"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/command/progress"
 )
 
 // instanceMove is the common part of resize, migrate and evacuate: it requests an operation on one
@@ -101,12 +102,12 @@ func (c *connection) operationsOf(ctx context.Context, instance string) (map[str
 // in before. It returns an error if the operation failed.
 func (s *session) waitOperation(ctx context.Context, c *connection, instance string, m move,
 	before map[string]api.Operation) error {
-	p := s.newProgress()
-	defer p.stop()
-	p.say("%s: accepted", m.doing)
+	p := progress.Start(s.Err, s.Terminal)
+	defer p.Stop()
+	p.Say("%s: accepted", m.doing)
 	following, cancel := context.WithCancel(ctx)
 	defer cancel()
-	changes := c.follow(following, instance, func(o *api.Operation) { p.say("%s", describe(goal{doing: m.doing}, o)) })
+	changes := c.follow(following, instance, func(o *api.Operation) { p.Say("%s", describe(goal{doing: m.doing}, o)) })
 	for {
 		now, err := c.operationsOf(ctx, instance)
 		if ctx.Err() != nil {
@@ -122,10 +123,10 @@ func (s *session) waitOperation(ctx context.Context, c *connection, instance str
 				continue
 			}
 			if o.Status == "succeeded" {
-				p.say("%s: done", m.doing)
+				p.Say("%s: done", m.doing)
 				return nil
 			}
-			p.say("%s: failed", m.doing)
+			p.Say("%s: failed", m.doing)
 			return fmt.Errorf("the operation %s: %s `kilonova operation status %s` shows the steps", o.Status,
 				sentence(o.Error),
 				id)

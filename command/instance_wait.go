@@ -12,6 +12,7 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servers"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/command/progress"
 )
 
 const (
@@ -32,12 +33,12 @@ type goal struct {
 // returns an error if the instance ends in another state.
 func (s *session) wait(ctx context.Context, c *connection, compute *gophercloud.ServiceClient, id string,
 	g goal) (*servers.Server, error) {
-	p := s.newProgress()
-	defer p.stop()
-	p.say("%s: accepted", g.doing)
+	p := progress.Start(s.Err, s.Terminal)
+	defer p.Stop()
+	p.Say("%s: accepted", g.doing)
 	following, cancel := context.WithCancel(ctx)
 	defer cancel()
-	changes := c.follow(following, id, func(o *api.Operation) { p.say("%s", describe(g, o)) })
+	changes := c.follow(following, id, func(o *api.Operation) { p.Say("%s", describe(g, o)) })
 	for {
 		// Events only trigger this request: the Compute API decides whether the change is done.
 		server, err := servers.Get(ctx, compute, id).Extract()
@@ -52,7 +53,7 @@ func (s *session) wait(ctx context.Context, c *connection, compute *gophercloud.
 			return nil, ctx.Err()
 		}
 		if err != nil || done {
-			p.say("%s: %s", g.doing, outcome(server, err))
+			p.Say("%s: %s", g.doing, outcome(server, err))
 			return server, err
 		}
 		select {

@@ -11,6 +11,7 @@ import (
 	"github.com/gophercloud/gophercloud/v2"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/command/progress"
 )
 
 func init() {
@@ -65,13 +66,13 @@ func (c *migrationAbort) run(ctx context.Context, s *session, args []string) err
 // waitAborted waits for the end of the migration, and returns an error if it was not aborted.
 func (s *session) waitAborted(ctx context.Context, c *connection, compute *gophercloud.ServiceClient,
 	m *migrationView) (*migrationView, error) {
-	p := s.newProgress()
-	defer p.stop()
-	p.say("abort: accepted")
+	p := progress.Start(s.Err, s.Terminal)
+	defer p.Stop()
+	p.Say("abort: accepted")
 	following, cancel := context.WithCancel(ctx)
 	defer cancel()
 	changes := c.follow(following, m.InstanceID, func(o *api.Operation) {
-		p.say("%s", describe(goal{doing: "abort"}, o))
+		p.Say("%s", describe(goal{doing: "abort"}, o))
 	})
 	for {
 		now, err := findMigration(ctx, compute, m.UUID)
@@ -82,10 +83,10 @@ func (s *session) waitAborted(ctx context.Context, c *connection, compute *gophe
 		case err != nil:
 			return nil, err
 		case now.Status == "cancelled":
-			p.say("abort: done")
+			p.Say("abort: done")
 			return now, nil
 		case !now.live():
-			p.say("abort: failed")
+			p.Say("abort: failed")
 			return nil, fmt.Errorf("the migration is %s; `kilonova operation list -instance=%s` shows the reason",
 				now.Status,
 				m.InstanceID)

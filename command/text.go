@@ -39,19 +39,6 @@ func span(d time.Duration) string {
 	return d.Round(time.Second).String()
 }
 
-// size formats a number of bytes.
-func size(n int64) string {
-	units := []string{"B", "KiB", "MiB", "GiB", "TiB"}
-	value, i := float64(n), 0
-	for ; value >= 1024 && i < len(units)-1; i++ {
-		value /= 1024
-	}
-	if i == 0 {
-		return fmt.Sprintf("%d B", n)
-	}
-	return fmt.Sprintf("%.1f %s", value, units[i])
-}
-
 // keyValues is a flag for KEY=VALUE that can be repeated.
 type keyValues map[string]string
 

@@ -7,6 +7,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
 // The metrics of a server. Those of the state are the same on all servers. Those of the broker, the
@@ -29,6 +31,12 @@ var (
 	metricPlans   = newDesc("plan_queue_plans", "Plans that wait for the applier.")
 	metricLeases  = newDesc("leases", "Host leases that the leader keeps.")
 	metricImages  = newDesc("image_sent_bytes_total", "Bytes of images that this server has sent to hosts.")
+
+	metricVolumes       = newDesc("volumes", "Volumes by health.", "health")
+	metricStoreSize     = newDesc("volume_store_size_bytes", "Size of a volume store.", "host", "store")
+	metricStoreFree     = newDesc("volume_store_free_bytes", "Free room of a volume store.", "host", "store")
+	metricStorePromised = newDesc("volume_store_promised_bytes", "Sum of the sizes of the volumes in a store.", "host",
+		"store")
 )
 
 func newDesc(name, help string, labels ...string) *prometheus.Desc {
@@ -44,7 +52,8 @@ type collector struct{ s *Server }
 func (c collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{metricLeader, metricApplied, metricCommit, metricTerm, metricPeers,
 		metricContact, metricDisk, metricHosts, metricInstances, metricActive,
-		metricPending, metricBroker, metricOldest, metricPlans, metricLeases, metricImages} {
+		metricPending, metricBroker, metricOldest, metricPlans, metricLeases, metricImages,
+		metricVolumes, metricStoreSize, metricStoreFree, metricStorePromised} {
 		ch <- d
 	}
 }
@@ -69,6 +78,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		gauge(metricPeers, float64(len(peers)))
 	}
 	c.collectState(gauge)
+	collectVolumes(s.store.Snapshot(), gauge)
 	st := s.broker.Stats()
 	gauge(metricBroker, float64(st.Ready), "ready")
 	gauge(metricBroker, float64(st.Unacked), "unacked")
@@ -118,6 +128,21 @@ func (c collector) collectState(gauge func(*prometheus.Desc, float64, ...string)
 		pending++
 	}
 	gauge(metricPending, float64(pending))
+}
+
+func collectVolumes(r state.Reader, gauge func(*prometheus.Desc, float64, ...string)) {
+	byHealth := map[volumes.Health]int{volumes.Healthy: 0, volumes.Degraded: 0, volumes.Lost: 0, volumes.InDoubt: 0}
+	for v := range volumes.Volumes(r) {
+		byHealth[v.Health(r)]++
+	}
+	for health, n := range byHealth {
+		gauge(metricVolumes, float64(n), string(health))
+	}
+	for s := range volumes.Stores(r) {
+		gauge(metricStoreSize, float64(s.TotalGiB<<30), s.Host, s.Name)
+		gauge(metricStoreFree, float64(s.FreeGiB<<30), s.Host, s.Name)
+		gauge(metricStorePromised, float64(s.PromisedGiB<<30), s.Host, s.Name)
+	}
 }
 
 func oneIf(b bool) float64 {

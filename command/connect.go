@@ -49,8 +49,8 @@ func (g *generalFlags) register(set *flag.FlagSet) {
 	set.StringVar(&g.caCert, "ca-cert", "", "`FILE` with the CA certificate to verify the agent with. Default: "+
 		"$OS_CACERT, else the cloud's")
 	set.BoolVar(&g.insecure, "insecure", false, "Do not verify the agent's certificate")
-	set.BoolVar(&g.stale, "stale", false, "Log in and read hosts, instances and operations even if the server has "+
-		"no leader. The answer may be old")
+	set.BoolVar(&g.stale, "stale", false, "Log in and read hosts, instances, operations and volumes even if the "+
+		"server has no leader. The answer may be old")
 }
 
 // login holds the credentials, and the endpoint to get a token from.

@@ -17,7 +17,8 @@ func TestClientKnowsAllFields(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ server, client any }{{hostView{}, api.Host{}}, {instanceView{}, api.Instance{}},
 		{operationView{}, api.Operation{}}, {selfView{}, api.Self{}}, {memberView{}, api.Member{}},
-		{peerView{}, api.Peer{}}, {portView{}, api.Port{}}} {
+		{peerView{}, api.Peer{}}, {portView{}, api.Port{}}, {volumeView{}, api.Volume{}},
+		{volumeStoreView{}, api.VolumeStore{}}} {
 		server, client := reflect.TypeOf(c.server), reflect.TypeOf(c.client)
 		require.Equal(t, jsonFields(server, ""), jsonFields(client, ""), "%s and api.%s", server, client.Name())
 	}

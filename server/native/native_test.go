@@ -145,6 +145,8 @@ func TestAccess(t *testing.T) {
 	mine, other := w.create("p1", "mine"), w.create("p2", "other")
 	w.core.Drive(nil)
 	w.addPort(nil, func(*networks.Port) {})
+	w.addVolume("own", "p1")
+	w.addVolume("foreign", "p2")
 	opOf := func(i structs.InstanceID) string {
 		for o := range instances.OperationsOfInstance(w.core.Stale(), i) {
 			return string(o.ID)
@@ -170,7 +172,9 @@ func TestAccess(t *testing.T) {
 		{"/operations/" + opOf(other), 401, 404, 200}, {"/operations/nosuch", 401, 404, 404},
 		{"/event/stream?table=token_keys", 401, 400, 400}, {"/event/stream?table=users", 401, 400, 400},
 		{"/event/stream?all_projects=true&table=hosts", 401, 403, -1},
-		{"/orphans", 401, 403, 200},
+		{"/orphans", 401, 403, 200}, {"/volume-stores", 401, 403, 200},
+		{"/volumes", 401, 200, 200}, {"/volumes?all_projects", 401, 403, 200},
+		{"/volumes/own", 401, 200, 200}, {"/volumes/foreign", 401, 404, 200},
 		{"/instances?foo=1", 401, 400, 400}, {"/instances?index=x", 401, 400, 400},
 		{"/instances?index=1&wait=soon", 401, 400, 400}, {"/nosuch", 404, 404, 404}, {"/metrics", 200, 200, 200},
 	}

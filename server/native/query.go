@@ -27,6 +27,10 @@ var (
 		"failed": {"type": "string", "enum": ["true", "false", ""]},
 		"kind": {"type": "string"}, "host": {"type": "string"},
 		"all_projects": {"type": "string", "enum": ["true", "false", ""]},`)
+	volumesQuery = querySchema(paging +
+		`"name": {"type": "string"}, "project": {"type": "string"},
+		"degraded": {"type": "string", "enum": ["true", "false", ""]},
+		"all_projects": {"type": "string", "enum": ["true", "false", ""]},`)
 	streamQuery = schema.Must(`{"type": "object", "additionalProperties": false, "properties": {
 		"index": {"type": "string", "pattern": "^[0-9]{1,19}$"}, "table": {"type": "string"},
 		"all_projects": {"type": "string", "enum": ["true", "false", ""]}}}`)

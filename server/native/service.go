@@ -123,6 +123,13 @@ func (s *service) routes() []httpapi.Route {
 		{Method: http.MethodPut, Path: "/plan", Rule: httpapi.MemberOrAdmin("kilonova:instances:plan"),
 			Body: planSchema, Handler: s.plan},
 		{Method: get, Path: "/ports/{id}", Rule: admin("kilonova:ports:show"), Handler: showPort},
+		{Method: get, Path: "/volumes", Rule: user("kilonova:volumes:list"), Query: volumesQuery, Handler: listVolumes},
+		{Method: get, Path: "/volumes/{id}", Rule: user("kilonova:volumes:show"), Query: showQuery,
+			Handler: showVolume},
+		{Method: http.MethodPut, Path: "/volumes/{id}/recover", Rule: admin("kilonova:volumes:recover"),
+			Body: recoverSchema, Handler: recoverVolume},
+		{Method: get, Path: "/volume-stores", Rule: admin("kilonova:volume_stores:list"), Query: showQuery,
+			Handler: listVolumeStores},
 		{Method: get, Path: "/event/stream", Rule: user("kilonova:events:stream"), Query: streamQuery,
 			Handler: s.stream, Raw: true, WatchesToken: true},
 	}
@@ -146,7 +153,8 @@ func worksCutOff(r *http.Request) bool {
 	switch {
 	case r.Method != http.MethodGet:
 		return under("agent/join")
-	case slices.ContainsFunc([]string{"hosts", "instances", "operations", "orphans"}, under):
+	case slices.ContainsFunc([]string{"hosts", "instances", "operations", "orphans", "volumes",
+		"volume-stores"}, under):
 		return httpapi.WantsStale(r)
 	}
 	return slices.ContainsFunc([]string{"agent/", "status/", "operator/raft/peers", "metrics"}, under)

@@ -14,6 +14,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/notification"
 	"github.com/kilonova-cloud/kilonova/server/policy"
@@ -69,6 +70,12 @@ var streamed = map[string]func(entity any, c *policy.Caller, all bool) any{
 	"operations": func(v any, c *policy.Caller, all bool) any {
 		if o, ok := v.(*instances.Operation); ok && (all || o.ProjectID == c.ProjectID) {
 			return viewOperation(o, c.IsAdmin())
+		}
+		return nil
+	},
+	"volumes": func(v any, c *policy.Caller, all bool) any {
+		if x, ok := v.(*volumes.Volume); ok && (all || x.ProjectID == c.ProjectID) {
+			return viewVolume(x)
 		}
 		return nil
 	},

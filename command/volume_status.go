@@ -1,0 +1,80 @@
+package command
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/google/uuid"
+
+	"github.com/kilonova-cloud/kilonova/api"
+)
+
+func init() {
+	register(func() *definition {
+		return &definition{
+			name: "volume status", usage: "[options] ID|NAME", synopsis: "Show a volume and its health",
+			agent: true, output: true, min: 1, max: 1, run: runVolumeStatus,
+			prose: "Shows a volume, its attachments and why work on it has failed. It is degraded if a copy is " +
+				"stale or on a host that is down, and lost if it has no data or no host that is up has a copy " +
+				"in sync. It is in doubt after a restore of the cluster's state, until its copies are verified. " +
+				"Administrators also see the copies and their hosts. Names are those of your own project.",
+		}
+	})
+}
+
+func runVolumeStatus(ctx context.Context, s *session, args []string) error {
+	client, err := s.native(ctx)
+	if err != nil {
+		return err
+	}
+	v, err := findVolume(ctx, client, args[0])
+	if err != nil {
+		return err
+	}
+	return s.print(v, func(w io.Writer) { writeVolume(w, &v) })
+}
+
+func findVolume(ctx context.Context, client *api.Client, asked string) (api.Volume, error) {
+	if asked == "" {
+		return api.Volume{}, usagef("empty id (want the id or name of a volume)")
+	}
+	named, err := client.Volumes(ctx, api.VolumeFilter{Name: asked})
+	switch {
+	case err != nil:
+		return api.Volume{}, err
+	case len(named) == 0 || uuid.Validate(asked) == nil: // a name must not hide another volume's id
+		return client.Volume(ctx, asked)
+	case len(named) > 1:
+		return api.Volume{}, fmt.Errorf("%d volumes are named %q (want an id; `kilonova volume list` lists them)",
+			len(named), asked)
+	}
+	return client.Volume(ctx, named[0].ID)
+}
+
+func writeVolume(w io.Writer, v *api.Volume) {
+	lines := [][2]string{{"ID", v.ID}, {"Name", v.Name}, {"Status", v.Status}, {"Health", v.Health},
+		{"Size", fmt.Sprint(v.SizeGiB, " GiB")}, {"Type", v.Type}, {"Encrypted", yesNo(v.Encrypted)},
+		{"Zone", v.Zone}, {"Project", v.ProjectID}}
+	for _, a := range v.Attachments {
+		lines = append(lines, [2]string{"Attachment", fmt.Sprintf("%s of instance %s%s (%s)", a.Device, a.InstanceID,
+			pick(a.Host == "", "", " on "+a.Host), a.Status)})
+	}
+	if l := v.Layout; l != nil {
+		lines = append(lines, [][2]string{{"Store", l.Store}, {"Engine", l.Engine},
+			{"Generation", fmt.Sprint(l.Generation)}, {"Job", l.Job}}...)
+		for _, c := range l.Copies {
+			lines = append(lines, [2]string{"Copy", c.Host + ": " + copyText(c)})
+		}
+	}
+	for _, m := range v.Messages {
+		lines = append(lines, [2]string{"Message", fmt.Sprintf("%s cannot %s: %s%s", moment(m.CreatedAt.Time),
+			m.Action, m.Cause, pick(m.Detail == "", "", " ("+m.Detail+")"))})
+	}
+	details(w, lines)
+}
+
+func copyText(c api.VolumeCopy) string {
+	return pick(c.Stale, "stale since "+moment(c.StaleAt.Time), "in sync") + pick(c.Leaving, ", leaving", "") +
+		pick(c.Down, ", host is down", "")
+}

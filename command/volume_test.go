@@ -1,0 +1,46 @@
+package command
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes/volumestest"
+)
+
+func TestVolumeIsLostAndRecovered(t *testing.T) {
+	c := newCloud(t)
+	c.login()
+	hosts := volumestest.Hosts{Proposer: c.core, State: c.core.Stale, Copies: 2}
+	require.NoError(t, hosts.AddHost("h1", "z"))
+	require.NoError(t, hosts.AddHost("h2", "z"))
+	propose(t, volumes.VolumeCreate, c.core, &volumes.CreateRequest{Now: now(), Spec: volumes.Spec{ID: "v1",
+		ProjectID: c.admin.Projects[0].ID, TypeID: volumes.DefaultTypeID, SizeGiB: 3,
+		Attributes: volumes.Attributes{Name: new("data")}}})
+	ok(t, "create volume on h1", "volume", "status", "data", "-t", "{{.layout.job}} on {{.layout.engine}}")
+	require.NoError(t, hosts.Finish())
+	require.Regexp(t, `v1 +data +available +healthy +3 +__DEFAULT__`, run(t, "volume", "list").out)
+	ok(t, "[]", "volume", "list", "-degraded", "-json")
+	require.Contains(t, run(t, "volume", "recover", "-host", "h2", "-yes", "v1").err, "has a copy that is in sync")
+
+	propose(t, volumes.CopiesChange, c.core, &volumes.CopyChangeRequest{HostID: "h1", Now: now(),
+		Change: volumes.CopyChange{VolumeID: "v1", Generation: volumes.GetVolume(c.core.Stale(), "v1").Generation,
+			Failed: []structs.HostID{"h2"}}})
+	ok(t, "degraded", "volume", "list", "-degraded", "-all-projects", "-t", "{{range .}}{{.health}}{{end}}")
+	require.NoError(t, c.core.FenceHost(t.Context(), instances.GetHost(c.core.Stale(), "h1"), now()))
+	require.Regexp(t, `(?s)Health += lost\n.*h1: in sync, host is down\n.*h2: stale since 2`,
+		run(t, "volume", "status", "data").out)
+	require.Regexp(t, `h1 +local +down +1000 +1000 +3 +1 .*\nh2 +local +up`, run(t, "volume", "stores").out)
+
+	require.Equal(t, ExitUsage, run(t, "volume", "recover", "data").code)
+	require.Contains(t, run(t, "volume", "recover", "-host", "h3", "data").err, `host "h3" has no copy`)
+	r := run(t, "volume", "recover", "-host", "h2", "data")
+	require.Equal(t, ExitFailed, r.code)
+	require.Regexp(t, `stale since 2.* loses all later writes`, r.err)
+	ok(t, "lost", "volume", "status", "v1", "-t", "{{.health}}")
+	ok(t, "degraded h2", "volume", "recover", "-host", "h2", "-yes", "data", "-t", "{{.health}} {{.layout.engine}}")
+	require.Contains(t, run(t, "volume", "status", "other").err, "Volume other could not be found")
+}

@@ -1,0 +1,229 @@
+package native
+
+import (
+	"encoding/json"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/event"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
+	"github.com/kilonova-cloud/kilonova/server/policy"
+)
+
+type volumeView struct {
+	ID        string `json:"id"`
+	Name      string `json:"name"`
+	ProjectID string `json:"project_id"`
+	Status    string `json:"status"`
+	SizeGiB   int64  `json:"size_gib"`
+	TypeID    string `json:"type_id"`
+	Zone      string `json:"zone"`
+	Encrypted bool   `json:"encrypted"`
+	CreatedAt string `json:"created_at"`
+	UpdatedAt string `json:"updated_at"`
+
+	// These need other records, so events lack them.
+	Type        string                 `json:"type,omitempty"`
+	Health      string                 `json:"health,omitempty"`
+	Attachments []volumeAttachmentView `json:"attachments,omitzero"`
+	Layout      *volumeLayoutView      `json:"layout,omitempty"`
+	Messages    []volumeMessageView    `json:"messages,omitempty"`
+}
+
+type volumeAttachmentView struct {
+	ID         string `json:"id"`
+	InstanceID string `json:"instance_id"`
+	Status     string `json:"status"`
+	Device     string `json:"device"`
+	Host       string `json:"host,omitempty"`
+}
+
+type volumeLayoutView struct {
+	Store      string           `json:"store"`
+	Engine     string           `json:"engine"`
+	Generation uint64           `json:"generation"`
+	Job        string           `json:"job"`
+	Copies     []volumeCopyView `json:"copies"`
+}
+
+type volumeCopyView struct {
+	HostID  string `json:"host_id"`
+	Host    string `json:"host"`
+	Down    bool   `json:"down"`
+	Stale   bool   `json:"stale"`
+	StaleAt string `json:"stale_at"`
+	Leaving bool   `json:"leaving"`
+}
+
+type volumeMessageView struct {
+	Action    string `json:"action"`
+	Cause     string `json:"cause"`
+	Detail    string `json:"detail,omitempty"`
+	RequestID string `json:"request_id"`
+	CreatedAt string `json:"created_at"`
+}
+
+// viewVolume converts the fields of a volume's record that its users may see.
+func viewVolume(v *volumes.Volume) *volumeView {
+	view := &volumeView{ID: string(v.ID), ProjectID: string(v.ProjectID), Status: string(v.Status),
+		SizeGiB: v.SizeGiB, TypeID: string(v.TypeID), Zone: v.Zone, Encrypted: v.Encrypted,
+		CreatedAt: stamp(v.CreatedAt), UpdatedAt: stamp(v.UpdatedAt)}
+	if v.Name != nil {
+		view.Name = *v.Name
+	}
+	return view
+}
+
+// withContext adds what other records say about the volume. Only administrators see hosts.
+func (view *volumeView) withContext(st state.Reader, v *volumes.Volume, admin bool) *volumeView {
+	view.Type, view.Health = volumes.GetType(st, v.TypeID).Name, string(v.Health(st))
+	view.Attachments = []volumeAttachmentView{}
+	for a := range volumes.VolumeAttachments(st, v.ID) {
+		attachment := volumeAttachmentView{ID: string(a.ID), InstanceID: string(a.InstanceID),
+			Status: string(a.Status), Device: a.Device}
+		if admin {
+			attachment.Host = a.HostName
+		}
+		view.Attachments = append(view.Attachments, attachment)
+	}
+	if admin {
+		view.Layout = viewVolumeLayout(st, v)
+	}
+	return view
+}
+
+func viewVolumeLayout(st state.Reader, v *volumes.Volume) *volumeLayoutView {
+	l := &volumeLayoutView{Store: v.Store, Generation: v.Generation, Copies: []volumeCopyView{}}
+	if s := volumes.GetStore(st, v.Engine, v.Store); s != nil {
+		l.Engine = s.Host
+	}
+	if len(v.Jobs) > 0 {
+		l.Job = string(v.Jobs[0].Kind)
+	}
+	for _, c := range v.Copies {
+		held := volumeCopyView{HostID: string(c.HostID), Down: true, Stale: c.Stale, StaleAt: stamp(c.StaleAt),
+			Leaving: c.Leaving}
+		if s := volumes.GetStore(st, c.HostID, v.Store); s != nil {
+			held.Host, held.Down = s.Host, s.DownAt != 0
+		}
+		l.Copies = append(l.Copies, held)
+	}
+	return l
+}
+
+// shownMessages is how many messages the view of one volume has.
+const shownMessages = 5
+
+// withMessages adds the newest messages about the volume. Their details may name hosts.
+func (view *volumeView) withMessages(st state.Reader, v *volumes.Volume, admin bool) *volumeView {
+	for m := range volumes.ProjectMessages(st, v.ProjectID) {
+		if m.VolumeID != v.ID || len(view.Messages) == shownMessages {
+			continue
+		}
+		message := volumeMessageView{Action: string(m.Action), Cause: m.Cause, RequestID: m.RequestID,
+			CreatedAt: stamp(m.CreatedAt)}
+		if admin {
+			message.Detail = m.Detail
+		}
+		view.Messages = append(view.Messages, message)
+	}
+	return view
+}
+
+// concernsVolumes returns a filter for events about the volumes that match, and about stores that go
+// down or return, because that changes the health of volumes.
+func concernsVolumes(match func(*volumes.Volume) bool) func(*event.Event) bool {
+	return func(e *event.Event) bool {
+		switch v := e.Entity.(type) {
+		case *volumes.Volume:
+			return match(v)
+		case *volumes.Store:
+			before, _ := e.Before.(*volumes.Store)
+			return before != nil && before.DownAt != v.DownAt
+		}
+		return false
+	}
+}
+
+func listVolumes(r *httpapi.Request) (any, error) {
+	p, err := r.Page()
+	if err != nil {
+		return nil, err
+	}
+	project, all, err := requestedProject(r)
+	if err != nil {
+		return nil, err
+	}
+	st, err := view(r, concernsVolumes(func(v *volumes.Volume) bool { return all || v.ProjectID == project }))
+	if err != nil {
+		return nil, err
+	}
+	source := volumes.ProjectVolumes(st, project)
+	if all {
+		source = volumes.Volumes(st)
+	}
+	name, degraded := r.Query().Get("name"), flag(r, "degraded")
+	found, err := httpapi.Paginate(func(yield func(*volumes.Volume) bool) {
+		for v := range source {
+			named := name == "" || v.Name != nil && *v.Name == name
+			if named && (!degraded || v.Health(st) != volumes.Healthy) && !yield(v) {
+				return
+			}
+		}
+	}, p, func(v *volumes.Volume) string { return string(v.ID) })
+	if err != nil {
+		return nil, err
+	}
+	out := make([]*volumeView, len(found))
+	for i, v := range found {
+		out[i] = viewVolume(v).withContext(st, v, r.Caller.IsAdmin())
+	}
+	return page(r, "volumes", out, p, func(v *volumeView) string { return v.ID }), nil
+}
+
+func showVolume(r *httpapi.Request) (any, error) {
+	id := structs.VolumeID(r.Vars["id"])
+	visible := func(v *volumes.Volume) bool {
+		return v != nil && v.ID == id && r.Can(policy.SeeProject, policy.Target{ProjectID: v.ProjectID})
+	}
+	st, err := view(r, concernsVolumes(visible))
+	if err != nil {
+		return nil, err
+	}
+	v := volumes.GetVolume(st, id)
+	if !visible(v) {
+		return nil, volumes.NotFound("Volume", id)
+	}
+	admin := r.Caller.IsAdmin()
+	return viewVolume(v).withContext(st, v, admin).withMessages(st, v, admin), nil
+}
+
+var recoverSchema = schema.Must(`{"type": "object", "additionalProperties": false, "required": ["host"],
+	"properties": {"host": {"type": "string", "minLength": 1, "maxLength": 255}}}`)
+
+// recoverVolume declares that the copy on a host has the data of a volume.
+func recoverVolume(r *httpapi.Request) (any, error) {
+	var req struct {
+		Host string `json:"host"`
+	}
+	if err := json.Unmarshal(r.Body, &req); err != nil {
+		return nil, httpapi.BadRequest("invalid body (want host)")
+	}
+	st, err := r.Core.Read(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	h := findHost(st, req.Host)
+	if h == nil {
+		return nil, httpapi.BadRequest("unknown host %q (want the id or name of a host)", req.Host)
+	}
+	if _, err := volumes.VolumeRecover.Propose(r.Context(), r.Core, &volumes.RecoverRequest{HostID: h.ID,
+		Action: volumes.Action{VolumeID: structs.VolumeID(r.Vars["id"]), RequestID: r.Caller.RequestID,
+			Now: structs.TimeOf(time.Now())}}); err != nil {
+		return nil, err
+	}
+	return showVolume(r)
+}

@@ -1,0 +1,54 @@
+package native
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/event"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+	"github.com/kilonova-cloud/kilonova/server/httpapi"
+)
+
+type volumeStoreView struct {
+	HostID      string `json:"host_id"`
+	Host        string `json:"host"`
+	Name        string `json:"name"`
+	Zone        string `json:"zone"`
+	Status      string `json:"status"`
+	Reason      string `json:"reason"`
+	TotalGiB    int64  `json:"total_gib"`
+	FreeGiB     int64  `json:"free_gib"`
+	PromisedGiB int64  `json:"promised_gib"`
+	Volumes     int64  `json:"volumes"`
+}
+
+func viewVolumeStore(s *volumes.Store) volumeStoreView {
+	v := volumeStoreView{HostID: string(s.HostID), Host: s.Host, Name: s.Name, Zone: s.Zone, Status: "up",
+		TotalGiB: s.TotalGiB, FreeGiB: s.FreeGiB, PromisedGiB: s.PromisedGiB, Volumes: s.Volumes}
+	switch {
+	case s.DownAt != 0:
+		v.Status = "down"
+	case s.Problem != "":
+		v.Status, v.Reason = "problem", s.Problem
+	case s.Disabled:
+		v.Status, v.Reason = "disabled", s.DisabledReason
+	}
+	return v
+}
+
+// listVolumeStores returns all stores, by host and name.
+func listVolumeStores(r *httpapi.Request) (any, error) {
+	st, err := view(r, func(e *event.Event) bool {
+		_, ok := e.Entity.(*volumes.Store)
+		return ok
+	})
+	if err != nil {
+		return nil, err
+	}
+	out := []volumeStoreView{}
+	for s := range volumes.Stores(st) {
+		out = append(out, viewVolumeStore(s))
+	}
+	slices.SortStableFunc(out, func(a, b volumeStoreView) int { return cmp.Compare(a.Host, b.Host) })
+	return map[string]any{"stores": out}, nil
+}

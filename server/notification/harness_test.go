@@ -122,6 +122,15 @@ func (w *harness) make(group structs.ServerGroupID) {
 }
 
 func (w *harness) operation(kind instances.OperationKind) {
+	defer w.collect()
+	switch kind {
+	case instances.OpAttachVolume:
+		w.attachVolume()
+		return
+	case instances.OpDetachVolume:
+		w.detachVolume()
+		return
+	}
 	req := &instances.OperationCreateRequest{Admin: true, Now: w.tick(), Operation: instances.Operation{
 		ID: structs.OperationID(nomadlike.NewUUID()), InstanceID: w.id,
 		ProjectID: "p", UserID: "u", RequestID: "req-2", Kind: kind}}
@@ -144,7 +153,6 @@ func (w *harness) operation(kind instances.OperationKind) {
 	}
 	_, err := commands.OperationCreate.Propose(w.t.Context(), w.core, req)
 	must(w.t, err)
-	w.collect()
 }
 
 // drive executes the steps of the open operations. fail returns the error of a step, or "".

@@ -161,7 +161,11 @@ var operationSpecs = []operationEvents{
 	phases(instances.OpCrashDump, "instance.trigger_crash_dump", actionPayload),
 	phasesWithError(instances.OpAttachInterface, "instance.interface_attach", actionPayload),
 	phases(instances.OpDetachInterface, "instance.interface_detach", actionPayload),
-	phases(instances.OpSnapshot, "instance.snapshot", snapshotPayload),
+	phasesWithError(instances.OpAttachVolume, "instance.volume_attach", volumePayload),
+	phases(instances.OpDetachVolume, "instance.volume_detach", volumePayload),
+	// The snapshot of an instance that boots from a volume finishes at once.
+	{kind: instances.OpSnapshot, begun: []eventSpec{always(start("instance.snapshot", snapshotPayload))},
+		done: []eventSpec{always(end("instance.snapshot", snapshotPayload))}},
 	phases(instances.OpBackup, "instance.snapshot", snapshotPayload),
 
 	phases(instances.OpShelve, "instance.shelve", actionPayload),

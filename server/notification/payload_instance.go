@@ -15,8 +15,7 @@ var powerNames = map[instances.PowerState]string{instances.PowerNoState: "pendin
 	instances.PowerPaused:   "paused",
 	instances.PowerShutdown: "shutdown", instances.PowerCrashed: "crashed", instances.PowerSuspended: "suspended"}
 
-// instanceData returns the fields of InstancePayload 1.9. Block devices and shares are
-// always empty because instances have none.
+// instanceData returns the fields of InstancePayload 1.9. Instances have no shares.
 func (c *translation) instanceData(ins *instances.Instance, op *instances.Operation) map[string]any {
 	data := map[string]any{
 		"uuid": string(ins.ID), "tenant_id": string(ins.ProjectID), "user_id": string(ins.UserID),
@@ -34,7 +33,7 @@ func (c *translation) instanceData(ins *instances.Instance, op *instances.Operat
 		"created_at": payloadTime(ins.CreatedAt), "updated_at": payloadTime(ins.UpdatedAt),
 		"launched_at":   payloadTime(ins.LaunchedAt),
 		"terminated_at": payloadTime(ins.TerminatedAt), "deleted_at": payloadTime(ins.DeletedAt),
-		"block_devices": []any{}, "ip_addresses": c.addresses(ins, op), "shares": []any{},
+		"block_devices": c.blockDevices(ins), "ip_addresses": c.addresses(ins, op), "shares": []any{},
 		"request_id": nil, "action_initiator_user": nil, "action_initiator_project": nil,
 	}
 	if h := c.host(ins.HostID); h != nil {

@@ -1,0 +1,46 @@
+package notification
+
+import (
+	"slices"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+)
+
+// volumePayload adds the volume that the operation attaches or detaches.
+func volumePayload(c *translation, ins *instances.Instance, op *instances.Operation,
+	fault map[string]any) map[string]any {
+	return object("InstanceActionVolumePayload", "1.7",
+		c.actionData(ins, op, fault, map[string]any{"volume_id": string(op.Args.VolumeID)}))
+}
+
+// blockDevices returns a BlockDevicePayload for each volume of an instance.
+func (c *translation) blockDevices(ins *instances.Instance) []any {
+	all := []any{}
+	for _, a := range c.disks(ins) {
+		var bootIndex any
+		if a.Disk.BootIndex >= 0 {
+			bootIndex = a.Disk.BootIndex
+		}
+		all = append(all, object("BlockDevicePayload", "1.0", map[string]any{"volume_id": string(a.VolumeID),
+			"device_name": a.Device, "boot_index": bootIndex, "tag": orNil(a.Disk.Tag),
+			"delete_on_termination": a.Disk.DeleteOnTermination}))
+	}
+	return all
+}
+
+// disks returns the attachments of an instance. If the commit ends its deletion, only the commit has
+// them.
+func (c *translation) disks(ins *instances.Instance) []*volumes.Attachment {
+	disks := slices.Collect(volumes.InstanceDisks(c.reader, ins.ID))
+	if len(disks) > 0 || ins.Task != instances.TaskDeleting {
+		return disks
+	}
+	for i := range c.commit {
+		if a, ok := c.commit[i].Entity.(*volumes.Attachment); ok && c.commit[i].Deleted && a.InstanceID == ins.ID &&
+			a.Disk != nil {
+			disks = append(disks, a)
+		}
+	}
+	return disks
+}

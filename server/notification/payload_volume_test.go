@@ -1,0 +1,64 @@
+package notification
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes/volumestest"
+)
+
+func (w *harness) volumeRequest() instances.VolumeRequest {
+	return instances.VolumeRequest{InstanceID: w.id, By: volumes.Pending{UserID: "u", RequestID: "req-3"},
+		Now: w.tick()}
+}
+
+// attachVolume creates the volume "v" and begins to attach it.
+func (w *harness) attachVolume() {
+	hosts := volumestest.Hosts{Proposer: w.core, State: w.core.Stale}
+	must(w.t, hosts.AddStore(instances.HostByName(w.core.Stale(), "compute").ID))
+	must(w.t, fsmtest.Propose(w.core, volumes.VolumeCreate, &volumes.CreateRequest{
+		Spec: volumes.Spec{ID: "v", ProjectID: "p", TypeID: volumes.DefaultTypeID, SizeGiB: 1}}))
+	must(w.t, hosts.Finish())
+	must(w.t, fsmtest.Propose(w.core, commands.InstanceVolumeAttach, &instances.VolumeAttachRequest{
+		VolumeRequest: w.volumeRequest(),
+		Spec:          volumes.DiskSpec{AttachmentID: "a", VolumeID: "v", Disk: volumes.Disk{BootIndex: -1, Tag: "db"}}}))
+}
+
+func (w *harness) detachVolume() {
+	must(w.t, fsmtest.Propose(w.core, commands.InstanceVolumeDetach, &instances.VolumeDetachRequest{
+		VolumeRequest: w.volumeRequest(), VolumeID: "v"}))
+}
+
+func TestPayloadsHaveBlockDevices(t *testing.T) {
+	t.Parallel()
+	w := newHarness(t)
+	w.script("host create attach_volume delete")
+	want := []any{object("BlockDevicePayload", "1.0", map[string]any{"volume_id": "v", "device_name": "/dev/vdb",
+		"boot_index": nil, "tag": "db", "delete_on_termination": false})}
+	data := func(event string) map[string]any { return w.last(event).Payload[keyData].(map[string]any) }
+	require.Empty(t, data("instance.create.end")["block_devices"])
+	require.Equal(t, "v", data("instance.volume_attach.end")["volume_id"])
+	for _, event := range []string{"instance.volume_attach.end", "instance.delete.start", "instance.shutdown.end"} {
+		require.Equal(t, want, data(event)["block_devices"], event)
+	}
+}
+
+func TestSnapshotOfVolumesIsAnnounced(t *testing.T) {
+	t.Parallel()
+	w := newHarness(t)
+	w.script("host create attach_volume")
+	w.sent = nil
+	must(t, fsmtest.Propose(w.core, commands.InstanceVolumesSnapshot, &instances.VolumesSnapshotRequest{
+		Action: instances.Operation{ID: "op", InstanceID: w.id, ProjectID: "p", Kind: instances.OpSnapshot,
+			Args: instances.OperationArgs{NewImageID: "new"}},
+		Snapshots: []volumes.Snapshot{{ID: "s", VolumeID: "v"}}, Image: images.Image{ID: "new"}, Now: w.tick()}))
+	w.collect()
+	require.Equal(t, []string{"instance.snapshot.start", "instance.snapshot.end"}, w.events())
+	require.Equal(t, "new", w.sent[1].Payload[keyData].(map[string]any)["snapshot_image_id"])
+}

@@ -167,6 +167,9 @@ func stepBoot(ctx context.Context, j *job) (instances.PowerState, error) {
 	if m.PriorVM == instances.VMStopped {
 		return instances.PowerShutdown, nil
 	}
+	if err := j.supplySecrets(ctx, j.specOf(&m.NewFlavor)); err != nil {
+		return j.power(ctx), err
+	}
 	if err := j.r.cfg.Driver.Start(ctx, j.ref()); err != nil {
 		return j.power(ctx), err
 	}
@@ -218,6 +221,9 @@ func stepReturn(ctx context.Context, j *job) (instances.PowerState, error) {
 		if err := j.r.cfg.Driver.Redefine(ctx, spec); err != nil {
 			return j.power(ctx), err
 		}
+	}
+	if err := j.supplySecrets(ctx, spec); err != nil {
+		return j.power(ctx), err
 	}
 	return startOrRecover(ctx, j, spec)
 }

@@ -68,7 +68,7 @@ var stepFuncs = map[instances.StepName]stepFunc{
 	instances.StepPause:       refStep(driver.Driver.Pause, instances.PowerPaused),
 	instances.StepUnpause:     refStep(driver.Driver.Unpause, instances.PowerRunning),
 	instances.StepSuspend:     refStep(driver.Driver.Suspend, instances.PowerSuspended),
-	instances.StepResume:      refStep(driver.Driver.Resume, instances.PowerRunning),
+	instances.StepResume:      startStep(driver.Driver.Resume),
 	instances.StepCrashDump:   refStep(driver.Driver.TriggerCrashDump, instances.PowerNoState),
 	instances.StepSetPassword: stepSetPassword,
 	instances.StepPowerOff:    stepPowerOff,
@@ -191,6 +191,16 @@ func refStep(call func(driver.Driver, context.Context, *driver.InstanceRef) erro
 	}
 }
 
+// startStep is refStep for a method that starts the guest.
+func startStep(call func(driver.Driver, context.Context, *driver.InstanceRef) error) stepFunc {
+	return func(ctx context.Context, j *job) (instances.PowerState, error) {
+		if err := j.supplySecrets(ctx, j.spec()); err != nil {
+			return j.power(ctx), err
+		}
+		return refStep(call, instances.PowerRunning)(ctx, j)
+	}
+}
+
 func stepImage(ctx context.Context, j *job) (instances.PowerState, error) {
 	return instances.PowerNoState, j.fetch(ctx)
 }
@@ -286,12 +296,13 @@ func (j *job) redefine(ctx context.Context) error {
 	switch {
 	case err == nil:
 		j.dropRescueDrive()
+		return nil
 	case errors.Is(err, driver.ErrInvalid) || errors.Is(err, driver.ErrConflict):
 		j.r.cfg.Logger.Warn("guest keeps its old definition", "instance_id", j.work.Instance.ID, "error", err)
 	case !errors.Is(err, driver.ErrNotSupported) && !errors.Is(err, driver.ErrNotFound):
 		return err
 	}
-	return nil
+	return j.supplySecrets(ctx, j.spec())
 }
 
 // MachineOf returns what the driver has chosen for a guest, or nil if it has reported nothing.
@@ -367,12 +378,17 @@ func stepPowerOff(ctx context.Context, j *job) (instances.PowerState, error) {
 // stepReboot reboots the guest: with a shutdown if the step is graceful, else at once.
 func stepReboot(ctx context.Context, j *job) (instances.PowerState, error) {
 	req := &driver.RebootRequest{InstanceRef: *j.ref(), Type: driver.RebootHard}
+	var err error
 	if s, _ := operation.Lookup(j.work.Operation); s.Graceful {
 		req.Type, req.Timeout = driver.RebootSoft, operation.StopTimeout(j.work.Operation)
-	} else if err := j.redefine(ctx); err != nil {
+		err = j.supplySecrets(ctx, j.spec())
+	} else {
+		err = j.redefine(ctx)
+	}
+	if err != nil {
 		return j.power(ctx), err
 	}
-	err := j.r.cfg.Driver.Reboot(ctx, req)
+	err = j.r.cfg.Driver.Reboot(ctx, req)
 	if errors.Is(err, driver.ErrNotFound) && req.Type == driver.RebootHard {
 		return stepStart(ctx, j)
 	}
@@ -424,7 +440,7 @@ func stepRescue(ctx context.Context, j *job) (instances.PowerState, error) {
 }
 
 func stepUnrescue(ctx context.Context, j *job) (instances.PowerState, error) {
-	power, err := refStep(driver.Driver.Unrescue, instances.PowerRunning)(ctx, j)
+	power, err := startStep(driver.Driver.Unrescue)(ctx, j)
 	if err == nil {
 		j.dropRescueDrive()
 	}

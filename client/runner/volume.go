@@ -52,6 +52,18 @@ func (j *job) prepareVolumes(ctx context.Context, step instances.StepName) (err 
 	return err
 }
 
+// supplySecrets gives the driver the secrets of the guest's volumes, before a call that starts the
+// guest without a specification. Drivers keep secrets in memory only, so a restart loses them.
+func (j *job) supplySecrets(ctx context.Context, spec *driver.InstanceSpec) error {
+	if !slices.ContainsFunc(spec.Volumes, func(v driver.Volume) bool {
+		return v.Encryption != nil || v.RBD != nil || v.ISCSI != nil
+	}) {
+		return nil
+	}
+	_, err := j.r.Recover(ctx, spec, j.work)
+	return err
+}
+
 // changedDisk returns the volume that the operation attaches, detaches or extends.
 func (j *job) changedDisk() (*volumes.GuestDisk, error) {
 	id := j.work.Operation.Args.VolumeID

@@ -1,0 +1,147 @@
+package runner
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// volumeRig is the driver and the volume agent of a runner. It records the calls of both.
+type volumeRig struct {
+	*scripted
+	encrypted bool
+	lost      error           // of the store
+	devices   []driver.AttachedDevice // of the guest's definition
+}
+
+func (g *volumeRig) Disk(_ context.Context, d *volumes.GuestDisk) (*driver.Volume, error) {
+	v := &driver.Volume{ID: string(d.VolumeID), NBD: &driver.NBDVolume{Socket: "/socket"}}
+	if g.encrypted {
+		v.Encryption = &driver.VolumeEncryption{Format: "luks", Passphrase: []byte("key")}
+	}
+	return v, g.lost
+}
+
+func (g *volumeRig) Reimage(ctx context.Context, d *volumes.GuestDisk, img *images.Image) error {
+	return g.call(ctx, fmt.Sprintf("reimage %s with %s", d.VolumeID, img.ID))
+}
+
+func (g *volumeRig) AttachVolume(ctx context.Context, r *driver.VolumeRequest) (*driver.AttachedDevice, error) {
+	return &driver.AttachedDevice{}, g.call(ctx, fmt.Sprintf("attach %s (%s)", r.Volume.ID, r.Volume.Kind()))
+}
+
+func (g *volumeRig) DetachVolume(ctx context.Context, r *driver.VolumeRequest) error {
+	return g.call(ctx, fmt.Sprintf("detach %s (%s)", r.Volume.ID, r.Volume.Kind()))
+}
+
+func (g *volumeRig) ExtendVolume(ctx context.Context, r *driver.ExtendVolumeRequest) error {
+	return g.call(ctx, fmt.Sprintf("extend %s to %d", r.VolumeID, r.SizeBytes))
+}
+
+func (g *volumeRig) Rebuild(ctx context.Context, s *driver.InstanceSpec) (*driver.InstanceStatus, error) {
+	return g.status(s.InstanceID), g.call(ctx, fmt.Sprint("rebuild, image ", s.Image != nil))
+}
+
+func (g *volumeRig) Redefine(ctx context.Context, s *driver.InstanceSpec) error {
+	return g.call(ctx, fmt.Sprintf("redefine with %d volumes", len(s.Volumes)))
+}
+
+func (g *volumeRig) Resume(ctx context.Context, _ *driver.InstanceRef) error {
+	return g.call(ctx, "resume")
+}
+
+func (g *volumeRig) Unrescue(ctx context.Context, _ *driver.InstanceRef) error {
+	return g.call(ctx, "unrescue")
+}
+
+func (g *volumeRig) Inspect(_ context.Context, id string) (*driver.InstanceStatus, error) {
+	st := g.status(id)
+	st.Devices = g.devices
+	return st, nil
+}
+
+// run executes one step for an instance with the volumes "root" and "data".
+func (g *volumeRig) run(t *testing.T, kind instances.OperationKind, step instances.StepName) error {
+	r := newRig(t, noImages{}, 0).r
+	r.cfg.Driver, r.cfg.Volumes, r.cfg.Scratch = g, g, t.TempDir()
+	j := &job{r: r, work: work("a", kind, step)}
+	defer j.done()
+	j.work.Volumes = []volumes.GuestDisk{{VolumeID: "data", BootIndex: -1, SizeGiB: 2}, {VolumeID: "root"}}
+	j.work.Operation.Args = instances.OperationArgs{VolumeID: "data", ImageID: "img", RootOnVolume: true}
+	j.work.Migration = &instances.Migration{ID: "m", InstanceID: "a", OldFlavor: instances.Flavor{VCPUs: 1},
+		NewFlavor: instances.Flavor{VCPUs: 2}}
+	_, err := j.do(t.Context(), step)
+	return err
+}
+
+func TestStepsOnVolumes(t *testing.T) {
+	t.Parallel()
+	lost := structs.Errorf(structs.KindUnavailable, "the store is lost")
+	for name, c := range map[string]struct {
+		kind instances.OperationKind
+		step instances.StepName
+		rig  volumeRig
+		want []string
+		err  error
+	}{
+		"attach": {kind: instances.OpAttachVolume, step: instances.StepAttach, want: []string{"attach data (nbd)"}},
+		"attach without a store": {kind: instances.OpAttachVolume, step: instances.StepAttach,
+			rig: volumeRig{lost: lost}, err: lost},
+		"detach": {kind: instances.OpDetachVolume, step: instances.StepDetach, want: []string{"detach data (nbd)"}},
+		"detach without a store": {kind: instances.OpDetachVolume, step: instances.StepDetach,
+			rig: volumeRig{lost: lost}, want: []string{"detach data ()"}},
+		"extend": {kind: instances.OpExtendVolume, step: instances.StepExtend,
+			want: []string{"extend data to 2147483648"}},
+		"rebuild": {kind: instances.OpRebuild, step: instances.StepRebuild,
+			want: []string{"stop", "reimage root with img", "rebuild, image false"}},
+		"revert": {kind: instances.OpRevertResize, step: instances.StepReturn,
+			rig: volumeRig{devices: []driver.AttachedDevice{{ID: "root"}, {ID: "data"}}}, want: []string{"start"}},
+		"revert with other volumes": {kind: instances.OpRevertResize, step: instances.StepReturn,
+			rig:  volumeRig{devices: []driver.AttachedDevice{{ID: "root"}, {ID: "detached"}}},
+			want: []string{"redefine with 2 volumes", "start"}},
+	} {
+		c.rig.scripted = newScripted()
+		require.ErrorIs(t, c.rig.run(t, c.kind, c.step), c.err, name)
+		require.Equal(t, c.want, c.rig.calls, name)
+	}
+}
+
+// A driver that was restarted has no passphrases until it gets a specification.
+func TestDriverGetsPassphrasesBeforeAGuestStarts(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		kind  instances.OperationKind
+		step  instances.StepName
+		call  string
+		vcpus int
+	}{
+		{instances.OpResume, instances.StepResume, "resume", 0},
+		{instances.OpUnrescue, instances.StepUnrescue, "unrescue", 0},
+		{instances.OpSoftReboot, instances.StepReboot, "reboot", 0},
+		{instances.OpHardReboot, instances.StepReboot, "reboot", 0},
+		{instances.OpStart, instances.StepStart, "start", 0},
+		{instances.OpResize, instances.StepBoot, "start", 2},
+		{instances.OpResize, instances.StepReturn, "start", 1},
+	} {
+		for _, encrypted := range []bool{false, true} {
+			g := &volumeRig{scripted: newScripted(), encrypted: encrypted}
+			g.fail["redefine with 2 volumes"] = driver.Errorf(driver.KindInvalid, "refused")
+			require.NoError(t, g.run(t, c.kind, c.step), c)
+			require.Equal(t, c.call, g.calls[len(g.calls)-1], c)
+			require.Equal(t, encrypted, slices.Contains(g.calls, "recover"), c)
+			if encrypted {
+				require.Equal(t, "key", string(g.recovered.Volumes[1].Encryption.Passphrase), c)
+				require.EqualValues(t, c.vcpus, g.recovered.VCPUs, c)
+			}
+		}
+	}
+}

@@ -42,6 +42,11 @@ type Backup struct {
 // ImageID returns the image that has the backup's data.
 func (b *Backup) ImageID() structs.ImageID { return structs.ImageID(b.ID) }
 
+// IsBackupData reports whether an image has the data of a backup, or is going to get it.
+func IsBackupData(r state.Reader, i *images.Image) bool {
+	return i.ProjectID == "" && GetBackup(r, structs.BackupID(i.ID)) != nil
+}
+
 // Require returns Cinder's refusal unless the backup has one of the statuses.
 func (b *Backup) Require(action string, allowed ...Status) error {
 	return requireStatus("backup", string(b.ID), b.Status, action, allowed)

@@ -3,6 +3,7 @@ package image
 import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
@@ -78,6 +79,8 @@ func (a access) visible(rd state.Reader, i *images.Image) bool {
 	switch {
 	case i == nil, i.External, i.Status == images.ImageDeleted:
 		return false
+	case volumes.IsBackupData(rd, i):
+		return a.IsAdmin()
 	case a.IsAdmin(), i.ProjectID == "", i.Visibility == "public", i.Visibility == "community":
 		return true
 	case a.ProjectID != "" && a.ProjectID == i.ProjectID:

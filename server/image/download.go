@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -39,6 +40,9 @@ func (s *Service) Download(ctx context.Context, caller policy.Caller, id structs
 		return i, nil, nil
 	}
 	b := &blobReader{size: i.Size, open: func() (io.ReadCloser, int64, error) {
+		if i.SHA512 == "" { // the image of an instance that boots from a volume
+			return io.NopCloser(strings.NewReader("")), 0, nil
+		}
 		return s.opts.Stores.Open(ctx, s.core, i, stores...)
 	}}
 	if err := b.reopen(); err != nil {

@@ -115,7 +115,9 @@ func (s *service) download(r *httpapi.Request) (any, error) {
 	defer func() { _ = data.Close() }()
 	h := r.Writer.Header()
 	h.Set("Content-Type", "application/octet-stream")
-	h.Set("Content-MD5", i.MD5)
+	if i.MD5 != "" {
+		h.Set("Content-MD5", i.MD5)
+	}
 	h.Set("Etag", `"`+i.SHA512+`"`)
 	w := &rangeWriter{ResponseWriter: r.Writer}
 	http.ServeContent(w, withoutEmptySuffixes(r.Request, i.Size), "", time.Time{}, data)

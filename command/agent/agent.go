@@ -288,6 +288,7 @@ func (a *agent) newServer() error {
 		return err
 	}
 	cfg.ImageSource = a.images.Stores.OpenElsewhere
+	cfg.BackupSink = a.putBackup
 	a.server, err = cluster.NewServer(cfg, a.rpc, a.pool)
 	return err
 }

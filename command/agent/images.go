@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
+	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
 	"github.com/kilonova-cloud/kilonova/server/image"
 	"github.com/kilonova-cloud/kilonova/server/image/fetch"
@@ -39,6 +40,11 @@ func imageOptions(conf *config.Image, external *glance.Client, logger hclog.Logg
 		Fetch:   fetch.New(fetch.Options{Rules: conf.WebDownload.Rules()})}
 	o.Imports = image.NewImports(o)
 	return o, nil
+}
+
+// putBackup implements cluster.Config.BackupSink.
+func (a *agent) putBackup(ctx context.Context, sums nomadlike.BlobSums) ([]string, error) {
+	return a.images.Stores.PutBackup(ctx, a.server, sums)
 }
 
 // externalPeriod is how often the leader checks for external images to delete.

@@ -87,6 +87,8 @@ type Config struct {
 	// ImageSink uploads an image that a host created to the external Image service. It returns nil
 	// if that service already has the data. It may be nil if no external service is configured.
 	ImageSink func(ctx context.Context, i *images.Image, format string, sums nomadlike.BlobSums, r io.ReadSeeker) error
+	// BackupSink is that of distribution.Config.
+	BackupSink func(ctx context.Context, sums nomadlike.BlobSums) (stores []string, err error)
 	// BindPorts connects the ports of an instance to a host in an external Network service, and
 	// returns the interfaces. It is nil if this cluster has the networks.
 	BindPorts func(ctx context.Context, core nomadlike.Core, ins *instances.Instance, host *instances.Host,
@@ -172,7 +174,7 @@ func NewServer(cfg Config, r *rpc.Server, pool *rpc.Pool) (*Server, error) {
 	var err error
 	if s.blobs, err = distribution.New(distribution.Config{ID: cfg.ID, Advertise: cfg.Advertise, DataDir: cfg.DataDir,
 		Pool: pool, Logger: cfg.Logger, Copies: cfg.ImageCopies, Verify: cfg.ImageVerify, Source: cfg.ImageSource,
-		Sink: cfg.ImageSink}, s); err != nil {
+		Sink: cfg.ImageSink, BackupSink: cfg.BackupSink}, s); err != nil {
 		return nil, err
 	}
 	addr, err := net.ResolveTCPAddr("tcp", cfg.Advertise)

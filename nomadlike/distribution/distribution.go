@@ -61,6 +61,9 @@ type Config struct {
 	// Sink uploads an image that a host created (a snapshot of an instance) to the external Image
 	// service. Nil means that no such service is configured.
 	Sink func(ctx context.Context, i *images.Image, format string, sums nomadlike.BlobSums, r io.ReadSeeker) error
+	// BackupSink copies the data of a volume's backup from this server to stores outside of the
+	// cluster, and returns their ids. If it is nil or returns none, the servers keep the data.
+	BackupSink func(ctx context.Context, sums nomadlike.BlobSums) (stores []string, err error)
 }
 
 // Store gives one server access to all images of the cluster: it reads from its local store first,

@@ -11,9 +11,10 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
-// rpcWrite serves Blob.Write: it stores an image that a host created, copies it to other servers
+// rpcWrite serves Blob.Write: it stores an image that a host created, copies it to where it belongs
 // and makes the image active. If the upload fails, nothing is kept and the host starts again.
 func (b *Store) rpcWrite(ctx context.Context, stream rpc.Stream) error {
 	var req blobstream.BlobWriteRequest
@@ -55,13 +56,20 @@ func (b *Store) rpcWrite(ctx context.Context, stream rpc.Stream) error {
 	if err != nil {
 		return err
 	}
-	servers, err := b.storeCopies(ctx, img, req.DiskFormat, sums)
-	if err != nil {
-		return err
+	finish := &images.ImageFinishRequest{ID: req.ImageID, DiskFormat: req.DiskFormat, Size: sums.Size,
+		VirtualSize: req.VirtualSize, SHA512: sums.SHA512, MD5: sums.MD5}
+	if b.BackupSink != nil && volumes.IsBackupData(r, img) {
+		if finish.Stores, err = b.BackupSink(ctx, sums); err != nil {
+			return err
+		}
 	}
-	if _, err := images.ImageFinish.Propose(ctx, b.cluster, &images.ImageFinishRequest{
-		ID: req.ImageID, DiskFormat: req.DiskFormat, Size: sums.Size, VirtualSize: req.VirtualSize,
-		SHA512: sums.SHA512, MD5: sums.MD5, Servers: servers, Now: structs.TimeOf(time.Now())}); err != nil {
+	if len(finish.Stores) == 0 {
+		if finish.Servers, err = b.storeCopies(ctx, img, req.DiskFormat, sums); err != nil {
+			return err
+		}
+	}
+	finish.Now = structs.TimeOf(time.Now())
+	if _, err := images.ImageFinish.Propose(ctx, b.cluster, finish); err != nil {
 		return err
 	}
 	return stream.Send(&structs.Ack{})

@@ -88,6 +88,8 @@ type ImageFinishRequest struct {
 	MD5         string             `codec:"m"`
 	Servers     []structs.ServerID `codec:"srv"`
 	Now         structs.Time       `codec:"now"`
+	// Stores have the bytes in place of the servers.
+	Stores []string `codec:"st,omitempty" since:"5"`
 }
 
 // ImageCreateRequest makes an image: KindConflict when there is one with its id, KindTooLarge when
@@ -212,6 +214,9 @@ var ImageFinish = fsm.Register(27, "image-finish", func(tx *state.Txn, r *ImageF
 	i := old.Copy()
 	i.Status, i.DiskFormat, i.Size, i.VirtualSize = ImageActive, r.DiskFormat, r.Size, r.VirtualSize
 	i.SHA512, i.MD5, i.Servers, i.UpdatedAt = r.SHA512, r.MD5, r.Servers, r.Now
+	if len(r.Stores) > 0 {
+		i.Stores = r.Stores
+	}
 	PutImage(tx, i)
 	return fsm.None{}, nil
 })

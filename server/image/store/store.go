@@ -25,6 +25,9 @@ type Info struct {
 	Properties  map[string]any
 }
 
+// TypeS3 is the Type of a bucket.
+const TypeS3 = "s3"
+
 // Store keeps the data of images. It is safe for concurrent use.
 type Store interface {
 	Info() Info
@@ -90,6 +93,19 @@ func (s *Set) Get(id string) Store {
 		return s.list[n]
 	}
 	return nil
+}
+
+// PutBackup copies the data of a volume's backup from the servers' store to the default store if that
+// is a bucket, and returns its id. Otherwise it does nothing and returns no id.
+func (s *Set) PutBackup(ctx context.Context, core nomadlike.Core, sums nomadlike.BlobSums) ([]string, error) {
+	st := s.Get(s.def)
+	if st.Info().Type != TypeS3 {
+		return nil, nil
+	}
+	if _, err := st.Put(ctx, core, sums); err != nil {
+		return nil, err
+	}
+	return []string{s.def}, nil
 }
 
 // Open reads the image's data from the first store that can deliver it. Stores in preferred are

@@ -20,6 +20,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 	"github.com/kilonova-cloud/kilonova/server/image/store"
 )
 
@@ -91,9 +92,9 @@ var (
 
 // Info describes the store.
 func (s *Store) Info() store.Info {
-	return store.Info{ID: s.opts.ID, Description: s.opts.Description, Type: "s3", Properties: map[string]any{
-		"s3_store_large_object_size": s.opts.PartSize >> 20, "s3_store_large_object_chunk_size": s.opts.PartSize >> 20,
-		"s3_store_thread_pools": 1}}
+	return store.Info{ID: s.opts.ID, Description: s.opts.Description, Type: store.TypeS3,
+		Properties: map[string]any{"s3_store_large_object_size": s.opts.PartSize >> 20,
+			"s3_store_large_object_chunk_size": s.opts.PartSize >> 20, "s3_store_thread_pools": 1}}
 }
 
 // key returns the object name for data with this SHA-512.
@@ -220,10 +221,11 @@ func (s *Store) abortUploads(ctx context.Context, core nomadlike.Core, old time.
 	return nil
 }
 
-// busy reports whether an image is being uploaded or imported.
+// busy reports whether an image is being uploaded or imported, or a backup is being made.
 func busy(rd state.Reader) bool {
 	for i := range images.Images(rd) {
-		if i.Status == images.ImageSaving || i.Status == images.ImageImporting || i.TaskID != "" {
+		if i.Status == images.ImageSaving || i.Status == images.ImageImporting || i.TaskID != "" ||
+			i.Status == images.ImageQueued && volumes.IsBackupData(rd, i) {
 			return true
 		}
 	}

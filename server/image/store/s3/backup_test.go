@@ -1,0 +1,96 @@
+package s3
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
+	"github.com/kilonova-cloud/kilonova/nomadlike/blobstream"
+	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
+	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/distribution"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes/volumestest"
+	"github.com/kilonova-cloud/kilonova/server/image/store"
+)
+
+// oneServer implements distribution.Cluster.
+type oneServer struct{ *coretest.Core }
+
+func (oneServer) Peers() ([]consensus.Peer, error) { return []consensus.Peer{{ID: "s1"}}, nil }
+func (oneServer) OtherServers() []string           { return nil }
+
+// serveHosts starts the RPC server to which hosts upload, and from which they read.
+func serveHosts(t *testing.T, core *coretest.Core, stores *store.Set) (*distribution.Store, string) {
+	t.Helper()
+	blobs, err := distribution.New(distribution.Config{ID: "s1", DataDir: t.TempDir(), Pool: rpc.NewPool(nil),
+		Logger: hclog.NewNullLogger(), Source: stores.OpenElsewhere,
+		BackupSink: func(ctx context.Context, sums nomadlike.BlobSums) ([]string, error) {
+			return stores.PutBackup(ctx, core, sums)
+		}}, oneServer{core})
+	require.NoError(t, err)
+	core.BlobStore = blob.Single{Store: blobs.Local(), ServerID: "s1"}
+	r, err := rpc.NewServer("127.0.0.1:0", nil, hclog.NewNullLogger())
+	require.NoError(t, err)
+	blobs.Register(r)
+	go r.Serve()
+	t.Cleanup(func() {
+		blobs.Pool.Close()
+		r.Close()
+	})
+	return blobs, r.Addr().String()
+}
+
+func TestBackupsGoToTheDefaultStore(t *testing.T) {
+	t.Parallel()
+	s, core, ctx, data := newServer(t), coretest.New(), t.Context(), random(1<<20)
+	st := s.store(nil)
+	stores, err := store.NewSet("far", st)
+	require.NoError(t, err)
+	blobs, addr := serveHosts(t, core, stores)
+	hosts := volumestest.Hosts{Proposer: core, State: core.Stale}
+	require.NoError(t, hosts.AddHost("h", "z"))
+	require.NoError(t, fsmtest.Propose(core, volumes.VolumeCreate, &volumes.CreateRequest{
+		Spec: volumes.Spec{ID: "v", ProjectID: "p", TypeID: volumes.DefaultTypeID, SizeGiB: 1}}))
+	require.NoError(t, hosts.Finish())
+	require.NoError(t, fsmtest.Propose(core, volumes.BackupCreate, &volumes.BackupCreateRequest{
+		Action: volumes.Action{VolumeID: "v"}, Backup: volumes.Backup{ID: "b"}}))
+	require.True(t, busy(core.Stale()), "a sweep must not abort the upload of a backup")
+
+	require.NoError(t, distribution.WriteBlob(ctx, blobs.Pool, addr, blobstream.BlobWriteRequest{HostID: "h",
+		Epoch: instances.GetHost(core.Stale(), "h").Epoch, ImageID: "b", DiskFormat: "qcow2", Size: int64(len(data))},
+		bytes.NewReader(data)))
+	require.NoError(t, hosts.Report("h", &volumes.ReportRequest{Outcomes: []volumes.Outcome{{VolumeID: "v",
+		Job: volumes.GetVolume(core.Stale(), "v").LastJob}}}))
+	sha := images.GetImage(core.Stale(), "b").SHA512
+	require.NoError(t, blobs.Repair(ctx, -time.Hour))
+	require.False(t, blobs.Local().Has(sha), "the servers keep no copy")
+	_, err = st.Sweep(ctx, core, -time.Hour)
+	require.NoError(t, err)
+
+	r, _, err := distribution.OpenBlob(ctx, blobs.Pool, addr, blobstream.BlobRequest{SHA512: sha, Host: true})
+	require.NoError(t, err)
+	restored, err := io.ReadAll(r)
+	require.NoError(t, err)
+	require.NoError(t, r.Close())
+	require.True(t, bytes.Equal(data, restored))
+
+	object := filepath.Join(s.dir, "images", "kilonova", sha)
+	require.FileExists(t, object)
+	require.NoError(t, fsmtest.Propose(core, volumes.BackupDelete, &volumes.BackupDeleteRequest{ID: "b"}))
+	_, err = st.Sweep(ctx, core, -time.Hour)
+	require.NoError(t, err)
+	require.NoFileExists(t, object)
+}

@@ -3,6 +3,7 @@ package local
 import (
 	"bytes"
 	"context"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -117,6 +118,17 @@ func TestWritesWithoutFlushSurviveAKill(t *testing.T) {
 		l.powerOff(host)
 		require.NoError(t, qemuIO(l.layerFiles(host)[0], "read -P 7 0 4096"), host)
 	}
+}
+
+func TestClientInItsHandshakeDoesNotDelayASnapshot(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, nil, "a", "b")
+	conn, err := net.Dial("unix", l.Attach("a").NBD.Socket)
+	require.NoError(t, err)
+	defer conn.Close()
+	_, err = conn.Read(make([]byte, 1))
+	require.NoError(t, err)
+	require.NoError(t, l.Try("", storetest.Snapshot("s")))
 }
 
 func TestDeadDaemonsRestartWithoutServers(t *testing.T) {

@@ -13,7 +13,6 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"strconv"
 
 	"github.com/kilonova-cloud/kilonova/client/volume/nbd"
 	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
@@ -182,8 +181,10 @@ const (
 	durable         // writes are flushed before they are acknowledged
 )
 
+func exportID(name string) string { return "export." + name }
+
 func (c *command) export(name, nodeName string, a access) {
-	c.add("export", node{"type": "nbd", "id": "export" + strconv.Itoa(len(c.args)), "name": name,
+	c.add("export", node{"type": "nbd", "id": exportID(name), "name": name,
 		"node-name": nodeName, "writable": a != readOnly, "writethrough": a == durable})
 }
 

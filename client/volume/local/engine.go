@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/kilonova-cloud/kilonova/client/volume/nbd"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -201,7 +202,7 @@ func (v *vol) drain(ctx context.Context, l *volumes.Layout, e *engineRecord) (dr
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 	defer cancel()
 	d := v.daemon(engineDaemon)
-	if err := d.Call(ctx, "nbd-server-stop", nil, nil); err != nil {
+	if err := v.closeExports(ctx); err != nil {
 		v.log.Debug("ending the engine with open requests", "error", err)
 		return false, false
 	}
@@ -215,6 +216,38 @@ func (v *vol) drain(ctx context.Context, l *volumes.Layout, e *engineRecord) (dr
 	repeated := !e.Unsettled || d.Call(ctx, "query-blockstats", node{"query-nodes": true}, &nodes) == nil &&
 		slices.ContainsFunc(nodes, func(n stats) bool { return n.Stats.Written > 0 })
 	return true, repeated && len(v.reportedErrors(e)) == 0
+}
+
+// closeExports removes the engine's writable exports, and waits until their requests have ended. The
+// command nbd-server-stop would also wait for a client in its handshake, which it keeps from ending.
+func (v *vol) closeExports(ctx context.Context) error {
+	d, writable := v.daemon(engineDaemon), []string{exportID(gatewayExport), exportID(string(v.id))}
+	for {
+		var exports []struct {
+			ID      string
+			Closing bool `json:"shutting-down"`
+		}
+		if err := d.Call(ctx, "query-block-exports", nil, &exports); err != nil {
+			return err
+		}
+		remain := false
+		for _, e := range exports {
+			if !slices.Contains(writable, e.ID) {
+				continue
+			}
+			if remain = true; !e.Closing {
+				if err := d.Call(ctx, "block-export-del", node{"id": e.ID, "mode": "hard"}, nil); err != nil {
+					return err
+				}
+			}
+		}
+		if !remain {
+			return nil
+		}
+		if err := sleep(ctx, 2*time.Millisecond); err != nil {
+			return err
+		}
+	}
 }
 
 // reportedErrors returns the members on which a request of the engine has failed.

@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"net/http"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -39,7 +40,7 @@ var messageListing = listing[volumes.Message]{key: "messages",
 
 func viewMessage(r *httpapi.Request, _ state.Reader, m *volumes.Message) object {
 	says := string(m.Action) + ":" + m.Cause
-	if r.Caller.IsAdmin() && m.Detail != m.Cause {
+	if r.Caller.IsAdmin() && !strings.Contains(m.Cause, m.Detail) {
 		says += " (" + m.Detail + ")"
 	}
 	return object{"id": m.ID, "event_id": eventID(m), "user_message": says, "message_level": messageLevel,

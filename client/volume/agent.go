@@ -49,7 +49,7 @@ type namedStore struct {
 	copies int
 }
 
-// entry is the state of one volume. Agent.mu guards its fields, except for connected.
+// entry is the state of one volume. Agent.mu guards its fields, except for the last ones.
 type entry struct {
 	assignment *volumes.Assignment
 	dirty      bool               // the assignment is newer than the last pass
@@ -59,9 +59,10 @@ type entry struct {
 	last       volumes.Outcome    // of the last job or removal; it is sent again to a new stream
 	finished   bool               // last is set
 
-	// connection is held during Connect, Disconnect and Delete. It guards idle.
+	// connection is held during Connect, Disconnect and Delete. It guards the fields below.
 	connection sync.Mutex
 	idle       bool // the store is known to have no connection of the volume
+	hasCopy    bool // a guest has used the volume while this host had a copy
 }
 
 // maxCopying limits the jobs that copy data at once.

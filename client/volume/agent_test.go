@@ -160,3 +160,14 @@ func TestDiskWaitsForItsGenerationAndItsData(t *testing.T) {
 		require.ErrorContains(t, err, "could not be created")
 	})
 }
+
+func TestCopyThatHasMovedAwayIsRemovedUnderItsGuest(t *testing.T) {
+	withAgent(t, func(t *testing.T, a *Agent, s *scripted) {
+		l := volumes.Layout{Hosts: []structs.HostID{"here"}, Copies: []volumes.Copy{{HostID: "here"}}}
+		assign(a, 1, true, volumes.Assignment{Layout: l})
+		require.Equal(t, []string{"connect 1"}, s.taken())
+		l.Copies = []volumes.Copy{{HostID: "there"}}
+		assign(a, 2, false, volumes.Assignment{Layout: l})
+		require.Equal(t, []string{"connect 2", "delete 2"}, s.taken())
+	})
+}

@@ -36,7 +36,9 @@ func (a *Agent) connect(ctx context.Context, e *entry) error {
 		return a.verify(ctx, s, e, as)
 	case a.usable(as):
 		e.idle = false
-		_, err = s.Connect(ctx, &as.Layout)
+		if _, err = s.Connect(ctx, &as.Layout); err == nil {
+			err = a.dropCopy(ctx, s, e, as)
+		}
 	case !e.idle:
 		err = s.Disconnect(ctx, &as.Layout)
 		e.idle = err == nil
@@ -58,6 +60,17 @@ func (a *Agent) remove(ctx context.Context, s Store, e *entry, as *volumes.Assig
 		a.Replicator(newer.Store).Follow(&newer.Layout) // Delete has dropped what the store knew
 	}
 	return nil
+}
+
+// dropCopy removes the data of a volume that has moved away, while a guest on this host still uses it.
+func (a *Agent) dropCopy(ctx context.Context, s Store, e *entry, as *volumes.Assignment) error {
+	had := e.hasCopy
+	if e.hasCopy = as.CopyOn(a.cfg.HostID) != nil; e.hasCopy || !had {
+		return nil
+	}
+	err := s.Delete(ctx, &as.Layout)
+	e.hasCopy = err != nil
+	return err
 }
 
 // verify reports the generation of the host's copy.

@@ -28,7 +28,8 @@ type Store interface {
 	// Create makes the volume with the data of from. The rest reads as zeros, unless it is encrypted.
 	Create(ctx context.Context, l *volumes.Layout, from Source) error
 	// Delete stops this host's processes of the volume and removes the data that this host has,
-	// with all snapshots. A missing volume is success.
+	// with all snapshots. If the host is in l.Hosts and has no copy in l, only the data is removed. A
+	// missing volume is success.
 	Delete(ctx context.Context, l *volumes.Layout) error
 	// Grow makes the volume at least sizeGiB large. When it returns, connected disks have that size.
 	Grow(ctx context.Context, l *volumes.Layout, sizeGiB int64) error

@@ -7,8 +7,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// Doubt says that the state was restored from a backup, and may be wrong about which copies of a
-// volume are in sync. No host acts on the layout until the doubt has ended.
+// Doubt says that the state was restored from a backup, and may be wrong about where the data
+// of a volume is. No host acts on the layout until the doubt has ended.
 type Doubt struct {
 	// Hosts have yet to report that their copy has at most Generation, which is that of the backup.
 	Hosts      []structs.HostID `codec:"h"`
@@ -29,7 +29,7 @@ func Restored(tx *state.Txn) {
 			endJob(tx, v, publicError(structs.KindUnavailable, "its result is unknown, because the cluster's state was "+
 				"restored"), v.UpdatedAt)
 		}
-		if len(v.Copies) > 1 && len(v.Jobs) == 0 {
+		if len(v.Jobs) == 0 {
 			v.Doubt = &Doubt{Hosts: v.InSync(), Generation: v.Generation}
 		} else {
 			v.overrule(tx)
@@ -49,11 +49,15 @@ func verify(tx *state.Txn, v *Volume, host structs.HostID, generation uint64, no
 		return
 	}
 	d := *v.Doubt
-	if v.Doubt = &d; generation == 0 || generation > d.Generation {
+	v.Doubt, d.Hosts = &d, without(d.Hosts, host)
+	switch {
+	case generation > 0 && len(v.Copies) == 1: // its generation also rises when a guest leaves
+		v.overrule(tx)
+	case generation == 0 || generation > d.Generation:
 		d.Refuted, v.Status = true, Error
 		const cause = "the cluster's state was restored, and an administrator must choose the copy that has its data"
 		addMessage(tx, v, &Job{Kind: ActionVerify}, structs.KindConflict, cause, "see `kilonova volume recover -help`", now)
-	} else if d.Hosts = without(d.Hosts, host); len(d.Hosts) == 0 {
+	case len(d.Hosts) == 0:
 		v.Doubt = nil
 	}
 	putVolume(tx, v, now)
@@ -64,7 +68,8 @@ func without(hosts []structs.HostID, host structs.HostID) []structs.HostID {
 }
 
 // RecoverRequest declares that the copy on a host has the data of a volume. All others are rebuilt
-// from it, so writes that only they have are lost. It is KindConflict for a volume that works.
+// from it, so writes that only they have are lost. It is KindConflict for a volume that works. For a
+// volume in doubt, the host may be one that has received a copy since the backup.
 type RecoverRequest struct {
 	Action
 	HostID structs.HostID `codec:"h"`
@@ -74,6 +79,9 @@ type RecoverRequest struct {
 var VolumeRecover = registerAction(361, "volume-recover", func(tx *state.Txn, v *Volume, r *RecoverRequest) error {
 	if v.Doubt == nil && !v.NoData && v.Reachable(tx) {
 		return structs.Errorf(structs.KindConflict, "volume %s has a copy that is in sync on a host that is up", v.ID)
+	}
+	if v.Doubt != nil && v.CopyOn(r.HostID) == nil {
+		v.Copies[0].HostID = r.HostID
 	}
 	if v.CopyOn(r.HostID) == nil || !reachable(tx, r.HostID, v.Store) {
 		return structs.Errorf(structs.KindInvalid, "host %s is down or has no copy of volume %s", r.HostID, v.ID)

@@ -331,3 +331,23 @@ func TestEvacuationNeedsTheDataOfAllVolumes(t *testing.T) {
 	_, err := w.start(id, instances.OpEvacuate)
 	require.ErrorContains(t, err, "no host that is up has the data of its volume "+string(root))
 }
+
+func TestRestoredVolumeThatHasMovedSince(t *testing.T) {
+	t.Parallel()
+	w := newStorageWorld(t, 2, 1)
+	stayed, moved := w.newVolume(), w.newVolume()
+	w.rest()
+	w.restore(t)
+	for id, generation := range []uint64{9, 0} {
+		v := w.volume([]structs.VolumeID{stayed, moved}[id])
+		require.NoError(t, w.stores.Report(v.Engine, &volumes.ReportRequest{Outcomes: []volumes.Outcome{
+			{VolumeID: v.ID, Verified: true, Generation: generation}}}))
+	}
+	require.Nil(t, w.volume(stayed).Doubt)
+	require.Greater(t, w.volume(stayed).Generation, uint64(9))
+	require.Less(t, w.volume(moved).Generation, uint64(9), "the host that has the data would obey a removal")
+
+	now := w.volume(stayed).Engine
+	commit(w.world, volumes.VolumeRecover, &volumes.RecoverRequest{Action: w.action(moved), HostID: now})
+	require.Equal(t, []volumes.Copy{{HostID: now}}, w.volume(moved).Copies)
+}

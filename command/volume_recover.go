@@ -53,10 +53,12 @@ func (c *volumeRecover) run(ctx context.Context, s *session, args []string) erro
 	i := slices.IndexFunc(v.Layout.Copies, func(o api.VolumeCopy) bool {
 		return o.Host == c.host || o.HostID == c.host
 	})
-	if i < 0 {
+	kept := api.VolumeCopy{Host: c.host, HostID: c.host} // after a restore, the state may not know the copy
+	if i >= 0 {
+		kept = v.Layout.Copies[i]
+	} else if v.Health != "in doubt" {
 		return fmt.Errorf("host %q has no copy of the volume; `kilonova volume status %s` lists them", c.host, v.ID)
 	}
-	kept := v.Layout.Copies[i]
 	s.notef("Health of the volume: %s. Copy on %s: %s. A recovery loses %s.", v.Health, printable(kept.Host),
 		copyText(kept), pick(kept.Stale, "all later writes", "writes that only other copies have"))
 	if !c.yes {

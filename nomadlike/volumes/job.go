@@ -136,7 +136,7 @@ func Report(tx *state.Txn, host structs.HostID, o *Outcome, now structs.Time) {
 	switch {
 	case v.Jobs[0].Kind == JobDelete:
 		removeVolume(tx, v.ID)
-		if o.Error == nil { // otherwise the host goes on trying
+		if o.Error == nil && v.CopyOn(host) != nil { // otherwise the host goes on trying
 			remnantTable.Delete(tx, string(host), string(v.ID))
 		}
 		return

@@ -55,9 +55,11 @@ resource "openstack_blockstorage_qos_association_v3" "slow" {
 }
 
 resource "openstack_blockstorage_quotaset_v3" "admin" {
-  project_id = data.openstack_identity_project_v3.admin.id
-  volumes    = 7
-  gigabytes  = 70
+  project_id           = data.openstack_identity_project_v3.admin.id
+  volumes              = 7
+  snapshots            = 7
+  gigabytes            = 70
+  per_volume_gigabytes = 10
 }
 
 data "openstack_blockstorage_snapshot_v3" "seed" {

@@ -17,7 +17,7 @@ func TestVolumeStoreFilter(t *testing.T) {
 	w.put(working, broken, bare)
 	w.write(func(tx *state.Txn) {
 		volumes.RegisterStores(tx, working.ForVolumes(), []volumes.StoreFacts{{Name: "local"}}, 1)
-		volumes.RegisterStores(tx, broken.ForVolumes(), []volumes.StoreFacts{{Name: "local", Problem: "no qemu-img"}}, 1)
+		volumes.RegisterStores(tx, broken.ForVolumes(), []volumes.StoreFacts{{Name: "local", Problem: "no QEMU"}}, 1)
 	})
 	place := func(store string) instances.Placement {
 		r := small(1)

@@ -193,15 +193,12 @@ var BackupRestore = registerAction(309, "volume-backup-restore",
 		}
 		from := b.source(tx)
 		if err := cmp.Or(b.Require("restore it", Available), v.Require("restore a backup to it", Available),
-			v.inherit(from)); err != nil {
+			checkUnread(tx, v), v.inherit(from)); err != nil {
 			return err
 		}
-		if string(from.passphrase) != string(passphrase(tx, v.ID)) {
-			if err := checkUnused(tx, v, false); err != nil { // snapshots need the old key
-				return Invalid("volume", "Volume %s has another key than the backup, and snapshots or copies that "+
-					"need it. Restore the backup to a new volume.", v.ID)
-			}
-			setPassphrase(tx, v.ID, from.passphrase)
+		if string(from.passphrase) != string(passphrase(tx, v.ID)) && checkUnused(tx, v, false) != nil {
+			return Invalid("volume", "Volume %s has another key than the backup, and snapshots that need it. "+
+				"Restore the backup to a new volume.", v.ID)
 		}
 		setBackupStatus(tx, b.ID, Restoring, "", r.Now)
 		v.Status = RestoringBackup
@@ -209,7 +206,10 @@ var BackupRestore = registerAction(309, "volume-backup-restore",
 		return nil
 	})
 
-func restored(tx *state.Txn, _ *Volume, j *Job, _ *structs.Error, now structs.Time) {
+func restored(tx *state.Txn, v *Volume, j *Job, err *structs.Error, now structs.Time) {
+	if err == nil { // otherwise the volume may still have its old data
+		setPassphrase(tx, v.ID, passphrase(tx, j.BackupID))
+	}
 	setBackupStatus(tx, j.BackupID, Available, "", now)
 }
 
@@ -228,6 +228,9 @@ var BackupDelete = fsm.RegisterOnce(310, "volume-backup-delete",
 		}
 		if err := b.Require("delete it", Available, Error); err != nil && !r.Force {
 			return fsm.None{}, err
+		}
+		if volumeTable.First(tx, "backup", string(b.ID)) != nil {
+			return fsm.None{}, Invalid("backup", "Backup %s is being restored. Delete it when that has ended.", b.ID)
 		}
 		if HasIncrements(tx, b) {
 			return fsm.None{}, Invalid("backup", "Incremental backups exist for this backup.")

@@ -245,6 +245,10 @@ func UpdateDisk(tx *state.Txn, old *Attachment, now structs.Time, change func(*D
 // ReimageDisk records that a rebuild writes an image to a volume of its instance.
 func ReimageDisk(tx *state.Txn, a *Attachment, image structs.ImageID, now structs.Time) error {
 	v := GetVolume(tx, a.VolumeID).Copy()
+	if len(v.Jobs) > 0 { // the rebuild is no job, and would overtake them
+		return structs.Errorf(structs.KindConflict, "Cannot rebuild the instance before the work to %s has ended.",
+			v.Jobs[0].Kind)
+	}
 	if err := cmp.Or(v.Require("rebuild its instance", InUse), takeImage(tx, v, image)); err != nil {
 		return err
 	}

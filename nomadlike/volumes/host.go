@@ -73,14 +73,22 @@ func HostChanged(tx *state.Txn, h Host, now structs.Time) {
 	}
 }
 
-// OnlyCopies returns the volumes whose data is on no other host.
-func OnlyCopies(r state.Reader, host structs.HostID) (ids []structs.VolumeID) {
-	for v := range HostVolumes(r, host) {
-		if slices.Equal(v.InSync(), []structs.HostID{host}) {
-			ids = append(ids, v.ID)
+// CheckForget returns KindConflict if a host has the only copy of a volume that is in sync. force gives
+// up such volumes, unless another host has a stale copy, which would be lost with them.
+func CheckForget(r state.Reader, h Host, force bool) error {
+	for v := range HostVolumes(r, h.ID) {
+		switch {
+		case !slices.Equal(v.InSync(), []structs.HostID{h.ID}):
+		case len(v.Copies) > 1:
+			return structs.Errorf(structs.KindConflict, "Host %s has the only copy of volume %s that is in sync: start "+
+				"its client, use a stale copy (`kilonova volume recover`), or delete the volume.", h.Name, v.ID)
+		case !force:
+			return structs.Errorf(structs.KindConflict, "Host %s has the only copy of volume %s: start its client and "+
+				"migrate the volume, or delete the host by force when its disks are gone (`kilonova host delete "+
+				"-force`).", h.Name, v.ID)
 		}
 	}
-	return ids
+	return nil
 }
 
 // ForgetHost removes the stores of a host that has no instance. Its copies are replaced at once. A
@@ -90,7 +98,8 @@ func ForgetHost(tx *state.Txn, host structs.HostID, now structs.Time) {
 		v := old.Copy()
 		others := without(v.InSync(), host)
 		if len(others) > 0 && v.Engine == host {
-			v.TakeOver(others[0], now)
+			up := slices.IndexFunc(others, func(h structs.HostID) bool { return reachable(tx, h, v.Store) })
+			v.TakeOver(others[max(up, 0)], now)
 		}
 		switch {
 		case len(others) == 0:

@@ -95,7 +95,7 @@ func publicCause(err *structs.Error) string {
 	case err.Reason == reasonPublic:
 		return err.Message
 	case err.Kind == structs.KindInvalid:
-		return "the data of its source cannot be used, or the volume was deleted"
+		return "the data of its source was deleted or cannot be used"
 	case err.Kind == structs.KindNoCapacity:
 		return "the store is full"
 	case err.Kind == structs.KindUnavailable:

@@ -3,6 +3,7 @@ package volumes
 import (
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 
@@ -131,8 +132,11 @@ func overQuota(r state.Reader, c charge, limit, used int64) error {
 	}[resource])
 }
 
-// checkSize returns KindQuota if a project may not have a volume of that size.
+// checkSize returns an error if a project may not have a volume of that size.
 func checkSize(r state.Reader, p structs.ProjectID, sizeGiB int64) error {
+	if sizeGiB > math.MaxInt32 { // as the API's schemas; sums of larger sizes could overflow
+		return Invalid("input received", "Volume size %d is too large (want at most %d).", sizeGiB, math.MaxInt32)
+	}
 	if limit := QuotaLimits(r, p)[QuotaVolumeSize]; limit >= 0 && sizeGiB > limit {
 		return structs.Errorf(structs.KindQuota, "VolumeSizeExceedsLimit: Requested volume size %dG is larger than "+
 			"maximum allowed limit %dG.", sizeGiB, limit)

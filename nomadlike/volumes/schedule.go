@@ -165,8 +165,10 @@ func route(r state.Reader, v *Volume, now structs.Time) {
 	}
 	up := func(h structs.HostID) bool { return reachable(r, h, v.Store) }
 	engine := v.Engine
-	// The engine stays with a guest even if its host is down: only its agent may be gone.
-	if len(v.Copies) > 1 && !slices.Contains(current, engine) && !v.creating() {
+	// The engine stays with a guest whose host is down, because only its agent may be gone. But it does
+	// not keep the guests on other hosts waiting.
+	stays := slices.Contains(current, engine) && (up(engine) || !slices.ContainsFunc(current, up))
+	if len(v.Copies) > 1 && !stays && !v.creating() {
 		inSync := v.InSync()
 		survivor := slices.IndexFunc(inSync, up)
 		if !up(engine) && survivor >= 0 {

@@ -66,7 +66,8 @@ var TransferCreate = register(338, "volume-transfer-create",
 		if err != nil {
 			return nil, err
 		}
-		if err := cmp.Or(v.Require("transfer it", Available), checkTransferable(tx, t)); err != nil {
+		if err := cmp.Or(v.Require("transfer it", Available), checkUnread(tx, v),
+			checkTransferable(tx, t)); err != nil {
 			return nil, err
 		}
 		t.ProjectID, t.CreatedAt, v.Status = v.ProjectID, r.Now, AwaitingTransfer
@@ -78,8 +79,7 @@ var TransferCreate = register(338, "volume-transfer-create",
 func checkTransferable(r state.Reader, t *Transfer) error {
 	for a := range VolumeAttachments(r, t.VolumeID) {
 		return Invalid("volume", "Volume %s must not be attached to transfer it, but has the attachment %s.",
-			t.VolumeID,
-			a.ID)
+			t.VolumeID, a.ID)
 	}
 	for s := range VolumeSnapshots(r, t.VolumeID) {
 		if t.NoSnapshots {

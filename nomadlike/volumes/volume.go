@@ -133,6 +133,14 @@ var volumeTable = state.NewTable("volumes", func(v *Volume) []string { return []
 		}
 		return keys
 	}),
+	state.NewListIndex("backup", func(v *Volume) (keys [][]string) { // that it is restored from
+		for i := range v.Jobs {
+			if j := &v.Jobs[i]; j.BackupID != "" && j.Writes() {
+				keys = append(keys, []string{string(j.BackupID)})
+			}
+		}
+		return keys
+	}),
 	state.NewIndex("source", func(v *Volume) []string {
 		if len(v.Jobs) == 0 || v.Jobs[0].SourceID == "" {
 			return nil

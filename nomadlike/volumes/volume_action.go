@@ -57,6 +57,9 @@ var VolumeDelete = registerAction(301, "volume-delete", func(tx *state.Txn, v *V
 	if err := checkUnused(tx, v, r.Cascade); err != nil {
 		return err
 	}
+	for len(v.Jobs) > 0 { // they would only delay it
+		endJob(tx, v, errDeleted, r.Now)
+	}
 	beginDelete(tx, v, r.RequestID, r.Now)
 	return nil
 })
@@ -72,16 +75,23 @@ func checkUnused(r state.Reader, v *Volume, cascade bool) error {
 				"first, or set cascade.", v.ID, s.ID)
 		}
 	}
+	return checkUnread(r, v)
+}
+
+// checkUnread refuses to delete, overwrite or give away a volume while its data is being copied.
+func checkUnread(r state.Reader, v *Volume) error {
 	for range Readers(r, v.ID) {
-		return Invalid("volume", "Volume %s is being copied to a new volume. Delete it when that has ended.", v.ID)
+		return Invalid("volume", "Volume %s is being copied to a new volume. Try again when that has ended.", v.ID)
 	}
 	return nil
 }
 
-// beginDelete replaces the jobs of a volume by its deletion.
+var errDeleted = publicError(structs.KindInvalid, "the volume was deleted")
+
+// beginDelete gives a volume the job that deletes it. Earlier jobs are cancelled up to a backup.
 func beginDelete(tx *state.Txn, v *Volume, requestID string, now structs.Time) {
-	for len(v.Jobs) > 0 {
-		endJob(tx, v, structs.Errorf(structs.KindInvalid, "the volume was deleted"), now)
+	for len(v.Jobs) > 0 && v.Jobs[0].Kind != JobBackup {
+		endJob(tx, v, errDeleted, now)
 	}
 	for _, s := range slices.Collect(VolumeSnapshots(tx, v.ID)) {
 		setSnapshotStatus(tx, s.ID, Deleting, now)
@@ -145,7 +155,8 @@ var VolumeRevert = registerAction(303, "volume-revert", func(tx *state.Txn, v *V
 		return Invalid("input received", "Volume %s has %d GiB and its snapshot %d GiB (want the same size).", v.ID,
 			v.SizeGiB, s.SizeGiB)
 	}
-	if err := cmp.Or(v.Require("revert it", Available), s.Require("revert to it", Available)); err != nil {
+	if err := cmp.Or(v.Require("revert it", Available), s.Require("revert to it", Available),
+		checkUnread(tx, v)); err != nil {
 		return structs.Errorf(structs.KindConflict, "%w", err)
 	}
 	setSnapshotStatus(tx, s.ID, Restoring, r.Now)
@@ -188,7 +199,7 @@ func takeImage(r state.Reader, v *Volume, image structs.ImageID) error {
 		return Invalid("volume", "Volume %s could not be created. Delete it and create another.", v.ID)
 	}
 	from, err := imageSource(r, image)
-	if err != nil {
+	if err := cmp.Or(err, checkUnread(r, v)); err != nil {
 		return err
 	}
 	return v.inherit(from)

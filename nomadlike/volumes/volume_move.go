@@ -31,7 +31,7 @@ type MigrateRequest struct {
 
 // VolumeMigrate moves a volume.
 var VolumeMigrate = registerAction(312, "volume-migrate", func(tx *state.Txn, v *Volume, r *MigrateRequest) error {
-	if err := v.checkMovable("migrate it"); err != nil {
+	if err := v.checkMovable(tx, "migrate it"); err != nil {
 		return err
 	}
 	if v.CopyOn(r.HostID) != nil {
@@ -51,12 +51,14 @@ var VolumeMigrate = registerAction(312, "volume-migrate", func(tx *state.Txn, v 
 	return nil
 })
 
-func (v *Volume) checkMovable(action string) error {
+func (v *Volume) checkMovable(r state.Reader, action string) error {
 	if err := v.Require(action, Available, InUse); err != nil {
 		return err
 	}
-	if len(v.Copies) == 0 || len(v.InSync()) < len(v.Copies) || v.Doubt != nil {
-		return Invalid("volume", "All copies of volume %s must be in sync to %s.", v.ID, action)
+	if len(v.Copies) == 0 || v.Doubt != nil || slices.ContainsFunc(v.Copies, func(c Copy) bool {
+		return c.Stale || !reachable(r, c.HostID, v.Store)
+	}) {
+		return Invalid("volume", "All copies of volume %s must be in sync and on hosts that are up to %s.", v.ID, action)
 	}
 	return nil
 }
@@ -113,7 +115,7 @@ var VolumeRetype = registerAction(313, "volume-retype", func(tx *state.Txn, v *V
 	case t.Multiattach() != v.Multiattach && v.Status != Available:
 		return Invalid("input received", "A retype can change multiattach only while the volume is available.")
 	}
-	if err := cmp.Or(v.checkMovable("retype it"), t.CheckSize(v.PromisedGiB()),
+	if err := cmp.Or(v.checkMovable(tx, "retype it"), t.CheckSize(v.PromisedGiB()),
 		checkQuota(tx, v.ProjectID, typeCharge(t.ID, QuotaVolumes, 1, v.PromisedGiB())[2:])); err != nil {
 		return err
 	}
@@ -130,6 +132,11 @@ func fitCopies(tx *state.Txn, v *Volume, t *Type, r *RetypeRequest) error {
 		want = t.copies(s)
 		zones := t.Zones()
 		fits := t.Unmet(s) == "" && (len(zones) == 0 || slices.Contains(zones, s.Zone))
+		if t.ExtraSpecs[SpecDistinctZones] == specTrue && len(kept) < want {
+			fits = fits && !slices.ContainsFunc(kept, func(k Copy) bool {
+				return GetStore(tx, k.HostID, v.Store).Zone == s.Zone
+			})
+		}
 		if !fits && !r.Migrate {
 			return Invalid("input received", "The store of volume %s does not match the type %s. Set the migration "+
 				"policy on-demand to move the volume.", v.ID, t.Name)
@@ -247,7 +254,9 @@ func replaceCopy(r state.Reader, v *Volume, host structs.HostID, now structs.Tim
 
 // keepCopies sets the copies of a volume, one of which must be in sync.
 func (v *Volume) keepCopies(copies []Copy) {
-	v.Copies = copies
+	if v.Copies = copies; v.Migration == MigrationRunning && len(v.InSync()) == len(copies) {
+		v.Migration = MigrationSuccess
+	}
 	if len(copies) == 1 {
 		v.Engine = copies[0].HostID
 	}

@@ -254,3 +254,33 @@ func TestOldBlockDeviceMapping(t *testing.T) {
 	require.Equal(t, []string{"vda in-use", "vdb in-use"}, c.disks("vm"))
 	require.Equal(t, c.ids["root"], c.ids["vm-vda"])
 }
+
+func TestImageCannotListWrongSizesOrDataOfOthers(t *testing.T) {
+	t.Parallel()
+	c := newVolumeCloud(t)
+	c.make("snap", `alice POST /v3/snapshots 202 {"snapshot": {"volume_id": "<data>"}}`)
+	c.rest()
+	c.ids["evil"] = "cccccccc-31e7-49b7-b260-868f441e862b"
+	for devices, message := range map[string]string{
+		`{"source_type": "blank", "destination_type": "volume", "volume_size": 9223372036854775807}`: "volume_size",
+		`{"source_type": "blank", "destination_type": "local", "volume_size": -5000}`:                "volume_size",
+		`{"source_type": "volume", "volume_id": "<data>", "delete_on_termination": true}`:            "lists the volume",
+		`{"source_type": "snapshot", "snapshot_id": "<snap>"}`:                                       "lists the snapshot",
+	} {
+		apitest.Propose(t, c.Core, images.ImageUpsert, &images.ImageUpsertRequest{Image: images.Image{
+			ID: structs.ImageID(c.ids["evil"]), ProjectID: apitest.BobProject, Status: images.ImageActive, Size: 1,
+			Visibility: "public", Properties: map[string]string{"block_device_mapping": c.expand("[" + devices + "]")}},
+			Create: images.GetImage(c.Core.Stale(), structs.ImageID(c.ids["evil"])) == nil})
+		require.Contains(t, c.boot("vm", 400, `"imageRef": "<evil>"`), message)
+	}
+}
+
+func TestRebuildWaitsForSnapshots(t *testing.T) {
+	t.Parallel()
+	c := newVolumeCloud(t)
+	c.boot("vm", 202, mapping(rootFromImage))
+	c.disks("vm")
+	c.call(`alice POST /servers/<vm>/action 202 {"createImage": {"name": "before"}}`)
+	require.Len(t, c.volume("vm-vda").Jobs, 1)
+	c.call(`alice POST /servers/<vm>/action 409 {"rebuild": {"imageRef": "<other>"}}`)
+}

@@ -2,6 +2,7 @@ package compute
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"strings"
 
@@ -94,6 +95,8 @@ func (d *BlockDevice) check(imageID string) error {
 	switch {
 	case d.SourceType == "":
 		return invalid(badMapping + "Invalid source_type field (want volume, image, snapshot or blank).")
+	case d.Size < 0 || d.Size > math.MaxInt32:
+		return invalid(badMapping+"Invalid volume_size %d (want 0 to %d).", d.Size, math.MaxInt32)
 	case d.SourceType == sourceBlank && d.UUID != "":
 		return invalid(badMapping + "Invalid device UUID.")
 	case d.SourceType != sourceBlank && d.UUID == "":

@@ -160,7 +160,7 @@ type mappedDevice struct {
 
 // withImageDevices adds the devices that an image lists to those of a request. The request wins if
 // both name a device, and a root volume of the image replaces the image as the root disk.
-func withImageDevices(devices []BlockDevice, img *images.Image) ([]BlockDevice, error) {
+func withImageDevices(rd state.Reader, devices []BlockDevice, img *images.Image) ([]BlockDevice, error) {
 	text := img.Properties[mappingProperty]
 	if text == "" {
 		return devices, nil
@@ -179,12 +179,27 @@ func withImageDevices(devices []BlockDevice, img *images.Image) ([]BlockDevice, 
 		if slices.ContainsFunc(devices, func(given BlockDevice) bool { return given.replaces(&d) }) {
 			continue
 		}
+		if err := checkListed(rd, &d, img); err != nil {
+			return nil, err
+		}
 		if d.BootIndex == 0 {
 			all = slices.DeleteFunc(all, func(given BlockDevice) bool { return given.BootIndex == 0 })
 		}
 		all = append(all, d)
 	}
 	return all, nil
+}
+
+// checkListed refuses a device of an image whose data is not the author's. Otherwise the code in an
+// image could be given any volume or snapshot that the user who boots it may read.
+func checkListed(rd state.Reader, d *BlockDevice, img *images.Image) error {
+	switch s := volumes.GetSnapshot(rd, structs.SnapshotID(d.UUID)); {
+	case d.SourceType == sourceBlank, d.SourceType == sourceImage && d.UUID == string(img.ID),
+		d.SourceType == sourceSnapshot && s != nil && s.ProjectID == img.ProjectID:
+		return nil
+	}
+	return invalid(badMapping+"image %s lists the %s %s (want a snapshot that exists in the image's project, or a "+
+		"blank disk).", img.ID, d.SourceType, d.UUID)
 }
 
 // replaces reports whether a device of a request takes the place of one that the image lists.

@@ -58,10 +58,8 @@ var HostDelete = fsm.RegisterOnce(24, "host-delete",
 					"or delete the host by force when its disks are gone (`kilonova host delete -force`).", h.Name,
 				len(left))
 		}
-		if ids := volumes.OnlyCopies(tx, h.ID); len(ids) > 0 && !r.Force {
-			return fsm.None{}, structs.Errorf(structs.KindConflict, "Host %s has the only copy of %d volumes, such as "+
-				"%s: start its client and migrate them, or delete the host by force when its disks are gone "+
-				"(`kilonova host delete -force`).", h.Name, len(ids), ids[0])
+		if err := volumes.CheckForget(tx, h.ForVolumes(), r.Force); err != nil {
+			return fsm.None{}, err
 		}
 		volumes.ForgetHost(tx, h.ID, r.Now)
 		for _, old := range left {

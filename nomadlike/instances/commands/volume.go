@@ -147,7 +147,7 @@ func changeNextDisk(tx *state.Txn, id structs.InstanceID, now structs.Time) {
 		switch {
 		case a == nil || ins.OperationID != "":
 		case ins.HostID == "" && ins.LaunchedAt.IsZero(): // its build was cancelled
-			volumes.ReleaseInstance(tx, id, true, now)
+			volumes.RemoveDisk(tx, a, false, now)
 		case a.Disk.Pending != nil && a.Disk.Pending.Detach:
 			beginDiskChange(tx, ins, a, instances.OpDetachVolume, now)
 		case a.Disk.Pending != nil:
@@ -188,7 +188,8 @@ func beginDiskChange(tx *state.Txn, ins *instances.Instance, a *volumes.Attachme
 // settleDisks applies the end of an operation to the volumes of its instance.
 func settleDisks(tx *state.Txn, op *instances.Operation, now structs.Time) {
 	t, succeeded := operation.Of(op.Kind), op.Status == instances.OpSucceeded
-	if t.Creates && op.Status == instances.OpFailed {
+	// After a restore, the guest may have been built and may have used its volumes since.
+	if t.Creates && op.Status == instances.OpFailed && op.Error != instances.EndedByRestore {
 		volumes.ReleaseInstance(tx, op.InstanceID, true, now)
 	}
 	if !t.ChangesDisk {

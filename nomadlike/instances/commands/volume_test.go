@@ -351,3 +351,82 @@ func TestRestoredVolumeThatHasMovedSince(t *testing.T) {
 	commit(w.world, volumes.VolumeRecover, &volumes.RecoverRequest{Action: w.action(moved), HostID: now})
 	require.Equal(t, []volumes.Copy{{HostID: now}}, w.volume(moved).Copies)
 }
+
+func (w *storageWorld) newType(id structs.VolumeTypeID, specs map[string]string) {
+	commit(w.world, volumes.TypeCreate, &volumes.TypeRequest{ID: id,
+		Changes: volumes.TypeChanges{Name: string(id), ExtraSpecs: volumes.MapEdit{Set: specs}}})
+}
+
+func TestRestoreKeepsTheRootVolumeOfABuild(t *testing.T) {
+	t.Parallel()
+	w := newStorageWorld(t, 1, 1)
+	_, root := w.bootFromVolume()
+	w.schedule()
+	require.NoError(t, w.stores.Finish())
+	w.restore(t) // the backup is from here; the guest has run and written since
+	require.Equal(t, volumes.InUse, w.volume(root).Status)
+}
+
+func TestRetypeKeepsTheCopyThatIsUp(t *testing.T) {
+	t.Parallel()
+	w := newStorageWorld(t, 2, 2)
+	id, _ := w.bootFromVolume()
+	w.rest()
+	guest := instances.GetInstance(w.state(), id).HostID
+	s := w.spec()
+	s.Hints.Avoid = []structs.HostID{guest}
+	commit(w.world, volumes.VolumeCreate, &volumes.CreateRequest{Spec: *s})
+	w.rest()
+	require.NoError(t, w.attach(id, s.ID))
+	w.rest()
+	require.NoError(t, w.detach(id, s.ID))
+	w.rest()
+	w.down(w.volume(s.ID).Copies[0].HostID)
+	w.newType("single", map[string]string{volumes.SpecCopies: "1"})
+	_ = fsmtest.Propose(w, volumes.VolumeRetype, &volumes.RetypeRequest{Action: w.action(s.ID), TypeID: "single"})
+	require.Contains(t, w.volume(s.ID).InSync(), guest)
+}
+
+func TestDeletionOfAnInstanceWaitsForTheBackupOfItsVolume(t *testing.T) {
+	t.Parallel()
+	w := newStorageWorld(t, 1, 1)
+	id, root := w.bootFromVolume()
+	w.rest()
+	commit(w.world, volumes.BackupCreate, &volumes.BackupCreateRequest{Action: w.action(root), InUse: true,
+		Backup: volumes.Backup{ID: "last"}})
+	_, err := w.start(id, instances.OpDelete)
+	require.NoError(t, err)
+	for w.work() {
+	}
+	w.rest()
+	require.Nil(t, w.volume(root))
+	require.Equal(t, volumes.Available, volumes.GetBackup(w.state(), "last").Status)
+}
+
+func TestSharedVolumeOutlivesTheHostOfItsEngine(t *testing.T) {
+	t.Parallel()
+	w := newStorageWorld(t, 2, 2)
+	one, _ := w.bootFromVolume()
+	w.rest()
+	host := func(id structs.InstanceID) structs.HostID { return instances.GetInstance(w.state(), id).HostID }
+	two, _ := w.bootFromVolume()
+	w.rest()
+	if host(two) == host(one) {
+		_, err := w.start(two, instances.OpLiveMigrate)
+		require.NoError(t, err)
+		w.rest()
+	}
+	require.NotEqual(t, host(one), host(two))
+	w.newType("shared", map[string]string{volumes.SpecMultiattach: "<is> True"})
+	s := w.spec()
+	s.TypeID = "shared"
+	commit(w.world, volumes.VolumeCreate, &volumes.CreateRequest{Spec: *s})
+	for _, id := range []structs.InstanceID{one, two} {
+		w.rest()
+		require.NoError(t, w.attach(id, s.ID))
+	}
+	w.rest()
+	dead := w.volume(s.ID).Engine
+	w.down(dead)
+	require.NotEqual(t, dead, w.volume(s.ID).Engine)
+}

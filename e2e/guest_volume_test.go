@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"fmt"
 	"net/http"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
@@ -143,6 +144,23 @@ func (a *agent) killDaemons() {
 	}
 }
 
+// replaceDisk restarts a client with an empty store, and waits until it has a copy of the volume again.
+func (r *volumeSite) replaceDisk(a *agent, name string) {
+	r.t.Helper()
+	store := filepath.Join(a.state, "volumes")
+	a.kill()
+	a.killDaemons()
+	require.NoError(r.t, os.RemoveAll(store))
+	a.start()
+	eventually(r.t, 2*time.Minute, a.name+" has a new copy", func() error {
+		if files, _ := filepath.Glob(filepath.Join(store, "*", "*")); len(files) == 0 {
+			return fmt.Errorf("its store is empty; messages: %s", r.messages())
+		}
+		return nil
+	})
+	r.await(name, "replication_status", "enabled")
+}
+
 // TestVolumesOfARealGuest uses volumes with one copy, two copies and encryption while the guest
 // writes to them.
 func TestVolumesOfARealGuest(t *testing.T) {
@@ -216,8 +234,9 @@ func (r *volumeSite) checkBackup() {
 	r.requireNumbers("/past/locked", synced)
 }
 
-// TestRootVolumeOutlivesItsHost boots from a volume with two copies, cuts the power of the guest's
-// host, and finds every synced write after the evacuation.
+// TestRootVolumeOutlivesItsHost boots from a volume with two copies, and replaces the disk of the
+// other host. Then it cuts the power of the guest's host, and finds every synced write after the
+// evacuation.
 func TestRootVolumeOutlivesItsHost(t *testing.T) {
 	t.Parallel()
 	r := newVolumeSite(t)
@@ -225,9 +244,10 @@ func TestRootVolumeOutlivesItsHost(t *testing.T) {
 	r.boot("--volume root")
 	r.shell.run("echo kept >/kept && sync")
 	r.count("/counter")
+	own, other := r.hosts()
+	r.replaceDisk(other, "root")
 	synced := r.counted("counter")
 
-	own, other := r.hosts()
 	own.kill()
 	own.killPlugins()
 	own.killDaemons()
@@ -252,7 +272,11 @@ func TestRootVolumeOutlivesItsHost(t *testing.T) {
 	r.do("migration confirm", "ACTIVE")
 	r.requireOneGuest()
 
-	r.os("--os-compute-api-version 2.93 server rebuild --reimage-boot-volume --image guest " + residentName)
+	// The stock client does not know microversion 2.93, which overwrites a root volume.
+	rebuild := `{"rebuild": {"imageRef": "` + strings.TrimSpace(r.os("image show -f value -c id guest")) + `"}}`
+	action := r.cloud.compute.Endpoint + "servers/" + r.s.server(residentName).ID + "/action"
+	_, err := r.cloud.sendAt("compute 2.93", http.MethodPost, action, rebuild)
+	require.NoError(t, err)
 	r.waitIdle()
 	r.bootID()
 	r.shell.refuse("test -e /kept")

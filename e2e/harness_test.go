@@ -285,16 +285,18 @@ func (c *cloud) get(url string, into any) error {
 // send sends a request with the login's token and returns the body of the response. A status of 300
 // or more is an error.
 func (c *cloud) send(method, url, body string) ([]byte, error) {
+	return c.sendAt("compute 2.90, volume 3.70", method, url, body)
+}
+
+// sendAt is send with a choice of microversions.
+func (c *cloud) sendAt(versions, method, url, body string) ([]byte, error) {
 	req, err := http.NewRequest(method, url, strings.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
 	req.Header.Set("X-Auth-Token", c.provider.Token())
 	req.Header.Set("X-Subject-Token", c.provider.Token()) // used by requests that validate a token
-	req.Header.Set("OpenStack-API-Version", "compute 2.90")
-	if strings.Contains(url, "/volume/v3/") {
-		req.Header.Set("OpenStack-API-Version", "volume 3.70")
-	}
+	req.Header.Set("OpenStack-API-Version", versions)
 	if body != "" {
 		req.Header.Set("Content-Type", "application/json")
 	}

@@ -45,8 +45,8 @@ type lane struct {
 	name, host, other string
 	rounds            []interruption
 	id                string
-	volume string // its second one
-	round             int // index of the current round
+	volume            string // its second one
+	round             int    // index of the current round
 }
 
 func (l *lane) now() interruption { return l.rounds[l.round] }

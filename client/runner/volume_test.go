@@ -19,7 +19,7 @@ import (
 type volumeRig struct {
 	*scripted
 	encrypted bool
-	lost      error           // of the store
+	lost      error                   // of the store
 	devices   []driver.AttachedDevice // of the guest's definition
 }
 

@@ -58,7 +58,8 @@ func (v *Volume) checkMovable(r state.Reader, action string) error {
 	if len(v.Copies) == 0 || v.Doubt != nil || slices.ContainsFunc(v.Copies, func(c Copy) bool {
 		return c.Stale || !reachable(r, c.HostID, v.Store)
 	}) {
-		return Invalid("volume", "All copies of volume %s must be in sync and on hosts that are up to %s.", v.ID, action)
+		return Invalid("volume", "All copies of volume %s must be in sync and on hosts that are up to %s.",
+			v.ID, action)
 	}
 	return nil
 }

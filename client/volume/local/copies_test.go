@@ -210,6 +210,30 @@ func TestCopiesThatMayDifferAreRebuilt(t *testing.T) {
 	}
 }
 
+func TestCopyOnAReplacedDiskIsRebuilt(t *testing.T) {
+	t.Parallel()
+	for _, host := range []structs.HostID{"a", "b"} { // that of the engine, and the other
+		t.Run(string(host), func(t *testing.T) {
+			t.Parallel()
+			l := newLab(t, func(c *Config) { c.CopyTimeout = 3 * time.Second }, "a", "b")
+			g := l.run("a")
+			l.waitForWrites()
+			l.cluster.Stop(host)
+			for _, d := range l.daemons(host) {
+				require.NoError(t, d.Kill())
+			}
+			dir, _ := l.cluster.Dirs(host)
+			require.NoError(t, os.RemoveAll(filepath.Join(dir, string(l.ID))))
+			l.cluster.Start(host)
+			l.waitFor("a stale copy", func() bool { return l.reports.Load() > 0 && len(l.layerFiles(host)) > 0 })
+			l.waitForSync()
+			l.waitForWrites()
+			g.stop()
+			l.checkCopies("", l.model.history())
+		})
+	}
+}
+
 func TestRebuildSlowsAGuestThatOutrunsIt(t *testing.T) {
 	t.Parallel()
 	const rate, sizeMiB = 16 * mib, 24

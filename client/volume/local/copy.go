@@ -264,6 +264,9 @@ func (v *vol) ensureReplica(ctx context.Context) error {
 	if s == nil {
 		return nil
 	}
+	if v.paths() == nil { // the disk was replaced; the engine will drop this copy
+		return v.endReplica()
+	}
 	if err := v.checkLowSpace(); err != nil {
 		return errors.Join(err, v.kill(replicaDaemon))
 	}

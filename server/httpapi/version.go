@@ -17,6 +17,7 @@ type Microversion = schema.Microversion
 // versions that it refuses.
 type Versioning struct {
 	Type         string // in OpenStack-API-Version: "compute"
+	Alias        string // another name that requests may use for Type, or ""
 	LegacyHeader string // "X-OpenStack-Nova-API-Version", or ""
 	Major        int    // 2
 	Min, Max     Microversion
@@ -44,7 +45,7 @@ func (v *Versioning) requested(h http.Header) string {
 		parts := strings.Split(lines[i], ",")
 		for j := len(parts) - 1; j >= 0; j-- {
 			service, version, ok := strings.Cut(strings.TrimSpace(parts[j]), " ")
-			if ok && strings.EqualFold(service, v.Type) {
+			if ok && (strings.EqualFold(service, v.Type) || strings.EqualFold(service, v.Alias)) {
 				return strings.TrimSpace(version)
 			}
 		}

@@ -19,8 +19,9 @@ const (
 	prefix = root + "/v3"
 )
 
-// Versioning is the supported range of Cinder's microversions.
-var Versioning = httpapi.Versioning{Type: "volume", Major: 3, Min: 0, Max: 71}
+// Versioning is the supported range of Cinder's microversions. Terraform asks for a version of
+// "volumev3", the type in the catalog, which Cinder accepts.
+var Versioning = httpapi.Versioning{Type: "volume", Alias: "volumev3", Major: 3, Min: 0, Max: 71}
 
 // service has the handlers.
 type service struct{ *volume.Service }

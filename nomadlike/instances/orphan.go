@@ -100,7 +100,8 @@ func AsOrphan(r state.Reader, host structs.HostID, g Guest) *Orphan {
 }
 
 // lacksSuccessor reports whether a guest without a claim is to be kept, because the instance's own
-// guest may be gone. An older guest that runs is not kept: the instance's own may be running, too.
+// guest may be gone. An older guest that runs is kept only if the instance's own is reported missing,
+// because both might run otherwise.
 func lacksSuccessor(r state.Reader, ins *Instance, host structs.HostID, g Guest) bool {
 	own := GetClaim(r, ins.ID, ins.HostID)
 	if own == nil || g.Generation > ins.Generation || GetClaim(r, ins.ID, host) != nil ||
@@ -111,6 +112,9 @@ func lacksSuccessor(r state.Reader, ins *Instance, host structs.HostID, g Guest)
 		return true
 	}
 	hasData := !ins.LaunchedAt.IsZero() && ins.ShelvedImageID == ""
+	if hasData && ins.Power == PowerNoState && g.Power != PowerNoState && settings.Reached(r, fsm.FormatVolumes) {
+		return true
+	}
 	off := g.Power != PowerRunning && g.Power != PowerPaused && g.Power != PowerNoState
 	return hasData && off && ins.PresenceOn(r, ins.HostID) != Present
 }

@@ -550,3 +550,17 @@ func TestLeftoverIsKeptWhileSuccessorIsInDoubt(t *testing.T) {
 		require.Contains(t, m.guests, firstHost, name)
 	}
 }
+
+// A live migration that a restore has made the cluster forget can leave such a guest.
+func TestRunningLeftoverIsKeptIfSuccessorIsMissing(t *testing.T) {
+	t.Parallel()
+	m := resized(t)
+	m.lose(firstHost)
+	m.finish(instances.OpConfirmResize)
+	commit(m.world, commands.InstanceSync, &instances.InstanceSyncRequest{HostID: secondHost, Epoch: 1,
+		Syncs: []instances.InstanceSync{{InstanceID: m.id, Missing: true}}})
+	m.addHost("host-0")
+	m.guests[firstHost].runs = true
+	m.reconcile(firstHost)
+	require.Contains(t, m.guests, firstHost)
+}

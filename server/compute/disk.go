@@ -50,7 +50,7 @@ var errMultiattach = invalid("Multiattach volumes are only supported starting wi
 
 // resolveDisks returns the volumes of a new instance, the root volume first. root stands for the image
 // that is on the root volume; it is nil if the instance has a local root disk.
-func (s *Service) resolveDisks(ctx context.Context, caller policy.Caller, rd state.Reader,
+func (s *Service) resolveDisks(ctx context.Context, caller policy.Caller,
 	spec *CreateSpec) (disks []volumes.DiskSpec, root *images.Image, err error) {
 	devices := slices.DeleteFunc(slices.Clone(spec.Devices), func(d BlockDevice) bool { return !d.isVolume() })
 	if len(devices) == 0 {
@@ -64,7 +64,7 @@ func (s *Service) resolveDisks(ctx context.Context, caller policy.Caller, rd sta
 	}
 	for i := range devices {
 		d := &devices[i]
-		disk, content, err := s.resolveDisk(ctx, caller, rd, spec, d)
+		disk, content, err := s.resolveDisk(ctx, caller, spec, d)
 		if structs.IsKind(err, structs.KindNotFound) {
 			return nil, nil, invalid(badMapping+"failed to get %s %s. %v", d.SourceType, d.UUID, err)
 		} else if err != nil {
@@ -82,7 +82,7 @@ func (s *Service) resolveDisks(ctx context.Context, caller policy.Caller, rd sta
 }
 
 // resolveDisk returns the disk for a device, and what is known of the data on it.
-func (s *Service) resolveDisk(ctx context.Context, caller policy.Caller, rd state.Reader, spec *CreateSpec,
+func (s *Service) resolveDisk(ctx context.Context, caller policy.Caller, spec *CreateSpec,
 	d *BlockDevice) (disk volumes.DiskSpec, content volumes.Attributes, err error) {
 	disk.Disk = volumes.Disk{Bus: d.Bus, CDROM: d.DeviceType == "cdrom", Tag: d.Tag,
 		BootIndex: int(max(d.BootIndex, -1)), DeleteOnTermination: d.DeleteOnTermination}
@@ -91,6 +91,7 @@ func (s *Service) resolveDisk(ctx context.Context, caller policy.Caller, rd stat
 			return disk, content, err
 		}
 		if o := disk.New.Origin; o.ImageID != "" || o.SnapshotID != "" {
+			var rd state.Reader
 			if rd, err = s.core.Read(ctx); err != nil { // it has the record of an external image now
 				return disk, content, err
 			}

@@ -69,7 +69,7 @@ func (s *Service) resolveBoot(ctx context.Context, caller policy.Caller, rd stat
 	if ins.Scratch, err = scratchDisks(spec.Devices, &ins.Flavor); err != nil {
 		return nil, err
 	}
-	disks, root, err := s.resolveDisks(ctx, caller, rd, spec)
+	disks, root, err := s.resolveDisks(ctx, caller, spec)
 	switch {
 	case err != nil:
 		return nil, err

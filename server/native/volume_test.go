@@ -44,7 +44,8 @@ func TestOnlyAdministratorsSeeTheHostsOfVolumes(t *testing.T) {
 	_, listed, _ := w.get("/volumes", "p1")
 	lines := bufio.NewScanner(w.request(t.Context(), http.MethodGet,
 		fmt.Sprint("/event/stream?table=volumes&index=", index), "p1", "").Body)
-	require.True(t, lines.Scan() && lines.Scan(), "a heartbeat and an event")
+	require.True(t, lines.Scan(), "a heartbeat")
+	require.True(t, lines.Scan(), "an event")
 	for _, body := range []string{shown, listed, lines.Text()} {
 		require.Contains(t, body, `"id":"own"`)
 		require.NotRegexp(t, "node|foreign|"+string(w.host.ID), body)

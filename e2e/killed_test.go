@@ -627,6 +627,7 @@ func TestKilledWhileEvacuating(t *testing.T) {
 	second := []*lane{evacuate("to-the-victim", otherHost), evacuate("also-to-the-victim", otherHost)}
 	first[1].rounds[0].vm = instances.VMStopped
 	all := slices.Concat(first, second)
+	k.keepTwoCopies()
 	k.create(all)
 	require.NoError(t, k.cloud.act(first[1].id, `{"os-stop": null}`))
 	waitStatus(t, k.cloud, 30*time.Second, "SHUTOFF", first[1].id)

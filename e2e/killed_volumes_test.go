@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 )
 
@@ -90,4 +92,17 @@ func (k *killTest) volumesAre(c *cloud, a *agent, byID map[string]instanceView) 
 		return fmt.Errorf("%d volumes are reserved for no instance", reserved)
 	}
 	return nil
+}
+
+// keepTwoCopies makes new volumes outlive their host.
+func (k *killTest) keepTwoCopies() {
+	b, err := k.cloud.send(http.MethodGet, volumeURL(k.cloud)+"types/default", "")
+	require.NoError(k.t, err)
+	var shown struct {
+		Type struct{ ID string } `json:"volume_type"`
+	}
+	require.NoError(k.t, json.Unmarshal(b, &shown))
+	_, err = k.cloud.send(http.MethodPost, volumeURL(k.cloud)+"types/"+shown.Type.ID+"/extra_specs",
+		`{"extra_specs": {"kilonova:copies": "2"}}`)
+	require.NoError(k.t, err)
 }

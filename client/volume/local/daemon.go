@@ -115,6 +115,9 @@ func (e *endpoint) listen() (*os.File, error) {
 	}
 	defer func() { _ = l.Close() }()
 	e.Address = l.Addr().String()
+	if err := sendAtOnce(l.(*net.TCPListener)); err != nil {
+		return nil, err
+	}
 	return l.(*net.TCPListener).File()
 }
 

@@ -1,6 +1,8 @@
 package local
 
 import (
+	"errors"
+	"net"
 	"os"
 	"strings"
 	"sync"
@@ -29,6 +31,18 @@ func allocated(path string) int64 {
 func supportsDirectIO(dir string) bool {
 	fd, err := unix.Open(dir, unix.O_TMPFILE|unix.O_RDWR|unix.O_DIRECT|unix.O_CLOEXEC, 0o600)
 	return err == nil && unix.Close(fd) == nil
+}
+
+// sendAtOnce turns Nagle's algorithm off for the connections of a listener. The NBD server of QEMU 7
+// leaves it on, and its replies then wait up to 40 ms for the client's acknowledgement.
+func sendAtOnce(l *net.TCPListener) error {
+	raw, err := l.SyscallConn()
+	if err != nil {
+		return err
+	}
+	var failure error
+	err = raw.Control(func(fd uintptr) { failure = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NODELAY, 1) })
+	return errors.Join(err, os.NewSyscallError("setsockopt", failure))
 }
 
 // bootID changes with each boot of the machine.

@@ -121,3 +121,13 @@ func TestNextStoreEndsAbandonedExports(t *testing.T) {
 	l.waitFor("the end of the export", func() bool { return len(l.daemons("a")) == 0 })
 	require.NoFileExists(t, socket)
 }
+
+func TestRepliesToOtherHostsAreNotDelayed(t *testing.T) {
+	t.Parallel()
+	listener, err := (&endpoint{Address: "127.0.0.1:0"}).listen()
+	require.NoError(t, err)
+	defer func() { _ = listener.Close() }()
+	on, err := syscall.GetsockoptInt(int(listener.Fd()), syscall.IPPROTO_TCP, syscall.TCP_NODELAY)
+	require.NoError(t, err)
+	require.NotZero(t, on)
+}

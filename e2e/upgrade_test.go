@@ -14,7 +14,7 @@ import (
 )
 
 // previousCommit is the last commit with the log format before the current one.
-const previousCommit = "d62c6267a26f59aef4db406efe227646a63ff88b"
+const previousCommit = "d7e0cdf56a5def268d9baa78cb183ef3a55c11aa"
 
 // buildPrevious builds the program of previousCommit and returns its path.
 func buildPrevious(t *testing.T) string {

@@ -29,7 +29,7 @@ type Store interface {
 	Create(ctx context.Context, l *volumes.Layout, from Source) error
 	// Delete stops this host's processes of the volume and removes the data that this host has,
 	// with all snapshots. If the host is in l.Hosts and has no copy in l, only the data is removed. A
-	// missing volume is success.
+	// missing volume is success. The data in a shared store is removed only if l.Engine is this host.
 	Delete(ctx context.Context, l *volumes.Layout) error
 	// Grow makes the volume at least sizeGiB large. When it returns, connected disks have that size.
 	Grow(ctx context.Context, l *volumes.Layout, sizeGiB int64) error

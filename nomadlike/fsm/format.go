@@ -23,8 +23,10 @@ const (
 	FormatPlacement Format = 4
 	// FormatVolumes adds volumes.
 	FormatVolumes Format = 5
+	// FormatStores adds shared volume stores, and the volumes of an external Cinder.
+	FormatStores Format = 6
 	// FormatCurrent is the newest format that this program can apply.
-	FormatCurrent = FormatVolumes
+	FormatCurrent = FormatStores
 )
 
 // typeFormats has the formats that introduced the types which FormatFirst lacks.

@@ -22,6 +22,9 @@ type Layout struct {
 	Hosts []structs.HostID `codec:"h,omitempty"`
 	// Encrypted volumes have a LUKS header before their SizeGiB of data.
 	Encrypted bool `codec:"enc,omitempty"`
+	// Shared is StoreInfo.Shared of a volume in a shared store. Such a volume has no Copies, each of
+	// its Hosts reaches the data directly, and Engine only executes the jobs.
+	Shared string `codec:"sh,omitempty" since:"6"`
 }
 
 // Copy is the data of a volume on one host.

@@ -16,11 +16,14 @@ const Overcommit = 20
 
 // StoreInfo is what a store reports about itself.
 type StoreInfo struct {
-	Kind     string `codec:"k"` // local or fake
+	Kind     string `codec:"k"` // local, ceph, nfs or fake
 	TotalGiB int64  `codec:"t"`
 	FreeGiB  int64  `codec:"f"` // without the reserve
 	// Replicates says that a volume can have copies on several hosts.
 	Replicates bool `codec:"r,omitempty"`
+	// Shared identifies storage that all hosts with the store reach directly. It is "" for a store
+	// that keeps its data on the host.
+	Shared string `codec:"sh,omitempty" since:"6"`
 }
 
 // StoreFacts are what a host reports about one of its stores.

@@ -1,0 +1,88 @@
+// Package cephtest runs a small Ceph cluster for tests, with scripts/ceph/start.
+package cephtest
+
+import (
+	"bufio"
+	"bytes"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/internal/testport"
+)
+
+// requiredEnv makes a test fail instead of being skipped if Ceph is not installed.
+const requiredEnv = "KILONOVA_TEST_CEPH"
+
+// Cluster is a running Ceph cluster with one pool. It keeps its data in memory.
+type Cluster struct {
+	ConfigFile string
+	// Keyring has the key of User, who has the profile "rbd" for Pool and no other rights. User has no
+	// prefix "client.".
+	Keyring, User, Pool string
+
+	adminKeyring string
+}
+
+// Start runs a cluster until the test ends, which takes some seconds. It skips the test with -short,
+// and if Ceph is not installed, unless KILONOVA_TEST_CEPH is 1.
+func Start(t testing.TB) *Cluster {
+	t.Helper()
+	needCeph(t)
+	dir := t.TempDir()
+	_, port, err := net.SplitHostPort(testport.Reserve(t))
+	require.NoError(t, err)
+	_, source, _, _ := runtime.Caller(0)
+	script := filepath.Join(filepath.Dir(source), "../../../../scripts/ceph/start")
+
+	// The signal ends the cluster also if the test's process is killed.
+	cmd := exec.Command("setpriv", "--pdeathsig", "TERM", script, dir, port)
+	var messages bytes.Buffer
+	cmd.Stderr = &messages
+	out, err := cmd.StdoutPipe()
+	require.NoError(t, err)
+	require.NoError(t, cmd.Start())
+	stop := func() {
+		_ = cmd.Process.Signal(syscall.SIGTERM)
+		_ = cmd.Wait()
+	}
+	if line, _ := bufio.NewReader(out).ReadString('\n'); line != "ready\n" {
+		stop()
+		t.Fatalf("Ceph did not start: %s%s", line, &messages)
+	}
+	t.Cleanup(stop)
+	return &Cluster{ConfigFile: filepath.Join(dir, "ceph.conf"), Keyring: filepath.Join(dir, "keyring"),
+		User: "kilonova", Pool: "volumes", adminKeyring: filepath.Join(dir, "admin.keyring")}
+}
+
+func needCeph(t testing.TB) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("-short leaves out the tests with Ceph")
+	}
+	for _, program := range []string{"ceph-mon", "ceph-mgr", "ceph-osd", "ceph", "rbd"} {
+		_, err := exec.LookPath(program)
+		if err != nil && os.Getenv(requiredEnv) == "1" {
+			t.Fatalf("%s=1, and %s is missing: scripts/deps/install test installs it", requiredEnv, program)
+		} else if err != nil {
+			t.Skip(err)
+		}
+	}
+}
+
+// Admin runs ceph, rbd or rados with all rights, and returns its standard output.
+func (c *Cluster) Admin(t testing.TB, program string, args ...string) string {
+	t.Helper()
+	cmd := exec.Command(program, append([]string{"--conf", c.ConfigFile, "--keyring", c.adminKeyring}, args...)...)
+	var messages bytes.Buffer
+	cmd.Stderr = &messages
+	out, err := cmd.Output()
+	require.NoError(t, err, "%s %v: %s", program, args, &messages)
+	return string(out)
+}

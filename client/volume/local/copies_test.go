@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/client/volume"
+	"github.com/kilonova-cloud/kilonova/client/volume/diskspace"
 	"github.com/kilonova-cloud/kilonova/client/volume/nbd"
 	"github.com/kilonova-cloud/kilonova/client/volume/storetest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -300,7 +301,7 @@ func TestDeletedSnapshotsFreeTheirSpace(t *testing.T) {
 	l.waitFor("one layer", layers(1))
 	l.waitForWrites()
 	g.stop()
-	require.Less(t, allocated(l.layerFiles("b")[0]), int64(2*sizeMiB*mib))
+	require.Less(t, diskspace.Allocated(l.layerFiles("b")[0]), int64(2*sizeMiB*mib))
 	storetest.Expect(t, disk, 100*mib, 1)
 	l.checkCopies("", l.model.history())
 	require.Zero(t, l.reports.Load())

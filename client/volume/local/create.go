@@ -2,7 +2,6 @@ package local
 
 import (
 	"context"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -100,23 +99,11 @@ func (s *Store) build(ctx context.Context, path string, l *volumes.Layout, from 
 }
 
 func (s *Store) createEncrypted(ctx context.Context, path string, size int64, passphrase []byte) error {
-	if len(passphrase) == 0 {
-		return structs.Errorf(structs.KindInvalid, "an encrypted volume needs a passphrase")
-	}
-	// The header does not depend on the size, and a raw file of the full size might be too large.
-	header := path + ".luks"
-	if err := qemuimg.CreateLUKS(ctx, header, mib, passphrase); err != nil {
-		return err
-	}
-	info, err := os.Stat(header)
+	header, length, err := qemuimg.LUKSHeader(ctx, path+".luks", passphrase)
 	if err != nil {
 		return err
 	}
-	source, err := qemuimg.Image(header, "raw")
-	if err != nil {
-		return err
-	}
-	return s.flatten(ctx, source, path, info.Size()-mib+size)
+	return s.flatten(ctx, header, path, length+size)
 }
 
 // flatten makes a layer of a size that begins with the data of source.

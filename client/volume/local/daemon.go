@@ -2,7 +2,6 @@ package local
 
 import (
 	"context"
-	"crypto/sha256"
 	_ "embed" // for dhParams
 	"encoding/hex"
 	"errors"
@@ -40,15 +39,7 @@ const rootNode = "root"
 
 func (v *vol) daemon(name string) qsd.Daemon { return qsd.Daemon(filepath.Join(v.runDir, name)) }
 
-func shortHash(name string) string {
-	sum := sha256.Sum256([]byte(name))
-	return hex.EncodeToString(sum[:8])
-}
-
-// socket returns the path of the unix socket with a name. All paths have the same length.
-func (s *Store) socket(name string) string {
-	return filepath.Join(s.cfg.RunDir, shortHash(name)+".nbd")
-}
+func (s *Store) socket(name string) string { return qsd.SocketPath(s.cfg.RunDir, name) }
 
 // socket returns the path of the guests' socket.
 func (v *vol) socket() string { return v.store.socket(string(v.id)) }
@@ -75,7 +66,7 @@ type endpoint struct {
 }
 
 // id identifies the endpoint without revealing its key.
-func (e endpoint) id() string { return shortHash(e.Key) }
+func (e endpoint) id() string { return qsd.ShortHash(e.Key) }
 
 // check refuses an endpoint of another host that is malformed or does not answer.
 func (e endpoint) check(ctx context.Context) error {

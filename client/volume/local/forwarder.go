@@ -6,6 +6,7 @@ import (
 	"os"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/client/volume/qsd"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
@@ -81,7 +82,7 @@ func (v *vol) withForwarder(ctx context.Context, keep bool) error {
 	})
 }
 
-func gatewayDaemon(host structs.HostID) string { return gatewayPrefix + shortHash(string(host)) }
+func gatewayDaemon(host structs.HostID) string { return gatewayPrefix + qsd.ShortHash(string(host)) }
 
 // attach returns the gateway of a host. Unless the host's forwarder already has it, it is a new one.
 func (v *vol) attach(ctx context.Context, host structs.HostID, r *request) (*response, error) {

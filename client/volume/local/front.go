@@ -40,11 +40,7 @@ func (s *Store) Connect(ctx context.Context, l *volumes.Layout) (disk *driver.Vo
 	if err != nil {
 		return nil, err
 	}
-	return nbdDisk(l.ID, s.socket(string(l.ID))), nil
-}
-
-func nbdDisk(id structs.VolumeID, socket string) *driver.Volume {
-	return &driver.Volume{ID: string(id), NBD: &driver.NBDVolume{Socket: socket, Export: string(id)}}
+	return qsd.Disk(l.ID, s.socket(string(l.ID))), nil
 }
 
 func (v *vol) mayUse(l *volumes.Layout, reason use) bool {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/client/volume/diskspace"
 	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
@@ -127,7 +128,7 @@ func (v *vol) prepareMerge(i int) (node, error) {
 		return nil, err
 	}
 	// The reserve is there to be used for this: the merge frees space in the end.
-	growth := min(allocated(paths[i+1]), max(size-allocated(paths[i]), 0))
+	growth := min(diskspace.Allocated(paths[i+1]), max(size-diskspace.Allocated(paths[i]), 0))
 	if free, err := v.store.freeBytes(); err == nil && free-growth < lowSpace {
 		return nil, structs.Errorf(structs.KindNoCapacity, "%s lacks the space to merge layers", v.store.cfg.Dir)
 	}
@@ -160,7 +161,7 @@ func (v *vol) mergeTop(ctx context.Context) error {
 	if i < 0 || v.mergeable() != i || v.isBeingRead() {
 		return nil
 	}
-	if allocated(v.path(s.Top)) > smallLayer {
+	if diskspace.Allocated(v.path(s.Top)) > smallLayer {
 		return v.freeze(ctx, randomName(), "")
 	}
 	// A small file can still discard much.

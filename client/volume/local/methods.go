@@ -163,7 +163,7 @@ func (s *Store) Export(ctx context.Context, l *volumes.Layout, id structs.Snapsh
 	if err != nil {
 		return nil, nil, err
 	}
-	return nbdDisk(l.ID, s.socket(name)), sync.OnceFunc(end), nil
+	return qsd.Disk(l.ID, s.socket(name)), sync.OnceFunc(end), nil
 }
 
 func (v *vol) startExport(ctx context.Context, name string, paths []string) error {

@@ -10,23 +10,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// diskSpace returns the size of a directory's file system and its free part, in bytes.
-func diskSpace(dir string) (total, free int64, err error) {
-	var fs unix.Statfs_t
-	if err := unix.Statfs(dir, &fs); err != nil {
-		return 0, 0, os.NewSyscallError("statfs "+dir, err)
-	}
-	block := int64(fs.Bsize)
-	return int64(fs.Blocks) * block, int64(fs.Bavail) * block, nil
-}
-
-// allocated returns the bytes that a sparse file occupies, or 0 if it is missing.
-func allocated(path string) int64 {
-	var st unix.Stat_t
-	_ = unix.Stat(path, &st)
-	return st.Blocks * 512
-}
-
 // supportsDirectIO reports whether files in dir can bypass the page cache.
 func supportsDirectIO(dir string) bool {
 	fd, err := unix.Open(dir, unix.O_TMPFILE|unix.O_RDWR|unix.O_DIRECT|unix.O_CLOEXEC, 0o600)

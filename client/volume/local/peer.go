@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/client/volume"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
@@ -196,7 +197,7 @@ func (s *Store) Serve(ctx context.Context, peer structs.HostID, conn net.Conn) {
 	})
 	answer, err := s.serve(ctx, peer, r, conn)
 	if err != nil {
-		answer = &response{Err: structs.Errorf(structs.KindOf(classify(err)), "%s", err.Error())}
+		answer = &response{Err: structs.Errorf(structs.KindOf(volume.Classify(err)), "%s", err.Error())}
 	}
 	if answer != nil {
 		_ = send(conn, answer)
@@ -278,7 +279,7 @@ func (v *vol) askRepeatedly(ctx context.Context, l *volumes.Layout, host structs
 		if err == nil && r.Op == opOpen && host != v.host {
 			err = answer.Endpoint.check(ctx)
 		}
-		retry := structs.IsKind(classify(err), structs.KindUnavailable) && !errors.Is(err, errEngineHasCopy)
+		retry := structs.IsKind(volume.Classify(err), structs.KindUnavailable) && !errors.Is(err, errEngineHasCopy)
 		if !retry || sleep(ctx, v.store.cfg.CopyTimeout/20) != nil {
 			return answer, err
 		}

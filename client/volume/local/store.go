@@ -8,20 +8,15 @@ import (
 	"maps"
 	"net/netip"
 	"os"
-	"os/exec"
-	"os/user"
 	"path/filepath"
-	"regexp"
 	"slices"
-	"strconv"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/client/volume"
-	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
+	"github.com/kilonova-cloud/kilonova/client/volume/diskspace"
 	"github.com/kilonova-cloud/kilonova/client/volume/qsd"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
@@ -30,9 +25,6 @@ import (
 const (
 	mib = 1 << 20
 	gib = 1 << 30
-
-	// maxSocketPath is the longest path of a unix socket on Linux.
-	maxSocketPath = 107
 )
 
 // Config configures a Store. Fields that name a default may be zero.
@@ -105,7 +97,7 @@ func New(cfg Config) (*Store, error) {
 		return nil, structs.Errorf(structs.KindInvalid, "invalid ports %d-%d (want a range within 1-65535)",
 			cfg.MinPort, cfg.MaxPort)
 	}
-	uid, err := guestUID(cfg.GuestUser)
+	uid, err := qsd.GuestUID(cfg.GuestUser)
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +109,7 @@ func New(cfg Config) (*Store, error) {
 	}
 	s.step = func() error { return nil }
 	s.freeBytes = func() (int64, error) {
-		_, free, err := diskSpace(s.cfg.Dir)
+		_, free, err := diskspace.Of(s.cfg.Dir)
 		return free, err
 	}
 	s.directIO = sync.OnceValue(func() bool { return supportsDirectIO(s.cfg.Dir) })
@@ -132,32 +124,10 @@ func (s *Store) makeDirs() (err error) {
 	if s.cfg.Dir, err = filepath.Abs(s.cfg.Dir); err != nil {
 		return err
 	}
-	if s.cfg.RunDir, err = filepath.Abs(s.cfg.RunDir); err != nil {
+	if s.cfg.RunDir, err = qsd.MakeSocketDir(s.cfg.RunDir); err != nil {
 		return err
 	}
-	if excess := len(s.socket("")) - maxSocketPath; excess > 0 {
-		return structs.Errorf(structs.KindInvalid, "the path %s is too long for sockets (want at most %d bytes)",
-			s.cfg.RunDir, len(s.cfg.RunDir)-excess)
-	}
-	return errors.Join(os.MkdirAll(s.cfg.Dir, 0o700), os.MkdirAll(s.cfg.RunDir, 0o711), os.Chmod(s.cfg.RunDir, 0o711))
-}
-
-func guestUID(name string) (int, error) {
-	if name != "" {
-		u, err := user.Lookup(name)
-		if err != nil {
-			return 0, structs.Errorf(structs.KindInvalid, "invalid user of guests: %w", err)
-		}
-		return strconv.Atoi(u.Uid)
-	}
-	if os.Geteuid() == 0 {
-		for _, name := range []string{"libvirt-qemu", "qemu"} {
-			if uid, err := guestUID(name); err == nil {
-				return uid, nil
-			}
-		}
-	}
-	return -1, nil
+	return os.MkdirAll(s.cfg.Dir, 0o700)
 }
 
 // Close implements volume.Replicator. It gives the replacement of daemons a moment to finish, so that
@@ -192,15 +162,12 @@ func (s *Store) Close() {
 
 // Info implements volume.Store.
 func (s *Store) Info(context.Context) (*volumes.StoreInfo, error) {
-	for _, p := range [][2]string{{qsd.Program, "qemu-system-common"}, {qemuimg.Program, "qemu-utils"}} {
-		if _, err := exec.LookPath(p[0]); err != nil {
-			return nil, structs.Errorf(structs.KindNotSupported,
-				"local volumes need the program %s (Debian package %s): %w", p[0], p[1], err)
-		}
+	if err := qsd.NeedPrograms(); err != nil {
+		return nil, err
 	}
-	total, free, err := diskSpace(s.cfg.Dir)
+	total, free, err := diskspace.Of(s.cfg.Dir)
 	if err != nil {
-		return nil, classify(err)
+		return nil, volume.Classify(err)
 	}
 	return &volumes.StoreInfo{Kind: "local", TotalGiB: total / gib, FreeGiB: max(free/gib-s.cfg.ReserveGiB, 0),
 		Replicates: s.cfg.Address.IsValid()}, nil
@@ -222,10 +189,10 @@ func (s *Store) List(context.Context) ([]volume.Found, error) {
 	for _, dir := range []string{s.cfg.Dir, s.cfg.RunDir} {
 		entries, err := os.ReadDir(dir)
 		if err != nil {
-			return nil, classify(err)
+			return nil, volume.Classify(err)
 		}
 		for _, e := range entries {
-			if e.IsDir() && validID.MatchString(e.Name()) {
+			if e.IsDir() && volume.CheckID(e.Name()) == nil {
 				ids[structs.VolumeID(e.Name())] = true
 			}
 		}
@@ -234,7 +201,7 @@ func (s *Store) List(context.Context) ([]volume.Found, error) {
 	for _, id := range slices.Sorted(maps.Keys(ids)) {
 		v, err := s.acquire(id)
 		if err != nil {
-			return nil, classify(err)
+			return nil, volume.Classify(err)
 		}
 		size, _ := v.size() // 0 without a complete copy
 		found = append(found, volume.Found{ID: id, SizeGiB: size / gib, Generation: v.generation()})
@@ -260,7 +227,7 @@ func (s *Store) Follow(l *volumes.Layout) {
 func (s *Store) call(ctx context.Context, l *volumes.Layout, method func(context.Context, *vol) error) error {
 	v, err := s.acquire(l.ID)
 	if err != nil {
-		return classify(err)
+		return volume.Classify(err)
 	}
 	defer v.release()
 	if err := v.adopt(l, false); err != nil {
@@ -269,16 +236,13 @@ func (s *Store) call(ctx context.Context, l *volumes.Layout, method func(context
 	defer v.wake()
 	ctx, cancel := within(ctx, s.ctx)
 	defer cancel()
-	return classify(method(ctx, v))
+	return volume.Classify(method(ctx, v))
 }
-
-// validID matches the ids that are safe as names of files and exports.
-var validID = regexp.MustCompile(`^[0-9A-Za-z][0-9A-Za-z_-]{0,63}$`)
 
 // acquire returns the volume with an id, which the caller must release.
 func (s *Store) acquire(id structs.VolumeID) (*vol, error) {
-	if !validID.MatchString(string(id)) {
-		return nil, structs.Errorf(structs.KindInvalid, "invalid volume id %q (want letters, digits and dashes)", id)
+	if err := volume.CheckID(id); err != nil {
+		return nil, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -322,15 +286,4 @@ func (v *vol) release() {
 		}
 	}
 	v.store.users.Done()
-}
-
-// classify gives an error a kind.
-func classify(err error) error {
-	switch {
-	case err == nil || structs.KindOf(err) != structs.KindInternal:
-		return err
-	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
-		return structs.Errorf(structs.KindNoCapacity, "%w", err)
-	}
-	return structs.Errorf(structs.KindUnavailable, "%w", err)
 }

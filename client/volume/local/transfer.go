@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/client/volume/diskspace"
 	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
@@ -88,7 +89,7 @@ func (v *vol) sendLayers(ctx context.Context, r *request, conn io.WriteCloser) e
 			if info.Length, err = f.Seek(0, io.SeekEnd); err != nil {
 				return err
 			}
-			files, info.Allocated = append(files, f), allocated(f.Name())
+			files, info.Allocated = append(files, f), diskspace.Allocated(f.Name())
 		}
 		answer.Layers = append(answer.Layers, info)
 	}

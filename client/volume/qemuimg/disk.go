@@ -36,11 +36,13 @@ func (n Node) driver() string {
 type Disk struct {
 	Node       Node
 	Passphrase []byte
+	// Env has the variables, as NAME=value, that a program needs to open the node.
+	Env []string
 }
 
 // Decrypted returns the payload of a disk in the LUKS format.
 func (d Disk) Decrypted(passphrase []byte) Disk {
-	return Disk{Node{"driver": "luks", "key-secret": secretID, "file": d.Node}, passphrase}
+	return Disk{Node{"driver": "luks", "key-secret": secretID, "file": d.Node}, passphrase, d.Env}
 }
 
 // Image returns the disk in a file of format raw or qcow2. A file that refers to others is

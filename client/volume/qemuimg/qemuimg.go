@@ -12,10 +12,11 @@ import (
 	"maps"
 	"os"
 	"os/exec"
-	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/client/volume/program"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -52,7 +53,7 @@ func Read(ctx context.Context, from *driver.Volume, path, format string) error {
 	if err := os.WriteFile(path, nil, 0o600); err != nil {
 		return err
 	}
-	if _, err = run(ctx, source.Passphrase, "convert", "-O", format, source.Node.name(), literal(path)); err != nil {
+	if _, err = run(ctx, source, "convert", "-O", format, source.Node.name(), literal(path)); err != nil {
 		_ = os.Remove(path)
 	}
 	return err
@@ -76,11 +77,11 @@ func Copy(ctx context.Context, source, target Disk, targetIsZero bool) error {
 	if targetIsZero {
 		args = append(args, "--target-is-zero")
 	}
-	passphrase := target.Passphrase
-	if passphrase == nil {
-		passphrase = source.Passphrase
+	both := Disk{Passphrase: target.Passphrase, Env: slices.Concat(source.Env, target.Env)}
+	if both.Passphrase == nil {
+		both.Passphrase = source.Passphrase
 	}
-	_, err = run(ctx, passphrase, "convert", append(args, source.Node.name(), target.Node.name())...)
+	_, err = run(ctx, both, "convert", append(args, source.Node.name(), target.Node.name())...)
 	return err
 }
 
@@ -90,7 +91,7 @@ func Size(ctx context.Context, d Disk) (int64, error) {
 	if _, chained := top["backing"]; chained {
 		top["backing"] = nil // this command refuses options for the files that it does not open
 	}
-	out, err := run(ctx, d.Passphrase, "info", "--output=json", top.name())
+	out, err := run(ctx, d, "info", "--output=json", top.name())
 	if err != nil {
 		return 0, err
 	}
@@ -105,8 +106,27 @@ func Size(ctx context.Context, d Disk) (int64, error) {
 
 // Create makes an empty qcow2 file.
 func Create(ctx context.Context, path string, size int64) error {
-	_, err := run(ctx, nil, "create", "-f", "qcow2", literal(path), strconv.FormatInt(size, 10))
+	_, err := run(ctx, Disk{}, "create", "-f", "qcow2", literal(path), strconv.FormatInt(size, 10))
 	return err
+}
+
+// LUKSHeader makes a file at path that begins with a LUKS header, and returns its disk and the length
+// of the header. A larger disk to which it is copied has a larger payload. The key derivation is
+// short, so the passphrase must be random.
+func LUKSHeader(ctx context.Context, path string, passphrase []byte) (header Disk, length int64, err error) {
+	if len(passphrase) == 0 {
+		return Disk{}, 0, structs.Errorf(structs.KindInvalid, "an encrypted volume needs a passphrase")
+	}
+	const payload = 1 << 20
+	if err := CreateLUKS(ctx, path, payload, passphrase); err != nil {
+		return Disk{}, 0, err
+	}
+	info, err := os.Stat(path)
+	if err != nil {
+		return Disk{}, 0, err
+	}
+	header, err = Image(path, "raw")
+	return header, info.Size() - payload, err
 }
 
 // CreateLUKS makes a sparse raw file with a LUKS header and size bytes after it. The key derivation
@@ -114,8 +134,8 @@ func Create(ctx context.Context, path string, size int64) error {
 func CreateLUKS(ctx context.Context, path string, size int64, passphrase []byte) (err error) {
 	// QEMU times the key derivation, and gives up if the kernel has accounted no CPU time to it yet.
 	for range 10 {
-		_, err = run(ctx, passphrase, "create", "-f", "luks", "-o", "iter-time=10,key-secret="+secretID,
-			literal(path), strconv.FormatInt(size, 10))
+		_, err = run(ctx, Disk{Passphrase: passphrase}, "create", "-f", "luks", "-o",
+			"iter-time=10,key-secret="+secretID, literal(path), strconv.FormatInt(size, 10))
 		if err == nil || !strings.Contains(err.Error(), "accurate CPU usage") {
 			break
 		}
@@ -125,14 +145,14 @@ func CreateLUKS(ctx context.Context, path string, size int64, passphrase []byte)
 
 // Grow sets the size of a disk that no other process has open. It fails if the disk is larger.
 func Grow(ctx context.Context, n Node, size int64) error {
-	_, err := run(ctx, nil, "resize", "-f", n.driver(), n.name(), strconv.FormatInt(size, 10))
+	_, err := run(ctx, Disk{}, "resize", "-f", n.driver(), n.name(), strconv.FormatInt(size, 10))
 	return err
 }
 
 // Commit writes the data of a qcow2 node into its backing node, and leaves the node itself
 // unchanged. A rate of 0 bytes per second is no limit.
 func Commit(ctx context.Context, n Node, rate int64) error {
-	_, err := run(ctx, nil, "commit", "-d", "-t", "writeback", "-r", strconv.FormatInt(rate, 10), n.name())
+	_, err := run(ctx, Disk{}, "commit", "-d", "-t", "writeback", "-r", strconv.FormatInt(rate, 10), n.name())
 	return err
 }
 
@@ -144,19 +164,16 @@ func literal(path string) string {
 	return "./" + path
 }
 
-func run(ctx context.Context, passphrase []byte, command string, args ...string) ([]byte, error) {
+// run executes a command with the passphrase and the environment of a disk.
+func run(ctx context.Context, d Disk, command string, args ...string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, Program, command)
-	if passphrase != nil {
+	if d.Passphrase != nil {
 		cmd.Args = append(cmd.Args, "--object", "secret,file=/dev/stdin,id="+secretID)
-		cmd.Stdin = bytes.NewReader(passphrase)
+		cmd.Stdin = bytes.NewReader(d.Passphrase)
 	}
 	cmd.Args = append(cmd.Args, args...)
-	cmd.Env = append(os.Environ(), "LC_ALL=C")
-	endWithParent(cmd)
-	// To Linux the parent is the thread, which another goroutine could lock and end.
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	out, err := cmd.Output()
+	cmd.Env = append(os.Environ(), d.Env...)
+	out, err := program.Output(cmd)
 	var exit *exec.ExitError
 	switch {
 	case err == nil:
@@ -169,11 +186,11 @@ func run(ctx context.Context, passphrase []byte, command string, args ...string)
 		return nil, err
 	}
 	message := strings.TrimSpace(string(exit.Stderr))
-	return nil, structs.Errorf(kindOf(message), "qemu-img %s: %w: %s", command, err, message)
+	return nil, structs.Errorf(KindOf(message), "qemu-img %s: %w: %s", command, err, message)
 }
 
-// kindOf classifies a message of qemu-img.
-func kindOf(message string) structs.Kind {
+// KindOf classifies a message of one of QEMU's programs.
+func KindOf(message string) structs.Kind {
 	switch {
 	case strings.Contains(message, "No space left"), strings.Contains(message, "quota exceeded"):
 		return structs.KindNoCapacity

@@ -79,7 +79,7 @@ func TestImagesCannotNameOtherFiles(t *testing.T) {
 	disk := rawFile(t, filepath.Join(dir, "disk"), make([]byte, mib))
 	for _, option := range []string{"backing_fmt=raw,backing_file=", "data_file="} {
 		image := filepath.Join(dir, "image")
-		_, err := run(t.Context(), nil, "create", "-f", "qcow2", "-o", option+secret, image, "1M")
+		_, err := run(t.Context(), Disk{}, "create", "-f", "qcow2", "-o", option+secret, image, "1M")
 		require.NoError(t, err)
 		require.ErrorContains(t, Write(t.Context(), image, "qcow2", disk), "which is not allowed")
 

@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"time"
 )
@@ -39,7 +40,19 @@ func (d Daemon) path(name string) string { return filepath.Join(string(d), name)
 // Start runs the daemon in its existing directory, and returns when it has processed its arguments.
 // It closes listener. If the daemon fails, the error has its messages.
 func (d Daemon) Start(ctx context.Context, listener *os.File, args ...string) error {
-	if err := d.spawn(listener, args); err != nil {
+	return d.StartWith(ctx, Inherited{}, listener, args...)
+}
+
+// Inherited is what a daemon gets from the process that starts it.
+type Inherited struct {
+	Env []string // additional variables, as NAME=value
+	// Files stay open, with their locks, for as long as the daemon lives. The caller closes its own.
+	Files []*os.File
+}
+
+// StartWith is Start for a daemon that inherits variables or files.
+func (d Daemon) StartWith(ctx context.Context, in Inherited, listener *os.File, args ...string) error {
+	if err := d.spawn(in, listener, args); err != nil {
 		return fmt.Errorf("cannot start %s: %w", Program, err)
 	}
 	err := d.awaitStart(ctx)
@@ -65,9 +78,9 @@ func (d Daemon) awaitStart(ctx context.Context) error {
 	return ctx.Err()
 }
 
-func (d Daemon) spawn(listener *os.File, args []string) error {
+func (d Daemon) spawn(in Inherited, listener *os.File, args []string) error {
 	defer func() { _ = listener.Close() }()
-	program, err := exec.LookPath(Program)
+	path, err := exec.LookPath(Program)
 	if err != nil {
 		return err
 	}
@@ -84,7 +97,7 @@ func (d Daemon) spawn(listener *os.File, args []string) error {
 	}()
 
 	// The shell records the pid even if this process is killed meanwhile.
-	cmd := exec.Command("/bin/sh", append([]string{"-c", `"$0" "$@" <&7 & echo $! >&3`, program}, args...)...)
+	cmd := exec.Command("/bin/sh", append([]string{"-c", `"$0" "$@" <&7 & echo $! >&3`, path}, args...)...)
 	cmd.Args = append(cmd.Args, "--chardev", "socket,id=qmp,fd=4,server=on,wait=off", "--monitor", "chardev=qmp")
 	// A second monitor writes events to a file, also while no caller is connected. The daemon holds
 	// both ends of its input, because the end of the input would turn the events off.
@@ -94,8 +107,9 @@ func (d Daemon) spawn(listener *os.File, args []string) error {
 	_, err = feed.WriteString(`{"execute":"qmp_capabilities"}`)
 	cmd.ExtraFiles = []*os.File{keep(createLocked(d.path(pidFile))), keep(Listen(d.path(monitorFile), -1)),
 		keep(feed, err), listener, input}
+	cmd.ExtraFiles = append(cmd.ExtraFiles, in.Files...)
 	cmd.Stdout, cmd.Stderr = keep(os.Create(d.path(eventsFile))), keep(os.Create(d.path(logFile)))
-	cmd.Dir, cmd.Env = "/", append(os.Environ(), "LC_ALL=C")
+	cmd.Dir, cmd.Env = "/", slices.Concat(os.Environ(), in.Env, []string{"LC_ALL=C"})
 	if failures != nil {
 		return failures
 	}
@@ -135,6 +149,20 @@ func (d Daemon) Kill() error {
 		if p := d.Process(); p != nil {
 			_ = p.Kill()
 			_ = p.Release()
+		}
+	}
+	return nil
+}
+
+// Quit asks the daemon to finish its requests and close its disks, and returns nil when it has done so
+// and exited. After an error the daemon may still be running.
+func (d Daemon) Quit(ctx context.Context) error {
+	if err := d.Call(ctx, "quit", nil, nil); err != nil {
+		return err
+	}
+	for ; d.Running(); time.Sleep(2 * time.Millisecond) {
+		if ctx.Err() != nil {
+			return ctx.Err()
 		}
 	}
 	return nil

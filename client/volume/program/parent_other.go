@@ -1,6 +1,6 @@
 //go:build !linux
 
-package qemuimg
+package program
 
 import "os/exec"
 

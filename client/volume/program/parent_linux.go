@@ -1,4 +1,4 @@
-package qemuimg
+package program
 
 import (
 	"os/exec"

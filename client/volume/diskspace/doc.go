@@ -1,0 +1,2 @@
+// Package diskspace measures file systems and sparse files.
+package diskspace

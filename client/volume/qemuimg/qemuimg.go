@@ -199,3 +199,8 @@ func KindOf(message string) structs.Kind {
 	}
 	return structs.KindUnavailable
 }
+
+// IsLocked reports whether one of QEMU's programs has failed because another has locked a file.
+func IsLocked(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "Failed to get") && strings.Contains(err.Error(), `" lock`)
+}

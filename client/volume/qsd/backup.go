@@ -1,0 +1,95 @@
+package qsd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+const (
+	backupJob  = "backup"
+	backupNode = "backup-target"
+
+	// cleanTimeout limits the end of a backup whose context has ended.
+	cleanTimeout = 30 * time.Second
+)
+
+type jobInfo struct{ ID, Status, Error string }
+
+// Backup copies a node, as it is at the start of the call, to an existing disk of the same size. Clients
+// continue to write meanwhile. Calls for one daemon must not overlap; a call cancels the backup that a
+// killed process has left.
+func (d Daemon) Backup(ctx context.Context, source string, target qemuimg.Node) error {
+	if err := d.endBackup(ctx); err != nil {
+		return err
+	}
+	err := d.runBackup(ctx, source, target)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanTimeout)
+	defer cancel()
+	return cmp.Or(err, d.endBackup(ctx))
+}
+
+func (d Daemon) runBackup(ctx context.Context, source string, target qemuimg.Node) error {
+	node := qemuimg.Node{"node-name": backupNode, "detect-zeroes": "on"}
+	maps.Copy(node, target)
+	if err := d.Call(ctx, "blockdev-add", node, nil); err != nil {
+		return err
+	}
+	err := d.Call(ctx, "blockdev-backup", qemuimg.Node{"job-id": backupJob, "device": source, "target": backupNode,
+		"sync": "full", "auto-dismiss": false}, nil)
+	if err != nil {
+		return err
+	}
+	job, err := d.awaitBackup(ctx)
+	switch {
+	case err != nil:
+		return err
+	case job == nil:
+		return errors.New("the daemon was replaced during a backup")
+	case job.Error != "":
+		return structs.Errorf(qemuimg.KindOf(job.Error), "the backup has failed: %s", job.Error)
+	}
+	return nil
+}
+
+// awaitBackup waits for the end of the backup, and returns nil if the daemon has none.
+func (d Daemon) awaitBackup(ctx context.Context) (*jobInfo, error) {
+	for pause := 5 * time.Millisecond; ; pause = min(2*pause, 250*time.Millisecond) {
+		var jobs []jobInfo
+		if err := d.Call(ctx, "query-jobs", nil, &jobs); err != nil {
+			return nil, err
+		}
+		i := slices.IndexFunc(jobs, func(j jobInfo) bool { return j.ID == backupJob })
+		if i < 0 {
+			return nil, nil
+		}
+		if jobs[i].Status == "concluded" {
+			return &jobs[i], nil
+		}
+		time.Sleep(pause)
+	}
+}
+
+// endBackup cancels the backup and closes its target, as far as they exist.
+func (d Daemon) endBackup(ctx context.Context) error {
+	_ = d.Call(ctx, "job-cancel", qemuimg.Node{"id": backupJob}, nil) // fails unless the job runs
+	job, err := d.awaitBackup(ctx)
+	if job != nil {
+		err = d.Call(ctx, "job-dismiss", qemuimg.Node{"id": backupJob}, nil)
+	}
+	if err != nil {
+		return err
+	}
+	err = d.Call(ctx, "blockdev-del", qemuimg.Node{"node-name": backupNode}, nil)
+	if err != nil && strings.Contains(err.Error(), "Failed to find node") {
+		return nil
+	}
+	return err
+}

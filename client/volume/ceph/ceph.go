@@ -1,0 +1,145 @@
+// Package ceph is the volume store for a pool of a Ceph cluster. It uses the programs rbd and ceph and
+// QEMU's rbd driver, and needs no rights beyond Ceph's profile "rbd" for the pool.
+//
+// A volume is an RBD image with the volume's id as its name, and a snapshot is an RBD snapshot. Clones
+// are full copies. The records of package shared are in the image's metadata, where a claim is named
+// after the address of its daemon. Fencing puts that address on the cluster's blocklist.
+//
+// Images do not have the feature exclusive-lock, because several hosts may write at once.
+package ceph
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/kilonova-cloud/kilonova/client/volume/program"
+	"github.com/kilonova-cloud/kilonova/client/volume/shared"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+)
+
+const (
+	gib = 1 << 30
+
+	pollInterval = 5 * time.Second
+	// identityLifetime is how long the id of the pool is remembered. Asking costs two runs of Python.
+	identityLifetime = 10 * time.Second
+)
+
+// Config configures a store.
+type Config struct {
+	Pool string
+	// User is the cephx user, without "client.". The default is admin.
+	User string
+	// ConfigFile and Keyring are paths. If one is "", Ceph looks in its usual places.
+	ConfigFile, Keyring string
+
+	// RunDir is described at shared.Config.
+	RunDir string
+	HostID structs.HostID
+	Logger hclog.Logger
+}
+
+// New returns a store, which the caller must close. It does not contact the cluster.
+func New(cfg Config) (*shared.Store, error) {
+	return newStore(cfg, pollInterval, func() error { return nil })
+}
+
+func newStore(cfg Config, poll time.Duration, step func() error) (*shared.Store, error) {
+	if cfg.Pool == "" || strings.ContainsAny(cfg.Pool, "/@") || strings.HasPrefix(cfg.Pool, "-") {
+		return nil, structs.Errorf(structs.KindInvalid, `invalid pool %q (want a name such as "volumes")`, cfg.Pool)
+	}
+	if strings.HasPrefix(cfg.User, "client.") {
+		return nil, structs.Errorf(structs.KindInvalid, `invalid user %q (want a name without "client.")`, cfg.User)
+	}
+	for _, path := range []*string{&cfg.ConfigFile, &cfg.Keyring} {
+		if *path == "" {
+			continue
+		}
+		var err error
+		if *path, err = filepath.Abs(*path); err != nil { // daemons have another working directory
+			return nil, err
+		}
+	}
+	cfg.User = cmp.Or(cfg.User, "admin")
+	if cfg.Logger == nil {
+		cfg.Logger = hclog.NewNullLogger()
+	}
+	return shared.New(&pool{cfg: cfg, step: step},
+		shared.Config{RunDir: cfg.RunDir, HostID: cfg.HostID, Logger: cfg.Logger, PollInterval: poll, Step: step})
+}
+
+// pool implements shared.Backend.
+type pool struct {
+	cfg      Config
+	step     func() error // called before each change
+	identity atomic.Pointer[identity]
+}
+
+type identity struct {
+	id   string
+	seen time.Time
+}
+
+// Identify implements shared.Backend.
+func (p *pool) Identify(ctx context.Context) (string, error) {
+	if known := p.identity.Load(); known != nil && time.Since(known.seen) < identityLifetime {
+		return known.id, nil
+	}
+	info, err := p.Info(ctx)
+	if err != nil {
+		return "", err
+	}
+	return info.Shared, nil
+}
+
+// usage is a pool in the output of "ceph df detail".
+type usage struct {
+	Name  string
+	ID    int64
+	Stats struct {
+		Stored    int64
+		Available int64 `json:"max_avail"`
+		Quota     int64 `json:"quota_bytes"`
+	}
+}
+
+func (u usage) free() int64 {
+	if u.Stats.Quota > 0 {
+		return min(u.Stats.Available, max(u.Stats.Quota-u.Stats.Stored, 0))
+	}
+	return u.Stats.Available
+}
+
+// Info implements shared.Backend.
+func (p *pool) Info(ctx context.Context) (*volumes.StoreInfo, error) {
+	if err := cmp.Or(program.Need("ceph", "ceph-common"), program.Need("rbd", "ceph-common")); err != nil {
+		return nil, err
+	}
+	var cluster struct{ FSID string }
+	if err := p.query(ctx, &cluster, "ceph", "fsid"); err != nil {
+		return nil, err
+	}
+	var df struct{ Pools []usage }
+	if err := p.query(ctx, &df, "ceph", "df", "detail"); err != nil {
+		return nil, err
+	}
+	i := slices.IndexFunc(df.Pools, func(u usage) bool { return u.Name == p.cfg.Pool })
+	if i < 0 {
+		return nil, structs.Errorf(structs.KindUnavailable, "the Ceph cluster %s reports no pool %q", cluster.FSID,
+			p.cfg.Pool)
+	}
+	u := df.Pools[i]
+	id := fmt.Sprintf("%s/%d", cluster.FSID, u.ID)
+	p.identity.Store(&identity{id: id, seen: time.Now()})
+	return &volumes.StoreInfo{Kind: "ceph", Shared: id, TotalGiB: (u.Stats.Stored + u.free()) / gib,
+		FreeGiB: u.free() / gib}, nil
+}

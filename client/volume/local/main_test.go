@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"go.uber.org/goleak"
 
 	"github.com/kilonova-cloud/kilonova/client/volume"
@@ -48,8 +47,7 @@ func open(t testing.TB, configure func(*Config)) storetest.Open {
 		cfg := Config{Dir: h.Dir, RunDir: h.RunDir, HostID: h.ID, Cluster: h.Cluster,
 			Address: netip.MustParseAddr("127.0.0.1"), CheckInterval: 200 * time.Millisecond,
 			CopyTimeout: 20 * time.Second,
-			Logger: hclog.New(&hclog.LoggerOptions{Name: string(h.ID), Output: t.Output(), Level: hclog.Debug,
-				TimeFormat: "04:05.000"})}
+			Logger:      h.Logger(t)}
 		if configure != nil {
 			configure(&cfg)
 		}

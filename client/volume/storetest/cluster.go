@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/client/volume"
@@ -29,6 +30,12 @@ type Host struct {
 	Step func() error
 }
 
+// Logger returns a logger that writes the messages of the host to a test.
+func (h Host) Logger(t testing.TB) hclog.Logger {
+	return hclog.New(&hclog.LoggerOptions{Name: string(h.ID), Output: t.Output(), Level: hclog.Debug,
+		TimeFormat: "04:05.000"})
+}
+
 // Open returns a new store for a host.
 type Open func(Host) (volume.Store, error)
 
@@ -40,6 +47,8 @@ type Cluster struct {
 	t    testing.TB
 	open Open
 	root string
+	// shared identifies the storage of stores that share one.
+	shared string
 
 	untilCrash atomic.Int64 // steps
 	restarts   sync.WaitGroup
@@ -51,6 +60,7 @@ type Cluster struct {
 	readers  map[structs.VolumeID][]structs.HostID
 	agents   map[structs.HostID]*agent
 	isolated map[structs.HostID]bool // from the servers
+	stall    *stall
 }
 
 // agent is one run of the agent of a host.
@@ -80,22 +90,29 @@ func NewCluster(t testing.TB, open Open, hosts ...structs.HostID) *Cluster {
 			c.Stop(host)
 		}
 		for _, host := range hosts {
-			c.clean(host)
+			c.clean(host, "")
+		}
+		if c.shared != "" {
+			c.clean(hosts[0], hosts[0])
 		}
 		require.NoError(t, os.RemoveAll(root))
 	})
 	for _, host := range hosts {
 		c.Start(host)
 	}
+	info, err := c.Store(hosts[0]).Info(t.Context())
+	require.NoError(t, err)
+	c.shared = info.Shared
 	return c
 }
 
-// clean deletes the volumes of a host with a store that follows no layout.
-func (c *Cluster) clean(host structs.HostID) {
+// clean deletes the volumes of a host with a store that follows no layout. Shared data is deleted
+// only by its engine.
+func (c *Cluster) clean(host, engine structs.HostID) {
 	a := c.newAgent(host)
 	defer a.stop()
 	for id, l := range c.layouts {
-		last := &volumes.Layout{ID: id, Generation: l.Generation + 1}
+		last := &volumes.Layout{ID: id, Generation: l.Generation + 1, Engine: engine, Shared: c.shared}
 		if err := a.store.Delete(context.Background(), last); err != nil {
 			c.t.Errorf("cannot delete volume %s on host %s: %v", id, host, err)
 		}
@@ -123,7 +140,7 @@ func (c *Cluster) newAgent(host structs.HostID) *agent {
 
 func (a *agent) stop() {
 	a.cancel()
-	if r, ok := a.store.(volume.Replicator); ok {
+	if r, ok := a.store.(interface{ Close() }); ok {
 		r.Close()
 	}
 	a.serving.Wait()
@@ -184,7 +201,40 @@ func (c *Cluster) CrashAt(n int) (happened bool) {
 	return happened
 }
 
+// stall holds up one step of a host.
+type stall struct {
+	host             structs.HostID
+	steps            int // until the one that waits
+	reached, resumed chan struct{}
+}
+
+// StallAt makes the nth step of a host from now wait until resume is called. It closes reached when the
+// step waits.
+func (c *Cluster) StallAt(host structs.HostID, n int) (reached <-chan struct{}, resume func()) {
+	s := &stall{host: host, steps: n, reached: make(chan struct{}), resumed: make(chan struct{})}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.stall = s
+	return s.reached, sync.OnceFunc(func() { close(s.resumed) })
+}
+
+func (a *agent) awaitStall() {
+	a.cluster.mu.Lock()
+	s := a.cluster.stall
+	waits := false
+	if s != nil && s.host == a.host {
+		s.steps--
+		waits = s.steps == 0
+	}
+	a.cluster.mu.Unlock()
+	if waits {
+		close(s.reached)
+		<-s.resumed
+	}
+}
+
 func (a *agent) step() error {
+	a.awaitStall()
 	c := a.cluster
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -40,7 +40,7 @@ func (s *suite) crashInCreate() {
 		v := s.cluster.Place(s.Copies...)
 		crash(v, "", Create(volume.Source{Image: s.imageFile(n)}), nil)
 		s.expectLastCopy(v, "", n, 0)
-		v.Update(func(l *volumes.Layout) { *l = volumes.Layout{ID: l.ID, Generation: l.Generation + 1} })
+		v.Abandon()
 		for _, host := range s.Copies {
 			crash(v, host, Delete, nil)
 			require.Nil(s, s.found(host, v))

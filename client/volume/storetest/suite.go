@@ -3,6 +3,7 @@ package storetest
 import (
 	"bytes"
 	"context"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -23,7 +24,8 @@ const gib = 1 << 30
 // Config describes the store to test and where its volumes are.
 type Config struct {
 	Open Open
-	// Copies are the hosts of the data, and Guest is the host that uses it.
+	// Copies are the hosts of the data, and Guest is the host that uses it. With shared
+	// storage, Copies are two hosts that may get the engine, and Guest is the first of them.
 	Copies []structs.HostID
 	Guest  structs.HostID
 	// NoData is for a store that keeps nothing beyond its process. Other stores must return NBD disks
@@ -31,6 +33,8 @@ type Config struct {
 	NoData bool
 	// FirstStep and Stride select the steps at which a store crashes. The default is every step.
 	FirstStep, Stride int
+	// Shared is set for stores that share their storage.
+	Shared *Shared
 }
 
 // suite is one test with its own cluster.
@@ -51,6 +55,9 @@ func Run(t *testing.T, cfg Config) {
 		"crash in create": (*suite).crashInCreate, "crash in connect": (*suite).crashInConnect,
 		"crash in snapshot": (*suite).crashInSnapshot, "crash in revert": (*suite).crashInRevert,
 		"crash in grow": (*suite).crashInGrow, "crash in export": (*suite).crashInExport,
+	}
+	if cfg.Shared != nil {
+		maps.Copy(tests, sharedTests)
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -108,11 +115,16 @@ func (s *suite) expectExport(v *Volume, id structs.SnapshotID, values ...byte) {
 }
 
 // expectLastCopy leaves the volume with only its last copy that is in sync, and checks that one.
+// Shared data is checked on the last host.
 func (s *suite) expectLastCopy(v *Volume, id structs.SnapshotID, values ...byte) {
 	s.Helper()
 	v.Update(func(l *volumes.Layout) {
 		l.Use()
-		l.TakeOver(l.InSync()[len(l.InSync())-1], 1)
+		hosts := l.InSync()
+		if s.Shared != nil {
+			hosts = s.Copies
+		}
+		l.TakeOver(hosts[len(hosts)-1], 1)
 	})
 	s.expectExport(v, id, values...)
 }
@@ -132,6 +144,18 @@ func (s *suite) found(host structs.HostID, v *Volume) *volume.Found {
 		return &list[i]
 	}
 	return nil
+}
+
+// expectSize checks the size of the first copy, or of shared data.
+func (s *suite) expectSize(v *Volume, sizeGiB int64) {
+	s.Helper()
+	if s.Shared == nil {
+		require.Equal(s, sizeGiB, s.found(v.Layout().InSync()[0], v).SizeGiB)
+		return
+	}
+	disk, release := v.Export("")
+	defer release()
+	require.Equal(s, sizeGiB*gib, s.size(disk))
 }
 
 func (s *suite) expectKind(kind structs.Kind, err error) {
@@ -156,7 +180,9 @@ func (s *suite) attach() {
 	require.True(s, info.Kind != "" && info.TotalGiB > 0 && info.FreeGiB <= info.TotalGiB, "%+v", info)
 
 	v := s.create(volume.Source{})
-	require.Equal(s, &volume.Found{ID: v.ID, SizeGiB: 1, Generation: 2}, s.found(s.Copies[0], v))
+	if s.Shared == nil {
+		require.Equal(s, &volume.Found{ID: v.ID, SizeGiB: 1, Generation: 2}, s.found(s.Copies[0], v))
+	}
 	disk := v.Attach(s.Guest)
 	require.Equal(s, string(v.ID), disk.ID)
 	s.fill(disk, 1, 0, 2)
@@ -177,12 +203,14 @@ func (s *suite) attach() {
 
 	v.Use()
 	s.twice(v, s.Guest, Disconnect)
-	require.Len(s, v.Layout().InSync(), len(s.Copies))
+	if s.Shared == nil {
+		require.Len(s, v.Layout().InSync(), len(s.Copies))
+	}
 	s.expect(v.Attach(s.Guest), 3, 0, 2)
 	v.Detach(s.Guest)
 	s.expectLastCopy(v, "", 3, 0, 2)
 
-	v.Update(func(l *volumes.Layout) { *l = volumes.Layout{ID: l.ID, Generation: l.Generation + 1} })
+	v.Abandon()
 	for _, host := range s.hosts() {
 		s.twice(v, host, Delete)
 		require.Nil(s, s.found(host, v))
@@ -268,7 +296,7 @@ func (s *suite) grow() {
 	s.twice(v, "", Snapshot("small"))
 	s.twice(v, "", Grow(3))
 	s.twice(v, "", Grow(2))
-	require.EqualValues(s, 3, s.found(v.Layout().InSync()[0], v).SizeGiB)
+	s.expectSize(v, 3)
 	if s.NoData {
 		return
 	}
@@ -295,7 +323,7 @@ func (s *suite) clone() {
 		l := v.Update(func(l *volumes.Layout) { l.SizeGiB = 2 })
 		s.cluster.AllowRead(l.Engine, source.ID)
 		s.twice(v, "", Create(volume.Source{Volume: source.Layout(), Snapshot: id}))
-		require.EqualValues(s, 2, s.found(l.Engine, v).SizeGiB)
+		s.expectSize(v, 2)
 	}
 	s.fill(disk, 3, 3)
 	s.twice(source, "", DeleteSnapshot("old"))
@@ -346,25 +374,39 @@ func (s *suite) fence() {
 		l.Use()
 		l.TakeOver(s.Copies[len(s.Copies)-1], 1)
 	})
+	if s.Shared != nil && s.Shared.CannotEvict {
+		s.expectRefusedFence(v)
+	}
 	s.twice(v, "", Fence)
 	if s.NoData {
 		return
 	}
-	ctx, cancel := context.WithCancel(s.Context())
-	defer cancel()
-	result := make(chan error, 1)
-	go func() {
-		conn, err := nbd.Dial(ctx, disk.NBD.Socket, disk.NBD.Export)
-		if err == nil {
-			err = conn.Write(make([]byte, BlockSize), 0)
-			conn.Close()
-		}
-		result <- err
-	}()
+	refused := s.startRefusedWrite(disk)
 	// The old guest has as much time as the new user needs.
 	next := v.Connect(v.Layout().Engine)
 	s.fill(next, 0, 2)
 	s.expectExport(v, "", 1, 2)
-	cancel()
-	require.Error(s, <-result, "a write of the old generation was acknowledged")
+	refused()
+}
+
+// startRefusedWrite begins to write zeros to the first block of a disk. The function that it returns
+// ends the attempt, and checks that it has not succeeded.
+func (s *suite) startRefusedWrite(disk *driver.Volume) (check func()) {
+	ctx, cancel := context.WithCancel(s.Context())
+	result := make(chan error, 1)
+	go func() { result <- writeZeros(ctx, disk) }()
+	return func() {
+		cancel()
+		require.Error(s, <-result, "a write of the old generation was acknowledged")
+	}
+}
+
+// writeZeros makes one attempt to write the first block of a disk.
+func writeZeros(ctx context.Context, disk *driver.Volume) error {
+	conn, err := nbd.Dial(ctx, disk.NBD.Socket, disk.NBD.Export)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	return conn.Write(make([]byte, BlockSize), 0)
 }

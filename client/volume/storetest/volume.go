@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
+	"slices"
 	"testing"
 	"time"
 
@@ -32,11 +33,15 @@ type Volume struct {
 // Method is a call of a store.
 type Method func(context.Context, volume.Store, *volumes.Layout) error
 
-// Place records a volume of 1 GiB with copies on hosts, and its engine on the first.
+// Place records a volume of 1 GiB with copies on hosts, and its engine on the first. A volume in
+// shared storage has no copies.
 func (c *Cluster) Place(hosts ...structs.HostID) *Volume {
 	l := volumes.Layout{ID: structs.VolumeID(rand.Text()), SizeGiB: 1, Generation: 2, Engine: hosts[0]}
 	for _, host := range hosts {
 		l.Copies = append(l.Copies, volumes.Copy{HostID: host})
+	}
+	if l.Shared = c.shared; l.Shared != "" {
+		l.Copies = nil
 	}
 	c.Add(l)
 	return &Volume{ID: l.ID, t: c.t, cluster: c}
@@ -79,8 +84,26 @@ func (v *Volume) Must(host structs.HostID, m Method) {
 	}
 }
 
-// Use sets the hosts that may use the volume.
-func (v *Volume) Use(hosts ...structs.HostID) { v.Update(func(l *volumes.Layout) { l.Use(hosts...) }) }
+// Use sets the hosts that may use the volume. One of them gets the engine of a shared volume.
+func (v *Volume) Use(hosts ...structs.HostID) {
+	v.Update(func(l *volumes.Layout) {
+		l.Use(hosts...)
+		if l.Shared != "" && len(hosts) > 0 && !slices.Contains(hosts, l.Engine) {
+			l.TakeOver(hosts[0], 1)
+		}
+	})
+}
+
+// Abandon changes the layout to the one with which all hosts delete the volume.
+func (v *Volume) Abandon() {
+	v.Update(func(l *volumes.Layout) {
+		last := volumes.Layout{ID: l.ID, Generation: l.Generation + 1, Shared: l.Shared}
+		if l.Shared != "" {
+			last.Engine = l.Engine
+		}
+		*l = last
+	})
+}
 
 // Connect connects a host that may use the volume.
 func (v *Volume) Connect(host structs.HostID) (disk *driver.Volume) {

@@ -30,8 +30,9 @@ const (
 	gib = 1 << 30
 
 	pollInterval = 5 * time.Second
-	// identityLifetime is how long the id of the pool is remembered. Asking costs two runs of Python.
-	identityLifetime = 10 * time.Second
+	// infoLifetime is how long the id and the space of the pool are remembered. Each call of the store
+	// needs the id, and asking starts Python twice.
+	infoLifetime = 10 * time.Second
 )
 
 // Config configures a store.
@@ -79,26 +80,35 @@ func newStore(cfg Config, poll time.Duration, step func() error) (*shared.Store,
 
 // pool implements shared.Backend.
 type pool struct {
-	cfg      Config
-	step     func() error // called before each change
-	identity atomic.Pointer[identity]
+	cfg  Config
+	step func() error // called before each change
+	last atomic.Pointer[answer]
 }
 
-type identity struct {
-	id   string
-	seen time.Time
+type answer struct {
+	info *volumes.StoreInfo
+	at   time.Time
 }
 
 // Identify implements shared.Backend.
 func (p *pool) Identify(ctx context.Context) (string, error) {
-	if known := p.identity.Load(); known != nil && time.Since(known.seen) < identityLifetime {
-		return known.id, nil
-	}
 	info, err := p.Info(ctx)
 	if err != nil {
 		return "", err
 	}
 	return info.Shared, nil
+}
+
+// Info implements shared.Backend.
+func (p *pool) Info(ctx context.Context) (*volumes.StoreInfo, error) {
+	if last := p.last.Load(); last != nil && time.Since(last.at) < infoLifetime {
+		return last.info, nil
+	}
+	info, err := p.askCluster(ctx)
+	if err == nil {
+		p.last.Store(&answer{info: info, at: time.Now()})
+	}
+	return info, err
 }
 
 // usage is a pool in the output of "ceph df detail".
@@ -119,8 +129,7 @@ func (u usage) free() int64 {
 	return u.Stats.Available
 }
 
-// Info implements shared.Backend.
-func (p *pool) Info(ctx context.Context) (*volumes.StoreInfo, error) {
+func (p *pool) askCluster(ctx context.Context) (*volumes.StoreInfo, error) {
 	if err := cmp.Or(program.Need("ceph", "ceph-common"), program.Need("rbd", "ceph-common")); err != nil {
 		return nil, err
 	}
@@ -139,7 +148,6 @@ func (p *pool) Info(ctx context.Context) (*volumes.StoreInfo, error) {
 	}
 	u := df.Pools[i]
 	id := fmt.Sprintf("%s/%d", cluster.FSID, u.ID)
-	p.identity.Store(&identity{id: id, seen: time.Now()})
 	return &volumes.StoreInfo{Kind: "ceph", Shared: id, TotalGiB: (u.Stats.Stored + u.free()) / gib,
 		FreeGiB: u.free() / gib}, nil
 }

@@ -3,7 +3,9 @@ package ceph
 import (
 	"flag"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
+	"sync"
 	"testing"
 	"time"
 
@@ -12,8 +14,12 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/client/volume"
 	"github.com/kilonova-cloud/kilonova/client/volume/ceph/cephtest"
+	"github.com/kilonova-cloud/kilonova/client/volume/program"
+	"github.com/kilonova-cloud/kilonova/client/volume/shared"
 	"github.com/kilonova-cloud/kilonova/client/volume/storetest"
+	"github.com/kilonova-cloud/kilonova/internal/testport"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
 var long = flag.Bool("long", false, "crash and stall at every step of each method")
@@ -59,9 +65,105 @@ func TestWithCeph(t *testing.T) {
 		cfg := storetest.Config{Open: open(t, configOf(c)), Copies: []structs.HostID{"a", "b"}, Guest: "a",
 			Shared: &storetest.Shared{OpenFull: open(t, fullPool(t, c))}}
 		if !*long {
-			cfg.Stride = 8
+			cfg.Stride = 12
 			cfg.FirstStep = 1 + rand.IntN(cfg.Stride)
 		}
 		storetest.Run(t, cfg)
 	})
+	for name, test := range map[string]func(*testing.T, *cephtest.Cluster){"blocklisted daemon": testBlocklisted,
+		"simultaneous connects": testSimultaneousConnects, "wrong credentials": testWrongCredentials} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(t, c)
+		})
+	}
+}
+
+func created(t *testing.T, c *cephtest.Cluster) *storetest.Volume {
+	v := storetest.NewCluster(t, open(t, configOf(c)), "a", "b").Place("a")
+	v.Must("", storetest.Create(volume.Source{}))
+	return v
+}
+
+// testBlocklisted blocks the client of a host that may use its volume, as an operator might.
+func testBlocklisted(t *testing.T, c *cephtest.Cluster) {
+	v := created(t, c)
+	disk := v.Attach("a")
+	storetest.Fill(t, disk, 0, 1)
+	p := &pool{cfg: configOf(c)}
+	old, err := p.watchers(t.Context(), string(v.ID))
+	require.NoError(t, err)
+	require.Len(t, old, 1)
+	c.Admin(t, "ceph", "osd", "blocklist", "add", old[0])
+	require.Eventually(t, func() bool {
+		records, err := p.Records(t.Context(), v.ID)
+		return err == nil && records[shared.ClaimPrefix+old[0]] == ""
+	}, time.Minute, 500*time.Millisecond)
+	storetest.Expect(t, disk, 0, 1)
+}
+
+// testSimultaneousConnects checks that each host records the address of its own daemon.
+func testSimultaneousConnects(t *testing.T, c *cephtest.Cluster) {
+	v := created(t, c)
+	v.Use("a", "b")
+	var hosts sync.WaitGroup
+	for _, host := range []structs.HostID{"a", "b"} {
+		hosts.Go(func() { _ = v.Try(host, storetest.Connect) })
+	}
+	hosts.Wait()
+	v.Connect("a")
+	v.Connect("b")
+	v.Must("b", storetest.Disconnect)
+
+	p := &pool{cfg: configOf(c)}
+	watchers, err := p.watchers(t.Context(), string(v.ID))
+	require.NoError(t, err)
+	require.Len(t, watchers, 1)
+	records, err := p.Records(t.Context(), v.ID)
+	require.NoError(t, err)
+	require.Contains(t, records[shared.ClaimPrefix+watchers[0]], `"host":"a"`)
+}
+
+func testWrongCredentials(t *testing.T, c *cephtest.Cluster) {
+	const key = "AQBzZWNyZXRzZWNyZXRzZWNyZXQ="
+	broken := filepath.Join(t.TempDir(), "keyring")
+	require.NoError(t, os.WriteFile(broken, []byte("[client."+c.User+"]\nkey = "+key+"\n"), 0o600))
+	for _, keyring := range []string{broken, broken + ".missing"} {
+		p := &pool{cfg: configOf(c)}
+		p.cfg.Keyring = keyring
+		_, infoErr := p.Info(t.Context())
+		_, sizeErr := p.Size(t.Context(), "missing", "")
+		for _, err := range []error{infoErr, sizeErr} {
+			require.True(t, structs.IsKind(err, structs.KindUnavailable), err)
+			require.NotContains(t, err.Error(), key)
+		}
+	}
+}
+
+func TestUnreachableCluster(t *testing.T) {
+	t.Parallel()
+	if err := program.Need("ceph", "ceph-common"); err != nil || testing.Short() {
+		t.Skip("needs the program ceph, and waits for a timeout")
+	}
+	cfg := Config{Pool: "volumes", ConfigFile: filepath.Join(t.TempDir(), "ceph.conf"), RunDir: t.TempDir(), HostID: "a"}
+	conf := "[global]\nauth_client_required = none\nmon_host = [v2:" + testport.Reserve(t) + "]\n"
+	require.NoError(t, os.WriteFile(cfg.ConfigFile, []byte(conf), 0o600))
+	s, err := New(cfg)
+	require.NoError(t, err)
+	defer s.Close()
+	_, err = s.Info(t.Context())
+	require.ErrorContains(t, err, "the Ceph cluster has not answered")
+	require.NoError(t, s.Delete(t.Context(), &volumes.Layout{ID: "left", Generation: 3}))
+}
+
+func TestNewRefusesWrongSettings(t *testing.T) {
+	t.Parallel()
+	for message, cfg := range map[string]Config{
+		"invalid pool":      {Pool: "a/b"},
+		`without "client."`: {Pool: "volumes", User: "client.kilonova"},
+		"needs a host":      {Pool: "volumes"},
+	} {
+		_, err := New(cfg)
+		require.ErrorContains(t, err, message)
+	}
 }

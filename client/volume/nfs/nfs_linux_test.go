@@ -1,90 +1,164 @@
 package nfs
 
 import (
+	"bytes"
+	"context"
 	"errors"
-	"flag"
-	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
+	"runtime"
+	"slices"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 
 	"github.com/kilonova-cloud/kilonova/client/volume"
-	"github.com/kilonova-cloud/kilonova/client/volume/qsd"
+	"github.com/kilonova-cloud/kilonova/client/volume/diskspace"
+	"github.com/kilonova-cloud/kilonova/client/volume/shared"
 	"github.com/kilonova-cloud/kilonova/client/volume/storetest"
-	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
-var long = flag.Bool("long", false, "crash and stall at every step of each method")
-
-func TestMain(m *testing.M) {
-	// The tests mostly wait for daemons, so more of them run at once than there are processors.
-	_ = flag.Set("test.parallel", "6")
-	goleak.VerifyTestMain(m)
+func requireKind(t *testing.T, kind structs.Kind, err error) {
+	t.Helper()
+	require.True(t, structs.IsKind(err, kind), "want the kind %q, got %v", kind, err)
 }
 
-// open returns stores for a directory that poll often.
-func open(t testing.TB, dir string, reserveGiB int64) storetest.Open {
-	if err := qsd.NeedPrograms(); err != nil {
-		testtool.Missing(t, err.Error())
-	}
-	return func(h storetest.Host) (volume.Store, error) {
-		cfg := Config{Dir: dir, ReserveGiB: reserveGiB, RunDir: h.RunDir, HostID: h.ID, Logger: h.Logger(t)}
-		return newStore(&directory{cfg: cfg, poll: 500 * time.Millisecond, step: h.Step})
-	}
+// attached returns a volume of the host "a" whose first block has ones.
+func attached(t *testing.T, dir string) (*storetest.Cluster, *storetest.Volume, *driver.Volume) {
+	cluster := storetest.NewCluster(t, open(t, dir, 0), "a")
+	v := cluster.Place("a")
+	v.Must("", storetest.Create(volume.Source{}))
+	disk := v.Attach("a")
+	storetest.Fill(t, disk, 0, 1)
+	return cluster, v, disk
 }
 
-// mount mounts a file system for a test, and skips the test if that is not possible.
-func mount(t *testing.T, args ...string) (dir string) {
-	dir = t.TempDir()
-	if out, err := exec.Command("mount", append(args, dir)...).CombinedOutput(); err != nil {
-		t.Skipf("cannot mount %v: %v: %s", args, err, out)
-	}
-	t.Cleanup(func() { require.NoError(t, syscall.Unmount(dir, syscall.MNT_DETACH)) })
-	return dir
-}
-
-// mountXFS returns a directory with reflinks.
-func mountXFS(t *testing.T) string {
-	device := filepath.Join(t.TempDir(), "xfs")
-	if out, err := exec.Command("mkfs.xfs", "-d", "file,size=8g,name="+device).CombinedOutput(); err != nil {
-		t.Skipf("cannot make an XFS file system: %v: %s", err, out)
-	}
-	return mount(t, "-o", "loop", device)
-}
-
-func hasReflinks(t *testing.T, dir string) bool {
-	from, to := filepath.Join(dir, rawFile), filepath.Join(dir, "clone")
-	require.NoError(t, errors.Join(os.WriteFile(from, make([]byte, 4096), 0o600), os.WriteFile(to, nil, 0o600)))
-	defer func() { require.NoError(t, errors.Join(os.Remove(from), os.Remove(to))) }()
-	return reflink(image(from), image(to))
-}
-
-func TestConformance(t *testing.T) {
+func TestHostsAgreeOnTheID(t *testing.T) {
 	t.Parallel()
-	for name, makeDir := range map[string]func(*testing.T) string{"plain": (*testing.T).TempDir, "xfs": mountXFS} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			dir := makeDir(t)
-			t.Cleanup(func() {
-				left, err := list(filepath.Join(dir, volumesDir))
-				require.NoError(t, err)
-				require.Empty(t, left)
-			})
-			cfg := storetest.Config{Open: open(t, dir, 0), Copies: []structs.HostID{"a", "b"}, Guest: "a",
-				Shared: &storetest.Shared{OpenFull: open(t, dir, 1<<30), CannotEvict: true,
-					OneWriterSnapshots: !hasReflinks(t, dir)}}
-			if !*long {
-				cfg.Stride = 5
-				cfg.FirstStep = 1 + rand.IntN(cfg.Stride)
+	dir := t.TempDir()
+	ids := make([]string, 8)
+	var hosts sync.WaitGroup
+	for i := range ids {
+		hosts.Go(func() {
+			if info, err := (&directory{cfg: Config{Dir: dir}}).Info(t.Context()); err == nil {
+				ids[i] = info.Shared
 			}
-			storetest.Run(t, cfg)
 		})
+	}
+	hosts.Wait()
+	require.NotContains(t, ids, "")
+	require.Len(t, slices.Compact(ids), 1)
+}
+
+func TestMissingDirectoryIsNotCreated(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "missing")
+	s, err := open(t, dir, 0)(storetest.Host{ID: "a", RunDir: t.TempDir()})
+	require.NoError(t, err)
+	defer s.(*shared.Store).Close()
+	_, err = s.Info(t.Context())
+	require.ErrorContains(t, err, "is it mounted")
+	require.NoDirExists(t, dir)
+}
+
+func TestUnmountedDirectory(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	cluster, v, _ := attached(t, dir)
+	require.NoError(t, errors.Join(os.Rename(dir, dir+".away"), os.Mkdir(dir, 0o700)))
+	_, err := cluster.Store("a").Info(t.Context())
+	requireKind(t, structs.KindUnavailable, err)
+	requireKind(t, structs.KindUnavailable, v.Try("", storetest.Connect))
+	requireKind(t, structs.KindUnavailable, v.Try("", storetest.Delete))
+	require.NoError(t, v.Try("", storetest.Disconnect))
+
+	require.NoError(t, os.Remove(dir), "the mount point stays empty")
+	require.NoError(t, os.Rename(dir+".away", dir))
+	storetest.Expect(t, v.Connect("a"), 0, 1)
+}
+
+// TestHungStorage replaces the id by a pipe, which blocks its readers as a dead server does.
+func TestHungStorage(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	cluster, v, disk := attached(t, dir)
+	id, pipe := filepath.Join(dir, idFile), filepath.Join(dir, "pipe")
+	require.NoError(t, errors.Join(os.Link(id, id+".real"), syscall.Mkfifo(pipe, 0o600), os.Link(pipe, pipe+".new"),
+		os.Rename(pipe+".new", id)))
+	defer func() {
+		require.NoError(t, os.Rename(id+".real", id))
+		writer, err := os.OpenFile(pipe, os.O_RDWR, 0)
+		require.NoError(t, errors.Join(err, writer.Close()))
+		v.Must("", storetest.Fence)
+	}()
+
+	before := blockedReaders()
+	for range 20 {
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+		_, err := cluster.Store("a").Info(ctx)
+		requireKind(t, structs.KindUnavailable, err)
+		requireKind(t, structs.KindUnavailable, storetest.Connect(ctx, cluster.Store("a"), v.Layout()))
+		cancel()
+	}
+	require.Less(t, blockedReaders()-before, 10)
+	require.NoError(t, v.Try("", storetest.Disconnect))
+	require.NoFileExists(t, disk.NBD.Socket)
+}
+
+// blockedReaders counts the goroutines that are reading an id, also those of other tests.
+func blockedReaders() int {
+	stacks := make([]byte, 8<<20)
+	return bytes.Count(stacks[:runtime.Stack(stacks, true)], []byte("(*directory).Identify("))
+}
+
+func TestSnapshotsAreSparse(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	_, v, _ := attached(t, dir)
+	v.Must("", storetest.Snapshot("used"))
+	v.Detach("a")
+	v.Must("", storetest.Snapshot("idle"))
+	v.Must("", storetest.Revert("used"))
+	for _, snapshot := range []structs.SnapshotID{"", "used", "idle"} {
+		i, err := (&directory{cfg: Config{Dir: dir}}).find(v.ID, snapshot)
+		require.NoError(t, err)
+		require.Less(t, diskspace.Allocated(string(i)), int64(4<<20), i)
+	}
+}
+
+func TestSnapshotNeedsSpace(t *testing.T) {
+	t.Parallel()
+	dir := mount(t, "-t", "tmpfs", "-o", "size=2g", "tmpfs")
+	if err := os.WriteFile(filepath.Join(dir, "probe"), nil, 0o600); err != nil || !opensDirectly(dir+"/probe") {
+		t.Skip("tmpfs has direct I/O since Linux 6.6")
+	}
+	_, v, disk := attached(t, dir)
+	for n := range int64(64) {
+		storetest.Fill(t, disk, n<<20, 1) // a snapshot needs a cluster of 64 KiB for each
+	}
+	require.NoError(t, syscall.Mount("", dir, "", syscall.MS_REMOUNT, "size=2m"))
+	requireKind(t, structs.KindNoCapacity, v.Try("", storetest.Snapshot("new")))
+	storetest.Fill(t, disk, 0, 2)
+	require.NoError(t, syscall.Mount("", dir, "", syscall.MS_REMOUNT, "size=2g"))
+	v.Must("", storetest.Snapshot("new"))
+}
+
+func opensDirectly(path string) bool {
+	f, err := os.OpenFile(path, syscall.O_DIRECT, 0)
+	return err == nil && f.Close() == nil
+}
+
+func TestLocalLockOption(t *testing.T) {
+	t.Parallel()
+	const mounts = "30 1 0:40 / /a rw - nfs4 s:/a rw,vers=4.2,hard,local_lock=none,addr=10.0.0.1\n" +
+		"31 1 0:41 / /b rw shared:7 - nfs s:/b rw,vers=3,hard,nolock,local_lock=all\n" +
+		"32 1 0:42 / /c rw - nfs s:/c rw,vers=3,local_lock=posix\n"
+	for device, want := range map[string]string{"0:40": "", "0:41": "nolock", "0:42": "local_lock=posix", "0:4": ""} {
+		require.Equal(t, want, localLockOption(mounts, device), device)
 	}
 }

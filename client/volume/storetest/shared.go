@@ -25,7 +25,8 @@ type Shared struct {
 
 var sharedTests = map[string]func(*suite){
 	"two hosts": (*suite).twoHosts, "killed daemon": (*suite).killedDaemon, "return": (*suite).hostReturns,
-	"delete": (*suite).deleteShared, "wrong storage": (*suite).wrongStorage, "full storage": (*suite).fullStorage,
+	"busy guest": (*suite).busyGuest,
+	"delete":     (*suite).deleteShared, "wrong storage": (*suite).wrongStorage, "full storage": (*suite).fullStorage,
 
 	"move in create": (*suite).moveInCreate, "move in snapshot": (*suite).moveInSnapshot,
 	"move in revert": (*suite).moveInRevert, "move in connect": (*suite).moveInConnect,
@@ -159,4 +160,21 @@ func (s *suite) fullStorage() {
 	v := full.Place(s.Guest)
 	s.expectKind(structs.KindNoCapacity, v.Try("", Create(volume.Source{Image: s.imageFile(1)})))
 	s.expectKind(structs.KindNotFound, v.Try("", Connect))
+}
+
+// busyGuest writes with QEMU's own client while a snapshot is taken and the daemon is replaced twice.
+// No write may fail or get lost, and the snapshot must have the blocks up to one point in their order.
+func (s *suite) busyGuest() {
+	v := s.create(volume.Source{})
+	disk := v.Attach(s.Guest)
+	stop := s.startWriter(disk)
+	v.Must("", Snapshot("busy"))
+	require.NoError(s, s.daemon(s.Guest, v).Kill())
+	v.Must("", Grow(2))
+	v.Must("", Grow(3))
+	count := stop()
+	require.Equal(s, count, s.writtenBlocks(disk, count))
+	snapshot, release := v.Export("busy")
+	defer release()
+	require.Positive(s, s.writtenBlocks(snapshot, count))
 }

@@ -13,8 +13,8 @@ COMMIT  := $(shell git describe --always --dirty=+changes --exclude='*' 2>/dev/n
 DATE    := $(shell git log -1 --format=%cI 2>/dev/null)
 LDFLAGS := -s -w -X $(MODULE)/version.Commit=$(COMMIT) -X $(MODULE)/version.Date=$(DATE)
 
-# Packages whose tests run real guests, and so want the processors for themselves. -short leaves the guests out.
-GUESTS := ./drivers/libvirt
+# Packages whose tests run real guests or Ceph, and so want the processors for themselves. -short leaves those out.
+GUESTS := ./drivers/libvirt ./client/volume/ceph
 GO_TEST := go test -race -count=1
 
 .PHONY: help
@@ -45,7 +45,7 @@ dev: ## Install what is needed, build, and run a development agent (ARGS='-http-
 
 .PHONY: test
 test: vet lint-rules sim-test ## Vet, the lint tests, the simulator, then all unit tests under the race detector
-	$(GO_TEST) -p 2 -timeout 20m $$(go list ./... | grep -v -e /internal/lint$$ -e /drivers/libvirt$$)
+	$(GO_TEST) -p 2 -timeout 20m $$(go list ./... | grep -v -e /internal/lint$$ -e /drivers/libvirt$$ -e /volume/ceph$$)
 	$(GO_TEST) -short $(GUESTS)
 
 # The simulator has one thread, so the race detector would find nothing. See website/docs/simulator.md.
@@ -72,14 +72,15 @@ fuzz: ## Run each fuzz target for a while (FUZZTIME=1m, PKG=./server/compute/api
 
 # Most of what these tests do is wait for processes: more of them run at once than there are processors.
 .PHONY: e2e
-e2e: build ## Test the libvirt driver, then the built binary end to end, with real guests (root)
-	$(GO_TEST) -timeout 20m $(GUESTS)
+e2e: build ## Test the libvirt driver and the Ceph store, then the built binary end to end, with real guests (root)
+	$(GO_TEST) -p 1 -timeout 20m $(GUESTS)
 	KILONOVA_BIN=$(CURDIR)/bin/kilonova go test -tags e2e -count=1 -parallel 5 -timeout 60m ./e2e/...
 
 .PHONY: e2e-long
 e2e-long: build ## The same with kills at every step of moves, after ten runs of the tests with random faults
 	go test -race -count=10 -timeout 2h ./nomadlike/cluster ./nomadlike/fsm ./client/...
 	go test -race -count=1 -timeout 2h ./client/volume/local -long -seeds 200
+	go test -race -count=1 -p 1 -timeout 2h ./client/volume/nfs ./client/volume/ceph -long
 	go test -tags sim -race -count=10 -timeout 2h -run TestWithoutSeed ./sim
 	KILONOVA_BIN=$(CURDIR)/bin/kilonova go test -tags e2e -count=1 -parallel 5 -timeout 3h ./e2e/... -long
 

@@ -9,12 +9,11 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"strconv"
 	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/kilonova-cloud/kilonova/internal/testport"
 )
 
 // requiredEnv makes a test fail instead of being skipped if Ceph is not installed.
@@ -36,8 +35,7 @@ func Start(t testing.TB) *Cluster {
 	t.Helper()
 	needCeph(t)
 	dir := t.TempDir()
-	_, port, err := net.SplitHostPort(testport.Reserve(t))
-	require.NoError(t, err)
+	port := freePort(t)
 	_, source, _, _ := runtime.Caller(0)
 	script := filepath.Join(filepath.Dir(source), "../../../../scripts/ceph/start")
 
@@ -59,6 +57,13 @@ func Start(t testing.TB) *Cluster {
 	t.Cleanup(stop)
 	return &Cluster{ConfigFile: filepath.Join(dir, "ceph.conf"), Keyring: filepath.Join(dir, "keyring"),
 		User: "kilonova", Pool: "volumes", adminKeyring: filepath.Join(dir, "admin.keyring")}
+}
+
+func freePort(t testing.TB) string {
+	l, err := net.Listen("tcp", ":0")
+	require.NoError(t, err)
+	require.NoError(t, l.Close())
+	return strconv.Itoa(l.Addr().(*net.TCPAddr).Port)
 }
 
 func needCeph(t testing.TB) {

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -14,10 +15,13 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/client/volume"
 	"github.com/kilonova-cloud/kilonova/client/volume/ceph/cephtest"
+	"github.com/kilonova-cloud/kilonova/client/volume/nbd"
 	"github.com/kilonova-cloud/kilonova/client/volume/program"
+	"github.com/kilonova-cloud/kilonova/client/volume/qsd"
 	"github.com/kilonova-cloud/kilonova/client/volume/shared"
 	"github.com/kilonova-cloud/kilonova/client/volume/storetest"
 	"github.com/kilonova-cloud/kilonova/internal/testport"
+	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
@@ -71,7 +75,8 @@ func TestWithCeph(t *testing.T) {
 		storetest.Run(t, cfg)
 	})
 	for name, test := range map[string]func(*testing.T, *cephtest.Cluster){"blocklisted daemon": testBlocklisted,
-		"simultaneous connects": testSimultaneousConnects, "wrong credentials": testWrongCredentials} {
+		"simultaneous connects": testSimultaneousConnects, "wrong credentials": testWrongCredentials,
+		"frozen host": testFrozenHost} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			test(t, c)
@@ -99,6 +104,35 @@ func testBlocklisted(t *testing.T, c *cephtest.Cluster) {
 		records, err := p.Records(t.Context(), v.ID)
 		return err == nil && records[shared.ClaimPrefix+old[0]] == ""
 	}, time.Minute, 500*time.Millisecond)
+	storetest.Expect(t, disk, 0, 1)
+}
+
+// testFrozenHost fences a daemon that answers nothing, and that wakes up with a write in its queue.
+func testFrozenHost(t *testing.T, c *cephtest.Cluster) {
+	cluster := storetest.NewCluster(t, open(t, configOf(c)), "a", "b")
+	v := cluster.Place("a")
+	v.Must("", storetest.Create(volume.Source{}))
+	old := v.Attach("a")
+	conn, err := nbd.Dial(t.Context(), old.NBD.Socket, old.NBD.Export)
+	require.NoError(t, err)
+	defer conn.Close()
+	cluster.Stop("a")
+	_, runDir := cluster.Dirs("a")
+	daemon := qsd.Daemon(filepath.Join(runDir, string(v.ID))).Process()
+	defer func() { _ = daemon.Release() }()
+	require.NoError(t, daemon.Signal(syscall.SIGSTOP))
+	late := make(chan error, 1)
+	go func() { late <- conn.Write(make([]byte, storetest.BlockSize), 0) }()
+
+	v.Use("b")
+	began := time.Now()
+	require.NoError(t, v.Try("b", storetest.Connect))
+	t.Logf("the takeover took %s", time.Since(began))
+	disk := v.Connect("b")
+	storetest.Fill(t, disk, 0, 1)
+	require.NoError(t, v.Try("", storetest.Snapshot("after")))
+	require.NoError(t, daemon.Signal(syscall.SIGCONT))
+	require.Error(t, testwait.Receive(t, late))
 	storetest.Expect(t, disk, 0, 1)
 }
 

@@ -73,8 +73,8 @@ func (p *pool) watchers(ctx context.Context, image string) ([]string, error) {
 }
 
 // Claim implements shared.Backend.
-func (p *pool) Claim(ctx context.Context, id structs.VolumeID, value string, start func(...*os.File) error) (string,
-	error) {
+func (p *pool) Claim(ctx context.Context, id structs.VolumeID, value string,
+	start func(...*os.File) error) (string, error) {
 	before, err := p.watchers(ctx, string(id))
 	if err != nil {
 		return "", err

@@ -55,8 +55,8 @@ func (d *directory) RemoveRecord(_ context.Context, id structs.VolumeID, name st
 
 // Claim implements shared.Backend. A host that fences may find the claim before it is locked. That
 // host has recorded its generation by then, so the daemon gets no guests.
-func (d *directory) Claim(ctx context.Context, id structs.VolumeID, value string, start func(...*os.File) error) (string,
-	error) {
+func (d *directory) Claim(ctx context.Context, id structs.VolumeID, value string,
+	start func(...*os.File) error) (string, error) {
 	name := shared.ClaimPrefix + rand.Text()
 	if err := d.AddRecord(ctx, id, name, value); err != nil {
 		return "", err

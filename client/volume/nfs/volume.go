@@ -128,7 +128,8 @@ func (d *directory) CancelReplace(_ context.Context, l *volumes.Layout) error {
 }
 
 // install writes a content to a draft, and makes it the volume's data with move.
-func (d *directory) install(ctx context.Context, draft string, c shared.Content, move func(from, to string) error) error {
+func (d *directory) install(ctx context.Context, draft string, c shared.Content,
+	move func(from, to string) error) error {
 	path := filepath.Join(draft, rawFile)
 	if err := d.build(ctx, image(path), c); err != nil {
 		return err

@@ -167,7 +167,7 @@ func (s *Store) fence(ctx context.Context, l *volumes.Layout) (*records, error) 
 		}
 	}
 	if c, _ := s.connection(l.ID); c != nil && r.hasVoid(c.Claim) {
-		if err := s.disconnect(ctx, l); err != nil {
+		if err := s.endVoid(ctx, l.ID, c.Claim); err != nil {
 			return nil, err
 		}
 		if r, err = s.current(ctx, l); err != nil {
@@ -175,6 +175,20 @@ func (s *Store) fence(ctx context.Context, l *volumes.Layout) (*records, error) 
 		}
 	}
 	return r, s.evict(ctx, l.ID, r, r.isVoid)
+}
+
+// endVoid ends this host's connection with a void claim, unless another call has replaced it meanwhile.
+func (s *Store) endVoid(ctx context.Context, id structs.VolumeID, claim string) error {
+	unlock, err := s.connecting.lock(ctx, id)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	c, err := s.connection(id)
+	if c == nil || c.Claim != claim {
+		return err
+	}
+	return s.endConnection(ctx, id, c)
 }
 
 // evict ends the claims for which match is true, and removes them from r. One that cannot be ended

@@ -50,6 +50,9 @@ func (c *volumeRecover) run(ctx context.Context, s *session, args []string) erro
 	if v.Layout == nil {
 		return errors.New("only administrators can recover a volume")
 	}
+	if v.Health != "lost" && v.Health != "in doubt" {
+		return fmt.Errorf("nothing to recover: the volume is %s (want lost or in doubt)", v.Health)
+	}
 	i := slices.IndexFunc(v.Layout.Copies, func(o api.VolumeCopy) bool {
 		return o.Host == c.host || o.HostID == c.host
 	})

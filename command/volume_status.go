@@ -16,8 +16,9 @@ func init() {
 			name: "volume status", usage: "[options] ID|NAME", synopsis: "Show a volume and its health",
 			agent: true, output: true, min: 1, max: 1, run: runVolumeStatus,
 			prose: "Shows a volume, its attachments and why work on it has failed. It is degraded if a copy is " +
-				"stale or on a host that is down, and lost if it has no data or no host that is up has a copy " +
-				"in sync. It is in doubt after a restore of the cluster's state, until its copies are verified. " +
+				"stale or on a host that is down, lost if no host that is up reaches data that is in sync, " +
+				"and empty if its creation has failed. It is in doubt after a restore of the cluster's state, " +
+				"until its copies are verified. " +
 				"Administrators also see the copies and their hosts. Names are those of your own project.",
 		}
 	})
@@ -69,7 +70,7 @@ func writeVolume(w io.Writer, v *api.Volume) {
 	}
 	for _, m := range v.Messages {
 		lines = append(lines, [2]string{"Message", fmt.Sprintf("%s cannot %s: %s%s", moment(m.CreatedAt.Time),
-			m.Action, m.Cause, pick(m.Detail == "", "", " ("+m.Detail+")"))})
+			m.Action, m.Cause, pick(m.Detail == "" || m.Detail == m.Cause, "", " ("+m.Detail+")"))})
 	}
 	details(w, lines)
 }

@@ -12,7 +12,8 @@ func init() {
 			name: "volume stores", usage: "[options]", synopsis: "List the volume stores of hosts", agent: true,
 			output: true, run: runVolumeStores,
 			prose: "Lists the stores of all hosts. Only a store that is up takes new volumes. Promised is the sum " +
-				"of the sizes of its volumes, which take room only as they are written. For administrators.",
+				"of the sizes of its volumes, which take room only as they are written. A store that hosts share " +
+				"is listed once, and again for each host that cannot use it. For administrators.",
 		}
 	})
 }

@@ -131,14 +131,15 @@ func (c collector) collectState(gauge func(*prometheus.Desc, float64, ...string)
 }
 
 func collectVolumes(r state.Reader, gauge func(*prometheus.Desc, float64, ...string)) {
-	byHealth := map[volumes.Health]int{volumes.Healthy: 0, volumes.Degraded: 0, volumes.Lost: 0, volumes.InDoubt: 0}
+	byHealth := map[volumes.Health]int{volumes.Healthy: 0, volumes.Degraded: 0, volumes.Lost: 0, volumes.InDoubt: 0,
+		volumes.Empty: 0}
 	for v := range volumes.Volumes(r) {
 		byHealth[v.Health(r)]++
 	}
 	for health, n := range byHealth {
 		gauge(metricVolumes, float64(n), string(health))
 	}
-	for s := range volumes.Stores(r) {
+	for s := range volumes.Pools(r) {
 		gauge(metricStoreSize, float64(s.TotalGiB<<30), s.Host, s.Name)
 		gauge(metricStoreFree, float64(s.FreeGiB<<30), s.Host, s.Name)
 		gauge(metricStorePromised, float64(s.PromisedGiB<<30), s.Host, s.Name)

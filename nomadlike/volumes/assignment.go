@@ -32,7 +32,7 @@ type Assignment struct {
 // AssignmentOf returns what a host has to do for a volume, or nil.
 func AssignmentOf(r state.Reader, host structs.HostID, id structs.VolumeID) *Assignment {
 	if m := remnantTable.Get(r, string(host), string(id)); m != nil {
-		return &Assignment{Layout: Layout{ID: id, Store: m.Store, Generation: m.Generation}, Remove: true}
+		return &Assignment{Layout: m.layout(), Remove: true}
 	}
 	v := GetVolume(r, id)
 	if v == nil || !slices.Contains(v.Involved(), host) {

@@ -103,7 +103,7 @@ func diskVolume(tx *state.Txn, ins Instance, s *DiskSpec, requestID string, now 
 	case v.NoData || v.Engine == "" || len(v.Jobs) > 0 && v.Jobs[0].Kind == JobDelete:
 		return nil, Invalid("volume", "Volume %s has no data.", v.ID)
 	case !v.Reachable(tx) || v.Doubt != nil:
-		return nil, Invalid("volume", "The data of volume %s cannot be reached now: its host is down.", v.ID)
+		return nil, Invalid("volume", "The data of volume %s cannot be reached now: %s.", v.ID, v.outage())
 	case ins.HostID != "" && !CanConnect(tx, ins.HostID, v.Store):
 		return nil, Invalid("volume", "The instance's host cannot reach the store of volume %s.", v.ID)
 	}
@@ -148,10 +148,10 @@ func RootDisk(r state.Reader, ins structs.InstanceID) *Attachment {
 	return nil
 }
 
-// InstanceStores returns the stores of an instance's volumes, with "" for one that is not placed.
+// InstanceStores returns the stores of an instance's volumes, with "" for one that may go to any.
 func InstanceStores(r state.Reader, ins structs.InstanceID) (names []string) {
 	for a := range InstanceDisks(r, ins) {
-		names = append(names, GetVolume(r, a.VolumeID).Store)
+		names = append(names, GetVolume(r, a.VolumeID).requiredStore(r))
 	}
 	return names
 }

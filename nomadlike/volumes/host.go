@@ -25,28 +25,39 @@ func RegisterStores(tx *state.Txn, h Host, facts []StoreFacts, now structs.Time)
 			continue
 		}
 		if old.Volumes == 0 {
-			storeTable.Delete(tx, string(h.ID), old.Name)
+			removeStore(tx, h.ID, old.Name)
 			continue
 		}
 		s := *old
 		s.Missing, s.Problem = true, "the host has disabled this store, or cannot open it"
 		storeTable.Put(tx, &s)
 	}
+	turned := false
 	for _, f := range facts {
 		s := Store{HostID: h.ID}
 		if old := GetStore(tx, h.ID, f.Name); old != nil {
-			s = *old
+			s, turned = *old, turned || old.Shared != f.Shared
 		}
 		s.StoreFacts, s.Missing, s.UpdatedAt = f, false, now
-		storeTable.Put(tx, &s)
+		if storeTable.Put(tx, &s); f.Shared != "" {
+			registerShared(tx, f, now)
+		}
 	}
-	HostChanged(tx, h, now)
+	if updateStores(tx, h, now) || turned {
+		reroute(tx, h.ID, now)
+	}
 }
 
 // HostChanged updates the stores of a host. If it has gone down, other hosts take over its jobs, or
 // they fail. If it is back, its copies take over from lost engines.
 func HostChanged(tx *state.Txn, h Host, now structs.Time) {
-	turned := false
+	if updateStores(tx, h, now) {
+		reroute(tx, h.ID, now)
+	}
+}
+
+// updateStores copies a host to its stores, and reports whether one has gone down or come up.
+func updateStores(tx *state.Txn, h Host, now structs.Time) (turned bool) {
 	for _, old := range slices.Collect(HostStores(tx, h.ID)) {
 		s := *old
 		s.Host, s.Zone = h.Name, h.Zone
@@ -59,10 +70,12 @@ func HostChanged(tx *state.Txn, h Host, now structs.Time) {
 			storeTable.Put(tx, &s)
 		}
 	}
-	if !turned {
-		return
-	}
-	for _, old := range slices.Collect(HostVolumes(tx, h.ID)) {
+	return turned
+}
+
+// reroute moves the engines and jobs of the volumes in which a host is involved.
+func reroute(tx *state.Txn, host structs.HostID, now structs.Time) {
+	for _, old := range slices.Collect(HostVolumes(tx, host)) {
 		v := old.Copy()
 		if len(v.Hosts) > 0 {
 			route(tx, v, now)
@@ -95,6 +108,9 @@ func CheckForget(r state.Reader, h Host, force bool) error {
 // volume whose data is on no other host gets the status error.
 func ForgetHost(tx *state.Txn, host structs.HostID, now structs.Time) {
 	for _, old := range slices.Collect(HostVolumes(tx, host)) {
+		if old.Shared != "" {
+			continue
+		}
 		v := old.Copy()
 		others := without(v.InSync(), host)
 		if len(others) > 0 && v.Engine == host {
@@ -111,9 +127,13 @@ func ForgetHost(tx *state.Txn, host structs.HostID, now structs.Time) {
 		dispatch(tx, v, now)
 	}
 	for _, s := range slices.Collect(HostStores(tx, host)) {
-		storeTable.Delete(tx, string(host), s.Name)
+		removeStore(tx, host, s.Name)
 	}
-	for _, r := range slices.Collect(Remnants(tx, host)) {
-		remnantTable.Delete(tx, string(host), string(r.VolumeID))
+	for _, old := range slices.Collect(HostVolumes(tx, host)) {
+		if v := old.Copy(); v.Shared != "" {
+			route(tx, v, now)
+			dispatch(tx, v, now)
+		}
 	}
+	forgetRemnants(tx, host)
 }

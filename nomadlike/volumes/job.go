@@ -109,9 +109,17 @@ func dispatch(tx *state.Txn, v *Volume, now structs.Time) {
 			removeVolume(tx, v.ID)
 			return
 		}
-		failJob(tx, v, structs.Errorf(structs.KindUnavailable, "the host of the volume is down"), now)
+		failJob(tx, v, structs.Errorf(structs.KindUnavailable, "%s", v.outage()), now)
 	}
 	putVolume(tx, v, now)
+}
+
+// outage says why the data of a volume cannot be reached.
+func (v *Volume) outage() string {
+	if v.Shared != "" {
+		return "no host reaches the store of the volume"
+	}
+	return "the host of the volume is down"
 }
 
 // awaitsInstance reports whether the volume is not placed because its instance is not yet.
@@ -136,7 +144,7 @@ func Report(tx *state.Txn, host structs.HostID, o *Outcome, now structs.Time) {
 	switch {
 	case v.Jobs[0].Kind == JobDelete:
 		removeVolume(tx, v.ID)
-		if o.Error == nil && v.CopyOn(host) != nil { // otherwise the host goes on trying
+		if o.Error == nil && (v.CopyOn(host) != nil || v.Shared != "") { // otherwise the host goes on trying
 			remnantTable.Delete(tx, string(host), string(v.ID))
 		}
 		return

@@ -16,6 +16,8 @@ type Remnant struct {
 	VolumeID   structs.VolumeID `codec:"v"`
 	Store      string           `codec:"st"`
 	Generation uint64           `codec:"g"`
+	// Shared is that of a deleted volume in a shared store, for the one host that removes its data.
+	Shared string `codec:"sh,omitempty"`
 }
 
 var remnantTable = state.NewTable("volume_remnants", func(v *Remnant) []string {
@@ -40,12 +42,38 @@ func leaveRemnants(tx *state.Txn, before, after *Volume) {
 	}
 	for _, h := range old {
 		if !slices.Contains(involved, h) && GetStore(tx, h, before.Store) != nil {
-			remnantTable.Put(tx, &Remnant{HostID: h, VolumeID: before.ID, Store: before.Store, Generation: generation})
+			m := &Remnant{HostID: h, VolumeID: before.ID, Store: before.Store, Generation: generation}
+			if after == nil && h == before.Engine {
+				m.Shared = before.Shared
+			}
+			remnantTable.Put(tx, m)
 		}
 	}
 	for _, h := range involved {
 		if before != nil && !slices.Contains(old, h) {
 			remnantTable.Delete(tx, string(h), string(after.ID))
+		}
+	}
+}
+
+// layout returns the layout with which the host removes the remnant.
+func (m *Remnant) layout() Layout {
+	l := Layout{ID: m.VolumeID, Store: m.Store, Generation: m.Generation}
+	if m.Shared != "" {
+		l.Shared, l.Engine = m.Shared, m.HostID
+	}
+	return l
+}
+
+// forgetRemnants deletes the remnants of a host that has no stores any more. Another host removes the
+// data that is left in a shared store.
+func forgetRemnants(tx *state.Txn, host structs.HostID) {
+	for _, old := range slices.Collect(Remnants(tx, host)) {
+		remnantTable.Delete(tx, string(host), string(old.VolumeID))
+		if s := sharedWorker(tx, old.Store); s != nil && old.Shared == s.Shared {
+			m := *old
+			m.HostID = s.HostID
+			remnantTable.Put(tx, &m)
 		}
 	}
 }

@@ -29,7 +29,7 @@ func Restored(tx *state.Txn) {
 			endJob(tx, v, publicError(structs.KindUnavailable, "its result is unknown, because the cluster's state was "+
 				"restored"), v.UpdatedAt)
 		}
-		if len(v.Jobs) == 0 {
+		if len(v.Jobs) == 0 && v.Shared == "" { // shared data never moves
 			v.Doubt = &Doubt{Hosts: v.InSync(), Generation: v.Generation}
 		} else {
 			v.overrule(tx)
@@ -77,6 +77,10 @@ type RecoverRequest struct {
 
 // VolumeRecover makes a volume usable again whose copies in sync are lost or in doubt.
 var VolumeRecover = registerAction(361, "volume-recover", func(tx *state.Txn, v *Volume, r *RecoverRequest) error {
+	if v.Shared != "" {
+		return structs.Errorf(structs.KindConflict, "volume %s is in a shared store, and has no copies to choose from",
+			v.ID)
+	}
 	if v.Doubt == nil && !v.NoData && v.Reachable(tx) {
 		return structs.Errorf(structs.KindConflict, "volume %s has a copy that is in sync on a host that is up", v.ID)
 	}
@@ -96,7 +100,11 @@ var VolumeRecover = registerAction(361, "volume-recover", func(tx *state.Txn, v 
 	return nil
 })
 
-// Reachable reports whether a host that is up has a copy that is in sync.
+// Reachable reports whether a host that is up has a copy that is in sync, or reaches the volume's
+// shared store.
 func (v *Volume) Reachable(r state.Reader) bool {
+	if v.Shared != "" {
+		return sharedWorker(r, v.Store) != nil
+	}
 	return slices.ContainsFunc(v.InSync(), func(h structs.HostID) bool { return reachable(r, h, v.Store) })
 }

@@ -1,7 +1,6 @@
 package volumes
 
 import (
-	"cmp"
 	"fmt"
 	"iter"
 	"maps"
@@ -9,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/extraspec"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -24,8 +25,8 @@ type Hints struct {
 type wish struct {
 	t       *Type
 	sizeGiB int64
-	store   string // "" is any
-	zone    string // "" is any
+	stores  []string // their names; empty is any
+	zone    string   // "" is any
 	hints   Hints
 	beside  []*Store // of the other copies
 }
@@ -34,7 +35,7 @@ type wish struct {
 func (w *wish) refusal(s *Store) string {
 	distinct := w.t.ExtraSpecs[SpecDistinctZones] == specTrue && len(w.beside) > 0
 	switch zones := w.t.Zones(); {
-	case w.store != "" && s.Name != w.store:
+	case len(w.stores) > 0 && !slices.Contains(w.stores, s.Name):
 		return "is another kind of store"
 	case slices.ContainsFunc(w.beside, func(o *Store) bool { return o.HostID == s.HostID }):
 		return "has another copy"
@@ -80,14 +81,14 @@ func (t *Type) Unmet(s *Store) string {
 }
 
 // choose returns the first store of the preferred hosts that satisfies the wish, or else the least
-// loaded one. Its error counts the refusals.
+// loaded one. Shared stores come first in both cases. Its error counts the refusals.
 func (w *wish) choose(r state.Reader, preferred ...structs.HostID) (*Store, *structs.Error) {
 	for _, h := range preferred {
-		if s, _ := w.first(HostStores(r, h)); s != nil {
+		if s, _ := w.first(r, sharedFirst(HostStores(r, h))); s != nil {
 			return s, nil
 		}
 	}
-	s, refused := w.first(storeTable.Scan(r, "load"))
+	s, refused := w.first(r, storeTable.Scan(r, "shared"), storeTable.Scan(r, "load"))
 	if s != nil {
 		return s, nil
 	}
@@ -103,16 +104,50 @@ func (w *wish) choose(r state.Reader, preferred ...structs.HostID) (*Store, *str
 		len(w.beside)+1, strings.Join(why, " or ")))
 }
 
-func (w *wish) first(stores iter.Seq[*Store]) (*Store, map[string]int) {
+func (w *wish) first(r state.Reader, lists ...iter.Seq[*Store]) (*Store, map[string]int) {
 	refused := map[string]int{}
-	for s := range stores {
-		why := w.refusal(s)
-		if why == "" {
-			return s, nil
+	for _, stores := range lists {
+		for s := range stores {
+			why := w.refusal(s.effective(r))
+			if why == "" {
+				return s, nil
+			}
+			refused[why]++
 		}
-		refused[why]++
 	}
 	return nil, refused
+}
+
+func sharedFirst(stores iter.Seq[*Store]) iter.Seq[*Store] {
+	isLocal := func(s *Store) int { return 1 - min(len(s.Shared), 1) }
+	return slices.Values(slices.SortedStableFunc(stores, func(a, b *Store) int { return isLocal(a) - isLocal(b) }))
+}
+
+// usableStores returns the names of the stores in which the guests of a host can have a new volume.
+func usableStores(r state.Reader, host structs.HostID) (names []string) {
+	for s := range HostStores(r, host) {
+		if !settings.Reached(r, fsm.FormatStores) {
+			return []string{s.Name}
+		}
+		if CanConnect(r, host, s.Name) {
+			names = append(names, s.Name)
+		}
+	}
+	return names
+}
+
+// requiredStore returns the store that a volume is in or must go to, or "".
+func (v *Volume) requiredStore(r state.Reader) string {
+	if !v.awaitsInstance() {
+		return v.Store
+	}
+	if source := GetVolume(r, v.Jobs[0].SourceID); source != nil {
+		return source.Store
+	}
+	if s := sharedTable.Get(r, GetType(r, v.TypeID).ExtraSpecs["volume_backend_name"]); s != nil {
+		return s.Name
+	}
+	return ""
 }
 
 // place schedules a new volume, or ends its creation with a message.
@@ -127,17 +162,21 @@ func place(tx *state.Txn, v *Volume, near structs.HostID, now structs.Time) {
 // volume is unchanged.
 func schedule(r state.Reader, v *Volume, near structs.HostID) *structs.Error {
 	j := &v.Jobs[0]
-	w := wish{t: GetType(r, v.TypeID), sizeGiB: v.SizeGiB, zone: j.Zone, store: v.Store}
+	w := wish{t: GetType(r, v.TypeID), sizeGiB: v.SizeGiB, zone: j.Zone}
 	if j.Hints != nil {
 		w.hints = Hints{Hosts: j.Hints.Hosts, Avoid: slices.Concat(j.Hints.Avoid, j.Failed)}
 	}
 	var preferred []structs.HostID
-	if source := GetVolume(r, j.SourceID); source != nil {
-		w.store, preferred = source.Store, source.InSync()
+	if source := GetVolume(r, j.SourceID); source != nil && source.Store != "" {
+		if w.stores, preferred = []string{source.Store}, source.InSync(); source.Shared != "" {
+			preferred = []structs.HostID{source.Engine}
+		}
+	} else if v.Store != "" {
+		w.stores = []string{v.Store}
+	} else {
+		w.stores = usableStores(r, near)
 	}
-	if s := storeTable.First(r, "id", string(near)); s != nil {
-		w.store, preferred = cmp.Or(w.store, s.Name), append(preferred, near)
-	}
+	preferred = append(preferred, near)
 	var copies []Copy
 	for len(copies) == 0 || len(copies) < w.t.copies(w.beside[0]) {
 		s, err := w.choose(r, preferred...)
@@ -145,9 +184,12 @@ func schedule(r state.Reader, v *Volume, near structs.HostID) *structs.Error {
 			return err
 		}
 		copies, w.beside = append(copies, Copy{HostID: s.HostID}), append(w.beside, s)
-		w.store, w.hints = s.Name, Hints{Avoid: j.Failed}
+		w.stores, w.hints = []string{s.Name}, Hints{Avoid: j.Failed}
 	}
-	v.Store, v.Zone, v.Copies, v.Engine = w.store, w.beside[0].Zone, copies, copies[0].HostID
+	s := w.beside[0]
+	if v.Store, v.Shared, v.Zone, v.Engine = s.Name, s.Shared, s.Zone, s.HostID; v.Shared == "" {
+		v.Copies = copies
+	}
 	v.Generation++
 	return nil
 }
@@ -162,6 +204,10 @@ func route(r state.Reader, v *Volume, now structs.Time) {
 		if a.Disk != nil && len(a.Disk.Hosts) > 0 {
 			current, all = append(current, a.Disk.Hosts[0]), append(all, a.Disk.Hosts...)
 		}
+	}
+	if v.Shared != "" {
+		v.assign(v.sharedEngine(r, current), all)
+		return
 	}
 	up := func(h structs.HostID) bool { return reachable(r, h, v.Store) }
 	engine := v.Engine

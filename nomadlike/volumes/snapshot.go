@@ -168,7 +168,7 @@ var SnapshotDelete = registerAction(307, "volume-snapshot-delete",
 	})
 
 func snapshotDeleted(tx *state.Txn, v *Volume, j *Job, err *structs.Error, now structs.Time) {
-	if err != nil && len(v.Copies) > 0 {
+	if err != nil && v.Engine != "" {
 		setSnapshotStatus(tx, j.SnapshotID, ErrorDeleting, now)
 		return
 	}

@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 	"strconv"
@@ -43,7 +44,8 @@ func (f StoreFacts) Near(other StoreFacts) bool {
 	return f == other && change*20 <= other.FreeGiB
 }
 
-// Store is a place for volumes on a host. The API shows it as a service with one pool.
+// Store is a place for volumes on a host, or storage that hosts share. The API shows it as a service
+// with one pool.
 type Store struct {
 	structs.Meta
 	StoreFacts
@@ -70,8 +72,9 @@ func (s *Store) Pool() string { return s.Service() + "#" + s.Name }
 
 // Capabilities returns the values that extra specs are compared with.
 func (s *Store) Capabilities() map[string]string {
+	protocol := cmp.Or(map[string]string{"ceph": "ceph", "nfs": "NFS"}[s.Kind], "nbd")
 	return map[string]string{"volume_backend_name": s.Name, "pool_name": s.Name, "vendor_name": "Kilonova",
-		"storage_protocol": "nbd", "multiattach": "True", "thin_provisioning_support": "True",
+		"storage_protocol": protocol, "multiattach": "True", "thin_provisioning_support": "True",
 		"thick_provisioning_support": "False", "online_extend_support": "True", "replication_enabled": "False",
 		"total_capacity_gb": strconv.FormatInt(s.TotalGiB, 10), "free_capacity_gb": strconv.FormatInt(s.FreeGiB, 10)}
 }
@@ -81,7 +84,16 @@ func (s *Store) hasRoom(gib int64) bool {
 }
 
 var storeTable = state.NewTable("volume_stores", func(v *Store) []string { return []string{string(v.HostID), v.Name} },
+	state.NewIndex("shared", func(v *Store) []string {
+		if v.Shared == "" {
+			return nil
+		}
+		return []string{v.Name, state.Ascending(v.Volumes)}
+	}),
 	state.NewIndex("load", func(v *Store) []string {
+		if v.Shared != "" {
+			return nil
+		}
 		return []string{state.Ascending(v.PromisedGiB << 16 / max(v.TotalGiB, 1))}
 	}),
 	state.NewIndex("down", func(v *Store) []string {
@@ -96,7 +108,7 @@ func GetStore(r state.Reader, h structs.HostID, name string) *Store {
 	return storeTable.Get(r, string(h), name)
 }
 
-// Stores iterates over all stores.
+// Stores iterates over the stores of all hosts.
 func Stores(r state.Reader) iter.Seq[*Store] { return storeTable.All(r) }
 
 // HostStores iterates over the stores of a host.
@@ -104,16 +116,16 @@ func HostStores(r state.Reader, h structs.HostID) iter.Seq[*Store] {
 	return storeTable.Scan(r, "id", string(h))
 }
 
-// reachable reports whether a host is up and has the store.
+// reachable reports whether a host is up and has the store, and reaches its storage if that is shared.
 func reachable(r state.Reader, h structs.HostID, name string) bool {
-	s := GetStore(r, h, name)
-	return s != nil && s.DownAt == 0
+	s, storage := GetStore(r, h, name), sharedTable.Get(r, name)
+	return s != nil && s.DownAt == 0 && (storage == nil || storage.Shared == s.Shared)
 }
 
 // CanConnect reports whether guests on a host can use the volumes of a store; "" is any store.
 func CanConnect(r state.Reader, h structs.HostID, name string) bool {
 	for s := range HostStores(r, h) {
-		if (name == "" || s.Name == name) && !s.Missing && s.Problem == "" {
+		if (name == "" || s.Name == name) && !s.Missing && s.effective(r).Problem == "" {
 			return true
 		}
 	}
@@ -143,7 +155,8 @@ func accountStores(tx *state.Txn, before, after *Volume) {
 	}
 }
 
-// StoreDisableRequest keeps new volumes out of a store, or lets them in again.
+// StoreDisableRequest keeps new volumes out of a store, or lets them in again. A shared store has no
+// HostID.
 type StoreDisableRequest struct {
 	HostID   structs.HostID `codec:"h"`
 	Name     string         `codec:"n"`
@@ -154,12 +167,15 @@ type StoreDisableRequest struct {
 // StoreDisable disables or enables a store.
 var StoreDisable = fsm.RegisterOnce(311, "volume-store-disable",
 	func(tx *state.Txn, r *StoreDisableRequest) (fsm.None, error) {
-		old := GetStore(tx, r.HostID, r.Name)
+		table, old := storeTable, GetStore(tx, r.HostID, r.Name)
+		if r.HostID == "" {
+			table, old = sharedTable, sharedTable.Get(tx, r.Name)
+		}
 		if old == nil {
 			return fsm.None{}, NotFound("Service", r.Name)
 		}
 		s := *old
 		s.Disabled, s.DisabledReason = r.Disabled, r.Reason
-		storeTable.Put(tx, &s)
+		table.Put(tx, &s)
 		return fsm.None{}, nil
 	}).Since(fsm.FormatVolumes)

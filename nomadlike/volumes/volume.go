@@ -211,6 +211,7 @@ func account(tx *state.Txn, before, after *Volume) {
 		}
 	}
 	accountStores(tx, before, after)
+	accountShared(tx, before, after)
 	leaveRemnants(tx, before, after)
 }
 

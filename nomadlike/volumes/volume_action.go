@@ -127,8 +127,8 @@ var VolumeExtend = registerAction(302, "volume-extend", func(tx *state.Txn, v *V
 		checkQuota(tx, v.ProjectID, typeCharge(v.TypeID, QuotaVolumes, 0, more))); err != nil {
 		return err
 	}
-	for _, c := range v.Copies {
-		if s := GetStore(tx, c.HostID, v.Store); s != nil && !s.hasRoom(more) {
+	for _, s := range v.Pools(tx) {
+		if !s.hasRoom(more) {
 			return Invalid("volume", "The store of volume %s has no room for %d GiB more.", v.ID, more)
 		}
 	}

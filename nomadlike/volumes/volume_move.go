@@ -31,6 +31,9 @@ type MigrateRequest struct {
 
 // VolumeMigrate moves a volume.
 var VolumeMigrate = registerAction(312, "volume-migrate", func(tx *state.Txn, v *Volume, r *MigrateRequest) error {
+	if v.Shared != "" {
+		return Invalid("volume", "Volume %s is in a shared store, which all its hosts reach. %s", v.ID, cannotLeaveStore)
+	}
 	if err := v.checkMovable(tx, "migrate it"); err != nil {
 		return err
 	}
@@ -55,7 +58,7 @@ func (v *Volume) checkMovable(r state.Reader, action string) error {
 	if err := v.Require(action, Available, InUse); err != nil {
 		return err
 	}
-	if len(v.Copies) == 0 || v.Doubt != nil || slices.ContainsFunc(v.Copies, func(c Copy) bool {
+	if v.Engine == "" || v.Doubt != nil || slices.ContainsFunc(v.Copies, func(c Copy) bool {
 		return c.Stale || !reachable(r, c.HostID, v.Store)
 	}) {
 		return Invalid("volume", "All copies of volume %s must be in sync and on hosts that are up to %s.",
@@ -66,7 +69,7 @@ func (v *Volume) checkMovable(r state.Reader, action string) error {
 
 // wishBeside returns the wish for a copy of a volume in addition to the given ones.
 func wishBeside(r state.Reader, v *Volume, others []Copy) *wish {
-	w := &wish{t: GetType(r, v.TypeID), sizeGiB: v.PromisedGiB(), store: v.Store, zone: v.Zone}
+	w := &wish{t: GetType(r, v.TypeID), sizeGiB: v.PromisedGiB(), stores: []string{v.Store}, zone: v.Zone}
 	for _, c := range others {
 		if s := GetStore(r, c.HostID, v.Store); s != nil {
 			w.beside = append(w.beside, s)
@@ -121,6 +124,9 @@ var VolumeRetype = registerAction(313, "volume-retype", func(tx *state.Txn, v *V
 		return err
 	}
 	v.TypeID, v.Multiattach = t.ID, t.Multiattach()
+	if v.Shared != "" {
+		return v.checkSharedType(tx, t)
+	}
 	return fitCopies(tx, v, t, r)
 })
 

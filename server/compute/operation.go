@@ -104,7 +104,8 @@ func (s *Service) Rescue(ctx context.Context, caller policy.Caller, id structs.I
 	}
 	if ins.Flavor.RootOnVolume {
 		if !rootVolume {
-			return invalid("Instance %s cannot be rescued: Cannot rescue a volume-backed instance", id)
+			return invalid("Instance %s cannot be rescued: Cannot rescue a volume-backed instance "+
+				"before compute API version 2.87", id)
 		}
 		if imageID = cmp.Or(imageID, rootImageID(rd, id)); imageID == "" {
 			return invalid("Instance %s cannot be rescued: its root volume names no image (want rescue_image_ref)", id)

@@ -142,7 +142,7 @@ func concernsVolumes(match func(*volumes.Volume) bool) func(*event.Event) bool {
 			return match(v)
 		case *volumes.Store:
 			before, _ := e.Before.(*volumes.Store)
-			return before != nil && before.DownAt != v.DownAt
+			return before != nil && (before.DownAt != v.DownAt || before.Shared != v.Shared)
 		}
 		return false
 	}
@@ -169,7 +169,7 @@ func listVolumes(r *httpapi.Request) (any, error) {
 	found, err := httpapi.Paginate(func(yield func(*volumes.Volume) bool) {
 		for v := range source {
 			named := name == "" || v.Name != nil && *v.Name == name
-			if named && (!degraded || v.Health(st) != volumes.Healthy) && !yield(v) {
+			if named && (!degraded || v.Health(st).AtRisk()) && !yield(v) {
 				return
 			}
 		}

@@ -36,7 +36,8 @@ func viewVolumeStore(s *volumes.Store) volumeStoreView {
 	return v
 }
 
-// listVolumeStores returns all stores, by host and name.
+// listVolumeStores returns all stores, by host and name. A shared store is listed once, and again for
+// each host that cannot use it.
 func listVolumeStores(r *httpapi.Request) (any, error) {
 	st, err := view(r, func(e *event.Event) bool {
 		_, ok := e.Entity.(*volumes.Store)
@@ -46,7 +47,7 @@ func listVolumeStores(r *httpapi.Request) (any, error) {
 		return nil, err
 	}
 	out := []volumeStoreView{}
-	for s := range volumes.Stores(st) {
+	for _, s := range slices.AppendSeq(slices.Collect(volumes.Pools(st)), volumes.CutOff(st)) {
 		out = append(out, viewVolumeStore(s))
 	}
 	slices.SortStableFunc(out, func(a, b volumeStoreView) int { return cmp.Compare(a.Host, b.Host) })

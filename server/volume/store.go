@@ -21,7 +21,7 @@ var (
 
 // storeNamed returns the store with the name of a service or pool, or nil.
 func storeNamed(rd state.Reader, name string) *volumes.Store {
-	for store := range volumes.Stores(rd) {
+	for store := range volumes.Pools(rd) {
 		if store.Service() == name || store.Pool() == name {
 			return store
 		}
@@ -36,7 +36,7 @@ func (s *Service) stores(ctx context.Context, caller policy.Caller,
 	if err != nil {
 		return nil, nil, err
 	}
-	return rd, slices.SortedFunc(volumes.Stores(rd), func(a, b *volumes.Store) int {
+	return rd, slices.SortedFunc(volumes.Pools(rd), func(a, b *volumes.Store) int {
 		return cmp.Or(cmp.Compare(a.Host, b.Host), cmp.Compare(a.Name, b.Name))
 	}), nil
 }
@@ -100,10 +100,13 @@ func (s *Service) DisableService(ctx context.Context, caller policy.Caller, name
 
 // Zones returns the availability zones that have stores, each with whether one of them is enabled.
 func (s *Service) Zones(ctx context.Context, caller policy.Caller) (map[string]bool, error) {
-	_, all, err := s.stores(ctx, caller, RuleAnyUser)
+	rd, err := s.read(ctx, caller, RuleAnyUser)
+	if err != nil {
+		return nil, err
+	}
 	zones := map[string]bool{}
-	for _, store := range all {
+	for store := range volumes.Stores(rd) {
 		zones[store.Zone] = zones[store.Zone] || !store.Disabled
 	}
-	return zones, err
+	return zones, nil
 }

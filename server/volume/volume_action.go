@@ -105,7 +105,7 @@ func (s *Service) Migrate(ctx context.Context, caller policy.Caller, id structs.
 		return err
 	}
 	store := storeNamed(rd, to)
-	if store == nil || store.Name != v.Store {
+	if store == nil || store.Name != v.Store && v.Shared == "" { // the command explains a shared store
 		return volumes.Invalid("host", "No available service named '%s' (want HOST@%s).", to, v.Store)
 	}
 	return propose(ctx, s, volumes.VolumeMigrate, &volumes.MigrateRequest{Action: action(caller, id),

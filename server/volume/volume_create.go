@@ -164,7 +164,7 @@ func resolveHints(rd state.Reader, caller policy.Caller, h Hints) (out volumes.H
 	return out, err
 }
 
-// hostsOf returns the hosts that have a copy of any of the volumes.
+// hostsOf returns the hosts that have a copy or execute the jobs of any of the volumes.
 func hostsOf(rd state.Reader, caller policy.Caller, ids []structs.VolumeID) (hosts []structs.HostID, err error) {
 	for _, id := range ids {
 		v, err := volumeKind.in(rd, caller, id)
@@ -173,6 +173,9 @@ func hostsOf(rd state.Reader, caller policy.Caller, ids []structs.VolumeID) (hos
 		}
 		for _, c := range v.Copies {
 			hosts = append(hosts, c.HostID)
+		}
+		if v.Shared != "" {
+			hosts = append(hosts, v.Engine)
 		}
 	}
 	slices.Sort(hosts)

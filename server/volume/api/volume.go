@@ -180,11 +180,8 @@ func replicationStatus(v *volumes.Volume) any {
 
 // poolOf returns the pool of a volume's first copy, or "".
 func poolOf(rd state.Reader, v *volumes.Volume) string {
-	if len(v.Copies) == 0 {
-		return ""
-	}
-	if store := volumes.GetStore(rd, v.Copies[0].HostID, v.Store); store != nil {
-		return store.Pool()
+	if stores := v.Pools(rd); len(stores) > 0 {
+		return stores[0].Pool()
 	}
 	return ""
 }

@@ -34,13 +34,6 @@ func (j *job) snapshotFormat() string {
 	return "raw"
 }
 
-// mustQuiesce reports whether a snapshot is to fail if the file systems of the running guest cannot be
-// frozen.
-func mustQuiesce(ins *instances.Instance) bool {
-	return slices.Contains([]string{"1", "t", "true", "on", "y", "yes"},
-		strings.ToLower(ins.ImageProps["os_require_quiesce"]))
-}
-
 // stepSnapshot has the driver write the root disk to the snapshot file.
 func stepSnapshot(ctx context.Context, j *job) (instances.PowerState, error) {
 	if err := os.MkdirAll(j.r.cfg.Scratch, 0o700); err != nil {
@@ -50,7 +43,7 @@ func stepSnapshot(ctx context.Context, j *job) (instances.PowerState, error) {
 		return j.power(ctx), nil
 	}
 	err := j.r.cfg.Driver.Snapshot(ctx, &driver.SnapshotRequest{InstanceRef: *j.ref(), Path: j.snapshotFile(),
-		Format: j.snapshotFormat(), Quiesce: mustQuiesce(j.work.Instance)})
+		Format: j.snapshotFormat(), Quiesce: j.work.Instance.MustQuiesce()})
 	if err != nil {
 		_ = os.Remove(j.snapshotFile())
 	}

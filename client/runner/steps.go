@@ -80,6 +80,8 @@ var stepFuncs = map[instances.StepName]stepFunc{
 	instances.StepAttach: stepAttach,
 	instances.StepDetach: stepDetach,
 	instances.StepExtend: stepExtend,
+	instances.StepFreeze: stepFreeze,
+	instances.StepThaw:   stepThaw,
 
 	instances.StepExport:           stepExport,
 	instances.StepImport:           stepImport,

@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -33,6 +34,18 @@ func (g *volumeRig) Disk(_ context.Context, d *volumes.GuestDisk) (*driver.Volum
 
 func (g *volumeRig) Reimage(ctx context.Context, d *volumes.GuestDisk, img *images.Image) error {
 	return g.call(ctx, fmt.Sprintf("reimage %s with %s", d.VolumeID, img.ID))
+}
+
+func (g *volumeRig) AwaitJobs(ctx context.Context, d *volumes.GuestDisk) {
+	_ = g.call(ctx, fmt.Sprint("await ", d.VolumeID))
+}
+
+func (g *volumeRig) Quiesce(ctx context.Context, _ *driver.InstanceRef) error {
+	return cmp.Or(g.call(ctx, "freeze"), g.lost)
+}
+
+func (g *volumeRig) Unquiesce(ctx context.Context, _ *driver.InstanceRef) error {
+	return g.call(ctx, "thaw")
 }
 
 func (g *volumeRig) AttachVolume(ctx context.Context, r *driver.VolumeRequest) (*driver.AttachedDevice, error) {
@@ -101,6 +114,10 @@ func TestStepsOnVolumes(t *testing.T) {
 			rig: volumeRig{lost: lost}, want: []string{"detach data ()"}},
 		"extend": {kind: instances.OpExtendVolume, step: instances.StepExtend,
 			want: []string{"extend data to 2147483648"}},
+		"freeze without an agent": {kind: instances.OpSnapshot, step: instances.StepFreeze,
+			rig: volumeRig{lost: driver.ErrConflict}, want: []string{"freeze"}},
+		"thaw": {kind: instances.OpSnapshot, step: instances.StepThaw,
+			want: []string{"await data", "await root", "thaw"}},
 		"rebuild": {kind: instances.OpRebuild, step: instances.StepRebuild,
 			want: []string{"stop", "reimage root with img", "rebuild, image false"}},
 		"revert": {kind: instances.OpRevertResize, step: instances.StepReturn,

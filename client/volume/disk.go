@@ -115,28 +115,41 @@ func (a *Agent) Disk(ctx context.Context, d *volumes.GuestDisk) (*driver.Volume,
 }
 
 // await waits for the assignment that lets this host use a volume.
-func (a *Agent) await(ctx context.Context, d *volumes.GuestDisk) (*entry, error) {
+func (a *Agent) await(ctx context.Context, d *volumes.GuestDisk) (e *entry, err error) {
+	if e = a.awaitAssignment(ctx, d.VolumeID, func(as *volumes.Assignment) bool {
+		if as.Generation >= d.Generation && as.NoData {
+			err = noData(d)
+		}
+		return err != nil || as.Generation >= d.Generation && a.usable(as)
+	}); e == nil {
+		err = structs.Errorf(structs.KindTimeout, "volume %s is not ready on this host: %w", d.VolumeID, ctx.Err())
+	}
+	return e, err
+}
+
+// AwaitJobs waits until the jobs that a volume had when d was made have ended, or ctx ends.
+func (a *Agent) AwaitJobs(ctx context.Context, d *volumes.GuestDisk) {
+	a.awaitAssignment(ctx, d.VolumeID, func(as *volumes.Assignment) bool { return as.FinishedJob >= d.LastJob })
+}
+
+// awaitAssignment waits until a volume has an assignment that accept accepts. It returns nil if ctx ends
+// first.
+func (a *Agent) awaitAssignment(ctx context.Context, id structs.VolumeID,
+	accept func(*volumes.Assignment) bool) *entry {
 	for ctx.Err() == nil {
 		a.mu.Lock()
-		e, changed := a.volumes[d.VolumeID], a.changed
-		var as *volumes.Assignment
-		if e != nil {
-			as = e.assignment
-		}
+		e, changed := a.volumes[id], a.changed
+		accepted := e != nil && e.assignment != nil && accept(e.assignment)
 		a.mu.Unlock()
-		switch {
-		case as == nil || as.Generation < d.Generation:
-		case as.NoData:
-			return nil, noData(d)
-		case a.usable(as):
-			return e, nil
+		if accepted {
+			return e
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
 		}
 	}
-	return nil, structs.Errorf(structs.KindTimeout, "volume %s is not ready on this host: %w", d.VolumeID, ctx.Err())
+	return nil
 }
 
 func noData(d *volumes.GuestDisk) error {

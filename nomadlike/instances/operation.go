@@ -109,6 +109,8 @@ const (
 	StepAttach StepName = "attach" // host: the guest has a volume more
 	StepDetach StepName = "detach" // host: the guest has a volume less
 	StepExtend StepName = "extend" // host: the guest knows the size of a volume
+	StepFreeze StepName = "freeze" // host: the guest's file systems are frozen
+	StepThaw   StepName = "thaw"   // host: the snapshots of its volumes are taken, and it writes again
 
 	StepExport StepName = "export" // source: the disks of the stopped guest are files that another host can fetch
 	// destination: the files are fetched, and the guest is defined with the new flavor; or it gets
@@ -206,7 +208,8 @@ type OperationArgs struct {
 	Boot *BootImages `codec:"boot,omitempty" since:"3,drop"`
 	// VolumeID is the volume that an operation attaches, detaches or extends.
 	VolumeID structs.VolumeID `codec:"vol,omitempty" since:"5"`
-	// RootOnVolume makes a shelving omit the image, and a rebuild write ImageID to the root volume.
+	// RootOnVolume makes a shelving omit the image, a rebuild write ImageID to the root volume, and a
+	// snapshot freeze the guest for the snapshots of its volumes.
 	RootOnVolume bool `codec:"rvol,omitempty" since:"5"`
 }
 

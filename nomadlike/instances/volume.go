@@ -2,6 +2,8 @@ package instances
 
 import (
 	"cmp"
+	"slices"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -50,6 +52,17 @@ type VolumesSnapshotRequest struct {
 // NotAttached returns the error for a volume that an instance does not have.
 func NotAttached(id structs.InstanceID, volume structs.VolumeID) error {
 	return structs.Errorf(structs.KindNotFound, "Instance %s is not attached to volume %s", id, volume)
+}
+
+// MayQuiesce reports whether the instance's image says that the guest can freeze its file systems.
+func (i *Instance) MayQuiesce() bool { return i.imageFlag("hw_qemu_guest_agent") || i.MustQuiesce() }
+
+// MustQuiesce reports whether a snapshot is to fail if the file systems of the running guest cannot be
+// frozen.
+func (i *Instance) MustQuiesce() bool { return i.imageFlag("os_require_quiesce") }
+
+func (i *Instance) imageFlag(property string) bool {
+	return slices.Contains([]string{"1", "t", "true", "on", "y", "yes"}, strings.ToLower(i.ImageProps[property]))
 }
 
 // ForVolumes returns the instance as its volumes know it.

@@ -213,6 +213,8 @@ var undoSteps = map[instances.StepName]Step{
 		Backoff: 5 * time.Second},
 	instances.StepDetach: {Name: instances.StepDetach, On: OnHost, Deadline: 3 * time.Minute, Retries: 5,
 		Backoff: 5 * time.Second},
+	instances.StepThaw: {Name: instances.StepThaw, On: OnHost, Deadline: 2 * time.Minute, Retries: 5,
+		Backoff: time.Second},
 	instances.StepHalt: {Name: instances.StepHalt, On: OnSource, Deadline: 2 * time.Minute, Retries: 5,
 		Backoff: 5 * time.Second},
 }

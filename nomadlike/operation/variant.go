@@ -18,7 +18,11 @@ var (
 	verifiedRevert = withStep(instances.OpRevertResize, 0, Step{Name: instances.StepVerify, On: OnSource,
 		Deadline: 2 * time.Minute, Retries: 2, Backoff: time.Second, Task: instances.TaskResizeReverting,
 		Migration: instances.MigrationReverting})
-	shelveWithoutImage = firstStep(instances.OpShelve)
+	shelveWithoutImage = withOnly(instances.OpShelve, tables[instances.OpShelve].Steps[0])
+	frozenSnapshot     = withOnly(instances.OpSnapshot,
+		Step{Name: instances.StepFreeze, On: OnHost, Undo: instances.StepThaw, Deadline: 2 * time.Minute,
+			Task: instances.TaskImageSnapshotPending},
+		Step{Name: instances.StepThaw, On: OnHost, Deadline: 2 * time.Minute, Retries: 5, Backoff: time.Second})
 )
 
 // withStep returns a copy of a kind's table with a step inserted at the index.
@@ -29,10 +33,13 @@ func withStep(k instances.OperationKind, index int, s Step) *Table {
 	return &t
 }
 
-// firstStep returns a copy of a kind's table that has only its first step.
-func firstStep(k instances.OperationKind) *Table {
+// withOnly returns a copy of a kind's table with other steps.
+func withOnly(k instances.OperationKind, only ...Step) *Table {
 	t := *tables[k]
-	t.Steps, t.engine.Steps = t.Steps[:1], t.engine.Steps[:1]
+	t.Steps, t.engine.Steps = only, nil
+	for _, s := range only {
+		t.engine.Steps = append(t.engine.Steps, s.engine())
+	}
 	return &t
 }
 
@@ -47,6 +54,8 @@ func tableOf(op *instances.Operation) *Table {
 		return verifiedRevert
 	case op.Args.RootOnVolume && op.Kind == shelveWithoutImage.Kind:
 		return shelveWithoutImage
+	case op.Args.RootOnVolume && op.Kind == frozenSnapshot.Kind:
+		return frozenSnapshot
 	}
 	return tables[op.Kind]
 }

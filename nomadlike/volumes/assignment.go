@@ -19,6 +19,8 @@ type Assignment struct {
 	// has failed.
 	Writing bool `codec:"w,omitempty"`
 	NoData  bool `codec:"nd,omitempty"`
+	// FinishedJob is the number up to which all jobs have ended.
+	FinishedJob uint64 `codec:"fj,omitempty"`
 	// Passphrase is sent to the hosts of guests, and to the engine's for a job that encrypts.
 	Passphrase []byte `codec:"pw,omitempty"`
 
@@ -41,9 +43,9 @@ func AssignmentOf(r state.Reader, host structs.HostID, id structs.VolumeID) *Ass
 	if v.Doubt != nil {
 		return &Assignment{Layout: v.Layout, Verify: true, NoData: v.Doubt.Refuted}
 	}
-	a := &Assignment{Layout: v.Layout, NoData: v.NoData,
+	a := &Assignment{Layout: v.Layout, NoData: v.NoData, FinishedJob: v.finishedJob(),
 		Writing: slices.ContainsFunc(v.Jobs, func(j Job) bool { return j.Writes() })}
-	if v.Engine == host && len(v.Jobs) > 0 {
+	if v.Engine == host && len(v.Jobs) > 0 && v.Jobs[0].HeldFor == "" {
 		a.Job, a.Image = &v.Jobs[0], images.GetImage(r, v.Jobs[0].ImageID)
 		if source := GetVolume(r, a.Job.SourceID); source != nil {
 			a.Source = &source.Layout

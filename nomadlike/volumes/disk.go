@@ -310,6 +310,8 @@ type GuestDisk struct {
 	Limits     Limits           `codec:"l"`
 	// NoData says that the volume could not be created, or was lost.
 	NoData bool `codec:"nd,omitempty"`
+	// LastJob is the number of the volume's newest job.
+	LastJob uint64 `codec:"lj,omitempty"`
 }
 
 // GuestDisks returns the volumes that the guest of an instance has, and the one that is being
@@ -322,7 +324,7 @@ func GuestDisks(r state.Reader, id structs.InstanceID, attaching structs.VolumeI
 		v := GetVolume(r, a.VolumeID)
 		disks = append(disks, GuestDisk{VolumeID: v.ID, Store: v.Store, Generation: v.Generation, SizeGiB: v.SizeGiB,
 			Device: a.Device, Bus: a.Disk.Bus, CDROM: a.Disk.CDROM, BootIndex: a.Disk.BootIndex, ReadOnly: a.ReadOnly,
-			Shared: v.Multiattach, Limits: LimitsOf(r, v), NoData: v.NoData})
+			Shared: v.Multiattach, Limits: LimitsOf(r, v), NoData: v.NoData, LastJob: v.LastJob})
 	}
 	return disks
 }

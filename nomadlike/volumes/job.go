@@ -47,6 +47,8 @@ type Job struct {
 	Zone     string           `codec:"z,omitempty"` // that the user of JobCreate asked for
 	// Failed are the hosts on which JobCreate has failed.
 	Failed []structs.HostID `codec:"f,omitempty"`
+	// HeldFor is an instance whose guest must freeze its file systems before the job begins.
+	HeldFor structs.InstanceID `codec:"held,omitempty"`
 }
 
 // Writes reports whether the job replaces the data of the volume, so that no guest may start with

@@ -280,6 +280,7 @@ func supersede(tx *state.Txn, ins *instances.Instance, why string, now structs.T
 		if operation.Of(running.Kind).ConnectsPort {
 			releasePort(tx, running, now)
 		}
+		settleSnapshots(tx, cancelled, now)
 		settleDisks(tx, cancelled, now)
 		if h := buildsOn(running); h != "" {
 			instances.AddHostBuilding(tx, h, -1)
@@ -445,6 +446,7 @@ func settle(tx *state.Txn, ins *instances.Instance, prior, op *instances.Operati
 	case steps.Abandons:
 		failed(tx, ins, prior, op, true, o, now)
 	}
+	settleSnapshots(tx, op, now)
 	if op.Status.Final() {
 		settleDisks(tx, op, now)
 		changeNextDisk(tx, ins.ID, now)

@@ -11,6 +11,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
@@ -102,16 +103,54 @@ var InstanceVolumesSnapshot = fsm.RegisterOnce(360, "instance-volumes-snapshot",
 			images.GetImageUsage(tx, r.Image.ProjectID), r.ImageLimits, images.Made)); err != nil {
 			return fsm.None{}, err
 		}
+		freeze, err := needsFreeze(tx, ins)
+		if err != nil {
+			return fsm.None{}, err
+		}
 		for _, s := range r.Snapshots {
-			if _, err := volumes.CreateSnapshot(tx, &volumes.SnapshotCreateRequest{Snapshot: s, InUse: true,
-				RequestID: r.Action.RequestID, Now: r.Now}); err != nil {
+			made, err := volumes.CreateSnapshot(tx, &volumes.SnapshotCreateRequest{Snapshot: s, InUse: true,
+				RequestID: r.Action.RequestID, Now: r.Now})
+			if err != nil {
 				return fsm.None{}, err
+			} else if freeze {
+				volumes.HoldSnapshot(tx, made, ins.ID, r.Now)
 			}
 		}
-		images.PutImage(tx, &r.Image)
-		recordAction(tx, r.Action, r.Now)
-		return fsm.None{}, nil
+		if images.PutImage(tx, &r.Image); !freeze {
+			recordAction(tx, r.Action, r.Now)
+			return fsm.None{}, nil
+		}
+		r.Action.Args.PriorVM, r.Action.Args.RootOnVolume = ins.VM, true
+		_, err = begin(tx, ins, r.Action, r.Now)
+		return fsm.None{}, err
 	}).Since(fsm.FormatVolumes)
+
+// needsFreeze reports whether the guest is to freeze its file systems for the snapshots of its volumes.
+// It returns an error if the guest must, but cannot now.
+func needsFreeze(tx *state.Txn, ins *instances.Instance) (bool, error) {
+	if ins.VM != instances.VMActive || !ins.MayQuiesce() || !settings.Reached(tx, fsm.FormatStores) {
+		return false, nil
+	}
+	t := operation.Of(instances.OpSnapshot)
+	err := cmp.Or(checkReady(tx, ins, t), notBusy(tx, ins, t))
+	if ins.MustQuiesce() {
+		return err == nil, err
+	}
+	return err == nil, nil
+}
+
+// settleSnapshots lets the snapshots that wait for an operation's freeze begin, when that has ended. If a
+// guest that must freeze has not, they are removed with their image.
+func settleSnapshots(tx *state.Txn, op *instances.Operation, now structs.Time) {
+	switch {
+	case op.Kind != instances.OpSnapshot || !op.Args.RootOnVolume:
+	case op.Status == instances.OpRunning && op.Step == instances.StepFreeze:
+	case op.Status == instances.OpRunning || !instances.GetInstance(tx, op.InstanceID).MustQuiesce():
+		volumes.ReleaseSnapshots(tx, op.InstanceID, now)
+	case volumes.DropSnapshots(tx, op.InstanceID, now):
+		images.DropImage(tx, op.Args.NewImageID)
+	}
+}
 
 // checkDiskChange returns the instance if its volumes may be changed now.
 func checkDiskChange(tx *state.Txn, r *instances.VolumeRequest,

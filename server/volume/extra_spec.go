@@ -3,6 +3,7 @@ package volume
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
@@ -80,4 +81,16 @@ func (s *Service) editSpecs(ctx context.Context, caller policy.Caller, rule *pol
 	e volumes.MapEdit) error {
 	_, err := s.updateType(ctx, caller, rule, id, volumes.TypeChanges{ExtraSpecs: e})
 	return err
+}
+
+// checkOwnSpecs refuses unknown extra specs in Kilonova's scope. A misspelled one would be ignored, and
+// leave volumes with one copy.
+func checkOwnSpecs(e volumes.MapEdit) error {
+	for key := range e.Set {
+		if strings.HasPrefix(key, "kilonova:") && key != volumes.SpecCopies && key != volumes.SpecDistinctZones {
+			return volumes.Invalid("input received", "Unknown extra spec %s (want %s or %s).", key, volumes.SpecCopies,
+				volumes.SpecDistinctZones)
+		}
+	}
+	return nil
 }

@@ -90,6 +90,9 @@ func (s *Service) CreateType(ctx context.Context, caller policy.Caller, c volume
 	if err := caller.Authorize(RuleCreateType, caller.Own()); err != nil {
 		return nil, err
 	}
+	if err := checkOwnSpecs(c.ExtraSpecs); err != nil {
+		return nil, err
+	}
 	return volumes.TypeCreate.Propose(ctx, s.core, &volumes.TypeRequest{ID: structs.VolumeTypeID(nomadlike.NewUUID()),
 		Changes: c, Now: now()})
 }
@@ -104,6 +107,9 @@ func (s *Service) UpdateType(ctx context.Context, caller policy.Caller, id struc
 func (s *Service) updateType(ctx context.Context, caller policy.Caller, rule *policy.Rule, id structs.VolumeTypeID,
 	c volumes.TypeChanges) (*volumes.Type, error) {
 	if _, err := s.findType(ctx, caller, rule, id); err != nil {
+		return nil, err
+	}
+	if err := checkOwnSpecs(c.ExtraSpecs); err != nil {
 		return nil, err
 	}
 	return volumes.TypeUpdate.Propose(ctx, s.core, &volumes.TypeRequest{ID: id, Changes: c, Now: now()})

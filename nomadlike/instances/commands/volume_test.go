@@ -24,6 +24,8 @@ type storageWorld struct {
 	*world
 	stores  volumestest.Hosts
 	layouts map[structs.VolumeID]volumes.Layout // at the last check
+	// imageProps are those of new instances.
+	imageProps map[string]string
 }
 
 func newStorageWorld(t require.TestingT, hosts, copies int) *storageWorld {
@@ -53,7 +55,8 @@ func (w *storageWorld) bootFromVolume() (structs.InstanceID, structs.VolumeID) {
 	id, op, s := structs.InstanceID(w.id("instance")), structs.OperationID(w.id("op")), w.spec()
 	_ = fsmtest.Propose(w, commands.InstanceCreate, &instances.InstanceCreateRequest{Now: w.now,
 		Instances: []instances.Instance{{ID: id, ProjectID: "p", UserID: "u",
-			Flavor: instances.Flavor{ID: "1", VCPUs: 1, MemoryMiB: 512, RootGiB: 1, RootOnVolume: true}}},
+			Flavor:     instances.Flavor{ID: "1", VCPUs: 1, MemoryMiB: 512, RootGiB: 1, RootOnVolume: true},
+			ImageProps: w.imageProps}},
 		Operations: []instances.Operation{{ID: op, InstanceID: id, ProjectID: "p", Kind: instances.OpBuild}},
 		Evaluations: []instances.Evaluation{{ID: structs.EvaluationID(w.id("eval")), InstanceID: id, OperationID: op,
 			Status: instances.EvalPending}},
@@ -104,11 +107,11 @@ func (w *storageWorld) volume(id structs.VolumeID) *volumes.Volume {
 func (w *storageWorld) checkVolumes() {
 	r := w.state()
 	var count, gib int64
-	promised := map[structs.HostID]int64{}
+	promised := map[structs.HostID]int64{} // a shared store has no host
 	for v := range volumes.Volumes(r) {
 		count, gib = count+1, gib+v.PromisedGiB()
-		for _, c := range v.Copies {
-			promised[c.HostID] += v.PromisedGiB()
+		for _, s := range v.Pools(r) {
+			promised[s.HostID] += v.PromisedGiB()
 		}
 		if v.Engine != "" {
 			w.checkLayout(&v.Layout)
@@ -120,7 +123,7 @@ func (w *storageWorld) checkVolumes() {
 	}
 	used := volumes.QuotaUsage(r, "p")
 	require.Equal(w.t, []int64{count, gib}, []int64{used[volumes.QuotaVolumes], used[volumes.QuotaGigabytes]})
-	for s := range volumes.Stores(r) {
+	for s := range volumes.Pools(r) {
 		require.Equal(w.t, promised[s.HostID], s.PromisedGiB)
 	}
 	for a := range volumes.Attachments(r) {
@@ -135,8 +138,8 @@ func (w *storageWorld) checkVolumes() {
 
 // checkLayout checks that no host has lost a right without a new generation.
 func (w *storageWorld) checkLayout(l *volumes.Layout) {
-	require.NotEmpty(w.t, l.InSync())
-	require.True(w.t, len(l.Copies) > 1 || l.Engine == l.Copies[0].HostID)
+	require.Equal(w.t, l.Shared == "", len(l.InSync()) > 0)
+	require.True(w.t, len(l.Copies) != 1 || l.Engine == l.Copies[0].HostID)
 	if old, known := w.layouts[l.ID]; known && old.Generation >= l.Generation {
 		require.Equal(w.t, []any{old.Generation, old.Engine, old.InSync()}, []any{l.Generation, l.Engine, l.InSync()})
 		require.Subset(w.t, l.Hosts, old.Hosts)
@@ -148,9 +151,17 @@ func TestVolumesAreNeverLeftInTransition(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		w := newStorageWorld(t, 3, rapid.IntRange(1, 2).Draw(t, "copies"))
+		w.imageProps = map[string]string{rapid.SampledFrom(freezeProperties).Draw(t, "property"): "yes"}
+		hosts := slices.Sorted(maps.Keys(w.hosts))
+		if rapid.Bool().Draw(t, "shared") {
+			w.upgrade()
+			w.stores.Shared = "pool"
+			for _, h := range hosts {
+				require.NoError(t, w.stores.AddStore(h))
+			}
+		}
 		first, root := w.bootFromVolume()
 		ids, vols := []structs.InstanceID{first}, []structs.VolumeID{root, w.newVolume()}
-		hosts := slices.Sorted(maps.Keys(w.hosts))
 		w.rest()
 		instance := func() structs.InstanceID { return rapid.SampledFrom(ids).Draw(t, "instance") }
 		volume := func() structs.VolumeID { return rapid.SampledFrom(vols).Draw(t, "volume") }
@@ -169,6 +180,7 @@ func TestVolumesAreNeverLeftInTransition(t *testing.T) {
 			"detach":  func(*rapid.T) { _ = w.detach(instance(), volume()) },
 			"operate": func(*rapid.T) { _, _ = w.start(instance(), rapid.SampledFrom(kinds).Draw(t, "kind")) },
 			"act":     func(*rapid.T) { w.act(t, volume(), host()) },
+			"image":   func(*rapid.T) { _, _ = w.snapshotVolumes(instance()) },
 			"step":    func(*rapid.T) { _ = w.schedule() || w.work() },
 			"rest":    func(*rapid.T) { w.rest() },
 			"fail steps": func(*rapid.T) {
@@ -232,6 +244,7 @@ func (w *storageWorld) checkAtRest() {
 			}
 		}
 		require.Contains(w.t, allowed, v.Status, v.ID)
+		require.Empty(w.t, v.Jobs)
 		require.Len(w.t, v.InSync(), len(v.Copies))
 		require.NotEqual(w.t, volumes.MigrationRunning, v.Migration)
 	}

@@ -15,14 +15,19 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
-// StoreName is the name of the store that AddStore gives a host.
-const StoreName = "local"
+// Names of the stores that AddStore gives a host.
+const (
+	StoreName  = "local"
+	SharedName = "ceph"
+)
 
 // Hosts reports for all registered hosts.
 type Hosts struct {
 	Proposer fsm.Proposer
 	State    func() state.Reader
 	Copies   int // that the stores give a volume; 0 is 1
+	// Shared is the id of the storage of a second store; "" for none.
+	Shared string
 }
 
 // AddHost registers a host with a store. Its id is its name.
@@ -38,8 +43,13 @@ func (h Hosts) AddHost(name, zone string) error {
 
 // AddStore gives a registered host a store of 1000 GiB.
 func (h Hosts) AddStore(host structs.HostID) error {
-	return h.Report(host, &volumes.ReportRequest{Stores: &[]volumes.StoreFacts{{Name: StoreName, Copies: h.Copies,
-		StoreInfo: volumes.StoreInfo{Kind: "fake", TotalGiB: 1000, FreeGiB: 1000, Replicates: true}}}})
+	stores := []volumes.StoreFacts{{Name: StoreName, Copies: h.Copies,
+		StoreInfo: volumes.StoreInfo{Kind: "fake", TotalGiB: 1000, FreeGiB: 1000, Replicates: true}}}
+	if h.Shared != "" {
+		stores = append(stores, volumes.StoreFacts{Name: SharedName,
+			StoreInfo: volumes.StoreInfo{Kind: "ceph", TotalGiB: 1000, FreeGiB: 1000, Shared: h.Shared}})
+	}
+	return h.Report(host, &volumes.ReportRequest{Stores: &stores})
 }
 
 // Finish ends all jobs with success, removes all remnants and rebuilds all stale copies, as far as

@@ -1,0 +1,146 @@
+package volumes_test
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes/volumestest"
+)
+
+// newSharedSite returns a site whose hosts also have a shared store.
+func newSharedSite(t *testing.T) *site {
+	s := newSite(t, 1)
+	require.NoError(t, fsmtest.Propose(s.Machine, settings.FormatRaise,
+		&settings.FormatRaiseRequest{Format: fsm.FormatStores}))
+	s.mount("pool-1", "a", "b", "c")
+	return s
+}
+
+// mount gives hosts the shared storage with an id, or with "" takes their shared store.
+func (s *site) mount(id string, hosts ...structs.HostID) {
+	s.hosts.Shared = id
+	for _, host := range hosts {
+		require.NoError(s, s.hosts.AddStore(host))
+	}
+}
+
+func (s *site) shared() *volumes.Store {
+	for store := range volumes.Pools(s.read()) {
+		if store.Name == volumestest.SharedName {
+			return store
+		}
+	}
+	return nil
+}
+
+func TestSharedStoreIsTheDefaultAndCountsOnce(t *testing.T) {
+	s := newSharedSite(t)
+	engines := map[structs.HostID]bool{}
+	for range 3 {
+		v := s.available()
+		require.Equal(t, []any{"ceph", "pool-1", 0}, []any{v.Store, v.Shared, len(v.Copies)})
+		engines[v.Engine] = true
+	}
+	require.Len(t, engines, 3)
+	require.Len(t, slices.Collect(volumes.Pools(s.read())), 4)
+	require.Equal(t, []any{"shared@ceph#ceph", int64(3), int64(3)},
+		[]any{s.shared().Pool(), s.shared().Volumes, s.shared().PromisedGiB})
+
+	require.NoError(t, fsmtest.Propose(s.Machine, volumes.StoreDisable,
+		&volumes.StoreDisableRequest{Name: "ceph", Disabled: true}))
+	require.Equal(t, "local", s.available().Store)
+}
+
+func TestJobsOfASharedVolumeOutliveTheirHost(t *testing.T) {
+	s := newSharedSite(t)
+	v := s.request(volumes.Spec{})
+	s.lose(v.Engine)
+	moved := s.get(v)
+	require.NotEqual(t, v.Engine, moved.Engine)
+	require.Greater(t, moved.Generation, v.Generation)
+	require.Equal(t, volumes.JobCreate, volumes.AssignmentOf(s.read(), moved.Engine, v.ID).Job.Kind)
+	require.Empty(t, volumes.AssignmentOf(s.read(), v.Engine, v.ID).Engine, "the lost host would delete the data")
+	require.NoError(t, s.hosts.Finish())
+
+	s.lose(moved.Engine)
+	require.NoError(t, fsmtest.Propose(s.Machine, commands.HostDelete,
+		&instances.HostDeleteRequest{HostID: moved.Engine}))
+	require.Equal(t, []any{volumes.Available, volumes.Healthy}, []any{s.get(v).Status, s.get(v).Health(s.read())})
+	s.lose(s.get(v).Engine)
+	require.Equal(t, volumes.Lost, s.get(v).Health(s.read()))
+	require.NotZero(t, s.shared().DownAt)
+}
+
+func TestDataOfADeletedSharedVolumeIsRemovedInTheEnd(t *testing.T) {
+	s := newSharedSite(t)
+	v := s.available()
+	require.NoError(t, fsmtest.Propose(s.Machine, volumes.VolumeDelete, &volumes.DeleteRequest{Action: on(v)}))
+	require.NoError(t, s.hosts.EndJob(v.ID, structs.Errorf(structs.KindUnavailable, "no monitor answers")))
+	s.lose(v.Engine)
+	require.NoError(t, fsmtest.Propose(s.Machine, commands.HostDelete, &instances.HostDeleteRequest{HostID: v.Engine}))
+	var removers int
+	for _, host := range []structs.HostID{"a", "b", "c"} {
+		if a := volumes.AssignmentOf(s.read(), host, v.ID); a != nil {
+			require.Equal(t, []any{true, host, "pool-1"}, []any{a.Remove, a.Engine, a.Shared})
+			removers++
+		}
+	}
+	require.Equal(t, 1, removers)
+	require.Zero(t, s.shared().PromisedGiB)
+}
+
+func TestHostWithOtherStorageIsCutOff(t *testing.T) {
+	s := newSharedSite(t)
+	v := s.request(volumes.Spec{})
+	s.mount("an empty mount point", v.Engine)
+	require.NotEqual(t, v.Engine, s.get(v).Engine)
+	require.False(t, volumes.CanConnect(s.read(), v.Engine, "ceph"))
+	require.Contains(t, slices.Collect(volumes.CutOff(s.read()))[0].Problem, "check its mount")
+	for range 3 {
+		require.Equal(t, "pool-1", s.available().Shared)
+	}
+}
+
+func TestUnusedSharedStoreCanBeReplacedAndRemoved(t *testing.T) {
+	s := newSharedSite(t)
+	s.mount("pool-2", "a", "b", "c")
+	require.Equal(t, "pool-2", s.shared().Shared)
+	s.mount("", "a", "b", "c")
+	require.Nil(t, s.shared())
+}
+
+func TestSharedVolumeStaysInItsStore(t *testing.T) {
+	s := newSharedSite(t)
+	v := s.available()
+	s.newType("local", map[string]string{"volume_backend_name": "local"})
+	s.newType("ceph", map[string]string{"volume_backend_name": "ceph"})
+	retype := func(id structs.VolumeTypeID) error {
+		return fsmtest.Propose(s.Machine, volumes.VolumeRetype,
+			&volumes.RetypeRequest{Action: on(v), TypeID: id, Migrate: true})
+	}
+	require.ErrorContains(t, retype("local"), "back it up")
+	require.NoError(t, retype("ceph"))
+	require.ErrorContains(t, fsmtest.Propose(s.Machine, volumes.VolumeMigrate,
+		&volumes.MigrateRequest{Action: on(v), HostID: "c"}), "shared store")
+	require.ErrorContains(t, fsmtest.Propose(s.Machine, volumes.VolumeRecover,
+		&volumes.RecoverRequest{Action: on(v), HostID: "c"}), "shared store")
+}
+
+func TestFailedCreationIsNoLoss(t *testing.T) {
+	s := newSite(t, 1)
+	require.Equal(t, volumes.Empty, s.request(volumes.Spec{Zone: "north"}).Health(s.read()))
+	v := s.available()
+	s.lose(v.Engine)
+	require.NoError(t, fsmtest.Propose(s.Machine, commands.HostDelete,
+		&instances.HostDeleteRequest{HostID: v.Engine, Force: true}))
+	require.Equal(t, volumes.Lost, s.get(v).Health(s.read()))
+}

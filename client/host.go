@@ -409,7 +409,7 @@ func (h *Host) doRegister(ctx context.Context, fp *driver.Fingerprint, epoch uin
 	h.mu.Unlock()
 	host := h.describe(fp, caps, reserved)
 	host.Epoch = epoch
-	facts, stores, sent := h.networkFacts(), h.volumes.Facts(ctx), time.Now()
+	facts, stores, sent := h.networkFacts(), h.volumes.RecentFacts(ctx), time.Now()
 	resp, err := call[instances.HostRegisterResponse](ctx, h.c, "Host.Register", &instances.HostRegisterRequest{
 		Host: host, Network: &facts, Stores: &stores})
 	if err != nil {

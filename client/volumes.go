@@ -15,8 +15,11 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
-// factsPeriod is the interval at which a host asks its stores how full they are.
-const factsPeriod = time.Minute
+// Intervals at which a host asks its stores how full they are, and one with a problem whether it works.
+const (
+	factsPeriod   = time.Minute
+	problemPeriod = 5 * time.Second
+)
 
 // AddStore gives the host a volume store, which open creates. copies is the number of copies of a
 // volume whose type does not say. It must be called before Start.
@@ -45,21 +48,32 @@ func (h *Host) serveVolumes(ctx context.Context, epoch uint64) {
 	wg.Go(func() {
 		h.follow(ctx, "volumes", func(addr string) error { return h.watchVolumes(ctx, addr, session) })
 	})
-	tick := time.NewTicker(factsPeriod)
-	defer tick.Stop()
+	wg.Go(func() { h.watchStores(ctx, facts, report) })
 	for { // Delivery fails when the session has ended. The next one reports everything again.
 		select {
 		case <-h.volumes.Reports():
 			for part := range slices.Chunk(h.volumes.Outcomes(), maxReport) {
 				halve(part, func(o []volumes.Outcome) error { return report(volumes.ReportRequest{Outcomes: o}) })
 			}
-		case <-tick.C:
-			if now := h.volumes.Facts(ctx); !slices.EqualFunc(facts, now, volumes.StoreFacts.Near) {
-				facts = now
-				_ = report(volumes.ReportRequest{Stores: &now})
-			}
 		case <-ctx.Done():
 			return
+		}
+	}
+}
+
+// watchStores reports the stores whenever they differ from the last report, until ctx ends.
+func (h *Host) watchStores(ctx context.Context, last []volumes.StoreFacts, report func(volumes.ReportRequest) error) {
+	for {
+		period := factsPeriod
+		if slices.ContainsFunc(last, func(f volumes.StoreFacts) bool { return f.Problem != "" }) {
+			period = problemPeriod
+		}
+		if !sleep(ctx, period) {
+			return
+		}
+		if now := h.volumes.Facts(ctx); !slices.EqualFunc(last, now, volumes.StoreFacts.Near) {
+			last = now
+			_ = report(volumes.ReportRequest{Stores: &now})
 		}
 	}
 }
@@ -68,7 +82,7 @@ func (h *Host) serveVolumes(ctx context.Context, epoch uint64) {
 // are upgraded to a version with volumes. It returns false if ctx ends first.
 func (h *Host) announceStores(ctx context.Context, session volumes.HostSession) ([]volumes.StoreFacts, bool) {
 	for pause := minRetry; ; pause = min(2*pause, maxRetry) {
-		facts := h.volumes.Facts(ctx)
+		facts := h.volumes.RecentFacts(ctx)
 		_, err := call[structs.Ack](ctx, h.c, "Volume.Report", &volumes.ReportRequest{HostSession: session,
 			Stores: &facts})
 		if err == nil {

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -37,6 +38,7 @@ type Agent struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup
+	facts   atomic.Pointer[[]volumes.StoreFacts] // the last result of Facts
 
 	mu       sync.Mutex
 	volumes  map[structs.VolumeID]*entry
@@ -89,19 +91,39 @@ func (a *Agent) Replicator(name string) Replicator {
 	return r
 }
 
-// Facts asks the stores what they can do and how full they are.
+// Facts asks the stores what they can do and how full they are. That takes long while a shared store
+// does not answer.
 func (a *Agent) Facts(ctx context.Context) []volumes.StoreFacts {
-	facts := []volumes.StoreFacts{}
-	for _, name := range slices.Sorted(maps.Keys(a.stores)) {
-		f := volumes.StoreFacts{Name: name, Copies: a.stores[name].copies}
-		if info, err := a.stores[name].Info(ctx); err != nil {
-			f.Problem = err.Error()
-		} else {
-			f.StoreInfo = *info
-		}
-		facts = append(facts, f)
+	facts := make([]volumes.StoreFacts, len(a.stores))
+	var wg sync.WaitGroup
+	for i, name := range slices.Sorted(maps.Keys(a.stores)) {
+		wg.Go(func() {
+			facts[i] = volumes.StoreFacts{Name: name, Copies: a.stores[name].copies}
+			if info, err := a.stores[name].Info(ctx); err != nil {
+				facts[i].Problem = err.Error()
+			} else {
+				facts[i].StoreInfo = *info
+			}
+		})
+	}
+	if wg.Wait(); ctx.Err() == nil {
+		a.facts.Store(&facts)
 	}
 	return facts
+}
+
+// firstFacts limits how long the first registration of a host waits for its stores.
+const firstFacts = 10 * time.Second
+
+// RecentFacts returns the last result of Facts, so that a store that hangs does not cost the host its
+// lease. The caller must not change it.
+func (a *Agent) RecentFacts(ctx context.Context) []volumes.StoreFacts {
+	if facts := a.facts.Load(); facts != nil {
+		return *facts
+	}
+	ctx, cancel := context.WithTimeout(ctx, firstFacts)
+	defer cancel()
+	return a.Facts(ctx)
 }
 
 // Close cancels the running jobs and waits for them. Guests keep their volumes.
@@ -110,9 +132,9 @@ func (a *Agent) Close() {
 	a.cancel()
 	a.mu.Unlock()
 	a.wg.Wait()
-	for name := range a.stores {
-		if r := a.Replicator(name); r != nil {
-			r.Close()
+	for _, s := range a.stores {
+		if c, ok := s.Store.(interface{ Close() }); ok {
+			c.Close()
 		}
 	}
 }

@@ -75,13 +75,39 @@ type Volumes struct {
 	RunDir string `hcl:"run_dir,optional" unset:"below /run/kilonova/volumes, or below state_dir for a development agent and without root"`
 	// Limit in MiB per second for each rebuild of a copy and each merge of a deleted snapshot.
 	RebuildMiBPerSecond int `hcl:"rebuild_mib_per_second,optional" default:"100" min:"1"`
-	// Space in GiB that must be free in the file system of `dir` for it to take a new volume.
+	// Space in GiB that must be free in the file system of `dir`, or of an `nfs` block, for it to take a
+	// new volume.
 	ReserveGiB int `hcl:"reserve_gib,optional" default:"1" min:"0"`
 	// First TCP port on which other hosts reach the volumes of this one (NBD with TLS). Each volume
 	// that another host uses takes a port or two.
 	MinPort int `hcl:"min_port,optional" default:"20000" min:"1024" max:"65535"`
 	// Last such port.
 	MaxPort int `hcl:"max_port,optional" default:"24999" min:"1024" max:"65535"`
+
+	Ceph []Ceph `hcl:"ceph,block" json:"ceph"`
+	NFS  []NFS  `hcl:"nfs,block" json:"nfs"`
+}
+
+// Ceph is a ceph block within volumes: a store in a pool of [Ceph](shared-storage.md#ceph). The label is
+// the store's name, and must stand for the same pool on all hosts.
+type Ceph struct {
+	Name string `hcl:"name,label"`
+	// Name of the pool.
+	Pool string `hcl:"pool,optional" unset:"required"`
+	// User of Ceph, without `client.`.
+	User string `hcl:"user,optional" default:"kilonova"`
+	// Absolute path of Ceph's configuration, which names the monitors.
+	ConfigFile string `hcl:"config_file,optional" default:"/etc/ceph/ceph.conf"`
+	// Absolute path of the user's keyring.
+	KeyringFile string `hcl:"keyring_file,optional" unset:"where Ceph looks for it"`
+}
+
+// NFS is an nfs block within volumes: a store in a [directory that hosts share](shared-storage.md#nfs).
+// The label is the store's name, and must stand for the same directory on all hosts.
+type NFS struct {
+	Name string `hcl:"name,label"`
+	// Absolute path of a directory in a file system that you have mounted. It is not created.
+	Dir string `hcl:"dir,optional" unset:"required"`
 }
 
 // Network is the network block within client: how instances of this host are connected. The fake
@@ -178,6 +204,32 @@ func (r *resolver) volumes(c *Client) {
 	if v.MaxPort < v.MinPort {
 		r.errorf("client.volumes.max_port", "invalid port %d (want at least min_port, which is %d)", v.MaxPort,
 			v.MinPort)
+	}
+	r.sharedStores(v)
+}
+
+func (r *resolver) sharedStores(v *Volumes) {
+	taken := map[string]bool{"local": true, "fake": true}
+	named := func(kind, name string) (own string) {
+		if own = r.labelled("client.volumes."+kind, name); taken[name] {
+			r.errorf(own, "the name %q is taken by another store (want a name of its own, for example %q)", name,
+				kind+"-1")
+		}
+		taken[name] = true
+		return own
+	}
+	for _, c := range v.Ceph {
+		own := named("ceph", c.Name)
+		if c.Pool == "" {
+			r.errorf(JoinPath(own, "pool"), "missing (want the name of a pool of Ceph)")
+		}
+		r.absolute(JoinPath(own, "config_file"), c.ConfigFile)
+		if c.KeyringFile != "" {
+			r.absolute(JoinPath(own, "keyring_file"), c.KeyringFile)
+		}
+	}
+	for _, n := range v.NFS {
+		r.absolute(JoinPath(named("nfs", n.Name), "dir"), n.Dir)
 	}
 }
 

@@ -262,6 +262,17 @@ client {
     max_port    = 21999
 
     rebuild_mib_per_second = 50
+
+    ceph "fast" {
+      pool         = "volumes"
+      user         = "cloud"
+      config_file  = "DIR/ceph.conf"
+      keyring_file = "DIR/keyring"
+    }
+
+    nfs "filer" {
+      dir = "DIR/filer"
+    }
   }
 
   vencrypt {

@@ -31,8 +31,7 @@ type Host struct {
 
 	restoring atomic.Bool // missing base images are being fetched
 	bootNoted atomic.Bool
-	strays    sync.Once // logs the volumes that the cluster does not know
-	orphans   sync.Map  // ids of the orphans that were logged
+	orphans   sync.Map // ids of the orphans that were logged
 
 	kick    chan struct{} // wakes run
 	compare chan struct{} // wakes reconcileLoop

@@ -110,8 +110,9 @@ func (h *Host) watchVolumes(ctx context.Context, addr string, session volumes.Ho
 		if err := st.Recv(&b); err != nil {
 			return err
 		}
-		h.volumes.Apply(&b)
-		h.strays.Do(func() { h.volumes.WarnOfStrays(ctx) })
+		if h.volumes.Apply(&b); b.All {
+			h.volumes.Compare(ctx)
+		}
 	}
 }
 

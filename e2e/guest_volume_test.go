@@ -234,13 +234,14 @@ func (r *volumeSite) checkBackup() {
 	r.requireNumbers("/past/locked", synced)
 }
 
-// TestRootVolumeOutlivesItsHost boots from a volume with two copies, and replaces the disk of the
-// other host. Then it cuts the power of the guest's host, and finds every synced write after the
+// TestRootVolumeOutlivesItsHost boots from a volume with two copies, and replaces a disk before and
+// while the guest uses it. Then it cuts the power of the guest's host, and finds every synced write after the
 // evacuation.
 func TestRootVolumeOutlivesItsHost(t *testing.T) {
 	t.Parallel()
 	r := newVolumeSite(t)
 	r.create("root", "--size 1 --type double --image guest")
+	r.replaceDisk(r.clients[0], "root")
 	r.boot("--volume root")
 	r.shell.run("echo kept >/kept && sync")
 	r.count("/counter")

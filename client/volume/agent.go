@@ -313,18 +313,36 @@ func (a *Agent) store(name string) (Store, error) {
 	return nil, structs.Errorf(structs.KindNotSupported, "the host has no volume store %q", name)
 }
 
-// WarnOfStrays logs the volumes that the stores have and the cluster does not know. It must be called
-// after the first Apply.
-func (a *Agent) WarnOfStrays(ctx context.Context) {
+// Compare compares the stores with the assignments, which must be complete. It reports the copies that are
+// missing, as on a new disk, and logs the volumes that the cluster does not know.
+func (a *Agent) Compare(ctx context.Context) {
 	for name, s := range a.stores {
-		found, _ := s.List(ctx) // Facts reports a store that does not work
-		a.mu.Lock()
-		for _, f := range found {
-			if a.volumes[f.ID] == nil && f.SizeGiB > 0 {
-				a.cfg.Logger.Warn("keeping the data of a volume that the cluster does not know", "store", name,
-					"volume_id", f.ID)
-			}
+		if a.Replicator(name) == nil {
+			continue // a shared store has no copies
 		}
-		a.mu.Unlock()
+		if found, err := s.List(ctx); err == nil { // Facts reports a store that does not work
+			a.compare(name, found)
+		}
+	}
+}
+
+func (a *Agent) compare(store string, found []Found) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	has := map[structs.VolumeID]bool{}
+	for _, f := range found {
+		if has[f.ID] = f.SizeGiB > 0; has[f.ID] && a.volumes[f.ID] == nil {
+			a.cfg.Logger.Warn("keeping the data of a volume that the cluster does not know", "store", store,
+				"volume_id", f.ID)
+		}
+	}
+	for id, e := range a.volumes {
+		as := e.assignment
+		if as == nil || has[id] || as.Store != store || as.Writing || as.NoData || as.Verify || as.Job != nil ||
+			!slices.Contains(as.InSync(), a.cfg.HostID) {
+			continue
+		}
+		a.cfg.Logger.Error("the copy of a volume is missing; is the store's disk mounted?", "volume_id", id)
+		a.queue(volumes.Outcome{VolumeID: id, Generation: as.Generation, Missing: true})
 	}
 }

@@ -171,3 +171,16 @@ func TestCopyThatHasMovedAwayIsRemovedUnderItsGuest(t *testing.T) {
 		require.Equal(t, []string{"connect 2", "delete 2"}, s.taken())
 	})
 }
+
+func TestMissingCopyIsReported(t *testing.T) {
+	withAgent(t, func(t *testing.T, a *Agent, _ *scripted) {
+		l := volumes.Layout{Copies: []volumes.Copy{{HostID: "here"}}}
+		assign(a, 1, true, volumes.Assignment{Layout: l, Writing: true})
+		a.compare("local", nil)
+		assign(a, 2, true, volumes.Assignment{Layout: l})
+		a.compare("local", []Found{{ID: "v", SizeGiB: 1}})
+		require.Empty(t, a.Outcomes())
+		a.compare("local", nil)
+		require.Equal(t, []volumes.Outcome{{VolumeID: "v", Generation: 2, Missing: true}}, a.Outcomes())
+	})
+}

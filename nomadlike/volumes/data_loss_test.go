@@ -123,3 +123,16 @@ func TestSizeCannotOverflowTheUsage(t *testing.T) {
 	require.ErrorContains(t, fsmtest.Propose(s.Machine, volumes.VolumeCreate, &volumes.CreateRequest{
 		Spec: volumes.Spec{ID: "huge", ProjectID: "p", TypeID: volumes.DefaultTypeID, SizeGiB: 1<<63 - 1}}), "too large")
 }
+
+func TestMissingCopyOfAnIdleVolumeIsRebuilt(t *testing.T) {
+	s := newSite(t, 2)
+	v := s.available()
+	first, second := v.Copies[0].HostID, v.Copies[1].HostID
+	for _, host := range []structs.HostID{first, second} {
+		require.NoError(t, s.hosts.Report(host, &volumes.ReportRequest{Outcomes: []volumes.Outcome{{VolumeID: v.ID,
+			Generation: s.get(v).Generation, Missing: true}}}))
+		require.Equal(t, []any{second, []structs.HostID{second}}, []any{s.get(v).Engine, s.get(v).InSync()})
+	}
+	require.NoError(t, s.hosts.Finish())
+	require.Len(t, s.get(v).InSync(), 2)
+}

@@ -114,8 +114,7 @@ func ForgetHost(tx *state.Txn, host structs.HostID, now structs.Time) {
 		v := old.Copy()
 		others := without(v.InSync(), host)
 		if len(others) > 0 && v.Engine == host {
-			up := slices.IndexFunc(others, func(h structs.HostID) bool { return reachable(tx, h, v.Store) })
-			v.TakeOver(others[max(up, 0)], now)
+			v.TakeOver(v.preferUp(tx, others), now)
 		}
 		switch {
 		case len(others) == 0:
@@ -136,4 +135,9 @@ func ForgetHost(tx *state.Txn, host structs.HostID, now structs.Time) {
 		}
 	}
 	forgetRemnants(tx, host)
+}
+
+// preferUp returns the first of the hosts that is up, or else the first one.
+func (v *Volume) preferUp(r state.Reader, hosts []structs.HostID) structs.HostID {
+	return hosts[max(slices.IndexFunc(hosts, func(h structs.HostID) bool { return reachable(r, h, v.Store) }), 0)]
 }

@@ -63,9 +63,12 @@ func (j *Job) Copies() bool { return j.ImageID != "" || j.SourceID != "" }
 // Outcome is how a job has ended.
 type Outcome struct {
 	VolumeID structs.VolumeID `codec:"v"`
-	Job      uint64           `codec:"j"` // 0 reports a verification or the removal of a remnant
+	Job      uint64           `codec:"j"` // 0 reports on a copy, or the removal of a remnant
 	Verified bool             `codec:"vf,omitempty"`
-	// Generation is that of the removed remnant, or of the verified copy.
+	// Missing says that the host lacks its copy, although that counts as in sync.
+	Missing bool `codec:"miss,omitempty" since:"6,drop"`
+	// Generation is that of the removed remnant, of the verified copy, or of the layout with the missing
+	// one.
 	Generation uint64         `codec:"g,omitempty"`
 	Error      *structs.Error `codec:"e,omitempty"`
 }
@@ -129,7 +132,7 @@ func (v *Volume) awaitsInstance() bool { return v.Engine == "" && v.creating() }
 
 // Report applies an outcome. It ignores one that is out of date or from the wrong host.
 func Report(tx *state.Txn, host structs.HostID, o *Outcome, now structs.Time) {
-	if o.Job == 0 && !o.Verified {
+	if o.Job == 0 && !o.Verified && !o.Missing {
 		if r := remnantTable.Get(tx, string(host), string(o.VolumeID)); r != nil && r.Generation == o.Generation {
 			remnantTable.Delete(tx, string(host), string(o.VolumeID))
 		}
@@ -138,6 +141,10 @@ func Report(tx *state.Txn, host structs.HostID, o *Outcome, now structs.Time) {
 	v, err := edit(tx, o.VolumeID)
 	if err == nil && o.Verified {
 		verify(tx, v, host, o.Generation, now)
+		return
+	}
+	if err == nil && o.Missing {
+		loseCopy(tx, v, host, o.Generation, now)
 		return
 	}
 	if err != nil || v.Engine != host || len(v.Jobs) == 0 || v.Jobs[0].Number != o.Job {

@@ -200,6 +200,21 @@ var CopiesChange = fsm.RegisterOnce(314, "volume-copies-change",
 		return &v.Layout, nil
 	}).Since(fsm.FormatVolumes)
 
+// loseCopy has the missing copy of an idle volume rebuilt. The engine of a volume in use finds the loss by
+// itself. The last copy stays in sync, because its disk may only be unmounted.
+func loseCopy(tx *state.Txn, v *Volume, host structs.HostID, generation uint64, now structs.Time) {
+	others := without(v.InSync(), host)
+	if generation != v.Generation || len(v.Hosts) > 0 || len(v.Jobs) > 0 || v.Doubt != nil || len(others) == 0 ||
+		v.CopyOn(host) == nil {
+		return
+	}
+	if v.CopyOn(host).markStale(now); v.Engine == host {
+		v.Engine = v.preferUp(tx, others)
+	}
+	v.Generation++
+	putVolume(tx, v, now)
+}
+
 // RepairRequest replaces the copies of volumes on hosts that have been down for RepairAfter.
 type RepairRequest struct {
 	VolumeIDs []structs.VolumeID `codec:"v"`

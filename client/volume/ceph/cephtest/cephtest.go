@@ -33,6 +33,12 @@ type Cluster struct {
 // and if Ceph is not installed, unless KILONOVA_TEST_CEPH is 1.
 func Start(t testing.TB) *Cluster {
 	t.Helper()
+	return StartAt(t, "127.0.0.1")
+}
+
+// StartAt is Start for clients in other network namespaces, which reach this one at ip.
+func StartAt(t testing.TB, ip string) *Cluster {
+	t.Helper()
 	needCeph(t)
 	dir := t.TempDir()
 	port := freePort(t)
@@ -40,7 +46,7 @@ func Start(t testing.TB) *Cluster {
 	script := filepath.Join(filepath.Dir(source), "../../../../scripts/ceph/start")
 
 	// The signal ends the cluster also if the test's process is killed.
-	cmd := exec.Command("setpriv", "--pdeathsig", "TERM", script, dir, port)
+	cmd := exec.Command("setpriv", "--pdeathsig", "TERM", script, dir, port, ip)
 	var messages bytes.Buffer
 	cmd.Stderr = &messages
 	out, err := cmd.StdoutPipe()

@@ -25,9 +25,9 @@ type volumeSite struct {
 	key string
 }
 
-func newVolumeSite(t *testing.T) *volumeSite {
+func newVolumeSite(t *testing.T, configure ...func(*site)) *volumeSite {
 	t.Helper()
-	f := newSite(t, 1, 2)
+	f := newSite(t, 1, 2, configure...)
 	r := &volumeSite{resident: &resident{site: f, s: f.stock(f.servers[0])}}
 	r.s.quick = true
 	r.key = f.prepareGuests(r.s)

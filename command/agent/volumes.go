@@ -7,30 +7,58 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/client"
 	"github.com/kilonova-cloud/kilonova/client/volume"
+	"github.com/kilonova-cloud/kilonova/client/volume/ceph"
 	"github.com/kilonova-cloud/kilonova/client/volume/fake"
 	"github.com/kilonova-cloud/kilonova/client/volume/local"
+	"github.com/kilonova-cloud/kilonova/client/volume/nfs"
+	"github.com/kilonova-cloud/kilonova/client/volume/qsd"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// addStores gives a host its volume store. A host whose store cannot be opened runs instances without
-// volumes.
+// opener opens a volume store.
+type opener func(volume.Cluster) (volume.Store, error)
+
+// addStores gives a host its volume stores. A host runs instances even if no store can be opened.
 func (a *agent) addStores(h *client.Host, id structs.HostID, driverName string) {
 	c := a.config.Client.Volumes
 	if !c.Enabled {
 		return
 	}
-	name, open := "local", func(cluster volume.Cluster) (volume.Store, error) {
-		rpc, _ := netip.ParseAddrPort(a.rpcAddr) // without an address, volumes stay on their host
-		return local.New(local.Config{Dir: c.Dir, RunDir: a.volumeRunDir(id), HostID: id, Address: rpc.Addr(),
-			MinPort: c.MinPort, MaxPort: c.MaxPort, ReserveGiB: int64(c.ReserveGiB),
-			RebuildRate: int64(c.RebuildMiBPerSecond) << 20, Cluster: cluster, Logger: a.logger.Named("volumes")})
+	add := func(name string, copies int, open opener) {
+		if err := h.AddStore(name, copies, open); err != nil {
+			a.logger.Error("cannot open a volume store, instances on this host cannot use its volumes", "store", name,
+				"error", err)
+		}
 	}
 	if driverName == "fake" {
-		name, open = "fake", func(cluster volume.Cluster) (volume.Store, error) { return fake.New(id, cluster), nil }
+		add("fake", c.Copies, func(cluster volume.Cluster) (volume.Store, error) { return fake.New(id, cluster), nil })
+		return
 	}
-	if err := h.AddStore(name, c.Copies, open); err != nil {
-		a.logger.Error("cannot open the volume store, instances on this host cannot have volumes", "error", err)
+	runDir, logger := a.volumeRunDir(id), a.logger.Named("volumes")
+	add("local", c.Copies, func(cluster volume.Cluster) (volume.Store, error) {
+		rpc, _ := netip.ParseAddrPort(a.rpcAddr) // without an address, volumes stay on their host
+		return local.New(local.Config{Dir: c.Dir, RunDir: runDir, HostID: id, Address: rpc.Addr(),
+			MinPort: c.MinPort, MaxPort: c.MaxPort, ReserveGiB: int64(c.ReserveGiB),
+			RebuildRate: int64(c.RebuildMiBPerSecond) << 20, Cluster: cluster, Logger: logger})
+	})
+	for _, s := range c.Ceph {
+		add(s.Name, 1, func(volume.Cluster) (volume.Store, error) {
+			return ceph.New(ceph.Config{Pool: s.Pool, User: s.User, ConfigFile: s.ConfigFile, Keyring: s.KeyringFile,
+				RunDir: sharedRunDir(runDir, s.Name), HostID: id, Logger: logger.With("store", s.Name)})
+		})
 	}
+	for _, s := range c.NFS {
+		add(s.Name, 1, func(volume.Cluster) (volume.Store, error) {
+			return nfs.New(nfs.Config{Dir: s.Dir, ReserveGiB: int64(c.ReserveGiB), RunDir: sharedRunDir(runDir, s.Name),
+				HostID: id, Logger: logger.With("store", s.Name)})
+		})
+	}
+}
+
+// sharedRunDir returns the directory for the sockets of a shared store. Its name is short, because the
+// path of a socket is limited, and is no id of a volume, so that the local store ignores it.
+func sharedRunDir(runDir, name string) string {
+	return filepath.Join(runDir, "."+qsd.ShortHash(name)[:8])
 }
 
 // volumeRunDir returns the directory for the sockets of a host's volumes. It is outside the data's file

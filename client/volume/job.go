@@ -70,14 +70,14 @@ func (a *Agent) runJob(e *entry) {
 	e.job, e.cancel = as.Job.Number, cancel
 	a.mu.Unlock()
 
-	err := a.retryJob(ctx, e)
+	o := volumes.Outcome{VolumeID: as.ID, Job: as.Job.Number}
+	err := a.retryJob(ctx, e, &o)
 	a.mu.Lock()
 	e.job, e.cancel = 0, nil
 	a.mu.Unlock()
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return
 	}
-	o := volumes.Outcome{VolumeID: as.ID, Job: as.Job.Number}
 	if err != nil {
 		a.cfg.Logger.Warn("job of a volume failed", "job", as.Job.Kind, "volume_id", as.ID, "error", err)
 		if o.Error = structs.Errorf(structs.KindOf(err), "%s", err); ctx.Err() != nil {
@@ -91,15 +91,15 @@ func (a *Agent) runJob(e *entry) {
 // layout is on its way.
 var retryable = []structs.Kind{structs.KindUnavailable, structs.KindTimeout, structs.KindConflict}
 
-// retryJob makes attempts at a job, each with the newest layout.
-func (a *Agent) retryJob(ctx context.Context, e *entry) error {
+// retryJob makes attempts at a job, each with the newest layout. It writes a result to o.
+func (a *Agent) retryJob(ctx context.Context, e *entry, o *volumes.Outcome) error {
 	var firstFailure time.Time
 	for pause := minPause; ; pause = min(2*pause, maxPause) {
 		as, _ := a.current(e)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		err := a.attempt(ctx, e, as)
+		err := a.attempt(ctx, e, as, o)
 		if !slices.Contains(retryable, structs.KindOf(err)) {
 			return err
 		}
@@ -112,7 +112,7 @@ func (a *Agent) retryJob(ctx context.Context, e *entry) error {
 	}
 }
 
-func (a *Agent) attempt(ctx context.Context, e *entry, as *volumes.Assignment) error {
+func (a *Agent) attempt(ctx context.Context, e *entry, as *volumes.Assignment, o *volumes.Outcome) error {
 	s, err := a.store(as.Store)
 	if err != nil {
 		return err
@@ -133,12 +133,18 @@ func (a *Agent) attempt(ctx context.Context, e *entry, as *volumes.Assignment) e
 		return s.Delete(ctx, l)
 	case volumes.JobGrow:
 		return s.Grow(ctx, l, j.SizeGiB)
+	case volumes.JobMeasure:
+		o.SizeGiB, err = s.Size(ctx, l)
+		return err
 	case volumes.JobSnapshot:
 		return s.Snapshot(ctx, l, j.SnapshotID)
 	case volumes.JobDeleteSnapshot:
 		return s.DeleteSnapshot(ctx, l, j.SnapshotID)
 	case volumes.JobRevert:
-		return s.Revert(ctx, l, j.SnapshotID)
+		if err = s.Revert(ctx, l, j.SnapshotID); structs.IsKind(err, structs.KindNotFound) {
+			return structs.Errorf(structs.KindInvalid, "%w", err) // which says that the volume is unchanged
+		}
+		return err
 	case volumes.JobReimage, volumes.JobRestore:
 		return a.overwrite(ctx, s, e, as)
 	case volumes.JobUpload, volumes.JobBackup:

@@ -33,12 +33,15 @@ type Store interface {
 	Delete(ctx context.Context, l *volumes.Layout) error
 	// Grow makes the volume at least sizeGiB large. When it returns, connected disks have that size.
 	Grow(ctx context.Context, l *volumes.Layout, sizeGiB int64) error
+	// Size returns the size of the volume in GiB. It is called on the host of the volume's engine.
+	Size(ctx context.Context, l *volumes.Layout) (int64, error)
 	// Snapshot records the data as of one point in the order of writes. Guests continue to run.
 	Snapshot(ctx context.Context, l *volumes.Layout, id structs.SnapshotID) error
 	// DeleteSnapshot removes a snapshot. Volumes that were made from it keep their data. A missing
 	// snapshot is success.
 	DeleteSnapshot(ctx context.Context, l *volumes.Layout, id structs.SnapshotID) error
-	// Revert gives a volume that no guest uses the data of its newest snapshot.
+	// Revert gives a volume that no guest uses the data of its newest snapshot. After KindNotFound and
+	// KindInvalid the volume is unchanged.
 	Revert(ctx context.Context, l *volumes.Layout, id structs.SnapshotID) error
 	// Connect makes the volume usable on this host, which is the engine's or one of l.Hosts. It sets
 	// the ID and the kind of the result. The result stays the same for all generations, and stays

@@ -1,6 +1,7 @@
 package volumes_test
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -135,4 +136,75 @@ func TestMissingCopyOfAnIdleVolumeIsRebuilt(t *testing.T) {
 	}
 	require.NoError(t, s.hosts.Finish())
 	require.Len(t, s.get(v).InSync(), 2)
+}
+
+func TestGrowthThatWasGivenUpIsMeasured(t *testing.T) {
+	s := newSite(t, 1).upgraded()
+	v := s.available()
+	require.NoError(t, fsmtest.Propose(s.Machine, volumes.VolumeExtend,
+		&volumes.ExtendRequest{Action: on(v), SizeGiB: 3}))
+	s.lose(v.Engine)
+	require.EqualValues(t, 1, s.get(v).SizeGiB)
+	require.NoError(t, s.hosts.AddHost(string(v.Engine), v.Zone))
+	job := volumes.AssignmentOf(s.read(), v.Engine, v.ID).Job
+	require.Equal(t, volumes.JobMeasure, job.Kind)
+	require.NoError(t, s.hosts.Report(v.Engine, &volumes.ReportRequest{Outcomes: []volumes.Outcome{{VolumeID: v.ID,
+		Job: job.Number, SizeGiB: 3}}}))
+	require.Equal(t, []int64{3, 3}, []int64{s.get(v).SizeGiB, volumes.QuotaUsage(s.read(), "p")[volumes.QuotaGigabytes]})
+	require.Empty(t, s.get(v).Jobs)
+}
+
+func TestRecoveryWithoutDataCanBeRepeated(t *testing.T) {
+	s := newSite(t, 2).upgraded()
+	v := s.available()
+	first, second := v.Copies[0].HostID, v.Copies[1].HostID
+	require.NoError(t, fsmtest.Propose(s.Machine, volumes.CopiesChange, &volumes.CopyChangeRequest{HostID: first,
+		Change: volumes.CopyChange{VolumeID: v.ID, Generation: v.Generation, Failed: []structs.HostID{second}}}))
+	s.lose(first)
+	recoverOn := func(host structs.HostID) error {
+		return fsmtest.Propose(s.Machine, volumes.VolumeRecover, &volumes.RecoverRequest{Action: on(v), HostID: host})
+	}
+	require.NoError(t, recoverOn(second))
+	require.NoError(t, s.hosts.EndJob(v.ID, structs.Errorf(structs.KindNotFound, "no data")))
+	require.Equal(t, []any{volumes.Error, volumes.InDoubt}, []any{s.get(v).Status, s.get(v).Health(s.read())})
+	require.NoError(t, s.hosts.AddHost(string(first), v.Zone))
+	require.NoError(t, recoverOn(first))
+}
+
+func TestCloneReadsTheCopyThatIsUp(t *testing.T) {
+	for _, lostFirst := range []bool{true, false} {
+		t.Run(fmt.Sprint(lostFirst), func(t *testing.T) {
+			s := newSite(t, 2).upgraded()
+			v := s.available()
+			if lostFirst {
+				s.lose(v.Engine)
+			}
+			s.request(volumes.Spec{Origin: volumes.Origin{VolumeID: v.ID}})
+			s.lose(v.Engine)
+			require.Equal(t, v.Copies[1].HostID, s.get(v).Engine)
+		})
+	}
+}
+
+func TestOwnerGetsPastAFailedRevert(t *testing.T) {
+	s := newSite(t, 1).upgraded()
+	v := s.available()
+	require.NoError(t, fsmtest.Propose(s.Machine, volumes.SnapshotCreate,
+		&volumes.SnapshotCreateRequest{Snapshot: volumes.Snapshot{ID: "s", VolumeID: v.ID}}))
+	require.NoError(t, s.hosts.Finish())
+	revert := func(failure *structs.Error) volumes.Status {
+		require.NoError(t, fsmtest.Propose(s.Machine, volumes.VolumeRevert,
+			&volumes.RevertRequest{Action: on(v), SnapshotID: "s"}))
+		require.NoError(t, s.hosts.EndJob(v.ID, failure))
+		return s.get(v).Status
+	}
+	require.Equal(t, volumes.Available, revert(structs.Errorf(structs.KindInvalid, "the snapshot is missing")))
+	require.Equal(t, volumes.Error, revert(structs.Errorf(structs.KindNoCapacity, "the disk is full")))
+	require.Equal(t, volumes.Error, revert(structs.Errorf(structs.KindInvalid, "the snapshot is missing")))
+	require.Equal(t, volumes.Available, revert(nil))
+
+	require.NoError(t, fsmtest.Propose(s.Machine, volumes.BackupCreate,
+		&volumes.BackupCreateRequest{Action: on(v), Backup: volumes.Backup{ID: "b", SnapshotID: "s"}}))
+	require.ErrorContains(t, fsmtest.Propose(s.Machine, volumes.VolumeDelete,
+		&volumes.DeleteRequest{Action: on(v), Cascade: true}), "being backed up")
 }

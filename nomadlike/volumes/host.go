@@ -3,6 +3,8 @@ package volumes
 import (
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -75,12 +77,13 @@ func updateStores(tx *state.Txn, h Host, now structs.Time) (turned bool) {
 
 // reroute moves the engines and jobs of the volumes in which a host is involved.
 func reroute(tx *state.Txn, host structs.HostID, now structs.Time) {
-	for _, old := range slices.Collect(HostVolumes(tx, host)) {
+	for _, listed := range slices.Collect(HostVolumes(tx, host)) {
+		old := GetVolume(tx, listed.ID) // it may be the source of an earlier one
 		v := old.Copy()
-		if len(v.Hosts) > 0 {
+		if len(v.Hosts) > 0 || checkUnread(tx, v) != nil && v.Doubt == nil && settings.Reached(tx, fsm.FormatStores) {
 			route(tx, v, now)
 		}
-		if len(v.Jobs) > 0 || v.Generation != old.Generation {
+		if len(v.Jobs) > 0 || v.Unmeasured || v.Generation != old.Generation {
 			dispatch(tx, v, now)
 		}
 	}
@@ -107,11 +110,11 @@ func CheckForget(r state.Reader, h Host, force bool) error {
 // ForgetHost removes the stores of a host that has no instance. Its copies are replaced at once. A
 // volume whose data is on no other host gets the status error.
 func ForgetHost(tx *state.Txn, host structs.HostID, now structs.Time) {
-	for _, old := range slices.Collect(HostVolumes(tx, host)) {
-		if old.Shared != "" {
+	for _, listed := range slices.Collect(HostVolumes(tx, host)) {
+		v := GetVolume(tx, listed.ID).Copy()
+		if v.Shared != "" {
 			continue
 		}
-		v := old.Copy()
 		others := without(v.InSync(), host)
 		if len(others) > 0 && v.Engine == host {
 			v.TakeOver(v.preferUp(tx, others), now)
@@ -128,8 +131,8 @@ func ForgetHost(tx *state.Txn, host structs.HostID, now structs.Time) {
 	for _, s := range slices.Collect(HostStores(tx, host)) {
 		removeStore(tx, host, s.Name)
 	}
-	for _, old := range slices.Collect(HostVolumes(tx, host)) {
-		if v := old.Copy(); v.Shared != "" {
+	for _, listed := range slices.Collect(HostVolumes(tx, host)) {
+		if v := GetVolume(tx, listed.ID).Copy(); v.Shared != "" {
 			route(tx, v, now)
 			dispatch(tx, v, now)
 		}

@@ -1,9 +1,12 @@
 package volumes
 
 import (
+	"math"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -23,6 +26,7 @@ const (
 	JobUpload         JobKind = "copy volume to image"
 	JobBackup         JobKind = "create backup"
 	JobRestore        JobKind = "restore backup"
+	JobMeasure        JobKind = "measure volume"
 
 	// These are actions of messages only.
 	ActionAttach JobKind = "attach volume"
@@ -47,6 +51,8 @@ type Job struct {
 	Zone     string           `codec:"z,omitempty"` // that the user of JobCreate asked for
 	// Failed are the hosts on which JobCreate has failed.
 	Failed []structs.HostID `codec:"f,omitempty"`
+	// Repairs marks a JobRevert of a volume that had the status error.
+	Repairs bool `codec:"rep,omitempty"`
 	// HeldFor is an instance whose guest must freeze its file systems before the job begins.
 	HeldFor structs.InstanceID `codec:"held,omitempty"`
 }
@@ -70,6 +76,7 @@ type Outcome struct {
 	// Generation is that of the removed remnant, of the verified copy, or of the layout with the missing
 	// one.
 	Generation uint64         `codec:"g,omitempty"`
+	SizeGiB    int64          `codec:"sz,omitempty" since:"6,drop"` // that JobMeasure has found
 	Error      *structs.Error `codec:"e,omitempty"`
 }
 
@@ -93,6 +100,7 @@ var endings = map[JobKind]ending{
 	JobUpload:         {during: Uploading, apply: uploaded},
 	JobBackup:         {during: BackingUp, apply: backedUp},
 	JobRestore:        {during: RestoringBackup, failed: ErrorRestoring, apply: restored},
+	JobMeasure:        {apply: measured},
 }
 
 // maxPlacements limits on how many hosts the creation of a volume is tried.
@@ -106,9 +114,10 @@ func (v *Volume) enqueue(j Job) {
 
 // dispatch writes a copy of a volume, and ends the jobs that no host can execute.
 func dispatch(tx *state.Txn, v *Volume, now structs.Time) {
-	if len(v.Jobs) > 0 {
+	if len(v.Jobs) > 0 || v.Unmeasured {
 		route(tx, v, now)
 	}
+	v.measureIfNeeded(tx)
 	for len(v.Jobs) > 0 && !v.awaitsInstance() && (v.Doubt != nil || !reachable(tx, v.Engine, v.Store)) {
 		if v.Jobs[0].Kind == JobDelete {
 			removeVolume(tx, v.ID)
@@ -160,6 +169,9 @@ func Report(tx *state.Txn, host structs.HostID, o *Outcome, now structs.Time) {
 	case o.Error != nil: // without its Reason, so that a host cannot choose what users read
 		failJob(tx, v, &structs.Error{Kind: o.Error.Kind, Message: o.Error.Message}, now)
 	default:
+		if v.Jobs[0].Kind == JobMeasure {
+			v.SizeGiB = max(v.SizeGiB, min(o.SizeGiB, math.MaxInt32))
+		}
 		endJob(tx, v, nil, now)
 	}
 	dispatch(tx, v, now)
@@ -173,7 +185,7 @@ func failJob(tx *state.Txn, v *Volume, err *structs.Error, now structs.Time) {
 		return
 	}
 	j.Failed = append(slices.Clip(j.Failed), v.Engine)
-	if schedule(tx, v, "") != nil {
+	if routeSource(tx, j, now); schedule(tx, v, "") != nil {
 		endJob(tx, v, err, now)
 		return
 	}
@@ -205,13 +217,20 @@ func created(_ *state.Txn, v *Volume, _ *Job, err *structs.Error, _ structs.Time
 	v.NoData = err != nil
 }
 
-func grown(_ *state.Txn, v *Volume, j *Job, err *structs.Error, _ structs.Time) {
-	if err == nil {
-		v.SizeGiB = j.SizeGiB
+func grown(tx *state.Txn, v *Volume, j *Job, err *structs.Error, _ structs.Time) {
+	if err != nil {
+		v.doubtSize(tx)
+		return
 	}
+	v.SizeGiB = max(v.SizeGiB, j.SizeGiB) // a measurement may have come first
 }
 
-func reverted(tx *state.Txn, _ *Volume, j *Job, _ *structs.Error, now structs.Time) {
+func reverted(tx *state.Txn, v *Volume, j *Job, err *structs.Error, now structs.Time) {
+	// Stores refuse a snapshot that they cannot use before they change anything.
+	if err != nil && err.Kind == structs.KindInvalid && v.Status == Error && !j.Repairs &&
+		settings.Reached(tx, fsm.FormatStores) {
+		v.Status = attachedStatus(tx, v.ID)
+	}
 	setSnapshotStatus(tx, j.SnapshotID, Available, now)
 }
 

@@ -29,11 +29,12 @@ func Restored(tx *state.Txn) {
 			endJob(tx, v, publicError(structs.KindUnavailable, "its result is unknown, because the cluster's state was "+
 				"restored"), v.UpdatedAt)
 		}
-		if len(v.Jobs) == 0 && v.Shared == "" { // shared data never moves
+		if v.doubtSize(tx); len(v.Jobs) == 0 && v.Shared == "" { // shared data never moves
 			v.Doubt = &Doubt{Hosts: v.InSync(), Generation: v.Generation}
 		} else {
 			v.overrule(tx)
 		}
+		v.measureIfNeeded(tx)
 		putVolume(tx, v, v.UpdatedAt)
 	}
 }
@@ -60,6 +61,7 @@ func verify(tx *state.Txn, v *Volume, host structs.HostID, generation uint64, no
 	case len(d.Hosts) == 0:
 		v.Doubt = nil
 	}
+	v.measureIfNeeded(tx)
 	putVolume(tx, v, now)
 }
 
@@ -93,6 +95,7 @@ var VolumeRecover = registerAction(361, "volume-recover", func(tx *state.Txn, v 
 	*v.CopyOn(r.HostID) = Copy{HostID: r.HostID}
 	v.TakeOver(r.HostID, r.Now)
 	v.overrule(tx)
+	v.doubtSize(tx)
 	if v.NoData = false; v.Status == Error {
 		v.Status = attachedStatus(tx, v.ID)
 	}

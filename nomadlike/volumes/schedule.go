@@ -152,8 +152,22 @@ func (v *Volume) requiredStore(r state.Reader) string {
 
 // place schedules a new volume, or ends its creation with a message.
 func place(tx *state.Txn, v *Volume, near structs.HostID, now structs.Time) {
+	routeSource(tx, &v.Jobs[0], now)
 	if err := schedule(tx, v, near); err != nil {
 		endJob(tx, v, err, now)
+	}
+}
+
+// routeSource takes the volume that a job copies away from a lost engine. An idle volume keeps that
+// otherwise.
+func routeSource(tx *state.Txn, j *Job, now structs.Time) {
+	old := GetVolume(tx, j.SourceID)
+	if old == nil || old.Doubt != nil || !settings.Reached(tx, fsm.FormatStores) {
+		return
+	}
+	source := old.Copy()
+	if route(tx, source, now); source.Generation != old.Generation {
+		putVolume(tx, source, now)
 	}
 }
 

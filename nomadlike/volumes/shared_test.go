@@ -18,10 +18,14 @@ import (
 
 // newSharedSite returns a site whose hosts also have a shared store.
 func newSharedSite(t *testing.T) *site {
-	s := newSite(t, 1)
-	require.NoError(t, fsmtest.Propose(s.Machine, settings.FormatRaise,
-		&settings.FormatRaiseRequest{Format: fsm.FormatStores}))
+	s := newSite(t, 1).upgraded()
 	s.mount("pool-1", "a", "b", "c")
+	return s
+}
+
+func (s *site) upgraded() *site {
+	require.NoError(s, fsmtest.Propose(s.Machine, settings.FormatRaise,
+		&settings.FormatRaiseRequest{Format: fsm.FormatStores}))
 	return s
 }
 

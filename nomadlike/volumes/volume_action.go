@@ -6,6 +6,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -56,6 +57,10 @@ var VolumeDelete = registerAction(301, "volume-delete", func(tx *state.Txn, v *V
 	}
 	if err := checkUnused(tx, v, r.Cascade); err != nil {
 		return err
+	}
+	backsUp := slices.ContainsFunc(v.Jobs, func(j Job) bool { return j.Kind == JobBackup })
+	if backsUp && !r.Force && settings.Reached(tx, fsm.FormatStores) {
+		return Invalid("volume", "A snapshot of volume %s is being backed up. Try again when that has ended.", v.ID)
 	}
 	for len(v.Jobs) > 0 { // they would only delay it
 		endJob(tx, v, errDeleted, r.Now)
@@ -155,13 +160,18 @@ var VolumeRevert = registerAction(303, "volume-revert", func(tx *state.Txn, v *V
 		return Invalid("input received", "Volume %s has %d GiB and its snapshot %d GiB (want the same size).", v.ID,
 			v.SizeGiB, s.SizeGiB)
 	}
-	if err := cmp.Or(v.Require("revert it", Available), s.Require("revert to it", Available),
+	allowed := []Status{Available}
+	if v.Status == Error && !v.NoData && v.Doubt == nil && attachedStatus(tx, v.ID) == Available &&
+		settings.Reached(tx, fsm.FormatStores) { // its owner may repeat a revert that has failed
+		allowed = append(allowed, Error)
+	}
+	if err := cmp.Or(v.Require("revert it", allowed...), s.Require("revert to it", Available),
 		checkUnread(tx, v)); err != nil {
 		return structs.Errorf(structs.KindConflict, "%w", err)
 	}
 	setSnapshotStatus(tx, s.ID, Restoring, r.Now)
+	v.enqueue(Job{Kind: JobRevert, SnapshotID: s.ID, RequestID: r.RequestID, Repairs: v.Status == Error})
 	v.Status = Reverting
-	v.enqueue(Job{Kind: JobRevert, SnapshotID: s.ID, RequestID: r.RequestID})
 	return nil
 })
 

@@ -69,6 +69,13 @@ func (s *Store) Create(_ context.Context, l *volumes.Layout, _ volume.Source) er
 	return s.record(l, l.SizeGiB)
 }
 
+// Size implements volume.Store.
+func (s *Store) Size(_ context.Context, l *volumes.Layout) (int64, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return max(s.found[l.ID].SizeGiB, l.SizeGiB), nil
+}
+
 // Delete implements volume.Store.
 func (s *Store) Delete(_ context.Context, l *volumes.Layout) error {
 	if err := s.record(l, 0); err != nil {

@@ -94,6 +94,18 @@ func (s *Store) DeleteSnapshot(ctx context.Context, l *volumes.Layout, id struct
 	})
 }
 
+// Size implements volume.Store.
+func (s *Store) Size(ctx context.Context, l *volumes.Layout) (sizeGiB int64, err error) {
+	err = s.onEngine(ctx, l, func(ctx context.Context, v *vol, l *volumes.Layout) error {
+		statuses, _, err := v.survey(ctx, l)
+		if err == nil {
+			sizeGiB = statuses[0].Size / gib
+		}
+		return err
+	})
+	return sizeGiB, err
+}
+
 // Revert implements volume.Store.
 func (s *Store) Revert(ctx context.Context, l *volumes.Layout, id structs.SnapshotID) error {
 	return s.onEngine(ctx, l, func(ctx context.Context, v *vol, l *volumes.Layout) error {
@@ -117,7 +129,8 @@ func (v *vol) checkNewest(status *response, id structs.SnapshotID) error {
 			break
 		}
 		if l.Snapshot != "" {
-			return structs.Errorf(structs.KindConflict, "snapshot %s is not the newest of volume %s", id, v.id)
+			return structs.Errorf(structs.KindInvalid, "snapshot %s is not the newest of volume %s, but %s", id, v.id,
+				l.Snapshot)
 		}
 	}
 	return nil

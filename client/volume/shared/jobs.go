@@ -2,6 +2,7 @@ package shared
 
 import (
 	"context"
+	"sync/atomic"
 
 	"github.com/kilonova-cloud/kilonova/client/volume"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -36,6 +37,17 @@ func (s *Store) snapshotJob(ctx context.Context, l *volumes.Layout, id structs.S
 		return err
 	}
 	return s.job(ctx, l, method)
+}
+
+// Size implements volume.Store.
+func (s *Store) Size(ctx context.Context, l *volumes.Layout) (int64, error) {
+	var size atomic.Int64 // the method may outlast the call
+	err := s.job(ctx, l, func(ctx context.Context) error {
+		bytes, err := s.backend.Size(ctx, l.ID, "")
+		size.Store(bytes)
+		return err
+	})
+	return size.Load() / gib, err
 }
 
 // Grow implements volume.Store. It does not fail for a host whose agent is not running: that host

@@ -296,6 +296,11 @@ func (s *suite) grow() {
 	s.twice(v, "", Snapshot("small"))
 	s.twice(v, "", Grow(3))
 	s.twice(v, "", Grow(2))
+	s.twice(v, "", func(ctx context.Context, store volume.Store, l *volumes.Layout) error {
+		sizeGiB, err := store.Size(ctx, l)
+		require.EqualValues(s, 3, sizeGiB, err)
+		return err
+	})
 	s.expectSize(v, 3)
 	if s.NoData {
 		return

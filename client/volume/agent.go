@@ -99,7 +99,11 @@ func (a *Agent) Facts(ctx context.Context) []volumes.StoreFacts {
 	for i, name := range slices.Sorted(maps.Keys(a.stores)) {
 		wg.Go(func() {
 			facts[i] = volumes.StoreFacts{Name: name, Copies: a.stores[name].copies}
-			if info, err := a.stores[name].Info(ctx); err != nil {
+			info, err := a.stores[name].Info(ctx)
+			if err != nil { // one slow answer must not take the store out of use
+				info, err = a.stores[name].Info(ctx)
+			}
+			if err != nil {
 				facts[i].Problem = err.Error()
 			} else {
 				facts[i].StoreInfo = *info

@@ -64,11 +64,17 @@ func (s *Store) effective(r state.Reader) *Store {
 	return &e
 }
 
+// reachesStorage reports whether a host is up, and the storage of a shared store has answered it.
+func reachesStorage(r state.Reader, h structs.HostID, name string) bool {
+	storage := sharedTable.Get(r, name)
+	return storage != nil && reachable(r, h, name) && GetStore(r, h, name).Shared == storage.Shared
+}
+
 // sharedWorker returns the store of the host with the fewest engines among those that reach a shared
 // store, or nil.
 func sharedWorker(r state.Reader, name string) *Store {
 	for s := range storeTable.Scan(r, "shared", name) {
-		if reachable(r, s.HostID, name) {
+		if reachesStorage(r, s.HostID, name) {
 			return s
 		}
 	}
@@ -147,7 +153,7 @@ func accountShared(tx *state.Txn, before, after *Volume) {
 // sharedEngine returns the host for the jobs of a volume in a shared store. That is one of its guests'
 // hosts where possible, because a snapshot may have to see their writes.
 func (v *Volume) sharedEngine(r state.Reader, guests []structs.HostID) structs.HostID {
-	up := func(h structs.HostID) bool { return reachable(r, h, v.Store) }
+	up := func(h structs.HostID) bool { return reachesStorage(r, h, v.Store) }
 	guest := slices.IndexFunc(guests, up)
 	switch busy := len(v.Jobs) > 0 && v.Jobs[0].Writes(); {
 	case up(v.Engine) && (guest < 0 || busy || slices.Contains(guests, v.Engine)):

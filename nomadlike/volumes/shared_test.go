@@ -114,6 +114,17 @@ func TestHostWithOtherStorageIsCutOff(t *testing.T) {
 	}
 }
 
+func TestJobOutlastsAStorageThatIsSlowToAnswer(t *testing.T) {
+	s := newSharedSite(t)
+	v := s.request(volumes.Spec{})
+	for _, host := range []structs.HostID{"a", "b", "c"} {
+		require.NoError(t, s.hosts.Report(host, &volumes.ReportRequest{Stores: &[]volumes.StoreFacts{{Name: "ceph",
+			Problem: "no answer"}}}))
+	}
+	require.NoError(t, s.hosts.Finish())
+	require.Equal(t, volumes.Available, s.get(v).Status)
+}
+
 func TestUnusedSharedStoreCanBeReplacedAndRemoved(t *testing.T) {
 	s := newSharedSite(t)
 	s.mount("pool-2", "a", "b", "c")

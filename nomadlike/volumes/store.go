@@ -116,10 +116,11 @@ func HostStores(r state.Reader, h structs.HostID) iter.Seq[*Store] {
 	return storeTable.Scan(r, "id", string(h))
 }
 
-// reachable reports whether a host is up and has the store, and reaches its storage if that is shared.
+// reachable reports whether a host is up and has the store. It may be given jobs even if the store has a
+// problem, which may pass.
 func reachable(r state.Reader, h structs.HostID, name string) bool {
-	s, storage := GetStore(r, h, name), sharedTable.Get(r, name)
-	return s != nil && s.DownAt == 0 && (storage == nil || storage.Shared == s.Shared)
+	s := GetStore(r, h, name)
+	return s != nil && s.DownAt == 0
 }
 
 // CanConnect reports whether guests on a host can use the volumes of a store; "" is any store.

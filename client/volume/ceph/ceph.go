@@ -30,8 +30,7 @@ const (
 	gib = 1 << 30
 
 	pollInterval = 5 * time.Second
-	// infoLifetime is how long the id and the space of the pool are remembered. Each call of the store
-	// needs the id, and asking starts Python twice.
+	// infoLifetime is how long the space of the pool is remembered, because asking starts Python twice.
 	infoLifetime = 10 * time.Second
 )
 
@@ -90,8 +89,12 @@ type answer struct {
 	at   time.Time
 }
 
-// Identify implements shared.Backend.
+// Identify implements shared.Backend. Each call of the store needs the id, so it is that of the last
+// Info, which the agent calls once a minute.
 func (p *pool) Identify(ctx context.Context) (string, error) {
+	if last := p.last.Load(); last != nil {
+		return last.info.Shared, nil
+	}
 	info, err := p.Info(ctx)
 	if err != nil {
 		return "", err

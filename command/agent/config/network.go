@@ -4,6 +4,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/server/network/neutron"
+	"github.com/kilonova-cloud/kilonova/server/serviceuser"
 )
 
 const networkPath = "server.network"
@@ -76,7 +77,12 @@ func (n *Neutron) Client(logger hclog.Logger) (*neutron.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return neutron.New(neutron.Config{Endpoint: n.Endpoint, AuthURL: n.AuthURL, Username: n.Username,
-		Password: n.Password, UserDomain: n.UserDomain, Project: n.Project,
-		ProjectDomain: n.ProjectDomain, Transport: transport, Logger: logger}), nil
+	return neutron.New(neutron.Config{Endpoint: n.Endpoint, Account: (*Glance)(n).account(), Transport: transport,
+		Logger: logger}), nil
+}
+
+// account returns the service user of an external service.
+func (g *Glance) account() serviceuser.Account {
+	return serviceuser.Account{AuthURL: g.AuthURL, Username: g.Username, Password: g.Password,
+		UserDomain: g.UserDomain, Project: g.Project, ProjectDomain: g.ProjectDomain}
 }

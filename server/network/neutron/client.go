@@ -19,39 +19,34 @@ import (
 	"time"
 
 	"github.com/gophercloud/gophercloud/v2"
-	"github.com/gophercloud/gophercloud/v2/openstack"
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/serviceuser"
 )
 
 // Config describes the Neutron service and the service user, who needs the roles admin and service
 // by Neutron's defaults.
 type Config struct {
-	Endpoint      string // as in the service catalog, for example https://neutron.example.org:9696
-	AuthURL       string // v3 endpoint of the Identity service that Neutron uses
-	Username      string
-	Password      string
-	UserDomain    string            // name; "" selects Default
-	Project       string            // name
-	ProjectDomain string            // name; "" selects Default
-	Timeout       time.Duration     // limit for one request; 0 selects 60 s
-	Transport     http.RoundTripper // nil selects the default transport
-	Logger        hclog.Logger
-	Now           func() time.Time // nil selects time.Now
+	Endpoint string // as in the service catalog, for example https://neutron.example.org:9696
+	serviceuser.Account
+	Timeout   time.Duration     // limit for one request; 0 selects 60 s
+	Transport http.RoundTripper // nil selects the default transport
+	Logger    hclog.Logger
+	Now       func() time.Time // nil selects time.Now
 }
 
 // Client is a client of one Neutron service. It is safe for concurrent use.
 type Client struct {
-	cfg Config
-	log hclog.Logger
+	cfg     Config
+	log     hclog.Logger
+	session *serviceuser.Session
 
 	started structs.Time
 	// changed has the instances whose ports must be read again; see Changed.
 	changed chan structs.InstanceID
 
 	mu         sync.Mutex
-	own        *API            // nil before the first login; guarded by mu
 	extensions map[string]bool // nil before the first request; guarded by mu
 }
 
@@ -66,6 +61,7 @@ func New(c Config) *Client {
 	}
 	c.Endpoint = strings.TrimRight(c.Endpoint, "/")
 	return &Client{cfg: c, log: c.Logger, started: structs.TimeOf(c.Now()),
+		session: serviceuser.NewSession(c.Account, c.Transport, "use networks"),
 		changed: make(chan structs.InstanceID, 1024)}
 }
 
@@ -86,35 +82,15 @@ func (c *Client) api(p *gophercloud.ProviderClient) *API {
 }
 
 // As returns the API for the user with a token. The token is not renewed.
-func (c *Client) As(token string) *API {
-	p := &gophercloud.ProviderClient{HTTPClient: http.Client{Transport: c.cfg.Transport}}
-	p.SetToken(token)
-	return c.api(p)
-}
+func (c *Client) As(token string) *API { return c.api(serviceuser.WithToken(token, c.cfg.Transport)) }
 
 // Own returns the API for the service user. It renews its token when Neutron refuses it.
 func (c *Client) Own(ctx context.Context) (*API, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.own != nil {
-		return c.own, nil
-	}
-	p, err := openstack.NewClient(c.cfg.AuthURL)
+	p, err := c.session.Provider(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if c.cfg.Transport != nil {
-		p.HTTPClient.Transport = c.cfg.Transport
-	}
-	login := gophercloud.AuthOptions{IdentityEndpoint: c.cfg.AuthURL, Username: c.cfg.Username,
-		Password: c.cfg.Password, DomainName: cmp.Or(c.cfg.UserDomain, "Default"), AllowReauth: true,
-		Scope: &gophercloud.AuthScope{ProjectName: c.cfg.Project, DomainName: cmp.Or(c.cfg.ProjectDomain, "Default")}}
-	if err := openstack.AuthenticateV3(ctx, p, &login, gophercloud.EndpointOpts{}); err != nil {
-		return nil, structs.Errorf(structs.KindUnavailable, "cannot log in to %s to use networks: %s", c.cfg.AuthURL,
-			reason(err))
-	}
-	c.own = c.api(p)
-	return c.own, nil
+	return c.api(p), nil
 }
 
 // extension reports whether Neutron has an API extension.
@@ -286,11 +262,6 @@ func Delete[T resource](ctx context.Context, a *API, id string) error {
 	return a.call(ctx, http.MethodDelete, path+"/"+url.PathEscape(id), nil, nil)
 }
 
-// kinds maps the status codes of refused requests to error kinds.
-var kinds = map[int]structs.Kind{http.StatusBadRequest: structs.KindInvalid,
-	http.StatusUnauthorized: structs.KindUnauthorized, http.StatusForbidden: structs.KindForbidden,
-	http.StatusNotFound: structs.KindNotFound, http.StatusConflict: structs.KindConflict}
-
 // Types of errors that Compute distinguishes. They are the Reason of structs.Error.
 const (
 	OverQuota  = "OverQuota"
@@ -317,36 +288,24 @@ func (c *Client) failure(err error) error {
 	if errors.As(err, &typed) {
 		return err
 	}
-	var code gophercloud.ErrUnexpectedResponseCode
-	if errors.As(err, &code) {
-		if kind, ok := kinds[code.Actual]; ok {
-			return refusal(kind, &code)
-		}
+	if r := serviceuser.RefusalOf(err); r != nil {
+		return refusal(r)
 	}
-	c.log.Warn("request to the Network service failed", "endpoint", c.cfg.Endpoint, "error", reason(err))
+	c.log.Warn("request to the Network service failed", "endpoint", c.cfg.Endpoint, "error",
+		serviceuser.Reason(err))
 	return structs.Errorf(structs.KindUnavailable, "The Network service is unavailable. Try again later.")
 }
 
-func refusal(kind structs.Kind, code *gophercloud.ErrUnexpectedResponseCode) error {
+func refusal(r *serviceuser.Refusal) error {
 	var body struct {
 		NeutronError struct{ Type, Message string }
 	}
-	_ = json.Unmarshal(code.Body, &body) // a proxy may have answered with an HTML page
-	message := cmp.Or(body.NeutronError.Message, "The Network service refused: "+http.StatusText(code.Actual)+".")
+	_ = json.Unmarshal(r.Body, &body) // a proxy may have answered with an HTML page
+	message := cmp.Or(body.NeutronError.Message, "The Network service refused: "+r.Status+".")
 	if body.NeutronError.Type == OverQuota {
-		kind = structs.KindQuota
+		r.Kind = structs.KindQuota
 	}
-	e := structs.Errorf(kind, "%s", message)
+	e := structs.Errorf(r.Kind, "%s", message)
 	e.Reason = body.NeutronError.Type
 	return e
-}
-
-// reason returns the text of an error without the request and response, which may contain tokens or
-// passwords.
-func reason(err error) string {
-	var code gophercloud.ErrUnexpectedResponseCode
-	if errors.As(err, &code) {
-		return http.StatusText(code.Actual)
-	}
-	return err.Error()
 }

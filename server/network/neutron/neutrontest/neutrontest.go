@@ -16,6 +16,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/kilonova-cloud/kilonova/server/network/neutron"
+	"github.com/kilonova-cloud/kilonova/server/serviceuser"
 )
 
 // Object is a JSON object of the API.
@@ -46,8 +47,8 @@ func New(t *testing.T) *Server {
 
 // Client returns a client of the server.
 func (s *Server) Client() *neutron.Client {
-	return neutron.New(neutron.Config{Endpoint: s.URL, AuthURL: s.URL + "/v3", Username: "kilonova", Password: "secret",
-		Project: "service", Transport: &http.Transport{DisableKeepAlives: true}})
+	return neutron.New(neutron.Config{Endpoint: s.URL, Transport: &http.Transport{DisableKeepAlives: true},
+		Account: serviceuser.Account{AuthURL: s.URL + "/v3", Username: "kilonova", Password: "secret", Project: "service"}})
 }
 
 // Add stores an object and returns its id.

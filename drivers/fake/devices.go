@@ -131,7 +131,7 @@ func (d *Driver) DetachVolume(ctx context.Context, req *driver.VolumeRequest) er
 // SwapVolume implements driver.Driver.
 func (d *Driver) SwapVolume(ctx context.Context, req *driver.SwapVolumeRequest) error {
 	return d.change(ctx, "swap_volume", &req.InstanceRef, func(g *guest) error {
-		if g.volume(req.New.ID) >= 0 {
+		if req.New.ID != req.Old.ID && g.volume(req.New.ID) >= 0 {
 			return nil
 		}
 		i := g.volume(req.Old.ID)

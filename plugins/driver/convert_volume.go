@@ -291,12 +291,13 @@ func iscsiVolumeToProto(in *ISCSIVolume) *driverpb.ISCSIVolume {
 		return nil
 	}
 	return &driverpb.ISCSIVolume{Portals: in.Portals, Iqn: in.IQN, Lun: int64(in.LUN), User: in.User,
-		Password: in.Password}
+		Password: in.Password, Initiator: in.Initiator}
 }
 
 func iscsiVolumeFromProto(in *driverpb.ISCSIVolume) *ISCSIVolume {
 	if in == nil {
 		return nil
 	}
-	return &ISCSIVolume{Portals: in.Portals, IQN: in.Iqn, LUN: int(in.Lun), User: in.User, Password: in.Password}
+	return &ISCSIVolume{Portals: in.Portals, IQN: in.Iqn, LUN: int(in.Lun), User: in.User, Password: in.Password,
+		Initiator: in.Initiator}
 }

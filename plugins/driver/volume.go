@@ -101,6 +101,8 @@ type ISCSIVolume struct {
 	LUN      int
 	User     string // for CHAP; "" for none
 	Password string
+	// Initiator is the name with which the host logs in; "" leaves the choice to the driver.
+	Initiator string
 }
 
 // Kind returns the kind of a valid volume, and "" when none or several are set.
@@ -207,7 +209,8 @@ type VolumeRequest struct {
 }
 
 // SwapVolumeRequest replaces one attached volume by another, copying its content while the guest
-// runs.
+// runs. Of Old only the ID is needed. New may have the same ID, and is then another place for the same
+// volume. If the guest is on New already, the call ends a copy to any other place, and succeeds.
 type SwapVolumeRequest struct {
 	InstanceRef
 	Old, New Volume

@@ -237,6 +237,10 @@ func volumeSource(instanceID string, v *driver.Volume) *libvirtxml.DomainDiskSou
 		source.Network = &libvirtxml.DomainDiskSourceNetwork{Protocol: "iscsi",
 			Name: v.ISCSI.IQN + "/" + strconv.Itoa(v.ISCSI.LUN), Hosts: servers(v.ISCSI.Portals[0]),
 			Auth: auth(v.ISCSI.User, secretISCSI)}
+		if name := v.ISCSI.Initiator; name != "" {
+			source.Network.Initiator = &libvirtxml.DomainDiskSourceNetworkInitiator{
+				IQN: &libvirtxml.DomainDiskSourceNetworkIQN{Name: name}}
+		}
 	}
 	if v.Encryption != nil {
 		secret := libvirtxml.DomainDiskSecret{Type: "passphrase", UUID: secretUUID(instanceID, v.ID, secretLUKS)}

@@ -2808,6 +2808,7 @@ type ISCSIVolume struct {
 	Lun           int64                  `protobuf:"varint,3,opt,name=lun,proto3" json:"lun,omitempty"`
 	User          string                 `protobuf:"bytes,4,opt,name=user,proto3" json:"user,omitempty"`
 	Password      string                 `protobuf:"bytes,5,opt,name=password,proto3" json:"password,omitempty"`
+	Initiator     string                 `protobuf:"bytes,6,opt,name=initiator,proto3" json:"initiator,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2873,6 +2874,13 @@ func (x *ISCSIVolume) GetUser() string {
 func (x *ISCSIVolume) GetPassword() string {
 	if x != nil {
 		return x.Password
+	}
+	return ""
+}
+
+func (x *ISCSIVolume) GetInitiator() string {
+	if x != nil {
+		return x.Initiator
 	}
 	return ""
 }
@@ -5447,13 +5455,14 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x04pool\x18\x02 \x01(\tR\x04pool\x12\x14\n" +
 	"\x05image\x18\x03 \x01(\tR\x05image\x12\x12\n" +
 	"\x04user\x18\x04 \x01(\tR\x04user\x12\x10\n" +
-	"\x03key\x18\x05 \x01(\tR\x03key\"{\n" +
+	"\x03key\x18\x05 \x01(\tR\x03key\"\x99\x01\n" +
 	"\vISCSIVolume\x12\x18\n" +
 	"\aportals\x18\x01 \x03(\tR\aportals\x12\x10\n" +
 	"\x03iqn\x18\x02 \x01(\tR\x03iqn\x12\x10\n" +
 	"\x03lun\x18\x03 \x01(\x03R\x03lun\x12\x12\n" +
 	"\x04user\x18\x04 \x01(\tR\x04user\x12\x1a\n" +
-	"\bpassword\x18\x05 \x01(\tR\bpassword\"`\n" +
+	"\bpassword\x18\x05 \x01(\tR\bpassword\x12\x1c\n" +
+	"\tinitiator\x18\x06 \x01(\tR\tinitiator\"`\n" +
 	"\x0eAttachedDevice\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/hub"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -17,14 +18,17 @@ const (
 	Version = "0.1.0"
 )
 
+// eventBacklog is how many events a subscriber may be behind before it is cut off.
+const eventBacklog = 4096
+
 // Driver runs guests through libvirtd. Make it with New, and give it a configuration with Configure
 // before anything else.
 type Driver struct {
 	driver.Unsupported
 
 	log          hclog.Logger
-	events       *hub[*driver.Event]
-	fingerprints *hub[*driver.Fingerprint]
+	events       *hub.Hub[*driver.Event]
+	fingerprints *hub.Hub[*driver.Fingerprint]
 	locks        *instanceLocks
 	keys         keyring
 	lease        driver.LeaseTimer
@@ -39,8 +43,8 @@ var _ driver.Driver = (*Driver)(nil)
 func New(logger hclog.Logger) *Driver {
 	return &Driver{
 		log:          logger.Named(Name),
-		events:       newHub[*driver.Event](eventBacklog),
-		fingerprints: newHub[*driver.Fingerprint](1),
+		events:       hub.New[*driver.Event](eventBacklog),
+		fingerprints: hub.New[*driver.Fingerprint](1),
 		locks:        newInstanceLocks(),
 		lease:        driver.LeaseTimer{Logger: logger.Named(Name)},
 	}
@@ -84,8 +88,8 @@ func (d *Driver) Close() error {
 		d.host.stop()
 		d.host = nil
 	}
-	d.events.close()
-	d.fingerprints.close()
+	d.events.Close()
+	d.fingerprints.Close()
 	return nil
 }
 
@@ -105,8 +109,8 @@ var optional = []string{
 	"CheckMigrateSource", "ConfirmResize", "ConsoleEndpoint", "DetachInterface", "DetachVolume", "Diagnostics",
 	"ExportDisks", "ExtendVolume", "FinishMigration", "ForceCompleteMigration", "ImportDisks", "LiveMigrate", "Pause",
 	"PrepareMigration", "Quiesce", "Rebuild", "Redefine", "Rescue", "Resize", "Resume", "RevertResize",
-	"RollbackMigration", "SetAdminPassword", "SetLease", "Snapshot", "Suspend", "TriggerCrashDump", "Unpause",
-	"Unquiesce", "Unrescue",
+	"RollbackMigration", "SetAdminPassword", "SetLease", "Snapshot", "Suspend", "SwapVolume", "TriggerCrashDump",
+	"Unpause", "Unquiesce", "Unrescue",
 }
 
 // Capabilities says what the driver can do on any host; what depends on the host is in the
@@ -130,7 +134,7 @@ func (d *Driver) Fingerprint(ctx context.Context) (<-chan *driver.Fingerprint, e
 	if _, err := d.configured(); err != nil {
 		return nil, err
 	}
-	return d.fingerprints.subscribe(ctx), nil
+	return d.fingerprints.Subscribe(ctx), nil
 }
 
 // Events streams what guests do. A subscriber that falls far behind finds its channel closed: it
@@ -139,5 +143,5 @@ func (d *Driver) Events(ctx context.Context) (<-chan *driver.Event, error) {
 	if _, err := d.configured(); err != nil {
 		return nil, err
 	}
-	return d.events.subscribe(ctx), nil
+	return d.events.Subscribe(ctx), nil
 }

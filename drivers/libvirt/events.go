@@ -113,7 +113,7 @@ func (h *host) hasFolder(id string) bool {
 
 func (h *host) publish(id string, kind driver.EventType, detail string) {
 	h.log.Debug("guest event", "instance_id", id, "event", kind, "detail", detail)
-	h.events.publish(&driver.Event{InstanceID: id, Type: kind, Time: time.Now(), Detail: detail})
+	h.events.Publish(&driver.Event{InstanceID: id, Type: kind, Time: time.Now(), Detail: detail})
 }
 
 // compare brings what is known of the guests up to date. The first time, there is nothing to

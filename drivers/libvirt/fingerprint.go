@@ -26,7 +26,7 @@ func (h *host) reportHost() {
 			if last == nil || now.Healthy != last.Healthy {
 				h.log.Info("host health", "healthy", now.Healthy, "description", now.HealthDescription)
 			}
-			h.fingerprints.publish(now)
+			h.fingerprints.Publish(now)
 			last = now
 		}
 		timer := time.NewTimer(refreshEvery)

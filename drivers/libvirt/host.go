@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/hub"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 	"github.com/kilonova-cloud/kilonova/plugins/fencing"
 )
@@ -39,8 +40,8 @@ type host struct {
 	keys        *keyring
 	watch       volumeWatch
 
-	events       *hub[*driver.Event]
-	fingerprints *hub[*driver.Fingerprint]
+	events       *hub.Hub[*driver.Event]
+	fingerprints *hub.Hub[*driver.Fingerprint]
 
 	virtType VirtType // VirtKVM or VirtQEMU
 	virtNote string   // why it is so, for people
@@ -58,8 +59,8 @@ type host struct {
 
 // newHost makes the folders and decides between KVM and emulation, which may take as long as
 // kvmPatience the first time after the machine booted.
-func newHost(ctx context.Context, cfg *Config, log hclog.Logger, events *hub[*driver.Event],
-	fingerprints *hub[*driver.Fingerprint]) (*host, error) {
+func newHost(ctx context.Context, cfg *Config, log hclog.Logger, events *hub.Hub[*driver.Event],
+	fingerprints *hub.Hub[*driver.Fingerprint]) (*host, error) {
 	// QEMU runs as another user, who has to get through to its guest's folder.
 	if cfg.dataDir != "" {
 		if err := os.Chmod(cfg.dataDir, 0o711); err != nil {

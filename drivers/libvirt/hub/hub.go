@@ -1,20 +1,18 @@
-package libvirt
+// Package hub passes the events and fingerprints of the driver to their subscribers.
+package hub
 
 import (
 	"context"
 	"sync"
 )
 
-// eventBacklog is how many events a subscriber may be behind before it is cut off.
-const eventBacklog = 4096
-
-// hub passes values to any number of subscribers without waiting for any of them.
+// Hub passes values to any number of subscribers without waiting for any of them.
 //
 // A hub of backlog 1 carries a state: a new subscriber gets the last value at once, and a slow one
 // misses values in between but never the newest. A hub of a larger backlog carries happenings: a
 // new subscriber starts with the next one, and one that is a whole backlog behind is cut off, so
 // that it knows that it missed something.
-type hub[T any] struct {
+type Hub[T any] struct {
 	backlog int
 
 	mu          sync.Mutex // guards what follows; sends happen under it, so that closing a channel never races one
@@ -24,13 +22,14 @@ type hub[T any] struct {
 	closed      bool
 }
 
-func newHub[T any](backlog int) *hub[T] {
-	return &hub[T]{backlog: backlog, subscribers: map[chan T]struct{}{}}
+// New returns a hub without subscribers.
+func New[T any](backlog int) *Hub[T] {
+	return &Hub[T]{backlog: backlog, subscribers: map[chan T]struct{}{}}
 }
 
-// subscribe returns a channel that is closed when ctx ends, the hub closes, or the subscriber falls
+// Subscribe returns a channel that is closed when ctx ends, the hub closes, or the subscriber falls
 // behind.
-func (h *hub[T]) subscribe(ctx context.Context) <-chan T {
+func (h *Hub[T]) Subscribe(ctx context.Context) <-chan T {
 	ch := make(chan T, h.backlog)
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -51,14 +50,15 @@ func (h *hub[T]) subscribe(ctx context.Context) <-chan T {
 }
 
 // remove closes a subscriber's channel, once. The caller holds mu.
-func (h *hub[T]) remove(ch chan T) {
+func (h *Hub[T]) remove(ch chan T) {
 	if _, subscribed := h.subscribers[ch]; subscribed {
 		delete(h.subscribers, ch)
 		close(ch)
 	}
 }
 
-func (h *hub[T]) publish(value T) {
+// Publish passes a value to all subscribers.
+func (h *Hub[T]) Publish(value T) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.last, h.hasLast = value, true
@@ -80,8 +80,8 @@ func (h *hub[T]) publish(value T) {
 	}
 }
 
-// close ends every subscription, and those to come.
-func (h *hub[T]) close() {
+// Close ends every subscription, and those to come.
+func (h *Hub[T]) Close() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.closed = true

@@ -1,4 +1,4 @@
-package libvirt
+package hub
 
 import (
 	"context"
@@ -9,26 +9,26 @@ import (
 
 func TestHubOfStatesKeepsTheNewest(t *testing.T) {
 	t.Parallel()
-	h := newHub[int](1)
-	early := h.subscribe(t.Context())
+	h := New[int](1)
+	early := h.Subscribe(t.Context())
 	for i := range 5 {
-		h.publish(i)
+		h.Publish(i)
 	}
 	require.Equal(t, 4, <-early)
-	require.Equal(t, 4, <-h.subscribe(t.Context()), "a late subscriber gets the last value at once")
-	h.close()
+	require.Equal(t, 4, <-h.Subscribe(t.Context()), "a late subscriber gets the last value at once")
+	h.Close()
 	_, open := <-early
 	require.False(t, open)
-	_, open = <-h.subscribe(t.Context())
+	_, open = <-h.Subscribe(t.Context())
 	require.False(t, open)
 }
 
 func TestHubOfHappeningsCutsOffWhoFallsBehind(t *testing.T) {
 	t.Parallel()
-	h := newHub[int](3)
-	slow, quick := h.subscribe(t.Context()), h.subscribe(t.Context())
+	h := New[int](3)
+	slow, quick := h.Subscribe(t.Context()), h.Subscribe(t.Context())
 	for i := range 4 {
-		h.publish(i)
+		h.Publish(i)
 		require.Equal(t, i, <-quick)
 	}
 	var got []int
@@ -38,29 +38,10 @@ func TestHubOfHappeningsCutsOffWhoFallsBehind(t *testing.T) {
 	require.Equal(t, []int{0, 1, 2}, got)
 
 	ctx, cancel := context.WithCancel(t.Context())
-	ended := h.subscribe(ctx)
+	ended := h.Subscribe(ctx)
 	cancel()
 	_, open := <-ended
 	require.False(t, open)
-	h.publish(9)
+	h.Publish(9)
 	require.Equal(t, 9, <-quick)
-}
-
-func TestInstanceLocks(t *testing.T) {
-	t.Parallel()
-	l := newInstanceLocks()
-	unlock, err := l.lock(t.Context(), "a")
-	require.NoError(t, err)
-	other, err := l.lock(t.Context(), "b")
-	require.NoError(t, err)
-	other()
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	_, err = l.lock(ctx, "a")
-	require.ErrorIs(t, err, context.Canceled)
-	unlock()
-	unlock, err = l.lock(t.Context(), "a")
-	require.NoError(t, err)
-	unlock()
-	require.Empty(t, l.locks)
 }

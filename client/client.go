@@ -89,6 +89,7 @@ type HostConfig struct {
 	Network *network.Agent
 	// Physical has the physical networks that a simulated host reports, sorted.
 	Physical []string
+	External ExternalVolumes
 }
 
 // Client is the agent of one or more compute hosts.

@@ -78,7 +78,7 @@ func (h *Host) setDriver(d driver.Driver) {
 		Logger:      h.c.logger.With("host", h.cfg.Name),
 		Report:      h.report, Sync: h.observe, Missing: h.wantReconcile, Upload: h.upload, Scratch: h.c.cfg.Scratch,
 		Fetch: h.c.fetchDisks, Connect: h.connect, Disconnect: h.disconnect, SecretKey: h.c.cfg.SecretKey,
-		Volumes: h.volumes}
+		Volumes: guestVolumes{h.volumes, h}}
 	if h.c.cfg.ConfigDrives != "" {
 		cfg.ConfigDrives = configDrives{h}
 	}

@@ -82,6 +82,8 @@ var stepFuncs = map[instances.StepName]stepFunc{
 	instances.StepExtend: stepExtend,
 	instances.StepFreeze: stepFreeze,
 	instances.StepThaw:   stepThaw,
+	instances.StepSwap:   stepSwap,
+	instances.StepUnswap: stepUnswap,
 
 	instances.StepExport:           stepExport,
 	instances.StepImport:           stepImport,

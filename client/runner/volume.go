@@ -166,8 +166,12 @@ func (j *job) reimageRoot(ctx context.Context) error {
 }
 
 // hasOtherVolumes reports whether the definition of a guest differs from its instance in the volumes,
-// because some were attached or detached while the instance was on another host.
+// because some were attached or detached while the instance was on another host. An external
+// volume has a new connection after that, which may lead elsewhere.
 func (j *job) hasOtherVolumes(ctx context.Context) bool {
+	if slices.ContainsFunc(j.work.Volumes, func(d volumes.GuestDisk) bool { return d.External != "" }) {
+		return true
+	}
 	st, err := j.r.cfg.Driver.Inspect(ctx, string(j.work.Instance.ID))
 	if err != nil {
 		return false

@@ -170,13 +170,18 @@ func (a *Agent) connectFor(ctx context.Context, s Store, e *entry, d *volumes.Gu
 	if err != nil {
 		return nil, structs.Errorf(structs.KindOf(err), "connect volume %s: %w", d.VolumeID, err)
 	}
-	disk := *encrypted(connected, as)
+	return AsDisk(encrypted(connected, as), d), nil
+}
+
+// AsDisk returns a copy of a connected volume with the settings of a guest's disk.
+func AsDisk(connected *driver.Volume, d *volumes.GuestDisk) *driver.Volume {
+	disk := *connected
 	disk.Device, disk.Bus, disk.BootIndex = strings.TrimPrefix(d.Device, "/dev/"), d.Bus, d.BootIndex
 	disk.CDROM, disk.ReadOnly, disk.Shared, disk.Cache = d.CDROM, d.ReadOnly || d.CDROM, d.Shared, driver.CacheNone
 	if d.Limits != (volumes.Limits{}) {
 		disk.Limits = new(driver.VolumeLimits(d.Limits))
 	}
-	return &disk, nil
+	return &disk
 }
 
 // encrypted returns the disk with the key of the volume, if that has one.

@@ -158,6 +158,7 @@ func (m *machine) attacks() map[string]any {
 	all["Blob.Write"] = streamed{&blobstream.BlobWriteRequest{HostID: m.ID, Epoch: m.record().Epoch, ImageID: img.ID}}
 	all["Client.Disks"] = streamed{disks}
 	all["Client.Volume"] = streamed{&volumes.PeerRequest{From: victim.ID, To: victim.ID, Store: "fake"}}
+	all["Volume.Connect"] = &volumes.ExternalConnectRequest{HostSession: volumes.HostSession{HostID: m.ID}, ID: "disk"}
 	all["Host.CheckPeer"] = &admission.PeerRequest{Disks: disks}
 	all["Member.Sync"] = map[string][]byte{"csr": csr}
 	return all

@@ -357,6 +357,7 @@ var ownRoutes = map[string]string{
 	"detach_interface": "DELETE /servers/{server_id}/os-interface/{id}",
 	"attach_volume":    "POST /servers/{server_id}/os-volume_attachments",
 	"detach_volume":    "DELETE /servers/{server_id}/os-volume_attachments/{id}",
+	"swap_volume":      "PUT /servers/{server_id}/os-volume_attachments/{id}",
 	"extend_volume":    "", // it follows a request to the Block Storage API
 }
 

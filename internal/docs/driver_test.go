@@ -40,8 +40,8 @@ var stepMethods = map[instances.StepName][]string{
 	instances.StepMigrate: {"LiveMigrate", "AbortMigration", "ForceCompleteMigration"},
 	instances.StepPlug:    {"AttachInterface"}, instances.StepUnplug: {"DetachInterface"},
 	instances.StepAttach: {"AttachVolume"}, instances.StepDetach: {"DetachVolume"},
-	instances.StepExtend: {"ExtendVolume"},
-	instances.StepHalt:   {"AbortMigration"}, instances.StepRollback: {"RollbackMigration"},
+	instances.StepExtend: {"ExtendVolume"}, instances.StepSwap: {"SwapVolume"}, instances.StepUnswap: {"SwapVolume"},
+	instances.StepHalt: {"AbortMigration"}, instances.StepRollback: {"RollbackMigration"},
 }
 
 // anyStep are methods that steps call besides: to look at a guest, to find one that was lost, to

@@ -40,6 +40,7 @@ func (s *Server) registerRPC() {
 	rpc.Handle(s.rpc, "Volume.Layout", rpc.AnyAgent, s.volumeLayout)
 	rpc.Handle(s.rpc, "Volume.ChangeCopies", rpc.AnyAgent, s.volumeChangeCopies)
 	rpc.Handle(s.rpc, "Volume.Address", rpc.AnyAgent, s.volumeAddress)
+	rpc.Handle(s.rpc, "Volume.Connect", rpc.AnyAgent, s.volumeConnect)
 	rpc.HandleStream(s.rpc, "Volume.Watch", rpc.AnyAgent, s.whileCurrent(s.volumeWatch))
 	rpc.Handle(s.rpc, "Host.CheckPeer", rpc.AnyAgent, s.hostCheckPeer)
 	s.authorizeHosts()

@@ -23,6 +23,7 @@ func (s *Server) authorizeHosts() {
 	allowIf(s, "Host.CheckPeer", mayCheckPeer)
 	allowIf(s, "Blob.Read", mayReadBlob)
 	allowIf(s, "Blob.Write", mayWriteBlob)
+	allowIf(s, "Volume.Connect", mayConnectVolume)
 	allowHost(s, "Host.Leave", func(r *instances.HostLeaveRequest) structs.HostID { return r.HostID })
 	allowHost(s, "Host.Report", func(r *instances.OperationReportRequest) structs.HostID { return r.HostID })
 	allowHost(s, "Host.Sync", func(r *instances.InstanceSyncRequest) structs.HostID { return r.HostID })

@@ -31,6 +31,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/viewfeed"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
 // Config configures a server.
@@ -93,6 +94,10 @@ type Config struct {
 	// returns the interfaces. It is nil if this cluster has the networks.
 	BindPorts func(ctx context.Context, core nomadlike.Core, ins *instances.Instance, host *instances.Host,
 		req *instances.BindPortsRequest) ([]instances.Interface, error)
+	// ConnectVolume answers Volume.Connect for an external Block Storage service. It is nil if this
+	// cluster has the volumes.
+	ConnectVolume func(ctx context.Context, core nomadlike.Core,
+		req *volumes.ExternalConnectRequest) (*volumes.ConnectionInfo, error)
 	// ManualEvacuation keeps the leader from evacuating instances whose partition policy is stop.
 	ManualEvacuation bool
 	// Fences has the fence agents of hosts.

@@ -39,6 +39,7 @@ const (
 	OpAttachVolume    OperationKind = "attach_volume"
 	OpDetachVolume    OperationKind = "detach_volume"
 	OpExtendVolume    OperationKind = "extend_volume"
+	OpSwapVolume      OperationKind = "swap_volume"
 
 	OpSnapshot OperationKind = "createImage"
 	OpBackup   OperationKind = "createBackup"
@@ -111,6 +112,8 @@ const (
 	StepExtend StepName = "extend" // host: the guest knows the size of a volume
 	StepFreeze StepName = "freeze" // host: the guest's file systems are frozen
 	StepThaw   StepName = "thaw"   // host: the snapshots of its volumes are taken, and it writes again
+	StepSwap   StepName = "swap"   // host: the guest is on the target of a swap, with all data
+	StepUnswap StepName = "unswap" // host: the guest is on the old volume, with all data
 
 	StepExport StepName = "export" // source: the disks of the stopped guest are files that another host can fetch
 	// destination: the files are fetched, and the guest is defined with the new flavor; or it gets

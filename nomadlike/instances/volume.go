@@ -31,6 +31,14 @@ type VolumeDetachRequest struct {
 	VolumeID structs.VolumeID `codec:"v"`
 }
 
+// VolumeSwapRequest copies an external volume to Target, and moves the guest there. It is KindConflict
+// while the instance has another operation.
+type VolumeSwapRequest struct {
+	VolumeRequest
+	VolumeID structs.VolumeID `codec:"v"`
+	Target   structs.VolumeID `codec:"t"`
+}
+
 // VolumeUpdateRequest changes an attachment.
 type VolumeUpdateRequest struct {
 	InstanceID          structs.InstanceID `codec:"i"`

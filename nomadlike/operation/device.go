@@ -52,4 +52,14 @@ var deviceTables = []Table{
 			Backoff: 2 * time.Second, Needs: "ExtendVolume"}},
 		Done: unchanged, Breaks: never,
 	},
+	{
+		Kind: instances.OpSwapVolume, Action: "swap_volume", Event: "compute_swap_volume", ChangesDisk: true,
+		// The API allows fewer states. A swap without a result begins again in any that can follow them.
+		Allow: from(instances.VMActive, instances.VMPaused, instances.VMResized, instances.VMStopped,
+			instances.VMError),
+		// The copy goes on from one attempt to the next, so it may take six hours.
+		Steps: []Step{{Name: instances.StepSwap, On: OnHost, Undo: instances.StepUnswap, Deadline: time.Hour,
+			Retries: 5, Backoff: 5 * time.Second, Needs: "SwapVolume"}},
+		Done: unchanged, Breaks: never,
+	},
 }

@@ -45,6 +45,7 @@ var allowed = map[instances.OperationKind]struct{ vm, tasks string }{
 	instances.OpDetachInterface: {"active paused stopped", ""},
 	instances.OpAttachVolume:    {"active paused stopped resized soft-delete shelved shelved_offloaded", ""},
 	instances.OpDetachVolume:    {"active paused stopped resized soft-delete shelved shelved_offloaded", ""},
+	instances.OpSwapVolume:      {"active paused stopped resized error", ""},
 	instances.OpExtendVolume:    {"active paused stopped resized", ""},
 
 	instances.OpResize:        {"active stopped", ""},

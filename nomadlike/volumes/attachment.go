@@ -36,6 +36,8 @@ type Attachment struct {
 	Disk       *Disk        `codec:"d,omitempty"`
 	CreatedAt  structs.Time `codec:"created"`
 	AttachedAt structs.Time `codec:"attached,omitempty"`
+	// External says that the volume is one of an external service; see ExternalDisk.
+	External bool `codec:"x,omitempty" since:"6"`
 }
 
 var attachmentTable = state.NewTable("volume_attachments",

@@ -29,9 +29,10 @@ type Disk struct {
 	Made    bool             `codec:"m,omitempty"` // the volume was created with the instance
 }
 
-// Pending is the request to attach or detach a volume.
+// Pending is the request to attach, detach or swap a volume.
 type Pending struct {
 	Detach    bool           `codec:"d,omitempty"`
+	Swap      bool           `codec:"s,omitempty" since:"6"`
 	UserID    structs.UserID `codec:"u"`
 	RequestID string         `codec:"r"`
 }
@@ -43,6 +44,9 @@ type DiskSpec struct {
 	VolumeID structs.VolumeID `codec:"v,omitempty"`
 	New      *Spec            `codec:"n,omitempty"`
 	Disk     Disk             `codec:"d"`
+	// External replaces VolumeID and New for a volume of an external service. AttachmentID is then that
+	// of a reserved ExternalDisk.
+	External *ExternalVolume `codec:"x,omitempty" since:"6"`
 }
 
 // Instance is an instance as its volumes know it.
@@ -72,18 +76,33 @@ func AddDisk(tx *state.Txn, ins Instance, s *DiskSpec, requestID string, now str
 	d.Bus, d.SizeGiB, d.Made, d.Hosts = cmp.Or(d.Bus, ins.Bus), v.SizeGiB, s.New != nil, nil
 	a := &Attachment{ID: s.AttachmentID, VolumeID: v.ID, InstanceID: ins.ID, Status: AttachmentReserved, Disk: &d,
 		ReadOnly: v.ReadOnly != nil && *v.ReadOnly, Device: freeDevice(tx, ins, d.Bus), CreatedAt: now}
+	if a.External = s.External != nil; a.External {
+		d.Made = GetExternalDisk(tx, a.ID).Delete
+	}
 	if a.Device == "" {
 		return nil, structs.Errorf(structs.KindForbidden, "The maximum allowed number of disk devices (%d) to "+
 			"attach to a single instance has been exceeded.", maxDevices)
 	}
 	a.bind(tx, v, ins.HostID)
-	attachmentTable.Put(tx, a)
-	attachmentsChanged(tx, v, now)
+	putDisk(tx, a, v, now)
 	return a, nil
+}
+
+// putDisk writes an attachment that has a Disk, and a copy of its volume.
+func putDisk(tx *state.Txn, a *Attachment, v *Volume, now structs.Time) {
+	attachmentTable.Put(tx, a)
+	if a.External {
+		followHosts(tx, a)
+		return
+	}
+	attachmentsChanged(tx, v, now)
 }
 
 // diskVolume returns the new volume of a disk, or a copy of the existing one if it can be attached.
 func diskVolume(tx *state.Txn, ins Instance, s *DiskSpec, requestID string, now structs.Time) (*Volume, error) {
+	if s.External != nil {
+		return useExternal(tx, ins, s)
+	}
 	if s.New != nil {
 		return newVolume(tx, s.New, requestID, now)
 	}
@@ -151,7 +170,9 @@ func RootDisk(r state.Reader, ins structs.InstanceID) *Attachment {
 // InstanceStores returns the stores of an instance's volumes, with "" for one that may go to any.
 func InstanceStores(r state.Reader, ins structs.InstanceID) (names []string) {
 	for a := range InstanceDisks(r, ins) {
-		names = append(names, GetVolume(r, a.VolumeID).requiredStore(r))
+		if !a.External {
+			names = append(names, GetVolume(r, a.VolumeID).requiredStore(r))
+		}
 	}
 	return names
 }
@@ -159,7 +180,7 @@ func InstanceStores(r state.Reader, ins structs.InstanceID) (names []string) {
 // UnreachableDisk returns a volume of an instance whose data no host that is up has, or "".
 func UnreachableDisk(r state.Reader, ins structs.InstanceID) structs.VolumeID {
 	for a := range InstanceDisks(r, ins) {
-		if !GetVolume(r, a.VolumeID).Reachable(r) {
+		if !a.External && !GetVolume(r, a.VolumeID).Reachable(r) {
 			return a.VolumeID
 		}
 	}
@@ -183,11 +204,10 @@ func (a *Attachment) bind(r state.Reader, v *Volume, host structs.HostID) {
 
 // changeDisk calls change with copies of an attachment and its volume, and writes both.
 func changeDisk(tx *state.Txn, old *Attachment, now structs.Time, change func(*Attachment, *Volume)) {
-	a, v := *old, GetVolume(tx, old.VolumeID).Copy()
+	a, v := *old, old.Volume(tx).Copy()
 	a.Disk = new(*old.Disk)
 	change(&a, v)
-	attachmentTable.Put(tx, &a)
-	attachmentsChanged(tx, v, now)
+	putDisk(tx, &a, v, now)
 }
 
 // BindInstance lets one host use the volumes of an instance, or none if host is "". It places the
@@ -229,7 +249,7 @@ func BeginDetach(tx *state.Txn, old *Attachment, p Pending, now structs.Time) er
 	if old.Disk.Pending != nil {
 		return Invalid("volume", "Volume %s is being attached to or detached from this instance.", old.VolumeID)
 	}
-	if err := GetVolume(tx, old.VolumeID).Require("detach it", InUse, Detaching, Reserved, Error); err != nil {
+	if err := old.Volume(tx).Require("detach it", InUse, Detaching, Reserved, Error); err != nil {
 		return err
 	}
 	p.Detach = true
@@ -244,6 +264,10 @@ func UpdateDisk(tx *state.Txn, old *Attachment, now structs.Time, change func(*D
 
 // ReimageDisk records that a rebuild writes an image to a volume of its instance.
 func ReimageDisk(tx *state.Txn, a *Attachment, image structs.ImageID, now structs.Time) error {
+	if a.External {
+		return structs.Errorf(structs.KindInvalid, "An image cannot be written to a root volume of an external Block "+
+			"Storage service. Create a new instance, or rebuild with the same image and compute API 2.92 or earlier.")
+	}
 	v := GetVolume(tx, a.VolumeID).Copy()
 	if len(v.Jobs) > 0 { // the rebuild is no job, and would overtake them
 		return structs.Errorf(structs.KindConflict, "Cannot rebuild the instance before the work to %s has ended.",
@@ -258,7 +282,7 @@ func ReimageDisk(tx *state.Txn, a *Attachment, image structs.ImageID, now struct
 
 // FailDisk gives up the pending change of a disk, and tells the user why.
 func FailDisk(tx *state.Txn, a *Attachment, cause, detail string, now structs.Time) {
-	p, v := a.Disk.Pending, GetVolume(tx, a.VolumeID)
+	p, v := a.Disk.Pending, a.Volume(tx)
 	job := &Job{Kind: ActionAttach, RequestID: p.RequestID}
 	if p.Detach {
 		job.Kind = ActionDetach
@@ -266,13 +290,19 @@ func FailDisk(tx *state.Txn, a *Attachment, cause, detail string, now structs.Ti
 	} else {
 		RemoveDisk(tx, a, false, now)
 	}
-	addMessage(tx, v, job, structs.KindUnavailable, cause, detail, now)
+	if !a.External { // the action of the instance has the error, too
+		addMessage(tx, v, job, structs.KindUnavailable, cause, detail, now)
+	}
 }
 
 // RemoveDisk takes a volume from its instance. With remove the volume is deleted, unless something
 // else depends on it. A volume that was never placed is always deleted.
 func RemoveDisk(tx *state.Txn, a *Attachment, remove bool, now structs.Time) {
 	attachmentTable.Delete(tx, string(a.ID))
+	if a.External {
+		releaseExternal(tx, a.ID, remove)
+		return
+	}
 	v := GetVolume(tx, a.VolumeID).Copy()
 	if v.awaitsInstance() {
 		removeVolume(tx, v.ID)
@@ -290,7 +320,7 @@ func RemoveDisk(tx *state.Txn, a *Attachment, remove bool, now structs.Time) {
 // failed build these are only the volumes that were created for it.
 func ReleaseInstance(tx *state.Txn, id structs.InstanceID, failedBuild bool, now structs.Time) {
 	for _, a := range slices.Collect(InstanceDisks(tx, id)) {
-		attached := a.Disk.Pending == nil || a.Disk.Pending.Detach
+		attached := !a.Disk.Pending.attaches()
 		RemoveDisk(tx, a, a.Disk.DeleteOnTermination && attached && (a.Disk.Made || !failedBuild), now)
 	}
 }
@@ -312,19 +342,30 @@ type GuestDisk struct {
 	NoData bool `codec:"nd,omitempty"`
 	// LastJob is the number of the volume's newest job.
 	LastJob uint64 `codec:"lj,omitempty"`
+	// External is the id of the ExternalDisk, for which the host must call Volume.Connect; "" for a
+	// volume in a store.
+	External structs.AttachmentID `codec:"x,omitempty"`
+	// SwapTarget is set by the host, to reach the target of the volume's swap.
+	SwapTarget bool `codec:"-"`
 }
 
 // GuestDisks returns the volumes that the guest of an instance has, and the one that is being
 // attached, which may be "".
 func GuestDisks(r state.Reader, id structs.InstanceID, attaching structs.VolumeID) (disks []GuestDisk) {
 	for a := range InstanceDisks(r, id) {
-		if p := a.Disk.Pending; p != nil && !p.Detach && a.VolumeID != attaching {
+		if a.Disk.Pending.attaches() && a.VolumeID != attaching {
 			continue
 		}
-		v := GetVolume(r, a.VolumeID)
-		disks = append(disks, GuestDisk{VolumeID: v.ID, Store: v.Store, Generation: v.Generation, SizeGiB: v.SizeGiB,
+		v := a.Volume(r)
+		d := GuestDisk{VolumeID: v.ID, Store: v.Store, Generation: v.Generation, SizeGiB: v.SizeGiB,
 			Device: a.Device, Bus: a.Disk.Bus, CDROM: a.Disk.CDROM, BootIndex: a.Disk.BootIndex, ReadOnly: a.ReadOnly,
-			Shared: v.Multiattach, Limits: LimitsOf(r, v), NoData: v.NoData, LastJob: v.LastJob})
+			Shared: v.Multiattach, NoData: v.NoData, LastJob: v.LastJob}
+		if a.External {
+			d.External = a.ID
+		} else {
+			d.Limits = LimitsOf(r, v)
+		}
+		disks = append(disks, d)
 	}
 	return disks
 }

@@ -36,7 +36,7 @@ func DropSnapshots(tx *state.Txn, id structs.InstanceID, now structs.Time) bool 
 
 func changeHeld(tx *state.Txn, id structs.InstanceID, now structs.Time, change func(v *Volume, job int)) (found bool) {
 	for _, a := range slices.Collect(InstanceDisks(tx, id)) {
-		v := GetVolume(tx, a.VolumeID)
+		v := a.Volume(tx)
 		if i := slices.IndexFunc(v.Jobs, func(j Job) bool { return j.HeldFor == id }); i >= 0 {
 			v, found = v.Copy(), true
 			change(v, i)

@@ -46,6 +46,11 @@ func LimitsOf(r state.Reader, v *Volume) Limits {
 	if q == nil || q.Consumer == "back-end" {
 		return Limits{}
 	}
+	return q.Limits(v)
+}
+
+// Limits returns the limits that the specs give a volume.
+func (q *QoS) Limits(v *Volume) Limits {
 	return Limits{q.limit("total_bytes_sec", v), q.limit("read_bytes_sec", v), q.limit("write_bytes_sec", v),
 		q.limit("total_iops_sec", v), q.limit("read_iops_sec", v), q.limit("write_iops_sec", v)}
 }

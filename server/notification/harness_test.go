@@ -127,6 +127,9 @@ func (w *harness) operation(kind instances.OperationKind) {
 	case instances.OpAttachVolume:
 		w.attachVolume()
 		return
+	case instances.OpSwapVolume:
+		w.swapVolume()
+		return
 	case instances.OpDetachVolume:
 		w.detachVolume()
 		return

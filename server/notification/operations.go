@@ -163,6 +163,7 @@ var operationSpecs = []operationEvents{
 	phases(instances.OpDetachInterface, "instance.interface_detach", actionPayload),
 	phasesWithError(instances.OpAttachVolume, "instance.volume_attach", volumePayload),
 	phases(instances.OpDetachVolume, "instance.volume_detach", volumePayload),
+	phasesWithError(instances.OpSwapVolume, "instance.volume_swap", swapPayload),
 	// The snapshot of an instance that boots from a volume finishes at once.
 	{kind: instances.OpSnapshot, begun: []eventSpec{always(start("instance.snapshot", snapshotPayload))},
 		done: []eventSpec{always(end("instance.snapshot", snapshotPayload))}},

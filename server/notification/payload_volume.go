@@ -14,6 +14,18 @@ func volumePayload(c *translation, ins *instances.Instance, op *instances.Operat
 		c.actionData(ins, op, fault, map[string]any{"volume_id": string(op.Args.VolumeID)}))
 }
 
+// swapPayload adds the volume that the operation swaps, and its target.
+func swapPayload(c *translation, ins *instances.Instance, op *instances.Operation,
+	fault map[string]any) map[string]any {
+	ids := map[string]any{"old_volume_id": string(op.Args.VolumeID), "new_volume_id": ""}
+	if a := volumes.DiskOf(c.reader, ins.ID, op.Args.VolumeID); a != nil && a.External {
+		if swap := volumes.GetExternalDisk(c.reader, a.ID).Swap; swap != nil {
+			ids["new_volume_id"] = string(swap.Target)
+		}
+	}
+	return object("InstanceActionVolumeSwapPayload", "1.9", c.actionData(ins, op, fault, ids))
+}
+
 // blockDevices returns a BlockDevicePayload for each volume of an instance.
 func (c *translation) blockDevices(ins *instances.Instance) []any {
 	all := []any{}

@@ -35,6 +35,19 @@ func (w *harness) detachVolume() {
 		VolumeRequest: w.volumeRequest(), VolumeID: "v"}))
 }
 
+// swapVolume attaches an external volume, and begins to swap it.
+func (w *harness) swapVolume() {
+	v := volumes.ExternalVolume{VolumeID: "v", ProjectID: "p", SizeGiB: 1}
+	must(w.t, fsmtest.Propose(w.core, volumes.ExternalReserve, &volumes.ExternalReserveRequest{
+		Disks: []volumes.ExternalDisk{{ID: "a", InstanceID: w.id, ExternalVolume: v}}}))
+	must(w.t, fsmtest.Propose(w.core, commands.InstanceVolumeAttach, &instances.VolumeAttachRequest{
+		VolumeRequest: w.volumeRequest(),
+		Spec:          volumes.DiskSpec{AttachmentID: "a", External: &v, Disk: volumes.Disk{BootIndex: -1}}}))
+	w.core.Drive(nil)
+	must(w.t, fsmtest.Propose(w.core, commands.InstanceVolumeSwap, &instances.VolumeSwapRequest{
+		VolumeRequest: w.volumeRequest(), VolumeID: "v", Target: "w"}))
+}
+
 func TestPayloadsHaveBlockDevices(t *testing.T) {
 	t.Parallel()
 	w := newHarness(t)

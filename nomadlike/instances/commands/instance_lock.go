@@ -70,6 +70,7 @@ var InstanceReset = fsm.RegisterOnce(26, "instance-reset",
 		}
 		instances.PutInstance(tx, ins)
 		recordAction(tx, r.Action, r.Now)
+		giveUpSwap(tx, ins, r.Now)
 		changeNextDisk(tx, ins.ID, r.Now)
 		detachDeletedPort(tx, ins.ID, r.Now)
 		return fsm.None{}, nil

@@ -119,7 +119,7 @@ func applyOperationCreate(tx *state.Txn, r *instances.OperationCreateRequest) (s
 // protectGuests refuses an operation that could start a second guest or replace a newer one. It may
 // add a step to op.
 func protectGuests(tx *state.Txn, ins *instances.Instance, t *operation.Table, op *instances.Operation) error {
-	if err := cmp.Or(requireNoOrphan(tx, ins, t), requireReports(tx, ins, t)); err != nil {
+	if err := cmp.Or(requireNoOrphan(tx, ins, t), requireReports(tx, ins, t), requireNoSwap(tx, ins, t)); err != nil {
 		return err
 	}
 	if t.FromDown {

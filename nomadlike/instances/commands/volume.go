@@ -187,6 +187,8 @@ func changeNextDisk(tx *state.Txn, id structs.InstanceID, now structs.Time) {
 		case a == nil || ins.OperationID != "":
 		case ins.HostID == "" && ins.LaunchedAt.IsZero(): // its build was cancelled
 			volumes.RemoveDisk(tx, a, false, now)
+		case a.Disk.Pending.Swaps():
+			beginDiskChange(tx, ins, a, instances.OpSwapVolume, now)
 		case a.Disk.Pending != nil && a.Disk.Pending.Detach:
 			beginDiskChange(tx, ins, a, instances.OpDetachVolume, now)
 		case a.Disk.Pending != nil:
@@ -195,18 +197,18 @@ func changeNextDisk(tx *state.Txn, id structs.InstanceID, now structs.Time) {
 			volumes.CompleteDisk(tx, a, now)
 			changeNextDisk(tx, id, now)
 			return
-		case volumes.GetVolume(tx, a.VolumeID).SizeGiB > a.Disk.SizeGiB:
+		case a.Volume(tx).SizeGiB > a.Disk.SizeGiB:
 			beginDiskChange(tx, ins, a, instances.OpExtendVolume, now)
 		}
 	}
 }
 
 // beginDiskChange begins an operation on a volume of an instance. If the state of the instance does
-// not allow that, a pending change is given up, and a growth waits.
+// not allow that, an attachment or detachment is given up, and a growth or swap waits.
 func beginDiskChange(tx *state.Txn, ins *instances.Instance, a *volumes.Attachment, k instances.OperationKind,
 	now structs.Time) {
 	if err := checkReady(tx, ins, operation.Of(k)); err != nil {
-		if a.Disk.Pending != nil {
+		if a.Disk.Pending != nil && !a.Disk.Pending.Swap {
 			volumes.FailDisk(tx, a, "the instance or its host is not ready for it any more", err.Error(), now)
 		}
 		return
@@ -218,7 +220,7 @@ func beginDiskChange(tx *state.Txn, ins *instances.Instance, a *volumes.Attachme
 	if p := a.Disk.Pending; p != nil {
 		op.UserID, op.RequestID = p.UserID, p.RequestID
 	} else { // a growth is tried once, as in Nova
-		size := volumes.GetVolume(tx, a.VolumeID).SizeGiB
+		size := a.Volume(tx).SizeGiB
 		volumes.UpdateDisk(tx, a, now, func(d *volumes.Disk) { d.SizeGiB = size })
 	}
 	_, _ = begin(tx, ins, op, now) // the kind has a table
@@ -236,6 +238,8 @@ func settleDisks(tx *state.Txn, op *instances.Operation, now structs.Time) {
 	}
 	switch a := volumes.DiskOf(tx, op.InstanceID, op.Args.VolumeID); {
 	case a == nil || a.Disk.Pending == nil:
+	case a.Disk.Pending.Swap:
+		settleSwap(tx, a, op, now)
 	case !succeeded:
 		volumes.FailDisk(tx, a, publicCause(op), op.Error, now)
 	case a.Disk.Pending.Detach:

@@ -1,0 +1,90 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/client/volume"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// initiatorPrefix and the id of a host make its iSCSI name.
+const initiatorPrefix = "iqn.2026-01.cloud.kilonova:"
+
+// ExternalVolumes has what a host needs for the volumes of an external Block Storage service.
+type ExternalVolumes struct {
+	IP string // at which the storage sees the host
+	// CephKeyFiles has the files with the keys of Ceph, by the UUID of their secret or by user.
+	CephKeyFiles map[string]string
+}
+
+// guestVolumes implements runner.Volumes for the volumes of stores and of an external service.
+type guestVolumes struct {
+	*volume.Agent
+	h *Host
+}
+
+func (g guestVolumes) Disk(ctx context.Context, d *volumes.GuestDisk) (*driver.Volume, error) {
+	if d.External == "" {
+		return g.Agent.Disk(ctx, d)
+	}
+	connector := volumes.Connector{Host: g.h.cfg.Name, IP: g.h.cfg.External.IP,
+		Initiator: initiatorPrefix + string(g.h.cfg.ID)}
+	info, err := g.awaitConnection(ctx, d, connector)
+	if err != nil {
+		return nil, err
+	}
+	v := &driver.Volume{ID: string(d.VolumeID)}
+	if r := info.RBD; r != nil {
+		v.RBD = &driver.RBDVolume{Monitors: r.Monitors, Pool: r.Pool, Image: r.Image, User: r.User}
+		if v.RBD.Key, err = g.h.cfg.External.cephKey(r); err != nil {
+			return nil, err
+		}
+	} else {
+		i := info.ISCSI
+		v.ISCSI = &driver.ISCSIVolume{Portals: []string{i.Portal}, IQN: i.IQN, LUN: i.LUN, User: i.User,
+			Password: i.Password, Initiator: connector.Initiator}
+	}
+	disk := *d
+	disk.ReadOnly, disk.Limits = info.ReadOnly, info.Limits
+	return volume.AsDisk(v, &disk), nil
+}
+
+// awaitConnection asks the servers until the leader has connected a volume to this host.
+func (g guestVolumes) awaitConnection(ctx context.Context, d *volumes.GuestDisk,
+	connector volumes.Connector) (*volumes.ConnectionInfo, error) {
+	for pause := minRetry; ; pause = min(pause+minRetry, 2*time.Second) {
+		info, err := call[volumes.ConnectionInfo](ctx, g.h.c, "Volume.Connect", &volumes.ExternalConnectRequest{
+			HostSession: volumes.HostSession{HostID: g.h.cfg.ID, Epoch: g.h.currentEpoch()}, ID: d.External,
+			Connector: connector, Target: d.SwapTarget})
+		if err != nil && !transient(err) || err == nil && (info.RBD != nil || info.ISCSI != nil) {
+			return info, err
+		}
+		if !sleep(ctx, pause) {
+			return nil, structs.Errorf(structs.KindTimeout, "the Block Storage service has not connected volume %s: %w",
+				d.VolumeID, cmp.Or(err, ctx.Err()))
+		}
+	}
+}
+
+// cephKey reads the key for an image. It reads it each time, so that a new key needs no restart.
+func (e *ExternalVolumes) cephKey(r *volumes.RBDInfo) (string, error) {
+	if r.User == "" {
+		return "", nil
+	}
+	file := cmp.Or(e.CephKeyFiles[r.SecretUUID], e.CephKeyFiles[r.User])
+	if file == "" {
+		return "", structs.Errorf(structs.KindNotFound, "this host has no key of the Ceph user %s (want %q in "+
+			"client.ceph_key_files)", r.User, cmp.Or(r.SecretUUID, r.User))
+	}
+	key, err := os.ReadFile(file)
+	if err != nil {
+		return "", structs.Errorf(structs.KindNotFound, "read the key of the Ceph user %s: %w", r.User, err)
+	}
+	return strings.TrimSpace(string(key)), nil
+}

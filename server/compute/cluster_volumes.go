@@ -1,14 +1,11 @@
 package compute
 
 import (
+	"cmp"
 	"context"
-	"time"
-
-	"github.com/google/uuid"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
@@ -20,14 +17,13 @@ import (
 // Snapshots, Attachments and Disks. Swaps and assisted snapshots are those of absentService: the
 // stores move volumes and take snapshots without the hypervisor.
 type clusterVolumes struct {
-	absentService
+	instanceDisks
 	storage *volume.Service
-	core    nomadlike.Core
 }
 
 // ClusterVolumes adds the volumes of this cluster to the other services.
 func ClusterVolumes(core nomadlike.Core, storage *volume.Service, others Services) Services {
-	c := &clusterVolumes{storage: storage, core: core}
+	c := &clusterVolumes{instanceDisks: instanceDisks{core: core}, storage: storage}
 	others.Volumes, others.Snapshots, others.Attachments, others.Disks = c, c, c, c
 	return others
 }
@@ -108,58 +104,12 @@ func (c *clusterVolumes) DeleteSnapshot(ctx context.Context, caller policy.Calle
 	return c.storage.DeleteSnapshot(ctx, caller, structs.SnapshotID(id))
 }
 
-func attachmentOf(a *volumes.Attachment) Attachment {
-	return Attachment{VolumeID: string(a.VolumeID), ID: string(a.ID), Device: a.Device, Tag: a.Disk.Tag,
-		DeviceID:            uuid.NewSHA1(uuid.NameSpaceOID, []byte(a.ID)).String(),
-		DeleteOnTermination: a.Disk.DeleteOnTermination, Root: a.Disk.BootIndex == 0}
-}
-
-func (c *clusterVolumes) Attachments(ctx context.Context, _ policy.Caller,
-	ins *instances.Instance) (list []Attachment, err error) {
-	rd, err := c.core.Read(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for a := range volumes.InstanceDisks(rd, ins.ID) {
-		list = append(list, attachmentOf(a))
-	}
-	return list, nil
-}
-
-func volumeRequest(caller policy.Caller, ins *instances.Instance) instances.VolumeRequest {
-	return instances.VolumeRequest{InstanceID: ins.ID, Admin: caller.IsAdmin(), Now: structs.TimeOf(time.Now()),
-		By: volumes.Pending{UserID: caller.UserID, RequestID: caller.RequestID}}
-}
-
 func (c *clusterVolumes) AttachVolume(ctx context.Context, caller policy.Caller, ins *instances.Instance,
 	spec AttachmentSpec) (*Attachment, error) {
-	v, err := c.storage.Attachable(ctx, caller, structs.VolumeID(spec.VolumeID))
-	if err != nil {
+	if _, err := c.storage.Attachable(ctx, caller, structs.VolumeID(spec.VolumeID)); err != nil {
 		return nil, err
 	}
-	a, err := commands.InstanceVolumeAttach.Propose(ctx, c.core, &instances.VolumeAttachRequest{
-		VolumeRequest: volumeRequest(caller, ins), Spec: volumes.DiskSpec{
-			AttachmentID: structs.AttachmentID(nomadlike.NewUUID()), VolumeID: v.ID,
-			Disk: volumes.Disk{Tag: spec.Tag, BootIndex: -1, DeleteOnTermination: spec.DeleteOnTermination}}})
-	if err != nil {
-		return nil, err
-	}
-	return new(attachmentOf(a)), nil
-}
-
-func (c *clusterVolumes) DetachVolume(ctx context.Context, caller policy.Caller, ins *instances.Instance,
-	volumeID string) error {
-	_, err := commands.InstanceVolumeDetach.Propose(ctx, c.core, &instances.VolumeDetachRequest{
-		VolumeRequest: volumeRequest(caller, ins), VolumeID: structs.VolumeID(volumeID)})
-	return err
-}
-
-func (c *clusterVolumes) SetDeleteOnTermination(ctx context.Context, _ policy.Caller, ins *instances.Instance,
-	volumeID string, deleteOnTermination bool) error {
-	_, err := commands.InstanceVolumeUpdate.Propose(ctx, c.core, &instances.VolumeUpdateRequest{InstanceID: ins.ID,
-		VolumeID: structs.VolumeID(volumeID), DeleteOnTermination: deleteOnTermination,
-		Now: structs.TimeOf(time.Now())})
-	return err
+	return c.attach(ctx, caller, ins, diskSpecOf(spec))
 }
 
 func (c *clusterVolumes) ExistingVolume(ctx context.Context, caller policy.Caller, id string) (*volumes.Volume, error) {
@@ -167,14 +117,16 @@ func (c *clusterVolumes) ExistingVolume(ctx context.Context, caller policy.Calle
 }
 
 func (c *clusterVolumes) NewVolume(ctx context.Context, caller policy.Caller, d *BlockDevice) (*volumes.Spec, error) {
-	spec := volume.Spec{Name: new(""), SizeGiB: d.Size, Type: d.VolumeType}
-	switch d.SourceType {
-	case sourceImage:
-		spec.Origin.ImageID = structs.ImageID(d.UUID)
-	case sourceSnapshot:
-		spec.Origin.SnapshotID = structs.SnapshotID(d.UUID)
+	return c.storage.Prepare(ctx, caller, volume.Spec{Name: new(""), SizeGiB: d.Size, Type: d.VolumeType,
+		Origin: d.origin()})
+}
+
+func (c *clusterVolumes) SnapshotProject(ctx context.Context, _ policy.Caller, id string) (structs.ProjectID, error) {
+	rd, err := c.core.Read(ctx)
+	if err != nil {
+		return "", err
 	}
-	return c.storage.Prepare(ctx, caller, spec)
+	return cmp.Or(volumes.GetSnapshot(rd, structs.SnapshotID(id)), &volumes.Snapshot{}).ProjectID, nil
 }
 
 func (c *clusterVolumes) MaySnapshot(ctx context.Context, caller policy.Caller, id structs.VolumeID) error {

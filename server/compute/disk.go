@@ -27,7 +27,30 @@ type Disks interface {
 	ExistingVolume(ctx context.Context, caller policy.Caller, id string) (*volumes.Volume, error)
 	// NewVolume describes the volume for a device whose source is an image, a snapshot or blank.
 	NewVolume(ctx context.Context, caller policy.Caller, d *BlockDevice) (*volumes.Spec, error)
+	// Content returns what is known of the data in an image or snapshot that NewVolume has accepted.
+	Content(ctx context.Context, caller policy.Caller, o volumes.Origin) (volumes.Attributes, error)
+	// Reserve readies the disks of a request in an external service, and calls commit to propose it.
+	Reserve(ctx context.Context, caller policy.Caller, req *instances.InstanceCreateRequest, commit func() error) error
+	// VolumeChanged takes the report of an external service that an attached volume has grown.
+	VolumeChanged(ctx context.Context, a *volumes.Attachment) error
+	// SnapshotProject returns the owner of a snapshot, or "" if there is none.
+	SnapshotProject(ctx context.Context, caller policy.Caller, id string) (structs.ProjectID, error)
 	MaySnapshot(ctx context.Context, caller policy.Caller, id structs.VolumeID) error
+}
+
+func (absentService) Content(context.Context, policy.Caller, volumes.Origin) (volumes.Attributes, error) {
+	return volumes.Attributes{}, errNoVolumes
+}
+
+func (absentService) Reserve(_ context.Context, _ policy.Caller, _ *instances.InstanceCreateRequest,
+	commit func() error) error {
+	return commit()
+}
+
+func (absentService) VolumeChanged(context.Context, *volumes.Attachment) error { return nil }
+
+func (absentService) SnapshotProject(context.Context, policy.Caller, string) (structs.ProjectID, error) {
+	return "", nil
 }
 
 func (absentService) ExistingVolume(context.Context, policy.Caller, string) (*volumes.Volume, error) {
@@ -91,11 +114,7 @@ func (s *Service) resolveDisk(ctx context.Context, caller policy.Caller, spec *C
 			return disk, content, err
 		}
 		if o := disk.New.Origin; o.ImageID != "" || o.SnapshotID != "" {
-			var rd state.Reader
-			if rd, err = s.core.Read(ctx); err != nil { // it has the record of an external image now
-				return disk, content, err
-			}
-			content, err = volumes.Content(rd, o)
+			content, err = s.Disks.Content(ctx, caller, o)
 		}
 		return disk, content, err
 	}
@@ -110,6 +129,17 @@ func (s *Service) resolveDisk(ctx context.Context, caller policy.Caller, spec *C
 	}
 	disk.VolumeID = v.ID
 	return disk, v.Attributes, nil
+}
+
+// origin returns the source of the data for a new volume.
+func (d *BlockDevice) origin() (o volumes.Origin) {
+	switch d.SourceType {
+	case sourceImage:
+		o.ImageID = structs.ImageID(d.UUID)
+	case sourceSnapshot:
+		o.SnapshotID = structs.SnapshotID(d.UUID)
+	}
+	return o
 }
 
 // imageOnVolume returns the image that the metadata of a volume describes. A guest boots such an image
@@ -161,7 +191,8 @@ type mappedDevice struct {
 
 // withImageDevices adds the devices that an image lists to those of a request. The request wins if
 // both name a device, and a root volume of the image replaces the image as the root disk.
-func withImageDevices(rd state.Reader, devices []BlockDevice, img *images.Image) ([]BlockDevice, error) {
+func (s *Service) withImageDevices(ctx context.Context, caller policy.Caller, devices []BlockDevice,
+	img *images.Image) ([]BlockDevice, error) {
 	text := img.Properties[mappingProperty]
 	if text == "" {
 		return devices, nil
@@ -180,7 +211,7 @@ func withImageDevices(rd state.Reader, devices []BlockDevice, img *images.Image)
 		if slices.ContainsFunc(devices, func(given BlockDevice) bool { return given.replaces(&d) }) {
 			continue
 		}
-		if err := checkListed(rd, &d, img); err != nil {
+		if err := s.checkListed(ctx, caller, &d, img); err != nil {
 			return nil, err
 		}
 		if d.BootIndex == 0 {
@@ -193,10 +224,14 @@ func withImageDevices(rd state.Reader, devices []BlockDevice, img *images.Image)
 
 // checkListed refuses a device of an image whose data is not the author's. Otherwise the code in an
 // image could be given any volume or snapshot that the user who boots it may read.
-func checkListed(rd state.Reader, d *BlockDevice, img *images.Image) error {
-	switch s := volumes.GetSnapshot(rd, structs.SnapshotID(d.UUID)); {
-	case d.SourceType == sourceBlank, d.SourceType == sourceImage && d.UUID == string(img.ID),
-		d.SourceType == sourceSnapshot && s != nil && s.ProjectID == img.ProjectID:
+func (s *Service) checkListed(ctx context.Context, caller policy.Caller, d *BlockDevice, img *images.Image) error {
+	if d.SourceType == sourceSnapshot {
+		project, err := s.Disks.SnapshotProject(ctx, caller, d.UUID)
+		if err != nil || project != "" && project == img.ProjectID {
+			return err
+		}
+	}
+	if d.SourceType == sourceBlank || d.SourceType == sourceImage && d.UUID == string(img.ID) {
 		return nil
 	}
 	return invalid(badMapping+"image %s lists the %s %s (want a snapshot that exists in the image's project, or a "+
@@ -222,6 +257,9 @@ func (s *Service) snapshotVolumes(ctx context.Context, caller policy.Caller, rd 
 	}
 	req := &instances.VolumesSnapshotRequest{Action: newOperation(caller, ins, instances.OpSnapshot), Now: s.Time(),
 		ImageLimits: images.GetImageLimits(rd, img.ProjectID, s.ImageLimits)}
+	if root := volumes.RootDisk(rd, ins.ID); root != nil && root.External {
+		return s.snapshotExternal(ctx, caller, rd, req, img)
+	}
 	var mapped []mappedDevice
 	for a := range volumes.InstanceDisks(rd, ins.ID) {
 		if err := s.Disks.MaySnapshot(ctx, caller, a.VolumeID); err != nil {
@@ -235,6 +273,12 @@ func (s *Service) snapshotVolumes(ctx context.Context, caller policy.Caller, rd 
 			img.Properties["root_device_name"] = a.Device
 		}
 	}
+	return s.proposeVolumesImage(ctx, caller, req, img, mapped)
+}
+
+// proposeVolumesImage creates the image that lists the snapshots of an instance's volumes.
+func (s *Service) proposeVolumesImage(ctx context.Context, caller policy.Caller,
+	req *instances.VolumesSnapshotRequest, img *images.Image, mapped []mappedDevice) error {
 	list, err := json.Marshal(mapped)
 	if err != nil {
 		return err
@@ -269,7 +313,7 @@ func mappingOf(a *volumes.Attachment, snapshotID string, sizeGiB int64) mappedDe
 // rootImageID returns the image that was written to the volume that an instance boots from, or "".
 func rootImageID(rd state.Reader, id structs.InstanceID) string {
 	if a := volumes.RootDisk(rd, id); a != nil {
-		return volumes.GetVolume(rd, a.VolumeID).ImageMetadata["image_id"]
+		return a.Volume(rd).ImageMetadata["image_id"]
 	}
 	return ""
 }

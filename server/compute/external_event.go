@@ -9,6 +9,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
@@ -19,16 +20,18 @@ type ExternalEvent struct {
 	Tag        *string // depends on Name; nil if the event has none
 }
 
-const powerUpdate = "power-update"
+const (
+	powerUpdate    = "power-update"
+	volumeExtended = "volume-extended"
+)
 
 // taggedEvents are the events that mean nothing without a tag.
-var taggedEvents = []string{"volume-extended", powerUpdate, "accelerator-request-bound"}
+var taggedEvents = []string{volumeExtended, powerUpdate, "accelerator-request-bound"}
 
 // ExternalEvents accepts or rejects each event on its own. rejected has an element for each event:
 // nil, or an error of KindNotFound for an unknown instance, KindInvalid for a missing tag, or
 // KindConflict for an instance without a host. power-update changes an instance, and events about
-// ports have them read again. The other events concern volumes and accelerators, which instances do
-// not have yet.
+// ports and volume-extended have them read again. The other events have no effect.
 func (s *Service) ExternalEvents(ctx context.Context, caller policy.Caller, events []ExternalEvent) (rejected []error,
 	err error) {
 	if err := caller.Authorize(RuleExternalEvents, caller.Own()); err != nil {
@@ -52,6 +55,12 @@ func (s *Service) ExternalEvents(ctx context.Context, caller policy.Caller, even
 		case e.Name == powerUpdate:
 			if err := s.updatePower(ctx, caller, ins.ID, *e.Tag); err != nil {
 				return nil, err
+			}
+		case e.Name == volumeExtended:
+			if a := volumes.DiskOf(rd, ins.ID, structs.VolumeID(*e.Tag)); a != nil {
+				if err := s.Disks.VolumeChanged(ctx, a); err != nil {
+					return nil, err
+				}
 			}
 		case strings.HasPrefix(e.Name, "network-"):
 			s.PortEvents.PortChanged(ins.ID)

@@ -58,7 +58,7 @@ func (s *Service) resolveBoot(ctx context.Context, caller policy.Caller, rd stat
 		if img, err = s.bootableImage(ctx, caller, spec.ImageID); err != nil {
 			return nil, err
 		}
-		if spec.Devices, err = withImageDevices(rd, spec.Devices, img); err != nil {
+		if spec.Devices, err = s.withImageDevices(ctx, caller, spec.Devices, img); err != nil {
 			return nil, err
 		}
 	}

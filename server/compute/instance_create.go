@@ -284,7 +284,11 @@ func (s *Service) createAll(ctx context.Context, caller policy.Caller, rd state.
 		if allowed < least { // it will be refused: the error has to name the requested number
 			req.MinCount = int(least)
 		}
-		created, err := model.propose(ctx, s.core, req)
+		var created []structs.InstanceID
+		err := s.Disks.Reserve(ctx, caller, req, func() (err error) {
+			created, err = model.propose(ctx, s.core, req)
+			return err
+		})
 		ids = append(ids, created...)
 		if err != nil {
 			if structs.IsKind(err, structs.KindQuota) && int64(len(ids)) >= least {

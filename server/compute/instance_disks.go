@@ -1,0 +1,92 @@
+package compute
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+	"github.com/kilonova-cloud/kilonova/server/policy"
+)
+
+// instanceDisks has the methods of Attachments and Disks that only need the state, whichever service
+// has the volumes.
+type instanceDisks struct {
+	absentService
+	core nomadlike.Core
+}
+
+func attachmentOf(rd state.Reader, a *volumes.Attachment) Attachment {
+	out := Attachment{VolumeID: string(a.VolumeID), ID: string(a.ID), Device: a.Device, Tag: a.Disk.Tag,
+		DeviceID:            uuid.NewSHA1(uuid.NameSpaceOID, []byte(a.ID)).String(),
+		DeleteOnTermination: a.Disk.DeleteOnTermination, Root: a.Disk.BootIndex == 0}
+	// Cinder lets a user delete an attachment in use unless Compute shows its id.
+	if d := volumes.GetExternalDisk(rd, a.ID); d != nil {
+		out.ID = cmp.Or(d.AttachmentID(), out.ID)
+	}
+	return out
+}
+
+func (c *instanceDisks) Attachments(ctx context.Context, _ policy.Caller,
+	ins *instances.Instance) (list []Attachment, err error) {
+	rd, err := c.core.Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for a := range volumes.InstanceDisks(rd, ins.ID) {
+		list = append(list, attachmentOf(rd, a))
+	}
+	return list, nil
+}
+
+func volumeRequest(caller policy.Caller, ins *instances.Instance) instances.VolumeRequest {
+	return instances.VolumeRequest{InstanceID: ins.ID, Admin: caller.IsAdmin(), Now: structs.TimeOf(time.Now()),
+		By: volumes.Pending{UserID: caller.UserID, RequestID: caller.RequestID}}
+}
+
+func diskSpecOf(spec AttachmentSpec) volumes.DiskSpec {
+	return volumes.DiskSpec{AttachmentID: structs.AttachmentID(nomadlike.NewUUID()),
+		VolumeID: structs.VolumeID(spec.VolumeID),
+		Disk:     volumes.Disk{Tag: spec.Tag, BootIndex: -1, DeleteOnTermination: spec.DeleteOnTermination}}
+}
+
+// attach gives an instance a disk that the caller may use.
+func (c *instanceDisks) attach(ctx context.Context, caller policy.Caller, ins *instances.Instance,
+	disk volumes.DiskSpec) (*Attachment, error) {
+	a, err := commands.InstanceVolumeAttach.Propose(ctx, c.core, &instances.VolumeAttachRequest{
+		VolumeRequest: volumeRequest(caller, ins), Spec: disk})
+	if err != nil {
+		return nil, err
+	}
+	return new(attachmentOf(c.core.Stale(), a)), nil
+}
+
+func (c *instanceDisks) DetachVolume(ctx context.Context, caller policy.Caller, ins *instances.Instance,
+	volumeID string) error {
+	_, err := commands.InstanceVolumeDetach.Propose(ctx, c.core, &instances.VolumeDetachRequest{
+		VolumeRequest: volumeRequest(caller, ins), VolumeID: structs.VolumeID(volumeID)})
+	return err
+}
+
+func (c *instanceDisks) SetDeleteOnTermination(ctx context.Context, _ policy.Caller, ins *instances.Instance,
+	volumeID string, deleteOnTermination bool) error {
+	_, err := commands.InstanceVolumeUpdate.Propose(ctx, c.core, &instances.VolumeUpdateRequest{InstanceID: ins.ID,
+		VolumeID: structs.VolumeID(volumeID), DeleteOnTermination: deleteOnTermination,
+		Now: structs.TimeOf(time.Now())})
+	return err
+}
+
+func (c *instanceDisks) Content(ctx context.Context, _ policy.Caller, o volumes.Origin) (volumes.Attributes, error) {
+	rd, err := c.core.Read(ctx) // it has the record of an external image now
+	if err != nil {
+		return volumes.Attributes{}, err
+	}
+	return volumes.Content(rd, o)
+}

@@ -1,0 +1,61 @@
+package cinder
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/url"
+	"slices"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+)
+
+// attachment is an attachment of Cinder. It does not show its host.
+type attachment struct {
+	ID         string
+	Status     volumes.AttachmentStatus
+	InstanceID structs.InstanceID `json:"instance"`
+	VolumeID   structs.VolumeID   `json:"volume_id"`
+	Info       json.RawMessage    `json:"connection_info"` // may have a password
+}
+
+func (a attachment) id() string { return a.ID }
+
+// attachments returns those of one instance to one volume.
+func (a *API) attachments(ctx context.Context, ins structs.InstanceID, id structs.VolumeID) ([]attachment, error) {
+	all, err := list[attachment](ctx, a, "attachment", url.Values{"all_tenants": {"1"}, "volume_id": {string(id)}})
+	return slices.DeleteFunc(all, func(at attachment) bool { return at.InstanceID != ins || at.VolumeID != id }), err
+}
+
+// attach creates an attachment. Without a connector it only reserves the volume.
+func (a *API) attach(ctx context.Context, ins structs.InstanceID, id structs.VolumeID,
+	connector object) (*attachment, error) {
+	body := object{"instance_uuid": ins, "volume_uuid": id}
+	if connector != nil {
+		body["connector"] = connector
+	}
+	return one[attachment](ctx, a, http.MethodPost, "attachment", "", body)
+}
+
+// connect gives a reserved attachment its connector. Cinder refuses that if the volume has no
+// multiattach and another attachment has a connector.
+func (a *API) connect(ctx context.Context, id string, connector object) (*attachment, error) {
+	return one[attachment](ctx, a, http.MethodPut, "attachment", id, object{"connector": connector})
+}
+
+// complete makes the volume of an attachment in-use.
+func (a *API) complete(ctx context.Context, id string) error {
+	return a.call(ctx, http.MethodPost, pathOf("attachment", id)+"/action", object{"os-complete": nil}, nil)
+}
+
+// detach deletes an attachment, if it exists.
+func (a *API) detach(ctx context.Context, id string) error {
+	return ignoreMissing(a.call(ctx, http.MethodDelete, pathOf("attachment", id), nil, nil))
+}
+
+// connectorOf returns a connector with the keys of os-brick that drivers of Cinder expect.
+func connectorOf(c volumes.Connector, device string) object {
+	return object{"host": c.Host, "ip": c.IP, "initiator": c.Initiator, "multipath": false, "os_type": "linux",
+		"platform": "x86_64", "mountpoint": device}
+}

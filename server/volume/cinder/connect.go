@@ -1,0 +1,124 @@
+package cinder
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/http"
+	"strconv"
+	"strings"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+)
+
+// Connect returns how a host reaches a volume. If the host has no connection yet, Connect asks the
+// leader for one, and returns an empty answer.
+func (c *Client) Connect(ctx context.Context, core nomadlike.Core,
+	req *volumes.ExternalConnectRequest) (*volumes.ConnectionInfo, error) {
+	rd, err := core.Read(ctx)
+	if err == nil {
+		err = req.Check(rd)
+	}
+	if err != nil {
+		return nil, err
+	}
+	propose := func(withdraw bool) (*volumes.ConnectionInfo, error) {
+		command := *req
+		command.Withdraw = withdraw
+		_, err := volumes.ExternalConnect.Propose(ctx, core, &command)
+		return &volumes.ConnectionInfo{}, err
+	}
+	d := volumes.GetExternalDisk(rd, req.ID)
+	conn := d.Connection(req.HostID, req.Target)
+	switch {
+	case conn == nil:
+		return propose(false)
+	case conn.Refusal != "":
+		_, _ = propose(true) // if this fails, the next request gets the same refusal
+		return nil, structs.Errorf(structs.KindInvalid, "cannot connect volume %s: %s", d.VolumeID, conn.Refusal)
+	case conn.AttachmentID == "":
+		return &volumes.ConnectionInfo{}, nil
+	}
+	a, err := c.own(ctx)
+	if err != nil {
+		return nil, err
+	}
+	at, err := one[attachment](ctx, a, http.MethodGet, "attachment", conn.AttachmentID, nil)
+	if structs.IsKind(err, structs.KindNotFound) { // an administrator has deleted it
+		return propose(true)
+	} else if err != nil {
+		return nil, err
+	}
+	return connectionOf(at.Info, d)
+}
+
+// connectionInfo has the keys of connection_info that the supported types use.
+type connectionInfo struct {
+	Type       string `json:"driver_volume_type"`
+	AccessMode string `json:"access_mode"`
+	Encrypted  bool
+	QoS        map[string]any `json:"qos_specs"`
+	User       string         `json:"auth_username"`
+
+	Name       string // pool/image
+	Hosts      []string
+	Ports      []any  // strings or numbers, by driver
+	SecretUUID string `json:"secret_uuid"`
+
+	Portal   string `json:"target_portal"`
+	IQN      string `json:"target_iqn"`
+	LUN      any    `json:"target_lun"`
+	Password string `json:"auth_password"`
+}
+
+// connectionOf converts connection_info. Its errors have nothing of it but the type.
+func connectionOf(data json.RawMessage, d *volumes.ExternalDisk) (*volumes.ConnectionInfo, error) {
+	refuse := func(format string, args ...any) (*volumes.ConnectionInfo, error) {
+		return nil, structs.Errorf(structs.KindNotSupported, "volume %s %s", d.VolumeID, fmt.Sprintf(format, args...))
+	}
+	const malformed = "has connection data that cannot be read"
+	var in connectionInfo
+	if json.Unmarshal(data, &in) != nil {
+		return refuse(malformed)
+	}
+	qos := volumes.QoS{Specs: map[string]string{}}
+	for name, value := range in.QoS {
+		qos.Specs[name] = text(value)
+	}
+	out := &volumes.ConnectionInfo{ReadOnly: in.AccessMode == "ro",
+		Limits: qos.Limits(&volumes.Volume{Layout: volumes.Layout{SizeGiB: d.SizeGiB}})}
+	switch {
+	case in.Encrypted:
+		return refuse("is encrypted by the Block Storage service, whose keys this cloud cannot read")
+	case in.Type == "rbd":
+		pool, image, ok := strings.Cut(in.Name, "/")
+		if !ok || len(in.Hosts) != len(in.Ports) {
+			return refuse(malformed)
+		}
+		out.RBD = &volumes.RBDInfo{Pool: pool, Image: image, User: in.User, SecretUUID: in.SecretUUID}
+		for i, host := range in.Hosts {
+			out.RBD.Monitors = append(out.RBD.Monitors, net.JoinHostPort(strings.Trim(host, "[]"), text(in.Ports[i])))
+		}
+	case in.Type == "iscsi":
+		lun, err := strconv.Atoi(text(in.LUN))
+		if err != nil {
+			return refuse(malformed)
+		}
+		portal, _, _ := strings.Cut(in.Portal, ",") // a portal group may follow
+		out.ISCSI = &volumes.ISCSIInfo{Portal: portal, IQN: in.IQN, LUN: lun, User: in.User, Password: in.Password}
+	default:
+		return refuse("has the connection type %q, which hosts cannot use (want rbd or iscsi)", in.Type)
+	}
+	return out, nil
+}
+
+// text returns a JSON string or number as text.
+func text(value any) string {
+	if n, ok := value.(float64); ok {
+		return strconv.FormatFloat(n, 'f', -1, 64)
+	}
+	return fmt.Sprint(value)
+}

@@ -159,6 +159,7 @@ func TestEveryKindIsInterrupted(t *testing.T) {
 			have = append(have, c.kind)
 		}
 	}
+	have = append(have, instances.OpSwapVolume) // it needs a Cinder; see TestCinderWithKilledServers
 	slices.Sort(have)
 	want := operation.Kinds()
 	slices.Sort(want)

@@ -30,6 +30,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/image/glance"
 	"github.com/kilonova-cloud/kilonova/server/network/neutron"
 	"github.com/kilonova-cloud/kilonova/server/notification"
+	"github.com/kilonova-cloud/kilonova/server/volume/cinder"
 	"github.com/kilonova-cloud/kilonova/version"
 )
 
@@ -61,6 +62,7 @@ type agent struct {
 	images  image.Options   // of the Image service; zero on a pure client
 	glance  *glance.Client  // external Image service, or nil if this cluster has the images
 	neutron *neutron.Client // external Network service, or nil if this cluster has the networks
+	cinder  *cinder.Client  // external Block Storage service, or nil if this cluster has the volumes
 
 	vendorData *guesthttp.VendorData
 
@@ -279,6 +281,9 @@ func (a *agent) newServer() error {
 	}
 	a.addDuties(&cfg)
 	if err := a.useGlance(&cfg); err != nil {
+		return err
+	}
+	if err := a.useCinder(&cfg); err != nil {
 		return err
 	}
 	if err := a.useNeutron(&cfg); err != nil {

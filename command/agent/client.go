@@ -127,7 +127,7 @@ func (a *agent) addHost(driverName, name, simulated, idFile string) error {
 	h := a.client.AddHost(client.HostConfig{ID: structs.HostID(id), IDFile: idFile, Name: name, Zone: a.config.Zone,
 		DriverName: driverName, LeaseFile: idFile + ".lease", BootFile: a.bootFile(idFile),
 		Reserved: a.config.Client.Reserved.Resources(), Network: a.network, Physical: a.physicalNetworks(),
-		Offer: a.config.Client.Offer},
+		Offer: a.config.Client.Offer, External: a.externalVolumes()},
 		func(h *client.Host) driver.Driver { return a.drivers.open(simulated, h) })
 	if simulated == "" {
 		a.host = h

@@ -26,7 +26,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/metadata"
 	"github.com/kilonova-cloud/kilonova/server/native"
 	"github.com/kilonova-cloud/kilonova/server/network"
-	"github.com/kilonova-cloud/kilonova/server/volume"
 	"github.com/kilonova-cloud/kilonova/version"
 )
 
@@ -155,9 +154,9 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 	if a.glance != nil {
 		co.Images = a.glance.Images(a.server)
 	}
-	storage := volume.New(a.server, volume.Options{Images: co.Images, ImageLimits: co.ImageLimits})
 	others, own := a.networkServices()
-	computing := compute.New(a.server, co, compute.ClusterVolumes(a.server, storage, others))
+	others, storage := a.volumeServices(&co, others)
+	computing := compute.New(a.server, co, others)
 	parts := apis.Parts{Core: a.server, Compute: computing, Identity: identities, Network: own, Volume: storage,
 		Log: a.logger, Membership: a.member, Native: native.Options{Auth: auth, Version: version.Get().Version,
 			Compute:       computing,
@@ -213,8 +212,12 @@ func (a *agent) identityServices() (httpapi.Authenticator, *apis.Identity, error
 	if a.neutron != nil {
 		networks.Path = a.config.Server.Network.Neutron.Endpoint
 	}
+	storage, volumeV3 := identity.BlockStorage, identity.VolumeV3
+	if a.cinder != nil {
+		storage.Path, volumeV3.Path = a.config.Server.Volume.Endpoint, a.config.Server.Volume.Endpoint
+	}
 	o.TokenTTL, o.Endpoints = a.config.Server.TokenTTL, []identity.Endpoint{identity.Compute, identity.Identity, images,
-		identity.Placement, networks, identity.BlockStorage, identity.VolumeV3}
+		identity.Placement, networks, storage, volumeV3}
 	secret, err := a.bootstrapSecret()
 	return auth, &apis.Identity{Tokens: auth, Options: o, BootstrapSecret: secret}, err
 }

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
@@ -20,16 +21,17 @@ func (a *agent) useNeutron(cfg *cluster.Config) (err error) {
 		return err
 	}
 	cfg.BindPorts = a.neutron.Bind
-	cfg.Duties = append(cfg.Duties, cluster.Duty{
-		Name: "external-ports", Start: func(ctx context.Context, l cluster.Lead) (func(), error) {
-			ended := make(chan struct{})
-			go func() {
-				defer close(ended)
-				a.keepPorts(ctx, l)
-			}()
-			return func() { <-ended }, nil
-		}})
+	cfg.Duties = append(cfg.Duties, backgroundDuty("external-ports", a.keepPorts))
 	return nil
+}
+
+// backgroundDuty returns a duty that calls run, which must return when its context ends.
+func backgroundDuty(name string, run func(context.Context, cluster.Lead)) cluster.Duty {
+	return cluster.Duty{Name: name, Start: func(ctx context.Context, l cluster.Lead) (func(), error) {
+		var wg sync.WaitGroup
+		wg.Go(func() { run(ctx, l) })
+		return wg.Wait, nil
+	}}
 }
 
 // keepPorts settles the ports regularly, and less often while that fails.

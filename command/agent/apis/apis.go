@@ -29,7 +29,7 @@ type Parts struct {
 	Identity   *Identity        // nil with an external Keystone
 	Image      *image.Service   // nil with an external Glance
 	Network    *network.Service // nil with an external Neutron
-	Volume     *volume.Service
+	Volume     *volume.Service  // nil with an external Cinder
 	Native     native.Options
 	Log        hclog.InterceptLogger // the log that /v1/agent/monitor streams
 	Membership native.Membership
@@ -55,7 +55,9 @@ func Services(p Parts) []*httpapi.Service {
 	if p.Image != nil {
 		all = append(all, imageapi.Services(p.Image)...)
 	}
-	all = append(all, volumeapi.Services(p.Volume)...)
+	if p.Volume != nil {
+		all = append(all, volumeapi.Services(p.Volume)...)
+	}
 	all = append(all, placementapi.Services()...)
 	all = append(all, native.Services(p.Native)...)
 	return append(all, native.MonitorService(p.Log), native.MembershipService(p.Membership))

@@ -40,6 +40,9 @@ type Client struct {
 	// After a reboot of this machine, start the guests of ACTIVE instances again (Linux only). Nova
 	// does not by default.
 	ResumeGuests bool `hcl:"resume_guests_state_on_host_boot,optional" default:"true"`
+	// For the RBD volumes of an [external Cinder](external-cinder.md): absolute paths of files with a
+	// key of Ceph, each by Cinder's `rbd_secret_uuid` or `rbd_user`: `{ cinder = "/etc/kilonova/key" }`.
+	CephKeyFiles map[string]string `hcl:"ceph_key_files,optional"`
 	// Processors that instances with the CPU policy `dedicated` or `mixed` get for themselves, for
 	// example `"4-15,^8"`. See [Placement inside hosts](placement.md).
 	CPUDedicatedSet string `hcl:"cpu_dedicated_set,optional"`
@@ -182,6 +185,9 @@ func (r *resolver) client() {
 	}
 	if f := configdrive.Format(c.ConfigDriveFormat); f != configdrive.ISO9660 && f != configdrive.VFAT {
 		r.errorf("client.config_drive_format", `invalid format %q (want "iso9660" or "vfat")`, f)
+	}
+	for _, file := range c.CephKeyFiles {
+		r.absolute("client.ceph_key_files", file)
 	}
 	r.hardware(c)
 	if c.Enabled {

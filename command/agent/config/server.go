@@ -65,6 +65,7 @@ type Server struct {
 	Consoles      Consoles      `hcl:"consoles,block"`
 	Image         Image         `hcl:"image,block"`
 	Network       ServerNetwork `hcl:"network,block"`
+	Volume        ServerVolume  `hcl:"volume,block"`
 	Identity      Identity      `hcl:"identity,block"`
 	Notifications Notifications `hcl:"notifications,block"`
 	Fences        []Fence       `hcl:"fence,block" json:"fences"`
@@ -145,6 +146,7 @@ func (r *resolver) server() {
 	r.identity()
 	r.image()
 	r.serverNetwork()
+	r.serverVolume()
 	if s.Enabled {
 		r.bootstrap()
 	}

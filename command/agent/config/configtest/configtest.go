@@ -28,7 +28,8 @@ func FixtureDir(t testing.TB) string {
 		"amqp.url":          []byte("amqp://nova:hunter2@mq\n"),
 		"keystone-password": []byte("hunter2\n"), "glance-password": []byte("hunter2\n"),
 		"neutron-password": []byte("hunter2\n"), "vendor.json": []byte(`{"token": "hunter2"}`),
-		"s3.secret": []byte("hunter2\n"), "policy.yaml": []byte("\"os_compute_api:limits\": \"@\"\n")} {
+		"cinder-password": []byte("hunter2\n"),
+		"s3.secret":       []byte("hunter2\n"), "policy.yaml": []byte("\"os_compute_api:limits\": \"@\"\n")} {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, name), text, 0o700))
 	}
 	return dir

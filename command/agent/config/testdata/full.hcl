@@ -103,6 +103,18 @@ server {
     max_sessions_per_server   = 200
   }
 
+  volume {
+    mode           = "cinder"
+    endpoint       = "https://cinder.example.org:8776/v3"
+    auth_url       = "https://identity.example.org/v3"
+    username       = "volumes"
+    password_file  = "DIR/cinder-password"
+    user_domain    = "Services"
+    project        = "volumes"
+    project_domain = "Services"
+    ca_file        = "DIR/ca.pem"
+  }
+
   network {
     mode           = "neutron"
     mtu            = 9000
@@ -241,6 +253,7 @@ client {
   config_drive_format = "vfat"
 
   resume_guests_state_on_host_boot = false
+  ceph_key_files                   = { cinder = "DIR/cinder-password" }
   cpu_dedicated_set = "4-15,^8"
   cpu_shared_set    = "1-3"
   device_spec       = ["vendor_id=10de,product_id=1db4"]

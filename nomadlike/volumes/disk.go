@@ -320,7 +320,7 @@ func RemoveDisk(tx *state.Txn, a *Attachment, remove bool, now structs.Time) {
 // failed build these are only the volumes that were created for it.
 func ReleaseInstance(tx *state.Txn, id structs.InstanceID, failedBuild bool, now structs.Time) {
 	for _, a := range slices.Collect(InstanceDisks(tx, id)) {
-		attached := !a.Disk.Pending.attaches()
+		attached := !a.Disk.Pending.Attaches()
 		RemoveDisk(tx, a, a.Disk.DeleteOnTermination && attached && (a.Disk.Made || !failedBuild), now)
 	}
 }
@@ -353,7 +353,7 @@ type GuestDisk struct {
 // attached, which may be "".
 func GuestDisks(r state.Reader, id structs.InstanceID, attaching structs.VolumeID) (disks []GuestDisk) {
 	for a := range InstanceDisks(r, id) {
-		if a.Disk.Pending.attaches() && a.VolumeID != attaching {
+		if a.Disk.Pending.Attaches() && a.VolumeID != attaching {
 			continue
 		}
 		v := a.Volume(r)

@@ -27,8 +27,8 @@ type Swap struct {
 // Swaps reports whether the change is a swap. p may be nil.
 func (p *Pending) Swaps() bool { return p != nil && p.Swap }
 
-// attaches reports whether the guest does not have the volume yet. p may be nil.
-func (p *Pending) attaches() bool { return p != nil && !p.Detach && !p.Swap }
+// Attaches reports whether the guest does not have the volume yet. p may be nil.
+func (p *Pending) Attaches() bool { return p != nil && !p.Detach && !p.Swap }
 
 // SwappingDisk returns the disk of an instance whose swap has no result yet, or nil.
 func SwappingDisk(r state.Reader, id structs.InstanceID) *Attachment {

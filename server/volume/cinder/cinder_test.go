@@ -232,7 +232,10 @@ func TestVolumeOfAnotherProjectIsLeftAlone(t *testing.T) {
 func TestImageOfAnInstanceOnVolumes(t *testing.T) {
 	t.Parallel()
 	w, ctx := newWorld(t), t.Context()
-	id := w.boot(rootFromImage)
+	id, err := w.create(rootFromImage)
+	require.NoError(t, err)
+	w.core.Drive(w.step)
+	w.requireCinder(w.at(id)) // Cinder takes no snapshot of a volume that is attaching
 	require.ErrorContains(t, w.Rebuild(ctx, alice, id, compute.RebuildSpec{ImageID: imageID, Reimage: true}),
 		"external Block Storage service")
 	w.must(w.Rebuild(ctx, alice, id, compute.RebuildSpec{ImageID: imageID}))

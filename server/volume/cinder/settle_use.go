@@ -44,7 +44,9 @@ func (s *settlement) use(ctx context.Context) error {
 	if err := s.remove(ctx, others); err != nil {
 		return err
 	}
-	if err := s.connectHosts(ctx, a, kept); err != nil || a.Status != volumes.AttachmentAttached {
+	// As with Nova, the volumes of a new guest are in-use before it is active. A volume that is added to
+	// a guest is in-use only when the guest has it.
+	if err := s.connectHosts(ctx, a, kept); err != nil || a.Disk.Pending.Attaches() {
 		return err
 	}
 	return s.completeConnections(ctx)

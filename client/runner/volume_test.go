@@ -26,6 +26,9 @@ type volumeRig struct {
 
 func (g *volumeRig) Disk(_ context.Context, d *volumes.GuestDisk) (*driver.Volume, error) {
 	v := &driver.Volume{ID: string(d.VolumeID), NBD: &driver.NBDVolume{Socket: "/socket"}}
+	if d.SwapTarget {
+		v.NBD.Socket = "/target"
+	}
 	if g.encrypted {
 		v.Encryption = &driver.VolumeEncryption{Format: "luks", Passphrase: []byte("key")}
 	}
@@ -58,6 +61,10 @@ func (g *volumeRig) DetachVolume(ctx context.Context, r *driver.VolumeRequest) e
 
 func (g *volumeRig) ExtendVolume(ctx context.Context, r *driver.ExtendVolumeRequest) error {
 	return g.call(ctx, fmt.Sprintf("extend %s to %d", r.VolumeID, r.SizeBytes))
+}
+
+func (g *volumeRig) SwapVolume(ctx context.Context, r *driver.SwapVolumeRequest) error {
+	return g.call(ctx, fmt.Sprintf("swap %s to %s", r.Old.ID, r.New.NBD.Socket))
 }
 
 func (g *volumeRig) Rebuild(ctx context.Context, s *driver.InstanceSpec) (*driver.InstanceStatus, error) {
@@ -118,6 +125,8 @@ func TestStepsOnVolumes(t *testing.T) {
 			rig: volumeRig{lost: driver.ErrConflict}, want: []string{"freeze"}},
 		"thaw": {kind: instances.OpSnapshot, step: instances.StepThaw,
 			want: []string{"await data", "await root", "thaw"}},
+		"swap":   {kind: instances.OpSwapVolume, step: instances.StepSwap, want: []string{"swap data to /target"}},
+		"unswap": {kind: instances.OpSwapVolume, step: instances.StepUnswap, want: []string{"swap data to /socket"}},
 		"rebuild": {kind: instances.OpRebuild, step: instances.StepRebuild,
 			want: []string{"stop", "reimage root with img", "rebuild, image false"}},
 		"revert": {kind: instances.OpRevertResize, step: instances.StepReturn,

@@ -70,7 +70,8 @@ func (c *externalCinder) prepare(admin *stock) {
 		"user create --project service --password " + servicePassword + " kilonova",
 		"role add --user kilonova --project service admin", "role add --user kilonova --project service service",
 		"volume type create --property volume_backend_name=volumes slow",
-		"volume type create --property volume_backend_name=fast fast"} {
+		// If only the back end differed, the RBD driver would copy a volume in use without a swap.
+		"volume type create --property volume_backend_name=fast --property test:tier=fast fast"} {
 		admin.run(strings.Fields(line)...)
 	}
 }
@@ -141,6 +142,7 @@ func TestWithCinder(t *testing.T) {
 	t.Log("Cinder moves the volume to another pool while the guest writes")
 	r.os("volume set --type fast --retype-policy on-demand data")
 	r.await("data", "migration_status", "success")
+	require.Contains(t, r.os("server event list "+residentName), "swap_volume")
 	r.await("data", "type", "fast")
 	r.await("data", "status", "in-use")
 	c.attachments(r.cloud, "attached", "attached")

@@ -236,6 +236,10 @@ func (h *Host) reconcileOne(ctx context.Context, w instances.Work, st *driver.In
 			return fmt.Errorf("cannot recover instance %s: %w", ins.ID, err)
 		}
 	}
+	ref := driver.InstanceRef{InstanceID: string(ins.ID), Generation: ins.Generation}
+	if err := h.runner.Thaw(ctx, ref); err != nil {
+		return fmt.Errorf("cannot thaw instance %s: %w", ins.ID, err)
+	}
 	// An operation can leave an instance active although it has recorded that the guest is off.
 	agrees := ins.VM != instances.VMActive || ins.Power == instances.PowerRunning
 	if task == nil && instances.PowerState(st.Power) == ins.Power && agrees && ins.HasMachine(runner.MachineOf(st)) {

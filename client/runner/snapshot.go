@@ -104,7 +104,7 @@ func SweepScratch(dir string, now time.Time) error {
 	for _, e := range entries {
 		info, err := e.Info()
 		ours := func(prefix string) bool { return strings.HasPrefix(e.Name(), prefix) }
-		if err != nil || !slices.ContainsFunc([]string{snapshotPrefix, movePrefix}, ours) ||
+		if err != nil || !slices.ContainsFunc([]string{snapshotPrefix, movePrefix, frozenPrefix}, ours) ||
 			now.Sub(info.ModTime()) < scratchAge {
 			continue
 		}

@@ -22,7 +22,7 @@ type job struct {
 	image           *driver.Image // of the operation, once fetched is true
 	fetched         bool
 	kernel, ramdisk *driver.Image // that the guest boots from, or nil
-	releases        []func()      // of the images; see ImageSource.Get
+	releases        []func()      // of images, see ImageSource.Get, and of a freeze
 
 	password string // of the guest's administrator, or ""
 
@@ -44,7 +44,7 @@ type job struct {
 // stepFunc executes a step. It returns the guest's power state, or PowerNoState if unknown.
 type stepFunc func(ctx context.Context, j *job) (instances.PowerState, error)
 
-// done releases the job's images.
+// done releases the job's images, and thaws a guest that it has frozen.
 func (j *job) done() {
 	for _, release := range j.releases {
 		release()

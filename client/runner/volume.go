@@ -19,8 +19,9 @@ type Volumes interface {
 	Disk(ctx context.Context, d *volumes.GuestDisk) (*driver.Volume, error)
 	// Reimage writes an image to a volume of a guest that is powered off.
 	Reimage(ctx context.Context, d *volumes.GuestDisk, img *images.Image) error
-	// AwaitJobs waits until the jobs that a volume had when d was made have ended, or ctx ends.
-	AwaitJobs(ctx context.Context, d *volumes.GuestDisk)
+	// AwaitJobs waits until the jobs that a volume had when d was made have ended. It returns false if
+	// ctx ends first.
+	AwaitJobs(ctx context.Context, d *volumes.GuestDisk) bool
 }
 
 // needsVolumes has the steps that give the driver a specification. The image step is among them
@@ -116,37 +117,6 @@ func stepExtend(ctx context.Context, j *job) (instances.PowerState, error) {
 	}
 	return instances.PowerNoState, j.r.cfg.Driver.ExtendVolume(ctx, &driver.ExtendVolumeRequest{InstanceRef: *j.ref(),
 		VolumeID: string(d.VolumeID), SizeBytes: d.SizeGiB << 30})
-}
-
-// stepFreeze freezes the guest's file systems. Its success lets the snapshots of the volumes begin.
-func stepFreeze(ctx context.Context, j *job) (instances.PowerState, error) {
-	err := j.r.cfg.Driver.Quiesce(ctx, j.ref())
-	if err != nil && !j.work.Instance.MustQuiesce() {
-		j.r.cfg.Logger.Info("taking snapshots without a freeze", "instance_id", j.work.Instance.ID, "error", err)
-		err = nil
-	}
-	return instances.PowerNoState, err
-}
-
-// longestFreeze limits how long a guest waits for the snapshots of its volumes.
-const longestFreeze = 30 * time.Second
-
-// stepThaw thaws the guest's file systems when the snapshots are taken, or at once to undo a freeze.
-func stepThaw(ctx context.Context, j *job) (instances.PowerState, error) {
-	if j.work.Operation.Status != instances.OpUndoing {
-		short, cancel := context.WithTimeout(ctx, longestFreeze)
-		defer cancel()
-		for i := range j.work.Volumes {
-			j.r.cfg.Volumes.AwaitJobs(short, &j.work.Volumes[i])
-		}
-	}
-	ref := *j.ref()
-	ref.OperationID += "/thaw" // the driver ignores a second call with the same operation id
-	err := j.r.cfg.Driver.Unquiesce(ctx, &ref)
-	if errors.Is(err, driver.ErrConflict) || errors.Is(err, driver.ErrNotSupported) { // no agent has frozen it
-		err = nil
-	}
-	return instances.PowerNoState, err
 }
 
 // reimageRoot powers the guest off and writes the image of a rebuild to its root volume.

@@ -20,6 +20,7 @@ import (
 type volumeRig struct {
 	*scripted
 	encrypted bool
+	slow      bool                    // snapshots take longer than a freeze
 	lost      error                   // of the store
 	devices   []driver.AttachedDevice // of the guest's definition
 }
@@ -39,8 +40,8 @@ func (g *volumeRig) Reimage(ctx context.Context, d *volumes.GuestDisk, img *imag
 	return g.call(ctx, fmt.Sprintf("reimage %s with %s", d.VolumeID, img.ID))
 }
 
-func (g *volumeRig) AwaitJobs(ctx context.Context, d *volumes.GuestDisk) {
-	_ = g.call(ctx, fmt.Sprint("await ", d.VolumeID))
+func (g *volumeRig) AwaitJobs(ctx context.Context, d *volumes.GuestDisk) bool {
+	return g.call(ctx, fmt.Sprint("await ", d.VolumeID)) == nil && !g.slow
 }
 
 func (g *volumeRig) Quiesce(ctx context.Context, _ *driver.InstanceRef) error {
@@ -122,9 +123,9 @@ func TestStepsOnVolumes(t *testing.T) {
 		"extend": {kind: instances.OpExtendVolume, step: instances.StepExtend,
 			want: []string{"extend data to 2147483648"}},
 		"freeze without an agent": {kind: instances.OpSnapshot, step: instances.StepFreeze,
-			rig: volumeRig{lost: driver.ErrConflict}, want: []string{"freeze"}},
-		"thaw": {kind: instances.OpSnapshot, step: instances.StepThaw,
-			want: []string{"await data", "await root", "thaw"}},
+			rig: volumeRig{lost: driver.ErrConflict}, want: []string{"freeze", "thaw"}},
+		"freeze that is cut off": {kind: instances.OpSnapshot, step: instances.StepFreeze,
+			want: []string{"freeze", "thaw"}},
 		"swap":   {kind: instances.OpSwapVolume, step: instances.StepSwap, want: []string{"swap data to /target"}},
 		"unswap": {kind: instances.OpSwapVolume, step: instances.StepUnswap, want: []string{"swap data to /socket"}},
 		"rebuild": {kind: instances.OpRebuild, step: instances.StepRebuild,
@@ -169,5 +170,33 @@ func TestDriverGetsPassphrasesBeforeAGuestStarts(t *testing.T) {
 				require.EqualValues(t, c.vcpus, g.recovered.VCPUs, c)
 			}
 		}
+	}
+}
+
+func TestGuestIsThawedAfterItsSnapshotsOrACrash(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		slow, crash bool
+		want        []string
+	}{
+		"in time": {want: []string{"freeze", "await root", "thaw"}},
+		"slow":    {slow: true, want: []string{"freeze", "await root", "thaw"}},
+		"crash":   {crash: true, want: []string{"freeze", "thaw"}},
+	} {
+		rig := newRig(t, noImages{}, 0)
+		g := &volumeRig{scripted: rig.d, slow: c.slow}
+		rig.r.cfg.Driver, rig.r.cfg.Volumes, rig.r.cfg.Scratch = g, g, t.TempDir()
+		j := &job{r: rig.r, work: work("a", instances.OpSnapshot, instances.StepFreeze)}
+		j.work.Instance.ImageProps = map[string]string{"os_require_quiesce": "yes"}
+		j.work.Volumes = []volumes.GuestDisk{{VolumeID: "root"}}
+		_, err := j.do(t.Context(), instances.StepFreeze)
+		require.NoError(t, err)
+		if c.crash {
+			require.NoError(t, rig.r.Thaw(t.Context(), *j.ref()))
+		}
+		_, err = j.do(t.Context(), instances.StepThaw)
+		j.done()
+		require.Equal(t, c.slow || c.crash, err != nil, name)
+		require.Equal(t, c.want, g.calls, name)
 	}
 }

@@ -127,9 +127,11 @@ func (a *Agent) await(ctx context.Context, d *volumes.GuestDisk) (e *entry, err 
 	return e, err
 }
 
-// AwaitJobs waits until the jobs that a volume had when d was made have ended, or ctx ends.
-func (a *Agent) AwaitJobs(ctx context.Context, d *volumes.GuestDisk) {
-	a.awaitAssignment(ctx, d.VolumeID, func(as *volumes.Assignment) bool { return as.FinishedJob >= d.LastJob })
+// AwaitJobs waits until the jobs that a volume had when d was made have ended. It returns false if
+// ctx ends first.
+func (a *Agent) AwaitJobs(ctx context.Context, d *volumes.GuestDisk) bool {
+	ended := func(as *volumes.Assignment) bool { return as.FinishedJob >= d.LastJob }
+	return a.awaitAssignment(ctx, d.VolumeID, ended) != nil
 }
 
 // awaitAssignment waits until a volume has an assignment that accept accepts. It returns nil if ctx ends

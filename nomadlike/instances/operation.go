@@ -211,9 +211,10 @@ type OperationArgs struct {
 	Boot *BootImages `codec:"boot,omitempty" since:"3,drop"`
 	// VolumeID is the volume that an operation attaches, detaches or extends.
 	VolumeID structs.VolumeID `codec:"vol,omitempty" since:"5"`
-	// RootOnVolume makes a shelving omit the image, a rebuild write ImageID to the root volume, and a
-	// snapshot freeze the guest for the snapshots of its volumes.
+	// RootOnVolume makes a shelving omit the image, and a rebuild write ImageID to the root volume.
 	RootOnVolume bool `codec:"rvol,omitempty" since:"5"`
+	// Freeze makes a snapshot only freeze and thaw the guest, while the snapshots of its volumes are taken.
+	Freeze bool `codec:"frz,omitempty" since:"6"`
 }
 
 // BootImages are the images for the direct boot of a kernel; "" for none.

@@ -54,7 +54,7 @@ func tableOf(op *instances.Operation) *Table {
 		return verifiedRevert
 	case op.Args.RootOnVolume && op.Kind == shelveWithoutImage.Kind:
 		return shelveWithoutImage
-	case op.Args.RootOnVolume && op.Kind == frozenSnapshot.Kind:
+	case op.Args.Freeze && op.Kind == frozenSnapshot.Kind:
 		return frozenSnapshot
 	}
 	return tables[op.Kind]

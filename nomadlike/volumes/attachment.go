@@ -165,7 +165,7 @@ type ConnectRequest struct {
 var AttachmentConnect = register(324, "volume-attachment-connect",
 	func(tx *state.Txn, r *ConnectRequest) (*Attachment, error) {
 		old := GetAttachment(tx, r.ID)
-		if old == nil {
+		if old == nil || old.External {
 			return nil, NotFound("Volume attachment", r.ID)
 		}
 		a, v := *old, GetVolume(tx, old.VolumeID).Copy()

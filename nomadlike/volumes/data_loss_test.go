@@ -150,7 +150,8 @@ func TestGrowthThatWasGivenUpIsMeasured(t *testing.T) {
 	require.Equal(t, volumes.JobMeasure, job.Kind)
 	require.NoError(t, s.hosts.Report(v.Engine, &volumes.ReportRequest{Outcomes: []volumes.Outcome{{VolumeID: v.ID,
 		Job: job.Number, SizeGiB: 3}}}))
-	require.Equal(t, []int64{3, 3}, []int64{s.get(v).SizeGiB, volumes.QuotaUsage(s.read(), "p")[volumes.QuotaGigabytes]})
+	require.EqualValues(t, 3, s.get(v).SizeGiB)
+	require.EqualValues(t, 3, volumes.QuotaUsage(s.read(), "p")[volumes.QuotaGigabytes])
 	require.Empty(t, s.get(v).Jobs)
 }
 

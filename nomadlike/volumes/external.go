@@ -41,6 +41,9 @@ type ExternalDisk struct {
 	Reservation string       `codec:"r,omitempty"`
 	Connections []Connection `codec:"c,omitempty"`
 	Swap        *Swap        `codec:"sw,omitempty"`
+	// InDoubt says that the record is from a backup, so the service may have attachments that it does
+	// not know, and that a guest uses.
+	InDoubt bool `codec:"dbt,omitempty"`
 	// Settled says that the service agrees with this record.
 	Settled bool `codec:"ok,omitempty"`
 }
@@ -63,6 +66,9 @@ type Connection struct {
 	AttachmentID string `codec:"a,omitempty"`
 	Refusal      string `codec:"r,omitempty"` // why the service makes none
 }
+
+// Waits reports whether the leader has yet to answer the request.
+func (c Connection) Waits() bool { return c.AttachmentID == "" && c.Refusal == "" }
 
 // Connector describes a host to an external service.
 type Connector struct {
@@ -167,6 +173,21 @@ func releaseExternal(tx *state.Txn, id structs.AttachmentID, remove bool) {
 		d.endSwap(SwapFailed)
 		d.State, d.Expires, d.Delete, d.Reservation, d.Connections = ExternalReleased, 0, remove, "", nil
 	})
+}
+
+// restoreExternal keeps the leader from undoing what has happened in the external service since a backup.
+// It forgets the disks that no instance has, because one may have got their volumes since.
+func restoreExternal(tx *state.Txn) {
+	for _, old := range slices.Collect(ExternalDisks(tx)) {
+		if old.State != ExternalUsed {
+			externalTable.Delete(tx, string(old.ID))
+			continue
+		}
+		changeExternal(tx, old.ID, func(d *ExternalDisk) {
+			d.InDoubt = true
+			d.Connections = slices.DeleteFunc(d.Connections, func(c Connection) bool { return c.Target || c.Waits() })
+		})
+	}
 }
 
 // ExternalReserveRequest announces requests to the external service. Each disk has its ids, its project
@@ -292,5 +313,8 @@ func ReportExternal(tx *state.Txn, r *ExternalReportRequest) error {
 		return nil
 	}
 	externalTable.Put(tx, d)
+	if a := GetAttachment(tx, d.ID); a != nil && a.Disk.Pending.Swaps() && d.Swap == nil { // the service has ended it
+		CompleteDisk(tx, a, r.Now)
+	}
 	return nil
 }

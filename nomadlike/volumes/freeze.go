@@ -24,9 +24,9 @@ func ReleaseSnapshots(tx *state.Txn, id structs.InstanceID, now structs.Time) {
 	changeHeld(tx, id, now, func(v *Volume, i int) { v.Jobs[i].HeldFor = "" })
 }
 
-// DropSnapshots removes the held snapshots of an instance's volumes, and reports whether it had any.
-func DropSnapshots(tx *state.Txn, id structs.InstanceID, now structs.Time) bool {
-	return changeHeld(tx, id, now, func(v *Volume, i int) {
+// DropSnapshots removes the held snapshots of an instance's volumes.
+func DropSnapshots(tx *state.Txn, id structs.InstanceID, now structs.Time) {
+	changeHeld(tx, id, now, func(v *Volume, i int) {
 		if s := v.Jobs[i].SnapshotID; GetSnapshot(tx, s) != nil {
 			removeSnapshot(tx, s)
 		}
@@ -34,16 +34,15 @@ func DropSnapshots(tx *state.Txn, id structs.InstanceID, now structs.Time) bool 
 	})
 }
 
-func changeHeld(tx *state.Txn, id structs.InstanceID, now structs.Time, change func(v *Volume, job int)) (found bool) {
+func changeHeld(tx *state.Txn, id structs.InstanceID, now structs.Time, change func(v *Volume, job int)) {
 	for _, a := range slices.Collect(InstanceDisks(tx, id)) {
 		v := a.Volume(tx)
 		if i := slices.IndexFunc(v.Jobs, func(j Job) bool { return j.HeldFor == id }); i >= 0 {
-			v, found = v.Copy(), true
+			v = v.Copy()
 			change(v, i)
 			dispatch(tx, v, now)
 		}
 	}
-	return found
 }
 
 // finishedJob returns the number up to which all jobs of the volume have ended.

@@ -22,11 +22,13 @@ type Host struct {
 // RegisterStores stores what a host reports about its stores. One that it no longer has stays while
 // a volume has a copy in it.
 func RegisterStores(tx *state.Txn, h Host, facts []StoreFacts, now structs.Time) {
+	turned := false
 	for _, old := range slices.Collect(HostStores(tx, h.ID)) {
 		if slices.ContainsFunc(facts, func(f StoreFacts) bool { return f.Name == old.Name }) {
 			continue
 		}
 		if old.Volumes == 0 {
+			turned = turned || sharedTable.Get(tx, old.Name) != nil
 			removeStore(tx, h.ID, old.Name)
 			continue
 		}
@@ -34,15 +36,18 @@ func RegisterStores(tx *state.Txn, h Host, facts []StoreFacts, now structs.Time)
 		s.Missing, s.Problem = true, "the host has disabled this store, or cannot open it"
 		storeTable.Put(tx, &s)
 	}
-	turned := false
 	for _, f := range facts {
 		s := Store{HostID: h.ID}
 		if old := GetStore(tx, h.ID, f.Name); old != nil {
-			s, turned = *old, turned || old.Shared != f.Shared
+			s = *old
 		}
+		turned = turned || s.Shared != f.Shared
 		s.StoreFacts, s.Missing, s.UpdatedAt = f, false, now
-		if storeTable.Put(tx, &s); f.Shared != "" {
+		storeTable.Put(tx, &s)
+		if f.Shared != "" {
 			registerShared(tx, f, now)
+		} else {
+			replaceUnused(tx, f.Name)
 		}
 	}
 	if updateStores(tx, h, now) || turned {
@@ -77,6 +82,7 @@ func updateStores(tx *state.Txn, h Host, now structs.Time) (turned bool) {
 
 // reroute moves the engines and jobs of the volumes in which a host is involved.
 func reroute(tx *state.Txn, host structs.HostID, now structs.Time) {
+	defer passRemnants(tx, host) // also those of the deletions that end here
 	for _, listed := range slices.Collect(HostVolumes(tx, host)) {
 		old := GetVolume(tx, listed.ID) // it may be the source of an earlier one
 		v := old.Copy()
@@ -137,7 +143,10 @@ func ForgetHost(tx *state.Txn, host structs.HostID, now structs.Time) {
 			dispatch(tx, v, now)
 		}
 	}
-	forgetRemnants(tx, host)
+	passRemnants(tx, host)
+	for _, r := range slices.Collect(Remnants(tx, host)) {
+		remnantTable.Delete(tx, string(host), string(r.VolumeID))
+	}
 }
 
 // preferUp returns the first of the hosts that is up, or else the first one.

@@ -166,6 +166,9 @@ func Report(tx *state.Txn, host structs.HostID, o *Outcome, now structs.Time) {
 			remnantTable.Delete(tx, string(host), string(v.ID))
 		}
 		return
+	case o.Error != nil && o.Error.Kind == structs.KindConflict && v.Shared != "" && len(v.Hosts) > 1:
+		failJob(tx, v, publicError(structs.KindConflict, "its store cannot do that while instances on several hosts "+
+			"have the volume"), now)
 	case o.Error != nil: // without its Reason, so that a host cannot choose what users read
 		failJob(tx, v, &structs.Error{Kind: o.Error.Kind, Message: o.Error.Message}, now)
 	default:

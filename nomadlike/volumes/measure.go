@@ -34,3 +34,11 @@ func measured(tx *state.Txn, v *Volume, _ *Job, err *structs.Error, _ structs.Ti
 		v.Status, v.Doubt = Error, &Doubt{Refuted: true}
 	}
 }
+
+// Suspect has a volume measured whose data a host has not found. It ignores a missing volume.
+func Suspect(tx *state.Txn, id structs.VolumeID, now structs.Time) {
+	if v, err := edit(tx, id); err == nil && settings.Reached(tx, fsm.FormatStores) {
+		v.doubtSize(tx)
+		dispatch(tx, v, now)
+	}
+}

@@ -65,15 +65,23 @@ func (m *Remnant) layout() Layout {
 	return l
 }
 
-// forgetRemnants deletes the remnants of a host that has no stores any more. Another host removes the
-// data that is left in a shared store.
-func forgetRemnants(tx *state.Txn, host structs.HostID) {
-	for _, old := range slices.Collect(Remnants(tx, host)) {
-		remnantTable.Delete(tx, string(host), string(old.VolumeID))
-		if s := sharedWorker(tx, old.Store); s != nil && old.Shared == s.Shared {
-			m := *old
-			m.HostID = s.HostID
-			remnantTable.Put(tx, &m)
+// passRemnants must be called when a host has gained or lost access to a shared store. It gives the
+// removal of data to hosts that reach the storage. While there is none, such a remnant has no host.
+func passRemnants(tx *state.Txn, host structs.HostID) {
+	for _, old := range slices.AppendSeq(slices.Collect(Remnants(tx, "")), Remnants(tx, host)) {
+		if old.Shared == "" || reachesStorage(tx, old.HostID, old.Store) {
+			continue
 		}
+		left, passed := *old, *old
+		left.Shared, passed.HostID = "", ""
+		if s := sharedWorker(tx, old.Store); s != nil && s.Shared == old.Shared {
+			passed.HostID = s.HostID
+		}
+		if GetStore(tx, old.HostID, old.Store) != nil { // the host may have a process of the volume
+			remnantTable.Put(tx, &left)
+		} else {
+			remnantTable.Delete(tx, string(old.HostID), string(old.VolumeID))
+		}
+		remnantTable.Put(tx, &passed)
 	}
 }

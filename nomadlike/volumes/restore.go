@@ -20,6 +20,7 @@ type Doubt struct {
 // Restored adapts the volumes of a restored state to stores that may have seen a later history. It
 // ends their jobs, because repeating one could overwrite newer data.
 func Restored(tx *state.Txn) {
+	restoreExternal(tx)
 	for _, old := range slices.Collect(Volumes(tx)) {
 		v := old.Copy()
 		if v.Engine == "" {
@@ -29,7 +30,7 @@ func Restored(tx *state.Txn) {
 			endJob(tx, v, publicError(structs.KindUnavailable, "its result is unknown, because the cluster's state was "+
 				"restored"), v.UpdatedAt)
 		}
-		if v.doubtSize(tx); len(v.Jobs) == 0 && v.Shared == "" { // shared data never moves
+		if v.doubtSize(tx); len(v.Jobs) == 0 && v.Shared == "" { // a shared store has no copies that could be stale
 			v.Doubt = &Doubt{Hosts: v.InSync(), Generation: v.Generation}
 		} else {
 			v.overrule(tx)

@@ -44,9 +44,18 @@ func (s *Store) inUse(r state.Reader) bool {
 // removeStore deletes the record of a host's store, and that of a shared store which is unused then.
 func removeStore(tx *state.Txn, host structs.HostID, name string) {
 	storeTable.Delete(tx, string(host), name)
-	if s := sharedTable.Get(tx, name); s != nil && !s.inUse(tx) {
+	if s := replaceUnused(tx, name); s != nil && !s.inUse(tx) {
 		sharedTable.Delete(tx, name)
 	}
+}
+
+// replaceUnused gives the name of a shared store whose storage is unused to that of another host, if there
+// is one. It returns the store, or nil if the name has none.
+func replaceUnused(tx *state.Txn, name string) *Store {
+	if s, on := sharedTable.Get(tx, name), storeTable.First(tx, "shared", name); s != nil && on != nil && !s.inUse(tx) {
+		registerShared(tx, on.StoreFacts, on.UpdatedAt)
+	}
+	return sharedTable.Get(tx, name)
 }
 
 // effective returns the store of a host with the usage and settings of its shared storage, if it has one.
@@ -59,7 +68,8 @@ func (s *Store) effective(r state.Reader) *Store {
 	e.PromisedGiB, e.Volumes = storage.PromisedGiB, storage.Volumes
 	e.Disabled, e.DisabledReason = storage.Disabled, storage.DisabledReason
 	if e.Problem == "" && e.Shared != storage.Shared {
-		e.Problem = "the host reaches other storage than the hosts that had this store first: check its mount or pool"
+		e.Problem = "the host reaches other storage than the store has: check its mount or pool, and that of the " +
+			"first host with this store"
 	}
 	return &e
 }
@@ -104,11 +114,12 @@ func Pools(r state.Reader) iter.Seq[*Store] {
 	}
 }
 
-// CutOff iterates over the stores of hosts that are up, but cannot use a shared store.
+// CutOff iterates over the stores of hosts that cannot use a shared store, although they have it
+// or its volumes.
 func CutOff(r state.Reader) iter.Seq[*Store] {
 	return func(yield func(*Store) bool) {
 		for s := range Stores(r) {
-			if e := s.effective(r); e != s && e.Problem != "" && e.DownAt == 0 && !yield(e) {
+			if e := s.effective(r); e != s && e.Problem != "" && (e.DownAt == 0 || e.Missing) && !yield(e) {
 				return
 			}
 		}

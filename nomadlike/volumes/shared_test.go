@@ -85,21 +85,37 @@ func TestJobsOfASharedVolumeOutliveTheirHost(t *testing.T) {
 }
 
 func TestDataOfADeletedSharedVolumeIsRemovedInTheEnd(t *testing.T) {
-	s := newSharedSite(t)
-	v := s.available()
-	require.NoError(t, fsmtest.Propose(s.Machine, volumes.VolumeDelete, &volumes.DeleteRequest{Action: on(v)}))
-	require.NoError(t, s.hosts.EndJob(v.ID, structs.Errorf(structs.KindUnavailable, "no monitor answers")))
-	s.lose(v.Engine)
-	require.NoError(t, fsmtest.Propose(s.Machine, commands.HostDelete, &instances.HostDeleteRequest{HostID: v.Engine}))
-	var removers int
-	for _, host := range []structs.HostID{"a", "b", "c"} {
-		if a := volumes.AssignmentOf(s.read(), host, v.ID); a != nil {
-			require.Equal(t, []any{true, host, "pool-1"}, []any{a.Remove, a.Engine, a.Shared})
-			removers++
-		}
+	all := []structs.HostID{"a", "b", "c"}
+	deleteHost := func(s *site, host structs.HostID) {
+		s.lose(host)
+		require.NoError(s, fsmtest.Propose(s.Machine, commands.HostDelete, &instances.HostDeleteRequest{HostID: host}))
 	}
-	require.Equal(t, 1, removers)
-	require.Zero(t, s.shared().PromisedGiB)
+	for name, leave := range map[string]func(*site, structs.HostID){
+		"the host is lost":     (*site).lose,
+		"the host is deleted":  deleteHost,
+		"the block is removed": func(s *site, host structs.HostID) { s.mount("", host) },
+		"no host has the store for a while": func(s *site, host structs.HostID) {
+			s.mount("", all...)
+			deleteHost(s, host)
+			s.mount("pool-1", "c")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSharedSite(t)
+			v := s.available()
+			require.NoError(t, fsmtest.Propose(s.Machine, volumes.VolumeDelete, &volumes.DeleteRequest{Action: on(v)}))
+			require.NoError(t, s.hosts.EndJob(v.ID, structs.Errorf(structs.KindUnavailable, "no monitor answers")))
+			leave(s, v.Engine)
+			var removers []structs.HostID
+			for _, host := range all {
+				if a := volumes.AssignmentOf(s.read(), host, v.ID); a != nil && a.Engine == host && a.Shared == "pool-1" {
+					removers = append(removers, host)
+				}
+			}
+			require.Len(t, removers, 1)
+			require.NotContains(t, removers, v.Engine)
+		})
+	}
 }
 
 func TestHostWithOtherStorageIsCutOff(t *testing.T) {
@@ -131,6 +147,14 @@ func TestUnusedSharedStoreCanBeReplacedAndRemoved(t *testing.T) {
 	require.Equal(t, "pool-2", s.shared().Shared)
 	s.mount("", "a", "b", "c")
 	require.Nil(t, s.shared())
+}
+
+func TestOtherStorageTakesTheNameOfOneThatHasGone(t *testing.T) {
+	s := newSite(t, 1).upgraded()
+	s.mount("wrong", "a")
+	s.mount("right", "b", "c")
+	s.mount("", "a")
+	require.Equal(t, "right", s.request(volumes.Spec{}).Shared)
 }
 
 func TestSharedVolumeStaysInItsStore(t *testing.T) {

@@ -32,7 +32,8 @@ type MigrateRequest struct {
 // VolumeMigrate moves a volume.
 var VolumeMigrate = registerAction(312, "volume-migrate", func(tx *state.Txn, v *Volume, r *MigrateRequest) error {
 	if v.Shared != "" {
-		return Invalid("volume", "Volume %s is in a shared store, which all its hosts reach. %s", v.ID, cannotLeaveStore)
+		return Invalid("volume", "Volume %s is in a shared store, which all its hosts reach. %s", v.ID,
+			cannotLeaveStore)
 	}
 	if err := v.checkMovable(tx, "migrate it"); err != nil {
 		return err

@@ -84,6 +84,10 @@ func (c *cinderVolumes) Reserve(ctx context.Context, caller policy.Caller, req *
 // the caller, and tries to delete them if it makes no image.
 func (s *Service) snapshotExternal(ctx context.Context, caller policy.Caller, rd state.Reader,
 	req *instances.VolumesSnapshotRequest, img *images.Image) (err error) {
+	if ins := instances.GetInstance(rd, req.Action.InstanceID); ins.MustQuiesce() && ins.VM == instances.VMActive {
+		return conflict("Instance %s has os_require_quiesce, but cannot be frozen for snapshots in an external Block "+
+			"Storage service. Stop it first.", ins.ID)
+	}
 	var mapped []mappedDevice
 	defer func() {
 		if err == nil || structs.IsKind(err, structs.KindUnavailable) || structs.IsKind(err, structs.KindTimeout) {

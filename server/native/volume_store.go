@@ -26,7 +26,7 @@ func viewVolumeStore(s *volumes.Store) volumeStoreView {
 	v := volumeStoreView{HostID: string(s.HostID), Host: s.Host, Name: s.Name, Zone: s.Zone, Status: "up",
 		TotalGiB: s.TotalGiB, FreeGiB: s.FreeGiB, PromisedGiB: s.PromisedGiB, Volumes: s.Volumes}
 	switch {
-	case s.DownAt != 0:
+	case s.DownAt != 0 && !s.Missing:
 		v.Status = "down"
 	case s.Problem != "":
 		v.Status, v.Reason = "problem", s.Problem

@@ -23,10 +23,24 @@ var (
 )
 
 var attachmentKind = kind[structs.AttachmentID, volumes.Attachment]{noun: "Volume attachment",
-	get: volumes.GetAttachment, all: volumes.Attachments, ofProject: projectAttachments,
+	get: getAttachment, all: allAttachments, ofProject: projectAttachments,
 	owner: func(rd state.Reader, a *volumes.Attachment) policy.Target {
 		return Owner(volumes.GetVolume(rd, a.VolumeID))
 	}}
+
+// getAttachment and allAttachments leave out the attachments of external volumes, which a cluster has if
+// it has used an external service before.
+func getAttachment(rd state.Reader, id structs.AttachmentID) *volumes.Attachment {
+	if a := volumes.GetAttachment(rd, id); a != nil && !a.External {
+		return a
+	}
+	return nil
+}
+
+func allAttachments(rd state.Reader) iter.Seq[*volumes.Attachment] {
+	return slices.Values(slices.DeleteFunc(slices.Collect(volumes.Attachments(rd)),
+		func(a *volumes.Attachment) bool { return a.External }))
+}
 
 func projectAttachments(rd state.Reader, p structs.ProjectID) iter.Seq[*volumes.Attachment] {
 	var all []*volumes.Attachment

@@ -149,6 +149,10 @@ func (p *pool) askCluster(ctx context.Context) (*volumes.StoreInfo, error) {
 		return nil, structs.Errorf(structs.KindUnavailable, "the Ceph cluster %s reports no pool %q", cluster.FSID,
 			p.cfg.Pool)
 	}
+	// The monitors also answer while no OSD does.
+	if _, err := p.size(ctx, p.spec("kilonova.probe")); ignoreMissing(err) != nil {
+		return nil, err
+	}
 	u := df.Pools[i]
 	id := fmt.Sprintf("%s/%d", cluster.FSID, u.ID)
 	return &volumes.StoreInfo{Kind: "ceph", Shared: id, TotalGiB: (u.Stats.Stored + u.free()) / gib,

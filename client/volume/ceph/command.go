@@ -64,6 +64,9 @@ func failure(name string, code int, messages string) error {
 	// A missing keyring or pool has the same code as a missing image.
 	connected := name == "rbd" && !strings.Contains(messages, "couldn't connect") &&
 		!strings.Contains(messages, "error opening pool")
+	if lines := strings.Split(messages, "\n"); len(lines) > 2 { // the others repeat the first
+		messages = lines[0] + " ... " + lines[len(lines)-1]
+	}
 	switch {
 	case connected && code == exitMissing:
 		return structs.Errorf(structs.KindNotFound, "%s", messages)

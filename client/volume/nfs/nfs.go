@@ -135,7 +135,7 @@ func (d *directory) checkSpace(path string) error {
 	_, free, err := diskspace.Of(d.cfg.Dir)
 	if need := diskspace.Allocated(path); err == nil && free-need < d.cfg.ReserveGiB*gib {
 		return structs.Errorf(structs.KindNoCapacity, "%s has %d MiB free, but needs %d MiB and a reserve of %d GiB",
-			d.cfg.Dir, free>>20, need>>20, d.cfg.ReserveGiB)
+			d.cfg.Dir, free>>20, (need+1<<20-1)>>20, d.cfg.ReserveGiB)
 	}
 	return err
 }

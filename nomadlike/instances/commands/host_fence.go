@@ -174,8 +174,9 @@ func restartAfterLease(tx *state.Txn, old *instances.Instance, s instances.Insta
 
 // restart starts the guest of ins, a copy of a stopped instance. It returns false if it must not.
 func restart(tx *state.Txn, ins *instances.Instance, now structs.Time) bool {
-	if h := instances.GetHost(tx, ins.HostID); h == nil || h.Status == instances.HostDown || h.ForcedDown ||
-		requireNoOrphan(tx, ins, operation.Of(instances.OpStart)) != nil {
+	h, start := instances.GetHost(tx, ins.HostID), operation.Of(instances.OpStart)
+	if h == nil || h.Status == instances.HostDown || h.ForcedDown || requireNoOrphan(tx, ins, start) != nil ||
+		requireNoSwap(tx, ins, start) != nil {
 		return false
 	}
 	id := uuid.NewSHA1(uuid.NameSpaceOID, fmt.Appendf(nil, "%s/restart/%d", ins.ID, tx.Index())).String()

@@ -103,7 +103,7 @@ var InstanceVolumesSnapshot = fsm.RegisterOnce(360, "instance-volumes-snapshot",
 			images.GetImageUsage(tx, r.Image.ProjectID), r.ImageLimits, images.Made)); err != nil {
 			return fsm.None{}, err
 		}
-		freeze, err := needsFreeze(tx, ins)
+		freeze, err := needsFreeze(tx, ins, r)
 		if err != nil {
 			return fsm.None{}, err
 		}
@@ -116,39 +116,46 @@ var InstanceVolumesSnapshot = fsm.RegisterOnce(360, "instance-volumes-snapshot",
 				volumes.HoldSnapshot(tx, made, ins.ID, r.Now)
 			}
 		}
-		if images.PutImage(tx, &r.Image); !freeze {
+		images.PutImage(tx, &r.Image)
+		if !freeze {
 			recordAction(tx, r.Action, r.Now)
 			return fsm.None{}, nil
 		}
-		r.Action.Args.PriorVM, r.Action.Args.RootOnVolume = ins.VM, true
+		r.Action.Args.PriorVM, r.Action.Args.Freeze = ins.VM, true
 		_, err = begin(tx, ins, r.Action, r.Now)
 		return fsm.None{}, err
 	}).Since(fsm.FormatVolumes)
 
 // needsFreeze reports whether the guest is to freeze its file systems for the snapshots of its volumes.
 // It returns an error if the guest must, but cannot now.
-func needsFreeze(tx *state.Txn, ins *instances.Instance) (bool, error) {
-	if ins.VM != instances.VMActive || !ins.MayQuiesce() || !settings.Reached(tx, fsm.FormatStores) {
+func needsFreeze(tx *state.Txn, ins *instances.Instance, r *instances.VolumesSnapshotRequest) (bool, error) {
+	external := len(r.Snapshots) == 0 // their snapshots were requested before
+	if ins.VM != instances.VMActive || !ins.MayQuiesce() || external || !settings.Reached(tx, fsm.FormatStores) {
 		return false, nil
 	}
 	t := operation.Of(instances.OpSnapshot)
 	err := cmp.Or(checkReady(tx, ins, t), notBusy(tx, ins, t))
+	if err == nil && instances.GetHost(tx, ins.HostID).Format < fsm.FormatStores {
+		err = structs.Errorf(structs.KindConflict, "The host of instance %s cannot freeze it before an upgrade.",
+			ins.ID)
+	}
 	if ins.MustQuiesce() {
 		return err == nil, err
 	}
 	return err == nil, nil
 }
 
-// settleSnapshots lets the snapshots that wait for an operation's freeze begin, when that has ended. If a
-// guest that must freeze has not, they are removed with their image.
+// settleSnapshots lets the snapshots that wait for an operation's freeze begin, when that has ended. If the
+// operation fails for a guest that must freeze, its image and the snapshots that still wait are removed.
 func settleSnapshots(tx *state.Txn, op *instances.Operation, now structs.Time) {
+	failed := op.Status != instances.OpRunning && op.Status != instances.OpSucceeded
 	switch {
-	case op.Kind != instances.OpSnapshot || !op.Args.RootOnVolume:
-	case op.Status == instances.OpRunning && op.Step == instances.StepFreeze:
-	case op.Status == instances.OpRunning || !instances.GetInstance(tx, op.InstanceID).MustQuiesce():
-		volumes.ReleaseSnapshots(tx, op.InstanceID, now)
-	case volumes.DropSnapshots(tx, op.InstanceID, now):
+	case !op.Args.Freeze, op.Status == instances.OpRunning && op.Step == instances.StepFreeze:
+	case failed && op.Error != instances.EndedByRestore && instances.GetInstance(tx, op.InstanceID).MustQuiesce():
+		volumes.DropSnapshots(tx, op.InstanceID, now)
 		images.DropImage(tx, op.Args.NewImageID)
+	default:
+		volumes.ReleaseSnapshots(tx, op.InstanceID, now)
 	}
 }
 
@@ -242,6 +249,9 @@ func settleDisks(tx *state.Txn, op *instances.Operation, now structs.Time) {
 		settleSwap(tx, a, op, now)
 	case !succeeded:
 		volumes.FailDisk(tx, a, publicCause(op), op.Error, now)
+		if op.ErrorKind == structs.KindNotFound {
+			volumes.Suspect(tx, a.VolumeID, now)
+		}
 	case a.Disk.Pending.Detach:
 		volumes.RemoveDisk(tx, a, false, now)
 	default:

@@ -66,10 +66,11 @@ func settleSwap(tx *state.Txn, a *volumes.Attachment, op *instances.Operation, n
 	}
 }
 
-// giveUpSwap keeps the old volume of a swap whose host is down, so that the instance can be evacuated.
+// giveUpSwap keeps the old volume of a swap without a result, if an administrator has set the instance to
+// error or its host is down.
 func giveUpSwap(tx *state.Txn, ins *instances.Instance, now structs.Time) {
 	a, h := volumes.SwappingDisk(tx, ins.ID), instances.GetHost(tx, ins.HostID)
-	if a != nil && (h == nil || h.Status == instances.HostDown) {
+	if a != nil && (ins.VM == instances.VMError || h == nil || h.Status == instances.HostDown) {
 		volumes.EndSwap(tx, a, volumes.SwapFailed, now)
 	}
 }

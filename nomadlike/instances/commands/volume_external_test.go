@@ -144,3 +144,23 @@ func TestSwapKeepsTheVolumeThatHasTheGuest(t *testing.T) {
 		})
 	}
 }
+
+func TestNoRestartWhileASwapHasNoResult(t *testing.T) {
+	t.Parallel()
+	w := newExternalWorld(t)
+	w.swap()
+	w.down(w.host) // the guest has moved to the target, but the report is lost
+	w.backAll()
+	commit(w.world, commands.InstanceSync, &instances.InstanceSyncRequest{HostID: w.host, Epoch: w.hosts[w.host].epoch,
+		Now: w.now, Syncs: []instances.InstanceSync{{InstanceID: w.instance, Power: instances.PowerShutdown,
+			LeaseEnded: true, Generation: instances.GetInstance(w.state(), w.instance).Generation}}})
+	if op := instances.GetOperation(w.state(), instances.GetInstance(w.state(), w.instance).OperationID); op != nil {
+		require.NotEqual(t, instances.OpStart, op.Kind, "the start would define the guest with the old volume")
+	}
+}
+
+func TestExternalAttachmentCannotBeConnectedHere(t *testing.T) {
+	t.Parallel()
+	w := newExternalWorld(t)
+	require.Error(t, fsmtest.Propose(w, volumes.AttachmentConnect, &volumes.ConnectRequest{ID: "disk", Now: w.now}))
+}

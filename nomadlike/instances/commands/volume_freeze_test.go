@@ -29,6 +29,43 @@ func (w *storageWorld) snapshotVolumes(id structs.InstanceID) (structs.ImageID, 
 	return r.Image.ID, fsmtest.Propose(w, commands.InstanceVolumesSnapshot, r)
 }
 
+// newFreezingWorld returns a world with a running instance whose image has a property.
+func newFreezingWorld(t *testing.T, property string, newHost bool) (*storageWorld, structs.InstanceID,
+	structs.VolumeID) {
+	w := newStorageWorld(t, 1, 1)
+	w.verify, w.imageProps = newHost, map[string]string{property: "yes"}
+	w.addHost("host-0")
+	id, root := w.bootFromVolume()
+	w.rest()
+	return w, id, root
+}
+
+func TestOlderClientIsNotAskedToFreeze(t *testing.T) {
+	t.Parallel()
+	for _, property := range freezeProperties {
+		w, id, _ := newFreezingWorld(t, property, false)
+		_, err := w.snapshotVolumes(id)
+		require.Equal(t, property == "os_require_quiesce", err != nil, err)
+		require.Empty(t, instances.GetInstance(w.state(), id).OperationID)
+	}
+}
+
+func TestImageIsDroppedIfTheRequiredFreezeEndsEarly(t *testing.T) {
+	t.Parallel()
+	w, id, _ := newFreezingWorld(t, "os_require_quiesce", true)
+	image, err := w.snapshotVolumes(id)
+	require.NoError(t, err)
+	w.fail = func(op *instances.Operation, step instances.StepName) *instances.Outcome {
+		if step == instances.StepThaw && op.Status != instances.OpUndoing {
+			return &instances.Outcome{Error: "too late"}
+		}
+		return nil
+	}
+	w.rest()
+	img := images.GetImage(w.state(), image)
+	require.False(t, img != nil && img.Status == images.ImageActive)
+}
+
 func TestSnapshotsWaitForTheFreeze(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -36,11 +73,7 @@ func TestSnapshotsWaitForTheFreeze(t *testing.T) {
 		fails, kept bool
 	}{{"hw_qemu_guest_agent", false, true}, {"hw_qemu_guest_agent", true, true},
 		{"os_require_quiesce", false, true}, {"os_require_quiesce", true, false}} {
-		w := newStorageWorld(t, 1, 1)
-		w.upgrade()
-		w.imageProps = map[string]string{c.property: "yes"}
-		id, root := w.bootFromVolume()
-		w.rest()
+		w, id, root := newFreezingWorld(t, c.property, true)
 		image, err := w.snapshotVolumes(id)
 		require.NoError(t, err)
 

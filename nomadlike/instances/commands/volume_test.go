@@ -154,9 +154,9 @@ func TestVolumesAreNeverLeftInTransition(t *testing.T) {
 		w.imageProps = map[string]string{rapid.SampledFrom(freezeProperties).Draw(t, "property"): "yes"}
 		hosts := slices.Sorted(maps.Keys(w.hosts))
 		if rapid.Bool().Draw(t, "shared") {
-			w.upgrade()
-			w.stores.Shared = "pool"
+			w.verify, w.stores.Shared = true, "pool"
 			for _, h := range hosts {
+				w.addHost(string(h[len("id-"):]))
 				require.NoError(t, w.stores.AddStore(h))
 			}
 		}

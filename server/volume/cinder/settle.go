@@ -84,13 +84,11 @@ func refused(err error) bool {
 // refuseConnections ends the wait of the hosts that have no connection yet.
 func (s *settlement) refuseConnections(err error) {
 	for i := range s.disk.Connections {
-		if c := &s.disk.Connections[i]; waiting(*c) {
+		if c := &s.disk.Connections[i]; c.Waits() {
 			c.Refusal = err.Error()
 		}
 	}
 }
-
-func waiting(c volumes.Connection) bool { return c.AttachmentID == "" && c.Refusal == "" }
 
 // remove deletes attachments that were listed before. It reports first: otherwise a former leader could
 // delete the attachment that its successor has given to a host.
@@ -124,7 +122,13 @@ func (s *settlement) release(ctx context.Context) error {
 	if d.VolumeID == "" {
 		return s.deleteUnused(ctx)
 	}
-	if err := s.removeAll(ctx, d.VolumeID); err != nil || !d.Delete {
+	found, err := s.api.attachments(ctx, d.InstanceID, d.VolumeID)
+	if err != nil {
+		return err
+	}
+	// A volume that was detached since the backup no longer goes with the instance.
+	d.Delete, d.InDoubt = d.Delete && (len(found) > 0 || !d.InDoubt), false
+	if err := s.remove(ctx, found); err != nil || !d.Delete {
 		return err
 	}
 	v, err := s.api.Volume(ctx, d.VolumeID)

@@ -9,11 +9,27 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
-// connectTarget connects the host of a swap to the temporary volume. It leaves the old volume alone,
-// whose attachments Cinder cannot change during its migration.
+// continueSwap answers the hosts of a swap that has no result yet. It gives the swap up if Cinder has
+// ended the migration, as a restored state may not know.
+func (s *settlement) continueSwap(ctx context.Context, a *volumes.Attachment, old *Volume) error {
+	d := s.disk
+	if !old.Migrating() {
+		d.Swap = nil
+		d.Connections = slices.DeleteFunc(d.Connections, func(c volumes.Connection) bool { return c.Target })
+		return errBusy // the next attempt settles the volume
+	}
+	for i := range d.Connections {
+		if c := &d.Connections[i]; c.Waits() && !c.Target {
+			c.Refusal = "Cinder cannot change the attachments of a volume that it migrates"
+		}
+	}
+	return s.connectTarget(ctx, a)
+}
+
+// connectTarget connects the host of a swap to the temporary volume.
 func (s *settlement) connectTarget(ctx context.Context, a *volumes.Attachment) error {
 	d := s.disk
-	i := slices.IndexFunc(d.Connections, func(c volumes.Connection) bool { return c.Target && waiting(c) })
+	i := slices.IndexFunc(d.Connections, func(c volumes.Connection) bool { return c.Target && c.Waits() })
 	if i < 0 {
 		return nil
 	}

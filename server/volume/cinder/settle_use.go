@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
@@ -17,24 +18,27 @@ func (s *settlement) use(ctx context.Context) error {
 	if a == nil {
 		return errChanged
 	}
-	if d.Swap != nil {
-		return s.connectTarget(ctx, a)
-	}
 	v, err := s.api.Volume(ctx, d.VolumeID)
 	if err != nil {
 		return err
+	}
+	if d.Swap != nil {
+		return s.continueSwap(ctx, a, v)
 	}
 	if v.Status == volumes.Creating || v.Status == volumes.Downloading {
 		return errBusy
 	}
 	d.SizeGiB, d.ImageID = v.SizeGiB, structs.ImageID(v.ImageMetadata["image_id"])
+	if err := s.endDoubt(); err != nil || d.InDoubt {
+		return err
+	}
 	found, err := s.api.attachments(ctx, d.InstanceID, d.VolumeID)
 	if err != nil {
 		return err
 	}
 	kept, others := s.split(found)
 	if d.Settled && len(kept) < len(d.Connections) {
-		return nil // the state may be a restored one, and the guest may use one of the others
+		return nil // an administrator has replaced one, and the guest may use one of the others
 	}
 	if len(kept) > 0 {
 		d.Reservation = ""
@@ -50,6 +54,21 @@ func (s *settlement) use(ctx context.Context) error {
 		return err
 	}
 	return s.completeConnections(ctx)
+}
+
+// endDoubt trusts a disk from a backup again when a host asks for a new connection, unless another host
+// may run a newer guest.
+func (s *settlement) endDoubt() error {
+	d, rd := s.disk, s.leader.Stale()
+	if !d.InDoubt || !slices.ContainsFunc(d.Connections, volumes.Connection.Waits) {
+		return nil
+	}
+	if instances.AwaitedHost(rd) != nil || len(slices.Collect(instances.OrphansOf(rd, d.InstanceID))) > 0 {
+		return structs.Errorf(structs.KindConflict, "the cluster's state was restored, and another host may have a "+
+			"newer guest of the instance")
+	}
+	d.InDoubt = false
+	return nil
 }
 
 // split returns the attachments that belong to a connection, and the others.
@@ -106,7 +125,7 @@ func (s *settlement) connectHosts(ctx context.Context, a *volumes.Attachment, ke
 	d := s.disk
 	for i := range d.Connections {
 		c := &d.Connections[i]
-		if !waiting(*c) {
+		if !c.Waits() {
 			continue
 		}
 		var at *attachment

@@ -1,14 +1,16 @@
-package command
+// Package hardwaretext describes the hardware of hosts and instances as lines of a label and a text.
+package hardwaretext
 
 import (
 	"cmp"
 	"fmt"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/api"
 )
 
-// hostHardwareDetails returns a line for each NUMA cell and device. h may be nil.
-func hostHardwareDetails(h *api.HostHardware) (lines [][2]string) {
+// Host returns a line for each NUMA cell and device. h may be nil.
+func Host(h *api.HostHardware) (lines [][2]string) {
 	if h == nil {
 		return nil
 	}
@@ -18,7 +20,7 @@ func hostHardwareDetails(h *api.HostHardware) (lines [][2]string) {
 			text += fmt.Sprintf("; dedicated CPUs %s (free: %s)", c.DedicatedCPUs, cmp.Or(c.FreeCPUs, "none"))
 		}
 		for _, p := range c.HugePages {
-			text += fmt.Sprintf("; %s pages of %d KiB", used(p.Used, p.Total), p.SizeKiB)
+			text += fmt.Sprintf("; %d/%d pages of %d KiB", p.Used, p.Total, p.SizeKiB)
 		}
 		lines = append(lines, [2]string{fmt.Sprint("NUMA cell ", c.ID), text})
 	}
@@ -29,16 +31,18 @@ func hostHardwareDetails(h *api.HostHardware) (lines [][2]string) {
 		}
 		if d.MediatedType != "" {
 			text += fmt.Sprintf("; %d of type %s free", d.Free, d.MediatedType)
+		} else if d.Free > 0 {
+			text += "; free"
 		} else {
-			text += pick(d.Free > 0, "; free", "; in use")
+			text += "; in use"
 		}
 		lines = append(lines, [2]string{"Device " + d.Address, text})
 	}
 	return lines
 }
 
-// instanceHardwareDetails returns the lines for an instance's place inside its host. h may be nil.
-func instanceHardwareDetails(h *api.InstanceHardware) (lines [][2]string) {
+// Instance returns the lines for an instance's place inside its host. h may be nil.
+func Instance(h *api.InstanceHardware) (lines [][2]string) {
 	if h == nil {
 		return nil
 	}
@@ -56,7 +60,7 @@ func instanceHardwareDetails(h *api.InstanceHardware) (lines [][2]string) {
 		lines = append(lines, [2]string{"Page size", fmt.Sprint(h.PageSizeKiB, " KiB")})
 	}
 	if len(h.Devices) > 0 {
-		lines = append(lines, [2]string{"Host devices", joined(h.Devices)})
+		lines = append(lines, [2]string{"Host devices", strings.Join(h.Devices, ", ")})
 	}
 	return lines
 }

@@ -44,6 +44,9 @@ type ExternalDisk struct {
 	// InDoubt says that the record is from a backup, so the service may have attachments that it does
 	// not know, and that a guest uses.
 	InDoubt bool `codec:"dbt,omitempty"`
+	// Keep overrules Delete. The attachments have changed since the backup, so the user may have detached
+	// the volume to keep it.
+	Keep bool `codec:"keep,omitempty"`
 	// Settled says that the service agrees with this record.
 	Settled bool `codec:"ok,omitempty"`
 }
@@ -151,6 +154,10 @@ func useExternal(tx *state.Txn, ins Instance, s *DiskSpec) (*Volume, error) {
 	if d := GetExternalDisk(tx, s.AttachmentID); d == nil || d.State != ExternalReserved || d.InstanceID != ins.ID {
 		return nil, structs.Errorf(structs.KindConflict, "The reservation of volume %s has expired. Try again.",
 			s.External.VolumeID)
+	}
+	// The service refuses this too, unless an administrator has reset the volume there.
+	if !s.External.Multiattach && attachmentTable.First(tx, "volume", string(s.External.VolumeID)) != nil {
+		return nil, Invalid("volume", "Volume %s is attached to another instance.", s.External.VolumeID)
 	}
 	changeExternal(tx, s.AttachmentID, func(d *ExternalDisk) {
 		d.ExternalVolume, d.State, d.Expires = *s.External, ExternalUsed, 0

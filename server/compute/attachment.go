@@ -86,11 +86,13 @@ func (s *Service) DetachVolume(ctx context.Context, caller policy.Caller, id str
 	if err := checkShelved(ins, shelved, "detach_volume"); err != nil {
 		return err
 	}
-	if _, err := s.Volumes.Volume(ctx, caller, volumeID); err != nil {
-		return err
-	}
+	_, lookup := s.Volumes.Volume(ctx, caller, volumeID)
 	a, err := s.Attachment(ctx, caller, ins, volumeID)
+	// An instance cannot start with an external volume that is gone, so its user must be able to detach it.
+	gone := structs.IsKind(lookup, structs.KindNotFound) && a != nil && a.External
 	switch {
+	case lookup != nil && !gone:
+		return lookup
 	case err != nil:
 		return err
 	case a == nil:

@@ -26,10 +26,10 @@ func (c *cinderVolumes) AttachVolume(ctx context.Context, caller policy.Caller, 
 func (c *cinderVolumes) DetachVolume(ctx context.Context, caller policy.Caller, ins *instances.Instance,
 	volumeID string) error {
 	v, err := c.as(caller).Volume(ctx, structs.VolumeID(volumeID))
-	if err != nil {
+	if err != nil && !structs.IsKind(err, structs.KindNotFound) {
 		return err
 	}
-	if v.Migrating() {
+	if err == nil && v.Migrating() {
 		return volumes.Invalid("volume", "Volume %s cannot be detached while it is being migrated.", v.ID)
 	}
 	return c.instanceDisks.DetachVolume(ctx, caller, ins, volumeID)

@@ -26,7 +26,7 @@ type instanceDisks struct {
 func attachmentOf(rd state.Reader, a *volumes.Attachment) Attachment {
 	out := Attachment{VolumeID: string(a.VolumeID), ID: string(a.ID), Device: a.Device, Tag: a.Disk.Tag,
 		DeviceID:            uuid.NewSHA1(uuid.NameSpaceOID, []byte(a.ID)).String(),
-		DeleteOnTermination: a.Disk.DeleteOnTermination, Root: a.Disk.BootIndex == 0}
+		DeleteOnTermination: a.Disk.DeleteOnTermination, Root: a.Disk.BootIndex == 0, External: a.External}
 	// Cinder lets a user delete an attachment in use unless Compute shows its id.
 	if d := volumes.GetExternalDisk(rd, a.ID); d != nil {
 		out.ID = cmp.Or(d.AttachmentID(), out.ID)

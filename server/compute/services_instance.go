@@ -62,6 +62,7 @@ type Attachment struct {
 	Device, Tag         string // or ""
 	DeleteOnTermination bool
 	Root                bool // the instance boots from it
+	External            bool // the volume is in an external service, which may have lost it
 }
 
 // AttachmentSpec describes a volume to attach.

@@ -187,7 +187,12 @@ func (r *resolver) client() {
 		r.errorf("client.config_drive_format", `invalid format %q (want "iso9660" or "vfat")`, f)
 	}
 	for _, file := range c.CephKeyFiles {
-		r.absolute("client.ceph_key_files", file)
+		if !r.absolute("client.ceph_key_files", file) || !c.Enabled {
+			continue
+		}
+		if _, err := os.Stat(file); err != nil {
+			r.errorf("client.ceph_key_files", "cannot read a key: %v", err)
+		}
 	}
 	r.hardware(c)
 	if c.Enabled {

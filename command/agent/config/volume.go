@@ -1,6 +1,8 @@
 package config
 
 import (
+	"strings"
+
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/server/volume/cinder"
@@ -50,6 +52,9 @@ func (r *resolver) serverVolume() {
 		v.Cinder = Cinder{}
 	case "cinder":
 		r.externalService(volumePath, v.Mode, "https://cinder.example.org:8776/v3", (*Glance)(&v.Cinder))
+		if v.Endpoint != "" && !strings.HasSuffix(strings.TrimRight(v.Endpoint, "/"), "/v3") {
+			r.errorf(volumePath+".endpoint", "invalid URL (want one that ends with /v3, without a project)")
+		}
 	default:
 		r.errorf(volumePath+".mode", `invalid mode %q (want "builtin" or "cinder")`, v.Mode)
 	}

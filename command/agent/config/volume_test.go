@@ -11,9 +11,11 @@ import (
 func TestCinderProblems(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
-		`mode = "cinder"`:                         `server.volume.endpoint: invalid URL ""`,
+		`mode = "cinder"`: `server.volume.endpoint: invalid URL ""`,
+		"mode = \"cinder\"\nendpoint = \"https://cinder.example.org/v3/p1\"": `want one that ends with /v3`,
+
 		`endpoint = "https://cinder.example.org"`: `server.volume.endpoint: has no effect without server.volume.mode`,
-		`mode = "lvm"`:                            `server.volume.mode: invalid mode "lvm"`,
+		`mode = "lvm"`: `server.volume.mode: invalid mode "lvm"`,
 	} {
 		path := configtest.WriteFile(t, t.TempDir(), "agent.hcl",
 			"data_dir = \"DIR/data\"\nserver {\n  enabled = true\n  bootstrap_expect = 1\n  volume {\n"+text+"\n  }\n}")

@@ -14,10 +14,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/gophercloud/gophercloud/v2"
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 	"github.com/kilonova-cloud/kilonova/server/serviceuser"
 )
 
@@ -124,6 +126,9 @@ func refusal(r *serviceuser.Refusal) error {
 
 // one sends a request about one object, which has the key in request and response. body may be nil.
 func one[T any](ctx context.Context, a *API, method, key, id string, body object) (*T, error) {
+	if id != "" && uuid.Validate(id) != nil { // it may be another path, such as "detail"
+		return nil, volumes.NotFound(strings.ToUpper(key[:1])+key[1:], id)
+	}
 	var in any
 	if body != nil {
 		in = object{key: body}

@@ -13,6 +13,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/volume/cinder"
+	"github.com/kilonova-cloud/kilonova/server/volume/cinder/cindertest"
 )
 
 func (w *world) backup() []byte {
@@ -105,4 +106,42 @@ func TestImageOfExternalVolumesDoesNotFreeze(t *testing.T) {
 	if op := instances.GetOperation(w.core.Stale(), w.instance(id).OperationID); op != nil {
 		t.Fatalf("step %s follows the snapshots in Cinder", op.Step)
 	}
+}
+
+func TestRestoreKeepsAVolumeThatWasDetachedToBeKept(t *testing.T) {
+	for _, since := range []string{"nothing", "detached", "attached again"} {
+		t.Run(since, func(t *testing.T) {
+			w, ctx := newWorld(t), t.Context()
+			id, data := w.boot(), w.volume()
+			_, err := w.AttachVolume(ctx, alice, id, compute.AttachmentSpec{VolumeID: data,
+				DeleteOnTermination: true}, true)
+			w.must(err)
+			backup, want := w.backup(), []string{"available"}
+			switch since {
+			case "nothing":
+				want = nil
+			case "detached":
+				w.must(w.DetachVolume(ctx, alice, id, data, true))
+			default:
+				w.must(w.DetachVolume(ctx, alice, id, data, true))
+				w.must(w.attach(id, data))
+			}
+			w.restoreKeeps(backup)
+			w.core.Write(func(tx *state.Txn) { volumes.ReleaseInstance(tx, id, false, 0) })
+			w.rest()
+			w.requireCinder(want...)
+		})
+	}
+}
+
+func TestVolumeThatCinderHasTakenAwayCanBeDetached(t *testing.T) {
+	w := newWorld(t)
+	id, other, data := w.boot(), w.boot(), w.volume()
+	w.must(w.attach(id, data))
+	w.server.Detach(data)
+	require.ErrorContains(t, w.attach(other, data), "attached to another instance")
+	w.rest()
+	w.server.Change(data, func(v *cindertest.Volume) { v.Project = "p2" })
+	w.must(w.DetachVolume(t.Context(), alice, id, data, true))
+	require.Nil(t, volumes.DiskOf(w.core.Stale(), id, structs.VolumeID(data)))
 }

@@ -122,13 +122,8 @@ func (s *settlement) release(ctx context.Context) error {
 	if d.VolumeID == "" {
 		return s.deleteUnused(ctx)
 	}
-	found, err := s.api.attachments(ctx, d.InstanceID, d.VolumeID)
-	if err != nil {
-		return err
-	}
-	// A volume that was detached since the backup no longer goes with the instance.
-	d.Delete, d.InDoubt = d.Delete && (len(found) > 0 || !d.InDoubt), false
-	if err := s.remove(ctx, found); err != nil || !d.Delete {
+	d.Delete = d.Delete && !d.InDoubt && !d.Keep
+	if err := s.removeAll(ctx, d.VolumeID); err != nil || !d.Delete {
 		return err
 	}
 	v, err := s.api.Volume(ctx, d.VolumeID)

@@ -29,15 +29,17 @@ func (s *settlement) use(ctx context.Context) error {
 		return errBusy
 	}
 	d.SizeGiB, d.ImageID = v.SizeGiB, structs.ImageID(v.ImageMetadata["image_id"])
-	if err := s.endDoubt(); err != nil || d.InDoubt {
-		return err
-	}
 	found, err := s.api.attachments(ctx, d.InstanceID, d.VolumeID)
 	if err != nil {
 		return err
 	}
 	kept, others := s.split(found)
+	if err := s.endDoubt(kept, others); err != nil || d.InDoubt {
+		return err
+	}
 	if d.Settled && len(kept) < len(d.Connections) {
+		s.api.c.cfg.Logger.Warn("attachment of a volume in use is missing in Cinder", "volume_id", d.VolumeID,
+			"instance_id", d.InstanceID)
 		return nil // an administrator has replaced one, and the guest may use one of the others
 	}
 	if len(kept) > 0 {
@@ -56,10 +58,15 @@ func (s *settlement) use(ctx context.Context) error {
 	return s.completeConnections(ctx)
 }
 
-// endDoubt trusts a disk from a backup again when a host asks for a new connection, unless another host
-// may run a newer guest.
-func (s *settlement) endDoubt() error {
+// endDoubt trusts a disk from a backup again if Cinder has just its attachments. Otherwise it does so when
+// a host asks for a new connection, unless another host may run a newer guest.
+func (s *settlement) endDoubt(kept, others []attachment) error {
 	d, rd := s.disk, s.leader.Stale()
+	reserved := len(kept) == 0 && len(others) == 1 && others[0].ID == d.Reservation &&
+		others[0].Status == volumes.AttachmentReserved
+	if reserved || len(kept) > 0 && len(others) == 0 {
+		d.InDoubt = false
+	}
 	if !d.InDoubt || !slices.ContainsFunc(d.Connections, volumes.Connection.Waits) {
 		return nil
 	}
@@ -67,7 +74,7 @@ func (s *settlement) endDoubt() error {
 		return structs.Errorf(structs.KindConflict, "the cluster's state was restored, and another host may have a "+
 			"newer guest of the instance")
 	}
-	d.InDoubt = false
+	d.InDoubt, d.Keep = false, true
 	return nil
 }
 

@@ -24,7 +24,7 @@ func TestVolumeIsLostAndRecovered(t *testing.T) {
 	require.NoError(t, hosts.Finish())
 	require.Regexp(t, `v1 +data +available +healthy +3 +__DEFAULT__`, run(t, "volume", "list").out)
 	ok(t, "[]", "volume", "list", "-degraded", "-json")
-	require.Contains(t, run(t, "volume", "recover", "-host", "h2", "-yes", "v1").err, "has a copy that is in sync")
+	require.Contains(t, run(t, "volume", "recover", "-host", "h2", "-yes", "v1").err, "nothing to recover")
 
 	propose(t, volumes.CopiesChange, c.core, &volumes.CopyChangeRequest{HostID: "h1", Now: now(),
 		Change: volumes.CopyChange{VolumeID: "v1", Generation: volumes.GetVolume(c.core.Stale(), "v1").Generation,

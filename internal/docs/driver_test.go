@@ -41,6 +41,7 @@ var stepMethods = map[instances.StepName][]string{
 	instances.StepPlug:    {"AttachInterface"}, instances.StepUnplug: {"DetachInterface"},
 	instances.StepAttach: {"AttachVolume"}, instances.StepDetach: {"DetachVolume"},
 	instances.StepExtend: {"ExtendVolume"}, instances.StepSwap: {"SwapVolume"}, instances.StepUnswap: {"SwapVolume"},
+	instances.StepFreeze: {"Quiesce"}, instances.StepThaw: {"Unquiesce"},
 	instances.StepHalt: {"AbortMigration"}, instances.StepRollback: {"RollbackMigration"},
 }
 

@@ -25,8 +25,8 @@ func TestMetricsOfVolumes(t *testing.T) {
 		prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...) // checks the labels
 		got[d][fmt.Sprint(labels)] = v
 	})
-	require.Equal(t, map[string]float64{"[healthy]": 1, "[degraded]": 0, "[lost]": 0, "[in doubt]": 0},
-		got[metricVolumes])
+	require.Equal(t, map[string]float64{"[healthy]": 1, "[degraded]": 0, "[lost]": 0, "[in doubt]": 0,
+		"[empty]": 0}, got[metricVolumes])
 	require.Equal(t, map[string]float64{"[h1 local]": 3 << 30}, got[metricStorePromised])
 	require.Equal(t, map[string]float64{"[h1 local]": 1000 << 30}, got[metricStoreFree])
 }

@@ -71,7 +71,7 @@ func (h *Host) doReconcile(ctx context.Context) error {
 		id := structs.InstanceID(st.InstanceID)
 		byID[id] = st
 		req.Guests = append(req.Guests, instances.Guest{
-			InstanceID: id, Generation: max(st.Generation, tasks[id].Generation()),
+			InstanceID: id, Generation: max(st.Generation, tasks[id].Generation()), Busy: tasks[id] != nil,
 			Power: instances.PowerState(st.Power), VCPUs: int64(st.VCPUs), MemoryMiB: st.MemoryMiB})
 	}
 	for id, t := range tasks { // guests that are being created

@@ -145,6 +145,8 @@ type Guest struct {
 	Power      PowerState         `codec:"p"`
 	VCPUs      int64              `codec:"c,omitempty"` // 0 if unknown, as MemoryMiB
 	MemoryMiB  int64              `codec:"m,omitempty"`
+	// Busy says that the host is executing a step on the guest, which may yet start it.
+	Busy bool `codec:"b,omitempty" since:"6,drop"`
 }
 
 // HostReconcileRequest asks what should be on a host, given what is.

@@ -3,6 +3,7 @@ package commands_test
 import (
 	"context"
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -248,4 +249,22 @@ func TestRevertNeedsTheFormerHost(t *testing.T) {
 	require.ErrorContains(t, err, "former host is down")
 	w.back("host-0")
 	w.run(id, instances.OpRevertResize)
+}
+
+// A deletion cuts a move off while the destination boots, and is cancelled itself.
+func TestNoStartWhileAnOrphanIsStillBooting(t *testing.T) {
+	t.Parallel()
+	boot := slices.IndexFunc(operation.Steps(instances.OpMigrate), func(s operation.Step) bool {
+		return s.Name == instances.StepBoot
+	})
+	w, move := reach(t, instances.OpMigrate, boot)
+	deletion, err := w.start(move.InstanceID, instances.OpDelete)
+	require.NoError(t, err)
+	require.NoError(t, w.cancel(deletion))
+	for _, busy := range []bool{true, false} {
+		w.reportGuests(move.DestID, instances.Guest{InstanceID: move.InstanceID, Generation: move.Generation,
+			Power: instances.PowerShutdown, Busy: busy})
+		_, err = w.start(move.InstanceID, instances.OpHardReboot)
+		require.Equal(t, busy, err != nil, err)
+	}
 }

@@ -152,5 +152,5 @@ func orphanMayRun(o *instances.Orphan, ins *instances.Instance) bool {
 	if o.Guest.Power == instances.PowerNoState { // not reported yet; a guest that was replaced is off
 		return o.Guest.Generation >= ins.Generation
 	}
-	return o.Guest.Power == instances.PowerRunning || o.Guest.Power == instances.PowerPaused
+	return o.Guest.Power == instances.PowerRunning || o.Guest.Power == instances.PowerPaused || o.Guest.Busy
 }

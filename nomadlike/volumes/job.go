@@ -51,8 +51,6 @@ type Job struct {
 	Zone     string           `codec:"z,omitempty"` // that the user of JobCreate asked for
 	// Failed are the hosts on which JobCreate has failed.
 	Failed []structs.HostID `codec:"f,omitempty"`
-	// Repairs marks a JobRevert of a volume that had the status error.
-	Repairs bool `codec:"rep,omitempty"`
 	// HeldFor is an instance whose guest must freeze its file systems before the job begins.
 	HeldFor structs.InstanceID `codec:"held,omitempty"`
 }
@@ -229,10 +227,13 @@ func grown(tx *state.Txn, v *Volume, j *Job, err *structs.Error, _ structs.Time)
 }
 
 func reverted(tx *state.Txn, v *Volume, j *Job, err *structs.Error, now structs.Time) {
-	// Stores refuse a snapshot that they cannot use before they change anything.
-	if err != nil && err.Kind == structs.KindInvalid && v.Status == Error && !j.Repairs &&
-		settings.Reached(tx, fsm.FormatStores) {
+	switch {
+	case err == nil || v.Status != Error || !settings.Reached(tx, fsm.FormatStores):
+		v.RevertFailed = false
+	case err.Kind == structs.KindInvalid && !v.RevertFailed: // the store has refused before it changed anything
 		v.Status = attachedStatus(tx, v.ID)
+	default:
+		v.RevertFailed = true
 	}
 	setSnapshotStatus(tx, j.SnapshotID, Available, now)
 }

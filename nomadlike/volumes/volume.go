@@ -61,6 +61,8 @@ type Volume struct {
 	// NoData says that the creation has failed, or that the only copy was lost with its host.
 	NoData bool   `codec:"nd,omitempty"`
 	Doubt  *Doubt `codec:"doubt,omitempty"` // constant
+	// RevertFailed says that the status error is the result of a revert, which the owner may repeat.
+	RevertFailed bool `codec:"rf,omitempty"`
 	// Unmeasured says that the data may be larger than SizeGiB.
 	Unmeasured bool `codec:"um,omitempty"`
 	// Jobs are executed in their order. LastJob is the number of the newest one.

@@ -161,8 +161,7 @@ var VolumeRevert = registerAction(303, "volume-revert", func(tx *state.Txn, v *V
 			v.SizeGiB, s.SizeGiB)
 	}
 	allowed := []Status{Available}
-	if v.Status == Error && !v.NoData && v.Doubt == nil && attachedStatus(tx, v.ID) == Available &&
-		settings.Reached(tx, fsm.FormatStores) { // its owner may repeat a revert that has failed
+	if v.RevertFailed && !v.NoData && v.Doubt == nil && attachedStatus(tx, v.ID) == Available {
 		allowed = append(allowed, Error)
 	}
 	if err := cmp.Or(v.Require("revert it", allowed...), s.Require("revert to it", Available),
@@ -170,8 +169,8 @@ var VolumeRevert = registerAction(303, "volume-revert", func(tx *state.Txn, v *V
 		return structs.Errorf(structs.KindConflict, "%w", err)
 	}
 	setSnapshotStatus(tx, s.ID, Restoring, r.Now)
-	v.enqueue(Job{Kind: JobRevert, SnapshotID: s.ID, RequestID: r.RequestID, Repairs: v.Status == Error})
-	v.Status = Reverting
+	v.Status, v.RevertFailed = Reverting, v.Status == Error
+	v.enqueue(Job{Kind: JobRevert, SnapshotID: s.ID, RequestID: r.RequestID})
 	return nil
 })
 

@@ -66,7 +66,8 @@ func (m *Remnant) layout() Layout {
 }
 
 // passRemnants must be called when a host has gained or lost access to a shared store. It gives the
-// removal of data to hosts that reach the storage. While there is none, such a remnant has no host.
+// removal of data to hosts that reach the storage. If no host does, the remnant waits with an empty
+// HostID.
 func passRemnants(tx *state.Txn, host structs.HostID) {
 	for _, old := range slices.AppendSeq(slices.Collect(Remnants(tx, "")), Remnants(tx, host)) {
 		if old.Shared == "" || reachesStorage(tx, old.HostID, old.Store) {

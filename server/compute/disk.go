@@ -33,7 +33,7 @@ type Disks interface {
 	Reserve(ctx context.Context, caller policy.Caller, req *instances.InstanceCreateRequest, commit func() error) error
 	// VolumeChanged takes the report of an external service that an attached volume has grown.
 	VolumeChanged(ctx context.Context, a *volumes.Attachment) error
-	// SnapshotProject returns the owner of a snapshot, or "" if there is none.
+	// SnapshotProject returns the owner of a snapshot, or "" if the snapshot does not exist.
 	SnapshotProject(ctx context.Context, caller policy.Caller, id string) (structs.ProjectID, error)
 	MaySnapshot(ctx context.Context, caller policy.Caller, id structs.VolumeID) error
 }

@@ -18,7 +18,7 @@ const (
 	keyPrefix = "kilonova."
 
 	// A client of another host may be cut off or suspended for any time, so it is blocked permanently.
-	// Of a process that has ended, or that only writes to a draft, only late packets matter.
+	// A process that has ended, or that writes to a draft, is blocked only until its last packets are gone.
 	permanently = 10 * 365 * 24 * time.Hour
 	briefly     = time.Hour
 

@@ -50,7 +50,7 @@ func (d *directory) discardDrafts(id structs.VolumeID, purpose string, upTo uint
 }
 
 // discard removes a draft or snapshot from the directory of a volume. It renames it first, so that no
-// host finds or publishes one that is partly removed.
+// host finds or publishes a partly removed directory.
 func (d *directory) discard(dir, name string) error {
 	if err := d.step(); err != nil {
 		return err

@@ -49,7 +49,7 @@ func ShortHash(name string) string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// GuestUID returns the owner for the sockets of guests, who run as the user with a name. The default
+// GuestUID returns the uid of the named user, who runs guests and must own their sockets. The default
 // is libvirt-qemu or qemu if this process runs as root and such a user exists, else -1.
 func GuestUID(name string) (int, error) {
 	if name != "" {

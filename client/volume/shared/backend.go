@@ -31,7 +31,7 @@ type Backend interface {
 	// RemoveRecord removes a record. A missing one is success.
 	RemoveRecord(ctx context.Context, id structs.VolumeID, name string) error
 	// Claim calls start, which runs a daemon that inherits the files, and adds the record of its claim.
-	// It returns the record's name: ClaimPrefix, followed by what Evict needs to know.
+	// It returns the record's name: ClaimPrefix, followed by an id by which Evict finds the daemon.
 	Claim(ctx context.Context, id structs.VolumeID, value string, start func(...*os.File) error) (string, error)
 	// Evict returns nil when the daemon of a claim can no longer write.
 	Evict(ctx context.Context, id structs.VolumeID, c Claim) error

@@ -25,7 +25,8 @@ func (s *Store) watch(id structs.VolumeID) {
 	}
 }
 
-// stillWatched returns the connection of a volume. If there is none, it records the end of the watcher.
+// stillWatched returns the connection of a volume. For a disconnected volume it returns nil, and records
+// that the watcher has ended.
 func (s *Store) stillWatched(id structs.VolumeID) *connection {
 	s.mu.Lock()
 	defer s.mu.Unlock()

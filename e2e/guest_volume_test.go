@@ -197,6 +197,8 @@ func TestVolumesOfARealGuest(t *testing.T) {
 	boot := r.bootID()
 	r.do("migrate --live-migration", "ACTIVE")
 	requireAll()
+	r.checkVolumeMigration("one")
+	requireAll()
 	for _, a := range r.clients {
 		a.killDaemons()
 		a.restart()
@@ -216,6 +218,24 @@ func TestVolumesOfARealGuest(t *testing.T) {
 	r.os("server delete --wait " + residentName)
 	r.os("volume delete --purge one two locked past restored")
 	r.requireNothingLeft()
+}
+
+// checkVolumeMigration moves a volume in use to the other host. That needs no swap, which is refused as in
+// Nova.
+func (r *volumeSite) checkVolumeMigration(name string) {
+	id := r.os("volume show -f value -c id " + name)
+	attachment := r.cloud.compute.Endpoint + "servers/" + r.s.server(residentName).ID + "/os-volume_attachments/" + id
+	_, err := r.cloud.send(http.MethodPut, attachment,
+		fmt.Sprintf(`{"volumeAttachment": {"volumeId": %q}}`, r.os("volume show -f value -c id past")))
+	require.ErrorContains(r.t, err, "is not migrating")
+
+	to := r.clients[0].name + "@local#local"
+	if r.os("volume show -f value -c os-vol-host-attr:host "+name) == to {
+		to = r.clients[1].name + "@local#local"
+	}
+	r.os("volume migrate --host " + to + " " + name)
+	r.await(name, "migration_status", "success")
+	r.await(name, "os-vol-host-attr:host", to)
 }
 
 // checkBackup backs up the encrypted volume in use, and reads the restored one.

@@ -14,8 +14,8 @@ import (
 )
 
 // clusterVolumes gives instances the volumes of this cluster. It implements the interfaces Volumes,
-// Snapshots, Attachments and Disks. Swaps and assisted snapshots are those of absentService: the
-// stores move volumes and take snapshots without the hypervisor.
+// Snapshots, Attachments and Disks. It refuses swaps and assisted snapshots: the stores move
+// volumes and take snapshots without the hypervisor.
 type clusterVolumes struct {
 	instanceDisks
 	storage *volume.Service
@@ -31,7 +31,7 @@ func ClusterVolumes(core nomadlike.Core, storage *volume.Service, others Service
 func volumeOf(rd state.Reader, v *volumes.Volume) Volume {
 	out := Volume{ID: string(v.ID), Status: string(v.Status), Zone: v.Zone, SizeGiB: v.SizeGiB, CreatedAt: v.CreatedAt,
 		Name: v.Name, Description: v.Description, SnapshotID: string(v.Origin.SnapshotID), Metadata: v.Metadata,
-		Multiattach: v.Multiattach}
+		Multiattach: v.Multiattach, Migrating: v.Migration == volumes.MigrationRunning}
 	if t := volumes.GetType(rd, v.TypeID); t != nil {
 		out.Type = t.Name
 	}
@@ -110,6 +110,11 @@ func (c *clusterVolumes) AttachVolume(ctx context.Context, caller policy.Caller,
 		return nil, err
 	}
 	return c.attach(ctx, caller, ins, diskSpecOf(spec))
+}
+
+// SwapVolume is reached only while a volume migrates, because Nova refuses a swap at any other time.
+func (c *clusterVolumes) SwapVolume(_ context.Context, _ policy.Caller, _ *instances.Instance, id, _ string) error {
+	return conflict("Volume %s needs no swap: its store copies it while the guest runs, and it keeps its id.", id)
 }
 
 func (c *clusterVolumes) ExistingVolume(ctx context.Context, caller policy.Caller, id string) (*volumes.Volume, error) {

@@ -21,6 +21,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/volume/shared"
 	"github.com/kilonova-cloud/kilonova/client/volume/storetest"
 	"github.com/kilonova-cloud/kilonova/internal/testport"
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
@@ -176,8 +177,11 @@ func testWrongCredentials(t *testing.T, c *cephtest.Cluster) {
 
 func TestUnreachableCluster(t *testing.T) {
 	t.Parallel()
-	if err := program.Need("ceph", "ceph-common"); err != nil || testing.Short() {
-		t.Skip("needs the program ceph, and waits for a timeout")
+	if testing.Short() {
+		t.Skip("waits for a timeout")
+	}
+	if err := program.Need("ceph", "ceph-common"); err != nil {
+		testtool.Missing(t, err.Error())
 	}
 	cfg := Config{Pool: "volumes", ConfigFile: filepath.Join(t.TempDir(), "ceph.conf"), RunDir: t.TempDir(), HostID: "a"}
 	conf := "[global]\nauth_client_required = none\nmon_host = [v2:" + testport.Reserve(t) + "]\n"

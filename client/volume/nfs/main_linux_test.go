@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"flag"
+	"fmt"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -49,7 +50,7 @@ func open(t testing.TB, dir string, reserveGiB int64) storetest.Open {
 func mount(t *testing.T, args ...string) (dir string) {
 	dir = t.TempDir()
 	if out, err := exec.Command("mount", append(args, dir)...).CombinedOutput(); err != nil {
-		t.Skipf("cannot mount %v: %v: %s", args, err, out)
+		testtool.Missing(t, fmt.Sprintf("cannot mount %v: %v: %s", args, err, out))
 	}
 	t.Cleanup(func() { require.NoError(t, syscall.Unmount(dir, syscall.MNT_DETACH)) })
 	return dir
@@ -59,7 +60,7 @@ func mount(t *testing.T, args ...string) (dir string) {
 func mountXFS(t *testing.T) string {
 	device := filepath.Join(t.TempDir(), "xfs")
 	if out, err := exec.Command("mkfs.xfs", "-d", "file,size=8g,name="+device).CombinedOutput(); err != nil {
-		t.Skipf("cannot make an XFS file system: %v: %s", err, out)
+		testtool.Missing(t, fmt.Sprintf("cannot make an XFS file system (package xfsprogs): %v: %s", err, out))
 	}
 	return mount(t, "-o", "loop", device)
 }

@@ -1,13 +1,13 @@
 package all
 
 import (
-	"bufio"
 	"bytes"
 	"cmp"
 	"compress/gzip"
 	"crypto/sha256"
 	"flag"
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"path/filepath"
@@ -19,6 +19,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/msgpack"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -81,7 +82,9 @@ func TestHistoriesDoNotChange(t *testing.T) {
 		r, err := gzip.NewReader(bytes.NewReader(data))
 		require.NoError(t, err)
 		var all []history
-		require.NoError(t, structs.NewDecoder(bufio.NewReader(r)).Decode(&all))
+		data, err = io.ReadAll(r)
+		require.NoError(t, err)
+		require.NoError(t, structs.Decode(data, &all))
 		for i, h := range all {
 			require.Equal(t, h.Hash, replay(t, h.Log, seen), "history %d of %s", i, file)
 		}
@@ -104,8 +107,10 @@ func writeHistories(t *testing.T, path string, seen map[effect]bool) {
 	for i, file := range files {
 		data, err := os.ReadFile(file)
 		require.NoError(t, err)
-		decoder := structs.NewDecoder(bytes.NewReader(data))
-		for e := new(fsmtest.Entry); len(logs[i]) < 300 && decoder.Decode(e) == nil; e = new(fsmtest.Entry) {
+		for n, err := msgpack.Len(data); err == nil && len(logs[i]) < 300; n, err = msgpack.Len(data) {
+			e := new(fsmtest.Entry)
+			require.NoError(t, structs.Decode(data[:n], e))
+			data = data[n:]
 			logs[i] = append(logs[i], *e)
 		}
 	}
@@ -119,7 +124,10 @@ func writeHistories(t *testing.T, path string, seen map[effect]bool) {
 	}
 	var out bytes.Buffer
 	w := gzip.NewWriter(&out)
-	require.NoError(t, structs.NewEncoder(w).Encode(kept))
+	data, err := structs.Encode(kept)
+	require.NoError(t, err)
+	_, err = w.Write(data)
+	require.NoError(t, err)
 	require.NoError(t, w.Close())
 	require.NoFileExists(t, path, "histories are never replaced")
 	require.NoError(t, os.WriteFile(path, out.Bytes(), 0o644))

@@ -3,6 +3,7 @@ package cluster
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -149,20 +150,12 @@ func TestAllServersRestart(t *testing.T) {
 		Flavor: instances.Flavor{ID: "after", Name: "after the snapshot"}})
 	require.NoError(t, err)
 	instances := func(m *member) []byte {
-		var b bytes.Buffer
 		r, err := m.Read(testContext(t))
 		require.NoError(t, err)
-		enc := structs.NewEncoder(&b)
-		for ins := range instances.AllInstances(r) {
-			require.NoError(t, enc.Encode(ins))
-		}
-		for f := range instances.Flavors(r) {
-			require.NoError(t, enc.Encode(f))
-		}
-		for cl := range instances.AllClaims(r) {
-			require.NoError(t, enc.Encode(cl))
-		}
-		return b.Bytes()
+		encoded, err := structs.Encode([]any{slices.Collect(instances.AllInstances(r)),
+			slices.Collect(instances.Flavors(r)), slices.Collect(instances.AllClaims(r))})
+		require.NoError(t, err)
+		return encoded
 	}
 	want := instances(c.leader())
 	for _, m := range c.members {

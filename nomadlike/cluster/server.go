@@ -203,6 +203,7 @@ func (s *Server) restored(index uint64) {
 	s.setFormat(settings.GetClusterSettings(s.Stale()).Format)
 	s.events.Restored(index)
 	s.feed.Restored()
+	s.work.restored()
 	s.volumes.restored()
 }
 

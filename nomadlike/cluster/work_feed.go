@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"slices"
@@ -12,9 +13,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// workFeed wakes a host's streams of work when a commit writes one of its operations. A watch of
-// the index cannot do that: an idle host has no node in it, so memdb would watch an ancestor that
-// changes with the operations of other hosts.
+// workFeed wakes a host's streams of work when a commit writes the host or one of its operations. So
+// the cost of a commit does not depend on the number of streams.
 type workFeed struct {
 	store *state.Store
 
@@ -35,10 +35,10 @@ func (f *workFeed) states(ctx context.Context, host structs.HostID) iter.Seq[sta
 	return func(yield func(state.Reader) bool) {
 		wake := f.subscribe(host) // before the first read, so that no commit is missed
 		defer f.unsubscribe(host, wake)
-		for {
-			r, ws := f.store.Snapshot(), state.WatchSet{wake: {}}
-			instances.GetHost(r.Watching(ws), host) // this watch also fires at a restore
-			if !yield(r) || ws.Wait(ctx) != nil {
+		for yield(f.store.Snapshot()) {
+			select {
+			case <-wake:
+			case <-ctx.Done():
 				return
 			}
 		}
@@ -68,12 +68,24 @@ func (f *workFeed) committed(_ uint64, changes []state.Change) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, c := range changes {
+		if h, ok := cmp.Or(c.After, c.Before).(*instances.Host); ok {
+			f.wake(h.ID)
+		}
 		if op, ok := c.After.(*instances.Operation); ok && !op.Status.Final() {
 			f.wake(op.HostID)
 		}
 		if op, ok := c.Before.(*instances.Operation); ok && operation.Tentative(op) {
 			f.wake(op.HostID)
 		}
+	}
+}
+
+// restored must be called after a snapshot has replaced the state.
+func (f *workFeed) restored() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for host := range f.streams {
+		f.wake(host)
 	}
 }
 

@@ -63,6 +63,7 @@ func TestWorkWakesOnlyItsHost(t *testing.T) {
 		var snapshot bytes.Buffer
 		require.NoError(t, s.Snapshot().Persist(&snapshot))
 		require.NoError(t, s.Restore(&snapshot))
+		feed.restored()
 		require.Len(t, woken(), hosts)
 
 		cancel()

@@ -140,9 +140,8 @@ func AggregatesOfHost(r state.Reader, id structs.HostID) iter.Seq[*Aggregate] {
 	}
 }
 
-// AggregatesWatch lets a cache of aggregates see cheaply whether it is stale: the channel is
-// another one whenever any aggregate has changed.
-func AggregatesWatch(r state.Reader) <-chan struct{} { return aggregateTable.Version(r) }
+// AggregatesVersion changes with every change of an aggregate.
+func AggregatesVersion(r state.Reader) state.Version { return aggregateTable.Version(r) }
 
 // NewAggregate writes an aggregate that is new, and gives it its number.
 func NewAggregate(t *state.Txn, v *Aggregate) {

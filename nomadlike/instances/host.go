@@ -301,8 +301,18 @@ func ClaimsWithExtras(r state.Reader, id structs.ProviderID) iter.Seq[*Claim] {
 // AllClaims iterates over every claim.
 func AllClaims(r state.Reader) iter.Seq[*Claim] { return claimTable.All(r) }
 
-// HostsWatch returns a channel that is another one after every change of a host.
-func HostsWatch(r state.Reader) <-chan struct{} { return hostTable.Version(r) }
+// ChangedHosts returns the changes of hosts since f has seen them; see state.Table.Changes.
+func ChangedHosts(r state.Reader, f *state.Follower[Host]) iter.Seq2[*Host, *Host] {
+	return hostTable.Changes(r, f)
+}
+
+// ChangedHostUsages is ChangedHosts for the usages of hosts.
+func ChangedHostUsages(r state.Reader, f *state.Follower[HostUsage]) iter.Seq2[*HostUsage, *HostUsage] {
+	return hostUsageTable.Changes(r, f)
+}
+
+// CountHosts returns the number of hosts.
+func CountHosts(r state.Reader) int { return hostTable.Len(r) }
 
 // hostEpochs is the series whose last number is the highest epoch of any host that was deleted.
 const hostEpochs = "host-epochs"

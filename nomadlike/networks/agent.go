@@ -79,8 +79,8 @@ func GetAgent(r state.Reader, id structs.HostID) *Agent { return agentTable.Get(
 // Agents iterates over all network agents by host id.
 func Agents(r state.Reader) iter.Seq[*Agent] { return agentTable.All(r) }
 
-// AgentsWatch returns a channel that identifies the present agents: each change replaces it.
-func AgentsWatch(r state.Reader) <-chan struct{} { return agentTable.Version(r) }
+// AgentsVersion changes with every change of an agent.
+func AgentsVersion(r state.Reader) state.Version { return agentTable.Version(r) }
 
 // PutAgent stores a network agent.
 func PutAgent(tx *state.Txn, a *Agent) { agentTable.Put(tx, a) }

@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -8,6 +9,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
 // maxProfiles is the maximum number of cached profiles. When it is reached, all are dropped.
@@ -41,17 +43,21 @@ func (h *candidate) physicalFree() instances.Resources {
 // never changes the result of a placement. It must be used by one goroutine at a time and with a
 // single state.Store.
 type Cache struct {
-	// Versions of the tables that were read last. The watch channel of a table identifies its
-	// content.
-	hostsVersion, usagesVersion, aggregatesVersion <-chan struct{}
-	settings                                       *settings.ClusterSettings
-	multipliers                                    [weigherCount]float64
-	metrics                                        []metricRatio
-	filters                                        []filter     // in order of refusal
-	live                                           []placedLive // the live filters among them
+	// What was read last.
+	seenHosts         state.Follower[instances.Host]
+	seenUsages        state.Follower[instances.HostUsage]
+	seenStores        volumes.Connectivity
+	aggregatesVersion state.Version
 
-	hosts      []candidate        // by host id
-	classes    map[classKey]int32 // number of each class
+	settings    *settings.ClusterSettings
+	multipliers [weigherCount]float64
+	metrics     []metricRatio
+	filters     []filter     // in order of refusal
+	live        []placedLive // the live filters among them
+
+	hosts      []candidate            // by host id
+	positions  map[structs.HostID]int // in hosts
+	classes    map[classKey]int32     // number of each class
 	classCount int32
 	profiles   map[string]*profile
 	groups     grouping
@@ -62,12 +68,13 @@ type Cache struct {
 
 	planned []int // hosts with placements of the running Place
 
+	surveys map[kind]*survey
+	changes uint64 // counts the changes of hosts
+	changed []int  // the hosts of the latest changes, as a ring
+
 	// Buffers that are reused to avoid allocations.
 	query     query
-	tally     tally
-	feasible  []int32
-	ties      []int32
-	scaled    []scale
+	scratch   survey // of a request whose survey is not kept
 	liveNow   []placedLive
 	signature []byte
 	pairs     []pair
@@ -76,53 +83,41 @@ type Cache struct {
 // NewCache returns an empty cache.
 func NewCache() *Cache {
 	return &Cache{classes: map[classKey]int32{}, profiles: map[string]*profile{},
-		held: map[structs.HostID]heldHardware{}}
+		held: map[structs.HostID]heldHardware{}, surveys: map[kind]*survey{}}
 }
 
-// refresh updates the cache to the state r, which may also be older than the last one. It skips
-// tables whose version has not changed, and hosts and usages whose pointer has not changed, because
-// stored entities are immutable.
+// refresh updates the cache to the state r, which may also be older than the last one. Its cost depends
+// on what has changed.
 func (c *Cache) refresh(r state.Reader) error {
 	capacityChanged, err := c.refreshSettings(settings.GetClusterSettings(r))
 	if err != nil {
 		return err
 	}
-	hosts, usages, aggregates := instances.HostsWatch(r), usagesVersion(r), instances.AggregatesWatch(r)
+	if capacityChanged {
+		c.dropSurveys()
+	}
+	aggregates := instances.AggregatesVersion(r)
 	// The groups depend on the settings and must be up to date before refreshHosts uses them.
 	regrouped := (capacityChanged || aggregates != c.aggregatesVersion) && c.regroup(r)
-	if hosts != c.hostsVersion {
-		c.refreshHosts(r)
-	}
-	if hosts != c.hostsVersion || usages != c.usagesVersion {
-		c.refreshUsages(r)
-	}
+	c.aggregatesVersion = aggregates
+	relisted := c.refreshHosts(r)
+	c.refreshUsages(r)
 	if capacityChanged {
 		for i := range c.hosts {
-			c.recount(&c.hosts[i])
+			c.recount(i)
 		}
 	}
 	if regrouped {
 		for i := range c.hosts {
 			c.hosts[i].group = c.groupOf(c.hosts[i].host.ID)
 		}
+	}
+	if regrouped || int(c.classCount) > 2*len(c.hosts)+64 {
 		c.reclass()
 	}
-	c.agents.refresh(r, len(c.hosts))
-	c.hostsVersion, c.usagesVersion, c.aggregatesVersion = hosts, usages, aggregates
-	return nil
-}
-
-// usagesVersion returns the watch channel that identifies the content of the table of usages.
-func usagesVersion(r state.Reader) <-chan struct{} {
-	ws := state.NewWatchSet()
-	watching := r.Watching(ws)
-	clear(ws) // drop the channel for restores of the whole store
-	for range instances.HostUsages(watching) {
-		break
-	}
-	// order-free: the set has one channel
-	for ch := range ws {
-		return ch
+	agentsChanged := c.agents.refresh(r, len(c.hosts))
+	if storesChanged := c.seenStores.Changed(r); relisted || regrouped || agentsChanged || storesChanged {
+		c.dropSurveys()
 	}
 	return nil
 }
@@ -150,56 +145,48 @@ func (c *Cache) refreshSettings(s *settings.ClusterSettings) (capacityChanged bo
 	return true, nil
 }
 
-// refreshHosts updates the hosts. It works in place unless hosts were added or removed.
-func (c *Cache) refreshHosts(r state.Reader) {
-	i := 0
-	for h := range instances.Hosts(r) {
-		if i == len(c.hosts) || c.hosts[i].host.ID != h.ID {
-			i = -1
-			break
+// refreshHosts updates the hosts. It works in place unless hosts were added or removed, and reports that.
+func (c *Cache) refreshHosts(r state.Reader) (relisted bool) {
+	for old, now := range instances.ChangedHosts(r, &c.seenHosts) {
+		if old == nil || now == nil {
+			c.relist(r)
+			return true
 		}
-		if c.hosts[i].host != h {
-			c.setHost(&c.hosts[i], h)
-		}
-		i++
+		c.setHost(c.positions[now.ID], now)
 	}
-	if i != len(c.hosts) {
-		c.relist(r)
-	}
-	if int(c.classCount) > 2*len(c.hosts)+64 {
-		c.reclass()
-	}
+	return false
 }
 
 // relist builds a new list of hosts and copies the data of those that remain.
 func (c *Cache) relist(r state.Reader) {
-	old := make(map[structs.HostID]*candidate, len(c.hosts))
-	for i := range c.hosts {
-		old[c.hosts[i].host.ID] = &c.hosts[i]
-	}
-	next := make([]candidate, 0, len(c.hosts)+16)
+	old, oldPositions := c.hosts, c.positions
+	c.hosts = make([]candidate, instances.CountHosts(r))
+	c.positions = make(map[structs.HostID]int, len(c.hosts))
 	for h := range instances.Hosts(r) {
-		next = append(next, candidate{})
-		n := &next[len(next)-1]
-		if o := old[h.ID]; o != nil {
-			*n = *o
+		i := len(c.positions)
+		if before, ok := oldPositions[h.ID]; ok {
+			c.hosts[i] = old[before]
 		}
-		if n.host != h {
-			c.setHost(n, h)
+		if c.positions[h.ID] = i; c.hosts[i].host != h {
+			c.setHost(i, h)
 		}
 	}
-	c.hosts = next
 	clear(c.held)
+	c.seenUsages = state.Follower[instances.HostUsage]{} // a new host may have an old usage
+	for i := range c.hosts {
+		c.setUsage(i, nil)
+	}
 }
 
 // setHost updates a candidate for a new version of its host.
-func (c *Cache) setHost(h *candidate, host *instances.Host) {
+func (c *Cache) setHost(i int, host *instances.Host) {
+	h := &c.hosts[i]
 	h.host = host
 	h.up, _ = host.Schedulable()
 	h.adjusted = host.Adjustment != nil && len(host.Adjustment.Inventories) > 0
 	h.group = c.groupOf(host.ID)
 	h.class = c.classNumber(h)
-	c.recount(h)
+	c.recount(i)
 }
 
 // classNumber returns the number of a host's class, and assigns one to a new class.
@@ -228,36 +215,25 @@ func (c *Cache) reclass() {
 	}
 }
 
-// refreshUsages updates the usage of the hosts. Both lists are in the order of host ids.
 func (c *Cache) refreshUsages(r state.Reader) {
-	i := 0
-	for u := range instances.HostUsages(r) {
-		for i < len(c.hosts) && c.hosts[i].usage != u && c.hosts[i].host.ID < u.HostID {
-			c.setUsage(&c.hosts[i], nil)
-			i++
+	for old, now := range instances.ChangedHostUsages(r, &c.seenUsages) {
+		if i, ok := c.positions[cmp.Or(now, old).HostID]; ok {
+			c.setUsage(i, now)
 		}
-		if i == len(c.hosts) {
-			break
-		}
-		if h := &c.hosts[i]; h.usage == u || h.host.ID == u.HostID {
-			c.setUsage(h, u)
-			i++
-		}
-	}
-	for ; i < len(c.hosts); i++ {
-		c.setUsage(&c.hosts[i], nil)
 	}
 }
 
-func (c *Cache) setUsage(h *candidate, u *instances.HostUsage) {
-	if h.usage != u {
+func (c *Cache) setUsage(i int, u *instances.HostUsage) {
+	if h := &c.hosts[i]; h.usage != u {
 		h.usage = u
-		c.recount(h)
+		c.recount(i)
 	}
 }
 
 // recount computes the load of a host from its usage and the settings.
-func (c *Cache) recount(h *candidate) {
+func (c *Cache) recount(i int) {
+	h := &c.hosts[i]
+	c.touch(i)
 	h.used, h.instances, h.building = instances.Resources{}, 0, 0
 	if h.usage != nil {
 		h.used, h.instances, h.building = h.usage.Used, int32(h.usage.Instances), int32(h.usage.Building)
@@ -274,13 +250,14 @@ func (c *Cache) plan(i int, r instances.Resources) {
 	h.instances++
 	h.building++
 	h.weigh()
+	c.touch(i)
 	c.planned = append(c.planned, i)
 }
 
 // resetPlanned removes the effect of plan.
 func (c *Cache) resetPlanned() {
 	for _, i := range c.planned {
-		c.recount(&c.hosts[i])
+		c.recount(i)
 		delete(c.held, c.hosts[i].host.ID)
 	}
 	c.planned = c.planned[:0]

@@ -13,14 +13,14 @@ const maxExample = 240
 // explain returns the number of hosts and how many of them each filter refused, with the reason for
 // one of them. It must be called before the request is planned on a host, because it runs live
 // filters again.
-func (s *Scheduler) explain(q *query, t *tally) *instances.Explanation {
+func (s *Scheduler) explain(q *query, found *survey) *instances.Explanation {
 	c := s.cache
 	x := &instances.Explanation{Hosts: len(c.hosts)}
 	for at, f := range c.filters {
-		if t.count[at] == 0 {
+		if found.counts[at] == 0 {
 			continue
 		}
-		h := &c.hosts[t.first[at]]
+		h := &c.hosts[found.first(at)]
 		why := ""
 		if c.verdict(q, h) == at {
 			why = q.reasons[h.class]
@@ -31,7 +31,7 @@ func (s *Scheduler) explain(q *query, t *tally) *instances.Explanation {
 		if len(example) > maxExample {
 			example = strings.ToValidUTF8(example[:maxExample-3], "") + "…"
 		}
-		x.Refused = append(x.Refused, instances.FilterCount{Filter: f.name(), Count: t.count[at], Example: example})
+		x.Refused = append(x.Refused, instances.FilterCount{Filter: f.name(), Count: found.counts[at], Example: example})
 	}
 	return x
 }

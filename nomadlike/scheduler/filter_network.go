@@ -45,17 +45,17 @@ func (networkFilter) why(q *query, h *candidate) string {
 
 // agents has the network agents of all hosts.
 type agents struct {
-	version <-chan struct{} // of the table that they were read from
-	hosts   int             // number of hosts at that time
+	version state.Version // of the table that they were read from
+	hosts   int           // number of hosts at that time
 	byHost  map[structs.HostID]*networks.Agent
 	alike   bool // every host has an agent that can carry tunnels
 }
 
-// refresh reads the agents again if they or the number of hosts have changed.
-func (a *agents) refresh(r state.Reader, hosts int) {
-	version := networks.AgentsWatch(r)
+// refresh reads the agents again if they or the number of hosts have changed, and reports that.
+func (a *agents) refresh(r state.Reader, hosts int) bool {
+	version := networks.AgentsVersion(r)
 	if version == a.version && hosts == a.hosts {
-		return
+		return false
 	}
 	*a = agents{version: version, hosts: hosts, byHost: map[structs.HostID]*networks.Agent{}, alike: true}
 	for agent := range networks.Agents(r) {
@@ -63,4 +63,5 @@ func (a *agents) refresh(r state.Reader, hosts int) {
 		a.alike = a.alike && agent.Carries(&networks.Network{Type: networks.TypeVXLAN})
 	}
 	a.alike = a.alike && len(a.byHost) >= hosts
+	return true
 }

@@ -67,14 +67,12 @@ func (g *serverGroup) soft() bool {
 }
 
 // weighMembers sets the raw weights of Nova's ServerGroupSoftAffinityWeigher and
-// ServerGroupSoftAntiAffinityWeigher for the feasible hosts. They are only valid for the current
-// request.
-func (c *Cache) weighMembers() {
-	g := &c.query.servers
+// ServerGroupSoftAntiAffinityWeigher. They are only valid for the current request.
+func (c *Cache) weighMembers(g *serverGroup) {
 	if !g.soft() {
 		return
 	}
-	for _, i := range c.feasible {
+	for i := range c.hosts {
 		h := &c.hosts[i]
 		n := float64(g.members[h.host.ID])
 		h.raw[weighSoftAffinity], h.raw[weighSoftAntiAffinity] = n, 0

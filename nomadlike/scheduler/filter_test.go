@@ -160,9 +160,10 @@ func TestComputeFilters(t *testing.T) {
 		c := NewCache()
 		s := settings.DefaultClusterSettings()
 		c.settings = &s
-		h := &candidate{host: hostNo(1)}
-		c.setUsage(h, u)
-		return h
+		c.hosts = []candidate{{host: hostNo(1)}}
+		c.dropSurveys()
+		c.setUsage(0, u)
+		return &c.hosts[0]
 	}
 	require.True(t, ioOpsFilter{}.pass(nil, loaded(func(u *instances.HostUsage) { u.Building = 7 })))
 	busy := loaded(func(u *instances.HostUsage) { u.Building = 8 })

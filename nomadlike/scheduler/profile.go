@@ -47,6 +47,7 @@ type query struct {
 	servers   serverGroup
 	scheduler *Scheduler
 	rules     hardware.Rules // set if the request has Hardware
+	live      []placedLive   // the live filters that apply
 }
 
 // query parses a request. The result is valid until the next call.
@@ -60,6 +61,7 @@ func (s *Scheduler) query(r *Request) *query {
 		q.rules = HardwareRules(s.reader)
 	}
 	q.servers = s.serverGroup(r)
+	q.live = s.cache.liveFilters(q)
 	return q
 }
 

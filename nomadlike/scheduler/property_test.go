@@ -184,6 +184,7 @@ func TestAgreesWithReference(t *testing.T) {
 			w.put(drawHost(t, i))
 		}
 		var old []state.Reader
+		var earlier []Request
 		for range rapid.IntRange(1, 8).Draw(t, "moments") {
 			for range rapid.IntRange(0, 3).Draw(t, "changes") {
 				mutate(t, w)
@@ -196,6 +197,11 @@ func TestAgreesWithReference(t *testing.T) {
 			var batch []Request
 			for i := range rapid.IntRange(1, 8).Draw(t, "requests") {
 				batch = append(batch, drawRequest(t, i))
+				if len(earlier) > 0 && chance(t, 2, "again") { // so that its survey is used again
+					batch[i] = rapid.SampledFrom(earlier).Draw(t, "earlier")
+					batch[i].InstanceID = small(i).InstanceID
+				}
+				earlier = append(earlier, batch[i])
 			}
 			checkMoment(t, r, cache, batch)
 		}
@@ -215,6 +221,7 @@ func checkMoment(t *rapid.T, r state.Reader, cache *Cache, batch []Request) {
 	again, err := New(r, rand.New(rand.NewPCG(seed, seed)), cache)
 	require.NoError(t, err)
 	for i := range batch {
+		verdicts := slices.Clone(cache.surveyFor(again.query(&batch[i])).verdicts)
 		p := again.place(&batch[i])
 		require.Equal(t, placements[i], p)
 		feasible := ref.feasible(&batch[i])
@@ -222,8 +229,10 @@ func checkMoment(t *rapid.T, r state.Reader, cache *Cache, batch []Request) {
 		for _, h := range feasible {
 			ids = append(ids, h.ID)
 		}
-		for _, j := range cache.feasible {
-			got = append(got, cache.hosts[j].host.ID)
+		for j, verdict := range verdicts {
+			if verdict == passes {
+				got = append(got, cache.hosts[j].host.ID)
+			}
 		}
 		require.Equal(t, ids, got)
 		checkExplanation(t, p, len(ref.hosts), len(feasible))

@@ -9,9 +9,9 @@
 //
 // Most properties of a host do not change with its load. They are hashed into the host's class
 // (ClassOf). For each class and kind of request (profile), the result of the filters that read only
-// these properties is cached. For each host, the scheduler then needs one lookup and the few
-// filters that depend on the load, on an array without pointers to follow (Cache). This keeps the
-// cost of a placement low with thousands of hosts.
+// these properties is cached. For each kind of request, the verdicts and weights of all hosts are kept,
+// and computed again only for the hosts that change (survey). So the cost of most placements hardly
+// depends on the number of hosts.
 package scheduler
 
 import (
@@ -64,11 +64,11 @@ func (s *Scheduler) Place(requests []Request) []instances.Placement {
 func (s *Scheduler) place(r *Request) instances.Placement {
 	p := instances.Placement{EvaluationID: r.EvaluationID, InstanceID: r.InstanceID, OperationID: r.OperationID}
 	q := s.query(r)
-	tally := s.survey(q)
-	if len(s.cache.feasible) < len(s.cache.hosts) || len(s.cache.hosts) == 0 {
-		p.Explanation = s.explain(q, tally)
+	found := s.cache.surveyFor(q)
+	if found.counts[passes] < len(s.cache.hosts) || len(s.cache.hosts) == 0 {
+		p.Explanation = s.explain(q, found)
 	}
-	if i := s.best(); i >= 0 {
+	if i := found.best(s.cache, q, s.rng); i >= 0 {
 		c := &s.cache.hosts[i]
 		p.HostID = c.host.ID
 		if r.Hardware != nil {
@@ -100,43 +100,4 @@ func (s *Scheduler) hostOf(id structs.InstanceID) structs.HostID {
 		return ins.HostID
 	}
 	return ""
-}
-
-// tally has, by position of the filter, the number of hosts that each filter refused, and the index
-// of the first one.
-type tally struct {
-	count [maxFilters]int
-	first [maxFilters]int
-}
-
-// survey fills the cache's list of feasible hosts with those that pass all filters. A refused host
-// counts for the first filter that refuses it.
-func (s *Scheduler) survey(q *query) *tally {
-	c := s.cache
-	t := &c.tally
-	*t = tally{}
-	c.feasible = c.feasible[:0]
-	live := c.liveFilters(q)
-	for i := range c.hosts {
-		h := &c.hosts[i]
-		at := c.verdict(q, h)
-		for _, l := range live {
-			if l.at >= at {
-				break
-			}
-			if !l.filter.pass(q, h) {
-				at = l.at
-				break
-			}
-		}
-		if at == passes {
-			c.feasible = append(c.feasible, int32(i))
-			continue
-		}
-		if t.count[at] == 0 {
-			t.first[at] = i
-		}
-		t.count[at]++
-	}
-	return t
 }

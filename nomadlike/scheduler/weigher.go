@@ -91,91 +91,47 @@ func (h *candidate) weigh() {
 }
 
 // scale converts the raw values of a weigher into its part of a host's weight: (value - low) *
-// factor.
+// factor. It is zero for a weigher that does not count.
 type scale struct {
-	weigher     int
 	low, factor float64
 	span        float64 // difference between the highest and the lowest value; factor is the multiplier divided by it
 }
 
-// scales returns the scales for the feasible hosts. Each weigher's values are mapped to the range
-// from 0 to 1 and multiplied by its multiplier. Weighers with the same value for all hosts are left
-// out.
-func (c *Cache) scales() []scale {
-	c.scaled = c.scaled[:0]
+type scales [weigherCount]scale
+
+// scalesFor returns the scales for the feasible hosts. Each weigher's values are mapped to the range
+// from 0 to 1 and multiplied by its multiplier. Weighers with the same value for all hosts do not count.
+// One whose values all count as 0 keeps its old scale, which gives the same weights and saves computing
+// them again each time that the last build ends.
+func (c *Cache) scalesFor(q *query, feasible *summary, old scales) (out scales) {
 	for w, m := range c.multipliers {
-		if m == 0 && !c.groups.weighed || w >= weighSoftAffinity && !c.query.servers.soft() {
-			continue
-		}
-		low, high := math.Inf(1), math.Inf(-1)
-		for _, i := range c.feasible {
-			v := c.hosts[i].raw[w]
-			low, high = min(low, v), max(high, v)
-		}
+		low, high := feasible.low[w], feasible.high[w]
 		if weighers[w].fromZero {
-			low, high = 0, max(high, 0)
+			low = 0
 		}
-		if high > low {
-			c.scaled = append(c.scaled, scale{w, low, m / (high - low), high - low})
+		switch {
+		case m == 0 && !c.groups.weighed, w >= weighSoftAffinity && !q.servers.soft():
+		case high > low:
+			out[w] = scale{low, m / (high - low), high - low}
+		case weighers[w].fromZero:
+			out[w] = old[w]
 		}
 	}
-	return c.scaled
+	return out
 }
 
-// weight returns the weight of a host with the multipliers of the settings.
-func (h *candidate) weight(scales []scale) float64 {
-	sum := 0.0
-	for _, s := range scales {
-		sum += float64(max(0, h.raw[s.weigher]-s.low) * s.factor)
-	}
-	return sum
-}
-
-// ownWeight returns the weight of a host with the multipliers of its aggregates, if they have any.
-func (h *candidate) ownWeight(scales []scale) float64 {
+// weight returns the weight of a host, with the multipliers of its aggregates if they have any.
+func (h *candidate) weight(scales *scales) (sum float64) {
 	own := h.group.multipliers
-	if own == nil {
-		return h.weight(scales)
-	}
-	sum := 0.0
-	for _, s := range scales {
-		sum += float64(max(0, h.raw[s.weigher]-s.low) * (own[s.weigher] / s.span))
+	for w := range scales {
+		s := &scales[w]
+		switch value := h.raw[w] - s.low; {
+		case s.span == 0 || value <= 0:
+		case own == nil:
+			sum += float64(value * s.factor)
+		default:
+			sum += float64(value * (own[w] / s.span))
+		}
 	}
 	return sum
-}
-
-// best returns the index of the feasible host with the highest weight, or -1 if there is none.
-// Among equal hosts it chooses randomly, so that schedulers that use the same state do not all
-// choose the same host.
-func (s *Scheduler) best() int {
-	c := s.cache
-	switch len(c.feasible) {
-	case 0:
-		return -1
-	case 1:
-		return int(c.feasible[0])
-	}
-	c.weighMembers()
-	scales := c.scales()
-	top := math.Inf(-1)
-	c.ties = c.ties[:0]
-	for _, i := range c.feasible {
-		var w float64
-		if c.groups.weighed {
-			w = c.hosts[i].ownWeight(scales)
-		} else {
-			w = c.hosts[i].weight(scales)
-		}
-		if w > top {
-			top = w
-			c.ties = c.ties[:0]
-		}
-		if w == top {
-			c.ties = append(c.ties, i)
-		}
-	}
-	if len(c.ties) == 1 {
-		return int(c.ties[0])
-	}
-	return int(c.ties[s.rng.IntN(len(c.ties))])
 }

@@ -15,8 +15,8 @@ type AnyTable interface {
 // Tables returns all registered tables.
 func Tables() []AnyTable {
 	var out []AnyTable
-	for _, t := range tables {
-		out = append(out, t.(AnyTable))
+	for _, name := range TableNames() {
+		out = append(out, tables[name].(AnyTable))
 	}
 	return out
 }
@@ -35,9 +35,7 @@ func (t *Table[T]) Name() string { return t.name }
 func (t *Table[T]) PutNew(tx *Txn, fill func(record any)) {
 	v := new(T)
 	fill(v)
-	if err := tx.now.tx.Insert(t.name, v); err != nil {
-		panic(err)
-	}
+	t.write(tx, join(t.id(v)), v)
 }
 
 func (t *Table[T]) Any(r Reader) any { return t.First(r, "id") }

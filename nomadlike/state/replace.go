@@ -1,10 +1,6 @@
 package state
 
-import (
-	"slices"
-
-	"github.com/hashicorp/go-memdb"
-)
+import "slices"
 
 // indexOffset is the name of the counter for IndexOffset.
 const indexOffset = "index-offset"
@@ -23,32 +19,19 @@ func IndexOffset(r Reader) uint64 {
 // readers take it for changed. Rollback cannot undo this.
 func (t *Txn) Replace(saved *Store, index uint64) {
 	offset := IndexOffset(t) + index - t.Index()
-	t.now.tx.Abort()
-	t.next, t.now = saved.db, view{tx: saved.db.Txn(true), index: index}
+	t.replaced, t.now.index, t.now.tables = true, index, slices.Clone(saved.newest.Load().tables)
 	counterTable.Put(t, &counter{Name: indexOffset, Last: int64(offset)})
-	for _, table := range tables {
-		table.touch(t)
+	for _, name := range TableNames() {
+		tables[name].touch(t)
 	}
 }
 
 // Replaced reports whether Replace was called. The hooks then get no changes, as after Restore.
-func (t *Txn) Replaced() bool { return t.next != nil }
+func (t *Txn) Replaced() bool { return t.replaced }
 
 func (t *Table[T]) touch(tx *Txn) {
-	for _, old := range slices.Collect(t.All(tx)) {
+	for old := range t.All(tx) {
 		v := *old
 		t.Put(tx, &v)
-	}
-}
-
-// replace switches to another database and fires all watches. The caller must hold mu.
-func (s *Store) replace(db *memdb.MemDB, index uint64) {
-	s.db, s.index = db, index
-	close(s.abandon)
-	s.abandon = make(chan struct{})
-	close(s.moved)
-	s.moved = make(chan struct{})
-	for _, f := range s.hooks {
-		f(s.index, nil)
 	}
 }

@@ -9,9 +9,9 @@ package state
 
 import (
 	"context"
+	"slices"
 	"sync"
-
-	"github.com/hashicorp/go-memdb"
+	"sync/atomic"
 )
 
 // Change is the change of one entity in a committed transaction. Before is nil for a new entity,
@@ -30,24 +30,19 @@ type Store struct {
 	// mu is held during a commit including its hooks. So the hooks for an index run before readers
 	// can see the next one.
 	mu      sync.Mutex
-	db      *memdb.MemDB
-	index   uint64
-	moved   chan struct{} // closed and replaced when index changes
-	abandon chan struct{} // closed and replaced by Restore, because watches of the old database no longer fire
+	newest  atomic.Pointer[view]
+	moved   chan struct{}            // closed and replaced by each commit
+	waiting []map[chan struct{}]bool // the watchers of each table
 	hooks   []CommitFunc
+
+	writing sync.Mutex // held by the open transaction
 }
 
 // NewStore returns an empty store with all the tables that were registered.
 func NewStore() *Store {
-	return &Store{db: newDB(), moved: make(chan struct{}), abandon: make(chan struct{})}
-}
-
-func newDB() *memdb.MemDB {
-	db, err := memdb.NewMemDB(schema)
-	if err != nil {
-		panic("state: " + err.Error()) // only a programming error can make the schema invalid
-	}
-	return db
+	s := &Store{moved: make(chan struct{}), waiting: make([]map[chan struct{}]bool, len(tables))}
+	s.newest.Store(&view{store: s, tables: make([]anyContent, len(tables))})
+	return s
 }
 
 // OnCommit registers f to be called after each commit. It must be called before the store is used.
@@ -58,18 +53,14 @@ func (s *Store) OnCommit(f CommitFunc) {
 }
 
 // Index returns the log index of the newest committed transaction.
-func (s *Store) Index() uint64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.index
-}
+func (s *Store) Index() uint64 { return s.Snapshot().Index() }
 
 // Wait waits until the store has reached index or ctx ends, and returns ctx's error in the second
 // case.
 func (s *Store) Wait(ctx context.Context, index uint64) error {
 	for {
 		s.mu.Lock()
-		at, moved := s.index, s.moved
+		at, moved := s.newest.Load().index, s.moved
 		s.mu.Unlock()
 		if at >= index {
 			return nil
@@ -86,25 +77,23 @@ func (s *Store) Wait(ctx context.Context, index uint64) error {
 func (s *Store) Snapshot() Reader {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return &view{tx: s.db.Txn(false), index: s.index, abandon: s.abandon}
+	return s.newest.Load()
 }
 
 // Txn is the write transaction. As a Reader it also returns its own uncommitted writes. It must be
 // used by one goroutine at a time.
 type Txn struct {
-	now     view
-	store   *Store
-	journal []Change     // writes in order, for Rollback and the hooks
-	next    *memdb.MemDB // the store's database after the commit, if Replace was called
+	now      view
+	journal  []Change // writes in order, for Rollback and the hooks
+	replaced bool
 }
 
 // Begin starts the transaction for the log entry at index. It blocks while another one is open. The
 // caller must end it with Commit or Abort.
 func (s *Store) Begin(index uint64) *Txn {
-	s.mu.Lock()
-	db := s.db
-	s.mu.Unlock()
-	return &Txn{now: view{tx: db.Txn(true), index: index}, store: s}
+	s.writing.Lock()
+	return &Txn{now: view{store: s, index: index, tables: slices.Clone(s.newest.Load().tables),
+		writer: serials.Add(1)}}
 }
 
 // SetIndex sets the log index for the following writes, so that a transaction can cover several log
@@ -117,17 +106,8 @@ func (t *Txn) Mark() int { return len(t.journal) }
 // Rollback undoes all writes since Mark returned mark. Package fsm uses it to undo a command that
 // failed.
 func (t *Txn) Rollback(mark int) {
-	for i := len(t.journal) - 1; i >= mark; i-- {
-		c := t.journal[i]
-		var err error
-		if c.Before == nil {
-			err = t.now.tx.Delete(c.Table, c.After)
-		} else {
-			err = t.now.tx.Insert(c.Table, c.Before)
-		}
-		if err != nil {
-			panic("state: rollback: " + err.Error())
-		}
+	for _, c := range slices.Backward(t.journal[mark:]) {
+		tables[c.Table].undo(t, c)
 	}
 	t.journal = t.journal[:mark]
 }
@@ -142,23 +122,32 @@ func (t *Txn) Undo(changes []Change) {
 
 // Commit makes the writes visible and calls the hooks.
 func (t *Txn) Commit() {
-	s := t.store
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	t.now.tx.Commit()
-	if t.next != nil {
-		s.replace(t.next, t.now.index)
-		return
-	}
-	if t.now.index > s.index {
-		s.index = t.now.index
-	}
-	close(s.moved)
-	s.moved = make(chan struct{})
-	for _, f := range s.hooks {
-		f(s.index, t.journal)
+	defer t.Abort()
+	s := t.now.store
+	if t.replaced {
+		s.publish(&t.now, t.now.index, nil)
+	} else {
+		s.publish(&t.now, max(t.now.index, s.newest.Load().index), t.journal)
 	}
 }
 
-// Abort discards the writes.
-func (t *Txn) Abort() { t.now.tx.Abort() }
+// publish makes the tables of m the newest state.
+func (s *Store) publish(m *view, index uint64, changes []Change) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := &view{store: s, index: index, tables: m.tables}
+	s.wakeWatchers(s.newest.Swap(now), now)
+	close(s.moved)
+	s.moved = make(chan struct{})
+	for _, f := range s.hooks {
+		f(index, changes)
+	}
+}
+
+// Abort discards the writes. It does nothing if the transaction has ended.
+func (t *Txn) Abort() {
+	if t.now.writer != 0 {
+		t.now.writer = 0
+		t.now.store.writing.Unlock()
+	}
+}

@@ -1,337 +1,263 @@
 package state
 
 import (
-	"encoding/binary"
-	"fmt"
 	"iter"
+	"maps"
 	"slices"
+	"sync/atomic"
 
-	"github.com/hashicorp/go-memdb"
-
+	"github.com/kilonova-cloud/kilonova/nomadlike/state/btree"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // entity is implemented by all stored records, through the embedded structs.Meta.
 type entity interface{ GetMeta() *structs.Meta }
 
-// Index is a secondary index of a table.
-//
-// Keys returns the components of an entity's key, or nil if the entity is not in the index. In the
-// stored key, a zero byte follows each component. So a scan for the first components does not find
-// keys that merely begin with the same letters. Entities with equal keys are sorted by their ids.
-type Index[T any] struct {
-	Name string
-	Keys func(*T) []string
-	// Lists returns several keys of an entity, and replaces Keys. A scan returns an entity once for
-	// each of its keys that match.
-	Lists func(*T) [][]string
-}
-
-// NewIndex returns an index for NewTable.
-func NewIndex[T any](name string, keys func(*T) []string) Index[T] {
-	return Index[T]{Name: name, Keys: keys}
-}
-
-// NewListIndex returns an index by the elements of a list, such as the addresses of a port.
-func NewListIndex[T any](name string, lists func(*T) [][]string) Index[T] {
-	return Index[T]{Name: name, Lists: lists}
-}
-
 // Table is one replicated table of entities of type T.
 type Table[T any] struct {
-	name string
-	id   func(*T) []string
+	name    string
+	number  int // its position in view.tables
+	id      func(*T) []string
+	indexes []Index[T]
 }
 
 // anyTable is a Table of any entity type.
 type anyTable interface {
 	tableName() string
-	empty(r Reader) bool
+	Len(r Reader) int
 	touch(tx *Txn)
-	persist(r Reader, enc encoder) error
-	restore(tx *memdb.Txn, dec decoder, n int) error
+	undo(tx *Txn, c Change)
+	persist(r Reader, w *snapshotWriter) error
+	restore(into *view, r *snapshotReader, n int) error
 }
 
-type encoder interface{ Encode(v any) error }
-type decoder interface{ Decode(v any) error }
-
-var (
-	schema = &memdb.DBSchema{Tables: map[string]*memdb.TableSchema{}}
-	tables []anyTable // sorted by name, so that equal states have equal snapshots
-)
+// tables has all tables by their names.
+var tables = map[string]anyTable{}
 
 // NewTable registers a table and includes it in snapshots. It must be called during the
 // initialization of a package. name and the codec tags of T are part of the snapshot format and
 // must never change. NewTable panics if the name is taken.
 func NewTable[T any](name string, id func(*T) []string, indexes ...Index[T]) *Table[T] {
-	if _, taken := schema.Tables[name]; taken {
+	if tables[name] != nil {
 		panic("state: table registered twice: " + name)
 	}
 	if _, ok := any(new(T)).(entity); !ok {
 		panic("state: the entity does not embed structs.Meta: " + name)
 	}
-	s := &memdb.TableSchema{Name: name, Indexes: map[string]*memdb.IndexSchema{
-		"id": {Name: "id", Unique: true, Indexer: indexer[T]{id}},
-	}}
-	for _, ix := range indexes {
-		s.Indexes[ix.Name] = &memdb.IndexSchema{Name: ix.Name, Unique: true, AllowMissing: true,
-			Indexer: ix.indexer(id)}
-	}
-	schema.Tables[name] = s
-	t := &Table[T]{name: name, id: id}
-	tables = append(tables, t)
-	slices.SortFunc(tables, func(a, b anyTable) int {
-		if a.tableName() < b.tableName() {
-			return -1
-		}
-		return 1
-	})
+	t := &Table[T]{name: name, number: len(tables), id: id, indexes: indexes}
+	tables[name] = t
 	return t
 }
 
-// withID appends the id to a secondary key, which makes the key unique and the order of the index
-// total.
-func withID[T any](keys, id func(*T) []string) func(*T) []string {
-	return func(v *T) []string {
-		k := keys(v)
-		if k == nil {
-			return nil
-		}
-		return append(k, id(v)...)
+// TableNames returns the names of all tables, sorted. They are the names used in snapshots.
+func TableNames() []string { return slices.Sorted(maps.Keys(tables)) }
+
+func (t *Table[T]) tableName() string { return t.name }
+
+// content is one version of a table. It does not change after its transaction has ended.
+type content[T any] struct {
+	version Version
+	rows    btree.Tree[*T] // by id
+	indexes []entries
+	writer  uint64 // number of the transaction that has made it
+	scans   int    // running in that transaction, which must not see its later writes
+}
+
+// anyContent is a content of any entity type.
+type anyContent interface {
+	contentVersion() Version
+	row(id string) any
+}
+
+func (c *content[T]) contentVersion() Version { return c.version }
+
+func (c *content[T]) row(id string) any {
+	if v := c.rows.Get(id); v != nil {
+		return v
 	}
+	return nil
+}
+
+// Version identifies the content of a table in a snapshot: every commit that changes the table changes
+// it. Caches compare it to find out whether they are stale. It is 0 for a table that was never written.
+type Version uint64
+
+// serials numbers versions and transactions. The numbers are of no use in another process.
+var serials atomic.Uint64
+
+// in returns the table's content in a view, or nil if it was never written.
+func (t *Table[T]) in(m *view) *content[T] {
+	c, _ := m.tables[t.number].(*content[T])
+	return c
+}
+
+// Version returns the version of the table. r must not be a Txn.
+func (t *Table[T]) Version(r Reader) Version { return r.view().version(t.number) }
+
+// Len returns the number of entities.
+func (t *Table[T]) Len(r Reader) int {
+	m := r.view()
+	m.watchTable(t.number)
+	if c := t.in(m); c != nil {
+		return c.rows.Len()
+	}
+	return 0
 }
 
 // Get returns the entity with the given id, or nil.
 func (t *Table[T]) Get(r Reader, id ...string) *T {
-	m := r.view()
-	ch, raw, err := m.tx.FirstWatch(t.name, "id", id)
-	if err != nil {
-		panic("state: " + err.Error()) // only a programming error gets here
+	m, key := r.view(), join(id)
+	m.watchRow(t.number, key)
+	if c := t.in(m); c != nil {
+		return c.rows.Get(key)
 	}
-	m.add(ch)
-	if raw == nil {
-		return nil
-	}
-	return raw.(*T)
+	return nil
 }
 
 // All iterates over all entities in the order of their ids.
 func (t *Table[T]) All(r Reader) iter.Seq[*T] { return t.Scan(r, "id") }
 
 // Scan iterates over the entities whose key in an index begins with the given components, in the
-// order of the keys. The index "id" is that of the ids.
+// order of the keys. The index "id" is that of the ids. In a transaction, a scan does not see the
+// writes that are made while it runs.
 func (t *Table[T]) Scan(r Reader, index string, prefix ...string) iter.Seq[*T] {
-	if prefix == nil {
-		prefix = []string{}
-	}
-	return func(yield func(*T) bool) {
-		m := r.view()
-		it, err := m.tx.Get(t.name, index+"_prefix", prefix)
-		if err != nil {
-			panic("state: " + err.Error())
-		}
-		m.add(it.WatchCh())
-		for raw := it.Next(); raw != nil; raw = it.Next() {
-			if !yield(raw.(*T)) {
-				return
-			}
-		}
-	}
+	keys := beginningWith(prefix)
+	return func(yield func(*T) bool) { t.scan(r.view(), index, keys, yield) }
+}
+
+// ScanFrom iterates over an index from the first key that is not below from.
+func (t *Table[T]) ScanFrom(r Reader, index string, from ...string) iter.Seq[*T] {
+	keys := btree.Range{From: join(from)}
+	return func(yield func(*T) bool) { t.scan(r.view(), index, keys, yield) }
 }
 
 // First returns the first entity of Scan, or nil.
-func (t *Table[T]) First(r Reader, index string, prefix ...string) *T {
-	for v := range t.Scan(r, index, prefix...) {
-		return v
-	}
-	return nil
+func (t *Table[T]) First(r Reader, index string, prefix ...string) (first *T) {
+	t.scan(r.view(), index, beginningWith(prefix), func(v *T) bool {
+		first = v
+		return false
+	})
+	return first
 }
 
-// ScanFrom iterates over an index from the first key that is not below from. A watching reader
-// watches all keys that begin with the first component of from, because memdb cannot watch a lower
-// bound.
-func (t *Table[T]) ScanFrom(r Reader, index string, from ...string) iter.Seq[*T] {
-	return func(yield func(*T) bool) {
-		m := r.view()
-		if m.watch != nil {
-			it, err := m.tx.Get(t.name, index+"_prefix", from[:1])
-			if err != nil {
-				panic("state: " + err.Error())
-			}
-			m.add(it.WatchCh())
-		}
-		it, err := m.tx.LowerBound(t.name, index, from)
-		if err != nil {
-			panic("state: " + err.Error())
-		}
-		for raw := it.Next(); raw != nil; raw = it.Next() {
-			if !yield(raw.(*T)) {
-				return
-			}
-		}
+// Count returns the number of entities that Scan returns for a secondary index. It is about a hundred
+// times as fast, because it does not read them.
+func (t *Table[T]) Count(r Reader, index string, prefix ...string) int {
+	m := r.view()
+	m.watchTable(t.number)
+	if c := t.in(m); c != nil {
+		return c.indexes[t.position(index)].Count(beginningWith(prefix))
 	}
+	return 0
 }
 
-// Version returns a channel that identifies the current content of the table: every change of the
-// table replaces it. Caches compare it to find out whether they are stale.
-func (t *Table[T]) Version(r Reader) <-chan struct{} {
-	it, err := r.view().tx.Get(t.name, "id_prefix", []string{})
-	if err != nil {
-		panic("state: " + err.Error())
+func (t *Table[T]) position(index string) int {
+	for i := range t.indexes {
+		if t.indexes[i].Name == index {
+			return i
+		}
 	}
-	return it.WatchCh()
+	panic("state: table " + t.name + " has no index " + index)
+}
+
+func (t *Table[T]) scan(m *view, index string, keys btree.Range, yield func(*T) bool) {
+	m.watchTable(t.number)
+	c := t.in(m)
+	if c == nil {
+		return
+	}
+	if c.writer == m.writer {
+		c.scans++
+		defer func() { c.scans-- }()
+	}
+	if index == "id" {
+		c.rows.Each(keys, func(_ btree.Key, v *T) bool { return yield(v) })
+		return
+	}
+	c.indexes[t.position(index)].Each(keys, func(entry btree.Key, _ struct{}) bool {
+		return yield(c.rows.Get(idIn(entry)))
+	})
 }
 
 // Put stores v and sets its log indexes. v must be a new entity or a copy, because readers share it
 // from now on.
 func (t *Table[T]) Put(tx *Txn, v *T) {
-	m := any(v).(entity).GetMeta()
-	old := t.Get(tx, t.id(v)...)
-	change := Change{Table: t.name, After: v}
-	m.CreateIndex = tx.now.index
-	if old != nil {
-		change.Before = old
-		m.CreateIndex = any(old).(entity).GetMeta().CreateIndex
+	m, change := any(v).(entity).GetMeta(), Change{Table: t.name, After: v}
+	created := tx.now.index
+	if old := t.write(tx, join(t.id(v)), v); old != nil {
+		change.Before, created = old, any(old).(entity).GetMeta().CreateIndex
 	}
-	m.ModifyIndex = tx.now.index
-	if err := tx.now.tx.Insert(t.name, v); err != nil {
-		panic("state: insert into " + t.name + ": " + err.Error())
-	}
+	m.CreateIndex, m.ModifyIndex = created, tx.now.index
 	tx.journal = append(tx.journal, change)
 }
 
 // Delete removes the entity with the given id and returns it, or nil if there is none.
 func (t *Table[T]) Delete(tx *Txn, id ...string) *T {
-	old := t.Get(tx, id...)
-	if old == nil {
+	if t.Get(tx, id...) == nil {
 		return nil
 	}
-	if err := tx.now.tx.Delete(t.name, old); err != nil {
-		panic("state: delete from " + t.name + ": " + err.Error())
-	}
+	old := t.write(tx, join(id), nil)
 	tx.journal = append(tx.journal, Change{Table: t.name, Before: old})
 	return old
 }
 
-// TableNames returns the names of all tables, sorted. They are the names used in snapshots.
-func TableNames() []string {
-	var names []string
-	for _, t := range tables {
-		names = append(names, t.tableName())
+func (t *Table[T]) undo(tx *Txn, c Change) {
+	if old, ok := c.Before.(*T); ok {
+		t.write(tx, join(t.id(old)), old)
+	} else {
+		t.write(tx, join(t.id(c.After.(*T))), nil)
 	}
-	return names
 }
 
-func (t *Table[T]) tableName() string { return t.name }
-
-func (t *Table[T]) empty(r Reader) bool {
-	for range t.All(r) {
-		return false
+// write stores an entity, or removes it if v is nil. It returns the previous one, or nil.
+func (t *Table[T]) write(tx *Txn, id string, v *T) (old *T) {
+	c := t.writable(&tx.now)
+	if v == nil {
+		old = c.rows.Delete(id)
+	} else {
+		old = c.rows.Set(id, v)
 	}
-	return true
+	for i := range t.indexes {
+		t.indexes[i].update(&c.indexes[i], id, old, v)
+	}
+	return old
 }
 
-func (x Index[T]) indexer(id func(*T) []string) memdb.Indexer {
-	if x.Lists == nil {
-		return indexer[T]{withID(x.Keys, id)}
+// writable returns a content that only the transaction of m reads, and that no scan is reading.
+func (t *Table[T]) writable(m *view) *content[T] {
+	old := t.in(m)
+	if old != nil && old.writer == m.writer && old.scans == 0 {
+		return old
 	}
-	return listIndexer[T]{indexer[T]{id}, x.Lists}
-}
-
-// listIndexer implements memdb.MultiIndexer. The embedded indexer has the key function of the ids.
-type listIndexer[T any] struct {
-	indexer[T]
-	lists func(*T) [][]string
-}
-
-func (x listIndexer[T]) FromObject(raw any) (bool, [][]byte, error) {
-	v, ok := raw.(*T)
-	if !ok {
-		return false, nil, fmt.Errorf("state: wrong type %T in table", raw)
-	}
-	var keys [][]byte
-	for _, k := range x.lists(v) {
-		keys = append(keys, joinKey(slices.Concat(k, x.keys(v))))
-	}
-	return len(keys) > 0, keys, nil
-}
-
-// indexer implements memdb.Indexer and memdb.PrefixIndexer with a key function.
-type indexer[T any] struct{ keys func(*T) []string }
-
-func (x indexer[T]) FromObject(raw any) (bool, []byte, error) {
-	v, ok := raw.(*T)
-	if !ok {
-		return false, nil, fmt.Errorf("state: wrong type %T in table", raw)
-	}
-	k := x.keys(v)
-	if k == nil {
-		return false, nil, nil
-	}
-	return true, joinKey(k), nil
-}
-
-func (x indexer[T]) FromArgs(args ...any) ([]byte, error) { return argKey(args) }
-
-func (x indexer[T]) PrefixFromArgs(args ...any) ([]byte, error) { return argKey(args) }
-
-func argKey(args []any) ([]byte, error) {
-	k, ok := args[0].([]string)
-	if !ok || len(args) != 1 {
-		return nil, fmt.Errorf("state: invalid key %v (want one []string)", args)
-	}
-	return joinKey(k), nil
-}
-
-// joinKey returns the stored form of a key (see Index).
-func joinKey(k []string) []byte {
-	n := 0
-	for _, s := range k {
-		n += len(s) + 1
-	}
-	b := make([]byte, 0, n)
-	for _, s := range k {
-		b = append(append(b, s...), 0)
-	}
-	return b
-}
-
-// Ascending returns a key component for a number that is not negative. It sorts like the number.
-func Ascending(n int64) string { return string(binary.BigEndian.AppendUint64(nil, uint64(n))) }
-
-// NewestFirst returns a key component for a time. Later times sort first.
-func NewestFirst(t structs.Time) string {
-	return string(binary.BigEndian.AppendUint64(nil, ^uint64(t)))
-}
-
-// persist writes the table to a snapshot: a tableHeader, then the entities in the order of their
-// ids.
-func (t *Table[T]) persist(r Reader, enc encoder) error {
-	n := 0
-	for range t.All(r) {
-		n++
-	}
-	if err := enc.Encode(tableHeader{t.name, n}); err != nil {
-		return err
-	}
-	for v := range t.All(r) {
-		if err := enc.Encode(v); err != nil {
-			return err
+	c := t.newContent(m)
+	if old != nil {
+		c.rows = old.rows.Clone()
+		for i := range old.indexes {
+			c.indexes[i] = old.indexes[i].Clone()
 		}
 	}
-	return nil
+	return c
 }
 
-// restore reads n entities from a snapshot.
-func (t *Table[T]) restore(tx *memdb.Txn, dec decoder, n int) error {
-	for range n {
-		v := new(T)
-		if err := dec.Decode(v); err != nil {
-			return fmt.Errorf("state: table %s: %w", t.name, err)
-		}
-		if err := tx.Insert(t.name, v); err != nil {
-			return fmt.Errorf("state: table %s: %w", t.name, err)
-		}
+// newContent empties the table in the view of a transaction.
+func (t *Table[T]) newContent(m *view) *content[T] {
+	c := &content[T]{version: Version(serials.Add(1)), indexes: make([]entries, len(t.indexes)), writer: m.writer}
+	m.tables[t.number] = c
+	return c
+}
+
+// Follower finds the changes of a table from one snapshot to the next, for a cache. The zero value has
+// seen an empty table. It keeps the entities that it has seen in memory.
+type Follower[T any] struct{ seen btree.Tree[*T] }
+
+// Changes iterates over the entities that differ from those that f has seen, in the order of their ids,
+// and yields the old and the new value. One of them may be nil. f has seen r as soon as Changes returns.
+// r may be older than the previous state, but must not be a Txn.
+func (t *Table[T]) Changes(r Reader, f *Follower[T]) iter.Seq2[*T, *T] {
+	old, now := f.seen, btree.Tree[*T]{}
+	if c := t.in(r.view()); c != nil {
+		now = c.rows
 	}
-	return nil
+	f.seen = now
+	return btree.Changes(&old, &now)
 }

@@ -133,6 +133,23 @@ func CanConnect(r state.Reader, h structs.HostID, name string) bool {
 	return false
 }
 
+// Connectivity follows what CanConnect reads, for a cache. The zero value has seen an empty state.
+type Connectivity struct{ own, shared state.Follower[Store] }
+
+// Changed reports whether CanConnect may answer differently for r than for the state of the last call.
+func (c *Connectivity) Changed(r state.Reader) (changed bool) {
+	for _, changes := range []iter.Seq2[*Store, *Store]{storeTable.Changes(r, &c.own),
+		sharedTable.Changes(r, &c.shared)} {
+		for old, now := range changes {
+			if changed = changed || old == nil || now == nil || old.Missing != now.Missing ||
+				old.Problem != now.Problem || old.Shared != now.Shared; changed {
+				break
+			}
+		}
+	}
+	return changed
+}
+
 // accountStores books the copies of two states of a volume. Either may be nil.
 func accountStores(tx *state.Txn, before, after *Volume) {
 	if before != nil && after != nil && before.PromisedGiB() == after.PromisedGiB() &&

@@ -101,11 +101,11 @@ func (w *Worker) Run(ctx context.Context, core Core, id structs.ServerID) {
 	for ctx.Err() == nil {
 		ws := state.NewWatchSet()
 		w.mu.Lock()
-		ws[w.ended] = struct{}{}
+		ended := w.ended
 		w.mu.Unlock()
 		pause := w.claimDue(ctx, core, core.Stale().Watching(ws), id, seen)
 		wait, cancel := context.WithTimeout(ctx, pause)
-		_ = ws.Wait(wait)
+		_ = ws.WaitOr(wait, ended)
 		cancel()
 	}
 }

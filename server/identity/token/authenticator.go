@@ -40,23 +40,12 @@ const (
 
 type tokenHash [sha256.Size]byte
 
-// cached is a verified token. If one of the watches fires, the user, a role or another object that
+// cached is a verified token. If its reads have changed, the user, a role or another object that
 // the token depends on may have changed, and the token is verified again. So a change takes effect
 // with its commit.
 type cached struct {
 	verified
-	watches []<-chan struct{}
-}
-
-func (c *cached) fresh() bool {
-	for _, ch := range c.watches {
-		select {
-		case <-ch:
-			return false
-		default:
-		}
-	}
-	return true
+	reads *state.WatchSet
 }
 
 // Authenticator verifies and signs tokens with the state of this server. It asks the leader only
@@ -114,7 +103,7 @@ func (a *Authenticator) verify(token string) (verified, error) {
 		case c.token.ExpiresAt <= now:
 			shard.Remove(hash)
 			return verified{}, errInvalid
-		case c.fresh():
+		case !c.reads.Changed():
 			return c.verified, nil
 		}
 	}
@@ -176,11 +165,7 @@ func check(st state.Reader, token string, now structs.Time) (*cached, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &cached{verified: verified{t, claimed}, watches: make([]<-chan struct{}, 0, len(ws))}
-	for ch := range ws {
-		c.watches = append(c.watches, ch)
-	}
-	return c, nil
+	return &cached{verified{t, claimed}, ws}, nil
 }
 
 // unseal decrypts a token or receipt. It returns nil unless one of the cluster's keys encrypted it.

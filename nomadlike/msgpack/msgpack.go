@@ -1,0 +1,89 @@
+// Package msgpack encodes everything that is replicated or sent over RPC.
+//
+// The format is what go-msgpack writes with sorted keys, so equal values have equal bytes on every
+// server. This package handles the common types several times as fast, and lets equal strings share their
+// memory. It passes other types, and any input that it would not have written itself, to go-msgpack. So
+// results and errors are always those of go-msgpack.
+package msgpack
+
+import (
+	"reflect"
+	"slices"
+	"sync"
+
+	"github.com/hashicorp/go-msgpack/v2/codec"
+)
+
+var handle = func() *codec.MsgpackHandle {
+	h := &codec.MsgpackHandle{}
+	h.Canonical = true
+	h.RawToString = true
+	h.WriteExt = true
+	return h
+}()
+
+var (
+	encoders        = sync.Pool{New: func() any { return new(encoder) }}
+	decoders        = sync.Pool{New: func() any { return NewDecoder(1 << 12) }}
+	libraryEncoders = sync.Pool{New: func() any { return codec.NewEncoderBytes(&[]byte{}, handle) }}
+	libraryDecoders = sync.Pool{New: func() any { return codec.NewDecoderBytes(nil, handle) }}
+)
+
+// maxBuffer is the size of the largest buffer that Encode keeps for its next call.
+const maxBuffer = 64 << 10
+
+// Encode returns the encoding of v.
+func Encode(v any) ([]byte, error) {
+	e := encoders.Get().(*encoder)
+	e.out, e.err = e.out[:0], nil
+	if e.any(v); cap(e.out) > maxBuffer {
+		return e.out, e.err
+	}
+	defer encoders.Put(e)
+	return slices.Clone(e.out), e.err
+}
+
+// Append appends the encoding of v to b.
+func Append(b []byte, v any) ([]byte, error) {
+	e := encoder{out: b}
+	e.any(v)
+	return e.out, e.err
+}
+
+// Decode decodes data into v, which then does not refer to data. It skips fields that v does not have,
+// because newer servers may send them.
+func Decode(data []byte, v any) error {
+	d := decoders.Get().(*Decoder)
+	defer decoders.Put(d)
+	return d.Decode(data, v)
+}
+
+// Decode is the function Decode with the strings that d remembers.
+func (d *Decoder) Decode(data []byte, v any) error {
+	if p := reflect.ValueOf(v); p.Kind() == reflect.Pointer && !p.IsNil() && p.Elem().IsZero() {
+		d.in, d.failed = data, false
+		d.value(layoutOf(p.Type().Elem()), p.Elem(), 0)
+		if d.in = nil; !d.failed {
+			return nil
+		}
+		p.Elem().SetZero()
+	}
+	return libraryDecode(data, v)
+}
+
+func libraryEncode(v any) (out []byte, err error) {
+	e := libraryEncoders.Get().(*codec.Encoder)
+	defer libraryEncoders.Put(e)
+	e.ResetBytes(&out)
+	err = e.Encode(v)
+	e.ResetBytes(&[]byte{})
+	return out, err
+}
+
+func libraryDecode(data []byte, v any) error {
+	d := libraryDecoders.Get().(*codec.Decoder)
+	defer libraryDecoders.Put(d)
+	d.ResetBytes(data)
+	defer d.ResetBytes(nil)
+	return d.Decode(v)
+}

@@ -1,0 +1,113 @@
+package scheduler
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// maxSurveys is the number of kinds of request whose surveys are kept. One needs about 60 bytes for each
+// host.
+const maxSurveys = 128
+
+// kind has everything that the filters read of a request whose survey is kept.
+type kind struct {
+	profile   *profile
+	resources instances.Resources
+	needs     string // the stores, and the types of the networks
+}
+
+// kindOf returns the kind of a request, and the hosts that it judges differently from others of its
+// kind. It returns false if the request's survey cannot be kept.
+func (c *Cache) kindOf(q *query) (k kind, exceptions []structs.HostID, ok bool) {
+	needs := c.signature[:0]
+	for _, l := range q.live {
+		// INVARIANT: a filter that is named here reads only the kind, and what the candidate has. Or
+		// Cache.refresh follows what else it reads.
+		switch l.filter.(type) {
+		case placementCapacity, computeFilter, computeCapabilitiesFilter, metricsFilter, ioOpsFilter,
+			numInstancesFilter, aggregateIoOps, aggregateNumInstances:
+		case networkFilter:
+			for _, n := range q.Networks {
+				needs = appendString(appendString(append(needs, 'n'), string(n.Type)), n.PhysicalNetwork)
+			}
+		case volumeStoreFilter:
+			needs = appendStrings(append(needs, 'v'), q.Stores)
+		case avoidHosts:
+			exceptions = append(exceptions, q.Avoid...)
+		case differentHostFilter:
+			exceptions = append(exceptions, q.hints.differentHosts...)
+		case antiAffinityFilter:
+			exceptions = slices.AppendSeq(exceptions, maps.Keys(q.servers.members))
+		default:
+			return kind{}, nil, false
+		}
+	}
+	c.signature = needs
+	return kind{q.profile, q.Resources, string(needs)}, exceptions, q.extras == nil && !q.servers.soft()
+}
+
+// surveyFor returns the survey of a request. It is valid until the next call or change of the cache.
+func (c *Cache) surveyFor(q *query) *survey {
+	k, exceptions, ok := c.kindOf(q)
+	if !ok {
+		c.weighMembers(&q.servers)
+		c.scratch.rebuild(c, q)
+		return &c.scratch
+	}
+	s := c.surveys[k]
+	known := s != nil
+	if !known {
+		s = c.addSurvey(k)
+	}
+	changed := s.exceptions
+	s.exceptions = nil
+	for _, id := range exceptions {
+		if i, found := c.positions[id]; found {
+			s.exceptions = append(s.exceptions, i)
+		}
+	}
+	if !known || c.changes-s.seen > uint64(len(c.changed)) {
+		s.rebuild(c, q)
+	} else {
+		for _, host := range append(changed, s.exceptions...) {
+			s.update(c, q, host)
+		}
+		for ; s.seen < c.changes; s.seen++ {
+			s.update(c, q, c.changed[s.seen%uint64(len(c.changed))])
+		}
+	}
+	s.seen = c.changes
+	return s
+}
+
+// addSurvey adds an empty survey. If there are too many, it takes the memory of the one that is most out
+// of date.
+func (c *Cache) addSurvey(k kind) *survey {
+	s := &survey{}
+	if len(c.surveys) >= maxSurveys {
+		oldest := slices.MinFunc(slices.Collect(maps.Keys(c.surveys)), func(a, b kind) int {
+			return cmp.Compare(c.surveys[a].seen, c.surveys[b].seen)
+		})
+		s = c.surveys[oldest]
+		delete(c.surveys, oldest)
+	}
+	c.surveys[k] = s
+	return s
+}
+
+// touch notes that surveys must judge a host again.
+func (c *Cache) touch(host int) {
+	c.changed[c.changes%uint64(len(c.changed))] = host
+	c.changes++
+}
+
+// dropSurveys must be called after a change that concerns all hosts. An update costs about as much as
+// eight hosts do in a rebuild, so no more changes are remembered than are worth replaying.
+func (c *Cache) dropSurveys() {
+	clear(c.surveys)
+	c.changed = make([]int, 8+len(c.hosts)/8)
+}

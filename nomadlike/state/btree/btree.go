@@ -1,0 +1,194 @@
+// Package btree implements a copy-on-write B+ tree with string keys, for the tables of the state.
+//
+// It differs from the general libraries in what a million instances need: the keys of a node are one
+// compressed string without pointers, a tree is built from sorted items without searching, and two
+// versions of a tree are compared without visiting the nodes that they share.
+package btree
+
+import (
+	"slices"
+	"sync/atomic"
+)
+
+// The number of values in a leaf, and of children of another node. Only the root, and the last nodes
+// of a tree from Build, may have fewer than minItems.
+const (
+	maxItems = 32
+	minItems = maxItems / 4
+)
+
+// Tree maps keys to values. The zero value is an empty tree. Any number of goroutines may read a tree
+// that is not written any more.
+type Tree[V comparable] struct {
+	root  *node[V]
+	len   int
+	owner uint64 // of the nodes that no other tree has; 0 until the first write
+}
+
+// node is a leaf with a value for each key, or has one child more than keys. Key i is then above the
+// keys below child i, and not above those below child i+1.
+type node[V comparable] struct {
+	keys     keys
+	values   []V
+	children []*node[V]
+	owner    uint64
+}
+
+var owners atomic.Uint64
+
+// Clone returns a tree with the same content, in constant time. t must not be written afterwards.
+func (t *Tree[V]) Clone() Tree[V] { return Tree[V]{root: t.root, len: t.len} }
+
+// Len returns the number of keys.
+func (t *Tree[V]) Len() int { return t.len }
+
+func (n *node[V]) size() int { return len(n.values) + len(n.children) }
+
+// childFor returns the position of the child below which key belongs.
+func (n *node[V]) childFor(key string) int {
+	i, found := n.keys.search(key)
+	if found {
+		return i + 1
+	}
+	return i
+}
+
+// Get returns the value of a key, or the zero value.
+func (t *Tree[V]) Get(key string) (v V) {
+	n := t.root
+	if n == nil {
+		return v
+	}
+	for n.children != nil {
+		n = n.children[n.childFor(key)]
+	}
+	if i, found := n.keys.search(key); found {
+		return n.values[i]
+	}
+	return v
+}
+
+// Set stores a value, and returns the one that it replaces or the zero value.
+func (t *Tree[V]) Set(key string, v V) (old V) {
+	if t.beginWrite(); t.root == nil {
+		t.root = &node[V]{}
+	}
+	if t.root, old = t.set(t.root, key, v); t.root.size() > maxItems {
+		t.root = t.replaceChildren(&node[V]{children: []*node[V]{t.root}}, 0, 1, t.root)
+	}
+	return old
+}
+
+func (t *Tree[V]) beginWrite() {
+	if t.owner == 0 {
+		t.owner = owners.Add(1)
+	}
+}
+
+// set returns the node that takes the place of n. It may have one item too many.
+func (t *Tree[V]) set(n *node[V], key string, v V) (_ *node[V], old V) {
+	if n.children != nil {
+		i := n.childFor(key)
+		child, old := t.set(n.children[i], key, v)
+		if child.size() > maxItems {
+			return t.replaceChildren(n, i, i+1, child), old
+		}
+		return t.setChild(n, i, child), old
+	}
+	i, found := n.keys.search(key)
+	if !found {
+		t.len++
+		return &node[V]{keys: n.keys.replace(i, i, Key{suffix: key}), values: replace(n.values, i, i, v),
+			owner: t.owner}, old
+	}
+	n = t.own(n)
+	old, n.values[i] = n.values[i], v
+	return n, old
+}
+
+// Delete removes a key, and returns its value or the zero value.
+func (t *Tree[V]) Delete(key string) (old V) {
+	if t.root == nil {
+		return old
+	}
+	t.beginWrite()
+	if t.root, old = t.delete(t.root, key); len(t.root.children) == 1 {
+		t.root = t.root.children[0]
+	}
+	return old
+}
+
+// delete returns the node that takes the place of n. It may have too few items.
+func (t *Tree[V]) delete(n *node[V], key string) (_ *node[V], old V) {
+	if n.children == nil {
+		i, found := n.keys.search(key)
+		if !found {
+			return n, old
+		}
+		t.len--
+		return &node[V]{keys: n.keys.replace(i, i+1), values: replace(n.values, i, i+1), owner: t.owner}, n.values[i]
+	}
+	i := n.childFor(key)
+	child, old := t.delete(n.children[i], key)
+	if n = t.setChild(n, i, child); child.size() >= minItems || len(n.children) == 1 {
+		return n, old
+	}
+	i = min(i, len(n.children)-2)
+	return t.replaceChildren(n, i, i+2, t.merge(n.children[i], n.keys.at(i), n.children[i+1])), old
+}
+
+// own returns n, or a copy of it if another tree may have it.
+func (t *Tree[V]) own(n *node[V]) *node[V] {
+	if n.owner == t.owner {
+		return n
+	}
+	return &node[V]{keys: n.keys, values: slices.Clone(n.values), children: slices.Clone(n.children), owner: t.owner}
+}
+
+func (t *Tree[V]) setChild(n *node[V], i int, child *node[V]) *node[V] {
+	if n.children[i] != child {
+		n = t.own(n)
+		n.children[i] = child
+	}
+	return n
+}
+
+// replaceChildren returns a node with child in place of the children of n from position i to before j.
+// A child that is too large is split.
+func (t *Tree[V]) replaceChildren(n *node[V], i, j int, child *node[V]) *node[V] {
+	if child.size() <= maxItems {
+		return &node[V]{keys: n.keys.replace(i, j-1), children: replace(n.children, i, j, child), owner: t.owner}
+	}
+	left, between, right := t.split(child)
+	return &node[V]{keys: n.keys.replace(i, j-1, between), children: replace(n.children, i, j, left, right),
+		owner: t.owner}
+}
+
+func (t *Tree[V]) split(n *node[V]) (left *node[V], between Key, right *node[V]) {
+	half := n.size() / 2
+	left, right = &node[V]{owner: t.owner}, &node[V]{keys: n.keys.slice(half, n.keys.n), owner: t.owner}
+	if n.children == nil {
+		left.keys = n.keys.slice(0, half)
+		left.values, right.values = slices.Clone(n.values[:half]), slices.Clone(n.values[half:])
+		return left, separator(n.keys.at(half-1), n.keys.at(half)), right
+	}
+	left.keys = n.keys.slice(0, half-1)
+	left.children, right.children = slices.Clone(n.children[:half]), slices.Clone(n.children[half:])
+	return left, n.keys.at(half - 1), right
+}
+
+func (t *Tree[V]) merge(left *node[V], between Key, right *node[V]) *node[V] {
+	var buffer list
+	all := left.keys.appendTo(buffer[:0], 0, left.keys.n)
+	if left.children != nil {
+		all = append(all, between)
+	}
+	return &node[V]{keys: pack(right.keys.appendTo(all, 0, right.keys.n)), owner: t.owner,
+		values: slices.Concat(left.values, right.values), children: slices.Concat(left.children, right.children)}
+}
+
+// replace is slices.Replace on a copy without spare capacity.
+func replace[E any](s []E, i, j int, others ...E) []E {
+	out := make([]E, 0, len(s)-(j-i)+len(others))
+	return append(append(append(out, s[:i]...), others...), s[j:]...)
+}

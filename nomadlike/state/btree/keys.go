@@ -1,0 +1,148 @@
+package btree
+
+import (
+	"encoding/binary"
+	"strings"
+)
+
+// Key is a key as a tree stores it, in two parts.
+type Key struct{ prefix, suffix string }
+
+func (k Key) String() string { return k.prefix + k.suffix }
+
+// Tail returns the last n bytes. It allocates only if they reach into the first part.
+func (k Key) Tail(n int) string { return k.from(k.len() - n).String() }
+
+func (k Key) len() int { return len(k.prefix) + len(k.suffix) }
+
+func (k Key) at(i int) byte {
+	if i < len(k.prefix) {
+		return k.prefix[i]
+	}
+	return k.suffix[i-len(k.prefix)]
+}
+
+// from returns the key without its first n bytes.
+func (k Key) from(n int) Key {
+	if n < len(k.prefix) {
+		return Key{k.prefix[n:], k.suffix}
+	}
+	return Key{suffix: k.suffix[n-len(k.prefix):]}
+}
+
+// until returns the first n bytes.
+func (k Key) until(n int) Key {
+	if n < len(k.prefix) {
+		return Key{prefix: k.prefix[:n]}
+	}
+	return Key{k.prefix, k.suffix[:n-len(k.prefix)]}
+}
+
+// commonLen returns the length of the prefix that two keys share.
+func commonLen(a, b Key) (n int) {
+	for most := min(a.len(), b.len()); n < most && a.at(n) == b.at(n); {
+		n++
+	}
+	return n
+}
+
+// separator returns the shortest key that is above low, and not above high.
+func separator(low, high Key) Key { return high.until(commonLen(low, high) + 1) }
+
+// keys has the sorted keys of a node in one string, which the garbage collector need not scan. The
+// string has n+1 offsets, the prefix that all keys share, and then the rest of each key.
+type keys struct {
+	data string
+	n    int
+}
+
+const offsetBytes = 4
+
+// offset returns where the rest of key i begins.
+func (k keys) offset(i int) int {
+	b := k.data[i*offsetBytes:][:offsetBytes]
+	return int(b[0]) | int(b[1])<<8 | int(b[2])<<16 | int(b[3])<<24
+}
+
+func (k keys) prefix() string {
+	if k.n == 0 {
+		return ""
+	}
+	return k.data[(k.n+1)*offsetBytes : k.offset(0)]
+}
+
+func (k keys) suffix(i int) string { return k.data[k.offset(i):k.offset(i+1)] }
+
+func (k keys) at(i int) Key { return Key{k.prefix(), k.suffix(i)} }
+
+// search returns the position of the first key that is not below key, and whether it is key.
+func (k keys) search(key string) (i int, found bool) {
+	prefix := k.prefix()
+	rest, ok := strings.CutPrefix(key, prefix)
+	if !ok && key < prefix {
+		return 0, false
+	} else if !ok {
+		return k.n, false
+	}
+	for end := k.n; i < end; {
+		middle := (i + end) / 2
+		switch order := strings.Compare(k.suffix(middle), rest); {
+		case order == 0:
+			return middle, true
+		case order < 0:
+			i = middle + 1
+		default:
+			end = middle
+		}
+	}
+	return i, false
+}
+
+// list is a buffer for the keys of two nodes.
+type list [2*maxItems + 1]Key
+
+// appendTo appends the keys from position i to before j.
+func (k keys) appendTo(all []Key, i, j int) []Key {
+	for prefix := k.prefix(); i < j; i++ {
+		all = append(all, Key{prefix, k.suffix(i)})
+	}
+	return all
+}
+
+// replace returns the keys with those from position i to before j replaced by others.
+func (k keys) replace(i, j int, others ...Key) keys {
+	var buffer list
+	return pack(k.appendTo(append(k.appendTo(buffer[:0], 0, i), others...), j, k.n))
+}
+
+// slice returns the keys from position i to before j.
+func (k keys) slice(i, j int) keys {
+	var buffer list
+	return pack(k.appendTo(buffer[:0], i, j))
+}
+
+// pack returns the stored form of sorted keys.
+func pack(all []Key) keys {
+	if len(all) == 0 {
+		return keys{}
+	}
+	shared := commonLen(all[0], all[len(all)-1])
+	var buffer [(len(list{}) + 1) * offsetBytes]byte
+	offsets, end := buffer[:0], (len(all)+1)*offsetBytes+shared
+	for _, k := range all {
+		offsets = binary.LittleEndian.AppendUint32(offsets, uint32(end))
+		end += k.len() - shared
+	}
+	var b strings.Builder
+	b.Grow(end)
+	b.Write(binary.LittleEndian.AppendUint32(offsets, uint32(end)))
+	write := func(k Key) {
+		b.WriteString(k.prefix)
+		b.WriteString(k.suffix)
+	}
+	write(all[0].until(shared))
+	for _, k := range all {
+		write(k.from(shared))
+	}
+	return keys{b.String(), len(all)}
+}

@@ -1,0 +1,129 @@
+package state
+
+import (
+	"encoding/binary"
+	"slices"
+	"strings"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/state/btree"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// Index is a secondary index of a table. It has the ids of entities, so a write that keeps an entity's
+// key leaves the index alone.
+//
+// Keys returns the components of an entity's key, or nil if the entity is not in the index. In the
+// stored key, a zero byte follows each component. So a scan for the first components does not find
+// keys that merely begin with the same letters. Entities with equal keys are sorted by their ids.
+type Index[T any] struct {
+	Name string
+	Keys func(*T) []string
+	// Lists returns several keys of an entity, and replaces Keys. A scan returns an entity once for
+	// each of its keys that match.
+	Lists func(*T) [][]string
+}
+
+// NewIndex returns an index for NewTable.
+func NewIndex[T any](name string, keys func(*T) []string) Index[T] {
+	return Index[T]{Name: name, Keys: keys}
+}
+
+// NewListIndex returns an index by the elements of a list, such as the addresses of a port.
+func NewListIndex[T any](name string, lists func(*T) [][]string) Index[T] {
+	return Index[T]{Name: name, Lists: lists}
+}
+
+// entries is the content of an Index. See entryOf for its keys.
+type entries = btree.Tree[struct{}]
+
+// keysOf returns the keys of an entity, which may be nil. one is the buffer for a single key.
+func (x *Index[T]) keysOf(v *T, one *[1][]string) [][]string {
+	switch {
+	case v == nil:
+		return nil
+	case x.Lists != nil:
+		return x.Lists(v)
+	}
+	if one[0] = x.Keys(v); one[0] == nil {
+		return nil
+	}
+	return one[:]
+}
+
+// update follows the change of an entity. old and now may be nil.
+func (x *Index[T]) update(tree *entries, id string, old, now *T) {
+	var buffers [2][1][]string
+	before, after := x.keysOf(old, &buffers[0]), x.keysOf(now, &buffers[1])
+	if slices.EqualFunc(before, after, slices.Equal) {
+		return
+	}
+	for _, key := range before {
+		tree.Delete(entryOf(key, id))
+	}
+	for _, key := range after {
+		tree.Set(entryOf(key, id), struct{}{})
+	}
+}
+
+// build returns the index of all entities of a table.
+func (x *Index[T]) build(rows []btree.Item[*T]) entries {
+	var all []btree.Item[struct{}]
+	var buffer [1][]string
+	for _, row := range rows {
+		for _, key := range x.keysOf(row.Value, &buffer) {
+			all = append(all, btree.Item[struct{}]{Key: entryOf(key, row.Key)})
+		}
+	}
+	slices.SortFunc(all, func(a, b btree.Item[struct{}]) int { return strings.Compare(a.Key, b.Key) })
+	return btree.Build(slices.Compact(all))
+}
+
+// entryEnd is the size of what follows the id in an entry: a zero byte, and the id's length in three.
+// No id is longer than that, because a log entry is not.
+const entryEnd = 4
+
+// entryOf returns the stored key for an entity in an index: its key, its id, and the length of the id.
+func entryOf(key []string, id string) string {
+	size := len(key) + len(id) + entryEnd
+	for _, component := range key {
+		size += len(component)
+	}
+	var b strings.Builder
+	b.Grow(size)
+	for _, component := range key {
+		b.WriteString(component)
+		b.WriteByte(0)
+	}
+	b.WriteString(id)
+	b.Write([]byte{0, byte(len(id) >> 16), byte(len(id) >> 8), byte(len(id))})
+	return b.String()
+}
+
+// idIn returns the id of a key from entryOf.
+func idIn(entry btree.Key) string {
+	end := entry.Tail(entryEnd)
+	n := int(end[1])<<16 | int(end[2])<<8 | int(end[3])
+	return entry.Tail(n + entryEnd)[:n]
+}
+
+// join returns the stored form of an id, or of the first components of a key.
+func join(components []string) string { return strings.Join(components, "\x00") }
+
+// beginningWith returns the range of the keys that begin with the given components.
+func beginningWith(prefix []string) btree.Range {
+	if len(prefix) == 0 {
+		return btree.Range{}
+	}
+	from := join(prefix)
+	return btree.Range{From: from, To: from + "\x01"}
+}
+
+// Ascending returns a key component for a number that is not negative. It sorts like the number.
+func Ascending(n int64) string {
+	var b [8]byte
+	binary.BigEndian.PutUint64(b[:], uint64(n))
+	return string(b[:])
+}
+
+// NewestFirst returns a key component for a time. Later times sort first.
+func NewestFirst(t structs.Time) string { return Ascending(^int64(t)) }

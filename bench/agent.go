@@ -5,108 +5,163 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"os/exec"
-	"path/filepath"
-	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
 )
 
-// agent is the process under load.
-type agent struct {
-	url string
-	dir string
-	cmd *exec.Cmd
+// setup is a program with its hosts.
+type setup struct {
+	bin    string
+	hosts  int
+	remote bool
 }
 
-func startAgent(ctx context.Context, bin string, hosts int) (*agent, error) {
-	dir, err := os.MkdirTemp("", "kilonova-bench-")
+func (s setup) String() string {
+	if s.remote {
+		return fmt.Sprintf("%s with %d hosts in another process", s.bin, s.hosts)
+	}
+	return fmt.Sprintf("%s with %d hosts", s.bin, s.hosts)
+}
+
+// agent has the processes under load.
+type agent struct {
+	setup
+	url, dir          string
+	addresses         [3]string // of HTTP, RPC and gossip
+	server, simulator *process  // simulator is nil unless the hosts are remote
+}
+
+func startAgent(ctx context.Context, s setup) (_ *agent, err error) {
+	a := &agent{setup: s}
+	if a.dir, err = os.MkdirTemp("", "kilonova-bench-"); err != nil {
+		return nil, err
+	}
+	if err = a.chooseAddresses(); err == nil {
+		err = a.startServer(ctx)
+	}
+	if err == nil && s.remote {
+		a.simulator, err = start(ctx, "hosts are registered", s.bin, "operator", "simulate",
+			"-hosts", strconv.Itoa(s.hosts), "-join", a.addresses[2])
+	}
 	if err != nil {
+		a.stop()
 		return nil, err
 	}
-	a := &agent{dir: dir}
-	a.cmd = exec.Command(bin, "agent", "-dev", "-driver", "fake", "-hosts", strconv.Itoa(hosts), "-data-dir", dir,
-		"-log-level", "warn",
-		"-http-addr", "127.0.0.1:0", "-rpc-addr", "127.0.0.1:0", "-serf-addr", "127.0.0.1:0")
-	out, err := a.cmd.StdoutPipe()
-	if err != nil {
-		return nil, err
-	}
-	a.cmd.Stderr = os.Stderr
-	if err := a.cmd.Start(); err != nil {
-		return nil, err
-	}
-	ready := make(chan string, 1)
-	go func() {
-		sc := bufio.NewScanner(out)
-		for sc.Scan() {
-			if _, rest, ok := strings.Cut(sc.Text(), "Kilonova is ready: "); ok {
-				url, _, _ := strings.Cut(rest, ",")
-				ready <- url
-			}
+	return a, nil
+}
+
+// chooseAddresses finds free ports. A server that restarts needs the same ones again.
+func (a *agent) chooseAddresses() error {
+	for i := range a.addresses {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			return err
 		}
-	}()
-	select {
-	case a.url = <-ready:
-		return a, nil
-	case <-time.After(30 * time.Second):
-		a.stop()
-		return nil, fmt.Errorf("the agent was not ready within 30 s")
-	case <-ctx.Done():
-		a.stop()
-		return nil, ctx.Err()
+		defer l.Close()
+		a.addresses[i] = l.Addr().String()
 	}
+	a.url = "http://" + a.addresses[0]
+	return nil
+}
+
+func (a *agent) startServer(ctx context.Context) (err error) {
+	hosts := a.hosts
+	if a.remote {
+		hosts = 0
+	}
+	a.server, err = start(ctx, "Kilonova is ready", a.bin, "agent", "-dev", "-driver", "fake",
+		"-hosts", strconv.Itoa(hosts), "-data-dir", a.dir, "-log-level", "warn",
+		"-http-addr", a.addresses[0], "-rpc-addr", a.addresses[1], "-serf-addr", a.addresses[2])
+	return err
 }
 
 func (a *agent) stop() {
-	_ = a.cmd.Process.Signal(syscall.SIGTERM)
-	_ = a.cmd.Wait()
+	a.simulator.end(syscall.SIGTERM)
+	a.server.end(syscall.SIGTERM)
 	_ = os.RemoveAll(a.dir)
 }
 
+// hostProcesses returns the drivers and the simulator.
+func (a *agent) hostProcesses() []int {
+	if a.simulator != nil {
+		return append(children(a.simulator.pid()), a.simulator.pid())
+	}
+	return children(a.server.pid())
+}
+
 // rss returns the agent's resident memory in MiB.
-func (a *agent) rss() int { return residentMiB(a.cmd.Process.Pid) }
+func (a *agent) rss() int { return residentMiB(a.server.pid()) }
 
-func (a *agent) driverRSS() int {
-	stats, _ := filepath.Glob("/proc/[0-9]*/status")
-	for _, s := range stats {
-		pid, err := strconv.Atoi(filepath.Base(filepath.Dir(s)))
-		if err == nil && field(s, "PPid:") == a.cmd.Process.Pid {
-			return residentMiB(pid)
-		}
+func (a *agent) hostsRSS() (mib int) {
+	for _, pid := range a.hostProcesses() {
+		mib += residentMiB(pid)
 	}
-	return 0
+	return mib
 }
 
-func residentMiB(pid int) int { return field(fmt.Sprintf("/proc/%d/status", pid), "VmRSS:") / 1024 }
+// processorTimes are those of the agent, of the processes of its hosts, and of this program.
+type processorTimes struct{ agent, hosts, load time.Duration }
 
-func field(path, name string) int {
-	b, err := os.ReadFile(path)
+func (a *agent) processorTimes() processorTimes {
+	t := processorTimes{agent: processorTime(a.server.pid()), load: processorTime(os.Getpid())}
+	for _, pid := range a.hostProcesses() {
+		t.hosts += processorTime(pid)
+	}
+	return t
+}
+
+// since returns the times for each of n requests.
+func (t processorTimes) since(before processorTimes, n int) processorTimes {
+	each := func(d time.Duration) time.Duration { return (d / time.Duration(n)).Round(time.Microsecond) }
+	return processorTimes{each(t.agent - before.agent), each(t.hosts - before.hosts), each(t.load - before.load)}
+}
+
+func (t processorTimes) String() string {
+	return fmt.Sprintf("agent %v, driver or simulator %v, load %v", t.agent, t.hosts, t.load)
+}
+
+// process is a running program.
+type process struct{ cmd *exec.Cmd }
+
+// startWithin is long enough for a large state, and for many hosts.
+const startWithin = 10 * time.Minute
+
+// start runs a program, and waits until it prints a line with the text ready.
+func start(ctx context.Context, ready, bin string, args ...string) (*process, error) {
+	p := &process{exec.Command(bin, args...)}
+	p.cmd.Stderr = os.Stderr
+	out, err := p.cmd.StdoutPipe()
+	if err == nil {
+		err = p.cmd.Start()
+	}
 	if err != nil {
-		return 0
+		return nil, err
 	}
-	for line := range strings.Lines(string(b)) {
-		if rest, ok := strings.CutPrefix(line, name); ok {
-			n, _ := strconv.Atoi(strings.Fields(rest)[0])
-			return n
+	ctx, cancel := context.WithTimeout(ctx, startWithin)
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { _ = p.cmd.Process.Kill() })()
+	for lines := bufio.NewScanner(out); lines.Scan(); {
+		if strings.Contains(lines.Text(), ready) {
+			go func() { _, _ = io.Copy(io.Discard, out) }()
+			return p, nil
 		}
 	}
-	return 0
+	return nil, fmt.Errorf("%s %s did not become ready: %v", bin, args[0], p.cmd.Wait())
 }
 
-func describeMachine(w io.Writer) {
-	model := "unknown processor"
-	if b, err := os.ReadFile("/proc/cpuinfo"); err == nil {
-		for line := range strings.Lines(string(b)) {
-			if rest, ok := strings.CutPrefix(line, "model name\t: "); ok {
-				model = strings.TrimSpace(rest)
-				break
-			}
-		}
+func (p *process) pid() int { return p.cmd.Process.Pid }
+
+func (p *process) kill() { p.end(os.Kill) }
+
+// end sends a signal and waits for the exit. p may be nil.
+func (p *process) end(signal os.Signal) {
+	if p != nil {
+		_ = p.cmd.Process.Signal(signal)
+		_ = p.cmd.Wait()
 	}
-	mem := field("/proc/meminfo", "MemTotal:") / 1024 / 1024
-	_, _ = fmt.Fprintf(w, "machine: %d cores, %s, %d GiB, %s\n", runtime.NumCPU(), model, mem, runtime.Version())
 }

@@ -8,47 +8,38 @@ import (
 	"slices"
 )
 
-// setup is one side of a comparison.
-type setup struct {
-	bin   string
-	hosts int
-}
-
-// compare prints the ratio of two rates of creates. The speed of a shared machine changes from
-// minute to minute, so it measures in pairs, in alternating order, and reports the median.
-func compare(ctx context.Context, subject, base setup, n, c, rounds int) error {
+// compare prints the ratio of the agent's processor time per create in two setups. The speed of a shared
+// machine changes from minute to minute, so it measures in pairs, in alternating order, and reports the
+// median.
+func compare(ctx context.Context, o options) error {
 	describeMachine(os.Stdout)
-	fmt.Printf("%s with %d hosts against %s with %d hosts; %d instances, %d concurrent clients\n",
-		subject.bin, subject.hosts, base.bin, base.hosts, n, c)
-	sides, ratios := [2]setup{subject, base}, make([]float64, rounds)
-	for round := range rounds {
-		var rates [2]float64
+	fmt.Printf("%s against %s; %d instances, %d concurrent clients\n", o.setup, o.base, o.n, o.clients)
+	sides, ratios := [2]setup{o.setup, o.base}, make([]float64, o.rounds)
+	for round := range o.rounds {
+		var c [2]created
 		for _, i := range []int{round % 2, 1 - round%2} {
 			var err error
-			if rates[i], err = sides[i].measure(ctx, n, c); err != nil {
+			o.setup = sides[i]
+			if c[i], err = measure(ctx, o); err != nil {
 				return err
 			}
 		}
-		ratios[round] = rates[0] / rates[1]
-		fmt.Printf("%6.0f /s against %6.0f /s: %.2f\n", rates[0], rates[1], ratios[round])
+		ratios[round] = float64(c[0].agent) / float64(c[1].agent)
+		fmt.Printf("%v (%.0f /s) against %v (%.0f /s): %.2f\n", c[0].agent, c[0].perSecond, c[1].agent, c[1].perSecond,
+			ratios[round])
 	}
 	slices.Sort(ratios)
-	fmt.Printf("median %.2f, middle half %.2f to %.2f\n", (ratios[(rounds-1)/2]+ratios[rounds/2])/2,
-		ratios[rounds/4], ratios[rounds-1-rounds/4])
+	fmt.Printf("processor time per create: median ratio %.2f, middle half %.2f to %.2f\n",
+		(ratios[(o.rounds-1)/2]+ratios[o.rounds/2])/2, ratios[o.rounds/4], ratios[o.rounds-1-o.rounds/4])
 	return nil
 }
 
-// measure returns the creates per second of a new agent, from POST to ACTIVE.
-func (s setup) measure(ctx context.Context, n, c int) (float64, error) {
-	a, err := startAgent(ctx, s.bin, s.hosts)
+// measure creates the instances in a new agent.
+func measure(ctx context.Context, o options) (created, error) {
+	a, l, err := prepare(ctx, o, io.Discard)
 	if err != nil {
-		return 0, err
+		return created{}, err
 	}
 	defer a.stop()
-	l := a.load(c, io.Discard)
-	if err := l.login(ctx); err != nil {
-		return 0, err
-	}
-	_, perSecond, err := l.create(ctx, n, c)
-	return perSecond, err
+	return l.create(ctx, a)
 }

@@ -9,12 +9,11 @@ import (
 func (l *load) watchIdle(ctx context.Context, a *agent, d time.Duration) error {
 	const samples = 6
 	for i := time.Duration(1); d > 0 && i <= samples; i++ {
-		select {
-		case <-time.After(d / samples):
-			l.printf("idle for %v: agent %d MiB, driver %d MiB\n", i*d/samples, a.rss(), a.driverRSS())
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := sleep(ctx, d/samples); err != nil {
+			return err
 		}
+		l.printf("idle for %v: agent %d MiB, hosts %d MiB; processor time in all: %s\n", i*d/samples, a.rss(),
+			a.hostsRSS(), a.processorTimes())
 	}
 	return nil
 }

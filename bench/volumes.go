@@ -9,51 +9,49 @@ import (
 
 const volumesPath = "/volume/v3/volumes"
 
-// volumeRound creates n volumes, attaches each to an instance of its own, detaches and deletes them.
-func (l *load) volumeRound(ctx context.Context, n, c int) error {
-	if _, err := l.do(ctx, "PUT", "/volume/v3/os-quota-sets/"+l.project,
-		object{"quota_set": object{"volumes": -1, "gigabytes": -1}}, nil, http.StatusOK); err != nil {
-		return err
-	}
-	instances, _, err := l.create(ctx, n, c)
+// volumeRound creates a volume for each instance, attaches, detaches and deletes them.
+func (l *load) volumeRound(ctx context.Context, a *agent) error {
+	l.volume = false
+	instances, err := l.create(ctx, a)
 	if err != nil {
 		return err
 	}
-	ids := make([]string, n)
-	attachments := func(i int) string { return "/compute/v2.1/servers/" + instances[i] + "/os-volume_attachments" }
+	ids := make([]string, l.n)
+	attachments := func(i int) string { return "/compute/v2.1/servers/" + instances.ids[i] + "/os-volume_attachments" }
+	send := func(i int, method, path string, body, into any, want int) error {
+		_, err := l.doAs(ctx, l.tenants[i%len(l.tenants)].token, method, path, body, into, want)
+		return err
+	}
 	for _, phase := range []struct {
 		name, during string
 		request      func(i int) error
 	}{
 		{"create", "creating", func(i int) error {
-			var out struct{ Volume struct{ ID string } }
-			_, err := l.do(ctx, "POST", volumesPath, object{"volume": object{"size": 1}}, &out, http.StatusAccepted)
+			var out struct{ Volume identified }
+			err := send(i, "POST", volumesPath, object{"volume": object{"size": 1}}, &out, http.StatusAccepted)
 			ids[i] = out.Volume.ID
 			return err
 		}},
 		{"attach", "attaching", func(i int) error {
-			_, err := l.do(ctx, "POST", attachments(i), object{"volumeAttachment": object{"volumeId": ids[i]}}, nil,
+			return send(i, "POST", attachments(i), object{"volumeAttachment": object{"volumeId": ids[i]}}, nil,
 				http.StatusOK)
-			return err
 		}},
 		{"detach", "detaching", func(i int) error {
-			_, err := l.do(ctx, "DELETE", attachments(i)+"/"+ids[i], nil, nil, http.StatusAccepted)
-			return err
+			return send(i, "DELETE", attachments(i)+"/"+ids[i], nil, nil, http.StatusAccepted)
 		}},
 		{"delete", "deleting", func(i int) error {
-			_, err := l.do(ctx, "DELETE", volumesPath+"/"+ids[i], nil, nil, http.StatusAccepted)
-			return err
+			return send(i, "DELETE", volumesPath+"/"+ids[i], nil, nil, http.StatusAccepted)
 		}},
 	} {
 		start := time.Now()
-		took, _, err := each(n, c, phase.request)
+		took, _, err := each(l.n, l.clients, phase.request)
 		if err == nil {
 			err = l.waitVolumes(ctx, phase.during)
 		}
 		if err != nil {
 			return err
 		}
-		l.printf("%s volume, to its end %8.0f /s   %s\n", phase.name, float64(n)/time.Since(start).Seconds(),
+		l.printf("%s volume, to its end %8.0f /s   %s\n", phase.name, float64(l.n)/time.Since(start).Seconds(),
 			percentiles(took))
 	}
 	return nil
@@ -64,16 +62,15 @@ func (l *load) volumeRound(ctx context.Context, n, c int) error {
 func (l *load) waitVolumes(ctx context.Context, status string) error {
 	for end := time.Now().Add(l.timeout); time.Now().Before(end); {
 		var page struct{ Volumes []shown }
-		if _, err := l.do(ctx, "GET", volumesPath+"?limit=1&status="+status, nil, &page, http.StatusOK); err != nil {
+		path := volumesPath + "?all_tenants=1&limit=1&status=" + status
+		if _, err := l.do(ctx, "GET", path, nil, &page, http.StatusOK); err != nil {
 			return err
 		}
 		if len(page.Volumes) == 0 {
 			return nil
 		}
-		select {
-		case <-time.After(lookEvery):
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := sleep(ctx, lookEvery); err != nil {
+			return err
 		}
 	}
 	return fmt.Errorf("a volume is still %s after %v", status, l.timeout)

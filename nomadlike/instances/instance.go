@@ -132,7 +132,7 @@ type Instance struct {
 	// of the image's bytes: the host's cache keeps them while the instance lives, the image itself
 	// may be deleted
 	ImageSHA512    string                `codec:"imgs"`
-	ImageProps     map[string]string     `codec:"imgp"` // copy taken at build
+	ImageProps     map[string]string     `codec:"imgp" shared:"true"` // copy taken at build
 	ImageMinDisk   int64                 `codec:"imgd"`
 	KeyName        string                `codec:"key"`
 	PublicKeys     []string              `codec:"pubk"`

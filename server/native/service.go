@@ -75,6 +75,8 @@ func (s *service) routes() []httpapi.Route {
 		{Method: http.MethodDelete, Path: "/agent/members/{name}", Rule: admin("kilonova:agent:force_leave"),
 			Status: http.StatusNoContent, Handler: forceLeave},
 		{Method: get, Path: "/agent/health", Rule: httpapi.Anyone, Handler: health},
+		{Method: get, Path: "/agent/pprof/{name}", Rule: admin("kilonova:agent:profile"), Query: profileQuery,
+			Handler: profile, Raw: true},
 		{Method: http.MethodPut, Path: "/agent/join", Rule: admin("kilonova:agent:join"), Body: joinSchema,
 			Handler: join},
 		{Method: get, Path: "/status/leader", Rule: admin("kilonova:status:show"), Handler: leader},

@@ -89,6 +89,7 @@ type replayed map[uint64]state.Reader
 
 func (w *world) replay(log []*raft.Log) replayed {
 	store := state.NewStore()
+	store.KeepDecoded(1) // packing must have no effect, and the servers have too few entities for it
 	store.OnCommit(func(index uint64, changes []state.Change) {
 		for _, c := range changes {
 			w.verify(appliedOnce, atIndex(index, checkChange(c)))

@@ -46,6 +46,7 @@ var forbiddenImports = []string{"math/rand", "math/rand/v2", "crypto/rand", "os"
 var excusedImports = map[string]string{
 	"nomadlike/scheduler/scheduler.go imports math/rand/v2": "only a worker places instances, with a generator " +
 		"that it makes itself",
+	"nomadlike/state/restore.go imports runtime": "the number of processors decides only how fast a restore is",
 }
 
 // forbiddenCalls are nondeterministic functions of packages that may be imported.

@@ -41,6 +41,7 @@ type effect struct {
 // replay applies a log to an empty state, adds its effects to seen, and returns its history.Hash.
 func replay(t *testing.T, log []fsmtest.Entry, seen map[effect]bool) []byte {
 	store, sum, changed := state.NewStore(), sha256.New(), map[string]bool{}
+	store.KeepDecoded(len(log) % 3) // packing must have no effect
 	store.OnCommit(func(_ uint64, changes []state.Change) {
 		clear(changed)
 		for _, c := range changes {

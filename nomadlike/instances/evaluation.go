@@ -76,7 +76,7 @@ var evaluationTable = state.NewTable("evaluations", func(v *Evaluation) []string
 		}
 		return []string{}
 	}),
-	state.NewIndex("instance", func(v *Evaluation) []string { return []string{string(v.InstanceID)} }))
+	state.NewIndex("instance", func(v *Evaluation) []string { return []string{string(v.InstanceID)} })).Packed()
 
 // GetEvaluation returns an evaluation by id, or nil.
 func GetEvaluation(r state.Reader, id structs.EvaluationID) *Evaluation {

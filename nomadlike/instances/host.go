@@ -255,7 +255,7 @@ var (
 			}
 			return keys
 		}),
-		state.NewIndex("host", func(v *Claim) []string { return []string{string(v.HostID)} }))
+		state.NewIndex("host", func(v *Claim) []string { return []string{string(v.HostID)} })).Packed()
 )
 
 // GetHost returns a host by id, or nil.

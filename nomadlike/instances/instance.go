@@ -348,7 +348,7 @@ var instanceTable = state.NewTable("instances", func(v *Instance) []string { ret
 			return nil
 		}
 		return []string{string(v.ServerGroupID), state.Ascending(v.Num)}
-	}))
+	})).Packed()
 
 // GetInstance returns an instance by id, deleted ones too while their record stays, or nil.
 func GetInstance(r state.Reader, id structs.InstanceID) *Instance {

@@ -395,7 +395,7 @@ var operationTable = state.NewTable("operations", func(v *Operation) []string { 
 			return nil
 		}
 		return []string{string(v.HostID)}
-	}))
+	})).Packed()
 
 // GetOperation returns an operation by id, or nil.
 func GetOperation(r state.Reader, id structs.OperationID) *Operation {

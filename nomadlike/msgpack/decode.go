@@ -23,6 +23,10 @@ type Decoder struct {
 	in     []byte
 	failed bool // the input is for go-msgpack
 
+	packed  bool            // the input is from Pack
+	buffer  []byte          // has that input
+	spelled [maxString]byte // the last packed string
+
 	seed    maphash.Seed
 	strings []remembered // by their hashes; a new one replaces an old one
 	shared  map[string]reflect.Value
@@ -64,7 +68,7 @@ func (d *Decoder) length(kind *container) int {
 // value decodes into v, which is zero.
 func (d *Decoder) value(l *layout, v reflect.Value, depth int) {
 	switch {
-	case len(d.in) == 0 || depth > maxDepth:
+	case len(d.in) == 0 || depth > maxDepth && !d.packed:
 		d.fail()
 	case d.in[0] == codeNil:
 		d.take(1)
@@ -81,6 +85,8 @@ func (d *Decoder) value(l *layout, v reflect.Value, depth int) {
 		d.list(l, v, depth+1)
 	case l.form == asMap:
 		d.entries(l, v, depth+1)
+	case l.form == asStruct && d.packed:
+		d.unpackFields(l, v, depth+1)
 	case l.form == asStruct:
 		d.fields(l, v, depth+1)
 	default:
@@ -114,7 +120,7 @@ func (d *Decoder) scalar(f form, v reflect.Value) {
 }
 
 func (d *Decoder) string() string {
-	b := d.take(d.length(&stringCodes))
+	b := d.text()
 	if len(b) < 2 || len(b) > maxString {
 		return string(b)
 	}
@@ -165,14 +171,19 @@ func (d *Decoder) fields(l *layout, v reflect.Value, depth int) {
 		if len(d.in) < len(f.key) || string(d.in[:len(f.key)]) != f.key {
 			continue
 		}
-		if d.in, n = d.in[len(f.key):], n-1; f.shared {
-			d.sharedValue(f.layout, f.of(v), depth)
-		} else {
-			d.value(f.layout, f.of(v), depth)
-		}
+		d.in, n = d.in[len(f.key):], n-1
+		d.field(f, v, depth)
 	}
 	if n > 0 {
 		d.fail()
+	}
+}
+
+func (d *Decoder) field(f *field, of reflect.Value, depth int) {
+	if f.shared {
+		d.sharedValue(f.layout, f.of(of), depth)
+	} else {
+		d.value(f.layout, f.of(of), depth)
 	}
 }
 

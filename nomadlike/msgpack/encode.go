@@ -9,8 +9,9 @@ import (
 )
 
 type encoder struct {
-	out []byte
-	err error
+	out    []byte
+	err    error
+	packed bool
 }
 
 func (e *encoder) any(v any) {
@@ -105,6 +106,9 @@ func (e *encoder) length(c *container, n int) {
 }
 
 func (e *encoder) string(s string) {
+	if e.packed && len(s) >= 32 && e.packString(s) {
+		return
+	}
 	e.length(&stringCodes, len(s))
 	e.out = append(e.out, s...)
 }
@@ -139,27 +143,40 @@ func (e *encoder) texts(m map[string]string) {
 	}
 }
 
-// fields writes a struct. The number of its fields comes first, and is known last.
 func (e *encoder) fields(l *layout, v reflect.Value) {
-	start, n := len(e.out), 0
-	e.length(&mapCodes, len(l.fields))
-	first := len(e.out)
+	if e.packed {
+		e.packFields(l, v)
+		return
+	}
+	head := e.beginMap(len(l.fields))
 	for i := range l.fields {
 		f := &l.fields[i]
 		if value := f.of(v); !f.omitEmpty || !f.empty(value) {
 			e.out = append(e.out, f.key...)
 			e.value(f.layout, value)
-			n++
+			head.entries++
 		}
 	}
-	if n < len(l.fields) {
-		body := e.out[first:]
-		e.out = e.out[:start]
-		if e.length(&mapCodes, n); len(e.out) == first {
-			e.out = e.out[:first+len(body)]
-		} else {
-			e.out = append(e.out, body...)
-		}
+	e.endMap(head)
+}
+
+// mapHead is the place for the length of a map, which comes first and is known last.
+type mapHead struct{ start, end, entries int }
+
+// beginMap leaves room for the length of a map with up to n entries.
+func (e *encoder) beginMap(n int) mapHead {
+	start := len(e.out)
+	e.length(&mapCodes, n)
+	return mapHead{start: start, end: len(e.out)}
+}
+
+func (e *encoder) endMap(h mapHead) {
+	body := e.out[h.end:]
+	e.out = e.out[:h.start]
+	if e.length(&mapCodes, h.entries); len(e.out) == h.end {
+		e.out = e.out[:h.end+len(body)]
+	} else {
+		e.out = append(e.out, body...)
 	}
 }
 

@@ -30,6 +30,8 @@ type layout struct {
 	form   form
 	elem   *layout // of a pointer, a list or a map
 	fields []field // of a struct, by their names
+
+	zero, packedZero string // the zero value in both forms
 }
 
 // field is a field of a struct, or of one that it embeds.
@@ -57,9 +59,29 @@ var layouts sync.Map // by reflect.Type
 func layoutOf(t reflect.Type) *layout {
 	l, ok := layouts.Load(t)
 	if !ok {
-		l, _ = layouts.LoadOrStore(t, describe(t, map[reflect.Type]*layout{}))
+		all := map[reflect.Type]*layout{}
+		l = describe(t, all)
+		// order-free: addZero does the structs in a struct first
+		for part, partLayout := range all {
+			partLayout.addZero(part)
+		}
+		layouts.Store(t, l)
 	}
 	return l.(*layout)
+}
+
+// addZero encodes the zero value of a type. An error would come again with any other value.
+func (l *layout) addZero(t reflect.Type) {
+	if l.zero != "" {
+		return
+	}
+	for _, f := range l.fields {
+		f.addZero(t.FieldByIndex(f.path).Type)
+	}
+	full, packed := encoder{}, encoder{packed: true}
+	full.value(l, reflect.Zero(t))
+	packed.value(l, reflect.Zero(t))
+	l.zero, l.packedZero = string(full.out), string(packed.out)
 }
 
 // describe returns the layout of a type. begun has those of the types that contain it.
@@ -143,5 +165,5 @@ func fieldsOf(t reflect.Type, path []int, begun map[reflect.Type]*layout) (all [
 	}
 	slices.SortFunc(all, func(a, b field) int { return strings.Compare(a.name, b.name) })
 	unique := slices.CompactFunc(slices.Clone(all), func(a, b field) bool { return a.name == b.name })
-	return all, len(unique) == len(all)
+	return all, len(unique) == len(all) && len(all) <= maxFields
 }

@@ -35,7 +35,7 @@ const maxBuffer = 64 << 10
 // Encode returns the encoding of v.
 func Encode(v any) ([]byte, error) {
 	e := encoders.Get().(*encoder)
-	e.out, e.err = e.out[:0], nil
+	*e = encoder{out: e.out[:0]}
 	if e.any(v); cap(e.out) > maxBuffer {
 		return e.out, e.err
 	}

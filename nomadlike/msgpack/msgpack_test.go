@@ -73,7 +73,9 @@ func fill(rng *rand.Rand, v reflect.Value, depth int) {
 	case v.Kind() == reflect.Bool:
 		v.SetBool(true)
 	case v.Kind() == reflect.String:
-		v.SetString(strings.Repeat(string(rune('a'+rng.IntN(3))), size))
+		const id = "0f8fad5b-d9cb-469f-a165-70867728950e"
+		v.SetString([]string{id, strings.ToUpper(id), id[:35] + "-", strings.Repeat("c0", size),
+			strings.Repeat("a", size), strings.Repeat("z", size)}[rng.IntN(6)])
 	default:
 		fillParts(rng, v, size%(3+16/(depth*depth+1)), depth+1)
 	}
@@ -124,6 +126,18 @@ func requireSameDecoding(t *testing.T, d *msgpack.Decoder, of reflect.Type, data
 	}
 }
 
+// requirePacks checks that a packed value is as good as an encoded one.
+func requirePacks(t *testing.T, v any, encoded []byte) {
+	packed, err := msgpack.Pack(v)
+	require.NoError(t, err)
+	of := reflect.TypeOf(v).Elem()
+	want, got := reflect.New(of).Interface(), reflect.New(of).Interface()
+	require.NoError(t, msgpack.LibraryDecode(encoded, want))
+	msgpack.Unpack(packed, got)
+	require.Equal(t, want, got)
+	require.Equal(t, encoded, msgpack.AppendPacked(nil, of, packed))
+}
+
 func TestAgreesWithLibrary(t *testing.T) {
 	t.Parallel()
 	types := []reflect.Type{reflect.TypeFor[instances.WorkBatch](), reflect.TypeFor[networks.HostView](),
@@ -152,6 +166,7 @@ func TestAgreesWithLibrary(t *testing.T) {
 
 		requireSameDecoding(t, d, of, got)
 		require.False(t, d.Failed(), "%v", of)
+		requirePacks(t, v, got)
 		got[rng.IntN(n)] = byte(rng.IntN(256))
 		requireSameDecoding(t, d, of, got)
 	}

@@ -8,16 +8,17 @@ import (
 // First bytes of values, from the MessagePack specification. The codes for wider numbers and lengths
 // follow those named here.
 const (
-	codeNil     = 0xc0
-	codeFalse   = 0xc2
-	codeTrue    = 0xc3
-	codeExt8    = 0xc7
-	codeFloat32 = 0xca
-	codeFloat64 = 0xcb
-	codeUint8   = 0xcc
-	codeInt8    = 0xd0
-	codeFixExt1 = 0xd4
-	codeMinus32 = 0xe0
+	codeNil      = 0xc0
+	codeFalse    = 0xc2
+	codeTrue     = 0xc3
+	codeExt8     = 0xc7
+	codeFloat32  = 0xca
+	codeFloat64  = 0xcb
+	codeUint8    = 0xcc
+	codeInt8     = 0xd0
+	codeFixExt1  = 0xd4
+	codeFixExt16 = 0xd8
+	codeMinus32  = 0xe0
 )
 
 // container has the first bytes of a kind of value with a length. Lengths below fixed are added to

@@ -203,7 +203,7 @@ var portTable = state.NewTable("ports", func(v *Port) []string { return []string
 			keys = append(keys, []string{string(g)})
 		}
 		return keys
-	}))
+	})).Packed()
 
 // GetPort returns a port, or nil.
 func GetPort(r state.Reader, id structs.PortID) *Port { return portTable.Get(r, string(id)) }

@@ -65,17 +65,13 @@ func (x *Index[T]) update(tree *entries, id string, old, now *T) {
 	}
 }
 
-// build returns the index of all entities of a table.
-func (x *Index[T]) build(rows []btree.Item[*T]) entries {
-	var all []btree.Item[struct{}]
+// appendEntries appends the stored keys of an entity.
+func (x *Index[T]) appendEntries(all []string, id string, v *T) []string {
 	var buffer [1][]string
-	for _, row := range rows {
-		for _, key := range x.keysOf(row.Value, &buffer) {
-			all = append(all, btree.Item[struct{}]{Key: entryOf(key, row.Key)})
-		}
+	for _, key := range x.keysOf(v, &buffer) {
+		all = append(all, entryOf(key, id))
 	}
-	slices.SortFunc(all, func(a, b btree.Item[struct{}]) int { return strings.Compare(a.Key, b.Key) })
-	return btree.Build(slices.Compact(all))
+	return all
 }
 
 // entryEnd is the size of what follows the id in an entry: a zero byte, and the id's length in three.

@@ -41,12 +41,12 @@ func (m *view) version(table int) Version {
 	return 0
 }
 
-// row returns an entity of a table, or nil.
+// row returns the identity of an entity; see rows.identity.
 func (m *view) row(table int, id string) any {
 	if c := m.tables[table]; c != nil {
 		return c.row(id)
 	}
-	return nil
+	return ""
 }
 
 func (t *Txn) view() *view { return &t.now }

@@ -8,7 +8,6 @@ import (
 	"io"
 	"runtime"
 	"slices"
-	"sync"
 
 	"golang.org/x/sync/errgroup"
 
@@ -32,7 +31,7 @@ func (s *Store) Restore(rd io.Reader) error {
 		return fmt.Errorf("state: unsupported snapshot version %d (this program reads up to %d): use a newer "+
 			"version of Kilonova", h.Version, SnapshotVersion)
 	}
-	m := &view{tables: make([]anyContent, len(tables)), writer: serials.Add(1)}
+	m := &view{store: s, tables: make([]anyContent, len(tables)), writer: serials.Add(1)}
 	for range h.Tables {
 		if err := r.table(m); err != nil {
 			return err
@@ -112,51 +111,73 @@ func (r *snapshotReader) fill() error {
 	return err
 }
 
-// restore reads n entities from a snapshot, and builds the indexes.
-func (t *Table[T]) restore(into *view, r *snapshotReader, n int) error {
-	rows, err := t.decodeRows(r, n)
-	if err != nil {
-		return err
-	}
-	for i := 1; i < len(rows); i++ {
-		if rows[i-1].Key >= rows[i].Key {
-			return errors.New("damaged snapshot: the entities are not in the order of their ids")
-		}
-	}
-	c := t.newContent(into)
-	var wg sync.WaitGroup
-	for i := range t.indexes {
-		wg.Go(func() { c.indexes[i] = t.indexes[i].build(rows) })
-	}
-	c.rows = btree.Build(rows)
-	wg.Wait()
-	return nil
+// part has what the trees of a table need of some entities.
+type part[T any] struct {
+	decoded []btree.Item[*T]
+	packed  []btree.Item[string]
+	entries [][]string // of each index
 }
 
-func (t *Table[T]) decodeRows(r *snapshotReader, n int) ([]btree.Item[*T], error) {
-	var parts [][]btree.Item[*T]
-	var decoders errgroup.Group
-	decoders.SetLimit(runtime.GOMAXPROCS(0))
-	for n > 0 {
+// restore reads n entities from a snapshot, and builds the trees.
+func (t *Table[T]) restore(into *view, r *snapshotReader, n int) error {
+	var parts []*part[T]
+	var work errgroup.Group
+	work.SetLimit(runtime.GOMAXPROCS(0))
+	for pack := t.packs && n > into.store.keepDecoded; n > 0; {
 		values, err := r.next(n)
 		if err != nil {
-			return nil, cmp.Or(decoders.Wait(), err)
+			return cmp.Or(work.Wait(), err)
 		}
-		part := make([]btree.Item[*T], len(values))
-		parts, n = append(parts, part), n-len(values)
-		decoders.Go(func() error {
-			for i, value := range values {
-				v := new(T)
-				if err := msgpack.Decode(value, v); err != nil {
-					return err
-				}
-				part[i] = btree.Item[*T]{Key: join(t.id(v)), Value: v}
-			}
+		p := &part[T]{entries: make([][]string, len(t.indexes))}
+		parts, n = append(parts, p), n-len(values)
+		work.Go(func() error { return t.decodePart(p, values, pack) })
+	}
+	if err := work.Wait(); err != nil {
+		return err
+	}
+	c := t.newContent(into)
+	for i := range t.indexes {
+		work.Go(func() error {
+			c.indexes[i] = btree.BuildSet(gather(parts, func(p *part[T]) []string { return p.entries[i] }))
 			return nil
 		})
 	}
-	if err := decoders.Wait(); err != nil {
-		return nil, err
+	var sorted [2]bool
+	c.rows.decoded, sorted[0] = btree.Build(gather(parts, func(p *part[T]) []btree.Item[*T] { return p.decoded }))
+	c.rows.packed, sorted[1] = btree.Build(gather(parts, func(p *part[T]) []btree.Item[string] { return p.packed }))
+	if err := work.Wait(); err != nil || !sorted[0] || !sorted[1] {
+		return cmp.Or(err, errors.New("damaged snapshot: the entities are not in the order of their ids"))
 	}
-	return slices.Concat(parts...), nil
+	return nil
+}
+
+func gather[T, E any](parts []*part[T], of func(*part[T]) []E) []E {
+	lists := make([][]E, len(parts))
+	for i, p := range parts {
+		lists[i] = of(p)
+	}
+	return slices.Concat(lists...)
+}
+
+func (t *Table[T]) decodePart(p *part[T], values [][]byte, pack bool) error {
+	v := new(T)
+	for _, value := range values {
+		if err := msgpack.Decode(value, v); err != nil {
+			return err
+		}
+		id := join(t.id(v))
+		for i := range t.indexes {
+			p.entries[i] = t.indexes[i].appendEntries(p.entries[i], id, v)
+		}
+		if !pack {
+			p.decoded, v = append(p.decoded, btree.Item[*T]{Key: id, Value: v}), new(T)
+			continue
+		}
+		packed, err := msgpack.Pack(v)
+		if err != nil {
+			return err
+		}
+		p.packed, *v = append(p.packed, btree.Item[string]{Key: id, Value: packed}), *new(T)
+	}
+	return nil
 }

@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"hash/crc64"
 	"io"
+	"reflect"
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/msgpack"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state/btree"
 )
 
 // snapshotMagic is at the start of every snapshot. The version of the rest is in snapshotHeader.
@@ -50,15 +52,18 @@ func (m *view) Persist(w io.Writer) error {
 // persist writes the table to a snapshot: a tableHeader, then the entities in the order of their
 // ids.
 func (t *Table[T]) persist(r Reader, w *snapshotWriter) error {
-	if err := w.encode(&tableHeader{t.name, t.Len(r)}); err != nil {
-		return err
+	err := w.encode(&tableHeader{t.name, t.Len(r)})
+	if c := t.in(r.view()); c != nil && err == nil {
+		c.rows.each(btree.Range{}, func(v *T) bool {
+			err = w.encode(v)
+			return err == nil
+		}, func(packed string) bool {
+			w.buffer = msgpack.AppendPacked(w.buffer, reflect.TypeFor[T](), packed)
+			err = w.flushIfFull()
+			return err == nil
+		})
 	}
-	for v := range t.All(r) {
-		if err := w.encode(v); err != nil {
-			return err
-		}
-	}
-	return nil
+	return err
 }
 
 // chunkBytes is how much of a snapshot is written, or decoded by one goroutine, at a time.
@@ -72,8 +77,15 @@ type snapshotWriter struct {
 }
 
 func (w *snapshotWriter) encode(v any) (err error) {
-	if w.buffer, err = msgpack.Append(w.buffer, v); err != nil || len(w.buffer) < chunkBytes {
+	if w.buffer, err = msgpack.Append(w.buffer, v); err != nil {
 		return err
+	}
+	return w.flushIfFull()
+}
+
+func (w *snapshotWriter) flushIfFull() error {
+	if len(w.buffer) < chunkBytes {
+		return nil
 	}
 	return w.flush()
 }

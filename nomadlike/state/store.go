@@ -35,12 +35,14 @@ type Store struct {
 	waiting []map[chan struct{}]bool // the watchers of each table
 	hooks   []CommitFunc
 
-	writing sync.Mutex // held by the open transaction
+	writing     sync.Mutex // held by the open transaction
+	keepDecoded int
 }
 
 // NewStore returns an empty store with all the tables that were registered.
 func NewStore() *Store {
-	s := &Store{moved: make(chan struct{}), waiting: make([]map[chan struct{}]bool, len(tables))}
+	s := &Store{moved: make(chan struct{}), waiting: make([]map[chan struct{}]bool, len(tables)),
+		keepDecoded: defaultDecoded}
 	s.newest.Store(&view{store: s, tables: make([]anyContent, len(tables))})
 	return s
 }
@@ -123,6 +125,9 @@ func (t *Txn) Undo(changes []Change) {
 // Commit makes the writes visible and calls the hooks.
 func (t *Txn) Commit() {
 	defer t.Abort()
+	for _, table := range numbered {
+		table.pack(&t.now)
+	}
 	s := t.now.store
 	if t.replaced {
 		s.publish(&t.now, t.now.index, nil)

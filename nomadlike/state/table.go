@@ -19,6 +19,7 @@ type Table[T any] struct {
 	number  int // its position in view.tables
 	id      func(*T) []string
 	indexes []Index[T]
+	packs   bool
 }
 
 // anyTable is a Table of any entity type.
@@ -26,13 +27,16 @@ type anyTable interface {
 	tableName() string
 	Len(r Reader) int
 	touch(tx *Txn)
+	pack(m *view)
 	undo(tx *Txn, c Change)
 	persist(r Reader, w *snapshotWriter) error
 	restore(into *view, r *snapshotReader, n int) error
 }
 
-// tables has all tables by their names.
-var tables = map[string]anyTable{}
+var (
+	tables   = map[string]anyTable{} // by their names
+	numbered []anyTable
+)
 
 // NewTable registers a table and includes it in snapshots. It must be called during the
 // initialization of a package. name and the codec tags of T are part of the snapshot format and
@@ -45,7 +49,7 @@ func NewTable[T any](name string, id func(*T) []string, indexes ...Index[T]) *Ta
 		panic("state: the entity does not embed structs.Meta: " + name)
 	}
 	t := &Table[T]{name: name, number: len(tables), id: id, indexes: indexes}
-	tables[name] = t
+	tables[name], numbered = t, append(numbered, t)
 	return t
 }
 
@@ -57,7 +61,7 @@ func (t *Table[T]) tableName() string { return t.name }
 // content is one version of a table. It does not change after its transaction has ended.
 type content[T any] struct {
 	version Version
-	rows    btree.Tree[*T] // by id
+	rows    rows[T]
 	indexes []entries
 	writer  uint64 // number of the transaction that has made it
 	scans   int    // running in that transaction, which must not see its later writes
@@ -71,12 +75,7 @@ type anyContent interface {
 
 func (c *content[T]) contentVersion() Version { return c.version }
 
-func (c *content[T]) row(id string) any {
-	if v := c.rows.Get(id); v != nil {
-		return v
-	}
-	return nil
-}
+func (c *content[T]) row(id string) any { return c.rows.identity(id) }
 
 // Version identifies the content of a table in a snapshot: every commit that changes the table changes
 // it. Caches compare it to find out whether they are stale. It is 0 for a table that was never written.
@@ -99,7 +98,7 @@ func (t *Table[T]) Len(r Reader) int {
 	m := r.view()
 	m.watchTable(t.number)
 	if c := t.in(m); c != nil {
-		return c.rows.Len()
+		return c.rows.len()
 	}
 	return 0
 }
@@ -109,7 +108,7 @@ func (t *Table[T]) Get(r Reader, id ...string) *T {
 	m, key := r.view(), join(id)
 	m.watchRow(t.number, key)
 	if c := t.in(m); c != nil {
-		return c.rows.Get(key)
+		return c.rows.get(key)
 	}
 	return nil
 }
@@ -171,11 +170,11 @@ func (t *Table[T]) scan(m *view, index string, keys btree.Range, yield func(*T) 
 		defer func() { c.scans-- }()
 	}
 	if index == "id" {
-		c.rows.Each(keys, func(_ btree.Key, v *T) bool { return yield(v) })
+		c.rows.each(keys, yield, func(packed string) bool { return yield(unpack[T](packed)) })
 		return
 	}
 	c.indexes[t.position(index)].Each(keys, func(entry btree.Key, _ struct{}) bool {
-		return yield(c.rows.Get(idIn(entry)))
+		return yield(c.rows.get(idIn(entry)))
 	})
 }
 
@@ -212,11 +211,7 @@ func (t *Table[T]) undo(tx *Txn, c Change) {
 // write stores an entity, or removes it if v is nil. It returns the previous one, or nil.
 func (t *Table[T]) write(tx *Txn, id string, v *T) (old *T) {
 	c := t.writable(&tx.now)
-	if v == nil {
-		old = c.rows.Delete(id)
-	} else {
-		old = c.rows.Set(id, v)
-	}
+	old = c.rows.write(id, v)
 	for i := range t.indexes {
 		t.indexes[i].update(&c.indexes[i], id, old, v)
 	}
@@ -231,7 +226,7 @@ func (t *Table[T]) writable(m *view) *content[T] {
 	}
 	c := t.newContent(m)
 	if old != nil {
-		c.rows = old.rows.Clone()
+		c.rows = old.rows.clone()
 		for i := range old.indexes {
 			c.indexes[i] = old.indexes[i].Clone()
 		}
@@ -252,11 +247,14 @@ type Follower[T any] struct{ seen btree.Tree[*T] }
 
 // Changes iterates over the entities that differ from those that f has seen, in the order of their ids,
 // and yields the old and the new value. One of them may be nil. f has seen r as soon as Changes returns.
-// r may be older than the previous state, but must not be a Txn.
+// r may be older than the previous state, but must not be a Txn. The table must not be Packed.
 func (t *Table[T]) Changes(r Reader, f *Follower[T]) iter.Seq2[*T, *T] {
+	if t.packs {
+		panic("state: the changes of table " + t.name + " cannot be followed, because it is packed")
+	}
 	old, now := f.seen, btree.Tree[*T]{}
 	if c := t.in(r.view()); c != nil {
-		now = c.rows
+		now = c.rows.decoded
 	}
 	f.seen = now
 	return btree.Changes(&old, &now)

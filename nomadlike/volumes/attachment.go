@@ -50,7 +50,7 @@ var attachmentTable = state.NewTable("volume_attachments",
 			return nil
 		}
 		return []string{string(v.InstanceID), state.Ascending(int64(len(v.Device))), v.Device}
-	}))
+	})).Packed()
 
 // GetAttachment returns an attachment, or nil.
 func GetAttachment(r state.Reader, id structs.AttachmentID) *Attachment {

@@ -150,7 +150,7 @@ var volumeTable = state.NewTable("volumes", func(v *Volume) []string { return []
 			return nil
 		}
 		return []string{string(v.Jobs[0].SourceID)}
-	}))
+	})).Packed()
 
 // GetVolume returns a volume, or nil.
 func GetVolume(r state.Reader, id structs.VolumeID) *Volume { return volumeTable.Get(r, string(id)) }

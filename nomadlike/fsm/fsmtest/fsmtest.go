@@ -22,7 +22,11 @@ type Machine struct {
 }
 
 // New returns a machine with an empty state.
-func New() *Machine { return &Machine{Store: state.NewStore()} }
+func New() *Machine {
+	m := &Machine{Store: state.NewStore()}
+	m.Store.KeepDecoded(1) // so that tests meet entities in both forms
+	return m
+}
 
 // Propose applies a command. It makes Machine an fsm.Proposer.
 func (m *Machine) Propose(_ context.Context, typ fsm.Type, body []byte) (uint64, any, error) {

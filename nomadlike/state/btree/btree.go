@@ -98,8 +98,7 @@ func (t *Tree[V]) set(n *node[V], key string, v V) (_ *node[V], old V) {
 	i, found := n.keys.search(key)
 	if !found {
 		t.len++
-		return &node[V]{keys: n.keys.replace(i, i, Key{suffix: key}), values: replace(n.values, i, i, v),
-			owner: t.owner}, old
+		return &node[V]{keys: n.keys.insert(i, key), values: replace(n.values, i, i, v), owner: t.owner}, old
 	}
 	n = t.own(n)
 	old, n.values[i] = n.values[i], v
@@ -126,7 +125,7 @@ func (t *Tree[V]) delete(n *node[V], key string) (_ *node[V], old V) {
 			return n, old
 		}
 		t.len--
-		return &node[V]{keys: n.keys.replace(i, i+1), values: replace(n.values, i, i+1), owner: t.owner}, n.values[i]
+		return &node[V]{keys: n.keys.remove(i), values: replace(n.values, i, i+1), owner: t.owner}, n.values[i]
 	}
 	i := n.childFor(key)
 	child, old := t.delete(n.children[i], key)

@@ -93,7 +93,7 @@ func TestAgreesWithMap(t *testing.T) {
 			last := versions[round]
 			v := &version{last.tree.Clone(), maps.Clone(last.want)}
 			if rng.IntN(10) == 0 {
-				v.tree = Build(v.items(Range{}))
+				v.tree, _ = Build(v.items(Range{}))
 			}
 			v.write(t, rng, parts, []float64{0.1, 0.95, 1}[round/20])
 			old := versions[rng.IntN(len(versions))]
@@ -115,7 +115,7 @@ func TestBuiltTreesCanBeEmptied(t *testing.T) {
 		for i := range n {
 			all = append(all, Item[int]{fmt.Sprintf("%06d", i), i + 1})
 		}
-		tree := Build(all)
+		tree, _ := Build(all)
 		for i, item := range slices.Backward(all) {
 			if tree.Delete(item.Key) != item.Value || tree.Len() != i {
 				t.Fatalf("key %s of %d was lost", item.Key, n)
@@ -123,6 +123,26 @@ func TestBuiltTreesCanBeEmptied(t *testing.T) {
 		}
 		require.Zero(t, tree.Count(Range{}))
 	}
+}
+
+func TestBuildSet(t *testing.T) {
+	t.Parallel()
+	rng := rand.New(rand.NewPCG(1, 1))
+	for _, prefix := range []string{"", "shared"} {
+		var keys, got []string
+		for range 2000 {
+			keys = append(keys, prefix+randomKey(rng, 6))
+		}
+		tree := BuildSet(keys)
+		tree.Each(Range{}, func(k Key, _ struct{}) bool {
+			got = append(got, k.String())
+			return true
+		})
+		slices.Sort(keys)
+		require.Equal(t, slices.Compact(keys), got)
+	}
+	_, sorted := Build([]Item[int]{{"a", 1}, {"a", 2}})
+	require.False(t, sorted)
 }
 
 func TestTail(t *testing.T) {

@@ -61,7 +61,7 @@ const offsetBytes = 4
 // offset returns where the rest of key i begins.
 func (k keys) offset(i int) int {
 	b := k.data[i*offsetBytes:][:offsetBytes]
-	return int(b[0]) | int(b[1])<<8 | int(b[2])<<16 | int(b[3])<<24
+	return int(uint32(b[0]) | uint32(b[1])<<8 | uint32(b[2])<<16 | uint32(b[3])<<24)
 }
 
 func (k keys) prefix() string {
@@ -113,6 +113,34 @@ func (k keys) appendTo(all []Key, i, j int) []Key {
 func (k keys) replace(i, j int, others ...Key) keys {
 	var buffer list
 	return pack(k.appendTo(append(k.appendTo(buffer[:0], 0, i), others...), j, k.n))
+}
+
+// insert returns the keys with one more at position i.
+func (k keys) insert(i int, key string) keys {
+	if rest, ok := strings.CutPrefix(key, k.prefix()); ok && k.n > 0 {
+		return k.splice(i, i, rest, 1)
+	}
+	return k.replace(i, i, Key{suffix: key})
+}
+
+// remove returns the keys without that at position i.
+func (k keys) remove(i int) keys { return k.splice(i, i+1, "", 0) }
+
+// splice is a faster replace for at most one key with the prefix of the others. rest is what follows
+// the prefix, and added is 0 or 1.
+func (k keys) splice(i, j int, rest string, added int) keys {
+	n, from, to := k.n-(j-i)+added, k.offset(i), k.offset(j)
+	shift := (n - k.n) * offsetBytes
+	var buffer [(maxItems + 2) * offsetBytes]byte
+	offsets := buffer[:0]
+	for at := range i + added {
+		offsets = binary.LittleEndian.AppendUint32(offsets, uint32(k.offset(at)+shift))
+	}
+	shift += len(rest) - (to - from)
+	for at := j; at <= k.n; at++ {
+		offsets = binary.LittleEndian.AppendUint32(offsets, uint32(k.offset(at)+shift))
+	}
+	return keys{string(offsets) + k.data[(k.n+1)*offsetBytes:from] + rest + k.data[to:], n}
 }
 
 // slice returns the keys from position i to before j.

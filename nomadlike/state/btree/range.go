@@ -1,9 +1,6 @@
 package btree
 
-import (
-	"iter"
-	"slices"
-)
+import "iter"
 
 // Range is the keys from From to before To. If To is "", it has no end.
 type Range struct{ From, To string }
@@ -118,41 +115,4 @@ func compareItems[V comparable](a, b []Item[V], yield func(V, V) bool) bool {
 		}
 	}
 	return true
-}
-
-// builtItems is the size of the nodes of Build. It leaves room, so that the first writes do not split
-// every node.
-const builtItems = maxItems * 3 / 4
-
-// Build returns the tree of items that are sorted by their keys, and have no key twice.
-func Build[V comparable](sorted []Item[V]) Tree[V] {
-	var level []*node[V]
-	var firsts []Key // that separate each node of the level from the one before it
-	for i := 0; i < len(sorted); i += builtItems {
-		var buffer list
-		part := sorted[i:min(i+builtItems, len(sorted))]
-		values := make([]V, len(part))
-		for j, item := range part {
-			buffer[j], values[j] = Key{suffix: item.Key}, item.Value
-		}
-		first := Key{}
-		if i > 0 {
-			first = separator(Key{suffix: sorted[i-1].Key}, buffer[0])
-		}
-		level, firsts = append(level, &node[V]{keys: pack(buffer[:len(part)]), values: values}), append(firsts, first)
-	}
-	for len(level) > 1 {
-		var above []*node[V]
-		var aboveFirsts []Key
-		for i := 0; i < len(level); i += builtItems {
-			j := min(i+builtItems, len(level))
-			above = append(above, &node[V]{keys: pack(firsts[i+1 : j]), children: slices.Clone(level[i:j])})
-			aboveFirsts = append(aboveFirsts, firsts[i])
-		}
-		level, firsts = above, aboveFirsts
-	}
-	if len(level) == 0 {
-		return Tree[V]{}
-	}
-	return Tree[V]{root: level[0], len: len(sorted)}
 }

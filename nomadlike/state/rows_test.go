@@ -1,0 +1,160 @@
+package state
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+type item struct {
+	structs.Meta
+	ID, Group string
+	Tags      []string
+}
+
+var itemTable = NewTable("test_items", func(v *item) []string { return []string{v.ID} },
+	NewIndex("group", func(v *item) []string {
+		if v.Group == "" {
+			return nil
+		}
+		return []string{v.Group}
+	}),
+	NewListIndex("tag", func(v *item) (keys [][]string) {
+		for _, tag := range v.Tags {
+			keys = append(keys, []string{tag})
+		}
+		return keys
+	})).Packed()
+
+// model is what the table must contain.
+type model map[string]*item
+
+func (m model) where(match func(*item) bool) (all []*item) {
+	for _, id := range slices.Sorted(maps.Keys(m)) {
+		if match(m[id]) {
+			all = append(all, m[id])
+		}
+	}
+	return all
+}
+
+func (m model) check(t *testing.T, r Reader, word, id string) {
+	require.Equal(t, m[id], itemTable.Get(r, id))
+	require.Len(t, m, itemTable.Len(r))
+	require.Equal(t, m.where(func(v *item) bool { return v.ID >= id }), slices.Collect(itemTable.ScanFrom(r, "id", id)))
+	inGroup := m.where(func(v *item) bool { return v.Group == word && word != "" })
+	require.Equal(t, inGroup, slices.Collect(itemTable.Scan(r, "group", word)))
+	require.Len(t, inGroup, itemTable.Count(r, "group", word))
+	require.Equal(t, m.where(func(v *item) bool { return slices.Contains(v.Tags, word) }),
+		slices.Collect(itemTable.Scan(r, "tag", word)))
+}
+
+func snapshotOf(t *testing.T, s *Store) []byte {
+	var b bytes.Buffer
+	require.NoError(t, s.Snapshot().Persist(&b))
+	return b.Bytes()
+}
+
+// TestTableAgreesWithModel writes, rolls back and restores stores that pack all, some or none of their
+// entities. Their snapshots must be equal.
+func TestTableAgreesWithModel(t *testing.T) {
+	t.Parallel()
+	var snapshots [][]byte
+	for _, keep := range []int{0, 20, defaultDecoded} {
+		rng, s, want := rand.New(rand.NewPCG(1, 1)), NewStore(), model{}
+		s.KeepDecoded(keep)
+		word := func() string { return strings.Repeat("a", rng.IntN(4)) }
+		id := func() string { return strings.TrimPrefix(fmt.Sprint(rng.IntN(150)), "0") }
+		for index := range uint64(200) {
+			before, old := s.Snapshot(), maps.Clone(want)
+			tx := s.Begin(index + 1)
+			for range 5 {
+				mark, v := tx.Mark(), &item{ID: id(), Group: word(), Tags: []string{word(), word()}}
+				if itemTable.Put(tx, v); rng.IntN(4) == 0 {
+					itemTable.Delete(tx, id())
+					tx.Rollback(mark)
+				} else if want[v.ID] = v; rng.IntN(3) == 0 {
+					gone := id()
+					require.Equal(t, want[gone], itemTable.Delete(tx, gone))
+					delete(want, gone)
+				}
+			}
+			tx.Commit()
+			require.LessOrEqual(t, itemTable.in(s.newest.Load()).rows.decoded.Len(), keep)
+			if index%50 == 0 {
+				require.NoError(t, s.Restore(bytes.NewReader(snapshotOf(t, s))))
+			}
+			old.check(t, before, word(), id())
+			want.check(t, s.Snapshot(), word(), id())
+		}
+		snapshots = append(snapshots, snapshotOf(t, s))
+		require.Equal(t, snapshots[0], snapshots[len(snapshots)-1])
+	}
+}
+
+func TestScanDoesNotSeeItsOwnWrites(t *testing.T) {
+	t.Parallel()
+	tx := NewStore().Begin(1)
+	for i := range 100 {
+		itemTable.Put(tx, &item{ID: fmt.Sprint(100 + i), Group: "old"})
+	}
+	n := 0
+	for v := range itemTable.Scan(tx, "group") {
+		require.Equal(t, "old", v.Group)
+		n++
+		itemTable.Put(tx, &item{ID: fmt.Sprint(100 + n), Group: "written"})
+	}
+	require.Equal(t, 100, n)
+}
+
+func TestWatchOfAnEntityIgnoresOthers(t *testing.T) {
+	t.Parallel()
+	for _, keep := range []int{0, defaultDecoded} {
+		s := NewStore()
+		s.KeepDecoded(keep)
+		put := func(id string) {
+			tx := s.Begin(s.Index() + 1)
+			itemTable.Put(tx, &item{ID: id})
+			tx.Commit()
+		}
+		watch := NewWatchSet()
+		itemTable.Get(s.Snapshot().Watching(watch), "watched")
+		for range 2 { // before it exists, and after
+			put("other")
+			require.False(t, watch.Changed())
+			put("watched")
+			require.NoError(t, watch.Wait(t.Context()))
+			watch = NewWatchSet()
+			itemTable.Get(s.Snapshot().Watching(watch), "watched")
+		}
+	}
+}
+
+// A snapshot of several chunks is restored whole, and refused if it is cut off or damaged anywhere.
+func TestRestoreOfManyChunks(t *testing.T) {
+	t.Parallel()
+	s := NewStore()
+	tx := s.Begin(1)
+	itemTable.Put(tx, &item{ID: "large", Tags: []string{strings.Repeat("x", 3*chunkBytes)}})
+	for i := range 1000 {
+		itemTable.Put(tx, &item{ID: fmt.Sprint(i), Group: strings.Repeat("g", 1000)})
+	}
+	tx.Commit()
+	data, restored := snapshotOf(t, s), NewStore()
+	require.NoError(t, restored.Restore(bytes.NewReader(data)))
+	for at := len(data) - 1; at > 0; at -= 1 + at/2 {
+		require.Error(t, restored.Restore(bytes.NewReader(data[:at])))
+		damaged := slices.Clone(data)
+		damaged[at] ^= 0x40
+		require.Error(t, restored.Restore(bytes.NewReader(damaged)))
+	}
+	require.True(t, bytes.Equal(data, snapshotOf(t, restored)))
+}

@@ -172,6 +172,8 @@ func TestAccess(t *testing.T) {
 		{"/operations/" + opOf(other), 401, 404, 200}, {"/operations/nosuch", 401, 404, 404},
 		{"/event/stream?table=token_keys", 401, 400, 400}, {"/event/stream?table=users", 401, 400, 400},
 		{"/event/stream?all_projects=true&table=hosts", 401, 403, -1},
+		{"/agent/pprof/heap", 401, 403, 200}, {"/agent/pprof/cpu?seconds=1", 401, 403, 200},
+		{"/agent/pprof/cpu?seconds=0", 401, 400, 400}, {"/agent/pprof/cmdline", 401, 403, 404},
 		{"/orphans", 401, 403, 200}, {"/volume-stores", 401, 403, 200},
 		{"/volumes", 401, 200, 200}, {"/volumes?all_projects", 401, 403, 200},
 		{"/volumes/own", 401, 200, 200}, {"/volumes/foreign", 401, 404, 200},

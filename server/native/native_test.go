@@ -201,7 +201,8 @@ func TestAccess(t *testing.T) {
 		}
 	}
 	for _, r := range (&service{opts: Options{Metrics: http.NotFoundHandler()}}).routes() {
-		template := regexp.MustCompile("^" + strings.ReplaceAll(r.Path, "{id}", "[^/?]+") + `(\?|$)`)
+		path := strings.NewReplacer("{id}", "[^/?]+", "{name}", "[^/?]+").Replace(r.Path)
+		template := regexp.MustCompile("^" + path + `(\?|$)`)
 		assert.True(t, r.Method != "GET" || slices.ContainsFunc(cases, func(c struct {
 			path              string
 			none, user, admin int

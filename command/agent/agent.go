@@ -17,6 +17,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/client"
 	"github.com/kilonova-cloud/kilonova/client/network"
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
+	"github.com/kilonova-cloud/kilonova/command/agent/gctune"
 	"github.com/kilonova-cloud/kilonova/command/agent/membership"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
@@ -41,6 +42,7 @@ type agent struct {
 	ui     cli.Ui
 	logger hclog.InterceptLogger
 	lock   *os.File
+	gc     *gctune.Tuner // nil on a pure client, which keeps Go's defaults
 
 	tls     *rpc.TLS // nil without TLS on RPC
 	rpc     *rpc.Server
@@ -77,6 +79,10 @@ type agent struct {
 // Run runs an agent until ctx ends, and returns the program's exit code.
 func Run(ctx context.Context, c *config.Config, reload <-chan *config.Config, ui cli.Ui) int {
 	a := newAgent(c, ui, os.Stderr)
+	if s := c.Server; s.Enabled {
+		a.gc = gctune.Start(gctune.Options{Percent: s.GCPercent, Limit: int64(s.MemoryLimitMiB) << 20}, a.logger)
+		defer a.gc.Stop()
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if err := a.start(ctx); err != nil {
@@ -276,6 +282,9 @@ func (a *agent) newServer() error {
 	cfg.DeadServerAfter, cfg.RootKeyFile = s.DeadServerAfter, a.config.RootKeyFile()
 	cfg.MemberFile = filepath.Join(a.config.DataDir, "cluster-member")
 	cfg.ManualEvacuation = !s.AutoEvacuate
+	if a.gc != nil {
+		cfg.BeforeRestore = a.gc.Pause
+	}
 	if cfg.Fences, err = fenceDevices(s.Fences); err != nil {
 		return err
 	}

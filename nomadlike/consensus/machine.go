@@ -14,10 +14,11 @@ import (
 
 // machine implements raft.BatchingFSM on a state.Store. Raft calls it from one goroutine.
 type machine struct {
-	store        *state.Store
-	logger       hclog.Logger
-	onRestore    func(uint64)
-	onCheckpoint func(state.Reader)
+	store         *state.Store
+	logger        hclog.Logger
+	beforeRestore func() (after func())
+	onRestore     func(uint64)
+	onCheckpoint  func(state.Reader)
 }
 
 // Apply applies one log entry and returns the []fsm.Result of its commands.
@@ -61,6 +62,9 @@ func (m *machine) Snapshot() (raft.FSMSnapshot, error) { return snapshot{m.store
 // Restore replaces the whole state with that of a snapshot.
 func (m *machine) Restore(rc io.ReadCloser) error {
 	defer rc.Close()
+	if m.beforeRestore != nil {
+		defer m.beforeRestore()()
+	}
 	if err := m.store.Restore(rc); err != nil {
 		return err
 	}

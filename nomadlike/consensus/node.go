@@ -32,6 +32,9 @@ type Config struct {
 	Logger  hclog.Logger
 	// RootKeyFile has the key that encrypts the files, and is created if needed; "" encrypts nothing.
 	RootKeyFile string
+	// BeforeRestore, if set, is called before a snapshot is read into the state. Its result is called
+	// afterwards, also after an error.
+	BeforeRestore func() (after func())
 	// OnRestore, if set, is called with the new index after a snapshot has replaced the state.
 	OnRestore func(index uint64)
 	// OnCheckpoint, if set, gets the state at each fsm.Checkpoint. It must not block.
@@ -142,7 +145,7 @@ func newNode(cfg Config, st stores) (*Node, error) {
 	n.transport = newEdgeTransport(n.votes, raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: cfg.Layer, MaxPool: 3, MaxRPCsInFlight: 1, Timeout: 10 * time.Second,
 		Logger: cfg.Logger.Named("raft-net")}))
-	m := &machine{cfg.Store, cfg.Logger, cfg.OnRestore, cfg.OnCheckpoint}
+	m := &machine{cfg.Store, cfg.Logger, cfg.BeforeRestore, cfg.OnRestore, cfg.OnCheckpoint}
 	n.raft, err = raft.NewRaft(rc, watchedMachine{m, n.disk}, watchedLogs{st.logs, n.disk},
 		guardedStable{watchedStable{st.stable, n.disk}, n.votes}, st.snaps, n.transport)
 	if err != nil {

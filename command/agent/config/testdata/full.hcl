@@ -26,6 +26,8 @@ server {
   raft_snapshot_threshold = 100
   raft_trailing_logs      = 200
   raft_multiplier         = 5
+  gc_percent              = 150
+  memory_limit_mib        = 4096
   policy_file             = "DIR/policy.yaml"
 
   fence "host-1" {

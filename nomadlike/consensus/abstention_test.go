@@ -53,7 +53,7 @@ func TestAbstentionSurvivesRestart(t *testing.T) {
 	first := raft.Configuration{Servers: []raft.Server{{ID: "a", Address: "a"}}}
 	require.NoError(t, mem.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration,
 		Data: raft.EncodeConfiguration(first)}))
-	n, err := newNode(cfg, stores{mem, mem, raft.NewInmemSnapshotStore(), memoryLogs{mem}, nil})
+	n, err := newNode(cfg, newMachine(cfg), stores{mem, mem, raft.NewInmemSnapshotStore(), memoryLogs{mem}, nil})
 	require.NoError(t, err)
 	defer shut(t, n)
 	require.Eventually(t, func() bool { return n.IsLeader() || n.Term() >= 2 }, testwait.Timeout, time.Millisecond)
@@ -63,7 +63,7 @@ func TestAbstentionSurvivesRestart(t *testing.T) {
 func TestRecoverRefusesPartialLog(t *testing.T) {
 	t.Parallel()
 	cfg := Config{DataDir: t.TempDir(), Logger: hclog.NewNullLogger()}
-	st, err := openStores(cfg)
+	st, err := openStores(cfg, discard)
 	require.NoError(t, err)
 	_, err = newAbstention(st.stable, true, cfg.Logger)
 	require.NoError(t, err)
@@ -83,7 +83,7 @@ func TestKilledWhileFounding(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, votes.end())
 		require.NoError(t, mem.SetUint64([]byte("CurrentTerm"), term))
-		n, err := newNode(cfg, stores{mem, mem, raft.NewInmemSnapshotStore(), memoryLogs{mem}, nil})
+		n, err := newNode(cfg, newMachine(cfg), stores{mem, mem, raft.NewInmemSnapshotStore(), memoryLogs{mem}, nil})
 		require.NoError(t, err)
 		defer shut(t, n)
 		require.False(t, n.Abstains())

@@ -254,7 +254,7 @@ func onBrokenDisk(t *testing.T) (*Node, *brokenDisk, Config) {
 	mem := raft.NewInmemStore()
 	d := &brokenDisk{LogStore: mem, StableStore: mem}
 	cfg := config("a", listen(t))
-	n, err := newNode(cfg, stores{d, d, raft.NewInmemSnapshotStore(), memoryLogs{mem}, nil})
+	n, err := newNode(cfg, newMachine(cfg), stores{d, d, raft.NewInmemSnapshotStore(), memoryLogs{mem}, nil})
 	require.NoError(t, err)
 	bootstrap(t, n, cfg)
 	return n, d, cfg

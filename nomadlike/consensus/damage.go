@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -84,9 +85,16 @@ func (d raftDir) checkFile() error {
 	return nil
 }
 
+// discard reads a snapshot only to verify it.
+func discard(snapshot io.ReadCloser) error {
+	_, err := io.Copy(io.Discard, snapshot)
+	return err
+}
+
 // checkHistory verifies the data from which Raft builds the state: the newest intact snapshot, and
-// all entries after it. These must reach at least as far as any damaged snapshot.
-func (l summedLogs) checkHistory() error {
+// all entries after it. These must reach at least as far as any damaged snapshot. It passes the
+// snapshot to load, so that the file is read once.
+func (l summedLogs) checkHistory(files *fileSnapshots, load func(io.ReadCloser) error) error {
 	last, logErr := l.LastIndex()
 	snaps, snapErr := l.snaps.List()
 	if err := errors.Join(logErr, snapErr); err != nil {
@@ -99,14 +107,17 @@ func (l summedLogs) checkHistory() error {
 			return l.dir.damaged(filepath.Join(l.dir.snapshots(), s.ID, "meta.json"),
 				errors.New("its term or index differs from the name of the snapshot"))
 		}
-		_, r, err := l.snaps.Open(s.ID) // verifies the checksum
-		if err == nil {
-			_ = r.Close()
+		damage, err := files.read(s.ID, load)
+		if err != nil {
+			return fmt.Errorf("consensus: cannot restore %s: %w", l.dir.snapshotData(s.ID), err)
+		}
+		if damage == nil {
 			from = s.Index
 			break
 		}
-		last = max(last, s.Index)
-		badSnapshot = cmp.Or(badSnapshot, l.dir.damaged(filepath.Join(l.dir.snapshots(), s.ID, "state.bin"), err))
+		l.logger.Warn("snapshot is damaged", "file", l.dir.snapshotData(s.ID), "error", damage)
+		last, files.damaged = max(last, s.Index), append(files.damaged, s.ID)
+		badSnapshot = cmp.Or(badSnapshot, l.dir.damaged(l.dir.snapshotData(s.ID), damage))
 	}
 	if from == 0 && badSnapshot != nil {
 		return badSnapshot

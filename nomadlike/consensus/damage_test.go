@@ -19,7 +19,7 @@ import (
 // It returns the paths of the log and of the snapshot's data.
 func writeHistory(t *testing.T, first uint64) (cfg Config, log, snap string) {
 	cfg = Config{DataDir: t.TempDir(), Logger: hclog.NewNullLogger()}
-	st, err := openStores(cfg)
+	st, err := openStores(cfg, discard)
 	require.NoError(t, err)
 	var entries []*raft.Log
 	for i := first; i <= 100; i++ {
@@ -69,7 +69,7 @@ func TestDamagedFiles(t *testing.T) {
 			t.Parallel()
 			cfg, log, snap := writeHistory(t, 40)
 			require.NoError(t, c.damage(log, snap))
-			_, err := openStores(cfg)
+			_, err := openStores(cfg, discard)
 			require.ErrorContains(t, err, c.file+" is damaged")
 			require.ErrorContains(t, err, "move "+filepath.Dir(log)+" away")
 		})
@@ -88,7 +88,7 @@ func TestOverwrittenPages(t *testing.T) {
 			b := bytes.Clone(intact)
 			copy(b[at+keep:], bytes.Repeat([]byte{fill}, size-keep))
 			require.NoError(t, os.WriteFile(log, b, 0o600))
-			st, err := openStores(cfg)
+			st, err := openStores(cfg, discard)
 			if err != nil {
 				require.ErrorContains(t, err, "raft.db")
 				reported++
@@ -109,7 +109,7 @@ func TestDamagedEntryWithinSnapshot(t *testing.T) {
 	t.Parallel()
 	cfg, log, _ := writeHistory(t, 40)
 	require.NoError(t, capitalize(log, "entry-45-"))
-	st, err := openStores(cfg)
+	st, err := openStores(cfg, discard)
 	require.NoError(t, err)
 	defer st.closer.Close()
 	require.Equal(t, raft.ErrLogNotFound, st.logs.GetLog(45, new(raft.Log)))
@@ -119,7 +119,7 @@ func TestDamagedSnapshotWithCompleteLog(t *testing.T) {
 	t.Parallel()
 	cfg, _, snap := writeHistory(t, 1)
 	require.NoError(t, capitalize(snap, "state"))
-	_, err := openStores(cfg)
+	_, err := openStores(cfg, discard)
 	require.ErrorContains(t, err, "state.bin is damaged", "Raft does not start if it can load no snapshot")
 }
 

@@ -58,6 +58,12 @@ func (s sealedSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, err
 	if err != nil {
 		return nil, nil, err
 	}
+	return s.decrypt(meta, file)
+}
+
+// decrypt takes ownership of the file, and changes meta.Size.
+func (s sealedSnapshots) decrypt(meta *raft.SnapshotMeta,
+	file io.ReadCloser) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	plain, size, err := s.keys.OpenStream(file, meta.Size, position(meta.Term, meta.Index))
 	if err != nil {
 		return nil, nil, errors.Join(err, file.Close())

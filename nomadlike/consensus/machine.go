@@ -21,20 +21,33 @@ type machine struct {
 	onCheckpoint  func(state.Reader)
 }
 
+func newMachine(cfg Config) *machine {
+	return &machine{store: cfg.Store, logger: cfg.Logger, beforeRestore: cfg.BeforeRestore, onRestore: cfg.OnRestore,
+		onCheckpoint: cfg.OnCheckpoint}
+}
+
+// commandsPerTxn is the number of commands after which a transaction takes no further entry. A
+// replay would otherwise pass the changes of up to 65,536 commands to the commit hooks at once.
+const commandsPerTxn = 1024
+
 // Apply applies one log entry and returns the []fsm.Result of its commands.
 func (m *machine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0] }
 
-// ApplyBatch applies several log entries in one transaction, so that readers see all of their
-// changes or none.
+// ApplyBatch applies several log entries in few transactions. Readers see all changes of an entry
+// or none.
 func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 	out := make([]any, len(logs))
-	tx := m.store.Begin(m.store.Index())
+	tx, commands := m.store.Begin(m.store.Index()), 0
 	for i, l := range logs {
 		if l.Type != raft.LogCommand {
 			continue
 		}
+		if commands >= commandsPerTxn {
+			m.commit(tx)
+			tx, commands = m.store.Begin(m.store.Index()), 0
+		}
 		results := fsm.Apply(tx, l.Index, l.Data)
-		out[i] = results
+		out[i], commands = results, commands+len(results)
 		if m.onCheckpoint != nil && slices.ContainsFunc(results, isCheckpoint) {
 			m.commit(tx)
 			m.onCheckpoint(m.store.Snapshot())

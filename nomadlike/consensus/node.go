@@ -108,11 +108,12 @@ func (st stores) hasState() (bool, error) {
 // New starts the node. With earlier state in its directory it rejoins its cluster. Otherwise it
 // waits until Bootstrap is called here or another server adds it.
 func New(cfg Config) (*Node, error) {
-	st, err := openStores(cfg)
+	m := newMachine(cfg)
+	st, err := openStores(cfg, m.Restore)
 	if err != nil {
 		return nil, err
 	}
-	n, err := newNode(cfg, st)
+	n, err := newNode(cfg, m, st)
 	if err != nil {
 		_ = st.closer.Close()
 	}
@@ -121,13 +122,14 @@ func New(cfg Config) (*Node, error) {
 
 // newNode starts the node on st. If it succeeds, Close closes the stores; otherwise the caller
 // must.
-func newNode(cfg Config, st stores) (*Node, error) {
+func newNode(cfg Config, m *machine, st stores) (*Node, error) {
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(cfg.ID)
 	rc.Logger = &quietLogger{Logger: cfg.Logger.Named("raft")}
 	rc.MaxAppendEntries = entriesPerMessage
 	cfg.apply(rc)
 	rc.NoLegacyTelemetry = true
+	_, rc.NoSnapshotRestoreOnStart = st.snaps.(*fileSnapshots) // openStores has restored it
 	n := &Node{id: cfg.ID, store: cfg.Store, logs: st.closer, keys: st.keys, disk: newDisk(cfg.Logger.Named("raft"))}
 	n.dataDir, n.closed = cfg.DataDir, sync.OnceValue(n.shutdown)
 	var err error
@@ -145,7 +147,6 @@ func newNode(cfg Config, st stores) (*Node, error) {
 	n.transport = newEdgeTransport(n.votes, raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: cfg.Layer, MaxPool: 3, MaxRPCsInFlight: 1, Timeout: 10 * time.Second,
 		Logger: cfg.Logger.Named("raft-net")}))
-	m := &machine{cfg.Store, cfg.Logger, cfg.BeforeRestore, cfg.OnRestore, cfg.OnCheckpoint}
 	n.raft, err = raft.NewRaft(rc, watchedMachine{m, n.disk}, watchedLogs{st.logs, n.disk},
 		guardedStable{watchedStable{st.stable, n.disk}, n.votes}, st.snaps, n.transport)
 	if err != nil {
@@ -166,8 +167,9 @@ type memoryLogs struct{ *raft.InmemStore }
 
 func (memoryLogs) Close() error { return nil }
 
-// openStores opens the storage below cfg.DataDir, or in memory.
-func openStores(cfg Config) (stores, error) {
+// openStores opens the storage below cfg.DataDir, or in memory. It passes the newest intact
+// snapshot in the directory to load.
+func openStores(cfg Config, load func(io.ReadCloser) error) (stores, error) {
 	if s := cfg.Storage; s != nil {
 		return stores{s, s, s, s, new(rootkey.Ring)}, nil
 	}
@@ -194,14 +196,13 @@ func openStores(cfg Config) (stores, error) {
 		return stores{}, fmt.Errorf("consensus: cannot open %s (is another agent using this data directory?): %w", path,
 			err)
 	}
-	snapFiles, err := raft.NewFileSnapshotStoreWithLogger(dir, 2, cfg.Logger.Named("raft-snapshot"))
+	snaps, err := files.openSnapshots(keys, cfg.Logger.Named("raft-snapshot"))
 	if err != nil {
 		_ = bolt.Close()
 		return stores{}, fmt.Errorf("consensus: %w", err)
 	}
-	snaps := sealedSnapshots{snapFiles, keys}
 	logs := summedLogs{bolt, files, snaps, keys, cfg.Logger.Named("raft")}
-	if err := files.guard(logs.checkHistory); err != nil {
+	if err := files.guard(func() error { return logs.checkHistory(snaps, load) }); err != nil {
 		_ = bolt.Close()
 		return stores{}, err
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"io"
 	"os"
 
 	"go.etcd.io/bbolt"
@@ -43,36 +44,55 @@ type pages struct {
 
 func invalidPage(id uint64) error { return fmt.Errorf("page %d is invalid", id) }
 
-// read returns a page with its further pages. Each page may be read once.
-func (p pages) read(id uint64) ([]byte, error) {
-	head := make([]byte, pageHeaderBytes)
-	if _, err := p.file.ReadAt(head, int64(id*p.size)); err != nil || binary.NativeEndian.Uint64(head) != id {
-		return nil, invalidPage(id)
+// page reads parts of a page. Its further pages hold mostly values, which the check does not need.
+type page struct {
+	*io.SectionReader
+	first []byte
+}
+
+// part returns n bytes at an offset, or nil if they are not within the page.
+func (p page) part(offset, n uint64) []byte {
+	if offset+n <= uint64(len(p.first)) {
+		return p.first[offset:][:n]
 	}
-	n := 1 + uint64(binary.NativeEndian.Uint32(head[12:]))
+	if offset+n > uint64(p.Size()) {
+		return nil
+	}
+	b := make([]byte, n)
+	if _, err := p.ReadAt(b, int64(offset)); err != nil {
+		return nil
+	}
+	return b
+}
+
+// open returns a page with its further pages. Each page may be opened once.
+func (p pages) open(id uint64) (page, error) {
+	first := make([]byte, p.size)
+	if _, err := p.file.ReadAt(first, int64(id*p.size)); err != nil || binary.NativeEndian.Uint64(first) != id {
+		return page{}, invalidPage(id)
+	}
+	n := 1 + uint64(binary.NativeEndian.Uint32(first[12:]))
 	for i := range n {
 		if id+i >= uint64(len(p.seen)) || p.seen[id+i] {
-			return nil, invalidPage(id)
+			return page{}, invalidPage(id)
 		}
 		p.seen[id+i] = true
 	}
-	page := make([]byte, n*p.size)
-	_, err := p.file.ReadAt(page, int64(id*p.size))
-	return page, err
+	return page{io.NewSectionReader(p.file, int64(id*p.size), int64(n*p.size)), first}, nil
 }
 
 func (p pages) walk(id uint64) error {
-	page, err := p.read(id)
+	page, err := p.open(id)
 	if err != nil {
 		return err
 	}
-	kind, count := binary.NativeEndian.Uint16(page[8:]), int(binary.NativeEndian.Uint16(page[10:]))
-	if kind != leafPage && (kind != branchPage || count == 0) || pageHeaderBytes+count*elementBytes > len(page) {
+	kind, count := binary.NativeEndian.Uint16(page.first[8:]), binary.NativeEndian.Uint16(page.first[10:])
+	if kind != leafPage && (kind != branchPage || count == 0) {
 		return invalidPage(id)
 	}
 	var previous []byte
-	for i := range count {
-		key, child := element(kind, page[pageHeaderBytes+i*elementBytes:])
+	for i := range uint64(count) {
+		key, child := page.element(kind, pageHeaderBytes+i*elementBytes)
 		if bytes.Compare(key, previous) <= 0 {
 			return invalidPage(id)
 		}
@@ -87,24 +107,31 @@ func (p pages) walk(id uint64) error {
 	return nil
 }
 
-// element decodes the element at the start of rest. key is nil if the element is invalid. child is
-// the page that it refers to, or 0.
-func element(kind uint16, rest []byte) (key []byte, child uint64) {
-	field := func(n int) uint64 { return uint64(binary.NativeEndian.Uint32(rest[4*n:])) }
-	if kind == branchPage { // offset of the key, its length, the page
-		child = binary.NativeEndian.Uint64(rest[8:])
-		if child == 0 || field(0)+field(1) > uint64(len(rest)) {
-			return nil, 0
-		}
-		return rest[field(0):][:field(1)], child
-	}
-	// flags, offset of the key, its length, the length of the value that follows it
-	bucket, value, length := field(0)&bucketElement != 0, field(1)+field(2), field(3)
-	if value+length > uint64(len(rest)) || bucket && length < 8 {
+// element decodes the element at an offset. key is nil if the element is invalid. child is the page
+// that it refers to, or 0.
+func (p page) element(kind uint16, at uint64) (key []byte, child uint64) {
+	head := p.part(at, elementBytes)
+	if head == nil {
 		return nil, 0
 	}
-	if bucket {
-		child = binary.NativeEndian.Uint64(rest[value:])
+	field := func(n int) uint64 { return uint64(binary.NativeEndian.Uint32(head[4*n:])) }
+	if kind == branchPage { // offset of the key, its length, the page
+		if child = binary.NativeEndian.Uint64(head[8:]); child == 0 {
+			return nil, 0
+		}
+		return p.part(at+field(0), field(1)), child
 	}
-	return rest[field(1):value], child
+	// flags, offset of the key, its length, the length of the value that follows it
+	value, length := at+field(1)+field(2), field(3)
+	if value+length > uint64(p.Size()) {
+		return nil, 0
+	}
+	if field(0)&bucketElement != 0 {
+		root := p.part(value, 8)
+		if length < 8 || root == nil {
+			return nil, 0
+		}
+		child = binary.NativeEndian.Uint64(root)
+	}
+	return p.part(at+field(1), field(2)), child
 }

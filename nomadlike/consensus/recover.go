@@ -20,7 +20,7 @@ func Recover(dataDir, rootKeyFile string, self Peer) (index uint64, err error) {
 		return 0, fmt.Errorf("no Raft data to recover: %w", err)
 	}
 	logger := hclog.NewNullLogger()
-	st, err := openStores(Config{DataDir: dataDir, RootKeyFile: rootKeyFile, Logger: logger})
+	st, err := openStores(Config{DataDir: dataDir, RootKeyFile: rootKeyFile, Logger: logger}, discard)
 	if err != nil {
 		return 0, err
 	}

@@ -1,0 +1,103 @@
+package consensus
+
+import (
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/rootkey"
+)
+
+// fileSnapshots has the snapshots of a data directory.
+type fileSnapshots struct {
+	sealedSnapshots
+	dir raftDir
+	// damaged has the ids that List leaves out. Only checkHistory writes it, before Raft starts.
+	damaged []string
+}
+
+// openSnapshots opens the directory of snapshots, and removes those that a crash left unfinished.
+// The caller must hold the lock of the log file.
+func (d raftDir) openSnapshots(keys *rootkey.Ring, logger hclog.Logger) (*fileSnapshots, error) {
+	files, err := raft.NewFileSnapshotStoreWithLogger(string(d), 2, logger)
+	if err != nil {
+		return nil, err
+	}
+	all, err := os.ReadDir(d.snapshots())
+	for _, e := range all {
+		if filepath.Ext(e.Name()) == unfinished {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(d.snapshots(), e.Name())))
+		}
+	}
+	return &fileSnapshots{sealedSnapshots: sealedSnapshots{files, keys}, dir: d}, err
+}
+
+// unfinished ends the name of a snapshot's directory while Raft writes it.
+const unfinished = ".tmp"
+
+func (d raftDir) snapshotData(id string) string { return filepath.Join(d.snapshots(), id, "state.bin") }
+
+// List returns the snapshots that are not known to be damaged, the newest first.
+func (s *fileSnapshots) List() ([]*raft.SnapshotMeta, error) {
+	all, err := s.sealedSnapshots.List()
+	return slices.DeleteFunc(all, func(m *raft.SnapshotMeta) bool { return slices.Contains(s.damaged, m.ID) }), err
+}
+
+// Open returns a snapshot with its decrypted size. Raft's store reads the whole file for its
+// checksum first. An encrypted file needs no such pass: Read authenticates each part before it
+// returns it, and fails if the end is missing.
+func (s *fileSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+	all, err := s.List()
+	i := slices.IndexFunc(all, func(m *raft.SnapshotMeta) bool { return m.ID == id })
+	if err != nil || i < 0 {
+		return s.sealedSnapshots.Open(id)
+	}
+	file, err := os.Open(s.dir.snapshotData(id))
+	if err != nil {
+		return nil, nil, err
+	}
+	stored := all[i].Size
+	if info, err := file.Stat(); err != nil || info.Size() != stored {
+		return nil, nil, errors.Join(errors.New("its size differs from that in meta.json"), err, file.Close())
+	}
+	meta, plain, err := s.decrypt(all[i], file)
+	if err == nil && meta.Size == stored { // not encrypted
+		_ = plain.Close()
+		return s.sealedSnapshots.Open(id)
+	}
+	return meta, plain, err
+}
+
+// read passes a snapshot to load. damage is an error of the file, err any other error of load.
+func (s *fileSnapshots) read(id string, load func(io.ReadCloser) error) (damage, err error) {
+	_, file, damage := s.Open(id)
+	if damage != nil {
+		return damage, nil
+	}
+	defer file.Close()
+	r := &watchedReader{Reader: file}
+	if err := load(io.NopCloser(r)); r.err == nil {
+		return nil, err
+	}
+	return r.err, nil
+}
+
+// watchedReader counts bytes, and remembers an error other than io.EOF.
+type watchedReader struct {
+	io.Reader
+	bytes int64
+	err   error
+}
+
+func (r *watchedReader) Read(p []byte) (int, error) {
+	n, err := r.Reader.Read(p)
+	if r.bytes += int64(n); err != nil && err != io.EOF {
+		r.err = err
+	}
+	return n, err
+}

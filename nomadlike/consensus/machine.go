@@ -19,6 +19,9 @@ type machine struct {
 	beforeRestore func() (after func())
 	onRestore     func(uint64)
 	onCheckpoint  func(state.Reader)
+	growth        growthMeter
+	// pace, if set, wraps the writer of a snapshot.
+	pace func(io.Writer) io.Writer
 }
 
 func newMachine(cfg Config) *machine {
@@ -46,6 +49,7 @@ func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 			m.commit(tx)
 			tx, commands = m.store.Begin(m.store.Index()), 0
 		}
+		m.growth.applied(l)
 		results := fsm.Apply(tx, l.Index, l.Data)
 		out[i], commands = results, commands+len(results)
 		if m.onCheckpoint != nil && slices.ContainsFunc(results, isCheckpoint) {
@@ -70,7 +74,9 @@ func (m *machine) commit(tx *state.Txn) {
 }
 
 // Snapshot returns the current state. Raft writes it to the disk while new entries are applied.
-func (m *machine) Snapshot() (raft.FSMSnapshot, error) { return snapshot{m.store.Snapshot()}, nil }
+func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
+	return snapshot{m, m.store.Snapshot(), m.growth.get()}, nil
+}
 
 // Restore replaces the whole state with that of a snapshot.
 func (m *machine) Restore(rc io.ReadCloser) error {
@@ -78,9 +84,11 @@ func (m *machine) Restore(rc io.ReadCloser) error {
 	if m.beforeRestore != nil {
 		defer m.beforeRestore()()
 	}
-	if err := m.store.Restore(rc); err != nil {
+	r := &watchedReader{Reader: rc}
+	if err := m.store.Restore(r); err != nil {
 		return err
 	}
+	m.growth.covered(m.growth.get(), r.bytes)
 	m.restored()
 	return nil
 }
@@ -93,14 +101,38 @@ func (m *machine) restored() {
 }
 
 // snapshot implements raft.FSMSnapshot.
-type snapshot struct{ r state.Reader }
+type snapshot struct {
+	m      *machine
+	r      state.Reader
+	growth growth // of the log that r includes
+}
 
 func (s snapshot) Persist(sink raft.SnapshotSink) error {
-	if err := s.r.Persist(sink); err != nil {
+	counted := &countedWriter{Writer: sink}
+	var w io.Writer = counted
+	if s.m.pace != nil {
+		w = s.m.pace(w)
+	}
+	if err := s.r.Persist(w); err != nil {
 		_ = sink.Cancel()
 		return fmt.Errorf("consensus: snapshot: %w", err)
 	}
-	return sink.Close()
+	if err := sink.Close(); err != nil {
+		return err
+	}
+	s.m.growth.covered(s.growth, counted.bytes)
+	return nil
 }
 
 func (snapshot) Release() {}
+
+type countedWriter struct {
+	io.Writer
+	bytes int64
+}
+
+func (w *countedWriter) Write(p []byte) (int, error) {
+	n, err := w.Writer.Write(p)
+	w.bytes += int64(n)
+	return n, err
+}

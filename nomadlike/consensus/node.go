@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"sync"
@@ -44,9 +45,9 @@ type Config struct {
 
 // Tuning has the Raft settings that operators may change. Zero values select the defaults.
 type Tuning struct {
-	SnapshotThreshold uint64        // log entries between two snapshots; default 8192
-	SnapshotInterval  time.Duration // time between two checks of the threshold; default 2 minutes
-	TrailingLogs      uint64        // entries kept after a snapshot for slow followers; default 10240
+	SnapshotThreshold uint64        // log entries between two snapshots; default: see growth.due
+	SnapshotInterval  time.Duration // time between two checks of the threshold; default 2 minutes, or 5 s without one
+	TrailingLogs      uint64        // entries kept after a snapshot for slow followers; default: see adaptTrailing
 	Multiplier        int           // factor for election and heartbeat timeouts on slow machines; default 1
 	Storage           Storage       // only for the simulator; default: files in Config.DataDir
 }
@@ -57,9 +58,9 @@ const leaderTimeout = 500 * time.Millisecond
 
 func (t Tuning) apply(rc *raft.Config) {
 	rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout = leaderTimeout, leaderTimeout, leaderTimeout
-	rc.SnapshotThreshold = cmp.Or(t.SnapshotThreshold, rc.SnapshotThreshold)
-	rc.SnapshotInterval = cmp.Or(t.SnapshotInterval, rc.SnapshotInterval)
-	rc.TrailingLogs = cmp.Or(t.TrailingLogs, rc.TrailingLogs)
+	rc.SnapshotThreshold = cmp.Or(t.SnapshotThreshold, math.MaxUint64) // see scheduleSnapshots
+	rc.SnapshotInterval = cmp.Or(t.SnapshotInterval, defaultInterval)
+	rc.TrailingLogs = cmp.Or(t.TrailingLogs, defaultTrailing)
 	if m := time.Duration(t.Multiplier); m > 1 {
 		rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout = m*rc.HeartbeatTimeout, m*rc.ElectionTimeout,
 			m*rc.LeaderLeaseTimeout
@@ -81,6 +82,10 @@ type Node struct {
 	hasState  bool // see HasState
 	dataDir   string
 	closed    func() error // calls shutdown once
+
+	growth *growthMeter
+	cancel context.CancelFunc // ends a snapshot and the loops
+	loops  sync.WaitGroup
 }
 
 // stores are the parts of Raft's storage. closer closes all of them.
@@ -147,13 +152,23 @@ func newNode(cfg Config, m *machine, st stores) (*Node, error) {
 	n.transport = newEdgeTransport(n.votes, raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: cfg.Layer, MaxPool: 3, MaxRPCsInFlight: 1, Timeout: 10 * time.Second,
 		Logger: cfg.Logger.Named("raft-net")}))
+	ctx, cancel := context.WithCancel(context.Background())
+	n.growth, n.cancel = &m.growth, cancel
+	m.pace = func(w io.Writer) io.Writer { return Paced(ctx, w) }
 	n.raft, err = raft.NewRaft(rc, watchedMachine{m, n.disk}, watchedLogs{st.logs, n.disk},
 		guardedStable{watchedStable{st.stable, n.disk}, n.votes}, st.snaps, n.transport)
 	if err != nil {
+		cancel()
 		_ = n.transport.Close()
 		return nil, fmt.Errorf("consensus: cannot start: %w", err)
 	}
 	go n.transport.relay(n.raft, st.logs)
+	if cfg.SnapshotThreshold == 0 {
+		n.loops.Go(func() { n.scheduleSnapshots(ctx, cfg.SnapshotInterval) })
+	}
+	if cfg.TrailingLogs == 0 {
+		n.loops.Go(func() { every(ctx, scheduleTick, n.adaptTrailing) })
+	}
 	n.batch = newBatcher(n.raft)
 	n.verify = newVerifier((&termCheck{n.raft, n.transport, rc.LocalID, map[raft.Server]chan struct{}{}}).majority)
 	if peers, err := n.Peers(); err == nil && len(peers) == 1 && peers[0].ID == cfg.ID {
@@ -190,8 +205,9 @@ func openStores(cfg Config, load func(io.ReadCloser) error) (stores, error) {
 		return stores{}, err
 	}
 	path := files.log()
-	bolt, err := raftboltdb.New(raftboltdb.Options{
-		Path: path, BoltOptions: &bbolt.Options{Timeout: 2 * time.Second, NoFreelistSync: true}})
+	// With the default list of free pages, each write takes time in proportion to the last compaction.
+	bolt, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &bbolt.Options{
+		Timeout: 2 * time.Second, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType}})
 	if err != nil {
 		return stores{}, fmt.Errorf("consensus: cannot open %s (is another agent using this data directory?): %w", path,
 			err)
@@ -201,7 +217,7 @@ func openStores(cfg Config, load func(io.ReadCloser) error) (stores, error) {
 		_ = bolt.Close()
 		return stores{}, fmt.Errorf("consensus: %w", err)
 	}
-	logs := summedLogs{bolt, files, snaps, keys, cfg.Logger.Named("raft")}
+	logs := summedLogs{steppedLogs{bolt}, files, snaps, keys, cfg.Logger.Named("raft")}
 	if err := files.guard(func() error { return logs.checkHistory(snaps, load) }); err != nil {
 		_ = bolt.Close()
 		return stores{}, err
@@ -335,11 +351,13 @@ func (n *Node) LastContact() time.Time { return n.raft.LastContact() }
 func (n *Node) Close() error { return n.closed() }
 
 func (n *Node) shutdown() error {
+	n.cancel()
 	down := n.raft.Shutdown()
 	n.transport.stop()
 	n.disk.close()
 	_ = n.transport.Close() // breaks requests to unreachable servers, which Raft would wait for
 	err := down.Error()     // returns when all pending entries have failed, so that the batcher can stop
+	n.loops.Wait()
 	n.batch.stop()
 	n.verify.stop()
 	return errors.Join(wrap(err), n.logs.Close())

@@ -20,14 +20,16 @@ import (
 // skip its check. Raft still compares the new entries with its log.
 type edgeTransport struct {
 	*raft.NetworkTransport
-	votes *abstention
-	out   chan raft.RPC
-	done  chan struct{} // closed when the node closes
-	ended chan struct{} // closed when relay has returned
+	votes     *abstention
+	transfers transfers
+	out       chan raft.RPC
+	done      chan struct{} // closed when the node closes
+	ended     chan struct{} // closed when relay has returned
 }
 
 func newEdgeTransport(votes *abstention, t *raft.NetworkTransport) *edgeTransport {
-	return &edgeTransport{t, votes, make(chan raft.RPC), make(chan struct{}), make(chan struct{})}
+	return &edgeTransport{NetworkTransport: t, votes: votes, out: make(chan raft.RPC), done: make(chan struct{}),
+		ended: make(chan struct{})}
 }
 
 // Consumer returns the channel that Raft receives messages from.

@@ -101,3 +101,49 @@ func (r *watchedReader) Read(p []byte) (int, error) {
 	}
 	return n, err
 }
+
+// Create begins a snapshot that is synced in steps.
+func (s *fileSnapshots) Create(version raft.SnapshotVersion, index, term uint64, peers raft.Configuration,
+	peersIndex uint64, transport raft.Transport) (raft.SnapshotSink, error) {
+	sink, err := s.sealedSnapshots.Create(version, index, term, peers, peersIndex, transport)
+	if err != nil {
+		return nil, err
+	}
+	// Raft's sink hides its file, but a sync through any descriptor covers all of the file.
+	file, err := os.OpenFile(s.dir.snapshotData(sink.ID()+unfinished), os.O_WRONLY, 0)
+	if err != nil {
+		return nil, errors.Join(err, sink.Cancel())
+	}
+	return &syncedSink{SnapshotSink: sink, file: file}, nil
+}
+
+// syncBytes is the most data of a snapshot that waits for the disk. A sync of the log can have to
+// wait for all of it.
+const syncBytes = 8 << 20
+
+type syncedSink struct {
+	raft.SnapshotSink
+	file interface {
+		Sync() error
+		io.Closer
+	}
+	unsynced int
+}
+
+func (s *syncedSink) Write(p []byte) (int, error) {
+	n, err := s.SnapshotSink.Write(p)
+	if s.unsynced += n; err == nil && s.unsynced >= syncBytes {
+		s.unsynced, err = 0, s.file.Sync()
+	}
+	return n, err
+}
+
+func (s *syncedSink) Close() error {
+	_ = s.file.Close()
+	return s.SnapshotSink.Close()
+}
+
+func (s *syncedSink) Cancel() error {
+	_ = s.file.Close()
+	return s.SnapshotSink.Cancel()
+}

@@ -47,11 +47,12 @@ type Server struct {
 	// the data on their local disks. It is the same on every server.
 	AutoEvacuate bool `hcl:"auto_evacuate,optional" default:"true"`
 	// How often Raft checks whether a snapshot is due.
-	RaftSnapshotInterval time.Duration `hcl:"raft_snapshot_interval,optional" default:"2m" min:"5s"`
-	// Number of log entries after which a snapshot is taken.
-	RaftSnapshotThreshold int `hcl:"raft_snapshot_threshold,optional" default:"8192" min:"1"`
+	RaftSnapshotInterval time.Duration `hcl:"raft_snapshot_interval,optional" unset:"5s, or 2m with a threshold" min:"5s"`
+	// Number of log entries after which a snapshot is taken. Without it, the size of the log and of
+	// the state decide: see [Snapshots](operating.md#snapshots).
+	RaftSnapshotThreshold int `hcl:"raft_snapshot_threshold,optional" unset:"by size" min:"1"`
 	// Log entries that are kept after a snapshot, for followers that lag.
-	RaftTrailingLogs int `hcl:"raft_trailing_logs,optional" default:"10240" min:"1"`
+	RaftTrailingLogs int `hcl:"raft_trailing_logs,optional" unset:"10240, more for a large state" min:"1"`
 	// Factor for Raft's timeouts on slow machines.
 	RaftMultiplier int `hcl:"raft_multiplier,optional" default:"1" min:"1" max:"10"`
 	// Growth of the heap between two garbage collections, in percent of the live heap. `GOGC` in the

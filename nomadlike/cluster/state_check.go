@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -22,7 +23,25 @@ const (
 	stateCheckInterval = 10 * time.Minute
 	// stateCheckTimeout is how long a server waits for the hashes of the others.
 	stateCheckTimeout = time.Minute
+	// stateCheckBytes is the size of state for which the interval and the timeout are added again.
+	stateCheckBytes = 512 << 20
 )
+
+// stateCheckFactor returns the factor for the interval and the timeout of checks, which keeps their
+// share of the processor the same for states of all sizes.
+func stateCheckFactor(stateBytes int64) int { return 1 + int(stateBytes/stateCheckBytes) }
+
+// checkTurns counts the intervals since the last check.
+type checkTurns int
+
+// due is called at the start of a leadership and after each interval.
+func (t *checkTurns) due(stateBytes int64) bool {
+	if *t++; int(*t) <= stateCheckFactor(stateBytes) {
+		return false
+	}
+	*t = 1
+	return true
+}
 
 var errDiverged = structs.Errorf(structs.KindUnavailable,
 	"the state of this server differs from that of the others; its log says how to rebuild it")
@@ -45,9 +64,9 @@ func (c *stateChecks) add(r state.Reader) {
 
 // startStateChecks makes the leader begin a check regularly, but not when it has just taken over.
 func (s *Server) startStateChecks(ctx context.Context) (func(), error) {
-	runs := 0
+	var turns checkTurns
 	return s.periodic("state-checks", stateCheckInterval, nil, func(ctx context.Context) (err error) {
-		if runs++; runs > 1 && s.format() >= fsm.FormatTrust && len(s.allPeers()) > 1 {
+		if turns.due(s.node.StateBytes()) && s.format() >= fsm.FormatTrust && len(s.allPeers()) > 1 {
 			_, err = settings.StateCheck.Propose(ctx, asLeader{s}, &fsm.None{})
 		}
 		return err
@@ -65,7 +84,7 @@ func (s *Server) CheckState(ctx context.Context) ([]nomadlike.PeerStatus, error)
 
 // awaitHashes surveys the servers until the healthy ones have hashed their state at index or later.
 func (s *Server) awaitHashes(ctx context.Context, index uint64) []nomadlike.PeerStatus {
-	waiting, cancel := context.WithTimeout(ctx, stateCheckTimeout)
+	waiting, cancel := context.WithTimeout(ctx, stateCheckTimeout*time.Duration(stateCheckFactor(s.node.StateBytes())))
 	defer cancel()
 	for attempt := 0; ; attempt++ {
 		all := s.Survey(ctx)
@@ -84,7 +103,9 @@ func (s *Server) runStateChecks(ctx context.Context) {
 		select {
 		case r := <-s.checks.pending:
 			sum := sha256.New()
-			if err := r.Persist(sum); err != nil {
+			if err := r.Persist(consensus.Paced(ctx, sum)); ctx.Err() != nil {
+				return
+			} else if err != nil {
 				s.logger.Error("cannot hash the state", "error", err)
 				continue
 			}

@@ -45,3 +45,17 @@ func TestDivergedServerStops(t *testing.T) {
 	}
 	c.requireEqualStates()
 }
+
+func TestLargeStatesAreCheckedLessOften(t *testing.T) {
+	t.Parallel()
+	for size, want := range map[int64][]int{1 << 20: {1, 2, 3, 4, 5, 6}, 1 << 30: {3, 6}} {
+		var turns checkTurns
+		var got []int
+		for interval := range 7 {
+			if turns.due(size) {
+				got = append(got, interval)
+			}
+		}
+		require.Equal(t, want, got)
+	}
+}

@@ -26,6 +26,24 @@ const magic = "kilonova snapshot 1\n"
 // MaxBytes limits the size of a file, which servers hold in memory during a restore.
 const MaxBytes = 1 << 30
 
+// maxStateBytes leaves room in a file for the keys and the description.
+const maxStateBytes = MaxBytes - 1<<20
+
+// limitedBuffer refuses a state that Parse would refuse, before it has used up the server's memory.
+type limitedBuffer struct {
+	data  []byte
+	limit int
+}
+
+func (b *limitedBuffer) Write(p []byte) (int, error) {
+	if len(b.data)+len(p) > b.limit {
+		return 0, structs.Errorf(structs.KindTooLarge, "the state is too large to be restored from a file (want at "+
+			"most %d bytes): stop one server and copy its data directory and root key instead", b.limit)
+	}
+	b.data = append(b.data, p...)
+	return len(p), nil
+}
+
 // Info describes the state in a file.
 type Info struct {
 	SavedAt   time.Time `json:"saved_at"`
@@ -59,11 +77,11 @@ func Create(r state.Reader, keys map[string][]byte, passphrase, version string, 
 		return nil, structs.Errorf(structs.KindInvalid, "the passphrase has %d characters (want at least %d)",
 			len(passphrase), MinPassphrase)
 	}
-	var snapshot bytes.Buffer
+	snapshot := limitedBuffer{limit: maxStateBytes}
 	if err := r.Persist(&snapshot); err != nil {
 		return nil, err
 	}
-	content, err := structs.Encode(Content{snapshot.Bytes(), keys})
+	content, err := structs.Encode(Content{snapshot.data, keys})
 	if err != nil {
 		return nil, err
 	}

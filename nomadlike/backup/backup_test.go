@@ -37,3 +37,11 @@ func TestPassphrase(t *testing.T) {
 	_, err = f.Open(passphrase)
 	require.Error(t, err, "the passphrase also protects the description")
 }
+
+func TestStateThatCannotBeRestoredIsRefused(t *testing.T) {
+	t.Parallel()
+	r := state.NewStore().Snapshot()
+	fits := limitedBuffer{limit: maxStateBytes}
+	require.NoError(t, r.Persist(&fits))
+	require.ErrorContains(t, r.Persist(&limitedBuffer{limit: len(fits.data) - 1}), "too large to be restored")
+}

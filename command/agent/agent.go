@@ -281,7 +281,7 @@ func (a *agent) newServer() error {
 	cfg.ImageCopies, cfg.ImageVerify = s.Image.Copies, s.Image.VerifyInterval
 	cfg.DeadServerAfter, cfg.RootKeyFile = s.DeadServerAfter, a.config.RootKeyFile()
 	cfg.MemberFile = filepath.Join(a.config.DataDir, "cluster-member")
-	cfg.ManualEvacuation = !s.AutoEvacuate
+	cfg.ManualEvacuation, cfg.MaxHeartbeats = !s.AutoEvacuate, s.MaxHeartbeatsPerSecond
 	if a.gc != nil {
 		cfg.BeforeRestore = a.gc.Pause
 	}

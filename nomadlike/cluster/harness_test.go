@@ -99,6 +99,7 @@ type options struct {
 	dead    time.Duration // Config.DeadServerAfter
 	copies  int           // Config.ImageCopies
 	verify  time.Duration // Config.ImageVerify
+	beats   int           // Config.MaxHeartbeats
 
 	keepDeleted func(r state.Reader, now structs.Time) structs.Time // Config.KeepDeleted
 }
@@ -133,7 +134,7 @@ func (m *member) startWith(o options, join []string) {
 	}
 	m.Server, err = NewServer(Config{ID: m.id, Name: string(m.id), Region: "RegionOne", DataDir: dir,
 		RootKeyFile:     filepath.Join(m.dir, "root-key"),
-		BootstrapExpect: m.expect, Advertise: m.addr, DeadServerAfter: o.dead,
+		BootstrapExpect: m.expect, Advertise: m.addr, DeadServerAfter: o.dead, MaxHeartbeats: o.beats,
 		LeaseTTL: max(o.ttl, time.Duration(slowness())*time.Second), TokenTTL: time.Hour, TaskLease: taskLease,
 		KeepFinished: cmp.Or(o.keep, time.Hour),
 		KeepDeleted:  o.keepDeleted, ReclaimAfter: o.reclaim, OffloadAfter: o.offload, ImageCopies: o.copies,

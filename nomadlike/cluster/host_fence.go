@@ -120,7 +120,7 @@ func (l *lostHosts) due(hosts []*instances.Host, at time.Time) (due []*instances
 	for _, h := range lost {
 		next[h.ID] = l.next[h.ID]
 		if unsettled {
-			next[h.ID] = at.Add(l.s.cfg.LeaseTTL)
+			next[h.ID] = at.Add(l.s.cfg.LeaseTTL * l.s.leases.stretched())
 		} else if up >= max(1, unfenced) && !at.Before(next[h.ID]) {
 			next[h.ID], due = at.Add(lostHostRetry), append(due, h)
 		}

@@ -36,6 +36,13 @@ type leases struct {
 	checked, graceEnd structs.Time
 	// ending has the hosts that are being proposed as down.
 	ending map[structs.HostID]bool
+
+	// stretch multiplies leases and intervals if there are more hosts than capacity; see stretchFor.
+	stretch  time.Duration
+	capacity float64
+	// nextAsk is the earliest time at which another host is asked to record a longer lease.
+	nextAsk  structs.Time
+	askEvery time.Duration
 }
 
 // shortestPause is the time between two checks of the leases from which the server counts as paused.
@@ -57,6 +64,9 @@ func (s *Server) startLeases(parent context.Context) (func(), error) {
 	for h := range instances.Hosts(s.store.Snapshot()) { // what is committed after this moment leaseCommitted sees
 		s.leases.cover(h)
 	}
+	s.leases.mu.Lock()
+	s.leases.stretch = stretchFor(s.leases.table.Len(), s.leases.capacity, 1)
+	s.leases.mu.Unlock()
 	ctx, cancel := context.WithCancel(parent)
 	done := make(chan struct{})
 	go func() {
@@ -110,8 +120,9 @@ func (l *leases) ended(pending []instances.HostStatusChange,
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	at := l.clock()
+	l.stretch = stretchFor(l.table.Len(), l.capacity, l.stretch)
 	if at.Sub(l.checked) > shortestPause {
-		l.graceEnd = at.Add(beat + shortestPause)
+		l.graceEnd = at.Add(beat*l.stretch + shortestPause)
 	}
 	if l.checked = at; at < l.graceEnd {
 		return l.withoutLease(pending), l.graceEnd.Sub(at)
@@ -119,7 +130,7 @@ func (l *leases) ended(pending []instances.HostStatusChange,
 	for _, e := range l.table.Expire(at) {
 		pending = append(pending, instances.HostStatusChange{
 			HostID: e.HostID, Epoch: e.Epoch, Status: instances.HostDown,
-			Reason: "its client did not renew its lease for " + l.ttl.Round(time.Second).String()})
+			Reason: "its client did not renew its lease for " + (l.ttl * l.stretch).Round(time.Second).String()})
 	}
 	pending = l.withoutLease(pending)
 	if next := l.table.Next(); next != 0 {
@@ -157,12 +168,12 @@ func (s *Server) watchLeases(ctx context.Context) {
 	for {
 		pending, wait = s.leases.ended(pending, beat)
 		if len(pending) > 0 {
-			if _, err := commands.HostStatus.Propose(ctx, asLeader{s}, &instances.HostStatusRequest{
-				Changes: pending, Now: now()}); err == nil {
-				for _, c := range pending {
+			part := pending[:min(len(pending), hostsPerCommand)] // ended checks the others again
+			if proposeStatus(ctx, asLeader{s}, part) == nil {
+				for _, c := range part {
 					s.logger.Warn("a host is down", "host_id", c.HostID, "reason", c.Reason)
 				}
-				pending = nil
+				pending = pending[len(part):]
 				continue
 			}
 			wait = 100 * time.Millisecond
@@ -238,7 +249,7 @@ func (s *Server) hostRegister(ctx context.Context,
 		r.Network = nil
 	}
 	r.Now, r.Host.Class = now(), scheduler.ClassOf(&req.Host)
-	r.Host.LongestLease = s.cfg.LeaseTTL
+	r.Host.LongestLease = s.cfg.LeaseTTL * s.leases.stretched()   // its first heartbeat gets that lease
 	h, err := commands.HostRegister.Propose(ctx, asLeader{s}, &r) // the commit proves the leadership
 	if err != nil {
 		return nil, s.noLeader(err)
@@ -279,8 +290,8 @@ func (s *Server) hostHeartbeat(ctx context.Context,
 	}
 	resp := &instances.HostHeartbeatResponse{LeaseTTLMS: s.cfg.LeaseTTL.Milliseconds(), BeatMS: s.beatMS()}
 	r := s.store.Snapshot()
-	var up []instances.HostStatusChange
-	var measured instances.HostMetricsRequest
+	var suspects []*instances.Host
+	var measured []instances.HostMeasured
 	s.leases.mu.Lock()
 	for _, b := range req.Beats {
 		h := instances.GetHost(r, b.HostID)
@@ -290,25 +301,25 @@ func (s *Server) hostHeartbeat(ctx context.Context,
 			continue
 		}
 		if h.Status == instances.HostSuspect {
-			up = append(up, instances.HostStatusChange{HostID: h.ID, Epoch: b.Epoch, Status: instances.HostUp})
+			suspects = append(suspects, h)
 		}
 		if b.Metrics != nil {
-			measured.Hosts = append(measured.Hosts, instances.HostMeasured{
-				HostID: h.ID, Epoch: b.Epoch, Metrics: b.Metrics})
+			measured = append(measured, instances.HostMeasured{HostID: h.ID, Epoch: b.Epoch, Metrics: b.Metrics})
 		}
 	}
 	s.leases.mu.Unlock()
-	if len(measured.Hosts) > 0 {
-		// the next ones come soon; the leases are renewed
-		if _, err := commands.HostMetrics.Propose(ctx, s, &measured); err != nil {
-			s.logger.Debug("the metrics of hosts are not kept", "error", err)
+	if s.leases.stretched() > 1 {
+		if len(req.Beats) == 1 && len(resp.Register) == 0 {
+			s.stretchBeat(req.Beats[0], resp)
 		}
+		s.reports.add(suspects, measured)
+		return resp, nil
 	}
-	if len(up) > 0 {
-		if _, err := commands.HostStatus.Propose(ctx, s, &instances.HostStatusRequest{
-			Changes: up, Now: now()}); err != nil {
-			return nil, err
-		}
+	if err := proposeMetrics(ctx, s, measured); err != nil { // the next ones come soon; the leases are renewed
+		s.logger.Debug("the metrics of hosts are not kept", "error", err)
+	}
+	if err := proposeStatus(ctx, s, upAgain(suspects)); err != nil {
+		return nil, err
 	}
 	return resp, nil
 }

@@ -33,6 +33,7 @@ func (s *Server) leaderDuties() []duty {
 		{"plan-applier", s.startPlanApplier},
 		{"evaluation-reviver", s.periodic("evaluation-reviver", 10*time.Second, nil, s.reviveEvaluations)},
 		{"host-leases", s.startLeases},
+		{"heartbeat-reports", s.periodic("heartbeat-reports", time.Second, nil, s.writeBeatReports)},
 		{"host-suspects", s.suspectFailed},
 		{"lost-hosts", s.periodic("lost-hosts", time.Second, nil, (&lostHosts{s: s}).run)},
 		{"operation-deadlines", s.periodic("operation-deadlines", time.Second, nil, (&deadlines{s: s}).run)},

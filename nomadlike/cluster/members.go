@@ -10,7 +10,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -45,11 +44,7 @@ func (s *Server) suspectHosts(ctx context.Context, addrs []string) {
 				HostID: h.ID, Epoch: h.Epoch, Status: instances.HostSuspect, Reason: "gossip cannot reach its client"})
 		}
 	}
-	if len(changes) == 0 {
-		return
-	}
-	if _, err := commands.HostStatus.Propose(ctx, asLeader{s}, &instances.HostStatusRequest{
-		Changes: changes, Now: now()}); err != nil {
+	if err := proposeStatus(ctx, asLeader{s}, changes); err != nil {
 		s.logger.Warn("cannot mark hosts suspect", "error", err)
 	}
 }

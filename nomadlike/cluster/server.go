@@ -78,6 +78,9 @@ type Config struct {
 	KeepDeleted func(r state.Reader, now structs.Time) structs.Time
 	// HeartbeatInterval is the interval of the clients' heartbeats; 0 is a third of LeaseTTL.
 	HeartbeatInterval time.Duration
+	// MaxHeartbeats is the number of heartbeats per second above which the leader lengthens
+	// HeartbeatInterval and LeaseTTL; 0 is no limit.
+	MaxHeartbeats int
 	// ImageCopies is the number of servers that store each image; 0 is all.
 	ImageCopies int
 	// ImageVerify is the interval at which a server verifies the hashes of its images; 0 is never.
@@ -129,6 +132,7 @@ type Server struct {
 	broker  *broker.Broker
 	plans   broker.PlanQueue
 	leases  leases
+	reports beatReports
 	feed    *viewfeed.Feed
 	work    *workFeed
 	volumes *volumeFeed
@@ -168,6 +172,7 @@ func NewServer(cfg Config, r *rpc.Server, pool *rpc.Pool) (*Server, error) {
 	s.checks.pending = make(chan state.Reader, 1)
 	s.identities.granted = map[string]time.Time{}
 	s.leases.init(withMargin(cfg.LeaseTTL))
+	s.leases.bound(cfg.MaxHeartbeats, time.Duration(s.beatMS())*time.Millisecond)
 	s.broker = broker.New(broker.Config{Fail: s.evaluationFailed})
 	s.store.OnCommit(s.formatCommitted)
 	s.store.OnCommit(s.events.Publish)

@@ -37,6 +37,10 @@ type Server struct {
 	LeaseTTL time.Duration `hcl:"lease_ttl,optional" default:"30s" min:"1s"`
 	// How often a host renews its lease; at most half of `lease_ttl`.
 	HeartbeatInterval time.Duration `hcl:"heartbeat_interval,optional" unset:"a third of lease_ttl" min:"100ms"`
+	// Heartbeats of all hosts together above which the leader doubles `heartbeat_interval` and
+	// `lease_ttl`, as often as needed: see [Large clusters](fencing.md#large-clusters). 0 is no
+	// limit. It is the same on every server.
+	MaxHeartbeatsPerSecond int `hcl:"max_heartbeats_per_second,optional" default:"300" min:"0"`
 	// How long a server must be unreachable before the leader removes it from Raft. At least three
 	// voters remain, and at least `bootstrap_expect`. `0s` removes none.
 	DeadServerAfter time.Duration `hcl:"dead_server_after,optional" default:"15m" min:"0s"`

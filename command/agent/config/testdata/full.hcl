@@ -20,6 +20,7 @@ server {
   auto_evacuate           = false
   lease_ttl               = "40s"
   heartbeat_interval      = "9s"
+  max_heartbeats_per_second = 50
   dead_server_after = "1h"
   root_key_file = "/etc/kilonova/root-key"
   raft_snapshot_interval  = "3m"

@@ -26,6 +26,7 @@ func checksum(e *raft.Log) []byte {
 type summedLogs struct {
 	raft.LogStore
 	dir    raftDir
+	path   string // of the log
 	snaps  raft.SnapshotStore
 	keys   *rootkey.Ring
 	logger hclog.Logger
@@ -54,10 +55,10 @@ func (l summedLogs) GetLog(index uint64, e *raft.Log) error {
 		return err
 	}
 	if snaps, _ := l.snaps.List(); len(snaps) > 0 && index <= snaps[0].Index {
-		l.logger.Warn("damaged log entry ignored, a snapshot includes it", "file", l.dir.log(), "error", err)
+		l.logger.Warn("damaged log entry ignored, a snapshot includes it", "file", l.path, "error", err)
 		return raft.ErrLogNotFound
 	}
-	return l.dir.damaged(l.dir.log(), err)
+	return l.dir.damaged(l.path, err)
 }
 
 func (l summedLogs) read(index uint64, e *raft.Log) error {

@@ -65,6 +65,9 @@ func (d raftDir) checkFile() error {
 		if snaps, _ := os.ReadDir(d.snapshots()); len(snaps) > 0 {
 			return d.damaged(d.log(), errors.New("the file is missing"))
 		}
+		if _, err := os.Stat(d.wal()); err == nil {
+			return d.damaged(d.log(), errors.New("the file is missing"))
+		}
 		return nil
 	case err != nil:
 		return err
@@ -127,10 +130,10 @@ func (l summedLogs) checkHistory(files *fileSnapshots, load func(io.ReadCloser) 
 		err := l.read(index, new(raft.Log))
 		if errors.Is(err, raft.ErrLogNotFound) {
 			return cmp.Or(badSnapshot, l.dir.damaged(l.dir.snapshots(),
-				fmt.Errorf("no snapshot includes entry %d, which is not in %s either", index, l.dir.log())))
+				fmt.Errorf("no snapshot includes entry %d, which is not in %s either", index, l.path)))
 		}
 		if err != nil {
-			return l.dir.damaged(l.dir.log(), err)
+			return l.dir.damaged(l.path, err)
 		}
 	}
 	return nil

@@ -49,6 +49,7 @@ type Tuning struct {
 	SnapshotInterval  time.Duration // time between two checks of the threshold; default 2 minutes, or 5 s without one
 	TrailingLogs      uint64        // entries kept after a snapshot for slow followers; default: see adaptTrailing
 	Multiplier        int           // factor for election and heartbeat timeouts on slow machines; default 1
+	LogStore          string        // StoreBolt or StoreWAL; default: the present one, or bolt
 	Storage           Storage       // only for the simulator; default: files in Config.DataDir
 }
 
@@ -212,22 +213,36 @@ func openStores(cfg Config, load func(io.ReadCloser) error) (stores, error) {
 		return stores{}, fmt.Errorf("consensus: cannot open %s (is another agent using this data directory?): %w", path,
 			err)
 	}
-	snaps, err := files.openSnapshots(keys, cfg.Logger.Named("raft-snapshot"))
-	if err != nil {
-		_ = bolt.Close()
-		return stores{}, fmt.Errorf("consensus: %w", err)
-	}
-	logs := summedLogs{steppedLogs{bolt}, files, snaps, keys, cfg.Logger.Named("raft")}
-	if err := files.guard(func() error { return logs.checkHistory(snaps, load) }); err != nil {
-		_ = bolt.Close()
+	log := &logFiles{dir: files, bolt: bolt, logger: cfg.Logger.Named("raft")}
+	var st stores
+	if err := files.guard(func() (err error) { st, err = log.stores(cfg, keys, load); return err }); err != nil {
+		_ = log.Close()
 		return stores{}, err
 	}
-	cache, err := raft.NewLogCache(cachedLogs, logs)
+	return st, nil
+}
+
+// stores checks the log and the snapshots, and then converts the log if cfg wants another store.
+func (f *logFiles) stores(cfg Config, keys *rootkey.Ring, load func(io.ReadCloser) error) (stores, error) {
+	snaps, err := f.dir.openSnapshots(keys, cfg.Logger.Named("raft-snapshot"))
 	if err != nil {
-		_ = bolt.Close()
 		return stores{}, fmt.Errorf("consensus: %w", err)
 	}
-	return stores{cache, bolt, snaps, bolt, keys}, nil
+	if err := f.open(); err != nil {
+		return stores{}, err
+	}
+	logs := func() summedLogs {
+		store, path := f.current()
+		return summedLogs{steppedLogs{store}, f.dir, path, snaps, keys, f.logger}
+	}
+	if err := logs().checkHistory(snaps, load); err != nil {
+		return stores{}, err
+	}
+	if err := f.use(cfg.LogStore); err != nil {
+		return stores{}, err
+	}
+	cache, err := raft.NewLogCache(cachedLogs, logs())
+	return stores{cache, f.bolt, snaps, f, keys}, err
 }
 
 // cachedLogs is the number of recent entries kept in memory for followers that are slightly behind.

@@ -302,6 +302,8 @@ var refusals = []struct {
 			`10,3: server.scheduler.filters: duplicate filter "A"`,
 			`9,3: server.scheduler.cpu_ratio: invalid ratio 0 (want a number above 0, for example 4.0)`,
 		}},
+	{"log store", "data_dir = \"DIR/data\"\nserver {\n enabled = true\n bootstrap_expect = 1\n " +
+		"raft_log_store = \"x\"\n}", []string{`5,2: server.raft_log_store: invalid store "x"`}},
 	{"client numbers", clientBase + "log_level = \"loud\"\n" + `name = "a/b"`,
 		[]string{
 			`8,1: name: invalid name "a/b"`,

@@ -26,6 +26,7 @@ server {
   raft_snapshot_interval  = "3m"
   raft_snapshot_threshold = 100
   raft_trailing_logs      = 200
+  raft_log_store          = "wal"
   raft_multiplier         = 5
   gc_percent              = 150
   memory_limit_mib        = 4096

@@ -162,7 +162,8 @@ func TestEvents(t *testing.T) {
 	c := client(t, fake{"GET /v1/event/stream": func(w http.ResponseWriter, r *http.Request) {
 		require.Equal(t, "all_projects=true&index=7&table=instances&table=hosts", r.URL.RawQuery)
 		_, _ = io.WriteString(w, `{}`+"\n"+
-			`{"index": 8, "events": [{"table": "hosts", "deleted": true, "entity": {"id": "h"}}]}`+"\n"+`{}`+"\n"+
+			`{"index": 8, "events": [{"table": "hosts", "deleted": true, "entity": {"id": "h"}}]}`+"\n"+
+			`{"bookmark": 12}`+"\n"+
 			`{"error": {"kind": "conflict", "message": "changes were dropped"}}`+"\n"+`{"index": 9, "ev`)
 	}}, nil)
 	events, err := c.Events(t.Context(), EventFilter{Index: 7, Tables: []string{"instances", "hosts"},
@@ -174,6 +175,7 @@ func TestEvents(t *testing.T) {
 	require.True(t, commit.Events[0].Deleted)
 	_, err = events.Next()
 	require.EqualError(t, err, "changes were dropped")
+	require.EqualValues(t, 12, events.Bookmark())
 	_, err = events.Next()
 	require.ErrorIs(t, err, io.EOF, "a stream that is cut has ended")
 	require.NoError(t, events.Close())

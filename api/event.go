@@ -33,8 +33,9 @@ type EventFilter struct {
 
 // Events is the change stream. Not safe for concurrent use.
 type Events struct {
-	body    io.Closer
-	decoder *json.Decoder
+	body     io.Closer
+	decoder  *json.Decoder
+	bookmark uint64
 }
 
 // Events opens the change stream. The stream has every change after Events has returned. It ends
@@ -51,7 +52,7 @@ func (c *Client) Events(ctx context.Context, f EventFilter) (*Events, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Events{body: response.Body, decoder: json.NewDecoder(response.Body)}, nil
+	return &Events{body: response.Body, decoder: json.NewDecoder(response.Body), bookmark: f.Index}, nil
 }
 
 // Next waits for the next commit that matches the filter. It returns io.EOF at the end of the
@@ -61,9 +62,13 @@ func (e *Events) Next() (Commit, error) {
 	for {
 		var line struct {
 			Commit
-			Error *Error `json:"error"`
+			Bookmark uint64 `json:"bookmark"`
+			Error    *Error `json:"error"`
 		}
 		err := e.decoder.Decode(&line)
+		if err == nil {
+			e.bookmark = max(e.bookmark, line.Index, line.Bookmark)
+		}
 		switch {
 		case errors.Is(err, io.ErrUnexpectedEOF):
 			return Commit{}, io.EOF
@@ -76,6 +81,10 @@ func (e *Events) Next() (Commit, error) {
 		}
 	}
 }
+
+// Bookmark returns the EventFilter.Index with which a new stream continues after what Next has read.
+// It advances also while nothing matches the filter.
+func (e *Events) Bookmark() uint64 { return e.bookmark }
 
 // Close ends the stream.
 func (e *Events) Close() error {

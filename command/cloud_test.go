@@ -153,7 +153,7 @@ func (c *cloud) switchProject(name string) {
 func (c *cloud) work() {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
-	sub, _ := c.core.Events().Subscribe(c.core.Stale().Index())
+	sub, _ := c.core.Changes().Subscribe(c.core.Stale().Index())
 	go func() {
 		defer close(done)
 		for {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 	"github.com/kilonova-cloud/kilonova/nomadlike/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
@@ -63,7 +64,7 @@ func (a *agent) startDev(ctx context.Context) error {
 func (a *agent) waitForHosts(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	sub, _ := a.server.Events().Subscribe(a.server.Stale().Index())
+	sub, _ := a.server.Events().Subscribe(a.server.Stale().Index(), event.Want{Table: "hosts"})
 	for {
 		up := 0
 		for h := range instances.Hosts(a.server.Stale()) {

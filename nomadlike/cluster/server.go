@@ -166,8 +166,8 @@ type Server struct {
 // NewServer starts Raft with the data in DataDir and registers the server's RPC methods with r. The
 // caller must then start r and gossip, and call Start.
 func NewServer(cfg Config, r *rpc.Server, pool *rpc.Pool) (*Server, error) {
-	s := &Server{cfg: cfg, logger: cfg.Logger.Named("server"), store: state.NewStore(), events: event.NewBroker(16384),
-		rpc: r, pool: pool, withoutDuties: make(chan func())}
+	s := &Server{cfg: cfg, logger: cfg.Logger.Named("server"), store: state.NewStore(),
+		events: event.NewBroker(nomadlike.EventConfig()), rpc: r, pool: pool, withoutDuties: make(chan func())}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.checks.pending = make(chan state.Reader, 1)
 	s.identities.granted = map[string]time.Time{}
@@ -221,6 +221,7 @@ func (s *Server) Start(g *gossip.Pool) {
 	g.OnChange(s.membersChanged)
 	s.goRun(s.monitorLeadership)
 	s.goRun(s.blobs.Run)
+	s.goRun(s.events.Run)
 	s.goRun(s.bootstrapLoop)
 	s.goRun(s.watchProgress)
 	s.goRun(s.probeLeader)

@@ -39,20 +39,30 @@ type Core struct {
 	// Removable, if set, returns an error to refuse the removal of a Raft peer.
 	Removable func(id structs.ServerID, force bool) error
 
-	mu     sync.Mutex // guards index and Info
-	index  uint64
-	store  *state.Store
-	events *event.Broker
-	lag    atomic.Pointer[state.Reader] // result of Stale; nil for the newest state
+	mu      sync.Mutex // guards index and Info
+	index   uint64
+	store   *state.Store
+	events  *event.Broker
+	changes *event.Broker
+	lag     atomic.Pointer[state.Reader] // result of Stale; nil for the newest state
 
 	recorder fsmtest.Recorder
 	history  []state.Change // since the first Checkpoint
 	records  bool           // whether commits are added to history
 }
 
+// keptEvents is the length of the history of events.
+const keptEvents = 4096
+
 // New returns an empty core with the format of a new cluster.
 func New() *Core {
-	c := &Core{store: state.NewStore(), events: event.NewBroker(4096)}
+	events, changes := nomadlike.EventConfig(), event.Config{MinEvents: keptEvents, MaxEvents: keptEvents}
+	events.MinEvents, events.MaxEvents = keptEvents, keptEvents
+	for _, name := range state.TableNames() {
+		changes.Topics = append(changes.Topics, event.Topic{Table: name})
+	}
+	c := &Core{store: state.NewStore(), events: event.NewBroker(events), changes: event.NewBroker(changes)}
+	c.store.OnCommit(c.changes.Publish)
 	c.store.OnCommit(c.events.Publish)
 	c.store.OnCommit(c.record)
 	// FormatRaise accepts every format, so there is no error to handle.
@@ -113,6 +123,9 @@ func (c *Core) Health(context.Context) error { return c.Unready }
 
 // Events returns the change stream.
 func (c *Core) Events() *event.Broker { return c.events }
+
+// Changes is like Events, but has every change of every table.
+func (c *Core) Changes() *event.Broker { return c.changes }
 
 // Blobs returns BlobStore.
 func (c *Core) Blobs() nomadlike.Blobs { return c.BlobStore }

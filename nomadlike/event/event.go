@@ -25,43 +25,106 @@ type Event struct {
 	At      structs.Time // time on this server when it applied the commit
 }
 
+// Topic describes the events of one table.
+type Topic struct {
+	Table string
+	// Keys returns the values that Want.Project and Want.ID select an event by. It may be nil.
+	Keys func(Event) (project, id string)
+	// Keep selects the changes that become events; nil selects all.
+	Keep func(Event) bool
+}
+
+// Config configures a Broker. Events are dropped in blocks, so each table may keep up to 63 events more
+// than the limits say.
+type Config struct {
+	// Topics are the tables that have events. The changes of other tables are not kept.
+	Topics []Topic
+	// Unannounced is a table whose changes do not advance bookmarks, so that a subscriber can store
+	// its bookmark there without causing a new one.
+	Unannounced string
+
+	History   time.Duration // how long events are kept
+	MinEvents uint64        // this many of the newest events are kept however old they are
+	MaxEvents uint64        // older events than this many are dropped however young they are
+}
+
 // Broker keeps the newest events in memory for any number of subscribers.
 type Broker struct {
-	mu   sync.Mutex
-	ring []Event       // ring[i%len] holds event number i, for the newest len(ring) numbers
-	next uint64        // number of the next event
-	lost uint64        // highest log index of which an event may have been dropped
-	last uint64        // log index of the newest event, or of a restore
-	more chan struct{} // closed, and replaced, when events arrive
+	cfg     Config
+	tables  []*table          // constant
+	byName  map[string]*table // constant
+	started time.Time
+
+	mu       sync.Mutex // guards the rest, and the variable fields of tables
+	next     uint64     // number of the next event
+	last     uint64     // log index of the newest commit with changes, or of a restore
+	restores int
 }
 
-// NewBroker returns a broker that keeps the newest size events.
-func NewBroker(size int) *Broker {
-	return &Broker{ring: make([]Event, size), more: make(chan struct{})}
+// NewBroker returns a broker without events.
+func NewBroker(cfg Config) *Broker {
+	b := &Broker{cfg: cfg, byName: map[string]*table{}, started: time.Now()}
+	for _, topic := range cfg.Topics {
+		t := &table{Topic: topic, waiting: map[key][]*waiter{}}
+		b.tables, b.byName[topic.Table] = append(b.tables, t), t
+	}
+	return b
 }
 
-// Publish adds the changes of a commit. It is a state.CommitFunc.
+// Publish adds the changes of a commit. It is a state.CommitFunc. Its cost does not depend on the
+// subscribers that want none of the changes.
 func (b *Broker) Publish(index uint64, changes []state.Change) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(changes) == 0 { // all commands were refused, or a snapshot was restored (see Restored)
-		return
-	}
-	at := structs.TimeOf(time.Now())
+	now, first := time.Now(), b.next
+	age := now.Sub(b.started)
 	for _, c := range changes {
-		slot := &b.ring[b.next%uint64(len(b.ring))]
-		if b.next >= uint64(len(b.ring)) {
-			b.lost = max(b.lost, slot.Index)
+		if c.Table != b.cfg.Unannounced {
+			b.last = index
 		}
-		*slot = Event{Index: index, Table: c.Table, Entity: c.After, Before: c.Before, At: at}
-		if c.After == nil {
-			slot.Deleted, slot.Entity = true, c.Before
+		t := b.byName[c.Table]
+		if t == nil {
+			continue
 		}
-		b.next++
+		r := record{number: b.next, index: index, at: structs.TimeOf(now), before: c.Before, after: c.After}
+		if e := t.event(&r); t.Keep == nil || t.Keep(e) {
+			t.add(r, age)
+			t.wake(e, first)
+			b.next++
+		}
 	}
-	b.last = index
-	close(b.more)
-	b.more = make(chan struct{})
+	b.expire(age)
+}
+
+// expire drops the events that are beyond the limits. age is the broker's. The caller must hold mu.
+func (b *Broker) expire(age time.Duration) {
+	for _, t := range b.tables {
+		for len(t.blocks) > 0 {
+			newer := b.next - t.blocks[0].newest().number - 1
+			aged := age-t.blocks[0].written > b.cfg.History
+			if newer < b.cfg.MaxEvents && (!aged || newer < b.cfg.MinEvents) {
+				break
+			}
+			t.dropBlock()
+		}
+	}
+}
+
+// expirePeriod is how often Run drops old events.
+const expirePeriod = 5 * time.Second
+
+// Run drops old events while no commits come, until ctx ends.
+func (b *Broker) Run(ctx context.Context) {
+	tick := time.NewTicker(expirePeriod)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+			b.Publish(0, nil)
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 // Restored must be called after a snapshot has replaced the state. The changes up to index are
@@ -69,75 +132,17 @@ func (b *Broker) Publish(index uint64, changes []state.Change) {
 func (b *Broker) Restored(index uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.lost, b.last = max(b.lost, index), max(b.last, index)
-	clear(b.ring)
-	b.next += uint64(len(b.ring)) + 1 // every subscription now has dropped events
-	close(b.more)
-	b.more = make(chan struct{})
+	b.last = max(b.last, index)
+	b.restores++
+	for _, t := range b.tables {
+		t.blocks, t.lostIndex = nil, b.last
+		t.wakeAll(b.next)
+	}
 }
 
-// Lost returns the highest log index of which events may have been dropped. A subscription from
-// this index or a later one misses nothing.
-func (b *Broker) Lost() uint64 {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.lost
-}
-
-// Newest returns the log index of the newest event.
+// Newest returns the bookmark of a subscriber that has read all events.
 func (b *Broker) Newest() uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.last
-}
-
-// Subscription reads events. It must be used by one goroutine at a time.
-type Subscription struct {
-	b    *Broker
-	next uint64
-	past uint64 // events up to this log index are skipped
-}
-
-// Subscribe returns a subscription to the events of commits after index. If some of them were
-// already dropped, it returns false and a subscription that begins with the oldest event left. The
-// caller should then read the state and subscribe from its index.
-func (b *Broker) Subscribe(index uint64) (s *Subscription, ok bool) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	start := uint64(0)
-	if n := uint64(len(b.ring)); b.next > n {
-		start = b.next - n
-	}
-	return &Subscription{b: b, next: start, past: index}, index >= b.lost
-}
-
-// Next returns the next events. It waits for one until ctx ends. It returns false if events were
-// dropped because the subscriber was too slow.
-func (s *Subscription) Next(ctx context.Context) (events []Event, ok bool, err error) {
-	for {
-		s.b.mu.Lock()
-		oldest := uint64(0)
-		if n := uint64(len(s.b.ring)); s.b.next > n {
-			oldest = s.b.next - n
-		}
-		if s.next < oldest {
-			s.b.mu.Unlock()
-			return nil, false, nil
-		}
-		for ; s.next < s.b.next; s.next++ {
-			if e := s.b.ring[s.next%uint64(len(s.b.ring))]; e.Index > s.past {
-				events = append(events, e)
-			}
-		}
-		more := s.b.more
-		s.b.mu.Unlock()
-		if len(events) > 0 {
-			return events, true, nil
-		}
-		select {
-		case <-more:
-		case <-ctx.Done():
-			return nil, true, ctx.Err()
-		}
-	}
 }

@@ -142,7 +142,7 @@ func TestAttachAndDetachPortsOfNeutron(t *testing.T) {
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
 	driven := make(chan struct{})
-	sub, _ := w.core.Events().Subscribe(w.core.Stale().Index())
+	sub, _ := w.core.Changes().Subscribe(w.core.Stale().Index())
 	go func() {
 		defer close(driven)
 		for {

@@ -1,8 +1,10 @@
 package native
 
 import (
+	"cmp"
 	"context"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
@@ -19,10 +21,15 @@ const (
 	writeTimeout = 30 * time.Second
 )
 
-// view returns the state for the response. With ?index it first waits for an event after that index
-// for which concerns returns true, at most for the time in ?wait. If the broker no longer has all
-// events after the index, view returns at once, because such an event may have been dropped.
-func view(r *httpapi.Request, concerns func(*event.Event) bool) (state.Reader, error) {
+// view returns the state for the response. With ?index it first waits for one of the wanted events after
+// that index, at most for the time in ?wait. If the broker no longer has all events of their tables
+// after the index, view returns at once, because such an event may have been dropped.
+func view(r *httpapi.Request, wants ...event.Want) (state.Reader, error) {
+	return viewIf(r, func(event.Event) bool { return true }, wants...)
+}
+
+// viewIf is view that ignores the wanted events for which concerns returns false.
+func viewIf(r *httpapi.Request, concerns func(event.Event) bool, wants ...event.Want) (state.Reader, error) {
 	q := r.Query()
 	if q.Has("index") {
 		index, err := strconv.ParseUint(q.Get("index"), 10, 64)
@@ -34,7 +41,7 @@ func view(r *httpapi.Request, concerns func(*event.Event) bool) (state.Reader, e
 		if err != nil {
 			return nil, err
 		}
-		if err := await(r, index, wait, concerns); err != nil {
+		if err := await(r, index, wait, concerns, wants); err != nil {
 			return nil, err
 		}
 		if err := r.Reauthenticate(); err != nil {
@@ -64,10 +71,19 @@ func parseWait(text string) (time.Duration, error) {
 	return min(d, maxWait), nil
 }
 
-// await waits for an event after index for which concerns returns true, at most for wait. It
+// projectKey returns the event.Want.Project for one project or for all.
+func projectKey(p structs.ProjectID, all bool) string {
+	if all {
+		return ""
+	}
+	return cmp.Or(string(p), "\x00") // a token without a project must not see the events of all
+}
+
+// await waits for a wanted event after index for which concerns returns true, at most for wait. It
 // returns an error only if the client has disconnected.
-func await(r *httpapi.Request, index uint64, wait time.Duration, concerns func(*event.Event) bool) error {
-	sub, whole := r.Core.Events().Subscribe(index)
+func await(r *httpapi.Request, index uint64, wait time.Duration, concerns func(event.Event) bool,
+	wants []event.Want) error {
+	sub, whole := r.Core.Events().Subscribe(index, wants...)
 	if !whole {
 		return nil
 	}
@@ -80,13 +96,8 @@ func await(r *httpapi.Request, index uint64, wait time.Duration, concerns func(*
 		if r.Context().Err() != nil {
 			return structs.Errorf(structs.KindTimeout, "the client disconnected: %w", r.Context().Err())
 		}
-		if err != nil || !whole {
+		if err != nil || !whole || slices.ContainsFunc(events, concerns) {
 			return nil
-		}
-		for i := range events {
-			if concerns(&events[i]) {
-				return nil
-			}
 		}
 	}
 }

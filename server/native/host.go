@@ -146,19 +146,10 @@ func (v *hostView) withNetwork(st state.Reader) *hostView {
 	return v
 }
 
-// concernsHosts returns a filter for events about a host; "" is any host.
-func concernsHosts(id structs.HostID) func(*event.Event) bool {
-	return func(e *event.Event) bool {
-		switch v := e.Entity.(type) {
-		case *instances.Host:
-			return id == "" || v.ID == id
-		case *instances.HostUsage:
-			return id == "" || v.HostID == id
-		case *networks.Agent:
-			return id == "" || v.HostID == id
-		}
-		return false
-	}
+// hostEvents selects the events about a host; "" is any host.
+func hostEvents(id structs.HostID) []event.Want {
+	return []event.Want{{Table: "hosts", ID: string(id)}, {Table: "host_usages", ID: string(id)},
+		{Table: "network_agents", ID: string(id)}}
 }
 
 func listHosts(r *httpapi.Request) (any, error) {
@@ -166,7 +157,7 @@ func listHosts(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	st, err := view(r, concernsHosts(""))
+	st, err := view(r, hostEvents("")...)
 	if err != nil {
 		return nil, err
 	}
@@ -222,7 +213,7 @@ func showHost(r *httpapi.Request) (any, error) {
 	if h := findHost(r.Core.Stale(), id); h != nil {
 		watched = h.ID
 	}
-	st, err := view(r, concernsHosts(watched))
+	st, err := view(r, hostEvents(watched)...)
 	if err != nil {
 		return nil, err
 	}

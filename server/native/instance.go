@@ -144,23 +144,14 @@ func viewExplanation(x *instances.Explanation, admin bool) *explanationView {
 	return v
 }
 
-// concernsInstances returns a filter for events about the instance id, its operations and its
-// evaluations. If id is "", it passes events about the caller's instances, or about all.
-func concernsInstances(r *httpapi.Request, id structs.InstanceID, all bool) func(*event.Event) bool {
-	visible := func(p structs.ProjectID, i structs.InstanceID) bool {
-		return (id == "" || i == id) && (all || p == r.Token.ProjectID || id != "")
+// instanceEvents selects the events of instances and their operations; "" is any project or instance.
+func instanceEvents(project string, id structs.InstanceID) []event.Want {
+	wants := []event.Want{{Table: "instances", Project: project, ID: string(id)},
+		{Table: "operations", Project: project, ID: string(id)}}
+	if id != "" {
+		wants = append(wants, event.Want{Table: "evaluations", ID: string(id)})
 	}
-	return func(e *event.Event) bool {
-		switch v := e.Entity.(type) {
-		case *instances.Instance:
-			return visible(v.ProjectID, v.ID)
-		case *instances.Operation:
-			return visible(v.ProjectID, v.InstanceID)
-		case *instances.Evaluation:
-			return id != "" && v.InstanceID == id
-		}
-		return false
-	}
+	return wants
 }
 
 // requestedProject returns the project whose records a list request asks for. Administrators can
@@ -185,7 +176,7 @@ func listInstances(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	st, err := view(r, concernsInstances(r, "", all || project != r.Token.ProjectID))
+	st, err := view(r, instanceEvents(projectKey(project, all), "")...)
 	if err != nil {
 		return nil, err
 	}
@@ -230,7 +221,7 @@ func showInstance(r *httpapi.Request) (any, error) {
 		ProjectID: i.ProjectID}) {
 		return nil, instanceNotFound(id)
 	}
-	st, err := view(r, concernsInstances(r, id, false))
+	st, err := view(r, instanceEvents("", id)...)
 	if err != nil {
 		return nil, err
 	}

@@ -108,15 +108,6 @@ func viewVIFEvents(events []instances.VIFEvent, admin bool) []vifEventView {
 	return views
 }
 
-// concernsOperations returns a filter for events about operations of an instance, or of any
-// instance if it is "". Without all it passes only the caller's project.
-func concernsOperations(r *httpapi.Request, instance structs.InstanceID, all bool) func(*event.Event) bool {
-	return func(e *event.Event) bool {
-		o, ok := e.Entity.(*instances.Operation)
-		return ok && (all || o.ProjectID == r.Token.ProjectID) && (instance == "" || o.InstanceID == instance)
-	}
-}
-
 func listOperations(r *httpapi.Request) (any, error) {
 	p, err := r.Page()
 	if err != nil {
@@ -131,7 +122,8 @@ func listOperations(r *httpapi.Request) (any, error) {
 	}
 	instance := structs.InstanceID(r.Query().Get("instance"))
 	all = all || instance != "" && r.Caller.IsAdmin()
-	st, err := view(r, concernsOperations(r, instance, all))
+	st, err := view(r, event.Want{Table: "operations", Project: projectKey(r.Token.ProjectID, all),
+		ID: string(instance)})
 	if err != nil {
 		return nil, err
 	}
@@ -211,11 +203,14 @@ func cancelOperation(r *httpapi.Request) (any, error) {
 func showOperation(r *httpapi.Request) (any, error) {
 	id := structs.OperationID(r.Vars["id"])
 	notFound := httpapi.NotFound("Operation %s could not be found.", id)
-	if o := instances.GetOperation(r.Core.Stale(), id); o != nil && !r.Can(policy.SeeProject, policy.Target{
-		ProjectID: o.ProjectID}) {
-		return nil, notFound
+	want := event.Want{Table: "operations", Project: projectKey(r.Token.ProjectID, r.Caller.IsAdmin())}
+	if o := instances.GetOperation(r.Core.Stale(), id); o != nil {
+		if !r.Can(policy.SeeProject, policy.Target{ProjectID: o.ProjectID}) {
+			return nil, notFound
+		}
+		want.Project, want.ID = "", string(o.InstanceID)
 	}
-	st, err := view(r, func(e *event.Event) bool { o, ok := e.Entity.(*instances.Operation); return ok && o.ID == id })
+	st, err := viewIf(r, func(e event.Event) bool { return e.Entity.(*instances.Operation).ID == id }, want)
 	if err != nil {
 		return nil, err
 	}

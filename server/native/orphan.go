@@ -27,10 +27,7 @@ type orphanView struct {
 }
 
 func listOrphans(r *httpapi.Request) (any, error) {
-	st, err := view(r, func(e *event.Event) bool {
-		_, ok := e.Entity.(*instances.Orphan)
-		return ok
-	})
+	st, err := view(r, event.Want{Table: "orphans"})
 	if err != nil {
 		return nil, err
 	}

@@ -23,9 +23,11 @@ import (
 // eventLine is one line of the stream. It has the changes of one commit that the caller may see. A
 // line without an index is a heartbeat.
 type eventLine struct {
-	Index  uint64       `json:"index,omitempty"`
-	Events []eventView  `json:"events,omitempty"`
-	Error  *streamError `json:"error,omitempty"`
+	// Bookmark, in a heartbeat, is an index from which a new stream continues this one.
+	Bookmark uint64       `json:"bookmark,omitempty"`
+	Index    uint64       `json:"index,omitempty"`
+	Events   []eventView  `json:"events,omitempty"`
+	Error    *streamError `json:"error,omitempty"`
 }
 
 // streamError is in the last line of a stream that the server ends.
@@ -148,7 +150,7 @@ func (s *service) stream(r *httpapi.Request) (any, error) {
 				q.Get("index"))
 		}
 	}
-	sub, whole := r.Core.Events().Subscribe(index)
+	sub, whole := r.Core.Events().Subscribe(index, streamEvents(tables, &r.Caller, all)...)
 	if !whole {
 		return nil, httpapi.Conflict("changes after index %d are no longer available; list the records, then stream "+
 			"from the X-Kilonova-Index of the list", index)
@@ -157,7 +159,7 @@ func (s *service) stream(r *httpapi.Request) (any, error) {
 	r.Writer.Header().Set("Content-Type", "application/json")
 	r.Writer.Header().Set("X-Kilonova-Index", strconv.FormatUint(index, 10))
 	r.Writer.WriteHeader(http.StatusOK)
-	if w.line(eventLine{}) != nil { // a heartbeat at once shows the client that the stream is open
+	if w.line(eventLine{Bookmark: index}) != nil { // a heartbeat at once shows that the stream is open
 		return httpapi.Written, nil
 	}
 	s.run(r, sub, w, func(commit []event.Event) []eventView {
@@ -168,6 +170,23 @@ func (s *service) stream(r *httpapi.Request) (any, error) {
 		return views
 	})
 	return httpapi.Written, nil
+}
+
+// streamEvents selects the events for a stream of the tables. It leaves out most of those that the
+// caller may not see, so that they do not wake the stream; streamed decides on the rest.
+func streamEvents(tables map[string]bool, c *policy.Caller, all bool) (wants []event.Want) {
+	project := projectKey(c.ProjectID, all)
+	for _, name := range slices.Sorted(maps.Keys(tables)) {
+		switch {
+		case name == notificationsTable:
+			wants = append(wants, notification.Wants()...)
+		case name == "hosts" && c.IsAdmin():
+			wants = append(wants, event.Want{Table: name})
+		default: // hosts and evaluations have no project, so a project selects none of them
+			wants = append(wants, event.Want{Table: name, Project: project})
+		}
+	}
+	return wants
 }
 
 // tableViews returns the changes of a commit in the given tables that the caller may see.
@@ -219,7 +238,7 @@ func (s *service) run(r *httpapi.Request, sub *event.Subscription, w *lineWriter
 		}
 		switch {
 		case errors.Is(err, context.DeadlineExceeded):
-			if w.line(eventLine{}) != nil {
+			if w.line(eventLine{Bookmark: sub.Bookmark()}) != nil {
 				return
 			}
 			continue

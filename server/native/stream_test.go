@@ -15,6 +15,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -110,7 +111,7 @@ func TestStreamHeartbeats(t *testing.T) {
 	l, cancel := w.open("/event/stream", "p1")
 	for range 3 {
 		require.True(t, l.scan.Scan())
-		assert.Equal(t, "{}", l.scan.Text())
+		assert.Regexp(t, `^{"bookmark":\d+}$`, l.scan.Text())
 	}
 	cancel()
 }
@@ -190,4 +191,28 @@ func TestStreamNotifications(t *testing.T) {
 	status, text, _ := w.get("/event/stream?table=nonsense", "p1")
 	assert.Equal(t, 400, status)
 	assert.Contains(t, text, "notifications")
+}
+
+// A stream that has seen nothing continues from its bookmark after its first index has left the history.
+func TestStreamBookmark(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	begun := w.core.Stale().Index()
+	l, _ := w.open("/event/stream?table=instances", "p1")
+	var line struct{ Bookmark uint64 }
+	for range 50 {
+		w.core.Write(func(tx *state.Txn) {
+			for range 100 {
+				instances.PutInstance(tx, &instances.Instance{ID: "foreign", ProjectID: "p2"})
+			}
+		})
+		for line.Bookmark < w.core.Stale().Index() {
+			require.True(t, l.scan.Scan())
+			require.NoError(t, json.Unmarshal(l.scan.Bytes(), &line))
+		}
+	}
+	status, _, _ := w.get(fmt.Sprint("/event/stream?table=instances&index=", begun), "p1")
+	require.Equal(t, 409, status)
+	w.open(fmt.Sprint("/event/stream?table=instances&index=", line.Bookmark), "p1")
+	w.open(fmt.Sprint("/event/stream?table=volumes&index=", begun), "p1")
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -133,20 +134,9 @@ func (view *volumeView) withMessages(st state.Reader, v *volumes.Volume, admin b
 	return view
 }
 
-// concernsVolumes returns a filter for events about the volumes that match, and about stores that go
-// down or return, because that changes the health of volumes.
-func concernsVolumes(match func(*volumes.Volume) bool) func(*event.Event) bool {
-	return func(e *event.Event) bool {
-		switch v := e.Entity.(type) {
-		case *volumes.Volume:
-			return match(v)
-		case *volumes.Store:
-			before, _ := e.Before.(*volumes.Store)
-			return before != nil && (before.DownAt != v.DownAt || before.Shared != v.Shared)
-		}
-		return false
-	}
-}
+// storeReachability selects the events of stores that go down or return, which changes the health of
+// volumes.
+var storeReachability = event.Want{Table: "volume_stores", ID: nomadlike.StoreReachability}
 
 func listVolumes(r *httpapi.Request) (any, error) {
 	p, err := r.Page()
@@ -157,7 +147,7 @@ func listVolumes(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	st, err := view(r, concernsVolumes(func(v *volumes.Volume) bool { return all || v.ProjectID == project }))
+	st, err := view(r, event.Want{Table: "volumes", Project: projectKey(project, all)}, storeReachability)
 	if err != nil {
 		return nil, err
 	}
@@ -189,7 +179,10 @@ func showVolume(r *httpapi.Request) (any, error) {
 	visible := func(v *volumes.Volume) bool {
 		return v != nil && v.ID == id && r.Can(policy.SeeProject, policy.Target{ProjectID: v.ProjectID})
 	}
-	st, err := view(r, concernsVolumes(visible))
+	st, err := viewIf(r, func(e event.Event) bool {
+		v, isVolume := e.Entity.(*volumes.Volume)
+		return !isVolume || visible(v)
+	}, event.Want{Table: "volumes", ID: string(id)}, storeReachability)
 	if err != nil {
 		return nil, err
 	}

@@ -39,10 +39,7 @@ func viewVolumeStore(s *volumes.Store) volumeStoreView {
 // listVolumeStores returns all stores, by host and name. A shared store is listed once, and again for
 // each host that cannot use it.
 func listVolumeStores(r *httpapi.Request) (any, error) {
-	st, err := view(r, func(e *event.Event) bool {
-		_, ok := e.Entity.(*volumes.Store)
-		return ok
-	})
+	st, err := view(r, event.Want{Table: "volume_stores"})
 	if err != nil {
 		return nil, err
 	}

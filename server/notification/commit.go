@@ -2,6 +2,8 @@ package notification
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
@@ -43,8 +45,18 @@ func Commits(events []event.Event) [][]event.Event {
 	return out
 }
 
-// Translate returns the notifications of one commit, in the order of its changes. Pass all events
-// of the commit. The result depends only on the arguments; r supplies what the commit refers to but
+// Wants returns the events that Translate needs. It cannot select a project, because the operation of an
+// administrator has another project than its notifications.
+func Wants() []event.Want {
+	wants := []event.Want{{Table: "ports"}, {Table: "volume_attachments"}} // for deleted instances
+	for _, table := range slices.Sorted(maps.Keys(translators)) {
+		wants = append(wants, event.Want{Table: table})
+	}
+	return wants
+}
+
+// Translate returns the notifications of one commit, in the order of its changes. Pass the events that
+// Wants selects. The result depends only on the arguments; r supplies what the commit refers to but
 // does not contain, such as host names and group members.
 func Translate(s Settings, r state.Reader, commit []event.Event) []Notification {
 	if !hasTranslator(commit) {

@@ -41,7 +41,7 @@ type harness struct {
 func newHarness(t testing.TB) *harness {
 	w := &harness{t: t, core: coretest.New(), settings: Settings{NotifyOnStateChange: OnVMAndTaskStates},
 		now: structs.TimeOf(time.Date(2012, 10, 29, 13, 42, 11, 0, time.UTC))}
-	w.sub, _ = w.core.Events().Subscribe(0)
+	w.sub, _ = w.core.Events().Subscribe(0, Wants()...)
 	_, err := instances.QuotaSet.Propose(t.Context(), w.core, &instances.QuotaSetRequest{
 		Quota: instances.Quota{ProjectID: "p", Limits: settings.UnlimitedQuota()}})
 	must(t, err)

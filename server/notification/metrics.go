@@ -44,7 +44,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 
 // lag returns how many log entries the sink is behind; 0 while this server does not lead.
 func (w *worker) lag() uint64 {
-	stream, reached := w.stream.Load(), w.reached.Load()
+	stream, reached := w.stream.Load(), w.settled.Load()
 	if stream == nil {
 		return 0
 	}

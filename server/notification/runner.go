@@ -158,8 +158,7 @@ type worker struct {
 	settled atomic.Uint64 // the cursor: everything up to this index is delivered or dropped
 	written uint64        // the cursor in the state; used only by the goroutine that writes cursors
 
-	stream  atomic.Pointer[event.Broker] // nil while this server does not lead
-	reached atomic.Uint64                // position in the stream: like settled, but also advanced by cursor writes
+	stream atomic.Pointer[event.Broker] // nil while this server does not lead
 
 	delivered, failed, dropped, gaps atomic.Uint64
 }
@@ -173,7 +172,6 @@ func (w *worker) loadCursor(core Core) {
 		at, w.written = c.Index, c.Index
 	}
 	w.settled.Store(at)
-	w.reached.Store(at)
 	w.stream.Store(core.Events())
 }
 
@@ -181,10 +179,10 @@ func (w *worker) run(ctx context.Context, core Core) {
 	defer w.stream.Store(nil)
 	defer w.route.Sink.Close()
 	for ctx.Err() == nil {
-		at := w.reached.Load()
-		sub, whole := core.Events().Subscribe(at)
+		at := w.settled.Load()
+		sub, whole := core.Events().Subscribe(at, Wants()...)
 		if !whole {
-			w.recordGap(at, core.Events().Lost())
+			w.recordGap(at, sub.Bookmark())
 		}
 		w.follow(ctx, core, sub)
 	}
@@ -197,7 +195,6 @@ func (w *worker) recordGap(from, to uint64) {
 	w.logger.Error("notifications were lost: the sink is behind the oldest change in memory",
 		"after_index", from, "up_to_index", to)
 	if to > from {
-		w.reached.Store(to)
 		w.settled.Store(to)
 	}
 }
@@ -206,19 +203,23 @@ func (w *worker) recordGap(from, to uint64) {
 // slow.
 func (w *worker) follow(ctx context.Context, core Core, sub *event.Subscription) {
 	for {
-		events, whole, err := sub.Next(ctx)
-		if err != nil || !whole {
+		// The timeout lets the cursor pass commits without notifications. Otherwise a snapshot
+		// of them would look like a gap after a restart.
+		waiting, cancel := context.WithTimeout(ctx, w.cfg.CursorEvery)
+		events, whole, _ := sub.Next(waiting)
+		cancel()
+		if !whole {
 			return
 		}
 		for _, commit := range Commits(events) {
 			if !w.deliver(ctx, w.translate(core, commit)) {
 				return
 			}
-			index := commit[0].Index
-			w.reached.Store(index)
-			if !onlyCursors(commit) { // otherwise each cursor write would cause the next one
-				w.settled.Store(index)
-			}
+			w.settled.Store(commit[0].Index)
+		}
+		w.settled.Store(sub.Bookmark())
+		if ctx.Err() != nil {
+			return
 		}
 	}
 }
@@ -237,18 +238,13 @@ func (w *worker) translate(core Core, commit []event.Event) (list []Notification
 	return Translate(w.cfg.Settings, core.Stale(), commit)
 }
 
-// onlyCursors reports whether a commit changes nothing but notification cursors.
-func onlyCursors(commit []event.Event) bool {
-	return !slices.ContainsFunc(commit, func(e event.Event) bool { return e.Table != settings.NotificationCursorTable })
-}
-
 // deliver sends the notifications of one commit in order. It returns false if ctx ended first.
 func (w *worker) deliver(ctx context.Context, list []Notification) bool {
 	for i := range list {
 		n := &list[i]
 		// After a restart, entries are applied in other batches than before, so a commit can
 		// contain entries from before the cursor. Skip them.
-		if n.Entry > w.reached.Load() && w.route.wants(n.EventType) && !w.deliverWithRetry(ctx, n) {
+		if n.Entry > w.settled.Load() && w.route.wants(n.EventType) && !w.deliverWithRetry(ctx, n) {
 			return false
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
@@ -164,7 +165,7 @@ func TestReplaySkipsEntriesBeforeCursor(t *testing.T) {
 	stop()
 	w.renames(4, 6)
 	w.collect()
-	again := replayed{w.core, event.NewBroker(4096)}
+	again := replayed{w.core, event.NewBroker(nomadlike.EventConfig())}
 	var batch []state.Change
 	for _, e := range slices.Concat(w.commits...) {
 		batch = append(batch, state.Change{Table: e.Table, Before: e.Before, After: e.Entity})
@@ -187,11 +188,12 @@ func TestIdleClusterWritesNoCursors(t *testing.T) {
 	runIn(t, r, w.core)
 	w.renames(1, 3)
 	last := instances.GetInstance(w.core.Stale(), w.id).ModifyIndex
-	eventually(t, func() bool {
-		return w.cursor(sink) == last &&
-			r.workers[0].reached.Load() == w.core.Stale().Index()
-	}, "the cursor does not reach the last rename")
+	eventually(t, func() bool { return w.cursor(sink) == last }, "the cursor does not reach the last rename")
+	require.Equal(t, last, w.core.Events().Newest(), "the write of the cursor has advanced the bookmark")
 	require.Equal(t, last, r.workers[0].settled.Load())
+
+	w.core.Write(func(tx *state.Txn) { tx.NextNum("no topic") })
+	eventually(t, func() bool { return w.cursor(sink) > last }, "the cursor does not pass other changes")
 }
 
 // TestSlowSinkBlocksNoOther: a failing sink delays neither commits nor other sinks, and receives
@@ -264,7 +266,7 @@ func TestTranslatePanicIsDropped(t *testing.T) {
 	stop := runIn(t, r, w.core)
 	w.renames(1, 1)
 	w.core.Events().Publish(w.core.Stale().Index()+1, []state.Change{
-		{Table: "instances", After: (*instances.Instance)(nil)}})
+		{Table: "keypairs", After: (*instances.Keypair)(nil)}})
 	w.core.Write(func(*state.Txn) {}) // uses up the index of the published change
 	w.renames(2, 3)
 	eventually(t, func() bool { return len(sink.got()) == 3 }, "no delivery after the skipped change")

@@ -305,7 +305,7 @@ func TestConsoleTokenIsNowhere(t *testing.T) {
 	t.Parallel()
 	s := newScreens(t, everyConsole)
 	begun := s.Core.Stale().Index()
-	sub, _ := s.Core.Events().Subscribe(begun)
+	sub, _ := s.Core.Changes().Subscribe(begun)
 	token := s.open("vnc", "novnc")
 	s.want(200, "admin", "2.31", "GET", "/os-console-auth-tokens/"+token, "")
 	s.want(200, "admin", "2.31", "GET", "/"+adminProject+"/os-console-auth-tokens/"+token, "")

@@ -83,7 +83,7 @@ func (w *world) checked() {
 	}
 	begun := w.Core.Stale().Index()
 	go func() {
-		sub, _ := w.Core.Events().Subscribe(begun)
+		sub, _ := w.Core.Changes().Subscribe(begun)
 		for {
 			if _, _, err := sub.Next(w.TB.Context()); err != nil {
 				return

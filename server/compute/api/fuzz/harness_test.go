@@ -222,7 +222,7 @@ func (c *fuzzCloud) prepare(tb testing.TB) {
 // the index, but changes nothing.
 func (c *fuzzCloud) changes(tb testing.TB, since uint64) (tables []string) {
 	tb.Helper()
-	sub, ok := c.core.Events().Subscribe(since)
+	sub, ok := c.core.Changes().Subscribe(since)
 	if !ok {
 		return []string{"more than are kept"}
 	}

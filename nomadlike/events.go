@@ -1,0 +1,79 @@
+package nomadlike
+
+import (
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/event"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+)
+
+// StoreReachability is the event.Want.ID of the changes of volume stores that alter the health of volumes.
+const StoreReachability = "reachability"
+
+// EventConfig returns the configuration of a server's events. MinEvents lets a notification sink of a
+// quiet cloud be down for long. MaxEvents is enough for a minute of 1,000 creates per second.
+func EventConfig() event.Config {
+	return event.Config{History: time.Minute, MinEvents: 16384, MaxEvents: 1_500_000,
+		Unannounced: settings.NotificationCursorTable,
+		Topics: []event.Topic{
+			{Table: "instances", Keys: eventKeys},
+			{Table: "operations", Keys: eventKeys},
+			{Table: "evaluations", Keys: eventKeys},
+			{Table: "claims", Keys: eventKeys},
+			{Table: "hosts", Keys: eventKeys},
+			{Table: "host_usages", Keys: eventKeys},
+			{Table: "network_agents", Keys: eventKeys},
+			{Table: "volumes", Keys: eventKeys},
+			{Table: "volume_stores", Keys: eventKeys},
+			{Table: "orphans"},
+			// Only notifications read the rest.
+			{Table: "keypairs"},
+			{Table: "flavors"},
+			{Table: "host_aggregates"},
+			{Table: "server_groups"},
+			{Table: "usage_audits"},
+			{Table: "image_cachings"},
+			{Table: "ports", Keep: leavesDevice},
+			{Table: "volume_attachments", Keep: func(e event.Event) bool { return e.Deleted }},
+		}}
+}
+
+// eventKeys returns the project of an entity, and the id of the instance, host or volume that it is about.
+func eventKeys(e event.Event) (project, id string) {
+	switch v := e.Entity.(type) {
+	case *instances.Instance:
+		return string(v.ProjectID), string(v.ID)
+	case *instances.Operation:
+		return string(v.ProjectID), string(v.InstanceID)
+	case *instances.Evaluation:
+		return "", string(v.InstanceID)
+	case *instances.Claim:
+		return string(v.ProjectID), string(v.InstanceID)
+	case *instances.Host:
+		return "", string(v.ID)
+	case *instances.HostUsage:
+		return "", string(v.HostID)
+	case *networks.Agent:
+		return "", string(v.HostID)
+	case *volumes.Volume:
+		return string(v.ProjectID), string(v.ID)
+	case *volumes.Store:
+		if before, ok := e.Before.(*volumes.Store); ok && (before.DownAt != v.DownAt || before.Shared != v.Shared) {
+			return "", StoreReachability
+		}
+	}
+	return "", ""
+}
+
+// leavesDevice reports whether a change of a port takes it from its device.
+func leavesDevice(e event.Event) bool {
+	before, existed := e.Before.(*networks.Port)
+	if !existed || before.DeviceID == "" {
+		return false
+	}
+	after := e.Entity.(*networks.Port)
+	return e.Deleted || after.Deleted || after.DeviceID != before.DeviceID
+}

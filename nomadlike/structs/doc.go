@@ -54,3 +54,6 @@ func (t Time) Sub(u Time) time.Duration { return time.Duration(t - u) }
 
 // IsZero reports whether t is not set.
 func (t Time) IsZero() bool { return t == 0 }
+
+// MaxTime is later than any other time.
+const MaxTime Time = 1<<63 - 1

@@ -337,6 +337,13 @@ var instanceTable = state.NewTable("instances", func(v *Instance) []string { ret
 		}
 		return []string{string(v.ProjectID), state.NewestFirst(v.CreatedAt)}
 	}),
+	state.NewIndex("created", func(v *Instance) []string {
+		if v.Deleted() {
+			return nil
+		}
+		return []string{state.NewestFirst(v.CreatedAt)}
+	}),
+	state.NewListIndex("state", stateKeys),
 	state.NewIndex("host", func(v *Instance) []string {
 		if v.HostID == "" || v.Deleted() && !v.Cleanup {
 			return nil

@@ -384,6 +384,19 @@ var operationTable = state.NewTable("operations", func(v *Operation) []string { 
 	state.NewIndex("instance", func(v *Operation) []string {
 		return []string{string(v.InstanceID), state.NewestFirst(v.CreatedAt)}
 	}),
+	state.NewIndex("created", func(v *Operation) []string { return []string{state.NewestFirst(v.CreatedAt)} }),
+	state.NewIndex("failed", func(v *Operation) []string {
+		if v.Status != OpFailed {
+			return nil
+		}
+		return []string{state.NewestFirst(v.CreatedAt)}
+	}),
+	state.NewIndex("action", func(v *Operation) []string {
+		if v.Kind == OpBuild { // found through the instance, which has the same project
+			return nil
+		}
+		return []string{string(v.ProjectID)}
+	}),
 	state.NewIndex("active", func(v *Operation) []string {
 		if v.Status.Final() {
 			return nil
@@ -404,6 +417,36 @@ func GetOperation(r state.Reader, id structs.OperationID) *Operation {
 
 // Operations iterates over all operations by id, finished ones too while their record stays.
 func Operations(r state.Reader) iter.Seq[*Operation] { return operationTable.All(r) }
+
+// NewestOperations iterates over the operations that are not newer than t, newest first, then by id.
+func NewestOperations(r state.Reader, t structs.Time) iter.Seq[*Operation] {
+	return operationTable.ScanFrom(r, "created", state.NewestFirst(t))
+}
+
+// FailedOperations is NewestOperations with only those that have failed.
+func FailedOperations(r state.Reader, t structs.Time) iter.Seq[*Operation] {
+	return operationTable.ScanFrom(r, "failed", state.NewestFirst(t))
+}
+
+// Actions iterates over all operations but the builds.
+func Actions(r state.Reader) iter.Seq[*Operation] { return operationTable.Scan(r, "action") }
+
+// CountProjectOperations returns about how many operations ProjectOperations returns.
+func CountProjectOperations(r state.Reader, p structs.ProjectID) int {
+	return operationTable.Count(r, "action", string(p)) + CountInstances(r, p)
+}
+
+// ProjectOperations returns the operations that a project has requested, without an order.
+func ProjectOperations(r state.Reader, p structs.ProjectID) []*Operation {
+	all := slices.Collect(operationTable.Scan(r, "action", string(p)))
+	isBuild := func(o *Operation) bool { return o.Kind == OpBuild && o.ProjectID == p }
+	for _, list := range []iter.Seq[*Instance]{Instances(r, p), DeletedInstances(r, p)} {
+		for ins := range list {
+			all = slices.AppendSeq(all, state.Where(OperationsOfInstance(r, ins.ID), isBuild))
+		}
+	}
+	return all
+}
 
 // OperationsOfInstance iterates over an instance's operations, newest first.
 func OperationsOfInstance(r state.Reader, id structs.InstanceID) iter.Seq[*Operation] {

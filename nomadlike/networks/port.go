@@ -216,6 +216,14 @@ func ProjectPorts(r state.Reader, p structs.ProjectID) iter.Seq[*Port] {
 	return portTable.Scan(r, "project", string(p))
 }
 
+// PortsFrom iterates over the ports of a project from an id on. The project "" is all.
+func PortsFrom(r state.Reader, p structs.ProjectID, id structs.PortID) iter.Seq[*Port] {
+	if p == "" {
+		return portTable.ScanFrom(r, "id", string(id))
+	}
+	return portTable.ScanWithin(r, "project", []string{string(p)}, string(id))
+}
+
 // NetworkPorts iterates over the ports of a network by MAC address.
 func NetworkPorts(r state.Reader, id structs.NetworkID) iter.Seq[*Port] {
 	return portTable.Scan(r, "network", string(id))

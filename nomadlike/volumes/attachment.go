@@ -45,6 +45,7 @@ var attachmentTable = state.NewTable("volume_attachments",
 	state.NewIndex("volume", func(v *Attachment) []string {
 		return []string{string(v.VolumeID), state.Ascending(int64(v.CreatedAt))}
 	}),
+	state.NewIndex("created", func(v *Attachment) []string { return []string{state.NewestFirst(v.CreatedAt)} }),
 	state.NewIndex("instance", func(v *Attachment) []string {
 		if v.Disk == nil {
 			return nil
@@ -59,6 +60,11 @@ func GetAttachment(r state.Reader, id structs.AttachmentID) *Attachment {
 
 // Attachments iterates over all attachments.
 func Attachments(r state.Reader) iter.Seq[*Attachment] { return attachmentTable.All(r) }
+
+// NewestAttachments iterates over the attachments that are not newer than t, newest first.
+func NewestAttachments(r state.Reader, t structs.Time) iter.Seq[*Attachment] {
+	return attachmentTable.ScanFrom(r, "created", state.NewestFirst(t))
+}
 
 // VolumeAttachments iterates over the attachments of a volume, oldest first.
 func VolumeAttachments(r state.Reader, id structs.VolumeID) iter.Seq[*Attachment] {

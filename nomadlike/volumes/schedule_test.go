@@ -34,7 +34,13 @@ func newSite(t *testing.T, copies int) *site {
 	return s
 }
 
-func (s *site) read() state.Reader { return s.Store.Snapshot() }
+// read also compares Unhealthy with the health of every volume, so that all tests check it.
+func (s *site) read() state.Reader {
+	r := s.Store.Snapshot()
+	want := state.Where(volumes.Volumes(r), func(v *volumes.Volume) bool { return v.Health(r) != volumes.Healthy })
+	require.Equal(s.T, slices.Collect(want), volumes.Unhealthy(r))
+	return r
+}
 
 func (s *site) get(v *volumes.Volume) *volumes.Volume { return volumes.GetVolume(s.read(), v.ID) }
 

@@ -131,6 +131,8 @@ var volumeTable = state.NewTable("volumes", func(v *Volume) []string { return []
 	state.NewIndex("project", func(v *Volume) []string {
 		return []string{string(v.ProjectID), state.NewestFirst(v.CreatedAt)}
 	}),
+	state.NewIndex("created", func(v *Volume) []string { return []string{state.NewestFirst(v.CreatedAt)} }),
+	state.NewIndex("impaired", impairedKey),
 	state.NewListIndex("host", func(v *Volume) (keys [][]string) {
 		for _, h := range v.Involved() {
 			keys = append(keys, []string{string(h)})

@@ -2,6 +2,7 @@ package native
 
 import (
 	"iter"
+	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
@@ -180,10 +181,7 @@ func listInstances(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	source := instances.Instances(st, project)
-	if all {
-		source = instances.AllInstances(st)
-	}
+	source := instanceCandidates(r, st, project, all, structs.InstanceID(p.Marker))
 	found, err := httpapi.Paginate(instancesMatching(r, source), p, func(i *instances.Instance) string {
 		return string(i.ID)
 	})
@@ -196,6 +194,27 @@ func listInstances(r *httpapi.Request) (any, error) {
 		out[n] = viewInstance(i, admin).withContext(st, i, admin)
 	}
 	return page(r, "instances", out, p, func(v *instanceView) string { return v.ID }), nil
+}
+
+// instanceCandidates iterates over the instances of a list, by project and newest first. It may leave out
+// those before the marker, and those of other hosts than ?host.
+func instanceCandidates(r *httpapi.Request, st state.Reader, project structs.ProjectID, all bool,
+	marker structs.InstanceID) iter.Seq[*instances.Instance] {
+	listed := func(i *instances.Instance) bool { return i != nil && !i.Deleted() && (all || i.ProjectID == project) }
+	from := instances.GetInstance(st, marker)
+	switch host := findHost(st, r.Query().Get("host")); {
+	case host != nil && r.Query().Get("host") != "" && r.Caller.IsAdmin():
+		return slices.Values(instances.SortedByProject(state.Where(instances.InstancesOnHost(st, host.ID), listed)))
+	case marker == "" && all:
+		return instances.AllInstances(st)
+	case marker == "":
+		return instances.Instances(st, project)
+	case !listed(from):
+		return slices.Values([]*instances.Instance{})
+	case all:
+		return instances.AllInstancesFrom(st, from)
+	}
+	return instances.InstancesFrom(st, project, from.CreatedAt)
 }
 
 // instancesMatching filters by ?host and ?name. For users ?host matches nothing, because they could

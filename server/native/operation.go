@@ -127,7 +127,8 @@ func listOperations(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	found, err := httpapi.Paginate(operationsMatching(r, st, instance, all), p, func(o *instances.Operation) string {
+	source := operationCandidates(r, st, all, structs.OperationID(p.Marker))
+	found, err := httpapi.Paginate(operationsMatching(r, st, source, all), p, func(o *instances.Operation) string {
 		return string(o.ID)
 	})
 	if err != nil {
@@ -140,35 +141,59 @@ func listOperations(r *httpapi.Request) (any, error) {
 	return page(r, "operations", out, p, func(v *operationView) string { return v.ID }), nil
 }
 
-// operationsMatching iterates over the operations that the request asks for, newest first.
-func operationsMatching(r *httpapi.Request, st state.Reader, instance structs.InstanceID,
-	all bool) iter.Seq[*instances.Operation] {
-	source := instances.Operations(st)
-	active, failed := flag(r, "active"), flag(r, "failed")
-	switch {
-	case instance != "":
-		source = instances.OperationsOfInstance(st, instance)
-	case active:
-		source = instances.ActiveOperations(st)
+// smallProject is the number of operations up to which those of a project are read and sorted. A project
+// with more fills a page soon from the operations of all projects.
+const smallProject = 10000
+
+// operationCandidates iterates over operations, newest first. It may leave out those before the marker,
+// and those that the request does not ask for.
+func operationCandidates(r *httpapi.Request, st state.Reader, all bool,
+	marker structs.OperationID) iter.Seq[*instances.Operation] {
+	from := structs.MaxTime
+	if o := instances.GetOperation(st, marker); o != nil {
+		from = o.CreatedAt
+	} else if marker != "" {
+		return slices.Values([]*instances.Operation{})
 	}
+	var found []*instances.Operation
+	switch instance := structs.InstanceID(r.Query().Get("instance")); {
+	case instance != "":
+		return instances.OperationsOfInstance(st, instance)
+	case flag(r, "active"):
+		found = slices.Collect(instances.ActiveOperations(st))
+	case flag(r, "failed"):
+		return instances.FailedOperations(st, from)
+	case !all && instances.CountProjectOperations(st, r.Token.ProjectID) <= smallProject:
+		found = instances.ProjectOperations(st, r.Token.ProjectID)
+	default:
+		return instances.NewestOperations(st, from)
+	}
+	slices.SortFunc(found, func(a, b *instances.Operation) int {
+		return cmp.Or(cmp.Compare(b.CreatedAt, a.CreatedAt), cmp.Compare(a.ID, b.ID))
+	})
+	return slices.Values(found)
+}
+
+// operationsMatching iterates over the operations of source that the request asks for.
+func operationsMatching(r *httpapi.Request, st state.Reader, source iter.Seq[*instances.Operation],
+	all bool) iter.Seq[*instances.Operation] {
+	active, failed := flag(r, "active"), flag(r, "failed")
 	kind, host := instances.OperationKind(r.Query().Get("kind")), structs.HostID(r.Query().Get("host"))
 	if h := findHost(st, string(host)); h != nil && host != "" {
 		host = h.ID
 	}
 	admin := r.Caller.IsAdmin()
-	var found []*instances.Operation
-	for o := range source {
+	return state.Where(source, func(o *instances.Operation) bool {
 		switch {
 		case !all && o.ProjectID != r.Token.ProjectID:
 		case active && o.Status.Final(), failed && o.Status != instances.OpFailed:
 		case kind != "" && o.Kind != kind:
 		case host != "" && (!admin || !involves(o, host)): // users must not find out their hosts
 		default:
-			found = append(found, o)
+			return true
 		}
-	}
-	slices.SortStableFunc(found, func(a, b *instances.Operation) int { return cmp.Compare(b.CreatedAt, a.CreatedAt) })
-	return slices.Values(found)
+		return false
+	})
 }
 
 // involves reports whether the host has or had a part in the operation.

@@ -2,6 +2,7 @@ package native
 
 import (
 	"encoding/json"
+	"slices"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
@@ -151,11 +152,16 @@ func listVolumes(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	source := volumes.ProjectVolumes(st, project)
-	if all {
-		source = volumes.Volumes(st)
-	}
 	name, degraded := r.Query().Get("name"), flag(r, "degraded")
+	source := volumes.ProjectVolumes(st, project)
+	switch from := volumes.GetVolume(st, structs.VolumeID(p.Marker)); {
+	case all && degraded:
+		source = slices.Values(volumes.Unhealthy(st))
+	case all:
+		source = volumes.VolumesFrom(st, structs.VolumeID(p.Marker))
+	case from != nil:
+		source = volumes.ProjectVolumesFrom(st, project, from.CreatedAt)
+	}
 	found, err := httpapi.Paginate(func(yield func(*volumes.Volume) bool) {
 		for v := range source {
 			named := name == "" || v.Name != nil && *v.Name == name

@@ -22,6 +22,8 @@ type kind[ID ~string, T, S any] struct {
 	get   func(state.Reader, ID) *T
 	all   func(state.Reader) iter.Seq[*T]
 	owned func(state.Reader, structs.ProjectID) iter.Seq[*T]
+	// from iterates over the resources of a project, or of all for "", from an id on. It may be nil.
+	from func(state.Reader, structs.ProjectID, ID) iter.Seq[*T]
 	// foreign iterates over the resources of other projects that a project may see. nil: none.
 	foreign func(state.Reader, structs.ProjectID) iter.Seq[*T]
 	// indexes find resources by the value of an attribute of the API. They may return one twice.
@@ -127,6 +129,10 @@ type Query[T any] struct {
 	// index; Match has to check it all the same.
 	Equal map[string][]string
 	Match func(state.Reader, *T) bool // nil matches all
+	// Limit, unless 0, says that the caller needs only that many resources: those with the lowest ids
+	// above After. List may return others, too.
+	Limit int
+	After string
 }
 
 // List returns the resources that the caller may see and that match, without an order, and the
@@ -140,12 +146,40 @@ func (c *Collection[ID, T, S]) List(ctx context.Context, caller policy.Caller, q
 	// the rule applies to each resource; this marks it as checked if there is none
 	_ = caller.Authorize(rule, caller.Own())
 	var found []*T
-	for v := range state.Until(ctx, c.candidates(rd, caller, q.Equal)) {
+	all := c.byID(rd, caller, q)
+	sorted := all != nil
+	if !sorted {
+		all = c.candidates(rd, caller, q.Equal)
+	}
+	for v := range state.Until(ctx, all) {
 		if c.exists(v) && (q.Match == nil || q.Match(rd, v)) && caller.Can(rule, c.Target(rd, v)) {
 			found = append(found, v)
 		}
+		if sorted && len(found) == q.Limit {
+			break
+		}
 	}
 	return rd, found, state.Interrupted(ctx)
+}
+
+// byID returns the candidates of a query with a limit in the order of their ids. It returns nil if no
+// index has that order, or if another index has fewer candidates.
+func (c *Collection[ID, T, S]) byID(rd state.Reader, caller policy.Caller, q Query[T]) iter.Seq[*T] {
+	if q.Limit == 0 || c.kind.from == nil {
+		return nil
+	}
+	for name := range q.Equal {
+		if name == "id" || c.kind.indexes[name] != nil {
+			return nil
+		}
+	}
+	var project structs.ProjectID
+	if projects := q.Equal["project_id"]; len(projects) == 1 && projects[0] != "" {
+		project = structs.ProjectID(projects[0])
+	} else if len(projects) > 0 || !anyProject(caller) {
+		return nil
+	}
+	return state.Where(c.kind.from(rd, project, ID(q.After)), func(v *T) bool { return c.ID(v) != ID(q.After) })
 }
 
 // candidates iterates over the resources that a list can have. As in Neutron, callers who are

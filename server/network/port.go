@@ -32,6 +32,7 @@ func (s *Service) portKind() kind[structs.PortID, networks.Port, networks.PortSp
 	return kind[structs.PortID, networks.Port, networks.PortSpec]{
 		name: "port", quota: networks.QuotaPort,
 		get: networks.GetPort, all: networks.Ports, owned: networks.ProjectPorts, foreign: foreignPorts,
+		from: networks.PortsFrom,
 		indexes: map[string]func(state.Reader, string) iter.Seq[*networks.Port]{
 			"device_id": func(rd state.Reader, id string) iter.Seq[*networks.Port] {
 				return slices.Values(networks.DevicePorts(rd, id))

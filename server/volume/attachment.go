@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"slices"
@@ -23,7 +24,8 @@ var (
 )
 
 var attachmentKind = kind[structs.AttachmentID, volumes.Attachment]{noun: "Volume attachment",
-	get: getAttachment, all: allAttachments, ofProject: projectAttachments,
+	get: getAttachment, all: allAttachments, ofProject: projectAttachments, newest: newestAttachments,
+	created: func(a *volumes.Attachment) structs.Time { return a.CreatedAt },
 	owner: func(rd state.Reader, a *volumes.Attachment) policy.Target {
 		return Owner(volumes.GetVolume(rd, a.VolumeID))
 	}}
@@ -38,8 +40,22 @@ func getAttachment(rd state.Reader, id structs.AttachmentID) *volumes.Attachment
 }
 
 func allAttachments(rd state.Reader) iter.Seq[*volumes.Attachment] {
-	return slices.Values(slices.DeleteFunc(slices.Collect(volumes.Attachments(rd)),
-		func(a *volumes.Attachment) bool { return a.External }))
+	return state.Where(volumes.Attachments(rd), func(a *volumes.Attachment) bool { return !a.External })
+}
+
+// smallProject is the number of volumes up to which the attachments of a project are read and sorted. A
+// project with more fills a page soon from the attachments of all projects.
+const smallProject = 10000
+
+func newestAttachments(rd state.Reader, p *structs.ProjectID, from structs.Time) iter.Seq[*volumes.Attachment] {
+	if p != nil && volumes.CountProjectVolumes(rd, *p) <= smallProject {
+		return slices.Values(slices.SortedFunc(projectAttachments(rd, *p), func(a, b *volumes.Attachment) int {
+			return cmp.Compare(b.CreatedAt, a.CreatedAt)
+		}))
+	}
+	return state.Where(volumes.NewestAttachments(rd, from), func(a *volumes.Attachment) bool {
+		return !a.External && (p == nil || volumes.GetVolume(rd, a.VolumeID).ProjectID == *p)
+	})
 }
 
 func projectAttachments(rd state.Reader, p structs.ProjectID) iter.Seq[*volumes.Attachment] {
@@ -60,6 +76,12 @@ func (s *Service) ShowAttachment(ctx context.Context, caller policy.Caller,
 func (s *Service) ListAttachments(ctx context.Context, caller policy.Caller,
 	scope Scope) (state.Reader, []*volumes.Attachment, error) {
 	return attachmentKind.list(ctx, s, caller, RuleAnyUser, scope)
+}
+
+// NewestAttachments is ListAttachments for a page that begins at a marker.
+func (s *Service) NewestAttachments(ctx context.Context, caller policy.Caller, scope Scope,
+	marker string) (Newest[volumes.Attachment], error) {
+	return attachmentKind.listNewest(ctx, s, caller, RuleAnyUser, scope, marker)
 }
 
 // Attachable returns a volume that the caller may attach. The command that attaches it checks its

@@ -52,6 +52,10 @@ type kind[ID ~string, T any] struct {
 	all       func(state.Reader) iter.Seq[*T]
 	ofProject func(state.Reader, structs.ProjectID) iter.Seq[*T]
 	owner     func(state.Reader, *T) policy.Target
+	// newest and created are for Newest. newest has at least the records that are not newer than a time,
+	// of a project or, for nil, of all.
+	newest  func(state.Reader, *structs.ProjectID, structs.Time) iter.Seq[*T]
+	created func(*T) structs.Time
 	// hides, if not nil, makes a record KindNotFound for callers whom it refuses.
 	hides *policy.Rule
 }
@@ -93,12 +97,44 @@ func (k *kind[ID, T]) list(ctx context.Context, s *Service, caller policy.Caller
 		return nil, nil, err
 	}
 	found := k.all(rd)
-	if !scope.AllProjects || !caller.IsAdmin() {
-		found = k.ofProject(rd, caller.ProjectID)
-	} else if scope.ProjectID != "" {
-		found = k.ofProject(rd, scope.ProjectID)
+	if p := scope.project(caller); p != nil {
+		found = k.ofProject(rd, *p)
 	}
 	return rd, slices.Collect(state.Until(ctx, found)), state.Interrupted(ctx)
+}
+
+// project returns the project whose records the caller gets, or nil for all.
+func (s Scope) project(caller policy.Caller) *structs.ProjectID {
+	switch {
+	case !s.AllProjects || !caller.IsAdmin():
+		return &caller.ProjectID
+	case s.ProjectID != "":
+		return &s.ProjectID
+	}
+	return nil
+}
+
+// Newest is a list from new to old that is read only as far as it is needed.
+type Newest[T any] struct {
+	State  state.Reader
+	Marker *T // nil if the scope has no record with the marker's id
+	// Records has at least those of the scope that are not newer than Marker. It ends early if the
+	// context ends; see state.Interrupted.
+	Records iter.Seq[*T]
+}
+
+// listNewest is list for a page that begins at the record with the id marker, or at the newest for "".
+func (k *kind[ID, T]) listNewest(ctx context.Context, s *Service, caller policy.Caller, rule *policy.Rule,
+	scope Scope, marker string) (list Newest[T], err error) {
+	if list.State, err = s.read(ctx, caller, rule); err != nil {
+		return list, err
+	}
+	from, p := structs.MaxTime, scope.project(caller)
+	if v := k.get(list.State, ID(marker)); v != nil && (p == nil || k.owner(list.State, v).ProjectID == *p) {
+		list.Marker, from = v, k.created(v)
+	}
+	list.Records = state.Until(ctx, k.newest(list.State, p, from))
+	return list, nil
 }
 
 // read authorizes the caller with a rule that has no target, and returns the newest state.

@@ -2,6 +2,7 @@ package volume
 
 import (
 	"context"
+	"iter"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -32,8 +33,16 @@ var (
 )
 
 var volumeKind = kind[structs.VolumeID, volumes.Volume]{noun: "Volume", get: volumes.GetVolume, all: volumes.Volumes,
-	ofProject: volumes.ProjectVolumes, hides: RuleShow,
-	owner: func(_ state.Reader, v *volumes.Volume) policy.Target { return Owner(v) }}
+	ofProject: volumes.ProjectVolumes, hides: RuleShow, newest: newestVolumes,
+	created: func(v *volumes.Volume) structs.Time { return v.CreatedAt },
+	owner:   func(_ state.Reader, v *volumes.Volume) policy.Target { return Owner(v) }}
+
+func newestVolumes(rd state.Reader, p *structs.ProjectID, from structs.Time) iter.Seq[*volumes.Volume] {
+	if p == nil {
+		return volumes.NewestVolumes(rd, from)
+	}
+	return volumes.ProjectVolumesFrom(rd, *p, from)
+}
 
 // Owner returns a volume as the target of rules.
 func Owner(v *volumes.Volume) policy.Target {
@@ -62,6 +71,12 @@ func (s *Service) volume(ctx context.Context, caller policy.Caller, id structs.V
 func (s *Service) ListVolumes(ctx context.Context, caller policy.Caller,
 	scope Scope) (state.Reader, []*volumes.Volume, error) {
 	return volumeKind.list(ctx, s, caller, RuleList, scope)
+}
+
+// NewestVolumes is ListVolumes for a page that begins at a marker.
+func (s *Service) NewestVolumes(ctx context.Context, caller policy.Caller, scope Scope,
+	marker string) (Newest[volumes.Volume], error) {
+	return volumeKind.listNewest(ctx, s, caller, RuleList, scope, marker)
 }
 
 // Volumes returns the volumes of the caller's project, newest first.

@@ -28,6 +28,11 @@ type instanceFilter struct {
 	deleted     bool                             // include deleted instances
 	empty       bool                             // no instance can match
 	tests       []func(*instances.Instance) bool // all have to pass
+
+	// These repeat some of the tests, to choose an index.
+	states []instances.VMState // nil unless instances.InstancesInState has all matches that are not deleted
+	host   *instances.Host     // nil is any
+	id     structs.InstanceID  // "" is any
 }
 
 // userFilters are the parameters that users may filter by, with their first microversion.
@@ -88,9 +93,26 @@ func newInstanceFilter(r *httpapi.Request, rd state.Reader, detail bool) (*insta
 		}
 		f.equal(id, func(i *instances.Instance) string { return string(i.Flavor.ID) })
 	}
+	f.chooseIndex(rd, opts)
 	f.byAddress(rd, opts["ip"])
 	f.byAddress(rd, opts["ip6"])
 	return f, f.byColumns(rd, opts)
+}
+
+// chooseIndex notes the filters that an index can serve.
+func (f *instanceFilter) chooseIndex(rd state.Reader, opts map[string]string) {
+	vm, byVM := opts["vm_state"]
+	_, byTask := opts["task_state"]
+	switch {
+	case byVM && instances.VMState(vm) != instances.VMActive:
+		f.states = []instances.VMState{instances.VMState(vm)}
+	case byTask && f.states == nil:
+		f.states = instances.LiveStates
+	}
+	if name := opts["host"]; name != "" {
+		f.host = instances.HostByName(rd, name)
+	}
+	f.id = structs.InstanceID(opts["uuid"])
 }
 
 // byAddress selects instances with a part of an address. Nova does the same with the help of
@@ -151,6 +173,9 @@ func (f *instanceFilter) byStatus(r *httpapi.Request, opts map[string]string) er
 	}
 	delete(opts, "vm_state")
 	f.test(func(i *instances.Instance) bool { return slices.Contains(vms, i.VM) })
+	if !byDefault || !slices.Contains(vms, instances.VMActive) {
+		f.states = vms
+	}
 	if !byDefault {
 		delete(opts, "task_state")
 		f.test(func(i *instances.Instance) bool { return slices.Contains(tasks, i.Task) })
@@ -192,7 +217,7 @@ func (f *instanceFilter) byChange(opts map[string]string) error {
 	case !soft:
 		f.test(func(i *instances.Instance) bool { return i.VM != instances.VMSoftDeleted })
 	case f.deleted && !f.live: // instances that can be restored are not in the list of deleted ones
-		f.live = true
+		f.live, f.states = true, []instances.VMState{instances.VMSoftDeleted}
 		f.test(func(i *instances.Instance) bool { return !i.Counts() })
 	}
 	return nil
@@ -405,48 +430,47 @@ func (f *instanceFilter) match(i *instances.Instance) bool {
 	return true
 }
 
-// candidates iterates over the instances that the tests have to check, newest first within a
-// project. from, if not nil, is the last instance of the previous page: the iteration starts there
-// instead of at the newest instance.
-func (f *instanceFilter) candidates(rd state.Reader, from *instances.Instance) iter.Seq[*instances.Instance] {
-	return func(yield func(*instances.Instance) bool) {
-		if f.empty {
-			return
-		}
-		for _, seq := range f.sequences(rd, from) {
-			for i := range seq {
-				if !yield(i) {
-					return
-				}
-			}
-		}
-	}
+// candidates is a list of instances that the tests have to check.
+type candidates struct {
+	all    iter.Seq[*instances.Instance]
+	sorted bool // newest first
 }
 
-// sequences returns the lists in the state that have the candidates.
-func (f *instanceFilter) sequences(rd state.Reader, from *instances.Instance) (all []iter.Seq[*instances.Instance]) {
-	if f.live {
-		switch {
-		case f.project != "" && from != nil:
-			all = append(all, instances.InstancesFrom(rd, f.project, from.CreatedAt))
-		case f.project != "":
-			all = append(all, instances.Instances(rd, f.project))
-		default:
-			all = append(all, instances.AllInstances(rd))
-		}
+// candidates returns lists that have each instance that can match once. With newestFirst the caller
+// needs no instances that are newer than from, and prefers sorted lists.
+func (f *instanceFilter) candidates(rd state.Reader, newestFirst bool, from structs.Time) (lists []candidates) {
+	if f.live && !f.empty {
+		lists = f.liveCandidates(rd, newestFirst, from)
 	}
-	if f.deleted {
-		switch {
-		case f.project != "" && from != nil:
-			all = append(all, instances.DeletedInstancesFrom(rd, f.project, from.CreatedAt))
-		case f.project != "":
-			all = append(all, instances.DeletedInstances(rd, f.project))
-		default:
-			all = append(all, instances.AllDeletedInstances(rd))
-		}
+	switch {
+	case !f.deleted || f.empty:
+		return lists
+	case f.project != "":
+		return append(lists, candidates{instances.DeletedInstancesFrom(rd, f.project, from), true})
 	}
-	return all
+	return append(lists, candidates{all: instances.AllDeletedInstances(rd)})
 }
 
-// sorted reports whether all candidates are in one list, so that they come newest first.
-func (f *instanceFilter) sorted() bool { return f.project != "" && f.live != f.deleted }
+func (f *instanceFilter) liveCandidates(rd state.Reader, newestFirst bool, from structs.Time) (lists []candidates) {
+	live := func(all iter.Seq[*instances.Instance]) []candidates {
+		return []candidates{{all: state.Where(all, func(i *instances.Instance) bool {
+			return i != nil && !i.Deleted() && (f.project == "" || i.ProjectID == f.project)
+		})}}
+	}
+	switch {
+	case f.id != "":
+		return live(slices.Values([]*instances.Instance{instances.GetInstance(rd, f.id)}))
+	case f.host != nil:
+		return live(instances.InstancesOnHost(rd, f.host.ID))
+	case f.states != nil:
+		for _, vm := range f.states {
+			lists = append(lists, candidates{instances.InstancesInState(rd, vm, f.project, from), true})
+		}
+		return lists
+	case f.project != "":
+		return []candidates{{instances.InstancesFrom(rd, f.project, from), true}}
+	case newestFirst:
+		return []candidates{{instances.NewestInstances(rd, from), true}}
+	}
+	return live(instances.InstancesByID(rd, ""))
+}

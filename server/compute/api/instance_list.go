@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"encoding/json"
 	"iter"
 	"runtime"
@@ -34,18 +35,13 @@ func (s *service) listInstances(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	order.natural = order.natural && f.sorted()
 	var marker *instances.Instance
 	if p.Marker != "" && p.Limit > 0 { // like Nova, ignore the marker of an empty page
 		if marker, err = f.marker(r, rd, p.Marker); err != nil {
 			return nil, err
 		}
 	}
-	var from *instances.Instance
-	if order.natural {
-		from = marker
-	}
-	found := pick(state.Until(r.Context(), f.candidates(rd, from)), f.match, order, marker, p.Limit)
+	found := f.page(r.Context(), rd, order, marker, p.Limit)
 	if detail && len(found) > shortPage {
 		select {
 		case encoders <- struct{}{}:
@@ -59,6 +55,21 @@ func (s *service) listInstances(r *httpapi.Request) (any, error) {
 	return encodeInstances(r, rd, found, p, detail), nil
 }
 
+// page returns the first limit instances after marker, which may be nil, in the given order.
+func (f *instanceFilter) page(ctx context.Context, rd state.Reader, order *instanceOrder,
+	marker *instances.Instance, limit int) (found []*instances.Instance) {
+	from := structs.MaxTime
+	if order.natural && marker != nil {
+		from = marker.CreatedAt
+	}
+	for _, c := range f.candidates(rd, order.natural, from) {
+		within := &instanceOrder{steps: order.steps, natural: order.natural && c.sorted}
+		found = append(found, pick(state.Until(ctx, c.all), f.match, within, marker, limit)...)
+	}
+	slices.SortFunc(found, order.compare)
+	return found[:min(limit, len(found))]
+}
+
 // pick returns the first limit instances after marker that match, in the given order.
 func pick(all iter.Seq[*instances.Instance], match func(*instances.Instance) bool, order *instanceOrder,
 	marker *instances.Instance, limit int) []*instances.Instance {
@@ -67,13 +78,13 @@ func pick(all iter.Seq[*instances.Instance], match func(*instances.Instance) boo
 	}
 	var found []*instances.Instance
 	for i := range all {
-		if marker != nil && order.compare(i, marker) <= 0 || !match(i) {
-			continue
-		}
 		// The candidates are newest first. When the page is full, only instances of the same time
 		// can still belong to it.
 		if order.natural && len(found) >= limit && i.CreatedAt != found[len(found)-1].CreatedAt {
 			break
+		}
+		if marker != nil && order.compare(i, marker) <= 0 || !match(i) {
+			continue
 		}
 		found = append(found, i)
 		// Drop what the page cannot have, so that a long list needs no more memory than two pages.

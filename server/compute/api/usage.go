@@ -150,29 +150,57 @@ func instancesIn(r *httpapi.Request, p period, project structs.ProjectID) ([]*in
 	if err != nil {
 		return nil, page, err
 	}
+	projects := slices.Values([]structs.ProjectID{project})
+	if project == "" {
+		projects = instances.InstanceProjects(rd, after.ProjectID)
+	}
 	var found []*instances.Instance
-	add := func(i *instances.Instance) {
-		if p.has(i) && (after == nil || byProject(after, i) < 0) {
-			found = append(found, i)
+	for id := range state.Until(r.Context(), projects) {
+		if len(found) == page.Limit {
+			break
 		}
+		found = append(found, p.projectPage(rd, id, after, page.Limit-len(found))...)
 	}
-	lists := [...]func(func(*instances.Instance) bool){instances.AllInstances(rd), instances.AllDeletedInstances(rd)}
-	if project != "" {
-		lists = [...]func(func(*instances.Instance) bool){
-			instances.Instances(rd, project), instances.DeletedInstances(rd, project)}
-	}
-	for _, list := range lists {
-		for i := range list {
-			add(i)
-		}
-	}
-	slices.SortFunc(found, byProject)
-	return found[:min(page.Limit, len(found))], page, nil
+	return found, page, state.Interrupted(r.Context())
 }
 
+// indexCost is about how many instances can be read in the order of ids in the time that one takes through
+// an index.
+const indexCost = 8
+
+// projectPage returns the first limit instances of a project that existed in the period and follow after.
+// No index has a project's instances by id. So a large project is picked from all instances, as long as
+// that is faster than reading and sorting the project.
+func (p period) projectPage(rd state.Reader, project structs.ProjectID, after *instances.Instance,
+	limit int) (found []*instances.Instance) {
+	wanted := func(i *instances.Instance) bool { return i.ProjectID == project && p.has(i) && byProject(after, i) < 0 }
+	if size := instances.CountInstances(rd, project); size > limit {
+		from, budget := structs.InstanceID(""), size*indexCost
+		if after.ProjectID == project {
+			from = after.ID
+		}
+		for i := range instances.InstancesByID(rd, from) {
+			if wanted(i) {
+				found = append(found, i)
+			}
+			if budget--; budget == 0 || len(found) == limit {
+				break
+			}
+		}
+		if budget > 0 {
+			return found
+		}
+	}
+	found = slices.Collect(state.Where(instances.Instances(rd, project), wanted))
+	found = slices.AppendSeq(found, state.Where(instances.DeletedInstances(rd, project), wanted))
+	slices.SortFunc(found, byProject)
+	return found[:min(limit, len(found))]
+}
+
+// usageMarker returns the instance after which a page begins. Without a marker it precedes all others.
 func usageMarker(r *httpapi.Request, rd state.Reader, marker string) (*instances.Instance, error) {
 	if marker == "" {
-		return nil, nil
+		return &instances.Instance{}, nil
 	}
 	i := instances.GetInstance(rd, structs.InstanceID(marker))
 	if i == nil || !r.Can(policy.SeeProject, policy.Target{ProjectID: i.ProjectID}) {

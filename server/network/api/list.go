@@ -193,8 +193,12 @@ func (k *resource[ID, T, S]) list(r *httpapi.Request) (any, error) {
 			return nil, err
 		}
 	}
-	rd, found, err := k.List(r.Context(), r.Caller, network.Query[T]{Equal: q.equal,
-		Match: func(rd state.Reader, t *T) bool { return k.match(view{rd, r.Caller}, &q, t) }})
+	wanted := network.Query[T]{Equal: q.equal,
+		Match: func(rd state.Reader, t *T) bool { return k.match(view{rd, r.Caller}, &q, t) }}
+	if first := q.order[0]; first.attribute == k.attribute("id") && !first.descending && !q.reverse {
+		wanted.Limit, wanted.After = q.limit, q.marker
+	}
+	rd, found, err := k.List(r.Context(), r.Caller, wanted)
 	if err != nil {
 		return nil, err
 	}

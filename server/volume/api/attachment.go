@@ -15,12 +15,12 @@ import (
 func (s service) attachmentRoutes() []httpapi.Route {
 	return append([]httpapi.Route{
 		{Method: http.MethodGet, Path: "/attachments", Min: 27, Rule: volume.RuleAnyUser,
-			Handler: attachmentListing.handler(s.ListAttachments,
+			Handler: attachmentListing.pagedHandler(s.ListAttachments, s.NewestAttachments,
 				func(_ *httpapi.Request, _ state.Reader, a *volumes.Attachment) object {
 					return viewAttachmentSummary(a)
 				})},
 		{Method: http.MethodGet, Path: "/attachments/detail", Min: 27, Rule: volume.RuleAnyUser,
-			Handler: attachmentListing.handler(s.ListAttachments, viewAttachment)},
+			Handler: attachmentListing.pagedHandler(s.ListAttachments, s.NewestAttachments, viewAttachment)},
 		{Method: http.MethodPost, Path: "/attachments", Min: 27, Rule: volume.RuleCreateAttachment,
 			Body: fields{"volume_uuid!": aUUID, "instance_uuid": aUUIDOrNull,
 				"connector": `{"type": ["object", "null"]}`,

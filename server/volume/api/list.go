@@ -39,8 +39,9 @@ type listing[T any] struct {
 }
 
 type (
-	lister[T any] func(context.Context, policy.Caller, volume.Scope) (state.Reader, []*T, error)
-	viewer[T any] func(*httpapi.Request, state.Reader, *T) object
+	lister[T any]       func(context.Context, policy.Caller, volume.Scope) (state.Reader, []*T, error)
+	newestLister[T any] func(context.Context, policy.Caller, volume.Scope, string) (volume.Newest[T], error)
+	viewer[T any]       func(*httpapi.Request, state.Reader, *T) object
 )
 
 // handler returns the handler of a list.
@@ -56,6 +57,55 @@ func (l *listing[T]) handler(list lister[T], view viewer[T]) httpapi.Handler {
 		}
 		return l.answer(r, rd, all, view)
 	}
+}
+
+// pagedHandler is handler for long lists. For the default order it reads only as far as the page goes.
+func (l *listing[T]) pagedHandler(list lister[T], newest newestLister[T], view viewer[T]) httpapi.Handler {
+	whole := l.handler(list, view)
+	return func(r *httpapi.Request) (any, error) {
+		scope, scopeErr := scopeOf(r)
+		page, pageErr := r.Page()
+		keys, sortErr := sortKeys(r.Query())
+		counted, countErr := queryBool(r, "with_count")
+		if cmp.Or(scopeErr, pageErr, sortErr, countErr) != nil || counted || !newestFirst(keys) {
+			return whole(r)
+		}
+		found, err := newest(r.Context(), r.Caller, scope, page.Marker)
+		if err != nil {
+			return nil, err
+		}
+		some, err := l.upToPage(r, found, page)
+		if err != nil {
+			return nil, err
+		}
+		return l.answer(r, found.State, some, view)
+	}
+}
+
+func newestFirst(keys []sortKey) bool { return keys[0] == sortKey{"created_at", -1} }
+
+// upToPage returns the marker and enough of the records after it for answer to find the page.
+func (l *listing[T]) upToPage(r *httpapi.Request, list volume.Newest[T], page httpapi.Page) (found []*T, err error) {
+	compare, orderErr := l.order(r, list.State)
+	match, filterErr := l.filter(r, list.State)
+	if err := cmp.Or(orderErr, filterErr); err != nil || list.Marker == nil && page.Marker != "" && !l.lenient {
+		return nil, err
+	}
+	created := l.columns["created_at"]
+	for v := range list.Records {
+		// When the page is full, only records of the same time can still belong to it.
+		if n := len(found); n > 0 && n-page.Limit >= page.Offset &&
+			created(list.State, v) != created(list.State, found[n-1]) {
+			break
+		}
+		if (list.Marker == nil || compare(v, list.Marker) > 0) && match(v) {
+			found = append(found, v)
+		}
+	}
+	if list.Marker != nil {
+		found = append(found, list.Marker)
+	}
+	return found, state.Interrupted(r.Context())
 }
 
 func scopeOf(r *httpapi.Request) (scope volume.Scope, err error) {

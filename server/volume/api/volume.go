@@ -23,9 +23,9 @@ import (
 func (s service) volumeRoutes() []httpapi.Route {
 	return []httpapi.Route{
 		{Method: http.MethodGet, Path: "/volumes", Rule: volume.RuleList,
-			Handler: volumeListing.handler(s.ListVolumes, viewVolumeName)},
+			Handler: volumeListing.pagedHandler(s.ListVolumes, s.NewestVolumes, viewVolumeName)},
 		{Method: http.MethodGet, Path: "/volumes/detail", Rule: volume.RuleList,
-			Handler: volumeListing.handler(s.ListVolumes, viewVolumeDetail)},
+			Handler: volumeListing.pagedHandler(s.ListVolumes, s.NewestVolumes, viewVolumeDetail)},
 		{Method: http.MethodGet, Path: "/volumes/summary", Min: 12, Rule: volume.RuleList, Handler: s.summarizeVolumes},
 		{Method: http.MethodPost, Path: "/volumes", Rule: volume.RuleCreate, Body: createVolumeSchema(),
 			Status: http.StatusAccepted, Handler: withBody("volume", s.createVolume)},

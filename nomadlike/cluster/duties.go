@@ -1,20 +1,16 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
-	"sort"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
-	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
-	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -61,8 +57,8 @@ func (s *Server) reclaim(ctx context.Context) error {
 	}
 	var errs []error
 	old := now().Add(-s.cfg.ReclaimAfter)
-	for ins := range instances.AllInstances(s.store.Snapshot()) {
-		if ins.VM != instances.VMSoftDeleted || ins.DeletedAt.IsZero() || ins.DeletedAt > old || ins.OperationID != "" {
+	for ins := range instances.InstancesInState(s.store.Snapshot(), instances.VMSoftDeleted, "", structs.MaxTime) {
+		if ins.DeletedAt.IsZero() || ins.DeletedAt > old || ins.OperationID != "" {
 			continue
 		}
 		_, err := commands.OperationCreate.Propose(ctx, asLeader{s}, &instances.OperationCreateRequest{
@@ -83,8 +79,8 @@ func (s *Server) offloadShelved(ctx context.Context) error {
 func (s *Server) offloadAfter(ctx context.Context, after time.Duration) error {
 	var errs []error
 	r, old := s.store.Snapshot(), now().Add(-after)
-	for ins := range instances.AllInstances(r) {
-		if ins.VM != instances.VMShelved || ins.OperationID != "" {
+	for ins := range instances.InstancesInState(r, instances.VMShelved, "", structs.MaxTime) {
+		if ins.OperationID != "" {
 			continue
 		}
 		c, h := instances.GetClaim(r, ins.ID, ins.HostID), instances.GetHost(r, ins.HostID)
@@ -104,125 +100,3 @@ func (s *Server) offloadAfter(ctx context.Context, after time.Duration) error {
 	}
 	return errors.Join(errs...)
 }
-
-// reapBatch is the maximum number of records that one log entry of the reaper deletes.
-const reapBatch = 2000
-
-// reap deletes old records:
-//
-//   - Instances that were deleted more than KeepFinished ago, with their operations, evaluations and
-//     migrations. They stay longer if KeepDeleted requires it, or if a guest may remain on a host
-//     that is down. If there are more than keepDeleted, some are deleted earlier; see surplus.
-//   - Operations and migrations of existing instances, except the newest keepOperations.
-//   - Evaluations that ended more than KeepFinished ago.
-//   - Expired console tokens and revocations of tokens.
-//
-// If there are more records than fit into one log entry, reap wakes its duty for the rest.
-func (s *Server) reap(ctx context.Context) error {
-	r, at := s.store.Snapshot(), now()
-	if err := s.expireConsoleTokens(ctx, r, at); err != nil {
-		return err
-	}
-	old := at.Add(-s.cfg.KeepFinished)
-	var req instances.ReapRequest
-	full := func() bool {
-		return reaped(&req) >= reapBatch
-	}
-	kept := old
-	if s.cfg.KeepDeleted != nil {
-		kept = min(old, s.cfg.KeepDeleted(r, at))
-	}
-	gone := slices.DeleteFunc(slices.Collect(instances.AllDeletedInstances(r)), func(i *instances.Instance) bool {
-		return i.Cleanup
-	})
-	slices.SortFunc(gone, func(a, b *instances.Instance) int { return cmp.Compare(a.DeletedAt, b.DeletedAt) })
-	expired := sort.Search(len(gone), func(i int) bool { return gone[i].DeletedAt >= kept })
-	for _, ins := range slices.Concat(gone[:expired], surplus(gone[expired:], keepDeleted)) {
-		if full() {
-			break
-		}
-		req.Instances = append(req.Instances, ins.ID)
-		for op := range instances.OperationsOfInstance(r, ins.ID) {
-			req.Operations = append(req.Operations, op.ID)
-		}
-		for e := range instances.EvaluationsOfInstance(r, ins.ID) {
-			req.Evaluations = append(req.Evaluations, e.ID)
-		}
-		for m := range instances.MigrationsOfInstance(r, ins.ID) {
-			req.Migrations = append(req.Migrations, m.ID)
-		}
-	}
-	for ins := range instances.AllInstances(r) {
-		n := 0
-		for op := range instances.OperationsOfInstance(r, ins.ID) {
-			if n++; n > keepOperations && op.Status.Final() && !operation.Creates(op.Kind) && !full() {
-				req.Operations = append(req.Operations, op.ID)
-			}
-		}
-		n = 0
-		for m := range instances.MigrationsOfInstance(r, ins.ID) {
-			if n++; n > keepOperations && !m.Open() && !full() {
-				req.Migrations = append(req.Migrations, m.ID)
-			}
-		}
-	}
-	for e := range instances.Evaluations(r) {
-		if e.Status != instances.EvalPending && e.UpdatedAt < old && !full() {
-			req.Evaluations = append(req.Evaluations, e.ID)
-		}
-	}
-	needed := revocationsNeededFrom(r, at)
-	for rev := range identities.Revocations(r) {
-		if rev.ExpiresAt < needed && !full() {
-			req.Revocations = append(req.Revocations, rev.AuditID)
-		}
-	}
-	if reaped(&req) == 0 {
-		return nil
-	}
-	if full() {
-		s.duties.wake("reaper")
-	}
-	_, err := commands.Reap.Propose(ctx, asLeader{s}, &req)
-	return err
-}
-
-// revocationsNeededFrom returns the earliest expiry of a token whose revocation still matters. A
-// console outlives the token that asked for it, and must not open again.
-func revocationsNeededFrom(r state.Reader, at structs.Time) structs.Time {
-	for t := range instances.ConsoleTokens(r) {
-		at = min(at, t.CreatedAt)
-	}
-	return at
-}
-
-func reaped(r *instances.ReapRequest) int {
-	return len(r.Instances) + len(r.Operations) + len(r.Evaluations) + len(r.Revocations) + len(r.Migrations)
-}
-
-// surplus returns the deleted instances that have to go so that keep remain. They are the oldest of
-// the projects that have the most, so that no project can displace another's records of usage. The
-// list must begin with the oldest.
-func surplus(gone []*instances.Instance, keep int) []*instances.Instance {
-	if len(gone) <= keep {
-		return nil
-	}
-	newer := make(map[*instances.Instance]int, len(gone)) // the number of newer ones in its project
-	counts := map[structs.ProjectID]int{}
-	for _, ins := range slices.Backward(gone) {
-		newer[ins] = counts[ins.ProjectID]
-		counts[ins.ProjectID]++
-	}
-	order := slices.SortedStableFunc(slices.Values(gone), func(a, b *instances.Instance) int {
-		return cmp.Compare(newer[b], newer[a])
-	})
-	return order[:len(gone)-keep]
-}
-
-// keepDeleted is the maximum number of deleted instances whose records are kept. Each one uses
-// about 10 KiB of memory on each server.
-const keepDeleted = 5000
-
-// keepOperations is the number of operations, besides the build, and of migrations that are kept
-// for each existing instance.
-const keepOperations = 100

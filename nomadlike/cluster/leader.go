@@ -46,7 +46,7 @@ func (s *Server) leaderDuties() []duty {
 		{"volume-repair", s.periodic("volume-repair", 10*time.Second, nil, s.repairVolumes)},
 		{"reclaimer", s.periodic("reclaimer", time.Minute, nil, s.reclaim)},
 		{"shelved-offloader", s.periodic("shelved-offloader", time.Minute, nil, s.offloadShelved)},
-		{"reaper", s.periodic("reaper", time.Minute, s.duties.signal("reaper"), s.reap)},
+		{"reaper", s.startReaper},
 	}
 	for _, d := range s.cfg.Duties {
 		list = append(list, duty{d.Name, func(ctx context.Context) (func(), error) {

@@ -105,11 +105,7 @@ func (c collector) collectState(gauge func(*prometheus.Desc, float64, ...string)
 	for st, n := range hosts {
 		gauge(metricHosts, float64(n), string(st))
 	}
-	byState := map[instances.VMState]int{}
-	for i := range instances.AllInstances(r) {
-		byState[i.VM]++
-	}
-	for st, n := range byState {
+	for st, n := range instances.CountByState(r) {
 		gauge(metricInstances, float64(n), string(st))
 	}
 	type at struct {
@@ -131,10 +127,11 @@ func (c collector) collectState(gauge func(*prometheus.Desc, float64, ...string)
 }
 
 func collectVolumes(r state.Reader, gauge func(*prometheus.Desc, float64, ...string)) {
-	byHealth := map[volumes.Health]int{volumes.Healthy: 0, volumes.Degraded: 0, volumes.Lost: 0, volumes.InDoubt: 0,
-		volumes.Empty: 0}
-	for v := range volumes.Volumes(r) {
+	byHealth := map[volumes.Health]int{volumes.Healthy: volumes.CountVolumes(r), volumes.Degraded: 0, volumes.Lost: 0,
+		volumes.InDoubt: 0, volumes.Empty: 0}
+	for _, v := range volumes.Unhealthy(r) {
 		byHealth[v.Health(r)]++
+		byHealth[volumes.Healthy]--
 	}
 	for health, n := range byHealth {
 		gauge(metricVolumes, float64(n), string(health))

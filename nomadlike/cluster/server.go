@@ -119,6 +119,7 @@ type Server struct {
 	logger hclog.Logger
 	store  *state.Store
 	events *event.Broker
+	grown  grownHistories
 	rpc    *rpc.Server
 	pool   *rpc.Pool
 	node   *consensus.Node
@@ -183,6 +184,7 @@ func NewServer(cfg Config, r *rpc.Server, pool *rpc.Pool) (*Server, error) {
 	s.volumes = &volumeFeed{streams: map[structs.HostID][]*volumeStream{}}
 	s.store.OnCommit(s.volumes.committed)
 	s.store.OnCommit(s.gatewaysCommitted)
+	s.store.OnCommit(s.grown.committed)
 	var err error
 	if s.blobs, err = distribution.New(distribution.Config{ID: cfg.ID, Advertise: cfg.Advertise, DataDir: cfg.DataDir,
 		Pool: pool, Logger: cfg.Logger, Copies: cfg.ImageCopies, Verify: cfg.ImageVerify, Source: cfg.ImageSource,

@@ -76,6 +76,12 @@ var evaluationTable = state.NewTable("evaluations", func(v *Evaluation) []string
 		}
 		return []string{}
 	}),
+	state.NewIndex("ended", func(v *Evaluation) []string {
+		if v.Status == EvalPending {
+			return nil
+		}
+		return []string{string(v.Status), state.Ascending(int64(v.UpdatedAt))}
+	}),
 	state.NewIndex("instance", func(v *Evaluation) []string { return []string{string(v.InstanceID)} })).Packed()
 
 // GetEvaluation returns an evaluation by id, or nil.
@@ -89,6 +95,16 @@ func Evaluations(r state.Reader) iter.Seq[*Evaluation] { return evaluationTable.
 // PendingEvaluations iterates over the evaluations that wait for a placement.
 func PendingEvaluations(r state.Reader) iter.Seq[*Evaluation] {
 	return evaluationTable.Scan(r, "pending")
+}
+
+// EndedEvaluations iterates over the evaluations that have ended with a status, in the order of their ends.
+func EndedEvaluations(r state.Reader, status EvaluationStatus) iter.Seq[*Evaluation] {
+	return evaluationTable.Scan(r, "ended", string(status))
+}
+
+// CountEndedEvaluations returns the length of EndedEvaluations.
+func CountEndedEvaluations(r state.Reader, status EvaluationStatus) int {
+	return evaluationTable.Count(r, "ended", string(status))
 }
 
 // EvaluationsOfInstance iterates over an instance's evaluations.

@@ -221,8 +221,10 @@ var UsageAuditWrite = fsm.Register(29, "usage-audit", func(tx *state.Txn, r *Usa
 			run.Count++
 		}
 	}
-	for ins := range AllInstances(tx) {
-		count(ins)
+	for _, host := range order {
+		for _, ins := range SortedByProject(auditedOn(tx, host)) {
+			count(ins)
+		}
 	}
 	for ins := range AllDeletedInstances(tx) {
 		count(ins)
@@ -235,6 +237,19 @@ var UsageAuditWrite = fsm.Register(29, "usage-audit", func(tx *state.Txn, r *Usa
 	}
 	return fsm.None{}, nil
 })
+
+// auditedOn iterates over the instances that are not deleted and belong to the audit of a host. The host ""
+// has those without a known host; only the last entry of a period reads all instances for it.
+func auditedOn(r state.Reader, host structs.HostID) iter.Seq[*Instance] {
+	if host != "" {
+		return LiveInstancesOnHost(r, host)
+	}
+	known := map[structs.HostID]bool{}
+	for h := range Hosts(r) {
+		known[h.ID] = true
+	}
+	return state.Where(InstancesByID(r, ""), func(i *Instance) bool { return !i.Deleted() && !known[i.HostID] })
+}
 
 // forgetAudits drops what nobody needs of the runs before the one that ends: which instances they
 // told of, and the oldest ones altogether.

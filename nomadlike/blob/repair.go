@@ -6,7 +6,6 @@ import (
 	"maps"
 	"os"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
@@ -17,7 +16,7 @@ import (
 // Missing returns the hashes of the blobs that the servers must keep and this store lacks, in order.
 // They include the base images of instances, unless another store has them.
 func Missing(r state.Reader, s *Store) []string {
-	wanted := baseImages(r)
+	wanted := s.baseImages(r)
 	for i := range images.Images(r) {
 		if len(i.StoreIDs()) > 0 || i.Staged() {
 			wanted[i.SHA512] = i.OnServers() || images.ImageWithBytes(r, i.SHA512) != nil
@@ -29,14 +28,13 @@ func Missing(r state.Reader, s *Store) []string {
 }
 
 // baseImages returns the hashes of the images from which the instances on hosts were created.
-func baseImages(r state.Reader) map[string]bool {
-	all := map[string]bool{}
-	for i := range instances.AllInstances(r) {
-		if i.HostID != "" {
-			all[i.ImageSHA512] = true
+func (s *Store) baseImages(r state.Reader) map[string]bool {
+	return s.bases.Update(r, func(i *instances.Instance) []string {
+		if i.HostID == "" {
+			return nil
 		}
-	}
-	return all
+		return []string{i.ImageSHA512}
+	})
 }
 
 // UnneededSince returns the cutoff for removing blobs that no image refers to: only those stored
@@ -57,10 +55,9 @@ func UnneededSince(r state.Reader, now time.Time, minAge time.Duration) time.Tim
 // needed returns a function that reports whether the servers must keep a blob. They must if an
 // image refers to it, or if a host has an instance that was created from it: the instance's disk is
 // an overlay on the image, and the host may have to fetch the image again after it was deleted.
-func needed(r state.Reader) func(sha string) bool {
-	// computed only on demand: it reads all instances, and most blobs belong to an image
-	inUse := sync.OnceValue(func() map[string]bool { return baseImages(r) })
-	return func(sha string) bool { return images.ImageWithBytes(r, sha) != nil || inUse()[sha] }
+func (s *Store) needed(r state.Reader) func(sha string) bool {
+	inUse := s.baseImages(r)
+	return func(sha string) bool { return images.ImageWithBytes(r, sha) != nil || inUse[sha] }
 }
 
 // Unneeded returns the blobs that no image and no instance needs, and that no running upload is
@@ -71,7 +68,7 @@ func Unneeded(r state.Reader, s *Store, minAge time.Duration) ([]Info, error) {
 		return nil, err
 	}
 	since := UnneededSince(r, time.Now(), minAge)
-	needed := needed(r)
+	needed := s.needed(r)
 	var out []Info
 	for _, b := range all {
 		if b.UsedAt.Before(since) && !needed(b.SHA512) {
@@ -87,7 +84,7 @@ func Unneeded(r state.Reader, s *Store, minAge time.Duration) ([]Info, error) {
 func CollectUnneeded(r state.Reader, s *Store, minAge time.Duration, spare func(sha string) bool) ([]string, error) {
 	now := time.Now()
 	age := now.Sub(UnneededSince(r, now, minAge))
-	needed := needed(r)
+	needed := s.needed(r)
 	return s.GarbageCollect(func(sha string) bool { return needed(sha) && (spare == nil || !spare(sha)) }, age)
 }
 

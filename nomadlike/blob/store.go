@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -30,6 +31,8 @@ type Store struct {
 	create func(path string) (file, error) // replaced by tests that simulate a full disk
 
 	syncEvery int64 // the constant of this name; smaller in tests
+
+	bases instances.Tally[string] // see baseImages
 }
 
 // Info describes a stored blob.

@@ -95,6 +95,11 @@ func GetExternalDevice(r state.Reader, id string) *ExternalDevice { return exter
 // ExternalDevices iterates over all devices by id.
 func ExternalDevices(r state.Reader) iter.Seq[*ExternalDevice] { return externalTable.All(r) }
 
+// ExternalDevicesFrom is ExternalDevices from an id on.
+func ExternalDevicesFrom(r state.Reader, id string) iter.Seq[*ExternalDevice] {
+	return externalTable.ScanFrom(r, "id", id)
+}
+
 // UnsettledExternalDevices iterates over the devices that are reserved or released.
 func UnsettledExternalDevices(r state.Reader) iter.Seq[*ExternalDevice] {
 	return externalTable.Scan(r, "unsettled")

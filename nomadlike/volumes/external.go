@@ -99,6 +99,11 @@ func GetExternalDisk(r state.Reader, id structs.AttachmentID) *ExternalDisk {
 // ExternalDisks iterates over all external disks, by their ids.
 func ExternalDisks(r state.Reader) iter.Seq[*ExternalDisk] { return externalTable.All(r) }
 
+// ExternalDisksFrom is ExternalDisks from an id on.
+func ExternalDisksFrom(r state.Reader, id structs.AttachmentID) iter.Seq[*ExternalDisk] {
+	return externalTable.ScanFrom(r, "id", string(id))
+}
+
 // OpenExternalDisks iterates over the external disks that are not settled, will expire, or have a swap.
 func OpenExternalDisks(r state.Reader) iter.Seq[*ExternalDisk] { return externalTable.Scan(r, "open") }
 

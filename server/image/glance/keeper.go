@@ -22,17 +22,23 @@ const retention = 24 * time.Hour
 type Keeper struct {
 	client *Client
 	unused map[structs.ImageID]structs.Time // time at which an image was first seen unused
+
+	ofInstances instances.Tally[structs.ImageID]
+	seenVolumes state.Follower[volumes.Volume]
+	jobs        map[structs.VolumeID][]volumes.Job // of the volumes that have any
 }
 
 // NewKeeper returns a keeper. Create a new one each time this server becomes leader.
-func (c *Client) NewKeeper() *Keeper { return &Keeper{c, map[structs.ImageID]structs.Time{}} }
+func (c *Client) NewKeeper() *Keeper {
+	return &Keeper{client: c, unused: map[structs.ImageID]structs.Time{}, jobs: map[structs.VolumeID][]volumes.Job{}}
+}
 
 // Round deletes images in Glance that are deleted in the state: failed snapshots, backups beyond
 // their rotation, disks of unshelved instances. It then removes their records, and those of images
 // that have been unused for the retention time. Failed deletions are retried in the next round.
 func (k *Keeper) Round(ctx context.Context, rd state.Reader, p fsm.Proposer) error {
 	var req images.ImageForgetRequest
-	var needed func(*images.Image) bool
+	needed := k.neededImages(rd)
 	for i := range images.Images(rd) {
 		switch {
 		case !i.External:
@@ -42,9 +48,6 @@ func (k *Keeper) Round(ctx context.Context, rd state.Reader, p fsm.Proposer) err
 				continue
 			}
 		default:
-			if needed == nil {
-				needed = neededImages(rd)
-			}
 			if !k.expired(i.ID, needed(i)) {
 				continue
 			}
@@ -97,20 +100,28 @@ func (k *Keeper) expired(id structs.ImageID, needed bool) bool {
 // neededImages returns a function that reports whether an image is in use: by an instance that was
 // built or shelved with it, by an active operation or a job of a volume, or as a snapshot of an
 // existing instance.
-func neededImages(rd state.Reader) func(*images.Image) bool {
-	used, existing := map[structs.ImageID]bool{}, map[string]bool{}
-	for ins := range instances.AllInstances(rd) {
-		used[ins.ImageID], used[ins.ShelvedImageID], existing[string(ins.ID)] = true, true, true
+func (k *Keeper) neededImages(rd state.Reader) func(*images.Image) bool {
+	used := k.ofInstances.Update(rd, func(ins *instances.Instance) []structs.ImageID {
 		boot := instances.BootImagesOf(ins.ImageProps)
-		used[boot.Kernel], used[boot.Ramdisk] = true, true
-	}
+		return []structs.ImageID{ins.ImageID, ins.ShelvedImageID, boot.Kernel, boot.Ramdisk}
+	})
 	for op := range instances.ActiveOperations(rd) {
 		used[op.Args.ImageID], used[op.Args.NewImageID] = true, true
 	}
-	for v := range volumes.Volumes(rd) {
-		for i := range v.Jobs {
-			used[v.Jobs[i].ImageID] = true
+	for old, now := range volumes.ChangedVolumes(rd, &k.seenVolumes) {
+		if now != nil && len(now.Jobs) > 0 {
+			k.jobs[now.ID] = now.Jobs
+		} else if old != nil {
+			delete(k.jobs, old.ID)
 		}
 	}
-	return func(i *images.Image) bool { return used[i.ID] || existing[i.Properties["instance_uuid"]] }
+	for _, jobs := range k.jobs {
+		for i := range jobs {
+			used[jobs[i].ImageID] = true
+		}
+	}
+	return func(i *images.Image) bool {
+		of := instances.GetInstance(rd, structs.InstanceID(i.Properties["instance_uuid"]))
+		return used[i.ID] || of != nil && !of.Deleted()
+	}
 }

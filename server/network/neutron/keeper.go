@@ -137,9 +137,12 @@ func (c *Client) releaseDevice(ctx context.Context, r state.Reader, d *networks.
 // heal reads the ports of the next instances again.
 func (k *Keeper) heal(ctx context.Context, p Proposer) error {
 	var batch []*networks.ExternalDevice
-	for d := range networks.ExternalDevices(p.Stale()) {
-		if d.State == networks.ExternalConnected && d.ID > k.after && len(batch) < healBatch {
+	for d := range networks.ExternalDevicesFrom(p.Stale(), k.after) {
+		if d.State == networks.ExternalConnected && d.ID > k.after {
 			batch = append(batch, d)
+		}
+		if len(batch) == healBatch {
+			break
 		}
 	}
 	k.after = ""

@@ -107,7 +107,7 @@ func (k *Keeper) dispatch(ctx context.Context) {
 
 // healNext checks the settled disk after the one that was checked last. The caller holds mu.
 func (k *Keeper) healNext(ctx context.Context, rd state.Reader) {
-	for d := range volumes.ExternalDisks(rd) {
+	for d := range volumes.ExternalDisksFrom(rd, k.healed) {
 		if d.ID > k.healed && d.State == volumes.ExternalUsed && d.Settled {
 			k.healed = d.ID
 			k.start(ctx, d)

@@ -60,7 +60,8 @@ func (l *load) create(ctx context.Context, a *agent) (created, error) {
 	}
 	total, cost := time.Since(start), a.processorTimes().since(before, l.n)
 	c.perSecond, c.agent = float64(l.n)/total.Seconds(), cost.agent
-	l.printf("create, POST to ACTIVE   %8.0f /s   %d instances in %v\n", c.perSecond, l.n, total.Round(time.Millisecond))
+	l.printf("create, POST to ACTIVE   %8.0f /s   %d instances in %v\n", c.perSecond, l.n,
+		total.Round(time.Millisecond))
 	l.printf("processor time per create: %s\n", cost)
 	return c, nil
 }

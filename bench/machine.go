@@ -28,7 +28,8 @@ func processorTime(pid int) time.Duration {
 func children(parent int) (pids []int) {
 	all, _ := filepath.Glob("/proc/[0-9]*/status")
 	for _, status := range all {
-		if pid, err := strconv.Atoi(filepath.Base(filepath.Dir(status))); err == nil && field(status, "PPid:") == parent {
+		pid, err := strconv.Atoi(filepath.Base(filepath.Dir(status)))
+		if err == nil && field(status, "PPid:") == parent {
 			pids = append(pids, pid)
 		}
 	}

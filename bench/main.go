@@ -99,7 +99,8 @@ func run(ctx context.Context, o options) error {
 		return err
 	}
 	defer a.stop()
-	fmt.Printf("agent, hosts and %d projects ready after %v\n", len(l.tenants), time.Since(start).Round(time.Millisecond))
+	fmt.Printf("agent, hosts and %d projects ready after %v\n", len(l.tenants),
+		time.Since(start).Round(time.Millisecond))
 	if o.volumeRequests {
 		return l.volumeRound(ctx, a)
 	}

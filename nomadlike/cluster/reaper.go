@@ -231,14 +231,14 @@ func surplus(gone []*instances.Instance, keep int) []*instances.Instance {
 	if len(gone) <= keep {
 		return nil
 	}
-	newer := make(map[*instances.Instance]int, len(gone)) // the number of newer ones in its project
+	newer := make(map[structs.InstanceID]int, len(gone)) // the number of newer ones in its project
 	counts := map[structs.ProjectID]int{}
 	for _, ins := range slices.Backward(gone) {
-		newer[ins] = counts[ins.ProjectID]
+		newer[ins.ID] = counts[ins.ProjectID]
 		counts[ins.ProjectID]++
 	}
 	order := slices.SortedStableFunc(slices.Values(gone), func(a, b *instances.Instance) int {
-		return cmp.Compare(newer[b], newer[a])
+		return cmp.Compare(newer[b.ID], newer[a.ID])
 	})
 	return order[:len(gone)-keep]
 }

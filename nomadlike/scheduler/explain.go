@@ -31,7 +31,8 @@ func (s *Scheduler) explain(q *query, found *survey) *instances.Explanation {
 		if len(example) > maxExample {
 			example = strings.ToValidUTF8(example[:maxExample-3], "") + "…"
 		}
-		x.Refused = append(x.Refused, instances.FilterCount{Filter: f.name(), Count: found.counts[at], Example: example})
+		x.Refused = append(x.Refused, instances.FilterCount{Filter: f.name(), Count: found.counts[at],
+			Example: example})
 	}
 	return x
 }

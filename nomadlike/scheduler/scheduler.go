@@ -68,7 +68,7 @@ func (s *Scheduler) place(r *Request) instances.Placement {
 	if found.counts[passes] < len(s.cache.hosts) || len(s.cache.hosts) == 0 {
 		p.Explanation = s.explain(q, found)
 	}
-	if i := found.best(s.cache, q, s.rng); i >= 0 {
+	if i := found.best(s.cache, q, s.rng.IntN); i >= 0 {
 		c := &s.cache.hosts[i]
 		p.HostID = c.host.ID
 		if r.Hardware != nil {

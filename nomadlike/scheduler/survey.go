@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"math"
 	"math/bits"
-	"math/rand/v2"
 	"slices"
 )
 
@@ -132,7 +131,7 @@ func (s *survey) first(verdict int) int { return bytes.IndexByte(s.verdicts, uin
 // best returns the index of the feasible host with the highest weight, or -1 if there is none.
 // Among equal hosts it chooses randomly, so that schedulers that use the same state do not all
 // choose the same host.
-func (s *survey) best(c *Cache, q *query, rng *rand.Rand) int {
+func (s *survey) best(c *Cache, q *query, random func(n int) int) int {
 	if s.counts[passes] <= 1 {
 		return s.first(passes)
 	}
@@ -147,7 +146,7 @@ func (s *survey) best(c *Cache, q *query, rng *rand.Rand) int {
 	case 1:
 		return s.tie(c, 0)
 	}
-	return s.tie(c, rng.IntN(root.ties))
+	return s.tie(c, random(root.ties))
 }
 
 // tie returns the host with the highest weight that has n such hosts before it.

@@ -60,5 +60,5 @@ func Unhealthy(r state.Reader) []*Volume {
 		found = slices.AppendSeq(found, state.Where(HostVolumes(r, s.HostID), unhealthy))
 	}
 	slices.SortFunc(found, func(a, b *Volume) int { return cmp.Compare(a.ID, b.ID) })
-	return slices.Compact(found)
+	return slices.CompactFunc(found, func(a, b *Volume) bool { return a.ID == b.ID })
 }

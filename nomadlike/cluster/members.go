@@ -19,7 +19,9 @@ func (s *Server) membersChanged(changed []gossip.Member) {
 	if !s.isEstablished() {
 		return
 	}
-	s.duties.wake("raft-members")
+	if slices.ContainsFunc(changed, func(m gossip.Member) bool { return m.Tags.IsServer() }) {
+		s.duties.wake("raft-members")
+	}
 	var failed []string
 	for _, m := range changed {
 		if m.Status == "failed" && m.Tags.Role != "server" {
@@ -38,8 +40,9 @@ func (s *Server) ForceLeave(name string) error { return s.gossip.ForceLeave(name
 // their clients. They get no new instances from then on. A host is down only when its lease ends.
 func (s *Server) suspectHosts(ctx context.Context, addrs []string) {
 	var changes []instances.HostStatusChange
+	slices.Sort(addrs)
 	for h := range instances.Hosts(s.store.Snapshot()) {
-		if h.Status == instances.HostUp && slices.Contains(addrs, h.RPCAddr) {
+		if _, failed := slices.BinarySearch(addrs, h.RPCAddr); failed && h.Status == instances.HostUp {
 			changes = append(changes, instances.HostStatusChange{
 				HostID: h.ID, Epoch: h.Epoch, Status: instances.HostSuspect, Reason: "gossip cannot reach its client"})
 		}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -79,6 +80,10 @@ type Pool struct {
 
 	mu    sync.Mutex
 	hooks []func([]Member)
+
+	serversMu sync.Mutex
+	servers   []Member
+	serversAt time.Time // zero after a change of a server
 }
 
 // New starts gossiping without any other member. Call Join next.
@@ -115,7 +120,7 @@ func New(cfg Config) (*Pool, error) {
 	}
 	logger := cfg.Logger.Named("gossip").StandardLogger(&hclog.StandardLoggerOptions{InferLevels: true})
 	sc.Logger, sc.MemberlistConfig.Logger = logger, logger
-	p := &Pool{events: make(chan serf.Event, 256), done: make(chan struct{}), keyring: sc.MemberlistConfig.Keyring}
+	p := &Pool{events: make(chan serf.Event, 1024), done: make(chan struct{}), keyring: sc.MemberlistConfig.Keyring}
 	sc.EventCh = p.events
 	t := cfg.Transport
 	if t == nil {
@@ -155,13 +160,12 @@ func (p *Pool) run() {
 	for {
 		select {
 		case e := <-p.events:
-			me, ok := e.(serf.MemberEvent)
-			if !ok {
-				continue
+			changed := appendChanged(nil, e)
+			for range len(p.events) { // hooks may look at all hosts, so they get many changes at once
+				changed = appendChanged(changed, <-p.events)
 			}
-			changed := make([]Member, len(me.Members))
-			for i, m := range me.Members {
-				changed[i] = convert(m)
+			if slices.ContainsFunc(changed, func(m Member) bool { return m.Tags.IsServer() }) {
+				p.forgetServers()
 			}
 			p.mu.Lock()
 			hooks := p.hooks
@@ -175,6 +179,14 @@ func (p *Pool) run() {
 	}
 }
 
+func appendChanged(changed []Member, e serf.Event) []Member {
+	event, _ := e.(serf.MemberEvent)
+	for _, m := range event.Members {
+		changed = append(changed, convert(m))
+	}
+	return changed
+}
+
 func convert(m serf.Member) Member {
 	return Member{Name: m.Name, Addr: net.JoinHostPort(m.Addr.String(), strconv.Itoa(int(m.Port))),
 		Status: m.Status.String(), Tags: decodeTags(m.Tags)}
@@ -184,6 +196,7 @@ func convert(m serf.Member) Member {
 // did.
 func (p *Pool) Join(addrs []string) (int, error) {
 	n, err := p.serf.Join(addrs, true)
+	p.forgetServers()
 	if err != nil && n == 0 {
 		return 0, fmt.Errorf("gossip: cannot join any of %v: %s", addrs, joinFailure(err))
 	}
@@ -225,15 +238,40 @@ func (p *Pool) Members() []Member {
 	return out
 }
 
+// Len returns the number of Members.
+func (p *Pool) Len() int { return p.serf.NumNodes() }
+
+// In a pool of more than fewMembers, Servers keeps its result until a server changes, because clients
+// call it for each request. The result also ends after serversAge: Serf drops events when many come at
+// once, and has none for a member that begins to leave.
+const (
+	fewMembers = 64
+	serversAge = 3 * time.Second
+)
+
 // Servers returns the servers that are alive, including this one.
 func (p *Pool) Servers() []Member {
-	var out []Member
-	for _, m := range p.Members() {
-		if m.Tags.IsServer() && m.Status == serf.StatusAlive.String() {
-			out = append(out, m)
+	p.serversMu.Lock()
+	defer p.serversMu.Unlock()
+	if time.Since(p.serversAt) > serversAge {
+		members := p.serf.Members()
+		p.servers = nil
+		for _, m := range members {
+			if (Tags{Role: m.Tags["role"]}).IsServer() && m.Status == serf.StatusAlive {
+				p.servers = append(p.servers, convert(m))
+			}
+		}
+		if len(members) > fewMembers {
+			p.serversAt = time.Now()
 		}
 	}
-	return out
+	return slices.Clone(p.servers)
+}
+
+func (p *Pool) forgetServers() {
+	p.serversMu.Lock()
+	defer p.serversMu.Unlock()
+	p.serversAt = time.Time{}
 }
 
 // Leave announces that this agent leaves on purpose. Call Close afterwards.

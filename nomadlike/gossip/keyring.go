@@ -42,3 +42,11 @@ func (p *Pool) beginsWith(keys [][]byte) bool {
 	all := p.keyring.GetKeys()
 	return len(all) >= len(keys) && slices.EqualFunc(all[:len(keys)], keys, bytes.Equal)
 }
+
+// keys returns the keys, or nil without encryption.
+func (p *Pool) keys() [][]byte {
+	if p.keyring == nil {
+		return nil
+	}
+	return p.keyring.GetKeys()
+}

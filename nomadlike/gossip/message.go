@@ -49,16 +49,19 @@ func decrypt(keys [][]byte, message, header []byte) []byte {
 
 var wireFormat codec.MsgpackHandle
 
+// compressedMessage is a message of compressedType.
+type compressedMessage struct {
+	Algo uint8
+	Buf  []byte
+}
+
 // decompress returns a message without its compression, or nil.
 func decompress(message []byte, limit int) []byte {
-	body, compressed := bytes.CutPrefix(message, []byte{compressedType})
-	if !compressed {
+	body, packed := bytes.CutPrefix(message, []byte{compressedType})
+	if !packed {
 		return message
 	}
-	var c struct {
-		Algo uint8
-		Buf  []byte
-	}
+	var c compressedMessage
 	if codec.NewDecoderBytes(body, &wireFormat).Decode(&c) != nil {
 		return nil
 	}
@@ -71,10 +74,14 @@ func decompress(message []byte, limit int) []byte {
 
 // validPacket reports whether memberlist can handle the content of a datagram.
 func validPacket(plain []byte) bool {
+	return validPart(decompress(withoutChecksum(plain), maxPacketBytes), 2)
+}
+
+func withoutChecksum(plain []byte) []byte {
 	if len(plain) >= 5 && plain[0] == checksumType {
-		plain = plain[5:]
+		return plain[5:]
 	}
-	return validPart(decompress(plain, maxPacketBytes), 2)
+	return plain
 }
 
 // validPart checks a message in which compound messages may be nested depth times.

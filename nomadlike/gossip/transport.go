@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"log"
 	"net"
 	"sync"
 	"time"
@@ -26,13 +27,19 @@ type transport struct {
 	wg                sync.WaitGroup
 }
 
+// openPorts listens for TCP and UDP. Port 0 is any free one.
+func openPorts(host string, port int, logger *log.Logger) (*memberlist.NetTransport, error) {
+	nc := &memberlist.NetTransportConfig{BindAddrs: []string{host}, BindPort: port, Logger: logger}
+	t, err := memberlist.NewNetTransport(nc)
+	for i := 0; err != nil && port == 0 && i < 10; i++ { // a free TCP port may be taken for UDP
+		t, err = memberlist.NewNetTransport(nc)
+	}
+	return t, err
+}
+
 // listen opens the ports of c, and becomes its transport.
 func listen(c *memberlist.Config) (*transport, error) {
-	nc := &memberlist.NetTransportConfig{BindAddrs: []string{c.BindAddr}, BindPort: c.BindPort, Logger: c.Logger}
-	inner, err := memberlist.NewNetTransport(nc)
-	for i := 0; err != nil && c.BindPort == 0 && i < 10; i++ { // a free TCP port may be taken for UDP
-		inner, err = memberlist.NewNetTransport(nc)
-	}
+	inner, err := openPorts(c.BindAddr, c.BindPort, c.Logger)
 	if err != nil {
 		return nil, err
 	}
@@ -136,16 +143,22 @@ func (c *checkedConn) Read(b []byte) (n int, err error) {
 
 var errMessage = errors.New("the message is invalid, or not encrypted with a gossip key of this agent")
 
-func (c *checkedConn) receive() (io.Reader, error) {
-	header := make([]byte, 5) // the type and the length
-	if _, err := io.ReadFull(c.Conn, header); err != nil {
-		return nil, err
+// readEncrypted reads the message of a TCP connection without decrypting it.
+func readEncrypted(conn net.Conn) (header, body []byte, err error) {
+	header = make([]byte, 5) // the type and the length
+	if _, err := io.ReadFull(conn, header); err != nil {
+		return nil, nil, err
 	}
 	size := int64(binary.BigEndian.Uint32(header[1:]))
 	if header[0] != encryptedType || size > maxStreamBytes {
-		return nil, errMessage
+		return nil, nil, errMessage
 	}
-	body, err := io.ReadAll(io.LimitReader(c.Conn, size))
+	body, err = io.ReadAll(io.LimitReader(conn, size))
+	return header, body, err
+}
+
+func (c *checkedConn) receive() (io.Reader, error) {
+	header, body, err := readEncrypted(c.Conn)
 	if err != nil {
 		return nil, err
 	}
@@ -174,11 +187,7 @@ func (d membershipOnly) NotifyMsg(msg []byte) {
 // MergeRemoteState drops the events in another member's state. Serf would keep them and pass them on
 // indefinitely. Joins fail once an agent's state is larger than maxStreamBytes.
 func (d membershipOnly) MergeRemoteState(msg []byte, join bool) {
-	var members struct {
-		LTime        uint64
-		StatusLTimes map[string]uint64
-		LeftMembers  []string
-	}
+	var members serfMembers
 	body, ok := bytes.CutPrefix(msg, []byte{serfState})
 	out := bytes.NewBuffer([]byte{serfState})
 	if ok && decodeMap(bytes.NewReader(body), &members) && codec.NewEncoder(out, &wireFormat).Encode(&members) == nil {

@@ -90,6 +90,10 @@ type HostConfig struct {
 	// Physical has the physical networks that a simulated host reports, sorted.
 	Physical []string
 	External ExternalVolumes
+	// Simulated, if set, gives a host without Network a stream of its networks.
+	Simulated *SimulatedNetwork
+	// Registered, if set, is called after each registration.
+	Registered func()
 }
 
 // Client is the agent of one or more compute hosts.
@@ -106,6 +110,8 @@ type Client struct {
 	beat  time.Duration // interval of the heartbeats
 
 	beatChanged chan struct{}
+	parent      *Client  // see Separate
+	separate    sync.Map // the hosts of the clients from Separate, by id
 	consoles    console.Dialer
 
 	fetched    chan string   // SHA-512 of fetched images to report to the servers
@@ -115,13 +121,28 @@ type Client struct {
 // New returns a client and registers its RPC methods. session must be a new random string for each
 // process.
 func New(cfg Config, session string) *Client {
+	c := newClient(cfg, session)
+	rpc.Handle(cfg.RPC, "Client.ConsoleOutput", rpc.ServerOnly, c.consoleOutput)
+	c.registerHostCalls()
+	return c
+}
+
+// Separate returns a client with its own connections and heartbeats, for a simulated host. c answers the
+// calls to its hosts. The new client shares the image cache of c, and neither announces nor prunes images.
+func (c *Client) Separate(pool *rpc.Pool) *Client {
+	cfg := c.cfg
+	cfg.Pool, cfg.OpenImage, cfg.Prune = pool, nil, nil
+	s := newClient(cfg, c.session)
+	s.parent = c
+	return s
+}
+
+func newClient(cfg Config, session string) *Client {
 	c := &Client{cfg: cfg, logger: cfg.Logger.Named("client"), session: session, hosts: map[structs.HostID]*Host{},
 		beat: time.Second, beatChanged: make(chan struct{}, 1),
 		fetched: make(chan string, 64), imageReads: make(chan struct{}, imageReaders)}
 	c.consoles.VeNCrypt = cfg.VeNCrypt
 	c.ctx, c.cancel = context.WithCancel(context.Background())
-	rpc.Handle(cfg.RPC, "Client.ConsoleOutput", rpc.ServerOnly, c.consoleOutput)
-	c.registerHostCalls()
 	return c
 }
 
@@ -134,6 +155,9 @@ func (c *Client) AddHost(cfg HostConfig, open func(h *Host) driver.Driver) *Host
 	c.mu.Lock()
 	c.hosts[cfg.ID] = h
 	c.mu.Unlock()
+	if c.parent != nil {
+		c.parent.separate.Store(cfg.ID, h)
+	}
 	return h
 }
 
@@ -159,7 +183,9 @@ func (c *Client) Start() {
 		c.goRun(c.ctx, h.leaseLoop)
 	}
 	c.goRun(c.ctx, c.heartbeats)
-	c.goRun(c.ctx, c.announceFetched)
+	if c.cfg.OpenImage != nil {
+		c.goRun(c.ctx, c.announceFetched)
+	}
 	if c.cfg.Prune != nil {
 		c.goRun(c.ctx, c.pruneLoop)
 	}
@@ -351,11 +377,9 @@ func sleep(ctx context.Context, d time.Duration) bool {
 
 func (c *Client) consoleOutput(ctx context.Context,
 	req *instances.ConsoleOutputRequest) (*instances.ConsoleOutputResponse, error) {
-	c.mu.Lock()
-	h := c.hosts[req.HostID]
-	c.mu.Unlock()
-	if h == nil {
-		return nil, structs.Errorf(structs.KindNotFound, "this client does not run host %s", req.HostID)
+	h, err := c.hostOf(req.HostID)
+	if err != nil {
+		return nil, err
 	}
 	out, err := h.driver.ConsoleOutput(ctx, &driver.ConsoleOutputRequest{
 		InstanceID: string(req.InstanceID), Lines: req.Lines})

@@ -419,6 +419,9 @@ func (h *Host) doRegister(ctx context.Context, fp *driver.Fingerprint, epoch uin
 	}
 	h.c.setBeat(resp.BeatMS)
 	h.renewLease(sent, resp.LeaseTTLMS, resp.Stop)
+	if h.cfg.Registered != nil {
+		defer h.cfg.Registered()
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.epoch != resp.Host.Epoch {
@@ -481,6 +484,11 @@ func (h *Host) startWatch(parent context.Context, epoch uint64) (stop func()) {
 			h.follow(ctx, "networks", func(addr string) error { return h.watchNetworks(ctx, addr, epoch) })
 		})
 		wg.Go(func() { h.reportPorts(ctx, epoch) })
+	}
+	if h.cfg.Simulated != nil {
+		wg.Go(func() {
+			h.follow(ctx, "networks", func(addr string) error { return h.watchSimulatedNetworks(ctx, addr, epoch) })
+		})
 	}
 	if h.volumes.HasStores() {
 		wg.Go(func() { h.serveVolumes(ctx, epoch) })

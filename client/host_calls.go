@@ -36,6 +36,9 @@ func (c *Client) hostOf(id structs.HostID) (*Host, error) {
 	if h := c.hosts[id]; h != nil {
 		return h, nil
 	}
+	if h, ok := c.separate.Load(id); ok {
+		return h.(*Host), nil
+	}
 	return nil, structs.Errorf(structs.KindNotFound, "this client does not run host %s", id)
 }
 

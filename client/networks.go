@@ -18,6 +18,9 @@ func (h *Host) networkFacts() networks.Agent {
 	if h.cfg.Network != nil {
 		return h.cfg.Network.Facts()
 	}
+	if h.cfg.Simulated != nil {
+		return networks.Agent{Tunnel: h.cfg.Simulated.Tunnel, Physical: h.cfg.Physical}
+	}
 	addr, err := netip.ParseAddrPort(h.c.cfg.Advertise)
 	if err != nil {
 		return networks.Agent{}

@@ -59,6 +59,7 @@ type agent struct {
 	host    *client.Host    // of this machine; nil on a pure server, and with simulated hosts
 	network *network.Agent  // nil on a pure server, and with the fake driver
 	drivers *driverSet
+	hosts   []localHost // see localHosts
 	http    *httpServer
 	policy  *policyKeeper   // nil on a pure client
 	images  image.Options   // of the Image service; zero on a pure client

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"sync"
@@ -34,7 +35,7 @@ func (a *agent) newClient() error {
 	if len(c.Drivers) == 0 {
 		return fmt.Errorf("the client has no driver (want one in client { drivers = [...] })")
 	}
-	images, err := a.newImages(imagesDir(c))
+	cfg, err := a.clientConfig(c.StateDir)
 	if err != nil {
 		return err
 	}
@@ -43,14 +44,6 @@ func (a *agent) newClient() error {
 			a.logger.Warn("a hypervisor that runs as another user may not have access to its files", "error", err)
 		}
 	}
-	scratch := filepath.Join(c.StateDir, "scratch")
-	if err := runner.SweepScratch(scratch, time.Now()); err != nil {
-		a.logger.Warn("cannot remove files of earlier snapshots", "dir", scratch, "error", err)
-	}
-	cfg := client.Config{RPC: a.rpc, Pool: a.pool, Servers: a.servers, Advertise: a.rpcAddr,
-		Version: version.Get().Version,
-		Images:  images, OpenImage: images.cache.OpenOrigin, Prune: images.prune, Upload: images.upload,
-		Scratch: scratch, SecretKey: a.config.Gossip.Key, Logger: a.logger}
 	if c.Drivers[0] != "fake" {
 		cfg.ConfigDrives = filepath.Join(c.StateDir, "config-drives")
 		cfg.ConfigDriveFormat, cfg.VendorData = configdrive.Format(c.ConfigDriveFormat), a.vendorData
@@ -69,30 +62,27 @@ func (a *agent) newClient() error {
 	if a.drivers, err = newDriverSet(a, name); err != nil {
 		return err
 	}
-	for _, h := range a.localHosts() {
-		if err := a.addHost(name, h.name, h.simulated, h.idFile); err != nil {
-			return err
-		}
+	hosts, err := a.localHosts()
+	for _, h := range hosts {
+		a.addHost(name, h)
 	}
-	return nil
+	return err
 }
 
-// localHost is a host of this agent. simulated is its name for the driver, "" for this machine.
-type localHost struct{ name, simulated, idFile string }
-
-func (a *agent) localHosts() (hosts []localHost) {
-	c := a.config.Client
-	if !c.Enabled {
-		return nil
+// clientConfig returns the configuration that all drivers need, with files below dir.
+func (a *agent) clientConfig(dir string) (client.Config, error) {
+	images, err := a.newImages(imagesDir(config.Client{StateDir: dir}))
+	if err != nil {
+		return client.Config{}, err
 	}
-	if c.SimulatedHosts == 0 {
-		return []localHost{{a.config.Name, "", filepath.Join(c.StateDir, "host-id")}}
+	scratch := filepath.Join(dir, "scratch")
+	if err := runner.SweepScratch(scratch, time.Now()); err != nil {
+		a.logger.Warn("cannot remove files of earlier snapshots", "dir", scratch, "error", err)
 	}
-	for i := 1; i <= c.SimulatedHosts; i++ {
-		name := fmt.Sprintf("%s-%d", a.config.Name, i)
-		hosts = append(hosts, localHost{name, name, filepath.Join(c.StateDir, "hosts", name)})
-	}
-	return hosts
+	return client.Config{RPC: a.rpc, Pool: a.pool, Servers: a.servers, Advertise: a.rpcAddr,
+		Version: version.Get().Version,
+		Images:  images, OpenImage: images.cache.OpenOrigin, Prune: images.prune, Upload: images.upload,
+		Scratch: scratch, SecretKey: a.config.Gossip.Key, Logger: a.logger}, nil
 }
 
 // imagesDir returns the directory of the hosts' image cache.
@@ -119,21 +109,16 @@ func letThrough(dirs ...string) error {
 	return nil
 }
 
-func (a *agent) addHost(driverName, name, simulated, idFile string) error {
-	id, err := persistentID(idFile)
-	if err != nil {
-		return err
-	}
-	h := a.client.AddHost(client.HostConfig{ID: structs.HostID(id), IDFile: idFile, Name: name, Zone: a.config.Zone,
-		DriverName: driverName, LeaseFile: idFile + ".lease", BootFile: a.bootFile(idFile),
+func (a *agent) addHost(driverName string, l localHost) {
+	h := a.client.AddHost(client.HostConfig{ID: l.id, IDFile: l.idFile, Name: l.name, Zone: a.config.Zone,
+		DriverName: driverName, LeaseFile: l.prefix + ".lease", BootFile: a.bootFile(l.prefix),
 		Reserved: a.config.Client.Reserved.Resources(), Network: a.network, Physical: a.physicalNetworks(),
 		Offer: a.config.Client.Offer, External: a.externalVolumes()},
-		func(h *client.Host) driver.Driver { return a.drivers.open(simulated, h) })
-	if simulated == "" {
+		func(h *client.Host) driver.Driver { return a.drivers.open(l.simulated, h) })
+	if l.simulated == "" {
 		a.host = h
 	}
-	a.addStores(h, structs.HostID(id), driverName)
-	return nil
+	a.addStores(h, l.id, driverName)
 }
 
 // driverSet is the plugin process of this agent, with a driver for each of its hosts.
@@ -169,19 +154,19 @@ func (s *driverSet) open(host string, h *client.Host) driver.Driver {
 // drivers.
 func (s *driverSet) config(p config.Plugin, host string) json.RawMessage {
 	values := map[string]any{}
-	_ = json.Unmarshal(p.Config, &values) // config.Load has checked it
-	preset := func(key string, v any) {
-		if _, said := values[key]; !said {
-			values[key] = v
-		}
+	if s.name == "fake" && host != "" {
+		values["host"] = host
+	} else if s.name == "fake" {
+		values["hypervisor_hostname"] = s.a.config.Name
 	}
-	if s.name == "fake" {
-		if host != "" {
-			preset("host", host)
-		} else {
-			preset("hypervisor_hostname", s.a.config.Name)
-		}
-	}
+	return withDefaults(p, values)
+}
+
+// withDefaults returns a driver's settings, and the given values for those that are not set.
+func withDefaults(p config.Plugin, values map[string]any) json.RawMessage {
+	var set map[string]any
+	_ = json.Unmarshal(p.Config, &set) // config.Load has checked it
+	maps.Copy(values, set)
 	out, err := json.Marshal(values)
 	if err != nil {
 		return p.Config
@@ -299,10 +284,10 @@ func (i *imageSource) Get(ctx context.Context, img *images.Image, formats []stri
 		DiskFormat: img.DiskFormat, VirtualSize: e.VirtualSize, Properties: img.Properties}, e.Release, nil
 }
 
-// bootFile returns client.HostConfig.BootFile for the host whose id is in idFile.
-func (a *agent) bootFile(idFile string) string {
+// bootFile returns client.HostConfig.BootFile for the host whose files begin with prefix.
+func (a *agent) bootFile(prefix string) string {
 	if !a.config.Client.ResumeGuests {
 		return ""
 	}
-	return idFile + ".boot"
+	return prefix + ".boot"
 }

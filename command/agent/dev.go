@@ -54,7 +54,9 @@ func (a *agent) startDev(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	a.waitForHosts(ctx)
+	if a.client != nil {
+		a.waitForHosts(ctx)
+	}
 	a.sayReady(clouds)
 	return nil
 }

@@ -4,11 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 
 	"github.com/google/uuid"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/secretfile"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // persistentID returns the id in a file, and creates it on first use. Any other content is an
@@ -28,4 +30,54 @@ func persistentID(path string) (string, error) {
 	}
 	id := uuid.NewString()
 	return id, secretfile.Install(path, []byte(id+"\n"))
+}
+
+// localHost is a host of this agent.
+type localHost struct {
+	id        structs.HostID
+	name      string
+	simulated string // its name for the driver; "" for this machine
+	idFile    string
+	prefix    string // of the paths of its other files
+}
+
+func (a *agent) hostIDFile() string { return filepath.Join(a.config.Client.StateDir, "host-id") }
+
+// localHosts returns the hosts of this agent, and creates their ids on first use.
+func (a *agent) localHosts() (hosts []localHost, err error) {
+	switch c := a.config.Client; {
+	case !c.Enabled || a.hosts != nil:
+	case c.SimulatedHosts > 0:
+		a.hosts, err = simulatedHosts(filepath.Join(c.StateDir, "hosts"), a.config.Name, c.SimulatedHosts)
+	default:
+		id, err := persistentID(a.hostIDFile())
+		if err != nil {
+			return nil, err
+		}
+		a.hosts = []localHost{{structs.HostID(id), a.config.Name, "", a.hostIDFile(), a.hostIDFile()}}
+	}
+	return a.hosts, err
+}
+
+// simulatedHosts returns n hosts whose ids follow from one file in dir. A host keeps an id that is in a
+// file with its name, as earlier versions wrote it.
+func simulatedHosts(dir, agentName string, n int) (hosts []localHost, err error) {
+	common := filepath.Join(dir, "id")
+	space, err := persistentID(common)
+	if err != nil {
+		return nil, err
+	}
+	for i := 1; i <= n; i++ {
+		name := fmt.Sprintf("%s-%d", agentName, i)
+		h := localHost{derivedID(uuid.MustParse(space), name), name, name, common, filepath.Join(dir, name)}
+		if _, err := os.Stat(h.prefix); err == nil {
+			id, err := persistentID(h.prefix)
+			if err != nil {
+				return nil, err
+			}
+			h.id, h.idFile = structs.HostID(id), h.prefix
+		}
+		hosts = append(hosts, h)
+	}
+	return hosts, nil
 }

@@ -105,13 +105,13 @@ func (a *agent) joinWithToken(ctx context.Context, cfg membership.Config) error 
 			return err
 		}
 	}
+	local, err := a.localHosts()
+	if err != nil {
+		return err
+	}
 	var hosts []admission.Host
-	for _, h := range a.localHosts() {
-		id, err := persistentID(h.idFile)
-		if err != nil {
-			return err
-		}
-		hosts = append(hosts, admission.Host{ID: structs.HostID(id), Name: h.name})
+	for _, h := range local {
+		hosts = append(hosts, admission.Host{ID: h.id, Name: h.name})
 	}
 	return membership.Join(ctx, cfg, token, hosts)
 }
@@ -130,17 +130,20 @@ func (a *agent) useCertifiedHostID(file string) error {
 
 // useHostID gives a new host the id that source names. It fails if the host has another one.
 func (a *agent) useHostID(id structs.HostID, source string) error {
-	hosts := a.localHosts()
-	if len(hosts) != 1 {
+	c, file := a.config.Client, a.hostIDFile()
+	if !c.Enabled || c.SimulatedHosts > 1 || a.hosts != nil {
 		return nil
 	}
-	text, err := os.ReadFile(hosts[0].idFile)
+	if c.SimulatedHosts == 1 {
+		file = filepath.Join(c.StateDir, "hosts", a.config.Name+"-1")
+	}
+	text, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
-		return secretfile.Install(hosts[0].idFile, []byte(id+"\n"))
+		return secretfile.Install(file, []byte(id+"\n"))
 	}
 	if own := strings.TrimSpace(string(text)); err == nil && own != string(id) {
 		return fmt.Errorf("%s is for host %s, but %s has the id %s (remove that file if its host never registered)",
-			source, id, hosts[0].idFile, own)
+			source, id, file, own)
 	}
 	return err
 }

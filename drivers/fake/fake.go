@@ -159,6 +159,13 @@ func (d *Driver) Fingerprint(ctx context.Context) (<-chan *driver.Fingerprint, e
 	return d.fingerprints.Subscribe(ctx, 1, d.fingerprintLocked()), nil
 }
 
+// Forward passes fingerprints and events to an agent in the same process. It must be called before
+// Configure. The functions must not block or call the driver.
+func (d *Driver) Forward(fingerprint func(*driver.Fingerprint), event func(*driver.Event)) {
+	d.fingerprints.Forward(fingerprint)
+	d.events.Forward(event)
+}
+
 const eventBacklog = 4096
 
 // Events implements driver.Driver. A reader that is more than eventBacklog behind loses the oldest.

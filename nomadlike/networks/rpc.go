@@ -19,4 +19,6 @@ type ReportPortsRequest struct {
 type WatchRequest struct {
 	HostSession
 	Edits bool `codec:"ed,omitempty"` // the client knows NetworkEdit and GroupEdit
+	// NoPeers leaves out the ports of other hosts and the members of groups. It is for simulated hosts.
+	NoPeers bool `codec:"np,omitempty"`
 }

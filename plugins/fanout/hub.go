@@ -13,6 +13,7 @@ type Hub[T any] struct {
 	mu     sync.Mutex
 	subs   map[*subscription[T]]struct{}
 	closed bool
+	direct func(*T) // see Forward
 }
 
 // subscription's channel is sent to and closed under the hub's mu only.
@@ -52,10 +53,21 @@ func (h *Hub[T]) drop(s *subscription[T]) {
 	}
 }
 
+// Forward makes Publish call f, for a reader in the same process that needs neither a goroutine nor a
+// backlog. f must not block or call the publisher.
+func (h *Hub[T]) Forward(f func(*T)) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.direct = f
+}
+
 // Publish hands v, which nobody may change any more, to every subscriber.
 func (h *Hub[T]) Publish(v *T) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if h.direct != nil && !h.closed {
+		h.direct(v)
+	}
 	for s := range h.subs {
 		s.push(v)
 	}

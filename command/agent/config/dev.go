@@ -25,7 +25,7 @@ func (f *Flags) checkDev(problems *Problems) {
 		for _, one := range []struct {
 			name  string
 			given bool
-		}{{"-driver", f.Driver != ""}, {"-hosts", f.Hosts != 0}, {"-tls", f.TLS}} {
+		}{{"-driver", f.Driver != ""}, {"-hosts", f.Hosts != 0 || f.noHosts}, {"-tls", f.TLS}} {
 			if one.given {
 				problems.add(one.name, "needs -dev (want client and tls blocks in a file of -config otherwise)")
 			}
@@ -36,7 +36,7 @@ func (f *Flags) checkDev(problems *Problems) {
 		problems.add("-driver", "invalid driver %q (want libvirt or fake)", f.Driver)
 	}
 	if f.Hosts < 0 {
-		problems.add("-hosts", "invalid number %d (want 1 or more)", f.Hosts)
+		problems.add("-hosts", "invalid number %d (want 0 or more)", f.Hosts)
 	}
 	if f.Hosts > 0 && f.Driver == "libvirt" {
 		problems.add("-hosts", "only the fake driver simulates hosts (want -driver fake)")
@@ -50,7 +50,7 @@ func (f *Flags) devSettings() []setting {
 		{"bind_addr", "127.0.0.1", "-dev"},
 		{"server.enabled", true, "-dev"},
 		{"server.bootstrap_expect", 1, "-dev"},
-		{"client.enabled", true, "-dev"},
+		{"client.enabled", !f.noHosts, "-dev"},
 		{"client.drivers", []string{f.devDriver()}, "-dev"},
 	}
 	if f.Hosts > 0 {
@@ -63,7 +63,7 @@ func (f *Flags) devDriver() string {
 	switch {
 	case f.Driver != "":
 		return f.Driver
-	case f.Hosts > 0 || !isSocket(libvirtSocket):
+	case f.Hosts > 0 || f.noHosts || !isSocket(libvirtSocket):
 		return "fake"
 	}
 	return "libvirt"
@@ -82,7 +82,7 @@ func (f *Flags) prepareDev(l *loader) (undo func()) {
 		return undo
 	}
 	c := l.config
-	if f.Driver == "" && f.Hosts == 0 && f.devDriver() == "fake" {
+	if f.Driver == "" && f.Hosts == 0 && !f.noHosts && f.devDriver() == "fake" {
 		c.Notes = append(c.Notes, "no libvirtd at "+libvirtSocket+": using the fake driver, which simulates guests; "+
 			"start libvirtd, or choose with -driver")
 	}

@@ -49,9 +49,10 @@ func (r *resolver) ip(path, text string) {
 	}
 }
 
-// port accepts 0 with -dev only: others could not find an agent whose port changes at each start.
+// port accepts 0 with -dev and for simulated hosts only: others could not find an agent whose port
+// changes at each start.
 func (r *resolver) port(s service) {
-	if s.port == 0 && r.config.Dev {
+	if s.port == 0 && (r.config.Dev || r.simulator) {
 		return
 	}
 	if s.port < 1 || s.port > 65535 {

@@ -18,6 +18,8 @@ type Flags struct {
 	Hosts  int    // -hosts, of -dev
 	TLS    bool   // -tls, of -dev
 
+	noHosts bool // -hosts 0
+
 	// CheckOnly keeps Load from creating the data directory, which could get the wrong owner.
 	CheckOnly bool
 
@@ -40,7 +42,14 @@ func NewFlagSet() (*flag.FlagSet, *Flags) {
 		"temporary directory, to try Kilonova out. -config and the other flags can change that")
 	set.StringVar(&f.Driver, "driver", "", "With -dev: `NAME` of the driver, libvirt or fake. Default: libvirt if "+
 		"its socket exists, else fake")
-	set.IntVar(&f.Hosts, "hosts", 0, "With -dev: simulate `N` compute hosts with the fake driver")
+	set.Func("hosts", "With -dev: simulate `N` compute hosts with the fake driver. 0 runs only a server, for the "+
+		"hosts of kilonova operator simulate", func(v string) (err error) {
+		if f.Hosts, err = strconv.Atoi(v); err != nil {
+			return fmt.Errorf("want a whole number")
+		}
+		f.noHosts = f.Hosts == 0
+		return nil
+	})
 	set.BoolVar(&f.TLS, "tls", false, "With -dev: create a CA and certificates in the data directory, and use TLS for "+
 		"HTTP and RPC")
 

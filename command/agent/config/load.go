@@ -17,6 +17,7 @@ type loader struct {
 	broken   bool // a file could not be parsed at all, so that missing settings may be in it
 
 	checkOnly bool // see Flags
+	simulator bool // see LoadSimulator
 }
 
 func newLoader() *loader { return &loader{config: Default(), sources: sources{}} }

@@ -3,6 +3,7 @@ package membership
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -44,6 +45,7 @@ type Member struct {
 	wake      chan struct{}
 	rotating  sync.Mutex
 	expiry    expiry
+	periodMS  atomic.Int64 // from the last answer
 
 	ringMu sync.Mutex // also held while the keyring is stored
 	ring   keyring
@@ -117,11 +119,38 @@ func (m *Member) SetGossip(g *gossip.Pool) error {
 // failed or a server has come or gone.
 const syncPeriod, syncPause = 10 * time.Second, time.Second
 
+// syncsPerSecond bounds the periodic calls of all hosts together. In a large cluster a server asks them
+// for a longer period than syncPeriod, up to longestSyncPeriod.
+const syncsPerSecond, longestSyncPeriod = 50, 5 * time.Minute
+
+// period returns the time until the next synchronization. Long periods vary, so that hosts that have
+// started together do not call together.
+func (m *Member) period() time.Duration {
+	asked := min(time.Duration(m.periodMS.Load())*time.Millisecond, longestSyncPeriod)
+	if asked <= syncPeriod {
+		return syncPeriod
+	}
+	return asked/2 + rand.N(asked)
+}
+
+// Poll makes the periodic calls of Run over another pool until ctx ends. It is for a simulated host that
+// shares the files of m, so that servers have the same load as with an agent of its own.
+func (m *Member) Poll(ctx context.Context, pool *rpc.Pool) {
+	for sleep(ctx, m.period(), nil) {
+		if servers := m.Servers(); len(servers) > 0 {
+			if resp, err := call[syncResponse](ctx, pool, servers[0], "Member.Sync", &syncRequest{
+				Expires: m.expiry.expires(CertRPC)}); err == nil {
+				m.periodMS.Store(resp.PeriodMS)
+			}
+		}
+	}
+}
+
 // Run keeps the files up to date until ctx ends.
 func (m *Member) Run(ctx context.Context) {
 	for logged := ""; ; {
 		err := errors.Join(m.renewSelf(), m.sync(ctx))
-		wait := syncPeriod - syncPause
+		wait := m.period() - syncPause
 		switch {
 		case err == nil:
 			logged = ""

@@ -35,6 +35,8 @@ type syncResponse struct {
 	Serf    string   `codec:"serf"` // address of the answering server
 	Keyring keyring  `codec:"keyring"`
 	Cert    []byte   `codec:"cert,omitempty"`
+	// PeriodMS is the time between the calls of a host. Values below syncPeriod have no effect.
+	PeriodMS int64 `codec:"period,omitempty"`
 }
 
 // sync asks the servers for news. A client takes the first answer. A server asks all others, because
@@ -84,6 +86,9 @@ func call[Resp any](ctx context.Context, pool *rpc.Pool, addr, method string, re
 }
 
 func (m *Member) apply(from string, resp *syncResponse) error {
+	if m.server == nil {
+		m.periodMS.Store(resp.PeriodMS)
+	}
 	err := errors.Join(m.learn(from, resp.Servers), m.follow(resp.Keyring))
 	if len(resp.Cert) > 0 {
 		err = errors.Join(err, m.renewed(secretfile.Install(m.cfg.Dir.Cert(), resp.Cert)))
@@ -140,7 +145,7 @@ func (m *Member) rpcSync(ctx context.Context, req *syncRequest) (*syncResponse, 
 	if g == nil || len(peers) == 0 {
 		return nil, structs.Errorf(structs.KindUnavailable, "this server is not in a cluster yet")
 	}
-	resp := &syncResponse{Servers: peers, Serf: g.Addr()}
+	resp := &syncResponse{Servers: peers, Serf: g.Addr(), PeriodMS: int64(g.Len()) * 1000 / syncsPerSecond}
 	caller := rpc.Caller(ctx)
 	if len(caller.Hosts) > 0 {
 		h := instances.GetHost(m.server.Stale(), caller.Hosts[0])

@@ -1,0 +1,58 @@
+package client
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
+)
+
+// SimulatedNetwork makes a host without a network agent talk to the servers like one with an agent: it
+// receives its networks and reports its ports. It builds and keeps nothing.
+type SimulatedNetwork struct {
+	Tunnel netip.Addr
+	// Peers also asks for the ports of other hosts and the members of security groups, as real hosts do.
+	Peers bool
+}
+
+// watchSimulatedNetworks receives the networks of the host from the server at addr, and reports the
+// ports in each change as connected.
+func (h *Host) watchSimulatedNetworks(ctx context.Context, addr string, epoch uint64) error {
+	st, err := h.c.cfg.Pool.OpenStream(ctx, addr, "Network.Watch")
+	if err != nil {
+		return err
+	}
+	defer st.Close()
+	session := networks.HostSession{HostID: h.cfg.ID, Epoch: epoch}
+	err = st.Send(&networks.WatchRequest{HostSession: session, Edits: true, NoPeers: !h.cfg.Simulated.Peers})
+	for err == nil {
+		var change networks.HostViewChange
+		if err := st.Recv(&change); err != nil {
+			return err
+		}
+		for part := range slices.Chunk(connectedPorts(&change), maxReport) {
+			err = deliver(ctx, h, "Network.Report", &networks.ReportPortsRequest{HostSession: session, Ports: part})
+		}
+	}
+	return err
+}
+
+func connectedPorts(c *networks.HostViewChange) (reports []networks.PortReport) {
+	add := func(ports []networks.HostPort) {
+		for i := range ports {
+			r := networks.PortReport{PortID: ports[i].ID, Generation: ports[i].Generation, Status: networks.PortActive}
+			if ports[i].AdminDown {
+				r.Status = networks.PortDown
+			}
+			reports = append(reports, r)
+		}
+	}
+	for i := range c.Networks {
+		add(c.Networks[i].Ports)
+	}
+	for i := range c.NetworkEdits {
+		add(c.NetworkEdits[i].Ports.Added)
+	}
+	return reports
+}

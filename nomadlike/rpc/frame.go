@@ -1,10 +1,10 @@
 // Package rpc carries the calls between agents, and Raft's connections, over one TCP port. The
-// first byte of a connection selects the protocol. An RPC connection is a yamux session with one
-// stream per call. All of it can run inside mutual TLS.
+// first byte of a connection selects the protocol. An RPC connection is a yamux session. All of it
+// can run inside mutual TLS.
 //
-// Each call has a stream of its own, unlike in net/rpc. So a caller that closes its stream cancels
-// the handler, and a call can go on as a stream of values in both directions. Errors keep their
-// structs.Kind.
+// A stream carries one call at a time, unlike in net/rpc. So a caller that closes its stream
+// cancels the handler, and a call can go on as a stream of values in both directions. Errors
+// keep their structs.Kind.
 package rpc
 
 import (
@@ -13,6 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -45,6 +46,8 @@ type replyHeader struct {
 	Message string       `codec:"e"`
 	Failed  bool         `codec:"f"`
 	Changed bool         `codec:"c,omitempty"` // structs.Error.Changed
+	// Reusable says that the stream accepts another call.
+	Reusable bool `codec:"u,omitempty"`
 }
 
 func replyOf(err error) replyHeader {
@@ -74,6 +77,26 @@ func writeFrame(w *bufio.Writer, v any) error {
 	_, err = w.Write(b)
 	return err
 }
+
+var writers = sync.Pool{New: func() any { return bufio.NewWriter(nil) }}
+
+// writeFrames writes small frames with one call of to.Write. It borrows the buffer, because a server
+// has several idle streams for each host.
+func writeFrames(to io.Writer, values ...any) error {
+	w := writers.Get().(*bufio.Writer)
+	defer writers.Put(w)
+	w.Reset(to)
+	defer w.Reset(nil)
+	for _, v := range values {
+		if err := writeFrame(w, v); err != nil {
+			return err
+		}
+	}
+	return w.Flush()
+}
+
+// newReader returns a reader for the frames of a stream. Its buffer is small, because yamux has one.
+func newReader(stream io.Reader) *bufio.Reader { return bufio.NewReaderSize(stream, 128) }
 
 func readBytes(r *bufio.Reader, limit uint64) ([]byte, error) {
 	n, err := binary.ReadUvarint(r)

@@ -1,13 +1,11 @@
 package rpc
 
 import (
-	"bufio"
 	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
-	"io"
 	"net"
 	"sync"
 	"time"
@@ -42,6 +40,7 @@ type session struct {
 	conn  *yamux.Session
 	peer  Identity
 	err   error
+	idle  chan *callStream
 }
 
 // NewPool returns a pool that uses tlsConfig, or plain TCP if it is nil.
@@ -96,16 +95,6 @@ func (p *Pool) Close() {
 	}
 }
 
-func yamuxConfig() *yamux.Config {
-	c := yamux.DefaultConfig()
-	c.LogOutput = io.Discard
-	c.KeepAliveInterval = 10 * time.Second
-	c.ConnectionWriteTimeout = 10 * time.Second
-	c.MaxStreamWindowSize = 1 << 20
-	c.AcceptBacklog = 1024
-	return c
-}
-
 // dial opens a connection for the protocol first.
 func (p *Pool) dial(ctx context.Context, addr string, first byte) (net.Conn, error) {
 	conn, err := p.dialer(ctx, addr)
@@ -147,7 +136,7 @@ func (p *Pool) session(ctx context.Context, addr string) (*session, error) {
 		}
 	}
 	if !ok {
-		s = &session{ready: make(chan struct{})}
+		s = &session{ready: make(chan struct{}), idle: make(chan *callStream, maxIdle)}
 		p.sessions[addr] = s
 		go p.connect(addr, s)
 	}
@@ -169,7 +158,7 @@ func (p *Pool) connect(addr string, s *session) {
 	conn, err := p.dial(ctx, addr, byteRPC)
 	if err == nil {
 		s.peer, _ = p.tls.peerOf(conn)
-		s.conn, err = yamux.Client(conn, yamuxConfig())
+		s.conn, err = startSession(conn, yamux.Client, dialerSilence)
 	}
 	if err != nil {
 		s.err = err
@@ -201,16 +190,22 @@ func unavailable(addr string, err error) error {
 	return structs.Errorf(structs.KindUnavailable, "cannot reach %s: %w", addr, err)
 }
 
+// checkedSession is session for an agent that VerifyCallee accepts.
+func (p *Pool) checkedSession(ctx context.Context, addr string) (*session, error) {
+	sess, err := p.session(ctx, addr)
+	if err == nil {
+		err = checkCallee(ctx, sess.peer)
+	}
+	return sess, err
+}
+
 // open starts a call and sends first. The stream is closed when ctx ends.
 //
 // yamux opens and writes streams without a context. If the other machine hangs, a write blocks
 // until yamux's own timeout of ten seconds. So a goroutine does both, and open returns without it
 // when ctx ends.
 func (p *Pool) open(ctx context.Context, addr string, first []byte) (*yamux.Stream, error) {
-	sess, err := p.session(ctx, addr)
-	if err == nil {
-		err = checkCallee(ctx, sess.peer)
-	}
+	sess, err := p.checkedSession(ctx, addr)
 	if err != nil {
 		return nil, unavailable(addr, err)
 	}
@@ -222,8 +217,7 @@ func (p *Pool) open(ctx context.Context, addr string, first []byte) (*yamux.Stre
 	go func() {
 		conn, err := sess.conn.OpenStream()
 		if err == nil {
-			// the deadline comes first, because Close may block
-			context.AfterFunc(ctx, func() { _ = conn.SetReadDeadline(time.Now()); _ = conn.Close() })
+			context.AfterFunc(ctx, func() { abort(conn) })
 			_, err = conn.Write(first)
 		}
 		c <- opened{conn, err}
@@ -246,13 +240,9 @@ func head(ctx context.Context, method string, values ...any) ([]byte, error) {
 		h.TimeoutMS = max(1, time.Until(dl).Milliseconds())
 	}
 	var b bytes.Buffer
-	w := bufio.NewWriter(&b)
-	for _, v := range append([]any{h}, values...) {
-		if err := writeFrame(w, v); err != nil {
-			return nil, structs.Errorf(structs.KindInternal, "cannot encode the request of %s: %w", method, err)
-		}
+	if err := writeFrames(&b, append([]any{&h}, values...)...); err != nil {
+		return nil, structs.Errorf(structs.KindInternal, "cannot encode the request of %s: %w", method, err)
 	}
-	_ = w.Flush() // cannot fail: b is in memory
 	return b.Bytes(), nil
 }
 
@@ -274,25 +264,12 @@ func Call[Resp any](ctx context.Context, p *Pool, addr, method string, req any) 
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // closes the stream
-	conn, err := p.open(ctx, addr, first)
+	sess, err := p.checkedSession(ctx, addr)
 	if err != nil {
-		return nil, err
+		return nil, unavailable(addr, err)
 	}
-	r := bufio.NewReader(conn)
 	resp := new(Resp)
-	err = func() error {
-		var h replyHeader
-		if err := p.replyLimits().readFrame(r, &h); err != nil {
-			return err
-		}
-		if err := h.err(); err != nil {
-			return err
-		}
-		return p.replyLimits().readFrame(r, resp)
-	}()
-	if err == nil {
+	if err = sess.call(ctx, first, p.replyLimits(), resp); err == nil {
 		return resp, nil
 	}
 	var typed *structs.Error
@@ -318,7 +295,7 @@ func (p *Pool) OpenStream(ctx context.Context, addr, method string) (Stream, err
 		cancel()
 		return nil, err
 	}
-	return newNetStream(conn, bufio.NewReader(conn), bufio.NewWriter(conn), p.replyLimits(), cancel), nil
+	return newNetStream(conn, newReader(conn), p.replyLimits(), cancel), nil
 }
 
 // Dial opens a Raft connection to another server.

@@ -32,7 +32,7 @@ const (
 type handler struct {
 	who    Peer
 	rule   *rule // nil allows only servers
-	unary  func(ctx context.Context, decode func(any) error) (any, error)
+	unary  func(ctx context.Context, request []byte) (any, error)
 	local  func(ctx context.Context, req any) (any, error)
 	stream func(ctx context.Context, s Stream) error
 }
@@ -82,10 +82,10 @@ func (s *Server) Addr() net.Addr { return s.listener.Addr() }
 func Handle[Req, Resp any](s *Server, method string, who Peer, f func(ctx context.Context, req *Req) (*Resp, error)) {
 	s.register(method, &handler{
 		who: who,
-		unary: func(ctx context.Context, decode func(any) error) (any, error) {
+		unary: func(ctx context.Context, request []byte) (any, error) {
 			req := new(Req)
-			if err := decode(req); err != nil {
-				return nil, structs.Errorf(structs.KindInvalid, "cannot decode the request of %s: %w", method, err)
+			if err := structs.Decode(request, req); err != nil {
+				return nil, undecodable(method, err)
 			}
 			if err := s.methods[method].authorize(ctx, req); err != nil {
 				return nil, err
@@ -226,7 +226,7 @@ func (s *Server) serveConn(raw net.Conn) {
 }
 
 func (s *Server) serveSession(conn net.Conn, peer Identity) {
-	session, err := yamux.Server(conn, yamuxConfig())
+	session, err := startSession(conn, yamux.Server, acceptorSilence)
 	if err != nil {
 		s.logger.Error("cannot start an RPC session", "error", err)
 		return
@@ -244,17 +244,18 @@ func (s *Server) serveSession(conn net.Conn, peer Identity) {
 			defer s.wg.Done()
 			defer s.forget(stream)
 			defer stream.Close()
-			s.serveCall(stream, peer)
+			for r := newReader(stream); s.serveCall(stream, r, peer); {
+			}
 		}()
 	}
 }
 
-// serveCall reads the header of a call, checks the caller's permission and runs the handler.
-func (s *Server) serveCall(conn *yamux.Stream, peer Identity) {
-	r, w := bufio.NewReader(conn), bufio.NewWriter(conn)
+// serveCall reads the header of a call, checks the caller's permission and runs the handler. It
+// returns true when another call has begun on the stream.
+func (s *Server) serveCall(conn *yamux.Stream, r *bufio.Reader, peer Identity) bool {
 	var call callHeader
 	if err := requestLimits(peer).readFrame(r, &call); err != nil {
-		return
+		return false
 	}
 	if peer.Server && call.For != nil {
 		peer = *call.For
@@ -266,9 +267,8 @@ func (s *Server) serveCall(conn *yamux.Stream, peer Identity) {
 			err = structs.Errorf(structs.KindForbidden,
 				"RPC method %q may only be called by servers, and the caller has a client certificate", call.Method)
 		}
-		_ = writeFrame(w, replyOf(err))
-		_ = w.Flush()
-		return
+		_ = writeFrames(conn, replyOf(err))
+		return false
 	}
 	ctx, cancel := s.callContext(call.TimeoutMS)
 	defer cancel()
@@ -276,25 +276,49 @@ func (s *Server) serveCall(conn *yamux.Stream, peer Identity) {
 		ctx = context.WithValue(ctx, hostCallKey{}, &hostCall{call.Method, peer})
 	}
 	if h.stream != nil {
-		s.serveStream(ctx, cancel, call.Method, h, conn, r, w)
-		return
+		s.serveStream(ctx, cancel, call.Method, h, conn, r)
+		return false
 	}
+	request, err := requestLimits(peer).readBytes(r)
+	if err != nil {
+		_ = writeFrames(conn, replyOf(undecodable(call.Method, err)))
+		return false
+	}
+	conn.Shrink()
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		defer cancel()
+		s.answer(ctx, call.Method, h, request, conn)
+	}()
+	if _, err = r.Peek(1); err != nil { // the caller has closed the stream
+		cancel()
+	}
+	<-done
+	return err == nil
+}
+
+func undecodable(method string, err error) error {
+	return structs.Errorf(structs.KindInvalid, "cannot decode the request of %s: %w", method, err)
+}
+
+// answer runs a unary handler and sends its result.
+func (s *Server) answer(ctx context.Context, method string, h *handler, request []byte, conn *yamux.Stream) {
 	var value any
-	err := s.guard(call.Method, func() (err error) {
-		value, err = h.unary(ctx, func(v any) error {
-			err := requestLimits(peer).readFrame(r, v)
-			go func() { // returns only when the caller closes the stream, because no data follows a request
-				_, _ = r.ReadByte()
-				cancel()
-			}()
-			return err
-		})
+	err := s.guard(method, func() (err error) {
+		value, err = h.unary(ctx, request)
 		return err
 	})
-	if writeFrame(w, replyOf(err)) == nil && err == nil {
-		_ = writeFrame(w, value)
+	reply := replyOf(err)
+	reply.Reusable = true
+	if err == nil {
+		err = writeFrames(conn, &reply, value)
+	} else {
+		err = writeFrames(conn, &reply)
 	}
-	_ = w.Flush()
+	if err != nil {
+		abort(conn)
+	}
 }
 
 // callContext returns the context of a call. It ends with the server, and after timeoutMS if that
@@ -324,8 +348,8 @@ const sendGrace = time.Second
 // serveStream runs a stream handler. It returns when the handler and the goroutine that reads for
 // it have ended.
 func (s *Server) serveStream(ctx context.Context, cancel context.CancelFunc, method string, h *handler,
-	conn *yamux.Stream, r *bufio.Reader, w *bufio.Writer) {
-	st := newNetStream(conn, r, w, requestLimits(Caller(ctx)), cancel)
+	conn *yamux.Stream, r *bufio.Reader) {
+	st := newNetStream(conn, r, requestLimits(Caller(ctx)), cancel)
 	st.ctx, st.ahead = ctx, make(chan received, 1)
 	done := make(chan struct{})
 	go func() {

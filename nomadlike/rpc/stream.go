@@ -36,7 +36,6 @@ type part struct {
 type netStream struct {
 	conn   *yamux.Stream
 	r      *bufio.Reader
-	w      *bufio.Writer
 	limits limits
 	cancel context.CancelFunc
 	wmu    sync.Mutex
@@ -51,9 +50,8 @@ type received struct {
 	err   error
 }
 
-func newNetStream(conn *yamux.Stream, r *bufio.Reader, w *bufio.Writer, l limits,
-	cancel context.CancelFunc) *netStream {
-	return &netStream{conn: conn, r: r, w: w, limits: l, cancel: cancel}
+func newNetStream(conn *yamux.Stream, r *bufio.Reader, l limits, cancel context.CancelFunc) *netStream {
+	return &netStream{conn: conn, r: r, limits: l, cancel: cancel}
 }
 
 // readAhead reads one value in advance. This is how a handler that only sends notices through its
@@ -97,13 +95,7 @@ func (s *netStream) Send(v any) error {
 	if s.ended {
 		return io.ErrClosedPipe
 	}
-	if err := writeFrame(s.w, part{}); err != nil {
-		return err
-	}
-	if err := writeFrame(s.w, v); err != nil {
-		return err
-	}
-	return s.w.Flush()
+	return writeFrames(s.conn, &part{}, v)
 }
 
 func (s *netStream) Recv(v any) error {
@@ -129,6 +121,7 @@ func (s *netStream) read() ([]byte, error) {
 		frame, err = s.limits.readBytes(s.r)
 	}
 	if err == nil {
+		s.conn.Shrink() // an idle stream must not keep a buffer for its largest value
 		return frame, nil
 	}
 	s.cancel()
@@ -143,9 +136,7 @@ func (s *netStream) finish(err error) {
 	s.wmu.Lock()
 	if !s.ended {
 		s.ended = true
-		if writeFrame(s.w, part{End: true, Reply: replyOf(err)}) == nil {
-			_ = s.w.Flush()
-		}
+		_ = writeFrames(s.conn, &part{End: true, Reply: replyOf(err)})
 	}
 	s.wmu.Unlock()
 }

@@ -1,0 +1,87 @@
+package rpc
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"io"
+	"net"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/yamux"
+	"github.com/stretchr/testify/require"
+)
+
+type countedConn struct {
+	net.Conn
+	writes *atomic.Int64
+}
+
+func (c countedConn) Write(p []byte) (int, error) {
+	c.writes.Add(1)
+	return c.Conn.Write(p)
+}
+
+func TestCallsShareAStream(t *testing.T) {
+	t.Parallel()
+	p := newPeer(t, false, nil)
+	var writes atomic.Int64
+	p.pool.SetDialer(func(ctx context.Context, addr string) (net.Conn, error) {
+		conn, err := dialTCP(ctx, addr)
+		return countedConn{conn, &writes}, err
+	})
+	call := func(ctx context.Context, method string) error {
+		_, err := Call[echo](ctx, p.pool, p.addr(), method, &echo{})
+		return err
+	}
+	for range 50 {
+		require.NoError(t, call(t.Context(), "Echo"))
+		require.Error(t, call(t.Context(), "Fail"))
+	}
+	require.InDelta(t, 100, writes.Load(), 10, "a call is one packet")
+
+	ctx, cancel := context.WithCancel(t.Context())
+	go func() { <-p.entered; cancel() }()
+	require.Error(t, call(ctx, "Wait"))
+	require.Eventually(t, func() bool { return p.canceled.Load() == 1 }, 10*time.Second, time.Millisecond)
+	require.NoError(t, call(t.Context(), "Echo"), "the late answer must not reach the next call")
+}
+
+// An agent of an earlier version closes a stream after one call.
+func TestStreamOfAnOldAgentIsNotReused(t *testing.T) {
+	t.Parallel()
+	here, there := net.Pipe()
+	p := NewPool(nil)
+	defer p.Close()
+	p.SetDialer(func(context.Context, string) (net.Conn, error) { return here, nil })
+	go func() {
+		_, _ = there.Read(make([]byte, 1))
+		s, _ := yamux.Server(there, nil)
+		defer s.Close()
+		for st, err := s.AcceptStream(); err == nil; st, err = s.AcceptStream() {
+			r := bufio.NewReader(st)
+			_, _ = fromServer.readFrame(r, &callHeader{}), fromServer.readFrame(r, &echo{})
+			_, _ = writeFrames(st, &replyHeader{}, &echo{}), st.Close()
+		}
+	}()
+	for range 3 {
+		_, err := Call[echo](t.Context(), p, "old", "Echo", &echo{})
+		require.NoError(t, err)
+	}
+}
+
+func TestSilentSessionEnds(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		here, there := net.Pipe()
+		s, err := startSession(here, yamux.Client, dialerSilence)
+		require.NoError(t, err)
+		var sent bytes.Buffer
+		_, _ = io.Copy(&sent, there) // returns when the session has closed the connection
+		<-s.CloseChan()
+		require.Equal(t, 12, sent.Len(), "one ping")
+	})
+}

@@ -1,0 +1,97 @@
+package rpc
+
+import (
+	"bytes"
+	"encoding/binary"
+	"io"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/yamux"
+)
+
+// A side of a session sends a ping when it has received nothing for this long. The accepting side
+// waits longer, so that one ping serves both.
+const (
+	dialerSilence   = 10 * time.Second
+	acceptorSilence = 15 * time.Second
+)
+
+// startSession starts yamux on a connection. start is yamux.Client or yamux.Server.
+func startSession(conn net.Conn, start func(io.ReadWriteCloser, *yamux.Config) (*yamux.Session, error),
+	silence time.Duration) (*yamux.Session, error) {
+	cfg := yamux.DefaultConfig()
+	cfg.LogOutput = io.Discard
+	cfg.EnableKeepAlive = false // it pings from both sides, even while data arrive
+	cfg.ConnectionWriteTimeout = 10 * time.Second
+	cfg.MaxStreamWindowSize = 1 << 20
+	cfg.AcceptBacklog = 1024
+	c := &sessionConn{Conn: conn, opened: time.Now()}
+	s, err := start(c, cfg)
+	if err == nil {
+		c.keepAlive(s, silence)
+	}
+	return s, err
+}
+
+// sessionConn is the connection below a yamux session.
+type sessionConn struct {
+	net.Conn
+	opened   time.Time
+	received atomic.Int64 // time of the last read, since opened
+
+	// yamux writes from one goroutine, so these fields need no lock.
+	header [12]byte
+	held   bool // header waits for its data
+}
+
+func (c *sessionConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	c.received.Store(int64(time.Since(c.opened)))
+	return n, err
+}
+
+// keepAlive closes the session when it has been silent and a ping gets no answer.
+func (c *sessionConn) keepAlive(s *yamux.Session, silence time.Duration) {
+	rest := func() time.Duration { return silence + time.Duration(c.received.Load()) - time.Since(c.opened) }
+	time.AfterFunc(rest(), func() {
+		if rest() <= 0 {
+			if _, err := s.Ping(); err != nil {
+				_ = s.Close()
+			}
+		}
+		if !s.IsClosed() {
+			c.keepAlive(s, silence)
+		}
+	})
+}
+
+// largestJoined is the most data that Write copies in order to save a system call.
+const largestJoined = 16 << 10
+
+var joinBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
+
+// Write sends the header of a data frame together with its data. yamux writes them one after the other,
+// which would cost two packets and wake the receiver twice.
+func (c *sessionConn) Write(p []byte) (int, error) {
+	const dataFrame = 0
+	if !c.held {
+		if c.held = len(p) == len(c.header) && p[1] == dataFrame && binary.BigEndian.Uint32(p[8:]) > 0; c.held {
+			return copy(c.header[:], p), nil
+		}
+		return c.Conn.Write(p)
+	}
+	c.held = false
+	b := joinBuffers.Get().(*bytes.Buffer)
+	defer joinBuffers.Put(b)
+	b.Reset()
+	b.Write(c.header[:])
+	n, _ := b.Write(p[:min(len(p), largestJoined)])
+	if _, err := c.Conn.Write(b.Bytes()); err != nil || n == len(p) {
+		return n, err
+	}
+	rest, err := c.Conn.Write(p[n:])
+	return n + rest, err
+}

@@ -133,12 +133,13 @@ func (l *lab) follow(feed *viewfeed.Feed, hosts []*labHost) (await func()) {
 	l.t.Cleanup(followers.Wait)
 	for _, h := range hosts {
 		followers.Go(func() {
-			sent, received := &networks.HostView{}, &networks.HostView{}
-			for view := range feed.Views(l.t.Context(), h.id) {
+			received := &networks.HostView{}
+			req := networks.WatchRequest{HostSession: networks.HostSession{HostID: h.id}, Edits: true}
+			for sent := range feed.Changes(l.t.Context(), req) {
 				var change networks.HostViewChange
-				data, err := structs.Encode(sent.ChangeTo(view))
+				data, err := structs.Encode(sent)
 				assert.NoError(l.t, errors.Join(err, structs.Decode(data, &change)))
-				if sent = view; change.Empty() {
+				if change.Empty() {
 					continue
 				}
 				if h.agent != nil {

@@ -60,21 +60,17 @@ func (s *Server) networkWatch(ctx context.Context, stream rpc.Stream) error {
 	if _, err := s.Read(ctx); err != nil {
 		return err
 	}
-	changeTo := (*networks.HostView).ChangeTo
-	if !req.Edits {
-		changeTo = (*networks.HostView).ChangeWithoutEdits
-	}
-	sent, first := &networks.HostView{}, true
-	for view := range s.feed.Views(ctx, req.HostID) {
+	first := true
+	for change := range s.feed.Changes(ctx, req) {
 		if err := checkHostSession(s.store.Snapshot(), req.HostSession); err != nil {
 			return err
 		}
-		if change := changeTo(sent, view); first || !change.Empty() {
+		if first || !change.Empty() {
 			if err := stream.Send(change); err != nil {
 				return nil // the client has closed the stream
 			}
 		}
-		sent, first = view, false
+		first = false
 	}
 	return nil
 }

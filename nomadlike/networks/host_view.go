@@ -147,7 +147,7 @@ func ViewOf(r state.Reader, id structs.HostID) *HostView {
 	b := viewBuilder{r: r, host: id, networks: map[structs.NetworkID]*HostNetwork{},
 		routers: map[structs.RouterID]*Router{}, groups: map[structs.SecurityGroupID]*HostGroup{}}
 	for p := range HostPorts(r, id) {
-		if b.bindingHere(p) != nil {
+		if p.boundTo(id) {
 			b.addNetwork(p.NetworkID)
 		}
 	}
@@ -179,12 +179,10 @@ type viewBuilder struct {
 	groups   map[structs.SecurityGroupID]*HostGroup
 }
 
-// bindingHere returns the binding of a port to this host, or nil if there is none that works.
-func (b *viewBuilder) bindingHere(p *Port) *Binding {
-	if here := p.BindingTo(b.host); here != nil && here.Bound() {
-		return here
-	}
-	return nil
+// boundTo reports whether the port has a binding to the host that works.
+func (p *Port) boundTo(host structs.HostID) bool {
+	here := p.BindingTo(host)
+	return here != nil && here.Bound()
 }
 
 // addNetwork adds a network with its routers, and the networks behind these.
@@ -192,22 +190,10 @@ func (b *viewBuilder) addNetwork(id structs.NetworkID) {
 	if b.networks[id] != nil {
 		return
 	}
-	n := GetNetwork(b.r, id)
-	h := &HostNetwork{ID: n.ID, ProjectID: n.ProjectID, Type: n.Type, PhysicalNetwork: n.PhysicalNetwork,
-		SegmentationID: n.SegmentationID, MTU: n.MTU, External: n.External}
+	h, routers := networkSettings(b.r, id)
 	b.networks[id] = h
-	for _, s := range SubnetsOf(b.r, id) {
-		h.Subnets = append(h.Subnets, *s)
-	}
-	var routers []structs.RouterID
 	for p := range NetworkPorts(b.r, id) {
-		h.FloodNeighbours = h.FloodNeighbours || p.floods()
-		switch {
-		case p.ownService() && p.ID == ServicePortID(id):
-			h.ServiceMAC, h.ServiceIPs = p.MAC, p.FixedIPs
-		case p.DeviceOwner == OwnerRouterInterface:
-			routers = append(routers, structs.RouterID(p.DeviceID))
-		case !p.external():
+		if p.listed() {
 			b.addPort(h, p)
 		}
 	}
@@ -216,11 +202,34 @@ func (b *viewBuilder) addNetwork(id structs.NetworkID) {
 	}
 }
 
-// external reports whether the port connects a router or a floating IP to an external network. Such
-// a port is in views only as a part of its router.
-func (p *Port) external() bool {
-	return p.DeviceOwner == OwnerRouterGateway || p.DeviceOwner == OwnerFloatingIP
+// networkSettings returns a network without ports and peers, and its routers. It returns nil if the
+// network does not exist.
+func networkSettings(r state.Reader, id structs.NetworkID) (h *HostNetwork, routers []structs.RouterID) {
+	n := GetNetwork(r, id)
+	if n == nil {
+		return nil, nil
+	}
+	h = &HostNetwork{ID: n.ID, ProjectID: n.ProjectID, Type: n.Type, PhysicalNetwork: n.PhysicalNetwork,
+		SegmentationID: n.SegmentationID, MTU: n.MTU, External: n.External}
+	for _, s := range SubnetsOf(r, id) {
+		h.Subnets = append(h.Subnets, *s)
+	}
+	for p := range NetworkPorts(r, id) {
+		h.FloodNeighbours = h.FloodNeighbours || p.floods()
+		switch {
+		case p.isServicePort():
+			h.ServiceMAC, h.ServiceIPs = p.MAC, p.FixedIPs
+		case p.DeviceOwner == OwnerRouterInterface:
+			routers = append(routers, structs.RouterID(p.DeviceID))
+		}
+	}
+	return h, routers
 }
+
+func (p *Port) isServicePort() bool { return p.ownService() && p.ID == ServicePortID(p.NetworkID) }
+
+// listed reports whether views have the port among the own or remote ports of its network.
+func (p *Port) listed() bool { return !p.isServicePort() && !p.ServesDevice() }
 
 // floods reports whether an instance may use other addresses on the port than its fixed IPs.
 func (p *Port) floods() bool {
@@ -229,15 +238,8 @@ func (p *Port) floods() bool {
 
 // addPort adds a port of an instance, as one of this host or of another.
 func (b *viewBuilder) addPort(h *HostNetwork, p *Port) {
-	if here := b.bindingHere(p); here != nil {
-		port := HostPort{ID: p.ID, ProjectID: p.ProjectID, InstanceID: structs.InstanceID(p.DeviceID),
-			Generation: here.Generation, MAC: p.MAC, AdminDown: p.AdminDown, FixedIPs: p.FixedIPs,
-			AddressPairs: p.AddressPairs, Groups: p.Groups, NoSecurity: p.NoSecurity, DHCPOptions: p.DHCPOptions,
-			Hostname: p.Hostname, Inactive: p.Binding.HostID != b.host, Order: p.Order, Tag: p.Tag}
-		for f := range PortFloatingIPs(b.r, p.ID) {
-			port.FloatingIPs = append(port.FloatingIPs, f.Address)
-		}
-		h.Ports = append(h.Ports, port)
+	if p.boundTo(b.host) {
+		h.Ports = append(h.Ports, p.onHost(b.host, floatingAddresses(b.r, p.ID)))
 		for _, g := range p.Groups {
 			b.addGroup(g, p.NoSecurity)
 		}
@@ -248,6 +250,21 @@ func (b *viewBuilder) addPort(h *HostNetwork, p *Port) {
 	remote := remotePort(b.r, p)
 	h.Remote = append(h.Remote, remote)
 	h.addPeer(remote.Tunnel)
+}
+
+// onHost returns the port as a host with a binding sees it.
+func (p *Port) onHost(host structs.HostID, floatingIPs []netip.Addr) HostPort {
+	return HostPort{ID: p.ID, ProjectID: p.ProjectID, InstanceID: structs.InstanceID(p.DeviceID),
+		Generation: p.BindingTo(host).Generation, MAC: p.MAC, AdminDown: p.AdminDown, FixedIPs: p.FixedIPs,
+		AddressPairs: p.AddressPairs, Groups: p.Groups, NoSecurity: p.NoSecurity, DHCPOptions: p.DHCPOptions,
+		Hostname: p.Hostname, Inactive: p.Binding.HostID != host, Order: p.Order, Tag: p.Tag, FloatingIPs: floatingIPs}
+}
+
+func floatingAddresses(r state.Reader, id structs.PortID) (all []netip.Addr) {
+	for f := range PortFloatingIPs(r, id) {
+		all = append(all, f.Address)
+	}
+	return all
 }
 
 // remotePort returns a bound port as the other hosts see it.
@@ -285,23 +302,32 @@ func (b *viewBuilder) addGroup(id structs.SecurityGroupID, unused bool) {
 // group returns a group of the view, which it adds without rules and members.
 func (b *viewBuilder) group(id structs.SecurityGroupID) *HostGroup {
 	if b.groups[id] == nil {
-		b.groups[id] = &HostGroup{ID: id}
-		if g := GetSecurityGroup(b.r, id); g != nil {
-			b.groups[id].Name, b.groups[id].Stateless = g.Name, g.Stateless
-		}
+		b.groups[id] = groupSettings(b.r, id)
 	}
 	return b.groups[id]
 }
 
+// groupSettings returns a group without rules and members.
+func groupSettings(r state.Reader, id structs.SecurityGroupID) *HostGroup {
+	if g := GetSecurityGroup(r, id); g != nil {
+		return &HostGroup{ID: id, Name: g.Name, Stateless: g.Stateless}
+	}
+	return &HostGroup{ID: id}
+}
+
 // addMembers sets the addresses of the ports in a group.
 func (b *viewBuilder) addMembers(g *HostGroup) {
-	if g.Members != nil {
-		return
+	if g.Members == nil {
+		g.Members = groupMembers(b.r, g.ID)
 	}
-	for p := range GroupPorts(b.r, g.ID) {
-		g.Members = p.appendSources(g.Members)
+}
+
+func groupMembers(r state.Reader, id structs.SecurityGroupID) (members []netip.Prefix) {
+	for p := range GroupPorts(r, id) {
+		members = p.appendSources(members)
 	}
-	slices.SortFunc(g.Members, comparePrefixes)
+	slices.SortFunc(members, comparePrefixes)
+	return members
 }
 
 // appendSources appends the addresses that a port may send from.
@@ -326,14 +352,22 @@ func (b *viewBuilder) addRouter(id structs.RouterID) {
 		return
 	}
 	b.routers[id] = v
-	for _, p := range RouterInterfaces(b.r, id) {
+	for _, network := range b.routerNetworks(v) {
+		b.addNetwork(network)
+	}
+}
+
+// routerNetworks returns the networks of a router that the host can carry.
+func (b *viewBuilder) routerNetworks(v *Router) (ids []structs.NetworkID) {
+	for _, p := range RouterInterfaces(b.r, v.ID) {
 		if b.reachable(p.NetworkID) {
-			b.addNetwork(p.NetworkID)
+			ids = append(ids, p.NetworkID)
 		}
 	}
 	if v.ExternalID != "" && b.reachable(v.ExternalID) {
-		b.addNetwork(v.ExternalID)
+		ids = append(ids, v.ExternalID)
 	}
+	return ids
 }
 
 // reachable reports whether this host can be connected to the network.

@@ -51,7 +51,7 @@ func (c *HostViewChange) Empty() bool {
 
 // ChangeTo returns the change that turns v into next.
 func (v *HostView) ChangeTo(next *HostView) *HostViewChange {
-	c := v.replacements(next, (*HostNetwork).sameSettings, (*HostGroup).sameSettings)
+	c := v.replacements(next)
 	for i := range next.Networks {
 		n := &next.Networks[i]
 		if old := v.Network(n.ID); old != nil && old.sameSettings(n) {
@@ -77,19 +77,12 @@ func (v *HostView) ChangeTo(next *HostView) *HostViewChange {
 	return c
 }
 
-// ChangeWithoutEdits is like ChangeTo, but replaces networks and groups as a whole. It is for
-// clients that do not know edits.
-func (v *HostView) ChangeWithoutEdits(next *HostView) *HostViewChange {
-	return v.replacements(next, deepEqual, deepEqual)
-}
-
-// replacements returns a change with the networks, groups and routers that are new, removed, or not
-// the same.
-func (v *HostView) replacements(next *HostView, sameNetwork func(a, b *HostNetwork) bool,
-	sameGroup func(a, b *HostGroup) bool) *HostViewChange {
+// replacements returns a change with the networks, groups and routers that are new, removed, or have
+// other settings.
+func (v *HostView) replacements(next *HostView) *HostViewChange {
 	c := &HostViewChange{Index: next.Index}
-	c.Networks, c.RemovedNetworks = difference(v.Networks, next.Networks, HostNetwork.key, sameNetwork)
-	c.Groups, c.RemovedGroups = difference(v.Groups, next.Groups, HostGroup.key, sameGroup)
+	c.Networks, c.RemovedNetworks = difference(v.Networks, next.Networks, HostNetwork.key, (*HostNetwork).sameSettings)
+	c.Groups, c.RemovedGroups = difference(v.Groups, next.Groups, HostGroup.key, (*HostGroup).sameSettings)
 	c.Routers, c.RemovedRouters = difference(v.Routers, next.Routers, HostRouter.key, deepEqual)
 	return c
 }

@@ -1,6 +1,5 @@
-// Package viewfeed keeps the network views of hosts up to date on a server. A commit wakes only the
-// hosts whose view depends on it: a change of one port, for example, only those that have its
-// network or a rule about one of its groups.
+// Package viewfeed sends hosts the changes of their network views. A commit only sets a timer; the work
+// is done outside of it, and wakes only the hosts whose view depends on it.
 package viewfeed
 
 import (
@@ -8,123 +7,135 @@ import (
 	"iter"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
-	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 const (
-	// pause is the shortest time between two views of a host, so that many small changes travel
-	// together.
+	// pause is the shortest time between two changes for a host, so that many small ones travel together.
 	pause = 20 * time.Millisecond
-	// maxPending limits the commits that wait for a slow reader. Beyond it, the reader builds its
-	// view from the state again.
-	maxPending = 1000
+	// gather is the time from a commit until hosts are woken.
+	gather = 2 * time.Millisecond
+	// peersPerSecond limits the messages that have only ports of other hosts that came or went. A new
+	// port concerns every host of its network. On a busy server, hosts get such changes in turn, and
+	// each message has many of them. After a quiet second, that many hosts get one at once.
+	peersPerSecond = 1000
+	peersInterval  = time.Second / peersPerSecond
 )
 
-// Feed passes the commits of a store to the readers that they concern. Its methods may be called
-// concurrently.
+// Feed follows the commits of a store for its readers. Its methods may be called concurrently.
 type Feed struct {
-	store *state.Store
+	store     *state.Store
+	readers   atomic.Int64
+	scheduled atomic.Bool // a timer will call advance
 
 	mu      sync.Mutex
-	readers map[networks.Topic]map[*reader]bool
+	cache   *networks.ViewCache
+	waiting []*reader // for their turn, with changes that are not urgent
+	spent   time.Time // the limit of messages is used up until then
 }
 
 // reader follows the view of one host. Feed.mu guards its fields.
 type reader struct {
-	topics  []networks.Topic // sorted
-	pending []networks.Commit
-	missed  bool // pending is incomplete
+	cursor  *networks.ViewCursor // nil after the end
+	waiting bool
 	wake    chan struct{}
 }
 
 // New returns the feed of a store. It must be called before the store is used.
 func New(store *state.Store) *Feed {
-	f := &Feed{store: store, readers: map[networks.Topic]map[*reader]bool{}}
-	store.OnCommit(f.committed)
+	f := &Feed{store: store, cache: networks.NewViewCache()}
+	store.OnCommit(func(_ uint64, changes []state.Change) {
+		if slices.ContainsFunc(changes, networks.ConcernsViews) {
+			f.schedule(gather)
+		}
+	})
 	return f
 }
 
-// Views yields the current view of a host, and a new one after commits that may have changed it,
-// until ctx ends. The caller must not change the views.
-func (f *Feed) Views(ctx context.Context, host structs.HostID) iter.Seq[*networks.HostView] {
-	return func(yield func(*networks.HostView) bool) {
-		r := &reader{missed: true, wake: make(chan struct{}, 1)}
-		defer f.follow(r, nil)
-		var view *networks.HostView
-		for {
-			if commits, complete := f.take(r); complete {
-				view = view.Update(f.store.Snapshot(), host, commits)
-			} else {
-				view = networks.ViewOf(f.store.Snapshot(), host)
-			}
-			f.follow(r, view.Topics(host))
-			if !yield(view) || !r.wait(ctx) {
-				return
-			}
-		}
-	}
-}
-
-// wait returns true when the reader has work, and false when ctx ends.
-func (r *reader) wait(ctx context.Context) bool {
-	select {
-	case <-time.After(pause):
-	case <-ctx.Done():
-		return false
-	}
-	select {
-	case <-r.wake:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
-
 // Restored must be called after a snapshot has replaced the state of the store.
-func (f *Feed) Restored() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for r := range f.readers[networks.TopicAgents] { // every view has this topic
-		r.miss()
-	}
-}
+func (f *Feed) Restored() { f.schedule(gather) }
 
-// committed holds the lock for all changes, so that no reader takes a part of a transaction.
-func (f *Feed) committed(index uint64, changes []state.Change) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if len(f.readers) == 0 {
-		return
-	}
-	for _, c := range changes {
-		for _, topic := range networks.TopicsOf(c) {
-			for r := range f.readers[topic] {
-				r.add(networks.Commit{Index: index, Change: c})
-			}
+// Changes yields the whole view of a host as a change of an empty one, and then further changes until
+// ctx ends. Some of them may be empty. The caller must not modify them.
+func (f *Feed) Changes(ctx context.Context, req networks.WatchRequest) iter.Seq[*networks.HostViewChange] {
+	return func(yield func(*networks.HostViewChange) bool) {
+		r := f.open(req)
+		defer f.close(r)
+		for yield(f.next(r)) && r.wait(ctx) {
 		}
 	}
 }
 
-func (r *reader) add(c networks.Commit) {
-	switch n := len(r.pending); {
-	case r.missed:
-	case n > 0 && r.pending[n-1] == c: // it came by another topic already
-	case n == maxPending:
-		r.miss()
+func (f *Feed) open(req networks.WatchRequest) *reader {
+	f.readers.Add(1) // before the first read, so that no commit is missed
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	r := &reader{wake: make(chan struct{}, 1)}
+	r.cursor = f.cache.Open(f.store.Snapshot(), req, func(urgent bool) {
+		if urgent {
+			r.signal()
+		} else if !r.waiting {
+			r.waiting, f.waiting = true, append(f.waiting, r)
+		}
+	})
+	return r
+}
+
+func (f *Feed) close(r *reader) {
+	f.readers.Add(-1)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	r.cursor.Close()
+	r.cursor = nil
+}
+
+func (f *Feed) next(r *reader) *networks.HostViewChange {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	change := r.cursor.Next(f.store.Snapshot())
+	select {
+	case <-r.wake: // change has what this signal was for
 	default:
-		r.pending = append(r.pending, c)
-		r.signal()
+	}
+	f.wakeWaiting()
+	return change
+}
+
+func (f *Feed) schedule(after time.Duration) {
+	if f.readers.Load() > 0 && f.scheduled.CompareAndSwap(false, true) {
+		time.AfterFunc(after, f.advance)
 	}
 }
 
-// miss makes the reader build its view from the state again.
-func (r *reader) miss() {
-	r.pending, r.missed = nil, true
-	r.signal()
+func (f *Feed) advance() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.scheduled.Store(false)
+	f.cache.Advance(f.store.Snapshot())
+	f.wakeWaiting()
+}
+
+// wakeWaiting wakes as many readers as the limit allows. The caller holds mu.
+func (f *Feed) wakeWaiting() {
+	now := time.Now()
+	if earliest := now.Add(-time.Second); f.spent.Before(earliest) {
+		f.spent = earliest
+	}
+	for len(f.waiting) > 0 && f.spent.Before(now) {
+		r := f.waiting[0]
+		f.waiting[0], f.waiting, r.waiting = nil, f.waiting[1:], false
+		if r.cursor != nil && r.cursor.Pending() {
+			f.spent = f.spent.Add(peersInterval)
+			r.signal()
+		}
+	}
+	if len(f.waiting) > 0 {
+		f.schedule(2 * gather)
+	}
 }
 
 func (r *reader) signal() {
@@ -134,33 +145,19 @@ func (r *reader) signal() {
 	}
 }
 
-// take returns the commits since its last call, and whether they are complete.
-func (f *Feed) take(r *reader) (commits []networks.Commit, complete bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	commits, complete = r.pending, !r.missed
-	r.pending, r.missed = nil, false
-	return commits, complete
-}
-
-// follow sets the topics of a reader.
-func (f *Feed) follow(r *reader, topics []networks.Topic) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if slices.Equal(r.topics, topics) {
-		return
+// wait returns true when the reader has work, and false when ctx ends.
+func (r *reader) wait(ctx context.Context) bool {
+	earliest := time.Now().Add(pause)
+	select {
+	case <-r.wake:
+	case <-ctx.Done():
+		return false
 	}
-	for _, topic := range r.topics {
-		if delete(f.readers[topic], r); len(f.readers[topic]) == 0 {
-			delete(f.readers, topic)
+	if rest := time.Until(earliest); rest > 0 {
+		select {
+		case <-time.After(rest):
+		case <-ctx.Done():
 		}
 	}
-	for _, topic := range topics {
-		if f.readers[topic] == nil {
-			f.readers[topic] = map[*reader]bool{}
-		}
-		f.readers[topic][r] = true
-	}
-	r.topics = topics
-	r.miss() // a new topic may have changed since the view was built
+	return ctx.Err() == nil
 }

@@ -21,33 +21,30 @@ import (
 
 // host receives its view as a client does: as encoded changes.
 type host struct {
-	id structs.HostID
+	id      structs.HostID
+	noPeers bool
 
 	mu    sync.Mutex
 	view  *networks.HostView
-	woken int // number of views from the feed
+	woken int // number of changes from the feed
 	bytes int // of the last change
 }
 
-// follow starts hosts in a synctest bubble. Every second one is connected to a physical network, and
-// the last one does not know edits.
+// follow starts hosts in a synctest bubble. Every second one is connected to a physical network. The
+// third one does not know edits, and the fifth one asks for no peers.
 func follow(t *testing.T, m *fsmtest.Machine, n int) (hosts []*host, ids []structs.HostID) {
 	f := New(m.Store)
 	for i := range n {
-		h := &host{id: structs.HostID(fmt.Sprint("host-", i)), view: &networks.HostView{}}
+		h := &host{id: structs.HostID(fmt.Sprint("host-", i)), view: &networks.HostView{}, noPeers: i == 4}
 		hosts, ids = append(hosts, h), append(ids, h.id)
-		a := networks.Agent{HostID: h.id, Tunnel: netip.AddrFrom4([4]byte{192, 0, 2, byte(i + 1)}),
+		a := networks.Agent{HostID: h.id, Tunnel: netip.AddrFrom4([4]byte{198, 18, byte(i >> 8), byte(i)}),
 			Physical: []string{"physical"}[:i%2]}
 		require.NoError(t, fsmtest.Propose(m, networks.AgentRegister, &networks.AgentRegisterRequest{Agent: a}))
 		go func() {
-			sent := &networks.HostView{}
-			for view := range f.Views(t.Context(), h.id) {
-				change := sent.ChangeTo(view)
-				if i == n-1 {
-					change = sent.ChangeWithoutEdits(view)
-				}
+			for change := range f.Changes(t.Context(), networks.WatchRequest{
+				HostSession: networks.HostSession{HostID: h.id}, Edits: i != 2, NoPeers: h.noPeers}) {
+				assert.False(t, i == 2 && len(change.NetworkEdits)+len(change.GroupEdits) > 0)
 				h.receive(t, change)
-				sent = view
 			}
 		}()
 	}
@@ -79,7 +76,15 @@ func (h *host) requireCurrent(t *testing.T, m *fsmtest.Machine) {
 	var want networks.HostView
 	data, err := structs.Encode(networks.ViewOf(m.Store.Snapshot(), h.id))
 	require.NoError(t, errors.Join(err, structs.Decode(data, &want)))
-	change := h.view.ChangeWithoutEdits(&want)
+	if h.noPeers {
+		for i := range want.Networks {
+			want.Networks[i].Remote, want.Networks[i].Peers = nil, nil
+		}
+		for i := range want.Groups {
+			want.Groups[i].Members = nil
+		}
+	}
+	change := h.view.ChangeTo(&want)
 	require.True(t, change.Empty(), "%s has\n%+v\nand lacks\n%+v", h.id, h.view, change)
 }
 
@@ -118,17 +123,18 @@ func TestHostsFollowTheState(t *testing.T) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				m := fsmtest.New()
-				hosts, ids := follow(t, m, 4)
+				hosts, ids := follow(t, m, 5)
 				cloud, err := networkstest.New(m, seed, "physical", ids...)
 				require.NoError(t, err)
 				holders := map[netip.Addr]holder{}
 				for round := range 80 {
-					for range 1 + round%3 {
+					for range 1 + round%3*int(1+seed%4*3) {
 						cloud.Change()
 					}
 					if round%7 == 0 {
 						a := *networks.GetAgent(m.Store.Snapshot(), ids[round%4])
 						a.Physical = []string{"physical"}[len(a.Physical):]
+						a.Tunnel = netip.AddrFrom4([4]byte{198, 18, 0, byte(round % 3)}) // hosts may share one
 						m.Write(func(tx *state.Txn) { networks.PutAgent(tx, &a) })
 					}
 					settle()
@@ -143,7 +149,7 @@ func TestHostsFollowTheState(t *testing.T) {
 }
 
 // TestOnePort checks that a new port reaches only the hosts of its network, in a message that does
-// not grow with the network, and that a reader catches up after too many commits.
+// not grow with the network.
 func TestOnePort(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -156,7 +162,7 @@ func TestOnePort(t *testing.T) {
 		settle()
 		woken := stranger.woken
 		var sizes []int
-		for _, others := range []int{1, maxPending + 1} {
+		for _, others := range []int{1, 1000} {
 			red.AddPorts(own.id, others)
 			settle()
 			red.AddPorts(own.id, 1)
@@ -166,5 +172,68 @@ func TestOnePort(t *testing.T) {
 		}
 		require.InDelta(t, sizes[0], sizes[1], 20)
 		require.Equal(t, woken, stranger.woken)
+	})
+}
+
+// A host that is behind by more than the history of a network gets the network as a whole.
+func TestSlowHost(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := fsmtest.New()
+		_, ids := follow(t, m, 2)
+		n, cache := networkstest.NewLargeNetwork(t, m), networks.NewViewCache()
+		n.AddPorts(ids[0], 1)
+		slow := &host{id: ids[0], view: &networks.HostView{}}
+		cursor := cache.Open(m.Store.Snapshot(), networks.WatchRequest{
+			HostSession: networks.HostSession{HostID: slow.id}, Edits: true}, func(bool) {})
+		slow.receive(t, cursor.Next(m.Store.Snapshot()))
+		for range 100 {
+			port := n.AddPorts(ids[1], 1)[0]
+			cache.Advance(m.Store.Snapshot())
+			require.NoError(t, fsmtest.Propose(m, networks.PortDelete, &networks.PortDeleteRequest{ID: port}))
+		}
+		n.AddPorts(ids[1], 1)
+		change := cursor.Next(m.Store.Snapshot())
+		require.Len(t, change.Networks, 1)
+		slow.receive(t, change)
+		slow.requireCurrent(t, m)
+
+		cursor.Close()
+		require.Equal(t, networks.NewViewCache(), cache, "the last cursor must release everything")
+	})
+}
+
+// Under load the number of messages does not grow with the hosts of a network, a host gets its own
+// ports at once, and all hosts end with the whole view.
+func TestBusyNetwork(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const ports, interval = 40, 50 * time.Millisecond
+		m := fsmtest.New()
+		hosts, ids := follow(t, m, 200)
+		n := networkstest.NewLargeNetwork(t, m)
+		for _, id := range ids {
+			n.AddPorts(id, 1)
+		}
+		settle()
+		messages := func() (sum int) {
+			synctest.Wait()
+			for _, h := range hosts {
+				sum += h.woken
+			}
+			return sum
+		}
+		before := messages()
+		for _, h := range hosts[:ports] {
+			n.AddPorts(h.id, 1)
+			<-time.After(interval)
+			synctest.Wait()
+			require.Len(t, h.view.Networks[0].Ports, 2)
+		}
+		require.LessOrEqual(t, messages()-before, ports+int((time.Second+ports*interval)/peersInterval))
+		settle()
+		for _, h := range hosts[:10] {
+			h.requireCurrent(t, m)
+		}
 	})
 }

@@ -32,7 +32,7 @@ type Config struct {
 	// StateDir is where the guests are kept, so that they outlive the driver's process. The default
 	// is the driver's data directory; "" keeps them in memory.
 	StateDir string `json:"state_dir"`
-	// Host names this host among several simulated ones that share a StateDir.
+	// Host names this host among several simulated ones that share a StateDir and a process.
 	Host string `json:"host"`
 	// ControlFile is read for lines of JSON, each a Control, as they are appended; "" for none.
 	ControlFile string `json:"control_file"`

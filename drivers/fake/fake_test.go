@@ -305,6 +305,23 @@ func TestTornAndDamagedJournal(t *testing.T) {
 	open(t, config)
 }
 
+func TestManyHostsKeepFewFilesOpen(t *testing.T) {
+	t.Parallel()
+	dir, kept := t.TempDir(), 0
+	var d *Driver
+	for i := range maxOpenJournals + 20 {
+		d = open(t, map[string]any{"state_dir": dir, "host": fmt.Sprint(i)})
+		if create(t, d, "g"); d.journal.file != nil {
+			kept++
+		}
+	}
+	require.Equal(t, maxOpenJournals, kept)
+	require.NoError(t, d.Start(t.Context(), op("g", "1")))
+	require.NoError(t, d.Close())
+	d = open(t, map[string]any{"state_dir": dir, "host": d.config.Host})
+	require.Equal(t, driver.PowerRunning, power(t, d, "g"))
+}
+
 func TestJournalIsCompacted(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -29,11 +29,12 @@ type grave struct {
 // change and no fsync: it is there for the death of the process, which takes nothing that write has
 // taken, not for that of the machine.
 type journal struct {
-	path string
-	file *os.File
-	lock *os.File // held for the life of the journal: two drivers on one file would undo each other
-	size int64    // bytes in file
-	base int64    // bytes right after the last compaction
+	path      string
+	file      *os.File // nil while it is not open
+	staysOpen bool
+	lock      string // path of the lock file
+	size      int64  // bytes in file
+	base      int64  // bytes right after the last compaction
 }
 
 // compactAfter is how much a journal may grow past four times its compacted size.
@@ -56,20 +57,21 @@ func (d *Driver) openLocked(c *Config) error {
 	if err := os.MkdirAll(c.StateDir, 0o700); err != nil {
 		return invalid("fake driver: state_dir: %v", err)
 	}
-	j := &journal{path: journalPath(c.StateDir, c.Host)}
-	lock, err := lockFile(j.path + ".lock")
+	j, err := lockJournal(c.StateDir, c.Host)
 	if err != nil {
-		return driver.Errorf(driver.KindUnavailable, "fake driver: another driver process has %s: %v", j.path, err)
+		return driver.Errorf(driver.KindUnavailable, "fake driver: cannot lock %s (does another driver use it?): %v",
+			journalPath(c.StateDir, c.Host), err)
 	}
-	j.lock = lock
 	if err := j.load(d.replayLocked); err != nil {
-		_ = unlockFile(lock)
+		_ = j.unlock()
 		return driver.Errorf(driver.KindInternal, "fake driver: %v", err)
 	}
-	d.journal = j
+	if d.journal = j; j.size == 0 {
+		return nil // the first change creates the file
+	}
 	if err := d.compactLocked(); err != nil {
 		d.journal = nil
-		_ = unlockFile(lock)
+		_ = j.unlock()
 		return driver.Errorf(driver.KindInternal, "fake driver: %v", err)
 	}
 	return nil
@@ -89,6 +91,7 @@ func (j *journal) load(replay func(*entry)) error {
 	r := bufio.NewReaderSize(f, 1<<16)
 	for n := 1; ; n++ {
 		line, err := r.ReadBytes('\n')
+		j.size += int64(len(line))
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
@@ -141,13 +144,7 @@ func (d *Driver) appendLocked(e *entry) error {
 	if err != nil {
 		return driver.Errorf(driver.KindInternal, "fake driver: %v", err)
 	}
-	n, err := j.file.Write(append(line, '\n'))
-	j.size += int64(n)
-	if err != nil {
-		if n > 0 { // never leave half a line before the next one
-			_ = j.file.Truncate(j.size - int64(n))
-			j.size -= int64(n)
-		}
+	if err := j.write(append(line, '\n')); err != nil {
 		return driver.Errorf(driver.KindExhausted, "fake driver: %v", err)
 	}
 	if j.size > 4*j.base+compactAfter {
@@ -156,19 +153,40 @@ func (d *Driver) appendLocked(e *entry) error {
 	return nil
 }
 
+// write appends a line. After an error it leaves no part of it.
+func (j *journal) write(line []byte) (err error) {
+	if j.file == nil {
+		if j.file, err = os.OpenFile(j.path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600); err != nil {
+			return err
+		}
+	}
+	if !j.staysOpen {
+		defer j.closeFile()
+	}
+	if _, err := j.file.Write(line); err != nil {
+		_ = j.file.Truncate(j.size)
+		return err
+	}
+	j.size += int64(len(line))
+	return nil
+}
+
+func (j *journal) closeFile() {
+	if j.file != nil {
+		_ = j.file.Close() // each write has reported its own error
+		j.file = nil
+	}
+}
+
 // compactLocked rewrites the journal as the current state and nothing else. The old file stays
 // until the new one is whole.
-func (d *Driver) compactLocked() (err error) {
+func (d *Driver) compactLocked() error {
 	j := d.journal
 	f, err := os.OpenFile(j.path+".new", os.O_CREATE|os.O_TRUNC|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		return err
 	}
-	defer func() {
-		if err != nil {
-			_ = f.Close()
-		}
-	}()
+	defer f.Close()
 	w := bufio.NewWriterSize(f, 1<<16)
 	enc := json.NewEncoder(w)
 	if err := enc.Encode(&entry{Host: &d.host}); err != nil {
@@ -194,13 +212,12 @@ func (d *Driver) compactLocked() (err error) {
 	if err := os.Rename(j.path+".new", j.path); err != nil {
 		return err
 	}
-	if j.file != nil {
-		_ = j.file.Close()
-	}
-	j.file, j.size, j.base = f, info.Size(), info.Size()
+	j.closeFile()
+	j.size, j.base = info.Size(), info.Size()
 	return nil
 }
 
 func (j *journal) close() error {
-	return errors.Join(j.file.Close(), unlockFile(j.lock))
+	j.closeFile()
+	return j.unlock()
 }

@@ -21,17 +21,39 @@ type outbox struct {
 	wake chan struct{}
 
 	mu    sync.Mutex
-	items []any // instances.Outcome or instances.InstanceSync
+	items []any       // instances.Outcome or instances.InstanceSync
+	soon  *time.Timer // of putSoon; nil if none is running
+}
+
+// stepLinger is how long the outcome of a step waits for that of the next step.
+const stepLinger = 20 * time.Millisecond
+
+// putSoon is put for an item that may wait for the next one, which saves a call and a log entry.
+func (b *outbox) putSoon(item any) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.items = append(b.items, item)
+	if b.soon == nil {
+		b.soon = time.AfterFunc(stepLinger, b.flush)
+	}
+}
+
+// flush wakes reportLoop.
+func (b *outbox) flush() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.soon != nil {
+		b.soon.Stop()
+		b.soon = nil
+	}
+	wake(b.wake)
 }
 
 func (b *outbox) put(item any) {
 	b.mu.Lock()
 	b.items = append(b.items, item)
 	b.mu.Unlock()
-	select {
-	case b.wake <- struct{}{}:
-	default:
-	}
+	b.flush()
 }
 
 func (b *outbox) pending() int {
@@ -72,6 +94,8 @@ func (b *outbox) oldest() (outcomes []instances.Outcome, syncs []instances.Insta
 }
 
 func (h *Host) report(o instances.Outcome) { h.out.put(o) }
+
+func (h *Host) reportSoon(o instances.Outcome) { h.out.putSoon(o) }
 
 func (h *Host) observe(s instances.InstanceSync) {
 	s.LeaseEnded = s.Power == instances.PowerShutdown &&

@@ -55,6 +55,9 @@ type Config struct {
 	AwaitDriver func(ctx context.Context)
 	// Report receives the outcome of each step. It must not block.
 	Report func(instances.Outcome)
+	// ReportSoon, if set, replaces Report for a step that another one follows at once. It may wait a short
+	// time for the next outcome.
+	ReportSoon func(instances.Outcome)
 	// Sync receives the present state of a guest that changed without an operation. It must not
 	// block: the runner calls it with its lock held.
 	Sync func(instances.InstanceSync)
@@ -91,6 +94,8 @@ type Runner struct {
 	// deleted has the instances that this runner removed, oldest first. Their entries in instances
 	// are kept for the newest rememberDeleted ones.
 	deleted []structs.InstanceID
+	// built has the builds that have ended, oldest first; see rememberBuilt.
+	built []builtInstance
 	// instances has an entry for each instance with a running or a finished task. The outcomes of a
 	// finished task are reported again if the cluster sends the same work again.
 	instances map[structs.InstanceID]*instance
@@ -270,6 +275,27 @@ func (r *Runner) startNext(id structs.InstanceID, in *instance) {
 // lost and the cluster sends the deletion again.
 const rememberDeleted = 1024
 
+// rememberBuilt is how long the outcomes of a build are kept at least. Most instances have no further
+// operation for long. A build that the cluster sends later runs again, as after a restart.
+const rememberBuilt = time.Minute
+
+type builtInstance struct {
+	id   structs.InstanceID
+	task *task
+	at   time.Time
+}
+
+// forgetOldBuilds records a build that has ended, and forgets old ones. The caller holds Runner.mu.
+func (r *Runner) forgetOldBuilds(id structs.InstanceID, t *task) {
+	for len(r.built) > 0 && time.Since(r.built[0].at) > rememberBuilt {
+		if old := r.built[0]; r.instances[old.id] != nil && r.instances[old.id].last == old.task {
+			r.forget(old.id)
+		}
+		r.built[0], r.built = builtInstance{}, r.built[1:]
+	}
+	r.built = append(r.built, builtInstance{id, t, time.Now()})
+}
+
 // ended records the end of a task and starts the next one, or inspects the guest if it may have
 // changed.
 func (r *Runner) ended(id structs.InstanceID, in *instance, t *task) {
@@ -283,6 +309,9 @@ func (r *Runner) ended(id structs.InstanceID, in *instance, t *task) {
 		}
 	}
 	in.current, in.last = nil, t
+	if operation.Creates(t.work.Operation.Kind) && !t.removes {
+		r.forgetOldBuilds(id, t)
+	}
 	if t.uncertain() {
 		in.inspect = true
 	}
@@ -421,6 +450,9 @@ func (r *Runner) Look(ctx context.Context, id structs.InstanceID) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if now, busy := r.newest(id); busy || now != last {
+		if now == nil && !busy { // it was only forgotten
+			r.inspectSoon(id)
+		}
 		return nil // a task ran meanwhile: the state may be from before it
 	}
 	if errors.Is(err, driver.ErrNotFound) {
@@ -478,7 +510,8 @@ func (r *Runner) run(ctx context.Context, t *task) {
 	}
 	job := &job{r: r, work: t.work, signals: t.signals}
 	defer job.done()
-	for i, s := range operation.Run(op) {
+	steps := operation.Run(op)
+	for i, s := range steps {
 		attempt := 1
 		if i == 0 {
 			attempt = op.Attempt
@@ -492,6 +525,10 @@ func (r *Runner) run(ctx context.Context, t *task) {
 		r.mu.Unlock()
 		if discard {
 			return
+		}
+		if o.Error == "" && !o.Done && i < len(steps)-1 && r.cfg.ReportSoon != nil {
+			r.cfg.ReportSoon(o)
+			continue
 		}
 		r.cfg.Report(o)
 		if o.Error != "" {

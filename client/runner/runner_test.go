@@ -605,3 +605,22 @@ func TestSoftDeleteAcceptsMissingGuestUnlessItDestroysAnother(t *testing.T) {
 		require.Equal(t, other == "", next(t, g.outcomes).Error == "")
 	}
 }
+
+func TestOldBuildsAreForgotten(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		g := newRig(t, noImages{}, 0)
+		do := func(w instances.Work) {
+			g.r.Do(w)
+			synctest.Wait()
+		}
+		do(work("idle", instances.OpBuild, instances.StepImage))
+		do(work("stopped", instances.OpBuild, instances.StepImage))
+		require.Len(t, g.r.instances, 2)
+		<-time.After(2 * rememberBuilt)
+		do(work("stopped", instances.OpStop, instances.StepStop))
+		do(work("new", instances.OpBuild, instances.StepImage))
+		require.Len(t, g.r.instances, 2)
+		require.Nil(t, g.r.instances["idle"])
+	})
+}

@@ -78,7 +78,7 @@ func (h *Host) setDriver(d driver.Driver) {
 		Logger:      h.c.logger.With("host", h.cfg.Name),
 		Report:      h.report, Sync: h.observe, Missing: h.wantReconcile, Upload: h.upload, Scratch: h.c.cfg.Scratch,
 		Fetch: h.c.fetchDisks, Connect: h.connect, Disconnect: h.disconnect, SecretKey: h.c.cfg.SecretKey,
-		Volumes: guestVolumes{h.volumes, h}}
+		Volumes: guestVolumes{h.volumes, h}, ReportSoon: h.reportSoon}
 	if h.c.cfg.ConfigDrives != "" {
 		cfg.ConfigDrives = configDrives{h}
 	}
@@ -197,12 +197,13 @@ func (h *Host) currentEpoch() uint64 {
 	return h.epoch
 }
 
-// retry calls f after each signal on ch, and again after a delay if it fails. The delay stays short
-// while the servers are unreachable, and grows after other errors. Each tick of period requests a
-// reconciliation. what describes f in the log.
+// retry calls f after each signal on ch, and again after a delay if it fails. The delay follows outage
+// while the servers are unreachable, and doubles after other errors. Each tick of period requests
+// a reconciliation. what describes f in the log.
 func (h *Host) retry(ctx context.Context, ch <-chan struct{}, period <-chan time.Time, what string,
 	f func(context.Context) error) {
 	var again <-chan time.Time
+	var down outage
 	pause, logged := minRetry, ""
 	for {
 		select {
@@ -220,11 +221,11 @@ func (h *Host) retry(ctx context.Context, ch <-chan struct{}, period <-chan time
 		}
 		again = nil
 		if err == nil {
-			pause, logged = minRetry, ""
+			pause, logged, down = minRetry, "", outage{}
 			continue
 		}
 		if transient(err) {
-			pause = minRetry
+			pause = down.pause(minRetry)
 			h.c.logger.Debug("cannot "+what+", retrying", "host", h.cfg.Name, "error", err)
 		} else if logged != err.Error() {
 			logged = err.Error()
@@ -498,8 +499,9 @@ func (h *Host) startWatch(parent context.Context, epoch uint64) (stop func()) {
 
 // follow keeps a stream open, with one server after the other. what names it in the log.
 func (h *Host) follow(ctx context.Context, what string, stream func(addr string) error) {
+	var down outage
 	for n := 0; ctx.Err() == nil; n++ {
-		servers := h.c.cfg.Servers()
+		servers, began := h.c.cfg.Servers(), time.Now()
 		if len(servers) > 0 {
 			err := stream(servers[n%len(servers)])
 			if structs.IsKind(err, structs.KindConflict) {
@@ -509,7 +511,10 @@ func (h *Host) follow(ctx context.Context, what string, stream func(addr string)
 				h.c.logger.Debug("stream of "+what+" ended, reconnecting", "host", h.cfg.Name, "error", err)
 			}
 		}
-		if !sleep(ctx, 100*time.Millisecond) {
+		if time.Since(began) > longestOutagePause { // the stream has worked, or the attempt was pause enough
+			down = outage{}
+		}
+		if !sleep(ctx, down.pause(100*time.Millisecond)) {
 			return
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math/rand/v2"
 	"os"
 	"slices"
 	"time"
@@ -31,8 +32,14 @@ const (
 // not run in the loop that registers the host, because a hanging driver would then keep the host
 // from reporting that it is unhealthy.
 func (h *Host) reconcileLoop(ctx context.Context) {
-	periodic := time.NewTicker(cmp.Or(h.c.cfg.ReconcileEvery, reconcilePeriod))
+	period := cmp.Or(h.c.cfg.ReconcileEvery, reconcilePeriod)
+	periodic := time.NewTicker(period)
 	defer periodic.Stop()
+	// Hosts that have started together must not reconcile together.
+	defer time.AfterFunc(rand.N(period), func() {
+		periodic.Reset(period)
+		h.wantReconcile()
+	}).Stop()
 	h.retry(ctx, h.compare, periodic.C, "reconcile the guests of the host", func(ctx context.Context) error {
 		h.mu.Lock()
 		wanted := h.reconcile && h.epoch != 0 && !h.doubted && h.fingerprint.Healthy
@@ -87,7 +94,7 @@ func (h *Host) doReconcile(ctx context.Context) error {
 		return err
 	}
 	h.mu.Lock()
-	h.images = append(make([]string, 0, len(resp.Images)), resp.Images...)
+	h.images = append([]string{}, slices.Compact(slices.Sorted(slices.Values(resp.Images)))...)
 	h.mu.Unlock()
 	var errs []error
 	for _, g := range resp.Unknown {

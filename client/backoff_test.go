@@ -1,0 +1,43 @@
+package client
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+)
+
+func TestOutagePausesGrowAndVary(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var o outage
+		require.Equal(t, minRetry, o.pause(minRetry))
+		pauses := map[time.Duration]bool{}
+		<-time.After(time.Hour)
+		for range 20 {
+			d := o.pause(minRetry)
+			require.InDelta(t, longestOutagePause, d, float64(longestOutagePause/2))
+			pauses[d] = true
+		}
+		require.Greater(t, len(pauses), 10)
+	})
+}
+
+func TestQuickStepsShareAReport(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		b := &outbox{wake: make(chan struct{}, 1)}
+		b.putSoon(instances.Outcome{Step: instances.StepImage})
+		require.Empty(t, b.wake)
+		b.put(instances.Outcome{Step: instances.StepSpawn})
+		<-b.wake
+		outcomes, _ := b.oldest()
+		require.Len(t, outcomes, 2)
+
+		b.putSoon(instances.Outcome{Step: instances.StepImage})
+		<-b.wake // a slow step must not keep the one before it from being reported
+	})
+}

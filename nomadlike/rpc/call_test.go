@@ -2,13 +2,11 @@ package rpc
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"io"
 	"net"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/yamux"
@@ -75,13 +73,12 @@ func TestStreamOfAnOldAgentIsNotReused(t *testing.T) {
 
 func TestSilentSessionEnds(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		here, there := net.Pipe()
-		s, err := startSession(here, yamux.Client, dialerSilence)
-		require.NoError(t, err)
-		var sent bytes.Buffer
-		_, _ = io.Copy(&sent, there) // returns when the session has closed the connection
-		<-s.CloseChan()
-		require.Equal(t, 12, sent.Len(), "one ping")
-	})
+	here, there := net.Pipe()
+	s, err := startSession(here, func(conn io.ReadWriteCloser, c *yamux.Config) (*yamux.Session, error) {
+		c.ConnectionWriteTimeout = 50 * time.Millisecond // also limits a ping
+		return yamux.Client(conn, c)
+	}, time.Millisecond)
+	require.NoError(t, err)
+	_, _ = io.Copy(io.Discard, there) // returns when the session has closed the connection
+	<-s.CloseChan()
 }

@@ -56,6 +56,7 @@ type Host struct {
 	// It is nil before the first one.
 	images      []string
 	reconcile   bool // a reconciliation is needed
+	periodic    bool // the period of reconciliations has passed
 	reconciling bool
 }
 
@@ -161,6 +162,14 @@ func (h *Host) wantReconcile() {
 	wake(h.compare)
 }
 
+// periodPassed requests a reconciliation that has no other reason.
+func (h *Host) periodPassed() {
+	h.mu.Lock()
+	h.periodic = true
+	h.mu.Unlock()
+	wake(h.compare)
+}
+
 // reregister requests a new registration and a reconciliation after the cluster refused this
 // session.
 func (h *Host) reregister() {
@@ -210,7 +219,7 @@ func (h *Host) retry(ctx context.Context, ch <-chan struct{}, period <-chan time
 		case <-ch:
 		case <-again:
 		case <-period:
-			h.wantReconcile()
+			h.periodPassed()
 			continue
 		case <-ctx.Done():
 			return

@@ -38,19 +38,20 @@ func (h *Host) reconcileLoop(ctx context.Context) {
 	// Hosts that have started together must not reconcile together.
 	defer time.AfterFunc(rand.N(period), func() {
 		periodic.Reset(period)
-		h.wantReconcile()
+		h.periodPassed()
 	}).Stop()
 	h.retry(ctx, h.compare, periodic.C, "reconcile the guests of the host", func(ctx context.Context) error {
 		h.mu.Lock()
-		wanted := h.reconcile && h.epoch != 0 && !h.doubted && h.fingerprint.Healthy
+		routine := !h.reconcile
+		wanted := (h.reconcile || h.periodic) && h.epoch != 0 && !h.doubted && h.fingerprint.Healthy
 		if wanted {
-			h.reconcile, h.reconciling = false, true
+			h.reconcile, h.periodic, h.reconciling = false, false, true
 		}
 		h.mu.Unlock()
 		if !wanted {
 			return nil
 		}
-		err := h.doReconcile(ctx)
+		err := h.doReconcile(ctx, routine)
 		h.mu.Lock()
 		h.reconciling = false
 		h.reconcile = h.reconcile || err != nil
@@ -63,7 +64,8 @@ func (h *Host) reconcileLoop(ctx context.Context) {
 // of deleted and moved instances, recovers guests that the hypervisor has lost, and reports changes
 // of their state. It ignores guests that the cluster does not know. It cancels work for operations
 // that have ended or moved to another host while this client was disconnected.
-func (h *Host) doReconcile(ctx context.Context) error {
+// routine is set if only the period asks for the reconciliation.
+func (h *Host) doReconcile(ctx context.Context, routine bool) error {
 	tasks := h.runner.Tasks() // read before the request, so that the answer covers all of these tasks
 	lctx, cancel := context.WithTimeout(ctx, driverTimeout)
 	found, err := h.driver.List(lctx)
@@ -72,7 +74,9 @@ func (h *Host) doReconcile(ctx context.Context) error {
 		return fmt.Errorf("cannot list the guests: %w", runner.Translate(err))
 	}
 	h.noteBoot(found)
-	req := &instances.HostReconcileRequest{HostID: h.cfg.ID, Epoch: h.currentEpoch()}
+	missing := h.missingImages(ctx)
+	req := &instances.HostReconcileRequest{HostID: h.cfg.ID, Epoch: h.currentEpoch(),
+		Brief: routine && len(missing) == 0 && !h.hasStoppedGuests() && !h.runner.MayHaveFrozenGuests()}
 	byID := map[structs.InstanceID]*driver.InstanceStatus{}
 	for _, st := range found {
 		id := structs.InstanceID(st.InstanceID)
@@ -94,7 +98,7 @@ func (h *Host) doReconcile(ctx context.Context) error {
 		return err
 	}
 	h.mu.Lock()
-	h.images = append([]string{}, slices.Compact(slices.Sorted(slices.Values(resp.Images)))...)
+	h.images = append(make([]string, 0, len(resp.Images)), resp.Images...)
 	h.mu.Unlock()
 	var errs []error
 	for _, g := range resp.Unknown {
@@ -106,7 +110,7 @@ func (h *Host) doReconcile(ctx context.Context) error {
 	for _, g := range resp.Destroy {
 		errs = append(errs, h.destroyLeftover(ctx, g, tasks[g.InstanceID]))
 	}
-	h.restoreImages(ctx, resp.Instances)
+	h.restoreImages(missing, resp.Instances)
 	for _, w := range resp.Instances {
 		errs = append(errs, h.reconcileOne(ctx, w, byID[w.Instance.ID], tasks[w.Instance.ID]))
 	}
@@ -129,21 +133,31 @@ func (h *Host) backingFiles(ctx context.Context) ([]string, error) {
 	return files, nil
 }
 
-// restoreImages fetches missing base images in the background, one after the other, because the
-// transfer can take longer than the reconciliation may. If a guest is started earlier, the runner
-// fetches its image itself.
-func (h *Host) restoreImages(ctx context.Context, known []instances.Work) {
+func (h *Host) hasStoppedGuests() bool {
+	h.lease.mu.Lock()
+	defer h.lease.mu.Unlock()
+	return len(h.lease.stopped) > 0
+}
+
+// missingImages returns the backing files that do not exist.
+func (h *Host) missingImages(ctx context.Context) []string {
 	files, err := h.backingFiles(ctx)
 	if err != nil {
 		h.c.logger.Warn("cannot check for missing base images, retrying with the next reconciliation", "host",
 			h.cfg.Name,
 			"error", err)
-		return
+		return nil
 	}
-	files = slices.DeleteFunc(files, func(file string) bool {
+	return slices.DeleteFunc(files, func(file string) bool {
 		_, err := os.Stat(file)
 		return !errors.Is(err, fs.ErrNotExist)
 	})
+}
+
+// restoreImages fetches missing base images in the background, one after the other, because the
+// transfer can take longer than the reconciliation may. If a guest is started earlier, the runner
+// fetches its image itself.
+func (h *Host) restoreImages(files []string, known []instances.Work) {
 	if len(files) == 0 || !h.restoring.CompareAndSwap(false, true) {
 		return
 	}

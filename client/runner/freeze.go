@@ -5,6 +5,8 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
@@ -28,6 +30,13 @@ func (r *Runner) frozenNote(id string) string { return filepath.Join(r.cfg.Scrat
 func (r *Runner) mayBeFrozen(id string) bool {
 	_, err := os.Stat(r.frozenNote(id))
 	return err == nil
+}
+
+// MayHaveFrozenGuests reports whether Thaw may have work for any guest.
+func (r *Runner) MayHaveFrozenGuests() bool {
+	notes, err := os.ReadDir(r.cfg.Scratch)
+	return err != nil && !errors.Is(err, os.ErrNotExist) ||
+		slices.ContainsFunc(notes, func(e os.DirEntry) bool { return strings.HasPrefix(e.Name(), frozenPrefix) })
 }
 
 // stepFreeze freezes the guest's file systems. Its success lets the snapshots of the volumes begin.

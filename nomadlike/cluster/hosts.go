@@ -471,14 +471,18 @@ func (s *Server) hostReconcile(ctx context.Context,
 			resp.Images = append(resp.Images, ins.ImageSHA512)
 		}
 	}
+	resp.Images = slices.Compact(slices.Sorted(slices.Values(resp.Images)))
+	guests := map[structs.InstanceID]instances.Guest{}
+	for _, g := range req.Guests {
+		guests[g.InstanceID] = g
+	}
 	for ins := range instances.InstancesOnHost(r, req.HostID) {
-		if ins.OperationID == "" && !ins.Deleted() {
+		g, listed := guests[ins.ID]
+		if ins.OperationID == "" && !ins.Deleted() && !(req.Brief && listed && g.Matches(ins)) {
 			resp.Instances = append(resp.Instances, workOf(r, nil, ins, req.HostID))
 		}
 	}
-	listed := map[structs.InstanceID]bool{}
 	for _, g := range req.Guests {
-		listed[g.InstanceID] = true
 		switch ins, orphan := instances.GetInstance(r, g.InstanceID), instances.AsOrphan(r, req.HostID, g); {
 		case orphan != nil && orphan.Remove:
 			resp.Destroy = append(resp.Destroy, g)
@@ -493,7 +497,7 @@ func (s *Server) hostReconcile(ctx context.Context,
 	}
 	// deleted while the host was down, and the guest is gone by itself
 	for ins := range instances.InstancesOnHost(r, req.HostID) {
-		if ins.Deleted() && ins.Cleanup && !listed[ins.ID] {
+		if _, listed := guests[ins.ID]; ins.Deleted() && ins.Cleanup && !listed {
 			resp.Destroy = append(resp.Destroy, instances.Guest{InstanceID: ins.ID, Generation: ins.Generation})
 		}
 	}

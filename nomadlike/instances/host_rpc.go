@@ -154,6 +154,13 @@ type HostReconcileRequest struct {
 	HostID structs.HostID `codec:"h"`
 	Epoch  uint64         `codec:"e"`
 	Guests []Guest        `codec:"g"`
+	// Brief leaves the instances out of the answer whose guests are as the state says: see Guest.Matches.
+	Brief bool `codec:"b,omitempty"`
+}
+
+// Matches reports whether the guest of an idle instance needs neither work nor a report of its power.
+func (g Guest) Matches(ins *Instance) bool {
+	return !g.Busy && g.Power != PowerNoState && g.Power == ins.Power && (ins.VM != VMActive || g.Power == PowerRunning)
 }
 
 // HostReconcileResponse says what should be on the host. A guest in none of the lists is being

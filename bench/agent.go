@@ -46,7 +46,7 @@ func startAgent(ctx context.Context, s setup) (_ *agent, err error) {
 	}
 	if err == nil && s.remote {
 		a.simulator, err = start(ctx, "hosts are registered", s.bin, "operator", "simulate",
-			"-hosts", strconv.Itoa(s.hosts), "-join", a.addresses[2])
+			"-hosts", strconv.Itoa(s.hosts), "-retry-join", a.addresses[2])
 	}
 	if err != nil {
 		a.stop()

@@ -2,9 +2,11 @@ package state
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -71,6 +73,7 @@ func TestTableAgreesWithModel(t *testing.T) {
 	for _, keep := range []int{0, 20, defaultDecoded} {
 		rng, s, want := rand.New(rand.NewPCG(1, 1)), NewStore(), model{}
 		s.KeepDecoded(keep)
+		follower, followed := Follower[item]{}, model{}
 		word := func() string { return strings.Repeat("a", rng.IntN(4)) }
 		id := func() string { return strings.TrimPrefix(fmt.Sprint(rng.IntN(150)), "0") }
 		for index := range uint64(200) {
@@ -94,6 +97,15 @@ func TestTableAgreesWithModel(t *testing.T) {
 			}
 			old.check(t, before, word(), id())
 			want.check(t, s.Snapshot(), word(), id())
+			for before, now := range itemTable.Changes(s.Snapshot(), &follower) {
+				changed := cmp.Or(now, before).ID
+				require.Equal(t, followed[changed], before)
+				require.True(t, index%50 == 0 || !reflect.DeepEqual(before, now), "packing is no change")
+				if followed[changed] = now; now == nil {
+					delete(followed, changed)
+				}
+			}
+			require.Equal(t, want, followed)
 		}
 		snapshots = append(snapshots, snapshotOf(t, s))
 		require.Equal(t, snapshots[0], snapshots[len(snapshots)-1])

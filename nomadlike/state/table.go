@@ -240,22 +240,3 @@ func (t *Table[T]) newContent(m *view) *content[T] {
 	m.tables[t.number] = c
 	return c
 }
-
-// Follower finds the changes of a table from one snapshot to the next, for a cache. The zero value has
-// seen an empty table. It keeps the entities that it has seen in memory.
-type Follower[T any] struct{ seen btree.Tree[*T] }
-
-// Changes iterates over the entities that differ from those that f has seen, in the order of their ids,
-// and yields the old and the new value. One of them may be nil. f has seen r as soon as Changes returns.
-// r may be older than the previous state, but must not be a Txn. The table must not be Packed.
-func (t *Table[T]) Changes(r Reader, f *Follower[T]) iter.Seq2[*T, *T] {
-	if t.packs {
-		panic("state: the changes of table " + t.name + " cannot be followed, because it is packed")
-	}
-	old, now := f.seen, btree.Tree[*T]{}
-	if c := t.in(r.view()); c != nil {
-		now = c.rows.decoded
-	}
-	f.seen = now
-	return btree.Changes(&old, &now)
-}

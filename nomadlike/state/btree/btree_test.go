@@ -56,8 +56,9 @@ func (v *version) checkChanges(t *testing.T, old *version) {
 			want = append(want, [2]int{old.want[k], v.want[k]})
 		}
 	}
-	for before, after := range Changes(&old.tree, &v.tree) {
-		got = append(got, [2]int{before, after})
+	for c := range Changes(&old.tree, &v.tree) {
+		got = append(got, [2]int{c.Old, c.Now})
+		require.Equal(t, v.want[c.Key.String()], c.Now)
 	}
 	require.True(t, slices.Equal(want, got))
 }

@@ -8,6 +8,12 @@ import (
 	"strings"
 )
 
+// Item is a key with its value.
+type Item[V any] struct {
+	Key   string
+	Value V
+}
+
 // builtItems is the size of the nodes of Build. It leaves room, so that the first writes do not split
 // every node.
 const builtItems = maxItems * 7 / 8

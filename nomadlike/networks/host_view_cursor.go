@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -24,13 +25,22 @@ type ViewCursor struct {
 	routers  []sentRouter
 
 	// These fields say what has changed since the last call of Next.
-	newPorts map[structs.PortID]*Port // the values have the keys under which ports may list them
+	newPorts map[structs.PortID]*Port // as they were at that call, if the host had them
 	newPeers bool
 	newParts bool // the settings of a network, group or router, or which of them the host needs
 }
 
-// ownPort is a port with a binding to the host that works.
+// ownPort is a port with a binding to the host that works. It does not refer to the entity, which the
+// state may have packed to save memory.
 type ownPort struct {
+	id          structs.PortID
+	network     structs.NetworkID
+	mac         string
+	floatingIPs []netip.Addr
+}
+
+// portVersion is a port with what the host needs from other tables.
+type portVersion struct {
 	*Port
 	floatingIPs []netip.Addr
 }
@@ -126,7 +136,7 @@ func (v *ViewCursor) Next(r state.Reader) *HostViewChange {
 	if v.newParts {
 		v.needNothing()
 		for _, p := range v.ports {
-			v.needPort(r, p.Port)
+			v.needPort(r, GetPort(r, p.id))
 		}
 		for router := range routerTable.Scan(r, "gateway_host", string(v.request.HostID)) {
 			v.needRouter(r, router.ID)
@@ -157,26 +167,26 @@ func (v *ViewCursor) Next(r state.Reader) *HostViewChange {
 
 func (v *ViewCursor) findPort(network structs.NetworkID, mac string) (int, bool) {
 	return slices.BinarySearchFunc(v.ports, mac, func(p ownPort, mac string) int {
-		return cmp.Or(cmp.Compare(p.NetworkID, network), cmp.Compare(p.MAC, mac))
+		return cmp.Or(cmp.Compare(p.network, network), cmp.Compare(p.mac, mac))
 	})
 }
 
 // updatePorts reads the ports that have changed. A new port only adds to what the host needs, which
 // takes no look at its other ports.
 func (v *ViewCursor) updatePorts(r state.Reader) {
-	var added []ownPort
+	var added []portVersion
 	for _, id := range slices.Sorted(maps.Keys(v.newPorts)) {
-		var now ownPort
+		var now portVersion
 		if p := GetPort(r, id); p != nil && p.boundTo(v.request.HostID) {
-			now = ownPort{p, floatingAddresses(r, id)}
+			now = portVersion{p, floatingAddresses(r, id)}
 		}
-		if i, found := v.findPort(v.newPorts[id].NetworkID, v.newPorts[id].MAC); found && v.ports[i].ID == id {
-			if now.Port != nil && v.samePort(v.ports[i], now) {
-				v.ports[i] = now
+		if i, found := v.findPort(v.newPorts[id].NetworkID, v.newPorts[id].MAC); found && v.ports[i].id == id {
+			old := portVersion{v.newPorts[id], v.ports[i].floatingIPs}
+			if now.Port != nil && v.samePort(old, now) {
 				continue
 			}
-			if e := v.portEdit(v.ports[i]); e != nil {
-				e.Removed = append(e.Removed, v.hostPort(v.ports[i]))
+			if e := v.portEdit(old); e != nil {
+				e.Removed = append(e.Removed, v.hostPort(old))
 			}
 			v.ports, v.newParts = slices.Delete(v.ports, i, i+1), true
 		}
@@ -186,22 +196,27 @@ func (v *ViewCursor) updatePorts(r state.Reader) {
 	}
 	for _, p := range added { // after the removals, which may have freed their MAC addresses
 		i, _ := v.findPort(p.NetworkID, p.MAC)
-		v.ports = slices.Insert(v.ports, i, p)
 		v.needPort(r, p.Port)
+		n, _ := v.findNetwork(p.NetworkID)
+		// The strings of a port that was packed may keep all of it in memory.
+		v.ports = slices.Insert(v.ports, i, ownPort{structs.PortID(strings.Clone(string(p.ID))), v.networks[n].id,
+			strings.Clone(p.MAC), p.floatingIPs})
 		if e := v.portEdit(p); e != nil {
 			e.Added = append(e.Added, v.hostPort(p))
 		}
 	}
 }
 
-func (v *ViewCursor) hostPort(p ownPort) HostPort { return p.onHost(v.request.HostID, p.floatingIPs) }
+func (v *ViewCursor) hostPort(p portVersion) HostPort {
+	return p.onHost(v.request.HostID, p.floatingIPs)
+}
 
-func (v *ViewCursor) samePort(a, b ownPort) bool {
+func (v *ViewCursor) samePort(a, b portVersion) bool {
 	return a.NetworkID == b.NetworkID && a.listed() == b.listed() && samePort(new(v.hostPort(a)), new(v.hostPort(b)))
 }
 
 // portEdit returns the edit in which a change of the port is sent, or nil if it needs none.
-func (v *ViewCursor) portEdit(p ownPort) *Edit[HostPort] {
+func (v *ViewCursor) portEdit(p portVersion) *Edit[HostPort] {
 	i, _ := v.findNetwork(p.NetworkID)
 	n := &v.networks[i]
 	if n.sent == nil || !p.listed() {
@@ -373,8 +388,9 @@ func (v *ViewCursor) sendNetwork(r state.Reader, n *sentNetwork, host peerHost, 
 	switch edited := !e.Ports.empty() || !e.Remote.empty(); {
 	case whole || edited && !v.request.Edits:
 		network := *shared.settings
-		for i, _ := v.findPort(n.id, ""); i < len(v.ports) && v.ports[i].NetworkID == n.id; i++ {
-			network.Ports = appendIf(v.ports[i].listed(), network.Ports, v.hostPort(v.ports[i]))
+		for i, _ := v.findPort(n.id, ""); i < len(v.ports) && v.ports[i].network == n.id; i++ {
+			p := portVersion{GetPort(r, v.ports[i].id), v.ports[i].floatingIPs}
+			network.Ports = appendIf(p.listed(), network.Ports, v.hostPort(p))
 		}
 		if peers {
 			shared.loadPeers(r)

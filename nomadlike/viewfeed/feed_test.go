@@ -123,6 +123,9 @@ func TestHostsFollowTheState(t *testing.T) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				m := fsmtest.New()
+				if seed%2 == 1 {
+					m.Store.KeepDecoded(3)
+				}
 				hosts, ids := follow(t, m, 5)
 				cloud, err := networkstest.New(m, seed, "physical", ids...)
 				require.NoError(t, err)

@@ -31,12 +31,17 @@ const guestImageName = "kilonova-guest"
 // startDev creates users, flavors and an image in a new development cluster, and prints how to use
 // it. It does not change a cluster that already has them.
 func (a *agent) startDev(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
-	defer cancel()
 	r, err := a.server.Read(ctx)
+	// A large log takes long to replay.
+	for at := uint64(0); err != nil && ctx.Err() == nil && a.server.Stale().Index() > at; {
+		at = a.server.Stale().Index()
+		r, err = a.server.Read(ctx)
+	}
 	if err != nil {
 		return err
 	}
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
 	if !settings.GetClusterSettings(r).Bootstrapped {
 		if err := a.fillDev(ctx); err != nil {
 			return fmt.Errorf("cannot fill the development cluster: %w", err)

@@ -39,3 +39,12 @@ func (t *Table[T]) PutNew(tx *Txn, fill func(record any)) {
 }
 
 func (t *Table[T]) Any(r Reader) any { return t.First(r, "id") }
+
+// PutAny stores an entity in the table of its type.
+func PutAny[T any](tx *Txn, v *T) {
+	for _, table := range numbered {
+		if t, ok := table.(*Table[T]); ok {
+			t.Put(tx, v)
+		}
+	}
+}

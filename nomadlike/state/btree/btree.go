@@ -10,11 +10,12 @@ import (
 	"sync/atomic"
 )
 
-// The number of values in a leaf, and of children of another node. Only the root, and the last nodes
-// of a tree from Build, may have fewer than minItems.
+// The most children of a node, and the most values of a leaf. Leaves are small, because each new key
+// copies all keys of its leaf. Only the root, and the last nodes of a tree from Build, may be less than
+// a quarter full.
 const (
-	maxItems = 32
-	minItems = maxItems / 4
+	maxItems  = 32
+	maxValues = 16
 )
 
 // Tree maps keys to values. The zero value is an empty tree. Any number of goroutines may read a tree
@@ -43,6 +44,12 @@ func (t *Tree[V]) Clone() Tree[V] { return Tree[V]{root: t.root, len: t.len} }
 func (t *Tree[V]) Len() int { return t.len }
 
 func (n *node[V]) size() int { return len(n.values) + len(n.children) }
+
+func (n *node[V]) overfull() bool { return len(n.values) > maxValues || len(n.children) > maxItems }
+
+func (n *node[V]) underfull() bool {
+	return len(n.values) < maxValues/4 && len(n.children) < maxItems/4
+}
 
 // childFor returns the position of the child below which key belongs.
 func (n *node[V]) childFor(key string) int {
@@ -73,7 +80,7 @@ func (t *Tree[V]) Set(key string, v V) (old V) {
 	if t.beginWrite(); t.root == nil {
 		t.root = &node[V]{}
 	}
-	if t.root, old = t.set(t.root, key, v); t.root.size() > maxItems {
+	if t.root, old = t.set(t.root, key, v); t.root.overfull() {
 		t.root = t.replaceChildren(&node[V]{children: []*node[V]{t.root}}, 0, 1, t.root)
 	}
 	return old
@@ -90,7 +97,7 @@ func (t *Tree[V]) set(n *node[V], key string, v V) (_ *node[V], old V) {
 	if n.children != nil {
 		i := n.childFor(key)
 		child, old := t.set(n.children[i], key, v)
-		if child.size() > maxItems {
+		if child.overfull() {
 			return t.replaceChildren(n, i, i+1, child), old
 		}
 		return t.setChild(n, i, child), old
@@ -129,7 +136,7 @@ func (t *Tree[V]) delete(n *node[V], key string) (_ *node[V], old V) {
 	}
 	i := n.childFor(key)
 	child, old := t.delete(n.children[i], key)
-	if n = t.setChild(n, i, child); child.size() >= minItems || len(n.children) == 1 {
+	if n = t.setChild(n, i, child); !child.underfull() || len(n.children) == 1 {
 		return n, old
 	}
 	i = min(i, len(n.children)-2)
@@ -155,7 +162,7 @@ func (t *Tree[V]) setChild(n *node[V], i int, child *node[V]) *node[V] {
 // replaceChildren returns a node with child in place of the children of n from position i to before j.
 // A child that is too large is split.
 func (t *Tree[V]) replaceChildren(n *node[V], i, j int, child *node[V]) *node[V] {
-	if child.size() <= maxItems {
+	if !child.overfull() {
 		return &node[V]{keys: n.keys.replace(i, j-1), children: replace(n.children, i, j, child), owner: t.owner}
 	}
 	left, between, right := t.split(child)

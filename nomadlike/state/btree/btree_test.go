@@ -111,7 +111,7 @@ func TestAgreesWithMap(t *testing.T) {
 // Build may leave nodes with a single child at the end of each level.
 func TestBuiltTreesCanBeEmptied(t *testing.T) {
 	t.Parallel()
-	for _, n := range []int{0, 1, builtItems + 1, builtItems*builtItems + 1, builtItems*builtItems*builtItems + 1} {
+	for _, n := range []int{0, 1, builtValues + 1, builtValues*builtItems + 1, builtValues*builtItems*builtItems + 1} {
 		var all []Item[int]
 		for i := range n {
 			all = append(all, Item[int]{fmt.Sprintf("%06d", i), i + 1})

@@ -14,9 +14,11 @@ type Item[V any] struct {
 	Value V
 }
 
-// builtItems is the size of the nodes of Build. It leaves room, so that the first writes do not split
-// every node.
-const builtItems = maxItems * 7 / 8
+// The sizes of the nodes of Build leave room, so that the first writes do not split every node.
+const (
+	builtItems  = maxItems * 7 / 8
+	builtValues = maxValues * 7 / 8
+)
 
 // Build returns the tree of items. It returns false unless each key is above the one before it.
 func Build[V comparable](items []Item[V]) (Tree[V], bool) {
@@ -63,9 +65,9 @@ func build[V comparable](n int, item func(int) (string, V)) Tree[V] {
 	var level []*node[V]
 	var firsts []Key // that separate each node of the level from the one before it
 	var last Key
-	for i := 0; i < n; i += builtItems {
-		var keys [builtItems]Key
-		values := make([]V, min(builtItems, n-i))
+	for i := 0; i < n; i += builtValues {
+		var keys [builtValues]Key
+		values := make([]V, min(builtValues, n-i))
 		for j := range values {
 			keys[j].suffix, values[j] = item(i + j)
 		}

@@ -283,9 +283,6 @@ func (a *agent) newServer() error {
 	cfg.DeadServerAfter, cfg.RootKeyFile = s.DeadServerAfter, a.config.RootKeyFile()
 	cfg.MemberFile = filepath.Join(a.config.DataDir, "cluster-member")
 	cfg.ManualEvacuation, cfg.MaxHeartbeats = !s.AutoEvacuate, s.MaxHeartbeatsPerSecond
-	if a.gc != nil {
-		cfg.BeforeRestore = a.gc.Pause
-	}
 	if cfg.Fences, err = fenceDevices(s.Fences); err != nil {
 		return err
 	}

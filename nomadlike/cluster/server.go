@@ -105,8 +105,6 @@ type Config struct {
 	ManualEvacuation bool
 	// Fences has the fence agents of hosts.
 	Fences fence.Devices
-	// BeforeRestore is that of consensus.Config.
-	BeforeRestore func() (after func())
 	// Duties are additional jobs of the leader. They start after its own.
 	Duties []Duty
 	Raft   consensus.Tuning
@@ -196,7 +194,7 @@ func NewServer(cfg Config, r *rpc.Server, pool *rpc.Pool) (*Server, error) {
 		return nil, fmt.Errorf("cluster: advertised RPC address: %w", err)
 	}
 	s.node, err = consensus.New(consensus.Config{ID: cfg.ID, DataDir: cfg.DataDir, Layer: r.RaftLayer(pool, addr),
-		Store: s.store, RootKeyFile: cfg.RootKeyFile, BeforeRestore: cfg.BeforeRestore,
+		Store: s.store, RootKeyFile: cfg.RootKeyFile,
 		Logger: cfg.Logger, Tuning: cfg.Raft, OnRestore: s.restored, OnCheckpoint: s.checks.add})
 	if err != nil {
 		return nil, err

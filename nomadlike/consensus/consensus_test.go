@@ -129,12 +129,11 @@ func TestRestart(t *testing.T) {
 			shut(t, n)
 
 			again, restored := config("a", listen(t)), uint64(0)
-			again.DataDir, again.OnRestore = cfg.DataDir, func(index uint64) { restored = index }
-			paused := 0
-			again.BeforeRestore = func() func() { return func() { paused++ } }
+			restores := 0
+			again.DataDir, again.OnRestore = cfg.DataDir, func(index uint64) { restored, restores = index, restores+1 }
 			n, err := New(again)
 			require.NoError(t, err)
-			require.Equal(t, snapshot, paused == 1, "a snapshot must be restored once")
+			require.Equal(t, snapshot, restores == 1, "a snapshot must be restored once")
 			defer shut(t, n)
 			require.True(t, n.HasState())
 			require.Equal(t, snapshot, restored != 0, "OnRestore must be called for snapshots only")

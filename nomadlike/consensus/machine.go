@@ -14,19 +14,17 @@ import (
 
 // machine implements raft.BatchingFSM on a state.Store. Raft calls it from one goroutine.
 type machine struct {
-	store         *state.Store
-	logger        hclog.Logger
-	beforeRestore func() (after func())
-	onRestore     func(uint64)
-	onCheckpoint  func(state.Reader)
-	growth        growthMeter
+	store        *state.Store
+	logger       hclog.Logger
+	onRestore    func(uint64)
+	onCheckpoint func(state.Reader)
+	growth       growthMeter
 	// pace, if set, wraps the writer of a snapshot.
 	pace func(io.Writer) io.Writer
 }
 
 func newMachine(cfg Config) *machine {
-	return &machine{store: cfg.Store, logger: cfg.Logger, beforeRestore: cfg.BeforeRestore, onRestore: cfg.OnRestore,
-		onCheckpoint: cfg.OnCheckpoint}
+	return &machine{store: cfg.Store, logger: cfg.Logger, onRestore: cfg.OnRestore, onCheckpoint: cfg.OnCheckpoint}
 }
 
 // commandsPerTxn is the number of commands after which a transaction takes no further entry. A
@@ -81,9 +79,6 @@ func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 // Restore replaces the whole state with that of a snapshot.
 func (m *machine) Restore(rc io.ReadCloser) error {
 	defer rc.Close()
-	if m.beforeRestore != nil {
-		defer m.beforeRestore()()
-	}
 	r := &watchedReader{Reader: rc}
 	if err := m.store.Restore(r); err != nil {
 		return err

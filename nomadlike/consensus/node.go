@@ -33,9 +33,6 @@ type Config struct {
 	Logger  hclog.Logger
 	// RootKeyFile has the key that encrypts the files, and is created if needed; "" encrypts nothing.
 	RootKeyFile string
-	// BeforeRestore, if set, is called before a snapshot is read into the state. Its result is called
-	// afterwards, also after an error.
-	BeforeRestore func() (after func())
 	// OnRestore, if set, is called with the new index after a snapshot has replaced the state.
 	OnRestore func(index uint64)
 	// OnCheckpoint, if set, gets the state at each fsm.Checkpoint. It must not block.

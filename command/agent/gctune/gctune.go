@@ -21,7 +21,6 @@ const (
 	minHeap = 4 << 20
 	// unchanged is a value of a setting that the tuner leaves to the runtime.
 	unchanged = math.MinInt32
-	off       = -1
 )
 
 // Options are the operator's settings. GOGC and GOMEMLIMIT in the environment override them.
@@ -32,35 +31,24 @@ type Options struct {
 
 // heap has the runtime's figures, in bytes.
 type heap struct {
-	live      int64 // as of the last collection
-	roots     int64 // stacks and globals, which count for the percentage
-	allocated int64 // live and garbage
-	overhead  int64 // all else that counts for the limit and that no collection frees
+	live     int64 // as of the last collection
+	roots    int64 // stacks and globals, which count for the percentage
+	overhead int64 // all else that counts for the limit and that no collection frees
 }
 
 // policy computes the runtime's settings.
 type policy struct {
 	Options
 	envPercent, envLimit bool
-	restores             int // that are running
-	// restored is the size of the heap after a restore, until the next collection. The runtime still
-	// has the live size from before the restore, and would collect while the log is replayed.
-	restored int64
 }
 
 func (p policy) percent(h heap) int {
-	switch {
-	case p.envPercent:
+	if p.envPercent {
 		return unchanged
-	case p.restores > 0 && (p.Limit > 0 || p.envLimit):
-		return off
 	}
 	var garbage int64
 	if p.Percent == 0 {
 		garbage = minGarbage
-	}
-	if p.restored > 0 {
-		garbage = max(garbage, p.restored+p.restored/4-h.live)
 	}
 	return max(cmp.Or(p.Percent, 100), int(100*garbage/max(h.live+h.roots, minHeap)))
 }
@@ -107,31 +95,21 @@ func (t *Tuner) Stop() {
 	debug.SetMemoryLimit(t.oldLimit)
 }
 
-// Pause stops collections below the memory limit until resume is called. It is for the restore of
-// a snapshot, most of whose allocations stay live. Without a known limit, collections continue.
-func (t *Tuner) Pause() (resume func()) {
-	t.update(func(p *policy, _ heap) { p.restores++ })
-	return func() {
-		t.update(func(p *policy, h heap) { p.restores, p.restored = p.restores-1, h.allocated })
-	}
-}
-
 // collected adapts the settings, and arranges to be called after the next collection.
 func (t *Tuner) collected() {
-	if t.update(func(p *policy, _ heap) { p.restored = 0 }) {
+	if t.update() {
 		runtime.AddCleanup(new(*byte), (*Tuner).collected, t) // with a pointer, it shares no allocation
 	}
 }
 
-// update changes the policy and applies it. It returns false after Stop.
-func (t *Tuner) update(change func(*policy, heap)) bool {
+// update applies the policy. It returns false after Stop.
+func (t *Tuner) update() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.stopped {
 		return false
 	}
 	h := readHeap()
-	change(&t.policy, h)
 	if limit := t.policy.limit(h); limit != unchanged {
 		debug.SetMemoryLimit(limit)
 		if limit > t.policy.Limit && !t.exceeded {
@@ -147,8 +125,7 @@ func (t *Tuner) update(change func(*policy, heap)) bool {
 }
 
 func readHeap() heap {
-	h := heap{live: read("/gc/heap/live:bytes"), roots: read("/gc/scan/stack:bytes") + read("/gc/scan/globals:bytes"),
-		allocated: read("/memory/classes/heap/objects:bytes")}
+	h := heap{live: read("/gc/heap/live:bytes"), roots: read("/gc/scan/stack:bytes") + read("/gc/scan/globals:bytes")}
 	for _, class := range []string{"heap/stacks", "heap/unused", "metadata/mspan/inuse", "metadata/other", "other"} {
 		h.overhead += read("/memory/classes/" + class + ":bytes")
 	}

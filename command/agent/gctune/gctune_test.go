@@ -23,15 +23,12 @@ func TestPolicy(t *testing.T) {
 		percent int
 		limit   int64
 	}{
-		"small heap":         {policy{Options: limited}, 32 * mib, 800, 16 * gib},
-		"large heap":         {policy{Options: limited}, 5 * gib, 100, 16 * gib},
-		"near the limit":     {policy{Options: limited}, 15 * gib, 100, 18 * gib},
-		"percentage set":     {policy{Options: Options{Percent: 50}}, 32 * mib, 50, unchanged},
-		"restore":            {policy{Options: limited, restores: 1}, gib, off, 16 * gib},
-		"restore, no limit":  {policy{restores: 1}, gib, 100, unchanged},
-		"after a restore":    {policy{Options: limited, restored: 8 * gib}, gib, 900, 16 * gib},
-		"GOGC, in a restore": {policy{Options: limited, envPercent: true, restores: 1}, gib, unchanged, 16 * gib},
-		"GOMEMLIMIT":         {policy{Options: limited, envLimit: true}, 15 * gib, 100, unchanged},
+		"small heap":     {policy{Options: limited}, 32 * mib, 800, 16 * gib},
+		"large heap":     {policy{Options: limited}, 5 * gib, 100, 16 * gib},
+		"near the limit": {policy{Options: limited}, 15 * gib, 100, 18 * gib},
+		"percentage set": {policy{Options: Options{Percent: 50}}, 32 * mib, 50, unchanged},
+		"GOGC":           {policy{Options: limited, envPercent: true}, gib, unchanged, 16 * gib},
+		"GOMEMLIMIT":     {policy{Options: limited, envLimit: true}, 15 * gib, 100, unchanged},
 	} {
 		require.Equal(t, c.percent, c.policy.percent(heap{live: c.live}), name)
 		require.Equal(t, c.limit, c.policy.limit(heap{live: c.live}), name)
@@ -64,11 +61,7 @@ func TestTunerFollowsTheHeap(t *testing.T) {
 	require.Greater(t, percent(), int64(1000))
 	require.EqualValues(t, 4*gib, read("/gc/gomemlimit:bytes"))
 
-	resume := tuner.Pause()
-	require.EqualValues(t, off, percent())
 	state := make([]byte, 300*mib)
-	resume()
-	require.Greater(t, read("/gc/heap/goal:bytes"), int64(len(state)))
 	require.Eventually(t, func() bool { runtime.GC(); return percent() == 100 }, testwait.Timeout, time.Millisecond)
 	runtime.KeepAlive(state)
 	require.Eventually(t, func() bool { runtime.GC(); return percent() > 1000 }, testwait.Timeout, time.Millisecond)

@@ -168,15 +168,25 @@ func (d *Decoder) fields(l *layout, v reflect.Value, depth int) {
 	n := d.length(&mapCodes)
 	for i := 0; i < len(l.fields) && n > 0; i++ {
 		f := &l.fields[i]
-		if len(d.in) < len(f.key) || string(d.in[:len(f.key)]) != f.key {
+		if !d.skip(f.key) {
 			continue
 		}
-		d.in, n = d.in[len(f.key):], n-1
-		d.field(f, v, depth)
+		if n--; f.form == byLibrary || f.form == asStruct || !d.skip(f.zero) {
+			d.field(f, v, depth)
+		}
 	}
 	if n > 0 {
 		d.fail()
 	}
+}
+
+// skip consumes the given bytes, if they come next.
+func (d *Decoder) skip(encoded string) bool {
+	if len(d.in) < len(encoded) || d.in[0] != encoded[0] || string(d.in[:len(encoded)]) != encoded {
+		return false
+	}
+	d.in = d.in[len(encoded):]
+	return true
 }
 
 func (d *Decoder) field(f *field, of reflect.Value, depth int) {

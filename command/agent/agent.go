@@ -42,7 +42,6 @@ type agent struct {
 	ui     cli.Ui
 	logger hclog.InterceptLogger
 	lock   *os.File
-	gc     *gctune.Tuner // nil on a pure client, which keeps Go's defaults
 
 	tls     *rpc.TLS // nil without TLS on RPC
 	rpc     *rpc.Server
@@ -81,8 +80,8 @@ type agent struct {
 func Run(ctx context.Context, c *config.Config, reload <-chan *config.Config, ui cli.Ui) int {
 	a := newAgent(c, ui, os.Stderr)
 	if s := c.Server; s.Enabled {
-		a.gc = gctune.Start(gctune.Options{Percent: s.GCPercent, Limit: int64(s.MemoryLimitMiB) << 20}, a.logger)
-		defer a.gc.Stop()
+		gc := gctune.Start(gctune.Options{Percent: s.GCPercent, Limit: int64(s.MemoryLimitMiB) << 20}, a.logger)
+		defer gc.Stop()
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -167,14 +167,17 @@ func (u *cacheUpdate) members(old, now *Port) {
 		slices.Equal(old.AddressPairs, now.AddressPairs) {
 		return
 	}
-	each(func(p *Port) {
+	for i, p := range []*Port{old, now} {
+		if p == nil {
+			continue
+		}
 		for _, id := range p.Groups {
 			if g := u.groups[id]; g != nil && g.loaded {
-				g.edit(p.appendSources(nil), p == now)
+				g.edit(p.appendSources(nil), i == 1)
 				g.cursors.peersChanged(updated)
 			}
 		}
-	})(old, now)
+	}
 }
 
 func (u *cacheUpdate) network(id structs.NetworkID) {

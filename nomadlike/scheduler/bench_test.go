@@ -92,6 +92,15 @@ func BenchmarkPickAggregates10000(b *testing.B) {
 	}
 }
 
+// BenchmarkPickMove10000 measures a placement whose survey is not kept.
+func BenchmarkPickMove10000(b *testing.B) {
+	s, r := bigWorld(10000).scheduler(b, nil), benchRequest(0)
+	r.Move = &Move{Source: hostNo(0).ID}
+	for b.Loop() {
+		s.Place([]Request{r})
+	}
+}
+
 // benchRefresh measures the update of the cache after the usage of one host has changed.
 func benchRefresh(b *testing.B, hosts int) {
 	w, cache := bigWorld(hosts), NewCache()

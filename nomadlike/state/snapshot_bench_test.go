@@ -50,7 +50,8 @@ func putBuilt(tx *state.Txn, n int) {
 		FixedIPs: []networks.FixedIP{{SubnetID: idOf[structs.SubnetID]("subnet", n%5000),
 			Address: netip.AddrFrom4([4]byte{10, 0, 0, byte(n / 5000)})}},
 		Groups:      []structs.SecurityGroupID{idOf[structs.SecurityGroupID]("group", n%5000)},
-		DeviceOwner: "compute:nova", Status: networks.PortActive, Binding: networks.Binding{HostID: host, Host: hostName}})
+		DeviceOwner: "compute:nova", Status: networks.PortActive,
+		Binding: networks.Binding{HostID: host, Host: hostName}})
 	state.PutAny(tx, &volumes.Volume{ProjectID: project, UserID: user, Status: volumes.InUse, Zone: "nova",
 		CreatedAt: at, UpdatedAt: at, Layout: volumes.Layout{ID: volume,
 			Store: "fake", Engine: host, Hosts: []structs.HostID{host}, Copies: []volumes.Copy{{HostID: host}}}})

@@ -67,7 +67,8 @@ func InstancesByID(r state.Reader, from structs.InstanceID) iter.Seq[*Instance] 
 
 // AllInstancesFrom is AllInstances that begins at the place of an instance.
 func AllInstancesFrom(r state.Reader, i *Instance) iter.Seq[*Instance] {
-	return instanceTable.ScanFrom(r, "live", string(i.ProjectID), state.NewestFirst(i.CreatedAt), string(i.ID))
+	return instanceTable.ScanFrom(r, "live", string(i.ProjectID), state.NewestFirst(i.CreatedAt),
+		instanceTable.IDComponent(string(i.ID)))
 }
 
 // SortedByProject returns instances in the order of AllInstances.

@@ -221,7 +221,7 @@ func PortsFrom(r state.Reader, p structs.ProjectID, id structs.PortID) iter.Seq[
 	if p == "" {
 		return portTable.ScanFrom(r, "id", string(id))
 	}
-	return portTable.ScanWithin(r, "project", []string{string(p)}, string(id))
+	return portTable.ScanWithin(r, "project", []string{string(p)}, portTable.IDComponent(string(id)))
 }
 
 // NetworkPorts iterates over the ports of a network by MAC address.

@@ -15,12 +15,15 @@ import (
 // Keys returns the components of an entity's key, or nil if the entity is not in the index. In the
 // stored key, a zero byte follows each component. So a scan for the first components does not find
 // keys that merely begin with the same letters. Entities with equal keys are sorted by their ids.
+// Either all keys of an index have no components, or none.
 type Index[T any] struct {
 	Name string
 	Keys func(*T) []string
 	// Lists returns several keys of an entity, and replaces Keys. A scan returns an entity once for
 	// each of its keys that match.
 	Lists func(*T) [][]string
+
+	compacts bool // the table is packed
 }
 
 // NewIndex returns an index for NewTable.
@@ -58,10 +61,10 @@ func (x *Index[T]) update(tree *entries, id string, old, now *T) {
 		return
 	}
 	for _, key := range before {
-		tree.Delete(entryOf(key, id))
+		tree.Delete(x.entryOf(key, id))
 	}
 	for _, key := range after {
-		tree.Set(entryOf(key, id), struct{}{})
+		tree.Set(x.entryOf(key, id), struct{}{})
 	}
 }
 
@@ -69,7 +72,7 @@ func (x *Index[T]) update(tree *entries, id string, old, now *T) {
 func (x *Index[T]) appendEntries(all []string, id string, v *T) []string {
 	var buffer [1][]string
 	for _, key := range x.keysOf(v, &buffer) {
-		all = append(all, entryOf(key, id))
+		all = append(all, x.entryOf(key, id))
 	}
 	return all
 }
@@ -79,20 +82,15 @@ func (x *Index[T]) appendEntries(all []string, id string, v *T) []string {
 const entryEnd = 4
 
 // entryOf returns the stored key for an entity in an index: its key, its id, and the length of the id.
-func entryOf(key []string, id string) string {
-	size := len(key) + len(id) + entryEnd
+func (x *Index[T]) entryOf(key []string, id string) string {
+	entry := make([]byte, 0, 160)
 	for _, component := range key {
-		size += len(component)
+		entry = append(append(entry, component...), 0)
 	}
-	var b strings.Builder
-	b.Grow(size)
-	for _, component := range key {
-		b.WriteString(component)
-		b.WriteByte(0)
+	if x.compacts && len(key) > 0 {
+		entry = appendCompact(make([]byte, 0, 160), entry)
 	}
-	b.WriteString(id)
-	b.Write([]byte{0, byte(len(id) >> 16), byte(len(id) >> 8), byte(len(id))})
-	return b.String()
+	return string(append(append(entry, id...), 0, byte(len(id)>>16), byte(len(id)>>8), byte(len(id))))
 }
 
 // idIn returns the id of a key from entryOf.
@@ -106,11 +104,14 @@ func idIn(entry btree.Key) string {
 func join(components []string) string { return strings.Join(components, "\x00") }
 
 // beginningWith returns the range of the keys that begin with the given components.
-func beginningWith(prefix []string) btree.Range {
+func (t *Table[T]) beginningWith(prefix []string) btree.Range {
 	if len(prefix) == 0 {
 		return btree.Range{}
 	}
 	from := join(prefix)
+	if t.packs {
+		return btree.Range{From: compact(from), To: compact(from + "\x01")}
+	}
 	return btree.Range{From: from, To: from + "\x01"}
 }
 

@@ -165,7 +165,7 @@ func (t *Table[T]) decodePart(p *part[T], values [][]byte, pack bool) error {
 		if err := msgpack.Decode(value, v); err != nil {
 			return err
 		}
-		id := join(t.id(v))
+		id := t.stored(t.id(v))
 		for i := range t.indexes {
 			p.entries[i] = t.indexes[i].appendEntries(p.entries[i], id, v)
 		}

@@ -13,6 +13,9 @@ const defaultDecoded = 20_000
 // copy. Which entities are packed differs between servers, and has no effect on any result.
 func (t *Table[T]) Packed() *Table[T] {
 	t.packs = true
+	for i := range t.indexes {
+		t.indexes[i].compacts = true
+	}
 	return t
 }
 

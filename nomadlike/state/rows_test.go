@@ -54,6 +54,8 @@ func (m model) check(t *testing.T, r Reader, word, id string) {
 	require.Equal(t, m.where(func(v *item) bool { return v.ID >= id }), slices.Collect(itemTable.ScanFrom(r, "id", id)))
 	inGroup := m.where(func(v *item) bool { return v.Group == word && word != "" })
 	require.Equal(t, inGroup, slices.Collect(itemTable.Scan(r, "group", word)))
+	require.Equal(t, m.where(func(v *item) bool { return slices.Contains(inGroup, v) && v.ID >= id }),
+		slices.Collect(itemTable.ScanWithin(r, "group", []string{word}, itemTable.IDComponent(id))))
 	require.Len(t, inGroup, itemTable.Count(r, "group", word))
 	require.Equal(t, m.where(func(v *item) bool { return slices.Contains(v.Tags, word) }),
 		slices.Collect(itemTable.Scan(r, "tag", word)))

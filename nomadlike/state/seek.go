@@ -6,10 +6,10 @@ import (
 )
 
 // ScanWithin is Scan that begins at the first key whose components after the prefix are not below from.
-// The id of an entity counts as the last component of its key.
+// The id of an entity counts as the last component of its key; see IDComponent.
 func (t *Table[T]) ScanWithin(r Reader, index string, prefix []string, from ...string) iter.Seq[*T] {
-	keys := beginningWith(prefix)
-	keys.From = join(slices.Concat(prefix, from))
+	keys := t.beginningWith(prefix)
+	keys.From = t.stored(slices.Concat(prefix, from))
 	return func(yield func(*T) bool) { t.scan(r.view(), index, keys, yield) }
 }
 

@@ -105,7 +105,7 @@ func (t *Table[T]) Len(r Reader) int {
 
 // Get returns the entity with the given id, or nil.
 func (t *Table[T]) Get(r Reader, id ...string) *T {
-	m, key := r.view(), join(id)
+	m, key := r.view(), t.stored(id)
 	m.watchRow(t.number, key)
 	if c := t.in(m); c != nil {
 		return c.rows.get(key)
@@ -120,19 +120,19 @@ func (t *Table[T]) All(r Reader) iter.Seq[*T] { return t.Scan(r, "id") }
 // order of the keys. The index "id" is that of the ids. In a transaction, a scan does not see the
 // writes that are made while it runs.
 func (t *Table[T]) Scan(r Reader, index string, prefix ...string) iter.Seq[*T] {
-	keys := beginningWith(prefix)
+	keys := t.beginningWith(prefix)
 	return func(yield func(*T) bool) { t.scan(r.view(), index, keys, yield) }
 }
 
 // ScanFrom iterates over an index from the first key that is not below from.
 func (t *Table[T]) ScanFrom(r Reader, index string, from ...string) iter.Seq[*T] {
-	keys := btree.Range{From: join(from)}
+	keys := btree.Range{From: t.stored(from)}
 	return func(yield func(*T) bool) { t.scan(r.view(), index, keys, yield) }
 }
 
 // First returns the first entity of Scan, or nil.
 func (t *Table[T]) First(r Reader, index string, prefix ...string) (first *T) {
-	t.scan(r.view(), index, beginningWith(prefix), func(v *T) bool {
+	t.scan(r.view(), index, t.beginningWith(prefix), func(v *T) bool {
 		first = v
 		return false
 	})
@@ -145,7 +145,7 @@ func (t *Table[T]) Count(r Reader, index string, prefix ...string) int {
 	m := r.view()
 	m.watchTable(t.number)
 	if c := t.in(m); c != nil {
-		return c.indexes[t.position(index)].Count(beginningWith(prefix))
+		return c.indexes[t.position(index)].Count(t.beginningWith(prefix))
 	}
 	return 0
 }
@@ -183,7 +183,7 @@ func (t *Table[T]) scan(m *view, index string, keys btree.Range, yield func(*T) 
 func (t *Table[T]) Put(tx *Txn, v *T) {
 	m, change := any(v).(entity).GetMeta(), Change{Table: t.name, After: v}
 	created := tx.now.index
-	if old := t.write(tx, join(t.id(v)), v); old != nil {
+	if old := t.write(tx, t.stored(t.id(v)), v); old != nil {
 		change.Before, created = old, any(old).(entity).GetMeta().CreateIndex
 	}
 	m.CreateIndex, m.ModifyIndex = created, tx.now.index
@@ -195,16 +195,16 @@ func (t *Table[T]) Delete(tx *Txn, id ...string) *T {
 	if t.Get(tx, id...) == nil {
 		return nil
 	}
-	old := t.write(tx, join(id), nil)
+	old := t.write(tx, t.stored(id), nil)
 	tx.journal = append(tx.journal, Change{Table: t.name, Before: old})
 	return old
 }
 
 func (t *Table[T]) undo(tx *Txn, c Change) {
 	if old, ok := c.Before.(*T); ok {
-		t.write(tx, join(t.id(old)), old)
+		t.write(tx, t.stored(t.id(old)), old)
 	} else {
-		t.write(tx, join(t.id(c.After.(*T))), nil)
+		t.write(tx, t.stored(t.id(c.After.(*T))), nil)
 	}
 }
 

@@ -1,0 +1,54 @@
+package state
+
+// uuidForm has an x for each digit of a UUID.
+const uuidForm = "xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx"
+
+// compact returns a form of a key that sorts like the key, and in which a UUID at the beginning takes 17
+// bytes. Most of the memory of a packed table's indexes would otherwise go to UUIDs.
+//
+// The form begins with the 16 bytes of the nearest UUID. One byte then says on which side of that UUID the
+// key lies, and after how many characters it departs from the form of a UUID: the sooner, the farther
+// away. The rest of the key follows.
+func compact(key string) string { return string(appendCompact(make([]byte, 0, 128), key)) }
+
+func appendCompact[K string | []byte](b []byte, key K) []byte {
+	var out [17]byte
+	digits, at := 0, 0
+	add := func(value byte) {
+		out[digits/2] |= value << (4 - digits%2*4)
+		digits++
+	}
+	for ; at < min(len(key), len(uuidForm)); at++ {
+		if value := digitValues[key[at]]; uuidForm[at] == 'x' && value > 0 {
+			add(value - 1)
+		} else if uuidForm[at] != '-' || key[at] != '-' {
+			break
+		}
+	}
+	out[16] = byte(at)
+	// The lowest character of the form is '-' or '0'.
+	if at < min(len(key), len(uuidForm)) && key[at] > min(uuidForm[at], '0'-1) {
+		if uuidForm[at] == 'x' && key[at] < 'a' {
+			add(9)
+		}
+		for digits < 32 {
+			add(0xf)
+		}
+		out[16] = byte(2*len(uuidForm) - at)
+	}
+	return append(append(b, out[:]...), key[at:]...)
+}
+
+// digitValues has one more than the value of each lower-case hexadecimal digit.
+var digitValues = [256]byte{'0': 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 'a': 11, 12, 13, 14, 15, 16}
+
+// stored returns an id or a key as the table's trees have it.
+func (t *Table[T]) stored(components []string) string {
+	if t.packs {
+		return compact(join(components))
+	}
+	return join(components)
+}
+
+// IDComponent returns an id as the component that follows all those of a key, for ScanFrom and ScanWithin.
+func (t *Table[T]) IDComponent(id string) string { return t.stored([]string{id}) }

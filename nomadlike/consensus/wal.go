@@ -95,7 +95,14 @@ func (l *walLogs) StoreLogs(es []*raft.Log) error {
 
 // DeleteRange removes entries from the start or from the end of the log.
 func (l *walLogs) DeleteRange(from, to uint64) error {
-	return l.write(func() error { return l.deleteRange(from, to) })
+	return l.write(func() error {
+		// After a failed write, the file may have entries beyond the end that Raft knows.
+		if first, err := l.wal.FirstIndex(); err == nil && from > first {
+			last, _ := l.wal.LastIndex()
+			to = max(to, last)
+		}
+		return l.deleteRange(from, to)
+	})
 }
 
 func (l *walLogs) deleteRange(from, to uint64) error {

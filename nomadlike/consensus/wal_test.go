@@ -330,3 +330,22 @@ func BenchmarkLogStore(b *testing.B) {
 		}
 	}
 }
+
+// A write whose sync has failed may have reached the file. A new leader then replaces the entry before it.
+func TestWALRemovesItsEndAfterAFailedWrite(t *testing.T) {
+	t.Parallel()
+	bolt, err := raftboltdb.NewBoltStore(filepath.Join(t.TempDir(), "raft.db"))
+	require.NoError(t, err)
+	defer bolt.Close()
+	l, err := openWAL(t.TempDir(), bolt, 1<<16, hclog.NewNullLogger())
+	require.NoError(t, err)
+	defer l.Close()
+	for index := range uint64(11) {
+		require.NoError(t, l.StoreLog(&raft.Log{Index: index + 1, Term: 2}))
+	}
+	l.failed = true
+	require.NoError(t, l.DeleteRange(10, 10))
+	last, err := l.LastIndex()
+	require.NoError(t, err)
+	require.EqualValues(t, 9, last)
+}

@@ -125,7 +125,7 @@ func proposeMetrics(ctx context.Context, p fsm.Proposer, hosts []instances.HostM
 }
 
 // beatReports collects the changes that heartbeats cause in a large cluster. The leader writes them
-// once a second. A later heartbeat repeats a change that is lost.
+// once a second. A later heartbeat repeats a lost status, or brings newer metrics.
 type beatReports struct {
 	mu       sync.Mutex
 	suspects map[structs.HostID]*instances.Host // as they were at their heartbeats

@@ -23,7 +23,7 @@ const (
 	// that is renewed automatically, it is at most a third of its lifetime.
 	warnBefore = 30 * 24 * time.Hour
 	// reportAge is how long the metric keeps a host that has turned to another server, or is gone.
-	reportAge = 6 * syncPeriod
+	reportAge = 2 * longestSyncPeriod
 )
 
 var metricExpiry = prometheus.NewDesc("kilonova_certificate_expiry_timestamp_seconds",

@@ -37,15 +37,21 @@ func (h *history[T]) end() int { return h.first + len(h.edits) }
 
 // since returns the sum of the edits from a position, which must not be below h.first.
 func (h *history[T]) since(position int) (e Edit[T]) {
-	for _, edit := range h.edits[position-h.first:] {
-		same, opposite := &e.Added, &e.Removed
-		if !edit.added {
-			same, opposite = opposite, same
-		}
-		if i := slices.Index(*opposite, edit.value); i >= 0 {
-			*opposite = slices.Delete(*opposite, i, i+1)
+	edits := h.edits[position-h.first:]
+	sums := map[T]int{}
+	for _, edit := range edits {
+		if edit.added {
+			sums[edit.value]++
 		} else {
-			*same = append(*same, edit.value)
+			sums[edit.value]--
+		}
+	}
+	for _, edit := range edits {
+		switch v := edit.value; {
+		case sums[v] > 0:
+			e.Added, sums[v] = append(e.Added, v), sums[v]-1
+		case sums[v] < 0:
+			e.Removed, sums[v] = append(e.Removed, v), sums[v]+1
 		}
 	}
 	return e

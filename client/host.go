@@ -58,6 +58,10 @@ type Host struct {
 	reconcile   bool // a reconciliation is needed
 	periodic    bool // the period of reconciliations has passed
 	reconciling bool
+
+	// unrecordedMachines says that the last reconciliation found guests whose Machine the state lacks.
+	// Only reconcileLoop uses it.
+	unrecordedMachines bool
 }
 
 func newHost(c *Client, cfg HostConfig) *Host {

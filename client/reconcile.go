@@ -76,7 +76,8 @@ func (h *Host) doReconcile(ctx context.Context, routine bool) error {
 	h.noteBoot(found)
 	missing := h.missingImages(ctx)
 	req := &instances.HostReconcileRequest{HostID: h.cfg.ID, Epoch: h.currentEpoch(),
-		Brief: routine && len(missing) == 0 && !h.hasStoppedGuests() && !h.runner.MayHaveFrozenGuests()}
+		Brief: routine && len(missing) == 0 && !h.hasStoppedGuests() && !h.runner.MayHaveFrozenGuests() &&
+			!h.unrecordedMachines}
 	byID := map[structs.InstanceID]*driver.InstanceStatus{}
 	for _, st := range found {
 		id := structs.InstanceID(st.InstanceID)
@@ -111,8 +112,13 @@ func (h *Host) doReconcile(ctx context.Context, routine bool) error {
 		errs = append(errs, h.destroyLeftover(ctx, g, tasks[g.InstanceID]))
 	}
 	h.restoreImages(missing, resp.Instances)
+	h.unrecordedMachines = false
 	for _, w := range resp.Instances {
-		errs = append(errs, h.reconcileOne(ctx, w, byID[w.Instance.ID], tasks[w.Instance.ID]))
+		st := byID[w.Instance.ID]
+		if st != nil && !w.Instance.HasMachine(runner.MachineOf(st)) {
+			h.unrecordedMachines = true
+		}
+		errs = append(errs, h.reconcileOne(ctx, w, st, tasks[w.Instance.ID]))
 	}
 	errs = append(errs, h.reportStopped(ctx, resp.Instances), h.recordBoot())
 	return errors.Join(errs...)

@@ -16,10 +16,12 @@ const (
 	defaultEntries  = 8192
 	defaultInterval = 2 * time.Minute
 	// logShare is the inverse of the share of a snapshot's size that the log must reach before the
-	// next one. A byte of log takes four times as long to replay as a byte of snapshot to encode, so
-	// a restart replays for about two thirds of the time that a snapshot costs.
-	logShare = 6
-	// replayBytes of log take six seconds to replay. They end the wait for defaultInterval.
+	// next one. It trades the time of a replay against the cost of snapshots under load. After
+	// quietInterval, quietLogShare is enough, so that a cluster under less load restarts sooner.
+	logShare      = 6
+	quietLogShare = 50
+	quietInterval = 10 * time.Minute
+	// replayBytes of log take about twenty seconds to replay. They end the wait for defaultInterval.
 	replayBytes = 256 << 20
 
 	defaultTrailing = 10240
@@ -40,8 +42,8 @@ type growth struct {
 // servers of a cluster write theirs at different times.
 func (g growth) due(passed time.Duration, early float64) bool {
 	bytes := int64(float64(g.bytes) / early)
-	return bytes >= g.snapshotBytes/logShare &&
-		(bytes >= replayBytes || g.entries >= defaultEntries && passed >= defaultInterval)
+	large := bytes >= g.snapshotBytes/logShare || bytes >= g.snapshotBytes/quietLogShare && passed >= quietInterval
+	return large && (bytes >= replayBytes || g.entries >= defaultEntries && passed >= defaultInterval)
 }
 
 // trailing returns the number of entries to keep before a snapshot: those that are a quarter of its

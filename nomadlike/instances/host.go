@@ -255,6 +255,7 @@ var (
 			}
 			return keys
 		}),
+		state.NewIndex("project", func(v *Claim) []string { return []string{string(v.ProjectID)} }),
 		state.NewIndex("host", func(v *Claim) []string { return []string{string(v.HostID)} })).Packed()
 )
 
@@ -300,6 +301,11 @@ func ClaimsWithExtras(r state.Reader, id structs.ProviderID) iter.Seq[*Claim] {
 
 // AllClaims iterates over every claim.
 func AllClaims(r state.Reader) iter.Seq[*Claim] { return claimTable.All(r) }
+
+// ClaimsOfProject iterates over the claims of a project's instances.
+func ClaimsOfProject(r state.Reader, p structs.ProjectID) iter.Seq[*Claim] {
+	return claimTable.Scan(r, "project", string(p))
+}
 
 // ChangedHosts returns the changes of hosts since f has seen them; see state.Table.Changes.
 func ChangedHosts(r state.Reader, f *state.Follower[Host]) iter.Seq2[*Host, *Host] {

@@ -146,13 +146,11 @@ func ConsumersOfProvider(r state.Reader, id structs.ProviderID) []*Consumer {
 }
 
 // ConsumersOfProject returns the consumers of a project. An instance is listed once for each of its
-// claims. It reads all claims.
+// claims.
 func ConsumersOfProject(r state.Reader, id structs.ProjectID) []*Consumer {
 	out := slices.Collect(consumerTable.Scan(r, "project", string(id)))
-	for c := range instances.AllClaims(r) {
-		if c.ProjectID == id {
-			out = append(out, consumerOf(r, c))
-		}
+	for c := range instances.ClaimsOfProject(r, id) {
+		out = append(out, consumerOf(r, c))
 	}
 	return out
 }

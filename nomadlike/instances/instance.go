@@ -350,6 +350,12 @@ var instanceTable = state.NewTable("instances", func(v *Instance) []string { ret
 		}
 		return []string{string(v.HostID)}
 	}),
+	state.NewIndex("hostless", func(v *Instance) []string {
+		if v.HostID != "" || v.Deleted() {
+			return nil
+		}
+		return []string{}
+	}),
 	state.NewIndex("group", func(v *Instance) []string {
 		if v.ServerGroupID == "" || v.Deleted() {
 			return nil

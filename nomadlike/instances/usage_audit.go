@@ -1,6 +1,7 @@
 package instances
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"slices"
@@ -239,16 +240,27 @@ var UsageAuditWrite = fsm.Register(29, "usage-audit", func(tx *state.Txn, r *Usa
 })
 
 // auditedOn iterates over the instances that are not deleted and belong to the audit of a host. The host ""
-// has those without a known host; only the last entry of a period reads all instances for it.
+// has those without a known host.
 func auditedOn(r state.Reader, host structs.HostID) iter.Seq[*Instance] {
 	if host != "" {
 		return LiveInstancesOnHost(r, host)
 	}
-	known := map[structs.HostID]bool{}
-	for h := range Hosts(r) {
-		known[h.ID] = true
+	found := slices.Collect(instanceTable.Scan(r, "hostless"))
+	for i := firstOnHostFrom(r, ""); i != nil; i = firstOnHostFrom(r, i.HostID+"\x01") {
+		if GetHost(r, i.HostID) == nil {
+			found = slices.AppendSeq(found, LiveInstancesOnHost(r, i.HostID))
+		}
 	}
-	return state.Where(InstancesByID(r, ""), func(i *Instance) bool { return !i.Deleted() && !known[i.HostID] })
+	slices.SortFunc(found, func(a, b *Instance) int { return cmp.Compare(a.ID, b.ID) })
+	return slices.Values(found)
+}
+
+// firstOnHostFrom returns an instance of the first host from an id on that has any, or nil.
+func firstOnHostFrom(r state.Reader, host structs.HostID) *Instance {
+	for i := range instanceTable.ScanFrom(r, "host", string(host)) {
+		return i
+	}
+	return nil
 }
 
 // forgetAudits drops what nobody needs of the runs before the one that ends: which instances they

@@ -224,8 +224,8 @@ func (s *service) notificationViews(r *httpapi.Request, commit []event.Event, al
 // run writes a line for each commit of which views returns changes, until the stream ends.
 func (s *service) run(r *httpapi.Request, sub *event.Subscription, w *lineWriter,
 	views func([]event.Event) []eventView) {
-	for {
-		ctx, cancel := context.WithTimeout(r.Context(), s.opts.Heartbeat)
+	for written := time.Now(); ; {
+		ctx, cancel := context.WithDeadline(r.Context(), written.Add(s.opts.Heartbeat))
 		events, whole, err := sub.Next(ctx)
 		cancel()
 		if r.Context().Err() != nil {
@@ -238,10 +238,6 @@ func (s *service) run(r *httpapi.Request, sub *event.Subscription, w *lineWriter
 		}
 		switch {
 		case errors.Is(err, context.DeadlineExceeded):
-			if w.line(eventLine{Bookmark: sub.Bookmark()}) != nil {
-				return
-			}
-			continue
 		case err != nil:
 			return
 		case !whole:
@@ -250,7 +246,14 @@ func (s *service) run(r *httpapi.Request, sub *event.Subscription, w *lineWriter
 			return
 		}
 		for _, commit := range notification.Commits(events) {
-			if v := views(commit); len(v) > 0 && w.line(eventLine{Index: commit[0].Index, Events: v}) != nil {
+			if v := views(commit); len(v) > 0 {
+				if written = time.Now(); w.line(eventLine{Index: commit[0].Index, Events: v}) != nil {
+					return
+				}
+			}
+		}
+		if time.Since(written) >= s.opts.Heartbeat { // also while only others' changes come
+			if written = time.Now(); w.line(eventLine{Bookmark: sub.Bookmark()}) != nil {
 				return
 			}
 		}

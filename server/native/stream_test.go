@@ -216,3 +216,26 @@ func TestStreamBookmark(t *testing.T) {
 	w.open(fmt.Sprint("/event/stream?table=instances&index=", line.Bookmark), "p1")
 	w.open(fmt.Sprint("/event/stream?table=volumes&index=", begun), "p1")
 }
+
+// A stream of notifications is woken by the changes of all projects.
+func TestBookmarksWhileOthersAreBusy(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	l, _ := w.open("/event/stream?table=notifications", "p1")
+	begun, ended := w.core.Stale().Index(), make(chan struct{})
+	ctx, stop := context.WithCancel(t.Context())
+	defer func() { stop(); <-ended }()
+	go func() {
+		defer close(ended)
+		for ctx.Err() == nil {
+			w.core.Write(func(tx *state.Txn) {
+				instances.PutInstance(tx, &instances.Instance{ID: "foreign", ProjectID: "p2"})
+			})
+			<-time.After(100 * time.Microsecond)
+		}
+	}()
+	for line := (struct{ Bookmark uint64 }{}); line.Bookmark <= begun; {
+		require.True(t, l.scan.Scan())
+		require.NoError(t, json.Unmarshal(l.scan.Bytes(), &line))
+	}
+}

@@ -14,7 +14,8 @@ func TestNoProjectDisplacesTheDeletedInstancesOfAnother(t *testing.T) {
 	t.Parallel()
 	var gone []*instances.Instance
 	for name := range strings.FieldsSeq("a1 b1 b2 c1 c2 c3 c4") {
-		gone = append(gone, &instances.Instance{Name: name, ProjectID: structs.ProjectID(name[:1])})
+		gone = append(gone, &instances.Instance{ID: structs.InstanceID(name), Name: name,
+			ProjectID: structs.ProjectID(name[:1])})
 	}
 	for keep, want := range map[int]string{8: "", 7: "", 5: "c1 c2", 4: "c1 c2 b1", 2: "c1 c2 b1 c3 a1"} {
 		var names []string

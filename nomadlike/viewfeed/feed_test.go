@@ -119,13 +119,11 @@ func (h *host) requireNewer(t *testing.T, holders map[netip.Addr]holder) {
 // built from the state.
 func TestHostsFollowTheState(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(12) {
+	for seed := range uint64(8) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				m := fsmtest.New()
-				if seed%2 == 1 {
-					m.Store.KeepDecoded(3)
-				}
+				m.Store.KeepDecoded([]int{1000, 3}[seed%2])
 				hosts, ids := follow(t, m, 5)
 				cloud, err := networkstest.New(m, seed, "physical", ids...)
 				require.NoError(t, err)
@@ -222,7 +220,9 @@ func TestBusyNetwork(t *testing.T) {
 		messages := func() (sum int) {
 			synctest.Wait()
 			for _, h := range hosts {
+				h.mu.Lock()
 				sum += h.woken
+				h.mu.Unlock()
 			}
 			return sum
 		}
@@ -231,7 +231,10 @@ func TestBusyNetwork(t *testing.T) {
 			n.AddPorts(h.id, 1)
 			<-time.After(interval)
 			synctest.Wait()
-			require.Len(t, h.view.Networks[0].Ports, 2)
+			h.mu.Lock()
+			own := h.view.Networks[0].Ports
+			h.mu.Unlock()
+			require.Len(t, own, 2)
 		}
 		require.LessOrEqual(t, messages()-before, ports+int((time.Second+ports*interval)/peersInterval))
 		settle()

@@ -89,7 +89,7 @@ bench: build ## Benchmarks, then load on a development agent (ARGS='-n 10000 -ho
 	go test -run '^$$' -bench . -benchmem -p 1 $$(go list ./... | grep -v -e /e2e -e /drivers/libvirt$$)
 	go test -run '^$$' -bench . -benchtime 5x $(GUESTS)
 	go run ./bench -bin bin/kilonova $(ARGS)
-	go run ./bench -bin bin/kilonova -remote -hosts 10000 -base-hosts 4 -n 20000 -per-project 200 -rounds 3
+	go run ./bench -bin bin/kilonova -remote -hosts 10000 -base-hosts 4 -n 4000 -rounds 3
 
 .PHONY: bench-compare
 bench-compare: build ## Compare the processor time per create with that of the last tag

@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"slices"
 	"sync"
@@ -127,6 +126,7 @@ type Server struct {
 	// secondLooks is like reads, for the callers of Newer. It limits their requests to the leader
 	// to one per secondLookPause.
 	secondLooks *shared[uint64]
+	leaderless  retriers // the reads that wait for a leader
 
 	broker  *broker.Broker
 	plans   broker.PlanQueue
@@ -403,20 +403,6 @@ func (s *Server) noLeader(err error) error {
 	return err
 }
 
-// pause waits before a retry, for a random time that grows with each attempt up to 200 ms. It
-// returns false if ctx ends first.
-func pause(ctx context.Context, attempt int) bool {
-	d := min(20*time.Millisecond<<min(attempt, 5), 200*time.Millisecond)
-	t := time.NewTimer(d/2 + rand.N(d/2+1))
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
-
 // Read returns a linearizable view of the state: it includes all writes that were acknowledged
 // before the call. It requests the read index from the leader, waits until this server has applied
 // the log up to it, and returns the local state. Concurrent reads share one request.
@@ -438,7 +424,7 @@ func (s *Server) Read(ctx context.Context) (state.Reader, error) {
 			s.identities.renew(asked)
 			return s.store.Snapshot(), nil
 		}
-		if s.ctx.Err() != nil || !pause(ctx, attempt) {
+		if s.ctx.Err() != nil || !s.leaderless.pause(ctx, attempt) {
 			return nil, s.noLeader(err)
 		}
 	}

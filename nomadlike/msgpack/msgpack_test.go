@@ -22,8 +22,8 @@ import (
 )
 
 type inner struct {
-	Deep   uint16 `codec:"deep,omitempty"`
-	hidden int
+	Deep uint16 `codec:"deep,omitempty"`
+	_    int
 }
 
 type edit struct{ Set map[string]string }

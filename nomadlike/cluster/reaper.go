@@ -93,7 +93,7 @@ func (s *Server) startReaper(ctx context.Context) (func(), error) {
 //   - Evaluations that ended more than KeepFinished ago, and those beyond keepPlaced.
 //   - Expired console tokens and revocations of tokens.
 //
-// It reads the deleted instances and what is due, but not the other instances.
+// Its cost depends on the deleted instances and the records to delete, not on the size of the cloud.
 func (s *Server) reap(ctx context.Context) error {
 	at := now()
 	if err := s.expireConsoleTokens(ctx, s.store.Snapshot(), at); err != nil {

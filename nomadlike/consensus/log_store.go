@@ -145,8 +145,8 @@ func (f *logFiles) moveToBolt() error {
 // copyBytes is the size of the entries that copyLog writes at once.
 const copyBytes = 4 << 20
 
-// copyLog copies entries as they are stored, with their encryption and checksums. It begins after the
-// last one that is missing or unreadable: checkHistory has shown that a snapshot includes it.
+// copyLog copies entries as they are stored, with their encryption and checksums. It skips a missing or
+// unreadable entry and all before it, because checkHistory has verified that a snapshot covers them.
 func copyLog(to, from raft.LogStore) error {
 	last, err := from.LastIndex()
 	if err != nil {

@@ -107,7 +107,7 @@ func (m *walModel) withFault(fault *bool) func(*rapid.T) {
 
 func (m *walModel) pick(t *rapid.T) int {
 	if len(m.want) == 0 {
-		t.Skip()
+		t.Skip("the log is empty") // rapid chooses another action; the test goes on
 	}
 	return rapid.IntRange(0, len(m.want)-1).Draw(t, "entry")
 }

@@ -42,7 +42,7 @@ type field struct {
 	path      []int
 	omitEmpty bool
 	// shared is set by the tag `shared:"true"`. Decoded values with the same encoding may then be the
-	// same map, slice or pointer, so nobody may change what the field refers to.
+	// same map, slice or pointer, so its content must be treated as read-only.
 	shared    bool
 	hasIsZero bool // the type is a struct with a method IsZero
 }

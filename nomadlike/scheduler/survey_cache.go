@@ -84,8 +84,8 @@ func (c *Cache) surveyFor(q *query) *survey {
 	return s
 }
 
-// addSurvey adds an empty survey. If there are too many, it takes the memory of the one that is most out
-// of date.
+// addSurvey adds a survey, which the caller must rebuild. At maxSurveys it evicts the survey that was
+// updated longest ago, and reuses its memory.
 func (c *Cache) addSurvey(k kind) *survey {
 	s := &survey{}
 	if len(c.surveys) >= maxSurveys {

@@ -45,8 +45,8 @@ func Commits(events []event.Event) [][]event.Event {
 	return out
 }
 
-// Wants returns the events that Translate needs. It cannot select a project, because the operation of an
-// administrator has another project than its notifications.
+// Wants returns the events that Translate needs. It selects all projects: when an administrator acts on
+// an instance, the operation has the administrator's project, but the notification has the instance's.
 func Wants() []event.Want {
 	wants := []event.Want{{Table: "ports"}, {Table: "volume_attachments"}} // for deleted instances
 	for _, table := range slices.Sorted(maps.Keys(translators)) {

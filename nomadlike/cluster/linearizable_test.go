@@ -322,3 +322,26 @@ func TestStaleReadsAreCaught(t *testing.T) {
 	require.True(t, h.do(ctx, 1, f.Server, registerInput{key: "q", action: read}, stale))
 	require.Equal(t, porcupine.Illegal, h.check(t), "the check must find the stale read")
 }
+
+// A follower can apply a write before the leader does. A reader that has seen it there must not miss it
+// on another server: a host would not find the instance that it was just told to build.
+func TestReadHasWhatAFollowerShowed(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 3)
+	ctx, l, f := testContext(t), c.leader(), c.follower()
+	holdUp := l.store.Begin(l.store.Index()) // the leader's state machine waits for this transaction
+	defer holdUp.Abort()
+	written := make(chan error, 1)
+	go func() { written <- flavor(ctx, l, "new") }()
+	require.Eventually(t, func() bool { return instances.GetFlavor(f.Stale(), "new") != nil }, testwait.Timeout,
+		time.Millisecond)
+
+	index, err := l.readIndex(ctx)
+	require.NoError(t, err)
+	require.GreaterOrEqual(t, index, instances.GetFlavor(f.Stale(), "new").CreateIndex)
+	holdUp.Abort()
+	r, err := l.Read(ctx)
+	require.NoError(t, err)
+	require.NotNil(t, instances.GetFlavor(r, "new"))
+	require.NoError(t, <-written)
+}

@@ -453,15 +453,15 @@ func (s *Server) askReadIndex(ctx context.Context) (uint64, error) {
 }
 
 // readIndex is the leader's part of Read. The index must be read before the leadership is verified.
-// If this server was still the leader then, its state machine had applied every acknowledged write:
-// a leader acknowledges a write only after applying it, and the barrier of a new leader applies the
-// writes of its predecessors.
+// If this server was still the leader then, it knew of every committed write, because the barrier of a
+// new leader commits those of its predecessors. The applied index would be too low: a follower can
+// apply a write before the leader does, and show it to a reader.
 func (s *Server) readIndex(ctx context.Context) (uint64, error) {
 	l := s.established()
 	if l == nil {
 		return 0, structs.Errorf(structs.KindNotLeader, "the leader is not ready yet")
 	}
-	index := s.store.Index()
+	index := s.node.CommittedState()
 	if err := s.node.Verify(ctx); err != nil {
 		return 0, err
 	}

@@ -70,7 +70,8 @@ type Node struct {
 	raft      *raft.Raft
 	store     *state.Store
 	transport *edgeTransport
-	logs      io.Closer
+	logs      raft.LogStore
+	files     io.Closer
 	batch     *batcher
 	verify    *verifier
 	disk      *disk
@@ -133,7 +134,8 @@ func newNode(cfg Config, m *machine, st stores) (*Node, error) {
 	cfg.apply(rc)
 	rc.NoLegacyTelemetry = true
 	_, rc.NoSnapshotRestoreOnStart = st.snaps.(*fileSnapshots) // openStores has restored it
-	n := &Node{id: cfg.ID, store: cfg.Store, logs: st.closer, keys: st.keys, disk: newDisk(cfg.Logger.Named("raft"))}
+	n := &Node{id: cfg.ID, store: cfg.Store, logs: st.logs, files: st.closer, keys: st.keys,
+		disk: newDisk(cfg.Logger.Named("raft"))}
 	n.dataDir, n.closed = cfg.DataDir, sync.OnceValue(n.shutdown)
 	var err error
 	if n.hasState, err = st.hasState(); err != nil {
@@ -355,6 +357,24 @@ func (n *Node) CommitIndex() uint64 {
 	return n.raft.CommitIndex() + state.IndexOffset(n.store.Snapshot())
 }
 
+// CommittedState returns the index that the state has once it contains all commands that this server
+// knows to be committed. Unlike CommitIndex, it leaves out Raft's own entries, which the state never
+// reaches.
+func (n *Node) CommittedState() uint64 {
+	r := n.store.Snapshot()
+	offset := state.IndexOffset(r)
+	for i := n.raft.CommitIndex(); i+offset > r.Index() && i > 0; i-- {
+		var entry raft.Log
+		if err := n.logs.GetLog(i, &entry); err != nil { // only applied entries are removed
+			break
+		}
+		if entry.Type == raft.LogCommand {
+			return i + offset
+		}
+	}
+	return max(r.Index(), n.store.Index())
+}
+
 // LastContact returns the time of the last message from the leader. It is only meaningful on
 // followers.
 func (n *Node) LastContact() time.Time { return n.raft.LastContact() }
@@ -372,7 +392,7 @@ func (n *Node) shutdown() error {
 	n.loops.Wait()
 	n.batch.stop()
 	n.verify.stop()
-	return errors.Join(wrap(err), n.logs.Close())
+	return errors.Join(wrap(err), n.files.Close())
 }
 
 // wrap converts an error of Raft into a structs.Error with the right kind.

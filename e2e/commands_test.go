@@ -105,8 +105,14 @@ func (c *command) run(client func(args ...string) (string, error), variables map
 	return nil
 }
 
-// slowMoves keeps live migrations running, so that commands can act on them.
-const slowMoves = "plugin \"fake\" {\n config {\n  latency = { live_migrate = \"10m\" }\n }\n}\n"
+// slowMoves keeps live migrations running, so that commands can act on them. Its guests also take time to
+// release an interface, as real ones do.
+const slowMoves = `plugin "fake" {
+  config {
+    latency = { live_migrate = "10m", detach_interface = "500ms" }
+  }
+}
+`
 
 // runCommands runs a command file that must have at least the given number of commands. begin
 // returns the client for an agent with three simulated hosts.

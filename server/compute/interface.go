@@ -2,6 +2,8 @@ package compute
 
 import (
 	"context"
+	"slices"
+	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
@@ -45,7 +47,12 @@ func (s *Service) AttachInterface(ctx context.Context, caller policy.Caller, id 
 	if err := checkHotplug(caller, ins, attachInterface); err != nil {
 		return nil, err
 	}
-	return s.Interfaces.AttachInterface(ctx, caller, ins, spec)
+	var attached *Interface
+	err = s.inTurn(ctx, ins, func() (err error) {
+		attached, err = s.Interfaces.AttachInterface(ctx, caller, ins, spec)
+		return err
+	})
+	return attached, err
 }
 
 // DetachInterface disconnects an instance from a port.
@@ -58,5 +65,39 @@ func (s *Service) DetachInterface(ctx context.Context, caller policy.Caller, id 
 	if err := checkHotplug(caller, ins, detachInterface); err != nil {
 		return err
 	}
-	return s.Interfaces.DetachInterface(ctx, caller, ins, portID)
+	return s.inTurn(ctx, ins, func() error { return s.Interfaces.DetachInterface(ctx, caller, ins, portID) })
+}
+
+// turnTimeout is how long a change of interfaces waits for other changes of the instance's devices.
+const turnTimeout = 30 * time.Second
+
+// inTurn calls change, and again if it was refused while another device was being attached or detached.
+// Nova accepts such requests at any time, and "openstack server remove network" sends several in a row.
+func (s *Service) inTurn(ctx context.Context, ins *instances.Instance, change func() error) error {
+	for deadline := time.Now().Add(turnTimeout); ; {
+		refusal := change()
+		if !structs.IsKind(refusal, structs.KindConflict) || time.Now().After(deadline) {
+			return refusal
+		}
+		rd, err := s.core.Read(ctx)
+		if err != nil {
+			return refusal
+		}
+		before := ins
+		if ins = instances.GetInstance(rd, ins.ID); ins == nil {
+			return refusal
+		}
+		if op := instances.GetOperation(rd, ins.OperationID); op != nil && changesDevices(op.Kind) {
+			if awaitOperation(ctx, s.core, op.ID, time.Until(deadline), hasEnded) == nil {
+				return refusal
+			}
+		} else if op != nil || ins.ModifyIndex == before.ModifyIndex { // otherwise the change has just ended
+			return refusal
+		}
+	}
+}
+
+func changesDevices(kind instances.OperationKind) bool {
+	return slices.Contains([]instances.OperationKind{instances.OpAttachInterface, instances.OpDetachInterface,
+		instances.OpAttachVolume, instances.OpDetachVolume, instances.OpExtendVolume}, kind)
 }

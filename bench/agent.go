@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
@@ -46,7 +47,8 @@ func startAgent(ctx context.Context, s setup) (_ *agent, err error) {
 	}
 	if err == nil && s.remote {
 		a.simulator, err = start(ctx, "hosts are registered", s.bin, "operator", "simulate",
-			"-hosts", strconv.Itoa(s.hosts), "-retry-join", a.addresses[2])
+			"-hosts", strconv.Itoa(s.hosts), "-retry-join", a.addresses[2],
+			"-data-dir", filepath.Join(a.dir, "simulator"))
 	}
 	if err != nil {
 		a.stop()
@@ -81,7 +83,7 @@ func (a *agent) startServer(ctx context.Context) (err error) {
 }
 
 func (a *agent) stop() {
-	a.simulator.end(syscall.SIGTERM)
+	a.simulator.kill() // thousands of hosts would take long to leave
 	a.server.end(syscall.SIGTERM)
 	_ = os.RemoveAll(a.dir)
 }

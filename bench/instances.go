@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"sync"
 	"time"
 )
 
@@ -32,8 +33,9 @@ type created struct {
 
 // create creates the instances in the projects in turn, and waits until all are ACTIVE.
 func (l *load) create(ctx context.Context, a *agent) (created, error) {
-	c, took := created{ids: make([]string, l.n)}, make([]time.Duration, l.n)
+	c := created{ids: make([]string, l.n)}
 	before, start := a.processorTimes(), time.Now()
+	done := progress{load: l, agent: a, since: start, before: before}
 	_, all, err := each(l.n, l.clients, func(i int) error {
 		due := time.Now()
 		if l.rate > 0 { // a request that is sent late counts as slow
@@ -46,15 +48,14 @@ func (l *load) create(ctx context.Context, a *agent) (created, error) {
 		t := l.tenants[i%len(l.tenants)]
 		_, err := l.doAs(ctx, t.token, "POST", "/compute/v2.1/servers", l.createRequest(i, t), &out,
 			http.StatusAccepted)
-		if c.ids[i], took[i] = out.Server.ID, time.Since(due); (i+1)%progressEvery == 0 {
-			l.printf("%d after %v, agent %d MiB\n", i+1, time.Since(start).Round(time.Second), a.rss())
-		}
+		c.ids[i] = out.Server.ID
+		done.add(time.Since(due))
 		return err
 	})
 	if err != nil {
 		return c, err
 	}
-	l.printf("create, accepted (202)   %8.0f /s   %s\n", float64(l.n)/all.Seconds(), percentiles(took))
+	l.printf("create, accepted (202)   %8.0f /s   %s\n", float64(l.n)/all.Seconds(), percentiles(done.took))
 	if err := l.waitActive(ctx); err != nil {
 		return c, err
 	}
@@ -68,6 +69,30 @@ func (l *load) create(ctx context.Context, a *agent) (created, error) {
 
 // progressEvery is the number of creates between two lines of progress.
 const progressEvery = 50_000
+
+// progress collects the latencies of creates. It prints the figures of each part of a long run, which show
+// whether the cost grows with the state.
+type progress struct {
+	load  *load
+	agent *agent
+
+	mu     sync.Mutex
+	took   []time.Duration
+	since  time.Time      // start of the present part
+	before processorTimes // at that time
+}
+
+func (p *progress) add(took time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.took = append(p.took, took); len(p.took)%progressEvery != 0 {
+		return
+	}
+	now := p.agent.processorTimes()
+	p.load.printf("%7d  %4.0f /s   %s   %s; agent %d MiB\n", len(p.took), progressEvery/time.Since(p.since).Seconds(),
+		percentiles(p.took[len(p.took)-progressEvery:]), now.since(p.before, progressEvery), p.agent.rss())
+	p.since, p.before = time.Now(), now
+}
 
 func (l *load) delete(ctx context.Context, a *agent, ids []string) error {
 	before, start := a.processorTimes(), time.Now()

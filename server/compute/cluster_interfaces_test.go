@@ -1,10 +1,13 @@
 package compute_test
 
 import (
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -125,4 +128,21 @@ func TestActionsShowVIFEvents(t *testing.T) {
 	require.Equal(t, o.VIFEvents, instances.GetOperation(c.Core.Stale(), op.ID).VIFEvents, "a report counts once")
 	require.Regexp(t, `"event":"network-vif-plugged-p"[^}]*"result":"Error"[^}]*"traceback":"no bridge"`,
 		c.call(`admin GET /servers/<vm>/os-instance-actions/`+op.RequestID+` 200`))
+}
+
+func TestDetachmentsWaitForEachOther(t *testing.T) {
+	t.Parallel()
+	c := newTwoPortCloud(t)
+	c.Core.Drive(nil)
+	var requests sync.WaitGroup
+	for _, port := range []string{"<a>", "<b>"} {
+		requests.Go(func() { c.call(`alice DELETE /servers/<vm>/os-interface/` + port + ` 202`) })
+	}
+	var unplugged []string
+	require.Eventually(t, func() bool {
+		unplugged = append(unplugged, c.unplugged()...)
+		return len(unplugged) == 2
+	}, testwait.Timeout, 100*time.Millisecond)
+	requests.Wait()
+	require.ElementsMatch(t, []string{c.ids["a"], c.ids["b"]}, unplugged)
 }

@@ -48,7 +48,7 @@ func (s *Service) AttachInterface(ctx context.Context, caller policy.Caller, id 
 		return nil, err
 	}
 	var attached *Interface
-	err = s.inTurn(ctx, ins, func() (err error) {
+	err = s.inTurn(ctx, ins.ID, func() (err error) {
 		attached, err = s.Interfaces.AttachInterface(ctx, caller, ins, spec)
 		return err
 	})
@@ -65,34 +65,32 @@ func (s *Service) DetachInterface(ctx context.Context, caller policy.Caller, id 
 	if err := checkHotplug(caller, ins, detachInterface); err != nil {
 		return err
 	}
-	return s.inTurn(ctx, ins, func() error { return s.Interfaces.DetachInterface(ctx, caller, ins, portID) })
+	return s.inTurn(ctx, ins.ID, func() error { return s.Interfaces.DetachInterface(ctx, caller, ins, portID) })
 }
 
 // turnTimeout is how long a change of interfaces waits for other changes of the instance's devices.
 const turnTimeout = 30 * time.Second
 
-// inTurn calls change, and again if it was refused while another device was being attached or detached.
-// Nova accepts such requests at any time, and "openstack server remove network" sends several in a row.
-func (s *Service) inTurn(ctx context.Context, ins *instances.Instance, change func() error) error {
+// inTurn calls change when no other device of the instance is being attached or detached. Nova accepts
+// such requests at any time, and "openstack server remove network" sends several in a row.
+func (s *Service) inTurn(ctx context.Context, id structs.InstanceID, change func() error) error {
 	for deadline := time.Now().Add(turnTimeout); ; {
-		refusal := change()
-		if !structs.IsKind(refusal, structs.KindConflict) || time.Now().After(deadline) {
-			return refusal
-		}
 		rd, err := s.core.Read(ctx)
 		if err != nil {
-			return refusal
+			return err
 		}
-		before := ins
-		if ins = instances.GetInstance(rd, ins.ID); ins == nil {
-			return refusal
+		var running *instances.Operation
+		if ins := instances.GetInstance(rd, id); ins != nil {
+			running = instances.GetOperation(rd, ins.OperationID)
 		}
-		if op := instances.GetOperation(rd, ins.OperationID); op != nil && changesDevices(op.Kind) {
-			if awaitOperation(ctx, s.core, op.ID, time.Until(deadline), hasEnded) == nil {
-				return refusal
+		if running != nil && changesDevices(running.Kind) {
+			if awaitOperation(ctx, s.core, running.ID, time.Until(deadline), hasEnded) != nil {
+				running = nil
 			}
-		} else if op != nil || ins.ModifyIndex == before.ModifyIndex { // otherwise the change has just ended
-			return refusal
+		}
+		// If nothing was running, a busy instance means that another request has come first.
+		if err := change(); running != nil || !instances.IsBusy(err) || time.Now().After(deadline) {
+			return err
 		}
 	}
 }

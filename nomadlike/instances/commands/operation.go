@@ -170,8 +170,7 @@ func notBusy(tx *state.Txn, ins *instances.Instance, t *operation.Table) error {
 	if running == nil || running.Status.Final() || ins.Task != instances.TaskNone || t.Allow.AnyTask || t.Ends {
 		return nil
 	}
-	return structs.Errorf(structs.KindConflict, "Cannot '%s' instance %s while its %s is being done", t.Action, ins.ID,
-		running.Kind)
+	return instances.Busy(t.Action, running)
 }
 
 func locked(ins *instances.Instance) error {

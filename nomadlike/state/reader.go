@@ -22,6 +22,8 @@ type view struct {
 	tables []anyContent // by Table.number; nil for a table that was never written
 	writer uint64       // number of the transaction; 0 in a snapshot
 	watch  *WatchSet    // nil unless the reader is watching
+	// unpacked has the entities of packed tables that were read. It is nil unless Remembering has made the view.
+	unpacked map[rowID]any
 }
 
 func (m *view) view() *view { return m }
@@ -32,6 +34,20 @@ func (m *view) Watching(ws *WatchSet) Reader {
 	watching := *m
 	watching.watch, ws.store = ws, m.store
 	return &watching
+}
+
+// rowID names an entity by the number of its table and its stored id.
+type rowID struct {
+	table int
+	id    string
+}
+
+// Remembering returns a reader of the same snapshot that unpacks each entity only once. It is for one
+// goroutine that reads the same few entities many times. r must not be a Txn.
+func Remembering(r Reader) Reader {
+	remembering := *r.view()
+	remembering.unpacked = map[rowID]any{}
+	return &remembering
 }
 
 func (m *view) version(table int) Version {

@@ -29,9 +29,17 @@ func (t *Txn) Replace(saved *Store, index uint64) {
 // Replaced reports whether Replace was called. The hooks then get no changes, as after Restore.
 func (t *Txn) Replaced() bool { return t.replaced }
 
+// touch gives all entities the index of tx. It keeps no journal and packs as it goes, because a large
+// table would not fit into memory otherwise.
 func (t *Table[T]) touch(tx *Txn) {
+	const packEvery = 4096
+	n := 0
 	for old := range t.All(tx) {
 		v := *old
-		t.Put(tx, &v)
+		any(&v).(entity).GetMeta().ModifyIndex = tx.now.index
+		t.write(tx, t.stored(t.id(&v)), &v)
+		if n++; n%packEvery == 0 {
+			t.pack(&tx.now)
+		}
 	}
 }

@@ -172,3 +172,40 @@ func TestRestoreOfManyChunks(t *testing.T) {
 	}
 	require.True(t, bytes.Equal(data, snapshotOf(t, restored)))
 }
+
+// packedItems returns a store with n items in the group "all", which are all packed.
+func packedItems(n int) *Store {
+	s := NewStore()
+	s.KeepDecoded(0)
+	tx := s.Begin(1)
+	for i := range n {
+		itemTable.Put(tx, &item{ID: fmt.Sprint(i), Group: "all"})
+	}
+	tx.Commit()
+	return s
+}
+
+func TestRememberingUnpacksOnce(t *testing.T) {
+	t.Parallel()
+	plain := packedItems(2).Snapshot()
+	require.NotSame(t, itemTable.Get(plain, "0"), itemTable.Get(plain, "0"))
+	r := Remembering(plain)
+	require.Same(t, itemTable.Get(r, "0"), itemTable.First(r, "group", "all"))
+	require.Equal(t, itemTable.Get(plain, "1"), itemTable.Get(r, "1"))
+	require.Nil(t, itemTable.Get(r, "2"))
+}
+
+func TestReplaceKeepsALargeTablePacked(t *testing.T) {
+	t.Parallel()
+	const n, index = 10_000, 77
+	s := packedItems(0)
+	tx := s.Begin(2)
+	tx.Replace(packedItems(n), index)
+	require.Less(t, itemTable.in(tx.view()).rows.decoded.Len(), n/2)
+	require.Less(t, len(tx.journal), 10)
+	tx.Commit()
+	require.Equal(t, n, itemTable.Count(s.Snapshot(), "group", "all"))
+	for v := range itemTable.All(s.Snapshot()) {
+		require.Equal(t, structs.Meta{CreateIndex: 1, ModifyIndex: index}, v.Meta)
+	}
+}

@@ -108,9 +108,22 @@ func (t *Table[T]) Get(r Reader, id ...string) *T {
 	m, key := r.view(), t.stored(id)
 	m.watchRow(t.number, key)
 	if c := t.in(m); c != nil {
-		return c.rows.get(key)
+		return t.get(m, c, key)
 	}
 	return nil
+}
+
+// get returns an entity by its stored id, or nil. c is the table's content in m.
+func (t *Table[T]) get(m *view, c *content[T], id string) *T {
+	if m.unpacked == nil || c.rows.packed.Len() == 0 {
+		return c.rows.get(id)
+	}
+	v, known := m.unpacked[rowID{t.number, id}].(*T)
+	if !known {
+		v = c.rows.get(id)
+		m.unpacked[rowID{t.number, id}] = v
+	}
+	return v
 }
 
 // All iterates over all entities in the order of their ids.
@@ -174,7 +187,7 @@ func (t *Table[T]) scan(m *view, index string, keys btree.Range, yield func(*T) 
 		return
 	}
 	c.indexes[t.position(index)].Each(keys, func(entry btree.Key, _ struct{}) bool {
-		return yield(c.rows.get(idIn(entry)))
+		return yield(t.get(m, c, idIn(entry)))
 	})
 }
 

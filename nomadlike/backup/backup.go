@@ -21,28 +21,17 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-const magic = "kilonova snapshot 1\n"
+// The first line of a file. In the first format, the state is not compressed.
+const (
+	magic      = "kilonova snapshot 2\n"
+	firstMagic = "kilonova snapshot 1\n"
+)
 
-// MaxBytes limits the size of a file, which servers hold in memory during a restore.
-const MaxBytes = 1 << 30
-
-// maxStateBytes leaves room in a file for the keys and the description.
-const maxStateBytes = MaxBytes - 1<<20
-
-// limitedBuffer refuses a state that Parse would refuse, before it has used up the server's memory.
-type limitedBuffer struct {
-	data  []byte
-	limit int
-}
-
-func (b *limitedBuffer) Write(p []byte) (int, error) {
-	if len(b.data)+len(p) > b.limit {
-		return 0, structs.Errorf(structs.KindTooLarge, "the state is too large to be restored from a file (want at "+
-			"most %d bytes): stop one server and copy its data directory and root key instead", b.limit)
-	}
-	b.data = append(b.data, p...)
-	return len(p), nil
-}
+// Limits of a file and of the state in it. Servers hold both in memory during a restore.
+const (
+	MaxBytes      = 1 << 30
+	MaxStateBytes = 8 << 30
+)
 
 // Info describes the state in a file.
 type Info struct {
@@ -63,6 +52,12 @@ type Content struct {
 	Keys  map[string][]byte `codec:"k"` // the servers' key files, by name
 }
 
+// storedContent is Content as a file has it. In the first format, only Content.State has the state.
+type storedContent struct {
+	Content
+	Compressed compressed `codec:"z"`
+}
+
 // MinPassphrase is the least number of bytes in a passphrase.
 const MinPassphrase = 12
 
@@ -71,17 +66,20 @@ func (i *Info) key(passphrase string) []byte {
 	return argon2.IDKey([]byte(passphrase), []byte(i.Salt), 3, 64<<10, 4, rootkey.Size)
 }
 
+// otherBytes is the room in a file for the keys and the description.
+const otherBytes = 1 << 20
+
 // Create returns a file with the state r and the key files.
 func Create(r state.Reader, keys map[string][]byte, passphrase, version string, now time.Time) ([]byte, error) {
 	if len(passphrase) < MinPassphrase {
 		return nil, structs.Errorf(structs.KindInvalid, "the passphrase has %d characters (want at least %d)",
 			len(passphrase), MinPassphrase)
 	}
-	snapshot := limitedBuffer{limit: maxStateBytes}
-	if err := r.Persist(&snapshot); err != nil {
+	snapshot, err := compress(r, MaxStateBytes, MaxBytes-otherBytes)
+	if err != nil {
 		return nil, err
 	}
-	content, err := structs.Encode(Content{snapshot.data, keys})
+	content, err := structs.Encode(storedContent{Content{Keys: keys}, snapshot})
 	if err != nil {
 		return nil, err
 	}
@@ -116,7 +114,7 @@ func Parse(data []byte) (*File, error) {
 	if len(data) > MaxBytes {
 		return nil, structs.Errorf(structs.KindTooLarge, "the snapshot is too large (want at most %d bytes)", MaxBytes)
 	}
-	if !bytes.HasPrefix(data, []byte(magic)) {
+	if !bytes.HasPrefix(data, []byte(magic)) && !bytes.HasPrefix(data, []byte(firstMagic)) {
 		return nil, structs.Errorf(structs.KindInvalid,
 			"not a snapshot (want a file from `kilonova operator snapshot save`)")
 	}
@@ -141,12 +139,15 @@ func (f *File) Open(passphrase string) (*Content, error) {
 		return nil, structs.Errorf(structs.KindInvalid,
 			"wrong passphrase (want the one that the snapshot was saved with)")
 	}
-	c := new(Content)
-	if err = structs.Decode(plain, c); err == nil {
+	var c storedContent
+	if err = structs.Decode(plain, &c); err == nil && c.State == nil {
+		c.State, err = c.Compressed.expand()
+	}
+	if err == nil {
 		err = state.NewStore().Restore(bytes.NewReader(c.State))
 	}
 	if err != nil {
 		return nil, structs.Errorf(structs.KindInvalid, "cannot decode the snapshot: %w", err)
 	}
-	return c, nil
+	return &Content{c.State, c.Keys}, nil
 }

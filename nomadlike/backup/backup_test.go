@@ -8,7 +8,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/rootkey"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 func TestPassphrase(t *testing.T) {
@@ -41,7 +43,28 @@ func TestPassphrase(t *testing.T) {
 func TestStateThatCannotBeRestoredIsRefused(t *testing.T) {
 	t.Parallel()
 	r := state.NewStore().Snapshot()
-	fits := limitedBuffer{limit: maxStateBytes}
-	require.NoError(t, r.Persist(&fits))
-	require.ErrorContains(t, r.Persist(&limitedBuffer{limit: len(fits.data) - 1}), "too large to be restored")
+	fits, err := compress(r, MaxStateBytes, MaxBytes)
+	require.NoError(t, err)
+	_, err = compress(r, fits.Size-1, MaxBytes)
+	require.ErrorContains(t, err, "too large to be restored")
+	_, err = compress(r, MaxStateBytes, int64(len(fits.Data))-1)
+	require.ErrorContains(t, err, "too large to be restored")
+}
+
+func TestFileOfTheFirstFormatIsRead(t *testing.T) {
+	t.Parallel()
+	const passphrase, line = "a long passphrase", `{"salt": "s"}`
+	var snapshot bytes.Buffer
+	require.NoError(t, state.NewStore().Snapshot().Persist(&snapshot))
+	want := &Content{State: snapshot.Bytes(), Keys: map[string][]byte{"root-key": []byte("the secret")}}
+	content, err := structs.Encode(want)
+	require.NoError(t, err)
+	data := rootkey.Encrypt([]byte(firstMagic+line+"\n"), (&Info{Salt: "s"}).key(passphrase), content, []byte(line))
+	sum := sha256.Sum256(data)
+
+	f, err := Parse(append(data, sum[:]...))
+	require.NoError(t, err)
+	got, err := f.Open(passphrase)
+	require.NoError(t, err)
+	require.Equal(t, want, got)
 }

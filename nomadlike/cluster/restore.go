@@ -67,7 +67,7 @@ func (s *Server) restoreOnce(ctx context.Context, snapshot []byte) (uint64, erro
 // rpcRestore serves Raft.Restore. Like rpcPropose, it does not forward.
 func (s *Server) rpcRestore(ctx context.Context, stream rpc.Stream) error {
 	var snapshot []byte
-	for len(snapshot) <= backup.MaxBytes {
+	for {
 		var part restorePart
 		if err := stream.Recv(&part); err != nil {
 			return err
@@ -75,7 +75,10 @@ func (s *Server) rpcRestore(ctx context.Context, stream rpc.Stream) error {
 		if len(part.Data) == 0 {
 			break
 		}
-		snapshot = append(snapshot, part.Data...)
+		if snapshot = append(snapshot, part.Data...); int64(len(snapshot)) > backup.MaxStateBytes {
+			return structs.Errorf(structs.KindTooLarge, "the state is too large (want at most %d GiB)",
+				backup.MaxStateBytes>>30)
+		}
 	}
 	index, err := s.restoreHere(ctx, snapshot)
 	if err != nil {

@@ -14,9 +14,9 @@ import (
 const StoreReachability = "reachability"
 
 // EventConfig returns the configuration of a server's events. MinEvents lets a notification sink of a
-// quiet cloud be down for long. MaxEvents is enough for a minute of 1,000 creates per second.
+// quiet cloud be down for long. The upper limits are enough for a minute of 1,000 creates per second.
 func EventConfig() event.Config {
-	return event.Config{History: time.Minute, MinEvents: 16384, MaxEvents: 1_500_000,
+	return event.Config{History: time.Minute, MinEvents: 16384, MaxEvents: 1_500_000, MaxBytes: 1 << 30,
 		Unannounced: settings.NotificationCursorTable,
 		Topics: []event.Topic{
 			{Table: "instances", Keys: eventKeys},

@@ -3,7 +3,10 @@
 package event
 
 import (
+	"cmp"
 	"context"
+	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -46,6 +49,7 @@ type Config struct {
 	History   time.Duration // how long events are kept
 	MinEvents uint64        // this many of the newest events are kept however old they are
 	MaxEvents uint64        // older events than this many are dropped however young they are
+	MaxBytes  int64         // the same for the size of their encoded entities, by an estimate; 0 is no limit
 }
 
 // Broker keeps the newest events in memory for any number of subscribers.
@@ -59,6 +63,7 @@ type Broker struct {
 	next     uint64     // number of the next event
 	last     uint64     // log index of the newest commit with changes, or of a restore
 	restores int
+	bytes    int64 // of all blocks
 }
 
 // NewBroker returns a broker without events.
@@ -88,7 +93,9 @@ func (b *Broker) Publish(index uint64, changes []state.Change) {
 		}
 		r := record{number: b.next, index: index, at: structs.TimeOf(now), before: c.Before, after: c.After}
 		if e := t.event(&r); t.Keep == nil || t.Keep(e) {
-			t.add(r, age)
+			size := b.estimate(r.number, e)
+			t.add(r, age, size)
+			b.bytes += size
 			t.wake(e, first)
 			b.next++
 		}
@@ -105,9 +112,27 @@ func (b *Broker) expire(age time.Duration) {
 			if newer < b.cfg.MaxEvents && (!aged || newer < b.cfg.MinEvents) {
 				break
 			}
-			t.dropBlock()
+			b.bytes -= t.dropBlock()
 		}
 	}
+	for b.bytes > b.cfg.MaxBytes {
+		b.bytes -= slices.MinFunc(b.tables, func(x, y *table) int { return cmp.Compare(x.oldest(), y.oldest()) }).
+			dropBlock()
+	}
+}
+
+// sampled is the inverse of the share of events whose size is measured.
+const sampled = 16
+
+// estimate returns a size that is right on average: 0 for most events, and a multiple for the rest. The
+// time takes part in the choice, so that no order of writes avoids it.
+func (b *Broker) estimate(number uint64, e Event) int64 {
+	const golden = 0x9e3779b97f4a7c15 // spreads neighboring numbers evenly
+	if b.cfg.MaxBytes == 0 || (number+uint64(e.At))*golden > math.MaxUint64/sampled {
+		return 0
+	}
+	encoded, _ := structs.Encode(e.Entity) // the state has only entities that can be encoded
+	return sampled * int64(len(encoded))
 }
 
 // expirePeriod is how often Run drops old events.
@@ -134,6 +159,7 @@ func (b *Broker) Restored(index uint64) {
 	defer b.mu.Unlock()
 	b.last = max(b.last, index)
 	b.restores++
+	b.bytes = 0
 	for _, t := range b.tables {
 		t.blocks, t.lostIndex = nil, b.last
 		t.wakeAll(b.next)

@@ -224,3 +224,18 @@ func BenchmarkPublish(b *testing.B) {
 		})
 	}
 }
+
+func TestLargeEntitiesShortenTheHistory(t *testing.T) {
+	t.Parallel()
+	const size, fit, written = 10_000, 1000, 5000
+	b := NewBroker(Config{Topics: []Topic{{Table: "a"}, {Table: "b"}}, History: time.Hour, MinEvents: written,
+		MaxEvents: written, MaxBytes: fit * size})
+	large := &struct{ Data []byte }{make([]byte, size)}
+	for index := range uint64(written) {
+		publish(b, index+1, state.Change{Table: []string{"a", "b"}[index%2], After: large})
+	}
+	_, whole := b.Subscribe(written - fit/4)
+	require.True(t, whole, "the newest events are kept")
+	_, whole = b.Subscribe(written - fit*4)
+	require.False(t, whole, "the oldest are dropped")
+}

@@ -3,6 +3,7 @@ package event
 import (
 	"cmp"
 	"maps"
+	"math"
 	"slices"
 	"sort"
 	"time"
@@ -26,6 +27,7 @@ const blockSize = 64
 type block struct {
 	records []record
 	written time.Duration // age of the broker at the newest record, on the monotonic clock
+	bytes   int64         // see Broker.estimate
 }
 
 func (b block) newest() *record { return &b.records[len(b.records)-1] }
@@ -54,19 +56,29 @@ func (t *table) keys(e Event) (project, id string) {
 	return t.Keys(e)
 }
 
-func (t *table) add(r record, age time.Duration) {
+func (t *table) add(r record, age time.Duration, bytes int64) {
 	if n := len(t.blocks); n == 0 || len(t.blocks[n-1].records) == blockSize {
 		t.blocks = append(t.blocks, block{records: make([]record, 0, blockSize)})
 	}
 	last := &t.blocks[len(t.blocks)-1]
-	last.records, last.written = append(last.records, r), age
+	last.records, last.written, last.bytes = append(last.records, r), age, last.bytes+bytes
 }
 
-func (t *table) dropBlock() {
-	r := t.blocks[0].newest()
+// oldest returns the number of the newest event in the oldest block.
+func (t *table) oldest() uint64 {
+	if len(t.blocks) == 0 {
+		return math.MaxUint64
+	}
+	return t.blocks[0].newest().number
+}
+
+// dropBlock drops the oldest block and returns its size.
+func (t *table) dropBlock() int64 {
+	r, bytes := t.blocks[0].newest(), t.blocks[0].bytes
 	t.lostBelow, t.lostIndex = r.number+1, max(t.lostIndex, r.index)
 	t.blocks[0] = block{}
 	t.blocks = t.blocks[1:]
+	return bytes
 }
 
 // unread returns the blocks from the first record that has at least a number and is after an index.

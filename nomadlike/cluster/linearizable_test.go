@@ -333,15 +333,16 @@ func TestReadHasWhatAFollowerShowed(t *testing.T) {
 	defer holdUp.Abort()
 	written := make(chan error, 1)
 	go func() { written <- flavor(ctx, l, "new") }()
-	require.Eventually(t, func() bool { return instances.GetFlavor(f.Stale(), "new") != nil }, testwait.Timeout,
+	require.Eventually(t, func() bool { return f.Stale().Index() > l.Stale().Index() }, testwait.Timeout,
 		time.Millisecond)
+	shown := f.Stale().Index()
 
 	index, err := l.readIndex(ctx)
 	require.NoError(t, err)
-	require.GreaterOrEqual(t, index, instances.GetFlavor(f.Stale(), "new").CreateIndex)
+	require.GreaterOrEqual(t, index, shown)
 	holdUp.Abort()
 	r, err := l.Read(ctx)
 	require.NoError(t, err)
-	require.NotNil(t, instances.GetFlavor(r, "new"))
+	require.GreaterOrEqual(t, r.Index(), shown)
 	require.NoError(t, <-written)
 }

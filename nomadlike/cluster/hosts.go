@@ -451,18 +451,32 @@ func workOf(r state.Reader, op *instances.Operation, ins *instances.Instance, ho
 	return w
 }
 
-// hostReconcile is Host.Reconcile. A guest is to be destroyed only when the state says that its
-// instance was deleted or moved, and the state is not older than the guest. A guest that the state
-// does not know, or that has a higher generation than the state, is left alone.
+// hostReconcile is Host.Reconcile. It also writes the host's orphans to the state, if they have changed.
 func (s *Server) hostReconcile(ctx context.Context,
 	req *instances.HostReconcileRequest) (*instances.HostReconcileResponse, error) {
-	r, err := s.Read(ctx)
+	if _, err := s.Read(ctx); err != nil {
+		return nil, err
+	}
+	release, err := s.turns.take(ctx)
 	if err != nil {
 		return nil, err
 	}
+	defer release()
+	r := state.Remembering(s.store.Snapshot()) // each guest's instance and claim are looked at many times
 	if h := instances.GetHost(r, req.HostID); h == nil || h.Epoch != req.Epoch {
 		return nil, structs.Errorf(structs.KindConflict, "host %s has a newer session", req.HostID)
 	}
+	resp, report := compareGuests(r, req), orphanReport(r, req)
+	if release(); report != nil {
+		_, err = commands.OrphanReport.Propose(ctx, s, report)
+	}
+	return resp, err
+}
+
+// compareGuests says what should be on a host. A guest is to be destroyed only when the state says that its
+// instance was deleted or moved, and the state is not older than the guest. A guest that the state
+// does not know, or that has a higher generation than the state, is left alone.
+func compareGuests(r state.Reader, req *instances.HostReconcileRequest) *instances.HostReconcileResponse {
 	resp := &instances.HostReconcileResponse{}
 	claimed := map[structs.InstanceID]bool{} // those that may yet come back to this host among them
 	for c := range instances.ClaimsOnHost(r, req.HostID) {
@@ -501,11 +515,11 @@ func (s *Server) hostReconcile(ctx context.Context,
 			resp.Destroy = append(resp.Destroy, instances.Guest{InstanceID: ins.ID, Generation: ins.Generation})
 		}
 	}
-	return resp, s.recordOrphans(ctx, r, req)
+	return resp
 }
 
-// recordOrphans writes a host's orphans to the state, if they have changed.
-func (s *Server) recordOrphans(ctx context.Context, r state.Reader, req *instances.HostReconcileRequest) error {
+// orphanReport returns the report of a host's orphans, or nil if they have not changed.
+func orphanReport(r state.Reader, req *instances.HostReconcileRequest) *instances.OrphanReportRequest {
 	report := &instances.OrphanReportRequest{HostID: req.HostID, Epoch: req.Epoch, Now: now()}
 	changed := instances.Unreported(r, req.HostID)
 	var successors []instances.Guest
@@ -523,6 +537,5 @@ func (s *Server) recordOrphans(ctx context.Context, r state.Reader, req *instanc
 		return nil
 	}
 	report.Guests = append(report.Guests, successors...)
-	_, err := commands.OrphanReport.Propose(ctx, s, report)
-	return err
+	return report
 }

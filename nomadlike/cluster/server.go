@@ -127,6 +127,7 @@ type Server struct {
 	// to one per secondLookPause.
 	secondLooks *shared[uint64]
 	leaderless  retriers // the reads that wait for a leader
+	turns       turns
 
 	broker  *broker.Broker
 	plans   broker.PlanQueue
@@ -199,6 +200,7 @@ func NewServer(cfg Config, r *rpc.Server, pool *rpc.Pool) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
+	s.turns = newTurns()
 	s.reads = newShared(0, s.askReadIndex)
 	s.secondLooks = newShared(secondLookPause, s.askReadIndex)
 	s.registerRPC()

@@ -103,14 +103,11 @@ func (s *Server) volumeWatch(ctx context.Context, stream rpc.Stream) error {
 	defer unsubscribe()
 	for {
 		ids, all := s.volumes.take(changes)
-		r := s.store.Snapshot()
-		if err := checkHostSession(r, networks.HostSession(req)); err != nil {
+		b, err := s.assignmentBatch(ctx, req, ids, all)
+		if err != nil {
 			return err
 		}
-		if all {
-			ids = volumes.Assigned(r, req.HostID)
-		}
-		if (all || len(ids) > 0) && stream.Send(assignments(r, req.HostID, ids, all)) != nil {
+		if (all || len(ids) > 0) && stream.Send(b) != nil {
 			return nil // the client has closed the stream
 		}
 		select {
@@ -119,6 +116,26 @@ func (s *Server) volumeWatch(ctx context.Context, stream rpc.Stream) error {
 			return nil
 		}
 	}
+}
+
+// assignmentBatch returns a host's assignments for some volumes, or for all.
+func (s *Server) assignmentBatch(ctx context.Context, host volumes.HostSession, ids []structs.VolumeID,
+	all bool) (*volumes.AssignmentBatch, error) {
+	if all {
+		release, err := s.turns.take(ctx)
+		if err != nil {
+			return nil, err
+		}
+		defer release()
+	}
+	r := state.Remembering(s.store.Snapshot())
+	if err := checkHostSession(r, networks.HostSession(host)); err != nil {
+		return nil, err
+	}
+	if all {
+		ids = volumes.Assigned(r, host.HostID)
+	}
+	return assignments(r, host.HostID, ids, all), nil
 }
 
 func assignments(r state.Reader, host structs.HostID, ids []structs.VolumeID, all bool) *volumes.AssignmentBatch {

@@ -96,7 +96,7 @@ func (f *Feed) close(r *reader) {
 func (f *Feed) next(r *reader) *networks.HostViewChange {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	change := r.cursor.Next(f.store.Snapshot())
+	change := r.cursor.Next(state.Remembering(f.store.Snapshot()))
 	select {
 	case <-r.wake: // change has what this signal was for
 	default:

@@ -394,7 +394,15 @@ func TestClientKilled(t *testing.T) {
 // TestAllServersRestarted stops and starts all servers. The API must then return the same data.
 func TestAllServersRestarted(t *testing.T) {
 	t.Parallel()
-	f := newFleet(t, "")
+	t.Run("stopped", func(t *testing.T) { restartAllServers(t, "bolt", (*agent).stop) })
+	t.Run("killed, with raft-wal", func(t *testing.T) { restartAllServers(t, "wal", (*agent).kill) })
+}
+
+func restartAllServers(t *testing.T, logStore string, end func(*agent)) {
+	t.Parallel()
+	f := fleetSpec{clients: 2, lease: leaseTTL, server: fmt.Sprintf("raft_log_store = %q\n", logStore),
+		clientBlock: func(int) string { return "drivers = [\"fake\"]\n" },
+		clientFile:  func(int) string { return "" }}.start(t)
 	image, flavor := f.prepare(f.cloud, bytes.Repeat([]byte("x"), 1<<20))
 	var ids []string
 	for i := range 5 {
@@ -417,7 +425,7 @@ func TestAllServersRestarted(t *testing.T) {
 	}
 	before := answers()
 	for _, a := range f.servers {
-		a.stop()
+		end(a)
 	}
 	for _, a := range f.servers {
 		a.start()

@@ -69,6 +69,8 @@ func waitFor(ctx context.Context, core nomadlike.Core, id structs.OperationID) e
 	switch op := awaitOperation(ctx, core, id, attachTimeout, hasEnded); {
 	case op == nil:
 		return structs.Errorf(structs.KindTimeout, "the interface is not attached yet: see the actions of the instance")
+	case op.Status == instances.OpCancelled:
+		return conflict("The attachment was canceled, for example because instance %s is being deleted", op.InstanceID)
 	case op.Status != instances.OpSucceeded:
 		return structs.Errorf(structs.KindInternal, "Failed to attach network adapter device to %s", op.InstanceID)
 	}

@@ -146,3 +146,19 @@ func TestDetachmentsWaitForEachOther(t *testing.T) {
 	requests.Wait()
 	require.ElementsMatch(t, []string{c.ids["a"], c.ids["b"]}, unplugged)
 }
+
+func TestAttachmentThatADeletionCancelsIsAConflict(t *testing.T) {
+	t.Parallel()
+	c := newTwoPortCloud(t)
+	c.Core.Drive(nil)
+	var request sync.WaitGroup
+	defer request.Wait()
+	request.Go(func() {
+		c.call(`alice POST /servers/<vm>/os-interface 409 {"interfaceAttachment": {"net_id": "<net>"}}`)
+	})
+	require.Eventually(t, func() bool {
+		return instances.GetInstance(c.Core.Stale(), structs.InstanceID(c.ids["vm"])).OperationID != ""
+	}, testwait.Timeout, time.Millisecond)
+	c.call(`alice DELETE /servers/<vm> 204`)
+	c.Core.Drive(nil)
+}

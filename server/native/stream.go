@@ -242,7 +242,8 @@ func (s *service) run(r *httpapi.Request, sub *event.Subscription, w *lineWriter
 			return
 		case !whole:
 			_ = w.line(eventLine{Error: &streamError{structs.KindConflict.String(),
-				"changes were dropped because the client reads too slowly; list the records again"}})
+				"changes were dropped because the client reads too slowly or the state was restored; " +
+					"list the records again"}})
 			return
 		}
 		for _, commit := range notification.Commits(events) {

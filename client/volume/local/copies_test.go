@@ -257,6 +257,23 @@ func TestRebuildSlowsAGuestThatOutrunsIt(t *testing.T) {
 	require.Greater(t, time.Since(began), sizeMiB*mib*time.Second/rate)
 }
 
+// The first guest of a volume does not raise its generation, so it does not end a rebuild.
+func TestGuestThatComesDuringARebuildKeepsItsDisk(t *testing.T) {
+	t.Parallel()
+	const rate, sizeMiB = 4 * mib, 12
+	l := newLab(t, func(c *Config) { c.RebuildRate = rate }, "a")
+	fillLarge(t, l.Attach("a"), sizeMiB)
+	l.Detach("a")
+	l.Update(func(layout *volumes.Layout) {
+		layout.Copies = append(layout.Copies, volumes.Copy{HostID: "b", Stale: true})
+	})
+	l.waitFor("the start of the rebuild", func() bool { return len(l.cluster.Store("a").(labStore).rebuilds) > 0 })
+	disk := l.Attach("a")
+	l.waitForSync()
+	require.FileExists(t, disk.NBD.Socket)
+	storetest.Fill(t, disk, 0, 7)
+}
+
 func TestRebuildKeepsTheSnapshotsThatACopyHas(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, nil, "a", "b")

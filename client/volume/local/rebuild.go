@@ -85,7 +85,7 @@ func (v *vol) transfer(ctx context.Context, l *volumes.Layout, host structs.Host
 		if now.Generation != l.Generation {
 			return v.outdated(l.Generation, now.Generation)
 		}
-		return v.finishTransfer(ctx, l, host, pull.From)
+		return v.finishTransfer(ctx, now, host, pull.From) // l lacks the hosts that have come since
 	})
 }
 

@@ -105,9 +105,9 @@ func (c *command) run(client func(args ...string) (string, error), variables map
 	return nil
 }
 
-// slowMoves keeps live migrations running, so that commands can act on them. Its guests also take time to
-// release an interface, as real ones do.
-const slowMoves = `plugin "fake" {
+// slowDriver keeps live migrations running, so that commands can act on them. It also makes guests take
+// time to release an interface, as real ones do.
+const slowDriver = `plugin "fake" {
   config {
     latency = { live_migrate = "10m", detach_interface = "500ms" }
   }
@@ -125,7 +125,7 @@ func runCommands(t *testing.T, path string, least int,
 		t.Run(g.name, func(t *testing.T) {
 			t.Parallel()
 			conf := filepath.Join(t.TempDir(), "slow.hcl")
-			require.NoError(t, os.WriteFile(conf, []byte(slowMoves), 0o600))
+			require.NoError(t, os.WriteFile(conf, []byte(slowDriver), 0o600))
 			client, variables := begin(t, newDev(t, "-driver", "fake", "-hosts", "3", "-config", conf)),
 				map[string]string{}
 			for _, c := range g.commands {

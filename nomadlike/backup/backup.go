@@ -21,7 +21,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// The first line of a file. In the first format, the state is not compressed.
+// A file begins with a line that names its format. Format 1, without compression, is only read.
 const (
 	magic      = "kilonova snapshot 2\n"
 	firstMagic = "kilonova snapshot 1\n"

@@ -455,15 +455,15 @@ func (s *Server) askReadIndex(ctx context.Context) (uint64, error) {
 }
 
 // readIndex is the leader's part of Read. The index must be read before the leadership is verified.
-// If this server was still the leader then, it knew of every committed write, because the barrier of a
-// new leader commits those of its predecessors. The applied index would be too low: a follower can
-// apply a write before the leader does, and show it to a reader.
+// The verification then proves that no other leader had committed anything newer. The index is that
+// of the last committed command, not of the last applied one: a follower can apply a write before the
+// leader does, and show it to a reader.
 func (s *Server) readIndex(ctx context.Context) (uint64, error) {
 	l := s.established()
 	if l == nil {
 		return 0, structs.Errorf(structs.KindNotLeader, "the leader is not ready yet")
 	}
-	index := s.node.CommittedState()
+	index := s.node.LastCommandIndex()
 	if err := s.node.Verify(ctx); err != nil {
 		return 0, err
 	}

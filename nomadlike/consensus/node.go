@@ -357,10 +357,10 @@ func (n *Node) CommitIndex() uint64 {
 	return n.raft.CommitIndex() + state.IndexOffset(n.store.Snapshot())
 }
 
-// CommittedState returns the index that the state has once it contains all commands that this server
-// knows to be committed. Unlike CommitIndex, it leaves out Raft's own entries, which the state never
-// reaches.
-func (n *Node) CommittedState() uint64 {
+// LastCommandIndex returns the index of the newest command that this server knows to be committed. A
+// caller can wait for the state to reach it. That is not so with CommitIndex, which may name one of
+// Raft's own entries.
+func (n *Node) LastCommandIndex() uint64 {
 	r := n.store.Snapshot()
 	offset := state.IndexOffset(r)
 	for i := n.raft.CommitIndex(); i+offset > r.Index() && i > 0; i-- {

@@ -88,7 +88,7 @@ func (s *Service) inTurn(ctx context.Context, id structs.InstanceID, change func
 				running = nil
 			}
 		}
-		// If nothing was running, a busy instance means that another request has come first.
+		// Try again only if another request has begun an operation since the read above.
 		if err := change(); running != nil || !instances.IsBusy(err) || time.Now().After(deadline) {
 			return err
 		}

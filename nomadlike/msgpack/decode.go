@@ -1,9 +1,11 @@
 package msgpack
 
 import (
+	"encoding"
 	"hash/maphash"
 	"math"
 	"reflect"
+	"unsafe"
 )
 
 // Limits of what a Decoder does itself.
@@ -23,9 +25,10 @@ type Decoder struct {
 	in     []byte
 	failed bool // the input is for go-msgpack
 
-	packed  bool            // the input is from Pack
-	buffer  []byte          // has that input
-	spelled [maxString]byte // the last packed string
+	packed  bool     // the input is a string from Pack, and must not be written
+	ids     [][]byte // that it had so far; see extRepeated
+	large   int64    // see encoder.packLarge
+	spelled []byte   // the last packed string
 
 	seed    maphash.Seed
 	strings []remembered // by their hashes; a new one replaces an old one
@@ -65,62 +68,70 @@ func (d *Decoder) length(kind *container) int {
 	return int(h.length) + int(number(d.take(int(h.width))))
 }
 
-// value decodes into v, which is zero.
-func (d *Decoder) value(l *layout, v reflect.Value, depth int) {
+// value decodes into the zero value at p.
+func (d *Decoder) value(l *layout, p unsafe.Pointer, depth int) {
 	switch {
 	case len(d.in) == 0 || depth > maxDepth && !d.packed:
 		d.fail()
 	case d.in[0] == codeNil:
 		d.take(1)
 	case l.form == asString:
-		v.SetString(d.string())
+		*(*string)(p) = d.string()
+	case l.form == asInt && d.packed && isLarge(d.in[0]):
+		l.setBits(p, uint64(d.unpackLarge()))
 	case l.form >= asBool && l.form <= asFloat:
-		d.scalar(l.form, v)
-	case l.form == asBytes:
-		v.SetBytes(append([]byte{}, d.take(d.length(&bytesCodes))...))
-	case l.form == asPointer:
-		v.Set(reflect.New(v.Type().Elem()))
-		d.value(l.elem, v.Elem(), depth+1)
-	case l.form == asList:
-		d.list(l, v, depth+1)
-	case l.form == asMap:
-		d.entries(l, v, depth+1)
+		l.setBits(p, d.scalar(l))
 	case l.form == asStruct && d.packed:
-		d.unpackFields(l, v, depth+1)
+		d.unpackFields(l, p, depth+1)
 	case l.form == asStruct:
-		d.fields(l, v, depth+1)
+		d.fields(l, p, depth+1)
+	case l.form == asBytes:
+		*(*[]byte)(p) = append([]byte{}, d.take(d.length(&bytesCodes))...)
+	case l.form == asPointer:
+		elem := reflect.New(l.elem.typ).UnsafePointer()
+		*(*unsafe.Pointer)(p) = elem
+		d.value(l.elem, elem, depth+1)
+	case l.form == asList:
+		d.list(l, p, depth+1)
+	case l.form == asMap:
+		d.entries(l, p, depth+1)
+	case l.form == asAddress:
+		b := d.take(d.length(&bytesCodes))
+		if l.at(p).Addr().Interface().(encoding.BinaryUnmarshaler).UnmarshalBinary(b) != nil {
+			d.fail()
+		}
 	default:
-		if n, err := Len(d.in); err != nil || libraryDecode(d.take(n), v.Addr().Interface()) != nil {
+		if n, err := Len(d.in); err != nil || libraryDecode(d.take(n), l.at(p).Addr().Interface()) != nil {
 			d.fail()
 		}
 	}
 }
 
-func (d *Decoder) scalar(f form, v reflect.Value) {
+// scalar consumes a boolean or a number that fits l, and returns its bits.
+func (d *Decoder) scalar(l *layout) uint64 {
 	code := d.take(1)[0]
-	size := int(min(heads[code].length, 8))
-	n := number(d.take(size))
-	signed := int64(n) << (64 - 8*size) >> (64 - 8*size)
-	switch {
+	size := min(heads[code].length, 8)
+	n := number(d.take(int(size)))
+	switch f, s := l.form, signed(n, uintptr(size)); {
 	case f == asBool && (code == codeFalse || code == codeTrue):
-		v.SetBool(code == codeTrue)
-	case f == asInt && (code <= math.MaxInt8 || code >= codeMinus32):
-		v.SetInt(int64(int8(code)))
-	case f == asInt && code >= codeInt8 && code < codeInt8+4 && !v.OverflowInt(signed):
-		v.SetInt(signed)
-	case f == asUint && code <= math.MaxInt8:
-		v.SetUint(uint64(code))
-	case f == asUint && code >= codeUint8 && code < codeUint8+4 && !v.OverflowUint(n):
-		v.SetUint(n)
-	case f == asFloat && code == codeFloat64:
-		v.SetFloat(math.Float64frombits(n))
-	default:
-		d.fail()
+		return uint64(code - codeFalse)
+	case f == asInt && (code <= math.MaxInt8 || code >= codeMinus32), f == asUint && code <= math.MaxInt8:
+		return uint64(int8(code))
+	case f == asInt && code >= codeInt8 && code < codeInt8+4 && signed(uint64(s), l.size) == s:
+		return uint64(s)
+	case f == asUint && code >= codeUint8 && code < codeUint8+4 && n>>(8*l.size) == 0,
+		f == asFloat && code == codeFloat64:
+		return n
 	}
+	d.fail()
+	return 0
 }
 
 func (d *Decoder) string() string {
-	b := d.text()
+	if d.packed {
+		return d.unpackString()
+	}
+	b := d.take(d.length(&stringCodes))
 	if len(b) < 2 || len(b) > maxString {
 		return string(b)
 	}
@@ -132,39 +143,39 @@ func (d *Decoder) string() string {
 	return slot.text
 }
 
-func (d *Decoder) list(l *layout, v reflect.Value, depth int) {
-	n := d.length(&listCodes)
+func (d *Decoder) list(l *layout, p unsafe.Pointer, depth int) {
+	n, v := d.length(&listCodes), l.at(p)
 	if n == 0 {
-		v.Set(reflect.MakeSlice(v.Type(), 0, 0))
+		v.Set(reflect.MakeSlice(l.typ, 0, 0))
 		return
 	}
 	v.Grow(min(n, maxGuess))
 	for i := 0; i < n && !d.failed; i++ {
 		v.Grow(1)
 		v.SetLen(i + 1)
-		d.value(l.elem, v.Index(i), depth)
+		d.value(l.elem, unsafe.Add(v.UnsafePointer(), uintptr(i)*l.elem.size), depth)
 	}
 	v.SetCap(v.Len()) // so that an append to a copy of the value does not write to the same array
 }
 
-func (d *Decoder) entries(l *layout, v reflect.Value, depth int) {
-	n := d.length(&mapCodes)
-	if v.Set(reflect.MakeMapWithSize(v.Type(), min(n, maxGuess))); n == 0 {
+func (d *Decoder) entries(l *layout, p unsafe.Pointer, depth int) {
+	n, v := d.length(&mapCodes), l.at(p)
+	if v.Set(reflect.MakeMapWithSize(l.typ, min(n, maxGuess))); n == 0 {
 		return
 	}
-	key, elem := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
+	key, elem := reflect.New(l.typ.Key()).Elem(), reflect.New(l.typ.Elem())
 	for i := 0; i < n && !d.failed; i++ {
 		key.SetString(d.string())
-		elem.SetZero()
-		d.value(l.elem, elem, depth)
-		if v.SetMapIndex(key, elem); v.Len() <= i { // the key came twice
+		elem.Elem().SetZero()
+		d.value(l.elem, elem.UnsafePointer(), depth)
+		if v.SetMapIndex(key, elem.Elem()); v.Len() <= i { // the key came twice
 			d.fail()
 		}
 	}
 }
 
 // fields decodes a struct whose fields are all known, and come in their order.
-func (d *Decoder) fields(l *layout, v reflect.Value, depth int) {
+func (d *Decoder) fields(l *layout, p unsafe.Pointer, depth int) {
 	n := d.length(&mapCodes)
 	for i := 0; i < len(l.fields) && n > 0; i++ {
 		f := &l.fields[i]
@@ -172,7 +183,7 @@ func (d *Decoder) fields(l *layout, v reflect.Value, depth int) {
 			continue
 		}
 		if n--; f.form == byLibrary || f.form == asStruct || !d.skip(f.zero) {
-			d.field(f, v, depth)
+			d.field(f, p, depth)
 		}
 	}
 	if n > 0 {
@@ -189,7 +200,7 @@ func (d *Decoder) skip(encoded string) bool {
 	return true
 }
 
-func (d *Decoder) field(f *field, of reflect.Value, depth int) {
+func (d *Decoder) field(f *field, of unsafe.Pointer, depth int) {
 	if f.shared {
 		d.sharedValue(f.layout, f.of(of), depth)
 	} else {
@@ -197,14 +208,14 @@ func (d *Decoder) field(f *field, of reflect.Value, depth int) {
 	}
 }
 
-// sharedValue sets v to an earlier value with the same type and encoding, if there is one.
-func (d *Decoder) sharedValue(l *layout, v reflect.Value, depth int) {
+// sharedValue sets the value at p to an earlier one with the same type and encoding, if there is one.
+func (d *Decoder) sharedValue(l *layout, p unsafe.Pointer, depth int) {
 	n, err := Len(d.in)
 	if err != nil || n > maxShared || d.in[0] == codeNil {
-		d.value(l, v, depth)
+		d.value(l, p, depth)
 		return
 	}
-	encoded := d.in[:n]
+	encoded, v := d.in[:n], l.at(p)
 	if known, ok := d.shared[string(encoded)]; ok && known.Type() == v.Type() {
 		d.take(n)
 		v.Set(known)
@@ -213,7 +224,7 @@ func (d *Decoder) sharedValue(l *layout, v reflect.Value, depth int) {
 	if len(d.shared) == maxShared {
 		clear(d.shared)
 	}
-	if d.value(l, v, depth); !d.failed {
+	if d.value(l, p, depth); !d.failed {
 		d.shared[string(encoded)] = reflect.ValueOf(v.Interface())
 	}
 }

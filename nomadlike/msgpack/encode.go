@@ -2,62 +2,80 @@ package msgpack
 
 import (
 	"cmp"
+	"encoding"
 	"math"
 	"reflect"
 	"slices"
 	"strings"
+	"unsafe"
 )
 
 type encoder struct {
-	out    []byte
-	err    error
+	out []byte
+	err error
+
 	packed bool
+	ids    []string // that the packed value has so far; see extRepeated
+	large  int64    // see packLarge; 0 if there is none
+	alone  bool     // the present field must not depend on the others
 }
 
 func (e *encoder) any(v any) {
-	if v == nil {
+	switch r := reflect.ValueOf(v); {
+	case v == nil, r.Kind() == reflect.Pointer && r.IsNil():
 		e.out = append(e.out, codeNil)
-		return
+	case r.Kind() == reflect.Pointer:
+		e.value(layoutOf(r.Type().Elem()), r.UnsafePointer())
+	default:
+		copied := reflect.New(r.Type())
+		copied.Elem().Set(r)
+		e.value(layoutOf(r.Type()), copied.UnsafePointer())
 	}
-	e.value(layoutOf(reflect.TypeOf(v)), reflect.ValueOf(v))
 }
 
-func (e *encoder) value(l *layout, v reflect.Value) {
-	if l.form >= asBytes && l.form <= asMap && v.IsNil() {
+// value writes the value at p.
+func (e *encoder) value(l *layout, p unsafe.Pointer) {
+	if l.form >= asBytes && l.form <= asMap && *(*unsafe.Pointer)(p) == nil { // each begins with a pointer
 		e.out = append(e.out, codeNil)
 		return
 	}
 	switch l.form {
 	case asBool:
-		if e.out = append(e.out, codeFalse); v.Bool() {
-			e.out[len(e.out)-1] = codeTrue
-		}
+		e.out = append(e.out, codeFalse+byte(l.bits(p)))
 	case asInt:
-		e.int(v.Int())
+		e.int(signed(l.bits(p), l.size))
 	case asUint:
-		e.uint(v.Uint())
+		e.uint(l.bits(p))
 	case asFloat:
-		e.number(codeFloat64, 8, math.Float64bits(v.Float()))
+		e.number(codeFloat64, 8, l.bits(p))
 	case asString:
-		e.string(v.String())
+		e.string(*(*string)(p))
 	case asBytes:
-		e.length(&bytesCodes, v.Len())
-		e.out = append(e.out, v.Bytes()...)
+		e.bytes(*(*[]byte)(p))
 	case asPointer:
-		e.value(l.elem, v.Elem())
+		e.value(l.elem, *(*unsafe.Pointer)(p))
 	case asList:
-		e.length(&listCodes, v.Len())
-		for i := range v.Len() {
-			e.value(l.elem, v.Index(i))
+		first, n := elements(p)
+		e.length(&listCodes, n)
+		for i := range uintptr(n) {
+			e.value(l.elem, unsafe.Add(first, i*l.elem.size))
 		}
 	case asMap:
-		e.entries(l, v)
+		e.entries(l, p)
 	case asStruct:
-		e.fields(l, v)
+		e.fields(l, p)
+	case asAddress:
+		b, _ := l.at(p).Addr().Interface().(encoding.BinaryMarshaler).MarshalBinary() // it cannot fail
+		e.bytes(b)
 	default:
-		out, err := libraryEncode(v.Interface())
+		out, err := libraryEncode(l.at(p).Interface())
 		e.out, e.err = append(e.out, out...), cmp.Or(e.err, err)
 	}
+}
+
+func (e *encoder) bytes(b []byte) {
+	e.length(&bytesCodes, len(b))
+	e.out = append(e.out, b...)
 }
 
 // number writes a code and the last bytes of n.
@@ -76,6 +94,10 @@ func (e *encoder) int(n int64) {
 	step := 0
 	for step < 3 && max(n, ^n)>>(8<<step-1) != 0 {
 		step++
+	}
+	if e.packed && step == 3 {
+		e.packLarge(n)
+		return
 	}
 	e.number(codeInt8+byte(step), 1<<step, uint64(n))
 }
@@ -113,24 +135,27 @@ func (e *encoder) string(s string) {
 	e.out = append(e.out, s...)
 }
 
-func (e *encoder) entries(l *layout, v reflect.Value) {
-	if e.length(&mapCodes, v.Len()); v.Len() == 0 {
+var textsType = reflect.TypeFor[map[string]string]()
+
+func (e *encoder) entries(l *layout, p unsafe.Pointer) {
+	if l.typ == textsType {
+		e.texts(*(*map[string]string)(p))
 		return
 	}
-	if texts, ok := v.Interface().(map[string]string); ok {
-		e.texts(texts)
-		return
-	}
+	v, elem := l.at(p), reflect.New(l.typ.Elem())
+	e.length(&mapCodes, v.Len())
 	keys := v.MapKeys()
 	slices.SortFunc(keys, func(a, b reflect.Value) int { return strings.Compare(a.String(), b.String()) })
 	for _, k := range keys {
 		e.string(k.String())
-		e.value(l.elem, v.MapIndex(k))
+		elem.Elem().Set(v.MapIndex(k))
+		e.value(l.elem, elem.UnsafePointer())
 	}
 }
 
-// texts writes the entries of the most common type of map without allocations.
+// texts writes the most common type of map without allocations.
 func (e *encoder) texts(m map[string]string) {
+	e.length(&mapCodes, len(m))
 	keys := make([]string, 0, 32)
 	// order-free: the keys are sorted below
 	for k := range m {
@@ -143,15 +168,15 @@ func (e *encoder) texts(m map[string]string) {
 	}
 }
 
-func (e *encoder) fields(l *layout, v reflect.Value) {
+func (e *encoder) fields(l *layout, p unsafe.Pointer) {
 	if e.packed {
-		e.packFields(l, v)
+		e.packFields(l, p)
 		return
 	}
 	head := e.beginMap(len(l.fields))
 	for i := range l.fields {
 		f := &l.fields[i]
-		if value := f.of(v); !f.omitEmpty || !f.empty(value) {
+		if value := f.of(p); !f.omitEmpty || !f.empty(value) {
 			e.out = append(e.out, f.key...)
 			e.value(f.layout, value)
 			head.entries++
@@ -182,16 +207,25 @@ func (e *encoder) endMap(h mapHead) {
 
 // empty reports whether omitempty leaves a value out. For go-msgpack, a struct that cannot be compared is
 // never empty.
-func (f *field) empty(v reflect.Value) bool {
+func (f *field) empty(p unsafe.Pointer) bool {
+	switch f.form {
+	case asBool, asInt, asUint:
+		return f.bits(p) == 0
+	case asString:
+		return *(*string)(p) == ""
+	case asBytes, asList:
+		_, n := elements(p)
+		return n == 0
+	case asPointer:
+		return *(*unsafe.Pointer)(p) == nil
+	}
+	v := f.at(p)
 	switch v.Kind() {
 	case reflect.String, reflect.Slice, reflect.Map, reflect.Array:
 		return v.Len() == 0
 	case reflect.Struct:
-		if f.hasIsZero && v.CanAddr() {
-			v = v.Addr()
-		}
 		if f.hasIsZero {
-			if z, ok := v.Interface().(interface{ IsZero() bool }); ok {
+			if z, ok := v.Addr().Interface().(interface{ IsZero() bool }); ok {
 				return z.IsZero()
 			}
 		}

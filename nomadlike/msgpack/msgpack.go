@@ -1,7 +1,7 @@
 // Package msgpack encodes everything that is replicated or sent over RPC.
 //
 // The format is what go-msgpack writes with sorted keys, so equal values have equal bytes on every
-// server. This package handles the common types about twice as fast, and lets equal strings share their
+// server. This package handles the common types several times as fast, and lets equal strings share their
 // memory. It passes other types, and any input that it would not have written itself, to go-msgpack. So
 // results and errors are always those of go-msgpack.
 package msgpack
@@ -35,7 +35,7 @@ const maxBuffer = 64 << 10
 // Encode returns the encoding of v.
 func Encode(v any) ([]byte, error) {
 	e := encoders.Get().(*encoder)
-	*e = encoder{out: e.out[:0]}
+	*e = encoder{out: e.out[:0], ids: e.ids[:0]}
 	if e.any(v); cap(e.out) > maxBuffer {
 		return e.out, e.err
 	}
@@ -62,7 +62,7 @@ func Decode(data []byte, v any) error {
 func (d *Decoder) Decode(data []byte, v any) error {
 	if p := reflect.ValueOf(v); p.Kind() == reflect.Pointer && !p.IsNil() && p.Elem().IsZero() {
 		d.in, d.failed = data, false
-		d.value(layoutOf(p.Type().Elem()), p.Elem(), 0)
+		d.value(layoutOf(p.Type().Elem()), p.UnsafePointer(), 0)
 		if d.in = nil; !d.failed {
 			return nil
 		}

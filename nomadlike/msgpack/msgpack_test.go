@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"reflect"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -26,6 +27,8 @@ type inner struct {
 	_    int
 }
 
+type level int32
+
 type edit struct{ Set map[string]string }
 
 func (e edit) IsZero() bool { return len(e.Set) == 0 }
@@ -39,6 +42,9 @@ type shadowing struct {
 type odd struct {
 	inner
 	Small     int8
+	Named     *level
+	Levels    map[string]level
+	Prefix    netip.Prefix
 	Ratio     float64              `codec:",omitempty"`
 	Narrow    float32              `json:"narrow"`
 	Skipped   string               `codec:"-"`
@@ -52,6 +58,8 @@ type odd struct {
 	Nested    map[string]*odd
 	Array     [2]byte
 	Shared    map[string]string `shared:"true"`
+	SharedInt []int64           `shared:"true"`
+	Then      []int64
 	Shadowing shadowing
 }
 
@@ -60,6 +68,8 @@ func fill(rng *rand.Rand, v reflect.Value, depth int) {
 	size := []int{0, 1, 2, 15, 16, 31, 32, 255, 256}[rng.IntN(9)]
 	switch {
 	case depth > 6, depth > 0 && rng.IntN(3) == 0:
+	case v.CanInt() && rng.IntN(2) == 0: // near each other, like times, or at both ends of the range
+		v.SetInt([]int64{1 << 60, math.MaxInt64}[size/256] + int64(rng.Uint64())>>(30+rng.IntN(34)))
 	case v.CanInt():
 		v.SetInt(int64(rng.Uint64()) >> rng.IntN(64))
 	case v.CanUint():
@@ -68,14 +78,17 @@ func fill(rng *rand.Rand, v reflect.Value, depth int) {
 		v.SetFloat([]float64{math.Copysign(0, -1), 1.5}[rng.IntN(2)])
 	case v.Type() == reflect.TypeFor[netip.Addr]():
 		v.Set(reflect.ValueOf(netip.AddrFrom4([4]byte{10, byte(size)})))
+	case v.Type() == reflect.TypeFor[netip.Prefix]():
+		v.Set(reflect.ValueOf(netip.PrefixFrom(netip.AddrFrom16([16]byte{0xfd}), size)))
 	case v.Type() == reflect.TypeFor[time.Time]():
 		v.Set(reflect.ValueOf(time.Unix(int64(size), 0)))
 	case v.Kind() == reflect.Bool:
 		v.SetBool(true)
 	case v.Kind() == reflect.String:
 		const id = "0f8fad5b-d9cb-469f-a165-70867728950e"
-		v.SetString([]string{id, strings.ToUpper(id), id[:35] + "-", strings.Repeat("c0", size),
-			strings.Repeat("a", size), strings.Repeat("z", size)}[rng.IntN(6)])
+		v.SetString([]string{id, strings.ToUpper(id), id[:35] + "-", id[:34] + strconv.Itoa(10+rng.IntN(90)),
+			"req-" + id, "req-" + id[1:], strings.Repeat("c0", size), strings.Repeat("a", size),
+			strings.Repeat("z", size)}[rng.IntN(9)])
 	default:
 		fillParts(rng, v, size%(3+16/(depth*depth+1)), depth+1)
 	}
@@ -136,6 +149,11 @@ func requirePacks(t *testing.T, v any, encoded []byte) {
 	msgpack.Unpack(packed, got)
 	require.Equal(t, want, got)
 	require.Equal(t, encoded, msgpack.AppendPacked(nil, of, packed))
+	stored, err := msgpack.Encode(msgpack.ShapeOf(of))
+	require.NoError(t, err)
+	var shape msgpack.Shape
+	require.NoError(t, msgpack.Decode(stored, &shape))
+	require.Equal(t, encoded, shape.Expander()(nil, packed))
 }
 
 func TestAgreesWithLibrary(t *testing.T) {

@@ -2,142 +2,238 @@ package msgpack
 
 import (
 	"encoding/hex"
+	"math"
 	"reflect"
+	"slices"
+	"strings"
+	"unsafe"
 )
 
-// The packed form is for memory only, because it changes with the program. It differs from the encoding
-// in three ways: a field has its position in place of its name, fields with the zero value are left out,
-// and UUIDs and hexadecimal strings take one byte for two digits.
+// The packed form differs from the encoding in these ways:
+//   - A field has its position in place of its name, and is left out if it has the zero value.
+//   - UUIDs and hexadecimal strings take one byte for two digits. A UUID that comes again takes three bytes.
+//   - A large number, such as a time, may be the difference to the one before it.
+//
+// The positions change with the program, so another program needs the Shape to read them. All else is part
+// of snapshots, and must not change.
 
 // Types of the extensions for strings.
 const (
-	extUUID = iota
-	extHex
+	extUUID     = iota
+	extHex      // of any even length
+	extRequest  // requestPrefix and a UUID
+	extLoneUUID // one that extRepeated does not count
+	extRepeated // the position of an earlier extUUID among those of the value
 )
 
 const (
-	uuidLen = 36
+	uuidLen       = 36
+	requestPrefix = "req-"
 	// maxFields is the number of positions that fit into one byte.
 	maxFields = 128
+	// maxIDs limits the UUIDs that a value can repeat, and so the time of the search.
+	maxIDs = 32
 )
 
-// uuidParts are the positions of a UUID's groups of digits.
-var uuidParts = [...][2]int{{0, 8}, {9, 13}, {14, 18}, {19, 23}, {24, uuidLen}}
+// uuidPairs are the positions of a UUID's pairs of digits.
+var uuidPairs = [16]uint8{0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34}
 
 // Pack returns the value that p points to in a form that needs a third of the memory of its encoding.
 func Pack(p any) (string, error) {
 	e := encoders.Get().(*encoder)
 	defer encoders.Put(e)
-	*e = encoder{out: e.out[:0], packed: true}
+	*e = encoder{out: e.out[:0], ids: e.ids[:0], packed: true}
 	e.any(p)
 	return string(e.out), e.err
 }
 
 // Unpack sets the zero value that p points to from a result of Pack for the same type. The value is the
-// same as after Encode and Decode.
+// same as after Encode and Decode. Its strings may be parts of packed.
 func Unpack(packed string, p any) {
-	d := decoders.Get().(*Decoder)
-	defer decoders.Put(d)
-	v := reflect.ValueOf(p).Elem()
-	d.unpacking(packed, func() { d.value(layoutOf(v.Type()), v, 0) })
+	v := reflect.ValueOf(p)
+	d := beginUnpacking(packed)
+	d.value(layoutOf(v.Type().Elem()), v.UnsafePointer(), 0)
+	d.endUnpacking()
 }
 
 // AppendPacked appends the encoding of a packed value of type t. It is much faster than Unpack and Append.
 func AppendPacked(b []byte, t reflect.Type, packed string) []byte {
-	d := decoders.Get().(*Decoder)
-	defer decoders.Put(d)
-	e := encoder{out: b}
-	d.unpacking(packed, func() { d.expand(layoutOf(t), &e) })
+	return layoutOf(t).appendPacked(b, packed)
+}
+
+func (l *layout) appendPacked(b []byte, packed string) []byte {
+	d, e := beginUnpacking(packed), encoder{out: b}
+	d.expand(l, &e)
+	d.endUnpacking()
 	return e.out
 }
 
-func (d *Decoder) unpacking(packed string, read func()) {
-	d.buffer = append(d.buffer[:0], packed...)
-	d.in, d.failed, d.packed = d.buffer, false, true
-	if read(); d.failed {
-		panic("msgpack: a packed value does not fit its type")
-	}
-	d.packed = false
+func beginUnpacking(packed string) *Decoder {
+	d := decoders.Get().(*Decoder)
+	d.in, d.failed, d.packed = unsafe.Slice(unsafe.StringData(packed), len(packed)), false, true
+	return d
 }
 
-// packString writes a UUID or a hexadecimal string, and returns false for any other.
-func (e *encoder) packString(s string) bool {
-	start, ok := len(e.out), false
-	switch {
-	case len(s) == uuidLen && s[8] == '-' && s[13] == '-' && s[18] == '-' && s[23] == '-':
-		e.out, ok = append(e.out, codeFixExt16, extUUID), true
-		for _, part := range uuidParts {
-			ok = ok && e.digits(s[part[0]:part[1]])
-		}
-	case len(s) >= 32 && len(s) <= maxString && len(s)%2 == 0:
-		e.out = append(e.out, codeExt8, byte(len(s)/2), extHex)
-		ok = e.digits(s)
+func (d *Decoder) endUnpacking() {
+	if d.failed {
+		panic("msgpack: a packed value does not fit its type")
 	}
-	if !ok {
-		e.out = e.out[:start]
+	d.in, d.packed, d.ids = nil, false, d.ids[:0]
+	decoders.Put(d)
+}
+
+// packString writes a UUID, the id of a request or a hexadecimal string, and returns false for any other.
+func (e *encoder) packString(s string) bool {
+	switch id, request := strings.CutPrefix(s, requestPrefix); {
+	case request:
+		return e.uuid(extRequest, id)
+	case len(s) != uuidLen || s[8] != '-':
+		return len(s) <= maxString && len(s)%2 == 0 && e.hex(s)
+	case e.alone:
+		return e.uuid(extLoneUUID, s)
+	}
+	if i := slices.Index(e.ids, s); i >= 0 {
+		e.out = append(e.out, codeFixExt1, extRepeated, byte(i))
+		return true
+	}
+	ok := e.uuid(extUUID, s)
+	if ok && len(e.ids) < maxIDs {
+		e.ids = append(e.ids, s)
 	}
 	return ok
 }
 
-// digitValues has one more than the value of each lower-case hexadecimal digit.
-var digitValues = func() (all [256]byte) {
-	for value, digit := range []byte("0123456789abcdef") {
-		all[digit] = byte(value) + 1
+// digitValues has the value of each lower-case hexadecimal digit, and more than a byte for other characters.
+var digitValues = func() (all [256]uint16) {
+	for c := range all {
+		all[c] = uint16(strings.IndexByte("0123456789abcdef", byte(c)))
 	}
 	return all
 }()
 
-func (e *encoder) digits(s string) bool {
+// pair returns the value of two digits, or more than a byte.
+func pair(high, low byte) uint16 { return digitValues[high]<<4 | digitValues[low] }
+
+func (e *encoder) uuid(ext byte, s string) bool {
+	if len(s) != uuidLen || s[8] != '-' || s[13] != '-' || s[18] != '-' || s[23] != '-' {
+		return false
+	}
+	out, all := [18]byte{codeFixExt16, ext}, uint16(0)
+	for i, at := range uuidPairs {
+		value := pair(s[at], s[at+1])
+		out[2+i], all = byte(value), all|value
+	}
+	if all <= 0xff {
+		e.out = append(e.out, out[:]...)
+	}
+	return all <= 0xff
+}
+
+func (e *encoder) hex(s string) bool {
+	out := append(e.out, codeExt8, byte(len(s)/2), extHex)
 	for i := 0; i < len(s); i += 2 {
-		high, low := digitValues[s[i]], digitValues[s[i+1]]
-		if high == 0 || low == 0 {
+		value := pair(s[i], s[i+1])
+		if value > 0xff {
 			return false
 		}
-		e.out = append(e.out, (high-1)<<4|(low-1))
+		out = append(out, byte(value))
 	}
+	e.out = out
 	return true
 }
 
-// text consumes a string. The result is valid until the next call.
-func (d *Decoder) text() []byte {
-	switch {
-	case !d.packed:
-	case d.in[0] == codeFixExt16:
-		digits := d.take(2 + 16)[2:]
-		for _, part := range uuidParts {
-			n := (part[1] - part[0]) / 2
-			hex.Encode(d.spelled[part[0]:], digits[:n])
-			digits, d.spelled[part[1]] = digits[n:], '-'
+// text consumes a packed string. Unless it is a part of the input, it is valid until the next call.
+func (d *Decoder) text() (text []byte, ofInput bool) {
+	d.spelled = d.spelled[:0]
+	switch d.in[0] {
+	case codeFixExt16:
+		ext := d.take(2 + 16)
+		if ext[1] == extRequest {
+			d.spelled = append(d.spelled, requestPrefix...)
+		} else if ext[1] == extUUID {
+			d.ids = append(d.ids, ext[2:])
 		}
-		return d.spelled[:uuidLen]
-	case d.in[0] == codeExt8:
-		return hex.AppendEncode(d.spelled[:0], d.take(3 + int(d.in[1]))[3:])
+		d.spelled = appendUUID(d.spelled, ext[2:])
+	case codeFixExt1:
+		d.spelled = appendUUID(d.spelled, d.ids[d.take(3)[2]])
+	case codeExt8:
+		d.spelled = hex.AppendEncode(d.spelled, d.take(3 + int(d.in[1]))[3:])
+	default:
+		return d.take(d.length(&stringCodes)), true
 	}
-	return d.take(d.length(&stringCodes))
+	return d.spelled, false
+}
+
+func appendUUID(b, id []byte) []byte {
+	const digits = "0123456789abcdef"
+	out := [uuidLen]byte{8: '-', 13: '-', 18: '-', 23: '-'}
+	for i, at := range uuidPairs {
+		out[at], out[at+1] = digits[id[i]>>4], digits[id[i]&0xf]
+	}
+	return append(b, out[:]...)
+}
+
+func (d *Decoder) unpackString() string {
+	text, ofInput := d.text()
+	if ofInput && len(text) > 0 {
+		return unsafe.String(&text[0], len(text))
+	}
+	return string(text)
+}
+
+// packLarge writes a signed number that would take eight bytes. One that is near the last such number is
+// written as their difference, with a code for unsigned numbers and the sign in the lowest bit.
+func (e *encoder) packLarge(n int64) {
+	d := n - e.large
+	switch folded := uint64(d<<1 ^ d>>63); {
+	case e.alone || e.large == 0 || folded > math.MaxUint32:
+		e.number(codeInt64, 8, uint64(n))
+	case folded > math.MaxUint8:
+		e.number(codeUint32, 4, folded)
+	default:
+		e.number(codeUint8, 1, folded)
+	}
+	if e.large = n; e.alone { // a decoder may or may not see it
+		e.large = 0
+	}
+}
+
+// isLarge reports whether a packed signed number that begins with a code is from packLarge.
+func isLarge(code byte) bool { return code == codeInt64 || code == codeUint32 || code == codeUint8 }
+
+func (d *Decoder) unpackLarge() int64 {
+	code := d.take(1)[0]
+	if n := number(d.take(int(heads[code].length))); code == codeInt64 {
+		d.large = int64(n)
+	} else {
+		d.large += int64(n>>1) ^ -int64(n&1)
+	}
+	return d.large
 }
 
 // packFields writes a struct.
-func (e *encoder) packFields(l *layout, v reflect.Value) {
-	head := e.beginMap(len(l.fields))
+func (e *encoder) packFields(l *layout, p unsafe.Pointer) {
+	head, alone := e.beginMap(len(l.fields)), e.alone
 	for i := range l.fields {
 		f := &l.fields[i]
-		value, start := f.of(v), len(e.out)
+		value, start := f.of(p), len(e.out)
 		if f.omitEmpty && f.empty(value) {
 			continue
 		}
-		e.out = append(e.out, byte(i))
+		e.out, e.alone = append(e.out, byte(i)), alone || f.shared // a decoder may skip a shared field
 		if e.value(f.layout, value); !f.omitEmpty && string(e.out[start+1:]) == f.packedZero {
 			e.out = e.out[:start]
 		} else {
 			head.entries++
 		}
 	}
+	e.alone = alone
 	e.endMap(head)
 }
 
-func (d *Decoder) unpackFields(l *layout, v reflect.Value, depth int) {
+func (d *Decoder) unpackFields(l *layout, p unsafe.Pointer, depth int) {
 	for range d.length(&mapCodes) {
-		d.field(&l.fields[d.take(1)[0]], v, depth)
+		d.field(&l.fields[d.take(1)[0]], p, depth)
 	}
 }
 
@@ -148,6 +244,8 @@ func (d *Decoder) expand(l *layout, e *encoder) {
 		e.out = append(e.out, d.take(1)...)
 	case l.form == asString:
 		d.expandString(e)
+	case l.form == asInt && isLarge(d.in[0]):
+		e.int(d.unpackLarge())
 	case l.form == asPointer:
 		d.expand(l.elem, e)
 	case l.form == asList || l.form == asMap:
@@ -169,7 +267,7 @@ func (d *Decoder) expand(l *layout, e *encoder) {
 }
 
 func (d *Decoder) expandString(e *encoder) {
-	text := d.text()
+	text, _ := d.text()
 	e.length(&stringCodes, len(text))
 	e.out = append(e.out, text...)
 }

@@ -15,7 +15,9 @@ const (
 	codeFloat32  = 0xca
 	codeFloat64  = 0xcb
 	codeUint8    = 0xcc
+	codeUint32   = 0xce
 	codeInt8     = 0xd0
+	codeInt64    = 0xd3
 	codeFixExt1  = 0xd4
 	codeFixExt16 = 0xd8
 	codeMinus32  = 0xe0

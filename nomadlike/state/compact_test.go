@@ -8,6 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+func compact(key string) string { return string(appendCompact(nil, []byte(key))) }
+
 func TestCompactKeepsTheOrder(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(1, 1))

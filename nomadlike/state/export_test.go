@@ -1,5 +1,7 @@
 package state
 
+import "io"
+
 // Founding has the names of the tables that are in every snapshot.
 var Founding = founding
 
@@ -47,4 +49,12 @@ func PutAny[T any](tx *Txn, v *T) {
 			t.Put(tx, v)
 		}
 	}
+}
+
+// This is the program of the tests.
+func This() string { return "this" }
+
+// DumpAs returns Dump for a program.
+func DumpAs(program string) func(Reader, io.Writer) error {
+	return func(r Reader, w io.Writer) error { return Dump(r, w, func() string { return program }) }
 }

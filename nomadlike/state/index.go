@@ -3,7 +3,6 @@ package state
 import (
 	"encoding/binary"
 	"slices"
-	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/state/btree"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -77,11 +76,13 @@ func (x *Index[T]) appendEntries(all []string, id string, v *T) []string {
 	return all
 }
 
-// entryEnd is the size of what follows the id in an entry: a zero byte, and the id's length in three.
-// No id is longer than that, because a log entry is not.
-const entryEnd = 4
+// longID in an entry's last byte says that the three bytes before it have the length of the id. No id is
+// longer than that, because a log entry is not.
+const longID = 0xff
 
-// entryOf returns the stored key for an entity in an index: its key, its id, and the length of the id.
+// entryOf returns the stored key for an entity in an index: its key, its id, a zero byte, and the length
+// of the id. Only packed tables have a length of one byte. In others an id may be another one with more
+// components, and the length must then sort before those.
 func (x *Index[T]) entryOf(key []string, id string) string {
 	entry := make([]byte, 0, 160)
 	for _, component := range key {
@@ -90,29 +91,32 @@ func (x *Index[T]) entryOf(key []string, id string) string {
 	if x.compacts && len(key) > 0 {
 		entry = appendCompact(make([]byte, 0, 160), entry)
 	}
-	return string(append(append(entry, id...), 0, byte(len(id)>>16), byte(len(id)>>8), byte(len(id))))
+	if entry = append(append(entry, id...), 0); x.compacts && len(id) < longID {
+		return string(append(entry, byte(len(id))))
+	}
+	return string(append(entry, byte(len(id)>>16), byte(len(id)>>8), byte(len(id)), longID))
 }
 
 // idIn returns the id of a key from entryOf.
 func idIn(entry btree.Key) string {
-	end := entry.Tail(entryEnd)
-	n := int(end[1])<<16 | int(end[2])<<8 | int(end[3])
-	return entry.Tail(n + entryEnd)[:n]
+	if n := int(entry.Tail(1)[0]); n != longID {
+		return entry.Tail(n + 2)[:n]
+	}
+	end := entry.Tail(4)
+	n := int(end[0])<<16 | int(end[1])<<8 | int(end[2])
+	return entry.Tail(n + 5)[:n]
 }
-
-// join returns the stored form of an id, or of the first components of a key.
-func join(components []string) string { return strings.Join(components, "\x00") }
 
 // beginningWith returns the range of the keys that begin with the given components.
 func (t *Table[T]) beginningWith(prefix []string) btree.Range {
 	if len(prefix) == 0 {
 		return btree.Range{}
 	}
-	from := join(prefix)
-	if t.packs {
-		return btree.Range{From: compact(from), To: compact(from + "\x01")}
-	}
-	return btree.Range{From: from, To: from + "\x01"}
+	both := t.appendStored(make([]byte, 0, 256), prefix)
+	middle := len(both)
+	// In the stored form, too, the keys that continue with a zero byte come before that with a one.
+	ends := string(append(append(both, both...), 1))
+	return btree.Range{From: ends[:middle], To: ends[middle:]}
 }
 
 // Ascending returns a key component for a number that is not negative. It sorts like the number.

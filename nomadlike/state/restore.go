@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc64"
 	"io"
+	"iter"
 	"runtime"
 	"slices"
 
@@ -17,7 +18,9 @@ import (
 
 // Restore replaces the whole state with a snapshot and fires all watches. After an error the state
 // is unchanged. It uses all processors.
-func (s *Store) Restore(rd io.Reader) error {
+func (s *Store) Restore(rd io.Reader) error { return s.restore(rd, SnapshotVersion, nil) }
+
+func (s *Store) restore(rd io.Reader, newest uint32, this Program) error {
 	magic := make([]byte, len(snapshotMagic))
 	if _, err := io.ReadFull(rd, magic); err != nil || string(magic) != snapshotMagic {
 		return errors.New("state: not a Kilonova snapshot")
@@ -27,10 +30,12 @@ func (s *Store) Restore(rd io.Reader) error {
 	if err := r.decode(&h); err != nil {
 		return fmt.Errorf("state: snapshot header: %w", err)
 	}
-	if h.Version == 0 || h.Version > SnapshotVersion {
+	if h.Version == 0 || h.Version > newest {
 		return fmt.Errorf("state: unsupported snapshot version %d (this program reads up to %d): use a newer "+
-			"version of Kilonova", h.Version, SnapshotVersion)
+			"version of Kilonova", h.Version, newest)
 	}
+	r.dump = h.Version == dumpVersion
+	r.foreign = r.dump && h.Program != this()
 	m := &view{store: s, tables: make([]anyContent, len(tables)), writer: serials.Add(1)}
 	for range h.Tables {
 		if err := r.table(m); err != nil {
@@ -52,6 +57,9 @@ type snapshotReader struct {
 	r    io.Reader
 	rest []byte // read and not returned
 	sum  uint64
+
+	dump    bool
+	foreign bool // another program has written the dump
 }
 
 func (r *snapshotReader) table(into *view) error {
@@ -63,7 +71,13 @@ func (r *snapshotReader) table(into *view) error {
 	if t == nil {
 		return fmt.Errorf("state: unknown table %q in the snapshot: use a newer version of Kilonova", h.Name)
 	}
-	if err := t.restore(into, r, h.Count); err != nil {
+	var err error
+	if r.dump && h.Trees > 0 {
+		err = t.load(into, r, h)
+	} else {
+		err = t.restore(into, r, h.Count)
+	}
+	if err != nil {
 		return fmt.Errorf("state: table %s: %w", h.Name, err)
 	}
 	return nil
@@ -120,21 +134,37 @@ type part[T any] struct {
 
 // restore reads n entities from a snapshot, and builds the trees.
 func (t *Table[T]) restore(into *view, r *snapshotReader, n int) error {
-	var parts []*part[T]
-	var work errgroup.Group
-	work.SetLimit(runtime.GOMAXPROCS(0))
-	for pack := t.packs && n > into.store.keepDecoded; n > 0; {
-		values, err := r.next(n)
-		if err != nil {
-			return cmp.Or(work.Wait(), err)
-		}
-		p := &part[T]{entries: make([][]string, len(t.indexes))}
-		parts, n = append(parts, p), n-len(values)
-		work.Go(func() error { return t.decodePart(p, values, pack) })
-	}
-	if err := work.Wait(); err != nil {
+	parts, err := t.decodeParts(r, n, t.packs && n > into.store.keepDecoded)
+	if err != nil {
 		return err
 	}
+	return t.build(into, parts)
+}
+
+// newWork returns a group that uses all processors.
+func newWork() *errgroup.Group {
+	work := new(errgroup.Group)
+	work.SetLimit(runtime.GOMAXPROCS(0))
+	return work
+}
+
+func (t *Table[T]) decodeParts(r *snapshotReader, n int, pack bool) (parts []*part[T], _ error) {
+	work := newWork()
+	for n > 0 {
+		values, err := r.next(n)
+		if err != nil {
+			return nil, cmp.Or(work.Wait(), err)
+		}
+		p := new(part[T])
+		parts, n = append(parts, p), n-len(values)
+		work.Go(func() error { return t.decodePart(p, slices.Values(values), pack) })
+	}
+	return parts, work.Wait()
+}
+
+// build sets the content of the table.
+func (t *Table[T]) build(into *view, parts []*part[T]) error {
+	work := newWork()
 	c := t.newContent(into)
 	for i := range t.indexes {
 		work.Go(func() error {
@@ -159,9 +189,10 @@ func gather[T, E any](parts []*part[T], of func(*part[T]) []E) []E {
 	return slices.Concat(lists...)
 }
 
-func (t *Table[T]) decodePart(p *part[T], values [][]byte, pack bool) error {
+func (t *Table[T]) decodePart(p *part[T], values iter.Seq[[]byte], pack bool) error {
 	v := new(T)
-	for _, value := range values {
+	p.entries = make([][]string, len(t.indexes))
+	for value := range values {
 		if err := msgpack.Decode(value, v); err != nil {
 			return err
 		}

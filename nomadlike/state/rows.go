@@ -10,7 +10,8 @@ const defaultDecoded = 20_000
 
 // Packed lets a table that may grow large pack most of its entities. They then need a quarter of the
 // memory and nothing of the garbage collector, but each read takes a few microseconds and returns a new
-// copy. Which entities are packed differs between servers, and has no effect on any result.
+// copy. Which entities are packed differs between servers, and has no effect on any result. All
+// ids of the table must have the same number of components.
 func (t *Table[T]) Packed() *Table[T] {
 	t.packs = true
 	for i := range t.indexes {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"io"
 	"maps"
 	"math/rand/v2"
 	"reflect"
@@ -20,6 +21,7 @@ type item struct {
 	structs.Meta
 	ID, Group string
 	Tags      []string
+	Times     []structs.Time
 }
 
 var itemTable = NewTable("test_items", func(v *item) []string { return []string{v.ID} },
@@ -61,11 +63,16 @@ func (m model) check(t *testing.T, r Reader, word, id string) {
 		slices.Collect(itemTable.Scan(r, "tag", word)))
 }
 
-func snapshotOf(t *testing.T, s *Store) []byte {
+// writers are the ways to write a state for Load.
+var writers = []func(Reader, io.Writer) error{Reader.Persist, DumpAs(This()), DumpAs("another")}
+
+func fileOf(t *testing.T, s *Store, write func(Reader, io.Writer) error) []byte {
 	var b bytes.Buffer
-	require.NoError(t, s.Snapshot().Persist(&b))
+	require.NoError(t, write(s.Snapshot(), &b))
 	return b.Bytes()
 }
+
+func snapshotOf(t *testing.T, s *Store) []byte { return fileOf(t, s, Reader.Persist) }
 
 // TestTableAgreesWithModel writes, rolls back and restores stores that pack all, some or none of their
 // entities. Their snapshots must be equal.
@@ -94,15 +101,15 @@ func TestTableAgreesWithModel(t *testing.T) {
 			}
 			tx.Commit()
 			require.LessOrEqual(t, itemTable.in(s.newest.Load()).rows.decoded.Len(), keep)
-			if index%50 == 0 {
-				require.NoError(t, s.Restore(bytes.NewReader(snapshotOf(t, s))))
+			if index%20 == 0 {
+				require.NoError(t, s.Load(bytes.NewReader(fileOf(t, s, writers[index/20%3])), This))
 			}
 			old.check(t, before, word(), id())
 			want.check(t, s.Snapshot(), word(), id())
 			for before, now := range itemTable.Changes(s.Snapshot(), &follower) {
 				changed := cmp.Or(now, before).ID
 				require.Equal(t, followed[changed], before)
-				require.True(t, index%50 == 0 || !reflect.DeepEqual(before, now), "packing is no change")
+				require.True(t, index%20 == 0 || !reflect.DeepEqual(before, now), "packing is no change")
 				if followed[changed] = now; now == nil {
 					delete(followed, changed)
 				}
@@ -152,25 +159,29 @@ func TestWatchOfAnEntityIgnoresOthers(t *testing.T) {
 	}
 }
 
-// A snapshot of several chunks is restored whole, and refused if it is cut off or damaged anywhere.
+// A file of several chunks is restored whole, and refused if it is cut off or damaged anywhere.
 func TestRestoreOfManyChunks(t *testing.T) {
 	t.Parallel()
 	s := NewStore()
+	s.KeepDecoded(100)
 	tx := s.Begin(1)
-	itemTable.Put(tx, &item{ID: "large", Tags: []string{strings.Repeat("x", 3*chunkBytes)}})
+	itemTable.Put(tx, &item{ID: strings.Repeat("0", 300), Tags: []string{strings.Repeat("x", 3*chunkBytes)}})
 	for i := range 1000 {
 		itemTable.Put(tx, &item{ID: fmt.Sprint(i), Group: strings.Repeat("g", 1000)})
 	}
 	tx.Commit()
-	data, restored := snapshotOf(t, s), NewStore()
-	require.NoError(t, restored.Restore(bytes.NewReader(data)))
-	for at := len(data) - 1; at > 0; at -= 1 + at/2 {
-		require.Error(t, restored.Restore(bytes.NewReader(data[:at])))
-		damaged := slices.Clone(data)
-		damaged[at] ^= 0x40
-		require.Error(t, restored.Restore(bytes.NewReader(damaged)))
+	for _, write := range writers {
+		data, restored := fileOf(t, s, write), NewStore()
+		require.NoError(t, restored.Load(bytes.NewReader(data), This))
+		for at := len(data) - 1; at > 0; at -= 1 + at/2 {
+			require.Error(t, restored.Load(bytes.NewReader(data[:at]), This))
+			damaged := slices.Clone(data)
+			damaged[at] ^= 0x40
+			require.Error(t, restored.Load(bytes.NewReader(damaged), This))
+		}
+		require.True(t, bytes.Equal(snapshotOf(t, s), snapshotOf(t, restored)))
+		require.Len(t, itemTable.First(restored.Snapshot(), "tag").ID, 300)
 	}
-	require.True(t, bytes.Equal(data, snapshotOf(t, restored)))
 }
 
 // packedItems returns a store with n items in the group "all", which are all packed.
@@ -208,4 +219,17 @@ func TestReplaceKeepsALargeTablePacked(t *testing.T) {
 	for v := range itemTable.All(s.Snapshot()) {
 		require.Equal(t, structs.Meta{CreateIndex: 1, ModifyIndex: index}, v.Meta)
 	}
+}
+
+var pathTable = NewTable("test_paths", func(v *item) []string { return v.Tags },
+	NewIndex("group", func(v *item) []string { return []string{v.Group} }))
+
+func TestIndexHasAnIDBeforeThoseThatExtendIt(t *testing.T) {
+	t.Parallel()
+	tx, long := NewStore().Begin(1), strings.Repeat("x", 200)
+	want := []*item{{Tags: []string{long}}, {Tags: []string{long, "inherited"}}}
+	for _, v := range want {
+		pathTable.Put(tx, v)
+	}
+	require.Equal(t, want, slices.Collect(pathTable.Scan(tx, "group")))
 }

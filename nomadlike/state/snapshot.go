@@ -14,18 +14,20 @@ import (
 // snapshotMagic is at the start of every snapshot. The version of the rest is in snapshotHeader.
 const snapshotMagic = "KILONOVA"
 
-// SnapshotVersion is the snapshot format that this program writes, and the newest that it reads.
+// SnapshotVersion is the format that Persist writes and Restore reads.
 const SnapshotVersion = 1
 
 type snapshotHeader struct {
 	Version uint32 `codec:"v"`
 	Index   uint64 `codec:"i"`
 	Tables  int    `codec:"t"`
+	Program string `codec:"p,omitempty"` // that has written a dump
 }
 
 type tableHeader struct {
 	Name  string `codec:"n"`
 	Count int    `codec:"c"`
+	Trees int    `codec:"t,omitempty"` // that follow the entities in a dump
 }
 
 var crcTable = crc64.MakeTable(crc64.ECMA)
@@ -33,13 +35,19 @@ var crcTable = crc64.MakeTable(crc64.ECMA)
 // Persist implements Reader. Equal states at the same index produce equal bytes, because tables and
 // entities are sorted and the encoding is canonical.
 func (m *view) Persist(w io.Writer) error {
+	return m.write(w, snapshotHeader{Version: SnapshotVersion}, anyTable.persist)
+}
+
+// write writes a snapshot or a dump, with the given function for each table.
+func (m *view) write(w io.Writer, h snapshotHeader, table func(anyTable, Reader, *snapshotWriter) error) error {
 	out := &snapshotWriter{w: w, buffer: []byte(snapshotMagic)}
 	tables := written(m)
-	if err := out.encode(&snapshotHeader{SnapshotVersion, m.index, len(tables)}); err != nil {
+	h.Index, h.Tables = m.index, len(tables)
+	if err := out.encode(&h); err != nil {
 		return err
 	}
 	for _, t := range tables {
-		if err := t.persist(m, out); err != nil {
+		if err := table(t, m, out); err != nil {
 			return err
 		}
 	}
@@ -52,7 +60,7 @@ func (m *view) Persist(w io.Writer) error {
 // persist writes the table to a snapshot: a tableHeader, then the entities in the order of their
 // ids.
 func (t *Table[T]) persist(r Reader, w *snapshotWriter) error {
-	err := w.encode(&tableHeader{t.name, t.Len(r)})
+	err := w.encode(&tableHeader{Name: t.name, Count: t.Len(r)})
 	if c := t.in(r.view()); c != nil && err == nil {
 		c.rows.each(btree.Range{}, func(v *T) bool {
 			err = w.encode(v)

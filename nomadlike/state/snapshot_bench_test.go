@@ -78,21 +78,27 @@ func BenchmarkLargeSnapshot(b *testing.B) {
 		}
 		tx.Commit()
 	}
+	b.Run("snapshot", func(b *testing.B) { benchmarkFile(b, s, state.Reader.Persist) })
+	b.Run("dump", func(b *testing.B) { benchmarkFile(b, s, state.DumpAs(state.This())) })
+	b.Run("dump-of-another-program", func(b *testing.B) { benchmarkFile(b, s, state.DumpAs("another")) })
+}
+
+func benchmarkFile(b *testing.B, from *state.Store, write func(state.Reader, io.Writer) error) {
 	b.Run("write", func(b *testing.B) {
 		for b.Loop() {
-			require.NoError(b, s.Snapshot().Persist(io.Discard))
+			require.NoError(b, write(from.Snapshot(), io.Discard))
 		}
 	})
 	var out bytes.Buffer
 	out.Grow(*benchInstances * 4000)
-	require.NoError(b, s.Snapshot().Persist(&out))
-	s = state.NewStore()
-	empty := liveHeap()
+	require.NoError(b, write(from.Snapshot(), &out))
+	s, empty := state.NewStore(), liveHeap()
 	b.Run("restore", func(b *testing.B) {
 		for b.Loop() {
-			require.NoError(b, s.Restore(bytes.NewReader(out.Bytes())))
+			require.NoError(b, s.Load(bytes.NewReader(out.Bytes()), state.This))
 		}
 		b.ReportMetric(float64(out.Len())/float64(*benchInstances), "file-B/instance")
 		b.ReportMetric((liveHeap()-empty)/float64(*benchInstances), "heap-B/instance")
 	})
+	runtime.KeepAlive(out)
 }

@@ -31,6 +31,9 @@ type anyTable interface {
 	undo(tx *Txn, c Change)
 	persist(r Reader, w *snapshotWriter) error
 	restore(into *view, r *snapshotReader, n int) error
+	hasPacked(r Reader) bool
+	dump(r Reader, w *snapshotWriter) error
+	load(into *view, r *snapshotReader, h tableHeader) error
 }
 
 var (

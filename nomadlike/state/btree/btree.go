@@ -10,13 +10,10 @@ import (
 	"sync/atomic"
 )
 
-// The most children of a node, and the most values of a leaf. Leaves are small, because each new key
-// copies all keys of its leaf. Only the root, and the last nodes of a tree from Build, may be less than
-// a quarter full.
-const (
-	maxItems  = 32
-	maxValues = 16
-)
+// maxItems is the most children of a node, and the most values of a leaf. Each new key copies all keys of
+// its leaf, but smaller leaves need more memory. Only the root, and the last nodes of a tree from Build,
+// may be less than a quarter full.
+const maxItems = 32
 
 // Tree maps keys to values. The zero value is an empty tree. Any number of goroutines may read a tree
 // that is not written any more.
@@ -45,11 +42,9 @@ func (t *Tree[V]) Len() int { return t.len }
 
 func (n *node[V]) size() int { return len(n.values) + len(n.children) }
 
-func (n *node[V]) overfull() bool { return len(n.values) > maxValues || len(n.children) > maxItems }
+func (n *node[V]) overfull() bool { return n.size() > maxItems }
 
-func (n *node[V]) underfull() bool {
-	return len(n.values) < maxValues/4 && len(n.children) < maxItems/4
-}
+func (n *node[V]) underfull() bool { return n.size() < maxItems/4 }
 
 // childFor returns the position of the child below which key belongs.
 func (n *node[V]) childFor(key string) int {

@@ -23,6 +23,9 @@ func randomKey(rng *rand.Rand, parts int) string {
 	for range rng.IntN(parts + 1) {
 		b.WriteString([]string{"\x00", "a", "b", "\xff", "a-long-shared-part"}[rng.IntN(5)])
 	}
+	if rng.IntN(50) == 0 { // two of these need wide offsets
+		b.WriteString(strings.Repeat("z", maxNarrow/2-rng.IntN(500)))
+	}
 	return b.String()
 }
 
@@ -93,8 +96,15 @@ func TestAgreesWithMap(t *testing.T) {
 		for round := range 60 {
 			last := versions[round]
 			v := &version{last.tree.Clone(), maps.Clone(last.want)}
-			if rng.IntN(10) == 0 {
+			switch rng.IntN(10) {
+			case 0:
 				v.tree, _ = Build(v.items(Range{}))
+			case 1:
+				var b Builder[int]
+				for leaf := range last.tree.Leaves() {
+					b.Add(leaf)
+				}
+				v.tree = b.Tree()
 			}
 			v.write(t, rng, parts, []float64{0.1, 0.95, 1}[round/20])
 			old := versions[rng.IntN(len(versions))]
@@ -111,7 +121,7 @@ func TestAgreesWithMap(t *testing.T) {
 // Build may leave nodes with a single child at the end of each level.
 func TestBuiltTreesCanBeEmptied(t *testing.T) {
 	t.Parallel()
-	for _, n := range []int{0, 1, builtValues + 1, builtValues*builtItems + 1, builtValues*builtItems*builtItems + 1} {
+	for _, n := range []int{0, 1, builtItems + 1, builtItems*builtItems + 1, builtItems*builtItems*builtItems + 1} {
 		var all []Item[int]
 		for i := range n {
 			all = append(all, Item[int]{fmt.Sprintf("%06d", i), i + 1})

@@ -3,6 +3,7 @@ package btree
 import (
 	"cmp"
 	"encoding/binary"
+	"iter"
 	"math"
 	"slices"
 	"strings"
@@ -14,11 +15,9 @@ type Item[V any] struct {
 	Value V
 }
 
-// The sizes of the nodes of Build leave room, so that the first writes do not split every node.
-const (
-	builtItems  = maxItems * 7 / 8
-	builtValues = maxValues * 7 / 8
-)
+// builtItems is the size of the nodes of Build. It leaves room, so that the first writes do not split
+// every node.
+const builtItems = maxItems * 7 / 8
 
 // Build returns the tree of items. It returns false unless each key is above the one before it.
 func Build[V comparable](items []Item[V]) (Tree[V], bool) {
@@ -59,23 +58,57 @@ func BuildSet(keys []string) Tree[struct{}] {
 
 // build returns the tree of n sorted items.
 func build[V comparable](n int, item func(int) (string, V)) Tree[V] {
-	if n == 0 {
-		return Tree[V]{}
-	}
-	var level []*node[V]
-	var firsts []Key // that separate each node of the level from the one before it
-	var last Key
-	for i := 0; i < n; i += builtValues {
-		var keys [builtValues]Key
-		values := make([]V, min(builtValues, n-i))
+	var b Builder[V]
+	for i := 0; i < n; i += builtItems {
+		var keys [builtItems]Key
+		values := make([]V, min(builtItems, n-i))
 		for j := range values {
 			keys[j].suffix, values[j] = item(i + j)
 		}
-		if firsts = append(firsts, Key{}); i > 0 {
-			firsts[len(level)] = separator(last, keys[0])
-		}
-		level, last = append(level, &node[V]{keys: pack(keys[:len(values)]), values: values}), keys[len(values)-1]
+		b.Add(Leaf[V]{pack(keys[:len(values)]).data, values})
 	}
+	return b.Tree()
+}
+
+// Leaf is a run of items as a tree stores them. The form of its keys changes with the program.
+type Leaf[V any] struct {
+	Keys   string
+	Values []V
+}
+
+// Leaves iterates over the leaves that have items, in their order. The caller must not change them.
+func (t *Tree[V]) Leaves() iter.Seq[Leaf[V]] {
+	return func(yield func(Leaf[V]) bool) {
+		t.root.leaves(Range{}, func(n *node[V], _, _ int) bool {
+			return len(n.values) == 0 || yield(Leaf[V]{n.keys.data, n.values})
+		})
+	}
+}
+
+// Builder builds a tree from the leaves of another one. The zero value has none.
+type Builder[V comparable] struct {
+	leaves []*node[V]
+	firsts []Key // that separate each leaf from the one before it
+	last   Key
+	len    int
+}
+
+// Add adds the next leaf.
+func (b *Builder[V]) Add(l Leaf[V]) {
+	k, first := keys{l.Keys, len(l.Values)}, Key{}
+	if b.len > 0 {
+		first = separator(b.last, k.at(0))
+	}
+	b.leaves, b.firsts = append(b.leaves, &node[V]{keys: k, values: l.Values}), append(b.firsts, first)
+	b.last, b.len = k.at(k.n-1), b.len+k.n
+}
+
+// Tree returns the tree of the leaves.
+func (b *Builder[V]) Tree() Tree[V] {
+	if b.len == 0 {
+		return Tree[V]{}
+	}
+	level, firsts := b.leaves, b.firsts
 	for len(level) > 1 {
 		var above []*node[V]
 		var aboveFirsts []Key
@@ -86,5 +119,5 @@ func build[V comparable](n int, item func(int) (string, V)) Tree[V] {
 		}
 		level, firsts = above, aboveFirsts
 	}
-	return Tree[V]{root: level[0], len: n}
+	return Tree[V]{root: level[0], len: b.len}
 }

@@ -2,6 +2,7 @@ package btree
 
 import (
 	"encoding/binary"
+	"math"
 	"strings"
 )
 
@@ -56,19 +57,30 @@ type keys struct {
 	n    int
 }
 
-const offsetBytes = 4
+// An offset has two bytes, unless the string is longer than these can say.
+const (
+	narrow, wide = 2, 4
+	maxNarrow    = math.MaxUint16
+)
 
 // offset returns where the rest of key i begins.
 func (k keys) offset(i int) int {
-	b := k.data[i*offsetBytes:][:offsetBytes]
-	return int(uint32(b[0]) | uint32(b[1])<<8 | uint32(b[2])<<16 | uint32(b[3])<<24)
+	if len(k.data) > maxNarrow {
+		b := k.data[i*wide:][:wide]
+		return int(uint32(b[0]) | uint32(b[1])<<8 | uint32(b[2])<<16 | uint32(b[3])<<24)
+	}
+	b := k.data[i*narrow:][:narrow]
+	return int(uint16(b[0]) | uint16(b[1])<<8)
 }
 
 func (k keys) prefix() string {
-	if k.n == 0 {
+	switch {
+	case k.n == 0:
 		return ""
+	case len(k.data) > maxNarrow:
+		return k.data[(k.n+1)*wide : k.offset(0)]
 	}
-	return k.data[(k.n+1)*offsetBytes : k.offset(0)]
+	return k.data[(k.n+1)*narrow : k.offset(0)]
 }
 
 func (k keys) suffix(i int) string { return k.data[k.offset(i):k.offset(i+1)] }
@@ -117,30 +129,41 @@ func (k keys) replace(i, j int, others ...Key) keys {
 
 // insert returns the keys with one more at position i.
 func (k keys) insert(i int, key string) keys {
-	if rest, ok := strings.CutPrefix(key, k.prefix()); ok && k.n > 0 {
+	if rest, ok := strings.CutPrefix(key, k.prefix()); ok && k.n > 0 && len(k.data)+narrow+len(rest) <= maxNarrow {
 		return k.splice(i, i, rest, 1)
 	}
 	return k.replace(i, i, Key{suffix: key})
 }
 
 // remove returns the keys without that at position i.
-func (k keys) remove(i int) keys { return k.splice(i, i+1, "", 0) }
+func (k keys) remove(i int) keys {
+	if len(k.data) > maxNarrow {
+		return k.replace(i, i+1)
+	}
+	return k.splice(i, i+1, "", 0)
+}
 
-// splice is a faster replace for at most one key with the prefix of the others. rest is what follows
-// the prefix, and added is 0 or 1.
+// splice is a faster replace for narrow offsets, and at most one key with the prefix of the others. rest
+// is what follows the prefix, and added is 0 or 1.
 func (k keys) splice(i, j int, rest string, added int) keys {
 	n, from, to := k.n-(j-i)+added, k.offset(i), k.offset(j)
-	shift := (n - k.n) * offsetBytes
-	var buffer [(maxItems + 2) * offsetBytes]byte
+	shift := (n - k.n) * narrow
+	var buffer [(maxItems + 2) * narrow]byte
 	offsets := buffer[:0]
 	for at := range i + added {
-		offsets = binary.LittleEndian.AppendUint32(offsets, uint32(k.offset(at)+shift))
+		offsets = binary.LittleEndian.AppendUint16(offsets, uint16(k.offset(at)+shift))
 	}
 	shift += len(rest) - (to - from)
 	for at := j; at <= k.n; at++ {
-		offsets = binary.LittleEndian.AppendUint32(offsets, uint32(k.offset(at)+shift))
+		offsets = binary.LittleEndian.AppendUint16(offsets, uint16(k.offset(at)+shift))
 	}
-	return keys{string(offsets) + k.data[(k.n+1)*offsetBytes:from] + rest + k.data[to:], n}
+	var b strings.Builder
+	b.Grow(len(k.data) + shift)
+	b.Write(offsets)
+	b.WriteString(k.data[(k.n+1)*narrow : from])
+	b.WriteString(rest)
+	b.WriteString(k.data[to:])
+	return keys{b.String(), n}
 }
 
 // slice returns the keys from position i to before j.
@@ -155,15 +178,24 @@ func pack(all []Key) keys {
 		return keys{}
 	}
 	shared := commonLen(all[0], all[len(all)-1])
-	var buffer [(len(list{}) + 1) * offsetBytes]byte
-	offsets, end := buffer[:0], (len(all)+1)*offsetBytes+shared
+	size, width := shared, narrow
 	for _, k := range all {
-		offsets = binary.LittleEndian.AppendUint32(offsets, uint32(end))
-		end += k.len() - shared
+		size += k.len() - shared
+	}
+	if size+(len(all)+1)*narrow > maxNarrow {
+		width = wide
+	}
+	var buffer [(len(list{}) + 1) * wide]byte
+	end := (len(all)+1)*width + shared
+	for i := range len(all) + 1 {
+		binary.LittleEndian.PutUint32(buffer[i*width:], uint32(end)) // the next one overwrites what is too much
+		if i < len(all) {
+			end += all[i].len() - shared
+		}
 	}
 	var b strings.Builder
 	b.Grow(end)
-	b.Write(binary.LittleEndian.AppendUint32(offsets, uint32(end)))
+	b.Write(buffer[:(len(all)+1)*width])
 	write := func(k Key) {
 		b.WriteString(k.prefix)
 		b.WriteString(k.suffix)

@@ -14,7 +14,7 @@ import (
 )
 
 // previousCommit is the last commit with the log format before the current one.
-const previousCommit = "d7e0cdf56a5def268d9baa78cb183ef3a55c11aa"
+const previousCommit = "e0439d5c1d2b14e7eb8494fc19fe12c289cd2258"
 
 // buildPrevious builds the program of previousCommit and returns its path.
 func buildPrevious(t *testing.T) string {

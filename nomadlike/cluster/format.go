@@ -32,6 +32,9 @@ func (s *Server) setFormat(f fsm.Format) {
 	s.usedFormat.Store(uint32(f))
 }
 
+// mayDump is consensus.Config.MayDump.
+func mayDump(r state.Reader) bool { return settings.Reached(r, fsm.FormatDumps) }
+
 // fit is fsm.Fit with the cluster's format. A server must call it before it forwards a command,
 // because an older leader would commit fields that it does not know.
 func (s *Server) fit(ctx context.Context, typ fsm.Type, body []byte) ([]byte, error) {

@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// stateCheckInterval is how often the servers compare their states. A check costs as much
-	// processor time as a snapshot.
+	// stateCheckInterval is how often the servers compare their states. A check encodes the whole
+	// state.
 	stateCheckInterval = 10 * time.Minute
 	// stateCheckTimeout is how long a server waits for the hashes of the others.
 	stateCheckTimeout = time.Minute

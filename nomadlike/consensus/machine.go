@@ -18,13 +18,15 @@ type machine struct {
 	logger       hclog.Logger
 	onRestore    func(uint64)
 	onCheckpoint func(state.Reader)
+	mayDump      func(state.Reader) bool
 	growth       growthMeter
 	// pace, if set, wraps the writer of a snapshot.
 	pace func(io.Writer) io.Writer
 }
 
 func newMachine(cfg Config) *machine {
-	return &machine{store: cfg.Store, logger: cfg.Logger, onRestore: cfg.OnRestore, onCheckpoint: cfg.OnCheckpoint}
+	return &machine{store: cfg.Store, logger: cfg.Logger, onRestore: cfg.OnRestore, onCheckpoint: cfg.OnCheckpoint,
+		mayDump: cfg.MayDump}
 }
 
 // commandsPerTxn is the number of commands after which a transaction takes no further entry. A
@@ -80,7 +82,7 @@ func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 func (m *machine) Restore(rc io.ReadCloser) error {
 	defer rc.Close()
 	r := &watchedReader{Reader: rc}
-	if err := m.store.Restore(r); err != nil {
+	if err := m.store.Load(r, thisProgram); err != nil {
 		return err
 	}
 	m.growth.covered(m.growth.get(), r.bytes)
@@ -108,7 +110,7 @@ func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	if s.m.pace != nil {
 		w = s.m.pace(w)
 	}
-	if err := s.r.Persist(w); err != nil {
+	if err := s.write(w); err != nil {
 		_ = sink.Cancel()
 		return fmt.Errorf("consensus: snapshot: %w", err)
 	}
@@ -117,6 +119,13 @@ func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	}
 	s.m.growth.covered(s.growth, counted.bytes)
 	return nil
+}
+
+func (s snapshot) write(w io.Writer) error {
+	if s.m.mayDump != nil && s.m.mayDump(s.r) {
+		return state.Dump(s.r, w, thisProgram)
+	}
+	return s.r.Persist(w)
 }
 
 func (snapshot) Release() {}

@@ -18,11 +18,11 @@ const (
 	// logShare is the inverse of the share of a snapshot's size that the log must reach before the
 	// next one. It trades the time of a replay against the cost of snapshots under load. After
 	// quietInterval, quietLogShare is enough, so that a cluster under less load restarts sooner.
-	logShare      = 6
-	quietLogShare = 50
+	logShare      = 32
+	quietLogShare = 200
 	quietInterval = 10 * time.Minute
-	// replayBytes of log take about twenty seconds to replay. They end the wait for defaultInterval.
-	replayBytes = 256 << 20
+	// replayBytes of log take about fifteen seconds to replay. They end the wait for defaultInterval.
+	replayBytes = 64 << 20
 
 	defaultTrailing = 10240
 	maxTrailing     = 500_000

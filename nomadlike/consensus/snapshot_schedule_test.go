@@ -25,11 +25,11 @@ func TestSnapshotIsDue(t *testing.T) {
 		"few entries":             {growth{8000, 4 * mib, mib}, time.Hour, false},
 		"many entries":            {growth{8192, 4 * mib, mib}, 2 * time.Minute, true},
 		"many entries, too soon":  {growth{8192, 4 * mib, mib}, time.Minute, false},
-		"long replay":             {growth{300, 256 * mib, mib}, time.Second, true},
-		"large state, little log": {growth{25000, 399 * mib, 2400 * mib}, 9 * time.Minute, false},
-		"large state, after long": {growth{25000, 48 * mib, 2400 * mib}, 10 * time.Minute, true},
-		"large state, idle":       {growth{25000, 47 * mib, 2400 * mib}, time.Hour, false},
-		"large state, much log":   {growth{25000, 400 * mib, 2400 * mib}, time.Second, true},
+		"long replay":             {growth{300, 64 * mib, mib}, time.Second, true},
+		"large state, little log": {growth{25000, 74 * mib, 2400 * mib}, 9 * time.Minute, false},
+		"large state, after long": {growth{25000, 12 * mib, 2400 * mib}, 10 * time.Minute, true},
+		"large state, idle":       {growth{25000, 11 * mib, 2400 * mib}, time.Hour, false},
+		"large state, much log":   {growth{25000, 75 * mib, 2400 * mib}, time.Second, true},
 	} {
 		require.Equal(t, c.due, c.growth.due(c.passed, 1), name)
 	}

@@ -25,8 +25,10 @@ const (
 	FormatVolumes Format = 5
 	// FormatStores adds shared volume stores, and the volumes of an external Cinder.
 	FormatStores Format = 6
+	// FormatDumps lets servers write the snapshots of a large state with state.Dump.
+	FormatDumps Format = 7
 	// FormatCurrent is the newest format that this program can apply.
-	FormatCurrent = FormatStores
+	FormatCurrent = FormatDumps
 )
 
 // typeFormats has the formats that introduced the types which FormatFirst lacks.

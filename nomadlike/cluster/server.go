@@ -416,7 +416,11 @@ func (s *Server) Read(ctx context.Context) (state.Reader, error) {
 	defer cancel()
 	for attempt := 0; ; attempt++ {
 		asked := time.Now()
-		index, err := s.reads.ask(ctx)
+		ask := s.reads.ask
+		if s.node.IsLeader() { // Verify combines the leader's reads
+			ask = s.readIndex
+		}
+		index, err := ask(ctx)
 		if err == nil {
 			if err := s.store.Wait(ctx, index); err != nil {
 				return nil, structs.Errorf(structs.KindUnavailable,

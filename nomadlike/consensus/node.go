@@ -75,6 +75,7 @@ type Node struct {
 	logs      raft.LogStore
 	files     io.Closer
 	batch     *batcher
+	terms     *termCheck
 	verify    *verifier
 	disk      *disk
 	keys      *rootkey.Ring
@@ -172,7 +173,8 @@ func newNode(cfg Config, m *machine, st stores) (*Node, error) {
 		n.loops.Go(func() { every(ctx, scheduleTick, n.adaptTrailing) })
 	}
 	n.batch = newBatcher(n.raft)
-	n.verify = newVerifier((&termCheck{n.raft, n.transport, rc.LocalID, map[raft.Server]chan struct{}{}}).majority)
+	n.terms = &termCheck{n.raft, n.transport, rc.LocalID, map[raft.Server]chan struct{}{}}
+	n.verify = newVerifier(n.terms.majority)
 	if peers, err := n.Peers(); err == nil && len(peers) == 1 && peers[0].ID == cfg.ID {
 		n.transport.campaign() // no other leader can exist
 	}
@@ -341,7 +343,12 @@ func (n *Node) LeaderCh() <-chan bool { return n.raft.LeaderCh() }
 func (n *Node) Barrier(timeout time.Duration) error { return wrap(n.raft.Barrier(timeout).Error()) }
 
 // Verify returns nil if a majority of the servers confirms that this server is the leader.
-func (n *Node) Verify(ctx context.Context) error { return n.verify.verify(ctx) }
+func (n *Node) Verify(ctx context.Context) error {
+	if n.terms.alone() {
+		return nil
+	}
+	return n.verify.verify(ctx)
+}
 
 // Snapshot writes a snapshot now. It does nothing if the last one is up to date.
 func (n *Node) Snapshot() error {

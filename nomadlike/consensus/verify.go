@@ -86,6 +86,12 @@ type termCheck struct {
 	busy map[raft.Server]chan struct{}
 }
 
+// alone reports whether this server leads a cluster without others, so that there is nobody to ask.
+func (c *termCheck) alone() bool {
+	servers := c.raft.GetConfiguration().Configuration().Servers
+	return len(servers) == 1 && servers[0].ID == c.self && c.raft.State() == raft.Leader
+}
+
 // majority returns nil if a majority has accepted a heartbeat that was sent during the call. It must
 // not be called concurrently.
 func (c *termCheck) majority() error {

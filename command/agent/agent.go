@@ -159,7 +159,12 @@ func (a *agent) start(ctx context.Context) error {
 		}
 	}
 	a.member.Register(a.rpc, a.pool, a.rpcAddr, a.server)
-	go a.rpc.Serve()
+	go func() {
+		if a.server != nil {
+			a.server.AwaitReplay(ctx)
+		}
+		a.rpc.Serve()
+	}()
 	if err := a.listenHTTP(); err != nil {
 		return err
 	}

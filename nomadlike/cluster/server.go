@@ -216,7 +216,7 @@ func (s *Server) restored(index uint64) {
 	s.volumes.restored()
 }
 
-// Start starts the server's goroutines. The RPC server must already be serving.
+// Start starts the server's goroutines. The RPC server must be serving, or begin to after AwaitReplay.
 func (s *Server) Start(g *gossip.Pool) {
 	s.gossip = g
 	s.started.Store(true)

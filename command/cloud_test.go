@@ -64,12 +64,12 @@ func newCloud(t *testing.T) *cloud {
 	core.BlobStore = &blob.Single{Store: store, ServerID: "s1"}
 	core.Info = nomadlike.ClusterInfo{ServerID: "s1", LeaderID: "s1", LeaderAddr: "127.0.0.1:4747", IsLeader: true,
 		Peers: []nomadlike.Peer{{ID: "s1", Addr: "127.0.0.1:4747", Voter: true, Leader: true},
-			{ID: "s2", Addr: "127.0.0.2:4747"}},
-		Members: []nomadlike.Member{
-			{Name: "two", Addr: "127.0.0.2:4748", Role: "client", Status: "failed", Tags: map[string]string{
-				"id": "s2", "zone": "z"}},
-			{Name: "one", Addr: "127.0.0.1:4748", Role: "server", Status: "alive", Tags: map[string]string{
-				"id": "s1", "version": "9.9"}}}}
+			{ID: "s2", Addr: "127.0.0.2:4747"}}}
+	core.Agents = []nomadlike.Member{
+		{Name: "two", Addr: "127.0.0.2:4748", Role: "client", Status: "failed", Tags: map[string]string{
+			"id": "s2", "zone": "z"}},
+		{Name: "one", Addr: "127.0.0.1:4748", Role: "server", Status: "alive", Tags: map[string]string{
+			"id": "s1", "version": "9.9"}}}
 	core.Console = func(*instances.Instance, int) ([]byte, error) { return []byte("line 1\nline 2\n"), nil }
 	c := &cloud{t: t, core: core, logger: hclog.NewInterceptLogger(&hclog.LoggerOptions{Output: io.Discard})}
 	propose(t, identities.TokenKeyRotate, core, nomadlike.RotateTokenKeys(nil, now(), time.Hour))

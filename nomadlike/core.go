@@ -68,8 +68,10 @@ type Core interface {
 	// PortWiring returns how a host has connected a port. It returns KindUnavailable or KindTimeout
 	// if the host does not answer.
 	PortWiring(ctx context.Context, host structs.HostID, port structs.PortID) (*networks.PortWiring, error)
-	// Cluster returns the servers, the clients and the state of Raft.
+	// Cluster returns the servers and the state of Raft.
 	Cluster() ClusterInfo
+	// Members returns the servers and clients that gossip knows. That takes long in a large cluster.
+	Members() []Member
 	// ForceLeave removes an agent that has failed or left from gossip. It returns KindNotFound for an
 	// unknown name, and KindConflict for an agent that still answers.
 	ForceLeave(name string) error
@@ -92,7 +94,6 @@ type ClusterInfo struct {
 	LeaderID      structs.ServerID // "" if there is no leader
 	LeaderAddr    string
 	IsLeader      bool
-	Members       []Member
 	Peers         []Peer
 	AppliedIndex  uint64
 	CommitIndex   uint64

@@ -546,14 +546,19 @@ func (s *Server) Cluster() nomadlike.ClusterInfo {
 	if at := s.node.LastContact(); !info.IsLeader && !at.IsZero() {
 		info.LastContactMS = time.Since(at).Milliseconds()
 	}
+	info.Peers = s.allPeers()
+	return info
+}
+
+// Members returns the agents that gossip knows.
+func (s *Server) Members() (all []nomadlike.Member) {
 	for _, m := range s.gossip.Members() {
-		info.Members = append(info.Members, nomadlike.Member{Name: m.Name, Addr: m.Addr, Role: m.Tags.Role,
+		all = append(all, nomadlike.Member{Name: m.Name, Addr: m.Addr, Role: m.Tags.Role,
 			Status: m.Status, Tags: map[string]string{
 				"id": m.Tags.ID, "region": m.Tags.Region, "zone": m.Tags.Zone, "rpc": m.Tags.RPCAddr,
 				"http": m.Tags.HTTPAddr, "version": m.Tags.Version}})
 	}
-	info.Peers = s.allPeers()
-	return info
+	return all
 }
 
 // ID returns the id of this server.

@@ -33,6 +33,7 @@ type Core struct {
 	Hold      func(op *instances.Operation) bool // Drive leaves the operations alone for which Hold returns true
 	Clock     func() time.Time                   // default time.Now
 	Info      nomadlike.ClusterInfo
+	Agents    []nomadlike.Member
 	HostCalls HostCalls
 	Unready   error // the result of Synced and Health
 	CutOff    error // the result of AwaitIdentities

@@ -7,9 +7,12 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// ForceLeave returns KindNotFound unless Info has such a member. It does not change Info.
+// Members returns Agents.
+func (c *Core) Members() []nomadlike.Member { return c.Agents }
+
+// ForceLeave returns KindNotFound unless Agents has such a member. It does not change Agents.
 func (c *Core) ForceLeave(name string) error {
-	if !slices.ContainsFunc(c.Info.Members, func(m nomadlike.Member) bool { return m.Name == name }) {
+	if !slices.ContainsFunc(c.Agents, func(m nomadlike.Member) bool { return m.Name == name }) {
 		return structs.Errorf(structs.KindNotFound, "No agent is named %q.", name)
 	}
 	return nil

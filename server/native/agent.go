@@ -51,7 +51,7 @@ func (s *service) self(r *httpapi.Request) (any, error) {
 
 func members(r *httpapi.Request) (any, error) {
 	out := []memberView{}
-	for _, m := range r.Core.Cluster().Members {
+	for _, m := range r.Core.Members() {
 		out = append(out, memberView{m.Name, m.Addr, m.Role, m.Status, m.Tags})
 	}
 	return map[string]any{"members": out}, nil

@@ -56,9 +56,9 @@ func newWorld(t *testing.T) *world {
 	w := &world{t: t, core: coretest.New(), auth: &fakeAuth{}}
 	w.core.Info = nomadlike.ClusterInfo{ServerID: "s1", Region: "RegionOne", LeaderID: "s1",
 		LeaderAddr: "10.0.0.1:4747", IsLeader: true,
-		Members: []nomadlike.Member{{Name: "s1", Addr: "10.0.0.1:4748", Role: "server", Status: "alive"}},
-		Peers:   []nomadlike.Peer{{ID: "s1", Addr: "10.0.0.1:4747", Voter: true, Leader: true}},
-		Duties:  []nomadlike.DutyStatus{{Name: "token-keys", Running: true}}}
+		Peers:  []nomadlike.Peer{{ID: "s1", Addr: "10.0.0.1:4747", Voter: true, Leader: true}},
+		Duties: []nomadlike.DutyStatus{{Name: "token-keys", Running: true}}}
+	w.core.Agents = []nomadlike.Member{{Name: "s1", Addr: "10.0.0.1:4748", Role: "server", Status: "alive"}}
 	w.host = w.core.AddHost("node1")
 	metrics := http.HandlerFunc(func(rw http.ResponseWriter, _ *http.Request) {
 		_, _ = rw.Write([]byte("kilonova_up 1\n"))

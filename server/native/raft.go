@@ -28,7 +28,7 @@ type peerView struct {
 func viewPeers(r *httpapi.Request, all []nomadlike.PeerStatus) any {
 	c := r.Core.Cluster()
 	gossiped := map[string]string{} // names by id, for servers that do not answer
-	for _, m := range c.Members {
+	for _, m := range r.Core.Members() {
 		gossiped[m.Tags["id"]] = m.Name
 	}
 	out := []peerView{}

@@ -24,7 +24,7 @@ func TestUnreachablePeerHasName(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	w.core.Info.Peers = []nomadlike.Peer{{ID: "s2"}}
-	w.core.Info.Members = []nomadlike.Member{{Name: "lost", Tags: map[string]string{"id": "s2"}}}
+	w.core.Agents = []nomadlike.Member{{Name: "lost", Tags: map[string]string{"id": "s2"}}}
 	_, body, _ := w.get("/operator/raft/peers", "admin")
 	require.Contains(t, body, `"lost"`)
 }

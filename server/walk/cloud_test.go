@@ -104,7 +104,7 @@ func (c *cloud) addMachines() {
 	blobs, err := blob.Open(c.t.TempDir(), nil)
 	require.NoError(c.t, err)
 	c.core.BlobStore = blob.Single{Store: blobs, ServerID: "server-1"}
-	c.core.Info.Members = []nomadlike.Member{{Name: "server-1", Role: "server", Status: "alive"}}
+	c.core.Agents = []nomadlike.Member{{Name: "server-1", Role: "server", Status: "alive"}}
 	c.core.Info.Peers = []nomadlike.Peer{{ID: "server-1", Leader: true}}
 	c.core.Info.LeaderID, c.core.Info.LeaderAddr = "server-1", "192.0.2.9:4747"
 	c.core.Console = func(*instances.Instance, int) ([]byte, error) { return []byte("login:"), nil }

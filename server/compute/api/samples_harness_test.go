@@ -162,7 +162,7 @@ func (s sampleCase) try(t *testing.T) (wrong []string) {
 		}
 	}()
 	core, p := coretest.New(), &pretended{}
-	core.Info.Members = []nomadlike.Member{{Name: "server-1", Role: "server", Status: "alive"}}
+	core.Agents = []nomadlike.Member{{Name: "server-1", Role: "server", Status: "alive"}}
 	others := compute.Services{Networks: p, FloatingIPs: p, SecurityGroups: p, Volumes: oneVolume{p}, Snapshots: p}
 	if strings.HasSuffix(s.resp, "-empty-resp") {
 		others = compute.Services{}

@@ -56,7 +56,7 @@ type serviceEntry struct {
 // order of their registration.
 func serviceEntries(core nomadlike.Core, rd state.Reader) []serviceEntry {
 	var entries []serviceEntry
-	for _, m := range serverNames(core.Cluster()) {
+	for _, m := range serverNames(core) {
 		for _, b := range []string{binaryScheduler, binaryConductor} {
 			key := b + "/" + m.name
 			entries = append(entries, serviceEntry{name: m.name, binary: b, zone: internalZone, up: m.up,
@@ -90,15 +90,15 @@ type serverName struct {
 }
 
 // serverNames returns the servers in the gossip pool, or the Raft peers if there is no gossip.
-func serverNames(info nomadlike.ClusterInfo) []serverName {
+func serverNames(core nomadlike.Core) []serverName {
 	var names []serverName
-	for _, m := range info.Members {
+	for _, m := range core.Members() {
 		if strings.Contains(m.Role, "server") && m.Status != "left" {
 			names = append(names, serverName{m.Name, m.Status == "alive"})
 		}
 	}
 	if len(names) == 0 {
-		for _, p := range info.Peers {
+		for _, p := range core.Cluster().Peers {
 			names = append(names, serverName{string(p.ID), true})
 		}
 	}

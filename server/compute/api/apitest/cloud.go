@@ -91,7 +91,7 @@ func New(tb testing.TB, core *coretest.Core, o Options) *Cloud {
 	tb.Helper()
 	if core == nil {
 		core = coretest.New()
-		core.Info.Members = []nomadlike.Member{{Name: "server-1", Role: "server", Status: "alive"}}
+		core.Agents = []nomadlike.Member{{Name: "server-1", Role: "server", Status: "alive"}}
 	}
 	c := &Cloud{TB: tb, Core: core, Log: &bytes.Buffer{}}
 	c.Server = httptest.NewServer(Handler(tb, core, hclog.New(&hclog.LoggerOptions{Output: c.Log, Level: hclog.Trace}),

@@ -141,7 +141,7 @@ func newFuzzCloud(tb testing.TB) *fuzzCloud {
 func (c *fuzzCloud) prepare(tb testing.TB) {
 	tb.Helper()
 	core := coretest.New()
-	core.Info = nomadlike.ClusterInfo{Members: []nomadlike.Member{{Name: "server-1", Role: "server", Status: "alive"}}}
+	core.Agents = []nomadlike.Member{{Name: "server-1", Role: "server", Status: "alive"}}
 	core.Console = func(*instances.Instance, int) ([]byte, error) { return []byte("a\nb \xff\n"), nil }
 	core.Measure = func(*instances.Instance) (*instances.Diagnostics, error) {
 		return &instances.Diagnostics{State: "running", CPUs: []instances.CPUDiagnostics{{ID: 0}},

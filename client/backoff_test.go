@@ -41,3 +41,10 @@ func TestQuickStepsShareAReport(t *testing.T) {
 		<-b.wake // a slow step must not keep the one before it from being reported
 	})
 }
+
+func TestPatienceFollowsHeartbeatsAndGossip(t *testing.T) {
+	t.Parallel()
+	c := &Client{cfg: Config{Gossiped: func() []string { return []string{"alive"} }}, beat: time.Minute}
+	require.Greater(t, c.patience("alive"), time.Minute)
+	require.Zero(t, c.patience("failed"))
+}

@@ -37,6 +37,8 @@ type Config struct {
 	Pool *rpc.Pool
 	// Servers returns the RPC addresses of the servers that are alive, the preferred one first.
 	Servers func() []string
+	// Gossiped, if set, returns those that gossip considers alive. Servers may have more.
+	Gossiped func() []string
 	// Advertise is this agent's RPC address.
 	Advertise string
 	Version   string
@@ -182,6 +184,7 @@ func (c *Client) Start() {
 		c.goRun(h.ctx, h.reportLoop)
 		c.goRun(c.ctx, h.leaseLoop)
 	}
+	c.cfg.Pool.SetPatience(c.patience)
 	c.goRun(c.ctx, c.heartbeats)
 	if c.cfg.OpenImage != nil {
 		c.goRun(c.ctx, c.announceFetched)
@@ -352,6 +355,18 @@ func (c *Client) heartbeats(ctx context.Context) {
 		}
 		c.mu.Unlock()
 	}
+}
+
+// patience returns how long the connection to a server may be silent before a ping checks it. That is a
+// little longer than the interval of heartbeats, so a server gets no more pings than the leader gets
+// heartbeats. It is 0 for a server that gossip has lost.
+func (c *Client) patience(addr string) time.Duration {
+	if c.cfg.Gossiped == nil || !slices.Contains(c.cfg.Gossiped(), addr) {
+		return 0
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.beat + time.Second
 }
 
 func (c *Client) setBeat(ms int64) {

@@ -79,9 +79,9 @@ func (a *agent) clientConfig(dir string) (client.Config, error) {
 	if err := runner.SweepScratch(scratch, time.Now()); err != nil {
 		a.logger.Warn("cannot remove files of earlier snapshots", "dir", scratch, "error", err)
 	}
-	return client.Config{RPC: a.rpc, Pool: a.pool, Servers: a.servers, Advertise: a.rpcAddr,
-		Version: version.Get().Version,
-		Images:  images, OpenImage: images.cache.OpenOrigin, Prune: images.prune, Upload: images.upload,
+	return client.Config{RPC: a.rpc, Pool: a.pool, Servers: a.servers, Gossiped: a.member.Gossiped,
+		Advertise: a.rpcAddr, Version: version.Get().Version,
+		Images: images, OpenImage: images.cache.OpenOrigin, Prune: images.prune, Upload: images.upload,
 		Scratch: scratch, SecretKey: a.config.Gossip.Key, Logger: a.logger}, nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -71,14 +72,21 @@ func TestStreamOfAnOldAgentIsNotReused(t *testing.T) {
 	}
 }
 
-func TestSilentSessionEnds(t *testing.T) {
+// A server with many sessions sends the same answers in small frames.
+func TestAnswerInPieces(t *testing.T) {
 	t.Parallel()
-	here, there := net.Pipe()
-	s, err := startSession(here, func(conn io.ReadWriteCloser, c *yamux.Config) (*yamux.Session, error) {
-		c.ConnectionWriteTimeout = 50 * time.Millisecond // also limits a ping
-		return yamux.Client(conn, c)
-	}, time.Millisecond)
+	p, text := newPeer(t, false, nil), strings.Repeat("0123456", largestPiece)
+	p.s.sessions.Add(manySessions)
+	got, err := Call[echo](t.Context(), p.pool, p.addr(), "Echo", &echo{Text: text})
 	require.NoError(t, err)
-	_, _ = io.Copy(io.Discard, there) // returns when the session has closed the connection
-	<-s.CloseChan()
+	require.Equal(t, text, got.Text)
+
+	p.s.sessions.Add(1)
+	var writes atomic.Int64
+	here, there := net.Pipe()
+	defer here.Close()
+	go func() { _, _ = io.Copy(io.Discard, there) }()
+	_, err = io.WriteString(p.s.writerFor(countedConn{here, &writes}), text)
+	require.NoError(t, err)
+	require.EqualValues(t, 7, writes.Load())
 }

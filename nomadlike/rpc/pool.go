@@ -8,6 +8,7 @@ import (
 	"errors"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -19,7 +20,8 @@ import (
 // Pool makes calls to other agents. It keeps one session per address and reconnects when a session
 // breaks. Its methods may be called concurrently.
 type Pool struct {
-	tls *TLS
+	tls      *TLS
+	patience atomic.Pointer[func(addr string) time.Duration]
 
 	mu       sync.Mutex
 	sessions map[string]*session
@@ -55,6 +57,17 @@ func dialTCP(ctx context.Context, addr string) (net.Conn, error) {
 // SetDialer replaces the TCP dialer. It must be called before the first call. Tests use it to
 // simulate network partitions.
 func (p *Pool) SetDialer(d Dialer) { p.dialer = d }
+
+// SetPatience lets sessions be silent for more than ten seconds before a ping checks them. Each session
+// calls f every few seconds for its present limit.
+func (p *Pool) SetPatience(f func(addr string) time.Duration) { p.patience.Store(&f) }
+
+func (p *Pool) silence(addr string) time.Duration {
+	if f := p.patience.Load(); f != nil {
+		return max(dialerSilence, (*f)(addr))
+	}
+	return dialerSilence
+}
 
 // SetLocal makes calls to addr go directly to s, without the network or encoding.
 func (p *Pool) SetLocal(addr string, s *Server) {
@@ -158,7 +171,7 @@ func (p *Pool) connect(addr string, s *session) {
 	conn, err := p.dial(ctx, addr, byteRPC)
 	if err == nil {
 		s.peer, _ = p.tls.peerOf(conn)
-		s.conn, err = startSession(conn, yamux.Client, dialerSilence)
+		s.conn, err = startSession(conn, yamux.Client, func() time.Duration { return p.silence(addr) })
 	}
 	if err != nil {
 		s.err = err

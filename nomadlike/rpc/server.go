@@ -9,6 +9,7 @@ import (
 	"net"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -47,6 +48,7 @@ type Server struct {
 	raft     chan net.Conn
 	join     func(context.Context, *bufio.Reader) (any, error) // nil without HandleJoin
 	refusals refusals
+	sessions atomic.Int64 // number of the open ones
 
 	mu     sync.Mutex
 	conns  map[io.Closer]struct{}
@@ -226,7 +228,11 @@ func (s *Server) serveConn(raw net.Conn) {
 }
 
 func (s *Server) serveSession(conn net.Conn, peer Identity) {
-	session, err := startSession(conn, yamux.Server, acceptorSilence)
+	s.sessions.Add(1)
+	defer s.sessions.Add(-1)
+	session, err := startSession(conn, yamux.Server, func() time.Duration {
+		return max(acceptorSilence, time.Duration(s.sessions.Load())*silencePerSession)
+	})
 	if err != nil {
 		s.logger.Error("cannot start an RPC session", "error", err)
 		return
@@ -312,7 +318,7 @@ func (s *Server) answer(ctx context.Context, method string, h *handler, request 
 	reply := replyOf(err)
 	reply.Reusable = true
 	if err == nil {
-		err = writeFrames(conn, &reply, value)
+		err = writeFrames(s.writerFor(conn), &reply, value)
 	} else {
 		err = writeFrames(conn, &reply)
 	}
@@ -350,7 +356,7 @@ const sendGrace = time.Second
 func (s *Server) serveStream(ctx context.Context, cancel context.CancelFunc, method string, h *handler,
 	conn *yamux.Stream, r *bufio.Reader) {
 	st := newNetStream(conn, r, requestLimits(Caller(ctx)), cancel)
-	st.ctx, st.ahead = ctx, make(chan received, 1)
+	st.ctx, st.ahead, st.server = ctx, make(chan received, 1), s
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

@@ -12,16 +12,19 @@ import (
 	"github.com/hashicorp/yamux"
 )
 
-// A side of a session sends a ping when it has received nothing for this long. The accepting side
-// waits longer, so that one ping serves both.
+// A side of a session sends a ping when it has received nothing for at least this long. The accepting
+// side waits longer, so that one ping serves both.
 const (
 	dialerSilence   = 10 * time.Second
 	acceptorSilence = 15 * time.Second
+	// silencePerSession makes a server with many sessions wait longer, which limits the rate of its pings.
+	silencePerSession = 15 * time.Millisecond
 )
 
-// startSession starts yamux on a connection. start is yamux.Client or yamux.Server.
+// startSession starts yamux on a connection. start is yamux.Client or yamux.Server. silence returns the
+// present limit for the time without a ping.
 func startSession(conn net.Conn, start func(io.ReadWriteCloser, *yamux.Config) (*yamux.Session, error),
-	silence time.Duration) (*yamux.Session, error) {
+	silence func() time.Duration) (*yamux.Session, error) {
 	cfg := yamux.DefaultConfig()
 	cfg.LogOutput = io.Discard
 	cfg.EnableKeepAlive = false // it pings from both sides, even while data arrive
@@ -31,7 +34,7 @@ func startSession(conn net.Conn, start func(io.ReadWriteCloser, *yamux.Config) (
 	c := &sessionConn{Conn: conn, opened: time.Now()}
 	s, err := start(c, cfg)
 	if err == nil {
-		c.keepAlive(s, silence)
+		time.AfterFunc(dialerSilence, func() { c.keepAlive(s, silence) })
 	}
 	return s, err
 }
@@ -53,19 +56,19 @@ func (c *sessionConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// keepAlive closes the session when it has been silent and a ping gets no answer.
-func (c *sessionConn) keepAlive(s *yamux.Session, silence time.Duration) {
-	rest := func() time.Duration { return silence + time.Duration(c.received.Load()) - time.Since(c.opened) }
-	time.AfterFunc(rest(), func() {
-		if rest() <= 0 {
-			if _, err := s.Ping(); err != nil {
-				_ = s.Close()
-			}
+// keepAlive closes the session when it has been silent and a ping gets no answer. It repeats itself until
+// the session is closed.
+func (c *sessionConn) keepAlive(s *yamux.Session, silence func() time.Duration) {
+	rest := silence() + time.Duration(c.received.Load()) - time.Since(c.opened)
+	if rest <= 0 {
+		if _, err := s.Ping(); err != nil {
+			_ = s.Close()
 		}
-		if !s.IsClosed() {
-			c.keepAlive(s, silence)
-		}
-	})
+		rest = dialerSilence
+	}
+	if !s.IsClosed() {
+		time.AfterFunc(min(rest, acceptorSilence), func() { c.keepAlive(s, silence) }) // the limit may fall
+	}
 }
 
 // largestJoined is the most data that Write copies in order to save a system call.

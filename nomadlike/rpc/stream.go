@@ -40,6 +40,7 @@ type netStream struct {
 	cancel context.CancelFunc
 	wmu    sync.Mutex
 	ended  bool
+	server *Server         // nil on the caller's side
 	ctx    context.Context // of the handler; nil on the caller's side
 	ahead  chan received   // values from readAhead; nil on the caller's side, where Recv reads the connection
 }
@@ -94,6 +95,9 @@ func (s *netStream) Send(v any) error {
 	defer s.wmu.Unlock()
 	if s.ended {
 		return io.ErrClosedPipe
+	}
+	if s.server != nil {
+		return writeFrames(s.server.writerFor(s.conn), &part{}, v)
 	}
 	return writeFrames(s.conn, &part{}, v)
 }

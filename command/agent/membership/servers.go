@@ -15,7 +15,7 @@ import (
 // cannot exclude the server that answered last. It supplies addresses only until the first answer.
 func (m *Member) Servers() []string {
 	known, answered := m.known()
-	return selectServers(known, answered, m.gossiped())
+	return selectServers(known, answered, m.Gossiped())
 }
 
 func selectServers(known []string, answered string, gossiped []string) []string {
@@ -42,8 +42,8 @@ func (m *Member) known() (addrs []string, answered string) {
 	return shuffled(slices.DeleteFunc(slices.Clone(m.servers), func(a string) bool { return a == m.self })), answered
 }
 
-// gossiped returns the other agents that claim to be live servers, in random order.
-func (m *Member) gossiped() (addrs []string) {
+// Gossiped returns the other agents that claim to be live servers, in random order.
+func (m *Member) Gossiped() (addrs []string) {
 	g := m.gossip.Load()
 	if g == nil {
 		return nil

@@ -75,7 +75,7 @@ func (m *Member) candidates() []string {
 		}
 		return known
 	}
-	strangers := slices.DeleteFunc(m.gossiped(), func(a string) bool { return slices.Contains(known, a) })
+	strangers := slices.DeleteFunc(m.Gossiped(), func(a string) bool { return slices.Contains(known, a) })
 	return append(toFront(known, answered), strangers[:min(len(strangers), maxStrangers)]...)
 }
 
@@ -93,7 +93,7 @@ func (m *Member) apply(from string, resp *syncResponse) error {
 	if len(resp.Cert) > 0 {
 		err = errors.Join(err, m.renewed(secretfile.Install(m.cfg.Dir.Cert(), resp.Cert)))
 	}
-	if !slices.Contains(m.gossiped(), from) {
+	if !slices.Contains(m.Gossiped(), from) {
 		_, failed := m.gossip.Load().Join([]string{resp.Serf})
 		err = errors.Join(err, failed)
 	}

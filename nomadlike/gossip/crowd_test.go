@@ -97,8 +97,9 @@ func TestServersInALargePool(t *testing.T) {
 	crowd(t, first, 2*fewMembers)
 	require.Len(t, first.Servers(), 1)
 	first.serversMu.Lock()
-	first.serversAt = time.Now().Add(time.Hour) // only an event can end the result
-	first.servers[0].Name = "kept"
+	first.servers.Store(&serverList{members: []Member{{Name: "old"}}})
+	require.Equal(t, "old", first.Servers()[0].Name, "it must not wait for another caller")
+	first.servers.Store(&serverList{[]Member{{Name: "kept"}}, time.Now().Add(time.Hour)}) // only an event ends it
 	first.serversMu.Unlock()
 	require.Equal(t, "kept", first.Servers()[0].Name)
 

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -81,9 +82,14 @@ type Pool struct {
 	mu    sync.Mutex
 	hooks []func([]Member)
 
-	serversMu sync.Mutex
-	servers   []Member
-	serversAt time.Time // zero after a change of a server
+	serversMu sync.Mutex                 // held while the servers are listed
+	servers   atomic.Pointer[serverList] // nil in a small pool
+}
+
+// serverList is a result of Pool.Servers.
+type serverList struct {
+	members []Member
+	at      time.Time
 }
 
 // New starts gossiping without any other member. Call Join next.
@@ -165,7 +171,7 @@ func (p *Pool) run() {
 				changed = appendChanged(changed, <-p.events)
 			}
 			if slices.ContainsFunc(changed, func(m Member) bool { return m.Tags.IsServer() }) {
-				p.forgetServers()
+				p.serversChanged()
 			}
 			p.mu.Lock()
 			hooks := p.hooks
@@ -196,7 +202,7 @@ func convert(m serf.Member) Member {
 // did.
 func (p *Pool) Join(addrs []string) (int, error) {
 	n, err := p.serf.Join(addrs, true)
-	p.forgetServers()
+	p.serversChanged()
 	if err != nil && n == 0 {
 		return 0, fmt.Errorf("gossip: cannot join any of %v: %s", addrs, joinFailure(err))
 	}
@@ -249,29 +255,40 @@ const (
 	serversAge = 3 * time.Second
 )
 
-// Servers returns the servers that are alive, including this one.
+// Servers returns the servers that are alive, including this one. In a large pool no caller waits for
+// another, because in a simulator tens of thousands of goroutines call it.
 func (p *Pool) Servers() []Member {
-	p.serversMu.Lock()
-	defer p.serversMu.Unlock()
-	if time.Since(p.serversAt) > serversAge {
-		members := p.serf.Members()
-		p.servers = nil
-		for _, m := range members {
-			if (Tags{Role: m.Tags["role"]}).IsServer() && m.Status == serf.StatusAlive {
-				p.servers = append(p.servers, convert(m))
-			}
-		}
-		if len(members) > fewMembers {
-			p.serversAt = time.Now()
-		}
+	kept := p.servers.Load()
+	if kept == nil {
+		p.serversMu.Lock()
+	} else if time.Since(kept.at) <= serversAge || !p.serversMu.TryLock() {
+		return slices.Clone(kept.members)
 	}
-	return slices.Clone(p.servers)
+	defer p.serversMu.Unlock()
+	return slices.Clone(p.listServers())
 }
 
-func (p *Pool) forgetServers() {
+// serversChanged renews the result of Servers.
+func (p *Pool) serversChanged() {
 	p.serversMu.Lock()
 	defer p.serversMu.Unlock()
-	p.serversAt = time.Time{}
+	p.listServers()
+}
+
+// listServers reads the servers from Serf, and keeps them in a large pool. The caller holds serversMu.
+func (p *Pool) listServers() (servers []Member) {
+	members := p.serf.Members()
+	for _, m := range members {
+		if (Tags{Role: m.Tags["role"]}).IsServer() && m.Status == serf.StatusAlive {
+			servers = append(servers, convert(m))
+		}
+	}
+	if len(members) > fewMembers {
+		p.servers.Store(&serverList{servers, time.Now()})
+	} else {
+		p.servers.Store(nil)
+	}
+	return servers
 }
 
 // Leave announces that this agent leaves on purpose. Call Close afterwards.

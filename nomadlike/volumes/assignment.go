@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"reflect"
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
@@ -70,6 +71,10 @@ func Assigned(r state.Reader, host structs.HostID) (ids []structs.VolumeID) {
 
 // Concerned returns the volume whose assignments a change of the state may affect, and their hosts.
 func Concerned(c state.Change) (id structs.VolumeID, hosts []structs.HostID) {
+	old, _ := c.Before.(*Volume)
+	if now, _ := c.After.(*Volume); old != nil && now != nil && sameAssignments(old, now) {
+		return "", nil
+	}
 	for _, record := range []any{c.Before, c.After} {
 		switch v := record.(type) {
 		case *Volume:
@@ -79,6 +84,12 @@ func Concerned(c state.Change) (id structs.VolumeID, hosts []structs.HostID) {
 		}
 	}
 	return id, hosts
+}
+
+// sameAssignments is true for the changes of an idle volume that hosts do not see, such as of its status.
+func sameAssignments(a, b *Volume) bool {
+	return len(a.Jobs)+len(b.Jobs) == 0 && a.Doubt == nil && b.Doubt == nil && a.NoData == b.NoData &&
+		a.LastJob == b.LastJob && reflect.DeepEqual(&a.Layout, &b.Layout)
 }
 
 // HasJob reports whether a host executes a job that match accepts.

@@ -59,7 +59,7 @@ func (l *Layout) InSync() []structs.HostID {
 
 // Involved returns the hosts that have a copy, the engine or a guest, sorted.
 func (l *Layout) Involved() []structs.HostID {
-	hosts := slices.Clone(l.Hosts)
+	hosts := append(make([]structs.HostID, 0, len(l.Hosts)+len(l.Copies)+1), l.Hosts...)
 	for _, c := range l.Copies {
 		hosts = append(hosts, c.HostID)
 	}

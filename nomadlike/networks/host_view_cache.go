@@ -2,6 +2,7 @@ package networks
 
 import (
 	"cmp"
+	"reflect"
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -105,6 +106,10 @@ type cacheUpdate struct {
 }
 
 func (u *cacheUpdate) port(old, now *Port) {
+	if old != nil && now != nil && onlyStatusDiffers(old, now) {
+		u.floatingIPsOf(now) // their generations follow the port's log index
+		return
+	}
 	each(func(p *Port) {
 		if p.floods() || p.ownService() || p.DeviceOwner == OwnerRouterInterface {
 			u.staleNetworks = append(u.staleNetworks, p.NetworkID)
@@ -122,6 +127,17 @@ func (u *cacheUpdate) port(old, now *Port) {
 		u.peer(old, now)
 	}
 	u.members(old, now)
+}
+
+// onlyStatusDiffers reports whether a port has a new status, and is the same in all that views show. It is
+// false for the ports of routers.
+func onlyStatusDiffers(old, now *Port) bool {
+	if old.Status == now.Status || now.router() {
+		return false
+	}
+	same := *now
+	same.Meta, same.Resource, same.Status, same.Binding.Wired = old.Meta, old.Resource, old.Status, old.Binding.Wired
+	return old.ProjectID == now.ProjectID && reflect.DeepEqual(old, &same)
 }
 
 // ownPort notifies the hosts that p is bound to. known is the port as their cursors may have it.

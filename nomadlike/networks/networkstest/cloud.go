@@ -85,7 +85,7 @@ func (c *Cloud) Change() {
 	})
 	if len(ports) > 0 {
 		for _, f := range []func(*networks.Port) error{c.removePort, c.removePort, c.changePort, c.changePort,
-			c.changePort, c.migrate, c.migrate, c.float, c.float} {
+			c.changePort, c.migrate, c.migrate, c.float, c.float, c.report} {
 			changes = append(changes, func() error { return f(pick(c, ports).Copy()) })
 		}
 	}
@@ -120,6 +120,13 @@ func (c *Cloud) changePort(p *networks.Port) error {
 		p.FixedIPs = append(p.FixedIPs[len(p.FixedIPs)-1:], networks.FixedIP{SubnetID: p.FixedIPs[0].SubnetID})
 	}
 	return fsmtest.Propose(c.m, networks.PortUpdate, &networks.PortUpdateRequest{Port: *p})
+}
+
+// report changes the status of a port, as its host does.
+func (c *Cloud) report(p *networks.Port) error {
+	status := pick(c, []networks.PortStatus{networks.PortActive, networks.PortDown})
+	return fsmtest.Propose(c.m, networks.PortReported, &networks.PortReportRequest{HostID: p.Binding.HostID,
+		Ports: []networks.PortReport{{PortID: p.ID, Generation: p.Binding.Generation, Status: status}}})
 }
 
 // migrate does one step of a live migration, or gives one up.

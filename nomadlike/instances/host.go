@@ -351,8 +351,14 @@ func DeleteHost(t *state.Txn, id structs.HostID) {
 
 // PutClaim writes a claim and adds it to its host's usage; a claim that is there already (same
 // instance and host) is replaced, not counted twice.
-func PutClaim(t *state.Txn, v *Claim) {
+func PutClaim(t *state.Txn, v *Claim) { putClaim(t, v, 0) }
+
+// PutBuildingClaim is PutClaim and AddHostBuilding of one operation, with one write of the usage.
+func PutBuildingClaim(t *state.Txn, v *Claim) { putClaim(t, v, 1) }
+
+func putClaim(t *state.Txn, v *Claim, building int64) {
 	u, before := GetHostUsage(t, v.HostID), &Claim{}
+	u.Building += building
 	if old := claimTable.Get(t, string(v.InstanceID), string(v.HostID)); old != nil {
 		u.Used, before = u.Used.Sub(old.Resources), old
 		u.Instances--

@@ -104,11 +104,10 @@ func place(tx *state.Txn, ins *instances.Instance, op *instances.Operation, h *i
 	instances.PutInstance(tx, ins)
 	instances.PutOperation(tx, op)
 	trackMigration(tx, op, now)
-	instances.PutClaim(tx, &instances.Claim{InstanceID: ins.ID, HostID: h.ID, ProjectID: ins.ProjectID,
+	instances.PutBuildingClaim(tx, &instances.Claim{InstanceID: ins.ID, HostID: h.ID, ProjectID: ins.ProjectID,
 		UserID: ins.UserID, Resources: want.resources, Hardware: want.hardware, Extras: want.extras,
 		Generation: ins.Generation, OperationID: op.ID, Stop: ins.StopOnPartition})
 	trackPresence(tx, op)
-	instances.AddHostBuilding(tx, h.ID, 1)
 	hostIsLost(tx, op, now)
 }
 

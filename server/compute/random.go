@@ -2,7 +2,7 @@ package compute
 
 import (
 	"crypto/rand"
-	"math/big"
+	"encoding/binary"
 	"strings"
 )
 
@@ -26,13 +26,10 @@ func RandomPassword() string {
 }
 
 func randomText(letters string, n int) string {
-	b := make([]byte, n)
+	b, random := make([]byte, n), make([]byte, 8*n)
+	_, _ = rand.Read(random) // it never fails
 	for i := range b {
-		k, err := rand.Int(rand.Reader, big.NewInt(int64(len(letters))))
-		if err != nil {
-			panic(err) // crypto/rand does not fail
-		}
-		b[i] = letters[k.Int64()]
+		b[i] = letters[binary.BigEndian.Uint64(random[8*i:])%uint64(len(letters))] // the bias is below 2^-57
 	}
 	return string(b)
 }

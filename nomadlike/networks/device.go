@@ -44,18 +44,21 @@ func DeviceNetworks(r state.Reader, id structs.InstanceID) []*Network {
 
 // DeviceGroups returns the security groups of the ports of an instance, sorted.
 func DeviceGroups(r state.Reader, id structs.InstanceID) []structs.SecurityGroupID {
-	var ids []structs.SecurityGroupID
-	for _, p := range DevicePorts(r, string(id)) {
+	return groupsOf(DevicePorts(r, string(id)))
+}
+
+func groupsOf(ports []*Port) (ids []structs.SecurityGroupID) {
+	for _, p := range ports {
 		ids = append(ids, p.Groups...)
 	}
 	slices.Sort(ids)
 	return slices.Compact(ids)
 }
 
-// DeviceGroupNames returns the names of the security groups of an instance.
-func DeviceGroupNames(r state.Reader, id structs.InstanceID) []string {
+// DeviceGroupNames returns the names of the security groups of an instance. ports are its DevicePorts.
+func DeviceGroupNames(r state.Reader, id structs.InstanceID, ports []*Port) []string {
 	var names []string
-	for _, group := range DeviceGroups(r, id) {
+	for _, group := range groupsOf(ports) {
 		if g := GetSecurityGroup(r, group); g != nil {
 			names = append(names, g.Name)
 		}

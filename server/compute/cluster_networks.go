@@ -212,8 +212,13 @@ func (c *clusterNetworks) givenPort(ctx context.Context, caller policy.Caller, p
 
 // InterfacesOf returns the interfaces of an instance in their order.
 func InterfacesOf(rd state.Reader, id structs.InstanceID) []Interface {
+	return InterfacesWith(rd, id, networks.DevicePorts(rd, string(id)))
+}
+
+// InterfacesWith is InterfacesOf for a caller that has read the networks.DevicePorts.
+func InterfacesWith(rd state.Reader, id structs.InstanceID, ports []*networks.Port) []Interface {
 	var list []Interface
-	for _, p := range networks.DevicePorts(rd, string(id)) {
+	for _, p := range ports {
 		if p.Deleted {
 			continue
 		}

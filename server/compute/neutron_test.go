@@ -163,7 +163,7 @@ func TestAttachAndDetachPortsOfNeutron(t *testing.T) {
 	require.NoError(t, err)
 	w.server.Add("security-groups", neutrontest.Object{"name": "web", "tenant_id": "p1"})
 	require.NoError(t, w.Interfaces.AddSecurityGroup(t.Context(), w.alice, ins, "web"))
-	require.Equal(t, []string{"web"}, networks.DeviceGroupNames(w.core.Stale(), ins.ID))
+	require.Equal(t, []string{"web"}, networks.DeviceGroupNames(w.core.Stale(), ins.ID, nil))
 	require.NoError(t, w.DetachInterface(t.Context(), w.alice, ins.ID, made.PortID))
 	w.core.Drive(nil)
 	w.settle()

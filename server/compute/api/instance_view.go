@@ -47,6 +47,8 @@ type viewer struct {
 	hostIDs  map[hostKey]string
 	// connected and hasVolumes report whether any instance of the cluster has an interface or a volume.
 	connected, hasVolumes bool
+	// ports are those of the instance that appendDetail is at.
+	ports []*networks.Port
 }
 
 type hostKey struct {
@@ -120,6 +122,9 @@ func (w *viewer) appendBasic(b []byte, i *instances.Instance) []byte {
 // appendDetail appends a detailed view of an instance as the microversion shows it (api-ref, Show
 // Server Details).
 func (w *viewer) appendDetail(b []byte, i *instances.Instance, s shape) []byte {
+	if w.connected {
+		w.ports = networks.DevicePorts(w.rd, string(i.ID))
+	}
 	b = append(b, '{')
 	full := s < shapeUpdate || w.version >= 75
 	b = w.appendBase(b, i, full)
@@ -178,7 +183,7 @@ func (w *viewer) appendAddresses(b []byte, i *instances.Instance, full bool) []b
 	if !w.connected {
 		return append(b, '}')
 	}
-	list := compute.InterfacesOf(w.rd, i.ID)
+	list := compute.InterfacesWith(w.rd, i.ID, w.ports)
 	for n, of := range list {
 		if slices.ContainsFunc(list[:n], func(o compute.Interface) bool { return o.Network == of.Network }) {
 			continue // the first interface of the network has them all
@@ -220,7 +225,7 @@ func (w *viewer) appendSecurityGroups(b []byte, i *instances.Instance) []byte {
 	if !w.connected {
 		return b
 	}
-	names := networks.DeviceGroupNames(w.rd, i.ID)
+	names := networks.DeviceGroupNames(w.rd, i.ID, w.ports)
 	if len(names) == 0 {
 		return b
 	}

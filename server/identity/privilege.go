@@ -66,10 +66,13 @@ func heldGrants(st state.Reader, id structs.UserID) []*identities.Grant {
 
 // IsAdministrator reports whether a user can get a token with the role admin for the whole cloud.
 func IsAdministrator(st state.Reader, id structs.UserID) bool {
-	return slices.ContainsFunc(heldGrants(st, id), func(g *identities.Grant) bool {
-		return (g.DomainID == "" || g.Inherited) && slices.ContainsFunc(Expand(st, []structs.RoleID{g.RoleID}),
-			func(role *identities.Role) bool { return role.Name == "admin" })
+	var roles []structs.RoleID // few, even if the user has thousands of grants
+	grants(st, id, func(g *identities.Grant) {
+		if (g.DomainID == "" || g.Inherited) && !slices.Contains(roles, g.RoleID) {
+			roles = append(roles, g.RoleID)
+		}
 	})
+	return slices.ContainsFunc(Expand(st, roles), func(role *identities.Role) bool { return role.Name == "admin" })
 }
 
 // authorizeUserChange protects the roles that a user has directly, through groups and through trusts.

@@ -64,7 +64,7 @@ type Server struct {
 	RaftMultiplier int `hcl:"raft_multiplier,optional" default:"1" min:"1" max:"10"`
 	// Growth of the heap between two garbage collections, in percent of the live heap. `GOGC` in the
 	// environment overrides it. See [Memory](operating.md#memory).
-	GCPercent int `hcl:"gc_percent,optional" unset:"100, and at least 256 MiB" min:"10" max:"10000"`
+	GCPercent int `hcl:"gc_percent,optional" unset:"100 to 200, and at least 256 MiB" min:"10" max:"10000"`
 	// Memory near which the server collects garbage more often. It is exceeded if the state needs
 	// more. `GOMEMLIMIT` in the environment overrides it.
 	MemoryLimitMiB int `hcl:"memory_limit_mib,optional" unset:"80 % of the cgroup's or machine's memory" min:"64"`

@@ -17,6 +17,10 @@ import (
 const (
 	// minGarbage is the least growth of the heap between two collections, unless a percentage is set.
 	minGarbage = 256 << 20
+	// A larger heap may grow by garbageFactor times its size, up to ampleGarbage, or else by its size. The
+	// events and connections of a busy server take much longer to mark than packed entities.
+	garbageFactor = 2
+	ampleGarbage  = 2 << 30
 	// minHeap is the size that the runtime assumes for smaller heaps.
 	minHeap = 4 << 20
 	// unchanged is a value of a setting that the tuner leaves to the runtime.
@@ -25,7 +29,7 @@ const (
 
 // Options are the operator's settings. GOGC and GOMEMLIMIT in the environment override them.
 type Options struct {
-	Percent int   // growth of the heap between two collections; 0 is 100, and at least 256 MiB
+	Percent int   // growth of the heap between two collections; 0 is 100 to 200, and at least 256 MiB
 	Limit   int64 // soft limit in bytes; 0 derives it from the cgroup or the machine
 }
 
@@ -48,7 +52,7 @@ func (p policy) percent(h heap) int {
 	}
 	var garbage int64
 	if p.Percent == 0 {
-		garbage = minGarbage
+		garbage = max(minGarbage, min(garbageFactor*(h.live+h.roots), ampleGarbage))
 	}
 	return max(cmp.Or(p.Percent, 100), int(100*garbage/max(h.live+h.roots, minHeap)))
 }

@@ -24,6 +24,7 @@ func TestPolicy(t *testing.T) {
 		limit   int64
 	}{
 		"small heap":     {policy{Options: limited}, 32 * mib, 800, 16 * gib},
+		"medium heap":    {policy{Options: limited}, 512 * mib, 200, 16 * gib},
 		"large heap":     {policy{Options: limited}, 5 * gib, 100, 16 * gib},
 		"near the limit": {policy{Options: limited}, 15 * gib, 100, 18 * gib},
 		"percentage set": {policy{Options: Options{Percent: 50}}, 32 * mib, 50, unchanged},
@@ -62,7 +63,7 @@ func TestTunerFollowsTheHeap(t *testing.T) {
 	require.EqualValues(t, 4*gib, read("/gc/gomemlimit:bytes"))
 
 	state := make([]byte, 300*mib)
-	require.Eventually(t, func() bool { runtime.GC(); return percent() == 100 }, testwait.Timeout, time.Millisecond)
+	require.Eventually(t, func() bool { runtime.GC(); return percent() == 200 }, testwait.Timeout, time.Millisecond)
 	runtime.KeepAlive(state)
 	require.Eventually(t, func() bool { runtime.GC(); return percent() > 1000 }, testwait.Timeout, time.Millisecond)
 	tuner.Stop()

@@ -96,7 +96,7 @@ bench-compare: build ## Compare the processor time per create with that of the l
 	scripts/bench-compare $(ARGS)
 
 .PHONY: bench-million
-bench-million: build ## A million instances on 10,000 hosts, then a restart (45 minutes, 16 GiB of memory)
+bench-million: build ## A million instances on 10,000 hosts, then a restart (45 minutes, 20 GiB of memory)
 	go run ./bench -bin bin/kilonova -remote -hosts 10000 -n 1000000 -restart $(ARGS)
 
 .PHONY: lint

@@ -58,10 +58,11 @@ func (l *load) doAs(ctx context.Context, token, method, path string, body, into 
 		return nil, err
 	}
 	defer resp.Body.Close()
-	if data, err = io.ReadAll(resp.Body); err != nil {
+	answer := bytes.NewBuffer(make([]byte, 0, max(0, resp.ContentLength)+bytes.MinRead))
+	if _, err = answer.ReadFrom(resp.Body); err != nil {
 		return nil, err
 	}
-	if resp.StatusCode != want {
+	if data = answer.Bytes(); resp.StatusCode != want {
 		return nil, fmt.Errorf("%s %s: %d %s", method, path, resp.StatusCode, data)
 	}
 	switch into := into.(type) {

@@ -140,7 +140,8 @@ func (l *load) round(ctx context.Context, a *agent) error {
 	return l.delete(ctx, a, c.ids)
 }
 
-// measureRestart kills the agent, and prints how long the next one needs until it shows an instance.
+// measureRestart kills the agent, and prints how long the next one needs until it shows an instance. When
+// the hosts are back and the history of events has passed, it measures the memory and the lists again.
 func (l *load) measureRestart(ctx context.Context, a *agent, id string, emptyHeap float64) error {
 	a.server.kill()
 	start := time.Now()
@@ -152,5 +153,8 @@ func (l *load) measureRestart(ctx context.Context, a *agent, id string, emptyHea
 		return err
 	}
 	l.printf("restart after kill -9: %v\n", time.Since(start).Round(time.Millisecond))
-	return l.reportMemory(ctx, a, emptyHeap)
+	if err := l.awaitRest(ctx, a, start); err != nil {
+		return err
+	}
+	return cmp.Or(l.reportMemory(ctx, a, emptyHeap), l.lists(ctx, l.n))
 }

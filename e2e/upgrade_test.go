@@ -3,6 +3,11 @@
 package e2e
 
 import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -15,6 +20,9 @@ import (
 
 // previousCommit is the last commit with the log format before the current one.
 const previousCommit = "e0439d5c1d2b14e7eb8494fc19fe12c289cd2258"
+
+// raised is what the leader logs when all servers are upgraded.
+const raised = "raising the log format"
 
 // buildPrevious builds the program of previousCommit and returns its path.
 func buildPrevious(t *testing.T) string {
@@ -36,6 +44,7 @@ func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
 	t.Run("leader first", func(t *testing.T) { upgrade(t, previous, false) })
 	t.Run("leader last", func(t *testing.T) { upgrade(t, previous, true) })
+	t.Run("large state", func(t *testing.T) { upgradeLargeState(t, previous) })
 }
 
 func upgrade(t *testing.T, previous string, leaderLast bool) {
@@ -67,7 +76,6 @@ func upgrade(t *testing.T, previous string, leaderLast bool) {
 	for !leaderLast && f.leader() == order[2] { // a new leader must serve an old follower
 		install(order[2], previous)
 	}
-	const raised = "raising the log format"
 	f.operate(order[0], "operator raft check") // both programs have applied the log alike
 	require.NotContains(t, order[0].out.String()+order[1].out.String(), raised)
 	install(order[2], "")
@@ -81,4 +89,80 @@ func upgrade(t *testing.T, previous string, leaderLast bool) {
 	l.advance()
 	l.finish(order[0])
 	f.operate(order[0], "operator raft check")
+}
+
+// upgradeLargeState passes snapshots with packed tables between programs.
+func upgradeLargeState(t *testing.T, previous string) {
+	f := fleetSpec{clients: 1, lease: 2 * time.Minute, each: func(a *agent) { a.bin = previous },
+		server:      "raft_snapshot_threshold = 10\n raft_snapshot_interval = \"5s\"\n raft_trailing_logs = 10\n",
+		clientBlock: func(int) string { return "drivers = [\"fake\"]\n" },
+		clientFile:  func(int) string { return "" }}.start(t)
+	f.createPorts(21_000)
+	l := f.startLoad()
+	// fromSnapshot keeps a server away until it needs the leader's snapshot, and compares the states.
+	fromSnapshot := func(a *agent, bin string) {
+		a.kill()
+		count := func(a *agent, text string) int { return strings.Count(a.out.String(), text) }
+		for _, other := range f.servers {
+			const done = "snapshot complete"
+			before := count(other, done)
+			require.Eventually(t, func() bool { return other == a || count(other, done) >= before+2 }, 2*time.Minute,
+				100*time.Millisecond)
+		}
+		a.bin = bin
+		a.start()
+		a.waitLog("Installed remote snapshot")
+		f.awaitHealth(a)
+		f.operate(a, "operator raft check")
+	}
+	for _, a := range f.servers[:2] {
+		a.bin = ""
+		a.restart()
+		f.awaitHealth(a)
+	}
+	last := f.servers[2]
+	fromSnapshot(last, previous)
+	last.bin = ""
+	last.restart()
+	require.Eventually(t, func() bool {
+		return slices.ContainsFunc(f.servers, func(a *agent) bool { return strings.Contains(a.out.String(), raised) })
+	}, 2*time.Minute, 100*time.Millisecond)
+	fromSnapshot(last, anotherBuild(t))
+	f.servers[1].restart() // from its own snapshot
+	f.awaitHealth(f.servers[1])
+	l.advance()
+	l.finish(last)
+	f.operate(last, "operator raft check")
+}
+
+// createPorts creates ports without addresses.
+func (f *fleet) createPorts(n int) {
+	const perRequest = 500
+	var network struct {
+		Network struct {
+			ID      string
+			Project string `json:"project_id"`
+		}
+	}
+	url := networkURL(f.cloud)
+	b, err := f.cloud.send(http.MethodPost, url+"networks", `{"network": {"name": "large"}}`)
+	require.NoError(f.t, errors.Join(err, json.Unmarshal(b, &network)))
+	_, err = f.cloud.send(http.MethodPut, url+"quotas/"+network.Network.Project, `{"quota": {"port": -1}}`)
+	require.NoError(f.t, err)
+	ports := slices.Repeat([]string{fmt.Sprintf(`{"network_id": %q}`, network.Network.ID)}, perRequest)
+	for range n / perRequest {
+		_, err := f.cloud.send(http.MethodPost, url+"ports", `{"ports": [`+strings.Join(ports, ",")+`]}`)
+		require.NoError(f.t, err)
+	}
+}
+
+// anotherBuild returns a program that differs from the one under test only in its hash.
+func anotherBuild(t *testing.T) string {
+	bin, err := binary()
+	require.NoError(t, err)
+	program, err := os.ReadFile(bin)
+	require.NoError(t, err)
+	path := filepath.Join(t.TempDir(), "kilonova")
+	require.NoError(t, os.WriteFile(path, append(program, 0), 0o700))
+	return path
 }

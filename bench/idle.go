@@ -35,7 +35,7 @@ func (l *load) awaitRest(ctx context.Context, a *agent, start time.Time) error {
 		if a.processorTimes().since(before, 1).agent > interval/4 {
 			busy = time.Now()
 		} else if time.Since(began) > eventHistory {
-			l.printf("at rest, with its hosts back: after %v\n", busy.Sub(start).Round(time.Second))
+			l.printf("at rest; the agent was busy until %v after its start\n", busy.Sub(start).Round(time.Second))
 			return nil
 		}
 		if time.Since(began) > startWithin {

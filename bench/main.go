@@ -141,7 +141,7 @@ func (l *load) round(ctx context.Context, a *agent) error {
 }
 
 // measureRestart kills the agent, and prints how long the next one needs until it shows an instance. When
-// the hosts are back and the history of events has passed, it measures the memory and the lists again.
+// the agent is at rest and has dropped its events, it measures the memory and the lists again.
 func (l *load) measureRestart(ctx context.Context, a *agent, id string, emptyHeap float64) error {
 	a.server.kill()
 	start := time.Now()

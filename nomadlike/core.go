@@ -68,7 +68,7 @@ type Core interface {
 	// PortWiring returns how a host has connected a port. It returns KindUnavailable or KindTimeout
 	// if the host does not answer.
 	PortWiring(ctx context.Context, host structs.HostID, port structs.PortID) (*networks.PortWiring, error)
-	// Cluster returns the servers and the state of Raft.
+	// Cluster returns the leader, the Raft peers and the progress of the log, as this server knows them.
 	Cluster() ClusterInfo
 	// Members returns the servers and clients that gossip knows. That takes long in a large cluster.
 	Members() []Member

@@ -550,7 +550,7 @@ func (s *Server) Cluster() nomadlike.ClusterInfo {
 	return info
 }
 
-// Members returns the agents that gossip knows.
+// Members returns the servers and clients in the gossip pool, including failed ones.
 func (s *Server) Members() (all []nomadlike.Member) {
 	for _, m := range s.gossip.Members() {
 		all = append(all, nomadlike.Member{Name: m.Name, Addr: m.Addr, Role: m.Tags.Role,

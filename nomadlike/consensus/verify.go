@@ -86,7 +86,7 @@ type termCheck struct {
 	busy map[raft.Server]chan struct{}
 }
 
-// alone reports whether this server leads a cluster without others, so that there is nobody to ask.
+// alone reports whether this server is the leader and the only server. It then needs no confirmation.
 func (c *termCheck) alone() bool {
 	servers := c.raft.GetConfiguration().Configuration().Servers
 	return len(servers) == 1 && servers[0].ID == c.self && c.raft.State() == raft.Leader

@@ -7,7 +7,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// Members returns Agents.
+// Members returns the field Agents, which the test has set.
 func (c *Core) Members() []nomadlike.Member { return c.Agents }
 
 // ForceLeave returns KindNotFound unless Agents has such a member. It does not change Agents.

@@ -353,7 +353,7 @@ func DeleteHost(t *state.Txn, id structs.HostID) {
 // instance and host) is replaced, not counted twice.
 func PutClaim(t *state.Txn, v *Claim) { putClaim(t, v, 0) }
 
-// PutBuildingClaim is PutClaim and AddHostBuilding of one operation, with one write of the usage.
+// PutBuildingClaim writes a claim like PutClaim, and counts one more disk-heavy operation on its host.
 func PutBuildingClaim(t *state.Txn, v *Claim) { putClaim(t, v, 1) }
 
 func putClaim(t *state.Txn, v *Claim, building int64) {

@@ -26,8 +26,8 @@ type Decoder struct {
 	failed bool // the input is for go-msgpack
 
 	packed  bool     // the input is a string from Pack, and must not be written
-	ids     [][]byte // that it had so far; see extRepeated
-	large   int64    // see encoder.packLarge
+	ids     [][]byte // UUIDs read so far, which extRepeated can refer to
+	large   int64    // last number from unpackLarge
 	spelled []byte   // the last packed string
 
 	seed    maphash.Seed

@@ -15,9 +15,9 @@ type encoder struct {
 	err error
 
 	packed bool
-	ids    []string // that the packed value has so far; see extRepeated
-	large  int64    // see packLarge; 0 if there is none
-	alone  bool     // the present field must not depend on the others
+	ids    []string // UUIDs written so far, which extRepeated can refer to
+	large  int64    // last number from packLarge; 0 if the next one must be written in full
+	alone  bool     // set in a shared field, which must be readable without the fields before it
 }
 
 func (e *encoder) any(v any) {

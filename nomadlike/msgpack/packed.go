@@ -22,7 +22,7 @@ const (
 	extUUID     = iota
 	extHex      // of any even length
 	extRequest  // requestPrefix and a UUID
-	extLoneUUID // one that extRepeated does not count
+	extLoneUUID // a UUID in a shared field; extRepeated cannot refer to it
 	extRepeated // the position of an earlier extUUID among those of the value
 )
 
@@ -48,7 +48,7 @@ func Pack(p any) (string, error) {
 }
 
 // Unpack sets the zero value that p points to from a result of Pack for the same type. The value is the
-// same as after Encode and Decode. Its strings may be parts of packed.
+// same as after Encode and Decode. Its strings may be parts of packed. Unpack panics on any other input.
 func Unpack(packed string, p any) {
 	v := reflect.ValueOf(p)
 	d := beginUnpacking(packed)
@@ -111,7 +111,7 @@ var digitValues = func() (all [256]uint16) {
 	return all
 }()
 
-// pair returns the value of two digits, or more than a byte.
+// pair returns the value of two hexadecimal digits. It is above 0xff if either is another character.
 func pair(high, low byte) uint16 { return digitValues[high]<<4 | digitValues[low] }
 
 func (e *encoder) uuid(ext byte, s string) bool {
@@ -181,8 +181,8 @@ func (d *Decoder) unpackString() string {
 	return string(text)
 }
 
-// packLarge writes a signed number that would take eight bytes. One that is near the last such number is
-// written as their difference, with a code for unsigned numbers and the sign in the lowest bit.
+// packLarge writes a signed number of eight bytes, usually a time. If it is close to the previous one, only
+// the difference is written. An unsigned code marks a difference, and its lowest bit is the sign.
 func (e *encoder) packLarge(n int64) {
 	d := n - e.large
 	switch folded := uint64(d<<1 ^ d>>63); {
@@ -193,7 +193,7 @@ func (e *encoder) packLarge(n int64) {
 	default:
 		e.number(codeUint8, 1, folded)
 	}
-	if e.large = n; e.alone { // a decoder may or may not see it
+	if e.large = n; e.alone { // a decoder may skip this field, so later numbers cannot refer to it
 		e.large = 0
 	}
 }

@@ -72,7 +72,7 @@ func TestStreamOfAnOldAgentIsNotReused(t *testing.T) {
 	}
 }
 
-// A server with many sessions sends the same answers in small frames.
+// A server with many sessions splits a large answer into small frames, and the caller still gets all of it.
 func TestAnswerInPieces(t *testing.T) {
 	t.Parallel()
 	p, text := newPeer(t, false, nil), strings.Repeat("0123456", largestPiece)

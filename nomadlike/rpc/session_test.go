@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The other side never answers, so the first ping ends the session.
+// The other side never answers. So the session stays open until its first ping, and ends when that times out.
 func TestSilentSessionIsCheckedWhenPatienceEnds(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -81,8 +81,8 @@ func (x *Index[T]) appendEntries(all []string, id string, v *T) []string {
 const longID = 0xff
 
 // entryOf returns the stored key for an entity in an index: its key, its id, a zero byte, and the length
-// of the id. Only packed tables have a length of one byte. In others an id may be another one with more
-// components, and the length must then sort before those.
+// of the id. Only packed tables write a short length as one byte. In other tables one id can be the start
+// of another, and only the long form, which begins with zero bytes, keeps the shorter id first.
 func (x *Index[T]) entryOf(key []string, id string) string {
 	entry := make([]byte, 0, 160)
 	for _, component := range key {
@@ -114,7 +114,7 @@ func (t *Table[T]) beginningWith(prefix []string) btree.Range {
 	}
 	both := t.appendStored(make([]byte, 0, 256), prefix)
 	middle := len(both)
-	// In the stored form, too, the keys that continue with a zero byte come before that with a one.
+	// A zero byte follows each component, so all matching keys sort below the prefix with a 1 added.
 	ends := string(append(append(both, both...), 1))
 	return btree.Range{From: ends[:middle], To: ends[middle:]}
 }

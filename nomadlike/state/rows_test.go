@@ -159,7 +159,7 @@ func TestWatchOfAnEntityIgnoresOthers(t *testing.T) {
 	}
 }
 
-// A file of several chunks is restored whole, and refused if it is cut off or damaged anywhere.
+// Load reads a snapshot or dump of several chunks, and refuses one that is cut off or has a changed bit.
 func TestRestoreOfManyChunks(t *testing.T) {
 	t.Parallel()
 	s := NewStore()

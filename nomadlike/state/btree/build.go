@@ -85,7 +85,7 @@ func (t *Tree[V]) Leaves() iter.Seq[Leaf[V]] {
 	}
 }
 
-// Builder builds a tree from the leaves of another one. The zero value has none.
+// Builder builds a tree from the leaves of another one. The zero value is ready to use.
 type Builder[V comparable] struct {
 	leaves []*node[V]
 	firsts []Key // that separate each leaf from the one before it

@@ -92,12 +92,30 @@ func BenchmarkPickAggregates10000(b *testing.B) {
 	}
 }
 
-// BenchmarkPickMove10000 measures a placement whose survey is not kept.
-func BenchmarkPickMove10000(b *testing.B) {
-	s, r := bigWorld(10000).scheduler(b, nil), benchRequest(0)
-	r.Move = &Move{Source: hostNo(0).ID}
-	for b.Loop() {
-		s.Place([]Request{r})
+// BenchmarkPickSpecial10000 measures placements that treat some hosts differently from the rest.
+func BenchmarkPickSpecial10000(b *testing.B) {
+	for _, c := range []struct {
+		name   string
+		policy instances.ServerGroupPolicy
+		change func(*Request)
+	}{
+		{name: "affinity", policy: instances.PolicyAffinity},
+		{name: "soft-anti-affinity", policy: instances.PolicySoftAntiAffinity},
+		{name: "move", change: func(r *Request) { r.Move = &Move{Source: hostNo(0).ID, Carries: true} }},
+		{name: "requested-host", change: func(r *Request) { r.Host = hostNo(0).Name }}, // its survey is not kept
+	} {
+		b.Run(c.name, func(b *testing.B) {
+			w, r := bigWorld(10000), benchRequest(0)
+			if c.change != nil {
+				c.change(&r)
+			} else {
+				r.ServerGroup = "g"
+				w.grouped(instances.ServerGroup{ID: "g", Policy: c.policy}, 1, 3, 4)
+			}
+			for s := w.scheduler(b, nil); b.Loop(); {
+				s.Place([]Request{r})
+			}
+		})
 	}
 }
 

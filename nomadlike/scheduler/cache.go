@@ -66,7 +66,8 @@ type Cache struct {
 	// cost of all requests.
 	held map[structs.HostID]heldHardware
 
-	planned []int // hosts with placements of the running Place
+	planned []int            // hosts with placements of the running Place
+	weighed []structs.HostID // hosts that have weights for the server group of the last request
 
 	surveys map[kind]*survey
 	changes uint64 // counts the changes of hosts

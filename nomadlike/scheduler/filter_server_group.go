@@ -67,17 +67,26 @@ func (g *serverGroup) soft() bool {
 }
 
 // weighMembers sets the raw weights of Nova's ServerGroupSoftAffinityWeigher and
-// ServerGroupSoftAntiAffinityWeigher. They are only valid for the current request.
+// ServerGroupSoftAntiAffinityWeigher for a request, and clears those of the previous one.
 func (c *Cache) weighMembers(g *serverGroup) {
-	if !g.soft() {
+	for _, id := range c.weighed {
+		c.setMemberWeights(id, 0, 0)
+	}
+	if c.weighed = c.weighed[:0]; !g.soft() {
 		return
 	}
-	for i := range c.hosts {
-		h := &c.hosts[i]
-		n := float64(g.members[h.host.ID])
-		h.raw[weighSoftAffinity], h.raw[weighSoftAntiAffinity] = n, 0
-		if g.policy == instances.PolicySoftAntiAffinity {
-			h.raw[weighSoftAffinity], h.raw[weighSoftAntiAffinity] = 0, -n
+	for id, n := range g.members { // order-free: hosts are independent
+		if c.weighed = append(c.weighed, id); g.policy == instances.PolicySoftAffinity {
+			c.setMemberWeights(id, n, 0)
+		} else {
+			c.setMemberWeights(id, 0, -n)
 		}
+	}
+}
+
+func (c *Cache) setMemberWeights(id structs.HostID, affinity, antiAffinity int64) {
+	if i, found := c.positions[id]; found {
+		raw := &c.hosts[i].raw
+		raw[weighSoftAffinity], raw[weighSoftAntiAffinity] = float64(affinity), float64(antiAffinity)
 	}
 }

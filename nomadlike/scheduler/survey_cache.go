@@ -2,6 +2,7 @@ package scheduler
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -17,19 +18,19 @@ const maxSurveys = 128
 type kind struct {
 	profile   *profile
 	resources instances.Resources
-	needs     string // the stores, and the types of the networks
+	needs     string // the rest, encoded
 }
 
-// kindOf returns the kind of a request, and the hosts that it judges differently from others of its
-// kind. It returns false if the request's survey cannot be kept.
+// kindOf returns the kind of a request, and the hosts that it judges or weighs differently from others of
+// its kind. It returns false if the request's survey cannot be kept.
 func (c *Cache) kindOf(q *query) (k kind, exceptions []structs.HostID, ok bool) {
 	needs := c.signature[:0]
 	for _, l := range q.live {
-		// INVARIANT: a filter that is named here reads only the kind, and what the candidate has. Or
-		// Cache.refresh follows what else it reads.
+		// INVARIANT: for hosts that are not exceptions, a filter that is named here reads only the kind, and
+		// what the candidate has. Or Cache.refresh follows what else it reads.
 		switch l.filter.(type) {
 		case placementCapacity, computeFilter, computeCapabilitiesFilter, metricsFilter, ioOpsFilter,
-			numInstancesFilter, aggregateIoOps, aggregateNumInstances:
+			numInstancesFilter, aggregateIoOps, aggregateNumInstances, antiAffinityFilter, pciPassthroughFilter:
 		case networkFilter:
 			for _, n := range q.Networks {
 				needs = appendString(appendString(append(needs, 'n'), string(n.Type)), n.PhysicalNetwork)
@@ -40,21 +41,33 @@ func (c *Cache) kindOf(q *query) (k kind, exceptions []structs.HostID, ok bool) 
 			exceptions = append(exceptions, q.Avoid...)
 		case differentHostFilter:
 			exceptions = append(exceptions, q.hints.differentHosts...)
-		case antiAffinityFilter:
-			exceptions = slices.AppendSeq(exceptions, maps.Keys(q.servers.members))
+		case sameHostFilter:
+			needs, exceptions = append(needs, 's'), append(exceptions, q.hints.sameHosts...)
+		case affinityFilter:
+			needs = append(needs, 'a')
+		case moveHosts:
+			m := *q.Move
+			exceptions = append(exceptions, m.Source)
+			m.Source, m.SameHost, m.Holds = "", false, instances.Resources{} // they concern only the source
+			needs = fmt.Appendf(needs, "m%#v", m)
+		case numaTopologyFilter: // it applies whenever pciPassthroughFilter does
+			needs = fmt.Appendf(needs, "h%#v %#v %t", q.Hardware, q.rules, q.HardwareError != nil)
 		default:
 			return kind{}, nil, false
 		}
 	}
+	if exceptions = slices.AppendSeq(exceptions, maps.Keys(q.servers.members)); q.servers.soft() {
+		needs = appendString(append(needs, 'w'), string(q.servers.policy)) // it has other scales
+	}
 	c.signature = needs
-	return kind{q.profile, q.Resources, string(needs)}, exceptions, q.extras == nil && !q.servers.soft()
+	return kind{q.profile, q.Resources, string(needs)}, exceptions, q.extras == nil
 }
 
 // surveyFor returns the survey of a request. It is valid until the next call or change of the cache.
 func (c *Cache) surveyFor(q *query) *survey {
+	c.weighMembers(&q.servers)
 	k, exceptions, ok := c.kindOf(q)
 	if !ok {
-		c.weighMembers(&q.servers)
 		c.scratch.rebuild(c, q)
 		return &c.scratch
 	}

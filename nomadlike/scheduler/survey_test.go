@@ -9,7 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -19,8 +21,16 @@ func naiveBest(c *Cache, q *query, rng *rand.Rand) structs.HostID {
 	var feasible, ties []*candidate
 	all := noHosts
 	for i := range c.hosts {
-		if h := &c.hosts[i]; c.judge(q, h) == passes {
-			feasible = append(feasible, h)
+		h := c.hosts[i]
+		members := float64(q.servers.members[h.host.ID])
+		switch h.raw[weighSoftAffinity], h.raw[weighSoftAntiAffinity] = 0, 0; q.servers.policy {
+		case instances.PolicySoftAffinity:
+			h.raw[weighSoftAffinity] = members
+		case instances.PolicySoftAntiAffinity:
+			h.raw[weighSoftAntiAffinity] = -members
+		}
+		if c.judge(q, &h) == passes {
+			feasible = append(feasible, &h)
 			all.add(&h.raw, &h.raw, 0, 0)
 		}
 	}
@@ -41,6 +51,35 @@ func naiveBest(c *Cache, q *query, rng *rand.Rand) structs.HostID {
 	return ties[rng.IntN(len(ties))].host.ID
 }
 
+// specialRequests returns requests that treat some hosts differently from the rest: two of each sort, so
+// that they share a survey. It adds the server groups and the hardware that they need.
+func specialRequests(t *rapid.T, w *world) (all []Request) {
+	anyHost := func() *instances.Host { return hostNo(rapid.IntRange(0, 20).Draw(t, "host")) }
+	w.settle(func(s *settings.ClusterSettings) { s.Filters = FilterNames() })
+	w.write(func(tx *state.Txn) {
+		for n := range 2 {
+			for _, policy := range []instances.ServerGroupPolicy{instances.PolicyAffinity, instances.PolicyAntiAffinity,
+				instances.PolicySoftAffinity, instances.PolicySoftAntiAffinity} {
+				r := small(0)
+				r.ServerGroup = structs.ServerGroupID(fmt.Sprint(policy, n))
+				instances.PutServerGroup(tx, &instances.ServerGroup{ID: r.ServerGroup, Policy: policy})
+				all = append(all, r)
+			}
+			near, move, id := small(0), small(0), structs.InstanceID(fmt.Sprint("near", n))
+			instances.PutInstance(tx, &instances.Instance{ID: id, HostID: anyHost().ID, VM: instances.VMActive})
+			near.Hints = fmt.Appendf(nil, `{"same_host": %q}`, id)
+			move.Move = &Move{Source: anyHost().ID, SameHost: n == 0, Carries: true, Holds: move.Resources}
+			all = append(all, near, move, BuildRequest(&instances.Instance{Flavor: instances.Flavor{VCPUs: 1 + 2*n,
+				MemoryMiB: 64, ExtraSpecs: map[string]string{"hw:cpu_policy": "dedicated"}}}))
+			h, offer := anyHost(), hardware.Offer{Dedicated: []int{0, 1, 2, 3}}
+			h.Topology = &hardware.Topology{Cells: []hardware.Cell{
+				offer.Cell(0, offer.Dedicated, nil, []hardware.Pages{{SizeKiB: 4, Total: 1 << 20}})}}
+			instances.PutHost(tx, h)
+		}
+	})
+	return all
+}
+
 // With enough hosts for a tree of several levels, kept surveys choose the same host as a naive scheduler
 // with the same seed, also among equal hosts. Their explanations are those of a new cache.
 func TestKeptSurveysAreExact(t *testing.T) {
@@ -48,7 +87,9 @@ func TestKeptSurveysAreExact(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w, cache := bigWorld(rapid.IntRange(9, 200).Draw(t, "hosts")), NewCache()
 		kinds := []Request{small(0), benchRequest(0), drawRequest(t, 0)}
-		for moment := range 12 {
+		special, first := specialRequests(t, w), rapid.IntRange(0, 6).Draw(t, "sort")
+		kinds = append(kinds, special[first], special[first+len(special)/2], rapid.SampledFrom(special).Draw(t, "other"))
+		for moment := range 20 {
 			if chance(t, 2, "changes") {
 				mutate(t, w)
 			}
@@ -72,6 +113,8 @@ func TestKeptSurveysAreExact(t *testing.T) {
 					w.write(func(tx *state.Txn) {
 						instances.PutClaim(tx, &instances.Claim{InstanceID: r.InstanceID, HostID: want,
 							Resources: r.Resources})
+						instances.PutInstance(tx, &instances.Instance{ID: r.InstanceID, HostID: want,
+							ServerGroupID: r.ServerGroup, VM: instances.VMActive})
 					})
 				}
 			}
@@ -90,4 +133,15 @@ func TestNumberOfSurveysIsLimited(t *testing.T) {
 		require.NotEmpty(t, s.Place([]Request{r})[0].HostID)
 	}
 	require.Len(t, cache.surveys, maxSurveys)
+}
+
+func TestSpecialRequestsKeepTheirSurveys(t *testing.T) {
+	t.Parallel()
+	rapid.Check(t, func(t *rapid.T) {
+		w, cache := bigWorld(20), NewCache()
+		requests := specialRequests(t, w)
+		w.scheduler(t, cache).Place(requests)
+		require.Empty(t, cache.scratch.verdicts)
+		require.Less(t, len(cache.surveys), len(requests)*3/4)
+	})
 }

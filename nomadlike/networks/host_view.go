@@ -214,14 +214,12 @@ func networkSettings(r state.Reader, id structs.NetworkID) (h *HostNetwork, rout
 	for _, s := range SubnetsOf(r, id) {
 		h.Subnets = append(h.Subnets, *s)
 	}
-	for p := range NetworkPorts(r, id) {
-		h.FloodNeighbours = h.FloodNeighbours || p.floods()
-		switch {
-		case p.isServicePort():
-			h.ServiceMAC, h.ServiceIPs = p.MAC, p.FixedIPs
-		case p.DeviceOwner == OwnerRouterInterface:
-			routers = append(routers, structs.RouterID(p.DeviceID))
-		}
+	h.FloodNeighbours = portTable.First(r, "floods", string(id)) != nil
+	if p := GetPort(r, ServicePortID(id)); p != nil && p.NetworkID == id && p.isServicePort() {
+		h.ServiceMAC, h.ServiceIPs = p.MAC, p.FixedIPs
+	}
+	for p := range portTable.Scan(r, "router", string(id), OwnerRouterInterface) {
+		routers = append(routers, structs.RouterID(p.DeviceID))
 	}
 	return h, routers
 }

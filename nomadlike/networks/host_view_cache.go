@@ -253,10 +253,8 @@ func (u *cacheUpdate) finish() {
 		return
 	}
 	for _, id := range distinct(u.routedNetworks) { // also for hosts that cannot carry the network
-		for p := range NetworkPorts(u.r, id) {
-			if p.router() {
-				u.staleRouter(structs.RouterID(p.DeviceID))
-			}
+		for p := range portTable.Scan(u.r, "router", string(id)) {
+			u.staleRouter(structs.RouterID(p.DeviceID))
 		}
 	}
 }

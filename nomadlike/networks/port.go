@@ -174,6 +174,18 @@ type PortDeleteRequest struct {
 
 var portTable = state.NewTable("ports", func(v *Port) []string { return []string{string(v.ID)} },
 	state.NewIndex("network", func(v *Port) []string { return []string{string(v.NetworkID), v.MAC} }),
+	state.NewIndex("router", func(v *Port) []string {
+		if !v.router() {
+			return nil
+		}
+		return []string{string(v.NetworkID), v.DeviceOwner, v.MAC}
+	}),
+	state.NewIndex("floods", func(v *Port) []string {
+		if !v.floods() {
+			return nil
+		}
+		return []string{string(v.NetworkID)}
+	}),
 	state.NewIndex("project", func(v *Port) []string { return []string{string(v.ProjectID)} }),
 	state.NewIndex("device", func(v *Port) []string {
 		if v.DeviceID == "" {

@@ -59,10 +59,7 @@ func (s *Server) applyPlan(ctx context.Context, placements []instances.Placement
 // evaluationFailed completes an evaluation without a host after all workers have failed to process
 // it. If this fails, too, the deadline of the operation ends it.
 func (s *Server) evaluationFailed(f broker.Failure) {
-	hosts := 0
-	for range instances.Hosts(s.store.Snapshot()) {
-		hosts++
-	}
+	hosts := instances.CountHosts(s.store.Snapshot())
 	s.logger.Warn("evaluation failed on all workers", "evaluation_id", f.EvaluationID, "reason", f.Reason)
 	ctx, cancel := context.WithTimeout(s.ctx, proposeTimeout)
 	defer cancel()

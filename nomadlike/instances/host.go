@@ -236,7 +236,13 @@ type HostStatusChange struct {
 
 var (
 	hostTable = state.NewTable("hosts", func(v *Host) []string { return []string{string(v.ID)} },
-		state.NewIndex("name", func(v *Host) []string { return []string{v.Name} }))
+		state.NewIndex("name", func(v *Host) []string { return []string{v.Name} }),
+		state.NewIndex("zone", func(v *Host) []string {
+			if v.Disabled {
+				return nil
+			}
+			return []string{v.Zone}
+		}))
 	hostUsageTable = state.NewTable("host_usages", func(v *HostUsage) []string { return []string{string(v.HostID)} })
 	claimTable     = state.NewTable("claims", func(v *Claim) []string {
 		return []string{string(v.InstanceID), string(v.HostID)}
@@ -264,6 +270,11 @@ func GetHost(r state.Reader, id structs.HostID) *Host { return hostTable.Get(r, 
 
 // HostByName returns a host by name, or nil.
 func HostByName(r state.Reader, name string) *Host { return hostTable.First(r, "name", name) }
+
+// EnabledHostsIn iterates over the hosts of an availability zone that are not disabled.
+func EnabledHostsIn(r state.Reader, zone string) iter.Seq[*Host] {
+	return hostTable.Scan(r, "zone", zone)
+}
 
 // Hosts iterates over all hosts by id.
 func Hosts(r state.Reader) iter.Seq[*Host] { return hostTable.All(r) }

@@ -1,6 +1,7 @@
 package networks
 
 import (
+	"fmt"
 	"iter"
 	"maps"
 	"net/netip"
@@ -71,13 +72,27 @@ type AgentUpdateRequest struct {
 	Description *string        `codec:"desc,omitempty"`
 }
 
-var agentTable = state.NewTable("network_agents", func(v *Agent) []string { return []string{string(v.HostID)} })
+var agentTable = state.NewTable("network_agents", func(v *Agent) []string { return []string{string(v.HostID)} },
+	state.NewIndex("kind", func(v *Agent) []string { // the zone, and all that Carries reads
+		return []string{fmt.Sprintf("%q %t %q %q", v.Zone, v.Tunnel.IsValid(), v.Physical, v.Missing)}
+	}))
 
 // GetAgent returns the network agent of a host, or nil.
 func GetAgent(r state.Reader, id structs.HostID) *Agent { return agentTable.Get(r, string(id)) }
 
 // Agents iterates over all network agents by host id.
 func Agents(r state.Reader) iter.Seq[*Agent] { return agentTable.All(r) }
+
+// ZonesOf returns the availability zones of the hosts that can carry a network, sorted.
+func ZonesOf(r state.Reader, n *Network) []string {
+	zones := []string{}
+	for a := range agentTable.Distinct(r, "kind") {
+		if a.Zone != "" && a.Carries(n) {
+			zones = append(zones, a.Zone)
+		}
+	}
+	return distinct(zones)
+}
 
 // AgentsVersion changes with every change of an agent.
 func AgentsVersion(r state.Reader) state.Version { return agentTable.Version(r) }

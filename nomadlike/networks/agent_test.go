@@ -1,6 +1,8 @@
 package networks_test
 
 import (
+	"fmt"
+	"net/netip"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -30,4 +32,24 @@ func TestGatewayMovesOncePerGeneration(t *testing.T) {
 	move := &networks.RouterGatewayHostRequest{ID: "r", HostID: "h"}
 	require.NoError(t, fsmtest.Propose(m, networks.RouterGatewayHost, move))
 	require.True(t, structs.IsChanged(fsmtest.Propose(m, networks.RouterGatewayHost, move)))
+}
+
+func TestZonesOfNetworks(t *testing.T) {
+	t.Parallel()
+	m, tunnel := fsmtest.New(), netip.MustParseAddr("192.0.2.1")
+	for i, a := range []networks.Agent{
+		{Zone: "a", Tunnel: tunnel, Missing: map[networks.NetworkType]string{networks.TypeVXLAN: "no module"}},
+		{Zone: "b"}, {Zone: "b"}, {Zone: "b", Tunnel: tunnel}, {Zone: "b", Tunnel: tunnel, Physical: []string{"x"}},
+		{Zone: "c", Physical: []string{"x"}}, {Zone: "c", Physical: []string{"x", "y"}}, {Tunnel: tunnel},
+	} {
+		a.HostID = structs.HostID(fmt.Sprint(i))
+		require.NoError(t, fsmtest.Propose(m, networks.AgentRegister, &networks.AgentRegisterRequest{Agent: a}))
+	}
+	zones := func(kind networks.NetworkType, physical string) []string {
+		return networks.ZonesOf(m.Store.Snapshot(), &networks.Network{Type: kind, PhysicalNetwork: physical})
+	}
+	require.Equal(t, []string{"b"}, zones(networks.TypeVXLAN, ""))
+	require.Equal(t, []string{"b", "c"}, zones(networks.TypeFlat, "x"))
+	require.Equal(t, []string{"c"}, zones(networks.TypeVLAN, "y"))
+	require.Equal(t, []string{}, zones(networks.TypeFlat, "z"))
 }

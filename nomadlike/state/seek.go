@@ -3,6 +3,8 @@ package state
 import (
 	"iter"
 	"slices"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/state/btree"
 )
 
 // ScanWithin is Scan that begins at the first key whose components after the prefix are not below from.
@@ -11,6 +13,17 @@ func (t *Table[T]) ScanWithin(r Reader, index string, prefix []string, from ...s
 	keys := t.beginningWith(prefix)
 	keys.From = t.stored(slices.Concat(prefix, from))
 	return func(yield func(*T) bool) { t.scan(r.view(), index, keys, yield) }
+}
+
+// Distinct iterates over the first entity of each key in an index, without reading the others. The index
+// must have one key with components for each of its entities.
+func (t *Table[T]) Distinct(r Reader, index string) iter.Seq[*T] {
+	keyOf := t.indexes[t.position(index)].Keys
+	return func(yield func(*T) bool) {
+		for v := t.First(r, index); v != nil && yield(v); {
+			v = t.firstIn(r, index, btree.Range{From: t.beginningWith(keyOf(v)).To})
+		}
+	}
 }
 
 // Where iterates over the values for which keep returns true.

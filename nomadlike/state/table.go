@@ -147,8 +147,12 @@ func (t *Table[T]) ScanFrom(r Reader, index string, from ...string) iter.Seq[*T]
 }
 
 // First returns the first entity of Scan, or nil.
-func (t *Table[T]) First(r Reader, index string, prefix ...string) (first *T) {
-	t.scan(r.view(), index, t.beginningWith(prefix), func(v *T) bool {
+func (t *Table[T]) First(r Reader, index string, prefix ...string) *T {
+	return t.firstIn(r, index, t.beginningWith(prefix))
+}
+
+func (t *Table[T]) firstIn(r Reader, index string, keys btree.Range) (first *T) {
+	t.scan(r.view(), index, keys, func(v *T) bool {
 		first = v
 		return false
 	})

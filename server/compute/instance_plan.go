@@ -3,7 +3,6 @@ package compute
 import (
 	"context"
 	"math/rand/v2"
-	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
@@ -35,7 +34,7 @@ func (s *Service) Plan(ctx context.Context, caller policy.Caller,
 	}
 	p := planner.Place([]scheduler.Request{*request})[0]
 	if p.Explanation == nil { // no host was refused
-		p.Explanation = &instances.Explanation{Hosts: len(slices.Collect(instances.Hosts(rd)))}
+		p.Explanation = &instances.Explanation{Hosts: instances.CountHosts(rd)}
 	}
 	return instances.GetHost(rd, p.HostID), p.Explanation, nil
 }

@@ -99,8 +99,8 @@ func checkZone(rd state.Reader, zone string) error {
 	if zone == "" {
 		return nil
 	}
-	for h := range instances.Hosts(rd) {
-		if h.Zone == zone && !h.Disabled {
+	for h := range instances.EnabledHostsIn(rd, zone) {
+		if h.Zone == zone { // a name with a zero byte can match the keys of another zone
 			return nil
 		}
 	}

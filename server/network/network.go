@@ -3,7 +3,6 @@ package network
 import (
 	"context"
 	"iter"
-	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
@@ -165,18 +164,6 @@ func checkZones(rd state.Reader, names []string) error {
 		}
 	}
 	return nil
-}
-
-// ZonesOf returns the availability zones of the hosts that can carry a network, sorted.
-func ZonesOf(rd state.Reader, n *networks.Network) []string {
-	zones := []string{}
-	for a := range networks.Agents(rd) {
-		if a.Zone != "" && !slices.Contains(zones, a.Zone) && a.Carries(n) {
-			zones = append(zones, a.Zone)
-		}
-	}
-	slices.Sort(zones)
-	return zones
 }
 
 // Zones returns the availability zones of the hosts, and whether a host in them is up.

@@ -2,7 +2,6 @@ package api
 
 import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
-	"github.com/kilonova-cloud/kilonova/server/network"
 )
 
 type networkAttribute = attribute[networks.Network, networks.Network]
@@ -28,7 +27,7 @@ func networkAttributes() []networkAttribute {
 		{name: "port_security_enabled", use: creates | updates, def: true,
 			get: func(_ view, n *entity) any { return !n.NoSecurity },
 			set: with(inverted, func(n *entity, off bool) { n.NoSecurity = off })},
-		{name: "availability_zones", get: func(v view, n *entity) any { return network.ZonesOf(v, n) }},
+		{name: "availability_zones", get: func(v view, n *entity) any { return networks.ZonesOf(v, n) }},
 		{name: "availability_zone_hints", use: creates | sorts, def: []string{},
 			get: func(_ view, n *entity) any { return plain(n.ZoneHints) },
 			set: with(unique(text(255)), func(n *entity, zones []string) { n.ZoneHints = zones })},

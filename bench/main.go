@@ -56,7 +56,7 @@ func parseOptions() (o options) {
 
 func main() {
 	o := parseOptions()
-	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGPIPE)
 	defer cancel()
 	var err error
 	switch {

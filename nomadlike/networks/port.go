@@ -247,6 +247,30 @@ func SubnetPorts(r state.Reader, id structs.SubnetID) iter.Seq[*Port] {
 	return portTable.Scan(r, "address", string(id))
 }
 
+// PortsWithMAC iterates over the ports of all networks that have a MAC address.
+func PortsWithMAC(r state.Reader, mac string) iter.Seq[*Port] {
+	return func(yield func(*Port) bool) {
+		for n := range Networks(r) {
+			for p := range portTable.Scan(r, "network", string(n.ID), mac) {
+				if !yield(p) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// PortsWithAddress iterates over the ports of all subnets that have a fixed IP.
+func PortsWithAddress(r state.Reader, a netip.Addr) iter.Seq[*Port] {
+	return func(yield func(*Port) bool) {
+		for s := range state.Where(Subnets(r), func(s *Subnet) bool { return s.CIDR.Contains(a) }) {
+			if p := AddressOwner(r, s.ID, a); p != nil && !yield(p) {
+				return
+			}
+		}
+	}
+}
+
 // GroupPorts iterates over the ports that are in a security group.
 func GroupPorts(r state.Reader, id structs.SecurityGroupID) iter.Seq[*Port] {
 	return portTable.Scan(r, "group", string(id))

@@ -182,6 +182,11 @@ func (c *cloud) testPorts(t *testing.T) {
 	want := expected(c.Ports, func(p *networks.Port) structs.PortID { return p.ID },
 		func(a, b *networks.Port) int { return cmp.Compare(a.ID, b.ID) })
 	c.check(t, "admin", ports+"fields=id", 60, want(nil))
+	for _, query := range []string{"mac_address=x", "fixed_ips=ip_address%3D10.0.0.1", "fixed_ips=subnet_id%3Dx"} {
+		w, rows := c.get(t, "admin", ports+query)
+		require.Empty(t, idsIn(t, w))
+		require.Less(t, rows, 60, query)
+	}
 	c.check(t, "big", ports+"project_id=big", 60, want(func(p *networks.Port) bool { return p.ProjectID == "big" }))
 	c.check(t, "p3", ports+"fields=id", 70, want(func(p *networks.Port) bool { return p.ProjectID == "p3" }))
 }

@@ -26,8 +26,11 @@ type kind[ID ~string, T, S any] struct {
 	from func(state.Reader, structs.ProjectID, ID) iter.Seq[*T]
 	// foreign iterates over the resources of other projects that a project may see. nil: none.
 	foreign func(state.Reader, structs.ProjectID) iter.Seq[*T]
-	// indexes find resources by the value of an attribute of the API. They may return one twice.
-	indexes map[string]func(state.Reader, string) iter.Seq[*T]
+	// indexes has those that find the fewest resources first.
+	indexes []index[T]
+	// search returns the candidates among the resources of all projects for further attributes, or nil if it
+	// knows none of them. It may be nil.
+	search  func(rd state.Reader, equal map[string][]string) iter.Seq[*T]
 	missing func(ID) error
 	// deleted selects the records that stay for a while after their deletion. nil: none.
 	deleted func(*T) bool
@@ -123,6 +126,12 @@ func (c *Collection[ID, T, S]) AttributeRule(action, attribute string) *policy.R
 	return rules[action+"_"+c.kind.name+":"+attribute]
 }
 
+// index finds resources by the value of an attribute of the API. It may return one twice.
+type index[T any] struct {
+	attribute string
+	find      func(state.Reader, string) iter.Seq[*T]
+}
+
 // Query selects resources of a list.
 type Query[T any] struct {
 	// Equal has attributes of the API with the values that they may have. List uses it to find an
@@ -146,9 +155,12 @@ func (c *Collection[ID, T, S]) List(ctx context.Context, caller policy.Caller, q
 	// the rule applies to each resource; this marks it as checked if there is none
 	_ = caller.Authorize(rule, caller.Own())
 	var found []*T
-	all := c.byID(rd, caller, q)
-	sorted := all != nil
-	if !sorted {
+	all, sorted := c.indexed(rd, caller, q.Equal), false
+	if all == nil {
+		all = c.byID(rd, caller, q)
+		sorted = all != nil
+	}
+	if all == nil {
 		all = c.candidates(rd, caller, q.Equal)
 	}
 	for v := range state.Until(ctx, all) {
@@ -162,16 +174,27 @@ func (c *Collection[ID, T, S]) List(ctx context.Context, caller policy.Caller, q
 	return rd, found, state.Interrupted(ctx)
 }
 
+// indexed returns the candidates of a query from an index, or nil if none has one of its attributes.
+func (c *Collection[ID, T, S]) indexed(rd state.Reader, caller policy.Caller, equal map[string][]string) iter.Seq[*T] {
+	if values, ok := equal["id"]; ok {
+		return each(values, func(id string) iter.Seq[*T] { return one(c.kind.get(rd, ID(id))) }, c.ID)
+	}
+	for _, x := range c.kind.indexes {
+		if values, ok := equal[x.attribute]; ok && !slices.Contains(values, "") { // indexes have no empty values
+			return each(values, func(v string) iter.Seq[*T] { return x.find(rd, v) }, c.ID)
+		}
+	}
+	if c.kind.search == nil || equal["project_id"] != nil || !anyProject(caller) {
+		return nil
+	}
+	return c.kind.search(rd, equal)
+}
+
 // byID returns the candidates of a query with a limit in the order of their ids. It returns nil if no
-// index has that order, or if another index has fewer candidates.
+// index has that order.
 func (c *Collection[ID, T, S]) byID(rd state.Reader, caller policy.Caller, q Query[T]) iter.Seq[*T] {
 	if q.Limit == 0 || c.kind.from == nil {
 		return nil
-	}
-	for name := range q.Equal {
-		if name == "id" || c.kind.indexes[name] != nil {
-			return nil
-		}
 	}
 	var project structs.ProjectID
 	if projects := q.Equal["project_id"]; len(projects) == 1 && projects[0] != "" {
@@ -187,14 +210,6 @@ func (c *Collection[ID, T, S]) byID(rd state.Reader, caller policy.Caller, q Que
 // whatever the policy file says.
 func (c *Collection[ID, T, S]) candidates(rd state.Reader, caller policy.Caller,
 	equal map[string][]string) iter.Seq[*T] {
-	if values, ok := equal["id"]; ok {
-		return each(values, func(id string) iter.Seq[*T] { return one(c.kind.get(rd, ID(id))) }, c.ID)
-	}
-	for name, index := range c.kind.indexes {
-		if values, ok := equal[name]; ok && !slices.Contains(values, "") { // indexes have no empty values
-			return each(values, func(v string) iter.Seq[*T] { return index(rd, v) }, c.ID)
-		}
-	}
 	if values, ok := equal["project_id"]; ok {
 		return each(values, func(p string) iter.Seq[*T] { return c.kind.owned(rd, structs.ProjectID(p)) }, c.ID)
 	}

@@ -14,10 +14,10 @@ func (s *Service) floatingIPKind() kind[structs.FloatingIPID, networks.FloatingI
 	return kind[structs.FloatingIPID, networks.FloatingIP, networks.FloatingIPSpec]{
 		name: "floatingip", quota: networks.QuotaFloatingIP,
 		get: networks.GetFloatingIP, all: networks.FloatingIPs, owned: networks.ProjectFloatingIPs,
-		indexes: map[string]func(state.Reader, string) iter.Seq[*networks.FloatingIP]{
-			"port_id": func(rd state.Reader, id string) iter.Seq[*networks.FloatingIP] {
+		indexes: []index[networks.FloatingIP]{
+			{"port_id", func(rd state.Reader, id string) iter.Seq[*networks.FloatingIP] {
 				return networks.PortFloatingIPs(rd, structs.PortID(id))
-			},
+			}},
 		},
 		missing: func(id structs.FloatingIPID) error {
 			return notFound(networks.ReasonFloatingIPNotFound, "Floating IP %s could not be found", id)

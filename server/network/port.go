@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"iter"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -32,17 +33,17 @@ func (s *Service) portKind() kind[structs.PortID, networks.Port, networks.PortSp
 	return kind[structs.PortID, networks.Port, networks.PortSpec]{
 		name: "port", quota: networks.QuotaPort,
 		get: networks.GetPort, all: networks.Ports, owned: networks.ProjectPorts, foreign: foreignPorts,
-		from: networks.PortsFrom,
-		indexes: map[string]func(state.Reader, string) iter.Seq[*networks.Port]{
-			"device_id": func(rd state.Reader, id string) iter.Seq[*networks.Port] {
+		from: networks.PortsFrom, search: searchPorts,
+		indexes: []index[networks.Port]{
+			{"device_id", func(rd state.Reader, id string) iter.Seq[*networks.Port] {
 				return slices.Values(networks.DevicePorts(rd, id))
-			},
-			"network_id": func(rd state.Reader, id string) iter.Seq[*networks.Port] {
+			}},
+			{"network_id", func(rd state.Reader, id string) iter.Seq[*networks.Port] {
 				return networks.NetworkPorts(rd, structs.NetworkID(id))
-			},
-			"security_groups": func(rd state.Reader, id string) iter.Seq[*networks.Port] {
+			}},
+			{"security_groups", func(rd state.Reader, id string) iter.Seq[*networks.Port] {
 				return networks.GroupPorts(rd, structs.SecurityGroupID(id))
-			},
+			}},
 		},
 		missing: func(id structs.PortID) error {
 			return notFound(networks.ReasonPortNotFound, "Port %s could not be found.", id)
@@ -69,6 +70,34 @@ func (s *Service) portKind() kind[structs.PortID, networks.Port, networks.PortSp
 			return err
 		},
 	}
+}
+
+// searchPorts finds ports by their addresses. Each network and subnet has addresses of its own, so it looks
+// into all of these.
+func searchPorts(rd state.Reader, equal map[string][]string) iter.Seq[*networks.Port] {
+	id := func(p *networks.Port) structs.PortID { return p.ID }
+	if macs := equal["mac_address"]; macs != nil {
+		return each(macs, func(mac string) iter.Seq[*networks.Port] {
+			return networks.PortsWithMAC(rd, strings.ToLower(mac))
+		}, id)
+	}
+	fixed := map[string][]string{} // a port must match one value of each key
+	for _, filter := range equal["fixed_ips"] {
+		key, value, _ := strings.Cut(filter, "=")
+		fixed[key] = append(fixed[key], value)
+	}
+	if subnets := fixed["subnet_id"]; subnets != nil {
+		return each(subnets, func(s string) iter.Seq[*networks.Port] {
+			return networks.SubnetPorts(rd, structs.SubnetID(s))
+		}, id)
+	}
+	if addresses := fixed["ip_address"]; addresses != nil {
+		return each(addresses, func(text string) iter.Seq[*networks.Port] {
+			a, _ := netip.ParseAddr(text) // no subnet contains an invalid address
+			return networks.PortsWithAddress(rd, a)
+		}, id)
+	}
+	return nil
 }
 
 // foreignPorts iterates over the ports of other projects on the networks of a project.

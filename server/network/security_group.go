@@ -177,8 +177,8 @@ func checkICMP(r *networks.SecurityGroupRule) error {
 }
 
 // securityGroupRuleIndexes find rules by their group.
-var securityGroupRuleIndexes = map[string]func(state.Reader, string) iter.Seq[*networks.SecurityGroupRule]{
-	"security_group_id": func(rd state.Reader, id string) iter.Seq[*networks.SecurityGroupRule] {
+var securityGroupRuleIndexes = []index[networks.SecurityGroupRule]{
+	{"security_group_id", func(rd state.Reader, id string) iter.Seq[*networks.SecurityGroupRule] {
 		return slices.Values(networks.StoredRules(rd, structs.SecurityGroupID(id)))
-	},
+	}},
 }

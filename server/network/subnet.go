@@ -43,10 +43,10 @@ func (s *Service) subnetKind() kind[structs.SubnetID, networks.Subnet, SubnetSpe
 		name: "subnet", quota: networks.QuotaSubnet,
 		get: networks.GetSubnet, all: networks.Subnets, owned: networks.ProjectSubnets,
 		foreign: foreignSubnets,
-		indexes: map[string]func(state.Reader, string) iter.Seq[*networks.Subnet]{
-			"network_id": func(rd state.Reader, id string) iter.Seq[*networks.Subnet] {
+		indexes: []index[networks.Subnet]{
+			{"network_id", func(rd state.Reader, id string) iter.Seq[*networks.Subnet] {
 				return networks.NetworkSubnets(rd, structs.NetworkID(id))
-			},
+			}},
 		},
 		missing: func(id structs.SubnetID) error {
 			return notFound(networks.ReasonSubnetNotFound, "Subnet %s could not be found.", id)

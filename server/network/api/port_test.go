@@ -42,6 +42,36 @@ func TestPortAddresses(t *testing.T) {
 	require.Len(t, c.get(member, "/ports?mac_address=FA:16:3E:00:00:05").list("ports"), 1)
 }
 
+// Administrators get the ports of all projects, through other indexes than members.
+func TestAdministratorFindsPortsByAddress(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	var subnet string
+	for _, name := range []string{"blue", "red"} {
+		var n string
+		n, subnet = c.network(member, name)
+		for _, last := range []string{"8", "9"} {
+			c.make(member, "port", `"network_id": "`+n+`", "fixed_ips": [{"ip_address": "10.0.0.`+last+`"}],
+				"mac_address": "fa:16:3e:00:00:0`+last+`"`)
+		}
+	}
+	for query, want := range map[string]int{
+		"mac_address=FA:16:3E:00:00:08":                                     2,
+		"mac_address=fa:16:3e:00:00:08&mac_address=fa:16:3e:00:00:09":       4,
+		"mac_address=fa:16:3e:00:00:08&fixed_ips=ip_address%3D10.0.0.9":     0,
+		"fixed_ips=ip_address%3D10.0.0.9":                                   2,
+		"fixed_ips=ip_address%3D10.0.0.9&limit=1":                           1,
+		"fixed_ips=ip_address%3D10.0.0.9&fixed_ips=ip_address%3Dnone":       2,
+		"fixed_ips=ip_address%3D10.0.0.9&fixed_ips=subnet_id%3D" + subnet:   1,
+		"fixed_ips=ip_address_substr%3D0.8&fixed_ips=subnet_id%3D" + subnet: 1,
+		"fixed_ips=ip_address_substr%3D0.0.8":                               2,
+	} {
+		found := c.get(admin, "/ports?"+query).list("ports")
+		require.Len(t, found, want, query)
+		require.Len(t, c.get(member, "/ports?"+query).list("ports"), want, query)
+	}
+}
+
 func TestPortOptions(t *testing.T) {
 	t.Parallel()
 	c := newCloud(t)

@@ -56,8 +56,9 @@ func parseOptions() (o options) {
 
 func main() {
 	o := parseOptions()
-	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGPIPE)
+	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer cancel()
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // an exit at a closed output would leave the agent running
 	var err error
 	switch {
 	case min(o.hosts, o.n, o.clients, o.perProject, o.rounds) < 1:

@@ -247,7 +247,7 @@ func SubnetPorts(r state.Reader, id structs.SubnetID) iter.Seq[*Port] {
 	return portTable.Scan(r, "address", string(id))
 }
 
-// PortsWithMAC iterates over the ports of all networks that have a MAC address.
+// PortsWithMAC iterates over the ports with the given MAC address, in any network.
 func PortsWithMAC(r state.Reader, mac string) iter.Seq[*Port] {
 	return func(yield func(*Port) bool) {
 		for n := range Networks(r) {
@@ -260,7 +260,7 @@ func PortsWithMAC(r state.Reader, mac string) iter.Seq[*Port] {
 	}
 }
 
-// PortsWithAddress iterates over the ports of all subnets that have a fixed IP.
+// PortsWithAddress iterates over the ports with the given fixed IP, in any subnet.
 func PortsWithAddress(r state.Reader, a netip.Addr) iter.Seq[*Port] {
 	return func(yield func(*Port) bool) {
 		for s := range state.Where(Subnets(r), func(s *Subnet) bool { return s.CIDR.Contains(a) }) {

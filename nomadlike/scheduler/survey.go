@@ -21,7 +21,7 @@ type survey struct {
 	scales scales // of the weights in the tree
 
 	seen       uint64 // Cache.changes at the last update
-	exceptions []int  // hosts whose verdict held only for the last request
+	exceptions []int  // hosts whose verdict or weight held only for the last request
 }
 
 // summary describes the feasible hosts below a node.

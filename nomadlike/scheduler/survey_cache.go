@@ -14,20 +14,20 @@ import (
 // host.
 const maxSurveys = 128
 
-// kind has everything that the filters read of a request whose survey is kept.
+// kind has the parts of a request that decide the verdicts and weights of all hosts but its exceptions.
 type kind struct {
 	profile   *profile
 	resources instances.Resources
-	needs     string // the rest, encoded
+	needs     string // encodes the networks, stores, move, hardware and group policy
 }
 
-// kindOf returns the kind of a request, and the hosts that it judges or weighs differently from others of
-// its kind. It returns false if the request's survey cannot be kept.
+// kindOf returns the kind of a request, and its exceptions: the hosts whose verdict or weight may differ
+// for other requests of that kind. It returns false if the survey cannot be kept.
 func (c *Cache) kindOf(q *query) (k kind, exceptions []structs.HostID, ok bool) {
 	needs := c.signature[:0]
 	for _, l := range q.live {
-		// INVARIANT: for hosts that are not exceptions, a filter that is named here reads only the kind, and
-		// what the candidate has. Or Cache.refresh follows what else it reads.
+		// INVARIANT: for hosts that are not exceptions, a filter that is named here reads only the kind and
+		// the candidate. Or Cache.refresh follows the other data that it reads.
 		switch l.filter.(type) {
 		case placementCapacity, computeFilter, computeCapabilitiesFilter, metricsFilter, ioOpsFilter,
 			numInstancesFilter, aggregateIoOps, aggregateNumInstances, antiAffinityFilter, pciPassthroughFilter:
@@ -41,7 +41,7 @@ func (c *Cache) kindOf(q *query) (k kind, exceptions []structs.HostID, ok bool) 
 			exceptions = append(exceptions, q.Avoid...)
 		case differentHostFilter:
 			exceptions = append(exceptions, q.hints.differentHosts...)
-		case sameHostFilter:
+		case sameHostFilter: // like affinityFilter, it refuses all hosts but the exceptions
 			needs, exceptions = append(needs, 's'), append(exceptions, q.hints.sameHosts...)
 		case affinityFilter:
 			needs = append(needs, 'a')
@@ -57,7 +57,7 @@ func (c *Cache) kindOf(q *query) (k kind, exceptions []structs.HostID, ok bool) 
 		}
 	}
 	if exceptions = slices.AppendSeq(exceptions, maps.Keys(q.servers.members)); q.servers.soft() {
-		needs = appendString(append(needs, 'w'), string(q.servers.policy)) // it has other scales
+		needs = appendString(append(needs, 'w'), string(q.servers.policy)) // the policy adds a weigher
 	}
 	c.signature = needs
 	return kind{q.profile, q.Resources, string(needs)}, exceptions, q.extras == nil

@@ -16,7 +16,7 @@ func (t *Table[T]) ScanWithin(r Reader, index string, prefix []string, from ...s
 }
 
 // Distinct iterates over the first entity of each key in an index, without reading the others. The index
-// must have one key with components for each of its entities.
+// must come from NewIndex, and its keys must have components.
 func (t *Table[T]) Distinct(r Reader, index string) iter.Seq[*T] {
 	keyOf := t.indexes[t.position(index)].Keys
 	return func(yield func(*T) bool) {

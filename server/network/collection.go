@@ -26,10 +26,10 @@ type kind[ID ~string, T, S any] struct {
 	from func(state.Reader, structs.ProjectID, ID) iter.Seq[*T]
 	// foreign iterates over the resources of other projects that a project may see. nil: none.
 	foreign func(state.Reader, structs.ProjectID) iter.Seq[*T]
-	// indexes has those that find the fewest resources first.
+	// indexes are tried in order, so the most selective one comes first.
 	indexes []index[T]
-	// search returns the candidates among the resources of all projects for further attributes, or nil if it
-	// knows none of them. It may be nil.
+	// search, if set, is tried after indexes when a list covers all projects. It returns the candidates for
+	// some filters, or nil if it cannot use any of them.
 	search  func(rd state.Reader, equal map[string][]string) iter.Seq[*T]
 	missing func(ID) error
 	// deleted selects the records that stay for a while after their deletion. nil: none.
@@ -174,7 +174,7 @@ func (c *Collection[ID, T, S]) List(ctx context.Context, caller policy.Caller, q
 	return rd, found, state.Interrupted(ctx)
 }
 
-// indexed returns the candidates of a query from an index, or nil if none has one of its attributes.
+// indexed returns the candidates of a query from an index, or nil if no index applies.
 func (c *Collection[ID, T, S]) indexed(rd state.Reader, caller policy.Caller, equal map[string][]string) iter.Seq[*T] {
 	if values, ok := equal["id"]; ok {
 		return each(values, func(id string) iter.Seq[*T] { return one(c.kind.get(rd, ID(id))) }, c.ID)
@@ -205,8 +205,8 @@ func (c *Collection[ID, T, S]) byID(rd state.Reader, caller policy.Caller, q Que
 	return state.Where(c.kind.from(rd, project, ID(q.After)), func(v *T) bool { return c.ID(v) != ID(q.After) })
 }
 
-// candidates iterates over the resources that a list can have. As in Neutron, callers who are
-// neither administrators nor services get only what their project owns or may see of others,
+// candidates iterates over the resources that a list without an index can have. As in Neutron, callers
+// who are neither administrators nor services get only what their project owns or may see of others,
 // whatever the policy file says.
 func (c *Collection[ID, T, S]) candidates(rd state.Reader, caller policy.Caller,
 	equal map[string][]string) iter.Seq[*T] {

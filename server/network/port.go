@@ -72,8 +72,8 @@ func (s *Service) portKind() kind[structs.PortID, networks.Port, networks.PortSp
 	}
 }
 
-// searchPorts finds ports by their addresses. Each network and subnet has addresses of its own, so it looks
-// into all of these.
+// searchPorts finds ports by their addresses. An address is unique only in its network or subnet, so it takes
+// one lookup for each of these.
 func searchPorts(rd state.Reader, equal map[string][]string) iter.Seq[*networks.Port] {
 	id := func(p *networks.Port) structs.PortID { return p.ID }
 	if macs := equal["mac_address"]; macs != nil {
@@ -86,15 +86,15 @@ func searchPorts(rd state.Reader, equal map[string][]string) iter.Seq[*networks.
 		key, value, _ := strings.Cut(filter, "=")
 		fixed[key] = append(fixed[key], value)
 	}
-	if subnets := fixed["subnet_id"]; subnets != nil {
-		return each(subnets, func(s string) iter.Seq[*networks.Port] {
-			return networks.SubnetPorts(rd, structs.SubnetID(s))
-		}, id)
-	}
 	if addresses := fixed["ip_address"]; addresses != nil {
 		return each(addresses, func(text string) iter.Seq[*networks.Port] {
 			a, _ := netip.ParseAddr(text) // no subnet contains an invalid address
 			return networks.PortsWithAddress(rd, a)
+		}, id)
+	}
+	if subnets := fixed["subnet_id"]; subnets != nil {
+		return each(subnets, func(s string) iter.Seq[*networks.Port] {
+			return networks.SubnetPorts(rd, structs.SubnetID(s))
 		}, id)
 	}
 	return nil

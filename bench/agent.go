@@ -20,6 +20,7 @@ type setup struct {
 	bin    string
 	hosts  int
 	remote bool
+	peers  bool // remote hosts also receive the ports of other hosts
 }
 
 func (s setup) String() string {
@@ -48,7 +49,7 @@ func startAgent(ctx context.Context, s setup) (_ *agent, err error) {
 	if err == nil && s.remote {
 		a.simulator, err = start(ctx, "hosts are registered", s.bin, "operator", "simulate",
 			"-hosts", strconv.Itoa(s.hosts), "-retry-join", a.addresses[2],
-			"-data-dir", filepath.Join(a.dir, "simulator"))
+			"-data-dir", filepath.Join(a.dir, "simulator"), "-peers="+strconv.FormatBool(s.peers))
 	}
 	if err != nil {
 		a.stop()

@@ -36,6 +36,7 @@ func parseOptions() (o options) {
 	flag.StringVar(&o.bin, "bin", "bin/kilonova", "`PATH` of the agent")
 	flag.IntVar(&o.hosts, "hosts", 4, "number of simulated hosts")
 	flag.BoolVar(&o.remote, "remote", false, "run the hosts in a process of their own, with kilonova operator simulate")
+	flag.BoolVar(&o.peers, "peers", false, "with -remote, send hosts the ports of other hosts, as real ones need")
 	flag.IntVar(&o.n, "n", 5000, "number of instances")
 	flag.IntVar(&o.clients, "c", 32, "number of concurrent clients")
 	flag.IntVar(&o.perProject, "per-project", 200, "number of instances in each project and its network")
@@ -63,10 +64,12 @@ func main() {
 	switch {
 	case min(o.hosts, o.n, o.clients, o.perProject, o.rounds) < 1:
 		err = errors.New("-hosts, -n, -c, -per-project and -rounds must be at least 1")
+	case o.peers && !o.remote:
+		err = errors.New("-peers needs -remote")
 	case o.base == setup{}:
 		err = run(ctx, o)
 	default:
-		o.base = setup{cmp.Or(o.base.bin, o.bin), cmp.Or(o.base.hosts, o.hosts), o.remote}
+		o.base = setup{cmp.Or(o.base.bin, o.bin), cmp.Or(o.base.hosts, o.hosts), o.remote, o.peers}
 		err = compare(ctx, o)
 	}
 	if err != nil {

@@ -3,9 +3,11 @@ package consensus
 import (
 	"errors"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -18,7 +20,8 @@ type fileSnapshots struct {
 	sealedSnapshots
 	dir raftDir
 	// damaged has the ids that List leaves out. Only checkHistory writes it, before Raft starts.
-	damaged []string
+	damaged  []string
+	creating sync.Mutex // held by Create
 }
 
 // openSnapshots opens the directory of snapshots, and removes those that a crash left unfinished.
@@ -28,17 +31,25 @@ func (d raftDir) openSnapshots(keys *rootkey.Ring, logger hclog.Logger) (*fileSn
 	if err != nil {
 		return nil, err
 	}
-	all, err := os.ReadDir(d.snapshots())
-	for _, e := range all {
-		if filepath.Ext(e.Name()) == unfinished {
-			err = errors.Join(err, os.RemoveAll(filepath.Join(d.snapshots(), e.Name())))
-		}
+	for _, path := range d.unfinishedSnapshots() {
+		err = errors.Join(err, os.RemoveAll(path))
 	}
 	return &fileSnapshots{sealedSnapshots: sealedSnapshots{files, keys}, dir: d}, err
 }
 
 // unfinished ends the name of a snapshot's directory while Raft writes it.
 const unfinished = ".tmp"
+
+// unfinishedSnapshots returns the directories of the snapshots that are being written, or were given up.
+func (d raftDir) unfinishedSnapshots() (paths []string) {
+	all, _ := os.ReadDir(d.snapshots()) // Raft's store reports such an error
+	for _, e := range all {
+		if filepath.Ext(e.Name()) == unfinished {
+			paths = append(paths, filepath.Join(d.snapshots(), e.Name()))
+		}
+	}
+	return paths
+}
 
 func (d raftDir) snapshotData(id string) string { return filepath.Join(d.snapshots(), id, "state.bin") }
 
@@ -105,8 +116,16 @@ func (r *watchedReader) Read(p []byte) (int, error) {
 // Create begins a snapshot that is synced in steps.
 func (s *fileSnapshots) Create(version raft.SnapshotVersion, index, term uint64, peers raft.Configuration,
 	peersIndex uint64, transport raft.Transport) (raft.SnapshotSink, error) {
+	s.creating.Lock()
+	defer s.creating.Unlock()
+	running := s.dir.unfinishedSnapshots()
 	sink, err := s.sealedSnapshots.Create(version, index, term, peers, peersIndex, transport)
-	if err != nil {
+	if err != nil { // Raft's store leaves its new directory behind
+		for _, path := range s.dir.unfinishedSnapshots() {
+			if !slices.Contains(running, path) {
+				err = errors.Join(err, os.RemoveAll(path))
+			}
+		}
 		return nil, err
 	}
 	// Raft's sink hides its file, but a sync through any descriptor covers all of the file.
@@ -114,7 +133,7 @@ func (s *fileSnapshots) Create(version raft.SnapshotVersion, index, term uint64,
 	if err != nil {
 		return nil, errors.Join(err, sink.Cancel())
 	}
-	return &syncedSink{SnapshotSink: sink, file: file}, nil
+	return &syncedSink{SnapshotSink: sink, file: file, dir: filepath.Join(s.dir.snapshots(), sink.ID())}, nil
 }
 
 // syncBytes is the most data of a snapshot that waits for the disk. A sync of the log can have to
@@ -125,8 +144,10 @@ type syncedSink struct {
 	raft.SnapshotSink
 	file interface {
 		Sync() error
+		Truncate(int64) error
 		io.Closer
 	}
+	dir      string // of the snapshot when it is complete
 	unsynced int
 }
 
@@ -138,12 +159,16 @@ func (s *syncedSink) Write(p []byte) (int, error) {
 	return n, err
 }
 
-func (s *syncedSink) Close() error {
-	_ = s.file.Close()
-	return s.SnapshotSink.Close()
-}
+func (s *syncedSink) Close() error { return s.end(s.SnapshotSink.Close()) }
 
-func (s *syncedSink) Cancel() error {
-	_ = s.file.Close()
-	return s.SnapshotSink.Cancel()
+func (s *syncedSink) Cancel() error { return s.end(s.SnapshotSink.Cancel()) }
+
+// end frees the space of a snapshot that is not complete, and returns err. When the disk is full, Raft's sink
+// neither removes its file nor closes it, so the disk would stay full.
+func (s *syncedSink) end(err error) error {
+	defer s.file.Close()
+	if _, missing := os.Stat(s.dir); err == nil || !errors.Is(missing, fs.ErrNotExist) {
+		return err
+	}
+	return errors.Join(err, s.file.Truncate(0), os.RemoveAll(s.dir+unfinished))
 }

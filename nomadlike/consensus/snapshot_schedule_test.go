@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -110,7 +111,7 @@ func TestEncoderIsPaced(t *testing.T) {
 }
 
 type countedSyncs struct {
-	io.Closer
+	*os.File
 	count int
 }
 
@@ -123,7 +124,7 @@ func TestSnapshotIsSyncedInSteps(t *testing.T) {
 	defer st.closer.Close()
 	sink, err := st.snaps.Create(1, 1, 1, raft.Configuration{}, 1, nil)
 	require.NoError(t, err)
-	syncs := &countedSyncs{Closer: sink.(*syncedSink).file}
+	syncs := &countedSyncs{File: sink.(*syncedSink).file.(*os.File)}
 	sink.(*syncedSink).file = syncs
 	for range 5 {
 		_, err = sink.Write(make([]byte, syncBytes/2))

@@ -22,6 +22,8 @@ type Config struct {
 	// AckTimeout is the time that a worker has to acknowledge an evaluation. It must be longer than
 	// WorkerConfig.BatchTimeout. Default 60 s.
 	AckTimeout time.Duration
+	// RemoteTimeout replaces AckTimeout for DequeueRemote. Default 5 s.
+	RemoteTimeout time.Duration
 	// DeliveryLimit is the number of deliveries after which an evaluation fails. Default 5.
 	DeliveryLimit int
 	// NackDelay is the delay before an evaluation is delivered again after its first nack. It
@@ -38,6 +40,7 @@ func (c Config) withDefaults() Config {
 		c.Clock = SystemClock{}
 	}
 	c.AckTimeout = cmp.Or(c.AckTimeout, time.Minute)
+	c.RemoteTimeout = cmp.Or(c.RemoteTimeout, 5*time.Second)
 	c.DeliveryLimit = cmp.Or(c.DeliveryLimit, 5)
 	c.NackDelay = cmp.Or(c.NackDelay, 500*time.Millisecond)
 	c.MaxNackDelay = cmp.Or(c.MaxNackDelay, 20*time.Second)
@@ -68,9 +71,10 @@ type Broker struct {
 // entry is an evaluation in the broker.
 type entry struct {
 	Lease
-	since time.Time // time of Enqueue
-	due   time.Time // end of the lease or delay
-	pos   int       // index in timed; -1 if it is not there
+	since  time.Time // time of Enqueue
+	due    time.Time // end of the lease or delay
+	pos    int       // index in timed; -1 if it is not there
+	remote bool      // the last delivery was by DequeueRemote
 }
 
 // New returns a disabled broker.
@@ -166,8 +170,19 @@ func (b *Broker) Enqueue(evals ...*instances.Evaluation) {
 // caller must end each with Ack or Nack within AckTimeout. Dequeue returns KindNotLeader if the
 // broker is disabled, and ctx's error if that ends first.
 func (b *Broker) Dequeue(ctx context.Context, most int) ([]Lease, error) {
+	return b.dequeue(ctx, most, false)
+}
+
+// DequeueRemote is Dequeue for a worker on another server, which may be lost without notice. Its leases end
+// after RemoteTimeout. That does not count for DeliveryLimit, because the worker may only be slow: the plan
+// applier then takes the first of two placements.
+func (b *Broker) DequeueRemote(ctx context.Context, most int) ([]Lease, error) {
+	return b.dequeue(ctx, most, true)
+}
+
+func (b *Broker) dequeue(ctx context.Context, most int, remote bool) ([]Lease, error) {
 	for {
-		batch, turn, err := b.take(max(most, 1))
+		batch, turn, err := b.take(max(most, 1), remote)
 		if err != nil || len(batch) > 0 {
 			return batch, err
 		}
@@ -181,7 +196,7 @@ func (b *Broker) Dequeue(ctx context.Context, most int) ([]Lease, error) {
 }
 
 // take returns the available evaluations, or the caller's element in waiters if there are none.
-func (b *Broker) take(most int) ([]Lease, *list.Element, error) {
+func (b *Broker) take(most int, remote bool) ([]Lease, *list.Element, error) {
 	b.mu.Lock()
 	defer b.release()
 	if !b.enabled {
@@ -192,11 +207,15 @@ func (b *Broker) take(most int) ([]Lease, *list.Element, error) {
 	if n == 0 {
 		return nil, b.waiters.PushBack(make(chan struct{})), nil
 	}
-	batch, due := make([]Lease, n), b.cfg.Clock.Now().Add(b.cfg.AckTimeout)
+	timeout := b.cfg.AckTimeout
+	if remote {
+		timeout = b.cfg.RemoteTimeout
+	}
+	batch, due := make([]Lease, n), b.cfg.Clock.Now().Add(timeout)
 	for i, e := range b.ready[:n] {
 		b.sequence++
 		e.Delivery++
-		e.Token = fmt.Sprintf("%x-%x", b.term, b.sequence)
+		e.Token, e.remote = fmt.Sprintf("%x-%x", b.term, b.sequence), remote
 		b.leases[e.Token] = e
 		b.schedule(e, due)
 		batch[i] = e.Lease
@@ -312,7 +331,9 @@ func (b *Broker) expire(timer uint64) {
 			b.ready = append(b.ready, e)
 			continue
 		}
-		delete(b.leases, e.Token)
+		if delete(b.leases, e.Token); e.remote {
+			e.Delivery--
+		}
 		b.giveBack(e, fmt.Sprintf("the worker did not answer within %s", b.cfg.AckTimeout), 0)
 	}
 }

@@ -187,7 +187,7 @@ type (
 func (s *Server) rpcDequeue(ctx context.Context, req *dequeueRequest) (*dequeueResponse, error) {
 	wait, cancel := context.WithTimeout(ctx, dequeueWait)
 	defer cancel()
-	leases, err := s.broker.Dequeue(wait, req.Most)
+	leases, err := s.broker.DequeueRemote(wait, req.Most)
 	if err != nil && ctx.Err() == nil && wait.Err() != nil {
 		err = nil
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
+	"github.com/kilonova-cloud/kilonova/nomadlike/broker"
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
@@ -77,6 +78,23 @@ func TestFollowersSchedule(t *testing.T) {
 	t.Logf("%d instances; plans of %s: %d, of %s: %d", len(all), followers[0].id,
 		o.net.calls(string(followers[0].id), "Plan.Submit"),
 		followers[1].id, o.net.calls(string(followers[1].id), "Plan.Submit"))
+}
+
+// Evaluations that were sent to a server that is then lost go to another worker.
+func TestEvaluationsOfALostFollower(t *testing.T) {
+	t.Parallel()
+	ctx, b := testContext(t), broker.New(broker.Config{DeliveryLimit: 1, RemoteTimeout: time.Millisecond})
+	b.SetEnabled(true)
+	defer b.SetEnabled(false)
+	b.Enqueue(&instances.Evaluation{ID: "e", InstanceID: "i", Status: instances.EvalPending})
+	for range 3 { // more often than DeliveryLimit
+		lost, err := (&Server{broker: b}).rpcDequeue(ctx, &dequeueRequest{1})
+		require.NoError(t, err)
+		require.Len(t, lost.Leases, 1)
+	}
+	leases, err := b.Dequeue(ctx, 1)
+	require.NoError(t, err)
+	require.NoError(t, b.Ack(leases[0].Token))
 }
 
 // The leader permanently deletes instances that were soft-deleted long enough ago, and no others.

@@ -46,6 +46,7 @@ type Core struct {
 	events  *event.Broker
 	changes *event.Broker
 	lag     atomic.Pointer[state.Reader] // result of Stale; nil for the newest state
+	readErr atomic.Pointer[error]
 
 	recorder fsmtest.Recorder
 	history  []state.Change // since the first Checkpoint
@@ -90,9 +91,15 @@ func (c *Core) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64, 
 
 // Read returns the newest state and ends the effect of Lag.
 func (c *Core) Read(context.Context) (state.Reader, error) {
+	if err := c.readErr.Load(); err != nil {
+		return nil, *err
+	}
 	c.lag.Store(nil)
 	return c.store.Snapshot(), nil
 }
+
+// FailReads makes Read return err from now on.
+func (c *Core) FailReads(err error) { c.readErr.Store(&err) }
 
 // Stale returns the newest state, or that of Lag.
 func (c *Core) Stale() state.Reader {

@@ -129,9 +129,9 @@ func requestedTables(r *httpapi.Request) (map[string]bool, error) {
 }
 
 // stream writes the changes after ?index, by default those from now on, as lines of JSON. It ends
-// when the client disconnects, when the token becomes invalid, or when the client reads so slowly
-// that changes were dropped. In the last case the client must list the records again and continue
-// from the list's index.
+// when the client disconnects, when the token becomes invalid, when the server is cut off, or when
+// the client reads so slowly that changes were dropped. In the last case the client must list the records
+// again and continue from the list's index.
 func (s *service) stream(r *httpapi.Request) (any, error) {
 	tables, err := requestedTables(r)
 	if err != nil {
@@ -254,11 +254,23 @@ func (s *service) run(r *httpapi.Request, sub *event.Subscription, w *lineWriter
 			}
 		}
 		if time.Since(written) >= s.opts.Heartbeat { // also while only others' changes come
-			if written = time.Now(); w.line(eventLine{Bookmark: sub.Bookmark()}) != nil {
+			if !heartbeat(r, sub, w) {
 				return
 			}
+			written = time.Now()
 		}
 	}
+}
+
+// heartbeat sends a bookmark, and reports whether the stream goes on. A server that is cut off ends the
+// stream instead, because its heartbeats would say that nothing has changed.
+func heartbeat(r *httpapi.Request, sub *event.Subscription, w *lineWriter) bool {
+	if _, err := r.Core.Read(r.Context()); err != nil {
+		_ = w.line(eventLine{Error: &streamError{structs.KindUnavailable.String(),
+			"this server cannot follow the leader; continue on another one from the last index or bookmark"}})
+		return false
+	}
+	return w.line(eventLine{Bookmark: sub.Bookmark()}) == nil
 }
 
 // tokenValid reports whether the stream's token is still valid and has the same roles as at the

@@ -129,6 +129,19 @@ func TestStreamEndsWithToken(t *testing.T) {
 	assert.False(t, ok)
 }
 
+// The heartbeats of a server that is cut off would look like those of an idle cluster.
+func TestStreamEndsWhenCutOff(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	l, _ := w.open("/event/stream", "p1")
+	w.core.FailReads(structs.Errorf(structs.KindUnavailable, "there is no leader"))
+	line, ok := l.next()
+	require.True(t, ok)
+	assert.Equal(t, "unavailable", line.Error.Kind)
+	_, ok = l.next()
+	assert.False(t, ok)
+}
+
 // TestStreamGap: a stream from an index whose changes are no longer available is refused.
 func TestStreamGap(t *testing.T) {
 	t.Parallel()

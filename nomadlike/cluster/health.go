@@ -12,7 +12,7 @@ import (
 const (
 	// healthTimeout is how long a healthy server needs at most to catch up with the leader.
 	healthTimeout = 2 * time.Second
-	// stallTimeout is how long the state may lag behind before the server ends the streams of hosts.
+	// stallTimeout is how long the state may lag behind before the server turns hosts away.
 	// It is longer than an election.
 	stallTimeout = 5 * time.Second
 )
@@ -71,27 +71,32 @@ func (s *Server) Synced(ctx context.Context) error {
 	return nil
 }
 
-// stalls tells streams that the state of this server has stopped following the leader.
+// stalls tells the calls of hosts when the state of this server does not follow the leader.
 type stalls struct {
-	mu     sync.Mutex
-	next   context.Context // ends at the next stall
-	cancel context.CancelFunc
+	mu      sync.Mutex
+	current context.Context // canceled during a stall
+	cancel  context.CancelFunc
 }
 
+// watch returns a context that ends at the next stall, or has ended if there is one now.
 func (s *stalls) watch() context.Context {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.next == nil || s.next.Err() != nil {
-		s.next, s.cancel = context.WithCancel(context.Background())
+	if s.current == nil {
+		s.current, s.cancel = context.WithCancel(context.Background())
 	}
-	return s.next
+	return s.current
 }
 
-func (s *stalls) report() {
+// set begins or ends a stall. Only one goroutine may call it.
+func (s *stalls) set(stalled bool) {
+	was := s.watch().Err() != nil
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.cancel != nil {
+	if stalled {
 		s.cancel()
+	} else if was {
+		s.current = nil
 	}
 }
 
@@ -100,9 +105,8 @@ func (s *stalls) report() {
 func (s *Server) watchProgress(ctx context.Context) {
 	for {
 		limited, cancel := context.WithTimeout(ctx, stallTimeout)
-		if _, err := s.Read(limited); err != nil {
-			s.stalls.report()
-		}
+		_, err := s.Read(limited)
+		s.stalls.set(err != nil)
 		cancel()
 		select {
 		case <-time.After(identityLeaseTime / 3):
@@ -112,13 +116,43 @@ func (s *Server) watchProgress(ctx context.Context) {
 	}
 }
 
-// whileCurrent ends a stream from this server's state when that stalls, for example on a full disk. The
-// host would miss its work, so it must turn to another server.
+var errStalled = structs.Errorf(structs.KindUnavailable, "this server cannot follow the leader: use another one")
+
+// unlessStalled runs f, and cancels it when this server's state stalls, for example on a full disk or in a
+// partition. During a stall it fails at once, so that a host turns to another server without waiting.
+func (s *Server) unlessStalled(ctx context.Context, f func(context.Context) error) error {
+	current := s.stalls.watch()
+	if current.Err() != nil {
+		return errStalled
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(current, cancel)()
+	err := f(ctx)
+	if err != nil && current.Err() != nil {
+		return errStalled
+	}
+	return err
+}
+
+// whileCurrent ends a stream during a stall, because its host would miss work.
 func (s *Server) whileCurrent(serve func(context.Context, rpc.Stream) error) func(context.Context, rpc.Stream) error {
 	return func(ctx context.Context, stream rpc.Stream) error {
-		ctx, cancel := context.WithCancel(ctx)
-		defer cancel()
-		defer context.AfterFunc(s.stalls.watch(), cancel)()
-		return serve(ctx, stream)
+		return s.unlessStalled(ctx, func(ctx context.Context) error { return serve(ctx, stream) })
 	}
+}
+
+// handleHost registers a method for hosts that needs the leader, and that they may repeat. A follower fails
+// it during a stall. The leader does not, because no other server could do better.
+func handleHost[Req, Resp any](s *Server, method string, f func(context.Context, *Req) (*Resp, error)) {
+	rpc.Handle(s.rpc, method, rpc.AnyAgent, func(ctx context.Context, req *Req) (resp *Resp, err error) {
+		if s.node.IsLeader() {
+			return f(ctx, req)
+		}
+		err = s.unlessStalled(ctx, func(ctx context.Context) (err error) {
+			resp, err = f(ctx, req)
+			return err
+		})
+		return resp, err
+	})
 }

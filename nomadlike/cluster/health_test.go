@@ -48,6 +48,31 @@ func TestStalledFollower(t *testing.T) {
 	f.awaitHealth()
 }
 
+// Hosts choose a random server for each call, so one that is cut off must refuse them without waiting for
+// a leader.
+func TestCutOffFollowerRefusesHosts(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	o := options{net: newFaultNet(t), memory: true, ttl: time.Hour}
+	c := newClusterWith(t, 3, o)
+	f := c.follower()
+	x := (&compute{t: t, c: c, id: "a", session: "s"}).register()
+	f.awaitHealth()
+	report := func() error {
+		_, err := f.rpc.CallLocal(ctx, "Host.Report", &instances.OperationReportRequest{HostID: x.id, Epoch: x.epoch})
+		return err
+	}
+	o.net.isolate(c, f, refused, refused)
+	require.ErrorIs(t, report(), errStalled, "a call that began before the server noticed")
+	require.ErrorIs(t, report(), errStalled)
+	stream, err := f.rpc.StreamLocal(ctx, "Host.Watch")
+	require.NoError(t, err)
+	defer stream.Close()
+	require.ErrorIs(t, stream.Recv(&instances.WorkBatch{}), errStalled)
+	o.net.heal(c)
+	require.Eventually(t, func() bool { return report() == nil }, testwait.Timeout, 10*time.Millisecond)
+}
+
 // A server that restarts without a leader does not offer its old state for logins.
 func TestSynced(t *testing.T) {
 	t.Parallel()

@@ -24,6 +24,9 @@ type setup struct {
 }
 
 func (s setup) String() string {
+	if s.peers {
+		return fmt.Sprintf("%s with %d hosts that get their peers, in another process", s.bin, s.hosts)
+	}
 	if s.remote {
 		return fmt.Sprintf("%s with %d hosts in another process", s.bin, s.hosts)
 	}

@@ -39,7 +39,7 @@ type Dialer func(ctx context.Context, addr string) (net.Conn, error)
 // or err is set, and other callers wait for it.
 type session struct {
 	ready chan struct{}
-	conn  *yamux.Session
+	conn  *mux
 	peer  Identity
 	err   error
 	idle  chan *callStream

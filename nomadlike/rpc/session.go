@@ -24,26 +24,47 @@ const (
 // startSession starts yamux on a connection. start is yamux.Client or yamux.Server. silence returns the
 // present limit for the time without a ping.
 func startSession(conn net.Conn, start func(io.ReadWriteCloser, *yamux.Config) (*yamux.Session, error),
-	silence func() time.Duration) (*yamux.Session, error) {
+	silence func() time.Duration) (*mux, error) {
 	cfg := yamux.DefaultConfig()
 	cfg.LogOutput = io.Discard
 	cfg.EnableKeepAlive = false // it pings from both sides, even while data arrive
 	cfg.ConnectionWriteTimeout = 10 * time.Second
 	cfg.MaxStreamWindowSize = 1 << 20
 	cfg.AcceptBacklog = 1024
-	c := &sessionConn{Conn: conn, opened: time.Now()}
+	c := &sessionConn{Conn: conn, opened: time.Now(), closeConn: sync.OnceValue(conn.Close),
+		ended: make(chan struct{})}
 	s, err := start(c, cfg)
-	if err == nil {
-		time.AfterFunc(dialerSilence, func() { c.keepAlive(s, silence) })
+	if err != nil {
+		return nil, err
 	}
-	return s, err
+	m := &mux{s, c}
+	time.AfterFunc(dialerSilence, func() { c.keepAlive(m, silence) })
+	return m, nil
+}
+
+// mux is a yamux session that always ends by an error of its reader.
+//
+// While yamux closes a session, the readers of its streams spin until it has closed the connection and
+// its own reader has returned. When thousands of sessions end at once, these loops starve the goroutines
+// that would end them, for minutes. So both steps are done before yamux begins to close.
+type mux struct {
+	*yamux.Session
+	conn *sessionConn
+}
+
+// Close ends the session and waits for its goroutines.
+func (m *mux) Close() error {
+	m.conn.end()
+	return m.Session.Close()
 }
 
 // sessionConn is the connection below a yamux session.
 type sessionConn struct {
 	net.Conn
-	opened   time.Time
-	received atomic.Int64 // time of the last read, since opened
+	opened    time.Time
+	received  atomic.Int64  // time of the last read, since opened
+	closeConn func() error  // closes Conn once
+	ended     chan struct{} // closed by Close
 
 	// yamux writes from one goroutine, so these fields need no lock.
 	header [12]byte
@@ -52,13 +73,27 @@ type sessionConn struct {
 
 func (c *sessionConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	c.received.Store(int64(time.Since(c.opened)))
+	if c.received.Store(int64(time.Since(c.opened))); err != nil {
+		_ = c.closeConn()
+	}
 	return n, err
+}
+
+// Close is for yamux, which calls it once.
+func (c *sessionConn) Close() error {
+	close(c.ended)
+	return c.closeConn()
+}
+
+// end makes yamux's reader fail, and waits until that has begun to close the session.
+func (c *sessionConn) end() {
+	_ = c.closeConn()
+	<-c.ended
 }
 
 // keepAlive closes the session when it has been silent and a ping gets no answer. It repeats itself until
 // the session is closed.
-func (c *sessionConn) keepAlive(s *yamux.Session, silence func() time.Duration) {
+func (c *sessionConn) keepAlive(s *mux, silence func() time.Duration) {
 	rest := silence() + time.Duration(c.received.Load()) - time.Since(c.opened)
 	if rest <= 0 {
 		if _, err := s.Ping(); err != nil {
@@ -76,9 +111,17 @@ const largestJoined = 16 << 10
 
 var joinBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
 
-// Write sends the header of a data frame together with its data. yamux writes them one after the other,
-// which would cost two packets and wake the receiver twice.
 func (c *sessionConn) Write(p []byte) (int, error) {
+	n, err := c.writeJoined(p)
+	if err != nil {
+		c.end()
+	}
+	return n, err
+}
+
+// writeJoined sends the header of a data frame together with its data. yamux writes them one after the other,
+// which would cost two packets and wake the receiver twice.
+func (c *sessionConn) writeJoined(p []byte) (int, error) {
 	const dataFrame = 0
 	if !c.held {
 		if c.held = len(p) == len(c.header) && p[1] == dataFrame && binary.BigEndian.Uint32(p[8:]) > 0; c.held {

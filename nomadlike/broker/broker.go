@@ -173,9 +173,9 @@ func (b *Broker) Dequeue(ctx context.Context, most int) ([]Lease, error) {
 	return b.dequeue(ctx, most, false)
 }
 
-// DequeueRemote is Dequeue for a worker on another server, which may be lost without notice. Its leases end
-// after RemoteTimeout. That does not count for DeliveryLimit, because the worker may only be slow: the plan
-// applier then takes the first of two placements.
+// DequeueRemote is Dequeue for a worker on another server, which may be lost without notice. Its
+// leases end after RemoteTimeout. An expired one does not count for DeliveryLimit, because the
+// worker may only be slow. So the plan applier must accept only one placement of an evaluation.
 func (b *Broker) DequeueRemote(ctx context.Context, most int) ([]Lease, error) {
 	return b.dequeue(ctx, most, true)
 }

@@ -44,7 +44,7 @@ type WorkerConfig struct {
 	// returned with Nack. Default 5.
 	Rounds int
 	// BatchTimeout limits the time for one batch. It must be less than Config.AckTimeout and uses
-	// the system's clock, not Clock. Default 30 s.
+	// the system's clock, not Clock. A remote worker's leases may end sooner. Default 30 s.
 	BatchTimeout time.Duration
 	// Pause is the delay after a failed Dequeue. Default 1 s.
 	Pause time.Duration

@@ -43,11 +43,40 @@ func (s *Server) startPlanApplier(parent context.Context) (func(), error) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		if err := s.plans.Run(ctx, s.applyPlan); err != nil && ctx.Err() == nil {
+		if err := s.plans.Run(ctx, s.applyPending); err != nil && ctx.Err() == nil {
 			s.logger.Error("plan applier stopped", "error", err)
 		}
 	}()
 	return func() { cancel(); <-done }, nil
+}
+
+// applyPending is applyPlan for the first placement of each pending evaluation. The others are stale: they
+// come from a slow worker whose lease went to another one. The state machine would take them for a later
+// attempt of the operation.
+func (s *Server) applyPending(ctx context.Context, placements []instances.Placement) (broker.PlanResult, error) {
+	r, taken := s.store.Snapshot(), map[structs.EvaluationID]bool{}
+	results := make([]instances.PlacementResult, len(placements))
+	var pending []instances.Placement
+	for i, p := range placements {
+		switch e := instances.GetEvaluation(r, p.EvaluationID); {
+		case e == nil || e.Status != instances.EvalPending:
+			results[i] = instances.PlacementResult{Stale: true, Reason: "the evaluation has ended"}
+		case taken[e.ID]:
+			results[i].Reason = "another worker has planned the evaluation"
+		default:
+			taken[e.ID], pending = true, append(pending, p)
+		}
+	}
+	if len(pending) == 0 {
+		return broker.PlanResult{Index: r.Index(), Results: results}, nil
+	}
+	applied, err := s.applyPlan(ctx, pending)
+	for i := range results {
+		if results[i].Reason == "" && len(applied.Results) > 0 {
+			results[i], applied.Results = applied.Results[0], applied.Results[1:]
+		}
+	}
+	return broker.PlanResult{Index: applied.Index, Results: results}, err
 }
 
 func (s *Server) applyPlan(ctx context.Context, placements []instances.Placement) (broker.PlanResult, error) {

@@ -97,6 +97,30 @@ func TestEvaluationsOfALostFollower(t *testing.T) {
 	require.NoError(t, b.Ack(leases[0].Token))
 }
 
+// A slow worker's plan may come together with that of the worker that got its evaluation next, or after it.
+func TestOnlyOnePlacementOfAnEvaluationCounts(t *testing.T) {
+	t.Parallel()
+	ctx, l := testContext(t), newClusterWith(t, 1, options{memory: true}).leader()
+	unlimited(t, l)
+	l.broker.SetEnabled(false)
+	req := createRequest(2)
+	_, err := commands.InstanceCreate.Propose(ctx, l, req)
+	require.NoError(t, err)
+	noHost := func(i, hosts int) instances.Placement {
+		e := &req.Evaluations[i]
+		return instances.Placement{EvaluationID: e.ID, InstanceID: e.InstanceID, OperationID: e.OperationID,
+			Explanation: &instances.Explanation{Hosts: hosts}}
+	}
+	got, err := l.plans.Submit(ctx, []instances.Placement{noHost(0, 1), noHost(0, 2), noHost(1, 1)})
+	require.NoError(t, err)
+	require.Equal(t, []instances.PlacementResult{{Applied: true}, {Reason: "another worker has planned the evaluation"},
+		{Applied: true}}, got.Results)
+	got, err = l.plans.Submit(ctx, []instances.Placement{noHost(0, 3)})
+	require.NoError(t, err)
+	require.True(t, got.Results[0].Stale)
+	require.Equal(t, 1, instances.GetEvaluation(l.Stale(), req.Evaluations[0].ID).Result.Hosts)
+}
+
 // The leader permanently deletes instances that were soft-deleted long enough ago, and no others.
 func TestReclaim(t *testing.T) {
 	t.Parallel()

@@ -57,7 +57,8 @@ func (c *Client) Events(ctx context.Context, f EventFilter) (*Events, error) {
 
 // Next waits for the next commit that matches the filter. It returns io.EOF at the end of the
 // stream, which the server may close at any time. An *Error of kind conflict means that the stream
-// lost changes: the caller must list the resources again.
+// lost changes: the caller must list the resources again. After one of kind unavailable, the
+// caller should continue on another server from Bookmark.
 func (e *Events) Next() (Commit, error) {
 	for {
 		var line struct {

@@ -1,13 +1,18 @@
 package client
 
 import (
+	"context"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 func TestOutagePausesGrowAndVary(t *testing.T) {
@@ -47,4 +52,24 @@ func TestPatienceFollowsHeartbeatsAndGossip(t *testing.T) {
 	c := &Client{cfg: Config{Gossiped: func() []string { return []string{"alive"} }}, beat: time.Minute}
 	require.Greater(t, c.patience("alive"), time.Minute)
 	require.Zero(t, c.patience("failed"))
+}
+
+// Without a leader all servers refuse at once. A call that has no retries of its own must outlast that.
+func TestCallWaitsForStalledServers(t *testing.T) {
+	t.Parallel()
+	server, err := rpc.NewServer("127.0.0.1:0", nil, hclog.NewNullLogger())
+	require.NoError(t, err)
+	defer server.Close()
+	var calls atomic.Int64
+	rpc.Handle(server, "Test", rpc.AnyAgent, func(context.Context, *structs.Ack) (*structs.Ack, error) {
+		if calls.Add(1) < 3 {
+			return nil, rpc.ErrStalled
+		}
+		return &structs.Ack{}, nil
+	})
+	go server.Serve()
+	c := &Client{cfg: Config{Pool: rpc.NewPool(nil), Servers: func() []string { return []string{server.Addr().String()} }}}
+	defer c.cfg.Pool.Close()
+	_, err = call[structs.Ack](t.Context(), c, "Test", &structs.Ack{})
+	require.NoError(t, err)
 }

@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"errors"
 	"io"
 	"maps"
 	"slices"
@@ -272,14 +273,29 @@ func (c *Client) Close(leave bool) {
 	wg.Wait()
 }
 
+// callTimeout limits a call to one server, and the wait for a leader.
+const callTimeout = 20 * time.Second
+
 // call calls a method on one server after the other until one answers. It must only be used for
-// calls that can be repeated. The remaining time is divided among the remaining servers, so that
-// one that hangs does not use up all of it.
+// calls that can be repeated. Stalled servers refuse at once, so it tries again while they may be
+// electing a leader.
 func call[Resp any](ctx context.Context, c *Client, method string, req any) (*Resp, error) {
+	var down outage
+	for began := time.Now(); ; {
+		resp, stalled, err := callEach[Resp](ctx, c, method, req)
+		if !stalled || time.Since(began) > callTimeout || !sleep(ctx, down.pause(minRetry)) {
+			return resp, err
+		}
+	}
+}
+
+// callEach tries each server once. The remaining time is divided among the remaining servers, so that
+// one that hangs does not use up all of it. stalled is set if none answered and one was stalled.
+func callEach[Resp any](ctx context.Context, c *Client, method string, req any) (_ *Resp, stalled bool, _ error) {
 	err := error(structs.Errorf(structs.KindUnavailable, "no server is known yet"))
 	servers := c.cfg.Servers()
 	for i, addr := range servers {
-		limit := 20 * time.Second
+		limit := callTimeout
 		if dl, ok := ctx.Deadline(); ok {
 			limit = min(limit, time.Until(dl)/time.Duration(len(servers)-i))
 		}
@@ -287,14 +303,14 @@ func call[Resp any](ctx context.Context, c *Client, method string, req any) (*Re
 		actx, cancel := context.WithTimeout(ctx, limit)
 		resp, err = rpc.Call[Resp](actx, c.cfg.Pool, addr, method, req)
 		cancel()
-		if err == nil || !structs.IsKind(err, structs.KindUnavailable) && !structs.IsKind(err, structs.KindTimeout) {
-			return resp, err
+		if err == nil || !transient(err) {
+			return resp, false, err
 		}
-		if ctx.Err() != nil {
+		if stalled = stalled || errors.Is(err, rpc.ErrStalled); ctx.Err() != nil {
 			break
 		}
 	}
-	return nil, err
+	return nil, stalled, err
 }
 
 // heartbeats renews the leases of all registered hosts with one message. The servers choose the

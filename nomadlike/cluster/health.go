@@ -12,7 +12,7 @@ import (
 const (
 	// healthTimeout is how long a healthy server needs at most to catch up with the leader.
 	healthTimeout = 2 * time.Second
-	// stallTimeout is how long the state may lag behind before the server turns hosts away.
+	// stallTimeout is how long the state may lag behind before the server refuses hosts.
 	// It is longer than an election.
 	stallTimeout = 5 * time.Second
 )
@@ -71,7 +71,7 @@ func (s *Server) Synced(ctx context.Context) error {
 	return nil
 }
 
-// stalls tells the calls of hosts when the state of this server does not follow the leader.
+// stalls cancels the calls of hosts while the state of this server does not follow the leader.
 type stalls struct {
 	mu      sync.Mutex
 	current context.Context // canceled during a stall
@@ -116,21 +116,19 @@ func (s *Server) watchProgress(ctx context.Context) {
 	}
 }
 
-var errStalled = structs.Errorf(structs.KindUnavailable, "this server cannot follow the leader: use another one")
-
 // unlessStalled runs f, and cancels it when this server's state stalls, for example on a full disk or in a
 // partition. During a stall it fails at once, so that a host turns to another server without waiting.
 func (s *Server) unlessStalled(ctx context.Context, f func(context.Context) error) error {
 	current := s.stalls.watch()
 	if current.Err() != nil {
-		return errStalled
+		return rpc.ErrStalled
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(current, cancel)()
 	err := f(ctx)
 	if err != nil && current.Err() != nil {
-		return errStalled
+		return rpc.ErrStalled
 	}
 	return err
 }
@@ -142,14 +140,20 @@ func (s *Server) whileCurrent(serve func(context.Context, rpc.Stream) error) fun
 	}
 }
 
-// handleHost registers a method for hosts that needs the leader, and that they may repeat. A follower fails
-// it during a stall. The leader does not, because no other server could do better.
+// failFast is unlessStalled on a follower. The leader runs f in any case: its state may only lag under
+// load, and the other servers would pass the work back to it.
+func (s *Server) failFast(ctx context.Context, f func(context.Context) error) error {
+	if s.node.IsLeader() {
+		return f(ctx)
+	}
+	return s.unlessStalled(ctx, f)
+}
+
+// handleHost registers a method for hosts that needs the leader. As after a timeout, a call that
+// fails with rpc.ErrStalled may have had its effect.
 func handleHost[Req, Resp any](s *Server, method string, f func(context.Context, *Req) (*Resp, error)) {
 	rpc.Handle(s.rpc, method, rpc.AnyAgent, func(ctx context.Context, req *Req) (resp *Resp, err error) {
-		if s.node.IsLeader() {
-			return f(ctx, req)
-		}
-		err = s.unlessStalled(ctx, func(ctx context.Context) (err error) {
+		err = s.failFast(ctx, func(ctx context.Context) (err error) {
 			resp, err = f(ctx, req)
 			return err
 		})

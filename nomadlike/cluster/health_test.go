@@ -63,12 +63,12 @@ func TestCutOffFollowerRefusesHosts(t *testing.T) {
 		return err
 	}
 	o.net.isolate(c, f, refused, refused)
-	require.ErrorIs(t, report(), errStalled, "a call that began before the server noticed")
-	require.ErrorIs(t, report(), errStalled)
+	require.ErrorIs(t, report(), rpc.ErrStalled, "a call that began before the server noticed")
+	require.ErrorIs(t, report(), rpc.ErrStalled)
 	stream, err := f.rpc.StreamLocal(ctx, "Host.Watch")
 	require.NoError(t, err)
 	defer stream.Close()
-	require.ErrorIs(t, stream.Recv(&instances.WorkBatch{}), errStalled)
+	require.ErrorIs(t, stream.Recv(&instances.WorkBatch{}), rpc.ErrStalled)
 	o.net.heal(c)
 	require.Eventually(t, func() bool { return report() == nil }, testwait.Timeout, 10*time.Millisecond)
 }

@@ -60,11 +60,13 @@ func allowIf[Req any](s *Server, method string, rule func(state.Reader, rpc.Iden
 		if s.synced.Load() && check(s.Stale()) == nil {
 			return nil
 		}
-		r, err := s.Read(ctx) // the host may have its work from a server that is ahead of this one
-		if err != nil {
-			return err
-		}
-		return check(r)
+		return s.failFast(ctx, func(ctx context.Context) error {
+			r, err := s.Read(ctx) // the host may have its work from a server that is ahead of this one
+			if err != nil {
+				return err
+			}
+			return check(r)
+		})
 	})
 }
 

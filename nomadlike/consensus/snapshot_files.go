@@ -21,7 +21,7 @@ type fileSnapshots struct {
 	dir raftDir
 	// damaged has the ids that List leaves out. Only checkHistory writes it, before Raft starts.
 	damaged  []string
-	creating sync.Mutex // held by Create
+	creating sync.Mutex // so that a failed Create does not remove the directory of another
 }
 
 // openSnapshots opens the directory of snapshots, and removes those that a crash left unfinished.
@@ -42,7 +42,7 @@ const unfinished = ".tmp"
 
 // unfinishedSnapshots returns the directories of the snapshots that are being written, or were given up.
 func (d raftDir) unfinishedSnapshots() (paths []string) {
-	all, _ := os.ReadDir(d.snapshots()) // Raft's store reports such an error
+	all, _ := os.ReadDir(d.snapshots()) // List reports such an error
 	for _, e := range all {
 		if filepath.Ext(e.Name()) == unfinished {
 			paths = append(paths, filepath.Join(d.snapshots(), e.Name()))

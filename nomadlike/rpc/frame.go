@@ -46,20 +46,28 @@ type replyHeader struct {
 	Message string       `codec:"e"`
 	Failed  bool         `codec:"f"`
 	Changed bool         `codec:"c,omitempty"` // structs.Error.Changed
+	Stalled bool         `codec:"s,omitempty"` // the error is ErrStalled
 	// Reusable says that the stream accepts another call.
 	Reusable bool `codec:"u,omitempty"`
 }
+
+// ErrStalled is the answer of a server that cannot follow the leader. It keeps its identity in a reply.
+var ErrStalled = structs.Errorf(structs.KindUnavailable, "this server cannot follow the leader: use another one")
 
 func replyOf(err error) replyHeader {
 	if err == nil {
 		return replyHeader{}
 	}
-	return replyHeader{Kind: structs.KindOf(err), Message: err.Error(), Failed: true, Changed: structs.IsChanged(err)}
+	return replyHeader{Kind: structs.KindOf(err), Message: err.Error(), Failed: true, Changed: structs.IsChanged(err),
+		Stalled: errors.Is(err, ErrStalled)}
 }
 
 func (h replyHeader) err() error {
 	if !h.Failed {
 		return nil
+	}
+	if h.Stalled {
+		return ErrStalled
 	}
 	return &structs.Error{Kind: h.Kind, Message: h.Message, Changed: h.Changed}
 }

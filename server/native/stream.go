@@ -262,8 +262,8 @@ func (s *service) run(r *httpapi.Request, sub *event.Subscription, w *lineWriter
 	}
 }
 
-// heartbeat sends a bookmark, and reports whether the stream goes on. A server that is cut off ends the
-// stream instead, because its heartbeats would say that nothing has changed.
+// heartbeat sends a bookmark, and reports whether the stream goes on. A server that cannot
+// follow the leader ends the stream instead: a bookmark would say that nothing has changed.
 func heartbeat(r *httpapi.Request, sub *event.Subscription, w *lineWriter) bool {
 	if _, err := r.Core.Read(r.Context()); err != nil {
 		_ = w.line(eventLine{Error: &streamError{structs.KindUnavailable.String(),

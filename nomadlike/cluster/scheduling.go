@@ -133,6 +133,14 @@ func (d workerDeps) leader() (string, error) {
 	return addr, nil
 }
 
+// callLeader calls the leader at addr until the next election, so that a lost leader does not keep a
+// worker from the evaluations of the new one.
+func callLeader[Resp any](ctx context.Context, s *Server, addr, method string, req any) (*Resp, error) {
+	ctx, cancel := s.duringTerm(ctx)
+	defer cancel()
+	return rpc.Call[Resp](ctx, s.pool, addr, method, req)
+}
+
 func (d workerDeps) Dequeue(ctx context.Context, most int) ([]broker.Lease, error) {
 	addr, err := d.leader()
 	if err != nil {
@@ -143,7 +151,7 @@ func (d workerDeps) Dequeue(ctx context.Context, most int) ([]broker.Lease, erro
 	}
 	ctx, cancel := context.WithTimeout(ctx, dequeueWait+dequeueMargin)
 	defer cancel()
-	r, err := rpc.Call[dequeueResponse](ctx, d.s.pool, addr, "Evaluation.Dequeue", &dequeueRequest{most})
+	r, err := callLeader[dequeueResponse](ctx, d.s, addr, "Evaluation.Dequeue", &dequeueRequest{most})
 	if err != nil {
 		return nil, err
 	}
@@ -159,7 +167,7 @@ func (d workerDeps) settle(ctx context.Context, req *settleRequest) error {
 		_, err = d.s.rpcSettle(ctx, req)
 		return err
 	}
-	_, err = rpc.Call[structs.Ack](ctx, d.s.pool, addr, "Evaluation.Settle", req)
+	_, err = callLeader[structs.Ack](ctx, d.s, addr, "Evaluation.Settle", req)
 	return err
 }
 
@@ -186,7 +194,7 @@ func (d workerDeps) SubmitPlan(ctx context.Context, placements []instances.Place
 	if addr == "" {
 		return d.s.plans.Submit(ctx, placements)
 	}
-	r, err := rpc.Call[broker.PlanResult](ctx, d.s.pool, addr, "Plan.Submit", &planRequest{placements})
+	r, err := callLeader[broker.PlanResult](ctx, d.s, addr, "Plan.Submit", &planRequest{placements})
 	if err != nil {
 		return broker.PlanResult{}, err
 	}

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -95,6 +96,17 @@ func TestEvaluationsOfALostFollower(t *testing.T) {
 	leases, err := b.Dequeue(ctx, 1)
 	require.NoError(t, err)
 	require.NoError(t, b.Ack(leases[0].Token))
+}
+
+func TestWorkerGivesUpOnALostLeader(t *testing.T) {
+	t.Parallel()
+	o := options{net: newFaultNet(t), memory: true}
+	c := newClusterWith(t, 3, o)
+	l, f := c.leader(), c.follower()
+	f.awaitHealth()
+	o.net.isolate(c, l, held, held)
+	_, err := callLeader[broker.PlanResult](testContext(t), f.Server, l.addr, "Plan.Submit", &planRequest{})
+	require.ErrorIs(t, err, context.Canceled)
 }
 
 // A slow worker's plan may come together with that of the worker that got its evaluation next, or after it.

@@ -68,7 +68,8 @@ func TestCallWaitsForStalledServers(t *testing.T) {
 		return &structs.Ack{}, nil
 	})
 	go server.Serve()
-	c := &Client{cfg: Config{Pool: rpc.NewPool(nil), Servers: func() []string { return []string{server.Addr().String()} }}}
+	servers := func() []string { return []string{server.Addr().String()} }
+	c := &Client{cfg: Config{Pool: rpc.NewPool(nil), Servers: servers}}
 	defer c.cfg.Pool.Close()
 	_, err = call[structs.Ack](t.Context(), c, "Test", &structs.Ack{})
 	require.NoError(t, err)

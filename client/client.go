@@ -335,17 +335,20 @@ func (c *Client) heartbeats(ctx context.Context) {
 			timer.Stop()
 			return
 		}
-		req, measured := &instances.HostHeartbeatRequest{}, c.measure(&monitor)
+		req := &instances.HostHeartbeatRequest{}
 		c.mu.Lock()
 		for id, h := range c.hosts {
 			if e := h.currentEpoch(); e != 0 {
-				req.Beats = append(req.Beats, instances.HostBeat{HostID: id, Epoch: e, Metrics: measured,
-					Format: fsm.FormatCurrent})
+				req.Beats = append(req.Beats, instances.HostBeat{HostID: id, Epoch: e, Format: fsm.FormatCurrent})
 			}
 		}
 		c.mu.Unlock()
 		if len(req.Beats) == 0 {
 			continue
+		}
+		measured := c.measure(&monitor)
+		for i := range req.Beats {
+			req.Beats[i].Metrics = measured
 		}
 		sent := time.Now()
 		bctx, cancel := context.WithTimeout(ctx, max(beat, time.Second))

@@ -1,11 +1,13 @@
 package client
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -107,6 +109,21 @@ func TestMetricsReachTheRecord(t *testing.T) {
 		}
 	}
 	require.Equal(t, 1, sent)
+}
+
+// A measurement covers the time since the last one, so none may be taken and then dropped.
+func TestNoMetricsWithoutHeartbeat(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := &Client{beat: time.Second}
+		c.cfg.Metrics = func(time.Time) (*instances.HostMetrics, error) {
+			t.Error("measured although no host is registered")
+			return nil, nil
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 3*c.beat)
+		defer cancel()
+		c.heartbeats(ctx)
+	})
 }
 
 // Failed measurements do not prevent heartbeats.

@@ -43,6 +43,7 @@ func (s *Server) registerRPC() {
 	rpc.Handle(s.rpc, "Volume.Connect", rpc.AnyAgent, s.volumeConnect)
 	rpc.HandleStream(s.rpc, "Volume.Watch", rpc.AnyAgent, s.whileCurrent(s.volumeWatch))
 	handleHost(s, "Host.CheckPeer", s.hostCheckPeer)
+	s.rpc.AllowDelay("Host.Watch", "Network.Watch", "Volume.Watch", "Host.Report", "Network.Report", "Volume.Report")
 	s.authorizeHosts()
 }
 

@@ -86,7 +86,7 @@ func TestAnswerInPieces(t *testing.T) {
 	here, there := net.Pipe()
 	defer here.Close()
 	go func() { _, _ = io.Copy(io.Discard, there) }()
-	_, err = io.WriteString(p.s.writerFor(countedConn{here, &writes}), text)
+	_, err = io.WriteString(&replyWriter{p.s, &handler{}, &output{}, countedConn{here, &writes}}, text)
 	require.NoError(t, err)
 	require.EqualValues(t, 7, writes.Load())
 }

@@ -9,12 +9,33 @@ const (
 	largestPiece = 8 << 10
 )
 
-// writerFor returns the writer for one message on a stream.
-func (s *Server) writerFor(stream io.Writer) io.Writer {
-	if s.sessions.Load() > manySessions {
-		return pieceWriter{stream}
+// AllowDelay lets a server with more than manySessions delay the small messages of some methods by
+// up to 20 ms. Those for one agent then share packets, which are most of their cost. A message of
+// any other method ends the delay. The methods must be registered already.
+func (s *Server) AllowDelay(methods ...string) {
+	for _, method := range methods {
+		s.methods[method].mayDelay = true
 	}
-	return stream
+}
+
+// replyWriter writes the messages of a handler to its stream.
+type replyWriter struct {
+	server  *Server
+	handler *handler
+	session *output
+	stream  io.Writer
+}
+
+func (w *replyWriter) Write(p []byte) (int, error) {
+	if w.server.sessions.Load() <= manySessions {
+		return w.stream.Write(p)
+	}
+	if w.handler.mayDelay {
+		w.session.cork()
+	} else {
+		defer w.session.push() // a server that is also a host has one session for both
+	}
+	return pieceWriter{w.stream}.Write(p)
 }
 
 // pieceWriter splits each write into pieces of largestPiece.

@@ -308,7 +308,7 @@ func (p *Pool) OpenStream(ctx context.Context, addr, method string) (Stream, err
 		cancel()
 		return nil, err
 	}
-	return newNetStream(conn, newReader(conn), p.replyLimits(), cancel), nil
+	return newNetStream(conn, newReader(conn), conn, p.replyLimits(), cancel), nil
 }
 
 // Dial opens a Raft connection to another server.

@@ -36,6 +36,8 @@ type handler struct {
 	unary  func(ctx context.Context, request []byte) (any, error)
 	local  func(ctx context.Context, req any) (any, error)
 	stream func(ctx context.Context, s Stream) error
+
+	mayDelay bool // see AllowDelay
 }
 
 // Server accepts connections from other agents and runs the handlers of their calls. Methods must
@@ -49,6 +51,9 @@ type Server struct {
 	join     func(context.Context, *bufio.Reader) (any, error) // nil without HandleJoin
 	refusals refusals
 	sessions atomic.Int64 // number of the open ones
+
+	calls       chan func() // see goReusing
+	idleWorkers atomic.Int64
 
 	mu     sync.Mutex
 	conns  map[io.Closer]struct{}
@@ -72,7 +77,7 @@ func NewServer(addr string, tlsConfig *TLS, logger hclog.Logger) (*Server, error
 func NewServerOn(l net.Listener, tlsConfig *TLS, logger hclog.Logger) *Server {
 	ctx, cancel := context.WithCancel(context.Background())
 	return &Server{logger: logger.Named("rpc"), methods: map[string]*handler{}, listener: l, tls: tlsConfig,
-		raft:  make(chan net.Conn),
+		raft: make(chan net.Conn), calls: make(chan func()),
 		conns: map[io.Closer]struct{}{}, ctx: ctx, cancel: cancel}
 }
 
@@ -250,7 +255,7 @@ func (s *Server) serveSession(conn net.Conn, peer Identity) {
 			defer s.wg.Done()
 			defer s.forget(stream)
 			defer stream.Close()
-			for r := newReader(stream); s.serveCall(stream, r, peer); {
+			for r := newReader(stream); s.serveCall(&session.conn.out, stream, r, peer); {
 			}
 		}()
 	}
@@ -258,7 +263,7 @@ func (s *Server) serveSession(conn net.Conn, peer Identity) {
 
 // serveCall reads the header of a call, checks the caller's permission and runs the handler. It
 // returns true when another call has begun on the stream.
-func (s *Server) serveCall(conn *yamux.Stream, r *bufio.Reader, peer Identity) bool {
+func (s *Server) serveCall(out *output, conn *yamux.Stream, r *bufio.Reader, peer Identity) bool {
 	var call callHeader
 	if err := requestLimits(peer).readFrame(r, &call); err != nil {
 		return false
@@ -281,8 +286,9 @@ func (s *Server) serveCall(conn *yamux.Stream, r *bufio.Reader, peer Identity) b
 	if !peer.Server {
 		ctx = context.WithValue(ctx, hostCallKey{}, &hostCall{call.Method, peer})
 	}
+	w := &replyWriter{s, h, out, conn}
 	if h.stream != nil {
-		s.serveStream(ctx, cancel, call.Method, h, conn, r)
+		s.serveStream(ctx, call.Method, h, newNetStream(conn, r, w, requestLimits(Caller(ctx)), cancel))
 		return false
 	}
 	request, err := requestLimits(peer).readBytes(r)
@@ -292,11 +298,13 @@ func (s *Server) serveCall(conn *yamux.Stream, r *bufio.Reader, peer Identity) b
 	}
 	conn.Shrink()
 	done := make(chan struct{})
-	go func() {
+	s.goReusing(func() {
 		defer close(done)
 		defer cancel()
-		s.answer(ctx, call.Method, h, request, conn)
-	}()
+		if s.answer(ctx, call.Method, h, request, w) != nil {
+			abort(conn)
+		}
+	})
 	if _, err = r.Peek(1); err != nil { // the caller has closed the stream
 		cancel()
 	}
@@ -308,8 +316,8 @@ func undecodable(method string, err error) error {
 	return structs.Errorf(structs.KindInvalid, "cannot decode the request of %s: %w", method, err)
 }
 
-// answer runs a unary handler and sends its result.
-func (s *Server) answer(ctx context.Context, method string, h *handler, request []byte, conn *yamux.Stream) {
+// answer runs a unary handler and sends its result. It returns the error of the write.
+func (s *Server) answer(ctx context.Context, method string, h *handler, request []byte, w io.Writer) error {
 	var value any
 	err := s.guard(method, func() (err error) {
 		value, err = h.unary(ctx, request)
@@ -317,14 +325,10 @@ func (s *Server) answer(ctx context.Context, method string, h *handler, request 
 	})
 	reply := replyOf(err)
 	reply.Reusable = true
-	if err == nil {
-		err = writeFrames(s.writerFor(conn), &reply, value)
-	} else {
-		err = writeFrames(conn, &reply)
-	}
 	if err != nil {
-		abort(conn)
+		return writeFrames(w, &reply)
 	}
+	return writeFrames(w, &reply, value)
 }
 
 // callContext returns the context of a call. It ends with the server, and after timeoutMS if that
@@ -353,10 +357,8 @@ const sendGrace = time.Second
 
 // serveStream runs a stream handler. It returns when the handler and the goroutine that reads for
 // it have ended.
-func (s *Server) serveStream(ctx context.Context, cancel context.CancelFunc, method string, h *handler,
-	conn *yamux.Stream, r *bufio.Reader) {
-	st := newNetStream(conn, r, requestLimits(Caller(ctx)), cancel)
-	st.ctx, st.ahead, st.server = ctx, make(chan received, 1), s
+func (s *Server) serveStream(ctx context.Context, method string, h *handler, st *netStream) {
+	st.ctx, st.ahead = ctx, make(chan received, 1)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -365,13 +367,13 @@ func (s *Server) serveStream(ctx context.Context, cancel context.CancelFunc, met
 	// Send does not use ctx. Without a deadline it could block for minutes if the caller has
 	// stopped reading.
 	stop := context.AfterFunc(ctx, func() {
-		_ = conn.SetWriteDeadline(time.Now().Add(sendGrace))
+		_ = st.conn.SetWriteDeadline(time.Now().Add(sendGrace))
 	})
 	err := s.guard(method, func() error { return h.runStream(ctx, st) })
 	st.finish(err)
 	stop()
-	cancel()
-	_ = conn.SetReadDeadline(time.Now())
+	st.cancel()
+	_ = st.conn.SetReadDeadline(time.Now())
 	<-done
 }
 

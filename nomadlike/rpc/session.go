@@ -1,8 +1,6 @@
 package rpc
 
 import (
-	"bytes"
-	"encoding/binary"
 	"io"
 	"net"
 	"sync"
@@ -33,6 +31,7 @@ func startSession(conn net.Conn, start func(io.ReadWriteCloser, *yamux.Config) (
 	cfg.AcceptBacklog = 1024
 	c := &sessionConn{Conn: conn, opened: time.Now(), closeConn: sync.OnceValue(conn.Close),
 		ended: make(chan struct{})}
+	c.out = output{conn: conn, failed: c.end}
 	s, err := start(c, cfg)
 	if err != nil {
 		return nil, err
@@ -65,10 +64,7 @@ type sessionConn struct {
 	received  atomic.Int64  // time of the last read, since opened
 	closeConn func() error  // closes Conn once
 	ended     chan struct{} // closed by Close
-
-	// yamux writes from one goroutine, so these fields need no lock.
-	header [12]byte
-	held   bool // header waits for its data
+	out       output
 }
 
 func (c *sessionConn) Read(p []byte) (int, error) {
@@ -106,38 +102,10 @@ func (c *sessionConn) keepAlive(s *mux, silence func() time.Duration) {
 	}
 }
 
-// largestJoined is the most data that Write copies in order to save a system call.
-const largestJoined = 16 << 10
-
-var joinBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
-
 func (c *sessionConn) Write(p []byte) (int, error) {
-	n, err := c.writeJoined(p)
+	n, err := c.out.Write(p)
 	if err != nil {
 		c.end()
 	}
 	return n, err
-}
-
-// writeJoined sends the header of a data frame together with its data. yamux writes them one after the other,
-// which would cost two packets and wake the receiver twice.
-func (c *sessionConn) writeJoined(p []byte) (int, error) {
-	const dataFrame = 0
-	if !c.held {
-		if c.held = len(p) == len(c.header) && p[1] == dataFrame && binary.BigEndian.Uint32(p[8:]) > 0; c.held {
-			return copy(c.header[:], p), nil
-		}
-		return c.Conn.Write(p)
-	}
-	c.held = false
-	b := joinBuffers.Get().(*bytes.Buffer)
-	defer joinBuffers.Put(b)
-	b.Reset()
-	b.Write(c.header[:])
-	n, _ := b.Write(p[:min(len(p), largestJoined)])
-	if _, err := c.Conn.Write(b.Bytes()); err != nil || n == len(p) {
-		return n, err
-	}
-	rest, err := c.Conn.Write(p[n:])
-	return n + rest, err
 }

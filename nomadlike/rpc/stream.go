@@ -36,11 +36,11 @@ type part struct {
 type netStream struct {
 	conn   *yamux.Stream
 	r      *bufio.Reader
+	w      io.Writer // for values; it writes to conn
 	limits limits
 	cancel context.CancelFunc
 	wmu    sync.Mutex
 	ended  bool
-	server *Server         // nil on the caller's side
 	ctx    context.Context // of the handler; nil on the caller's side
 	ahead  chan received   // values from readAhead; nil on the caller's side, where Recv reads the connection
 }
@@ -51,8 +51,8 @@ type received struct {
 	err   error
 }
 
-func newNetStream(conn *yamux.Stream, r *bufio.Reader, l limits, cancel context.CancelFunc) *netStream {
-	return &netStream{conn: conn, r: r, limits: l, cancel: cancel}
+func newNetStream(conn *yamux.Stream, r *bufio.Reader, w io.Writer, l limits, cancel context.CancelFunc) *netStream {
+	return &netStream{conn: conn, r: r, w: w, limits: l, cancel: cancel}
 }
 
 // readAhead reads one value in advance. This is how a handler that only sends notices through its
@@ -96,10 +96,7 @@ func (s *netStream) Send(v any) error {
 	if s.ended {
 		return io.ErrClosedPipe
 	}
-	if s.server != nil {
-		return writeFrames(s.server.writerFor(s.conn), &part{}, v)
-	}
-	return writeFrames(s.conn, &part{}, v)
+	return writeFrames(s.w, &part{}, v)
 }
 
 func (s *netStream) Recv(v any) error {

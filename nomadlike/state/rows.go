@@ -96,9 +96,17 @@ func (r *rows[T]) each(ids btree.Range, decoded func(*T) bool, packed func(strin
 	}
 }
 
-// pack packs entities until only keep are decoded. It goes round in the order of the ids, which are
-// random. So it seldom takes an entity that is about to be written again, and it writes few nodes.
+// packSlack lets the decoded entities exceed their limit by one in this many, so that several are
+// packed at once.
+const packSlack = 200
+
+// pack packs entities until only keep are decoded. It goes round in the order of the ids, which is
+// unrelated to their age. So it seldom takes an entity that is about to be written again, and it
+// writes few nodes.
 func (r *rows[T]) pack(keep int) {
+	if r.decoded.Len() <= keep+keep/packSlack {
+		return
+	}
 	for r.decoded.Len() > keep {
 		var chosen []btree.Item[*T]
 		r.decoded.Each(btree.Range{From: r.next}, func(id btree.Key, v *T) bool {

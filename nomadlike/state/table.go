@@ -108,7 +108,11 @@ func (t *Table[T]) Len(r Reader) int {
 
 // Get returns the entity with the given id, or nil.
 func (t *Table[T]) Get(r Reader, id ...string) *T {
-	m, key := r.view(), t.stored(id)
+	m := r.view()
+	if c := t.in(m); c != nil && m.watch == nil && m.unpacked == nil && t.packs {
+		return c.rows.get(string(t.appendStored(make([]byte, 0, 128), id))) // a UUID needs no allocation
+	}
+	key := t.stored(id)
 	m.watchRow(t.number, key)
 	if c := t.in(m); c != nil {
 		return t.get(m, c, key)

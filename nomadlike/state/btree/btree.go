@@ -100,7 +100,7 @@ func (t *Tree[V]) set(n *node[V], key string, v V) (_ *node[V], old V) {
 	i, found := n.keys.search(key)
 	if !found {
 		t.len++
-		return &node[V]{keys: n.keys.insert(i, key), values: replace(n.values, i, i, v), owner: t.owner}, old
+		return t.rewriteLeaf(n, n.keys.insert(i, key), i, i, v), old
 	}
 	n = t.own(n)
 	old, n.values[i] = n.values[i], v
@@ -127,7 +127,8 @@ func (t *Tree[V]) delete(n *node[V], key string) (_ *node[V], old V) {
 			return n, old
 		}
 		t.len--
-		return &node[V]{keys: n.keys.remove(i), values: replace(n.values, i, i+1), owner: t.owner}, n.values[i]
+		old = n.values[i]
+		return t.rewriteLeaf(n, n.keys.remove(i), i, i+1), old
 	}
 	i := n.childFor(key)
 	child, old := t.delete(n.children[i], key)
@@ -136,6 +137,20 @@ func (t *Tree[V]) delete(n *node[V], key string) (_ *node[V], old V) {
 	}
 	i = min(i, len(n.children)-2)
 	return t.replaceChildren(n, i, i+2, t.merge(n.children[i], n.keys.at(i), n.children[i+1])), old
+}
+
+// rewriteLeaf returns a leaf with new keys, and with others in place of the values of n from
+// position i to before j. It changes n if no other tree has it.
+func (t *Tree[V]) rewriteLeaf(n *node[V], k keys, i, j int, others ...V) *node[V] {
+	if n.owner != t.owner {
+		return &node[V]{keys: k, values: replace(n.values, i, j, others...), owner: t.owner}
+	}
+	if n.keys = k; k.n <= cap(n.values) {
+		n.values = slices.Replace(n.values, i, j, others...)
+	} else {
+		n.values = replace(n.values, i, j, others...)
+	}
+	return n
 }
 
 // own returns n, or a copy of it if another tree may have it.

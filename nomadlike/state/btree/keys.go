@@ -98,7 +98,14 @@ func (k keys) search(key string) (i int, found bool) {
 	}
 	for end := k.n; i < end; {
 		middle := (i + end) / 2
-		switch order := strings.Compare(k.suffix(middle), rest); {
+		other, order := k.data[k.offset(middle):k.offset(middle+1)], 0
+		if other != "" && rest != "" { // the first byte nearly always decides, which saves a call
+			order = int(other[0]) - int(rest[0])
+		}
+		if order == 0 {
+			order = strings.Compare(other, rest)
+		}
+		switch {
 		case order == 0:
 			return middle, true
 		case order < 0:
@@ -108,6 +115,20 @@ func (k keys) search(key string) (i int, found bool) {
 		}
 	}
 	return i, false
+}
+
+// searchNear returns the first position from i on whose key is not below key. Most ranges have at
+// most one key, so it tries the first two positions before it searches.
+func (k keys) searchNear(i int, key string) int {
+	if rest, ok := strings.CutPrefix(key, k.prefix()); ok {
+		for end := i + 2; i < end; i++ {
+			if i == k.n || k.suffix(i) >= rest {
+				return i
+			}
+		}
+	}
+	j, _ := k.search(key)
+	return max(i, j)
 }
 
 // list is a buffer for the keys of two nodes.

@@ -19,7 +19,7 @@ func (t *Tree[V]) Each(r Range, yield func(Key, V) bool) {
 // Count returns the number of keys in a range. It visits each leaf of the range, but not each key.
 func (t *Tree[V]) Count(r Range) (n int) {
 	t.root.leaves(r, func(_ *node[V], i, j int) bool {
-		n += max(0, j-i)
+		n += j - i
 		return true
 	})
 	return n
@@ -32,17 +32,16 @@ func (n *node[V]) leaves(r Range, visit func(leaf *node[V], i, j int) bool) bool
 		return true
 	}
 	i, j := 0, n.keys.n
+	if r.From != "" && n.children == nil {
+		i, _ = n.keys.search(r.From)
+	} else if r.From != "" {
+		i = n.childFor(r.From)
+	}
 	if r.To != "" {
-		j, _ = n.keys.search(r.To)
+		j = n.keys.searchNear(i, r.To)
 	}
 	if n.children == nil {
-		if r.From != "" {
-			i, _ = n.keys.search(r.From)
-		}
 		return visit(n, i, j)
-	}
-	if r.From != "" {
-		i = n.childFor(r.From)
 	}
 	for ; i <= j; i, r.From = i+1, "" {
 		part := Range{From: r.From}

@@ -57,12 +57,16 @@ func (s *summary) add(low, high *[weigherCount]float64, top float64, ties int) {
 	}
 }
 
-// judge returns the position of the first filter that refuses a host, or passes.
-func (c *Cache) judge(q *query, h *candidate) uint8 {
+// judge returns the position of the first filter that refuses a host, or passes. before is the
+// survey's last verdict for the host, or 0.
+func (c *Cache) judge(q *query, h *candidate, before uint8) uint8 {
 	at := c.verdict(q, h)
 	for _, l := range q.live {
 		if l.at >= at {
 			break
+		}
+		if _, ok := l.filter.(volumeStoreFilter); ok && l.at < int(before) {
+			continue // it is slow, and refresh drops all surveys when its result may change
 		}
 		if !l.filter.pass(q, h) {
 			return uint8(l.at)
@@ -75,7 +79,7 @@ func (c *Cache) judge(q *query, h *candidate) uint8 {
 func (s *survey) rebuild(c *Cache, q *query) {
 	s.verdicts, s.counts = s.verdicts[:0], [passes + 1]int{}
 	for i := range c.hosts {
-		at := c.judge(q, &c.hosts[i])
+		at := c.judge(q, &c.hosts[i], 0)
 		s.verdicts = append(s.verdicts, at)
 		s.counts[at]++
 	}
@@ -86,7 +90,8 @@ func (s *survey) rebuild(c *Cache, q *query) {
 
 // update judges one host again.
 func (s *survey) update(c *Cache, q *query, host int) {
-	before, now := s.verdicts[host], c.judge(q, &c.hosts[host])
+	before := s.verdicts[host]
+	now := c.judge(q, &c.hosts[host], before)
 	s.verdicts[host] = now
 	s.counts[before]--
 	s.counts[now]++

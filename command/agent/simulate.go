@@ -18,6 +18,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/client"
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
+	"github.com/kilonova-cloud/kilonova/command/agent/gctune"
 	"github.com/kilonova-cloud/kilonova/drivers/fake"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
@@ -70,7 +71,9 @@ func (sim Simulation) Run(ctx context.Context, c *config.Config, out, log io.Wri
 	running, cancel := context.WithCancel(ctx)
 	defer s.stop()
 	defer cancel()
-	if err := s.start(running, newAgent(c, nil, log)); err != nil && ctx.Err() == nil {
+	first := newAgent(c, nil, log)
+	defer gctune.Start(gctune.Options{}, first.logger).Stop()
+	if err := s.start(running, first); err != nil && ctx.Err() == nil {
 		return err
 	}
 	if ctx.Err() == nil {

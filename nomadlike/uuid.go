@@ -3,12 +3,44 @@ package nomadlike
 import (
 	"crypto/rand"
 	"encoding/hex"
+	"sync"
+	"time"
 
 	"github.com/google/uuid"
 )
 
 // NewUUID returns a random UUID. It must not be called by the state machine.
 func NewUUID() string { return uuid.NewString() }
+
+// A run of clustered UUIDs ends after this many, or after this time.
+const (
+	runLength = 256 // one byte numbers them
+	runTime   = 100 * time.Millisecond
+)
+
+// run is the present run of NewClusteredUUID.
+var run struct {
+	sync.Mutex
+	first uuid.UUID
+	began time.Time
+	left  int
+}
+
+// NewClusteredUUID is NewUUID for the records that every new instance has. The ids of one run begin
+// with the same three digits, so a busy server writes few nodes of a table however large it is.
+// They differ within six digits, because device names and short ids use only the beginning of an
+// id. That rules out UUIDs that are ordered by time. The result must not be used as a secret.
+func NewClusteredUUID() string {
+	id := uuid.New()
+	run.Lock()
+	defer run.Unlock()
+	if run.left == 0 || time.Since(run.began) > runTime {
+		run.first, run.began, run.left = id, time.Now(), runLength
+	}
+	run.left--
+	id[0], id[1], id[2] = run.first[0], run.first[1]&0xf0|id[1]&0x0f, run.first[2]+byte(run.left)
+	return id.String()
+}
 
 // NewHexID returns 32 random hexadecimal digits, the form of Keystone's ids. It must not be called
 // by the state machine.

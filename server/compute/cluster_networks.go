@@ -72,7 +72,7 @@ func (c *clusterNetworks) Connect(ctx context.Context, caller policy.Caller, cho
 			for i := range own {
 				if own[i].New != nil {
 					spec := *own[i].New
-					spec.Port.ID = structs.PortID(nomadlike.NewUUID())
+					spec.Port.ID = structs.PortID(nomadlike.NewClusteredUUID())
 					own[i].New = &spec
 				}
 			}

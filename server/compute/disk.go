@@ -159,7 +159,7 @@ func disksFor(model []volumes.DiskSpec, id structs.InstanceID) []volumes.DiskSpe
 	disks := slices.Clone(model)
 	for i := range disks {
 		d := &disks[i]
-		if d.AttachmentID = structs.AttachmentID(nomadlike.NewUUID()); d.New == nil {
+		if d.AttachmentID = structs.AttachmentID(nomadlike.NewClusteredUUID()); d.New == nil {
 			continue
 		}
 		if d.New = volume.Fresh(*d.New); d.New.Origin == (volumes.Origin{}) {

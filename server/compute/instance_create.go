@@ -337,7 +337,7 @@ func (s *Service) createRequest(caller policy.Caller, model *template, from, n i
 	req := &instances.InstanceCreateRequest{Now: now}
 	for i := from; i < from+n; i++ {
 		ins := *model.Instance
-		ins.ID, ins.LaunchIndex = structs.InstanceID(nomadlike.NewUUID()), int(i)
+		ins.ID, ins.LaunchIndex = structs.InstanceID(nomadlike.NewClusteredUUID()), int(i)
 		if numbered {
 			ins.Name = fmt.Sprintf("%s-%d", model.Name, i+1)
 		}
@@ -351,9 +351,9 @@ func (s *Service) createRequest(caller policy.Caller, model *template, from, n i
 		if len(model.disks) > 0 {
 			req.Disks = append(req.Disks, disksFor(model.disks, ins.ID))
 		}
-		req.Evaluations = append(req.Evaluations, instances.Evaluation{ID: structs.EvaluationID(nomadlike.NewUUID()),
-			InstanceID: ins.ID, OperationID: op.ID, Status: instances.EvalPending, Attempt: 1, CreatedAt: now,
-			UpdatedAt: now})
+		req.Evaluations = append(req.Evaluations, instances.Evaluation{
+			ID: structs.EvaluationID(nomadlike.NewClusteredUUID()), InstanceID: ins.ID, OperationID: op.ID,
+			Status: instances.EvalPending, Attempt: 1, CreatedAt: now, UpdatedAt: now})
 	}
 	return req
 }

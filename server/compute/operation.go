@@ -209,7 +209,7 @@ func (s *Service) begin(ctx context.Context, caller policy.Caller, rule *policy.
 
 // newOperation returns the record of an operation that the caller requests.
 func newOperation(caller policy.Caller, ins *instances.Instance, kind instances.OperationKind) instances.Operation {
-	return instances.Operation{ID: structs.OperationID(nomadlike.NewUUID()), InstanceID: ins.ID,
+	return instances.Operation{ID: structs.OperationID(nomadlike.NewClusteredUUID()), InstanceID: ins.ID,
 		ProjectID: caller.ProjectID, UserID: caller.UserID, RequestID: caller.RequestID, Kind: kind,
 		Args: instances.OperationArgs{StopTimeout: stopTimeout(ins)}}
 }

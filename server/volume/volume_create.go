@@ -85,7 +85,7 @@ func (s *Service) Prepare(ctx context.Context, caller policy.Caller, spec Spec) 
 // Fresh returns the spec with a new id and key. The state drops the key unless the type is
 // encrypted.
 func Fresh(spec volumes.Spec) *volumes.Spec {
-	spec.ID, spec.KeyID = structs.VolumeID(nomadlike.NewUUID()), nomadlike.NewUUID()
+	spec.ID, spec.KeyID = structs.VolumeID(nomadlike.NewClusteredUUID()), nomadlike.NewUUID()
 	spec.Passphrase = []byte(nomadlike.NewHexID() + nomadlike.NewHexID())
 	return &spec
 }

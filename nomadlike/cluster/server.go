@@ -285,6 +285,7 @@ const (
 // whether the command was committed, Propose repeats it if that is safe (see repeatable), and
 // otherwise returns KindUnavailable or KindTimeout.
 func (s *Server) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64, any, error) {
+	nomadlike.ReadScopeOf(ctx).RecordWrite()
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	body, err := s.fit(ctx, typ, body)
@@ -408,9 +409,14 @@ func (s *Server) noLeader(err error) error {
 // Read returns a linearizable view of the state: it includes all writes that were acknowledged
 // before the call. It requests the read index from the leader, waits until this server has applied
 // the log up to it, and returns the local state. Concurrent reads share one request.
+// Within a nomadlike.ReadScope, only the first call asks the leader.
 func (s *Server) Read(ctx context.Context) (state.Reader, error) {
 	if s.checks.diverged.Load() {
 		return nil, errDiverged
+	}
+	scope := nomadlike.ReadScopeOf(ctx)
+	if scope.Current() {
+		return s.store.Snapshot(), nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
@@ -428,6 +434,7 @@ func (s *Server) Read(ctx context.Context) (state.Reader, error) {
 			}
 			s.synced.Store(true)
 			s.identities.renew(asked)
+			scope.RecordRead()
 			return s.store.Snapshot(), nil
 		}
 		if s.ctx.Err() != nil || !s.leaderless.pause(ctx, attempt) {

@@ -75,6 +75,7 @@ func (s *Service) Create(ctx context.Context, caller policy.Caller, spec CreateS
 	if err := s.checkCounts(&spec); err != nil {
 		return nil, err
 	}
+	ctx = nomadlike.WithReadScope(ctx) // the image, volume and network services read, too
 	rd, err := s.core.Read(ctx)
 	if err != nil {
 		return nil, err

@@ -87,9 +87,16 @@ func (c *sessionConn) end() {
 	<-c.ended
 }
 
+// pinger is the part of a session that keepAlive uses.
+type pinger interface {
+	Ping() (time.Duration, error)
+	Close() error
+	IsClosed() bool
+}
+
 // keepAlive closes the session when it has been silent and a ping gets no answer. It repeats itself until
 // the session is closed.
-func (c *sessionConn) keepAlive(s *mux, silence func() time.Duration) {
+func (c *sessionConn) keepAlive(s pinger, silence func() time.Duration) {
 	rest := silence() + time.Duration(c.received.Load()) - time.Since(c.opened)
 	if rest <= 0 {
 		if _, err := s.Ping(); err != nil {

@@ -23,7 +23,7 @@ type Core interface {
 	Operator
 	// Read returns a linearizable snapshot of the state: it includes every write that any server
 	// acknowledged before the call. It returns KindUnavailable if there is no leader in time.
-	// In a ReadScope, that holds for the writes before the first call and for those of the scope.
+	// In a ReadScope, it may lack what other requests have written since the first Read.
 	Read(ctx context.Context) (state.Reader, error)
 	// Stale returns this server's newest state, which may lag behind the leader's, without any I/O.
 	Stale() state.Reader

@@ -15,8 +15,8 @@ type ReadScope struct{ read, wrote atomic.Bool }
 
 type readScopeKey struct{}
 
-// WithReadScope returns a context with a new scope. It is for short requests that do not wait for
-// the writes of others.
+// WithReadScope returns a context with a new scope. Do not poll with it: reads after the first one
+// may miss newer writes of other requests.
 func WithReadScope(ctx context.Context) context.Context {
 	return context.WithValue(ctx, readScopeKey{}, new(ReadScope))
 }
@@ -30,7 +30,7 @@ func ReadScopeOf(ctx context.Context) *ReadScope {
 // Current reports whether a read may take the server's state without asking the leader.
 func (s *ReadScope) Current() bool { return s != nil && s.read.Load() && !s.wrote.Load() }
 
-// RecordRead records a successful linearizable read.
+// RecordRead lets later reads skip the leader. Call it only after a successful linearizable read.
 func (s *ReadScope) RecordRead() {
 	if s != nil {
 		s.read.Store(true)

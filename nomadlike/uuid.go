@@ -12,7 +12,7 @@ import (
 // NewUUID returns a random UUID. It must not be called by the state machine.
 func NewUUID() string { return uuid.NewString() }
 
-// A run of clustered UUIDs ends after this many, or after this time.
+// A run is a series of UUIDs with one prefix. It ends after runLength ids or after runTime.
 const (
 	runLength = 256 // one byte numbers them
 	runTime   = 100 * time.Millisecond
@@ -28,8 +28,8 @@ var run struct {
 
 // NewClusteredUUID is NewUUID for the records that every new instance has. The ids of one run begin
 // with the same three digits, so a busy server writes few nodes of a table however large it is.
-// They differ within six digits, because device names and short ids use only the beginning of an
-// id. That rules out UUIDs that are ordered by time. The result must not be used as a secret.
+// Their first six digits are unique in the run, because device names and short ids are prefixes of
+// ids. Time-ordered UUIDs would collide there. The result must not be used as a secret.
 func NewClusteredUUID() string {
 	id := uuid.New()
 	run.Lock()

@@ -409,7 +409,7 @@ func (s *Server) noLeader(err error) error {
 // Read returns a linearizable view of the state: it includes all writes that were acknowledged
 // before the call. It requests the read index from the leader, waits until this server has applied
 // the log up to it, and returns the local state. Concurrent reads share one request.
-// Within a nomadlike.ReadScope, only the first call asks the leader.
+// Within a nomadlike.ReadScope, later calls skip the leader until the scope has a write.
 func (s *Server) Read(ctx context.Context) (state.Reader, error) {
 	if s.checks.diverged.Load() {
 		return nil, errDiverged

@@ -55,7 +55,7 @@ func (o *output) uncork() {
 	}
 }
 
-// Write takes the header of a frame or its data.
+// Write buffers a frame's header until its data follow, and small frames while o is corked.
 func (o *output) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -23,7 +23,7 @@ func (s *silentSession) Close() error {
 	return nil
 }
 
-// The other side never answers. So the session stays open until its first ping, and ends when that times out.
+// The other side never answers. So the session stays open until its first ping, and ends when that fails.
 func TestSilentSessionIsCheckedWhenPatienceEnds(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

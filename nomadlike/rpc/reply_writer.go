@@ -9,9 +9,9 @@ const (
 	largestPiece = 8 << 10
 )
 
-// AllowDelay lets a server with more than manySessions delay the small messages of some methods by
-// up to 20 ms. Those for one agent then share packets, which are most of their cost. A message of
-// any other method ends the delay. The methods must be registered already.
+// AllowDelay lets the server delay small messages of the given methods by up to 20 ms while it has
+// more than 1,000 sessions, so that the messages for one agent share a packet. A message of any
+// other method ends the delay. The methods must be registered already.
 func (s *Server) AllowDelay(methods ...string) {
 	for _, method := range methods {
 		s.methods[method].mayDelay = true

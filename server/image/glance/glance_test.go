@@ -387,6 +387,28 @@ func TestKeeper(t *testing.T) {
 	w.ask(200, w.DemoToken(), http.MethodGet, "/v2/images/"+unused, "", "")
 }
 
+// A create looks up its image before it writes the instance that refers to it.
+func TestKeeperSparesAnImageThatIsAboutToBeUsed(t *testing.T) {
+	t.Parallel()
+	for _, keeperReadsFirst := range []bool{false, true} {
+		w, ctx := newHarness(t), t.Context()
+		k, id := w.client.NewKeeper(), w.image(w.DemoToken(), raw, []byte("x"))
+		_, err := w.images.Use(ctx, withToken(w.DemoToken()), id)
+		require.NoError(t, err)
+		seen := w.core.Stale()
+		require.NoError(t, k.Round(ctx, seen, w.core))
+
+		w.now = w.now.Add(25 * time.Hour)
+		_, err = w.images.Use(ctx, withToken(w.DemoToken()), id)
+		require.NoError(t, err)
+		if !keeperReadsFirst {
+			seen = w.core.Stale()
+		}
+		require.NoError(t, k.Round(ctx, seen, w.core))
+		require.NotNil(t, w.known(id), "keeperReadsFirst=%t", keeperReadsFirst)
+	}
+}
+
 // TestSecrets: logs and errors contain neither passwords nor tokens.
 func TestSecrets(t *testing.T) {
 	t.Parallel()

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/gophercloud/gophercloud/v2"
 
@@ -27,10 +28,15 @@ var _ compute.Images = (*Images)(nil)
 type Images struct {
 	*Client
 	core nomadlike.Core // keeps what hosts need to know about images in use
+
+	mu sync.Mutex
+	// The records with a higher log index than markIndex were written after markTime.
+	markIndex uint64
+	markTime  structs.Time
 }
 
 // Images returns the images of the service for the Compute service of a cluster.
-func (c *Client) Images(core nomadlike.Core) *Images { return &Images{c, core} }
+func (c *Client) Images(core nomadlike.Core) *Images { return &Images{Client: c, core: core} }
 
 // callerSession returns a client with the caller's token.
 func (c *Client) callerSession(caller policy.Caller) *gophercloud.ServiceClient {
@@ -59,7 +65,7 @@ func (c *Images) Show(ctx context.Context, caller policy.Caller, id string) (*im
 }
 
 // Use implements compute.Images. It also copies what hosts need to know about the image to the
-// state, unless the state is up to date.
+// state, unless the state has a recent and equal record.
 func (c *Images) Use(ctx context.Context, caller policy.Caller, id string) (*images.Image, error) {
 	i, err := c.Show(ctx, caller, id)
 	if err != nil || i.Status != images.ImageActive {
@@ -73,7 +79,8 @@ func (c *Images) Use(ctx context.Context, caller policy.Caller, id string) (*ima
 	if err != nil {
 		return nil, err
 	}
-	if known := images.GetImage(rd, i.ID); known != nil && equalIgnoringMeta(known, i) {
+	recent := c.recentIndex(rd.Index())
+	if known := images.GetImage(rd, i.ID); known != nil && known.ModifyIndex > recent && equalIgnoringMeta(known, i) {
 		return i, nil
 	}
 	if _, err := images.ImageMirror.Propose(ctx, c.core, &images.ImageMirrorRequest{
@@ -81,6 +88,17 @@ func (c *Images) Use(ctx context.Context, caller policy.Caller, id string) (*ima
 		return nil, err
 	}
 	return i, nil
+}
+
+// recentIndex returns a log index after which all writes are younger than half the retention time.
+// The Keeper could remove an older record before the instance that needs it is written.
+func (c *Images) recentIndex(current uint64) uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if now := c.now(); c.markTime.Add(retention/2) <= now {
+		c.markIndex, c.markTime = current, now
+	}
+	return c.markIndex
 }
 
 // equalIgnoringMeta compares two images except for their log indexes.

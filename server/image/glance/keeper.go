@@ -13,24 +13,29 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
-// retention is how long the state keeps an image that nothing uses. A build from the same image
-// within this time needs no write.
+// retention is how long the state keeps an image that is neither used nor written.
 const retention = 24 * time.Hour
 
 // Keeper removes external images from the state, and from Glance if they are deleted. It runs on
 // the leader.
 type Keeper struct {
 	client *Client
-	unused map[structs.ImageID]structs.Time // time at which an image was first seen unused
+	unused map[structs.ImageID]disuse
 
 	ofInstances instances.Tally[structs.ImageID]
 	seenVolumes state.Follower[volumes.Volume]
 	jobs        map[structs.VolumeID][]volumes.Job // of the volumes that have any
 }
 
+// disuse says when a version of an image's record was first seen unused.
+type disuse struct {
+	modifyIndex uint64
+	since       structs.Time
+}
+
 // NewKeeper returns a keeper. Create a new one each time this server becomes leader.
 func (c *Client) NewKeeper() *Keeper {
-	return &Keeper{client: c, unused: map[structs.ImageID]structs.Time{}, jobs: map[structs.VolumeID][]volumes.Job{}}
+	return &Keeper{client: c, unused: map[structs.ImageID]disuse{}, jobs: map[structs.VolumeID][]volumes.Job{}}
 }
 
 // Round deletes images in Glance that are deleted in the state: failed snapshots, backups beyond
@@ -48,7 +53,7 @@ func (k *Keeper) Round(ctx context.Context, rd state.Reader, p fsm.Proposer) err
 				continue
 			}
 		default:
-			if !k.expired(i.ID, needed(i)) {
+			if !k.expired(i, needed(i)) {
 				continue
 			}
 		}
@@ -83,16 +88,16 @@ func (k *Keeper) delete(ctx context.Context, id structs.ImageID) bool {
 
 // expired reports whether the image has been unused for the retention time, and records since when
 // it is unused.
-func (k *Keeper) expired(id structs.ImageID, needed bool) bool {
+func (k *Keeper) expired(i *images.Image, needed bool) bool {
 	now := k.client.now()
-	since, seen := k.unused[id]
+	unused, seen := k.unused[i.ID]
 	switch {
 	case needed:
-		delete(k.unused, id)
-	case !seen:
-		k.unused[id] = now
+		delete(k.unused, i.ID)
+	case !seen || unused.modifyIndex != i.ModifyIndex:
+		k.unused[i.ID] = disuse{i.ModifyIndex, now}
 	default:
-		return since.Add(retention) <= now
+		return unused.since.Add(retention) <= now
 	}
 	return false
 }

@@ -1,14 +1,17 @@
 package compute_test
 
 import (
+	"context"
 	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/policy"
@@ -38,6 +41,29 @@ func newService(t *testing.T) (*compute.Service, *coretest.Core) {
 }
 
 func count(core *coretest.Core) int { return len(slices.Collect(instances.AllInstances(core.Stale()))) }
+
+// leaderReads counts the reads for which a server would ask its leader.
+type leaderReads struct {
+	*coretest.Core
+	n int
+}
+
+func (c *leaderReads) Read(ctx context.Context) (state.Reader, error) {
+	if scope := nomadlike.ReadScopeOf(ctx); !scope.Current() {
+		scope.RecordRead()
+		c.n++
+	}
+	return c.Core.Read(ctx)
+}
+
+func TestCreateAsksTheLeaderOnce(t *testing.T) {
+	t.Parallel()
+	_, core := newService(t)
+	reads := &leaderReads{Core: core}
+	_, err := compute.New(reads, compute.Options{}, compute.Services{}).Create(t.Context(), member, spec)
+	require.NoError(t, err)
+	require.Equal(t, 1, reads.n)
+}
 
 func TestCreateStopAndDelete(t *testing.T) {
 	t.Parallel()

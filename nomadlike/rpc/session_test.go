@@ -1,6 +1,8 @@
 package rpc
 
 import (
+	"io"
+	"net"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -40,4 +42,36 @@ func TestSilentSessionIsCheckedWhenPatienceEnds(t *testing.T) {
 		<-time.After(acceptorSilence + time.Second)
 		require.True(t, s.IsClosed())
 	})
+}
+
+// startImpatient starts a session that waits only briefly for the answer to a ping.
+func startImpatient(t *testing.T, conn net.Conn) *mux {
+	m, err := startSession(conn, func(c io.ReadWriteCloser, cfg *yamux.Config) (*yamux.Session, error) {
+		cfg.ConnectionWriteTimeout = 50 * time.Millisecond
+		return yamux.Client(c, cfg)
+	}, func() time.Duration { return time.Hour })
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = m.Close() })
+	return m
+}
+
+func TestUnansweredPingEndsTheSession(t *testing.T) {
+	t.Parallel()
+	here, there := net.Pipe()
+	go func() { _, _ = io.Copy(io.Discard, there) }()
+	m := startImpatient(t, here)
+	m.conn.keepAlive(m, func() time.Duration { return 0 })
+	require.True(t, m.IsClosed())
+}
+
+func TestFailedDelayedWriteEndsTheSession(t *testing.T) {
+	t.Parallel()
+	here, _ := net.Pipe()
+	require.NoError(t, here.SetWriteDeadline(time.Unix(1, 0)))
+	m := startImpatient(t, here)
+	m.conn.out.corked.Store(true)
+	_, err := m.conn.Write([]byte("a frame"))
+	require.NoError(t, err)
+	m.conn.out.uncork()
+	require.True(t, m.IsClosed())
 }

@@ -20,6 +20,10 @@ import (
 	"time"
 )
 
+// maxClients stays below the 256 connections that an agent allows from one address. At that limit it
+// closes idle ones, and a client may just be sending on one of these.
+const maxClients = 200
+
 // options are the flags.
 type options struct {
 	setup
@@ -64,6 +68,8 @@ func main() {
 	switch {
 	case min(o.hosts, o.n, o.clients, o.perProject, o.rounds) < 1:
 		err = errors.New("-hosts, -n, -c, -per-project and -rounds must be at least 1")
+	case o.clients > maxClients:
+		err = fmt.Errorf("-c must be at most %d, because the agent limits the connections of one address", maxClients)
 	case o.peers && !o.remote:
 		err = errors.New("-peers needs -remote")
 	case o.base == setup{}:
@@ -85,7 +91,8 @@ func prepare(ctx context.Context, o options, out io.Writer) (*agent, *load, erro
 		return nil, nil, err
 	}
 	l := &load{options: o, url: a.url, out: out, timeout: 5 * time.Minute,
-		http: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: o.clients + 4}}}
+		http: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: o.clients + 4,
+			MaxConnsPerHost: o.clients + 4}}}
 	if err = l.login(ctx); err == nil {
 		err = l.addTenants(ctx)
 	}

@@ -117,7 +117,7 @@ func (t *Tuner) update() bool {
 	if limit := t.policy.limit(h); limit != unchanged {
 		debug.SetMemoryLimit(limit)
 		if limit > t.policy.Limit && !t.exceeded {
-			t.logger.Warn("the server needs more memory than its limit", "limit_mib", t.policy.Limit>>20,
+			t.logger.Warn("this process needs more memory than its limit", "limit_mib", t.policy.Limit>>20,
 				"needed_mib", limit>>20)
 		}
 		t.exceeded = limit > t.policy.Limit

@@ -15,7 +15,8 @@ LDFLAGS := -s -w -X $(MODULE)/version.Commit=$(COMMIT) -X $(MODULE)/version.Date
 
 # Packages whose tests run real guests or Ceph, and so want the processors for themselves. -short leaves those out.
 GUESTS := ./drivers/libvirt ./client/volume/ceph
-GO_TEST := go test -race -count=1
+# By default each process with the race detector sleeps a second at its exit. `make vet` has more checks than go test.
+GO_TEST := GORACE=atexit_sleep_ms=0 go test -race -vet=off -count=1
 
 .PHONY: help
 help: ## List what can be done

@@ -196,8 +196,9 @@ func (a *Agent) assign(as *volumes.Assignment, again bool) {
 		e = &entry{}
 		a.volumes[as.ID] = e
 	}
+	deleted := deletes(e.assignment) && deletes(as) // Follow would bring the volume back
 	e.assignment, e.dirty = as, true
-	if r := a.Replicator(as.Store); r != nil && !as.Verify {
+	if r := a.Replicator(as.Store); r != nil && !as.Verify && !deleted {
 		r.Follow(&as.Layout)
 	}
 	if e.cancel != nil && (as.Job == nil || as.Job.Number != e.job) {
@@ -212,6 +213,11 @@ func (a *Agent) assign(as *volumes.Assignment, again bool) {
 		e.working = true
 		a.wg.Go(func() { a.work(as.ID, e) })
 	}
+}
+
+// deletes reports whether an assignment, which may be nil, has the job to delete its volume.
+func deletes(as *volumes.Assignment) bool {
+	return as != nil && as.Job != nil && as.Job.Kind == volumes.JobDelete
 }
 
 // hasDone reports whether the job or removal that an assignment asks for is finished.

@@ -184,3 +184,29 @@ func TestMissingCopyIsReported(t *testing.T) {
 		require.Equal(t, []volumes.Outcome{{VolumeID: "v", Generation: 2, Missing: true}}, a.Outcomes())
 	})
 }
+
+// following is a scripted store that also records the layouts that it is told to follow.
+type following struct {
+	Replicator
+	script *scripted
+}
+
+func (s following) Follow(l *volumes.Layout) { s.script.note("follow", l) }
+
+func (s following) Delete(ctx context.Context, l *volumes.Layout) error {
+	return s.script.Delete(ctx, l)
+}
+
+func (following) Close() {}
+
+// A new stream repeats a deletion whose report was lost. That must not make the store keep the volume.
+func TestDeletedVolumeIsNotFollowedAgain(t *testing.T) {
+	withAgent(t, func(t *testing.T, a *Agent, s *scripted) {
+		a.AddStore("local", following{script: s}, 1)
+		deletion := volumes.Assignment{Job: &volumes.Job{Number: 3, Kind: volumes.JobDelete}}
+		assign(a, 1, true, deletion)
+		require.Equal(t, []string{"follow 1", "delete 1"}, s.taken())
+		assign(a, 1, true, deletion)
+		require.Empty(t, s.taken())
+	})
+}

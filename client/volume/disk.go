@@ -19,7 +19,7 @@ func (a *Agent) connect(ctx context.Context, e *entry) error {
 	e.connection.Lock()
 	defer e.connection.Unlock()
 	as, done := a.current(e)
-	if as == nil || as.Job != nil && as.Job.Kind == volumes.JobDelete {
+	if as == nil || deletes(as) {
 		return nil
 	}
 	s, err := a.store(as.Store)

@@ -401,7 +401,7 @@ func (s *Server) noLeader(err error) error {
 					"write to its disk: %w", s.cfg.Name, disk)
 		}
 		return structs.Errorf(structs.KindUnavailable,
-			"the cluster has no leader at the moment: nothing was done, try again")
+			"the cluster has no leader at the moment, or this server cannot reach it: nothing was done, try again")
 	}
 	return err
 }

@@ -187,8 +187,8 @@ func (s *simulator) addHosts(ctx context.Context) error {
 	for _, a := range s.agents {
 		for _, local := range a.hosts {
 			tunnel = tunnel.Next()
-			h := &simulatedHost{agent: a, pool: rpc.NewPool(a.tls), driver: fake.New(a.logger),
-				registered: make(chan struct{})}
+			h := &simulatedHost{agent: a, pool: rpc.NewPool(a.tls), registered: make(chan struct{}),
+				driver: fake.New(a.logger.With("host", local.name))}
 			h.client = a.client.Separate(h.pool)
 			s.hosts = append(s.hosts, h)
 			if err := h.open(ctx, local, &client.SimulatedNetwork{Tunnel: tunnel, Peers: s.Peers}); err != nil {

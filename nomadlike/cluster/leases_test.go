@@ -220,7 +220,7 @@ func TestSuspect(t *testing.T) {
 // A client that gossip lost while there was no leader is suspect as soon as there is one.
 func TestNewLeaderSuspects(t *testing.T) {
 	t.Parallel()
-	c := newClusterWith(t, 3, options{memory: true, ttl: time.Minute})
+	c := newClusterWith(t, 3, options{memory: true, ttl: time.Hour})
 	l := c.leader()
 	g, err := gossip.New(gossip.Config{NodeName: "h", BindAddr: testport.Reserve(t), Local: true,
 		Logger: testLogger(t),
@@ -356,11 +356,35 @@ func TestPauseEndsNoLease(t *testing.T) {
 	}
 	at = at.Add(time.Hour)
 	require.Empty(t, run(beat))
+	require.Empty(t, l.overdue(), "the hosts must not become suspect either")
 	_, renewed := l.table.Renew("alive", 1, at)
 	require.True(t, renewed)
 	down := run(beat)
 	require.Len(t, down, 1)
 	require.EqualValues(t, "dead", down[0].HostID)
+}
+
+// Gossip does not know these hosts, so only their heartbeats tell.
+func TestSilentHostIsSuspectBeforeItIsDown(t *testing.T) {
+	t.Parallel()
+	c := newClusterWith(t, 1, options{memory: true, ttl: time.Hour})
+	l := c.leader()
+	silent := (&compute{t: t, c: c, id: "silent", session: "a"}).register()
+	other := (&compute{t: t, c: c, id: "other", session: "a"}).register()
+	l.leases.mu.Lock()
+	l.leases.table.Drop(silent.id)
+	l.leases.table.Grant(silent.id, silent.epoch, l.leases.clock().Add(-41*time.Minute))
+	l.leases.mu.Unlock()
+
+	require.Eventually(t, func() bool {
+		l.leases.mu.Lock()
+		l.leases.graceEnd = 0 // a busy machine looks like a pause of the server
+		l.leases.mu.Unlock()
+		return silent.status(l) == instances.HostSuspect
+	}, testwait.Timeout, 5*time.Millisecond)
+	require.Equal(t, instances.HostUp, other.status(l))
+	require.True(t, silent.beat())
+	require.Equal(t, instances.HostUp, silent.status(l))
 }
 
 // A leader that is cut off renews no lease, even before it notices.

@@ -18,14 +18,15 @@ type Table struct {
 }
 
 type entry struct {
-	id    structs.HostID
-	epoch uint64
-	ends  structs.Time
-	pos   int // index in Table.heap
+	id      structs.HostID
+	epoch   uint64
+	renewed structs.Time
+	ends    structs.Time
+	pos     int // index in Table.heap
 }
 
-// Expired is a lease that has ended.
-type Expired struct {
+// Holder is the session of a host to which a lease belongs.
+type Holder struct {
 	HostID structs.HostID
 	Epoch  uint64
 }
@@ -49,11 +50,11 @@ func (t *Table) Grant(id structs.HostID, epoch uint64, now structs.Time) (ends s
 	if !known {
 		e = &entry{id: id}
 		t.byID[id] = e
-		e.epoch, e.ends = epoch, ends
+		e.epoch, e.renewed, e.ends = epoch, now, ends
 		heap.Push(&t.heap, e)
 		return ends, true
 	}
-	e.epoch, e.ends = epoch, max(e.ends, ends)
+	e.epoch, e.renewed, e.ends = epoch, now, max(e.ends, ends)
 	heap.Fix(&t.heap, e.pos)
 	return e.ends, true
 }
@@ -86,12 +87,24 @@ func (t *Table) Epoch(id structs.HostID) (epoch uint64, ok bool) {
 }
 
 // Expire removes the leases that have ended by now, and returns them in the order of their ends.
-func (t *Table) Expire(now structs.Time) []Expired {
-	var out []Expired
+func (t *Table) Expire(now structs.Time) []Holder {
+	var out []Holder
 	for len(t.heap) > 0 && t.heap[0].ends <= now {
 		e := heap.Pop(&t.heap).(*entry)
 		delete(t.byID, e.id)
-		out = append(out, Expired{e.id, e.epoch})
+		out = append(out, Holder{e.id, e.epoch})
+	}
+	return out
+}
+
+// Overdue returns the leases that are nearer to their end than to their last renewal, if that
+// was more than patience ago.
+func (t *Table) Overdue(now structs.Time, patience time.Duration) []Holder {
+	var out []Holder
+	for _, e := range t.heap {
+		if now.Sub(e.renewed) > max(e.ends.Sub(now), patience) {
+			out = append(out, Holder{e.id, e.epoch})
+		}
 	}
 	return out
 }

@@ -26,10 +26,25 @@ func TestGrantRenewExpire(t *testing.T) {
 	_, ok = l.Renew("h", 2, at(5))
 	require.True(t, ok)
 	require.Empty(t, l.Expire(at(14)))
-	require.Equal(t, []Expired{{"h", 2}}, l.Expire(at(15)))
+	require.Equal(t, []Holder{{"h", 2}}, l.Expire(at(15)))
 	_, ok = l.Renew("h", 2, at(15))
 	require.False(t, ok, "an expired lease must not be renewed")
 	require.Zero(t, l.Next())
+}
+
+func TestLongerLeasesAreOverdueLater(t *testing.T) {
+	t.Parallel()
+	l := New(40)
+	for _, id := range []structs.HostID{"silent", "renewed", "long"} {
+		l.Grant(id, 1, 0)
+	}
+	l.Renew("renewed", 1, 10)
+	l.Extend("long", 160)
+	require.Empty(t, l.Overdue(20, 0))
+	require.Empty(t, l.Overdue(21, 30))
+	require.Equal(t, []Holder{{"silent", 1}}, l.Overdue(21, 0))
+	require.Len(t, l.Overdue(80, 0), 2)
+	require.Len(t, l.Overdue(81, 0), 3)
 }
 
 // A lease ends exactly ttl after its last renewal.

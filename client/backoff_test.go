@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -73,4 +74,72 @@ func TestCallWaitsForStalledServers(t *testing.T) {
 	defer c.cfg.Pool.Close()
 	_, err = call[structs.Ack](t.Context(), c, "Test", &structs.Ack{})
 	require.NoError(t, err)
+}
+
+// testServers answer the method "Test" with their address, unless they are the one that is broken.
+type testServers struct {
+	addrs   []string
+	broken  atomic.Value // an address
+	refused atomic.Int64
+}
+
+func newTestServers(t *testing.T) *testServers {
+	s := &testServers{}
+	for range 3 {
+		server, err := rpc.NewServer("127.0.0.1:0", nil, hclog.NewNullLogger())
+		require.NoError(t, err)
+		t.Cleanup(server.Close)
+		addr := server.Addr().String()
+		rpc.Handle(server, "Test", rpc.AnyAgent, func(context.Context, *structs.Ack) (*string, error) {
+			if s.broken.Load() == addr {
+				s.refused.Add(1)
+				return nil, structs.Errorf(structs.KindTimeout, "no answer")
+			}
+			return &addr, nil
+		})
+		go server.Serve()
+		s.addrs = append(s.addrs, addr)
+	}
+	return s
+}
+
+// rotated returns the addresses in another order each time, as gossip does.
+func (s *testServers) rotated() []string {
+	s.addrs = slices.Concat(s.addrs[1:], s.addrs[:1])
+	return s.addrs
+}
+
+func TestClientStaysWithOneServerUntilItFails(t *testing.T) {
+	t.Parallel()
+	servers := newTestServers(t)
+	c := &Client{cfg: Config{Pool: rpc.NewPool(nil), Servers: servers.rotated}}
+	defer c.cfg.Pool.Close()
+	for failures := range 3 {
+		var answered []string
+		for range 10 {
+			addr, err := call[string](t.Context(), c, "Test", &structs.Ack{})
+			require.NoError(t, err)
+			answered = append(answered, *addr)
+		}
+		require.Len(t, slices.Compact(answered), 1)
+		require.EqualValues(t, failures, servers.refused.Load(), "a failed server was asked again")
+		servers.broken.Store(answered[0])
+	}
+}
+
+func TestStreamTriesEachServer(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		servers := &testServers{addrs: []string{"a", "b", "c"}}
+		h := &Host{c: &Client{cfg: Config{Pool: rpc.NewPool(nil), Servers: servers.rotated},
+			logger: hclog.NewNullLogger()}}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		var tried []string
+		h.follow(ctx, "work", func(addr string) error {
+			tried = append(tried, addr)
+			return rpc.ErrStalled
+		})
+		require.ElementsMatch(t, servers.addrs, tried[:3])
+	})
 }

@@ -36,7 +36,7 @@ import (
 type Config struct {
 	RPC  *rpc.Server // New registers the client's methods here, before Serve is called
 	Pool *rpc.Pool
-	// Servers returns the RPC addresses of the servers that are alive, the preferred one first.
+	// Servers returns the RPC addresses of the servers that are alive. Pool.Rank chooses among them.
 	Servers func() []string
 	// Gossiped, if set, returns those that gossip considers alive. Servers may have more.
 	Gossiped func() []string
@@ -273,6 +273,9 @@ func (c *Client) Close(leave bool) {
 	wg.Wait()
 }
 
+// servers returns the servers in the order in which to try them.
+func (c *Client) servers() []string { return c.cfg.Pool.Rank(c.cfg.Servers()) }
+
 // callTimeout limits a call to one server, and the wait for a leader.
 const callTimeout = 20 * time.Second
 
@@ -293,7 +296,7 @@ func call[Resp any](ctx context.Context, c *Client, method string, req any) (*Re
 // one that hangs does not use up all of it. stalled is set if none answered and one was stalled.
 func callEach[Resp any](ctx context.Context, c *Client, method string, req any) (_ *Resp, stalled bool, _ error) {
 	err := error(structs.Errorf(structs.KindUnavailable, "no server is known yet"))
-	servers := c.cfg.Servers()
+	servers := c.servers()
 	for i, addr := range servers {
 		limit := callTimeout
 		if dl, ok := ctx.Deadline(); ok {
@@ -305,6 +308,9 @@ func callEach[Resp any](ctx context.Context, c *Client, method string, req any) 
 		cancel()
 		if err == nil || !transient(err) {
 			return resp, false, err
+		}
+		if !errors.Is(ctx.Err(), context.Canceled) {
+			c.cfg.Pool.Avoid(addr)
 		}
 		if stalled = stalled || errors.Is(err, rpc.ErrStalled); ctx.Err() != nil {
 			break

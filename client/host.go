@@ -513,14 +513,15 @@ func (h *Host) startWatch(parent context.Context, epoch uint64) (stop func()) {
 // follow keeps a stream open, with one server after the other. what names it in the log.
 func (h *Host) follow(ctx context.Context, what string, stream func(addr string) error) {
 	var down outage
-	for n := 0; ctx.Err() == nil; n++ {
-		servers, began := h.c.cfg.Servers(), time.Now()
+	for ctx.Err() == nil {
+		servers, began := h.c.servers(), time.Now()
 		if len(servers) > 0 {
-			err := stream(servers[n%len(servers)])
+			err := stream(servers[0])
 			if structs.IsKind(err, structs.KindConflict) {
 				h.reregister()
 			}
 			if ctx.Err() == nil {
+				h.c.cfg.Pool.Avoid(servers[0])
 				h.c.logger.Debug("stream of "+what+" ended, reconnecting", "host", h.cfg.Name, "error", err)
 			}
 		}

@@ -242,7 +242,7 @@ func (i *imageSource) upload(ctx context.Context, req blobstream.BlobWriteReques
 	}
 	req.Size = info.Size()
 	err = structs.Errorf(structs.KindUnavailable, "no known server to upload an image to")
-	for _, addr := range i.a.servers() {
+	for _, addr := range i.a.pool.Rank(i.a.servers()) {
 		if _, serr := f.Seek(0, io.SeekStart); serr != nil {
 			return serr
 		}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"hash/maphash"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -18,14 +19,17 @@ import (
 )
 
 // Pool makes calls to other agents. It keeps one session per address and reconnects when a session
-// breaks. Its methods may be called concurrently.
+// breaks. It closes a session that is not used. Its methods may be called concurrently.
 type Pool struct {
 	tls      *TLS
 	patience atomic.Pointer[func(addr string) time.Duration]
+	idleTime time.Duration // see defaultIdleTime
+	seed     maphash.Seed  // of the order in Rank
 
 	mu       sync.Mutex
 	sessions map[string]*session
-	local    map[string]*Server // servers in this process, by address
+	local    map[string]*Server   // servers in this process, by address
+	failed   map[string]time.Time // of the last Avoid, by address
 	closed   bool
 	dialer   Dialer
 	anyAgent bool  // accept the certificate of any agent, not only of servers
@@ -43,11 +47,33 @@ type session struct {
 	peer  Identity
 	err   error
 	idle  chan *callStream
+
+	users   atomic.Int32 // running calls and streams; it grows only under Pool.mu
+	streams atomic.Int32 // those of them that are open streams
+	used    bool         // since the last look of closeIfIdle; guarded by Pool.mu
 }
+
+// defaultIdleTime is the time without calls after which a session may be closed. It is closed within
+// twice that time.
+const defaultIdleTime = time.Minute
+
+func (s *session) connecting() bool {
+	select {
+	case <-s.ready:
+		return false
+	default:
+		return true
+	}
+}
+
+func (s *session) connected() bool { return !s.connecting() && s.err == nil && !s.conn.IsClosed() }
+
+func (s *session) release() { s.users.Add(-1) }
 
 // NewPool returns a pool that uses tlsConfig, or plain TCP if it is nil.
 func NewPool(tlsConfig *TLS) *Pool {
-	return &Pool{tls: tlsConfig, sessions: map[string]*session{}, local: map[string]*Server{}, dialer: dialTCP}
+	return &Pool{tls: tlsConfig, sessions: map[string]*session{}, local: map[string]*Server{}, dialer: dialTCP,
+		failed: map[string]time.Time{}, idleTime: defaultIdleTime, seed: maphash.MakeSeed()}
 }
 
 func dialTCP(ctx context.Context, addr string) (net.Conn, error) {
@@ -83,8 +109,8 @@ func (p *Pool) Clients() *Pool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.clients == nil {
-		p.clients = &Pool{tls: p.tls, sessions: map[string]*session{}, local: p.local, dialer: p.dialer, anyAgent: true,
-			closed: p.closed}
+		p.clients = NewPool(p.tls)
+		p.clients.local, p.clients.dialer, p.clients.anyAgent, p.clients.closed = p.local, p.dialer, true, p.closed
 	}
 	return p.clients
 }
@@ -132,32 +158,27 @@ func (p *Pool) dial(ctx context.Context, addr string, first byte) (net.Conn, err
 }
 
 // session returns the session for addr. It opens one if there is none or if the last one broke.
+// After a success the caller must release it.
 func (p *Pool) session(ctx context.Context, addr string) (*session, error) {
 	p.mu.Lock()
 	if p.closed {
 		p.mu.Unlock()
 		return nil, errClosed
 	}
-	s, ok := p.sessions[addr]
-	if ok {
-		select {
-		case <-s.ready:
-			if s.err != nil || s.conn.IsClosed() {
-				ok = false
-			}
-		default:
-		}
-	}
-	if !ok {
+	s := p.sessions[addr]
+	if s == nil || !s.connecting() && !s.connected() {
 		s = &session{ready: make(chan struct{}), idle: make(chan *callStream, maxIdle)}
 		p.sessions[addr] = s
 		go p.connect(addr, s)
 	}
+	s.used = true
+	s.users.Add(1)
 	p.mu.Unlock()
 	select {
 	case <-s.ready:
 		return s, s.err
 	case <-ctx.Done():
+		s.release()
 		return nil, ctx.Err()
 	}
 }
@@ -182,6 +203,24 @@ func (p *Pool) connect(addr string, s *session) {
 	if p.closed {
 		_ = s.conn.Close()
 		s.conn, s.err = nil, errClosed
+		return
+	}
+	time.AfterFunc(p.idleTime, func() { p.closeIfIdle(addr, s) })
+}
+
+// closeIfIdle closes a session that nobody has used since the last look, or looks again later.
+func (p *Pool) closeIfIdle(addr string, s *session) {
+	p.mu.Lock()
+	idle := !s.used && s.users.Load() == 0
+	s.used = false
+	if idle && p.sessions[addr] == s {
+		delete(p.sessions, addr)
+	}
+	p.mu.Unlock()
+	if idle {
+		_ = s.conn.Close()
+	} else if !s.conn.IsClosed() {
+		time.AfterFunc(p.idleTime, func() { p.closeIfIdle(addr, s) })
 	}
 }
 
@@ -206,10 +245,14 @@ func unavailable(addr string, err error) error {
 // checkedSession is session for an agent that VerifyCallee accepts.
 func (p *Pool) checkedSession(ctx context.Context, addr string) (*session, error) {
 	sess, err := p.session(ctx, addr)
-	if err == nil {
-		err = checkCallee(ctx, sess.peer)
+	if err != nil {
+		return nil, err
 	}
-	return sess, err
+	if err := checkCallee(ctx, sess.peer); err != nil {
+		sess.release()
+		return nil, err
+	}
+	return sess, nil
 }
 
 // open starts a call and sends first. The stream is closed when ctx ends.
@@ -222,6 +265,11 @@ func (p *Pool) open(ctx context.Context, addr string, first []byte) (*yamux.Stre
 	if err != nil {
 		return nil, unavailable(addr, err)
 	}
+	sess.streams.Add(1)
+	context.AfterFunc(ctx, func() {
+		sess.streams.Add(-1)
+		sess.release()
+	})
 	type opened struct {
 		conn *yamux.Stream
 		err  error
@@ -271,6 +319,7 @@ func Call[Resp any](ctx context.Context, p *Pool, addr, method string, req any) 
 		if err != nil {
 			return nil, err
 		}
+		p.stopAvoiding(addr)
 		return v.(*Resp), nil
 	}
 	first, err := head(ctx, method, req)
@@ -281,8 +330,10 @@ func Call[Resp any](ctx context.Context, p *Pool, addr, method string, req any) 
 	if err != nil {
 		return nil, unavailable(addr, err)
 	}
+	defer sess.release()
 	resp := new(Resp)
 	if err = sess.call(ctx, first, p.replyLimits(), resp); err == nil {
+		p.stopAvoiding(addr)
 		return resp, nil
 	}
 	var typed *structs.Error

@@ -137,7 +137,7 @@ func (m *Member) period() time.Duration {
 // shares the files of m, so that servers have the same load as with an agent of its own.
 func (m *Member) Poll(ctx context.Context, pool *rpc.Pool) {
 	for sleep(ctx, m.period(), nil) {
-		if servers := m.Servers(); len(servers) > 0 {
+		if servers := pool.Rank(m.Servers()); len(servers) > 0 {
 			if resp, err := call[syncResponse](ctx, pool, servers[0], "Member.Sync", &syncRequest{
 				Expires: m.expiry.expires(CertRPC)}); err == nil {
 				m.periodMS.Store(resp.PeriodMS)

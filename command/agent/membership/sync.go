@@ -55,6 +55,7 @@ func (m *Member) sync(ctx context.Context) (err error) {
 		case structs.IsKind(failed, structs.KindForbidden):
 			return failed
 		case failed != nil:
+			m.pool.Avoid(addr)
 			m.cfg.Logger.Debug("server does not answer", "error", failed)
 		default:
 			if err = m.apply(addr, resp); err != nil || m.server == nil {
@@ -68,7 +69,7 @@ func (m *Member) sync(ctx context.Context) (err error) {
 // candidates returns the addresses for sync. A client tries a few from gossip after the known ones,
 // in case all servers have moved. With TLS only a server can answer there.
 func (m *Member) candidates() []string {
-	known, answered := m.known()
+	known, _ := m.known()
 	if m.server != nil {
 		if peers := m.peers(); len(peers) > 0 {
 			return slices.DeleteFunc(peers, func(a string) bool { return a == m.self })
@@ -76,7 +77,7 @@ func (m *Member) candidates() []string {
 		return known
 	}
 	strangers := slices.DeleteFunc(m.Gossiped(), func(a string) bool { return slices.Contains(known, a) })
-	return append(toFront(known, answered), strangers[:min(len(strangers), maxStrangers)]...)
+	return append(m.pool.Rank(known), strangers[:min(len(strangers), maxStrangers)]...)
 }
 
 func call[Resp any](ctx context.Context, pool *rpc.Pool, addr, method string, req any) (*Resp, error) {

@@ -1,0 +1,62 @@
+package rpc
+
+import (
+	"cmp"
+	"hash/maphash"
+	"maps"
+	"math"
+	"slices"
+	"time"
+)
+
+// avoidTime is how long Avoid has an effect.
+const avoidTime = time.Minute
+
+// Avoid records that the agent at addr has failed. Rank puts it last for a minute, or until a call
+// to it succeeds.
+func (p *Pool) Avoid(addr string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	maps.DeleteFunc(p.failed, func(_ string, at time.Time) bool { return time.Since(at) >= avoidTime })
+	p.failed[addr] = time.Now()
+}
+
+func (p *Pool) stopAvoiding(addr string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	delete(p.failed, addr)
+}
+
+// Rank returns equivalent agents in the order in which to try them. Callers that follow it share one
+// connection, and stay with it until it fails. Different pools choose different agents.
+func (p *Pool) Rank(addrs []string) []string {
+	if len(addrs) < 2 {
+		return addrs
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	now := time.Now()
+	return slices.SortedFunc(slices.Values(addrs), func(a, b string) int {
+		return cmp.Or(
+			cmp.Compare(p.avoidedFor(a, now), p.avoidedFor(b, now)),
+			cmp.Compare(p.preference(b), p.preference(a)),
+			cmp.Compare(maphash.String(p.seed, a), maphash.String(p.seed, b)))
+	})
+}
+
+// avoidedFor returns how much longer an agent is avoided. The caller holds mu.
+func (p *Pool) avoidedFor(addr string, now time.Time) time.Duration {
+	return max(0, p.failed[addr].Add(avoidTime).Sub(now))
+}
+
+// preference is highest for an agent in this process. Next are those with a session, by the number of
+// their streams. The caller holds mu.
+func (p *Pool) preference(addr string) int {
+	if p.local[addr] != nil {
+		return math.MaxInt
+	}
+	if s := p.sessions[addr]; s != nil && s.connected() {
+		return 1 + int(s.streams.Load())
+	}
+	return 0
+}

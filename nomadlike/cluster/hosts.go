@@ -34,8 +34,6 @@ type leases struct {
 	clock func() structs.Time
 	// checked is when ended ran last. No lease ends before graceEnd.
 	checked, graceEnd structs.Time
-	// nextOverdue is the earliest time at which overdue looks at the leases again.
-	nextOverdue structs.Time
 	// ending has the hosts that are being proposed as down.
 	ending map[structs.HostID]bool
 
@@ -49,9 +47,6 @@ type leases struct {
 
 // shortestPause is the time between two checks of the leases from which the server counts as paused.
 const shortestPause = 2 * time.Second
-
-// leaseCheckPeriod is the longest time between two checks of the leases.
-const leaseCheckPeriod = shortestPause / 4
 
 func (l *leases) init(ttl time.Duration) {
 	began := time.Now()
@@ -172,7 +167,6 @@ func (s *Server) watchLeases(ctx context.Context) {
 	beat := time.Duration(s.beatMS()) * time.Millisecond
 	for {
 		pending, wait = s.leases.ended(pending, beat)
-		s.suspectSilent(ctx)
 		if len(pending) > 0 {
 			part := pending[:min(len(pending), hostsPerCommand)] // ended checks the others again
 			if proposeStatus(ctx, asLeader{s}, part) == nil {
@@ -184,7 +178,7 @@ func (s *Server) watchLeases(ctx context.Context) {
 			}
 			wait = 100 * time.Millisecond
 		}
-		t := time.NewTimer(min(wait, leaseCheckPeriod))
+		t := time.NewTimer(min(wait, shortestPause/4))
 		select {
 		case <-t.C:
 		case <-s.leases.wake:

@@ -35,6 +35,7 @@ func (s *Server) leaderDuties() []duty {
 		{"host-leases", s.startLeases},
 		{"heartbeat-reports", s.periodic("heartbeat-reports", time.Second, nil, s.writeBeatReports)},
 		{"host-suspects", s.suspectFailed},
+		{"silent-hosts", s.periodic("silent-hosts", time.Second, nil, s.suspectSilent)},
 		{"lost-hosts", s.periodic("lost-hosts", time.Second, nil, (&lostHosts{s: s}).run)},
 		{"operation-deadlines", s.periodic("operation-deadlines", time.Second, nil, (&deadlines{s: s}).run)},
 		{"raft-members", s.periodic("raft-members", 10*time.Second, s.duties.signal("raft-members"),

@@ -373,7 +373,7 @@ func TestSilentHostIsSuspectBeforeItIsDown(t *testing.T) {
 	other := (&compute{t: t, c: c, id: "other", session: "a"}).register()
 	l.leases.mu.Lock()
 	l.leases.table.Drop(silent.id)
-	l.leases.table.Grant(silent.id, silent.epoch, l.leases.clock().Add(-41*time.Minute))
+	l.leases.table.Grant(silent.id, silent.epoch, l.leases.clock().Add(-55*time.Minute))
 	l.leases.mu.Unlock()
 
 	require.Eventually(t, func() bool {

@@ -14,7 +14,7 @@ const shortestSilence = 10 * time.Second
 // suspectSilent marks the hosts as suspect that have missed their heartbeats. Gossip does not find
 // a host that has lost only its RPC connection, and is slow when a whole rack is lost. The builds of
 // the first host that is down would then go to its neighbors.
-func (s *Server) suspectSilent(ctx context.Context) {
+func (s *Server) suspectSilent(ctx context.Context) error {
 	var changes []instances.HostStatusChange
 	r := s.store.Snapshot()
 	for _, l := range s.leases.overdue() {
@@ -23,19 +23,16 @@ func (s *Server) suspectSilent(ctx context.Context) {
 				Status: instances.HostSuspect, Reason: "its client has missed its heartbeats"})
 		}
 	}
-	if err := proposeStatus(ctx, asLeader{s}, changes); err != nil {
-		s.logger.Debug("cannot mark hosts suspect, retrying", "error", err)
-	}
+	return proposeStatus(ctx, asLeader{s}, changes)
 }
 
-// overdue returns the leases that are halfway to their end. It looks at all leases, so it does that
-// only once in a leaseCheckPeriod. It returns nothing just after a pause of this server: see ended.
+// overdue returns the leases that were overdue when ended ran last. So a pause of this server makes
+// no host suspect, just as it ends no lease.
 func (l *leases) overdue() []lease.Holder {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.checked < max(l.graceEnd, l.nextOverdue) {
+	if l.table == nil || l.checked < l.graceEnd {
 		return nil
 	}
-	l.nextOverdue = l.checked.Add(leaseCheckPeriod)
 	return l.table.Overdue(l.checked, shortestSilence)
 }

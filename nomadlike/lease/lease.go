@@ -97,12 +97,12 @@ func (t *Table) Expire(now structs.Time) []Holder {
 	return out
 }
 
-// Overdue returns the leases that are nearer to their end than to their last renewal, if that
-// was more than patience ago.
-func (t *Table) Overdue(now structs.Time, patience time.Duration) []Holder {
+// Overdue returns the leases for which two thirds of the time from the last renewal to the end have
+// passed, and more than minimum.
+func (t *Table) Overdue(now structs.Time, minimum time.Duration) []Holder {
 	var out []Holder
 	for _, e := range t.heap {
-		if now.Sub(e.renewed) > max(e.ends.Sub(now), patience) {
+		if now.Sub(e.renewed) > max(2*e.ends.Sub(now), minimum) {
 			out = append(out, Holder{e.id, e.epoch})
 		}
 	}

@@ -34,12 +34,12 @@ func TestGrantRenewExpire(t *testing.T) {
 
 func TestLongerLeasesAreOverdueLater(t *testing.T) {
 	t.Parallel()
-	l := New(40)
+	l := New(30)
 	for _, id := range []structs.HostID{"silent", "renewed", "long"} {
 		l.Grant(id, 1, 0)
 	}
 	l.Renew("renewed", 1, 10)
-	l.Extend("long", 160)
+	l.Extend("long", 120)
 	require.Empty(t, l.Overdue(20, 0))
 	require.Empty(t, l.Overdue(21, 30))
 	require.Equal(t, []Holder{{"silent", 1}}, l.Overdue(21, 0))

@@ -83,7 +83,7 @@ type testServers struct {
 	refused atomic.Int64
 }
 
-func newTestServers(t *testing.T) *testServers {
+func newTestServers(t *testing.T, failure structs.Kind) *testServers {
 	s := &testServers{}
 	for range 3 {
 		server, err := rpc.NewServer("127.0.0.1:0", nil, hclog.NewNullLogger())
@@ -93,7 +93,7 @@ func newTestServers(t *testing.T) *testServers {
 		rpc.Handle(server, "Test", rpc.AnyAgent, func(context.Context, *structs.Ack) (*string, error) {
 			if s.broken.Load() == addr {
 				s.refused.Add(1)
-				return nil, structs.Errorf(structs.KindTimeout, "no answer")
+				return nil, structs.Errorf(failure, "broken")
 			}
 			return &addr, nil
 		})
@@ -111,7 +111,7 @@ func (s *testServers) rotated() []string {
 
 func TestClientStaysWithOneServerUntilItFails(t *testing.T) {
 	t.Parallel()
-	servers := newTestServers(t)
+	servers := newTestServers(t, structs.KindTimeout)
 	c := &Client{cfg: Config{Pool: rpc.NewPool(nil), Servers: servers.rotated}}
 	defer c.cfg.Pool.Close()
 	for failures := range 3 {
@@ -127,19 +127,43 @@ func TestClientStaysWithOneServerUntilItFails(t *testing.T) {
 	}
 }
 
+func TestClientLeavesAServerWithInternalErrors(t *testing.T) {
+	t.Parallel()
+	servers := newTestServers(t, structs.KindInternal)
+	c := &Client{cfg: Config{Pool: rpc.NewPool(nil), Servers: servers.rotated}}
+	defer c.cfg.Pool.Close()
+	servers.broken.Store(c.servers()[0])
+	_, err := call[string](t.Context(), c, "Test", &structs.Ack{})
+	require.Error(t, err)
+	_, err = call[string](t.Context(), c, "Test", &structs.Ack{})
+	require.NoError(t, err)
+}
+
+func TestServerThatGossipHasLostIsCalledLast(t *testing.T) {
+	t.Parallel()
+	c := &Client{cfg: Config{Pool: rpc.NewPool(nil), Advertise: "own",
+		Servers:  func() []string { return []string{"lost", "alive", "own"} },
+		Gossiped: func() []string { return []string{"alive"} }}}
+	c.cfg.Pool.Avoid("alive")
+	require.Equal(t, []string{"own", "alive", "lost"}, c.servers())
+}
+
 func TestStreamTriesEachServer(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		servers := &testServers{addrs: []string{"a", "b", "c"}}
-		h := &Host{c: &Client{cfg: Config{Pool: rpc.NewPool(nil), Servers: servers.rotated},
-			logger: hclog.NewNullLogger()}}
+		servers := []string{"a", "b", "c"}
+		h := &Host{c: &Client{logger: hclog.NewNullLogger(), cfg: Config{Pool: rpc.NewPool(nil),
+			Servers: func() []string { return servers }, Gossiped: func() []string { return servers[:1] }}}}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		var tried []string
 		h.follow(ctx, "work", func(addr string) error {
-			tried = append(tried, addr)
+			if tried = append(tried, addr); len(tried) == 1 {
+				return context.Canceled
+			}
 			return rpc.ErrStalled
 		})
-		require.ElementsMatch(t, servers.addrs, tried[:3])
+		require.Equal(t, tried[0], tried[1], "the host has ended the first stream itself")
+		require.ElementsMatch(t, servers, tried[1:4])
 	})
 }

@@ -273,8 +273,30 @@ func (c *Client) Close(leave bool) {
 	wg.Wait()
 }
 
-// servers returns the servers in the order in which to try them.
-func (c *Client) servers() []string { return c.cfg.Pool.Rank(c.cfg.Servers()) }
+// servers returns the servers in the order in which a call tries them. Those that gossip has lost
+// come last. They are not left out, because any agent can forge gossip.
+func (c *Client) servers() []string {
+	ranked := c.cfg.Pool.Rank(c.cfg.Servers())
+	if c.cfg.Gossiped == nil || len(ranked) < 2 {
+		return ranked
+	}
+	var alive, lost []string
+	gossiped := c.cfg.Gossiped()
+	for _, addr := range ranked {
+		if addr == c.cfg.Advertise || slices.Contains(gossiped, addr) {
+			alive = append(alive, addr)
+		} else {
+			lost = append(lost, addr)
+		}
+	}
+	return append(alive, lost...)
+}
+
+// serverFailed reports whether another server might have answered without the error.
+func serverFailed(err error) bool {
+	return transient(err) && !errors.Is(err, context.Canceled) || structs.IsKind(err, structs.KindInternal) ||
+		structs.IsKind(err, structs.KindNotSupported) || structs.IsKind(err, structs.KindForbidden)
+}
 
 // callTimeout limits a call to one server, and the wait for a leader.
 const callTimeout = 20 * time.Second
@@ -306,11 +328,11 @@ func callEach[Resp any](ctx context.Context, c *Client, method string, req any) 
 		actx, cancel := context.WithTimeout(ctx, limit)
 		resp, err = rpc.Call[Resp](actx, c.cfg.Pool, addr, method, req)
 		cancel()
+		if err != nil && serverFailed(err) {
+			c.cfg.Pool.Avoid(addr)
+		}
 		if err == nil || !transient(err) {
 			return resp, false, err
-		}
-		if !errors.Is(ctx.Err(), context.Canceled) {
-			c.cfg.Pool.Avoid(addr)
 		}
 		if stalled = stalled || errors.Is(err, rpc.ErrStalled); ctx.Err() != nil {
 			break

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -510,18 +511,20 @@ func (h *Host) startWatch(parent context.Context, epoch uint64) (stop func()) {
 	return func() { cancel(); wg.Wait() }
 }
 
-// follow keeps a stream open, with one server after the other. what names it in the log.
+// follow keeps a stream open, with one server after the other. what names it in the log. It does
+// not put last the servers that gossip has lost, because it would then never try them.
 func (h *Host) follow(ctx context.Context, what string, stream func(addr string) error) {
 	var down outage
 	for ctx.Err() == nil {
-		servers, began := h.c.servers(), time.Now()
+		servers, began := h.c.cfg.Pool.Rank(h.c.cfg.Servers()), time.Now()
 		if len(servers) > 0 {
 			err := stream(servers[0])
 			if structs.IsKind(err, structs.KindConflict) {
 				h.reregister()
+			} else if ctx.Err() == nil && !errors.Is(err, context.Canceled) {
+				h.c.cfg.Pool.Avoid(servers[0])
 			}
 			if ctx.Err() == nil {
-				h.c.cfg.Pool.Avoid(servers[0])
 				h.c.logger.Debug("stream of "+what+" ended, reconnecting", "host", h.cfg.Name, "error", err)
 			}
 		}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -101,7 +100,7 @@ func (c *Client) announceFetched(ctx context.Context) {
 type ImageFetcher struct {
 	Pool    *rpc.Pool
 	Servers func() []string // returns the RPC addresses of the servers that are alive
-	Self    string          // RPC address of this agent; if it is also a server, that one is used first
+	Self    string          // RPC address of this agent
 
 	hostsTimeout time.Duration // 0 means defaultHostsTimeout; longer in tests on busy machines
 }
@@ -113,7 +112,7 @@ func (f *ImageFetcher) Fetch(ctx context.Context, req imagecache.FetchRequest) (
 	r := &search{f: f, req: req, tried: append([]string{f.Self}, req.Avoid...), without: slices.Clone(req.Avoid)}
 	err := error(structs.Errorf(structs.KindUnavailable, "no server is known to fetch images from"))
 	busy := false
-	for _, addr := range f.servers() {
+	for _, addr := range f.Pool.Rank(f.Servers()) {
 		s, serr := r.from(ctx, addr)
 		if serr == nil {
 			return s, nil
@@ -124,17 +123,6 @@ func (f *ImageFetcher) Fetch(ctx context.Context, req imagecache.FetchRequest) (
 		return nil, imagecache.ErrBusy
 	}
 	return nil, err
-}
-
-// servers returns the servers in random order, so that hosts that start at the same time do not all
-// use the same one. The server in this agent comes first.
-func (f *ImageFetcher) servers() []string {
-	out := slices.Clone(f.Servers())
-	rand.Shuffle(len(out), func(i, j int) { out[i], out[j] = out[j], out[i] })
-	if i := slices.Index(out, f.Self); i > 0 {
-		out[0], out[i] = out[i], out[0]
-	}
-	return out
 }
 
 // search is one attempt to find a source for an image.

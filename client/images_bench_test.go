@@ -128,7 +128,7 @@ func newBenchHost(b *testing.B, i int, servers []string, lines *uplinks, peers b
 	fetch := f.Fetch
 	if !peers {
 		fetch = func(ctx context.Context, req imagecache.FetchRequest) (*imagecache.Stream, error) {
-			r, size, err := distribution.OpenBlob(ctx, h.pool, f.servers()[0], blobstream.BlobRequest{
+			r, size, err := distribution.OpenBlob(ctx, h.pool, f.Pool.Rank(f.Servers())[0], blobstream.BlobRequest{
 				SHA512: req.SHA512, Offset: req.Offset})
 			return &imagecache.Stream{ReadCloser: r, Size: size}, err
 		}

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"net/netip"
 	"slices"
@@ -90,7 +91,7 @@ func (h *Host) watchNetworks(ctx context.Context, addr string, epoch uint64) err
 	for apply := h.cfg.Network.Resume; ; apply = h.cfg.Network.Apply {
 		var change networks.HostViewChange
 		if err := st.Recv(&change); err != nil {
-			return err
+			return cmp.Or(ctx.Err(), err) // a cancellation is no failure of the server
 		}
 		view = view.Apply(&change)
 		if err := apply(view); err != nil && ctx.Err() == nil {

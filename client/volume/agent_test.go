@@ -185,7 +185,7 @@ func TestMissingCopyIsReported(t *testing.T) {
 	})
 }
 
-// following is a scripted store that also records the layouts that it is told to follow.
+// following is a scripted store that also records the calls of Follow.
 type following struct {
 	Replicator
 	script *scripted

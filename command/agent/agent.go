@@ -357,7 +357,7 @@ func (a *agent) lonely() bool {
 	return true
 }
 
-// servers returns the RPC addresses of the servers, this agent's own first.
+// servers returns the RPC addresses of the servers, including this agent's own.
 func (a *agent) servers() []string {
 	var out []string
 	if a.server != nil {

@@ -50,11 +50,10 @@ type session struct {
 
 	users   atomic.Int32 // running calls and streams; it grows only under Pool.mu
 	streams atomic.Int32 // those of them that are open streams
-	used    bool         // since the last look of closeIfIdle; guarded by Pool.mu
+	used    bool         // since the last check of closeIfIdle; guarded by Pool.mu
 }
 
-// defaultIdleTime is the time without calls after which a session may be closed. It is closed within
-// twice that time.
+// defaultIdleTime is the interval of closeIfIdle.
 const defaultIdleTime = time.Minute
 
 func (s *session) connecting() bool {
@@ -208,7 +207,8 @@ func (p *Pool) connect(addr string, s *session) {
 	time.AfterFunc(p.idleTime, func() { p.closeIfIdle(addr, s) })
 }
 
-// closeIfIdle closes a session that nobody has used since the last look, or looks again later.
+// closeIfIdle closes a session on which no call is running, and none has begun since the last
+// check. Otherwise it checks again later.
 func (p *Pool) closeIfIdle(addr string, s *session) {
 	p.mu.Lock()
 	idle := !s.used && s.users.Load() == 0

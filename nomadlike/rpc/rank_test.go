@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"context"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -64,13 +65,17 @@ func TestAgentThatAnswersIsNoLongerAvoided(t *testing.T) {
 
 func TestOnlyUnusedSessionsAreClosed(t *testing.T) {
 	t.Parallel()
-	p, unused := newPeer(t, false, nil), newPeer(t, false, nil)
+	p, slow, unused := newPeer(t, false, nil), newPeer(t, false, nil), newPeer(t, false, nil)
 	p.pool.idleTime = time.Millisecond
 	awaitClosed := func(s *Server) {
 		require.Eventually(t, func() bool { return s.sessions.Load() == 0 }, testwait.Timeout, time.Millisecond)
 	}
 	st, err := p.pool.OpenStream(t.Context(), p.addr(), "Sum")
 	require.NoError(t, err)
+	waiting, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	go func() { _, _ = Call[echo](waiting, p.pool, slow.addr(), "Wait", &echo{}) }()
+	<-slow.entered
 	for range 20 {
 		_, err := Call[echo](t.Context(), p.pool, unused.addr(), "Echo", &echo{})
 		require.NoError(t, err)
@@ -80,4 +85,7 @@ func TestOnlyUnusedSessionsAreClosed(t *testing.T) {
 	require.NoError(t, st.Recv(&echo{}))
 	st.Close()
 	awaitClosed(p.s)
+	require.Zero(t, slow.canceled.Load())
+	cancel()
+	awaitClosed(slow.s)
 }

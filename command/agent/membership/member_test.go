@@ -11,7 +11,7 @@ import (
 
 func TestForgedGossipAddsAndHidesNoServer(t *testing.T) {
 	t.Parallel()
-	for gossiped, want := range map[string]string{"a b c": "a b c", "a b forged": "a b", "forged": "b a c", "": "b a c",
+	for gossiped, want := range map[string]string{"a b c": "a b c", "a b forged": "a b", "forged": "a b c", "": "a b c",
 		"c": "c b"} {
 		require.Equal(t, strings.Fields(want), selectServers([]string{"a", "b", "c"}, "b", strings.Fields(gossiped)))
 	}

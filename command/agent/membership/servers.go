@@ -24,7 +24,7 @@ func selectServers(known []string, answered string, gossiped []string) []string 
 	}
 	alive := slices.DeleteFunc(slices.Clone(known), func(a string) bool { return !slices.Contains(gossiped, a) })
 	if len(alive) == 0 {
-		return toFront(known, answered)
+		return known
 	}
 	if answered != "" && !slices.Contains(alive, answered) {
 		alive = append(alive, answered)
@@ -87,12 +87,5 @@ func (d Dir) RunningServer(ctx context.Context, pool *rpc.Pool) (string, error) 
 
 func shuffled(addrs []string) []string {
 	rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
-	return addrs
-}
-
-func toFront(addrs []string, first string) []string {
-	if i := slices.Index(addrs, first); i > 0 {
-		addrs[0], addrs[i] = addrs[i], addrs[0]
-	}
 	return addrs
 }

@@ -187,6 +187,7 @@ func (c *Client) Start() {
 	}
 	c.cfg.Pool.SetPatience(c.patience)
 	c.goRun(c.ctx, c.heartbeats)
+	c.goRun(c.ctx, c.rebalanceLoop)
 	if c.cfg.OpenImage != nil {
 		c.goRun(c.ctx, c.announceFetched)
 	}
@@ -271,31 +272,6 @@ func (c *Client) Close(leave bool) {
 		wg.Go(func() { h.close(ctx, leave) })
 	}
 	wg.Wait()
-}
-
-// servers returns the servers in the order in which a call tries them. Those that gossip has lost
-// come last. They are not left out, because any agent can forge gossip.
-func (c *Client) servers() []string {
-	ranked := c.cfg.Pool.Rank(c.cfg.Servers())
-	if c.cfg.Gossiped == nil || len(ranked) < 2 {
-		return ranked
-	}
-	var alive, lost []string
-	gossiped := c.cfg.Gossiped()
-	for _, addr := range ranked {
-		if addr == c.cfg.Advertise || slices.Contains(gossiped, addr) {
-			alive = append(alive, addr)
-		} else {
-			lost = append(lost, addr)
-		}
-	}
-	return append(alive, lost...)
-}
-
-// serverFailed reports whether another server might have answered without the error.
-func serverFailed(err error) bool {
-	return transient(err) && !errors.Is(err, context.Canceled) || structs.IsKind(err, structs.KindInternal) ||
-		structs.IsKind(err, structs.KindNotSupported) || structs.IsKind(err, structs.KindForbidden)
 }
 
 // callTimeout limits a call to one server, and the wait for a leader.

@@ -44,6 +44,8 @@ type world struct {
 	wire  *wire
 	front *front
 
+	second *wire // if set, clients take it for a second server
+
 	sameHost bool // allow resizes on the same host
 	far      farStore
 
@@ -289,6 +291,13 @@ func (l *log) count(s string) int {
 // agent starts a client with the given nodes and waits until they are registered.
 func (w *world) agent(nodes ...*node) *agent { return w.agentOver(w.wire, nodes...) }
 
+func (w *world) serversOver(x *wire) []string {
+	if w.second != nil {
+		return []string{x.addr, w.second.addr}
+	}
+	return []string{x.addr}
+}
+
 func (w *world) agentOver(over *wire, nodes ...*node) *agent {
 	a := w.newAgent(over, nodes...)
 	a.c.Start()
@@ -310,7 +319,7 @@ func (w *world) newAgent(over *wire, nodes ...*node) *agent {
 	a.rpc, err = rpc.NewServer("127.0.0.1:0", nil, logger)
 	require.NoError(t, err)
 	a.pool = rpc.NewPool(nil)
-	a.c = New(Config{RPC: a.rpc, Pool: a.pool, Servers: func() []string { return []string{over.addr} },
+	a.c = New(Config{RPC: a.rpc, Pool: a.pool, Servers: func() []string { return w.serversOver(over) },
 		Advertise: a.rpc.Addr().String(), Version: "test",
 		Images: noImages{}, Scratch: nodes[0].scratch(), ConfigDrives: nodes[0].drives(), SecretKey: secretKey,
 		Logger: logger}, nomadlike.NewUUID())

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -33,6 +32,9 @@ type Host struct {
 	restoring atomic.Bool // missing base images are being fetched
 	bootNoted atomic.Bool
 	orphans   sync.Map // ids of the orphans that were logged
+
+	followed sync.Map    // the server of each stream, by its name in follow
+	reopen   atomic.Bool // run must open the streams again
 
 	kick    chan struct{} // wakes run
 	compare chan struct{} // wakes reconcileLoop
@@ -273,7 +275,8 @@ func (h *Host) run(ctx context.Context) {
 		if err := h.catchUp(ctx); err != nil {
 			return err
 		}
-		if epoch, term := h.currentEpoch(), h.lease.currentTerm(); epoch != watched || term != watchedTerm {
+		epoch, term := h.currentEpoch(), h.lease.currentTerm()
+		if h.reopen.Swap(false) || epoch != watched || term != watchedTerm {
 			if stopWatch != nil {
 				stopWatch()
 			}
@@ -509,32 +512,6 @@ func (h *Host) startWatch(parent context.Context, epoch uint64) (stop func()) {
 		wg.Go(func() { h.serveVolumes(ctx, epoch) })
 	}
 	return func() { cancel(); wg.Wait() }
-}
-
-// follow keeps a stream open, with one server after the other. what names it in the log. It does
-// not put last the servers that gossip has lost, because it would then never try them.
-func (h *Host) follow(ctx context.Context, what string, stream func(addr string) error) {
-	var down outage
-	for ctx.Err() == nil {
-		servers, began := h.c.cfg.Pool.Rank(h.c.cfg.Servers()), time.Now()
-		if len(servers) > 0 {
-			err := stream(servers[0])
-			if structs.IsKind(err, structs.KindConflict) {
-				h.reregister()
-			} else if ctx.Err() == nil && !errors.Is(err, context.Canceled) {
-				h.c.cfg.Pool.Avoid(servers[0])
-			}
-			if ctx.Err() == nil {
-				h.c.logger.Debug("stream of "+what+" ended, reconnecting", "host", h.cfg.Name, "error", err)
-			}
-		}
-		if time.Since(began) > longestOutagePause { // the stream has worked, or the attempt was pause enough
-			down = outage{}
-		}
-		if !sleep(ctx, down.pause(100*time.Millisecond)) {
-			return
-		}
-	}
 }
 
 // watch receives work from the server at addr until the stream ends.

@@ -40,8 +40,24 @@ func (p *Pool) Rank(addrs []string) []string {
 		return cmp.Or(
 			cmp.Compare(p.avoidedFor(a, now), p.avoidedFor(b, now)),
 			cmp.Compare(p.preference(b), p.preference(a)),
-			cmp.Compare(maphash.String(p.seed, a), maphash.String(p.seed, b)))
+			p.compareAtRandom(a, b))
 	})
+}
+
+// FirstChoice returns the agent that Rank would put first without failures and sessions. addrs must
+// not be empty.
+func (p *Pool) FirstChoice(addrs []string) string {
+	for _, addr := range addrs {
+		if p.localServer(addr) != nil {
+			return addr
+		}
+	}
+	return slices.MinFunc(addrs, p.compareAtRandom)
+}
+
+// compareAtRandom orders addresses in a way that is constant for a pool.
+func (p *Pool) compareAtRandom(a, b string) int {
+	return cmp.Compare(maphash.String(p.seed, a), maphash.String(p.seed, b))
 }
 
 // avoidedFor returns how much longer an agent is avoided. The caller holds mu.

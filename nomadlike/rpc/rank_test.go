@@ -19,6 +19,7 @@ func TestPoolsSpreadOverAgents(t *testing.T) {
 		p := NewPool(nil)
 		order := p.Rank([]string{"a", "b", "c"})
 		require.Equal(t, order, p.Rank([]string{"c", "a", "b"}))
+		require.Equal(t, order[0], p.FirstChoice([]string{"a", "b", "c"}))
 		chosen[order[0]]++
 	}
 	require.InDeltaMapValues(t, map[string]int{"a": 1000, "b": 1000, "c": 1000}, chosen, 250)
@@ -34,6 +35,7 @@ func TestFailedAgentsAreTriedInTurn(t *testing.T) {
 		for _, want := range slices.Concat(order, order[:2]) {
 			require.Equal(t, want, p.Rank(all)[0])
 			p.Avoid(want)
+			require.Equal(t, "b", p.FirstChoice(all))
 			<-time.After(time.Second)
 		}
 		<-time.After(avoidTime)

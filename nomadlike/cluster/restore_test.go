@@ -3,9 +3,11 @@ package cluster
 import (
 	"bytes"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
@@ -77,6 +79,37 @@ func TestHostRegistersAfterRestore(t *testing.T) {
 	require.Greater(t, again.Epoch, second.Epoch)
 	_, err = register("first", first.Epoch)
 	requireKind(t, err, structs.KindConflict, "newer session")
+}
+
+// The restored state does not know the first attempt, so a repetition would start a second guest.
+func TestCreateIsNotRepeatedAfterARestore(t *testing.T) {
+	t.Parallel()
+	o := options{net: newFaultNet(t), memory: true}
+	c := newClusterWith(t, 3, o)
+	l, f := c.leader(), c.follower()
+	ctx, req := testContext(t), createRequest(1)
+	before, err := f.Read(ctx)
+	require.NoError(t, err)
+	var file bytes.Buffer
+	require.NoError(t, before.Persist(&file))
+
+	o.net.set(string(l.id), string(f.id), held)
+	answer := make(chan error, 1)
+	go func() {
+		_, err := commands.InstanceCreate.Propose(ctx, f, req)
+		answer <- err
+	}()
+	require.Eventually(t, func() bool { return instances.GetInstance(l.Stale(), req.Instances[0].ID) != nil },
+		testwait.Timeout, time.Millisecond)
+	_, err = l.Restore(ctx, file.Bytes())
+	require.NoError(t, err)
+	o.net.set(string(l.id), string(f.id), refused) // the answer is lost
+	o.net.set(string(l.id), string(f.id), passing)
+
+	require.Error(t, testwait.Receive(t, answer))
+	r, err := l.Read(ctx)
+	require.NoError(t, err)
+	require.Nil(t, instances.GetInstance(r, req.Instances[0].ID))
 }
 
 func TestInterruptedRestoreIsRemoved(t *testing.T) {

@@ -293,7 +293,13 @@ func (s *Server) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64
 		return 0, nil, err
 	}
 	unknown := false // an earlier attempt may have been applied
+	offset := state.IndexOffset(s.store.Snapshot())
 	for attempt := 0; ; attempt++ {
+		if unknown {
+			if err := s.requireNoRestore(ctx, offset); err != nil {
+				return 0, nil, err
+			}
+		}
 		index, v, err := s.proposeOnce(ctx, typ, body)
 		if err == nil {
 			if authenticates[typ] { // the rest of the request may read it with Stale
@@ -309,11 +315,27 @@ func (s *Server) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64
 			continue
 		}
 		if unknown && structs.IsKind(err, structs.KindNotLeader) {
-			return 0, nil, structs.Errorf(structs.KindUnavailable,
-				"the cluster lost its leader during the change, which may or may not have been made")
+			return 0, nil, errLeaderLost
 		}
 		return 0, nil, s.noLeader(err)
 	}
+}
+
+var errLeaderLost = structs.Errorf(structs.KindUnavailable,
+	"the cluster lost its leader during the change, which may or may not have been made")
+
+// requireNoRestore refuses to repeat a command if the state's IndexOffset is no longer offset. A
+// restored state would not recognize the repetition, and hosts may have acted on the first attempt.
+func (s *Server) requireNoRestore(ctx context.Context, offset uint64) error {
+	r, err := s.Read(ctx)
+	if err != nil {
+		return errLeaderLost
+	}
+	if state.IndexOffset(r) != offset {
+		return structs.Errorf(structs.KindUnavailable,
+			"the cluster's state was restored during the change, which may or may not have been made")
+	}
+	return nil
 }
 
 // resultUnknown reports whether the command may have been applied, or may still be, despite the

@@ -174,12 +174,15 @@ func (c *Client) Reserve(r instances.Resources) {
 	}
 }
 
+func (c *Client) allHosts() []*Host {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Collect(maps.Values(c.hosts))
+}
+
 // Start starts the heartbeats and the loops of all hosts.
 func (c *Client) Start() {
-	c.mu.Lock()
-	hosts := slices.Collect(maps.Values(c.hosts))
-	c.mu.Unlock()
-	for _, h := range hosts {
+	for _, h := range c.allHosts() {
 		c.goRun(h.ctx, h.run)
 		c.goRun(h.ctx, h.reconcileLoop)
 		c.goRun(h.ctx, h.reportLoop)
@@ -227,9 +230,7 @@ func (c *Client) pruneLoop(ctx context.Context) {
 // guests that the cluster does not know. It returns nil before the first reconciliation of all
 // hosts.
 func (c *Client) imagesInUse(ctx context.Context) (map[string]bool, error) {
-	c.mu.Lock()
-	hosts := slices.Collect(maps.Values(c.hosts))
-	c.mu.Unlock()
+	hosts := c.allHosts()
 	inUse := map[string]bool{}
 	for _, h := range hosts {
 		h.mu.Lock()
@@ -262,9 +263,7 @@ const leaveTimeout = 2 * time.Second
 func (c *Client) Close(leave bool) {
 	c.cancel()
 	c.wg.Wait()
-	c.mu.Lock()
-	hosts := slices.Collect(maps.Values(c.hosts))
-	c.mu.Unlock()
+	hosts := c.allHosts()
 	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 	defer cancel()
 	var wg sync.WaitGroup

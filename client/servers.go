@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"maps"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -56,10 +55,7 @@ func (c *Client) rebalance(ctx context.Context) {
 		return
 	}
 	first := c.cfg.Pool.FirstChoice(servers)
-	c.mu.Lock()
-	hosts := slices.Collect(maps.Values(c.hosts))
-	c.mu.Unlock()
-	hosts = slices.DeleteFunc(hosts, func(h *Host) bool { return h.followsOnly(first) })
+	hosts := slices.DeleteFunc(c.allHosts(), func(h *Host) bool { return h.followsOnly(first) })
 	if len(hosts) == 0 || !c.reachesLeader(ctx, first) {
 		return
 	}
@@ -78,7 +74,8 @@ func (c *Client) rebalance(ctx context.Context) {
 // probeTimeout is short, so that hosts do not move to a server that is overloaded.
 const probeTimeout = 2 * time.Second
 
-// reachesLeader sends a heartbeat for no host through a server.
+// reachesLeader reports whether a server passes an empty heartbeat to the leader. If not, the pool
+// avoids that server.
 func (c *Client) reachesLeader(ctx context.Context, addr string) bool {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -100,8 +97,8 @@ func (h *Host) followsOnly(server string) bool {
 	return true
 }
 
-// follow keeps a stream open, with one server after the other. what names it in the log. It does
-// not put last the servers that gossip has lost, because it would then never try them.
+// follow keeps a stream open, with one server after the other. what names it in the log. Each
+// attempt takes the first server only, so with Client.servers forged gossip could exclude one.
 func (h *Host) follow(ctx context.Context, what string, stream func(addr string) error) {
 	defer h.followed.Delete(what)
 	var down outage

@@ -15,7 +15,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// testServers answer the method "Test" with their address, unless they are the one that is broken.
+// testServers are three servers whose method "Test" returns their address. The broken one fails.
 type testServers struct {
 	addrs   []string
 	broken  atomic.Value // an address

@@ -199,7 +199,7 @@ func (s following) Delete(ctx context.Context, l *volumes.Layout) error {
 
 func (following) Close() {}
 
-// A new stream repeats a deletion whose report was lost. That must not make the store keep the volume.
+// If the report of a deletion is lost, the server sends the job again. The volume must stay deleted.
 func TestDeletedVolumeIsNotFollowedAgain(t *testing.T) {
 	withAgent(t, func(t *testing.T, a *Agent, s *scripted) {
 		a.AddStore("local", following{script: s}, 1)

@@ -97,8 +97,8 @@ func (t *Table) Expire(now structs.Time) []Holder {
 	return out
 }
 
-// Overdue returns the leases for which two thirds of the time from the last renewal to the end have
-// passed, and more than minimum.
+// Overdue returns the leases that are in the last third of their duration. It leaves out those that
+// were renewed within minimum.
 func (t *Table) Overdue(now structs.Time, minimum time.Duration) []Holder {
 	var out []Holder
 	for _, e := range t.heap {

@@ -29,7 +29,7 @@ type Pool struct {
 	mu       sync.Mutex
 	sessions map[string]*session
 	local    map[string]*Server   // servers in this process, by address
-	failed   map[string]time.Time // of the last Avoid, by address
+	avoided  map[string]time.Time // of the last Avoid, by address
 	closed   bool
 	dialer   Dialer
 	anyAgent bool  // accept the certificate of any agent, not only of servers
@@ -72,7 +72,7 @@ func (s *session) release() { s.users.Add(-1) }
 // NewPool returns a pool that uses tlsConfig, or plain TCP if it is nil.
 func NewPool(tlsConfig *TLS) *Pool {
 	return &Pool{tls: tlsConfig, sessions: map[string]*session{}, local: map[string]*Server{}, dialer: dialTCP,
-		failed: map[string]time.Time{}, idleTime: defaultIdleTime, seed: maphash.MakeSeed()}
+		avoided: map[string]time.Time{}, idleTime: defaultIdleTime, seed: maphash.MakeSeed()}
 }
 
 func dialTCP(ctx context.Context, addr string) (net.Conn, error) {
@@ -123,12 +123,8 @@ func (p *Pool) Close() {
 		p.clients.Close()
 	}
 	for _, s := range p.sessions {
-		select {
-		case <-s.ready:
-			if s.conn != nil {
-				_ = s.conn.Close()
-			}
-		default:
+		if !s.connecting() && s.conn != nil {
+			_ = s.conn.Close()
 		}
 	}
 }

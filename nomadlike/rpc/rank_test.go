@@ -55,7 +55,7 @@ func TestRankPrefersSessionsAndStreams(t *testing.T) {
 	require.Equal(t, []string{all[2], all[1], all[0]}, p.pool.Rank(all))
 }
 
-// After an outage, all hosts would otherwise move to a server that they have not tried.
+// A host must stay with a server that has recovered, even if another one has never failed.
 func TestAgentThatAnswersIsNoLongerAvoided(t *testing.T) {
 	t.Parallel()
 	p := newPeer(t, false, nil)

@@ -387,7 +387,7 @@ func TestKeeper(t *testing.T) {
 	w.ask(200, w.DemoToken(), http.MethodGet, "/v2/images/"+unused, "", "")
 }
 
-// A create looks up its image before it writes the instance that refers to it.
+// The keeper must not remove an image between its lookup and the creation of the instance.
 func TestKeeperSparesAnImageThatIsAboutToBeUsed(t *testing.T) {
 	t.Parallel()
 	for _, keeperReadsFirst := range []bool{false, true} {

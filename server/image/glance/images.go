@@ -91,7 +91,7 @@ func (c *Images) Use(ctx context.Context, caller policy.Caller, id string) (*ima
 }
 
 // recentIndex returns a log index after which all writes are younger than half the retention time.
-// The Keeper could remove an older record before the instance that needs it is written.
+// Use writes older records again, so that the Keeper does not remove them during a create.
 func (c *Images) recentIndex(current uint64) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()

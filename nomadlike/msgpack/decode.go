@@ -5,6 +5,7 @@ import (
 	"hash/maphash"
 	"math"
 	"reflect"
+	"slices"
 	"unsafe"
 )
 
@@ -174,21 +175,63 @@ func (d *Decoder) entries(l *layout, p unsafe.Pointer, depth int) {
 	}
 }
 
-// fields decodes a struct whose fields are all known, and come in their order.
+// fields decodes a struct whose fields come in their order. Unknown ones may lie between them.
 func (d *Decoder) fields(l *layout, p unsafe.Pointer, depth int) {
-	n := d.length(&mapCodes)
-	for i := 0; i < len(l.fields) && n > 0; i++ {
-		f := &l.fields[i]
-		if !d.skip(f.key) {
+	next := 0
+	for n := d.length(&mapCodes); n > 0 && !d.failed; n-- {
+		i := next
+		for i < len(l.fields) && !d.skip(l.fields[i].key) {
+			i++
+		}
+		if i == len(l.fields) {
+			d.skipUnknownField(l, depth)
 			continue
 		}
-		if n--; f.form == byLibrary || f.form == asStruct || !d.skip(f.zero) {
+		next = i + 1
+		if f := &l.fields[i]; f.form == byLibrary || f.form == asStruct || !d.skip(f.zero) {
 			d.field(f, p, depth)
 		}
 	}
-	if n > 0 {
+}
+
+// skipUnknownField consumes a name and its value. It fails if l has the field, or if the name is odd.
+func (d *Decoder) skipUnknownField(l *layout, depth int) {
+	name := d.take(d.length(&stringCodes))
+	if len(name) == 0 || slices.Min(name) <= ' ' || slices.Max(name) > '~' ||
+		slices.ContainsFunc(l.fields, func(f field) bool { return f.name() == string(name) }) {
 		d.fail()
 	}
+	d.skipValues(1, depth)
+}
+
+// skipValues consumes n values. Unlike Len, it fails at anything that go-msgpack might refuse.
+func (d *Decoder) skipValues(n, depth int) {
+	in := d.in // a write to d.in is slow during garbage collection
+	for ; n > 0; n-- {
+		if len(in) == 0 || depth > maxDepth {
+			d.fail()
+			return
+		}
+		h := &heads[in[0]]
+		start := min(1+int(h.width), len(in))
+		length := int(h.length) + int(number(in[1:start]))
+		switch {
+		case !h.valid, h.kind == &extCodes, in[0] >= codeFixExt1 && in[0] <= codeFixExt16,
+			1+int(h.width)+length > len(in):
+			d.fail()
+			return
+		case h.kind == &mapCodes:
+			length *= 2
+			fallthrough
+		case h.kind == &listCodes:
+			d.in = in[start:]
+			d.skipValues(length, depth+1)
+			in = d.in
+		default:
+			in = in[start+length:]
+		}
+	}
+	d.in = in
 }
 
 // skip consumes the given bytes, if they come next.

@@ -2,8 +2,8 @@ package msgpack
 
 import (
 	"cmp"
-	"encoding"
 	"math"
+	"net/netip"
 	"reflect"
 	"slices"
 	"strings"
@@ -65,12 +65,24 @@ func (e *encoder) value(l *layout, p unsafe.Pointer) {
 	case asStruct:
 		e.fields(l, p)
 	case asAddress:
-		b, _ := l.at(p).Addr().Interface().(encoding.BinaryMarshaler).MarshalBinary() // it cannot fail
-		e.bytes(b)
+		e.address(l, p)
+	case asRaw:
+		e.out = append(e.out, *(*Raw)(p)...)
 	default:
 		out, err := libraryEncode(l.at(p).Interface())
 		e.out, e.err = append(e.out, out...), cmp.Or(e.err, err)
 	}
+}
+
+// address writes a netip.Addr or a netip.Prefix. Their methods cannot fail.
+func (e *encoder) address(l *layout, p unsafe.Pointer) {
+	b := make([]byte, 0, 32)
+	if l.size == unsafe.Sizeof(netip.Addr{}) {
+		b, _ = (*netip.Addr)(p).AppendBinary(b)
+	} else {
+		b, _ = (*netip.Prefix)(p).AppendBinary(b)
+	}
+	e.bytes(b)
 }
 
 func (e *encoder) bytes(b []byte) {

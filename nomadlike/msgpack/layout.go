@@ -26,6 +26,7 @@ const (
 	asMap
 	asStruct
 	asAddress // netip.Addr and netip.Prefix
+	asRaw
 )
 
 // layout has what encoding and decoding need to know of a type. They reach values through unsafe
@@ -162,6 +163,9 @@ func formOf(t reflect.Type) form {
 	if t == reflect.TypeFor[netip.Addr]() || t == reflect.TypeFor[netip.Prefix]() {
 		return asAddress
 	}
+	if t == reflect.TypeFor[Raw]() {
+		return asRaw
+	}
 	for _, custom := range []string{"MarshalBinary", "CodecEncodeSelf", "CodecMissingFields", "MapBySlice"} {
 		if hasMethod(t, custom) {
 			return byLibrary
@@ -200,6 +204,7 @@ func hasMethod(t reflect.Type, name string) bool {
 // fieldsOf returns the fields of a struct that lies at an offset. It returns false for a struct that
 // needs the rarer rules of go-msgpack.
 func fieldsOf(t reflect.Type, offset uintptr, begun map[reflect.Type]*layout) (all []field, ok bool) {
+	var embedded []field
 	for f := range t.Fields() {
 		tag, at := cmp.Or(f.Tag.Get("codec"), f.Tag.Get("json")), offset+f.Offset
 		words := strings.Split(tag, ",")
@@ -209,7 +214,7 @@ func fieldsOf(t reflect.Type, offset uintptr, begun map[reflect.Type]*layout) (a
 		case tag == "-":
 		case f.Anonymous && words[0] == "":
 			inner, ok := fieldsOf(f.Type, at, begun)
-			if all = append(all, inner...); !ok {
+			if embedded = append(embedded, inner...); !ok {
 				return nil, false
 			}
 		case f.IsExported():
@@ -220,6 +225,9 @@ func fieldsOf(t reflect.Type, offset uintptr, begun map[reflect.Type]*layout) (a
 				hasIsZero: f.Type.Kind() == reflect.Struct && hasMethod(f.Type, "IsZero")})
 		}
 	}
+	all = append(all, slices.DeleteFunc(embedded, func(e field) bool { // own fields hide them
+		return slices.ContainsFunc(all, func(own field) bool { return own.key == e.key })
+	})...)
 	slices.SortFunc(all, func(a, b field) int { return strings.Compare(a.name(), b.name()) })
 	unique := slices.CompactFunc(slices.Clone(all), func(a, b field) bool { return a.key == b.key })
 	return all, len(unique) == len(all) && len(all) <= maxFields

@@ -14,9 +14,14 @@ import (
 	"github.com/hashicorp/go-msgpack/v2/codec"
 )
 
+// Raw is a value that is encoded already. Encode copies it into its result, so a part that many
+// messages have needs to be encoded only once. It is not for the state.
+type Raw = codec.Raw
+
 var handle = func() *codec.MsgpackHandle {
 	h := &codec.MsgpackHandle{}
 	h.Canonical = true
+	h.Raw = true
 	h.RawToString = true
 	h.WriteExt = true
 	return h

@@ -190,6 +190,39 @@ func TestAgreesWithLibrary(t *testing.T) {
 	}
 }
 
+// A program that lacks fields reads the messages of a newer one without go-msgpack, which is slow.
+func TestUnknownFields(t *testing.T) {
+	t.Parallel()
+	type older struct {
+		Networks []struct {
+			MTU   int                 `codec:"mtu"`
+			Ports []networks.HostPort `codec:"p"`
+		} `codec:"n"`
+	}
+	rng, d := rand.New(rand.NewPCG(1, 1)), msgpack.NewDecoder(64)
+	for range 2000 {
+		data, err := msgpack.Encode(random(rng, reflect.TypeFor[networks.HostView]()))
+		require.NoError(t, err)
+		requireSameDecoding(t, d, reflect.TypeFor[older](), data)
+		require.False(t, d.Failed())
+		data[rng.IntN(len(data))] = byte(rng.IntN(256))
+		requireSameDecoding(t, d, reflect.TypeFor[older](), data)
+	}
+}
+
+func TestRawIsCopied(t *testing.T) {
+	t.Parallel()
+	part, err := msgpack.Encode(inner{Deep: 7})
+	require.NoError(t, err)
+	want, err := msgpack.Encode([]inner{{Deep: 7}, {Deep: 7}})
+	require.NoError(t, err)
+	for _, encode := range []func(any) ([]byte, error){msgpack.Encode, msgpack.LibraryEncode} {
+		got, err := encode([]msgpack.Raw{part, part})
+		require.NoError(t, err)
+		require.Equal(t, want, got)
+	}
+}
+
 func FuzzDecode(f *testing.F) {
 	rng, of := rand.New(rand.NewPCG(1, 1)), reflect.TypeFor[odd]()
 	for range 10 {

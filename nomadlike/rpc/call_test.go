@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"io"
 	"net"
@@ -88,5 +89,29 @@ func TestAnswerInPieces(t *testing.T) {
 	go func() { _, _ = io.Copy(io.Discard, there) }()
 	_, err = io.WriteString(&replyWriter{p.s, &handler{}, &output{}, countedConn{here, &writes}}, text)
 	require.NoError(t, err)
-	require.EqualValues(t, 7, writes.Load())
+	require.EqualValues(t, 7, writes.Swap(0))
+
+	p.s.sessions.Store(manySessions)
+	_, err = io.WriteString(&replyWriter{p.s, &handler{}, &output{}, countedConn{here, &writes}}, text)
+	require.NoError(t, err)
+	require.EqualValues(t, 2, writes.Load(), "fewer sessions get larger pieces")
+}
+
+// sizedEcho has the encoding of an echo.
+type sizedEcho echo
+
+func (e *sizedEcho) Size() int { return len(e.Text) }
+
+func TestStreamConvertsBetweenTypes(t *testing.T) {
+	t.Parallel()
+	for _, size := range []int{1, 4 * smallBuffer, 2 * smallBuffer, 2} {
+		sent := &sizedEcho{Text: strings.Repeat("x", size)}
+		var local, remote echo
+		var wire bytes.Buffer
+		require.NoError(t, assign(&local, sent))
+		require.NoError(t, writeFrames(&wire, sent))
+		require.NoError(t, fromServer.readFrame(newReader(&wire), &remote))
+		require.Equal(t, echo(*sent), local)
+		require.Equal(t, local, remote)
+	}
 }

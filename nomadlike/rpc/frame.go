@@ -13,8 +13,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/msgpack"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -30,6 +32,8 @@ const (
 	maxFrame = 64 << 20
 	// firstPart is how much of a frame the reader allocates before the bytes have arrived.
 	firstPart = 64 << 10
+	// smallBuffer is the size up to which a buffer for writing serves any frame.
+	smallBuffer = 64 << 10
 )
 
 // callHeader is the first frame of a call.
@@ -72,35 +76,49 @@ func (h replyHeader) err() error {
 	return &structs.Error{Kind: h.Kind, Message: h.Message, Changed: h.Changed}
 }
 
-// writeFrame writes the encoded v with its length before it. The caller flushes w.
-func writeFrame(w *bufio.Writer, v any) error {
-	b, err := structs.Encode(v)
-	if err != nil {
-		return err
-	}
-	var n [binary.MaxVarintLen64]byte
-	if _, err := w.Write(n[:binary.PutUvarint(n[:], uint64(len(b)))]); err != nil {
-		return err
-	}
-	_, err = w.Write(b)
-	return err
+// appendFrame appends the encoded v with its length before it.
+func appendFrame(b []byte, v any) ([]byte, error) {
+	start := len(b)
+	b, err := msgpack.Append(b, v)
+	length := binary.AppendUvarint(make([]byte, 0, binary.MaxVarintLen64), uint64(len(b)-start))
+	return slices.Insert(b, start, length...), err
 }
 
-var writers = sync.Pool{New: func() any { return bufio.NewWriter(nil) }}
+// sized is a value that may be large, and can estimate the length of its encoding.
+type sized interface{ Size() int }
 
-// writeFrames writes small frames with one call of to.Write. It borrows the buffer, because a server
-// has several idle streams for each host.
-func writeFrames(to io.Writer, values ...any) error {
-	w := writers.Get().(*bufio.Writer)
-	defer writers.Put(w)
-	w.Reset(to)
-	defer w.Reset(nil)
+// Large frames have buffers of their own, so that a small frame that waits for its reader holds little.
+var smallBuffers, largeBuffers = sync.Pool{New: newBuffer}, sync.Pool{New: newBuffer}
+
+func newBuffer() any { return new([]byte) }
+
+func buffersFor(size int) *sync.Pool {
+	if size > smallBuffer {
+		return &largeBuffers
+	}
+	return &smallBuffers
+}
+
+// writeFrames writes frames with one call of to.Write. It borrows the buffer, because a server has
+// several idle streams for each host.
+func writeFrames(to io.Writer, values ...any) (err error) {
+	size := 0
+	if last, ok := values[len(values)-1].(sized); ok {
+		size = last.Size()
+	}
+	buffer := buffersFor(size).Get().(*[]byte)
+	b := slices.Grow((*buffer)[:0], size)
 	for _, v := range values {
-		if err := writeFrame(w, v); err != nil {
+		if b, err = appendFrame(b, v); err != nil {
 			return err
 		}
 	}
-	return w.Flush()
+	// Only a value that tells its size can borrow a large buffer again.
+	if _, err = to.Write(b); err == nil && cap(b) <= max(smallBuffer, 2*size) {
+		*buffer = b
+		buffersFor(cap(b)).Put(buffer)
+	}
+	return err
 }
 
 // newReader returns a reader for the frames of a stream. Its buffer is small, because yamux has one.

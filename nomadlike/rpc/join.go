@@ -43,8 +43,8 @@ func (s *Server) serveJoin(conn net.Conn) {
 		s.logRefusal(conn, "join refused", "error", err)
 	}
 	w := bufio.NewWriter(conn)
-	if writeFrame(w, replyOf(err)) == nil && err == nil {
-		_ = writeFrame(w, value)
+	if writeFrames(w, replyOf(err)) == nil && err == nil {
+		_ = writeFrames(w, value)
 	}
 	_ = w.Flush()
 }
@@ -65,7 +65,7 @@ func Join[Resp any](ctx context.Context, addr, pin string, req any) (*Resp, erro
 	r, w := bufio.NewReader(conn), bufio.NewWriter(conn)
 	_ = w.WriteByte(byteJoin) // Flush returns the error
 	var reply replyHeader
-	if err = writeFrame(w, req); err == nil {
+	if err = writeFrames(w, req); err == nil {
 		err = w.Flush()
 	}
 	if err == nil {

@@ -2,11 +2,13 @@ package rpc
 
 import "io"
 
-// Each yamux session keeps a buffer for the largest frame that it has sent. So a server with more than
-// manySessions sends no frame above largestPiece, although that takes more system calls.
+// Each yamux session keeps a buffer for the largest frame that it has sent. So a server's sessions share
+// sessionBuffers, and with more than manySessions it sends no frame above largestPiece, although that
+// takes more system calls.
 const (
-	manySessions = 1000
-	largestPiece = 8 << 10
+	sessionBuffers = 32 << 20
+	manySessions   = 1000
+	largestPiece   = 8 << 10
 )
 
 // AllowDelay lets the server delay small messages of the given methods by up to 20 ms while it has
@@ -27,24 +29,22 @@ type replyWriter struct {
 }
 
 func (w *replyWriter) Write(p []byte) (int, error) {
-	if w.server.sessions.Load() <= manySessions {
-		return w.stream.Write(p)
+	if sessions := int(w.server.sessions.Load()); sessions <= manySessions {
+		return writePieces(w.stream, p, sessionBuffers/max(sessions, 1))
 	}
 	if w.handler.mayDelay {
 		w.session.cork()
 	} else {
 		defer w.session.push() // a server that is also a host has one session for both
 	}
-	return pieceWriter{w.stream}.Write(p)
+	return writePieces(w.stream, p, largestPiece)
 }
 
-// pieceWriter splits each write into pieces of largestPiece.
-type pieceWriter struct{ w io.Writer }
-
-func (w pieceWriter) Write(p []byte) (n int, err error) {
+// writePieces writes p in pieces of the given size.
+func writePieces(w io.Writer, p []byte, size int) (n int, err error) {
 	for n < len(p) && err == nil {
 		var written int
-		written, err = w.w.Write(p[n:min(len(p), n+largestPiece)])
+		written, err = w.Write(p[n:min(len(p), n+size)])
 		n += written
 	}
 	return n, err

@@ -18,8 +18,8 @@ type Stream interface {
 	// Send sends v, a pointer to a value. Neither side may change the value afterwards, because a
 	// receiver in the same process gets it without a copy.
 	Send(v any) error
-	// Recv stores the next value in v, a pointer to the type that was sent. It returns io.EOF when
-	// the other side has ended the stream without an error.
+	// Recv stores the next value in v, a pointer to the type that was sent or to one that decodes
+	// it. It returns io.EOF when the other side has ended the stream without an error.
 	Recv(v any) error
 	// Close ends the stream and cancels the context of the other side.
 	Close()
@@ -209,17 +209,22 @@ func (s *localStream) Recv(v any) error {
 	}
 }
 
-// assign copies the value that src points to into dst.
+// assign copies the value that src points to into dst. It converts between two types through their
+// encoding, as the network does.
 func assign(dst, src any) error {
 	d, s := reflect.ValueOf(dst), reflect.ValueOf(src)
 	if s.Kind() == reflect.Pointer {
 		s = s.Elem()
 	}
-	if d.Kind() != reflect.Pointer || !s.Type().AssignableTo(d.Elem().Type()) {
-		return structs.Errorf(structs.KindInternal, "rpc: cannot receive %T into %T", src, dst)
+	if d.Kind() == reflect.Pointer && s.Type().AssignableTo(d.Elem().Type()) {
+		d.Elem().Set(s)
+		return nil
 	}
-	d.Elem().Set(s)
-	return nil
+	encoded, err := structs.Encode(src)
+	if err != nil {
+		return err
+	}
+	return structs.Decode(encoded, dst)
 }
 
 func (s *localStream) finish(err error) { s.peer.result <- err }

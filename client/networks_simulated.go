@@ -27,7 +27,7 @@ func (h *Host) watchSimulatedNetworks(ctx context.Context, addr string, epoch ui
 	session := networks.HostSession{HostID: h.cfg.ID, Epoch: epoch}
 	err = st.Send(&networks.WatchRequest{HostSession: session, Edits: true, NoPeers: !h.cfg.Simulated.Peers})
 	for err == nil {
-		var change networks.HostViewChange
+		var change ownPorts
 		if err := st.Recv(&change); err != nil {
 			return err
 		}
@@ -38,7 +38,17 @@ func (h *Host) watchSimulatedNetworks(ctx context.Context, addr string, epoch ui
 	return err
 }
 
-func connectedPorts(c *networks.HostViewChange) (reports []networks.PortReport) {
+// ownPorts is the part of a networks.HostViewChange that a simulated host decodes.
+type ownPorts struct {
+	Networks []struct {
+		Ports []networks.HostPort `codec:"p"`
+	} `codec:"n"`
+	NetworkEdits []struct {
+		Ports networks.Edit[networks.HostPort] `codec:"p"`
+	} `codec:"en"`
+}
+
+func connectedPorts(c *ownPorts) (reports []networks.PortReport) {
 	add := func(ports []networks.HostPort) {
 		for i := range ports {
 			r := networks.PortReport{PortID: ports[i].ID, Generation: ports[i].Generation, Status: networks.PortActive}

@@ -60,14 +60,8 @@ func (s *Server) networkWatch(ctx context.Context, stream rpc.Stream) error {
 	if _, err := s.Read(ctx); err != nil {
 		return err
 	}
-	release, err := s.turns.take(ctx)
-	if err != nil {
-		return err
-	}
-	defer release()
 	first := true
 	for change := range s.feed.Changes(ctx, req) {
-		release()
 		if err := checkHostSession(s.store.Snapshot(), req.HostSession); err != nil {
 			return err
 		}

@@ -10,8 +10,8 @@ import (
 )
 
 // turns limits the calls that read everything on a host: a reconciliation, and the first message of a
-// stream of networks or volumes. After a server's start all hosts make them at once. Without a limit they
-// would starve heartbeats and the API, and time out together.
+// stream of volumes. After a server's start all hosts make them at once. Without a limit they would
+// starve heartbeats and the API, and time out together.
 type turns chan struct{}
 
 // newTurns leaves half of the processors to other work.

@@ -22,6 +22,7 @@ type ViewCache struct {
 
 // viewTables has the tables that views are made from.
 type viewTables struct {
+	index       uint64 // of their state
 	ports       state.Follower[Port]
 	networks    state.Follower[Network]
 	subnets     state.Follower[Subnet]
@@ -51,9 +52,10 @@ func NewViewCache() *ViewCache {
 
 // Advance brings the cache to the state r, and notifies the cursors whose views may have changed.
 func (c *ViewCache) Advance(r state.Reader) {
-	if len(c.hosts) == 0 {
+	if len(c.hosts) == 0 || r.Index() == c.seen.index {
 		return
 	}
+	c.seen.index = r.Index()
 	u := cacheUpdate{ViewCache: c, r: r}
 	follow(r, portTable, &c.seen.ports, u.port) // first, because the others look at ports
 	follow(r, networkTable, &c.seen.networks, each(func(n *Network) { u.network(n.ID) }))
@@ -169,7 +171,7 @@ func (u *cacheUpdate) floatingIPsOf(p *Port) {
 
 func (u *cacheUpdate) peer(old, now *Port) {
 	n := u.networks[cmp.Or(now, old).NetworkID]
-	if n == nil || n.tunnels == nil {
+	if n == nil || !n.loaded {
 		return
 	}
 	if changed, replaced := n.replace(old, peerOf(u.r, now)); changed {

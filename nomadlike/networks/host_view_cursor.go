@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/msgpack"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -19,6 +20,7 @@ type ViewCursor struct {
 	request WatchRequest
 	notify  func(urgent bool)
 
+	host     peerHost
 	ports    []ownPort // by network and MAC address
 	networks []sentNetwork
 	groups   []sentGroup
@@ -91,7 +93,7 @@ func (c *ViewCache) Open(r state.Reader, req WatchRequest, notify func(urgent bo
 // Close releases what only this cursor needs of the cache.
 func (v *ViewCursor) Close() {
 	v.needNothing()
-	v.dropUnneeded(&HostViewChange{})
+	v.dropUnneeded(&ViewMessage{})
 	c, host := v.cache, v.request.HostID
 	c.hosts[host] = slices.DeleteFunc(c.hosts[host], func(o *ViewCursor) bool { return o == v })
 	if len(c.hosts[host]) == 0 {
@@ -104,6 +106,10 @@ func (v *ViewCursor) Close() {
 
 // Pending reports whether Next may have something to return.
 func (v *ViewCursor) Pending() bool { return v.newParts || v.newPeers || len(v.newPorts) > 0 }
+
+// NewSettings reports whether the settings of networks, groups or routers may have changed, or which
+// of them the host needs. Next may then return whole networks, and so may many other cursors.
+func (v *ViewCursor) NewSettings() bool { return v.newParts }
 
 func (v *ViewCursor) portChanged(known *Port) {
 	if v.newPorts == nil {
@@ -129,9 +135,9 @@ func (v *ViewCursor) routerChanged(id structs.RouterID) {
 
 // Next advances the cache to r, and returns the change of the view since the last call. The change
 // shares memory with the cache and must not be modified, but stays valid.
-func (v *ViewCursor) Next(r state.Reader) *HostViewChange {
+func (v *ViewCursor) Next(r state.Reader) *ViewMessage {
 	v.cache.Advance(r)
-	change := &HostViewChange{Index: r.Index()}
+	change := &ViewMessage{Index: r.Index()}
 	v.updatePorts(r)
 	if v.newParts {
 		v.needNothing()
@@ -143,14 +149,17 @@ func (v *ViewCursor) Next(r state.Reader) *HostViewChange {
 		}
 		v.dropUnneeded(change)
 	}
-	host := peerHost{id: v.request.HostID}
-	if a := GetAgent(r, host.id); a != nil {
-		host.tunnel = a.Tunnel
+	host := peerHostOf(r, v.request.HostID)
+	if host != v.host && !v.request.NoPeers { // it would not recognize its own ports in the histories
+		for i := range v.networks {
+			v.networks[i].sent = nil
+		}
 	}
+	v.host = host
 	all := v.newParts || v.newPeers
 	for i := range v.networks {
 		if n := &v.networks[i]; all || n.sent == nil || n.ports != nil {
-			v.sendNetwork(r, n, host, change)
+			v.sendNetwork(r, n, change)
 		}
 	}
 	for i := range v.groups {
@@ -337,7 +346,7 @@ func (v *ViewCursor) needRouter(r state.Reader, id structs.RouterID) {
 }
 
 // dropUnneeded removes networks, groups and routers from the cursor, and adds them to the change.
-func (v *ViewCursor) dropUnneeded(c *HostViewChange) {
+func (v *ViewCursor) dropUnneeded(c *ViewMessage) {
 	v.networks = slices.DeleteFunc(v.networks, func(n sentNetwork) bool {
 		if !n.needed {
 			c.RemovedNetworks = appendIf(n.sent != nil, c.RemovedNetworks, n.id)
@@ -376,47 +385,49 @@ func releasePart[K comparable, V any](v *ViewCursor, users cursorSet, parts map[
 }
 
 // sendNetwork adds a network or its edit to the change, if it differs from what the host has.
-func (v *ViewCursor) sendNetwork(r state.Reader, n *sentNetwork, host peerHost, c *HostViewChange) {
-	shared, peers, e := n.shared, !v.request.NoPeers, NetworkEdit{ID: n.id}
-	whole := n.sent != shared.settings || peers && n.position < shared.history.first
-	if !whole && peers && n.position != shared.history.end() {
-		shared.editPeers(&e, host, n.position)
+func (v *ViewCursor) sendNetwork(r state.Reader, n *sentNetwork, c *ViewMessage) {
+	shared, peers := n.shared, !v.request.NoPeers
+	if !peers {
+		n.position = shared.history.end()
 	}
-	if n.ports != nil {
-		e.Ports = *n.ports
+	var edit msgpack.Raw
+	whole := n.sent != shared.settings || n.position < shared.history.first
+	if !whole {
+		edit = shared.editFor(v.host, n.position, n.ports)
 	}
-	switch edited := !e.Ports.empty() || !e.Remote.empty(); {
-	case whole || edited && !v.request.Edits:
-		network := *shared.settings
+	switch {
+	case whole || edit != nil && !v.request.Edits:
+		network := networkMessage{HostNetwork: *shared.settings}
 		for i, _ := v.findPort(n.id, ""); i < len(v.ports) && v.ports[i].network == n.id; i++ {
 			p := portVersion{GetPort(r, v.ports[i].id), v.ports[i].floatingIPs}
 			network.Ports = appendIf(p.listed(), network.Ports, v.hostPort(p))
 		}
 		if peers {
 			shared.loadPeers(r)
-			network.Remote, network.Peers = shared.peers(host)
+			network.Remote, network.Peers = shared.peers(v.host)
 		}
 		c.Networks = append(c.Networks, network)
-	case edited:
-		c.NetworkEdits = append(c.NetworkEdits, e)
+	case edit != nil:
+		c.NetworkEdits = append(c.NetworkEdits, edit)
 	}
 	n.sent, n.position, n.ports = shared.settings, shared.history.end(), nil
 }
 
 // sendGroup adds a group or its edit to the change, if it differs from what the host has.
-func (v *ViewCursor) sendGroup(r state.Reader, g *sentGroup, c *HostViewChange) {
-	shared, e := g.shared, GroupEdit{ID: g.id}
-	whole := g.has != g.needed || !g.sent.sameSettings(shared.settings) ||
-		g.needed.members && g.position < shared.history.first
-	if !whole && g.needed.members {
-		e.Members = shared.history.since(g.position)
+func (v *ViewCursor) sendGroup(r state.Reader, g *sentGroup, c *ViewMessage) {
+	shared := g.shared
+	if !g.needed.members {
+		g.position = shared.history.end()
 	}
-	if !whole && g.needed.rules && g.sent != shared.settings &&
-		!reflect.DeepEqual(g.sent.Rules, shared.settings.Rules) {
-		e.NewRules, e.Rules = true, shared.settings.Rules
+	var edit msgpack.Raw
+	changed := g.sent != shared.settings
+	whole := g.has != g.needed || changed && !g.sent.sameSettings(shared.settings) || g.position < shared.history.first
+	if !whole {
+		newRules := changed && g.needed.rules && !reflect.DeepEqual(g.sent.Rules, shared.settings.Rules)
+		edit = shared.editFor(g.position, newRules)
 	}
-	switch edited := e.NewRules || !e.Members.empty(); {
-	case whole || edited && !v.request.Edits:
+	switch {
+	case whole || edit != nil && !v.request.Edits:
 		group := *shared.settings
 		if !g.needed.rules {
 			group.Rules = nil
@@ -426,13 +437,13 @@ func (v *ViewCursor) sendGroup(r state.Reader, g *sentGroup, c *HostViewChange) 
 			group.Members = slices.Clone(shared.members)
 		}
 		c.Groups = append(c.Groups, group)
-	case edited:
-		c.GroupEdits = append(c.GroupEdits, e)
+	case edit != nil:
+		c.GroupEdits = append(c.GroupEdits, edit)
 	}
 	g.sent, g.position, g.has = shared.settings, shared.history.end(), g.needed
 }
 
-func (r *sentRouter) send(c *HostViewChange) {
+func (r *sentRouter) send(c *ViewMessage) {
 	switch {
 	case r.sent == r.now || deepEqual(r.sent, r.now):
 	case r.now == nil:

@@ -1,11 +1,13 @@
 package networks
 
 import (
+	"bytes"
 	"cmp"
-	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/msgpack"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -14,6 +16,8 @@ import (
 type history[T comparable] struct {
 	first int // position of edits[0]
 	edits []listEdit[T]
+	// encoded has what hosts get that lack the last 1, 2, ... edits. Most of them lack only a few.
+	encoded [8]msgpack.Raw
 }
 
 type listEdit[T any] struct {
@@ -31,6 +35,7 @@ func (h *history[T]) record(v T, added bool, size int) {
 		h.edits = slices.Clone(h.edits[len(h.edits)-keep:])
 	}
 	h.edits = append(h.edits, listEdit[T]{v, added})
+	clear(h.encoded[:])
 }
 
 func (h *history[T]) end() int { return h.first + len(h.edits) }
@@ -38,6 +43,13 @@ func (h *history[T]) end() int { return h.first + len(h.edits) }
 // since returns the sum of the edits from a position, which must not be below h.first.
 func (h *history[T]) since(position int) (e Edit[T]) {
 	edits := h.edits[position-h.first:]
+	if !slices.ContainsFunc(edits, func(edit listEdit[T]) bool { return !edit.added }) {
+		e.Added = slices.Grow(e.Added, len(edits))
+		for _, edit := range edits {
+			e.Added = append(e.Added, edit.value)
+		}
+		return e
+	}
 	sums := map[T]int{}
 	for _, edit := range edits {
 		if edit.added {
@@ -57,22 +69,40 @@ func (h *history[T]) since(position int) (e Edit[T]) {
 	return e
 }
 
+// encodeOnce returns the result of encode for the edits from a position, or nil if there are none. All
+// hosts at that position may get the same result.
+func (h *history[T]) encodeOnce(position int, encode func() msgpack.Raw) msgpack.Raw {
+	switch behind := h.end() - position; {
+	case behind == 0:
+		return nil
+	case behind > len(h.encoded):
+		return encode()
+	default:
+		if h.encoded[behind-1] == nil {
+			h.encoded[behind-1] = encode()
+		}
+		return h.encoded[behind-1]
+	}
+}
+
 // sharedNetwork is what the views of all hosts have in common about a network.
 type sharedNetwork struct {
 	cursors  cursorSet
 	settings *HostNetwork // without ports and peers; it is replaced, never changed
 	routers  []structs.RouterID
 
-	// The other fields are set when the first host asks for peers.
-	tunnels map[netip.Addr]int // number of ports at each
-	ports   []*peerPort        // sorted by MAC address and id
+	loaded  bool         // the first host has asked for peers, which sets the other fields
+	tunnels []netip.Addr // sorted; once for each port
+	ports   []*peerPort  // sorted by MAC address and id
 	history history[*peerPort]
 }
 
 // peerPort is a port as all hosts but its own see it. It does not change.
 type peerPort struct {
-	RemotePort
-	host structs.HostID
+	host    peerHost
+	encoded msgpack.Raw // its RemotePort
+	mac     string
+	id      structs.PortID
 }
 
 // peerOf returns nil if p is nil, or if no host has it as a remote port.
@@ -80,7 +110,10 @@ func peerOf(r state.Reader, p *Port) *peerPort {
 	if p == nil || !p.listed() || !p.Binding.Bound() {
 		return nil
 	}
-	return &peerPort{remotePort(r, p), p.Binding.HostID}
+	remote := remotePort(r, p)
+	// The strings of a port that was packed may keep all of it in memory.
+	return &peerPort{peerHostOf(r, p.Binding.HostID), encodePart(&remote), strings.Clone(p.MAC),
+		structs.PortID(strings.Clone(string(p.ID)))}
 }
 
 // read reads the settings and routers from the state, and reports whether they have changed.
@@ -95,22 +128,22 @@ func (n *sharedNetwork) read(r state.Reader, id structs.NetworkID) bool {
 }
 
 func (n *sharedNetwork) loadPeers(r state.Reader) {
-	if n.tunnels != nil {
+	if n.loaded {
 		return
 	}
-	n.tunnels = map[netip.Addr]int{}
+	n.loaded = true
 	for p := range NetworkPorts(r, n.settings.ID) {
 		if peer := peerOf(r, p); peer != nil {
-			n.ports = append(n.ports, peer)
-			n.tunnels[peer.Tunnel]++
+			n.ports, n.tunnels = append(n.ports, peer), append(n.tunnels, peer.host.tunnel)
 		}
 	}
+	slices.SortFunc(n.tunnels, netip.Addr.Compare)
 }
 
 // search finds a port. Two ports can have the same MAC address in the middle of an update.
 func (n *sharedNetwork) search(mac string, id structs.PortID) (int, bool) {
 	return slices.BinarySearchFunc(n.ports, mac, func(p *peerPort, mac string) int {
-		return cmp.Or(cmp.Compare(p.MAC, mac), cmp.Compare(p.ID, id))
+		return cmp.Or(cmp.Compare(p.mac, mac), cmp.Compare(p.id, id))
 	})
 }
 
@@ -122,43 +155,48 @@ func (n *sharedNetwork) replace(old *Port, now *peerPort) (changed, replaced boo
 	}
 	if found {
 		was := n.ports[i]
-		if now != nil && was.host == now.host && sameRemote(&was.RemotePort, &now.RemotePort) {
+		if now != nil && was.host == now.host && bytes.Equal(was.encoded, now.encoded) {
 			return false, false
 		}
-		if n.tunnels[was.Tunnel]--; n.tunnels[was.Tunnel] == 0 {
-			delete(n.tunnels, was.Tunnel)
-		}
+		n.tunnels = peerOrder.remove(n.tunnels, &was.host.tunnel)
 		n.ports = slices.Delete(n.ports, i, i+1)
 		n.history.record(was, false, len(n.ports))
 	}
 	if now != nil {
-		i, _ = n.search(now.MAC, now.ID)
+		i, _ = n.search(now.mac, now.id)
 		n.ports = slices.Insert(n.ports, i, now)
-		n.tunnels[now.Tunnel]++
+		n.tunnels = peerOrder.insert(n.tunnels, &now.host.tunnel)
 		n.history.record(now, true, len(n.ports))
 	}
 	return found || now != nil, found && now != nil
 }
 
-// peerHost is a host that asks for peers.
+// peerHost is a host of a network. The tunnel address comes first, because it is quicker to compare.
 type peerHost struct {
-	id     structs.HostID
 	tunnel netip.Addr
+	id     structs.HostID
+}
+
+func peerHostOf(r state.Reader, id structs.HostID) peerHost {
+	if a := GetAgent(r, id); a != nil {
+		return peerHost{a.Tunnel, a.HostID}
+	}
+	return peerHost{id: id}
 }
 
 // peers returns HostNetwork.Remote and HostNetwork.Peers.
-func (n *sharedNetwork) peers(h peerHost) ([]RemotePort, []netip.Addr) {
-	tunnels := slices.DeleteFunc(slices.SortedFunc(maps.Keys(n.tunnels), netip.Addr.Compare), func(t netip.Addr) bool {
+func (n *sharedNetwork) peers(h peerHost) ([]msgpack.Raw, []netip.Addr) {
+	tunnels := slices.DeleteFunc(slices.Compact(slices.Clone(n.tunnels)), func(t netip.Addr) bool {
 		return !t.IsValid() || t == h.tunnel && n.remoteAt(t, h) == 0
 	})
 	return remoteFor(h, n.ports), tunnels
 }
 
-func remoteFor(h peerHost, ports []*peerPort) (remote []RemotePort) {
+func remoteFor(h peerHost, ports []*peerPort) (remote []msgpack.Raw) {
 	remote = slices.Grow(remote, len(ports))
 	for _, p := range ports {
-		if p.host != h.id {
-			remote = append(remote, p.RemotePort)
+		if p.host != h {
+			remote = append(remote, p.encoded)
 		}
 	}
 	return remote
@@ -167,30 +205,57 @@ func remoteFor(h peerHost, ports []*peerPort) (remote []RemotePort) {
 // remoteAt returns the number of ports that other hosts than h have at a tunnel address.
 func (n *sharedNetwork) remoteAt(tunnel netip.Addr, h peerHost) (count int) {
 	if tunnel != h.tunnel {
-		return n.tunnels[tunnel]
+		first, _ := slices.BinarySearchFunc(n.tunnels, tunnel, netip.Addr.Compare)
+		for first+count < len(n.tunnels) && n.tunnels[first+count] == tunnel {
+			count++
+		}
+		return count
 	}
 	for _, p := range n.ports { // hosts can share an address
-		if p.Tunnel == tunnel && p.host != h.id {
+		if p.host.tunnel == tunnel && p.host != h {
 			count++
 		}
 	}
 	return count
 }
 
+// editFor returns the encoded NetworkEdit for a host at a position of the history, or nil if it needs
+// none. own is the edit of the host's ports, and may be nil.
+func (n *sharedNetwork) editFor(h peerHost, position int, own *Edit[HostPort]) msgpack.Raw {
+	encode := func() msgpack.Raw {
+		e := networkEditMessage{ID: n.settings.ID}
+		if n.editPeers(&e, h, position); own != nil {
+			e.Ports = *own
+		}
+		if e.Ports.empty() && e.Remote.empty() {
+			return nil
+		}
+		return encodePart(&e)
+	}
+	atHost := func(e listEdit[*peerPort]) bool { return e.value.host.tunnel == h.tunnel }
+	if own != nil || slices.ContainsFunc(n.history.edits[position-n.history.first:], atHost) {
+		return encode()
+	}
+	return n.history.encodeOnce(position, encode)
+}
+
 // editPeers sets the remote ports and peers of e to their changes since a position of the history.
-func (n *sharedNetwork) editPeers(e *NetworkEdit, h peerHost, position int) {
+func (n *sharedNetwork) editPeers(e *networkEditMessage, h peerHost, position int) {
 	edit := n.history.since(position)
-	e.Remote = Edit[RemotePort]{remoteFor(h, edit.Removed), remoteFor(h, edit.Added)}
+	e.Remote = Edit[msgpack.Raw]{remoteFor(h, edit.Removed), remoteFor(h, edit.Added)}
 	growth := map[netip.Addr]int{}
-	for i := range e.Remote.Removed {
-		growth[e.Remote.Removed[i].Tunnel]--
+	grow := func(ports []*peerPort, by int) {
+		for _, p := range ports {
+			if p.host != h && p.host.tunnel.IsValid() {
+				growth[p.host.tunnel] += by
+			}
+		}
 	}
-	for i := range e.Remote.Added {
-		growth[e.Remote.Added[i].Tunnel]++
-	}
+	grow(edit.Removed, -1)
+	grow(edit.Added, 1)
 	for tunnel, by := range growth { // order-free: an edit has no order
 		switch now := n.remoteAt(tunnel, h); {
-		case by == 0 || !tunnel.IsValid():
+		case by == 0:
 		case now == 0:
 			e.Peers.Removed = append(e.Peers.Removed, tunnel)
 		case now == by:
@@ -238,4 +303,17 @@ func (g *sharedGroup) edit(members []netip.Prefix, add bool) {
 		}
 		g.history.record(m, add, len(g.members))
 	}
+}
+
+// editFor returns the encoded GroupEdit for a host at a position of the history, or nil if it needs none.
+func (g *sharedGroup) editFor(position int, newRules bool) msgpack.Raw {
+	if newRules {
+		return encodePart(&GroupEdit{g.settings.ID, true, g.settings.Rules, g.history.since(position)})
+	}
+	return g.history.encodeOnce(position, func() msgpack.Raw {
+		if members := g.history.since(position); !members.empty() {
+			return encodePart(&GroupEdit{ID: g.settings.ID, Members: members})
+		}
+		return nil
+	})
 }

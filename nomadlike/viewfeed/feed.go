@@ -32,6 +32,10 @@ type Feed struct {
 	readers   atomic.Int64
 	scheduled atomic.Bool // a timer will call advance
 
+	// All hosts may need whole networks at once: when they connect, and when settings change. The budgets
+	// are separate, so that a new rule does not wait for the hosts of a server that has failed.
+	firstViews, newSettings *budget
+
 	mu      sync.Mutex
 	cache   *networks.ViewCache
 	waiting []*reader // for their turn, with changes that are not urgent
@@ -47,7 +51,8 @@ type reader struct {
 
 // New returns the feed of a store. It must be called before the store is used.
 func New(store *state.Store) *Feed {
-	f := &Feed{store: store, cache: networks.NewViewCache()}
+	f := &Feed{store: store, cache: networks.NewViewCache(),
+		firstViews: newBudget(budgetBytes), newSettings: newBudget(budgetBytes)}
 	store.OnCommit(func(_ uint64, changes []state.Change) {
 		if slices.ContainsFunc(changes, networks.ConcernsViews) {
 			f.schedule(gather)
@@ -61,13 +66,32 @@ func (f *Feed) Restored() { f.schedule(gather) }
 
 // Changes yields the whole view of a host as a change of an empty one, and then further changes until
 // ctx ends. Some of them may be empty. The caller must not modify them.
-func (f *Feed) Changes(ctx context.Context, req networks.WatchRequest) iter.Seq[*networks.HostViewChange] {
-	return func(yield func(*networks.HostViewChange) bool) {
-		r := f.open(req)
-		defer f.close(r)
-		for yield(f.next(r)) && r.wait(ctx) {
+func (f *Feed) Changes(ctx context.Context, req networks.WatchRequest) iter.Seq[*networks.ViewMessage] {
+	return func(yield func(*networks.ViewMessage) bool) {
+		var r *reader
+		defer func() {
+			if r != nil {
+				f.close(r)
+			}
+		}()
+		more := f.firstViews.send(ctx, func() *networks.ViewMessage {
+			r = f.open(req)
+			return f.next(r)
+		}, yield)
+		for more && r.wait(ctx) {
+			if f.hasNewSettings(r) {
+				more = f.newSettings.send(ctx, func() *networks.ViewMessage { return f.next(r) }, yield)
+			} else {
+				more = yield(f.next(r))
+			}
 		}
 	}
+}
+
+func (f *Feed) hasNewSettings(r *reader) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return r.cursor.NewSettings()
 }
 
 func (f *Feed) open(req networks.WatchRequest) *reader {
@@ -93,7 +117,7 @@ func (f *Feed) close(r *reader) {
 	r.cursor = nil
 }
 
-func (f *Feed) next(r *reader) *networks.HostViewChange {
+func (f *Feed) next(r *reader) *networks.ViewMessage {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	change := r.cursor.Next(state.Remembering(f.store.Snapshot()))

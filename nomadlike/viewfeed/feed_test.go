@@ -3,7 +3,9 @@ package viewfeed
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net/netip"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -51,7 +53,7 @@ func follow(t *testing.T, m *fsmtest.Machine, n int) (hosts []*host, ids []struc
 	return hosts, ids
 }
 
-func (h *host) receive(t *testing.T, change *networks.HostViewChange) {
+func (h *host) receive(t *testing.T, change *networks.ViewMessage) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.woken++
@@ -61,6 +63,9 @@ func (h *host) receive(t *testing.T, change *networks.HostViewChange) {
 	var received networks.HostViewChange
 	data, err := structs.Encode(change)
 	assert.NoError(t, errors.Join(err, structs.Decode(data, &received)))
+	again, err := structs.Encode(&received)
+	assert.NoError(t, err)
+	assert.Equal(t, data, again, "a message must have the encoding of its change")
 	h.view, h.bytes = h.view.Apply(&received), len(data)
 }
 
@@ -242,4 +247,67 @@ func TestBusyNetwork(t *testing.T) {
 			h.requireCurrent(t, m)
 		}
 	})
+}
+
+// Hosts that read at different times share encoded edits, also while their tunnel addresses change.
+func TestHostsAtDifferentPositions(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m, cache, rng := fsmtest.New(), networks.NewViewCache(), rand.New(rand.NewPCG(1, 2))
+		_, ids := follow(t, m, 8)
+		n := networkstest.NewLargeNetwork(t, m)
+		var reads []func()
+		for _, id := range ids {
+			h := &host{id: id, view: &networks.HostView{}}
+			cursor := cache.Open(m.Store.Snapshot(), networks.WatchRequest{
+				HostSession: networks.HostSession{HostID: id}, Edits: true}, func(bool) {})
+			reads = append(reads, func() {
+				h.receive(t, cursor.Next(m.Store.Snapshot()))
+				h.requireCurrent(t, m)
+			})
+		}
+		var ports []structs.PortID
+		for range 4000 {
+			switch i, dice := rng.IntN(len(ids)), rng.IntN(30); {
+			case dice == 0:
+				a := networks.Agent{HostID: ids[i], Tunnel: netip.AddrFrom4([4]byte{198, 18, 0, byte(rng.IntN(8))})}
+				m.Write(func(tx *state.Txn) { networks.PutAgent(tx, &a) })
+			case dice > 6:
+				reads[i]()
+			case rng.IntN(30) >= len(ports):
+				ports = append(ports, n.AddPorts(ids[i], 1)...)
+			default:
+				j := rng.IntN(len(ports))
+				require.NoError(t, fsmtest.Propose(m, networks.PortDelete, &networks.PortDeleteRequest{ID: ports[j]}))
+				ports = slices.Delete(ports, j, j+1)
+			}
+		}
+	})
+}
+
+// BenchmarkPeers sends a new port to the 200 hosts of its network, and then its removal.
+func BenchmarkPeers(b *testing.B) {
+	m, cache := fsmtest.New(), networks.NewViewCache()
+	n := networkstest.NewLargeNetwork(b, m)
+	var cursors []*networks.ViewCursor
+	for i := range 200 {
+		a := networks.Agent{HostID: structs.HostID(fmt.Sprint(i)),
+			Tunnel: netip.AddrFrom4([4]byte{198, 18, 0, byte(i)})}
+		m.Write(func(tx *state.Txn) { networks.PutAgent(tx, &a) })
+		n.AddPorts(a.HostID, 1)
+		cursors = append(cursors, cache.Open(m.Store.Snapshot(), networks.WatchRequest{
+			HostSession: networks.HostSession{HostID: a.HostID}, Edits: true}, func(bool) {}))
+	}
+	send := func() {
+		for _, c := range cursors {
+			_, _ = structs.Encode(c.Next(m.Store.Snapshot()))
+		}
+	}
+	send()
+	for b.Loop() {
+		port := n.AddPorts("0", 1)[0]
+		send()
+		require.NoError(b, fsmtest.Propose(m, networks.PortDelete, &networks.PortDeleteRequest{ID: port}))
+		send()
+	}
 }

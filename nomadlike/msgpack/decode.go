@@ -194,7 +194,8 @@ func (d *Decoder) fields(l *layout, p unsafe.Pointer, depth int) {
 	}
 }
 
-// skipUnknownField consumes a name and its value. It fails if l has the field, or if the name is odd.
+// skipUnknownField consumes a name and its value. It fails if l has the field, or if the name is
+// not printable ASCII.
 func (d *Decoder) skipUnknownField(l *layout, depth int) {
 	name := d.take(d.length(&stringCodes))
 	if len(name) == 0 || slices.Min(name) <= ' ' || slices.Max(name) > '~' ||

@@ -67,10 +67,16 @@ func (e *encoder) value(l *layout, p unsafe.Pointer) {
 	case asAddress:
 		e.address(l, p)
 	case asRaw:
-		e.out = append(e.out, *(*Raw)(p)...)
+		e.raw(*(*Raw)(p))
 	default:
 		out, err := libraryEncode(l.at(p).Interface())
 		e.out, e.err = append(e.out, out...), cmp.Or(e.err, err)
+	}
+}
+
+func (e *encoder) raw(r Raw) {
+	if e.out = append(e.out, r...); len(r) == 0 {
+		e.out = append(e.out, codeNil)
 	}
 }
 

@@ -2,8 +2,8 @@
 //
 // The format is what go-msgpack writes with sorted keys, so equal values have equal bytes on every
 // server. This package handles the common types several times as fast, and lets equal strings share their
-// memory. It passes other types, and any input that it would not have written itself, to go-msgpack. So
-// results and errors are always those of go-msgpack.
+// memory. It passes other types, and input that it would not have written for any type, to go-msgpack.
+// So results and errors are always those of go-msgpack.
 package msgpack
 
 import (

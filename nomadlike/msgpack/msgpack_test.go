@@ -214,13 +214,16 @@ func TestRawIsCopied(t *testing.T) {
 	t.Parallel()
 	part, err := msgpack.Encode(inner{Deep: 7})
 	require.NoError(t, err)
-	want, err := msgpack.Encode([]inner{{Deep: 7}, {Deep: 7}})
+	want, err := msgpack.Encode([]*inner{{Deep: 7}, nil})
 	require.NoError(t, err)
 	for _, encode := range []func(any) ([]byte, error){msgpack.Encode, msgpack.LibraryEncode} {
-		got, err := encode([]msgpack.Raw{part, part})
+		got, err := encode([]msgpack.Raw{part, nil})
 		require.NoError(t, err)
 		require.Equal(t, want, got)
 	}
+	requireSameDecoding(t, msgpack.NewDecoder(8), reflect.TypeFor[struct {
+		Deep msgpack.Raw `codec:"deep"`
+	}](), part)
 }
 
 func FuzzDecode(f *testing.F) {

@@ -60,6 +60,10 @@ func (s *Server) networkWatch(ctx context.Context, stream rpc.Stream) error {
 	if _, err := s.Read(ctx); err != nil {
 		return err
 	}
+	if err := checkHostSession(s.store.Snapshot(), req.HostSession); err != nil {
+		return err
+	}
+	defer s.viewStreams.add(req.HostID, stream)()
 	first := true
 	for change := range s.feed.Changes(ctx, req) {
 		if err := checkHostSession(s.store.Snapshot(), req.HostSession); err != nil {

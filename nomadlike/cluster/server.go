@@ -128,6 +128,7 @@ type Server struct {
 	secondLooks *shared[uint64]
 	leaderless  retriers // the reads that wait for a leader
 	turns       turns
+	viewStreams hostStreams // of Network.Watch
 
 	broker  *broker.Broker
 	plans   broker.PlanQueue

@@ -22,7 +22,7 @@ type ViewCache struct {
 
 // viewTables has the tables that views are made from.
 type viewTables struct {
-	index       uint64 // of their state
+	index       uint64 // of the last Advance; every command raises it
 	ports       state.Follower[Port]
 	networks    state.Follower[Network]
 	subnets     state.Follower[Subnet]

@@ -107,9 +107,19 @@ func (v *ViewCursor) Close() {
 // Pending reports whether Next may have something to return.
 func (v *ViewCursor) Pending() bool { return v.newParts || v.newPeers || len(v.newPorts) > 0 }
 
-// NewSettings reports whether the settings of networks, groups or routers may have changed, or which
-// of them the host needs. Next may then return whole networks, and so may many other cursors.
-func (v *ViewCursor) NewSettings() bool { return v.newParts }
+// PortsToResend returns the number of ports in the networks that the host has, and that Next must
+// return whole: because their settings have changed, or because the host cannot apply edits.
+func (v *ViewCursor) PortsToResend() (ports int) {
+	if v.request.NoPeers || !v.newParts && v.request.Edits {
+		return 0
+	}
+	for _, n := range v.networks {
+		if n.sent != n.shared.settings || !v.request.Edits && n.position != n.shared.history.end() {
+			ports += len(n.shared.ports)
+		}
+	}
+	return ports
+}
 
 func (v *ViewCursor) portChanged(known *Port) {
 	if v.newPorts == nil {
@@ -150,7 +160,7 @@ func (v *ViewCursor) Next(r state.Reader) *ViewMessage {
 		v.dropUnneeded(change)
 	}
 	host := peerHostOf(r, v.request.HostID)
-	if host != v.host && !v.request.NoPeers { // it would not recognize its own ports in the histories
+	if host != v.host && !v.request.NoPeers { // the histories have the host's ports at its old address
 		for i := range v.networks {
 			v.networks[i].sent = nil
 		}

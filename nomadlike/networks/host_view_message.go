@@ -53,6 +53,9 @@ func (m *ViewMessage) Size() (bytes int) {
 	for i := range m.Groups {
 		bytes += perAddress*len(m.Groups[i].Members) + perRule*len(m.Groups[i].Rules)
 	}
+	for i := range m.Routers {
+		bytes += perPort * (1 + len(m.Routers[i].Interfaces) + len(m.Routers[i].FloatingIPs))
+	}
 	for _, edits := range [][]msgpack.Raw{m.NetworkEdits, m.GroupEdits} {
 		for _, e := range edits {
 			bytes += 2 * len(e)

@@ -16,7 +16,7 @@ import (
 type history[T comparable] struct {
 	first int // position of edits[0]
 	edits []listEdit[T]
-	// encoded has what hosts get that lack the last 1, 2, ... edits. Most of them lack only a few.
+	// encoded[i] is the message for hosts that are i+1 edits behind. Most hosts are only a few behind.
 	encoded [8]msgpack.Raw
 }
 
@@ -232,6 +232,7 @@ func (n *sharedNetwork) editFor(h peerHost, position int, own *Edit[HostPort]) m
 		}
 		return encodePart(&e)
 	}
+	// The edit is the same for all hosts, except those at whose tunnel address a port has changed.
 	atHost := func(e listEdit[*peerPort]) bool { return e.value.host.tunnel == h.tunnel }
 	if own != nil || slices.ContainsFunc(n.history.edits[position-n.history.first:], atHost) {
 		return encode()

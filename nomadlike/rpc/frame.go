@@ -113,7 +113,7 @@ func writeFrames(to io.Writer, values ...any) (err error) {
 			return err
 		}
 	}
-	// Only a value that tells its size can borrow a large buffer again.
+	// A large buffer is kept only for sized values, because no others would take it.
 	if _, err = to.Write(b); err == nil && cap(b) <= max(smallBuffer, 2*size) {
 		*buffer = b
 		buffersFor(cap(b)).Put(buffer)

@@ -12,15 +12,15 @@ import (
 const (
 	// budgetBytes is the size of a budget.
 	budgetBytes = 128 << 20
-	// patience is the time after which a message no longer counts, so that a host that has stopped
-	// reading does not hold up the others.
-	patience = 10 * time.Second
+	// countedFor is the time after which a message no longer counts, although it is still in memory.
+	// Otherwise hosts that have stopped reading could use up the budget until they are disconnected.
+	countedFor = 10 * time.Second
 )
 
 // budget limits the memory for messages that are on their way. A view with a hundred networks has
 // megabytes, and a server builds such views faster than it can send them.
 type budget struct {
-	building *semaphore.Weighted // held by the one message that may exist beyond the limit
+	building *semaphore.Weighted // held while a message is built and waits for its bytes
 	bytes    *semaphore.Weighted
 	limit    int64
 }
@@ -29,7 +29,7 @@ func newBudget(limit int64) *budget {
 	return &budget{semaphore.NewWeighted(1), semaphore.NewWeighted(limit), limit}
 }
 
-// send waits for its turn, builds a message, and passes it to yield when there is room for it. It returns
+// send waits for its turn, builds a message, and passes it to yield when the limit allows. It returns
 // the result of yield, or false if ctx has ended.
 func (b *budget) send(ctx context.Context, build func() *networks.ViewMessage,
 	yield func(*networks.ViewMessage) bool) bool {
@@ -37,7 +37,7 @@ func (b *budget) send(ctx context.Context, build func() *networks.ViewMessage,
 	if err != nil {
 		return false
 	}
-	overdue := time.AfterFunc(patience, func() { b.bytes.Release(size) })
+	overdue := time.AfterFunc(countedFor, func() { b.bytes.Release(size) })
 	defer func() {
 		if overdue.Stop() {
 			b.bytes.Release(size)

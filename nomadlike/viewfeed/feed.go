@@ -24,6 +24,8 @@ const (
 	// each message has many of them. After a quiet second, that many hosts get one at once.
 	peersPerSecond = 1000
 	peersInterval  = time.Second / peersPerSecond
+	// manyPorts is the number of ports from which a change waits for the budget.
+	manyPorts = 500
 )
 
 // Feed follows the commits of a store for its readers. Its methods may be called concurrently.
@@ -33,8 +35,8 @@ type Feed struct {
 	scheduled atomic.Bool // a timer will call advance
 
 	// All hosts may need whole networks at once: when they connect, and when settings change. The budgets
-	// are separate, so that a new rule does not wait for the hosts of a server that has failed.
-	firstViews, newSettings *budget
+	// are separate, so that a change does not wait for the hosts of a server that has failed.
+	firstViews, resends *budget
 
 	mu      sync.Mutex
 	cache   *networks.ViewCache
@@ -52,7 +54,7 @@ type reader struct {
 // New returns the feed of a store. It must be called before the store is used.
 func New(store *state.Store) *Feed {
 	f := &Feed{store: store, cache: networks.NewViewCache(),
-		firstViews: newBudget(budgetBytes), newSettings: newBudget(budgetBytes)}
+		firstViews: newBudget(budgetBytes), resends: newBudget(budgetBytes)}
 	store.OnCommit(func(_ uint64, changes []state.Change) {
 		if slices.ContainsFunc(changes, networks.ConcernsViews) {
 			f.schedule(gather)
@@ -74,24 +76,24 @@ func (f *Feed) Changes(ctx context.Context, req networks.WatchRequest) iter.Seq[
 				f.close(r)
 			}
 		}()
-		more := f.firstViews.send(ctx, func() *networks.ViewMessage {
+		active := f.firstViews.send(ctx, func() *networks.ViewMessage {
 			r = f.open(req)
 			return f.next(r)
 		}, yield)
-		for more && r.wait(ctx) {
-			if f.hasNewSettings(r) {
-				more = f.newSettings.send(ctx, func() *networks.ViewMessage { return f.next(r) }, yield)
+		for active && r.wait(ctx) {
+			if f.resendsManyPorts(r) {
+				active = f.resends.send(ctx, func() *networks.ViewMessage { return f.next(r) }, yield)
 			} else {
-				more = yield(f.next(r))
+				active = yield(f.next(r))
 			}
 		}
 	}
 }
 
-func (f *Feed) hasNewSettings(r *reader) bool {
+func (f *Feed) resendsManyPorts(r *reader) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return r.cursor.NewSettings()
+	return r.cursor.PortsToResend() >= manyPorts
 }
 
 func (f *Feed) open(req networks.WatchRequest) *reader {

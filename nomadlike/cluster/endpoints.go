@@ -53,7 +53,7 @@ func (s *Server) rpcPropose(ctx context.Context, req *structs.ProposeRequest) (*
 	if s.format() < fsm.FormatCurrent && !s.isEstablished() { // it may not have applied the format yet
 		return nil, structs.Errorf(structs.KindNotLeader, "this server is not the leader, or not ready yet")
 	}
-	index, v, err := s.proposeHere(ctx, fsm.Type(req.Type), req.Body)
+	index, v, err := s.commitAttempt(ctx, *req)
 	if err != nil {
 		return nil, err
 	}

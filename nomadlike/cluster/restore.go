@@ -105,9 +105,15 @@ func (s *Server) restoreHere(ctx context.Context, snapshot []byte) (index uint64
 	return index, nil
 }
 
+var errRestoreLate = structs.Errorf(structs.KindTimeout, "the restore did not begin in time, nothing was changed")
+
 // commitRestore switches to the staged state. The duties stop for it, because their leases, queues
 // and decisions belong to the old state.
 func (s *Server) commitRestore(ctx context.Context, req *restore.Request) (index uint64, err error) {
+	if s.repeats.Acquire(ctx, allRepeats) != nil {
+		return 0, errRestoreLate
+	}
+	defer s.repeats.Release(allRepeats)
 	done := make(chan struct{})
 	commit := func() {
 		defer close(done)
@@ -118,7 +124,7 @@ func (s *Server) commitRestore(ctx context.Context, req *restore.Request) (index
 		<-done
 		return index, err
 	case <-ctx.Done():
-		return 0, structs.Errorf(structs.KindTimeout, "the restore did not begin in time, nothing was changed")
+		return 0, errRestoreLate
 	case <-s.ctx.Done():
 		return 0, structs.Errorf(structs.KindUnavailable, "this server is shutting down, nothing was changed")
 	}

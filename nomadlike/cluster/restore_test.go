@@ -112,6 +112,42 @@ func TestCreateIsNotRepeatedAfterARestore(t *testing.T) {
 	require.Nil(t, instances.GetInstance(r, req.Instances[0].ID))
 }
 
+// The repetitions have passed the follower's check, and reach the leader all through the restore.
+func TestLeaderRefusesRepetitionsFromBeforeARestore(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 3)
+	l, f := c.leader(), c.follower()
+	ctx, create := testContext(t), createRequest(1)
+	before, err := f.Read(ctx)
+	require.NoError(t, err)
+	var file bytes.Buffer
+	require.NoError(t, before.Persist(&file))
+	body, err := structs.Encode(create)
+	require.NoError(t, err)
+	req := structs.ProposeRequest{Type: uint16(commands.InstanceCreate.Type), Body: body, Repeat: true}
+	_, _, err = f.proposeOnce(ctx, req)
+	require.NoError(t, err)
+
+	refusals := make(chan error, 16)
+	for range cap(refusals) {
+		go func() {
+			var err error
+			for err == nil {
+				_, _, err = f.proposeOnce(ctx, req)
+			}
+			refusals <- err
+		}()
+	}
+	_, err = l.Restore(ctx, file.Bytes())
+	require.NoError(t, err)
+	for range cap(refusals) {
+		requireKind(t, testwait.Receive(t, refusals), structs.KindUnavailable, "was restored")
+	}
+	r, err := l.Read(ctx)
+	require.NoError(t, err)
+	require.Nil(t, instances.GetInstance(r, create.Instances[0].ID))
+}
+
 func TestInterruptedRestoreIsRemoved(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/broker"
@@ -20,11 +21,9 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/distribution"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fence"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/oldfault"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -140,6 +139,9 @@ type Server struct {
 	duties  dutyList
 	// withoutDuties takes functions to run while the duties are stopped; see monitorLeadership.
 	withoutDuties chan func()
+	// repeats keeps a restore from coming between the check of a repeated command and its log entry.
+	// Such a command takes one unit, and a restore takes all.
+	repeats *semaphore.Weighted
 
 	consent consent
 	started atomic.Bool // gossip is set
@@ -170,6 +172,7 @@ func NewServer(cfg Config, r *rpc.Server, pool *rpc.Pool) (*Server, error) {
 	s := &Server{cfg: cfg, logger: cfg.Logger.Named("server"), store: state.NewStore(),
 		events: event.NewBroker(nomadlike.EventConfig()), rpc: r, pool: pool, withoutDuties: make(chan func())}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.repeats = semaphore.NewWeighted(allRepeats)
 	s.checks.pending = make(chan state.Reader, 1)
 	s.identities.granted = map[string]time.Time{}
 	s.leases.init(withMargin(cfg.LeaseTTL))
@@ -281,120 +284,6 @@ const (
 	secondLookPause   = 50 * time.Millisecond
 	secondLookTimeout = time.Second
 )
-
-// Propose commits a command through the leader, and waits while there is none. If it is unknown
-// whether the command was committed, Propose repeats it if that is safe (see repeatable), and
-// otherwise returns KindUnavailable or KindTimeout.
-func (s *Server) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64, any, error) {
-	nomadlike.ReadScopeOf(ctx).RecordWrite()
-	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
-	defer cancel()
-	body, err := s.fit(ctx, typ, body)
-	if err != nil {
-		return 0, nil, err
-	}
-	unknown := false // an earlier attempt may have been applied
-	offset := state.IndexOffset(s.store.Snapshot())
-	for attempt := 0; ; attempt++ {
-		if unknown {
-			if err := s.requireNoRestore(ctx, offset); err != nil {
-				return 0, nil, err
-			}
-		}
-		index, v, err := s.proposeOnce(ctx, typ, body)
-		if err == nil {
-			if authenticates[typ] { // the rest of the request may read it with Stale
-				_ = s.store.Wait(ctx, index) // the change is made, even if this server cannot catch up
-			}
-			return index, v, nil
-		}
-		retry := structs.IsKind(err, structs.KindNotLeader)
-		if resultUnknown(err) {
-			retry, unknown = fsm.Repeatable(typ) || oldfault.On(oldfault.RepeatedWrites), true
-		}
-		if retry && s.ctx.Err() == nil && pause(ctx, attempt) {
-			continue
-		}
-		if unknown && structs.IsKind(err, structs.KindNotLeader) {
-			return 0, nil, errLeaderLost
-		}
-		return 0, nil, s.noLeader(err)
-	}
-}
-
-var errLeaderLost = structs.Errorf(structs.KindUnavailable,
-	"the cluster lost its leader during the change, which may or may not have been made")
-
-// requireNoRestore refuses to repeat a command if the state's IndexOffset is no longer offset. A
-// restored state would not recognize the repetition, and hosts may have acted on the first attempt.
-func (s *Server) requireNoRestore(ctx context.Context, offset uint64) error {
-	r, err := s.Read(ctx)
-	if err != nil {
-		return errLeaderLost
-	}
-	if state.IndexOffset(r) != offset {
-		return structs.Errorf(structs.KindUnavailable,
-			"the cluster's state was restored during the change, which may or may not have been made")
-	}
-	return nil
-}
-
-// resultUnknown reports whether the command may have been applied, or may still be, despite the
-// error.
-func resultUnknown(err error) bool {
-	return structs.IsKind(err, structs.KindUnavailable) || structs.IsKind(err, structs.KindTimeout)
-}
-
-// asLeader proposes the commands of the leader's duties. It never forwards them to another server:
-// a former leader decides on old state, and the new leader must not commit such decisions. While
-// this server remains the leader, repeatable commands are retried, for example when the queue is
-// full.
-type asLeader struct{ s *Server }
-
-func (a asLeader) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64, any, error) {
-	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
-	defer cancel()
-	term := a.s.node.Term()
-	for attempt := 0; ; attempt++ {
-		index, v, err := a.s.proposeHere(ctx, typ, body)
-		if err == nil || !structs.IsKind(err, structs.KindUnavailable) || !fsm.Repeatable(typ) ||
-			a.s.node.Term() != term ||
-			!pause(ctx, attempt) {
-			return index, v, err
-		}
-	}
-}
-
-// proposeHere commits a command if this server is the leader.
-func (s *Server) proposeHere(ctx context.Context, typ fsm.Type, body []byte) (uint64, any, error) {
-	body, err := fsm.Fit(s.format(), typ, body)
-	if err != nil {
-		return 0, nil, err
-	}
-	index, v, err := s.node.Propose(ctx, typ, body)
-	if err == nil && authenticates[typ] {
-		s.announce(index)
-	}
-	return index, v, err
-}
-
-func (s *Server) proposeOnce(ctx context.Context, typ fsm.Type, body []byte) (uint64, any, error) {
-	if s.node.IsLeader() {
-		return s.proposeHere(ctx, typ, body)
-	}
-	_, addr := s.node.Leader()
-	if addr == "" || addr == s.cfg.Advertise {
-		return 0, nil, structs.Errorf(structs.KindNotLeader, "there is no leader now")
-	}
-	actx, cancel := s.duringTerm(ctx)
-	defer cancel()
-	r, err := rpc.Call[structs.ProposeResponse](actx, s.pool, addr, "Raft.Propose", &structs.ProposeRequest{
-		Type: uint16(typ), Body: body})
-	if err != nil {
-		return 0, nil, err
-	}
-	return r.Index, fsm.Encoded(r.Value), nil
-}
 
 // duringTerm returns the context for a call to the leader. It ends when an election has begun. A
 // timeout would repeat the requests to a slow leader, and wait needlessly for a dead one.

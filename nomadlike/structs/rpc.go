@@ -6,6 +6,10 @@ import "time"
 type ProposeRequest struct {
 	Type uint16 `codec:"t"`
 	Body []byte `codec:"b"`
+	// Repeat says that an earlier attempt may have been applied. IndexOffset is then that of the
+	// state before the first attempt. The leader refuses the command if a restore has changed it.
+	Repeat      bool   `codec:"r,omitempty"`
+	IndexOffset uint64 `codec:"o,omitempty"`
 }
 
 // ProposeResponse has the log index and the encoded result of the command.

@@ -107,15 +107,28 @@ func (v *ViewCursor) Close() {
 // Pending reports whether Next may have something to return.
 func (v *ViewCursor) Pending() bool { return v.newParts || v.newPeers || len(v.newPorts) > 0 }
 
-// PortsToResend returns the number of ports in the networks that the host has, and that Next must
-// return whole: because their settings have changed, or because the host cannot apply edits.
-func (v *ViewCursor) PortsToResend() (ports int) {
+// WholePorts estimates the number of ports in the networks and groups that Next must return whole:
+// because settings, routers or rules have changed, or because the host cannot apply edits. That can
+// happen to all hosts at once. It leaves out what a new port of this host adds to its view.
+func (v *ViewCursor) WholePorts(r state.Reader) (ports int) {
+	v.cache.Advance(r)
 	if v.request.NoPeers || !v.newParts && v.request.Edits {
 		return 0
 	}
+	if v.newParts {
+		v.findNeeded(r)
+	}
 	for _, n := range v.networks {
-		if n.sent != n.shared.settings || !v.request.Edits && n.position != n.shared.history.end() {
+		behind := n.position != n.shared.history.end()
+		if n.needed && (n.sent != n.shared.settings || behind && !v.request.Edits) {
+			n.shared.loadPeers(r)
 			ports += len(n.shared.ports)
+		}
+	}
+	for _, g := range v.groups {
+		if g.needed.members && g.needsWhole() {
+			g.shared.loadMembers(r)
+			ports += len(g.shared.members)
 		}
 	}
 	return ports
@@ -150,13 +163,7 @@ func (v *ViewCursor) Next(r state.Reader) *ViewMessage {
 	change := &ViewMessage{Index: r.Index()}
 	v.updatePorts(r)
 	if v.newParts {
-		v.needNothing()
-		for _, p := range v.ports {
-			v.needPort(r, GetPort(r, p.id))
-		}
-		for router := range routerTable.Scan(r, "gateway_host", string(v.request.HostID)) {
-			v.needRouter(r, router.ID)
-		}
+		v.findNeeded(r)
 		v.dropUnneeded(change)
 	}
 	host := peerHostOf(r, v.request.HostID)
@@ -257,6 +264,19 @@ func (v *ViewCursor) findRouter(id structs.RouterID) (int, bool) {
 	return slices.BinarySearchFunc(v.routers, id, func(r sentRouter, id structs.RouterID) int {
 		return cmp.Compare(r.id, id)
 	})
+}
+
+// findNeeded marks the networks, groups and routers that the host needs, and adds those that are new.
+func (v *ViewCursor) findNeeded(r state.Reader) {
+	v.needNothing()
+	for _, own := range v.ports {
+		if p := GetPort(r, own.id); p != nil { // nil only before updatePorts
+			v.needPort(r, p)
+		}
+	}
+	for router := range routerTable.Scan(r, "gateway_host", string(v.request.HostID)) {
+		v.needRouter(r, router.ID)
+	}
 }
 
 func (v *ViewCursor) needNothing() {
@@ -423,6 +443,12 @@ func (v *ViewCursor) sendNetwork(r state.Reader, n *sentNetwork, c *ViewMessage)
 	n.sent, n.position, n.ports = shared.settings, shared.history.end(), nil
 }
 
+// needsWhole reports whether no edit can bring the host's copy of the group up to date.
+func (g *sentGroup) needsWhole() bool {
+	now := g.shared.settings
+	return g.has != g.needed || g.sent != now && !g.sent.sameSettings(now) || g.position < g.shared.history.first
+}
+
 // sendGroup adds a group or its edit to the change, if it differs from what the host has.
 func (v *ViewCursor) sendGroup(r state.Reader, g *sentGroup, c *ViewMessage) {
 	shared := g.shared
@@ -430,9 +456,9 @@ func (v *ViewCursor) sendGroup(r state.Reader, g *sentGroup, c *ViewMessage) {
 		g.position = shared.history.end()
 	}
 	var edit msgpack.Raw
-	changed := g.sent != shared.settings
-	whole := g.has != g.needed || changed && !g.sent.sameSettings(shared.settings) || g.position < shared.history.first
+	whole := g.needsWhole()
 	if !whole {
+		changed := g.sent != shared.settings
 		newRules := changed && g.needed.rules && !reflect.DeepEqual(g.sent.Rules, shared.settings.Rules)
 		edit = shared.editFor(g.position, newRules)
 	}

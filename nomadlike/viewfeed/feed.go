@@ -81,7 +81,7 @@ func (f *Feed) Changes(ctx context.Context, req networks.WatchRequest) iter.Seq[
 			return f.next(r)
 		}, yield)
 		for active && r.wait(ctx) {
-			if f.resendsManyPorts(r) {
+			if f.needsManyPorts(r) {
 				active = f.resends.send(ctx, func() *networks.ViewMessage { return f.next(r) }, yield)
 			} else {
 				active = yield(f.next(r))
@@ -90,10 +90,10 @@ func (f *Feed) Changes(ctx context.Context, req networks.WatchRequest) iter.Seq[
 	}
 }
 
-func (f *Feed) resendsManyPorts(r *reader) bool {
+func (f *Feed) needsManyPorts(r *reader) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return r.cursor.PortsToResend() >= manyPorts
+	return r.cursor.WholePorts(f.store.Snapshot()) >= manyPorts
 }
 
 func (f *Feed) open(req networks.WatchRequest) *reader {

@@ -1,0 +1,95 @@
+package viewfeed
+
+import (
+	"errors"
+	"net/netip"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	"github.com/google/uuid"
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/networks/networkstest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// stallAfterFirstView counts the changes that are offered to hosts which read only their first view.
+func stallAfterFirstView(t *testing.T, f *Feed, ids []structs.HostID) *atomic.Int64 {
+	offered := new(atomic.Int64)
+	for _, id := range ids {
+		go func() {
+			first := true
+			for c := range f.Changes(t.Context(), networks.WatchRequest{
+				HostSession: networks.HostSession{HostID: id}, Edits: true}) {
+				if !first && !c.Empty() {
+					offered.Add(1)
+					<-t.Context().Done()
+				}
+				first = false
+			}
+		}()
+	}
+	settle()
+	return offered
+}
+
+// narrowFeed returns a feed that allows one large change, and six hosts. The last has the network.
+func narrowFeed(t *testing.T) (*fsmtest.Machine, *Feed, []structs.HostID, *networkstest.LargeNetwork) {
+	m := fsmtest.New()
+	f := New(m.Store)
+	f.resends = newBudget(1)
+	_, ids := follow(t, m, 6)
+	big := networkstest.NewLargeNetwork(t, m)
+	big.AddPorts(ids[5], 2*manyPorts)
+	return m, f, ids, big
+}
+
+func TestRouterInterfaceWaitsForTheBudget(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m, f, ids, big := narrowFeed(t)
+		r := m.Store.Snapshot()
+		owner := networks.Resource{ProjectID: networks.GetNetwork(r, big.ID).ProjectID}
+		small := *big
+		small.ID = structs.NetworkID(uuid.NewString())
+		pool := networks.AddressRange{First: netip.MustParseAddr("10.1.0.2"), Last: netip.MustParseAddr("10.1.0.99")}
+		subnet := networks.Subnet{Resource: owner, ID: structs.SubnetID(uuid.NewString()), NetworkID: small.ID,
+			CIDR: netip.MustParsePrefix("10.1.0.0/24"), Gateway: pool.First.Prev(),
+			Pools: []networks.AddressRange{pool}}
+		require.NoError(t, errors.Join(
+			fsmtest.Propose(m, networks.NetworkCreate, &networks.NetworkCreateRequest{
+				Networks: []networks.Network{{Resource: owner, ID: small.ID, Type: networks.TypeVXLAN, MTU: 1450}}}),
+			fsmtest.Propose(m, networks.SubnetCreate, &networks.SubnetCreateRequest{
+				Subnets: []networks.Subnet{subnet}})))
+		for _, id := range ids[:5] {
+			small.AddPorts(id, 1)
+		}
+		offered := stallAfterFirstView(t, f, ids[:5])
+		require.NoError(t, fsmtest.Propose(m, networks.RouterInterfaceAdd, &networks.RouterInterfaceRequest{
+			RouterID: networks.ViewOf(r, ids[5]).Routers[0].ID, SubnetID: subnet.ID}))
+		settle()
+		require.EqualValues(t, 1, offered.Load(), "copies of the large network in flight")
+	})
+}
+
+func TestRemoteGroupWaitsForTheBudget(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m, f, ids, big := narrowFeed(t)
+		small := networkstest.NewLargeNetwork(t, m)
+		for _, id := range ids[:5] {
+			small.AddPorts(id, 1)
+		}
+		offered := stallAfterFirstView(t, f, ids[:5])
+		owner := networks.Resource{ProjectID: networks.GetNetwork(m.Store.Snapshot(), small.ID).ProjectID}
+		rule := &networks.SecurityGroupRuleCreateRequest{
+			Rules: []networks.SecurityGroupRule{{Resource: owner, ID: structs.SecurityGroupRuleID(uuid.NewString()),
+				GroupID: small.Group, IPVersion: 4, RemoteGroupID: big.Group}}}
+		require.NoError(t, fsmtest.Propose(m, networks.SecurityGroupRuleCreate, rule))
+		settle()
+		require.EqualValues(t, 1, offered.Load(), "copies of the large group in flight")
+	})
+}

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"slices"
 	"sync"
 
@@ -15,26 +16,51 @@ const streamsPerHost = 2
 // would fill the server's memory and delay other hosts. The zero value is ready to use.
 type hostStreams struct {
 	mu   sync.Mutex
-	open map[structs.HostID][]*rpc.Stream // oldest first
+	open map[structs.HostID][]*hostStream // oldest first
 }
 
-// add records a stream, and closes the host's oldest one if it has too many. The caller must call remove.
-func (h *hostStreams) add(id structs.HostID, stream rpc.Stream) (remove func()) {
+type hostStream struct {
+	rpc.Stream
+	served chan struct{} // closed when serve returns
+}
+
+// serve calls handle for a stream. If the host has too many, it first closes the oldest and waits for
+// their handlers, which keep their messages while they write to a full connection.
+func (h *hostStreams) serve(ctx context.Context, id structs.HostID, stream rpc.Stream, handle func() error) error {
+	s := &hostStream{stream, make(chan struct{})}
+	defer h.remove(id, s)
+	for _, old := range h.add(id, s) {
+		select {
+		case <-old.served:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+	return handle()
+}
+
+// add returns the streams that have to end before s may begin.
+func (h *hostStreams) add(id structs.HostID, s *hostStream) []*hostStream {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.open == nil {
-		h.open = map[structs.HostID][]*rpc.Stream{}
+		h.open = map[structs.HostID][]*hostStream{}
 	}
-	if h.open[id] = append(h.open[id], &stream); len(h.open[id]) > streamsPerHost {
-		go (*h.open[id][0]).Close() // it may wait for a dead connection
-		h.open[id] = slices.Delete(h.open[id], 0, 1)
+	h.open[id] = append(h.open[id], s)
+	excess := len(h.open[id]) - streamsPerHost
+	if excess <= 0 {
+		return nil
 	}
-	return func() {
-		h.mu.Lock()
-		defer h.mu.Unlock()
-		h.open[id] = slices.DeleteFunc(h.open[id], func(s *rpc.Stream) bool { return s == &stream })
-		if len(h.open[id]) == 0 {
-			delete(h.open, id)
-		}
+	go h.open[id][excess-1].Close() // it may wait for a dead connection; the older ones are closed already
+	return slices.Clone(h.open[id][:excess])
+}
+
+func (h *hostStreams) remove(id structs.HostID, s *hostStream) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	close(s.served)
+	h.open[id] = slices.DeleteFunc(h.open[id], func(other *hostStream) bool { return other == s })
+	if len(h.open[id]) == 0 {
+		delete(h.open, id)
 	}
 }

@@ -1,7 +1,10 @@
 package cluster
 
 import (
+	"context"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -44,4 +47,35 @@ func TestThirdStreamOfAHostEndsItsOldest(t *testing.T) {
 		defer l.viewStreams.mu.Unlock()
 		return len(l.viewStreams.open) == 0
 	}, testwait.Timeout, time.Millisecond)
+}
+
+type cancelingStream struct {
+	rpc.Stream
+	cancel context.CancelFunc
+}
+
+func (s cancelingStream) Close() { s.cancel() }
+
+// Close does not end a handler that writes to a full connection.
+func TestStreamsWaitForTheHandlersOfClosedOnes(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var streams hostStreams
+		var handled atomic.Int64
+		written := make(chan struct{})
+		for range 20 {
+			ctx, cancel := context.WithCancel(t.Context())
+			go streams.serve(ctx, "host-1", cancelingStream{cancel: cancel}, func() error {
+				handled.Add(1)
+				<-written
+				return nil
+			})
+			synctest.Wait()
+		}
+		require.EqualValues(t, streamsPerHost, handled.Load())
+		close(written)
+		synctest.Wait()
+		require.EqualValues(t, 2*streamsPerHost, handled.Load(), "the newest streams follow")
+		require.Empty(t, streams.open)
+	})
 }

@@ -63,7 +63,10 @@ func (s *Server) networkWatch(ctx context.Context, stream rpc.Stream) error {
 	if err := checkHostSession(s.store.Snapshot(), req.HostSession); err != nil {
 		return err
 	}
-	defer s.viewStreams.add(req.HostID, stream)()
+	return s.viewStreams.serve(ctx, req.HostID, stream, func() error { return s.sendViews(ctx, req, stream) })
+}
+
+func (s *Server) sendViews(ctx context.Context, req networks.WatchRequest, stream rpc.Stream) error {
 	first := true
 	for change := range s.feed.Changes(ctx, req) {
 		if err := checkHostSession(s.store.Snapshot(), req.HostSession); err != nil {

@@ -16,8 +16,8 @@ import (
 const allRepeats = math.MaxInt64
 
 // Propose commits a command through the leader, and waits while there is none. If it is unknown
-// whether the command was committed, Propose repeats it if that is safe (see repeatable), and
-// otherwise returns KindUnavailable or KindTimeout.
+// whether the command was committed, Propose repeats it if that is safe (see fsm.Repeatable),
+// and otherwise returns KindUnavailable or KindTimeout.
 func (s *Server) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64, any, error) {
 	nomadlike.ReadScopeOf(ctx).RecordWrite()
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
@@ -31,7 +31,7 @@ func (s *Server) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64
 	for attempt := 0; ; attempt++ {
 		req := structs.ProposeRequest{Type: uint16(typ), Body: body}
 		if unknown {
-			// The leader checks again. This check ends the attempts, and covers a leader of an older version.
+			// This ends the attempts. A leader that knows Repeat also checks for a later restore.
 			if err := s.requireNoRestore(ctx, offset); err != nil {
 				return 0, nil, err
 			}

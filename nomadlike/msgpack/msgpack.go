@@ -15,7 +15,8 @@ import (
 )
 
 // Raw is a value that is encoded already. Encode copies it into its result, so a part that many
-// messages have needs to be encoded only once. It is not for the state.
+// messages have needs to be encoded only once. It is not for the state. Use nil for no value:
+// go-msgpack writes nothing for Raw{}, which breaks the message.
 type Raw = codec.Raw
 
 var handle = func() *codec.MsgpackHandle {

@@ -32,7 +32,7 @@ const (
 	maxFrame = 64 << 20
 	// firstPart is how much of a frame the reader allocates before the bytes have arrived.
 	firstPart = 64 << 10
-	// smallBuffer is the size up to which a buffer for writing serves any frame.
+	// smallBuffer is the size up to which a borrowed buffer serves any frame.
 	smallBuffer = 64 << 10
 )
 
@@ -124,7 +124,14 @@ func writeFrames(to io.Writer, values ...any) (err error) {
 // newReader returns a reader for the frames of a stream. Its buffer is small, because yamux has one.
 func newReader(stream io.Reader) *bufio.Reader { return bufio.NewReaderSize(stream, 128) }
 
-func readBytes(r *bufio.Reader, limit uint64) ([]byte, error) {
+// borrow returns an empty buffer for a frame of that size, which may have to grow.
+func borrow(size int) []byte { return (*buffersFor(size).Get().(*[]byte))[:0] }
+
+// giveBack lets other frames use a buffer.
+func giveBack(b []byte) { buffersFor(cap(b)).Put(&b) }
+
+// readBytes reads a frame. With borrowed, it takes the buffer from borrow when the frame begins.
+func readBytes(r *bufio.Reader, limit uint64, borrowed bool) ([]byte, error) {
 	n, err := binary.ReadUvarint(r)
 	if err != nil {
 		return nil, err
@@ -133,6 +140,9 @@ func readBytes(r *bufio.Reader, limit uint64) ([]byte, error) {
 		return nil, fmt.Errorf("rpc: frame too large: %d bytes (want at most %d)", n, limit)
 	}
 	var b []byte
+	if borrowed {
+		b = borrow(int(n))
+	}
 	for have := 0; have < int(n) && err == nil; have = len(b) {
 		b = append(b, make([]byte, min(int(n)-have, max(firstPart, 4*have)))...)
 		_, err = io.ReadFull(r, b[have:])

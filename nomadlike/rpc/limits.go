@@ -39,7 +39,7 @@ func (p *Pool) replyLimits() limits {
 }
 
 func (l limits) readBytes(r *bufio.Reader) ([]byte, error) {
-	b, err := readBytes(r, l.bytes)
+	b, err := readBytes(r, l.bytes, false)
 	if err == nil && l.values && !fewValues(b) {
 		return nil, structs.Errorf(structs.KindTooLarge,
 			"rpc: too many values in a frame (want at most %d, and %d in a list)", maxValues, maxElements)

@@ -104,8 +104,16 @@ func (s *netStream) Recv(v any) error {
 	if err != nil {
 		return err
 	}
+	if s.borrows() {
+		defer giveBack(frame)
+	}
 	return structs.Decode(frame, v)
 }
+
+// borrows reports whether the frames of values are in borrowed buffers. A simulator receives gigabytes of
+// views when its hosts connect. Frames from clients get none: a client could hold a large buffer by
+// announcing a frame and never sending it.
+func (s *netStream) borrows() bool { return s.limits == fromServer }
 
 // read reads the next encoded value from the connection. Its errors are those of Recv.
 func (s *netStream) read() ([]byte, error) {
@@ -118,7 +126,9 @@ func (s *netStream) read() ([]byte, error) {
 		return nil, io.EOF
 	}
 	var frame []byte
-	if err == nil {
+	if err == nil && s.borrows() {
+		frame, err = readBytes(s.r, s.limits.bytes, true)
+	} else if err == nil {
 		frame, err = s.limits.readBytes(s.r)
 	}
 	if err == nil {

@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -92,6 +93,19 @@ func (a *agent) stop() {
 	_ = os.RemoveAll(a.dir)
 }
 
+// checkSimulator returns an error if the simulator has exited. The agent would look better than it is.
+func (a *agent) checkSimulator() error {
+	if a.simulator == nil {
+		return nil
+	}
+	select {
+	case <-a.simulator.exited:
+		return errors.New("the simulator has exited during the run: check whether the machine has enough memory")
+	default:
+		return nil
+	}
+}
+
 // hostProcesses returns the drivers and the simulator.
 func (a *agent) hostProcesses() []int {
 	if a.simulator != nil {
@@ -132,14 +146,17 @@ func (t processorTimes) String() string {
 }
 
 // process is a running program.
-type process struct{ cmd *exec.Cmd }
+type process struct {
+	cmd    *exec.Cmd
+	exited chan struct{} // closed at the end of its output
+}
 
 // startWithin is long enough for a large state, and for many hosts.
 const startWithin = 10 * time.Minute
 
 // start runs a program, and waits until it prints a line with the text ready.
 func start(ctx context.Context, ready, bin string, args ...string) (*process, error) {
-	p := &process{exec.Command(bin, args...)}
+	p := &process{exec.Command(bin, args...), make(chan struct{})}
 	p.cmd.Stderr = os.Stderr
 	out, err := p.cmd.StdoutPipe()
 	if err == nil {
@@ -153,7 +170,10 @@ func start(ctx context.Context, ready, bin string, args ...string) (*process, er
 	defer context.AfterFunc(ctx, func() { _ = p.cmd.Process.Kill() })()
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		if strings.Contains(lines.Text(), ready) {
-			go func() { _, _ = io.Copy(io.Discard, out) }()
+			go func() {
+				defer close(p.exited)
+				_, _ = io.Copy(io.Discard, out)
+			}()
 			return p, nil
 		}
 	}

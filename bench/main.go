@@ -120,11 +120,12 @@ func run(ctx context.Context, o options) error {
 		if o.rounds > 1 {
 			fmt.Printf("\nround %d\n", round+1)
 		}
-		if err := l.round(ctx, a); err != nil {
+		err := l.round(ctx, a)
+		if err := cmp.Or(ctx.Err(), a.checkSimulator(), err); err != nil {
 			return err
 		}
 	}
-	return l.watchIdle(ctx, a, o.idle)
+	return cmp.Or(l.watchIdle(ctx, a, o.idle), a.checkSimulator())
 }
 
 func (l *load) round(ctx context.Context, a *agent) error {
@@ -164,7 +165,7 @@ func (l *load) measureRestart(ctx context.Context, a *agent, id string, emptyHea
 		return err
 	}
 	l.printf("restart after kill -9: %v\n", time.Since(start).Round(time.Millisecond))
-	if err := l.awaitRest(ctx, a, start); err != nil {
+	if err := cmp.Or(l.awaitRest(ctx, a, start), a.checkSimulator()); err != nil {
 		return err
 	}
 	return cmp.Or(l.reportMemory(ctx, a, emptyHeap), l.lists(ctx, l.n))

@@ -96,3 +96,14 @@ func TestWaitSaysWhatItWaitedFor(t *testing.T) {
 	require.ErrorContains(t, l.waitActive(t.Context()), "instance slow is still in BUILD")
 	require.ErrorContains(t, l.waitGone(t.Context()), "instance slow is still there")
 }
+
+func TestExitOfTheSimulatorIsAnError(t *testing.T) {
+	t.Parallel()
+	p, err := start(t.Context(), "ready", "sh", "-c", "echo ready; exec tail -f /dev/null")
+	require.NoError(t, err)
+	defer p.kill()
+	a := &agent{simulator: p}
+	require.NoError(t, a.checkSimulator())
+	require.NoError(t, p.cmd.Process.Kill())
+	require.Eventually(t, func() bool { return a.checkSimulator() != nil }, time.Minute, time.Millisecond)
+}

@@ -31,7 +31,7 @@ func (s *Server) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64
 	for attempt := 0; ; attempt++ {
 		req := structs.ProposeRequest{Type: uint16(typ), Body: body}
 		if unknown {
-			// This ends the attempts. A leader that knows Repeat also checks for a later restore.
+			// A restore ends the attempts. A leader that knows Repeat also checks for a later one.
 			if err := s.requireNoRestore(ctx, offset); err != nil {
 				return 0, nil, err
 			}

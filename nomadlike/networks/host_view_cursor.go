@@ -110,6 +110,9 @@ func (v *ViewCursor) Pending() bool { return v.newParts || v.newPeers || len(v.n
 // WholePorts estimates the number of ports in the networks and groups that Next must return whole:
 // because settings, routers or rules have changed, or because the host cannot apply edits. That can
 // happen to all hosts at once. It leaves out what a new port of this host adds to its view.
+//
+// It advances the cache to r, and may add parts to the cursor. newParts then stays set, so Next removes
+// those that the host no longer needs.
 func (v *ViewCursor) WholePorts(r state.Reader) (ports int) {
 	v.cache.Advance(r)
 	if v.request.NoPeers || !v.newParts && v.request.Edits {
@@ -126,7 +129,8 @@ func (v *ViewCursor) WholePorts(r state.Reader) (ports int) {
 		}
 	}
 	for _, g := range v.groups {
-		if g.needed.members && g.needsWhole() {
+		behind := g.sent != g.shared.settings || g.position != g.shared.history.end()
+		if g.needed.members && (g.needsWhole() || behind && !v.request.Edits) {
 			g.shared.loadMembers(r)
 			ports += len(g.shared.members)
 		}

@@ -81,19 +81,13 @@ func (f *Feed) Changes(ctx context.Context, req networks.WatchRequest) iter.Seq[
 			return f.next(r)
 		}, yield)
 		for active && r.wait(ctx) {
-			if f.needsManyPorts(r) {
-				active = f.resends.send(ctx, func() *networks.ViewMessage { return f.next(r) }, yield)
+			if change := f.nextIfSmall(r); change != nil {
+				active = yield(change)
 			} else {
-				active = yield(f.next(r))
+				active = f.resends.send(ctx, func() *networks.ViewMessage { return f.next(r) }, yield)
 			}
 		}
 	}
-}
-
-func (f *Feed) needsManyPorts(r *reader) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return r.cursor.WholePorts(f.store.Snapshot()) >= manyPorts
 }
 
 func (f *Feed) open(req networks.WatchRequest) *reader {
@@ -122,7 +116,24 @@ func (f *Feed) close(r *reader) {
 func (f *Feed) next(r *reader) *networks.ViewMessage {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	change := r.cursor.Next(state.Remembering(f.store.Snapshot()))
+	return f.changeTo(state.Remembering(f.store.Snapshot()), r)
+}
+
+// nextIfSmall returns nil if the change has to wait for the budget. It counts and builds with one
+// snapshot, because the next commit could make the change large.
+func (f *Feed) nextIfSmall(r *reader) *networks.ViewMessage {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	snapshot := state.Remembering(f.store.Snapshot())
+	if r.cursor.WholePorts(snapshot) >= manyPorts {
+		return nil
+	}
+	return f.changeTo(snapshot, r)
+}
+
+// changeTo builds the reader's next message. The caller holds mu.
+func (f *Feed) changeTo(snapshot state.Reader, r *reader) *networks.ViewMessage {
+	change := r.cursor.Next(snapshot)
 	select {
 	case <-r.wake: // change has what this signal was for
 	default:

@@ -93,3 +93,23 @@ func TestRemoteGroupWaitsForTheBudget(t *testing.T) {
 		require.EqualValues(t, 1, offered.Load(), "copies of the large group in flight")
 	})
 }
+
+func TestWholeGroupCountsForHostWithoutEdits(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m, f, ids, big := narrowFeed(t)
+		r := f.open(networks.WatchRequest{HostSession: networks.HostSession{HostID: ids[5]}})
+		defer f.close(r)
+		f.next(r)
+		owner := networks.Resource{ProjectID: networks.GetNetwork(m.Store.Snapshot(), big.ID).ProjectID}
+		rule := &networks.SecurityGroupRuleCreateRequest{
+			Rules: []networks.SecurityGroupRule{{Resource: owner, ID: structs.SecurityGroupRuleID(uuid.NewString()),
+				GroupID: big.Group, IPVersion: 4}}}
+		require.NoError(t, fsmtest.Propose(m, networks.SecurityGroupRuleCreate, rule))
+		settle()
+		require.Nil(t, f.nextIfSmall(r))
+		change := f.next(r)
+		require.Len(t, change.Groups, 1)
+		require.GreaterOrEqual(t, len(change.Groups[0].Members), manyPorts)
+	})
+}

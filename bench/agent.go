@@ -93,16 +93,17 @@ func (a *agent) stop() {
 	_ = os.RemoveAll(a.dir)
 }
 
-// checkSimulator returns an error if the simulator has exited. The agent would look better than it is.
-func (a *agent) checkSimulator() error {
-	if a.simulator == nil {
-		return nil
+// checked returns err, the result of a measurement, unless the simulator has exited. That would explain
+// a failure, and make the figures of a success too good.
+func (a *agent) checked(err error) error {
+	if a.simulator == nil || errors.Is(err, context.Canceled) { // Ctrl-C also ends the simulator
+		return err
 	}
 	select {
 	case <-a.simulator.exited:
 		return errors.New("the simulator has exited during the run: check whether the machine has enough memory")
 	default:
-		return nil
+		return err
 	}
 }
 

@@ -41,5 +41,6 @@ func measure(ctx context.Context, o options) (created, error) {
 		return created{}, err
 	}
 	defer a.stop()
-	return l.create(ctx, a)
+	c, err := l.create(ctx, a)
+	return c, a.checked(err)
 }

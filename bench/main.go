@@ -114,18 +114,17 @@ func run(ctx context.Context, o options) error {
 	fmt.Printf("agent, hosts and %d projects ready after %v\n", len(l.tenants),
 		time.Since(start).Round(time.Millisecond))
 	if o.volumeRequests {
-		return l.volumeRound(ctx, a)
+		return a.checked(l.volumeRound(ctx, a))
 	}
 	for round := range o.rounds {
 		if o.rounds > 1 {
 			fmt.Printf("\nround %d\n", round+1)
 		}
-		err := l.round(ctx, a)
-		if err := cmp.Or(ctx.Err(), a.checkSimulator(), err); err != nil {
+		if err := a.checked(l.round(ctx, a)); err != nil {
 			return err
 		}
 	}
-	return cmp.Or(l.watchIdle(ctx, a, o.idle), a.checkSimulator())
+	return a.checked(l.watchIdle(ctx, a, o.idle))
 }
 
 func (l *load) round(ctx context.Context, a *agent) error {
@@ -165,7 +164,7 @@ func (l *load) measureRestart(ctx context.Context, a *agent, id string, emptyHea
 		return err
 	}
 	l.printf("restart after kill -9: %v\n", time.Since(start).Round(time.Millisecond))
-	if err := cmp.Or(l.awaitRest(ctx, a, start), a.checkSimulator()); err != nil {
+	if err := a.checked(l.awaitRest(ctx, a, start)); err != nil {
 		return err
 	}
 	return cmp.Or(l.reportMemory(ctx, a, emptyHeap), l.lists(ctx, l.n))

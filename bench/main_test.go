@@ -103,7 +103,7 @@ func TestExitOfTheSimulatorIsAnError(t *testing.T) {
 	require.NoError(t, err)
 	defer p.kill()
 	a := &agent{simulator: p}
-	require.NoError(t, a.checkSimulator())
+	require.NoError(t, a.checked(nil))
 	require.NoError(t, p.cmd.Process.Kill())
-	require.Eventually(t, func() bool { return a.checkSimulator() != nil }, time.Minute, time.Millisecond)
+	require.Eventually(t, func() bool { return a.checked(nil) != nil }, time.Minute, time.Millisecond)
 }

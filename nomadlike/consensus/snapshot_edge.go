@@ -45,6 +45,10 @@ func (t *edgeTransport) relay(r *raft.Raft, logs raft.LogStore) {
 			if t.votes.active.Load() && !t.votes.screen(&m, t.done) {
 				continue
 			}
+			switch m.Command.(type) {
+			case *raft.RequestPreVoteRequest, *raft.RequestVoteRequest:
+				t.forgetLostLeader(r)
+			}
 			if req, ok := m.Command.(*raft.AppendEntriesRequest); ok && req.PrevLogEntry > 0 &&
 				req.PrevLogEntry != r.LastIndex() && followsSnapshot(req, logs, r.Stats) {
 				req.PrevLogEntry, req.PrevLogTerm = 0, 0
@@ -60,15 +64,6 @@ func (t *edgeTransport) relay(r *raft.Raft, logs raft.LogStore) {
 		case <-t.done:
 			return
 		}
-	}
-}
-
-// campaign makes this node start an election without waiting for a timeout.
-func (t *edgeTransport) campaign() {
-	req := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
-	select {
-	case t.out <- raft.RPC{Command: req, RespChan: make(chan raft.RPCResponse, 1)}:
-	case <-t.done:
 	}
 }
 

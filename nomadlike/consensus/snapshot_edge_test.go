@@ -47,8 +47,12 @@ func (s *scripted) header() raft.RPCHeader {
 }
 
 func (s *scripted) install(term, index uint64) {
-	conf := raft.EncodeConfiguration(raft.Configuration{
-		Servers: []raft.Server{{ID: "leader", Address: s.trans.LocalAddr()}, {ID: "follower", Address: s.addr}}})
+	s.installWith(term, index,
+		[]raft.Server{{ID: "leader", Address: s.trans.LocalAddr()}, {ID: "follower", Address: s.addr}})
+}
+
+func (s *scripted) installWith(term, index uint64, voters []raft.Server) {
+	conf := raft.EncodeConfiguration(raft.Configuration{Servers: voters})
 	var resp raft.InstallSnapshotResponse
 	require.NoError(s.t, s.trans.InstallSnapshot("follower", s.addr, &raft.InstallSnapshotRequest{
 		RPCHeader: s.header(), SnapshotVersion: 1, Term: term,

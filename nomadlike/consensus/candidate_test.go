@@ -1,0 +1,30 @@
+package consensus
+
+import (
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/internal/testwait"
+)
+
+// The last message of a leader that has failed is a snapshot, and it arrives during the election.
+func TestCandidateVotesAfterALateSnapshot(t *testing.T) {
+	t.Parallel()
+	s := newScripted(t)
+	voters := []raft.Server{{ID: "leader", Address: s.trans.LocalAddr()}, {ID: "follower", Address: s.addr},
+		{ID: "third", Address: "127.0.0.1:1"}}
+	s.installWith(2, 65, voters)
+	require.True(t, s.send(2, 65, 2, 65), "this ends the abstention")
+	require.Eventually(t, func() bool { return s.follower.raft.State() == raft.Candidate },
+		testwait.Timeout, time.Millisecond)
+	s.installWith(2, 70, voters)
+
+	req := &raft.RequestPreVoteRequest{Term: 3, LastLogIndex: 80, LastLogTerm: 2,
+		RPCHeader: raft.RPCHeader{ProtocolVersion: 3, ID: []byte("third"), Addr: []byte(voters[2].Address)}}
+	var resp raft.RequestPreVoteResponse
+	require.NoError(t, s.trans.RequestPreVote("follower", s.addr, req, &resp))
+	require.True(t, resp.Granted)
+}

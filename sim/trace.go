@@ -74,11 +74,14 @@ func describe(entity any) string {
 	return ""
 }
 
+// logger returns the same kind of logger with and without logs. A null logger would draw fewer random
+// numbers from the runtime, and so give another run.
 func (w *world) logger(source string) hclog.Logger {
-	if !w.Logs {
-		return hclog.NewNullLogger()
+	level := hclog.Off
+	if w.Logs {
+		level = hclog.Debug
 	}
-	return hclog.New(&hclog.LoggerOptions{Level: hclog.Debug, DisableTime: true, Output: logWriter{&w.trace, source}})
+	return hclog.New(&hclog.LoggerOptions{Level: level, DisableTime: true, Output: logWriter{&w.trace, source}})
 }
 
 type logWriter struct {

@@ -62,6 +62,17 @@ func TestOneSeedGivesOneTrace(t *testing.T) {
 	}
 }
 
+// A seed that fails must also fail for the developer who turns on the logs.
+func TestLogsDoNotChangeTheRun(t *testing.T) {
+	t.Parallel()
+	for quiet := range simulator.RunAll(t.Context(), 1, 3) {
+		withLogs := simulator.Run(t.Context(), quiet.Seed, "-logs")
+		for line := range strings.Lines(quiet.Trace) {
+			require.True(t, strings.Contains(withLogs.Trace, line), "seed %d lacks %s", quiet.Seed, line)
+		}
+	}
+}
+
 func TestOldFaultsAreFound(t *testing.T) {
 	t.Parallel()
 	const seeds = 500

@@ -15,9 +15,10 @@ import (
 // allRepeats is the size of Server.repeats.
 const allRepeats = math.MaxInt64
 
-// Propose commits a command through the leader, and waits while there is none. If it is unknown
-// whether the command was committed, Propose repeats it if that is safe (see fsm.Repeatable),
-// and otherwise returns KindUnavailable or KindTimeout.
+// Propose commits a command through the leader. It waits for an election if necessary.
+//
+// An attempt can end without an answer. Propose then repeats the command if fsm.Repeatable allows
+// that. Otherwise it returns KindUnavailable or KindTimeout, and the command may have been applied.
 func (s *Server) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64, any, error) {
 	nomadlike.ReadScopeOf(ctx).RecordWrite()
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
@@ -31,7 +32,7 @@ func (s *Server) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64
 	for attempt := 0; ; attempt++ {
 		req := structs.ProposeRequest{Type: uint16(typ), Body: body}
 		if unknown {
-			// A restore ends the attempts. A leader that knows Repeat also checks for a later one.
+			// A restore can still follow this check, so the leader checks again in commitAttempt.
 			if err := s.requireNoRestore(ctx, offset); err != nil {
 				return 0, nil, err
 			}

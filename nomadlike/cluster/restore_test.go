@@ -81,6 +81,16 @@ func TestHostRegistersAfterRestore(t *testing.T) {
 	requireKind(t, err, structs.KindConflict, "newer session")
 }
 
+// savedState returns the current state in the form that Restore takes.
+func savedState(t *testing.T, m *member) []byte {
+	t.Helper()
+	r, err := m.Read(testContext(t))
+	require.NoError(t, err)
+	var file bytes.Buffer
+	require.NoError(t, r.Persist(&file))
+	return file.Bytes()
+}
+
 // The restored state does not know the first attempt, so a repetition would start a second guest.
 func TestCreateIsNotRepeatedAfterARestore(t *testing.T) {
 	t.Parallel()
@@ -88,10 +98,7 @@ func TestCreateIsNotRepeatedAfterARestore(t *testing.T) {
 	c := newClusterWith(t, 3, o)
 	l, f := c.leader(), c.follower()
 	ctx, req := testContext(t), createRequest(1)
-	before, err := f.Read(ctx)
-	require.NoError(t, err)
-	var file bytes.Buffer
-	require.NoError(t, before.Persist(&file))
+	file := savedState(t, f)
 
 	o.net.set(string(l.id), string(f.id), held)
 	answer := make(chan error, 1)
@@ -101,7 +108,7 @@ func TestCreateIsNotRepeatedAfterARestore(t *testing.T) {
 	}()
 	require.Eventually(t, func() bool { return instances.GetInstance(l.Stale(), req.Instances[0].ID) != nil },
 		testwait.Timeout, time.Millisecond)
-	_, err = l.Restore(ctx, file.Bytes())
+	_, err := l.Restore(ctx, file)
 	require.NoError(t, err)
 	o.net.set(string(l.id), string(f.id), refused) // the answer is lost
 	o.net.set(string(l.id), string(f.id), passing)
@@ -118,10 +125,7 @@ func TestLeaderRefusesRepetitionsFromBeforeARestore(t *testing.T) {
 	c := newTestCluster(t, 3)
 	l, f := c.leader(), c.follower()
 	ctx, create := testContext(t), createRequest(1)
-	before, err := f.Read(ctx)
-	require.NoError(t, err)
-	var file bytes.Buffer
-	require.NoError(t, before.Persist(&file))
+	file := savedState(t, f)
 	body, err := structs.Encode(create)
 	require.NoError(t, err)
 	req := structs.ProposeRequest{Type: uint16(commands.InstanceCreate.Type), Body: body, Repeat: true}
@@ -138,7 +142,7 @@ func TestLeaderRefusesRepetitionsFromBeforeARestore(t *testing.T) {
 			refusals <- err
 		}()
 	}
-	_, err = l.Restore(ctx, file.Bytes())
+	_, err = l.Restore(ctx, file)
 	require.NoError(t, err)
 	for range cap(refusals) {
 		requireKind(t, testwait.Receive(t, refusals), structs.KindUnavailable, "was restored")

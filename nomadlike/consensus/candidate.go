@@ -4,12 +4,13 @@ import "github.com/hashicorp/raft"
 
 // forgetLostLeader works around a defect of hashicorp/raft, before Raft answers a request for a vote.
 //
-// A candidate that receives a snapshot of its own term records the sender as its leader, but remains a
-// candidate. Only followers forget a leader that is silent, and a node with a leader refuses all votes.
-// So if the sender has failed, the other two of three servers may never elect a leader.
+// A snapshot can arrive after its receiver has become a candidate. If the terms are equal, Raft
+// records the sender as the leader, but the node remains a candidate. Only followers forget a silent
+// leader, and a node with a leader refuses to vote for others. So if the sender has failed, the other
+// two of three servers may never elect a leader.
 //
-// A heartbeat without a sender makes the node a follower without a leader. It changes neither the term,
-// nor the vote, nor the log.
+// To clear the leader, this function passes Raft a heartbeat with an empty sender. The node becomes
+// a follower, and keeps its term, its vote and its log.
 func (t *edgeTransport) forgetLostLeader(r *raft.Raft) {
 	if addr, _ := r.LeaderWithID(); addr != "" && r.State() == raft.Candidate {
 		t.inject(&raft.AppendEntriesRequest{RPCHeader: noSender, Term: r.CurrentTerm()})

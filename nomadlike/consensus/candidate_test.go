@@ -10,7 +10,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 )
 
-// The last message of a leader that has failed is a snapshot, and it arrives during the election.
+// The leader sends a snapshot and then fails. The snapshot arrives after the election has begun.
 func TestCandidateVotesAfterALateSnapshot(t *testing.T) {
 	t.Parallel()
 	s := newScripted(t)

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Streams reuse the buffer of a frame as soon as it is decoded.
+// Package rpc relies on this: it reuses the input buffer as soon as Decode returns.
 func TestDecodedValuesDoNotReferToTheData(t *testing.T) {
 	t.Parallel()
 	type value struct {

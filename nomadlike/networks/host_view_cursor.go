@@ -107,19 +107,18 @@ func (v *ViewCursor) Close() {
 // Pending reports whether Next may have something to return.
 func (v *ViewCursor) Pending() bool { return v.newParts || v.newPeers || len(v.newPorts) > 0 }
 
-// WholePorts estimates the number of ports in the networks and groups that Next must return whole:
-// because settings, routers or rules have changed, or because the host cannot apply edits. That can
-// happen to all hosts at once. It leaves out what a new port of this host adds to its view.
+// EstimatePorts tells how large the result of Next will be. It counts the ports of the networks and
+// groups that must be sent in full instead of as edits. A change of settings, routers or rules can cause
+// that on all hosts at once. It ignores the network and groups that a new port brings to its own host.
 //
-// It advances the cache to r, and may add parts to the cursor. newParts then stays set, so Next removes
-// those that the host no longer needs.
-func (v *ViewCursor) WholePorts(r state.Reader) (ports int) {
+// Like Next, it advances the cache to r.
+func (v *ViewCursor) EstimatePorts(r state.Reader) (ports int) {
 	v.cache.Advance(r)
 	if v.request.NoPeers || !v.newParts && v.request.Edits {
 		return 0
 	}
 	if v.newParts {
-		v.findNeeded(r)
+		v.findNeeded(r) // Next does this again, because the state may change until then
 	}
 	for _, n := range v.networks {
 		behind := n.position != n.shared.history.end()

@@ -125,7 +125,7 @@ func (f *Feed) nextIfSmall(r *reader) *networks.ViewMessage {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	snapshot := state.Remembering(f.store.Snapshot())
-	if r.cursor.WholePorts(snapshot) >= manyPorts {
+	if r.cursor.EstimatePorts(snapshot) >= manyPorts {
 		return nil
 	}
 	return f.changeTo(snapshot, r)

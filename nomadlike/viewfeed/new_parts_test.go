@@ -75,6 +75,14 @@ func TestRouterInterfaceWaitsForTheBudget(t *testing.T) {
 	})
 }
 
+// addRule adds a rule to the group of a network. remote may be "".
+func addRule(t *testing.T, m *fsmtest.Machine, n *networkstest.LargeNetwork, remote structs.SecurityGroupID) {
+	owner := networks.Resource{ProjectID: networks.GetNetwork(m.Store.Snapshot(), n.ID).ProjectID}
+	require.NoError(t, fsmtest.Propose(m, networks.SecurityGroupRuleCreate, &networks.SecurityGroupRuleCreateRequest{
+		Rules: []networks.SecurityGroupRule{{Resource: owner, ID: structs.SecurityGroupRuleID(uuid.NewString()),
+			GroupID: n.Group, IPVersion: 4, RemoteGroupID: remote}}}))
+}
+
 func TestRemoteGroupWaitsForTheBudget(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -84,11 +92,7 @@ func TestRemoteGroupWaitsForTheBudget(t *testing.T) {
 			small.AddPorts(id, 1)
 		}
 		offered := stallAfterFirstView(t, f, ids[:5])
-		owner := networks.Resource{ProjectID: networks.GetNetwork(m.Store.Snapshot(), small.ID).ProjectID}
-		rule := &networks.SecurityGroupRuleCreateRequest{
-			Rules: []networks.SecurityGroupRule{{Resource: owner, ID: structs.SecurityGroupRuleID(uuid.NewString()),
-				GroupID: small.Group, IPVersion: 4, RemoteGroupID: big.Group}}}
-		require.NoError(t, fsmtest.Propose(m, networks.SecurityGroupRuleCreate, rule))
+		addRule(t, m, small, big.Group)
 		settle()
 		require.EqualValues(t, 1, offered.Load(), "copies of the large group in flight")
 	})
@@ -101,11 +105,7 @@ func TestWholeGroupCountsForHostWithoutEdits(t *testing.T) {
 		r := f.open(networks.WatchRequest{HostSession: networks.HostSession{HostID: ids[5]}})
 		defer f.close(r)
 		f.next(r)
-		owner := networks.Resource{ProjectID: networks.GetNetwork(m.Store.Snapshot(), big.ID).ProjectID}
-		rule := &networks.SecurityGroupRuleCreateRequest{
-			Rules: []networks.SecurityGroupRule{{Resource: owner, ID: structs.SecurityGroupRuleID(uuid.NewString()),
-				GroupID: big.Group, IPVersion: 4}}}
-		require.NoError(t, fsmtest.Propose(m, networks.SecurityGroupRuleCreate, rule))
+		addRule(t, m, big, "")
 		settle()
 		require.Nil(t, f.nextIfSmall(r))
 		change := f.next(r)

@@ -73,7 +73,7 @@ func (s *Server) rpcReadIndex(ctx context.Context, r *structs.ReadIndexRequest) 
 	}
 	s.identities.grant(r.From) // first, so that each change is either in the index or announced
 	index, err := s.readIndex(ctx)
-	return &structs.ReadIndexResponse{Index: index}, err
+	return &structs.ReadIndexResponse{Index: index, Term: s.node.Term()}, err
 }
 
 // rpcRemovePeer removes here or says that this server does not lead: as rpcPropose it does not

@@ -47,7 +47,7 @@ func (l *identityLease) renew(asked time.Time) {
 }
 
 func (l *identityLease) grant(addr string) {
-	if addr == "" { // an older server
+	if addr == "" { // an older server, or one without state
 		return
 	}
 	l.mu.Lock()

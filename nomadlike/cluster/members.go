@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
@@ -13,6 +14,9 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
+
+// verifyTimeout is shorter than the time for which Raft waits for an answer.
+const verifyTimeout = 5 * time.Second
 
 // membersChanged handles changes in gossip. It does nothing on servers that are not the leader.
 func (s *Server) membersChanged(changed []gossip.Member) {
@@ -98,6 +102,18 @@ func (s *Server) admit(ctx context.Context, id structs.ServerID, addr string) er
 	}
 	s.logger.Info("adding a server to Raft", "server_id", id, "addr", addr)
 	return s.node.AddServer(id, addr)
+}
+
+// verifyLeader implements consensus.VerifyFunc. A leader gives its read index only after a majority
+// has confirmed it.
+func (s *Server) verifyLeader(ctx context.Context, addr string, term uint64) error {
+	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
+	defer cancel()
+	r, err := rpc.Call[structs.ReadIndexResponse](ctx, s.pool, addr, "Raft.ReadIndex", &structs.ReadIndexRequest{})
+	if err == nil && r.Term > term {
+		return fmt.Errorf("its term is %d by now, not %d", r.Term, term)
+	}
+	return err
 }
 
 func (s *Server) startPromotions(ctx context.Context) (func(), error) {

@@ -232,3 +232,39 @@ func TestEmptyServerElectsNobody(t *testing.T) {
 	c.requireEqualStates()
 	require.NotNil(t, instances.GetFlavor(wiped.Stale(), "acknowledged"))
 }
+
+// A leader does not notice that another one was elected, as in a paused virtual machine. One of the
+// voters loses its disk, and so forgets the election. It must not give the former leader a majority.
+func TestEmptyServerRefusesFormerLeader(t *testing.T) {
+	t.Parallel()
+	o := options{net: newFaultNet(t)}
+	c := newClusterWith(t, 3, options{net: o.net, raft: consensus.Tuning{Multiplier: 200}}) // never steps down
+	former := c.leader()
+	c.requireEqualStates()
+	complete, wiped := c.others(former)[0], c.others(former)[1]
+	o.net.isolate(c, former, refused, refused)
+	for _, m := range c.others(former) {
+		m.stop()
+		m.startWith(o, c.join())
+	}
+	eventuallyFlavor(t, complete, "acknowledged")
+	complete.stop()
+	wiped.stop()
+	require.NoError(t, os.RemoveAll(wiped.dir))
+	wiped.startWith(o, nil)
+	o.net.heal(c)
+
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	defer cancel()
+	written := make(chan error, 1)
+	go func() { written <- flavor(ctx, former, "lost") }()
+	_, err := former.Read(ctx)
+	require.Error(t, err, "the former leader has answered a read")
+	require.Error(t, <-written, "the former leader has acknowledged a write")
+	require.True(t, wiped.node.IsEmpty())
+
+	complete.startWith(o, c.join())
+	c.awaitVote(wiped)
+	c.requireEqualStates()
+	require.NotNil(t, instances.GetFlavor(former.Stale(), "acknowledged"))
+}

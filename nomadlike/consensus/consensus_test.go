@@ -40,7 +40,8 @@ func listen(t testing.TB) raft.StreamLayer {
 }
 
 func config(id string, layer raft.StreamLayer) Config {
-	return Config{ID: structs.ServerID(id), Layer: layer, Store: state.NewStore(), Logger: hclog.NewNullLogger()}
+	return Config{ID: structs.ServerID(id), Layer: layer, Store: state.NewStore(), Logger: hclog.NewNullLogger(),
+		VerifyLeader: func(context.Context, string, uint64) error { return nil }}
 }
 
 func shut(t testing.TB, n *Node) { require.NoError(t, n.Close()) }

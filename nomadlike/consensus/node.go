@@ -31,6 +31,8 @@ type Config struct {
 	Layer   raft.StreamLayer
 	Store   *state.Store
 	Logger  hclog.Logger
+	// VerifyLeader is called before a node with an empty disk follows its first leader.
+	VerifyLeader VerifyFunc
 	// RootKeyFile has the key that encrypts the files, and is created if needed; "" encrypts nothing.
 	RootKeyFile string
 	// OnRestore, if set, is called with the new index after a snapshot has replaced the state.
@@ -148,7 +150,7 @@ func newNode(cfg Config, m *machine, st stores) (*Node, error) {
 		return nil, fmt.Errorf("consensus: %w", err)
 	}
 	// One RPC in flight disables pipelining. If a follower refuses an entry while the leader sends
-	// the next one, the pipeline can deadlock (hashicorp/raft issue 612, open in 1.8): the follower
+	// the next one, the pipeline can deadlock (hashicorp/raft issue 612): the follower
 	// gets heartbeats but no entries until the leader changes, and Close of the leader never
 	// returns. Group commit makes up for the lost throughput, because the commands that arrive
 	// during a round trip share the next entry.
@@ -165,7 +167,7 @@ func newNode(cfg Config, m *machine, st stores) (*Node, error) {
 		_ = n.transport.Close()
 		return nil, fmt.Errorf("consensus: cannot start: %w", err)
 	}
-	go n.transport.relay(n.raft, st.logs)
+	go n.transport.relay(ctx, n.raft, st.logs, cfg.VerifyLeader)
 	if cfg.SnapshotThreshold == 0 {
 		n.loops.Go(func() { n.scheduleSnapshots(ctx, cfg.SnapshotInterval) })
 	}

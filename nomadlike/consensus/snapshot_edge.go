@@ -1,12 +1,13 @@
 package consensus
 
 import (
+	"context"
 	"strconv"
 
 	"github.com/hashicorp/raft"
 )
 
-// edgeTransport works around a defect of hashicorp/raft 1.8 at the boundary between a snapshot and
+// edgeTransport works around a defect of hashicorp/raft at the boundary between a snapshot and
 // the log entries after it (issues 205 and 697).
 //
 // A leader sends entries together with the index and term of the preceding entry, and the follower
@@ -22,6 +23,7 @@ type edgeTransport struct {
 	*raft.NetworkTransport
 	votes     *abstention
 	transfers transfers
+	heartbeat func(raft.RPC) // see SetHeartbeatHandler
 	out       chan raft.RPC
 	done      chan struct{} // closed when the node closes
 	ended     chan struct{} // closed when relay has returned
@@ -35,14 +37,23 @@ func newEdgeTransport(votes *abstention, t *raft.NetworkTransport) *edgeTranspor
 // Consumer returns the channel that Raft receives messages from.
 func (t *edgeTransport) Consumer() <-chan raft.RPC { return t.out }
 
+// SetHeartbeatHandler keeps Raft's handler for heartbeats, which bypass Consumer. relay installs it.
+func (t *edgeTransport) SetHeartbeatHandler(handle func(raft.RPC)) { t.heartbeat = handle }
+
 // relay forwards messages from the network to Raft, in order, until stop.
-func (t *edgeTransport) relay(r *raft.Raft, logs raft.LogStore) {
+func (t *edgeTransport) relay(ctx context.Context, r *raft.Raft, logs raft.LogStore, verify VerifyFunc) {
 	defer close(t.ended)
+	first := firstLeader{r, t.votes, verify}
+	t.NetworkTransport.SetHeartbeatHandler(func(m raft.RPC) {
+		if first.screen(ctx, m) {
+			t.heartbeat(m)
+		}
+	})
 	in := t.NetworkTransport.Consumer()
 	for {
 		select {
 		case m := <-in:
-			if t.votes.active.Load() && !t.votes.screen(&m, t.done) {
+			if !first.screen(ctx, m) || t.votes.active.Load() && !t.votes.screen(&m, t.done) {
 				continue
 			}
 			switch m.Command.(type) {

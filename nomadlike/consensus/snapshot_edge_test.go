@@ -26,13 +26,14 @@ type scripted struct {
 
 // newScripted starts a follower with an empty log, and makes a snapshot with the flavor
 // "of-the-snapshot".
-func newScripted(t *testing.T) *scripted {
+func newScripted(t *testing.T) *scripted { return newScriptedWith(t, config("follower", listen(t))) }
+
+func newScriptedWith(t *testing.T, cfg Config) *scripted {
 	other := alone(t, config("other", listen(t)))
 	_, err := flavor(context.Background(), other, "of-the-snapshot")
 	require.NoError(t, err)
 	b := bytesOf(t, other.store)
 	shut(t, other)
-	cfg := config("follower", listen(t))
 	f, err := New(cfg)
 	require.NoError(t, err)
 	t.Cleanup(func() { shut(t, f) })

@@ -33,6 +33,7 @@ type IdentitiesChanged struct {
 // ReadIndexResponse is the answer to a ReadIndexRequest.
 type ReadIndexResponse struct {
 	Index uint64 `codec:"i"`
+	Term  uint64 `codec:"t,omitempty"` // Raft term; 0 from an older server
 }
 
 // RaftRemovePeerRequest removes a server from the Raft configuration. It fails with KindNotFound if

@@ -238,10 +238,11 @@ func TestEmptyServerElectsNobody(t *testing.T) {
 func TestEmptyServerRefusesFormerLeader(t *testing.T) {
 	t.Parallel()
 	o := options{net: newFaultNet(t)}
-	c := newClusterWith(t, 3, options{net: o.net, raft: consensus.Tuning{Multiplier: 200}}) // never steps down
+	c := newClusterWith(t, 3, options{net: o.net, raft: consensus.Tuning{Multiplier: 80}}) // leads for 40 s alone
 	former := c.leader()
 	c.requireEqualStates()
 	complete, wiped := c.others(former)[0], c.others(former)[1]
+	require.Error(t, wiped.verifyLeader(t.Context(), former.addr, former.node.Term()-1), "a delayed message")
 	o.net.isolate(c, former, refused, refused)
 	for _, m := range c.others(former) {
 		m.stop()

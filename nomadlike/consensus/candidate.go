@@ -24,8 +24,5 @@ var noSender = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}
 
 // inject passes a request to Raft as if it came from the network, and drops the answer.
 func (t *edgeTransport) inject(request any) {
-	select {
-	case t.out <- raft.RPC{Command: request, RespChan: make(chan raft.RPCResponse, 1)}:
-	case <-t.done:
-	}
+	t.deliver(raft.RPC{Command: request, RespChan: make(chan raft.RPCResponse, 1)})
 }

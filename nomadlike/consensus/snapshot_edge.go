@@ -46,7 +46,7 @@ func (t *edgeTransport) relay(ctx context.Context, r *raft.Raft, logs raft.LogSt
 	first := firstLeader{r, t.votes, verify}
 	t.NetworkTransport.SetHeartbeatHandler(func(m raft.RPC) {
 		if first.screen(ctx, m) {
-			t.heartbeat(m)
+			t.relayHeartbeat(r, m)
 		}
 	})
 	in := t.NetworkTransport.Consumer()
@@ -67,14 +67,29 @@ func (t *edgeTransport) relay(ctx context.Context, r *raft.Raft, logs raft.LogSt
 				index, _ := strconv.ParseUint(r.Stats()["last_snapshot_index"], 10, 64)
 				skipCompacted(req, index)
 			}
-			select {
-			case t.out <- m:
-			case <-t.done:
-				return
-			}
+			t.deliver(m)
 		case <-t.done:
 			return
 		}
+	}
+}
+
+// relayHeartbeat lets a heartbeat overtake other messages, unless Raft would store its term. Raft has
+// no lock for that. So a write of an older term that waits for a full disk could replace the newer one.
+func (t *edgeTransport) relayHeartbeat(r *raft.Raft, m raft.RPC) {
+	term, own := m.Command.(*raft.AppendEntriesRequest).Term, r.CurrentTerm()
+	if term < own || term == own && r.State() == raft.Follower {
+		t.heartbeat(m)
+	} else {
+		t.deliver(m)
+	}
+}
+
+// deliver waits until Raft takes a message, or the node closes.
+func (t *edgeTransport) deliver(m raft.RPC) {
+	select {
+	case t.out <- m:
+	case <-t.done:
 	}
 }
 

@@ -3,6 +3,7 @@ package consensus
 import (
 	"bytes"
 	"context"
+	"sync"
 	"testing"
 	"time"
 
@@ -120,4 +121,35 @@ func TestSnapshotOverConflict(t *testing.T) {
 	require.NotNil(t, instances.GetFlavor(r, "kept"))
 	require.Nil(t, instances.GetFlavor(r, "lost-3"))
 	require.Nil(t, instances.GetFlavor(r, "lost-4"))
+}
+
+// slowTerm is a storage that delays the write of term 2.
+type slowTerm struct {
+	memoryLogs
+	*raft.InmemSnapshotStore
+	waits, resume chan struct{}
+}
+
+func (s slowTerm) SetUint64(key []byte, value uint64) error {
+	if string(key) == "CurrentTerm" && value == 2 {
+		close(s.waits)
+		<-s.resume
+	}
+	return s.memoryLogs.SetUint64(key, value)
+}
+
+func TestSlowWriteDoesNotLowerTerm(t *testing.T) {
+	t.Parallel()
+	disk := slowTerm{memoryLogs{raft.NewInmemStore()}, raft.NewInmemSnapshotStore(), make(chan struct{}),
+		make(chan struct{})}
+	cfg := config("follower", listen(t))
+	cfg.Storage = disk
+	s := newScriptedWith(t, cfg)
+	var older sync.WaitGroup
+	older.Go(func() { s.send(2, 0, 0, 0) })
+	<-disk.waits
+	time.AfterFunc(200*time.Millisecond, func() { close(disk.resume) })
+	require.True(t, s.send(3, 0, 0, 0))
+	older.Wait()
+	require.EqualValues(t, 3, s.follower.Term())
 }

@@ -51,7 +51,7 @@ func (s *Server) registerRPC() {
 // that a proposal never goes in circles.
 func (s *Server) rpcPropose(ctx context.Context, req *structs.ProposeRequest) (*structs.ProposeResponse, error) {
 	if s.format() < fsm.FormatCurrent && !s.isEstablished() { // it may not have applied the format yet
-		return nil, structs.Errorf(structs.KindNotLeader, "this server is not the leader, or not ready yet")
+		return nil, errNotReady
 	}
 	index, v, err := s.commitAttempt(ctx, *req)
 	if err != nil {

@@ -179,7 +179,7 @@ func (s *Server) removePeer(req *structs.RaftRemovePeerRequest) error {
 	s.peersMu.Lock()
 	defer s.peersMu.Unlock()
 	if !s.isEstablished() {
-		return structs.Errorf(structs.KindNotLeader, "this server is not the leader, or not ready yet")
+		return errNotReady
 	}
 	peers, err := s.node.Peers()
 	if err != nil {

@@ -12,6 +12,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
+var errNotReady = structs.Errorf(structs.KindNotLeader, "this server is not the leader, or not ready yet")
+
 // allRepeats is the size of Server.repeats.
 const allRepeats = math.MaxInt64
 
@@ -28,15 +30,15 @@ func (s *Server) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64
 		return 0, nil, err
 	}
 	unknown := false // an earlier attempt may have been applied
-	offset := state.IndexOffset(s.store.Snapshot())
+	req := structs.ProposeRequest{Type: uint16(typ), Body: body}
 	for attempt := 0; ; attempt++ {
-		req := structs.ProposeRequest{Type: uint16(typ), Body: body}
-		if unknown {
+		if req.Repeat = unknown; unknown {
 			// A restore can still follow this check, so the leader checks again in commitAttempt.
-			if err := s.requireNoRestore(ctx, offset); err != nil {
+			if err := s.requireNoRestore(ctx, req.IndexOffset); err != nil {
 				return 0, nil, err
 			}
-			req.Repeat, req.IndexOffset = true, offset
+		} else {
+			req.IndexOffset = state.IndexOffset(s.store.Snapshot())
 		}
 		index, v, err := s.proposeOnce(ctx, req)
 		if err == nil {
@@ -61,6 +63,20 @@ func (s *Server) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64
 
 var errLeaderLost = structs.Errorf(structs.KindUnavailable,
 	"the cluster lost its leader during the change, which may or may not have been made")
+
+// checkAttempt refuses an attempt from before a restore. A first attempt can be delayed until after its
+// own repetition. If its sender still waits, KindNotLeader makes it try again with the restored state.
+func (s *Server) checkAttempt(ctx context.Context, req structs.ProposeRequest) error {
+	switch {
+	case req.Repeat:
+		return s.requireNoRestore(ctx, req.IndexOffset)
+	case !s.isEstablished(): // it may not have applied a restore yet
+		return errNotReady
+	case state.IndexOffset(s.store.Snapshot()) != req.IndexOffset:
+		return structs.Errorf(structs.KindNotLeader, "the cluster's state was restored, nothing was changed")
+	}
+	return nil
+}
 
 // requireNoRestore refuses to repeat a command if the state's IndexOffset is no longer offset. A
 // restored state would not recognize the repetition, and hosts may have acted on the first attempt.
@@ -117,13 +133,13 @@ func (s *Server) proposeHere(ctx context.Context, typ fsm.Type, body []byte) (ui
 
 // commitAttempt is the leader's part of proposeOnce.
 func (s *Server) commitAttempt(ctx context.Context, req structs.ProposeRequest) (uint64, any, error) {
-	if req.Repeat {
+	if req.Repeat || req.MayRepeat {
 		if s.repeats.Acquire(ctx, 1) != nil {
 			return 0, nil, structs.Errorf(structs.KindTimeout,
 				"the deadline passed during the change, which may or may not have been made")
 		}
 		defer s.repeats.Release(1)
-		if err := s.requireNoRestore(ctx, req.IndexOffset); err != nil {
+		if err := s.checkAttempt(ctx, req); err != nil {
 			return 0, nil, err
 		}
 	}
@@ -139,6 +155,7 @@ func (s *Server) proposeOnce(ctx context.Context, req structs.ProposeRequest) (u
 	if addr == "" || addr == s.cfg.Advertise {
 		return 0, nil, structs.Errorf(structs.KindNotLeader, "there is no leader now")
 	}
+	req.MayRepeat = fsm.Repeatable(fsm.Type(req.Type))
 	actx, cancel := s.duringTerm(ctx)
 	defer cancel()
 	r, err := rpc.Call[structs.ProposeResponse](actx, s.pool, addr, "Raft.Propose", new(req))

@@ -90,7 +90,7 @@ func (s *Server) rpcRestore(ctx context.Context, stream rpc.Stream) error {
 // restoreHere is the leader's part of Restore.
 func (s *Server) restoreHere(ctx context.Context, snapshot []byte) (index uint64, err error) {
 	if !s.isEstablished() {
-		return 0, structs.Errorf(structs.KindNotLeader, "this server is not the leader, or not ready yet")
+		return 0, errNotReady
 	}
 	s.logger.Warn("restoring a snapshot on request of an operator", "bytes", len(snapshot))
 	req := &restore.Request{ID: nomadlike.NewUUID()}

@@ -152,6 +152,25 @@ func TestLeaderRefusesRepetitionsFromBeforeARestore(t *testing.T) {
 	require.Nil(t, instances.GetInstance(r, create.Instances[0].ID))
 }
 
+// A first attempt is delayed until after its repetition and a restore.
+func TestLeaderRefusesFirstAttemptFromBeforeARestore(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 3)
+	l, f := c.leader(), c.follower()
+	ctx, create := testContext(t), createRequest(1)
+	body, err := structs.Encode(create)
+	require.NoError(t, err)
+	_, err = l.Restore(ctx, savedState(t, f))
+	require.NoError(t, err)
+
+	_, _, err = c.follower().proposeOnce(ctx, structs.ProposeRequest{Type: uint16(commands.InstanceCreate.Type),
+		Body: body})
+	requireKind(t, err, structs.KindNotLeader, "was restored")
+	require.Nil(t, instances.GetInstance(l.Stale(), create.Instances[0].ID))
+	_, err = commands.InstanceCreate.Propose(ctx, f, create)
+	require.NoError(t, err)
+}
+
 func TestInterruptedRestoreIsRemoved(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1)

@@ -139,7 +139,7 @@ type Server struct {
 	duties  dutyList
 	// withoutDuties takes functions to run while the duties are stopped; see monitorLeadership.
 	withoutDuties chan func()
-	// repeats keeps a restore from coming between the check of a repeated command and its log entry.
+	// repeats keeps a restore from coming between the check of a repeatable command and its log entry.
 	// Such a command takes one unit, and a restore takes all.
 	repeats *semaphore.Weighted
 

@@ -7,8 +7,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
+	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -37,4 +40,27 @@ func TestBriefReconciliationHasOnlyDifferences(t *testing.T) {
 	}
 	require.ElementsMatch(t, ids, answered(false))
 	require.ElementsMatch(t, ids[1:], answered(true))
+}
+
+// A deletion has cancelled a live migration, and has failed. The transfer goes on. Without the orphan,
+// an evacuation could start a second guest beside the one that arrives.
+func TestOrphanStaysWhileItsGuestMayArrive(t *testing.T) {
+	t.Parallel()
+	expected := instances.Guest{InstanceID: "vm", Generation: 2}
+	report := func(step instances.StepName, remove bool, listed ...instances.Guest) *instances.OrphanReportRequest {
+		tx := state.NewStore().Begin(1)
+		defer tx.Abort()
+		settings.PutClusterSettings(tx, &settings.ClusterSettings{Format: fsm.FormatCurrent})
+		op := &instances.Operation{ID: "op", InstanceID: "vm", Kind: instances.OpLiveMigrate}
+		op.Status, op.Step, op.DestID, op.Generation = instances.OpCancelled, step, "b", 2
+		instances.PutOperation(tx, op)
+		instances.PutOrphan(tx, &instances.Orphan{HostID: "b", Guest: expected, LeftByMove: true, Remove: remove})
+		return orphanReport(tx, &instances.HostReconcileRequest{HostID: "b", Guests: listed})
+	}
+	require.Nil(t, report(instances.StepMigrate, false), "the record must not change")
+	require.Nil(t, report(instances.StepHalt, false), "the source has not ended the transfer yet")
+	require.Empty(t, report(instances.StepPrepare, false).Guests, "no transfer has begun")
+	require.Empty(t, report(instances.StepMigrate, true).Guests, "the orphan is to be removed")
+	arrived := instances.Guest{InstanceID: "vm", Generation: 2, Power: instances.PowerRunning}
+	require.Equal(t, []instances.Guest{arrived}, report(instances.StepMigrate, false, arrived).Guests)
 }

@@ -145,6 +145,21 @@ func arrivedLate(r state.Reader, ins *Instance, host structs.HostID, g Guest) bo
 	return false
 }
 
+// MayStillArrive reports whether an orphan stands for the guest of a live migration that was cancelled
+// during its transfer. The transfer can go on, and the destination lists no guest until it ends.
+func (o *Orphan) MayStillArrive(r state.Reader) bool {
+	if !o.LeftByMove || o.Remove || o.Guest.Power != PowerNoState {
+		return false
+	}
+	for op := range OperationsOfInstance(r, o.Guest.InstanceID) {
+		transfers := op.Kind == OpLiveMigrate && (op.Step == StepMigrate || op.Step == StepHalt)
+		if transfers && op.Status == OpCancelled && op.DestID == o.HostID && op.Generation == o.Guest.Generation {
+			return true
+		}
+	}
+	return false
+}
+
 // ArrivalUnknown reports whether the transfer of a live migration and all later steps have failed,
 // or a restore has ended it, so that no host has said where the guest is.
 func (o *Operation) ArrivalUnknown() bool {

@@ -128,7 +128,8 @@ func endClaim(tx *state.Txn, ins *instances.Instance, c *instances.Claim) {
 }
 
 // keepUntilReplaced records a guest whose claim has ended as an orphan, until the instance's host
-// reports the successor. If the host has no such guest, its report removes the record.
+// reports the successor. If the host has no such guest, its report removes the record, unless
+// the guest MayStillArrive.
 func keepUntilReplaced(tx *state.Txn, host structs.HostID, g instances.Guest) {
 	if instances.GetOrphan(tx, g.InstanceID, host) == nil && settings.Reached(tx, fsm.FormatGuests) {
 		instances.PutOrphan(tx, &instances.Orphan{HostID: host, Guest: g, LeftByMove: true})

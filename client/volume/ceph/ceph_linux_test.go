@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
@@ -64,7 +65,8 @@ func fullPool(t *testing.T, c *cephtest.Cluster) Config {
 func TestWithCeph(t *testing.T) {
 	t.Parallel()
 	c := cephtest.Start(t)
-	t.Cleanup(func() { require.Empty(t, c.Admin(t, "rbd", "ls", c.Pool), "images are left") })
+	// With require, a failure after parallel subtests would print no message.
+	t.Cleanup(func() { assert.Empty(t, c.Admin(t, "rbd", "ls", c.Pool), "images are left") })
 	t.Run("conformance", func(t *testing.T) {
 		t.Parallel()
 		cfg := storetest.Config{Open: open(t, configOf(c)), Copies: []structs.HostID{"a", "b"}, Guest: "a",

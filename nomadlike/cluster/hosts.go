@@ -532,13 +532,14 @@ func orphanReport(r state.Reader, req *instances.HostReconcileRequest) *instance
 			successors, changed = append(successors, g), changed || replaces
 		}
 	}
-	for o := range instances.OrphansOnHost(r, req.HostID) {
+	recorded := slices.Collect(instances.OrphansOnHost(r, req.HostID))
+	for _, o := range recorded {
 		listed := func(g instances.Guest) bool { return g.InstanceID == o.Guest.InstanceID }
 		if o.MayStillArrive(r) && !slices.ContainsFunc(req.Guests, listed) {
 			report.Guests = append(report.Guests, o.Guest)
 		}
 	}
-	changed = changed || len(report.Guests) != len(slices.Collect(instances.OrphansOnHost(r, req.HostID)))
+	changed = changed || len(report.Guests) != len(recorded)
 	if !changed || !settings.Reached(r, fsm.FormatTrust) {
 		return nil
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// verifyTimeout is shorter than the time for which Raft waits for an answer.
+// verifyTimeout limits verifyLeader, so that the leader gets an answer before Raft's own timeout.
 const verifyTimeout = 5 * time.Second
 
 // membersChanged handles changes in gossip. It does nothing on servers that are not the leader.

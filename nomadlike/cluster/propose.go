@@ -29,10 +29,9 @@ func (s *Server) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64
 	if err != nil {
 		return 0, nil, err
 	}
-	unknown := false // an earlier attempt may have been applied
 	req := structs.ProposeRequest{Type: uint16(typ), Body: body}
 	for attempt := 0; ; attempt++ {
-		if req.Repeat = unknown; unknown {
+		if req.Repeat {
 			// A restore can still follow this check, so the leader checks again in commitAttempt.
 			if err := s.requireNoRestore(ctx, req.IndexOffset); err != nil {
 				return 0, nil, err
@@ -49,12 +48,12 @@ func (s *Server) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64
 		}
 		retry := structs.IsKind(err, structs.KindNotLeader)
 		if resultUnknown(err) {
-			retry, unknown = fsm.Repeatable(typ) || oldfault.On(oldfault.RepeatedWrites), true
+			retry, req.Repeat = fsm.Repeatable(typ) || oldfault.On(oldfault.RepeatedWrites), true
 		}
 		if retry && s.ctx.Err() == nil && pause(ctx, attempt) {
 			continue
 		}
-		if unknown && structs.IsKind(err, structs.KindNotLeader) {
+		if req.Repeat && structs.IsKind(err, structs.KindNotLeader) {
 			return 0, nil, errLeaderLost
 		}
 		return 0, nil, s.noLeader(err)

@@ -42,8 +42,8 @@ func TestBriefReconciliationHasOnlyDifferences(t *testing.T) {
 	require.ElementsMatch(t, ids[1:], answered(true))
 }
 
-// A deletion has cancelled a live migration, and has failed. The transfer goes on. Without the orphan,
-// an evacuation could start a second guest beside the one that arrives.
+// A live migration was cancelled, but its transfer goes on. The destination's orphan record must stay,
+// or an evacuation could start a second guest beside the one that arrives.
 func TestOrphanStaysWhileItsGuestMayArrive(t *testing.T) {
 	t.Parallel()
 	expected := instances.Guest{InstanceID: "vm", Generation: 2}

@@ -37,9 +37,6 @@ func newEdgeTransport(votes *abstention, t *raft.NetworkTransport) *edgeTranspor
 // Consumer returns the channel that Raft receives messages from.
 func (t *edgeTransport) Consumer() <-chan raft.RPC { return t.out }
 
-// SetHeartbeatHandler keeps Raft's handler for heartbeats, which bypass Consumer. relay installs it.
-func (t *edgeTransport) SetHeartbeatHandler(handle func(raft.RPC)) { t.heartbeat = handle }
-
 // relay forwards messages from the network to Raft, in order, until stop.
 func (t *edgeTransport) relay(ctx context.Context, r *raft.Raft, logs raft.LogStore, verify VerifyFunc) {
 	defer close(t.ended)
@@ -71,17 +68,6 @@ func (t *edgeTransport) relay(ctx context.Context, r *raft.Raft, logs raft.LogSt
 		case <-t.done:
 			return
 		}
-	}
-}
-
-// relayHeartbeat lets a heartbeat overtake other messages, unless Raft would store its term. Raft has
-// no lock for that. So a write of an older term that waits for a full disk could replace the newer one.
-func (t *edgeTransport) relayHeartbeat(r *raft.Raft, m raft.RPC) {
-	term, own := m.Command.(*raft.AppendEntriesRequest).Term, r.CurrentTerm()
-	if term < own || term == own && r.State() == raft.Follower {
-		t.heartbeat(m)
-	} else {
-		t.deliver(m)
 	}
 }
 

@@ -145,8 +145,8 @@ func arrivedLate(r state.Reader, ins *Instance, host structs.HostID, g Guest) bo
 	return false
 }
 
-// MayStillArrive reports whether an orphan stands for the guest of a live migration that was cancelled
-// during its transfer. The transfer can go on, and the destination lists no guest until it ends.
+// MayStillArrive reports whether the orphan's guest may be on its way to the host. The transfer of a
+// cancelled live migration can go on, and the destination lists no guest until it ends.
 func (o *Orphan) MayStillArrive(r state.Reader) bool {
 	if !o.LeftByMove || o.Remove || o.Guest.Power != PowerNoState {
 		return false

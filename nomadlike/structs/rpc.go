@@ -10,7 +10,8 @@ type ProposeRequest struct {
 	// state before the first attempt. The leader refuses the command if a restore has changed it.
 	Repeat      bool   `codec:"r,omitempty"`
 	IndexOffset uint64 `codec:"o,omitempty"`
-	// MayRepeat says that the sender repeats this attempt if it gets no answer. IndexOffset is set, too.
+	// MayRepeat says that the sender repeats this attempt if it gets no answer. The leader then
+	// checks IndexOffset for a first attempt, too. Older servers do not set it.
 	MayRepeat bool `codec:"m,omitempty"`
 }
 

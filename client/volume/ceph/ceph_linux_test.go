@@ -65,7 +65,7 @@ func fullPool(t *testing.T, c *cephtest.Cluster) Config {
 func TestWithCeph(t *testing.T) {
 	t.Parallel()
 	c := cephtest.Start(t)
-	// With require, a failure after parallel subtests would print no message.
+	// This uses assert: Go prints no message if require fails in a cleanup after parallel subtests.
 	t.Cleanup(func() { assert.Empty(t, c.Admin(t, "rbd", "ls", c.Pool), "images are left") })
 	t.Run("conformance", func(t *testing.T) {
 		t.Parallel()

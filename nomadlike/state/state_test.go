@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -62,7 +63,7 @@ func TestRollback(t *testing.T) {
 	var before bytes.Buffer
 	require.NoError(t, s.Snapshot().Persist(&before))
 	var heard []state.Change
-	s.OnCommit(func(_ uint64, c []state.Change) { heard = c })
+	s.OnCommit(func(_ uint64, c []state.Change) { heard = slices.Clone(c) })
 	commit(s, 1, func(tx *state.Txn) {
 		mark := tx.Mark()
 		instances.DeleteFlavor(tx, "a")

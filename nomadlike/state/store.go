@@ -22,7 +22,7 @@ type Change struct {
 }
 
 // CommitFunc receives the changes of a commit, in commit order, after readers can see them. It must
-// not block and must not write to the store.
+// not block, write to the store, or keep the slice.
 type CommitFunc func(index uint64, changes []Change)
 
 // Store has the newest state. Its methods may be called concurrently.
@@ -36,6 +36,7 @@ type Store struct {
 	hooks   []CommitFunc
 
 	writing     sync.Mutex // held by the open transaction
+	journal     []Change   // empty, for the next transaction; guarded by writing
 	keepDecoded int
 }
 
@@ -95,7 +96,7 @@ type Txn struct {
 func (s *Store) Begin(index uint64) *Txn {
 	s.writing.Lock()
 	return &Txn{now: view{store: s, index: index, tables: slices.Clone(s.newest.Load().tables),
-		writer: serials.Add(1)}}
+		writer: serials.Add(1)}, journal: s.journal}
 }
 
 // SetIndex sets the log index for the following writes, so that a transaction can cover several log
@@ -111,7 +112,7 @@ func (t *Txn) Rollback(mark int) {
 	for _, c := range slices.Backward(t.journal[mark:]) {
 		tables[c.Table].undo(t, c)
 	}
-	t.journal = t.journal[:mark]
+	t.journal = slices.Delete(t.journal, mark, len(t.journal))
 }
 
 // Undo reverts changes that were committed, given in the order of their commits. It is for tests:
@@ -151,8 +152,17 @@ func (s *Store) publish(m *view, index uint64, changes []Change) {
 
 // Abort discards the writes. It does nothing if the transaction has ended.
 func (t *Txn) Abort() {
-	if t.now.writer != 0 {
-		t.now.writer = 0
-		t.now.store.writing.Unlock()
+	if t.now.writer == 0 {
+		return
 	}
+	s := t.now.store
+	if s.journal = nil; cap(t.journal) <= keptJournal {
+		clear(t.journal)
+		s.journal = t.journal[:0]
+	}
+	t.now.writer, t.journal = 0, nil
+	s.writing.Unlock()
 }
+
+// keptJournal is the capacity up to which the next transaction reuses a journal.
+const keptJournal = 16 << 10

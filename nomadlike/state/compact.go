@@ -1,6 +1,6 @@
 package state
 
-import "strings"
+import "unsafe"
 
 // uuidForm has an x for each digit of a UUID.
 const uuidForm = "xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx"
@@ -60,12 +60,17 @@ func isUUID(out *[17]byte, key []byte) bool {
 // digitValues has one more than the value of each lower-case hexadecimal digit.
 var digitValues = [256]byte{'0': 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 'a': 11, 12, 13, 14, 15, 16}
 
+// keyBuffer has room for nearly every key. As a local variable it saves an allocation.
+type keyBuffer [160]byte
+
+// asString returns b as a string without a copy. b must not change while the string is in use. Trees keep
+// none of the strings that they get.
+func asString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+
 // stored returns an id or a key as the table's trees have it.
 func (t *Table[T]) stored(components []string) string {
-	if !t.packs {
-		return strings.Join(components, "\x00")
-	}
-	return string(t.appendStored(make([]byte, 0, 128), components))
+	var buffer keyBuffer
+	return string(t.appendStored(buffer[:0], components))
 }
 
 func (t *Table[T]) appendStored(b []byte, components []string) []byte {

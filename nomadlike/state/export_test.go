@@ -37,7 +37,7 @@ func (t *Table[T]) Name() string { return t.name }
 func (t *Table[T]) PutNew(tx *Txn, fill func(record any)) {
 	v := new(T)
 	fill(v)
-	t.write(tx, t.stored(t.id(v)), v)
+	t.write(tx, t.id(v), v)
 }
 
 func (t *Table[T]) Any(r Reader) any { return t.First(r, "id") }

@@ -35,7 +35,7 @@ func NewListIndex[T any](name string, lists func(*T) [][]string) Index[T] {
 	return Index[T]{Name: name, Lists: lists}
 }
 
-// entries is the content of an Index. See entryOf for its keys.
+// entries is the content of an Index. See appendEntry for its keys.
 type entries = btree.Tree[struct{}]
 
 // keysOf returns the keys of an entity, which may be nil. one is the buffer for a single key.
@@ -59,11 +59,12 @@ func (x *Index[T]) update(tree *entries, id string, old, now *T) {
 	if slices.EqualFunc(before, after, slices.Equal) {
 		return
 	}
+	var buffer keyBuffer
 	for _, key := range before {
-		tree.Delete(x.entryOf(key, id))
+		tree.Delete(asString(x.appendEntry(buffer[:0], key, id)))
 	}
 	for _, key := range after {
-		tree.Set(x.entryOf(key, id), struct{}{})
+		tree.Set(asString(x.appendEntry(buffer[:0], key, id)), struct{}{})
 	}
 }
 
@@ -71,7 +72,8 @@ func (x *Index[T]) update(tree *entries, id string, old, now *T) {
 func (x *Index[T]) appendEntries(all []string, id string, v *T) []string {
 	var buffer [1][]string
 	for _, key := range x.keysOf(v, &buffer) {
-		all = append(all, x.entryOf(key, id))
+		var entry keyBuffer
+		all = append(all, string(x.appendEntry(entry[:0], key, id)))
 	}
 	return all
 }
@@ -80,43 +82,45 @@ func (x *Index[T]) appendEntries(all []string, id string, v *T) []string {
 // longer than that, because a log entry is not.
 const longID = 0xff
 
-// entryOf returns the stored key for an entity in an index: its key, its id, a zero byte, and the length
+// appendEntry appends the stored key of an entity: its key, its id, a zero byte, and the length
 // of the id. Only packed tables write a short length as one byte. In other tables one id can be the start
 // of another, and only the long form, which begins with zero bytes, keeps the shorter id first.
-func (x *Index[T]) entryOf(key []string, id string) string {
-	entry := make([]byte, 0, 160)
+func (x *Index[T]) appendEntry(b []byte, key []string, id string) []byte {
+	var buffer keyBuffer
+	joined := buffer[:0]
 	for _, component := range key {
-		entry = append(append(entry, component...), 0)
+		joined = append(append(joined, component...), 0)
 	}
 	if x.compacts && len(key) > 0 {
-		entry = appendCompact(make([]byte, 0, 160), entry)
+		b = appendCompact(b, joined)
+	} else {
+		b = append(b, joined...)
 	}
-	if entry = append(append(entry, id...), 0); x.compacts && len(id) < longID {
-		return string(append(entry, byte(len(id))))
+	if b = append(append(b, id...), 0); x.compacts && len(id) < longID {
+		return append(b, byte(len(id)))
 	}
-	return string(append(entry, byte(len(id)>>16), byte(len(id)>>8), byte(len(id)), longID))
+	return append(b, byte(len(id)>>16), byte(len(id)>>8), byte(len(id)), longID)
 }
 
-// idIn returns the id of a key from entryOf.
-func idIn(entry btree.Key) string {
-	if n := int(entry.Tail(1)[0]); n != longID {
-		return entry.Tail(n + 2)[:n]
+// idIn returns the id in a key from appendEntry.
+func idIn(entry []byte) []byte {
+	if n := int(entry[len(entry)-1]); n != longID {
+		return entry[len(entry)-n-2:][:n]
 	}
-	end := entry.Tail(4)
+	end := entry[len(entry)-4:]
 	n := int(end[0])<<16 | int(end[1])<<8 | int(end[2])
-	return entry.Tail(n + 5)[:n]
+	return entry[len(entry)-n-5:][:n]
 }
 
-// beginningWith returns the range of the keys that begin with the given components.
-func (t *Table[T]) beginningWith(prefix []string) btree.Range {
+// beginningWith returns the range of the keys that begin with the given components. The range may use the
+// capacity of buffer, which is empty or nil.
+func (t *Table[T]) beginningWith(buffer []byte, prefix []string) btree.Range {
 	if len(prefix) == 0 {
 		return btree.Range{}
 	}
-	both := t.appendStored(make([]byte, 0, 256), prefix)
-	middle := len(both)
 	// A zero byte follows each component, so all matching keys sort below the prefix with a 1 added.
-	ends := string(append(append(both, both...), 1))
-	return btree.Range{From: ends[:middle], To: ends[middle:]}
+	to := asString(append(t.appendStored(buffer, prefix), 1))
+	return btree.Range{From: to[:len(to)-1], To: to}
 }
 
 // Ascending returns a key component for a number that is not negative. It sorts like the number.

@@ -37,7 +37,7 @@ func (t *Table[T]) touch(tx *Txn) {
 	for old := range t.All(tx) {
 		v := *old
 		any(&v).(entity).GetMeta().ModifyIndex = tx.now.index
-		t.write(tx, t.stored(t.id(&v)), &v)
+		t.write(tx, t.id(&v), &v)
 		if n++; n%packEvery == 0 {
 			t.pack(&tx.now)
 		}

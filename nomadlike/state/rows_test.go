@@ -233,3 +233,19 @@ func TestIndexHasAnIDBeforeThoseThatExtendIt(t *testing.T) {
 	}
 	require.Equal(t, want, slices.Collect(pathTable.Scan(tx, "group")))
 }
+
+// A create reads some 200 times. AllocsPerRun cannot be used in a parallel test.
+func TestReadsOfDecodedEntitiesDoNotAllocate(t *testing.T) {
+	const id, group = "0b6f2c1e-7d0a-4c55-9b1e-3f5a8e2d4c60", "5d1c9a7e-2b3f-4e88-a6d0-91c4f7b2e835"
+	s := NewStore()
+	tx := s.Begin(1)
+	itemTable.Put(tx, &item{ID: id, Group: group})
+	tx.Commit()
+	r, same := s.Snapshot(), false
+	require.Zero(t, testing.AllocsPerRun(100, func() {
+		for v := range itemTable.Scan(r, "group", group) {
+			same = v == itemTable.Get(r, id) && v == itemTable.First(r, "group", group)
+		}
+	}))
+	require.True(t, same)
+}

@@ -10,7 +10,7 @@ import (
 // ScanWithin is Scan that begins at the first key whose components after the prefix are not below from.
 // The id of an entity counts as the last component of its key; see IDComponent.
 func (t *Table[T]) ScanWithin(r Reader, index string, prefix []string, from ...string) iter.Seq[*T] {
-	keys := t.beginningWith(prefix)
+	keys := t.beginningWith(nil, prefix)
 	keys.From = t.stored(slices.Concat(prefix, from))
 	return func(yield func(*T) bool) { t.scan(r.view(), index, keys, yield) }
 }
@@ -21,7 +21,7 @@ func (t *Table[T]) Distinct(r Reader, index string) iter.Seq[*T] {
 	keyOf := t.indexes[t.position(index)].Keys
 	return func(yield func(*T) bool) {
 		for v := t.First(r, index); v != nil && yield(v); {
-			v = t.firstIn(r, index, btree.Range{From: t.beginningWith(keyOf(v)).To})
+			v = t.firstIn(r, index, btree.Range{From: t.beginningWith(nil, keyOf(v)).To})
 		}
 	}
 }

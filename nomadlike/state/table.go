@@ -4,6 +4,7 @@ import (
 	"iter"
 	"maps"
 	"slices"
+	"strings"
 	"sync/atomic"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/state/btree"
@@ -108,11 +109,8 @@ func (t *Table[T]) Len(r Reader) int {
 
 // Get returns the entity with the given id, or nil.
 func (t *Table[T]) Get(r Reader, id ...string) *T {
-	m := r.view()
-	if c := t.in(m); c != nil && m.watch == nil && m.unpacked == nil && t.packs {
-		return c.rows.get(string(t.appendStored(make([]byte, 0, 128), id))) // a UUID needs no allocation
-	}
-	key := t.stored(id)
+	var buffer keyBuffer
+	m, key := r.view(), asString(t.appendStored(buffer[:0], id))
 	m.watchRow(t.number, key)
 	if c := t.in(m); c != nil {
 		return t.get(m, c, key)
@@ -128,7 +126,7 @@ func (t *Table[T]) get(m *view, c *content[T], id string) *T {
 	v, known := m.unpacked[rowID{t.number, id}].(*T)
 	if !known {
 		v = c.rows.get(id)
-		m.unpacked[rowID{t.number, id}] = v
+		m.unpacked[rowID{t.number, strings.Clone(id)}] = v
 	}
 	return v
 }
@@ -140,8 +138,13 @@ func (t *Table[T]) All(r Reader) iter.Seq[*T] { return t.Scan(r, "id") }
 // order of the keys. The index "id" is that of the ids. In a transaction, a scan does not see the
 // writes that are made while it runs.
 func (t *Table[T]) Scan(r Reader, index string, prefix ...string) iter.Seq[*T] {
-	keys := t.beginningWith(prefix)
-	return func(yield func(*T) bool) { t.scan(r.view(), index, keys, yield) }
+	// With nothing else here, the compiler inlines Scan, and the caller's loop needs no allocation.
+	return func(yield func(*T) bool) { t.scanPrefix(r, index, prefix, yield) }
+}
+
+func (t *Table[T]) scanPrefix(r Reader, index string, prefix []string, yield func(*T) bool) {
+	var buffer keyBuffer
+	t.scan(r.view(), index, t.beginningWith(buffer[:0], prefix), yield)
 }
 
 // ScanFrom iterates over an index from the first key that is not below from.
@@ -152,7 +155,8 @@ func (t *Table[T]) ScanFrom(r Reader, index string, from ...string) iter.Seq[*T]
 
 // First returns the first entity of Scan, or nil.
 func (t *Table[T]) First(r Reader, index string, prefix ...string) *T {
-	return t.firstIn(r, index, t.beginningWith(prefix))
+	var buffer keyBuffer
+	return t.firstIn(r, index, t.beginningWith(buffer[:0], prefix))
 }
 
 func (t *Table[T]) firstIn(r Reader, index string, keys btree.Range) (first *T) {
@@ -169,7 +173,7 @@ func (t *Table[T]) Count(r Reader, index string, prefix ...string) int {
 	m := r.view()
 	m.watchTable(t.number)
 	if c := t.in(m); c != nil {
-		return c.indexes[t.position(index)].Count(t.beginningWith(prefix))
+		return c.indexes[t.position(index)].Count(t.beginningWith(nil, prefix))
 	}
 	return 0
 }
@@ -198,7 +202,8 @@ func (t *Table[T]) scan(m *view, index string, keys btree.Range, yield func(*T) 
 		return
 	}
 	c.indexes[t.position(index)].Each(keys, func(entry btree.Key, _ struct{}) bool {
-		return yield(t.get(m, c, idIn(entry)))
+		var buffer keyBuffer
+		return yield(t.get(m, c, asString(idIn(entry.Append(buffer[:0])))))
 	})
 }
 
@@ -207,7 +212,7 @@ func (t *Table[T]) scan(m *view, index string, keys btree.Range, yield func(*T) 
 func (t *Table[T]) Put(tx *Txn, v *T) {
 	m, change := any(v).(entity).GetMeta(), Change{Table: t.name, After: v}
 	created := tx.now.index
-	if old := t.write(tx, t.stored(t.id(v)), v); old != nil {
+	if old := t.write(tx, t.id(v), v); old != nil {
 		change.Before, created = old, any(old).(entity).GetMeta().CreateIndex
 	}
 	m.CreateIndex, m.ModifyIndex = created, tx.now.index
@@ -219,25 +224,26 @@ func (t *Table[T]) Delete(tx *Txn, id ...string) *T {
 	if t.Get(tx, id...) == nil {
 		return nil
 	}
-	old := t.write(tx, t.stored(id), nil)
+	old := t.write(tx, id, nil)
 	tx.journal = append(tx.journal, Change{Table: t.name, Before: old})
 	return old
 }
 
 func (t *Table[T]) undo(tx *Txn, c Change) {
 	if old, ok := c.Before.(*T); ok {
-		t.write(tx, t.stored(t.id(old)), old)
+		t.write(tx, t.id(old), old)
 	} else {
-		t.write(tx, t.stored(t.id(c.After.(*T))), nil)
+		t.write(tx, t.id(c.After.(*T)), nil)
 	}
 }
 
 // write stores an entity, or removes it if v is nil. It returns the previous one, or nil.
-func (t *Table[T]) write(tx *Txn, id string, v *T) (old *T) {
-	c := t.writable(&tx.now)
-	old = c.rows.write(id, v)
+func (t *Table[T]) write(tx *Txn, id []string, v *T) (old *T) {
+	var buffer keyBuffer
+	c, key := t.writable(&tx.now), asString(t.appendStored(buffer[:0], id))
+	old = c.rows.write(key, v)
 	for i := range t.indexes {
-		t.indexes[i].update(&c.indexes[i], id, old, v)
+		t.indexes[i].update(&c.indexes[i], key, old, v)
 	}
 	return old
 }

@@ -3,6 +3,7 @@ package state
 import (
 	"context"
 	"slices"
+	"strings"
 )
 
 // WatchSet records what readers of one store have read, to find out when it changes. It watches single
@@ -32,7 +33,8 @@ func (m *view) watchTable(table int) {
 
 func (m *view) watchRow(table int, id string) {
 	if m.watch != nil {
-		m.watch.add(watch{table: table, version: m.version(table), id: id, row: m.row(table, id)})
+		kept := strings.Clone(id) // so that the caller's buffer stays on the stack
+		m.watch.add(watch{table: table, version: m.version(table), id: kept, row: m.row(table, kept)})
 	}
 }
 

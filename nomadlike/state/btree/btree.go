@@ -16,7 +16,7 @@ import (
 const maxItems = 32
 
 // Tree maps keys to values. The zero value is an empty tree. Any number of goroutines may read a tree
-// that is not written any more.
+// that is not written any more. It stores copies of the keys that it gets.
 type Tree[V comparable] struct {
 	root  *node[V]
 	len   int

@@ -156,13 +156,6 @@ func TestBuildSet(t *testing.T) {
 	require.False(t, sorted)
 }
 
-func TestTail(t *testing.T) {
-	t.Parallel()
-	for n := range 5 {
-		require.Equal(t, "abcd"[4-n:], Key{"ab", "cd"}.Tail(n))
-	}
-}
-
 // BenchmarkSet adds keys of the size of ids to a million, in transactions of 50.
 func BenchmarkSet(b *testing.B) {
 	rng := rand.New(rand.NewPCG(1, 1))

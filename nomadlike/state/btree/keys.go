@@ -11,8 +11,8 @@ type Key struct{ prefix, suffix string }
 
 func (k Key) String() string { return k.prefix + k.suffix }
 
-// Tail returns the last n bytes. It allocates only if they reach into the first part.
-func (k Key) Tail(n int) string { return k.from(k.len() - n).String() }
+// Append appends the key to b.
+func (k Key) Append(b []byte) []byte { return append(append(b, k.prefix...), k.suffix...) }
 
 func (k Key) len() int { return len(k.prefix) + len(k.suffix) }
 
@@ -98,23 +98,22 @@ func (k keys) search(key string) (i int, found bool) {
 	}
 	for end := k.n; i < end; {
 		middle := (i + end) / 2
-		other, order := k.data[k.offset(middle):k.offset(middle+1)], 0
-		if other != "" && rest != "" { // the first byte nearly always decides, which saves a call
-			order = int(other[0]) - int(rest[0])
-		}
-		if order == 0 {
-			order = strings.Compare(other, rest)
-		}
-		switch {
-		case order == 0:
-			return middle, true
-		case order < 0:
+		if below(k.data[k.offset(middle):k.offset(middle+1)], rest) {
 			i = middle + 1
-		default:
+		} else {
 			end = middle
 		}
 	}
-	return i, false
+	return i, i < k.n && k.suffix(i) == rest
+}
+
+// below is a < b. The first byte often decides, which saves a call. strings.Compare would make the
+// compiler move the keys of all callers to the heap.
+func below(a, b string) bool {
+	if a != "" && b != "" && a[0] != b[0] {
+		return a[0] < b[0]
+	}
+	return a < b
 }
 
 // searchNear returns the first position from i on whose key is not below key. Most ranges have at
@@ -153,7 +152,7 @@ func (k keys) insert(i int, key string) keys {
 	if rest, ok := strings.CutPrefix(key, k.prefix()); ok && k.n > 0 && len(k.data)+narrow+len(rest) <= maxNarrow {
 		return k.splice(i, i, rest, 1)
 	}
-	return k.replace(i, i, Key{suffix: key})
+	return k.replace(i, i, Key{suffix: strings.Clone(key)}) // the copy lets key stay on the caller's stack
 }
 
 // remove returns the keys without that at position i.

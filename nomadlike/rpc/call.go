@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/yamux"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // maxIdle limits the streams that a session keeps for later calls. Each is a goroutine of the other agent.
@@ -16,6 +18,18 @@ const maxIdle = 16
 type callStream struct {
 	conn *yamux.Stream
 	r    *bufio.Reader
+}
+
+// read decodes the next frame into v.
+func (c *callStream) read(l limits, v any) error {
+	frame, err := l.readBytes(c.r)
+	if err != nil {
+		return err
+	}
+	if len(frame) > keptFrame {
+		c.conn.Shrink()
+	}
+	return structs.Decode(frame, v)
 }
 
 // take returns an idle stream or a new one. See Pool.open for the goroutine.
@@ -65,8 +79,8 @@ func (s *session) call(ctx context.Context, request []byte, l limits, resp any) 
 		}
 	}()
 	var h replyHeader
-	if err = l.readFrame(c.r, &h); err == nil && !h.Failed {
-		err = l.readFrame(c.r, resp)
+	if err = c.read(l, &h); err == nil && !h.Failed {
+		err = c.read(l, resp)
 	}
 	if !stop() || err != nil || !h.Reusable || !s.keep(c) {
 		go abort(c.conn)
@@ -79,7 +93,6 @@ func (s *session) call(ctx context.Context, request []byte, l limits, resp any) 
 
 // keep makes a stream idle. It returns false if there are enough.
 func (s *session) keep(c *callStream) bool {
-	c.conn.Shrink()
 	select {
 	case s.idle <- c:
 		return true

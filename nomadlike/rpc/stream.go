@@ -132,7 +132,9 @@ func (s *netStream) read() ([]byte, error) {
 		frame, err = s.limits.readBytes(s.r)
 	}
 	if err == nil {
-		s.conn.Shrink() // an idle stream must not keep a buffer for its largest value
+		if s.ahead != nil || len(frame) > keptFrame { // most handlers receive only one value
+			s.conn.Shrink()
+		}
 		return frame, nil
 	}
 	s.cancel()

@@ -8,9 +8,12 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// workOf returns the operation as work for the engine. Work of an unknown kind has no steps.
+// noSteps is the table of an unknown kind.
+var noSteps steps.Table
+
+// workOf returns the operation as work for the engine.
 func workOf(op *instances.Operation) steps.Work {
-	w := steps.Work{Table: &steps.Table{}, Progress: &op.Progress, Grace: StopTimeout(op)}
+	w := steps.Work{Table: &noSteps, Progress: &op.Progress, Grace: StopTimeout(op)}
 	if t := tableOf(op); t != nil {
 		w.Table = &t.engine
 	}

@@ -27,7 +27,7 @@ var run struct {
 }
 
 // NewClusteredUUID is NewUUID for the records that every new instance has. The ids of one run begin
-// with the same three digits, so a busy server writes few nodes of a table however large it is.
+// with the same four digits, so a busy server writes few nodes of a table however large it is.
 // Their first six digits are unique in the run, because device names and short ids are prefixes of
 // ids. Time-ordered UUIDs would collide there. The result must not be used as a secret.
 func NewClusteredUUID() string {
@@ -38,7 +38,7 @@ func NewClusteredUUID() string {
 		run.first, run.began, run.left = id, time.Now(), runLength
 	}
 	run.left--
-	id[0], id[1], id[2] = run.first[0], run.first[1]&0xf0|id[1]&0x0f, run.first[2]+byte(run.left)
+	id[0], id[1], id[2] = run.first[0], run.first[1], run.first[2]+byte(run.left)
 	return id.String()
 }
 

@@ -19,7 +19,7 @@ func TestClusteredUUIDs(t *testing.T) {
 			for range runLength {
 				id := NewClusteredUUID()
 				require.EqualValues(t, 4, uuid.MustParse(id).Version())
-				runs[id[:3]], shared[id[:3]], short[id[:6]] = true, true, true
+				runs[id[:4]], shared[id[:4]], short[id[:6]] = true, true, true
 			}
 			require.Len(t, shared, 1)
 			require.Len(t, short, runLength, "short ids and device names must differ")
@@ -29,7 +29,7 @@ func TestClusteredUUIDs(t *testing.T) {
 		clear(runs)
 		for range 20 {
 			<-time.After(2 * runTime)
-			runs[NewClusteredUUID()[:3]] = true
+			runs[NewClusteredUUID()[:4]] = true
 		}
 		require.Greater(t, len(runs), 10, "the ids of a quiet server have nothing in common")
 	})

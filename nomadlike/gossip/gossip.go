@@ -6,6 +6,8 @@ package gossip
 import (
 	"errors"
 	"fmt"
+	"io"
+	"log"
 	"net"
 	"slices"
 	"strconv"
@@ -74,6 +76,7 @@ type Member struct {
 type Pool struct {
 	serf    *serf.Serf
 	keyring *memberlist.Keyring // nil without encryption
+	logger  *log.Logger         // of Serf and memberlist
 	events  chan serf.Event
 	done    chan struct{}
 	wg      sync.WaitGroup
@@ -126,7 +129,8 @@ func New(cfg Config) (*Pool, error) {
 	}
 	logger := cfg.Logger.Named("gossip").StandardLogger(&hclog.StandardLoggerOptions{InferLevels: true})
 	sc.Logger, sc.MemberlistConfig.Logger = logger, logger
-	p := &Pool{events: make(chan serf.Event, 1024), done: make(chan struct{}), keyring: sc.MemberlistConfig.Keyring}
+	p := &Pool{events: make(chan serf.Event, 1024), done: make(chan struct{}), keyring: sc.MemberlistConfig.Keyring,
+		logger: logger}
 	sc.EventCh = p.events
 	t := cfg.Transport
 	if t == nil {
@@ -298,6 +302,7 @@ func (p *Pool) Leave() error { return p.serf.Leave() }
 // nothing.
 func (p *Pool) Close() error {
 	err := p.serf.Shutdown()
+	p.logger.SetOutput(io.Discard) // a running probe would report the closed socket as an error
 	p.once.Do(func() { close(p.done) })
 	p.wg.Wait()
 	return err

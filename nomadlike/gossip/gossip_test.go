@@ -201,3 +201,18 @@ func TestBadAddresses(t *testing.T) {
 	_, err := p.Join([]string{testport.Reserve(t)})
 	require.ErrorContains(t, err, "cannot join any of")
 }
+
+// A probe can outlast Close, and then fails on the closed socket. A join stands in for it.
+func TestClosedPoolLogsNothing(t *testing.T) {
+	t.Parallel()
+	var log bytes.Buffer
+	var mu sync.Mutex
+	p := pool(t, "a", func(c *Config) { c.Logger = hclog.New(&hclog.LoggerOptions{Output: &log, Mutex: &mu}) })
+	_, _ = p.serf.Memberlist().Join([]string{"127.0.0.1:open"})
+	require.NoError(t, p.Close())
+	_, _ = p.serf.Memberlist().Join([]string{"127.0.0.1:closed"})
+	mu.Lock()
+	defer mu.Unlock()
+	require.Contains(t, log.String(), "127.0.0.1:open")
+	require.NotContains(t, log.String(), "127.0.0.1:closed")
+}

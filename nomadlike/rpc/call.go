@@ -26,7 +26,7 @@ func (c *callStream) read(l limits, v any) error {
 	if err != nil {
 		return err
 	}
-	if len(frame) > keptFrame {
+	if len(frame) > keptBytes {
 		c.conn.Shrink()
 	}
 	return structs.Decode(frame, v)

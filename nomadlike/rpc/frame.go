@@ -34,9 +34,6 @@ const (
 	firstPart = 64 << 10
 	// smallBuffer is the size up to which a borrowed buffer serves any frame.
 	smallBuffer = 64 << 10
-	// keptFrame is the size up to which a stream keeps yamux's buffer for the next frame. It frees a
-	// larger one, because most streams are idle for long.
-	keptFrame = 4 << 10
 )
 
 // callHeader is the first frame of a call.

@@ -296,9 +296,7 @@ func (s *Server) serveCall(out *output, conn *yamux.Stream, r *bufio.Reader, pee
 		_ = writeFrames(conn, replyOf(undecodable(call.Method, err)))
 		return false
 	}
-	if len(request) > keptFrame {
-		conn.Shrink()
-	}
+	conn.Shrink()
 	done := make(chan struct{})
 	s.goReusing(func() {
 		defer close(done)

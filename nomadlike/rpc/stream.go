@@ -7,6 +7,7 @@ import (
 	"io"
 	"reflect"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/yamux"
 
@@ -41,6 +42,7 @@ type netStream struct {
 	cancel context.CancelFunc
 	wmu    sync.Mutex
 	ended  bool
+	burst  int             // bytes read since the last wait of burstGap
 	ctx    context.Context // of the handler; nil on the caller's side
 	ahead  chan received   // values from readAhead; nil on the caller's side, where Recv reads the connection
 }
@@ -115,10 +117,31 @@ func (s *netStream) Recv(v any) error {
 // announcing a frame and never sending it.
 func (s *netStream) borrows() bool { return s.limits == fromServer }
 
+const (
+	// keptBytes is the size of a burst of frames up to which a caller's stream keeps yamux's buffer.
+	keptBytes = 4 << 10
+	// burstGap is the wait for a frame that ends a burst.
+	burstGap = 100 * time.Millisecond
+)
+
+// shrink frees yamux's buffer if it may have grown large, because most streams are idle for long. A
+// handler always frees it, because most handlers receive only one value.
+func (s *netStream) shrink(frameBytes int, waited time.Duration) {
+	if waited > burstGap {
+		s.burst = 0
+	}
+	s.burst += frameBytes
+	if isHandler := s.ahead != nil; isHandler || s.burst > keptBytes {
+		s.conn.Shrink()
+	}
+}
+
 // read reads the next encoded value from the connection. Its errors are those of Recv.
 func (s *netStream) read() ([]byte, error) {
 	var p part
+	began := time.Now()
 	err := s.limits.readFrame(s.r, &p)
+	waited := time.Since(began)
 	if err == nil && p.End {
 		if err := p.Reply.err(); err != nil {
 			return nil, err
@@ -132,9 +155,7 @@ func (s *netStream) read() ([]byte, error) {
 		frame, err = s.limits.readBytes(s.r)
 	}
 	if err == nil {
-		if s.ahead != nil || len(frame) > keptFrame { // most handlers receive only one value
-			s.conn.Shrink()
-		}
+		s.shrink(len(frame), waited)
 		return frame, nil
 	}
 	s.cancel()

@@ -63,8 +63,8 @@ var digitValues = [256]byte{'0': 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 'a': 11, 12, 13,
 // keyBuffer has room for nearly every key. As a local variable it saves an allocation.
 type keyBuffer [160]byte
 
-// asString returns b as a string without a copy. b must not change while the string is in use. Trees keep
-// none of the strings that they get.
+// asString returns b as a string without a copy. b must not change while the string is in use.
+// Trees keep none of the strings that they get.
 func asString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 // stored returns an id or a key as the table's trees have it.

@@ -112,8 +112,8 @@ func idIn(entry []byte) []byte {
 	return entry[len(entry)-n-5:][:n]
 }
 
-// beginningWith returns the range of the keys that begin with the given components. The range may use the
-// capacity of buffer, which is empty or nil.
+// beginningWith returns the range of the keys that begin with the given components. The range may
+// use the capacity of buffer, which is empty or nil.
 func (t *Table[T]) beginningWith(buffer []byte, prefix []string) btree.Range {
 	if len(prefix) == 0 {
 		return btree.Range{}

@@ -241,3 +241,21 @@ func BenchmarkPersist10000Instances(b *testing.B) {
 		}
 	}
 }
+
+func TestHooksGetOnlyTheChangesOfTheirCommit(t *testing.T) {
+	t.Parallel()
+	s := state.NewStore()
+	var counts []int
+	s.OnCommit(func(_ uint64, c []state.Change) { counts = append(counts, len(c)) })
+	put := func(tx *state.Txn) { instances.PutFlavor(tx, &instances.Flavor{ID: "a", Name: "a", Num: 1}) }
+	commit(s, 1, put)
+	aborted := s.Begin(2)
+	put(aborted)
+	aborted.Abort()
+	commit(s, 2, func(tx *state.Txn) {
+		put(tx)
+		aborted.Abort() // must leave the reused journal alone
+	})
+	commit(s, 3, func(*state.Txn) {})
+	require.Equal(t, []int{1, 1, 0}, counts)
+}

@@ -156,7 +156,8 @@ func (t *Txn) Abort() {
 		return
 	}
 	s := t.now.store
-	if s.journal = nil; cap(t.journal) <= keptJournal {
+	s.journal = nil
+	if cap(t.journal) <= keptJournal {
 		clear(t.journal)
 		s.journal = t.journal[:0]
 	}

@@ -126,7 +126,7 @@ func (t *Table[T]) get(m *view, c *content[T], id string) *T {
 	v, known := m.unpacked[rowID{t.number, id}].(*T)
 	if !known {
 		v = c.rows.get(id)
-		m.unpacked[rowID{t.number, strings.Clone(id)}] = v
+		m.unpacked[rowID{t.number, strings.Clone(id)}] = v // id may be from asString
 	}
 	return v
 }
@@ -136,7 +136,7 @@ func (t *Table[T]) All(r Reader) iter.Seq[*T] { return t.Scan(r, "id") }
 
 // Scan iterates over the entities whose key in an index begins with the given components, in the
 // order of the keys. The index "id" is that of the ids. In a transaction, a scan does not see the
-// writes that are made while it runs.
+// writes that are made while it runs. The iterator keeps prefix.
 func (t *Table[T]) Scan(r Reader, index string, prefix ...string) iter.Seq[*T] {
 	// With nothing else here, the compiler inlines Scan, and the caller's loop needs no allocation.
 	return func(yield func(*T) bool) { t.scanPrefix(r, index, prefix, yield) }

@@ -33,7 +33,7 @@ func (m *view) watchTable(table int) {
 
 func (m *view) watchRow(table int, id string) {
 	if m.watch != nil {
-		kept := strings.Clone(id) // so that the caller's buffer stays on the stack
+		kept := strings.Clone(id) // id may be from asString
 		m.watch.add(watch{table: table, version: m.version(table), id: kept, row: m.row(table, kept)})
 	}
 }

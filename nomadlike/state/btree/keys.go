@@ -107,8 +107,8 @@ func (k keys) search(key string) (i int, found bool) {
 	return i, i < k.n && k.suffix(i) == rest
 }
 
-// below is a < b. The first byte often decides, which saves a call. strings.Compare would make the
-// compiler move the keys of all callers to the heap.
+// below reports whether a < b. The first byte often decides, which saves a call. strings.Compare
+// would make the compiler move the keys of all callers to the heap.
 func below(a, b string) bool {
 	if a != "" && b != "" && a[0] != b[0] {
 		return a[0] < b[0]

@@ -94,7 +94,8 @@ func (a *agent) sayReady(clouds string) {
   export OS_CLIENT_CONFIG_FILE=%s OS_CLOUD=kilonova-admin
   openstack server create --flavor m1.tiny --image %s --wait hello
 
-Ctrl-C stops the agent; guests of a hypervisor keep running. To continue with this cloud:
+Ctrl-C stops the agent; guests of a hypervisor keep running. To continue with this cloud,
+repeat your command with -data-dir, for example:
 
   make dev ARGS='-data-dir %[3]s'
 

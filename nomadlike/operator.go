@@ -23,4 +23,6 @@ type Operator interface {
 type PeerStatus struct {
 	Peer
 	Answer *structs.ServerIdentity // nil if the server did not answer
+	// Successor is another server that has answered at the address, or "".
+	Successor structs.ServerID
 }

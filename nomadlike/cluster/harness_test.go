@@ -34,11 +34,12 @@ import (
 
 // member is one server of a test cluster, in this process.
 type member struct {
-	t      testing.TB
-	id     structs.ServerID
-	dir    string
-	expect int
-	addr   string
+	t          testing.TB
+	id         structs.ServerID
+	dir        string
+	expect     int
+	addr       string
+	gossipAddr string // "" is a new one at each start
 	*Server
 	rpc    *rpc.Server
 	pool   *rpc.Pool
@@ -142,7 +143,7 @@ func (m *member) startWith(o options, join []string) {
 	require.NoError(m.t, err)
 	go m.rpc.Serve()
 	m.gossip, err = gossip.New(gossip.Config{
-		NodeName: string(m.id), BindAddr: testport.Reserve(m.t), Local: true,
+		NodeName: string(m.id), BindAddr: cmp.Or(m.gossipAddr, testport.Reserve(m.t)), Local: true,
 		Logger: testLogger(m.t),
 		Tags: gossip.Tags{Role: "server", ID: string(m.id), Region: "RegionOne", RPCAddr: m.addr, Expect: m.expect,
 			Bootstrap: m.Server.HasState()}})

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
@@ -81,6 +82,36 @@ func (s *Server) reconcileMembers(ctx context.Context) error {
 	}
 	wg.Wait()
 	return errors.Join(errs...)
+}
+
+// joinSuccessors exchanges member lists with servers that answer in place of a peer, so that
+// reconcileMembers learns of them. Gossip alone can take minutes. Meanwhile such a server accepts
+// entries under the old id but cannot be elected, so a majority that needs it may get no leader.
+func (s *Server) joinSuccessors(all []nomadlike.PeerStatus) error {
+	var addrs []string
+	for _, p := range all {
+		if p.Successor == "" || gossipAddrOf(s.gossip.Servers(), p.Successor) != "" {
+			continue
+		}
+		if addr := gossipAddrOf(s.gossip.Members(), p.ID); addr != "" {
+			addrs = append(addrs, addr)
+		}
+	}
+	if len(addrs) == 0 {
+		return nil
+	}
+	_, err := s.gossip.Join(addrs)
+	return err
+}
+
+// gossipAddrOf returns the address of a server among members, or "".
+func gossipAddrOf(members []gossip.Member, id structs.ServerID) string {
+	for _, m := range members {
+		if m.Tags.IsServer() && m.Tags.ID == string(id) {
+			return m.Addr
+		}
+	}
+	return ""
 }
 
 // admit makes the server at addr a peer, if it has the id.

@@ -228,3 +228,19 @@ func TestPromotion(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, voters, 2, "a server that never answered got a vote")
 }
+
+// In a large pool, the news of a server can miss the leader for minutes. This server sends none.
+func TestLeaderFindsASuccessorThatGossipHasMissed(t *testing.T) {
+	t.Parallel()
+	o := options{memory: true}
+	c := newClusterWith(t, 3, o)
+	lost := c.follower()
+	successor := &member{t: t, id: "successor", addr: lost.addr, gossipAddr: lost.serf()}
+	// Serf would contact a failed member by itself. A late broadcast only makes the test easier.
+	_ = lost.gossip.Leave()
+	lost.stop()
+	c.members = append(c.members, successor)
+	successor.startWith(o, nil)
+	c.awaitVote(successor)
+	require.NotContains(t, peerIDs(t, c.leader()), lost.id)
+}

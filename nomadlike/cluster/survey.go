@@ -31,6 +31,8 @@ func (s *Server) Survey(ctx context.Context) []nomadlike.PeerStatus {
 		wg.Go(func() {
 			if r, err := s.identify(ctx, p.Addr); err == nil && r.ID == p.ID {
 				all[i].Answer = r
+			} else if err == nil {
+				all[i].Successor = r.ID
 			}
 		})
 	}
@@ -83,7 +85,7 @@ func (s *Server) startSurveys(ctx context.Context) (func(), error) {
 		}
 		absent = absent.after(all, time.Now())
 		return errors.Join(s.raiseFormat(ctx, all), s.ensureRootKey(ctx, all), s.removeDeadServer(all, absent),
-			s.yieldIfUnreachable(all))
+			s.yieldIfUnreachable(all), s.joinSuccessors(all))
 	})(ctx)
 }
 

@@ -43,7 +43,7 @@ func (c *volumeList) run(ctx context.Context, s *session, _ []string) error {
 		v := &all[i]
 		var instances []string
 		for _, a := range v.Attachments {
-			instances = append(instances, shortID(a.InstanceID))
+			instances = append(instances, a.InstanceID)
 		}
 		rows = append(rows, []string{v.ID, v.Name, v.Status, v.Health, fmt.Sprint(v.SizeGiB), v.Type,
 			joined(instances)})

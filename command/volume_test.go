@@ -44,3 +44,18 @@ func TestVolumeIsLostAndRecovered(t *testing.T) {
 	ok(t, "degraded h2", "volume", "recover", "-host", "h2", "-yes", "data", "-t", "{{.health}} {{.layout.engine}}")
 	require.Contains(t, run(t, "volume", "status", "other").err, "Volume other could not be found")
 }
+
+// Commands for instances accept no beginning of an id.
+func TestVolumeListHasWholeIDsOfInstances(t *testing.T) {
+	const instance = "cac4860a-52d1-4f0e-9a57-0c1d7e3b6f24"
+	c := newCloud(t)
+	c.login()
+	hosts := volumestest.Hosts{Proposer: c.core, State: c.core.Stale, Copies: 1}
+	require.NoError(t, hosts.AddHost("h1", "z"))
+	propose(t, volumes.VolumeCreate, c.core, &volumes.CreateRequest{Now: now(), Spec: volumes.Spec{ID: "v1",
+		ProjectID: c.admin.Projects[0].ID, TypeID: volumes.DefaultTypeID, SizeGiB: 1}})
+	require.NoError(t, hosts.Finish())
+	propose(t, volumes.AttachmentCreate, c.core, &volumes.AttachRequest{Now: now(), Attachment: volumes.Attachment{
+		ID: "a1", VolumeID: "v1", InstanceID: instance, Status: volumes.AttachmentAttached}})
+	require.Contains(t, run(t, "volume", "list").out, instance)
+}

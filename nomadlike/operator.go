@@ -23,6 +23,6 @@ type Operator interface {
 type PeerStatus struct {
 	Peer
 	Answer *structs.ServerIdentity // nil if the server did not answer
-	// Successor is another server that has answered at the address, or "".
+	// Successor is the id of a different server that answered at this peer's address, or "".
 	Successor structs.ServerID
 }

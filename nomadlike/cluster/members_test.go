@@ -229,15 +229,16 @@ func TestPromotion(t *testing.T) {
 	require.Len(t, voters, 2, "a server that never answered got a vote")
 }
 
-// In a large pool, the news of a server can miss the leader for minutes. This server sends none.
+// In a large pool, gossip can take minutes to tell the leader of a new server. To imitate that, the
+// new server here joins nobody.
 func TestLeaderFindsASuccessorThatGossipHasMissed(t *testing.T) {
 	t.Parallel()
 	o := options{memory: true}
 	c := newClusterWith(t, 3, o)
 	lost := c.follower()
 	successor := &member{t: t, id: "successor", addr: lost.addr, gossipAddr: lost.serf()}
-	// Serf would contact a failed member by itself. A late broadcast only makes the test easier.
-	_ = lost.gossip.Leave()
+	// It leaves, because Serf would reconnect to a failed member and so find the successor.
+	_ = lost.gossip.Leave() // may time out on a busy machine
 	lost.stop()
 	c.members = append(c.members, successor)
 	successor.startWith(o, nil)

@@ -29,9 +29,13 @@ func (s *Server) Survey(ctx context.Context) []nomadlike.PeerStatus {
 			continue
 		}
 		wg.Go(func() {
-			if r, err := s.identify(ctx, p.Addr); err == nil && r.ID == p.ID {
+			r, err := s.identify(ctx, p.Addr)
+			if err != nil {
+				return
+			}
+			if r.ID == p.ID {
 				all[i].Answer = r
-			} else if err == nil {
+			} else {
 				all[i].Successor = r.ID
 			}
 		})

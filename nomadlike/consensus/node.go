@@ -31,7 +31,7 @@ type Config struct {
 	Layer   raft.StreamLayer
 	Store   *state.Store
 	Logger  hclog.Logger
-	// VerifyLeader must be set. A node with an empty disk follows its first leader only if it returns nil.
+	// VerifyLeader checks the first leader of a node with an empty disk. It must be set.
 	VerifyLeader VerifyFunc
 	// RootKeyFile has the key that encrypts the files, and is created if needed; "" encrypts nothing.
 	RootKeyFile string

@@ -202,7 +202,8 @@ func TestBadAddresses(t *testing.T) {
 	require.ErrorContains(t, err, "cannot join any of")
 }
 
-// A probe can outlast Close, and then fails on the closed socket. A join stands in for it.
+// A probe that is still running after Close logs errors about the closed socket. The test cannot
+// time a probe, so it makes memberlist log by joining invalid addresses.
 func TestClosedPoolLogsNothing(t *testing.T) {
 	t.Parallel()
 	var log bytes.Buffer

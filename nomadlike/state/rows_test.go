@@ -234,7 +234,8 @@ func TestIndexHasAnIDBeforeThoseThatExtendIt(t *testing.T) {
 	require.Equal(t, want, slices.Collect(pathTable.Scan(tx, "group")))
 }
 
-// A create reads some 200 times. AllocsPerRun cannot be used in a parallel test.
+// Creating an instance reads the state about 200 times, so allocations here add up. The test is not
+// parallel, because AllocsPerRun counts the allocations of all goroutines.
 func TestReadsOfDecodedEntitiesDoNotAllocate(t *testing.T) {
 	const id, group = "0b6f2c1e-7d0a-4c55-9b1e-3f5a8e2d4c60", "5d1c9a7e-2b3f-4e88-a6d0-91c4f7b2e835"
 	s := NewStore()

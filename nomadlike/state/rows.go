@@ -85,7 +85,7 @@ func (r *rows[T]) each(ids btree.Range, decoded func(*T) bool, packed func(strin
 		ids.From = to
 	}
 	r.decoded.Each(ids, func(id btree.Key, v *T) bool {
-		if r.packed.Len() > 0 && id.String() != "" {
+		if r.packed.Len() > 0 && id != (btree.Key{}) {
 			packedUntil(id.String())
 		}
 		more = more && decoded(v)

@@ -100,7 +100,7 @@ func (t *Tree[V]) set(n *node[V], key string, v V) (_ *node[V], old V) {
 	i, found := n.keys.search(key)
 	if !found {
 		t.len++
-		return t.rewriteLeaf(n, n.keys.insert(i, key), i, i, v), old
+		return t.rewriteLeaf(n, t.keysOf(n).insert(i, key), i, i, v), old
 	}
 	n = t.own(n)
 	old, n.values[i] = n.values[i], v
@@ -128,7 +128,7 @@ func (t *Tree[V]) delete(n *node[V], key string) (_ *node[V], old V) {
 		}
 		t.len--
 		old = n.values[i]
-		return t.rewriteLeaf(n, n.keys.remove(i), i, i+1), old
+		return t.rewriteLeaf(n, t.keysOf(n).remove(i), i, i+1), old
 	}
 	i := n.childFor(key)
 	child, old := t.delete(n.children[i], key)
@@ -139,17 +139,24 @@ func (t *Tree[V]) delete(n *node[V], key string) (_ *node[V], old V) {
 	return t.replaceChildren(n, i, i+2, t.merge(n.children[i], n.keys.at(i), n.children[i+1])), old
 }
 
+// keysOf returns the keys of a leaf for a change, which copies them if another tree may have the leaf.
+func (t *Tree[V]) keysOf(n *node[V]) keys {
+	if n.owner == t.owner {
+		return n.keys
+	}
+	return n.keys.shared()
+}
+
 // rewriteLeaf returns a leaf with new keys, and with others in place of the values of n from
 // position i to before j. It changes n if no other tree has it.
 func (t *Tree[V]) rewriteLeaf(n *node[V], k keys, i, j int, others ...V) *node[V] {
 	if n.owner != t.owner {
 		return &node[V]{keys: k, values: replace(n.values, i, j, others...), owner: t.owner}
 	}
-	if n.keys = k; k.n <= cap(n.values) {
-		n.values = slices.Replace(n.values, i, j, others...)
-	} else {
-		n.values = replace(n.values, i, j, others...)
+	if k.count() > cap(n.values) {
+		n.values = append(make([]V, 0, max(k.count(), maxItems)), n.values...)
 	}
+	n.keys, n.values = k, slices.Replace(n.values, i, j, others...)
 	return n
 }
 
@@ -158,7 +165,8 @@ func (t *Tree[V]) own(n *node[V]) *node[V] {
 	if n.owner == t.owner {
 		return n
 	}
-	return &node[V]{keys: n.keys, values: slices.Clone(n.values), children: slices.Clone(n.children), owner: t.owner}
+	return &node[V]{keys: n.keys.shared(), values: slices.Clone(n.values), children: slices.Clone(n.children),
+		owner: t.owner}
 }
 
 func (t *Tree[V]) setChild(n *node[V], i int, child *node[V]) *node[V] {
@@ -182,7 +190,7 @@ func (t *Tree[V]) replaceChildren(n *node[V], i, j int, child *node[V]) *node[V]
 
 func (t *Tree[V]) split(n *node[V]) (left *node[V], between Key, right *node[V]) {
 	half := n.size() / 2
-	left, right = &node[V]{owner: t.owner}, &node[V]{keys: n.keys.slice(half, n.keys.n), owner: t.owner}
+	left, right = &node[V]{owner: t.owner}, &node[V]{keys: n.keys.slice(half, n.keys.count()), owner: t.owner}
 	if n.children == nil {
 		left.keys = n.keys.slice(0, half)
 		left.values, right.values = slices.Clone(n.values[:half]), slices.Clone(n.values[half:])
@@ -195,11 +203,11 @@ func (t *Tree[V]) split(n *node[V]) (left *node[V], between Key, right *node[V])
 
 func (t *Tree[V]) merge(left *node[V], between Key, right *node[V]) *node[V] {
 	var buffer list
-	all := left.keys.appendTo(buffer[:0], 0, left.keys.n)
+	all := left.keys.appendTo(buffer[:0], 0, left.keys.count())
 	if left.children != nil {
 		all = append(all, between)
 	}
-	return &node[V]{keys: pack(right.keys.appendTo(all, 0, right.keys.n)), owner: t.owner,
+	return &node[V]{keys: pack(right.keys.appendTo(all, 0, right.keys.count())), owner: t.owner,
 		values: slices.Concat(left.values, right.values), children: slices.Concat(left.children, right.children)}
 }
 

@@ -95,12 +95,12 @@ type Builder[V comparable] struct {
 
 // Add adds the next leaf.
 func (b *Builder[V]) Add(l Leaf[V]) {
-	k, first := keys{l.Keys, len(l.Values)}, Key{}
+	k, first := keys{data: l.Keys, n: int32(len(l.Values))}, Key{}
 	if b.len > 0 {
 		first = separator(b.last, k.at(0))
 	}
 	b.leaves, b.firsts = append(b.leaves, &node[V]{keys: k, values: l.Values}), append(b.firsts, first)
-	b.last, b.len = k.at(k.n-1), b.len+k.n
+	b.last, b.len = k.at(k.count()-1), b.len+k.count()
 }
 
 // Tree returns the tree of the leaves.

@@ -29,6 +29,10 @@ func Changes[V comparable](old, now *Tree[V]) iter.Seq[Change[V]] {
 				a.descend()
 			case y.height > 0:
 				b.descend()
+			case x.node != nil && len(x.values) == 0:
+				a.pop()
+			case y.node != nil && len(y.values) == 0:
+				b.pop()
 			default:
 				if c := nextChange(&a, &b); c.Old != c.Now && !yield(c) {
 					return
@@ -39,6 +43,7 @@ func Changes[V comparable](old, now *Tree[V]) iter.Seq[Change[V]] {
 }
 
 // nextChange takes the lower of the next keys of two cursors, which are at leaves or at their ends.
+// It may skip keys whose values are equal.
 func nextChange[V comparable](a, b *cursor[V]) (c Change[V]) {
 	order := 0
 	switch x, y := a.top(), b.top(); {
@@ -46,7 +51,12 @@ func nextChange[V comparable](a, b *cursor[V]) (c Change[V]) {
 		order = -1
 	case x.node == nil:
 		order = 1
-	case x.keys != y.keys || a.item != b.item:
+	case a.item == b.item && x.keys.shared() == y.keys.shared():
+		for a.item < len(x.values)-1 && x.values[a.item] == y.values[a.item] {
+			a.item++
+			b.item++
+		}
+	default:
 		order = x.keys.at(a.item).Compare(y.keys.at(b.item))
 	}
 	if order <= 0 {
@@ -102,13 +112,12 @@ func (c *cursor[V]) top() (s subtree[V]) {
 
 func (c *cursor[V]) pop() { c.nodes, c.item = c.nodes[:len(c.nodes)-1], 0 }
 
+// descend replaces the top node with its children. It does not read them, because most are shared.
 func (c *cursor[V]) descend() {
 	parent := c.top()
 	c.pop()
 	for i := len(parent.children) - 1; i >= 0; i-- {
-		if child := parent.children[i]; child.size() > 0 {
-			c.nodes = append(c.nodes, subtree[V]{child, parent.height - 1})
-		}
+		c.nodes = append(c.nodes, subtree[V]{parent.children[i], parent.height - 1})
 	}
 }
 

@@ -3,13 +3,16 @@ package btree
 import (
 	"encoding/binary"
 	"math"
+	"slices"
 	"strings"
+	"unsafe"
 )
 
-// Key is a key as a tree stores it, in two parts.
+// Key is a key as a tree stores it, in two parts. It is valid until the tree is written.
 type Key struct{ prefix, suffix string }
 
-func (k Key) String() string { return k.prefix + k.suffix }
+// String returns a copy of the key.
+func (k Key) String() string { return string(k.Append(make([]byte, 0, 64))) }
 
 // Append appends the key to b.
 func (k Key) Append(b []byte) []byte { return append(append(b, k.prefix...), k.suffix...) }
@@ -54,8 +57,15 @@ func separator(low, high Key) Key { return high.until(commonLen(low, high) + 1) 
 // string has n+1 offsets, the prefix that all keys share, and then the rest of each key.
 type keys struct {
 	data string
-	n    int
+	n    int32
+	// capacity is the size of the memory of data if the keys may be changed in place, and else 0.
+	capacity int32
 }
+
+func (k keys) count() int { return int(k.n) }
+
+// shared returns the keys for another node. Its first change copies them.
+func (k keys) shared() keys { return keys{data: k.data, n: k.n} }
 
 // An offset has two bytes, unless the string is longer than these can say.
 const (
@@ -75,12 +85,12 @@ func (k keys) offset(i int) int {
 
 func (k keys) prefix() string {
 	switch {
-	case k.n == 0:
+	case k.count() == 0:
 		return ""
 	case len(k.data) > maxNarrow:
-		return k.data[(k.n+1)*wide : k.offset(0)]
+		return k.data[(k.count()+1)*wide : k.offset(0)]
 	}
-	return k.data[(k.n+1)*narrow : k.offset(0)]
+	return k.data[(k.count()+1)*narrow : k.offset(0)]
 }
 
 func (k keys) suffix(i int) string { return k.data[k.offset(i):k.offset(i+1)] }
@@ -94,9 +104,9 @@ func (k keys) search(key string) (i int, found bool) {
 	if !ok && key < prefix {
 		return 0, false
 	} else if !ok {
-		return k.n, false
+		return k.count(), false
 	}
-	for end := k.n; i < end; {
+	for end := k.count(); i < end; {
 		middle := (i + end) / 2
 		if below(k.data[k.offset(middle):k.offset(middle+1)], rest) {
 			i = middle + 1
@@ -104,7 +114,7 @@ func (k keys) search(key string) (i int, found bool) {
 			end = middle
 		}
 	}
-	return i, i < k.n && k.suffix(i) == rest
+	return i, i < k.count() && k.suffix(i) == rest
 }
 
 // below reports whether a < b. The first byte often decides, which saves a call. strings.Compare
@@ -121,7 +131,7 @@ func below(a, b string) bool {
 func (k keys) searchNear(i int, key string) int {
 	if rest, ok := strings.CutPrefix(key, k.prefix()); ok {
 		for end := i + 2; i < end; i++ {
-			if i == k.n || k.suffix(i) >= rest {
+			if i == k.count() || k.suffix(i) >= rest {
 				return i
 			}
 		}
@@ -144,12 +154,12 @@ func (k keys) appendTo(all []Key, i, j int) []Key {
 // replace returns the keys with those from position i to before j replaced by others.
 func (k keys) replace(i, j int, others ...Key) keys {
 	var buffer list
-	return pack(k.appendTo(append(k.appendTo(buffer[:0], 0, i), others...), j, k.n))
+	return pack(k.appendTo(append(k.appendTo(buffer[:0], 0, i), others...), j, k.count()))
 }
 
 // insert returns the keys with one more at position i.
 func (k keys) insert(i int, key string) keys {
-	if rest, ok := strings.CutPrefix(key, k.prefix()); ok && k.n > 0 && len(k.data)+narrow+len(rest) <= maxNarrow {
+	if rest, ok := strings.CutPrefix(key, k.prefix()); ok && k.count() > 0 && len(k.data)+narrow+len(rest) <= maxNarrow {
 		return k.splice(i, i, rest, 1)
 	}
 	return k.replace(i, i, Key{suffix: strings.Clone(key)}) // the copy lets key stay on the caller's stack
@@ -164,26 +174,43 @@ func (k keys) remove(i int) keys {
 }
 
 // splice is a faster replace for narrow offsets, and at most one key with the prefix of the others. rest
-// is what follows the prefix, and added is 0 or 1.
+// is what follows the prefix, and added is 0 or 1. It may overwrite k, unless that is from shared.
 func (k keys) splice(i, j int, rest string, added int) keys {
-	n, from, to := k.n-(j-i)+added, k.offset(i), k.offset(j)
-	shift := (n - k.n) * narrow
+	n, from, to := k.count()-(j-i)+added, k.offset(i), k.offset(j)
+	shift := (n - k.count()) * narrow
 	var buffer [(maxItems + 2) * narrow]byte
 	offsets := buffer[:0]
 	for at := range i + added {
 		offsets = binary.LittleEndian.AppendUint16(offsets, uint16(k.offset(at)+shift))
 	}
 	shift += len(rest) - (to - from)
-	for at := j; at <= k.n; at++ {
+	for at := j; at <= k.count(); at++ {
 		offsets = binary.LittleEndian.AppendUint16(offsets, uint16(k.offset(at)+shift))
 	}
-	var b strings.Builder
-	b.Grow(len(k.data) + shift)
-	b.Write(offsets)
-	b.WriteString(k.data[(k.n+1)*narrow : from])
-	b.WriteString(rest)
-	b.WriteString(k.data[to:])
-	return keys{b.String(), n}
+	before, after := k.data[(k.count()+1)*narrow:from], k.data[to:]
+	b := k.memory(len(k.data) + shift)
+	if shift > 0 { // in this order, a part has moved before the other one overwrites it
+		copy(b[to+shift:], after)
+		copy(b[len(offsets):], before)
+	} else {
+		copy(b[len(offsets):], before)
+		copy(b[to+shift:], after)
+	}
+	copy(b, offsets)
+	copy(b[len(offsets)+len(before):], rest)
+	return keys{data: unsafe.String(&b[0], len(b)), n: int32(n), capacity: int32(cap(b))}
+}
+
+// memory returns the bytes for a changed version of the keys: their own if possible. Most leaves
+// are written once in a transaction, so only a second change reserves space for more.
+func (k keys) memory(size int) []byte {
+	switch {
+	case size <= int(k.capacity):
+		return unsafe.Slice(unsafe.StringData(k.data), k.capacity)[:size]
+	case k.capacity > 0:
+		return make([]byte, size, size+size/2)
+	}
+	return slices.Grow([]byte(nil), size)[:size] // its capacity is all that the allocator gives
 }
 
 // slice returns the keys from position i to before j.
@@ -224,5 +251,5 @@ func pack(all []Key) keys {
 	for _, k := range all {
 		write(k.from(shared))
 	}
-	return keys{b.String(), len(all)}
+	return keys{data: b.String(), n: int32(len(all))}
 }

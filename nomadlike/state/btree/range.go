@@ -31,7 +31,7 @@ func (n *node[V]) leaves(r Range, visit func(leaf *node[V], i, j int) bool) bool
 	if n == nil {
 		return true
 	}
-	i, j := 0, n.keys.n
+	i, j := 0, n.keys.count()
 	if r.From != "" && n.children == nil {
 		i, _ = n.keys.search(r.From)
 	} else if r.From != "" {

@@ -10,9 +10,9 @@ import (
 	"sync/atomic"
 )
 
-// maxItems is the most children of a node, and the most values of a leaf. Each new key copies all keys of
-// its leaf, but smaller leaves need more memory. Only the root, and the last nodes of a tree from Build,
-// may be less than a quarter full.
+// maxItems is the most children of a node, and the most values of a leaf. A tree copies each leaf
+// that it changes, but smaller leaves need more memory. Only the root, and the last nodes of a tree
+// from Build, may be less than a quarter full.
 const maxItems = 32
 
 // Tree maps keys to values. The zero value is an empty tree. Any number of goroutines may read a tree
@@ -139,7 +139,7 @@ func (t *Tree[V]) delete(n *node[V], key string) (_ *node[V], old V) {
 	return t.replaceChildren(n, i, i+2, t.merge(n.children[i], n.keys.at(i), n.children[i+1])), old
 }
 
-// keysOf returns the keys of a leaf for a change, which copies them if another tree may have the leaf.
+// keysOf returns the keys of a leaf for a change, which copies them unless t owns the leaf.
 func (t *Tree[V]) keysOf(n *node[V]) keys {
 	if n.owner == t.owner {
 		return n.keys

@@ -128,12 +128,38 @@ func TestBuiltTreesCanBeEmptied(t *testing.T) {
 		}
 		tree, _ := Build(all)
 		for i, item := range slices.Backward(all) {
+			old := tree
+			tree = old.Clone()
 			if tree.Delete(item.Key) != item.Value || tree.Len() != i {
 				t.Fatalf("key %s of %d was lost", item.Key, n)
 			}
+			require.Len(t, slices.Collect(Changes(&old, &tree)), 1, "also with an empty leaf")
 		}
 		require.Zero(t, tree.Count(Range{}))
 	}
+}
+
+func TestOwnLeafIsChangedInPlace(t *testing.T) {
+	old := BuildSet([]string{"a", "c"})
+	tree := old.Clone()
+	require.Zero(t, testing.AllocsPerRun(10, func() { // the first run, which copies the leaf, does not count
+		tree.Set("b", struct{}{})
+		tree.Delete("b")
+	}))
+}
+
+func TestStringOfAKeySurvivesWrites(t *testing.T) {
+	t.Parallel()
+	tree := BuildSet([]string{"a", "b", "c"})
+	tree.Delete("c")
+	var kept []string
+	tree.Each(Range{}, func(k Key, _ struct{}) bool {
+		kept = append(kept, k.String())
+		return true
+	})
+	tree.Delete("a")
+	tree.Set("z", struct{}{})
+	require.Equal(t, []string{"a", "b"}, kept)
 }
 
 func TestBuildSet(t *testing.T) {

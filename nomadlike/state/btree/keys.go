@@ -106,24 +106,34 @@ func (k keys) search(key string) (i int, found bool) {
 	} else if !ok {
 		return k.count(), false
 	}
+	want := head(rest, 0, len(rest))
 	for end := k.count(); i < end; {
-		middle := (i + end) / 2
-		if below(k.data[k.offset(middle):k.offset(middle+1)], rest) {
+		middle := int(uint(i+end) / 2)
+		from, to := k.offset(middle), k.offset(middle+1)
+		have := head(k.data, from, to)
+		if have == want && k.data[from:to] == rest {
+			return middle, true
+		}
+		// strings.Compare would make the compiler move the keys of all callers to the heap.
+		if have < want || have == want && k.data[from:to] < rest {
 			i = middle + 1
 		} else {
 			end = middle
 		}
 	}
-	return i, i < k.count() && k.suffix(i) == rest
+	return i, false
 }
 
-// below reports whether a < b. The first byte often decides, which saves a call. strings.Compare
-// would make the compiler move the keys of all callers to the heap.
-func below(a, b string) bool {
-	if a != "" && b != "" && a[0] != b[0] {
-		return a[0] < b[0]
+// head returns the first two bytes of s[from:to] as a number that sorts like them. They decide most
+// comparisons, which saves a call.
+func head(s string, from, to int) uint {
+	switch to - from {
+	case 0:
+		return 0
+	case 1:
+		return uint(s[from]) << 8
 	}
-	return a < b
+	return uint(s[from])<<8 | uint(s[from+1])
 }
 
 // searchNear returns the first position from i on whose key is not below key. Most ranges have at
@@ -179,14 +189,9 @@ func (k keys) splice(i, j int, rest string, added int) keys {
 	n, from, to := k.count()-(j-i)+added, k.offset(i), k.offset(j)
 	shift := (n - k.count()) * narrow
 	var buffer [(maxItems + 2) * narrow]byte
-	offsets := buffer[:0]
-	for at := range i + added {
-		offsets = binary.LittleEndian.AppendUint16(offsets, uint16(k.offset(at)+shift))
-	}
+	offsets := appendShifted(buffer[:0], k.data[:(i+added)*narrow], shift)
 	shift += len(rest) - (to - from)
-	for at := j; at <= k.count(); at++ {
-		offsets = binary.LittleEndian.AppendUint16(offsets, uint16(k.offset(at)+shift))
-	}
+	offsets = appendShifted(offsets, k.data[j*narrow:(k.count()+1)*narrow], shift)
 	before, after := k.data[(k.count()+1)*narrow:from], k.data[to:]
 	b := k.memory(len(k.data) + shift)
 	if shift > 0 { // in this order, a part has moved before the other one overwrites it
@@ -199,6 +204,20 @@ func (k keys) splice(i, j int, rest string, added int) keys {
 	copy(b, offsets)
 	copy(b[len(offsets)+len(before):], rest)
 	return keys{data: unsafe.String(&b[0], len(b)), n: int32(n), capacity: int32(cap(b))}
+}
+
+// appendShifted appends narrow offsets, with shift added to each.
+func appendShifted(b []byte, offsets string, shift int) []byte {
+	const eachOfFour = 0x0001_0001_0001_0001 // no sum overflows into its neighbor
+	b = append(b, offsets...)
+	rest := b[len(b)-len(offsets):]
+	for ; len(rest) >= 4*narrow; rest = rest[4*narrow:] {
+		binary.LittleEndian.PutUint64(rest, binary.LittleEndian.Uint64(rest)+uint64(shift)*eachOfFour)
+	}
+	for ; len(rest) >= narrow; rest = rest[narrow:] {
+		binary.LittleEndian.PutUint16(rest, binary.LittleEndian.Uint16(rest)+uint16(shift))
+	}
+	return b
 }
 
 // memory returns the bytes for a changed version of the keys: their own if possible. Most leaves

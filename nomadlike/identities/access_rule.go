@@ -8,7 +8,7 @@ import (
 )
 
 var accessRuleTable = state.NewTable("access_rules", func(v *AccessRule) []string { return []string{v.ID} },
-	state.NewIndex("user", func(v *AccessRule) []string { return []string{string(v.UserID)} }))
+	state.NewIndex("user", func(v *AccessRule, keys *state.Keys) { keys.Add(string(v.UserID)) }))
 
 // GetAccessRule returns an access rule by id, or nil. AccessRule itself is declared with
 // ApplicationCredential.

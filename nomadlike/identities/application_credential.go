@@ -59,8 +59,8 @@ type AccessRuleDeleteRequest struct {
 var applicationCredentialTable = state.NewTable("application_credentials", func(v *ApplicationCredential) []string {
 	return []string{v.ID}
 },
-	state.NewIndex("user", func(v *ApplicationCredential) []string { return []string{string(v.UserID), v.Name} }),
-	state.NewIndex("project", func(v *ApplicationCredential) []string { return []string{string(v.ProjectID)} }))
+	state.NewIndex("user", func(v *ApplicationCredential, keys *state.Keys) { keys.Add(string(v.UserID), v.Name) }),
+	state.NewIndex("project", func(v *ApplicationCredential, keys *state.Keys) { keys.Add(string(v.ProjectID)) }))
 
 // GetApplicationCredential returns an application credential by id, or nil.
 func GetApplicationCredential(r state.Reader, id string) *ApplicationCredential {

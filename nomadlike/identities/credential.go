@@ -45,8 +45,8 @@ type TOTPUseRequest struct {
 }
 
 var credentialTable = state.NewTable("credentials", func(v *Credential) []string { return []string{v.ID} },
-	state.NewIndex("user", func(v *Credential) []string { return []string{string(v.UserID)} }),
-	state.NewIndex("project", func(v *Credential) []string { return []string{string(v.ProjectID)} }))
+	state.NewIndex("user", func(v *Credential, keys *state.Keys) { keys.Add(string(v.UserID)) }),
+	state.NewIndex("project", func(v *Credential, keys *state.Keys) { keys.Add(string(v.ProjectID)) }))
 
 // GetCredential returns a credential by id, or nil.
 func GetCredential(r state.Reader, id string) *Credential { return credentialTable.Get(r, id) }

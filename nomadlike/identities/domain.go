@@ -53,7 +53,7 @@ type DomainDeleteRequest struct {
 }
 
 var domainTable = state.NewTable("domains", func(v *Domain) []string { return []string{string(v.ID)} },
-	state.NewIndex("name", func(v *Domain) []string { return []string{strings.ToLower(v.Name)} }))
+	state.NewIndex("name", func(v *Domain, keys *state.Keys) { keys.Add(strings.ToLower(v.Name)) }))
 
 // GetDomain returns a domain by id, or nil.
 func GetDomain(r state.Reader, id structs.DomainID) *Domain { return domainTable.Get(r, string(id)) }

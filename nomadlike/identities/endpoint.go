@@ -75,8 +75,8 @@ type EndpointFilter struct {
 }
 
 var endpointTable = state.NewTable("endpoints", func(v *Endpoint) []string { return []string{v.ID} },
-	state.NewIndex("service", func(v *Endpoint) []string { return []string{v.ServiceID} }),
-	state.NewIndex("region", func(v *Endpoint) []string { return []string{v.RegionID} }))
+	state.NewIndex("service", func(v *Endpoint, keys *state.Keys) { keys.Add(v.ServiceID) }),
+	state.NewIndex("region", func(v *Endpoint, keys *state.Keys) { keys.Add(v.RegionID) }))
 
 // GetEndpoint returns an endpoint by id, or nil.
 func GetEndpoint(r state.Reader, id string) *Endpoint { return endpointTable.Get(r, id) }

@@ -33,8 +33,8 @@ type GrantWriteRequest struct {
 // range. It continues with the target, the role, and whether the grant is inherited. Keys of users
 // have no prefix, for compatibility with the first version of the state.
 var grantTable = state.NewTable("grants", grantKey,
-	state.NewIndex("target", func(v *Grant) []string { return []string{grantTarget(v.ProjectID, v.DomainID)} }),
-	state.NewIndex("role", func(v *Grant) []string { return []string{string(v.RoleID)} }))
+	state.NewIndex("target", func(v *Grant, keys *state.Keys) { keys.Add(grantTarget(v.ProjectID, v.DomainID)) }),
+	state.NewIndex("role", func(v *Grant, keys *state.Keys) { keys.Add(string(v.RoleID)) }))
 
 // Prefixes of groups, domains and the system in keys of grants.
 const ofGroup, ofDomain, ofSystem = "group/", "domain/", "system/"
@@ -66,7 +66,10 @@ func grantTarget(p structs.ProjectID, d structs.DomainID) string {
 
 // GetGrant returns the stored grant with the same user or group, target, role and inheritance as g,
 // or nil.
-func GetGrant(r state.Reader, g *Grant) *Grant { return grantTable.Get(r, grantKey(g)...) }
+func GetGrant(r state.Reader, g *Grant) *Grant {
+	key := grantKey(g)
+	return grantTable.Get(r, key[0], key[1:]...)
+}
 
 // Grants iterates over all grants by user and project.
 func Grants(r state.Reader) iter.Seq[*Grant] { return grantTable.All(r) }

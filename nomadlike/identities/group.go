@@ -47,13 +47,13 @@ type MembershipWriteRequest struct {
 
 var (
 	groupTable = state.NewTable("groups", func(v *Group) []string { return []string{string(v.ID)} },
-		state.NewIndex("name", func(v *Group) []string {
-			return []string{string(v.DomainID), strings.ToLower(v.Name)}
+		state.NewIndex("name", func(v *Group, keys *state.Keys) {
+			keys.Add(string(v.DomainID), strings.ToLower(v.Name))
 		}))
 	membershipTable = state.NewTable("memberships", func(v *Membership) []string {
 		return []string{string(v.UserID), string(v.GroupID)}
 	},
-		state.NewIndex("group", func(v *Membership) []string { return []string{string(v.GroupID)} }))
+		state.NewIndex("group", func(v *Membership, keys *state.Keys) { keys.Add(string(v.GroupID)) }))
 )
 
 // GetGroup returns a group by id, or nil.

@@ -66,9 +66,9 @@ var QuotaOfResource = map[string]string{"servers": "instances", "class:VCPU": "c
 	"server_group_members": "server_group_members"}
 
 var limitTable = state.NewTable("limits", func(v *Limit) []string { return []string{v.ID} },
-	state.NewIndex("project", func(v *Limit) []string { return []string{string(v.ProjectID)} }),
-	state.NewIndex("domain", func(v *Limit) []string { return []string{string(v.DomainID)} }),
-	state.NewIndex("registered", func(v *Limit) []string { return []string{v.RegisteredID} }))
+	state.NewIndex("project", func(v *Limit, keys *state.Keys) { keys.Add(string(v.ProjectID)) }),
+	state.NewIndex("domain", func(v *Limit, keys *state.Keys) { keys.Add(string(v.DomainID)) }),
+	state.NewIndex("registered", func(v *Limit, keys *state.Keys) { keys.Add(v.RegisteredID) }))
 
 // GetLimit returns a limit by id, or nil.
 func GetLimit(r state.Reader, id string) *Limit { return limitTable.Get(r, id) }

@@ -44,14 +44,13 @@ type ProjectDeleteRequest struct {
 }
 
 var projectTable = state.NewTable("projects", func(v *Project) []string { return []string{string(v.ID)} },
-	state.NewIndex("name", func(v *Project) []string {
-		return []string{string(v.DomainID), strings.ToLower(v.Name)}
+	state.NewIndex("name", func(v *Project, keys *state.Keys) {
+		keys.Add(string(v.DomainID), strings.ToLower(v.Name))
 	}),
-	state.NewIndex("parent", func(v *Project) []string {
-		if v.ParentID == "" {
-			return nil
+	state.NewIndex("parent", func(v *Project, keys *state.Keys) {
+		if v.ParentID != "" {
+			keys.Add(string(v.ParentID))
 		}
-		return []string{string(v.ParentID)}
 	}))
 
 // GetProject returns a project by id, or nil.

@@ -34,7 +34,7 @@ type RegionDeleteRequest struct {
 }
 
 var regionTable = state.NewTable("regions", func(v *Region) []string { return []string{v.ID} },
-	state.NewIndex("parent", func(v *Region) []string { return []string{v.ParentID} }))
+	state.NewIndex("parent", func(v *Region, keys *state.Keys) { keys.Add(v.ParentID) }))
 
 // GetRegion returns a region by id, or nil.
 func GetRegion(r state.Reader, id string) *Region { return regionTable.Get(r, id) }

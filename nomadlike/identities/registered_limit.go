@@ -9,8 +9,8 @@ import (
 var registeredLimitTable = state.NewTable("registered_limits", func(v *RegisteredLimit) []string {
 	return []string{v.ID}
 },
-	state.NewIndex("service", func(v *RegisteredLimit) []string {
-		return []string{v.ServiceID, v.RegionID, v.Resource}
+	state.NewIndex("service", func(v *RegisteredLimit, keys *state.Keys) {
+		keys.Add(v.ServiceID, v.RegionID, v.Resource)
 	}))
 
 // GetRegisteredLimit returns a registered limit by id, or nil.

@@ -52,7 +52,9 @@ type ImpliedRoleWriteRequest struct {
 
 var (
 	roleTable = state.NewTable("roles", func(v *Role) []string { return []string{string(v.ID)} },
-		state.NewIndex("name", func(v *Role) []string { return []string{string(v.DomainID), strings.ToLower(v.Name)} }))
+		state.NewIndex("name", func(v *Role, keys *state.Keys) {
+			keys.Add(string(v.DomainID), strings.ToLower(v.Name))
+		}))
 	impliedRoleTable = state.NewTable("implied_roles", func(v *ImpliedRole) []string {
 		return []string{string(v.PriorID), string(v.ImpliedID)}
 	})

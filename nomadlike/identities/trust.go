@@ -45,14 +45,13 @@ type TrustUseRequest struct {
 }
 
 var trustTable = state.NewTable("trusts", func(v *Trust) []string { return []string{v.ID} },
-	state.NewIndex("trustor", func(v *Trust) []string { return []string{string(v.TrustorID)} }),
-	state.NewIndex("trustee", func(v *Trust) []string { return []string{string(v.TrusteeID)} }),
-	state.NewIndex("project", func(v *Trust) []string { return []string{string(v.ProjectID)} }),
-	state.NewIndex("redelegated", func(v *Trust) []string {
-		if v.RedelegatedID == "" {
-			return nil
+	state.NewIndex("trustor", func(v *Trust, keys *state.Keys) { keys.Add(string(v.TrustorID)) }),
+	state.NewIndex("trustee", func(v *Trust, keys *state.Keys) { keys.Add(string(v.TrusteeID)) }),
+	state.NewIndex("project", func(v *Trust, keys *state.Keys) { keys.Add(string(v.ProjectID)) }),
+	state.NewIndex("redelegated", func(v *Trust, keys *state.Keys) {
+		if v.RedelegatedID != "" {
+			keys.Add(v.RedelegatedID)
 		}
-		return []string{v.RedelegatedID}
 	}))
 
 // GetTrust returns a trust by id, or nil.

@@ -75,12 +75,11 @@ type UserLoginRequest struct {
 }
 
 var userTable = state.NewTable("users", func(v *User) []string { return []string{string(v.ID)} },
-	state.NewIndex("name", func(v *User) []string { return []string{string(v.DomainID), strings.ToLower(v.Name)} }),
-	state.NewIndex("project", func(v *User) []string {
-		if v.DefaultProjectID == "" {
-			return nil
+	state.NewIndex("name", func(v *User, keys *state.Keys) { keys.Add(string(v.DomainID), strings.ToLower(v.Name)) }),
+	state.NewIndex("project", func(v *User, keys *state.Keys) {
+		if v.DefaultProjectID != "" {
+			keys.Add(string(v.DefaultProjectID))
 		}
-		return []string{string(v.DefaultProjectID)}
 	}))
 
 // GetUser returns a user by id, or nil.

@@ -116,14 +116,13 @@ type ImageDeleteRequest struct {
 }
 
 var imageTable = state.NewTable("images", func(v *Image) []string { return []string{string(v.ID)} },
-	state.NewIndex("created", func(v *Image) []string { return []string{state.NewestFirst(v.CreatedAt)} }),
-	state.NewIndex("sha512", func(v *Image) []string {
-		if v.SHA512 == "" {
-			return nil
+	state.NewIndex("created", func(v *Image, keys *state.Keys) { keys.Add(state.NewestFirst(v.CreatedAt)) }),
+	state.NewIndex("sha512", func(v *Image, keys *state.Keys) {
+		if v.SHA512 != "" {
+			keys.Add(v.SHA512)
 		}
-		return []string{v.SHA512}
 	}),
-	state.NewIndex("project", func(v *Image) []string { return []string{string(v.ProjectID)} }))
+	state.NewIndex("project", func(v *Image, keys *state.Keys) { keys.Add(string(v.ProjectID)) }))
 
 // GetImage returns an image by id, or nil.
 func GetImage(r state.Reader, id structs.ImageID) *Image { return imageTable.Get(r, string(id)) }

@@ -231,14 +231,13 @@ type ImageTaskCreateRequest struct {
 }
 
 var imageTaskTable = state.NewTable("image_tasks", func(v *ImageTask) []string { return []string{string(v.ID)} },
-	state.NewIndex("image", func(v *ImageTask) []string {
-		return []string{string(v.ImageID), state.NewestFirst(v.CreatedAt)}
+	state.NewIndex("image", func(v *ImageTask, keys *state.Keys) {
+		keys.Add(string(v.ImageID), state.NewestFirst(v.CreatedAt))
 	}),
-	state.NewIndex("open", func(v *ImageTask) []string {
-		if v.Status.Ended() {
-			return nil
+	state.NewIndex("open", func(v *ImageTask, keys *state.Keys) {
+		if !v.Status.Ended() {
+			keys.Add("1")
 		}
-		return []string{"1"}
 	}))
 
 // GetImageTask returns a task by id, or nil.

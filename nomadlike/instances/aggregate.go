@@ -110,7 +110,7 @@ type AggregateHostRequest struct {
 var aggregateTable = state.NewTable("host_aggregates", func(v *Aggregate) []string {
 	return []string{aggregateKey(v.ID)}
 },
-	state.NewIndex("name", func(v *Aggregate) []string { return []string{v.Name} }))
+	state.NewIndex("name", func(v *Aggregate, keys *state.Keys) { keys.Add(v.Name) }))
 
 // aggregateKey sorts as the numbers do.
 func aggregateKey(id structs.AggregateID) string { return fmt.Sprintf("%016x", uint64(id)) }

@@ -85,10 +85,10 @@ type ConsoleTokenRevokeRequest struct {
 }
 
 var consoleTokenTable = state.NewTable("console_tokens", func(v *ConsoleToken) []string { return []string{v.Hash} },
-	state.NewIndex("instance", func(v *ConsoleToken) []string {
-		return []string{string(v.InstanceID), state.Ascending(int64(v.CreatedAt))}
+	state.NewIndex("instance", func(v *ConsoleToken, keys *state.Keys) {
+		keys.Add(string(v.InstanceID), state.Ascending(int64(v.CreatedAt)))
 	}),
-	state.NewIndex("expires", func(v *ConsoleToken) []string { return []string{state.Ascending(int64(v.End()))} }))
+	state.NewIndex("expires", func(v *ConsoleToken, keys *state.Keys) { keys.Add(state.Ascending(int64(v.End()))) }))
 
 // GetConsoleToken returns the token with that hash, expired or not, or nil.
 func GetConsoleToken(r state.Reader, hash string) *ConsoleToken {

@@ -70,19 +70,17 @@ type PlacementResult struct {
 }
 
 var evaluationTable = state.NewTable("evaluations", func(v *Evaluation) []string { return []string{string(v.ID)} },
-	state.NewIndex("pending", func(v *Evaluation) []string {
-		if v.Status != EvalPending {
-			return nil
-		}
-		return []string{}
-	}),
-	state.NewIndex("ended", func(v *Evaluation) []string {
+	state.NewIndex("pending", func(v *Evaluation, keys *state.Keys) {
 		if v.Status == EvalPending {
-			return nil
+			keys.Add()
 		}
-		return []string{string(v.Status), state.Ascending(int64(v.UpdatedAt))}
 	}),
-	state.NewIndex("instance", func(v *Evaluation) []string { return []string{string(v.InstanceID)} })).Packed()
+	state.NewIndex("ended", func(v *Evaluation, keys *state.Keys) {
+		if v.Status != EvalPending {
+			keys.Add(string(v.Status), state.Ascending(int64(v.UpdatedAt)))
+		}
+	}),
+	state.NewIndex("instance", func(v *Evaluation, keys *state.Keys) { keys.Add(string(v.InstanceID)) })).Packed()
 
 // GetEvaluation returns an evaluation by id, or nil.
 func GetEvaluation(r state.Reader, id structs.EvaluationID) *Evaluation {

@@ -107,7 +107,7 @@ type FlavorSpecDeleteRequest struct {
 }
 
 var flavorTable = state.NewTable("flavors", func(v *Flavor) []string { return []string{string(v.ID)} },
-	state.NewIndex("name", func(v *Flavor) []string { return []string{v.Name} }))
+	state.NewIndex("name", func(v *Flavor, keys *state.Keys) { keys.Add(v.Name) }))
 
 // GetFlavor returns a flavor by id, or nil.
 func GetFlavor(r state.Reader, id structs.FlavorID) *Flavor { return flavorTable.Get(r, string(id)) }

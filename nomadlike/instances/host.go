@@ -236,33 +236,28 @@ type HostStatusChange struct {
 
 var (
 	hostTable = state.NewTable("hosts", func(v *Host) []string { return []string{string(v.ID)} },
-		state.NewIndex("name", func(v *Host) []string { return []string{v.Name} }),
-		state.NewIndex("zone", func(v *Host) []string {
-			if v.Disabled {
-				return nil
+		state.NewIndex("name", func(v *Host, keys *state.Keys) { keys.Add(v.Name) }),
+		state.NewIndex("zone", func(v *Host, keys *state.Keys) {
+			if !v.Disabled {
+				keys.Add(v.Zone)
 			}
-			return []string{v.Zone}
 		}))
 	hostUsageTable = state.NewTable("host_usages", func(v *HostUsage) []string { return []string{string(v.HostID)} })
 	claimTable     = state.NewTable("claims", func(v *Claim) []string {
 		return []string{string(v.InstanceID), string(v.HostID)}
 	},
-		state.NewIndex("stop", func(v *Claim) []string {
-			if !v.Stop {
-				return nil
+		state.NewIndex("stop", func(v *Claim, keys *state.Keys) {
+			if v.Stop {
+				keys.Add(string(v.HostID))
 			}
-			return []string{string(v.HostID)}
 		}),
-		state.NewListIndex("extras", func(v *Claim) (keys [][]string) {
+		state.NewIndex("extras", func(v *Claim, keys *state.Keys) {
 			for _, a := range v.Extras.Allocations() {
-				if !slices.ContainsFunc(keys, func(k []string) bool { return k[0] == string(a.ProviderID) }) {
-					keys = append(keys, []string{string(a.ProviderID)})
-				}
+				keys.Add(string(a.ProviderID))
 			}
-			return keys
 		}),
-		state.NewIndex("project", func(v *Claim) []string { return []string{string(v.ProjectID)} }),
-		state.NewIndex("host", func(v *Claim) []string { return []string{string(v.HostID)} })).Packed()
+		state.NewIndex("project", func(v *Claim, keys *state.Keys) { keys.Add(string(v.ProjectID)) }),
+		state.NewIndex("host", func(v *Claim, keys *state.Keys) { keys.Add(string(v.HostID)) })).Packed()
 )
 
 // GetHost returns a host by id, or nil.

@@ -325,42 +325,37 @@ type InstanceUpdateRequest struct {
 }
 
 var instanceTable = state.NewTable("instances", func(v *Instance) []string { return []string{string(v.ID)} },
-	state.NewIndex("live", func(v *Instance) []string {
-		if v.Deleted() {
-			return nil
-		}
-		return []string{string(v.ProjectID), state.NewestFirst(v.CreatedAt)}
-	}),
-	state.NewIndex("dead", func(v *Instance) []string {
+	state.NewIndex("live", func(v *Instance, keys *state.Keys) {
 		if !v.Deleted() {
-			return nil
+			keys.Add(string(v.ProjectID), state.NewestFirst(v.CreatedAt))
 		}
-		return []string{string(v.ProjectID), state.NewestFirst(v.CreatedAt)}
 	}),
-	state.NewIndex("created", func(v *Instance) []string {
+	state.NewIndex("dead", func(v *Instance, keys *state.Keys) {
 		if v.Deleted() {
-			return nil
+			keys.Add(string(v.ProjectID), state.NewestFirst(v.CreatedAt))
 		}
-		return []string{state.NewestFirst(v.CreatedAt)}
 	}),
-	state.NewListIndex("state", stateKeys),
-	state.NewIndex("host", func(v *Instance) []string {
+	state.NewIndex("created", func(v *Instance, keys *state.Keys) {
+		if !v.Deleted() {
+			keys.Add(state.NewestFirst(v.CreatedAt))
+		}
+	}),
+	state.NewIndex("state", addStateKeys),
+	state.NewIndex("host", func(v *Instance, keys *state.Keys) {
 		if v.HostID == "" || v.Deleted() && !v.Cleanup {
-			return nil
+			return
 		}
-		return []string{string(v.HostID)}
+		keys.Add(string(v.HostID))
 	}),
-	state.NewIndex("hostless", func(v *Instance) []string {
-		if v.HostID != "" || v.Deleted() {
-			return nil
+	state.NewIndex("hostless", func(v *Instance, keys *state.Keys) {
+		if v.HostID == "" && !v.Deleted() {
+			keys.Add()
 		}
-		return []string{}
 	}),
-	state.NewIndex("group", func(v *Instance) []string {
-		if v.ServerGroupID == "" || v.Deleted() {
-			return nil
+	state.NewIndex("group", func(v *Instance, keys *state.Keys) {
+		if v.ServerGroupID != "" && !v.Deleted() {
+			keys.Add(string(v.ServerGroupID), state.Ascending(v.Num))
 		}
-		return []string{string(v.ServerGroupID), state.Ascending(v.Num)}
 	})).Packed()
 
 // GetInstance returns an instance by id, deleted ones too while their record stays, or nil.

@@ -13,18 +13,17 @@ import (
 var LiveStates = []VMState{VMBuilding, VMActive, VMPaused, VMSuspended, VMStopped, VMRescued, VMResized,
 	VMSoftDeleted, VMError, VMShelved, VMShelvedOffloaded}
 
-// stateKeys are the keys in the index "state": one for all projects and one for the instance's own. The
-// index leaves out active instances without a task, which are nearly all.
-func stateKeys(v *Instance) [][]string {
+// addStateKeys adds the keys in the index "state": one for all projects and one for the instance's
+// own. The index leaves out active instances without a task, which are nearly all.
+func addStateKeys(v *Instance, keys *state.Keys) {
 	if v.Deleted() || v.VM == VMActive && v.Task == TaskNone {
-		return nil
+		return
 	}
 	created := state.NewestFirst(v.CreatedAt)
-	keys := [][]string{{string(v.VM), "", created}}
+	keys.Add(string(v.VM), "", created)
 	if v.ProjectID != "" {
-		keys = append(keys, []string{string(v.VM), string(v.ProjectID), created})
+		keys.Add(string(v.VM), string(v.ProjectID), created)
 	}
-	return keys
 }
 
 // NewestInstances iterates over the instances of all projects that are not deleted and not newer than t,

@@ -151,10 +151,10 @@ type DiskChunk struct {
 }
 
 var migrationTable = state.NewTable("migrations", func(v *Migration) []string { return []string{string(v.ID)} },
-	state.NewIndex("instance", func(v *Migration) []string {
-		return []string{string(v.InstanceID), state.NewestFirst(v.CreatedAt)}
+	state.NewIndex("instance", func(v *Migration, keys *state.Keys) {
+		keys.Add(string(v.InstanceID), state.NewestFirst(v.CreatedAt))
 	}),
-	state.NewIndex("created", func(v *Migration) []string { return []string{state.NewestFirst(v.CreatedAt)} }))
+	state.NewIndex("created", func(v *Migration, keys *state.Keys) { keys.Add(state.NewestFirst(v.CreatedAt)) }))
 
 // GetMigration returns a migration by id, or nil.
 func GetMigration(r state.Reader, id structs.MigrationID) *Migration {

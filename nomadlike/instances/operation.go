@@ -381,33 +381,30 @@ type ReapRequest struct {
 }
 
 var operationTable = state.NewTable("operations", func(v *Operation) []string { return []string{string(v.ID)} },
-	state.NewIndex("instance", func(v *Operation) []string {
-		return []string{string(v.InstanceID), state.NewestFirst(v.CreatedAt)}
+	state.NewIndex("instance", func(v *Operation, keys *state.Keys) {
+		keys.Add(string(v.InstanceID), state.NewestFirst(v.CreatedAt))
 	}),
-	state.NewIndex("created", func(v *Operation) []string { return []string{state.NewestFirst(v.CreatedAt)} }),
-	state.NewIndex("failed", func(v *Operation) []string {
-		if v.Status != OpFailed {
-			return nil
+	state.NewIndex("created", func(v *Operation, keys *state.Keys) { keys.Add(state.NewestFirst(v.CreatedAt)) }),
+	state.NewIndex("failed", func(v *Operation, keys *state.Keys) {
+		if v.Status == OpFailed {
+			keys.Add(state.NewestFirst(v.CreatedAt))
 		}
-		return []string{state.NewestFirst(v.CreatedAt)}
 	}),
-	state.NewIndex("action", func(v *Operation) []string {
+	state.NewIndex("action", func(v *Operation, keys *state.Keys) {
 		if v.Kind == OpBuild { // found through the instance, which has the same project
-			return nil
+			return
 		}
-		return []string{string(v.ProjectID)}
+		keys.Add(string(v.ProjectID))
 	}),
-	state.NewIndex("active", func(v *Operation) []string {
-		if v.Status.Final() {
-			return nil
+	state.NewIndex("active", func(v *Operation, keys *state.Keys) {
+		if !v.Status.Final() {
+			keys.Add()
 		}
-		return []string{}
 	}),
-	state.NewIndex("host", func(v *Operation) []string {
-		if v.Status.Final() || v.HostID == "" {
-			return nil
+	state.NewIndex("host", func(v *Operation, keys *state.Keys) {
+		if !v.Status.Final() && v.HostID != "" {
+			keys.Add(string(v.HostID))
 		}
-		return []string{string(v.HostID)}
 	})).Packed()
 
 // GetOperation returns an operation by id, or nil.

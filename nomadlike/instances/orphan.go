@@ -55,7 +55,7 @@ type OrphanAdoptRequest struct {
 
 var orphanTable = state.NewTable("orphans",
 	func(v *Orphan) []string { return []string{string(v.Guest.InstanceID), string(v.HostID)} },
-	state.NewIndex("host", func(v *Orphan) []string { return []string{string(v.HostID)} }))
+	state.NewIndex("host", func(v *Orphan, keys *state.Keys) { keys.Add(string(v.HostID)) }))
 
 // GetOrphan returns an orphan, or nil.
 func GetOrphan(r state.Reader, id structs.InstanceID, host structs.HostID) *Orphan {

@@ -50,8 +50,8 @@ type ServerGroupDeleteRequest struct {
 }
 
 var serverGroupTable = state.NewTable("server_groups", func(v *ServerGroup) []string { return []string{string(v.ID)} },
-	state.NewIndex("project", func(v *ServerGroup) []string {
-		return []string{string(v.ProjectID), state.Ascending(v.Num)}
+	state.NewIndex("project", func(v *ServerGroup, keys *state.Keys) {
+		keys.Add(string(v.ProjectID), state.Ascending(v.Num))
 	}))
 
 // GetServerGroup returns a group by id, or nil.

@@ -167,7 +167,8 @@ func usageAuditKey(begin, end structs.Time, host structs.HostID) []string {
 
 // GetUsageAudit returns a host's part of a period's audit, or nil.
 func GetUsageAudit(r state.Reader, begin, end structs.Time, host structs.HostID) *UsageAudit {
-	return usageAuditTable.Get(r, usageAuditKey(begin, end, host)...)
+	key := usageAuditKey(begin, end, host)
+	return usageAuditTable.Get(r, key[0], key[1:]...)
 }
 
 // UsageAudits iterates over the audits that are kept, those of the newest period first.

@@ -71,11 +71,10 @@ type NamespaceDeleteRequest struct {
 }
 
 var namespaceTable = state.NewTable("metadef_namespaces", func(v *Namespace) []string { return []string{v.Name} },
-	state.NewListIndex("type", func(v *Namespace) (keys [][]string) {
+	state.NewIndex("type", func(v *Namespace, keys *state.Keys) {
 		for _, a := range v.Associations {
-			keys = append(keys, []string{a.Name})
+			keys.Add(a.Name)
 		}
-		return keys
 	}))
 
 // GetNamespace returns a namespace by name, or nil.

@@ -48,7 +48,7 @@ type AddressGroupDeleteRequest struct {
 
 var addressGroupTable = state.NewTable("address_groups",
 	func(v *AddressGroup) []string { return []string{string(v.ID)} },
-	state.NewIndex("project", func(v *AddressGroup) []string { return []string{string(v.ProjectID)} }))
+	state.NewIndex("project", func(v *AddressGroup, keys *state.Keys) { keys.Add(string(v.ProjectID)) }))
 
 // GetAddressGroup returns an address group, or nil.
 func GetAddressGroup(r state.Reader, id structs.AddressGroupID) *AddressGroup {

@@ -73,8 +73,8 @@ type AgentUpdateRequest struct {
 }
 
 var agentTable = state.NewTable("network_agents", func(v *Agent) []string { return []string{string(v.HostID)} },
-	state.NewIndex("kind", func(v *Agent) []string { // the zone, and all that Carries reads
-		return []string{fmt.Sprintf("%q %t %q %q", v.Zone, v.Tunnel.IsValid(), v.Physical, v.Missing)}
+	state.NewIndex("kind", func(v *Agent, keys *state.Keys) { // the zone, and all that Carries reads
+		keys.Add(fmt.Sprintf("%q %t %q %q", v.Zone, v.Tunnel.IsValid(), v.Physical, v.Missing))
 	}))
 
 // GetAgent returns the network agent of a host, or nil.

@@ -75,18 +75,15 @@ type VIF struct {
 }
 
 var externalTable = state.NewTable("external-devices", func(v *ExternalDevice) []string { return []string{v.ID} },
-	state.NewIndex("unsettled", func(v *ExternalDevice) []string {
-		if v.State == ExternalConnected {
-			return nil
+	state.NewIndex("unsettled", func(v *ExternalDevice, keys *state.Keys) {
+		if v.State != ExternalConnected {
+			keys.Add()
 		}
-		return []string{}
 	}),
-	state.NewListIndex("port", func(v *ExternalDevice) [][]string {
-		var keys [][]string
+	state.NewIndex("port", func(v *ExternalDevice, keys *state.Keys) {
 		for _, p := range v.Ports {
-			keys = append(keys, []string{string(p.ID)})
+			keys.Add(string(p.ID))
 		}
-		return keys
 	}))
 
 // GetExternalDevice returns a device, or nil.

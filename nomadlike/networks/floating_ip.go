@@ -52,18 +52,16 @@ type FloatingIPDeleteRequest struct {
 }
 
 var floatingIPTable = state.NewTable("floating_ips", func(v *FloatingIP) []string { return []string{string(v.ID)} },
-	state.NewIndex("project", func(v *FloatingIP) []string { return []string{string(v.ProjectID)} }),
-	state.NewIndex("port", func(v *FloatingIP) []string {
-		if v.PortID == "" {
-			return nil
+	state.NewIndex("project", func(v *FloatingIP, keys *state.Keys) { keys.Add(string(v.ProjectID)) }),
+	state.NewIndex("port", func(v *FloatingIP, keys *state.Keys) {
+		if v.PortID != "" {
+			keys.Add(string(v.PortID))
 		}
-		return []string{string(v.PortID)}
 	}),
-	state.NewIndex("router", func(v *FloatingIP) []string {
-		if v.RouterID == "" {
-			return nil
+	state.NewIndex("router", func(v *FloatingIP, keys *state.Keys) {
+		if v.RouterID != "" {
+			keys.Add(string(v.RouterID))
 		}
-		return []string{string(v.RouterID)}
 	}))
 
 // GetFloatingIP returns a floating IP, or nil.

@@ -64,15 +64,17 @@ type NetworkDeleteRequest struct {
 }
 
 var networkTable = state.NewTable("networks", func(v *Network) []string { return []string{string(v.ID)} },
-	state.NewIndex("project", func(v *Network) []string { return []string{string(v.ProjectID)} }),
-	state.NewIndex("public", func(v *Network) []string { // shared or external: visible to all projects
+	state.NewIndex("project", func(v *Network, keys *state.Keys) { keys.Add(string(v.ProjectID)) }),
+	state.NewIndex("public", func(v *Network, keys *state.Keys) { // shared or external: visible to all projects
 		if !v.Shared && !v.External {
-			return nil
+			return
 		}
-		return []string{}
+		keys.Add()
 	}),
-	state.NewIndex("segment", func(v *Network) []string {
-		return segmentKey(v.Type, v.PhysicalNetwork, v.SegmentationID)
+	state.NewIndex("segment", func(v *Network, keys *state.Keys) {
+		if key := segmentKey(v.Type, v.PhysicalNetwork, v.SegmentationID); key != nil {
+			keys.Add(key...)
+		}
 	}))
 
 // segmentKey is unique for networks whose frames would mix. It is nil for local networks.

@@ -173,48 +173,39 @@ type PortDeleteRequest struct {
 }
 
 var portTable = state.NewTable("ports", func(v *Port) []string { return []string{string(v.ID)} },
-	state.NewIndex("network", func(v *Port) []string { return []string{string(v.NetworkID), v.MAC} }),
-	state.NewIndex("router", func(v *Port) []string {
-		if !v.router() {
-			return nil
+	state.NewIndex("network", func(v *Port, keys *state.Keys) { keys.Add(string(v.NetworkID), v.MAC) }),
+	state.NewIndex("router", func(v *Port, keys *state.Keys) {
+		if v.router() {
+			keys.Add(string(v.NetworkID), v.DeviceOwner, v.MAC)
 		}
-		return []string{string(v.NetworkID), v.DeviceOwner, v.MAC}
 	}),
-	state.NewIndex("floods", func(v *Port) []string {
-		if !v.floods() {
-			return nil
+	state.NewIndex("floods", func(v *Port, keys *state.Keys) {
+		if v.floods() {
+			keys.Add(string(v.NetworkID))
 		}
-		return []string{string(v.NetworkID)}
 	}),
-	state.NewIndex("project", func(v *Port) []string { return []string{string(v.ProjectID)} }),
-	state.NewIndex("device", func(v *Port) []string {
-		if v.DeviceID == "" {
-			return nil
+	state.NewIndex("project", func(v *Port, keys *state.Keys) { keys.Add(string(v.ProjectID)) }),
+	state.NewIndex("device", func(v *Port, keys *state.Keys) {
+		if v.DeviceID != "" {
+			keys.Add(v.DeviceID)
 		}
-		return []string{v.DeviceID}
 	}),
-	state.NewListIndex("host", func(v *Port) [][]string {
-		var hosts [][]string
+	state.NewIndex("host", func(v *Port, keys *state.Keys) {
 		for _, b := range append([]Binding{v.Binding}, v.Others...) {
 			if b.HostID != "" {
-				hosts = append(hosts, []string{string(b.HostID)})
+				keys.Add(string(b.HostID))
 			}
 		}
-		return hosts
 	}),
-	state.NewListIndex("address", func(v *Port) [][]string {
-		var keys [][]string
+	state.NewIndex("address", func(v *Port, keys *state.Keys) {
 		for _, ip := range v.FixedIPs {
-			keys = append(keys, []string{string(ip.SubnetID), addressKey(ip.Address)})
+			keys.Add(string(ip.SubnetID), addressKey(ip.Address))
 		}
-		return keys
 	}),
-	state.NewListIndex("group", func(v *Port) [][]string {
-		var keys [][]string
+	state.NewIndex("group", func(v *Port, keys *state.Keys) {
 		for _, g := range v.Groups {
-			keys = append(keys, []string{string(g)})
+			keys.Add(string(g))
 		}
-		return keys
 	})).Packed()
 
 // GetPort returns a port, or nil.
@@ -286,9 +277,12 @@ func DevicePorts(r state.Reader, device string) []*Port {
 	if device == "" {
 		return nil
 	}
-	return slices.SortedStableFunc(portTable.Scan(r, "device", device), func(a, b *Port) int {
-		return a.Order - b.Order
-	})
+	var ports []*Port
+	for p := range portTable.Scan(r, "device", device) { // slices.Collect would move the iterator to the heap
+		ports = append(ports, p)
+	}
+	slices.SortStableFunc(ports, func(a, b *Port) int { return a.Order - b.Order })
+	return ports
 }
 
 // AddressOwner returns the port with an address in a subnet, or nil.

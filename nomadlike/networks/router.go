@@ -77,12 +77,11 @@ type RouterGatewayHostRequest struct {
 }
 
 var routerTable = state.NewTable("routers", func(v *Router) []string { return []string{string(v.ID)} },
-	state.NewIndex("project", func(v *Router) []string { return []string{string(v.ProjectID)} }),
-	state.NewIndex("gateway_host", func(v *Router) []string {
-		if v.GatewayHostID == "" {
-			return nil
+	state.NewIndex("project", func(v *Router, keys *state.Keys) { keys.Add(string(v.ProjectID)) }),
+	state.NewIndex("gateway_host", func(v *Router, keys *state.Keys) {
+		if v.GatewayHostID != "" {
+			keys.Add(string(v.GatewayHostID))
 		}
-		return []string{string(v.GatewayHostID)}
 	}))
 
 // GetRouter returns a router, or nil.

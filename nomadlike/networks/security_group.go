@@ -114,22 +114,20 @@ type DefaultGroupRequest struct {
 
 var (
 	groupTable = state.NewTable("security_groups", func(v *SecurityGroup) []string { return []string{string(v.ID)} },
-		state.NewIndex("project", func(v *SecurityGroup) []string { return []string{string(v.ProjectID)} }))
+		state.NewIndex("project", func(v *SecurityGroup, keys *state.Keys) { keys.Add(string(v.ProjectID)) }))
 	ruleTable = state.NewTable("security_group_rules",
 		func(v *SecurityGroupRule) []string { return []string{string(v.ID)} },
-		state.NewIndex("group", func(v *SecurityGroupRule) []string { return []string{string(v.GroupID)} }),
-		state.NewIndex("project", func(v *SecurityGroupRule) []string { return []string{string(v.ProjectID)} }),
-		state.NewIndex("address_group", func(v *SecurityGroupRule) []string {
-			if v.RemoteAddressGroupID == "" {
-				return nil
+		state.NewIndex("group", func(v *SecurityGroupRule, keys *state.Keys) { keys.Add(string(v.GroupID)) }),
+		state.NewIndex("project", func(v *SecurityGroupRule, keys *state.Keys) { keys.Add(string(v.ProjectID)) }),
+		state.NewIndex("address_group", func(v *SecurityGroupRule, keys *state.Keys) {
+			if v.RemoteAddressGroupID != "" {
+				keys.Add(string(v.RemoteAddressGroupID))
 			}
-			return []string{string(v.RemoteAddressGroupID)}
 		}),
-		state.NewIndex("remote", func(v *SecurityGroupRule) []string {
-			if v.RemoteGroupID == "" {
-				return nil
+		state.NewIndex("remote", func(v *SecurityGroupRule, keys *state.Keys) {
+			if v.RemoteGroupID != "" {
+				keys.Add(string(v.RemoteGroupID))
 			}
-			return []string{string(v.RemoteGroupID)}
 		}))
 )
 

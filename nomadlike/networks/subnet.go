@@ -88,8 +88,8 @@ type SubnetDeleteRequest struct {
 }
 
 var subnetTable = state.NewTable("subnets", func(v *Subnet) []string { return []string{string(v.ID)} },
-	state.NewIndex("network", func(v *Subnet) []string { return []string{string(v.NetworkID)} }),
-	state.NewIndex("project", func(v *Subnet) []string { return []string{string(v.ProjectID)} }))
+	state.NewIndex("network", func(v *Subnet, keys *state.Keys) { keys.Add(string(v.NetworkID)) }),
+	state.NewIndex("project", func(v *Subnet, keys *state.Keys) { keys.Add(string(v.ProjectID)) }))
 
 // GetSubnet returns a subnet, or nil.
 func GetSubnet(r state.Reader, id structs.SubnetID) *Subnet { return subnetTable.Get(r, string(id)) }

@@ -61,12 +61,11 @@ type ReleaseRequest struct {
 }
 
 var consumerTable = state.NewTable("consumers", func(v *Consumer) []string { return []string{string(v.ID)} },
-	state.NewIndex("project", func(v *Consumer) []string { return []string{string(v.ProjectID)} }),
-	state.NewListIndex("provider", func(v *Consumer) (keys [][]string) {
+	state.NewIndex("project", func(v *Consumer, keys *state.Keys) { keys.Add(string(v.ProjectID)) }),
+	state.NewIndex("provider", func(v *Consumer, keys *state.Keys) {
 		for _, id := range providersOf(v.Allocations) {
-			keys = append(keys, []string{string(id)})
+			keys.Add(string(id))
 		}
-		return keys
 	}))
 
 func providersOf(list []instances.Allocation) (ids []structs.ProviderID) {

@@ -64,22 +64,26 @@ type DeleteRequest struct {
 }
 
 var providerTable = state.NewTable("resource_providers", func(v *Provider) []string { return []string{string(v.ID)} },
-	state.NewIndex("name", func(v *Provider) []string { return keyIf(!v.OfHost, v.Name) }),
-	state.NewIndex("parent", func(v *Provider) []string { return keyIf(v.ParentID != "", string(v.ParentID)) }),
-	state.NewIndex("sharing", func(v *Provider) []string { return keyIf(v.Shares(), "") }),
-	state.NewListIndex("aggregate", func(v *Provider) (keys [][]string) {
-		for _, a := range v.Aggregates {
-			keys = append(keys, []string{a})
+	state.NewIndex("name", func(v *Provider, keys *state.Keys) {
+		if !v.OfHost {
+			keys.Add(v.Name)
 		}
-		return keys
+	}),
+	state.NewIndex("parent", func(v *Provider, keys *state.Keys) {
+		if v.ParentID != "" {
+			keys.Add(string(v.ParentID))
+		}
+	}),
+	state.NewIndex("sharing", func(v *Provider, keys *state.Keys) {
+		if v.Shares() {
+			keys.Add("")
+		}
+	}),
+	state.NewIndex("aggregate", func(v *Provider, keys *state.Keys) {
+		for _, a := range v.Aggregates {
+			keys.Add(a)
+		}
 	}))
-
-func keyIf(indexed bool, key string) []string {
-	if !indexed {
-		return nil
-	}
-	return []string{key}
-}
 
 // Get returns a provider or a host, or nil.
 func Get(r state.Reader, id structs.ProviderID) *View {

@@ -11,7 +11,7 @@ const uuidForm = "xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx"
 // The form begins with the 16 bytes of the nearest UUID. One byte then says on which side of that UUID the
 // key lies, and after how many characters it departs from the form of a UUID: the sooner, the farther
 // away. The rest of the key follows.
-func appendCompact(b, key []byte) []byte {
+func appendCompact(b []byte, key string) []byte {
 	var out [17]byte
 	if isUUID(&out, key) {
 		return append(append(b, out[:]...), key[len(uuidForm):]...)
@@ -44,7 +44,7 @@ func appendCompact(b, key []byte) []byte {
 }
 
 // isUUID reports whether a key begins with a whole UUID, as nearly all do. If so, it has set out.
-func isUUID(out *[17]byte, key []byte) bool {
+func isUUID(out *[17]byte, key string) bool {
 	if len(key) < len(uuidForm) || key[8] != '-' || key[13] != '-' || key[18] != '-' || key[23] != '-' {
 		return false
 	}
@@ -74,12 +74,15 @@ func (t *Table[T]) stored(components []string) string {
 }
 
 func (t *Table[T]) appendStored(b []byte, components []string) []byte {
+	if len(components) == 1 && t.packs {
+		return appendCompact(b, components[0])
+	}
 	joined := make([]byte, 0, 128)
 	for _, c := range components {
 		joined = append(append(joined, c...), 0)
 	}
 	if joined = joined[:max(0, len(joined)-1)]; t.packs {
-		return appendCompact(b, joined)
+		return appendCompact(b, asString(joined))
 	}
 	return append(b, joined...)
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func compact(key string) string { return string(appendCompact(nil, []byte(key))) }
+func compact(key string) string { return string(appendCompact(nil, key)) }
 
 func TestCompactKeepsTheOrder(t *testing.T) {
 	t.Parallel()

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"bytes"
 	"encoding/binary"
 	"slices"
 
@@ -10,70 +11,79 @@ import (
 
 // Index is a secondary index of a table. It has the ids of entities, so a write that keeps an entity's
 // key leaves the index alone.
-//
-// Keys returns the components of an entity's key, or nil if the entity is not in the index. In the
-// stored key, a zero byte follows each component. So a scan for the first components does not find
-// keys that merely begin with the same letters. Entities with equal keys are sorted by their ids.
-// Either all keys of an index have no components, or none.
 type Index[T any] struct {
-	Name string
-	Keys func(*T) []string
-	// Lists returns several keys of an entity, and replaces Keys. A scan returns an entity once for
-	// each of its keys that match.
-	Lists func(*T) [][]string
-
+	name     string
+	addKeys  func(*T, *Keys)
 	compacts bool // the table is packed
 }
 
-// NewIndex returns an index for NewTable.
-func NewIndex[T any](name string, keys func(*T) []string) Index[T] {
-	return Index[T]{Name: name, Keys: keys}
+// NewIndex returns an index for NewTable. addKeys adds the keys of an entity: none if the entity is
+// not in the index, or several, such as the addresses of a port. A scan returns an entity once for
+// each of its distinct keys that match. Entities with equal keys are sorted by their ids.
+func NewIndex[T any](name string, addKeys func(*T, *Keys)) Index[T] {
+	return Index[T]{name: name, addKeys: addKeys}
 }
 
-// NewListIndex returns an index by the elements of a list, such as the addresses of a port.
-func NewListIndex[T any](name string, lists func(*T) [][]string) Index[T] {
-	return Index[T]{Name: name, Lists: lists}
+// Keys collects the keys of one entity in one index. Its memory is reused, because every write
+// computes the keys for all indexes of its table.
+type Keys struct {
+	joined []byte
+	ends   []int // of each key in joined
+}
+
+// Add adds a key. A zero byte follows each component, so a scan for the first components does not
+// find keys that merely begin with the same letters. Either all keys of an index have components,
+// or none has.
+func (k *Keys) Add(components ...string) {
+	for _, c := range components {
+		k.joined = append(k.joined, c...)
+		k.joined = append(k.joined, 0)
+	}
+	k.ends = append(k.ends, len(k.joined))
+}
+
+func (k *Keys) at(i int) []byte {
+	if i == 0 {
+		return k.joined[:k.ends[0]]
+	}
+	return k.joined[k.ends[i-1]:k.ends[i]]
 }
 
 // entries is the content of an Index. See appendEntry for its keys.
 type entries = btree.Tree[struct{}]
 
-// keysOf returns the keys of an entity, which may be nil. one is the buffer for a single key.
-func (x *Index[T]) keysOf(v *T, one *[1][]string) [][]string {
-	switch {
-	case v == nil:
-		return nil
-	case x.Lists != nil:
-		return x.Lists(v)
+// collect sets k to the keys of an entity, which may be nil.
+func (x *Index[T]) collect(k *Keys, v *T) {
+	k.joined = k.joined[:0]
+	k.ends = k.ends[:0]
+	if v != nil {
+		x.addKeys(v, k)
 	}
-	if one[0] = x.Keys(v); one[0] == nil {
-		return nil
-	}
-	return one[:]
 }
 
 // update follows the change of an entity. old and now may be nil.
-func (x *Index[T]) update(tree *entries, id string, old, now *T) {
-	var buffers [2][1][]string
-	before, after := x.keysOf(old, &buffers[0]), x.keysOf(now, &buffers[1])
-	if slices.EqualFunc(before, after, slices.Equal) {
+func (x *Index[T]) update(tree *entries, id string, old, now *T, scratch *[2]Keys) {
+	before, after := &scratch[0], &scratch[1]
+	x.collect(before, old)
+	x.collect(after, now)
+	if bytes.Equal(before.joined, after.joined) && slices.Equal(before.ends, after.ends) {
 		return
 	}
 	var buffer keyBuffer
-	for _, key := range before {
-		tree.Delete(asString(x.appendEntry(buffer[:0], key, id)))
+	for i := range before.ends {
+		tree.Delete(asString(x.appendEntry(buffer[:0], before.at(i), id)))
 	}
-	for _, key := range after {
-		tree.Set(asString(x.appendEntry(buffer[:0], key, id)), struct{}{})
+	for i := range after.ends {
+		tree.Set(asString(x.appendEntry(buffer[:0], after.at(i), id)), struct{}{})
 	}
 }
 
 // appendEntries appends the stored keys of an entity.
-func (x *Index[T]) appendEntries(all []string, id string, v *T) []string {
-	var buffer [1][]string
-	for _, key := range x.keysOf(v, &buffer) {
+func (x *Index[T]) appendEntries(all []string, id string, v *T, scratch *Keys) []string {
+	x.collect(scratch, v)
+	for i := range scratch.ends {
 		var entry keyBuffer
-		all = append(all, string(x.appendEntry(entry[:0], key, id)))
+		all = append(all, string(x.appendEntry(entry[:0], scratch.at(i), id)))
 	}
 	return all
 }
@@ -85,16 +95,11 @@ const longID = 0xff
 // appendEntry appends the stored key of an entity: its key, its id, a zero byte, and the length
 // of the id. Only packed tables write a short length as one byte. In other tables one id can be the start
 // of another, and only the long form, which begins with zero bytes, keeps the shorter id first.
-func (x *Index[T]) appendEntry(b []byte, key []string, id string) []byte {
-	var buffer keyBuffer
-	joined := buffer[:0]
-	for _, component := range key {
-		joined = append(append(joined, component...), 0)
-	}
+func (x *Index[T]) appendEntry(b, key []byte, id string) []byte {
 	if x.compacts && len(key) > 0 {
-		b = appendCompact(b, joined)
+		b = appendCompact(b, asString(key))
 	} else {
-		b = append(b, joined...)
+		b = append(b, key...)
 	}
 	if b = append(append(b, id...), 0); x.compacts && len(id) < longID {
 		return append(b, byte(len(id)))

@@ -190,6 +190,7 @@ func gather[T, E any](parts []*part[T], of func(*part[T]) []E) []E {
 }
 
 func (t *Table[T]) decodePart(p *part[T], values iter.Seq[[]byte], pack bool) error {
+	var keys Keys
 	v := new(T)
 	p.entries = make([][]string, len(t.indexes))
 	for value := range values {
@@ -198,7 +199,7 @@ func (t *Table[T]) decodePart(p *part[T], values iter.Seq[[]byte], pack bool) er
 		}
 		id := t.stored(t.id(v))
 		for i := range t.indexes {
-			p.entries[i] = t.indexes[i].appendEntries(p.entries[i], id, v)
+			p.entries[i] = t.indexes[i].appendEntries(p.entries[i], id, v, &keys)
 		}
 		if !pack {
 			p.decoded, v = append(p.decoded, btree.Item[*T]{Key: id, Value: v}), new(T)

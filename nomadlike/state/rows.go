@@ -9,11 +9,11 @@ import (
 const defaultDecoded = 20_000
 
 // Packed lets a table that may grow large pack most of its entities. They then need a quarter of the
-// memory and nothing of the garbage collector, but each read takes a few microseconds and returns a new
-// copy. Which entities are packed differs between servers, and has no effect on any result. All
-// ids of the table must have the same number of components.
+// memory and nothing of the garbage collector, but each read takes a few microseconds and may return a
+// new copy. Which entities are packed differs between servers, and has no effect on any result. All
+// ids of the table must have the same number of components. It must be called with NewTable.
 func (t *Table[T]) Packed() *Table[T] {
-	t.packs = true
+	t.packs, packing = true, append(packing, t)
 	for i := range t.indexes {
 		t.indexes[i].compacts = true
 	}

@@ -25,17 +25,15 @@ type item struct {
 }
 
 var itemTable = NewTable("test_items", func(v *item) []string { return []string{v.ID} },
-	NewIndex("group", func(v *item) []string {
-		if v.Group == "" {
-			return nil
+	NewIndex("group", func(v *item, keys *Keys) {
+		if v.Group != "" {
+			keys.Add(v.Group)
 		}
-		return []string{v.Group}
 	}),
-	NewListIndex("tag", func(v *item) (keys [][]string) {
+	NewIndex("tag", func(v *item, keys *Keys) {
 		for _, tag := range v.Tags {
-			keys = append(keys, []string{tag})
+			keys.Add(tag)
 		}
-		return keys
 	})).Packed()
 
 // model is what the table must contain.
@@ -97,7 +95,9 @@ func TestTableAgreesWithModel(t *testing.T) {
 					gone := id()
 					require.Equal(t, want[gone], itemTable.Delete(tx, gone))
 					delete(want, gone)
+					require.Nil(t, itemTable.Get(tx, gone))
 				}
+				want.check(t, tx, word(), v.ID)
 			}
 			tx.Commit()
 			require.LessOrEqual(t, itemTable.in(s.newest.Load()).rows.decoded.Len(), keep)
@@ -222,7 +222,7 @@ func TestReplaceKeepsALargeTablePacked(t *testing.T) {
 }
 
 var pathTable = NewTable("test_paths", func(v *item) []string { return v.Tags },
-	NewIndex("group", func(v *item) []string { return []string{v.Group} }))
+	NewIndex("group", func(v *item, keys *Keys) { keys.Add(v.Group) }))
 
 func TestIndexHasAnIDBeforeThoseThatExtendIt(t *testing.T) {
 	t.Parallel()
@@ -249,4 +249,11 @@ func TestReadsOfDecodedEntitiesDoNotAllocate(t *testing.T) {
 		}
 	}))
 	require.True(t, same)
+}
+
+func TestUnchangedKeysCostNoAllocation(t *testing.T) {
+	v := &item{ID: "a", Group: "g", Tags: []string{"x", "y"}}
+	var tree entries
+	var scratch [2]Keys
+	require.Zero(t, testing.AllocsPerRun(10, func() { itemTable.indexes[1].update(&tree, v.ID, v, v, &scratch) }))
 }

@@ -15,13 +15,16 @@ func (t *Table[T]) ScanWithin(r Reader, index string, prefix []string, from ...s
 	return func(yield func(*T) bool) { t.scan(r.view(), index, keys, yield) }
 }
 
-// Distinct iterates over the first entity of each key in an index, without reading the others. The index
-// must come from NewIndex, and its keys must have components.
+// Distinct iterates over the first entity of each key in an index, without reading the others.
+// No entity may have several keys, and the keys must have components.
 func (t *Table[T]) Distinct(r Reader, index string) iter.Seq[*T] {
-	keyOf := t.indexes[t.position(index)].Keys
+	x := &t.indexes[t.position(index)]
 	return func(yield func(*T) bool) {
+		var keys Keys
 		for v := t.First(r, index); v != nil && yield(v); {
-			v = t.firstIn(r, index, btree.Range{From: t.beginningWith(nil, keyOf(v)).To})
+			x.collect(&keys, v)
+			key := string(keys.joined[:len(keys.joined)-1]) // without its last zero byte
+			v = t.firstIn(r, index, btree.Range{From: t.beginningWith(nil, []string{key}).To})
 		}
 	}
 }

@@ -37,6 +37,7 @@ type Store struct {
 
 	writing     sync.Mutex // held by the open transaction
 	journal     []Change   // empty, for the next transaction; guarded by writing
+	keys        [2]Keys    // for Index.update; guarded by writing
 	keepDecoded int
 }
 
@@ -126,7 +127,7 @@ func (t *Txn) Undo(changes []Change) {
 // Commit makes the writes visible and calls the hooks.
 func (t *Txn) Commit() {
 	defer t.Abort()
-	for _, table := range numbered {
+	for _, table := range packing {
 		table.pack(&t.now)
 	}
 	s := t.now.store

@@ -40,6 +40,7 @@ type anyTable interface {
 var (
 	tables   = map[string]anyTable{} // by their names
 	numbered []anyTable
+	packing  []anyTable // see Table.Packed
 )
 
 // NewTable registers a table and includes it in snapshots. It must be called during the
@@ -67,8 +68,23 @@ type content[T any] struct {
 	version Version
 	rows    rows[T]
 	indexes []entries
-	writer  uint64 // number of the transaction that has made it
-	scans   int    // running in that transaction, which must not see its later writes
+	writer  uint64    // number of the transaction that has made it
+	scans   int       // running in that transaction, which must not see its later writes
+	recent  recent[T] // of that transaction
+}
+
+// recent is the entity of a table that a transaction has last read or written. Most commands read
+// it again several times.
+type recent[T any] struct {
+	id     []byte // as it is stored
+	entity *T
+}
+
+func (r *recent[T]) is(id string) bool { return id != "" && string(r.id) == id }
+
+func (r *recent[T]) set(id string, entity *T) {
+	r.id = append(r.id[:0], id...)
+	r.entity = entity
 }
 
 // anyContent is a content of any entity type.
@@ -107,19 +123,33 @@ func (t *Table[T]) Len(r Reader) int {
 	return 0
 }
 
-// Get returns the entity with the given id, or nil.
-func (t *Table[T]) Get(r Reader, id ...string) *T {
-	var buffer keyBuffer
-	m, key := r.view(), asString(t.appendStored(buffer[:0], id))
-	m.watchRow(t.number, key)
-	if c := t.in(m); c != nil {
-		return t.get(m, c, key)
+// Get returns the entity with the given id, or nil. rest has any further components of the id.
+// The first one is a parameter of its own, because calls from other packages allocate a list.
+func (t *Table[T]) Get(r Reader, id string, rest ...string) *T {
+	m := r.view()
+	c := t.in(m)
+	if c == nil && m.watch == nil {
+		return nil
 	}
-	return nil
+	key := id
+	if t.packs || len(rest) > 0 {
+		var buffer keyBuffer
+		key = asString(t.appendStored(buffer[:0], append(append(make([]string, 0, 4), id), rest...)))
+	}
+	if m.watchRow(t.number, key); c == nil {
+		return nil
+	}
+	return t.get(m, c, key)
 }
 
 // get returns an entity by its stored id, or nil. c is the table's content in m.
 func (t *Table[T]) get(m *view, c *content[T], id string) *T {
+	if c.writer == m.writer {
+		if !c.recent.is(id) {
+			c.recent.set(id, c.rows.get(id))
+		}
+		return c.recent.entity
+	}
 	if m.unpacked == nil || c.rows.packed.Len() == 0 {
 		return c.rows.get(id)
 	}
@@ -180,7 +210,7 @@ func (t *Table[T]) Count(r Reader, index string, prefix ...string) int {
 
 func (t *Table[T]) position(index string) int {
 	for i := range t.indexes {
-		if t.indexes[i].Name == index {
+		if t.indexes[i].name == index {
 			return i
 		}
 	}
@@ -221,7 +251,7 @@ func (t *Table[T]) Put(tx *Txn, v *T) {
 
 // Delete removes the entity with the given id and returns it, or nil if there is none.
 func (t *Table[T]) Delete(tx *Txn, id ...string) *T {
-	if t.Get(tx, id...) == nil {
+	if t.Get(tx, id[0], id[1:]...) == nil {
 		return nil
 	}
 	old := t.write(tx, id, nil)
@@ -242,8 +272,9 @@ func (t *Table[T]) write(tx *Txn, id []string, v *T) (old *T) {
 	var buffer keyBuffer
 	c, key := t.writable(&tx.now), asString(t.appendStored(buffer[:0], id))
 	old = c.rows.write(key, v)
+	c.recent.set(key, v)
 	for i := range t.indexes {
-		t.indexes[i].update(&c.indexes[i], key, old, v)
+		t.indexes[i].update(&c.indexes[i], key, old, v, &tx.now.store.keys)
 	}
 	return old
 }

@@ -42,15 +42,14 @@ type Attachment struct {
 
 var attachmentTable = state.NewTable("volume_attachments",
 	func(v *Attachment) []string { return []string{string(v.ID)} },
-	state.NewIndex("volume", func(v *Attachment) []string {
-		return []string{string(v.VolumeID), state.Ascending(int64(v.CreatedAt))}
+	state.NewIndex("volume", func(v *Attachment, keys *state.Keys) {
+		keys.Add(string(v.VolumeID), state.Ascending(int64(v.CreatedAt)))
 	}),
-	state.NewIndex("created", func(v *Attachment) []string { return []string{state.NewestFirst(v.CreatedAt)} }),
-	state.NewIndex("instance", func(v *Attachment) []string {
-		if v.Disk == nil {
-			return nil
+	state.NewIndex("created", func(v *Attachment, keys *state.Keys) { keys.Add(state.NewestFirst(v.CreatedAt)) }),
+	state.NewIndex("instance", func(v *Attachment, keys *state.Keys) {
+		if v.Disk != nil {
+			keys.Add(string(v.InstanceID), state.Ascending(int64(len(v.Device))), v.Device)
 		}
-		return []string{string(v.InstanceID), state.Ascending(int64(len(v.Device))), v.Device}
 	})).Packed()
 
 // GetAttachment returns an attachment, or nil.

@@ -57,11 +57,11 @@ func (b *Backup) source(r state.Reader) source {
 }
 
 var backupTable = state.NewTable("volume_backups", func(v *Backup) []string { return []string{string(v.ID)} },
-	state.NewIndex("project", func(v *Backup) []string {
-		return []string{string(v.ProjectID), state.NewestFirst(v.CreatedAt)}
+	state.NewIndex("project", func(v *Backup, keys *state.Keys) {
+		keys.Add(string(v.ProjectID), state.NewestFirst(v.CreatedAt))
 	}),
-	state.NewIndex("volume", func(v *Backup) []string {
-		return []string{string(v.VolumeID), state.NewestFirst(v.CreatedAt)}
+	state.NewIndex("volume", func(v *Backup, keys *state.Keys) {
+		keys.Add(string(v.VolumeID), state.NewestFirst(v.CreatedAt))
 	}))
 
 // GetBackup returns a backup, or nil.

@@ -81,14 +81,14 @@ type Connector struct {
 }
 
 var externalTable = state.NewTable("external_disks", func(v *ExternalDisk) []string { return []string{string(v.ID)} },
-	state.NewIndex("instance", func(v *ExternalDisk) []string {
-		return []string{string(v.InstanceID), string(v.VolumeID)}
+	state.NewIndex("instance", func(v *ExternalDisk, keys *state.Keys) {
+		keys.Add(string(v.InstanceID), string(v.VolumeID))
 	}),
-	state.NewIndex("open", func(v *ExternalDisk) []string {
+	state.NewIndex("open", func(v *ExternalDisk, keys *state.Keys) {
 		if v.State == ExternalUsed && v.Settled && v.Swap == nil {
-			return nil
+			return
 		}
-		return []string{}
+		keys.Add()
 	}))
 
 // GetExternalDisk returns an external disk, or nil.

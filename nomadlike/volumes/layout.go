@@ -59,7 +59,11 @@ func (l *Layout) InSync() []structs.HostID {
 
 // Involved returns the hosts that have a copy, the engine or a guest, sorted.
 func (l *Layout) Involved() []structs.HostID {
-	hosts := append(make([]structs.HostID, 0, len(l.Hosts)+len(l.Copies)+1), l.Hosts...)
+	return l.involved(make([]structs.HostID, 0, 4)) // inlined, so most callers allocate nothing
+}
+
+func (l *Layout) involved(buffer []structs.HostID) []structs.HostID {
+	hosts := append(buffer, l.Hosts...)
 	for _, c := range l.Copies {
 		hosts = append(hosts, c.HostID)
 	}

@@ -42,8 +42,8 @@ type Message struct {
 }
 
 var messageTable = state.NewTable("volume_messages", func(v *Message) []string { return []string{v.ID} },
-	state.NewIndex("project", func(v *Message) []string {
-		return []string{string(v.ProjectID), state.NewestFirst(v.CreatedAt)}
+	state.NewIndex("project", func(v *Message, keys *state.Keys) {
+		keys.Add(string(v.ProjectID), state.NewestFirst(v.CreatedAt))
 	}))
 
 // GetMessage returns a message, or nil.

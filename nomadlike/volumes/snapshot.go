@@ -39,11 +39,11 @@ func (s *Snapshot) Require(action string, allowed ...Status) error {
 }
 
 var snapshotTable = state.NewTable("volume_snapshots", func(v *Snapshot) []string { return []string{string(v.ID)} },
-	state.NewIndex("project", func(v *Snapshot) []string {
-		return []string{string(v.ProjectID), state.NewestFirst(v.CreatedAt)}
+	state.NewIndex("project", func(v *Snapshot, keys *state.Keys) {
+		keys.Add(string(v.ProjectID), state.NewestFirst(v.CreatedAt))
 	}),
-	state.NewIndex("volume", func(v *Snapshot) []string {
-		return []string{string(v.VolumeID), state.NewestFirst(structs.Time(v.Job))}
+	state.NewIndex("volume", func(v *Snapshot, keys *state.Keys) {
+		keys.Add(string(v.VolumeID), state.NewestFirst(structs.Time(v.Job)))
 	}))
 
 // GetSnapshot returns a snapshot, or nil.

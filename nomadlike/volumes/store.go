@@ -84,23 +84,20 @@ func (s *Store) hasRoom(gib int64) bool {
 }
 
 var storeTable = state.NewTable("volume_stores", func(v *Store) []string { return []string{string(v.HostID), v.Name} },
-	state.NewIndex("shared", func(v *Store) []string {
-		if v.Shared == "" {
-			return nil
-		}
-		return []string{v.Name, state.Ascending(v.Volumes)}
-	}),
-	state.NewIndex("load", func(v *Store) []string {
+	state.NewIndex("shared", func(v *Store, keys *state.Keys) {
 		if v.Shared != "" {
-			return nil
+			keys.Add(v.Name, state.Ascending(v.Volumes))
 		}
-		return []string{state.Ascending(v.PromisedGiB << 16 / max(v.TotalGiB, 1))}
 	}),
-	state.NewIndex("down", func(v *Store) []string {
-		if v.DownAt == 0 {
-			return nil
+	state.NewIndex("load", func(v *Store, keys *state.Keys) {
+		if v.Shared == "" {
+			keys.Add(state.Ascending(v.PromisedGiB << 16 / max(v.TotalGiB, 1)))
 		}
-		return []string{}
+	}),
+	state.NewIndex("down", func(v *Store, keys *state.Keys) {
+		if v.DownAt != 0 {
+			keys.Add()
+		}
 	}))
 
 // GetStore returns a store of a host, or nil.

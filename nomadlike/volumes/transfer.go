@@ -28,10 +28,10 @@ type Transfer struct {
 }
 
 var transferTable = state.NewTable("volume_transfers", func(v *Transfer) []string { return []string{v.ID} },
-	state.NewIndex("project", func(v *Transfer) []string {
-		return []string{string(v.ProjectID), state.NewestFirst(v.CreatedAt)}
+	state.NewIndex("project", func(v *Transfer, keys *state.Keys) {
+		keys.Add(string(v.ProjectID), state.NewestFirst(v.CreatedAt))
 	}),
-	state.NewIndex("volume", func(v *Transfer) []string { return []string{string(v.VolumeID)} }))
+	state.NewIndex("volume", func(v *Transfer, keys *state.Keys) { keys.Add(string(v.VolumeID)) }))
 
 // GetTransfer returns a transfer, or nil.
 func GetTransfer(r state.Reader, id string) *Transfer { return transferTable.Get(r, id) }

@@ -128,30 +128,27 @@ func requireStatus(noun, id string, status Status, action string, allowed []Stat
 }
 
 var volumeTable = state.NewTable("volumes", func(v *Volume) []string { return []string{string(v.ID)} },
-	state.NewIndex("project", func(v *Volume) []string {
-		return []string{string(v.ProjectID), state.NewestFirst(v.CreatedAt)}
+	state.NewIndex("project", func(v *Volume, keys *state.Keys) {
+		keys.Add(string(v.ProjectID), state.NewestFirst(v.CreatedAt))
 	}),
-	state.NewIndex("created", func(v *Volume) []string { return []string{state.NewestFirst(v.CreatedAt)} }),
-	state.NewIndex("impaired", impairedKey),
-	state.NewListIndex("host", func(v *Volume) (keys [][]string) {
+	state.NewIndex("created", func(v *Volume, keys *state.Keys) { keys.Add(state.NewestFirst(v.CreatedAt)) }),
+	state.NewIndex("impaired", addImpairedKey),
+	state.NewIndex("host", func(v *Volume, keys *state.Keys) {
 		for _, h := range v.Involved() {
-			keys = append(keys, []string{string(h)})
+			keys.Add(string(h))
 		}
-		return keys
 	}),
-	state.NewListIndex("backup", func(v *Volume) (keys [][]string) { // that it is restored from
+	state.NewIndex("backup", func(v *Volume, keys *state.Keys) { // that it is restored from
 		for i := range v.Jobs {
 			if j := &v.Jobs[i]; j.BackupID != "" && j.Writes() {
-				keys = append(keys, []string{string(j.BackupID)})
+				keys.Add(string(j.BackupID))
 			}
 		}
-		return keys
 	}),
-	state.NewIndex("source", func(v *Volume) []string {
-		if len(v.Jobs) == 0 || v.Jobs[0].SourceID == "" {
-			return nil
+	state.NewIndex("source", func(v *Volume, keys *state.Keys) {
+		if len(v.Jobs) != 0 && v.Jobs[0].SourceID != "" {
+			keys.Add(string(v.Jobs[0].SourceID))
 		}
-		return []string{string(v.Jobs[0].SourceID)}
 	})).Packed()
 
 // GetVolume returns a volume, or nil.

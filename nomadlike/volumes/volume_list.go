@@ -37,13 +37,13 @@ func ChangedVolumes(r state.Reader, f *state.Follower[Volume]) iter.Seq2[*Volume
 	return volumeTable.Changes(r, f)
 }
 
-// impairedKey puts a volume into the index "impaired" if it is not healthy even while all stores are up.
-func impairedKey(v *Volume) []string {
+// addImpairedKey puts a volume into the index "impaired" if it is not healthy even while all
+// stores are up.
+func addImpairedKey(v *Volume, keys *state.Keys) {
 	if v.Doubt != nil || v.NoData || v.Engine != "" && v.Shared == "" && len(v.Copies) == 0 ||
 		slices.ContainsFunc(v.Copies, func(c Copy) bool { return c.Stale }) {
-		return []string{}
+		keys.Add()
 	}
-	return nil
 }
 
 // Unhealthy returns the volumes whose Health is not Healthy, by id. It reads all volumes only while no

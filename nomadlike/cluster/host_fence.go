@@ -31,6 +31,11 @@ func (s *Server) leaseRecorded(r state.Reader, h *instances.Host) bool {
 // stopList returns the guests that a host must stop when its lease ends. It returns nil while the
 // cluster has older servers, which would never take a finished build off the list.
 func stopList(r state.Reader, host structs.HostID, epoch uint64) *instances.StopList {
+	return stopListWith(r, host, epoch, slices.Collect(instances.OperationsOnHost(r, host)))
+}
+
+// stopListWith is stopList for a caller that has read the host's open operations.
+func stopListWith(r state.Reader, host structs.HostID, epoch uint64, open []*instances.Operation) *instances.StopList {
 	if !settings.Reached(r, fsm.FormatTrust) {
 		return nil
 	}
@@ -38,7 +43,7 @@ func stopList(r state.Reader, host structs.HostID, epoch uint64) *instances.Stop
 	for c := range instances.StopClaims(r, host) {
 		ids = append(ids, c.InstanceID)
 	}
-	for op := range instances.OperationsOnHost(r, host) {
+	for _, op := range open {
 		if operation.Tentative(op) {
 			ids = append(ids, op.InstanceID)
 		}

@@ -387,10 +387,11 @@ func (s *Server) hostWatch(ctx context.Context, stream rpc.Stream) error {
 		if h == nil || h.Epoch != req.Epoch {
 			return structs.Errorf(structs.KindConflict, "host %s has a newer session", req.HostID)
 		}
-		batch := &instances.WorkBatch{Index: r.Index(), Work: openWork(r, req.HostID, sent),
+		open := slices.Collect(instances.OperationsOnHost(r, h.ID))
+		batch := &instances.WorkBatch{Index: r.Index(), Work: changedWork(r, open, sent),
 			Reconcile: !first && h.Leftovers != leftovers}
 		sent, leftovers = r.Index(), h.Leftovers
-		if l := stopList(r, h.ID, h.Epoch); supersedes(l, stop, h) {
+		if l := stopListWith(r, h.ID, h.Epoch, open); supersedes(l, stop, h) {
 			stop, batch.Stop = l, l
 		}
 		if first || len(batch.Work) > 0 || batch.Reconcile || batch.Stop != nil {
@@ -403,10 +404,10 @@ func (s *Server) hostWatch(ctx context.Context, stream rpc.Stream) error {
 	return nil
 }
 
-// openWork lists the host's open work that changed after index since.
-func openWork(r state.Reader, host structs.HostID, since uint64) []instances.Work {
+// changedWork returns the work for those open operations of a host that changed after index since.
+func changedWork(r state.Reader, open []*instances.Operation, since uint64) []instances.Work {
 	var work []instances.Work
-	for op := range instances.OperationsOnHost(r, host) {
+	for _, op := range open {
 		if op.ModifyIndex <= since || len(operation.Run(op)) == 0 {
 			continue
 		}
@@ -414,7 +415,7 @@ func openWork(r state.Reader, host structs.HostID, since uint64) []instances.Wor
 		if ins == nil {
 			continue
 		}
-		work = append(work, workOf(r, op, ins, host))
+		work = append(work, workOf(r, op, ins, op.HostID))
 	}
 	return work
 }

@@ -186,9 +186,9 @@ type plan struct {
 // because this plan uses the capacity for other instances: the applier may refuse those. So such
 // placements are submitted only if the plan places nothing, and are retried otherwise.
 func (w *worker) plan(r state.Reader, leases []Lease) (*plan, error) {
-	p := &plan{}
-	var requests []scheduler.Request
-	var wanted []Lease
+	n := len(leases)
+	p := &plan{placements: make([]instances.Placement, 0, n), leases: make([]Lease, 0, n)}
+	requests, wanted := make([]scheduler.Request, 0, n), make([]Lease, 0, n)
 	for _, l := range leases {
 		e := instances.GetEvaluation(r, l.EvaluationID)
 		if e == nil || e.Status != instances.EvalPending {

@@ -128,11 +128,12 @@ func (s *Server) assignmentBatch(ctx context.Context, host volumes.HostSession, 
 		}
 		defer release()
 	}
-	r := state.Remembering(s.store.Snapshot())
+	r := s.store.Snapshot()
 	if err := checkHostSession(r, networks.HostSession(host)); err != nil {
 		return nil, err
 	}
 	if all {
+		r = state.Remembering(r)
 		ids = volumes.Assigned(r, host.HostID)
 	}
 	return assignments(r, host.HostID, ids, all), nil

@@ -296,7 +296,9 @@ func (s *Server) serveCall(out *output, conn *yamux.Stream, r *bufio.Reader, pee
 		_ = writeFrames(conn, replyOf(undecodable(call.Method, err)))
 		return false
 	}
-	conn.Shrink()
+	if len(request) > keptBytes {
+		conn.Shrink()
+	}
 	done := make(chan struct{})
 	s.goReusing(func() {
 		defer close(done)

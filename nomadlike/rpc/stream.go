@@ -118,14 +118,15 @@ func (s *netStream) Recv(v any) error {
 func (s *netStream) borrows() bool { return s.limits == fromServer }
 
 const (
-	// keptBytes is the size of a burst of frames up to which a caller's stream keeps yamux's buffer.
+	// keptBytes is the size of a request, a reply or a burst of frames up to which yamux's buffer
+	// is kept.
 	keptBytes = 4 << 10
 	// burstGap is the wait for a frame that ends a burst.
 	burstGap = 100 * time.Millisecond
 )
 
 // shrink frees yamux's buffer if it may have grown large, because most streams are idle for long. A
-// handler always frees it, because most handlers receive only one value.
+// stream's handler always frees it, because most handlers receive only one value.
 func (s *netStream) shrink(frameBytes int, waited time.Duration) {
 	if waited > burstGap {
 		s.burst = 0

@@ -264,16 +264,10 @@ func (t *template) propose(ctx context.Context, p fsm.Proposer,
 // least instances exist, it deletes the earlier ones.
 func (s *Service) createAll(ctx context.Context, caller policy.Caller, rd state.Reader, model *template,
 	least, most int64) ([]structs.InstanceID, error) {
-	one, err := structs.Encode(model.Instance)
+	perCommand, err := model.perCommand(most)
 	if err != nil {
-		return nil, structs.Errorf(structs.KindInternal, "encode instance: %w", err)
+		return nil, err
 	}
-	size := len(one) + len(model.password) + 650 // for the operation and the evaluation
-	size += maxDiskBytes * len(model.disks)
-	if model.connected != nil {
-		size += maxPortBytes * model.connected.Ports
-	}
-	perCommand := max(1, int64(maxEntryBytes/size))
 	allowed := quotaAllows(rd, model.Instance)
 	numbered := most > 1
 	most = min(most, max(least, allowed))
@@ -328,6 +322,23 @@ func quotaAllows(rd state.Reader, model *instances.Instance) int64 {
 		}
 	}
 	return allowed
+}
+
+// perCommand returns how many of n instances fit into one command.
+func (t *template) perCommand(n int64) (int64, error) {
+	if n == 1 {
+		return 1, nil
+	}
+	one, err := structs.Encode(t.Instance)
+	if err != nil {
+		return 0, structs.Errorf(structs.KindInternal, "encode instance: %w", err)
+	}
+	size := len(one) + len(t.password) + 650 // for the operation and the evaluation
+	size += maxDiskBytes * len(t.disks)
+	if t.connected != nil {
+		size += maxPortBytes * t.connected.Ports
+	}
+	return max(1, int64(maxEntryBytes/size)), nil
 }
 
 // createRequest returns the command for n instances, whose launch indexes start at from. numbered

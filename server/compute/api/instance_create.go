@@ -109,19 +109,29 @@ func (s *service) createInstances(r *httpapi.Request) (any, error) {
 	return s.createdView(r, &body.Server, created, spec.AdminPassword), nil
 }
 
+// createdInstance is the instance in the answer to a create.
+type createdInstance struct {
+	DiskConfig     string          `json:"OS-DCF:diskConfig"`
+	AdminPass      *string         `json:"adminPass,omitempty"`
+	ID             string          `json:"id"`
+	Links          []httpapi.Link  `json:"links"`
+	SecurityGroups []securityGroup `json:"security_groups"`
+}
+
 func (s *service) createdView(r *httpapi.Request, in *instanceCreate, created *compute.Created, password string) any {
 	id := string(created.IDs[0])
 	groups := in.SecurityGroups
 	if groups == nil {
 		groups = []securityGroup{{"default"}}
 	}
-	v := map[string]any{"id": id, "links": r.Links("servers", id), "OS-DCF:diskConfig": created.DiskConfig,
-		"security_groups": groups}
+	v := createdInstance{ID: id, Links: r.Links("servers", id), DiskConfig: created.DiskConfig, SecurityGroups: groups}
 	if !s.NoAdminPass {
-		v["adminPass"] = password
+		v.AdminPass = &password
 	}
 	r.Writer.Header().Set("Location", r.Self("servers", id))
-	return map[string]any{"server": v}
+	return &struct {
+		Server createdInstance `json:"server"`
+	}{v}
 }
 
 // passwordOr returns the password in a body, or a new one.

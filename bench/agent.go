@@ -22,9 +22,13 @@ type setup struct {
 	hosts  int
 	remote bool
 	peers  bool // remote hosts also receive the ports of other hosts
+	wal    bool // the Raft log is in raft-wal
 }
 
 func (s setup) String() string {
+	if s.wal {
+		s.bin += " on raft-wal"
+	}
 	if s.peers {
 		return fmt.Sprintf("%s with %d hosts that get their peers, in another process", s.bin, s.hosts)
 	}
@@ -81,9 +85,17 @@ func (a *agent) startServer(ctx context.Context) (err error) {
 	if a.remote {
 		hosts = 0
 	}
-	a.server, err = start(ctx, "Kilonova is ready", a.bin, "agent", "-dev", "-driver", "fake",
+	args := []string{"agent", "-dev", "-driver", "fake",
 		"-hosts", strconv.Itoa(hosts), "-data-dir", a.dir, "-log-level", "warn",
-		"-http-addr", a.addresses[0], "-rpc-addr", a.addresses[1], "-serf-addr", a.addresses[2])
+		"-http-addr", a.addresses[0], "-rpc-addr", a.addresses[1], "-serf-addr", a.addresses[2]}
+	if a.wal {
+		config := filepath.Join(a.dir, "wal.hcl")
+		if err := os.WriteFile(config, []byte(`server { raft_log_store = "wal" }`), 0o600); err != nil {
+			return err
+		}
+		args = append(args, "-config", config)
+	}
+	a.server, err = start(ctx, "Kilonova is ready", a.bin, args...)
 	return err
 }
 

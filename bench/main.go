@@ -41,6 +41,7 @@ func parseOptions() (o options) {
 	flag.IntVar(&o.hosts, "hosts", 4, "number of simulated hosts")
 	flag.BoolVar(&o.remote, "remote", false, "run the hosts in a process of their own, with kilonova operator simulate")
 	flag.BoolVar(&o.peers, "peers", false, "with -remote, send hosts the ports of other hosts, as real ones need")
+	flag.BoolVar(&o.wal, "wal", false, "keep the Raft log in raft-wal instead of BoltDB")
 	flag.IntVar(&o.n, "n", 5000, "number of instances")
 	flag.IntVar(&o.clients, "c", 32, "number of concurrent clients")
 	flag.IntVar(&o.perProject, "per-project", 200, "number of instances in each project and its network")
@@ -75,7 +76,7 @@ func main() {
 	case o.base == setup{}:
 		err = run(ctx, o)
 	default:
-		o.base = setup{cmp.Or(o.base.bin, o.bin), cmp.Or(o.base.hosts, o.hosts), o.remote, o.peers}
+		o.base = setup{cmp.Or(o.base.bin, o.bin), cmp.Or(o.base.hosts, o.hosts), o.remote, o.peers, o.wal}
 		err = compare(ctx, o)
 	}
 	if err != nil {

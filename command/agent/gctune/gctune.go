@@ -1,9 +1,10 @@
 // Package gctune adapts Go's garbage collector to the heap of a server, after each collection.
-// The settings belong to the whole process.
+// It also keeps a large heap in huge pages. The settings belong to the whole process.
 package gctune
 
 import (
 	"cmp"
+	"context"
 	"math"
 	"os"
 	"runtime"
@@ -20,7 +21,7 @@ const (
 	// A larger heap may grow by garbageFactor times its size, up to ampleGarbage, or else by its size. The
 	// events and connections of a busy server take much longer to mark than packed entities.
 	garbageFactor = 2
-	ampleGarbage  = 2 << 30
+	ampleGarbage  = 4 << 30
 	// minHeap is the size that the runtime assumes for smaller heaps.
 	minHeap = 4 << 20
 	// unchanged is a value of a setting that the tuner leaves to the runtime.
@@ -69,6 +70,8 @@ func (p policy) limit(h heap) int64 {
 // Tuner keeps the collector's settings up to date. Its methods may be called concurrently.
 type Tuner struct {
 	logger hclog.Logger
+	cancel context.CancelFunc // ends keepHugePages
+	wg     sync.WaitGroup
 
 	mu       sync.Mutex
 	policy   policy
@@ -87,11 +90,16 @@ func Start(o Options, logger hclog.Logger) *Tuner {
 	t := &Tuner{logger: logger, oldPercent: int(read("/gc/gogc:percent")), oldLimit: debug.SetMemoryLimit(-1),
 		policy: policy{Options: o, envPercent: os.Getenv("GOGC") != "", envLimit: os.Getenv("GOMEMLIMIT") != ""}}
 	t.collected()
+	var ctx context.Context
+	ctx, t.cancel = context.WithCancel(context.Background())
+	t.wg.Go(func() { keepHugePages(ctx, useHugePagesIfLarge, logger) })
 	return t
 }
 
 // Stop puts the earlier settings back.
 func (t *Tuner) Stop() {
+	t.cancel()
+	t.wg.Wait()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.stopped = true

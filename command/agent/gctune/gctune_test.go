@@ -24,7 +24,7 @@ func TestPolicy(t *testing.T) {
 		limit   int64
 	}{
 		"small heap":     {policy{Options: limited}, 32 * mib, 800, 16 * gib},
-		"medium heap":    {policy{Options: limited}, 512 * mib, 200, 16 * gib},
+		"medium heap":    {policy{Options: limited}, 2 * gib, 200, 16 * gib},
 		"large heap":     {policy{Options: limited}, 5 * gib, 100, 16 * gib},
 		"near the limit": {policy{Options: limited}, 15 * gib, 100, 18 * gib},
 		"percentage set": {policy{Options: Options{Percent: 50}}, 32 * mib, 50, unchanged},

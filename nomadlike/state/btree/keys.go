@@ -169,7 +169,8 @@ func (k keys) replace(i, j int, others ...Key) keys {
 
 // insert returns the keys with one more at position i.
 func (k keys) insert(i int, key string) keys {
-	if rest, ok := strings.CutPrefix(key, k.prefix()); ok && k.count() > 0 && len(k.data)+narrow+len(rest) <= maxNarrow {
+	rest, ok := strings.CutPrefix(key, k.prefix())
+	if ok && k.count() > 0 && len(k.data)+narrow+len(rest) <= maxNarrow {
 		return k.splice(i, i, rest, 1)
 	}
 	return k.replace(i, i, Key{suffix: strings.Clone(key)}) // the copy lets key stay on the caller's stack

@@ -16,7 +16,7 @@ func (t *Table[T]) ScanWithin(r Reader, index string, prefix []string, from ...s
 }
 
 // Distinct iterates over the first entity of each key in an index, without reading the others.
-// No entity may have several keys, and the keys must have components.
+// The index must give each entity at most one key, and that key must have a component.
 func (t *Table[T]) Distinct(r Reader, index string) iter.Seq[*T] {
 	x := &t.indexes[t.position(index)]
 	return func(yield func(*T) bool) {

@@ -124,7 +124,7 @@ func (t *Table[T]) Len(r Reader) int {
 }
 
 // Get returns the entity with the given id, or nil. rest has any further components of the id.
-// The first one is a parameter of its own, because calls from other packages allocate a list.
+// id is not part of rest, because variadic arguments from other packages escape to the heap.
 func (t *Table[T]) Get(r Reader, id string, rest ...string) *T {
 	m := r.view()
 	c := t.in(m)

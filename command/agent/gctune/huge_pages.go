@@ -16,7 +16,7 @@ const (
 )
 
 // useHugePagesIfLarge moves a large heap into huge pages. A large server reads all over its heap.
-// With small pages, most of these reads must first read the page table from memory.
+// With small pages, most of these reads miss the processor's address cache (TLB).
 func useHugePagesIfLarge(ctx context.Context) error {
 	if readHeap().live < largeHeap {
 		return nil

@@ -52,7 +52,7 @@ func useHugePages(ctx context.Context) error {
 	}
 	maps, _ := os.ReadFile("/proc/self/maps")
 	for _, r := range anonymousRegions(string(maps)) {
-		// EINVAL means that the region may have no huge pages, or that Linux is older than 6.1.
+		// EINVAL means that huge pages are disabled for the region, or Linux is older than 6.1.
 		if err := r.collapse(ctx, size); err != nil && err != unix.EINVAL {
 			return err
 		}

@@ -139,7 +139,7 @@ func (t *Tree[V]) delete(n *node[V], key string) (_ *node[V], old V) {
 	return t.replaceChildren(n, i, i+2, t.merge(n.children[i], n.keys.at(i), n.children[i+1])), old
 }
 
-// keysOf returns the keys of a leaf for a change, which copies them unless t owns the leaf.
+// keysOf returns the keys of a leaf, marked as read-only unless t owns the leaf.
 func (t *Tree[V]) keysOf(n *node[V]) keys {
 	if n.owner == t.owner {
 		return n.keys

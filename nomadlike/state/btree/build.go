@@ -77,7 +77,7 @@ type Leaf[V any] struct {
 }
 
 // Leaves iterates over the leaves that have items, in their order. The caller must not change them.
-// They are valid until the tree is written.
+// A leaf is valid until the next Set or Delete on the tree.
 func (t *Tree[V]) Leaves() iter.Seq[Leaf[V]] {
 	return func(yield func(Leaf[V]) bool) {
 		t.root.leaves(Range{}, func(n *node[V], _, _ int) bool {

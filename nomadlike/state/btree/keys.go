@@ -8,7 +8,7 @@ import (
 	"unsafe"
 )
 
-// Key is a key as a tree stores it, in two parts. It is valid until the tree is written.
+// Key is a key as a tree stores it, in two parts. It is valid until the next Set or Delete.
 type Key struct{ prefix, suffix string }
 
 // String returns a copy of the key.
@@ -64,7 +64,7 @@ type keys struct {
 
 func (k keys) count() int { return int(k.n) }
 
-// shared returns the keys for another node. Its first change copies them.
+// shared returns the same keys marked as read-only, so that a change copies them.
 func (k keys) shared() keys { return keys{data: k.data, n: k.n} }
 
 // An offset has two bytes, unless the string is longer than these can say.
@@ -185,7 +185,7 @@ func (k keys) remove(i int) keys {
 }
 
 // splice is a faster replace for narrow offsets, and at most one key with the prefix of the others. rest
-// is what follows the prefix, and added is 0 or 1. It may overwrite k, unless that is from shared.
+// is what follows the prefix, and added is 0 or 1. It overwrites k if k.capacity is enough.
 func (k keys) splice(i, j int, rest string, added int) keys {
 	n, from, to := k.count()-(j-i)+added, k.offset(i), k.offset(j)
 	shift := (n - k.count()) * narrow
@@ -195,7 +195,7 @@ func (k keys) splice(i, j int, rest string, added int) keys {
 	offsets = appendShifted(offsets, k.data[j*narrow:(k.count()+1)*narrow], shift)
 	before, after := k.data[(k.count()+1)*narrow:from], k.data[to:]
 	b := k.memory(len(k.data) + shift)
-	if shift > 0 { // in this order, a part has moved before the other one overwrites it
+	if shift > 0 { // the parts may overlap, so the order of the copies follows their direction
 		copy(b[to+shift:], after)
 		copy(b[len(offsets):], before)
 	} else {

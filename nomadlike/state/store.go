@@ -127,10 +127,15 @@ func (t *Txn) Undo(changes []Change) {
 // Commit makes the writes visible and calls the hooks.
 func (t *Txn) Commit() {
 	defer t.Abort()
+	s := t.now.store
+	for i, old := range s.newest.Load().tables {
+		if t.now.tables[i] != old {
+			numbered[i].flush(&t.now)
+		}
+	}
 	for _, table := range packing {
 		table.pack(&t.now)
 	}
-	s := t.now.store
 	if t.replaced {
 		s.publish(&t.now, t.now.index, nil)
 	} else {

@@ -28,6 +28,7 @@ type anyTable interface {
 	tableName() string
 	Len(r Reader) int
 	touch(tx *Txn)
+	flush(m *view)
 	pack(m *view)
 	undo(tx *Txn, c Change)
 	persist(r Reader, w *snapshotWriter) error
@@ -73,20 +74,6 @@ type content[T any] struct {
 	recent  recent[T] // of that transaction
 }
 
-// recent is the entity of a table that a transaction has last read or written. Most commands read
-// it again several times.
-type recent[T any] struct {
-	id     []byte // as it is stored
-	entity *T
-}
-
-func (r *recent[T]) is(id string) bool { return id != "" && string(r.id) == id }
-
-func (r *recent[T]) set(id string, entity *T) {
-	r.id = append(r.id[:0], id...)
-	r.entity = entity
-}
-
 // anyContent is a content of any entity type.
 type anyContent interface {
 	contentVersion() Version
@@ -106,6 +93,14 @@ var serials atomic.Uint64
 
 // in returns the table's content in a view, or nil if it was never written.
 func (t *Table[T]) in(m *view) *content[T] {
+	if m.writer != 0 {
+		t.flush(m)
+	}
+	return t.unflushed(m)
+}
+
+// unflushed is like in, but the trees of the result may lack a write: see recent.
+func (t *Table[T]) unflushed(m *view) *content[T] {
 	c, _ := m.tables[t.number].(*content[T])
 	return c
 }
@@ -127,7 +122,7 @@ func (t *Table[T]) Len(r Reader) int {
 // id is not part of rest, because variadic arguments from other packages escape to the heap.
 func (t *Table[T]) Get(r Reader, id string, rest ...string) *T {
 	m := r.view()
-	c := t.in(m)
+	c := t.unflushed(m)
 	if c == nil && m.watch == nil {
 		return nil
 	}
@@ -146,6 +141,7 @@ func (t *Table[T]) Get(r Reader, id string, rest ...string) *T {
 func (t *Table[T]) get(m *view, c *content[T], id string) *T {
 	if c.writer == m.writer {
 		if !c.recent.is(id) {
+			t.flush(m)
 			c.recent.set(id, c.rows.get(id))
 		}
 		return c.recent.entity
@@ -271,17 +267,28 @@ func (t *Table[T]) undo(tx *Txn, c Change) {
 func (t *Table[T]) write(tx *Txn, id []string, v *T) (old *T) {
 	var buffer keyBuffer
 	c, key := t.writable(&tx.now), asString(t.appendStored(buffer[:0], id))
-	old = c.rows.write(key, v)
+	if c.recent.is(key) {
+		old = c.recent.entity
+		c.recent.entity, c.recent.pending = v, true
+		return old
+	}
+	t.flush(&tx.now)
 	c.recent.set(key, v)
+	return t.writeTrees(&tx.now, c, key, v)
+}
+
+// writeTrees writes the row and the indexes of an entity. c is the table's content in m.
+func (t *Table[T]) writeTrees(m *view, c *content[T], id string, v *T) (old *T) {
+	old = c.rows.write(id, v)
 	for i := range t.indexes {
-		t.indexes[i].update(&c.indexes[i], key, old, v, &tx.now.store.keys)
+		t.indexes[i].update(&c.indexes[i], id, old, v, &m.store.keys)
 	}
 	return old
 }
 
 // writable returns a content that only the transaction of m reads, and that no scan is reading.
 func (t *Table[T]) writable(m *view) *content[T] {
-	old := t.in(m)
+	old := t.unflushed(m) // nothing is pending in a content that a scan is reading
 	if old != nil && old.writer == m.writer && old.scans == 0 {
 		return old
 	}

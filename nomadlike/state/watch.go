@@ -33,6 +33,7 @@ func (m *view) watchTable(table int) {
 
 func (m *view) watchRow(table int, id string) {
 	if m.watch != nil {
+		numbered[table].flush(m)
 		kept := strings.Clone(id) // id may be from asString
 		m.watch.add(watch{table: table, version: m.version(table), id: kept, row: m.row(table, kept)})
 	}

@@ -15,6 +15,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/msgpack"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -93,7 +94,7 @@ func (c Command[Req, Resp]) Propose(ctx context.Context, p Proposer, req *Req) (
 // ProposeIndex is Propose for callers that also need the log index of the change.
 func (c Command[Req, Resp]) ProposeIndex(ctx context.Context, p Proposer, req *Req) (Resp, uint64, error) {
 	var zero Resp
-	body, err := structs.Encode(req)
+	body, err := msgpack.EncodeSparse(req)
 	if err != nil {
 		return zero, 0, structs.Errorf(structs.KindInternal, "cannot encode %s: %w", c.Name, err)
 	}

@@ -14,6 +14,8 @@ type encoder struct {
 	out []byte
 	err error
 
+	sparse bool // see EncodeSparse
+
 	packed bool
 	ids    []string // UUIDs written so far, which extRepeated can refer to
 	large  int64    // last number from packLarge; 0 if the next one must be written in full
@@ -160,6 +162,9 @@ func (e *encoder) entries(l *layout, p unsafe.Pointer) {
 		e.texts(*(*map[string]string)(p))
 		return
 	}
+	// go-msgpack fills a missing field of a map's value from the value before it.
+	defer func(sparse bool) { e.sparse = sparse }(e.sparse)
+	e.sparse = false
 	v, elem := l.at(p), reflect.New(l.typ.Elem())
 	e.length(&mapCodes, v.Len())
 	keys := v.MapKeys()
@@ -194,11 +199,13 @@ func (e *encoder) fields(l *layout, p unsafe.Pointer) {
 	head := e.beginMap(len(l.fields))
 	for i := range l.fields {
 		f := &l.fields[i]
-		if value := f.of(p); !f.omitEmpty || !f.empty(value) {
-			e.out = append(e.out, f.key...)
-			e.value(f.layout, value)
-			head.entries++
+		value := f.of(p)
+		if e.sparse && f.blank(value) || f.omitEmpty && f.empty(value) {
+			continue
 		}
+		e.out = append(e.out, f.key...)
+		e.value(f.layout, value)
+		head.entries++
 	}
 	e.endMap(head)
 }
@@ -221,6 +228,13 @@ func (e *encoder) endMap(h mapHead) {
 	} else {
 		e.out = append(e.out, body...)
 	}
+}
+
+var zeros [2048]byte
+
+// blank reports whether all bytes of the value at p are zero. It is false for very large types.
+func (l *layout) blank(p unsafe.Pointer) bool {
+	return l.size <= uintptr(len(zeros)) && unsafe.String((*byte)(p), l.size) == string(zeros[:l.size])
 }
 
 // empty reports whether omitempty leaves a value out. For go-msgpack, a struct that cannot be compared is

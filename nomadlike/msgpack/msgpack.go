@@ -3,7 +3,8 @@
 // The format is what go-msgpack writes with sorted keys, so equal values have equal bytes on every
 // server. This package handles the common types several times as fast, and lets equal strings share their
 // memory. It passes other types, and input that it would not have written for any type, to go-msgpack.
-// So results and errors are always those of go-msgpack.
+// So results and errors are those of go-msgpack, with one exception: if a struct in a map lacks a
+// field, go-msgpack may take it from the previous entry, and this package leaves it zero.
 package msgpack
 
 import (
@@ -39,9 +40,15 @@ var (
 const maxBuffer = 64 << 10
 
 // Encode returns the encoding of v.
-func Encode(v any) ([]byte, error) {
+func Encode(v any) ([]byte, error) { return encode(v, false) }
+
+// EncodeSparse is Encode without most fields that have their zero value. Decoding the result into a
+// new variable gives the same value. Equal values may have different bytes.
+func EncodeSparse(v any) ([]byte, error) { return encode(v, true) }
+
+func encode(v any, sparse bool) ([]byte, error) {
 	e := encoders.Get().(*encoder)
-	*e = encoder{out: e.out[:0], ids: e.ids[:0]}
+	*e = encoder{out: e.out[:0], ids: e.ids[:0], sparse: sparse}
 	if e.any(v); cap(e.out) > maxBuffer {
 		return e.out, e.err
 	}

@@ -156,6 +156,26 @@ func requirePacks(t *testing.T, v any, encoded []byte) {
 	require.Equal(t, encoded, shape.Expander()(nil, packed))
 }
 
+// requireSparse checks that this version and older ones decode the same value from both encodings.
+func requireSparse(t *testing.T, v any, encoded []byte) {
+	sparse, err := msgpack.EncodeSparse(v)
+	require.NoError(t, err)
+	of := reflect.TypeOf(v).Elem()
+	for _, decode := range []func([]byte, any) error{msgpack.Decode, msgpack.LibraryDecode} {
+		want, got := reflect.New(of).Interface(), reflect.New(of).Interface()
+		require.NoError(t, decode(encoded, want))
+		require.NoError(t, decode(sparse, got))
+		require.Equal(t, want, got)
+	}
+}
+
+func TestSparseLeavesOutZeroFields(t *testing.T) {
+	t.Parallel()
+	got, err := msgpack.EncodeSparse(&odd{Small: 1})
+	require.NoError(t, err)
+	require.Equal(t, "\x81\xa5Small\x01", string(got))
+}
+
 func TestAgreesWithLibrary(t *testing.T) {
 	t.Parallel()
 	types := []reflect.Type{reflect.TypeFor[instances.WorkBatch](), reflect.TypeFor[networks.HostView](),
@@ -185,6 +205,7 @@ func TestAgreesWithLibrary(t *testing.T) {
 		requireSameDecoding(t, d, of, got)
 		require.False(t, d.Failed(), "%v", of)
 		requirePacks(t, v, got)
+		requireSparse(t, v, got)
 		got[rng.IntN(n)] = byte(rng.IntN(256))
 		requireSameDecoding(t, d, of, got)
 	}

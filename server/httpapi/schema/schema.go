@@ -50,10 +50,11 @@ const (
 
 // variant is a schema for one range of microversions.
 type variant struct {
-	doc    any // quoted in messages
-	schema *jsonschema.Schema
-	open   bool     // unknown properties are accepted
-	known  []string // sorted top-level properties
+	doc     any // quoted in messages
+	schema  *jsonschema.Schema
+	checker *checker // nil for a query
+	open    bool     // unknown properties are accepted
+	known   []string // sorted top-level properties
 }
 
 // Must returns a schema from JSON text (string or []byte) or from a value that encodes to it. It
@@ -157,6 +158,9 @@ func (s *Schema) ValidateValue(value any, text []byte, v Microversion,
 	c, err := s.at(v, useBody)
 	if err != nil {
 		return err
+	}
+	if c.checker.accepts(value) {
+		return nil
 	}
 	if err := c.schema.Validate(value); err != nil {
 		return c.explain(err, text, useBody, invalidField)

@@ -217,6 +217,9 @@ func compile(doc any, at Microversion, u use) (*variant, error) {
 	}
 	v := &variant{doc: pruned, schema: s, open: root["additionalProperties"] != false}
 	v.known = slices.Sorted(maps.Keys(asMap(root["properties"])))
+	if u == useBody {
+		v.checker = newChecker(pruned, s)
+	}
 	return v, nil
 }
 

@@ -122,7 +122,7 @@ func (b *Broker) expire(age time.Duration) {
 }
 
 // sampled is the inverse of the share of events whose size is measured.
-const sampled = 16
+const sampled = 64
 
 // estimate returns a size that is right on average: 0 for most events, and a multiple for the rest. The
 // time takes part in the choice, so that no order of writes avoids it.

@@ -227,7 +227,7 @@ func BenchmarkPublish(b *testing.B) {
 
 func TestLargeEntitiesShortenTheHistory(t *testing.T) {
 	t.Parallel()
-	const size, fit, written = 10_000, 1000, 5000
+	const size, fit, written = 10_000, 4000, 20_000
 	b := NewBroker(Config{Topics: []Topic{{Table: "a"}, {Table: "b"}}, History: time.Hour, MinEvents: written,
 		MaxEvents: written, MaxBytes: fit * size})
 	large := &struct{ Data []byte }{make([]byte, size)}

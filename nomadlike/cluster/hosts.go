@@ -406,11 +406,11 @@ func (s *Server) hostWatch(ctx context.Context, stream rpc.Stream) error {
 
 // changedWork returns the work for those open operations of a host that changed after index since.
 func changedWork(r state.Reader, open []*instances.Operation, since uint64) []instances.Work {
-	var work []instances.Work
-	for _, op := range open {
-		if op.ModifyIndex <= since || len(operation.Run(op)) == 0 {
-			continue
-		}
+	changed := slices.DeleteFunc(slices.Clone(open), func(op *instances.Operation) bool {
+		return op.ModifyIndex <= since || len(operation.Run(op)) == 0
+	})
+	work := slices.Grow([]instances.Work(nil), len(changed))
+	for _, op := range changed {
 		ins := instances.GetInstance(r, op.InstanceID)
 		if ins == nil {
 			continue

@@ -72,7 +72,7 @@ func DeviceGroupNames(r state.Reader, id structs.InstanceID, ports []*Port) []st
 // DevicesAllowed returns how many of the devices, each with its ports, fit into the port quota of a
 // project.
 func DevicesAllowed(r state.Reader, project structs.ProjectID, devices [][]DevicePort) int {
-	max, used := limit(r, project, QuotaPort), QuotaUsage(r, project)[QuotaPort]
+	max, used := limit(r, project, QuotaPort), usageOf(r, project)[QuotaPort]
 	for n, ports := range devices {
 		for _, p := range ports {
 			if p.PortID != "" {

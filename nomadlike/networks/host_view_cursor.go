@@ -196,7 +196,10 @@ func (v *ViewCursor) Next(r state.Reader) *ViewMessage {
 
 func (v *ViewCursor) findPort(network structs.NetworkID, mac string) (int, bool) {
 	return slices.BinarySearchFunc(v.ports, mac, func(p ownPort, mac string) int {
-		return cmp.Or(cmp.Compare(p.network, network), cmp.Compare(p.mac, mac))
+		if order := strings.Compare(string(p.network), string(network)); order != 0 {
+			return order
+		}
+		return strings.Compare(p.mac, mac)
 	})
 }
 

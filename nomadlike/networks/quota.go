@@ -88,10 +88,16 @@ func QuotaUsage(r state.Reader, p structs.ProjectID) map[string]int64 {
 	for name := range defaultQuotas { // order-free: it fills a map
 		used[name] = 0
 	}
-	if u := usageTable.Get(r, string(p)); u != nil {
-		maps.Copy(used, u.Used)
-	}
+	maps.Copy(used, usageOf(r, p))
 	return used
+}
+
+// usageOf is QuotaUsage without the quotas that are unused. The result must not be changed.
+func usageOf(r state.Reader, p structs.ProjectID) map[string]int64 {
+	if u := usageTable.Get(r, string(p)); u != nil {
+		return u.Used
+	}
+	return nil
 }
 
 // limit returns one limit of a project.

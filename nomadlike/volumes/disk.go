@@ -129,18 +129,25 @@ func diskVolume(tx *state.Txn, ins Instance, s *DiskSpec, requestID string, now 
 	return v, v.Require("attach it", allowed...)
 }
 
+func devicePrefix(bus string) string {
+	switch bus {
+	case "scsi", "sata", "usb":
+		return "/dev/sd"
+	case "ide":
+		return "/dev/hd"
+	}
+	return "/dev/vd"
+}
+
 // freeDevice returns the first unused device name on a bus, or "".
 func freeDevice(r state.Reader, ins Instance, bus string) string {
-	prefix := func(bus string) string {
-		return "/dev/" + cmp.Or(map[string]string{"scsi": "sd", "sata": "sd", "usb": "sd", "ide": "hd"}[bus], "vd")
-	}
 	var used []string
 	for a := range InstanceDisks(r, ins.ID) {
 		used = append(used, a.Device)
 	}
 	for i := range maxDevices {
-		name := prefix(bus) + string(rune('a'+i))
-		if !slices.Contains(used, name) && (i >= ins.LocalDisks || !strings.HasPrefix(name, prefix(ins.Bus))) {
+		name := devicePrefix(bus) + string(rune('a'+i))
+		if !slices.Contains(used, name) && (i >= ins.LocalDisks || !strings.HasPrefix(name, devicePrefix(ins.Bus))) {
 			return name
 		}
 	}

@@ -102,11 +102,26 @@ func addUsage(tx *state.Txn, p structs.ProjectID, charges []charge, sign int64) 
 	usageTable.Put(tx, u)
 }
 
+// quotaLimit returns one limit of QuotaLimits, or -1 if it is missing.
+func quotaLimit(r state.Reader, p structs.ProjectID, name string) int64 {
+	for _, id := range []structs.ProjectID{p, DefaultClass} {
+		if q := quotaTable.Get(r, string(id)); q != nil {
+			if limit, set := q.Of[name]; set {
+				return limit
+			}
+		}
+	}
+	if limit, set := defaultQuotas[name]; set {
+		return limit
+	}
+	return -1
+}
+
 // checkQuota returns KindQuota if a project has no room for the charges.
 func checkQuota(r state.Reader, p structs.ProjectID, charges []charge) error {
-	limits, used := QuotaLimits(r, p), QuotaUsage(r, p)
+	used := QuotaUsage(r, p)
 	for _, c := range charges {
-		if limit, set := limits[c.name]; set && limit >= 0 && c.n > 0 && used[c.name]+c.n > limit {
+		if limit := quotaLimit(r, p, c.name); limit >= 0 && c.n > 0 && used[c.name]+c.n > limit {
 			return overQuota(r, c, limit, used[c.name])
 		}
 	}
@@ -137,7 +152,7 @@ func checkSize(r state.Reader, p structs.ProjectID, sizeGiB int64) error {
 	if sizeGiB > math.MaxInt32 { // as the API's schemas; sums of larger sizes could overflow
 		return Invalid("input received", "Volume size %d is too large (want at most %d).", sizeGiB, math.MaxInt32)
 	}
-	if limit := QuotaLimits(r, p)[QuotaVolumeSize]; limit >= 0 && sizeGiB > limit {
+	if limit := quotaLimit(r, p, QuotaVolumeSize); limit >= 0 && sizeGiB > limit {
 		return structs.Errorf(structs.KindQuota, "VolumeSizeExceedsLimit: Requested volume size %dG is larger than "+
 			"maximum allowed limit %dG.", sizeGiB, limit)
 	}

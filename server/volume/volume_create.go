@@ -46,13 +46,13 @@ func (s *Service) Create(ctx context.Context, caller policy.Caller, spec Spec) (
 	if err != nil {
 		return nil, err
 	}
-	return volumes.VolumeCreate.Propose(ctx, s.core, &volumes.CreateRequest{Spec: *prepared,
+	return volumes.VolumeCreate.Propose(ctx, s.core, &volumes.CreateRequest{Spec: *Fresh(*prepared),
 		RequestID: caller.RequestID, Now: now()})
 }
 
 // Prepare authorizes a new volume and resolves its references, for a command that creates it. The
-// result has a fresh id and key, and the size of a snapshot, volume or backup in place of 0. The
-// command checks statuses, sizes and quotas.
+// result has the size of a snapshot, volume or backup in place of 0, and no id or key yet: see Fresh.
+// The command checks statuses, sizes and quotas.
 func (s *Service) Prepare(ctx context.Context, caller policy.Caller, spec Spec) (*volumes.Spec, error) {
 	rd, err := s.read(ctx, caller, RuleCreate)
 	if err != nil {
@@ -76,10 +76,10 @@ func (s *Service) Prepare(ctx context.Context, caller policy.Caller, spec Spec) 
 	if err := cmp.Or(err, checkMultiattach(caller, t), checkZone(rd, t, spec.Zone)); err != nil {
 		return nil, err
 	}
-	return Fresh(volumes.Spec{ProjectID: caller.ProjectID, UserID: caller.UserID,
+	return &volumes.Spec{ProjectID: caller.ProjectID, UserID: caller.UserID,
 		Attributes: volumes.Attributes{Name: spec.Name, Description: spec.Description, Metadata: spec.Metadata},
 		TypeID:     t.ID, SizeGiB: cmp.Or(spec.SizeGiB, from.sizeGiB), Zone: spec.Zone, Origin: from.Origin,
-		Hints: hints}), nil
+		Hints: hints}, nil
 }
 
 // Fresh returns the spec with a new id and key. The state drops the key unless the type is

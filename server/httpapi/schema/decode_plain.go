@@ -8,21 +8,25 @@ import (
 	"github.com/valyala/fastjson"
 )
 
-// maxPlain limits the memory that the parsers keep.
+// maxPlain is the size of the largest plain body in bytes. It limits the memory that parsers keep.
 const maxPlain = 4 << 10
 
 var parsers fastjson.ParserPool
 
-// decodePlain is a faster decodeJSON for the usual body: a short one without escapes, exponents or
-// repeated keys, on which parsers may disagree. It returns false for any other text.
+// decodePlain is a faster decodeJSON for short, valid bodies. It returns false for any other text,
+// and for what two parsers may read differently: escapes, exponents and repeated keys.
 func decodePlain(text []byte) (any, bool) {
 	if len(text) > maxPlain || bytes.IndexByte(text, '\\') >= 0 || !utf8.Valid(text) {
+		return nil, false
+	}
+	// fastjson accepts more than JSON, and its error for a nested text takes megabytes to format.
+	if bytes.Count(text, []byte("["))+bytes.Count(text, []byte("{")) >= fastjson.MaxDepth || !json.Valid(text) {
 		return nil, false
 	}
 	p := parsers.Get()
 	defer parsers.Put(p)
 	parsed, err := p.ParseBytes(text)
-	if err != nil || fastjson.ValidateBytes(text) != nil { // the parser alone accepts more than JSON
+	if err != nil {
 		return nil, false
 	}
 	return plainValue(parsed)

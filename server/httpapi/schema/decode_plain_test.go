@@ -43,3 +43,10 @@ func FuzzDecodePlain(f *testing.F) {
 	}
 	f.Fuzz(requireSameValue)
 }
+
+// Anyone can send such a body to the Identity API. The test is not parallel, because it counts allocations.
+func TestDecodePlainDeclinesCheaply(t *testing.T) {
+	for _, text := range []string{strings.Repeat("[", 299) + "t", strings.Repeat("[", 301) + strings.Repeat("]", 301)} {
+		require.Less(t, testing.AllocsPerRun(10, func() { decodePlain([]byte(text)) }), 50.0)
+	}
+}

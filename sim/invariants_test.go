@@ -23,6 +23,6 @@ func TestChecksRefuseBrokenState(t *testing.T) {
 	require.ErrorContains(t, replayed{1: empty}.compare("server", r), "differs")
 
 	var l ledger
-	l.put([]byte("body"), &write{acknowledged: 1})
+	l.put("body", &write{acknowledged: 1})
 	require.ErrorContains(t, l.missing(), "not in the final log")
 }

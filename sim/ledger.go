@@ -6,19 +6,29 @@ import (
 	"sync"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // ledger has what the users have sent and seen.
 type ledger struct {
 	mu     sync.Mutex
 	seen   uint64            // highest index of a read or an acknowledged write
-	writes map[string]*write // by body, which is unique
+	writes map[string]*write // by keyOf, which is unique
 }
 
 type write struct {
 	what         string
 	acknowledged uint64 // index; 0 without an acknowledgement
 	applied      uint64 // index in the final log
+}
+
+// keyOf returns the body of a command in one form, because fsm.Fit may encode it again on its way
+// to the log.
+func keyOf(command fsm.Item) string {
+	req := fsm.NewRequest(command.Type)
+	_ = structs.Decode(command.Body, req) // this program has encoded it
+	body, _ := structs.Encode(req)
+	return string(body)
 }
 
 // see notes an index that a user has seen, and returns the highest one.
@@ -29,13 +39,13 @@ func (l *ledger) see(index uint64) uint64 {
 	return l.seen
 }
 
-func (l *ledger) put(body []byte, w *write) {
+func (l *ledger) put(key string, w *write) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.writes == nil {
 		l.writes = map[string]*write{}
 	}
-	l.writes[string(body)], l.seen = w, max(l.seen, w.acknowledged)
+	l.writes[key], l.seen = w, max(l.seen, w.acknowledged)
 }
 
 // recorder is a proposer that writes to a ledger.
@@ -46,10 +56,11 @@ type recorder struct {
 }
 
 func (r recorder) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64, any, error) {
-	r.ledger.put(body, &write{what: r.what})
+	key := keyOf(fsm.Item{Type: typ, Body: body})
+	r.ledger.put(key, &write{what: r.what})
 	index, result, err := r.server.Propose(ctx, typ, body)
 	if err == nil {
-		r.ledger.put(body, &write{what: r.what, acknowledged: index})
+		r.ledger.put(key, &write{what: r.what, acknowledged: index})
 	}
 	return index, result, err
 }
@@ -61,7 +72,7 @@ func (l *ledger) applied(entry []byte, results any) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for i, item := range items {
-		w, result := l.writes[string(item.Body)], results.([]fsm.Result)[i]
+		w, result := l.writes[keyOf(item)], results.([]fsm.Result)[i]
 		if w == nil || result.Err != nil {
 			continue
 		}

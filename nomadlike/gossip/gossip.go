@@ -301,8 +301,8 @@ func (p *Pool) Leave() error { return p.serf.Leave() }
 // Close stops gossiping. Without a previous Leave, the other agents see a failure. Further calls do
 // nothing.
 func (p *Pool) Close() error {
-	err := p.serf.Shutdown()
 	p.logger.SetOutput(io.Discard) // a running probe would report the closed socket as an error
+	err := p.serf.Shutdown()
 	p.once.Do(func() { close(p.done) })
 	p.wg.Wait()
 	return err

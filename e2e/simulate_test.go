@@ -59,6 +59,30 @@ func TestSimulateWithDevAgent(t *testing.T) {
 	interrupt()
 }
 
+func TestSimulatorSaysWhyItWaits(t *testing.T) {
+	t.Parallel()
+	bin, err := binary()
+	require.NoError(t, err)
+	server := newDev(t, "-hosts", "0")
+	for args, want := range map[string]string{
+		"-hosts 1 -retry-join " + server.ip + ":1": "no server found yet",
+		"-hosts 80 -retry-join " + server.ip:       "hosts are not registering",
+	} {
+		cmd := exec.CommandContext(t.Context(), "sh", "-c", `ulimit -n 50; exec "$0" operator simulate "$@" `+args,
+			bin, "-data-dir", filepath.Join(t.TempDir(), "simulator"))
+		out := &output{}
+		cmd.Stderr = out
+		require.NoError(t, cmd.Start())
+		t.Cleanup(func() { _ = cmd.Wait() }) // the context kills it
+		eventually(t, time.Minute, want, func() error {
+			if !strings.Contains(out.String(), want) {
+				return fmt.Errorf("output: %s", tail(out.String(), 20))
+			}
+			return nil
+		})
+	}
+}
+
 func TestSimulateWithToken(t *testing.T) {
 	t.Parallel()
 	in := newInstaller(t)

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -36,6 +37,8 @@ const (
 	hostsPerCertificate = 16
 	// simulatedAtOnce limits the hosts that register or leave at the same time.
 	simulatedAtOnce = 128
+	// stallInterval is the time without progress after which a starting simulator logs a warning.
+	stallInterval = 10 * time.Second
 )
 
 // Simulation describes simulated hosts that join a cluster from a process of their own.
@@ -51,6 +54,8 @@ type simulator struct {
 	agents []*agent
 	crowd  *gossip.Crowd
 	hosts  []*simulatedHost
+
+	registered atomic.Int64 // number of hosts
 }
 
 type simulatedHost struct {
@@ -95,12 +100,8 @@ func (s *simulator) start(ctx context.Context, first *agent) error {
 		return err
 	}
 	first.goRun(func() { first.member.Run(ctx) })
-	for first.lonely() {
-		select {
-		case <-time.After(20 * time.Millisecond):
-		case <-ctx.Done():
-			return ctx.Err()
-		}
+	if err := first.awaitServer(ctx); err != nil {
+		return err
 	}
 	for _, a := range s.agents[1:] {
 		if err := a.member.SetGossip(first.gossip); err != nil {
@@ -114,16 +115,49 @@ func (s *simulator) start(ctx context.Context, first *agent) error {
 	if err := s.joinGossip(); err != nil {
 		return err
 	}
+	first.goRun(func() { s.warnOfStalls(ctx) })
 	return eachAtOnce(ctx, s.hosts, func(h *simulatedHost, starting context.Context) error {
 		h.client.Start()
 		h.agent.goRun(func() { h.agent.member.Poll(ctx, h.pool) })
 		select {
 		case <-h.registered:
+			s.registered.Add(1)
 			return nil
 		case <-starting.Done():
 			return starting.Err()
 		}
 	})
+}
+
+// awaitServer waits until gossip has a server.
+func (a *agent) awaitServer(ctx context.Context) error {
+	for stalled := time.Tick(stallInterval); a.lonely(); {
+		select {
+		case <-time.After(20 * time.Millisecond):
+		case <-stalled:
+			a.logger.Warn("no server found yet: check -retry-join; a secured cluster needs -join")
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
+// warnOfStalls logs a warning for each stallInterval in which no host registers, until all have.
+func (s *simulator) warnOfStalls(ctx context.Context) {
+	for before := int64(0); before < int64(s.Hosts); {
+		select {
+		case <-time.After(stallInterval):
+		case <-ctx.Done():
+			return
+		}
+		now := s.registered.Load()
+		if now == before {
+			s.agents[0].logger.Warn("hosts are not registering: check -region, and ulimit -n here and on the servers; "+
+				"with -join, further hosts need another -name and -data-dir", "registered", now, "hosts", s.Hosts)
+		}
+		before = now
+	}
 }
 
 // agentsFor divides n hosts among first and as many further agents as their certificates need. The id of

@@ -50,6 +50,7 @@ type replyHeader struct {
 	Message string       `codec:"e"`
 	Failed  bool         `codec:"f"`
 	Changed bool         `codec:"c,omitempty"` // structs.Error.Changed
+	Reason  string       `codec:"r,omitempty"` // structs.Error.Reason
 	Stalled bool         `codec:"s,omitempty"` // the error is ErrStalled
 	// Reusable says that the stream accepts another call.
 	Reusable bool `codec:"u,omitempty"`
@@ -62,8 +63,12 @@ func replyOf(err error) replyHeader {
 	if err == nil {
 		return replyHeader{}
 	}
-	return replyHeader{Kind: structs.KindOf(err), Message: err.Error(), Failed: true, Changed: structs.IsChanged(err),
+	h := replyHeader{Kind: structs.KindOf(err), Message: err.Error(), Failed: true, Changed: structs.IsChanged(err),
 		Stalled: errors.Is(err, ErrStalled)}
+	if e, ok := errors.AsType[*structs.Error](err); ok {
+		h.Reason = e.Reason
+	}
+	return h
 }
 
 func (h replyHeader) err() error {
@@ -73,7 +78,7 @@ func (h replyHeader) err() error {
 	if h.Stalled {
 		return ErrStalled
 	}
-	return &structs.Error{Kind: h.Kind, Message: h.Message, Changed: h.Changed}
+	return &structs.Error{Kind: h.Kind, Message: h.Message, Changed: h.Changed, Reason: h.Reason}
 }
 
 // appendFrame appends the encoded v with its length before it.

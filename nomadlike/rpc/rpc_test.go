@@ -40,7 +40,7 @@ func newPeer(t *testing.T, local bool, tls *TLS) *peer {
 	Handle(s, "Echo", AnyAgent, func(_ context.Context, r *echo) (*echo, error) { return &echo{r.Text, r.N + 1}, nil })
 	Authorize(s, "Echo", func(context.Context, Identity, *echo) error { return nil })
 	Handle(s, "Fail", AnyAgent, func(context.Context, *echo) (*echo, error) {
-		return nil, structs.Errorf(structs.KindQuota, "too much")
+		return nil, &structs.Error{Kind: structs.KindQuota, Message: "too much", Reason: "OverQuota"}
 	})
 	Handle(s, "Outdated", AnyAgent, func(context.Context, *echo) (*echo, error) { return nil, structs.ErrChanged })
 	Handle(s, "Panic", AnyAgent, func(context.Context, *echo) (*echo, error) { panic("oh") })
@@ -110,6 +110,9 @@ func TestCall(t *testing.T) {
 		_, err = Call[echo](ctx, p.pool, p.addr(), "Fail", &echo{})
 		require.True(t, structs.IsKind(err, structs.KindQuota), "%v", err)
 		require.EqualError(t, err, "too much")
+		var refusal *structs.Error
+		require.ErrorAs(t, err, &refusal)
+		require.Equal(t, "OverQuota", refusal.Reason, "a follower would answer with another error type than the leader")
 		require.False(t, structs.IsChanged(err), "%v", err)
 		_, err = Call[echo](ctx, p.pool, p.addr(), "Outdated", &echo{})
 		require.True(t, structs.IsChanged(err), "fsm.Retry would not repeat the write after: %v", err)

@@ -162,7 +162,7 @@ func (e *encoder) entries(l *layout, p unsafe.Pointer) {
 		e.texts(*(*map[string]string)(p))
 		return
 	}
-	// go-msgpack fills a missing field of a map's value from the value before it.
+	// The values are written in full, because go-msgpack fills a missing field from the previous value.
 	defer func(sparse bool) { e.sparse = sparse }(e.sparse)
 	e.sparse = false
 	v, elem := l.at(p), reflect.New(l.typ.Elem())

@@ -92,7 +92,8 @@ func QuotaUsage(r state.Reader, p structs.ProjectID) map[string]int64 {
 	return used
 }
 
-// usageOf is QuotaUsage without the quotas that are unused. The result must not be changed.
+// usageOf is QuotaUsage without the quotas that are unused. The result may be nil, and must not be
+// changed.
 func usageOf(r state.Reader, p structs.ProjectID) map[string]int64 {
 	if u := usageTable.Get(r, string(p)); u != nil {
 		return u.Used

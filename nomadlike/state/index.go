@@ -20,6 +20,9 @@ type Index[T any] struct {
 // NewIndex returns an index for NewTable. addKeys adds the keys of an entity: none if the entity is
 // not in the index, or several, such as the addresses of a port. A scan returns an entity once for
 // each of its distinct keys that match. Entities with equal keys are sorted by their ids.
+//
+// addKeys runs during Put or later in the transaction, which differs between servers. So keys must
+// not depend on the log indexes that Put sets, and an entity must not change after Put.
 func NewIndex[T any](name string, addKeys func(*T, *Keys)) Index[T] {
 	return Index[T]{name: name, addKeys: addKeys}
 }

@@ -11,7 +11,7 @@ type recent[T any] struct {
 
 func (r *recent[T]) is(id string) bool { return id != "" && string(r.id) == id }
 
-// set must not be called while a write is pending.
+// set replaces the recent entity. It must not be called while a write is pending.
 func (r *recent[T]) set(id string, entity *T) {
 	r.id = append(r.id[:0], id...)
 	r.entity = entity

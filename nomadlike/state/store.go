@@ -156,7 +156,8 @@ func (s *Store) publish(m *view, index uint64, changes []Change) {
 	}
 }
 
-// Abort discards the writes. It does nothing if the transaction has ended.
+// Abort discards the writes, and t must not be read afterwards. It does nothing if the transaction
+// has ended.
 func (t *Txn) Abort() {
 	if t.now.writer == 0 {
 		return

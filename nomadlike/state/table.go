@@ -91,7 +91,8 @@ type Version uint64
 // serials numbers versions and transactions. The numbers are of no use in another process.
 var serials atomic.Uint64
 
-// in returns the table's content in a view, or nil if it was never written.
+// in returns the table's content in a view, or nil if it was never written. In a transaction it
+// flushes the pending write first.
 func (t *Table[T]) in(m *view) *content[T] {
 	if m.writer != 0 {
 		t.flush(m)
@@ -137,7 +138,8 @@ func (t *Table[T]) Get(r Reader, id string, rest ...string) *T {
 	return t.get(m, c, key)
 }
 
-// get returns an entity by its stored id, or nil. c is the table's content in m.
+// get returns an entity by its stored id, or nil. c is the table's content in m. It flushes a
+// pending write of another entity.
 func (t *Table[T]) get(m *view, c *content[T], id string) *T {
 	if c.writer == m.writer {
 		if !c.recent.is(id) {
@@ -288,12 +290,12 @@ func (t *Table[T]) writeTrees(m *view, c *content[T], id string, v *T) (old *T) 
 
 // writable returns a content that only the transaction of m reads, and that no scan is reading.
 func (t *Table[T]) writable(m *view) *content[T] {
-	old := t.unflushed(m) // nothing is pending in a content that a scan is reading
+	old := t.unflushed(m)
 	if old != nil && old.writer == m.writer && old.scans == 0 {
 		return old
 	}
 	c := t.newContent(m)
-	if old != nil {
+	if old != nil { // it has no pending write, because Commit and scan flush
 		c.rows = old.rows.clone()
 		for i := range old.indexes {
 			c.indexes[i] = old.indexes[i].Clone()

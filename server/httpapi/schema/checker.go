@@ -8,8 +8,8 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 )
 
-// checker gives the library's verdict on a value without its reasons, which cost most of the time
-// even for a valid value. It knows the common keywords, and asks the library about the rest.
+// checker validates a value without collecting error details, on which package jsonschema spends
+// most of its time even for a valid value. Subschemas with rare keywords are passed to jsonschema.
 type checker struct {
 	schema     *jsonschema.Schema
 	common     bool // the schema has only common keywords; otherwise the fields below are unset
@@ -43,7 +43,7 @@ func newChecker(doc any, s *jsonschema.Schema) *checker {
 	return c
 }
 
-// isCommon reports whether a checker knows a keyword in the form that s has it.
+// isCommon reports whether checker implements a keyword in the form that s has it.
 func isCommon(keyword string, s *jsonschema.Schema) (ok bool) {
 	switch keyword {
 	case "type", "enum", "format", "oneOf", "properties", "required", "minLength", "maxLength", "pattern":
@@ -71,8 +71,8 @@ func (c *checker) accepts(value any) bool {
 	return c.schema.Validate(value) == nil
 }
 
-// checkByType checks the keywords that depend on the type of a value. known is false if that takes
-// the library.
+// checkByType checks the keywords that depend on the type of a value. known is false for a value
+// that must be passed to jsonschema.
 func (c *checker) checkByType(value any) (valid, known bool) {
 	s := c.schema
 	switch v := value.(type) {

@@ -21,7 +21,6 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/config/clouds"
 
 	"github.com/kilonova-cloud/kilonova/api"
-	"github.com/kilonova-cloud/kilonova/command/cloudsyaml"
 	"github.com/kilonova-cloud/kilonova/version"
 )
 
@@ -76,11 +75,11 @@ func (g *generalFlags) login() (*login, error) {
 	name := cmp.Or(g.cloud, os.Getenv("OS_CLOUD"))
 	switch {
 	case name != "":
-		options = append(options, clouds.WithCloudName(name), clouds.WithLocations(cloudsyaml.Files()...))
-		caFile = cmp.Or(caFile, cloudsyaml.CAFile(name))
+		options = append(options, clouds.WithCloudName(name), clouds.WithLocations(cloudsFiles()...))
+		caFile = cmp.Or(caFile, cloudCAFile(name))
 	case os.Getenv("OS_AUTH_URL") != "" || os.Getenv("OS_USERNAME") != "":
 		options = append(options, clouds.WithCloudName("environment"),
-			clouds.WithCloudsYAML(cloudsyaml.OfEnvironment()))
+			clouds.WithCloudsYAML(cloudsOfEnvironment()))
 	default:
 		return nil, errNoCredentials
 	}
@@ -210,7 +209,7 @@ func (s *session) anonymous() (*api.Client, error) {
 		return nil, err
 	}
 	options := []clouds.ParseOption{clouds.WithCACertPath(s.general.caCert), clouds.WithCloudName("environment"),
-		clouds.WithCloudsYAML(cloudsyaml.OfEnvironment())}
+		clouds.WithCloudsYAML(cloudsOfEnvironment())}
 	if s.general.insecure {
 		options = append(options, clouds.WithInsecure(true))
 	}

@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/api"
-	"github.com/kilonova-cloud/kilonova/command/hardwaretext"
 )
 
 func init() {
@@ -56,7 +55,7 @@ func runHostStatus(ctx context.Context, s *session, args []string, order hostOrd
 		return err
 	}
 	return s.print(host, func(w io.Writer) {
-		details(w, append(hostDetails(host), hardwaretext.Host(host.Hardware)...))
+		details(w, append(hostDetails(host), hostHardwareLines(host.Hardware)...))
 	})
 }
 

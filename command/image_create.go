@@ -12,9 +12,6 @@ import (
 	"github.com/gophercloud/gophercloud/v2"
 	"github.com/gophercloud/gophercloud/v2/openstack/image/v2/imagedata"
 	"github.com/gophercloud/gophercloud/v2/openstack/image/v2/images"
-
-	"github.com/kilonova-cloud/kilonova/command/imagefile"
-	"github.com/kilonova-cloud/kilonova/command/progress"
 )
 
 func init() {
@@ -46,15 +43,15 @@ func (c *imageCreate) flags(set *flag.FlagSet) {
 }
 
 func (c *imageCreate) run(ctx context.Context, s *session, args []string) error {
-	file, total, err := imagefile.Open(args[1], s.In)
+	file, total, err := openImage(args[1], s.In)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = file.Close() }()
 	content := bufio.NewReaderSize(file, 1<<20)
 	if c.format == "" {
-		head, _ := content.Peek(imagefile.FormatHead)
-		c.format = imagefile.GuessFormat(head, args[1])
+		head, _ := content.Peek(formatHead)
+		c.format = guessFormat(head, args[1])
 	}
 	connection, err := s.connect(ctx)
 	if err != nil {
@@ -93,18 +90,18 @@ func (c *imageCreate) options(name string) images.CreateOpts {
 // upload sends the data and shows the progress.
 func (s *session) upload(ctx context.Context, glance *gophercloud.ServiceClient, id string, content io.Reader,
 	total int64) error {
-	p := progress.Start(s.Err, s.Terminal)
+	p := startProgress(s.Err, s.Terminal)
 	defer p.Stop()
-	p.Say("uploading %s", progress.Bar(0, total))
-	counted := &progress.Reader{Reader: content, Notify: func(n int64) {
+	p.Say("uploading %s", progressBar(0, total))
+	counted := &countingReader{Reader: content, Notify: func(n int64) {
 		if s.Terminal {
-			p.Say("uploading %s", progress.Bar(n, total))
+			p.Say("uploading %s", progressBar(n, total))
 		}
 	}}
 	if err := imagedata.Upload(ctx, glance, id, counted).ExtractErr(); err != nil {
 		return friendly(err)
 	}
-	p.Say("uploaded %s", progress.Size(counted.Count))
+	p.Say("uploaded %s", byteSize(counted.Count))
 	return nil
 }
 

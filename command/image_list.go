@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"github.com/gophercloud/gophercloud/v2/openstack/image/v2/images"
-
-	"github.com/kilonova-cloud/kilonova/command/progress"
 )
 
 func init() {
@@ -66,7 +64,7 @@ func runImageList(ctx context.Context, s *session, _ []string) error {
 	for i := range all {
 		v := viewImage(&all[i])
 		views[i] = v
-		rows = append(rows, []string{v.ID, v.Name, v.Status, v.Visibility, v.DiskFormat, progress.Size(v.Size),
+		rows = append(rows, []string{v.ID, v.Name, v.Status, v.Visibility, v.DiskFormat, byteSize(v.Size),
 			moment(v.Created)})
 	}
 	return s.print(views, func(w io.Writer) { table(w, rows) })

@@ -12,7 +12,6 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servers"
 
 	"github.com/kilonova-cloud/kilonova/api"
-	"github.com/kilonova-cloud/kilonova/command/progress"
 )
 
 // instanceMove is the common part of resize, migrate and evacuate: it requests an operation on one
@@ -102,7 +101,7 @@ func (c *connection) operationsOf(ctx context.Context, instance string) (map[str
 // in before. It returns an error if the operation failed.
 func (s *session) waitOperation(ctx context.Context, c *connection, instance string, m move,
 	before map[string]api.Operation) error {
-	p := progress.Start(s.Err, s.Terminal)
+	p := startProgress(s.Err, s.Terminal)
 	defer p.Stop()
 	p.Say("%s: accepted", m.doing)
 	following, cancel := context.WithCancel(ctx)

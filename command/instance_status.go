@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/api"
-	"github.com/kilonova-cloud/kilonova/command/hardwaretext"
 )
 
 func init() {
@@ -55,7 +54,7 @@ func runInstanceStatus(ctx context.Context, s *session, args []string) error {
 
 func (i *instanceStatus) write(w io.Writer) {
 	details(w, slices.Concat(i.details(), [][2]string{{"Partition", i.OnPartition}},
-		hardwaretext.Instance(i.Hardware)))
+		instanceHardwareLines(i.Hardware)))
 	if o := i.Operation; o != nil {
 		_, _ = fmt.Fprintf(w, "\nOperation %s: %s, %s, step %s, attempt %d\n", o.ID, o.Kind, o.Status, o.Step,
 			o.Attempt)

@@ -12,7 +12,6 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servers"
 
 	"github.com/kilonova-cloud/kilonova/api"
-	"github.com/kilonova-cloud/kilonova/command/progress"
 )
 
 const (
@@ -33,7 +32,7 @@ type goal struct {
 // returns an error if the instance ends in another state.
 func (s *session) wait(ctx context.Context, c *connection, compute *gophercloud.ServiceClient, id string,
 	g goal) (*servers.Server, error) {
-	p := progress.Start(s.Err, s.Terminal)
+	p := startProgress(s.Err, s.Terminal)
 	defer p.Stop()
 	p.Say("%s: accepted", g.doing)
 	following, cancel := context.WithCancel(ctx)

@@ -11,7 +11,6 @@ import (
 	"github.com/gophercloud/gophercloud/v2"
 
 	"github.com/kilonova-cloud/kilonova/api"
-	"github.com/kilonova-cloud/kilonova/command/progress"
 )
 
 func init() {
@@ -66,7 +65,7 @@ func (c *migrationAbort) run(ctx context.Context, s *session, args []string) err
 // waitAborted waits for the end of the migration, and returns an error if it was not aborted.
 func (s *session) waitAborted(ctx context.Context, c *connection, compute *gophercloud.ServiceClient,
 	m *migrationView) (*migrationView, error) {
-	p := progress.Start(s.Err, s.Terminal)
+	p := startProgress(s.Err, s.Terminal)
 	defer p.Stop()
 	p.Say("abort: accepted")
 	following, cancel := context.WithCancel(ctx)

@@ -8,8 +8,6 @@ import (
 	"strconv"
 
 	"github.com/gophercloud/gophercloud/v2"
-
-	"github.com/kilonova-cloud/kilonova/command/progress"
 )
 
 func init() {
@@ -67,7 +65,7 @@ func migrationDetails(m *migrationView) [][2]string {
 		{"Project", m.ProjectID}, {"User", m.UserID}, {"Created", moment(m.Created)}, {"Updated", moment(m.Updated)}}
 	if p := m.Progress; p != nil {
 		left := func(remaining, total int64) string {
-			return fmt.Sprintf("%s of %s left", progress.Size(remaining), progress.Size(total))
+			return fmt.Sprintf("%s of %s left", byteSize(remaining), byteSize(total))
 		}
 		rows = append(rows, [2]string{"Memory", left(p.MemoryRemaining, p.MemoryTotal)}, [2]string{
 			"Disk", left(p.DiskRemaining, p.DiskTotal)})

@@ -4,7 +4,6 @@ import (
 	"context"
 	"os"
 
-	"github.com/kilonova-cloud/kilonova/command/progress"
 	"github.com/kilonova-cloud/kilonova/nomadlike/backup"
 	"github.com/kilonova-cloud/kilonova/nomadlike/secretfile"
 )
@@ -51,7 +50,7 @@ func saveSnapshot(ctx context.Context, s *session, path string, p passphraseFlag
 	if err := secretfile.Write(path, data); err != nil {
 		return err
 	}
-	s.notef("Saved: %s has the state of log index %d (%s).", path, f.Index, progress.Size(int64(len(data))))
+	s.notef("Saved: %s has the state of log index %d (%s).", path, f.Index, byteSize(int64(len(data))))
 	if f.Running > 0 {
 		s.notef("Warning: it has %s, so its restore needs -force. Save another one when none runs.",
 			count(f.Running, "running operation"))

@@ -10,7 +10,6 @@ import (
 
 	identity "github.com/gophercloud/gophercloud/v2/openstack/identity/v3/tokens"
 
-	"github.com/kilonova-cloud/kilonova/command/policyfile"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
@@ -53,7 +52,7 @@ func (c *policyCheck) register(set *flag.FlagSet) {
 
 // ruleResult is a rule and whether it allows the access.
 type ruleResult struct {
-	policyfile.Rule
+	policyRule
 	Allowed bool `json:"allowed"`
 	path    string
 }
@@ -79,7 +78,7 @@ func (c *policyCheck) run(ctx context.Context, s *session, args []string) error 
 	results := []ruleResult{}
 	for _, r := range set.Rules() {
 		if len(args) == 0 || r.Path() == args[0] {
-			results = append(results, ruleResult{policyfile.RuleOf(r), set.Evaluate(r, who, what), r.Path()})
+			results = append(results, ruleResult{policyRuleOf(r), set.Evaluate(r, who, what), r.Path()})
 		}
 	}
 	if len(results) == 0 {

@@ -6,7 +6,6 @@ import (
 	"io"
 
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
-	"github.com/kilonova-cloud/kilonova/command/policyfile"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
@@ -35,11 +34,11 @@ func (c *policyList) run(_ context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
-	views := []policyfile.Rule{}
+	views := []policyRule{}
 	for _, r := range set.Rules() {
-		views = append(views, policyfile.RuleOf(r))
+		views = append(views, policyRuleOf(r))
 	}
-	return s.print(views, func(w io.Writer) { policyfile.Write(w, views) })
+	return s.print(views, func(w io.Writer) { writePolicyRules(w, views) })
 }
 
 // loadPolicy reads a policy file as a server does, and prints its notes.

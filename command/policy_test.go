@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
-	"github.com/kilonova-cloud/kilonova/command/policyfile"
 )
 
 // The output of policy list is a policy file that changes nothing, even if every line is
@@ -36,7 +35,7 @@ func TestPolicyList(t *testing.T) {
 	again := run(t, "policy", "list", "-policy-file", "policy.yaml")
 	require.Contains(t, again.out, "\n\"os_compute_api:os-aggregates:index\": \"rule:context_is_admin\"\n",
 		"what a file says is no comment")
-	var views []policyfile.Rule
+	var views []policyRule
 	require.NoError(t, json.Unmarshal([]byte(run(t, "policy", "list", "-json").out), &views))
 	require.Len(t, views, len(defaults.Rules()))
 }
@@ -45,7 +44,7 @@ func TestPolicyList(t *testing.T) {
 func TestPolicyFileWithBlocks(t *testing.T) {
 	t.Parallel()
 	var b strings.Builder
-	policyfile.Write(&b, []policyfile.Rule{{Name: "a", Check: "@"}, {Name: "b", Check: "@", Base: true},
+	writePolicyRules(&b, []policyRule{{Name: "a", Check: "@"}, {Name: "b", Check: "@", Base: true},
 		{Block: "network", Name: "a", Check: "!", Operations: []string{"GET /a"}},
 		{Block: "network", Name: "b", Check: "!", Where: "f:1"}})
 	require.Equal(t, "#\"b\": \"@\"\n\n#\"a\": \"@\"\n\nnetwork:\n  # GET /a\n  #\"a\": \"!\"\n\n  \"b\": \"!\"\n\n",

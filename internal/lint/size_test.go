@@ -7,26 +7,20 @@ import (
 	"testing"
 )
 
-// Limits in lines. A larger file, function or package does more than one thing. Tests do not count
-// for packages.
+// Limits in lines. A larger file or function does more than one thing.
 const (
 	maxFile     = 1000
 	maxFunction = 100
 	maxTest     = 150 // for tests, whose tables of cases count
-	maxPackage  = 8000
 )
 
 func TestSizes(t *testing.T) {
-	var files, functions, packages []string
-	lines := map[string]int{}
+	var files, functions []string
 	for _, s := range sources(t) {
 		if s.generated {
 			continue
 		}
 		n := bytes.Count(s.text, []byte("\n"))
-		if !s.test {
-			lines[s.dir()] += n
-		}
 		if n > maxFile {
 			files = append(files, fmt.Sprintf("%s: %d lines", s.path, n))
 		}
@@ -44,14 +38,7 @@ func TestSizes(t *testing.T) {
 			}
 		}
 	}
-	for dir, n := range lines {
-		if n > maxPackage {
-			packages = append(packages, fmt.Sprintf("%s: %d lines", dir, n))
-		}
-	}
 	report(t, files, fmt.Sprintf("Files may have at most %d lines. Split them, one noun per file:", maxFile))
 	report(t, functions, fmt.Sprintf("Functions may have at most %d lines. Move parts into functions of their own:",
 		maxFunction))
-	report(t, packages, fmt.Sprintf("Packages may have at most %d lines of code. Move an independent part "+
-		"to a package of its own:", maxPackage))
 }

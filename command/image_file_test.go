@@ -1,4 +1,4 @@
-package imagefile
+package command
 
 import (
 	"testing"
@@ -7,11 +7,11 @@ import (
 )
 
 func TestGuessFormat(t *testing.T) {
-	iso := make([]byte, FormatHead)
+	iso := make([]byte, formatHead)
 	copy(iso[32769:], "CD001")
 	for text, want := range map[string]string{"QFI\xfb": "qcow2", "KDMV": "vmdk", "conectix": "vhd", "vhdxfile": "vhdx",
 		"": "raw", "x": "raw", string(iso): "iso"} {
-		require.Equal(t, want, GuessFormat([]byte(text), "x.img"))
+		require.Equal(t, want, guessFormat([]byte(text), "x.img"))
 	}
-	require.Equal(t, "vhd", GuessFormat(nil, "x.VHD"))
+	require.Equal(t, "vhd", guessFormat(nil, "x.VHD"))
 }

@@ -1,5 +1,4 @@
-// Package cloudsyaml finds the credentials of OpenStack clients: files and environment variables.
-package cloudsyaml
+package command
 
 import (
 	"bytes"
@@ -12,10 +11,10 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// Files returns the paths to look for a clouds.yaml at, in this order: those of
+// cloudsFiles returns the paths to look for a clouds.yaml at, in this order: those of
 // openstackclient, and the data directory of an agent on this machine, where a development agent
 // writes one.
-func Files() []string {
+func cloudsFiles() []string {
 	if file := os.Getenv("OS_CLIENT_CONFIG_FILE"); file != "" {
 		return []string{file}
 	}
@@ -30,8 +29,8 @@ func Files() []string {
 	return append(files, "/etc/openstack/clouds.yaml")
 }
 
-// OfEnvironment returns a clouds.yaml with the variables of openrc files. JSON is valid YAML.
-func OfEnvironment() *bytes.Reader {
+// cloudsOfEnvironment returns a clouds.yaml with the variables of openrc files. JSON is valid YAML.
+func cloudsOfEnvironment() *bytes.Reader {
 	env := os.Getenv
 	auth := clouds.AuthInfo{
 		AuthURL: env("OS_AUTH_URL"), Token: env("OS_TOKEN"), Username: env("OS_USERNAME"), UserID: env("OS_USER_ID"),
@@ -49,9 +48,9 @@ func OfEnvironment() *bytes.Reader {
 	return bytes.NewReader(text)
 }
 
-// CAFile returns the cacert of a cloud. The library uses it but does not return it.
-func CAFile(name string) string {
-	for _, file := range Files() {
+// cloudCAFile returns the cacert of a cloud. The library uses it but does not return it.
+func cloudCAFile(name string) string {
+	for _, file := range cloudsFiles() {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			continue

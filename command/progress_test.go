@@ -1,4 +1,4 @@
-package progress
+package command
 
 import (
 	"io"
@@ -10,7 +10,7 @@ import (
 
 func TestProgressOnATerminalIsOneLine(t *testing.T) {
 	var out strings.Builder
-	p := Start(&out, true)
+	p := startProgress(&out, true)
 	p.Say("one")
 	p.Say("one")
 	p.Say("two %d", 2)
@@ -22,7 +22,7 @@ func TestProgressOnATerminalIsOneLine(t *testing.T) {
 
 func TestProgressElsewhereIsALineForEachChange(t *testing.T) {
 	var out strings.Builder
-	p := Start(&out, false)
+	p := startProgress(&out, false)
 	p.Say("one")
 	p.Say("one")
 	p.Say("two")
@@ -31,14 +31,14 @@ func TestProgressElsewhereIsALineForEachChange(t *testing.T) {
 }
 
 func TestBar(t *testing.T) {
-	require.Equal(t, "[===============               ]  50% of 2.0 KiB", Bar(1024, 2048))
-	require.Equal(t, "[==============================] 100% of 10 B", Bar(99, 10))
-	require.Equal(t, "3 B", Bar(3, 0))
+	require.Equal(t, "[===============               ]  50% of 2.0 KiB", progressBar(1024, 2048))
+	require.Equal(t, "[==============================] 100% of 10 B", progressBar(99, 10))
+	require.Equal(t, "3 B", progressBar(3, 0))
 }
 
 func TestCountingReader(t *testing.T) {
 	var seen []int64
-	c := &Reader{Reader: strings.NewReader("abc"), Notify: func(n int64) { seen = append(seen, n) }}
+	c := &countingReader{Reader: strings.NewReader("abc"), Notify: func(n int64) { seen = append(seen, n) }}
 	_, err := io.Copy(io.Discard, c)
 	require.NoError(t, err)
 	require.Equal(t, int64(3), c.Count)

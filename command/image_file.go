@@ -1,5 +1,4 @@
-// Package imagefile reads the files that the command line uploads as images.
-package imagefile
+package command
 
 import (
 	"bytes"
@@ -11,8 +10,8 @@ import (
 	"strings"
 )
 
-// Open opens a file, or stdin for "-", and returns its size, or 0 if that is unknown.
-func Open(path string, stdin io.Reader) (io.ReadCloser, int64, error) {
+// openImage opens a file, or stdin for "-", and returns its size, or 0 if that is unknown.
+func openImage(path string, stdin io.Reader) (io.ReadCloser, int64, error) {
 	if path == "-" {
 		return io.NopCloser(stdin), 0, nil
 	}
@@ -30,12 +29,12 @@ func Open(path string, stdin io.Reader) (io.ReadCloser, int64, error) {
 	return file, info.Size(), nil
 }
 
-// FormatHead is the number of bytes that GuessFormat needs.
-const FormatHead = 32774
+// formatHead is the number of bytes that guessFormat needs.
+const formatHead = 32774
 
-// GuessFormat detects the format of a disk image from its first bytes. It returns "raw" for unknown
+// guessFormat detects the format of a disk image from its first bytes. It returns "raw" for unknown
 // data. A wrong guess is safe, because the server inspects every upload.
-func GuessFormat(head []byte, path string) string {
+func guessFormat(head []byte, path string) string {
 	for _, magic := range []struct {
 		at     int
 		text   string

@@ -1,5 +1,4 @@
-// Package progress shows people how far a command has come.
-package progress
+package command
 
 import (
 	"fmt"
@@ -9,9 +8,9 @@ import (
 	"time"
 )
 
-// Line shows the state of an operation: on a terminal in one line that changes, elsewhere in
+// progressLine shows the state of an operation: on a terminal in one line that changes, elsewhere in
 // one line for each change. It is safe for concurrent use.
-type Line struct {
+type progressLine struct {
 	out      io.Writer
 	terminal bool
 	began    time.Time
@@ -24,9 +23,9 @@ type Line struct {
 
 const redraw = 200 * time.Millisecond
 
-// Start starts a line on out; end it with Stop.
-func Start(out io.Writer, terminal bool) *Line {
-	p := &Line{out: out, terminal: terminal, began: time.Now()}
+// startProgress starts a line on out; end it with Stop.
+func startProgress(out io.Writer, terminal bool) *progressLine {
+	p := &progressLine{out: out, terminal: terminal, began: time.Now()}
 	if p.terminal {
 		p.tick, p.done = time.NewTicker(redraw), make(chan struct{})
 		go p.keepDrawing()
@@ -34,7 +33,7 @@ func Start(out io.Writer, terminal bool) *Line {
 	return p
 }
 
-func (p *Line) keepDrawing() {
+func (p *progressLine) keepDrawing() {
 	for {
 		select {
 		case <-p.tick.C:
@@ -48,7 +47,7 @@ func (p *Line) keepDrawing() {
 }
 
 // Say changes the text. It ignores a repeated text.
-func (p *Line) Say(format string, args ...any) {
+func (p *progressLine) Say(format string, args ...any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	text := fmt.Sprintf(format, args...)
@@ -63,17 +62,17 @@ func (p *Line) Say(format string, args ...any) {
 	_, _ = fmt.Fprintf(p.out, "%7s  %s\n", p.elapsed(), text)
 }
 
-func (p *Line) elapsed() string { return fmt.Sprintf("%.1fs", time.Since(p.began).Seconds()) }
+func (p *progressLine) elapsed() string { return fmt.Sprintf("%.1fs", time.Since(p.began).Seconds()) }
 
 // draw redraws the line. The caller holds mu.
-func (p *Line) draw() {
+func (p *progressLine) draw() {
 	if p.text != "" {
 		_, _ = fmt.Fprintf(p.out, "\r\x1b[K%7s  %s", p.elapsed(), p.text)
 	}
 }
 
 // Stop ends the drawing and keeps the last text.
-func (p *Line) Stop() {
+func (p *progressLine) Stop() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.terminal {
@@ -89,33 +88,33 @@ func (p *Line) Stop() {
 
 const barWidth = 30
 
-// Bar returns a progress bar, or only the size if total is unknown.
-func Bar(n, total int64) string {
+// progressBar returns a progress bar, or only the size if total is unknown.
+func progressBar(n, total int64) string {
 	if total <= 0 {
-		return Size(n)
+		return byteSize(n)
 	}
 	full := int(min(n, total) * barWidth / total)
 	return fmt.Sprintf("[%s%s] %3d%% of %s", strings.Repeat("=", full), strings.Repeat(" ", barWidth-full),
-		min(n, total)*100/total, Size(total))
+		min(n, total)*100/total, byteSize(total))
 }
 
-// Reader calls Notify with the number of bytes read so far.
-type Reader struct {
+// countingReader calls Notify with the number of bytes read so far.
+type countingReader struct {
 	io.Reader
 	Count  int64
 	Notify func(n int64)
 }
 
 // Read implements io.Reader.
-func (c *Reader) Read(p []byte) (int, error) {
+func (c *countingReader) Read(p []byte) (int, error) {
 	n, err := c.Reader.Read(p)
 	c.Count += int64(n)
 	c.Notify(c.Count)
 	return n, err
 }
 
-// Size formats a number of bytes.
-func Size(n int64) string {
+// byteSize formats a number of bytes.
+func byteSize(n int64) string {
 	units := []string{"B", "KiB", "MiB", "GiB", "TiB"}
 	value, i := float64(n), 0
 	for ; value >= 1024 && i < len(units)-1; i++ {

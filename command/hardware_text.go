@@ -1,5 +1,4 @@
-// Package hardwaretext describes the hardware of hosts and instances as lines of a label and a text.
-package hardwaretext
+package command
 
 import (
 	"cmp"
@@ -9,8 +8,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/api"
 )
 
-// Host returns a line for each NUMA cell and device. h may be nil.
-func Host(h *api.HostHardware) (lines [][2]string) {
+// hostHardwareLines returns a line for each NUMA cell and device. h may be nil.
+func hostHardwareLines(h *api.HostHardware) (lines [][2]string) {
 	if h == nil {
 		return nil
 	}
@@ -41,8 +40,8 @@ func Host(h *api.HostHardware) (lines [][2]string) {
 	return lines
 }
 
-// Instance returns the lines for an instance's place inside its host. h may be nil.
-func Instance(h *api.InstanceHardware) (lines [][2]string) {
+// instanceHardwareLines returns the lines for an instance's place inside its host. h may be nil.
+func instanceHardwareLines(h *api.InstanceHardware) (lines [][2]string) {
 	if h == nil {
 		return nil
 	}
@@ -60,7 +59,7 @@ func Instance(h *api.InstanceHardware) (lines [][2]string) {
 		lines = append(lines, [2]string{"Page size", fmt.Sprint(h.PageSizeKiB, " KiB")})
 	}
 	if len(h.Devices) > 0 {
-		lines = append(lines, [2]string{"Host devices", strings.Join(h.Devices, ", ")})
+		lines = append(lines, [2]string{"hostHardwareLines devices", strings.Join(h.Devices, ", ")})
 	}
 	return lines
 }

@@ -1,5 +1,4 @@
-// Package policyfile prints access rules in the format of a policy file.
-package policyfile
+package command
 
 import (
 	"fmt"
@@ -10,8 +9,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
-// Rule is a rule as the command line prints it.
-type Rule struct {
+// policyRule is a rule as the command line prints it.
+type policyRule struct {
 	Block      string   `json:"block,omitempty"` // of the file that the rule belongs to, "" for the top level
 	Name       string   `json:"name"`
 	Check      string   `json:"check"`
@@ -20,17 +19,17 @@ type Rule struct {
 	Where      string   `json:"where"` // file and line of the rule, "" for a default
 }
 
-// RuleOf converts a rule of a policy.
-func RuleOf(r policy.Entry) Rule {
-	return Rule{r.Block, r.Name, r.Check, append([]string{}, r.Operations...), r.Base, r.Where}
+// policyRuleOf converts a rule of a policy.
+func policyRuleOf(r policy.Entry) policyRule {
+	return policyRule{r.Block, r.Name, r.Check, append([]string{}, r.Operations...), r.Base, r.Where}
 }
 
-// Write prints rules, which are sorted by block. In each block the common rules come
+// writePolicyRules prints rules, which are sorted by block. In each block the common rules come
 // first.
-func Write(w io.Writer, rules []Rule) {
+func writePolicyRules(w io.Writer, rules []policyRule) {
 	for len(rules) > 0 {
 		block := rules[0].Block
-		end := slices.IndexFunc(rules, func(v Rule) bool { return v.Block != block })
+		end := slices.IndexFunc(rules, func(v policyRule) bool { return v.Block != block })
 		if end < 0 {
 			end = len(rules)
 		}
@@ -49,7 +48,7 @@ func Write(w io.Writer, rules []Rule) {
 }
 
 // write prints the rule as lines of a policy file.
-func (v Rule) write(w io.Writer) {
+func (v policyRule) write(w io.Writer) {
 	indent, mark := "", "#"
 	if v.Block != "" {
 		indent = "  "

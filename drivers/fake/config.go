@@ -44,6 +44,8 @@ type Config struct {
 	Traits             []string          `json:"traits"`
 	CPUFeatures        []string          `json:"cpu_features"`
 	Attributes         map[string]string `json:"attributes"`
+	// Checks are reported in the fingerprint, such as {"name": "kvm", "blocks": "instances"}.
+	Checks []driver.HostCheck `json:"checks"`
 	// ImageFormats are those that it claims to need. The default begins with "none": it reads no
 	// image, so the agent need not fetch any.
 	ImageFormats []string `json:"image_formats"`

@@ -189,6 +189,7 @@ func (d *Driver) fingerprintLocked() *driver.Fingerprint {
 			Sockets: 1, Cores: c.VCPUs / c.ThreadsPerCore, Threads: c.ThreadsPerCore, Features: c.CPUFeatures,
 		},
 		Attributes: c.Attributes,
+		Checks:     c.Checks,
 	}
 	if !d.host.Powered {
 		f.HealthDescription = "the host lost power; the control action host_power_on brings it back"

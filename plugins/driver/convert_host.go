@@ -76,6 +76,7 @@ func fingerprintToProto(in *Fingerprint) *driverpb.FingerprintResponse {
 		Architectures:      in.Architectures,
 		Cpu:                cpuInfoToProto(&in.CPU),
 		Attributes:         in.Attributes,
+		Checks:             valuesToProto(in.Checks, hostCheckToProto),
 	}
 }
 
@@ -94,7 +95,18 @@ func fingerprintFromProto(in *driverpb.FingerprintResponse) *Fingerprint {
 		Architectures:      in.Architectures,
 		CPU:                value(cpuInfoFromProto(in.Cpu)),
 		Attributes:         in.Attributes,
+		Checks:             valuesFromProto(in.Checks, hostCheckFromProto),
 	}
+}
+
+func hostCheckToProto(in *HostCheck) *driverpb.HostCheck {
+	return &driverpb.HostCheck{Name: in.Name, Passed: in.Passed, Text: in.Text, Cure: in.Cure,
+		Blocks: string(in.Blocks)}
+}
+
+func hostCheckFromProto(in *driverpb.HostCheck) *HostCheck {
+	return &HostCheck{Name: in.GetName(), Passed: in.GetPassed(), Text: in.GetText(), Cure: in.GetCure(),
+		Blocks: Ability(in.GetBlocks())}
 }
 
 func eventToProto(in *Event) *driverpb.Event {

@@ -422,6 +422,8 @@ type Fingerprint struct {
 	Architectures      []string // Nova's names: x86_64, aarch64, ...
 	CPU                CPUInfo
 	Attributes         map[string]string // anything else worth showing
+	// Checks are the driver's tests of the host, passed and failed, each name once.
+	Checks []HostCheck
 }
 
 // EventType says what a guest did.

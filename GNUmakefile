@@ -6,7 +6,6 @@ export PATH := $(PATH):/usr/local/go/bin
 
 # 2026.2.2, the first that knows Go 1.26.
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
-ESBUILD     := github.com/evanw/esbuild/cmd/esbuild@v0.28.2
 
 MODULE  := github.com/kilonova-cloud/kilonova
 COMMIT  := $(shell git describe --always --dirty=+changes --exclude='*' 2>/dev/null)
@@ -28,7 +27,7 @@ deps: ## Install what building and testing needs (Debian; root or sudo)
 
 .PHONY: console
 console: ## Build the pages of consoles, which the binary embeds (needs npm)
-	scripts/console-pages $(ESBUILD)
+	scripts/console-pages
 
 .PHONY: build
 build: console ## Build bin/kilonova

@@ -3,6 +3,7 @@ module github.com/kilonova-cloud/kilonova
 go 1.26.0
 
 require (
+	al.essio.dev/pkg/shellescape v1.6.1
 	github.com/agext/levenshtein v1.2.1
 	github.com/anishathalye/porcupine v1.0.2
 	github.com/bougou/go-ipmi v0.9.1
@@ -64,6 +65,8 @@ require (
 	pgregory.net/rapid v1.3.0
 	software.sslmate.com/src/go-pkcs12 v0.8.0
 )
+
+require github.com/evanw/esbuild v0.28.2 // indirect
 
 require (
 	github.com/Masterminds/goutils v1.1.1 // indirect
@@ -140,3 +143,5 @@ require (
 	gopkg.in/ini.v1 v1.67.3 // indirect
 	gopkg.in/yaml.v2 v2.4.0 // indirect
 )
+
+tool github.com/evanw/esbuild/cmd/esbuild

@@ -11,6 +11,10 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
+// NATBridge is a bridge that stands for a physical network. The host is its gateway, and translates the
+// addresses of packets that leave through its other devices.
+const NATBridge = "kilonova0"
+
 // Config configures an Agent.
 type Config struct {
 	Logger hclog.Logger // nil discards
@@ -22,6 +26,8 @@ type Config struct {
 	// BridgeMappings has the host's own bridge for each physical network that the host is
 	// connected to.
 	BridgeMappings map[string]string
+	// NAT, if it is valid, is the IPv4 address that the host has on NATBridge.
+	NAT netip.Prefix
 	// Services may be nil.
 	Services Services
 	// TapUser and TapGroup may open the tap devices without being root.

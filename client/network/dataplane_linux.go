@@ -49,6 +49,9 @@ func newDataplane(cfg *Config) (*dataplane, map[networks.NetworkType]string, err
 		host.close()
 		return nil, missingAll(err.Error()), nil
 	}
+	if err := makeOutside(host, cfg.NAT, true); err != nil { // hostMAC needs the bridge
+		cfg.Logger.Error("instances have no way out of this machine", "err", err)
+	}
 	d := &dataplane{cfg: cfg, log: cfg.Logger, host: host, lock: lock,
 		filters: filters{host: host.ns, mac: hostMAC(host, cfg)},
 		served:  map[structs.NetworkID]bool{}, announcements: map[string]*announcement{},
@@ -104,6 +107,9 @@ func (d *dataplane) close() {
 // Filters exist before a port can send its first frame, and as long as it can.
 func (d *dataplane) apply(old, p *plan, current bool) failures {
 	failed := failures{}
+	if old == nil {
+		failed.add(upkeep, makeOutside(d.host, d.cfg.NAT, false))
+	}
 	forwarding, err := d.startingPoint(old)
 	if failed.add(wholeHost, err) {
 		return failed

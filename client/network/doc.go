@@ -8,7 +8,7 @@
 // before and after a change, see planChange.
 //
 // Everything that the agent makes has a name that begins with "kn", or is a tap device with an alias
-// that begins with "kilonova". The agent changes nothing else.
+// that begins with "kilonova". The agent changes nothing else, except for NATBridge.
 //
 // A network is a bridge of its own. Ports of the bridge are the tap devices of instances, the
 // uplink to other hosts (a VXLAN device, a VLAN device, or a veth pair to the bridge of a physical

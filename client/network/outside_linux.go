@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"os"
-	"syscall"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/binaryutil"
@@ -14,15 +12,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Outside makes a bridge that stands for a physical network: the machine is its gateway, and translates
-// the addresses of packets that leave through its other devices. It is for development agents. It may
-// be called again. Both the bridge and its rules stay when the agent ends, because guests do.
-func Outside(bridge string, gateway netip.Prefix) error {
-	link := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: bridge}}
-	if err := netlink.LinkAdd(link); err != nil && !errors.Is(err, syscall.EEXIST) {
-		return fmt.Errorf("make bridge %s: %w", bridge, err)
+// makeOutside makes NATBridge if gateway is valid. The bridge and its rule stay when the agent ends,
+// because guests do. Without replace an existing rule is kept: each change of nftables makes the next
+// comparison read all filters.
+func makeOutside(host *space, gateway netip.Prefix, replace bool) error {
+	if !gateway.IsValid() {
+		return nil
 	}
-	existing, err := netlink.LinkByName(bridge)
+	link := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: NATBridge}}
+	if err := host.LinkAdd(link); err != nil && !errors.Is(err, unix.EEXIST) {
+		return fmt.Errorf("make bridge %s: %w", NATBridge, err)
+	}
+	bridge, err := host.LinkByName(NATBridge)
 	if err != nil {
 		return err
 	}
@@ -30,32 +31,36 @@ func Outside(bridge string, gateway netip.Prefix) error {
 	if err != nil {
 		return err
 	}
-	if err := netlink.AddrReplace(existing, addr); err != nil {
-		return fmt.Errorf("give %s to bridge %s: %w", gateway, bridge, err)
+	if err := host.AddrReplace(bridge, addr); err != nil {
+		return fmt.Errorf("give %s to bridge %s: %w", gateway, NATBridge, err)
 	}
-	if err := netlink.LinkSetUp(existing); err != nil {
+	if err := host.LinkSetUp(bridge); err != nil {
 		return err
 	}
-	if err := os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0o600); err != nil {
+	if err := host.sysctls(map[string]int{"ipv4/ip_forward": 1}); err != nil {
 		return fmt.Errorf("forward packets between devices: %w", err)
 	}
-	return masquerade(bridge, gateway.Masked())
+	return masquerade(host, gateway.Masked(), replace)
 }
 
 // masquerade translates the source addresses of packets from prefix that leave through another device
-// than the bridge.
-func masquerade(bridge string, prefix netip.Prefix) error {
-	conn, err := nftables.New()
+// than NATBridge.
+func masquerade(host *space, prefix netip.Prefix, replace bool) error {
+	conn, err := connect(host.ns)
 	if err != nil {
 		return err
 	}
-	table := conn.AddTable(&nftables.Table{Family: nftables.TableFamilyIPv4, Name: bridge})
-	conn.FlushTable(table)
-	chain := conn.AddChain(&nftables.Chain{Name: "postrouting", Table: table, Type: nftables.ChainTypeNAT,
-		Hooknum: nftables.ChainHookPostrouting, Priority: nftables.ChainPriorityNATSource})
+	table := &nftables.Table{Family: nftables.TableFamilyIPv4, Name: NATBridge}
+	chain := &nftables.Chain{Name: "postrouting", Table: table, Type: nftables.ChainTypeNAT,
+		Hooknum: nftables.ChainHookPostrouting, Priority: nftables.ChainPriorityNATSource}
+	if rules, err := conn.GetRules(table, chain); err == nil && len(rules) > 0 && !replace {
+		return nil
+	}
+	conn.FlushTable(conn.AddTable(table))
+	conn.AddChain(chain)
 	network, mask := prefix.Addr().As4(), binaryutil.BigEndian.PutUint32(^uint32(0)<<(32-prefix.Bits()))
 	name := make([]byte, unix.IFNAMSIZ)
-	copy(name, bridge)
+	copy(name, NATBridge)
 	conn.AddRule(&nftables.Rule{Table: table, Chain: chain, Exprs: []expr.Any{
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: 12, Len: 4}, // source address
 		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: mask, Xor: make([]byte, 4)},

@@ -31,9 +31,20 @@ func TestInterruptedStart(t *testing.T) {
 func TestBannerSaysHowToContinue(t *testing.T) {
 	t.Parallel()
 	ui := cli.NewMockUi()
-	a := &agent{ui: ui, config: &config.Config{DataDir: "data"}}
+	a := &agent{ui: ui, config: &config.Config{DataDir: "my data", TempDataDir: true}}
 	a.config.Client.Drivers = []string{"libvirt"}
-	a.sayReady("clouds.yaml")
-	require.Contains(t, ui.OutputWriter.String(), "make dev ARGS='-data-dir data'")
-	require.NotContains(t, ui.OutputWriter.String(), "%!")
+	a.sayReady("clouds.yaml", false)
+	require.Contains(t, ui.OutputWriter.String(), "image create debian-13")
+	for _, absent := range []string{"%!", guestImageName, "make "} {
+		require.NotContains(t, ui.OutputWriter.String(), absent)
+	}
+	repeat := func(name, value string) string {
+		env := map[string]string{name: value}
+		return a.repeatCommand([]string{"agent", "-dev", "-tls"}, func(name string) string { return env[name] })
+	}
+	require.Equal(t, "sudo "+Program()+" agent -dev -tls -data-dir 'my data'", repeat("SUDO_UID", "1000"))
+	a.config.DataDir = "data"
+	require.Equal(t, "make dev ARGS='-tls -data-dir data'", repeat("KILONOVA_MAKE_DEV", "ARGS=-tls"))
+	a.config.TempDataDir = false
+	require.Equal(t, Program()+" agent -dev -tls", repeat("", ""))
 }

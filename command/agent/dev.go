@@ -2,20 +2,22 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
-	"strconv"
+	"slices"
+	"strings"
 	"time"
 
+	"al.essio.dev/pkg/shellescape"
 	"github.com/google/uuid"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 	"github.com/kilonova-cloud/kilonova/nomadlike/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/identity/bootstrap"
@@ -29,7 +31,7 @@ const devPassword = "kilonova"
 const guestImageName = "kilonova-guest"
 
 // startDev creates users, flavors and an image in a new development cluster, and prints how to use
-// it. It does not change a cluster that already has them.
+// it. In a cluster that has them, it adds only missing networks.
 func (a *agent) startDev(ctx context.Context) error {
 	r, err := a.server.Read(ctx)
 	// A large log takes long to replay.
@@ -47,6 +49,10 @@ func (a *agent) startDev(ctx context.Context) error {
 			return fmt.Errorf("cannot fill the development cluster: %w", err)
 		}
 	}
+	// An operator may have lowered a quota, for example, so the agent also starts without them.
+	if err := a.fillNetworks(ctx); err != nil {
+		a.ui.Warn("Cannot create the networks of the development cluster: " + err.Error())
+	}
 	ca := ""
 	if a.config.TLS.HTTP {
 		ca = a.config.TLS.CAFile
@@ -55,14 +61,14 @@ func (a *agent) startDev(ctx context.Context) error {
 		}
 	}
 	clouds, err := writeClouds(a.config.DataDir, a.httpURL()+"/identity/v3", a.config.Region, ca, []credential{
-		{"kilonova-admin", "admin", devPassword, "admin"}, {"kilonova-demo", "demo", devPassword, "demo"}})
+		{AdminCloud, "admin", devPassword, "admin"}, {"kilonova-demo", "demo", devPassword, "demo"}})
 	if err != nil {
 		return err
 	}
 	if a.client != nil {
 		a.waitForHosts(ctx)
 	}
-	a.sayReady(clouds)
+	a.sayReady(clouds, a.hasImage(guestImageName))
 	return nil
 }
 
@@ -88,19 +94,49 @@ func (a *agent) waitForHosts(ctx context.Context) {
 	}
 }
 
-func (a *agent) sayReady(clouds string) {
+func (a *agent) hasImage(name string) bool {
+	for img := range images.Images(a.server.Stale()) {
+		if img.Name == name && img.Status == images.ImageActive {
+			return true
+		}
+	}
+	return false
+}
+
+func (a *agent) sayReady(clouds string, hasGuest bool) {
+	steps := FirstInstance()
+	if hasGuest {
+		steps = "  " + Program() + " instance run -flavor m1.tiny -image " + guestImageName + " hello\n"
+	}
 	a.ui.Output(fmt.Sprintf(`Kilonova is ready: %s, driver %s, data in %s
 
-  export OS_CLIENT_CONFIG_FILE=%s OS_CLOUD=kilonova-admin
-  openstack server create --flavor m1.tiny --image %s --wait hello
+  export OS_CLIENT_CONFIG_FILE=%s OS_CLOUD=%s
+%s
+Ctrl-C stops the agent; guests of a hypervisor keep running. To continue with this cloud:
 
-Ctrl-C stops the agent; guests of a hypervisor keep running. To continue with this cloud,
-repeat your command with -data-dir, for example:
-
-  make dev ARGS='-data-dir %[3]s'
+  %s
 
 Without -data-dir, the next development agent is a new cloud and disconnects the guests of this one.`,
-		a.httpURL(), a.config.Client.Drivers[0], a.config.DataDir, clouds, guestImageName))
+		a.httpURL(), a.config.Client.Drivers[0], a.config.DataDir, shellescape.Quote(clouds), AdminCloud, steps,
+		a.repeatCommand(os.Args[1:], os.Getenv)))
+}
+
+// repeatCommand returns the command that starts this agent again with its data. args are those of
+// the program.
+func (a *agent) repeatCommand(args []string, getenv func(string) string) string {
+	var dataDir []string
+	if a.config.TempDataDir {
+		dataDir = []string{"-data-dir", a.config.DataDir}
+	}
+	if text := getenv("KILONOVA_MAKE_DEV"); text != "" { // scripts/dev sets it to "ARGS=" and its arguments
+		own := strings.TrimSpace(strings.TrimPrefix(text, "ARGS=") + " " + shellescape.QuoteCommand(dataDir))
+		return "make dev ARGS=" + shellescape.Quote(own)
+	}
+	command := Program() + " " + shellescape.QuoteCommand(slices.Concat(args, dataDir))
+	if getenv("SUDO_UID") != "" {
+		return "sudo " + command
+	}
+	return command
 }
 
 func (a *agent) fillDev(ctx context.Context) error {
@@ -110,14 +146,8 @@ func (a *agent) fillDev(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for i, size := range []struct {
-		name        string
-		vcpus       int
-		mem, diskGB int64
-	}{{"m1.tiny", 1, 128, 1}, {"m1.small", 1, 512, 5}, {"m1.medium", 2, 1024, 10}, {"m1.large", 4, 4096, 20}} {
-		f := instances.Flavor{ID: structs.FlavorID(strconv.Itoa(i + 1)), Name: size.name, VCPUs: size.vcpus,
-			MemoryMiB: size.mem, RootGiB: size.diskGB,
-			RxTxFactor: 1, Public: true, CreatedAt: now}
+	for _, f := range Flavors {
+		f.RxTxFactor, f.Public, f.CreatedAt = 1, true, now
 		if _, err := instances.FlavorCreate.Propose(ctx, a.server, &instances.FlavorCreateRequest{
 			Flavor: f}); err != nil && !structs.IsKind(err, structs.KindConflict) {
 			return err
@@ -130,12 +160,15 @@ func (a *agent) fillDev(ctx context.Context) error {
 		Quota: instances.Quota{ProjectID: admin, Limits: settings.UnlimitedQuota()}}); err != nil {
 		return err
 	}
-	if err := a.importGuest(ctx, admin, now); err != nil {
+	limits := networks.DefaultQuotas()
+	for name := range limits {
+		limits[name] = -1
+	}
+	if _, err := networks.QuotaSet.Propose(ctx, a.server, &networks.QuotaSetRequest{ProjectID: admin, Limits: limits,
+		Force: true}); err != nil {
 		return err
 	}
-	if why := a.noNetworks(); why != "" {
-		a.ui.Warn("Instances have no network on this machine: " + why)
-	} else if err := a.fillNetworks(ctx, admin, projectsOf(who), now); err != nil {
+	if err := a.importGuest(ctx, admin, now); err != nil {
 		return err
 	}
 	// This comes last, because it marks the cluster as filled: if the agent is killed before, the
@@ -145,8 +178,9 @@ func (a *agent) fillDev(ctx context.Context) error {
 }
 
 // guestImage returns the path of the guest image that `make guest-image` builds: from the
-// environment, in the build folder of the working directory, or next to the program.
-func guestImage() (string, error) {
+// environment, in the build folder of the working directory, or next to the program. It
+// returns "" if there is none.
+func guestImage() string {
 	paths := []string{os.Getenv("KILONOVA_GUEST_IMAGE"), filepath.Join("build", "guest-image", "disk.qcow2")}
 	if self, err := os.Executable(); err == nil {
 		paths = append(paths, filepath.Join(filepath.Dir(self), "..", "build", "guest-image", "disk.qcow2"))
@@ -154,11 +188,10 @@ func guestImage() (string, error) {
 	paths = append(paths, "/usr/share/kilonova/guest.qcow2")
 	for _, p := range paths {
 		if st, err := os.Stat(p); p != "" && err == nil && st.Mode().IsRegular() {
-			return p, nil
+			return p
 		}
 	}
-	return "", errors.New("no guest image found: build it with `make guest-image`, or name one in " +
-		"KILONOVA_GUEST_IMAGE")
+	return ""
 }
 
 // importGuest uploads the guest image. Without one, the fake driver gets a sector of zeros, because
@@ -172,11 +205,9 @@ func (a *agent) importGuest(ctx context.Context, owner structs.ProjectID, now st
 		return err
 	}
 	defer w.Abort()
-	path, err := guestImage()
-	if err != nil {
+	if path := guestImage(); path == "" {
 		if a.config.Client.Drivers[0] != "fake" {
-			a.ui.Warn(err.Error() + ". The cluster starts without an image.")
-			return nil
+			return nil // sayReady names a distribution's image
 		}
 		img.DiskFormat, img.VirtualSize = "raw", 512
 		_, err = w.Write(make([]byte, 512))

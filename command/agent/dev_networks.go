@@ -4,62 +4,75 @@ import (
 	"cmp"
 	"context"
 	"net/netip"
+	"time"
 
 	"github.com/google/uuid"
 
+	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/nomadlike/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/identity"
 	"github.com/kilonova-cloud/kilonova/server/network"
 )
 
-// A development agent has an external network, public, that the machine itself routes and
-// translates. Each of its projects has a network, private, with a router to public.
-const (
-	devPublic  = "public"
-	devPrivate = "private"
-	devBridge  = "kilonova0" // stands for the physical network of public
-)
+var devPrivateGateway = netip.MustParsePrefix("10.0.0.1/16") // room for load tests
 
-var (
-	devPublicCIDR  = netip.MustParsePrefix("172.24.4.0/24")
-	devPrivateCIDR = netip.MustParsePrefix("10.0.0.0/16") // room for load tests
-)
-
-// fillNetworks creates the networks of a development cluster. owner has the external one.
-func (a *agent) fillNetworks(ctx context.Context, owner structs.ProjectID, projects []structs.ProjectID,
-	now structs.Time) error {
-	// The administrator's project has no quota, as for instances.
-	limits := networks.DefaultQuotas()
-	for name := range limits {
-		limits[name] = -1
+// fillNetworks creates the networks that a development cluster lacks: an external one, which the
+// machine itself routes and translates, and for the projects admin and demo one with a router to it.
+func (a *agent) fillNetworks(ctx context.Context) error {
+	if why := a.noNetworks(); why != "" {
+		a.ui.Warn("Instances have no network on this machine: " + why)
+		return nil
 	}
-	if _, err := networks.QuotaSet.Propose(ctx, a.server, &networks.QuotaSetRequest{ProjectID: owner, Limits: limits,
-		Force: true}); err != nil {
-		return err
-	}
-	for n := range networks.PublicNetworks(a.server.Stale()) {
-		if n.Name == devPublic { // of an agent that was killed while it filled the cluster
-			return a.fillProjects(ctx, projects, n.ID, now)
+	now := structs.TimeOf(time.Now())
+	var public structs.NetworkID
+	for _, name := range []string{"admin", "demo"} {
+		r := a.server.Stale()
+		p := identities.ProjectByName(r, identity.DefaultDomain, name)
+		if p == nil || hasNetworks(r, p.ID) {
+			continue
 		}
-	}
-	public := networks.Network{ID: structs.NetworkID(uuid.NewString()), External: true, MTU: 1500,
-		Type: networks.TypeFlat, PhysicalNetwork: devPublic}
-	public.ProjectID, public.Name = owner, devPublic
-	if err := a.createNetwork(ctx, public, devPublicCIDR, true, now); err != nil {
-		return err
-	}
-	return a.fillProjects(ctx, projects, public.ID, now)
-}
-
-func (a *agent) fillProjects(ctx context.Context, projects []structs.ProjectID, public structs.NetworkID,
-	now structs.Time) error {
-	for _, p := range projects {
-		if err := a.fillProject(ctx, p, public, now); err != nil {
+		var err error
+		if public == "" {
+			if public, err = a.publicNetwork(ctx, p.ID, now); err != nil {
+				return err
+			}
+		}
+		if err := a.fillProject(ctx, p.ID, public, now); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// hasNetworks reports whether a project has a router, or a network that is not external.
+func hasNetworks(r state.Reader, p structs.ProjectID) bool {
+	for range networks.ProjectRouters(r, p) {
+		return true
+	}
+	for n := range networks.ProjectNetworks(r, p) {
+		if !n.External {
+			return true
+		}
+	}
+	return false
+}
+
+// publicNetwork returns the external network. It creates it for owner if there is none.
+func (a *agent) publicNetwork(ctx context.Context, owner structs.ProjectID, now structs.Time) (structs.NetworkID,
+	error) {
+	for n := range networks.PublicNetworks(a.server.Stale()) {
+		if n.External {
+			return n.ID, nil
+		}
+	}
+	public := networks.Network{ID: structs.NetworkID(uuid.NewString()), External: true, MTU: 1500,
+		Type: networks.TypeFlat, PhysicalNetwork: config.PublicNetwork}
+	public.ProjectID, public.Name = owner, config.PublicNetwork
+	gateway := netip.MustParsePrefix(cmp.Or(a.config.Client.Network.NATAddress, config.DefaultNATAddress))
+	return public.ID, a.createNetwork(ctx, public, gateway, true, now)
 }
 
 // noNetworks returns why this machine cannot connect instances; "" if it can. Simulated hosts
@@ -72,21 +85,14 @@ func (a *agent) noNetworks() string {
 	return cmp.Or(missing[networks.TypeVXLAN], missing[networks.TypeFlat])
 }
 
-func projectsOf(who *identities.IdentityUpsertRequest) []structs.ProjectID {
-	var ids []structs.ProjectID
-	for i := range who.Projects {
-		ids = append(ids, who.Projects[i].ID)
-	}
-	return ids
-}
-
-func (a *agent) createNetwork(ctx context.Context, n networks.Network, cidr netip.Prefix, noDHCP bool,
+// createNetwork creates a network with one subnet. address is that of its gateway.
+func (a *agent) createNetwork(ctx context.Context, n networks.Network, address netip.Prefix, noDHCP bool,
 	now structs.Time) error {
 	if _, err := networks.NetworkCreate.Propose(ctx, a.server, &networks.NetworkCreateRequest{
 		Networks: []networks.Network{n}, Now: now}); err != nil {
 		return err
 	}
-	gateway := cidr.Addr().Next()
+	cidr, gateway := address.Masked(), address.Addr()
 	s := networks.Subnet{ID: structs.SubnetID(uuid.NewString()), NetworkID: n.ID, CIDR: cidr, Gateway: gateway,
 		Pools: network.DefaultPools(cidr, gateway), NoDHCP: noDHCP}
 	s.ProjectID, s.Name = n.ProjectID, n.Name+"-subnet"
@@ -99,12 +105,12 @@ func (a *agent) createNetwork(ctx context.Context, n networks.Network, cidr neti
 func (a *agent) fillProject(ctx context.Context, p structs.ProjectID, public structs.NetworkID,
 	now structs.Time) error {
 	private := networks.Network{ID: structs.NetworkID(uuid.NewString()), MTU: 1450, Type: networks.TypeVXLAN}
-	private.ProjectID, private.Name = p, devPrivate
-	if err := a.createNetwork(ctx, private, devPrivateCIDR, false, now); err != nil {
+	private.ProjectID, private.Name = p, PrivateNetwork
+	if err := a.createNetwork(ctx, private, devPrivateGateway, false, now); err != nil {
 		return err
 	}
 	router := networks.Router{ID: structs.RouterID(uuid.NewString()), ExternalID: public}
-	router.ProjectID, router.Name = p, "router"
+	router.ProjectID, router.Name = p, Router
 	if _, err := networks.RouterCreate.Propose(ctx, a.server, &networks.RouterCreateRequest{
 		Routers: []networks.RouterSpec{{Router: router}}, Now: now}); err != nil {
 		return err
@@ -121,5 +127,8 @@ func (a *agent) fillProject(ctx context.Context, p structs.ProjectID, public str
 			{ID: structs.SecurityGroupRuleID(uuid.NewString()), GroupID: group, IPVersion: 4,
 				Protocol: "icmp"}, {ID: structs.SecurityGroupRuleID(uuid.NewString()), GroupID: group, IPVersion: 4,
 				Protocol: "tcp", PortMin: &ssh, PortMax: &ssh}}, Now: now})
+	if structs.IsKind(err, structs.KindConflict) { // the rules have outlived the project's last network
+		return nil
+	}
 	return err
 }

@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"net/netip"
 	"os"
@@ -33,21 +32,9 @@ func (a *agent) newNetworkAgent() (*network.Agent, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	bridges := maps.Clone(c.Network.BridgeMappings)
-	if a.config.Dev && bridges[devPublic] == "" {
-		gateway := netip.PrefixFrom(devPublicCIDR.Addr().Next(), devPublicCIDR.Bits())
-		if err := network.Outside(devBridge, gateway); err != nil {
-			if !errors.Is(err, os.ErrPermission) { // then there is no network at all, which fillDev reports
-				a.ui.Warn("Instances have no way out of this machine: " + err.Error())
-			}
-		} else {
-			bridges = map[string]string{devPublic: devBridge}
-			maps.Copy(bridges, c.Network.BridgeMappings)
-		}
-	}
 	logger := a.logger.Named("network")
-	return network.New(network.Config{Logger: logger, Dir: dir, Tunnel: tunnel, BridgeMappings: bridges,
-		NamespaceDir: a.namespaceDir(),
+	return network.New(network.Config{Logger: logger, Dir: dir, Tunnel: tunnel, BridgeMappings: c.Network.Bridges(),
+		NAT: c.Network.NAT(), NamespaceDir: a.namespaceDir(),
 		Services: service.New(service.Config{Logger: logger, VendorData: a.vendorData,
 			// The host exists by the time that the agent builds a network.
 			Guest: func(ctx context.Context, id structs.InstanceID) (*guestdata.Guest, error) {
@@ -58,14 +45,9 @@ func (a *agent) newNetworkAgent() (*network.Agent, error) {
 			}})})
 }
 
-// physicalNetworks returns the physical networks of simulated hosts: those of the configuration, and
-// that of a development agent.
+// physicalNetworks returns the physical networks of simulated hosts.
 func (a *agent) physicalNetworks() []string {
-	names := slices.Collect(maps.Keys(a.config.Client.Network.BridgeMappings))
-	if a.config.Dev {
-		names = append(names, devPublic)
-	}
-	return slices.Compact(slices.Sorted(slices.Values(names)))
+	return slices.Sorted(maps.Keys(a.config.Client.Network.Bridges()))
 }
 
 // namespaceDir returns where the network agent mounts its namespaces; "" is in the data directory.

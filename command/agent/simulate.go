@@ -239,7 +239,7 @@ func (h *simulatedHost) open(ctx context.Context, local localHost, network *clie
 	host := h.client.AddHost(client.HostConfig{ID: local.id, Name: local.name, Zone: a.config.Zone,
 		DriverName: fake.Name,
 		Reserved:   a.config.Client.Reserved.Resources(), Offer: a.config.Client.Offer, Simulated: network,
-		Physical:   slices.Compact(slices.Sorted(slices.Values(append(a.physicalNetworks(), devPublic)))),
+		Physical:   slices.Compact(slices.Sorted(slices.Values(append(a.physicalNetworks(), config.PublicNetwork)))),
 		External:   a.externalVolumes(),
 		Registered: sync.OnceFunc(func() { close(h.registered) })},
 		func(*client.Host) driver.Driver { return h.driver })

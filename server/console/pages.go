@@ -21,8 +21,9 @@ func built() fs.FS {
 	return files
 }
 
-const notBuilt = "This binary was built without the pages of consoles. Install npm, run `make build`, and start " +
-	"the new binary. The WebSockets and `kilonova instance console -attach` work without the pages."
+const notBuilt = "This binary was built without the pages of consoles. Install a package of Kilonova, or run " +
+	"`make build` in its sources, with npm. " +
+	"The WebSockets and `kilonova instance console -attach` work without the pages."
 
 func (h *handler) setHeaders(header http.Header, name string) {
 	styles := "'self'"

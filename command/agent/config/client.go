@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/client/configdrive"
+	"github.com/kilonova-cloud/kilonova/client/network"
 	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 )
@@ -124,6 +125,34 @@ type Network struct {
 	// }`. Networks of the types `flat` and `vlan` name one of them. The bridge belongs to the
 	// machine; the agent does not change its settings.
 	BridgeMappings map[string]string `hcl:"bridge_mappings,optional"`
+	// Makes this machine the gateway of the physical network `public`, with this IPv4 address and
+	// prefix length: `"172.24.4.1/24"`. The agent makes the bridge `kilonova0` for it, turns on
+	// `net.ipv4.ip_forward`, and gives packets from that network the machine's address. Set it on one
+	// host only.
+	NATAddress string `hcl:"nat_address,optional" unset:"none; 172.24.4.1/24 with -dev, unless public has a bridge"`
+}
+
+// PublicNetwork is the name of the physical network behind NATAddress, and of the external network of
+// a new cloud.
+const PublicNetwork = "public"
+
+// DefaultNATAddress is the NATAddress of a development agent and of `kilonova init`.
+const DefaultNATAddress = "172.24.4.1/24"
+
+// NAT returns NATAddress. It is invalid if there is none.
+func (n Network) NAT() netip.Prefix {
+	p, _ := netip.ParsePrefix(n.NATAddress)
+	return p
+}
+
+// Bridges returns the bridge of each physical network: BridgeMappings, and that of NATAddress.
+func (n Network) Bridges() map[string]string {
+	bridges := map[string]string{}
+	maps.Copy(bridges, n.BridgeMappings)
+	if n.NATAddress != "" {
+		bridges[PublicNetwork] = network.NATBridge
+	}
+	return bridges
 }
 
 // Reserved is the reserved block within client.
@@ -249,6 +278,19 @@ func (r *resolver) network(n *Network) {
 	if _, err := netip.ParseAddr(n.TunnelAddress); err != nil && n.TunnelAddress != "" {
 		r.errorf("client.network.tunnel_address", "invalid address %q (want an IP address of this machine)",
 			n.TunnelAddress)
+	}
+	mapped := n.BridgeMappings[PublicNetwork] != ""
+	if r.config.Dev && !mapped && !r.isSet("client.network.nat_address") {
+		n.NATAddress = DefaultNATAddress
+	}
+	switch nat := n.NAT(); {
+	case n.NATAddress == "":
+	case !nat.Addr().Is4() || nat.Bits() > 29 || nat == nat.Masked() || !nat.Addr().IsGlobalUnicast():
+		r.errorf("client.network.nat_address", "invalid address %q (want an IPv4 address of the gateway with a "+
+			"prefix length of at most 29, for example %q)", n.NATAddress, DefaultNATAddress)
+	case mapped:
+		r.errorf("client.network.nat_address", "conflicts with the bridge of %s in bridge_mappings (want one of them)",
+			PublicNetwork)
 	}
 	for _, physical := range slices.Sorted(maps.Keys(n.BridgeMappings)) {
 		if bridge := n.BridgeMappings[physical]; bridge == "" || len(bridge) > 15 || strings.ContainsAny(bridge, "/ ") {

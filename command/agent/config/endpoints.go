@@ -86,6 +86,9 @@ func (r *resolver) ownAddress(path string, v4 bool) string {
 		return ip.String()
 	}
 	found := r.addresses(path, v4)
+	if i := slices.Index(found, r.config.Client.Network.NAT().Addr().String()); i >= 0 && len(found) > 1 {
+		found = slices.Delete(found, i, i+1) // the last start has added it
+	}
 	switch {
 	case len(found) == 1:
 		return found[0]

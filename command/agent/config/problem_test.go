@@ -42,6 +42,10 @@ var refusals = []struct {
 			`6,1: An argument named "zoen" is not expected here. Did you mean "zone"?` +
 				knownAtTop,
 		}},
+	{"NAT address of a network", strings.TrimSuffix(clientBase, "}\n") + "network { nat_address = \"10.0.0.0/24\" }\n}",
+		[]string{`6,11: client.network.nat_address: invalid address "10.0.0.0/24"`}},
+	{"NAT and a bridge", strings.TrimSuffix(clientBase, "}\n") + "network {\nnat_address = \"10.0.0.1/24\"\n" +
+		"bridge_mappings = { public = \"br0\" }\n}\n}", []string{`7,1: client.network.nat_address: conflicts`}},
 	{"unknown key in a block", serverBase + "client {\n  enable = true\n}",
 		[]string{
 			`7,3: client: An argument named "enable" is not expected here. Did you mean "enabled"? Known here: ceph_key_files, config_drive_format, cpu_dedicated_set, cpu_metrics, cpu_shared_set, device_spec, drivers, enabled, encrypt, mediated_types, resume_guests_state_on_host_boot, retry_interval, retry_join, retry_max_attempts, simulated_hosts, state_dir, network { }, reserved { }, vencrypt { }, volumes { }.`,

@@ -302,6 +302,7 @@ client {
   network {
     tunnel_address  = "192.0.2.7"
     bridge_mappings = { provider = "br0" }
+    nat_address     = "198.51.100.1/24"
   }
 }
 

@@ -44,6 +44,7 @@ type Host struct {
 	Driver             string            `json:"driver"`
 	DriverHealthy      bool              `json:"driver_healthy"`
 	DriverHealth       string            `json:"driver_health"`
+	FailedChecks       []FailedCheck     `json:"failed_checks"`
 	HypervisorType     string            `json:"hypervisor_type"`
 	HypervisorVersion  int64             `json:"hypervisor_version"`
 	HypervisorHostname string            `json:"hypervisor_hostname"`
@@ -64,6 +65,14 @@ type Host struct {
 	UpdatedAt          Time              `json:"updated_at"`
 	CreateIndex        uint64            `json:"create_index"`
 	ModifyIndex        uint64            `json:"modify_index"`
+}
+
+// FailedCheck is something that a host needs and lacks.
+type FailedCheck struct {
+	Name   string `json:"name"`
+	Text   string `json:"text"`
+	Cure   string `json:"cure"`   // shell commands for root on the host, one on each line
+	Blocks string `json:"blocks"` // instances, networks, volumes, or "" for a warning
 }
 
 // HostNetwork is what a host can connect instances to.

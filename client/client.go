@@ -341,9 +341,12 @@ func (c *Client) heartbeats(ctx context.Context) {
 		req := &instances.HostHeartbeatRequest{}
 		c.mu.Lock()
 		for id, h := range c.hosts {
-			if e := h.currentEpoch(); e != 0 {
-				req.Beats = append(req.Beats, instances.HostBeat{HostID: id, Epoch: e, Format: fsm.FormatCurrent})
+			h.mu.Lock()
+			if h.epoch != 0 {
+				req.Beats = append(req.Beats, instances.HostBeat{HostID: id, Epoch: h.epoch, Format: fsm.FormatCurrent,
+					ChecksDropped: h.checksDropped})
 			}
+			h.mu.Unlock()
 		}
 		c.mu.Unlock()
 		if len(req.Beats) == 0 {

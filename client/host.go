@@ -53,8 +53,12 @@ type Host struct {
 	register   bool      // the host must register, because it changed or has no lease
 	// doubted is set after the cluster refused this session, because its lease has ended or another
 	// session has the host.
-	doubted  bool
-	reserved instances.Resources // resources that are not available to instances
+	doubted bool
+	// checks are the failed checks of the agent, see SetChecks.
+	checks []instances.FailedCheck
+	// checksDropped is set if servers of an older format did not store the failed checks.
+	checksDropped bool
+	reserved      instances.Resources // resources that are not available to instances
 	// images has the hashes of the images of this host's instances, from the last reconciliation.
 	// It is nil before the first one.
 	images      []string
@@ -422,10 +426,10 @@ func (h *Host) doRegister(ctx context.Context, fp *driver.Fingerprint, epoch uin
 		return err
 	}
 	h.mu.Lock()
-	reserved := h.reserved
+	reserved, checks := h.reserved, h.checks
 	h.mu.Unlock()
 	host := h.describe(fp, caps, reserved)
-	host.Epoch = epoch
+	host.Epoch, host.FailedChecks = epoch, append(failedChecks(fp.Checks), checks...)
 	facts, stores, sent := h.networkFacts(), h.volumes.RecentFacts(ctx), time.Now()
 	resp, err := call[instances.HostRegisterResponse](ctx, h.c, "Host.Register", &instances.HostRegisterRequest{
 		Host: host, Network: &facts, Stores: &stores})
@@ -450,7 +454,9 @@ func (h *Host) doRegister(ctx context.Context, fp *driver.Fingerprint, epoch uin
 		h.registered = time.Now()
 	}
 	h.epoch, h.doubted = resp.Host.Epoch, false
-	h.register = h.fingerprint != fp || h.reserved != reserved || h.askCaps && fp.Healthy
+	h.checksDropped = len(resp.Host.FailedChecks) < len(host.FailedChecks)
+	h.register = h.fingerprint != fp || h.reserved != reserved || h.askCaps && fp.Healthy ||
+		!slices.Equal(h.checks, checks)
 	if h.register {
 		wake(h.kick)
 	}

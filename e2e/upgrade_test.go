@@ -19,7 +19,7 @@ import (
 )
 
 // previousCommit is the last commit with the log format before the current one.
-const previousCommit = "e0439d5c1d2b14e7eb8494fc19fe12c289cd2258"
+const previousCommit = "642b9593c749e1beb57f28d8900ec8feebc746ef"
 
 // raised is what the leader logs when all servers are upgraded.
 const raised = "raising the log format"

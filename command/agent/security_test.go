@@ -123,6 +123,7 @@ func requestsAs(h *instances.Host) map[string]any {
 		"Host.Register":       &instances.HostRegisterRequest{Host: *h},
 		"Host.Heartbeat":      &instances.HostHeartbeatRequest{Beats: []instances.HostBeat{{HostID: id, Epoch: epoch}}},
 		"Host.Leave":          &instances.HostLeaveRequest{HostID: id, Epoch: epoch},
+		"Host.Peers":          &instances.HostPeersRequest{HostID: id},
 		"Host.Report":         &instances.OperationReportRequest{HostID: id, Epoch: epoch},
 		"Host.Sync":           &instances.InstanceSyncRequest{HostID: id, Epoch: epoch},
 		"Host.Reconcile":      &instances.HostReconcileRequest{HostID: id, Epoch: epoch},

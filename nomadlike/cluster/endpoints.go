@@ -26,6 +26,7 @@ func (s *Server) registerRPC() {
 	s.blobs.Register(s.rpc)
 	rpc.Handle(s.rpc, "Host.Register", rpc.AnyAgent, s.hostRegister)
 	rpc.Handle(s.rpc, "Host.Heartbeat", rpc.AnyAgent, s.hostHeartbeat)
+	rpc.Handle(s.rpc, "Host.Peers", rpc.AnyAgent, s.hostPeers)
 	handleHost(s, "Host.Leave", s.hostLeave)
 	handleHost(s, "Host.Report", s.hostReport)
 	handleHost(s, "Host.Sync", s.hostSync)

@@ -80,5 +80,8 @@ func (s *Server) raiseFormat(ctx context.Context, all []nomadlike.PeerStatus) er
 // formatRecorded reports whether a host's record has what its client can do. A client that was
 // upgraded before the servers must register again, because the old format has dropped its new fields.
 func formatRecorded(r state.Reader, h *instances.Host, b instances.HostBeat) bool {
+	if b.ChecksDropped && settings.Reached(r, fsm.FormatChecks) {
+		return false
+	}
 	return h.Format >= b.Format || !settings.Reached(r, fsm.FormatGuests)
 }

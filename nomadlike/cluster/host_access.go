@@ -25,6 +25,7 @@ func (s *Server) authorizeHosts() {
 	allowIf(s, "Blob.Write", mayWriteBlob)
 	allowIf(s, "Volume.Connect", mayConnectVolume)
 	allowHost(s, "Host.Leave", func(r *instances.HostLeaveRequest) structs.HostID { return r.HostID })
+	allowHost(s, "Host.Peers", func(r *instances.HostPeersRequest) structs.HostID { return r.HostID })
 	allowHost(s, "Host.Report", func(r *instances.OperationReportRequest) structs.HostID { return r.HostID })
 	allowHost(s, "Host.Sync", func(r *instances.InstanceSyncRequest) structs.HostID { return r.HostID })
 	allowHost(s, "Host.Reconcile", func(r *instances.HostReconcileRequest) structs.HostID { return r.HostID })

@@ -27,8 +27,10 @@ const (
 	FormatStores Format = 6
 	// FormatDumps lets servers write the snapshots of a large state with state.Dump.
 	FormatDumps Format = 7
+	// FormatChecks adds the failed checks of hosts.
+	FormatChecks Format = 8
 	// FormatCurrent is the newest format that this program can apply.
-	FormatCurrent = FormatDumps
+	FormatCurrent = FormatChecks
 )
 
 // typeFormats has the formats that introduced the types which FormatFirst lacks.

@@ -115,6 +115,8 @@ type Host struct {
 	DriverDisabled bool `codec:"ddis,omitempty" since:"3,drop"`
 	// Adjustment is set by the state; nil unless operators have changed inventories or traits.
 	Adjustment *Adjustment `codec:"adj,omitempty" since:"4,drop"`
+	// FailedChecks are constant. They are the failures that the client and its driver have found.
+	FailedChecks []FailedCheck `codec:"checks,omitempty" since:"8,drop"`
 }
 
 // CPUInfo describes a host's processor.
@@ -168,6 +170,8 @@ func (h *Host) Schedulable() (ok bool, why string) {
 		return false, "host is forced down"
 	case h.Status != HostUp:
 		return false, "host is " + string(h.Status)
+	case h.Blocking(AbilityInstances) != nil:
+		return false, h.Blocking(AbilityInstances).Reason()
 	case !h.DriverHealthy:
 		return false, "driver is unhealthy"
 	case h.DriverDisabled:

@@ -29,6 +29,8 @@ type HostBeat struct {
 	// Metrics are in few beats: each costs an entry of the log.
 	Metrics *HostMetrics `codec:"m,omitempty"`
 	Format  fsm.Format   `codec:"f,omitempty"` // see Host.Format
+	// ChecksDropped is set if the last registration had FailedChecks that the cluster did not store.
+	ChecksDropped bool `codec:"cd,omitempty"`
 }
 
 // HostHeartbeatResponse says how long the leases last from the sending of the request, and which

@@ -62,6 +62,8 @@ type Cache struct {
 	profiles   map[string]*profile
 	groups     grouping
 	agents     agents
+	// disconnected has the hosts on which a failed check blocks networks.
+	disconnected map[structs.HostID]bool
 	// held is filled only for requests with hardware. It is not in candidate, whose size sets the
 	// cost of all requests.
 	held map[structs.HostID]heldHardware
@@ -84,7 +86,8 @@ type Cache struct {
 // NewCache returns an empty cache.
 func NewCache() *Cache {
 	return &Cache{classes: map[classKey]int32{}, profiles: map[string]*profile{},
-		held: map[structs.HostID]heldHardware{}, surveys: map[kind]*survey{}}
+		disconnected: map[structs.HostID]bool{},
+		held:         map[structs.HostID]heldHardware{}, surveys: map[kind]*survey{}}
 }
 
 // refresh updates the cache to the state r, which may also be older than the last one. Its cost depends
@@ -172,6 +175,7 @@ func (c *Cache) relist(r state.Reader) {
 			c.setHost(i, h)
 		}
 	}
+	maps.DeleteFunc(c.disconnected, func(id structs.HostID, _ bool) bool { return instances.GetHost(r, id) == nil })
 	clear(c.held)
 	c.seenUsages = state.Follower[instances.HostUsage]{} // a new host may have an old usage
 	for i := range c.hosts {
@@ -184,6 +188,9 @@ func (c *Cache) setHost(i int, host *instances.Host) {
 	h := &c.hosts[i]
 	h.host = host
 	h.up, _ = host.Schedulable()
+	if delete(c.disconnected, host.ID); host.Blocking(instances.AbilityNetworks) != nil {
+		c.disconnected[host.ID] = true
+	}
 	h.adjusted = host.Adjustment != nil && len(host.Adjustment.Inventories) > 0
 	h.group = c.groupOf(host.ID)
 	h.class = c.classNumber(h)

@@ -3,6 +3,7 @@ package scheduler
 import (
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -16,7 +17,7 @@ func (networkFilter) name() string { return "NetworkFilter" }
 
 // applies skips the search for agents in the common case: all hosts can carry tunnels.
 func (networkFilter) applies(q *query) bool {
-	return len(q.Networks) > 0 && (!q.scheduler.cache.agents.alike ||
+	return len(q.Networks) > 0 && (!q.scheduler.cache.agents.alike || len(q.scheduler.cache.disconnected) > 0 ||
 		slices.ContainsFunc(q.Networks, func(n *networks.Network) bool { return n.PhysicalNetwork != "" }))
 }
 
@@ -27,10 +28,13 @@ func (networkFilter) pass(q *query, h *candidate) bool {
 			return false
 		}
 	}
-	return true
+	return h.host.Blocking(instances.AbilityNetworks) == nil
 }
 
 func (networkFilter) why(q *query, h *candidate) string {
+	if c := h.host.Blocking(instances.AbilityNetworks); c != nil {
+		return c.Reason()
+	}
 	a := q.scheduler.cache.agents.byHost[h.host.ID]
 	if a == nil {
 		return "the host has no network agent"

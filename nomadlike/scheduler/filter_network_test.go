@@ -9,6 +9,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
 func TestNetworkFilter(t *testing.T) {
@@ -42,4 +43,34 @@ func TestNetworkFilter(t *testing.T) {
 	register(networks.Agent{HostID: bare.ID, Tunnel: here, Physical: []string{"other"}})
 	p = place(networks.Network{Type: networks.TypeFlat, PhysicalNetwork: "other"})
 	require.Equal(t, bare.ID, p.HostID, "the agents changed")
+}
+
+// One cache sees each check fail and pass again.
+func TestFailedChecksBlockWhatNeedsThem(t *testing.T) {
+	t.Parallel()
+	w, cache, h := newWorld(), NewCache(), hostNo(1)
+	w.put(h)
+	w.write(func(tx *state.Txn) {
+		networks.PutAgent(tx, &networks.Agent{HostID: h.ID, Tunnel: netip.MustParseAddr("192.0.2.1")})
+		volumes.RegisterStores(tx, h.ForVolumes(), []volumes.StoreFacts{{Name: "local"}}, 1)
+	})
+	connected, stored := small(1), small(1)
+	connected.Networks, stored.Stores = []*networks.Network{{Type: networks.TypeVXLAN}}, []string{"local"}
+	requests := map[instances.Ability]Request{instances.AbilityInstances: small(1),
+		instances.AbilityNetworks: connected, instances.AbilityVolumes: stored}
+	for _, blocks := range []instances.Ability{"", instances.AbilityNetworks, instances.AbilityVolumes,
+		instances.AbilityInstances, ""} {
+		h = h.Copy()
+		h.FailedChecks = []instances.FailedCheck{{Name: "some", Text: "it is broken", Blocks: blocks}}
+		w.put(h)
+		for needs, r := range requests {
+			p := w.scheduler(t, cache).Place([]Request{r})[0]
+			if blocks != needs && blocks != instances.AbilityInstances {
+				require.Equal(t, h.ID, p.HostID, "blocks %q, needs %s", blocks, needs)
+				continue
+			}
+			require.Empty(t, p.HostID, "blocks %q, needs %s", blocks, needs)
+			require.Equal(t, h.Name+": check some fails: it is broken", p.Explanation.Refused[0].Example)
+		}
+	}
 }

@@ -3,6 +3,7 @@ package scheduler
 import (
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
@@ -15,11 +16,14 @@ func (volumeStoreFilter) name() string { return "VolumeStoreFilter" }
 func (volumeStoreFilter) applies(q *query) bool { return len(q.Stores) > 0 }
 
 func (volumeStoreFilter) pass(q *query, h *candidate) bool {
-	return !slices.ContainsFunc(q.Stores, func(name string) bool {
+	return h.host.Blocking(instances.AbilityVolumes) == nil && !slices.ContainsFunc(q.Stores, func(name string) bool {
 		return !volumes.CanConnect(q.scheduler.reader, h.host.ID, name)
 	})
 }
 
-func (volumeStoreFilter) why(*query, *candidate) string {
+func (volumeStoreFilter) why(_ *query, h *candidate) string {
+	if c := h.host.Blocking(instances.AbilityVolumes); c != nil {
+		return c.Reason()
+	}
 	return "the host has no working volume store for the instance's volumes"
 }

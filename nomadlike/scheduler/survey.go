@@ -65,8 +65,8 @@ func (c *Cache) judge(q *query, h *candidate, before uint8) uint8 {
 		if l.at >= at {
 			break
 		}
-		if _, ok := l.filter.(volumeStoreFilter); ok && l.at < int(before) {
-			continue // it is slow, and refresh drops all surveys when its result may change
+		if _, ok := l.filter.(volumeStoreFilter); ok && l.at < int(before) && len(h.host.FailedChecks) == 0 {
+			continue // it is slow, and refresh drops all surveys when the stores change
 		}
 		if !l.filter.pass(q, h) {
 			return uint8(l.at)

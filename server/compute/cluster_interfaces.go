@@ -35,6 +35,9 @@ func (c *clusterNetworks) AttachInterface(ctx context.Context, caller policy.Cal
 	if err != nil {
 		return nil, err
 	}
+	if err := checkHostCan(ctx, c.core, ins, instances.AbilityNetworks); err != nil {
+		return nil, err
+	}
 	port := &ports[0]
 	port.Tag = spec.Tag
 	if port.New != nil {

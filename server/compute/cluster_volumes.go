@@ -109,6 +109,9 @@ func (c *clusterVolumes) AttachVolume(ctx context.Context, caller policy.Caller,
 	if _, err := c.storage.Attachable(ctx, caller, structs.VolumeID(spec.VolumeID)); err != nil {
 		return nil, err
 	}
+	if err := checkHostCan(ctx, c.core, ins, instances.AbilityVolumes); err != nil {
+		return nil, err
+	}
 	return c.attach(ctx, caller, ins, diskSpecOf(spec))
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -30,6 +31,20 @@ func checkHotplug(caller policy.Caller, ins *instances.Instance, t *operation.Ta
 		return conflict("Instance %s is locked", ins.ID)
 	}
 	return t.Check(ins)
+}
+
+// checkHostCan refuses an attachment that a failed check of the instance's host blocks. The message leaves
+// out the host and the cause, which are for administrators.
+func checkHostCan(ctx context.Context, core nomadlike.Core, ins *instances.Instance, a instances.Ability) error {
+	rd, err := core.Read(ctx)
+	if err != nil {
+		return err
+	}
+	if h := instances.GetHost(rd, ins.HostID); h != nil && h.Blocking(a) != nil {
+		return conflict("The host of instance %s cannot attach %s at present. An administrator sees why with "+
+			"`kilonova host status`.", ins.ID, a)
+	}
+	return nil
 }
 
 // AttachInterface connects an instance to a port, a network, or the only network of the project.

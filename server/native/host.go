@@ -51,6 +51,7 @@ type hostView struct {
 	Driver             string            `json:"driver"`
 	DriverHealthy      bool              `json:"driver_healthy"`
 	DriverHealth       string            `json:"driver_health"`
+	FailedChecks       []checkView       `json:"failed_checks"`
 	HypervisorType     string            `json:"hypervisor_type"`
 	HypervisorVersion  int64             `json:"hypervisor_version"`
 	HypervisorHostname string            `json:"hypervisor_hostname"`
@@ -71,6 +72,14 @@ type hostView struct {
 	UpdatedAt          string            `json:"updated_at"`
 	CreateIndex        uint64            `json:"create_index"`
 	ModifyIndex        uint64            `json:"modify_index"`
+}
+
+// checkView is a failed check of a host.
+type checkView struct {
+	Name   string            `json:"name"`
+	Text   string            `json:"text"`
+	Cure   string            `json:"cure"`
+	Blocks instances.Ability `json:"blocks"`
 }
 
 // hostNetworkView is what a host can connect instances to.
@@ -104,13 +113,17 @@ func list[T any](l []T) []T {
 // other records.
 func viewHost(h *instances.Host) *hostView {
 	ok, why := h.Schedulable()
+	checks := []checkView{}
+	for _, c := range h.FailedChecks {
+		checks = append(checks, checkView(c))
+	}
 	return &hostView{ID: string(h.ID), Name: h.Name, Zone: h.Zone, Addr: h.RPCAddr, AgentVersion: h.Version,
 		Epoch: h.Epoch, Status: string(h.Status),
 		StatusReason: h.StatusReason, StatusAt: stamp(h.StatusAt), Disabled: h.Disabled,
 		DisabledReason: h.DisabledReason, ForcedDown: h.ForcedDown,
 		SelfFences: h.StopsGuests(), Fence: viewFence(h.Fence),
 		Schedulable: ok, UnschedulableWhy: why, Driver: h.Driver, DriverHealthy: h.DriverHealthy,
-		DriverHealth: h.DriverHealth, HypervisorType: h.HypervisorType,
+		DriverHealth: h.DriverHealth, FailedChecks: checks, HypervisorType: h.HypervisorType,
 		HypervisorVersion: h.HypervisorVersion, HypervisorHostname: h.HypervisorHostname,
 		Architectures: list(h.Architectures),
 		CPU: cpuView{h.CPUInfo.Arch, h.CPUInfo.Model, h.CPUInfo.Vendor, h.CPUInfo.Sockets, h.CPUInfo.Cores,

@@ -123,13 +123,21 @@ func (v *portView) addBinding(ctx context.Context, core nomadlike.Core, st state
 		v.problem(host.Name+" cannot connect the port: "+b.Failed, "use a port with the vnic_type normal")
 		return
 	case b.Failed != "":
-		v.problem(host.Name+" cannot connect the port: "+b.Failed, "correct this on the host and restart its agent, "+
-			"or move the instance to another host; `kilonova host status` shows what each host lacks")
+		v.problem(host.Name+" cannot connect the port: "+b.Failed, "correct this on the host (a changed "+
+			"configuration needs a restart of its agent), or move the instance to another host; "+
+			"`kilonova host status` shows what each host lacks")
 		return
 	case host.Status == instances.HostDown:
 		v.problem(host.Name+" is down. Networks continue to work while only its agent is down.",
 			"see why: kilonova host status "+host.Name)
 		return
+	}
+	if c := host.Blocking(instances.AbilityNetworks); c != nil {
+		advice := "run `kilonova host check` on " + host.Name
+		if c.Cure != "" {
+			advice = "run as root on " + host.Name + ":\n" + c.Cure
+		}
+		v.problem("on "+host.Name+", "+c.Reason(), advice)
 	}
 	w, err := core.PortWiring(ctx, host.ID, p.ID)
 	if err != nil {

@@ -15,6 +15,8 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/kilonova-cloud/kilonova/plugins/selinux"
 )
 
 // Program is the name of the program, which is looked up in PATH.
@@ -169,8 +171,8 @@ func (d Daemon) Quit(ctx context.Context) error {
 }
 
 // Listen returns a listening unix socket to which only its owner can connect. An owner of -1 is this
-// process's user. It replaces an existing socket atomically, so clients always find one. The length
-// of the path is not limited.
+// process's user; any other runs guests, which SELinux then lets connect. It replaces an existing
+// socket atomically, so clients always find one. The length of the path is not limited.
 func Listen(path string, owner int) (*os.File, error) {
 	// Only this user can enter the directory, so the socket is never open to others.
 	private, err := os.MkdirTemp(filepath.Dir(path), ".socket")
@@ -180,10 +182,19 @@ func Listen(path string, owner int) (*os.File, error) {
 	defer func() { _ = os.RemoveAll(private) }()
 	name := filepath.Join(private, "new")
 	var l *net.UnixListener
-	err = withShortPath(name, func(short string) (err error) {
-		l, err = net.ListenUnix("unix", &net.UnixAddr{Name: short})
-		return err
-	})
+	listen := func() error {
+		return withShortPath(name, func(short string) (err error) {
+			l, err = net.ListenUnix("unix", &net.UnixAddr{Name: short})
+			return err
+		})
+	}
+	if owner == -1 {
+		err = listen()
+	} else if err = selinux.Host.WithSockets(selinux.VolumeListener, listen); err == nil {
+		if err = selinux.Host.Label(selinux.VolumeFile, name); err != nil {
+			_ = l.Close()
+		}
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -49,6 +49,8 @@ type agent struct {
 	gossip  *gossip.Pool
 	rpcAddr string // advertised RPC address
 
+	devRunDir string // of the sockets of a development agent's volumes, or ""
+
 	member *membership.Member
 	certMu sync.Mutex
 	certs  config.TLS // names the files that were loaded last
@@ -379,6 +381,7 @@ func (a *agent) stop() {
 	}
 	if a.client != nil {
 		a.client.Close(true)
+		_ = os.Remove(a.devRunDir) // it stays while volumes are connected
 		if a.network != nil {
 			a.network.Close()
 		}

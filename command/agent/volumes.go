@@ -64,11 +64,28 @@ func sharedRunDir(runDir, name string) string {
 // volumeRunDir returns the directory for the sockets of a host's volumes. It is outside the data's file
 // system where possible, so that a full disk does not keep the store from replacing a daemon.
 func (a *agent) volumeRunDir(id structs.HostID) string {
-	switch c := &a.config.Client; {
+	c := &a.config.Client
+	// The rule for AppArmor in packaging/ names the usual directory.
+	own, usual := filepath.Join(c.StateDir, "run"), filepath.Join("/run/kilonova/volumes", string(id))
+	switch {
 	case c.Volumes.RunDir != "":
 		return c.Volumes.RunDir
-	case a.config.Dev || os.Geteuid() != 0:
-		return filepath.Join(c.StateDir, "run")
+	case os.Geteuid() != 0:
+		return own
+	case a.config.Dev:
+		a.devRunDir = devRunDir(own, usual)
+		return a.devRunDir
 	}
-	return filepath.Join("/run/kilonova/volumes", string(id))
+	return usual
+}
+
+// devRunDir returns usual, unless that cannot be made or volumes are connected in own.
+func devRunDir(own, usual string) string {
+	if entries, _ := os.ReadDir(own); len(entries) > 0 {
+		return own
+	}
+	if _, err := qsd.MakeSocketDir(usual); err != nil {
+		return own
+	}
+	return usual
 }

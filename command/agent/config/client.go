@@ -76,8 +76,8 @@ type Volumes struct {
 	Dir string `hcl:"dir,optional" unset:"volumes below state_dir"`
 	// Absolute path for the sockets of volumes, at most 86 bytes long, or 76 with shared stores. The
 	// hypervisor's user must be able to enter its parents. Changing it disconnects running guests from
-	// their volumes.
-	RunDir string `hcl:"run_dir,optional" unset:"below /run/kilonova/volumes, or below state_dir for a development agent and without root"`
+	// their volumes. AppArmor needs a rule for a path outside /run/kilonova/volumes.
+	RunDir string `hcl:"run_dir,optional" unset:"below /run/kilonova/volumes, or below state_dir without root"`
 	// Limit in MiB per second for each rebuild of a copy and each merge of a deleted snapshot.
 	RebuildMiBPerSecond int `hcl:"rebuild_mib_per_second,optional" default:"100" min:"1"`
 	// Space in GiB that must be free in the file system of `dir`, or of an `nfs` block, for it to take a

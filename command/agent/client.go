@@ -158,6 +158,8 @@ func (s *driverSet) config(p config.Plugin, host string) json.RawMessage {
 		values["host"] = host
 	} else if s.name == "fake" {
 		values["hypervisor_hostname"] = s.a.config.Name
+	} else if s.name == "libvirt" && s.a.config.Dev {
+		values["kvm_probe_timeout"] = "1500ms" // where KVM hangs, a trial should not wait for it
 	}
 	return withDefaults(p, values)
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -36,10 +37,13 @@ const (
 type Config struct {
 	// URI is the libvirt driver to open on the socket: qemu:///system (default) or qemu:///session.
 	URI string `json:"uri"`
-	// Socket is libvirtd's unix socket. Default: /run/libvirt/libvirt-sock.
+	// Socket is libvirt's unix socket. Default: the first of defaultSockets that accepts a connection.
 	Socket string `json:"socket"`
 	// VirtType is auto (default), kvm or qemu.
 	VirtType VirtType `json:"virt_type"`
+	// KVMProbeTimeout is how long the probe guest of virt_type auto may take. It needs half a second;
+	// the rest is for a machine that is busy booting. Default: 10s.
+	KVMProbeTimeout Duration `json:"kvm_probe_timeout"`
 	// Settings has the keys that shape every guest.
 	domain.Settings
 	// Emulator is QEMU's path. Default: the one that libvirt names.
@@ -76,6 +80,27 @@ type Config struct {
 	// imagesDir is where the agent keeps the base images, "" when not known. It is only looked at
 	// to say which directory above it QEMU's user cannot enter.
 	imagesDir string
+}
+
+// defaultSockets are those of libvirtd or virtproxyd, and of the modular daemon for QEMU.
+var defaultSockets = []string{"/run/libvirt/libvirt-sock", "/run/libvirt/virtqemud-sock"}
+
+// Socket returns the path of this machine's libvirt socket, or "" if it has none.
+func Socket() string {
+	for _, path := range defaultSockets {
+		if info, err := os.Stat(path); err == nil && info.Mode().Type() == fs.ModeSocket {
+			return path
+		}
+	}
+	return ""
+}
+
+// sockets returns the sockets to try at each connection.
+func (c *Config) sockets() []string {
+	if c.Socket != "" {
+		return []string{c.Socket}
+	}
+	return defaultSockets
 }
 
 // defaultDataDir is for a driver that was given none.
@@ -168,7 +193,6 @@ func (c *Config) setDefaults() {
 		fallback string
 	}{
 		{&c.URI, "qemu:///system"},
-		{&c.Socket, "/run/libvirt/libvirt-sock"},
 		{(*string)(&c.VirtType), string(VirtAuto)},
 		{&c.QemuImg, "qemu-img"},
 		{&c.InstancesDir, firstDir(earlierDir(dataDir, "instances"), filepath.Join(dataDir, "instances"))},
@@ -184,6 +208,7 @@ func (c *Config) setDefaults() {
 		fallback time.Duration
 	}{
 		{&c.SoftRebootTimeout, 60 * time.Second},
+		{&c.KVMProbeTimeout, 10 * time.Second},
 		{&c.ShutdownRetry, 10 * time.Second},
 		{&c.CallTimeout, 30 * time.Second},
 	} {

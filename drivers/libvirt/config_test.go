@@ -19,7 +19,7 @@ func TestConfigDefaults(t *testing.T) {
 		c, err := ParseConfig(&driver.Configuration{Settings: []byte(raw), DataDir: "/data"})
 		require.NoError(t, err)
 		require.Equal(t, "qemu:///system", c.URI)
-		require.Equal(t, "/run/libvirt/libvirt-sock", c.Socket)
+		require.Equal(t, []string{"/run/libvirt/libvirt-sock", "/run/libvirt/virtqemud-sock"}, c.sockets())
 		require.Equal(t, VirtAuto, c.VirtType)
 		require.Equal(t, "pc", c.MachineType)
 		require.Equal(t, "/data/instances", c.InstancesDir)
@@ -54,7 +54,7 @@ func TestConfigEveryKey(t *testing.T) {
 		"uri": "qemu:///session", "socket": "/s/sock", "virt_type": "qemu", "cpu_mode": "custom", "cpu_model": "EPYC",
 		"machine_type": "q35", "emulator": "/usr/bin/qemu", "qemu_img": "/usr/bin/qi", "instances_dir": "/i/", "state_dir": "/d",
 		"disk_cache": "writeback", "tb_cache_mib": 0, "vnc": "127.0.0.1", "console_log_kib": 128,
-		"soft_reboot_timeout": "5s", "shutdown_retry": "1s", "call_timeout": "2s",
+		"soft_reboot_timeout": "5s", "shutdown_retry": "1s", "call_timeout": "2s", "kvm_probe_timeout": "4s",
 		"cpu_model_extra_flags": ["+pcid"], "spare_pcie_ports": 4, "disk_io": "io_uring", "disk_io_thread": false,
 		"spice": true, "images_type": "raw", "images_volume_group": "vg", "shared_storage": true,
 		"min_free_disk_mib": 1, "tpm_state_dir": "/t", "live_migration_uri": "qemu+ssh://%s/system",
@@ -70,7 +70,7 @@ func TestConfigEveryKey(t *testing.T) {
 	require.NoError(t, err)
 	zero := 0
 	require.Equal(t, &Config{
-		URI: "qemu:///session", Socket: "/s/sock", VirtType: VirtQEMU,
+		URI: "qemu:///session", Socket: "/s/sock", VirtType: VirtQEMU, KVMProbeTimeout: Duration(4 * time.Second),
 		Settings: domain.Settings{CPUMode: "custom", CPUModel: "EPYC", MachineType: "q35", TBCacheMiB: &zero,
 			VNC: "127.0.0.1", CPUModelExtraFlags: []string{"+pcid"}, SparePCIePorts: new(4), DiskIO: "io_uring",
 			DiskIOThread: new(false), SPICE: true},

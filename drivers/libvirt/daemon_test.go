@@ -30,7 +30,7 @@ func guestOutlivesLibvirtd(t *testing.T, b *testBed, d *Driver, id string) {
 	})
 	down := waitHealth(t, health, false)
 	if !strings.Contains(down.HealthDescription, "not reachable") || !strings.Contains(down.HealthDescription,
-		"start it with") ||
+		"how to start it") ||
 		len(down.Traits) == 0 || down.Inventory.VCPUs == 0 {
 		t.Fatalf("%+v", down)
 	}

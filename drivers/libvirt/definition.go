@@ -22,6 +22,8 @@ type definition struct {
 	operation string
 	// old is the guest that the definition replaces, or nil. Its machine type and base image are kept.
 	old *guest
+	// previousCPU is the processor model of a guest that comes from another host.
+	previousCPU string
 	// rescue says that spec.Image is a rescue image, whose disk exists.
 	rescue bool
 }
@@ -56,14 +58,15 @@ func (h *host) plan(ctx context.Context, def definition) (*domain.Plan, error) {
 		return nil, err
 	}
 	f := newFolder(h.cfg.InstancesDir, spec.InstanceID)
-	plan := &domain.Plan{Settings: &h.cfg.Settings, Host: platform, Spec: &spec, Dir: f.path()}
+	plan := &domain.Plan{Settings: &h.cfg.Settings, Host: platform, Spec: &spec, Dir: f.path(),
+		PreviousCPU: def.previousCPU}
 	if plan.Name, err = h.nameFor(ctx, &spec); err != nil {
 		return nil, err
 	}
 	meta := metadata{Name: spec.Name, Hostname: spec.Hostname, Project: spec.ProjectID, User: spec.UserID,
 		Generation: spec.Generation, Operation: def.operation, Folder: f.path(), Admin: adminOf(spec.Properties())}
 	if def.old != nil {
-		meta.Image, spec.MachineType = def.old.meta.Image, def.old.machine
+		meta.Image, spec.MachineType, plan.PreviousCPU = def.old.meta.Image, def.old.machine, def.old.cpuModel
 	}
 	if def.rescue {
 		plan.Rescue, spec.Image = spec.Image, nil

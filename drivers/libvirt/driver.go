@@ -53,7 +53,7 @@ func New(logger hclog.Logger) *Driver {
 // Configure reads the configuration, opens the state folder and starts to watch libvirtd. libvirtd
 // itself need not be reachable yet: the fingerprint says so until it is. A repetition with another
 // configuration replaces the first; calls in flight end with ErrUnavailable.
-func (d *Driver) Configure(ctx context.Context, config *driver.Configuration) error {
+func (d *Driver) Configure(_ context.Context, config *driver.Configuration) error {
 	if err := checkSystem(); err != nil {
 		return err
 	}
@@ -66,7 +66,7 @@ func (d *Driver) Configure(ctx context.Context, config *driver.Configuration) er
 	if d.host != nil && d.host.sameConfig(cfg) {
 		return nil
 	}
-	h, err := newHost(ctx, cfg, d.log, d.events, d.fingerprints)
+	h, err := newHost(cfg, d.log, d.events, d.fingerprints)
 	if err != nil {
 		return err
 	}

@@ -91,6 +91,8 @@ func kindOfMessage(message string) driver.Kind {
 	return driver.KindInternal
 }
 
+const securityHint = "; AppArmor or SELinux may also refuse it: run 'kilonova host check' on the host"
+
 // hint adds what an operator can do, for the failures that are known to puzzle.
 func hint(message string) string {
 	for _, sign := range []struct{ text, advice string }{
@@ -98,9 +100,9 @@ func hint(message string) string {
 			"with: ps ax | grep qemu"},
 		{"Could not access KVM kernel module", "set virt_type to qemu, or let libvirt's user open /dev/kvm"},
 		{"Failed to connect to '", "QEMU's user must be able to enter the directory of the socket, and to write " +
-			"to the socket"},
+			"to the socket" + securityHint},
 		{"Permission denied", "QEMU's user must be able to read the image and every folder above it and above " +
-			"instances_dir"},
+			"instances_dir" + securityHint},
 		{"Cannot allocate memory", "the host has too little free memory for this guest"},
 		{"No space left on device", "free space on the file system of instances_dir"},
 		{"specified dev doesn't exist", "the tap device of an interface is missing; the agent makes it before it " +
@@ -136,16 +138,19 @@ func fileError(what string, err error) error {
 	return driver.Errorf(driver.KindInternal, "%s: %v", what, err)
 }
 
+const joinGroup = "run the agent as root, or put its user into the group libvirt"
+
 // unreachable says that libvirtd cannot be spoken to, and what would cure it.
-func unreachable(socket string, err error) *driver.Error {
-	advice := "start it with: systemctl start libvirtd, or scripts/libvirtd/start where no init system runs it"
+func unreachable(sockets []string, err error) *driver.Error {
+	advice := "'kilonova host check' on the host shows how to start it"
 	switch {
 	case errors.Is(err, fs.ErrPermission):
-		advice = "run the agent as root, or put its user into the group libvirt"
+		advice = joinGroup
 	case errors.Is(err, errNoHandshake):
 		advice = "look at its log, and restart it (guests run on)"
 	}
-	return driver.Errorf(driver.KindUnavailable, "libvirtd is not reachable at %s: %v; %s", socket, err, advice)
+	return driver.Errorf(driver.KindUnavailable, "libvirtd is not reachable at %s: %v; %s",
+		strings.Join(sockets, " or "), err, advice)
 }
 
 func notFound(instanceID string) *driver.Error {

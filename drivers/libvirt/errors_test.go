@@ -67,7 +67,7 @@ func TestFileErrors(t *testing.T) {
 
 func TestUnreachableSaysWhatToDo(t *testing.T) {
 	t.Parallel()
-	require.ErrorContains(t, unreachable("/s", fs.ErrNotExist), "scripts/libvirtd/start")
-	require.ErrorContains(t, unreachable("/s", fs.ErrPermission), "group libvirt")
-	require.ErrorContains(t, unreachable("/s", errNoHandshake), "restart it")
+	require.ErrorContains(t, unreachable(defaultSockets, fs.ErrNotExist), "kilonova host check")
+	require.ErrorContains(t, unreachable(defaultSockets, fs.ErrPermission), "group libvirt")
+	require.ErrorContains(t, unreachable(defaultSockets, errNoHandshake), "restart it")
 }

@@ -56,7 +56,7 @@ func (h *host) watchSession(s *session) error {
 		return err
 	}
 	h.askFingerprint()
-	h.log.Debug("watching libvirtd's events", "socket", h.cfg.Socket)
+	h.log.Debug("watching libvirtd's events", "socket", s.socket)
 	for {
 		select {
 		case raw, open := <-stream:

@@ -12,10 +12,11 @@ import (
 )
 
 // An export has the root and the ephemeral disk as ROLE.qcow2, those of plainFiles that the guest has,
-// the state of its TPM as tpm-VERSION-FILE, and its machine type. The swap disk is made anew.
-// Volumes stay where they are.
+// the state of its TPM as tpm-VERSION-FILE, its machine type and its processor model. The swap disk
+// is made anew. Volumes stay where they are.
 const (
 	machineFile = "machine"
+	cpuFile     = "cpu" // an export without it counts as one of domain.BasicCPU
 	tpmPrefix   = "tpm-"
 )
 
@@ -95,7 +96,8 @@ func (h *host) export(ctx context.Context, g *guest, dir string) error {
 			return err
 		}
 	}
-	return os.WriteFile(filepath.Join(dir, machineFile), []byte(g.machine), 0o600)
+	return errors.Join(os.WriteFile(filepath.Join(dir, machineFile), []byte(g.machine), 0o600),
+		os.WriteFile(filepath.Join(dir, cpuFile), []byte(g.cpuModel+"\n"), 0o600))
 }
 
 func exportedDisk(dir string, role domain.Role) string {
@@ -139,7 +141,10 @@ func (d *Driver) ImportDisks(ctx context.Context, req *driver.MigrateRequest) er
 	if machine, err := os.ReadFile(filepath.Join(req.DiskDir, machineFile)); err == nil {
 		spec.MachineType = string(machine)
 	}
-	def := definition{spec: &spec, operation: req.OperationID}
+	def := definition{spec: &spec, operation: req.OperationID, previousCPU: domain.BasicCPU}
+	if model, err := os.ReadFile(filepath.Join(req.DiskDir, cpuFile)); err == nil {
+		def.previousCPU = strings.TrimSpace(string(model))
+	}
 	if err := h.checkPlan(ctx, def); err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package libvirt
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -23,16 +24,18 @@ type facts struct {
 	guestFeatures               []string       // that a guest's processor has, by libvirt's names
 	host                        domain.Host
 	hardwareTraits              []string
+	securityModels              []string // such as apparmor
+
+	kvm                  driver.HostCheck // if it blocks the host, the facts about guests are missing
+	offersKVM, kvmDevice bool
 }
 
-// readFacts asks libvirtd. It runs as one call, under its deadline. It completes host.
-func readFacts(ctx context.Context, s *session, cfg *Config, host domain.Host) (*facts, error) {
-	f, virtType := &facts{host: host}, VirtType(host.VirtType)
+// readFacts asks libvirtd, and tries KVM. It runs as one call, under its deadline.
+func (h *host) readFacts(ctx context.Context, s *session) (*facts, error) {
+	cfg := h.cfg
+	f := &facts{host: domain.Host{CacheMode: h.cache}, emulator: cfg.Emulator}
 	var err error
 	if f.libvirtVersion, err = s.ConnectGetLibVersion(); err != nil {
-		return nil, err
-	}
-	if f.qemuVersion, err = s.ConnectGetVersion(); err != nil {
 		return nil, err
 	}
 	text, err := s.ConnectGetCapabilities()
@@ -42,6 +45,16 @@ func readFacts(ctx context.Context, s *session, cfg *Config, host domain.Host) (
 	if err := f.readHost(text); err != nil {
 		return nil, err
 	}
+	if f.emulator == "" {
+		return nil, errNoQEMU
+	}
+	if f.qemuVersion, err = s.ConnectGetVersion(); err != nil {
+		return nil, err
+	}
+	if err := h.chooseVirtType(ctx, f); err != nil || f.kvm.Blocks != "" {
+		return f, err
+	}
+	virtType := VirtType(f.host.VirtType)
 	caps, err := domainCaps(s, cfg, virtType, cfg.MachineType)
 	if err != nil {
 		return nil, err
@@ -80,6 +93,7 @@ func (f *facts) readHost(text string) error {
 		slices.Sort(f.cpu.Features)
 	}
 	for _, model := range caps.Host.SecModel {
+		f.securityModels = append(f.securityModels, model.Name)
 		for _, label := range model.Labels {
 			if model.Name == "dac" && label.Type == "qemu" {
 				f.owner = parseOwner(label.Value)
@@ -90,6 +104,12 @@ func (f *facts) readHost(text string) error {
 		if guest.Arch.Name != domain.Arch {
 			continue
 		}
+		for _, kind := range guest.Arch.Domains {
+			if kind.Type == string(VirtKVM) {
+				f.offersKVM, f.emulator = true, cmp.Or(f.emulator, kind.Emulator)
+			}
+		}
+		f.emulator = cmp.Or(f.emulator, guest.Arch.Emulator)
 		for _, machine := range guest.Arch.Machines {
 			f.host.Machines = append(f.host.Machines, machine.Name)
 		}
@@ -162,8 +182,8 @@ func guestFeatures(s *session, cfg *Config, virtType VirtType, caps *libvirtxml.
 // libvirt spells out.
 func guestCPU(cfg *Config, virtType VirtType, caps *libvirtxml.DomainCaps) *libvirtxml.DomainCPU {
 	cpu := &libvirtxml.DomainCPU{Mode: "custom", Match: "exact"}
-	if cfg.CPUModeOn(string(virtType)) == "custom" {
-		cpu.Model = &libvirtxml.DomainCPUModel{Fallback: "forbid", Value: cfg.CustomCPUModel()}
+	if mode, model := cfg.CPU(string(virtType), ""); mode == "custom" {
+		cpu.Model = &libvirtxml.DomainCPUModel{Fallback: "forbid", Value: model}
 		return cpu
 	}
 	if caps.CPU == nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
+	"github.com/kilonova-cloud/kilonova/plugins/selinux"
 )
 
 func TestLastLines(t *testing.T) {
@@ -100,7 +101,7 @@ func TestFolder(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, made)
 	for range 2 {
-		require.NoError(t, f.prepare(fileOwner{}))
+		require.NoError(t, f.prepare(fileOwner{}, selinux.Host))
 	}
 	require.NoError(t, writeFileAtomic(f.operation(), []byte("op"), 0o600))
 	made, err = f.madeBy()
@@ -116,7 +117,7 @@ func TestFolder(t *testing.T) {
 
 	// A removal that a crash cut short is finished by the next process.
 	require.NoError(t, os.Rename(f.path(), filepath.Join(dir, trashPrefix+testID)))
-	require.NoError(t, f.prepare(fileOwner{}))
+	require.NoError(t, f.prepare(fileOwner{}, selinux.Host))
 	require.NoError(t, emptyTrash(dir))
 	require.NoDirExists(t, filepath.Join(dir, trashPrefix+testID))
 	for range 2 {

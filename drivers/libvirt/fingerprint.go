@@ -1,8 +1,8 @@
 package libvirt
 
 import (
+	"cmp"
 	"context"
-	"fmt"
 	"os"
 	"reflect"
 	"slices"
@@ -42,43 +42,31 @@ func (h *host) reportHost() {
 // fingerprint describes the host now. What libvirtd said last is kept while it cannot be reached,
 // so that a host does not lose its traits by a restart of libvirtd.
 func (h *host) fingerprint(ctx context.Context) *driver.Fingerprint {
-	_, err := call(ctx, h.link, "ask libvirtd for a sign of life", func(s *session) (uint64, error) {
-		return s.ConnectGetLibVersion()
-	})
-	if err == nil {
-		var known *facts
-		if known, err = h.hypervisor(ctx); err == nil {
-			err = h.checkReach(known.owner)
-		}
+	checks, healthy := h.checks(ctx)
+	virtType := string(h.cfg.VirtType)
+	known := h.lastFacts()
+	if known != nil {
+		virtType = known.host.VirtType
 	}
 	f := &driver.Fingerprint{
-		Healthy:            err == nil,
-		HealthDescription:  h.virtNote,
-		HypervisorType:     strings.ToUpper(string(h.virtType)),
+		Healthy:            healthy,
+		HypervisorType:     strings.ToUpper(strings.Replace(virtType, string(VirtAuto), string(VirtQEMU), 1)),
 		HypervisorHostname: hostname(),
 		Architectures:      []string{domain.Arch},
 		Attributes: map[string]string{
 			"driver.libvirt.uri":           h.cfg.URI,
-			"driver.libvirt.socket":        h.cfg.Socket,
-			"driver.libvirt.virt_type":     string(h.virtType),
+			"driver.libvirt.socket":        cmp.Or(h.cfg.Socket, Socket()),
+			"driver.libvirt.virt_type":     virtType,
 			"driver.libvirt.instances_dir": h.cfg.InstancesDir,
 			"driver.libvirt.disk_cache":    h.cache,
 		},
-	}
-	if err != nil {
-		f.HealthDescription = err.Error()
+		Checks: checks,
 	}
 	counted, err := inventory.Take(os.DirFS("/"))
-	total, free, storageErr := h.storage.space(ctx)
-	if storageErr != nil {
-		err = fmt.Errorf("the storage of the disks cannot be measured: %w", storageErr)
-	}
-	if err != nil && f.Healthy {
-		f.Healthy, f.HealthDescription = false, err.Error()
-	}
+	total, _, _ := h.storage.space(ctx) // the check of the disk has the error
 	f.Inventory = counted
 	f.Inventory.DiskGiB = total / gib
-	if known := h.lastFacts(); known != nil {
+	if known != nil {
 		f.HypervisorVersion = int64(known.qemuVersion)
 		f.CPU = known.cpu
 		f.Traits = hostTraits(known)
@@ -86,11 +74,21 @@ func (h *host) fingerprint(ctx context.Context) *driver.Fingerprint {
 		f.Attributes["driver.libvirt.qemu_version"] = versionText(known.qemuVersion)
 		f.Attributes["driver.libvirt.emulator"] = known.emulator
 	}
-	if f.Healthy && free < h.cfg.MinFreeMiB*mib {
-		f.Traits = slices.Sorted(slices.Values(append(f.Traits, "COMPUTE_STATUS_DISABLED")))
-		f.HealthDescription = fmt.Sprintf("less than %d MiB are free for disks (min_free_disk_mib): the host takes no "+
-			"instances, and guests pause when they cannot write", h.cfg.MinFreeMiB)
+	var blocking, others []string
+	for _, check := range checks {
+		if !check.Passed && check.Blocks == driver.AbilityInstances {
+			blocking = append(blocking, check.Text)
+		} else if !check.Passed {
+			others = append(others, check.Text)
+		}
 	}
+	if err != nil {
+		f.Healthy, blocking = false, append(blocking, err.Error())
+	}
+	if f.Healthy && len(blocking) > 0 {
+		f.Traits = slices.Sorted(slices.Values(append(f.Traits, "COMPUTE_STATUS_DISABLED")))
+	}
+	f.HealthDescription = cmp.Or(strings.Join(blocking, "; "), strings.Join(others, "; "))
 	return f
 }
 

@@ -11,7 +11,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/plugins/selinux"
 )
 
 // folder is an instance's place on disk:
@@ -26,6 +29,7 @@ import (
 //	kernel        with ramdisk, for a direct boot; with the suffix .rescue those of the rescue image
 //	console.log   what the serial console said, across stops and starts, bounded (consolelog.go)
 //	host          the name of the machine that made the folder
+//	host-id       its id, which outlasts a change of the name
 //	operation     the id of the operation that made the disks
 //	incoming      exists while the disks are being filled by a live migration
 //	started       touched when the guest was started
@@ -81,16 +85,56 @@ func isFile(path string) bool {
 
 // otherHost returns the name of the machine that made the folder, if that is not this one. Two hosts
 // that are wrongly given one instances_dir on shared storage must not remove each other's disks.
-func (f folder) otherHost() string {
-	if name, err := os.ReadFile(f.file("host")); err == nil && string(name) != hostname() {
-		return string(name)
+func (h *host) otherHost(f folder) string {
+	name, err := os.ReadFile(f.file("host"))
+	if err != nil || string(name) == hostname() || hasContent(f.file("host-id"), h.id) {
+		return ""
 	}
-	return ""
+	return string(name)
+}
+
+// readHostID returns the id by which the driver knows its folders, and makes it the first time.
+func readHostID(stateDir string) (string, error) {
+	path := filepath.Join(stateDir, "host-id")
+	id, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		id = []byte(uuid.NewString())
+		err = writeFileAtomic(path, id, 0o600)
+	}
+	return string(id), err
+}
+
+// sign records that a folder is this machine's, unless it says so already.
+func (h *host) sign(f folder) error {
+	if hasContent(f.file("host-id"), h.id) && hasContent(f.file("host"), hostname()) {
+		return nil
+	}
+	if err := writeFileAtomic(f.file("host-id"), []byte(h.id), 0o600); err != nil {
+		return err
+	}
+	return writeFileAtomic(f.file("host"), []byte(hostname()), 0o600)
+}
+
+// adopt is sign for a folder that is usable without it, as on a full disk.
+func (h *host) adopt(f folder) {
+	if err := h.sign(f); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		h.log.Warn("host not recorded in the folder of an instance", "path", f.path(), "error", err)
+	}
+}
+
+// adoptFolders completes the folders that have only this machine's name, or only its id.
+func (h *host) adoptFolders() {
+	entries, _ := os.ReadDir(h.cfg.InstancesDir)
+	for _, entry := range entries {
+		if f := newFolder(h.cfg.InstancesDir, entry.Name()); isFile(f.file("host")) && h.otherHost(f) == "" {
+			h.adopt(f)
+		}
+	}
 }
 
 // claim records that this machine has made the folder's disks for an operation.
-func (f folder) claim(operation string) error {
-	if err := writeFileAtomic(f.file("host"), []byte(hostname()), 0o600); err != nil {
+func (h *host) claim(f folder, operation string) error {
+	if err := h.sign(f); err != nil {
 		return err
 	}
 	return writeFileAtomic(f.operation(), []byte(operation), 0o600)
@@ -108,7 +152,7 @@ func removeFiles(paths ...string) error {
 
 // prepare makes the folder and an empty console log, both of the user that QEMU runs as: QEMU
 // itself creates the VNC socket, and opens the log where no virtlogd does it.
-func (f folder) prepare(owner fileOwner) error {
+func (f folder) prepare(owner fileOwner, policy selinux.Policy) error {
 	// 0711: QEMU's user must get through to its own folder, and nobody need list the others.
 	if err := os.MkdirAll(filepath.Dir(f.path()), 0o711); err != nil {
 		return err
@@ -123,7 +167,13 @@ func (f folder) prepare(owner fileOwner) error {
 	if err := log.Close(); err != nil {
 		return err
 	}
-	return errors.Join(owner.take(f.path()), owner.take(f.consoleLog()))
+	return errors.Join(owner.take(f.path()), owner.take(f.consoleLog()), f.label(policy))
+}
+
+// label lets a confined QEMU make its sockets in the folder, and virtlogd write the log. New files
+// inherit the folder's context.
+func (f folder) label(policy selinux.Policy) error {
+	return policy.Label(selinux.Instance, f.path(), f.consoleLog(), f.consoleLog()+".0")
 }
 
 // madeBy returns the operation that made the folder's disks, or "" when there is none.

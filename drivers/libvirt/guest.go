@@ -28,10 +28,11 @@ type guest struct {
 	memory int64 // MiB
 	folder folder
 
-	machine string      // with its version
-	disks   []guestDisk // without volumes
-	volumes []libvirtxml.DomainDisk
-	hasTPM  bool
+	machine  string      // with its version
+	cpuModel string      // "" if its processor has none
+	disks    []guestDisk // without volumes
+	volumes  []libvirtxml.DomainDisk
+	hasTPM   bool
 
 	devices  []driver.AttachedDevice
 	nicModel string // of its first interface; "" if it has none
@@ -116,6 +117,7 @@ type description struct {
 	Machine struct {
 		Name string `xml:"machine,attr"`
 	} `xml:"os>type"`
+	CPUModel   string                  `xml:"cpu>model"`
 	Disks      []libvirtxml.DomainDisk `xml:"devices>disk"`
 	TPMs       []struct{}              `xml:"devices>tpm"`
 	Interfaces []struct {
@@ -230,7 +232,7 @@ func (h *host) parseGuest(handle golibvirt.Domain, text string) (*guest, error) 
 			g.volumes, g.devices = append(g.volumes, *disk), append(g.devices, domain.VolumeDevice(disk))
 		}
 	}
-	g.machine, g.hasTPM = d.Machine.Name, len(d.TPMs) > 0
+	g.machine, g.cpuModel, g.hasTPM = d.Machine.Name, d.CPUModel, len(d.TPMs) > 0
 	return g, nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
+	"github.com/kilonova-cloud/kilonova/plugins/selinux"
 )
 
 func TestCredentialsNeedTheImageProperty(t *testing.T) {
@@ -35,7 +36,7 @@ func TestCredentialsExpire(t *testing.T) {
 	require.FileExists(t, file, "the guest has not started yet")
 
 	f, long := newFolder(h.cfg.InstancesDir, id), time.Now().Add(-2*injectWithin)
-	require.NoError(t, f.prepare(fileOwner{}))
+	require.NoError(t, f.prepare(fileOwner{}, selinux.Host))
 	require.NoError(t, f.noteStart())
 	require.NoError(t, os.Chtimes(f.started(), long, long))
 	require.NoError(t, h.inject(t.Context(), newInstanceLocks(), id))

@@ -37,6 +37,7 @@ func readHardware(ctx context.Context, s *session, cfg *Config, caps *libvirtxml
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(cfg.CallTimeout))
 	defer cancel()
+	host.MissingProtocols = inventory.MissingProtocols(ctx, caps.Path)
 	host.Devices, err = inventory.QEMUDevices(ctx, caps.Path)
 	return err
 }

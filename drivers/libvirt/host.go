@@ -3,6 +3,7 @@ package libvirt
 import (
 	"context"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -15,6 +16,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/hub"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 	"github.com/kilonova-cloud/kilonova/plugins/fencing"
+	"github.com/kilonova-cloud/kilonova/plugins/selinux"
 )
 
 // refreshEvery is how often libvirtd is asked for a sign of life, which also notices that it hangs,
@@ -43,9 +45,14 @@ type host struct {
 	events       *hub.Hub[*driver.Event]
 	fingerprints *hub.Hub[*driver.Fingerprint]
 
-	virtType VirtType // VirtKVM or VirtQEMU
-	virtNote string   // why it is so, for people
-	cache    string   // QEMU's cache mode
+	cache string // QEMU's cache mode
+	id    string // see readHostID
+
+	root     fs.FS // the machine's files, for checks
+	selinux  selinux.Policy
+	readOnly bool // the host serves Check, and writes nothing
+
+	reading chan struct{} // holds a token while facts are read
 
 	mu         sync.Mutex // guards what follows
 	facts      *facts     // what the hypervisor said last; nil before it said anything
@@ -57,9 +64,20 @@ type host struct {
 	kick   chan struct{} // asks for a fingerprint now
 }
 
-// newHost makes the folders and decides between KVM and emulation, which may take as long as
-// kvmPatience the first time after the machine booted.
-func newHost(ctx context.Context, cfg *Config, log hclog.Logger, events *hub.Hub[*driver.Event],
+// bareHost returns a host that can run its checks. It touches nothing.
+func bareHost(cfg *Config, log hclog.Logger) *host {
+	return &host{
+		cfg: cfg, log: log, link: newLink(cfg), slow: newSlowLink(cfg), known: newKnownGuests(),
+		agents: newSlowLink(cfg), credentials: credentialFiles(filepath.Join(cfg.StateDir, "credentials")),
+		storage: newStorage(cfg), unrescued: records(filepath.Join(cfg.StateDir, "unrescued")),
+		departures: records(filepath.Join(cfg.StateDir, "departures")),
+		cache:      cfg.DiskCache, root: os.DirFS("/"), selinux: selinux.Host,
+		kick: make(chan struct{}, 1), reading: make(chan struct{}, 1),
+	}
+}
+
+// newHost makes the folders and opens the records.
+func newHost(cfg *Config, log hclog.Logger, events *hub.Hub[*driver.Event],
 	fingerprints *hub.Hub[*driver.Fingerprint]) (*host, error) {
 	// QEMU runs as another user, who has to get through to its guest's folder.
 	if cfg.dataDir != "" {
@@ -80,24 +98,18 @@ func newHost(ctx context.Context, cfg *Config, log hclog.Logger, events *hub.Hub
 	if err != nil {
 		return nil, fileError("open the fencing records", err)
 	}
-	h := &host{
-		cfg: cfg, log: log, link: newLink(cfg), slow: newSlowLink(cfg), fences: fences, known: newKnownGuests(),
-		agents: newSlowLink(cfg), credentials: credentialFiles(filepath.Join(cfg.StateDir, "credentials")),
-		storage: newStorage(cfg), unrescued: records(filepath.Join(cfg.StateDir, "unrescued")),
-		departures: records(filepath.Join(cfg.StateDir, "departures")),
-		events:     events, fingerprints: fingerprints,
-		cache: cfg.DiskCache,
-		kick:  make(chan struct{}, 1),
-	}
+	h := bareHost(cfg, log)
+	h.fences, h.events, h.fingerprints = fences, events, fingerprints
 	if h.cache == "auto" {
 		h.cache = "writeback"
 		if directIO(cfg.InstancesDir) {
 			h.cache = "none"
 		}
 	}
-	if h.virtType, h.virtNote, err = chooseVirtType(ctx, cfg, log); err != nil {
-		return nil, err
+	if h.id, err = readHostID(cfg.StateDir); err != nil {
+		return nil, fileError("read the host's id", err)
 	}
+	h.adoptFolders()
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	return h, nil
 }
@@ -179,25 +191,35 @@ func (h *host) platform(ctx context.Context) (*domain.Host, fileOwner, error) {
 	if err != nil {
 		return nil, fileOwner{}, err
 	}
+	if f.kvm.Blocks != "" {
+		return nil, fileOwner{}, driver.Errorf(driver.KindUnavailable, "%s", f.kvm.Text)
+	}
 	platform := f.host
 	return &platform, f.owner, nil
 }
 
 // hypervisor returns what libvirtd says of itself and of QEMU, read once on each connection: both
-// may have been replaced when it is a new one.
+// may have been replaced when it is a new one. It is also read again when /dev/kvm comes or goes, and
+// for as long as the lack of KVM blocks the host.
 func (h *host) hypervisor(ctx context.Context) (*facts, error) {
 	s, err := h.link.session(ctx) // the fast link's, which is the one whose loss is noticed at once
 	if err != nil {
 		return nil, err
 	}
+	select {
+	case h.reading <- struct{}{}:
+		defer func() { <-h.reading }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
 	h.mu.Lock()
 	f, owner := h.facts, h.factsOwner
 	h.mu.Unlock()
-	if f != nil && owner == s {
+	if f != nil && owner == s && f.kvm.Blocks == "" && f.kvmDevice == h.hasKVMDevice() {
 		return f, nil
 	}
 	f, err = call(ctx, h.slow, "read the hypervisor's capabilities", func(s *session) (*facts, error) {
-		return readFacts(ctx, s, h.cfg, domain.Host{VirtType: string(h.virtType), CacheMode: h.cache})
+		return h.readFacts(ctx, s)
 	})
 	if err != nil {
 		return nil, err

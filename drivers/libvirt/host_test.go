@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 	"libvirt.org/go/libvirtxml"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/inventory"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/kvmprobe"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -46,7 +46,7 @@ func TestGuestCPU(t *testing.T) {
 	require.Equal(t, "EPYC", guestCPU(cfg, VirtQEMU, &libvirtxml.DomainCaps{}).Model.Value)
 	cfg, err = ParseConfig(&driver.Configuration{})
 	require.NoError(t, err)
-	require.Equal(t, "qemu64", guestCPU(cfg, VirtQEMU, &libvirtxml.DomainCaps{}).Model.Value)
+	require.Nil(t, guestCPU(cfg, VirtQEMU, &libvirtxml.DomainCaps{}))
 	require.Nil(t, guestCPU(cfg, VirtKVM, &libvirtxml.DomainCaps{}))
 	caps := &libvirtxml.DomainCaps{CPU: &libvirtxml.DomainCapsCPU{Modes: []libvirtxml.DomainCapsCPUMode{
 		{Name: "maximum"},
@@ -74,52 +74,10 @@ func emulator(t *testing.T, script string) (path string, runs func() int) {
 	}
 }
 
-func TestChooseVirtType(t *testing.T) {
-	device := filepath.Join(t.TempDir(), "kvm")
-	kvmDevice = device
-	t.Cleanup(func() { kvmDevice = "/dev/kvm" })
-	choose := func(kind VirtType, emulator, stateDir string) (VirtType, string, error) {
-		return chooseVirtType(t.Context(), &Config{VirtType: kind, Emulator: emulator, StateDir: stateDir},
-			hclog.NewNullLogger())
-	}
-	works, runs := emulator(t, "exit 83")
-
-	got, note, err := choose(VirtAuto, works, t.TempDir())
-	require.NoError(t, err)
-	require.Equal(t, VirtQEMU, got)
-	require.Contains(t, note, "has no "+device)
-	_, _, err = choose(VirtKVM, works, t.TempDir())
-	require.ErrorContains(t, err, "no KVM")
-
-	require.NoError(t, os.WriteFile(device, nil, 0o600))
-	state := t.TempDir()
-	for range 3 {
-		got, note, err = choose(VirtAuto, works, state)
-		require.NoError(t, err)
-		require.Equal(t, VirtKVM, got)
-		require.Empty(t, note)
-	}
-	require.Equal(t, 1, runs(), "one probe for each boot of the machine")
-	require.NoError(t, os.Chtimes(works, time.Now(), time.Unix(1, 0)))
-	_, _, err = choose(VirtAuto, works, state)
-	require.NoError(t, err)
-	require.Equal(t, 2, runs(), "another QEMU is another probe")
-
-	for script, want := range map[string]string{
-		"echo 'warning: x' >&2; echo 'KVM internal error. Suberror: 1' >&2; exec sleep 60": "KVM internal error",
-		"exit 0": "ended wrongly",
-	} {
-		broken, _ := emulator(t, script)
-		begun := time.Now()
-		got, note, err = choose(VirtAuto, broken, t.TempDir())
-		require.NoError(t, err)
-		require.Equal(t, VirtQEMU, got)
-		require.Contains(t, note, want)
-		require.Less(t, time.Since(begun), kvmProbeTimeout)
-	}
-	got, _, err = choose(VirtKVM, works, t.TempDir())
-	require.NoError(t, err)
-	require.Equal(t, VirtKVM, got, "taken at its word")
+func TestMissingProtocols(t *testing.T) {
+	t.Parallel()
+	rocky, _ := emulator(t, `case "$*" in *iscsi*) echo "Unknown driver 'iscsi'";; *) echo "'pool' is missing";; esac`)
+	require.Equal(t, []string{"iscsi"}, inventory.MissingProtocols(t.Context(), rocky))
 }
 
 func TestProbeTimesOut(t *testing.T) {

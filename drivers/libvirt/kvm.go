@@ -4,136 +4,106 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
-
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/kvmprobe"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
-// kvmProbeTimeout is how long the probe guest may take. It takes half a second even under
-// emulation; the rest is for a machine that is busy booting.
-const kvmProbeTimeout = 10 * time.Second
-
-// kvmDevice is a variable for tests.
-var kvmDevice = "/dev/kvm"
-
-// kvmVerdict is the result of a probe, kept until the machine boots again or gets another QEMU.
+// kvmVerdict records a probe that ran. It spares further probes until the machine boots again or
+// gets another QEMU, and keeps the host from falling back to emulation after that.
 type kvmVerdict struct {
 	BootID   string `json:"boot_id"`
 	Emulator string `json:"emulator"` // path and time of change
 	Works    bool   `json:"works"`
-	Reason   string `json:"reason"` // why not; for people
 }
 
-// chooseVirtType decides between KVM and emulation, and says why. That /dev/kvm is there, and that
-// libvirt offers KVM, proves nothing: there are machines on which a guest then hangs at its first
-// instruction. So a guest is tried.
-func chooseVirtType(ctx context.Context, cfg *Config, log hclog.Logger) (VirtType, string, error) {
-	switch cfg.VirtType {
-	case VirtQEMU:
-		return VirtQEMU, "", nil
-	case VirtKVM:
-		if _, err := os.Stat(kvmDevice); err != nil {
-			return "", "", invalid("virt_type kvm: this machine has no KVM (%v); set virt_type to qemu, or to auto",
-				err)
-		}
-		return VirtKVM, "", nil
+// cureEmulation makes emulation the operator's choice. The file's name puts it after the others.
+const cureEmulation = `printf 'plugin "libvirt" {\n  config {\n    virt_type = "qemu"\n  }\n}\n' ` +
+	"> /etc/kilonova/zz-emulation.hcl\nsystemctl reload kilonova"
+
+// chooseVirtType sets f.host.VirtType and f.kvm. It needs the emulator and the owner in f. That
+// /dev/kvm is there, and that libvirt offers KVM, proves nothing: there are machines on which a guest
+// then hangs at its first instruction. So a guest is tried.
+func (h *host) chooseVirtType(ctx context.Context, f *facts) error {
+	f.kvmDevice = h.hasKVMDevice()
+	if h.cfg.VirtType == VirtQEMU {
+		f.host.VirtType, f.kvm = string(VirtQEMU), passed("kvm", "guests are emulated, as virt_type says")
+		return nil
 	}
-	if _, err := os.Stat(kvmDevice); err != nil {
-		return VirtQEMU, "guests are emulated: this machine has no " + kvmDevice, nil
+	var last kvmVerdict
+	if raw, err := os.ReadFile(h.kvmVerdictFile()); err == nil {
+		_ = json.Unmarshal(raw, &last) // a damaged file counts as none
 	}
-	emulator := cfg.Emulator
-	if emulator == "" {
-		emulator = "qemu-system-x86_64"
+	reason, cure := "", cureEmulation
+	if !f.kvmDevice {
+		reason, cure = "this machine has no /dev/kvm", cureKVMDevice(h.root)
+	} else if h.cfg.VirtType == VirtAuto {
+		reason = h.probeKVM(ctx, f.emulator, last)
 	}
-	path, err := exec.LookPath(emulator)
-	if err != nil {
-		return VirtQEMU, fmt.Sprintf("guests are emulated: KVM could not be tried, %v", err), nil
+	if reason == "" && !f.offersKVM {
+		reason = "libvirt does not offer KVM to QEMU's user"
+		cure = lines("chown root:kvm /dev/kvm", "chmod g+rw /dev/kvm", "usermod -aG kvm "+f.owner.name(),
+			cureLibvirt(h.root, nil))
 	}
-	verdict, err := promptVerdict(ctx, filepath.Join(cfg.StateDir, "kvm-probe.json"), path, log)
-	if err != nil {
-		return "", "", err
+	f.host.VirtType = string(VirtKVM)
+	f.kvm = driver.HostCheck{Name: "kvm", Cure: cure, Blocks: driver.AbilityInstances}
+	switch {
+	case reason == "":
+		f.kvm = passed("kvm", "guests run on KVM")
+	case h.cfg.VirtType == VirtKVM:
+		f.kvm.Text = "virt_type is kvm, and " + reason
+	case last.Works:
+		f.kvm.Text = "KVM has worked on this host, and " + reason
+	default:
+		f.host.VirtType, f.kvm.Blocks = string(VirtQEMU), ""
+		f.kvm.Text = "guests are emulated, which is many times slower: " + reason
 	}
-	if verdict == nil {
-		return VirtQEMU, fmt.Sprintf("guests are emulated for now: KVM is being tried and gave no answer within %s; "+
-			"if it works after all, it is used from the driver's next start on", kvmPatience), nil
-	}
-	if verdict.Works {
-		return VirtKVM, "", nil
-	}
-	return VirtQEMU, "guests are emulated: KVM does not work here, " + verdict.Reason, nil
+	return ctx.Err()
 }
 
-// kvmPatience is how long the host waits for the probe guest before it begins with emulation. Where
-// KVM works the guest is done in half a second; where it hangs, or takes seconds to fail, nobody
-// should have to wait to be told so.
-const kvmPatience = 1500 * time.Millisecond
+func (h *host) kvmVerdictFile() string { return filepath.Join(h.cfg.StateDir, "kvm-probe.json") }
 
-// promptVerdict is cachedVerdict that does not wait longer than kvmPatience: then it returns nil,
-// and the probe goes on for the next start.
-func promptVerdict(ctx context.Context, file, emulator string, log hclog.Logger) (*kvmVerdict, error) {
-	type result struct {
-		verdict *kvmVerdict
-		err     error
-	}
-	done := make(chan result, 1)
-	go func() {
-		pctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*kvmProbeTimeout)
-		defer cancel()
-		v, err := cachedVerdict(pctx, file, emulator, log)
-		done <- result{v, err}
-	}()
-	timer := time.NewTimer(kvmPatience)
-	defer timer.Stop()
-	select {
-	case r := <-done:
-		return r.verdict, r.err
-	case <-timer.C:
-		return nil, nil
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-}
+func (h *host) hasKVMDevice() bool { return exists(h.root, "dev/kvm") }
 
-// cachedVerdict returns what an earlier probe of this boot and this QEMU found, or probes.
-func cachedVerdict(ctx context.Context, file, emulator string, log hclog.Logger) (*kvmVerdict, error) {
-	want := kvmVerdict{BootID: bootID()}
+// probeKVM returns why a guest does not run on KVM, or "". A failure is not recorded: a machine that
+// is busy may miss the deadline once.
+func (h *host) probeKVM(ctx context.Context, emulator string, last kvmVerdict) string {
 	info, err := os.Stat(emulator)
 	if err != nil {
-		return nil, fileError("look at the emulator", err)
+		return err.Error()
 	}
-	want.Emulator = fmt.Sprintf("%s %d", emulator, info.ModTime().Unix())
-
-	verdict := &kvmVerdict{}
-	if raw, err := os.ReadFile(file); err == nil && json.Unmarshal(raw, verdict) == nil &&
-		verdict.BootID == want.BootID && verdict.BootID != "" && verdict.Emulator == want.Emulator {
-		return verdict, nil
-	}
-	begun := time.Now()
-	reason := kvmprobe.Run(ctx, emulator, "kvm", kvmProbeTimeout)
-	if ctx.Err() != nil {
-		return nil, ctx.Err()
-	}
-	want.Works, want.Reason = reason == "", reason
-	log.Info("tried a guest on KVM", "works", want.Works, "reason", reason, "took",
-		time.Since(begun).Round(time.Millisecond))
-	raw, err := json.Marshal(&want)
-	if err == nil {
-		err = writeFileAtomic(file, raw, 0o600)
-	}
-	return &want, fileError("keep the result of the KVM probe", err)
-}
-
-// bootID names this boot of the machine; "" when the kernel does not say.
-func bootID() string {
-	raw, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	if err != nil {
+	boot, _ := fs.ReadFile(h.root, "proc/sys/kernel/random/boot_id")
+	verdict := kvmVerdict{BootID: strings.TrimSpace(string(boot)), Works: true,
+		Emulator: fmt.Sprintf("%s %d", emulator, info.ModTime().Unix())}
+	if verdict == last && verdict.BootID != "" && !h.readOnly {
 		return ""
 	}
-	return strings.TrimSpace(string(raw))
+	reason := kvmprobe.Run(ctx, emulator, "kvm", time.Duration(h.cfg.KVMProbeTimeout))
+	if reason == "" && !h.readOnly {
+		raw, _ := json.Marshal(verdict) // of strings and a boolean
+		if err := writeFileAtomic(h.kvmVerdictFile(), raw, 0o600); err != nil {
+			h.log.Warn("result of the KVM probe not recorded", "error", err)
+		}
+	}
+	return reason
+}
+
+var virtualisationFlag = regexp.MustCompile(`(?m)^flags\s*:.*\b(vmx|svm)\b`)
+
+// cureKVMDevice loads the module for the processor, if that can run guests.
+func cureKVMDevice(root fs.FS) string {
+	info, _ := fs.ReadFile(root, "proc/cpuinfo")
+	match := virtualisationFlag.FindSubmatch(info)
+	if match == nil {
+		return cureEmulation
+	}
+	module := map[string]string{"vmx": "kvm_intel", "svm": "kvm_amd"}[string(match[1])]
+	// udev gives the device its group a moment after the module has made it.
+	return lines("modprobe "+module, "udevadm settle")
 }

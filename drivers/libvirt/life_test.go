@@ -405,11 +405,60 @@ func TestFolderOfAnotherHostIsLeftAlone(t *testing.T) {
 	h := realBed(t).host(t, nil)
 	spec := h.marked()
 	must(t, h.Destroy(t.Context(), &driver.DestroyRequest{InstanceRef: spec.InstanceRef}))
-	must(t, os.WriteFile(newFolder(h.host.cfg.InstancesDir, spec.InstanceID).file("host"), []byte("other"), 0o600))
+	f := newFolder(h.host.cfg.InstancesDir, spec.InstanceID)
+	must(t, os.WriteFile(f.file("host"), []byte("other"), 0o600))
+	must(t, os.WriteFile(f.file("host-id"), []byte("other"), 0o600))
 	_, err := h.Create(t.Context(), spec)
 	require.ErrorContains(t, err, "host other has the same instances_dir")
 	must(t, h.Destroy(t.Context(), &driver.DestroyRequest{InstanceRef: spec.InstanceRef, DestroyDisks: true}))
 	h.requireMarks(spec)
+}
+
+func TestRenamedHostKeepsItsFolders(t *testing.T) {
+	t.Parallel()
+	h := realBed(t).host(t, nil)
+	spec := h.marked()
+	f := newFolder(h.host.cfg.InstancesDir, spec.InstanceID)
+	rename := func() { must(t, os.WriteFile(f.file("host"), []byte("former-name"), 0o600)) }
+	recoverGuest := func() {
+		_, err := h.Recover(t.Context(), spec)
+		must(t, err)
+	}
+	for _, learnID := range []func(){h.restart, func() { rename(); recoverGuest() }} {
+		must(t, os.Remove(f.file("host-id")))
+		learnID()
+		rename()
+		must(t, h.host.undefine(t.Context(), h.guest(spec), false))
+		h.restart()
+		recoverGuest()
+	}
+	h.requireMarks(spec)
+}
+
+func TestGuestKeepsTheBasicProcessor(t *testing.T) {
+	t.Parallel()
+	from := realBed(t).host(t, map[string]any{"cpu_model": domain.BasicCPU})
+	old := from.marked()
+	from.configure(map[string]any{"cpu_model": ""})
+	must(t, from.Redefine(t.Context(), next(old)))
+	require.Equal(t, domain.BasicCPU, from.guest(old).cpuModel)
+
+	for _, c := range []struct {
+		spec *driver.InstanceSpec
+		lose string
+		want string
+	}{{old, "", domain.BasicCPU}, {from.marked(), "", ""}, {from.marked(), cpuFile, domain.BasicCPU}} {
+		req := &driver.MigrateRequest{InstanceRef: next(c.spec).InstanceRef, Spec: c.spec, DiskDir: t.TempDir()}
+		_, err := from.ExportDisks(t.Context(), req)
+		must(t, err)
+		if c.lose != "" {
+			must(t, os.Remove(filepath.Join(req.DiskDir, c.lose)))
+		}
+		must(t, from.Destroy(t.Context(), &driver.DestroyRequest{InstanceRef: req.InstanceRef, DestroyDisks: true}))
+		to := from.bed.host(t, nil)
+		must(t, to.ImportDisks(t.Context(), req))
+		require.Equal(t, c.want, to.guest(c.spec).cpuModel)
+	}
 }
 
 func TestFullHostTakesNoInstances(t *testing.T) {

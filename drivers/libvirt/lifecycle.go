@@ -99,7 +99,7 @@ func (h *host) prepareFolder(ctx context.Context, ref driver.InstanceRef) error 
 		return err
 	}
 	f, what := newFolder(h.cfg.InstancesDir, ref.InstanceID), describe("prepare the folder of", ref.InstanceID)
-	if other := f.otherHost(); other != "" {
+	if other := h.otherHost(f); other != "" {
 		return sameDirError(other)
 	}
 	made, err := f.madeBy()
@@ -113,10 +113,10 @@ func (h *host) prepareFolder(ctx context.Context, ref driver.InstanceRef) error 
 		return conflict("instance %s: disks of operation %s are still in %s; destroy the instance with its disks, "+
 			"or recover it", ref.InstanceID, made, f.path())
 	}
-	if err := f.prepare(owner); err != nil {
+	if err := f.prepare(owner, h.selinux); err != nil {
 		return fileError(what, err)
 	}
-	return fileError(what, f.claim(ref.OperationID))
+	return fileError(what, h.claim(f, ref.OperationID))
 }
 
 func sameDirError(other string) error {
@@ -223,7 +223,7 @@ func (d *Driver) Destroy(ctx context.Context, req *driver.DestroyRequest) error 
 	if err := h.credentials.remove(req.InstanceID); err != nil {
 		return fileError(describe("remove the credentials of", req.InstanceID), err)
 	}
-	if !req.DestroyDisks || g == nil && newFolder(h.cfg.InstancesDir, req.InstanceID).otherHost() != "" {
+	if !req.DestroyDisks || g == nil && h.otherHost(newFolder(h.cfg.InstancesDir, req.InstanceID)) != "" {
 		return nil
 	}
 	return h.removeDisks(ctx, req.InstanceID)
@@ -340,6 +340,9 @@ func (d *Driver) Recover(ctx context.Context, spec *driver.InstanceSpec) (*drive
 	if err := h.fences.Admit(spec.InstanceRef, g.generation()); err != nil {
 		return nil, err
 	}
+	if g != nil { // the domain proves that the folder is this host's, whatever name it carries
+		h.adopt(g.folder)
+	}
 	if g == nil || !h.persistent(ctx, g) {
 		g, err = h.restoreDefinition(ctx, spec, g)
 	} else {
@@ -365,7 +368,7 @@ func (h *host) persistent(ctx context.Context, g *guest) bool {
 func (h *host) hasDisks(spec *driver.InstanceSpec) bool {
 	id := spec.InstanceID
 	f := newFolder(h.cfg.InstancesDir, id)
-	if !isInstanceID(id) || f.otherHost() != "" || isFile(f.incoming()) || h.departures.has(id) {
+	if !isInstanceID(id) || h.otherHost(f) != "" || isFile(f.incoming()) || h.departures.has(id) {
 		return false
 	}
 	return h.storage.find(id, domain.Root) != nil || spec.RootVolume() != nil && isFile(f.operation())
@@ -380,7 +383,7 @@ func (h *host) restoreDefinition(ctx context.Context, spec *driver.InstanceSpec,
 	}
 	f := newFolder(h.cfg.InstancesDir, spec.InstanceID)
 	made, err := f.madeBy()
-	if err = errors.Join(err, f.prepare(owner)); err != nil {
+	if err = errors.Join(err, f.prepare(owner, h.selinux)); err != nil {
 		return nil, fileError(describe("recover", spec.InstanceID), err)
 	}
 	h.log.Warn("the definition of an instance was lost and is made again", "instance_id", spec.InstanceID)

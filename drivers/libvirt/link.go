@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -34,10 +35,11 @@ var errClosed = errors.New("the driver was closed or configured anew")
 // the sign of life nor an Inspect ever queues behind a guest's memory. A third one, like the
 // second, is for guest agents, which tenants can make slow.
 type link struct {
-	socket, uri string
-	connecting  time.Duration // deadline of dialling and of libvirt's opening handshake
-	timeout     time.Duration // of a call
-	slots       chan struct{} // one token for each call under way; nil for no limit
+	sockets    []string // in the order in which they are tried
+	uri        string
+	connecting time.Duration // deadline of dialling and of libvirt's opening handshake
+	timeout    time.Duration // of a call
+	slots      chan struct{} // one token for each call under way; nil for no limit
 
 	mu      sync.Mutex // guards what follows; never held over I/O
 	current *session
@@ -55,7 +57,8 @@ type attempt struct {
 // session is one connection from its handshake to its end.
 type session struct {
 	*golibvirt.Libvirt
-	conn *watchedConn
+	conn   *watchedConn
+	socket string
 }
 
 // watchedConn tells when it is over, by either side's doing. go-libvirt's own Disconnected is not
@@ -104,7 +107,7 @@ func (s *session) drop() {
 
 func newLink(cfg *Config) *link {
 	timeout := time.Duration(cfg.CallTimeout)
-	return &link{socket: cfg.Socket, uri: cfg.URI, connecting: timeout, timeout: timeout}
+	return &link{sockets: cfg.sockets(), uri: cfg.URI, connecting: timeout, timeout: timeout}
 }
 
 func newSlowLink(cfg *Config) *link {
@@ -137,7 +140,7 @@ func (l *link) session(ctx context.Context) (*session, error) {
 	l.mu.Lock()
 	if l.closed {
 		l.mu.Unlock()
-		return nil, unreachable(l.socket, errClosed)
+		return nil, unreachable(l.sockets, errClosed)
 	}
 	if s := l.current; s != nil && s.alive() {
 		l.mu.Unlock()
@@ -161,7 +164,7 @@ func (l *link) session(ctx context.Context) (*session, error) {
 // connect carries out one attempt. It takes no caller's context: one caller that gives up must not
 // fail the others.
 func (l *link) connect(a *attempt) {
-	s, err := dial(l.socket, l.uri, l.connecting)
+	s, err := dial(l.sockets, l.uri, l.connecting)
 	l.mu.Lock()
 	if err == nil && l.closed {
 		s.drop()
@@ -171,18 +174,24 @@ func (l *link) connect(a *attempt) {
 	l.mu.Unlock()
 	a.session = s
 	if err != nil {
-		a.err = unreachable(l.socket, err)
+		a.err = unreachable(l.sockets, err)
 	}
 	close(a.done)
 }
 
-func dial(socket, uri string, timeout time.Duration) (*session, error) {
-	raw, err := net.DialTimeout("unix", socket, timeout)
+func dial(sockets []string, uri string, timeout time.Duration) (*session, error) {
+	raw, err := net.DialTimeout("unix", sockets[0], timeout)
+	if err != nil && len(sockets) > 1 {
+		s, next := dial(sockets[1:], uri, timeout)
+		if !errors.Is(next, fs.ErrNotExist) {
+			return s, next
+		}
+	}
 	if err != nil {
 		return nil, err
 	}
 	conn := &watchedConn{Conn: raw, over: make(chan struct{})}
-	s := &session{Libvirt: golibvirt.NewWithDialer(conn), conn: conn}
+	s := &session{Libvirt: golibvirt.NewWithDialer(conn), conn: conn, socket: sockets[0]}
 	var late atomic.Bool
 	timer := time.AfterFunc(timeout, func() {
 		late.Store(true)

@@ -27,7 +27,7 @@ func shortDir(t *testing.T) string {
 }
 
 func testLink(socket string) *link {
-	return &link{socket: socket, uri: "qemu:///system", connecting: 200 * time.Millisecond,
+	return &link{sockets: []string{socket}, uri: "qemu:///system", connecting: 200 * time.Millisecond,
 		timeout: 200 * time.Millisecond}
 }
 
@@ -36,8 +36,8 @@ func TestLinkWithoutLibvirtd(t *testing.T) {
 	l := testLink(filepath.Join(shortDir(t), "s"))
 	err := do(t.Context(), l, "list", func(*session) error { return errors.New("never called") })
 	require.ErrorIs(t, err, driver.ErrUnavailable)
-	require.ErrorContains(t, err, l.socket)
-	require.ErrorContains(t, err, "systemctl start libvirtd")
+	require.ErrorContains(t, err, l.sockets[0])
+	require.ErrorContains(t, err, "how to start it")
 }
 
 // A daemon that accepts and never speaks costs every caller the deadline once, not one after the
@@ -45,7 +45,7 @@ func TestLinkWithoutLibvirtd(t *testing.T) {
 func TestLinkToAMuteLibvirtd(t *testing.T) {
 	t.Parallel()
 	l := testLink(filepath.Join(shortDir(t), "s"))
-	listener, err := net.Listen("unix", l.socket)
+	listener, err := net.Listen("unix", l.sockets[0])
 	require.NoError(t, err)
 	var accepted []net.Conn
 	var mu sync.Mutex

@@ -54,6 +54,8 @@ type source struct {
 	VirtType string `json:"virt_type"`
 	Machine  string `json:"machine"`
 	CPU      string `json:"cpu"` // XML
+	// QEMU is the version of a QEMU that emulates every feature it knows for the guest; otherwise 0.
+	QEMU uint64 `json:"qemu,omitempty"`
 	// Sizes has the bytes of each disk that moves.
 	Sizes map[domain.Role]int64 `json:"sizes"`
 	// Files are those of plainFiles that the guest's process has open or has loaded.
@@ -163,7 +165,7 @@ func (d *Driver) CheckMigrateSource(ctx context.Context, req *driver.MigrateRequ
 	if hasContent(h.probeFile(g.id), k.Dest.Secret) {
 		return refusal("%v", sameDirError(k.Dest.Host))
 	}
-	k.Source = source{Folder: g.folder.path(), VirtType: string(h.virtType), Machine: g.machine,
+	k.Source = source{Folder: g.folder.path(), Machine: g.machine,
 		StartedAt: g.folder.startedAt(), Shared: h.cfg.SharedStorage && k.Dest.Shares &&
 			filepath.Base(k.Dest.Probe) == filepath.Base(h.probeFile(g.id)) && hasContent(k.Dest.Probe, k.Dest.Secret)}
 	if k.Source.Shared && h.cache != "none" && h.cache != "directsync" {
@@ -209,6 +211,14 @@ func (h *host) describeSource(ctx context.Context, g *guest, s *source) error {
 	running, err := h.migratableXML(ctx, g)
 	if err != nil {
 		return err
+	}
+	s.VirtType = running.Type
+	if s.VirtType == string(VirtQEMU) && running.CPU != nil && running.CPU.Mode == "maximum" {
+		known, err := h.hypervisor(ctx)
+		if err != nil {
+			return err
+		}
+		s.QEMU = known.qemuVersion
 	}
 	if running.CPU != nil && running.CPU.Model != nil { // libvirt checks the other modes when the copy begins
 		cpu := *running.CPU

@@ -61,6 +61,9 @@ func (h *host) checkCompatible(ctx context.Context, s *source) error {
 		return conflict("the guest runs on %s, and this host has virt_type %s", s.VirtType, platform.VirtType)
 	case !slices.Contains(platform.Machines, s.Machine):
 		return conflict("the QEMU of this host lacks the guest's machine type %s; upgrade it", s.Machine)
+	case s.QEMU/1000 > h.lastFacts().qemuVersion/1000:
+		return conflict("the guest has every processor feature of QEMU %s, and this host's QEMU is older; upgrade it",
+			versionText(s.QEMU))
 	case s.CPU == "":
 		return nil
 	}
@@ -134,7 +137,14 @@ func (h *host) prepareFiles(ctx context.Context, spec *driver.InstanceSpec, s *s
 
 // prepareVolumes defines the secrets of the guest's volumes, and lets QEMU use those that are files.
 func (h *host) prepareVolumes(ctx context.Context, spec *driver.InstanceSpec) error {
+	platform, _, err := h.platform(ctx)
+	if err != nil {
+		return err
+	}
 	for _, v := range spec.Volumes {
+		if err := platform.CheckProtocol(&v); err != nil {
+			return conflict("%v", err) // another host may fit
+		}
 		if v.File == nil {
 			continue
 		}
@@ -222,7 +232,7 @@ func (h *host) rollBack(ctx context.Context, id, operation string) error {
 		return fileError(describe("roll back", id), err)
 	}
 	g, err := h.awaitArrival(ctx, id)
-	if err == nil && g == nil && (isFile(f.incoming()) || operation != "" && f.isMadeBy(operation)) {
+	if err == nil && g == nil && (isFile(f.incoming()) || operation != "" && h.isMadeBy(f, operation)) {
 		g, err = h.closeFolder(ctx, f, id)
 	}
 	if err == nil && g != nil {
@@ -262,7 +272,7 @@ func reopenFolder(f folder) error {
 	return os.Rename(closed, f.path())
 }
 
-func (f folder) isMadeBy(operation string) bool {
+func (h *host) isMadeBy(f folder, operation string) bool {
 	made, err := f.madeBy()
-	return err == nil && made == operation && f.otherHost() == ""
+	return err == nil && made == operation && h.otherHost(f) == ""
 }

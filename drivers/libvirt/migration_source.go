@@ -96,7 +96,7 @@ func (d *Driver) LiveMigrate(ctx context.Context, req *driver.MigrateRequest) (<
 	t.progress.Store(&driver.MigrateProgress{})
 	h.transfers.Store(g.id, t)
 	if !h.background(func() { h.runTransfer(t, g, k, req.Spec) }) {
-		return nil, unreachable(h.cfg.Socket, errClosed)
+		return nil, unreachable(h.cfg.sockets(), errClosed)
 	}
 	return t.watch(ctx), nil
 }

@@ -40,7 +40,7 @@ func (h *host) sweep(before time.Time) {
 	for _, path := range incoming {
 		id := strings.TrimSuffix(filepath.Base(filepath.Dir(path)), closedSuffix)
 		h.sweepOne(id, func(ctx context.Context, id string) error {
-			if !isOld(path) || folder(filepath.Dir(path)).otherHost() != "" {
+			if !isOld(path) || h.otherHost(folder(filepath.Dir(path))) != "" {
 				return nil
 			}
 			err := h.rollBack(ctx, id, "")

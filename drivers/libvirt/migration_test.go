@@ -279,6 +279,8 @@ func TestDestinationRefusesWhatItCannotRun(t *testing.T) {
 	require.ErrorContains(t, h.host.checkCompatible(t.Context(), &source{VirtType: "kvm"}), "virt_type qemu")
 	require.ErrorContains(t, h.host.checkCompatible(t.Context(), &source{VirtType: "qemu", Machine: "pc-i440fx-99.0"}),
 		"machine type pc-i440fx-99.0")
+	require.ErrorContains(t, h.host.checkCompatible(t.Context(), &source{VirtType: "qemu", Machine: "pc", QEMU: 99e6}),
+		"QEMU 99.0.0")
 	require.ErrorContains(t, h.host.checkCompatible(t.Context(), &source{VirtType: "qemu", Machine: "pc",
 		CPU: `<cpu mode="custom"><model>qemu64</model><feature policy="require" name="avx512f"/></cpu>`}), "avx512f")
 }

@@ -5,6 +5,9 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -28,7 +31,7 @@ func (h *host) checkReach(owner fileOwner) error {
 		if dir.path == "" {
 			continue
 		}
-		blocked, err := blockedDir(owner, dir.path)
+		blocked, err := h.blockedDir(owner, dir.path)
 		if err != nil {
 			return fileError("look whether QEMU can reach "+dir.path, err)
 		}
@@ -42,6 +45,31 @@ func (h *host) checkReach(owner fileOwner) error {
 	return nil
 }
 
+// blockedDir leaves out the agent's own directories before the driver's first start, which opens them.
+func (h *host) blockedDir(owner fileOwner, dir string) (string, error) {
+	blocked, err := blockedDir(owner, dir)
+	_, missing := os.Stat(h.cfg.InstancesDir)
+	if missing != nil && h.cfg.dataDir != "" && strings.HasPrefix(blocked+"/", earlierDir(h.cfg.dataDir, "")+"/") {
+		return "", nil
+	}
+	return blocked, err
+}
+
+// cureReach opens the directory that is in QEMU's way, and the closed ones below it.
+func (h *host) cureReach(owner fileOwner) string {
+	var commands []string
+	for _, dir := range []string{h.cfg.InstancesDir, h.cfg.imagesDir} {
+		blocked, _ := h.blockedDir(owner, dir)
+		for ; blocked != "" && len(dir) >= len(blocked) && dir != "/"; dir = filepath.Dir(dir) {
+			if info, err := os.Stat(dir); err == nil && (dir == blocked || info.Mode()&0o001 == 0) {
+				commands = append(commands, "chmod o+x "+shellWord(dir))
+			}
+		}
+	}
+	slices.Sort(commands)
+	return lines(slices.Compact(commands)...)
+}
+
 // admitDisks makes sure that a guest's disks and base images are there and that QEMU can use them.
 // Both can have changed since the guest was made: an image was fetched again, or QEMU runs as another
 // user.
@@ -52,6 +80,9 @@ func (h *host) admitDisks(ctx context.Context, g *guest) error {
 	}
 	if err := h.checkReach(owner); err != nil {
 		return err
+	}
+	if err := g.folder.label(h.selinux); err != nil { // the module may be newer than the folder
+		return fileError(describe("start", g.id), err)
 	}
 	for _, d := range g.disks {
 		switch {

@@ -24,7 +24,7 @@ func (d *Driver) Rebuild(ctx context.Context, spec *driver.InstanceSpec) (*drive
 		return nil, err
 	}
 	f := newFolder(h.cfg.InstancesDir, spec.InstanceID)
-	if g == nil && (!isInstanceID(spec.InstanceID) || !isFile(f.operation()) || f.otherHost() != "") {
+	if g == nil && (!isInstanceID(spec.InstanceID) || !isFile(f.operation()) || h.otherHost(f) != "") {
 		return nil, cmp.Or[error](h.fences.Check(spec.InstanceRef), notFound(spec.InstanceID))
 	}
 	if err := h.fences.Admit(spec.InstanceRef, g.generation()); err != nil {
@@ -79,8 +79,8 @@ func (h *host) erase(ctx context.Context, ref driver.InstanceRef) error {
 		h.removeRescue(ctx, &guest{id: ref.InstanceID, folder: f}),
 		removeFiles(f.started(), f.file(isoFile), f.file(kernelFile), f.file(ramdiskFile), f.file(domain.NVRAM),
 			f.file(domain.SecureNVRAM), f.file(configFile), f.consoleLog(), f.consoleLog()+".0"),
-		os.RemoveAll(f.file(keptDir)), f.prepare(owner)); err != nil {
+		os.RemoveAll(f.file(keptDir)), f.prepare(owner, h.selinux)); err != nil {
 		return err
 	}
-	return f.claim(ref.OperationID)
+	return h.claim(f, ref.OperationID)
 }

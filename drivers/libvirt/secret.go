@@ -53,6 +53,7 @@ func (h *host) setSecrets(ctx context.Context, id, volumeID string, volumes ...d
 		return err
 	}
 	prefix := domain.SecretPrefix(id, volumeID)
+	needed := len(secrets) > 0 || len(h.keys.find(prefix)) > 0
 	h.keys.replace(prefix, secrets)
 	err = do(ctx, h.link, describe("remove secrets of", id), func(s *session) error {
 		defined, _, err := s.ConnectListAllSecrets(1, golibvirt.ConnectListSecretsEphemeral)
@@ -64,7 +65,8 @@ func (h *host) setSecrets(ctx context.Context, id, volumeID string, volumes ...d
 		}
 		return err
 	})
-	if err != nil && !isKind(err, driver.KindNotSupported) { // libvirtd may lack its driver for secrets
+	// libvirtd may lack its driver for secrets, and virtsecretd may be stopped. Most guests need neither.
+	if err != nil && needed && !isKind(err, driver.KindNotSupported) {
 		return err
 	}
 	return h.defineSecrets(ctx, id)

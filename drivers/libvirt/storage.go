@@ -175,5 +175,5 @@ func (s *storage) space(ctx context.Context) (total, free int64, err error) {
 	if s.kind == "lvm" {
 		return s.volumes.Space(ctx)
 	}
-	return fileSystemBytes(s.dir)
+	return fileSystemBytes(nearestDir(s.dir))
 }

@@ -11,10 +11,8 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/command/ca"
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt"
 )
-
-// libvirtSocket is the socket of the machine's libvirtd.
-const libvirtSocket = "/run/libvirt/libvirt-sock"
 
 // devCertificates is the lifetime of the certificates that -tls creates.
 const devCertificates = 30 * 24 * time.Hour
@@ -63,15 +61,10 @@ func (f *Flags) devDriver() string {
 	switch {
 	case f.Driver != "":
 		return f.Driver
-	case f.Hosts > 0 || f.noHosts || !isSocket(libvirtSocket):
+	case f.Hosts > 0 || f.noHosts || libvirt.Socket() == "":
 		return "fake"
 	}
 	return "libvirt"
-}
-
-func isSocket(path string) bool {
-	info, err := os.Stat(path)
-	return err == nil && info.Mode().Type() == fs.ModeSocket
 }
 
 // prepareDev creates what -dev needs on disk. The returned function removes it again, for an agent
@@ -83,8 +76,8 @@ func (f *Flags) prepareDev(l *loader) (undo func()) {
 	}
 	c := l.config
 	if f.Driver == "" && f.Hosts == 0 && !f.noHosts && f.devDriver() == "fake" {
-		c.Notes = append(c.Notes, "no libvirtd at "+libvirtSocket+": using the fake driver, which simulates guests; "+
-			"start libvirtd, or choose with -driver")
+		c.Notes = append(c.Notes, "libvirt is not running: using the fake driver, which simulates guests; "+
+			"start libvirt, or choose with -driver")
 	}
 	if c.DataDir == "" {
 		dir, err := os.MkdirTemp("", "kilonova-dev-")

@@ -8,14 +8,15 @@ import (
 )
 
 func (b *builder) addCPU() {
+	mode, model := b.Settings.CPU(b.Host.VirtType, b.PreviousCPU)
 	cpu := &libvirtxml.DomainCPU{
-		Mode:     b.Settings.CPUModeOn(b.Host.VirtType),
+		Mode:     mode,
 		Topology: b.topology(),
 		Features: b.Settings.CPUFeatures(),
 	}
 	if cpu.Mode == "custom" {
 		cpu.Match = "exact"
-		cpu.Model = &libvirtxml.DomainCPUModel{Fallback: "forbid", Value: b.Settings.CustomCPUModel()}
+		cpu.Model = &libvirtxml.DomainCPUModel{Fallback: "forbid", Value: model}
 	}
 	b.domain.CPU = cpu
 	b.addAddressWidth()

@@ -15,7 +15,10 @@ func (b *builder) addFeatures() {
 		VMCoreInfo: &libvirtxml.DomainFeatureState{State: "on"},
 	}
 	b.domain.Features = features
-	b.devices.Panics = []libvirtxml.DomainPanic{{Model: "isa"}}
+	// Without the device the host does not learn of a panic, and the guest's own settings apply.
+	if b.image("hw_panic_action").oneOf("poweroff", "none") != "none" {
+		b.devices.Panics = []libvirtxml.DomainPanic{{Model: "isa"}}
+	}
 	if size := *b.Settings.TBCacheMiB; !b.Host.kvm() && size > 0 {
 		features.TCG = &libvirtxml.DomainFeatureTCG{
 			TBCache: &libvirtxml.DomainFeatureTCGTBCache{Unit: "MiB", Size: uint(size)},

@@ -38,6 +38,8 @@ type Plan struct {
 	Kernel, Ramdisk string
 	// Rescue is the image of the disk with the role Rescue, or nil.
 	Rescue *driver.Image
+	// PreviousCPU is the processor model of the guest that this one replaces, or "".
+	PreviousCPU string
 }
 
 // Host is what the hypervisor offers.
@@ -47,7 +49,9 @@ type Host struct {
 	CacheMode string
 	Machines  []string // nil if not known
 	Devices   []string // QEMU's names of its devices; nil if not known
-	Libvirt   uint64   // version: major*1e6 + minor*1e3 + micro
+	// MissingProtocols are those of iscsi and rbd for which QEMU has no block driver.
+	MissingProtocols []string
+	Libvirt          uint64 // version: major*1e6 + minor*1e3 + micro
 
 	UEFI              []string // the machine families with such firmware: pc, q35
 	SecureBoot        bool     // q35 has firmware with enrolled keys

@@ -13,10 +13,9 @@ import (
 // Settings are the keys of the driver's configuration that shape every guest.
 type Settings struct {
 	// CPUMode is custom, host-model, host-passthrough or maximum. Default: host-model on KVM,
-	// custom on QEMU. host-passthrough needs KVM.
+	// maximum on QEMU. host-passthrough needs KVM.
 	CPUMode string `json:"cpu_mode"`
-	// CPUModel is the model of cpu_mode custom. Default: qemu64, which every host has and so
-	// migrates everywhere.
+	// CPUModel is the model of cpu_mode custom. Default: Nehalem, the oldest with x86-64-v2.
 	CPUModel string `json:"cpu_model"`
 	// CPUModelExtraFlags are processor features to add (pcid or +pcid) or to remove (-hle).
 	CPUModelExtraFlags []string `json:"cpu_model_extra_flags"`
@@ -88,20 +87,27 @@ func (cfg *Settings) Check(virtType string) error {
 	return nil
 }
 
-// CPUModeOn returns the mode of the guests' processors on a type of host.
-func (cfg *Settings) CPUModeOn(virtType string) string {
+// BasicCPU is a model that lacks x86-64-v2, without which RHEL 9 does not boot. No new guest gets it
+// by default, and a guest that has it keeps it unless the settings name another.
+const BasicCPU = "qemu64"
+
+// CPU returns the mode of a guest's processor on a type of host, and the model of the mode custom.
+// previous is the model that the guest had; "" for a new one.
+func (cfg *Settings) CPU(virtType, previous string) (mode, model string) {
+	model = "Nehalem"
+	if previous == BasicCPU {
+		model = BasicCPU
+	}
 	switch {
 	case cfg.CPUMode != "":
-		return cfg.CPUMode
+		return cfg.CPUMode, cmp.Or(cfg.CPUModel, model)
 	case virtType == "kvm":
-		return "host-model"
-	default:
-		return "custom"
+		return "host-model", ""
+	case previous == BasicCPU:
+		return "custom", model
 	}
+	return "maximum", ""
 }
-
-// CustomCPUModel returns the model of the mode custom.
-func (cfg *Settings) CustomCPUModel() string { return cmp.Or(cfg.CPUModel, "qemu64") }
 
 // CPUFeatures returns cpu_model_extra_flags as libvirt writes them.
 func (cfg *Settings) CPUFeatures() []libvirtxml.DomainCPUFeature {

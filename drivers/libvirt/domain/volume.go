@@ -195,7 +195,17 @@ func (o volumeOptions) check(v *driver.Volume, disk *libvirtxml.DomainDisk) erro
 		limits.TotalIOPS > 0 && limits.ReadIOPS+limits.WriteIOPS > 0:
 		return invalid("volume %s: QEMU limits either the total or reads and writes", v.ID)
 	}
-	return nil
+	return o.host.CheckProtocol(v)
+}
+
+// CheckProtocol refuses a volume for which the host's QEMU has no block driver.
+func (h *Host) CheckProtocol(v *driver.Volume) error {
+	if !slices.Contains(h.MissingProtocols, string(v.Kind())) {
+		return nil
+	}
+	return invalid("volume %s: the QEMU of this host has no driver for %s (on Debian and Ubuntu, install "+
+		"qemu-block-extra and restart the agent; RHEL and Rocky have qemu-kvm-block-rbd, and none for iscsi)",
+		v.ID, v.Kind())
 }
 
 // MoveVolume points the disk of a volume at the place where another host reaches it. v needs no

@@ -59,3 +59,18 @@ func QEMUDevices(ctx context.Context, emulator string) ([]string, error) {
 	}
 	return devices, nil
 }
+
+var noBlockDriver = regexp.MustCompile(`Unknown driver|not whitelisted`)
+
+// MissingProtocols returns those of iscsi and rbd that QEMU cannot open. Its list of formats also
+// names modules that are not installed, so each driver is tried. Without a server QEMU ends at once.
+func MissingProtocols(ctx context.Context, emulator string) (missing []string) {
+	for _, name := range []driver.VolumeKind{driver.VolumeISCSI, driver.VolumeRBD} {
+		output, _ := exec.CommandContext(ctx, emulator, "-nodefaults", "-no-user-config", "-display", "none",
+			"-machine", "none", "-drive", "if=none,driver="+string(name)).CombinedOutput()
+		if noBlockDriver.Match(output) {
+			missing = append(missing, string(name))
+		}
+	}
+	return missing
+}

@@ -30,7 +30,8 @@ func probeDisk() (*os.File, error) {
 		return nil, err
 	}
 	_, err = f.Write(probeGuest)
-	if err = errors.Join(err, os.Remove(f.Name())); err != nil {
+	// The BIOS boots from no disk that is smaller than a cylinder.
+	if err = errors.Join(err, f.Truncate(1<<20), os.Remove(f.Name())); err != nil {
 		_ = f.Close()
 		return nil, err
 	}
@@ -48,9 +49,9 @@ func Run(ctx context.Context, emulator, accelerator string, timeout time.Duratio
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	complaints := newComplaints(cancel)
+	// Distributions leave out floppy drives and machine types, and none leaves out virtio.
 	command := exec.CommandContext(ctx, emulator, "-nodefaults", "-no-user-config", "-display", "none", "-no-reboot",
-		"-machine", "pc,accel="+accelerator, "-m", "16", "-drive", "file=/proc/self/fd/3,format=raw,if=floppy", "-boot",
-		"a",
+		"-machine", "accel="+accelerator, "-m", "16", "-drive", "file=/proc/self/fd/3,format=raw,if=virtio",
 		"-device", "isa-debug-exit,iobase=0xf4,iosize=1")
 	command.Stderr = complaints
 	command.WaitDelay = time.Second

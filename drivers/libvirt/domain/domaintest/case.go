@@ -8,6 +8,7 @@
 //	rescue KEY=VALUE    a property of the rescue image; disk_format is its format
 //	disks ROLE...       the disks, in place of a root disk
 //	kernel              a direct boot with kernel and ramdisk
+//	previous MODEL      the processor that the guest had
 //	interface QUEUES    an interface whose tap has so many queues
 //	volume JSON         fields of a driver.Volume, by default one on NBD that is not bootable
 //	spec JSON           fields of driver.InstanceSpec
@@ -105,6 +106,8 @@ func apply(p *domain.Plan, line string) error {
 		for role := range strings.FieldsSeq(rest) {
 			p.Disks = append(p.Disks, domain.Disk{Role: domain.Role(role), Path: p.Dir + "/" + role, Format: "raw"})
 		}
+	case "previous":
+		p.PreviousCPU = rest
 	case "kernel":
 		p.Kernel, p.Ramdisk = p.Dir+"/kernel", p.Dir+"/ramdisk"
 	case "interface":

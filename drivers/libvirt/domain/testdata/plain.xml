@@ -30,8 +30,7 @@
       <tb-cache unit="MiB">64</tb-cache>
     </tcg>
   </features>
-  <cpu match="exact" mode="custom">
-    <model fallback="forbid">qemu64</model>
+  <cpu mode="maximum">
     <topology sockets="1" cores="4" threads="1"/>
   </cpu>
   <clock offset="utc"/>

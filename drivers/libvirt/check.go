@@ -1,0 +1,147 @@
+package libvirt
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// Check tests this machine for a configuration, as a running driver does for its fingerprint. It
+// changes nothing, and works with or without such a driver. The checks are libvirt, kvm, security and
+// disk; kvm and security are left out while libvirt does not answer. It may take as long as
+// call_timeout and kvm_probe_timeout together.
+func Check(ctx context.Context, config *driver.Configuration) []driver.HostCheck {
+	cfg, err := ParseConfig(config)
+	if err = cmp.Or(checkSystem(), err); err != nil {
+		return []driver.HostCheck{{Name: "libvirt", Text: err.Error(), Blocks: driver.AbilityInstances}}
+	}
+	h := bareHost(cfg, hclog.NewNullLogger())
+	h.readOnly = true
+	defer h.link.close()
+	defer h.slow.close()
+	checks, _ := h.checks(ctx)
+	return checks
+}
+
+// checks tests the host. It is healthy if the driver can work, even if it should take no instances.
+func (h *host) checks(ctx context.Context) (checks []driver.HostCheck, healthy bool) {
+	var known *facts
+	socket, err := call(ctx, h.link, "ask libvirtd for a sign of life", func(s *session) (string, error) {
+		_, err := s.ConnectGetLibVersion()
+		return s.socket, err
+	})
+	if err == nil {
+		known, err = h.hypervisor(ctx)
+	}
+	if err != nil {
+		disk, _ := h.checkDisk(ctx, fileOwner{})
+		return []driver.HostCheck{{Name: "libvirt", Text: err.Error(), Cure: cureLibvirt(h.root, err),
+			Blocks: driver.AbilityInstances}, disk}, false
+	}
+	disk, usable := h.checkDisk(ctx, known.owner)
+	return []driver.HostCheck{
+		passed("libvirt", fmt.Sprintf("libvirt %s answers at %s", versionText(known.libvirtVersion), socket)),
+		known.kvm, h.checkSecurity(known), disk,
+	}, usable && known.kvm.Blocks == ""
+}
+
+// checkDisk tests that QEMU can reach its directories, and that they have room. They are usable
+// without room: guests can still be stopped and deleted.
+func (h *host) checkDisk(ctx context.Context, owner fileOwner) (check driver.HostCheck, usable bool) {
+	check = driver.HostCheck{Name: "disk", Blocks: driver.AbilityInstances}
+	if err := h.checkReach(owner); err != nil {
+		check.Text, check.Cure = err.Error(), h.cureReach(owner)
+		return check, false
+	}
+	_, free, err := h.storage.space(ctx)
+	switch {
+	case err != nil:
+		check.Text = fmt.Sprintf("the storage of the disks cannot be measured: %v", err)
+	case free < h.cfg.MinFreeMiB*mib:
+		check.Text = fmt.Sprintf("less than %d MiB are free for disks (min_free_disk_mib): the host takes no "+
+			"instances, and guests pause when they cannot write; delete instances or enlarge the storage",
+			h.cfg.MinFreeMiB)
+	default:
+		check = passed("disk", fmt.Sprintf("at least %d MiB are free for disks", h.cfg.MinFreeMiB))
+	}
+	return check, err == nil
+}
+
+// errNoQEMU says that libvirt runs and has no emulator for the guests.
+var errNoQEMU = driver.Errorf(driver.KindInternal, "libvirt finds no QEMU for x86-64 guests")
+
+// cureLibvirt returns the commands that make libvirt work after err, or with nil restart it. A host
+// has either libvirtd or the modular daemons: starting one kind stops the other.
+func cureLibvirt(root fs.FS, err error) string {
+	if err != nil && strings.Contains(err.Error(), joinGroup) {
+		return "usermod -aG libvirt " + fileOwner{uid: os.Getuid()}.name()
+	}
+	hasUnit := func(name string) bool {
+		return exists(root, "usr/lib/systemd/system/"+name) || exists(root, "lib/systemd/system/"+name)
+	}
+	enabled := func(name string) bool {
+		links, _ := fs.Glob(root, "etc/systemd/system/*.wants/"+name+".*") // the pattern is valid
+		return len(links) > 0
+	}
+	install, modular := "apt-get install -y libvirt-daemon-system qemu-system-x86 qemu-utils", false
+	if exists(root, "usr/bin/dnf") {
+		install, modular = "dnf install -y libvirt-daemon-kvm", true
+	}
+	installed := hasUnit("libvirtd.service") || hasUnit("virtqemud.service")
+	if installed {
+		modular = hasUnit("virtqemud.service") && !(hasUnit("libvirtd.service") && enabled("libvirtd"))
+	}
+	if installed && err != error(errNoQEMU) {
+		install = ""
+	}
+	switch {
+	case !exists(root, "run/systemd/system"):
+		return lines(install, "virtlogd --daemon || true", "libvirtd --daemon")
+	case modular:
+		return lines(install, "systemctl enable --now virtqemud.socket virtsecretd.socket virtlogd.socket",
+			"systemctl restart virtqemud.service")
+	}
+	return lines(install, "systemctl enable libvirtd.service", "systemctl restart libvirtd.service")
+}
+
+func passed(name, text string) driver.HostCheck {
+	return driver.HostCheck{Name: name, Passed: true, Text: text}
+}
+
+// lines joins the commands that are not empty.
+func lines(commands ...string) string {
+	return strings.Join(strings.FieldsFunc(strings.Join(commands, "\n"), func(r rune) bool { return r == '\n' }), "\n")
+}
+
+var plainWord = regexp.MustCompile(`^[\w./-]+$`)
+
+// shellWord quotes a path for a shell, if it needs that.
+func shellWord(path string) string {
+	if plainWord.MatchString(path) {
+		return path
+	}
+	return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'"
+}
+
+func exists(root fs.FS, name string) bool {
+	_, err := fs.Stat(root, name)
+	return err == nil
+}
+
+// nearestDir returns dir, or while that does not exist the closest directory above it.
+func nearestDir(dir string) string {
+	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) && dir != filepath.Dir(dir) {
+		return nearestDir(filepath.Dir(dir))
+	}
+	return dir
+}

@@ -1,0 +1,254 @@
+//go:build linux
+
+package libvirt
+
+import (
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/fstest"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// machine returns the files of a machine, each given as NAME or NAME=CONTENT.
+func machine(files ...string) fstest.MapFS {
+	root := fstest.MapFS{}
+	for _, file := range files {
+		name, content, _ := strings.Cut(file, "=")
+		root[name] = &fstest.MapFile{Data: []byte(content)}
+	}
+	return root
+}
+
+const bootID = "proc/sys/kernel/random/boot_id="
+
+// kvmHost returns a host with /dev/kvm and without libvirt.
+func kvmHost(t *testing.T, kind VirtType) *host {
+	h := bareHost(&Config{VirtType: kind, StateDir: t.TempDir(), KVMProbeTimeout: Duration(time.Minute)},
+		hclog.NewNullLogger())
+	h.root = machine("dev/kvm", bootID+"1")
+	return h
+}
+
+func choose(t *testing.T, h *host, emulator string) (VirtType, driver.HostCheck) {
+	f := &facts{emulator: emulator, offersKVM: true}
+	require.NoError(t, h.chooseVirtType(t.Context(), f))
+	return VirtType(f.host.VirtType), f.kvm
+}
+
+func TestKVMIsProbedOnceForEachBoot(t *testing.T) {
+	t.Parallel()
+	h := kvmHost(t, VirtAuto)
+	works, runs := emulator(t, "exit 83")
+	for range 3 {
+		got, check := choose(t, h, works)
+		require.Equal(t, VirtKVM, got)
+		require.True(t, check.Passed)
+	}
+	require.Equal(t, 1, runs())
+	require.NoError(t, os.Chtimes(works, time.Now(), time.Unix(1, 0)))
+	choose(t, h, works)
+	require.Equal(t, 2, runs(), "another QEMU")
+	h.root = machine("dev/kvm", bootID+"2")
+	choose(t, h, works)
+	require.Equal(t, 3, runs(), "another boot")
+
+	h.readOnly = true
+	choose(t, h, works)
+	require.Equal(t, 4, runs(), "Check always tries")
+	require.NoError(t, os.Remove(h.kvmVerdictFile()))
+	choose(t, h, works)
+	require.NoFileExists(t, h.kvmVerdictFile())
+}
+
+func TestHostWithoutKVMEmulates(t *testing.T) {
+	t.Parallel()
+	for script, want := range map[string]string{
+		"echo 'warning: x' >&2; echo 'KVM internal error. Suberror: 1' >&2; exec sleep 600": "KVM internal error",
+		"exit 0": "ended wrongly",
+	} {
+		broken, _ := emulator(t, script)
+		got, check := choose(t, kvmHost(t, VirtAuto), broken)
+		require.Equal(t, VirtQEMU, got)
+		require.Contains(t, check.Text, want)
+		require.Equal(t, driver.HostCheck{Name: "kvm", Text: check.Text, Cure: cureEmulation}, check)
+	}
+	for flags, cure := range map[string]string{"vmx": "modprobe kvm_intel", "svm": "kvm_amd", "svm_lock": `"qemu"`} {
+		h := kvmHost(t, VirtAuto)
+		h.root = machine("proc/cpuinfo=processor\t: 0\nflags\t\t: fpu " + flags + " sse\n")
+		got, check := choose(t, h, "")
+		require.Equal(t, VirtQEMU, got)
+		require.Contains(t, check.Cure, cure)
+	}
+	works, _ := emulator(t, "exit 83")
+	f := &facts{emulator: works}
+	require.NoError(t, kvmHost(t, VirtAuto).chooseVirtType(t.Context(), f))
+	require.Contains(t, f.kvm.Text, "libvirt does not offer KVM")
+
+	_, check := choose(t, kvmHost(t, VirtQEMU), "")
+	require.True(t, check.Passed)
+}
+
+func TestLostKVMBlocksTheHost(t *testing.T) {
+	t.Parallel()
+	h := kvmHost(t, VirtAuto)
+	require.NoError(t, os.WriteFile(h.kvmVerdictFile(), []byte(`{"boot_id":"0","works":true,"reason":""}`), 0o600))
+	slow, _ := emulator(t, `[ -e "$0.quick" ] && exit 83; exec sleep 600`)
+	h.cfg.KVMProbeTimeout = Duration(50 * time.Millisecond)
+	got, check := choose(t, h, slow)
+	require.Equal(t, VirtKVM, got)
+	require.Equal(t, driver.AbilityInstances, check.Blocks)
+
+	h.cfg.KVMProbeTimeout = Duration(time.Minute)
+	require.NoError(t, os.WriteFile(slow+".quick", nil, 0o600))
+	_, check = choose(t, h, slow)
+	require.True(t, check.Passed, "a missed deadline is not remembered")
+
+	configured := kvmHost(t, VirtKVM)
+	_, check = choose(t, configured, "")
+	require.True(t, check.Passed, "nothing is probed")
+	for _, h := range []*host{h, configured} {
+		h.root = machine()
+		_, check = choose(t, h, slow)
+		require.Equal(t, driver.AbilityInstances, check.Blocks)
+		require.Contains(t, check.Text, "no /dev/kvm")
+	}
+}
+
+func TestEmulatorIsLibvirts(t *testing.T) {
+	t.Parallel()
+	f := &facts{}
+	require.NoError(t, f.readHost(`<capabilities><host><secmodel><model>selinux</model></secmodel></host>
+		<guest><arch name="i686"><emulator>/other</emulator></arch></guest>
+		<guest><arch name="x86_64"><emulator>/usr/libexec/qemu-kvm</emulator>
+		<domain type="qemu"/><domain type="kvm"/></arch></guest></capabilities>`))
+	require.Equal(t, &facts{emulator: "/usr/libexec/qemu-kvm", offersKVM: true, securityModels: []string{"selinux"}}, f)
+}
+
+func TestCureLibvirt(t *testing.T) {
+	t.Parallel()
+	const (
+		systemd    = "run/systemd/system"
+		monolithic = "usr/lib/systemd/system/libvirtd.service"
+		modular    = "usr/lib/systemd/system/virtqemud.service"
+		enabled    = "etc/systemd/system/sockets.target.wants/libvirtd.socket"
+	)
+	for _, c := range []struct {
+		root       fs.FS
+		err        error
+		want, none string
+	}{
+		{machine(systemd, monolithic), nil, "restart libvirtd", "install"},
+		{machine(systemd, modular), nil, "restart virtqemud", "libvirtd"},
+		{machine(systemd, modular, monolithic), nil, "restart virtqemud", "libvirtd"},
+		{machine(systemd, modular, monolithic, enabled), nil, "restart libvirtd", "virtqemud"},
+		{machine(systemd), nil, "apt-get install", "virtqemud"},
+		{machine(systemd, "usr/bin/dnf"), nil, "dnf install", "libvirtd"},
+		{machine(systemd, monolithic), errNoQEMU, "qemu-system-x86", "virtqemud"},
+		{machine(monolithic), nil, "libvirtd --daemon", "systemctl"},
+		{machine(systemd, monolithic), unreachable(defaultSockets, fs.ErrPermission), "usermod -aG libvirt", "restart"},
+	} {
+		cure := cureLibvirt(c.root, c.err)
+		require.Contains(t, cure, c.want)
+		require.NotContains(t, cure, c.none)
+	}
+}
+
+func TestCheckWithoutLibvirt(t *testing.T) {
+	t.Parallel()
+	dir := shortDir(t)
+	checks := Check(t.Context(), &driver.Configuration{DataDir: dir + "/drivers/libvirt",
+		Settings: fmt.Appendf(nil, `{"socket": "%s/s", "min_free_disk_mib": 1}`, dir)})
+	require.Len(t, checks, 2)
+	require.Contains(t, checks[0].Text, "not reachable at "+dir)
+	require.NotEmpty(t, checks[0].Cure)
+	require.Equal(t, driver.AbilityInstances, checks[0].Blocks)
+	require.True(t, checks[1].Passed, checks[1].Text)
+	made, err := os.ReadDir(dir)
+	require.NoError(t, err)
+	require.Empty(t, made)
+
+	checks = Check(t.Context(), &driver.Configuration{Settings: []byte(`{"virt_type": "xen"}`)})
+	require.Contains(t, checks[0].Text, "xen")
+}
+
+func TestCheckAgreesWithTheFingerprint(t *testing.T) {
+	t.Parallel()
+	h := realBed(t).host(t, nil)
+	checks := Check(t.Context(), &driver.Configuration{Settings: h.bed.config(t, h.settings)})
+	require.Equal(t, h.host.fingerprint(t.Context()).Checks, checks)
+	for i, name := range []string{"libvirt", "kvm", "security", "disk"} {
+		require.Equal(t, name, checks[i].Name)
+		require.True(t, checks[i].Passed || name == "security", checks[i].Text)
+	}
+}
+
+func TestHostThatLostKVMStartsNoGuest(t *testing.T) {
+	t.Parallel()
+	b := realBed(t)
+	cfg, err := ParseConfig(&driver.Configuration{Settings: b.config(t, map[string]any{"virt_type": "kvm"})})
+	require.NoError(t, err)
+	h := bareHost(cfg, testLogger(t))
+	defer h.link.close()
+	defer h.slow.close()
+	h.root = machine()
+	f := h.fingerprint(t.Context())
+	require.False(t, f.Healthy)
+	require.Contains(t, f.HealthDescription, "no /dev/kvm")
+	require.ErrorIs(t, h.checkPlan(t.Context(), definition{spec: b.spec(t, "a")}), driver.ErrUnavailable)
+}
+
+func TestCureOpensClosedDirectories(t *testing.T) {
+	t.Parallel()
+	b := realBed(t)
+	closed := filepath.Join(b.dir, "it's shut")
+	require.NoError(t, os.MkdirAll(closed+"/too/images", 0o700))
+	config := &driver.Configuration{Settings: b.config(t, nil), ImagesDir: closed + "/too/images"}
+	disk := Check(t.Context(), config)[3]
+	require.Equal(t, driver.AbilityInstances, disk.Blocks)
+	output, err := exec.Command("sh", "-ec", disk.Cure).CombinedOutput()
+	require.NoError(t, err, "%s", output)
+	require.True(t, Check(t.Context(), config)[3].Passed)
+
+	config = &driver.Configuration{DataDir: closed + "/data/drivers/libvirt", ImagesDir: closed + "/data/images",
+		Settings: b.config(t, map[string]any{"instances_dir": filepath.Join(b.dir, "not yet")})}
+	require.NoError(t, os.Mkdir(closed+"/data", 0o700))
+	require.True(t, Check(t.Context(), config)[3].Passed, "the agent opens its data directory when it starts")
+}
+
+// The socket of a daemon that has ended stays, and refuses connections.
+func TestLinkTakesTheSocketThatAnswers(t *testing.T) {
+	t.Parallel()
+	b, stale := realBed(t), filepath.Join(shortDir(t), "s")
+	listener, err := net.ListenUnix("unix", &net.UnixAddr{Name: stale})
+	require.NoError(t, err)
+	listener.SetUnlinkOnClose(false)
+	require.NoError(t, listener.Close())
+	for _, sockets := range [][]string{{stale, b.socket}, {stale + "-none", b.socket}, {b.socket, stale}} {
+		s, err := dial(sockets, "qemu:///system", time.Minute)
+		require.NoError(t, err)
+		require.Equal(t, b.socket, s.socket)
+		s.drop()
+	}
+}
+
+func TestOnlyGuestsWithSecretsNeedTheirDaemon(t *testing.T) {
+	t.Parallel()
+	h := bareHost(&Config{Socket: filepath.Join(shortDir(t), "s")}, hclog.NewNullLogger())
+	h.keys = &keyring{}
+	const id = "11111111-2222-4333-8444-555555555555"
+	require.NoError(t, h.setSecrets(t.Context(), id, ""))
+	volume := driver.Volume{ID: "v", ISCSI: &driver.ISCSIVolume{User: "u", Password: "p"}}
+	require.Error(t, h.setSecrets(t.Context(), id, "", volume))
+	require.Error(t, h.setSecrets(t.Context(), id, ""), "the secret must be removed")
+}

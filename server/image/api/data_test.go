@@ -123,7 +123,8 @@ func TestUploadOfRealFormats(t *testing.T) {
 		status            int
 		says              string
 	}{
-		{"qcow2", "bare", []byte("not at all"), 400, "is raw, but the image's disk_format is qcow2"},
+		{"qcow2", "bare", make([]byte, 512), 400, "is raw, but the image's disk_format is qcow2"},
+		{"qcow2", "bare", []byte("\xfd7zXZ\x00"), 400, "is compressed with xz"},
 		{"raw", "bare", qcow2Header(), 400, "Set disk_format to qcow2"},
 		{"qcow2", "bare", backed, 400, "names a backing file"},
 		{"qcow2", "ova", backed, 400, "names a backing file"},

@@ -1,10 +1,10 @@
-// Package inspect reads the header of a disk image: its format, the size of the disk in it, and
-// whether the image refers to other files, which a hypervisor would open.
+// Package inspect reads the header of a disk image: its format, the size of the disk in it,
+// whether it is truncated, and whether it refers to other files, which a hypervisor would open.
 //
-// The result depends on the bytes alone, not on a file name or a claimed format. At most a few
-// hundred kilobytes are read, whatever the size of the image. The layouts follow the formats'
-// specifications: qcow2 (QEMU docs/interop/qcow2.txt), VMDK 5.0 (VMware's Virtual Disk Format), VDI
-// (VirtualBox), VHD and VHDX (Microsoft), ISO 9660 (ECMA-119).
+// The result depends on the bytes alone, not on a file name or a claimed format. Only headers and
+// allocation tables are read. The layouts follow the formats' specifications: qcow2 (QEMU
+// docs/interop/qcow2.txt), VMDK 5.0 (VMware's Virtual Disk Format), VDI (VirtualBox), VHD and VHDX
+// (Microsoft), ISO 9660 (ECMA-119).
 package inspect
 
 import (
@@ -58,7 +58,7 @@ type image struct {
 }
 
 // errShort is returned when a header refers to data past the end of the file.
-var errShort = errors.New("is shorter than its header says")
+var errShort = errors.New("is truncated: it is shorter than its header and tables say")
 
 // bytes returns n bytes at off, or errShort if the file ends before them.
 func (m image) bytes(off int64, n int) ([]byte, error) {
@@ -80,6 +80,52 @@ func (m image) bytes(off int64, n int) ([]byte, error) {
 func (m image) has(off int64, text string) bool {
 	b, err := m.bytes(off, len(text))
 	return err == nil && string(b) == text
+}
+
+// table calls visit for count entries of width bytes at off, until it returns an error.
+func (m image) table(off, count, width int64, visit func(entry []byte) error) error {
+	if off < 0 || count > (m.size-off)/width {
+		return errShort
+	}
+	for count > 0 {
+		n := min(count, 8192)
+		b, err := m.bytes(off, int(n*width))
+		if err != nil {
+			return err
+		}
+		for entry := range chunks(b, int(width)) {
+			if err := visit(entry); err != nil {
+				return err
+			}
+		}
+		off, count = off+n*width, count-n
+	}
+	return nil
+}
+
+// nested is table for two levels. locate returns the offset of an entry's second table, 0 for none.
+// All second tables must fit into the file together, which bounds the work for crafted images.
+func (m image) nested(off, count, width int64, locate func(entry []byte) int64, innerCount, innerWidth int64,
+	visit func(entry []byte) error) error {
+	left := m.size
+	return m.table(off, count, width, func(entry []byte) error {
+		at := locate(entry)
+		if at == 0 {
+			return nil
+		}
+		if left -= innerCount * innerWidth; left < 0 {
+			return errShort
+		}
+		return m.table(at, innerCount, innerWidth, visit)
+	})
+}
+
+// reaches returns errShort if the file has less than size bytes.
+func (m image) reaches(size uint64) error {
+	if size > uint64(m.size) {
+		return errShort
+	}
+	return nil
 }
 
 // readers lists the formats in the order of their checks: signatures at the start of the file
@@ -115,7 +161,7 @@ func Inspect(r io.ReaderAt, size int64) (Info, error) {
 		if f.read != nil {
 			var err error
 			if found, err = f.read(m); err != nil {
-				found.unsafe = err.Error()
+				found = finding{unsafe: err.Error()}
 			}
 		}
 		if len(info.Formats) == 0 {
@@ -138,15 +184,19 @@ func readWhole(m image) (finding, error) { return finding{virtualSize: m.size}, 
 // Check verifies that an image's bytes match its record, and returns the size in bytes of the disk
 // inside, 0 if unknown.
 //
-// It returns KindInvalid if the image refers to other files, whatever the record says, or if the
-// bytes do not have the recorded disk format. An ISO 9660 image may be recorded as raw, because
-// hybrid ones boot as disks. The format is compared only in plain containers (bare, or Amazon's
-// ami, aki and ari). In ova, ovf, docker and compressed containers disk_format describes the packed
-// disk, which is not unpacked here.
+// It returns KindInvalid if the image is truncated or refers to other files, whatever the record
+// says, or if the bytes do not have the recorded disk format. An ISO 9660 image may be recorded as
+// raw, because hybrid ones boot as disks.
+//
+// The format is compared only in plain containers (bare, or Amazon's ami, aki and ari). In ova, ovf,
+// docker and compressed containers disk_format describes the packed disk, which is not unpacked here.
 func Check(r io.ReaderAt, size int64, diskFormat, containerFormat string) (int64, error) {
 	info, err := Inspect(r, size)
 	if err != nil {
 		return 0, err
+	}
+	if info.Unsafe == errShort.Error() {
+		return 0, structs.Errorf(structs.KindInvalid, "The image data %s. Download or copy it again.", info.Unsafe)
 	}
 	if info.Unsafe != "" {
 		return 0, structs.Errorf(structs.KindInvalid,
@@ -172,6 +222,14 @@ func Check(r io.ReaderAt, size int64, diskFormat, containerFormat string) (int64
 			"The image data matches the formats %s at the same time, but the image's disk_format is %s. Upload "+
 				"data of one format.",
 			found, diskFormat)
+	}
+	head, err := image{r, size}.bytes(0, int(min(size, HeadSize)))
+	if err != nil {
+		return 0, fmt.Errorf("read the image: %w", err)
+	}
+	if what, remedy := NoDisk(head); found == Raw && what != "" {
+		return 0, structs.Errorf(structs.KindInvalid, "The image data is %s, but the image's disk_format is %s: %s.",
+			what, diskFormat, remedy)
 	}
 	return 0, structs.Errorf(structs.KindInvalid, "The image data is %s, but the image's disk_format is %s. Set "+
 		"disk_format to %s, or upload data of the format %s.", found, diskFormat, found, diskFormat)

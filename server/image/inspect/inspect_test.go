@@ -2,6 +2,7 @@ package inspect
 
 import (
 	"bytes"
+	"crypto/rand"
 	"encoding/binary"
 	"os"
 	"os/exec"
@@ -52,9 +53,12 @@ func vmdk(descriptor string) []byte {
 	copy(b, "KDMV")
 	binary.LittleEndian.PutUint32(b[4:], 1)
 	binary.LittleEndian.PutUint64(b[12:], 2048)
+	binary.LittleEndian.PutUint64(b[20:], 128)
+	binary.LittleEndian.PutUint32(b[44:], 512)
+	binary.LittleEndian.PutUint64(b[56:], 2)
 	binary.LittleEndian.PutUint64(b[28:], 1)
 	binary.LittleEndian.PutUint64(b[36:], 1)
-	return append(b, append([]byte(descriptor), make([]byte, 512-len(descriptor))...)...)
+	return append(b, append([]byte(descriptor), make([]byte, 1024-len(descriptor))...)...)
 }
 
 const sparse = "# Disk DescriptorFile\nversion=1\nparentCID=ffffffff\ncreateType=\"monolithicSparse\"\nRW 2048 " +
@@ -125,6 +129,10 @@ func TestInspect(t *testing.T) {
 			copy(h[104:], "abcd\x00\x00\x00\x03xyz")
 			copy(h[120:], "\xe2\x79\x2a\xca")
 		}), "qcow2", 0, "backing"},
+		"qcow2 with one table many times": {qcow2(2, func(h []byte) {
+			h[23], h[39], h[46] = 9, 3, 2
+			h[512+6], h[520+6], h[528+6] = 2, 2, 2
+		}), "qcow2", 0, "truncated"},
 		"qcow2 cluster":    {qcow2(2, func(h []byte) { h[23] = 40 }), "qcow2", 0, "cluster"},
 		"qcow2 huge":       {qcow2(2, func(h []byte) { h[24] = 0xff }), "qcow2", 0, "impossible"},
 		"qcow1":            {qcow2(1, nil), "qcow", 0, "not accepted"},
@@ -184,7 +192,12 @@ func TestCheck(t *testing.T) {
 		"packed":             {[]byte("\x1f\x8b gzip"), "qcow2", "compressed", ""},
 		"vhd called raw":     {vhd(2, true), "raw", "bare", "is vhd"},
 		"empty called raw":   {nil, "raw", "bare", ""},
-		"empty called qcow2": {nil, "qcow2", "bare", "is raw"},
+		"empty called qcow2": {nil, "qcow2", "bare", "is empty"},
+		"xz called qcow2": {[]byte("\xfd7zXZ\x00\x00"), "qcow2", "bare",
+			"is compressed with xz, but the image's disk_format is qcow2: unpack it first."},
+		"page called qcow2": {[]byte("\ufeff\r\n<!doctype html>"), "qcow2", "bare", "is an HTML page"},
+		"zip called vmdk":   {[]byte("PK\x03\x04"), "vmdk", "bare", "is a zip archive"},
+		"ramdisk":           {[]byte("\x1f\x8b\x08"), "ari", "ari", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -236,6 +249,50 @@ func TestRealImages(t *testing.T) {
 	require.Contains(t, inspectFile(t, outside).Unsafe, "external file")
 }
 
+// TestTruncatedImages cuts images with data that qemu-img has written.
+func TestTruncatedImages(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	data := make([]byte, 3<<20+512)
+	for i := 0; i < len(data); i += 8192 { // compressible by half
+		_, _ = rand.Read(data[i:min(i+4096, len(data))])
+	}
+	source := filepath.Join(dir, "source")
+	require.NoError(t, os.WriteFile(source, data, 0o600))
+	for options, format := range map[string]string{"qcow2": QCOW2, "qcow2 -c": QCOW2, "qcow2 -o compat=0.10": QCOW2,
+		"qcow2 -o extended_l2=on": QCOW2, "qcow2 -o cluster_size=512": QCOW2,
+		"qcow2 -o preallocation=metadata": QCOW2, "vdi": VDI, "vdi -o static=on": VDI, "vpc": VHD, "vmdk": VMDK,
+		"vmdk -o subformat=streamOptimized": VMDK, "vhdx -o block_size=1M": VHDX} {
+		path := filepath.Join(dir, options)
+		args := append([]string{"convert", "-f", "raw", source, path, "-O"}, strings.Fields(options)...)
+		out, err := exec.Command("qemu-img", args...).CombinedOutput()
+		require.NoError(t, err, "%s", out)
+		require.GreaterOrEqual(t, checkFile(t, path, format), int64(len(data)), options)
+		f, size := openFile(t, path)
+		for _, cut := range []int64{600, size / 2, size - 1<<20 - 512} {
+			_, err := Check(f, cut, format, "bare")
+			require.ErrorContains(t, err, "is truncated", "%s, %d of %d bytes", options, cut, size)
+		}
+	}
+}
+
+func TestLeastSize(t *testing.T) {
+	t.Parallel()
+	disk := func(parts map[int]string) []byte {
+		b := make([]byte, HeadSize)
+		for at, text := range parts {
+			copy(b[at:], text)
+		}
+		return b
+	}
+	const partition = "\x80...\x83...\x00\x08\x00\x00\x00\x08\x00\x00" // the second MiB
+	require.EqualValues(t, 2<<20, LeastSize(disk(map[int]string{462: partition, 510: "\x55\xaa"})))
+	require.EqualValues(t, 4<<20, LeastSize(disk(map[int]string{510: "\x55\xaaEFI PART", 544: "\xff\x1f"})))
+	require.EqualValues(t, 1<<20, LeastSize(disk(map[int]string{0x8000: "\x01CD001", 0x8051: "\x02", 0x8081: "\x08"})))
+	require.Zero(t, LeastSize(disk(map[int]string{446: "Press any key to restart", 510: "\x55\xaa"})))
+	require.Zero(t, LeastSize(disk(map[int]string{462: partition})))
+}
+
 func openFile(t *testing.T, path string) (*os.File, int64) {
 	t.Helper()
 	f, err := os.Open(path)
@@ -276,6 +333,9 @@ func FuzzInspect(f *testing.F) {
 			t.Fatalf("%+v", info)
 		}
 		_, _ = Check(bytes.NewReader(data), int64(len(data)), "qcow2", "bare")
+		if size := LeastSize(data); size < 0 {
+			t.Fatal(size)
+		}
 	})
 }
 

@@ -8,12 +8,16 @@ const (
 	// Bits of the incompatible features: dirty, corrupt, external data file, compression type,
 	// extended L2 entries.
 	qcow2DataFileBit = 1 << 2
+	qcow2WideL2Bit   = 1 << 4
 	qcow2KnownBits   = 1<<5 - 1
 	// Header extensions.
 	qcow2ExtEnd      = 0
 	qcow2ExtBacking  = 0xE2792ACA // backing file format
 	qcow2ExtDataFile = 0x44415441 // external data file name
 	qcow2MaxExt      = 64         // limits the loop over crafted headers; QEMU writes four
+	// Entries of the L1 and L2 tables.
+	qcow2OffsetMask    = 1<<56 - 1<<9
+	qcow2CompressedBit = 1 << 62
 )
 
 // qcowVersion returns the version of a qcow image, or 0 for other formats.
@@ -51,12 +55,35 @@ func readQCOW2(m image) (finding, error) {
 	if err != nil {
 		return finding{}, err
 	}
+	width := int64(8)
 	if version == 3 {
 		if err := checkQCOW2v3(m); err != nil {
 			return finding{}, err
 		}
+		if features, err := m.bytes(72, 8); err == nil && bigEndian.Uint64(features)&qcow2WideL2Bit != 0 {
+			width = 16
+		}
 	}
-	return finding{virtualSize: size}, nil
+	return finding{virtualSize: size}, checkQCOW2Tables(m, h, width)
+}
+
+// checkQCOW2Tables returns errShort if a table or a cluster lies past the end of the file; QEMU would
+// read zeros there. Like qemu-img check it accepts an incomplete last cluster. width is the size of
+// an L2 entry.
+func checkQCOW2Tables(m image, header []byte, width int64) error {
+	bits := bigEndian.Uint32(header[20:])
+	offset := func(entry []byte) int64 { return int64(bigEndian.Uint64(entry) & qcow2OffsetMask) }
+	begins := func(entry []byte) error { return m.reaches(uint64(offset(entry)) + 1) }
+	if err := m.table(offset(header[48:]), int64(bigEndian.Uint32(header[56:]))<<bits/8, 8, begins); err != nil {
+		return err // of the refcounts
+	}
+	return m.nested(offset(header[40:]), int64(bigEndian.Uint32(header[36:])), 8, offset, 1<<bits/width, width,
+		func(entry []byte) error {
+			if e := bigEndian.Uint64(entry); e&qcow2CompressedBit != 0 {
+				return m.reaches(e&(1<<(70-bits)-1) + 1) // the bits above the offset are a length
+			}
+			return begins(entry)
+		})
 }
 
 func checkQCOW2v3(m image) error {

@@ -8,13 +8,18 @@ const (
 )
 
 func readVDI(m image) (finding, error) {
-	h, err := m.bytes(0, 0x178)
+	h, err := m.bytes(0, 0x188)
 	if err != nil {
 		return finding{}, err
 	}
 	if kind := littleEndian.Uint32(h[0x4c:]); kind != vdiDynamic && kind != vdiFixed {
 		return finding{},
 			errors.New("is a VDI image that is neither dynamic nor fixed; a differencing one has a parent")
+	}
+	data, block, allocated := littleEndian.Uint32(h[0x158:]), littleEndian.Uint32(h[0x178:]),
+		littleEndian.Uint32(h[0x184:])
+	if err := m.reaches(uint64(data) + uint64(block)*uint64(allocated)); err != nil {
+		return finding{}, err
 	}
 	size, err := checkedSize(littleEndian.Uint64(h[0x170:]))
 	return finding{virtualSize: size}, err

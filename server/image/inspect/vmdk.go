@@ -9,6 +9,7 @@ import (
 const (
 	vmdkSector        = 512
 	vmdkMaxDescriptor = 64 << 10
+	vmdkInFooter      = 1<<64 - 1 // offset of the grain directory in the header of a stream
 )
 
 func isVMDK(m image) bool {
@@ -40,15 +41,33 @@ func readVMDK(m image) (finding, error) {
 	if offset == 0 || offset > 1<<20 || length == 0 || length > vmdkMaxDescriptor/vmdkSector {
 		return finding{}, errors.New("is a VMDK image without a readable descriptor")
 	}
-	d, err := m.bytes(int64(offset)*vmdkSector,
-		int(min(int64(length)*vmdkSector, max(m.size-int64(offset)*vmdkSector, 0))))
+	d, err := m.bytes(int64(offset)*vmdkSector, int(length)*vmdkSector)
 	if err != nil {
 		return finding{}, err
 	}
 	if err := checkVMDKDescriptor(d); err != nil {
 		return finding{}, err
 	}
-	return finding{virtualSize: int64(sectors) * vmdkSector}, nil
+	return finding{virtualSize: int64(sectors) * vmdkSector}, checkVMDKTables(m, h)
+}
+
+// checkVMDKTables returns errShort if a table or a grain begins past the end of the file.
+func checkVMDKTables(m image, h []byte) error {
+	sectors, grain, entries := littleEndian.Uint64(h[12:]), littleEndian.Uint64(h[20:]), littleEndian.Uint32(h[44:])
+	directory := littleEndian.Uint64(h[56:])
+	if directory == vmdkInFooter { // the tables follow the data, then the footer and an end marker
+		if !m.has(m.size-2*vmdkSector, "KDMV") {
+			return errShort
+		}
+		return nil
+	}
+	span := grain * uint64(entries) // sectors of the disk that one table describes
+	if span == 0 || grain > 1<<21 || directory > 1<<53 {
+		return errors.New("is a VMDK image with a damaged header")
+	}
+	offset := func(entry []byte) int64 { return int64(littleEndian.Uint32(entry)) * vmdkSector }
+	return m.nested(int64(directory)*vmdkSector, int64((sectors+span-1)/span), 4, offset, int64(entries), 4,
+		func(entry []byte) error { return m.reaches(uint64(offset(entry)) + 1) })
 }
 
 // checkVMDKDescriptor accepts one sparse extent, which is the file itself, and no parent.

@@ -1,6 +1,7 @@
 package image
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -156,21 +157,52 @@ func (s *Service) copyTo(ctx context.Context, i *images.Image, data Data, keep k
 		return storeError(err)
 	}
 	defer w.Abort()
-	size, err := s.copyData(w, data)
-	if err != nil {
+	rd, quota := s.core.Stale(), images.ImageSizeTotal
+	if i.Status == images.ImageUploading {
+		quota = images.ImageStageTotal
+	}
+	room := s.room(rd, i.ProjectID, quota)
+	size, err := s.copyData(w, data, room)
+	switch {
+	case err != nil:
 		return err
+	case size > s.opts.MaxSize:
+		return s.errTooLarge()
+	case size > room:
+		return cmp.Or(images.WithinImageLimits(i.ProjectID, images.GetImageUsage(rd, i.ProjectID),
+			s.limits(rd, i.ProjectID), map[string]int64{quota: size >> 20}), s.errTooLarge())
+	case data.Size >= 0 && size != data.Size:
+		return invalid("The upload has %d bytes, but %d were announced.", size, data.Size)
 	}
 	return keep(i, w, size)
+}
+
+// RoomHeader has the result of Room in the response that creates an image. Glance has no such header.
+const RoomHeader = "Kilonova-Image-Size-Limit"
+
+// Room returns the size in bytes of the largest image that a project can upload.
+func (s *Service) Room(p structs.ProjectID) int64 {
+	return s.room(s.core.Stale(), p, images.ImageSizeTotal)
+}
+
+// room returns the number of bytes that both MaxSize and a quota permit. Quotas count whole MiB.
+func (s *Service) room(rd state.Reader, p structs.ProjectID, quota string) int64 {
+	limit := s.limits(rd, p).Of(quota)
+	if limit < 0 {
+		return s.opts.MaxSize
+	}
+	left := min(limit-images.GetImageUsage(rd, p)[quota], s.opts.MaxSize>>20)
+	return max(min((left+1)<<20-1, s.opts.MaxSize), 0)
 }
 
 // copyBuffer is the size of one read. Each read extends the deadline of an upload, and each write
 // is hashed.
 const copyBuffer = 256 << 10
 
-// copyData copies the data to w and returns its size, which has to be the announced one.
-func (s *Service) copyData(w io.Writer, data Data) (int64, error) {
+// copyData copies the data to w and returns its size. It stops after room+1 bytes.
+func (s *Service) copyData(w io.Writer, data Data, room int64) (int64, error) {
 	from := &sourceReader{r: data.Reader}
-	n, err := io.CopyBuffer(onlyWriter{w}, io.LimitReader(from, s.opts.MaxSize+1), make([]byte, copyBuffer))
+	n, err := io.CopyBuffer(onlyWriter{w}, io.LimitReader(from, room+1), make([]byte, copyBuffer))
 	switch {
 	case errors.Is(from.err, os.ErrDeadlineExceeded):
 		return n, structs.Errorf(structs.KindTimeout, "The upload brought no data for %s after %d bytes.",
@@ -179,10 +211,6 @@ func (s *Service) copyData(w io.Writer, data Data) (int64, error) {
 		return n, invalid("The upload broke off after %d bytes.", n)
 	case err != nil:
 		return n, storeError(err)
-	case n > s.opts.MaxSize:
-		return n, s.errTooLarge()
-	case data.Size >= 0 && n != data.Size:
-		return n, invalid("The upload has %d bytes, but %d were announced.", n, data.Size)
 	}
 	return n, nil
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
@@ -29,6 +30,7 @@ func (s *service) create(r *httpapi.Request) (any, error) {
 		h.Set("OpenStack-image-import-methods", strings.Join(s.opts.ImportMethods, ","))
 	}
 	h.Set("OpenStack-image-store-ids", strings.Join(s.opts.Stores.IDs(), ","))
+	h.Set(image.RoomHeader, strconv.FormatInt(s.images.Room(i.ProjectID), 10))
 	return view(i), nil
 }
 

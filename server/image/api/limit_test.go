@@ -39,7 +39,7 @@ func TestLimits(t *testing.T) {
 	require.Equal(t, []float64{0, -1}, usage(reader, images.ImageStageTotal))
 	c.post(member, rawImage).want(t, 413, "The request returned a 413 Request Entity Too Large",
 		over+"image_count_total is over limit of 3 due to current usage 3 and delta 1]")
-	c.post(other, rawImage).want(t, 201)
+	require.Equal(t, "4194303", c.post(other, rawImage).want(t, 201).Header.Get(image.RoomHeader))
 	c.post(admin, `{"owner": "p1"}`).want(t, 413, over+"image_count_total")
 
 	c.put(member, one, make([]byte, 2*mib)).want(t, 204)
@@ -47,9 +47,9 @@ func TestLimits(t *testing.T) {
 	c.put(member, two, make([]byte, 2*mib)).want(t, 413,
 		over+"image_size_total is over limit of 3 due to current usage 2 and delta 2]")
 	require.Equal(t, images.ImageQueued, c.stored(two).Status)
-	a := c.do(member, "PUT", "/v2/images/"+two+"/file", whole{bytes.NewReader(make([]byte, 2*mib))},
+	a := c.do(member, "PUT", "/v2/images/"+two+"/file", whole{bytes.NewReader(make([]byte, 5*mib))},
 		"Content-Type: application/octet-stream")
-	// what was not announced is judged at the end
+	// Data without an announced size is stored only until it passes the limit.
 	a.want(t, 413, "image_size_total is over limit of 3 due to current usage 2 and delta 2]")
 	require.Equal(t, images.ImageQueued, c.stored(two).Status)
 	c.do(member, "POST", "/v2/images/"+one+"/actions/deactivate", nil).want(t, 204)

@@ -115,7 +115,7 @@ func (c *cloud) handler() http.Handler {
 	services = append(services,
 		identityapi.Services(c.core, auth, identity.Options{TokenTTL: time.Hour, Endpoints: []identity.Endpoint{
 			identity.Compute, identity.Identity, identity.Image, identity.Network}})...)
-	services = append(services, imageapi.Services(image.New(c.core, image.Options{}))...)
+	services = append(services, imageapi.Services(image.New(c.core, image.Options{MaxSize: 17<<20 - 1}))...)
 	services = append(services, native.Services(native.Options{Auth: auth, Version: "9.9", Compute: computing})...)
 	handler, err := httpapi.NewHandler(c.core, services, httpapi.Options{Auth: auth})
 	require.NoError(c.t, err)

@@ -82,7 +82,7 @@ func TestBadArguments(t *testing.T) {
 		{"migration status", "takes one argument"},
 		{"migration abort", "takes one argument"},
 		{"instance stop", "takes one argument"},
-		{"image create a", "takes 2 arguments, not 1"},
+		{"image create a", `"a" is no short name (want one of debian-12, `},
 		{"network create", "takes one argument, not 0"},
 		{"network create a", "missing -cidr"},
 		{"network create -cidr 10.1.0.1/24 a", `invalid -cidr "10.1.0.1/24"`},

@@ -1,41 +1,56 @@
 package command
 
 import (
-	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
+	"maps"
+	"net/http"
+	"os"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/gophercloud/gophercloud/v2"
-	"github.com/gophercloud/gophercloud/v2/openstack/image/v2/imagedata"
 	"github.com/gophercloud/gophercloud/v2/openstack/image/v2/images"
+	"github.com/posener/complete"
+
+	"github.com/kilonova-cloud/kilonova/server/image"
 )
 
 func init() {
 	register(func() *definition {
 		c := &imageCreate{properties: keyValues{}}
 		return &definition{
-			name: "image create", usage: "[options] NAME FILE", synopsis: "Upload an image", agent: true, output: true,
-			min: 2, max: 2, flags: c.flags, run: c.run,
-			prose: "Uploads a disk image from FILE, or from stdin if FILE is -. If the upload fails, the " +
-				"command removes the image again.",
+			name: "image create", usage: "[options] [NAME] SOURCE", synopsis: "Upload an image", agent: true,
+			output: true, min: 1, max: 2, flags: c.flags, run: c.run,
+			complete: complete.PredictOr(complete.PredictSet(distributionNames()...), complete.PredictFiles("*")),
+			prose: "Creates an image from SOURCE: a file, - for stdin, an http or https URL, or the short name of " +
+				"a distribution. Only a short name needs no NAME. The short names are " +
+				strings.Join(distributionNames(), ", ") + ".\n\n" +
+				"The command unpacks gzip, xz, bzip2 and zstd while it uploads. It refuses archives, web pages, " +
+				"empty and truncated files. If it fails or is interrupted, it leaves no image.",
 		}
 	})
 }
 
 type imageCreate struct {
-	format          string
-	minDisk, minRAM int
-	public          bool
-	properties      keyValues
+	format, checksum, mirror string
+	minDisk, minRAM          int
+	public                   bool
+	properties               keyValues
 }
 
 func (c *imageCreate) flags(set *flag.FlagSet) {
-	set.StringVar(&c.format, "disk-format", "", "`FORMAT` of the file: qcow2, raw, vmdk, vhd, vhdx, vdi or iso. "+
-		"Default: detected from the file")
+	set.StringVar(&c.format, "disk-format", "", "`FORMAT` of the unpacked disk: qcow2, raw, vmdk, vhd, vhdx, vdi "+
+		"or iso. raw also accepts data that does not look like a disk. Default: detected from the data")
+	set.StringVar(&c.checksum, "checksum", "", "`SUM` of SOURCE before it is unpacked: a SHA-512, SHA-256, SHA-1 or "+
+		"MD5, or the path or URL of a list such as SHA256SUMS. Default for a short name: the distribution's list")
+	set.StringVar(&c.mirror, "mirror", "", "`URL` of a mirror of the distribution's directory of images, for a "+
+		"short name. Default: $KILONOVA_IMAGE_MIRROR, else the distribution's server")
 	set.IntVar(&c.minDisk, "min-disk", 0, "Minimum disk of a flavor for this image, in `GIB`")
 	set.IntVar(&c.minRAM, "min-ram", 0, "Minimum memory of a flavor for this image, in `MIB`")
 	set.BoolVar(&c.public, "public", false, "Let all projects use the image; for administrators")
@@ -43,71 +58,149 @@ func (c *imageCreate) flags(set *flag.FlagSet) {
 }
 
 func (c *imageCreate) run(ctx context.Context, s *session, args []string) error {
-	file, total, err := openImage(args[1], s.In)
+	name, source := args[0], args[len(args)-1]
+	known := findDistribution(source)
+	if info, err := os.Stat(source); err == nil && !info.IsDir() && len(args) == 2 {
+		known = nil // a file of that name
+	}
+	switch {
+	case known != nil:
+		var sums string
+		source, sums = known.urls(cmp.Or(c.mirror, os.Getenv("KILONOVA_IMAGE_MIRROR")))
+		if !isURL(source) {
+			return usagef("invalid mirror (want an http or https URL in -mirror or $KILONOVA_IMAGE_MIRROR)")
+		}
+		properties := known.properties()
+		maps.Copy(properties, c.properties)
+		c.checksum, c.properties = cmp.Or(c.checksum, sums), properties
+		c.minDisk, c.minRAM = cmp.Or(c.minDisk, known.minDisk), cmp.Or(c.minRAM, known.minRAM)
+	case len(args) == 1:
+		return usagef("%q is no short name (want one of %s). For a file or URL: kilonova image create NAME SOURCE",
+			shownSource(source), strings.Join(distributionNames(), ", "))
+	case c.mirror != "":
+		return usagef("-mirror needs a short name (one of %s)", strings.Join(distributionNames(), ", "))
+	}
+	created, err := c.create(ctx, s, func() (*connection, error) { return s.connect(ctx) }, name, source)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = file.Close() }()
-	content := bufio.NewReaderSize(file, 1<<20)
-	if c.format == "" {
-		head, _ := content.Peek(formatHead)
-		c.format = guessFormat(head, args[1])
+	view := viewImage(created)
+	err = s.print(view, func(w io.Writer) {
+		_, _ = fmt.Fprintf(w, "%s  %s  %s  %s\n", view.ID, view.Name, view.Status, view.DiskFormat)
+	})
+	if known != nil {
+		_, _ = fmt.Fprintf(s.Err, "Instances need a key pair, and a flavor with at least %d MiB of memory and %d GiB "+
+			"of disk. Log in as the user %s.\n", c.minRAM, c.minDisk, c.properties["os_admin_user"])
 	}
-	connection, err := s.connect(ctx)
+	return err
+}
+
+// create makes an active image from a file, "-" or a URL, and shows the progress on s.Err. It calls
+// connect when the beginning of the source has been accepted. If it fails, it leaves no image.
+func (c *imageCreate) create(ctx context.Context, s *session, connect func() (*connection, error),
+	name, source string) (*images.Image, error) {
+	disk, err := openDisk(ctx, source, s.In, c.format, c.checksum)
 	if err != nil {
-		return err
+		return nil, err
+	}
+	defer disk.close()
+	connection, err := connect()
+	if err != nil {
+		return nil, err
 	}
 	glance, err := connection.image()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	image, err := images.Create(ctx, glance, c.options(args[0])).Extract()
+	// An interrupt must not lose the response, which has the id of the image to remove.
+	creating, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+	defer cancel()
+	response := images.Create(creating, glance, c.options(name, disk.format))
+	created, err := response.Extract()
 	if err != nil {
-		return friendly(err)
+		return nil, friendly(err)
 	}
-	if err := s.upload(ctx, glance, image.ID, content, total); err != nil {
-		return errors.Join(fmt.Errorf("upload: %w", err), removeImage(ctx, glance, image.ID))
+	id := created.ID
+	if room, err := strconv.ParseInt(response.Header.Get(image.RoomHeader), 10, 64); err == nil {
+		disk.limit = room
 	}
-	image, err = images.Get(ctx, glance, image.ID).Extract()
+	if err = s.upload(ctx, glance, id, disk); err == nil {
+		created, err = images.Get(ctx, glance, id).Extract()
+		err = friendly(err)
+	}
 	if err != nil {
-		return friendly(err)
+		return nil, errors.Join(err, removeImage(ctx, glance, id))
 	}
-	view := viewImage(image)
-	return s.print(view, func(w io.Writer) {
-		_, _ = fmt.Fprintf(w, "%s  %s  %s  %s\n", view.ID, view.Name, view.Status, view.DiskFormat)
-	})
+	return created, nil
 }
 
-func (c *imageCreate) options(name string) images.CreateOpts {
+func (c *imageCreate) options(name, format string) images.CreateOpts {
 	visibility := images.ImageVisibilityPrivate
 	if c.public {
 		visibility = images.ImageVisibilityPublic
 	}
-	return images.CreateOpts{Name: name, DiskFormat: c.format, ContainerFormat: "bare", MinDisk: c.minDisk,
+	return images.CreateOpts{Name: name, DiskFormat: format, ContainerFormat: "bare", MinDisk: c.minDisk,
 		MinRAM: c.minRAM, Visibility: &visibility, Properties: c.properties}
 }
 
 // upload sends the data and shows the progress.
-func (s *session) upload(ctx context.Context, glance *gophercloud.ServiceClient, id string, content io.Reader,
-	total int64) error {
+func (s *session) upload(ctx context.Context, glance *gophercloud.ServiceClient, id string, d *disk) error {
+	if err := d.fits(d.least); err != nil {
+		return err
+	}
 	p := startProgress(s.Err, s.Terminal)
 	defer p.Stop()
-	p.Say("uploading %s", progressBar(0, total))
-	counted := &countingReader{Reader: content, Notify: func(n int64) {
-		if s.Terminal {
-			p.Say("uploading %s", progressBar(n, total))
-		}
-	}}
-	if err := imagedata.Upload(ctx, glance, id, counted).ExtractErr(); err != nil {
-		return friendly(err)
+	doing := "uploading"
+	if d.compression != "" {
+		doing = "unpacking " + d.compression + " and uploading"
 	}
-	p.Say("uploaded %s", byteSize(counted.Count))
+	p.Say("reading %s", d.name)
+	shown := int64(-1)
+	progress := func(read int64) {
+		step := read >> 28 // a log gets a line for each tenth, or else for 256 MiB
+		if d.total > 0 {
+			step = read * 10 / d.total
+		}
+		if s.Terminal || step != shown {
+			shown = step
+			p.Say("%s %s", doing, progressBar(read, d.total))
+		}
+	}
+	// The body is chunked, and has no last chunk if copyTo fails. So a source with a wrong checksum
+	// never becomes an active image.
+	body, w := io.Pipe()
+	copied := make(chan error, 1)
+	go func() {
+		err := d.copyTo(w, progress)
+		copied <- err
+		_ = w.CloseWithError(err)
+	}()
+	_, err := glance.Put(ctx, glance.ServiceURL("images", id, "file"), body, nil, &gophercloud.RequestOpts{
+		OkCodes: []int{http.StatusNoContent},
+		// With Expect, a refusal arrives before the data is sent.
+		MoreHeaders: map[string]string{"Content-Type": "application/octet-stream", "Expect": "100-continue"}})
+	_ = body.Close()
+	d.cancel(io.ErrClosedPipe)
+	if cause := <-copied; cause != nil && !errors.Is(cause, io.ErrClosedPipe) {
+		return cause
+	}
+	if err != nil {
+		return fmt.Errorf("upload: %w", friendly(err))
+	}
+	if d.sum != nil {
+		p.Say("uploaded %s; the %s is correct", byteSize(d.size), d.sum.name)
+	} else {
+		p.Say("uploaded %s", byteSize(d.size))
+	}
 	return nil
 }
 
+// cleanupTimeout limits the requests that an interrupt does not cancel.
+const cleanupTimeout = 30 * time.Second
+
 // removeImage removes the image of a failed upload, even after an interrupt has cancelled ctx.
 func removeImage(ctx context.Context, glance *gophercloud.ServiceClient, id string) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 	if err := images.Delete(ctx, glance, id).ExtractErr(); err != nil {
 		return fmt.Errorf("remove the unfinished image %s: %w", id, friendly(err))

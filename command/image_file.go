@@ -1,53 +1,263 @@
 package command
 
 import (
+	"bufio"
 	"bytes"
+	"cmp"
+	"compress/bzip2"
+	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
-	"path/filepath"
 	"strings"
+
+	"github.com/klauspost/compress/gzip"
+	"github.com/klauspost/compress/zstd"
+	"github.com/ulikunitz/xz"
+
+	"github.com/kilonova-cloud/kilonova/server/image/inspect"
 )
 
-// openImage opens a file, or stdin for "-", and returns its size, or 0 if that is unknown.
-func openImage(path string, stdin io.Reader) (io.ReadCloser, int64, error) {
-	if path == "-" {
-		return io.NopCloser(stdin), 0, nil
-	}
-	file, err := os.Open(path)
-	if err != nil {
-		return nil, 0, err
-	}
-	info, err := file.Stat()
-	if err == nil && info.IsDir() {
-		err = fmt.Errorf("%s is a directory (want a disk image)", path)
-	}
-	if err != nil {
-		return nil, 0, errors.Join(err, file.Close())
-	}
-	return file, info.Size(), nil
+// disk is the unpacked data of a source.
+type disk struct {
+	*source
+	format      string
+	compression string    // "" for none
+	sum         *checksum // of the source; may be nil
+	least       int64     // bytes that the disk has at least, by its headers
+	limit       int64     // bytes that the cloud accepts
+	size        int64     // bytes that copyTo has written
+	cancel      context.CancelCauseFunc
+
+	packed   *sourceReader
+	data     io.Reader
+	complete int64 // a disk with fewer bytes is truncated
+	release  func()
 }
 
-// formatHead is the number of bytes that guessFormat needs.
-const formatHead = 32774
+// openDisk opens a source and refuses it if its beginning is not that of a disk. format and sum are
+// the values of -disk-format and -checksum. The caller closes the disk.
+func openDisk(ctx context.Context, name string, stdin io.Reader, format, sum string) (_ *disk, err error) {
+	d := &disk{format: strings.ToLower(format), limit: math.MaxInt64, release: func() {}}
+	ctx, d.cancel = context.WithCancelCause(ctx)
+	defer func() {
+		if err != nil {
+			d.close()
+		}
+	}()
+	if d.source, err = openSource(ctx, name, stdin); err != nil {
+		return nil, err
+	}
+	d.packed = &sourceReader{r: d.source}
+	if sum != "" {
+		if d.sum, err = findChecksum(ctx, sum, d.fileName); err != nil {
+			return nil, err
+		}
+		d.packed.r = io.TeeReader(d.source, d.sum)
+	}
+	d.data = d.packed
+	head, err := d.peek()
+	// A guest's kernel unpacks itself and its ramdisk.
+	if err == nil && d.format != "aki" && d.format != "ari" && inspect.Format(head) == inspect.Raw {
+		head, err = d.unpack(head)
+	}
+	if err != nil {
+		return nil, d.readError(err)
+	}
+	return d, d.identify(head)
+}
 
-// guessFormat detects the format of a disk image from its first bytes. It returns "raw" for unknown
-// data. A wrong guess is safe, because the server inspects every upload.
-func guessFormat(head []byte, path string) string {
-	for _, magic := range []struct {
-		at     int
-		text   string
-		format string
-	}{{0, "QFI\xfb", "qcow2"}, {0, "KDMV", "vmdk"}, {0, "# Disk DescriptorFile", "vmdk"}, {0, "vhdxfile", "vhdx"},
-		{0, "conectix", "vhd"},
-		{64, "\x7f\x10\xda\xbe", "vdi"}, {32769, "CD001", "iso"}} {
-		if len(head) >= magic.at+len(magic.text) && bytes.HasPrefix(head[magic.at:], []byte(magic.text)) {
-			return magic.format
+func (d *disk) close() {
+	d.cancel(nil)
+	d.release()
+}
+
+// peek returns the beginning of the data without consuming it.
+func (d *disk) peek() ([]byte, error) {
+	head, err := io.ReadAll(io.LimitReader(d.data, inspect.HeadSize))
+	d.data = io.MultiReader(bytes.NewReader(head), d.data)
+	return head, err
+}
+
+// unpack puts a decompressor before the data if it needs one, and returns the new beginning.
+func (d *disk) unpack(head []byte) (_ []byte, err error) {
+	packed := bufio.NewReaderSize(d.data, 1<<20)
+	switch d.compression = inspect.Compression(head); d.compression {
+	case inspect.Gzip:
+		d.data, err = gzip.NewReader(packed)
+	case inspect.Bzip2:
+		d.data = bzip2.NewReader(packed)
+	case inspect.XZ:
+		d.data, err = xz.NewReader(packed)
+		d.data = io.MultiReader(d.data, xzFooter{d.packed})
+		if d.file != nil {
+			d.least = xzSize(d.file, d.total)
+		}
+	case inspect.Zstd:
+		var z *zstd.Decoder // without goroutines, which would share the source with copyTo
+		z, err = zstd.NewReader(packed, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(1<<31))
+		if err == nil {
+			d.data, d.release = z, z.Close
+		}
+		if h := new(zstd.Header); h.Decode(head) == nil && h.HasFCS {
+			d.least = int64(min(h.FrameContentSize, math.MaxInt64))
+		}
+	default:
+		d.compression = ""
+		return head, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return d.peek()
+}
+
+// xzSize returns the unpacked size of the last stream in an xz file by its index, or 0.
+func xzSize(file *os.File, size int64) (unpacked int64) {
+	footer := make([]byte, 12)
+	if _, err := file.ReadAt(footer, size-12); err != nil || !bytes.HasSuffix(footer, []byte(xzEnd)) {
+		return 0
+	}
+	length := (int64(binary.LittleEndian.Uint32(footer[4:])) + 1) * 4
+	index := bufio.NewReader(io.NewSectionReader(file, size-12-length+1, length-1))
+	blocks, err := binary.ReadUvarint(index)
+	for ; err == nil && blocks > 0; blocks-- {
+		var n uint64
+		if _, err = binary.ReadUvarint(index); err == nil { // the packed size
+			n, err = binary.ReadUvarint(index)
+		}
+		unpacked += int64(n)
+	}
+	if err != nil {
+		return 0
+	}
+	return max(unpacked, 0)
+}
+
+// identify finds the format. It refuses what is no disk, unless the user has named a format that
+// stands for plain bytes.
+func (d *disk) identify(head []byte) error {
+	found, name := inspect.Format(head), strings.ToLower(d.fileName)
+	if d.compression == "" {
+		d.least = max(d.least, d.total)
+	}
+	if d.format != inspect.Raw && d.format != "ami" && d.format != "aki" && d.format != "ari" {
+		if what, remedy := inspect.NoDisk(head); found == inspect.Raw && what != "" {
+			if d.compression != "" {
+				what += " inside " + d.compression
+			}
+			return fmt.Errorf("%s is %s, not a disk image: %s", d.name, what, remedy)
+		}
+		d.complete = inspect.LeastSize(head)
+		d.least = max(d.least, d.complete)
+	}
+	if d.file != nil && d.compression == "" { // all of it can be checked before the upload
+		info, err := inspect.Inspect(d.file, d.total)
+		if err != nil {
+			return err
+		}
+		if info.Unsafe != "" {
+			return fmt.Errorf("%s %s", d.name, info.Unsafe)
+		}
+		d.format = cmp.Or(d.format, info.Formats[0])
+		return d.checkComplete(d.total)
+	}
+	if found == inspect.Raw && (strings.HasSuffix(name, ".vhd") || strings.Contains(name, ".vhd.")) {
+		found = inspect.VHD // a fixed one has its signature at the end
+	}
+	d.format = cmp.Or(d.format, found)
+	return nil
+}
+
+func (d *disk) checkComplete(size int64) error {
+	if size < d.complete {
+		return fmt.Errorf("%s is truncated: the disk has %d bytes, but its partition table or file system needs %d",
+			d.name, size, d.complete)
+	}
+	return nil
+}
+
+// fits returns an error if the cloud does not accept an image of that size.
+func (d *disk) fits(size int64) error {
+	if size > d.limit {
+		return fmt.Errorf("%s is too large: the disk has at least %s, and the project can upload %s "+
+			"(`glance usage` shows its quota)", d.name, byteSize(size), byteSize(d.limit&^(1<<20-1)))
+	}
+	return nil
+}
+
+// copyTo writes the disk to w, and tells progress how many bytes of the source it has read. It fails
+// after the last byte if the checksum is wrong.
+func (d *disk) copyTo(w io.Writer, progress func(read int64)) error {
+	for buffer := make([]byte, 256<<10); ; {
+		n, err := d.data.Read(buffer)
+		if err != nil && !errors.Is(err, io.EOF) {
+			return d.readError(err)
+		}
+		d.size += int64(n)
+		if err := d.fits(d.size); err != nil {
+			return err
+		}
+		if _, err := w.Write(buffer[:n]); err != nil {
+			return err
+		}
+		progress(d.packed.count)
+		if err != nil {
+			break
 		}
 	}
-	if ext := strings.ToLower(filepath.Ext(path)); ext == ".vhd" { // fixed-size ones have their magic bytes at the end
-		return "vhd"
+	if d.packed.err != nil { // a decompressor may take it for the end
+		return d.packed.err
 	}
-	return "raw"
+	if err := d.checkComplete(d.size); err != nil || d.sum == nil {
+		return err
+	}
+	return d.sum.verify(d.name)
+}
+
+// readError names the cause of a failed read: the source, or its compressed data.
+func (d *disk) readError(err error) error {
+	switch {
+	case d.packed.err != nil:
+		return d.packed.err
+	case errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF):
+		return fmt.Errorf("%s is truncated: its %s data ends too early", d.name, d.compression)
+	}
+	return fmt.Errorf("%s is damaged or truncated: cannot unpack %s: %w", d.name, d.compression, err)
+}
+
+const xzEnd = "YZ"
+
+// xzFooter is an empty reader that fails unless the source has ended with the footer of an xz stream.
+// The library accepts a stream that is cut between two blocks.
+type xzFooter struct{ source *sourceReader }
+
+func (f xzFooter) Read([]byte) (int, error) {
+	if f.source.end != xzEnd {
+		return 0, io.ErrUnexpectedEOF
+	}
+	return 0, io.EOF
+}
+
+// sourceReader keeps what a decompressor hides about its input.
+type sourceReader struct {
+	r     io.Reader
+	count int64
+	err   error  // other than io.EOF
+	end   string // the last two bytes before a padding of zeros
+}
+
+func (s *sourceReader) Read(p []byte) (int, error) {
+	n, err := s.r.Read(p)
+	s.count += int64(n)
+	data := bytes.TrimRight(p[:n], "\x00")
+	s.end += string(data[max(len(data)-2, 0):])
+	s.end = s.end[max(len(s.end)-2, 0):]
+	if err != nil && !errors.Is(err, io.EOF) {
+		s.err = err
+	}
+	return n, err
 }

@@ -98,21 +98,6 @@ func progressBar(n, total int64) string {
 		min(n, total)*100/total, byteSize(total))
 }
 
-// countingReader calls Notify with the number of bytes read so far.
-type countingReader struct {
-	io.Reader
-	Count  int64
-	Notify func(n int64)
-}
-
-// Read implements io.Reader.
-func (c *countingReader) Read(p []byte) (int, error) {
-	n, err := c.Reader.Read(p)
-	c.Count += int64(n)
-	c.Notify(c.Count)
-	return n, err
-}
-
 // byteSize formats a number of bytes.
 func byteSize(n int64) string {
 	units := []string{"B", "KiB", "MiB", "GiB", "TiB"}

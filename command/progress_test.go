@@ -1,7 +1,6 @@
 package command
 
 import (
-	"io"
 	"strings"
 	"testing"
 
@@ -34,13 +33,4 @@ func TestBar(t *testing.T) {
 	require.Equal(t, "[===============               ]  50% of 2.0 KiB", progressBar(1024, 2048))
 	require.Equal(t, "[==============================] 100% of 10 B", progressBar(99, 10))
 	require.Equal(t, "3 B", progressBar(3, 0))
-}
-
-func TestCountingReader(t *testing.T) {
-	var seen []int64
-	c := &countingReader{Reader: strings.NewReader("abc"), Notify: func(n int64) { seen = append(seen, n) }}
-	_, err := io.Copy(io.Discard, c)
-	require.NoError(t, err)
-	require.Equal(t, int64(3), c.Count)
-	require.Equal(t, []int64{3, 3}, seen)
 }

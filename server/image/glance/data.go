@@ -30,17 +30,26 @@ func (c *Client) Put(context.Context, nomadlike.Core, nomadlike.BlobSums) ([]str
 
 // Open implements store.Store.
 func (c *Client) Open(ctx context.Context, _ nomadlike.Core, i *images.Image) (io.ReadCloser, int64, error) {
-	g, err := c.ownSession(ctx)
+	body, err := c.download(ctx, i.ID)
 	if err != nil {
 		return nil, 0, err
 	}
-	resp, err := g.Request(ctx, http.MethodGet, g.ResourceBase+path(i.ID)+"/file", &gophercloud.RequestOpts{
+	return store.Verified(body, i.Size, i.SHA512), i.Size, nil
+}
+
+// download returns the data of an image without verifying it.
+func (c *Client) download(ctx context.Context, id structs.ImageID) (io.ReadCloser, error) {
+	g, err := c.ownSession(ctx)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := g.Request(ctx, http.MethodGet, g.ResourceBase+path(id)+"/file", &gophercloud.RequestOpts{
 		KeepResponseBody: true, OkCodes: []int{http.StatusOK},
 		MoreHeaders: map[string]string{"Accept": "application/octet-stream"}})
 	if err != nil {
-		return nil, 0, c.failure(err)
+		return nil, c.failure(err)
 	}
-	return store.Verified(resp.Body, i.Size, i.SHA512), i.Size, nil
+	return resp.Body, nil
 }
 
 // Receive uploads the data of a snapshot to Glance. It succeeds without an upload if the image

@@ -3,9 +3,14 @@ package glance_test
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"crypto/sha512"
 	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -177,18 +182,71 @@ func TestUse(t *testing.T) {
 	require.Equal(t, structs.KindUnauthorized, structs.KindOf(err))
 }
 
-// TestUseWithoutHash: hosts could not verify the data.
+// changeRecords overwrites attributes of the images that the server returns. It calls download, if
+// set, for each response with data.
+func (w *harness) changeRecords(attributes map[string]any, download func()) {
+	w.change = func(r *http.Request, rec *httptest.ResponseRecorder) {
+		var record map[string]any
+		if strings.HasSuffix(r.URL.Path, "/file") && download != nil {
+			download()
+		} else if strings.Contains(r.URL.Path, "/images/") && json.Unmarshal(rec.Body.Bytes(), &record) == nil {
+			maps.Copy(record, attributes)
+			rec.Body.Reset()
+			_ = json.NewEncoder(rec.Body).Encode(record)
+		}
+	}
+}
+
+// TestUseWithoutHash: the first use computes the SHA-512 that hosts verify the data with.
 func TestUseWithoutHash(t *testing.T) {
 	t.Parallel()
 	w := newHarness(t)
-	id := w.image(w.DemoToken(), raw, []byte("data"))
-	w.change = func(_ *http.Request, rec *httptest.ResponseRecorder) {
-		rec.Body = bytes.NewBuffer(bytes.ReplaceAll(rec.Body.Bytes(), []byte(`"sha512"`), []byte(`"md5"`)))
+	data, demo := []byte("data"), withToken(w.DemoToken())
+	for _, attributes := range []map[string]any{
+		{"os_hash_algo": nil, "os_hash_value": nil, "checksum": nil, "size": nil}, // added as a location
+		{"os_hash_algo": "sha512", "os_hash_value": nil},
+		{"os_hash_algo": "sha256", "os_hash_value": fmt.Sprintf("%x", sha256.Sum256(data))},
+	} {
+		id := w.image(w.DemoToken(), raw, data)
+		var downloads atomic.Int64
+		w.changeRecords(attributes, func() { downloads.Add(1) })
+		for _, server := range []*glance.Images{w.images, w.client.Images(w.core)} {
+			i, err := server.Use(t.Context(), demo, id)
+			require.NoError(t, err)
+			require.Equal(t, fmt.Sprintf("%x", sha512.Sum512(data)), i.SHA512)
+		}
+		require.EqualValues(t, 1, downloads.Load())
+		r, _, err := w.client.Open(t.Context(), w.core, w.known(id))
+		require.NoError(t, err)
+		got, err := io.ReadAll(r)
+		require.NoError(t, errors.Join(err, r.Close()))
+		require.Equal(t, data, got)
+		w.change = nil
 	}
-	_, err := w.images.Use(t.Context(), withToken(w.DemoToken()), id)
-	require.ErrorContains(t, err, "has no SHA-512")
-	require.Equal(t, structs.KindInvalid, structs.KindOf(err))
-	require.Nil(t, w.known(id))
+	for _, attributes := range []map[string]any{{"os_hash_algo": nil, "checksum": "00"},
+		{"os_hash_algo": nil, "size": 5}, {"os_hash_algo": "sha256"}} {
+		id := w.image(w.DemoToken(), raw, data)
+		w.changeRecords(attributes, nil)
+		_, err := w.images.Use(t.Context(), demo, id)
+		require.ErrorContains(t, err, "does not have the size or checksum")
+		require.Nil(t, w.known(id))
+		w.change = nil
+	}
+}
+
+// TestHashOutlastsRequest: the download of a large image goes on when its request has ended.
+func TestHashOutlastsRequest(t *testing.T) {
+	t.Parallel()
+	w := newHarness(t)
+	id := w.image(w.DemoToken(), raw, []byte("data"))
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	answered := make(chan struct{})
+	w.changeRecords(map[string]any{"os_hash_algo": nil}, func() { cancel(); <-answered })
+	_, err := w.images.Use(ctx, withToken(w.DemoToken()), id)
+	close(answered)
+	require.Equal(t, structs.KindConflict, structs.KindOf(err), "%v", err)
+	require.Eventually(t, func() bool { return w.known(id) != nil }, 10*time.Second, time.Millisecond)
 }
 
 func TestListChangeDelete(t *testing.T) {

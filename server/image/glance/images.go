@@ -13,6 +13,7 @@ import (
 	"sync"
 
 	"github.com/gophercloud/gophercloud/v2"
+	"golang.org/x/sync/singleflight"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/images"
@@ -28,6 +29,8 @@ var _ compute.Images = (*Images)(nil)
 type Images struct {
 	*Client
 	core nomadlike.Core // keeps what hosts need to know about images in use
+
+	hashing singleflight.Group // by image id
 
 	mu sync.Mutex
 	// The records with a higher log index than markIndex were written after markTime.
@@ -55,39 +58,59 @@ func (c *Client) get(ctx context.Context, g *gophercloud.ServiceClient, id struc
 	return v.image(), nil
 }
 
+// find returns the record of an image that the caller may see.
+func (c *Images) find(ctx context.Context, caller policy.Caller, id string) (*record, error) {
+	v := new(record)
+	err := c.call(ctx, c.callerSession(caller), http.MethodGet, path(structs.ImageID(strings.ToLower(id))), nil, nil, v)
+	if structs.IsKind(err, structs.KindNotFound) {
+		err = errNoImage
+	}
+	return v, err
+}
+
 // Show implements compute.Images.
 func (c *Images) Show(ctx context.Context, caller policy.Caller, id string) (*images.Image, error) {
-	i, err := c.get(ctx, c.callerSession(caller), structs.ImageID(strings.ToLower(id)))
-	if structs.IsKind(err, structs.KindNotFound) {
-		return nil, errNoImage
+	v, err := c.find(ctx, caller, id)
+	if err != nil {
+		return nil, err
 	}
-	return i, err
+	return v.image(), nil
 }
 
 // Use implements compute.Images. It also copies what hosts need to know about the image to the
 // state, unless the state has a recent and equal record.
 func (c *Images) Use(ctx context.Context, caller policy.Caller, id string) (*images.Image, error) {
-	i, err := c.Show(ctx, caller, id)
-	if err != nil || i.Status != images.ImageActive {
-		return i, err
+	v, err := c.find(ctx, caller, id)
+	if err != nil {
+		return nil, err
 	}
-	if i.SHA512 == "" {
-		return nil, structs.Errorf(structs.KindInvalid, "Image %s has no SHA-512 to verify its data with. Set "+
-			"hashing_algorithm = sha512 in the Image service and upload the image again.", i.ID)
+	i := v.image()
+	if i.Status != images.ImageActive {
+		return i, nil
 	}
 	rd, err := c.core.Read(ctx)
 	if err != nil {
 		return nil, err
 	}
-	recent := c.recentIndex(rd.Index())
-	if known := images.GetImage(rd, i.ID); known != nil && known.ModifyIndex > recent && equalIgnoringMeta(known, i) {
+	known := images.GetImage(rd, i.ID)
+	if i.SHA512 == "" {
+		if known == nil || !known.External || known.SHA512 == "" || i.Size != 0 && i.Size != known.Size {
+			return c.awaitHash(ctx, v)
+		}
+		i.SHA512, i.Size = known.SHA512, known.Size // the data of an active image does not change
+	}
+	if recent := c.recentIndex(rd.Index()); known != nil && known.ModifyIndex > recent && equalIgnoringMeta(known, i) {
 		return i, nil
 	}
-	if _, err := images.ImageMirror.Propose(ctx, c.core, &images.ImageMirrorRequest{
-		Image: *i.Copy()}); err != nil {
+	if err := c.mirror(ctx, i); err != nil {
 		return nil, err
 	}
 	return i, nil
+}
+
+func (c *Images) mirror(ctx context.Context, i *images.Image) error {
+	_, err := images.ImageMirror.Propose(ctx, c.core, &images.ImageMirrorRequest{Image: *i.Copy()})
+	return err
 }
 
 // recentIndex returns a log index after which all writes are younger than half the retention time.

@@ -2,6 +2,7 @@ package neutron
 
 import (
 	"context"
+	"encoding/json"
 	"maps"
 	"net/http"
 	"net/url"
@@ -42,7 +43,11 @@ func (c *Client) Bind(ctx context.Context, core nomadlike.Core, ins *instances.I
 	}
 	b := binder{c: c, a: a, ins: ins, host: host.Name, zone: host.Zone}
 	for i := range ports {
-		if err := b.bind(ctx, &ports[i], made(known, ports[i].ID), req.Prepare); err != nil {
+		err := b.bind(ctx, &ports[i], made(known, ports[i].ID), req.Prepare)
+		if err == nil && !req.Prepare {
+			err = ports[i].endMigration(ctx, a)
+		}
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -157,11 +162,64 @@ const bindings = "/bindings"
 
 func bindingsOf(p *Port) string { return "ports/" + url.PathEscape(p.ID) + bindings }
 
-// prepare adds an inactive binding to the host, and describes the port as that host will see it.
+// migratingTo is the key of binding:profile that names the destination of a live migration. With it,
+// OVN connects the port there in advance, and switches over when the guest announces itself.
+const migratingTo = "migrating_to"
+
+// profileFor returns the port's profile with the destination of a migration, or with none for "".
+func (p *Port) profileFor(destination string) Profile {
+	profile := Profile{}
+	maps.Copy(profile, p.Profile)
+	delete(profile, migratingTo)
+	if destination != "" {
+		profile[migratingTo], _ = json.Marshal(destination) // a string is always valid
+	}
+	return profile
+}
+
+// destination returns the host that the port is marked as migrating to, or "".
+func (p *Port) destination() (host string) {
+	_ = json.Unmarshal(p.Profile[migratingTo], &host) // the key may be missing
+	return host
+}
+
+// endMigration removes the mark of a live migration, and the binding to a destination that the
+// guest has not reached.
+func (p *Port) endMigration(ctx context.Context, a *API) error {
+	host := p.destination()
+	if host == "" {
+		return nil
+	}
+	if host != p.Host {
+		if err := p.unbind(ctx, a, host); err != nil {
+			return err
+		}
+	}
+	_, err := Update[Port](ctx, a, p.ID, map[string]any{"binding:profile": p.profileFor("")})
+	return err
+}
+
+// unbind deletes the port's binding to a host, if it has one.
+func (p *Port) unbind(ctx context.Context, a *API, host string) error {
+	err := a.call(ctx, http.MethodDelete, bindingsOf(p)+"/"+url.PathEscape(host), nil, nil)
+	if structs.IsKind(err, structs.KindNotFound) {
+		return nil
+	}
+	return err
+}
+
+// prepare adds an inactive binding to the host, marks the port as migrating there, and describes the
+// port as that host will see it.
 func (b *binder) prepare(ctx context.Context, p *Port) error {
+	if p.destination() != b.host { // of an earlier migration that has failed
+		if err := p.endMigration(ctx, b.a); err != nil {
+			return err
+		}
+	}
 	var answer struct{ Binding binding }
-	err := b.a.call(ctx, http.MethodPost, bindingsOf(p), map[string]any{"binding": map[string]any{"host": b.host}},
-		&answer)
+	// The binding's profile becomes that of the port when it is activated.
+	err := b.a.call(ctx, http.MethodPost, bindingsOf(p),
+		map[string]any{"binding": map[string]any{"host": b.host, "profile": p.profileFor("")}}, &answer)
 	if structs.IsKind(err, structs.KindConflict) { // made by an earlier attempt
 		var found *binding
 		if found, err = b.find(ctx, p); found != nil {
@@ -169,6 +227,9 @@ func (b *binder) prepare(ctx context.Context, p *Port) error {
 		}
 	}
 	p.VIFType, p.VIFDetails = answer.Binding.VIFType, answer.Binding.VIFDetails
+	if err == nil && p.bound() {
+		_, err = Update[Port](ctx, b.a, p.ID, map[string]any{"binding:profile": p.profileFor(b.host)})
+	}
 	return err
 }
 
@@ -196,12 +257,11 @@ func (b *binder) activate(ctx context.Context, p *Port) (bool, error) {
 	if err != nil || prepared == nil {
 		return false, err
 	}
-	path, left := bindingsOf(p)+"/", p.Host
-	if err := b.a.call(ctx, http.MethodPut, path+url.PathEscape(b.host)+"/activate", nil, nil); err != nil {
+	err = b.a.call(ctx, http.MethodPut, bindingsOf(p)+"/"+url.PathEscape(b.host)+"/activate", nil, nil)
+	if err != nil {
 		return false, err
 	}
-	err = b.a.call(ctx, http.MethodDelete, path+url.PathEscape(left), nil, nil)
-	if err != nil && !structs.IsKind(err, structs.KindNotFound) {
+	if err := p.unbind(ctx, b.a, p.Host); err != nil {
 		return false, err
 	}
 	now, err := Show[Port](ctx, b.a, p.ID)
@@ -241,7 +301,7 @@ func (c *Client) await(ctx context.Context, a *API, d *networks.ExternalDevice) 
 // profileOfInstance has the keys of binding:profile that belong to the host or the instance. Nova
 // removes them from a port that it gives back.
 var profileOfInstance = []string{"pci_slot", "pci_vendor_info", "physical_network", "card_serial_number",
-	"pf_mac_address", "vf_num", "device_mac_address", "capabilities", "arq_uuid", "allocation", "migrating_to"}
+	"pf_mac_address", "vf_num", "device_mac_address", "capabilities", "arq_uuid", "allocation", migratingTo}
 
 // disconnect gives a port back that a user had made.
 func (c *Client) disconnect(ctx context.Context, a *API, p *Port) error {

@@ -197,6 +197,12 @@ func (c *Client) refresh(ctx context.Context, p Proposer, devices []*networks.Ex
 	for _, d := range devices {
 		errs = append(errs, c.settle(ctx, p, d, byID))
 	}
+	for i := range ports { // no host binds the ports again after a live migration has failed
+		ins := instances.GetInstance(p.Stale(), structs.InstanceID(ports[i].DeviceID))
+		if ins != nil && ins.OperationID == "" && ins.Host == ports[i].Host {
+			errs = append(errs, ports[i].endMigration(ctx, a))
+		}
+	}
 	return errors.Join(errs...)
 }
 

@@ -94,16 +94,53 @@ func TestLiveMigration(t *testing.T) {
 	h := newHarness(t)
 	_, err := h.bind("host-1", instances.BindPortsRequest{})
 	require.NoError(t, err)
+	h.server.Change("ports", h.made, neutrontest.Object{"binding:profile": neutrontest.Object{"own": true}})
+	_, err = h.bind("host-3", instances.BindPortsRequest{Prepare: true}) // a migration that fails
+	require.NoError(t, err)
 	for range 2 { // the second attempt finds the bindings of the first one
 		list, err := h.bind("host-2", instances.BindPortsRequest{Prepare: true})
 		require.NoError(t, err)
 		require.Equal(t, "ovs", list[0].VIF.Type)
 	}
 	require.Equal(t, "host-1", h.server.Get("ports", h.made)["binding:host_id"], "the guest is still there")
+	require.Equal(t, neutrontest.Object{"own": true, "migrating_to": "host-2"}, h.profile())
+	require.Equal(t, []string{"host-2"}, h.server.Bindings(h.made))
 	_, err = h.bind("host-2", instances.BindPortsRequest{})
 	require.NoError(t, err)
 	require.Equal(t, "host-2", h.server.Get("ports", h.made)["binding:host_id"])
 	require.Equal(t, []string{"host-2"}, h.server.Bindings(h.made))
+	require.Equal(t, neutrontest.Object{"own": true}, h.profile())
+}
+
+func (h *harness) profile() any { return h.server.Get("ports", h.made)["binding:profile"] }
+
+// TestFailedLiveMigration: the destination is removed from the ports when the operation has ended,
+// or when the instance next starts on any host.
+func TestFailedLiveMigration(t *testing.T) {
+	t.Parallel()
+	for _, next := range []string{"", "host-1", "host-3"} {
+		h := newHarness(t)
+		operate := func(id structs.OperationID) {
+			ins := h.ins.Copy()
+			ins.OperationID = id
+			h.core.Write(func(tx *state.Txn) { instances.PutInstance(tx, ins) })
+			require.NoError(t, h.client.Refresh(t.Context(), h.core, "i1"))
+		}
+		_, err := h.bind("host-1", instances.BindPortsRequest{})
+		require.NoError(t, err)
+		_, err = h.bind("host-2", instances.BindPortsRequest{Prepare: true})
+		require.NoError(t, err)
+		operate("migration")
+		require.Equal(t, neutrontest.Object{"migrating_to": "host-2"}, h.profile())
+		if next == "" {
+			operate("")
+		} else {
+			_, err = h.bind(next, instances.BindPortsRequest{})
+			require.NoError(t, err)
+		}
+		require.Empty(t, h.profile(), next)
+		require.Empty(t, h.server.Bindings(h.made), next)
+	}
 }
 
 // TestCrashedServer: the ports that a server was creating are deleted when it is back, or when the

@@ -257,12 +257,13 @@ func (s *Server) bind(r *http.Request, port Object, path []string, body Object) 
 		if at(host) >= 0 {
 			return nil, &refusal{http.StatusConflict, "PortBindingAlreadyExists", "exists"}
 		}
-		b := Object{"host": host, "status": "INACTIVE", "vif_type": s.vifType(host)}
+		b := Object{"host": host, "status": "INACTIVE", "vif_type": s.vifType(host),
+			"profile": body["binding"].(Object)["profile"]}
 		s.bindings[id] = append(s.bindings[id], b)
 		return Object{"binding": b}, nil
 	case r.Method == http.MethodPut: // activate
 		left := port["binding:host_id"]
-		port["binding:host_id"] = path[0]
+		port["binding:host_id"], port["binding:profile"] = path[0], s.bindings[id][at(path[0])]["profile"]
 		s.bindings[id] = []Object{{"host": left, "status": "INACTIVE"}, {"host": path[0], "status": "ACTIVE"}}
 		return Object{}, nil
 	}

@@ -203,7 +203,7 @@ func (f *site) removeFloatingIPs(s *stock) {
 // shell runs commands in a guest by ssh.
 type shell struct {
 	t       *testing.T
-	address string
+	address string // with "USER@" for another user than root
 	key     string
 }
 
@@ -219,9 +219,12 @@ func (f *site) floatingIP(s *stock, instance, key string) *shell {
 }
 
 func (c *shell) try(command string) (string, error) {
+	login := c.address
+	if !strings.Contains(login, "@") {
+		login = "root@" + login
+	}
 	out, err := exec.Command("ssh", "-i", c.key, "-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile=/dev/null",
-		"-o", "LogLevel=ERROR", "-o", "BatchMode=yes", "-o", "ConnectTimeout=5", "root@"+c.address,
-		command).CombinedOutput()
+		"-o", "LogLevel=ERROR", "-o", "BatchMode=yes", "-o", "ConnectTimeout=5", login, command).CombinedOutput()
 	if err != nil {
 		err = fmt.Errorf("%s: %w: %s", command, err, out)
 	}

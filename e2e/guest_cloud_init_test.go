@@ -1,0 +1,117 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"crypto/sha512"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// debianMirror serves the image of scripts/debian-guest at the path that Debian's own has.
+func debianMirror(t *testing.T) string {
+	t.Helper()
+	dir, err := filepath.Abs("../build/debian-guest")
+	require.NoError(t, err)
+	out, err := exec.Command("../scripts/debian-guest/build", dir).CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	disk, err := os.Open(filepath.Join(dir, "disk.qcow2"))
+	require.NoError(t, err)
+	defer disk.Close()
+	sum := sha512.New()
+	_, err = io.Copy(sum, disk)
+	require.NoError(t, err)
+
+	const name = "debian-13-generic-amd64.qcow2"
+	mux := http.NewServeMux()
+	mux.HandleFunc("/trixie/latest/"+name, func(w http.ResponseWriter, r *http.Request) {
+		http.ServeFile(w, r, disk.Name())
+	})
+	mux.HandleFunc("/trixie/latest/SHA512SUMS", func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintf(w, "%x  %s\n", sum.Sum(nil), name)
+	})
+	server := httptest.NewServer(mux)
+	t.Cleanup(server.Close)
+	return server.URL
+}
+
+const cloudConfig = `#cloud-config
+write_files:
+- {path: /etc/greeting, content: "Grüße"}
+runcmd:
+- echo ran >>/etc/runs
+`
+
+// TestCloudInit boots Debian with the real cloud-init, once from the metadata service and once from a
+// config drive. The second network has no DHCP, so its address must come from network_data.json.
+func TestCloudInit(t *testing.T) {
+	if !*long {
+		t.Skip("needs -long")
+	}
+	t.Parallel()
+	mirror := debianMirror(t)
+	f := newSite(t, 1, 1)
+	s := f.stock(f.servers[0])
+	s.quick = true
+	key := f.prepareGuests(s)
+	s.run(strings.Fields("flavor create --ram 512 --disk 5 --vcpus 1 medium")...)
+	s.run(strings.Fields("subnet set --gateway none static")...)
+
+	program, err := binary()
+	require.NoError(t, err)
+	create := exec.CommandContext(t.Context(), program, "image", "create", "debian-13", "-mirror", mirror)
+	create.Env = s.env
+	out, err := create.CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	t.Logf("%s", out)
+	require.Contains(t, string(out), "Log in as the user debian.")
+
+	boot := func(name, address string, args ...string) {
+		s.run(append([]string{"server", "create", name, "--image", "debian-13", "--flavor", "medium", "--key-name", "k",
+			"--user-data", tempFile(t, cloudConfig), "--nic", "net-id=red",
+			"--nic", "net-id=static,v4-fixed-ip=" + address}, args...)...)
+	}
+	check := func(name, address, source string) *shell {
+		s.waitStatus(name, "ACTIVE", 5*time.Minute)
+		console := waitConsole(s, name, 20*time.Minute, name+" has booted", func(c string) bool {
+			return strings.Contains(c, " finished at ")
+		})
+		require.Contains(t, console, "Datasource "+source)
+		port := s.run("port", "list", "--server", name, "--network", "red", "-f", "value", "-c", "ID")
+		floating := s.run("floating", "ip", "create", "outside", "--port", strings.TrimSpace(port), "-f", "value",
+			"-c", "floating_ip_address")
+		guest := &shell{t, "debian@" + strings.TrimSpace(floating), key}
+		require.Equal(t, name, guest.run("hostname"))
+		status, err := guest.try("sudo cloud-init status --wait --long") // fails after warnings, too
+		require.NoError(t, err)
+		require.Contains(t, status, "status: done")
+		require.Equal(t, "ran\nGrüße", guest.run("cat /etc/runs /etc/greeting"))
+		mib, err := strconv.Atoi(guest.run("df -m --output=size / | tail -n 1"))
+		require.NoError(t, err)
+		require.Greater(t, mib, 4500, "the root file system must fill the flavor's disk")
+		addresses := guest.run("ip -4 -brief address")
+		require.Contains(t, addresses, addressIn(s, name, "red")+"/24")
+		require.Contains(t, addresses, address+"/24")
+		guest.run("sudo ping -c 1 -W 2 " + f.wire.outside())
+		return guest
+	}
+	boot("served", "10.2.0.11")
+	boot("drive", "10.2.0.12", "--config-drive", "true")
+	check("served", "10.2.0.11", "DataSourceOpenStackLocal")
+	drive := check("drive", "10.2.0.12", "DataSourceConfigDrive")
+	drive.run("sudo ping -c 1 -W 2 10.2.0.11")
+	drive.run("sudo ping -c 1 -W 2 served") // the name service of the network
+
+	s.run("server", "delete", "--wait", "served", "drive")
+}

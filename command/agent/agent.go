@@ -180,7 +180,7 @@ func (a *agent) start(ctx context.Context) error {
 		a.server.Start(a.gossip)
 	}
 	a.goRun(func() { a.member.Run(ctx) })
-	if err := a.serveHTTP(); err != nil {
+	if err := a.serveHTTP(ctx); err != nil {
 		return err
 	}
 	if a.server != nil {

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -21,6 +22,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/httpapi/connlimit"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/metrics"
 	"github.com/kilonova-cloud/kilonova/server/identity"
+	"github.com/kilonova-cloud/kilonova/server/identity/keystone"
 	"github.com/kilonova-cloud/kilonova/server/identity/token"
 	"github.com/kilonova-cloud/kilonova/server/image"
 	"github.com/kilonova-cloud/kilonova/server/metadata"
@@ -54,13 +56,20 @@ func (a *agent) httpURL() string {
 	return scheme + "://" + chosen(a.config.HTTP.Advertise, a.http.listener.Addr())
 }
 
-func (a *agent) serveHTTP() error {
+func (a *agent) serveHTTP(ctx context.Context) error {
 	if a.http == nil {
 		return nil
 	}
 	auth, identities, err := a.identityServices()
 	if err != nil {
 		return err
+	}
+	if external, ok := auth.(*keystone.Authenticator); ok {
+		a.goRun(func() { // the agent starts even if Keystone is down
+			if err := external.Check(ctx); err != nil && ctx.Err() == nil {
+				a.logger.Warn("cannot validate tokens, check the identity block", "error", err)
+			}
+		})
 	}
 	if err := a.openAudit(); err != nil {
 		return err

@@ -37,7 +37,7 @@ const (
 // Config describes the Keystone service and the service user. The user needs a role that may
 // validate all tokens: admin, service, or reader on the system.
 type Config struct {
-	AuthURL       string // v3 endpoint
+	AuthURL       string // with or without /v3
 	Username      string
 	Password      string
 	UserDomain    string            // name; "" selects Default
@@ -172,7 +172,8 @@ func reason(err error) string {
 	return err.Error()
 }
 
-// Check logs in, so that a wrong address or password is reported when the agent starts.
+// Check logs in and validates the token of that login, so that a wrong address or password is
+// reported when the agent starts.
 func (a *Authenticator) Check(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, a.cfg.Timeout)
 	defer cancel()

@@ -26,13 +26,15 @@ import (
 type harness struct {
 	*apitest.Cloud
 	auth     *keystone.Authenticator
-	requests atomic.Int64 // validations
+	requests atomic.Int64 // validations of users' tokens
 	logins   atomic.Int64
 	down     atomic.Bool
 	log      bytes.Buffer
 	mu       sync.Mutex
 	now      time.Time
 	slow     chan struct{} // if set, validations wait until it is closed
+	// noValidation answers validations with 404, as a proxy does that passes only logins.
+	noValidation bool
 }
 
 func (w *harness) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -41,7 +43,9 @@ func (w *harness) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	if r.Method == http.MethodPost {
 		w.logins.Add(1)
-	} else {
+	} else if w.noValidation {
+		r.URL.Path = "/elsewhere"
+	} else if r.Header.Get("X-Subject-Token") != r.Header.Get("X-Auth-Token") {
 		w.requests.Add(1)
 		if w.slow != nil {
 			<-w.slow
@@ -93,6 +97,30 @@ func TestVerify(t *testing.T) {
 		assert.Equal(t, structs.KindUnauthorized, structs.KindOf(err), "%.10q", bad)
 	}
 	assert.EqualValues(t, 1, w.logins.Load(), "one login must serve all requests")
+}
+
+func TestAuthURLForms(t *testing.T) {
+	t.Parallel()
+	for _, path := range []string{"/identity", "/identity/", "/identity/v3/"} {
+		w := newHarness(t, func(c *keystone.Config) { c.AuthURL = "http://keystone.example.org" + path })
+		require.NoError(t, w.auth.Check(t.Context()), path)
+		_, err := w.auth.Verify(w.DemoToken())
+		require.NoError(t, err, path)
+	}
+}
+
+// TestWrongAddress: a 404 that is not about the token is reported, and does not make it invalid.
+func TestWrongAddress(t *testing.T) {
+	t.Parallel()
+	noLogin := newHarness(t, func(c *keystone.Config) { c.AuthURL = "http://keystone.example.org/wrong/v3" })
+	noValidation := newHarness(t)
+	noValidation.noValidation = true
+	for _, w := range []*harness{noLogin, noValidation} {
+		require.ErrorContains(t, w.auth.Check(t.Context()), "Not Found")
+		_, err := w.auth.Verify(w.DemoToken())
+		assert.Equal(t, structs.KindUnavailable, structs.KindOf(err))
+		assert.Contains(t, w.log.String(), "Not Found")
+	}
 }
 
 // TestCache: results are cached for CacheTime, but no token is accepted after its own expiry.

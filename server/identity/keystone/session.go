@@ -2,6 +2,7 @@ package keystone
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"sync"
 
@@ -30,19 +31,27 @@ func (s *session) client(ctx context.Context) (*gophercloud.ServiceClient, error
 	if err != nil {
 		return nil, err
 	}
-	if err := openstack.AuthenticateV3(ctx, provider, ptr(s.cfg.options()), gophercloud.EndpointOpts{}); err != nil {
+	err = openstack.AuthenticateV3(ctx, provider, new(s.cfg.options()), gophercloud.EndpointOpts{})
+	if err != nil {
+		// Without the status: a 404 of the login must not pass for an unknown token.
+		return nil, fmt.Errorf("log in: %s", reason(err))
+	}
+	own, err := openstack.NewIdentityV3(provider, gophercloud.EndpointOpts{}) // the endpoint of the login
+	if err != nil {
 		return nil, err
 	}
 	// validate renews the login itself. The library would also do so when the 401 is about the
 	// token under validation.
 	provider.ReauthFunc = nil
-	s.own = &gophercloud.ServiceClient{ProviderClient: provider, Endpoint: gophercloud.NormalizeURL(s.cfg.AuthURL),
-		// Keystone omits a token's access rules without this header, and we could not enforce them
-		MoreHeaders: map[string]string{"OpenStack-Identity-Access-Rules": "1.0"}}
-	return s.own, nil
+	// Keystone omits a token's access rules without this header, and we could not enforce them.
+	own.MoreHeaders = map[string]string{"OpenStack-Identity-Access-Rules": "1.0"}
+	// After this, a 404 means an unknown token and not a wrong address.
+	if err := tokens.Get(ctx, own, provider.Token()).Err; err != nil {
+		return nil, fmt.Errorf("validate the token of %s at %s: %s", s.cfg.Username, own.Endpoint, reason(err))
+	}
+	s.own = own
+	return own, nil
 }
-
-func ptr[T any](v T) *T { return &v }
 
 // drop discards a rejected login unless a new one has replaced it.
 func (s *session) drop(c *gophercloud.ServiceClient) {

@@ -123,8 +123,8 @@ func (v *portView) addBinding(ctx context.Context, core nomadlike.Core, st state
 		v.problem(host.Name+" cannot connect the port: "+b.Failed, "use a port with the vnic_type normal")
 		return
 	case b.Failed != "":
-		v.problem(host.Name+" cannot connect the port: "+b.Failed, "correct this on the host (a changed "+
-			"configuration needs a restart of its agent), or move the instance to another host; "+
+		v.problem(host.Name+" cannot connect the port: "+b.Failed, "correct this on the host and restart its agent "+
+			"if you change its configuration, or move the instance to another host; "+
 			"`kilonova host status` shows what each host lacks")
 		return
 	case host.Status == instances.HostDown:

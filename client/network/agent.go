@@ -17,17 +17,18 @@ import (
 
 // Agent connects the ports of a host to their networks. Its methods may be called concurrently.
 type Agent struct {
-	cfg   Config
-	facts networks.Agent
+	cfg Config
 
 	build   sync.Mutex // serializes changes of the kernel, and guards this group of fields
 	plane   *dataplane // nil after Close, and if the host cannot carry networks
 	view    *networks.HostView
-	built   bool // the kernel agreed with view after the last change
+	waiting *networks.HostView // the last one that arrived without a data plane
+	built   bool               // the kernel agreed with view after the last change
 	journal journal
 	awaited map[structs.PortID]context.CancelFunc // see awaitArrival
 
 	mu         sync.Mutex
+	facts      networks.Agent
 	ports      map[structs.PortID]PortStatus
 	unreported map[structs.PortID]PortStatus
 	changed    chan struct{} // closed and replaced when a port is new or has changed
@@ -59,18 +60,28 @@ func New(cfg Config) (*Agent, error) {
 	a.facts.Tunnel = cfg.Tunnel
 	a.facts.Physical = slices.Sorted(maps.Keys(cfg.BridgeMappings))
 	var err error
-	if a.plane, a.facts.Missing, err = newDataplane(&a.cfg); err != nil {
+	if a.facts.Missing, err = a.start(); err != nil {
 		return nil, err
-	}
-	if plane := a.plane; plane != nil { // Close sets the field to nil
-		a.tasks.Go(func() { a.maintain(plane) })
-		a.tasks.Go(func() { a.watchFences(plane) })
 	}
 	return a, nil
 }
 
+// start starts the data plane if the kernel can carry networks, and returns what it lacks.
+func (a *Agent) start() (missing map[networks.NetworkType]string, err error) {
+	a.plane, missing, err = newDataplane(&a.cfg)
+	if plane := a.plane; plane != nil { // Close sets the field to nil
+		a.tasks.Go(func() { a.maintain(plane) })
+		a.tasks.Go(func() { a.watchFences(plane) })
+	}
+	return missing, err
+}
+
 // Facts returns what the host can connect ports to: Tunnel, Physical and Missing.
-func (a *Agent) Facts() networks.Agent { return a.facts }
+func (a *Agent) Facts() networks.Agent {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.facts
+}
 
 // Close ends the agent. Networks, filters and routers continue to work.
 func (a *Agent) Close() {
@@ -112,7 +123,7 @@ func (a *Agent) Resume(view *networks.HostView) error {
 
 func (a *Agent) apply(view *networks.HostView) error {
 	if a.plane == nil {
-		if len(view.Networks) == 0 {
+		if a.waiting = view; len(view.Networks) == 0 {
 			return nil
 		}
 		return errClosed

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/google/nftables"
 	"github.com/hashicorp/go-hclog"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -19,13 +18,15 @@ import (
 )
 
 // dataplane changes the kernel of a host. Its methods must not be called concurrently, except
-// watch.
+// watch and check.
 type dataplane struct {
 	cfg     *Config
 	log     hclog.Logger
 	host    *space
 	lock    *os.File // see space.lock
 	filters filters
+	// crossings may be used while a change is applied.
+	crossings *crossings
 
 	// devices has the links of the host by name, as the last comparison with the kernel found them
 	// and as the agent has changed them since.
@@ -56,29 +57,8 @@ func newDataplane(cfg *Config) (*dataplane, map[networks.NetworkType]string, err
 		filters: filters{host: host.ns, mac: hostMAC(host, cfg)},
 		served:  map[structs.NetworkID]bool{}, announcements: map[string]*announcement{},
 		translations: map[string]loadedNAT{}}
-	d.warnAboutFirewall()
+	d.crossings = newCrossings(host, true)
 	return d, missing, nil
-}
-
-// warnAboutFirewall logs rules of other programs that drop frames between instances. Frames on the
-// agent's bridges pass the host's own rules for forwarded packets, too.
-func (d *dataplane) warnAboutFirewall() {
-	c, err := connect(d.host.ns)
-	if err != nil {
-		return
-	}
-	chains, err := c.ListChains()
-	if err != nil {
-		return
-	}
-	for _, chain := range chains {
-		if chain.Hooknum != nil && *chain.Hooknum == *nftables.ChainHookForward && chain.Policy != nil &&
-			*chain.Policy == nftables.ChainPolicyDrop && chain.Table.Family != nftables.TableFamilyBridge {
-			d.log.Warn("the host's firewall drops forwarded packets, also those between instances: accept them, for "+
-				"example with 'iptables -I FORWARD -i knb+ -j ACCEPT'", "table", chain.Table.Name, "chain",
-				chain.Name)
-		}
-	}
 }
 
 // hostMAC returns a MAC address that no other host has. It derives from the bridges of the physical
@@ -94,8 +74,8 @@ func hostMAC(host *space, cfg *Config) string {
 }
 
 func (d *dataplane) close() {
-	_ = unix.Flock(int(d.lock.Fd()), unix.LOCK_UN) // a child process that is starting may share the descriptor
-	_ = d.lock.Close()
+	d.crossings.close()
+	unlock(d.lock)
 	d.host.close()
 }
 

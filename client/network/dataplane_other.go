@@ -7,14 +7,26 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
 // dataplane exists on Linux only.
 type dataplane struct{}
 
 func newDataplane(*Config) (*dataplane, map[networks.NetworkType]string, error) {
-	return nil, missingAll("networks need a Linux host"), nil
+	return nil, probe(), nil
 }
+
+func probe() map[networks.NetworkType]string { return missingAll("networks need a Linux host") }
+
+// Checks fails, because networks need Linux.
+func Checks(Config) []driver.HostCheck { return []driver.HostCheck{checkModules(probe())} }
+
+func checkModules(missing map[networks.NetworkType]string) driver.HostCheck {
+	return driver.HostCheck{Name: CheckModules, Text: missing[networks.TypeLocal], Blocks: driver.AbilityNetworks}
+}
+
+func (*dataplane) check(map[networks.NetworkType]string) []driver.HostCheck { return nil }
 
 func (*dataplane) apply(_, _ *plan, _ bool) failures { return failures{wholeHost: errClosed} }
 

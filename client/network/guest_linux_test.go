@@ -170,17 +170,6 @@ func (s *space) ping(to netip.Addr, timeout time.Duration) bool {
 	}
 }
 
-func checksum(b []byte) uint16 {
-	var sum uint32
-	for i := 0; i+1 < len(b); i += 2 {
-		sum += uint32(binary.BigEndian.Uint16(b[i:]))
-	}
-	for sum > 0xffff {
-		sum = sum>>16 + sum&0xffff
-	}
-	return ^uint16(sum)
-}
-
 // reaches waits until the target answers.
 func (s *space) reaches(l *lab, to netip.Addr) {
 	l.t.Helper()

@@ -52,11 +52,7 @@ const lockDir = "/run/kilonova-locks"
 // lock reserves the namespace until the file is closed. Two agents in one namespace would remove each
 // other's devices.
 func (s *space) lock() (*os.File, error) {
-	var stat unix.Stat_t
-	if err := errors.Join(unix.Fstat(int(s.ns), &stat), os.MkdirAll(lockDir, 0o700)); err != nil {
-		return nil, err
-	}
-	file, err := os.OpenFile(fmt.Sprint(lockDir, "/net-", stat.Ino), os.O_CREATE|os.O_RDONLY, 0o600)
+	file, err := s.lockFile("net")
 	if err != nil {
 		return nil, err
 	}
@@ -65,6 +61,20 @@ func (s *space) lock() (*os.File, error) {
 		return nil, fmt.Errorf("another Kilonova agent manages the networks of this machine (it locks %s)", file.Name())
 	}
 	return file, nil
+}
+
+// lockFile opens the namespace's file in lockDir for a purpose.
+func (s *space) lockFile(purpose string) (*os.File, error) {
+	var stat unix.Stat_t
+	if err := errors.Join(unix.Fstat(int(s.ns), &stat), os.MkdirAll(lockDir, 0o700)); err != nil {
+		return nil, err
+	}
+	return os.OpenFile(fmt.Sprint(lockDir, "/", purpose, "-", stat.Ino), os.O_CREATE|os.O_RDONLY, 0o600)
+}
+
+func unlock(file *os.File) {
+	_ = unix.Flock(int(file.Fd()), unix.LOCK_UN) // a child process that is starting may share the descriptor
+	_ = file.Close()
 }
 
 // links returns the devices of the namespace by name.

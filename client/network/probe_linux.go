@@ -17,6 +17,9 @@ func probe() map[networks.NetworkType]string {
 	if os.Geteuid() != 0 {
 		return missingAll("the agent needs to run as root to connect instances to networks")
 	}
+	if err := (bridgeFilter{}).load(); err != nil {
+		return missingAll(err.Error())
+	}
 	missing := map[networks.NetworkType]string{}
 	err := nsthread.Run(func() error {
 		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
@@ -46,11 +49,6 @@ func probeAll(in *space, missing map[networks.NetworkType]string) error {
 	}
 	if err := makeTap("kn2", &Config{}, false, func() error { return nil }); err != nil {
 		return fmt.Errorf("the kernel cannot make tap devices: %w", err)
-	}
-	if _, err := os.Stat("/proc/sys/net/bridge/bridge-nf-call-iptables"); err != nil {
-		return fmt.Errorf("security groups need the kernel module br_netfilter: run 'modprobe br_netfilter', and " +
-			"add it " +
-			"to /etc/modules-load.d")
 	}
 	f := filters{host: in.ns}
 	if err := f.sync(&ruleset{}, []string{"knb"}); err != nil {

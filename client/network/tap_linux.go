@@ -77,22 +77,15 @@ func (d *dataplane) startTaps(taps []tap, failed failures) {
 // again. It comes before the device becomes permanent: if the agent is killed, the device is gone
 // or has one.
 func makeTap(name string, cfg *Config, multiqueue bool, mark func() error) error {
-	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return fmt.Errorf("open /dev/net/tun: %w", err)
+	flags := uint16(unix.IFF_TAP | unix.IFF_NO_PI | unix.IFF_VNET_HDR)
+	if multiqueue {
+		flags |= unix.IFF_MULTI_QUEUE
 	}
-	defer func() { _ = unix.Close(fd) }()
-	req, err := unix.NewIfreq(name)
+	fd, _, err := openTun(name, flags)
 	if err != nil {
 		return err
 	}
-	req.SetUint16(unix.IFF_TAP | unix.IFF_NO_PI | unix.IFF_VNET_HDR)
-	if multiqueue {
-		req.SetUint16(req.Uint16() | unix.IFF_MULTI_QUEUE)
-	}
-	if err := unix.IoctlIfreq(fd, unix.TUNSETIFF, req); err != nil {
-		return fmt.Errorf("make tap device %s: %w", name, err)
-	}
+	defer func() { _ = unix.Close(fd) }()
 	if err := mark(); err != nil {
 		return err
 	}
@@ -102,4 +95,22 @@ func makeTap(name string, cfg *Config, multiqueue bool, mark func() error) error
 		return fmt.Errorf("keep tap device %s: %w", name, err)
 	}
 	return nil
+}
+
+// openTun makes a tap or tun device in the namespace of the thread. It returns a descriptor that does not
+// block, and the name, in which the kernel has replaced %d by a free number.
+func openTun(name string, flags uint16) (fd int, made string, err error) {
+	req, err := unix.NewIfreq(name)
+	if err != nil {
+		return 0, "", err
+	}
+	if fd, err = unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0); err != nil {
+		return 0, "", fmt.Errorf("open /dev/net/tun: %w", err)
+	}
+	req.SetUint16(flags)
+	if err := unix.IoctlIfreq(fd, unix.TUNSETIFF, req); err != nil {
+		_ = unix.Close(fd)
+		return 0, "", fmt.Errorf("make tap device %s: %w", name, err)
+	}
+	return fd, req.Name(), nil
 }

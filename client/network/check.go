@@ -1,0 +1,54 @@
+package network
+
+import (
+	"maps"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// The names of the checks of this package.
+const (
+	CheckModules = "modules"
+	CheckBridge  = "bridge"
+)
+
+// Checks is like the function Checks. It also takes into use what the kernel lacked before, and updates
+// Facts. A failure never adds to Facts().Missing, for which the servers would unbind the ports of running
+// guests. It must not be called concurrently with itself or Close.
+func (a *Agent) Checks() []driver.HostCheck {
+	a.build.Lock()
+	plane := a.plane
+	a.build.Unlock()
+	missing := a.Facts().Missing
+	switch {
+	case plane == nil:
+		plane, missing = a.startLate()
+	case len(missing) > 0:
+		still := probe()
+		missing = maps.Clone(missing)
+		maps.DeleteFunc(missing, func(t networks.NetworkType, _ string) bool { return still[t] == "" })
+	}
+	a.mu.Lock()
+	a.facts.Missing = missing
+	a.mu.Unlock()
+	if plane == nil {
+		return []driver.HostCheck{checkModules(missing)}
+	}
+	return plane.check(missing)
+}
+
+// startLate tries again to start the data plane, and builds the view that has arrived in the meantime.
+func (a *Agent) startLate() (*dataplane, map[networks.NetworkType]string) {
+	a.build.Lock()
+	defer a.build.Unlock()
+	missing, err := a.start()
+	if err != nil {
+		return nil, missingAll(err.Error())
+	}
+	if view := a.waiting; a.plane != nil && view != nil {
+		a.waiting = nil
+		_ = a.apply(view) // maintain tries again
+	}
+	return a.plane, missing
+}

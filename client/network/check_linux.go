@@ -1,0 +1,132 @@
+package network
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// Checks tries the kernel and the bridges of a host, whether its agent runs or not. Only BridgeMappings
+// and Namespace of cfg count. The caller adds the commands for the firewall to the cure of CheckBridge.
+func Checks(cfg Config) []driver.HostCheck {
+	modules := checkModules(probe())
+	if modules.Blocks != "" {
+		return []driver.HostCheck{modules}
+	}
+	host, err := openSpace(cfg.Namespace)
+	if err != nil {
+		return []driver.HostCheck{modules, notTried(err)}
+	}
+	defer host.close()
+	lock, err := host.lockFile("check")
+	if err != nil {
+		return []driver.HostCheck{modules, notTried(err)}
+	}
+	defer unlock(lock)
+	_ = unix.Flock(int(lock.Fd()), unix.LOCK_EX) // commands share the names of their devices
+	c := newCrossings(host, false)
+	defer c.close()
+	return []driver.HostCheck{modules, c.check(cfg.BridgeMappings)}
+}
+
+// check is Checks for a running agent. missing is the result of probe.
+func (d *dataplane) check(missing map[networks.NetworkType]string) []driver.HostCheck {
+	if err := (bridgeFilter{}).load(); err != nil { // it was unloaded
+		return []driver.HostCheck{checkModules(missingAll(err.Error()))}
+	}
+	return []driver.HostCheck{checkModules(missing), d.crossings.check(d.cfg.BridgeMappings)}
+}
+
+func notTried(err error) driver.HostCheck {
+	return driver.HostCheck{Name: CheckBridge, Text: "cannot send a packet across a bridge: " + err.Error()}
+}
+
+// checkModules describes the result of probe.
+func checkModules(missing map[networks.NetworkType]string) driver.HostCheck {
+	c := driver.HostCheck{Name: CheckModules, Passed: len(missing) == 0,
+		Text: strings.Join(slices.Compact(slices.Sorted(maps.Values(missing))), "; ")}
+	switch {
+	case c.Passed:
+		c.Text = "the kernel has bridges, tap devices, VXLAN, VLAN, nftables and br_netfilter"
+	case missing[networks.TypeLocal] != "":
+		c.Blocks = driver.AbilityNetworks
+	}
+	if strings.HasPrefix(c.Text, kernelCannot) || strings.HasPrefix(c.Text, needsBridgeFilter) {
+		c.Cure = bridgeFilter{}.cure()
+	}
+	return c
+}
+
+// check sends packets across the scratch bridge and the given ones. Only a loss of IPv4 packets on a
+// bridge blocks networks: many hosts have no use for IPv6, and some filter NATBridge on purpose.
+func (c *crossings) check(mappings map[string]string) driver.HostCheck {
+	if err := c.makeScratch(); err != nil {
+		return notTried(err)
+	}
+	result := driver.HostCheck{Name: CheckBridge}
+	var crossed, skipped, problems []string
+	for _, name := range append([]string{c.scratch}, slices.Compact(slices.Sorted(maps.Values(mappings)))...) {
+		shown := "bridge " + name
+		if name == c.scratch {
+			shown = "the bridges of networks (" + bridgePrefix + "...)"
+		}
+		lost, blocks, err := c.try(name)
+		switch {
+		case isGone(err) && name == NATBridge:
+			skipped = append(skipped, "; not tried: "+shown+", which the agent makes")
+		case isGone(err):
+			problems = append(problems, shown+" of bridge_mappings does not exist")
+		case errors.Is(err, errNotForwarding) && name != c.scratch:
+			skipped = append(skipped, fmt.Sprintf("; not tried: %s (%v)", shown, err))
+		case err != nil:
+			problems = append(problems, fmt.Sprintf("cannot try %s: %v", shown, err))
+		case lost != "":
+			problems = append(problems, "the host drops "+lost+" "+shown)
+		default:
+			crossed = append(crossed, shown)
+		}
+		if blocks {
+			result.Blocks = driver.AbilityNetworks
+		}
+	}
+	result.Passed = len(problems) == 0
+	result.Text = cmp.Or(strings.Join(problems, "; "),
+		"packets cross "+strings.Join(crossed, ", ")+strings.Join(skipped, ""))
+	return result
+}
+
+// try describes the packets that are lost on a bridge; "" if none are.
+func (c *crossings) try(name string) (lost string, blocks bool, err error) {
+	bridge, err := c.host.LinkByName(name)
+	switch {
+	case err != nil:
+		return "", false, err
+	case bridge.Type() != "bridge":
+		return "", false, fmt.Errorf("it is a device of type %s (want a Linux bridge)", bridge.Type())
+	case name == NATBridge:
+		out, in, err := c.routed(bridge)
+		switch {
+		case !out:
+			lost = "packets to other machines from"
+		case !in:
+			lost = "packets from other machines to the floating IPs on"
+		}
+		return lost, false, err
+	}
+	ipv4, ipv6, err := c.across(bridge)
+	switch {
+	case !ipv4:
+		lost = "packets that cross"
+	case !ipv6:
+		lost = "IPv6 packets that cross"
+	}
+	return lost, !ipv4 && err == nil, err
+}

@@ -14,7 +14,7 @@ import (
 // client → plugins ← drivers.
 var mayImport = map[string][]string{
 	".":         {"command"},
-	"command":   {"command", "server", "client", "nomadlike", "drivers", "plugins", "api", "version"},
+	"command":   {"command", "server", "client", "nomadlike", "drivers", "plugins", "api", "version", "packaging"},
 	"server":    {"server", "nomadlike", "version"},
 	"client":    {"client", "nomadlike", "plugins", "version"},
 	"nomadlike": {"nomadlike", "version"},
@@ -28,6 +28,7 @@ var mayImport = map[string][]string{
 	"bench":     {"api", "bench"},
 	"sim":       {"sim", "client", "nomadlike", "drivers", "plugins"},
 	"scripts":   {},
+	"packaging": {},
 }
 
 func TestImportsPointOneWay(t *testing.T) {

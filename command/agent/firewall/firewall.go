@@ -1,0 +1,92 @@
+// Package firewall returns the shell commands that let an agent and its instances through the
+// firewall of this machine. It knows ufw, firewalld and the FORWARD chain of iptables, and changes
+// nothing itself.
+package firewall
+
+import (
+	"context"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/client/network"
+	"github.com/kilonova-cloud/kilonova/packaging"
+)
+
+// networkBridges matches the bridges that the network agent makes.
+const networkBridges = "knb+"
+
+// Needs is what must pass the firewall.
+type Needs struct {
+	Ports []Port
+	// Device is the network device at which the packets for Ports arrive; "" if it is not known.
+	Device string
+	// Instances is set on a host that connects instances to networks.
+	Instances bool
+	// Bridges are those of the physical networks, and may include network.NATBridge.
+	Bridges []string
+}
+
+// Commands returns the commands for root that the active firewalls still need, in order. Their effect
+// lasts over a reboot. A port counts as open even if a rule limits its sources. The caller must be
+// root, or finds no firewall.
+func Commands(ctx context.Context, n Needs) []string {
+	commands := firewalld(ctx, n)
+	rules := readRules(ctx)
+	if rules.has("-N ufw-user-input") {
+		return append(commands, ufw(rules, n)...)
+	}
+	// Some versions of firewalld empty the chains of iptables when they reload.
+	return append(commands, forwardUnits(rules, n, slices.Contains(commands, reload))...)
+}
+
+// physical returns the bridges that lead to physical networks.
+func (n Needs) physical() []string {
+	return slices.DeleteFunc(slices.Clone(n.Bridges), func(b string) bool { return b == network.NATBridge })
+}
+
+// output returns what a program prints, or "" if it is missing or fails.
+func output(ctx context.Context, program string, args ...string) string {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, program, args...)
+	cmd.Env = append(os.Environ(), "LC_ALL=C")
+	out, err := cmd.Output()
+	if err != nil {
+		return ""
+	}
+	return string(out)
+}
+
+var plainWord = regexp.MustCompile(`^[\w+@/.:-]+$`)
+
+// Quote returns text as one word of a shell.
+func Quote(text string) string {
+	if plainWord.MatchString(text) {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}
+
+// install returns a command that writes a file of packaging.Firewall into dir below /etc, unless it is
+// there or a package has installed it.
+func install(file, dir string) []string {
+	for _, root := range []string{"/etc", "/usr/lib", "/lib"} {
+		if _, err := os.Stat(path.Join(root, dir, path.Base(file))); err == nil {
+			return nil
+		}
+	}
+	text, _ := fs.ReadFile(packaging.Firewall, file) // it is embedded
+	command := `printf '%s\n'`
+	for line := range strings.Lines(string(text)) {
+		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
+			command += " " + Quote(line)
+		}
+	}
+	return []string{command + " > " + path.Join("/etc", dir, path.Base(file))}
+}

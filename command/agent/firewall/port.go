@@ -1,0 +1,110 @@
+package firewall
+
+import (
+	"fmt"
+	"maps"
+	"net"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/kilonova-cloud/kilonova/command/agent/config"
+)
+
+// Port is a range of ports on which the machine receives.
+type Port struct {
+	Service     string // its name in the packaged files of firewalld and ufw
+	Protocol    string // tcp or udp
+	First, Last int
+}
+
+// The ports that no setting of the agent changes.
+var (
+	VXLAN     = Port{"kilonova-host", "udp", 4789, 4789}
+	Libvirt   = Port{"kilonova-migration", "tcp", 16514, 16514}
+	Migration = Port{"kilonova-migration", "tcp", 49152, 49215}
+)
+
+// String returns the port as firewalld writes it, for example 20000-24999/tcp.
+func (p Port) String() string {
+	if p.First == p.Last {
+		return fmt.Sprintf("%d/%s", p.First, p.Protocol)
+	}
+	return fmt.Sprintf("%d-%d/%s", p.First, p.Last, p.Protocol)
+}
+
+// parsePort reads a port, or a range with a dash or a colon.
+func parsePort(text, protocol string) Port {
+	first, last, isRange := strings.Cut(strings.Replace(text, ":", "-", 1), "-")
+	if !isRange {
+		last = first
+	}
+	p := Port{Protocol: protocol}
+	p.First, _ = strconv.Atoi(first)
+	p.Last, _ = strconv.Atoi(last)
+	return p
+}
+
+// closed returns the wanted ports that are not within an open one.
+func closed(wanted, open []Port) []Port {
+	return slices.DeleteFunc(slices.Clone(wanted), func(p Port) bool {
+		return slices.ContainsFunc(open, func(o Port) bool {
+			return o.Protocol == p.Protocol && o.First <= p.First && p.Last <= o.Last
+		})
+	})
+}
+
+// allPorts returns the ports of an agent with every role.
+func allPorts(c *config.Config) []Port {
+	one := func(service, protocol string, port int) Port { return Port{service, protocol, port, port} }
+	return []Port{one("kilonova-api", "tcp", c.Ports.HTTP), one("kilonova-cluster", "tcp", c.Ports.RPC),
+		one("kilonova-cluster", "tcp", c.Ports.Serf), one("kilonova-cluster", "udp", c.Ports.Serf), VXLAN,
+		{"kilonova-host", "tcp", c.Client.Volumes.MinPort, c.Client.Volumes.MaxPort}, Libvirt, Migration}
+}
+
+// libvirtCertificate exists on hosts that are prepared for live migration.
+const libvirtCertificate = "/etc/pki/libvirt/servercert.pem"
+
+// NeedsOf returns the needs of an agent. An agent that listens on loopback addresses needs no ports.
+func NeedsOf(c *config.Config) Needs {
+	n := Needs{Instances: c.Client.Enabled && !slices.Contains(c.Client.Drivers, "fake"), Device: deviceOf(c.RPC)}
+	if n.Instances {
+		n.Bridges = slices.Compact(slices.Sorted(maps.Values(c.Client.Network.Bridges())))
+	}
+	_, err := os.Stat(libvirtCertificate)
+	amongHosts := n.Instances && exposed(c.RPC)
+	n.Ports = slices.DeleteFunc(allPorts(c), func(p Port) bool {
+		switch p.Service {
+		case "kilonova-api":
+			return !c.Server.Enabled || !exposed(c.HTTP)
+		case "kilonova-cluster":
+			return !exposed(c.RPC) && !exposed(c.Serf)
+		case "kilonova-host":
+			return !amongHosts || p != VXLAN && !c.Client.Volumes.Enabled
+		}
+		return !amongHosts || err != nil
+	})
+	return n
+}
+
+// exposed reports whether other machines can connect to an endpoint on a fixed port.
+func exposed(e config.Endpoint) bool {
+	host, port, err := net.SplitHostPort(e.Bind)
+	return err == nil && port != "0" && !net.ParseIP(host).IsLoopback()
+}
+
+// deviceOf returns the network device that has the advertised address, or "".
+func deviceOf(e config.Endpoint) string {
+	host, _, _ := net.SplitHostPort(e.Advertise)
+	devices, _ := net.Interfaces()
+	for _, d := range devices {
+		addrs, _ := d.Addrs()
+		for _, a := range addrs {
+			if prefix, ok := a.(*net.IPNet); ok && prefix.IP.Equal(net.ParseIP(host)) {
+				return d.Name
+			}
+		}
+	}
+	return ""
+}

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
 func init() {
@@ -56,6 +57,10 @@ func runHostStatus(ctx context.Context, s *session, args []string, order hostOrd
 	}
 	return s.print(host, func(w io.Writer) {
 		details(w, append(hostDetails(host), hostHardwareLines(host.Hardware)...))
+		if len(host.FailedChecks) > 0 {
+			_, _ = fmt.Fprintln(w, "\nFailed checks:")
+			writeChecks(w, failedChecks(host))
+		}
 	})
 }
 
@@ -106,17 +111,34 @@ func hostState(h *api.Host) string {
 	if slices.Contains(h.Traits, "COMPUTE_STATUS_DISABLED") {
 		state += ", disabled by driver"
 	}
+	for _, c := range h.FailedChecks {
+		if lost := ", takes no " + c.Blocks; c.Blocks != "" && !strings.Contains(state, lost) {
+			state += lost
+		}
+	}
 	return state
+}
+
+func failedChecks(h *api.Host) (checks []driver.HostCheck) {
+	for _, c := range h.FailedChecks {
+		checks = append(checks, driver.HostCheck{Name: c.Name, Text: c.Text, Cure: c.Cure,
+			Blocks: driver.Ability(c.Blocks)})
+	}
+	return checks
 }
 
 func hostRows(hosts []api.Host) [][]string {
 	rows := [][]string{{"ID", "Name", "Zone", "Status", "Driver", "Instances", "VCPUs", "Memory MiB", "Disk GiB",
-		"Lacks networks"}}
+		"Lacks networks", "Failed checks"}}
 	for i := range hosts {
 		h := &hosts[i]
+		var failed []string
+		for _, c := range h.FailedChecks {
+			failed = append(failed, c.Name)
+		}
 		rows = append(rows, []string{shortID(h.ID), h.Name, h.Zone, hostState(h), h.Driver, fmt.Sprint(h.Instances),
 			used(h.Used.VCPUs, h.Capacity.VCPUs), used(h.Used.MemoryMiB, h.Capacity.MemoryMiB),
-			used(h.Used.DiskGiB, h.Capacity.DiskGiB), joined(lacking(h, false))})
+			used(h.Used.DiskGiB, h.Capacity.DiskGiB), joined(lacking(h, false)), joined(failed)})
 	}
 	return rows
 }

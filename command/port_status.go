@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/api"
 )
@@ -61,6 +62,7 @@ func writePort(w io.Writer, p *api.Port) {
 		_, _ = fmt.Fprintln(w, "\nEvery host of the network has this port.")
 	}
 	for _, problem := range p.Problems {
-		_, _ = fmt.Fprintf(w, "\nProblem: %s\nWhat to do: %s\n", problem.Problem, problem.Advice)
+		_, _ = fmt.Fprintf(w, "\nProblem: %s\nWhat to do: %s", printable(problem.Problem),
+			strings.TrimLeft(printableLines("  ", problem.Advice), " "))
 	}
 }

@@ -73,7 +73,8 @@ type agent struct {
 	audit         *audit.Log           // nil on a pure client
 	notifications *notification.Runner // nil without webhooks and brokers
 
-	wg sync.WaitGroup
+	wg         sync.WaitGroup
+	stopChecks func() // nil if the machine is not checked
 
 	schedulerCalls atomic.Uint64 // counts the calls of applyScheduler
 }
@@ -198,6 +199,7 @@ func (a *agent) start(ctx context.Context) error {
 			a.logger.Warn("the networks of the last run are not complete", "error", err)
 		}
 	}
+	a.startChecks(ctx, checkInterval)
 	if a.client != nil {
 		a.client.Start()
 	}
@@ -378,6 +380,9 @@ func (a *agent) stop() {
 	}
 	if a.audit != nil {
 		a.audit.Close()
+	}
+	if a.stopChecks != nil {
+		a.stopChecks()
 	}
 	if a.client != nil {
 		a.client.Close(true)

@@ -88,6 +88,11 @@ func (a *agent) clientConfig(dir string) (client.Config, error) {
 // imagesDir returns the directory of the hosts' image cache.
 func imagesDir(c config.Client) string { return filepath.Join(c.StateDir, "images") }
 
+// driverDir returns the data directory of a driver.
+func driverDir(c *config.Config, name string) string {
+	return filepath.Join(c.DataDir, "drivers", name)
+}
+
 // letThrough adds search permission, and nothing else, to the agent's own directories. A stock
 // libvirtd runs QEMU as another user, who needs access to the guests' disks and base images below
 // them. Other files there are protected by their own modes. Parent directories belong to the
@@ -134,7 +139,7 @@ func newDriverSet(a *agent, name string) (*driverSet, error) {
 	cfg := drivermanager.Config{Name: name, StateDir: filepath.Join(a.config.Client.StateDir, "plugins"),
 		Logger: a.logger.Named("plugin")}
 	cfg.Command, cfg.Urgent = p.Command(), a.client.MustStopGuests
-	cfg.DataDir = filepath.Join(a.config.DataDir, "drivers", name)
+	cfg.DataDir = driverDir(a.config, name)
 	cfg.ImagesDir = imagesDir(a.config.Client)
 	plugin, err := drivermanager.New(cfg)
 	if err != nil {

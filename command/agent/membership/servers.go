@@ -71,10 +71,16 @@ func (m *Member) learn(from string, servers []string) error {
 	return writeJSON(m.cfg.Dir.servers(), servers)
 }
 
+// Servers returns the RPC addresses of the servers that the agent has stored.
+func (d Dir) Servers() (addrs []string, err error) {
+	err = readJSON(d.servers(), &addrs)
+	return addrs, err
+}
+
 // RunningServer returns the address of a stored server that answers, or "". Only servers can ask.
 func (d Dir) RunningServer(ctx context.Context, pool *rpc.Pool) (string, error) {
-	var addrs []string
-	if err := readJSON(d.servers(), &addrs); err != nil {
+	addrs, err := d.Servers()
+	if err != nil {
 		return "", err
 	}
 	for _, addr := range addrs {

@@ -1,0 +1,120 @@
+package agent
+
+import (
+	"context"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/client/network"
+	"github.com/kilonova-cloud/kilonova/command/agent/config"
+	"github.com/kilonova-cloud/kilonova/command/agent/firewall"
+	"github.com/kilonova-cloud/kilonova/command/agent/hostcheck"
+	"github.com/kilonova-cloud/kilonova/command/agent/membership"
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt"
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// checkInterval is the time between two checks of the machine.
+const checkInterval = time.Minute
+
+// HostChecks tests the machine for an agent with this configuration, which may be running. It needs root.
+func HostChecks(ctx context.Context, c *config.Config) (checks []driver.HostCheck) {
+	a := &agent{config: c, rpcAddr: c.RPC.Advertise}
+	var err error
+	if c.TLS.RPC || c.TLS.Auto {
+		a.tls, err = rpc.NewTLS(a.tlsFiles(c.TLS)) // the files exist once the agent has joined
+	}
+	a.pool = rpc.NewPool(a.tls)
+	defer a.pool.Close()
+	checker := a.newChecker()
+	if err != nil {
+		checker.Ask = func(context.Context, string) (*instances.HostPeersResponse, error) { return nil, err }
+	}
+	checker.Thorough, checker.Servers = true, a.storedServers
+	if firewall.NeedsOf(c).Instances {
+		checker.Network = func() []driver.HostCheck {
+			return network.Checks(network.Config{BridgeMappings: c.Client.Network.Bridges()})
+		}
+	}
+	if p := c.Plugin("libvirt"); c.Client.Enabled && slices.Contains(c.Client.Drivers, p.Name) && p.Path == "" {
+		checks = libvirt.Check(ctx, &driver.Configuration{Settings: p.Config, DataDir: driverDir(c, p.Name),
+			ImagesDir: imagesDir(c.Client)})
+	}
+	return slices.Concat(checks, checker.Local(ctx), checker.Remote(ctx))
+}
+
+// storedServers returns the servers that the agent knew last, or else those of its join token.
+func (a *agent) storedServers() []string {
+	servers, _ := a.files().Servers()
+	if token, err := membership.ParseToken(a.config.JoinToken); err == nil && len(servers) == 0 {
+		servers = token.Servers
+	}
+	if a.config.Server.Enabled && !slices.Contains(servers, a.rpcAddr) {
+		servers = append(servers, a.rpcAddr)
+	}
+	return servers
+}
+
+func (a *agent) newChecker() *hostcheck.Checker {
+	id, _ := os.ReadFile(a.hostIDFile()) // a pure server has none
+	req := &instances.HostPeersRequest{HostID: structs.HostID(strings.TrimSpace(string(id)))}
+	return &hostcheck.Checker{Config: a.config, Self: a.rpcAddr,
+		Ask: func(ctx context.Context, server string) (*instances.HostPeersResponse, error) {
+			return rpc.Call[instances.HostPeersResponse](ctx, a.pool, server, "Host.Peers", req)
+		}}
+}
+
+// startChecks checks the machine at each interval, unless its hosts are simulated. The first local results
+// are there when it returns, so that the host's first registration has them.
+func (a *agent) startChecks(ctx context.Context, interval time.Duration) {
+	if a.client != nil && a.network == nil {
+		return
+	}
+	checker := a.newChecker()
+	checker.Servers = func() []string { return a.pool.Rank(a.servers()) }
+	if a.network != nil {
+		checker.Network = a.network.Checks
+	}
+	checks := a.reportChecks(nil, checker.Local(ctx))
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	a.stopChecks = func() {
+		cancel()
+		<-done
+	}
+	go func() {
+		defer close(done)
+		for tick := time.Tick(interval); ; {
+			select {
+			case <-ctx.Done():
+				return
+			case <-tick:
+			}
+			if next := append(checker.Local(ctx), checker.Remote(ctx)...); ctx.Err() == nil {
+				checks = a.reportChecks(checks, next)
+			}
+		}
+	}()
+}
+
+// reportChecks logs what has changed since the old results, passes the new ones to the host, and returns
+// them.
+func (a *agent) reportChecks(old, checks []driver.HostCheck) []driver.HostCheck {
+	for _, c := range checks {
+		failed := func(o driver.HostCheck) bool { return o.Name == c.Name && !o.Passed }
+		if c.Passed && slices.ContainsFunc(old, failed) {
+			a.logger.Info("host check passes again", "check", c.Name)
+		} else if !c.Passed && !slices.Contains(old, c) {
+			a.logger.Warn("host check failed", "check", c.Name, "problem", c.Text, "blocks", c.Blocks, "cure", c.Cure)
+		}
+	}
+	if a.host != nil {
+		a.host.SetChecks(checks)
+	}
+	return checks
+}

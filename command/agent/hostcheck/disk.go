@@ -1,0 +1,71 @@
+package hostcheck
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"github.com/kilonova-cloud/kilonova/client/volume/diskspace"
+	"github.com/kilonova-cloud/kilonova/command/agent/firewall"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// Free space below which the data directory is a warning, and a failure.
+const lowMiB, fullMiB = 1024, 128
+
+// checkDataDir writes a file into the data directory, or into the parent in which it will be made.
+func checkDataDir(dir string) driver.HostCheck {
+	for _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) && dir != filepath.Dir(dir); _, err = os.Stat(dir) {
+		dir = filepath.Dir(dir)
+	}
+	_, free, unknown := diskspace.Of(dir)
+	if unknown != nil {
+		free = -1
+	}
+	return describeDisk(dir, free, tryWrite(dir))
+}
+
+func tryWrite(dir string) error {
+	f, err := os.CreateTemp(dir, ".check-")
+	if err != nil {
+		return err
+	}
+	defer func() { _, _ = f.Close(), os.Remove(f.Name()) }()
+	if _, err := f.WriteString("check\n"); err != nil {
+		return err
+	}
+	return f.Sync()
+}
+
+// describeDisk returns the check of a directory. free is in bytes, and negative if it is not known.
+func describeDisk(dir string, free int64, write error) driver.HostCheck {
+	c := driver.HostCheck{Name: "data", Blocks: driver.AbilityInstances}
+	mount := `"$(findmnt -n -o TARGET -T ` + firewall.Quote(dir) + `)"`
+	tooFull := func(mib int) string {
+		return fmt.Sprintf("%s has less than %d MiB free: enlarge its file system or delete files (`du -xh -d 3 %s | "+
+			"sort -h | tail` shows the largest)", dir, mib, mount)
+	}
+	var path *fs.PathError
+	if errors.As(write, &path) {
+		write = path.Err // the name of the file is random
+	}
+	switch {
+	case errors.Is(write, syscall.EROFS):
+		c.Text, c.Cure = dir+" is on a read-only file system", "mount -o remount,rw "+mount
+	case free >= 0 && free < fullMiB<<20:
+		c.Text = tooFull(fullMiB)
+	case write != nil:
+		c.Text = fmt.Sprintf("cannot write to %s: %v", dir, write)
+	case free >= 0 && free < lowMiB<<20:
+		c.Text, c.Blocks = tooFull(lowMiB), ""
+	default:
+		c.Text, c.Passed, c.Blocks = dir+" is writable", true, ""
+		if free >= 0 {
+			c.Text += fmt.Sprintf(" and has %d GiB free", free>>30)
+		}
+	}
+	return c
+}

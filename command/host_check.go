@@ -1,0 +1,129 @@
+package command
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+
+	"github.com/kilonova-cloud/kilonova/command/agent"
+	"github.com/kilonova-cloud/kilonova/command/agent/config"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// The directories of an installed agent.
+const (
+	checkedConfigDir = "/etc/kilonova"
+	checkedDataDir   = "/var/lib/kilonova"
+)
+
+func init() {
+	register(func() *definition {
+		var paths []string
+		return &definition{
+			name: "host check", usage: "[options]", synopsis: "Test whether this machine can be a host",
+			output: true,
+			prose: "Tries what an agent needs of this machine: KVM, libvirt, the security module, kernel modules, " +
+				"bridges, ports, the clock and disks. Prints the commands that cure each failure. Run it as root; " +
+				"an agent may be running. It loads the module br_netfilter, and makes network devices for a " +
+				"moment. The exit code is 1 if a failure blocks instances, networks or volumes.",
+			flags: func(set *flag.FlagSet) {
+				set.Func("config", "`PATH` of the agent's configuration file or directory. May be given several "+
+					"times. Default: "+checkedConfigDir+", or the defaults of a host", func(path string) error {
+					paths = append(paths, path)
+					return nil
+				})
+			},
+			run: func(ctx context.Context, s *session, _ []string) error { return runHostCheck(ctx, s, paths) },
+		}
+	})
+}
+
+// checkResult is driver.HostCheck in the output of -json.
+type checkResult struct {
+	Name   string         `json:"name"`
+	Passed bool           `json:"passed"`
+	Text   string         `json:"text"`
+	Cure   string         `json:"cure"`
+	Blocks driver.Ability `json:"blocks"`
+}
+
+func runHostCheck(ctx context.Context, s *session, paths []string) error {
+	conf, err := configToCheck(s, paths)
+	if err != nil {
+		return err
+	}
+	if runtime.GOOS == "linux" && os.Geteuid() != 0 {
+		s.notef("Only root can try most of this: sudo kilonova host check")
+	}
+	checks := agent.HostChecks(ctx, conf)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	results := make([]checkResult, len(checks))
+	for i, c := range checks {
+		results[i] = checkResult(c)
+	}
+	if err := s.print(results, func(w io.Writer) { writeChecks(w, checks) }); err != nil {
+		return err
+	}
+	if slices.ContainsFunc(checks, blocks) {
+		return exitError(ExitFailed)
+	}
+	return nil
+}
+
+// blocks reports whether a check has failed and is more than a warning.
+func blocks(c driver.HostCheck) bool { return !c.Passed && c.Blocks != "" }
+
+// configToCheck loads the given configuration, or the installed one. A machine that has none yet is checked
+// as a host with the default settings.
+func configToCheck(s *session, paths []string) (*config.Config, error) {
+	flags := config.Flags{Paths: paths, Getenv: os.Getenv, CheckOnly: true}
+	if len(paths) > 0 {
+		return config.Load(flags)
+	}
+	if _, err := os.Stat(checkedConfigDir); err == nil {
+		flags.Paths = []string{checkedConfigDir}
+		conf, err := config.Load(flags)
+		if err == nil {
+			return conf, nil
+		}
+		s.notef("Checking for a host with default settings. `kilonova config validate %s` says why that "+
+			"configuration starts no agent.", checkedConfigDir)
+	}
+	conf := config.Default()
+	conf.DataDir, conf.Client.StateDir = checkedDataDir, filepath.Join(checkedDataDir, "client")
+	conf.Client.Enabled = true
+	return conf, nil
+}
+
+// writeChecks prints a line for each check, and the cure below each failure.
+func writeChecks(w io.Writer, checks []driver.HostCheck) {
+	for _, c := range checks {
+		state, text := "ok", printable(c.Text)
+		if blocks(c) {
+			state, text = "FAILED", text+" (blocks "+printable(string(c.Blocks))+")"
+		} else if !c.Passed {
+			state = "warning"
+		}
+		_, _ = fmt.Fprintf(w, "%-7s  %-8s  %s\n", state, printable(c.Name), text)
+		if !c.Passed && c.Cure != "" {
+			margin := strings.Repeat(" ", 19)
+			_, _ = fmt.Fprint(w, margin, "To cure it, run as root:\n", printableLines(margin+"  ", c.Cure))
+		}
+	}
+}
+
+// printableLines returns each line of a text as printable does, after a prefix.
+func printableLines(prefix, text string) (out string) {
+	for line := range strings.Lines(text) {
+		out += prefix + printable(line) + "\n"
+	}
+	return out
+}

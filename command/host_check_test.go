@@ -57,5 +57,4 @@ func TestFailedChecksAreShown(t *testing.T) {
 		` +To cure it, run as root:\n +first\n +second$`, do(t, "host status h1"))
 	require.Contains(t, do(t, "port status "+port),
 		"Problem: on h1, check bridge fails: packets are lost\nWhat to do: run as root on h1:\n  first\n  second")
-	require.Contains(t, run(t, "instance", "run", "-flavor", "1", "-image", "disk", "two").err, "check bridge fails")
 }

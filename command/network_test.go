@@ -158,7 +158,7 @@ func TestPorts(t *testing.T) {
 func TestHostNetworks(t *testing.T) {
 	c := newNetworkCloud(t)
 	c.core.AddHost("h2")
-	require.Regexp(t, `h1 .* vlan\n.*h2 .* all`, do(t, "host status"))
+	require.Regexp(t, `h1 .* vlan +-\n.*h2 .* all`, do(t, "host status"))
 	status := do(t, "host status h1")
 	require.Contains(t, status, "Physical networks = provider\nLacks networks    = vlan: no module\n")
 	require.Contains(t, do(t, "host status h2"), "Lacks networks    = all: the host has no network agent\n")

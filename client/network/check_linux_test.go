@@ -124,6 +124,9 @@ func TestBridgeFilterIsLoaded(t *testing.T) { // not parallel: a concurrent fork
 	require.Equal(t, "dnf install -y kmod", m.cure())
 	write("sbin/modprobe", "#!/bin/sh\necho FATAL: not found; exit 1")
 	require.Regexp(t, "kernel-modules-extra.*FATAL: not found", m.load().Error())
+	require.Empty(t, m.cure())
+	write("proc/sys/kernel/osrelease", "6.12\n")
+	write("lib/modules/6.12/modules.dep", "")
 	require.Equal(t, `dnf install -y "kernel-modules-extra-$(uname -r)"`, m.cure())
 
 	write("usr/bin/apt-get", "")

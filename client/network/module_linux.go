@@ -78,5 +78,9 @@ func (m bridgeFilter) cure() string {
 	if m.modprobe() == "" {
 		return install + "kmod"
 	}
+	kernel, _ := os.ReadFile(m.path("/proc/sys/kernel/osrelease"))
+	if _, err := os.Stat(m.path("/lib/modules/" + strings.TrimSpace(string(kernel)))); err != nil {
+		return "" // the running kernel is not from an installed package
+	}
 	return install + modules
 }

@@ -36,6 +36,9 @@ type Needs struct {
 // lasts over a reboot. A port counts as open even if a rule limits its sources. The caller must be
 // root, or finds no firewall.
 func Commands(ctx context.Context, n Needs) []string {
+	if os.Geteuid() != 0 {
+		return nil
+	}
 	commands := firewalld(ctx, n)
 	rules := readRules(ctx)
 	if rules.has("-N ufw-user-input") {

@@ -78,7 +78,7 @@ func onMachine(t *testing.T, programs string, f func(m *machine)) {
 		c.Client.Network = config.Network{BridgeMappings: map[string]string{"provider": "br-ex"},
 			NATAddress: config.DefaultNATAddress}
 		bridges := c.Client.Network.Bridges()
-		m := &machine{t, &Checker{Config: c, Servers: func() []string { return nil },
+		m := &machine{t, &Checker{Config: c, Thorough: true, Servers: func() []string { return nil },
 			Network: func() []driver.HostCheck { return network.Checks(network.Config{BridgeMappings: bridges}) }}}
 		m.shell(setup)
 		f(m)

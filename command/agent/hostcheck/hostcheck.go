@@ -25,7 +25,7 @@ type Checker struct {
 	Servers func() []string
 	// Ask calls Host.Peers on a server.
 	Ask func(ctx context.Context, server string) (*instances.HostPeersResponse, error)
-	// Thorough also connects to every server, and to the libvirt of other hosts, which logs each attempt.
+	// Thorough also tries RPC, gossip and libvirt of other machines, which log each attempt as an error.
 	Thorough bool
 
 	offset time.Duration // of the clock, as it was last reported

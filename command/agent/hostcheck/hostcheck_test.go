@@ -76,16 +76,17 @@ func TestRemote(t *testing.T) {
 				Peers: []instances.HostPeer{{Name: "h2", RPCAddr: peer}}}, nil
 		}}
 	checks := c.Remote(t.Context())
-	require.True(t, checks[0].Passed, checks[0].Text)
-	require.Contains(t, checks[0].Text, "reached h2")
+	require.Contains(t, checks[0].Text, "no other machine to try", "an agent leaves RPC and gossip alone")
 	require.Contains(t, checks[1].Text, "ahead of a server's")
 
-	c.Self, peer = up, down
+	c.Self, c.Thorough, servers = up, true, []string{up}
+	require.Contains(t, c.Remote(t.Context())[0].Text, "reached h2")
+	peer = down
 	checks = c.Remote(t.Context())
 	require.Contains(t, checks[0].Text, "cannot reach RPC of h2 ("+down+"/tcp):")
 	require.Contains(t, checks[1].Text, "synchronized", "the agent's own server is no comparison")
 
-	c.Self, c.Thorough = "", true
+	c.Self, servers = "", []string{down, up}
 	require.Empty(t, c.Remote(t.Context())[0].Blocks)
 	servers = servers[:1]
 	require.Equal(t, driver.AbilityInstances, c.Remote(t.Context())[0].Blocks)

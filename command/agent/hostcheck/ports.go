@@ -49,14 +49,17 @@ func (c *Checker) targets(own []firewall.Port, servers []string, peers []instanc
 			address: net.JoinHostPort(host, strconv.Itoa(port))})
 	}
 	agent := func(machine, rpc string) (host string) {
+		if host, _, _ = net.SplitHostPort(rpc); !c.Thorough {
+			return host
+		}
 		all = append(all, target{machine: machine, purpose: "RPC", protocol: "tcp", address: rpc, listens: true})
-		if host, _, _ = net.SplitHostPort(rpc); c.Config.Ports.Serf != 0 {
+		if c.Config.Ports.Serf != 0 {
 			add(machine, "gossip", "tcp", host, c.Config.Ports.Serf)
 		}
 		return host
 	}
 	for _, server := range slices.Sorted(slices.Values(servers)) {
-		if c.Thorough && server != c.Self {
+		if server != c.Self {
 			agent(aServer, server)
 		}
 	}

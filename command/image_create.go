@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"io/fs"
 	"maps"
 	"net/http"
 	"os"
@@ -47,8 +48,14 @@ type imageCreate struct {
 func (c *imageCreate) flags(set *flag.FlagSet) {
 	set.StringVar(&c.format, "disk-format", "", "`FORMAT` of the unpacked disk: qcow2, raw, vmdk, vhd, vhdx, vdi "+
 		"or iso. raw also accepts data that does not look like a disk. Default: detected from the data")
-	set.StringVar(&c.checksum, "checksum", "", "`SUM` of SOURCE before it is unpacked: a SHA-512, SHA-256, SHA-1 or "+
-		"MD5, or the path or URL of a list such as SHA256SUMS. Default for a short name: the distribution's list")
+	set.Func("checksum", "`SUM` of SOURCE before it is unpacked: a SHA-512, SHA-256, SHA-1 or "+
+		"MD5, or the path or URL of a list such as SHA256SUMS. Default for a short name: the distribution's list",
+		func(value string) error {
+			if c.checksum = value; value == "" { // as from a variable that is not set
+				return errors.New("want a checksum or a list of them")
+			}
+			return nil
+		})
 	set.StringVar(&c.mirror, "mirror", "", "`URL` of a mirror of the distribution's directory of images, for a "+
 		"short name. Default: $KILONOVA_IMAGE_MIRROR, else the distribution's server")
 	set.IntVar(&c.minDisk, "min-disk", 0, "Minimum disk of a flavor for this image, in `GIB`")
@@ -81,6 +88,9 @@ func (c *imageCreate) run(ctx context.Context, s *session, args []string) error 
 		return usagef("-mirror needs a short name (one of %s)", strings.Join(distributionNames(), ", "))
 	}
 	created, err := c.create(ctx, s, func() (*connection, error) { return s.connect(ctx) }, name, source)
+	if errors.Is(err, fs.ErrNotExist) && !strings.ContainsAny(source, `/\`) {
+		err = fmt.Errorf("%w (want a file, a URL or one of %s)", err, strings.Join(distributionNames(), ", "))
+	}
 	if err != nil {
 		return err
 	}
@@ -187,11 +197,14 @@ func (s *session) upload(ctx context.Context, glance *gophercloud.ServiceClient,
 	if err != nil {
 		return fmt.Errorf("upload: %w", friendly(err))
 	}
-	if d.sum != nil {
-		p.Say("uploaded %s; the %s is correct", byteSize(d.size), d.sum.name)
-	} else {
-		p.Say("uploaded %s", byteSize(d.size))
+	result := "uploaded " + byteSize(d.size)
+	if d.trailer {
+		result += "; ignored the bytes after the gzip data"
 	}
+	if d.sum != nil {
+		result += "; the " + d.sum.name + " is correct"
+	}
+	p.Say("%s", result)
 	return nil
 }
 

@@ -30,6 +30,7 @@ type disk struct {
 	least       int64     // bytes that the disk has at least, by its headers
 	limit       int64     // bytes that the cloud accepts
 	size        int64     // bytes that copyTo has written
+	trailer     bool      // copyTo has skipped bytes after the last gzip member
 	cancel      context.CancelCauseFunc
 
 	packed   *sourceReader
@@ -88,6 +89,7 @@ func (d *disk) unpack(head []byte) (_ []byte, err error) {
 	switch d.compression = inspect.Compression(head); d.compression {
 	case inspect.Gzip:
 		d.data, err = gzip.NewReader(packed)
+		d.data = &gzipMembers{d.data, packed, &d.trailer}
 	case inspect.Bzip2:
 		d.data = bzip2.NewReader(packed)
 	case inspect.XZ:
@@ -113,6 +115,22 @@ func (d *disk) unpack(head []byte) (_ []byte, err error) {
 		return nil, err
 	}
 	return d.peek()
+}
+
+// gzipMembers skips what follows the last member, as gunzip does: padding, or a vendor's signature.
+type gzipMembers struct {
+	unpacked, packed io.Reader
+	skipped          *bool
+}
+
+func (g *gzipMembers) Read(p []byte) (int, error) {
+	n, err := g.unpacked.Read(p)
+	if errors.Is(err, gzip.ErrHeader) {
+		*g.skipped = true
+		_, err = io.Copy(io.Discard, g.packed) // the checksum covers it
+		err = cmp.Or(err, io.EOF)
+	}
+	return n, err
 }
 
 // xzSize returns the unpacked size of the last stream in an xz file by its index, or 0.

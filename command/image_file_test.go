@@ -112,6 +112,7 @@ func TestDiskIsUnpacked(t *testing.T) {
 		for suffix, program := range packers { // in two streams, as parallel packers write them
 			files["/disk."+format+suffix] = append(pack(t, program, want[:700]), pack(t, program, want[700:])...)
 		}
+		files["/padded."+format+".gz"] = append(pack(t, "gzip", want), make([]byte, 2<<20)...)
 		web := webServer(t, files)
 		for name, file := range files {
 			for _, source := range []string{saved(t, name, file), web + "/moved" + name} {

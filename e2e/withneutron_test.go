@@ -21,12 +21,13 @@ import (
 )
 
 // TestWithNeutron uses Debian's Neutron in place of Kilonova's Network service. Neutron knows an
-// agent on the first of two hosts, so that no port can be bound on the second.
+// agent on two of three hosts, so that no port can be bound on the second.
 func TestWithNeutron(t *testing.T) {
 	// Not parallel: beside the tests with real guests, Keystone misses the timeout of the agent.
 	keystone, _ := startKeystone(t)
 	s := newOperator(t, keystone)
-	neutron, _ := startExternal(t, "neutron", keystone, "kilonova", servicePassword, "service", "client-1")
+	neutron, _ := startExternal(t, "neutron", keystone, "kilonova", servicePassword, "service", "client-1",
+		"client-3")
 	f := &fleet{t: t, net: nextNet()}
 	join := fmt.Sprintf("retry_join = [\"%s.1\", \"%s.2\", \"%s.3\"]\n retry_interval = \"200ms\"\n", f.net, f.net,
 		f.net)
@@ -51,9 +52,9 @@ server {
     metadata_secret_file = %[3]q
   }
 }
-`, join, keystone, s.secret, neutron)))
+`, join, strings.TrimSuffix(keystone, "/v3"), s.secret, neutron)))
 	}
-	for i := 1; i <= 2; i++ {
+	for i := 1; i <= 3; i++ {
 		f.clients = append(f.clients, f.config(fmt.Sprintf("client-%d", i), fmt.Sprintf("%s.%d", f.net, 10+i),
 			"client {\n enabled = true\n drivers = [\"fake\"]\n"+join+"}\n"))
 	}
@@ -66,7 +67,7 @@ server {
 	}
 	f.servers[1].healthy()
 	f.cloud = loginAt(t, keystone, "admin", keystonePassword, "admin")
-	f.waitHosts(2)
+	f.waitHosts(3)
 	disk := filepath.Join(t.TempDir(), "disk")
 	require.NoError(t, os.WriteFile(disk, make([]byte, 1<<20), 0o600))
 	s.run("image", "create", "--disk-format", "raw", "--container-format", "bare", "--public", "--file", disk, "empty")
@@ -93,6 +94,7 @@ server {
 		}
 		u.noPorts(t)
 	})
+	t.Run("a live migration moves the binding with its profile", func(t *testing.T) { u.migrate(t, f.cloud) })
 	t.Run("a refusal by Neutron is the answer to the request", func(t *testing.T) {
 		_, err := u.send(http.MethodPost, u.compute+"/servers", u.spec("refused", fmt.Sprintf(
 			`[{"uuid": %q, "fixed_ip": "192.0.2.1"}]`, u.front), 1))
@@ -107,6 +109,38 @@ type neutronUser struct {
 	*cloud
 	neutron, compute   string // URLs
 	image, front, back string
+}
+
+// migrate moves an instance between the two hosts that Neutron can bind ports to.
+func (u *neutronUser) migrate(t *testing.T, admin *cloud) {
+	id := u.createServers(t, "moving", fmt.Sprintf(`[{"uuid": %q}]`, u.front), 1)[0]
+	waitStatus(t, u.cloud, 2*time.Minute, "ACTIVE", id)
+	var list struct {
+		Ports []struct {
+			ID      string
+			Host    string         `json:"binding:host_id"`
+			Profile map[string]any `json:"binding:profile"`
+		}
+	}
+	require.NoError(t, admin.get(u.neutron+"ports?device_id="+id, &list))
+	port := u.neutron + "ports/" + list.Ports[0].ID
+	to := map[string]string{"client-1": "client-3", "client-3": "client-1"}[list.Ports[0].Host]
+	_, err := admin.send(http.MethodPut, port, `{"port": {"binding:profile": {"own": true}}}`)
+	require.NoError(t, err)
+	_, err = admin.send(http.MethodPost, u.compute+"/servers/"+id+"/action",
+		fmt.Sprintf(`{"os-migrateLive": {"host": %q, "block_migration": "auto"}}`, to))
+	require.NoError(t, err)
+	waitStatus(t, u.cloud, 2*time.Minute, "ACTIVE", id)
+	list.Ports = nil
+	require.NoError(t, admin.get(u.neutron+"ports?device_id="+id, &list))
+	require.Equal(t, to, list.Ports[0].Host)
+	require.Equal(t, map[string]any{"own": true}, list.Ports[0].Profile)
+	var bound struct{ Bindings []struct{ Host string } }
+	require.NoError(t, admin.get(port+"/bindings", &bound))
+	require.Equal(t, []struct{ Host string }{{to}}, bound.Bindings)
+	_, err = u.send(http.MethodDelete, u.compute+"/servers/"+id, "")
+	require.NoError(t, err)
+	u.noPorts(t)
 }
 
 // metadata reads a page of an instance as Neutron's metadata proxy does.

@@ -46,6 +46,18 @@ func debianMirror(t *testing.T) string {
 	return server.URL
 }
 
+// kilonova runs our own command line with the client's credentials, and returns all its output.
+func (s *stock) kilonova(args ...string) string {
+	s.t.Helper()
+	program, err := binary()
+	require.NoError(s.t, err)
+	cmd := exec.CommandContext(s.t.Context(), program, args...)
+	cmd.Env = s.env
+	out, err := cmd.CombinedOutput()
+	require.NoError(s.t, err, "%s", out)
+	return string(out)
+}
+
 const cloudConfig = `#cloud-config
 write_files:
 - {path: /etc/greeting, content: "Grüße"}
@@ -68,14 +80,7 @@ func TestCloudInit(t *testing.T) {
 	s.run(strings.Fields("flavor create --ram 512 --disk 5 --vcpus 1 medium")...)
 	s.run(strings.Fields("subnet set --gateway none static")...)
 
-	program, err := binary()
-	require.NoError(t, err)
-	create := exec.CommandContext(t.Context(), program, "image", "create", "debian-13", "-mirror", mirror)
-	create.Env = s.env
-	out, err := create.CombinedOutput()
-	require.NoError(t, err, "%s", out)
-	t.Logf("%s", out)
-	require.Contains(t, string(out), "Log in as the user debian.")
+	require.Contains(t, s.kilonova("image", "create", "debian-13", "-mirror", mirror), "Log in as the user debian.")
 
 	boot := func(name, address string, args ...string) {
 		s.run(append([]string{"server", "create", name, "--image", "debian-13", "--flavor", "medium", "--key-name", "k",

@@ -71,8 +71,7 @@ plugin "fake" {
 	s.run("flavor", "create", "--ram", "64", "--disk", "1", "--vcpus", "1", "small")
 	s.run("image", "create", "--disk-format", "raw", "--container-format", "bare", "--public", "--property",
 		"os_distro=debian", "--file", disk, "base")
-	s.run("image", "create", "--disk-format", "raw", "--container-format", "bare", "--private", "--file", disk,
-		"admins")
+	s.kilonova("image", "create", "-disk-format", "raw", "admins", disk)
 	anna.run("server", "create", "--flavor", "small", "--image", "base", "--wait", "first")
 	sum := sha512.Sum512(data)
 	require.NotEmpty(t, glob(t, a.dir, hex.EncodeToString(sum[:])), "the host has not cached the image")

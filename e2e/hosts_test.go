@@ -162,6 +162,7 @@ func (s *site) leftovers(a *agent) error {
 		name, _, _ := strings.Cut(strings.Fields(line)[1], "@")
 		switch strings.TrimSuffix(name, ":") {
 		case "lo", "eth0", hostBridge:
+		case "knb-agent", "knp-check0", "knp-check1", "knp-check2", "knp-check3": // the agent checks bridges with them
 		default:
 			left = append(left, strings.TrimSpace(line))
 		}

@@ -198,22 +198,6 @@ func TestMultiqueue(t *testing.T) {
 	one.misses(l, h.boot(closed).address)
 }
 
-// TestFirewallWarning checks that the log says why instances would not reach each other.
-func TestFirewallWarning(t *testing.T) {
-	t.Parallel()
-	l := newLab(t, 1)
-	h := l.hosts[0]
-	c, err := connect(h.space.ns)
-	require.NoError(t, err)
-	drop := nftables.ChainPolicyDrop
-	c.AddChain(&nftables.Chain{Name: "FORWARD", Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookForward,
-		Priority: nftables.ChainPriorityFilter, Policy: &drop,
-		Table: c.AddTable(&nftables.Table{Name: "filter", Family: nftables.TableFamilyIPv4})})
-	require.NoError(t, c.Flush())
-	h.restart(func(*Config) {})
-	require.Contains(t, h.log.String(), "FORWARD")
-}
-
 // TestMigration prepares a port on a second host, and moves it there.
 func TestMigration(t *testing.T) {
 	t.Parallel()

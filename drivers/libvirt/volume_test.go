@@ -449,7 +449,7 @@ func TestVolumesStayBehindInAColdMove(t *testing.T) {
 	from.create(spec)
 	files, err := from.ExportDisks(t.Context(), &driver.MigrateRequest{InstanceRef: spec.InstanceRef, DiskDir: dir})
 	must(t, err)
-	require.Len(t, files, 1, "only the machine type")
+	require.Len(t, files, 2, "only the machine type and the processor")
 	must(t, from.Destroy(t.Context(), &driver.DestroyRequest{InstanceRef: spec.InstanceRef, DestroyDisks: true}))
 	here.kill()
 	spec = next(spec)

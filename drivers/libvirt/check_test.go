@@ -99,6 +99,18 @@ func TestHostWithoutKVMEmulates(t *testing.T) {
 	require.True(t, check.Passed)
 }
 
+func TestFailedProbeIsRepeatedTwice(t *testing.T) {
+	t.Parallel()
+	h := kvmHost(t, VirtAuto)
+	fails, _ := emulator(t, "exit 1")
+	for _, again := range []bool{true, true, false} {
+		f := &facts{emulator: fails, offersKVM: true}
+		require.NoError(t, h.chooseVirtType(t.Context(), f))
+		require.False(t, h.triesKVMAgain(f, time.Now()))
+		require.Equal(t, again, h.triesKVMAgain(f, time.Now().Add(time.Hour)))
+	}
+}
+
 func TestLostKVMBlocksTheHost(t *testing.T) {
 	t.Parallel()
 	h := kvmHost(t, VirtAuto)

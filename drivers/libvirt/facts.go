@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	golibvirt "github.com/digitalocean/go-libvirt"
 	"libvirt.org/go/libvirtxml"
@@ -28,6 +29,7 @@ type facts struct {
 
 	kvm                  driver.HostCheck // if it blocks the host, the facts about guests are missing
 	offersKVM, kvmDevice bool
+	nextProbe            time.Time // zero if there is none
 }
 
 // readFacts asks libvirtd, and tries KVM. It runs as one call, under its deadline.

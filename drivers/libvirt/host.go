@@ -52,7 +52,8 @@ type host struct {
 	selinux  selinux.Policy
 	readOnly bool // the host serves Check, and writes nothing
 
-	reading chan struct{} // holds a token while facts are read
+	reading      chan struct{} // holds a token while facts are read
+	failedProbes int           // of KVM, after which the host has emulated; guarded by reading
 
 	mu         sync.Mutex // guards what follows
 	facts      *facts     // what the hypervisor said last; nil before it said anything
@@ -199,8 +200,7 @@ func (h *host) platform(ctx context.Context) (*domain.Host, fileOwner, error) {
 }
 
 // hypervisor returns what libvirtd says of itself and of QEMU, read once on each connection: both
-// may have been replaced when it is a new one. It is also read again when /dev/kvm comes or goes, and
-// for as long as the lack of KVM blocks the host.
+// may have been replaced when it is a new one. It is also read again for another try of KVM.
 func (h *host) hypervisor(ctx context.Context) (*facts, error) {
 	s, err := h.link.session(ctx) // the fast link's, which is the one whose loss is noticed at once
 	if err != nil {
@@ -215,7 +215,7 @@ func (h *host) hypervisor(ctx context.Context) (*facts, error) {
 	h.mu.Lock()
 	f, owner := h.facts, h.factsOwner
 	h.mu.Unlock()
-	if f != nil && owner == s && f.kvm.Blocks == "" && f.kvmDevice == h.hasKVMDevice() {
+	if f != nil && owner == s && !h.triesKVMAgain(f, time.Now()) {
 		return f, nil
 	}
 	f, err = call(ctx, h.slow, "read the hypervisor's capabilities", func(s *session) (*facts, error) {

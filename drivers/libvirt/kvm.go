@@ -63,8 +63,21 @@ func (h *host) chooseVirtType(ctx context.Context, f *facts) error {
 	default:
 		f.host.VirtType, f.kvm.Blocks = string(VirtQEMU), ""
 		f.kvm.Text = "guests are emulated, which is many times slower: " + reason
+		if f.kvmDevice && h.failedProbes < len(probePauses) {
+			f.nextProbe = time.Now().Add(probePauses[h.failedProbes])
+			h.failedProbes++
+		}
 	}
 	return ctx.Err()
+}
+
+// probePauses are the times between the probes of a host that has /dev/kvm and emulates. The first
+// probe runs while libvirt starts, and a busy machine can miss its deadline.
+var probePauses = []time.Duration{time.Minute, 5 * time.Minute}
+
+// triesKVMAgain reports whether what f says of KVM may be out of date.
+func (h *host) triesKVMAgain(f *facts, now time.Time) bool {
+	return f.kvm.Blocks != "" || f.kvmDevice != h.hasKVMDevice() || !f.nextProbe.IsZero() && now.After(f.nextProbe)
 }
 
 func (h *host) kvmVerdictFile() string { return filepath.Join(h.cfg.StateDir, "kvm-probe.json") }

@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 
 	"github.com/hashicorp/go-hclog"
@@ -121,16 +120,6 @@ func passed(name, text string) driver.HostCheck {
 // lines joins the commands that are not empty.
 func lines(commands ...string) string {
 	return strings.Join(strings.FieldsFunc(strings.Join(commands, "\n"), func(r rune) bool { return r == '\n' }), "\n")
-}
-
-var plainWord = regexp.MustCompile(`^[\w./-]+$`)
-
-// shellWord quotes a path for a shell, if it needs that.
-func shellWord(path string) string {
-	if plainWord.MatchString(path) {
-		return path
-	}
-	return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'"
 }
 
 func exists(root fs.FS, name string) bool {

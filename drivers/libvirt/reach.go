@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"al.essio.dev/pkg/shellescape"
+
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -62,7 +64,7 @@ func (h *host) cureReach(owner fileOwner) string {
 		blocked, _ := h.blockedDir(owner, dir)
 		for ; blocked != "" && len(dir) >= len(blocked) && dir != "/"; dir = filepath.Dir(dir) {
 			if info, err := os.Stat(dir); err == nil && (dir == blocked || info.Mode()&0o001 == 0) {
-				commands = append(commands, "chmod o+x "+shellWord(dir))
+				commands = append(commands, "chmod o+x "+shellescape.Quote(dir))
 			}
 		}
 	}

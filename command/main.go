@@ -21,6 +21,9 @@ func SystemEnv() Env {
 // Main runs the command in args, which do not include the program's name, and returns the exit
 // code.
 func Main(ctx context.Context, env Env, args []string) int {
+	if os.Getenv("COMP_LINE") != "" { // a shell asks for completions, and the arguments are its own
+		args = []string{"-help"}
+	}
 	for i, arg := range args {
 		if arg == "--" {
 			break

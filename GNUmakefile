@@ -1,4 +1,5 @@
-# What can be done with this checkout; `make help` lists it. Tools are pinned here.
+# What can be done with this checkout; `make help` lists it. Tools are pinned here, and in go.mod if
+# `make dev` needs them: `go run PACKAGE@VERSION` asks the module proxy each time.
 SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
@@ -6,6 +7,7 @@ export PATH := $(PATH):/usr/local/go/bin
 
 # 2026.2.2, the first that knows Go 1.26.
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
+NFPM        := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.46.3
 
 MODULE  := github.com/kilonova-cloud/kilonova
 COMMIT  := $(shell git describe --always --dirty=+changes --exclude='*' 2>/dev/null)
@@ -32,6 +34,11 @@ console: ## Build the pages of consoles, which the binary embeds (needs npm)
 .PHONY: build
 build: console ## Build bin/kilonova
 	CGO_ENABLED=0 go build -trimpath -ldflags '$(LDFLAGS)' -o bin/kilonova .
+
+TARGETS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
+.PHONY: package
+package: console ## Build packages, archives and SHA256SUMS in build/package (TARGETS=linux/amd64)
+	NFPM=$(NFPM) LDFLAGS='$(LDFLAGS)' scripts/package build/package $(TARGETS)
 
 .PHONY: guest-image
 guest-image: ## Build the test guest, build/guest-image/disk.qcow2
@@ -74,15 +81,31 @@ fuzz: ## Run each fuzz target for a while (FUZZTIME=1m, PKG=./server/compute/api
 .PHONY: e2e
 e2e: build ## Test the libvirt driver and the Ceph store, then the built binary end to end, with real guests (root)
 	$(GO_TEST) -p 1 -timeout 20m $(GUESTS)
-	KILONOVA_BIN=$(CURDIR)/bin/kilonova go test -tags e2e -count=1 -parallel 5 -timeout 60m ./e2e/...
+	KILONOVA_BIN=$(CURDIR)/bin/kilonova go test -tags e2e -count=1 -parallel 5 -timeout 60m ./e2e
 
 .PHONY: e2e-long
 e2e-long: build ## The same with kills at every step of moves, after ten runs of the tests with random faults
 	go test -race -count=10 -timeout 2h ./nomadlike/cluster ./nomadlike/fsm ./client/...
 	go test -race -count=1 -timeout 2h ./client/volume/local -long -seeds 200
 	go test -race -count=1 -p 1 -timeout 2h ./client/volume/nfs ./client/volume/ceph -long
+	go test -count=1 -timeout 1h ./command/agent/hostcheck -long
 	go test -tags sim -race -count=10 -timeout 2h -run TestWithoutSeed ./sim
-	KILONOVA_BIN=$(CURDIR)/bin/kilonova go test -tags e2e -count=1 -parallel 5 -timeout 3h ./e2e/... -long
+	KILONOVA_BIN=$(CURDIR)/bin/kilonova go test -tags e2e -count=1 -parallel 5 -timeout 3h ./e2e -long
+	$(MAKE) --no-print-directory e2e-host
+
+RELEASED := 642b9593
+build/released/kilonova:
+	rm -rf $(@D) && mkdir -p $(@D)/source
+	git archive $(RELEASED) | tar -xC $(@D)/source
+	CGO_ENABLED=0 go build -C $(@D)/source -trimpath -o ../kilonova .
+	rm -rf $(@D)/source
+
+.PHONY: e2e-host
+e2e-host: guest-image build/released/kilonova ## Install the package on emulated Debian hosts (root; ARGS='-run Install')
+	$(MAKE) --no-print-directory package TARGETS=linux/amd64
+	scripts/host-image/build build/host-image
+	scripts/debian-guest/build build/debian-guest
+	go test -tags e2e -count=1 -v -timeout 4h ./e2e/host $(ARGS)
 
 .PHONY: bench
 bench: build ## Benchmarks, then load on a development agent (ARGS='-n 10000 -hosts 50')

@@ -9,11 +9,16 @@ import (
 
 	"github.com/gophercloud/gophercloud/v2/openstack/config/clouds"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/kilonova-cloud/kilonova/command/setup"
 )
 
+// machineClouds is the clouds.yaml of `kilonova init`. Tests change it.
+var machineClouds = setup.Dir + "/clouds.yaml"
+
 // cloudsFiles returns the paths to look for a clouds.yaml at, in this order: those of
-// openstackclient, and the data directory of an agent on this machine, where a development agent
-// writes one.
+// openstackclient, the data directory of an agent on this machine, where a development agent
+// writes one, and machineClouds.
 func cloudsFiles() []string {
 	if file := os.Getenv("OS_CLIENT_CONFIG_FILE"); file != "" {
 		return []string{file}
@@ -26,7 +31,7 @@ func cloudsFiles() []string {
 		files = append(files, filepath.Join(cmp.Or(os.Getenv("XDG_CONFIG_HOME"), filepath.Join(dir, ".config")),
 			"openstack", "clouds.yaml"))
 	}
-	return append(files, "/etc/openstack/clouds.yaml")
+	return append(files, "/etc/openstack/clouds.yaml", machineClouds)
 }
 
 // cloudsOfEnvironment returns a clouds.yaml with the variables of openrc files. JSON is valid YAML.
@@ -48,18 +53,16 @@ func cloudsOfEnvironment() *bytes.Reader {
 	return bytes.NewReader(text)
 }
 
-// cloudCAFile returns the cacert of a cloud. The library uses it but does not return it.
-func cloudCAFile(name string) string {
-	for _, file := range cloudsFiles() {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			continue
+// readCloud returns a cloud of the first file that exists. The library does not return all of it, for
+// example the cacert.
+func readCloud(name string, files ...string) (cloud clouds.Cloud, found bool) {
+	for _, file := range files {
+		if text, err := os.ReadFile(file); err == nil {
+			var all clouds.Clouds
+			_ = yaml.Unmarshal(text, &all) // the login reports a malformed file
+			cloud, found = all.Clouds[name]
+			break
 		}
-		var all clouds.Clouds
-		if yaml.Unmarshal(text, &all) != nil {
-			return ""
-		}
-		return all.Clouds[name].CACertFile
 	}
-	return ""
+	return cloud, found
 }

@@ -21,6 +21,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	machineClouds = "machine-clouds.yaml" // the machine may have a cloud of its own
 	goleak.VerifyTestMain(m, goleak.Cleanup(func(code int) { os.Exit(code) }))
 }
 

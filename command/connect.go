@@ -21,6 +21,7 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/config/clouds"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/command/agent"
 	"github.com/kilonova-cloud/kilonova/version"
 )
 
@@ -44,7 +45,7 @@ func (g *generalFlags) register(set *flag.FlagSet) {
 	set.StringVar(&g.address, "address", "", "`URL` of any server's HTTP API, for example "+defaultAddress+
 		". Default: $KILONOVA_ADDR, else the host of the cloud's auth URL")
 	set.StringVar(&g.cloud, "cloud", "", "`NAME` of the cloud in clouds.yaml with the address and credentials. "+
-		"Default: $OS_CLOUD, else $OS_AUTH_URL and the other OS_ variables")
+		"Default: $OS_CLOUD, else $OS_AUTH_URL and the other OS_ variables, else the cloud of kilonova init")
 	set.StringVar(&g.caCert, "ca-cert", "", "`FILE` with the CA certificate to verify the agent with. Default: "+
 		"$OS_CACERT, else the cloud's")
 	set.BoolVar(&g.insecure, "insecure", false, "Do not verify the agent's certificate")
@@ -62,10 +63,11 @@ type login struct {
 
 var errNoCredentials = errors.New("no credentials: name a cloud of a clouds.yaml with -cloud or " +
 	"$OS_CLOUD, or set $OS_AUTH_URL, $OS_USERNAME, " +
-	"$OS_PASSWORD and $OS_PROJECT_NAME; `kilonova agent -dev` writes a clouds.yaml, `kilonova identity bootstrap` " +
-	"creates the first user of a new cluster")
+	"$OS_PASSWORD and $OS_PROJECT_NAME; `kilonova init` and `kilonova agent -dev` write a clouds.yaml, " +
+	"`kilonova identity bootstrap` creates the first user of a new cluster")
 
-// login returns the credentials of the named cloud, else those of the environment.
+// login returns the credentials of the named cloud, else those of the environment, else those that
+// `kilonova init` has written.
 func (g *generalFlags) login() (*login, error) {
 	options := []clouds.ParseOption{clouds.WithCACertPath(g.caCert)}
 	if g.insecure {
@@ -73,15 +75,27 @@ func (g *generalFlags) login() (*login, error) {
 	}
 	caFile := cmp.Or(g.caCert, os.Getenv("OS_CACERT"))
 	name := cmp.Or(g.cloud, os.Getenv("OS_CLOUD"))
+	var files []string
 	switch {
 	case name != "":
-		options = append(options, clouds.WithCloudName(name), clouds.WithLocations(cloudsFiles()...))
-		caFile = cmp.Or(caFile, cloudCAFile(name))
+		files = cloudsFiles()
 	case os.Getenv("OS_AUTH_URL") != "" || os.Getenv("OS_USERNAME") != "":
 		options = append(options, clouds.WithCloudName("environment"),
 			clouds.WithCloudsYAML(cloudsOfEnvironment()))
-	default:
+	case g.explicitAddress() != "": // the password of this machine's cloud must not go to another one
 		return nil, errNoCredentials
+	default:
+		if _, err := os.ReadFile(machineClouds); errors.Is(err, fs.ErrPermission) {
+			return nil, fmt.Errorf("%w; %s is for the user who ran `kilonova init`", errNoCredentials, machineClouds)
+		} else if err != nil {
+			return nil, errNoCredentials
+		}
+		name, files = agent.AdminCloud, []string{machineClouds}
+	}
+	if name != "" {
+		options = append(options, clouds.WithCloudName(name), clouds.WithLocations(files...))
+		cloud, _ := readCloud(name, files...)
+		caFile = cmp.Or(caFile, cloud.CACertFile)
 	}
 	l, err := parseCloud(name, options)
 	if err == nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/gophercloud/gophercloud/v2"
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/flavors"
 )
 
@@ -14,7 +15,7 @@ func init() {
 	register(func() *definition {
 		return &definition{
 			name: "flavor list", usage: "[options]", synopsis: "List flavors", agent: true, output: true,
-			run:   runFlavorList,
+			run:   computeCommand(runFlavorList),
 			prose: "Lists the flavors that the project may use.",
 		}
 	})
@@ -34,15 +35,7 @@ type flavorView struct {
 	ExtraSpecs   map[string]string `json:"extra_specs"`
 }
 
-func runFlavorList(ctx context.Context, s *session, _ []string) error {
-	connection, err := s.connect(ctx)
-	if err != nil {
-		return err
-	}
-	compute, err := connection.compute()
-	if err != nil {
-		return err
-	}
+func runFlavorList(ctx context.Context, s *session, compute *gophercloud.ServiceClient, _ []string) error {
 	pages, err := flavors.ListDetail(compute, flavors.ListOpts{}).AllPages(ctx)
 	if err != nil {
 		return friendly(err)

@@ -75,9 +75,9 @@ var helpGroups = []struct {
 	title string
 	words []string
 }{
-	{"Run an agent", []string{"agent"}},
-	{"Use the cloud", []string{"instance", "image", "flavor", "network", "port", "floating-ip",
-		"security-group", "operation", "migration", "host", "openrc"}},
+	{"Run an agent", []string{"init", "join", "agent"}},
+	{"Use the cloud", []string{"instance", "image", "flavor", "keypair", "network", "port",
+		"floating-ip", "security-group", "operation", "migration", "host", "openrc"}},
 	{"Operate the cluster", []string{"driver", "identity", "monitor", "operator", "policy", "server", "tls"}},
 	{"Other", []string{"version"}},
 }
@@ -112,7 +112,7 @@ func programHelp(commands map[string]cli.CommandFactory) string {
 	}
 	section("Other commands", rest)
 	b.WriteString("\nRun 'kilonova <command> -help' for details. Exit codes: 0 success, 1 failure,\n2 invalid " +
-		"arguments, 130 interrupted.\n")
+		"arguments, 130 interrupted. -autocomplete-install adds tab completion\nto your shell.\n")
 	return b.String()
 }
 

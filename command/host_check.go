@@ -13,13 +13,8 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/command/agent"
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
+	"github.com/kilonova-cloud/kilonova/command/setup"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
-)
-
-// The directories of an installed agent.
-const (
-	checkedConfigDir = "/etc/kilonova"
-	checkedDataDir   = "/var/lib/kilonova"
 )
 
 func init() {
@@ -34,7 +29,7 @@ func init() {
 				"moment. The exit code is 1 if a failure blocks instances, networks or volumes.",
 			flags: func(set *flag.FlagSet) {
 				set.Func("config", "`PATH` of the agent's configuration file or directory. May be given several "+
-					"times. Default: "+checkedConfigDir+", or the defaults of a host", func(path string) error {
+					"times. Default: "+setup.Dir+", or the defaults of a host", func(path string) error {
 					paths = append(paths, path)
 					return nil
 				})
@@ -61,6 +56,11 @@ func runHostCheck(ctx context.Context, s *session, paths []string) error {
 	if runtime.GOOS == "linux" && os.Geteuid() != 0 {
 		s.notef("Only root can try most of this: sudo kilonova host check")
 	}
+	return s.printChecks(ctx, conf)
+}
+
+// printChecks tests the machine and prints the results. It fails if one of them blocks something.
+func (s *session) printChecks(ctx context.Context, conf *config.Config) error {
 	checks := agent.HostChecks(ctx, conf)
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -88,17 +88,17 @@ func configToCheck(s *session, paths []string) (*config.Config, error) {
 	if len(paths) > 0 {
 		return config.Load(flags)
 	}
-	if _, err := os.Stat(checkedConfigDir); err == nil {
-		flags.Paths = []string{checkedConfigDir}
+	if _, err := os.Stat(setup.Dir); err == nil {
+		flags.Paths = []string{setup.Dir}
 		conf, err := config.Load(flags)
 		if err == nil {
 			return conf, nil
 		}
 		s.notef("Checking for a host with default settings. `kilonova config validate %s` says why that "+
-			"configuration starts no agent.", checkedConfigDir)
+			"configuration starts no agent.", setup.Dir)
 	}
 	conf := config.Default()
-	conf.DataDir, conf.Client.StateDir = checkedDataDir, filepath.Join(checkedDataDir, "client")
+	conf.DataDir, conf.Client.StateDir = setup.DataDir, filepath.Join(setup.DataDir, "client")
 	conf.Client.Enabled = true
 	return conf, nil
 }

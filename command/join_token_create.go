@@ -20,7 +20,7 @@ func init() {
 			flags: c.flags, run: c.run,
 			prose: "Prints a token with which any number of new machines can join until it expires. The cluster " +
 				"keeps only its hash. For administrators. On the new machine:\n\n" +
-				"    kilonova agent -data-dir /var/lib/kilonova -join TOKEN",
+				"    sudo kilonova join TOKEN",
 		}
 	})
 }

@@ -138,3 +138,13 @@ func runCommands(t *testing.T, path string, least int,
 		})
 	}
 }
+
+// Bash passes the program's name, the word at the cursor and the one before it.
+func TestCompletion(t *testing.T) {
+	t.Parallel()
+	bin, err := binary()
+	require.NoError(t, err)
+	require.Equal(t, "instance", bash(t, ".", bin+" kilonova inst kilonova", "COMP_LINE=kilonova inst"))
+	require.Equal(t, "-dry-run", bash(t, ".", bin+" kilonova -dr init", "COMP_LINE=kilonova init -dr"))
+	require.Equal(t, "check", bash(t, ".", bin, "COMP_LINE=kilonova host che"))
+}

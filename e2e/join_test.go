@@ -147,15 +147,16 @@ func (in *installer) followGuide(nServers, nClients int) (servers, clients []*ag
 }
 
 // The machines of this test have addresses beyond loopback, and no setting about security.
-func TestReadmeCluster(t *testing.T) {
+func TestGuideIsSecureByDefault(t *testing.T) {
 	t.Parallel()
-	w, in, blocks := newWire(t), newInstaller(t), codeBlocks(t, "README.md", "A cluster")
-	require.Len(t, blocks, 3)
+	w, in := newWire(t), newInstaller(t)
+	guide := func(heading string) []string { return codeBlocks(t, operatingPage, heading) }
 	server, client := in.machine("first", 0, ""), in.machine("second", 0, "")
 	server.space, client.space = w.addHost(1), w.addHost(2)
-	in.start(server, blocks[0], "")
+	in.start(server, guide("The first server")[0], "")
 	awaitOutput(server, "entering leader state")
-	in.start(client, blocks[2], in.run(blocks[1]))
+	in.run(guide("The first administrator")[0])
+	in.start(client, guide("Clients")[1], in.run(guide("Clients")[0]))
 	in.await("host status", "up", 1)
 	in.await("server members", "alive", 2)
 	require.Contains(t, in.run("echo $OS_AUTH_URL"), "https://"+w.net+".1:")

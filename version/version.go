@@ -34,6 +34,9 @@ func Get() Info {
 	info := Info{Version: Version, Prerelease: Prerelease, Commit: Commit, Date: Date, Go: runtime.Version(),
 		Platform: runtime.GOOS + "/" + runtime.GOARCH}
 	if build, ok := debug.ReadBuildInfo(); ok && info.Commit == "" {
+		if build.Main.Sum != "" { // of `go install`: a tag, or a pseudo-version that ends with the commit
+			info.Commit = build.Main.Version
+		}
 		for _, s := range build.Settings {
 			switch s.Key {
 			case "vcs.revision":

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/hashicorp/cli"
 	"github.com/hashicorp/go-hclog"
 
@@ -99,6 +100,9 @@ func Run(ctx context.Context, c *config.Config, reload <-chan *config.Config, ui
 			return 0
 		}
 		return 1
+	}
+	if _, err := daemon.SdNotify(true, daemon.SdNotifyReady); err != nil {
+		a.logger.Warn("cannot tell systemd that the agent runs", "error", err)
 	}
 	for {
 		select {

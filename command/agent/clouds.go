@@ -81,8 +81,8 @@ func (v *invoker) write(path string, data []byte) error {
 	return os.Rename(tmp.Name(), path)
 }
 
-// writeClouds writes clouds.yaml and openrc into the data directory of a development agent, and
-// returns the path of clouds.yaml. Both hold passwords: only the user who called sudo can read
+// writeClouds writes clouds.yaml and openrc into dir, and returns the path of clouds.yaml.
+// Both hold passwords: only the user who called sudo can read
 // them, or else the agent's user.
 func writeClouds(dir, authURL, region, caFile string, creds []credential) (string, error) {
 	v, err := whoCalledSudo(os.Geteuid(), os.Getenv)
@@ -92,12 +92,17 @@ func writeClouds(dir, authURL, region, caFile string, creds []credential) (strin
 	return writeCloudsFor(v, dir, authURL, region, caFile, creds)
 }
 
+// WriteAdminClouds writes clouds.yaml and openrc for the user admin into dir, as writeClouds does.
+func WriteAdminClouds(dir, authURL, region, caFile, password string) error {
+	_, err := writeClouds(dir, authURL, region, caFile, []credential{{AdminCloud, "admin", password, "admin"}})
+	return err
+}
+
 func writeCloudsFor(v *invoker, dir, authURL, region, caFile string, creds []credential) (string, error) {
 	if err := v.admit(dir); err != nil {
 		return "", err
 	}
-	// -tls created it in a directory with keys, which stays closed to the invoker
-	if v != nil && strings.HasPrefix(caFile, dir+"/") {
+	if v != nil && caFile != "" { // it can be in a directory with keys, which stays closed to the invoker
 		b, err := os.ReadFile(caFile)
 		if err != nil {
 			return "", err

@@ -6,6 +6,7 @@ import (
 	"crypto/subtle"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net/http"
 	"os"
@@ -84,15 +85,25 @@ func (a *agent) newMember(ctx context.Context) (err error) {
 // warnOfForeignToken explains why an agent does not join the cluster of its token. That is no error,
 // because a configuration can keep its token while the CA is replaced.
 func (a *agent) warnOfForeignToken() {
-	token, err := membership.ParseToken(a.config.JoinToken)
-	if err != nil {
-		return
-	}
-	if own, err := ca.ReadCertificate(a.files().CA()); err == nil && rpc.Fingerprint(own.Raw) != token.Pin {
+	if token, err := membership.ParseToken(a.config.JoinToken); err == nil && a.files().HasOtherCA(token) {
 		a.logger.Warn("ignoring the join token, because this agent belongs to a cluster with another CA: to join "+
 			"the token's cluster, a server needs an empty data directory, a client one without pki",
 			"data_dir", a.config.DataDir)
 	}
+}
+
+// Join gets the credentials for the join token of c and stores them, without starting an agent. It
+// retries until ctx ends.
+func Join(ctx context.Context, c *config.Config) error {
+	a := newAgent(c, nil, io.Discard)
+	if err := os.MkdirAll(c.DataDir, 0o700); err != nil {
+		return err
+	}
+	if err := a.lockDataDir(); err != nil {
+		return err
+	}
+	defer a.lock.Close()
+	return a.newMember(ctx)
 }
 
 func (a *agent) joinWithToken(ctx context.Context, cfg membership.Config) error {

@@ -99,6 +99,12 @@ func (l *loader) loadFiles(paths []string) {
 	}
 }
 
+// HasFiles reports whether path is a file, or a directory with configuration files.
+func HasFiles(path string) bool {
+	_, err := configFiles(path)
+	return err == nil
+}
+
 // configFiles returns path itself, or a directory's *.hcl and *.json in name order.
 func configFiles(path string) ([]string, error) {
 	info, err := os.Stat(path)

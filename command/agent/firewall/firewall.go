@@ -9,10 +9,11 @@ import (
 	"os"
 	"os/exec"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
+
+	"al.essio.dev/pkg/shellescape"
 
 	"github.com/kilonova-cloud/kilonova/client/network"
 	"github.com/kilonova-cloud/kilonova/packaging"
@@ -66,17 +67,7 @@ func output(ctx context.Context, program string, args ...string) string {
 	return string(out)
 }
 
-var plainWord = regexp.MustCompile(`^[\w+@/.:-]+$`)
-
-// Quote returns text as one word of a shell.
-func Quote(text string) string {
-	if plainWord.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
-}
-
-// install returns a command that writes a file of packaging.Firewall into dir below /etc, unless it is
+// install returns a command that writes a file of packaging.Sources into dir below /etc, unless it is
 // there or a package has installed it.
 func install(file, dir string) []string {
 	for _, root := range []string{"/etc", "/usr/lib", "/lib"} {
@@ -84,11 +75,11 @@ func install(file, dir string) []string {
 			return nil
 		}
 	}
-	text, _ := fs.ReadFile(packaging.Firewall, file) // it is embedded
+	text, _ := fs.ReadFile(packaging.Sources, file) // it is embedded
 	command := `printf '%s\n'`
 	for line := range strings.Lines(string(text)) {
 		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
-			command += " " + Quote(line)
+			command += " " + shellescape.Quote(line)
 		}
 	}
 	return []string{command + " > " + path.Join("/etc", dir, path.Base(file))}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"al.essio.dev/pkg/shellescape"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/client/network"
@@ -17,7 +18,7 @@ import (
 )
 
 func packaged(t *testing.T, name string) string {
-	text, err := fs.ReadFile(packaging.Firewall, name)
+	text, err := fs.ReadFile(packaging.Sources, name)
 	require.NoError(t, err)
 	return string(text)
 }
@@ -33,7 +34,7 @@ func TestPackagedFilesHaveTheDefaultPorts(t *testing.T) {
 		ufw[m[1]] = strings.Split(strings.ReplaceAll(m[2], ":", "-"), "|")
 	}
 	require.Equal(t, want, ufw)
-	files, err := fs.ReadDir(packaging.Firewall, "firewalld/services")
+	files, err := fs.ReadDir(packaging.Sources, "firewalld/services")
 	require.NoError(t, err)
 	for _, file := range files {
 		var service struct {
@@ -79,7 +80,7 @@ func TestPortsFollowTheRoles(t *testing.T) {
 func TestNamesStayText(t *testing.T) {
 	t.Parallel()
 	const name = "a'$(b);c"
-	out, err := exec.Command("sh", "-c", "printf %s "+Quote(name)).Output()
+	out, err := exec.Command("sh", "-c", "printf %s "+shellescape.Quote(name)).Output()
 	require.NoError(t, err)
 	require.Equal(t, name, string(out))
 	require.Equal(t, `br\x2dex`, escape("br-ex"))

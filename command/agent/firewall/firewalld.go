@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"al.essio.dev/pkg/shellescape"
+
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 )
 
@@ -90,7 +92,7 @@ func firewalld(ctx context.Context, n Needs) (commands []string) {
 		return nil
 	}
 	change := func(zone, options string) { // without a reload, which would drop other programs' rules
-		options = "--zone=" + Quote(zone) + options
+		options = "--zone=" + shellescape.Quote(zone) + options
 		commands = append(commands, "firewall-cmd "+options, "firewall-cmd --permanent "+options)
 	}
 	inbound, _ := zoneOf(zones, n.Device)
@@ -116,7 +118,7 @@ func firewalld(ctx context.Context, n Needs) (commands []string) {
 			break
 		}
 		if !listed {
-			change(name, " --add-interface="+Quote(bridge))
+			change(name, " --add-interface="+shellescape.Quote(bridge))
 		}
 		if !slices.Contains(zones[name]["forward"], "yes") {
 			change(name, " --add-forward")

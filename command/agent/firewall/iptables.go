@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"al.essio.dev/pkg/shellescape"
+
 	"github.com/kilonova-cloud/kilonova/client/network"
 )
 
@@ -92,7 +94,7 @@ func ufw(r rules, n Needs) (commands []string) {
 	}
 	for _, w := range n.ways() {
 		if r.dropsForwarded() && !r.accepts("ufw-user-forward", "ufw6-user-forward", w) {
-			commands = append(commands, "ufw route allow"+w.words("in on", "out on", Quote))
+			commands = append(commands, "ufw route allow"+w.words("in on", "out on", shellescape.Quote))
 		}
 	}
 	return commands
@@ -107,7 +109,7 @@ func forwardUnits(r rules, n Needs, again bool) (commands []string) {
 	missing := slices.DeleteFunc(n.ways(), func(w way) bool { return !again && r.accepts("FORWARD", "FORWARD", w) })
 	if _, err := os.Stat("/run/systemd/system"); err != nil { // then nothing can restore rules at boot
 		for _, w := range missing {
-			rule := " -I FORWARD" + w.words("-i", "-o", Quote) + " -j ACCEPT"
+			rule := " -I FORWARD" + w.words("-i", "-o", shellescape.Quote) + " -j ACCEPT"
 			if commands = append(commands, "iptables"+rule); w.in == w.out && len(r.ipv6) > 1 {
 				commands = append(commands, "ip6tables"+rule)
 			}
@@ -118,7 +120,7 @@ func forwardUnits(r rules, n Needs, again bool) (commands []string) {
 	for _, w := range missing {
 		file, unit := "kilonova-forward.service", "kilonova-forward.service"
 		if slices.Contains(n.physical(), w.in) {
-			file, unit = "kilonova-forward@.service", Quote("kilonova-forward@"+escape(w.in)+".service")
+			file, unit = "kilonova-forward@.service", shellescape.Quote("kilonova-forward@"+escape(w.in)+".service")
 		}
 		files, units = append(files, file), append(units, unit)
 	}

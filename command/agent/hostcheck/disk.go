@@ -8,8 +8,9 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"al.essio.dev/pkg/shellescape"
+
 	"github.com/kilonova-cloud/kilonova/client/volume/diskspace"
-	"github.com/kilonova-cloud/kilonova/command/agent/firewall"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -43,7 +44,7 @@ func tryWrite(dir string) error {
 // describeDisk returns the check of a directory. free is in bytes, and negative if it is not known.
 func describeDisk(dir string, free int64, write error) driver.HostCheck {
 	c := driver.HostCheck{Name: "data", Blocks: driver.AbilityInstances}
-	mount := `"$(findmnt -n -o TARGET -T ` + firewall.Quote(dir) + `)"`
+	mount := `"$(findmnt -n -o TARGET -T ` + shellescape.Quote(dir) + `)"`
 	tooFull := func(mib int) string {
 		return fmt.Sprintf("%s has less than %d MiB free: enlarge its file system or delete files (`du -xh -d 3 %s | "+
 			"sort -h | tail` shows the largest)", dir, mib, mount)

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 
 	"github.com/kilonova-cloud/kilonova/command/ca"
+	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/secretfile"
 )
 
@@ -42,6 +43,12 @@ func (d Dir) servers() string { return filepath.Join(string(d), "servers.json") 
 func (d Dir) HasCA() bool {
 	_, err := os.Stat(d.CA())
 	return err == nil
+}
+
+// HasOtherCA reports whether the agent belongs to another cluster than that of the token.
+func (d Dir) HasOtherCA(t *Token) bool {
+	own, err := ca.ReadCertificate(d.CA())
+	return err == nil && rpc.Fingerprint(own.Raw) != t.Pin
 }
 
 // csr returns a signing request for the agent's key, which it creates on first use.

@@ -44,6 +44,7 @@ func Join(ctx context.Context, cfg Config, t *Token, hosts []admission.Host) err
 		return err
 	}
 	req := &joinRequest{TokenID: t.ID, Secret: t.Secret, Region: cfg.Region, Server: cfg.Server, Hosts: hosts, CSR: csr}
+	var last error
 	for pause := time.Second; ; pause = min(2*pause, 30*time.Second) {
 		for _, addr := range t.Servers {
 			resp, err := rpc.Join[joinResponse](ctx, addr, t.Pin, req)
@@ -55,11 +56,14 @@ func Join(ctx context.Context, cfg Config, t *Token, hosts []admission.Host) err
 				return fmt.Errorf("server %s refuses this agent: %w", addr, err)
 			}
 			cfg.Logger.Warn("cannot join with the token, retrying", "error", err)
+			if last == nil || ctx.Err() == nil {
+				last = err
+			}
 		}
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():
-			return ctx.Err()
+			return fmt.Errorf("no server answers (want its port for RPC open to this machine): %w", last)
 		}
 	}
 }

@@ -1,0 +1,158 @@
+package command
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"net"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/kilonova-cloud/kilonova/command/agent/config"
+	"github.com/kilonova-cloud/kilonova/command/agent/firewall"
+	"github.com/kilonova-cloud/kilonova/command/setup"
+)
+
+// machineFlags are the flags that init and join share.
+type machineFlags struct {
+	setup.Settings
+	yes, dryRun bool
+	set         *flag.FlagSet
+}
+
+func (f *machineFlags) register(set *flag.FlagSet) {
+	f.set = set
+	set.StringVar(&f.Name, "name", "", "`NAME` of the agent. Default: the machine's host name")
+	set.StringVar(&f.Bind, "bind", "", "IP `ADDRESS` to listen on. Default: all")
+	set.StringVar(&f.Region, "region", "", "`NAME` of the cluster's region. Default: RegionOne")
+	set.StringVar(&f.Zone, "zone", "", "`NAME` of the availability zone of this host")
+	set.StringVar(&f.Bridge, "bridge", "", "Existing `BRIDGE` of this machine that leads to the network public")
+	set.BoolVar(&f.yes, "yes", false, "Do not ask before the changes")
+	set.BoolVar(&f.dryRun, "dry-run", false, "Only show the changes")
+}
+
+func (f *machineFlags) given(name string) (found bool) {
+	f.set.Visit(func(one *flag.Flag) { found = found || one.Name == name })
+	return found
+}
+
+// prepare returns the configuration of the machine, and the steps that come before the agent starts.
+func (f *machineFlags) prepare(ctx context.Context) (*setup.Machine, []setup.Step, error) {
+	if err := setup.Supported(); err != nil {
+		return nil, nil, err
+	}
+	// The service does not have these variables, and they could lead to another cloud.
+	for _, variable := range os.Environ() {
+		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "OS_") ||
+			strings.HasPrefix(name, "KILONOVA_") {
+			_ = os.Unsetenv(name)
+		}
+	}
+	if f.Bridge != "" {
+		if _, err := os.Stat("/sys/class/net/" + f.Bridge + "/bridge"); err != nil {
+			return nil, nil, usagef("invalid -bridge %q (want a bridge that contains the machine's network card; "+
+				"`ip link show type bridge` lists them)", f.Bridge)
+		}
+	}
+	if f.Bind != "" {
+		l, err := net.Listen("tcp", net.JoinHostPort(f.Bind, "0"))
+		if err != nil {
+			return nil, nil, usagef("invalid -bind %q (want an IP address of this machine)", f.Bind)
+		}
+		_ = l.Close()
+	}
+	m, configure, err := setup.Configure(f.Settings)
+	if err != nil {
+		return nil, nil, err
+	}
+	if err := f.agreeWith(m.Config); err != nil {
+		return nil, nil, err
+	}
+	files, err := setup.Files()
+	if err != nil {
+		return nil, nil, err
+	}
+	steps := slices.Concat(files, configure)
+	if commands := firewall.Commands(ctx, firewall.NeedsOf(m.Config)); len(commands) > 0 {
+		steps = append(steps, setup.Shell("change the firewall", commands...))
+	}
+	return m, steps, nil
+}
+
+// checkMachine prints the results of `kilonova host check`, and fails as it does.
+func (s *session) checkMachine(ctx context.Context, conf *config.Config) error {
+	s.notef("\nChecking the machine:")
+	err := s.printChecks(ctx, conf)
+	if errors.As(err, new(exitError)) {
+		return errors.New("the agent runs, but the machine lacks something (want the cure above, and then this " +
+			"command again)")
+	}
+	return err
+}
+
+// agreeWith fails if a flag would be without effect, because a configuration file says otherwise.
+func (f *machineFlags) agreeWith(c *config.Config) error {
+	for _, s := range [][2]string{{"name", c.Name}, {"bind", c.BindAddr}, {"region", c.Region}, {"zone", c.Zone},
+		{"client", strconv.FormatBool(c.Client.Enabled)}, {"nat", c.Client.Network.NATAddress},
+		{"bridge", c.Client.Network.BridgeMappings[config.PublicNetwork]}} {
+		if f.given(s[0]) && f.set.Lookup(s[0]).Value.String() != s[1] {
+			return fmt.Errorf("-%s conflicts with the configuration in %s, which has %q (want it left out; to change "+
+				"a setting, edit the file and run `systemctl restart kilonova`)", s[0], setup.Dir, s[1])
+		}
+	}
+	return nil
+}
+
+// apply shows the steps, asks for consent, and takes them. It does nothing after showing them for
+// -dry-run.
+func (f *machineFlags) apply(ctx context.Context, s *session, steps []setup.Step) error {
+	if len(steps) == 0 {
+		_, err := fmt.Fprintln(s.Out, "Nothing needs to change.")
+		return err
+	}
+	fmt.Fprint(s.Out, "The changes on this machine:\n\n")
+	for i, step := range steps {
+		fmt.Fprintf(s.Out, "%2d. %s\n", i+1, step.Text)
+		if step.Detail != "" {
+			fmt.Fprintln(s.Out, indent(indent(indent(step.Detail))))
+		}
+	}
+	if f.dryRun {
+		return nil
+	}
+	fmt.Fprintln(s.Out)
+	if !f.yes {
+		if err := s.confirm(ctx); err != nil {
+			return err
+		}
+	}
+	for i, step := range steps {
+		s.notef("[%d/%d] %s", i+1, len(steps), step.Text)
+		if err := step.Do(ctx); err != nil {
+			return fmt.Errorf("cannot %s: %w\nRepeat the command to continue", step.Text, err)
+		}
+	}
+	return nil
+}
+
+func (s *session) confirm(ctx context.Context) error {
+	fmt.Fprint(s.Err, "Make these changes? [y/N] ")
+	answer := make(chan string, 1)
+	go func() {
+		line, _ := bufio.NewReader(s.In).ReadString('\n')
+		answer <- strings.ToLower(strings.TrimSpace(line))
+	}()
+	select {
+	case text := <-answer:
+		if text != "y" && text != "yes" {
+			return errors.New("nothing was changed (want the answer y, or -yes)")
+		}
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}

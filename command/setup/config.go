@@ -1,0 +1,155 @@
+package setup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/hashicorp/hcl/v2/hclwrite"
+	"github.com/zclconf/go-cty/cty"
+
+	"github.com/kilonova-cloud/kilonova/command/agent/config"
+	"github.com/kilonova-cloud/kilonova/command/agent/membership"
+)
+
+// The directories of the service.
+const (
+	Dir     = "/etc/kilonova" // of the configuration
+	DataDir = "/var/lib/kilonova"
+)
+
+const (
+	agentFile     = Dir + "/agent.hcl"
+	bootstrapFile = Dir + "/bootstrap.hcl"
+	serverDropIn  = "/etc/systemd/system/kilonova.service.d/server.conf"
+
+	bootstrapText = "# Starts a new cluster. 'kilonova init' removes this file when that is done.\n" +
+		"server {\n  bootstrap_expect = 1\n}\n"
+)
+
+// Settings are what the user can choose for a machine without a configuration. Empty ones keep their
+// defaults.
+type Settings struct {
+	Name, Bind, Region, Zone string
+	Server, Client           bool
+	Bridge, NAT              string // the way to config.PublicNetwork; at most one of them
+	Token                    string // to join a cluster with; "" starts a new one. It is not stored
+}
+
+func (s Settings) text() string {
+	file := hclwrite.NewEmptyFile()
+	set := func(in *hclwrite.Body, name, value string) {
+		if value != "" {
+			in.SetAttributeValue(name, cty.StringVal(value))
+		}
+	}
+	role := func(name string) *hclwrite.Body {
+		file.Body().AppendNewline()
+		body := file.Body().AppendNewBlock(name, nil).Body()
+		body.SetAttributeValue("enabled", cty.True)
+		return body
+	}
+	if s.Name == "" { // the cluster knows the agent by its name, so that must outlast a new host name
+		s.Name, _ = os.Hostname()
+	}
+	for _, setting := range [][2]string{{"name", s.Name}, {"data_dir", DataDir}, {"bind_addr", s.Bind},
+		{"region", s.Region}, {"zone", s.Zone}} {
+		set(file.Body(), setting[0], setting[1])
+	}
+	if s.Server {
+		role("server")
+	}
+	if s.Client {
+		if client := role("client"); s.NAT != "" {
+			set(client.AppendNewBlock("network", nil).Body(), "nat_address", s.NAT)
+		} else if s.Bridge != "" {
+			client.AppendNewBlock("network", nil).Body().SetAttributeValue("bridge_mappings",
+				cty.ObjectVal(map[string]cty.Value{config.PublicNetwork: cty.StringVal(s.Bridge)}))
+		}
+	}
+	return string(file.Bytes())
+}
+
+// Machine is the configuration that the service has after the steps of Configure.
+type Machine struct {
+	*config.Config
+	// Configured says that the machine had a configuration, which Configure keeps.
+	Configured bool
+}
+
+// Configure returns the configuration of the service, and the steps that write it.
+func Configure(s Settings) (*Machine, []Step, error) {
+	_, err := load(s.Token, nil)
+	m := &Machine{Configured: err == nil || exists(agentFile)}
+	var files [][2]string
+	var steps []Step
+	if s.Token == "" {
+		files = append(files, [2]string{bootstrapFile, bootstrapText})
+	}
+	if !m.Configured {
+		files = append(files, [2]string{agentFile, s.text()})
+	}
+	if m.Config, err = load(s.Token, files); err != nil {
+		return nil, nil, err
+	}
+	if m.Founds() && !exists(bootstrapFile) {
+		step := writeStep(bootstrapFile, bootstrapText)
+		step.Text, step.Detail = "prepare a new cluster with its data in "+m.DataDir, ""
+		steps = append(steps, step)
+	}
+	if m.Configured {
+		return m, steps, nil
+	}
+	if !m.Client.Enabled && m.DataDir == DataDir && !exists(serverDropIn) {
+		steps = append(steps, Shell("let the agent run as the user kilonova", "mkdir -p "+filepath.Dir(serverDropIn),
+			"ln -s /usr/share/kilonova/server.conf "+serverDropIn, "systemctl daemon-reload"))
+	}
+	return m, append(steps, writeStep(agentFile, s.text())), nil
+}
+
+func writeStep(path, content string) Step {
+	return Step{Text: "write " + path, Detail: content,
+		Do: func(context.Context) error { return write(path, []byte(content), 0o644) }}
+}
+
+// load reads Dir, on top of files that are not there yet, each given by its path and content.
+func load(token string, files [][2]string) (*config.Config, error) {
+	staged, err := os.MkdirTemp("", "kilonova-setup-")
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(staged)
+	flags := config.Flags{CheckOnly: true, Getenv: func(name string) string {
+		return map[string]string{"KILONOVA_JOIN_TOKEN": token}[name]
+	}}
+	for _, f := range files {
+		path := filepath.Join(staged, filepath.Base(f[0]))
+		if err := os.WriteFile(path, []byte(f[1]), 0o600); err != nil {
+			return nil, err
+		}
+		flags.Paths = append(flags.Paths, path)
+	}
+	if config.HasFiles(Dir) {
+		flags.Paths = append(flags.Paths, Dir)
+	}
+	conf, err := config.Load(flags)
+	if err != nil {
+		return nil, fmt.Errorf("the configuration cannot be used:\n%s", strings.ReplaceAll(err.Error(), staged, Dir))
+	}
+	return conf, nil
+}
+
+// endBootstrap removes the file that starts a new cluster: with it, a server that has lost its data
+// would start a second one. A server without a CA needs it at each start.
+func (m *Machine) endBootstrap() error {
+	if !membership.Dir(m.DataDir).HasCA() {
+		return nil
+	}
+	if err := os.Remove(bootstrapFile); !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	return nil
+}

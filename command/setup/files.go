@@ -1,0 +1,72 @@
+package setup
+
+import (
+	"bytes"
+	"context"
+	"os"
+	"strings"
+
+	"github.com/kilonova-cloud/kilonova/packaging"
+)
+
+const (
+	packagedProgram = "/usr/bin/kilonova"
+	copiedProgram   = "/usr/local/bin/kilonova"
+)
+
+// Files returns the step that installs the running program and the files of its package, unless a
+// package has done that. The files get the package's paths, so that a later package replaces them.
+func Files() ([]Step, error) {
+	if exists(packagedProgram) {
+		return nil, nil
+	}
+	kind := "rpm"
+	if exists("/etc/debian_version") {
+		kind = "deb"
+	}
+	files, err := packaging.Files(kind)
+	if err != nil {
+		return nil, err
+	}
+	program, err := os.ReadFile("/proc/self/exe")
+	if err != nil {
+		return nil, err
+	}
+	var missing []packaging.File
+	var paths []string
+	for _, f := range append(files, packaging.File{Path: copiedProgram, Data: program}) {
+		if strings.HasSuffix(f.Path, ".service") {
+			f.Data = bytes.ReplaceAll(f.Data, []byte(packagedProgram), []byte(copiedProgram))
+		}
+		if !holds(f.Path, f.Data) && !(f.Editable && exists(f.Path)) {
+			missing, paths = append(missing, f), append(paths, f.Path)
+		}
+	}
+	if len(missing) == 0 && !exists(unfinished) {
+		return nil, nil
+	}
+	return []Step{{Text: "install this program and its files, and restart the agent if it runs",
+		Detail: strings.Join(paths, "\n"), Do: func(ctx context.Context) error { return install(ctx, missing) }}}, nil
+}
+
+// unfinished exists from the first installed file until all of them are in effect.
+const unfinished = Dir + "/.installing"
+
+func install(ctx context.Context, files []packaging.File) error {
+	if err := write(unfinished, nil, 0o644); err != nil {
+		return err
+	}
+	for _, f := range files {
+		mode := os.FileMode(0o644)
+		if f.Path == copiedProgram {
+			mode = 0o755
+		}
+		if err := write(f.Path, f.Data, mode); err != nil {
+			return err
+		}
+	}
+	if _, err := run(ctx, "sh", "-c", packaging.PostInstall, "postinstall", "init"); err != nil {
+		return err
+	}
+	return os.Remove(unfinished)
+}

@@ -1,0 +1,75 @@
+// Package setup changes a machine so that systemd runs an agent on it: files, configuration and service.
+// Its functions return steps for what is still missing, so that a caller can show them first, and a
+// second run continues an interrupted one.
+package setup
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/secretfile"
+)
+
+// Step is one change.
+type Step struct {
+	Text   string // an imperative, in one line
+	Detail string // lines to show before the user agrees, such as the content of a file
+	Do     func(context.Context) error
+}
+
+// Shell returns a step that runs shell commands, and stops at the first one that fails.
+func Shell(text string, commands ...string) Step {
+	script := strings.Join(commands, "\n")
+	return Step{Text: text, Detail: script, Do: func(ctx context.Context) error {
+		_, err := run(ctx, "sh", "-ec", script)
+		return err
+	}}
+}
+
+// run returns the output of a program. Its error has the output, too.
+func run(ctx context.Context, program string, args ...string) (string, error) {
+	out, err := exec.CommandContext(ctx, program, args...).CombinedOutput()
+	text := strings.TrimSpace(string(out))
+	if err != nil {
+		return text, fmt.Errorf("%w: %s", err, text)
+	}
+	return text, nil
+}
+
+// write replaces a file atomically. Its mode and that of new directories do not depend on the umask.
+func write(path string, data []byte, mode os.FileMode) error {
+	if err := makeDir(filepath.Dir(path)); err != nil {
+		return err
+	}
+	staged := filepath.Join(filepath.Dir(path), "."+filepath.Base(path))
+	if err := errors.Join(secretfile.Write(staged, data), os.Chmod(staged, mode)); err != nil {
+		return err
+	}
+	return os.Rename(staged, path)
+}
+
+func makeDir(dir string) error {
+	if exists(dir) {
+		return nil
+	}
+	if err := makeDir(filepath.Dir(dir)); err != nil {
+		return err
+	}
+	return errors.Join(os.Mkdir(dir, 0o755), os.Chmod(dir, 0o755))
+}
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}
+
+func holds(path string, data []byte) bool {
+	old, err := os.ReadFile(path)
+	return err == nil && bytes.Equal(old, data)
+}

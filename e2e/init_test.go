@@ -1,0 +1,170 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"bufio"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// boxScript gives a process its own view of the system's directories, and keeps it until stdin ends.
+// Its arguments are an empty directory, the program, the stand-in for systemctl and a host name.
+const boxScript = `set -e
+mount -t tmpfs tmpfs "$0"
+cp "$1" "$2" "$0"
+for dir in /etc /usr /var/lib; do
+	mkdir -p "$0/upper$dir" "$0/work$dir"
+	mount -t overlay overlay -o "lowerdir=$dir,upperdir=$0/upper$dir,workdir=$0/work$dir" $dir
+done
+mount -t tmpfs tmpfs /run
+mount -t sysfs sysfs /sys
+rm -rf /etc/kilonova /var/lib/kilonova /usr/bin/kilonova /usr/local/bin/kilonova /etc/selinux
+mkdir -p /run/systemd/system /etc/kilonova
+cp "$0/systemctl" /usr/bin/systemctl
+ln -sf /bin/true /usr/lib/systemd/systemd-modules-load
+echo 'client { drivers = ["fake"] }' >/etc/kilonova/fake.hcl
+hostname "$3"
+echo ready
+exec cat`
+
+// box is a machine for init and join, with the fake driver and without systemd. e2e/host has real ones.
+type box struct {
+	t       *testing.T
+	pid     int
+	program string // where the user has put it
+}
+
+func (w *wire) newBox(number int) *box {
+	t, dir := w.t, w.t.TempDir()
+	bin, err := binary()
+	require.NoError(t, err)
+	systemctl, err := filepath.Abs("testdata/systemctl")
+	require.NoError(t, err)
+	cmd := exec.Command("nsenter", "--net=/run/netns/"+w.addHost(number), "unshare", "--mount", "--uts", "--pid",
+		"--fork", "--mount-proc", "--kill-child", "sh", "-c", boxScript, dir, bin, systemctl,
+		fmt.Sprint("box-", number))
+	stdin, _ := cmd.StdinPipe()
+	stdout, _ := cmd.StdoutPipe()
+	cmd.Stderr = cmd.Stdout
+	require.NoError(t, cmd.Start())
+	b := &box{t, cmd.Process.Pid, filepath.Join(dir, filepath.Base(bin))}
+	t.Cleanup(func() {
+		if t.Failed() {
+			log, _ := b.try("tail -n 40 /run/agent.log")
+			t.Log(log)
+		}
+		_ = stdin.Close()
+		_ = cmd.Wait()
+	})
+	line, _ := bufio.NewReader(stdout).ReadString('\n')
+	require.Equal(t, "ready\n", line)
+	return b
+}
+
+// try runs a script as root, and returns all its output. $K is the program before its installation.
+func (b *box) try(script string) (string, error) {
+	ns := fmt.Sprintf("/proc/%d/ns/", b.pid)
+	cmd := exec.Command("nsenter", "--net="+ns+"net", "--mount="+ns+"mnt", "--uts="+ns+"uts",
+		"--pid="+ns+"pid_for_children", "bash", "-ec", script)
+	cmd.Env = []string{"PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/run", "K=" + b.program}
+	out, err := cmd.CombinedOutput()
+	return strings.TrimSpace(string(out)), err
+}
+
+func (b *box) run(script string) string {
+	b.t.Helper()
+	out, err := b.try(script)
+	require.NoError(b.t, err, "%s\n%s", script, out)
+	return out
+}
+
+func (b *box) refuse(script, reason string) {
+	b.t.Helper()
+	out, err := b.try(script)
+	require.Error(b.t, err, "%s\n%s", script, out)
+	require.Contains(b.t, out, reason, script)
+}
+
+const untouched = `test "$(ls -A /etc/kilonova)" = fake.hcl; test ! -e /usr/local/bin/kilonova`
+
+func TestInitAndJoin(t *testing.T) {
+	t.Parallel()
+	w := newWire(t)
+	first, second, third := w.newBox(1), w.newBox(2), w.newBox(3)
+	bridge := fmt.Sprintf("$K init -yes -bridge %s -gateway %s ", hostBridge, w.outside())
+	for script, reason := range map[string]string{
+		"$K init </dev/null":                              "nothing was changed",
+		"$K init -yes -bridge lo":                         "invalid -bridge",
+		"$K init -yes -name 'a\"b'":                       "invalid name",
+		"$K init -yes -bind 203.0.113.1":                  "invalid -bind",
+		"$K init -yes -nat " + w.net + ".77/24":           "overlaps this machine's route",
+		"$K init -yes -private 172.24.0.0/16":             "overlap",
+		"$K init -yes -pool 10.0.0.1-10.0.0.9":            "need -bridge",
+		bridge:                                            "missing -pool",
+		bridge + "-pool 10.0.0.1-10.0.0.9":                "invalid -pool",
+		bridge + "-pool " + w.pool(1, 9):                  "-pool contains " + w.net + ".1",
+		"setpriv --reuid 65534 /proc/self/fd/3 init 3<$K": "want root",
+	} {
+		first.refuse(script, reason)
+	}
+	require.Contains(t, first.run("$K init -dry-run"), `nat_address = "172.24.4.1/24"`)
+	first.run(untouched)
+
+	// The variables of another cloud must not count. The invoker gets the credentials.
+	first.run("umask 077; OS_CLOUD=other SUDO_UID=12345 SUDO_GID=12345 " + bridge + "-pool " + w.pool(100, 109))
+	require.Equal(t, "12345 600\n0 644", first.run("cd /etc/kilonova; stat -c '%u %a' clouds.yaml agent.hcl"))
+	first.refuse("ls /etc/kilonova/bootstrap.hcl", "No such file")
+	require.Contains(t, first.run("kilonova init"), "Nothing needs to change")
+	first.refuse("kilonova init -yes -name other", "conflicts with the configuration")
+	first.run(`head -c 4096 /dev/urandom | kilonova image create -disk-format raw guest -`)
+	first.run("kilonova instance run -flavor m1.tiny -image guest hello")
+	require.Contains(t, first.run("kilonova floating-ip create -instance hello"), w.net+".10")
+
+	token := first.run("kilonova join-token create 2>/dev/null")
+	revoked := first.run(`kilonova join-token create -t '{{.token}} {{.id}}' | while read -r token id; do
+		kilonova join-token revoke "$id" >/dev/null 2>&1; echo "$token"; done`)
+	second.refuse("$K join -yes "+token[:40], "invalid join token")
+	second.refuse("$K join -yes "+revoked, "refuses this agent")
+	second.run(untouched)
+	second.run("printf '%s\\r\\n' " + token + " | $K join -yes -")
+	require.Contains(t, second.run("kilonova join "+token), "Nothing needs to change")
+	second.refuse("grep -rl "+token+" /etc/kilonova /var/lib/kilonova /run/agent.log || echo none; false", "none")
+	second.refuse("kilonova init -yes", "compute host of another cloud")
+	first.run("timeout 60 sh -c 'until kilonova host status box-2 | grep -q \"instances *= yes\"; do sleep 0.1; done'")
+
+	third.run("$K init -yes -client=false; test -L /etc/systemd/system/kilonova.service.d/server.conf")
+	third.refuse("kilonova join -yes "+token, "belongs to another cloud")
+}
+
+func (w *wire) pool(first, last int) string {
+	return fmt.Sprintf("%s.%d-%[1]s.%[3]d", w.net, first, last)
+}
+
+// init is killed as each of its steps begins, and a little later. The last run completes the cloud.
+func TestInitContinues(t *testing.T) {
+	t.Parallel()
+	b := newWire(t).newBox(1)
+	for _, step := range []string{"install this", "prepare a new", "start the agent", "create the user",
+		"create the flavors", "create the network public", "create the network private"} {
+		b.run(`rm -f /run/progress; mkfifo /run/progress; $K init -yes 2>/run/progress >/dev/null &
+			grep -q '] ` + step + `' /run/progress || true; sleep 0.0$((RANDOM % 5)); kill -9 $! 2>/dev/null || true`)
+	}
+	b.run("systemctl stop kilonova; $K init -yes")
+	require.Contains(t, b.run("kilonova init"), "Nothing needs to change")
+	require.Equal(t, "private\npublic", b.run(`kilonova network list -t '{{range .}}{{println .name}}{{end}}' | sort | grep .`))
+	require.Equal(t, "4", b.run("kilonova flavor list -t '{{len .}}'"))
+	b.run(`head -c 4096 /dev/urandom | kilonova image create -disk-format raw guest -
+		kilonova instance run -flavor m1.tiny -image guest hello; kilonova floating-ip create -instance hello`)
+
+	// A user who starts again with empty data gets a new cloud, and one without the password keeps the old.
+	b.run("systemctl stop kilonova; rm -rf /var/lib/kilonova; kilonova init -yes")
+	require.Equal(t, "0", b.run("kilonova instance list -t '{{len .}}'"))
+	require.Contains(t, b.run("rm /etc/kilonova/clouds.yaml; kilonova init -yes"), "The cloud has an administrator")
+	b.refuse("kilonova instance list", "no credentials")
+}

@@ -1,0 +1,208 @@
+//go:build e2e
+
+// Package host tests the packages on ordinary hosts: emulated machines with Debian 13, its kernel,
+// systemd, AppArmor and libvirt. `make e2e-host` builds what it needs and runs it.
+package host
+
+import (
+	"bytes"
+	"context"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+var (
+	build = flag.String("build", "../../build", "directory with the package, the images and the released program")
+	hold  = flag.Bool("hold", false, "keep the machines of a failed test until a file is created; the log names it")
+)
+
+// built returns the absolute path of the only file below -build that matches.
+func built(t *testing.T, pattern string) string {
+	t.Helper()
+	found, _ := filepath.Glob(filepath.Join(*build, pattern))
+	require.Len(t, found, 1, "%s in %s (want `make e2e-host`)", pattern, *build)
+	path, err := filepath.Abs(found[0])
+	require.NoError(t, err)
+	return path
+}
+
+// patience limits each command and each wait.
+const patience = 15 * time.Minute
+
+// shell runs scripts on one machine.
+type shell struct {
+	t    *testing.T
+	name string
+	argv []string // runs the script that follows it
+}
+
+// try returns the standard output of a script. The error has its other output.
+func (s *shell) try(script string) (string, error) { return s.feed(script, nil) }
+
+func (s *shell) feed(script string, stdin []byte) (string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, s.argv[0], append(s.argv[1:], "set -e; "+script)...)
+	var stderr bytes.Buffer
+	cmd.Stdin, cmd.Stderr, cmd.WaitDelay = bytes.NewReader(stdin), &stderr, time.Second
+	out, err := cmd.Output()
+	if err != nil {
+		err = fmt.Errorf("%s$ %s: %w\n%s%s", s.name, script, err, out, &stderr)
+	}
+	return strings.TrimSpace(string(out)), err
+}
+
+func (s *shell) run(script string) string {
+	s.t.Helper()
+	begun := time.Now()
+	out, err := s.try(script)
+	require.NoError(s.t, err)
+	s.t.Logf("%s$ %s (%.0f s)\n%s", s.name, script, time.Since(begun).Seconds(), out)
+	return out
+}
+
+// refuse returns all output of a script that must fail.
+func (s *shell) refuse(script string) string {
+	s.t.Helper()
+	out, err := s.try("exec 2>&1; " + script)
+	require.Error(s.t, err, "%s$ %s\n%s", s.name, script, out)
+	s.t.Logf("%s$ %s\n%s", s.name, script, out)
+	return out
+}
+
+// eventually repeats a script until it succeeds.
+func (s *shell) eventually(script string) string {
+	s.t.Helper()
+	for begun := time.Now(); ; time.Sleep(3 * time.Second) {
+		out, err := s.try(script)
+		if err == nil {
+			s.t.Logf("%s$ %s (after %.0f s)\n%s", s.name, script, time.Since(begun).Seconds(), out)
+			return out
+		}
+		if time.Since(begun) > patience {
+			require.NoError(s.t, err)
+		}
+	}
+}
+
+// send copies a file into the home directory.
+func (s *shell) send(path, name string) {
+	s.t.Helper()
+	data, err := os.ReadFile(path)
+	require.NoError(s.t, err)
+	_, err = s.feed("cat >"+name, data)
+	require.NoError(s.t, err)
+}
+
+// lan is a network namespace with a switch, and no way beyond it. Its shell is a machine outside the
+// cloud, and the gateway of the hosts.
+type lan struct {
+	*shell
+	space string
+	dir   string
+}
+
+const gateway = "192.0.2.1"
+
+var lans atomic.Int32
+
+func newLAN(t *testing.T) *lan {
+	space := fmt.Sprintf("kn-host-%d-%d", os.Getpid(), lans.Add(1))
+	out, err := exec.Command("ip", "netns", "add", space).CombinedOutput()
+	require.NoError(t, err, "needs root and iproute2: %s", out)
+	t.Cleanup(func() { require.NoError(t, exec.Command("ip", "netns", "delete", space).Run()) })
+	l := &lan{&shell{t, "outside", []string{"ip", "netns", "exec", space, "sh", "-c"}}, space, t.TempDir()}
+	l.run("ip link set lo up; ip link add switch type bridge nf_call_iptables 0; ip link set switch up; " +
+		"ip addr add " + gateway + "/24 dev switch")
+	return l
+}
+
+// start runs a program in the namespace until the test ends.
+func (l *lan) start(argv ...string) {
+	cmd := exec.Command("ip", append([]string{"netns", "exec", l.space}, argv...)...)
+	cmd.Stderr, cmd.SysProcAttr = os.Stderr, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	require.NoError(l.t, cmd.Start())
+	l.t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
+}
+
+// ssh returns a shell on a machine that the outside can reach. All machines accept the key of the image.
+func (l *lan) ssh(user, address string) *shell {
+	return &shell{l.t, address, []string{"ip", "netns", "exec", l.space, "ssh", "-F", "none",
+		"-i", built(l.t, "host-image/key"), "-o", "BatchMode=yes", "-o", "StrictHostKeyChecking=no",
+		"-o", "UserKnownHostsFile=/dev/null", "-o", "LogLevel=error", "-o", "ConnectTimeout=60",
+		"-o", "ServerAliveInterval=30", "-o", "KexAlgorithms=curve25519-sha256", user + "@" + address}}
+}
+
+// machine is an emulated host. Its shell is that of a user who may use sudo.
+type machine struct {
+	*shell
+	lan     *lan
+	address string
+}
+
+// processor has AMD's virtualisation, so that the machine runs its guests on KVM. An emulator inside an
+// emulator is too slow to boot one.
+const processor = "qemu64,+svm,+npt,+vgif,+ssse3,+sse4.1,+sse4.2,+popcnt"
+
+// boot starts node-1 or node-2 on a new disk.
+func (l *lan) boot(number int) *machine {
+	t, name := l.t, fmt.Sprint("node-", number)
+	m := &machine{lan: l, address: fmt.Sprint("192.0.2.1", number)}
+	m.shell = l.ssh("alice", m.address)
+	m.name = name
+	disk, console := filepath.Join(l.dir, name+".qcow2"), filepath.Join(l.dir, name+".log")
+	l.run(fmt.Sprintf("qemu-img create -q -f qcow2 -F qcow2 -b %s %s; ip tuntap add %s mode tap; "+
+		"ip link set %[3]s master switch up", built(t, "host-image/disk.qcow2"), disk, name))
+	l.start("qemu-system-x86_64", "-accel", "tcg", "-machine", "q35",
+		"-cpu", processor, "-smp", "2", "-m", "3072", "-nodefaults", "-display", "none", "-serial", "file:"+console,
+		"-kernel", built(t, "host-image/kernel"), "-initrd", built(t, "host-image/ramdisk"),
+		"-append", "root=/dev/vda console=ttyS0 quiet mitigations=off systemd.hostname="+name,
+		"-drive", "if=virtio,cache=unsafe,file="+disk, "-device", "virtio-rng-pci",
+		"-netdev", "tap,id=card,script=no,downscript=no,ifname="+name,
+		"-device", fmt.Sprint("virtio-net-pci,netdev=card,mac=52:54:00:00:00:0", number))
+	t.Cleanup(func() {
+		if t.Failed() {
+			m.explain(console)
+		}
+	})
+	return m
+}
+
+// explain logs what the machine says about a failure.
+func (m *machine) explain(console string) {
+	log, err := m.try("sudo journalctl -n 60 --no-pager -u kilonova; sudo journalctl -k -g DENIED --no-pager || true")
+	if err != nil {
+		log, _ = m.lan.try("tail -n 40 " + console)
+	}
+	m.t.Logf("---- %s\n%s", m.name, log)
+	if *hold {
+		release := filepath.Join(m.lan.dir, "release")
+		m.t.Logf("until %s exists: %s", release, strings.Join(m.argv, " "))
+		_ = exec.Command("sh", "-c", `until [ -e "$0" ]; do sleep 1; done`, release).Run()
+	}
+}
+
+// awaitBoot waits until systemd has started all services.
+func (m *machine) awaitBoot() {
+	m.t.Helper()
+	m.eventually("systemctl is-system-running --wait | grep -E 'running|degraded'")
+	m.run("sudo loginctl enable-linger alice") // or each command starts the user's systemd
+}
+
+func (m *machine) reboot() {
+	m.t.Helper()
+	before := m.run("cat /proc/sys/kernel/random/boot_id")
+	m.run("sudo systemd-run --on-active=1 systemctl reboot")
+	m.eventually("grep -v " + before + " /proc/sys/kernel/random/boot_id")
+	m.awaitBoot()
+}

@@ -93,7 +93,7 @@ func cureLibvirt(root fs.FS, err error) string {
 		return len(links) > 0
 	}
 	install, modular := "apt-get install -y libvirt-daemon-system qemu-system-x86 qemu-utils", false
-	if exists(root, "usr/bin/dnf") {
+	if exists(root, "usr/bin/dnf") && !exists(root, "usr/bin/apt-get") {
 		install, modular = "dnf install -y libvirt-daemon-kvm", true
 	}
 	installed := hasUnit("libvirtd.service") || hasUnit("virtqemud.service")

@@ -120,6 +120,7 @@ func TestLostKVMBlocksTheHost(t *testing.T) {
 	got, check := choose(t, h, slow)
 	require.Equal(t, VirtKVM, got)
 	require.Equal(t, driver.AbilityInstances, check.Blocks)
+	require.Empty(t, check.Cure, "emulation is no cure here")
 
 	h.cfg.KVMProbeTimeout = Duration(time.Minute)
 	require.NoError(t, os.WriteFile(slow+".quick", nil, 0o600))

@@ -2,12 +2,14 @@ package libvirt
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"reflect"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -107,7 +109,10 @@ func newHost(cfg *Config, log hclog.Logger, events *hub.Hub[*driver.Event],
 			h.cache = "none"
 		}
 	}
-	if h.id, err = readHostID(cfg.StateDir); err != nil {
+	if h.id, err = readHostID(cfg.StateDir); errors.Is(err, syscall.ENOSPC) {
+		// Guests must remain deletable. The next start signs the folders again, by the host's name.
+		h.log.Warn("the host's id is not stored", "error", err)
+	} else if err != nil {
 		return nil, fileError("read the host's id", err)
 	}
 	h.adoptFolders()

@@ -44,7 +44,10 @@ func (h *host) chooseVirtType(ctx context.Context, f *facts) error {
 	if !f.kvmDevice {
 		reason, cure = "this machine has no /dev/kvm", cureKVMDevice(h.root)
 	} else if h.cfg.VirtType == VirtAuto {
-		reason = h.probeKVM(ctx, f.emulator, last)
+		if reason = h.probeKVM(ctx, f.emulator, last); reason != "" && last.Works {
+			// Emulation would outlast what is probably a busy moment.
+			reason, cure = reason+"; the driver keeps trying", ""
+		}
 	}
 	if reason == "" && !f.offersKVM {
 		reason = "libvirt does not offer KVM to QEMU's user"
@@ -68,6 +71,9 @@ func (h *host) chooseVirtType(ctx context.Context, f *facts) error {
 			h.failedProbes++
 		}
 	}
+	if f.kvm.Blocks != "" {
+		f.nextProbe = time.Now().Add(refreshEvery)
+	}
 	return ctx.Err()
 }
 
@@ -77,7 +83,7 @@ var probePauses = []time.Duration{time.Minute, 5 * time.Minute}
 
 // triesKVMAgain reports whether what f says of KVM may be out of date.
 func (h *host) triesKVMAgain(f *facts, now time.Time) bool {
-	return f.kvm.Blocks != "" || f.kvmDevice != h.hasKVMDevice() || !f.nextProbe.IsZero() && now.After(f.nextProbe)
+	return f.kvmDevice != h.hasKVMDevice() || !f.nextProbe.IsZero() && now.After(f.nextProbe)
 }
 
 func (h *host) kvmVerdictFile() string { return filepath.Join(h.cfg.StateDir, "kvm-probe.json") }

@@ -65,8 +65,8 @@ func checkModules(missing map[networks.NetworkType]string) driver.HostCheck {
 	return c
 }
 
-// check sends packets across the scratch bridge and the given ones. Only a loss of IPv4 packets on a
-// bridge blocks networks: many hosts have no use for IPv6, and some filter NATBridge on purpose.
+// check sends packets across the scratch bridge and the given ones. Only a loss of IPv4 packets on the
+// scratch bridge blocks networks: instances work without IPv6, and without a physical network.
 func (c *crossings) check(mappings map[string]string) driver.HostCheck {
 	if err := c.makeScratch(); err != nil {
 		return notTried(err)
@@ -93,7 +93,7 @@ func (c *crossings) check(mappings map[string]string) driver.HostCheck {
 		default:
 			crossed = append(crossed, shown)
 		}
-		if blocks {
+		if blocks && name == c.scratch {
 			result.Blocks = driver.AbilityNetworks
 		}
 	}

@@ -53,7 +53,8 @@ func TestBridgeCheckAgreesWithFloatingIP(t *testing.T) {
 			require.True(t, c.Passed, "%s: %s", step.change, c.Text)
 			w.reaches(l, f.Address)
 		} else {
-			require.Equal(t, driver.HostCheck{Name: CheckBridge, Text: step.problem, Blocks: driver.AbilityNetworks}, c)
+			require.Equal(t, step.problem, c.Text)
+			require.Equal(t, strings.Contains(c.Text, "knb"), c.Blocks == driver.AbilityNetworks)
 			w.misses(l, f.Address)
 		}
 		require.Equal(t, missing, h.agent.Facts().Missing)

@@ -22,6 +22,10 @@ import (
 // checkInterval is the time between two checks of the machine.
 const checkInterval = time.Minute
 
+// firstChecks limits the programs that the first checks run: a restarted host must register before its
+// lease ends.
+const firstChecks = 5 * time.Second
+
 // HostChecks tests the machine for an agent with this configuration, which may be running. It needs root.
 func HostChecks(ctx context.Context, c *config.Config) (checks []driver.HostCheck) {
 	a := &agent{config: c, rpcAddr: c.RPC.Advertise}
@@ -80,8 +84,10 @@ func (a *agent) startChecks(ctx context.Context, interval time.Duration) {
 	if a.network != nil {
 		checker.Network = a.network.Checks
 	}
-	checks := a.reportChecks(nil, checker.Local(ctx))
-	ctx, cancel := context.WithCancel(ctx)
+	first, cancel := context.WithTimeout(ctx, firstChecks)
+	checks := a.reportChecks(nil, checker.Local(first))
+	cancel()
+	ctx, cancel = context.WithCancel(ctx)
 	done := make(chan struct{})
 	a.stopChecks = func() {
 		cancel()

@@ -132,7 +132,11 @@ func (v *portView) addBinding(ctx context.Context, core nomadlike.Core, st state
 			"see why: kilonova host status "+host.Name)
 		return
 	}
-	if c := host.Blocking(instances.AbilityNetworks); c != nil {
+	for _, c := range host.FailedChecks {
+		// A loss on the bridge of a physical network is only a warning, but explains a silent floating IP.
+		if c.Blocks != instances.AbilityNetworks && c.Name != "bridge" {
+			continue
+		}
 		advice := "run `kilonova host check` on " + host.Name
 		if c.Cure != "" {
 			advice = "run as root on " + host.Name + ":\n" + c.Cure

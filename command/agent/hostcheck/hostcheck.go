@@ -40,7 +40,7 @@ func (c *Checker) Local(ctx context.Context) (checks []driver.HostCheck) {
 		if b := &checks[i]; b.Name == network.CheckBridge && !b.Passed {
 			needs := firewall.NeedsOf(c.Config)
 			needs.Ports = nil
-			if b.Cure = lines(firewall.Commands(ctx, needs)); b.Cure == "" && b.Blocks != "" {
+			if b.Cure = lines(firewall.Commands(ctx, needs)); b.Cure == "" && b.Blocks != "" && ctx.Err() == nil {
 				b.Text += "; no known firewall lacks a rule, so look for forward chains in `nft list ruleset`"
 			}
 		}

@@ -137,12 +137,23 @@ func (s *session) connect(ctx context.Context) (*connection, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := l.redirect(s.general.explicitAddress()); err != nil {
+	return s.general.connect(ctx, l)
+}
+
+// refusedLogin is the error of wrong credentials.
+type refusedLogin struct{ error }
+
+func (g *generalFlags) connect(ctx context.Context, l *login) (*connection, error) {
+	if err := l.redirect(g.explicitAddress()); err != nil {
 		return nil, err
 	}
-	provider, err := config.NewProviderClient(ctx, l.auth, config.WithHTTPClient(s.general.httpClient(l.tls)))
+	provider, err := config.NewProviderClient(ctx, l.auth, config.WithHTTPClient(g.httpClient(l.tls)))
 	if err != nil {
-		return nil, fmt.Errorf("log in at %s: %w%s", l.auth.IdentityEndpoint, friendly(err), s.general.loginAdvice(err))
+		failed := fmt.Errorf("log in at %s: %w%s", l.auth.IdentityEndpoint, friendly(err), g.loginAdvice(err))
+		if gophercloud.ResponseCodeIs(err, http.StatusUnauthorized) {
+			failed = refusedLogin{failed}
+		}
+		return nil, failed
 	}
 	provider.UserAgent.Prepend("kilonova/" + version.Number())
 	native, err := api.New(api.Config{Address: l.auth.IdentityEndpoint, HTTP: &provider.HTTPClient,
@@ -222,16 +233,22 @@ func (s *session) anonymous() (*api.Client, error) {
 	if _, err := parseAddress(address); err != nil {
 		return nil, err
 	}
-	options := []clouds.ParseOption{clouds.WithCACertPath(s.general.caCert), clouds.WithCloudName("environment"),
-		clouds.WithCloudsYAML(cloudsOfEnvironment())}
-	if s.general.insecure {
-		options = append(options, clouds.WithInsecure(true))
-	}
-	_, _, tlsConfig, err := clouds.Parse(options...) // only for the TLS configuration
+	tlsConfig, err := s.general.tlsConfig()
 	if err != nil {
 		return nil, err
 	}
 	return api.New(api.Config{Address: address, HTTP: new(s.general.httpClient(tlsConfig))})
+}
+
+// tlsConfig returns the TLS configuration of the flags and the environment.
+func (g *generalFlags) tlsConfig() (*tls.Config, error) {
+	options := []clouds.ParseOption{clouds.WithCACertPath(g.caCert), clouds.WithCloudName("environment"),
+		clouds.WithCloudsYAML(cloudsOfEnvironment())}
+	if g.insecure {
+		options = append(options, clouds.WithInsecure(true))
+	}
+	_, _, config, err := clouds.Parse(options...)
+	return config, err
 }
 
 func (g *generalFlags) httpClient(config *tls.Config) http.Client {

@@ -6,11 +6,14 @@ import (
 	"flag"
 	"fmt"
 	"net/netip"
+	"os"
+	"path/filepath"
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/command/agent"
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/command/setup"
+	"github.com/kilonova-cloud/kilonova/nomadlike/secretfile"
 )
 
 func init() {
@@ -25,8 +28,8 @@ func init() {
 				"Instances reach the outside with the address of this machine (NAT), and their floating IPs " +
 				"are on a network inside it. With -bridge, they are on the machine's own network instead:\n\n" +
 				"    sudo kilonova init -bridge br0 -pool 192.168.1.200-192.168.1.249\n\n" +
-				"The command shows its changes and asks first. It can be repeated: it adds what is missing, and " +
-				"keeps an existing configuration. It ends with `kilonova host check` and the next commands.",
+				"The command shows its changes and asks first. It can be repeated, and keeps an existing " +
+				"configuration. It ends with `kilonova host check` and the next commands.",
 		}
 	})
 }
@@ -67,7 +70,7 @@ func (c *initCloud) run(ctx context.Context, s *session, _ []string) error {
 	if p, err := netip.ParsePrefix(c.private); err != nil || p != p.Masked() || !p.Addr().Is4() || p.Bits() > 29 {
 		return usagef("invalid -private %q (want an IPv4 prefix, for example 10.1.0.0/24)", c.private)
 	}
-	m, steps, err := c.prepare(ctx)
+	m, steps, err := c.prepare(ctx, s)
 	if err != nil {
 		return err
 	}
@@ -76,12 +79,11 @@ func (c *initCloud) run(ctx context.Context, s *session, _ []string) error {
 			"machine without one)", setup.Dir)
 	}
 	cloud := &firstCloud{s: s, conf: m.Config}
-	basics := cloud.basicSteps(ctx)
-	networks, err := c.networkSteps(ctx, cloud)
+	fill, err := c.cloudSteps(ctx, cloud)
 	if err != nil {
 		return err
 	}
-	steps = slices.Concat(steps, m.Start(ctx, cloud.healthy), basics, networks)
+	steps = slices.Concat(m.Start(ctx, steps, cloud.healthy), fill)
 	if err := c.apply(ctx, s, steps); errors.Is(err, errOtherAdmin) {
 		s.notef("The cloud has an administrator, whose password is not in %s. Its flavors and networks stay as "+
 			"they are.", machineClouds)
@@ -97,6 +99,37 @@ func (c *initCloud) run(ctx context.Context, s *session, _ []string) error {
 	}
 	sayNext(s, m.Config)
 	return nil
+}
+
+// cloudSteps returns the steps that fill the cloud. What an operator deletes after the first complete
+// run stays deleted.
+func (c *initCloud) cloudSteps(ctx context.Context, cloud *firstCloud) (steps []setup.Step, err error) {
+	if cloud.healthy(ctx) == nil {
+		cloud.admin, _ = cloud.s.connect(ctx)
+	}
+	if cloud.admin == nil {
+		steps = append(steps, setup.Step{Text: "create the user admin, or log in as it, and write " + machineClouds,
+			Do: cloud.createAdmin})
+	}
+	filled := filepath.Join(cloud.conf.DataDir, "initialized")
+	if _, err := os.Stat(filled); err == nil {
+		if c.given("private") || c.pool+c.cidr+c.gateway != "" {
+			cloud.s.notef("The cloud has its networks, and they stay as they are.")
+		}
+		return steps, nil
+	}
+	networks, err := c.networkSteps(ctx, cloud)
+	if err != nil {
+		return nil, err
+	}
+	// The flavors come last, because their step is never left out.
+	return append(append(steps, networks...), setup.Step{Text: "create the flavors m1.tiny to m1.large",
+		Do: func(ctx context.Context) error {
+			if err := cloud.createFlavors(ctx); err != nil {
+				return err
+			}
+			return secretfile.Write(filled, nil)
+		}}), nil
 }
 
 func sayNext(s *session, conf *config.Config) {

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"net/http"
 	"os"
@@ -14,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gophercloud/gophercloud/v2"
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/flavors"
 
 	"github.com/kilonova-cloud/kilonova/api"
@@ -21,7 +23,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/command/agent/membership"
 	"github.com/kilonova-cloud/kilonova/command/setup"
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/secretfile"
 )
 
 // firstCloud fills the cloud of `kilonova init` through its APIs. If the agent does not run yet, the
@@ -64,32 +66,44 @@ func (c *firstCloud) healthy(ctx context.Context) error {
 	return client.Health(ctx)
 }
 
-// basicSteps returns the steps that create the administrator and the flavors.
-func (c *firstCloud) basicSteps(ctx context.Context) (steps []setup.Step) {
-	if c.healthy(ctx) == nil {
-		c.admin, _ = c.s.connect(ctx)
-	}
-	if c.admin == nil {
-		steps = append(steps, setup.Step{Text: "create the user admin, with the password in " + machineClouds,
-			Do: c.createAdmin})
-	}
-	var names []string
-	for _, f := range c.missingFlavors(ctx) {
-		names = append(names, f.Name)
-	}
-	if len(names) > 0 {
-		steps = append(steps, setup.Step{Text: "create the flavors " + joined(names), Do: c.createFlavors})
-	}
-	return steps
-}
+// stagedPassword keeps the administrator's password from before the cluster has it until machineClouds
+// does, so that an interrupt cannot lose it.
+const stagedPassword = setup.Dir + "/.admin-password"
 
-// createAdmin stores the password before the cluster has it, so that an interrupt cannot lose it.
+// createAdmin creates the administrator, unless the cloud has one, and writes machineClouds. It changes
+// that file only for a password that works.
 func (c *firstCloud) createAdmin(ctx context.Context) (err error) {
 	if c.admin, err = c.s.connect(ctx); err == nil {
 		return nil
 	}
-	local := c.local()
-	client, err := (&session{general: local}).anonymous()
+	staged, err := os.ReadFile(stagedPassword)
+	if errors.Is(err, fs.ErrNotExist) {
+		staged = []byte(rand.Text())
+		err = secretfile.Write(stagedPassword, staged)
+	}
+	if err == nil {
+		err = c.bootstrap(ctx, string(staged))
+	}
+	if err != nil {
+		return err
+	}
+	passwords := []string{string(staged)}
+	if cloud, _ := readCloud(agent.AdminCloud, machineClouds); cloud.AuthInfo != nil && cloud.AuthInfo.Password != "" {
+		passwords = append(passwords, cloud.AuthInfo.Password) // the file's CA or address may be out of date
+	}
+	for _, password := range passwords {
+		if c.admin, err = c.logIn(ctx, password); err == nil {
+			return c.writeClouds(password)
+		} else if !errors.As(err, new(refusedLogin)) {
+			return err
+		}
+	}
+	return cmp.Or(os.Remove(stagedPassword), errOtherAdmin)
+}
+
+// bootstrap creates the administrator. It is no error if the cloud has one.
+func (c *firstCloud) bootstrap(ctx context.Context, password string) error {
+	client, err := (&session{general: c.local()}).anonymous()
 	if err != nil {
 		return err
 	}
@@ -97,32 +111,39 @@ func (c *firstCloud) createAdmin(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	password, stored := rand.Text(), false
-	if cloud, ok := readCloud(agent.AdminCloud, machineClouds); ok && cloud.AuthInfo != nil {
-		password, stored = cloud.AuthInfo.Password, true
+	_, err = client.Bootstrap(ctx, api.BootstrapRequest{Secret: strings.TrimSpace(string(secret)), Password: password})
+	if api.IsStatus(err, http.StatusConflict) {
+		return nil
 	}
-	write := func() error {
-		return agent.WriteAdminClouds(setup.Dir, local.address+"/identity/v3", c.conf.Region, local.caCert, password)
+	return err
+}
+
+func (c *firstCloud) logIn(ctx context.Context, password string) (*connection, error) {
+	local := c.local()
+	tls, err := local.tlsConfig()
+	if err != nil {
+		return nil, err
 	}
-	if !stored {
-		if err := write(); err != nil {
+	return local.connect(ctx, &login{tls: tls, auth: gophercloud.AuthOptions{Username: "admin", Password: password,
+		DomainName: "Default", TenantName: "admin", AllowReauth: true}})
+}
+
+// writeClouds keeps the files that it replaces, which can have the only copy of another password.
+func (c *firstCloud) writeClouds(password string) error {
+	for _, path := range []string{machineClouds, filepath.Join(setup.Dir, "openrc")} {
+		old := path + time.Now().Format(".20060102-150405.000")
+		if err := os.Link(path, old); err == nil {
+			c.s.notef("The earlier %s is kept as %s.", filepath.Base(path), old)
+		} else if !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
-	_, err = client.Bootstrap(ctx, api.BootstrapRequest{Secret: strings.TrimSpace(string(secret)), Password: password})
-	if api.IsStatus(err, http.StatusConflict) {
-		if !stored {
-			_, _ = os.Remove(machineClouds), os.Remove(filepath.Join(setup.Dir, "openrc"))
-		}
-		return errOtherAdmin
+	local := c.local()
+	if err := agent.WriteAdminClouds(setup.Dir, local.address+"/identity/v3", c.conf.Region, local.caCert,
+		password); err != nil {
+		return err
 	}
-	if err == nil {
-		err = write() // a stored file can be that of an earlier cloud, with another CA
-	}
-	if err == nil {
-		c.admin, err = c.s.connect(ctx)
-	}
-	return err
+	return os.Remove(stagedPassword)
 }
 
 // hostTimeout is how long a host that passes its checks may take to say so. It repeats them each minute.
@@ -149,30 +170,15 @@ func (c *firstCloud) awaitHost(ctx context.Context) error {
 	}
 }
 
-func (c *firstCloud) missingFlavors(ctx context.Context) (missing []instances.Flavor) {
-	if c.admin == nil {
-		return agent.Flavors
-	}
-	compute, err := c.admin.compute()
-	if err != nil {
-		return agent.Flavors
-	}
-	for _, f := range agent.Flavors {
-		if _, err := findFlavor(ctx, compute, f.Name); err != nil {
-			missing = append(missing, f)
-		}
-	}
-	return missing
-}
-
 func (c *firstCloud) createFlavors(ctx context.Context) error {
 	compute, err := c.admin.compute()
 	if err != nil {
 		return err
 	}
-	for _, f := range c.missingFlavors(ctx) {
-		if err := flavors.Create(ctx, compute, flavors.CreateOpts{Name: f.Name, VCPUs: f.VCPUs,
-			RAM: int(f.MemoryMiB), Disk: new(int(f.RootGiB))}).Err; err != nil {
+	for _, f := range agent.Flavors {
+		err := flavors.Create(ctx, compute, flavors.CreateOpts{Name: f.Name, VCPUs: f.VCPUs, RAM: int(f.MemoryMiB),
+			Disk: new(int(f.RootGiB))}).Err
+		if err != nil && !gophercloud.ResponseCodeIs(err, http.StatusConflict) {
 			return fmt.Errorf("%s: %w", f.Name, friendly(err))
 		}
 	}

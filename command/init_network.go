@@ -28,8 +28,10 @@ func (c *initCloud) networkSteps(ctx context.Context, cloud *firstCloud) (steps 
 		return nil, usagef("-pool, -cidr and -gateway need -bridge")
 	}
 	add := func(n *networkCreate, invalid error, flags bool) {
-		switch {
-		case cloud.hasNetwork(ctx, n.name):
+		switch found, failed := cloud.hasNetwork(ctx, n.name); {
+		case failed != nil:
+			err = cmp.Or(err, failed)
+		case found:
 			if flags {
 				cloud.s.notef("The network %s exists, and stays as it is.", n.name)
 			}
@@ -106,16 +108,17 @@ func (c *initCloud) onBridge(n *networkCreate, bridge string, routes []setup.Rou
 	return nil
 }
 
-func (c *firstCloud) hasNetwork(ctx context.Context, name string) bool {
+// hasNetwork reports false before the login.
+func (c *firstCloud) hasNetwork(ctx context.Context, name string) (bool, error) {
 	if c.admin == nil {
-		return false
+		return false, nil
 	}
 	client, err := c.admin.network()
 	if err != nil {
-		return false
+		return false, err
 	}
-	found, _ := client.networks(ctx, networks.ListOpts{Name: name})
-	return len(found) > 0
+	found, err := client.networks(ctx, networks.ListOpts{Name: name})
+	return len(found) > 0, err
 }
 
 // networkStep returns the step that creates a network, or fails with invalid.
@@ -125,8 +128,8 @@ func (c *firstCloud) networkStep(n *networkCreate, invalid error) setup.Step {
 		text += ", with a router, and let ssh and ping in"
 	}
 	return setup.Step{Text: text, Do: func(ctx context.Context) error {
-		if c.hasNetwork(ctx, n.name) {
-			return nil
+		if found, err := c.hasNetwork(ctx, n.name); found || err != nil {
+			return err
 		}
 		if invalid != nil {
 			return invalid

@@ -60,7 +60,7 @@ func (c *joinCloud) run(ctx context.Context, s *session, args []string) error {
 	if !c.Client && (!c.Server || c.Bridge != "") {
 		return usagef("a token for compute hosts and -bridge need -client")
 	}
-	m, steps, err := c.prepare(ctx)
+	m, steps, err := c.prepare(ctx, s)
 	if err != nil {
 		return err
 	}
@@ -80,13 +80,13 @@ func (c *joinCloud) run(ctx context.Context, s *session, args []string) error {
 				return agent.Join(ctx, m.Config)
 			}})
 	}
-	steps = append(steps, m.Start(ctx, func(ctx context.Context) error {
+	steps = m.Start(ctx, steps, func(ctx context.Context) error {
 		conn, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(ctx, "tcp", m.RPC.Advertise)
 		if err != nil {
 			return err
 		}
 		return conn.Close()
-	})...)
+	})
 	if err := c.apply(ctx, s, steps); err != nil || c.dryRun {
 		return err
 	}

@@ -41,7 +41,7 @@ func (f *machineFlags) given(name string) (found bool) {
 }
 
 // prepare returns the configuration of the machine, and the steps that come before the agent starts.
-func (f *machineFlags) prepare(ctx context.Context) (*setup.Machine, []setup.Step, error) {
+func (f *machineFlags) prepare(ctx context.Context, s *session) (*setup.Machine, []setup.Step, error) {
 	if err := setup.Supported(); err != nil {
 		return nil, nil, err
 	}
@@ -72,7 +72,7 @@ func (f *machineFlags) prepare(ctx context.Context) (*setup.Machine, []setup.Ste
 	if err := f.agreeWith(m.Config); err != nil {
 		return nil, nil, err
 	}
-	files, err := setup.Files()
+	files, err := setup.Files(s.Err)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -151,7 +151,7 @@ func TestInitContinues(t *testing.T) {
 	t.Parallel()
 	b := newWire(t).newBox(1)
 	for _, step := range []string{"install this", "prepare a new", "start the agent", "create the user",
-		"create the flavors", "create the network public", "create the network private"} {
+		"create the network public", "create the network private", "create the flavors"} {
 		b.run(`rm -f /run/progress; mkfifo /run/progress; $K init -yes 2>/run/progress >/dev/null &
 			grep -q '] ` + step + `' /run/progress || true; sleep 0.0$((RANDOM % 5)); kill -9 $! 2>/dev/null || true`)
 	}
@@ -162,9 +162,18 @@ func TestInitContinues(t *testing.T) {
 	b.run(`head -c 4096 /dev/urandom | kilonova image create -disk-format raw guest -
 		kilonova instance run -flavor m1.tiny -image guest hello; kilonova floating-ip create -instance hello`)
 
-	// A user who starts again with empty data gets a new cloud, and one without the password keeps the old.
-	b.run("systemctl stop kilonova; rm -rf /var/lib/kilonova; kilonova init -yes")
-	require.Equal(t, "0", b.run("kilonova instance list -t '{{len .}}'"))
-	require.Contains(t, b.run("rm /etc/kilonova/clouds.yaml; kilonova init -yes"), "The cloud has an administrator")
-	b.refuse("kilonova instance list", "no credentials")
+	// What the operator has deleted stays deleted. A copy of the CA that is out of date is replaced.
+	b.run(`kilonova instance delete hello; kilonova floating-ip list -t '{{range .}}{{.id}}{{end}}' |
+		xargs kilonova floating-ip delete; kilonova network delete private`)
+	b.run("sed -i 's|cacert:.*|cacert: /dev/null|' /etc/kilonova/clouds.yaml; kilonova init -yes")
+	require.Equal(t, "1", b.run("kilonova network list -t '{{len .}}'"))
+
+	// Files with a password that init cannot use stay as they are, or are kept under another name.
+	sums := b.run("cd /etc/kilonova; sed -i s/kilonova-admin/mine/ clouds.yaml; sha256sum clouds.yaml openrc")
+	require.Contains(t, b.run("kilonova init -yes"), "The cloud has an administrator")
+	require.Equal(t, sums, b.run("cd /etc/kilonova; sha256sum clouds.yaml openrc"))
+	b.run("systemctl stop kilonova; rm -rf /var/lib/kilonova/server")
+	b.refuse("kilonova init -yes", "has the data of an agent")
+	b.run("rm -rf /var/lib/kilonova; kilonova init -yes; grep mine /etc/kilonova/clouds.yaml.*")
+	require.Equal(t, "2", b.run("kilonova network list -t '{{len .}}'"))
 }

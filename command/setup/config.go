@@ -74,33 +74,34 @@ func (s Settings) text() string {
 }
 
 // Machine is the configuration that the service has after the steps of Configure.
-type Machine struct {
-	*config.Config
-	// Configured says that the machine had a configuration, which Configure keeps.
-	Configured bool
-}
+type Machine struct{ *config.Config }
 
-// Configure returns the configuration of the service, and the steps that write it.
+// Configure returns the configuration of the service, and the steps that write it. It keeps a
+// configuration that the machine has.
 func Configure(s Settings) (*Machine, []Step, error) {
 	_, err := load(s.Token, nil)
-	m := &Machine{Configured: err == nil || exists(agentFile)}
+	m, configured := &Machine{}, err == nil || exists(agentFile)
 	var files [][2]string
 	var steps []Step
 	if s.Token == "" {
 		files = append(files, [2]string{bootstrapFile, bootstrapText})
 	}
-	if !m.Configured {
+	if !configured {
 		files = append(files, [2]string{agentFile, s.text()})
 	}
 	if m.Config, err = load(s.Token, files); err != nil {
 		return nil, nil, err
 	}
 	if m.Founds() && !exists(bootstrapFile) {
+		if membership.Dir(m.DataDir).HasCA() || exists(filepath.Join(m.DataDir, "serf.snapshot")) {
+			return nil, nil, fmt.Errorf("%s has the data of an agent of another cloud (want `kilonova join` for that "+
+				"cloud, or the directory moved away)", m.DataDir)
+		}
 		step := writeStep(bootstrapFile, bootstrapText)
 		step.Text, step.Detail = "prepare a new cluster with its data in "+m.DataDir, ""
 		steps = append(steps, step)
 	}
-	if m.Configured {
+	if configured {
 		return m, steps, nil
 	}
 	if !m.Client.Enabled && m.DataDir == DataDir && !exists(serverDropIn) {

@@ -3,7 +3,9 @@ package setup
 import (
 	"bytes"
 	"context"
+	"io"
 	"os"
+	"os/exec"
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/packaging"
@@ -16,7 +18,8 @@ const (
 
 // Files returns the step that installs the running program and the files of its package, unless a
 // package has done that. The files get the package's paths, so that a later package replaces them.
-func Files() ([]Step, error) {
+// The warnings of the installation go to notes.
+func Files(notes io.Writer) ([]Step, error) {
 	if exists(packagedProgram) {
 		return nil, nil
 	}
@@ -46,13 +49,14 @@ func Files() ([]Step, error) {
 		return nil, nil
 	}
 	return []Step{{Text: "install this program and its files, and restart the agent if it runs",
-		Detail: strings.Join(paths, "\n"), Do: func(ctx context.Context) error { return install(ctx, missing) }}}, nil
+		Detail: strings.Join(paths, "\n"),
+		Do:     func(ctx context.Context) error { return install(ctx, missing, notes) }}}, nil
 }
 
 // unfinished exists from the first installed file until all of them are in effect.
 const unfinished = Dir + "/.installing"
 
-func install(ctx context.Context, files []packaging.File) error {
+func install(ctx context.Context, files []packaging.File, notes io.Writer) error {
 	if err := write(unfinished, nil, 0o644); err != nil {
 		return err
 	}
@@ -65,7 +69,9 @@ func install(ctx context.Context, files []packaging.File) error {
 			return err
 		}
 	}
-	if _, err := run(ctx, "sh", "-c", packaging.PostInstall, "postinstall", "init"); err != nil {
+	script := exec.CommandContext(ctx, "sh", "-c", packaging.PostInstall, "postinstall", "init")
+	script.Stdout, script.Stderr = notes, notes
+	if err := script.Run(); err != nil {
 		return err
 	}
 	return os.Remove(unfinished)

@@ -24,11 +24,12 @@ func Supported() error {
 // startTimeout is how long an agent may take to answer after its start.
 const startTimeout = 3 * time.Minute
 
-// Start returns the step that starts the service, at once and at each boot, and waits until ready
-// returns nil. It returns no step if all of that is so.
-func (m *Machine) Start(ctx context.Context, ready func(context.Context) error) []Step {
+// Start appends the step that starts the service, at once and at each boot, and waits until ready
+// returns nil. It returns no steps if all of that is so, and there are none before that could change it.
+func (m *Machine) Start(ctx context.Context, before []Step, ready func(context.Context) error) []Step {
 	enabled, _ := run(ctx, "systemctl", "is-enabled", "kilonova")
-	if enabled == "enabled" && active(ctx) && ready(ctx) == nil && (!exists(bootstrapFile) || !m.TLS.Auto) {
+	bootstrapping := exists(bootstrapFile) && m.TLS.Auto
+	if len(before) == 0 && !bootstrapping && enabled == "enabled" && active(ctx) && ready(ctx) == nil {
 		return nil
 	}
 	step := Shell("start the agent, also at each boot", "systemctl enable --now kilonova")
@@ -48,7 +49,7 @@ func (m *Machine) Start(ctx context.Context, ready func(context.Context) error) 
 		}
 		return m.endBootstrap()
 	}
-	return []Step{step}
+	return append(before, step)
 }
 
 func active(ctx context.Context) bool {

@@ -49,6 +49,7 @@ func TestChecks(t *testing.T) {
 	m := l.boot(1)
 	m.awaitBoot()
 	m.install()
+	m.probeFor("1ms")
 	// The agent starts without networks, and must find them later.
 	m.run("echo 'install br_netfilter /bin/false' | sudo tee /etc/modprobe.d/hardening.conf")
 	require.Contains(t, m.refuse("sudo kilonova init -yes"), "To cure it")
@@ -61,6 +62,9 @@ func TestChecks(t *testing.T) {
 		m.eventually(failed(name) + " && exit 1; true")
 	}
 	cure("modules")
+	cure("kvm") // by emulation
+	m.probeFor("2m")
+	m.run("sudo rm /etc/kilonova/zz-emulation.hcl; sudo systemctl reload kilonova")
 	m.awaitHost("node-1")
 	m.run("sudo modprobe -r kvm_amd")
 	cure("kvm")

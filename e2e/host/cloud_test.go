@@ -14,8 +14,17 @@ import (
 // install installs the package, as the README does.
 func (m *machine) install() string {
 	m.t.Helper()
+	m.probeFor("2m")
 	m.send(built(m.t, "package/kilonova_*_linux_amd64.deb"), "/tmp/kilonova.deb")
 	return m.run("sudo apt-get install -y --reinstall /tmp/kilonova.deb 2>&1")
+}
+
+// probeFor sets the time limit of the probe of KVM, which is slow in an emulated machine.
+func (m *machine) probeFor(limit string) {
+	m.t.Helper()
+	m.run(`sudo mkdir -p /etc/kilonova; echo 'plugin "libvirt" {
+		config { kvm_probe_timeout = "` + limit + `" }
+	}' | sudo tee /etc/kilonova/probe.hcl >/dev/null`)
 }
 
 // addImage gives the cloud the small test guest, and the key that the outside has.

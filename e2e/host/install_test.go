@@ -25,6 +25,7 @@ func TestReadme(t *testing.T) {
 		built(t, "debian-guest/disk.qcow2") + " debian-13-generic-amd64.qcow2; sha512sum *.qcow2 >SHA512SUMS")
 	l.start("busybox", "httpd", "-f", "-p", gateway+":80", "-h", l.dir+"/mirror")
 	m.awaitBoot()
+	m.probeFor("2m")
 	deb := built(t, "package/kilonova_*_linux_amd64.deb")
 	m.send(deb, filepath.Base(deb))
 	m.run("ssh-keygen -q -t ed25519 -N '' -f .ssh/id_ed25519; echo StrictHostKeyChecking no >.ssh/config")
@@ -54,7 +55,7 @@ func TestInstall(t *testing.T) {
 	require.Contains(t, m.refuse("kilonova init"), "want root")
 	require.Contains(t, m.refuse("sudo kilonova init -nat 192.0.2.77/24"), "overlaps this machine's route")
 	require.Contains(t, m.refuse("echo n | sudo kilonova init"), "nothing was changed")
-	require.Equal(t, "kilonova.hcl", m.run("ls -A /etc/kilonova /var/lib/kilonova 2>/dev/null | tail -n +2"))
+	m.run("test ! -e /var/lib/kilonova; test ! -e /etc/kilonova/agent.hcl")
 	require.Contains(t, m.run("echo y | sudo kilonova init 2>&1"), "kilonova image create debian-13")
 	require.Contains(t, m.run("sudo kilonova init"), "Nothing needs to change")
 	require.Contains(t, m.refuse("sudo -u nobody kilonova instance list"), "no credentials")
@@ -147,16 +148,17 @@ func TestUpgrade(t *testing.T) {
 	m.awaitHost("node-1")
 	data := m.addVolume(l.login(m.runGuest("")), openstack)
 
-	m.run("sudo rm /usr/local/bin/kilonova /etc/systemd/system/kilonova.service")
+	m.run("cd /etc; sudo rm -f /usr/local/bin/kilonova systemd/system/kilonova.service modules-load.d/kilonova.conf")
 	m.install()
 	require.Equal(t, "/usr/bin/kilonova", m.run("sudo readlink /proc/$(systemctl show -P MainPID kilonova)/exe"))
 	m.awaitHost("node-1")
 	data.requireUndisturbed()
 	m.run("sudo kilonova host check")
-	require.Contains(t, m.run("sudo kilonova init -yes 2>&1"), "The cloud has an administrator")
-	m.refuse("test -e /etc/kilonova/clouds.yaml")
 
 	m.reboot()
 	data.requireData()
 	m.requireQuiet()
+
+	require.Contains(t, m.run("sudo kilonova init -yes 2>&1"), "The cloud has an administrator")
+	m.refuse("test -e /etc/kilonova/clouds.yaml")
 }

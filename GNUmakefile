@@ -84,7 +84,8 @@ e2e: build ## Test the libvirt driver and the Ceph store, then the built binary 
 	KILONOVA_BIN=$(CURDIR)/bin/kilonova go test -tags e2e -count=1 -parallel 5 -timeout 60m ./e2e
 
 .PHONY: e2e-long
-e2e-long: build ## The same with kills at every step of moves, after ten runs of the tests with random faults
+e2e-long: build package ## The same with kills at every step of moves and ten runs with random faults; then e2e-host
+	scripts/deps/install long
 	go test -race -count=10 -timeout 2h ./nomadlike/cluster ./nomadlike/fsm ./client/...
 	go test -race -count=1 -timeout 2h ./client/volume/local -long -seeds 200
 	go test -race -count=1 -p 1 -timeout 2h ./client/volume/nfs ./client/volume/ceph -long
@@ -101,8 +102,9 @@ build/released/kilonova:
 	rm -rf $(@D)/source
 
 .PHONY: e2e-host
-e2e-host: guest-image build/released/kilonova ## Install the package on emulated Debian hosts (root; ARGS='-run Install')
-	$(MAKE) --no-print-directory package TARGETS=linux/amd64
+e2e-host: ## Install the package on emulated Debian hosts (root; ARGS='-run TestInstall')
+	scripts/deps/install long
+	$(MAKE) --no-print-directory guest-image build/released/kilonova package TARGETS=linux/amd64
 	scripts/host-image/build build/host-image
 	scripts/debian-guest/build build/debian-guest
 	go test -tags e2e -count=1 -v -timeout 4h ./e2e/host $(ARGS)

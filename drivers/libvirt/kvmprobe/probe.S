@@ -100,6 +100,8 @@ undefined:
 	iretq
 timer:
 	addl $0x100, %ebx
+	movb $0xff, %al			# no second one: KVM makes up for the ticks that a busy machine has missed
+	outb %al, $0x21
 	movb $0x20, %al
 	outb %al, $0x20
 	iretq

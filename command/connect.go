@@ -59,6 +59,7 @@ type login struct {
 	endpoint gophercloud.EndpointOpts
 	tls      *tls.Config
 	caFile   string // CA file of tls, "" for the system's
+	machine  bool   // the credentials are those of machineClouds
 }
 
 var errNoCredentials = errors.New("no credentials: name a cloud of a clouds.yaml with -cloud or " +
@@ -99,7 +100,7 @@ func (g *generalFlags) login() (*login, error) {
 	}
 	l, err := parseCloud(name, options)
 	if err == nil {
-		l.caFile = caFile
+		l.caFile, l.machine = caFile, len(files) == 1 && files[0] == machineClouds
 	}
 	return l, err
 }
@@ -149,7 +150,7 @@ func (g *generalFlags) connect(ctx context.Context, l *login) (*connection, erro
 	}
 	provider, err := config.NewProviderClient(ctx, l.auth, config.WithHTTPClient(g.httpClient(l.tls)))
 	if err != nil {
-		failed := fmt.Errorf("log in at %s: %w%s", l.auth.IdentityEndpoint, friendly(err), g.loginAdvice(err))
+		failed := fmt.Errorf("log in at %s: %w%s", l.auth.IdentityEndpoint, friendly(err), g.loginAdvice(l, err))
 		if gophercloud.ResponseCodeIs(err, http.StatusUnauthorized) {
 			failed = refusedLogin{failed}
 		}
@@ -164,9 +165,13 @@ func (g *generalFlags) connect(ctx context.Context, l *login) (*connection, erro
 	return &connection{provider: provider, endpoint: l.endpoint, native: native}, nil
 }
 
-// loginAdvice returns a further line for the error of a login during an outage, or "".
-func (g *generalFlags) loginAdvice(err error) string {
+// loginAdvice returns a further line for the error of a login, or "".
+func (g *generalFlags) loginAdvice(l *login, err error) string {
 	switch {
+	case l.machine && errors.As(err, new(*net.OpError)):
+		return "\n`systemctl status kilonova` and `journalctl -u kilonova` show why the agent of this machine is down."
+	case l.machine && gophercloud.ResponseCodeIs(err, http.StatusUnauthorized):
+		return "\nThe user and the password are those in " + machineClouds + "."
 	case errors.As(err, new(*net.OpError)):
 		return "\nIf this server is down, name another one with -address or $KILONOVA_ADDR."
 	case gophercloud.ResponseCodeIs(err, http.StatusServiceUnavailable) && !g.stale:

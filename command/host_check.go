@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -49,12 +50,15 @@ type checkResult struct {
 }
 
 func runHostCheck(ctx context.Context, s *session, paths []string) error {
+	if runtime.GOOS == "linux" && os.Geteuid() != 0 {
+		if len(paths) == 0 {
+			return errors.New("only root can try what the service needs (want sudo kilonova host check)")
+		}
+		s.notef("Only root can try libvirt, networks and the firewall.")
+	}
 	conf, err := configToCheck(s, paths)
 	if err != nil {
 		return err
-	}
-	if runtime.GOOS == "linux" && os.Geteuid() != 0 {
-		s.notef("Only root can try most of this: sudo kilonova host check")
 	}
 	return s.printChecks(ctx, conf)
 }
@@ -88,15 +92,11 @@ func configToCheck(s *session, paths []string) (*config.Config, error) {
 	if len(paths) > 0 {
 		return config.Load(flags)
 	}
-	if _, err := os.Stat(setup.Dir); err == nil {
-		flags.Paths = []string{setup.Dir}
-		conf, err := config.Load(flags)
-		if err == nil {
-			return conf, nil
-		}
-		s.notef("Checking for a host with default settings. `kilonova config validate %s` says why that "+
-			"configuration starts no agent.", setup.Dir)
+	flags.Paths = []string{setup.Dir}
+	if conf, err := config.Load(flags); err == nil || setup.Configured() {
+		return conf, err
 	}
+	s.notef("%s configures no agent yet, so this checks for a host with the default settings.", setup.Dir)
 	conf := config.Default()
 	conf.DataDir, conf.Client.StateDir = setup.DataDir, filepath.Join(setup.DataDir, "client")
 	conf.Client.Enabled = true

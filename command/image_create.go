@@ -11,8 +11,10 @@ import (
 	"maps"
 	"net/http"
 	"os"
+	"os/signal"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/gophercloud/gophercloud/v2"
@@ -65,6 +67,11 @@ func (c *imageCreate) flags(set *flag.FlagSet) {
 }
 
 func (c *imageCreate) run(ctx context.Context, s *session, args []string) error {
+	if !signal.Ignored(syscall.SIGHUP) { // a lost terminal is an interrupt too, except under nohup
+		var stop func()
+		ctx, stop = signal.NotifyContext(ctx, syscall.SIGHUP)
+		defer stop()
+	}
 	name, source := args[0], args[len(args)-1]
 	known := findDistribution(source)
 	if info, err := os.Stat(source); err == nil && !info.IsDir() && len(args) == 2 {
@@ -87,7 +94,7 @@ func (c *imageCreate) run(ctx context.Context, s *session, args []string) error 
 	case c.mirror != "":
 		return usagef("-mirror needs a short name (one of %s)", strings.Join(distributionNames(), ", "))
 	}
-	created, err := c.create(ctx, s, func() (*connection, error) { return s.connect(ctx) }, name, source)
+	created, err := c.create(ctx, s, name, source)
 	if errors.Is(err, fs.ErrNotExist) && !strings.ContainsAny(source, `/\`) {
 		err = fmt.Errorf("%w (want a file, a URL or one of %s)", err, strings.Join(distributionNames(), ", "))
 	}
@@ -105,22 +112,24 @@ func (c *imageCreate) run(ctx context.Context, s *session, args []string) error 
 	return err
 }
 
-// create makes an active image from a file, "-" or a URL, and shows the progress on s.Err. It calls
-// connect when the beginning of the source has been accepted. If it fails, it leaves no image.
-func (c *imageCreate) create(ctx context.Context, s *session, connect func() (*connection, error),
-	name, source string) (*images.Image, error) {
+// create makes an active image from a file, "-" or a URL, and shows the progress on s.Err. It logs
+// in when the beginning of the source has been accepted. If it fails, it leaves no image.
+func (c *imageCreate) create(ctx context.Context, s *session, name, source string) (*images.Image, error) {
 	disk, err := openDisk(ctx, source, s.In, c.format, c.checksum)
 	if err != nil {
 		return nil, err
 	}
 	defer disk.close()
-	connection, err := connect()
+	connection, err := s.connect(ctx)
 	if err != nil {
 		return nil, err
 	}
 	glance, err := connection.image()
 	if err != nil {
 		return nil, err
+	}
+	if other, err := findImage(ctx, glance, name); err == nil {
+		s.notef("Warning: another image has that name. To delete it: kilonova image delete %s", other.ID)
 	}
 	// An interrupt must not lose the response, which has the id of the image to remove.
 	creating, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)

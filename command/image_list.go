@@ -9,8 +9,8 @@ import (
 )
 
 func init() {
-	registerParent("image", "Upload and list images",
-		"Uploads disk images, and lists the images of the cloud.")
+	registerParent("image", "Upload, list and delete images",
+		"Uploads disk images, and lists and deletes the images of the cloud.")
 	register(func() *definition {
 		return &definition{
 			name: "image list", usage: "[options]", synopsis: "List images", agent: true, output: true,

@@ -85,8 +85,8 @@ func (c *initCloud) run(ctx context.Context, s *session, _ []string) error {
 	}
 	steps = slices.Concat(m.Start(ctx, steps, cloud.healthy), fill)
 	if err := c.apply(ctx, s, steps); errors.Is(err, errOtherAdmin) {
-		s.notef("The cloud has an administrator, whose password is not in %s. Its flavors and networks stay as "+
-			"they are.", machineClouds)
+		s.notef("The cloud has an administrator, whose password is not in %s, so its flavors and networks "+
+			"stay as they are. If you have changed the password, write it into that file.", machineClouds)
 		return s.checkMachine(ctx, m.Config)
 	} else if err != nil || c.dryRun {
 		return err
@@ -105,7 +105,7 @@ func (c *initCloud) run(ctx context.Context, s *session, _ []string) error {
 // run stays deleted.
 func (c *initCloud) cloudSteps(ctx context.Context, cloud *firstCloud) (steps []setup.Step, err error) {
 	if cloud.healthy(ctx) == nil {
-		cloud.admin, _ = cloud.s.connect(ctx)
+		cloud.useClouds(ctx)
 	}
 	if cloud.admin == nil {
 		steps = append(steps, setup.Step{Text: "create the user admin, or log in as it, and write " + machineClouds,

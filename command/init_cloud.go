@@ -70,10 +70,17 @@ func (c *firstCloud) healthy(ctx context.Context) error {
 // does, so that an interrupt cannot lose it.
 const stagedPassword = setup.Dir + "/.admin-password"
 
+// useClouds logs in with machineClouds, unless an interrupted run has left that unfinished.
+func (c *firstCloud) useClouds(ctx context.Context) {
+	if _, err := os.Stat(stagedPassword); err != nil {
+		c.admin, _ = c.s.connect(ctx)
+	}
+}
+
 // createAdmin creates the administrator, unless the cloud has one, and writes machineClouds. It changes
 // that file only for a password that works.
 func (c *firstCloud) createAdmin(ctx context.Context) (err error) {
-	if c.admin, err = c.s.connect(ctx); err == nil {
+	if c.useClouds(ctx); c.admin != nil {
 		return nil
 	}
 	staged, err := os.ReadFile(stagedPassword)
@@ -142,6 +149,12 @@ func (c *firstCloud) writeClouds(password string) error {
 	if err := agent.WriteAdminClouds(setup.Dir, local.address+"/identity/v3", c.conf.Region, local.caCert,
 		password); err != nil {
 		return err
+	}
+	for _, pattern := range []string{".clouds.yaml-*", ".openrc-*"} { // of a run that was killed
+		left, _ := filepath.Glob(filepath.Join(setup.Dir, pattern))
+		for _, path := range left {
+			_ = os.Remove(path)
+		}
 	}
 	return os.Remove(stagedPassword)
 }

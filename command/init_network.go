@@ -48,9 +48,15 @@ func (c *initCloud) networkSteps(ctx context.Context, cloud *firstCloud) (steps 
 		add(public, behindNAT(public, own.NAT(), routes), false)
 	}
 	var overlap error
+	private := netip.MustParsePrefix(c.private)
 	for _, text := range public.prefixes {
-		if p, err := netip.ParsePrefix(text); err == nil && p.Overlaps(netip.MustParsePrefix(c.private)) {
+		if p, err := netip.ParsePrefix(text); err == nil && p.Overlaps(private) {
 			overlap = usagef("the networks private, %s, and public, %s, overlap (want another -private)", c.private, p)
+		}
+	}
+	for _, r := range routes {
+		if c.given("private") && !r.Gateway.IsValid() && r.To.Bits() > 1 && r.To.Overlaps(private) {
+			overlap = usagef("-private overlaps this machine's network %s (want other addresses)", r.To)
 		}
 	}
 	add(&networkCreate{name: agent.PrivateNetwork, prefixes: texts{c.private}, router: agent.Router}, overlap,

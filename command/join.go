@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -68,6 +69,8 @@ func (c *joinCloud) run(ctx context.Context, s *session, args []string) error {
 	case dir.HasOtherCA(token):
 		return fmt.Errorf("this machine belongs to another cloud (want the agent stopped, and %s and %s/agent.hcl "+
 			"moved away)", m.DataDir, setup.Dir)
+	case dir.HasCA() && m.Server.Enabled != token.Server:
+		return errors.New("this machine is already in the token's cloud (want `kilonova join` run on the new machine)")
 	case m.Server.Enabled != token.Server:
 		return fmt.Errorf("the token is for %s, unlike the configuration in %s (want a token of the other kind)",
 			pick(token.Server, "servers", "compute hosts"), setup.Dir)

@@ -47,4 +47,8 @@ func TestCloudOfThisMachine(t *testing.T) {
 		`/identity/v3", username: admin, password: secret, project_name: admin, domain_name: Default}}}`), 0o600))
 	require.Empty(t, run(t, "keypair", "list").err)
 	require.Contains(t, run(t, "keypair", "list", "-address", c.url).err, "no credentials")
+	text, err := os.ReadFile(machineClouds)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(machineClouds, []byte(strings.Replace(string(text), "secret", "old", 1)), 0o600))
+	require.Contains(t, run(t, "keypair", "list").err, "those in "+machineClouds)
 }

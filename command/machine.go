@@ -96,12 +96,15 @@ func (s *session) checkMachine(ctx context.Context, conf *config.Config) error {
 
 // agreeWith fails if a flag would be without effect, because a configuration file says otherwise.
 func (f *machineFlags) agreeWith(c *config.Config) error {
-	for _, s := range [][2]string{{"name", c.Name}, {"bind", c.BindAddr}, {"region", c.Region}, {"zone", c.Zone},
-		{"client", strconv.FormatBool(c.Client.Enabled)}, {"nat", c.Client.Network.NATAddress},
-		{"bridge", c.Client.Network.BridgeMappings[config.PublicNetwork]}} {
-		if f.given(s[0]) && f.set.Lookup(s[0]).Value.String() != s[1] {
-			return fmt.Errorf("-%s conflicts with the configuration in %s, which has %q (want it left out; to change "+
-				"a setting, edit the file and run `systemctl restart kilonova`)", s[0], setup.Dir, s[1])
+	for _, s := range []struct{ flag, setting, value string }{
+		{"name", "name", c.Name}, {"bind", "bind_addr", c.BindAddr}, {"region", "region", c.Region},
+		{"zone", "zone", c.Zone}, {"client", "client.enabled", strconv.FormatBool(c.Client.Enabled)},
+		{"nat", "client.network.nat_address", c.Client.Network.NATAddress},
+		{"bridge", "client.network.bridge_mappings.public", c.Client.Network.BridgeMappings[config.PublicNetwork]},
+	} {
+		if f.given(s.flag) && f.set.Lookup(s.flag).Value.String() != s.value {
+			return fmt.Errorf("-%s conflicts with the configuration, in which %s is %q (want the flag left out, or "+
+				"%s/agent.hcl changed and the agent restarted)", s.flag, s.setting, s.value, setup.Dir)
 		}
 	}
 	return nil

@@ -105,6 +105,7 @@ func TestInitAndJoin(t *testing.T) {
 		"$K init -yes -bind 203.0.113.1":                  "invalid -bind",
 		"$K init -yes -nat " + w.net + ".77/24":           "overlaps this machine's route",
 		"$K init -yes -private 172.24.0.0/16":             "overlap",
+		"$K init -yes -private " + w.net + ".0/24":        "overlaps this machine's network",
 		"$K init -yes -pool 10.0.0.1-10.0.0.9":            "need -bridge",
 		bridge:                                            "missing -pool",
 		bridge + "-pool 10.0.0.1-10.0.0.9":                "invalid -pool",
@@ -129,6 +130,7 @@ func TestInitAndJoin(t *testing.T) {
 	token := first.run("kilonova join-token create 2>/dev/null")
 	revoked := first.run(`kilonova join-token create -t '{{.token}} {{.id}}' | while read -r token id; do
 		kilonova join-token revoke "$id" >/dev/null 2>&1; echo "$token"; done`)
+	first.refuse("kilonova join -yes "+token, "already in the token's cloud")
 	second.refuse("$K join -yes "+token[:40], "invalid join token")
 	second.refuse("$K join -yes "+revoked, "refuses this agent")
 	second.run(untouched)
@@ -161,6 +163,12 @@ func TestInitContinues(t *testing.T) {
 	require.Equal(t, "4", b.run("kilonova flavor list -t '{{len .}}'"))
 	b.run(`head -c 4096 /dev/urandom | kilonova image create -disk-format raw guest -
 		kilonova instance run -flavor m1.tiny -image guest hello; kilonova floating-ip create -instance hello`)
+
+	// As if init had been killed between its two files.
+	b.run(`cd /etc/kilonova; sed -n "s/.*password: //p" clouds.yaml | tr -d '\n' >.admin-password; mv openrc .openrc-1
+		kilonova init -yes; test -e openrc; test -z "$(ls -A | grep '^[.]')"`)
+	b.refuse("echo 'log_levle = 1' >/etc/kilonova/x.hcl; kilonova host check", "log_levle")
+	b.run("rm /etc/kilonova/x.hcl")
 
 	// What the operator has deleted stays deleted. A copy of the CA that is out of date is replaced.
 	b.run(`kilonova instance delete hello; kilonova floating-ip list -t '{{range .}}{{.id}}{{end}}' |

@@ -76,11 +76,14 @@ func (s Settings) text() string {
 // Machine is the configuration that the service has after the steps of Configure.
 type Machine struct{ *config.Config }
 
+// Configured reports whether the machine has the file that Configure writes, valid or not.
+func Configured() bool { return exists(agentFile) }
+
 // Configure returns the configuration of the service, and the steps that write it. It keeps a
 // configuration that the machine has.
 func Configure(s Settings) (*Machine, []Step, error) {
 	_, err := load(s.Token, nil)
-	m, configured := &Machine{}, err == nil || exists(agentFile)
+	m, configured := &Machine{}, err == nil || Configured()
 	var files [][2]string
 	var steps []Step
 	if s.Token == "" {

@@ -18,6 +18,7 @@ type check struct {
 func (m *machine) check(name string) check {
 	m.t.Helper()
 	out, err := m.try("sudo kilonova host check -json")
+	require.NotContains(m.t, out, "no sign of life within 2m", "the probe of KVM hangs")
 	var checks []check
 	require.NoError(m.t, json.Unmarshal([]byte(out), &checks), "%v", err)
 	for _, c := range checks {

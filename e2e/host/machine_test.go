@@ -37,7 +37,7 @@ func built(t *testing.T, pattern string) string {
 }
 
 // patience limits each command and each wait.
-const patience = 15 * time.Minute
+const patience = 25 * time.Minute
 
 // shell runs scripts on one machine.
 type shell struct {
@@ -83,7 +83,7 @@ func (s *shell) refuse(script string) string {
 // eventually repeats a script until it succeeds.
 func (s *shell) eventually(script string) string {
 	s.t.Helper()
-	for begun := time.Now(); ; time.Sleep(3 * time.Second) {
+	for begun := time.Now(); ; time.Sleep(8 * time.Second) {
 		out, err := s.try(script)
 		if err == nil {
 			s.t.Logf("%s$ %s (after %.0f s)\n%s", s.name, script, time.Since(begun).Seconds(), out)

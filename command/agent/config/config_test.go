@@ -239,6 +239,8 @@ func TestChanges(t *testing.T) {
 			{Name: "x", Path: "/x", Config: []byte(`{}`)}, {Name: "y"}}}
 	server := base
 	server.Server.Enabled, server.Client.Enabled = true, false
+	founder := server
+	founder.Server.BootstrapExpect = 1
 	libvirt := base
 	libvirt.Client.Drivers = []string{"libvirt"}
 	for _, c := range []struct {
@@ -251,6 +253,7 @@ func TestChanges(t *testing.T) {
 			[]string{`plugin "x".config`}, nil},
 		{"program of the driver", base, func(r *Config) { r.Plugins[1].Path, r.Plugins[1].Args = "/z", []string{"a"} },
 			[]string{`plugin "x".args`, `plugin "x".path`}, nil},
+		{"bootstrap_expect removed", founder, func(r *Config) { r.Server.BootstrapExpect = 0 }, nil, nil},
 		{"another's settings", base, func(r *Config) { r.Plugins[2].Config = []byte(`{"a":1}`) }, nil, nil},
 		{"another driver", base, func(r *Config) { r.Client.Drivers = []string{"y"} }, nil,
 			[]string{"client.drivers"}},

@@ -75,6 +75,9 @@ func ineffective(old, new *Config) (paths []string) {
 	if !old.Server.Enabled && !new.Server.Enabled {
 		paths = append(paths, "server")
 	}
+	if new.Server.BootstrapExpect == 0 { // operators remove it when it has done its work
+		paths = append(paths, "server.bootstrap_expect")
+	}
 	if !old.Client.Enabled && !new.Client.Enabled {
 		paths = append(paths, "client")
 	}

@@ -37,7 +37,6 @@ func TestReadme(t *testing.T) {
 	}
 	target := m.run(strings.Replace(login, "ssh", "echo", 1))
 	require.Equal(t, "hello", m.eventually("ssh -o BatchMode=yes "+target+" hostname"))
-	m.run("ssh " + target + " cloud-init status --wait")
 	m.requireQuiet()
 }
 

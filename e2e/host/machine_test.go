@@ -151,7 +151,8 @@ type machine struct {
 }
 
 // processor has AMD's virtualisation, so that the machine runs its guests on KVM. An emulator inside an
-// emulator is too slow to boot one.
+// emulator is too slow to boot one. The machine has one processor: with two, its kernel can panic
+// in KVM.
 const processor = "qemu64,+svm,+npt,+vgif,+ssse3,+sse4.1,+sse4.2,+popcnt"
 
 // boot starts node-1 or node-2 on a new disk.
@@ -164,7 +165,7 @@ func (l *lan) boot(number int) *machine {
 	l.run(fmt.Sprintf("qemu-img create -q -f qcow2 -F qcow2 -b %s %s; ip tuntap add %s mode tap; "+
 		"ip link set %[3]s master switch up", built(t, "host-image/disk.qcow2"), disk, name))
 	l.start("qemu-system-x86_64", "-accel", "tcg", "-machine", "q35",
-		"-cpu", processor, "-smp", "2", "-m", "3072", "-nodefaults", "-display", "none", "-serial", "file:"+console,
+		"-cpu", processor, "-m", "3072", "-nodefaults", "-display", "none", "-serial", "file:"+console,
 		"-kernel", built(t, "host-image/kernel"), "-initrd", built(t, "host-image/ramdisk"),
 		"-append", "root=/dev/vda console=ttyS0 quiet mitigations=off systemd.hostname="+name,
 		"-drive", "if=virtio,cache=unsafe,file="+disk, "-device", "virtio-rng-pci",

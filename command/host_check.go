@@ -88,7 +88,7 @@ func blocks(c driver.HostCheck) bool { return !c.Passed && c.Blocks != "" }
 // configToCheck loads the given configuration, or the installed one. A machine that has none yet is checked
 // as a host with the default settings.
 func configToCheck(s *session, paths []string) (*config.Config, error) {
-	flags := config.Flags{Paths: paths, Getenv: os.Getenv, CheckOnly: true}
+	flags := config.Flags{Paths: paths, Getenv: os.Getenv, CheckOnly: true, AnyDataDir: true}
 	if len(paths) > 0 {
 		return config.Load(flags)
 	}

@@ -168,7 +168,10 @@ func TestInitContinues(t *testing.T) {
 	b.run(`cd /etc/kilonova; sed -n "s/.*password: //p" clouds.yaml | tr -d '\n' >.admin-password; mv openrc .openrc-1
 		kilonova init -yes; test -e openrc; test -z "$(ls -A | grep '^[.]')"`)
 	b.refuse("echo 'log_levle = 1' >/etc/kilonova/x.hcl; kilonova host check", "log_levle")
-	b.run("rm /etc/kilonova/x.hcl")
+	b.run("rm /etc/kilonova/x.hcl; mount -o bind,ro /var/lib/kilonova /var/lib/kilonova")
+	b.refuse("kilonova host check", "read-only file system (blocks instances)")
+	b.run(`kilonova host check -t '{{range .}}{{if .blocks}}{{.cure}}{{end}}{{end}}' | sh -e
+		kilonova host check; umount /var/lib/kilonova`)
 
 	// What the operator has deleted stays deleted. A copy of the CA that is out of date is replaced.
 	b.run(`kilonova instance delete hello; kilonova floating-ip list -t '{{range .}}{{.id}}{{end}}' |

@@ -22,6 +22,8 @@ type Flags struct {
 
 	// CheckOnly keeps Load from creating the data directory, which could get the wrong owner.
 	CheckOnly bool
+	// AnyDataDir accepts a data directory that cannot be written, for a caller that reports that itself.
+	AnyDataDir bool
 
 	settings []setting // from the other flags
 	Getenv   func(string) string

@@ -16,8 +16,9 @@ type loader struct {
 	problems Problems
 	broken   bool // a file could not be parsed at all, so that missing settings may be in it
 
-	checkOnly bool // see Flags
-	simulator bool // see LoadSimulator
+	checkOnly  bool // see Flags
+	anyDataDir bool // see Flags
+	simulator  bool // see LoadSimulator
 }
 
 func newLoader() *loader { return &loader{config: Default(), sources: sources{}} }
@@ -49,7 +50,7 @@ func (l *loader) set(settings ...setting) {
 // wrong, not only the first problem.
 func Load(f Flags) (*Config, error) {
 	l := newLoader()
-	l.config.Dev, l.checkOnly = f.Dev, f.CheckOnly
+	l.config.Dev, l.checkOnly, l.anyDataDir = f.Dev, f.CheckOnly, f.AnyDataDir
 	f.checkDev(&l.problems)
 	if f.Dev {
 		l.set(f.devSettings()...)

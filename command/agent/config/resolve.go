@@ -116,7 +116,7 @@ func (r *resolver) top() {
 // writable creates dir if it is missing and writes a file there. Permissions alone do not tell:
 // root passes them on a read-only file system, too.
 func (r *resolver) writable(path, dir string) {
-	if _, err := os.Stat(dir); r.checkOnly && os.IsNotExist(err) {
+	if _, err := os.Stat(dir); r.checkOnly && os.IsNotExist(err) || r.anyDataDir && path == "data_dir" {
 		return
 	}
 	err := os.MkdirAll(dir, 0o700)

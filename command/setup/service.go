@@ -25,7 +25,7 @@ func Supported() error {
 const startTimeout = 3 * time.Minute
 
 // Start appends the step that starts the service, at once and at each boot, and waits until ready
-// returns nil. It returns no steps if all of that is so, and there are none before that could change it.
+// returns nil. It adds no step if before is empty and the service is enabled, running and ready.
 func (m *Machine) Start(ctx context.Context, before []Step, ready func(context.Context) error) []Step {
 	enabled, _ := run(ctx, "systemctl", "is-enabled", "kilonova")
 	bootstrapping := exists(bootstrapFile) && m.TLS.Auto

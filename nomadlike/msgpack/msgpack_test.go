@@ -139,6 +139,48 @@ func requireSameDecoding(t *testing.T, d *msgpack.Decoder, of reflect.Type, data
 	}
 }
 
+// hasStructInMap reports whether a value of the type can have a map whose entries are structs.
+func hasStructInMap(t reflect.Type, seen map[reflect.Type]bool) bool {
+	if seen[t] {
+		return false
+	}
+	seen[t] = true
+	switch t.Kind() {
+	case reflect.Map:
+		return t.Elem().Kind() == reflect.Struct || hasStructInMap(t.Elem(), seen)
+	case reflect.Pointer, reflect.Slice, reflect.Array:
+		return hasStructInMap(t.Elem(), seen)
+	case reflect.Struct:
+		for f := range t.Fields() {
+			if hasStructInMap(f.Type, seen) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// requireSameAfterDamage changes a byte of data. That can rename a field, so only the errors are compared
+// for the types to which TestMissingFieldInMapIsZero applies.
+func requireSameAfterDamage(t *testing.T, rng *rand.Rand, d *msgpack.Decoder, of reflect.Type, data []byte) {
+	data[rng.IntN(len(data))] = byte(rng.IntN(256))
+	if hasStructInMap(of, map[reflect.Type]bool{}) && msgpack.LibraryDecode(data, reflect.New(of).Interface()) == nil {
+		require.NoError(t, d.Decode(data, reflect.New(of).Interface()))
+		return
+	}
+	requireSameDecoding(t, d, of, data)
+}
+
+// go-msgpack takes such a field from the previous entry.
+func TestMissingFieldInMapIsZero(t *testing.T) {
+	t.Parallel()
+	data, err := msgpack.Encode(map[string]map[string]uint16{"a": {"deep": 7}, "b": {"renamed": 8}})
+	require.NoError(t, err)
+	var got map[string]inner
+	require.NoError(t, msgpack.Decode(data, &got))
+	require.Equal(t, map[string]inner{"a": {Deep: 7}, "b": {}}, got)
+}
+
 // requirePacks checks that a packed value is as good as an encoded one.
 func requirePacks(t *testing.T, v any, encoded []byte) {
 	packed, err := msgpack.Pack(v)
@@ -206,8 +248,7 @@ func TestAgreesWithLibrary(t *testing.T) {
 		require.False(t, d.Failed(), "%v", of)
 		requirePacks(t, v, got)
 		requireSparse(t, v, got)
-		got[rng.IntN(n)] = byte(rng.IntN(256))
-		requireSameDecoding(t, d, of, got)
+		requireSameAfterDamage(t, rng, d, of, got)
 	}
 }
 
@@ -226,8 +267,7 @@ func TestUnknownFields(t *testing.T) {
 		require.NoError(t, err)
 		requireSameDecoding(t, d, reflect.TypeFor[older](), data)
 		require.False(t, d.Failed())
-		data[rng.IntN(len(data))] = byte(rng.IntN(256))
-		requireSameDecoding(t, d, reflect.TypeFor[older](), data)
+		requireSameAfterDamage(t, rng, d, reflect.TypeFor[older](), data)
 	}
 }
 

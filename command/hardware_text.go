@@ -59,7 +59,7 @@ func instanceHardwareLines(h *api.InstanceHardware) (lines [][2]string) {
 		lines = append(lines, [2]string{"Page size", fmt.Sprint(h.PageSizeKiB, " KiB")})
 	}
 	if len(h.Devices) > 0 {
-		lines = append(lines, [2]string{"hostHardwareLines devices", strings.Join(h.Devices, ", ")})
+		lines = append(lines, [2]string{"Host devices", strings.Join(h.Devices, ", ")})
 	}
 	return lines
 }

@@ -4,6 +4,9 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 export PATH := $(PATH):/usr/local/go/bin
+# With the same flags, builds, linters and tests share their compiled packages, also between checkouts.
+export CGO_ENABLED := 0
+export GOFLAGS := $(sort $(shell PATH='$(PATH)' go env GOFLAGS 2>/dev/null) -trimpath)
 
 # 2026.2.2, the first that knows Go 1.26.
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
@@ -17,7 +20,8 @@ LDFLAGS := -s -w -X $(MODULE)/version.Commit=$(COMMIT) -X $(MODULE)/version.Date
 # Packages whose tests run real guests or Ceph, and so want the processors for themselves. -short leaves those out.
 GUESTS := ./drivers/libvirt ./client/volume/ceph
 # By default each process with the race detector sleeps a second at its exit. `make vet` has more checks than go test.
-GO_TEST := GORACE=atexit_sleep_ms=0 go test -race -vet=off -count=1
+GO_RACE := CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go test -race -vet=off
+GO_TEST := $(GO_RACE) -count=1
 
 .PHONY: help
 help: ## List what can be done
@@ -33,7 +37,7 @@ console: ## Build the pages of consoles, which the binary embeds (needs npm)
 
 .PHONY: build
 build: console ## Build bin/kilonova
-	CGO_ENABLED=0 go build -trimpath -ldflags '$(LDFLAGS)' -o bin/kilonova .
+	go build -ldflags '$(LDFLAGS)' -o bin/kilonova .
 
 TARGETS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 .PHONY: package
@@ -86,11 +90,11 @@ e2e: build ## Test the libvirt driver and the Ceph store, then the built binary 
 .PHONY: e2e-long
 e2e-long: build package ## The same with kills at every step of moves and ten runs with random faults; then e2e-host
 	scripts/deps/install long
-	go test -race -count=10 -timeout 2h ./nomadlike/cluster ./nomadlike/fsm ./client/...
-	go test -race -count=1 -timeout 2h ./client/volume/local -long -seeds 200
-	go test -race -count=1 -p 1 -timeout 2h ./client/volume/nfs ./client/volume/ceph -long
+	$(GO_RACE) -count=10 -timeout 2h ./nomadlike/cluster ./nomadlike/fsm ./client/...
+	$(GO_TEST) -timeout 2h ./client/volume/local -long -seeds 200
+	$(GO_TEST) -p 1 -timeout 2h ./client/volume/nfs ./client/volume/ceph -long
 	go test -count=1 -timeout 1h ./command/agent/hostcheck -long
-	go test -tags sim -race -count=10 -timeout 2h -run TestWithoutSeed ./sim
+	$(GO_RACE) -tags sim -count=10 -timeout 2h -run TestWithoutSeed ./sim
 	KILONOVA_BIN=$(CURDIR)/bin/kilonova go test -tags e2e -count=1 -parallel 5 -timeout 3h ./e2e -long
 	$(MAKE) --no-print-directory e2e-host
 
@@ -98,7 +102,7 @@ RELEASED := 642b9593
 build/released/kilonova:
 	rm -rf $(@D) && mkdir -p $(@D)/source
 	git archive $(RELEASED) | tar -xC $(@D)/source
-	CGO_ENABLED=0 go build -C $(@D)/source -trimpath -o ../kilonova .
+	go build -C $(@D)/source -o ../kilonova .
 	rm -rf $(@D)/source
 
 .PHONY: e2e-host

@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strconv"
 	"syscall"
 	"testing"
@@ -42,8 +41,9 @@ func StartAt(t testing.TB, ip string) *Cluster {
 	needCeph(t)
 	dir := t.TempDir()
 	port := freePort(t)
-	_, source, _, _ := runtime.Caller(0)
-	script := filepath.Join(filepath.Dir(source), "../../../../scripts/ceph/start")
+	top, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}").Output()
+	require.NoError(t, err)
+	script := filepath.Join(string(bytes.TrimSpace(top)), "scripts/ceph/start")
 
 	// The signal ends the cluster also if the test's process is killed.
 	cmd := exec.Command("setpriv", "--pdeathsig", "TERM", script, dir, port, ip)

@@ -2,10 +2,10 @@ package gophercloud_test
 
 import (
 	"go/ast"
-	"go/build"
 	"go/parser"
 	"go/token"
 	"io/fs"
+	"os/exec"
 	"path"
 	"path/filepath"
 	"strconv"
@@ -44,8 +44,8 @@ func importsOf(t *testing.T, file *ast.File) map[string]string {
 // client.
 func requestsOf(t *testing.T) map[string]bool {
 	t.Helper()
-	root := must[*build.Package](t)(build.Import(computeModule+"v2/servers", ".", build.FindOnly)).Dir
-	root = filepath.Dir(filepath.Dir(root))
+	servers := must[[]byte](t)(exec.Command("go", "list", "-f", "{{.Dir}}", computeModule+"v2/servers").Output())
+	root := filepath.Dir(filepath.Dir(string(servers)))
 	all := map[string]bool{}
 	err := filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() && d.Name() == "testing" {

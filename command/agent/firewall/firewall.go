@@ -6,6 +6,7 @@ package firewall
 import (
 	"context"
 	"io/fs"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path"
@@ -25,17 +26,19 @@ const networkBridges = "knb+"
 // Needs is what must pass the firewall.
 type Needs struct {
 	Ports []Port
-	// Device is the network device at which the packets for Ports arrive; "" if it is not known.
-	Device string
+	// Address is the one to which other machines send the packets for Ports; invalid if it is not known.
+	Address netip.Addr
 	// Instances is set on a host that connects instances to networks.
 	Instances bool
 	// Bridges are those of the physical networks, and may include network.NATBridge.
 	Bridges []string
+	// Packaged says that the files of the package are installed when the commands run.
+	Packaged bool
 }
 
 // Commands returns the commands for root that the active firewalls still need, in order. Their effect
-// lasts over a reboot. A port counts as open even if a rule limits its sources. The caller must be
-// root, or finds no firewall.
+// lasts over a reboot. A rule that names a port opens it even if it limits the sources; for rules
+// without ports, see isOwnNetwork. The caller must be root, or finds no firewall.
 func Commands(ctx context.Context, n Needs) []string {
 	if os.Geteuid() != 0 {
 		return nil
@@ -69,7 +72,10 @@ func output(ctx context.Context, program string, args ...string) string {
 
 // install returns a command that writes a file of packaging.Sources into dir below /etc, unless it is
 // there or a package has installed it.
-func install(file, dir string) []string {
+func (n Needs) install(file, dir string) []string {
+	if n.Packaged { // a copy in /etc would hide the package's updates
+		return nil
+	}
 	for _, root := range []string{"/etc", "/usr/lib", "/lib"} {
 		if _, err := os.Stat(path.Join(root, dir, path.Base(file))); err == nil {
 			return nil

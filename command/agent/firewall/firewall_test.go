@@ -4,6 +4,7 @@ import (
 	"encoding/xml"
 	"fmt"
 	"io/fs"
+	"net/netip"
 	"os/exec"
 	"regexp"
 	"strings"
@@ -86,4 +87,22 @@ func TestNamesStayText(t *testing.T) {
 	require.Equal(t, `br\x2dex`, escape("br-ex"))
 	require.Equal(t, []string{"ufw route allow in on 'a;b' out on 'a;b'"},
 		ufw(rules{ipv4: []string{"-P FORWARD DROP"}}, Needs{Bridges: []string{"a;b"}}))
+}
+
+func TestRuleForAllPortsCountsForTheOwnNetwork(t *testing.T) {
+	t.Parallel()
+	n := Needs{Ports: []Port{VXLAN}, Address: netip.MustParseAddr("192.0.2.11")}
+	for source, missing := range map[string]int{"192.0.2.0/24": 0, "192.0.2.5/32": 1, "10.88.0.0/16": 1} {
+		require.Len(t, ufw(rules{ipv4: []string{"-P INPUT DROP", "-A ufw-user-input -s " + source + " -j ACCEPT"}}, n),
+			missing, source)
+		zones := parseZones("public\n  target: default\ntrusted (active)\n  target: ACCEPT\n  sources: " + source)
+		require.Len(t, closed(n.Ports, openInZones(zones, "public", n)), missing, source)
+	}
+}
+
+func TestPackagedFilesAreNotCopied(t *testing.T) {
+	t.Parallel()
+	const file, dir = "systemd/kilonova-forward.service", "no such directory"
+	require.Len(t, Needs{}.install(file, dir), 1)
+	require.Empty(t, Needs{Packaged: true}.install(file, dir))
 }

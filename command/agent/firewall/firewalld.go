@@ -37,11 +37,8 @@ func parseZones(text string) map[string]zone {
 
 var richPort = regexp.MustCompile(`(?: port port="([\d-]+)" protocol="(\w+)"| service name="([\w-]+)").* accept`)
 
-// open returns the ports that the zone accepts. Of the services, it knows only the packaged ones.
+// open returns the ports that the zone's rules name. Of the services, it knows only the packaged ones.
 func (z zone) open() (open []Port) {
-	if slices.Contains(z["target"], "ACCEPT") {
-		return []Port{parsePort("0-65535", "tcp"), parsePort("0-65535", "udp")}
-	}
 	services := slices.Clone(z["services"])
 	for _, p := range z["ports"] {
 		ports, protocol, _ := strings.Cut(p, "/")
@@ -55,6 +52,20 @@ func (z zone) open() (open []Port) {
 	for _, p := range allPorts(config.Default()) {
 		if slices.Contains(services, p.Service) {
 			open = append(open, p)
+		}
+	}
+	return open
+}
+
+// openInZones returns the ports that other machines can reach. inbound is the zone of the device.
+func openInZones(zones map[string]zone, inbound string, n Needs) (open []Port) {
+	for name, z := range zones {
+		forCluster := name == inbound || slices.ContainsFunc(z["sources"], n.isOwnNetwork)
+		if forCluster && slices.Contains(z["target"], "ACCEPT") {
+			return everyPort
+		}
+		if name == inbound || len(z["sources"]) > 0 {
+			open = append(open, z.open()...)
 		}
 	}
 	return open
@@ -95,14 +106,8 @@ func firewalld(ctx context.Context, n Needs) (commands []string) {
 		options = "--zone=" + shellescape.Quote(zone) + options
 		commands = append(commands, "firewall-cmd "+options, "firewall-cmd --permanent "+options)
 	}
-	inbound, _ := zoneOf(zones, n.Device)
-	var open []Port
-	for name, z := range zones {
-		if name == inbound || len(z["sources"]) > 0 {
-			open = append(open, z.open()...)
-		}
-	}
-	if ports := closed(n.Ports, open); len(ports) > 0 {
+	inbound, _ := zoneOf(zones, n.device())
+	if ports := closed(n.Ports, openInZones(zones, inbound, n)); len(ports) > 0 {
 		options := ""
 		for _, p := range ports {
 			options += " --add-port=" + p.String()
@@ -125,7 +130,7 @@ func firewalld(ctx context.Context, n Needs) (commands []string) {
 		}
 	}
 	if n.Instances {
-		commands = append(commands, firewalldZone(zones["kilonova"] != nil)...)
+		commands = append(commands, firewalldZone(n, zones["kilonova"] != nil)...)
 	}
 	return commands
 }
@@ -133,9 +138,9 @@ func firewalld(ctx context.Context, n Needs) (commands []string) {
 const reload = "firewall-cmd --reload"
 
 // firewalldZone returns the commands for the zone of the agent's bridges.
-func firewalldZone(loaded bool) (commands []string) {
+func firewalldZone(n Needs, loaded bool) (commands []string) {
 	for _, file := range []string{"zones/kilonova", "policies/kilonova-in", "policies/kilonova-out"} {
-		commands = append(commands, install("firewalld/"+file+".xml", "firewalld/"+path.Dir(file))...)
+		commands = append(commands, n.install("firewalld/"+file+".xml", "firewalld/"+path.Dir(file))...)
 	}
 	// The filter drops IPv6 frames between instances, because the host has no route to their sources.
 	switch strings.ToLower(firewalldSetting("IPv6_rpfilter")) {

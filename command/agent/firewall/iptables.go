@@ -78,6 +78,8 @@ func (r rules) accepts(chain4, chain6 string, w way) bool {
 var ufwPorts = regexp.MustCompile(
 	`^-A ufw-user-input .*-p (tcp|udp) .*--dports? ([\d,:]+) .*-j (ACCEPT|ufw-user-limit-accept)$`)
 
+var ufwSource = regexp.MustCompile(`^-A ufw-user-input -s (\S+) -j ACCEPT$`)
+
 func ufw(r rules, n Needs) (commands []string) {
 	var open []Port
 	for _, line := range r.ipv4 {
@@ -85,6 +87,8 @@ func ufw(r rules, n Needs) (commands []string) {
 			for ports := range strings.SplitSeq(m[2], ",") {
 				open = append(open, parsePort(ports, m[1]))
 			}
+		} else if m := ufwSource.FindStringSubmatch(line); m != nil && n.isOwnNetwork(m[1]) {
+			open = append(open, everyPort...)
 		}
 	}
 	if drops(r.ipv4, "INPUT") {
@@ -128,7 +132,7 @@ func forwardUnits(r rules, n Needs, again bool) (commands []string) {
 		return nil
 	}
 	for _, file := range slices.Compact(slices.Sorted(slices.Values(files))) {
-		commands = append(commands, install("systemd/"+file, "systemd/system")...)
+		commands = append(commands, n.install("systemd/"+file, "systemd/system")...)
 	}
 	list := strings.Join(slices.Compact(slices.Sorted(slices.Values(units))), " ")
 	return append(commands, "systemctl enable "+list, "systemctl restart "+list)

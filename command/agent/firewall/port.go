@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"net/netip"
 	"os"
 	"slices"
 	"strconv"
@@ -25,6 +26,8 @@ var (
 	Libvirt   = Port{"kilonova-migration", "tcp", 16514, 16514}
 	Migration = Port{"kilonova-migration", "tcp", 49152, 49215}
 )
+
+var everyPort = []Port{{"", "tcp", 0, 65535}, {"", "udp", 0, 65535}}
 
 // String returns the port as firewalld writes it, for example 20000-24999/tcp.
 func (p Port) String() string {
@@ -68,7 +71,10 @@ const libvirtCertificate = "/etc/pki/libvirt/servercert.pem"
 
 // NeedsOf returns the needs of an agent. An agent that listens on loopback addresses needs no ports.
 func NeedsOf(c *config.Config) Needs {
-	n := Needs{Instances: c.Client.Enabled && !slices.Contains(c.Client.Drivers, "fake"), Device: deviceOf(c.RPC)}
+	n := Needs{Instances: c.Client.Enabled && !slices.Contains(c.Client.Drivers, "fake")}
+	if advertised, err := netip.ParseAddrPort(c.RPC.Advertise); err == nil {
+		n.Address = advertised.Addr()
+	}
 	if n.Instances {
 		n.Bridges = slices.Compact(slices.Sorted(maps.Values(c.Client.Network.Bridges())))
 	}
@@ -94,14 +100,20 @@ func exposed(e config.Endpoint) bool {
 	return err == nil && port != "0" && !net.ParseIP(host).IsLoopback()
 }
 
-// deviceOf returns the network device that has the advertised address, or "".
-func deviceOf(e config.Endpoint) string {
-	host, _, _ := net.SplitHostPort(e.Advertise)
+// isOwnNetwork reports whether the source of a rule is a prefix with the machine's address. Only then
+// does a rule for all ports count: others admit an administrator, say, or containers.
+func (n Needs) isOwnNetwork(source string) bool {
+	prefix, err := netip.ParsePrefix(source)
+	return err == nil && prefix.Contains(n.Address)
+}
+
+// device returns the network device that has the address, or "".
+func (n Needs) device() string {
 	devices, _ := net.Interfaces()
 	for _, d := range devices {
 		addrs, _ := d.Addrs()
 		for _, a := range addrs {
-			if prefix, ok := a.(*net.IPNet); ok && prefix.IP.Equal(net.ParseIP(host)) {
+			if prefix, ok := a.(*net.IPNet); ok && prefix.IP.Equal(n.Address.AsSlice()) {
 				return d.Name
 			}
 		}

@@ -93,7 +93,7 @@ func (c *Checker) checkPorts(ctx context.Context, servers []string, peers []inst
 		wg.Go(func() { targets[i].try(ctx) })
 	}
 	if len(needs.Ports) > 0 {
-		check.Cure = lines(firewall.Commands(ctx, firewall.Needs{Ports: needs.Ports, Device: needs.Device}))
+		check.Cure = lines(firewall.Commands(ctx, firewall.Needs{Ports: needs.Ports, Address: needs.Address}))
 	}
 	wg.Wait()
 	var problems, missed, machines []string

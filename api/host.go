@@ -72,7 +72,7 @@ type FailedCheck struct {
 	Name   string `json:"name"`
 	Text   string `json:"text"`
 	Cure   string `json:"cure"`   // shell commands for root on the host, one on each line
-	Blocks string `json:"blocks"` // instances, networks, volumes, or "" for a warning
+	Blocks string `json:"blocks"` // instances, networks, "ports on PHYSICAL", volumes, or "" for a warning
 }
 
 // HostNetwork is what a host can connect instances to.

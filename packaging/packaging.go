@@ -3,6 +3,7 @@ package packaging
 
 import (
 	"embed"
+	"io/fs"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -18,6 +19,31 @@ var Sources embed.FS
 //go:embed scripts/postinstall
 var PostInstall string
 
+// Kind is a format of packages.
+type Kind string
+
+// The kinds of packages, as nfpm.yaml names them.
+const (
+	Deb Kind = "deb"
+	RPM Kind = "rpm"
+)
+
+// KindOf returns the kind of packages that a machine uses.
+func KindOf(root fs.FS) Kind {
+	if _, err := fs.Stat(root, "etc/debian_version"); err == nil {
+		return Deb
+	}
+	return RPM
+}
+
+// Install returns the command that installs the packages deb or rpm.
+func (k Kind) Install(deb, rpm string) string {
+	if k == Deb {
+		return "apt-get install -y " + deb
+	}
+	return "dnf install -y " + rpm
+}
+
 // File is a file of a package.
 type File struct {
 	Path string
@@ -26,8 +52,8 @@ type File struct {
 	Editable bool
 }
 
-// Files returns the files of a package of the kind "deb" or "rpm", without the program and its licence.
-func Files(kind string) ([]File, error) {
+// Files returns the files of a package, without the program and its licence.
+func Files(kind Kind) ([]File, error) {
 	var manifest struct {
 		Contents []struct{ Src, Dst, Type, Packager string }
 	}
@@ -41,7 +67,7 @@ func Files(kind string) ([]File, error) {
 	var all []File
 	for _, c := range manifest.Contents {
 		outside := strings.HasPrefix(c.Src, "../") || strings.HasPrefix(c.Src, "$")
-		if outside || c.Packager != "" && c.Packager != kind {
+		if outside || c.Packager != "" && Kind(c.Packager) != kind {
 			continue
 		}
 		data, err := Sources.ReadFile(c.Src)

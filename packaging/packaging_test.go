@@ -25,7 +25,7 @@ func TestEveryFileIsPackaged(t *testing.T) {
 		}
 		return err
 	}))
-	for _, kind := range []string{"deb", "rpm"} {
+	for _, kind := range []packaging.Kind{packaging.Deb, packaging.RPM} {
 		files, err := packaging.Files(kind)
 		require.NoError(t, err, "each of them is embedded")
 		require.NotEmpty(t, files)

@@ -3,14 +3,16 @@ package network
 import (
 	"maps"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
 // The names of the checks of this package.
 const (
-	CheckModules = "modules"
-	CheckBridge  = "bridge"
+	CheckModules  = "modules"
+	CheckBridge   = instances.CheckBridge
+	CheckPhysical = "physical"
 )
 
 // Checks is like the function Checks. It also takes into use what the kernel lacked before, and updates

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -34,7 +35,7 @@ func Checks(cfg Config) []driver.HostCheck {
 	_ = unix.Flock(int(lock.Fd()), unix.LOCK_EX) // commands share the names of their devices
 	c := newCrossings(host, false)
 	defer c.close()
-	return []driver.HostCheck{modules, c.check(cfg.BridgeMappings)}
+	return append([]driver.HostCheck{modules}, c.check(cfg.BridgeMappings)...)
 }
 
 // check is Checks for a running agent. missing is the result of probe.
@@ -42,7 +43,7 @@ func (d *dataplane) check(missing map[networks.NetworkType]string) []driver.Host
 	if err := (bridgeFilter{}).load(); err != nil { // it was unloaded
 		return []driver.HostCheck{checkModules(missingAll(err.Error()))}
 	}
-	return []driver.HostCheck{checkModules(missing), d.crossings.check(d.cfg.BridgeMappings)}
+	return append([]driver.HostCheck{checkModules(missing)}, d.crossings.check(d.cfg.BridgeMappings)...)
 }
 
 func notTried(err error) driver.HostCheck {
@@ -65,15 +66,38 @@ func checkModules(missing map[networks.NetworkType]string) driver.HostCheck {
 	return c
 }
 
-// check sends packets across the scratch bridge and the given ones. Only a loss of IPv4 packets on the
-// scratch bridge blocks networks: instances work without IPv6, and without a physical network.
-func (c *crossings) check(mappings map[string]string) driver.HostCheck {
+// check returns CheckBridge, and then CheckPhysical for each physical network that has no bridge.
+func (c *crossings) check(mappings map[string]string) []driver.HostCheck {
+	var bridges []string
+	var missing []driver.HostCheck
+	for _, physical := range slices.Sorted(maps.Keys(mappings)) {
+		name, problem := mappings[physical], ""
+		switch link, err := c.host.LinkByName(name); {
+		case isGone(err) && name != NATBridge:
+			problem = "does not exist"
+		case err == nil && link.Type() != "bridge":
+			problem = "is a device of type " + link.Type()
+		default:
+			bridges = append(bridges, name)
+			continue
+		}
+		missing = append(missing, driver.HostCheck{Name: CheckPhysical,
+			Text:   fmt.Sprintf("%s of bridge_mappings %s (want a Linux bridge with a network card)", name, problem),
+			Blocks: driver.Ability(instances.AbilityPhysical(physical))})
+	}
+	slices.Sort(bridges)
+	return append([]driver.HostCheck{c.checkPackets(slices.Compact(bridges))}, missing...)
+}
+
+// checkPackets sends packets across the scratch bridge and the given ones. Only a loss of IPv4 packets
+// on the scratch bridge blocks networks: instances work without IPv6, and without a physical network.
+func (c *crossings) checkPackets(bridges []string) driver.HostCheck {
 	if err := c.makeScratch(); err != nil {
 		return notTried(err)
 	}
 	result := driver.HostCheck{Name: CheckBridge}
 	var crossed, skipped, problems []string
-	for _, name := range append([]string{c.scratch}, slices.Compact(slices.Sorted(maps.Values(mappings)))...) {
+	for _, name := range append([]string{c.scratch}, bridges...) {
 		shown := "bridge " + name
 		if name == c.scratch {
 			shown = "the bridges of networks (" + bridgePrefix + "...)"
@@ -82,8 +106,6 @@ func (c *crossings) check(mappings map[string]string) driver.HostCheck {
 		switch {
 		case isGone(err) && name == NATBridge:
 			skipped = append(skipped, "; not tried: "+shown+", which the agent makes")
-		case isGone(err):
-			problems = append(problems, shown+" of bridge_mappings does not exist")
 		case errors.Is(err, errNotForwarding) && name != c.scratch:
 			skipped = append(skipped, fmt.Sprintf("; not tried: %s (%v)", shown, err))
 		case err != nil:
@@ -109,8 +131,6 @@ func (c *crossings) try(name string) (lost string, blocks bool, err error) {
 	switch {
 	case err != nil:
 		return "", false, err
-	case bridge.Type() != "bridge":
-		return "", false, fmt.Errorf("it is a device of type %s (want a Linux bridge)", bridge.Type())
 	case name == NATBridge:
 		out, in, err := c.routed(bridge)
 		switch {

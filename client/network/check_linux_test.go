@@ -75,14 +75,15 @@ func TestBridgesThatCannotBeTried(t *testing.T) {
 	h := newLab(t, 1).hosts[0]
 	h.shell("ip link add stp type bridge stp_state 1; ip link set stp up")
 	check := func(bridge string) driver.HostCheck {
-		return Checks(Config{Namespace: h.cfg.Namespace, BridgeMappings: map[string]string{"p": bridge}})[1]
+		all := Checks(Config{Namespace: h.cfg.Namespace, BridgeMappings: map[string]string{"p": bridge}})
+		return all[len(all)-1]
 	}
 	for bridge, text := range map[string]string{"br9": "br9 of bridge_mappings does not exist", "eth0": "type veth",
 		"stp": "not tried: bridge stp", NATBridge: "not tried: bridge kilonova0"} {
 		c := check(bridge)
 		require.Contains(t, c.Text, text)
 		require.Equal(t, strings.HasPrefix(text, "not tried"), c.Passed, bridge)
-		require.Empty(t, c.Blocks)
+		require.Equal(t, c.Passed, c.Blocks != "ports on p", bridge)
 	}
 }
 
@@ -130,7 +131,7 @@ func TestBridgeFilterIsLoaded(t *testing.T) { // not parallel: a concurrent fork
 	write("lib/modules/6.12/modules.dep", "")
 	require.Equal(t, `dnf install -y "kernel-modules-extra-$(uname -r)"`, m.cure())
 
-	write("usr/bin/apt-get", "")
+	write("etc/debian_version", "")
 	write("etc/modprobe.d/hardening.conf", "install cramfs /bin/false\ninstall br_netfilter /bin/false\n")
 	require.NoError(t, exec.Command("sh", "-ec", strings.Replace(m.cure(), " /etc", " "+m.path("etc"), 1)).Run())
 	text, err := os.ReadFile(m.path("etc/modprobe.d/hardening.conf"))

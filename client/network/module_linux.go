@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+
+	"github.com/kilonova-cloud/kilonova/packaging"
 )
 
 // The beginnings of the problems that a kernel module solves.
@@ -67,20 +69,17 @@ func (m bridgeFilter) cure() string {
 			return "sed -i -E '/" + forbids + "/s/^/# /' /etc/modprobe.d/*.conf"
 		}
 	}
-	release, _ := os.ReadFile(m.path("/etc/os-release"))
-	_, noAPT := os.Stat(m.path("/usr/bin/apt-get"))
-	install, modules := "apt-get install -y --reinstall ", `"linux-image-$(uname -r)"`
-	if noAPT != nil {
-		install, modules = "dnf install -y ", `"kernel-modules-extra-$(uname -r)"`
-	} else if strings.Contains(string(release), "ubuntu") {
-		modules = `"linux-modules-$(uname -r)"`
-	}
+	kind := packaging.KindOf(os.DirFS(m.path("/")))
 	if m.modprobe() == "" {
-		return install + "kmod"
+		return kind.Install("--reinstall kmod", "kmod")
 	}
 	kernel, _ := os.ReadFile(m.path("/proc/sys/kernel/osrelease"))
 	if _, err := os.Stat(m.path("/lib/modules/" + strings.TrimSpace(string(kernel)))); err != nil {
 		return "" // the running kernel is not from an installed package
 	}
-	return install + modules
+	deb := `"linux-image-$(uname -r)"`
+	if release, _ := os.ReadFile(m.path("/etc/os-release")); strings.Contains(string(release), "ubuntu") {
+		deb = `"linux-modules-$(uname -r)"`
+	}
+	return kind.Install("--reinstall "+deb, `"kernel-modules-extra-$(uname -r)"`)
 }

@@ -45,11 +45,17 @@ func HostChecks(ctx context.Context, c *config.Config) (checks []driver.HostChec
 			return network.Checks(network.Config{BridgeMappings: c.Client.Network.Bridges()})
 		}
 	}
-	if p := c.Plugin("libvirt"); c.Client.Enabled && slices.Contains(c.Client.Drivers, p.Name) && p.Path == "" {
+	if p := c.Plugin("libvirt"); UsesLibvirt(c) {
 		checks = libvirt.Check(ctx, &driver.Configuration{Settings: p.Config, DataDir: driverDir(c, p.Name),
 			ImagesDir: imagesDir(c.Client)})
 	}
 	return slices.Concat(checks, checker.Local(ctx), checker.Remote(ctx))
+}
+
+// UsesLibvirt reports whether an agent runs the built-in driver for libvirt.
+func UsesLibvirt(c *config.Config) bool {
+	p := c.Plugin("libvirt")
+	return c.Client.Enabled && slices.Contains(c.Client.Drivers, p.Name) && p.Path == ""
 }
 
 // storedServers returns the servers that the agent knew last, or else those of its join token.
@@ -111,11 +117,14 @@ func (a *agent) startChecks(ctx context.Context, interval time.Duration) {
 // reportChecks logs what has changed since the old results, passes the new ones to the host, and returns
 // them.
 func (a *agent) reportChecks(old, checks []driver.HostCheck) []driver.HostCheck {
+	for _, o := range old {
+		fails := func(c driver.HostCheck) bool { return c.Name == o.Name && !c.Passed }
+		if !o.Passed && !slices.ContainsFunc(checks, fails) {
+			a.logger.Info("host check passes again", "check", o.Name)
+		}
+	}
 	for _, c := range checks {
-		failed := func(o driver.HostCheck) bool { return o.Name == c.Name && !o.Passed }
-		if c.Passed && slices.ContainsFunc(old, failed) {
-			a.logger.Info("host check passes again", "check", c.Name)
-		} else if !c.Passed && !slices.Contains(old, c) {
+		if !c.Passed && !slices.Contains(old, c) {
 			a.logger.Warn("host check failed", "check", c.Name, "problem", c.Text, "blocks", c.Blocks, "cure", c.Cure)
 		}
 	}

@@ -14,31 +14,32 @@ import (
 const (
 	packagedProgram = "/usr/bin/kilonova"
 	copiedProgram   = "/usr/local/bin/kilonova"
+	unit            = "/usr/lib/systemd/system/kilonova.service"
 )
 
 // Files returns the step that installs the running program and the files of its package, unless a
 // package has done that. The files get the package's paths, so that a later package replaces them.
-// The warnings of the installation go to notes.
+// A program at the package's path stays. The warnings of the installation go to notes.
 func Files(notes io.Writer) ([]Step, error) {
-	if exists(packagedProgram) {
+	inPlace := exists(packagedProgram)
+	if inPlace && exists(unit) && !exists(unfinished) {
 		return nil, nil
 	}
-	kind := "rpm"
-	if exists("/etc/debian_version") {
-		kind = "deb"
-	}
-	files, err := packaging.Files(kind)
+	files, err := packaging.Files(packaging.KindOf(os.DirFS("/")))
 	if err != nil {
 		return nil, err
 	}
-	program, err := os.ReadFile("/proc/self/exe")
-	if err != nil {
-		return nil, err
+	if !inPlace {
+		program, err := os.ReadFile("/proc/self/exe")
+		if err != nil {
+			return nil, err
+		}
+		files = append(files, packaging.File{Path: copiedProgram, Data: program})
 	}
 	var missing []packaging.File
 	var paths []string
-	for _, f := range append(files, packaging.File{Path: copiedProgram, Data: program}) {
-		if strings.HasSuffix(f.Path, ".service") {
+	for _, f := range files {
+		if f.Path == unit && !inPlace {
 			f.Data = bytes.ReplaceAll(f.Data, []byte(packagedProgram), []byte(copiedProgram))
 		}
 		if !holds(f.Path, f.Data) && !(f.Editable && exists(f.Path)) {

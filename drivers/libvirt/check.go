@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/packaging"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -54,8 +56,8 @@ func (h *host) checks(ctx context.Context) (checks []driver.HostCheck, healthy b
 	}, usable && known.kvm.Blocks == ""
 }
 
-// checkDisk tests that QEMU can reach its directories, and that they have room. They are usable
-// without room: guests can still be stopped and deleted.
+// checkDisk tests that QEMU can reach its directories, and that disks can be made there. The first
+// makes them usable: guests can still be stopped and deleted.
 func (h *host) checkDisk(ctx context.Context, owner fileOwner) (check driver.HostCheck, usable bool) {
 	check = driver.HostCheck{Name: "disk", Blocks: driver.AbilityInstances}
 	if err := h.checkReach(owner); err != nil {
@@ -63,9 +65,13 @@ func (h *host) checkDisk(ctx context.Context, owner fileOwner) (check driver.Hos
 		return check, false
 	}
 	_, free, err := h.storage.space(ctx)
+	_, noTool := exec.LookPath(h.cfg.QemuImg)
 	switch {
 	case err != nil:
 		check.Text = fmt.Sprintf("the storage of the disks cannot be measured: %v", err)
+	case noTool != nil:
+		check.Text = fmt.Sprintf("the program %s, which makes disks, is missing", h.cfg.QemuImg)
+		check.Cure = packaging.KindOf(h.root).Install("qemu-utils", "qemu-img")
 	case free < h.cfg.MinFreeMiB*mib:
 		check.Text = fmt.Sprintf("less than %d MiB are free for disks (min_free_disk_mib): the host takes no "+
 			"instances, and guests pause when they cannot write; delete instances or enlarge the storage",
@@ -85,20 +91,15 @@ func cureLibvirt(root fs.FS, err error) string {
 	if err != nil && strings.Contains(err.Error(), joinGroup) {
 		return "usermod -aG libvirt " + fileOwner{uid: os.Getuid()}.name()
 	}
-	hasUnit := func(name string) bool {
-		return exists(root, "usr/lib/systemd/system/"+name) || exists(root, "lib/systemd/system/"+name)
-	}
 	enabled := func(name string) bool {
 		links, _ := fs.Glob(root, "etc/systemd/system/*.wants/"+name+".*") // the pattern is valid
 		return len(links) > 0
 	}
-	install, modular := "apt-get install -y libvirt-daemon-system qemu-system-x86 qemu-utils", false
-	if exists(root, "usr/bin/dnf") && !exists(root, "usr/bin/apt-get") {
-		install, modular = "dnf install -y libvirt-daemon-kvm", true
-	}
-	installed := hasUnit("libvirtd.service") || hasUnit("virtqemud.service")
+	kind := packaging.KindOf(root)
+	install := kind.Install("libvirt-daemon-system qemu-system-x86 qemu-utils", "libvirt-daemon-kvm")
+	installed, modular := isInstalled(root), kind == packaging.RPM
 	if installed {
-		modular = hasUnit("virtqemud.service") && !(hasUnit("libvirtd.service") && enabled("libvirtd"))
+		modular = hasUnit(root, "virtqemud") && !(hasUnit(root, "libvirtd") && enabled("libvirtd"))
 	}
 	if installed && err != error(errNoQEMU) {
 		install = ""
@@ -111,6 +112,22 @@ func cureLibvirt(root fs.FS, err error) string {
 			"systemctl restart virtqemud.service")
 	}
 	return lines(install, "systemctl enable libvirtd.service", "systemctl restart libvirtd.service")
+}
+
+// StartCommands returns the commands that start libvirt, also at each boot, if it is installed and has
+// no socket; otherwise "". The packages of some distributions do not start it.
+func StartCommands() string {
+	if root := os.DirFS("/"); Socket() == "" && isInstalled(root) {
+		return cureLibvirt(root, nil)
+	}
+	return ""
+}
+
+func isInstalled(root fs.FS) bool { return hasUnit(root, "libvirtd") || hasUnit(root, "virtqemud") }
+
+func hasUnit(root fs.FS, service string) bool {
+	path := "lib/systemd/system/" + service + ".service"
+	return exists(root, path) || exists(root, "usr/"+path)
 }
 
 func passed(name, text string) driver.HostCheck {

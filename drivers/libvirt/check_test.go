@@ -134,7 +134,8 @@ func TestLostKVMBlocksTheHost(t *testing.T) {
 		h.root = machine()
 		_, check = choose(t, h, slow)
 		require.Equal(t, driver.AbilityInstances, check.Blocks)
-		require.Contains(t, check.Text, "no /dev/kvm")
+		require.Regexp(t, "no /dev/kvm.*firmware", check.Text)
+		require.Empty(t, check.Cure, "emulation would outlast the repair")
 	}
 }
 
@@ -152,6 +153,7 @@ func TestCureLibvirt(t *testing.T) {
 	t.Parallel()
 	const (
 		systemd    = "run/systemd/system"
+		debian     = "etc/debian_version"
 		monolithic = "usr/lib/systemd/system/libvirtd.service"
 		modular    = "usr/lib/systemd/system/virtqemud.service"
 		enabled    = "etc/systemd/system/sockets.target.wants/libvirtd.socket"
@@ -165,9 +167,9 @@ func TestCureLibvirt(t *testing.T) {
 		{machine(systemd, modular), nil, "restart virtqemud", "libvirtd"},
 		{machine(systemd, modular, monolithic), nil, "restart virtqemud", "libvirtd"},
 		{machine(systemd, modular, monolithic, enabled), nil, "restart libvirtd", "virtqemud"},
-		{machine(systemd), nil, "apt-get install", "virtqemud"},
-		{machine(systemd, "usr/bin/dnf"), nil, "dnf install", "libvirtd"},
-		{machine(systemd, monolithic), errNoQEMU, "qemu-system-x86", "virtqemud"},
+		{machine(systemd, debian), nil, "apt-get install", "virtqemud"},
+		{machine(systemd), nil, "dnf install", "libvirtd"},
+		{machine(systemd, debian, monolithic), errNoQEMU, "qemu-system-x86", "virtqemud"},
 		{machine(monolithic), nil, "libvirtd --daemon", "systemctl"},
 		{machine(systemd, monolithic), unreachable(defaultSockets, fs.ErrPermission), "usermod -aG libvirt", "restart"},
 	} {
@@ -181,7 +183,7 @@ func TestCheckWithoutLibvirt(t *testing.T) {
 	t.Parallel()
 	dir := shortDir(t)
 	checks := Check(t.Context(), &driver.Configuration{DataDir: dir + "/drivers/libvirt",
-		Settings: fmt.Appendf(nil, `{"socket": "%s/s", "min_free_disk_mib": 1}`, dir)})
+		Settings: fmt.Appendf(nil, `{"socket": "%s/s", "min_free_disk_mib": 1, "qemu_img": "/bin/true"}`, dir)})
 	require.Len(t, checks, 2)
 	require.Contains(t, checks[0].Text, "not reachable at "+dir)
 	require.NotEmpty(t, checks[0].Cure)
@@ -190,6 +192,11 @@ func TestCheckWithoutLibvirt(t *testing.T) {
 	made, err := os.ReadDir(dir)
 	require.NoError(t, err)
 	require.Empty(t, made)
+
+	checks = Check(t.Context(), &driver.Configuration{DataDir: dir + "/drivers/libvirt",
+		Settings: fmt.Appendf(nil, `{"socket": "%s/s", "qemu_img": "%[1]s/none"}`, dir)})
+	require.Equal(t, driver.AbilityInstances, checks[1].Blocks)
+	require.Contains(t, checks[1].Cure, "install -y qemu-")
 
 	checks = Check(t.Context(), &driver.Configuration{Settings: []byte(`{"virt_type": "xen"}`)})
 	require.Contains(t, checks[0].Text, "xen")

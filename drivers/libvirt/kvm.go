@@ -42,17 +42,19 @@ func (h *host) chooseVirtType(ctx context.Context, f *facts) error {
 	}
 	reason, cure := "", cureEmulation
 	if !f.kvmDevice {
-		reason, cure = "this machine has no /dev/kvm", cureKVMDevice(h.root)
+		reason, cure = whyNoKVMDevice(h.root)
 	} else if h.cfg.VirtType == VirtAuto {
 		if reason = h.probeKVM(ctx, f.emulator, last); reason != "" && last.Works {
-			// Emulation would outlast what is probably a busy moment.
-			reason, cure = reason+"; the driver keeps trying", ""
+			reason += "; the driver keeps trying"
 		}
 	}
 	if reason == "" && !f.offersKVM {
 		reason = "libvirt does not offer KVM to QEMU's user"
 		cure = lines("chown root:kvm /dev/kvm", "chmod g+rw /dev/kvm", "usermod -aG kvm "+f.owner.name(),
 			cureLibvirt(h.root, nil))
+	}
+	if cure == cureEmulation && (last.Works || h.cfg.VirtType == VirtKVM) {
+		cure = "" // emulation would outlast a busy moment, or the repair of the firmware's settings
 	}
 	f.host.VirtType = string(VirtKVM)
 	f.kvm = driver.HostCheck{Name: "kvm", Cure: cure, Blocks: driver.AbilityInstances}
@@ -115,14 +117,16 @@ func (h *host) probeKVM(ctx context.Context, emulator string, last kvmVerdict) s
 
 var virtualisationFlag = regexp.MustCompile(`(?m)^flags\s*:.*\b(vmx|svm)\b`)
 
-// cureKVMDevice loads the module for the processor, if that can run guests.
-func cureKVMDevice(root fs.FS) string {
+// whyNoKVMDevice returns a cure that loads the module for the processor, if that can run guests.
+func whyNoKVMDevice(root fs.FS) (reason, cure string) {
+	reason = "this machine has no /dev/kvm"
 	info, _ := fs.ReadFile(root, "proc/cpuinfo")
 	match := virtualisationFlag.FindSubmatch(info)
 	if match == nil {
-		return cureEmulation
+		return reason + "; for KVM, turn on VT-x or SVM in the firmware, or nested virtualisation in the " +
+			"hypervisor that runs this machine", cureEmulation
 	}
 	module := map[string]string{"vmx": "kvm_intel", "svm": "kvm_amd"}[string(match[1])]
 	// udev gives the device its group a moment after the module has made it.
-	return lines("modprobe "+module, "udevadm settle")
+	return reason, lines("modprobe "+module, "udevadm settle")
 }

@@ -17,6 +17,12 @@ const (
 	AbilityVolumes   Ability = "volumes"
 )
 
+// AbilityPhysical returns the ability to connect instances to a physical network.
+func AbilityPhysical(name string) Ability { return Ability("ports on " + name) }
+
+// CheckBridge is the name of the check that sends packets across the bridges of a host.
+const CheckBridge = "bridge"
+
 // FailedCheck is something that a host needs and lacks.
 type FailedCheck struct {
 	Name   string  `codec:"n"`

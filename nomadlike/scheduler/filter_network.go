@@ -28,11 +28,24 @@ func (networkFilter) pass(q *query, h *candidate) bool {
 			return false
 		}
 	}
-	return h.host.Blocking(instances.AbilityNetworks) == nil
+	return blockingNetworks(q, h.host) == nil
+}
+
+// blockingNetworks returns a failed check that keeps the host from one of the networks, or nil.
+func blockingNetworks(q *query, h *instances.Host) *instances.FailedCheck {
+	if len(h.FailedChecks) == 0 {
+		return nil
+	}
+	for _, n := range q.Networks {
+		if c := h.Blocking(instances.AbilityPhysical(n.PhysicalNetwork)); c != nil {
+			return c
+		}
+	}
+	return h.Blocking(instances.AbilityNetworks)
 }
 
 func (networkFilter) why(q *query, h *candidate) string {
-	if c := h.host.Blocking(instances.AbilityNetworks); c != nil {
+	if c := blockingNetworks(q, h.host); c != nil {
 		return c.Reason()
 	}
 	a := q.scheduler.cache.agents.byHost[h.host.ID]

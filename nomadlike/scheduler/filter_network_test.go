@@ -74,3 +74,18 @@ func TestFailedChecksBlockWhatNeedsThem(t *testing.T) {
 		}
 	}
 }
+
+func TestMissingBridgeBlocksOnlyItsNetwork(t *testing.T) {
+	t.Parallel()
+	w, cache, h := newWorld(), NewCache(), hostNo(1)
+	h.FailedChecks = []instances.FailedCheck{{Name: "physical", Blocks: instances.AbilityPhysical("lab")}}
+	w.put(h)
+	w.write(func(tx *state.Txn) {
+		networks.PutAgent(tx, &networks.Agent{HostID: h.ID, Physical: []string{"lab", "office"}})
+	})
+	for _, physical := range []string{"office", "lab", "office"} {
+		r := small(1)
+		r.Networks = []*networks.Network{{Type: networks.TypeFlat, PhysicalNetwork: physical}}
+		require.Equal(t, physical == "office", w.scheduler(t, cache).Place([]Request{r})[0].HostID == h.ID, physical)
+	}
+}

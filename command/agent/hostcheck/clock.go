@@ -5,6 +5,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/packaging"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -49,11 +50,8 @@ func startTimeService() string {
 		return err == nil
 	}
 	const start = "timedatectl set-ntp true"
-	switch {
-	case exists("/usr/sbin/chronyd") || exists("/lib/systemd/systemd-timesyncd"):
+	if exists("/usr/sbin/chronyd") || exists("/lib/systemd/systemd-timesyncd") {
 		return start
-	case exists("/usr/bin/apt-get"):
-		return "apt-get install -y systemd-timesyncd\n" + start
 	}
-	return "dnf install -y chrony\n" + start
+	return packaging.KindOf(os.DirFS("/")).Install("systemd-timesyncd", "chrony") + "\n" + start
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -27,7 +26,7 @@ func init() {
 			prose: "Tries what an agent needs of this machine: KVM, libvirt, the security module, kernel modules, " +
 				"bridges, ports, the clock and disks. Prints the commands that cure each failure. Run it as root; " +
 				"an agent may be running. It loads the module br_netfilter, and makes network devices for a " +
-				"moment. The exit code is 1 if a failure blocks instances, networks or volumes.",
+				"moment. The exit code is 1 if a failure is more than a warning.",
 			flags: func(set *flag.FlagSet) {
 				set.Func("config", "`PATH` of the agent's configuration file or directory. May be given several "+
 					"times. Default: "+setup.Dir+", or the defaults of a host", func(path string) error {
@@ -86,7 +85,7 @@ func (s *session) printChecks(ctx context.Context, conf *config.Config) error {
 func blocks(c driver.HostCheck) bool { return !c.Passed && c.Blocks != "" }
 
 // configToCheck loads the given configuration, or the installed one. A machine that has none yet is checked
-// as a host with the default settings.
+// as `kilonova init` would configure it, but without ports.
 func configToCheck(s *session, paths []string) (*config.Config, error) {
 	flags := config.Flags{Paths: paths, Getenv: os.Getenv, CheckOnly: true, AnyDataDir: true}
 	if len(paths) > 0 {
@@ -96,11 +95,8 @@ func configToCheck(s *session, paths []string) (*config.Config, error) {
 	if conf, err := config.Load(flags); err == nil || setup.Configured() {
 		return conf, err
 	}
-	s.notef("%s configures no agent yet, so this checks for a host with the default settings.", setup.Dir)
-	conf := config.Default()
-	conf.DataDir, conf.Client.StateDir = setup.DataDir, filepath.Join(setup.DataDir, "client")
-	conf.Client.Enabled = true
-	return conf, nil
+	s.notef("%s configures no agent yet, so this checks for a compute host.", setup.Dir)
+	return setup.Preview(setup.Settings{Server: true, Client: true, Bind: "127.0.0.1"})
 }
 
 // writeChecks prints a line for each check, and the cure below each failure.

@@ -12,9 +12,11 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/command/agent"
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/command/agent/firewall"
 	"github.com/kilonova-cloud/kilonova/command/setup"
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt"
 )
 
 // machineFlags are the flags that init and join share.
@@ -77,7 +79,12 @@ func (f *machineFlags) prepare(ctx context.Context, s *session) (*setup.Machine,
 		return nil, nil, err
 	}
 	steps := slices.Concat(files, configure)
-	if commands := firewall.Commands(ctx, firewall.NeedsOf(m.Config)); len(commands) > 0 {
+	if start := libvirt.StartCommands(); start != "" && agent.UsesLibvirt(m.Config) {
+		steps = append(steps, setup.Shell("start libvirt, also at each boot", start))
+	}
+	needs := firewall.NeedsOf(m.Config)
+	needs.Packaged = true
+	if commands := firewall.Commands(ctx, needs); len(commands) > 0 {
 		steps = append(steps, setup.Shell("change the firewall", commands...))
 	}
 	return m, steps, nil

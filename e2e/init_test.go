@@ -118,8 +118,10 @@ func TestInitAndJoin(t *testing.T) {
 	first.run(untouched)
 
 	// The variables of another cloud must not count. The invoker gets the credentials.
+	first.run("echo mine >/etc/kilonova/ca.pem")
 	first.run("umask 077; OS_CLOUD=other SUDO_UID=12345 SUDO_GID=12345 " + bridge + "-pool " + w.pool(100, 109))
 	require.Equal(t, "12345 600\n0 644", first.run("cd /etc/kilonova; stat -c '%u %a' clouds.yaml agent.hcl"))
+	first.run("grep -x mine /etc/kilonova/ca.pem")
 	first.refuse("ls /etc/kilonova/bootstrap.hcl", "No such file")
 	require.Contains(t, first.run("kilonova init"), "Nothing needs to change")
 	first.refuse("kilonova init -yes -name other", "conflicts with the configuration")
@@ -134,14 +136,35 @@ func TestInitAndJoin(t *testing.T) {
 	second.refuse("$K join -yes "+token[:40], "invalid join token")
 	second.refuse("$K join -yes "+revoked, "refuses this agent")
 	second.run(untouched)
+	second.run(`echo 'data_dir = "/var/lib/elsewhere"' >/etc/kilonova/10-data.hcl`)
 	second.run("printf '%s\\r\\n' " + token + " | $K join -yes -")
+	second.run("test -e /var/lib/elsewhere/serf.snapshot")
 	require.Contains(t, second.run("kilonova join "+token), "Nothing needs to change")
-	second.refuse("grep -rl "+token+" /etc/kilonova /var/lib/kilonova /run/agent.log || echo none; false", "none")
+	second.refuse("grep -rl "+token+" /etc/kilonova /var/lib/elsewhere /run/agent.log || echo none; false", "none")
 	second.refuse("kilonova init -yes", "compute host of another cloud")
 	first.run("timeout 60 sh -c 'until kilonova host status box-2 | grep -q \"instances *= yes\"; do sleep 0.1; done'")
 
-	third.run("$K init -yes -client=false; test -L /etc/systemd/system/kilonova.service.d/server.conf")
+	// A server with a program that was copied by hand leaves its cloud, and joins as server and host.
+	const dropIn = "/etc/systemd/system/kilonova.service.d/server.conf"
+	third.run("cp $K /usr/bin/kilonova; kilonova init -yes -client=false; test -L " + dropIn)
 	third.refuse("kilonova join -yes "+token, "belongs to another cloud")
+	third.run("test ! -e /usr/local/bin/kilonova; systemctl stop kilonova; rm -r /var/lib/kilonova /etc/kilonova/agent.hcl")
+	third.run("kilonova join -yes -client " + first.run("kilonova join-token create -server 2>/dev/null"))
+	third.run("test ! -L " + dropIn)
+	first.run(`timeout 60 sh -c 'until kilonova operator raft list-peers | grep box-3 && kilonova host status box-3
+		do sleep 0.1; done'`)
+}
+
+// Before init, the operator's files count as they will after it.
+func TestBeforeInit(t *testing.T) {
+	t.Parallel()
+	b := newWire(t).newBox(1)
+	b.refuse("echo 'data_dri = 1' >/etc/kilonova/client.hcl; $K host check", "data_dri")
+	require.Contains(t, b.run(`mkdir /var/lib/mine; echo 'data_dir = "/var/lib/mine"' >/etc/kilonova/client.hcl
+		$K host check`), "/var/lib/mine is writable")
+	b.run("touch /usr/lib/systemd/system/libvirtd.service")
+	require.NotContains(t, b.run("$K init -dry-run"), "start libvirt")
+	require.Contains(t, b.run("rm /etc/kilonova/fake.hcl; $K init -dry-run"), "start libvirt")
 }
 
 func (w *wire) pool(first, last int) string {

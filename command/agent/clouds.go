@@ -82,23 +82,24 @@ func (v *invoker) write(path string, data []byte) error {
 }
 
 // writeClouds writes clouds.yaml and openrc into dir, and returns the path of clouds.yaml.
-// Both hold passwords: only the user who called sudo can read
-// them, or else the agent's user.
-func writeClouds(dir, authURL, region, caFile string, creds []credential) (string, error) {
+// Both hold passwords: only the user who called sudo can read them, or else the agent's user. The former
+// also gets a copy of caFile there, named caCopy.
+func writeClouds(dir, authURL, region, caFile, caCopy string, creds []credential) (string, error) {
 	v, err := whoCalledSudo(os.Geteuid(), os.Getenv)
 	if err != nil {
 		return "", err
 	}
-	return writeCloudsFor(v, dir, authURL, region, caFile, creds)
+	return writeCloudsFor(v, dir, authURL, region, caFile, caCopy, creds)
 }
 
 // WriteAdminClouds writes clouds.yaml and openrc for the user admin into dir, as writeClouds does.
 func WriteAdminClouds(dir, authURL, region, caFile, password string) error {
-	_, err := writeClouds(dir, authURL, region, caFile, []credential{{AdminCloud, "admin", password, "admin"}})
+	_, err := writeClouds(dir, authURL, region, caFile, "clouds-ca.pem", // an operator may have a ca.pem there
+		[]credential{{AdminCloud, "admin", password, "admin"}})
 	return err
 }
 
-func writeCloudsFor(v *invoker, dir, authURL, region, caFile string, creds []credential) (string, error) {
+func writeCloudsFor(v *invoker, dir, authURL, region, caFile, caCopy string, creds []credential) (string, error) {
 	if err := v.admit(dir); err != nil {
 		return "", err
 	}
@@ -107,7 +108,7 @@ func writeCloudsFor(v *invoker, dir, authURL, region, caFile string, creds []cre
 		if err != nil {
 			return "", err
 		}
-		caFile = filepath.Join(dir, "ca.pem")
+		caFile = filepath.Join(dir, caCopy)
 		if err := v.write(caFile, b); err != nil {
 			return "", err
 		}

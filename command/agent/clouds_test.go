@@ -68,7 +68,8 @@ func TestCloudsAreReadableByWhoCalledSudo(t *testing.T) {
 	require.NoError(t, os.WriteFile(key, []byte("a key"), 0o600))
 
 	creds := []credential{{"kilonova-admin", "admin", "s3cret", "admin"}}
-	path, err := writeCloudsFor(&invoker{12345, 12346}, dir, "https://127.0.0.1:1/identity/v3", "R", ca, creds)
+	path, err := writeCloudsFor(&invoker{12345, 12346}, dir, "https://127.0.0.1:1/identity/v3", "R", ca, "ca.pem",
+		creds)
 	require.NoError(t, err)
 	readable := map[string]string{path: "cacert: " + filepath.Join(dir, "ca.pem"),
 		filepath.Join(dir, "openrc"): "s3cret", filepath.Join(dir, "ca.pem"): "a certificate"}
@@ -91,7 +92,7 @@ func TestCloudsAreReadableByWhoCalledSudo(t *testing.T) {
 	require.Equal(t, os.FileMode(0o710), info.Mode().Perm())
 	require.Zero(t, info.Sys().(*syscall.Stat_t).Uid)
 
-	_, err = writeCloudsFor(&invoker{12345, 12346}, dir, "https://127.0.0.1:1/identity/v3", "R", ca, creds)
+	_, err = writeCloudsFor(&invoker{12345, 12346}, dir, "https://127.0.0.1:1/identity/v3", "R", ca, "ca.pem", creds)
 	require.NoError(t, err, "a second run in the same directory")
 	left, err := filepath.Glob(filepath.Join(dir, ".*"))
 	require.NoError(t, err)
@@ -102,7 +103,8 @@ func TestCloudsOfNobodyElse(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	require.NoError(t, os.Chmod(dir, 0o700))
-	path, err := writeCloudsFor(nil, dir, "http://127.0.0.1:1/identity/v3", "R", "", []credential{{"c", "u", "p", "p"}})
+	path, err := writeCloudsFor(nil, dir, "http://127.0.0.1:1/identity/v3", "R", "", "",
+		[]credential{{"c", "u", "p", "p"}})
 	require.NoError(t, err)
 	for name, mode := range map[string]os.FileMode{dir: 0o700, path: 0o600, filepath.Join(dir, "openrc"): 0o600} {
 		info, err := os.Stat(name)

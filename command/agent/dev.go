@@ -60,8 +60,8 @@ func (a *agent) startDev(ctx context.Context) error {
 			ca = a.files().CA()
 		}
 	}
-	clouds, err := writeClouds(a.config.DataDir, a.httpURL()+"/identity/v3", a.config.Region, ca, []credential{
-		{AdminCloud, "admin", devPassword, "admin"}, {"kilonova-demo", "demo", devPassword, "demo"}})
+	clouds, err := writeClouds(a.config.DataDir, a.httpURL()+"/identity/v3", a.config.Region, ca, "ca.pem",
+		[]credential{{AdminCloud, "admin", devPassword, "admin"}, {"kilonova-demo", "demo", devPassword, "demo"}})
 	if err != nil {
 		return err
 	}

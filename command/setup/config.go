@@ -25,6 +25,7 @@ const (
 	agentFile     = Dir + "/agent.hcl"
 	bootstrapFile = Dir + "/bootstrap.hcl"
 	serverDropIn  = "/etc/systemd/system/kilonova.service.d/server.conf"
+	serverUnit    = "/usr/share/kilonova/server.conf" // the target of serverDropIn
 
 	bootstrapText = "# Starts a new cluster. 'kilonova init' removes this file when that is done.\n" +
 		"server {\n  bootstrap_expect = 1\n}\n"
@@ -39,7 +40,7 @@ type Settings struct {
 	Token                    string // to join a cluster with; "" starts a new one. It is not stored
 }
 
-func (s Settings) text() string {
+func (s Settings) text(dataDir string) string {
 	file := hclwrite.NewEmptyFile()
 	set := func(in *hclwrite.Body, name, value string) {
 		if value != "" {
@@ -55,7 +56,7 @@ func (s Settings) text() string {
 	if s.Name == "" { // the cluster knows the agent by its name, so that must outlast a new host name
 		s.Name, _ = os.Hostname()
 	}
-	for _, setting := range [][2]string{{"name", s.Name}, {"data_dir", DataDir}, {"bind_addr", s.Bind},
+	for _, setting := range [][2]string{{"name", s.Name}, {"data_dir", dataDir}, {"bind_addr", s.Bind},
 		{"region", s.Region}, {"zone", s.Zone}} {
 		set(file.Body(), setting[0], setting[1])
 	}
@@ -76,25 +77,34 @@ func (s Settings) text() string {
 // Machine is the configuration that the service has after the steps of Configure.
 type Machine struct{ *config.Config }
 
-// Configured reports whether the machine has the file that Configure writes, valid or not.
-func Configured() bool { return exists(agentFile) }
+// Configured reports whether the machine has the configuration of an agent: the file that Configure
+// writes, valid or not, or other files that are enough.
+func Configured() bool {
+	_, err := load("", nil)
+	return err == nil || exists(agentFile)
+}
+
+// Preview returns the configuration that the service would have after the steps of Configure.
+func Preview(s Settings) (*config.Config, error) {
+	var files [][2]string
+	if s.Token == "" {
+		files = append(files, [2]string{bootstrapFile, bootstrapText})
+	}
+	if !Configured() {
+		files = append(files, [2]string{agentFile, s.text(DataDir)})
+	}
+	return load(s.Token, files)
+}
 
 // Configure returns the configuration of the service, and the steps that write it. It keeps a
 // configuration that the machine has.
 func Configure(s Settings) (*Machine, []Step, error) {
-	_, err := load(s.Token, nil)
-	m, configured := &Machine{}, err == nil || Configured()
-	var files [][2]string
-	var steps []Step
-	if s.Token == "" {
-		files = append(files, [2]string{bootstrapFile, bootstrapText})
-	}
-	if !configured {
-		files = append(files, [2]string{agentFile, s.text()})
-	}
-	if m.Config, err = load(s.Token, files); err != nil {
+	conf, err := Preview(s)
+	if err != nil {
 		return nil, nil, err
 	}
+	m := &Machine{conf}
+	var steps []Step
 	if m.Founds() && !exists(bootstrapFile) {
 		if membership.Dir(m.DataDir).HasCA() || exists(filepath.Join(m.DataDir, "serf.snapshot")) {
 			return nil, nil, fmt.Errorf("%s has the data of an agent of another cloud (want `kilonova join` for that "+
@@ -104,14 +114,20 @@ func Configure(s Settings) (*Machine, []Step, error) {
 		step.Text, step.Detail = "prepare a new cluster with its data in "+m.DataDir, ""
 		steps = append(steps, step)
 	}
-	if configured {
+	if target, _ := os.Readlink(serverDropIn); target == serverUnit && m.Client.Enabled {
+		steps = append(steps, Shell("let the agent run as root, as a compute host must", "rm "+serverDropIn,
+			"systemctl daemon-reload", "systemctl stop kilonova"))
+	}
+	if Configured() {
 		return m, steps, nil
 	}
 	if !m.Client.Enabled && m.DataDir == DataDir && !exists(serverDropIn) {
 		steps = append(steps, Shell("let the agent run as the user kilonova", "mkdir -p "+filepath.Dir(serverDropIn),
-			"ln -s /usr/share/kilonova/server.conf "+serverDropIn, "systemctl daemon-reload"))
+			"ln -s "+serverUnit+" "+serverDropIn, "systemctl daemon-reload"))
 	}
-	return m, append(steps, writeStep(agentFile, s.text())), nil
+	// The defaults must not overrule an operator's file whose name sorts before agentFile.
+	s.Name, s.Client, s.NAT = m.Name, m.Client.Enabled, m.Client.Network.NATAddress
+	return m, append(steps, writeStep(agentFile, s.text(m.DataDir))), nil
 }
 
 func writeStep(path, content string) Step {

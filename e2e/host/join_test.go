@@ -8,6 +8,21 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+// token returns a join token, and keeps it out of the log.
+func (m *machine) token(flags string) string {
+	m.t.Helper()
+	token, err := m.try("kilonova join-token create " + flags)
+	require.NoError(m.t, err)
+	return token
+}
+
+func (m *machine) join(token, flags string) {
+	m.t.Helper()
+	out, err := m.feed("sudo kilonova join -yes "+flags+" -", []byte(token))
+	require.NoError(m.t, err)
+	m.t.Log(out)
+}
+
 // Two machines with ufw. The guest runs on the second one, and has a volume on the first one and an
 // interface in a VLAN.
 func TestJoin(t *testing.T) {
@@ -21,10 +36,7 @@ func TestJoin(t *testing.T) {
 	first.run("sudo kilonova init -yes -bridge br0 -pool 192.0.2.100-192.0.2.109 2>&1")
 	openstack := first.openstack("/etc/kilonova/openrc")
 	openstack("volume create --size 1 data") // while there is only one host
-	token, err := first.try("kilonova join-token create")
-	require.NoError(t, err)
-	_, err = second.feed("sudo kilonova join -yes -bridge br0 -", []byte(token))
-	require.NoError(t, err)
+	second.join(first.token(""), "-bridge br0")
 	first.awaitHost("node-2")
 	require.Contains(t, second.run("sudo kilonova host check"), "node-1")
 
@@ -49,10 +61,11 @@ func TestJoin(t *testing.T) {
 	second.requireQuiet()
 }
 
-// A program without a package makes a machine that is only a server, with the fewest rights.
+// A program without a package makes a machine that is only a server, with the fewest rights. A second
+// server joins it, and then becomes a compute host too.
 func TestServerWithoutPackage(t *testing.T) {
 	l := newLAN(t)
-	m := l.boot(1)
+	m, second := l.boot(1), l.boot(2)
 	m.awaitBoot()
 	m.send(built(t, "package/kilonova_*_linux_amd64.deb"), "/tmp/kilonova.deb")
 	m.run("dpkg-deb -x /tmp/kilonova.deb unpacked; sudo unpacked/usr/bin/kilonova init -yes -client=false 2>&1")
@@ -67,4 +80,15 @@ func TestServerWithoutPackage(t *testing.T) {
 	require.Equal(t, "/usr/bin/kilonova", m.run("sudo readlink "+process("exe")))
 	m.eventually("kilonova image list | grep 'guest.*active'")
 	m.requireQuiet()
+
+	second.awaitBoot()
+	second.install()
+	token := m.token("-server")
+	second.join(token, "")
+	require.Equal(t, "kilonova", second.run("stat -c %U "+process("")))
+	m.eventually("kilonova operator raft list-peers | grep node-2")
+	second.run("echo 'client { enabled = true }' | sudo tee -a /etc/kilonova/kilonova.hcl")
+	second.join(token, "")
+	m.awaitHost("node-2")
+	second.requireQuiet()
 }

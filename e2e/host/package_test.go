@@ -24,7 +24,7 @@ func TestRPM(t *testing.T) {
 	root := t.TempDir()
 	install := "rpm --root " + root + " --nodeps --noscripts "
 	sh.run(install + "--install " + rpm + " 2>&1; " + root + "/usr/bin/kilonova version")
-	files, err := packaging.Files("rpm")
+	files, err := packaging.Files(packaging.RPM)
 	require.NoError(t, err)
 	for _, f := range files {
 		text, err := sh.try("cat " + root + f.Path)
@@ -34,4 +34,31 @@ func TestRPM(t *testing.T) {
 	config := root + "/etc/kilonova/kilonova.hcl"
 	sh.run("echo '# mine' >" + config)
 	sh.run(install + "--upgrade --replacepkgs " + rpm + " 2>&1; grep mine " + config)
+}
+
+// TestInstall has bash.
+func TestCompletions(t *testing.T) {
+	sh, root := &shell{t, "here", []string{"sh", "-c"}}, t.TempDir()
+	sh.run("dpkg-deb -x " + built(t, "package/kilonova_*_linux_amd64.deb") + " " + root)
+	in := "cd " + root + "/usr/share; export HOME=$PWD PATH=$PWD/../bin:$PATH; "
+	require.Equal(t, "check",
+		sh.run(in+`fish -N -c 'source fish/vendor_completions.d/kilonova.fish; complete -C "kilonova host che"'`))
+	sh.run(in + `timeout 60 zsh -fc 'zmodload zsh/zpty; zpty user zsh -fi
+		zpty -w user "fpath+=($PWD/zsh/vendor-completions); autoload compinit; compinit -u -D"
+		zpty -w user "$(printf "kilonova ho\tche\t-help")"
+		zpty -r -m user out "*Usage: kilonova host check*"'`)
+}
+
+// The machines of the other tests have libvirt already, because they reach no mirror. Here apt resolves
+// the package's dependencies on a Debian 13 that has nothing.
+func TestDependencies(t *testing.T) {
+	sh := &shell{t, "here", []string{"sh", "-c"}}
+	chosen := func(options string) string {
+		return sh.run(`unshare --mount mmdebstrap --simulate --verbose --variant=apt ` + options + ` --include=` +
+			built(t, "package/kilonova_*_linux_amd64.deb") + ` trixie /dev/null $DEBIAN_MIRROR 2>&1 |
+			sed -nE 's/^Inst (kilonova|libvirt-daemon-system|qemu-system-x86|qemu-utils) .*/\1/p' | sort -u | xargs`)
+	}
+	require.Equal(t, "kilonova libvirt-daemon-system qemu-system-x86 qemu-utils",
+		chosen(`--aptopt='Apt::Install-Recommends "true"'`))
+	require.Equal(t, "kilonova", chosen(""), "a server")
 }

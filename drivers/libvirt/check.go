@@ -46,14 +46,16 @@ func (h *host) checks(ctx context.Context) (checks []driver.HostCheck, healthy b
 	}
 	if err != nil {
 		disk, _ := h.checkDisk(ctx, fileOwner{})
-		return []driver.HostCheck{{Name: "libvirt", Text: err.Error(), Cure: cureLibvirt(h.root, err),
-			Blocks: driver.AbilityInstances}, disk}, false
+		return []driver.HostCheck{{Name: "libvirt", Text: strings.TrimSuffix(err.Error(), "; "+runHostCheck),
+			Cure: cureLibvirt(h.root, err), Blocks: driver.AbilityInstances}, disk}, false
 	}
 	disk, usable := h.checkDisk(ctx, known.owner)
-	return []driver.HostCheck{
-		passed("libvirt", fmt.Sprintf("libvirt %s answers at %s", versionText(known.libvirtVersion), socket)),
-		known.kvm, h.checkSecurity(known), disk,
-	}, usable && known.kvm.Blocks == ""
+	daemon := passed("libvirt", fmt.Sprintf("libvirt %s answers at %s", versionText(known.libvirtVersion), socket))
+	if daemon.Cure = cureShutdown(h.root); daemon.Cure != "" {
+		daemon.Passed = false
+		daemon.Text += ", but libvirt-guests is disabled, so a shutdown of the host cuts the power of its guests"
+	}
+	return []driver.HostCheck{daemon, known.kvm, h.checkSecurity(known), disk}, usable && known.kvm.Blocks == ""
 }
 
 // checkDisk tests that QEMU can reach its directories, and that disks can be made there. The first
@@ -91,15 +93,11 @@ func cureLibvirt(root fs.FS, err error) string {
 	if err != nil && strings.Contains(err.Error(), joinGroup) {
 		return "usermod -aG libvirt " + fileOwner{uid: os.Getuid()}.name()
 	}
-	enabled := func(name string) bool {
-		links, _ := fs.Glob(root, "etc/systemd/system/*.wants/"+name+".*") // the pattern is valid
-		return len(links) > 0
-	}
 	kind := packaging.KindOf(root)
 	install := kind.Install("libvirt-daemon-system qemu-system-x86 qemu-utils", "libvirt-daemon-kvm")
 	installed, modular := isInstalled(root), kind == packaging.RPM
 	if installed {
-		modular = hasUnit(root, "virtqemud") && !(hasUnit(root, "libvirtd") && enabled("libvirtd"))
+		modular = hasUnit(root, "virtqemud") && !(hasUnit(root, "libvirtd") && isEnabled(root, "libvirtd"))
 	}
 	if installed && err != error(errNoQEMU) {
 		install = ""
@@ -114,13 +112,32 @@ func cureLibvirt(root fs.FS, err error) string {
 	return lines(install, "systemctl enable libvirtd.service", "systemctl restart libvirtd.service")
 }
 
-// StartCommands returns the commands that start libvirt, also at each boot, if it is installed and has
-// no socket; otherwise "". The packages of some distributions do not start it.
+// StartCommands returns the commands that start those services of an installed libvirt that are off,
+// also at each boot, or "". The packages of some distributions do not start them.
 func StartCommands() string {
-	if root := os.DirFS("/"); Socket() == "" && isInstalled(root) {
-		return cureLibvirt(root, nil)
+	root := os.DirFS("/")
+	if Socket() == "" && isInstalled(root) {
+		return lines(cureLibvirt(root, nil), cureShutdown(root))
 	}
-	return ""
+	return cureShutdown(root)
+}
+
+// cureShutdown returns the commands after which guests shut down with their host, or "" if they do.
+func cureShutdown(root fs.FS) string {
+	if !exists(root, "run/systemd/system") || !hasUnit(root, "libvirt-guests") || isEnabled(root, "libvirt-guests") {
+		return ""
+	}
+	const start, settings = "systemctl enable --now libvirt-guests.service", "etc/sysconfig/libvirt-guests"
+	if packaging.KindOf(root) == packaging.RPM && !exists(root, settings) {
+		// By default it would start guests itself there, before the servers have confirmed them.
+		return lines(`printf 'ON_BOOT=ignore\nON_SHUTDOWN=shutdown\n' > /`+settings, start)
+	}
+	return start
+}
+
+func isEnabled(root fs.FS, service string) bool {
+	links, _ := fs.Glob(root, "etc/systemd/system/*.wants/"+service+".*") // the pattern is valid
+	return len(links) > 0
 }
 
 func isInstalled(root fs.FS) bool { return hasUnit(root, "libvirtd") || hasUnit(root, "virtqemud") }

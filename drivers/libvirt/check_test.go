@@ -179,6 +179,18 @@ func TestCureLibvirt(t *testing.T) {
 	}
 }
 
+func TestCureShutdown(t *testing.T) {
+	t.Parallel()
+	cure := func(file string) string {
+		return cureShutdown(machine("run/systemd/system", "usr/lib/systemd/system/libvirt-guests.service", file))
+	}
+	const start = "systemctl enable --now libvirt-guests.service"
+	require.Equal(t, start, cure("etc/debian_version"))
+	require.Equal(t, start, cure("etc/sysconfig/libvirt-guests"), "the operator's settings stay")
+	require.Regexp(t, "ON_BOOT=ignore.*\n"+start, cure("etc/rocky-release"))
+	require.Empty(t, cure("etc/systemd/system/multi-user.target.wants/libvirt-guests.service"))
+}
+
 func TestCheckWithoutLibvirt(t *testing.T) {
 	t.Parallel()
 	dir := shortDir(t)
@@ -186,6 +198,7 @@ func TestCheckWithoutLibvirt(t *testing.T) {
 		Settings: fmt.Appendf(nil, `{"socket": "%s/s", "min_free_disk_mib": 1, "qemu_img": "/bin/true"}`, dir)})
 	require.Len(t, checks, 2)
 	require.Contains(t, checks[0].Text, "not reachable at "+dir)
+	require.NotContains(t, checks[0].Text, "host check")
 	require.NotEmpty(t, checks[0].Cure)
 	require.Equal(t, driver.AbilityInstances, checks[0].Blocks)
 	require.True(t, checks[1].Passed, checks[1].Text)

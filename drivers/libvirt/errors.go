@@ -138,11 +138,14 @@ func fileError(what string, err error) error {
 	return driver.Errorf(driver.KindInternal, "%s: %v", what, err)
 }
 
-const joinGroup = "run the agent as root, or put its user into the group libvirt"
+const (
+	joinGroup    = "run the agent as root, or put its user into the group libvirt"
+	runHostCheck = "'kilonova host check' on the host shows how to start it"
+)
 
 // unreachable says that libvirtd cannot be spoken to, and what would cure it.
 func unreachable(sockets []string, err error) *driver.Error {
-	advice := "'kilonova host check' on the host shows how to start it"
+	advice := runHostCheck
 	switch {
 	case errors.Is(err, fs.ErrPermission):
 		advice = joinGroup

@@ -41,7 +41,7 @@ func (h *host) checkReach(owner fileOwner) error {
 			return driver.Errorf(driver.KindInternal,
 				"QEMU runs as user %s, who may not enter %s, and %s %s lies below it; "+
 					"allow it with: chmod o+x %s, or choose another data_dir", owner.name(), blocked, dir.key, dir.path,
-				blocked)
+				shellescape.Quote(blocked))
 		}
 	}
 	return nil

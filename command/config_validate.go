@@ -4,9 +4,12 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"path/filepath"
+	"slices"
 
 	"github.com/kilonova-cloud/kilonova/command/agent"
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
+	"github.com/kilonova-cloud/kilonova/command/setup"
 )
 
 func init() {
@@ -24,12 +27,18 @@ func init() {
 }
 
 func runConfigValidate(_ context.Context, s *session, paths []string) error {
+	ofService := slices.ContainsFunc(paths, func(path string) bool { return filepath.Clean(path) == setup.Dir })
 	conf, err := config.Load(config.Flags{Paths: paths, Getenv: os.Getenv, CheckOnly: true})
 	if err == nil && conf.Server.Enabled {
 		err = agent.CheckScheduler(conf.Server.Scheduler)
 	}
 	if err != nil {
 		s.notef("The configuration cannot be used:\n%s", indent(err.Error()))
+		if ofService && os.Geteuid() > 0 {
+			s.notef("Before you change anything, repeat this with sudo: other users cannot see the agent's data.")
+		} else if ofService && !setup.Configured() {
+			s.notef("On a new machine, `kilonova init -dry-run` checks these files with those that it adds.")
+		}
 		return exitError(ExitFailed)
 	}
 	_, err = fmt.Fprintf(s.Out, "The configuration is valid: %s\n", joined(conf.Files))

@@ -87,7 +87,8 @@ func (g *generalFlags) login() (*login, error) {
 		return nil, errNoCredentials
 	default:
 		if _, err := os.ReadFile(machineClouds); errors.Is(err, fs.ErrPermission) {
-			return nil, fmt.Errorf("%w; %s is for the user who ran `kilonova init`", errNoCredentials, machineClouds)
+			return nil, fmt.Errorf("no credentials: only the user who ran `kilonova init` can read %s (want that "+
+				"user, sudo, or -cloud with a clouds.yaml of your own)", machineClouds)
 		} else if err != nil {
 			return nil, errNoCredentials
 		}

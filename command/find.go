@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"regexp"
@@ -78,10 +79,28 @@ func findFlavor(ctx context.Context, c *gophercloud.ServiceClient, asked string)
 }
 
 func findImage(ctx context.Context, c *gophercloud.ServiceClient, asked string) (*images.Image, error) {
-	return find("image", asked, "kilonova image list",
+	return findImageAmong(ctx, c, images.ListOpts{Name: asked})
+}
+
+// findActiveImage passes over the images of that name that killed uploads have left.
+func findActiveImage(ctx context.Context, c *gophercloud.ServiceClient, asked string) (*images.Image, error) {
+	image, err := findImageAmong(ctx, c, images.ListOpts{Name: asked, Status: images.ImageStatusActive})
+	if errors.As(err, new(missingError)) {
+		image, err = findImage(ctx, c, asked)
+	}
+	if err == nil && image.Status == images.ImageStatusQueued {
+		return nil, fmt.Errorf("the image %q has no data (want `kilonova image delete %s`, and a new upload)", asked,
+			image.ID)
+	}
+	return image, err
+}
+
+// findImageAmong takes the id or name in named.Name.
+func findImageAmong(ctx context.Context, c *gophercloud.ServiceClient, named images.ListOpts) (*images.Image, error) {
+	return find("image", named.Name, "kilonova image list",
 		func(id string) (*images.Image, error) { return images.Get(ctx, c, id).Extract() },
 		func() ([]images.Image, error) {
-			pages, err := images.List(c, images.ListOpts{Name: asked}).AllPages(ctx)
+			pages, err := images.List(c, named).AllPages(ctx)
 			if err != nil {
 				return nil, err
 			}

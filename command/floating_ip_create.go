@@ -5,7 +5,9 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"net/http"
 
+	"github.com/gophercloud/gophercloud/v2"
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servers"
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/extensions/layer3/floatingips"
 )
@@ -58,6 +60,12 @@ func (c *floatingIPCreate) run(ctx context.Context, s *session, _ []string) erro
 	}
 	made, err := floatingips.Create(ctx, n.ServiceClient, floatingips.CreateOpts{
 		FloatingNetworkID: external.ID, PortID: port}).Extract()
+	if port != "" && gophercloud.ResponseCodeIs(err, http.StatusConflict) {
+		has, _ := n.floatingIPs(ctx, floatingips.ListOpts{FloatingNetworkID: external.ID, PortID: port})
+		if len(has) > 0 {
+			return fmt.Errorf("%s already has the floating IP %s", printable(server.Name), has[0].FloatingIP)
+		}
+	}
 	if err != nil {
 		return friendly(err)
 	}

@@ -129,7 +129,8 @@ func (c *imageCreate) create(ctx context.Context, s *session, name, source strin
 		return nil, err
 	}
 	if other, err := findImage(ctx, glance, name); err == nil {
-		s.notef("Warning: another image has that name. To delete it: kilonova image delete %s", other.ID)
+		s.notef("Warning: another image has that name, and is %s. To delete it: kilonova image delete %s",
+			other.Status, other.ID)
 	}
 	// An interrupt must not lose the response, which has the id of the image to remove.
 	creating, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)

@@ -110,7 +110,7 @@ func (c *instanceRun) options(ctx context.Context, s *session, connection *conne
 	if err != nil {
 		return nil, err
 	}
-	image, err := findImage(ctx, glance, c.image)
+	image, err := findActiveImage(ctx, glance, c.image)
 	if err != nil {
 		return nil, err
 	}

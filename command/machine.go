@@ -80,7 +80,7 @@ func (f *machineFlags) prepare(ctx context.Context, s *session) (*setup.Machine,
 	}
 	steps := slices.Concat(files, configure)
 	if start := libvirt.StartCommands(); start != "" && agent.UsesLibvirt(m.Config) {
-		steps = append(steps, setup.Shell("start libvirt, also at each boot", start))
+		steps = append(steps, setup.Shell("start libvirt's services, also at each boot", start))
 	}
 	needs := firewall.NeedsOf(m.Config)
 	needs.Packaged = true
@@ -95,8 +95,8 @@ func (s *session) checkMachine(ctx context.Context, conf *config.Config) error {
 	s.notef("\nChecking the machine:")
 	err := s.printChecks(ctx, conf)
 	if errors.As(err, new(exitError)) {
-		return errors.New("the agent runs, but the machine lacks something (want the cure above, and then this " +
-			"command again)")
+		return errors.New("the agent runs, but the machine lacks something (want each FAILED check above mended, " +
+			"and then this command again)")
 	}
 	return err
 }

@@ -59,6 +59,7 @@ func TestFirstNetwork(t *testing.T) {
 	address := do(t, "floating-ip create -instance one -t {{.address}}")
 	require.Regexp(t, `^192\.0\.2\.1\d\d$`, address)
 	require.Contains(t, do(t, "instance status one"), "web="+address)
+	require.Contains(t, refused(t, "floating-ip create -instance one"), "one already has the floating IP "+address)
 	require.Regexp(t, address+` +\w+ +one +10\.1\.0\.`, do(t, "floating-ip list"))
 
 	require.NotContains(t, do(t, "floating-ip detach "+address), "one")

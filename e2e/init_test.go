@@ -127,6 +127,8 @@ func TestInitAndJoin(t *testing.T) {
 	first.refuse("kilonova init -yes -name other", "conflicts with the configuration")
 	first.run(`head -c 4096 /dev/urandom | kilonova image create -disk-format raw guest -`)
 	first.run("kilonova instance run -flavor m1.tiny -image guest hello")
+	first.refuse("setpriv --reuid 65534 kilonova config validate /etc/kilonova/", "repeat this with sudo")
+	first.refuse("setpriv --reuid 65534 kilonova instance list", "only the user who ran")
 	require.Contains(t, first.run("kilonova floating-ip create -instance hello"), w.net+".10")
 
 	token := first.run("kilonova join-token create 2>/dev/null")
@@ -136,11 +138,11 @@ func TestInitAndJoin(t *testing.T) {
 	second.refuse("$K join -yes "+token[:40], "invalid join token")
 	second.refuse("$K join -yes "+revoked, "refuses this agent")
 	second.run(untouched)
-	second.run(`echo 'data_dir = "/var/lib/elsewhere"' >/etc/kilonova/10-data.hcl`)
+	second.run(`echo 'data_dir = "/var/lib/else/where"' >/etc/kilonova/10-data.hcl`)
 	second.run("printf '%s\\r\\n' " + token + " | $K join -yes -")
-	second.run("test -e /var/lib/elsewhere/serf.snapshot")
+	require.Equal(t, "711", second.run("cd /var/lib/else; test -e where/serf.snapshot; stat -c %a ."))
 	require.Contains(t, second.run("kilonova join "+token), "Nothing needs to change")
-	second.refuse("grep -rl "+token+" /etc/kilonova /var/lib/elsewhere /run/agent.log || echo none; false", "none")
+	second.refuse("grep -rl "+token+" /etc/kilonova /var/lib/else /run/agent.log || echo none; false", "none")
 	second.refuse("kilonova init -yes", "compute host of another cloud")
 	first.run("timeout 60 sh -c 'until kilonova host status box-2 | grep -q \"instances *= yes\"; do sleep 0.1; done'")
 
@@ -162,6 +164,7 @@ func TestBeforeInit(t *testing.T) {
 	b.refuse("echo 'data_dri = 1' >/etc/kilonova/client.hcl; $K host check", "data_dri")
 	require.Contains(t, b.run(`mkdir /var/lib/mine; echo 'data_dir = "/var/lib/mine"' >/etc/kilonova/client.hcl
 		$K host check`), "/var/lib/mine is writable")
+	b.refuse("$K config validate /etc/kilonova", "init -dry-run")
 	b.run("touch /usr/lib/systemd/system/libvirtd.service")
 	require.NotContains(t, b.run("$K init -dry-run"), "start libvirt")
 	require.Contains(t, b.run("rm /etc/kilonova/fake.hcl; $K init -dry-run"), "start libvirt")
@@ -180,7 +183,10 @@ func TestInitContinues(t *testing.T) {
 		b.run(`rm -f /run/progress; mkfifo /run/progress; $K init -yes 2>/run/progress >/dev/null &
 			grep -q '] ` + step + `' /run/progress || true; sleep 0.0$((RANDOM % 5)); kill -9 $! 2>/dev/null || true`)
 	}
-	b.run("systemctl stop kilonova; $K init -yes")
+	b.refuse(`systemctl stop kilonova; mkfifo /run/answer; set -m; $K init <>/run/answer 2>/run/notes >/dev/null &
+		until grep -qs y/N /run/notes; do kill -0 $!; sleep 0.1; done; kill -INT $!; wait $! || ! cat /run/notes`,
+		"interrupted")
+	b.run("$K init -yes")
 	require.Contains(t, b.run("kilonova init"), "Nothing needs to change")
 	require.Equal(t, "private\npublic", b.run(`kilonova network list -t '{{range .}}{{println .name}}{{end}}' | sort | grep .`))
 	require.Equal(t, "4", b.run("kilonova flavor list -t '{{len .}}'"))

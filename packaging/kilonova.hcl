@@ -1,7 +1,7 @@
 # Your settings for the Kilonova agent. It reads all *.hcl files of this directory in the order of their
 # names, so this file wins over agent.hcl, which 'kilonova init' and 'kilonova join' write.
 #
-# After a change:
+# After a change, as root:
 #   kilonova config validate /etc/kilonova
 #   systemctl restart kilonova              (guests keep running)
 #

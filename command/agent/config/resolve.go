@@ -119,7 +119,7 @@ func (r *resolver) writable(path, dir string) {
 	if _, err := os.Stat(dir); r.checkOnly && os.IsNotExist(err) || r.anyDataDir && path == "data_dir" {
 		return
 	}
-	err := os.MkdirAll(dir, 0o700)
+	err := MakeDir(dir)
 	if err == nil {
 		var probe *os.File
 		if probe, err = os.CreateTemp(dir, ".probe-*"); err == nil {
@@ -183,4 +183,13 @@ func (r *resolver) secret(block, name, value, file string) string {
 		r.errorf(path, "%s is empty (want a file that holds the %s)", file, name)
 	}
 	return value
+}
+
+// MakeDir makes a directory that only its owner can use. Others can pass through new parents, as QEMU's
+// user must.
+func MakeDir(dir string) error {
+	if err := os.MkdirAll(filepath.Dir(filepath.Clean(dir)), 0o711); err != nil {
+		return err
+	}
+	return os.MkdirAll(dir, 0o700)
 }

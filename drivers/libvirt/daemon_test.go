@@ -29,9 +29,8 @@ func guestOutlivesLibvirtd(t *testing.T, b *testBed, d *Driver, id string) {
 		must(t, err)
 	})
 	down := waitHealth(t, health, false)
-	if !strings.Contains(down.HealthDescription, "not reachable") || !strings.Contains(down.HealthDescription,
-		"how to start it") ||
-		len(down.Traits) == 0 || down.Inventory.VCPUs == 0 {
+	if !strings.Contains(down.HealthDescription, "not reachable") ||
+		!strings.Contains(down.Checks[0].Cure, "libvirt") || len(down.Traits) == 0 || down.Inventory.VCPUs == 0 {
 		t.Fatalf("%+v", down)
 	}
 	_, err = d.Inspect(t.Context(), id)

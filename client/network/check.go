@@ -12,7 +12,7 @@ import (
 const (
 	CheckModules  = "modules"
 	CheckBridge   = instances.CheckBridge
-	CheckPhysical = "physical"
+	CheckPhysical = instances.CheckPhysical
 )
 
 // Checks is like the function Checks. It also takes into use what the kernel lacked before, and updates

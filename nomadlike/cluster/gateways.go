@@ -8,6 +8,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -21,7 +22,8 @@ func (s *Server) gatewaysCommitted(_ uint64, changes []state.Change) {
 		switch after := c.After.(type) {
 		case *networks.Agent, *networks.Router:
 		case *instances.Host:
-			if before, known := c.Before.(*instances.Host); known && before.Status == after.Status {
+			if before, known := c.Before.(*instances.Host); known && before.Status == after.Status &&
+				slices.Equal(before.FailedChecks, after.FailedChecks) {
 				continue
 			}
 		default:
@@ -59,8 +61,9 @@ func gatewayMoves(r state.Reader) (moves []networks.RouterGatewayHostRequest) {
 			continue
 		}
 		load[v.GatewayHostID]++
-		h := instances.GetHost(r, v.GatewayHostID)
-		if h == nil || h.Status == instances.HostDown || !canRoute(networks.GetAgent(r, h.ID), routerNetworks(r, v)) {
+		h, needed := instances.GetHost(r, v.GatewayHostID), routerNetworks(r, v)
+		if h == nil || h.Status == instances.HostDown || !canRoute(networks.GetAgent(r, h.ID), needed) ||
+			scheduler.BlockingNetworks(h, needed) != nil {
 			misplaced = append(misplaced, v)
 		}
 	}
@@ -73,7 +76,8 @@ func gatewayMoves(r state.Reader) (moves []networks.RouterGatewayHostRequest) {
 	for _, v := range misplaced {
 		best, needed := structs.HostID(""), routerNetworks(r, v)
 		for _, a := range candidates() {
-			if canRoute(a, needed) && (best == "" || load[a.HostID] < load[best]) {
+			if canRoute(a, needed) && (best == "" || load[a.HostID] < load[best]) &&
+				scheduler.BlockingNetworks(instances.GetHost(r, a.HostID), needed) == nil {
 				best = a.HostID
 			}
 		}

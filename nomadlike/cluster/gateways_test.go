@@ -20,10 +20,11 @@ func TestGatewayMoves(t *testing.T) {
 	_, err := networkstest.New(m, 1, "outside")
 	require.NoError(t, err)
 	// set stores a host, and returns the gateway hosts of the two routers afterwards.
-	set := func(id structs.HostID, status instances.HostStatus, a networks.Agent) (hosts []string) {
+	set := func(id structs.HostID, status instances.HostStatus, a networks.Agent,
+		failed ...instances.FailedCheck) (hosts []string) {
 		a.HostID = id
 		m.Write(func(tx *state.Txn) {
-			instances.PutHost(tx, &instances.Host{ID: id, Name: string(id), Status: status})
+			instances.PutHost(tx, &instances.Host{ID: id, Name: string(id), Status: status, FailedChecks: failed})
 			networks.PutAgent(tx, &a)
 		})
 		for _, move := range gatewayMoves(m.Store.Snapshot()) {
@@ -46,4 +47,10 @@ func TestGatewayMoves(t *testing.T) {
 	require.Equal(t, []string{"b", "c"}, set("a", instances.HostDown, fit))
 	fit.AdminDown = true
 	require.Equal(t, []string{"c", "c"}, set("b", instances.HostUp, fit))
+
+	fit.AdminDown = false
+	noBridge := instances.FailedCheck{Blocks: instances.AbilityPhysical("outside")}
+	set("a", instances.HostUp, fit, noBridge)
+	require.Equal(t, []string{"c", "c"}, set("c", instances.HostUp, fit, noBridge), "no other host has the bridge")
+	require.Equal(t, []string{"b", "b"}, set("b", instances.HostUp, fit))
 }

@@ -20,8 +20,11 @@ const (
 // AbilityPhysical returns the ability to connect instances to a physical network.
 func AbilityPhysical(name string) Ability { return Ability("ports on " + name) }
 
-// CheckBridge is the name of the check that sends packets across the bridges of a host.
-const CheckBridge = "bridge"
+// The names of the checks that explain a port without traffic.
+const (
+	CheckBridge   = "bridge"   // sends packets across the bridges of a host
+	CheckPhysical = "physical" // looks for the bridge of a physical network
+)
 
 // FailedCheck is something that a host needs and lacks.
 type FailedCheck struct {

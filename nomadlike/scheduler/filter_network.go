@@ -28,15 +28,15 @@ func (networkFilter) pass(q *query, h *candidate) bool {
 			return false
 		}
 	}
-	return blockingNetworks(q, h.host) == nil
+	return BlockingNetworks(h.host, q.Networks) == nil
 }
 
-// blockingNetworks returns a failed check that keeps the host from one of the networks, or nil.
-func blockingNetworks(q *query, h *instances.Host) *instances.FailedCheck {
+// BlockingNetworks returns a failed check that keeps the host from one of the networks, or nil.
+func BlockingNetworks(h *instances.Host, all []*networks.Network) *instances.FailedCheck {
 	if len(h.FailedChecks) == 0 {
 		return nil
 	}
-	for _, n := range q.Networks {
+	for _, n := range all {
 		if c := h.Blocking(instances.AbilityPhysical(n.PhysicalNetwork)); c != nil {
 			return c
 		}
@@ -45,7 +45,7 @@ func blockingNetworks(q *query, h *instances.Host) *instances.FailedCheck {
 }
 
 func (networkFilter) why(q *query, h *candidate) string {
-	if c := blockingNetworks(q, h.host); c != nil {
+	if c := BlockingNetworks(h.host, q.Networks); c != nil {
 		return c.Reason()
 	}
 	a := q.scheduler.cache.agents.byHost[h.host.ID]

@@ -134,7 +134,8 @@ func (v *portView) addBinding(ctx context.Context, core nomadlike.Core, st state
 	}
 	for _, c := range host.FailedChecks {
 		// A loss on the bridge of a physical network is only a warning, but explains a silent floating IP.
-		if c.Blocks != instances.AbilityNetworks && c.Name != instances.CheckBridge {
+		if c.Blocks != instances.AbilityNetworks && c.Name != instances.CheckBridge &&
+			c.Name != instances.CheckPhysical {
 			continue
 		}
 		advice := "run `kilonova host check` on " + host.Name

@@ -105,6 +105,13 @@ func TestPortProblems(t *testing.T) {
 				Changes: []instances.HostStatusChange{
 					{HostID: w.host.ID, Epoch: w.host.Epoch, Status: instances.HostDown}}}))
 		}, problem: "node1 is down", advice: "kilonova host status node1"},
+		"no bridge": {agent: &networks.Agent{Tunnel: tunnel.Tunnel}, port: bound, prepare: func(w *world) {
+			h := w.host.Copy()
+			h.FailedChecks = []instances.FailedCheck{{Name: instances.CheckPhysical, Text: "br0 does not exist",
+				Blocks: instances.AbilityPhysical("public")}}
+			require.NoError(w.t, fsmtest.Propose(w.core, commands.HostRegister, &instances.HostRegisterRequest{Host: *h}))
+			answer(&networks.PortWiring{Known: true, Generation: 1, Device: "tap1"}, nil)(w)
+		}, problem: "br0 does not exist", advice: "kilonova host check"},
 		"no answer": {agent: &networks.Agent{Tunnel: tunnel.Tunnel}, port: bound,
 			prepare: answer(nil, structs.Errorf(structs.KindTimeout, "timeout")),
 			problem: "node1 does not answer: timeout", advice: "check that servers can connect to"},

@@ -116,10 +116,14 @@ func cureLibvirt(root fs.FS, err error) string {
 // also at each boot, or "". The packages of some distributions do not start them.
 func StartCommands() string {
 	root := os.DirFS("/")
+	var daemon, guests string
 	if Socket() == "" && isInstalled(root) {
-		return lines(cureLibvirt(root, nil), cureShutdown(root))
+		daemon = cureLibvirt(root, nil)
 	}
-	return cureShutdown(root)
+	if !isMasked(root, "libvirt-guests") { // the operator's choice, of which Check warns
+		guests = cureShutdown(root)
+	}
+	return lines(daemon, guests)
 }
 
 // cureShutdown returns the commands after which guests shut down with their host, or "" if they do.
@@ -127,12 +131,26 @@ func cureShutdown(root fs.FS) string {
 	if !exists(root, "run/systemd/system") || !hasUnit(root, "libvirt-guests") || isEnabled(root, "libvirt-guests") {
 		return ""
 	}
-	const start, settings = "systemctl enable --now libvirt-guests.service", "etc/sysconfig/libvirt-guests"
-	if packaging.KindOf(root) == packaging.RPM && !exists(root, settings) {
+	var commands []string
+	if packaging.KindOf(root) == packaging.RPM {
 		// By default it would start guests itself there, before the servers have confirmed them.
-		return lines(`printf 'ON_BOOT=ignore\nON_SHUTDOWN=shutdown\n' > /`+settings, start)
+		const file = "etc/sysconfig/libvirt-guests"
+		own, _ := fs.ReadFile(root, file) // it is optional
+		for _, setting := range [][2]string{{"ON_BOOT=", "ignore"}, {"ON_SHUTDOWN=", "shutdown"}} {
+			if !strings.Contains("\n"+string(own), "\n"+setting[0]) {
+				commands = append(commands, `printf '\n`+setting[0]+setting[1]+`\n' >> /`+file)
+			}
+		}
 	}
-	return start
+	if isMasked(root, "libvirt-guests") {
+		commands = append(commands, "systemctl unmask libvirt-guests.service")
+	}
+	return lines(append(commands, "systemctl enable --now libvirt-guests.service")...)
+}
+
+func isMasked(root fs.FS, service string) bool {
+	target, _ := fs.ReadLink(root, "etc/systemd/system/"+service+".service")
+	return target == "/dev/null"
 }
 
 func isEnabled(root fs.FS, service string) bool {

@@ -186,8 +186,11 @@ func TestCureShutdown(t *testing.T) {
 	}
 	const start = "systemctl enable --now libvirt-guests.service"
 	require.Equal(t, start, cure("etc/debian_version"))
-	require.Equal(t, start, cure("etc/sysconfig/libvirt-guests"), "the operator's settings stay")
-	require.Regexp(t, "ON_BOOT=ignore.*\n"+start, cure("etc/rocky-release"))
+	require.Equal(t, start, cure("etc/sysconfig/libvirt-guests=ON_BOOT=start\nON_SHUTDOWN=suspend"),
+		"the operator's settings stay")
+	for _, file := range []string{"etc/rocky-release", "etc/sysconfig/libvirt-guests=#ON_BOOT=start"} {
+		require.Regexp(t, "ON_BOOT=ignore.*\n.*ON_SHUTDOWN=shutdown.*\n"+start, cure(file))
+	}
 	require.Empty(t, cure("etc/systemd/system/multi-user.target.wants/libvirt-guests.service"))
 }
 

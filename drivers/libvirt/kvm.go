@@ -25,7 +25,7 @@ type kvmVerdict struct {
 
 // cureEmulation makes emulation the operator's choice. The file's name puts it after the others.
 const cureEmulation = `printf 'plugin "libvirt" {\n  config {\n    virt_type = "qemu"\n  }\n}\n' ` +
-	"> /etc/kilonova/zz-emulation.hcl\nsystemctl reload kilonova"
+	"> /etc/kilonova/zz-emulation.hcl\nsystemctl try-reload-or-restart kilonova"
 
 // chooseVirtType sets f.host.VirtType and f.kvm. It needs the emulator and the owner in f. That
 // /dev/kvm is there, and that libvirt offers KVM, proves nothing: there are machines on which a guest

@@ -20,6 +20,7 @@ func TestRPM(t *testing.T) {
 	require.NotContains(t, sh.run("rpm -qp --requires "+rpm), "libvirt", "a server can leave it out")
 	require.Contains(t, sh.run("rpm -qp --recommends "+rpm), "libvirt-daemon-kvm")
 	require.Contains(t, sh.run("rpm -qp --scripts "+rpm+" | grep semodule"), "semodule -i")
+	require.Equal(t, "-rw-r--r--\n-rwxr-xr-x", sh.run("rpm -qplv "+rpm+" | cut -c1-10 | grep -v ^d | LC_ALL=C sort -u"))
 
 	root := t.TempDir()
 	install := "rpm --root " + root + " --nodeps --noscripts "

@@ -55,8 +55,9 @@ func (c *initCloud) networkSteps(ctx context.Context, cloud *firstCloud) (steps 
 		}
 	}
 	for _, r := range routes {
-		if c.given("private") && !r.Gateway.IsValid() && r.To.Bits() > 1 && r.To.Overlaps(private) {
-			overlap = usagef("-private overlaps this machine's network %s (want other addresses)", r.To)
+		if !r.Gateway.IsValid() && r.To.Bits() > 1 && r.To.Overlaps(private) {
+			overlap = usagef("the network private, %s, overlaps this machine's network %s (want another -private)",
+				c.private, r.To)
 		}
 	}
 	add(&networkCreate{name: agent.PrivateNetwork, prefixes: texts{c.private}, router: agent.Router}, overlap,

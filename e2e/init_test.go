@@ -115,6 +115,10 @@ func TestInitAndJoin(t *testing.T) {
 		first.refuse(script, reason)
 	}
 	require.Contains(t, first.run("$K init -dry-run"), `nat_address = "172.24.4.1/24"`)
+	first.refuse(`ip route add 10.24.5.0/24 dev `+hostBridge+`; trap 'ip route del 10.24.5.0/24' EXIT
+		$K init -yes`, "overlaps this machine's network")
+	first.refuse(`cp /bin/true /usr/bin/kilonova; trap 'rm /usr/bin/kilonova' EXIT; $K init -yes`,
+		"differs from this program")
 	first.run(untouched)
 
 	// The variables of another cloud must not count. The invoker gets the credentials.
@@ -160,7 +164,8 @@ func TestInitAndJoin(t *testing.T) {
 // Before init, the operator's files count as they will after it.
 func TestBeforeInit(t *testing.T) {
 	t.Parallel()
-	b := newWire(t).newBox(1)
+	w := newWire(t)
+	b := w.newBox(1)
 	b.refuse("echo 'data_dri = 1' >/etc/kilonova/client.hcl; $K host check", "data_dri")
 	require.Contains(t, b.run(`mkdir /var/lib/mine; echo 'data_dir = "/var/lib/mine"' >/etc/kilonova/client.hcl
 		$K host check`), "/var/lib/mine is writable")
@@ -168,6 +173,16 @@ func TestBeforeInit(t *testing.T) {
 	b.run("touch /usr/lib/systemd/system/libvirtd.service")
 	require.NotContains(t, b.run("$K init -dry-run"), "start libvirt")
 	require.Contains(t, b.run("rm /etc/kilonova/fake.hcl; $K init -dry-run"), "start libvirt")
+
+	b.run("touch /usr/lib/systemd/system/libvirt-guests.service; rm -f /etc/systemd/system/*.wants/libvirt-guests.*")
+	require.Contains(t, b.run("$K init -dry-run"), "libvirt-guests")
+	require.NotContains(t, b.run("ln -s /dev/null /etc/systemd/system/libvirt-guests.service; $K init -dry-run"),
+		"libvirt-guests", "it is masked")
+
+	b.run(`printf 'client {\nnetwork { bridge_mappings = { public = "` + hostBridge + `", office = "br1" } }\n}' \
+		>/etc/kilonova/10-bridges.hcl`)
+	plan := b.run("$K init -dry-run -bridge " + hostBridge + " -gateway " + w.outside() + " -pool " + w.pool(100, 109))
+	require.NotContains(t, plan, "bridge_mappings", "agent.hcl would replace the operator's mappings")
 }
 
 func (w *wire) pool(first, last int) string {

@@ -127,6 +127,9 @@ func Configure(s Settings) (*Machine, []Step, error) {
 	}
 	// The defaults must not overrule an operator's file whose name sorts before agentFile.
 	s.Name, s.Client, s.NAT = m.Name, m.Client.Enabled, m.Client.Network.NATAddress
+	if len(m.Client.Network.BridgeMappings) > 1 { // they are the operator's, and a map replaces a map
+		s.Bridge = ""
+	}
 	return m, append(steps, writeStep(agentFile, s.text(m.DataDir))), nil
 }
 

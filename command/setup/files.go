@@ -3,6 +3,7 @@ package setup
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -19,9 +20,17 @@ const (
 
 // Files returns the step that installs the running program and the files of its package, unless a
 // package has done that. The files get the package's paths, so that a later package replaces them.
-// A program at the package's path stays. The warnings of the installation go to notes.
+// A program at the package's path must be the running one. The warnings of the installation go to notes.
 func Files(notes io.Writer) ([]Step, error) {
+	program, err := os.ReadFile("/proc/self/exe")
+	if err != nil {
+		return nil, err
+	}
 	inPlace := exists(packagedProgram)
+	if inPlace && !holds(packagedProgram, program) {
+		return nil, fmt.Errorf("the service would run %s, which differs from this program (want that one run, "+
+			"upgraded or removed)", packagedProgram)
+	}
 	if inPlace && exists(unit) && !exists(unfinished) {
 		return nil, nil
 	}
@@ -30,10 +39,6 @@ func Files(notes io.Writer) ([]Step, error) {
 		return nil, err
 	}
 	if !inPlace {
-		program, err := os.ReadFile("/proc/self/exe")
-		if err != nil {
-			return nil, err
-		}
 		files = append(files, packaging.File{Path: copiedProgram, Data: program})
 	}
 	var missing []packaging.File

@@ -24,7 +24,7 @@ func (m *machine) join(token, flags string) {
 }
 
 // Two machines with ufw. The guest runs on the second one, and has a volume on the first one and an
-// interface in a VLAN.
+// interface in a VLAN. Until the second machine has the bridge, the floating IP leads through VXLAN.
 func TestJoin(t *testing.T) {
 	l := newLAN(t)
 	first, second := l.boot(1), l.boot(2)
@@ -36,7 +36,8 @@ func TestJoin(t *testing.T) {
 	first.run("sudo kilonova init -yes -bridge br0 -pool 192.0.2.100-192.0.2.109 2>&1")
 	openstack := first.openstack("/etc/kilonova/openrc")
 	openstack("volume create --size 1 data") // while there is only one host
-	second.join(first.token(""), "-bridge br0")
+	token := first.token("")
+	second.join(token, "")
 	first.awaitHost("node-2")
 	require.Contains(t, second.run("sudo kilonova host check"), "node-1")
 
@@ -45,6 +46,12 @@ func TestJoin(t *testing.T) {
 	first.addVolume(guest, openstack).requireData()
 	first.run("sudo ss -Htn state established '( sport >= 20000 and sport <= 24999 )' | grep " + second.address)
 
+	second.run(`echo 'client {
+		network { bridge_mappings = { public = "br0" } }
+	}' | sudo tee -a /etc/kilonova/kilonova.hcl; sudo systemctl restart kilonova`)
+	second.join(token, "-bridge br0") // for the firewall's rules
+	first.eventually("kilonova host status node-2 | grep 'Physical networks *= public'")
+	guest.eventually("true")
 	first.run(`kilonova network create -physical public -vlan 100 -cidr 10.100.0.0/24 -pool 10.100.0.10-10.100.0.19 tagged
 		sudo ip link add link br0 name vlan100 up type vlan id 100; sudo ip addr add 10.100.0.2/24 dev vlan100`)
 	openstack("server add network hello tagged")

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/kilonova-cloud/kilonova/client/configdrive"
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 

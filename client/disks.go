@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 
 	"github.com/kilonova-cloud/kilonova/client/runner"
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )

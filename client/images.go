@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/client/imagecache"
-	"github.com/kilonova-cloud/kilonova/nomadlike/blobstream"
+	"github.com/kilonova-cloud/kilonova/nomadlike/blob/blobstream"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/client/runner"
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/oldfault"
+	"github.com/kilonova-cloud/kilonova/internal/oldfault"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )

@@ -23,7 +23,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/text/encoding/unicode"
 
-	stored "github.com/kilonova-cloud/kilonova/nomadlike/images"
+	stored "github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 )
 
 // packers are the programs that compress disks, by the suffix of their files.

@@ -23,7 +23,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/command/agent/membership"
 	"github.com/kilonova-cloud/kilonova/command/setup"
-	"github.com/kilonova-cloud/kilonova/nomadlike/secretfile"
+	"github.com/kilonova-cloud/kilonova/internal/secretfile"
 )
 
 // firstCloud fills the cloud of `kilonova init` through its APIs. If the agent does not run yet, the

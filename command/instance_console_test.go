@@ -14,7 +14,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/command/attach"
 	"github.com/kilonova-cloud/kilonova/nomadlike/consolestream"
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 )
 
 // echoingGuests has consoles that print a prompt and then their input.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"os"
 
+	"github.com/kilonova-cloud/kilonova/internal/secretfile"
 	"github.com/kilonova-cloud/kilonova/nomadlike/backup"
-	"github.com/kilonova-cloud/kilonova/nomadlike/secretfile"
 )
 
 func init() {

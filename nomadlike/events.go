@@ -3,11 +3,11 @@ package nomadlike
 import (
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
-	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
-	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
 // StoreReachability is the event.Want.ID of the changes of volume stores that alter the health of volumes.

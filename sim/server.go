@@ -8,12 +8,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	_ "github.com/kilonova-cloud/kilonova/nomadlike/all" // every server has all entities
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
 	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
+	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/all" // every server has all entities
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/sim/seeded"

@@ -12,8 +12,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/guestdata"
-	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
 )
 
 // cloudInit prints what cloud-init reads from a config drive's directory, or from a URL, with the

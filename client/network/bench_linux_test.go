@@ -16,10 +16,10 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
-	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
-	"github.com/kilonova-cloud/kilonova/nomadlike/networks/networkstest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/viewfeed"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks/networkstest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/nomadlike/viewfeed"
 )
 
 // BenchmarkChange measures how long an agent needs to bring one change into the kernel, by the number

@@ -18,8 +18,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
-	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
-	"github.com/kilonova-cloud/kilonova/nomadlike/networks/networkstest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks/networkstest"
 )
 
 var convergenceSeeds = flag.Int("seeds", 2, "number of seeds for TestChangesConverge")

@@ -15,11 +15,11 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/images"
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/operation"
-	"github.com/kilonova-cloud/kilonova/nomadlike/steps"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/operation"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/steps"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/command/agent/membership"
-	"github.com/kilonova-cloud/kilonova/nomadlike/secretfile"
+	"github.com/kilonova-cloud/kilonova/internal/secretfile"
 )
 
 // keyFiles returns the paths of the keys that all servers share, by their names in a backup.

@@ -13,12 +13,12 @@ import (
 	"al.essio.dev/pkg/shellescape"
 	"github.com/google/uuid"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
-	"github.com/kilonova-cloud/kilonova/nomadlike/identities"
-	"github.com/kilonova-cloud/kilonova/nomadlike/images"
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
-	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/identity/bootstrap"
 )

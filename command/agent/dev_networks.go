@@ -9,8 +9,8 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
-	"github.com/kilonova-cloud/kilonova/nomadlike/identities"
-	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/identity"

@@ -7,8 +7,8 @@ import (
 	"os"
 
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fence"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fence/bmc"
+	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/fence"
+	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/fence/bmc"
 )
 
 // fenceDevices returns the devices of the server's fence blocks.

@@ -8,8 +8,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
-	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 )
 
 // part is a group of settings that a reload applies together. After an error none of them counts as

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
-	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 )
 
 // applyScheduler writes this server's scheduler settings to the replicated settings, as soon as

@@ -16,9 +16,9 @@ import (
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/command/agent/membership"
 	"github.com/kilonova-cloud/kilonova/command/ca"
-	"github.com/kilonova-cloud/kilonova/nomadlike/admission"
+	"github.com/kilonova-cloud/kilonova/internal/secretfile"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/admission"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
-	"github.com/kilonova-cloud/kilonova/nomadlike/secretfile"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 

@@ -14,7 +14,7 @@ import (
 )
 
 // stateMachine is the package that imports every package with commands or tables.
-const stateMachine = "nomadlike/all"
+const stateMachine = "nomadlike/entity/all"
 
 // deterministic returns the packages that must be deterministic: all direct and indirect imports of
 // stateMachine. Every server applies the same log and must reach the same state.

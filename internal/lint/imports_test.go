@@ -13,11 +13,12 @@ import (
 // may import. Tests may import more. Imports point one way: command → server, client → nomadlike;
 // client → plugins ← drivers.
 var mayImport = map[string][]string{
-	".":         {"command"},
-	"command":   {"command", "server", "client", "nomadlike", "drivers", "plugins", "api", "version", "packaging"},
+	".": {"command"},
+	"command": {"command", "server", "client", "nomadlike", "drivers", "plugins", "api", "version", "packaging",
+		"internal"},
 	"server":    {"server", "nomadlike", "version"},
-	"client":    {"client", "nomadlike", "plugins", "version", "packaging"},
-	"nomadlike": {"nomadlike", "version"},
+	"client":    {"client", "nomadlike", "plugins", "version", "packaging", "internal"},
+	"nomadlike": {"nomadlike", "version", "internal"},
 	"drivers":   {"drivers", "plugins", "version", "packaging"},
 	"plugins":   {"plugins"},
 	"api":       {"api"},
@@ -26,7 +27,7 @@ var mayImport = map[string][]string{
 	"website":   {"website"},
 	"e2e":       {"api", "e2e"},
 	"bench":     {"api", "bench"},
-	"sim":       {"sim", "client", "nomadlike", "drivers", "plugins"},
+	"sim":       {"sim", "client", "nomadlike", "drivers", "plugins", "internal"},
 	"scripts":   {},
 	"packaging": {},
 }

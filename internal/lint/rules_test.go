@@ -45,7 +45,7 @@ func f() {
 
 // The state machine may convert addresses, but not reach the network.
 func TestPlantedNetwork(t *testing.T) {
-	s := plant(t, "nomadlike/networks/planted.go", `package networks
+	s := plant(t, "nomadlike/entity/networks/planted.go", `package networks
 
 import "net"
 
@@ -62,7 +62,7 @@ func f() {
 	_ = net.DefaultResolver
 }
 `)
-	const file = "nomadlike/networks/planted.go:"
+	const file = "nomadlike/entity/networks/planted.go:"
 	require.ElementsMatch(t, []string{file + "7:7 uses net.Interface", file + "12:9 uses net.Dial",
 		file + "13:9 uses net.LookupHost", file + "14:9 uses net.ResolveTCPAddr", file + "15:6 uses net.DefaultResolver"},
 		nondeterministic(s))

@@ -5,7 +5,7 @@ import (
 	"io"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/consolestream"
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )

@@ -4,15 +4,15 @@ import (
 	"context"
 	"slices"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/admission"
-	"github.com/kilonova-cloud/kilonova/nomadlike/blobstream"
-	"github.com/kilonova-cloud/kilonova/nomadlike/images"
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/blob/blobstream"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/admission"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
 // authorizeHosts sets the rules of the methods that hosts call. Package rpc refuses hosts every

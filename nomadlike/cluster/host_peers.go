@@ -3,8 +3,8 @@ package cluster
 import (
 	"context"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 )
 
 // peersPerHost is the number of hosts that each host tries to reach, so every host is also tried by

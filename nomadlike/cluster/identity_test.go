@@ -9,7 +9,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
-	"github.com/kilonova-cloud/kilonova/nomadlike/identities"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 )
 
 // A follower that revokes a token refuses it from then on.

@@ -16,20 +16,20 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
-	"github.com/kilonova-cloud/kilonova/nomadlike/broker"
+	"github.com/kilonova-cloud/kilonova/nomadlike/blob/distribution"
+	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/broker"
+	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/fence"
+	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/viewfeed"
 	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
-	"github.com/kilonova-cloud/kilonova/nomadlike/distribution"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fence"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
-	"github.com/kilonova-cloud/kilonova/nomadlike/images"
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
-	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/nomadlike/viewfeed"
-	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
 // Config configures a server.

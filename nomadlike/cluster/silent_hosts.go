@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/lease"
+	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/lease"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 )
 
 // shortestSilence keeps one slow heartbeat from making a host with a very short lease suspect.

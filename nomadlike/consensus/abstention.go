@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/oldfault"
+	"github.com/kilonova-cloud/kilonova/internal/oldfault"
 )
 
 // entriesPerMessage is the most log entries that a leader sends at once. It must never shrink:

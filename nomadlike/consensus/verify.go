@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/oldfault"
+	"github.com/kilonova-cloud/kilonova/internal/oldfault"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 

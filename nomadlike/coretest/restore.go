@@ -3,7 +3,7 @@ package coretest
 import (
 	"context"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/restore"
+	"github.com/kilonova-cloud/kilonova/nomadlike/backup/restore"
 )
 
 // Restore replaces the state with that of a snapshot.

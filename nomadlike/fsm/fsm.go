@@ -15,9 +15,9 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/msgpack"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs/msgpack"
 )
 
 // Type identifies a command in the log. New commands get new numbers. A number is never reused and

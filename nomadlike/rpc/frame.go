@@ -16,8 +16,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/msgpack"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs/msgpack"
 )
 
 // The first byte of a connection selects its protocol.

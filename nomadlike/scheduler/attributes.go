@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 )
 
 // liveAttributes are the attributes that differ between hosts of the same class: load, amounts and

@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 )
 
 // classLayout is the version of ClassOf, in the top byte of each class. It must be increased

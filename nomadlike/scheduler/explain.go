@@ -3,7 +3,7 @@ package scheduler
 import (
 	"strings"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 )
 
 // maxExample is the maximum length of an example in bytes. Explanations are stored in the log, so

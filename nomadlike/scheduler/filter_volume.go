@@ -3,8 +3,8 @@ package scheduler
 import (
 	"slices"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 )
 
 // volumeStoreFilter refuses hosts that cannot connect the instance's volumes, because they have no

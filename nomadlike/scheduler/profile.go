@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/providers"
 	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
-	"github.com/kilonova-cloud/kilonova/nomadlike/providers"
 )
 
 // profile has the parsed extra specs and image properties of a request, without amounts and names.

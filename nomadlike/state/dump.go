@@ -6,8 +6,8 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/msgpack"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state/btree"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs/msgpack"
 )
 
 // A dump is a snapshot that has large tables as they are in memory. Such a table has only its decoded

@@ -5,8 +5,8 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/msgpack"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state/btree"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs/msgpack"
 )
 
 // Follower finds the changes of a table from one snapshot to the next, for a cache. The zero value has

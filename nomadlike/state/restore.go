@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/msgpack"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state/btree"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs/msgpack"
 )
 
 // Restore replaces the whole state with a snapshot and fires all watches. After an error the state

@@ -1,8 +1,8 @@
 package state
 
 import (
-	"github.com/kilonova-cloud/kilonova/nomadlike/msgpack"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state/btree"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs/msgpack"
 )
 
 // defaultDecoded is the default of Store.KeepDecoded. A smaller cloud never packs anything.

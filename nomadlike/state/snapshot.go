@@ -7,8 +7,8 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/msgpack"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state/btree"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs/msgpack"
 )
 
 // snapshotMagic is at the start of every snapshot. The version of the rest is in snapshotHeader.

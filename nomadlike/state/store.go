@@ -1,5 +1,5 @@
 // Package state implements the replicated state: tables, transactions, watches and snapshots. It
-// defines no entities. The packages of the domains (nomadlike/identities, images, instances, ...)
+// defines no entities. The packages of the domains (nomadlike/entity/identities, images, instances, ...)
 // register their tables with NewTable.
 //
 // Package fsm writes one transaction for each batch of log entries. All servers must compute the

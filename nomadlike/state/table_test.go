@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	_ "github.com/kilonova-cloud/kilonova/nomadlike/all"
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/all"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )

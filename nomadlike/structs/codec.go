@@ -1,6 +1,6 @@
 package structs
 
-import "github.com/kilonova-cloud/kilonova/nomadlike/msgpack"
+import "github.com/kilonova-cloud/kilonova/nomadlike/structs/msgpack"
 
 // Encode returns the encoding of v for the log or for RPC. Equal values have equal bytes on every
 // server.

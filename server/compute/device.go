@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 )
 
 // BlockDevice maps a source of data to a disk of a new instance. The words are those of Nova's

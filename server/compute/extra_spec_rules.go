@@ -9,7 +9,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/providers"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/providers"
 	"github.com/kilonova-cloud/kilonova/server/oslo"
 )
 

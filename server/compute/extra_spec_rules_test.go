@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/providers"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/providers"
 )
 
 // TestExtraSpecRules has accepted (good) and refused (bad) values for every kind of rule.

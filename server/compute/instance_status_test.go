@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 )
 
 // TestStatusTable has the entries of Nova's _STATE_MAP (nova/api/openstack/common.py) that differ

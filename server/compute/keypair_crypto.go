@@ -20,7 +20,7 @@ import (
 	"golang.org/x/crypto/ssh"
 	"software.sslmate.com/src/go-pkcs12"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 )
 
 // The types of a keypair.

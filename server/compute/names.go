@@ -3,7 +3,7 @@ package compute
 import (
 	"cmp"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 )
 
 // NodeName returns the name of the host's hypervisor, or the host's name if the driver reports

@@ -10,7 +10,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/consolestream"
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )

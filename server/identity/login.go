@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/identities"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )

@@ -3,7 +3,7 @@ package identity
 import (
 	"slices"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/identities"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 )
 
 // loginMethods are the authentication methods that multi-factor rules may require. Rules ignore

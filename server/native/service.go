@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/fence"
+	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/fence"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/notification"

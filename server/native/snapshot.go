@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/backup"
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 )
 

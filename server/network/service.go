@@ -3,7 +3,7 @@
 // api below it serves Neutron's HTTP API, whose behaviour these functions follow.
 //
 // Collection has what all kinds of resources share: find, list, create, update, delete and tags.
-// The file of each kind adds its own checks. The commands in nomadlike/networks allocate addresses
+// The file of each kind adds its own checks. The commands in nomadlike/entity/networks allocate addresses
 // and take quota.
 package network
 
@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
-	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 

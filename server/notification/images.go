@@ -1,8 +1,8 @@
 package notification
 
 import (
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 )
 
 // imageCachingChanged reports the image caching of an aggregate: its start, each finished host, and

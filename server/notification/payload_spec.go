@@ -3,8 +3,8 @@ package notification
 import (
 	"encoding/json"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/images"
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 )
 
 // requestSpecPayload serializes the request to the scheduler.

@@ -5,12 +5,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes/volumestest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
-	"github.com/kilonova-cloud/kilonova/nomadlike/images"
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances/commands"
-	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
-	"github.com/kilonova-cloud/kilonova/nomadlike/volumes/volumestest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 )
 
 func (w *harness) volumeRequest() instances.VolumeRequest {

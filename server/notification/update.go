@@ -3,8 +3,8 @@ package notification
 import (
 	"reflect"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 )
 
 // instanceChanged reports new members of server groups and, if enabled, updates of instances.

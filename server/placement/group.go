@@ -3,7 +3,7 @@ package placement
 import (
 	"slices"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/providers"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/providers"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )

@@ -1,5 +1,5 @@
 // Package placement is the Placement service: resource providers, their inventories, traits and
-// aggregates, and allocations. It works on the scheduler's own records; see nomadlike/providers.
+// aggregates, and allocations. It works on the scheduler's own records; see nomadlike/entity/providers.
 package placement
 
 import (

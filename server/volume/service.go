@@ -1,6 +1,6 @@
 // Package volume is the Block Storage service: volumes, snapshots, backups, attachments, transfers,
 // types and quotas. Its functions authorize the caller with Cinder's rules and propose the commands
-// of nomadlike/volumes, which check statuses and quotas. Package api below it serves Cinder's API.
+// of nomadlike/entity/volumes, which check statuses and quotas. Package api below it serves Cinder's API.
 //
 // A record of another project is KindNotFound, unless the caller is an administrator. Functions
 // that return a state.Reader return the state in which they found the records.
@@ -13,11 +13,11 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
-	"github.com/kilonova-cloud/kilonova/nomadlike/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/oldfault"
+	"github.com/kilonova-cloud/kilonova/internal/oldfault"
 )
 
 var simulator Simulator

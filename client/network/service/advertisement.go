@@ -9,7 +9,7 @@ import (
 
 	"github.com/mdlayher/ndp"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/mdlayher/ndp"
 	"github.com/stretchr/testify/require"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 )
 
 // received returns an advertisement as an instance reads it.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 )
 
 // Addresses that the service device of every network has.

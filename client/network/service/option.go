@@ -12,7 +12,7 @@ import (
 
 	"github.com/insomniacslk/dhcp/rfc1035label"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 )
 
 // format is how the text of a DHCP option becomes bytes.

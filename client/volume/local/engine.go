@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/client/volume/nbd"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
 // gatewayExport is the engine's export for gateways. That of guests has the id of the volume.

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
 // The functions of this file run on the host of the engine, with the front locked.

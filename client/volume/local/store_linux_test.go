@@ -18,8 +18,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/volume/storetest"
 	"github.com/kilonova-cloud/kilonova/internal/testport"
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
 func TestNewRefusesWrongSettings(t *testing.T) {

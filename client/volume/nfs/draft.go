@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/client/volume/shared"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
 const trashPrefix = "trash."

@@ -13,7 +13,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
 	"github.com/kilonova-cloud/kilonova/client/volume/qsd"
-	"github.com/kilonova-cloud/kilonova/nomadlike/secretfile"
+	"github.com/kilonova-cloud/kilonova/internal/secretfile"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 

@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
 // Revert implements volume.Store. It accepts any snapshot of the volume, and keeps the volume's size.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/client/configdrive"
 	"github.com/kilonova-cloud/kilonova/client/network"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 )
 
 // Client is the client block: a compute host.

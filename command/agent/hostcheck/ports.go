@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/command/agent/firewall"
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 

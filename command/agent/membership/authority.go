@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/command/ca"
-	"github.com/kilonova-cloud/kilonova/nomadlike/secretfile"
+	"github.com/kilonova-cloud/kilonova/internal/secretfile"
 )
 
 const caLifetime = 10 * 365 * 24 * time.Hour

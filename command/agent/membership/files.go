@@ -12,8 +12,8 @@ import (
 	"path/filepath"
 
 	"github.com/kilonova-cloud/kilonova/command/ca"
+	"github.com/kilonova-cloud/kilonova/internal/secretfile"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
-	"github.com/kilonova-cloud/kilonova/nomadlike/secretfile"
 )
 
 // Dir is the data directory of an agent.

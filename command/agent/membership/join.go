@@ -10,9 +10,9 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/kilonova-cloud/kilonova/command/ca"
-	"github.com/kilonova-cloud/kilonova/nomadlike/admission"
+	"github.com/kilonova-cloud/kilonova/internal/secretfile"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/admission"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
-	"github.com/kilonova-cloud/kilonova/nomadlike/secretfile"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 

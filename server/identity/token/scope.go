@@ -1,7 +1,7 @@
 package token
 
 import (
-	"github.com/kilonova-cloud/kilonova/nomadlike/identities"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/identity"

@@ -1,7 +1,7 @@
 package metadef
 
 import (
-	"github.com/kilonova-cloud/kilonova/nomadlike/metadefs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/metadefs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/metadefs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/metadefs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )

@@ -1,7 +1,7 @@
 package api
 
 import (
-	"github.com/kilonova-cloud/kilonova/nomadlike/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 )
 
 type networkAttribute = attribute[networks.Network, networks.Network]

@@ -7,8 +7,8 @@ import (
 	"net/url"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
 // attachment is an attachment of Cinder. It does not show its host.

@@ -5,9 +5,9 @@ import (
 	"context"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
 )
 
 // The requests for a reservation may take reserveTimeout, and reservePerDisk more for each disk.

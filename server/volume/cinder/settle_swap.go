@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 )
 
 // continueSwap answers the hosts of a swap that has no result yet. It gives the swap up if Cinder has

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/oldfault"
+	"github.com/kilonova-cloud/kilonova/internal/oldfault"
 	"github.com/kilonova-cloud/kilonova/sim"
 	"github.com/kilonova-cloud/kilonova/sim/seeded"
 )

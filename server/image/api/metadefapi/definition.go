@@ -1,7 +1,7 @@
 package metadefapi
 
 import (
-	"github.com/kilonova-cloud/kilonova/nomadlike/metadefs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/metadefs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/image/metadef"
 	"github.com/kilonova-cloud/kilonova/server/oslo"

@@ -6,7 +6,7 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/metadefs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/metadefs"
 	"github.com/kilonova-cloud/kilonova/server/image/metadef"
 )
 

@@ -13,16 +13,16 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
-	"github.com/kilonova-cloud/kilonova/nomadlike/blobstream"
+	"github.com/kilonova-cloud/kilonova/nomadlike/blob/blobstream"
+	"github.com/kilonova-cloud/kilonova/nomadlike/blob/distribution"
 	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
-	"github.com/kilonova-cloud/kilonova/nomadlike/distribution"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes/volumestest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
-	"github.com/kilonova-cloud/kilonova/nomadlike/images"
-	"github.com/kilonova-cloud/kilonova/nomadlike/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
-	"github.com/kilonova-cloud/kilonova/nomadlike/volumes"
-	"github.com/kilonova-cloud/kilonova/nomadlike/volumes/volumestest"
 	"github.com/kilonova-cloud/kilonova/server/image/store"
 )
 

@@ -1,0 +1,194 @@
+package instances
+
+import (
+	"iter"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// Orphan is a guest that the state does not account for: its instance is unknown, or has a lower
+// generation, as after the restore of a backup; or a move has ended without a certain result. The
+// guest may be the only copy. It stays an orphan until an operator adopts or removes it.
+type Orphan struct {
+	structs.Meta
+	HostID structs.HostID `codec:"h"`
+	Guest  Guest          `codec:"g"`
+	Used   Resources      `codec:"u"` // part of the host's usage; zero if a claim covers the guest
+	Remove bool           `codec:"r"` // the host is to destroy it
+	// LeftByMove marks a guest that a move or an adoption has left. It is removed when its successor
+	// is reported, or its instance is deleted.
+	LeftByMove bool `codec:"mv,omitempty"`
+	// Hardware is that of the claim that the guest had, if the state knew it.
+	Hardware Holdings `codec:"hw,omitempty" since:"3"`
+}
+
+// OrphanReportRequest replaces the orphans of a host with those among Guests. Also list the guest
+// of each instance with a RestoredResize, which otherwise counts as lost, and each guest that
+// ReplacesOrphan.
+type OrphanReportRequest struct {
+	HostID structs.HostID `codec:"h"`
+	Epoch  uint64         `codec:"e"`
+	Guests []Guest        `codec:"g"`
+	Now    structs.Time   `codec:"now"`
+}
+
+// OrphanRequest identifies an orphan. Commands return KindNotFound for an unknown one.
+type OrphanRequest struct {
+	HostID     structs.HostID     `codec:"h"`
+	InstanceID structs.InstanceID `codec:"i"`
+}
+
+// OrphanAdoptRequest makes an orphan the guest of its instance. Name, ProjectID and UserID are for
+// an instance that the state lacks. FlavorID may be "" if the instance's flavor has the guest's size.
+// KindConflict: the instance is busy or has another guest. KindInvalid: the project or flavor is wrong.
+type OrphanAdoptRequest struct {
+	OrphanRequest
+	Name      string            `codec:"n"`
+	ProjectID structs.ProjectID `codec:"p"`
+	UserID    structs.UserID    `codec:"u"`
+	FlavorID  structs.FlavorID  `codec:"f"`
+	Now       structs.Time      `codec:"now"`
+}
+
+var orphanTable = state.NewTable("orphans",
+	func(v *Orphan) []string { return []string{string(v.Guest.InstanceID), string(v.HostID)} },
+	state.NewIndex("host", func(v *Orphan, keys *state.Keys) { keys.Add(string(v.HostID)) }))
+
+// GetOrphan returns an orphan, or nil.
+func GetOrphan(r state.Reader, id structs.InstanceID, host structs.HostID) *Orphan {
+	return orphanTable.Get(r, string(id), string(host))
+}
+
+// Orphans iterates over all orphans by instance.
+func Orphans(r state.Reader) iter.Seq[*Orphan] { return orphanTable.All(r) }
+
+// OrphansOf iterates over the orphans of an instance.
+func OrphansOf(r state.Reader, id structs.InstanceID) iter.Seq[*Orphan] {
+	return orphanTable.Scan(r, "id", string(id))
+}
+
+// OrphansOnHost iterates over the orphans of a host.
+func OrphansOnHost(r state.Reader, host structs.HostID) iter.Seq[*Orphan] {
+	return orphanTable.Scan(r, "host", string(host))
+}
+
+// AsOrphan returns the record that a guest should have, or nil if it is no orphan.
+func AsOrphan(r state.Reader, host structs.HostID, g Guest) *Orphan {
+	ins, old := GetInstance(r, g.InstanceID), GetOrphan(r, g.InstanceID, host)
+	leftByMove := ins != nil && lacksSuccessor(r, ins, host, g)
+	if g.InstanceID == "" || ins != nil && g.Generation <= ins.Generation && old == nil && !leftByMove &&
+		!arrivedLate(r, ins, host, g) && !newerThanBackup(r, ins, host, g) {
+		return nil
+	}
+	o := &Orphan{HostID: host, Guest: g, LeftByMove: leftByMove}
+	if old != nil {
+		o.Meta, o.Remove, o.LeftByMove, o.Hardware = old.Meta, old.Remove, old.LeftByMove, old.Hardware
+	}
+	if o.LeftByMove && ins != nil && !ins.Deleted() && ins.HostID != "" && ins.PresenceOn(r, ins.HostID) != Present {
+		o.Remove = false // the successor was lost before this host came to remove the guest
+	}
+	if GetClaim(r, g.InstanceID, host) == nil {
+		if ins != nil { // drivers do not report the size of disks
+			o.Used = ins.Flavor.Resources()
+		}
+		o.Used.VCPUs, o.Used.MemoryMiB = max(o.Used.VCPUs, g.VCPUs), max(o.Used.MemoryMiB, g.MemoryMiB)
+	}
+	return o
+}
+
+// lacksSuccessor reports whether a guest without a claim is to be kept, because the instance's own
+// guest may be gone. An older guest that runs is kept only if the instance's own is reported missing,
+// because both might run otherwise.
+func lacksSuccessor(r state.Reader, ins *Instance, host structs.HostID, g Guest) bool {
+	own := GetClaim(r, ins.ID, ins.HostID)
+	if own == nil || g.Generation > ins.Generation || GetClaim(r, ins.ID, host) != nil ||
+		!settings.Reached(r, fsm.FormatGuests) {
+		return false
+	}
+	if g.Generation == ins.Generation && own.Presence != Present {
+		return true
+	}
+	hasData := !ins.LaunchedAt.IsZero() && ins.ShelvedImageID == ""
+	if hasData && ins.Power == PowerNoState && g.Power != PowerNoState && settings.Reached(r, fsm.FormatVolumes) {
+		return true
+	}
+	off := g.Power != PowerRunning && g.Power != PowerPaused && g.Power != PowerNoState
+	return hasData && off && ins.PresenceOn(r, ins.HostID) != Present
+}
+
+// ReplacesOrphan reports whether a guest that a host has just listed is the successor of an orphan,
+// which can therefore be removed.
+func ReplacesOrphan(r state.Reader, host structs.HostID, g Guest) bool {
+	for o := range OrphansOf(r, g.InstanceID) {
+		if o.LeftByMove && !o.Remove && o.HostID != host && g.Power != PowerNoState {
+			c := GetClaim(r, g.InstanceID, host)
+			return c != nil && c.Presence == Present && GetInstance(r, g.InstanceID).HostID == host
+		}
+	}
+	return false
+}
+
+// arrivedLate reports whether a guest came with a live migration that the cluster had given up. The
+// copy between two hosts can go on while neither reaches the servers.
+func arrivedLate(r state.Reader, ins *Instance, host structs.HostID, g Guest) bool {
+	if ins.Deleted() || GetClaim(r, ins.ID, host) != nil {
+		return false
+	}
+	for op := range OperationsOfInstance(r, ins.ID) {
+		if op.SourceID == ins.HostID && op.DestID == host && op.Generation == g.Generation && op.ArrivalUnknown() {
+			return true
+		}
+	}
+	return false
+}
+
+// MayStillArrive reports whether the orphan's guest may be on its way to the host. The transfer of a
+// cancelled live migration can go on, and the destination lists no guest until it ends.
+func (o *Orphan) MayStillArrive(r state.Reader) bool {
+	if !o.LeftByMove || o.Remove || o.Guest.Power != PowerNoState {
+		return false
+	}
+	for op := range OperationsOfInstance(r, o.Guest.InstanceID) {
+		transfers := op.Kind == OpLiveMigrate && (op.Step == StepMigrate || op.Step == StepHalt)
+		if transfers && op.Status == OpCancelled && op.DestID == o.HostID && op.Generation == o.Guest.Generation {
+			return true
+		}
+	}
+	return false
+}
+
+// ArrivalUnknown reports whether the transfer of a live migration and all later steps have failed,
+// or a restore has ended it, so that no host has said where the guest is.
+func (o *Operation) ArrivalUnknown() bool {
+	if o.Kind == OpLiveMigrate && o.Error == EndedByRestore {
+		return true
+	}
+	unknown := false
+	for _, r := range o.History {
+		unknown = r.Error != "" && (unknown || r.Step == StepMigrate)
+	}
+	return unknown
+}
+
+// PutOrphan writes an orphan and adds it to its host's usage.
+func PutOrphan(t *state.Txn, v *Orphan) {
+	u := GetHostUsage(t, v.HostID)
+	if old := GetOrphan(t, v.Guest.InstanceID, v.HostID); old != nil {
+		u.Used = u.Used.Sub(old.Used)
+	}
+	u.Used = u.Used.Add(v.Used)
+	hostUsageTable.Put(t, &u)
+	orphanTable.Put(t, v)
+}
+
+// DeleteOrphan removes an orphan and takes it off its host's usage; an unknown one is no error.
+func DeleteOrphan(t *state.Txn, id structs.InstanceID, host structs.HostID) {
+	if old := orphanTable.Delete(t, string(id), string(host)); old != nil {
+		u := GetHostUsage(t, host)
+		u.Used = u.Used.Sub(old.Used)
+		hostUsageTable.Put(t, &u)
+	}
+}

@@ -1,0 +1,87 @@
+package networks
+
+import (
+	"slices"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+func init() { identities.OnProjectDelete(dropProject) }
+
+// dropProject removes the resources of a deleted project that no instance uses. Nobody else could
+// remove them but an administrator, who would have to find them first. The others go when
+// their last user does: see sweepAfter.
+func dropProject(tx *state.Txn, id structs.ProjectID) {
+	ports := slices.Collect(ProjectPorts(tx, id))
+	for _, f := range slices.Collect(ProjectFloatingIPs(tx, id)) {
+		deleteFloatingIP(tx, f)
+	}
+	for _, v := range slices.Collect(ProjectRouters(tx, id)) {
+		for _, f := range slices.Collect(routerFloatingIPs(tx, v.ID)) { // of other projects
+			disassociate(tx, f, f.UpdatedAt)
+		}
+		deleteRouter(tx, v)
+	}
+	dropAddressGroups(tx, id) // here too, because sweep skips a project that has only address groups
+	quotaTable.Delete(tx, string(id))
+	if u := usageTable.Get(tx, string(id)); u != nil {
+		usageTable.Put(tx, &usage{ProjectID: id, Used: u.Used, Deleted: true})
+	}
+	sweep(tx, id)
+	for _, p := range ports {
+		if n := GetNetwork(tx, p.NetworkID); n != nil && n.ProjectID != id {
+			sweep(tx, n.ProjectID)
+		}
+	}
+}
+
+// sweepAfter removes what deleted projects kept only for a port that was just released or removed.
+func sweepAfter(tx *state.Txn, p *Port) {
+	sweep(tx, p.ProjectID)
+	if n := GetNetwork(tx, p.NetworkID); n != nil {
+		sweep(tx, n.ProjectID)
+	}
+}
+
+// inUse reports whether an instance, a host or a service has the port. DeviceID does not tell,
+// because users can write any text into it.
+func (p *Port) inUse() bool {
+	return p.OfInstance || p.Hostname != "" || p.Binding.Bound() || p.Managed()
+}
+
+// sweep removes the unused resources of a project if it is deleted.
+func sweep(tx *state.Txn, id structs.ProjectID) {
+	if u := usageTable.Get(tx, string(id)); u == nil || !u.Deleted || identities.GetProject(tx, id) != nil {
+		return
+	}
+	for _, p := range slices.Collect(ProjectPorts(tx, id)) {
+		if !p.inUse() {
+			deletePort(tx, p)
+		}
+	}
+	for _, n := range slices.Collect(ProjectNetworks(tx, id)) {
+		if !hasPort(tx, n.ID, func(p *Port) bool { return !p.ownService() }) {
+			deleteNetwork(tx, n)
+		}
+	}
+	for _, g := range slices.Collect(ProjectSecurityGroups(tx, id)) {
+		if !groupInUse(tx, g.ID) {
+			deleteGroup(tx, g)
+		}
+	}
+	dropAddressGroups(tx, id)
+	if usageTable.Get(tx, string(id)).none() {
+		usageTable.Delete(tx, string(id))
+	}
+}
+
+// dropAddressGroups removes the address groups of a project that no rule names.
+func dropAddressGroups(tx *state.Txn, id structs.ProjectID) {
+	for _, g := range slices.Collect(ProjectAddressGroups(tx, id)) {
+		if !addressGroupInUse(tx, g.ID) {
+			addressGroupTable.Delete(tx, string(g.ID))
+		}
+	}
+}

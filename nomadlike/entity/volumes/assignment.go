@@ -1,0 +1,113 @@
+package volumes
+
+import (
+	"reflect"
+	"slices"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// Assignment is what a host has to do for one volume.
+type Assignment struct {
+	Layout
+	// Remove says that the host is no longer involved, and must remove what it has of the volume.
+	Remove bool `codec:"rm,omitempty"`
+	// Verify says that the layout may be wrong. The host must only report the generation of its copy.
+	Verify bool `codec:"vf,omitempty"`
+	// Writing says that a job is going to replace the volume's data. NoData says that its creation
+	// has failed.
+	Writing bool `codec:"w,omitempty"`
+	NoData  bool `codec:"nd,omitempty"`
+	// FinishedJob is the number up to which all jobs have ended.
+	FinishedJob uint64 `codec:"fj,omitempty"`
+	// Passphrase is sent to the hosts of guests, and to the engine's for a job that encrypts.
+	Passphrase []byte `codec:"pw,omitempty"`
+
+	// The other fields are sent to the engine's host only. Source and Image are nil if the job needs
+	// none, or if it is gone.
+	Job    *Job          `codec:"job,omitempty"`
+	Source *Layout       `codec:"src,omitempty"`
+	Image  *images.Image `codec:"img,omitempty"`
+}
+
+// AssignmentOf returns what a host has to do for a volume, or nil.
+func AssignmentOf(r state.Reader, host structs.HostID, id structs.VolumeID) *Assignment {
+	if m := remnantTable.Get(r, string(host), string(id)); m != nil {
+		return &Assignment{Layout: m.layout(), Remove: true}
+	}
+	v := GetVolume(r, id)
+	if v == nil || !slices.Contains(v.Involved(), host) {
+		return nil
+	}
+	if v.Doubt != nil {
+		return &Assignment{Layout: v.Layout, Verify: true, NoData: v.Doubt.Refuted}
+	}
+	a := &Assignment{Layout: v.Layout, NoData: v.NoData, FinishedJob: v.finishedJob(),
+		Writing: slices.ContainsFunc(v.Jobs, func(j Job) bool { return j.Writes() })}
+	if v.Engine == host && len(v.Jobs) > 0 && v.Jobs[0].HeldFor == "" {
+		a.Job, a.Image = &v.Jobs[0], images.GetImage(r, v.Jobs[0].ImageID)
+		if source := GetVolume(r, a.Job.SourceID); source != nil {
+			a.Source = &source.Layout
+		}
+	}
+	if v.Encrypted && (slices.Contains(v.Hosts, host) || a.Job != nil && a.Job.Writes()) {
+		a.Passphrase = passphrase(r, id)
+	}
+	return a
+}
+
+// Assigned returns the volumes for which a host has an assignment.
+func Assigned(r state.Reader, host structs.HostID) (ids []structs.VolumeID) {
+	for v := range HostVolumes(r, host) {
+		ids = append(ids, v.ID)
+	}
+	for m := range Remnants(r, host) {
+		ids = append(ids, m.VolumeID)
+	}
+	return ids
+}
+
+// Concerned returns the volume whose assignments a change of the state may affect, and their hosts.
+func Concerned(c state.Change) (id structs.VolumeID, hosts []structs.HostID) {
+	old, _ := c.Before.(*Volume)
+	if now, _ := c.After.(*Volume); old != nil && now != nil && sameAssignments(old, now) {
+		return "", nil
+	}
+	for _, record := range []any{c.Before, c.After} {
+		switch v := record.(type) {
+		case *Volume:
+			id, hosts = v.ID, append(hosts, v.Involved()...)
+		case *Remnant:
+			id, hosts = v.VolumeID, append(hosts, v.HostID)
+		}
+	}
+	return id, hosts
+}
+
+// sameAssignments is true for the changes of an idle volume that hosts do not see, such as of its status.
+func sameAssignments(a, b *Volume) bool {
+	return len(a.Jobs)+len(b.Jobs) == 0 && a.Doubt == nil && b.Doubt == nil && a.NoData == b.NoData &&
+		a.LastJob == b.LastJob && reflect.DeepEqual(&a.Layout, &b.Layout)
+}
+
+// HasJob reports whether a host executes a job that match accepts.
+func HasJob(r state.Reader, host structs.HostID, match func(*Job) bool) bool {
+	for v := range HostVolumes(r, host) {
+		if v.Engine == host && len(v.Jobs) > 0 && match(&v.Jobs[0]) {
+			return true
+		}
+	}
+	return false
+}
+
+// MayRead reports whether a host has the job to copy a volume or one of its snapshots.
+func MayRead(r state.Reader, host structs.HostID, id structs.VolumeID) bool {
+	for reader := range Readers(r, id) {
+		if reader.Engine == host || reader.CopyOn(host) != nil {
+			return true
+		}
+	}
+	return false
+}

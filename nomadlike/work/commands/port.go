@@ -1,0 +1,69 @@
+package commands
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/google/uuid"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/operation"
+)
+
+// InstancePortDelete deletes a port. If a guest has the port, an operation detaches it as soon as
+// the state of the instance allows.
+var InstancePortDelete = fsm.RegisterOnce(157, "instance-port-delete",
+	func(tx *state.Txn, r *instances.InstancePortDeleteRequest) (fsm.None, error) {
+		p := networks.GetPort(tx, r.ID)
+		if p == nil || !canDetach(tx, structs.InstanceID(p.DeviceID)) {
+			return fsm.None{}, networks.DeletePort(tx, &r.PortDeleteRequest)
+		}
+		if err := networks.MarkPortDeleted(tx, &r.PortDeleteRequest, r.UserID); err != nil {
+			return fsm.None{}, err
+		}
+		detachDeletedPort(tx, structs.InstanceID(p.DeviceID), r.Now)
+		return fsm.None{}, nil
+	})
+
+// canDetach reports whether an instance is on a host whose driver detaches interfaces.
+func canDetach(r state.Reader, id structs.InstanceID) bool {
+	ins := instances.GetInstance(r, id)
+	if ins == nil || ins.Deleted() {
+		return false
+	}
+	h := instances.GetHost(r, ins.HostID)
+	return h != nil && operation.Of(instances.OpDetachInterface).Lacks(h.Methods) == ""
+}
+
+// detachDeletedPort begins to detach the first deleted port of an instance, if its state allows
+// that. Every command that can bring an instance into such a state calls it.
+func detachDeletedPort(tx *state.Txn, id structs.InstanceID, now structs.Time) {
+	ports := networks.DevicePorts(tx, string(id))
+	i := slices.IndexFunc(ports, func(p *networks.Port) bool { return p.Deleted })
+	if i < 0 {
+		return
+	}
+	// A paused guest cannot release a device, and the attempts would keep its user from unpausing it.
+	ins, t := instances.GetInstance(tx, id), operation.Of(instances.OpDetachInterface)
+	if ins == nil || ins.OperationID != "" || ins.VM == instances.VMPaused || checkReady(tx, ins, t) != nil {
+		return
+	}
+	derived := uuid.NewSHA1(uuid.NameSpaceOID, fmt.Appendf(nil, "%s/%d/%d", ports[i].ID, ins.ModifyIndex, now)).String()
+	op := instances.Operation{ID: structs.OperationID(derived), InstanceID: id, ProjectID: ins.ProjectID,
+		UserID: ports[i].DeletedBy, RequestID: "req-" + derived, Kind: t.Kind,
+		Args: instances.OperationArgs{PriorVM: ins.VM, PortID: ports[i].ID}}
+	_, _ = begin(tx, ins, op, now) // the kind has a table
+}
+
+// detachDeletedPortsOn is detachDeletedPort for all instances of a host.
+func detachDeletedPortsOn(tx *state.Txn, host structs.HostID, now structs.Time) {
+	for _, p := range slices.Collect(networks.HostPorts(tx, host)) {
+		if p.Deleted {
+			detachDeletedPort(tx, structs.InstanceID(p.DeviceID), now)
+		}
+	}
+}

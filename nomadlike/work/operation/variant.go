@@ -1,0 +1,61 @@
+package operation
+
+import (
+	"slices"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+)
+
+// The variants of tables have more or fewer steps. An argument of the operation selects them, so that
+// running operations keep their steps when the cluster is upgraded.
+var (
+	// If the source does not answer, the additional step ends with the source's lease.
+	fencedEvacuation = withStep(instances.OpEvacuate, 1, Step{Name: instances.StepFence, On: OnSource, LostOK: true,
+		Deadline: 5 * time.Minute, Retries: 2, Backoff: time.Second, Task: instances.TaskRebuilding})
+	verifiedConfirm = withStep(instances.OpConfirmResize, 0, Step{Name: instances.StepVerify, On: OnDest,
+		Deadline: 2 * time.Minute, Retries: 2, Backoff: time.Second, Migration: instances.MigrationConfirming})
+	verifiedRevert = withStep(instances.OpRevertResize, 0, Step{Name: instances.StepVerify, On: OnSource,
+		Deadline: 2 * time.Minute, Retries: 2, Backoff: time.Second, Task: instances.TaskResizeReverting,
+		Migration: instances.MigrationReverting})
+	shelveWithoutImage = withOnly(instances.OpShelve, tables[instances.OpShelve].Steps[0])
+	frozenSnapshot     = withOnly(instances.OpSnapshot,
+		Step{Name: instances.StepFreeze, On: OnHost, Undo: instances.StepThaw, Deadline: 2 * time.Minute,
+			Task: instances.TaskImageSnapshotPending},
+		Step{Name: instances.StepThaw, On: OnHost, Deadline: 2 * time.Minute, Retries: 5, Backoff: time.Second})
+)
+
+// withStep returns a copy of a kind's table with a step inserted at the index.
+func withStep(k instances.OperationKind, index int, s Step) *Table {
+	t := *tables[k]
+	t.Steps = slices.Insert(slices.Clone(t.Steps), index, s)
+	t.engine.Steps = slices.Insert(slices.Clone(t.engine.Steps), index, s.engine())
+	return &t
+}
+
+// withOnly returns a copy of a kind's table with other steps.
+func withOnly(k instances.OperationKind, only ...Step) *Table {
+	t := *tables[k]
+	t.Steps, t.engine.Steps = only, nil
+	for _, s := range only {
+		t.engine.Steps = append(t.engine.Steps, s.engine())
+	}
+	return &t
+}
+
+// tableOf returns the table that has the steps of op, or nil for an unknown kind.
+func tableOf(op *instances.Operation) *Table {
+	switch {
+	case op.Args.FenceSource && op.Kind == fencedEvacuation.Kind:
+		return fencedEvacuation
+	case op.Args.Verify && op.Kind == verifiedConfirm.Kind:
+		return verifiedConfirm
+	case op.Args.Verify && op.Kind == verifiedRevert.Kind:
+		return verifiedRevert
+	case op.Args.RootOnVolume && op.Kind == shelveWithoutImage.Kind:
+		return shelveWithoutImage
+	case op.Args.Freeze && op.Kind == frozenSnapshot.Kind:
+		return frozenSnapshot
+	}
+	return tables[op.Kind]
+}

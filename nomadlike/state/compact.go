@@ -68,12 +68,12 @@ type keyBuffer [160]byte
 func asString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 // stored returns an id or a key as the table's trees have it.
-func (t *Table[T]) stored(components []string) string {
+func (t *table) stored(components []string) string {
 	var buffer keyBuffer
 	return string(t.appendStored(buffer[:0], components))
 }
 
-func (t *Table[T]) appendStored(b []byte, components []string) []byte {
+func (t *table) appendStored(b []byte, components []string) []byte {
 	if len(components) == 1 && t.packs {
 		return appendCompact(b, components[0])
 	}
@@ -86,6 +86,3 @@ func (t *Table[T]) appendStored(b []byte, components []string) []byte {
 	}
 	return append(b, joined...)
 }
-
-// IDComponent returns an id as the component that follows all those of a key, for ScanFrom and ScanWithin.
-func (t *Table[T]) IDComponent(id string) string { return t.stored([]string{id}) }

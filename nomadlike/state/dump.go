@@ -3,7 +3,6 @@ package state
 import (
 	"cmp"
 	"io"
-	"reflect"
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/state/btree"
@@ -26,33 +25,33 @@ type Program func() string
 // Dump writes a state for Store.Load. For a large state it is several times as fast as Persist, and so is
 // Load. Unlike with Persist, the bytes differ between servers.
 func Dump(r Reader, w io.Writer, this Program) error {
-	if !slices.ContainsFunc(numbered, func(t anyTable) bool { return t.hasPacked(r) }) {
+	if !slices.ContainsFunc(numbered, func(t *table) bool { return t.hasPacked(r) }) {
 		return r.Persist(w)
 	}
-	return r.view().write(w, snapshotHeader{Version: dumpVersion, Program: this()}, anyTable.dump)
+	return r.view().write(w, snapshotHeader{Version: dumpVersion, Program: this()}, (*table).dump)
 }
 
 // Load is Restore that also accepts a dump. It must be one that a server has written: Load detects damage,
 // but not a forged content.
 func (s *Store) Load(r io.Reader, this Program) error { return s.restore(r, dumpVersion, this) }
 
-func (t *Table[T]) hasPacked(r Reader) bool {
+func (t *table) hasPacked(r Reader) bool {
 	c := t.in(r.view())
 	return c != nil && c.rows.packed.Len() > 0
 }
 
 // dump writes the table to a dump.
-func (t *Table[T]) dump(r Reader, w *snapshotWriter) error {
+func (t *table) dump(r Reader, w *snapshotWriter) error {
 	if !t.hasPacked(r) {
 		return t.persist(r, w)
 	}
 	c := t.in(r.view())
 	err := w.encode(&tableHeader{Name: t.name, Count: c.rows.decoded.Len(), Trees: 1 + len(c.indexes)})
-	c.rows.decoded.Each(btree.Range{}, func(_ btree.Key, v *T) bool {
+	c.rows.decoded.Each(btree.Range{}, func(_ btree.Key, v any) bool {
 		err = cmp.Or(err, w.encode(v))
 		return err == nil
 	})
-	shape, shapeErr := msgpack.Encode(msgpack.ShapeOf(reflect.TypeFor[T]()))
+	shape, shapeErr := msgpack.Encode(msgpack.ShapeOf(t.typ))
 	if err := cmp.Or(err, shapeErr, w.flush()); err != nil {
 		return err
 	}
@@ -66,7 +65,7 @@ func (t *Table[T]) dump(r Reader, w *snapshotWriter) error {
 }
 
 // load reads a table that has trees from a dump.
-func (t *Table[T]) load(into *view, r *snapshotReader, h tableHeader) error {
+func (t *table) load(into *view, r *snapshotReader, h tableHeader) error {
 	parts, err := t.decodeParts(r, h.Count, false)
 	if err != nil {
 		return err
@@ -84,7 +83,7 @@ func (t *Table[T]) load(into *view, r *snapshotReader, h tableHeader) error {
 		return t.build(into, append(parts, converted...))
 	}
 	c := t.newContent(into)
-	c.rows.decoded, _ = btree.Build(gather(parts, func(p *part[T]) []btree.Item[*T] { return p.decoded }))
+	c.rows.decoded, _ = btree.Build(gather(parts, func(p *part) []btree.Item[any] { return p.decoded }))
 	c.rows.packed = readTree[string](blocks)
 	for i := range c.indexes {
 		c.indexes[i] = readTree[struct{}](blocks)
@@ -93,7 +92,7 @@ func (t *Table[T]) load(into *view, r *snapshotReader, h tableHeader) error {
 }
 
 // convert reads the packed entities that another program has written, and skips its other trees.
-func (t *Table[T]) convert(blocks *blockReader, shape msgpack.Shape, trees int) (parts []*part[T], _ error) {
+func (t *table) convert(blocks *blockReader, shape msgpack.Shape, trees int) (parts []*part, _ error) {
 	work, expand := newWork(), shape.Expander()
 	for block := range blocks.tree {
 		var rows []string
@@ -108,7 +107,7 @@ func (t *Table[T]) convert(blocks *blockReader, shape msgpack.Shape, trees int) 
 				}
 			}
 		}
-		p := new(part[T])
+		p := new(part)
 		parts = append(parts, p)
 		work.Go(func() error { return t.decodePart(p, encoded, true) })
 	}

@@ -1,6 +1,9 @@
 package state
 
-import "io"
+import (
+	"io"
+	"reflect"
+)
 
 // Founding has the names of the tables that are in every snapshot.
 var Founding = founding
@@ -18,7 +21,7 @@ type AnyTable interface {
 func Tables() []AnyTable {
 	var out []AnyTable
 	for _, name := range TableNames() {
-		out = append(out, tables[name].(AnyTable))
+		out = append(out, tables[name])
 	}
 	return out
 }
@@ -27,26 +30,26 @@ func Tables() []AnyTable {
 func Written(r Reader) []string {
 	var out []string
 	for _, t := range written(r) {
-		out = append(out, t.tableName())
+		out = append(out, t.name)
 	}
 	return out
 }
 
-func (t *Table[T]) Name() string { return t.name }
+func (t *table) Name() string { return t.name }
 
-func (t *Table[T]) PutNew(tx *Txn, fill func(record any)) {
-	v := new(T)
+func (t *table) PutNew(tx *Txn, fill func(record any)) {
+	v := t.newEntity()
 	fill(v)
 	t.write(tx, t.id(v), v)
 }
 
-func (t *Table[T]) Any(r Reader) any { return t.First(r, "id") }
+func (t *table) Any(r Reader) any { return t.first(r, "id", nil) }
 
 // PutAny stores an entity in the table of its type.
 func PutAny[T any](tx *Txn, v *T) {
-	for _, table := range numbered {
-		if t, ok := table.(*Table[T]); ok {
-			t.Put(tx, v)
+	for _, t := range numbered {
+		if t.typ == reflect.TypeFor[T]() {
+			t.put(tx, v)
 		}
 	}
 }

@@ -11,9 +11,11 @@ import (
 
 // Index is a secondary index of a table. It has the ids of entities, so a write that keeps an entity's
 // key leaves the index alone.
-type Index[T any] struct {
+type Index[T any] index
+
+type index struct {
 	name     string
-	addKeys  func(*T, *Keys)
+	addKeys  func(any, *Keys)
 	compacts bool // the table is packed
 }
 
@@ -24,7 +26,7 @@ type Index[T any] struct {
 // addKeys runs during Put or later in the transaction, which differs between servers. So keys must
 // not depend on the log indexes that Put sets, and an entity must not change after Put.
 func NewIndex[T any](name string, addKeys func(*T, *Keys)) Index[T] {
-	return Index[T]{name: name, addKeys: addKeys}
+	return Index[T]{name: name, addKeys: func(v any, k *Keys) { addKeys(v.(*T), k) }}
 }
 
 // Keys collects the keys of one entity in one index. Its memory is reused, because every write
@@ -56,7 +58,7 @@ func (k *Keys) at(i int) []byte {
 type entries = btree.Tree[struct{}]
 
 // collect sets k to the keys of an entity, which may be nil.
-func (x *Index[T]) collect(k *Keys, v *T) {
+func (x *index) collect(k *Keys, v any) {
 	k.joined = k.joined[:0]
 	k.ends = k.ends[:0]
 	if v != nil {
@@ -65,7 +67,7 @@ func (x *Index[T]) collect(k *Keys, v *T) {
 }
 
 // update follows the change of an entity. old and now may be nil.
-func (x *Index[T]) update(tree *entries, id string, old, now *T, scratch *[2]Keys) {
+func (x *index) update(tree *entries, id string, old, now any, scratch *[2]Keys) {
 	before, after := &scratch[0], &scratch[1]
 	x.collect(before, old)
 	x.collect(after, now)
@@ -82,7 +84,7 @@ func (x *Index[T]) update(tree *entries, id string, old, now *T, scratch *[2]Key
 }
 
 // appendEntries appends the stored keys of an entity.
-func (x *Index[T]) appendEntries(all []string, id string, v *T, scratch *Keys) []string {
+func (x *index) appendEntries(all []string, id string, v any, scratch *Keys) []string {
 	x.collect(scratch, v)
 	for i := range scratch.ends {
 		var entry keyBuffer
@@ -98,7 +100,7 @@ const longID = 0xff
 // appendEntry appends the stored key of an entity: its key, its id, a zero byte, and the length
 // of the id. Only packed tables write a short length as one byte. In other tables one id can be the start
 // of another, and only the long form, which begins with zero bytes, keeps the shorter id first.
-func (x *Index[T]) appendEntry(b, key []byte, id string) []byte {
+func (x *index) appendEntry(b, key []byte, id string) []byte {
 	if x.compacts && len(key) > 0 {
 		b = appendCompact(b, asString(key))
 	} else {
@@ -122,7 +124,7 @@ func idIn(entry []byte) []byte {
 
 // beginningWith returns the range of the keys that begin with the given components. The range may
 // use the capacity of buffer, which is empty or nil.
-func (t *Table[T]) beginningWith(buffer []byte, prefix []string) btree.Range {
+func (t *table) beginningWith(buffer []byte, prefix []string) btree.Range {
 	if len(prefix) == 0 {
 		return btree.Range{}
 	}

@@ -19,9 +19,9 @@ type Reader interface {
 type view struct {
 	store  *Store
 	index  uint64
-	tables []anyContent // by Table.number; nil for a table that was never written
-	writer uint64       // number of the transaction; 0 in a snapshot
-	watch  *WatchSet    // nil unless the reader is watching
+	tables []*content // by table.number; nil for a table that was never written
+	writer uint64     // number of the transaction; 0 in a snapshot
+	watch  *WatchSet  // nil unless the reader is watching
 	// unpacked has the entities of packed tables that were read. It is nil unless Remembering has made the view.
 	unpacked map[rowID]any
 }
@@ -52,7 +52,7 @@ func Remembering(r Reader) Reader {
 
 func (m *view) version(table int) Version {
 	if c := m.tables[table]; c != nil {
-		return c.contentVersion()
+		return c.version
 	}
 	return 0
 }
@@ -60,7 +60,7 @@ func (m *view) version(table int) Version {
 // row returns the identity of an entity; see rows.identity.
 func (m *view) row(table int, id string) any {
 	if c := m.tables[table]; c != nil {
-		return c.row(id)
+		return c.rows.identity(id)
 	}
 	return ""
 }

@@ -20,7 +20,8 @@ func TestRepeatedWritesWaitForTheCommit(t *testing.T) {
 	for range 100 {
 		tx.NextNum("n")
 	}
-	require.EqualValues(t, 1, counterTable.unflushed(tx.view()).rows.get("n").Last)
+	counters := counterTable.untyped
+	require.EqualValues(t, 1, counters.unflushed(tx.view()).rows.get(counters, "n").(*counter).Last)
 	tx.Commit()
 
 	require.EqualValues(t, 100, counterTable.Get(s.Snapshot(), "n").Last)

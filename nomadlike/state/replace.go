@@ -1,6 +1,9 @@
 package state
 
-import "slices"
+import (
+	"reflect"
+	"slices"
+)
 
 // indexOffset is the name of the counter for IndexOffset.
 const indexOffset = "index-offset"
@@ -31,15 +34,17 @@ func (t *Txn) Replaced() bool { return t.replaced }
 
 // touch gives all entities the index of tx. It keeps no journal and packs as it goes, because a large
 // table would not fit into memory otherwise.
-func (t *Table[T]) touch(tx *Txn) {
+func (t *table) touch(tx *Txn) {
 	const packEvery = 4096
 	n := 0
-	for old := range t.All(tx) {
-		v := *old
-		any(&v).(entity).GetMeta().ModifyIndex = tx.now.index
-		t.write(tx, t.id(&v), &v)
+	t.scanPrefix(tx, "id", nil, func(old any) bool {
+		v := t.newEntity()
+		reflect.ValueOf(v).Elem().Set(reflect.ValueOf(old).Elem())
+		v.(entity).GetMeta().ModifyIndex = tx.now.index
+		t.write(tx, t.id(v), v)
 		if n++; n%packEvery == 0 {
 			t.pack(&tx.now)
 		}
-	}
+		return true
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"hash/crc64"
 	"io"
 	"iter"
+	"reflect"
 	"runtime"
 	"slices"
 
@@ -36,7 +37,7 @@ func (s *Store) restore(rd io.Reader, newest uint32, this Program) error {
 	}
 	r.dump = h.Version == dumpVersion
 	r.foreign = r.dump && h.Program != this()
-	m := &view{store: s, tables: make([]anyContent, len(tables)), writer: serials.Add(1)}
+	m := &view{store: s, tables: make([]*content, len(tables)), writer: serials.Add(1)}
 	for range h.Tables {
 		if err := r.table(m); err != nil {
 			return err
@@ -126,14 +127,14 @@ func (r *snapshotReader) fill() error {
 }
 
 // part has what the trees of a table need of some entities.
-type part[T any] struct {
-	decoded []btree.Item[*T]
+type part struct {
+	decoded []btree.Item[any]
 	packed  []btree.Item[string]
 	entries [][]string // of each index
 }
 
 // restore reads n entities from a snapshot, and builds the trees.
-func (t *Table[T]) restore(into *view, r *snapshotReader, n int) error {
+func (t *table) restore(into *view, r *snapshotReader, n int) error {
 	parts, err := t.decodeParts(r, n, t.packs && n > into.store.keepDecoded)
 	if err != nil {
 		return err
@@ -148,14 +149,14 @@ func newWork() *errgroup.Group {
 	return work
 }
 
-func (t *Table[T]) decodeParts(r *snapshotReader, n int, pack bool) (parts []*part[T], _ error) {
+func (t *table) decodeParts(r *snapshotReader, n int, pack bool) (parts []*part, _ error) {
 	work := newWork()
 	for n > 0 {
 		values, err := r.next(n)
 		if err != nil {
 			return nil, cmp.Or(work.Wait(), err)
 		}
-		p := new(part[T])
+		p := new(part)
 		parts, n = append(parts, p), n-len(values)
 		work.Go(func() error { return t.decodePart(p, slices.Values(values), pack) })
 	}
@@ -163,25 +164,25 @@ func (t *Table[T]) decodeParts(r *snapshotReader, n int, pack bool) (parts []*pa
 }
 
 // build sets the content of the table.
-func (t *Table[T]) build(into *view, parts []*part[T]) error {
+func (t *table) build(into *view, parts []*part) error {
 	work := newWork()
 	c := t.newContent(into)
 	for i := range t.indexes {
 		work.Go(func() error {
-			c.indexes[i] = btree.BuildSet(gather(parts, func(p *part[T]) []string { return p.entries[i] }))
+			c.indexes[i] = btree.BuildSet(gather(parts, func(p *part) []string { return p.entries[i] }))
 			return nil
 		})
 	}
 	var sorted [2]bool
-	c.rows.decoded, sorted[0] = btree.Build(gather(parts, func(p *part[T]) []btree.Item[*T] { return p.decoded }))
-	c.rows.packed, sorted[1] = btree.Build(gather(parts, func(p *part[T]) []btree.Item[string] { return p.packed }))
+	c.rows.decoded, sorted[0] = btree.Build(gather(parts, func(p *part) []btree.Item[any] { return p.decoded }))
+	c.rows.packed, sorted[1] = btree.Build(gather(parts, func(p *part) []btree.Item[string] { return p.packed }))
 	if err := work.Wait(); err != nil || !sorted[0] || !sorted[1] {
 		return cmp.Or(err, errors.New("damaged snapshot: the entities are not in the order of their ids"))
 	}
 	return nil
 }
 
-func gather[T, E any](parts []*part[T], of func(*part[T]) []E) []E {
+func gather[E any](parts []*part, of func(*part) []E) []E {
 	lists := make([][]E, len(parts))
 	for i, p := range parts {
 		lists[i] = of(p)
@@ -189,9 +190,9 @@ func gather[T, E any](parts []*part[T], of func(*part[T]) []E) []E {
 	return slices.Concat(lists...)
 }
 
-func (t *Table[T]) decodePart(p *part[T], values iter.Seq[[]byte], pack bool) error {
+func (t *table) decodePart(p *part, values iter.Seq[[]byte], pack bool) error {
 	var keys Keys
-	v := new(T)
+	v := t.newEntity()
 	p.entries = make([][]string, len(t.indexes))
 	for value := range values {
 		if err := msgpack.Decode(value, v); err != nil {
@@ -202,14 +203,15 @@ func (t *Table[T]) decodePart(p *part[T], values iter.Seq[[]byte], pack bool) er
 			p.entries[i] = t.indexes[i].appendEntries(p.entries[i], id, v, &keys)
 		}
 		if !pack {
-			p.decoded, v = append(p.decoded, btree.Item[*T]{Key: id, Value: v}), new(T)
+			p.decoded, v = append(p.decoded, btree.Item[any]{Key: id, Value: v}), t.newEntity()
 			continue
 		}
 		packed, err := msgpack.Pack(v)
 		if err != nil {
 			return err
 		}
-		p.packed, *v = append(p.packed, btree.Item[string]{Key: id, Value: packed}), *new(T)
+		p.packed = append(p.packed, btree.Item[string]{Key: id, Value: packed})
+		reflect.ValueOf(v).Elem().SetZero()
 	}
 	return nil
 }

@@ -8,16 +8,11 @@ import (
 // defaultDecoded is the default of Store.KeepDecoded. A smaller cloud never packs anything.
 const defaultDecoded = 20_000
 
-// Packed lets a table that may grow large pack most of its entities. They then need a quarter of the
-// memory and nothing of the garbage collector, but each read takes a few microseconds and may return a
-// new copy. Which entities are packed differs between servers, and has no effect on any result. All
-// ids of the table must have the same number of components. It must be called with NewTable.
-func (t *Table[T]) Packed() *Table[T] {
+func (t *table) enablePacking() {
 	t.packs, packing = true, append(packing, t)
 	for i := range t.indexes {
 		t.indexes[i].compacts = true
 	}
-	return t
 }
 
 // KeepDecoded sets the number of entities in each table above which entities are packed. Tests lower it.
@@ -25,35 +20,35 @@ func (t *Table[T]) Packed() *Table[T] {
 func (s *Store) KeepDecoded(n int) { s.keepDecoded = n }
 
 // rows has the entities of a table by their ids, each in one of two trees. A write puts it into the first.
-type rows[T any] struct {
-	decoded btree.Tree[*T]
+type rows struct {
+	decoded btree.Tree[any]
 	packed  btree.Tree[string]
 	next    string // the id at which pack goes on
 }
 
-func (r *rows[T]) clone() rows[T] { return rows[T]{r.decoded.Clone(), r.packed.Clone(), r.next} }
+func (r *rows) clone() rows { return rows{r.decoded.Clone(), r.packed.Clone(), r.next} }
 
-func (r *rows[T]) len() int { return r.decoded.Len() + r.packed.Len() }
+func (r *rows) len() int { return r.decoded.Len() + r.packed.Len() }
 
 // unpack returns nil for "".
-func unpack[T any](packed string) *T {
+func (t *table) unpack(packed string) any {
 	if packed == "" {
 		return nil
 	}
-	v := new(T)
+	v := t.newEntity()
 	msgpack.Unpack(packed, v)
 	return v
 }
 
-func (r *rows[T]) get(id string) *T {
+func (r *rows) get(t *table, id string) any {
 	if v := r.decoded.Get(id); v != nil {
 		return v
 	}
-	return unpack[T](r.packed.Get(id))
+	return t.unpack(r.packed.Get(id))
 }
 
 // identity returns a value that is equal only for the same version of an entity.
-func (r *rows[T]) identity(id string) any {
+func (r *rows) identity(id string) any {
 	if v := r.decoded.Get(id); v != nil {
 		return v
 	}
@@ -61,7 +56,7 @@ func (r *rows[T]) identity(id string) any {
 }
 
 // write stores an entity, or removes it if v is nil. It returns the previous one, or nil.
-func (r *rows[T]) write(id string, v *T) (old *T) {
+func (r *rows) write(t *table, id string, v any) (old any) {
 	if v == nil {
 		old = r.decoded.Delete(id)
 	} else {
@@ -70,12 +65,12 @@ func (r *rows[T]) write(id string, v *T) (old *T) {
 	if old != nil {
 		return old
 	}
-	return unpack[T](r.packed.Delete(id))
+	return t.unpack(r.packed.Delete(id))
 }
 
 // each calls one of two functions for each entity in a range of ids, in their order, until it returns
 // false.
-func (r *rows[T]) each(ids btree.Range, decoded func(*T) bool, packed func(string) bool) {
+func (r *rows) each(ids btree.Range, decoded func(any) bool, packed func(string) bool) {
 	more := true
 	packedUntil := func(to string) {
 		r.packed.Each(btree.Range{From: ids.From, To: to}, func(_ btree.Key, row string) bool {
@@ -84,7 +79,7 @@ func (r *rows[T]) each(ids btree.Range, decoded func(*T) bool, packed func(strin
 		})
 		ids.From = to
 	}
-	r.decoded.Each(ids, func(id btree.Key, v *T) bool {
+	r.decoded.Each(ids, func(id btree.Key, v any) bool {
 		if r.packed.Len() > 0 && id != (btree.Key{}) {
 			packedUntil(id.String())
 		}
@@ -103,14 +98,14 @@ const packSlack = 200
 // pack packs entities until only keep are decoded. It goes round in the order of the ids, which is
 // unrelated to their age. So it seldom takes an entity that is about to be written again, and it
 // writes few nodes.
-func (r *rows[T]) pack(keep int) {
+func (r *rows) pack(keep int) {
 	if r.decoded.Len() <= keep+keep/packSlack {
 		return
 	}
 	for r.decoded.Len() > keep {
-		var chosen []btree.Item[*T]
-		r.decoded.Each(btree.Range{From: r.next}, func(id btree.Key, v *T) bool {
-			chosen = append(chosen, btree.Item[*T]{Key: id.String(), Value: v})
+		var chosen []btree.Item[any]
+		r.decoded.Each(btree.Range{From: r.next}, func(id btree.Key, v any) bool {
+			chosen = append(chosen, btree.Item[any]{Key: id.String(), Value: v})
 			return len(chosen) < r.decoded.Len()-keep
 		})
 		r.next = ""
@@ -125,7 +120,7 @@ func (r *rows[T]) pack(keep int) {
 	}
 }
 
-func (t *Table[T]) pack(m *view) {
+func (t *table) pack(m *view) {
 	if c := t.in(m); t.packs && c != nil && c.writer == m.writer {
 		c.rows.pack(m.store.keepDecoded)
 	}

@@ -100,7 +100,7 @@ func TestTableAgreesWithModel(t *testing.T) {
 				want.check(t, tx, word(), v.ID)
 			}
 			tx.Commit()
-			require.LessOrEqual(t, itemTable.in(s.newest.Load()).rows.decoded.Len(), keep)
+			require.LessOrEqual(t, itemTable.untyped.in(s.newest.Load()).rows.decoded.Len(), keep)
 			if index%20 == 0 {
 				require.NoError(t, s.Load(bytes.NewReader(fileOf(t, s, writers[index/20%3])), This))
 			}
@@ -212,7 +212,7 @@ func TestReplaceKeepsALargeTablePacked(t *testing.T) {
 	s := packedItems(0)
 	tx := s.Begin(2)
 	tx.Replace(packedItems(n), index)
-	require.Less(t, itemTable.in(tx.view()).rows.decoded.Len(), n/2)
+	require.Less(t, itemTable.untyped.in(tx.view()).rows.decoded.Len(), n/2)
 	require.Less(t, len(tx.journal), 10)
 	tx.Commit()
 	require.Equal(t, n, itemTable.Count(s.Snapshot(), "group", "all"))
@@ -255,5 +255,5 @@ func TestUnchangedKeysCostNoAllocation(t *testing.T) {
 	v := &item{ID: "a", Group: "g", Tags: []string{"x", "y"}}
 	var tree entries
 	var scratch [2]Keys
-	require.Zero(t, testing.AllocsPerRun(10, func() { itemTable.indexes[1].update(&tree, v.ID, v, v, &scratch) }))
+	require.Zero(t, testing.AllocsPerRun(10, func() { itemTable.untyped.indexes[1].update(&tree, v.ID, v, v, &scratch) }))
 }

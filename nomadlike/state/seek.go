@@ -7,25 +7,20 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/state/btree"
 )
 
-// ScanWithin is Scan that begins at the first key whose components after the prefix are not below from.
-// The id of an entity counts as the last component of its key; see IDComponent.
-func (t *Table[T]) ScanWithin(r Reader, index string, prefix []string, from ...string) iter.Seq[*T] {
+// within returns the keys of Table.ScanWithin.
+func (t *table) within(prefix, from []string) btree.Range {
 	keys := t.beginningWith(nil, prefix)
 	keys.From = t.stored(slices.Concat(prefix, from))
-	return func(yield func(*T) bool) { t.scan(r.view(), index, keys, yield) }
+	return keys
 }
 
-// Distinct iterates over the first entity of each key in an index, without reading the others.
-// The index must give each entity at most one key, and that key must have a component.
-func (t *Table[T]) Distinct(r Reader, index string) iter.Seq[*T] {
+func (t *table) distinct(r Reader, index string, yield func(any) bool) {
 	x := &t.indexes[t.position(index)]
-	return func(yield func(*T) bool) {
-		var keys Keys
-		for v := t.First(r, index); v != nil && yield(v); {
-			x.collect(&keys, v)
-			key := string(keys.joined[:len(keys.joined)-1]) // without its last zero byte
-			v = t.firstIn(r, index, btree.Range{From: t.beginningWith(nil, []string{key}).To})
-		}
+	var keys Keys
+	for v := t.first(r, index, nil); v != nil && yield(v); {
+		x.collect(&keys, v)
+		key := string(keys.joined[:len(keys.joined)-1]) // without its last zero byte
+		v = t.firstIn(r, index, btree.Range{From: t.beginningWith(nil, []string{key}).To})
 	}
 }
 

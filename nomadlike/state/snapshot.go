@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"hash/crc64"
 	"io"
-	"reflect"
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/state/btree"
@@ -35,11 +34,11 @@ var crcTable = crc64.MakeTable(crc64.ECMA)
 // Persist implements Reader. Equal states at the same index produce equal bytes, because tables and
 // entities are sorted and the encoding is canonical.
 func (m *view) Persist(w io.Writer) error {
-	return m.write(w, snapshotHeader{Version: SnapshotVersion}, anyTable.persist)
+	return m.write(w, snapshotHeader{Version: SnapshotVersion}, (*table).persist)
 }
 
 // write writes a snapshot or a dump, with the given function for each table.
-func (m *view) write(w io.Writer, h snapshotHeader, table func(anyTable, Reader, *snapshotWriter) error) error {
+func (m *view) write(w io.Writer, h snapshotHeader, writeTable func(*table, Reader, *snapshotWriter) error) error {
 	out := &snapshotWriter{w: w, buffer: []byte(snapshotMagic)}
 	tables := written(m)
 	h.Index, h.Tables = m.index, len(tables)
@@ -47,7 +46,7 @@ func (m *view) write(w io.Writer, h snapshotHeader, table func(anyTable, Reader,
 		return err
 	}
 	for _, t := range tables {
-		if err := table(t, m, out); err != nil {
+		if err := writeTable(t, m, out); err != nil {
 			return err
 		}
 	}
@@ -59,14 +58,14 @@ func (m *view) write(w io.Writer, h snapshotHeader, table func(anyTable, Reader,
 
 // persist writes the table to a snapshot: a tableHeader, then the entities in the order of their
 // ids.
-func (t *Table[T]) persist(r Reader, w *snapshotWriter) error {
-	err := w.encode(&tableHeader{Name: t.name, Count: t.Len(r)})
+func (t *table) persist(r Reader, w *snapshotWriter) error {
+	err := w.encode(&tableHeader{Name: t.name, Count: t.len(r)})
 	if c := t.in(r.view()); c != nil && err == nil {
-		c.rows.each(btree.Range{}, func(v *T) bool {
+		c.rows.each(btree.Range{}, func(v any) bool {
 			err = w.encode(v)
 			return err == nil
 		}, func(packed string) bool {
-			w.buffer = msgpack.AppendPacked(w.buffer, reflect.TypeFor[T](), packed)
+			w.buffer = msgpack.AppendPacked(w.buffer, t.typ, packed)
 			err = w.flushIfFull()
 			return err == nil
 		})
@@ -113,10 +112,10 @@ var founding = []string{"claims", "cluster", "counters", "domains", "evaluations
 	"operations", "projects", "quota_usages", "quotas", "revocations", "roles", "token_keys", "users"}
 
 // written returns the tables that a snapshot of r includes.
-func written(r Reader) []anyTable {
-	var out []anyTable
+func written(r Reader) []*table {
+	var out []*table
 	for _, name := range TableNames() {
-		if t := tables[name]; slices.Contains(founding, name) || t.Len(r) > 0 {
+		if t := tables[name]; slices.Contains(founding, name) || t.len(r) > 0 {
 			out = append(out, t)
 		}
 	}

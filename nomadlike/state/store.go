@@ -37,7 +37,7 @@ type Store struct {
 
 	writing     sync.Mutex // held by the open transaction
 	journal     []Change   // empty, for the next transaction; guarded by writing
-	keys        [2]Keys    // for Index.update; guarded by writing
+	keys        [2]Keys    // for index.update; guarded by writing
 	keepDecoded int
 }
 
@@ -45,7 +45,7 @@ type Store struct {
 func NewStore() *Store {
 	s := &Store{moved: make(chan struct{}), waiting: make([]map[chan struct{}]bool, len(tables)),
 		keepDecoded: defaultDecoded}
-	s.newest.Store(&view{store: s, tables: make([]anyContent, len(tables))})
+	s.newest.Store(&view{store: s, tables: make([]*content, len(tables))})
 	return s
 }
 

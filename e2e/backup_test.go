@@ -25,7 +25,7 @@ type guide struct {
 
 // newGuide starts a cluster with one client and one instance, and returns the id of its image.
 func newGuide(t *testing.T, heading string) (g *guide, image string) {
-	page, err := os.ReadFile("../website/docs/operating.md")
+	page, err := os.ReadFile("../website/docs/recovery.md")
 	require.NoError(t, err)
 	_, section, found := strings.Cut(string(page), "\n## "+heading+"\n")
 	require.True(t, found)

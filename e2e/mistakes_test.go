@@ -63,7 +63,7 @@ func TestSlipsKeepPasswordAndPassphrase(t *testing.T) {
 	require.ErrorContains(t, err, "already has an administrator")
 	in.run("kilonova server members")
 
-	create := codeBlocks(t, operatingPage, "Backup and restore")[0]
+	create := codeBlocks(t, "website/docs/recovery.md", "Backup and restore")[0]
 	passphrase := in.run(create + "cat passphrase")
 	for _, slip := range []string{create, "kilonova operator snapshot save -passphrase-file passphrase ./passphrase"} {
 		_, err = in.try(slip)

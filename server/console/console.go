@@ -48,6 +48,8 @@ type Options struct {
 	// MaxPerInstance limits the WebSockets of an instance on all servers together, MaxPerServer those
 	// of this handler.
 	MaxPerInstance, MaxPerServer int
+	// SPICELibrary is the path of a file to serve in place of the built-in spice-html5, or "".
+	SPICELibrary string
 	// Tokens ends URLs and sessions with the rights of the user who asked for them; nil never does.
 	Tokens revocation.Verifier
 	Logger hclog.Logger

@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -349,6 +351,19 @@ func TestPages(t *testing.T) {
 		response, _ = w.get(path)
 		require.Equal(t, status, response.StatusCode, path)
 	}
+}
+
+func TestOwnSPICELibrary(t *testing.T) {
+	t.Parallel()
+	own := filepath.Join(t.TempDir(), "mine.js")
+	w := newWorld(t, func(w *world) {
+		w.handler.files, w.handler.SPICELibrary = fstest.MapFS{"spice-html5.js": {Data: []byte("built in")}}, own
+	})
+	response, _ := w.get("/console/assets/spice-html5.js")
+	require.Equal(t, http.StatusNotFound, response.StatusCode)
+	require.NoError(t, os.WriteFile(own, []byte("mine"), 0o600))
+	_, body := w.get("/console/assets/spice-html5.js")
+	require.Equal(t, "mine", body)
 }
 
 func TestProxy(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net/http"
+	"os"
 	"strings"
 	"time"
 )
@@ -54,6 +55,11 @@ var assetTypes = map[string]string{"js": "text/javascript", "css": "text/css", "
 func (h *handler) serveAsset(w http.ResponseWriter, r *http.Request, name string) {
 	_, extension, _ := strings.Cut(name, ".")
 	data, err := fs.ReadFile(h.files, name)
+	if name == "spice-html5.js" && h.SPICELibrary != "" {
+		if data, err = os.ReadFile(h.SPICELibrary); err != nil {
+			h.Logger.Error("cannot read spice_html5_file", "err", err)
+		}
+	}
 	if err != nil || assetTypes[extension] == "" {
 		http.NotFound(w, r)
 		return

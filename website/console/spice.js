@@ -1,4 +1,5 @@
-import { SpiceMainConn, sendCtrlAltDel } from "@spice-project/spice-html5";
+// A file of its own, so that operators can replace it, as its licence demands.
+import { SpiceMainConn, sendCtrlAltDel } from "./spice-html5.js";
 import { connected, element, reportClose, start } from "./page.js";
 
 start((uri) => {

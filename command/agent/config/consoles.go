@@ -29,6 +29,9 @@ type Consoles struct {
 	MaxSessionsPerInstance int `hcl:"max_sessions_per_instance,optional" default:"16" min:"1"`
 	// Connections to consoles through one server.
 	MaxSessionsPerServer int `hcl:"max_sessions_per_server,optional" default:"1000" min:"1"`
+	// Absolute path of [your own spice-html5](consoles.md#building), which the SPICE page then loads. It is
+	// read for each request.
+	SPICEHTML5File string `hcl:"spice_html5_file,optional" unset:"the built-in one"`
 	// `http://` or `https://` URL of an external noVNC page. The token is part of its parameter
 	// `path`. Nova's `[vnc]novncproxy_base_url`.
 	VNCURL string `hcl:"vnc_url,optional"`
@@ -51,6 +54,12 @@ func (r *resolver) consoles() {
 		r.consoleURL(name, value, []string{"https", "http"}, "https://consoles.example.org:6080/vnc_auto.html")
 	}
 	r.consoleURL("serial_url", c.SerialURL, []string{"wss", "ws"}, "wss://consoles.example.org:6083/")
+	if path := "server.consoles.spice_html5_file"; c.SPICEHTML5File != "" && r.absolute(path, c.SPICEHTML5File) &&
+		r.config.Server.Enabled {
+		if _, err := os.ReadFile(c.SPICEHTML5File); err != nil {
+			r.errorf(path, "cannot read the file: %v", err)
+		}
+	}
 	if c.PublicURL != "" {
 		r.origin("server.consoles.public_url", c.PublicURL)
 	}

@@ -103,6 +103,7 @@ server {
     public_url                = "https://consoles.example.org"
     allowed_origins           = ["https://horizon.example.org"]
     session_ttl               = "2h"
+    spice_html5_file          = "DIR/vendor.json"
     max_sessions_per_instance = 8
     max_sessions_per_server   = 200
   }

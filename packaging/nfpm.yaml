@@ -17,6 +17,7 @@ contents:
   - {src: "${PROGRAM}", dst: /usr/bin/kilonova, expand: true}
   - {src: ../LICENSE, dst: /usr/share/doc/kilonova/copyright, packager: deb}
   - {src: ../LICENSE, dst: /usr/share/licenses/kilonova/LICENSE, packager: rpm, type: license}
+  - {src: ../THIRD-PARTY-LICENSES, dst: /usr/share/doc/kilonova/THIRD-PARTY-LICENSES}
   - {src: kilonova.hcl, dst: /etc/kilonova/kilonova.hcl, type: config|noreplace}
   - {src: systemd/kilonova.service, dst: /usr/lib/systemd/system/kilonova.service}
   - {src: systemd/server.conf, dst: /usr/share/kilonova/server.conf}

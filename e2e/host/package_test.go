@@ -32,6 +32,9 @@ func TestRPM(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, strings.TrimSpace(string(f.Data)), text)
 	}
+	for _, work := range []string{"Go", "github.com/hashicorp/raft@", "spice-html5/COPYING.LESSER"} {
+		sh.run("grep '^==> .*" + work + "' " + root + "/usr/share/doc/kilonova/THIRD-PARTY-LICENSES")
+	}
 	config := root + "/etc/kilonova/kilonova.hcl"
 	sh.run("echo '# mine' >" + config)
 	sh.run(install + "--upgrade --replacepkgs " + rpm + " 2>&1; grep mine " + config)

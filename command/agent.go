@@ -19,7 +19,8 @@ func init() {
 	register(func() *definition {
 		own, flags := config.NewFlagSet()
 		return &definition{
-			name: "agent", usage: "[options]", synopsis: "Run a server, a client or both", prose: agentProse(),
+			group: groupAgent,
+			name:  "agent", usage: "[options]", synopsis: "Run a server, a client or both", prose: agentProse(),
 			flags: func(set *flag.FlagSet) {
 				own.VisitAll(func(f *flag.Flag) { set.Var(f.Value, f.Name, f.Usage) })
 			},

@@ -40,6 +40,7 @@ type definition struct {
 	usage    string // arguments after the name: "[options] [ID]"
 	synopsis string // one line
 	prose    string // of the help; indented paragraphs keep their lines
+	group    group  // of a command of one word
 	hidden   bool
 	// agent adds the general options of commands that talk to an agent.
 	agent bool

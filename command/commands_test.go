@@ -152,6 +152,9 @@ func TestHelpAndVersion(t *testing.T) {
 	r := run(t)
 	require.Equal(t, 0, r.code)
 	require.Contains(t, r.out, "Use the cloud:")
+	for _, word := range firstWords() {
+		require.Contains(t, r.out, "\n  "+word+" ", "it needs a group")
+	}
 	require.NotContains(t, r.out, "More:", "a command is in no group of help.go")
 	require.Empty(t, r.err)
 	require.Contains(t, run(t, "instance").out, "Create and start an instance")

@@ -13,7 +13,8 @@ import (
 )
 
 func init() {
-	registerParent("config", "Check an agent's configuration", "Works with the configuration files of an agent.")
+	registerParent(groupAgent, "config", "Check an agent's configuration",
+		"Works with the configuration files of an agent.")
 	register(func() *definition {
 		return &definition{
 			name: "config validate", usage: "PATH...", synopsis: "Check configuration files without starting an agent",

@@ -21,7 +21,8 @@ func init() {
 	register(func() *definition {
 		c := &consoleProxy{}
 		return &definition{
-			name: "console-proxy", usage: "[options] SERVER_URL...",
+			group: groupAgent,
+			name:  "console-proxy", usage: "[options] SERVER_URL...",
 			synopsis: "Serve consoles on a machine that is not a server", min: 1, max: -1, flags: c.flags, run: c.run,
 			prose: "Passes the pages and WebSockets below /console to one of the servers, and nothing else. It " +
 				"needs no credentials. Set server.consoles.public_url to the URL at which browsers reach it.",

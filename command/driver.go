@@ -9,7 +9,8 @@ import (
 func init() {
 	register(func() *definition {
 		return &definition{
-			name: "driver", usage: "NAME", synopsis: "Check drivers", rawArgs: true,
+			group: groupOperate,
+			name:  "driver", usage: "NAME", synopsis: "Check drivers", rawArgs: true,
 			prose: parents["driver"].prose,
 			run: func(_ context.Context, _ *session, args []string) error {
 				if len(args) != 1 {

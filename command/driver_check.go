@@ -18,8 +18,9 @@ import (
 )
 
 func init() {
-	registerParent("driver", "Check drivers", "Tries drivers without an agent. With the name of a built-in driver "+
-		"it serves that\ndriver to the agent that started it.")
+	registerParent(groupOperate, "driver", "Check drivers",
+		"Tries drivers without an agent. With the name of a built-in driver "+
+			"it serves that\ndriver to the agent that started it.")
 	register(func() *definition {
 		c := &driverCheck{}
 		return &definition{

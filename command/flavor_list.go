@@ -10,7 +10,7 @@ import (
 )
 
 func init() {
-	registerParent("flavor", "List flavors",
+	registerParent(groupUse, "flavor", "List flavors",
 		"Lists flavors: the sizes that instances can have.")
 	register(func() *definition {
 		return &definition{

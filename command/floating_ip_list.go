@@ -10,7 +10,7 @@ import (
 )
 
 func init() {
-	registerParent("floating-ip", "Make instances reachable from outside",
+	registerParent(groupUse, "floating-ip", "Make instances reachable from outside",
 		"Manages floating IPs: addresses of an external network that lead to an instance.")
 	register(func() *definition {
 		c := &floatingIPList{}

@@ -69,17 +69,24 @@ func wrap(text, prefix string, width int) string {
 	return prefix + strings.ReplaceAll(wrapped, "\n", "\n"+prefix)
 }
 
-// helpGroups orders the commands in the help of the program by their first words. Words without a group
-// come last.
-var helpGroups = []struct {
-	title string
-	words []string
-}{
-	{"Run an agent", []string{"init", "join", "agent"}},
-	{"Use the cloud", []string{"instance", "image", "flavor", "keypair", "network", "port",
-		"floating-ip", "security-group", "operation", "migration", "host", "openrc"}},
-	{"Operate the cluster", []string{"driver", "identity", "monitor", "operator", "policy", "server", "tls"}},
-	{"Other", []string{"version"}},
+// group is the section of the program's help that lists a command of one word.
+type group int
+
+const (
+	groupNone group = iota // of commands and parents below another word
+	groupAgent
+	groupUse
+	groupOperate
+)
+
+var groupTitles = [...]string{groupAgent: "Run an agent", groupUse: "Use the cloud",
+	groupOperate: "Operate the cluster"}
+
+func groupOf(word string) group {
+	if make := registry[word]; make != nil {
+		return make().group
+	}
+	return parents[word].group
 }
 
 // programHelp returns the output of `kilonova` without arguments.
@@ -88,29 +95,14 @@ func programHelp(commands map[string]cli.CommandFactory) string {
 	b.WriteString("Usage: kilonova [-version] [-help] <command> [args]\n\n" +
 		"  An OpenStack-compatible cloud of virtual machines in one binary.\n" +
 		"  To try it, run `kilonova agent -dev` and follow its output.\n")
-	seen := map[string]bool{}
-	section := func(title string, words []string) {
-		var lines []string
-		for _, word := range words {
-			if factory, ok := commands[word]; ok {
-				seen[word] = true
-				lines = append(lines, helpLine(word, factory))
+	for g := groupAgent; g <= groupOperate; g++ {
+		fmt.Fprintf(&b, "\n%s:\n", groupTitles[g])
+		for _, word := range slices.Sorted(maps.Keys(commands)) {
+			if groupOf(word) == g {
+				b.WriteString(helpLine(word, commands[word]))
 			}
 		}
-		if len(lines) > 0 {
-			fmt.Fprintf(&b, "\n%s:\n%s", title, strings.Join(lines, ""))
-		}
 	}
-	for _, g := range helpGroups {
-		section(g.title, g.words)
-	}
-	var rest []string
-	for _, word := range slices.Sorted(maps.Keys(commands)) {
-		if !seen[word] {
-			rest = append(rest, word)
-		}
-	}
-	section("Other commands", rest)
 	b.WriteString("\nRun 'kilonova <command> -help' for details. Exit codes: 0 success, 1 failure,\n2 invalid " +
 		"arguments, 130 interrupted. -autocomplete-install adds tab completion\nto your shell.\n")
 	return b.String()

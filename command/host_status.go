@@ -14,7 +14,7 @@ import (
 )
 
 func init() {
-	registerParent("host", "Show, drain, fence and remove compute hosts",
+	registerParent(groupOperate, "host", "Show, drain, fence and remove compute hosts",
 		"Shows the compute hosts of the cluster, takes them out of service, and fences and removes lost ones.")
 	register(func() *definition {
 		order := hostOrders["name"]

@@ -16,7 +16,7 @@ import (
 )
 
 func init() {
-	registerParent("identity", "Create the first administrator",
+	registerParent(groupOperate, "identity", "Create the first administrator",
 		"Creates the first user, project and roles of a new cluster.")
 	register(func() *definition {
 		c := &identityBootstrap{}

@@ -9,7 +9,7 @@ import (
 )
 
 func init() {
-	registerParent("image", "Upload, list and delete images",
+	registerParent(groupUse, "image", "Upload, list and delete images",
 		"Uploads disk images, and lists and deletes the images of the cloud.")
 	register(func() *definition {
 		return &definition{

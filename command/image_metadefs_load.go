@@ -10,7 +10,8 @@ import (
 )
 
 func init() {
-	registerParent("image metadefs", "Load metadata definitions", "Fills the catalog of metadata definitions.")
+	registerParent(groupNone, "image metadefs", "Load metadata definitions",
+		"Fills the catalog of metadata definitions.")
 	register(func() *definition {
 		var overwrite bool
 		return &definition{

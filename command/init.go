@@ -20,7 +20,8 @@ func init() {
 	register(func() *definition {
 		c := &initCloud{}
 		return &definition{
-			name: "init", usage: "[options]", synopsis: "Make this machine a cloud of one node",
+			group: groupAgent,
+			name:  "init", usage: "[options]", synopsis: "Make this machine a cloud of one node",
 			flags: c.flags, run: c.run,
 			prose: "Makes this machine the server and compute host of a new cloud: configuration, firewall rules, " +
 				"service, administrator, clouds.yaml, flavors, and the networks private and public. Run it as " +

@@ -18,7 +18,7 @@ import (
 )
 
 func init() {
-	registerParent("instance", "Run and manage instances",
+	registerParent(groupUse, "instance", "Run and manage instances",
 		"Runs and manages virtual machines. The OpenStack APIs call an instance a server.")
 	register(func() *definition {
 		c := &instanceRun{metadata: keyValues{}}

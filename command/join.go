@@ -19,7 +19,8 @@ func init() {
 	register(func() *definition {
 		c := &joinCloud{}
 		return &definition{
-			name: "join", usage: "[options] TOKEN", synopsis: "Add this machine to a cloud", min: 1, max: 1,
+			group: groupAgent,
+			name:  "join", usage: "[options] TOKEN", synopsis: "Add this machine to a cloud", min: 1, max: 1,
 			flags: c.flags, run: c.run,
 			prose: "Makes this machine a compute host or a server of a cloud, as the token says: it gets a " +
 				"certificate, a configuration, firewall rules and a service. Run it as root, with a token of " +

@@ -11,7 +11,7 @@ import (
 )
 
 func init() {
-	registerParent("join-token", "Let machines join the cluster",
+	registerParent(groupAgent, "join-token", "Let machines join the cluster",
 		"Creates, lists and revokes the tokens with which new agents get their certificates.")
 	register(func() *definition {
 		c := &joinTokenCreate{}

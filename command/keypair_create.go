@@ -12,7 +12,8 @@ import (
 )
 
 func init() {
-	registerParent("keypair", "Manage your ssh keys", "Manages the public ssh keys that new instances can get.")
+	registerParent(groupUse, "keypair", "Manage your ssh keys",
+		"Manages the public ssh keys that new instances can get.")
 	register(func() *definition {
 		return &definition{
 			name: "keypair create", usage: "[options] NAME FILE", synopsis: "Store a public ssh key", agent: true,

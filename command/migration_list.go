@@ -9,7 +9,7 @@ import (
 )
 
 func init() {
-	registerParent("migration", "Show and abort migrations",
+	registerParent(groupOperate, "migration", "Show and abort migrations",
 		"Shows migrations of instances to another host or flavor, and aborts them.")
 	register(func() *definition {
 		c := &migrationList{}

@@ -12,7 +12,8 @@ func init() {
 	register(func() *definition {
 		c := &monitor{}
 		return &definition{
-			name: "monitor", usage: "[options]", synopsis: "Follow an agent's log", agent: true, flags: c.flags,
+			group: groupOperate,
+			name:  "monitor", usage: "[options]", synopsis: "Follow an agent's log", agent: true, flags: c.flags,
 			run:          c.run,
 			duringOutage: true,
 			prose: "Prints the log of a server as it is written, at any level, whatever the log level of the " +

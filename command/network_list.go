@@ -9,7 +9,7 @@ import (
 )
 
 func init() {
-	registerParent("network", "Manage networks",
+	registerParent(groupUse, "network", "Manage networks",
 		"Manages the networks that connect instances with each other and with the outside.")
 	register(func() *definition {
 		return &definition{

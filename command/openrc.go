@@ -8,7 +8,8 @@ import (
 func init() {
 	register(func() *definition {
 		return &definition{
-			name: "openrc", usage: "[options]", synopsis: "Print credentials as an openrc file", agent: true,
+			group: groupUse,
+			name:  "openrc", usage: "[options]", synopsis: "Print credentials as an openrc file", agent: true,
 			prose: "Prints the credentials that this program uses, including the password, as shell commands. " +
 				"They are for tools that read OS_ variables but not clouds.yaml:\n\n    eval \"$(kilonova " +
 				"openrc -cloud=NAME)\"",

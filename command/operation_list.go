@@ -10,7 +10,7 @@ import (
 )
 
 func init() {
-	registerParent("operation", "Show and cancel operations on instances",
+	registerParent(groupUse, "operation", "Show and cancel operations on instances",
 		"Shows and cancels operations: the durable records of changes to instances, step by step.")
 	register(func() *definition {
 		c := &operationList{}

@@ -8,7 +8,7 @@ import (
 )
 
 func init() {
-	registerParent("operator gossip", "Manage the gossip key",
+	registerParent(groupNone, "operator gossip", "Manage the gossip key",
 		"Tools for the encryption of gossip.")
 	register(func() *definition {
 		return &definition{

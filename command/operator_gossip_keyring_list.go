@@ -6,7 +6,7 @@ import (
 )
 
 func init() {
-	registerParent("operator gossip keyring", "List and rotate gossip keys",
+	registerParent(groupNone, "operator gossip keyring", "List and rotate gossip keys",
 		"Shows and replaces the gossip key of a running cluster.")
 	register(func() *definition {
 		return &definition{

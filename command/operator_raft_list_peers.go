@@ -7,9 +7,9 @@ import (
 )
 
 func init() {
-	registerParent("operator", "Manage Raft, gossip and backups",
+	registerParent(groupOperate, "operator", "Manage Raft, gossip and backups",
 		"Tools for operators of the cluster.")
-	registerParent("operator raft", "Manage Raft peers",
+	registerParent(groupNone, "operator raft", "Manage Raft peers",
 		"Lists the servers in the Raft configuration, removes lost ones, and recovers from a lost quorum.")
 	register(func() *definition {
 		return &definition{

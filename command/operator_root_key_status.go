@@ -8,7 +8,7 @@ import (
 )
 
 func init() {
-	registerParent("operator root-key", "Manage the key that encrypts the servers' files",
+	registerParent(groupNone, "operator root-key", "Manage the key that encrypts the servers' files",
 		"Shows and replaces the root key, which encrypts the Raft log and the snapshots.")
 	register(func() *definition {
 		return &definition{

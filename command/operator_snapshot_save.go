@@ -9,7 +9,7 @@ import (
 )
 
 func init() {
-	registerParent("operator snapshot", "Back up and restore the cluster's state",
+	registerParent(groupNone, "operator snapshot", "Back up and restore the cluster's state",
 		"Saves the state of a running cluster to a file, checks such a file, and restores it.")
 	register(func() *definition {
 		var p passphraseFlag

@@ -12,10 +12,15 @@ import (
 // parents describes the words that only group other commands, for example "host".
 var parents = map[string]parent{}
 
-type parent struct{ synopsis, prose string }
+type parent struct {
+	group           group
+	synopsis, prose string
+}
 
 // registerParent adds a parent command. The file of its first subcommand calls it from init.
-func registerParent(words, synopsis, prose string) { parents[words] = parent{synopsis, prose} }
+func registerParent(g group, words, synopsis, prose string) {
+	parents[words] = parent{g, synopsis, prose}
+}
 
 // parentCommand prints the help of a parent.
 type parentCommand struct {

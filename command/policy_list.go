@@ -10,7 +10,7 @@ import (
 )
 
 func init() {
-	registerParent("policy", "Show and check access rules",
+	registerParent(groupOperate, "policy", "Show and check access rules",
 		"Shows the access rules and the effect of a policy file. The agent's setting "+
 			"server.policy_file names that file.")
 	register(func() *definition {

@@ -12,7 +12,7 @@ import (
 )
 
 func init() {
-	registerParent("port", "Show ports of networks",
+	registerParent(groupUse, "port", "Show ports of networks",
 		"Shows ports: the connections of instances, routers and services to networks.")
 	register(func() *definition {
 		c := &portList{}

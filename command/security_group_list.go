@@ -13,7 +13,7 @@ import (
 )
 
 func init() {
-	registerParent("security-group", "Manage which traffic reaches instances",
+	registerParent(groupUse, "security-group", "Manage which traffic reaches instances",
 		"Manages security groups: rules for the traffic to and from instances. An instance is in the group default "+
 			"if it was created without another one.")
 	register(func() *definition {

@@ -10,7 +10,7 @@ import (
 )
 
 func init() {
-	registerParent("server", "List, add and remove the cluster's agents",
+	registerParent(groupOperate, "server", "List, add and remove the cluster's agents",
 		"Lists the agents in the gossip pool, adds others, and removes dead ones.")
 	register(func() *definition {
 		c := &serverMembers{}

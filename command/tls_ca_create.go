@@ -14,9 +14,9 @@ import (
 )
 
 func init() {
-	registerParent("tls", "Create certificates for agents",
+	registerParent(groupAgent, "tls", "Create certificates for agents",
 		"A small certificate authority for TLS between the agents of a cluster.")
-	registerParent("tls ca", "Create a certificate authority",
+	registerParent(groupNone, "tls ca", "Create a certificate authority",
 		"Creates the authority that signs the certificates of agents.")
 	register(func() *definition {
 		c := &tlsCACreate{}

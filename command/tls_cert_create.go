@@ -17,7 +17,7 @@ import (
 )
 
 func init() {
-	registerParent("tls cert", "Create certificates",
+	registerParent(groupNone, "tls cert", "Create certificates",
 		"Creates certificates, signed by the authority of `kilonova tls ca create`.")
 	register(func() *definition {
 		c := &tlsCertCreate{}

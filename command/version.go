@@ -11,7 +11,8 @@ import (
 func init() {
 	register(func() *definition {
 		return &definition{
-			name: "version", usage: "[options]", synopsis: "Print this program's version", output: true,
+			group: groupOperate,
+			name:  "version", usage: "[options]", synopsis: "Print this program's version", output: true,
 			prose: "Prints the version of this program, with its commit, Go version and platform.",
 			run: func(_ context.Context, s *session, _ []string) error {
 				info := version.Get()

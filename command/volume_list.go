@@ -10,7 +10,7 @@ import (
 )
 
 func init() {
-	registerParent("volume", "Show and recover volumes",
+	registerParent(groupUse, "volume", "Show and recover volumes",
 		"Shows the health of volumes and the stores of hosts. `openstack volume` creates and changes volumes.")
 	register(func() *definition {
 		c := &volumeList{}

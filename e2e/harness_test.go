@@ -49,6 +49,9 @@ func TestMain(m *testing.M) {
 	if p, err := binary(); err == nil && os.Getenv("KILONOVA_BIN") == "" {
 		_ = os.RemoveAll(filepath.Dir(p))
 	}
+	for _, dir := range oldBuilds.dirs {
+		_ = os.RemoveAll(dir)
+	}
 	if clientsStarted.Load() {
 		p, _ := clients()
 		p.stop()
@@ -237,7 +240,7 @@ func eventually(t *testing.T, limit time.Duration, what string, f func() error) 
 		if time.Now().After(deadline) {
 			t.Fatalf("%s: timeout after %v: %v", what, limit, err)
 		}
-		<-time.After(30 * time.Millisecond)
+		time.Sleep(30 * time.Millisecond)
 	}
 }
 

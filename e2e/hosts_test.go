@@ -139,7 +139,7 @@ plugin "libvirt" {
 	}
 	f.bootstrap()
 	f.cloud = login(t, f.servers[0].url(), "admin", f.password, "admin")
-	f.waitHosts(hosts)
+	f.waitHosts(len(f.clients))
 	return &site{f, w}
 }
 

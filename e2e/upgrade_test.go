@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -24,23 +23,9 @@ const previousCommit = "642b9593c749e1beb57f28d8900ec8feebc746ef"
 // raised is what the leader logs when all servers are upgraded.
 const raised = "raising the log format"
 
-// buildPrevious builds the program of previousCommit and returns its path.
-func buildPrevious(t *testing.T) string {
-	if exec.Command("git", "cat-file", "-e", previousCommit).Run() != nil {
-		shallow, _ := exec.Command("git", "rev-parse", "--is-shallow-repository").Output()
-		require.NotEqual(t, "false\n", string(shallow), "the history is complete, but lacks previousCommit")
-		t.Skip("this checkout lacks the history: run git fetch --unshallow")
-	}
-	dir := t.TempDir()
-	out, err := exec.Command("sh", "-ec", `git -C .. archive "$0" | tar -xC "$1"
-		CGO_ENABLED=0 go build -C "$1" -trimpath -o kilonova .`, previousCommit, dir).CombinedOutput()
-	require.NoError(t, err, "%s", out)
-	return filepath.Join(dir, "kilonova")
-}
-
 // A cluster of the previous format is upgraded agent by agent under load.
 func TestRollingUpgrade(t *testing.T) {
-	previous := buildPrevious(t) // before the parallel tests, which the compiler would starve
+	previous := filepath.Join(buildCommit(t, previousCommit), "kilonova")
 	t.Parallel()
 	t.Run("leader first", func(t *testing.T) { upgrade(t, previous, false) })
 	t.Run("leader last", func(t *testing.T) { upgrade(t, previous, true) })

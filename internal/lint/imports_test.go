@@ -23,7 +23,7 @@ var mayImport = map[string][]string{
 	"plugins":   {"plugins"},
 	"api":       {"api"},
 	"version":   {},
-	"internal":  {},
+	"internal":  {"internal"},
 	"website":   {"website"},
 	"e2e":       {"api", "e2e"},
 	"bench":     {"api", "bench"},

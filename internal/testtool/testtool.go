@@ -1,8 +1,9 @@
-// Package testtool ends tests whose tools are missing.
+// Package testtool ends tests whose tools are missing, or that are too slow for -short.
 package testtool
 
 import (
 	"os"
+	"os/exec"
 	"testing"
 )
 
@@ -14,4 +15,23 @@ func Missing(t testing.TB, why string) {
 		t.Fatal("KILONOVA_TEST_LIBVIRT=1, and the test cannot run: " + why)
 	}
 	t.Skip(why)
+}
+
+// Slow skips a test under -short, as in `make test`. It is for tests that start other projects' daemons
+// or Python, or that need many seconds of processor time.
+func Slow(t testing.TB) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
+}
+
+// Need ends the test as Missing does unless the programs are installed.
+func Need(t testing.TB, programs ...string) {
+	t.Helper()
+	for _, program := range programs {
+		if _, err := exec.LookPath(program); err != nil {
+			Missing(t, err.Error())
+		}
+	}
 }

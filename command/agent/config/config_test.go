@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/command/agent/config/configtest"
+	"github.com/kilonova-cloud/kilonova/internal/released"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write the golden files again")
@@ -41,6 +42,14 @@ func TestFullFixtureSetsEverySetting(t *testing.T) {
 		require.True(t, set[withoutLabels(path)], "testdata/full.hcl does not set %s: add it with a value that is not "+
 			"the default", path)
 	})
+}
+
+// The fixture of the release sets each of its settings.
+func TestReleasedSettings(t *testing.T) {
+	t.Parallel()
+	text := released.File(t, "command/agent/config/testdata/full.hcl")
+	_, problems := load(t, "-config", configtest.WriteFile(t, configtest.FixtureDir(t), "full.hcl", text))
+	require.Empty(t, problems)
 }
 
 func withoutLabels(path string) string {

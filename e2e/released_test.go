@@ -1,0 +1,147 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/internal/released"
+)
+
+// oldBuilds has a directory for each commit that tests have built. TestMain removes them.
+var oldBuilds = struct {
+	sync.Mutex
+	dirs map[string]string
+}{dirs: map[string]string{}}
+
+// buildCommit returns a directory with the source of a commit, its program kilonova, and its
+// kilonova-driver-example. Call it before t.Parallel: the compiler would starve the parallel tests.
+func buildCommit(t *testing.T, commit string) string {
+	released.Need(t, commit)
+	oldBuilds.Lock()
+	defer oldBuilds.Unlock()
+	if dir := oldBuilds.dirs[commit]; dir != "" {
+		return dir
+	}
+	dir, err := os.MkdirTemp("", "kilonova-"+commit[:8]+"-")
+	require.NoError(t, err)
+	oldBuilds.dirs[commit] = dir
+	out, err := exec.Command("sh", "-ec", `git -C .. archive "$0" | tar -xC "$1"
+		CGO_ENABLED=0 go build -C "$1" -trimpath -o . . ./plugins/example/kilonova-driver-example`, commit,
+		dir).CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	return dir
+}
+
+// The command line and the example driver of the release work with this agent.
+func TestReleasedPrograms(t *testing.T) {
+	old := buildCommit(t, released.Commit())
+	t.Parallel()
+	disk := filepath.Join(t.TempDir(), "disk")
+	require.NoError(t, os.WriteFile(disk, []byte(strings.Repeat("disk", 1024)), 0o600))
+	f := newSite(t, 1, 0, func(s *site) {
+		a := s.config("host-1", s.net+".1", fmt.Sprintf(`client {
+			enabled = true
+			drivers = ["example"]
+			encrypt = %q
+			retry_join = [%q]
+			retry_interval = "200ms"
+		}
+		plugin "example" { path = "%s/kilonova-driver-example" }`, gossipKey, s.wire.outside(), old))
+		a.space, s.clients = s.wire.addHost(1), []*agent{a}
+	})
+	f.stock(f.servers[0]).run("flavor", "create", "--disk", "1", "m1.tiny")
+	run := func(line string) string {
+		t.Helper()
+		cmd := f.adminCommand(f.servers[0], strings.Fields(line)...)
+		cmd.Path = filepath.Join(old, "kilonova")
+		out, err := cmd.CombinedOutput()
+		require.NoError(t, err, "kilonova %s: %s", line, out)
+		return string(out)
+	}
+	for _, step := range [][2]string{
+		{"image create -disk-format raw disk " + disk, "active"},
+		{"instance run -flavor m1.tiny -image disk hello", "ACTIVE"},
+		{"host status", "example"},
+		{"instance console hello", "hello"},
+		{"instance stop hello", ""},
+		{"instance status hello", "SHUTOFF"},
+		{"instance start hello", ""},
+		{"instance reboot -hard hello", ""},
+		{"instance list", "ACTIVE"},
+		{"operation list", "reboot"},
+		{"network create -cidr 10.9.0.0/24 blue", "blue"},
+		{"security-group list", "default"},
+		{"server members", "alive"},
+		{"operator raft list-peers", "leader"},
+		{"operator snapshot save " + filepath.Join(t.TempDir(), "backup"), ""},
+		{"instance delete hello", ""},
+	} {
+		require.Contains(t, run(step[0]), step[1], step[0])
+	}
+}
+
+// This program opens the data directories, the backup and the volume that the release has written.
+func TestReleasedData(t *testing.T) {
+	old := filepath.Join(buildCommit(t, released.Commit()), "kilonova")
+	t.Parallel()
+	r := newVolumeSite(t, func(s *site) {
+		for _, a := range append(s.servers, s.clients...) {
+			a.bin = old
+		}
+	})
+	r.boot("--image guest")
+	r.create("data", "--size 1 --type double")
+	device := r.attach("data")
+	r.shell.run("echo root >/kept; echo volume | dd of=" + device + " conv=fsync; sync")
+	r.os("volume backup create --force --name saved data")
+	r.await("backup saved", "status", "available")
+	server, backup := r.servers[0], filepath.Join(t.TempDir(), "state")
+	r.operate(server, "operator snapshot save "+backup)
+	listed := func() (all string) {
+		for _, kind := range []string{"server", "image", "flavor", "keypair", "network", "subnet", "port", "router",
+			"floating ip", "security group rule", "volume", "volume backup", "volume type", "user", "project"} {
+			all += r.os(kind+" list -f value -c ID -c Name") + "\n"
+		}
+		return all
+	}
+	before := listed()
+
+	for _, a := range append(r.servers, r.clients...) {
+		a.stop()
+		a.bin = ""
+		a.start()
+	}
+	r.waitHosts(len(r.clients))
+	require.Equal(t, before, listed(), "from the server's data directory")
+	r.os("flavor create later")
+	r.operate(server, "operator snapshot restore "+backup)
+	require.Equal(t, before, listed(), "from the backup")
+
+	// The guest and its storage daemons start anew from their files.
+	r.os("server stop " + residentName)
+	r.s.waitStatus(residentName, "SHUTOFF", 3*time.Minute)
+	r.detach("data")
+	r.os("server start " + residentName)
+	r.s.waitStatus(residentName, "ACTIVE", 3*time.Minute)
+	require.Equal(t, "root", r.shell.run("cat /kept"))
+	r.create("restored", "--size 1")
+	saved := r.os("volume backup show -f value -c id saved")
+	_, err := r.cloud.send(http.MethodPost, volumeURL(r.cloud)+"backups/"+saved+"/restore",
+		fmt.Sprintf(`{"restore": {"volume_id": %q}}`, r.os("volume show -f value -c id restored")))
+	require.NoError(t, err)
+	r.await("restored", "status", "available")
+	for _, name := range []string{"data", "restored"} {
+		require.Equal(t, "volume", r.shell.run("head -c 6 "+r.attach(name)), name)
+	}
+}

@@ -8,25 +8,27 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 )
 
-// terraform returns a function that runs terraform in a new directory with a plan of testdata. The
-// test is skipped without terraform unless KILONOVA_TEST_TERRAFORM=1.
+// terraform returns a function that runs OpenTofu in a new directory with a plan of testdata. It and the
+// OpenStack provider are conda-forge's, which `scripts/deps/install services` puts into build/terraform.
 func terraform(t *testing.T, a *agent, plan string, env ...string) func(args ...string) string {
 	t.Helper()
-	program, err := exec.LookPath("terraform")
-	if err != nil {
-		if os.Getenv("KILONOVA_TEST_TERRAFORM") != "" {
-			t.Fatal("terraform is missing: https://developer.hashicorp.com/terraform/install")
-		}
-		t.Skip("terraform is missing: https://developer.hashicorp.com/terraform/install")
-	}
-	provider, err := terraformProvider()
+	prefix, err := filepath.Abs("../build/terraform")
 	require.NoError(t, err)
+	program := filepath.Join(prefix, "bin", "tofu")
+	testtool.Need(t, program)
+	provider, _ := filepath.Glob(filepath.Join(prefix, "plugins", "*", "*", "openstack", "*", "*"))
+	require.Len(t, provider, 1)
+	settings := filepath.Join(t.TempDir(), "settings.tfrc") // with these, no registry is asked
+	require.NoError(t, os.WriteFile(settings, fmt.Appendf(nil, `provider_installation {
+		dev_overrides { "terraform-provider-openstack/openstack" = %q }
+	}`, provider[0]), 0o600))
 	dir := t.TempDir()
 	text, err := os.ReadFile(filepath.Join("testdata", plan, "main.tf"))
 	require.NoError(t, err)
@@ -35,7 +37,7 @@ func terraform(t *testing.T, a *agent, plan string, env ...string) func(args ...
 		t.Helper()
 		cmd := exec.Command(program, args...)
 		cmd.Dir = dir
-		cmd.Env = append(os.Environ(), "TF_CLI_CONFIG_FILE="+filepath.Join(provider, "terraform.rc"),
+		cmd.Env = append(os.Environ(), "TF_CLI_CONFIG_FILE="+settings,
 			"CHECKPOINT_DISABLE=1", "TF_IN_AUTOMATION=1", "TF_INPUT=0",
 			"TF_VAR_auth_url="+a.url()+"/identity/v3", "TF_VAR_password=kilonova")
 		cmd.Env = append(cmd.Env, env...)
@@ -44,18 +46,6 @@ func terraform(t *testing.T, a *agent, plan string, env ...string) func(args ...
 		return string(out)
 	}
 }
-
-// terraformProvider builds the provider once and returns its directory.
-var terraformProvider = sync.OnceValues(func() (string, error) {
-	dir, err := filepath.Abs("../build/terraform")
-	if err != nil {
-		return "", err
-	}
-	if out, err := exec.Command("../scripts/terraform/provider", dir).CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build the provider: %w\n%s", err, out)
-	}
-	return dir, nil
-})
 
 // TestTerraform applies a configuration with users, roles, an image and an instance, checks that a
 // second plan is empty, and destroys everything.
@@ -99,12 +89,13 @@ func TestTerraformNetworks(t *testing.T) {
 	require.Equal(t, before, existing())
 }
 
-// TestTerraformVolumes does the same with a type, a quota and volumes, which it also grows in use.
+// TestTerraformVolumes does the same with a quota and volumes, which it also grows in use.
 func TestTerraformVolumes(t *testing.T) {
 	t.Parallel()
 	a := newDev(t, "-driver", "fake", "-hosts", "2")
 	s := newStock(t, a, "kilonova-admin")
 	s.quick = true
+	s.run("volume", "type", "create", "--property", "kilonova:copies=2", "double")
 	s.run("volume", "create", "--size", "1", "seed")
 	s.run("volume", "snapshot", "create", "--volume", "seed", "seed") // the provider has no such resource
 	statuses := func() string { return s.run("volume", "list", "-f", "value", "-c", "Status", "-c", "Size") }

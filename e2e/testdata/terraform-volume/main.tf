@@ -32,26 +32,9 @@ data "openstack_identity_project_v3" "admin" {
   name = "admin"
 }
 
-resource "openstack_blockstorage_volume_type_v3" "double" {
-  name        = "double"
-  is_public   = false
-  extra_specs = { "kilonova:copies" = "2" }
-}
-
-resource "openstack_blockstorage_volume_type_access_v3" "admin" {
-  volume_type_id = openstack_blockstorage_volume_type_v3.double.id
-  project_id     = data.openstack_identity_project_v3.admin.id
-}
-
-resource "openstack_blockstorage_qos_v3" "slow" {
-  name     = "slow"
-  consumer = "front-end"
-  specs    = { total_iops_sec = "500" }
-}
-
-resource "openstack_blockstorage_qos_association_v3" "slow" {
-  qos_id         = openstack_blockstorage_qos_v3.slow.id
-  volume_type_id = openstack_blockstorage_volume_type_v3.double.id
+data "openstack_networking_network_v2" "private" {
+  name      = "private"
+  tenant_id = data.openstack_identity_project_v3.admin.id
 }
 
 resource "openstack_blockstorage_quotaset_v3" "admin" {
@@ -71,16 +54,18 @@ resource "openstack_blockstorage_volume_v3" "data" {
   name                 = "data-${count.index}"
   size                 = var.size
   snapshot_id          = data.openstack_blockstorage_snapshot_v3.seed.id
-  volume_type          = openstack_blockstorage_volume_type_v3.double.name
+  volume_type          = "double"
   metadata             = { role = "data" }
   enable_online_resize = true
-  depends_on           = [openstack_blockstorage_volume_type_access_v3.admin]
 }
 
 resource "openstack_compute_instance_v2" "db" {
-  name         = "db"
-  flavor_name  = "m1.tiny"
-  network_mode = "none"
+  name        = "db"
+  flavor_name = "m1.tiny"
+
+  network {
+    uuid = data.openstack_networking_network_v2.private.id
+  }
 
   block_device {
     uuid                  = data.openstack_images_image_v2.guest.id

@@ -60,11 +60,6 @@ resource "openstack_identity_group_v3" "staff" {
   description = "those who work"
 }
 
-resource "openstack_identity_user_membership_v3" "anna_staff" {
-  user_id  = openstack_identity_user_v3.anna.id
-  group_id = openstack_identity_group_v3.staff.id
-}
-
 resource "openstack_identity_role_v3" "operator" {
   name = "operator"
 }
@@ -85,12 +80,6 @@ resource "openstack_identity_role_assignment_v3" "staff_web" {
   role_id    = openstack_identity_role_v3.operator.id
 }
 
-resource "openstack_identity_inherit_role_assignment_v3" "staff_below" {
-  group_id   = openstack_identity_group_v3.staff.id
-  project_id = openstack_identity_project_v3.web.id
-  role_id    = data.openstack_identity_role_v3.member.id
-}
-
 resource "openstack_identity_service_v3" "backup" {
   name = "freezer"
   type = "backup"
@@ -109,6 +98,12 @@ resource "openstack_compute_quotaset_v2" "web" {
   instances  = 7
   cores      = 14
   ram        = 20480
+
+  # This provider sets the limits that are left out to 0.
+  key_pairs            = 5
+  metadata_items       = 5
+  server_groups        = 5
+  server_group_members = 5
 }
 
 resource "openstack_compute_flavor_v2" "tiny" {
@@ -131,6 +126,11 @@ resource "openstack_images_image_v2" "empty" {
   tags             = ["terraform"]
   properties = {
     colour = "red"
+  }
+
+  # This provider takes Glance's field for a property.
+  lifecycle {
+    ignore_changes = [properties["stores"]]
   }
 }
 

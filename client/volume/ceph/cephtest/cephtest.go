@@ -5,18 +5,17 @@ import (
 	"bufio"
 	"bytes"
 	"net"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
-)
 
-// requiredEnv makes a test fail instead of being skipped if Ceph is not installed.
-const requiredEnv = "KILONOVA_TEST_CEPH"
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
+)
 
 // Cluster is a running Ceph cluster with one pool. It keeps its data in memory.
 type Cluster struct {
@@ -28,8 +27,7 @@ type Cluster struct {
 	adminKeyring string
 }
 
-// Start runs a cluster until the test ends, which takes some seconds. It skips the test with -short,
-// and if Ceph is not installed, unless KILONOVA_TEST_CEPH is 1.
+// Start runs a cluster until the test ends, which takes some seconds. It skips the test with -short.
 func Start(t testing.TB) *Cluster {
 	t.Helper()
 	return StartAt(t, "127.0.0.1")
@@ -38,7 +36,8 @@ func Start(t testing.TB) *Cluster {
 // StartAt is Start for clients in other network namespaces, which reach this one at ip.
 func StartAt(t testing.TB, ip string) *Cluster {
 	t.Helper()
-	needCeph(t)
+	testtool.Slow(t)
+	testtool.Need(t, "ceph-mon", "ceph-mgr", "ceph-osd", "ceph", "rbd")
 	dir := t.TempDir()
 	port := freePort(t)
 	top, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}").Output()
@@ -72,19 +71,24 @@ func freePort(t testing.TB) string {
 	return strconv.Itoa(l.Addr().(*net.TCPAddr).Port)
 }
 
-func needCeph(t testing.TB) {
+// StartS3 runs Ceph's S3 gateway until the test ends, and returns its address. Its user has the access key
+// "key" and the secret key "secret".
+func (c *Cluster) StartS3(t testing.TB) string {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("-short leaves out the tests with Ceph")
-	}
-	for _, program := range []string{"ceph-mon", "ceph-mgr", "ceph-osd", "ceph", "rbd"} {
-		_, err := exec.LookPath(program)
-		if err != nil && os.Getenv(requiredEnv) == "1" {
-			t.Fatalf("%s=1, and %s is missing: scripts/deps/install test installs it", requiredEnv, program)
-		} else if err != nil {
-			t.Skip(err)
-		}
-	}
+	testtool.Need(t, "radosgw")
+	c.Admin(t, "radosgw-admin", "user", "create", "--uid", "test", "--display-name", "test", "--access-key", "key",
+		"--secret-key", "secret")
+	addr, dir := "127.0.0.1:"+freePort(t), t.TempDir()
+	cmd := exec.Command("setpriv", "--pdeathsig", "KILL", "radosgw", "-f", "--conf", c.ConfigFile, "--keyring",
+		c.adminKeyring, "--rgw-frontends", "beast endpoint="+addr, "--rgw-thread-pool-size", "8", "--rgw-data", dir,
+		"--run-dir", dir, "--crash-dir", dir, "--admin-socket", "", "--log-file", filepath.Join(dir, "log"))
+	require.NoError(t, cmd.Start())
+	t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
+	require.Eventually(t, func() bool {
+		conn, err := net.Dial("tcp", addr)
+		return err == nil && conn.Close() == nil
+	}, 2*time.Minute, 100*time.Millisecond, "radosgw does not listen")
+	return addr
 }
 
 // Admin runs ceph, rbd or rados with all rights, and returns its standard output.

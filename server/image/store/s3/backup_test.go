@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"io"
-	"path/filepath"
 	"testing"
 	"time"
 
@@ -53,9 +52,8 @@ func serveHosts(t *testing.T, core *coretest.Core, stores *store.Set) (*distribu
 	return blobs, r.Addr().String()
 }
 
-func TestBackupsGoToTheDefaultStore(t *testing.T) {
-	t.Parallel()
-	s, core, ctx, data := newServer(t), coretest.New(), t.Context(), random(1<<20)
+func testBackupsGoToTheDefaultStore(t *testing.T, s *server) {
+	core, ctx, data := coretest.New(), t.Context(), random(1<<20)
 	st := s.store(nil)
 	stores, err := store.NewSet("far", st)
 	require.NoError(t, err)
@@ -87,10 +85,9 @@ func TestBackupsGoToTheDefaultStore(t *testing.T) {
 	require.NoError(t, r.Close())
 	require.True(t, bytes.Equal(data, restored))
 
-	object := filepath.Join(s.dir, "images", "kilonova", sha)
-	require.FileExists(t, object)
+	require.True(t, s.has(sha))
 	require.NoError(t, fsmtest.Propose(core, volumes.BackupDelete, &volumes.BackupDeleteRequest{ID: "b"}))
 	_, err = st.Sweep(ctx, core, -time.Hour)
 	require.NoError(t, err)
-	require.NoFileExists(t, object)
+	require.False(t, s.has(sha))
 }

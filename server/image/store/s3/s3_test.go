@@ -8,12 +8,12 @@ import (
 	"encoding/hex"
 	"io"
 	"math/rand/v2"
+	"net"
 	"net/http"
+	"net/http/httputil"
+	"net/url"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"runtime"
-	"sync"
 	"testing"
 	"time"
 
@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/kilonova-cloud/kilonova/client/volume/ceph/cephtest"
 	"github.com/kilonova-cloud/kilonova/internal/testport"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
@@ -29,90 +30,68 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-func TestMain(m *testing.M) {
-	goleak.VerifyTestMain(m, goleak.Cleanup(func(code int) {
-		if gateway.dir != "" {
-			_ = os.RemoveAll(gateway.dir)
-		}
-		os.Exit(code)
-	}))
-}
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// gateway is Versity's S3 gateway, a real S3 server that keeps objects as files. It is built once
-// from its Go module.
-var gateway struct {
-	once sync.Once
-	dir  string
-	err  error
-}
-
-func build(t *testing.T) string {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("needs to build an S3 server")
+func TestWithRadosGW(t *testing.T) {
+	gateway := cephtest.Start(t).StartS3(t)
+	t.Run("memory", func(t *testing.T) { testMemory(t, newServer(t, gateway, "memory")) }) // alone
+	for name, test := range map[string]func(*testing.T, *server){"put": testPutAndOpen, "damage": testDamagedObjects,
+		"unavailable": testUnavailableServer, "sweep": testSweep, "backups": testBackupsGoToTheDefaultStore} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(t, newServer(t, gateway, name))
+		})
 	}
-	gateway.once.Do(func() {
-		if gateway.dir, gateway.err = os.MkdirTemp("", "kilonova-versitygw-"); gateway.err != nil {
-			return
-		}
-		cmd := exec.Command("go", "build", "-C", "testdata/versitygw", "-o", filepath.Join(gateway.dir, "versitygw"),
-			"github.com/versity/versitygw/cmd/versitygw")
-		cmd.Stderr = os.Stderr
-		gateway.err = cmd.Run()
-	})
-	require.NoError(t, gateway.err, "cannot build the S3 server")
-	return filepath.Join(gateway.dir, "versitygw")
 }
 
-// server is a running gateway.
+// server is a bucket of the gateway, behind a proxy that a test can stop.
 type server struct {
-	t    *testing.T
-	dir  string
-	addr string
-	cmd  *exec.Cmd
+	t                     *testing.T
+	gateway, addr, bucket string
+	proxy                 *http.Server
+	client                *minio.Client
 }
 
-func newServer(t *testing.T) *server {
+func newServer(t *testing.T, gateway, bucket string) *server {
 	t.Helper()
-	s := &server{t: t, dir: t.TempDir()}
-	require.NoError(t, os.MkdirAll(filepath.Join(s.dir, "images"), 0o755)) // the bucket
-	s.addr = testport.Reserve(t)
+	s := &server{t: t, gateway: gateway, addr: testport.Reserve(t), bucket: bucket}
 	s.start()
 	t.Cleanup(s.stop)
+	s.client = s.store(nil).client
+	require.NoError(t, s.client.MakeBucket(t.Context(), bucket, minio.MakeBucketOptions{}))
 	return s
 }
 
 func (s *server) start() {
 	s.t.Helper()
-	s.cmd = exec.Command(build(s.t), "--port", s.addr, "--access", "key", "--secret", "secret", "--quiet", "--health",
-		"/health", "posix", "--sidecar", s.t.TempDir(), s.dir)
-	if testing.Verbose() {
-		s.cmd.Stderr = os.Stderr
-	}
-	require.NoError(s.t, s.cmd.Start())
-	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	require.Eventually(s.t, func() bool {
-		res, err := client.Get("http://" + s.addr + "/health")
-		if err != nil {
-			return false
-		}
-		_ = res.Body.Close()
-		return res.StatusCode == http.StatusOK
-	}, 30*time.Second, 10*time.Millisecond, "no answer from the S3 server")
+	l, err := net.Listen("tcp", s.addr)
+	require.NoError(s.t, err)
+	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: s.gateway})
+	forward.Transport = &http.Transport{DisableKeepAlives: true, DisableCompression: true}
+	s.proxy = &http.Server{Handler: forward}
+	go s.proxy.Serve(l)
 }
 
-func (s *server) stop() {
-	if s.cmd == nil {
-		return
-	}
-	_ = s.cmd.Process.Kill()
-	_ = s.cmd.Wait()
-	s.cmd = nil
+func (s *server) stop() { _ = s.proxy.Close() }
+
+// write and has bypass the store. name follows its prefix.
+func (s *server) write(name string, data []byte) {
+	s.t.Helper()
+	_, err := s.client.PutObject(s.t.Context(), s.bucket, "kilonova/"+name, bytes.NewReader(data), int64(len(data)),
+		minio.PutObjectOptions{})
+	require.NoError(s.t, err)
+}
+
+func (s *server) has(name string) bool {
+	s.t.Helper()
+	_, err := s.client.StatObject(s.t.Context(), s.bucket, "kilonova/"+name, minio.StatObjectOptions{})
+	require.True(s.t, err == nil || minio.ToErrorResponse(err).Code == "NoSuchKey", "%v", err)
+	return err == nil
 }
 
 func (s *server) store(change func(*Options)) *Store {
 	s.t.Helper()
-	o := Options{ID: "far", Endpoint: "http://" + s.addr, Bucket: "images", AccessKey: "key", SecretKey: "secret",
+	o := Options{ID: "far", Endpoint: "http://" + s.addr, Bucket: s.bucket, AccessKey: "key", SecretKey: "secret",
 		PathStyle: true, Prefix: "kilonova/"}
 	if change != nil {
 		change(&o)
@@ -155,9 +134,8 @@ func random(n int) []byte {
 	return out
 }
 
-func TestPutAndOpen(t *testing.T) {
-	t.Parallel()
-	s, core, ctx := newServer(t), newCore(t), t.Context()
+func testPutAndOpen(t *testing.T, s *server) {
+	core, ctx := newCore(t), t.Context()
 	for _, size := range []int{0, 1, 5 << 20, 12<<20 + 7} { // one part and several parts
 		st := s.store(func(o *Options) { o.PartSize = 5 << 20 })
 		data := random(size)
@@ -167,7 +145,7 @@ func TestPutAndOpen(t *testing.T) {
 			require.NoError(t, err)
 		}
 		sum := sha512.Sum512(data)
-		require.FileExists(t, filepath.Join(s.dir, "images", "kilonova", hex.EncodeToString(sum[:])))
+		require.True(t, s.has(hex.EncodeToString(sum[:])))
 		r, n, err := st.Open(ctx, core, imageOf(sums))
 		require.NoError(t, err)
 		require.EqualValues(t, size, n)
@@ -180,26 +158,24 @@ func TestPutAndOpen(t *testing.T) {
 	require.True(t, structs.IsKind(err, structs.KindNotFound), "%v", err)
 }
 
-// TestDamagedObjects damages an object on the S3 server, and then the servers' own copy. Both must
+// testDamagedObjects damages an object on the S3 server, and then the servers' own copy. Both must
 // be detected.
-func TestDamagedObjects(t *testing.T) {
-	t.Parallel()
-	s, core, ctx := newServer(t), newCore(t), t.Context()
+func testDamagedObjects(t *testing.T, s *server) {
+	core, ctx := newCore(t), t.Context()
 	st, data := s.store(nil), random(1<<20)
 	sums := put(t, core, data)
 	_, err := st.Put(ctx, core, sums)
 	require.NoError(t, err)
-	file := filepath.Join(s.dir, "images", "kilonova", sums.SHA512)
 	bad := bytes.Clone(data)
 	bad[12345] ^= 1
-	require.NoError(t, os.WriteFile(file, bad, 0o600))
+	s.write(sums.SHA512, bad)
 	r, _, err := st.Open(ctx, core, imageOf(sums))
 	require.NoError(t, err)
 	got, err := io.ReadAll(r)
 	require.ErrorContains(t, err, "damaged")
 	require.Less(t, len(got), len(data), "the last bytes must be withheld")
 	require.NoError(t, r.Close())
-	require.NoError(t, os.WriteFile(file, data[:5], 0o600))
+	s.write(sums.SHA512, data[:5])
 	_, _, err = st.Open(ctx, core, imageOf(sums))
 	require.True(t, structs.IsKind(err, structs.KindUnavailable), "%v", err)
 
@@ -213,12 +189,11 @@ func TestDamagedObjects(t *testing.T) {
 	sums.SHA512 = other.SHA512
 	_, err = st.Put(ctx, core, sums)
 	require.ErrorContains(t, err, "damaged")
-	require.NoFileExists(t, filepath.Join(s.dir, "images", "kilonova", sums.SHA512))
+	require.False(t, s.has(sums.SHA512))
 }
 
-func TestUnavailableServer(t *testing.T) {
-	t.Parallel()
-	s, core, ctx := newServer(t), newCore(t), t.Context()
+func testUnavailableServer(t *testing.T, s *server) {
+	core, ctx := newCore(t), t.Context()
 	sums := put(t, core, []byte("data"))
 	for _, st := range []*Store{s.store(func(o *Options) { o.SecretKey = "wrong" }),
 		s.store(func(o *Options) { o.Bucket = "none" })} {
@@ -248,9 +223,8 @@ func TestUnavailableServer(t *testing.T) {
 	require.ErrorIs(t, err, context.Canceled)
 }
 
-func TestSweep(t *testing.T) {
-	t.Parallel()
-	s, core, ctx := newServer(t), newCore(t), t.Context()
+func testSweep(t *testing.T, s *server) {
+	core, ctx := newCore(t), t.Context()
 	st := s.store(nil)
 	named, elsewhere, unnamed := put(t, core, []byte("named")), put(t, core, []byte("elsewhere")),
 		put(t, core, []byte("unnamed"))
@@ -258,9 +232,7 @@ func TestSweep(t *testing.T) {
 		_, err := st.Put(ctx, core, sums)
 		require.NoError(t, err)
 	}
-	_, err := st.client.PutObject(ctx, "images", "kilonova/readme", bytes.NewReader([]byte("x")), 1,
-		minio.PutObjectOptions{})
-	require.NoError(t, err)
+	s.write("readme", []byte("x"))
 	write := func(i *images.Image, create bool) {
 		_, err := images.ImageUpsert.Propose(ctx, core, &images.ImageUpsertRequest{Image: *i, Create: create})
 		require.NoError(t, err)
@@ -287,13 +259,13 @@ func TestSweep(t *testing.T) {
 	r, _, err := st.Open(ctx, core, imageOf(named))
 	require.NoError(t, err)
 	require.NoError(t, r.Close())
-	require.FileExists(t, filepath.Join(s.dir, "images", "kilonova", "readme"))
+	require.True(t, s.has("readme"))
 }
 
-// TestMemory transfers an image of 384 MiB with bounded memory. The bound is generous because
+// testMemory transfers an image of 384 MiB with bounded memory. The bound is generous because
 // garbage of other tests counts too.
-func TestMemory(t *testing.T) {
-	s, core, ctx := newServer(t), newCore(t), t.Context()
+func testMemory(t *testing.T, s *server) {
+	core, ctx := newCore(t), t.Context()
 	st := s.store(func(o *Options) { o.PartSize = 5 << 20 })
 	w, err := core.Blobs().Create(ctx)
 	require.NoError(t, err)

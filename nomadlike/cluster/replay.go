@@ -6,7 +6,7 @@ import (
 )
 
 // replayStall is the time without an applied entry after which AwaitReplay gives up.
-const replayStall = 2 * time.Second
+const replayStall = 10 * time.Second
 
 // AwaitReplay waits while the only server of a cluster replays its log. The caller should accept RPC
 // connections only afterwards: the server could not answer, and thousands of hosts that try again and again

@@ -102,6 +102,7 @@ func (j *jobTest) round() {
 			eventually(j.t, 3*time.Minute, fill(job.path+" "+job.body, ids), func() error { return j.ended(job, ids) })
 		}
 	}
+	require.Empty(j.t, strings.TrimSpace(j.messages()), "a job has failed")
 	for _, ids := range j.lanes {
 		j.requireData("v-"+ids["type"], j.images[0])
 		j.requireData("clone-"+ids["type"], j.images[1])

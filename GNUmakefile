@@ -17,11 +17,13 @@ COMMIT  := $(shell git describe --always --dirty=+changes --exclude='*' 2>/dev/n
 DATE    := $(shell git log -1 --format=%cI 2>/dev/null)
 LDFLAGS := -s -w -X $(MODULE)/version.Commit=$(COMMIT) -X $(MODULE)/version.Date=$(DATE)
 
-# Packages whose tests run real guests or Ceph, and so want the processors for themselves. -short leaves those out.
-GUESTS := ./drivers/libvirt ./client/volume/ceph
-# By default each process with the race detector sleeps a second at its exit. `make vet` has more checks than go test.
+# Packages whose tests run other projects' services, and the end-to-end tests that do.
+SERVICES      := ./client/volume/ceph ./server/image/store/s3 ./server/metadata ./server/notification
+SERVICE_TESTS := ^Test(With|LikeKeystone|Cinder|Terraform|VolumesInSharedStores|VolumeJobs)
+# By default each process with the race detector sleeps a second at its exit. `make lint` has more checks than go test.
 GO_RACE := CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go test -race -vet=off
-GO_TEST := $(GO_RACE) -count=1
+# Most of what these tests do is wait for processes: more of them run at once than there are processors.
+GO_E2E  := KILONOVA_BIN=$(CURDIR)/bin/kilonova go test -tags e2e -vet=off -count=1 -parallel 5
 
 .PHONY: help
 help: ## List what can be done
@@ -55,14 +57,23 @@ dev: ## Install what is needed, build, and run a development agent (ARGS='-http-
 	scripts/dev $(ARGS)
 
 .PHONY: test
-test: vet lint-rules sim-test ## Vet, the lint tests, the simulator, then all unit tests under the race detector
-	$(GO_TEST) -p 2 -timeout 20m $$(go list ./... | grep -v -e /internal/lint$$ -e /drivers/libvirt$$ -e /volume/ceph$$)
-	$(GO_TEST) -short $(GUESTS)
+test: ## Install a compiler if needed, and run the quick unit tests; Go skips those that it has seen pass
+	scripts/deps/install build
+	go test -short -vet=off ./...
+
+.PHONY: check
+check: lint race sim-test ## Linters, the unit tests under the race detector, and the simulator (after make deps)
+
+.PHONY: race
+race:
+	$(GO_RACE) -count=1 -timeout 20m \
+		$$(go list ./... | grep -vx $(patsubst ./%,-e $(MODULE)/%,$(SERVICES) ./drivers/libvirt ./internal/lint))
+	$(GO_RACE) -count=1 -short $(SERVICES) ./drivers/libvirt
 
 # The simulator has one thread, so the race detector would find nothing. See website/docs/simulator.md.
 .PHONY: sim-test
-sim-test: ## Simulate the fixed seeds, and test the simulator itself
-	go test -tags sim -count=1 -timeout 30m ./sim/campaign
+sim-test:
+	go test -tags sim -vet=off -count=1 -short -timeout 30m ./sim/campaign
 
 SEEDS ?= 1000
 .PHONY: sim
@@ -81,27 +92,37 @@ fuzz: ## Run each fuzz target for a while (FUZZTIME=1m, PKG=./server/compute/api
 		done; \
 	done
 
-# Most of what these tests do is wait for processes: more of them run at once than there are processors.
 .PHONY: e2e
-e2e: build ## Test the libvirt driver and the Ceph store, then the built binary end to end, with real guests (root)
-	$(GO_TEST) -p 1 -timeout 20m $(GUESTS)
-	KILONOVA_BIN=$(CURDIR)/bin/kilonova go test -tags e2e -count=1 -parallel 5 -timeout 60m ./e2e
+e2e: build ## Test the built binary end to end, with real guests and against the last release (root; after make deps)
+	$(GO_E2E) -timeout 60m -skip '$(SERVICE_TESTS)' ./e2e $(ARGS)
+
+.PHONY: e2e-libvirt
+e2e-libvirt: ## Test the libvirt driver with real guests (root; after make deps)
+	$(GO_RACE) -count=1 -timeout 20m ./drivers/libvirt
+
+.PHONY: e2e-services
+e2e-services: build ## Install Keystone, Glance, Neutron, Cinder, Ceph, RabbitMQ and OpenTofu, and test with them (root)
+	scripts/deps/install services
+	$(GO_RACE) -count=1 -p 1 -timeout 20m $(SERVICES)
+	$(GO_E2E) -timeout 60m -run '$(SERVICE_TESTS)' ./e2e
 
 .PHONY: e2e-long
-e2e-long: build package ## The same with kills at every step of moves and ten runs with random faults; then e2e-host
+e2e-long: build package ## All of these, with kills at every step of moves and ten runs with random faults; then e2e-host
+	scripts/deps/install services
 	scripts/deps/install long
+	$(GO_RACE) -count=1 -p 1 -timeout 1h ./drivers/libvirt $(SERVICES)
+	go test -tags sim -count=1 -timeout 1h ./sim/campaign
 	$(GO_RACE) -count=10 -timeout 2h ./nomadlike/cluster ./nomadlike/fsm ./client/...
-	$(GO_TEST) -timeout 2h ./client/volume/local -long -seeds 200
-	$(GO_TEST) -p 1 -timeout 2h ./client/volume/nfs ./client/volume/ceph -long
+	$(GO_RACE) -count=1 -timeout 2h ./client/volume/local -long -seeds 200
+	$(GO_RACE) -count=1 -p 1 -timeout 2h ./client/volume/nfs ./client/volume/ceph -long
 	go test -count=1 -timeout 1h ./command/agent/hostcheck -long
 	$(GO_RACE) -tags sim -count=10 -timeout 2h -run TestWithoutSeed ./sim
-	KILONOVA_BIN=$(CURDIR)/bin/kilonova go test -tags e2e -count=1 -parallel 5 -timeout 3h ./e2e -long
+	$(GO_E2E) -timeout 3h ./e2e -long
 	$(MAKE) --no-print-directory e2e-host
 
-RELEASED := 642b9593
-build/released/kilonova:
+build/released/kilonova: internal/released/commit
 	rm -rf $(@D) && mkdir -p $(@D)/source
-	git archive $(RELEASED) | tar -xC $(@D)/source
+	git archive $$(cat $<) | tar -xC $(@D)/source
 	go build -C $(@D)/source -o ../kilonova .
 	rm -rf $(@D)/source
 
@@ -116,13 +137,13 @@ e2e-host: ## Install the package on emulated Debian hosts (root; ARGS='-run Test
 .PHONY: bench
 bench: build ## Benchmarks, then load on a development agent (ARGS='-n 10000 -hosts 50')
 	go test -run '^$$' -bench . -benchmem -p 1 $$(go list ./... | grep -v -e /e2e -e /drivers/libvirt$$)
-	go test -run '^$$' -bench . -benchtime 5x $(GUESTS)
+	go test -run '^$$' -bench . -benchtime 5x ./drivers/libvirt
 	go run ./bench -bin bin/kilonova $(ARGS)
 	go run ./bench -bin bin/kilonova -remote -hosts 10000 -base-hosts 4 -n 4000 -rounds 3
 
 .PHONY: bench-compare
-bench-compare: build ## Compare the processor time per create with that of the last tag
-	scripts/bench-compare $(ARGS)
+bench-compare: build build/released/kilonova ## Compare the processor time per create with that of the last release
+	go run ./bench -bin bin/kilonova -base-bin build/released/kilonova -n 4000 -rounds 5 $(ARGS)
 
 .PHONY: bench-million
 bench-million: build ## A million instances on 10,000 hosts, then a restart (45 minutes, 20 GiB of memory)
@@ -145,7 +166,7 @@ vet:
 
 .PHONY: lint-rules
 lint-rules:
-	go test -count=1 ./internal/lint
+	go test -vet=off -count=1 ./internal/lint
 
 .PHONY: generate
 generate: ## Generate code anew (needs protoc; see plugins/driver/generate.go)
@@ -155,6 +176,11 @@ generate: ## Generate code anew (needs protoc; see plugins/driver/generate.go)
 docs: ## Write the generated pages and tables of website/docs again
 	go test -count=1 -run '^Test(CompatibilityPages|ConfigurationPage|DriverMethods)$$' ./internal/docs -rewrite
 	go test -count=1 -run '^(TestDefaultsAreStated|TestFullFixtureReachesTheConfig)$$' ./command/agent/config -rewrite
+	go test -count=1 -run '^TestReferencePage$$' ./command -rewrite
+
+.PHONY: site
+site: ## Build the manual as a static site with search, in build/site (needs mkdocs)
+	scripts/site build/site
 
 .PHONY: clean
 clean: ## Remove what was built

@@ -37,6 +37,7 @@ json.dump(found, sys.stdout, default=lambda b: b.decode("latin1"))
 `
 
 func TestCloudInit(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	const python = "/usr/bin/python3" // Debian's package is for this one
 	if err := exec.Command(python, "-c", "import cloudinit").Run(); err != nil {

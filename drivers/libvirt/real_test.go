@@ -66,7 +66,7 @@ func realBed(t testing.TB) *testBed {
 	t.Helper()
 	required := os.Getenv("KILONOVA_TEST_LIBVIRT") == "1"
 	if testing.Short() {
-		t.Skip("-short: make e2e runs the real guests")
+		t.Skip("-short: make e2e-libvirt runs the real guests")
 	}
 	if missing := missingTools(); missing != "" {
 		if required {

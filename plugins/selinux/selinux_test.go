@@ -34,6 +34,7 @@ func debianModule(t *testing.T, name string) string {
 
 // The module compiles with a real policy, and defines the contexts of this package.
 func TestModuleCompiles(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	if _, err := exec.LookPath("secilc"); err != nil {
 		testtool.Missing(t, err.Error())

@@ -125,6 +125,7 @@ for post in b"x" * 1021, b"first", b"second", None:
 `
 
 func TestNeutronProxy(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	const python = "/usr/bin/python3" // Debian's package is for this one
 	if err := exec.Command(python, "-c", "import neutron").Run(); err != nil {

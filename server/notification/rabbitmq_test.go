@@ -18,6 +18,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
+
 	"github.com/kilonova-cloud/kilonova/command/ca"
 	"github.com/kilonova-cloud/kilonova/internal/testport"
 )
@@ -35,17 +37,13 @@ type rabbit struct {
 	log        bytes.Buffer
 }
 
-const rabbitEnv = "KILONOVA_TEST_RABBITMQ"
-
 // newRabbit prepares a server; start starts it.
 func newRabbit(t *testing.T) *rabbit {
-	if os.Getenv(rabbitEnv) != "1" {
-		t.Skip("set " + rabbitEnv + "=1 to test with a real RabbitMQ (package rabbitmq-server)")
-	}
+	testtool.Slow(t)
 	// the one in PATH is a wrapper that switches to the rabbitmq user
 	b := &rabbit{t: t, serverBin: "/usr/lib/rabbitmq/bin/rabbitmq-server"}
-	_, err := os.Stat(b.serverBin)
-	require.NoError(t, err, "rabbitmq-server is not installed; scripts/deps/install test installs it")
+	testtool.Need(t, b.serverBin)
+	var err error
 	// The names of Unix sockets and nodes are limited, so keep the path short.
 	b.dir, err = os.MkdirTemp("", "knmq")
 	must(t, err)

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/internal/oldfault"
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 )
 
 var simulator Simulator
@@ -35,7 +36,11 @@ func TestSeedsKeepTheInvariants(t *testing.T) {
 	missing := map[string]bool{"lost a write that was not synced": true, "is down, epoch": true,
 		"Quota exceeded": true, "succeeded: step arrive": true, "succeeded: step return": true,
 		"succeeded: step unplug": true, "step fence": true, "undoing: step": true, "is off at": true}
-	for r := range simulator.RunAll(t.Context(), 1, 200) {
+	seeds := uint64(200)
+	if testing.Short() {
+		seeds = 50
+	}
+	for r := range simulator.RunAll(t.Context(), 1, seeds) {
 		if r.Err != nil {
 			t.Errorf("%v\nRun `make sim SEED=%d` for the trace.", r.Err, r.Seed)
 		}
@@ -74,6 +79,7 @@ func TestLogsDoNotChangeTheRun(t *testing.T) {
 }
 
 func TestOldFaultsAreFound(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	const seeds = 500
 	for fault, invariants := range map[oldfault.Fault]string{

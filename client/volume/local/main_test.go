@@ -28,6 +28,7 @@ func TestMain(m *testing.M) {
 }
 
 func needQEMU(t testing.TB) {
+	testtool.Slow(t)
 	for _, program := range []string{qsd.Program, qemuimg.Program} {
 		if _, err := exec.LookPath(program); err != nil {
 			testtool.Missing(t, err.Error())

@@ -37,6 +37,7 @@ func TestMain(m *testing.M) {
 
 // open returns stores for a directory that poll often.
 func open(t testing.TB, dir string, reserveGiB int64) storetest.Open {
+	testtool.Slow(t)
 	if err := qsd.NeedPrograms(); err != nil {
 		testtool.Missing(t, err.Error())
 	}

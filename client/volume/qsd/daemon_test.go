@@ -22,6 +22,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // start runs a daemon that exports a node as "disk", in a directory that is too long for a socket.
 func start(t *testing.T, node string) (d Daemon, socket string, err error) {
+	testtool.Slow(t)
 	if _, err := exec.LookPath(Program); err != nil {
 		testtool.Missing(t, err.Error())
 	}

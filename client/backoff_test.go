@@ -21,7 +21,7 @@ func TestOutagePausesGrowAndVary(t *testing.T) {
 		var o outage
 		require.Equal(t, minRetry, o.pause(minRetry))
 		pauses := map[time.Duration]bool{}
-		<-time.After(time.Hour)
+		time.Sleep(time.Hour)
 		for range 20 {
 			d := o.pause(minRetry)
 			require.InDelta(t, longestOutagePause, d, float64(longestOutagePause/2))

@@ -47,7 +47,7 @@ func (u *uplink) sent(n int) {
 	wait := time.Until(u.next)
 	u.mu.Unlock()
 	if wait > 5*time.Millisecond {
-		<-time.After(wait)
+		time.Sleep(wait) // limits the rate
 	}
 }
 

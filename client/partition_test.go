@@ -172,7 +172,7 @@ func TestNothingStartsWithoutLease(t *testing.T) {
 		require.ErrorIs(t, admit(0), runner.ErrNoLease)
 		h.renewLease(time.Now().Add(-20*time.Second), 30_000, nil)
 		require.NoError(t, admit(1))
-		<-time.After(10 * time.Second)
+		time.Sleep(10 * time.Second)
 		require.ErrorIs(t, admit(1), runner.ErrNoLease)
 		h.renewLease(time.Now().Add(-30*time.Second), 30_000, nil)
 		require.ErrorIs(t, admit(h.lease.currentTerm()), runner.ErrNoLease, "the answer came too late")

@@ -189,7 +189,7 @@ func TestLikeKeystone(t *testing.T) {
 	wrong := 0
 	for _, c := range parseIdentityCalls(t, "testdata/identity-calls.txt") {
 		if c.method == "pause" {
-			<-time.After(1100 * time.Millisecond) // Keystone's revocations have a resolution of one second
+			time.Sleep(1100 * time.Millisecond) // Keystone's revocations have a resolution of one second
 			continue
 		}
 		wantStatus, want, err := theirs.send(&c)

@@ -28,7 +28,7 @@ func TestClusteredUUIDs(t *testing.T) {
 
 		clear(runs)
 		for range 20 {
-			<-time.After(2 * runTime)
+			time.Sleep(2 * runTime)
 			runs[NewClusteredUUID()[:4]] = true
 		}
 		require.Greater(t, len(runs), 10, "the ids of a quiet server have nothing in common")

@@ -232,7 +232,7 @@ func (e *env) eventually(what string, ok func() bool) {
 		if time.Now().After(deadline) {
 			e.Fatalf("after %v: %s", long, what)
 		}
-		<-time.After(2 * time.Millisecond)
+		time.Sleep(2 * time.Millisecond)
 	}
 }
 

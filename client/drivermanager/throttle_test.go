@@ -28,9 +28,9 @@ func TestFloodIsThrottled(t *testing.T) {
 			if i == 500 {
 				d.event(&driver.Event{InstanceID: "quiet"})
 			}
-			<-time.After(time.Millisecond)
+			time.Sleep(time.Millisecond)
 		}
-		<-time.After(throttleInterval)
+		time.Sleep(throttleInterval)
 		d.Close()
 
 		require.Len(t, prints.values, throttleBurst+2)

@@ -155,7 +155,7 @@ func TestRateLimit(t *testing.T) {
 		}
 		require.Equal(t, 429, status("10.0.0.5:2"))
 		require.Equal(t, 200, status("10.0.0.6:1"), "another guest")
-		<-time.After(time.Second)
+		time.Sleep(time.Second)
 		for range rate {
 			require.Equal(t, 200, status("10.0.0.5:1"))
 		}

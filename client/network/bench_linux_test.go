@@ -108,14 +108,14 @@ func BenchmarkFirstPacket(b *testing.B) {
 				for !receiver.received(func(f []byte) bool { return bytes.Contains(f, []byte(p.ID)) }) {
 					_, err := tap.Write((&frame{target.MAC, p.MAC, etherIPv4, data}).bytes())
 					require.NoError(b, err)
-					<-time.After(100 * time.Microsecond)
+					time.Sleep(100 * time.Microsecond) // between two packets
 				}
 				b.StopTimer()
 				times = append(times, b.Elapsed()-before)
 				require.NoError(b, tap.Close())
 				propose(l, networks.PortDelete, &networks.PortDeleteRequest{ID: p.ID})
 				awaitHosts()
-				<-time.After(50 * time.Millisecond) // the feed pauses after each change
+				time.Sleep(50 * time.Millisecond) // the feed pauses after each change
 				b.StartTimer()
 			}
 			slices.Sort(times)

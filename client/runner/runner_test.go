@@ -617,7 +617,7 @@ func TestOldBuildsAreForgotten(t *testing.T) {
 		do(work("idle", instances.OpBuild, instances.StepImage))
 		do(work("stopped", instances.OpBuild, instances.StepImage))
 		require.Len(t, g.r.instances, 2)
-		<-time.After(2 * rememberBuilt)
+		time.Sleep(2 * rememberBuilt)
 		do(work("stopped", instances.OpStop, instances.StepStop))
 		do(work("new", instances.OpBuild, instances.StepImage))
 		require.Len(t, g.r.instances, 2)

@@ -62,7 +62,7 @@ func TestHTTPEndsSoonAndLosesNothing(t *testing.T) {
 		mux := http.NewServeMux()
 		mux.HandleFunc("/quick", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "done") })
 		mux.HandleFunc("/work", func(w http.ResponseWriter, _ *http.Request) {
-			<-time.After(300 * time.Millisecond)
+			time.Sleep(300 * time.Millisecond)
 			_, _ = io.WriteString(w, "done")
 		})
 		h.serve(l, mux, hclog.NewNullLogger())
@@ -82,7 +82,7 @@ func TestHTTPEndsSoonAndLosesNothing(t *testing.T) {
 		worker := l.dial()
 		go func() { answers <- ask(worker, "/work") }()
 		go func() {
-			<-time.After(50 * time.Millisecond)
+			time.Sleep(50 * time.Millisecond)
 			answers <- ask(late, "/work")
 		}()
 		synctest.Wait()

@@ -35,7 +35,7 @@ func TestJoinIsTriedAgainSoon(t *testing.T) {
 			}}
 		ended := make(chan struct{})
 		go func() { defer close(ended); j.run(ctx) }()
-		<-time.After(10 * time.Minute)
+		time.Sleep(10 * time.Minute)
 		synctest.Wait()
 		require.Len(t, tries, 10, "not asked again once it is in")
 		for i, most := range []time.Duration{1, 2, 4, 8, 16, 30, 30, 30, 30} {
@@ -47,7 +47,7 @@ func TestJoinIsTriedAgainSoon(t *testing.T) {
 		require.Zero(t, tries[0])
 
 		joined.Store(false) // all servers have left
-		<-time.After(31 * time.Second)
+		time.Sleep(31 * time.Second)
 		synctest.Wait()
 		require.Len(t, tries, 11)
 		cancel()

@@ -18,7 +18,7 @@ func TestRepeatedErrorsAreLoggedOncePerMinute(t *testing.T) {
 		for i := range 90 {
 			l.Error("failed to heartbeat", "peer", "a", "backoff", i)
 			l.Warn("failed to heartbeat", "peer", "b", "backoff", i)
-			<-time.After(time.Second)
+			time.Sleep(time.Second)
 		}
 		require.Equal(t, 2, strings.Count(out.String(), "peer=a"))
 		require.Equal(t, 2, strings.Count(out.String(), "peer=b"))

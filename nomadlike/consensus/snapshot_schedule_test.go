@@ -95,7 +95,7 @@ func TestEncoderIsPaced(t *testing.T) {
 		w := &pacedWriter{ctx: ctx, w: io.Discard, processors: 2}
 		encode := func(bytes int) time.Duration {
 			began := time.Now()
-			<-time.After(time.Second)
+			time.Sleep(time.Second)
 			_, err := w.Write(make([]byte, bytes))
 			require.NoError(t, err)
 			return time.Since(began)

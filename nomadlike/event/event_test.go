@@ -173,7 +173,7 @@ func TestHistoryOfOneMinute(t *testing.T) {
 		}
 		const last = 900
 		for i := range uint64(last) {
-			<-time.After(100 * time.Millisecond)
+			time.Sleep(100 * time.Millisecond)
 			b.Publish(i+1, commit)
 		}
 		_, ok := b.Subscribe(last - 601)
@@ -185,7 +185,7 @@ func TestHistoryOfOneMinute(t *testing.T) {
 		freed := weak.Make(entity)
 		publish(b, last+1, state.Change{Table: "b", After: entity})
 		b.Publish(last+2, commit[:100])
-		<-time.After(time.Minute + expirePeriod + time.Second)
+		time.Sleep(time.Minute + expirePeriod + time.Second)
 		synctest.Wait()
 		runtime.GC()
 		require.Nil(t, freed.Value(), "an old event is freed without a commit")

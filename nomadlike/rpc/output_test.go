@@ -80,7 +80,7 @@ func TestOnlyLargeServersDelayAllowedMethods(t *testing.T) {
 				require.NoError(t, writeFrames(w, &part{}, &echo{}))
 			}
 			require.Len(t, conn.sent(), c.atOnce, "%+v", c)
-			<-time.After(2 * corkTime)
+			time.Sleep(2 * corkTime)
 			require.Len(t, conn.sent(), c.inAll, "%+v", c)
 		})
 	}
@@ -103,9 +103,9 @@ func TestOutputKeepsOrderAndHoldsLittle(t *testing.T) {
 				_, err := frameWriter{io.MultiWriter(out, want)}.Write(data)
 				require.NoError(t, err)
 				require.Less(t, want.Len()-len(slices.Concat(conn.sent()...)), largestJoined)
-				<-time.After(time.Duration(random.Int64N(int64(corkTime / 2))))
+				time.Sleep(time.Duration(random.Int64N(int64(corkTime / 2))))
 			}
-			<-time.After(2 * corkTime)
+			time.Sleep(2 * corkTime)
 			require.Equal(t, want.Bytes(), slices.Concat(conn.sent()...))
 		}
 	})

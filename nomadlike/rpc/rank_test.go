@@ -36,9 +36,9 @@ func TestFailedAgentsAreTriedInTurn(t *testing.T) {
 			require.Equal(t, want, p.Rank(all)[0])
 			p.Avoid(want)
 			require.Equal(t, "b", p.FirstChoice(all))
-			<-time.After(time.Second)
+			time.Sleep(time.Second)
 		}
-		<-time.After(avoidTime)
+		time.Sleep(avoidTime)
 		require.Equal(t, order, p.Rank(all))
 	})
 }

@@ -36,10 +36,10 @@ func TestSilentSessionIsCheckedWhenPatienceEnds(t *testing.T) {
 		c, s := &sessionConn{opened: time.Now()}, &silentSession{}
 		c.keepAlive(s, func() time.Duration { return p.silence("server") })
 
-		<-time.After(time.Hour / 2)
+		time.Sleep(time.Hour / 2)
 		require.False(t, s.IsClosed())
 		patience.Store(0)
-		<-time.After(acceptorSilence + time.Second)
+		time.Sleep(acceptorSilence + time.Second)
 		require.True(t, s.IsClosed())
 	})
 }

@@ -70,7 +70,7 @@ func TestEveryDriverKeepsTheLease(t *testing.T) {
 		becomes := map[PowerState]PowerState{PowerRunning: PowerShutdown, PowerSuspended: PowerSuspended}
 		for found, want := range becomes {
 			d.power.Store(int64(found)) // a call that was under way completes late
-			<-time.After(2 * leaseRetry)
+			time.Sleep(2 * leaseRetry)
 			synctest.Wait()
 			require.EqualValues(t, want, d.power.Load())
 		}

@@ -244,7 +244,7 @@ func TestBookmarksWhileOthersAreBusy(t *testing.T) {
 			w.core.Write(func(tx *state.Txn) {
 				instances.PutInstance(tx, &instances.Instance{ID: "foreign", ProjectID: "p2"})
 			})
-			<-time.After(100 * time.Microsecond)
+			time.Sleep(100 * time.Microsecond) // limits the rate
 		}
 	}()
 	for line := (struct{ Bookmark uint64 }{}); line.Bookmark <= begun; {

@@ -232,7 +232,7 @@ func (r *faultRun) cutTwoLinks() {
 		defer r.cluster.Isolate(second, false)
 	}
 	mendFirst()
-	<-time.After(time.Duration(r.rand.IntN(3000)) * time.Millisecond) // the length of the fault
+	time.Sleep(time.Duration(r.rand.IntN(3000)) * time.Millisecond) // the length of the fault
 }
 
 func (r *faultRun) fillDisk() {

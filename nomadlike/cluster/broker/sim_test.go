@@ -337,7 +337,7 @@ func (s *sim) run(workers int, busy func()) state.Reader {
 		}
 		require.Less(s.t, minutes, 60, "%d operations and %d evaluations did not end; %+v", active, pending,
 			s.broker.Stats())
-		<-time.After(time.Minute)
+		time.Sleep(time.Minute)
 	}
 	stop()
 	wg.Wait()

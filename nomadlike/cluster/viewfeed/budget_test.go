@@ -57,7 +57,7 @@ func TestFirstViewsWaitForTheBudget(t *testing.T) {
 		require.EqualValues(t, 2, c.feed.readers.Load(), "only one more view is built")
 		c.read <- struct{}{}
 		c.requireOffered(t, 2)
-		<-time.After(countedFor) // this host has stopped reading
+		time.Sleep(countedFor) // this host has stopped reading
 		c.requireOffered(t, 3)
 
 		cancel()

@@ -71,7 +71,7 @@ func (h *host) receive(t *testing.T, change *networks.ViewMessage) {
 
 // settle lets the feed deliver everything. The time is that of the bubble.
 func settle() {
-	<-time.After(time.Second)
+	time.Sleep(time.Second)
 	synctest.Wait()
 }
 
@@ -234,7 +234,7 @@ func TestBusyNetwork(t *testing.T) {
 		before := messages()
 		for _, h := range hosts[:ports] {
 			n.AddPorts(h.id, 1)
-			<-time.After(interval)
+			time.Sleep(interval)
 			synctest.Wait()
 			h.mu.Lock()
 			own := h.view.Networks[0].Ports

@@ -25,9 +25,6 @@ var errNotUTF8 = errors.New("invalid UTF-8")
 // without the others. Decoding the original text into a struct would merge values that were not
 // validated.
 func Decode(body []byte) (value any, text []byte, err error) {
-	if value, ok := decodePlain(body); ok {
-		return value, body, nil
-	}
 	if value, err = decodeJSON(body); err != nil {
 		return nil, nil, ErrMalformed
 	}

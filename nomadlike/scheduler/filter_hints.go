@@ -23,46 +23,33 @@ type hints struct {
 // parseHints parses the hints. It ignores values of the wrong type, which the API has refused
 // before. An invalid query, however, makes JsonFilter refuse every host.
 func (s *Scheduler) parseHints(raw []byte) hints {
-	var in struct {
-		Same      oneOrMore       `json:"same_host"`
-		Different oneOrMore       `json:"different_host"`
-		Near      oneOrMore       `json:"build_near_host_ip"`
-		CIDR      oneOrMore       `json:"cidr"`
-		Query     json.RawMessage `json:"query"`
-	}
+	var in map[string]json.RawMessage // a struct would take names in another case, which no schema checks
 	var h hints
 	if json.Unmarshal(raw, &in) != nil {
 		return h
 	}
-	h.same, h.sameHosts = s.locate(in.Same)
-	h.different, h.differentHosts = s.locate(in.Different)
-	if len(in.Near) > 0 {
-		h.near = in.Near[0]
-		h.net = near(h.near, in.CIDR)
+	h.same, h.sameHosts = s.locate(oneOrMore(in["same_host"]))
+	h.different, h.differentHosts = s.locate(oneOrMore(in["different_host"]))
+	if ips := oneOrMore(in["build_near_host_ip"]); len(ips) > 0 {
+		h.near = ips[0]
+		h.net = near(h.near, oneOrMore(in["cidr"]))
 	}
-	if q := strings.TrimSpace(string(in.Query)); q != "" && q != "null" && q != `""` {
-		h.query, h.badQuery = parseQuery(in.Query)
+	if q := strings.TrimSpace(string(in["query"])); q != "" && q != "null" && q != `""` {
+		h.query, h.badQuery = parseQuery(in["query"])
 	}
 	return h
 }
 
-// oneOrMore is a JSON string or a list of strings. Other values are decoded as an empty list.
-type oneOrMore []string
-
-func (o *oneOrMore) UnmarshalJSON(b []byte) error {
+// oneOrMore decodes a JSON string or a list of strings. It returns nil for other values.
+func oneOrMore(raw []byte) (list []string) {
 	var one string
-	if json.Unmarshal(b, &one) == nil {
-		*o = nil
-		if one != "" {
-			*o = oneOrMore{one}
-		}
+	if json.Unmarshal(raw, &one) == nil && one != "" {
+		return []string{one}
+	}
+	if json.Unmarshal(raw, &list) != nil {
 		return nil
 	}
-	var more []string
-	if json.Unmarshal(b, &more) == nil {
-		*o = more
-	}
-	return nil
+	return list
 }
 
 // locate returns the ids as instance ids, and the hosts of these instances.

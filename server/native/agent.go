@@ -1,11 +1,11 @@
 package native
 
 import (
-	"encoding/json"
 	"net/http"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
 )
 
 type selfView struct {
@@ -73,7 +73,7 @@ func join(r *httpapi.Request) (any, error) {
 	var req struct {
 		Addresses []string `json:"addresses"`
 	}
-	if err := json.Unmarshal(r.Body, &req); err != nil {
+	if err := body.Unmarshal(r.Body, &req); err != nil {
 		return nil, httpapi.BadRequest("invalid addresses (want a list of host:port)")
 	}
 	n, err := r.Core.Join(req.Addresses)

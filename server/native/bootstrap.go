@@ -4,7 +4,6 @@ import (
 	"crypto/rand"
 	"crypto/subtle"
 	"encoding/base32"
-	"encoding/json"
 	"net/http"
 	"strings"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
 	identity "github.com/kilonova-cloud/kilonova/server/identity/bootstrap"
 )
@@ -51,7 +51,7 @@ func bootstrap(r *httpapi.Request, secret string) (any, error) {
 		ProjectName string `json:"project_name"`
 		Password    string `json:"password"`
 	}
-	if err := json.Unmarshal(r.Body, &in); err != nil {
+	if err := body.Unmarshal(r.Body, &in); err != nil {
 		return nil, structs.Errorf(structs.KindInvalid, "Malformed request body")
 	}
 	if secret == "" || subtle.ConstantTimeCompare([]byte(in.Secret), []byte(secret)) != 1 {

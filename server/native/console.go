@@ -1,12 +1,12 @@
 package native
 
 import (
-	"encoding/json"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
 )
 
@@ -33,7 +33,7 @@ func (s *service) createConsole(r *httpapi.Request) (any, error) {
 		Protocol string `json:"protocol"`
 		ReadOnly bool   `json:"read_only"`
 	}
-	if err := json.Unmarshal(r.Body, &req); err != nil {
+	if err := body.Unmarshal(r.Body, &req); err != nil {
 		return nil, httpapi.BadRequest("invalid body (want protocol and read_only)")
 	}
 	c, err := s.opts.Compute.CreateBuiltInConsole(r.Context(), r.Caller, structs.InstanceID(r.Vars["id"]),

@@ -1,13 +1,12 @@
 package native
 
 import (
-	"encoding/json"
-
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
 )
 
@@ -34,7 +33,7 @@ func (s *service) fenceHost(r *httpapi.Request) (any, error) {
 		ConfirmOff bool   `json:"confirm_off"`
 		Reason     string `json:"reason"`
 	}
-	if err := json.Unmarshal(r.Body, &req); err != nil {
+	if err := body.Unmarshal(r.Body, &req); err != nil {
 		return nil, httpapi.BadRequest("invalid body (want confirm_off and reason)")
 	}
 	st, h, err := hostOfPath(r)

@@ -3,7 +3,6 @@ package native
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"net/http"
 	"time"
 
@@ -11,6 +10,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
@@ -73,7 +73,7 @@ func (m membership) createToken(r *httpapi.Request) (any, error) {
 		HostID structs.HostID `json:"host_id"`
 		TTL    int64          `json:"ttl_seconds"`
 	}
-	if err := json.Unmarshal(r.Body, &in); err != nil {
+	if err := body.Unmarshal(r.Body, &in); err != nil {
 		return nil, structs.Errorf(structs.KindInvalid, "Malformed request body")
 	}
 	st, err := r.Core.Read(r.Context())

@@ -2,7 +2,6 @@ package native
 
 import (
 	"cmp"
-	"encoding/json"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
@@ -11,6 +10,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
 )
 
@@ -50,32 +50,32 @@ var adoptSchema = schema.Must(`{"type": "object", "additionalProperties": false,
 	"project_id": {"type": "string", "pattern": "^[0-9a-zA-Z_-]{0,64}$"}}}`)
 
 func adoptOrphan(r *httpapi.Request) (any, error) {
-	var body struct {
+	var in struct {
 		Name      string            `json:"name"`
 		Flavor    structs.FlavorID  `json:"flavor"`
 		ProjectID structs.ProjectID `json:"project_id"`
 	}
-	if err := json.Unmarshal(r.Body, &body); err != nil {
+	if err := body.Unmarshal(r.Body, &in); err != nil {
 		return nil, httpapi.BadRequest("invalid body (want name, flavor and project_id)")
 	}
 	st, h, err := hostOfPath(r)
 	if err != nil {
 		return nil, err
 	}
-	if body.Flavor != "" && instances.GetFlavor(st, body.Flavor) == nil {
-		if f := instances.FlavorByName(st, string(body.Flavor)); f != nil {
-			body.Flavor = f.ID
+	if in.Flavor != "" && instances.GetFlavor(st, in.Flavor) == nil {
+		if f := instances.FlavorByName(st, string(in.Flavor)); f != nil {
+			in.Flavor = f.ID
 		}
 	}
 	// The projects of an external Keystone are not in the state, and cannot be checked.
-	if body.ProjectID != "" && identities.GetProject(st, body.ProjectID) == nil &&
+	if in.ProjectID != "" && identities.GetProject(st, in.ProjectID) == nil &&
 		identities.GetUser(st, r.Caller.UserID) != nil {
-		return nil, httpapi.BadRequest("unknown project %s (want the id of a project)", body.ProjectID)
+		return nil, httpapi.BadRequest("unknown project %s (want the id of a project)", in.ProjectID)
 	}
 	id := structs.InstanceID(r.Vars["instance"])
 	_, err = commands.OrphanAdopt.Propose(r.Context(), r.Core, &instances.OrphanAdoptRequest{
-		OrphanRequest: instances.OrphanRequest{HostID: h.ID, InstanceID: id}, Name: body.Name, FlavorID: body.Flavor,
-		ProjectID: cmp.Or(body.ProjectID, r.Caller.ProjectID), UserID: r.Caller.UserID,
+		OrphanRequest: instances.OrphanRequest{HostID: h.ID, InstanceID: id}, Name: in.Name, FlavorID: in.Flavor,
+		ProjectID: cmp.Or(in.ProjectID, r.Caller.ProjectID), UserID: r.Caller.UserID,
 		Now: structs.TimeOf(time.Now())})
 	return map[string]any{"instance_id": id}, err
 }

@@ -1,10 +1,9 @@
 package native
 
 import (
-	"encoding/json"
-
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
 )
 
@@ -34,7 +33,7 @@ type planView struct {
 
 func (s *service) plan(r *httpapi.Request) (any, error) {
 	var req planRequest
-	if err := json.Unmarshal(r.Body, &req); err != nil {
+	if err := body.Unmarshal(r.Body, &req); err != nil {
 		return nil, httpapi.BadRequest("invalid request: %v", err)
 	}
 	if req.AutoNetwork && len(req.NetworkIDs) > 0 {

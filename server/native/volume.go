@@ -1,7 +1,6 @@
 package native
 
 import (
-	"encoding/json"
 	"slices"
 	"time"
 
@@ -11,6 +10,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
@@ -208,7 +208,7 @@ func recoverVolume(r *httpapi.Request) (any, error) {
 	var req struct {
 		Host string `json:"host"`
 	}
-	if err := json.Unmarshal(r.Body, &req); err != nil {
+	if err := body.Unmarshal(r.Body, &req); err != nil {
 		return nil, httpapi.BadRequest("invalid body (want host)")
 	}
 	st, err := r.Core.Read(r.Context())

@@ -233,7 +233,7 @@ func networkRequests(raw json.RawMessage) (choice compute.NetworkChoice, list []
 		FixedIP string  `json:"fixed_ip"`
 		Tag     string  `json:"tag"`
 	}
-	if err := json.Unmarshal(raw, &given); err != nil {
+	if err := body.Unmarshal(raw, &given); err != nil {
 		return "", nil, httpapi.BadRequest("Bad networks format")
 	}
 	for _, n := range given {

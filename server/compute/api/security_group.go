@@ -3,7 +3,6 @@ package api
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"net/http"
 	"slices"
 	"strings"
@@ -62,16 +61,11 @@ type groupChange func(ctx context.Context, caller policy.Caller, ins *instances.
 
 func (s *service) changeGroup(key string, change groupChange) httpapi.Handler {
 	return func(r *httpapi.Request) (any, error) {
-		body, err := body.Decode[map[string]json.RawMessage](r)
+		in, err := body.Decode[map[string]securityGroup](r)
 		if err != nil {
 			return nil, err
 		}
-		var group struct {
-			Name string `json:"name"`
-		}
-		if err := json.Unmarshal((*body)[key], &group); err != nil {
-			return nil, httpapi.BadRequest("Malformed request body")
-		}
+		group := (*in)[key]
 		_, ins, err := s.instance(r)
 		if err != nil {
 			return nil, err

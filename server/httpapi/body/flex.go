@@ -6,19 +6,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/oslo"
 )
-
-// Decode reads a body that its schema has accepted.
-func Decode[T any](r *httpapi.Request) (*T, error) {
-	v := new(T)
-	if err := json.Unmarshal(r.Body, v); err != nil {
-		return nil, structs.Errorf(structs.KindInvalid, "Malformed request body")
-	}
-	return v, nil
-}
 
 // FlexInt is an integer that may come as a string of digits.
 type FlexInt int64
@@ -86,5 +76,5 @@ func (o *Optional[T]) UnmarshalJSON(b []byte) error {
 		return nil
 	}
 	o.Value = new(T)
-	return json.Unmarshal(b, o.Value)
+	return Unmarshal(b, o.Value)
 }

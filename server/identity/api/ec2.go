@@ -1,13 +1,13 @@
 package api
 
 import (
-	"encoding/json"
 	"net/http"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	httpbody "github.com/kilonova-cloud/kilonova/server/httpapi/body"
 	"github.com/kilonova-cloud/kilonova/server/identity"
 	"github.com/kilonova-cloud/kilonova/server/identity/api/resource"
 	"github.com/kilonova-cloud/kilonova/server/policy"
@@ -65,7 +65,7 @@ func (s *service) createEC2(r *httpapi.Request) (any, error) {
 	var in struct {
 		TenantID structs.ProjectID `json:"tenant_id"`
 	}
-	if err := json.Unmarshal(r.Body, &in); err != nil {
+	if err := httpbody.Unmarshal(r.Body, &in); err != nil {
 		return nil, identity.Missing("tenant_id", "request body")
 	}
 	c, err := s.identity.CreateEC2Credential(r.Context(), r.Caller, structs.UserID(r.Vars["user"]), in.TenantID)

@@ -1,9 +1,8 @@
 package api
 
 import (
-	"encoding/json"
-
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	httpbody "github.com/kilonova-cloud/kilonova/server/httpapi/body"
 	"github.com/kilonova-cloud/kilonova/server/identity"
 	"github.com/kilonova-cloud/kilonova/server/identity/token"
 )
@@ -16,15 +15,15 @@ func parseSigned(r *httpapi.Request) (*token.SignedRequest, error) {
 	if len(r.Body) == 0 || string(r.Body) == "{}" {
 		return nil, httpapi.BadRequest("request must include a request body")
 	}
-	var body struct {
+	var in struct {
 		Credentials    *token.SignedRequest `json:"credentials"`
 		Credential     *token.SignedRequest `json:"credential"`
 		EC2Credentials *token.SignedRequest `json:"ec2Credentials"`
 	}
-	if err := json.Unmarshal(r.Body, &body); err != nil {
+	if err := httpbody.Unmarshal(r.Body, &in); err != nil {
 		return nil, httpapi.BadRequest("credentials is no object, or a field of it has the wrong type")
 	}
-	for _, q := range []*token.SignedRequest{body.Credentials, body.Credential, body.EC2Credentials} {
+	for _, q := range []*token.SignedRequest{in.Credentials, in.Credential, in.EC2Credentials} {
 		if q != nil && q.Access != "" && q.Signature != "" {
 			return q, nil
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	httpbody "github.com/kilonova-cloud/kilonova/server/httpapi/body"
 	"github.com/kilonova-cloud/kilonova/server/identity"
 	"github.com/kilonova-cloud/kilonova/server/identity/api/resource"
 	"github.com/kilonova-cloud/kilonova/server/identity/token"
@@ -61,7 +62,7 @@ type loginBody struct {
 // of schemas quote the invalid value, which could be a password.
 func parseLogin(text []byte) (*token.LoginRequest, error) {
 	var in loginBody
-	if err := json.Unmarshal(text, &in); err != nil {
+	if err := httpbody.Unmarshal(text, &in); err != nil {
 		return nil,
 			httpapi.BadRequest("the body is no authentication request: a field is missing or has the wrong type")
 	}
@@ -124,7 +125,7 @@ func parseMethod(req *token.LoginRequest, method string, raw json.RawMessage) er
 			Passcode string `json:"passcode"`
 		} `json:"user"`
 	}
-	if err := json.Unmarshal(raw, &in); err != nil {
+	if err := httpbody.Unmarshal(raw, &in); err != nil {
 		return httpapi.BadRequest("auth.identity.%s is no object, or a field of it has the wrong type", method)
 	}
 	switch method {
@@ -190,7 +191,7 @@ func parseScope(raw json.RawMessage, scope *token.ScopeRequest) error {
 		Trust    *token.Ref       `json:"OS-TRUST:trust"`
 		Unscoped *json.RawMessage `json:"unscoped"`
 	}
-	if err := json.Unmarshal(raw, &in); err != nil {
+	if err := httpbody.Unmarshal(raw, &in); err != nil {
 		return httpapi.BadRequest("scope has a field of the wrong type")
 	}
 	named := 0

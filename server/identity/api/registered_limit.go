@@ -1,13 +1,13 @@
 package api
 
 import (
-	"encoding/json"
 	"net/http"
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	httpbody "github.com/kilonova-cloud/kilonova/server/httpapi/body"
 	"github.com/kilonova-cloud/kilonova/server/identity"
 	"github.com/kilonova-cloud/kilonova/server/identity/api/resource"
 )
@@ -28,7 +28,7 @@ func (s *service) registeredLimitRoutes() []httpapi.Route {
 
 // decode decodes a body that matches its schema.
 func decode(r *httpapi.Request, into any) error {
-	if err := json.Unmarshal(r.Body, into); err != nil {
+	if err := httpbody.Unmarshal(r.Body, into); err != nil {
 		return httpapi.BadRequest("a field of the body has the wrong type")
 	}
 	return nil

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"encoding/json"
 	"net/http"
 	"slices"
 	"strings"
@@ -9,6 +8,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	httpbody "github.com/kilonova-cloud/kilonova/server/httpapi/body"
 	"github.com/kilonova-cloud/kilonova/server/identity"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
@@ -71,7 +71,7 @@ func (s *service) setTags(r *httpapi.Request) (any, error) {
 	var in struct {
 		Tags []string `json:"tags"`
 	}
-	_ = json.Unmarshal(r.Body, &in) // it matches the schema
+	_ = httpbody.Unmarshal(r.Body, &in) // it matches the schema
 	for i, t := range in.Tags {
 		in.Tags[i] = strings.TrimSpace(t)
 	}

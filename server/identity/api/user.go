@@ -11,6 +11,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	httpbody "github.com/kilonova-cloud/kilonova/server/httpapi/body"
 	"github.com/kilonova-cloud/kilonova/server/identity"
 	"github.com/kilonova-cloud/kilonova/server/identity/api/resource"
 	"github.com/kilonova-cloud/kilonova/server/policy"
@@ -244,7 +245,7 @@ func checkNotFederated(f fields) error {
 	var list []struct {
 		Provider string `json:"idp_id"`
 	}
-	_ = json.Unmarshal(f["federated"], &list)
+	_ = httpbody.Unmarshal(f["federated"], &list)
 	if len(list) > 0 {
 		return httpapi.BadRequest("Could not find Identity Provider: %s", list[0].Provider)
 	}

@@ -2,7 +2,6 @@
 package api
 
 import (
-	"encoding/json"
 	"net/http"
 	"slices"
 	"strings"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
 	"github.com/kilonova-cloud/kilonova/server/placement"
 )
 
@@ -49,7 +49,7 @@ func service(r *httpapi.Request) placement.Service { return placement.New(r.Core
 
 // decode decodes a body that has passed its schema.
 func decode(r *httpapi.Request, into any) error {
-	if err := json.Unmarshal(r.Body, into); err != nil {
+	if err := body.Unmarshal(r.Body, into); err != nil {
 		return httpapi.BadRequest("Malformed JSON: %v", err)
 	}
 	return nil

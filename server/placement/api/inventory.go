@@ -2,7 +2,6 @@ package api
 
 import (
 	"cmp"
-	"encoding/json"
 	"math"
 	"net/http"
 
@@ -10,6 +9,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/providers"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
 	"github.com/kilonova-cloud/kilonova/server/placement"
 )
@@ -72,7 +72,7 @@ type newInventory inventory
 // UnmarshalJSON gives missing fields Placement's defaults.
 func (i *newInventory) UnmarshalJSON(text []byte) error {
 	*i = newInventory{MinUnit: 1, MaxUnit: math.MaxInt32, StepSize: 1, Ratio: 1}
-	return json.Unmarshal(text, (*inventory)(i))
+	return body.Unmarshal(text, (*inventory)(i))
 }
 
 type inventoriesBody struct {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"reflect"
 	"slices"
 	"strings"
 
@@ -66,31 +65,16 @@ func wrapped(key string, value any) *schema.Schema {
 }
 
 // decode returns the value under a key of a body that has passed its schema; the zero value if the
-// key is missing. Unlike package json it ignores properties that differ from a field's tag in case,
-// because the schema has not checked them.
+// key is missing.
 func decode[T any](r *httpapi.Request, key string) (v T, err error) {
-	var whole, properties map[string]json.RawMessage
+	var whole map[string]json.RawMessage
 	if err := json.Unmarshal(r.Body, &whole); err != nil || whole[key] == nil {
 		return v, err
 	}
-	value := reflect.ValueOf(&v).Elem()
-	if value.Kind() != reflect.Struct {
-		return v, malformed(json.Unmarshal(whole[key], &v))
+	if body.Unmarshal(whole[key], &v) != nil {
+		return v, schema.ErrMalformed
 	}
-	err = json.Unmarshal(whole[key], &properties)
-	for _, field := range reflect.VisibleFields(value.Type()) {
-		if text := properties[field.Tag.Get("json")]; err == nil && text != nil && !field.Anonymous {
-			err = json.Unmarshal(text, value.FieldByIndex(field.Index).Addr().Interface())
-		}
-	}
-	return v, malformed(err)
-}
-
-func malformed(err error) error {
-	if err != nil {
-		return schema.ErrMalformed
-	}
-	return nil
+	return v, nil
 }
 
 // withBody returns a handler that decodes the value under a key of the body for handle.

@@ -10,6 +10,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
 )
 
 // View is the JSON object that describes a resource.
@@ -47,7 +48,7 @@ func Decode(r *httpapi.Request, key string, into any) error {
 		return err
 	}
 	text, _ := json.Marshal(fields)
-	if err := json.Unmarshal(text, into); err != nil {
+	if err := body.Unmarshal(text, into); err != nil {
 		return httpapi.BadRequest("a field of %s has the wrong type", key)
 	}
 	return nil

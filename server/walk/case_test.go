@@ -1,0 +1,89 @@
+package walk
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
+)
+
+// TestKeysInAnotherCaseHaveNoEffect changes one key at a time in each valid body. A schema does not
+// check a key in another case, so the handler must treat it like any unknown key.
+func TestKeysInAnotherCaseHaveNoEffect(t *testing.T) {
+	t.Parallel()
+	w := newWalk(t, "")
+	visits := slices.DeleteFunc(w.plan(w.services), func(v *visit) bool { return v.side != own || v.body == "" })
+	token := w.token(&user{name: "project admin"})
+	withoutSetup := w.core.Checkpoint()
+	for _, v := range visits {
+		if withoutSetup(); v.setup != "" {
+			w.run(v.setup, own)
+		}
+		w.changeKeys(v, token)
+	}
+	for _, finding := range w.findings() {
+		t.Error(finding)
+	}
+	require.Greater(t, w.requests, 1000)
+}
+
+// changeKeys sends each key of a visit's body in upper case: instead of the key, and beside it with
+// a value of the wrong type. The status must be that for an unknown key.
+func (w *walk) changeKeys(v *visit, token string) {
+	body, _, err := schema.Decode([]byte(w.expand(v.body, own)))
+	if err != nil {
+		return // image data
+	}
+	path := v.service.Prefix + w.expand(cmp.Or(v.path, v.route.Path), own)
+	rewind, info := w.core.Checkpoint(), w.core.Info
+	statusWith := func(object map[string]any, key string, value any) int {
+		object[key] = value
+		text, err := json.Marshal(body)
+		require.NoError(w.t, err)
+		delete(object, key)
+		w.requests++
+		a := w.send(request{method: v.route.Method, path: path, body: string(text),
+			header: w.expand(v.header, own), token: token, version: v.version, waits: v.waits})
+		rewind()
+		w.core.Info = info
+		return a.Code
+	}
+	compare := func(object map[string]any, key string, value any) {
+		if got, want := statusWith(object, key, value), statusWith(object, key+"X", value); got != want {
+			w.report(v.String()+": a key in another case has an effect:",
+				fmt.Sprintf("%s (%d, want %d)", key, got, want))
+		}
+	}
+	for _, object := range objectsIn(body) {
+		for _, key := range slices.Sorted(maps.Keys(object)) {
+			upper, value := strings.ToUpper(key), object[key]
+			// Keys that come from a variable are ids, which some services accept in both cases.
+			if upper == key || !strings.Contains(v.body, `"`+key+`"`) {
+				continue
+			}
+			compare(object, upper, [][]float64{{1.5}})
+			delete(object, key)
+			compare(object, upper, value)
+			object[key] = value
+		}
+	}
+}
+
+// objectsIn returns the objects at all depths of a JSON value.
+func objectsIn(value any) (objects []map[string]any) {
+	children, _ := value.([]any)
+	if object, ok := value.(map[string]any); ok {
+		objects, children = append(objects, object), slices.Collect(maps.Values(object))
+	}
+	for _, child := range children {
+		objects = append(objects, objectsIn(child)...)
+	}
+	return objects
+}

@@ -72,6 +72,9 @@ func (s *Service) Create(ctx context.Context, caller policy.Caller, spec CreateS
 	if err := caller.Authorize(RuleCreate, caller.Own()); err != nil {
 		return nil, err
 	}
+	if err := spec.Validate(); err != nil {
+		return nil, err
+	}
 	if err := s.checkCounts(&spec); err != nil {
 		return nil, err
 	}

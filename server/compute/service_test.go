@@ -3,6 +3,7 @@ package compute_test
 import (
 	"context"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -131,4 +132,33 @@ func TestCreateIsAllOrNothing(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, created.IDs, 10)
 	require.Equal(t, 10, count(core))
+}
+
+func TestCreateChecksBounds(t *testing.T) {
+	t.Parallel()
+	s, core := newService(t)
+	full := spec
+	full.Name, full.Hostname = strings.Repeat("ä", 255), strings.Repeat("a", 255)
+	full.Tags, full.UserData = slices.Repeat([]string{strings.Repeat("ä", 60)}, 50), make([]byte, 49149)
+	full.Metadata = map[string]string{"a:b": full.Name}
+	for name, change := range map[string]func(*compute.CreateSpec){
+		"empty name":     func(c *compute.CreateSpec) { c.Name = "" },
+		"long name":      func(c *compute.CreateSpec) { c.Name += "a" },
+		"description":    func(c *compute.CreateSpec) { c.Description = new("a\x00") },
+		"host name":      func(c *compute.CreateSpec) { c.Hostname = "a b" },
+		"user data":      func(c *compute.CreateSpec) { c.UserData = make([]byte, 49150) },
+		"51 tags":        func(c *compute.CreateSpec) { c.Tags = slices.Repeat([]string{"a"}, 51) },
+		"tag":            func(c *compute.CreateSpec) { c.Tags = []string{"a,b"} },
+		"certificates":   func(c *compute.CreateSpec) { c.TrustedCerts = slices.Repeat([]string{"a"}, 51) },
+		"metadata key":   func(c *compute.CreateSpec) { c.Metadata = map[string]string{"a/b": ""} },
+		"metadata value": func(c *compute.CreateSpec) { c.Metadata = map[string]string{"a": c.Name + "a"} },
+	} {
+		wrong := full
+		change(&wrong)
+		_, err := s.Create(t.Context(), member, wrong)
+		require.Equal(t, structs.KindInvalid, structs.KindOf(err), name)
+	}
+	require.Zero(t, count(core))
+	_, err := s.Create(t.Context(), member, full)
+	require.NoError(t, err)
 }

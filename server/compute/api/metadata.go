@@ -27,7 +27,7 @@ func (s *service) metadataRoutes() []httpapi.Route {
 	}
 }
 
-const metadataFields = `"patternProperties": {"^[a-zA-Z0-9-_:. ]{1,255}$": @text255}, "additionalProperties": false`
+const metadataFields = `"patternProperties": {@metadataKey: @text255}, "additionalProperties": false`
 
 var (
 	metadataSchema = request.Schema(

@@ -12,15 +12,15 @@ import (
 var rebuildSchema = request.Action("rebuild",
 	`{"type": "object", "additionalProperties": false, "required": ["imageRef"], "properties": {
 	"name": @name, "imageRef": @uuid, "adminPass": @text, "preserve_ephemeral": @bool,
-	"metadata": {"type": "object", "additionalProperties": false, "patternProperties": {"^[a-zA-Z0-9-_:. ]{1,255}$": @text255}},
+	"metadata": {"type": "object", "additionalProperties": false, "patternProperties": {@metadataKey: @text255}},
 	"OS-DCF:diskConfig": {"type": "string", "enum": ["AUTO", "MANUAL"]},
 	"accessIPv4": {"type": "string", "format": "ipv4"}, "accessIPv6": {"type": "string", "format": "ipv6"},
 	"personality": {"x-max": 56, "type": "array", "items": {"type": "object", "additionalProperties": false,
 		"properties": {"path": @text, "contents": {"type": "string", "format": "base64"}}}},
-	"description": {"x-min": 19, "type": ["string", "null"], "minLength": 0, "maxLength": 255, "pattern": "`+request.Printable+`"},
+	"description": {"x-min": 19, "type": ["string", "null"], "minLength": 0, "maxLength": @maxText, "pattern": @printable},
 	"key_name": {"x-min": 54, "oneOf": [{"type": "string", "minLength": 1, "maxLength": 255}, {"type": "null"}]},
-	"user_data": {"x-min": 57, "type": ["string", "null"], "format": "base64", "maxLength": 65535},
-	"trusted_image_certificates": {"x-min": 63, "type": ["array", "null"], "minItems": 1, "maxItems": 50, "uniqueItems": true,
+	"user_data": {"x-min": 57, "type": ["string", "null"], "format": "base64", "maxLength": @maxUserData},
+	"trusted_image_certificates": {"x-min": 63, "type": ["array", "null"], "minItems": 1, "maxItems": @maxCerts, "uniqueItems": true,
 		"items": {"type": "string", "minLength": 1}},
 	"hostname": `+hostnameSchema+`}}`)
 

@@ -28,7 +28,7 @@ var (
 			"OS-DCF:diskConfig": {"type": "string", "enum": ["AUTO", "MANUAL"]},
 			"accessIPv4": {"type": "string", "format": "ipv4"},
 			"accessIPv6": {"type": "string", "format": "ipv6"},
-			"description": {"x-min": 19, "type": ["string", "null"], "minLength": 0, "maxLength": 255, "pattern": "` + request.Printable + `"},
+			"description": {"x-min": 19, "type": ["string", "null"], "minLength": 0, "maxLength": @maxText, "pattern": @printable},
 			"hostname": ` + hostnameSchema + `,
 			"pinned_availability_zone": {"x-min": 104, "oneOf": [{"type": "string", "minLength": 1, "maxLength": 255}, {"type": "null"}]}}}}}`)
 
@@ -50,7 +50,7 @@ var (
 // hostnameSchema accepts a single label from 2.90 on, and a domain name from 2.94 on.
 const hostnameSchema = `{"x-min": 90, "type": "string", "x-when": [
 	{"min": 90, "max": 93, "schema": {"pattern": "^[a-zA-Z0-9]+[a-zA-Z0-9-]*[a-zA-Z0-9]+$", "minLength": 2, "maxLength": 63}},
-	{"min": 94, "schema": {"pattern": "^[a-zA-Z0-9-._]*$", "minLength": 1, "maxLength": 255}}]}`
+	{"min": 94, "schema": {"pattern": @hostnamePattern, "minLength": 1, "maxLength": @maxText}}]}`
 
 const hintsSchema = `{"type": "object", "additionalProperties": true, "properties": {
 	"group": {"oneOf": [{"type": "array", "items": @uuid}, @uuid]},
@@ -85,7 +85,7 @@ const instanceCreateFields = `
 	"imageRef": {"oneOf": [{"type": "string", "format": "uuid"}, {"type": "string", "maxLength": 0}]},
 	"flavorRef": {"type": ["string", "integer"], "minLength": 1},
 	"adminPass": @text,
-	"metadata": {"type": "object", "additionalProperties": false, "patternProperties": {"^[a-zA-Z0-9-_:. ]{1,255}$": @text255}},
+	"metadata": {"type": "object", "additionalProperties": false, "patternProperties": {@metadataKey: @text255}},
 	"networks": {"x-when": [
 		{"max": 36, "schema": {"type": "array", "items": {"type": "object", "additionalProperties": false, "properties": {` + networkFields + `,
 			"uuid": @text, "tag": {"x-min": 32, "type": "string", "pattern": "^[^,/]*$", "minLength": 1, "maxLength": 60}}}}},
@@ -111,10 +111,10 @@ const instanceCreateFields = `
 	"max_count": @count,
 	"return_reservation_id": @bool,
 	"security_groups": {"type": "array", "items": {"type": "object", "additionalProperties": false, "properties": {"name": @name}}},
-	"user_data": {"type": "string", "format": "base64", "maxLength": 65535},
-	"description": {"x-min": 19, "type": ["string", "null"], "minLength": 0, "maxLength": 255, "pattern": "` + request.Printable + `"},
-	"tags": {"x-min": 52, "type": "array", "maxItems": 50, "items": @tag},
-	"trusted_image_certificates": {"x-min": 63, "type": ["array", "null"], "minItems": 1, "maxItems": 50, "uniqueItems": true,
+	"user_data": {"type": "string", "format": "base64", "maxLength": @maxUserData},
+	"description": {"x-min": 19, "type": ["string", "null"], "minLength": 0, "maxLength": @maxText, "pattern": @printable},
+	"tags": {"x-min": 52, "type": "array", "maxItems": @maxTags, "items": @tag},
+	"trusted_image_certificates": {"x-min": 63, "type": ["array", "null"], "minItems": 1, "maxItems": @maxCerts, "uniqueItems": true,
 		"items": {"type": "string", "minLength": 1}},
 	"host": {"x-min": 74, "type": "string", "pattern": "^[a-zA-Z0-9-._]*$", "minLength": 1, "maxLength": 255},
 	"hypervisor_hostname": {"x-min": 74, "type": "string", "pattern": "^[a-zA-Z0-9-._]*$", "minLength": 1, "maxLength": 255},
@@ -248,12 +248,12 @@ var (
 			"OS-FLV-EXT-DATA:ephemeral": @size, "swap": @size,
 			"rxtx_factor": {"x-max": 101, "type": ["number", "string"], "pattern": "^[0-9]+(\\.[0-9]+)?$", "exclusiveMinimum": 0, "maximum": 3.40282e+38},
 			"os-flavor-access:is_public": @bool,
-			"description": {"x-min": 55, "type": ["string", "null"], "minLength": 0, "maxLength": 65535, "pattern": "` + request.Printable + `"}}}}}`)
+			"description": {"x-min": 55, "type": ["string", "null"], "minLength": 0, "maxLength": 65535, "pattern": @printable}}}}}`)
 
 	flavorUpdateSchema = request.Schema(
 		`{"type": "object", "additionalProperties": false, "required": ["flavor"], "properties": {
 		"flavor": {"type": "object", "additionalProperties": false, "required": ["description"], "properties": {
-			"description": {"type": ["string", "null"], "minLength": 0, "maxLength": 65535, "pattern": "` + request.Printable + `"}}}}}`)
+			"description": {"type": ["string", "null"], "minLength": 0, "maxLength": 65535, "pattern": @printable}}}}}`)
 
 	extraSpecsSchema = request.Schema(
 		`{"type": "object", "additionalProperties": false, "required": ["extra_specs"], "properties": {

@@ -9,7 +9,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
 )
 
-const imageMetadataSchema = `{"type": "object", "additionalProperties": false, "patternProperties": {"^[a-zA-Z0-9-_:. ]{1,255}$": @text255}}`
+const imageMetadataSchema = `{"type": "object", "additionalProperties": false, "patternProperties": {@metadataKey: @text255}}`
 
 var (
 	createImageSchema = request.Action("createImage",

@@ -34,13 +34,11 @@ func (s *service) tagRoutes() []httpapi.Route {
 
 var (
 	tagsSchema = request.Schema(`{"type": "object", "additionalProperties": false, "required": ["tags"], "properties": {
-		"tags": {"type": "array", "maxItems": 50, "items": @tag}}}`)
+		"tags": {"type": "array", "maxItems": @maxTags, "items": @tag}}}`)
 	noBodySchema = request.Schema(`{"type": "null"}`)
 	// openQuery ignores all parameters, at every microversion.
 	openQuery = request.Schema(`{"type": "object", "properties": {}}`)
 )
-
-const maxTagLength = 60
 
 func tagsOf(tags []string) map[string]any {
 	if tags == nil {
@@ -107,8 +105,8 @@ func checkTag(tag string) error {
 	why := ""
 	switch {
 	case strings.ContainsAny(tag, ",/"):
-		why = fmt.Sprintf("'%s' does not match '^[^,/]*$'", tag)
-	case utf8.RuneCountInString(tag) > maxTagLength:
+		why = fmt.Sprintf("'%s' does not match '%s'", tag, compute.TagPattern)
+	case utf8.RuneCountInString(tag) > compute.MaxTagLength:
 		why = fmt.Sprintf("'%s' is too long", tag)
 	default:
 		return nil

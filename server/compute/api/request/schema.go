@@ -2,8 +2,12 @@
 package request
 
 import (
+	"fmt"
+	"strconv"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
 )
 
@@ -12,7 +16,7 @@ import (
 
 // shared replaces words with @ by the schemas that many fields have in common.
 var shared = strings.NewReplacer(
-	`@name`, `{"type": "string", "minLength": 1, "maxLength": 255, "format": "name"}`,
+	`@name`, fmt.Sprintf(`{"type": "string", "minLength": 1, "maxLength": %d, "format": "name"}`, compute.MaxText),
 	`@bool`,
 	`{"type": ["boolean", "string"], "enum": [true, "True", "TRUE", "true", "1", "ON", "On", "on", "YES", "Yes", "yes",
 		false, "False", "FALSE", "false", "0", "OFF", "Off", "off", "NO", "No", "no"]}`,
@@ -21,13 +25,21 @@ var shared = strings.NewReplacer(
 	`@size`, `{"type": ["integer", "string"], "pattern": "^[0-9]+$", "minimum": 0, "maximum": 2147483647}`,
 	`@amount`, `{"type": ["integer", "string"], "pattern": "^[0-9]+$", "minimum": 1, "maximum": 2147483647}`,
 	`@uuid`, `{"type": "string", "format": "uuid"}`,
+	`@hostnamePattern`, strconv.Quote(compute.HostnamePattern),
 	`@host`, `{"type": "string", "pattern": "^[a-zA-Z0-9-._]*$", "minLength": 1, "maxLength": 255}`,
 	`@regex`, `{"type": "string", "format": "filter", "minLength": 1}`,
-	`@text255`, `{"type": "string", "maxLength": 255}`,
+	`@text255`, fmt.Sprintf(`{"type": "string", "maxLength": %d}`, compute.MaxText),
 	`@text`, `{"type": "string"}`,
 	`@time`, `{"type": "string", "format": "date-time"}`,
-	`@tag`, `{"type": "string", "pattern": "^[^,/]*$", "minLength": 1, "maxLength": 60}`,
+	`@tag`, fmt.Sprintf(`{"type": "string", "pattern": %q, "minLength": 1, "maxLength": %d}`, compute.TagPattern,
+		compute.MaxTagLength),
 	`@any`, `{}`,
+	`@printable`, strconv.Quote(compute.PrintablePattern),
+	`@metadataKey`, strconv.Quote(compute.MetadataKeyPattern),
+	`@maxText`, strconv.Itoa(compute.MaxText),
+	`@maxTags`, strconv.Itoa(instances.MaxInstanceTags),
+	`@maxUserData`, strconv.Itoa(compute.MaxUserData),
+	`@maxCerts`, strconv.Itoa(compute.MaxTrustedCerts),
 )
 
 // Schema returns the schema in doc, in which it replaces words such as @name and @uuid.
@@ -43,6 +55,3 @@ func Action(key, value string) *schema.Schema {
 	return Schema(`{"type": "object", "additionalProperties": false, "required": ["` + key + `"], "properties": {"` +
 		key + `": ` + value + `}}`)
 }
-
-// Printable is Nova's pattern for descriptions: no control characters or line separators.
-const Printable = `^[^\\p{C}\\p{Zl}\\p{Zp}]*$`

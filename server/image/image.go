@@ -12,6 +12,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/paging"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
@@ -65,18 +66,14 @@ func (s *Service) List(ctx context.Context, caller policy.Caller, q ListQuery) (
 			return nil, invalid("No image found with ID %s", q.Marker)
 		}
 	}
-	var found []*images.Image
-	for i := range state.Until(ctx, images.Images(rd)) {
-		if (marker == nil || q.Compare(i, marker) > 0) && (q.Match == nil || q.Match(i)) &&
-			a.listed(rd, i, cmp.Or(q.MemberStatus, images.ImageMemberAccepted)) {
-			found = append(found, i)
-		}
-	}
+	status := cmp.Or(q.MemberStatus, images.ImageMemberAccepted)
+	match := func(i *images.Image) bool { return (q.Match == nil || q.Match(i)) && a.listed(rd, i, status) }
+	found := paging.Query[*images.Image]{Match: match, Compare: q.Compare, Marker: marker, Limit: q.Limit}.
+		Page(state.Until(ctx, images.Images(rd)))
 	if err := state.Interrupted(ctx); err != nil {
 		return nil, err
 	}
-	slices.SortFunc(found, q.Compare)
-	return found[:min(q.Limit, len(found))], nil
+	return found, nil
 }
 
 // InDefaultList reports whether a project's lists include an image unless they ask for a

@@ -3,12 +3,12 @@ package image
 import (
 	"cmp"
 	"context"
-	"slices"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/paging"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
@@ -83,15 +83,10 @@ func (s *Service) ListTasks(ctx context.Context, caller policy.Caller, q TaskQue
 			return nil, noTask(q.Marker)
 		}
 	}
-	var found []*images.ImageTask
 	at := structs.TimeOf(time.Now())
-	for t := range images.ImageTasks(rd) {
-		if !expired(t, at) && (marker == nil || q.Compare(t, marker) > 0) && q.Match(t) {
-			found = append(found, t)
-		}
-	}
-	slices.SortFunc(found, q.Compare)
-	return found[:min(q.Limit, len(found))], nil
+	match := func(t *images.ImageTask) bool { return !expired(t, at) && q.Match(t) }
+	return paging.Query[*images.ImageTask]{Match: match, Compare: q.Compare, Marker: marker, Limit: q.Limit}.
+		Page(images.ImageTasks(rd)), nil
 }
 
 // CreateTask records a task of Glance's legacy import from a URL. The service does not execute such

@@ -2,10 +2,8 @@ package api
 
 import (
 	"cmp"
-	"iter"
 	"net/http"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -18,6 +16,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/pattern"
 	"github.com/kilonova-cloud/kilonova/server/oslo"
+	"github.com/kilonova-cloud/kilonova/server/paging"
 )
 
 func (s *service) flavorRoutes() []httpapi.Route {
@@ -108,7 +107,8 @@ func (s *service) listFlavors(r *httpapi.Request) (any, error) {
 			return nil, httpapi.MarkerNotFound(p.Marker)
 		}
 	}
-	found := pickFlavors(state.Until(r.Context(), instances.Flavors(rd)), matches, order, marker, p.Limit)
+	found := paging.Query[*instances.Flavor]{Match: matches, Compare: order, Marker: marker, Limit: p.Limit}.
+		Page(state.Until(r.Context(), instances.Flavors(rd)))
 	if err := state.Interrupted(r.Context()); err != nil {
 		return nil, err
 	}
@@ -127,19 +127,6 @@ func (s *service) listFlavors(r *httpapi.Request) (any, error) {
 		}
 	}
 	return answer, nil
-}
-
-// pickFlavors returns the first limit flavors after marker that match, in the given order.
-func pickFlavors(all iter.Seq[*instances.Flavor], matches func(*instances.Flavor) bool,
-	order func(a, b *instances.Flavor) int, marker *instances.Flavor, limit int) []*instances.Flavor {
-	var found []*instances.Flavor
-	for f := range all {
-		if matches(f) && (marker == nil || order(f, marker) > 0) {
-			found = append(found, f)
-		}
-	}
-	slices.SortFunc(found, order)
-	return found[:min(limit, len(found))]
 }
 
 // flavorFilter returns a test for the filters in the query: is_public, minRam, minDisk and, from

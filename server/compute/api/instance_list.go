@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"encoding/json"
-	"iter"
 	"runtime"
 	"slices"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
+	"github.com/kilonova-cloud/kilonova/server/paging"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
@@ -57,44 +57,20 @@ func (s *service) listInstances(r *httpapi.Request) (any, error) {
 
 // page returns the first limit instances after marker, which may be nil, in the given order.
 func (f *instanceFilter) page(ctx context.Context, rd state.Reader, order *instanceOrder,
-	marker *instances.Instance, limit int) (found []*instances.Instance) {
+	marker *instances.Instance, limit int) []*instances.Instance {
 	from := structs.MaxTime
 	if order.natural && marker != nil {
 		from = marker.CreatedAt
 	}
-	for _, c := range f.candidates(rd, order.natural, from) {
-		within := &instanceOrder{steps: order.steps, natural: order.natural && c.sorted}
-		found = append(found, pick(state.Until(ctx, c.all), f.match, within, marker, limit)...)
-	}
-	slices.SortFunc(found, order.compare)
-	return found[:min(limit, len(found))]
-}
-
-// pick returns the first limit instances after marker that match, in the given order.
-func pick(all iter.Seq[*instances.Instance], match func(*instances.Instance) bool, order *instanceOrder,
-	marker *instances.Instance, limit int) []*instances.Instance {
-	if limit == 0 {
-		return nil
-	}
 	var found []*instances.Instance
-	for i := range all {
-		// The candidates are newest first. When the page is full, only instances of the same time
-		// can still belong to it.
-		if order.natural && len(found) >= limit && i.CreatedAt != found[len(found)-1].CreatedAt {
-			break
+	for _, c := range f.candidates(rd, order.natural, from) {
+		q := paging.Query[*instances.Instance]{Match: f.match, Compare: order.compare, Marker: marker, Limit: limit}
+		if order.natural && c.sorted {
+			q.Tied = func(a, b *instances.Instance) bool { return a.CreatedAt == b.CreatedAt }
 		}
-		if marker != nil && order.compare(i, marker) <= 0 || !match(i) {
-			continue
-		}
-		found = append(found, i)
-		// Drop what the page cannot have, so that a long list needs no more memory than two pages.
-		if !order.natural && len(found) >= 2*limit+64 {
-			slices.SortFunc(found, order.compare)
-			found = found[:limit]
-		}
+		found = append(found, q.Page(state.Until(ctx, c.all))...)
 	}
-	slices.SortFunc(found, order.compare)
-	return found[:min(limit, len(found))]
+	return paging.Query[*instances.Instance]{Compare: order.compare, Limit: limit}.Page(slices.Values(found))
 }
 
 // maxPageBytes is the size at which a page of instances ends before its limit. Users choose the size

@@ -14,6 +14,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/identity"
 	"github.com/kilonova-cloud/kilonova/server/identity/api/resource"
+	"github.com/kilonova-cloud/kilonova/server/paging"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
@@ -139,25 +140,27 @@ const maxPage = 1000
 // next page, unless fewer items are left.
 func page(r *httpapi.Request, key string, items []resource.View) (any, error) {
 	id := func(v resource.View) string { s, _ := v["id"].(string); return s }
-	slices.SortFunc(items, func(a, b resource.View) int { return strings.Compare(id(a), id(b)) })
 	q := r.Query()
+	wanted := paging.Query[resource.View]{Limit: paging.NoLimit,
+		Compare: func(a, b resource.View) int { return strings.Compare(id(a), id(b)) }}
 	if marker := q.Get("marker"); marker != "" {
 		i := slices.IndexFunc(items, func(v resource.View) bool { return id(v) == marker })
 		if i < 0 {
 			return nil, httpapi.NotFound("Marker %s could not be found.", marker)
 		}
-		items = items[i+1:]
+		wanted.Marker = items[i]
 	}
-	limit, err := strconv.Atoi(q.Get("limit"))
-	limit = min(limit, maxPage)
-	if err != nil || limit < 1 || len(items) < limit {
+	if limit, err := strconv.Atoi(q.Get("limit")); err == nil && limit > 0 {
+		wanted.Limit = min(limit, maxPage)
+	}
+	items = wanted.Page(slices.Values(items))
+	if len(items) != wanted.Limit {
 		return resource.Collection(r, key, items), nil
 	}
-	items = items[:limit]
 	list := resource.Collection(r, key, items).(map[string]any)
 	next := url.Values(maps.Clone(q))
-	next.Set("marker", id(items[limit-1]))
-	next.Set("limit", strconv.Itoa(limit))
+	next.Set("marker", id(items[len(items)-1]))
+	next.Set("limit", strconv.Itoa(wanted.Limit))
 	list["links"].(map[string]any)["next"] = r.RootURL() + r.URL.EscapedPath() + "?" + next.Encode()
 	list["truncated"] = true
 	return list, nil

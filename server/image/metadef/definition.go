@@ -251,13 +251,13 @@ func (s *Service) TagPage(ctx context.Context, c policy.Caller, namespace string
 	if err != nil {
 		return nil, err
 	}
-	var marker *metadefs.Entry
+	marker := new(metadefs.Entry)
 	if p.Marker != "" {
 		if marker, err = tags.find(n, p.Marker); err != nil {
 			return nil, err
 		}
 	}
-	return cut(slices.Clone(n.Tags), p, marker, func(a, b metadefs.Entry) int {
+	return cut(slices.Values(n.Tags), p, *marker, func(a, b metadefs.Entry) int {
 		return cmp.Or(compare(&a, &b), breakTies(&a, &b))
 	}), nil
 }

@@ -42,20 +42,15 @@ func (s *Service) Namespaces(ctx context.Context, c policy.Caller, q Query) ([]*
 	if err != nil {
 		return nil, err
 	}
-	var marker **metadefs.Namespace
+	var marker *metadefs.Namespace
 	if q.Marker != "" {
-		n, err := find(rd, c, q.Marker, RuleNamespace)
-		if err != nil {
+		if marker, err = find(rd, c, q.Marker, RuleNamespace); err != nil {
 			return nil, err
 		}
-		marker = &n
 	}
-	var all []*metadefs.Namespace
-	for n := range metadefs.Namespaces(rd) {
-		if q.matches(n) && visible(c, n) && c.Can(RuleNamespace, target(n)) {
-			all = append(all, n)
-		}
-	}
+	all := state.Where(metadefs.Namespaces(rd), func(n *metadefs.Namespace) bool {
+		return q.matches(n) && visible(c, n) && c.Can(RuleNamespace, target(n))
+	})
 	return cut(all, q.Page, marker, func(a, b *metadefs.Namespace) int {
 		return cmp.Or(compare(a, b), breakTies(&a.Entry, &b.Entry))
 	}), nil

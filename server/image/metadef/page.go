@@ -2,11 +2,12 @@ package metadef
 
 import (
 	"cmp"
-	"slices"
+	"iter"
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/metadefs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/paging"
 )
 
 // Page selects the order and a part of a list.
@@ -30,21 +31,14 @@ func entryOrder(key string) (func(a, b *metadefs.Entry) int, error) {
 	return nil, structs.Errorf(structs.KindInvalid, "Invalid sort key: %s", key)
 }
 
-// cut sorts a list in place and returns the page after marker, which may be nil. compare must tell
-// all elements apart.
-func cut[T any](all []T, p Page, marker *T, compare func(a, b T) int) []T {
-	order := compare
+// cut returns the page after marker, which may be the zero value. compare must tell all elements
+// apart.
+func cut[T any](all iter.Seq[T], p Page, marker T, compare func(a, b T) int) []T {
+	q := paging.Query[T]{Compare: compare, Marker: marker, Limit: p.Limit}
 	if !p.Ascending {
-		order = func(a, b T) int { return compare(b, a) }
+		q.Compare = func(a, b T) int { return compare(b, a) }
 	}
-	if marker != nil {
-		all = slices.DeleteFunc(all, func(v T) bool { return order(v, *marker) <= 0 })
-	}
-	slices.SortFunc(all, order)
-	if p.Limit >= 0 && len(all) > p.Limit {
-		return all[:p.Limit]
-	}
-	return all
+	return q.Page(all)
 }
 
 // breakTies orders entries that have the same sort key.

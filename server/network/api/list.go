@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"maps"
 	"net/url"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/network"
+	"github.com/kilonova-cloud/kilonova/server/paging"
 )
 
 // query is what the parameters of a list ask for.
@@ -160,26 +162,17 @@ func (q *query[T, S]) compare(v view, a, b *T) int {
 	return 0
 }
 
-// page returns the part of a sorted list that the query wants. marker may be nil.
-func (q *query[T, S]) page(v view, sorted []*T, marker *T) []*T {
-	if marker != nil {
-		at, found := slices.BinarySearchFunc(sorted, marker, func(a, b *T) int { return q.compare(v, a, b) })
-		switch {
-		case q.reverse:
-			sorted = sorted[:at]
-		case found:
-			sorted = sorted[at+1:]
-		default:
-			sorted = sorted[at:]
-		}
+// page returns the part of a list that the query wants. marker may be nil.
+func (q *query[T, S]) page(v view, all []*T, marker *T) []*T {
+	wanted := paging.Query[*T]{Marker: marker, Limit: cmp.Or(q.limit, paging.NoLimit),
+		Compare: func(a, b *T) int { return q.compare(v, a, b) }}
+	if !q.reverse {
+		return wanted.Page(slices.Values(all))
 	}
-	switch {
-	case q.limit == 0 || q.limit >= len(sorted):
-		return sorted
-	case q.reverse:
-		return sorted[len(sorted)-q.limit:]
-	}
-	return sorted[:q.limit]
+	wanted.Compare = func(a, b *T) int { return q.compare(v, b, a) }
+	page := wanted.Page(slices.Values(all))
+	slices.Reverse(page)
+	return page
 }
 
 // list answers GET /RESOURCES.
@@ -203,7 +196,6 @@ func (k *resource[ID, T, S]) list(r *httpapi.Request) (any, error) {
 		return nil, err
 	}
 	v := view{rd, r.Caller}
-	slices.SortFunc(found, func(a, b *T) int { return q.compare(v, a, b) })
 	var marker *T
 	if q.marker != "" && q.limit > 0 {
 		if _, marker, err = k.Find(r.Context(), r.Caller, ID(q.marker)); err != nil {

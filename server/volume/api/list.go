@@ -13,6 +13,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
+	"github.com/kilonova-cloud/kilonova/server/paging"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 	"github.com/kilonova-cloud/kilonova/server/volume"
 )
@@ -92,16 +93,8 @@ func (l *listing[T]) upToPage(r *httpapi.Request, list volume.Newest[T], page ht
 		return nil, err
 	}
 	created := l.columns["created_at"]
-	for v := range list.Records {
-		// When the page is full, only records of the same time can still belong to it.
-		if n := len(found); n > 0 && n-page.Limit >= page.Offset &&
-			created(list.State, v) != created(list.State, found[n-1]) {
-			break
-		}
-		if (list.Marker == nil || compare(v, list.Marker) > 0) && match(v) {
-			found = append(found, v)
-		}
-	}
+	found = paging.Query[*T]{Match: match, Compare: compare, Marker: list.Marker, Limit: page.Offset + page.Limit,
+		Tied: func(a, b *T) bool { return created(list.State, a) == created(list.State, b) }}.Page(list.Records)
 	if list.Marker != nil {
 		found = append(found, list.Marker)
 	}
@@ -138,10 +131,8 @@ func (l *listing[T]) answer(r *httpapi.Request, rd state.Reader, all []*T, view 
 	if counted && r.Version >= 45 {
 		out["count"] = len(all)
 	}
-	all = slices.DeleteFunc(all, func(v *T) bool { return marker != nil && compare(v, marker) <= 0 })
-	slices.SortFunc(all, compare)
+	all = paging.Query[*T]{Compare: compare, Marker: marker, Limit: page.Offset + page.Limit}.Page(slices.Values(all))
 	all = all[min(page.Offset, len(all)):]
-	all = all[:min(page.Limit, len(all))]
 	out[l.key] = viewAll(all, func(v *T) object { return view(r, rd, v) })
 	if len(all) > 0 && len(all) == page.Limit {
 		out[cmp.Or(l.linksKey, l.key+"_links")] = r.NextLinks(page, len(all), id(all[len(all)-1]))

@@ -162,3 +162,35 @@ func TestCreateChecksBounds(t *testing.T) {
 	_, err := s.Create(t.Context(), member, full)
 	require.NoError(t, err)
 }
+
+func TestInstancesListsOnlyThoseOfTheCaller(t *testing.T) {
+	t.Parallel()
+	s, _ := newService(t)
+	several := spec
+	several.MaxCount = 3
+	own, err := s.Create(t.Context(), member, several)
+	require.NoError(t, err)
+	foreign, err := s.Create(t.Context(), stranger, spec)
+	require.NoError(t, err)
+	list := func(caller policy.Caller, q compute.InstanceQuery) (ids []structs.InstanceID, err error) {
+		q.SortKeys, q.SortDirs, q.Limit = []string{"display_name"}, []string{"asc"}, 10
+		_, found, err := s.Instances(t.Context(), caller, q)
+		for _, i := range found {
+			ids = append(ids, i.ID)
+		}
+		return ids, err
+	}
+	ids, err := list(reader, compute.InstanceQuery{Filters: map[string]string{"project_id": "p2", "host": "none"}})
+	require.NoError(t, err)
+	require.Equal(t, own.IDs, ids, "the filters of administrators are ignored")
+	ids, err = list(reader, compute.InstanceQuery{Marker: own.IDs[0], Filters: map[string]string{"name": "-[13]$"}})
+	require.NoError(t, err)
+	require.Equal(t, own.IDs[2:], ids)
+
+	_, err = list(reader, compute.InstanceQuery{Marker: foreign.IDs[0]})
+	require.Equal(t, structs.KindInvalid, structs.KindOf(err))
+	_, err = list(member, compute.InstanceQuery{Filters: map[string]string{"all_tenants": "1"}})
+	require.Equal(t, structs.KindForbidden, structs.KindOf(err))
+	_, err = list(policy.Caller{}, compute.InstanceQuery{})
+	require.Equal(t, structs.KindForbidden, structs.KindOf(err))
+}

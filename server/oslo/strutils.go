@@ -4,6 +4,8 @@ package oslo
 import (
 	"slices"
 	"strings"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 var (
@@ -19,4 +21,15 @@ func ParseBool(s string) (value, ok bool) {
 		return true, true
 	}
 	return false, slices.Contains(falseWords, s)
+}
+
+// StrictBool is ParseBool with Nova's refusal.
+func StrictBool(s string) (bool, error) {
+	v, ok := ParseBool(s)
+	if !ok {
+		return false, structs.Errorf(structs.KindInvalid,
+			"Invalid input received: Unrecognized value '%s', acceptable values are: "+
+				"'0', '1', 'f', 'false', 'n', 'no', 'off', 'on', 't', 'true', 'y', 'yes'", s)
+	}
+	return v, nil
 }

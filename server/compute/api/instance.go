@@ -21,9 +21,9 @@ const instancePolicy = "os_compute_api:servers:"
 func (s *service) instanceRoutes() []httpapi.Route {
 	reader := func(rule string) *policy.Rule { return httpapi.ReaderOrAdmin(instancePolicy + rule) }
 	return []httpapi.Route{
-		{Method: http.MethodGet, Path: "/servers", Rule: reader("index"), Query: instanceListQuery,
+		{Method: http.MethodGet, Path: "/servers", Rule: compute.RuleList, Query: instanceListQuery,
 			Handler: s.listInstances},
-		{Method: http.MethodGet, Path: "/servers/detail", Rule: reader("detail"), Query: instanceListQuery,
+		{Method: http.MethodGet, Path: "/servers/detail", Rule: compute.RuleListDetail, Query: instanceListQuery,
 			Handler: s.listInstances},
 		{Method: http.MethodPost, Path: "/servers", Rule: compute.RuleCreate, Body: instanceCreateSchema,
 			Status: http.StatusAccepted, Handler: s.createInstances},

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"context"
 	"encoding/json"
 	"runtime"
 	"slices"
@@ -10,39 +9,27 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
-	"github.com/kilonova-cloud/kilonova/server/paging"
-	"github.com/kilonova-cloud/kilonova/server/policy"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
 )
 
 // listInstances handles GET /servers and GET /servers/detail.
 func (s *service) listInstances(r *httpapi.Request) (any, error) {
-	detail := strings.HasSuffix(r.Route.Path, "/detail")
 	p, err := r.Page()
 	if err != nil {
 		return nil, err
 	}
-	rd, err := r.Core.Read(r.Context())
+	q, err := instanceQuery(r, p)
 	if err != nil {
 		return nil, err
 	}
-	f, err := newInstanceFilter(r, rd, detail)
+	rd, found, err := s.Instances(r.Context(), r.Caller, q)
 	if err != nil {
 		return nil, err
 	}
-	order, err := newInstanceOrder(r, rd)
-	if err != nil {
-		return nil, err
-	}
-	var marker *instances.Instance
-	if p.Marker != "" && p.Limit > 0 { // like Nova, ignore the marker of an empty page
-		if marker, err = f.marker(r, rd, p.Marker); err != nil {
-			return nil, err
-		}
-	}
-	found := f.page(r.Context(), rd, order, marker, p.Limit)
-	if detail && len(found) > shortPage {
+	if q.Detail && len(found) > shortPage {
 		select {
 		case encoders <- struct{}{}:
 			defer func() { <-encoders }()
@@ -52,25 +39,51 @@ func (s *service) listInstances(r *httpapi.Request) (any, error) {
 	if err := state.Interrupted(r.Context()); err != nil {
 		return nil, err
 	}
-	return encodeInstances(r, rd, found, p, detail), nil
+	return encodeInstances(r, rd, found, p, q.Detail), nil
 }
 
-// page returns the first limit instances after marker, which may be nil, in the given order.
-func (f *instanceFilter) page(ctx context.Context, rd state.Reader, order *instanceOrder,
-	marker *instances.Instance, limit int) []*instances.Instance {
-	from := structs.MaxTime
-	if order.natural && marker != nil {
-		from = marker.CreatedAt
-	}
-	var found []*instances.Instance
-	for _, c := range f.candidates(rd, order.natural, from) {
-		q := paging.Query[*instances.Instance]{Match: f.match, Compare: order.compare, Marker: marker, Limit: limit}
-		if order.natural && c.sorted {
-			q.Tied = func(a, b *instances.Instance) bool { return a.CreatedAt == b.CreatedAt }
+// filtersSince has the microversions from which users may use a filter.
+var filtersSince = map[string]httpapi.Microversion{
+	"ip6": 5, "tags": 26, "tags-any": 26, "not-tags": 26, "not-tags-any": 26, "changes-before": 66, "locked": 73,
+	"availability_zone": 83, "config_drive": 83, "key_name": 83, "created_at": 83, "launched_at": 83, "progress": 83,
+	"terminated_at": 83, "power_state": 83, "task_state": 83, "vm_state": 83, "user_id": 83, "hostname": 90,
+}
+
+// instanceQuery returns the query of a request, without what its microversion lacks.
+func instanceQuery(r *httpapi.Request, p httpapi.Page) (q compute.InstanceQuery, err error) {
+	values, allFilters := r.Query(), r.Can(compute.RuleAllFilters, r.Caller.Own())
+	q = compute.InstanceQuery{Filters: map[string]string{}, Statuses: values["status"],
+		AllowUnknownStatus: r.Version < 38, SortDirs: values["sort_dir"], Marker: structs.InstanceID(p.Marker),
+		Limit: p.Limit, Detail: strings.HasSuffix(r.Route.Path, "/detail")}
+	for k, v := range values {
+		if allFilters || r.Version >= filtersSince[k] {
+			q.Filters[k] = body.Last(v)
 		}
-		found = append(found, q.Page(state.Until(ctx, c.all))...)
 	}
-	return paging.Query[*instances.Instance]{Compare: order.compare, Limit: limit}.Page(slices.Values(found))
+	for _, k := range values["sort_key"] {
+		if k == "locked" && r.Version < 73 {
+			k = "" // an unknown key, whose direction is ignored with it
+		}
+		q.SortKeys = append(q.SortKeys, k)
+	}
+	if q.ChangesSince, err = changeTime(q.Filters, "changes-since"); err != nil {
+		return q, err
+	}
+	q.ChangesBefore, err = changeTime(q.Filters, "changes-before")
+	return q, err
+}
+
+// changeTime parses the time of a filter; 0 if the filter is not set.
+func changeTime(opts map[string]string, name string) (structs.Time, error) {
+	v, ok := opts[name]
+	if !ok {
+		return 0, nil
+	}
+	t, err := schema.ParseTime(v)
+	if err != nil {
+		return 0, httpapi.BadRequest("Invalid filter field: %s.", name)
+	}
+	return structs.TimeOf(t), nil
 }
 
 // maxPageBytes is the size at which a page of instances ends before its limit. Users choose the size
@@ -113,15 +126,4 @@ func encodeInstances(r *httpapi.Request, rd state.Reader, found []*instances.Ins
 		}
 	}
 	return append(b, '}')
-}
-
-// marker returns the instance after which a page begins. The order of a list would reveal the name
-// and other fields of an instance that the caller may not see.
-func (f *instanceFilter) marker(r *httpapi.Request, rd state.Reader, id string) (*instances.Instance, error) {
-	i := instances.GetInstance(rd, structs.InstanceID(id))
-	if i == nil || i.ProjectID != r.Caller.ProjectID && !f.allProjects &&
-		!r.Can(policy.SeeProject, policy.Target{ProjectID: i.ProjectID}) {
-		return nil, httpapi.MarkerNotFound(id)
-	}
-	return i, nil
 }

@@ -302,8 +302,8 @@ func (w *viewer) appendFlavor(b []byte, f *instances.Flavor) []byte {
 // appendExtended appends the fields of Nova's former extensions, which GET always has, and PUT
 // since 2.75.
 func (w *viewer) appendExtended(b []byte, i *instances.Instance, s shape) []byte {
-	b = body.AppendStringField(b, "OS-EXT-AZ:availability_zone", zoneOf(i))
-	b = body.AppendStringField(b, "config_drive", configDriveText(i))
+	b = body.AppendStringField(b, "OS-EXT-AZ:availability_zone", compute.ZoneOf(i))
+	b = body.AppendStringField(b, "config_drive", compute.ConfigDriveText(i))
 	b = body.AppendNullable(b, "key_name", i.KeyName)
 	b = body.AppendTime(b, "OS-SRV-USG:launched_at", body.MicrosLayout, i.LaunchedAt)
 	b = body.AppendTime(b, "OS-SRV-USG:terminated_at", body.MicrosLayout, i.TerminatedAt)
@@ -347,7 +347,7 @@ func (w *viewer) appendAdmin(b []byte, i *instances.Instance, s shape) []byte {
 	b = body.AppendStringField(b, "OS-EXT-SRV-ATTR:reservation_id", i.ReservationID)
 	b = body.AppendStringField(b, "OS-EXT-SRV-ATTR:kernel_id", i.ImageProps["kernel_id"])
 	b = body.AppendStringField(b, "OS-EXT-SRV-ATTR:ramdisk_id", i.ImageProps["ramdisk_id"])
-	b = body.AppendNullable(b, "OS-EXT-SRV-ATTR:root_device_name", rootDevice(i))
+	b = body.AppendNullable(b, "OS-EXT-SRV-ATTR:root_device_name", compute.RootDevice(i))
 	if s == shapeRebuild { // appendRebuilt adds the user data
 		return b
 	}
@@ -381,20 +381,6 @@ func hostStatus(i *instances.Instance, h *instances.Host) string {
 		return "UNKNOWN"
 	}
 	return "UP"
-}
-
-// rootDevice returns the name of the root disk in the guest, which image properties can set. It is
-// "" before the instance has a host.
-func rootDevice(i *instances.Instance) string {
-	for _, p := range []string{"img_root_device_name", "root_device_name"} {
-		if v := i.ImageProps[p]; v != "" {
-			return v
-		}
-	}
-	if i.HostID == "" {
-		return ""
-	}
-	return "/dev/vda"
 }
 
 // appendVersioned appends the fields that microversions have added for all users.

@@ -4,9 +4,6 @@ import "github.com/kilonova-cloud/kilonova/server/httpapi"
 
 // The rules that handlers check in addition to those of their routes.
 var (
-	ruleAllProjects        = httpapi.Admin(instancePolicy + "index:get_all_tenants")
-	ruleAllProjectsDetail  = httpapi.Admin(instancePolicy + "detail:get_all_tenants")
-	ruleAllFilters         = httpapi.Admin(instancePolicy + "allow_all_filters")
 	ruleHostStatus         = httpapi.Admin(instancePolicy + "show:host_status")
 	ruleExtended           = httpapi.Admin("os_compute_api:os-extended-server-attributes")
 	ruleActionEvents       = httpapi.Admin(actionPolicy + "events")

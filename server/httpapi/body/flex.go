@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/oslo"
 )
 
@@ -33,16 +32,6 @@ func (v *FlexBool) UnmarshalJSON(b []byte) error {
 	on, _ := oslo.ParseBool(strings.Trim(string(b), `"`))
 	*v = FlexBool(on)
 	return nil
-}
-
-// StrictBool is oslo.ParseBool with Nova's refusal.
-func StrictBool(s string) (bool, error) {
-	v, ok := oslo.ParseBool(s)
-	if !ok {
-		return false, httpapi.BadRequest("Invalid input received: Unrecognized value '%s', acceptable values are: "+
-			"'0', '1', 'f', 'false', 'n', 'no', 'off', 'on', 't', 'true', 'y', 'yes'", s)
-	}
-	return v, nil
 }
 
 // FlexText is a string that may come as a number.

@@ -11,6 +11,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
+	"github.com/kilonova-cloud/kilonova/server/oslo"
 )
 
 // Parts of schemas.
@@ -151,5 +152,5 @@ func queryBool(r *httpapi.Request, name string) (bool, error) {
 	if !r.Query().Has(name) {
 		return false, nil
 	}
-	return body.StrictBool(body.Last(r.Query()[name]))
+	return oslo.StrictBool(body.Last(r.Query()[name]))
 }

@@ -1,4 +1,4 @@
-package api
+package compute
 
 import (
 	"cmp"
@@ -8,8 +8,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/server/compute"
-	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
 // instanceOrder is the order of a list of instances: by the requested keys, then by creation time
@@ -52,8 +51,7 @@ func withoutState(f func(a, b *instances.Instance) int) func(state.Reader) func(
 	return func(state.Reader) func(a, b *instances.Instance) int { return f }
 }
 
-// instanceSortKeys are the keys that lists can be sorted by. Before 2.75 the schema also accepts
-// other keys, which are ignored.
+// instanceSortKeys are the keys that lists can be sorted by.
 var instanceSortKeys = func() map[string]func(state.Reader) func(a, b *instances.Instance) int {
 	keys := map[string]func(state.Reader) func(a, b *instances.Instance) int{
 		"created_at":       withoutState(by(func(i *instances.Instance) structs.Time { return i.CreatedAt })),
@@ -66,7 +64,7 @@ var instanceSortKeys = func() map[string]func(state.Reader) func(a, b *instances
 		"progress":         withoutState(by(func(i *instances.Instance) int { return i.Progress })),
 		"launch_index":     withoutState(by(func(i *instances.Instance) int { return i.LaunchIndex })),
 		"locked": withoutState(func(a, b *instances.Instance) int {
-			return compute.CompareBools(a.Locked, b.Locked)
+			return CompareBools(a.Locked, b.Locked)
 		}),
 	}
 	for _, k := range []string{"image_ref", "uuid", "user_id", "vm_state", "task_state", "host"} {
@@ -80,8 +78,8 @@ var instanceSortKeys = func() map[string]func(state.Reader) func(a, b *instances
 	return keys
 }()
 
-func newInstanceOrder(r *httpapi.Request, rd state.Reader) (*instanceOrder, error) {
-	keys, dirs, err := sortParams(r)
+func newInstanceOrder(caller policy.Caller, rd state.Reader, q *InstanceQuery) (*instanceOrder, error) {
+	keys, dirs, err := sortParams(caller, q)
 	if err != nil {
 		return nil, err
 	}
@@ -100,19 +98,19 @@ func newInstanceOrder(r *httpapi.Request, rd state.Reader) (*instanceOrder, erro
 
 // sortParams returns the sort keys and the direction of each. Keys without a direction have the
 // first one.
-func sortParams(r *httpapi.Request) (keys, dirs []string, err error) {
-	for _, d := range r.Query()["sort_dir"] {
+func sortParams(caller policy.Caller, q *InstanceQuery) (keys, dirs []string, err error) {
+	for _, d := range q.SortDirs {
 		dirs = append(dirs, strings.TrimSpace(d))
 	}
-	for _, k := range r.Query()["sort_key"] {
+	for _, k := range q.SortKeys {
 		_, known := instanceSortKeys[k]
 		switch {
-		case !known || k == "locked" && r.Version < 73:
+		case !known:
 			if n := len(keys); n < len(dirs) {
 				dirs = slices.Delete(dirs, n, n+1)
 			}
-		case (k == "host" || k == "node") && !r.Caller.IsAdmin():
-			return nil, nil, httpapi.Forbidden("Only administrators can sort servers by %s", k)
+		case (k == "host" || k == "node") && !caller.IsAdmin():
+			return nil, nil, forbidden("Only administrators can sort servers by %s", k)
 		default:
 			keys = append(keys, k)
 		}
@@ -125,12 +123,12 @@ func sortParams(r *httpapi.Request) (keys, dirs []string, err error) {
 	}
 	for _, d := range dirs {
 		if d != "asc" && d != "desc" {
-			return nil, nil, httpapi.BadRequest("Invalid input received: Unknown sort direction, must be 'desc' or " +
+			return nil, nil, invalid("Invalid input received: Unknown sort direction, must be 'desc' or " +
 				"'asc'")
 		}
 	}
 	if len(dirs) > len(keys) {
-		return nil, nil, httpapi.BadRequest("Invalid input received: Sort direction size exceeds sort key size")
+		return nil, nil, invalid("Invalid input received: Sort direction size exceeds sort key size")
 	}
 	for len(dirs) < len(keys) {
 		dirs = append(dirs, dirs[0])

@@ -1,7 +1,8 @@
-package api
+package compute
 
 import (
 	"iter"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,12 +12,9 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/server/compute"
-	"github.com/kilonova-cloud/kilonova/server/httpapi"
-	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
-	"github.com/kilonova-cloud/kilonova/server/httpapi/pattern"
-	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
 	"github.com/kilonova-cloud/kilonova/server/oslo"
+	"github.com/kilonova-cloud/kilonova/server/pattern"
+	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
 // instanceFilter selects the instances of a list. Which filters exist, and who may use them,
@@ -35,52 +33,36 @@ type instanceFilter struct {
 	id     structs.InstanceID  // "" is any
 }
 
-// userFilters are the parameters that users may filter by, with their first microversion.
-// Administrators may filter by all parameters.
-var userFilters = map[string]httpapi.Microversion{
-	"reservation_id": 1, "name": 1, "status": 1, "image": 1, "flavor": 1, "ip": 1, "changes-since": 1, "all_tenants": 1,
-	"ip6": 5, "tags": 26, "tags-any": 26, "not-tags": 26, "not-tags-any": 26, "changes-before": 66, "locked": 73,
-	"availability_zone": 83, "config_drive": 83, "key_name": 83, "created_at": 83, "launched_at": 83,
-	"terminated_at": 83, "power_state": 83,
-	"task_state": 83, "vm_state": 83, "progress": 83, "user_id": 83, "hostname": 90,
-}
+// userFilters are the filters that need no RuleAllFilters.
+var userFilters = []string{"reservation_id", "name", "image", "flavor", "ip", "ip6", "all_tenants", "tags", "tags-any",
+	"not-tags", "not-tags-any", "locked", "availability_zone", "config_drive", "key_name", "created_at", "launched_at",
+	"terminated_at", "power_state", "task_state", "vm_state", "progress", "user_id", "hostname"}
 
 // joinedTables are filters that Nova refuses, because they are separate tables in its database.
 var joinedTables = []string{"block_device_mapping", "services", "metadata", "system_metadata", "info_cache",
 	"security_groups", "pci_devices"}
 
-// allowedFilters returns the filters in the query that the caller may use. Like Nova it ignores the
-// others without an error.
-func allowedFilters(r *httpapi.Request) map[string]string {
-	opts, any := map[string]string{}, r.Can(ruleAllFilters, r.Caller.Own())
-	for k, v := range r.Query() {
-		switch k {
-		case "limit", "marker", "sort_key", "sort_dir":
-			continue
-		}
-		if from, ok := userFilters[k]; any || ok && r.Version >= from {
-			opts[k] = body.Last(v)
+// newInstanceFilter returns the filter for a query.
+func newInstanceFilter(caller policy.Caller, rd state.Reader, q *InstanceQuery) (*instanceFilter, error) {
+	opts, allFilters := map[string]string{}, caller.Can(RuleAllFilters, caller.Own())
+	for k, v := range q.Filters {
+		if allFilters || slices.Contains(userFilters, k) {
+			opts[k] = v
 		}
 	}
-	return opts
-}
-
-// newInstanceFilter returns the filter for a query. detail tells which rule all_tenants needs.
-func newInstanceFilter(r *httpapi.Request, rd state.Reader, detail bool) (*instanceFilter, error) {
-	opts := allowedFilters(r)
-	for _, k := range sortedKeys(opts) {
+	for _, k := range slices.Sorted(maps.Keys(opts)) {
 		if slices.Contains(joinedTables, k) || strings.HasPrefix(k, "_") {
-			return nil, httpapi.BadRequest("Invalid filter field: %s.", k)
+			return nil, invalid("Invalid filter field: %s.", k)
 		}
 	}
 	f := &instanceFilter{live: true}
-	if err := f.byStatus(r, opts); err != nil {
+	if err := f.byStatus(caller, q, opts); err != nil {
 		return nil, err
 	}
-	if err := f.byChange(opts); err != nil {
+	if err := f.byChange(q.ChangesSince, q.ChangesBefore, opts); err != nil {
 		return nil, err
 	}
-	if err := f.byProject(r, opts, detail); err != nil {
+	if err := f.byProject(caller, opts, q.Detail); err != nil {
 		return nil, err
 	}
 	if err := f.byLocked(opts); err != nil {
@@ -134,15 +116,6 @@ func (f *instanceFilter) byAddress(rd state.Reader, part string) {
 	})
 }
 
-func sortedKeys(m map[string]string) []string {
-	keys := make([]string, 0, len(m))
-	for k := range m {
-		keys = append(keys, k)
-	}
-	slices.Sort(keys)
-	return keys
-}
-
 func (f *instanceFilter) test(t func(*instances.Instance) bool) { f.tests = append(f.tests, t) }
 
 func (f *instanceFilter) equal(want string, column func(*instances.Instance) string) {
@@ -151,23 +124,21 @@ func (f *instanceFilter) equal(want string, column func(*instances.Instance) str
 
 // byStatus translates status to vm_states and task_states. They replace the filters vm_state and
 // task_state.
-func (f *instanceFilter) byStatus(r *httpapi.Request, opts map[string]string) error {
-	statuses, ok := r.Query()["status"]
-	delete(opts, "status")
-	if !ok {
+func (f *instanceFilter) byStatus(caller policy.Caller, q *InstanceQuery, opts map[string]string) error {
+	if len(q.Statuses) == 0 {
 		return nil
 	}
-	vms, tasks, byDefault := compute.StatesOf(statuses)
+	vms, tasks, byDefault := StatesOf(q.Statuses)
 	if len(vms) == 0 {
-		if r.Version >= 38 {
-			return httpapi.BadRequest("Invalid status value")
+		if !q.AllowUnknownStatus {
+			return invalid("Invalid status value")
 		}
 		f.empty = true
 		return nil
 	}
 	if len(vms) == 1 && vms[0] == instances.VMDeleted {
-		if !r.Caller.IsAdmin() {
-			return httpapi.Forbidden("Only administrators may list deleted instances")
+		if !caller.IsAdmin() {
+			return forbidden("Only administrators may list deleted instances")
 		}
 		opts["deleted"] = "true"
 	}
@@ -183,19 +154,11 @@ func (f *instanceFilter) byStatus(r *httpapi.Request, opts map[string]string) er
 	return nil
 }
 
-// byChange reads changes-since, changes-before, deleted and soft_deleted. With one of the first two
+// byChange selects by the time of the last change, and reads deleted and soft_deleted. With a time
 // the list includes deleted instances, unless deleted is set.
-func (f *instanceFilter) byChange(opts map[string]string) error {
-	since, err := changeTime(opts, "changes-since")
-	if err != nil {
-		return err
-	}
-	before, err := changeTime(opts, "changes-before")
-	if err != nil {
-		return err
-	}
+func (f *instanceFilter) byChange(since, before structs.Time, opts map[string]string) error {
 	if since != 0 && before != 0 && before < since {
-		return httpapi.BadRequest("The value of changes-since must be less than or equal to changes-before.")
+		return invalid("The value of changes-since must be less than or equal to changes-before.")
 	}
 	if since != 0 {
 		f.test(func(i *instances.Instance) bool { return i.UpdatedAt >= since })
@@ -223,44 +186,31 @@ func (f *instanceFilter) byChange(opts map[string]string) error {
 	return nil
 }
 
-// changeTime parses the time of a filter; 0 if the filter is not set.
-func changeTime(opts map[string]string, name string) (structs.Time, error) {
-	v, ok := opts[name]
-	if !ok {
-		return 0, nil
-	}
-	t, err := schema.ParseTime(v)
-	if err != nil {
-		return 0, httpapi.BadRequest("Invalid filter field: %s.", name)
-	}
-	return structs.TimeOf(t), nil
-}
-
 // byProject limits the list to the caller's project. all_tenants removes this limit and needs a
 // rule, which only administrators pass by default.
-func (f *instanceFilter) byProject(r *httpapi.Request, opts map[string]string, detail bool) error {
+func (f *instanceFilter) byProject(caller policy.Caller, opts map[string]string, detail bool) error {
 	all := false
 	if v, ok := opts["all_tenants"]; ok {
 		all = true
 		if v != "" {
 			var err error
-			if all, err = body.StrictBool(v); err != nil {
+			if all, err = oslo.StrictBool(v); err != nil {
 				return err
 			}
 		}
 	}
 	if !all {
-		f.project = r.Token.ProjectID
+		f.project = caller.ProjectID
 		if f.project == "" { // a token without a project lists the instances of its user
-			f.equal(string(r.Token.UserID), func(i *instances.Instance) string { return string(i.UserID) })
+			f.equal(string(caller.UserID), func(i *instances.Instance) string { return string(i.UserID) })
 		}
 		return nil
 	}
 	rule := ruleAllProjects
 	if detail {
-		rule = ruleAllProjectsDetail
+		rule = ruleAllDetail
 	}
-	if err := r.Authorize(rule, r.Caller.Own()); err != nil {
+	if err := caller.Authorize(rule, caller.Own()); err != nil {
 		return err
 	}
 	f.allProjects = true
@@ -278,7 +228,7 @@ func (f *instanceFilter) byLocked(opts map[string]string) error {
 	if !ok {
 		return nil
 	}
-	locked, err := body.StrictBool(v)
+	locked, err := oslo.StrictBool(v)
 	f.test(func(i *instances.Instance) bool { return i.Locked == locked })
 	return err
 }
@@ -354,12 +304,12 @@ var regexColumns = map[string]column{
 	"progress":            text(func(i *instances.Instance) string { return strconv.Itoa(i.Progress) }),
 	"launch_index":        text(func(i *instances.Instance) string { return strconv.Itoa(i.LaunchIndex) }),
 	"reservation_id":      text(func(i *instances.Instance) string { return i.ReservationID }),
-	"root_device_name":    nullable(rootDevice),
+	"root_device_name":    nullable(RootDevice),
 	"locked_by":           nullable(func(i *instances.Instance) string { return i.LockedBy }),
-	"availability_zone":   nullable(zoneOf),
+	"availability_zone":   nullable(ZoneOf),
 	"access_ip_v4":        nullable(func(i *instances.Instance) string { return i.AccessIPv4 }),
 	"access_ip_v6":        nullable(func(i *instances.Instance) string { return i.AccessIPv6 }),
-	"config_drive":        text(configDriveText),
+	"config_drive":        text(ConfigDriveText),
 	"auto_disk_config": text(func(i *instances.Instance) string {
 		return map[bool]string{true: "1", false: "0"}[i.DiskConfig == "AUTO"]
 	}),
@@ -381,28 +331,43 @@ func nodeColumn(i *instances.Instance, rd state.Reader) (string, bool) {
 		return "", false
 	}
 	if h := instances.GetHost(rd, i.HostID); h != nil {
-		return compute.NodeName(h), true
+		return NodeName(h), true
 	}
 	return "", false
 }
 
-func configDriveText(i *instances.Instance) string {
+// ConfigDriveText returns Nova's text for whether an instance has a config drive.
+func ConfigDriveText(i *instances.Instance) string {
 	if i.ConfigDrive {
 		return "True"
 	}
 	return ""
 }
 
-// zoneOf returns the zone of an instance, or the requested one while it has no host.
-func zoneOf(i *instances.Instance) string {
+// ZoneOf returns the zone of an instance, or the requested one while it has no host.
+func ZoneOf(i *instances.Instance) string {
 	if i.Zone != "" {
 		return i.Zone
 	}
 	return i.PinnedZone
 }
 
+// RootDevice returns the name of the root disk in the guest, which image properties can set. It is
+// "" before the instance has a host.
+func RootDevice(i *instances.Instance) string {
+	for _, p := range []string{"img_root_device_name", "root_device_name"} {
+		if v := i.ImageProps[p]; v != "" {
+			return v
+		}
+	}
+	if i.HostID == "" {
+		return ""
+	}
+	return "/dev/vda"
+}
+
 func (f *instanceFilter) byColumns(rd state.Reader, opts map[string]string) error {
-	for _, k := range sortedKeys(opts) {
+	for _, k := range slices.Sorted(maps.Keys(opts)) {
 		v := opts[k]
 		if c, ok := exactColumns[k]; ok {
 			f.test(func(i *instances.Instance) bool { have, ok := c(i, rd); return ok && have == v })
@@ -414,7 +379,7 @@ func (f *instanceFilter) byColumns(rd state.Reader, opts map[string]string) erro
 		}
 		re, err := pattern.Compile(v)
 		if err != nil {
-			return httpapi.BadRequest("Invalid input for query parameters %s: %v.", k, err)
+			return invalid("Invalid input for query parameters %s: %v.", k, err)
 		}
 		f.test(func(i *instances.Instance) bool { have, ok := c(i, rd); return ok && re.MatchString(have) })
 	}

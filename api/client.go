@@ -245,10 +245,10 @@ func (t *Time) UnmarshalJSON(raw []byte) error {
 	return t.Time.UnmarshalJSON(raw)
 }
 
-// MarshalJSON encodes the API's format.
+// MarshalJSON encodes the API's format, which has nine decimal places.
 func (t Time) MarshalJSON() ([]byte, error) {
 	if t.IsZero() {
 		return []byte(`""`), nil
 	}
-	return t.Time.MarshalJSON()
+	return []byte(t.Format(`"2006-01-02T15:04:05.000000000Z07:00"`)), nil
 }

@@ -9,11 +9,11 @@ import (
 // Peer is a server in the Raft configuration. The fields after Health are empty if it is unreachable.
 type Peer struct {
 	ID           string `json:"id"`
+	Name         string `json:"name"`
 	Addr         string `json:"addr"`
 	Voter        bool   `json:"voter"`
 	Leader       bool   `json:"leader"`
 	Health       string `json:"health"` // "ok", "unreachable", or why it cannot answer requests
-	Name         string `json:"name"`
 	AppliedIndex uint64 `json:"applied_index"`
 	Format       uint32 `json:"format"`      // newest log format that it can apply
 	CheckIndex   uint64 `json:"check_index"` // log index of its newest state check

@@ -3,56 +3,28 @@ package native
 import (
 	"net/http"
 
+	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
 )
 
-type selfView struct {
-	ServerID      string            `json:"server_id"`
-	Region        string            `json:"region"`
-	Version       string            `json:"version"`
-	Leader        bool              `json:"leader"`
-	LeaderID      string            `json:"leader_id"`
-	LeaderAddr    string            `json:"leader_addr"`
-	AppliedIndex  uint64            `json:"applied_index"`
-	CommitIndex   uint64            `json:"commit_index"`
-	LastContactMS int64             `json:"last_contact_ms"`
-	Stats         map[string]string `json:"stats"`
-	Duties        []dutyView        `json:"duties"`
-}
-
-type dutyView struct {
-	Name      string `json:"name"`
-	Running   bool   `json:"running"`
-	Runs      uint64 `json:"runs"`
-	LastError string `json:"last_error"`
-}
-
-type memberView struct {
-	Name   string            `json:"name"`
-	Addr   string            `json:"addr"`
-	Role   string            `json:"role"`
-	Status string            `json:"status"`
-	Tags   map[string]string `json:"tags"`
-}
-
 func (s *service) self(r *httpapi.Request) (any, error) {
 	c := r.Core.Cluster()
-	v := selfView{ServerID: string(c.ServerID), Region: c.Region, Version: s.opts.Version, Leader: c.IsLeader,
+	v := api.Self{ServerID: string(c.ServerID), Region: c.Region, Version: s.opts.Version, Leader: c.IsLeader,
 		LeaderID: string(c.LeaderID), LeaderAddr: c.LeaderAddr,
 		AppliedIndex: c.AppliedIndex, CommitIndex: c.CommitIndex, LastContactMS: c.LastContactMS, Stats: c.Stats,
-		Duties: []dutyView{}}
+		Duties: []api.Duty{}}
 	for _, d := range c.Duties {
-		v.Duties = append(v.Duties, dutyView{d.Name, d.Running, d.Runs, d.LastErr})
+		v.Duties = append(v.Duties, api.Duty{Name: d.Name, Running: d.Running, Runs: d.Runs, LastError: d.LastErr})
 	}
 	return v, nil
 }
 
 func members(r *httpapi.Request) (any, error) {
-	out := []memberView{}
+	out := []api.Member{}
 	for _, m := range r.Core.Members() {
-		out = append(out, memberView{m.Name, m.Addr, m.Role, m.Status, m.Tags})
+		out = append(out, api.Member{Name: m.Name, Addr: m.Addr, Role: m.Role, Status: m.Status, Tags: m.Tags})
 	}
 	return map[string]any{"members": out}, nil
 }
@@ -88,7 +60,7 @@ func leader(r *httpapi.Request) (any, error) {
 	if c.LeaderID == "" {
 		return nil, structs.Errorf(structs.KindUnavailable, "there is no leader")
 	}
-	return map[string]string{"id": string(c.LeaderID), "addr": c.LeaderAddr}, nil
+	return api.Leader{ID: string(c.LeaderID), Addr: c.LeaderAddr}, nil
 }
 
 // statusPeers returns the addresses of the Raft peers.

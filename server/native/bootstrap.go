@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -34,23 +35,8 @@ var bootstrapSchema = schema.Must(`{"type": "object", "additionalProperties": fa
 	"project_name": {"type": "string", "minLength": 1, "maxLength": 64},
 	"password": {"type": "string", "minLength": 8, "maxLength": 72}}}`)
 
-// administrator is the response to a bootstrap. No other response contains the password.
-type administrator struct {
-	UserName    string `json:"user_name"`
-	ProjectName string `json:"project_name"`
-	DomainName  string `json:"domain_name"`
-	Password    string `json:"password"`
-	AuthURL     string `json:"auth_url"`
-	Region      string `json:"region"`
-}
-
 func bootstrap(r *httpapi.Request, secret string) (any, error) {
-	var in struct {
-		Secret      string `json:"secret"`
-		UserName    string `json:"user_name"`
-		ProjectName string `json:"project_name"`
-		Password    string `json:"password"`
-	}
+	var in api.BootstrapRequest
 	if err := body.Unmarshal(r.Body, &in); err != nil {
 		return nil, structs.Errorf(structs.KindInvalid, "Malformed request body")
 	}
@@ -66,7 +52,7 @@ func bootstrap(r *httpapi.Request, secret string) (any, error) {
 	if settings.GetClusterSettings(st).Bootstrapped {
 		return nil, structs.Errorf(structs.KindConflict, "this cluster already has an administrator")
 	}
-	out := administrator{UserName: "admin", ProjectName: "admin", DomainName: "Default", Password: in.Password,
+	out := api.Administrator{UserName: "admin", ProjectName: "admin", DomainName: "Default", Password: in.Password,
 		AuthURL: r.RootURL() + "/identity/v3", Region: settings.GetClusterSettings(st).Region}
 	if in.UserName != "" {
 		out.UserName = in.UserName

@@ -1,8 +1,7 @@
 package native
 
 import (
-	"time"
-
+	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
@@ -20,19 +19,8 @@ var consoleSchema = schema.Must(`{"type": "object", "additionalProperties": fals
 	"properties": {"protocol": {"type": "string", "enum": ["vnc", "spice", "serial"]},
 	"read_only": {"type": "boolean"}}}`)
 
-type consoleView struct {
-	ID           string    `json:"id"`
-	URL          string    `json:"url"`
-	WebSocketURL string    `json:"websocket_url"`
-	ReadOnly     bool      `json:"read_only"`
-	ExpiresAt    time.Time `json:"expires_at"`
-}
-
 func (s *service) createConsole(r *httpapi.Request) (any, error) {
-	var req struct {
-		Protocol string `json:"protocol"`
-		ReadOnly bool   `json:"read_only"`
-	}
+	var req api.ConsoleRequest
 	if err := body.Unmarshal(r.Body, &req); err != nil {
 		return nil, httpapi.BadRequest("invalid body (want protocol and read_only)")
 	}
@@ -42,7 +30,7 @@ func (s *service) createConsole(r *httpapi.Request) (any, error) {
 		return nil, err
 	}
 	r.Writer.Header().Set("Cache-Control", "no-store")
-	return &consoleView{ID: c.ID, URL: c.PageURL, WebSocketURL: c.WebSocketURL, ReadOnly: req.ReadOnly,
+	return &api.Console{ID: c.ID, URL: c.PageURL, WebSocketURL: c.WebSocketURL, ReadOnly: req.ReadOnly,
 		ExpiresAt: c.ExpiresAt.Time()}, nil
 }
 

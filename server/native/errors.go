@@ -3,6 +3,7 @@ package native
 import (
 	"net/http"
 
+	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 )
@@ -10,18 +11,12 @@ import (
 // errorFormat writes errors as {"error": {"kind": "invalid", "message": ...}}.
 type errorFormat struct{}
 
-type errorView struct {
-	Kind      string `json:"kind"`
-	Message   string `json:"message"`
-	RequestID string `json:"request_id"`
-}
-
 // Status implements httpapi.Errors.
 func (errorFormat) Status(structs.Kind) int { return 0 }
 
 // Body implements httpapi.Errors.
 func (errorFormat) Body(f *httpapi.Fault, _ http.Header) any {
-	return map[string]errorView{"error": {f.Kind.String(), f.Message, f.RequestID}}
+	return map[string]api.Error{"error": {Kind: f.Kind.String(), Message: f.Message, RequestID: f.RequestID}}
 }
 
 // newService returns a service of Kilonova's own API.

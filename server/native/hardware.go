@@ -1,84 +1,47 @@
 package native
 
 import (
+	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 )
 
-type hostHardwareView struct {
-	Cells   []hostCellView   `json:"cells"`
-	Devices []hostDeviceView `json:"devices"`
-}
-
-type hostCellView struct {
-	ID            int             `json:"id"`
-	SharedCPUs    string          `json:"shared_cpus"`
-	DedicatedCPUs string          `json:"dedicated_cpus"`
-	FreeCPUs      string          `json:"free_cpus"` // of the dedicated ones
-	HugePages     []hugePagesView `json:"huge_pages"`
-}
-
-type hugePagesView struct {
-	SizeKiB int64 `json:"size_kib"`
-	Total   int64 `json:"total"`
-	Used    int64 `json:"used"`
-}
-
-type hostDeviceView struct {
-	Address      string `json:"address"`
-	Vendor       string `json:"vendor_id"`
-	Product      string `json:"product_id"`
-	Cell         int    `json:"cell"` // -1 if unknown
-	MediatedType string `json:"mediated_type"`
-	Free         int    `json:"free"` // how many more instances can have it
-}
-
-type instanceHardwareView struct {
-	Cells        []instanceCellView `json:"cells"`
-	EmulatorCPUs string             `json:"emulator_cpus"` // dedicated to the hypervisor's threads
-	PageSizeKiB  int64              `json:"page_size_kib"` // 0 if none was asked for
-	Devices      []string           `json:"devices"`       // addresses
-}
-
-type instanceCellView struct {
-	HostCell   int    `json:"host_cell"`
-	VCPUs      string `json:"vcpus"`
-	PinnedCPUs string `json:"pinned_cpus"` // of the host
-	MemoryMiB  int64  `json:"memory_mib"`
-}
-
 // viewHostHardware returns nil for a host without a topology.
-func viewHostHardware(st state.Reader, h *instances.Host) *hostHardwareView {
+func viewHostHardware(st state.Reader, h *instances.Host) *api.HostHardware {
 	if h.Topology == nil {
 		return nil
 	}
-	v, u := &hostHardwareView{[]hostCellView{}, []hostDeviceView{}}, instances.HardwareUsage(st, h.ID, "")
+	v, u := &api.HostHardware{Cells: []api.HostCell{}, Devices: []api.HostDevice{}}, instances.HardwareUsage(st, h.ID, "")
 	for _, c := range h.Topology.Cells {
 		dedicated := c.Dedicated()
-		cell := hostCellView{c.ID, c.Shared, hardware.FormatCPUs(dedicated), hardware.FormatCPUs(u.FreeCPUs(dedicated)),
-			[]hugePagesView{}}
+		cell := api.HostCell{ID: c.ID, SharedCPUs: c.Shared, DedicatedCPUs: hardware.FormatCPUs(dedicated),
+			FreeCPUs:  hardware.FormatCPUs(u.FreeCPUs(dedicated)),
+			HugePages: []api.HugePages{}}
 		for i, p := range c.Pages {
 			if i > 0 && p.Total > 0 && p.SizeKiB > 0 {
 				cell.HugePages = append(cell.HugePages,
-					hugePagesView{p.SizeKiB, p.Total, u.MemoryMiB(c.ID, p.SizeKiB) << 10 / p.SizeKiB})
+					api.HugePages{SizeKiB: p.SizeKiB, Total: p.Total,
+						Used: u.MemoryMiB(c.ID, p.SizeKiB) << 10 / p.SizeKiB})
 			}
 		}
 		v.Cells = append(v.Cells, cell)
 	}
 	for _, d := range h.Topology.Devices {
 		v.Devices = append(v.Devices,
-			hostDeviceView{d.Address, d.Vendor, d.Product, d.Cell, d.MediatedType, u.Free(&d)})
+			api.HostDevice{Address: d.Address, Vendor: d.Vendor, Product: d.Product, Cell: d.Cell,
+				MediatedType: d.MediatedType, Free: u.Free(&d)})
 	}
 	return v
 }
 
 // viewInstanceHardware returns nil for nil.
-func viewInstanceHardware(a *hardware.Assignment) *instanceHardwareView {
+func viewInstanceHardware(a *hardware.Assignment) *api.InstanceHardware {
 	if a == nil {
 		return nil
 	}
-	v := &instanceHardwareView{[]instanceCellView{}, hardware.FormatCPUs(a.EmulatorCPUs), a.PageSizeKiB, []string{}}
+	v := &api.InstanceHardware{Cells: []api.InstanceCell{}, EmulatorCPUs: hardware.FormatCPUs(a.EmulatorCPUs),
+		PageSizeKiB: a.PageSizeKiB, Devices: []string{}}
 	for _, c := range a.Cells {
 		var pinned []int
 		for _, pin := range c.Pins {
@@ -87,7 +50,8 @@ func viewInstanceHardware(a *hardware.Assignment) *instanceHardwareView {
 			}
 		}
 		v.Cells = append(v.Cells,
-			instanceCellView{c.HostCell, hardware.FormatCPUs(c.CPUs), hardware.FormatCPUs(pinned), c.MemoryMiB})
+			api.InstanceCell{HostCell: c.HostCell, VCPUs: hardware.FormatCPUs(c.CPUs),
+				PinnedCPUs: hardware.FormatCPUs(pinned), MemoryMiB: c.MemoryMiB})
 	}
 	for _, d := range a.Devices {
 		v.Devices = append(v.Devices, d.Address)

@@ -4,6 +4,7 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
@@ -14,91 +15,28 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 )
 
-type resourcesView struct {
-	VCPUs     int64 `json:"vcpus"`
-	MemoryMiB int64 `json:"memory_mib"`
-	DiskGiB   int64 `json:"disk_gib"`
-}
-
-type cpuView struct {
-	Arch     string   `json:"arch"`
-	Model    string   `json:"model"`
-	Vendor   string   `json:"vendor"`
-	Sockets  int      `json:"sockets"`
-	Cores    int      `json:"cores"`
-	Threads  int      `json:"threads"`
-	Features []string `json:"features"`
-}
-
-// hostView is a host without its session, which authenticates the host's client.
+// hostView is a host without its session, which authenticates the host's client. Like the other
+// views it repeats only the fields that a response may lack; api's type always encodes them.
 type hostView struct {
-	ID                 string            `json:"id"`
-	Name               string            `json:"name"`
-	Zone               string            `json:"zone"`
-	Addr               string            `json:"addr"`
-	AgentVersion       string            `json:"agent_version"`
-	Epoch              uint64            `json:"epoch"`
-	Status             string            `json:"status"`
-	StatusReason       string            `json:"status_reason"`
-	StatusAt           string            `json:"status_at"`
-	Disabled           bool              `json:"disabled"`
-	DisabledReason     string            `json:"disabled_reason"`
-	ForcedDown         bool              `json:"forced_down"`
-	SelfFences         bool              `json:"self_fences"`
-	Fence              *fenceView        `json:"fence"`
-	Schedulable        bool              `json:"schedulable"`
-	UnschedulableWhy   string            `json:"unschedulable_why"`
-	Driver             string            `json:"driver"`
-	DriverHealthy      bool              `json:"driver_healthy"`
-	DriverHealth       string            `json:"driver_health"`
-	FailedChecks       []checkView       `json:"failed_checks"`
-	HypervisorType     string            `json:"hypervisor_type"`
-	HypervisorVersion  int64             `json:"hypervisor_version"`
-	HypervisorHostname string            `json:"hypervisor_hostname"`
-	Architectures      []string          `json:"architectures"`
-	CPU                cpuView           `json:"cpu"`
-	Total              resourcesView     `json:"total"`
-	Reserved           resourcesView     `json:"reserved"`
-	Capacity           *resourcesView    `json:"capacity,omitempty"`
-	Used               *resourcesView    `json:"used,omitempty"`
-	Instances          *int64            `json:"instances,omitempty"`
-	Building           *int64            `json:"building,omitempty"`
-	Traits             []string          `json:"traits"`
-	Attributes         map[string]string `json:"attributes"`
-	ImageFormats       []string          `json:"image_formats"`
-	Hardware           *hostHardwareView `json:"hardware,omitempty"`
-	Network            *hostNetworkView  `json:"network,omitempty"`
-	CreatedAt          string            `json:"created_at"`
-	UpdatedAt          string            `json:"updated_at"`
-	CreateIndex        uint64            `json:"create_index"`
-	ModifyIndex        uint64            `json:"modify_index"`
+	api.Host
+	Capacity  *api.Resources    `json:"capacity,omitempty"`
+	Used      *api.Resources    `json:"used,omitempty"`
+	Instances *int64            `json:"instances,omitempty"`
+	Building  *int64            `json:"building,omitempty"`
+	Hardware  *api.HostHardware `json:"hardware,omitempty"`
+	Network   *api.HostNetwork  `json:"network,omitempty"`
 }
 
-// checkView is a failed check of a host.
-type checkView struct {
-	Name   string            `json:"name"`
-	Text   string            `json:"text"`
-	Cure   string            `json:"cure"`
-	Blocks instances.Ability `json:"blocks"`
+func resources(r instances.Resources) api.Resources {
+	return api.Resources{VCPUs: r.VCPUs, MemoryMiB: r.MemoryMiB, DiskGiB: r.DiskGiB}
 }
 
-// hostNetworkView is what a host can connect instances to.
-type hostNetworkView struct {
-	TunnelAddress    string            `json:"tunnel_address"`
-	PhysicalNetworks []string          `json:"physical_networks"`
-	Missing          map[string]string `json:"missing"` // types of networks with the reason
-}
-
-func resources(r instances.Resources) resourcesView {
-	return resourcesView{r.VCPUs, r.MemoryMiB, r.DiskGiB}
-}
-
-// stamp formats a time; the zero time is "".
-func stamp(t structs.Time) string {
+// stamp converts a time; 0 becomes the zero time.
+func stamp(t structs.Time) api.Time {
 	if t.IsZero() {
-		return ""
+		return api.Time{}
 	}
-	return t.Time().Format("2006-01-02T15:04:05.000000000Z")
+	return api.Time{Time: t.Time().UTC()}
 }
 
 // list returns l, or an empty slice for nil, which JSON would write as null.
@@ -113,12 +51,12 @@ func list[T any](l []T) []T {
 // other records.
 func viewHost(h *instances.Host) *hostView {
 	ok, why := h.Schedulable()
-	checks := []checkView{}
+	checks := []api.FailedCheck{}
 	for _, c := range h.FailedChecks {
-		checks = append(checks, checkView(c))
+		checks = append(checks, api.FailedCheck{Name: c.Name, Text: c.Text, Cure: c.Cure, Blocks: string(c.Blocks)})
 	}
-	return &hostView{ID: string(h.ID), Name: h.Name, Zone: h.Zone, Addr: h.RPCAddr, AgentVersion: h.Version,
-		Epoch: h.Epoch, Status: string(h.Status),
+	return &hostView{Host: api.Host{ID: string(h.ID), Name: h.Name, Zone: h.Zone, Addr: h.RPCAddr,
+		AgentVersion: h.Version, Epoch: h.Epoch, Status: string(h.Status),
 		StatusReason: h.StatusReason, StatusAt: stamp(h.StatusAt), Disabled: h.Disabled,
 		DisabledReason: h.DisabledReason, ForcedDown: h.ForcedDown,
 		SelfFences: h.StopsGuests(), Fence: viewFence(h.Fence),
@@ -126,12 +64,13 @@ func viewHost(h *instances.Host) *hostView {
 		DriverHealth: h.DriverHealth, FailedChecks: checks, HypervisorType: h.HypervisorType,
 		HypervisorVersion: h.HypervisorVersion, HypervisorHostname: h.HypervisorHostname,
 		Architectures: list(h.Architectures),
-		CPU: cpuView{h.CPUInfo.Arch, h.CPUInfo.Model, h.CPUInfo.Vendor, h.CPUInfo.Sockets, h.CPUInfo.Cores,
-			h.CPUInfo.Threads, list(h.CPUInfo.Features)},
+		CPU: api.CPU{Arch: h.CPUInfo.Arch, Model: h.CPUInfo.Model, Vendor: h.CPUInfo.Vendor,
+			Sockets: h.CPUInfo.Sockets, Cores: h.CPUInfo.Cores,
+			Threads: h.CPUInfo.Threads, Features: list(h.CPUInfo.Features)},
 		Total: resources(h.Total), Reserved: resources(h.Reserved), Traits: list(h.Traits), Attributes: h.Attributes,
 		ImageFormats: list(h.ImageFormats),
 		CreatedAt:    stamp(h.CreatedAt), UpdatedAt: stamp(h.UpdatedAt), CreateIndex: h.CreateIndex,
-		ModifyIndex: h.ModifyIndex}
+		ModifyIndex: h.ModifyIndex}}
 }
 
 // withUsage adds the host's capacity and its use by instances.
@@ -149,7 +88,7 @@ func (v *hostView) withNetwork(st state.Reader) *hostView {
 	if a == nil {
 		return v
 	}
-	v.Network = &hostNetworkView{PhysicalNetworks: list(a.Physical), Missing: map[string]string{}}
+	v.Network = &api.HostNetwork{PhysicalNetworks: list(a.Physical), Missing: map[string]string{}}
 	if a.Tunnel.IsValid() {
 		v.Network.TunnelAddress = a.Tunnel.String()
 	}

@@ -1,6 +1,7 @@
 package native
 
 import (
+	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -10,18 +11,11 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
 )
 
-type fenceView struct {
-	Method string `json:"method"`
-	UserID string `json:"user_id"`
-	Reason string `json:"reason"`
-	At     string `json:"at"`
-}
-
-func viewFence(f *instances.Fence) *fenceView {
+func viewFence(f *instances.Fence) *api.Fence {
 	if f == nil {
 		return nil
 	}
-	return &fenceView{f.Method, string(f.UserID), f.Reason, stamp(f.At)}
+	return &api.Fence{Method: f.Method, UserID: string(f.UserID), Reason: f.Reason, At: stamp(f.At)}
 }
 
 var fenceSchema = schema.Must(`{"type": "object", "additionalProperties": false, "properties": {

@@ -4,6 +4,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -12,87 +13,32 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
-type faultView struct {
-	Code    int    `json:"code"`
-	Message string `json:"message"`
-	Details string `json:"details,omitempty"`
-	At      string `json:"at"`
-}
-
-type flavorView struct {
-	ID        string `json:"id"`
-	Name      string `json:"name"`
-	VCPUs     int    `json:"vcpus"`
-	MemoryMiB int64  `json:"memory_mib"`
-	RootGiB   int64  `json:"root_gib"`
-}
-
-type refusalView struct {
-	Filter  string `json:"filter"`
-	Count   int    `json:"count"`
-	Example string `json:"example,omitempty"`
-}
-
-type explanationView struct {
-	Hosts   int           `json:"hosts"`
-	Refused []refusalView `json:"refused"`
-}
-
 // instanceView is an instance without its user data, keys and scheduler hints. Only administrators
 // see the fields that name hosts.
 type instanceView struct {
-	ID          string                `json:"id"`
-	Name        string                `json:"name"`
-	ProjectID   string                `json:"project_id"`
-	UserID      string                `json:"user_id"`
-	VMState     string                `json:"vm_state"`
-	TaskState   string                `json:"task_state"`
-	PowerState  int                   `json:"power_state"`
-	PowerReason string                `json:"power_reason,omitempty"`
-	Fault       *faultView            `json:"fault"`
-	Progress    int                   `json:"progress"`
-	Flavor      flavorView            `json:"flavor"`
-	ImageID     string                `json:"image_id"`
-	KeyName     string                `json:"key_name"`
-	Metadata    map[string]string     `json:"metadata"`
-	Tags        []string              `json:"tags"`
-	Zone        string                `json:"zone"`
-	Locked      bool                  `json:"locked"`
-	OnPartition string                `json:"on_partition"` // keep or stop
-	HostID      string                `json:"host_id,omitempty"`
-	Host        string                `json:"host,omitempty"`
-	HostStatus  string                `json:"host_status,omitempty"`
-	Generation  uint64                `json:"generation"`
-	OperationID string                `json:"operation_id"`
-	Operation   *operationView        `json:"operation,omitempty"`
-	Hardware    *instanceHardwareView `json:"hardware,omitempty"`
-	Explanation *explanationView      `json:"explanation,omitempty"`
-	CreatedAt   string                `json:"created_at"`
-	UpdatedAt   string                `json:"updated_at"`
-	LaunchedAt  string                `json:"launched_at"`
-	DeletedAt   string                `json:"deleted_at"`
-	CreateIndex uint64                `json:"create_index"`
-	ModifyIndex uint64                `json:"modify_index"`
+	api.Instance
+	Operation *operationView `json:"operation,omitempty"`
 }
 
 // viewInstance converts an instance's record. See withContext for the fields that come from other
 // records.
 func viewInstance(i *instances.Instance, admin bool) *instanceView {
-	v := &instanceView{ID: string(i.ID), Name: i.Name, ProjectID: string(i.ProjectID), UserID: string(i.UserID),
-		VMState: string(i.VM), TaskState: string(i.Task),
+	v := &instanceView{Instance: api.Instance{ID: string(i.ID), Name: i.Name, ProjectID: string(i.ProjectID),
+		UserID: string(i.UserID), VMState: string(i.VM), TaskState: string(i.Task),
 		PowerState: int(i.Power), Progress: i.Progress, ImageID: string(i.ImageID), KeyName: i.KeyName,
 		Metadata: i.Metadata, Tags: list(i.Tags), Zone: i.Zone, OnPartition: string(i.OnPartition()),
-		Flavor: flavorView{string(i.Flavor.ID), i.Flavor.Name, i.Flavor.VCPUs, i.Flavor.MemoryMiB, i.Flavor.RootGiB},
+		Flavor: api.Flavor{ID: string(i.Flavor.ID), Name: i.Flavor.Name, VCPUs: i.Flavor.VCPUs,
+			MemoryMiB: i.Flavor.MemoryMiB, RootGiB: i.Flavor.RootGiB},
 		Locked: i.Locked, Generation: i.Generation, OperationID: string(i.OperationID), CreatedAt: stamp(i.CreatedAt),
 		UpdatedAt:  stamp(i.UpdatedAt),
 		LaunchedAt: stamp(i.LaunchedAt), DeletedAt: stamp(i.DeletedAt), CreateIndex: i.CreateIndex,
-		ModifyIndex: i.ModifyIndex}
+		ModifyIndex: i.ModifyIndex}}
 	if v.Metadata == nil {
 		v.Metadata = map[string]string{}
 	}
 	v.PowerReason = i.PowerReason
 	if f := i.Fault; f != nil {
-		v.Fault = &faultView{Code: f.Code, Message: f.For(admin), At: stamp(f.At)}
+		v.Fault = &api.Fault{Code: f.Code, Message: f.For(admin), At: stamp(f.At)}
 		if admin || f.Code != 500 { // as in Nova, users do not see the details of internal errors
 			v.Fault.Details = f.Details
 		}
@@ -130,13 +76,13 @@ func (v *instanceView) withContext(st state.Reader, i *instances.Instance, admin
 	return v
 }
 
-func viewExplanation(x *instances.Explanation, admin bool) *explanationView {
+func viewExplanation(x *instances.Explanation, admin bool) *api.Explanation {
 	if x == nil {
 		return nil
 	}
-	v := &explanationView{Hosts: x.Hosts, Refused: []refusalView{}}
+	v := &api.Explanation{Hosts: x.Hosts, Refused: []api.Refusal{}}
 	for _, f := range x.Refused {
-		c := refusalView{Filter: f.Filter, Count: f.Count}
+		c := api.Refusal{Filter: f.Filter, Count: f.Count}
 		if admin {
 			c.Example = f.Example
 		}

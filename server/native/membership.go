@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/admission"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -50,17 +51,9 @@ var joinTokenSchema = schema.Must(`{"type": "object", "additionalProperties": fa
 	"host_id": {"type": "string", "minLength": 1, "maxLength": 64},
 	"ttl_seconds": {"type": "integer", "minimum": 1, "maximum": 31536000}}}`)
 
-type joinTokenView struct {
-	ID        string `json:"id"`
-	Role      string `json:"role"`
-	HostID    string `json:"host_id"`
-	CreatedAt string `json:"created_at"`
-	ExpiresAt string `json:"expires_at"`
-	Token     string `json:"token,omitempty"` // only when it is created
-}
-
-func viewJoinToken(t *admission.Token, text string) joinTokenView {
-	v := joinTokenView{t.ID, "client", string(t.HostID), stamp(t.CreatedAt), stamp(t.ExpiresAt), text}
+func viewJoinToken(t *admission.Token, text string) api.JoinToken {
+	v := api.JoinToken{ID: t.ID, Role: "client", HostID: string(t.HostID), CreatedAt: stamp(t.CreatedAt),
+		ExpiresAt: stamp(t.ExpiresAt), Token: text}
 	if t.Server {
 		v.Role = "server"
 	}
@@ -68,11 +61,7 @@ func viewJoinToken(t *admission.Token, text string) joinTokenView {
 }
 
 func (m membership) createToken(r *httpapi.Request) (any, error) {
-	var in struct {
-		Role   string         `json:"role"`
-		HostID structs.HostID `json:"host_id"`
-		TTL    int64          `json:"ttl_seconds"`
-	}
+	var in api.JoinTokenRequest
 	if err := body.Unmarshal(r.Body, &in); err != nil {
 		return nil, structs.Errorf(structs.KindInvalid, "Malformed request body")
 	}
@@ -80,11 +69,12 @@ func (m membership) createToken(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if in.HostID != "" && instances.GetHost(st, in.HostID) == nil {
+	host := structs.HostID(in.HostID)
+	if host != "" && instances.GetHost(st, host) == nil {
 		return nil, structs.Errorf(structs.KindNotFound, "no host has the id %q", in.HostID)
 	}
-	ttl := cmp.Or(time.Duration(in.TTL)*time.Second, time.Hour)
-	t, text, err := m.CreateToken(r.Context(), in.Role == "server", in.HostID, ttl)
+	ttl := cmp.Or(time.Duration(in.TTLSeconds)*time.Second, time.Hour)
+	t, text, err := m.CreateToken(r.Context(), in.Role == "server", host, ttl)
 	if err != nil {
 		return nil, err
 	}
@@ -96,7 +86,7 @@ func listJoinTokens(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, awaited := []joinTokenView{}, admission.AwaitedTokens(st)
+	out, awaited := []api.JoinToken{}, admission.AwaitedTokens(st)
 	for t := range admission.Tokens(st) {
 		if t.ExpiresAt > structs.TimeOf(time.Now()) && t.UsedBy == "" || awaited[t.ID] {
 			out = append(out, viewJoinToken(t, ""))

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -17,45 +18,21 @@ import (
 )
 
 type stepView struct {
-	Step       string `json:"step"`
-	Attempt    int    `json:"attempt"`
-	Undo       bool   `json:"undo"`
-	HostID     string `json:"host_id,omitempty"`
-	StartedAt  string `json:"started_at"`
-	FinishedAt string `json:"finished_at"`
-	Error      string `json:"error"`
+	api.StepRecord
+	HostID string `json:"host_id,omitempty"`
 }
 
 type vifEventView struct {
-	PortID string `json:"port_id"`
-	Event  string `json:"event"`
+	api.VIFEvent
 	HostID string `json:"host_id,omitempty"`
-	At     string `json:"at"`
-	Error  string `json:"error"`
 }
 
 type operationView struct {
-	ID          string         `json:"id"`
-	InstanceID  string         `json:"instance_id"`
-	ProjectID   string         `json:"project_id"`
-	UserID      string         `json:"user_id"`
-	RequestID   string         `json:"request_id"`
-	Kind        string         `json:"kind"`
-	Status      string         `json:"status"`
-	Step        string         `json:"step"`
-	Attempt     int            `json:"attempt"`
-	HostID      string         `json:"host_id,omitempty"`
-	Error       string         `json:"error"`
-	ErrorKind   string         `json:"error_kind,omitempty"`
-	History     []stepView     `json:"history"`
-	VIFEvents   []vifEventView `json:"vif_events"`
-	StartedAt   string         `json:"started_at"`
-	Deadline    string         `json:"deadline"`
-	CreatedAt   string         `json:"created_at"`
-	UpdatedAt   string         `json:"updated_at"`
-	FinishedAt  string         `json:"finished_at"`
-	CreateIndex uint64         `json:"create_index"`
-	ModifyIndex uint64         `json:"modify_index"`
+	api.Operation
+	HostID    string         `json:"host_id,omitempty"`
+	ErrorKind string         `json:"error_kind,omitempty"`
+	History   []stepView     `json:"history"`
+	VIFEvents []vifEventView `json:"vif_events"`
 }
 
 // hiddenError replaces internal errors in responses to users.
@@ -63,13 +40,12 @@ const hiddenError = "internal error (an administrator can see the details)"
 
 // viewOperation converts an operation. Only administrators see hosts and internal errors.
 func viewOperation(o *instances.Operation, admin bool) *operationView {
-	v := &operationView{ID: string(o.ID), InstanceID: string(o.InstanceID), ProjectID: string(o.ProjectID),
-		UserID: string(o.UserID), RequestID: o.RequestID,
-		Kind: string(o.Kind), Status: string(o.Status), Step: string(o.Step), Attempt: o.Attempt, Error: o.Error,
-		History: []stepView{}, VIFEvents: viewVIFEvents(o.VIFEvents, admin), StartedAt: stamp(o.StartedAt),
-		Deadline: stamp(o.Deadline), CreatedAt: stamp(o.CreatedAt), UpdatedAt: stamp(o.UpdatedAt),
-		FinishedAt: stamp(o.FinishedAt), CreateIndex: o.CreateIndex,
-		ModifyIndex: o.ModifyIndex}
+	v := &operationView{History: []stepView{}, VIFEvents: viewVIFEvents(o.VIFEvents, admin), Operation: api.Operation{
+		ID: string(o.ID), InstanceID: string(o.InstanceID), ProjectID: string(o.ProjectID), UserID: string(o.UserID),
+		RequestID: o.RequestID, Kind: string(o.Kind), Status: string(o.Status), Step: string(o.Step),
+		Attempt: o.Attempt, Error: o.Error, StartedAt: stamp(o.StartedAt), Deadline: stamp(o.Deadline),
+		CreatedAt: stamp(o.CreatedAt), UpdatedAt: stamp(o.UpdatedAt), FinishedAt: stamp(o.FinishedAt),
+		CreateIndex: o.CreateIndex, ModifyIndex: o.ModifyIndex}}
 	if o.Error != "" {
 		v.ErrorKind = o.ErrorKind.String()
 		if !admin && o.ErrorKind == structs.KindInternal {
@@ -83,8 +59,8 @@ func viewOperation(o *instances.Operation, admin bool) *operationView {
 		v.HostID = string(o.HostID)
 	}
 	for _, s := range o.History {
-		step := stepView{Step: string(s.Step), Attempt: s.Attempt, Undo: s.Undo, StartedAt: stamp(s.StartedAt),
-			FinishedAt: stamp(s.FinishedAt), Error: s.Error}
+		step := stepView{StepRecord: api.StepRecord{Step: string(s.Step), Attempt: s.Attempt, Undo: s.Undo,
+			StartedAt: stamp(s.StartedAt), FinishedAt: stamp(s.FinishedAt), Error: s.Error}}
 		if admin {
 			step.HostID = string(s.HostID)
 		} else if s.Error != "" {
@@ -98,7 +74,8 @@ func viewOperation(o *instances.Operation, admin bool) *operationView {
 func viewVIFEvents(events []instances.VIFEvent, admin bool) []vifEventView {
 	views := make([]vifEventView, len(events))
 	for i, e := range events {
-		views[i] = vifEventView{PortID: string(e.PortID), Event: string(e.Change), At: stamp(e.At), Error: e.Error}
+		views[i].VIFEvent = api.VIFEvent{PortID: string(e.PortID), Event: string(e.Change), At: stamp(e.At),
+			Error: e.Error}
 		if admin {
 			views[i].HostID = string(e.HostID)
 		} else if e.Error != "" && e.ErrorKind == structs.KindInternal {

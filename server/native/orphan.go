@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
@@ -14,27 +15,15 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
 )
 
-type orphanView struct {
-	InstanceID string `json:"instance_id"`
-	Name       string `json:"name"` // of the instance; "" if the cluster has none
-	HostID     string `json:"host_id"`
-	Host       string `json:"host"`
-	Generation uint64 `json:"generation"`
-	PowerState int    `json:"power_state"`
-	VCPUs      int64  `json:"vcpus"`
-	MemoryMiB  int64  `json:"memory_mib"`
-	Removing   bool   `json:"removing"`
-}
-
 func listOrphans(r *httpapi.Request) (any, error) {
 	st, err := view(r, event.Want{Table: "orphans"})
 	if err != nil {
 		return nil, err
 	}
-	out := []orphanView{}
+	out := []api.Orphan{}
 	for o := range instances.Orphans(st) {
 		g := o.Guest
-		v := orphanView{InstanceID: string(g.InstanceID), HostID: string(o.HostID), Generation: g.Generation,
+		v := api.Orphan{InstanceID: string(g.InstanceID), HostID: string(o.HostID), Generation: g.Generation,
 			Host: instances.GetHost(st, o.HostID).Name, PowerState: int(g.Power), VCPUs: g.VCPUs,
 			MemoryMiB: g.MemoryMiB, Removing: o.Remove}
 		if ins := instances.GetInstance(st, g.InstanceID); ins != nil && !ins.Deleted() {
@@ -50,11 +39,7 @@ var adoptSchema = schema.Must(`{"type": "object", "additionalProperties": false,
 	"project_id": {"type": "string", "pattern": "^[0-9a-zA-Z_-]{0,64}$"}}}`)
 
 func adoptOrphan(r *httpapi.Request) (any, error) {
-	var in struct {
-		Name      string            `json:"name"`
-		Flavor    structs.FlavorID  `json:"flavor"`
-		ProjectID structs.ProjectID `json:"project_id"`
-	}
+	var in api.Adoption
 	if err := body.Unmarshal(r.Body, &in); err != nil {
 		return nil, httpapi.BadRequest("invalid body (want name, flavor and project_id)")
 	}
@@ -62,20 +47,21 @@ func adoptOrphan(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if in.Flavor != "" && instances.GetFlavor(st, in.Flavor) == nil {
-		if f := instances.FlavorByName(st, string(in.Flavor)); f != nil {
-			in.Flavor = f.ID
+	flavor, project := structs.FlavorID(in.Flavor), structs.ProjectID(in.ProjectID)
+	if flavor != "" && instances.GetFlavor(st, flavor) == nil {
+		if f := instances.FlavorByName(st, in.Flavor); f != nil {
+			flavor = f.ID
 		}
 	}
 	// The projects of an external Keystone are not in the state, and cannot be checked.
-	if in.ProjectID != "" && identities.GetProject(st, in.ProjectID) == nil &&
+	if project != "" && identities.GetProject(st, project) == nil &&
 		identities.GetUser(st, r.Caller.UserID) != nil {
-		return nil, httpapi.BadRequest("unknown project %s (want the id of a project)", in.ProjectID)
+		return nil, httpapi.BadRequest("unknown project %s (want the id of a project)", project)
 	}
 	id := structs.InstanceID(r.Vars["instance"])
 	_, err = commands.OrphanAdopt.Propose(r.Context(), r.Core, &instances.OrphanAdoptRequest{
-		OrphanRequest: instances.OrphanRequest{HostID: h.ID, InstanceID: id}, Name: in.Name, FlavorID: in.Flavor,
-		ProjectID: cmp.Or(in.ProjectID, r.Caller.ProjectID), UserID: r.Caller.UserID,
+		OrphanRequest: instances.OrphanRequest{HostID: h.ID, InstanceID: id}, Name: in.Name, FlavorID: flavor,
+		ProjectID: cmp.Or(project, r.Caller.ProjectID), UserID: r.Caller.UserID,
 		Now: structs.TimeOf(time.Now())})
 	return map[string]any{"instance_id": id}, err
 }

@@ -1,6 +1,7 @@
 package native
 
 import (
+	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
@@ -14,25 +15,14 @@ var planSchema = schema.Must(`{"type": "object", "additionalProperties": false,
 	"network_ids": {"type": "array", "maxItems": 100, "items": {"type": "string", "minLength": 1}},
 	"security_groups": {"type": "array", "maxItems": 100, "items": {"type": "string", "minLength": 1}}}}`)
 
-type planRequest struct {
-	FlavorID       string   `json:"flavor_id"`
-	ImageID        string   `json:"image_id"`
-	Zone           string   `json:"zone"`
-	KeyName        string   `json:"key_name"`
-	AutoNetwork    bool     `json:"auto_network"`
-	NetworkIDs     []string `json:"network_ids"`
-	SecurityGroups []string `json:"security_groups"`
-}
-
 // planView is the result of a dry run. Only administrators see the names of hosts.
 type planView struct {
-	Fits        bool             `json:"fits"`
-	Host        string           `json:"host,omitempty"`
-	Explanation *explanationView `json:"explanation"`
+	api.Plan
+	Host string `json:"host,omitempty"`
 }
 
 func (s *service) plan(r *httpapi.Request) (any, error) {
-	var req planRequest
+	var req api.PlanRequest
 	if err := body.Unmarshal(r.Body, &req); err != nil {
 		return nil, httpapi.BadRequest("invalid request: %v", err)
 	}
@@ -52,7 +42,7 @@ func (s *service) plan(r *httpapi.Request) (any, error) {
 		return nil, err
 	}
 	admin := r.Caller.IsAdmin()
-	v := planView{Fits: host != nil, Explanation: viewExplanation(explanation, admin)}
+	v := planView{Plan: api.Plan{Fits: host != nil, Explanation: *viewExplanation(explanation, admin)}}
 	if admin && host != nil {
 		v.Host = host.Name
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
@@ -13,39 +14,7 @@ import (
 )
 
 // portView is a port, how its hosts have connected it, and why it does not work.
-type portView struct {
-	ID          string            `json:"id"`
-	Name        string            `json:"name"`
-	ProjectID   string            `json:"project_id"`
-	NetworkID   string            `json:"network_id"`
-	Network     string            `json:"network"`
-	NetworkType string            `json:"network_type"`
-	MAC         string            `json:"mac"`
-	Addresses   []string          `json:"addresses"`
-	DeviceOwner string            `json:"device_owner"`
-	DeviceID    string            `json:"device_id"`
-	Status      string            `json:"status"`
-	Bindings    []portBindingView `json:"bindings"`
-	Problems    []portProblemView `json:"problems"`
-}
-
-// portBindingView is a port on one host.
-type portBindingView struct {
-	HostID    string `json:"host_id"`
-	Host      string `json:"host"`
-	Active    bool   `json:"active"`
-	Connected bool   `json:"connected"`
-	Simulated bool   `json:"simulated"`
-	Device    string `json:"device"`
-	Bridge    string `json:"bridge"`
-	MTU       int    `json:"mtu"`
-}
-
-// portProblemView is a reason why a port does not work, and what to do.
-type portProblemView struct {
-	Problem string `json:"problem"`
-	Advice  string `json:"advice"`
-}
+type portView api.Port
 
 // showPort asks the hosts of a port how they have connected it.
 func showPort(r *httpapi.Request) (any, error) {
@@ -75,7 +44,7 @@ func showPort(r *httpapi.Request) (any, error) {
 func viewPort(st state.Reader, p *networks.Port) *portView {
 	v := &portView{ID: string(p.ID), Name: p.Name, ProjectID: string(p.ProjectID), NetworkID: string(p.NetworkID),
 		MAC: p.MAC, Addresses: []string{}, DeviceOwner: p.DeviceOwner, DeviceID: p.DeviceID, Status: string(p.Status),
-		Bindings: []portBindingView{}, Problems: []portProblemView{}}
+		Bindings: []api.PortBinding{}, Problems: []api.PortProblem{}}
 	if n := networks.GetNetwork(st, p.NetworkID); n != nil {
 		v.Network, v.NetworkType = n.Name, string(n.Type)
 	}
@@ -86,7 +55,7 @@ func viewPort(st state.Reader, p *networks.Port) *portView {
 }
 
 func (v *portView) problem(problem, advice string) {
-	v.Problems = append(v.Problems, portProblemView{problem, advice})
+	v.Problems = append(v.Problems, api.PortProblem{Problem: problem, Advice: advice})
 }
 
 // explainNoHost says why a port has no host. Ports of the network's own services need none: they
@@ -112,7 +81,7 @@ func (v *portView) explainNoHost(st state.Reader, p *networks.Port) {
 // addBinding adds a host of the port, and why the port does not work there.
 func (v *portView) addBinding(ctx context.Context, core nomadlike.Core, st state.Reader, p *networks.Port,
 	b *networks.Binding) {
-	v.Bindings = append(v.Bindings, portBindingView{HostID: string(b.HostID), Host: b.Host, Active: b == &p.Binding})
+	v.Bindings = append(v.Bindings, api.PortBinding{HostID: string(b.HostID), Host: b.Host, Active: b == &p.Binding})
 	here := &v.Bindings[len(v.Bindings)-1]
 	host := instances.GetHost(st, b.HostID)
 	switch {

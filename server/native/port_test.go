@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
@@ -60,7 +61,7 @@ func TestConnectedPort(t *testing.T) {
 	w.addPort(&agent, w.onHost)
 	v := w.showPort()
 	require.Equal(t, "blue", v.Network)
-	require.Equal(t, []portBindingView{{HostID: string(w.host.ID), Host: "node1", Active: true, Connected: true,
+	require.Equal(t, []api.PortBinding{{HostID: string(w.host.ID), Host: "node1", Active: true, Connected: true,
 		Device: "tap1", Bridge: "knb1", MTU: 1450}}, v.Bindings)
 	require.Empty(t, v.Problems)
 }

@@ -3,6 +3,7 @@ package native
 import (
 	"cmp"
 
+	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -10,30 +11,15 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 )
 
-type peerView struct {
-	ID           string `json:"id"`
-	Name         string `json:"name"`
-	Addr         string `json:"addr"`
-	Voter        bool   `json:"voter"`
-	Leader       bool   `json:"leader"`
-	Health       string `json:"health"`
-	AppliedIndex uint64 `json:"applied_index"`
-	Format       uint32 `json:"format"`
-	CheckIndex   uint64 `json:"check_index"`
-	CheckHash    string `json:"check_hash"`
-	RootKey      string `json:"root_key"`
-	Images       string `json:"images"`
-}
-
 func viewPeers(r *httpapi.Request, all []nomadlike.PeerStatus) any {
 	c := r.Core.Cluster()
 	gossiped := map[string]string{} // names by id, for servers that do not answer
 	for _, m := range r.Core.Members() {
 		gossiped[m.Tags["id"]] = m.Name
 	}
-	out := []peerView{}
+	out := []api.Peer{}
 	for _, p := range all {
-		v := peerView{ID: string(p.ID), Addr: p.Addr, Voter: p.Voter, Leader: p.Leader, Health: "unreachable"}
+		v := api.Peer{ID: string(p.ID), Addr: p.Addr, Voter: p.Voter, Leader: p.Leader, Health: "unreachable"}
 		v.Name = gossiped[v.ID]
 		if a := p.Answer; a != nil {
 			v.Name, v.Health, v.AppliedIndex = a.Name, cmp.Or(a.Problem, "ok"), a.Applied

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
@@ -46,7 +47,7 @@ type claimView struct {
 	InstanceID string        `json:"instance_id"`
 	HostID     string        `json:"host_id"`
 	ProjectID  string        `json:"project_id"`
-	Resources  resourcesView `json:"resources"`
+	Resources  api.Resources `json:"resources"`
 	Generation uint64        `json:"generation"`
 }
 
@@ -56,7 +57,7 @@ type evaluationView struct {
 	OperationID string           `json:"operation_id"`
 	Status      string           `json:"status"`
 	Attempt     int              `json:"attempt"`
-	Explanation *explanationView `json:"explanation"`
+	Explanation *api.Explanation `json:"explanation"`
 }
 
 // streamed has a function for each table in the stream. The function returns the view of an entity

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
@@ -16,63 +17,18 @@ import (
 )
 
 type volumeView struct {
-	ID        string `json:"id"`
-	Name      string `json:"name"`
-	ProjectID string `json:"project_id"`
-	Status    string `json:"status"`
-	SizeGiB   int64  `json:"size_gib"`
-	TypeID    string `json:"type_id"`
-	Zone      string `json:"zone"`
-	Encrypted bool   `json:"encrypted"`
-	CreatedAt string `json:"created_at"`
-	UpdatedAt string `json:"updated_at"`
-
+	api.Volume
 	// These need other records, so events lack them.
 	Type        string                 `json:"type,omitempty"`
 	Health      string                 `json:"health,omitempty"`
-	Attachments []volumeAttachmentView `json:"attachments,omitzero"`
-	Layout      *volumeLayoutView      `json:"layout,omitempty"`
-	Messages    []volumeMessageView    `json:"messages,omitempty"`
-}
-
-type volumeAttachmentView struct {
-	ID         string `json:"id"`
-	InstanceID string `json:"instance_id"`
-	Status     string `json:"status"`
-	Device     string `json:"device"`
-	Host       string `json:"host,omitempty"`
-}
-
-type volumeLayoutView struct {
-	Store      string           `json:"store"`
-	Engine     string           `json:"engine"`
-	Generation uint64           `json:"generation"`
-	Job        string           `json:"job"`
-	Copies     []volumeCopyView `json:"copies"`
-}
-
-type volumeCopyView struct {
-	HostID  string `json:"host_id"`
-	Host    string `json:"host"`
-	Down    bool   `json:"down"`
-	Stale   bool   `json:"stale"`
-	StaleAt string `json:"stale_at"`
-	Leaving bool   `json:"leaving"`
-}
-
-type volumeMessageView struct {
-	Action    string `json:"action"`
-	Cause     string `json:"cause"`
-	Detail    string `json:"detail,omitempty"`
-	RequestID string `json:"request_id"`
-	CreatedAt string `json:"created_at"`
+	Attachments []api.VolumeAttachment `json:"attachments,omitzero"`
 }
 
 // viewVolume converts the fields of a volume's record that its users may see.
 func viewVolume(v *volumes.Volume) *volumeView {
-	view := &volumeView{ID: string(v.ID), ProjectID: string(v.ProjectID), Status: string(v.Status),
+	view := &volumeView{Volume: api.Volume{ID: string(v.ID), ProjectID: string(v.ProjectID), Status: string(v.Status),
 		SizeGiB: v.SizeGiB, TypeID: string(v.TypeID), Zone: v.Zone, Encrypted: v.Encrypted,
-		CreatedAt: stamp(v.CreatedAt), UpdatedAt: stamp(v.UpdatedAt)}
+		CreatedAt: stamp(v.CreatedAt), UpdatedAt: stamp(v.UpdatedAt)}}
 	if v.Name != nil {
 		view.Name = *v.Name
 	}
@@ -82,9 +38,9 @@ func viewVolume(v *volumes.Volume) *volumeView {
 // withContext adds what other records say about the volume. Only administrators see hosts.
 func (view *volumeView) withContext(st state.Reader, v *volumes.Volume, admin bool) *volumeView {
 	view.Type, view.Health = volumes.GetType(st, v.TypeID).Name, string(v.Health(st))
-	view.Attachments = []volumeAttachmentView{}
+	view.Attachments = []api.VolumeAttachment{}
 	for a := range volumes.VolumeAttachments(st, v.ID) {
-		attachment := volumeAttachmentView{ID: string(a.ID), InstanceID: string(a.InstanceID),
+		attachment := api.VolumeAttachment{ID: string(a.ID), InstanceID: string(a.InstanceID),
 			Status: string(a.Status), Device: a.Device}
 		if admin {
 			attachment.Host = a.HostName
@@ -97,8 +53,8 @@ func (view *volumeView) withContext(st state.Reader, v *volumes.Volume, admin bo
 	return view
 }
 
-func viewVolumeLayout(st state.Reader, v *volumes.Volume) *volumeLayoutView {
-	l := &volumeLayoutView{Store: v.Store, Generation: v.Generation, Copies: []volumeCopyView{}}
+func viewVolumeLayout(st state.Reader, v *volumes.Volume) *api.VolumeLayout {
+	l := &api.VolumeLayout{Store: v.Store, Generation: v.Generation, Copies: []api.VolumeCopy{}}
 	if s := volumes.GetStore(st, v.Engine, v.Store); s != nil {
 		l.Engine = s.Host
 	}
@@ -106,7 +62,7 @@ func viewVolumeLayout(st state.Reader, v *volumes.Volume) *volumeLayoutView {
 		l.Job = string(v.Jobs[0].Kind)
 	}
 	for _, c := range v.Copies {
-		held := volumeCopyView{HostID: string(c.HostID), Down: true, Stale: c.Stale, StaleAt: stamp(c.StaleAt),
+		held := api.VolumeCopy{HostID: string(c.HostID), Down: true, Stale: c.Stale, StaleAt: stamp(c.StaleAt),
 			Leaving: c.Leaving}
 		if s := volumes.GetStore(st, c.HostID, v.Store); s != nil {
 			held.Host, held.Down = s.Host, s.DownAt != 0
@@ -125,7 +81,7 @@ func (view *volumeView) withMessages(st state.Reader, v *volumes.Volume, admin b
 		if m.VolumeID != v.ID || len(view.Messages) == shownMessages {
 			continue
 		}
-		message := volumeMessageView{Action: string(m.Action), Cause: m.Cause, RequestID: m.RequestID,
+		message := api.VolumeMessage{Action: string(m.Action), Cause: m.Cause, RequestID: m.RequestID,
 			CreatedAt: stamp(m.CreatedAt)}
 		if admin {
 			message.Detail = m.Detail

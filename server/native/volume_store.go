@@ -4,26 +4,14 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 )
 
-type volumeStoreView struct {
-	HostID      string `json:"host_id"`
-	Host        string `json:"host"`
-	Name        string `json:"name"`
-	Zone        string `json:"zone"`
-	Status      string `json:"status"`
-	Reason      string `json:"reason"`
-	TotalGiB    int64  `json:"total_gib"`
-	FreeGiB     int64  `json:"free_gib"`
-	PromisedGiB int64  `json:"promised_gib"`
-	Volumes     int64  `json:"volumes"`
-}
-
-func viewVolumeStore(s *volumes.Store) volumeStoreView {
-	v := volumeStoreView{HostID: string(s.HostID), Host: s.Host, Name: s.Name, Zone: s.Zone, Status: "up",
+func viewVolumeStore(s *volumes.Store) api.VolumeStore {
+	v := api.VolumeStore{HostID: string(s.HostID), Host: s.Host, Name: s.Name, Zone: s.Zone, Status: "up",
 		TotalGiB: s.TotalGiB, FreeGiB: s.FreeGiB, PromisedGiB: s.PromisedGiB, Volumes: s.Volumes}
 	switch {
 	case s.DownAt != 0 && !s.Missing:
@@ -43,10 +31,10 @@ func listVolumeStores(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := []volumeStoreView{}
+	out := []api.VolumeStore{}
 	for _, s := range slices.AppendSeq(slices.Collect(volumes.Pools(st)), volumes.CutOff(st)) {
 		out = append(out, viewVolumeStore(s))
 	}
-	slices.SortStableFunc(out, func(a, b volumeStoreView) int { return cmp.Compare(a.Host, b.Host) })
+	slices.SortStableFunc(out, func(a, b api.VolumeStore) int { return cmp.Compare(a.Host, b.Host) })
 	return map[string]any{"stores": out}, nil
 }

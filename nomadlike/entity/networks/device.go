@@ -72,13 +72,13 @@ func DeviceGroupNames(r state.Reader, id structs.InstanceID, ports []*Port) []st
 // DevicesAllowed returns how many of the devices, each with its ports, fit into the port quota of a
 // project.
 func DevicesAllowed(r state.Reader, project structs.ProjectID, devices [][]DevicePort) int {
-	max, used := limit(r, project, QuotaPort), usageOf(r, project)[QuotaPort]
+	limits, used := limitsOf(r, project), usageOf(r, project)[QuotaPort]
 	for n, ports := range devices {
 		for _, p := range ports {
 			if p.PortID != "" {
 				continue
 			}
-			if used++; max >= 0 && used > max {
+			if used++; !limits.Allow(QuotaPort, used) {
 				return n
 			}
 		}

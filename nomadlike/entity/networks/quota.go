@@ -4,6 +4,7 @@ import (
 	"iter"
 	"maps"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/quota"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -74,12 +75,13 @@ var (
 func Quotas(r state.Reader) iter.Seq[*Quota] { return quotaTable.All(r) }
 
 // QuotaLimits returns the limits of a project.
-func QuotaLimits(r state.Reader, p structs.ProjectID) map[string]int64 {
-	limits := DefaultQuotas()
+func QuotaLimits(r state.Reader, p structs.ProjectID) map[string]int64 { return limitsOf(r, p).All() }
+
+func limitsOf(r state.Reader, p structs.ProjectID) quota.Limits {
 	if q := quotaTable.Get(r, string(p)); q != nil {
-		maps.Copy(limits, q.Limits)
+		return quota.Limits{defaultQuotas, q.Limits}
 	}
-	return limits
+	return quota.Limits{defaultQuotas}
 }
 
 // QuotaUsage returns how much a project uses.
@@ -101,27 +103,10 @@ func usageOf(r state.Reader, p structs.ProjectID) map[string]int64 {
 	return nil
 }
 
-// limit returns one limit of a project.
-func limit(r state.Reader, p structs.ProjectID, name string) int64 {
-	if q := quotaTable.Get(r, string(p)); q != nil {
-		if n, ok := q.Limits[name]; ok {
-			return n
-		}
-	}
-	return defaultQuotas[name]
-}
-
 // CheckQuota returns ReasonOverQuota if a project cannot have n more of a resource. Resources
 // without a project, such as the ports of floating IPs, count in no quota.
 func CheckQuota(r state.Reader, p structs.ProjectID, name string, n int64) error {
-	if p == "" {
-		return nil
-	}
-	used := int64(0)
-	if u := usageTable.Get(r, string(p)); u != nil {
-		used = u.Used[name]
-	}
-	if max := limit(r, p, name); max >= 0 && used+n > max {
+	if p != "" && !limitsOf(r, p).Allow(name, usageOf(r, p)[name]+n) {
 		return errorf(ReasonOverQuota, "Quota exceeded for resources: ['%s'].", name)
 	}
 	return nil

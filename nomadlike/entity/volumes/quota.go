@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/quota"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -49,11 +50,13 @@ var (
 )
 
 // QuotaLimits returns the limits of a project. Those of types are missing unless they were set.
-func QuotaLimits(r state.Reader, p structs.ProjectID) map[string]int64 {
-	limits := maps.Clone(defaultQuotas)
+func QuotaLimits(r state.Reader, p structs.ProjectID) map[string]int64 { return limitsOf(r, p).All() }
+
+func limitsOf(r state.Reader, p structs.ProjectID) quota.Limits {
+	limits := quota.Limits{defaultQuotas}
 	for _, id := range []structs.ProjectID{DefaultClass, p} {
 		if q := quotaTable.Get(r, string(id)); q != nil {
-			maps.Copy(limits, q.Of)
+			limits = append(limits, q.Of)
 		}
 	}
 	return limits
@@ -102,27 +105,12 @@ func addUsage(tx *state.Txn, p structs.ProjectID, charges []charge, sign int64) 
 	usageTable.Put(tx, u)
 }
 
-// quotaLimit returns one limit of QuotaLimits, or -1 if it is missing.
-func quotaLimit(r state.Reader, p structs.ProjectID, name string) int64 {
-	for _, id := range []structs.ProjectID{p, DefaultClass} {
-		if q := quotaTable.Get(r, string(id)); q != nil {
-			if limit, set := q.Of[name]; set {
-				return limit
-			}
-		}
-	}
-	if limit, set := defaultQuotas[name]; set {
-		return limit
-	}
-	return -1
-}
-
 // checkQuota returns KindQuota if a project has no room for the charges.
 func checkQuota(r state.Reader, p structs.ProjectID, charges []charge) error {
-	used := QuotaUsage(r, p)
+	limits, used := limitsOf(r, p), QuotaUsage(r, p)
 	for _, c := range charges {
-		if limit := quotaLimit(r, p, c.name); limit >= 0 && c.n > 0 && used[c.name]+c.n > limit {
-			return overQuota(r, c, limit, used[c.name])
+		if c.n > 0 && !limits.Allow(c.name, used[c.name]+c.n) {
+			return overQuota(r, c, limits.Of(c.name), used[c.name])
 		}
 	}
 	return nil
@@ -152,9 +140,9 @@ func checkSize(r state.Reader, p structs.ProjectID, sizeGiB int64) error {
 	if sizeGiB > math.MaxInt32 { // as the API's schemas; sums of larger sizes could overflow
 		return Invalid("input received", "Volume size %d is too large (want at most %d).", sizeGiB, math.MaxInt32)
 	}
-	if limit := quotaLimit(r, p, QuotaVolumeSize); limit >= 0 && sizeGiB > limit {
+	if limits := limitsOf(r, p); !limits.Allow(QuotaVolumeSize, sizeGiB) {
 		return structs.Errorf(structs.KindQuota, "VolumeSizeExceedsLimit: Requested volume size %dG is larger than "+
-			"maximum allowed limit %dG.", sizeGiB, limit)
+			"maximum allowed limit %dG.", sizeGiB, limits.Of(QuotaVolumeSize))
 	}
 	return nil
 }
@@ -232,9 +220,9 @@ func dropTypeQuotas(tx *state.Txn, t structs.VolumeTypeID) {
 }
 
 // typeUsed reports whether any project uses one of the quotas of a type.
-func typeUsed(r state.Reader, t structs.VolumeTypeID, quota string) bool {
+func typeUsed(r state.Reader, t structs.VolumeTypeID, name string) bool {
 	for u := range usageTable.All(r) {
-		if u.Of[TypeQuota(quota, t)] > 0 {
+		if u.Of[TypeQuota(name, t)] > 0 {
 			return true
 		}
 	}

@@ -271,7 +271,8 @@ func (s *Service) createAll(ctx context.Context, caller policy.Caller, rd state.
 	if err != nil {
 		return nil, err
 	}
-	allowed := quotaAllows(rd, model.Instance)
+	// The state machine decides; this only avoids building instances that it would refuse.
+	allowed := instances.QuotaAllows(rd, model.Instance, most)
 	numbered := most > 1
 	most = min(most, max(least, allowed))
 	var ids []structs.InstanceID
@@ -310,21 +311,6 @@ func (s *Service) deleteAll(ctx context.Context, caller policy.Caller, ids []str
 		_, _ = commands.OperationCreate.Propose(ctx, s.core, &instances.OperationCreateRequest{Operation: op,
 			Admin: true, Now: s.Time()})
 	}
-}
-
-// quotaAllows returns how many such instances the quota allows in the state of the reader. The
-// state machine decides; this only avoids building instances that it would refuse.
-func quotaAllows(rd state.Reader, model *instances.Instance) int64 {
-	limits, used := instances.QuotaRoom(rd, model.ProjectID, model.UserID)
-	allowed := int64(1) << 31
-	for _, l := range []struct{ limit, used, each int64 }{
-		{limits.Instances, used.Instances, 1}, {limits.Cores, used.Cores, int64(model.Flavor.VCPUs)},
-		{limits.MemoryMiB, used.MemoryMiB, model.Flavor.MemoryMiB}} {
-		if l.limit >= 0 && l.each > 0 {
-			allowed = min(allowed, max(0, (l.limit-l.used)/l.each))
-		}
-	}
-	return allowed
 }
 
 // perCommand returns how many of n instances fit into one command.

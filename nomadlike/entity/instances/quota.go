@@ -248,6 +248,20 @@ func QuotaRoom(r state.Reader, p structs.ProjectID, u structs.UserID) (settings.
 	return limits, used
 }
 
+// QuotaAllows returns how many instances like model, up to most, the quotas of its project and user
+// have room for.
+func QuotaAllows(r state.Reader, model *Instance, most int64) int64 {
+	limits, used := QuotaRoom(r, model.ProjectID, model.UserID)
+	for _, l := range []struct{ limit, used, each int64 }{
+		{limits.Instances, used.Instances, 1}, {limits.Cores, used.Cores, int64(model.Flavor.VCPUs)},
+		{limits.MemoryMiB, used.MemoryMiB, model.Flavor.MemoryMiB}} {
+		if l.limit >= 0 && l.each > 0 {
+			most = min(most, max(0, (l.limit-l.used)/l.each))
+		}
+	}
+	return most
+}
+
 // ServerGroupCount returns how many server groups a project has, or with a user those that the user
 // made in it.
 func ServerGroupCount(r state.Reader, p structs.ProjectID, u structs.UserID) int64 {

@@ -26,7 +26,7 @@ func applyInstanceCreate(tx *state.Txn, r *instances.InstanceCreateRequest) ([]s
 	if made := alreadyMade(tx, r); len(made) > 0 {
 		return made, nil
 	}
-	n, err := quotaAllows(tx, r)
+	n, err := countToCreate(tx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -99,26 +99,15 @@ func alreadyMade(tx *state.Txn, r *instances.InstanceCreateRequest) []structs.In
 	return ids
 }
 
-// quotaAllows returns how many of the request's instances, at most all and at least MinCount, the
+// countToCreate returns how many of the request's instances, at most all and at least MinCount, the
 // project's quota has room for.
-func quotaAllows(tx *state.Txn, r *instances.InstanceCreateRequest) (int, error) {
-	first := &r.Instances[0]
-	limits, used := instances.QuotaRoom(tx, first.ProjectID, first.UserID)
-	cores, mem := int64(first.Flavor.VCPUs), first.Flavor.MemoryMiB
-	n := int64(len(r.Instances))
-	room := n
-	for _, l := range []struct{ limit, used, each int64 }{
-		{limits.Instances, used.Instances, 1}, {limits.Cores, used.Cores, cores},
-		{limits.MemoryMiB, used.MemoryMiB, mem}} {
-		if l.limit >= 0 && l.each > 0 {
-			room = min(room, max(0, (l.limit-l.used)/l.each))
-		}
-	}
-	least := int64(max(1, r.MinCount))
-	if room >= least {
+func countToCreate(tx *state.Txn, r *instances.InstanceCreateRequest) (int, error) {
+	first, least := &r.Instances[0], int64(max(1, r.MinCount))
+	if room := instances.QuotaAllows(tx, first, int64(len(r.Instances))); room >= least {
 		return int(room), nil
 	}
-	return 0, quotaError(limits, used, least, cores, mem)
+	limits, used := instances.QuotaRoom(tx, first.ProjectID, first.UserID)
+	return 0, quotaError(limits, used, least, int64(first.Flavor.VCPUs), first.Flavor.MemoryMiB)
 }
 
 // CheckQuota returns the error of InstanceCreate if the quota does not allow one more such instance.

@@ -19,7 +19,7 @@ var mayImport = map[string][]string{
 	"server":    {"server", "nomadlike", "api", "version"},
 	"client":    {"client", "nomadlike", "plugins", "version", "packaging", "internal"},
 	"nomadlike": {"nomadlike", "version", "internal"},
-	"drivers":   {"drivers", "plugins", "version", "packaging"},
+	"drivers":   {"drivers", "plugins", "version", "packaging", "internal"},
 	"plugins":   {"plugins"},
 	"api":       {"api"},
 	"version":   {},

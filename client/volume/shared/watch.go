@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/kilonova-cloud/kilonova/client/volume/nbd"
+	"github.com/kilonova-cloud/kilonova/internal/nbd"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 

@@ -27,6 +27,7 @@ const (
 
 	commandRead  = 0
 	commandWrite = 1
+	commandClose = 2
 	commandFlush = 3
 )
 
@@ -46,13 +47,30 @@ type Conn struct {
 
 // Dial connects to an export on a unix socket. The connection ends with ctx.
 func Dial(ctx context.Context, socket, export string) (*Conn, error) {
-	c, err := greet(ctx, "unix", socket)
+	return dial(ctx, "unix", socket, export)
+}
+
+// Size returns the size of an export in bytes. It fails unless the server offers the export. network
+// is unix or tcp.
+func Size(ctx context.Context, network, address, export string) (int64, error) {
+	c, err := dial(ctx, network, address, export)
+	if err != nil {
+		return 0, err
+	}
+	defer c.Close()
+	// The request has no reply. It only keeps an error out of the server's log.
+	_ = binary.Write(c.conn, binary.BigEndian, requestHeader{Magic: requestMagic, Command: commandClose})
+	return c.Size, nil
+}
+
+func dial(ctx context.Context, network, address, export string) (*Conn, error) {
+	c, err := greet(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}
 	if err := c.open(export); err != nil {
 		c.Close()
-		return nil, fmt.Errorf("cannot open the NBD export %q: %w", export, err)
+		return nil, fmt.Errorf("cannot open the NBD export %q at %s: %w", export, address, err)
 	}
 	return c, nil
 }
@@ -136,13 +154,15 @@ func (c *Conn) Write(p []byte, offset int64) error { return c.request(commandWri
 // Flush returns nil when all acknowledged writes are durable.
 func (c *Conn) Flush() error { return c.request(commandFlush, 0, 0, nil) }
 
+type requestHeader struct {
+	Magic          uint32
+	Flags, Command uint16
+	Cookie, Offset int64
+	Length         uint32
+}
+
 func (c *Conn) request(command uint16, offset int64, length int, payload []byte) error {
-	request := struct {
-		Magic          uint32
-		Flags, Command uint16
-		Cookie, Offset int64
-		Length         uint32
-	}{Magic: requestMagic, Command: command, Offset: offset, Length: uint32(length)}
+	request := requestHeader{Magic: requestMagic, Command: command, Offset: offset, Length: uint32(length)}
 	var reply struct {
 		Magic  uint32
 		Error  Errno

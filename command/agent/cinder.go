@@ -12,7 +12,7 @@ import (
 
 // useCinder uses the volumes of an external Block Storage service, if the configuration names one.
 func (a *agent) useCinder(cfg *cluster.Config) (err error) {
-	c := &a.config.Server.Volume.Cinder
+	c := &a.config.Server.Volume
 	if c.Endpoint == "" {
 		return nil
 	}

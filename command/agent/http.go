@@ -215,11 +215,11 @@ func (a *agent) identityServices() (httpapi.Authenticator, *apis.Identity, error
 	auth, o := token.NewAuthenticator(a.server, nil), a.config.Server.Identity.Options()
 	images := identity.Image
 	if a.glance != nil {
-		images.Path = a.config.Server.Image.Glance.Endpoint
+		images.Path = a.config.Server.Image.Endpoint
 	}
 	networks := identity.Network
 	if a.neutron != nil {
-		networks.Path = a.config.Server.Network.Neutron.Endpoint
+		networks.Path = a.config.Server.Network.Endpoint
 	}
 	storage, volumeV3 := identity.BlockStorage, identity.VolumeV3
 	if a.cinder != nil {

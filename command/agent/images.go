@@ -52,7 +52,7 @@ const externalPeriod = 5 * time.Second
 
 // useGlance uses the images of an external Image service, if the configuration names one.
 func (a *agent) useGlance(cfg *cluster.Config) (err error) {
-	g := &a.config.Server.Image.Glance
+	g := &a.config.Server.Image
 	if g.Endpoint == "" {
 		return nil
 	}

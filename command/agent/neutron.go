@@ -13,7 +13,7 @@ const portPeriod = 2 * time.Second
 
 // useNeutron uses the networks of an external Network service, if the configuration names one.
 func (a *agent) useNeutron(cfg *cluster.Config) (err error) {
-	n := &a.config.Server.Network.Neutron
+	n := &a.config.Server.Network
 	if n.Endpoint == "" {
 		return nil
 	}

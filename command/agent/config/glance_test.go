@@ -67,15 +67,15 @@ server {
 	conf, problems := load(t, "-config",
 		configtest.WriteFile(t, dir, "same.hcl", strings.Replace(text, "OTHER", "", 1)))
 	require.Empty(t, problems)
-	require.Equal(t, Glance{Endpoint: "https://glance.example.org:9292",
+	require.Equal(t, External{Endpoint: "https://glance.example.org:9292",
 		AuthURL: "https://keystone.example.org/v3", Username: "kilonova", Password: "s3cret", UserDomain: "Services",
-		Project: "service", ProjectDomain: "Default"}, conf.Server.Image.Glance)
+		Project: "service", ProjectDomain: "Default"}, conf.Server.Image.External)
 	conf, problems = load(t, "-config", configtest.WriteFile(t, dir, "other.hcl",
 		strings.Replace(text, "OTHER", `username = "images"
     password_file = "DIR/other"`, 1)))
 	require.Empty(t, problems)
 	require.Equal(t, [2]string{"images", "0ther"}, [2]string{
-		conf.Server.Image.Glance.Username, conf.Server.Image.Glance.Password})
+		conf.Server.Image.Username, conf.Server.Image.Password})
 	_, problems = load(t, "-config", configtest.WriteFile(t, dir, "half.hcl",
 		strings.Replace(text, "OTHER", `username = "images"`, 1)))
 	require.ErrorContains(t, problems, "server.image.password_file: missing", "not another user's password")

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"cmp"
 	"net/netip"
 	"slices"
 	"strings"
@@ -22,10 +21,11 @@ type Image struct {
 	// `builtin`: the Image service of this cluster. `glance`: the cluster uses the images of an
 	// existing [Glance](images.md#a-cloud-that-has-a-glance), which the next settings describe;
 	// `/image` is not served, and the settings after them apply to images that the cluster had
-	// before.
+	// before. `endpoint` is as in Glance's catalog, for example `https://glance.example.org:9292`.
+	// The user reads and writes image data, and needs the role `admin` or rules that permit it.
 	Mode string `hcl:"mode,optional" default:"builtin" json:"-"`
 
-	Glance `json:"glance"`
+	External `json:"glance"`
 
 	// Limit of a project's image data in MiB. An upload is checked when it begins, by the size that
 	// it announces, and when it ends.
@@ -51,31 +51,6 @@ type Image struct {
 	DefaultStore string      `hcl:"default_store,optional" default:"servers"`
 	WebDownload  WebDownload `hcl:"web_download,block"`
 	S3           []S3Store   `hcl:"s3,block"`
-}
-
-// Glance holds the settings of the image block that need mode = "glance". It is zero in other
-// modes.
-type Glance struct {
-	// URL of Glance, as its catalog has it, for example `https://glance.example.org:9292`.
-	Endpoint string `hcl:"endpoint,optional" unset:"required with glance"`
-	// v3 API of the Identity service whose tokens Glance accepts. This setting and the next ones
-	// default to those of the `identity` block if it names a Keystone. Otherwise they are required.
-	AuthURL string `hcl:"auth_url,optional" unset:"that of identity"`
-	// User who reads and writes image data for the servers. The user needs the role `admin`, or
-	// rules in Glance that permit it.
-	Username string `hcl:"username,optional" unset:"that of identity"`
-	// Domain of that user.
-	UserDomain string `hcl:"user_domain,optional" unset:"that of identity, or Default"`
-	// Absolute path of a file with that user's password. Required with `username`.
-	PasswordFile string `hcl:"password_file,optional" unset:"that of identity" json:"-"`
-	// Project that the user logs in to.
-	Project string `hcl:"project,optional" unset:"that of identity"`
-	// Domain of that project.
-	ProjectDomain string `hcl:"project_domain,optional" unset:"that of identity, or Default"`
-	// Absolute path of CA certificates (PEM) to trust in addition to the system's.
-	CAFile string `hcl:"ca_file,optional" unset:"that of identity"`
-
-	Password string `json:"password" secret:"true"`
 }
 
 // WebDownload is the web_download block within image. It has the names of Glance's
@@ -125,10 +100,10 @@ func (r *resolver) image() {
 	i := &r.config.Server.Image
 	switch i.Mode {
 	case "builtin":
-		r.requireMode(imagePath, "glance", i.Glance)
-		i.Glance = Glance{}
+		r.requireMode(imagePath, "glance", i.External)
+		i.External = External{}
 	case "glance":
-		r.externalService(imagePath, i.Mode, "https://glance.example.org:9292", &i.Glance)
+		r.externalService(imagePath, i.Mode, "https://glance.example.org:9292", &i.External)
 	default:
 		r.errorf(imagePath+".mode", `invalid mode %q (want "builtin" or "glance")`, i.Mode)
 	}
@@ -149,34 +124,6 @@ func (r *resolver) image() {
 		r.errorf(imagePath+".default_store", "unknown store %q (want one of %s)", i.DefaultStore,
 			strings.Join(ids, ", "))
 	}
-}
-
-// externalService completes the settings of a service at path that another one replaces. It takes
-// from the identity block what that says of the Keystone. Its password goes with its user only.
-func (r *resolver) externalService(path, mode, example string, g *Glance) {
-	k := &r.config.Server.Identity.Keystone
-	g.Password = r.secret(path, "password", "", g.PasswordFile)
-	if g.PasswordFile == "" && g.Username == "" {
-		g.Password = k.Password
-	}
-	if g.PasswordFile == "" && (g.Username != "" || k.Password == "") {
-		r.errorf(path+".password_file", `missing (mode = %q requires the password of its user)`, mode)
-	}
-	g.AuthURL, g.Username = cmp.Or(g.AuthURL, k.AuthURL), cmp.Or(g.Username, k.Username)
-	g.UserDomain = cmp.Or(g.UserDomain, k.UserDomain, "Default")
-	g.Project, g.ProjectDomain = cmp.Or(g.Project, k.Project), cmp.Or(g.ProjectDomain, k.ProjectDomain, "Default")
-	g.CAFile = cmp.Or(g.CAFile, k.CAFile)
-	r.url(path+".endpoint", g.Endpoint, example)
-	r.url(path+".auth_url", g.AuthURL, "https://keystone.example.org/v3")
-	for name, value := range map[string]string{"username": g.Username, "project": g.Project} {
-		if value == "" {
-			r.errorf(JoinPath(path, name), `missing (mode = %q requires it)`, mode)
-		}
-	}
-	if r.config.Dev {
-		r.errorf(path+".mode", `invalid mode %q with -dev, which fills its own cloud`, mode)
-	}
-	r.caFile(path+".ca_file", g.CAFile, r.config.Server.Enabled)
 }
 
 func (r *resolver) webDownload() {
@@ -232,14 +179,14 @@ func (r *resolver) s3Store(b *S3Store) {
 }
 
 // Client returns a client of the Glance.
-func (g *Glance) Client(logger hclog.Logger) (*glance.Client, error) {
-	transport, err := trusting(g.CAFile)
+func (i *Image) Client(logger hclog.Logger) (*glance.Client, error) {
+	transport, err := trusting(i.CAFile)
 	if err != nil {
 		return nil, err
 	}
-	return glance.New(glance.Config{Endpoint: g.Endpoint, AuthURL: g.AuthURL, Username: g.Username,
-		Password: g.Password, UserDomain: g.UserDomain, Project: g.Project,
-		ProjectDomain: g.ProjectDomain, Transport: transport, Logger: logger}), nil
+	return glance.New(glance.Config{Endpoint: i.Endpoint, AuthURL: i.AuthURL, Username: i.Username,
+		Password: i.Password, UserDomain: i.UserDomain, Project: i.Project,
+		ProjectDomain: i.ProjectDomain, Transport: transport, Logger: logger}), nil
 }
 
 // Limits returns the limits by their names.

@@ -214,19 +214,15 @@ func lookup(doc any, location string) any {
 		if p, err := url.PathUnescape(tok); err == nil {
 			tok = p
 		}
-		tok = strings.ReplaceAll(strings.ReplaceAll(tok, "~1", "/"), "~0", "~")
-		switch n := doc.(type) {
-		case map[string]any:
-			doc = n[tok]
-		case []any:
-			i, err := strconv.Atoi(tok)
-			if err != nil || i < 0 || i >= len(n) {
-				return nil
-			}
-			doc = n[i]
-		default:
-			return nil
-		}
+		doc = child(doc, strings.ReplaceAll(strings.ReplaceAll(tok, "~1", "/"), "~0", "~"))
 	}
 	return doc
+}
+
+// child returns the value under a key of an object or an index of a list, or nil.
+func child(value any, step string) any {
+	if i, err := strconv.Atoi(step); err == nil && i >= 0 && i < len(asList(value)) {
+		return asList(value)[i]
+	}
+	return asMap(value)[step]
 }

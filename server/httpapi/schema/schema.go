@@ -4,6 +4,7 @@ package schema
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math"
 	"net/url"
@@ -13,6 +14,7 @@ import (
 	"sync"
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
+	"github.com/santhosh-tekuri/jsonschema/v6/kind"
 )
 
 // Microversion is the minor number of a service's API version: 53 is Compute's 2.53. 0 as a bound
@@ -149,6 +151,45 @@ func (s *Schema) Validate(body []byte, v Microversion) error {
 		return ErrMalformed
 	}
 	return s.ValidateValue(value, body, v, nil)
+}
+
+// DropUnknown is Validate, but removes unknown keys instead of refusing them, and returns the rest of
+// the body. It does not remove them from the alternatives of anyOf and oneOf.
+func (s *Schema) DropUnknown(body []byte, v Microversion) ([]byte, error) {
+	value, err := decodeJSON(body)
+	if err != nil {
+		return nil, ErrMalformed
+	}
+	c, err := s.at(v, useBody)
+	if err != nil {
+		return nil, err
+	}
+	var refusal *jsonschema.ValidationError
+	if !c.checker.accepts(value) && errors.As(c.schema.Validate(value), &refusal) && dropUnknown(value, refusal) {
+		if body, err = json.Marshal(value); err != nil {
+			return nil, err
+		}
+	}
+	return body, s.ValidateValue(value, body, v, nil)
+}
+
+// dropUnknown removes the keys that a validation has found unknown, and reports whether there were any.
+func dropUnknown(value any, refusal *jsonschema.ValidationError) (dropped bool) {
+	for _, e := range leavesOf(refusal, nil) {
+		unknown, ok := e.ErrorKind.(*kind.AdditionalProperties)
+		if !ok {
+			continue
+		}
+		object := value
+		for _, step := range e.InstanceLocation {
+			object = child(object, step)
+		}
+		for _, key := range unknown.Properties {
+			delete(asMap(object), key)
+		}
+		dropped = true
+	}
+	return dropped
 }
 
 // ValidateValue checks a body that was decoded by Decode. text is the body's text. invalidField

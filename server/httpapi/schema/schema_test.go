@@ -2,6 +2,7 @@ package schema
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -203,6 +204,17 @@ var serversSchema = Must(`{"type":"object","required":["server"],"additionalProp
 "min_count":{"type":["integer","string"],"pattern":"^[0-9]*$","minimum":1},"max_count":{"type":["integer","string"],"pattern":"^[0-9]*$","minimum":1},
 "description":{"type":["string","null"],"x-min":19},
 "tags":{"type":"array","maxItems":50,"items":{"type":"string","maxLength":60},"x-min":52}}}}}`)
+
+func TestDropUnknown(t *testing.T) {
+	t.Parallel()
+	s := Must(`{"type": "object", "additionalProperties": false, "properties": {"list": {"type": "array",
+		"items": {"type": "object", "additionalProperties": false, "properties": {"0": {"type": "integer"}}}}}}`)
+	got, err := s.DropUnknown([]byte(`{"x": 1, "list": [`+strings.Repeat(`{"0": 1, "it's\n": 2},`, 200)+`{}]}`), 1)
+	require.NoError(t, err)
+	require.Equal(t, `{"list":[`+strings.Repeat(`{"0":1},`, 200)+`{}]}`, string(got))
+	_, err = s.DropUnknown([]byte(`{"x": 1, "list": [{"0": "a"}]}`), 1)
+	require.EqualError(t, err, "Invalid input for field/attribute 0. Value: a. 'a' is not of type 'integer'")
+}
 
 func BenchmarkValidateServers(b *testing.B) {
 	require.NoError(b, serversSchema.Validate(serversBody, 96))

@@ -219,7 +219,10 @@ func (h *host) define(ctx context.Context, def definition) (*guest, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(h.checkOwnDisks(def.old), h.addDisks(ctx, plan, def)); err != nil {
+	if err := h.checkOwnDisks(def.old); err != nil {
+		return nil, err
+	}
+	if err := h.addDisks(ctx, plan, def); err != nil {
 		return nil, err
 	}
 	built, err := plan.Build()

@@ -87,10 +87,19 @@ func (h *host) powerOn(ctx context.Context, g *guest) error {
 		// It was started by a call that went on after its caller had left.
 		return fileError(describe("start", g.id), g.folder.noteStart())
 	}
-	if err := cmp.Or(h.admitDisks(ctx, g), h.checkAfterCrash(ctx, g, p), h.createMediated(ctx, g)); err != nil {
+	if err := h.admitDisks(ctx, g); err != nil {
 		return err
 	}
-	if err := cmp.Or(h.defineSecrets(ctx, g.id), h.admitVolumes(ctx, g.volumes...)); err != nil {
+	if err := h.checkAfterCrash(ctx, g, p); err != nil {
+		return err
+	}
+	if err := h.createMediated(ctx, g); err != nil {
+		return err
+	}
+	if err := h.defineSecrets(ctx, g.id); err != nil {
+		return err
+	}
+	if err := h.admitVolumes(ctx, g.volumes...); err != nil {
 		return err
 	}
 	// What an earlier run left behind would be a wrong time of start, or keep QEMU from listening.

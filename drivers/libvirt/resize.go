@@ -1,7 +1,6 @@
 package libvirt
 
 import (
-	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -142,7 +141,10 @@ func (h *host) keepDisks(ctx context.Context, g *guest, operation string) error 
 		return nil
 	}
 	fresh, files := filepath.Join(g.folder.file(keptDir), "new"), h.stateFiles(g)
-	if err := cmp.Or(os.RemoveAll(g.folder.file(keptDir)), os.MkdirAll(fresh, 0o700)); err != nil {
+	if err := os.RemoveAll(g.folder.file(keptDir)); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(fresh, 0o700); err != nil {
 		return err
 	}
 	needed := h.cfg.MinFreeMiB * mib // other guests pause if the file system fills up

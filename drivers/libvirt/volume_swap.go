@@ -1,7 +1,6 @@
 package libvirt
 
 import (
-	"cmp"
 	"context"
 
 	"libvirt.org/go/libvirtxml"
@@ -29,7 +28,10 @@ func (d *Driver) SwapVolume(ctx context.Context, req *driver.SwapVolumeRequest) 
 	if domain.MoveVolume(to, g.id, v); v.File != nil {
 		to.Driver.Type = v.File.Format
 	}
-	if err := cmp.Or(h.setSecrets(ctx, g.id, v.ID, *v), h.admitVolumes(ctx, *to)); err != nil {
+	if err := h.setSecrets(ctx, g.id, v.ID, *v); err != nil {
+		return err
+	}
+	if err := h.admitVolumes(ctx, *to); err != nil {
 		return err
 	}
 	move := &blockcopy.Move{Domain: g.domain, To: to}

@@ -57,7 +57,10 @@ func (d *directory) freeze(ctx context.Context, data image, draft string, w shar
 	}
 	// A backup writes the holes of its source as zeros, which would fill a raw file.
 	qcow2 := image(filepath.Join(draft, qcow2File))
-	if err := cmp.Or(d.checkSpace(string(data)), os.Rename(string(raw), string(qcow2))); err != nil {
+	if err := d.checkSpace(string(data)); err != nil {
+		return "", err
+	}
+	if err := os.Rename(string(raw), string(qcow2)); err != nil {
 		return "", err
 	}
 	size, err := data.size()

@@ -1,7 +1,6 @@
 package shared
 
 import (
-	"cmp"
 	"context"
 	"os"
 	"path/filepath"
@@ -82,7 +81,10 @@ func writeImage(ctx context.Context, file *volume.File, to qemuimg.Disk) error {
 // clone copies another volume. This host need not be in its layout, which may be outdated.
 func (s *Store) clone(ctx context.Context, l *volumes.Layout, from volume.Source) error {
 	source := from.Volume
-	if err := cmp.Or(volume.CheckID(source.ID), s.checkStorage(ctx, source)); err != nil {
+	if err := volume.CheckID(source.ID); err != nil {
+		return err
+	}
+	if err := s.checkStorage(ctx, source); err != nil {
 		return err
 	}
 	v, snapshot, err := s.openView(ctx, source, from.Snapshot)

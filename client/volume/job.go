@@ -79,7 +79,7 @@ func (a *Agent) runJob(e *entry) {
 		return
 	}
 	if err != nil {
-		a.cfg.Logger.Warn("job of a volume failed", "job", as.Job.Kind, "volume_id", as.ID, "error", err)
+		a.cfg.Logger.Warn("volume job failed", "job", as.Job.Kind, "volume_id", as.ID, "error", err)
 		if o.Error = structs.Errorf(structs.KindOf(err), "%s", err); ctx.Err() != nil {
 			o.Error.Kind = structs.KindTimeout
 		}

@@ -49,8 +49,8 @@ func (d Draft) Supersedes(names []string) ([]Draft, error) {
 	drafts := Drafts(names, d.Purpose)
 	for _, other := range drafts {
 		if other.Generation > d.Generation {
-			return nil, structs.Errorf(structs.KindConflict, "generation %d is outdated: %d has taken the job over",
-				d.Generation, other.Generation)
+			return nil, structs.Errorf(structs.KindConflict,
+				"generation %d is outdated: %d has taken the volume job over", d.Generation, other.Generation)
 		}
 	}
 	return drafts, nil

@@ -25,7 +25,7 @@ func resized(size, sizeGiB int64) int64 { return sizeGiB*gib + size%gib }
 // job is call for a method that only the host of the engine may run.
 func (s *Store) job(ctx context.Context, l *volumes.Layout, method func(context.Context) error) error {
 	if l.Engine != s.cfg.HostID {
-		return structs.Errorf(structs.KindConflict, "the jobs of volume %s run on host %s", l.ID, l.Engine)
+		return structs.Errorf(structs.KindConflict, "the volume jobs of %s run on host %s", l.ID, l.Engine)
 	}
 	return s.call(ctx, l, method)
 }

@@ -361,7 +361,7 @@ func (s *Server) hostReport(ctx context.Context, req *instances.OperationReportR
 	return &structs.Ack{}, err
 }
 
-// hostSync is Host.Sync: what guests did of their own accord.
+// hostSync is Host.Sync: power changes that a host reports.
 func (s *Server) hostSync(ctx context.Context, req *instances.InstanceSyncRequest) (*structs.Ack, error) {
 	r := *req
 	r.Now = now()

@@ -72,7 +72,7 @@ func (placementTraits) refuse(p *profile, h *candidate) string {
 // placementCapacity selects hosts with enough free capacity, including the overcommit ratios, and
 // with providers for the extra resource classes of the flavor.
 //
-// Like fsm.PlanApply it refuses a host that is over its capacity in any class, even if the instance
+// Like commands.PlanApply it refuses a host that is over its capacity in any class, even if the instance
 // needs nothing of that class. Nova's Placement only checks the requested classes.
 type placementCapacity struct{}
 

@@ -48,7 +48,7 @@ func (r *Request) needs(host structs.HostID) instances.Resources {
 }
 
 // RequestOf returns the request for an evaluation, from its operation and instance. It returns
-// false if the operation does not need a host at the moment. fsm.PlanApply uses the same rule to
+// false if the operation does not need a host at the moment. commands.PlanApply uses the same rule to
 // recognize stale placements.
 func RequestOf(r state.Reader, e *instances.Evaluation) (Request, bool) {
 	op, ins := instances.GetOperation(r, e.OperationID), instances.GetInstance(r, e.InstanceID)

@@ -1,6 +1,6 @@
 // Package scheduler chooses hosts for instances. The result depends only on a snapshot of the
 // state, the requests and a random source. The package uses no clock, no goroutines and no I/O. Its
-// placements are proposals: fsm.PlanApply checks them against the latest state.
+// placements are proposals: commands.PlanApply checks them against the latest state.
 //
 // Filters and weighers have the names and rules of Nova ("Compute schedulers" in Nova's
 // documentation). The comment of a filter says where it differs. Nova leaves the checks of

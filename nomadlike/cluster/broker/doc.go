@@ -1,7 +1,7 @@
 // Package broker distributes evaluations to the scheduler workers, and passes the plans that they
 // make to the plan applier. Both queues exist only in the leader's memory. The state records which
 // evaluations are pending, and a new leader enqueues those again. An evaluation may therefore be
-// planned twice; the state machine refuses the second plan as stale (fsm.PlanApply).
+// planned twice; the state machine refuses the second plan as stale (commands.PlanApply).
 //
 //	state ──Enqueue──▶ Broker ──Dequeue──▶ RunWorker (on any server) ──Submit──▶ PlanQueue ──Run──▶ one log entry
 //	                     ▲────Ack, Nack───────┘

@@ -85,7 +85,7 @@ func (q *PlanQueue) withdraw(s *submission) {
 }
 
 // Run calls apply with the plans, one batch at a time, until ctx ends. Plans that still wait then
-// get KindNotLeader. apply must commit all placements in one log entry (fsm.PlanApply) and return
+// get KindNotLeader. apply must commit all placements in one log entry (commands.PlanApply) and return
 // one result for each; its error is returned to all plans of the batch. A plan is never split: one
 // with more than MaxPlanBatch placements is applied alone. Only one Run may be active, another
 // returns KindConflict.

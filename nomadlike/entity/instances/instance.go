@@ -288,7 +288,7 @@ type InstanceExternalCreateRequest struct {
 	Ports [][]networks.ExternalPort `codec:"ports"`
 }
 
-// InstanceSyncRequest reports what guests did of their own accord. An element is skipped when the
+// InstanceSyncRequest reports power changes of guests. An element is skipped when the
 // instance is not on that host at that generation, or an operation runs on it.
 type InstanceSyncRequest struct {
 	HostID structs.HostID `codec:"h"`

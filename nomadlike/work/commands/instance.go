@@ -116,7 +116,7 @@ func CheckQuota(r state.Reader, ins *instances.Instance) error {
 	return quotaError(limits, used, 1, int64(ins.Flavor.VCPUs), ins.Flavor.MemoryMiB)
 }
 
-// quotaError words the refusal of n more instances as Nova does; nil when there is room.
+// quotaError builds Nova's error for n more instances; nil when there is room.
 func quotaError(l settings.QuotaLimits, u instances.QuotaUsage, n, cores, mem int64) error {
 	var names, asked, used, allowed []string
 	over := func(name string, limit, have, want int64) {
@@ -158,7 +158,7 @@ var InstanceUpdate = fsm.RegisterOnce(20, "instance-update",
 		return fsm.None{}, nil
 	})
 
-// InstanceSync takes in what guests did of their own accord.
+// InstanceSync records power changes that hosts report.
 var InstanceSync = fsm.Register(19, "instance-sync",
 	func(tx *state.Txn, r *instances.InstanceSyncRequest) (fsm.None, error) {
 		if err := checkSession(tx, r.HostID, r.Epoch); err != nil {

@@ -185,8 +185,8 @@ func addDisks(tx *state.Txn, ins *instances.Instance, specs []volumes.DiskSpec, 
 	return nil
 }
 
-// changeNextDisk brings the volumes of an idle instance to rest, or begins the next operation on one.
-// Every command that ends an operation calls it.
+// changeNextDisk completes the pending attachments of an idle instance, or begins the next operation on
+// one of its volumes. Every command that ends an operation calls it.
 func changeNextDisk(tx *state.Txn, id structs.InstanceID, now structs.Time) {
 	for _, listed := range slices.Collect(volumes.InstanceDisks(tx, id)) {
 		ins, a := instances.GetInstance(tx, id), volumes.GetAttachment(tx, listed.ID)

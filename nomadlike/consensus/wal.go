@@ -15,6 +15,7 @@ const walSegmentBytes = 16 << 20
 
 // walLogs stores the log with raft-wal. Unlike raft-wal itself, it accepts the same calls as bolt,
 // and works again after a failed write. See walFiles for the other differences.
+// BenchmarkLogStore compares it with bolt.
 type walLogs struct {
 	files        *walFiles
 	segmentBytes int

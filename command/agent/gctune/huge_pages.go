@@ -17,6 +17,7 @@ const (
 
 // useHugePagesIfLarge moves a large heap into huge pages. A large server reads all over its heap.
 // With small pages, most of these reads miss the processor's address cache (TLB).
+// `make bench-million` has such a heap.
 func useHugePagesIfLarge(ctx context.Context) error {
 	if readHeap().live < largeHeap {
 		return nil

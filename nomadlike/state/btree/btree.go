@@ -2,7 +2,8 @@
 //
 // It differs from the general libraries in what a million instances need: the keys of a node are one
 // compressed string without pointers, a tree is built from sorted items without searching, and two
-// versions of a tree are compared without visiting the nodes that they share.
+// versions of a tree are compared without visiting the nodes that they share. BenchmarkSet
+// measures it, and BenchmarkCreateServer in server/compute/api its part in a request.
 package btree
 
 import (

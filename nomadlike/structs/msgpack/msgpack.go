@@ -5,6 +5,7 @@
 // memory. It passes other types, and input that it would not have written for any type, to go-msgpack.
 // So results and errors are those of go-msgpack, with one exception: if a struct in a map lacks a
 // field, go-msgpack may take it from the previous entry, and this package leaves it zero.
+// BenchmarkInstance measures the speed.
 package msgpack
 
 import (

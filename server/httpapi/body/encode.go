@@ -12,7 +12,7 @@ import (
 
 // The answers that can be large (lists of instances) are appended to one slice instead of being
 // built as values and encoded: a page of 1000 detailed instances is 2 MB of JSON whose values are
-// already text.
+// already text. BenchmarkServersDetail1000 in server/compute/api measures it.
 
 const hexDigits = "0123456789abcdef"
 

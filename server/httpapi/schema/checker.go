@@ -10,6 +10,7 @@ import (
 
 // checker validates a value without collecting error details, on which package jsonschema spends
 // most of its time even for a valid value. Subschemas with rare keywords are passed to jsonschema.
+// BenchmarkValidateServers measures it.
 type checker struct {
 	schema     *jsonschema.Schema
 	common     bool // the schema has only common keywords; otherwise the fields below are unset

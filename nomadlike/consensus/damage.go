@@ -15,6 +15,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"go.etcd.io/bbolt"
+	bolterrors "go.etcd.io/bbolt/errors"
 )
 
 // raftDir is the directory with the log and the snapshots. They are checked before Raft starts,
@@ -75,7 +76,7 @@ func (d raftDir) checkFile() error {
 		return d.damaged(d.log(), errors.New("the file is empty"))
 	}
 	db, err := bbolt.Open(d.log(), 0o600, &bbolt.Options{ReadOnly: true, Timeout: 2 * time.Second})
-	if errors.Is(err, bbolt.ErrTimeout) || errors.As(err, new(syscall.Errno)) {
+	if errors.Is(err, bolterrors.ErrTimeout) || errors.As(err, new(syscall.Errno)) {
 		return fmt.Errorf("consensus: cannot open %s (is another agent using this data directory?): %w", d.log(), err)
 	}
 	if err != nil {

@@ -255,5 +255,7 @@ func TestUnchangedKeysCostNoAllocation(t *testing.T) {
 	v := &item{ID: "a", Group: "g", Tags: []string{"x", "y"}}
 	var tree entries
 	var scratch [2]Keys
-	require.Zero(t, testing.AllocsPerRun(10, func() { itemTable.untyped.indexes[1].update(&tree, v.ID, v, v, &scratch) }))
+	require.Zero(t, testing.AllocsPerRun(10, func() {
+		itemTable.untyped.indexes[1].update(&tree, v.ID, v, v, &scratch)
+	}))
 }

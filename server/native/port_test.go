@@ -110,7 +110,8 @@ func TestPortProblems(t *testing.T) {
 			h := w.host.Copy()
 			h.FailedChecks = []instances.FailedCheck{{Name: instances.CheckPhysical, Text: "br0 does not exist",
 				Blocks: instances.AbilityPhysical("public")}}
-			require.NoError(w.t, fsmtest.Propose(w.core, commands.HostRegister, &instances.HostRegisterRequest{Host: *h}))
+			require.NoError(w.t, fsmtest.Propose(w.core, commands.HostRegister,
+				&instances.HostRegisterRequest{Host: *h}))
 			answer(&networks.PortWiring{Known: true, Generation: 1, Device: "tap1"}, nil)(w)
 		}, problem: "br0 does not exist", advice: "kilonova host check"},
 		"no answer": {agent: &networks.Agent{Tunnel: tunnel.Tunnel}, port: bound,

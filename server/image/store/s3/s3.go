@@ -122,7 +122,7 @@ func (s *Store) Put(ctx context.Context, core nomadlike.Core, sums nomadlike.Blo
 	_, err = s.client.PutObject(ctx, s.opts.Bucket, s.key(sums.SHA512), struct{ io.Reader }{checked}, size,
 		minio.PutObjectOptions{
 			ContentType: "application/octet-stream", PartSize: s.partSize(size), NumThreads: 1,
-			DisableContentSha256: false})
+			DisableContentSha256: size == 0}) // Ceph refuses the streaming signature of an empty body
 	if err != nil {
 		return nil, s.failure(ctx, "accept the image", err)
 	}

@@ -24,6 +24,8 @@ import (
 	"golang.org/x/text/encoding/unicode"
 
 	stored "github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 )
 
 // packers are the programs that compress disks, by the suffix of their files.
@@ -33,6 +35,7 @@ var packers = map[string]string{".gz": "gzip", ".xz": "xz", ".bz2": "bzip2", ".z
 func pack(t *testing.T, command string, data []byte) []byte {
 	t.Helper()
 	words := strings.Fields(command)
+	testtool.Need(t, words[0])
 	out, err := exec.Command(words[0], append(words[1:], "-1", "-c", saved(t, "disk", data))...).Output()
 	require.NoError(t, err)
 	return out
@@ -57,6 +60,7 @@ func rawDisk(mib uint32) []byte {
 // converted returns rawDisk in another format.
 func converted(t *testing.T, options ...string) []byte {
 	t.Helper()
+	testtool.Need(t, "qemu-img")
 	path := saved(t, "disk", rawDisk(1))
 	out, err := exec.Command("qemu-img", append([]string{"convert", path, path + ".new", "-O"}, options...)...).
 		CombinedOutput()

@@ -18,7 +18,10 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	// After it refuses a large request, net/http keeps the connection for longer than goleak waits.
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("net/http.(*conn).closeWriteAndWait"))
+}
 
 // host is a host with one guest at 10.0.0.5 in the network "net".
 type host struct {

@@ -16,6 +16,7 @@ import (
 
 func (h *labHost) shell(script string) {
 	h.lab.t.Helper()
+	testtool.Need(h.lab.t, "ip")
 	out, err := exec.Command("nsenter", "--net="+h.cfg.Namespace, "sh", "-ec", script).CombinedOutput()
 	require.NoError(h.lab.t, err, "%s", out)
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -281,6 +282,7 @@ func TestGuestCannotForgeAnOverlay(t *testing.T) {
 
 func TestExternalDataFileIsNotRead(t *testing.T) {
 	t.Parallel()
+	testtool.Need(t, "qemu-img")
 	dir := t.TempDir()
 	disk := &domain.Disk{Path: dir + "/disk", Format: "qcow2"}
 	_, err := disktool.Run(t.Context(), "qemu-img", "create", "-f", "qcow2", "-o", "data_file="+dir+"/secret",

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -217,7 +218,7 @@ func TestRealImages(t *testing.T) {
 	t.Parallel()
 	tool, err := exec.LookPath("qemu-img")
 	if err != nil {
-		t.Skip("qemu-img is not installed")
+		testtool.Missing(t, err.Error())
 	}
 	dir := t.TempDir()
 	const size = 3 << 20
@@ -252,6 +253,7 @@ func TestRealImages(t *testing.T) {
 // TestTruncatedImages cuts images with data that qemu-img has written.
 func TestTruncatedImages(t *testing.T) {
 	t.Parallel()
+	testtool.Need(t, "qemu-img")
 	dir := t.TempDir()
 	data := make([]byte, 3<<20+512)
 	for i := 0; i < len(data); i += 8192 { // compressible by half

@@ -87,7 +87,8 @@ func (c *initCloud) run(ctx context.Context, s *session, _ []string) error {
 	steps = slices.Concat(m.Start(ctx, steps, cloud.healthy), fill)
 	if err := c.apply(ctx, s, steps); errors.Is(err, errOtherAdmin) {
 		s.notef("The cloud has an administrator, whose password is not in %s, so its flavors and networks "+
-			"stay as they are. If you have changed the password, write it into that file.", machineClouds)
+			"stay as they are. To get that file anew, write the password into %s, and repeat this command.",
+			machineClouds, stagedPassword)
 		return s.checkMachine(ctx, m.Config)
 	} else if err != nil || c.dryRun {
 		return err

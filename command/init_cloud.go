@@ -1,6 +1,7 @@
 package command
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -84,6 +85,7 @@ func (c *firstCloud) createAdmin(ctx context.Context) (err error) {
 		return nil
 	}
 	staged, err := os.ReadFile(stagedPassword)
+	staged = bytes.TrimRight(staged, "\r\n") // an operator may have written it
 	if errors.Is(err, fs.ErrNotExist) {
 		staged = []byte(rand.Text())
 		err = secretfile.Write(stagedPassword, staged)

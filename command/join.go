@@ -2,11 +2,11 @@ package command
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"net"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -71,7 +71,11 @@ func (c *joinCloud) run(ctx context.Context, s *session, args []string) error {
 		return fmt.Errorf("this machine belongs to another cloud (want the agent stopped, and %s and %s/agent.hcl "+
 			"moved away)", m.DataDir, setup.Dir)
 	case dir.HasCA() && m.Server.Enabled != token.Server:
-		return errors.New("this machine is already in the token's cloud (want `kilonova join` run on the new machine)")
+		return fmt.Errorf("this machine is already in the token's cloud, as %s (want `kilonova join` run on a new "+
+			"machine)", pick(m.Server.Enabled, "a server", "a compute host"))
+	case dir.HasCA() && token.HostID != "" && setup.Configured():
+		return fmt.Errorf("this machine has a certificate (to replace it, stop the agent, remove %s, and repeat "+
+			"this command)", filepath.Join(m.DataDir, "pki"))
 	case m.Server.Enabled != token.Server:
 		return fmt.Errorf("the token is for %s, unlike the configuration in %s (want a token of the other kind)",
 			pick(token.Server, "servers", "compute hosts"), setup.Dir)

@@ -148,7 +148,12 @@ func TestInitAndJoin(t *testing.T) {
 	require.Contains(t, second.run("kilonova join "+token), "Nothing needs to change")
 	second.refuse("grep -rl "+token+" /etc/kilonova /var/lib/else /run/agent.log || echo none; false", "none")
 	second.refuse("kilonova init -yes", "compute host of another cloud")
+	second.refuse("kilonova join -yes -client "+first.run("kilonova join-token create -server 2>/dev/null"),
+		"as a compute host")
 	first.run("timeout 60 sh -c 'until kilonova host status box-2 | grep -q \"instances *= yes\"; do sleep 0.1; done'")
+	rejoin := "kilonova join -yes " + first.run("kilonova join-token create -host box-2 2>/dev/null")
+	second.refuse(rejoin, "remove /var/lib/else/where/pki")
+	second.run("systemctl stop kilonova; rm -r /var/lib/else/where/pki; " + rejoin)
 
 	// A server with a program that was copied by hand leaves its cloud, and joins as server and host.
 	const dropIn = "/etc/systemd/system/kilonova.service.d/server.conf"
@@ -211,6 +216,9 @@ func TestInitContinues(t *testing.T) {
 	// As if init had been killed between its two files.
 	b.run(`cd /etc/kilonova; sed -n "s/.*password: //p" clouds.yaml | tr -d '\n' >.admin-password; mv openrc .openrc-1
 		kilonova init -yes; test -e openrc; test -z "$(ls -A | grep '^[.]')"`)
+	require.Contains(t, b.run("cd /etc/kilonova; mv clouds.yaml /run; kilonova init -yes"), ".admin-password")
+	b.run(`sed -n "s/.*password: //p" /run/clouds.yaml >/etc/kilonova/.admin-password; kilonova init -yes
+		kilonova instance list; rm /etc/kilonova/openrc.*`)
 	b.refuse("echo 'log_levle = 1' >/etc/kilonova/x.hcl; kilonova host check", "log_levle")
 	b.run("rm /etc/kilonova/x.hcl; mount -o bind,ro /var/lib/kilonova /var/lib/kilonova")
 	b.refuse("kilonova host check", "read-only file system (blocks instances)")

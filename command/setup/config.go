@@ -86,6 +86,10 @@ func Configured() bool {
 
 // Preview returns the configuration that the service would have after the steps of Configure.
 func Preview(s Settings) (*config.Config, error) {
+	// A token enables its role, but the service of a member starts without one.
+	if conf, err := load("", nil); err == nil && s.Token != "" && membership.Dir(conf.DataDir).HasCA() {
+		return conf, nil
+	}
 	var files [][2]string
 	if s.Token == "" {
 		files = append(files, [2]string{bootstrapFile, bootstrapText})

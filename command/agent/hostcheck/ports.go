@@ -120,7 +120,8 @@ func (c *Checker) checkPorts(ctx context.Context, servers []string, peers []inst
 	case !check.Passed:
 		check.Text = strings.Join(problems, "; ")
 	case len(targets) == 0:
-		check.Text = "no known firewall closes a port of the agent; there is no other machine to try"
+		check.Text = "no known firewall closes a port of the agent; there is no other machine to try, or no " +
+			"running agent that knows one"
 	default:
 		check.Text = "no known firewall closes a port of the agent; reached " +
 			strings.Join(slices.Compact(machines), ", ")

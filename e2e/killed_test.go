@@ -186,6 +186,10 @@ func (k *killTest) slowDown(methods string) {
 		if slices.Contains(strings.Fields(slow), m) {
 			latency[m] = fmt.Sprintf("%ds", 4+i%5)
 		}
+		// The driver outlives its agent. A guest that arrived before the lease ends would be an orphan.
+		if m == "live_migrate" && k.hostLost {
+			latency[m] = "25s"
+		}
 	}
 	line, err := json.Marshal(map[string]any{"action": "script", "latency": latency})
 	require.NoError(k.t, err)

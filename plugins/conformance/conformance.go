@@ -70,7 +70,8 @@ type Factory func(t testing.TB) *Harness
 type Part string
 
 const (
-	// Configure: a configuration may be given again; an unknown key is ErrInvalid and named.
+	// Configure: a configuration may be given again; an unknown key is ErrInvalid and named; a
+	// refusal leaves the old configuration in force.
 	Configure Part = "configure"
 	// Capabilities are complete and do not change; what is not in them answers ErrNotSupported.
 	Capabilities Part = "capabilities"

@@ -62,12 +62,13 @@ type Driver interface {
 
 // Configuration is what a driver gets from the agent's configuration.
 type Configuration struct {
-	// Settings is the driver's own block, as JSON. Empty is an object without keys.
+	// Settings is the config block of the driver's plugin block, as JSON. Empty is an object without
+	// keys. The agent never logs the values, because only the driver knows which are secret.
 	Settings []byte
 	// DataDir is a directory for the driver alone. It exists, is the agent's user's, and is the
-	// same for every process of the driver on this host. Others cannot enter it; a driver whose
-	// hypervisor runs as another user changes the mode. "" when no agent started the driver, as in
-	// tests.
+	// same for every process of the driver on this host: drivers/NAME below the agent's data_dir.
+	// Its mode is 0700; a driver whose hypervisor runs as another user makes it 0711 and keeps its own
+	// files closed. "" when no agent started the driver, as in tests.
 	DataDir string
 	// ImagesDir is where the agent keeps the files of images; "" when not known. It is for messages
 	// and checks: Image.Path says where one image is.
@@ -82,9 +83,12 @@ type Lifecycle interface {
 	// itself: the agent calls Destroy.
 	//
 	// The driver makes and formats the disks, and the guest sees them in this order: root disk;
-	// ephemeral disk, ext4 with the label ephemeral0; swap disk, made with mkswap; config drive;
-	// volumes in the order of spec.Volumes. A size of 0 is no disk. A root volume takes the place of
-	// the root disk; see InstanceSpec.RootVolume.
+	// the disks of spec.Ephemerals, by default ext4, with the labels ephemeral0 and ephemeral1; swap
+	// disk, made with mkswap; config drive; volumes in the order of spec.Volumes. A size of 0 is no
+	// disk. A root volume takes the place of the root disk; see InstanceSpec.RootVolume.
+	//
+	// spec.ImageProperties and spec.ExtraSpecs describe the hardware. Hardware that the driver cannot
+	// provide is ErrInvalid.
 	Create(ctx context.Context, spec *InstanceSpec) (*InstanceStatus, error)
 	// Destroy stops the guest at once and removes it, and its disks when req.DestroyDisks. Missing
 	// is success.
@@ -100,7 +104,8 @@ type Lifecycle interface {
 	Recover(ctx context.Context, spec *InstanceSpec) (*InstanceStatus, error)
 	// Rebuild replaces the root disk by spec.Image and keeps identity.
 	Rebuild(ctx context.Context, spec *InstanceSpec) (*InstanceStatus, error)
-	// Resize applies spec's flavor to a stopped guest on the same host.
+	// Resize applies spec's flavor to a stopped guest on the same host. A driver that has
+	// ConfirmResize and RevertResize keeps the old disks until one of them is called.
 	Resize(ctx context.Context, spec *InstanceSpec) error
 	// RevertResize gives a stopped guest the flavor of spec, and the disks that it had before the
 	// Resize with the same operation id, if that has changed them. Without this method the agent calls
@@ -110,7 +115,8 @@ type Lifecycle interface {
 	ConfirmResize(ctx context.Context, ref *InstanceRef) error
 	// Redefine makes the definition of a guest anew, from spec and the driver's present settings, for
 	// its next start. It touches neither the running guest nor its disks, and ends a rescue. The agent
-	// calls it before Start and before a hard Reboot. spec.Image is nil.
+	// calls it before Start and before a hard Reboot. spec.Image is nil. After ErrInvalid or ErrConflict
+	// the guest starts as it was.
 	Redefine(ctx context.Context, spec *InstanceSpec) error
 	// Rescue boots spec.Image with the instance's disks attached; Unrescue goes back.
 	Rescue(ctx context.Context, spec *InstanceSpec) error
@@ -141,13 +147,14 @@ type Power interface {
 	Unquiesce(ctx context.Context, ref *InstanceRef) error
 }
 
-// Disks attaches volumes and takes snapshots.
+// Disks attaches volumes and takes snapshots. The agent does not call VolumeSnapshotCreate and
+// VolumeSnapshotDelete yet.
 type Disks interface {
 	// AttachVolume gives a volume to the guest, running or not, and returns where the guest sees
 	// it. A volume that is attached already is success and returns the same device.
 	AttachVolume(ctx context.Context, req *VolumeRequest) (*AttachedDevice, error)
 	// DetachVolume takes it away. It returns when the guest has let go of it, so that the agent may
-	// disconnect it. A volume that is not attached is success.
+	// disconnect it. A volume that is not attached is success. Of req.Volume only the ID counts.
 	DetachVolume(ctx context.Context, req *VolumeRequest) error
 	SwapVolume(ctx context.Context, req *SwapVolumeRequest) error
 	// ExtendVolume makes a running guest see the new size of a volume. A stopped guest is success, a
@@ -175,6 +182,8 @@ type Network interface {
 
 // Migration moves guests between hosts.
 type Migration interface {
+	// CheckMigrateDestination returns data for the source. The sockets of volumes differ between the
+	// hosts, so the data must have those of the destination.
 	CheckMigrateDestination(ctx context.Context, req *MigrateRequest) (*MigrateCheck, error)
 	CheckMigrateSource(ctx context.Context, req *MigrateRequest) (*MigrateCheck, error)
 	PrepareMigration(ctx context.Context, req *MigrateRequest) error
@@ -189,7 +198,7 @@ type Migration interface {
 	// that it had. RollbackMigration, on the destination, removes what a failed migration left
 	// there; nothing is success. A guest that has arrived whole is kept, and the answer is
 	// ErrConflict: it runs here and nowhere else. The source has nothing to roll back that
-	// AbortMigration does not.
+	// AbortMigration does not. Inspect must not find a guest before it has arrived.
 	FinishMigration(ctx context.Context, req *MigrateRequest) error
 	RollbackMigration(ctx context.Context, req *MigrateRequest) error
 	// ExportDisks writes a stopped guest's disks, whole and without reference to any other file,
@@ -210,7 +219,7 @@ type Console interface {
 	ConsoleEndpoint(ctx context.Context, req *ConsoleEndpointRequest) (*ConsoleEndpoint, error)
 }
 
-// Introspection measures guests.
+// Introspection measures guests. The agent does not call VolumeUsage and HostStats yet.
 type Introspection interface {
 	Diagnostics(ctx context.Context, ref *InstanceRef) (*Diagnostics, error)
 	VolumeUsage(ctx context.Context) ([]*VolumeUsage, error)
@@ -218,8 +227,9 @@ type Introspection interface {
 	// BackingFiles returns the files outside the guests' own that their disks are overlays on, such
 	// as base images: of one instance, or with "" of every disk on the host, also of those whose
 	// guest is no longer defined. A missing file is listed too. The agent deletes no image that is
-	// listed, and fetches a listed one that is missing. Return an error rather than an incomplete
-	// list. A driver whose disks are whole needs no such method.
+	// listed, and fetches a missing one before Start, Reboot, Resume and Snapshot. Return an error
+	// rather than an incomplete list. Without this method the agent keeps only the images of
+	// instances that the cluster knows. A driver whose disks are whole does not need it.
 	BackingFiles(ctx context.Context, instanceID string) ([]string, error)
 }
 
@@ -231,7 +241,8 @@ type HostControl interface {
 	// when the lease ends without a newer call, also when the agent is dead by then. It returns at
 	// once; a call replaces the one before. The agent repeats it while it holds the lease, after
 	// Configure, and before it starts a guest that has to be stopped. Serve does all of it for
-	// a driver that lacks the method.
+	// a driver that lacks the method. Implement it only to hold the deadline elsewhere, for example in
+	// a watchdog of the hypervisor or in a LeaseTimer of the driver's own.
 	SetLease(ctx context.Context, req *LeaseRequest) error
 }
 
@@ -290,7 +301,8 @@ type InstanceSpec struct {
 	// they differ from those of Image.
 	ImageProperties map[string]string
 	// Kernel and Ramdisk are the images that the properties kernel_id and ramdisk_id name, or nil. They
-	// come with Create, Rebuild, Rescue and PrepareMigration.
+	// come with Create, Rebuild, Rescue and PrepareMigration. The driver copies them, because the
+	// agent keeps them for the call only.
 	Kernel, Ramdisk *Image
 	// MachineType is the InstanceStatus.MachineType of the instance's first guest; "" for a new one. A
 	// driver keeps it if its hypervisor can.
@@ -306,7 +318,8 @@ type InstanceSpec struct {
 	// log no contents. A driver that has no way into the disk leaves them out.
 	Files []File
 	// AdminPassword is for the administrator of a system that Create, Rebuild or Rescue makes of an
-	// image; "" for none. Never log it. A driver that has no way into the guest leaves it out.
+	// image; "" for none. Never log it. It is on the config drive already. A driver may also set it,
+	// and PublicKeys, through an agent in the guest, but Create must not wait for that agent.
 	AdminPassword string
 
 	Placement  *Placement // nil: anywhere on the host
@@ -333,7 +346,11 @@ type File struct {
 }
 
 // Image is a root image that the agent fetched, verified and put on the host's disk, in a format
-// that the driver named.
+// that the driver named: the first of Capabilities.ImageFormats that the agent can make. The format
+// "none" says that the driver needs no file.
+//
+// Only the agent's user can read the file at first. A driver whose hypervisor runs as another user
+// lets that user's group read it (mode 0640). It must stay unwritable, because guests share it.
 type Image struct {
 	ID          string
 	Path        string            // read-only for the driver; stays as long as an instance uses it

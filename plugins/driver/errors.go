@@ -62,6 +62,10 @@ func (k Kind) Valid() bool { return sentinels[k] != nil }
 
 // Error is what a driver's call answers when it fails. errors.Is against the sentinel of its Kind
 // holds, on both sides of the wire.
+//
+// The agent repeats a call only if the error is Retryable. A build that fails with any kind but
+// KindInvalid is tried on another host, on three in all. Message becomes the instance's fault, which
+// users read: it should say what failed and what would cure it.
 type Error struct {
 	Kind    Kind
 	Message string

@@ -1,7 +1,8 @@
 package driver
 
 // HostCheck is the result of testing one thing that a host needs. Operators see it in
-// 'kilonova host check' and, unless it passed, in 'kilonova host status'.
+// 'kilonova host check' and, unless it passed, in 'kilonova host status'. Keep figures that
+// change all the time out of Text, because each change is sent to the servers.
 type HostCheck struct {
 	Name   string // one word, such as "kvm"
 	Passed bool

@@ -19,6 +19,9 @@ const (
 // before the call, and removes it after DetachVolume or Destroy has returned. RBD and iSCSI are the
 // exceptions: the driver, or its hypervisor, connects to the cluster or logs in to the target, and
 // logs out. Where the host itself has logged in, the agent sends the resulting device as Block.
+//
+// A driver never exports or removes the data of a volume, and copies it only in SwapVolume. It keeps
+// passphrases and keys in memory only, because Recover brings them again; see WithoutSecrets.
 type Volume struct {
 	ID        string
 	Device    string // the name that the user asked for, such as vdb; "" leaves the choice to the driver
@@ -131,7 +134,8 @@ func (v Volume) WithoutSecrets() Volume {
 }
 
 // RootVolume returns the volume with BootIndex 0, or nil. A guest with such a volume gets no root
-// disk on its host, whatever Image and RootGiB say.
+// disk on its host, whatever Image and RootGiB say. Image may be nil, and ImageProperties are those of
+// the volume.
 func (s *InstanceSpec) RootVolume() *Volume {
 	for i := range s.Volumes {
 		if s.Volumes[i].BootIndex == 0 {

@@ -17,6 +17,7 @@ import (
 )
 
 // faultKinds has the functions that inject a fault. Each returns when its fault has ended.
+// Those that concern disks and backups are in faults_disk.go.
 var faultKinds = map[string]func(*injection){
 	"bad-network":   (*injection).badNetwork,
 	"partition":     (*injection).partition,
@@ -82,6 +83,7 @@ func (f *injection) anyMachine() *machine {
 	return pickWith(f.random, &f.anyServer().machine, &f.anyClient().machine)
 }
 
+// badNetwork loses and delays a machine's packets. Datagrams and connections overtake each other.
 func (f *injection) badNetwork() {
 	m, d := f.anyMachine(), f.duration()
 	q := simnet.Quality{Delay: pickWith(f.random, 20*time.Millisecond, 300*time.Millisecond, 2*time.Second),
@@ -118,6 +120,7 @@ func (f *injection) partition() {
 	f.sleep(d)
 }
 
+// isolation cuts one machine off.
 func (f *injection) isolation() {
 	m, d := f.anyMachine(), f.duration()
 	f.announce("isolation: %s is cut off for %s", m.name, d)
@@ -125,6 +128,7 @@ func (f *injection) isolation() {
 	f.sleep(d)
 }
 
+// crash kills an agent and starts it again. A server may lose the write that it has not synced.
 func (f *injection) crash() { f.killFor("crash", f.anyMachine(), f.duration()) }
 
 func (f *injection) killFor(kind string, m *machine, d time.Duration) {
@@ -150,6 +154,7 @@ func (f *injection) blackout() {
 	wg.Wait()
 }
 
+// pause stops an agent for a while, as SIGSTOP does.
 func (f *injection) pause() {
 	m, d := f.anyMachine(), f.duration()
 	if m.faulty.TryLock() {
@@ -202,6 +207,7 @@ func (f *injection) otherThan(s *server) *server {
 	return f.servers[(slices.Index(f.servers, s)+1)%len(f.servers)]
 }
 
+// clockJump moves a wall clock by up to 28 hours in either direction, and back.
 func (f *injection) clockJump() {
 	m, d := f.anyMachine(), f.duration()
 	jump := pickWith(f.random, 20*time.Second, 10*time.Minute, 28*time.Hour) * pickWith[time.Duration](f.random, 1, -1)

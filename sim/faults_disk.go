@@ -10,6 +10,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
 )
 
+// badDisk makes a server's disk slow or full.
 func (f *injection) badDisk() {
 	s, d, how := f.anyServer(), f.duration(), pickWith(f.random, "slow", "full")
 	f.announce("bad-disk: the disk of %s is %s for %s", s.name, how, d)

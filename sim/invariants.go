@@ -12,23 +12,49 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// invariant names a promise. website/docs/simulator.md explains each.
+// invariant names a promise, and appears in the last line of a failed run.
 type invariant string
 
+// Invariants that are checked at each change of a guest, or at each read.
 const (
-	oneRunningGuest  invariant = "one-running-guest"
-	noGuestLost      invariant = "no-guest-lost"
-	guestsMatch      invariant = "guests-match-state"
-	claimsMatch      invariant = "claims-match-placement"
-	quotaMatches     invariant = "quota-matches-instances"
-	addressesUnique  invariant = "addresses-unique"
-	portsFollow      invariant = "ports-follow-instances"
-	nothingLost      invariant = "no-write-lost"
-	appliedOnce      invariant = "no-write-twice"
-	operationsEnd    invariant = "operations-end"
+	// An instance has at most one running or paused guest anywhere. That does not hold for a host that
+	// loses its lease while an operator wrongly declares it off.
+	oneRunningGuest invariant = "one-running-guest"
+	// The last guest of an instance is destroyed only if a user has asked for that.
+	noGuestLost invariant = "no-guest-lost"
+	// A read has everything that any user wrote or read before.
 	readsNeverGoBack invariant = "reads-never-go-back"
-	sameState        invariant = "same-state"
-	recovers         invariant = "cluster-recovers"
+)
+
+// Invariants that are checked at each log entry.
+const (
+	// Claims equal what is placed, add up to the host's usage, and fit its capacity.
+	claimsMatch invariant = "claims-match-placement"
+	// The project's usage is the sum of its instances.
+	quotaMatches invariant = "quota-matches-instances"
+	// No two ports share an address. At the end, all other addresses of the pool can be taken.
+	addressesUnique invariant = "addresses-unique"
+	// The ports of an idle instance are bound to its host, and a deleted one leaves none.
+	portsFollow invariant = "ports-follow-instances"
+	// No command that is not idempotent succeeds twice, and no operation begins again.
+	appliedOnce invariant = "no-write-twice"
+	// A busy instance has an operation with a deadline. After the faults, no step outlasts its
+	// deadline, and all operations end.
+	operationsEnd invariant = "operations-end"
+)
+
+// Invariants that are checked at the end.
+const (
+	// Every acknowledged write is in the final log.
+	nothingLost invariant = "no-write-lost"
+	// Every server and every snapshot has the hash of the replayed log. So has one snapshot with the
+	// rest of the log.
+	sameState invariant = "same-state"
+	// Guests run where the state says so, or are listed as orphans. Instances whose placement a restore
+	// has taken back are left out: an operator must adopt their guests.
+	guestsMatch invariant = "guests-match-state"
+	// All servers become healthy and all hosts up, without an operator.
+	recovers invariant = "cluster-recovers"
 )
 
 // verify reports whether err is nil. Otherwise it ends the run and its trace with a violation.

@@ -3,6 +3,11 @@
 // decides select statements, the order of maps and random numbers. Time is virtual: it jumps to the
 // next timer when all goroutines wait.
 //
+// Goroutines belong to a Process, which has its own wall clock and can be paused or killed.
+//
+// Build changes about twenty lines of the runtime with "go build -overlay". If a new version of Go
+// changes one of them, Build fails and names it.
+//
 // Such a program may use files, but no sockets, pipes, signals or finalizers.
 //
 // With the stock runtime, Enabled is false, Process.Go starts a goroutine, and the other controls do

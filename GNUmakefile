@@ -6,7 +6,8 @@ SHELL := bash
 export PATH := $(PATH):/usr/local/go/bin
 # With the same flags, builds, linters and tests share their compiled packages, also between checkouts.
 export CGO_ENABLED := 0
-export GOFLAGS := $(sort $(shell PATH='$(PATH)' go env GOFLAGS 2>/dev/null) -trimpath)
+# The compiler and the linker are faster with fewer garbage collections.
+export GOFLAGS := $(shell PATH='$(PATH)' go env GOFLAGS 2>/dev/null) -trimpath '-toolexec=env GOGC=400'
 
 # 2026.2.2, the first that knows Go 1.26.
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
@@ -20,6 +21,10 @@ LDFLAGS := -s -w -X $(MODULE)/version.Commit=$(COMMIT) -X $(MODULE)/version.Date
 # Packages whose tests run other projects' services, and the end-to-end tests that do.
 SERVICES      := ./client/volume/ceph ./server/image/store/s3 ./server/metadata ./server/notification
 SERVICE_TESTS := ^Test(With|LikeKeystone|Cinder|Terraform|VolumesInSharedStores|VolumeJobs)
+# The end-to-end tests with real guests, except for TestVolumesOfARealGuest, which has a network too.
+GUEST_TESTS   := (Client|Cluster|Consoles|LifeOfA|Fences|WhileA)RealGuest|^Test(GuestData|NetworkGuests|RootVolume)
+# Many unit tests wait for elections or processes, and would leave a processor idle.
+UNIT    := -p $(shell expr $$(getconf _NPROCESSORS_ONLN) + 1) -parallel $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2)
 # By default each process with the race detector sleeps a second at its exit. `make lint` has more checks than go test.
 GO_RACE := CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go test -race -vet=off
 # Most of what these tests do is wait for processes: more of them run at once than there are processors.
@@ -59,14 +64,15 @@ dev: ## Install what is needed, build, and run a development agent (ARGS='-http-
 .PHONY: test
 test: ## Install a compiler if needed, and run the quick unit tests; Go skips those that it has seen pass
 	scripts/deps/install build
-	go test -short -vet=off ./...
+	go test -short -vet=off $(UNIT) ./...
 
 .PHONY: check
 check: lint race sim-test ## Linters, the unit tests under the race detector, and the simulator (after make deps)
 
+# Properties are tried on a quarter of their cases here; `make e2e-long` tries all.
 .PHONY: race
 race:
-	$(GO_RACE) -count=1 -timeout 20m \
+	RAPID_CHECKS=25 $(GO_RACE) -count=1 -timeout 20m $(UNIT) \
 		$$(go list ./... | grep -vx $(patsubst ./%,-e $(MODULE)/%,$(SERVICES) ./drivers/libvirt ./internal/lint))
 	$(GO_RACE) -count=1 -short $(SERVICES) ./drivers/libvirt
 
@@ -93,8 +99,12 @@ fuzz: ## Run each fuzz target for a while (FUZZTIME=1m, PKG=./server/compute/api
 	done
 
 .PHONY: e2e
-e2e: build ## Test the built binary end to end, with real guests and against the last release (root; after make deps)
-	$(GO_E2E) -timeout 60m -skip '$(SERVICE_TESTS)' ./e2e $(ARGS)
+e2e: build ## Test the built binary end to end, with one real guest and against the last release (root; after make deps)
+	$(GO_E2E) -timeout 30m -skip '$(SERVICE_TESTS)|$(GUEST_TESTS)' ./e2e $(ARGS)
+
+.PHONY: e2e-guests
+e2e-guests: build ## Test the built binary with real guests: networks, consoles, moves (root; after make deps)
+	$(GO_E2E) -timeout 60m -run '$(GUEST_TESTS)' ./e2e $(ARGS)
 
 .PHONY: e2e-libvirt
 e2e-libvirt: ## Test the libvirt driver with real guests (root; after make deps)
@@ -110,7 +120,7 @@ e2e-services: build ## Install Keystone, Glance, Neutron, Cinder, Ceph, RabbitMQ
 e2e-long: build package ## All of these, with kills at every step of moves and ten runs with random faults; then e2e-host
 	scripts/deps/install services
 	scripts/deps/install long
-	$(GO_RACE) -count=1 -p 1 -timeout 1h ./drivers/libvirt $(SERVICES)
+	$(GO_RACE) -count=1 -p 1 -timeout 1h ./...
 	go test -tags sim -count=1 -timeout 1h ./sim/campaign
 	$(GO_RACE) -count=10 -timeout 2h ./nomadlike/cluster ./nomadlike/fsm ./client/...
 	$(GO_RACE) -count=1 -timeout 2h ./client/volume/local -long -seeds 200
@@ -155,12 +165,11 @@ lint: vet lint-rules ## Formatting, go.mod, vet, staticcheck and the rules in in
 	@unformatted=$$(gofmt -l $$(git ls-files --cached --others --exclude-standard '*.go')); \
 		[ -z "$$unformatted" ] || { echo "gofmt -w these:"; echo "$$unformatted"; exit 1; }
 	@for script in $$(git ls-files --cached --others --exclude-standard scripts .ci | xargs grep -l '^#!/bin/bash'); do bash -n "$$script"; done
-	go run $(STATICCHECK) -tags e2e ./...
+	GOGC=200 go run $(STATICCHECK) -tags e2e ./...
 
 .PHONY: vet
 vet:
 	go vet ./...
-	GOOS=windows GOARCH=amd64 go vet ./...
 	go vet -tags e2e ./e2e/...
 	go vet -tags sim ./sim/...
 

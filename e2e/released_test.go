@@ -36,9 +36,10 @@ func buildCommit(t *testing.T, commit string) string {
 	dir, err := os.MkdirTemp("", "kilonova-"+commit[:8]+"-")
 	require.NoError(t, err)
 	oldBuilds.dirs[commit] = dir
+	// Its own packages compile faster without optimization. The libraries are those in Go's cache.
 	out, err := exec.Command("sh", "-ec", `git -C .. archive "$0" | tar -xC "$1"
-		CGO_ENABLED=0 go build -C "$1" -trimpath -o . . ./plugins/example/kilonova-driver-example`, commit,
-		dir).CombinedOutput()
+		CGO_ENABLED=0 go build -C "$1" -trimpath -gcflags './...=-N -l -dwarf=false' -ldflags -w -o . \
+			. ./plugins/example/kilonova-driver-example`, commit, dir).CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	return dir
 }

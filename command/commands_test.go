@@ -527,4 +527,5 @@ func TestMessagesOfEveryService(t *testing.T) {
 	} {
 		require.Equal(t, want, messageIn([]byte(body)))
 	}
+	require.Contains(t, messageIn([]byte(`{"receipt": {"methods": ["password"]}}`)), "second factor")
 }

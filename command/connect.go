@@ -313,6 +313,9 @@ func messageIn(body []byte) string {
 	if json.Unmarshal(body, &top) != nil {
 		return ""
 	}
+	if top["receipt"] != nil {
+		return "this user needs a second factor: log in with OS_TOKEN or an application credential"
+	}
 	var text string
 	if json.Unmarshal(top["message"], &text) == nil && text != "" {
 		text, _, _ = strings.Cut(text, "<br />") // the Image API appends HTML

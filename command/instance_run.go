@@ -6,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -82,7 +81,7 @@ func (c *instanceRun) run(ctx context.Context, s *session, args []string) error 
 		return err
 	}
 	if c.dryRun {
-		return s.plan(ctx, connection.native, planRequest(options, c.key))
+		return nameNetworkFlag(s.plan(ctx, connection.native, planRequest(options, c.key)))
 	}
 	var hints servers.SchedulerHintOptsBuilder
 	if c.onPartition != "" {
@@ -90,14 +89,18 @@ func (c *instanceRun) run(ctx context.Context, s *session, args []string) error 
 	}
 	created, err := servers.Create(ctx, compute, keypairs.CreateOptsExt{CreateOptsBuilder: options, KeyName: c.key},
 		hints).Extract()
-	if gophercloud.ResponseCodeIs(err, http.StatusConflict) &&
-		strings.Contains(err.Error(), "Multiple possible networks") {
-		return errors.New("the project has several networks (want -network; `kilonova network list` lists them)")
-	}
 	if err != nil {
-		return friendly(err)
+		return nameNetworkFlag(friendly(err))
 	}
 	return s.finish(ctx, connection, compute, created.ID, goal{"build", "ACTIVE"}, c.detach)
+}
+
+// nameNetworkFlag replaces the error of Nova for a project with several networks.
+func nameNetworkFlag(err error) error {
+	if err != nil && strings.Contains(err.Error(), "Multiple possible networks") {
+		return errors.New("the project has several networks (want -network; `kilonova network list` lists them)")
+	}
+	return err
 }
 
 func (c *instanceRun) options(ctx context.Context, s *session, connection *connection,

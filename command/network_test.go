@@ -83,6 +83,7 @@ func TestInstanceOnSeveralNetworks(t *testing.T) {
 	require.Contains(t, refused(t, "instance run -flavor 1 -image disk -network green two"),
 		`no network with the id or name "green"`)
 	require.Contains(t, refused(t, "instance run -flavor 1 -image disk two"), "-network")
+	require.Contains(t, refused(t, "instance run -dry-run -flavor 1 -image disk two"), "-network")
 	require.Contains(t, refused(t, "security-group delete web"), "in use")
 }
 

@@ -16,7 +16,7 @@ func Write(path string, data []byte) error {
 	}
 	tmp, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-")
 	if err != nil {
-		return err
+		return fmt.Errorf("create %s: %w", path, errors.Unwrap(err)) // without the temporary name
 	}
 	defer os.Remove(tmp.Name())
 	_, err = tmp.Write(data)

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -35,7 +36,8 @@ func TestKeysInAnotherCaseHaveNoEffect(t *testing.T) {
 }
 
 // changeKeys sends each key of a visit's body in upper case: instead of the key, and beside it with
-// a value of the wrong type. The status must be that for an unknown key.
+// a value of the wrong type. The status must be that for an unknown key, but Identity refuses the
+// name of a secret, which it would store and show.
 func (w *walk) changeKeys(v *visit, token string) {
 	body, _, err := schema.Decode([]byte(w.expand(v.body, own)))
 	if err != nil {
@@ -56,7 +58,9 @@ func (w *walk) changeKeys(v *visit, token string) {
 		return a.Code
 	}
 	compare := func(object map[string]any, key string, value any) {
-		if got, want := statusWith(object, key, value), statusWith(object, key+"X", value); got != want {
+		got, want := statusWith(object, key, value), statusWith(object, key+"X", value)
+		refusedSecret := got == http.StatusBadRequest && (key == "PASSWORD" || key == "BLOB")
+		if got != want && !refusedSecret {
 			w.report(v.String()+": a key in another case has an effect:",
 				fmt.Sprintf("%s (%d, want %d)", key, got, want))
 		}

@@ -41,6 +41,7 @@ func TestUser(t *testing.T) {
 		status int
 	}{
 		{`{"name": "ANN"}`, 200}, {`{"name": "admin"}`, 409}, {`{"id": "x"}`, 400},
+		{`{"PASSWORD": "would-be-shown"}`, 400},
 		{`{"domain_id": "` + d1 + `"}`, 400}, {`{"domain_id": "default"}`, 200}, {`{}`, 400},
 		{`{"default_project_id": "` + d1 + `"}`, 400}, {`{"default_project_id": "none"}`, 200},
 		{`{"default_project_id": null}`, 200}, {`{"email": null, "description": null}`, 200},

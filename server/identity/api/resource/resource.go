@@ -59,16 +59,21 @@ const MaxExtra = 16 << 10
 
 // ExtraOf returns the unknown fields of a resource: old, and those fields of a body that are not in
 // known. As in Keystone, null is stored like any other value. It returns KindTooLarge if they have
-// more than MaxExtra bytes.
+// more than MaxExtra bytes. Unknown fields are stored and shown as they are, so it refuses the name
+// of a secret in another letter case.
 func ExtraOf(old identities.Extra, fields map[string]json.RawMessage, known ...string) (identities.Extra, error) {
 	all := map[string]json.RawMessage{}
 	if len(old) > 0 {
 		_ = json.Unmarshal(old, &all)
 	}
 	for k, v := range fields {
-		if !slices.Contains(known, k) && k != "links" {
-			all[k] = v
+		if slices.Contains(known, k) || k == "links" {
+			continue
 		}
+		if lower := strings.ToLower(k); (lower == "password" || lower == "blob") && slices.Contains(known, lower) {
+			return nil, httpapi.BadRequest("invalid field %q (want %q)", k, lower)
+		}
+		all[k] = v
 	}
 	if len(all) == 0 {
 		return nil, nil

@@ -163,6 +163,17 @@ func TestCrashedPluginIsRestarted(t *testing.T) {
 	}
 }
 
+// watchedContext reports when a call begins to wait with it.
+type watchedContext struct {
+	context.Context
+	watched *atomic.Bool
+}
+
+func (c watchedContext) Done() <-chan struct{} {
+	c.watched.Store(true)
+	return c.Context.Done()
+}
+
 func TestCallsWhileThePluginIsDown(t *testing.T) {
 	e := newEnv(t)
 	e.config.MinBackoff, e.config.MaxBackoff = time.Hour, time.Hour
@@ -171,15 +182,14 @@ func TestCallsWhileThePluginIsDown(t *testing.T) {
 	d := p.Driver(DriverConfig{DriverConfig: e.json()})
 	require.NoError(t, d.Configure(e.ctx(), &driver.Configuration{Settings: e.json()}))
 
-	broken := make(chan error, 1)
+	broken, call := make(chan error, 1), watchedContext{context.Background(), new(atomic.Bool)}
 	go func() {
-		_, err := d.Create(context.Background(), guestSpec("g"))
+		_, err := d.Create(call, guestSpec("g"))
 		broken <- err
 	}()
-	_, err := d.List(e.ctx())
-	require.NoError(t, err)
+	e.eventually("the call has begun", call.watched.Load) // a later one would wait for the next process
 	require.NoError(t, syscall.Kill(p.Status().PID, syscall.SIGKILL))
-	err = <-broken
+	err := <-broken
 	require.ErrorIs(t, err, driver.ErrUnavailable)
 	require.True(t, driver.Retryable(err))
 

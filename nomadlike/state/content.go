@@ -100,7 +100,7 @@ func (t *table) find(r Reader, id string, rest []string) any {
 	if m.watchRow(t.number, key); c == nil {
 		return nil
 	}
-	return t.get(m, c, key)
+	return t.private(m, t.get(m, c, key))
 }
 
 // get returns an entity by its stored id, or nil. c is the table's content in m. It flushes a
@@ -171,12 +171,13 @@ func (t *table) scan(m *view, index string, keys btree.Range, yield func(any) bo
 		defer func() { c.scans-- }()
 	}
 	if index == "id" {
-		c.rows.each(keys, yield, func(packed string) bool { return yield(t.unpack(packed)) })
+		c.rows.each(keys, func(v any) bool { return yield(t.private(m, v)) },
+			func(packed string) bool { return yield(t.unpack(packed)) })
 		return
 	}
 	c.indexes[t.position(index)].Each(keys, func(entry btree.Key, _ struct{}) bool {
 		var buffer keyBuffer
-		return yield(t.get(m, c, asString(idIn(entry.Append(buffer[:0])))))
+		return yield(t.private(m, t.get(m, c, asString(idIn(entry.Append(buffer[:0]))))))
 	})
 }
 
@@ -196,7 +197,7 @@ func (t *table) delete(tx *Txn, id []string) any {
 	}
 	old := t.write(tx, id, nil)
 	tx.journal = append(tx.journal, Change{Table: t.name, Before: old})
-	return old
+	return t.private(&tx.now, old)
 }
 
 func (t *table) undo(tx *Txn, c Change) {

@@ -39,6 +39,7 @@ type Store struct {
 	journal     []Change   // empty, for the next transaction; guarded by writing
 	keys        [2]Keys    // for index.update; guarded by writing
 	keepDecoded int
+	origin      *origin // nil unless the store is a fork
 }
 
 // NewStore returns an empty store with all the tables that were registered.

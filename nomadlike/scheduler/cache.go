@@ -41,7 +41,7 @@ func (h *candidate) physicalFree() instances.Resources {
 
 // Cache has the hosts, their usage and cached filter results, to save work between schedulers. It
 // never changes the result of a placement. It must be used by one goroutine at a time and with a
-// single state.Store.
+// single state.Store and its forks.
 type Cache struct {
 	// What was read last.
 	seenHosts         state.Follower[instances.Host]

@@ -55,10 +55,15 @@ func (s *Scheduler) Place(requests []Request) []instances.Placement {
 	for i := range requests {
 		out[i] = s.place(&requests[i])
 	}
+	s.reset()
+	return out
+}
+
+// reset forgets the placements that were planned.
+func (s *Scheduler) reset() {
 	s.cache.resetPlanned()
 	clear(s.placed)
 	s.pool = nil
-	return out
 }
 
 func (s *Scheduler) place(r *Request) instances.Placement {
@@ -68,26 +73,33 @@ func (s *Scheduler) place(r *Request) instances.Placement {
 	if found.counts[passes] < len(s.cache.hosts) || len(s.cache.hosts) == 0 {
 		p.Explanation = s.explain(q, found)
 	}
-	if i := found.best(s.cache, q, s.rng.IntN); i >= 0 {
-		c := &s.cache.hosts[i]
-		p.HostID = c.host.ID
-		if r.Hardware != nil {
-			if a, err := q.fit(c); err == nil {
-				s.held(c).Add(a)
-			}
-		}
-		if q.extras != nil {
-			if list, err := q.chooseExtras(c); err == nil {
-				s.pool.Plan(list)
-			}
-		}
-		s.cache.plan(i, r.needs(c.host.ID))
-		if s.placed == nil {
-			s.placed = map[structs.InstanceID]structs.HostID{}
-		}
-		s.placed[r.InstanceID] = c.host.ID
-	}
+	p.HostID = s.choose(q, found)
 	return p
+}
+
+// choose plans a request on the best host and returns it, or "" if all hosts are refused.
+func (s *Scheduler) choose(q *query, found *survey) structs.HostID {
+	i := found.best(s.cache, q, s.rng.IntN)
+	if i < 0 {
+		return ""
+	}
+	c := &s.cache.hosts[i]
+	if q.Hardware != nil {
+		if a, err := q.fit(c); err == nil {
+			s.held(c).Add(a)
+		}
+	}
+	if q.extras != nil {
+		if list, err := q.chooseExtras(c); err == nil {
+			s.pool.Plan(list)
+		}
+	}
+	s.cache.plan(i, q.needs(c.host.ID))
+	if s.placed == nil {
+		s.placed = map[structs.InstanceID]structs.HostID{}
+	}
+	s.placed[q.InstanceID] = c.host.ID
+	return c.host.ID
 }
 
 // hostOf returns the host of an instance, including the placements of the running Place, or "" if

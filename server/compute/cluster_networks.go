@@ -66,18 +66,7 @@ func (c *clusterNetworks) Connect(ctx context.Context, caller policy.Caller, cho
 	}
 	return &ConnectedCreate{Ports: len(ports), own: ports, Propose: func(ctx context.Context,
 		req *instances.InstanceCreateRequest) ([]structs.InstanceID, error) {
-		connected := &instances.InstanceConnectedCreateRequest{InstanceCreateRequest: *req}
-		for range req.Instances {
-			own := slices.Clone(ports)
-			for i := range own {
-				if own[i].New != nil {
-					spec := *own[i].New
-					spec.Port.ID = structs.PortID(nomadlike.NewClusteredUUID())
-					own[i].New = &spec
-				}
-			}
-			connected.Ports = append(connected.Ports, own)
-		}
+		connected := commands.WithPorts(req, ports, nomadlike.NewClusteredUUID)
 		ids, err := commands.InstanceConnectedCreate.Propose(ctx, c.core, connected)
 		return ids, invalidIf(err, networks.ReasonAddressAllocated, networks.ReasonNoAddress)
 	}}, nil

@@ -63,15 +63,3 @@ func checkRebuildHardware(rd state.Reader, ins *instances.Instance, imageProps m
 	}
 	return nil
 }
-
-// checkMemoryCanMove refuses an action that saves or copies the memory of a guest, if part of its
-// state is out of the hypervisor's reach.
-func checkMemoryCanMove(rd state.Reader, ins *instances.Instance, action string) error {
-	if a := ins.Assignment(rd); a != nil && len(a.Devices) > 0 {
-		return invalid("Operation '%s' not supported for instance %s, which has devices of its host.", action, ins.ID)
-	}
-	if ins.Flavor.HardwareInput(ins.ImageProps).EncryptsMemory() {
-		return invalid("Operation '%s' not supported for SEV-enabled instance (%s).", action, ins.ID)
-	}
-	return nil
-}

@@ -10,6 +10,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
@@ -99,7 +100,7 @@ func (s *Service) LiveMigrate(ctx context.Context, caller policy.Caller, id stru
 	if err := checkForce(spec.Force, spec.Host); err != nil {
 		return "", err
 	}
-	if err := checkMemoryCanMove(rd, ins, "live-migration"); err != nil {
+	if err := commands.CheckMemoryCanMove(rd, ins, "live-migration"); err != nil {
 		return "", err
 	}
 	op := newOperation(caller, ins, instances.OpLiveMigrate)

@@ -54,7 +54,7 @@ func (s *Service) Suspend(ctx context.Context, caller policy.Caller, id structs.
 	if err != nil {
 		return err
 	}
-	if err := checkMemoryCanMove(rd, ins, "suspend"); err != nil {
+	if err := commands.CheckMemoryCanMove(rd, ins, "suspend"); err != nil {
 		return err
 	}
 	return s.start(ctx, caller, newOperation(caller, ins, instances.OpSuspend))

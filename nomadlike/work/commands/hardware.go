@@ -80,3 +80,17 @@ func keepHardware(tx *state.Txn, c *instances.Claim) {
 		instances.PutOrphan(tx, &o)
 	}
 }
+
+// CheckMemoryCanMove refuses an action that saves or copies the memory of a guest, if part of its
+// state is out of the hypervisor's reach.
+func CheckMemoryCanMove(rd state.Reader, ins *instances.Instance, action string) error {
+	if a := ins.Assignment(rd); a != nil && len(a.Devices) > 0 {
+		return structs.Errorf(structs.KindInvalid,
+			"Operation '%s' not supported for instance %s, which has devices of its host.", action, ins.ID)
+	}
+	if ins.Flavor.HardwareInput(ins.ImageProps).EncryptsMemory() {
+		return structs.Errorf(structs.KindInvalid,
+			"Operation '%s' not supported for SEV-enabled instance (%s).", action, ins.ID)
+	}
+	return nil
+}

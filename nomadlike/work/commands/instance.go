@@ -87,6 +87,24 @@ var InstanceConnectedCreate = fsm.Register(145, "instance-connected-create",
 		return ids, nil
 	})
 
+// WithPorts returns the request that gives each instance the ports. New ports get their ids from newID.
+func WithPorts(req *instances.InstanceCreateRequest, ports []networks.DevicePort,
+	newID func() string) *instances.InstanceConnectedCreateRequest {
+	connected := &instances.InstanceConnectedCreateRequest{InstanceCreateRequest: *req}
+	for range req.Instances {
+		own := slices.Clone(ports)
+		for i := range own {
+			if own[i].New != nil {
+				spec := *own[i].New
+				spec.Port.ID = structs.PortID(newID())
+				own[i].New = &spec
+			}
+		}
+		connected.Ports = append(connected.Ports, own)
+	}
+	return connected
+}
+
 // alreadyMade returns the instances of a request that was applied before, when its proposer did not
 // learn of it and proposes it again.
 func alreadyMade(tx *state.Txn, r *instances.InstanceCreateRequest) []structs.InstanceID {

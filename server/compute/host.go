@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 	"github.com/kilonova-cloud/kilonova/server/policy"
@@ -68,4 +69,12 @@ func hostCallError(h *instances.Host, err error) error {
 		return err
 	}
 	return invalid("%s", err)
+}
+
+// FindHost returns the host with an id or a name, or nil.
+func FindHost(rd state.Reader, asked string) *instances.Host {
+	if h := instances.GetHost(rd, structs.HostID(asked)); h != nil {
+		return h
+	}
+	return instances.HostByName(rd, asked)
 }

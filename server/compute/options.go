@@ -38,7 +38,9 @@ type Options struct {
 	Images      Images // Image service; nil is this cluster's own
 	// limits of projects without limits in Keystone; nil is none
 	ImageLimits images.ImageLimits
-	Now         func() time.Time // time in commands; nil is time.Now
+	// SimulationTime is how long a simulation may run; 0 is 30 s.
+	SimulationTime time.Duration
+	Now            func() time.Time // time in commands; nil is time.Now
 }
 
 // WithDefaults returns the options with the defaults of those that are not set, except for Images.
@@ -48,6 +50,9 @@ func (o Options) WithDefaults() Options {
 	}
 	if o.Consoles.TokenTTL <= 0 {
 		o.Consoles.TokenTTL = 10 * time.Minute
+	}
+	if o.SimulationTime <= 0 {
+		o.SimulationTime = 30 * time.Second
 	}
 	if o.Now == nil {
 		o.Now = time.Now

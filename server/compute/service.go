@@ -17,7 +17,8 @@ import (
 type Service struct {
 	Options
 	Services
-	core nomadlike.Core
+	core        nomadlike.Core
+	simulations chan struct{} // has an element for each that runs
 }
 
 // New returns the service of a cluster. A service that is nil in the other services does not exist
@@ -27,7 +28,8 @@ func New(core nomadlike.Core, o Options, others Services) *Service {
 	if o.Images == nil {
 		o.Images = ClusterImages(image.New(core, image.Options{}))
 	}
-	return &Service{Options: o, Services: others.WithDefaults(), core: core}
+	return &Service{Options: o, Services: others.WithDefaults(), core: core,
+		simulations: make(chan struct{}, maxSimulations)}
 }
 
 // Instance returns an instance that the caller may apply the rule to, and the state that it was

@@ -12,6 +12,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
+	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 )
 
@@ -150,26 +151,18 @@ func withoutWait(href string) string {
 	return u.String()
 }
 
-// findHost returns the host with the id or else the name, or nil.
-func findHost(st state.Reader, id string) *instances.Host {
-	if h := instances.GetHost(st, structs.HostID(id)); h != nil {
-		return h
-	}
-	return instances.HostByName(st, id)
-}
-
 // showHost accepts an id or a name.
 func showHost(r *httpapi.Request) (any, error) {
 	id := r.Vars["id"]
 	watched := structs.HostID(id)
-	if h := findHost(r.Core.Stale(), id); h != nil {
+	if h := compute.FindHost(r.Core.Stale(), id); h != nil {
 		watched = h.ID
 	}
 	st, err := view(r, hostEvents(watched)...)
 	if err != nil {
 		return nil, err
 	}
-	h := findHost(st, id)
+	h := compute.FindHost(st, id)
 	if h == nil {
 		return nil, httpapi.NotFound("Host %s could not be found.", id)
 	}
@@ -182,7 +175,7 @@ func hostOfPath(r *httpapi.Request) (state.Reader, *instances.Host, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	h := findHost(st, r.Vars["id"])
+	h := compute.FindHost(st, r.Vars["id"])
 	if h == nil {
 		return nil, nil, httpapi.NotFound("Host %s could not be found.", r.Vars["id"])
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
@@ -148,7 +149,7 @@ func instanceCandidates(r *httpapi.Request, st state.Reader, project structs.Pro
 	marker structs.InstanceID) iter.Seq[*instances.Instance] {
 	listed := func(i *instances.Instance) bool { return i != nil && !i.Deleted() && (all || i.ProjectID == project) }
 	from := instances.GetInstance(st, marker)
-	switch host := findHost(st, r.Query().Get("host")); {
+	switch host := compute.FindHost(st, r.Query().Get("host")); {
 	case host != nil && r.Query().Get("host") != "" && r.Caller.IsAdmin():
 		return slices.Values(instances.SortedByProject(state.Where(instances.InstancesOnHost(st, host.ID), listed)))
 	case marker == "" && all:

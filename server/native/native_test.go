@@ -24,6 +24,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
+	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 )
 
@@ -64,7 +65,8 @@ func newWorld(t *testing.T) *world {
 		_, _ = rw.Write([]byte("kilonova_up 1\n"))
 	})
 	h, err := httpapi.NewHandler(w.core,
-		Services(Options{Auth: w.auth, Version: "1.2.3", Metrics: metrics, Heartbeat: 20 * time.Millisecond}),
+		Services(Options{Auth: w.auth, Version: "1.2.3", Metrics: metrics, Heartbeat: 20 * time.Millisecond,
+			Compute: compute.New(w.core, compute.Options{}, compute.Services{})}),
 		httpapi.Options{Auth: w.auth})
 	require.NoError(t, err)
 	w.srv = httptest.NewServer(h)
@@ -175,6 +177,7 @@ func TestAccess(t *testing.T) {
 		{"/agent/pprof/heap", 401, 403, 200}, {"/agent/pprof/cpu?seconds=1", 401, 403, 200},
 		{"/agent/pprof/cpu?seconds=0", 401, 400, 400}, {"/agent/pprof/cmdline", 401, 403, 404},
 		{"/orphans", 401, 403, 200}, {"/volume-stores", 401, 403, 200},
+		{"/capacity", 401, 403, 200}, {"/capacity/failover", 401, 403, 200}, {"/capacity/failover?by=x", 401, 400, 400},
 		{"/volumes", 401, 200, 200}, {"/volumes?all_projects", 401, 403, 200},
 		{"/volumes/own", 401, 200, 200}, {"/volumes/foreign", 401, 404, 200},
 		{"/instances?foo=1", 401, 400, 400}, {"/instances?index=x", 401, 400, 400},

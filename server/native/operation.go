@@ -13,6 +13,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/operation"
+	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
@@ -156,7 +157,7 @@ func operationsMatching(r *httpapi.Request, st state.Reader, source iter.Seq[*in
 	all bool) iter.Seq[*instances.Operation] {
 	active, failed := flag(r, "active"), flag(r, "failed")
 	kind, host := instances.OperationKind(r.Query().Get("kind")), structs.HostID(r.Query().Get("host"))
-	if h := findHost(st, string(host)); h != nil && host != "" {
+	if h := compute.FindHost(st, string(host)); h != nil && host != "" {
 		host = h.ID
 	}
 	admin := r.Caller.IsAdmin()

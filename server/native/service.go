@@ -27,7 +27,7 @@ type Options struct {
 	// Auth verifies the token of an open event stream repeatedly, so that the stream ends when the
 	// token is revoked. If nil, a stream ends only when its token expires.
 	Auth httpapi.Authenticator
-	// Compute answers /plan and the routes of consoles.
+	// Compute answers /plan, /capacity and the routes of consoles.
 	Compute *compute.Service
 	// Version is the version of the program, for /agent/self.
 	Version string
@@ -124,6 +124,9 @@ func (s *service) routes() []httpapi.Route {
 			Status: http.StatusNoContent, Handler: cancelOperation},
 		{Method: http.MethodPut, Path: "/plan", Rule: httpapi.MemberOrAdmin("kilonova:instances:plan"),
 			Body: planSchema, Handler: s.plan},
+		{Method: get, Path: "/capacity", Rule: compute.RuleCapacity, Query: capacityQuery, Handler: s.capacity},
+		{Method: get, Path: "/capacity/failover", Rule: compute.RuleFailover, Query: failoverQuery,
+			Handler: s.failover},
 		{Method: get, Path: "/ports/{id}", Rule: admin("kilonova:ports:show"), Handler: showPort},
 		{Method: get, Path: "/volumes", Rule: user("kilonova:volumes:list"), Query: volumesQuery, Handler: listVolumes},
 		{Method: get, Path: "/volumes/{id}", Rule: user("kilonova:volumes:show"), Query: showQuery,

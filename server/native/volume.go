@@ -10,6 +10,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
@@ -171,7 +172,7 @@ func recoverVolume(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := findHost(st, req.Host)
+	h := compute.FindHost(st, req.Host)
 	if h == nil {
 		return nil, httpapi.BadRequest("unknown host %q (want the id or name of a host)", req.Host)
 	}

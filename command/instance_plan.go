@@ -27,21 +27,25 @@ func (s *session) plan(ctx context.Context, client *api.Client, request api.Plan
 	if err != nil {
 		return err
 	}
-	err = s.print(plan, func(w io.Writer) {
-		fit, rows := plan.Explanation.Hosts, [][]string{{"Filter", "Refused hosts", "Example"}}
+	return failUnless(plan.Fits, s.print(plan, func(w io.Writer) {
+		fit := plan.Explanation.Hosts
 		for _, r := range plan.Explanation.Refused {
 			fit -= r.Count
-			rows = append(rows, []string{r.Filter, fmt.Sprint(r.Count), r.Example})
 		}
 		_, _ = fmt.Fprintf(w, "The instance fits on %d of %d hosts%s.\n", fit, plan.Explanation.Hosts,
 			pick(plan.Host == "", "", "; the scheduler would choose "+plan.Host))
-		if len(rows) > 1 {
-			_, _ = fmt.Fprintln(w)
-			table(w, rows)
-		}
-	})
-	if err == nil && !plan.Fits {
-		return exitError(ExitFailed)
+		printRefusals(w, plan.Explanation)
+	}))
+}
+
+// printRefusals prints how many hosts each filter has refused, if any has.
+func printRefusals(w io.Writer, x api.Explanation) {
+	rows := [][]string{{"Filter", "Refused hosts", "Example"}}
+	for _, r := range x.Refused {
+		rows = append(rows, []string{r.Filter, fmt.Sprint(r.Count), r.Example})
 	}
-	return err
+	if len(rows) > 1 {
+		_, _ = fmt.Fprintln(w)
+		table(w, rows)
+	}
 }

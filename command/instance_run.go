@@ -40,13 +40,18 @@ type instanceRun struct {
 	configDrive, detach, dryRun        bool
 }
 
-func (c *instanceRun) flags(set *flag.FlagSet) {
+// placementFlags are the flags that `placement explain` has, too.
+func (c *instanceRun) placementFlags(set *flag.FlagSet) {
 	set.StringVar(&c.flavor, "flavor", "", "Name or id of the `FLAVOR`; required")
 	set.StringVar(&c.image, "image", "", "Name or id of the `IMAGE`; required")
-	set.StringVar(&c.key, "key", "", "`NAME` of the key pair for the guest")
 	set.StringVar(&c.zone, "zone", "", "`NAME` of the availability zone")
 	set.Var(&c.networks, "network", "Name or id of a `NETWORK`; none for no network. May be given several times. "+
 		"Default: the only network of the project")
+}
+
+func (c *instanceRun) flags(set *flag.FlagSet) {
+	c.placementFlags(set)
+	set.StringVar(&c.key, "key", "", "`NAME` of the key pair for the guest")
 	set.Var(&c.groups, "security-group", "Name or id of a security `GROUP`. May be given several times. Default: "+
 		"default")
 	set.StringVar(&c.userData, "user-data", "", "`FILE` with user data for the guest; - is stdin")
@@ -59,29 +64,41 @@ func (c *instanceRun) flags(set *flag.FlagSet) {
 		"which filters refuse the others. The exit code is 1 if none would")
 }
 
-func (c *instanceRun) run(ctx context.Context, s *session, args []string) error {
+// prepare checks the flags, connects, and returns the request for the Compute API.
+func (c *instanceRun) prepare(ctx context.Context, s *session,
+	name string) (*connection, *gophercloud.ServiceClient, *servers.CreateOpts, error) {
 	if c.flavor == "" || c.image == "" {
-		return usagef("missing -flavor or -image; `kilonova flavor list` and `kilonova image list` list them")
+		return nil, nil, nil, usagef(
+			"missing -flavor or -image; `kilonova flavor list` and `kilonova image list` list them")
 	}
 	for _, word := range []string{"none", "auto"} {
 		if len(c.networks) > 1 && slices.Contains(c.networks, word) {
-			return usagef("-network %s conflicts with another -network", word)
+			return nil, nil, nil, usagef("-network %s conflicts with another -network", word)
 		}
 	}
 	connection, err := s.connect(ctx)
 	if err != nil {
-		return err
+		return nil, nil, nil, err
 	}
 	compute, err := connection.compute()
 	if err != nil {
-		return err
+		return nil, nil, nil, err
 	}
-	options, err := c.options(ctx, s, connection, compute, args[0])
+	options, err := c.options(ctx, s, connection, compute, name)
+	return connection, compute, options, err
+}
+
+func (c *instanceRun) run(ctx context.Context, s *session, args []string) error {
+	connection, compute, options, err := c.prepare(ctx, s, args[0])
 	if err != nil {
 		return err
 	}
 	if c.dryRun {
-		return nameNetworkFlag(s.plan(ctx, connection.native, planRequest(options, c.key)))
+		request := planRequest(options, c.key)
+		if c.onPartition != "" {
+			request.Hints = map[string]any{"on_partition": c.onPartition}
+		}
+		return nameNetworkFlag(s.plan(ctx, connection.native, request))
 	}
 	var hints servers.SchedulerHintOptsBuilder
 	if c.onPartition != "" {

@@ -15,17 +15,16 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-)
 
-// previousCommit is the last commit with the log format before the current one.
-const previousCommit = "642b9593c749e1beb57f28d8900ec8feebc746ef"
+	"github.com/kilonova-cloud/kilonova/internal/released"
+)
 
 // raised is what the leader logs when all servers are upgraded.
 const raised = "raising the log format"
 
-// A cluster of the previous format is upgraded agent by agent under load.
+// A cluster of the last release is upgraded agent by agent under load.
 func TestRollingUpgrade(t *testing.T) {
-	previous := filepath.Join(buildCommit(t, previousCommit), "kilonova")
+	previous := filepath.Join(buildCommit(t, released.Commit()), "kilonova")
 	t.Parallel()
 	t.Run("leader first", func(t *testing.T) { upgrade(t, previous, false) })
 	t.Run("leader last", func(t *testing.T) { upgrade(t, previous, true) })

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
@@ -29,6 +30,8 @@ func EventConfig() event.Config {
 			{Table: "volumes", Keys: eventKeys},
 			{Table: "volume_stores", Keys: eventKeys},
 			{Table: "orphans"},
+			{Table: "jobs", Keys: eventKeys},
+			{Table: "job_slots", Keys: eventKeys},
 			// Only notifications read the rest.
 			{Table: "keypairs"},
 			{Table: "flavors"},
@@ -41,7 +44,7 @@ func EventConfig() event.Config {
 		}}
 }
 
-// eventKeys returns the project of an entity, and the id of the instance, host or volume that it is about.
+// eventKeys returns the project of an entity, and the instance, host, volume or job that it is about.
 func eventKeys(e event.Event) (project, id string) {
 	switch v := e.Entity.(type) {
 	case *instances.Instance:
@@ -56,6 +59,10 @@ func eventKeys(e event.Event) (project, id string) {
 		return "", string(v.ID)
 	case *instances.HostUsage:
 		return "", string(v.HostID)
+	case *jobs.Job:
+		return string(v.ProjectID), v.Job
+	case *jobs.Slot:
+		return string(v.ProjectID), v.Job
 	case *networks.Agent:
 		return "", string(v.HostID)
 	case *volumes.Volume:

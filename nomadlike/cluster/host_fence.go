@@ -10,6 +10,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/fence"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -134,14 +135,17 @@ func (l *lostHosts) due(hosts []*instances.Host, at time.Time) (due []*instances
 	return due
 }
 
-// evacuate begins to evacuate the active instances of a host whose partition policy is stop.
+// evacuate begins to evacuate the active instances of a host whose partition policy is stop. If
+// the host is fenced, it also takes those of jobs.
 func (l *lostHosts) evacuate(ctx context.Context, h *instances.Host) error {
 	if l.s.cfg.ManualEvacuation || !h.StopsGuests() && h.Fence == nil {
 		return nil
 	}
 	var errs []error
-	for ins := range instances.InstancesOnHost(l.s.store.Snapshot(), h.ID) {
-		if !ins.StopOnPartition || ins.VM != instances.VMActive || ins.OperationID != "" {
+	r := l.s.store.Snapshot()
+	for ins := range instances.InstancesOnHost(r, h.ID) {
+		moves := ins.StopOnPartition || h.Fence != nil && jobs.SlotOf(r, ins.ID) != nil
+		if !moves || ins.VM != instances.VMActive || ins.OperationID != "" {
 			continue
 		}
 		l.s.logger.Warn("evacuating an instance of a lost host", "instance_id", ins.ID, "host", h.Name)

@@ -29,8 +29,10 @@ const (
 	FormatDumps Format = 7
 	// FormatChecks adds the failed checks of hosts.
 	FormatChecks Format = 8
+	// FormatJobs adds jobs.
+	FormatJobs Format = 9
 	// FormatCurrent is the newest format that this program can apply.
-	FormatCurrent = FormatChecks
+	FormatCurrent = FormatJobs
 )
 
 // typeFormats has the formats that introduced the types which FormatFirst lacks.

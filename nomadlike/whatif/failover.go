@@ -11,7 +11,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/operation"
 )
 
@@ -89,7 +88,7 @@ func (s *Simulation) Failover(ctx context.Context, domains []*Domain) ([]*Domain
 func fatesOn(r state.Reader, hosts []*instances.Host) (all []Fate) {
 	for _, h := range hosts {
 		for ins := range state.Where(instances.InstancesOnHost(r, h.ID), (*instances.Instance).Counts) {
-			all = append(all, Fate{Instance: ins, NeedsFencing: !commands.ProvenOff(h, ins),
+			all = append(all, Fate{Instance: ins, NeedsFencing: !h.ProvesOff(ins),
 				LosesDisks: !ins.Flavor.RootOnVolume || len(ins.EphemeralDisks()) > 0})
 		}
 	}

@@ -100,7 +100,13 @@ func (c *clusterNetworks) devicePorts(ctx context.Context, caller policy.Caller,
 	}
 	var ports []networks.DevicePort
 	for _, r := range requests {
-		p, err := c.connect(ctx, caller, project, r, ids)
+		own := ids
+		if len(r.SecurityGroups) > 0 {
+			if own, err = c.groupIDs(ctx, caller, r.SecurityGroups); err != nil {
+				return nil, err
+			}
+		}
+		p, err := c.connect(ctx, caller, project, r, own)
 		if err != nil {
 			return nil, err
 		}

@@ -47,6 +47,7 @@ type CreateSpec struct {
 	DiskConfig     string // AUTO or MANUAL; "" follows the image
 	ConfigDrive    bool
 	KeyName        string // of a keypair of the caller
+	PublicKey      string // if set, it counts instead of the keypair's
 	AdminPassword  string // of the guest's administrator; "" sets none
 	UserData       []byte
 	Files          []instances.InjectedFile
@@ -56,6 +57,8 @@ type CreateSpec struct {
 	AccessIPv4     string
 	AccessIPv6     string
 	Hints          map[string]any // for the scheduler; values as encoding/json decodes them
+
+	Slot *instances.SlotRef // of a job, which gets the only instance and keeps its ports
 }
 
 // Created describes new instances.
@@ -87,7 +90,7 @@ func (s *Service) Create(ctx context.Context, caller policy.Caller, spec CreateS
 	if err != nil {
 		return nil, err
 	}
-	model.password = spec.AdminPassword
+	model.password, model.slot = spec.AdminPassword, spec.Slot
 	model.connected, err = s.Connector.Connect(ctx, caller, spec.NetworkChoice, spec.Networks, spec.SecurityGroups,
 		spec.MaxCount)
 	if err != nil {
@@ -160,7 +163,9 @@ func (s *Service) resolve(ctx context.Context, caller policy.Caller, rd state.Re
 	if err := checkHardware(rd, ins.Flavor.HardwareInput(ins.ImageProps)); err != nil {
 		return nil, err
 	}
-	if ins.PublicKeys, err = publicKeys(rd, caller.UserID, spec.KeyName); err != nil {
+	if spec.PublicKey != "" {
+		ins.PublicKeys = []string{spec.PublicKey}
+	} else if ins.PublicKeys, err = publicKeys(rd, caller.UserID, spec.KeyName); err != nil {
 		return nil, err
 	}
 	limits := instances.UserQuotaLimits(rd, ins.ProjectID, ins.UserID)
@@ -251,6 +256,7 @@ type template struct {
 	connected *ConnectedCreate // nil without networks
 	disks     []volumes.DiskSpec
 	password  string // of the guests' administrator
+	slot      *instances.SlotRef
 }
 
 // propose commits instances that are copies of the template.
@@ -335,7 +341,7 @@ func (t *template) perCommand(n int64) (int64, error) {
 func (s *Service) createRequest(caller policy.Caller, model *template, from, n int64,
 	numbered bool) *instances.InstanceCreateRequest {
 	now := s.Time()
-	req := &instances.InstanceCreateRequest{Now: now}
+	req := &instances.InstanceCreateRequest{Now: now, Slot: model.slot}
 	for i := from; i < from+n; i++ {
 		ins := *model.Instance
 		ins.ID, ins.LaunchIndex = structs.InstanceID(nomadlike.NewClusteredUUID()), int(i)

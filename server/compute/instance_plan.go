@@ -38,20 +38,6 @@ type Planned struct {
 	Partial     bool              // the time ran out
 }
 
-// Plan checks a request for one instance as Create does and runs the scheduler, but changes nothing.
-// The host is nil if none fits. Both results name hosts, which only administrators may see.
-func (s *Service) Plan(ctx context.Context, caller policy.Caller,
-	spec CreateSpec) (*instances.Host, *instances.Explanation, error) {
-	p, err := s.Explain(ctx, caller, PlanSpec{CreateSpec: spec})
-	switch {
-	case err != nil:
-		return nil, nil, err
-	case p.Placed == 0:
-		return nil, p.Explanation, ctx.Err()
-	}
-	return p.Hosts[0], p.Explanation, nil
-}
-
 // Explain says how many instances fit and where, why the others do not, and what would make them fit.
 func (s *Service) Explain(ctx context.Context, caller policy.Caller, spec PlanSpec) (*Planned, error) {
 	switch {

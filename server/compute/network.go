@@ -16,6 +16,9 @@ type NetworkRequest struct {
 	PortID    string
 	FixedIP   string // "" is any address of the network
 	Tag       string // names the interface in the guest's metadata
+	// SecurityGroups, if there are any, count instead of the instance's. Only the networks of this
+	// cluster have them.
+	SecurityGroups []string
 }
 
 // NetworkChoice says how a new instance gets its networks.

@@ -197,6 +197,18 @@ func (s *Service) ResetState(ctx context.Context, caller policy.Caller, id struc
 	return err
 }
 
+// BeginInSlot starts an operation without arguments on the instance of a job's slot, unless that has
+// changed. rule is the operation's.
+func (s *Service) BeginInSlot(ctx context.Context, caller policy.Caller, rule *policy.Rule, id structs.InstanceID,
+	kind instances.OperationKind, slot instances.SlotRef) error {
+	_, ins, err := s.Instance(ctx, caller, rule, id)
+	if err != nil {
+		return err
+	}
+	return s.propose(ctx, caller,
+		&instances.OperationCreateRequest{Operation: newOperation(caller, ins, kind), Slot: &slot})
+}
+
 // begin starts an operation without arguments.
 func (s *Service) begin(ctx context.Context, caller policy.Caller, rule *policy.Rule, id structs.InstanceID,
 	kind instances.OperationKind) error {

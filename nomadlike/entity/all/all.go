@@ -9,6 +9,7 @@ import (
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/metadefs"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/providers"

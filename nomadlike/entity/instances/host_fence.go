@@ -71,3 +71,8 @@ func (h *Host) CheckFenceable() error {
 
 // StopsGuests reports whether the host can be relied on to stop the guests of its StopList.
 func (h *Host) StopsGuests() bool { return h.SelfFences && h.DriverHealthy }
+
+// ProvesOff reports whether the guest of an instance cannot run on the host once that is down.
+func (h *Host) ProvesOff(ins *Instance) bool {
+	return h.ForcedDown || h.Fence != nil || ins.StopOnPartition && h.StopsGuests()
+}

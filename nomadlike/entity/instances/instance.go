@@ -271,6 +271,17 @@ type InstanceCreateRequest struct {
 	// Disks has the volumes of each instance, or is empty. Their quota does not reduce the number of
 	// instances: if it is too small, none is created.
 	Disks [][]volumes.DiskSpec `codec:"disks,omitempty" since:"5"`
+	// Slot gets the only instance. If it has changed, the error is one of structs.IsChanged.
+	Slot *SlotRef `codec:"slot,omitempty" since:"9"`
+}
+
+// SlotRef names a slot of a job in the project of a request.
+type SlotRef struct {
+	Job     string `codec:"j"`
+	Group   string `codec:"g"`
+	Index   int    `codec:"i"`
+	IfIndex uint64 `codec:"ifx"`         // the slot's ModifyIndex on which the proposer decided
+	Version uint64 `codec:"v,omitempty"` // of the job, from which an instance is created
 }
 
 // InstanceConnectedCreateRequest creates instances as InstanceCreateRequest does, and connects them

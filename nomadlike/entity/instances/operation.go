@@ -279,6 +279,8 @@ type OperationCreateRequest struct {
 	// IfIndex, unless 0, is the instance's ModifyIndex on which the proposer decided. If the
 	// instance has changed since, nothing begins and the result is "".
 	IfIndex uint64 `codec:"ifx,omitempty" since:"2,drop"`
+	// Slot is that of the instance. If it has changed, the error is one of structs.IsChanged.
+	Slot *SlotRef `codec:"slot,omitempty" since:"9"`
 }
 
 // OperationExternalAttachRequest begins the attachment of a port of an external Network service.

@@ -127,6 +127,15 @@ func connect(tx *state.Txn, d Device, wish *DevicePort, order int, now structs.T
 	return p, nil
 }
 
+// OutliveDevice lets a port stay when its instance is deleted.
+func OutliveDevice(tx *state.Txn, old *Port) {
+	if old.OfInstance {
+		p := old.Copy()
+		p.OfInstance = false
+		portTable.Put(tx, p)
+	}
+}
+
 // own makes the port an interface of the instance.
 func (d Device) own(p *Port, tag string, order int) {
 	p.DeviceID, p.DeviceOwner, p.Hostname, p.Tag, p.Order = string(d.ID), OwnerCompute+d.Zone, d.Hostname, tag, order

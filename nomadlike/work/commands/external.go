@@ -18,7 +18,7 @@ var InstanceExternalCreate = fsm.Register(154, "instance-external-create",
 		if made := alreadyMade(tx, &r.InstanceCreateRequest); len(made) > 0 {
 			return made, nil
 		}
-		ids, err := applyInstanceCreate(tx, &r.InstanceCreateRequest)
+		ids, err := createInstances(tx, &r.InstanceCreateRequest, nil)
 		if err != nil {
 			return nil, err
 		}

@@ -78,7 +78,7 @@ func requireFenced(tx *state.Txn, ins *instances.Instance, op *instances.Operati
 		return structs.Errorf(structs.KindConflict, "Cannot 'evacuate' instance %s: host %s still has a lease, and "+
 			"its client or driver is too old to be fenced. Stop the instance, or wait until the lease has ended.",
 			ins.ID, h.Name)
-	case !ProvenOff(h, ins):
+	case !h.ProvesOff(ins):
 		return structs.Errorf(structs.KindConflict, "Cannot 'evacuate' instance %s: its guest may still run on host "+
 			"%[2]s. Power the host off with `kilonova host fence %[2]s`, or state that it is off with `kilonova host "+
 			"fence -confirm-off %[2]s` or `openstack compute service set --down %[2]s nova-compute`.", ins.ID, h.Name)
@@ -86,16 +86,11 @@ func requireFenced(tx *state.Txn, ins *instances.Instance, op *instances.Operati
 	return nil
 }
 
-// ProvenOff reports whether the guest of an instance cannot run on h once that host is down.
-func ProvenOff(h *instances.Host, ins *instances.Instance) bool {
-	return h.ForcedDown || h.Fence != nil || ins.StopOnPartition && h.StopsGuests()
-}
-
 // offloadsFromFencedHost reports whether an offload can do without the instance's host h, which is down. The
 // image has the disk, and the host destroys the guest when it is back. A failed unshelve may have
 // started that guest, so the host must be proven off.
 func offloadsFromFencedHost(tx *state.Txn, h *instances.Host, ins *instances.Instance, t *operation.Table) bool {
-	return t.FreesClaim && h != nil && ProvenOff(h, ins) && settings.Reached(tx, fsm.FormatGuests)
+	return t.FreesClaim && h != nil && h.ProvesOff(ins) && settings.Reached(tx, fsm.FormatGuests)
 }
 
 // outcomeOfHostLoss adapts the outcome that a host is lost to the proof that it is off. With proof, an
@@ -108,7 +103,7 @@ func outcomeOfHostLoss(tx *state.Txn, op *instances.Operation, o instances.Outco
 	h, ins := instances.GetHost(tx, op.HostID), instances.GetInstance(tx, op.InstanceID)
 	switch {
 	case h == nil || ins == nil:
-	case op.Step == instances.StepFence && !ProvenOff(h, ins):
+	case op.Step == instances.StepFence && !h.ProvesOff(ins):
 		o.HostLost, o.Retryable, o.Step, o.Attempt = false, false, op.Step, op.Attempt
 		o.Error += "; the guest may still run there, because the host is no longer forced down"
 	case offloadsFromFencedHost(tx, h, ins, operation.Of(op.Kind)):

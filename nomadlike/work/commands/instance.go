@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -16,9 +17,14 @@ import (
 )
 
 // InstanceCreate makes instances with their build operations and evaluations.
-var InstanceCreate = fsm.Register(13, "instance-create", applyInstanceCreate)
+var InstanceCreate = fsm.Register(13, "instance-create",
+	func(tx *state.Txn, r *instances.InstanceCreateRequest) ([]structs.InstanceID, error) {
+		return createInstances(tx, r, nil)
+	})
 
-func applyInstanceCreate(tx *state.Txn, r *instances.InstanceCreateRequest) ([]structs.InstanceID, error) {
+// createInstances applies a request. ports has the interfaces of each instance, or is nil.
+func createInstances(tx *state.Txn, r *instances.InstanceCreateRequest,
+	ports [][]networks.DevicePort) ([]structs.InstanceID, error) {
 	if len(r.Instances) == 0 || len(r.Operations) != len(r.Instances) || len(r.Evaluations) != len(r.Instances) {
 		return nil, structs.Errorf(structs.KindInternal,
 			"instance-create needs as many operations and evaluations as instances")
@@ -53,6 +59,15 @@ func applyInstanceCreate(tx *state.Txn, r *instances.InstanceCreateRequest) ([]s
 		}
 		ids[i] = ins.ID
 	}
+	var connected []*networks.Port
+	for i := range min(n, len(ports)) {
+		if connected, err = networks.ConnectDevice(tx, deviceOf(&r.Instances[i]), ports[i], r.Now); err != nil {
+			return nil, err
+		}
+	}
+	if r.Slot != nil {
+		return ids, jobs.Fill(tx, *r.Slot, &r.Instances[n-1], connected)
+	}
 	return ids, nil
 }
 
@@ -74,17 +89,7 @@ var InstanceConnectedCreate = fsm.Register(145, "instance-connected-create",
 				"instance-connected-create needs an operation and an evaluation for each instance")
 		}
 		r.Instances, r.Operations, r.Evaluations = r.Instances[:n], r.Operations[:n], r.Evaluations[:n]
-		ids, err := applyInstanceCreate(tx, &r.InstanceCreateRequest)
-		if err != nil {
-			return nil, err
-		}
-		for i := range ids {
-			ins := &r.Instances[i]
-			if _, err := networks.ConnectDevice(tx, deviceOf(ins), r.Ports[i], r.Now); err != nil {
-				return nil, err
-			}
-		}
-		return ids, nil
+		return createInstances(tx, &r.InstanceCreateRequest, r.Ports)
 	})
 
 // WithPorts returns the request that gives each instance the ports. New ports get their ids from newID.
@@ -128,6 +133,12 @@ func countToCreate(tx *state.Txn, r *instances.InstanceCreateRequest) (int, erro
 	return 0, quotaError(limits, used, least, int64(first.Flavor.VCPUs), first.Flavor.MemoryMiB)
 }
 
+// CheckRoom returns an error like that of InstanceCreate if the quota does not allow that much more.
+func CheckRoom(r state.Reader, p structs.ProjectID, u structs.UserID, more instances.QuotaUsage) error {
+	limits, used := instances.QuotaRoom(r, p, u)
+	return exceeds(limits, used, more)
+}
+
 // CheckQuota returns the error of InstanceCreate if the quota does not allow one more such instance.
 func CheckQuota(r state.Reader, ins *instances.Instance) error {
 	limits, used := instances.QuotaRoom(r, ins.ProjectID, ins.UserID)
@@ -136,6 +147,10 @@ func CheckQuota(r state.Reader, ins *instances.Instance) error {
 
 // quotaError builds Nova's error for n more instances; nil when there is room.
 func quotaError(l settings.QuotaLimits, u instances.QuotaUsage, n, cores, mem int64) error {
+	return exceeds(l, u, instances.QuotaUsage{Instances: n, Cores: n * cores, MemoryMiB: n * mem})
+}
+
+func exceeds(l settings.QuotaLimits, u, more instances.QuotaUsage) error {
 	var names, asked, used, allowed []string
 	over := func(name string, limit, have, want int64) {
 		if limit >= 0 && have+want > limit {
@@ -144,9 +159,9 @@ func quotaError(l settings.QuotaLimits, u instances.QuotaUsage, n, cores, mem in
 				append(allowed, fmt.Sprint(limit))
 		}
 	}
-	over("cores", l.Cores, u.Cores, n*cores)
-	over("instances", l.Instances, u.Instances, n)
-	over("ram", l.MemoryMiB, u.MemoryMiB, n*mem)
+	over("cores", l.Cores, u.Cores, more.Cores)
+	over("instances", l.Instances, u.Instances, more.Instances)
+	over("ram", l.MemoryMiB, u.MemoryMiB, more.MemoryMiB)
 	if len(names) == 0 {
 		return nil
 	}

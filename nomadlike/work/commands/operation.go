@@ -10,6 +10,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
@@ -34,6 +35,9 @@ func applyOperationCreate(tx *state.Txn, r *instances.OperationCreateRequest) (s
 	}
 	if r.IfIndex != 0 && r.IfIndex != ins.ModifyIndex {
 		return "", nil
+	}
+	if err := jobs.CheckSlot(tx, r.Slot, ins); err != nil {
+		return "", err
 	}
 	t := operation.Of(r.Operation.Kind)
 	if t != nil && t.InPlace != "" && r.Operation.Args.Pin == nil {

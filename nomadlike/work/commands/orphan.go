@@ -177,7 +177,7 @@ func checkReplacement(tx *state.Txn, ins *instances.Instance, o *instances.Orpha
 	case !to.Reachable():
 		return structs.Errorf(structs.KindConflict, "Host %s is down, and the adoption would destroy the guest on "+
 			"host %s. Wait until it is back.", to.Name, from.Name)
-	case from.Status == instances.HostDown && !ProvenOff(from, ins) && o.Guest.Power != instances.PowerRunning:
+	case from.Status == instances.HostDown && !from.ProvesOff(ins) && o.Guest.Power != instances.PowerRunning:
 		return structs.Errorf(structs.KindConflict, "The guest of instance %s may still run on host %s. Fence that "+
 			"host first: see `kilonova host fence`.", ins.ID, from.Name)
 	}

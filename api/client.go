@@ -214,15 +214,19 @@ func explain(base *url.URL, err error) error {
 }
 
 // maxRefusal limits the size of an error response.
-const maxRefusal = 64 << 10
+const maxRefusal = 1 << 20
 
 func refusal(response *http.Response) error {
 	text, _ := io.ReadAll(io.LimitReader(response.Body, maxRefusal))
 	var body struct {
-		Error *Error `json:"error"`
+		Error    *Error    `json:"error"`
+		Problems []Problem `json:"errors"`
 	}
 	if json.Unmarshal(text, &body) == nil && body.Error != nil && body.Error.Message != "" {
 		body.Error.Status = response.StatusCode
+		if len(body.Problems) > 0 {
+			return &InvalidError{Response: body.Error, Problems: body.Problems}
+		}
 		return body.Error
 	}
 	message := strings.TrimSpace(string(text))

@@ -35,6 +35,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/identity/token"
 	"github.com/kilonova-cloud/kilonova/server/image"
 	imageapi "github.com/kilonova-cloud/kilonova/server/image/api"
+	"github.com/kilonova-cloud/kilonova/server/job"
 	"github.com/kilonova-cloud/kilonova/server/native"
 	"github.com/kilonova-cloud/kilonova/server/network"
 	networkapi "github.com/kilonova-cloud/kilonova/server/network/api"
@@ -46,6 +47,7 @@ type cloud struct {
 	t      *testing.T
 	url    string
 	core   *coretest.Core
+	jobs   *job.Service
 	logger hclog.InterceptLogger
 	admin  *identities.IdentityUpsertRequest // set by login
 
@@ -115,8 +117,11 @@ func (c *cloud) handler() http.Handler {
 	services = append(services,
 		identityapi.Services(c.core, auth, identity.Options{TokenTTL: time.Hour, Endpoints: []identity.Endpoint{
 			identity.Compute, identity.Identity, identity.Image, identity.Network}})...)
-	services = append(services, imageapi.Services(image.New(c.core, image.Options{MaxSize: 17<<20 - 1}))...)
-	services = append(services, native.Services(native.Options{Auth: auth, Version: "9.9", Compute: computing})...)
+	images := image.New(c.core, image.Options{MaxSize: 17<<20 - 1})
+	c.jobs = job.New(c.core, job.Options{Compute: computing, Images: images, Tokens: auth})
+	services = append(services, imageapi.Services(images)...)
+	services = append(services, native.Services(native.Options{Auth: auth, Version: "9.9", Compute: computing,
+		Jobs: c.jobs})...)
 	handler, err := httpapi.NewHandler(c.core, services, httpapi.Options{Auth: auth})
 	require.NoError(c.t, err)
 	return console.Handler(echoingGuests{c.core}, console.Options{MaxPerServer: 10, Logger: c.logger}, handler)

@@ -30,6 +30,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/audit"
 	"github.com/kilonova-cloud/kilonova/server/image"
 	"github.com/kilonova-cloud/kilonova/server/image/glance"
+	"github.com/kilonova-cloud/kilonova/server/job"
 	"github.com/kilonova-cloud/kilonova/server/network/neutron"
 	"github.com/kilonova-cloud/kilonova/server/notification"
 	"github.com/kilonova-cloud/kilonova/server/volume/cinder"
@@ -70,6 +71,9 @@ type agent struct {
 	cinder  *cinder.Client  // external Block Storage service, or nil if this cluster has the volumes
 
 	vendorData *guesthttp.VendorData
+
+	jobs    *job.Service  // nil on a pure client
+	hasJobs chan struct{} // closed when jobs is set
 
 	audit         *audit.Log           // nil on a pure client
 	notifications *notification.Runner // nil without webhooks and brokers
@@ -299,6 +303,7 @@ func (a *agent) newServer() error {
 		return err
 	}
 	a.addDuties(&cfg)
+	a.keepJobs(&cfg)
 	if err := a.useGlance(&cfg); err != nil {
 		return err
 	}

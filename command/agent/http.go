@@ -169,6 +169,7 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 	parts := apis.Parts{Core: a.server, Compute: computing, Identity: identities, Network: own, Volume: storage,
 		Log: a.logger, Membership: a.member, Native: native.Options{Auth: auth, Version: version.Get().Version,
 			Compute:       computing,
+			Jobs:          a.newJobs(computing, images, auth),
 			Metrics:       scrape,
 			Keys:          a.readKeys,
 			Fences:        a.server.Fences(),

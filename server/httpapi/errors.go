@@ -27,6 +27,7 @@ type Fault struct {
 	Message   string
 	Kind      structs.Kind
 	Reason    string // of the structs.Error or StatusError, or ""
+	Cause     error  // that the handler returned, or nil; its text may be for the log only
 	RequestID string
 	Version   Microversion // of the request; 0 if it is not known yet
 	Accept    string       // the request's Accept header

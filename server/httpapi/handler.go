@@ -325,7 +325,7 @@ func (c *call) fault(err error) {
 	}
 	status := statusOf(err, format)
 	f := &Fault{Status: status, Kind: structs.KindOf(err), Message: message(err, status), RequestID: c.id,
-		Version: c.version, Accept: strings.Join(c.r.Header.Values("Accept"), ",")}
+		Cause: err, Version: c.version, Accept: strings.Join(c.r.Header.Values("Accept"), ",")}
 	var e *structs.Error
 	if errors.As(err, &e) {
 		f.Reason = e.Reason

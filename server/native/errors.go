@@ -1,14 +1,17 @@
 package native
 
 import (
+	"errors"
 	"net/http"
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/job"
 )
 
-// errorFormat writes errors as {"error": {"kind": "invalid", "message": ...}}.
+// errorFormat writes errors as {"error": {"kind": "invalid", "message": ...}}. The mistakes in
+// a job are listed beside that, in "errors".
 type errorFormat struct{}
 
 // Status implements httpapi.Errors.
@@ -16,7 +19,11 @@ func (errorFormat) Status(structs.Kind) int { return 0 }
 
 // Body implements httpapi.Errors.
 func (errorFormat) Body(f *httpapi.Fault, _ http.Header) any {
-	return map[string]api.Error{"error": {Kind: f.Kind.String(), Message: f.Message, RequestID: f.RequestID}}
+	problems, _ := errors.AsType[job.Problems](f.Cause)
+	return struct {
+		Error  api.Error    `json:"error"`
+		Errors job.Problems `json:"errors,omitempty"`
+	}{api.Error{Kind: f.Kind.String(), Message: f.Message, RequestID: f.RequestID}, problems}
 }
 
 // newService returns a service of Kilonova's own API.

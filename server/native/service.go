@@ -18,6 +18,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/fence"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/job"
 	"github.com/kilonova-cloud/kilonova/server/notification"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
@@ -29,6 +30,8 @@ type Options struct {
 	Auth httpapi.Authenticator
 	// Compute answers /plan, /capacity and the routes of consoles.
 	Compute *compute.Service
+	// Jobs answers the routes that change jobs.
+	Jobs *job.Service
 	// Version is the version of the program, for /agent/self.
 	Version string
 	// Metrics serves /metrics (promhttp.HandlerFor); nil omits the route. Requests from this
@@ -61,8 +64,8 @@ func Services(o Options) []*httpapi.Service {
 		o.Keys = func() (map[string][]byte, error) { return nil, nil }
 	}
 	s := &service{opts: o}
-	native := newService("/v1", s.routes())
-	native.Scopes = policy.SystemScope
+	native := newService("/v1", append(s.routes(), s.jobRoutes()...))
+	native.Scopes, native.MaxBody = policy.SystemScope, 2*job.MaxBytes
 	return []*httpapi.Service{native}
 }
 
@@ -159,7 +162,7 @@ func worksCutOff(r *http.Request) bool {
 	case r.Method != http.MethodGet:
 		return under("agent/join")
 	case slices.ContainsFunc([]string{"hosts", "instances", "operations", "orphans", "volumes",
-		"volume-stores"}, under):
+		"volume-stores", "jobs"}, under):
 		return httpapi.WantsStale(r)
 	}
 	return slices.ContainsFunc([]string{"agent/", "status/", "operator/raft/peers", "metrics"}, under)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -79,6 +80,18 @@ var streamed = map[string]func(entity any, c *policy.Caller, all bool) any{
 	"volumes": func(v any, c *policy.Caller, all bool) any {
 		if x, ok := v.(*volumes.Volume); ok && (all || x.ProjectID == c.ProjectID) {
 			return viewVolume(x)
+		}
+		return nil
+	},
+	"jobs": func(v any, c *policy.Caller, all bool) any {
+		if j, ok := v.(*jobs.Job); ok && (all || j.ProjectID == c.ProjectID) {
+			return viewJob(j)
+		}
+		return nil
+	},
+	"job_slots": func(v any, c *policy.Caller, all bool) any {
+		if s, ok := v.(*jobs.Slot); ok && (all || s.ProjectID == c.ProjectID) {
+			return viewSlot(s)
 		}
 		return nil
 	},

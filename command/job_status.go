@@ -1,0 +1,68 @@
+package command
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/kilonova-cloud/kilonova/api"
+)
+
+func init() {
+	register(func() *definition {
+		return &definition{
+			name: "job status", usage: "[options] JOB", synopsis: "Show a job and its slots", agent: true, output: true,
+			min: 1, max: 1, run: runJobStatus,
+			prose: "Shows the groups of a job, and each slot with its state, its addresses, and the reason if it is " +
+				"not available. The instance of a slot has the slot's name.",
+		}
+	})
+}
+
+// jobClient returns the client for a command about a job.
+func (s *session) jobClient(ctx context.Context, name string) (*api.Client, error) {
+	if name == "" || strings.ContainsAny(name, "./") {
+		return nil, usagef("invalid job name %q (want one of `kilonova job list`, not a file)", name)
+	}
+	return s.native(ctx)
+}
+
+// jobStatus is the result of job status.
+type jobStatus struct {
+	Job   api.Job    `json:"job"`
+	Slots []api.Slot `json:"slots"`
+}
+
+func runJobStatus(ctx context.Context, s *session, args []string) error {
+	client, err := s.jobClient(ctx, args[0])
+	if err != nil {
+		return err
+	}
+	var status jobStatus
+	if status.Job, err = client.Job(ctx, args[0]); err != nil {
+		return err
+	}
+	if status.Slots, err = client.JobSlots(ctx, args[0]); err != nil {
+		return err
+	}
+	return s.print(status, status.write)
+}
+
+func (v jobStatus) write(w io.Writer) {
+	j := &v.Job
+	details(w, [][2]string{{"Name", j.Name}, {"Status", j.Status}, {"Version", fmt.Sprint(j.Version)},
+		{"Acts as", j.UserID}, {"Changed", moment(j.UpdatedAt.Time)}})
+	groups := [][]string{{"Group", "Count", "Available", "Flavor", "Image"}}
+	for _, g := range j.Groups {
+		groups = append(groups, []string{g.Name, fmt.Sprint(g.Count), fmt.Sprint(g.Available), g.FlavorID, g.ImageID})
+	}
+	slots := [][]string{{"Slot", "Version", "State", "Address", "Reason"}}
+	for _, x := range v.Slots {
+		slots = append(slots, []string{x.Name, number(int(x.Version)), x.State, joined(x.Addresses), x.Reason})
+	}
+	for _, rows := range [][][]string{groups, slots} {
+		_, _ = fmt.Fprintln(w)
+		table(w, rows)
+	}
+}

@@ -1,0 +1,79 @@
+package jobfile
+
+import (
+	"errors"
+	"maps"
+	"path/filepath"
+
+	"github.com/hashicorp/hcl/v2"
+	"github.com/hashicorp/hcl/v2/hclsyntax"
+	"github.com/zclconf/go-cty/cty"
+	"github.com/zclconf/go-cty/cty/convert"
+	"github.com/zclconf/go-cty/cty/function"
+	"github.com/zclconf/go-cty/cty/function/stdlib"
+)
+
+// pure has cty's functions, with the names that Terraform and Nomad give them.
+var pure = map[string]function.Function{
+	"abs": stdlib.AbsoluteFunc, "ceil": stdlib.CeilFunc, "chomp": stdlib.ChompFunc, "chunklist": stdlib.ChunklistFunc,
+	"coalesce": stdlib.CoalesceFunc, "coalescelist": stdlib.CoalesceListFunc, "compact": stdlib.CompactFunc,
+	"concat": stdlib.ConcatFunc, "contains": stdlib.ContainsFunc, "csvdecode": stdlib.CSVDecodeFunc,
+	"distinct": stdlib.DistinctFunc, "element": stdlib.ElementFunc, "flatten": stdlib.FlattenFunc,
+	"floor": stdlib.FloorFunc, "format": stdlib.FormatFunc, "formatdate": stdlib.FormatDateFunc,
+	"formatlist": stdlib.FormatListFunc, "indent": stdlib.IndentFunc, "join": stdlib.JoinFunc,
+	"jsondecode": stdlib.JSONDecodeFunc, "jsonencode": stdlib.JSONEncodeFunc, "keys": stdlib.KeysFunc,
+	"length": stdlib.LengthFunc, "log": stdlib.LogFunc, "lookup": stdlib.LookupFunc, "lower": stdlib.LowerFunc,
+	"max": stdlib.MaxFunc, "merge": stdlib.MergeFunc, "min": stdlib.MinFunc, "parseint": stdlib.ParseIntFunc,
+	"pow": stdlib.PowFunc, "range": stdlib.RangeFunc, "regex": stdlib.RegexFunc, "regexall": stdlib.RegexAllFunc,
+	"regex_replace": stdlib.RegexReplaceFunc, "replace": stdlib.ReplaceFunc, "reverse": stdlib.ReverseListFunc,
+	"setintersection": stdlib.SetIntersectionFunc, "setproduct": stdlib.SetProductFunc,
+	"setsubtract": stdlib.SetSubtractFunc, "setunion": stdlib.SetUnionFunc, "signum": stdlib.SignumFunc,
+	"slice": stdlib.SliceFunc, "sort": stdlib.SortFunc, "split": stdlib.SplitFunc, "strlen": stdlib.StrlenFunc,
+	"strrev": stdlib.ReverseFunc, "substr": stdlib.SubstrFunc, "timeadd": stdlib.TimeAddFunc,
+	"title": stdlib.TitleFunc, "trim": stdlib.TrimFunc, "trimprefix": stdlib.TrimPrefixFunc,
+	"trimspace": stdlib.TrimSpaceFunc, "trimsuffix": stdlib.TrimSuffixFunc, "upper": stdlib.UpperFunc,
+	"values": stdlib.ValuesFunc, "zipmap": stdlib.ZipmapFunc,
+}
+
+// functions returns the functions of a job file in a directory.
+func functions(dir string) map[string]function.Function {
+	read := func(path cty.Value) ([]byte, error) {
+		if filepath.IsAbs(path.AsString()) {
+			return readFile(path.AsString())
+		}
+		return readFile(filepath.Join(dir, path.AsString()))
+	}
+	path, text := function.Parameter{Name: "path", Type: cty.String}, function.StaticReturnType(cty.String)
+	inTemplates := maps.Clone(pure)
+	inTemplates["file"] = function.New(&function.Spec{Params: []function.Parameter{path}, Type: text,
+		Impl: func(args []cty.Value, _ cty.Type) (cty.Value, error) {
+			content, err := read(args[0])
+			return cty.StringVal(string(content)), err
+		}})
+	all := maps.Clone(inTemplates)
+	all["templatefile"] = function.New(&function.Spec{Type: text,
+		Params: []function.Parameter{path, {Name: "variables", Type: cty.DynamicPseudoType}},
+		Impl: func(args []cty.Value, _ cty.Type) (cty.Value, error) {
+			content, err := read(args[0])
+			if err != nil {
+				return cty.NilVal, err
+			}
+			return render(args[0].AsString(), content, args[1], inTemplates)
+		}})
+	return all
+}
+
+func render(name string, text []byte, variables cty.Value, known map[string]function.Function) (cty.Value, error) {
+	if t := variables.Type(); !t.IsMapType() && !t.IsObjectType() {
+		return cty.NilVal, errors.New("the variables are not a map")
+	}
+	template, diags := hclsyntax.ParseTemplate(text, name, hcl.InitialPos)
+	if diags.HasErrors() {
+		return cty.NilVal, diags
+	}
+	value, diags := template.Value(&hcl.EvalContext{Variables: variables.AsValueMap(), Functions: known})
+	if diags.HasErrors() {
+		return cty.NilVal, diags
+	}
+	return convert.Convert(value, cty.String)
+}

@@ -1,0 +1,145 @@
+// Package jobfile reads job files. It evaluates their variables and functions, so that servers run no
+// expression of a user.
+package jobfile
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/hashicorp/hcl/v2"
+	"github.com/hashicorp/hcl/v2/gohcl"
+	"github.com/hashicorp/hcl/v2/hclsyntax"
+	hcljson "github.com/hashicorp/hcl/v2/json"
+
+	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
+	"github.com/kilonova-cloud/kilonova/server/job"
+)
+
+// maxFile limits each file that is read. It is above the limit of a job, because of comments.
+const maxFile = 4 * job.MaxBytes
+
+// Input has a job file and the values of its variables.
+type Input struct {
+	Path     string // - is Stdin
+	Stdin    io.Reader
+	Vars     map[string]string
+	VarFiles []string
+	Getenv   func(string) (string, bool)
+}
+
+// File is a job that was read.
+type File struct {
+	Spec  api.JobSpec
+	name  string
+	block *hcl.Block // nil for the JSON of the API
+}
+
+var fileSchema = &hcl.BodySchema{Blocks: []hcl.BlockHeaderSchema{{Type: "job", LabelNames: []string{"name"}},
+	{Type: "locals"}, {Type: "variable", LabelNames: []string{"name"}}}}
+
+// Read reads a job: HCL, HCL's JSON syntax, or the JSON of the API. If it cannot evaluate the job, the
+// error has all mistakes that it can find, one on each line.
+func Read(in Input) (*File, error) {
+	f := &File{name: in.Path}
+	var text []byte
+	var err error
+	if in.Path == "-" {
+		f.name = "stdin"
+		text, err = readText(f.name, in.Stdin)
+	} else {
+		text, err = readFile(in.Path)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if isRequest(text) {
+		if len(in.Vars)+len(in.VarFiles) > 0 {
+			return nil, fmt.Errorf("%s is the JSON of the API, which has no variables", f.name)
+		}
+		return f, f.decodeRequest(text)
+	}
+	if diags := f.decode(text, in); diags.HasErrors() {
+		return nil, f.report(diags)
+	}
+	return f, nil
+}
+
+// isRequest reports whether a text is the JSON of the API.
+func isRequest(text []byte) bool {
+	var top map[string]json.RawMessage
+	return json.Unmarshal(text, &top) == nil && top["groups"] != nil
+}
+
+func (f *File) decodeRequest(text []byte) error {
+	var anyCase api.JobSpec
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	decoder.DisallowUnknownFields()
+	if err := decoder.Decode(&anyCase); err != nil {
+		return fmt.Errorf("%s: %w", f.name, err)
+	}
+	if err := body.Unmarshal(text, &f.Spec); err != nil || !reflect.DeepEqual(f.Spec, anyCase) {
+		return fmt.Errorf("%s: a field's name is not in lower case", f.name)
+	}
+	return nil
+}
+
+func (f *File) decode(text []byte, in Input) hcl.Diagnostics {
+	top, diags := parse(f.name, text)
+	if diags.HasErrors() {
+		return diags
+	}
+	content, diags := top.Content(fileSchema)
+	scope := &hcl.EvalContext{Functions: functions(filepath.Dir(in.Path))}
+	diags = append(diags, setVariables(scope, content.Blocks.OfType("variable"), in)...)
+	diags = append(diags, setLocals(scope, content.Blocks.OfType("locals"))...)
+	blocks := content.Blocks.OfType("job")
+	if len(blocks) == 0 {
+		return append(diags, mistake(top.MissingItemRange(), `missing block job "NAME" { ... }`))
+	}
+	for _, extra := range blocks[1:] {
+		diags = append(diags, mistake(extra.DefRange, "a second job (want one in a file)"))
+	}
+	f.block, f.Spec.Name = blocks[0], blocks[0].Labels[0]
+	return append(diags, gohcl.DecodeBody(f.block.Body, scope, &f.Spec)...)
+}
+
+// parse parses HCL, or its JSON syntax if the text is an object.
+func parse(name string, text []byte) (hcl.Body, hcl.Diagnostics) {
+	if bytes.HasPrefix(bytes.TrimSpace(text), []byte("{")) {
+		file, diags := hcljson.Parse(text, name)
+		return file.Body, diags
+	}
+	file, diags := hclsyntax.ParseConfig(text, name, hcl.InitialPos)
+	return file.Body, diags
+}
+
+func readFile(path string) ([]byte, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = file.Close() }()
+	return readText(path, file)
+}
+
+// readText returns a text without its byte order mark, and with the line ends of Unix.
+func readText(name string, r io.Reader) ([]byte, error) {
+	text, err := io.ReadAll(io.LimitReader(r, maxFile+1))
+	switch {
+	case err != nil:
+		return nil, err
+	case len(text) > maxFile:
+		return nil, fmt.Errorf("%s is too large (want at most %d KiB)", name, maxFile>>10)
+	case !utf8.Valid(text):
+		return nil, fmt.Errorf("%s is not text in UTF-8", name)
+	}
+	return []byte(strings.ReplaceAll(strings.TrimPrefix(string(text), "\ufeff"), "\r\n", "\n")), nil
+}

@@ -1,0 +1,158 @@
+package job
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/policy"
+)
+
+// mistakes submits a spec that must be refused without a change, and returns its problems.
+func (c *cloud) mistakes(caller policy.Caller, spec *api.JobSpec) (lines []string) {
+	before := c.core.Stale().Index()
+	err := c.Run(c.ctx, caller, spec)
+	require.Equal(c.t, before, c.core.Stale().Index())
+	problems, _ := errors.AsType[Problems](err)
+	require.True(c.t, structs.IsKind(err, structs.KindInvalid), err)
+	for _, p := range problems {
+		lines = append(lines, p.Path+" "+p.Message)
+	}
+	return lines
+}
+
+func TestAllMistakesComeAtOnce(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		spec := shopOf(-1)
+		g := &spec.Groups[0]
+		g.Flavor, g.Image, g.Key, g.Tags = "m1.smal", "", "none", []string{"a,b"}
+		g.Networks = append(g.Networks, api.NetworkSpec{Name: "other", SecurityGroups: []string{"web"}})
+		g.Repair = &api.RepairSpec{Delay: "15"}
+		require.ElementsMatch(t, []string{
+			`/groups/0/count group "web": invalid count -1 (want 0 to 10000: a job has at most 10000 slots)`,
+			`/groups/0/flavor group "web": flavor "m1.smal" not found. Did you mean "m1.small"?`,
+			`/groups/0/image group "web": missing image`,
+			`/groups/0/key group "web": key pair "none" not found.`,
+			`/groups/0/tags group "web": invalid tag "a,b" (want 1 to 60 characters without , and /)`,
+			`/groups/0/networks/1/name group "web": network "other" not found.`,
+			`/groups/0/networks/1/security_groups group "web": security group "web" not found.`,
+			`/groups/0/repair/delay group "web": invalid delay "15" (want a duration from "1s" to "24h")`,
+		}, c.mistakes(alice, spec))
+	})
+}
+
+func TestLimits(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		for want, change := range map[string]func(*api.JobSpec){
+			"invalid job name":    func(s *api.JobSpec) { s.Name = strings.Repeat("a", 31) },
+			"invalid type":        func(s *api.JobSpec) { s.Type = "system" },
+			"has 0 groups":        func(s *api.JobSpec) { s.Groups = nil },
+			"has 33 groups":       func(s *api.JobSpec) { s.Groups = make([]api.GroupSpec, 33) },
+			"another group":       func(s *api.JobSpec) { s.Groups = append(s.Groups, s.Groups[0]) },
+			"at most 10000":       func(s *api.JobSpec) { s.Groups[0].Count = new(10_001) },
+			"bytes in JSON":       func(s *api.JobSpec) { s.Groups[0].UserData = strings.Repeat("a", MaxBytes) },
+			"the user data has":   func(s *api.JobSpec) { s.Groups[0].UserData = strings.Repeat("a", 50_000) },
+			"invalid on_partiti":  func(s *api.JobSpec) { s.Groups[0].OnPartition = "move" },
+			"0 security groups":   func(s *api.JobSpec) { s.Groups[0].Networks[0].SecurityGroups = []string{} },
+			"invalid placeholder": func(s *api.JobSpec) { s.Groups[0].UserData = "{{ slot.name }}" },
+			"Instance group":      func(s *api.JobSpec) { s.Groups[0].Hints = map[string]string{"group": "none"} },
+		} {
+			spec := shopOf(1)
+			change(spec)
+			require.Contains(t, strings.Join(c.mistakes(alice, spec), "\n"), want)
+		}
+		for i := range jobs.MaxJobs + 1 {
+			spec := shopOf(0)
+			spec.Name = fmt.Sprint("job", i)
+			require.Equal(t, i == jobs.MaxJobs, structs.IsKind(c.Run(c.ctx, alice, spec), structs.KindQuota))
+		}
+	})
+}
+
+func TestQuotaCountsTheWholeJob(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		require.Equal(t, structs.KindQuota, structs.KindOf(c.Run(c.ctx, alice, shopOf(11))))
+		require.Empty(t, c.slots())
+		c.run(shopOf(10))
+		c.run(shopOf(10))
+		require.Equal(t, structs.KindQuota, structs.KindOf(c.Scale(c.ctx, alice, "shop", "", 11)))
+		c.setQuota(map[string]int64{"instances": -1, "cores": -1, "ram": -1})
+		require.ErrorContains(t, c.Scale(c.ctx, alice, "shop", "", 5000), "ports")
+		require.Len(t, c.slots(), 10)
+	})
+}
+
+func TestChangesThatSlotsCannotFollowAreRefused(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.run(shopOf(1))
+		spec := shopOf(1)
+		spec.Groups[0].UserData = "new"
+		require.Contains(t, c.mistakes(alice, spec)[0], "only count and repair")
+		spec.Groups[0].Networks = nil
+		require.Contains(t, c.mistakes(alice, spec)[0], "network blocks")
+
+		spec.Groups[0].Name = "next"
+		require.NoError(t, c.Run(c.ctx, alice, spec))
+		require.Contains(t, c.mistakes(alice, shopOf(1))[0], "still being removed")
+		c.run(spec)
+		c.requireStates(available)
+		require.Equal(t, "shop-next-0", c.instance(0).Name)
+		require.Empty(t, c.ports())
+	})
+}
+
+func TestAuthority(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		reader, ruled := alice, alice
+		reader.Roles, ruled.Claims = []string{"reader"}, &policy.Token{AccessRules: []policy.AccessRule{{}}}
+		for _, caller := range []policy.Caller{reader, ruled} {
+			require.Equal(t, structs.KindForbidden, structs.KindOf(c.Run(c.ctx, caller, shopOf(1))))
+		}
+		spec := shopOf(1)
+		spec.Groups[0].Flavor = "private"
+		require.Contains(t, c.mistakes(root, spec)[0], "not found", "a job is no administrator")
+		caller, err := c.actAs(&jobs.Job{Key: shop, Owner: jobs.Owner{UserID: "root"}})
+		require.NoError(t, err)
+		require.False(t, caller.IsAdmin())
+
+		c.External = "Neutron"
+		require.ErrorContains(t, c.Run(c.ctx, alice, shopOf(1)), "external Neutron")
+	})
+}
+
+func TestNamesAreResolvedOnce(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		other := images.Image{ID: "70a599e0-31e7-49b7-b260-868f441e0002", Name: "disk", ProjectID: "stranger",
+			Status: images.ImageActive, Visibility: "community", Size: 1}
+		propose(c, images.ImageUpsert, &images.ImageUpsertRequest{Create: true, Image: other})
+		web := networks.SecurityGroup{Resource: networks.Resource{ProjectID: "p"}, ID: "web-id"}
+		web.Name = "web"
+		propose(c, networks.SecurityGroupCreate, &networks.SecurityGroupCreateRequest{
+			Groups: []networks.SecurityGroup{web}})
+		spec := shopOf(1)
+		spec.Groups[0].OnPartition = "stop"
+		spec.Groups[0].Networks = []api.NetworkSpec{{Name: "private", SecurityGroups: []string{"web"}},
+			{Name: networkID}}
+		c.run(spec)
+		require.Equal(t, structs.ImageID(diskID), c.instance(0).ImageID)
+		require.True(t, c.instance(0).StopOnPartition)
+		ports := c.slots()[0].Ports
+		require.Equal(t, []structs.SecurityGroupID{"web-id"}, networks.GetPort(c.core.Stale(), ports[0]).Groups)
+		require.NotContains(t, networks.GetPort(c.core.Stale(), ports[1]).Groups, web.ID)
+
+		other.ID, other.Visibility = "70a599e0-31e7-49b7-b260-868f441e0003", "public"
+		propose(c, images.ImageUpsert, &images.ImageUpsertRequest{Create: true, Image: other})
+		c.run(spec)
+		require.Equal(t, uint64(1), jobs.Get(c.core.Stale(), shop).Version)
+		spec.Name = "another"
+		require.Contains(t, c.mistakes(alice, spec)[0], `2 images have the name "disk"`)
+	})
+}

@@ -1,0 +1,209 @@
+package job
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
+	"github.com/kilonova-cloud/kilonova/server/compute"
+	"github.com/kilonova-cloud/kilonova/server/image"
+	"github.com/kilonova-cloud/kilonova/server/network"
+	"github.com/kilonova-cloud/kilonova/server/policy"
+)
+
+var (
+	alice = policy.Caller{Authenticated: true, UserID: "alice", ProjectID: "p", Roles: []string{"member", "reader"}}
+	bob   = policy.Caller{Authenticated: true, UserID: "bob", ProjectID: "p", Roles: []string{"member", "reader"}}
+	root  = policy.Caller{Authenticated: true, UserID: "root", ProjectID: "p", Roles: []string{"admin", "member", "reader"}}
+	shop  = jobs.Key{ProjectID: "p", Job: "shop"}
+)
+
+const (
+	diskID    = "70a599e0-31e7-49b7-b260-868f441e862b"
+	networkID = "5d2cbb7e-1c0e-4a52-9a54-1f6d0c7a0001"
+	addresses = 20 // for instances
+)
+
+// cloud runs the keeper on an in-process core with two hosts. It needs a bubble of synctest.
+type cloud struct {
+	*Service
+	t    require.TestingT
+	ctx  context.Context
+	core *coretest.Core
+	stop func()
+	fail func(*instances.Operation) string // the error of a host's step
+
+	mu    sync.Mutex
+	users map[structs.UserID]policy.Caller
+}
+
+func inCloud(t *testing.T, test func(*testing.T, *cloud)) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCloud(t)
+		defer func() { c.stop() }()
+		test(t, c)
+	})
+}
+
+func newCloud(t require.TestingT) *cloud {
+	c := &cloud{t: t, ctx: context.Background(), core: coretest.New(),
+		users: map[structs.UserID]policy.Caller{"alice": alice, "bob": bob, "root": root}}
+	for i := range 2 {
+		h := c.core.AddHost(fmt.Sprint("host-", i))
+		propose(c, networks.AgentRegister, &networks.AgentRegisterRequest{Agent: networks.Agent{HostID: h.ID,
+			Host: h.Name, Tunnel: netip.AddrFrom4([4]byte{192, 0, 2, byte(i + 1)})}})
+	}
+	for _, f := range []instances.Flavor{{ID: "1", Name: "m1.small", VCPUs: 1, Public: true},
+		{ID: "2", Name: "huge", VCPUs: 1, MemoryMiB: 1 << 40, Public: true}, {ID: "3", Name: "private", VCPUs: 1}} {
+		f.MemoryMiB, f.RootGiB = max(f.MemoryMiB, 64), 1
+		propose(c, instances.FlavorCreate, &instances.FlavorCreateRequest{Flavor: f})
+	}
+	propose(c, images.ImageUpsert, &images.ImageUpsertRequest{Create: true, Image: images.Image{ID: diskID,
+		Name: "disk", Status: images.ImageActive, Visibility: "public", Size: 1}})
+	own, at := networks.Resource{ProjectID: "p"}, netip.MustParseAddr
+	n := networks.Network{Resource: own, ID: networkID, Type: networks.TypeVXLAN, MTU: 1450}
+	n.Name = "private"
+	propose(c, networks.NetworkCreate, &networks.NetworkCreateRequest{Networks: []networks.Network{n}})
+	propose(c, networks.SubnetCreate, &networks.SubnetCreateRequest{Subnets: []networks.Subnet{{Resource: own, ID: "s",
+		NetworkID: networkID, CIDR: netip.MustParsePrefix("10.0.0.0/16"), Gateway: at("10.0.0.1"),
+		Pools: []networks.AddressRange{{First: at("10.0.0.2"), Last: at("10.0.0.22")}}}}})
+	computing := compute.New(c.core, compute.Options{ReclaimAfter: time.Hour},
+		compute.ClusterNetworks(c.core, network.New(c.core, network.Options{}), compute.Services{}))
+	c.Service = New(c.core, Options{Compute: computing, Images: image.New(c.core, image.Options{}), Tokens: c})
+	c.lead()
+	return c
+}
+
+func propose[Req, Resp any](c *cloud, command fsm.Command[Req, Resp], r *Req) {
+	_, err := command.Propose(c.ctx, c.core, r)
+	require.NoError(c.t, err)
+}
+
+// lead starts a keeper, as a new leader does.
+func (c *cloud) lead() {
+	ctx, cancel := context.WithCancel(c.ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() { c.Keep(ctx, c.core, hclog.NewNullLogger()) })
+	c.stop = func() { cancel(); wg.Wait() }
+}
+
+func (c *cloud) Recheck(t *policy.Token) (*policy.Token, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if user, ok := c.users[t.UserID]; ok {
+		return &policy.Token{UserID: t.UserID, ProjectID: t.ProjectID, Roles: user.Roles}, nil
+	}
+	return nil, errors.New("no such user")
+}
+
+// pass lets time pass, in which hosts complete their steps.
+func (c *cloud) pass(d time.Duration) {
+	for end, step := time.Now().Add(d), pace; time.Now().Before(end); step = min(step+step/2, max(d/50, pace)) {
+		time.Sleep(step) // in a bubble
+		synctest.Wait()
+		c.core.Drive(c.fail)
+	}
+	synctest.Wait()
+}
+
+func shopOf(count int) *api.JobSpec {
+	return &api.JobSpec{Name: "shop", Groups: []api.GroupSpec{{Name: "web", Count: &count, Flavor: "m1.small",
+		Image: "disk", Networks: []api.NetworkSpec{{Name: "private"}}}}}
+}
+
+func (c *cloud) run(spec *api.JobSpec) {
+	require.NoError(c.t, c.Run(c.ctx, alice, spec))
+	c.pass(time.Second)
+}
+
+func (c *cloud) slots() []*jobs.Slot { return slices.Collect(jobs.Slots(c.core.Stale(), shop)) }
+
+func (c *cloud) requireStates(want ...jobs.SlotState) {
+	var got []jobs.SlotState
+	var reasons []string
+	for _, s := range c.slots() {
+		got, reasons = append(got, s.State), append(reasons, s.Reason)
+	}
+	require.Equal(c.t, want, got, "%q", reasons)
+}
+
+func (c *cloud) instance(index int) *instances.Instance {
+	return instances.GetInstance(c.core.Stale(), c.slots()[index].InstanceID)
+}
+
+func (c *cloud) live() int { return len(slices.Collect(instances.AllInstances(c.core.Stale()))) }
+
+func (c *cloud) ports() (ids []structs.PortID) {
+	for p := range networks.Ports(c.core.Stale()) {
+		if !strings.HasPrefix(p.DeviceOwner, "network:") {
+			ids = append(ids, p.ID)
+		}
+	}
+	return ids
+}
+
+// report tells the cluster something about a guest, as its host would.
+func (c *cloud) report(ins *instances.Instance, s instances.InstanceSync) {
+	s.InstanceID, s.Generation = ins.ID, ins.Generation
+	propose(c, commands.InstanceSync, &instances.InstanceSyncRequest{HostID: ins.HostID, Now: c.Compute.Time(),
+		Epoch: instances.GetHost(c.core.Stale(), ins.HostID).Epoch, Syncs: []instances.InstanceSync{s}})
+}
+
+func (c *cloud) crash(ins *instances.Instance) {
+	c.report(ins, instances.InstanceSync{Power: instances.PowerCrashed})
+}
+
+func (c *cloud) loseHost(id structs.HostID) {
+	h := instances.GetHost(c.core.Stale(), id)
+	propose(c, commands.HostStatus, &instances.HostStatusRequest{Now: c.Compute.Time(),
+		Changes: []instances.HostStatusChange{{HostID: id, Epoch: h.Epoch, Status: instances.HostDown}}})
+}
+
+func (c *cloud) fence(id structs.HostID) {
+	propose(c, commands.HostFence, &instances.HostFenceRequest{HostID: id,
+		DownSince: instances.GetHost(c.core.Stale(), id).StatusAt,
+		Fence:     instances.Fence{Method: instances.FenceStatement}})
+}
+
+// returnHost registers a host again, which then destroys the guests of deleted instances.
+func (c *cloud) returnHost(id structs.HostID) {
+	h := *instances.GetHost(c.core.Stale(), id)
+	h.Session += "+"
+	propose(c, commands.HostRegister, &instances.HostRegisterRequest{Host: h, Now: c.Compute.Time()})
+	for ins := range instances.InstancesOnHost(c.core.Stale(), id) {
+		if ins.Deleted() {
+			c.report(ins, instances.InstanceSync{CleanedUp: true})
+		}
+	}
+}
+
+func (c *cloud) setQuota(limits map[string]int64) {
+	propose(c, instances.QuotaSet, &instances.QuotaSetRequest{Quota: instances.Quota{ProjectID: "p", Set: limits}})
+}
+
+// requireQuiet fails if the keeper writes a log entry in an hour. Hosts do nothing meanwhile.
+func (c *cloud) requireQuiet() {
+	before := c.core.Stale().Index()
+	time.Sleep(time.Hour) // in a bubble
+	require.Equal(c.t, before, c.core.Stale().Index(), "a settled job wrote to the log")
+}

@@ -1,0 +1,423 @@
+package job
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"pgregory.net/rapid"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+const available = jobs.SlotAvailable
+
+func TestLifeOfAJob(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		spec := shopOf(3)
+		spec.Groups[0].Metadata = map[string]string{"node": "{{slot.index}} of {{job.name}}"}
+		spec.Groups[0].UserData = "\"{{slot.name}}\"\n${x} {{other}}"
+		c.run(spec)
+		c.requireStates(available, available, available)
+		last := c.instance(2)
+		require.Equal(t, []string{"shop-web-2", "shop-web-2", "2 of shop", "\"shop-web-2\"\n${x} {{other}}"},
+			[]string{last.Name, last.Hostname, last.Metadata["node"], string(last.UserData)})
+		c.requireQuiet()
+
+		require.NoError(t, c.Scale(c.ctx, alice, "shop", "", 2))
+		c.run(spec)
+		c.requireStates(available, available)
+		require.Equal(t, uint64(1), jobs.Get(c.core.Stale(), shop).Version, "an unchanged file makes no version")
+		ports := c.ports()
+		require.Len(t, ports, 2)
+
+		require.NoError(t, c.Stop(c.ctx, alice, "shop", false))
+		c.pass(time.Second)
+		c.requireStates(jobs.SlotStopped, jobs.SlotStopped)
+		require.Zero(t, c.live())
+		require.Equal(t, structs.KindConflict, structs.KindOf(c.Scale(c.ctx, alice, "shop", "", 1)))
+		c.requireQuiet()
+
+		spec.Groups[0].UserData = "new"
+		c.run(spec)
+		c.requireStates(available, available)
+		require.Equal(t, ports, c.ports())
+		require.Equal(t, "new", string(c.instance(0).UserData))
+		spec.Groups[0].Count = new(1)
+		c.run(spec)
+		c.requireStates(available)
+
+		require.NoError(t, c.Stop(c.ctx, alice, "shop", true))
+		c.pass(time.Second)
+		require.Nil(t, jobs.Get(c.core.Stale(), shop))
+		require.Zero(t, c.live())
+		require.Empty(t, c.ports())
+	})
+}
+
+func TestDeletedInstanceIsBuiltAgain(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.run(shopOf(1))
+		first, ports := c.instance(0).ID, c.ports()
+		require.NoError(t, c.Compute.Delete(c.ctx, alice, first)) // a soft delete
+		c.pass(time.Second)
+		c.requireStates(available)
+		require.NotEqual(t, first, c.instance(0).ID)
+		require.Equal(t, 1, c.live())
+		require.Equal(t, ports, c.ports())
+		require.Equal(t, string(c.instance(0).ID), networks.GetPort(c.core.Stale(), ports[0]).DeviceID)
+	})
+}
+
+func TestCrashesLeadToStartsAndThenANewInstance(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.run(shopOf(1))
+		first := c.instance(0).ID
+		for i, delay := range []time.Duration{15 * time.Second, 30 * time.Second, time.Minute} {
+			c.crash(c.instance(0))
+			c.pass(delay - 3*time.Second)
+			c.requireStates(jobs.SlotUnhealthy)
+			c.pass(5 * time.Second)
+			c.requireStates(available)
+			require.Equal(t, i < 2, c.instance(0).ID == first)
+		}
+		c.pass(healthyFor + time.Minute)
+		require.Zero(t, c.slots()[0].Repairs)
+		c.requireQuiet()
+	})
+}
+
+func TestFailedBuildsAndDeletionsAreRepeatedSlowly(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.fail = func(*instances.Operation) string { return "host-0 has no disk" }
+		c.run(shopOf(1))
+		c.requireStates(jobs.SlotUnhealthy)
+		require.NotContains(t, c.slots()[0].Reason, "host-")
+		c.pass(5 * time.Minute)
+		require.LessOrEqual(t, c.slots()[0].Repairs, 5)
+		require.LessOrEqual(t, c.live(), 1)
+		c.fail = nil
+		c.pass(20 * time.Minute)
+		c.requireStates(available)
+	})
+}
+
+func TestUsersHoldSlots(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.run(shopOf(3))
+		require.NoError(t, c.Compute.Stop(c.ctx, alice, c.instance(0).ID))
+		require.NoError(t, c.Compute.Pause(c.ctx, alice, c.instance(1).ID))
+		locked := c.instance(2).ID
+		require.NoError(t, c.Compute.Lock(c.ctx, alice, locked, nil))
+		require.NoError(t, c.Scale(c.ctx, alice, "shop", "web", 2))
+		c.pass(time.Second)
+		c.requireQuiet()
+		c.requireStates(jobs.SlotHeld, jobs.SlotHeld, jobs.SlotHeld)
+
+		require.NoError(t, c.Scale(c.ctx, alice, "shop", "web", 3))
+		require.NoError(t, c.Compute.Start(c.ctx, alice, c.instance(0).ID))
+		require.NoError(t, c.Compute.Unpause(c.ctx, alice, c.instance(1).ID))
+		require.NoError(t, c.Compute.Unlock(c.ctx, alice, locked))
+		c.pass(time.Second)
+		c.requireStates(available, available, available)
+		require.Equal(t, locked, c.instance(2).ID)
+	})
+}
+
+func TestSlotWithoutItsPortIsHeld(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.run(shopOf(1))
+		old := c.ports()[0]
+		c.core.Write(func(tx *state.Txn) { networks.ReleasePort(tx, networks.GetPort(tx, old), true, 0) })
+		c.pass(time.Second)
+		c.requireStates(jobs.SlotHeld)
+		require.NoError(t, c.Compute.ForceDelete(c.ctx, alice, c.instance(0).ID))
+		c.pass(time.Second)
+		c.requireStates(available)
+		require.Equal(t, c.ports(), c.slots()[0].Ports)
+	})
+}
+
+func TestDeletionOnALostHostIsNoProof(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.run(shopOf(1))
+		old := c.instance(0)
+		c.loseHost(old.HostID)
+		c.pass(2 * time.Second)
+		require.Equal(t, "its host is down and not fenced", c.slots()[0].Reason)
+		require.NoError(t, c.Compute.ForceDelete(c.ctx, alice, old.ID))
+		c.pass(time.Second)
+		c.requireQuiet()
+		c.requireStates(jobs.SlotLost)
+		require.Zero(t, c.live())
+
+		c.fence(old.HostID)
+		c.pass(2 * time.Second)
+		c.requireStates(available)
+		require.NotEqual(t, old.HostID, c.instance(0).HostID)
+	})
+}
+
+func TestSlotsThatDoNotFitWaitWithoutWriting(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.setQuota(map[string]int64{"ram": -1})
+		spec := shopOf(2)
+		spec.Groups[0].Flavor = "huge"
+		c.run(spec)
+		c.requireStates(jobs.SlotBlocked, jobs.SlotBlocked)
+		require.Contains(t, c.slots()[0].Reason, "fits on none of 2 hosts")
+		c.requireQuiet()
+		require.Zero(t, c.live())
+		c.run(shopOf(2))
+		c.requireStates(available, available)
+
+		c.setQuota(map[string]int64{"instances": 1})
+		require.NoError(t, c.Compute.ForceDelete(c.ctx, alice, c.instance(0).ID))
+		c.pass(time.Second)
+		c.requireStates(jobs.SlotBlocked, available)
+		c.requireQuiet()
+		c.setQuota(map[string]int64{"instances": 2})
+		c.pass(maxRefusal + 2*time.Second)
+		c.requireStates(available, available)
+	})
+}
+
+func TestOnlyWhatFitsIsCreated(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.setQuota(map[string]int64{"ram": -1})
+		propose(c, instances.FlavorCreate, &instances.FlavorCreateRequest{Flavor: instances.Flavor{ID: "whole",
+			Name: "whole", VCPUs: 1, MemoryMiB: 7 << 20, RootGiB: 1, Public: true}})
+		spec := shopOf(4)
+		spec.Groups[0].Flavor = "whole"
+		c.run(spec)
+		c.requireStates(available, available, jobs.SlotBlocked, jobs.SlotBlocked)
+		c.requireQuiet()
+		require.Empty(t, slices.Collect(instances.AllDeletedInstances(c.core.Stale())))
+	})
+}
+
+func TestSlotsWithoutAddressesWaitWithoutWriting(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.setQuota(map[string]int64{"instances": -1, "cores": -1})
+		c.run(shopOf(addresses + 1))
+		c.requireQuiet()
+		require.Contains(t, c.slots()[addresses].Reason, "No more IP addresses")
+		require.NoError(t, c.Compute.ForceDelete(c.ctx, alice, c.instance(0).ID))
+		c.pass(time.Second)
+		require.Equal(t, available, c.slots()[0].State, "it has its address")
+	})
+}
+
+func TestOrphanIsNeitherDestroyedNorDoubled(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.run(shopOf(1))
+		ins, other := c.instance(0), instances.HostByName(c.core.Stale(), "host-0")
+		if other.ID == ins.HostID {
+			other = instances.HostByName(c.core.Stale(), "host-1")
+		}
+		c.core.Write(func(tx *state.Txn) {
+			instances.PutOrphan(tx, &instances.Orphan{HostID: other.ID, Guest: instances.Guest{InstanceID: ins.ID}})
+		})
+		c.crash(ins)
+		c.pass(time.Hour)
+		c.requireStates(jobs.SlotHeld)
+		require.NoError(t, c.Compute.ForceDelete(c.ctx, alice, ins.ID))
+		c.pass(time.Hour)
+		c.requireStates(jobs.SlotLost)
+		c.core.Write(func(tx *state.Txn) { instances.DeleteOrphan(tx, ins.ID, other.ID) })
+		c.pass(2 * time.Second)
+		c.requireStates(available)
+	})
+}
+
+func TestGuestThatIsOffSurvivesTheRebootOfItsHost(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		spec := shopOf(1)
+		spec.Groups[0].OnPartition = "stop"
+		c.run(spec)
+		ins := c.instance(0)
+		c.crash(ins)
+		c.loseHost(ins.HostID)
+		c.pass(time.Hour)
+		c.requireStates(jobs.SlotLost)
+		c.returnHost(ins.HostID)
+		c.pass(time.Minute)
+		c.requireStates(available)
+		require.Equal(t, ins.ID, c.instance(0).ID)
+	})
+}
+
+func TestJobsGoWithTheirProject(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		propose(c, identities.IdentityUpsert, &identities.IdentityUpsertRequest{
+			Domains:  []identities.Domain{{ID: "d", Name: "d"}},
+			Projects: []identities.Project{{ID: "p", Name: "p", DomainID: "d"}}})
+		c.run(shopOf(1))
+		propose(c, identities.ProjectDelete, &identities.ProjectDeleteRequest{ID: "p"})
+		require.Nil(t, jobs.Get(c.core.Stale(), shop))
+		require.Empty(t, c.slots())
+		c.requireQuiet()
+	})
+}
+
+func TestAnotherMemberTakesOver(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		propose(c, instances.KeypairCreate, &instances.KeypairCreateRequest{Keypair: instances.Keypair{UserID: "alice",
+			Name: "mine", PublicKey: "ssh-ed25519 alice"}})
+		spec := shopOf(2)
+		spec.Groups[0].Key = "mine"
+		c.run(spec)
+		c.mu.Lock()
+		delete(c.users, "alice")
+		c.mu.Unlock()
+		require.NoError(t, c.Compute.ForceDelete(c.ctx, bob, c.instance(0).ID))
+		c.pass(time.Second)
+		c.requireStates(jobs.SlotBlocked, available)
+		require.Contains(t, c.slots()[0].Reason, "take over")
+
+		require.NoError(t, c.Run(c.ctx, bob, spec))
+		c.pass(time.Second)
+		c.requireStates(available, available)
+		require.Equal(t, structs.UserID("bob"), c.instance(0).UserID)
+		require.Equal(t, []string{"ssh-ed25519 alice"}, c.instance(0).PublicKeys)
+	})
+}
+
+func TestDecisionOfADeposedLeaderHasNoEffect(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.stop()
+		require.NoError(t, c.Run(c.ctx, alice, shopOf(1)))
+		rd := c.core.Stale()
+		late := filling(rd, jobs.CurrentVersion(rd, jobs.Get(rd, shop)), c.slots()[0])
+		c.lead()
+		c.pass(time.Second)
+		_, err := c.Compute.Create(c.ctx, alice, late)
+		require.True(t, structs.IsChanged(err), err)
+		require.Equal(t, 1, c.live())
+		require.Len(t, c.ports(), 1)
+
+		c.stop()
+		require.NoError(t, c.Scale(c.ctx, alice, "shop", "", 0))
+		retiring := c.slots()[0]
+		require.NoError(t, c.Scale(c.ctx, alice, "shop", "", 1))
+		err = (&keeper{Service: c.Service}).call(c.ctx, alice, rd, nil,
+			&work{step: step{action: remove}, slot: retiring})
+		require.True(t, structs.IsChanged(err), err)
+	})
+}
+
+func TestLargeJobDoesNotStarveAnother(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.setQuota(map[string]int64{"instances": -1, "cores": -1, "ram": -1})
+		c.stop()
+		large := shopOf(3 * maxSteps)
+		large.Name, large.Groups[0].Networks = "large", nil
+		require.NoError(t, c.Run(c.ctx, alice, large))
+		require.NoError(t, c.Run(c.ctx, alice, shopOf(1)))
+		c.lead()
+		time.Sleep(pace + pace/2) // in a bubble
+		require.NotEmpty(t, c.slots()[0].InstanceID)
+		require.Less(t, c.live(), 3*maxSteps)
+	})
+}
+
+// Whatever users, guests, hosts and leaders do, a slot never has two guests, and the job settles.
+func TestInvariants(t *testing.T) {
+	t.Parallel()
+	rapid.Check(t, func(t *rapid.T) {
+		rapid.SyncTest(t, func(t *rapid.T) {
+			c := newCloud(t)
+			defer func() { c.stop() }()
+			c.run(shopOf(3))
+			for range rapid.IntRange(1, 25).Draw(t, "changes") {
+				c.disturb(t)
+				c.pass(rapid.SampledFrom([]time.Duration{0, pace, 3 * pace, 20 * time.Second}).Draw(t, "time"))
+				c.requireOneGuestEach()
+			}
+			c.fail = nil
+			for h := range instances.Hosts(c.core.Stale()) {
+				if h.Status == instances.HostDown {
+					c.returnHost(h.ID)
+				}
+			}
+			c.pass(40 * time.Minute)
+			c.requireOneGuestEach()
+			c.requireQuiet()
+			want := 0
+			if j := jobs.Get(c.core.Stale(), shop); j != nil && j.Goal == jobs.Running {
+				want = j.Counts[0].Slots
+			}
+			require.Equal(t, want, c.live())
+			require.LessOrEqual(t, len(c.ports()), len(c.slots()))
+			for _, s := range c.slots() {
+				require.Contains(t, []jobs.SlotState{available, jobs.SlotStopped}, s.State, s.Reason)
+			}
+		})
+	})
+}
+
+// disturb makes one random change. Those that the state does not allow are refused.
+func (c *cloud) disturb(t *rapid.T) {
+	var all []*instances.Instance
+	for ins := range instances.AllInstances(c.core.Stale()) {
+		if ins.HostID != "" {
+			all = append(all, ins)
+		}
+	}
+	slices.SortFunc(all, func(a, b *instances.Instance) int { return strings.Compare(a.Name, b.Name) })
+	kind, n := rapid.IntRange(0, 11).Draw(t, "kind"), rapid.IntRange(0, 5).Draw(t, "n")
+	host := instances.HostByName(c.core.Stale(), fmt.Sprint("host-", n%2))
+	switch down := host.Status == instances.HostDown; {
+	case kind == 0:
+		_ = c.Run(c.ctx, alice, shopOf(n))
+	case kind == 1:
+		_ = c.Scale(c.ctx, alice, "shop", "", n)
+	case kind == 2:
+		_ = c.Stop(c.ctx, alice, "shop", n == 0)
+	case kind == 3:
+		c.stop()
+		c.lead()
+	case kind == 4 && n < 2:
+		c.fail = func(*instances.Operation) string { return "the step fails" }
+	case kind == 4:
+		c.fail = nil
+	case kind == 5 && !down:
+		c.loseHost(host.ID)
+	case kind == 5:
+		c.returnHost(host.ID)
+	case kind == 6 && down:
+		c.fence(host.ID)
+	case len(all) == 0:
+	case kind == 7:
+		_ = c.Compute.Delete(c.ctx, alice, all[n%len(all)].ID)
+	case kind == 8:
+		_ = c.Compute.ForceDelete(c.ctx, alice, all[n%len(all)].ID)
+	case kind == 9:
+		_ = c.Compute.Reboot(c.ctx, alice, all[n%len(all)].ID, true)
+	case instances.GetHost(c.core.Stale(), all[n%len(all)].HostID).Status == instances.HostUp:
+		c.crash(all[n%len(all)])
+	}
+}
+
+// requireOneGuestEach fails unless each guest that may run belongs to the slot of its name.
+func (c *cloud) requireOneGuestEach() {
+	rd := c.core.Stale()
+	for ins := range instances.AllInstances(rd) {
+		slot := jobs.SlotOf(rd, ins.ID)
+		require.NotNil(c.t, slot, ins.Name)
+		require.Equal(c.t, ins.Name, slot.Name())
+	}
+	for ins := range instances.AllDeletedInstances(rd) {
+		if h := instances.GetHost(rd, ins.HostID); ins.Cleanup && h.Fence == nil {
+			require.NotNil(c.t, jobs.SlotOf(rd, ins.ID), "the guest of %s may still run", ins.Name)
+		}
+	}
+}

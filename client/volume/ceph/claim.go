@@ -112,8 +112,8 @@ func (p *pool) newWatcher(ctx context.Context, id structs.VolumeID, before []str
 		return "", err
 	}
 	if !found {
-		return "", structs.Errorf(structs.KindConflict, "cannot tell this host's client of volume %s among %v", id,
-			candidates)
+		return "", structs.Errorf(structs.KindUnavailable, "cannot tell this host's client of volume %s among %v",
+			id, candidates)
 	}
 	return candidates[0], nil
 }

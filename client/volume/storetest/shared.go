@@ -67,7 +67,8 @@ func (s *suite) twoHosts() {
 	s.fill(first, 3)
 	s.expect(second, 3, 2)
 
-	s.twice(v, "", Grow(2))
+	v.Must("", Grow(2)) // both hosts replace their daemons, and one may have to try again
+	v.Must("", Grow(2))
 	require.EqualValues(s, 2*gib, s.size(first))
 	require.EqualValues(s, 2*gib, s.size(second))
 	if s.Shared.OneWriterSnapshots {

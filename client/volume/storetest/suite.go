@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -386,7 +387,10 @@ func (s *suite) fence() {
 	if s.NoData {
 		return
 	}
-	refused := s.startRefusedWrite(disk)
+	refused := sync.OnceFunc(s.startRefusedWrite(disk))
+	if v.Layout().Engine == s.Guest { // the new user gets the same socket, which a late attempt would reach
+		refused()
+	}
 	// The old guest has as much time as the new user needs.
 	next := v.Connect(v.Layout().Engine)
 	s.fill(next, 0, 2)

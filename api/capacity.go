@@ -65,7 +65,7 @@ type FailureDomain struct {
 	Instances       []FailoverInstance `json:"instances"`
 }
 
-// FailoverInstance is an instance after the loss of its host.
+// FailoverInstance says whether an instance could be evacuated if its host were lost.
 type FailoverInstance struct {
 	ID   string `json:"id"`
 	Name string `json:"name"`

@@ -72,7 +72,8 @@ func (c *Client) Job(ctx context.Context, name string) (j Job, err error) {
 	return j, err
 }
 
-// WatchJob returns a job when it or one of its slots has changed after an index, or after a minute.
+// WatchJob waits until a job or one of its slots has changed since Job.Index, and returns the job. After a
+// minute without a change it returns the job as it is.
 func (c *Client) WatchJob(ctx context.Context, name string, index uint64) (j Job, err error) {
 	err = c.get(ctx, jobPath(name), url.Values{"index": {strconv.FormatUint(index, 10)}, "wait": {"1m"}}, &j)
 	return j, err

@@ -77,7 +77,8 @@ func (s *Simulation) Fit(ctx context.Context, groups ...Group) (*Plan, error) {
 	return plan, nil
 }
 
-// fitOne returns the host of the next instance of a group. If there is none, it notes the reason in o.
+// fitOne creates and places one instance of a group, and returns its host. If the instance does not fit, it
+// returns "" and records the reason in o.
 func (s *Simulation) fitOne(ctx context.Context, g *Group, id structs.InstanceID, o *Outcome) (structs.HostID, error) {
 	if o.Refusal = s.create(ctx, g, id); o.Refusal != nil {
 		return "", nil
@@ -97,7 +98,7 @@ func (s *Simulation) fitOne(ctx context.Context, g *Group, id structs.InstanceID
 	if o.Placed == 0 || d.HostID == "" {
 		o.Decision = d
 	}
-	// A new volume gets its store when its instance has a host.
+	// The placement also chooses the stores of new volumes, so only here can a volume lack room.
 	for a := range volumes.InstanceDisks(s.State(), id) {
 		if a.Volume(s.State()).Status == volumes.Error {
 			o.Refusal = structs.Errorf(structs.KindNoCapacity, "No volume store has room for the next volume.")

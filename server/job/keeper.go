@@ -27,8 +27,8 @@ type Lead interface {
 const (
 	// pace is the least time between two rounds, in which further changes gather.
 	pace = 20 * time.Millisecond
-	// later is the pause after changes of hosts, which concern all jobs, and after errors of the cluster.
-	later = time.Second
+	// retryPause passes after changes of hosts, which concern all jobs, and after errors of the cluster.
+	retryPause = time.Second
 )
 
 // keeper is the duty that keeps all jobs as their users want them. It has only timers of its own, so a
@@ -51,7 +51,7 @@ func (s *Service) Keep(ctx context.Context, lead Lead, logger hclog.Logger) {
 }
 
 // follow gives every job a turn, and then those that changes concern. It returns if it has missed
-// changes, or must follow others.
+// changes, or if the first job was created.
 func (k *keeper) follow(ctx context.Context) {
 	rd := k.lead.Stale()
 	wants := []event.Want{{Table: "jobs"}}
@@ -105,7 +105,7 @@ func (k *keeper) note(events []event.Event) {
 		}
 	}
 	if hosts {
-		k.wakeAll(rd, later)
+		k.wakeAll(rd, retryPause)
 	}
 }
 
@@ -151,7 +151,7 @@ func (k *keeper) round(ctx context.Context) {
 		delete(k.due, key)
 		if err := k.turn(ctx, key); err != nil && ctx.Err() == nil {
 			k.logger.Warn("cannot keep a job, retrying", "project_id", key.ProjectID, "job", key.Job, "error", err)
-			k.due[key] = time.Now().Add(later)
+			k.due[key] = time.Now().Add(retryPause)
 		}
 	}
 }

@@ -100,7 +100,8 @@ func (c candidates) add(id, name string) {
 	}
 }
 
-// find returns the value of a name, or notes a problem with a field. Of several it takes one that is in used.
+// find returns the id or key that a name stands for, or notes a problem with the field. If several objects
+// have the name, it prefers one of used, the ids that the running job has.
 func (c candidates) find(in scope, field, kind, name string, used ...string) string {
 	if i := slices.IndexFunc(used, func(id string) bool { return slices.Contains(c[name], id) }); i >= 0 {
 		return used[i]

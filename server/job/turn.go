@@ -88,7 +88,7 @@ func (k *keeper) nextSteps(rd state.Reader, j *jobs.Job, v *jobs.Version) (all [
 	age := func() time.Duration { return now.Sub(timerOfSlot().since) }
 	resting, placing := instances.AwaitedHost(rd) != nil, false
 	if resting {
-		k.wake(j.Key, later)
+		k.wake(j.Key, retryPause)
 	}
 	for slot = range jobs.Slots(rd, j.Key) {
 		w := work{step: reconcile(rd, v, slot, resting, age), slot: slot}
@@ -153,7 +153,7 @@ func (w *work) outcome() jobs.SlotUpdate {
 		w.timer.pause, w.timer.retryAt = 0, time.Time{}
 		return u
 	}
-	w.timer.pause = min(max(2*w.timer.pause, later), maxRefusal)
+	w.timer.pause = min(max(2*w.timer.pause, retryPause), maxRefusal)
 	w.timer.retryAt = time.Now().Add(w.timer.pause)
 	u.Status = w.slot.Status
 	switch {

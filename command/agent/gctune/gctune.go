@@ -1,10 +1,9 @@
 // Package gctune adapts Go's garbage collector to the heap of a server, after each collection.
-// It also keeps a large heap in huge pages. The settings belong to the whole process.
+// The settings belong to the whole process.
 package gctune
 
 import (
 	"cmp"
-	"context"
 	"math"
 	"os"
 	"runtime"
@@ -70,8 +69,6 @@ func (p policy) limit(h heap) int64 {
 // Tuner keeps the collector's settings up to date. Its methods may be called concurrently.
 type Tuner struct {
 	logger hclog.Logger
-	cancel context.CancelFunc // ends keepHugePages
-	wg     sync.WaitGroup
 
 	mu       sync.Mutex
 	policy   policy
@@ -90,16 +87,11 @@ func Start(o Options, logger hclog.Logger) *Tuner {
 	t := &Tuner{logger: logger, oldPercent: int(read("/gc/gogc:percent")), oldLimit: debug.SetMemoryLimit(-1),
 		policy: policy{Options: o, envPercent: os.Getenv("GOGC") != "", envLimit: os.Getenv("GOMEMLIMIT") != ""}}
 	t.collected()
-	var ctx context.Context
-	ctx, t.cancel = context.WithCancel(context.Background())
-	t.wg.Go(func() { keepHugePages(ctx, useHugePagesIfLarge, logger) })
 	return t
 }
 
 // Stop puts the earlier settings back.
 func (t *Tuner) Stop() {
-	t.cancel()
-	t.wg.Wait()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.stopped = true

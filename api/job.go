@@ -9,14 +9,16 @@ import (
 
 // The statuses of a job.
 const (
-	JobChanging  = "changing"  // a slot is pending, starting or changing
-	JobAvailable = "available" // every slot is
+	JobChanging  = "changing"  // a slot is pending, starting or changing, or will be
+	JobAvailable = "available" // every slot of a service is
 	JobDegraded  = "degraded"  // a slot is unhealthy, held, lost or blocked, and says why
 	JobStopped   = "stopped"   // it has no instances
+	JobRunning   = "running"   // a batch job has an open run
+	JobIdle      = "idle"      // a batch job has none
 )
 
-// Job is a set of groups of instances that the cluster keeps running. Events have only the fields up
-// to UpdatedAt.
+// Job is a set of groups of instances that the cluster keeps running, or runs to their end. Events have
+// only the fields up to UpdatedAt.
 type Job struct {
 	Name      string `json:"name"`
 	ProjectID string `json:"project_id"`
@@ -26,9 +28,14 @@ type Job struct {
 	CreatedAt Time   `json:"created_at"`
 	UpdatedAt Time   `json:"updated_at"`
 
-	Status string         `json:"status,omitempty"`
-	Slots  map[string]int `json:"slots,omitzero"` // how many are in each state
-	Groups []JobGroup     `json:"groups,omitzero"`
+	Type       string         `json:"type,omitempty"` // service or batch
+	Status     string         `json:"status,omitempty"`
+	Slots      map[string]int `json:"slots,omitzero"` // how many are in each state, without those of finished runs
+	Groups     []JobGroup     `json:"groups,omitzero"`
+	Deployment *Deployment    `json:"deployment,omitempty"` // of its version
+	// Run is the run that a submission has started, or else the newest one.
+	Run        *Run `json:"run,omitempty"`
+	NextLaunch Time `json:"next_launch,omitzero"`
 	// Index is the log index of the answer, for WatchJob.
 	Index uint64 `json:"index,omitempty"`
 }
@@ -37,26 +44,75 @@ type Job struct {
 type JobGroup struct {
 	Name      string `json:"name"`
 	Count     int    `json:"count"`
+	Extra     int    `json:"extra"`
 	Available int    `json:"available"`
+	Flavor    string `json:"flavor"` // as the file names it
 	FlavorID  string `json:"flavor_id"`
+	Image     string `json:"image"`
 	ImageID   string `json:"image_id"`
 }
 
-// Slot is the place of one instance in a group. Events have only the fields up to Reason.
+// Slot is the place of one instance in a group. Events have only the fields up to ExitCode.
 type Slot struct {
 	Name       string `json:"name"`
 	ProjectID  string `json:"project_id"`
 	Job        string `json:"job"`
+	Run        uint64 `json:"run,omitempty"`
 	Group      string `json:"group"`
 	Index      int    `json:"index"`
-	Version    uint64 `json:"version"` // of the job when its instance was created; 0 before the first
+	Version    uint64 `json:"version"` // that it has or is being brought to; 0 is none
 	InstanceID string `json:"instance_id"`
-	// State is pending, starting, available, unhealthy, changing, held, lost, blocked or stopped.
-	State  string `json:"state"`
-	Reason string `json:"reason"`
+	// State is pending, starting, available, unhealthy, changing, held, lost, blocked or stopped. In a run
+	// it ends as complete or failed.
+	State    string `json:"state"`
+	Reason   string `json:"reason"`
+	ExitCode *int   `json:"exit_code,omitempty"`
 
-	Addresses []string `json:"addresses,omitzero"`
-	Host      string   `json:"host,omitempty"` // for administrators
+	Extra       bool              `json:"extra,omitempty"`
+	Drifted     []string          `json:"drifted,omitempty"` // what users have changed through other APIs
+	Addresses   []string          `json:"addresses,omitzero"`
+	FloatingIPs []string          `json:"floating_ips,omitempty"`
+	Volumes     map[string]string `json:"volumes,omitempty"` // ids by name
+	Host        string            `json:"host,omitempty"`    // for administrators
+}
+
+// JobVersion is a file that was submitted.
+type JobVersion struct {
+	Version   uint64  `json:"version"`
+	UserID    string  `json:"user_id"`
+	CreatedAt Time    `json:"created_at"`
+	Stable    bool    `json:"stable"`            // its deployment has succeeded
+	CopyOf    uint64  `json:"copy_of,omitempty"` // the version that a revert went back to
+	Spec      JobSpec `json:"spec"`              // with hashes in place of user data
+	// Changes are those since the version before, if the job still has it.
+	Changes []JobChange `json:"changes"`
+}
+
+// Deployment brings the slots of a service to a version.
+type Deployment struct {
+	ProjectID string `json:"project_id"`
+	Job       string `json:"job"`
+	Version   uint64 `json:"version"`
+	// Status is running, waiting or paused, and then successful, failed or cancelled.
+	Status    string   `json:"status"`
+	Reason    string   `json:"reason"`
+	Canaries  []string `json:"canaries,omitempty"` // the groups that wait for a promotion
+	Reverts   bool     `json:"reverts,omitempty"`  // it follows a failed one
+	StartedAt Time     `json:"started_at"`
+	EndedAt   Time     `json:"ended_at,omitzero"`
+}
+
+// Run is one execution of a batch job.
+type Run struct {
+	ProjectID   string            `json:"project_id"`
+	Job         string            `json:"job"`
+	Number      uint64            `json:"number"`
+	Version     uint64            `json:"version"`
+	Status      string            `json:"status"` // running, and then complete, failed or cancelled
+	Parameters  map[string]string `json:"parameters,omitempty"`
+	ScheduledAt Time              `json:"scheduled_at,omitzero"`
+	CreatedAt   Time              `json:"created_at"`
+	EndedAt     Time              `json:"ended_at,omitzero"`
 }
 
 func jobPath(name string) string { return "/v1/jobs/" + url.PathEscape(name) }
@@ -72,22 +128,54 @@ func (c *Client) Job(ctx context.Context, name string) (j Job, err error) {
 	return j, err
 }
 
-// WatchJob waits until a job or one of its slots has changed since Job.Index, and returns the job. After a
-// minute without a change it returns the job as it is.
+// WatchJob waits until a job, or one of its slots, deployments or runs, has changed since Job.Index, and
+// returns the job. After a minute without a change it returns the job as it is.
 func (c *Client) WatchJob(ctx context.Context, name string, index uint64) (j Job, err error) {
 	err = c.get(ctx, jobPath(name), url.Values{"index": {strconv.FormatUint(index, 10)}, "wait": {"1m"}}, &j)
 	return j, err
 }
 
-// JobSlots lists the slots of a job by group and index.
+// JobSlots lists the slots of a job by run, group and index.
 func (c *Client) JobSlots(ctx context.Context, name string) ([]Slot, error) {
 	return list[Slot](ctx, c, jobPath(name)+"/slots", nil, "slots")
 }
 
+// SlotLog is the end of the console of a slot's guest.
+type SlotLog struct {
+	Output string `json:"output"`
+}
+
+// JobLog returns the console of a slot's guest, or for a slot in a run the end of its last guest's.
+func (c *Client) JobLog(ctx context.Context, name, slot string) (l SlotLog, err error) {
+	err = c.get(ctx, jobPath(name)+"/slots/"+url.PathEscape(slot)+"/log", nil, &l)
+	return l, err
+}
+
+// JobVersions lists the versions that a job keeps, the oldest first.
+func (c *Client) JobVersions(ctx context.Context, name string) ([]JobVersion, error) {
+	return list[JobVersion](ctx, c, jobPath(name)+"/versions", nil, "versions")
+}
+
+// JobDeployments lists the deployments of those versions.
+func (c *Client) JobDeployments(ctx context.Context, name string) ([]Deployment, error) {
+	return list[Deployment](ctx, c, jobPath(name)+"/deployments", nil, "deployments")
+}
+
+// JobRuns lists the runs that a batch job keeps, the oldest first.
+func (c *Client) JobRuns(ctx context.Context, name string) ([]Run, error) {
+	return list[Run](ctx, c, jobPath(name)+"/runs", nil, "runs")
+}
+
 // RunJob creates, changes or continues a job, and returns before its instances run. Mistakes in the
 // spec are an *InvalidError.
-func (c *Client) RunJob(ctx context.Context, spec *JobSpec) (j Job, err error) {
-	err = c.put(ctx, jobPath(spec.Name), spec, &j)
+func (c *Client) RunJob(ctx context.Context, spec *JobSpec) (Job, error) {
+	return c.RunPlannedJob(ctx, spec, "")
+}
+
+// RunPlannedJob is RunJob that fails with status 409 unless the JobPlan of the spec would still have the
+// check index. "0" wants that the job does not exist, and "" checks nothing.
+func (c *Client) RunPlannedJob(ctx context.Context, spec *JobSpec, checkIndex string) (j Job, err error) {
+	err = c.putWith(ctx, jobPath(spec.Name), url.Values{"check_index": {checkIndex}}, spec, &j)
 	return j, err
 }
 
@@ -103,14 +191,71 @@ func (c *Client) ScaleJob(ctx context.Context, name string, request ScaleRequest
 	return j, err
 }
 
+// RevertRequest names the version to go back to; 0 is the newest stable one before the present one.
+type RevertRequest struct {
+	Version uint64 `json:"version,omitempty"`
+}
+
+// RevertJob submits a copy of an earlier version.
+func (c *Client) RevertJob(ctx context.Context, name string, request RevertRequest) (j Job, err error) {
+	err = c.put(ctx, jobPath(name)+"/revert", request, &j)
+	return j, err
+}
+
+// RestartRequest describes a restart of the slots of a service.
+type RestartRequest struct {
+	Slot    string `json:"slot,omitempty"`    // a name; "" is all
+	Replace bool   `json:"replace,omitempty"` // new instances in place of reboots
+	// NewVolumes restarts only slots whose volumes are missing, with new instances and empty volumes.
+	NewVolumes bool `json:"new_volumes,omitempty"`
+}
+
+// RestartJob begins to restart slots, within the budgets of their groups.
+func (c *Client) RestartJob(ctx context.Context, name string, request RestartRequest) (j Job, err error) {
+	err = c.put(ctx, jobPath(name)+"/restart", request, &j)
+	return j, err
+}
+
+// DeploymentOrder is what a user can tell a deployment.
+type DeploymentOrder string
+
+// The orders for a deployment.
+const (
+	Promote DeploymentOrder = "promote" // continues after the canaries
+	Pause   DeploymentOrder = "pause"
+	Resume  DeploymentOrder = "resume"
+	Fail    DeploymentOrder = "fail" // ends it, and reverts it if the file says so
+)
+
+// OrderDeployment gives an order to the deployment of a job.
+func (c *Client) OrderDeployment(ctx context.Context, name string, order DeploymentOrder) (j Job, err error) {
+	err = c.put(ctx, jobPath(name)+"/"+url.PathEscape(string(order)), nil, &j)
+	return j, err
+}
+
+// DispatchRequest describes a run of a batch job.
+type DispatchRequest struct {
+	Parameters map[string]string `json:"parameters,omitempty"` // become metadata of its instances
+	Payload    []byte            `json:"payload,omitempty"`    // becomes a file in its guests
+	// IdempotencyKey makes a repeated request return the first run, as long as the job keeps that.
+	IdempotencyKey string `json:"idempotency_key,omitempty"`
+}
+
+// DispatchJob starts a run of a batch job.
+func (c *Client) DispatchJob(ctx context.Context, name string, request DispatchRequest) (r Run, err error) {
+	err = c.put(ctx, jobPath(name)+"/dispatch", request, &r)
+	return r, err
+}
+
 // StopOptions say what is deleted besides the instances of a job.
 type StopOptions struct {
-	Purge bool // its ports and the job itself
+	Purge   bool // its ports, its floating IPs and the job itself
+	Volumes bool // with Purge, also the volumes of its slots
 }
 
 // StopJob begins to delete the instances of a job.
 func (c *Client) StopJob(ctx context.Context, name string, o StopOptions) error {
-	query := url.Values{"purge": {strconv.FormatBool(o.Purge)}}
+	query := url.Values{"purge": {strconv.FormatBool(o.Purge)}, "volumes": {strconv.FormatBool(o.Volumes)}}
 	response, err := c.do(ctx, http.MethodDelete, jobPath(name), query, nil)
 	if err != nil {
 		return err

@@ -2,7 +2,7 @@
 // its command in init; there is no other list of commands.
 //
 // Results go to stdout, notes and errors to stderr, so that output can be piped. Exit codes: 0
-// success, 1 failure, 2 invalid arguments, 130 interrupted.
+// success, 1 failure, 2 invalid arguments, 3 a job waits for a person, 130 interrupted.
 package command
 
 import (
@@ -23,6 +23,7 @@ const (
 	ExitDone        = 0
 	ExitFailed      = 1
 	ExitUsage       = 2
+	ExitWaiting     = 3 // a deployment waits for a person, or a plan has changes
 	ExitInterrupted = 130
 )
 

@@ -19,5 +19,15 @@ job "example" {
     network "private" {
       security_groups = ["default"]
     }
+
+    # A slot is available when its guest runs, and has passed its checks for min_healthy_time.
+    # check "ready" { port = 80 }
+
+    # An update adds one extra slot, so that the group never has fewer than its count.
+    budget {
+      max_unavailable = 0
+      max_surge       = 1
+    }
+    update { min_healthy_time = "2s" }
   }
 }

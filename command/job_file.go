@@ -7,6 +7,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/command/jobfile"
+	"github.com/kilonova-cloud/kilonova/server/job"
 )
 
 // jobFile has the flags of commands that read a job file.
@@ -25,6 +26,19 @@ func (c *jobFile) read(s *session, path string) (*jobfile.File, error) {
 	f, err := jobfile.Read(jobfile.Input{Path: path, Stdin: s.In, Vars: c.vars, VarFiles: c.varFiles,
 		Getenv: os.LookupEnv})
 	return f, s.mistakes(err)
+}
+
+// readChecked is read that also reports the mistakes that need no agent. Unless offline is set, it leaves
+// them to the server if it can, which finds more at once.
+func (c *jobFile) readChecked(s *session, path string, offline bool) (*jobfile.File, error) {
+	f, err := c.read(s, path)
+	if err != nil {
+		return nil, err
+	}
+	if problems := job.Validate(&f.Spec); len(problems) > 0 && (offline || !job.Sendable(&f.Spec)) {
+		return nil, s.mistakes(f.Explain(problems))
+	}
+	return f, nil
 }
 
 // mistakes prints the lines of an error about a file as they are, so that editors can follow them.

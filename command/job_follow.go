@@ -3,6 +3,7 @@ package command
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"maps"
@@ -13,69 +14,197 @@ import (
 	"github.com/kilonova-cloud/kilonova/api"
 )
 
-const followProse = "Waits until no slot changes any more, and fails with the reasons if one is unhealthy, held, " +
-	"lost or blocked. An interrupt ends only the waiting."
+const followProse = "Waits until the job has settled. The exit code is 1 if its deployment or run fails, or if a " +
+	"slot is unhealthy, held, lost or blocked, and 3 if the deployment waits for you. An interrupt ends only the " +
+	"waiting."
 
-// followOutage is how long followJob waits for a server that does not answer.
-const followOutage = 30 * time.Second
+const (
+	// followOutage is how long a follower waits for a server that does not answer.
+	followOutage = 30 * time.Second
+	// followStall is how long it waits for a job in which only blocked slots are left.
+	followStall = 3 * time.Second
+	// followSlots is the size of the largest job for which it reports each slot.
+	followSlots = 100
+)
 
-// followJob waits until a job has settled or is gone, unless detach is set, and prints it.
-func (s *session) followJob(ctx context.Context, client *api.Client, j api.Job, detach bool) (err error) {
-	name := j.Name
-	if !detach {
-		j, err = s.awaitJob(ctx, client, j)
-	}
-	switch {
-	case ctx.Err() != nil:
-		s.notef("\nThe job goes on. `kilonova job status %s` shows its state.", name)
-		return ctx.Err()
-	case api.IsStatus(err, http.StatusNotFound) && j.Goal == "purged":
-		s.notef("The job %s is gone.", name)
-		return nil
-	case err != nil:
-		return err
-	}
-	err = s.print(j, func(w io.Writer) {
-		_, _ = fmt.Fprintf(w, "%s  version %d  %s: %s\n", name, j.Version, j.Status, slotCounts(&j))
-	})
-	if err != nil || detach || j.Status != api.JobDegraded {
-		return err
-	}
-	slots, err := client.JobSlots(ctx, name)
+// follower waits for the effect of a command on a job, and prints the result.
+type follower struct {
+	detach bool
+
+	*session
+	client   *api.Client
+	job      api.Job
+	progress *progressLine
+	states   map[string]string // of the slots
+}
+
+func (f *follower) flags(set *flag.FlagSet) {
+	set.BoolVar(&f.detach, "detach", false, "Do not wait for the result")
+}
+
+// open connects for a command about the job with a name.
+func (f *follower) open(ctx context.Context, s *session, name string) (err error) {
+	f.session, f.job.Name = s, name
+	f.client, err = s.jobClient(ctx, name)
+	return err
+}
+
+// follow takes the answer to a change of a job, and waits until the job has settled or is gone.
+func (f *follower) follow(ctx context.Context, j api.Job, err error) error {
 	if err != nil {
 		return err
 	}
-	slots = slices.DeleteFunc(slots, func(x api.Slot) bool { return x.Reason == "" })
-	for _, x := range slots[:min(len(slots), 10)] {
-		s.notef("%s is %s: %s", x.Name, x.State, printable(x.Reason))
+	f.job = j
+	if !f.detach {
+		err = f.await(ctx, func() (bool, error) {
+			f.reportSlots(ctx)
+			return f.job.Status != api.JobChanging && !deploys(&f.job, "running"), nil
+		})
 	}
-	return fmt.Errorf("the job is degraded, and the cluster keeps trying; see `kilonova job status %s`", name)
+	if api.IsStatus(err, http.StatusNotFound) && f.job.Goal == "purged" {
+		f.notef("The job %s is gone.", j.Name)
+		return nil
+	} else if err != nil {
+		return err
+	}
+	err = f.print(f.job, func(w io.Writer) {
+		_, _ = fmt.Fprintf(w, "%s  version %d  %s: %s\n", j.Name, f.job.Version, f.job.Status, slotCounts(&f.job))
+	})
+	if err != nil || f.detach {
+		return err
+	}
+	return f.verdict(ctx, &j)
 }
 
-// awaitJob returns the last state of the job that it has seen, also with an error.
-func (s *session) awaitJob(ctx context.Context, client *api.Client, j api.Job) (api.Job, error) {
-	p := startProgress(s.Err, s.Terminal)
-	defer p.Stop()
-	var failing time.Time
-	for pause := 50 * time.Millisecond; j.Status == api.JobChanging; pause = min(pause+pause/4, time.Second) {
-		p.Say("%s: %s", j.Name, slotCounts(&j))
-		select {
-		case <-time.After(pause): // a large job changes all the time
-		case <-ctx.Done():
-			return j, ctx.Err()
+func deploys(j *api.Job, statuses ...string) bool {
+	return j.Deployment != nil && slices.Contains(statuses, j.Deployment.Status)
+}
+
+// verdict returns the error for a job that has settled. first is the job just after the command.
+func (f *follower) verdict(ctx context.Context, first *api.Job) error {
+	j := &f.job
+	if deploys(first, "running", "waiting", "paused") {
+		all, err := f.client.JobDeployments(ctx, j.Name)
+		if err != nil {
+			return err
 		}
-		next, err := client.WatchJob(ctx, j.Name, j.Index)
-		refused, _ := errors.AsType[*api.Error](err)
-		switch {
-		case err == nil:
-			j, failing = next, time.Time{}
-		case refused != nil && refused.Status < 500 || !failing.IsZero() && time.Since(failing) > followOutage:
-			return j, err
-		case failing.IsZero():
-			failing = time.Now()
+		for _, d := range all {
+			if d.Version == first.Version && (d.Status == "failed" || d.Status == "cancelled") {
+				return fmt.Errorf("the deployment of version %d %s: %s", d.Version,
+					pick(d.Status == "failed", "has failed", "was cancelled"), printable(d.Reason))
+			}
 		}
 	}
-	return j, nil
+	switch {
+	case deploys(j, "paused"):
+		f.notef("Waiting for: kilonova job resume %s", j.Name)
+	case deploys(j, "waiting") && j.Deployment.Canaries != nil:
+		f.notef("Waiting for: kilonova job promote %s", j.Name)
+	case deploys(j, "waiting"):
+		f.notef("Waiting, because %s", printable(j.Deployment.Reason))
+	case j.Status == api.JobDegraded:
+		return f.explain(ctx, 0, "the job is degraded, and the cluster keeps trying")
+	default:
+		return nil
+	}
+	return exitError(ExitWaiting)
+}
+
+// explain prints the reasons of the slots of a run, or for 0 of a service, and returns an error.
+func (f *follower) explain(ctx context.Context, run uint64, problem string) error {
+	slots, err := f.client.JobSlots(ctx, f.job.Name)
+	if err != nil {
+		return err
+	}
+	slots = slices.DeleteFunc(slots, func(x api.Slot) bool { return x.Reason == "" || run > 0 && x.Run != run })
+	for _, x := range slots[:min(len(slots), 10)] {
+		f.notef("%s is %s: %s", x.Name, x.State, printable(x.Reason))
+	}
+	return fmt.Errorf("%s; see `kilonova job status %s`", problem, f.job.Name)
+}
+
+// followRun waits until a run has ended.
+func (f *follower) followRun(ctx context.Context, run api.Run) (err error) {
+	if !f.detach {
+		err = f.await(ctx, func() (bool, error) {
+			all, err := f.client.JobRuns(ctx, run.Job)
+			i := slices.IndexFunc(all, func(r api.Run) bool { return r.Number == run.Number })
+			if i >= 0 {
+				run = all[i]
+			}
+			return err == nil && (i < 0 || run.Status != "running"), err
+		})
+	}
+	if err == nil {
+		err = f.print(run, func(w io.Writer) {
+			_, _ = fmt.Fprintf(w, "%s  run %d  %s\n", run.Job, run.Number, run.Status)
+		})
+	}
+	if err != nil || f.detach || run.Status == "complete" {
+		return err
+	}
+	return f.explain(ctx, run.Number, pick(run.Status == "running", "the run waits, and the cluster keeps trying",
+		"the run is not complete"))
+}
+
+// await reads the job until settled returns true, or until only blocked slots have been left for a while.
+func (f *follower) await(ctx context.Context, settled func() (bool, error)) error {
+	f.progress = startProgress(f.Err, f.Terminal)
+	defer f.progress.Stop()
+	answered, moved := time.Now(), time.Now()
+	for pause := 20 * time.Millisecond; ; pause = min(pause+pause/4, time.Second) {
+		j, err := f.client.Job(ctx, f.job.Name)
+		done := false
+		if err == nil {
+			f.job = j
+			done, err = settled()
+		}
+		if f.job.Status != api.JobDegraded || f.job.Slots["blocked"] == 0 {
+			moved = time.Now()
+		}
+		refused, _ := errors.AsType[*api.Error](err)
+		switch {
+		case ctx.Err() != nil:
+			f.progress.Note("The job goes on. `kilonova job status %s` shows its state.", f.job.Name)
+			return ctx.Err()
+		case done || err == nil && time.Since(moved) > followStall:
+			return nil
+		case err == nil:
+			answered = time.Now()
+			f.progress.Say("%s: %s", j.Name, slotCounts(&j))
+		case refused != nil && refused.Status < 500 || time.Since(answered) > followOutage:
+			return err
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// reportSlots prints a line for each slot of a small job that has become available or unhealthy.
+func (f *follower) reportSlots(ctx context.Context) {
+	total := 0
+	for _, n := range f.job.Slots {
+		total += n
+	}
+	if total > followSlots {
+		return
+	}
+	slots, err := f.client.JobSlots(ctx, f.job.Name)
+	if err != nil {
+		return
+	}
+	before := f.states
+	f.states = map[string]string{}
+	for _, x := range slots {
+		f.states[x.Name] = x.State
+		if before == nil || before[x.Name] == x.State || x.State != "available" && x.State != "unhealthy" {
+			continue
+		}
+		f.progress.Note("%s  version %d  %s after %s%s%s", x.Name, x.Version, x.State, f.progress.elapsed(),
+			pick(x.Extra, " (extra)", ""), pick(x.Reason == "", "", ": "+printable(x.Reason)))
+	}
 }
 
 // slotCounts says how many slots of a job are in each state.

@@ -32,13 +32,13 @@ func (c *jobList) run(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
-	rows := [][]string{{"Name", "Version", "Status", "Slots", "Project"}}
+	rows := [][]string{{"Name", "Type", "Version", "Status", "Slots", "Project"}}
 	for i := range all {
 		j := &all[i]
-		rows = append(rows, []string{j.Name, fmt.Sprint(j.Version), j.Status, slotCounts(j), j.ProjectID})
+		rows = append(rows, []string{j.Name, j.Type, fmt.Sprint(j.Version), j.Status, slotCounts(j), j.ProjectID})
 	}
 	for i := 0; i < len(rows) && !c.allProjects; i++ {
-		rows[i] = rows[i][:4]
+		rows[i] = rows[i][:5]
 	}
 	return s.print(all, func(w io.Writer) { table(w, rows) })
 }

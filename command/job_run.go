@@ -3,10 +3,9 @@ package command
 import (
 	"context"
 	"flag"
+	"regexp"
 
 	"github.com/posener/complete"
-
-	"github.com/kilonova-cloud/kilonova/server/job"
 )
 
 func init() {
@@ -16,41 +15,45 @@ func init() {
 			name: "job run", usage: "[options] FILE", synopsis: "Submit a job file", agent: true, output: true,
 			min: 1, max: 1, flags: c.flags, run: c.run, complete: complete.PredictFiles("*"),
 			prose: "Creates or changes a job, or continues a stopped one; - is stdin. The job then acts as you. " +
-				followProse,
+				"It also corrects slots that have drifted, and tries a failed deployment again. " + followProse,
 		}
 	})
 }
 
 type jobRun struct {
-	file           jobFile
-	detach, output bool
+	file       jobFile
+	follower   follower
+	output     bool
+	checkIndex string
 }
 
 func (c *jobRun) flags(set *flag.FlagSet) {
 	c.file.flags(set)
-	set.BoolVar(&c.detach, "detach", false, "Do not wait for the slots")
+	c.follower.flags(set)
 	set.BoolVar(&c.output, "output", false, "Submit nothing: print the JSON that would be sent")
+	set.StringVar(&c.checkIndex, "check-index", "",
+		"Submit only if a plan would still have this `INDEX`; 0 wants a new job")
 }
 
 func (c *jobRun) run(ctx context.Context, s *session, args []string) error {
-	f, err := c.file.read(s, args[0])
+	if !regexp.MustCompile(`^(0|\d+:[0-9a-f]{8})?$`).MatchString(c.checkIndex) {
+		return usagef("invalid check index %q (want that of `kilonova job plan`, or 0)", c.checkIndex)
+	}
+	f, err := c.file.readChecked(s, args[0], c.output)
 	if err != nil {
 		return err
-	}
-	if problems := job.Validate(&f.Spec); len(problems) > 0 && (c.output || !job.Sendable(&f.Spec)) {
-		return s.mistakes(f.Explain(problems))
 	}
 	if c.output {
 		s.output.json = s.output.parsed == nil
 		return s.print(f.Spec, nil)
 	}
-	client, err := s.native(ctx)
-	if err != nil {
+	if err := c.follower.open(ctx, s, f.Spec.Name); err != nil {
 		return err
 	}
-	j, err := client.RunJob(ctx, &f.Spec)
-	if err != nil {
-		return s.refusal(f, err)
+	j, err := c.follower.client.RunPlannedJob(ctx, &f.Spec, c.checkIndex)
+	if err == nil && j.Run != nil {
+		return c.follower.followRun(ctx, *j.Run)
 	}
-	return s.followJob(ctx, client, j, c.detach)
+	c.follower.detach = c.follower.detach || j.Type == "batch"
+	return c.follower.follow(ctx, j, s.refusal(f, err))
 }

@@ -2,7 +2,6 @@ package command
 
 import (
 	"context"
-	"flag"
 	"strconv"
 
 	"github.com/kilonova-cloud/kilonova/api"
@@ -14,17 +13,15 @@ func init() {
 		return &definition{
 			name: "job scale", usage: "[options] JOB [GROUP] COUNT", synopsis: "Set the count of a group", agent: true,
 			output: true, min: 2, max: 3, flags: c.flags, run: c.run,
-			prose: "Adds slots, or removes those with the highest indexes with their instances and ports. A job with " +
-				"one group needs no GROUP. The count stays until that in the job's file changes. " + followProse,
+			prose: "Adds slots, or removes those with the highest indexes with their instances and ports; their " +
+				"volumes stay for later. A job with one group needs no GROUP. The count stays until that in the " +
+				"job's " +
+				"file changes. " + followProse,
 		}
 	})
 }
 
-type jobScale struct{ detach bool }
-
-func (c *jobScale) flags(set *flag.FlagSet) {
-	set.BoolVar(&c.detach, "detach", false, "Do not wait for the slots")
-}
+type jobScale struct{ follower }
 
 func (c *jobScale) run(ctx context.Context, s *session, args []string) error {
 	count, err := strconv.Atoi(args[len(args)-1])
@@ -35,13 +32,9 @@ func (c *jobScale) run(ctx context.Context, s *session, args []string) error {
 	if len(args) == 3 {
 		request.Group = args[1]
 	}
-	client, err := s.jobClient(ctx, args[0])
-	if err != nil {
+	if err := c.open(ctx, s, args[0]); err != nil {
 		return err
 	}
-	j, err := client.ScaleJob(ctx, args[0], request)
-	if err != nil {
-		return err
-	}
-	return s.followJob(ctx, client, j, c.detach)
+	j, err := c.client.ScaleJob(ctx, args[0], request)
+	return c.follow(ctx, j, err)
 }

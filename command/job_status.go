@@ -4,7 +4,9 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/kilonova-cloud/kilonova/api"
 )
@@ -51,15 +53,31 @@ func runJobStatus(ctx context.Context, s *session, args []string) error {
 
 func (v jobStatus) write(w io.Writer) {
 	j := &v.Job
-	details(w, [][2]string{{"Name", j.Name}, {"Status", j.Status}, {"Version", fmt.Sprint(j.Version)},
-		{"Acts as", j.UserID}, {"Changed", moment(j.UpdatedAt.Time)}})
-	groups := [][]string{{"Group", "Count", "Available", "Flavor", "Image"}}
+	about := [][2]string{{"Name", j.Name}, {"Type", j.Type}, {"Status", j.Status}, {"Version", fmt.Sprint(j.Version)},
+		{"Acts as", j.UserID}, {"Changed", moment(j.UpdatedAt.Time)}}
+	if j.Deployment != nil {
+		about = append(about, [2]string{"Deployment", deploymentText(j.Deployment)})
+	}
+	if j.Run != nil {
+		about = append(about, [2]string{"Last run", fmt.Sprint(j.Run.Number, " ", j.Run.Status)})
+	}
+	if !j.NextLaunch.IsZero() {
+		about = append(about, [2]string{"Next launch", j.NextLaunch.Local().Format(time.DateTime)})
+	}
+	details(w, about)
+	groups := [][]string{{"Group", "Count", "Extra", "Available", "Flavor", "Image"}}
 	for _, g := range j.Groups {
-		groups = append(groups, []string{g.Name, fmt.Sprint(g.Count), fmt.Sprint(g.Available), g.FlavorID, g.ImageID})
+		groups = append(groups, []string{g.Name, fmt.Sprint(g.Count), number(g.Extra), fmt.Sprint(g.Available),
+			g.Flavor,
+			g.Image})
 	}
 	slots := [][]string{{"Slot", "Version", "State", "Address", "Reason"}}
 	for _, x := range v.Slots {
-		slots = append(slots, []string{x.Name, number(int(x.Version)), x.State, joined(x.Addresses), x.Reason})
+		if x.Reason == "" && x.Drifted != nil {
+			x.Reason = "drifted: " + joined(x.Drifted)
+		}
+		slots = append(slots, []string{x.Name, number(int(x.Version)), x.State,
+			joined(slices.Concat(x.Addresses, x.FloatingIPs)), x.Reason})
 	}
 	for _, rows := range [][][]string{groups, slots} {
 		_, _ = fmt.Fprintln(w)

@@ -21,7 +21,14 @@ func newJobCloud(t *testing.T) *cloud {
 	wg.Go(func() { c.jobs.Keep(t.Context(), c.core, c.logger) })
 	t.Cleanup(wg.Wait)
 	do(t, "job init")
+	writeJob(t)
 	return c
+}
+
+// writeJob writes the example with pairs of texts replaced. It has no waits.
+func writeJob(t *testing.T, pairs ...string) {
+	text := strings.NewReplacer(append(pairs, `"2s"`, `"0s"`)...).Replace(exampleJob)
+	require.NoError(t, os.WriteFile("example.hcl", []byte(text), 0o600))
 }
 
 func TestJobFromInitToPurge(t *testing.T) {
@@ -31,7 +38,7 @@ func TestJobFromInitToPurge(t *testing.T) {
 	require.Equal(t, "example  version 1  available: 2 available", do(t, "job run example.hcl"))
 	require.Equal(t, "3", do(t, "job scale example 3 -t {{.slots.available}}"))
 	require.Regexp(t, `example-web-2 +1 +available +10\.1\.0\.\d+ +-`, do(t, "job status example"))
-	require.Regexp(t, `example +1 +available +3 available$`, do(t, "job list"))
+	require.Regexp(t, `example +service +1 +available +3 available$`, do(t, "job list"))
 	require.Contains(t, do(t, "instance list"), "example-web-2")
 
 	request := do(t, "job run -output example.hcl")
@@ -78,7 +85,68 @@ func TestJobThatFailsOrIsInterrupted(t *testing.T) {
 	close(release)
 	require.Equal(t, ExitInterrupted, r.code, r.err)
 
+	writeJob(t, `update { min_healthy_time = "2s" }`, `update {
+		min_healthy_time = "0s"
+		healthy_deadline = "1s"
+	}`)
 	r = run(t, "job", "run", "example.hcl")
 	require.Equal(t, ExitFailed, r.code)
-	require.Contains(t, r.err, "example-web-1 is unhealthy: its instance has failed")
+	require.Contains(t, r.err, "was not available after 1s: its instance has failed")
+}
+
+func TestJobUpdate(t *testing.T) {
+	newJobCloud(t)
+	require.Regexp(t, `^\+ web\n.*\n2 to create. All fit. Peak: 2 of 10 instances.\nCheck index: 0:\w{8}$`,
+		do(t, "job plan example.hcl"))
+	do(t, "job run -check-index 0 example.hcl")
+	require.Contains(t, do(t, "job plan -exit-code example.hcl"), "Nothing changes.")
+
+	writeJob(t, "node =", `new = "a\nb", node =`, `update { min_healthy_time = "2s" }`, `update {
+		min_healthy_time = "0s"
+		canary           = 1
+	}`)
+	r := run(t, "job", "plan", "-exit-code", "example.hcl")
+	require.Equal(t, ExitWaiting, r.code, r.err)
+	require.Regexp(t, `^\+ web  metadata.new: a.b \(in place\)\n\+ web  update.canary: 1\n2 to change in place`, r.out)
+	require.Contains(t, refused(t, "job run -check-index 1:00000000 example.hcl"), "plan again")
+	r = run(t, "job", "run", "-check-index", do(t, "job plan -t {{.check_index}} example.hcl"), "example.hcl")
+	require.Equal(t, ExitWaiting, r.code, r.err)
+	require.Contains(t, r.err, "Waiting for: kilonova job promote example")
+	do(t, "job pause example")
+	require.Regexp(t, `Deployment.* paused`, do(t, "job status example"))
+	require.Equal(t, ExitWaiting, run(t, "job", "resume", "example").code)
+	require.Equal(t, "example  version 2  available: 2 available", do(t, "job promote example"))
+	require.Contains(t, refused(t, "job fail example"), "no deployment that goes on")
+
+	require.Equal(t, "example  version 3  available: 2 available", do(t, "job revert example"))
+	require.Regexp(t, `^Version 3 .* copy of 1  successful\n  - web  metadata.new`, do(t, "job history example"))
+	require.Contains(t, do(t, "job inspect example 2"), `"canary": 1`)
+	require.Contains(t, refused(t, "job restart example example-web-7"), "no slot")
+	for _, line := range []string{"job revert example x", "job stop -volumes example", "job run -check-index 7 a"} {
+		require.Equal(t, ExitUsage, run(t, strings.Fields(line)...).code, line)
+	}
+}
+
+func TestBatchJob(t *testing.T) {
+	c := newJobCloud(t)
+	c.core.Console = func(ins *instances.Instance, _ int) ([]byte, error) { return []byte(ins.Metadata["day"]), nil }
+	require.NoError(t, os.WriteFile("sum.hcl", []byte(`job "sum" {
+		type = "batch"
+		periodic { cron = "0 0 29 2 *" }
+		parameterized { defaults = { day = "yesterday" } }
+		group "all" {
+			flavor = "m1.tiny"
+			image  = "kilonova-guest"
+			batch { timeout = "1s" }
+		}
+	}`), 0o600))
+	require.Equal(t, "sum  version 1  idle: no slots", do(t, "job run sum.hcl"))
+	require.Contains(t, refused(t, "job dispatch -meta night=x sum"), `unknown parameter "night"`)
+	require.Contains(t, refused(t, "job dispatch sum sum.hcl"), "takes no payload")
+	r := run(t, "job", "dispatch", "-meta", "day=monday", "sum")
+	require.Equal(t, []any{ExitFailed, "sum  run 1  failed\n"}, []any{r.code, r.out})
+	require.Contains(t, r.err, "sum-all-1-0 is failed: it did not end within 1s")
+	require.Equal(t, "monday", do(t, "job logs sum"))
+	require.Regexp(t, `Next launch.* 20\d\d-0`, do(t, "job status sum"))
+	require.Regexp(t, `\n1 +1 +failed`, do(t, "job history sum"))
 }

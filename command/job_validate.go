@@ -4,8 +4,6 @@ import (
 	"context"
 
 	"github.com/posener/complete"
-
-	"github.com/kilonova-cloud/kilonova/server/job"
 )
 
 func init() {
@@ -21,12 +19,9 @@ func init() {
 }
 
 func (c *jobFile) validate(_ context.Context, s *session, args []string) error {
-	f, err := c.read(s, args[0])
+	f, err := c.readChecked(s, args[0], true)
 	if err != nil {
 		return err
-	}
-	if err := f.Explain(job.Validate(&f.Spec)); err != nil {
-		return s.mistakes(err)
 	}
 	s.notef("The job %s is valid.", f.Spec.Name)
 	return nil

@@ -62,6 +62,13 @@ func (p *progressLine) Say(format string, args ...any) {
 	_, _ = fmt.Fprintf(p.out, "%7s  %s\n", p.elapsed(), text)
 }
 
+// Note prints a line that stays, above the progress.
+func (p *progressLine) Note(format string, args ...any) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	_, _ = fmt.Fprintf(p.out, "%s%s\n", pick(p.terminal, "\r\x1b[K", ""), fmt.Sprintf(format, args...))
+}
+
 func (p *progressLine) elapsed() string { return fmt.Sprintf("%.1fs", time.Since(p.began).Seconds()) }
 
 // draw redraws the line. The caller holds mu.

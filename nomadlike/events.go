@@ -32,6 +32,8 @@ func EventConfig() event.Config {
 			{Table: "orphans"},
 			{Table: "jobs", Keys: eventKeys},
 			{Table: "job_slots", Keys: eventKeys},
+			{Table: "job_deployments", Keys: eventKeys},
+			{Table: "job_runs", Keys: eventKeys},
 			// Only notifications read the rest.
 			{Table: "keypairs"},
 			{Table: "flavors"},
@@ -62,6 +64,10 @@ func eventKeys(e event.Event) (project, id string) {
 	case *jobs.Job:
 		return string(v.ProjectID), v.Job
 	case *jobs.Slot:
+		return string(v.ProjectID), v.Job
+	case *jobs.Deployment:
+		return string(v.ProjectID), v.Job
+	case *jobs.Run:
 		return string(v.ProjectID), v.Job
 	case *networks.Agent:
 		return "", string(v.HostID)

@@ -25,6 +25,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/identity/keystone"
 	"github.com/kilonova-cloud/kilonova/server/identity/token"
 	"github.com/kilonova-cloud/kilonova/server/image"
+	"github.com/kilonova-cloud/kilonova/server/job"
 	"github.com/kilonova-cloud/kilonova/server/metadata"
 	"github.com/kilonova-cloud/kilonova/server/native"
 	"github.com/kilonova-cloud/kilonova/server/network"
@@ -168,8 +169,9 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 	computing := compute.New(a.server, co, others)
 	parts := apis.Parts{Core: a.server, Compute: computing, Identity: identities, Network: own, Volume: storage,
 		Log: a.logger, Membership: a.member, Native: native.Options{Auth: auth, Version: version.Get().Version,
-			Compute:       computing,
-			Jobs:          a.newJobs(computing, images, auth),
+			Compute: computing,
+			Jobs: a.newJobs(job.Options{Compute: computing, Images: images, Network: own, Volumes: storage},
+				auth),
 			Metrics:       scrape,
 			Keys:          a.readKeys,
 			Fences:        a.server.Fences(),

@@ -4,9 +4,7 @@ import (
 	"context"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
-	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
-	"github.com/kilonova-cloud/kilonova/server/image"
 	"github.com/kilonova-cloud/kilonova/server/job"
 	"github.com/kilonova-cloud/kilonova/server/revocation"
 )
@@ -23,8 +21,8 @@ func (a *agent) keepJobs(cfg *cluster.Config) {
 	}))
 }
 
-func (a *agent) newJobs(computing *compute.Service, images *image.Service, auth httpapi.Authenticator) *job.Service {
-	o := job.Options{Compute: computing, Images: images, Policy: a.policy.live}
+func (a *agent) newJobs(o job.Options, auth httpapi.Authenticator) *job.Service {
+	o.Policy = a.policy.live
 	o.Tokens, _ = auth.(revocation.Rechecker)
 	switch {
 	case a.config.Server.Identity.Keystone.AuthURL != "":

@@ -136,7 +136,7 @@ func (l *lostHosts) due(hosts []*instances.Host, at time.Time) (due []*instances
 }
 
 // evacuate begins to evacuate the active instances of a host whose partition policy is stop. If
-// the host is fenced, it also takes those of jobs.
+// the host is fenced, it also takes those of services. Those of batch jobs never move.
 func (l *lostHosts) evacuate(ctx context.Context, h *instances.Host) error {
 	if l.s.cfg.ManualEvacuation || !h.StopsGuests() && h.Fence == nil {
 		return nil
@@ -144,7 +144,10 @@ func (l *lostHosts) evacuate(ctx context.Context, h *instances.Host) error {
 	var errs []error
 	r := l.s.store.Snapshot()
 	for ins := range instances.InstancesOnHost(r, h.ID) {
-		moves := ins.StopOnPartition || h.Fence != nil && jobs.SlotOf(r, ins.ID) != nil
+		moves := ins.StopOnPartition
+		if slot := jobs.SlotOf(r, ins.ID); slot != nil {
+			moves = slot.Run == 0 && (moves || h.Fence != nil)
+		}
 		if !moves || ins.VM != instances.VMActive || ins.OperationID != "" {
 			continue
 		}

@@ -19,6 +19,8 @@ type Group struct {
 	Ports []networks.DevicePort // of each instance
 	// Disks returns the volumes of one instance, with ids of their own. It may be nil.
 	Disks func(structs.InstanceID) []volumes.DiskSpec
+	// Slots has the slot of each instance of a job, whose rules then count. It may be nil.
+	Slots []instances.SlotRef
 }
 
 // Placement is the host of one instance of a group.
@@ -80,7 +82,7 @@ func (s *Simulation) Fit(ctx context.Context, groups ...Group) (*Plan, error) {
 // fitOne creates and places one instance of a group, and returns its host. If the instance does not fit, it
 // returns "" and records the reason in o.
 func (s *Simulation) fitOne(ctx context.Context, g *Group, id structs.InstanceID, o *Outcome) (structs.HostID, error) {
-	if o.Refusal = s.create(ctx, g, id); o.Refusal != nil {
+	if o.Refusal = s.create(ctx, g, id, o.Placed); o.Refusal != nil {
 		return "", nil
 	}
 	req, err := s.request(id)
@@ -108,7 +110,7 @@ func (s *Simulation) fitOne(ctx context.Context, g *Group, id structs.InstanceID
 	return d.HostID, err
 }
 
-func (s *Simulation) create(ctx context.Context, g *Group, id structs.InstanceID) error {
+func (s *Simulation) create(ctx context.Context, g *Group, id structs.InstanceID, nth int) error {
 	ins := *g.Model
 	ins.ID = id
 	op := s.operation(&ins, instances.OpBuild)
@@ -116,6 +118,9 @@ func (s *Simulation) create(ctx context.Context, g *Group, id structs.InstanceID
 		Operations: []instances.Operation{op},
 		Evaluations: []instances.Evaluation{{ID: structs.EvaluationID(s.newID()), InstanceID: id, OperationID: op.ID,
 			Status: instances.EvalPending}}}
+	if g.Slots != nil {
+		req.Slot = &g.Slots[nth]
+	}
 	if g.Disks != nil {
 		req.Disks = [][]volumes.DiskSpec{g.Disks(id)}
 	}

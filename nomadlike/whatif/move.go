@@ -38,6 +38,12 @@ func (s *Simulation) Move(ctx context.Context, id structs.InstanceID, kind insta
 	return d, err
 }
 
+// Delete deletes an instance.
+func (s *Simulation) Delete(ctx context.Context, ins *instances.Instance) error {
+	_, err := s.run(ctx, s.operation(ins, instances.OpDelete))
+	return err
+}
+
 func (s *Simulation) run(ctx context.Context, op instances.Operation) (Decision, error) {
 	_, err := commands.OperationCreate.Propose(ctx, s,
 		&instances.OperationCreateRequest{Operation: op, Admin: true, Now: s.now})

@@ -125,7 +125,7 @@ func (c *clusterVolumes) ExistingVolume(ctx context.Context, caller policy.Calle
 }
 
 func (c *clusterVolumes) NewVolume(ctx context.Context, caller policy.Caller, d *BlockDevice) (*volumes.Spec, error) {
-	return c.storage.Prepare(ctx, caller, volume.Spec{Name: new(""), SizeGiB: d.Size, Type: d.VolumeType,
+	return c.storage.Prepare(ctx, caller, volume.Spec{Name: new(d.VolumeName), SizeGiB: d.Size, Type: d.VolumeType,
 		Origin: d.origin()})
 }
 

@@ -29,6 +29,7 @@ type BlockDevice struct {
 	Bus                 string // "" is that of the image
 	DeviceType          string // disk, cdrom or ""
 	Tag                 string
+	VolumeName          string // of a new volume; "" is Nova's
 	DeleteOnTermination bool
 }
 

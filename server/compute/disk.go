@@ -162,7 +162,8 @@ func disksFor(model []volumes.DiskSpec, id structs.InstanceID) []volumes.DiskSpe
 		if d.AttachmentID = structs.AttachmentID(nomadlike.NewClusteredUUID()); d.New == nil {
 			continue
 		}
-		if d.New = volume.Fresh(*d.New); d.New.Origin == (volumes.Origin{}) {
+		named := *cmp.Or(d.New.Attributes.Name, new("")) != ""
+		if d.New = volume.Fresh(*d.New); d.New.Origin == (volumes.Origin{}) && !named {
 			d.New.Attributes.Name = new(string(id) + "-blank-vol")
 		}
 	}
@@ -310,8 +311,8 @@ func mappingOf(a *volumes.Attachment, snapshotID string, sizeGiB int64) mappedDe
 	return m
 }
 
-// rootImageID returns the image that was written to the volume that an instance boots from, or "".
-func rootImageID(rd state.Reader, id structs.InstanceID) string {
+// RootImageID returns the image that was written to the volume that an instance boots from, or "".
+func RootImageID(rd state.Reader, id structs.InstanceID) string {
 	if a := volumes.RootDisk(rd, id); a != nil {
 		return a.Volume(rd).ImageMetadata["image_id"]
 	}

@@ -57,8 +57,6 @@ type CreateSpec struct {
 	AccessIPv4     string
 	AccessIPv6     string
 	Hints          map[string]any // for the scheduler; values as encoding/json decodes them
-
-	Slot *instances.SlotRef // of a job, which gets the only instance and keeps its ports
 }
 
 // Created describes new instances.
@@ -90,7 +88,7 @@ func (s *Service) Create(ctx context.Context, caller policy.Caller, spec CreateS
 	if err != nil {
 		return nil, err
 	}
-	model.password, model.slot = spec.AdminPassword, spec.Slot
+	model.password, model.slot = spec.AdminPassword, slotOf(ctx)
 	model.connected, err = s.Connector.Connect(ctx, caller, spec.NetworkChoice, spec.Networks, spec.SecurityGroups,
 		spec.MaxCount)
 	if err != nil {
@@ -163,9 +161,7 @@ func (s *Service) resolve(ctx context.Context, caller policy.Caller, rd state.Re
 	if err := checkHardware(rd, ins.Flavor.HardwareInput(ins.ImageProps)); err != nil {
 		return nil, err
 	}
-	if spec.PublicKey != "" {
-		ins.PublicKeys = []string{spec.PublicKey}
-	} else if ins.PublicKeys, err = publicKeys(rd, caller.UserID, spec.KeyName); err != nil {
+	if ins.PublicKeys, err = publicKeys(rd, caller.UserID, spec.KeyName, spec.PublicKey); err != nil {
 		return nil, err
 	}
 	limits := instances.UserQuotaLimits(rd, ins.ProjectID, ins.UserID)
@@ -186,8 +182,11 @@ func (s *Service) resolve(ctx context.Context, caller policy.Caller, rd state.Re
 
 func suppressed(d BlockDevice) bool { return d.Suppressed }
 
-// publicKeys returns the key of a user's keypair, or none for the name "".
-func publicKeys(rd state.Reader, user structs.UserID, name string) ([]string, error) {
+// publicKeys returns the given key, or else that of a user's keypair, or none for the name "".
+func publicKeys(rd state.Reader, user structs.UserID, name, given string) ([]string, error) {
+	if given != "" {
+		return []string{given}, nil
+	}
 	if name == "" {
 		return nil, nil
 	}

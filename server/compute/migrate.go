@@ -39,7 +39,7 @@ func (s *Service) Resize(ctx context.Context, caller policy.Caller, id structs.I
 		return invalid("Server disk was unable to be resized because: Resize to zero disk flavor is not allowed.")
 	case ins.ImageMinDisk > f.RootGiB && f.RootGiB > 0:
 		return diskTooSmall(f.RootGiB*gibibyte, ins.ImageMinDisk*gibibyte)
-	case f.RootGiB < ins.Flavor.LocalRootGiB() || f.EphemeralGiB < ins.Flavor.EphemeralGiB:
+	case ShrinksDisk(&ins.Flavor, f):
 		return invalid("Unable to resize disk down: choose a flavor with a root disk of at least %d GiB and an "+
 			"ephemeral disk of at least %d GiB.", ins.Flavor.LocalRootGiB(), ins.Flavor.EphemeralGiB)
 	}
@@ -54,6 +54,11 @@ func (s *Service) Resize(ctx context.Context, caller policy.Caller, id structs.I
 	op := newOperation(caller, ins, instances.OpResize)
 	op.Args.NewFlavor, op.Args.SameHost = f, s.ResizeToSameHost
 	return s.move(ctx, caller, op, diskConfig)
+}
+
+// ShrinksDisk reports whether a flavor has a smaller local disk than that of an instance, which no resize allows.
+func ShrinksDisk(from, to *instances.Flavor) bool {
+	return to.RootGiB < from.LocalRootGiB() || to.EphemeralGiB < from.EphemeralGiB
 }
 
 // ConfirmResize ends a resize or a cold migration: it deletes the disk on the old host.

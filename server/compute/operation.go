@@ -107,7 +107,7 @@ func (s *Service) Rescue(ctx context.Context, caller policy.Caller, id structs.I
 			return invalid("Instance %s cannot be rescued: Cannot rescue a volume-backed instance "+
 				"before compute API version 2.87", id)
 		}
-		if imageID = cmp.Or(imageID, rootImageID(rd, id)); imageID == "" {
+		if imageID = cmp.Or(imageID, RootImageID(rd, id)); imageID == "" {
 			return invalid("Instance %s cannot be rescued: its root volume names no image (want rescue_image_ref)", id)
 		}
 	}
@@ -197,16 +197,17 @@ func (s *Service) ResetState(ctx context.Context, caller policy.Caller, id struc
 	return err
 }
 
-// BeginInSlot starts an operation without arguments on the instance of a job's slot, unless that has
-// changed. rule is the operation's.
-func (s *Service) BeginInSlot(ctx context.Context, caller policy.Caller, rule *policy.Rule, id structs.InstanceID,
-	kind instances.OperationKind, slot instances.SlotRef) error {
-	_, ins, err := s.Instance(ctx, caller, rule, id)
-	if err != nil {
-		return err
-	}
-	return s.propose(ctx, caller,
-		&instances.OperationCreateRequest{Operation: newOperation(caller, ins, kind), Slot: &slot})
+type slotKey struct{}
+
+// InSlot returns a context in which operations begin only while the slot of a job is unchanged, and in
+// which Create gives its only instance to the slot. Otherwise the error is one of structs.IsChanged.
+func InSlot(ctx context.Context, slot instances.SlotRef) context.Context {
+	return context.WithValue(ctx, slotKey{}, &slot)
+}
+
+func slotOf(ctx context.Context) *instances.SlotRef {
+	slot, _ := ctx.Value(slotKey{}).(*instances.SlotRef)
+	return slot
 }
 
 // begin starts an operation without arguments.
@@ -244,7 +245,7 @@ func (s *Service) start(ctx context.Context, caller policy.Caller, op instances.
 
 // propose commits a request for an operation, after it has set the fields that all requests share.
 func (s *Service) propose(ctx context.Context, caller policy.Caller, req *instances.OperationCreateRequest) error {
-	req.Admin, req.Now = caller.IsAdmin(), s.Time()
+	req.Admin, req.Now, req.Slot = caller.IsAdmin(), s.Time(), slotOf(ctx)
 	_, err := commands.OperationCreate.Propose(ctx, s.core, req)
 	return err
 }

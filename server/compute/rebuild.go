@@ -27,6 +27,7 @@ type RebuildSpec struct {
 	Hostname          *string
 	Description       Change[*string]
 	KeyName           Change[string] // of a keypair of the caller
+	PublicKey         string         // if set, it counts instead of the keypair's
 	UserData          Change[[]byte]
 	TrustedCerts      Change[[]string]
 	Files             []instances.InjectedFile // replace those injected before
@@ -65,7 +66,7 @@ func (s *Service) Rebuild(ctx context.Context, caller policy.Caller, id structs.
 	if err := checkFiles(instances.UserQuotaLimits(rd, ins.ProjectID, caller.UserID), spec.Files); err != nil {
 		return err
 	}
-	keys, err := publicKeys(rd, caller.UserID, spec.KeyName.Value)
+	keys, err := publicKeys(rd, caller.UserID, spec.KeyName.Value, spec.PublicKey)
 	if err != nil {
 		return err
 	}
@@ -74,7 +75,7 @@ func (s *Service) Rebuild(ctx context.Context, caller policy.Caller, id structs.
 	if ins.Flavor.RootOnVolume {
 		if spec.Reimage {
 			op.Args.ImageID, op.Args.RootOnVolume = img.ID, true
-		} else if rootImageID(rd, ins.ID) != string(img.ID) {
+		} else if RootImageID(rd, ins.ID) != string(img.ID) {
 			return invalid("Unable to rebuild with a different image for a volume-backed server. Use compute API " +
 				"version 2.93 or later.")
 		}

@@ -2,85 +2,110 @@ package job
 
 import (
 	"context"
-	"reflect"
 	"slices"
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/api"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
-// Run creates, changes or continues a job, and makes the caller its owner. Mistakes in the spec are
-// KindInvalid, with all Problems in the chain. A job that the quota has no room for is KindQuota.
-func (s *Service) Run(ctx context.Context, caller policy.Caller, spec *api.JobSpec) error {
-	if err := caller.Authorize(RuleRun, caller.Own()); err != nil {
-		return err
-	}
-	owner, err := ownerOf(caller)
-	if err != nil {
-		return err
-	}
-	if s.External != "" {
-		return s.errExternal()
-	}
-	return s.retry(ctx, func(rd state.Reader) error {
-		key := jobs.Key{ProjectID: caller.ProjectID, Job: spec.Name}
-		old := jobs.Get(rd, key)
-		if old != nil && old.Goal == jobs.Purged {
-			return conflict("job %s is being purged: wait until it is gone", old.Job)
+// Run creates, changes or continues a job, and makes the caller its owner. It returns the number of the
+// run that it starts, or 0. Mistakes in the spec are KindInvalid, with all Problems in the chain. A job that
+// the quota has no room for is KindQuota. checkIndex is that of a plan, "0" for a new job, or "".
+func (s *Service) Run(ctx context.Context, caller policy.Caller, spec *api.JobSpec, checkIndex string) (run uint64,
+	err error) {
+	err = s.change(ctx, caller, RuleRun, func(rd state.Reader) error {
+		sub, err := s.prepare(ctx, caller, rd, spec)
+		switch {
+		case err != nil:
+			return err
+		case checkIndex == "0" && sub.old != nil:
+			return conflict("job %s exists already", spec.Name)
+		case checkIndex != "" && checkIndex != "0" && checkIndex != sub.checkIndex():
+			return conflict("the job, its file or the meaning of a name has changed since the plan: plan again")
 		}
-		before := readPresent(rd, old)
-		version, err := s.resolve(ctx, unprivileged(caller), rd, spec, before)
+		if run = 0; sub.version.RunsAtOnce() {
+			run = sub.job.LastRun + 1
+		}
+		return s.submit(ctx, rd, sub)
+	})
+	return run, err
+}
+
+func (s *Service) submit(ctx context.Context, rd state.Reader, sub *submission) error {
+	if err := peak(sub.version, sub.groups).check(rd, &sub.job); err != nil {
+		return err
+	}
+	return s.put(ctx, sub.old, sub.request())
+}
+
+// Revert submits a copy of a version, or for 0 of the newest stable one before the present one. It makes
+// the caller the job's owner.
+func (s *Service) Revert(ctx context.Context, caller policy.Caller, name string, number uint64) error {
+	return s.change(ctx, caller, RuleRevert, func(rd state.Reader) error {
+		j, err := Find(rd, caller, name)
 		if err != nil {
 			return err
 		}
-		r := &jobs.PutRequest{Job: jobs.Job{Key: key, Goal: jobs.Running, Owner: owner}, Version: version}
-		for _, g := range version.Groups {
-			count, was := g.Count, before.version.Group(g.Name)
-			if was != nil && was.Count == g.Count {
-				count, _ = old.Count(g.Name) // the file does not undo Scale
+		to := jobs.GetVersion(rd, j.Key, number)
+		for v := range jobs.Versions(rd, j.Key) {
+			if number == 0 && v.Number < j.Version && (v.Batch || jobs.GetDeployment(rd, j.Key, v.Number).Stable) {
+				to = v
 			}
-			if was != nil && !reflect.DeepEqual(was.Template, g.Template) {
-				r.Empty = append(r.Empty, g.Name)
-			}
-			r.Job.Counts = append(r.Job.Counts, jobs.Count{Group: g.Name, Slots: count})
 		}
-		if err := checkQuota(rd, &r.Job, version); err != nil {
+		switch {
+		case to == nil && number == 0:
+			return conflict("job %s has no earlier version that was deployed: name one of `kilonova job history`", name)
+		case to == nil:
+			return structs.Errorf(structs.KindNotFound, "job %s has no version %d", name, number)
+		}
+		sub, err := s.begin(rd, caller, name)
+		if err != nil {
 			return err
 		}
-		if old != nil && reflect.DeepEqual(before.version.Groups, version.Groups) {
-			r.Version = nil
+		var problems Problems
+		again := &jobs.Version{Spec: to.Spec, Source: to.Source, CopyOf: to.Number}
+		if err := s.check(ctx, caller, rd, scope{all: &problems}, sub, again); err != nil {
+			return err
+		} else if len(problems) > 0 {
+			return conflict("version %d cannot run any more: %v", to.Number, problems)
 		}
-		return s.put(ctx, old, r)
+		return s.submit(ctx, rd, sub)
 	})
+}
+
+// service returns a service that is to run.
+func service(rd state.Reader, caller policy.Caller, name string) (*jobs.Job, error) {
+	j, err := Find(rd, caller, name)
+	switch {
+	case err != nil:
+		return nil, err
+	case jobs.CurrentVersion(rd, j).Batch:
+		return nil, conflict("job %s is a batch job (want a service)", name)
+	case j.Goal != jobs.Running:
+		return nil, conflict("job %s is stopped: run it first", name)
+	}
+	return j, nil
 }
 
 // Scale sets the number of slots of a group. group may be "" if the job has only one.
 func (s *Service) Scale(ctx context.Context, caller policy.Caller, name, group string, count int) error {
-	if err := caller.Authorize(RuleScale, caller.Own()); err != nil {
-		return err
-	}
-	if count < 0 || count > jobs.MaxSlots {
-		return structs.Errorf(structs.KindInvalid, "invalid count %d (want 0 to %d)", count, jobs.MaxSlots)
-	}
-	return s.retry(ctx, func(rd state.Reader) error {
-		old, err := Find(rd, caller, name)
+	return s.change(ctx, caller, RuleScale, func(rd state.Reader) error {
+		if count < 0 || count > jobs.MaxSlots {
+			return structs.Errorf(structs.KindInvalid, "invalid count %d (want 0 to %d)", count, jobs.MaxSlots)
+		}
+		old, err := service(rd, caller, name)
 		if err != nil {
 			return err
 		}
-		if old.Goal != jobs.Running {
-			return conflict("job %s is stopped: run it first", name)
-		}
 		var names []string
-		for _, c := range old.Counts {
-			names = append(names, c.Group)
+		v := jobs.CurrentVersion(rd, old)
+		for _, g := range v.Groups {
+			names = append(names, g.Name)
 		}
 		i := slices.Index(names, group)
 		if group == "" && len(names) == 1 {
@@ -91,10 +116,9 @@ func (s *Service) Scale(ctx context.Context, caller policy.Caller, name, group s
 				strings.Join(names, ", "))
 		}
 		j := *old
-		j.Counts = slices.Clone(old.Counts)
-		j.Counts[i].Slots = count
-		if count > old.Counts[i].Slots {
-			if err := checkQuota(rd, &j, jobs.CurrentVersion(rd, old)); err != nil {
+		j.Counts = slices.Clone(old.Counts) // it begins with the groups of the version
+		if j.Counts[i] = j.Counts[i].Scaled(count); count > old.Counts[i].Slots {
+			if err := surveyOf(rd, &j, v, &v.Groups[i]).needs.check(rd, &j); err != nil {
 				return err
 			}
 		}
@@ -102,70 +126,82 @@ func (s *Service) Scale(ctx context.Context, caller policy.Caller, name, group s
 	})
 }
 
-// Stop deletes the instances of a job, and with purge also its ports and itself. It makes the caller the
-// job's owner, and returns when the leader can begin.
-func (s *Service) Stop(ctx context.Context, caller policy.Caller, name string, purge bool) error {
-	if err := caller.Authorize(RuleStop, caller.Own()); err != nil {
+// Restart asks for restarts of the slots of a service.
+func (s *Service) Restart(ctx context.Context, caller policy.Caller, name string, r api.RestartRequest) error {
+	return s.change(ctx, caller, RuleRestart, func(rd state.Reader) error {
+		j, err := service(rd, caller, name)
+		if err == nil && r.Slot != "" {
+			_, err = findSlot(rd, j, r.Slot)
+		}
+		if err != nil {
+			return err
+		}
+		request := &jobs.RestartRequest{Key: j.Key, Slot: r.Slot, NewVolumes: r.NewVolumes}
+		if r.Replace {
+			request.Wish = jobs.WishReplacement
+		} else if !r.NewVolumes {
+			request.Wish = jobs.WishReboot
+		}
+		_, err = jobs.Restart.Propose(ctx, s.core, request)
 		return err
+	})
+}
+
+func findSlot(rd state.Reader, j *jobs.Job, name string) (*jobs.Slot, error) {
+	for slot := range jobs.Slots(rd, j.Key) {
+		if slot.Name() == name {
+			return slot, nil
+		}
 	}
-	owner, err := ownerOf(caller)
-	if err != nil {
+	return nil, structs.Errorf(structs.KindNotFound, "job %s has no slot %.80q", j.Job, name)
+}
+
+// Order promotes, pauses, resumes or fails the deployment of a service.
+func (s *Service) Order(ctx context.Context, caller policy.Caller, name string, order jobs.Order) error {
+	return s.change(ctx, caller, RuleOrder, func(rd state.Reader) error {
+		j, err := service(rd, caller, name)
+		if err == nil {
+			_, err = jobs.DeploymentOrder.Propose(ctx, s.core,
+				&jobs.OrderRequest{Key: j.Key, Order: order, Now: s.Compute.Time()})
+		}
 		return err
-	}
-	return s.retry(ctx, func(rd state.Reader) error {
+	})
+}
+
+// Stop deletes the instances of a job, and what the options name. It makes the caller the job's owner, and
+// returns when the leader can begin.
+func (s *Service) Stop(ctx context.Context, caller policy.Caller, name string, o api.StopOptions) error {
+	return s.change(ctx, caller, RuleStop, func(rd state.Reader) error {
+		if o.Volumes && !o.Purge {
+			return structs.Errorf(structs.KindInvalid, "only a purge deletes volumes")
+		}
+		owner, err := ownerOf(caller)
+		if err != nil {
+			return err
+		}
 		old, err := Find(rd, caller, name)
 		if err != nil {
 			return err
 		}
 		j := *old
-		j.Owner, j.Goal = owner, jobs.Stopped
-		if purge || old.Goal == jobs.Purged {
+		j.Owner, j.Goal, j.PurgeVolumes = owner, jobs.Stopped, o.Volumes
+		if o.Purge || old.Goal == jobs.Purged {
 			j.Goal = jobs.Purged
 		}
 		return s.put(ctx, old, &jobs.PutRequest{Job: j})
 	})
 }
 
-func (s *Service) retry(ctx context.Context, change func(state.Reader) error) error {
+// change authorizes the caller, and makes a change on the newest state until no other change comes between.
+func (s *Service) change(ctx context.Context, caller policy.Caller, rule *policy.Rule,
+	change func(state.Reader) error) error {
+	if err := caller.Authorize(rule, caller.Own()); err != nil {
+		return err
+	}
 	_, err := fsm.Retry(ctx, s.core, func(rd state.Reader) (fsm.None, error) { return fsm.None{}, change(rd) })
 	return err
 }
 
 func conflict(format string, args ...any) error {
 	return structs.Errorf(structs.KindConflict, format, args...)
-}
-
-// checkQuota returns KindQuota if the project has no room for the instances and ports that a job lacks.
-// Instances that the job will delete still count, because it does not wait for them.
-func checkQuota(rd state.Reader, j *jobs.Job, v *jobs.Version) error {
-	filled, ported := map[string]int{}, map[string]int{}
-	for slot := range jobs.Slots(rd, j.Key) {
-		if count, _ := j.Count(slot.Group); slot.Index < count {
-			ported[slot.Group] += len(slot.Ports)
-			if ins := instances.GetInstance(rd, slot.InstanceID); ins != nil && ins.Counts() {
-				filled[slot.Group]++
-			}
-		}
-	}
-	var more instances.QuotaUsage
-	ports := 0
-	for _, c := range j.Counts {
-		g, n := v.Group(c.Group), int64(c.Slots-filled[c.Group])
-		more.Instances += n
-		if f := instances.GetFlavor(rd, g.Template.FlavorID); f != nil {
-			more.Cores += n * int64(f.VCPUs)
-			more.MemoryMiB += n * f.MemoryMiB
-		}
-		ports += c.Slots*len(g.Networks) - ported[c.Group]
-	}
-	if more.Instances == 0 {
-		return nil // the project may be above a limit that was lowered
-	}
-	if err := commands.CheckRoom(rd, j.ProjectID, j.Owner.UserID, more); err != nil {
-		return err
-	}
-	if networks.DevicesAllowed(rd, j.ProjectID, [][]networks.DevicePort{make([]networks.DevicePort, ports)}) == 0 {
-		return structs.Errorf(structs.KindQuota, "Quota exceeded for ports: the job needs %d more", ports)
-	}
-	return nil
 }

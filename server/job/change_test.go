@@ -19,7 +19,7 @@ import (
 // mistakes submits a spec that must be refused without a change, and returns its problems.
 func (c *cloud) mistakes(caller policy.Caller, spec *api.JobSpec) (lines []string) {
 	before := c.core.Stale().Index()
-	err := c.Run(c.ctx, caller, spec)
+	err := c.submit(caller, spec)
 	require.Equal(c.t, before, c.core.Stale().Index())
 	problems, _ := errors.AsType[Problems](err)
 	require.True(c.t, structs.IsKind(err, structs.KindInvalid), err)
@@ -63,7 +63,28 @@ func TestLimits(t *testing.T) {
 			"invalid on_partiti":  func(s *api.JobSpec) { s.Groups[0].OnPartition = "move" },
 			"0 security groups":   func(s *api.JobSpec) { s.Groups[0].Networks[0].SecurityGroups = []string{} },
 			"invalid placeholder": func(s *api.JobSpec) { s.Groups[0].UserData = "{{ slot.name }}" },
-			"Instance group":      func(s *api.JobSpec) { s.Groups[0].Hints = map[string]string{"group": "none"} },
+			"wait for itself":     func(s *api.JobSpec) { s.Groups[0].After = []string{"web"} },
+			"has no group":        func(s *api.JobSpec) { s.Groups[0].After = []string{"db"} },
+			"9 check blocks":      func(s *api.JobSpec) { s.Groups[0].Checks = make([]api.CheckSpec, 9) },
+			"invalid interval":    func(s *api.JobSpec) { s.Groups[0].Checks = []api.CheckSpec{{Interval: "1s"}} },
+			"invalid path":        func(s *api.JobSpec) { s.Groups[0].Checks = []api.CheckSpec{{Path: "/\r\nX: y"}} },
+			"both 0":              func(s *api.JobSpec) { s.Groups[0].Budget = &api.BudgetSpec{MaxUnavailable: "0%"} },
+			"invalid max_surge":   func(s *api.JobSpec) { s.Groups[0].Budget = &api.BudgetSpec{MaxSurge: "101%"} },
+			"invalid allow":       func(s *api.JobSpec) { s.Groups[0].Update.Allow = "all" },
+			"invalid attribute": func(s *api.JobSpec) {
+				s.Groups[0].Spreads = []api.SpreadSpec{{Attribute: "trait"}}
+			},
+			"is not external":     func(s *api.JobSpec) { s.Groups[0].Networks[0].FloatingIP = "private" },
+			"no subnet of":        func(s *api.JobSpec) { s.Groups[0].Networks[0].Addresses = []string{"10.9.0.1"} },
+			"has no update block": func(s *api.JobSpec) { s.Type = "batch" },
+			"needs type":          func(s *api.JobSpec) { s.Periodic = &api.PeriodicSpec{Cron: "@daily"} },
+			"invalid cron":        func(s *api.JobSpec) { s.Periodic = &api.PeriodicSpec{Cron: "TZ=x"} },
+			"no day that exists":  func(s *api.JobSpec) { s.Periodic = &api.PeriodicSpec{Cron: "0 0 30 2 *"} },
+			"invalid time_zone":   func(s *api.JobSpec) { s.Periodic = &api.PeriodicSpec{TimeZone: "../etc"} },
+			"has no extra slots": func(s *api.JobSpec) {
+				s.Groups[0].Volumes, s.Groups[0].Budget = []api.VolumeSpec{{}}, &api.BudgetSpec{MaxSurge: "1"}
+			},
+			"Instance group": func(s *api.JobSpec) { s.Groups[0].Hints = map[string]string{"group": "none"} },
 		} {
 			spec := shopOf(1)
 			change(spec)
@@ -72,14 +93,14 @@ func TestLimits(t *testing.T) {
 		for i := range jobs.MaxJobs + 1 {
 			spec := shopOf(0)
 			spec.Name = fmt.Sprint("job", i)
-			require.Equal(t, i == jobs.MaxJobs, structs.IsKind(c.Run(c.ctx, alice, spec), structs.KindQuota))
+			require.Equal(t, i == jobs.MaxJobs, structs.IsKind(c.submit(alice, spec), structs.KindQuota))
 		}
 	})
 }
 
 func TestQuotaCountsTheWholeJob(t *testing.T) {
 	inCloud(t, func(t *testing.T, c *cloud) {
-		require.Equal(t, structs.KindQuota, structs.KindOf(c.Run(c.ctx, alice, shopOf(11))))
+		require.Equal(t, structs.KindQuota, structs.KindOf(c.submit(alice, shopOf(11))))
 		require.Empty(t, c.slots())
 		c.run(shopOf(10))
 		c.run(shopOf(10))
@@ -87,25 +108,14 @@ func TestQuotaCountsTheWholeJob(t *testing.T) {
 		c.setQuota(map[string]int64{"instances": -1, "cores": -1, "ram": -1})
 		require.ErrorContains(t, c.Scale(c.ctx, alice, "shop", "", 5000), "ports")
 		require.Len(t, c.slots(), 10)
-	})
-}
 
-func TestChangesThatSlotsCannotFollowAreRefused(t *testing.T) {
-	inCloud(t, func(t *testing.T, c *cloud) {
-		c.run(shopOf(1))
-		spec := shopOf(1)
-		spec.Groups[0].UserData = "new"
-		require.Contains(t, c.mistakes(alice, spec)[0], "only count and repair")
-		spec.Groups[0].Networks = nil
-		require.Contains(t, c.mistakes(alice, spec)[0], "network blocks")
-
-		spec.Groups[0].Name = "next"
-		require.NoError(t, c.Run(c.ctx, alice, spec))
-		require.Contains(t, c.mistakes(alice, shopOf(1))[0], "still being removed")
-		c.run(spec)
-		c.requireStates(available)
-		require.Equal(t, "shop-next-0", c.instance(0).Name)
-		require.Empty(t, c.ports())
+		c.setQuota(map[string]int64{"instances": 11})
+		spec := shopOf(10)
+		spec.Groups[0].Image, spec.Groups[0].Budget = "next", &api.BudgetSpec{MaxSurge: "2"}
+		require.ErrorContains(t, c.submit(alice, spec), "Requested 2", "extra slots count")
+		spec.Groups[0].Budget, spec.Groups[0].Volumes = nil, []api.VolumeSpec{{Name: "data", Size: 101}}
+		require.ErrorContains(t, c.submit(alice, spec), "gigabytes quota")
+		require.Equal(t, uint64(1), c.job().Version)
 	})
 }
 
@@ -114,7 +124,7 @@ func TestAuthority(t *testing.T) {
 		reader, ruled := alice, alice
 		reader.Roles, ruled.Claims = []string{"reader"}, &policy.Token{AccessRules: []policy.AccessRule{{}}}
 		for _, caller := range []policy.Caller{reader, ruled} {
-			require.Equal(t, structs.KindForbidden, structs.KindOf(c.Run(c.ctx, caller, shopOf(1))))
+			require.Equal(t, structs.KindForbidden, structs.KindOf(c.submit(caller, shopOf(1))))
 		}
 		spec := shopOf(1)
 		spec.Groups[0].Flavor = "private"
@@ -124,7 +134,7 @@ func TestAuthority(t *testing.T) {
 		require.False(t, caller.IsAdmin())
 
 		c.External = "Neutron"
-		require.ErrorContains(t, c.Run(c.ctx, alice, shopOf(1)), "external Neutron")
+		require.ErrorContains(t, c.submit(alice, shopOf(1)), "external Neutron")
 	})
 }
 

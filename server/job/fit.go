@@ -3,9 +3,11 @@ package job
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/whatif"
@@ -14,37 +16,53 @@ import (
 
 // checkFit simulates the creations of a turn, and gives an error to each that the cluster would refuse
 // or that would end without a host. So slots that are blocked write nothing to the log.
-func (s *Service) checkFit(ctx context.Context, caller policy.Caller, rd state.Reader, v *jobs.Version,
-	creations []*work) {
-	sim := whatif.New(rd, s.Compute.Time())
-	full := map[string]error{} // of the groups that no host has room for
+func (s *Service) checkFit(ctx context.Context, caller policy.Caller, rd state.Reader, creations []*step) {
+	if len(creations) > 0 {
+		s.place(ctx, caller, whatif.New(rd, s.Compute.Time()), creations)
+	}
+}
+
+// place adds the instances of steps to a simulation, and gives an error to each step that it cannot.
+func (s *Service) place(ctx context.Context, caller policy.Caller, sim *whatif.Simulation, creations []*step) {
+	rd := sim.State()
 	for len(creations) > 0 {
-		slot, n := creations[0].slot, 1
-		for len(slot.Ports) == 0 && n < len(creations) && creations[n].slot.Group == slot.Group &&
-			len(creations[n].slot.Ports) == 0 { // slots without ports of their own are equal
+		first, n := creations[0], 1
+		for n < len(creations) && first.isPlain(rd) && creations[n].isPlain(rd) &&
+			creations[n].group(rd) == first.group(rd) && creations[n].slot.Run == first.slot.Run {
 			n++
 		}
-		fit, err := 0, full[slot.Group]
-		if err == nil {
-			fit, err = s.fit(ctx, caller, sim, v, slot, n)
-		}
-		if structs.IsKind(err, structs.KindNoCapacity) {
-			full[slot.Group] = err
-		}
-		for _, w := range creations[fit:n] {
-			w.err = err
+		fit, err := s.fit(ctx, caller, sim, creations[:n])
+		for _, st := range creations[fit:n] {
+			st.err = err
 		}
 		creations = creations[n:]
 	}
 }
 
-// fit adds up to n instances like that of a slot to a simulation. The error says why no more fit.
-func (s *Service) fit(ctx context.Context, caller policy.Caller, sim *whatif.Simulation, v *jobs.Version,
-	slot *jobs.Slot, n int) (int, error) {
-	rd := sim.State()
-	group, err := s.Compute.PlanGroup(ctx, caller, rd, filling(rd, v, slot), n)
+// isPlain reports whether the slot of a step has no ports, volumes or addresses that set it apart.
+func (st *step) isPlain(rd state.Reader) bool {
+	return len(st.slot.Ports)+len(st.slot.Volumes) == 0 && !slices.ContainsFunc(st.group(rd).Networks,
+		func(n jobs.Network) bool { return addressOf(&n, st.slot.Index) != "" })
+}
+
+// fit adds the equal instances of steps to a simulation, and returns their number. The error says why no
+// more fit.
+func (s *Service) fit(ctx context.Context, caller policy.Caller, sim *whatif.Simulation, steps []*step) (int, error) {
+	rd, first := sim.State(), steps[0]
+	spec := filling(rd, first.group(rd), first.slot)
+	kept := spec.Networks // Compute would look for these ports in the real state, where an instance may have them
+	spec.Networks = instanceOf(first.group(rd), first.slot).Networks
+	group, err := s.Compute.PlanGroup(ctx, caller, rd, spec, len(steps))
 	if err != nil {
 		return 0, err
+	}
+	for i := range group.Ports {
+		if kept[i].PortID != "" {
+			group.Ports[i] = networks.DevicePort{PortID: structs.PortID(kept[i].PortID)}
+		}
+	}
+	for _, st := range steps {
+		group.Slots = append(group.Slots, st.ref())
 	}
 	plan, err := sim.Fit(ctx, group)
 	if err != nil {
@@ -53,8 +71,8 @@ func (s *Service) fit(ctx context.Context, caller policy.Caller, sim *whatif.Sim
 	o := &plan.Outcomes[0]
 	switch {
 	case plan.Partial:
-		return 0, state.Interrupted(ctx)
-	case o.Placed == n || o.Refusal != nil:
+		return o.Placed, state.Interrupted(ctx)
+	case o.Placed == len(steps) || o.Refusal != nil:
 		return o.Placed, o.Refusal
 	}
 	var filters strings.Builder

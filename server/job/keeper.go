@@ -35,16 +35,16 @@ const (
 // new leader continues from the state.
 type keeper struct {
 	*Service
-	lead   Lead
-	logger hclog.Logger
-	due    map[jobs.Key]time.Time // when a job needs its next turn
-	timers map[jobs.Key]map[string]*timer
+	lead     Lead
+	logger   hclog.Logger
+	due      map[jobs.Key]time.Time // when a job needs its next turn
+	memories map[jobs.Key]memory
 }
 
 // Keep keeps all jobs until ctx ends. Only the leader may call it.
 func (s *Service) Keep(ctx context.Context, lead Lead, logger hclog.Logger) {
 	k := &keeper{Service: s, lead: lead, logger: logger, due: map[jobs.Key]time.Time{},
-		timers: map[jobs.Key]map[string]*timer{}}
+		memories: map[jobs.Key]memory{}}
 	for ctx.Err() == nil {
 		k.follow(ctx)
 	}
@@ -58,7 +58,8 @@ func (k *keeper) follow(ctx context.Context) {
 	idle := k.wakeAll(rd, 0) == 0
 	if !idle { // a cluster without jobs does not pay for them
 		wants = append(wants, event.Want{Table: "instances"}, event.Want{Table: "hosts"},
-			event.Want{Table: "orphans"}, event.Want{Table: "ports"})
+			event.Want{Table: "orphans"}, event.Want{Table: "ports"}, event.Want{Table: "job_slots"},
+			event.Want{Table: "job_deployments"})
 	}
 	changes, _ := k.lead.Events().Subscribe(rd.Index(), wants...)
 	for ctx.Err() == nil {
@@ -92,6 +93,10 @@ func (k *keeper) note(events []event.Event) {
 		switch v := e.Entity.(type) {
 		case *jobs.Job:
 			k.tryAgain(v.Key, 0)
+		case *jobs.Slot:
+			k.wake(v.Key, 0)
+		case *jobs.Deployment:
+			k.wake(v.Key, 0)
 		case *instances.Instance:
 			k.wakeFor(rd, v.ID)
 		case *networks.Port: // only those that leave a device have events
@@ -126,8 +131,8 @@ func (k *keeper) wake(key jobs.Key, after time.Duration) {
 // tryAgain is wake that also ends the pauses after refused actions.
 func (k *keeper) tryAgain(key jobs.Key, after time.Duration) {
 	k.wake(key, after)
-	for _, t := range k.timers[key] {
-		t.retryAt = time.Time{}
+	for _, p := range k.memories[key].pauses {
+		p.until = time.Time{}
 	}
 }
 

@@ -1,15 +1,13 @@
 package job
 
 import (
-	"fmt"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"pgregory.net/rapid"
 
+	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
@@ -34,12 +32,13 @@ func TestLifeOfAJob(t *testing.T) {
 
 		require.NoError(t, c.Scale(c.ctx, alice, "shop", "", 2))
 		c.run(spec)
+		c.pass(lingerFor)
 		c.requireStates(available, available)
 		require.Equal(t, uint64(1), jobs.Get(c.core.Stale(), shop).Version, "an unchanged file makes no version")
 		ports := c.ports()
 		require.Len(t, ports, 2)
 
-		require.NoError(t, c.Stop(c.ctx, alice, "shop", false))
+		require.NoError(t, c.Stop(c.ctx, alice, "shop", api.StopOptions{}))
 		c.pass(time.Second)
 		c.requireStates(jobs.SlotStopped, jobs.SlotStopped)
 		require.Zero(t, c.live())
@@ -53,9 +52,10 @@ func TestLifeOfAJob(t *testing.T) {
 		require.Equal(t, "new", string(c.instance(0).UserData))
 		spec.Groups[0].Count = new(1)
 		c.run(spec)
+		c.pass(lingerFor)
 		c.requireStates(available)
 
-		require.NoError(t, c.Stop(c.ctx, alice, "shop", true))
+		require.NoError(t, c.Stop(c.ctx, alice, "shop", api.StopOptions{Purge: true}))
 		c.pass(time.Second)
 		require.Nil(t, jobs.Get(c.core.Stale(), shop))
 		require.Zero(t, c.live())
@@ -132,15 +132,14 @@ func TestUsersHoldSlots(t *testing.T) {
 	})
 }
 
-func TestSlotWithoutItsPortIsHeld(t *testing.T) {
+func TestSlotWithoutItsPortWaitsForAPerson(t *testing.T) {
 	inCloud(t, func(t *testing.T, c *cloud) {
 		c.run(shopOf(1))
 		old := c.ports()[0]
 		c.core.Write(func(tx *state.Txn) { networks.ReleasePort(tx, networks.GetPort(tx, old), true, 0) })
-		c.pass(time.Second)
-		c.requireStates(jobs.SlotHeld)
-		require.NoError(t, c.Compute.ForceDelete(c.ctx, alice, c.instance(0).ID))
-		c.pass(time.Second)
+		c.pass(time.Hour)
+		c.requireStates(jobs.SlotUnhealthy)
+		c.run(shopOf(1))
 		c.requireStates(available)
 		require.Equal(t, c.ports(), c.slots()[0].Ports)
 	})
@@ -148,7 +147,9 @@ func TestSlotWithoutItsPortIsHeld(t *testing.T) {
 
 func TestDeletionOnALostHostIsNoProof(t *testing.T) {
 	inCloud(t, func(t *testing.T, c *cloud) {
-		c.run(shopOf(1))
+		spec := shopOf(1)
+		spec.Groups[0].Repair = &api.RepairSpec{LostAfter: "24h"}
+		c.run(spec)
 		old := c.instance(0)
 		c.loseHost(old.HostID)
 		c.pass(2 * time.Second)
@@ -174,6 +175,7 @@ func TestSlotsThatDoNotFitWaitWithoutWriting(t *testing.T) {
 		c.run(spec)
 		c.requireStates(jobs.SlotBlocked, jobs.SlotBlocked)
 		require.Contains(t, c.slots()[0].Reason, "fits on none of 2 hosts")
+		c.pass(time.Hour) // until the deployment has failed
 		c.requireQuiet()
 		require.Zero(t, c.live())
 		c.run(shopOf(2))
@@ -199,6 +201,7 @@ func TestOnlyWhatFitsIsCreated(t *testing.T) {
 		spec.Groups[0].Flavor = "whole"
 		c.run(spec)
 		c.requireStates(available, available, jobs.SlotBlocked, jobs.SlotBlocked)
+		c.pass(time.Hour)
 		c.requireQuiet()
 		require.Empty(t, slices.Collect(instances.AllDeletedInstances(c.core.Stale())))
 	})
@@ -207,7 +210,7 @@ func TestOnlyWhatFitsIsCreated(t *testing.T) {
 func TestSlotsWithoutAddressesWaitWithoutWriting(t *testing.T) {
 	inCloud(t, func(t *testing.T, c *cloud) {
 		c.setQuota(map[string]int64{"instances": -1, "cores": -1})
-		c.run(shopOf(addresses + 1))
+		c.settle(shopOf(addresses + 1))
 		c.requireQuiet()
 		require.Contains(t, c.slots()[addresses].Reason, "No more IP addresses")
 		require.NoError(t, c.Compute.ForceDelete(c.ctx, alice, c.instance(0).ID))
@@ -231,9 +234,9 @@ func TestOrphanIsNeitherDestroyedNorDoubled(t *testing.T) {
 		c.requireStates(jobs.SlotHeld)
 		require.NoError(t, c.Compute.ForceDelete(c.ctx, alice, ins.ID))
 		c.pass(time.Hour)
-		c.requireStates(jobs.SlotLost)
+		c.requireStates(jobs.SlotLost, available)
 		c.core.Write(func(tx *state.Txn) { instances.DeleteOrphan(tx, ins.ID, other.ID) })
-		c.pass(2 * time.Second)
+		c.pass(time.Minute)
 		c.requireStates(available)
 	})
 }
@@ -247,7 +250,7 @@ func TestGuestThatIsOffSurvivesTheRebootOfItsHost(t *testing.T) {
 		c.crash(ins)
 		c.loseHost(ins.HostID)
 		c.pass(time.Hour)
-		c.requireStates(jobs.SlotLost)
+		c.requireStates(jobs.SlotLost, available)
 		c.returnHost(ins.HostID)
 		c.pass(time.Minute)
 		c.requireStates(available)
@@ -283,7 +286,7 @@ func TestAnotherMemberTakesOver(t *testing.T) {
 		c.requireStates(jobs.SlotBlocked, available)
 		require.Contains(t, c.slots()[0].Reason, "take over")
 
-		require.NoError(t, c.Run(c.ctx, bob, spec))
+		require.NoError(t, c.submit(bob, spec))
 		c.pass(time.Second)
 		c.requireStates(available, available)
 		require.Equal(t, structs.UserID("bob"), c.instance(0).UserID)
@@ -294,12 +297,12 @@ func TestAnotherMemberTakesOver(t *testing.T) {
 func TestDecisionOfADeposedLeaderHasNoEffect(t *testing.T) {
 	inCloud(t, func(t *testing.T, c *cloud) {
 		c.stop()
-		require.NoError(t, c.Run(c.ctx, alice, shopOf(1)))
+		require.NoError(t, c.submit(alice, shopOf(1)))
 		rd := c.core.Stale()
-		late := filling(rd, jobs.CurrentVersion(rd, jobs.Get(rd, shop)), c.slots()[0])
+		late := &step{slot: c.slots()[0], action: create, version: 1}
 		c.lead()
 		c.pass(time.Second)
-		_, err := c.Compute.Create(c.ctx, alice, late)
+		err := c.call(c.ctx, alice, rd, late)
 		require.True(t, structs.IsChanged(err), err)
 		require.Equal(t, 1, c.live())
 		require.Len(t, c.ports(), 1)
@@ -308,8 +311,7 @@ func TestDecisionOfADeposedLeaderHasNoEffect(t *testing.T) {
 		require.NoError(t, c.Scale(c.ctx, alice, "shop", "", 0))
 		retiring := c.slots()[0]
 		require.NoError(t, c.Scale(c.ctx, alice, "shop", "", 1))
-		err = (&keeper{Service: c.Service}).call(c.ctx, alice, rd, nil,
-			&work{step: step{action: remove}, slot: retiring})
+		err = c.call(c.ctx, alice, rd, &step{action: remove, slot: retiring})
 		require.True(t, structs.IsChanged(err), err)
 	})
 }
@@ -320,104 +322,11 @@ func TestLargeJobDoesNotStarveAnother(t *testing.T) {
 		c.stop()
 		large := shopOf(3 * maxSteps)
 		large.Name, large.Groups[0].Networks = "large", nil
-		require.NoError(t, c.Run(c.ctx, alice, large))
-		require.NoError(t, c.Run(c.ctx, alice, shopOf(1)))
+		require.NoError(t, c.submit(alice, large))
+		require.NoError(t, c.submit(alice, shopOf(1)))
 		c.lead()
 		time.Sleep(pace + pace/2) // in a bubble
 		require.NotEmpty(t, c.slots()[0].InstanceID)
 		require.Less(t, c.live(), 3*maxSteps)
 	})
-}
-
-// Whatever users, guests, hosts and leaders do, a slot never has two guests, and the job settles.
-func TestInvariants(t *testing.T) {
-	t.Parallel()
-	rapid.Check(t, func(t *rapid.T) {
-		rapid.SyncTest(t, func(t *rapid.T) {
-			c := newCloud(t)
-			defer func() { c.stop() }()
-			c.run(shopOf(3))
-			for range rapid.IntRange(1, 25).Draw(t, "changes") {
-				c.disturb(t)
-				c.pass(rapid.SampledFrom([]time.Duration{0, pace, 3 * pace, 20 * time.Second}).Draw(t, "time"))
-				c.requireOneGuestEach()
-			}
-			c.fail = nil
-			for h := range instances.Hosts(c.core.Stale()) {
-				if h.Status == instances.HostDown {
-					c.returnHost(h.ID)
-				}
-			}
-			c.pass(40 * time.Minute)
-			c.requireOneGuestEach()
-			c.requireQuiet()
-			want := 0
-			if j := jobs.Get(c.core.Stale(), shop); j != nil && j.Goal == jobs.Running {
-				want = j.Counts[0].Slots
-			}
-			require.Equal(t, want, c.live())
-			require.LessOrEqual(t, len(c.ports()), len(c.slots()))
-			for _, s := range c.slots() {
-				require.Contains(t, []jobs.SlotState{available, jobs.SlotStopped}, s.State, s.Reason)
-			}
-		})
-	})
-}
-
-// disturb makes one random change. Those that the state does not allow are refused.
-func (c *cloud) disturb(t *rapid.T) {
-	var all []*instances.Instance
-	for ins := range instances.AllInstances(c.core.Stale()) {
-		if ins.HostID != "" {
-			all = append(all, ins)
-		}
-	}
-	slices.SortFunc(all, func(a, b *instances.Instance) int { return strings.Compare(a.Name, b.Name) })
-	kind, n := rapid.IntRange(0, 11).Draw(t, "kind"), rapid.IntRange(0, 5).Draw(t, "n")
-	host := instances.HostByName(c.core.Stale(), fmt.Sprint("host-", n%2))
-	switch down := host.Status == instances.HostDown; {
-	case kind == 0:
-		_ = c.Run(c.ctx, alice, shopOf(n))
-	case kind == 1:
-		_ = c.Scale(c.ctx, alice, "shop", "", n)
-	case kind == 2:
-		_ = c.Stop(c.ctx, alice, "shop", n == 0)
-	case kind == 3:
-		c.stop()
-		c.lead()
-	case kind == 4 && n < 2:
-		c.fail = func(*instances.Operation) string { return "the step fails" }
-	case kind == 4:
-		c.fail = nil
-	case kind == 5 && !down:
-		c.loseHost(host.ID)
-	case kind == 5:
-		c.returnHost(host.ID)
-	case kind == 6 && down:
-		c.fence(host.ID)
-	case len(all) == 0:
-	case kind == 7:
-		_ = c.Compute.Delete(c.ctx, alice, all[n%len(all)].ID)
-	case kind == 8:
-		_ = c.Compute.ForceDelete(c.ctx, alice, all[n%len(all)].ID)
-	case kind == 9:
-		_ = c.Compute.Reboot(c.ctx, alice, all[n%len(all)].ID, true)
-	case instances.GetHost(c.core.Stale(), all[n%len(all)].HostID).Status == instances.HostUp:
-		c.crash(all[n%len(all)])
-	}
-}
-
-// requireOneGuestEach fails unless each guest that may run belongs to the slot of its name.
-func (c *cloud) requireOneGuestEach() {
-	rd := c.core.Stale()
-	for ins := range instances.AllInstances(rd) {
-		slot := jobs.SlotOf(rd, ins.ID)
-		require.NotNil(c.t, slot, ins.Name)
-		require.Equal(c.t, ins.Name, slot.Name())
-	}
-	for ins := range instances.AllDeletedInstances(rd) {
-		if h := instances.GetHost(rd, ins.HostID); ins.Cleanup && h.Fence == nil {
-			require.NotNil(c.t, jobs.SlotOf(rd, ins.ID), "the guest of %s may still run", ins.Name)
-		}
-	}
 }

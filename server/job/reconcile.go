@@ -1,6 +1,7 @@
 package job
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -8,165 +9,298 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
-	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 )
-
-// healthyFor is the time after which the earlier repairs of an available slot are forgotten.
-const healthyFor = 10 * time.Minute
-
-// action is a call of the Compute service for a slot, or the end of its instance.
-type action int
 
 const (
-	noAction action = iota
-	create
-	start
-	remove
-	vacate
+	// healthyFor is the time after which the earlier repairs of an available slot are forgotten.
+	healthyFor = 10 * time.Minute
+	// lingerFor is the time between a slot's leaving DNS and the stop of its guest.
+	lingerFor = 10 * time.Second
+	// maxReason limits the bytes of a reason, so that the updates of a turn fit into a log entry.
+	maxReason = 500
 )
-
-// step is what follows for a slot.
-type step struct {
-	action action
-	status jobs.Status   // to record; with start or remove, after its success
-	wait   time.Duration // if not 0, the time after which the step is another one
-	// placing says that its instance waits for a host, so the state does not show how much room is left.
-	placing bool
-}
 
 // situation is a slot with what the state says about it.
 type situation struct {
+	*view
 	*jobs.Slot
-	rd     state.Reader
-	repair jobs.Repair
-	ins    *instances.Instance
-	// age returns the time since the slot has last changed, by the leader's monotonic clock.
-	age func() time.Duration
+	spec *jobs.Group // in the slot's version
+	ins  *instances.Instance
+	host *instances.Host // nil if the instance has none
 }
 
-// reconcile returns the next step of a slot. It is a pure function. For a settled slot it returns the
-// slot's own status, and no action. resting is set while a host may have a newer guest of any slot.
-func reconcile(rd state.Reader, v *jobs.Version, slot *jobs.Slot, resting bool, age func() time.Duration) step {
-	s := situation{Slot: slot, rd: rd, age: age, repair: jobs.Repair{Delay: time.Minute, MaxDelay: time.Minute}}
-	if g := v.Group(slot.Group); g != nil {
-		s.repair = g.Repair
-	}
+// next returns the next step of a slot. Its group decides about a slot that needs an instance.
+func (s situation) next() step {
 	switch {
-	case s.State == jobs.SlotStopped || resting && s.State == jobs.SlotAvailable:
-		return step{status: s.Status}
-	case resting:
+	case s.resting && s.State == jobs.SlotAvailable:
+		return s.stay()
+	case s.resting:
 		return s.become(jobs.SlotBlocked, "the cluster was restored, and waits for hosts to list their guests")
+	case s.InstanceID == "" && s.Task == jobs.TaskRetire:
+		return s.purge()
 	case s.InstanceID == "":
-		return step{action: create, status: s.Status}
+		return s.stay()
 	}
-	s.ins = instances.GetInstance(rd, s.InstanceID)
-	switch {
-	case (s.ins == nil || s.ins.Deleted()) && jobs.Gone(rd, s.InstanceID):
-		return step{action: vacate}
-	case s.ins == nil || s.ins.Deleted():
-		return s.become(jobs.SlotLost, "a guest of its deleted instance may still run: as an orphan, or on a host "+
-			"that is down and not fenced")
+	s.spec, s.ins = s.Spec(s.rd), instances.GetInstance(s.rd, s.InstanceID)
+	if s.ins != nil {
+		s.host = instances.GetHost(s.rd, s.ins.HostID)
+	}
+	switch deleted := s.ins == nil || s.ins.Deleted(); {
+	case s.Run > 0 && s.Task < jobs.TaskReplace:
+		return s.await()
+	case deleted && jobs.Gone(s.rd, s.InstanceID):
+		return s.stay().with(vacate)
+	case deleted:
+		return s.lose("a guest of its deleted instance may still run: as an orphan, or on a host that is down and " +
+			"not fenced")
 	case s.ins.Task == instances.TaskDeleting || s.ins.Task == instances.TaskSoftDeleting:
 		return s.become(jobs.SlotChanging, "")
 	case s.ins.Locked:
-		return s.become(jobs.SlotHeld, "its instance is locked")
-	case s.Retiring || s.ins.VM == instances.VMSoftDeleted:
+		next := s.become(jobs.SlotHeld, "its instance is locked")
+		if s.ins.Power == instances.PowerRunning {
+			next.status.Guest = jobs.GuestRunning
+		}
+		return next
+	case s.Linger:
+		next := s.become(jobs.SlotChanging, "")
+		next.status.Linger = !s.elapsed(markOf("linger", s.Slot, 0), lingerFor)
+		return next
+	case s.Task >= jobs.TaskReplace || s.ins.VM == instances.VMSoftDeleted:
 		return s.retire()
 	}
 	return s.keep()
 }
 
+func (s situation) stay() step { return step{slot: s.Slot, status: s.Status} }
+
+// become records a state in which the guest is off, or out of service.
 func (s situation) become(state jobs.SlotState, reason string) step {
-	next := s.Status
-	next.State, next.Reason = state, shorten(reason)
-	return step{status: next}
+	next := s.stay()
+	next.status.State, next.status.Reason, next.status.Guest = state, shorten(reason), jobs.GuestOff
+	return next
 }
 
-// maxReason limits the bytes of a reason, so that the updates of a turn fit into a log entry.
-const maxReason = 500
+// begin records a task, or with NoTask its end. The next step follows from that.
+func (s situation) begin(task jobs.Task) step {
+	next := s.become(jobs.SlotChanging, "")
+	next.status.Task = task
+	return next
+}
+
+func (st step) with(a action) step {
+	st.action = a
+	return st
+}
 
 func shorten(reason string) string {
 	return strings.ToValidUTF8(reason[:min(len(reason), maxReason)], "")
 }
 
-// retire deletes the instance.
-func (s situation) retire() step {
-	next := s.become(jobs.SlotChanging, "")
-	next.action = remove
-	if op := s.newest(instances.OpDelete); op != nil && op.Status == instances.OpFailed {
-		return s.mend("its instance could not be deleted", next)
+func (s situation) busy() bool { return s.ins.OperationID != "" }
+
+func (s situation) hostIs(status instances.HostStatus) bool {
+	return s.host != nil && s.host.Status == status
+}
+
+// purge deletes the volumes of a slot that has no instance any more.
+func (s situation) purge() step {
+	next := s.become(jobs.SlotChanging, "").with(vacate)
+	for _, owned := range s.Volumes {
+		switch v := volumes.GetVolume(s.rd, owned.ID); {
+		case v == nil:
+		case v.Status == volumes.Deleting:
+			next.action = noAction
+			s.wakeIn(retryPause / 4)
+		case v.Status == volumes.ErrorDeleting:
+			return s.become(jobs.SlotBlocked, "its volume "+string(v.ID)+" could not be deleted: stop the job "+
+				"without -volumes to leave it")
+		default:
+			return next.with(removeVolumes)
+		}
 	}
 	return next
+}
+
+// retire deletes the instance. A guest that has volumes, or that is replaced although it works, may shut down first.
+func (s situation) retire() step {
+	next := s.become(jobs.SlotChanging, "")
+	if op := s.newest(instances.OpDelete); op != nil && op.Status == instances.OpFailed {
+		return s.mend("its instance could not be deleted", next.with(remove))
+	}
+	gentle := len(s.Volumes) > 0 || s.Task == jobs.TaskReplace && s.Repairs == 0
+	switch {
+	case !gentle || s.ins.VM != instances.VMActive || !s.hostIs(instances.HostUp) || s.failed(instances.OpStop):
+		return next.with(remove)
+	case s.busy():
+		return next
+	}
+	return next.with(stop)
 }
 
 // keep follows an instance that is to run.
 func (s situation) keep() step {
 	ins := s.ins
-	host := instances.GetHost(s.rd, ins.HostID)
-	switch busy := ins.OperationID != ""; {
+	switch runs := ins.VM == instances.VMActive || ins.VM == instances.VMResized; {
 	case ins.VM == instances.VMBuilding:
-		next := s.become(jobs.SlotStarting, "")
-		next.placing = ins.HostID == ""
-		return next
-	case ins.VM == instances.VMStopped && s.stoppedByUser(),
-		ins.VM == instances.VMResized && ins.Power != instances.PowerRunning:
-		return s.become(jobs.SlotHeld, "its instance was stopped")
-	case (ins.VM == instances.VMStopped || ins.VM == instances.VMError) && !busy && s.inDoubt():
-		return s.become(jobs.SlotHeld, "its guest may be intact elsewhere: have an administrator look for an orphan, "+
-			"or delete the instance")
+		return s.building()
+	case s.Task == jobs.TaskMove && s.moving():
+		return s.become(jobs.SlotChanging, "a drain moves its instance")
+	case s.Task == jobs.TaskMove:
+		return s.begin(jobs.NoTask)
+	case s.heldBy() != "":
+		return s.become(jobs.SlotHeld, s.heldBy())
+	case s.hostIs(instances.HostDown):
+		return s.lost()
+	case s.busy() && (!runs || s.booting()) && s.Task > jobs.TaskAdjust:
+		return s.become(jobs.SlotChanging, "")
+	case s.busy() && (!runs || s.booting()):
+		return s.become(jobs.SlotStarting, "")
+	case s.Task == jobs.TaskReboot:
+		return s.reboot()
+	case s.Task == jobs.TaskUpdate && s.State != jobs.SlotAvailable:
+		if next, goesOn := s.update(); goesOn {
+			return next
+		}
+	}
+	return s.run()
+}
+
+func (s situation) building() step {
+	next := s.become(jobs.SlotStarting, "")
+	next.placing = s.ins.HostID == ""
+	return next
+}
+
+// heldBy returns why only a person can continue the slot, or "".
+func (s situation) heldBy() string {
+	ins, own := s.ins, s.Task == jobs.TaskAdjust || s.Task == jobs.TaskUpdate
+	switch {
+	case !own && (ins.Task == instances.TaskPoweringOff || ins.VM == instances.VMStopped && s.stoppedByUser()),
+		!own && ins.VM == instances.VMResized && ins.Power != instances.PowerRunning:
+		return "its instance was stopped"
+	case (ins.VM == instances.VMStopped || ins.VM == instances.VMError) && !s.busy() && s.inDoubt():
+		return "its guest may be intact elsewhere: have an administrator look for an orphan, or delete the instance"
 	case ins.VM != instances.VMActive && ins.VM != instances.VMResized && ins.VM != instances.VMStopped &&
 		ins.VM != instances.VMError:
-		return s.become(jobs.SlotHeld, "its instance is "+strings.TrimSuffix(string(ins.VM), "_offloaded"))
-	case host != nil && host.Status == instances.HostDown:
-		return s.lost(host)
-	case ins.VM == instances.VMActive || ins.VM == instances.VMResized:
-		return s.available()
-	case busy:
-		return s.become(jobs.SlotStarting, "")
-	case ins.VM == instances.VMError && ins.Fault != nil:
-		return s.mend("its instance has failed: "+ins.Fault.For(false), s.replace())
-	case ins.VM == instances.VMError:
-		return s.mend("its instance has failed", s.replace())
-	case s.Restarts >= s.repair.Restarts:
-		return s.mend("its guest is off, and will be replaced", s.replace())
+		return "its instance is " + strings.TrimSuffix(string(ins.VM), "_offloaded")
 	}
-	next := s.become(jobs.SlotStarting, "")
-	next.action = start
+	return ""
+}
+
+// booting reports whether the instance's operation takes its guest out of service.
+func (s situation) booting() bool {
+	op := instances.GetOperation(s.rd, s.ins.OperationID)
+	return op != nil && (commands.Boots(op.Kind) || op.Kind == instances.OpStop)
+}
+
+// leaving reports whether a drain still wants to take the instance of a slot from its host.
+func (v *view) leaving(slot *jobs.Slot) bool {
+	h := instances.GetHost(v.rd, slot.Leave)
+	if h == nil || !h.Disabled {
+		return false
+	}
+	ins := instances.GetInstance(v.rd, slot.InstanceID)
+	return ins != nil && ins.HostID == h.ID
+}
+
+func (s situation) moving() bool {
+	return s.leaving(s.Slot) && !s.hostIs(instances.HostDown) || s.booting()
+}
+
+// run follows an instance that no operation boots or stops.
+func (s situation) run() step {
+	switch ins := s.ins; {
+	case ins.VM == instances.VMError:
+		return s.mend(s.fault(), s.begin(jobs.TaskReplace))
+	case ins.VM != instances.VMStopped:
+		return s.serve()
+	case (s.Task == jobs.TaskAdjust || s.Task == jobs.TaskUpdate) && s.stoppedByUser():
+		return s.become(jobs.SlotStarting, "").with(start)
+	case s.Restarts >= s.spec.Repair.Restarts:
+		return s.mend("its guest is off, and will be replaced", s.begin(jobs.TaskReplace))
+	}
+	next := s.become(jobs.SlotStarting, "").with(start)
 	next.status.Restarts++
 	return s.mend("its guest is off, and will be started", next)
 }
 
-// lost waits for the host, or for the leader's evacuation, which takes only active instances.
-func (s situation) lost(host *instances.Host) step {
-	switch {
-	case !host.ProvesOff(s.ins):
-		return s.become(jobs.SlotLost, "its host is down and not fenced")
-	case host.Fence != nil && s.ins.VM != instances.VMActive && s.ins.OperationID == "":
-		return s.mend("its host is fenced, and its instance will be replaced", s.replace())
-	}
-	return s.become(jobs.SlotLost, "its host is down")
+func (s situation) fault() string {
+	return "its instance has failed: " + cmp.Or(s.ins.Fault, &instances.Fault{Message: "it is in ERROR"}).For(false)
 }
 
-func (s situation) available() step {
+// lost waits for the host, or for the leader's evacuation, which takes only active instances.
+func (s situation) lost() step {
+	switch {
+	case !s.host.ProvesOff(s.ins):
+		return s.lose("its host is down and not fenced")
+	case s.host.Fence != nil && s.ins.VM != instances.VMActive && !s.busy():
+		return s.mend("its host is fenced, and its instance will be replaced", s.begin(jobs.TaskReplace))
+	}
+	return s.lose("its host is down")
+}
+
+func (s situation) lose(reason string) step {
+	next := s.become(jobs.SlotLost, reason)
+	next.status.Covered = s.Covered || s.Run == 0 && s.elapsed(markOf("lost", s.Slot, 0), s.spec.Repair.LostAfter)
+	return next
+}
+
+// serve follows a guest that runs.
+func (s situation) serve() step {
 	for _, id := range s.Ports {
 		if p := networks.GetPort(s.rd, id); p == nil || p.Deleted || p.DeviceID != string(s.InstanceID) {
-			return s.become(jobs.SlotHeld, "its port "+string(id)+" was detached or deleted: attach it again, or "+
-				"delete the instance")
+			next := s.become(jobs.SlotUnhealthy, "its port "+string(id)+" was detached or deleted: attach it again, "+
+				"or run the job for a new instance")
+			next.status.Task = jobs.NoTask
+			return next
 		}
 	}
-	next := s.become(jobs.SlotAvailable, "")
-	if s.State == jobs.SlotAvailable && s.Repairs > 0 {
-		if next.wait = healthyFor - s.age(); next.wait <= 0 {
-			return step{status: jobs.Status{State: jobs.SlotAvailable}}
-		}
+	next := s.judge()
+	if next.rationed {
+		return next
+	}
+	if s.finish(&next); next.status.State != jobs.SlotAvailable {
+		return next
+	}
+	next.status.Covered = false
+	if next.status.Task == jobs.NoTask && next.action == noAction && s.Passes(s.spec) {
+		next.status.Trial = false
+	}
+	if s.Repairs > 0 && s.elapsed(markOf("well", s.Slot, 0), healthyFor) {
+		next.status.Restarts, next.status.Repairs = 0, 0
 	}
 	return next
 }
 
-// replace records the decision to delete the instance. The slot gets a new one when that is gone.
-func (s situation) replace() step {
-	next := s.become(jobs.SlotChanging, "")
-	next.status.Retiring = true
+// judge returns the state that the checks give to a guest that runs, or its repair.
+func (s situation) judge() step {
+	next, u, r := s.become(jobs.SlotStarting, ""), &s.spec.Update, &s.spec.Repair
+	if s.State == jobs.SlotAvailable || s.Passes(s.spec) { // a failure ends that state at once
+		next.status.Guest = jobs.GuestHealthy
+		if s.State == jobs.SlotAvailable || s.elapsed(markOf("healthy", s.Slot, s.Revision), u.MinHealthyTime) {
+			next.status.State = jobs.SlotAvailable
+		}
+		return next
+	}
+	next.status.Guest, next.status.Reason = jobs.GuestRunning, s.Health.Failure
+	if s.State != jobs.SlotUnhealthy || s.Guest == jobs.GuestOff {
+		if !s.elapsed(markOf("booting", s.Slot, s.Health.Boot), u.HealthyDeadline) {
+			return next
+		}
+	}
+	next.status.State = jobs.SlotUnhealthy
+	next.status.Reason = cmp.Or(s.Health.Failure, "its host reports nothing of its checks")
+	if r.UnhealthyAfter == 0 || !s.elapsed(markOf("unhealthy", s.Slot, s.Health.Boot), r.UnhealthyAfter) ||
+		s.Health.Verdict != networks.Failing || s.Trial && s.deployment.Active() || s.busy() ||
+		s.ins.VM != instances.VMActive || !s.hostIs(instances.HostUp) {
+		return next
+	}
+	if next = s.begin(jobs.TaskReboot); s.Restarts >= r.Restarts {
+		next = s.begin(jobs.TaskReplace)
+	}
+	next.status.Restarts, next.status.Repairs, next.rationed = s.Restarts+1, s.Repairs+1, true
 	return next
 }
 
@@ -176,15 +310,15 @@ func (s situation) mend(reason string, repair step) step {
 	if s.State == jobs.SlotBlocked && repair.action != noAction { // the delay is over
 		return repair
 	}
-	delay := s.repair.Delay
-	for i := 0; i < s.Repairs && delay < s.repair.MaxDelay; i++ {
+	r := &s.spec.Repair
+	delay := r.Delay
+	for i := 0; i < s.Repairs && delay < r.MaxDelay; i++ {
 		delay *= 2
 	}
 	next := s.become(jobs.SlotUnhealthy, reason)
-	if next.status == s.Status {
-		if next.wait = min(delay, s.repair.MaxDelay) - s.age(); next.wait <= 0 {
-			return repair
-		}
+	if next.status == s.Status && s.elapsed(markOf("broken", s.Slot, uint64(s.Repairs)), min(delay, r.MaxDelay)) &&
+		!s.hostIs(instances.HostSuspect) {
+		return repair
 	}
 	return next
 }
@@ -217,4 +351,17 @@ func (s situation) newest(kinds ...instances.OperationKind) *instances.Operation
 		}
 	}
 	return nil
+}
+
+// tried is newest among the operations since the slot's task began.
+func (s situation) tried(kinds ...instances.OperationKind) *instances.Operation {
+	if op := s.newest(kinds...); op != nil && op.CreateIndex > s.Since {
+		return op
+	}
+	return nil
+}
+
+func (s situation) failed(kinds ...instances.OperationKind) bool {
+	op := s.tried(kinds...)
+	return op != nil && op.Status == instances.OpFailed
 }

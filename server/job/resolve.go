@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"reflect"
+	"net/netip"
 	"slices"
 
 	"github.com/agext/levenshtein"
@@ -22,72 +22,45 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
-// present is what a job has before a submission. It is empty for a new job.
-type present struct {
-	version *jobs.Version
-	running bool
-	slots   map[string]bool // the groups that have slots
-	busy    map[string]bool // the groups that have instances
-}
-
-func readPresent(rd state.Reader, j *jobs.Job) present {
-	p := present{slots: map[string]bool{}, busy: map[string]bool{}}
-	if j == nil {
-		return p
-	}
-	p.version, p.running = jobs.CurrentVersion(rd, j), j.Goal == jobs.Running
-	for s := range jobs.Slots(rd, j.Key) {
-		p.slots[s.Group] = true
-		p.busy[s.Group] = p.busy[s.Group] || s.InstanceID != ""
-	}
-	return p
-}
-
-// check refuses a change that the slots of a group could not follow.
-func (p present) check(in scope, g *jobs.Group) {
-	switch was := p.version.Group(g.Name); {
-	case !p.slots[g.Name]:
-	case was == nil:
-		in.add("", "an earlier group of this name is still being removed")
-	case !reflect.DeepEqual(was.Networks, g.Networks):
-		in.add("", "the network blocks of a group with slots cannot change (want `kilonova job stop -purge` first, or a "+
-			"new name for the group)")
-	case p.busy[g.Name] && !reflect.DeepEqual(was.Template, g.Template):
-		in.add("", "a group with instances can change only count and repair (want `kilonova job stop` first, or a "+
-			"new name for the group)")
-	}
-}
-
-// resolve returns the version that a spec describes in the caller's project.
+// resolve returns what a spec describes in the caller's project. running is the version that runs, or nil.
 func (s *Service) resolve(ctx context.Context, caller policy.Caller, rd state.Reader, spec *api.JobSpec,
-	before present) (*jobs.Version, error) {
-	groups, problems := parse(spec)
+	running *jobs.Version) (jobs.Spec, Problems, error) {
+	out, problems := parse(spec)
 	known, err := s.readNames(ctx, caller, rd)
 	if err != nil {
-		return nil, err
+		return out, nil, err
 	}
-	for i := range groups {
-		g, in := &groups[i], scope{all: &problems}.block("group", i, groups[i].Name)
-		was := before.version.Group(g.Name)
-		if was == nil || !before.running && !before.busy[g.Name] {
-			was = &jobs.Group{}
+	for i := range out.Groups {
+		g, in := &out.Groups[i], scope{all: &problems}.block("group", i, out.Groups[i].Name)
+		known.resolve(in, &spec.Groups[i], g, cmp.Or(running.Group(g.Name), &jobs.Group{}))
+		checkNetworks(in, rd, g)
+	}
+	return out, problems, nil
+}
+
+// checkNetworks notes the addresses, floating IPs and checks that the networks of a group do not allow.
+func checkNetworks(in scope, rd state.Reader, g *jobs.Group) {
+	for i, n := range g.Networks {
+		found := networks.GetNetwork(rd, n.ID)
+		if found == nil {
+			continue
 		}
-		known.resolve(in, &spec.Groups[i], g, was)
-	}
-	for i := 0; i < len(groups) && len(problems) == 0; i++ {
-		g, in := &groups[i], scope{all: &problems}.block("group", i, groups[i].Name)
-		before.check(in, g)
-		first := instanceOf(g, &jobs.Slot{Key: jobs.Key{Job: spec.Name}, Group: g.Name})
-		if _, err := s.Compute.PlanGroup(ctx, caller, rd, first, 1); structs.IsKind(err, structs.KindInvalid) {
-			in.add("", "%v", err)
-		} else if err != nil {
-			return nil, err
+		at, subnets := in.block("network", i, found.Name), slices.Collect(networks.NetworkSubnets(rd, n.ID))
+		for _, text := range n.Addresses {
+			address, err := netip.ParseAddr(text)
+			if err == nil && !slices.ContainsFunc(subnets,
+				func(s *networks.Subnet) bool { return s.CIDR.Contains(address) }) {
+				at.add("addresses", "no subnet of the network has the address %s", text)
+			}
+		}
+		if from := networks.GetNetwork(rd, n.FloatingFrom); from != nil && !from.External {
+			at.add("floating_ip", "network %.80q is not external", from.Name)
+		}
+		if i == 0 && len(g.Checks) > 0 && !slices.ContainsFunc(subnets,
+			func(s *networks.Subnet) bool { return !s.NoDHCP }) {
+			at.add("", "checks need a subnet with DHCP on the first network")
 		}
 	}
-	if len(problems) > 0 {
-		return nil, structs.Errorf(structs.KindInvalid, "%w", problems)
-	}
-	return &jobs.Version{Groups: groups}, nil
 }
 
 // candidates has the values of each name or id of one kind of object.
@@ -135,10 +108,10 @@ func (c candidates) suggest(name string) string {
 }
 
 // names has the objects that a caller may name in a spec.
-type names struct{ flavors, images, networks, securityGroups, keys candidates }
+type names struct{ flavors, images, networks, securityGroups, keys, volumeTypes candidates }
 
 func (s *Service) readNames(ctx context.Context, caller policy.Caller, rd state.Reader) (*names, error) {
-	n := &names{candidates{}, candidates{}, candidates{}, candidates{}, candidates{}}
+	n := &names{candidates{}, candidates{}, candidates{}, candidates{}, candidates{}, candidates{}}
 	for f := range instances.Flavors(rd) {
 		if compute.SeesFlavor(caller, f) {
 			n.flavors.add(string(f.ID), f.Name)
@@ -170,7 +143,17 @@ func (s *Service) readNames(ctx context.Context, caller policy.Caller, rd state.
 	for g := range networks.ProjectSecurityGroups(rd, caller.ProjectID) {
 		n.securityGroups.add(string(g.ID), g.Name)
 	}
-	return n, nil
+	if id := string(networks.DefaultGroupID(caller.ProjectID)); n.securityGroups[id] == nil { // the first port makes it
+		n.securityGroups.add(id, networks.DefaultGroupName)
+	}
+	if s.Volumes == nil {
+		return n, nil
+	}
+	types, err := s.Volumes.Types(ctx, caller)
+	for _, t := range types {
+		n.volumeTypes.add(string(t.ID), t.Name)
+	}
+	return n, err
 }
 
 // resolve sets the ids and the public key in a group. was is the group that runs, or empty. Names keep
@@ -183,19 +166,24 @@ func (n *names) resolve(in scope, spec *api.GroupSpec, g, was *jobs.Group) {
 	if t.KeyName != old.KeyName {
 		t.PublicKey = n.keys.find(in, "key", "key pair", t.KeyName)
 	}
-	for i, net := range spec.Networks[:min(len(spec.Networks), maxNetworks)] {
-		at, used := in.block("network", i, net.Name), jobs.Network{}
-		at.name = in.name
-		if i < len(was.Networks) {
+	for i := range g.Networks {
+		at, net, port, used := in.block("network", i, ""), &spec.Networks[i], &g.Networks[i], jobs.Network{}
+		if at.name = in.name; i < len(was.Networks) {
 			used = was.Networks[i]
 		}
-		port := jobs.Network{ID: structs.NetworkID(n.networks.find(at, "name", "network", net.Name, string(used.ID)))}
+		port.ID = structs.NetworkID(n.networks.find(at, "name", "network", net.Name, string(used.ID)))
+		port.FloatingFrom = structs.NetworkID(n.networks.find(at, "floating_ip", "network", net.FloatingIP,
+			string(used.FloatingFrom)))
 		if !slices.Equal(net.SecurityGroups, []string{networks.DefaultGroupName}) {
 			for _, name := range net.SecurityGroups[:min(len(net.SecurityGroups), maxSecurityGroups)] {
 				port.SecurityGroups = append(port.SecurityGroups,
 					n.securityGroups.find(at, "security_groups", "security group", name, used.SecurityGroups...))
 			}
 		}
-		g.Networks = append(g.Networks, port)
+		port.SecurityGroups = sorted(port.SecurityGroups)
+	}
+	for i := range g.Volumes {
+		g.Volumes[i].TypeID = structs.VolumeTypeID(n.volumeTypes.find(in.block("volume", i, g.Volumes[i].Name), "type",
+			"volume type", spec.Volumes[i].Type))
 	}
 }

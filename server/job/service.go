@@ -1,5 +1,9 @@
 // Package job is the job service. It checks and stores what users submit, and as a duty of the leader
-// it creates, repairs and deletes the instances of jobs through the Compute service.
+// it creates, changes, repairs and deletes the instances of jobs through the other services.
+//
+// A file goes through parse, resolve and survey into a version. The keeper gives each job turns. In a
+// turn, a view decides without side effects: a situation about each slot, and a rollout about each group
+// of a service. Then the keeper takes the actions, and records the outcomes.
 package job
 
 import (
@@ -13,21 +17,33 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/image"
+	"github.com/kilonova-cloud/kilonova/server/network"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 	"github.com/kilonova-cloud/kilonova/server/revocation"
+	"github.com/kilonova-cloud/kilonova/server/volume"
 )
 
-// The rules for changes of jobs.
+// The rules for changes of jobs, and for consoles.
 var (
 	RuleRun   = policy.Define("kilonova:jobs:run", policy.MemberOrAdmin)
 	RuleScale = policy.Define("kilonova:jobs:scale", policy.MemberOrAdmin)
 	RuleStop  = policy.Define("kilonova:jobs:stop", policy.MemberOrAdmin)
+
+	RulePlan     = policy.Define("kilonova:jobs:plan", policy.MemberOrAdmin)
+	RuleRevert   = policy.Define("kilonova:jobs:revert", policy.MemberOrAdmin)
+	RuleRestart  = policy.Define("kilonova:jobs:restart", policy.MemberOrAdmin)
+	RuleDispatch = policy.Define("kilonova:jobs:dispatch", policy.MemberOrAdmin)
+	RuleOrder    = policy.Define("kilonova:jobs:deployment", policy.MemberOrAdmin)
+	RuleLog      = policy.Define("kilonova:jobs:log", policy.MemberOrAdmin)
 )
 
 // Options are the services that jobs use.
 type Options struct {
 	Compute *compute.Service
 	Images  *image.Service
+	// Network and Volumes are nil if the cloud has no such service of its own.
+	Network *network.Service
+	Volumes *volume.Service
 	// Tokens gives the present roles of a job's owner.
 	Tokens revocation.Rechecker
 	// Policy has the rules in force; nil means the defaults.

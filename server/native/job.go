@@ -1,108 +1,121 @@
 package native
 
 import (
+	"encoding/json"
+	"fmt"
+	"iter"
 	"net/http"
+	"reflect"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/api"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
 	"github.com/kilonova-cloud/kilonova/server/job"
+	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
 func (s *service) jobRoutes() []httpapi.Route {
 	get, put, show := http.MethodGet, http.MethodPut, httpapi.ReaderOrAdmin("kilonova:jobs:show")
-	return []httpapi.Route{
+	routes := []httpapi.Route{
 		{Method: get, Path: "/jobs", Rule: httpapi.ReaderOrAdmin("kilonova:jobs:list"), Query: jobsQuery,
 			Handler: listJobs},
 		{Method: get, Path: "/jobs/{name}", Rule: show, Query: showQuery, Handler: showJob},
 		{Method: get, Path: "/jobs/{name}/slots", Rule: show, Query: listQuery, Handler: listSlots},
-		{Method: put, Path: "/jobs/{name}", Rule: job.RuleRun, Query: noQuery, Body: jobSchema, Handler: s.runJob},
-		{Method: put, Path: "/jobs/{name}/scale", Rule: job.RuleScale, Query: noQuery, Body: scaleSchema,
-			Handler: s.scaleJob},
+		{Method: get, Path: "/jobs/{name}/slots/{slot}/log", Rule: job.RuleLog, Query: noQuery, Handler: s.slotLog},
+		{Method: get, Path: "/jobs/{name}/versions", Rule: show, Query: listQuery, Handler: listVersions},
+		{Method: get, Path: "/jobs/{name}/deployments", Rule: show, Query: listQuery, Handler: listDeployments},
+		{Method: get, Path: "/jobs/{name}/runs", Rule: show, Query: listQuery, Handler: listRuns},
+		{Method: put, Path: "/jobs/{name}", Rule: job.RuleRun, Query: runQuery, Body: jobSchema, Handler: s.runJob},
+		{Method: put, Path: "/jobs/{name}/plan", Rule: job.RulePlan, Query: noQuery, Body: jobSchema,
+			Handler: s.planJob},
+		jobAction("scale", job.RuleScale, s.scaleJob, "count"),
+		jobAction("revert", job.RuleRevert, s.revertJob),
+		jobAction("restart", job.RuleRestart, s.restartJob),
+		jobAction("dispatch", job.RuleDispatch, s.dispatchJob),
 		{Method: http.MethodDelete, Path: "/jobs/{name}", Rule: job.RuleStop, Query: purgeQuery,
 			Status: http.StatusAccepted, Handler: s.stopJob},
 	}
+	for _, order := range []jobs.Order{jobs.Promote, jobs.Pause, jobs.Resume, jobs.Fail} {
+		routes = append(routes, httpapi.Route{Method: put, Path: "/jobs/{name}/" + string(order), Rule: job.RuleOrder,
+			Query: noQuery, Handler: func(r *httpapi.Request) (any, error) {
+				return changedJob(r, s.opts.Jobs.Order(r.Context(), r.Caller, r.Vars["name"], order))
+			}})
+	}
+	return routes
 }
 
-// The schema of a job has only its form. job.Validate checks the values, and reports all mistakes.
-var (
-	jobSchema = schema.Must(`{"type": "object", "additionalProperties": false, "properties": {
-		"name": {"type": "string"}, "type": {"type": "string"}, "groups": {"type": ["array", "null"], "items": {
-			"type": "object", "additionalProperties": false, "properties": {
-			"name": {"type": "string"}, "count": {"type": "integer"}, "flavor": {"type": "string"},
-			"image": {"type": "string"}, "key": {"type": "string"}, "user_data": {"type": "string"},
-			"on_partition": {"type": "string"}, "config_drive": {"type": "boolean"},
-			"root_volume": {"type": "integer"}, "tags": {"type": "array", "items": {"type": "string"}},
-			"metadata": {"type": "object", "additionalProperties": {"type": "string"}},
-			"hints": {"type": "object", "additionalProperties": {"type": "string"}},
-			"networks": {"type": "array", "items": {"type": "object", "additionalProperties": false, "properties": {
-				"name": {"type": "string"}, "security_groups": {"type": "array", "items": {"type": "string"}}}}},
-			"repair": {"type": "object", "additionalProperties": false, "properties": {
-				"restarts": {"type": "integer"}, "delay": {"type": "string"}, "max_delay": {"type": "string"}}}}}}}}`)
-	scaleSchema = schema.Must(`{"type": "object", "additionalProperties": false, "required": ["count"],
-		"properties": {"group": {"type": "string"}, "count": {"type": "integer"}}}`)
+// jobAction returns the route below a job whose body is a T.
+func jobAction[T any](name string, rule *policy.Rule, act func(*httpapi.Request, T) (any, error),
+	required ...string) httpapi.Route {
+	return httpapi.Route{Method: http.MethodPut, Path: "/jobs/{name}/" + name, Rule: rule, Query: noQuery,
+		Body: schemaOf[T](required...), Handler: func(r *httpapi.Request) (any, error) {
+			var request T
+			if err := body.Unmarshal(r.Body, &request); err != nil {
+				return nil, httpapi.BadRequest("invalid request: %v", err)
+			}
+			return act(r, request)
+		}}
+}
 
+// schemaOf returns a schema with only the form of a type. The job service checks the values, and reports
+// all mistakes.
+func schemaOf[T any](required ...string) *schema.Schema {
+	form := formOf(reflect.TypeFor[T]())
+	if required != nil {
+		form["required"] = required
+	}
+	text, _ := json.Marshal(form) // it has only texts
+	return schema.Must(string(text))
+}
+
+func formOf(t reflect.Type) map[string]any {
+	switch {
+	case t == reflect.TypeFor[api.Amount]():
+		return map[string]any{"type": []string{"string", "integer"}}
+	case t.Kind() == reflect.String || t == reflect.TypeFor[[]byte]():
+		return map[string]any{"type": "string"}
+	case t.Kind() == reflect.Bool:
+		return map[string]any{"type": "boolean"}
+	case t.Kind() == reflect.Pointer:
+		return formOf(t.Elem())
+	case t.Kind() == reflect.Slice:
+		return map[string]any{"type": []string{"array", "null"}, "items": formOf(t.Elem())}
+	case t.Kind() == reflect.Map:
+		return map[string]any{"type": "object", "additionalProperties": formOf(t.Elem())}
+	case t.Kind() != reflect.Struct:
+		return map[string]any{"type": "integer"}
+	}
+	fields := map[string]any{}
+	for field := range t.Fields() {
+		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+		fields[name] = formOf(field.Type)
+	}
+	return map[string]any{"type": "object", "additionalProperties": false, "properties": fields}
+}
+
+var (
+	jobSchema = schemaOf[api.JobSpec]()
 	jobsQuery = querySchema(paging +
 		`"project": {"type": "string"}, "all_projects": {"type": "string", "enum": ["true", "false", ""]},`)
+	runQuery = schema.Must(`{"type": "object", "additionalProperties": false, "properties": {
+		"check_index": {"type": "string", "pattern": "^(0|[0-9]+:[0-9a-f]{8})?$"}}}`)
 	purgeQuery = schema.Must(`{"type": "object", "additionalProperties": false, "properties": {
-		"purge": {"type": "string", "enum": ["true", "false", ""]}}}`)
+		"purge": {"type": "string", "enum": ["true", "false", ""]},
+		"volumes": {"type": "string", "enum": ["true", "false", ""]}}}`)
 	noQuery = schema.Must(`{"type": "object", "additionalProperties": false}`)
 )
 
-func viewJob(j *jobs.Job) *api.Job {
-	return &api.Job{Name: j.Job, ProjectID: string(j.ProjectID), UserID: string(j.Owner.UserID), Goal: string(j.Goal),
-		Version: j.Version, CreatedAt: stamp(j.CreatedAt), UpdatedAt: stamp(j.UpdatedAt)}
-}
-
-// viewJobWithSlots adds the groups, and what the slots say about the job.
-func viewJobWithSlots(st state.Reader, j *jobs.Job) *api.Job {
-	v, available := viewJob(j), map[string]int{}
-	v.Index, v.Slots = st.Index(), map[string]int{}
-	changing, degraded := false, false
-	for s := range jobs.Slots(st, j.Key) {
-		v.Slots[string(s.State)]++
-		switch s.State {
-		case jobs.SlotAvailable:
-			available[s.Group]++
-		case jobs.SlotPending, jobs.SlotStarting, jobs.SlotChanging:
-			changing = true
-		case jobs.SlotStopped:
-		default:
-			degraded = true
-		}
+// jobEvents selects the events of jobs and their parts; "" is any project or job.
+func jobEvents(project, name string) (wants []event.Want) {
+	for _, table := range []string{"jobs", "job_slots", "job_deployments", "job_runs"} {
+		wants = append(wants, event.Want{Table: table, Project: project, ID: name})
 	}
-	switch {
-	case changing:
-		v.Status = api.JobChanging
-	case degraded:
-		v.Status = api.JobDegraded
-	case j.Goal == jobs.Running:
-		v.Status = api.JobAvailable
-	default:
-		v.Status = api.JobStopped
-	}
-	for _, g := range jobs.CurrentVersion(st, j).Groups {
-		count, _ := j.Count(g.Name)
-		v.Groups = append(v.Groups, api.JobGroup{Name: g.Name, Count: count, Available: available[g.Name],
-			FlavorID: string(g.Template.FlavorID), ImageID: string(g.Template.ImageID)})
-	}
-	return v
-}
-
-func viewSlot(s *jobs.Slot) *api.Slot {
-	return &api.Slot{Name: s.Name(), ProjectID: string(s.ProjectID), Job: s.Job, Group: s.Group, Index: s.Index,
-		Version: s.Version, InstanceID: string(s.InstanceID), State: string(s.State), Reason: s.Reason}
-}
-
-// jobEvents selects the events of jobs and their slots; "" is any project or job.
-func jobEvents(project, name string) []event.Want {
-	return []event.Want{{Table: "jobs", Project: project, ID: name}, {Table: "job_slots", Project: project, ID: name}}
+	return wants
 }
 
 func listJobs(r *httpapi.Request) (any, error) {
@@ -128,7 +141,7 @@ func listJobs(r *httpapi.Request) (any, error) {
 	}
 	out := make([]*api.Job, len(found))
 	for i, j := range found {
-		out[i] = viewJobWithSlots(st, j)
+		out[i] = viewWholeJob(st, j)
 	}
 	return page(r, "jobs", out, p, func(j *api.Job) string { return j.ProjectID + "/" + j.Name }), nil
 }
@@ -148,10 +161,20 @@ func showJob(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return viewJobWithSlots(st, j), nil
+	return viewWholeJob(st, j), nil
 }
 
-func listSlots(r *httpapi.Request) (any, error) {
+// changedJob returns the job after a change, or the error of that.
+func changedJob(r *httpapi.Request, err error) (any, error) {
+	if err != nil {
+		return nil, err
+	}
+	return showJob(r)
+}
+
+// listParts returns a page of the slots, versions, deployments or runs of a job.
+func listParts[T, V any](r *httpapi.Request, key string, all func(state.Reader, jobs.Key) iter.Seq[T],
+	id func(T) string, show func(state.Reader, *jobs.Job, T) V) (any, error) {
 	p, err := r.Page()
 	if err != nil {
 		return nil, err
@@ -160,53 +183,105 @@ func listSlots(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	found, err := httpapi.Paginate(jobs.Slots(st, j.Key), p, (*jobs.Slot).Name)
+	found, err := httpapi.Paginate(all(st, j.Key), p, id)
 	if err != nil {
 		return nil, err
 	}
-	out, admin := make([]*api.Slot, len(found)), r.Caller.IsAdmin()
-	for i, s := range found {
-		out[i] = viewSlot(s)
-		out[i].Addresses = []string{}
-		for _, id := range s.Ports {
-			if port := networks.GetPort(st, id); port != nil {
-				for _, ip := range port.FixedIPs {
-					out[i].Addresses = append(out[i].Addresses, ip.Address.String())
-				}
-			}
-		}
-		if ins := instances.GetInstance(st, s.InstanceID); ins != nil && admin {
-			out[i].Host = ins.Host
-		}
+	out := make([]V, len(found))
+	for i, v := range found {
+		out[i] = show(st, j, v)
 	}
-	return page(r, "slots", out, p, func(s *api.Slot) string { return s.Name }), nil
+	return page(r, key, out, p, func(V) string { return id(found[len(found)-1]) }), nil
 }
 
-func (s *service) runJob(r *httpapi.Request) (any, error) {
-	spec := api.JobSpec{Name: r.Vars["name"]}
-	if err := body.Unmarshal(r.Body, &spec); err != nil {
+func listSlots(r *httpapi.Request) (any, error) {
+	admin := r.Caller.IsAdmin()
+	return listParts(r, "slots", jobs.Slots, (*jobs.Slot).Name,
+		func(st state.Reader, j *jobs.Job, s *jobs.Slot) *api.Slot { return viewWholeSlot(st, j, s, admin) })
+}
+
+func listVersions(r *httpapi.Request) (any, error) {
+	return listParts(r, "versions", jobs.Versions, func(v *jobs.Version) string { return fmt.Sprint(v.Number) },
+		func(st state.Reader, _ *jobs.Job, v *jobs.Version) *api.JobVersion { return viewVersion(st, v) })
+}
+
+func listDeployments(r *httpapi.Request) (any, error) {
+	return listParts(r, "deployments", jobs.Deployments, func(d *jobs.Deployment) string {
+		return fmt.Sprint(d.Version)
+	},
+		func(_ state.Reader, _ *jobs.Job, d *jobs.Deployment) *api.Deployment { return viewDeployment(d) })
+}
+
+func listRuns(r *httpapi.Request) (any, error) {
+	return listParts(r, "runs", jobs.Runs, func(run *jobs.Run) string { return fmt.Sprint(run.Number) },
+		func(_ state.Reader, _ *jobs.Job, run *jobs.Run) *api.Run { return viewRun(run) })
+}
+
+func (s *service) slotLog(r *httpapi.Request) (any, error) {
+	out, err := s.opts.Jobs.Log(r.Context(), r.Caller, r.Vars["name"], r.Vars["slot"])
+	return api.SlotLog{Output: string(out)}, err
+}
+
+func specOf(r *httpapi.Request) (*api.JobSpec, error) {
+	spec := &api.JobSpec{Name: r.Vars["name"]}
+	if err := body.Unmarshal(r.Body, spec); err != nil {
 		return nil, httpapi.BadRequest("invalid job: %v", err)
 	}
 	if spec.Name != r.Vars["name"] {
 		return nil, httpapi.BadRequest("the job has the name %.80q (want that of the path)", spec.Name)
 	}
-	if err := s.opts.Jobs.Run(r.Context(), r.Caller, &spec); err != nil {
-		return nil, err
-	}
-	return showJob(r)
+	return spec, nil
 }
 
-func (s *service) scaleJob(r *httpapi.Request) (any, error) {
-	var req api.ScaleRequest
-	if err := body.Unmarshal(r.Body, &req); err != nil {
-		return nil, httpapi.BadRequest("invalid request: %v", err)
-	}
-	if err := s.opts.Jobs.Scale(r.Context(), r.Caller, r.Vars["name"], req.Group, req.Count); err != nil {
+func (s *service) planJob(r *httpapi.Request) (any, error) {
+	spec, err := specOf(r)
+	if err != nil {
 		return nil, err
 	}
-	return showJob(r)
+	return s.opts.Jobs.Plan(r.Context(), r.Caller, spec)
+}
+
+func (s *service) runJob(r *httpapi.Request) (any, error) {
+	spec, err := specOf(r)
+	if err != nil {
+		return nil, err
+	}
+	number, err := s.opts.Jobs.Run(r.Context(), r.Caller, spec, r.Query().Get("check_index"))
+	if err != nil {
+		return nil, err
+	}
+	st, j, err := jobOfPath(r)
+	if err != nil {
+		return nil, err
+	}
+	v := viewWholeJob(st, j)
+	if v.Run = nil; jobs.GetRun(st, j.Key, number) != nil {
+		v.Run = viewRun(jobs.GetRun(st, j.Key, number))
+	}
+	return v, nil
+}
+
+func (s *service) scaleJob(r *httpapi.Request, req api.ScaleRequest) (any, error) {
+	return changedJob(r, s.opts.Jobs.Scale(r.Context(), r.Caller, r.Vars["name"], req.Group, req.Count))
+}
+
+func (s *service) revertJob(r *httpapi.Request, req api.RevertRequest) (any, error) {
+	return changedJob(r, s.opts.Jobs.Revert(r.Context(), r.Caller, r.Vars["name"], req.Version))
+}
+
+func (s *service) restartJob(r *httpapi.Request, req api.RestartRequest) (any, error) {
+	return changedJob(r, s.opts.Jobs.Restart(r.Context(), r.Caller, r.Vars["name"], req))
+}
+
+func (s *service) dispatchJob(r *httpapi.Request, req api.DispatchRequest) (any, error) {
+	run, err := s.opts.Jobs.Dispatch(r.Context(), r.Caller, r.Vars["name"], req)
+	if err != nil {
+		return nil, err
+	}
+	return viewRun(run), nil
 }
 
 func (s *service) stopJob(r *httpapi.Request) (any, error) {
-	return nil, s.opts.Jobs.Stop(r.Context(), r.Caller, r.Vars["name"], flag(r, "purge"))
+	return nil, s.opts.Jobs.Stop(r.Context(), r.Caller, r.Vars["name"],
+		api.StopOptions{Purge: flag(r, "purge"), Volumes: flag(r, "volumes")})
 }

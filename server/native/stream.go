@@ -95,6 +95,18 @@ var streamed = map[string]func(entity any, c *policy.Caller, all bool) any{
 		}
 		return nil
 	},
+	"job_deployments": func(v any, c *policy.Caller, all bool) any {
+		if d, ok := v.(*jobs.Deployment); ok && (all || d.ProjectID == c.ProjectID) {
+			return viewDeployment(d)
+		}
+		return nil
+	},
+	"job_runs": func(v any, c *policy.Caller, all bool) any {
+		if r, ok := v.(*jobs.Run); ok && (all || r.ProjectID == c.ProjectID) {
+			return viewRun(r)
+		}
+		return nil
+	},
 	"hosts": func(v any, c *policy.Caller, _ bool) any {
 		if h, ok := v.(*instances.Host); ok && c.IsAdmin() {
 			return viewHost(h)

@@ -278,10 +278,11 @@ type InstanceCreateRequest struct {
 // SlotRef names a slot of a job in the project of a request.
 type SlotRef struct {
 	Job     string `codec:"j"`
+	Run     uint64 `codec:"r,omitempty"`
 	Group   string `codec:"g"`
 	Index   int    `codec:"i"`
-	IfIndex uint64 `codec:"ifx"`         // the slot's ModifyIndex on which the proposer decided
-	Version uint64 `codec:"v,omitempty"` // of the job, from which an instance is created
+	IfIndex uint64 `codec:"ifx"`         // the slot's Revision on which the proposer decided
+	Version uint64 `codec:"v,omitempty"` // of the job, which the slot gets
 }
 
 // InstanceConnectedCreateRequest creates instances as InstanceCreateRequest does, and connects them

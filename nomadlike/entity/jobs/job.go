@@ -1,8 +1,9 @@
 // Package jobs stores jobs: groups of instances that the cluster keeps as a file describes them.
 //
-// A job has the present Version of that description, and numbered slots for each group. A slot has
-// at most one instance, and owns ports that outlive it. Users change jobs with JobPut. The leader
-// follows with SlotsUpdate, and fills slots with the commands that create instances.
+// A job has versions of that description, and numbered slots for each group. A slot has at most one
+// instance, and owns ports and volumes that outlive it. A Deployment brings the slots of a service to a
+// version; a batch job has runs with slots of their own. Users change jobs with JobPut. The leader follows
+// with SlotsUpdate and Advance, and fills slots with the commands that create instances.
 package jobs
 
 import (
@@ -10,6 +11,7 @@ import (
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -18,13 +20,26 @@ import (
 // The limits of jobs.
 const (
 	MaxJobs  = 100    // in a project
-	MaxSlots = 10_000 // in a job
+	MaxSlots = 10_000 // in a job, without extra slots and those of finished runs
 )
 
 // Key names a job.
 type Key struct {
 	ProjectID structs.ProjectID `codec:"p"`
 	Job       string            `codec:"j"`
+}
+
+// numbered returns the id of a version, deployment or run of the job.
+func (k Key) numbered(n uint64) []string {
+	return []string{string(k.ProjectID), k.Job, state.Ascending(int64(n))}
+}
+
+func getNumbered[T any](t *state.Table[T], r state.Reader, k Key, n uint64) *T {
+	return t.Get(r, string(k.ProjectID), k.Job, state.Ascending(int64(n)))
+}
+
+func allOf[T any](t *state.Table[T], r state.Reader, k Key) iter.Seq[*T] {
+	return t.Scan(r, "id", string(k.ProjectID), k.Job)
 }
 
 // Goal is what the user wants of a job.
@@ -37,22 +52,36 @@ const (
 	Purged  Goal = "purged"  // the job goes with its last slot
 )
 
-// Job is the part of a job that changes without a new version. Only users change it.
+// Job is the part of a job that changes without a new version.
 type Job struct {
 	structs.Meta
 	Key
-	Goal      Goal         `codec:"goal"`
-	Version   uint64       `codec:"v"`
-	Counts    []Count      `codec:"n"` // of each group of the version
+	Goal    Goal   `codec:"goal"`
+	Version uint64 `codec:"v"`
+	// Counts has the groups of a service: those of its version, and removed ones until that is deployed.
+	Counts    []Count      `codec:"n"`
 	Owner     Owner        `codec:"o"`
 	CreatedAt structs.Time `codec:"created"`
 	UpdatedAt structs.Time `codec:"updated"`
+	// CheckIndex is the log index of the last submission, scaling, revert or stop.
+	CheckIndex uint64 `codec:"cix,omitempty"`
+	// PurgeVolumes lets the volumes of a purged job go with it.
+	PurgeVolumes bool `codec:"pv,omitempty"`
+	// LastRun is the number of its newest run, and LastLaunch the scheduled time of the newest periodic one.
+	LastRun    uint64       `codec:"run,omitempty"`
+	LastLaunch structs.Time `codec:"launch,omitempty"`
 }
 
 // Count is the number of slots that a group is to have.
 type Count struct {
 	Group string `codec:"g"`
 	Slots int    `codec:"n"`
+	Extra int    `codec:"x,omitempty"` // temporary slots with the next indexes
+}
+
+// Scaled returns the count with another number of slots. A larger one makes extra slots regular.
+func (c Count) Scaled(slots int) Count {
+	return Count{c.Group, slots, max(0, min(c.Extra, c.Slots+c.Extra-slots))}
 }
 
 // Owner is the user as whom a job acts, with the delegation that the user's token came from.
@@ -62,12 +91,12 @@ type Owner struct {
 	ApplicationCredID string         `codec:"a,omitempty"`
 }
 
-// Count returns the number of slots that a group is to have, and whether the job has that group.
-func (j *Job) Count(group string) (int, bool) {
+// Count returns the slots that a group is to have; none if the job lacks the group.
+func (j *Job) Count(group string) Count {
 	if i := slices.IndexFunc(j.Counts, func(c Count) bool { return c.Group == group }); i >= 0 {
-		return j.Counts[i].Slots, true
+		return j.Counts[i]
 	}
-	return 0, false
+	return Count{Group: group}
 }
 
 var jobTable = state.NewTable("jobs", func(v *Job) []string { return []string{string(v.ProjectID), v.Job} })
@@ -84,14 +113,17 @@ func OfProject(r state.Reader, p structs.ProjectID) iter.Seq[*Job] {
 }
 
 // PutRequest creates or replaces a job. It is refused with structs.IsChanged unless the job's
-// ModifyIndex is IfIndex, which is 0 for a new one. Too many jobs are KindQuota, too many slots
+// ModifyIndex is IfIndex, which is 0 for a new one. Too many jobs or runs are KindQuota, too many slots
 // KindInvalid.
 type PutRequest struct {
 	Job     Job      `codec:"j"`
 	Version *Version `codec:"v,omitempty"` // nil keeps the present one
 	IfIndex uint64   `codec:"ifx"`
-	// Empty has the groups that must have no instances. If one has, the error is that of a changed job.
-	Empty []string `codec:"empty,omitempty"`
+	// Submit marks a submission, which deploys the version again unless that has succeeded or goes on, or
+	// else starts a run if the version RunsAtOnce.
+	Submit bool `codec:"sub,omitempty"`
+	// Drifted has the slots that are to be corrected.
+	Drifted []instances.SlotRef `codec:"drift,omitempty"`
 }
 
 // JobPut writes a job, adds the slots that it lacks, and retires those that it has too many.
@@ -103,45 +135,58 @@ func applyPut(tx *state.Txn, r *PutRequest) (fsm.None, error) {
 	if err := checkPut(tx, old, r); err != nil {
 		return fsm.None{}, err
 	}
-	j.Version, j.CreatedAt = 0, j.UpdatedAt
-	if old != nil {
-		j.Version, j.CreatedAt = old.Version, old.CreatedAt
+	if j.CreatedAt = j.UpdatedAt; old != nil {
+		j.CreatedAt = old.CreatedAt
 	}
-	if v := r.Version; v != nil {
-		deleteVersion(tx, j)
-		j.Version++
-		v.Key, v.Number = j.Key, j.Version
-		versionTable.Put(tx, v)
+	for _, ref := range r.Drifted {
+		if s := GetSlot(tx, j.Key, ref); s != nil && s.Wish == NoWish {
+			s.change(tx, func(s *Slot) { s.Wish = WishCorrection })
+		}
 	}
+	if j.Goal != Running {
+		cancelDeployment(tx, j, "the job was stopped")
+		cancelRuns(tx, j.Key)
+		j.Counts = countsOf(CurrentVersion(tx, j), j.Counts)
+	}
+	switch d := CurrentDeployment(tx, j); {
+	case r.Version != nil:
+		addVersion(tx, j, r.Version)
+	case r.Submit && d != nil && !d.Active() && (d.Status != DeploymentSuccessful || old.Goal != Running):
+		deploy(tx, j, d.Stable)
+	}
+	j.CheckIndex = max(j.CheckIndex+1, tx.Index())
+	if r.Submit && CurrentVersion(tx, j).RunsAtOnce() {
+		return fsm.None{}, startRun(tx, j, &Run{CreatedAt: j.UpdatedAt})
+	}
+	putJob(tx, j)
+	return fsm.None{}, nil
+}
+
+// putJob stores a job, and makes its slots follow.
+func putJob(tx *state.Txn, j *Job) {
 	jobTable.Put(tx, j)
 	for s := range Slots(tx, j.Key) {
 		align(tx, j, *s)
 	}
 	for _, c := range j.Counts {
-		for i := 0; i < c.Slots && j.Goal == Running; i++ {
-			if getSlot(tx, j.Key, c.Group, i) == nil {
+		for i := 0; i < c.Slots+c.Extra && j.Goal == Running; i++ {
+			if GetSlot(tx, j.Key, instances.SlotRef{Group: c.Group, Index: i}) == nil {
 				align(tx, j, Slot{Key: j.Key, Group: c.Group, Index: i})
 			}
 		}
 	}
-	finishPurge(tx, j)
-	return fsm.None{}, nil
+	tidy(tx, j, j.UpdatedAt)
 }
 
 func checkPut(tx *state.Txn, old *Job, r *PutRequest) error {
 	j := &r.Job
 	switch {
 	case old == nil && r.IfIndex != 0 || old != nil && old.ModifyIndex != r.IfIndex:
-		return structs.Changedf("job %s was changed by another request", j.Job)
+		return errJobChanged(j.Key)
 	case old == nil && r.Version == nil:
 		return structs.Errorf(structs.KindInternal, "a new job needs a version")
 	case old == nil && len(slices.Collect(OfProject(tx, j.ProjectID))) >= MaxJobs:
 		return structs.Errorf(structs.KindQuota, "the project has %d jobs, which is the limit", MaxJobs)
-	}
-	for s := range Slots(tx, j.Key) {
-		if s.InstanceID != "" && slices.Contains(r.Empty, s.Group) {
-			return structs.Changedf("group %s has got an instance", s.Group)
-		}
 	}
 	left := MaxSlots
 	for _, c := range j.Counts {
@@ -154,10 +199,47 @@ func checkPut(tx *state.Txn, old *Job, r *PutRequest) error {
 	return nil
 }
 
-// finishPurge removes a purged job that has no slot left.
-func finishPurge(tx *state.Txn, j *Job) {
+func errJobChanged(k Key) error {
+	return structs.Changedf("job %s was changed by another request", k.Job)
+}
+
+// CountsAfter returns the counts of a job that gets the version v. It takes a count from v only if that
+// differs from the one of the present version, so that a file does not undo a scaling.
+func CountsAfter(r state.Reader, j *Job, v *Version) (counts []Count) {
+	if v.Batch {
+		return nil
+	}
+	present := CurrentVersion(r, j)
+	for _, g := range v.Groups {
+		c := j.Count(g.Name)
+		if was := present.Group(g.Name); was == nil || was.Count != g.Count {
+			c = c.Scaled(g.Count)
+		}
+		counts = append(counts, c)
+	}
+	for _, c := range j.Counts {
+		if v.Group(c.Group) == nil {
+			counts = append(counts, c)
+		}
+	}
+	return counts
+}
+
+// countsOf returns the counts of the groups that a version has, without extra slots.
+func countsOf(v *Version, all []Count) (counts []Count) {
+	for _, c := range all {
+		if v.Group(c.Group) != nil {
+			counts = append(counts, Count{Group: c.Group, Slots: c.Slots})
+		}
+	}
+	return counts
+}
+
+// tidy ends the runs whose slots have ended, and removes a purged job that has no slot left.
+func tidy(tx *state.Txn, j *Job, now structs.Time) {
+	finishRuns(tx, j.Key, now)
 	if j.Goal == Purged && slotTable.First(tx, "id", string(j.ProjectID), j.Job) == nil {
-		deleteJob(tx, j)
+		deleteJob(tx, j.Key)
 	}
 }
 
@@ -167,13 +249,19 @@ func init() { identities.OnProjectDelete(dropProject) }
 func dropProject(tx *state.Txn, id structs.ProjectID) {
 	for j := range OfProject(tx, id) {
 		for s := range Slots(tx, j.Key) {
+			setMembers(tx, s, nil)
 			slotTable.Delete(tx, s.id()...)
 		}
-		deleteJob(tx, j)
+		deleteJob(tx, j.Key)
 	}
 }
 
-func deleteJob(tx *state.Txn, j *Job) {
-	deleteVersion(tx, j)
-	jobTable.Delete(tx, string(j.ProjectID), j.Job)
+func deleteJob(tx *state.Txn, k Key) {
+	for v := range Versions(tx, k) {
+		deleteVersion(tx, v)
+	}
+	for run := range Runs(tx, k) {
+		runTable.Delete(tx, k.numbered(run.Number)...)
+	}
+	jobTable.Delete(tx, string(k.ProjectID), k.Job)
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -21,43 +20,133 @@ const (
 	SlotAvailable SlotState = "available"
 	SlotUnhealthy SlotState = "unhealthy" // it waits for its repair
 	SlotChanging  SlotState = "changing"  // its instance is being deleted or changed
-	SlotHeld      SlotState = "held"      // a user has stopped or locked its instance
+	SlotHeld      SlotState = "held"      // only a person can continue it, such as after a stop or a lock
 	SlotLost      SlotState = "lost"      // its host is down
 	SlotBlocked   SlotState = "blocked"   // an action was refused
-	SlotStopped   SlotState = "stopped"   // its job is stopped
+	SlotStopped   SlotState = "stopped"   // its job is stopped, or it only keeps volumes
+	SlotComplete  SlotState = "complete"  // in a run
+	SlotFailed    SlotState = "failed"    // in a run
+)
+
+// Task is what the leader does with the instance of a slot. A larger one includes or ends a smaller one.
+type Task uint8
+
+// The tasks of a slot. Those from TaskMove on take the slot out of service.
+const (
+	NoTask      Task = iota
+	TaskAdjust       // makes the changes in place, and starts a guest that another task has stopped
+	TaskMove         // lets a drain move the instance
+	TaskReboot       // reboots the guest
+	TaskUpdate       // resizes or rebuilds the instance
+	TaskReplace      // deletes the instance, and the slot gets another
+	TaskRetire       // deletes the instance of a slot that is not wanted
+)
+
+// Wish is what a user has asked for a slot. It waits for the budget. A larger one includes a smaller one.
+type Wish uint8
+
+// The wishes for a slot.
+const (
+	NoWish         Wish = iota
+	WishCorrection      // of what users have changed through other APIs
+	WishReboot
+	WishReplacement
+)
+
+// Guest says how the guest of a slot is doing.
+type Guest uint8
+
+// The conditions of a guest.
+const (
+	GuestOff     Guest = iota // or out of service
+	GuestRunning              // but it has not passed its checks
+	GuestHealthy
 )
 
 // Slot is the place of one instance in a group.
 type Slot struct {
 	structs.Meta
 	Key
-	Group      string             `codec:"g"`
-	Index      int                `codec:"i"`
-	Version    uint64             `codec:"v"`               // that its instance was created from
+	Run   uint64 `codec:"run,omitempty"` // 0 in a service
+	Group string `codec:"g"`
+	Index int    `codec:"i"`
+	// Revision rises when Version, InstanceID or Status change. The leader's decisions depend on it.
+	Revision   uint64             `codec:"rev,omitempty"`
+	Version    uint64             `codec:"v"`               // that it has or is being brought to; 0 is none yet
 	InstanceID structs.InstanceID `codec:"ins,omitempty"`   // it stays until the guest cannot run any more
 	Ports      []structs.PortID   `codec:"ports,omitempty"` // in the order of the group's networks
+	Volumes    []SlotVolume       `codec:"vols,omitempty"`  // also those that its version does not name
+	Avoid      structs.HostID     `codec:"avoid,omitempty"` // where a repair gave up on its last instance
+	Wish       Wish               `codec:"wish,omitempty"`
+	Leave      structs.HostID     `codec:"leave,omitempty"` // that a drain wants to take its instance from
+	Since      uint64             `codec:"since,omitempty"` // log index at which its task began
+	Health     Health             `codec:"h"`
+	ExitCode   *int               `codec:"exit,omitempty"` // that its guest in a run has reported
+	Log        []byte             `codec:"log,omitempty"`  // the end of that guest's console
 	Status
+}
+
+// SlotVolume is a volume that a slot owns.
+type SlotVolume struct {
+	Name string           `codec:"n"`
+	ID   structs.VolumeID `codec:"id"`
+	// Used says that an earlier instance has run with it, so it may have data.
+	Used bool `codec:"used,omitempty"`
 }
 
 // Status is what the leader has found and decided about a slot.
 type Status struct {
-	State    SlotState `codec:"state"`
-	Reason   string    `codec:"why,omitempty"`      // for the project's users, so without names of hosts
-	Retiring bool      `codec:"retiring,omitempty"` // its instance is to be deleted
-	Restarts int       `codec:"restarts,omitempty"` // of its instance
-	Repairs  int       `codec:"repairs,omitempty"`  // in a row, which lengthen the delay
+	State  SlotState `codec:"state"`
+	Reason string    `codec:"why,omitempty"` // for the project's users, so without names of hosts
+	Guest  Guest     `codec:"guest,omitempty"`
+	Task   Task      `codec:"task,omitempty"`
+	// Linger makes the task wait until clients have forgotten the slot's addresses.
+	Linger bool `codec:"linger,omitempty"`
+	// Trial says that a deployment has made or changed the guest, which has not been available since.
+	Trial bool `codec:"trial,omitempty"`
+	// Covered says that the slot was lost, and has not been available since. An extra slot stands in.
+	Covered  bool `codec:"cover,omitempty"`
+	Restarts int  `codec:"restarts,omitempty"` // of its instance
+	Repairs  int  `codec:"repairs,omitempty"`  // in a row, which lengthen the delay; in a run its retries
+	// End is the state that a slot in a run gets when it has no instance; "" if it is to get another.
+	End     SlotState `codec:"end,omitempty"`
+	Failure string    `codec:"fail,omitempty"` // the reason for that state
 }
 
 // Name returns the name of the slot, which is the name and the host name of its instances.
-func (s *Slot) Name() string { return fmt.Sprintf("%s-%s-%d", s.Job, s.Group, s.Index) }
+func (s *Slot) Name() string {
+	if s.Run > 0 {
+		return fmt.Sprintf("%s-%s-%d-%d", s.Job, s.Group, s.Run, s.Index)
+	}
+	return fmt.Sprintf("%s-%s-%d", s.Job, s.Group, s.Index)
+}
 
 // Ref returns the reference for a command that needs the slot unchanged.
 func (s *Slot) Ref() instances.SlotRef {
-	return instances.SlotRef{Job: s.Job, Group: s.Group, Index: s.Index, IfIndex: s.ModifyIndex}
+	return instances.SlotRef{Job: s.Job, Run: s.Run, Group: s.Group, Index: s.Index, IfIndex: s.Revision}
 }
 
+// Ended reports whether the slot belongs to a run, and has its last state.
+func (s *Slot) Ended() bool { return s.State == SlotComplete || s.State == SlotFailed }
+
+// Spec returns the group in the slot's version, or nil if it has no version yet.
+func (s *Slot) Spec(r state.Reader) *Group { return GetVersion(r, s.Key, s.Version).Group(s.Group) }
+
+// Volume returns the id of the slot's volume with a name, or "".
+func (s *Slot) Volume(name string) structs.VolumeID {
+	for _, v := range s.Volumes {
+		if v.Name == name {
+			return v.ID
+		}
+	}
+	return ""
+}
+
+// Mark returns the description of the floating IPs that the slot owns.
+func (s *Slot) Mark() string { return "slot " + s.Name() + " of job " + s.Job }
+
 func (s *Slot) id() []string {
-	return []string{string(s.ProjectID), s.Job, s.Group, state.Ascending(int64(s.Index))}
+	return append(s.numbered(s.Run), s.Group, state.Ascending(int64(s.Index)))
 }
 
 var slotTable = state.NewTable("job_slots", (*Slot).id,
@@ -67,21 +156,26 @@ var slotTable = state.NewTable("job_slots", (*Slot).id,
 		}
 	}))
 
-func getSlot(r state.Reader, k Key, group string, index int) *Slot {
-	return slotTable.Get(r, string(k.ProjectID), k.Job, group, state.Ascending(int64(index)))
+// GetSlot returns the slot that a reference names, or nil.
+func GetSlot(r state.Reader, k Key, ref instances.SlotRef) *Slot {
+	return slotTable.Get(r, string(k.ProjectID), k.Job, state.Ascending(int64(ref.Run)), ref.Group,
+		state.Ascending(int64(ref.Index)))
 }
 
 // unchanged returns the slot of a reference, or nil if it has changed.
 func unchanged(r state.Reader, p structs.ProjectID, ref instances.SlotRef) *Slot {
-	if s := getSlot(r, Key{p, ref.Job}, ref.Group, ref.Index); s != nil && s.ModifyIndex == ref.IfIndex {
+	if s := GetSlot(r, Key{p, ref.Job}, ref); s != nil && s.Revision == ref.IfIndex {
 		return s
 	}
 	return nil
 }
 
-// Slots iterates over the slots of a job, by group and index.
-func Slots(r state.Reader, k Key) iter.Seq[*Slot] {
-	return slotTable.Scan(r, "id", string(k.ProjectID), k.Job)
+// Slots iterates over the slots of a job, by run, group and index.
+func Slots(r state.Reader, k Key) iter.Seq[*Slot] { return allOf(slotTable, r, k) }
+
+// GroupSlots iterates over the slots of a group by index. run is 0 for a service.
+func GroupSlots(r state.Reader, k Key, run uint64, group string) iter.Seq[*Slot] {
+	return slotTable.Scan(r, "id", append(k.numbered(run), group)...)
 }
 
 // SlotOf returns the slot that has an instance, or nil.
@@ -89,120 +183,45 @@ func SlotOf(r state.Reader, id structs.InstanceID) *Slot {
 	return slotTable.First(r, "instance", string(id))
 }
 
-// align stores a slot as its job wants it, or removes it. A blocked slot gets another try.
-func align(tx *state.Txn, j *Job, s Slot) {
-	count, _ := j.Count(s.Group)
-	kept := s.Index < count && j.Goal != Purged
-	switch wanted := kept && j.Goal == Running; {
-	case s.InstanceID == "" && !kept:
-		deletePorts(tx, s.Ports, j.UpdatedAt)
-		slotTable.Delete(tx, s.id()...)
-		return
-	case s.InstanceID == "" && !wanted:
-		s.Status = Status{State: SlotStopped}
-	case s.InstanceID == "":
-		s.Status = Status{State: SlotPending, Repairs: s.Repairs}
-	case !wanted:
-		s.Status = Status{State: SlotChanging, Retiring: true}
-	case s.Retiring || s.State == SlotBlocked:
-		s.Status = Status{State: SlotStarting, Restarts: s.Restarts, Repairs: s.Repairs}
+// change stores a changed copy of the slot.
+func (s *Slot) change(tx *state.Txn, edit func(*Slot)) {
+	c := *s
+	edit(&c)
+	putSlot(tx, &c)
+}
+
+// putSlot stores a slot, and tells its ports.
+func putSlot(tx *state.Txn, s *Slot) {
+	old := GetSlot(tx, s.Key, s.Ref())
+	if old == nil || old.Status != s.Status || old.Version != s.Version || old.InstanceID != s.InstanceID {
+		s.Revision = max(s.Revision+1, tx.Index())
 	}
-	if old := getSlot(tx, s.Key, s.Group, s.Index); old == nil || old.Status != s.Status ||
-		old.InstanceID != s.InstanceID {
-		slotTable.Put(tx, &s)
+	slotTable.Put(tx, s)
+	if g := s.Spec(tx); g != nil && s.Run == 0 {
+		setMembers(tx, s, g)
 	}
 }
 
-// deletePorts deletes ports of a slot, except for those that a user has given to another device.
-func deletePorts(tx *state.Txn, ids []structs.PortID, now structs.Time) {
-	for _, id := range ids {
-		if p := networks.GetPort(tx, id); p != nil && p.DeviceID == "" {
-			networks.ReleasePort(tx, p, true, now)
+// setMembers gives the ports of a slot's instance their part in a group; nil is none.
+func setMembers(tx *state.Txn, s *Slot, g *Group) {
+	for i, id := range s.Ports {
+		var m *networks.Member
+		if g != nil {
+			m = &networks.Member{Name: s.Group + "." + s.Job, Rank: s.rank()}
 		}
-	}
-}
-
-// Fill gives a slot a new instance with its ports. It is part of the commands that create instances,
-// which must fail after an error.
-func Fill(tx *state.Txn, ref instances.SlotRef, ins *instances.Instance, ports []*networks.Port) error {
-	old := unchanged(tx, ins.ProjectID, ref)
-	if old == nil || old.InstanceID != "" || old.State == SlotStopped || Get(tx, old.Key).Version != ref.Version {
-		return errChanged(ref)
-	}
-	s := *old
-	s.InstanceID, s.Version, s.Ports = ins.ID, ref.Version, nil
-	s.Status = Status{State: SlotStarting, Repairs: old.Repairs}
-	for _, p := range ports {
-		networks.OutliveDevice(tx, p)
-		s.Ports = append(s.Ports, p.ID)
-	}
-	deletePorts(tx, old.Ports, ins.CreatedAt) // those that the instance does not use
-	slotTable.Put(tx, &s)
-	return nil
-}
-
-// CheckSlot returns an error if the slot of an instance has changed. ref may be nil.
-func CheckSlot(r state.Reader, ref *instances.SlotRef, ins *instances.Instance) error {
-	if ref != nil && unchanged(r, ins.ProjectID, *ref) == nil {
-		return errChanged(*ref)
-	}
-	return nil
-}
-
-func errChanged(ref instances.SlotRef) error {
-	return structs.Changedf("slot %d of group %s has changed", ref.Index, ref.Group)
-}
-
-// Gone reports whether an instance is deleted, and no guest of it can run any more. The deletion alone
-// proves nothing: it does not wait for a host that is down, and leaves orphans.
-func Gone(r state.Reader, id structs.InstanceID) bool {
-	ins := instances.GetInstance(r, id)
-	if ins != nil && !ins.Deleted() {
-		return false
-	}
-	for o := range instances.OrphansOf(r, id) {
-		if h := instances.GetHost(r, o.HostID); h != nil && h.Fence == nil {
-			return false
+		if g != nil && i == 0 && len(g.Checks) > 0 {
+			m.Checks, m.Boot, m.Verdict = g.Checks, s.Health.Boot, s.Health.Verdict
 		}
+		networks.SetMember(tx, id, s.InstanceID, m)
 	}
-	off := func(id structs.HostID) bool {
-		h := instances.GetHost(r, id)
-		return h == nil || h.Fence != nil || h.Status == instances.HostDown && h.ProvesOff(ins)
+}
+
+func (s *Slot) rank() networks.Rank {
+	switch {
+	case s.State == SlotAvailable:
+		return networks.RankAvailable
+	case s.Guest != GuestOff:
+		return networks.RankRunning
 	}
-	return ins == nil || !ins.Cleanup || off(ins.HostID) && off(ins.AlsoOn)
+	return networks.RankNone
 }
-
-// SlotUpdate changes one slot. It is skipped if the slot has changed.
-type SlotUpdate struct {
-	Slot   instances.SlotRef `codec:"s"`
-	Status Status            `codec:"st"`
-	// Vacate, instead of a status, takes the instance from the slot. It is skipped unless that is Gone.
-	Vacate bool `codec:"vac,omitempty"`
-}
-
-// SlotsUpdateRequest changes slots of one project.
-type SlotsUpdateRequest struct {
-	ProjectID structs.ProjectID `codec:"p"`
-	Updates   []SlotUpdate      `codec:"u"`
-}
-
-// SlotsUpdate records what the leader has found and decided.
-var SlotsUpdate = fsm.Register(381, "job-slots-update",
-	func(tx *state.Txn, r *SlotsUpdateRequest) (fsm.None, error) {
-		for _, u := range r.Updates {
-			old := unchanged(tx, r.ProjectID, u.Slot)
-			if old == nil {
-				continue
-			}
-			s, j := *old, Get(tx, old.Key)
-			if !u.Vacate {
-				s.Status = u.Status
-				slotTable.Put(tx, &s)
-			} else if Gone(tx, s.InstanceID) {
-				s.InstanceID = ""
-				align(tx, j, s)
-				finishPurge(tx, j)
-			}
-		}
-		return fsm.None{}, nil
-	}).Since(fsm.FormatJobs)

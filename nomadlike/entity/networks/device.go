@@ -212,7 +212,7 @@ func ReleasePort(tx *state.Txn, old *Port, remove bool, now structs.Time) {
 		return
 	}
 	p := old.Copy()
-	p.DeviceID, p.DeviceOwner, p.Hostname, p.Tag, p.Order, p.Others = "", "", "", "", 0, nil
+	p.DeviceID, p.DeviceOwner, p.Hostname, p.Tag, p.Order, p.Others, p.Member = "", "", "", "", 0, nil, nil
 	bind(tx, p, "")
 	p.changed(now)
 	portTable.Put(tx, p)

@@ -273,12 +273,12 @@ var FloatingIPDelete = fsm.RegisterOnce(144, "floating-ip-delete",
 		if err := checkIndex(f.Meta, r.IfIndex); err != nil {
 			return fsm.None{}, err
 		}
-		deleteFloatingIP(tx, f)
+		DeleteFloatingIP(tx, f)
 		return fsm.None{}, nil
 	})
 
-// deleteFloatingIP removes a floating IP and releases its address.
-func deleteFloatingIP(tx *state.Txn, f *FloatingIP) {
+// DeleteFloatingIP removes a floating IP and releases its address.
+func DeleteFloatingIP(tx *state.Txn, f *FloatingIP) {
 	if p := GetPort(tx, floatingPortID(f.ID)); p != nil {
 		deletePort(tx, p)
 	}

@@ -81,6 +81,8 @@ type Port struct {
 	Order int `codec:"ord,omitempty"`
 	// Tag names the interface in the instance's metadata.
 	Tag string `codec:"tag,omitempty"`
+	// Member is constant; nil unless the instance belongs to a service.
+	Member *Member `codec:"job,omitempty" since:"9"`
 
 	// Deleted marks a port that was deleted while a guest has its interface. Users no longer see
 	// it, and it has no addresses and passes no packets. It stays bound until it is detached, because

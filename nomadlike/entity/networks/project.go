@@ -16,7 +16,7 @@ func init() { identities.OnProjectDelete(dropProject) }
 func dropProject(tx *state.Txn, id structs.ProjectID) {
 	ports := slices.Collect(ProjectPorts(tx, id))
 	for _, f := range slices.Collect(ProjectFloatingIPs(tx, id)) {
-		deleteFloatingIP(tx, f)
+		DeleteFloatingIP(tx, f)
 	}
 	for _, v := range slices.Collect(ProjectRouters(tx, id)) {
 		for _, f := range slices.Collect(routerFloatingIPs(tx, v.ID)) { // of other projects

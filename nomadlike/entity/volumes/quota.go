@@ -116,6 +116,11 @@ func checkQuota(r state.Reader, p structs.ProjectID, charges []charge) error {
 	return nil
 }
 
+// CheckRoom returns KindQuota if a project has no room for more volumes of a type, and more GiB in them.
+func CheckRoom(r state.Reader, p structs.ProjectID, t structs.VolumeTypeID, count, gib int64) error {
+	return checkQuota(r, p, typeCharge(t, QuotaVolumes, count, gib))
+}
+
 // overQuota returns Cinder's refusal, which begins with the name of its exception.
 func overQuota(r state.Reader, c charge, limit, used int64) error {
 	resource, typeID, _ := strings.Cut(c.name, "/")

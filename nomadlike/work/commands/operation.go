@@ -264,6 +264,7 @@ func begin(tx *state.Txn, old *instances.Instance, op instances.Operation,
 	instances.PutInstance(tx, ins)
 	trackMigration(tx, &op, now)
 	trackPresence(tx, &op)
+	trackBoot(tx, &op)
 	hostIsLost(tx, &op, now)
 	if operation.Places(op.Kind) {
 		instances.PutEvaluation(tx, &instances.Evaluation{ID: derivedEvaluation(&op), InstanceID: ins.ID,
@@ -451,6 +452,7 @@ func settle(tx *state.Txn, ins *instances.Instance, prior, op *instances.Operati
 	}
 	settleSnapshots(tx, op, now)
 	if op.Status.Final() {
+		trackBoot(tx, op)
 		settleDisks(tx, op, now)
 		changeNextDisk(tx, ins.ID, now)
 	}

@@ -1,0 +1,51 @@
+package api
+
+import "context"
+
+// JobPlan says what a submission would do.
+type JobPlan struct {
+	CheckIndex string `json:"check_index"` // for RunPlannedJob
+	Index      uint64 `json:"index"`       // of the state that was planned on
+	// Changed is false if the submission would do nothing.
+	Changed bool        `json:"changed"`
+	Changes []JobChange `json:"changes"`
+	Groups  []GroupPlan `json:"groups"`
+	Fits    bool        `json:"fits"`    // on the hosts and in the quotas
+	Partial bool        `json:"partial"` // the time ran out, so more may fit
+	// PeakInstances is the most that the project would have, and InstanceQuota its limit; -1 is none.
+	PeakInstances int64  `json:"peak_instances"`
+	InstanceQuota int64  `json:"instance_quota"`
+	QuotaError    string `json:"quota_error,omitempty"`
+}
+
+// JobChange is a difference between two files. A group that is added or removed has no attribute.
+type JobChange struct {
+	Group     string `json:"group"` // "" is the job
+	Attribute string `json:"attribute"`
+	Old       string `json:"old"` // "" if it was not set
+	New       string `json:"new"`
+	Class     string `json:"class"` // none, in-place, resize, rebuild or replace
+}
+
+// GroupPlan counts what would happen to the slots of a group.
+type GroupPlan struct {
+	Name    string `json:"name"`
+	Create  int    `json:"create"`
+	InPlace int    `json:"in_place"`
+	Resize  int    `json:"resize"`
+	Rebuild int    `json:"rebuild"`
+	Replace int    `json:"replace"`
+	Remove  int    `json:"remove"`
+	Extra   int    `json:"extra"`
+	// Drifted counts the changed slots that only correct what users have done through other APIs.
+	Drifted  int            `json:"drifted"`
+	Unplaced int            `json:"unplaced"`
+	Reason   string         `json:"reason,omitempty"` // why they do not fit
+	Hosts    map[string]int `json:"hosts,omitempty"`  // new instances on each, for administrators
+}
+
+// PlanJob says what RunJob would do, and changes nothing. Mistakes in the spec are an *InvalidError.
+func (c *Client) PlanJob(ctx context.Context, spec *JobSpec) (p JobPlan, err error) {
+	err = c.put(ctx, jobPath(spec.Name)+"/plan", spec, &p)
+	return p, err
+}

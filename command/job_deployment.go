@@ -1,0 +1,40 @@
+package command
+
+import (
+	"context"
+
+	"github.com/kilonova-cloud/kilonova/api"
+)
+
+func init() {
+	for _, c := range []struct {
+		order           api.DeploymentOrder
+		synopsis, prose string
+	}{
+		{api.Promote, "Continue a deployment after its canaries",
+			"Lets a deployment change the other slots of the groups whose canaries are available. " + followProse},
+		{api.Pause, "Pause a deployment",
+			"Lets a deployment change no further slot, and stops its deadlines. Changes that have begun go on."},
+		{api.Resume, "Continue a paused deployment", "Continues a paused deployment. " + followProse},
+		{api.Fail, "End a deployment as failed",
+			"Ends a deployment, and reverts it unless auto_revert is false in all groups. " + followProse},
+	} {
+		register(func() *definition {
+			f := &follower{detach: c.order == api.Pause}
+			d := &definition{name: "job " + string(c.order), usage: "[options] JOB", synopsis: c.synopsis,
+				prose: c.prose,
+				agent: true, output: true, min: 1, max: 1,
+				run: func(ctx context.Context, s *session, args []string) error {
+					if err := f.open(ctx, s, args[0]); err != nil {
+						return err
+					}
+					j, err := f.client.OrderDeployment(ctx, args[0], c.order)
+					return f.follow(ctx, j, err)
+				}}
+			if !f.detach {
+				d.flags = f.flags
+			}
+			return d
+		})
+	}
+}

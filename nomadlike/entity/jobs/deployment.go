@@ -1,0 +1,164 @@
+package jobs
+
+import (
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// DeploymentStatus says how far a deployment is.
+type DeploymentStatus string
+
+// The statuses of a deployment.
+const (
+	DeploymentRunning    DeploymentStatus = "running"
+	DeploymentWaiting    DeploymentStatus = "waiting" // for a promotion, or for slots that are held or lost
+	DeploymentPaused     DeploymentStatus = "paused"
+	DeploymentSuccessful DeploymentStatus = "successful"
+	DeploymentFailed     DeploymentStatus = "failed"
+	DeploymentCancelled  DeploymentStatus = "cancelled"
+)
+
+// Deployment brings the slots of a service to a version. Each version has one.
+type Deployment struct {
+	structs.Meta
+	Key
+	Version uint64           `codec:"v"`
+	Status  DeploymentStatus `codec:"st"`
+	Reason  string           `codec:"why,omitempty"`
+	// Canaries has the groups whose canaries are available, and wait for their promotion.
+	Canaries []string `codec:"canaries,omitempty"`
+	Promoted []string `codec:"promoted,omitempty"`
+	// Stable says that it has succeeded once. A job that was stopped deploys its version again.
+	Stable bool `codec:"stable,omitempty"`
+	// Reverts marks the deployment that follows a failed one. It has no canaries, and is not reverted.
+	Reverts   bool         `codec:"rev,omitempty"`
+	StartedAt structs.Time `codec:"started"`
+	EndedAt   structs.Time `codec:"ended,omitempty"`
+}
+
+// Active reports whether the deployment has not ended. d may be nil.
+func (d *Deployment) Active() bool {
+	return d != nil && (d.Status == DeploymentRunning || d.Status == DeploymentWaiting || d.Status == DeploymentPaused)
+}
+
+var deploymentTable = state.NewTable("job_deployments", func(v *Deployment) []string { return v.numbered(v.Version) })
+
+// Deployments iterates over the deployments of a job, the oldest first.
+func Deployments(r state.Reader, k Key) iter.Seq[*Deployment] { return allOf(deploymentTable, r, k) }
+
+// GetDeployment returns the deployment of a version, or nil for a batch job.
+func GetDeployment(r state.Reader, k Key, version uint64) *Deployment {
+	return getNumbered(deploymentTable, r, k, version)
+}
+
+// CurrentDeployment returns the deployment of a job's version, or nil for a batch job.
+func CurrentDeployment(r state.Reader, j *Job) *Deployment { return GetDeployment(r, j.Key, j.Version) }
+
+func deploy(tx *state.Txn, j *Job, stable bool) {
+	deploymentTable.Put(tx, &Deployment{Key: j.Key, Version: j.Version, Status: DeploymentRunning, Stable: stable,
+		StartedAt: j.UpdatedAt})
+}
+
+func cancelDeployment(tx *state.Txn, j *Job, why string) {
+	if old := CurrentDeployment(tx, j); old.Active() {
+		d := *old
+		d.Status, d.Reason, d.Canaries, d.EndedAt = DeploymentCancelled, why, nil, j.UpdatedAt
+		deploymentTable.Put(tx, &d)
+	}
+}
+
+// Verdict is a new status of a deployment.
+type Verdict struct {
+	Status   DeploymentStatus `codec:"st"`
+	Reason   string           `codec:"why,omitempty"`
+	Canaries []string         `codec:"canaries,omitempty"`
+	Promote  []string         `codec:"promote,omitempty"`
+	// Revert lets a failure submit a copy of the last stable version, if there is another.
+	Revert bool `codec:"rev,omitempty"`
+}
+
+// decide applies a verdict to the deployment of a job.
+func decide(tx *state.Txn, old *Job, v *Verdict, now structs.Time) {
+	j, d := *old, *CurrentDeployment(tx, old)
+	d.Status, d.Reason, d.Canaries, d.Promoted = v.Status, v.Reason, v.Canaries, slices.Concat(d.Promoted, v.Promote)
+	if d.Stable = d.Stable || d.Status == DeploymentSuccessful; !d.Active() {
+		d.EndedAt = now
+	}
+	stable := StableVersion(tx, j.Key)
+	reverts := v.Revert && stable != nil && !d.Reverts && !d.Stable
+	if reverts {
+		d.Reason += fmt.Sprintf("; version %d reverts to version %d", j.Version+1, stable.Number)
+	}
+	deploymentTable.Put(tx, &d)
+	j.UpdatedAt = now
+	switch version := CurrentVersion(tx, &j); {
+	case reverts:
+		j.Counts, j.CheckIndex = CountsAfter(tx, &j, stable), max(j.CheckIndex+1, tx.Index())
+		addVersion(tx, &j, &Version{Spec: stable.Spec, Source: stable.Source, CopyOf: stable.Number})
+		next := *CurrentDeployment(tx, &j)
+		next.Reverts = true
+		deploymentTable.Put(tx, &next)
+		putJob(tx, &j)
+	case d.Status == DeploymentSuccessful && len(j.Counts) > len(version.Groups):
+		j.Counts = slices.DeleteFunc(slices.Clone(j.Counts), func(c Count) bool {
+			return version.Group(c.Group) == nil
+		})
+		putJob(tx, &j)
+	}
+}
+
+// Order is what a user tells a deployment.
+type Order string
+
+// The orders for a deployment.
+const (
+	Promote Order = "promote"
+	Pause   Order = "pause"
+	Resume  Order = "resume"
+	Fail    Order = "fail"
+)
+
+// OrderRequest gives an order to the deployment of a job. If its status does not allow that, the error is
+// KindConflict.
+type OrderRequest struct {
+	Key
+	Order Order        `codec:"o"`
+	Now   structs.Time `codec:"now"`
+}
+
+// DeploymentOrder promotes, pauses, resumes or fails a deployment.
+var DeploymentOrder = fsm.RegisterOnce(382, "job-deployment-order",
+	func(tx *state.Txn, r *OrderRequest) (fsm.None, error) {
+		j := Get(tx, r.Key)
+		if j == nil || !CurrentDeployment(tx, j).Active() {
+			return fsm.None{}, structs.Errorf(structs.KindConflict, "job %s has no deployment that goes on", r.Job)
+		}
+		d := CurrentDeployment(tx, j)
+		v := Verdict{Status: DeploymentRunning, Canaries: d.Canaries}
+		switch {
+		case r.Order == Promote && len(d.Canaries) == 0:
+			return fsm.None{}, structs.Errorf(structs.KindConflict, "job %s has no available canaries to promote",
+				r.Job)
+		case r.Order == Promote:
+			v.Promote, v.Canaries = d.Canaries, nil
+			if d.Status == DeploymentPaused {
+				v.Status = d.Status
+			}
+		case r.Order == Pause:
+			v.Status = DeploymentPaused
+		case r.Order == Fail:
+			v = Verdict{Status: DeploymentFailed, Reason: "a user has failed it",
+				Revert: slices.ContainsFunc(CurrentVersion(tx, j).Groups, func(g Group) bool {
+					return g.Update.AutoRevert
+				})}
+		case d.Status != DeploymentPaused:
+			return fsm.None{}, structs.Errorf(structs.KindConflict, "the deployment of job %s is not paused", r.Job)
+		}
+		decide(tx, j, &v, r.Now)
+		return fsm.None{}, nil
+	}).Since(fsm.FormatJobs)

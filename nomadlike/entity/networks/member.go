@@ -1,0 +1,61 @@
+package networks
+
+import (
+	"reflect"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// Member is the part that a port has in a group of a job: its name in DNS, and its checks.
+type Member struct {
+	Name string `codec:"n"` // GROUP.JOB, within the port's project
+	Rank Rank   `codec:"r,omitempty"`
+	// Checks are those of the first port of a slot. Verdict is what the state has for the number Boot, so
+	// the host reports when it finds another.
+	Checks  []Check `codec:"c,omitempty"`
+	Boot    uint64  `codec:"b,omitempty"`
+	Verdict Verdict `codec:"v,omitempty"`
+}
+
+// Rank orders the members of a group. Its name stands for those with the highest rank, but never for RankNone.
+type Rank uint8
+
+// The ranks of a member.
+const (
+	RankNone Rank = iota
+	RankRunning
+	RankAvailable
+)
+
+// Check is a test of a guest by its host.
+type Check struct {
+	Name     string        `codec:"n"`
+	Port     int           `codec:"p"`
+	Path     string        `codec:"path,omitempty"` // of an HTTP GET that wants 2xx; "" only connects
+	TLS      bool          `codec:"tls,omitempty"`  // without verification
+	Interval time.Duration `codec:"i"`
+	Timeout  time.Duration `codec:"t"`
+	Failures int           `codec:"f"` // in a row, from which it fails
+}
+
+// Verdict is the result of all checks of a port.
+type Verdict uint8
+
+// The verdicts of checks.
+const (
+	Unchecked Verdict = iota
+	Passing
+	Failing
+)
+
+// SetMember changes the Member of a port, if the instance still has it. Users see no change of the port.
+func SetMember(tx *state.Txn, id structs.PortID, ins structs.InstanceID, m *Member) {
+	if old := GetPort(tx, id); old != nil && ins != "" && old.DeviceID == string(ins) &&
+		!reflect.DeepEqual(old.Member, m) {
+		p := old.Copy()
+		p.Member = m
+		portTable.Put(tx, p)
+	}
+}

@@ -1,0 +1,67 @@
+package commands
+
+import (
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// trackBoot tells the slot of an instance about the beginning or the end of an operation that boots its
+// guest again. A host may report checks of the old guest between the two.
+func trackBoot(tx *state.Txn, op *instances.Operation) {
+	if Boots(op.Kind) {
+		jobs.Booting(tx, op.InstanceID)
+	}
+}
+
+// Boots reports whether checks of a guest before an operation say nothing about the guest after it.
+func Boots(kind instances.OperationKind) bool {
+	switch kind {
+	case instances.OpStart, instances.OpSoftReboot, instances.OpHardReboot, instances.OpRebuild, instances.OpResize,
+		instances.OpMigrate, instances.OpRevertResize, instances.OpEvacuate, instances.OpUnshelve,
+		instances.OpUnshelveHere, instances.OpUnrescue, instances.OpRestore, instances.OpResume, instances.OpUnpause:
+		return true
+	}
+	return false
+}
+
+// HealthReport has a verdict about the checks of an instance.
+type HealthReport struct {
+	InstanceID structs.InstanceID `codec:"i"`
+	Boot       uint64             `codec:"b"`
+	Failure    string             `codec:"f,omitempty"` // "" if all checks pass
+}
+
+// HealthRequest has the verdicts of a host.
+type HealthRequest struct {
+	HostID  structs.HostID `codec:"h"`
+	Epoch   uint64         `codec:"e"`
+	Reports []HealthReport `codec:"r"`
+}
+
+// JobHealth takes in the verdicts of checks.
+var JobHealth = fsm.Register(386, "job-health", func(tx *state.Txn, r *HealthRequest) (fsm.None, error) {
+	if err := checkSession(tx, r.HostID, r.Epoch); err != nil {
+		return fsm.None{}, err
+	}
+	for _, h := range r.Reports {
+		jobs.RecordHealth(tx, r.HostID, h.InstanceID, h.Boot, h.Failure)
+	}
+	return fsm.None{}, nil
+}).Since(fsm.FormatJobs)
+
+// ExitRequest has the exit code of a guest in a run. An instance that is in none is KindNotFound.
+type ExitRequest struct {
+	InstanceID structs.InstanceID `codec:"i"`
+	Code       int                `codec:"c"`
+}
+
+// JobExit takes in an exit code.
+var JobExit = fsm.Register(387, "job-exit", func(tx *state.Txn, r *ExitRequest) (fsm.None, error) {
+	if !jobs.RecordExit(tx, r.InstanceID, r.Code) {
+		return fsm.None{}, structs.Errorf(structs.KindNotFound, "the instance belongs to no batch job")
+	}
+	return fsm.None{}, nil
+}).Since(fsm.FormatJobs)

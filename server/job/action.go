@@ -1,0 +1,185 @@
+package job
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/compute"
+	"github.com/kilonova-cloud/kilonova/server/network"
+	"github.com/kilonova-cloud/kilonova/server/policy"
+	"github.com/kilonova-cloud/kilonova/server/volume"
+)
+
+const (
+	maxCalls = 64 // of services at a time, whose commands then share log entries
+	// maxLog is the number of bytes that a slot keeps of a console. A host has logTimeout to send them.
+	maxLog     = 4 << 10
+	logTimeout = 5 * time.Second
+)
+
+// act takes the actions of steps as the job's owner.
+func (s *Service) act(ctx context.Context, rd state.Reader, j *jobs.Job, steps []*step) {
+	steps = slices.DeleteFunc(slices.Clone(steps), func(st *step) bool { return st.action <= vacate })
+	if len(steps) == 0 {
+		return
+	}
+	caller, refused := s.actAs(j)
+	if refused == nil {
+		s.checkFit(ctx, caller, rd, slices.DeleteFunc(slices.Clone(steps), func(st *step) bool {
+			return st.action != create
+		}))
+	}
+	var calls errgroup.Group
+	calls.SetLimit(maxCalls)
+	for _, st := range steps {
+		if st.err = cmp.Or(refused, st.err); st.err == nil {
+			calls.Go(func() error {
+				st.err = s.call(ctx, caller, rd, st)
+				return nil
+			})
+		}
+	}
+	_ = calls.Wait()
+}
+
+// ref returns the reference for the action of a step.
+func (st *step) ref() (ref instances.SlotRef) {
+	ref = st.slot.Ref()
+	ref.Version = st.version
+	return ref
+}
+
+// group returns the group that a step creates an instance of.
+func (st *step) group(rd state.Reader) *jobs.Group {
+	return jobs.GetVersion(rd, st.slot.Key, st.version).Group(st.slot.Group)
+}
+
+func (s *Service) call(ctx context.Context, caller policy.Caller, rd state.Reader, st *step) (err error) {
+	ctx = compute.InSlot(ctx, st.ref())
+	switch id := st.slot.InstanceID; st.action {
+	case create:
+		_, err = s.Compute.Create(ctx, caller, filling(rd, st.group(rd), st.slot))
+		return err
+	case removeVolumes:
+		return s.removeVolumes(ctx, caller, rd, st.slot)
+	case adjust:
+		return s.adjust(ctx, caller, rd, st.slot, st.change)
+	case collect: // a guest that is gone has no console, and its slot ends all the same
+		st.log, _ = s.console(ctx, caller, id, maxLog)
+	case start:
+		err = s.Compute.Start(ctx, caller, id)
+	case stop:
+		err = s.Compute.Stop(ctx, caller, id)
+	case reboot:
+		works := st.slot.Health.Verdict != networks.Failing && instances.GetInstance(rd, id).VM == instances.VMActive
+		err = s.Compute.Reboot(ctx, caller, id, !works)
+	case confirmResize:
+		err = s.Compute.ConfirmResize(ctx, caller, id)
+	case revertResize:
+		err = s.Compute.RevertResize(ctx, caller, id)
+	case resize, rebuild:
+		err = s.update(ctx, caller, rd, st)
+	case remove:
+		err = s.Compute.ForceDelete(ctx, caller, id)
+	}
+	return withoutHosts(err)
+}
+
+// withoutHosts replaces the error of an operation if its text may name a host.
+func withoutHosts(err error) error {
+	if structs.IsKind(err, structs.KindConflict) && !structs.IsChanged(err) {
+		return conflict("the state of its instance or host does not allow the next operation")
+	}
+	return err
+}
+
+// update resizes or rebuilds an instance. If that is not possible, it turns the step into a replacement.
+func (s *Service) update(ctx context.Context, caller policy.Caller, rd state.Reader, st *step) (err error) {
+	g := st.slot.Spec(rd)
+	want, t := instanceOf(g, st.slot), &g.Template
+	if st.action == resize {
+		err = s.Compute.Resize(ctx, caller, st.slot.InstanceID, want.FlavorID, "")
+	} else {
+		err = s.Compute.Rebuild(ctx, caller, st.slot.InstanceID, compute.RebuildSpec{ImageID: string(t.ImageID),
+			Reimage: true, Metadata: &want.Metadata, PublicKey: t.PublicKey,
+			KeyName:  compute.Change[string]{Set: true, Value: t.KeyName},
+			UserData: compute.Change[[]byte]{Set: true, Value: want.UserData}})
+	}
+	if !structs.IsKind(err, structs.KindInvalid) && !structs.IsKind(err, structs.KindNotSupported) ||
+		g.Update.Allow < jobs.Replace {
+		return err
+	}
+	// The instance stays if no new one is possible either, as without its image.
+	if _, err = s.Compute.PlanGroup(ctx, caller, rd, want, 1); err == nil {
+		st.status.Task = jobs.TaskReplace
+	}
+	return err
+}
+
+// adjust makes the changes in place. It begins at most one operation, and the next turn finds what is left.
+func (s *Service) adjust(ctx context.Context, caller policy.Caller, rd state.Reader, slot *jobs.Slot,
+	d *difference) error {
+	var first error
+	try := func(_ any, err error) { first = cmp.Or(first, err) }
+	id, want := slot.InstanceID, instanceOf(slot.Spec(rd), slot)
+	if d.has("metadata") {
+		try(s.Compute.SetMetadata(ctx, caller, compute.RuleReplaceMetadata, id, want.Metadata, true))
+	}
+	if d.has("tags") {
+		try(s.Compute.ReplaceTags(ctx, caller, id, want.Tags))
+	}
+	for port, groups := range d.groups {
+		try(s.Network.Ports.Update(ctx, caller, port, network.Change[networks.PortSpec]{
+			Given: network.Given{"security_groups"}, Apply: func(p *networks.PortSpec) { p.Port.Groups = groups }}))
+	}
+	for _, floating := range d.release {
+		try(nil, s.Network.FloatingIPs.Delete(ctx, caller, floating, nil))
+	}
+	for port, from := range d.allocate { // a port cannot get two of one network
+		f := networks.FloatingIP{Resource: networks.Resource{Description: slot.Mark()}, NetworkID: from, PortID: port}
+		try(s.Network.FloatingIPs.Create(ctx, caller, []network.Creation[networks.FloatingIPSpec]{
+			{Spec: networks.FloatingIPSpec{FloatingIP: f}, Given: network.Given{"port_id"}}}))
+	}
+	for volumeID, size := range d.sizes {
+		try(nil, s.Volumes.Extend(ctx, caller, volumeID, size, true))
+	}
+	var err error
+	switch {
+	case len(d.extraPorts) > 0:
+		err = s.Compute.DetachInterface(ctx, caller, id, string(d.extraPorts[0]))
+	case len(d.extraVolumes) > 0:
+		err = s.Compute.DetachVolume(ctx, caller, id, string(d.extraVolumes[0]), false)
+	case len(d.attach) > 0:
+		_, err = s.Compute.AttachVolume(ctx, caller, id,
+			compute.AttachmentSpec{VolumeID: string(d.attach[0].ID), Tag: d.attach[0].Name, Multiattach: true}, false)
+	}
+	return cmp.Or(first, withoutHosts(err))
+}
+
+func (s *Service) removeVolumes(ctx context.Context, caller policy.Caller, rd state.Reader, slot *jobs.Slot) error {
+	var errs []error
+	for _, owned := range slot.Volumes {
+		if v := volumes.GetVolume(rd, owned.ID); v != nil && v.Status != volumes.Deleting {
+			errs = append(errs, s.Volumes.Delete(ctx, caller, v.ID, volume.DeleteOptions{}))
+		}
+	}
+	return cmp.Or(errs...)
+}
+
+// console returns the end of a guest's console.
+func (s *Service) console(ctx context.Context, caller policy.Caller, id structs.InstanceID, most int) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, logTimeout)
+	defer cancel()
+	out, err := s.Compute.ConsoleOutput(ctx, caller, id, most/4)
+	return slices.Clone(out[max(0, len(out)-most):]), err
+}

@@ -1,0 +1,113 @@
+package job
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+)
+
+// execute lets the slots of a run begin, in the order of their groups and not too many at a time.
+func (v *view) execute(run *jobs.Run, slotsOf func(group string) []*step) {
+	if run.Status != jobs.RunRunning || run.Cancelled {
+		return
+	}
+	for _, g := range jobs.GetVersion(v.rd, run.Key, run.Version).Groups {
+		var waitsFor, failed string
+		for _, name := range g.After {
+			if slices.ContainsFunc(slotsOf(name), func(st *step) bool { return st.slot.State == jobs.SlotFailed }) {
+				failed = name
+			} else if slices.ContainsFunc(slotsOf(name), func(st *step) bool { return !st.slot.Ended() }) {
+				waitsFor = name
+			}
+		}
+		room := g.Batch.Parallel
+		for _, st := range slotsOf(g.Name) {
+			if st.slot.InstanceID != "" {
+				room--
+			}
+		}
+		for _, st := range slotsOf(g.Name) {
+			switch {
+			case st.slot.InstanceID != "" || st.slot.Ended():
+			case failed != "":
+				st.status.End, st.status.Failure = jobs.SlotFailed,
+					"it did not run, because group "+failed+" has failed"
+			case waitsFor != "":
+				st.waitFor(waitsFor)
+			case room > 0:
+				st.action, st.version, room = create, run.Version, room-1
+			default:
+				st.status.State, st.status.Reason = jobs.SlotPending, ""
+			}
+		}
+	}
+}
+
+// waitFor records that a slot gets its first instance after those of another group.
+func (st *step) waitFor(group string) {
+	st.status.State, st.status.Reason = jobs.SlotPending, "it waits for group "+group
+}
+
+// await follows the guest of a slot in a run until it has ended, and then keeps its console.
+func (s situation) await() step {
+	failure, ended := s.result()
+	if !ended {
+		return s.working()
+	}
+	next := s.begin(jobs.TaskRetire).with(collect)
+	switch {
+	case failure == "":
+		next.status.End = jobs.SlotComplete
+	case s.Repairs < s.spec.Batch.Retries:
+		next.status.Task, next.status.Repairs = jobs.TaskReplace, s.Repairs+1
+	default:
+		next.status.End, next.status.Failure = jobs.SlotFailed, shorten(failure)
+	}
+	return next
+}
+
+// result reports whether the guest of a slot in a run has ended, and why it has failed.
+func (s situation) result() (failure string, ended bool) {
+	ins := s.ins
+	switch {
+	case ins == nil || !ins.Counts() || ins.Task == instances.TaskDeleting || ins.Task == instances.TaskSoftDeleting:
+		return "its instance was deleted", true
+	case s.Health.Failure != "":
+		return s.Health.Failure, true
+	case ins.VM == instances.VMError:
+		return s.fault(), true
+	case ins.VM == instances.VMBuilding:
+		return "", false
+	case ins.VM != instances.VMStopped || s.busy():
+		if s.hostIs(instances.HostDown) && s.host.ProvesOff(ins) {
+			return "its host was lost", true
+		}
+		return "it did not end within " + brief(s.spec.Batch.Timeout),
+			s.elapsed(markOf("working", s.Slot, ins.CreateIndex), s.spec.Batch.Timeout)
+	case s.stoppedByUser():
+		return "its instance was stopped", true
+	case ins.Power != instances.PowerShutdown:
+		return "its guest has crashed, or is missing", true
+	case s.ExitCode != nil && *s.ExitCode != 0:
+		return fmt.Sprintf("its guest has reported the exit code %d", *s.ExitCode), true
+	case s.ExitCode == nil && s.spec.Batch.RequireResult:
+		return "its guest has reported no exit code", true
+	}
+	return "", true
+}
+
+func (s situation) working() step {
+	switch {
+	case s.ins.VM == instances.VMBuilding:
+		return s.building()
+	case s.hostIs(instances.HostDown):
+		return s.lose("its host is down and not fenced")
+	case s.heldBy() != "":
+		return s.become(jobs.SlotHeld, s.heldBy())
+	}
+	next := s.become(jobs.SlotAvailable, "")
+	s.finish(&next)
+	return next
+}

@@ -1,0 +1,199 @@
+package job
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
+)
+
+func batchOf(count int, b api.BatchSpec) *api.JobSpec {
+	spec := shopOf(count)
+	spec.Type, spec.Groups[0].Update, spec.Groups[0].Batch = "batch", nil, &b
+	return spec
+}
+
+func (c *cloud) powerOff(index int) {
+	c.report(c.instance(index), instances.InstanceSync{Power: instances.PowerShutdown})
+	c.pass(time.Second)
+}
+
+func (c *cloud) runs() []*jobs.Run { return slices.Collect(jobs.Runs(c.core.Stale(), shop)) }
+
+func TestRunKeepsItsOrderAndItsLogs(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.core.Console = func(ins *instances.Instance, _ int) ([]byte, error) {
+			return []byte(strings.Repeat("x", 5000) + ins.Name), nil
+		}
+		spec := batchOf(2, api.BatchSpec{Parallel: new(1)})
+		spec.Groups = append(spec.Groups, batchOf(1, api.BatchSpec{}).Groups[0])
+		spec.Groups[1].Name, spec.Groups[1].After = "zip", []string{"web"}
+		require.True(t, c.plan(alice, spec).Fits)
+		c.run(spec)
+		c.requireStates(available, jobs.SlotPending, jobs.SlotPending)
+		require.True(t, c.instance(0).StopOnPartition)
+		c.requireQuiet()
+		c.powerOff(0)
+		c.requireStates(jobs.SlotComplete, available, jobs.SlotPending)
+		c.powerOff(1)
+		require.Equal(t, api.JobRunning, Status(c.core.Stale(), c.job()))
+		c.powerOff(2)
+		require.Equal(t, jobs.RunComplete, c.runs()[0].Status)
+		require.Equal(t, api.JobIdle, Status(c.core.Stale(), c.job()))
+		require.Zero(t, c.live()+len(c.ports()))
+		log, err := c.Log(c.ctx, alice, "shop", "shop-zip-1-0")
+		require.NoError(t, err)
+		require.Len(t, log, maxLog)
+		require.True(t, strings.HasSuffix(string(log), "shop-zip-1-0"))
+		c.requireQuiet()
+
+		c.run(spec)
+		c.crash(c.instance(3))
+		c.pass(time.Second)
+		require.Contains(t, c.slots()[5].Reason, "group web has failed")
+		c.stopAndWait(api.StopOptions{})
+		require.Equal(t, jobs.RunCancelled, c.runs()[1].Status)
+		require.Zero(t, c.live()+len(c.ports()))
+		c.stopAndWait(api.StopOptions{Purge: true})
+		require.Nil(t, c.job())
+		require.Empty(t, c.runs())
+	})
+}
+
+func TestWaysForASlotToFail(t *testing.T) {
+	for want, end := range map[string]func(*cloud, *instances.Instance){
+		"exit code 3": func(c *cloud, ins *instances.Instance) {
+			propose(c, commands.JobExit, &commands.ExitRequest{InstanceID: ins.ID, Code: 3})
+			c.report(ins, instances.InstanceSync{Power: instances.PowerShutdown})
+		},
+		"no exit code": func(c *cloud, ins *instances.Instance) {
+			c.report(ins, instances.InstanceSync{Power: instances.PowerShutdown})
+		},
+		"crashed":    (*cloud).crash,
+		"within 10m": func(c *cloud, _ *instances.Instance) { c.pass(10 * time.Minute) },
+		"stopped": func(c *cloud, ins *instances.Instance) {
+			require.NoError(c.t, c.Compute.Stop(c.ctx, alice, ins.ID))
+		},
+		"deleted": func(c *cloud, ins *instances.Instance) {
+			require.NoError(c.t, c.Compute.Delete(c.ctx, alice, ins.ID))
+		},
+		"lease": func(c *cloud, ins *instances.Instance) {
+			c.report(ins, instances.InstanceSync{Power: instances.PowerShutdown, LeaseEnded: true})
+		},
+		"host was lost": func(c *cloud, ins *instances.Instance) {
+			c.loseHost(ins.HostID)
+			c.fence(ins.HostID)
+		},
+	} {
+		t.Run(want, func(t *testing.T) {
+			inCloud(t, func(t *testing.T, c *cloud) {
+				c.run(batchOf(1, api.BatchSpec{Timeout: "10m", Retries: 1, RequireResult: true}))
+				first := c.instance(0)
+				end(c, first)
+				c.pass(3 * time.Second)
+				c.requireStates(available)
+				require.NotEqual(t, first.ID, c.instance(0).ID)
+				end(c, c.instance(0))
+				c.pass(3 * time.Second)
+				c.requireStates(jobs.SlotFailed)
+				require.Contains(t, c.slots()[0].Reason, want)
+				require.Equal(t, jobs.RunFailed, c.runs()[0].Status)
+				require.Zero(t, c.live())
+			})
+		})
+	}
+}
+
+func TestDispatch(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		spec := batchOf(1, api.BatchSpec{})
+		spec.Groups[0].UserData = "{{slot.name}}"
+		spec.Parameterized = &api.ParameterizedSpec{Required: []string{"who"},
+			Defaults: map[string]string{"day": "today"},
+			Payload:  true}
+		c.run(spec)
+		require.Empty(t, c.runs())
+		who := map[string]string{"who": "\"{{slot.name}}\"\n"}
+		for want, r := range map[string]api.DispatchRequest{
+			"missing parameter": {},
+			"unknown parameter": {Parameters: map[string]string{"who": "", "x": ""}},
+			"too long":          {Parameters: map[string]string{"who": strings.Repeat("x", 256)}},
+			"exceeds maximum":   {Parameters: who, Payload: make([]byte, 20_000)},
+		} {
+			_, err := c.Dispatch(c.ctx, alice, "shop", r)
+			require.ErrorContains(t, err, want)
+		}
+		for range 2 {
+			run, err := c.Dispatch(c.ctx, bob, "shop", api.DispatchRequest{Parameters: who, Payload: []byte{0, 1},
+				IdempotencyKey: "once"})
+			require.NoError(t, err)
+			require.Equal(t, uint64(1), run.Number)
+			c.pass(time.Second)
+		}
+		ins := c.instance(0)
+		require.Equal(t, map[string]string{"who": who["who"], "day": "today"}, ins.Metadata)
+		require.Equal(t, []any{"shop-web-1-0", []instances.InjectedFile{{Path: payloadPath, Contents: []byte{0, 1}}}},
+			[]any{string(ins.UserData), ins.Files})
+	})
+}
+
+func TestLimitsOfRuns(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.stop()
+		spec := batchOf(1, api.BatchSpec{})
+		require.NoError(t, c.submit(alice, spec))
+		for i := range jobs.MaxOpenRuns {
+			_, err := c.Dispatch(c.ctx, alice, "shop", api.DispatchRequest{})
+			require.Equal(t, i == jobs.MaxOpenRuns-1, structs.IsKind(err, structs.KindQuota), err)
+		}
+		c.stopAndWait(api.StopOptions{})
+		require.NoError(t, c.submit(alice, spec))
+		require.Len(t, c.runs(), 21)
+		require.Len(t, c.slots(), 21)
+		require.Contains(t, c.mistakes(alice, shopOf(1))[0], "type of a job cannot change")
+	})
+}
+
+func TestPeriodicLaunches(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) { // a bubble begins at midnight UTC
+		launches := func() (at []string) {
+			for _, r := range c.runs() {
+				at = append(at, fmt.Sprint(r.ScheduledAt.Time().UTC().Format("15:04"), r.Parameters))
+			}
+			return at
+		}
+		spec := batchOf(1, api.BatchSpec{})
+		spec.Periodic = &api.PeriodicSpec{Cron: "0 * * * *", TimeZone: "Asia/Kolkata"}
+		spec.Parameterized = &api.ParameterizedSpec{Defaults: map[string]string{"a": "b"}}
+		c.run(spec)
+		require.Empty(t, launches())
+		c.pass(45 * time.Minute)
+		c.stop()
+		c.lead()
+		c.requireQuiet()
+		c.powerOff(0)
+		require.Equal(t, []string{"00:30map[a:b]"}, launches(), "01:30 was skipped, and stays so")
+
+		c.stop()
+		time.Sleep(5 * time.Hour) // in a bubble
+		c.lead()
+		c.pass(time.Second)
+		require.Equal(t, []string{"00:30map[a:b]", "06:30map[a:b]"}, launches())
+
+		spec.Periodic.Overlap = true
+		c.run(spec)
+		c.pass(time.Hour)
+		c.requireStates(jobs.SlotComplete, available, available)
+		c.stopAndWait(api.StopOptions{})
+		c.requireQuiet()
+	})
+}

@@ -1,0 +1,113 @@
+package job
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/compute"
+	"github.com/kilonova-cloud/kilonova/server/policy"
+)
+
+const (
+	// MaxPayload limits the bytes of a payload. The quota of injected files may allow less.
+	MaxPayload = 64 << 10
+	maxConsole = 1 << 20 // bytes that Log returns
+)
+
+// Dispatch starts a run of a batch job, which acts as the job's owner.
+func (s *Service) Dispatch(ctx context.Context, caller policy.Caller, name string,
+	r api.DispatchRequest) (run *jobs.Run, err error) {
+	err = s.change(ctx, caller, RuleDispatch, func(rd state.Reader) error {
+		j, err := Find(rd, caller, name)
+		if err != nil {
+			return err
+		}
+		if run = jobs.Dispatched(rd, j.Key, r.IdempotencyKey); run != nil {
+			return nil
+		}
+		v := jobs.CurrentVersion(rd, j)
+		switch {
+		case !v.Batch:
+			return conflict("job %s is a service (want a batch job)", name)
+		case j.Goal != jobs.Running:
+			return conflict("job %s is stopped: run it first", name)
+		}
+		parameters, err := parametersOf(cmp.Or(v.Parameters, &jobs.Parameters{}), &r)
+		if err != nil {
+			return err
+		}
+		for i := range v.Groups {
+			first := instanceOf(&v.Groups[i], &jobs.Slot{Key: j.Key, Group: v.Groups[i].Name})
+			first.Files = payloadFiles(r.Payload)
+			maps.Copy(first.Metadata, parameters)
+			if _, err := s.Compute.PlanGroup(ctx, unprivileged(caller), rd, first, 1); err != nil {
+				return err
+			}
+		}
+		run, err = jobs.RunStart.Propose(ctx, s.core, &jobs.RunRequest{Run: jobs.Run{Key: j.Key, Version: v.Number,
+			Parameters: parameters, Payload: r.Payload, IdempotencyKey: r.IdempotencyKey, CreatedAt: s.Compute.Time()}})
+		return err
+	})
+	return run, err
+}
+
+// parametersOf returns the parameters of a dispatch with their defaults.
+func parametersOf(p *jobs.Parameters, r *api.DispatchRequest) (map[string]string, error) {
+	invalid := func(format string, args ...any) (map[string]string, error) {
+		return nil, structs.Errorf(structs.KindInvalid, format, args...)
+	}
+	known := sorted(slices.AppendSeq(slices.Clone(p.Required), maps.Keys(p.Defaults)))
+	for _, name := range slices.Sorted(maps.Keys(r.Parameters)) {
+		if !slices.Contains(known, name) {
+			return invalid("unknown parameter %.80q (the job has %s)", name, cmp.Or(strings.Join(known, ", "), "none"))
+		}
+	}
+	for _, name := range p.Required {
+		if _, ok := r.Parameters[name]; !ok {
+			return invalid("missing parameter %q", name)
+		}
+	}
+	switch {
+	case len(r.Payload) > 0 && !p.Payload:
+		return invalid("the job takes no payload (want payload = true in its parameterized block)")
+	case len(r.Payload) > MaxPayload:
+		return invalid("the payload has %d bytes (want at most %d)", len(r.Payload), MaxPayload)
+	case len(r.IdempotencyKey) > compute.MaxText:
+		return invalid("the idempotency key has %d bytes (want at most %d)", len(r.IdempotencyKey), compute.MaxText)
+	}
+	all := map[string]string{}
+	maps.Copy(all, p.Defaults)
+	maps.Copy(all, r.Parameters)
+	return all, validatePart(compute.CreateSpec{Metadata: all})
+}
+
+// Log returns the console of a slot's guest, or what a slot in a run has kept of it.
+func (s *Service) Log(ctx context.Context, caller policy.Caller, name, slotName string) ([]byte, error) {
+	if err := cmp.Or(caller.Authorize(RuleLog, caller.Own()),
+		caller.Authorize(compute.RuleConsoleOutput, caller.Own())); err != nil {
+		return nil, err
+	}
+	rd, err := s.core.Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	j, err := Find(rd, caller, name)
+	if err != nil {
+		return nil, err
+	}
+	slot, err := findSlot(rd, j, slotName)
+	switch {
+	case err != nil:
+		return nil, err
+	case slot.InstanceID == "" || slot.Log != nil:
+		return slot.Log, nil
+	}
+	return s.console(ctx, caller, slot.InstanceID, maxConsole)
+}

@@ -1,0 +1,194 @@
+package job
+
+import (
+	"bytes"
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/compute"
+)
+
+// classes has the class of a change of each attribute that instances depend on. "attachments" stands for
+// ports and volumes that were attached or detached through other APIs.
+var classes = map[string]jobs.Class{
+	"metadata": jobs.InPlace, "tags": jobs.InPlace, "security_groups": jobs.InPlace, "floating_ip": jobs.InPlace,
+	"size": jobs.InPlace, "attachments": jobs.InPlace,
+	"flavor": jobs.Resize,
+	"image":  jobs.Rebuild, "user_data": jobs.Rebuild, "key": jobs.Rebuild,
+	"hints": jobs.Replace, "on_partition": jobs.Replace, "config_drive": jobs.Replace, "root_volume": jobs.Replace,
+	"network": jobs.Replace, "addresses": jobs.Replace, "volume": jobs.Replace, "placement": jobs.Replace,
+}
+
+// difference says what the instance of a slot has other than a group describes.
+type difference struct {
+	names  []string // keys of classes
+	shrink bool     // the flavor has a smaller disk
+
+	groups       map[structs.PortID][]structs.SecurityGroupID
+	sizes        map[structs.VolumeID]int64
+	attach       []jobs.SlotVolume
+	extraPorts   []structs.PortID
+	extraVolumes []structs.VolumeID
+	allocate     map[structs.PortID]structs.NetworkID
+	release      []structs.FloatingIPID
+}
+
+func (d *difference) note(name string, differs bool) {
+	if differs && !d.has(name) {
+		d.names = append(d.names, name)
+	}
+}
+
+func (d *difference) has(name string) bool { return slices.Contains(d.names, name) }
+
+// needs reports whether one of the differences has a class.
+func (d *difference) needs(class jobs.Class) bool {
+	return slices.ContainsFunc(d.names, func(name string) bool { return classes[name] == class })
+}
+
+// class returns the class of the change that removes all differences.
+func (d *difference) class() (worst jobs.Class) {
+	for _, name := range d.names {
+		worst = max(worst, classes[name])
+	}
+	if d.shrink || d.needs(jobs.Resize) && d.needs(jobs.Rebuild) {
+		return jobs.Replace
+	}
+	return worst
+}
+
+// Drift returns the attributes in which users have changed the instance of a slot through other APIs.
+func Drift(rd state.Reader, j *jobs.Job, slot *jobs.Slot) []string {
+	ins := instances.GetInstance(rd, slot.InstanceID)
+	if ins == nil || ins.Deleted() || slot.Run > 0 || slot.Task != jobs.NoTask {
+		return nil
+	}
+	d := compare(rd, j, slot, ins, slot.Spec(rd))
+	return slices.DeleteFunc(d.names, func(name string) bool { return name == "floating_ip" }) // the keeper adds it
+}
+
+// compare returns the difference between the instance of a slot and a group of any version.
+func compare(rd state.Reader, j *jobs.Job, slot *jobs.Slot, ins *instances.Instance, g *jobs.Group) *difference {
+	d, want, t, was := &difference{}, instanceOf(g, slot), &g.Template, &slot.Spec(rd).Template
+	d.note("metadata", !maps.Equal(ins.Metadata, want.Metadata))
+	d.note("tags", !slices.Equal(ins.Tags, t.Tags))
+	if d.note("flavor", ins.Flavor.ID != t.FlavorID); d.has("flavor") {
+		from, to := &ins.Flavor, instances.GetFlavor(rd, t.FlavorID)
+		if m := instances.GetMigration(rd, ins.MigrationID); m != nil { // a resize can be reverted
+			from = &m.OldFlavor
+		}
+		d.shrink = to != nil && compute.ShrinksDisk(from, to)
+	}
+	if ins.Flavor.RootOnVolume { // also an image that only lists volumes, and then leaves no trace
+		written := structs.ImageID(compute.RootImageID(rd, ins.ID))
+		d.note("image", was.ImageID != t.ImageID && was.RootGiB == 0 || t.RootGiB > 0 && written != t.ImageID)
+	} else {
+		d.note("image", ins.ImageID != t.ImageID)
+	}
+	d.note("user_data", !bytes.Equal(ins.UserData, want.UserData))
+	d.note("key", ins.KeyName != t.KeyName || cmp.Or(ins.PublicKeys...) != t.PublicKey)
+	d.note("hints", !maps.Equal(was.Hints, t.Hints))
+	d.note("config_drive", was.ConfigDrive != t.ConfigDrive)
+	d.note("root_volume", was.RootGiB != t.RootGiB)
+	d.comparePorts(rd, slot, g)
+	d.compareFloatingIPs(rd, j, slot, g)
+	d.compareVolumes(rd, slot, g)
+	return d
+}
+
+func (d *difference) comparePorts(rd state.Reader, slot *jobs.Slot, g *jobs.Group) {
+	d.groups = map[structs.PortID][]structs.SecurityGroupID{}
+	d.note("network", len(slot.Ports) != len(g.Networks))
+	for i, id := range slot.Ports[:min(len(slot.Ports), len(g.Networks))] {
+		p, n := networks.GetPort(rd, id), &g.Networks[i]
+		if !portSuits(p, n, slot.Index) || p.DeviceID != string(slot.InstanceID) {
+			d.note("network", true)
+			continue
+		}
+		var want []structs.SecurityGroupID
+		for _, group := range n.SecurityGroups {
+			want = append(want, structs.SecurityGroupID(group))
+		}
+		if want == nil && !p.NoSecurity {
+			want = append(want, networks.DefaultGroupID(slot.ProjectID))
+		}
+		if !slices.Equal(p.Groups, want) {
+			d.groups[id] = want
+		}
+	}
+	for _, p := range networks.DevicePorts(rd, string(slot.InstanceID)) {
+		if !slices.Contains(slot.Ports, p.ID) && !p.Deleted {
+			d.extraPorts = append(d.extraPorts, p.ID)
+		}
+	}
+	d.note("security_groups", len(d.groups) > 0)
+	d.note("attachments", len(d.extraPorts) > 0)
+}
+
+// compareFloatingIPs accepts any floating IP of the right network, and releases only those of the slot.
+func (d *difference) compareFloatingIPs(rd state.Reader, j *jobs.Job, slot *jobs.Slot, g *jobs.Group) {
+	extra := slot.Run == 0 && slot.Index >= j.Count(slot.Group).Slots
+	d.allocate = map[structs.PortID]structs.NetworkID{}
+	for i, id := range slot.Ports[:min(len(slot.Ports), len(g.Networks))] {
+		from, found := g.Networks[i].FloatingFrom, false
+		for f := range networks.PortFloatingIPs(rd, id) {
+			if found = found || f.NetworkID == from; f.NetworkID != from && f.Description == slot.Mark() {
+				d.release = append(d.release, f.ID)
+			}
+		}
+		if from != "" && !found && !extra {
+			d.allocate[id] = from
+		}
+	}
+	d.note("floating_ip", len(d.allocate)+len(d.release) > 0)
+}
+
+func (d *difference) compareVolumes(rd state.Reader, slot *jobs.Slot, g *jobs.Group) {
+	d.sizes = map[structs.VolumeID]int64{}
+	var wanted []structs.VolumeID
+	for _, spec := range g.Volumes {
+		id := slot.Volume(spec.Name)
+		wanted = append(wanted, id)
+		d.note("volume", id == "")
+		v := volumes.GetVolume(rd, id)
+		if v != nil && volumes.DiskOf(rd, slot.InstanceID, id) == nil {
+			d.attach = append(d.attach, jobs.SlotVolume{Name: spec.Name, ID: id})
+		}
+		if v != nil && v.PromisedGiB() < spec.SizeGiB {
+			d.sizes[id] = spec.SizeGiB
+		}
+	}
+	for a := range volumes.InstanceDisks(rd, slot.InstanceID) {
+		switch own := slot.Volume(a.Disk.Tag) == a.VolumeID; {
+		case slices.Contains(wanted, a.VolumeID):
+		case own: // its guest may be writing to it
+			d.note("volume", true)
+		case !a.Disk.Made: // otherwise it is the root volume, or the image lists it
+			d.extraVolumes = append(d.extraVolumes, a.VolumeID)
+		}
+	}
+	d.note("size", len(d.sizes) > 0)
+	d.note("attachments", len(d.attach)+len(d.extraVolumes) > 0)
+}
+
+// changeOf returns the difference that a deployment of a group has to remove from a slot. misplaced has the
+// indexes of the slots whose hosts break its rules. The result is nil for a slot without an instance.
+func changeOf(rd state.Reader, j *jobs.Job, slot *jobs.Slot, g *jobs.Group, misplaced map[int]bool) *difference {
+	ins := instances.GetInstance(rd, slot.InstanceID)
+	if ins == nil || ins.Deleted() {
+		return nil
+	}
+	if slot.Task == jobs.TaskReplace { // its successor gets the version
+		return &difference{}
+	}
+	d := compare(rd, j, slot, ins, g)
+	d.note("placement", misplaced[slot.Index])
+	return d
+}

@@ -1,0 +1,144 @@
+package job
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
+)
+
+// survey says what it takes to bring the slots of a group to a version.
+type survey struct {
+	*jobs.Group
+	create, remove, extra int
+	changed               [jobs.Replace + 1][]*jobs.Slot // by class
+	worst                 *difference
+	drifted               []instances.SlotRef
+	needs                 demand
+}
+
+// demand is what a job needs of the quotas at its peak, beyond what it has.
+type demand struct {
+	instances.QuotaUsage
+	ports, floatingIPs int64
+	volumes, gib       map[structs.VolumeTypeID]int64
+}
+
+// surveyOf compares the slots of a job, which has the counts that it is to get, with a group of a version.
+func surveyOf(rd state.Reader, j *jobs.Job, v *jobs.Version, g *jobs.Group) *survey {
+	s := &survey{Group: g, worst: &difference{}, needs: demand{volumes: map[structs.VolumeTypeID]int64{},
+		gib: map[structs.VolumeTypeID]int64{}}}
+	count, flavor := j.Count(g.Name), cmp.Or(instances.GetFlavor(rd, g.Template.FlavorID), &instances.Flavor{})
+	if v.Batch {
+		count.Slots = min(g.Count, g.Batch.Parallel)
+	}
+	slots, broken, disruptions := map[int]*jobs.Slot{}, misplaced(rd, j.Key, g), 0
+	for slot := range jobs.GroupSlots(rd, j.Key, 0, g.Name) {
+		if slots[slot.Index] = slot; slot.Index >= count.Slots+count.Extra && slot.InstanceID != "" {
+			s.remove++
+		}
+	}
+	for i := range count.Slots {
+		slot := cmp.Or(slots[i], &jobs.Slot{})
+		d := changeOf(rd, j, slot, g, broken)
+		if s.need(rd, slot, flavor, true); d == nil {
+			s.create++
+			continue
+		}
+		class := d.class()
+		if s.changed[class] = append(s.changed[class], slot); class > s.worst.class() {
+			s.worst = d
+		}
+		if class >= jobs.Resize {
+			disruptions++
+		}
+		if len(Drift(rd, j, slot)) > 0 {
+			s.drifted = append(s.drifted, slot.Ref())
+		}
+	}
+	s.extra = min(disruptions, g.Budget.MaxSurge.Of(count.Slots))
+	for i := range s.extra {
+		s.need(rd, cmp.Or(slots[count.Slots+i], &jobs.Slot{}), flavor, false)
+	}
+	return s
+}
+
+// need adds what a slot lacks to the demand.
+func (s *survey) need(rd state.Reader, slot *jobs.Slot, flavor *instances.Flavor, regular bool) {
+	d, has := &s.needs, &instances.Flavor{}
+	if ins := instances.GetInstance(rd, slot.InstanceID); ins != nil && ins.Counts() {
+		has = &ins.Flavor
+	} else if d.Instances++; s.Template.RootGiB > 0 {
+		d.volumes[volumes.DefaultTypeID]++
+		d.gib[volumes.DefaultTypeID] += s.Template.RootGiB
+	}
+	d.Cores += int64(max(0, flavor.VCPUs-has.VCPUs))
+	d.MemoryMiB += max(0, flavor.MemoryMiB-has.MemoryMiB)
+	d.ports += int64(max(0, len(s.Networks)-len(slot.Ports)))
+	for i, n := range s.Networks {
+		if n.FloatingFrom != "" && regular &&
+			(i >= len(slot.Ports) || len(slices.Collect(networks.PortFloatingIPs(rd, slot.Ports[i]))) == 0) {
+			d.floatingIPs++
+		}
+	}
+	for _, want := range s.Volumes {
+		if v := volumes.GetVolume(rd, slot.Volume(want.Name)); v != nil {
+			d.gib[v.TypeID] += max(0, want.SizeGiB-v.PromisedGiB())
+		} else {
+			d.volumes[typeOr(want.TypeID)]++
+			d.gib[typeOr(want.TypeID)] += want.SizeGiB
+		}
+	}
+}
+
+// peak returns the demand of the groups of a version. Those of a batch job can wait for each other, and a
+// submission that starts no run needs nothing.
+func peak(v *jobs.Version, groups []*survey) demand {
+	sum := demand{volumes: map[structs.VolumeTypeID]int64{}, gib: map[structs.VolumeTypeID]int64{}}
+	if v.Periodic != nil || v.Parameters != nil {
+		return sum
+	}
+	if v.Batch {
+		return slices.MaxFunc(groups, func(a, b *survey) int { return a.create - b.create }).needs
+	}
+	for _, g := range groups {
+		d := &g.needs
+		sum.Instances, sum.Cores, sum.MemoryMiB = sum.Instances+d.Instances, sum.Cores+d.Cores,
+			sum.MemoryMiB+d.MemoryMiB
+		sum.ports, sum.floatingIPs = sum.ports+d.ports, sum.floatingIPs+d.floatingIPs
+		for t, gib := range d.gib {
+			sum.volumes[t], sum.gib[t] = sum.volumes[t]+d.volumes[t], sum.gib[t]+gib
+		}
+	}
+	return sum
+}
+
+// check returns KindQuota if the project of a job has no room for the demand. Instances that the job will
+// delete still count, because it does not wait for them. The project may be above a limit that was lowered.
+func (d demand) check(rd state.Reader, j *jobs.Job) error {
+	if d.QuotaUsage != (instances.QuotaUsage{}) {
+		if err := commands.CheckRoom(rd, j.ProjectID, j.Owner.UserID, d.QuotaUsage); err != nil {
+			return err
+		}
+	}
+	if d.ports > 0 && networks.CheckQuota(rd, j.ProjectID, networks.QuotaPort, d.ports) != nil {
+		return structs.Errorf(structs.KindQuota, "Quota exceeded for ports: the job needs %d more", d.ports)
+	}
+	if n := d.floatingIPs; n > 0 && networks.CheckQuota(rd, j.ProjectID, networks.QuotaFloatingIP, n) != nil {
+		return structs.Errorf(structs.KindQuota, "Quota exceeded for floating IPs: the job needs %d more", n)
+	}
+	var count, total int64
+	for t, gib := range d.gib {
+		if err := volumes.CheckRoom(rd, j.ProjectID, t, d.volumes[t], gib); err != nil {
+			return err
+		}
+		count, total = count+d.volumes[t], total+gib
+	}
+	return volumes.CheckRoom(rd, j.ProjectID, "", count, total)
+}

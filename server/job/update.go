@@ -1,0 +1,79 @@
+package job
+
+import (
+	"slices"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+)
+
+// The steps of this file compare the instance with the slot's version, and read its operations since the
+// task began. So a new leader continues a task at any point, and repeats nothing.
+
+func (s situation) reboot() step {
+	next := s.become(jobs.SlotChanging, "")
+	switch {
+	case s.busy():
+		return next
+	case s.ins.VM == instances.VMResized: // by a user, who has yet to confirm it
+		return s.become(jobs.SlotHeld, "its instance waits for the confirmation of a resize")
+	}
+	return next.with(reboot)
+}
+
+// update returns the next step of a resize or rebuild. It returns false when the guest only has to run.
+func (s situation) update() (next step, goesOn bool) {
+	d, next := compare(s.rd, s.job, s.Slot, s.ins, s.spec), s.become(jobs.SlotChanging, "")
+	resizes := d.needs(jobs.Resize) && s.tried(instances.OpResize) == nil
+	rebuilds := d.needs(jobs.Rebuild) && s.tried(instances.OpRebuild) == nil
+	switch {
+	case s.ins.VM == instances.VMResized && !s.busy():
+		late := s.elapsed(markOf("resized", s.Slot, s.Since), s.spec.Update.HealthyDeadline)
+		if d.needs(jobs.Resize) || late && !s.deployment.Active() {
+			return next.with(revertResize), true
+		}
+		return next.with(confirmResize), rebuilds || s.ins.Power != instances.PowerRunning
+	case s.busy():
+		return next, resizes || rebuilds
+	case s.failed(instances.OpResize, instances.OpRebuild), resizes && (rebuilds || d.shrink),
+		(resizes || rebuilds) && s.ins.VM == instances.VMError:
+		return s.replaceInstead()
+	case resizes:
+		return next.with(resize), true
+	case rebuilds && s.ins.VM == instances.VMActive && !s.failed(instances.OpStop):
+		return next.with(stop), true
+	}
+	return next.with(rebuild), rebuilds
+}
+
+// replaceInstead follows a resize or rebuild that is not possible.
+func (s situation) replaceInstead() (next step, goesOn bool) {
+	if s.spec.Update.Allow == jobs.Replace {
+		return s.begin(jobs.TaskReplace), true
+	}
+	return s.become(jobs.SlotBlocked, "its instance cannot be resized or rebuilt, and `allow` forbids a new one"),
+		s.deployment.Active()
+}
+
+// finish adds to the step of a running guest what its task has left to do in place, or else ends the task.
+func (s situation) finish(next *step) {
+	if s.ins.VM == instances.VMResized && s.Task == jobs.TaskUpdate && !s.busy() && s.State == jobs.SlotAvailable {
+		next.action, next.aside = confirmResize, true
+	}
+	if s.busy() || s.ins.VM != instances.VMActive {
+		return
+	}
+	d := &difference{}
+	switch {
+	case s.Task != jobs.NoTask && !s.failed(instances.OpAttachVolume, instances.OpDetachVolume,
+		instances.OpDetachInterface):
+		d = compare(s.rd, s.job, s.Slot, s.ins, s.spec)
+	case slices.ContainsFunc(s.spec.Networks, func(n jobs.Network) bool { return n.FloatingFrom != "" }):
+		d.compareFloatingIPs(s.rd, s.job, s.Slot, s.spec)
+	}
+	if d.needs(jobs.InPlace) {
+		next.action, next.change, next.aside = adjust, d, true
+	} else {
+		next.status.Task = jobs.NoTask
+	}
+}

@@ -159,6 +159,10 @@ bench: build ## Benchmarks, then load on a development agent (ARGS='-n 10000 -ho
 bench-compare: build build/released/kilonova ## Compare the processor time per create with that of the last release
 	go run ./bench -bin bin/kilonova -base-bin build/released/kilonova -n 4000 -rounds 5 $(ARGS)
 
+.PHONY: bench-jobs
+bench-jobs: build ## Compare a job of 1,000 instances with their creates, its plan, and a job of 10,000
+	go run ./bench -bin bin/kilonova -jobs -remote -hosts 2000 -n 1000 -rounds 3 $(ARGS)
+
 .PHONY: bench-million
 bench-million: build ## A million instances on 10,000 hosts, then a restart (45 minutes, 20 GiB of memory)
 	go run ./bench -bin bin/kilonova -remote -hosts 10000 -n 1000000 -restart $(ARGS)

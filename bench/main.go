@@ -32,6 +32,7 @@ type options struct {
 	rounds                       int
 	port, volume                 bool
 	volumeRequests, restart      bool
+	jobs                         bool
 	idle                         time.Duration
 	profiles                     string
 }
@@ -53,6 +54,8 @@ func parseOptions() (o options) {
 	flag.DurationVar(&o.idle, "idle", 0, "time for which to watch the memory after the last round")
 	flag.BoolVar(&o.volumeRequests, "volumes", false,
 		"measure volumes: create, attach, detach and delete one for each instance")
+	flag.BoolVar(&o.jobs, "jobs", false,
+		"compare a job of -n instances with their creates, its plan and a job of ten times as many")
 	flag.StringVar(&o.profiles, "profiles", "", "save profiles of the agent in `DIR`")
 	flag.StringVar(&o.base.bin, "base-bin", "", "compare the cost of a create with that of the agent at this `PATH`")
 	flag.IntVar(&o.base.hosts, "base-hosts", 0, "compare the cost of a create with that at this number of hosts")
@@ -73,6 +76,8 @@ func main() {
 		err = fmt.Errorf("-c must be at most %d, because the agent limits the connections of one address", maxClients)
 	case o.peers && !o.remote:
 		err = errors.New("-peers needs -remote")
+	case o.jobs:
+		err = compareJobs(ctx, o)
 	case o.base == setup{}:
 		err = run(ctx, o)
 	default:

@@ -118,7 +118,7 @@ func (c *cloud) handler() http.Handler {
 		identityapi.Services(c.core, auth, identity.Options{TokenTTL: time.Hour, Endpoints: []identity.Endpoint{
 			identity.Compute, identity.Identity, identity.Image, identity.Network}})...)
 	images := image.New(c.core, image.Options{MaxSize: 17<<20 - 1})
-	c.jobs = job.New(c.core, job.Options{Compute: computing, Images: images, Network: net, Tokens: auth})
+	c.jobs = job.New(c.core, job.Options{Compute: computing, Network: net, Tokens: auth})
 	services = append(services, imageapi.Services(images)...)
 	services = append(services, native.Services(native.Options{Auth: auth, Version: "9.9", Compute: computing,
 		Jobs: c.jobs})...)

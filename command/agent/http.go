@@ -169,9 +169,8 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 	computing := compute.New(a.server, co, others)
 	parts := apis.Parts{Core: a.server, Compute: computing, Identity: identities, Network: own, Volume: storage,
 		Log: a.logger, Membership: a.member, Native: native.Options{Auth: auth, Version: version.Get().Version,
-			Compute: computing,
-			Jobs: a.newJobs(job.Options{Compute: computing, Images: images, Network: own, Volumes: storage},
-				auth),
+			Compute:       computing,
+			Jobs:          a.newJobs(job.Options{Compute: computing, Network: own, Volumes: storage}, auth),
 			Metrics:       scrape,
 			Keys:          a.readKeys,
 			Fences:        a.server.Fences(),

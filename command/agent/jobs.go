@@ -22,17 +22,11 @@ func (a *agent) keepJobs(cfg *cluster.Config) {
 }
 
 func (a *agent) newJobs(o job.Options, auth httpapi.Authenticator) *job.Service {
-	o.Policy = a.policy.live
+	o.Policy, o.Neutron, o.Cinder = a.policy.live, a.neutron, a.cinder
 	o.Tokens, _ = auth.(revocation.Rechecker)
-	switch {
-	case a.config.Server.Identity.Keystone.AuthURL != "":
-		o.External = "Keystone"
-	case a.glance != nil:
-		o.External = "Glance"
-	case a.neutron != nil:
-		o.External = "Neutron"
-	case a.cinder != nil:
-		o.External = "Cinder"
+	o.Trusts, _ = auth.(job.Trusts)
+	if a.glance != nil || a.neutron != nil || a.cinder != nil {
+		o.Issuer, _ = auth.(job.Issuer)
 	}
 	a.jobs = job.New(a.server, o)
 	close(a.hasJobs)

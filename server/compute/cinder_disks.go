@@ -23,7 +23,7 @@ func (c *cinderVolumes) ExistingVolume(ctx context.Context, caller policy.Caller
 
 // NewVolume leaves the checks of type, size and quota to Cinder, which Reserve asks.
 func (c *cinderVolumes) NewVolume(ctx context.Context, caller policy.Caller, d *BlockDevice) (*volumes.Spec, error) {
-	spec := &volumes.Spec{Attributes: volumes.Attributes{Name: new("")}, SizeGiB: d.Size, Origin: d.origin(),
+	spec := &volumes.Spec{Attributes: volumes.Attributes{Name: new(d.VolumeName)}, SizeGiB: d.Size, Origin: d.origin(),
 		TypeID: structs.VolumeTypeID(d.VolumeType)}
 	if d.SourceType == sourceSnapshot && d.Size == 0 {
 		s, err := c.as(caller).Snapshot(ctx, d.UUID)

@@ -17,7 +17,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/network"
 	"github.com/kilonova-cloud/kilonova/server/policy"
-	"github.com/kilonova-cloud/kilonova/server/volume"
 )
 
 const (
@@ -27,13 +26,16 @@ const (
 	logTimeout = 5 * time.Second
 )
 
+// errAwaited makes an action pause like one that has failed, until an external service has done its part.
+var errAwaited error = structs.Errorf(structs.KindBusy, "an external service has yet to finish")
+
 // act takes the actions of steps as the job's owner.
 func (s *Service) act(ctx context.Context, rd state.Reader, j *jobs.Job, steps []*step) {
 	steps = slices.DeleteFunc(slices.Clone(steps), func(st *step) bool { return st.action <= vacate })
 	if len(steps) == 0 {
 		return
 	}
-	caller, refused := s.actAs(j)
+	caller, refused := s.actAs(ctx, j)
 	if refused == nil {
 		s.checkFit(ctx, caller, rd, slices.DeleteFunc(slices.Clone(steps), func(st *step) bool {
 			return st.action != create
@@ -68,10 +70,9 @@ func (s *Service) call(ctx context.Context, caller policy.Caller, rd state.Reade
 	ctx = compute.InSlot(ctx, st.ref())
 	switch id := st.slot.InstanceID; st.action {
 	case create:
-		_, err = s.Compute.Create(ctx, caller, filling(rd, st.group(rd), st.slot))
-		return err
-	case removeVolumes:
-		return s.removeVolumes(ctx, caller, rd, st.slot)
+		return s.create(ctx, caller, rd, st)
+	case release:
+		return s.release(ctx, caller, rd, st.slot)
 	case adjust:
 		return s.adjust(ctx, caller, rd, st.slot, st.change)
 	case collect: // a guest that is gone has no console, and its slot ends all the same
@@ -93,6 +94,22 @@ func (s *Service) call(ctx context.Context, caller policy.Caller, rd state.Reade
 		err = s.Compute.ForceDelete(ctx, caller, id)
 	}
 	return withoutHosts(err)
+}
+
+func (s *Service) create(ctx context.Context, caller policy.Caller, rd state.Reader, st *step) error {
+	spec := filling(rd, st.group(rd), st.slot)
+	if s.Neutron != nil {
+		ports, err := s.inNeutron(caller, st.slot).provide(ctx, st.group(rd),
+			!isExtra(jobs.Get(rd, st.slot.Key), st.slot))
+		if err != nil {
+			return err
+		}
+		for i, id := range ports {
+			spec.Networks[i] = compute.NetworkRequest{PortID: id}
+		}
+	}
+	_, err := s.Compute.Create(ctx, caller, spec)
+	return err
 }
 
 // withoutHosts replaces the error of an operation if its text may name a host.
@@ -150,8 +167,12 @@ func (s *Service) adjust(ctx context.Context, caller policy.Caller, rd state.Rea
 		try(s.Network.FloatingIPs.Create(ctx, caller, []network.Creation[networks.FloatingIPSpec]{
 			{Spec: networks.FloatingIPSpec{FloatingIP: f}, Given: network.Given{"port_id"}}}))
 	}
+	if s.Neutron != nil {
+		try(s.inNeutron(caller, slot).provide(ctx, slot.Spec(rd), !isExtra(jobs.Get(rd, slot.Key), slot)))
+		try(nil, s.Neutron.Refresh(ctx, s.core, id))
+	}
 	for volumeID, size := range d.sizes {
-		try(nil, s.Volumes.Extend(ctx, caller, volumeID, size, true))
+		try(nil, s.extend(ctx, caller, rd, slot, volumeID, size))
 	}
 	var err error
 	switch {
@@ -166,14 +187,38 @@ func (s *Service) adjust(ctx context.Context, caller policy.Caller, rd state.Rea
 	return cmp.Or(first, withoutHosts(err))
 }
 
-func (s *Service) removeVolumes(ctx context.Context, caller policy.Caller, rd state.Reader, slot *jobs.Slot) error {
-	var errs []error
-	for _, owned := range slot.Volumes {
-		if v := volumes.GetVolume(rd, owned.ID); v != nil && v.Status != volumes.Deleting {
-			errs = append(errs, s.Volumes.Delete(ctx, caller, v.ID, volume.DeleteOptions{}))
+func (s *Service) extend(ctx context.Context, caller policy.Caller, rd state.Reader, slot *jobs.Slot,
+	id structs.VolumeID, sizeGiB int64) error {
+	if s.Cinder == nil {
+		return s.Volumes.Extend(ctx, caller, id, sizeGiB, true)
+	}
+	api := s.Cinder.As(caller.Token.Reveal())
+	v, err := api.Volume(ctx, id)
+	switch {
+	case err != nil:
+		return err
+	case v.SizeGiB >= sizeGiB:
+		err = s.Compute.Disks.VolumeChanged(ctx, volumes.DiskOf(rd, slot.InstanceID, id))
+	case v.Status != volumes.Extending:
+		err = api.ExtendVolume(ctx, id, sizeGiB)
+	}
+	return cmp.Or(err, errAwaited)
+}
+
+// release deletes the external ports of a slot, and its volumes if the job says so.
+func (s *Service) release(ctx context.Context, caller policy.Caller, rd state.Reader, slot *jobs.Slot) error {
+	if s.Neutron != nil {
+		if _, err := s.inNeutron(caller, slot).provide(ctx, &jobs.Group{}, false); err != nil {
+			return err
 		}
 	}
-	return cmp.Or(errs...)
+	for i := 0; jobs.Get(rd, slot.Key).DeletesVolumes() && i < len(slot.Volumes); i++ {
+		err := s.Compute.Volumes.DeleteVolume(ctx, caller, string(slot.Volumes[i].ID))
+		if err != nil && !structs.IsKind(err, structs.KindNotFound) {
+			return err
+		}
+	}
+	return nil
 }
 
 // console returns the end of a guest's console.

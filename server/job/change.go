@@ -7,6 +7,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -31,13 +32,16 @@ func (s *Service) Run(ctx context.Context, caller policy.Caller, spec *api.JobSp
 		if run = 0; sub.version.RunsAtOnce() {
 			run = sub.job.LastRun + 1
 		}
-		return s.submit(ctx, rd, sub)
+		return s.submit(ctx, caller, rd, sub)
 	})
 	return run, err
 }
 
-func (s *Service) submit(ctx context.Context, rd state.Reader, sub *submission) error {
-	if err := peak(sub.version, sub.groups).check(rd, &sub.job); err != nil {
+func (s *Service) submit(ctx context.Context, caller policy.Caller, rd state.Reader, sub *submission) error {
+	if err := s.checkQuota(rd, &sub.job, peak(sub.version, sub.groups)); err != nil {
+		return err
+	}
+	if err := s.delegate(ctx, caller, &sub.job); err != nil {
 		return err
 	}
 	return s.put(ctx, sub.old, sub.request())
@@ -74,7 +78,7 @@ func (s *Service) Revert(ctx context.Context, caller policy.Caller, name string,
 		} else if len(problems) > 0 {
 			return conflict("version %d cannot run any more: %v", to.Number, problems)
 		}
-		return s.submit(ctx, rd, sub)
+		return s.submit(ctx, caller, rd, sub)
 	})
 }
 
@@ -118,7 +122,7 @@ func (s *Service) Scale(ctx context.Context, caller policy.Caller, name, group s
 		j := *old
 		j.Counts = slices.Clone(old.Counts) // it begins with the groups of the version
 		if j.Counts[i] = j.Counts[i].Scaled(count); count > old.Counts[i].Slots {
-			if err := surveyOf(rd, &j, v, &v.Groups[i]).needs.check(rd, &j); err != nil {
+			if err := s.checkQuota(rd, &j, surveyOf(rd, &j, v, &v.Groups[i]).needs); err != nil {
 				return err
 			}
 		}
@@ -136,7 +140,17 @@ func (s *Service) Restart(ctx context.Context, caller policy.Caller, name string
 		if err != nil {
 			return err
 		}
-		request := &jobs.RestartRequest{Key: j.Key, Slot: r.Slot, NewVolumes: r.NewVolumes}
+		request := &jobs.RestartRequest{Key: j.Key, Slot: r.Slot}
+		for slot := range jobs.Slots(rd, j.Key) {
+			for i := 0; r.NewVolumes && i < len(slot.Volumes); i++ {
+				_, err := s.Compute.Volumes.Volume(ctx, caller, string(slot.Volumes[i].ID))
+				if structs.IsKind(err, structs.KindNotFound) && volumes.GetVolume(rd, slot.Volumes[i].ID) == nil {
+					request.Missing = append(request.Missing, slot.Volumes[i].ID)
+				} else if err != nil {
+					return err
+				}
+			}
+		}
 		if r.Replace {
 			request.Wish = jobs.WishReplacement
 		} else if !r.NewVolumes {
@@ -187,6 +201,9 @@ func (s *Service) Stop(ctx context.Context, caller policy.Caller, name string, o
 		j.Owner, j.Goal, j.PurgeVolumes = owner, jobs.Stopped, o.Volumes
 		if o.Purge || old.Goal == jobs.Purged {
 			j.Goal = jobs.Purged
+		}
+		if err := s.delegate(ctx, caller, &j); err != nil {
+			return err
 		}
 		return s.put(ctx, old, &jobs.PutRequest{Job: j})
 	})

@@ -129,12 +129,9 @@ func TestAuthority(t *testing.T) {
 		spec := shopOf(1)
 		spec.Groups[0].Flavor = "private"
 		require.Contains(t, c.mistakes(root, spec)[0], "not found", "a job is no administrator")
-		caller, err := c.actAs(&jobs.Job{Key: shop, Owner: jobs.Owner{UserID: "root"}})
+		caller, err := c.actAs(c.ctx, &jobs.Job{Key: shop, Owner: jobs.Owner{UserID: "root"}})
 		require.NoError(t, err)
 		require.False(t, caller.IsAdmin())
-
-		c.External = "Neutron"
-		require.ErrorContains(t, c.submit(alice, shopOf(1)), "external Neutron")
 	})
 }
 

@@ -105,7 +105,7 @@ func newCloud(t require.TestingT) *cloud {
 	storage := volume.New(core, volume.Options{Images: compute.ClusterImages(pictures)})
 	computing := compute.New(core, compute.Options{ReclaimAfter: time.Hour},
 		compute.ClusterVolumes(core, storage, compute.ClusterNetworks(core, nets, compute.Services{})))
-	c.Service = New(core, Options{Compute: computing, Images: pictures, Network: nets, Volumes: storage, Tokens: c})
+	c.Service = New(core, Options{Compute: computing, Network: nets, Volumes: storage, Tokens: c})
 	c.lead()
 	return c
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -97,8 +98,12 @@ func compare(rd state.Reader, j *jobs.Job, slot *jobs.Slot, ins *instances.Insta
 	d.note("hints", !maps.Equal(was.Hints, t.Hints))
 	d.note("config_drive", was.ConfigDrive != t.ConfigDrive)
 	d.note("root_volume", was.RootGiB != t.RootGiB)
-	d.comparePorts(rd, slot, g)
-	d.compareFloatingIPs(rd, j, slot, g)
+	if j.ExternalPorts {
+		d.compareExternalPorts(rd, j, slot, g)
+	} else {
+		d.comparePorts(rd, slot, g)
+		d.compareFloatingIPs(rd, j, slot, g)
+	}
 	d.compareVolumes(rd, slot, g)
 	return d
 }
@@ -134,7 +139,6 @@ func (d *difference) comparePorts(rd state.Reader, slot *jobs.Slot, g *jobs.Grou
 
 // compareFloatingIPs accepts any floating IP of the right network, and releases only those of the slot.
 func (d *difference) compareFloatingIPs(rd state.Reader, j *jobs.Job, slot *jobs.Slot, g *jobs.Group) {
-	extra := slot.Run == 0 && slot.Index >= j.Count(slot.Group).Slots
 	d.allocate = map[structs.PortID]structs.NetworkID{}
 	for i, id := range slot.Ports[:min(len(slot.Ports), len(g.Networks))] {
 		from, found := g.Networks[i].FloatingFrom, false
@@ -143,11 +147,31 @@ func (d *difference) compareFloatingIPs(rd state.Reader, j *jobs.Job, slot *jobs
 				d.release = append(d.release, f.ID)
 			}
 		}
-		if from != "" && !found && !extra {
+		if from != "" && !found && !isExtra(j, slot) {
 			d.allocate[id] = from
 		}
 	}
 	d.note("floating_ip", len(d.allocate)+len(d.release) > 0)
+}
+
+func isExtra(j *jobs.Job, slot *jobs.Slot) bool {
+	return slot.Run == 0 && slot.Index >= j.Count(slot.Group).Slots
+}
+
+// volumeOf returns the volume of a slot with a name, or nil if the slot has none or it is missing. Of an
+// external one it has only the id, and the size while the instance has it.
+func volumeOf(rd state.Reader, slot *jobs.Slot, name string) *volumes.Volume {
+	i := slices.IndexFunc(slot.Volumes, func(v jobs.SlotVolume) bool { return v.Name == name })
+	switch {
+	case i < 0:
+		return nil
+	case !slot.Volumes[i].External:
+		return volumes.GetVolume(rd, slot.Volumes[i].ID)
+	}
+	if a := volumes.DiskOf(rd, slot.InstanceID, slot.Volumes[i].ID); a != nil {
+		return a.Volume(rd)
+	}
+	return &volumes.Volume{Layout: volumes.Layout{ID: slot.Volumes[i].ID, SizeGiB: math.MaxInt32}}
 }
 
 func (d *difference) compareVolumes(rd state.Reader, slot *jobs.Slot, g *jobs.Group) {
@@ -157,7 +181,7 @@ func (d *difference) compareVolumes(rd state.Reader, slot *jobs.Slot, g *jobs.Gr
 		id := slot.Volume(spec.Name)
 		wanted = append(wanted, id)
 		d.note("volume", id == "")
-		v := volumes.GetVolume(rd, id)
+		v := volumeOf(rd, slot, spec.Name)
 		if v != nil && volumes.DiskOf(rd, slot.InstanceID, id) == nil {
 			d.attach = append(d.attach, jobs.SlotVolume{Name: spec.Name, ID: id})
 		}

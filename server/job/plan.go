@@ -26,7 +26,7 @@ func (s *Service) Plan(ctx context.Context, caller policy.Caller, spec *api.JobS
 		if err != nil {
 			return err
 		}
-		p = sub.plan(rd)
+		p = s.plan(rd, sub)
 		sim.IgnoreIO() // slots wait for that
 		if err := s.rehearse(ctx, caller, sim, sub, p); err != nil && ctx.Err() == nil {
 			return err
@@ -40,7 +40,7 @@ func (s *Service) Plan(ctx context.Context, caller policy.Caller, spec *api.JobS
 }
 
 // plan returns the part of a plan that needs no simulation.
-func (sub *submission) plan(rd state.Reader) *api.JobPlan {
+func (s *Service) plan(rd state.Reader, sub *submission) *api.JobPlan {
 	needs := peak(sub.version, sub.groups)
 	limits, used := instances.QuotaRoom(rd, sub.job.ProjectID, sub.job.Owner.UserID)
 	p := &api.JobPlan{CheckIndex: sub.checkIndex(), Index: rd.Index(), Changes: []api.JobChange{},
@@ -49,7 +49,7 @@ func (sub *submission) plan(rd state.Reader) *api.JobPlan {
 	if sub.isNew() {
 		p.Changes = Changes(sub.present, sub.version)
 	}
-	if err := needs.check(rd, &sub.job); err != nil {
+	if err := s.checkQuota(rd, &sub.job, needs); err != nil {
 		p.QuotaError = err.Error()
 	}
 	for _, g := range sub.groups {

@@ -39,7 +39,7 @@ func (s situation) next() step {
 	case s.resting:
 		return s.become(jobs.SlotBlocked, "the cluster was restored, and waits for hosts to list their guests")
 	case s.InstanceID == "" && s.Task == jobs.TaskRetire:
-		return s.purge()
+		return s.release()
 	case s.InstanceID == "":
 		return s.stay()
 	}
@@ -51,7 +51,7 @@ func (s situation) next() step {
 	case s.Run > 0 && s.Task < jobs.TaskReplace:
 		return s.await()
 	case deleted && jobs.Gone(s.rd, s.InstanceID):
-		return s.stay().with(vacate)
+		return s.vacate()
 	case deleted:
 		return s.lose("a guest of its deleted instance may still run: as an orphan, or on a host that is down and " +
 			"not fenced")
@@ -104,23 +104,39 @@ func (s situation) hostIs(status instances.HostStatus) bool {
 	return s.host != nil && s.host.Status == status
 }
 
-// purge deletes the volumes of a slot that has no instance any more.
-func (s situation) purge() step {
+// release deletes what goes with a slot that has no instance any more, and that the state cannot delete itself.
+func (s situation) release() step {
 	next := s.become(jobs.SlotChanging, "").with(vacate)
-	for _, owned := range s.Volumes {
-		switch v := volumes.GetVolume(s.rd, owned.ID); {
-		case v == nil:
-		case v.Status == volumes.Deleting:
-			next.action = noAction
+	if s.job.ExternalPorts && !s.Released {
+		next.action = release
+	}
+	for i := 0; s.job.DeletesVolumes() && i < len(s.Volumes); i++ {
+		switch v := volumes.GetVolume(s.rd, s.Volumes[i].ID); {
+		case v == nil && !s.Volumes[i].External:
+		case v != nil && v.Status == volumes.Deleting:
 			s.wakeIn(retryPause / 4)
-		case v.Status == volumes.ErrorDeleting:
+			return next.with(noAction)
+		case v != nil && v.Status == volumes.ErrorDeleting:
 			return s.become(jobs.SlotBlocked, "its volume "+string(v.ID)+" could not be deleted: stop the job "+
 				"without -volumes to leave it")
 		default:
-			return next.with(removeVolumes)
+			next.action = release
 		}
 	}
 	return next
+}
+
+// vacate takes a deleted instance from the slot, when external services have taken its ports and volumes from it.
+func (s situation) vacate() step {
+	waits := networks.GetExternalDevice(s.rd, string(s.InstanceID)) != nil
+	for d := range volumes.InstanceExternalDisks(s.rd, s.InstanceID) {
+		waits = waits || !d.Settled
+	}
+	if waits {
+		s.wakeIn(retryPause / 4)
+		return s.become(jobs.SlotChanging, "")
+	}
+	return s.stay().with(vacate)
 }
 
 // retire deletes the instance. A guest that has volumes, or that is replaced although it works, may shut down first.

@@ -17,8 +17,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/compute"
-	"github.com/kilonova-cloud/kilonova/server/image"
-	"github.com/kilonova-cloud/kilonova/server/paging"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
@@ -26,14 +24,20 @@ import (
 func (s *Service) resolve(ctx context.Context, caller policy.Caller, rd state.Reader, spec *api.JobSpec,
 	running *jobs.Version) (jobs.Spec, Problems, error) {
 	out, problems := parse(spec)
-	known, err := s.readNames(ctx, caller, rd)
+	known, err := s.readNames(ctx, caller, rd, spec.Groups[:len(out.Groups)])
 	if err != nil {
 		return out, nil, err
 	}
 	for i := range out.Groups {
 		g, in := &out.Groups[i], scope{all: &problems}.block("group", i, out.Groups[i].Name)
 		known.resolve(in, &spec.Groups[i], g, cmp.Or(running.Group(g.Name), &jobs.Group{}))
-		checkNetworks(in, rd, g)
+		if s.Neutron == nil {
+			checkNetworks(in, rd, g)
+		} else if len(g.Checks) > 0 {
+			in.add("checks/0", "checks do not work with an external Neutron")
+		} else if err := s.nameDefaultGroups(ctx, caller, known, g); err != nil {
+			return out, nil, err
+		}
 	}
 	return out, problems, nil
 }
@@ -110,7 +114,8 @@ func (c candidates) suggest(name string) string {
 // names has the objects that a caller may name in a spec.
 type names struct{ flavors, images, networks, securityGroups, keys, volumeTypes candidates }
 
-func (s *Service) readNames(ctx context.Context, caller policy.Caller, rd state.Reader) (*names, error) {
+func (s *Service) readNames(ctx context.Context, caller policy.Caller, rd state.Reader,
+	groups []api.GroupSpec) (*names, error) {
 	n := &names{candidates{}, candidates{}, candidates{}, candidates{}, candidates{}, candidates{}}
 	for f := range instances.Flavors(rd) {
 		if compute.SeesFlavor(caller, f) {
@@ -120,18 +125,8 @@ func (s *Service) readNames(ctx context.Context, caller policy.Caller, rd state.
 	for k := range instances.Keypairs(rd, caller.UserID) {
 		n.keys[k.Name] = []string{k.PublicKey}
 	}
-	listed, err := s.Images.List(ctx, caller, image.ListQuery{Limit: paging.NoLimit,
-		Match:   func(i *images.Image) bool { return i.Status == images.ImageActive },
-		Compare: func(a, b *images.Image) int { return cmp.Compare(a.ID, b.ID) }})
-	if err != nil {
+	if err := s.readImages(ctx, caller, n.images, groups); err != nil {
 		return nil, err
-	}
-	for _, i := range listed {
-		name := string(i.ID)
-		if image.InDefaultList(caller.ProjectID, i) { // a stranger's image must not take a name
-			name = i.Name
-		}
-		n.images.add(string(i.ID), name)
 	}
 	nets, err := s.Compute.Networks.Networks(ctx, caller)
 	if err != nil {
@@ -140,20 +135,69 @@ func (s *Service) readNames(ctx context.Context, caller policy.Caller, rd state.
 	for _, net := range nets {
 		n.networks.add(net.ID, net.Name)
 	}
+	return n, cmp.Or(s.readSecurityGroups(ctx, caller, rd, n.securityGroups),
+		s.readVolumeTypes(ctx, caller, n.volumeTypes, groups))
+}
+
+// readImages finds names in the caller's list only, so that a stranger's image cannot take one.
+func (s *Service) readImages(ctx context.Context, caller policy.Caller, found candidates,
+	groups []api.GroupSpec) error {
+	listed, err := s.Compute.Images.List(ctx, caller, "")
+	if err != nil {
+		return err
+	}
+	for i := range listed {
+		if i.Status == images.ImageActive {
+			found.add(string(i.ID), i.Name)
+		}
+	}
+	for _, g := range groups {
+		if found[g.Image] != nil || !compute.IsUUID(g.Image) {
+			continue
+		}
+		if i, err := s.Compute.Images.Show(ctx, caller, g.Image); err == nil {
+			found[g.Image] = []string{string(i.ID)}
+		} else if !structs.IsKind(err, structs.KindNotFound) {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *Service) readSecurityGroups(ctx context.Context, caller policy.Caller, rd state.Reader,
+	found candidates) error {
+	if s.Neutron != nil {
+		all, err := s.Compute.SecurityGroups.SecurityGroups(ctx, caller, false)
+		for _, g := range all {
+			found.add(g.ID, g.Name)
+		}
+		return err
+	}
+	found.add(string(networks.DefaultGroupID(caller.ProjectID)), networks.DefaultGroupName) // the first port makes it
 	for g := range networks.ProjectSecurityGroups(rd, caller.ProjectID) {
-		n.securityGroups.add(string(g.ID), g.Name)
+		if !g.Default() {
+			found.add(string(g.ID), g.Name)
+		}
 	}
-	if id := string(networks.DefaultGroupID(caller.ProjectID)); n.securityGroups[id] == nil { // the first port makes it
-		n.securityGroups.add(id, networks.DefaultGroupName)
+	return nil
+}
+
+// readVolumeTypes leaves the names to an external Cinder, which checks them when it creates a volume.
+func (s *Service) readVolumeTypes(ctx context.Context, caller policy.Caller, found candidates,
+	groups []api.GroupSpec) error {
+	if s.Volumes != nil {
+		types, err := s.Volumes.Types(ctx, caller)
+		for _, t := range types {
+			found.add(string(t.ID), t.Name)
+		}
+		return err
 	}
-	if s.Volumes == nil {
-		return n, nil
+	for _, g := range groups {
+		for _, v := range g.Volumes {
+			found[v.Type] = []string{v.Type}
+		}
 	}
-	types, err := s.Volumes.Types(ctx, caller)
-	for _, t := range types {
-		n.volumeTypes.add(string(t.ID), t.Name)
-	}
-	return n, err
+	return nil
 }
 
 // resolve sets the ids and the public key in a group. was is the group that runs, or empty. Names keep

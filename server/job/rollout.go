@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 )
 
 // tasks has the task that makes a change of each class.
@@ -66,7 +65,7 @@ func (st *step) ration(allowed bool) {
 // fill lets a slot without an instance get one of a version, unless one of its volumes is missing.
 func (v *view) fill(st *step, version uint64) {
 	for _, spec := range jobs.GetVersion(v.rd, v.job.Key, version).Group(st.slot.Group).Volumes {
-		if id := st.slot.Volume(spec.Name); id != "" && volumes.GetVolume(v.rd, id) == nil {
+		if st.slot.Volume(spec.Name) != "" && volumeOf(v.rd, st.slot, spec.Name) == nil {
 			st.status.State = jobs.SlotBlocked
 			st.status.Reason = fmt.Sprintf("its volume %s is missing: `kilonova job restart -new-volumes` makes an "+
 				"empty one", spec.Name)

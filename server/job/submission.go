@@ -32,9 +32,6 @@ func (s *Service) begin(rd state.Reader, caller policy.Caller, name string) (*su
 	if err != nil {
 		return nil, err
 	}
-	if s.External != "" {
-		return nil, s.errExternal()
-	}
 	key := jobs.Key{ProjectID: caller.ProjectID, Job: name}
 	sub := &submission{old: jobs.Get(rd, key), job: jobs.Job{Key: key}}
 	if sub.old != nil {
@@ -43,7 +40,7 @@ func (s *Service) begin(rd state.Reader, caller policy.Caller, name string) (*su
 	if sub.job.Goal == jobs.Purged {
 		return nil, conflict("job %s is being purged: wait until it is gone", name)
 	}
-	sub.job.Goal, sub.job.Owner = jobs.Running, owner
+	sub.job.Goal, sub.job.Owner, sub.job.ExternalPorts = jobs.Running, owner, s.Neutron != nil
 	return sub, nil
 }
 
@@ -113,7 +110,7 @@ func (g *survey) checkChange(in scope, rd state.Reader, sub *submission) {
 			}
 		}
 		for slot := range jobs.GroupSlots(rd, sub.job.Key, 0, g.Name) {
-			v := volumes.GetVolume(rd, slot.Volume(want.Name))
+			v := volumeOf(rd, slot, want.Name)
 			if v == nil {
 				continue
 			}

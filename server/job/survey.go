@@ -119,9 +119,16 @@ func peak(v *jobs.Version, groups []*survey) demand {
 	return sum
 }
 
-// check returns KindQuota if the project of a job has no room for the demand. Instances that the job will
+// checkQuota returns KindQuota if the project of a job has no room for a demand. Instances that the job will
 // delete still count, because it does not wait for them. The project may be above a limit that was lowered.
-func (d demand) check(rd state.Reader, j *jobs.Job) error {
+// External services check their quotas when a slot needs them.
+func (s *Service) checkQuota(rd state.Reader, j *jobs.Job, d demand) error {
+	if s.Neutron != nil {
+		d.ports, d.floatingIPs = 0, 0
+	}
+	if s.Cinder != nil {
+		d.gib = nil
+	}
 	if d.QuotaUsage != (instances.QuotaUsage{}) {
 		if err := commands.CheckRoom(rd, j.ProjectID, j.Owner.UserID, d.QuotaUsage); err != nil {
 			return err

@@ -103,12 +103,13 @@ func (k *keeper) record(ctx context.Context, key jobs.Key, m memory, steps []*st
 		switch {
 		case st.err == nil:
 			delete(m.pauses, st.mark())
+			u.Vacate, u.Released = u.Vacate || st.action == release, st.action == release
 		case structs.IsChanged(st.err):
 			continue
 		default:
 			length := min(max(2*cmp.Or(m.pauses[st.mark()], &pause{}).length, retryPause), maxRefusal)
 			m.pauses[st.mark()], u.Status = &pause{length, time.Now().Add(length), st.err}, st.refused(st.err)
-			if failure == nil && !refusal(st.err) {
+			if failure == nil && !refusal(st.err) && !errors.Is(st.err, errAwaited) {
 				failure = fmt.Errorf("slot %s: %w", st.slot.Name(), st.err)
 			}
 		}
@@ -128,6 +129,7 @@ func (st *step) refused(err error) jobs.Status {
 	status := st.slot.Status
 	if st.aside {
 		status = st.status
+		status.Task = st.slot.Task
 	}
 	switch {
 	case refusal(err):

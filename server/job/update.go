@@ -68,12 +68,17 @@ func (s situation) finish(next *step) {
 	case s.Task != jobs.NoTask && !s.failed(instances.OpAttachVolume, instances.OpDetachVolume,
 		instances.OpDetachInterface):
 		d = compare(s.rd, s.job, s.Slot, s.ins, s.spec)
-	case slices.ContainsFunc(s.spec.Networks, func(n jobs.Network) bool { return n.FloatingFrom != "" }):
+	case !slices.ContainsFunc(s.spec.Networks, func(n jobs.Network) bool { return n.FloatingFrom != "" }):
+	case s.job.ExternalPorts:
+		d.note("floating_ip", compare(s.rd, s.job, s.Slot, s.ins, s.spec).has("floating_ip"))
+	default:
 		d.compareFloatingIPs(s.rd, s.job, s.Slot, s.spec)
 	}
-	if d.needs(jobs.InPlace) {
-		next.action, next.change, next.aside = adjust, d, true
-	} else {
+	if !d.needs(jobs.InPlace) {
 		next.status.Task = jobs.NoTask
+	}
+	// Only Neutron knows which floating IPs a slot owns, so every task ends with a look there.
+	if d.needs(jobs.InPlace) || s.job.ExternalPorts && s.Task != jobs.NoTask {
+		next.action, next.change, next.aside = adjust, d, true
 	}
 }

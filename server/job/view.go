@@ -72,7 +72,7 @@ const (
 	adjust  // makes the changes in place
 	collect // reads the console
 	remove
-	removeVolumes
+	release // deletes volumes and external ports
 )
 
 // step is what follows for a slot.

@@ -71,6 +71,14 @@ func viewWholeSlot(st state.Reader, j *jobs.Job, s *jobs.Slot, admin bool) *api.
 			v.FloatingIPs = append(v.FloatingIPs, f.Address.String())
 		}
 	}
+	for _, port := range networks.ExternalPorts(st, s.InstanceID) {
+		for _, ip := range port.FixedIPs {
+			v.Addresses = append(v.Addresses, ip.Address.String())
+		}
+		for _, f := range port.FloatingIPs {
+			v.FloatingIPs = append(v.FloatingIPs, f.Floating.String())
+		}
+	}
 	for _, owned := range s.Volumes {
 		v.Volumes[owned.Name] = string(owned.ID)
 	}

@@ -85,7 +85,7 @@ func newCloud(t *testing.T, overrides string) *cloud {
 		Identity: &apis.Identity{Tokens: auth, BootstrapSecret: "bootstrap", Options: identity.Options{
 			Passwords: ids.Passwords, TokenTTL: time.Hour, Endpoints: []identity.Endpoint{identity.Compute}}},
 		Native: native.Options{Auth: auth, Compute: computing,
-			Jobs:    job.New(c.core, job.Options{Compute: computing, Images: images, Network: nets, Tokens: auth}),
+			Jobs:    job.New(c.core, job.Options{Compute: computing, Network: nets, Tokens: auth}),
 			Metrics: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusOK) })},
 		Log: hclog.NewInterceptLogger(&hclog.LoggerOptions{Level: hclog.Off}), Membership: membership{}})
 	rules, err := policy.Parse("policy.yaml", []byte(overrides), config.PolicyRules())

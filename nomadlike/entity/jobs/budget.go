@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -139,17 +138,17 @@ type RestartRequest struct {
 	Key
 	Slot string `codec:"s,omitempty"`
 	Wish Wish   `codec:"w,omitempty"`
-	// NewVolumes, in place of a wish, lets the slots forget their missing volumes.
-	NewVolumes bool `codec:"nv,omitempty"`
+	// Missing has volumes that their slots are to forget. Those slots get new instances.
+	Missing []structs.VolumeID `codec:"miss,omitempty"`
 }
 
 // Restart records the wish for restarts, which the leader carries out within the budget.
 var Restart = fsm.RegisterOnce(384, "job-restart", func(tx *state.Txn, r *RestartRequest) (fsm.None, error) {
 	for s := range Slots(tx, r.Key) {
-		missing := func(v SlotVolume) bool { return volumes.GetVolume(tx, v.ID) == nil }
+		missing := func(v SlotVolume) bool { return slices.Contains(r.Missing, v.ID) }
 		switch {
 		case r.Slot != "" && r.Slot != s.Name():
-		case r.NewVolumes && slices.ContainsFunc(s.Volumes, missing):
+		case slices.ContainsFunc(s.Volumes, missing):
 			s.change(tx, func(s *Slot) {
 				if s.Volumes = slices.DeleteFunc(slices.Clone(s.Volumes), missing); s.InstanceID != "" {
 					s.Wish = WishReplacement

@@ -67,10 +67,15 @@ type Job struct {
 	CheckIndex uint64 `codec:"cix,omitempty"`
 	// PurgeVolumes lets the volumes of a purged job go with it.
 	PurgeVolumes bool `codec:"pv,omitempty"`
+	// ExternalPorts says that its slots have their ports in an external Neutron.
+	ExternalPorts bool `codec:"xp,omitempty"`
 	// LastRun is the number of its newest run, and LastLaunch the scheduled time of the newest periodic one.
 	LastRun    uint64       `codec:"run,omitempty"`
 	LastLaunch structs.Time `codec:"launch,omitempty"`
 }
+
+// DeletesVolumes reports whether the volumes of the job's slots are to be deleted.
+func (j *Job) DeletesVolumes() bool { return j.Goal == Purged && j.PurgeVolumes }
 
 // Count is the number of slots that a group is to have.
 type Count struct {

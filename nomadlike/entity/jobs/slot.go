@@ -80,6 +80,7 @@ type Slot struct {
 	Wish       Wish               `codec:"wish,omitempty"`
 	Leave      structs.HostID     `codec:"leave,omitempty"` // that a drain wants to take its instance from
 	Since      uint64             `codec:"since,omitempty"` // log index at which its task began
+	Released   bool               `codec:"rel,omitempty"`   // external services have no ports of it
 	Health     Health             `codec:"h"`
 	ExitCode   *int               `codec:"exit,omitempty"` // that its guest in a run has reported
 	Log        []byte             `codec:"log,omitempty"`  // the end of that guest's console
@@ -92,6 +93,8 @@ type SlotVolume struct {
 	ID   structs.VolumeID `codec:"id"`
 	// Used says that an earlier instance has run with it, so it may have data.
 	Used bool `codec:"used,omitempty"`
+	// External marks a volume of an external Cinder. The state does not know whether it exists.
+	External bool `codec:"x,omitempty"`
 }
 
 // Status is what the leader has found and decided about a slot.

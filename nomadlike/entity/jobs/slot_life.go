@@ -23,13 +23,13 @@ func align(tx *state.Txn, j *Job, s Slot) {
 	if s.InstanceID == "" && !kept {
 		deletePorts(tx, &s, j.UpdatedAt)
 	}
-	switch {
+	switch s.Released = s.Released && !wanted; {
 	case s.InstanceID == "" && wanted:
 		if s.State != SlotPending {
 			s.Status = Status{State: SlotPending, Repairs: s.Repairs, Trial: s.Trial, Covered: s.Covered}
 		}
-	case s.InstanceID == "" && j.Goal == Purged && j.PurgeVolumes && len(s.Volumes) > 0:
-		s.Status = Status{State: SlotChanging, Task: TaskRetire}
+	case s.InstanceID == "" && (j.DeletesVolumes() && len(s.Volumes) > 0 || !kept && j.ExternalPorts && !s.Released):
+		s.Status = Status{State: SlotChanging, Task: TaskRetire, Repairs: s.Repairs, End: s.End, Failure: s.Failure}
 	case s.InstanceID == "" && (j.Goal == Purged || s.Run == 0 && !kept && len(s.Volumes) == 0):
 		slotTable.Delete(tx, s.id()...)
 		return
@@ -47,7 +47,7 @@ func align(tx *state.Txn, j *Job, s Slot) {
 		s.State, s.Reason = SlotChanging, ""
 	}
 	if old := GetSlot(tx, s.Key, s.Ref()); old == nil || old.Status != s.Status || old.InstanceID != s.InstanceID ||
-		len(old.Ports) != len(s.Ports) {
+		len(old.Ports) != len(s.Ports) || len(old.Volumes) != len(s.Volumes) || old.Released != s.Released {
 		putSlot(tx, &s)
 	}
 }
@@ -95,7 +95,8 @@ func Fill(tx *state.Txn, ref instances.SlotRef, ins *instances.Instance, ports [
 	}
 	for a := range volumes.InstanceDisks(tx, ins.ID) {
 		if a.Disk.Tag != "" && s.Volume(a.Disk.Tag) == "" {
-			s.Volumes = append(slices.Clip(s.Volumes), SlotVolume{Name: a.Disk.Tag, ID: a.VolumeID})
+			s.Volumes = append(slices.Clip(s.Volumes),
+				SlotVolume{Name: a.Disk.Tag, ID: a.VolumeID, External: a.External})
 		}
 	}
 	putSlot(tx, &s)
@@ -135,16 +136,17 @@ func Gone(r state.Reader, id structs.InstanceID) bool {
 
 // vacate takes an instance that is Gone from a slot. The slot forgets the volumes that went with a build
 // which found no host, and in a purged job all that are deleted.
-func vacate(tx *state.Txn, j *Job, s Slot) {
+func vacate(tx *state.Txn, j *Job, s Slot, u *SlotUpdate) {
 	ins := instances.GetInstance(tx, s.InstanceID)
 	if s.Avoid = ""; ins != nil && s.Task == TaskReplace && s.Repairs > 0 {
 		s.Avoid = ins.HostID
 	}
 	all := s.Volumes
-	s.InstanceID, s.Volumes, s.Wish, s.Leave = "", nil, NoWish, ""
+	s.InstanceID, s.Volumes, s.Wish, s.Leave, s.Released = "", nil, NoWish, "", s.Released || u.Released
 	for _, v := range all {
 		v.Used = v.Used || ins == nil || !ins.LaunchedAt.IsZero()
-		if volumes.GetVolume(tx, v.ID) != nil || v.Used && j.Goal != Purged {
+		if v.External && !(u.Released && j.DeletesVolumes()) || volumes.GetVolume(tx, v.ID) != nil ||
+			v.Used && j.Goal != Purged {
 			s.Volumes = append(s.Volumes, v)
 		}
 	}
@@ -158,6 +160,8 @@ type SlotUpdate struct {
 	Log    []byte            `codec:"log,omitempty"` // replaces the slot's, unless it is empty
 	// Vacate, instead of a status, takes the instance from the slot. It is skipped unless that is Gone.
 	Vacate bool `codec:"vac,omitempty"`
+	// Released adds to Vacate that external services have deleted what goes with the slot.
+	Released bool `codec:"rel,omitempty"`
 }
 
 // SlotsUpdateRequest changes slots of one job.
@@ -187,7 +191,7 @@ func updateSlot(tx *state.Txn, j *Job, s Slot, u *SlotUpdate) {
 	switch {
 	case u.Vacate:
 		if Gone(tx, s.InstanceID) {
-			vacate(tx, j, s)
+			vacate(tx, j, s, u)
 		}
 		return
 	case u.Status.Guest == GuestHealthy && s.Guest != GuestHealthy && !s.Passes(s.Spec(tx)):

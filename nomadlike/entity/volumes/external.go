@@ -104,6 +104,11 @@ func ExternalDisksFrom(r state.Reader, id structs.AttachmentID) iter.Seq[*Extern
 	return externalTable.ScanFrom(r, "id", string(id))
 }
 
+// InstanceExternalDisks iterates over the external disks that an instance has or had.
+func InstanceExternalDisks(r state.Reader, id structs.InstanceID) iter.Seq[*ExternalDisk] {
+	return externalTable.Scan(r, "instance", string(id))
+}
+
 // OpenExternalDisks iterates over the external disks that are not settled, will expire, or have a swap.
 func OpenExternalDisks(r state.Reader) iter.Seq[*ExternalDisk] { return externalTable.Scan(r, "open") }
 

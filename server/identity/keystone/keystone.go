@@ -62,6 +62,7 @@ type answer struct {
 type Authenticator struct {
 	cfg      Config
 	cache    *lru.Cache[hash, answer]
+	trusted  *lru.Cache[string, string] // tokens by the ids of their trusts
 	inFlight singleflight.Group
 	slots    *semaphore.Weighted
 	session  session
@@ -83,7 +84,8 @@ func New(c Config) *Authenticator {
 	if err != nil {
 		panic("keystone: " + err.Error()) // the size is a constant
 	}
-	a := &Authenticator{cfg: c, cache: cache, slots: semaphore.NewWeighted(maxRequests)}
+	trusted, _ := lru.New[string, string](cacheSize)
+	a := &Authenticator{cfg: c, cache: cache, trusted: trusted, slots: semaphore.NewWeighted(maxRequests)}
 	a.session.cfg = &a.cfg
 	return a
 }

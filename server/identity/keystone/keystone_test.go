@@ -19,6 +19,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/identity/api/apitest"
 	"github.com/kilonova-cloud/kilonova/server/identity/keystone"
 	"github.com/kilonova-cloud/kilonova/server/identity/token"
+	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
 // harness is a Kilonova Identity service in place of Keystone, and an authenticator that uses it.
@@ -54,7 +55,9 @@ func (w *harness) RoundTrip(r *http.Request) (*http.Response, error) {
 	rec := httptest.NewRecorder()
 	r.RequestURI, r.RemoteAddr = r.URL.RequestURI(), "192.0.2.1:1"
 	w.Handler.ServeHTTP(rec, r)
-	return rec.Result(), nil
+	response := rec.Result()
+	response.Request = r
+	return response, nil
 }
 
 func (w *harness) clock() time.Time { w.mu.Lock(); defer w.mu.Unlock(); return w.now }
@@ -227,4 +230,44 @@ func BenchmarkVerify(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
+}
+
+func TestTrustActsAsAUserUntilItIsDeleted(t *testing.T) {
+	t.Parallel()
+	w := newHarness(t)
+	text := w.DemoToken()
+	claims, err := w.auth.Verify(text)
+	require.NoError(t, err)
+	caller := claims.Caller(nil)
+	caller.Token, caller.Roles = policy.NewSecret(text), []string{"reader"}
+	id, err := w.auth.Delegate(t.Context(), caller)
+	require.NoError(t, err)
+	again, err := w.auth.Delegate(t.Context(), caller)
+	require.NoError(t, err)
+	require.Equal(t, id, again)
+
+	secret, acting, err := w.auth.Assume(t.Context(), id)
+	require.NoError(t, err)
+	require.Equal(t, []any{w.Demo.ID, w.Demo.DefaultProjectID, []string{"reader"}},
+		[]any{acting.UserID, acting.ProjectID, acting.Roles})
+	rechecked, err := w.Auth.Recheck(acting)
+	require.NoError(t, err)
+	renewed, err := w.Auth.Renew(rechecked, time.Minute)
+	require.NoError(t, err)
+	limited, err := w.auth.Verify(renewed)
+	require.NoError(t, err)
+	require.Equal(t, []string{"reader"}, limited.Roles, "a renewed token keeps the limits of its trust")
+
+	caller.Token, caller.Claims = policy.NewSecret(secret), acting
+	caller.Roles = nil
+	_, err = w.auth.Delegate(t.Context(), caller)
+	require.Equal(t, structs.KindForbidden, structs.KindOf(err), err)
+
+	w.Want(http.StatusNoContent, "DELETE", "/identity/v3/OS-TRUST/trusts/"+id, text, "")
+	w.pass(keystone.DefaultCacheTime)
+	_, _, err = w.auth.Assume(t.Context(), id)
+	require.Equal(t, structs.KindUnauthorized, structs.KindOf(err), err)
+	w.down.Store(true)
+	_, _, err = w.auth.Assume(t.Context(), id)
+	require.Equal(t, structs.KindUnavailable, structs.KindOf(err), err)
 }

@@ -86,12 +86,26 @@ func (a *Authenticator) Verify(token string) (*policy.Token, error) {
 // revocation.Rechecker.
 func (a *Authenticator) Recheck(t *policy.Token) (*policy.Token, error) {
 	st := a.core.Stale()
+	return bind(st, lasting(st, t), structs.TimeOf(a.now()))
+}
+
+// Renew signs a token like one that Recheck has returned, which is valid for life from now on.
+func (a *Authenticator) Renew(t *policy.Token, life time.Duration) (string, error) {
+	st := a.core.Stale()
+	c := lasting(st, t)
+	c.issued, c.audit, c.methods = structs.TimeOf(a.now()), newAuditID(), []string{"token"}
+	c.expires = c.issued.Add(life)
+	return a.sign(st, c)
+}
+
+// lasting returns the claims of a token without its expiry.
+func lasting(st state.Reader, t *policy.Token) claims {
 	c := claims{user: t.UserID, project: t.ProjectID, domain: t.DomainID, system: t.System, trust: t.TrustID,
 		appCred: t.ApplicationCredID, issued: t.IssuedAt, expires: math.MaxInt64, audit: t.AuditID}
 	if trust := identities.GetTrust(st, t.TrustID); trust != nil {
 		c.user = trust.TrusteeID
 	}
-	return bind(st, c, structs.TimeOf(a.now()))
+	return c
 }
 
 func (a *Authenticator) verify(token string) (verified, error) {

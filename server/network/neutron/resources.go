@@ -96,6 +96,8 @@ type FloatingIP struct {
 	NetworkID string  `json:"floating_network_id"`
 	PortID    *string `json:"port_id"`
 	FixedIP   *string `json:"fixed_ip_address"`
+
+	Description string `json:"description"`
 }
 
 func (FloatingIP) names() (one, many, path string) { return "floatingip", "floatingips", "floatingips" }

@@ -101,6 +101,12 @@ func (a *API) CreateVolume(ctx context.Context, s VolumeSpec) (*Volume, error) {
 	return one[Volume](ctx, a, http.MethodPost, "volume", "", body)
 }
 
+// ExtendVolume begins to grow a volume, also an attached one.
+func (a *API) ExtendVolume(ctx context.Context, id structs.VolumeID, sizeGiB int64) error {
+	return a.call(ctx, http.MethodPost, pathOf("volume", string(id))+"/action",
+		object{"os-extend": object{"new_size": sizeGiB}}, nil)
+}
+
 // DeleteVolume begins to delete a volume.
 func (a *API) DeleteVolume(ctx context.Context, id structs.VolumeID) error {
 	return a.call(ctx, http.MethodDelete, pathOf("volume", string(id)), nil, nil)

@@ -89,6 +89,10 @@ func (s *Server) add(collection string, o Object) Object {
 		}
 		o["fixed_ips"] = []Object{{"subnet_id": s.subnet(o["network_id"]), "ip_address": fmt.Sprintf("10.0.0.%d", n)}}
 	}
+	if collection == "floatingips" && o["floating_ip_address"] == nil && o["port_id"] != nil {
+		o["floating_ip_address"] = fmt.Sprint("203.0.113.", len(s.objects[collection])+10)
+		o["fixed_ip_address"] = s.objects["ports"][o["port_id"].(string)]["fixed_ips"].([]Object)[0]["ip_address"]
+	}
 	s.objects[collection][o["id"].(string)] = o
 	return o
 }

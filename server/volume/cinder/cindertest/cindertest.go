@@ -142,6 +142,9 @@ type request struct {
 		Volume    string `json:"volume_uuid"`
 		Connector *struct{ Host string }
 	}
+	Extend struct {
+		Size int64 `json:"new_size"`
+	} `json:"os-extend"`
 	Completion struct {
 		NewVolume string `json:"new_volume"`
 		Error     bool
@@ -213,6 +216,9 @@ func (s *Server) serveVolume(r *request) (int, any) {
 		return refuse(http.StatusNotFound, "Volume %s could not be found.", r.id)
 	case r.Method == http.MethodGet:
 		return ok("volume", v)
+	case r.Extend.Size > v.Size:
+		v.Size = r.Extend.Size
+		return http.StatusAccepted, nil
 	case r.Method == http.MethodPost:
 		return s.completeMigration(v, r)
 	case v.Status != "available":

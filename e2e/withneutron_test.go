@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/api"
 )
 
 // TestWithNeutron uses Debian's Neutron in place of Kilonova's Network service. Neutron knows an
@@ -101,6 +103,7 @@ server {
 		require.ErrorContains(t, err, "192.0.2.1")
 		u.noPorts(t)
 	})
+	t.Run("a job acts through a trust, and its slot keeps its port", u.job)
 	t.Run("the loss of the leader leaves no port", func(t *testing.T) { u.lostLeader(t, f) })
 }
 
@@ -109,6 +112,33 @@ type neutronUser struct {
 	*cloud
 	neutron, compute   string // URLs
 	image, front, back string
+}
+
+func (u *neutronUser) job(t *testing.T) {
+	job := strings.TrimSuffix(u.compute, "/compute/v2.1") + "/v1/jobs/shop"
+	var slots []api.Slot
+	for i, drive := range []bool{false, true} {
+		_, err := u.send(http.MethodPut, job, fmt.Sprintf(`{"groups": [{"name": "web", "flavor": "small", "image": "empty",
+			"config_drive": %t, "networks": [{"name": "front"}], "update": {"min_healthy_time": "0s"}}]}`, drive))
+		require.NoError(t, err)
+		eventually(t, 2*time.Minute, "the slot is available", func() error {
+			var list struct{ Slots []api.Slot }
+			if err := u.get(job+"/slots", &list); err != nil {
+				return err
+			}
+			if s := list.Slots[0]; s.State != "available" || s.Version != uint64(i+1) {
+				return fmt.Errorf("it is %+v", s)
+			}
+			slots = append(slots, list.Slots[0])
+			return nil
+		})
+	}
+	require.NotEqual(t, slots[0].InstanceID, slots[1].InstanceID)
+	require.Len(t, slots[0].Addresses, 1)
+	require.Equal(t, slots[0].Addresses, slots[1].Addresses)
+	_, err := u.send(http.MethodDelete, job+"?purge=true", "")
+	require.NoError(t, err)
+	u.noPorts(t)
 }
 
 // migrate moves an instance between the two hosts that Neutron can bind ports to.

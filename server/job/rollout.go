@@ -23,6 +23,7 @@ type rollout struct {
 	request *jobs.AdvanceRequest // gets the decisions
 
 	members []member
+	broken  map[int]bool // nil until misplaced is called
 	// gated says that only canaries may get the version, and room how many more slots may.
 	gated bool
 	room  int
@@ -139,7 +140,6 @@ func (o *rollout) order(a, b member) int {
 
 // survey finds the members, and what is due for each.
 func (o *rollout) survey(steps []*step) {
-	var broken map[int]bool
 	changes := false
 	for _, st := range steps {
 		slot := st.slot
@@ -148,10 +148,7 @@ func (o *rollout) survey(steps []*step) {
 		}
 		m := member{step: st, outdated: slot.Version != o.version.Number, errand: o.errand(slot)}
 		if m.outdated && slot.InstanceID != "" && o.deployment.Active() {
-			if broken == nil {
-				broken = misplaced(o.rd, o.job.Key, o.group)
-			}
-			if d := changeOf(o.rd, o.job, slot, o.group, broken); d != nil && d.class() > o.group.Update.Allow {
+			if d := changeOf(o.rd, o.job, slot, o.group, o.misplaced()); d != nil && d.class() > o.group.Update.Allow {
 				o.forbidden = fmt.Sprintf("%s needs a %s, and allow is %q", slot.Name(), d.class(),
 					o.group.Update.Allow)
 			} else if d != nil {
@@ -165,6 +162,13 @@ func (o *rollout) survey(steps []*step) {
 	d := o.deployment
 	o.gated = changes && o.group.Update.Canary > 0 && !d.Reverts && !d.Stable &&
 		!slices.Contains(d.Promoted, o.group.Name)
+}
+
+func (o *rollout) misplaced() map[int]bool {
+	if o.broken == nil {
+		o.broken = misplaced(o.rd, o.job.Key, o.group)
+	}
+	return o.broken
 }
 
 func (o *rollout) changeFor(slot *jobs.Slot, version uint64, class jobs.Class) *jobs.Change {
@@ -181,7 +185,11 @@ func (o *rollout) errand(slot *jobs.Slot) *jobs.Change {
 		return nil
 	}
 	c := o.changeFor(slot, slot.Version, jobs.NoChange)
-	d := changeOf(o.rd, o.job, slot, slot.Spec(o.rd), nil)
+	var broken map[int]bool
+	if slot.Wish == jobs.WishCorrection && slot.Version == o.version.Number {
+		broken = o.misplaced()
+	}
+	d := changeOf(o.rd, o.job, slot, slot.Spec(o.rd), broken)
 	switch {
 	case d == nil:
 		return nil

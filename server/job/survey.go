@@ -58,7 +58,7 @@ func surveyOf(rd state.Reader, j *jobs.Job, v *jobs.Version, g *jobs.Group) *sur
 		if class >= jobs.Resize {
 			disruptions++
 		}
-		if len(Drift(rd, j, slot)) > 0 {
+		if len(Drift(rd, j, slot)) > 0 || broken[i] {
 			s.drifted = append(s.drifted, slot.Ref())
 		}
 	}

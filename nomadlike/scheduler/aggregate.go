@@ -15,11 +15,9 @@ import (
 // group has the aggregate metadata for all hosts that are in exactly the same aggregates. Groups
 // are rebuilt when an aggregate or the settings change.
 type group struct {
-	number int32 // unique in the cache, from 1; 0 for hosts in no aggregate
-	// metadata has the values of all aggregates by key: split at commas, trimmed and without
-	// duplicates, as in Nova's aggregate_metadata_get_by_host.
-	metadata               map[string][]string
-	tenants                []string // projects that may use the hosts; nil allows all
+	number                 int32               // unique in the cache, from 1; 0 for hosts in no aggregate
+	metadata               map[string][]string // see instances.MergedMetadata
+	tenants                []string            // projects that may use the hosts; nil allows all
 	maxIoOps, maxInstances int32
 	multipliers            *[weigherCount]float64 // replace those of the settings; nil if there are none
 }
@@ -113,19 +111,9 @@ func (c *Cache) groupOf(id structs.HostID) *group {
 
 // newGroup combines the metadata of the aggregates.
 func (c *Cache) newGroup(in []*instances.Aggregate, number int32) *group {
-	g := &group{number: number, metadata: map[string][]string{}}
-	for _, a := range in {
-		// order-free: the values are sorted below
-		for k, v := range a.Metadata {
-			for value := range strings.SplitSeq(v, ",") {
-				g.metadata[k] = append(g.metadata[k], strings.TrimSpace(value))
-			}
-		}
-	}
-	// order-free: the values are sorted, and tenants is a set
+	g := &group{number: number, metadata: instances.MergedMetadata(in)}
+	// order-free: tenants is a set
 	for k, values := range g.metadata {
-		slices.Sort(values)
-		g.metadata[k] = slices.Compact(values)
 		if strings.HasPrefix(k, tenantKey) {
 			g.tenants = append(g.tenants, values...)
 		}

@@ -88,15 +88,19 @@ type Weight struct {
 
 // Best returns the n hosts with the highest weights for a request, the best first.
 func (s *Scheduler) Best(r *Request, n int) (best []Weight) {
-	c, q := s.cache, s.query(r)
-	found := c.surveyFor(q)
-	if found.counts[passes] == 0 {
-		return nil
+	c := s.cache
+	q, found := s.survey(r)
+	feasible := found.all()
+	all := c.scalesFor(q, &feasible, scales{})
+	byJob := func(host int) float64 {
+		if !q.prefers() {
+			return 0
+		}
+		return found.preferences[host] + found.trees[found.leaves[host].tree].bonus(found)
 	}
-	all := c.scalesFor(q, &found.tree[1], scales{})
 	for i, verdict := range found.verdicts {
 		if h := &c.hosts[i]; verdict == passes {
-			best = append(best, Weight{Host: h.host, Total: h.weight(&all)})
+			best = append(best, Weight{Host: h.host, Total: h.weight(&all) + byJob(i)})
 		}
 	}
 	slices.SortFunc(best, func(a, b Weight) int {
@@ -104,12 +108,15 @@ func (s *Scheduler) Best(r *Request, n int) (best []Weight) {
 	})
 	best = best[:min(n, len(best))]
 	for i := range best {
-		best[i].Parts = map[string]float64{}
+		host, parts := c.positions[best[i].Host.ID], map[string]float64{}
 		for w := range all {
 			var one scales
 			if one[w] = all[w]; one[w].span != 0 {
-				best[i].Parts[weighers[w].name] = c.hosts[c.positions[best[i].Host.ID]].weight(&one)
+				parts[weighers[w].name] = c.hosts[host].weight(&one)
 			}
+		}
+		if best[i].Parts = parts; q.prefers() {
+			parts[jobWeigher] = byJob(host)
 		}
 	}
 	return best

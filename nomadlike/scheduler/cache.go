@@ -104,7 +104,7 @@ func (c *Cache) refresh(r state.Reader) error {
 	// The groups depend on the settings and must be up to date before refreshHosts uses them.
 	regrouped := (capacityChanged || aggregates != c.aggregatesVersion) && c.regroup(r)
 	c.aggregatesVersion = aggregates
-	relisted := c.refreshHosts(r)
+	rearranged := c.refreshHosts(r)
 	c.refreshUsages(r)
 	if capacityChanged {
 		for i := range c.hosts {
@@ -120,7 +120,7 @@ func (c *Cache) refresh(r state.Reader) error {
 		c.reclass()
 	}
 	agentsChanged := c.agents.refresh(r, len(c.hosts))
-	if storesChanged := c.seenStores.Changed(r); relisted || regrouped || agentsChanged || storesChanged {
+	if storesChanged := c.seenStores.Changed(r); rearranged || regrouped || agentsChanged || storesChanged {
 		c.dropSurveys()
 	}
 	return nil
@@ -149,16 +149,18 @@ func (c *Cache) refreshSettings(s *settings.ClusterSettings) (capacityChanged bo
 	return true, nil
 }
 
-// refreshHosts updates the hosts. It works in place unless hosts were added or removed, and reports that.
-func (c *Cache) refreshHosts(r state.Reader) (relisted bool) {
+// refreshHosts updates the hosts. It works in place unless hosts were added or removed. It reports that,
+// and also changes of zones and labels, which decide the tree of a host in a survey.
+func (c *Cache) refreshHosts(r state.Reader) (rearranged bool) {
 	for old, now := range instances.ChangedHosts(r, &c.seenHosts) {
 		if old == nil || now == nil {
 			c.relist(r)
 			return true
 		}
 		c.setHost(c.positions[now.ID], now)
+		rearranged = rearranged || !old.SameLocation(now)
 	}
-	return false
+	return rearranged
 }
 
 // relist builds a new list of hosts and copies the data of those that remain.

@@ -51,7 +51,7 @@ type liveFilter interface {
 // always has the filters that cannot be disabled, in order. They do what Nova's Placement service
 // does.
 var always = []filter{requestedHost{}, availabilityZone{}, avoidHosts{}, moveHosts{}, placementTraits{},
-	placementCapacity{}, networkFilter{}, volumeStoreFilter{}}
+	placementCapacity{}, networkFilter{}, volumeStoreFilter{}, jobFilter{}}
 
 // known has the filters that can be enabled with ClusterSettings.Filters.
 var known = []filter{allHostsFilter{}, computeFilter{}, computeCapabilitiesFilter{}, imagePropertiesFilter{},

@@ -39,7 +39,10 @@ type avoidHosts struct{}
 func (avoidHosts) name() string                     { return "AvoidHosts" }
 func (avoidHosts) applies(q *query) bool            { return len(q.Avoid) > 0 }
 func (avoidHosts) pass(q *query, h *candidate) bool { return !slices.Contains(q.Avoid, h.host.ID) }
-func (avoidHosts) why(*query, *candidate) string {
+func (avoidHosts) why(q *query, h *candidate) string {
+	if h.host.ID == q.Shun {
+		return "the slot's previous instance has failed on this host"
+	}
 	return "the operation has failed on this host before"
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/providers"
 	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
 )
@@ -48,12 +49,15 @@ type query struct {
 	scheduler *Scheduler
 	rules     hardware.Rules // set if the request has Hardware
 	live      []placedLive   // the live filters that apply
+
+	job     *jobs.Placement   // nil unless the request has a slot with rules
+	counted map[jobs.Site]int // results of others
 }
 
 // query parses a request. The result is valid until the next call.
 func (s *Scheduler) query(r *Request) *query {
 	q := &s.cache.query
-	*q = query{Request: r, profile: s.cache.profileOf(r), scheduler: s}
+	*q = query{Request: r, profile: s.cache.profileOf(r), scheduler: s, job: placementOf(s.reader, r.Slot)}
 	if len(r.Hints) > 2 { // not empty, "{}" or "[]"
 		q.hints = s.parseHints(r.Hints)
 	}

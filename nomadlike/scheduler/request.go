@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
@@ -34,6 +35,9 @@ type Request struct {
 	// Hardware is nil if any place inside a host will do. With HardwareError no host will.
 	Hardware      *hardware.Request
 	HardwareError error
+
+	Slot *jobs.Slot     // nil unless the instance belongs to a job
+	Shun structs.HostID // is chosen only if no other host passes the filters
 }
 
 // needs returns the resources that the instance needs on host in addition to those that it already
@@ -71,6 +75,9 @@ func RequestOf(r state.Reader, e *instances.Evaluation) (Request, bool) {
 	req.Move, req.Networks = move, networks.DeviceNetworks(r, ins.ID)
 	req.Stores = volumes.InstanceStores(r, ins.ID)
 	req.setHardware(HardwareOf(r, ins, flavor, op))
+	if req.Slot = jobs.SlotOf(r, ins.ID); req.Slot != nil && op.Kind == instances.OpBuild {
+		req.Shun = req.Slot.Avoid
+	}
 	return req, true
 }
 

@@ -16,6 +16,7 @@ package scheduler
 
 import (
 	"math/rand/v2"
+	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/providers"
@@ -31,6 +32,7 @@ type Scheduler struct {
 	cache  *Cache
 	placed map[structs.InstanceID]structs.HostID // hosts chosen by the running call of Place
 	pool   *providers.Pool                       // nil until a request of that call has extra classes
+	slots  map[groupSite]int                     // of jobs, placed by that call
 }
 
 // New returns a scheduler for the state r. rng only chooses between hosts of equal weight: equal
@@ -63,18 +65,31 @@ func (s *Scheduler) Place(requests []Request) []instances.Placement {
 func (s *Scheduler) reset() {
 	s.cache.resetPlanned()
 	clear(s.placed)
-	s.pool = nil
+	s.pool, s.slots = nil, nil
 }
 
 func (s *Scheduler) place(r *Request) instances.Placement {
 	p := instances.Placement{EvaluationID: r.EvaluationID, InstanceID: r.InstanceID, OperationID: r.OperationID}
-	q := s.query(r)
-	found := s.cache.surveyFor(q)
+	q, found := s.survey(r)
 	if found.counts[passes] < len(s.cache.hosts) || len(s.cache.hosts) == 0 {
 		p.Explanation = s.explain(q, found)
 	}
 	p.HostID = s.choose(q, found)
 	return p
+}
+
+// survey returns the query and the survey of a request. They are valid until the next call.
+func (s *Scheduler) survey(r *Request) (*query, *survey) {
+	if r.Shun != "" {
+		elsewhere := *r
+		elsewhere.Avoid = append(slices.Clip(r.Avoid), r.Shun)
+		q := s.query(&elsewhere)
+		if found := s.cache.surveyFor(q); found.counts[passes] > 0 {
+			return q, found
+		}
+	}
+	q := s.query(r)
+	return q, s.cache.surveyFor(q)
 }
 
 // choose plans a request on the best host and returns it, or "" if all hosts are refused.
@@ -93,6 +108,9 @@ func (s *Scheduler) choose(q *query, found *survey) structs.HostID {
 		if list, err := q.chooseExtras(c); err == nil {
 			s.pool.Plan(list)
 		}
+	}
+	if q.Slot != nil {
+		s.planSlot(q.Request, c.host)
 	}
 	s.cache.plan(i, q.needs(c.host.ID))
 	if s.placed == nil {

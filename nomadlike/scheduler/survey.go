@@ -10,19 +10,33 @@ import (
 // blockHosts is the number of hosts that one leaf of a survey's tree summarizes.
 const blockHosts = 8
 
-// survey has the verdict on every host for one kind of request, and a binary tree that finds the best
+// survey has the verdict on every host for one kind of request, and binary trees that find the best
 // host. When a host changes, only its verdict and the nodes above it are computed again. All weights are
 // computed again when a scale changes, which happens when the highest value of a weigher does.
 type survey struct {
 	verdicts []uint8         // by host: the position of the first filter that refuses it, or passes
 	counts   [passes + 1]int // of each verdict
-	// tree has its root at 1, and the children of node i at 2i and 2i+1. The second half are the blocks.
-	tree   []summary
-	scales scales // of the weights in the tree
+	trees    []tree          // one, unless the request has shared sites
+	leaves   []leaf          // by host
+	scales   scales          // of the weights in the trees
+
+	sites       []sharedSite
+	preferences []float64 // by host; empty unless query.prefers
 
 	seen       uint64 // Cache.changes at the last update
 	exceptions []int  // hosts whose verdict or weight held only for the last request
 }
+
+// tree summarizes some hosts of a survey.
+type tree struct {
+	hosts []int32 // positions in Cache.hosts
+	// nodes has the root at 1, and the children of node i at 2i and 2i+1. The second half are the blocks.
+	nodes []summary
+	sites []int // positions in survey.sites
+}
+
+// leaf has the positions of a host's tree in its survey, and of the host in that tree.
+type leaf struct{ tree, host int32 }
 
 // summary describes the feasible hosts below a node.
 type summary struct {
@@ -78,56 +92,124 @@ func (c *Cache) judge(q *query, h *candidate, before uint8) uint8 {
 // rebuild judges all hosts.
 func (s *survey) rebuild(c *Cache, q *query) {
 	s.verdicts, s.counts = s.verdicts[:0], [passes + 1]int{}
+	s.trees, s.leaves, s.sites = s.trees[:0], s.leaves[:0], s.sites[:0]
+	s.preferences = resized(s.preferences, len(c.hosts), q.prefers())
+	d := newDivider(q)
 	for i := range c.hosts {
 		at := c.judge(q, &c.hosts[i], 0)
 		s.verdicts = append(s.verdicts, at)
 		s.counts[at]++
+		s.weighFor(c, q, i)
+		n := d.treeFor(s, q, &c.hosts[i])
+		t := &s.trees[n]
+		s.leaves, t.hosts = append(s.leaves, leaf{int32(n), int32(len(t.hosts))}), append(t.hosts, int32(i))
 	}
-	nodes := 2 << bits.Len(uint(max(0, len(c.hosts)-1)/blockHosts))
-	s.tree = slices.Grow(s.tree[:0], nodes)[:nodes]
+	for i := range s.trees {
+		t := &s.trees[i]
+		t.nodes = resized(t.nodes, 2<<bits.Len(uint(len(t.hosts)-1)/blockHosts), true)
+	}
 	s.summarizeAll(c)
 }
 
-// update judges one host again.
+// resized reuses a slice for n elements of any value, or for none unless they are needed.
+func resized[T any](s []T, n int, needed bool) []T {
+	if !needed {
+		return s[:0]
+	}
+	return slices.Grow(s[:0], n)[:n]
+}
+
+// addTree adds a tree without hosts. It reuses the memory of an earlier one.
+func (s *survey) addTree(sites []int) {
+	s.trees = slices.Grow(s.trees, 1)[:len(s.trees)+1]
+	t := &s.trees[len(s.trees)-1]
+	t.hosts, t.sites = t.hosts[:0], append(t.sites[:0], sites...)
+}
+
+// weighFor computes the values of a feasible host that depend on the request.
+func (s *survey) weighFor(c *Cache, q *query, host int) {
+	if s.verdicts[host] == passes && len(s.preferences) > 0 {
+		s.preferences[host] = q.preference(c.hosts[host].host)
+	}
+}
+
+// update follows the change of one host.
 func (s *survey) update(c *Cache, q *query, host int) {
+	for _, n := range s.trees[s.leaves[host].tree].sites {
+		s.recountSite(c, q, n)
+	}
+	s.rejudge(c, q, host)
+}
+
+func (s *survey) rejudge(c *Cache, q *query, host int) {
 	before := s.verdicts[host]
 	now := c.judge(q, &c.hosts[host], before)
 	s.verdicts[host] = now
 	s.counts[before]--
 	s.counts[now]++
 	if before == passes || now == passes {
-		for node := len(s.tree)/2 + host/blockHosts; node > 0; node /= 2 {
-			s.summarize(c, node)
-		}
+		s.weighFor(c, q, host)
+		s.summarizeAbove(c, host)
+	}
+}
+
+func (s *survey) summarizeAbove(c *Cache, host int) {
+	l := s.leaves[host]
+	t := &s.trees[l.tree]
+	for node := len(t.nodes)/2 + int(l.host)/blockHosts; node > 0; node /= 2 {
+		s.summarize(c, t, node)
 	}
 }
 
 func (s *survey) summarizeAll(c *Cache) {
-	for node := len(s.tree) - 1; node > 0; node-- {
-		s.summarize(c, node)
+	for i := range s.trees {
+		t := &s.trees[i]
+		for node := len(t.nodes) - 1; node > 0; node-- {
+			s.summarize(c, t, node)
+		}
 	}
 }
 
-// block returns the range of hosts of a leaf.
-func (s *survey) block(node int) (from, to int) {
-	from = (node - len(s.tree)/2) * blockHosts
-	return from, min(from+blockHosts, len(s.verdicts))
+// block returns the hosts of a node in the last level.
+func (t *tree) block(node int) []int32 {
+	from := min((node-len(t.nodes)/2)*blockHosts, len(t.hosts))
+	return t.hosts[from:min(from+blockHosts, len(t.hosts))]
 }
 
-func (s *survey) summarize(c *Cache, node int) {
-	sum := &s.tree[node]
-	if node < len(s.tree)/2 {
-		right := &s.tree[2*node+1]
-		*sum = s.tree[2*node]
+func (s *survey) summarize(c *Cache, t *tree, node int) {
+	sum := &t.nodes[node]
+	if node < len(t.nodes)/2 {
+		right := &t.nodes[2*node+1]
+		*sum = t.nodes[2*node]
 		sum.add(&right.low, &right.high, right.top, right.ties)
 		return
 	}
 	*sum = noHosts
-	for i, end := s.block(node); i < end; i++ {
+	for _, i := range t.block(node) {
 		if h := &c.hosts[i]; s.verdicts[i] == passes {
-			sum.add(&h.raw, &h.raw, h.weight(&s.scales), 1)
+			sum.add(&h.raw, &h.raw, s.weight(c, int(i)), 1)
 		}
 	}
+}
+
+// weight returns the weight of a feasible host without the bonus of its tree.
+func (s *survey) weight(c *Cache, host int) float64 {
+	sum := c.hosts[host].weight(&s.scales)
+	if len(s.preferences) > 0 {
+		sum += s.preferences[host]
+	}
+	return sum
+}
+
+// all returns the summary of all trees.
+func (s *survey) all() summary {
+	sum := noHosts
+	for i := range s.trees {
+		t := &s.trees[i]
+		root := &t.nodes[1]
+		sum.add(&root.low, &root.high, root.top+t.bonus(s), root.ties)
+	}
+	return sum
 }
 
 // first returns the index of the first host with a verdict, or -1.
@@ -140,33 +222,40 @@ func (s *survey) best(c *Cache, q *query, random func(n int) int) int {
 	if s.counts[passes] <= 1 {
 		return s.first(passes)
 	}
-	root := &s.tree[1]
-	if scales := c.scalesFor(q, root, s.scales); scales != s.scales {
+	all := s.all()
+	if scales := c.scalesFor(q, &all, s.scales); scales != s.scales {
 		s.scales = scales
 		s.summarizeAll(c)
+		all = s.all()
 	}
-	switch root.ties {
-	case 0: // a multiplier is so large that no weight is a number
-		return s.first(passes)
-	case 1:
-		return s.tie(c, 0)
+	n := 0
+	if all.ties > 1 {
+		n = random(all.ties)
 	}
-	return s.tie(c, random(root.ties))
+	for i := range s.trees {
+		if t := &s.trees[i]; t.nodes[1].top+t.bonus(s) == all.top {
+			if n < t.nodes[1].ties {
+				return s.tie(c, t, n)
+			}
+			n -= t.nodes[1].ties
+		}
+	}
+	return s.first(passes) // a multiplier is so large that no weight is a number
 }
 
-// tie returns the host with the highest weight that has n such hosts before it.
-func (s *survey) tie(c *Cache, n int) int {
-	node, top := 1, s.tree[1].top
-	for node < len(s.tree)/2 {
+// tie returns the host with the highest weight in a tree that has n such hosts before it.
+func (s *survey) tie(c *Cache, t *tree, n int) int {
+	node, top := 1, t.nodes[1].top
+	for node < len(t.nodes)/2 {
 		node *= 2
-		if left := &s.tree[node]; left.top != top {
+		if left := &t.nodes[node]; left.top != top {
 			node++
 		} else if n >= left.ties {
 			node, n = node+1, n-left.ties
 		}
 	}
-	for i, _ := s.block(node); ; i++ {
-		if s.verdicts[i] == passes && c.hosts[i].weight(&s.scales) == top {
+	for block := t.block(node); ; block = block[1:] {
+		if i := int(block[0]); s.verdicts[i] == passes && s.weight(c, i) == top {
 			if n--; n < 0 {
 				return i
 			}

@@ -2,15 +2,17 @@ package scheduler
 
 import (
 	"cmp"
+	"encoding/binary"
 	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// maxSurveys is the number of kinds of request whose surveys are kept. One needs about 60 bytes for each
+// maxSurveys is the number of kinds of request whose surveys are kept. One needs about 80 bytes for each
 // host.
 const maxSurveys = 128
 
@@ -18,7 +20,8 @@ const maxSurveys = 128
 type kind struct {
 	profile   *profile
 	resources instances.Resources
-	needs     string // encodes the networks, stores, move, hardware and group policy
+	needs     string          // encodes the networks, stores, move, hardware and group policy
+	job       *jobs.Placement // its address stands for one group in one version of a job
 }
 
 // kindOf returns the kind of a request, and its exceptions: the hosts whose verdict or weight may differ
@@ -45,6 +48,15 @@ func (c *Cache) kindOf(q *query) (k kind, exceptions []structs.HostID, ok bool) 
 			needs, exceptions = append(needs, 's'), append(exceptions, q.hints.sameHosts...)
 		case affinityFilter:
 			needs = append(needs, 'a')
+		case jobFilter:
+			// The slots at a site change only together with the usage of one of its hosts, and
+			// survey.update counts them again. A slot does not count itself.
+			needs = binary.AppendUvarint(append(needs, 'j'), q.Slot.Run)
+			for _, site := range q.Slot.Sites {
+				if site.Attribute == jobs.AttributeHost {
+					exceptions = append(exceptions, structs.HostID(site.Value))
+				}
+			}
 		case moveHosts:
 			m := *q.Move
 			exceptions = append(exceptions, m.Source)
@@ -60,7 +72,7 @@ func (c *Cache) kindOf(q *query) (k kind, exceptions []structs.HostID, ok bool) 
 		needs = appendString(append(needs, 'w'), string(q.servers.policy)) // the policy adds a weigher
 	}
 	c.signature = needs
-	return kind{q.profile, q.Resources, string(needs)}, exceptions, q.extras == nil
+	return kind{q.profile, q.Resources, string(needs), q.job}, exceptions, q.extras == nil
 }
 
 // surveyFor returns the survey of a request. It is valid until the next call or change of the cache.

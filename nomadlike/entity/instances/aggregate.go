@@ -205,11 +205,7 @@ var AggregateUpdate = fsm.RegisterOnce(41, "aggregate-update",
 		}
 		a.UpdatedAt = r.Now
 		PutAggregate(tx, a)
-		if a.Zone() != old.Zone() {
-			for _, id := range a.Hosts {
-				rezone(tx, id)
-			}
-		}
+		inherit(tx, a.Hosts...)
 		return a, nil
 	})
 
@@ -274,18 +270,6 @@ func aggregateZone(tx *state.Txn, id structs.HostID, without structs.AggregateID
 	return ""
 }
 
-// rezone works a host's zone out again after one of its aggregates changed.
-func rezone(tx *state.Txn, id structs.HostID) {
-	old := GetHost(tx, id)
-	zone := aggregateZone(tx, id, 0)
-	if old == nil || old.AggregateZone == zone {
-		return
-	}
-	h := old.Copy()
-	h.SetZones(old.ConfiguredZone(), zone)
-	PutHost(tx, h)
-}
-
 // AggregateDelete removes an aggregate without hosts.
 var AggregateDelete = fsm.RegisterOnce(42, "aggregate-delete",
 	func(tx *state.Txn, r *AggregateDeleteRequest) (fsm.None, error) {
@@ -327,7 +311,7 @@ var AggregateAddHost = fsm.RegisterOnce(43, "aggregate-add-host",
 		a := old.Copy()
 		a.Hosts = append(a.Hosts, h.ID)
 		PutAggregate(tx, a)
-		rezone(tx, h.ID)
+		inherit(tx, h.ID)
 		return a, nil
 	})
 
@@ -369,7 +353,7 @@ func leaveAggregate(tx *state.Txn, old *Aggregate, id structs.HostID) *Aggregate
 	a := old.Copy()
 	a.Hosts = slices.DeleteFunc(a.Hosts, func(h structs.HostID) bool { return h == id })
 	PutAggregate(tx, a)
-	rezone(tx, id)
+	inherit(tx, id)
 	return a
 }
 

@@ -117,6 +117,8 @@ type Host struct {
 	Adjustment *Adjustment `codec:"adj,omitempty" since:"4,drop"`
 	// FailedChecks are constant. They are the failures that the client and its driver have found.
 	FailedChecks []FailedCheck `codec:"checks,omitempty" since:"8,drop"`
+	// Labels are constant. The state sets them from the host's aggregates, with sorted values.
+	Labels map[string][]string `codec:"labels,omitempty" since:"9,drop"`
 }
 
 // CPUInfo describes a host's processor.
@@ -339,7 +341,13 @@ func FirstHostEpoch(t *state.Txn) uint64 { return uint64(t.LastNum(hostEpochs)) 
 
 // PutHost writes a host.
 func PutHost(t *state.Txn, v *Host) {
+	old := GetHost(t, v.ID)
 	hostTable.Put(t, v)
+	if old != nil && !old.SameLocation(v) {
+		for c := range ClaimsOnHost(t, v.ID) {
+			relocated(t, c.InstanceID)
+		}
+	}
 	volumes.HostChanged(t, v.ForVolumes(), v.UpdatedAt)
 }
 
@@ -369,7 +377,8 @@ func PutBuildingClaim(t *state.Txn, v *Claim) { putClaim(t, v, 1) }
 func putClaim(t *state.Txn, v *Claim, building int64) {
 	u, before := GetHostUsage(t, v.HostID), &Claim{}
 	u.Building += building
-	if old := claimTable.Get(t, string(v.InstanceID), string(v.HostID)); old != nil {
+	old := claimTable.Get(t, string(v.InstanceID), string(v.HostID))
+	if old != nil {
 		u.Used, before = u.Used.Sub(old.Resources), old
 		u.Instances--
 	}
@@ -378,6 +387,9 @@ func putClaim(t *state.Txn, v *Claim, building int64) {
 	u.Instances++
 	hostUsageTable.Put(t, &u)
 	claimTable.Put(t, v)
+	if old == nil {
+		relocated(t, v.InstanceID)
+	}
 }
 
 // DeleteClaim removes a claim and takes it off its host's usage; an unknown one is no error.
@@ -391,6 +403,7 @@ func DeleteClaim(t *state.Txn, i structs.InstanceID, h structs.HostID) {
 	u.Instances--
 	countClaim(t, &u, old, &Claim{})
 	hostUsageTable.Put(t, &u)
+	relocated(t, i)
 }
 
 // AddHostBuilding changes the count of disk-heavy operations that run on a host.

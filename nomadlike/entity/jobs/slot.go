@@ -85,6 +85,7 @@ type Slot struct {
 	ExitCode   *int               `codec:"exit,omitempty"` // that its guest in a run has reported
 	Log        []byte             `codec:"log,omitempty"`  // the end of that guest's console
 	Status
+	Sites []Site `codec:"sites,omitempty"` // of the hosts on which its instance has claims; constant
 }
 
 // SlotVolume is a volume that a slot owns.
@@ -157,7 +158,8 @@ var slotTable = state.NewTable("job_slots", (*Slot).id,
 		if v.InstanceID != "" {
 			keys.Add(string(v.InstanceID))
 		}
-	}))
+	}),
+	state.NewIndex("site", addSiteKeys))
 
 // GetSlot returns the slot that a reference names, or nil.
 func GetSlot(r state.Reader, k Key, ref instances.SlotRef) *Slot {

@@ -10,6 +10,9 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -202,4 +205,34 @@ func checkZones(t *rapid.T, r state.Reader, hosts []structs.HostID, before map[s
 			require.Equal(t, before[id], h.Zone, "a host with instances changed its zone")
 		}
 	}
+}
+
+// A host has the labels of its aggregates, also of those from before fsm.FormatJobs, and keeps them when
+// it registers again.
+func TestLabelsFollowAggregates(t *testing.T) {
+	t.Parallel()
+	w := emptyWorld(t, fsm.FormatChecks).withHosts(1)
+	const h = structs.HostID("id-host-0")
+	labels := func() map[string][]string { return instances.GetHost(w.Store.Snapshot(), h).Labels }
+	one, two := w.aggregate("one", ""), w.aggregate("two", "")
+	require.NoError(t, w.addTo(one, h))
+	w.setMetadata(one, "kilonova:label:disk", "ssd, hdd")
+	require.Empty(t, labels())
+	require.NoError(t, fsmtest.Propose(w, settings.FormatRaise, &settings.FormatRaiseRequest{Format: fsm.FormatJobs}))
+	require.Equal(t, map[string][]string{"disk": {"hdd", "ssd"}}, labels())
+
+	w.setMetadata(two, "kilonova:label:disk", "nvme")
+	w.setMetadata(two, "kilonova:label:empty", "")
+	w.setMetadata(two, "rack", "no label")
+	require.NoError(t, w.addTo(two, h))
+	w.addHost("host-0")
+	require.Equal(t, map[string][]string{"disk": {"hdd", "nvme", "ssd"}}, labels())
+	require.NoError(t, w.removeFrom(one, h))
+	w.setMetadata(two, "kilonova:label:disk", "tape")
+	require.Equal(t, map[string][]string{"disk": {"tape"}}, labels())
+}
+
+func (w *world) setMetadata(a structs.AggregateID, key, value string) {
+	require.NoError(w.t, fsmtest.Propose(w, instances.AggregateUpdate, &instances.AggregateUpdateRequest{
+		ID: a, Now: w.now, Metadata: map[string]*string{key: &value}}))
 }

@@ -28,6 +28,7 @@ func applyHostRegister(tx *state.Txn, r *instances.HostRegisterRequest) (*instan
 	if old == nil {
 		h.Num, h.Epoch, h.CreatedAt = tx.NextNum("hosts"), instances.FirstHostEpoch(tx), r.Now
 		h.SetZones(r.Host.Zone, "") // a host that is new is in no aggregate
+		h.Labels = nil
 		instances.ExpectReport(tx, h.ID)
 	} else {
 		h.Num, h.Epoch, h.CreatedAt = old.Num, old.Epoch, old.CreatedAt
@@ -38,6 +39,7 @@ func applyHostRegister(tx *state.Txn, r *instances.HostRegisterRequest) (*instan
 			h.Topology = old.Topology
 		}
 		h.SetZones(r.Host.Zone, old.AggregateZone)
+		h.Labels = old.Labels
 		if old.Session != h.Session {
 			if r.Host.Epoch != 0 && r.Host.Epoch != old.Epoch && old.Session != instances.RestoredSession {
 				return nil, structs.Errorf(structs.KindConflict, "host %s has a newer session (epoch %d, not %d)",

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 )
 
 func TestPlacementExplain(t *testing.T) {
@@ -33,6 +34,13 @@ func TestPlacementExplain(t *testing.T) {
 	require.NotRegexp(t, "h[12]", missed("2 of 3 fit.\n", "-count 3 -verbose")+missed(`"placed": 2`, "-count 3 -json"))
 	fails(t, "Policy", "placement", "capacity")
 	fails(t, "Policy", "placement", "failover")
+}
+
+func TestPlacementExplainShowsFailedBuilds(t *testing.T) {
+	c, _ := newMovers(t, nil)
+	c.core.Write(func(tx *state.Txn) { instances.SetFailedBuilds(tx, instances.HostByName(tx, "h2").ID, 1) })
+	require.Regexp(t, `Weight +BuildFailureWeigher .*\nh1 .*\nh2 +-999997.000 +-1000000.000 `,
+		do(t, "placement explain -flavor 1 -image disk -verbose"))
 }
 
 func TestPlacementExplainCountsAddresses(t *testing.T) {

@@ -125,8 +125,8 @@ func (h *httpServer) loadTLS(t config.TLS) error {
 // computeOptions returns the options of the Compute API.
 func computeOptions(s *config.Server) compute.Options {
 	return compute.Options{ReclaimAfter: s.ReclaimInterval, OffloadAfter: s.ShelvedOffloadAfter,
-		ResizeToSameHost: s.Scheduler.ResizeToSameHost,
-		ImageLimits:      s.Image.Limits(), Consoles: consoleSettings(s.Consoles),
+		ResizeToSameHost: s.Scheduler.ResizeToSameHost, DefaultZone: s.Scheduler.DefaultZone,
+		ImageLimits: s.Image.Limits(), Consoles: consoleSettings(s.Consoles),
 		UsagePeriod: usagePeriod(s.Notifications)}
 }
 

@@ -151,6 +151,7 @@ func TestComputeOptions(t *testing.T) {
 		options("  consoles {\n    vnc_url = \"https://c/v\"\n    spice_url = \"https://c/s\"\n    "+
 			"spice_direct_url = \"https://c/d\"\n    serial_url = \"wss://c/\"\n"+
 			"    mks_url = \"https://c/m\"\n    token_ttl = \"1h\"\n  }").Consoles)
+	require.Equal(t, "east", options("  scheduler {\n    default_schedule_zone = \"east\"\n  }").DefaultZone)
 	require.EqualValues(t, 7, options("  image {\n    image_count_total = 7\n  }").ImageLimits["image_count_total"])
 	for _, never := range []string{"never", "-1"} {
 		require.Negative(t, options("  shelved_offload_after = \""+never+"\"").OffloadAfter)

@@ -1,8 +1,10 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"maps"
+	"reflect"
 	"slices"
 	"time"
 
@@ -19,7 +21,8 @@ func (a *agent) applyScheduler(ctx context.Context, s config.Scheduler) {
 	call := a.schedulerCalls.Add(1)
 	tick := time.NewTicker(5 * time.Second)
 	defer tick.Stop()
-	for result := a.proposeScheduler(ctx, s); result != schedulerDone; {
+	format := func() fsm.Format { return settings.GetClusterSettings(a.server.Stale()).Format }
+	for tried, result := format(), a.proposeScheduler(ctx, s); result != schedulerDone; {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -29,10 +32,12 @@ func (a *agent) applyScheduler(ctx context.Context, s config.Scheduler) {
 		case a.schedulerCalls.Load() != call: // a reload has replaced s
 			return
 		case result == schedulerFailed:
-			result = a.proposeScheduler(ctx, s)
-		case settings.Reached(a.server.Stale(), fsm.FormatGuests):
-			s = config.Scheduler{Filters: s.Filters, PCIAliases: s.PCIAliases} // others may have changed the rest
-			result = a.proposeScheduler(ctx, s)
+			tried, result = format(), a.proposeScheduler(ctx, s)
+		case format() > tried:
+			// Others may have changed the settings that all formats have.
+			s.MetricWeights, s.MetricsRequired, s.MetricMissing, s.OnPartition = nil, nil, nil, ""
+			s.CPURatio, s.MemoryRatio, s.DiskRatio = nil, nil, nil
+			tried, result = format(), a.proposeScheduler(ctx, s)
 		}
 	}
 }
@@ -46,14 +51,22 @@ const (
 	schedulerPartial // some settings wait for a newer log format
 )
 
-// withoutHardware returns s without the settings that came with fsm.FormatGuests, and whether it had none.
-func withoutHardware(s config.Scheduler) (rest config.Scheduler, same bool) {
+// knownIn returns s without the settings that came after a log format, and whether it had none.
+func knownIn(f fsm.Format, s config.Scheduler) (rest config.Scheduler, same bool) {
 	rest = s
-	rest.PCIAliases = nil
 	rest.Filters = slices.DeleteFunc(slices.Clone(s.Filters), func(name string) bool {
-		return name == "NUMATopologyFilter" || name == "PciPassthroughFilter"
+		return scheduler.FormatOf(name) > f
 	})
-	return rest, len(s.PCIAliases) == 0 && len(rest.Filters) == len(s.Filters)
+	rest.Weights = maps.Clone(s.Weights)
+	maps.DeleteFunc(rest.Weights, func(name string, _ float64) bool { return scheduler.FormatOf(name) > f })
+	if f < fsm.FormatGuests {
+		rest.PCIAliases = nil
+	}
+	if f < fsm.FormatJobs {
+		rest.CustomFilters, rest.IsolatedHosts, rest.IsolatedImages, rest.RestrictIsolated = nil, nil, nil, nil
+		rest.ImagePropertyWeights, rest.HostSubsetSize, rest.MaxAttempts = nil, 0, 0
+	}
+	return rest, reflect.DeepEqual(rest, s)
 }
 
 // proposeScheduler proposes the settings that all servers understand.
@@ -65,7 +78,7 @@ func (a *agent) proposeScheduler(ctx context.Context, s config.Scheduler) (resul
 		}
 		r, err = a.server.Read(ctx) // each waits for a leader
 	}
-	if rest, same := withoutHardware(s); !same && !settings.Reached(r, fsm.FormatGuests) {
+	if rest, same := knownIn(settings.GetClusterSettings(r).Format, s); !same {
 		s, result = rest, schedulerPartial
 	}
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
@@ -114,6 +127,23 @@ func overlaySettings(c settings.ClusterSettings, s config.Scheduler) settings.Cl
 	if s.MetricMissing != nil {
 		c.MetricMissing = s.MetricMissing
 	}
+	// An empty value of these removes the replicated one.
+	if s.CustomFilters != nil {
+		c.CustomFilters = s.CustomFilters
+	}
+	if s.IsolatedHosts != nil {
+		c.IsolatedHosts = s.IsolatedHosts
+	}
+	if s.IsolatedImages != nil {
+		c.IsolatedImages = s.IsolatedImages
+	}
+	if s.ImagePropertyWeights != nil {
+		c.ImagePropertyWeights = s.ImagePropertyWeights
+	}
+	if s.RestrictIsolated != nil {
+		c.SharedIsolatedHosts = !*s.RestrictIsolated
+	}
+	c.HostSubsetSize, c.MaxAttempts = cmp.Or(s.HostSubsetSize, c.HostSubsetSize), cmp.Or(s.MaxAttempts, c.MaxAttempts)
 	for dst, v := range map[*float64]*float64{&c.CPURatio: s.CPURatio, &c.MemoryRatio: s.MemoryRatio,
 		&c.DiskRatio: s.DiskRatio} {
 		if v != nil {
@@ -124,7 +154,5 @@ func overlaySettings(c settings.ClusterSettings, s config.Scheduler) settings.Cl
 }
 
 func equalSettings(a, b settings.ClusterSettings) bool {
-	return slices.Equal(a.Filters, b.Filters) && maps.Equal(a.Weights, b.Weights) && a.CPURatio == b.CPURatio &&
-		a.MemoryRatio == b.MemoryRatio && a.DiskRatio == b.DiskRatio && a.StopOnPartition == b.StopOnPartition &&
-		scheduler.SameMetrics(&a, &b) && maps.EqualFunc(a.PCIAliases, b.PCIAliases, slices.Equal)
+	return scheduler.SameSettings(&a, &b) && a.StopOnPartition == b.StopOnPartition && a.MaxAttempts == b.MaxAttempts
 }

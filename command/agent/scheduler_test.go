@@ -2,20 +2,60 @@ package agent
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 )
 
-// Servers from before fsm.FormatGuests cannot schedule with filters that they do not know.
-func TestWithoutHardware(t *testing.T) {
+// Older servers cannot schedule with filters and weighers that they do not know.
+func TestSettingsWaitForTheirFormat(t *testing.T) {
 	t.Parallel()
-	s := config.Scheduler{Filters: []string{"NUMATopologyFilter", "ComputeFilter"}}
-	rest, same := withoutHardware(s)
-	require.False(t, same)
-	require.Equal(t, []string{"ComputeFilter"}, rest.Filters)
-	require.Len(t, s.Filters, 2)
-	_, same = withoutHardware(rest)
+	s := config.Scheduler{Filters: []string{"NUMATopologyFilter", "RamFilter", "ComputeFilter"}, MaxAttempts: 5,
+		Weights: map[string]float64{"RAMWeigher": 2, "PCIWeigher": 0}, IsolatedHosts: []string{"a"}}
+	for format, filters := range map[fsm.Format][]string{fsm.FormatTrust: {"ComputeFilter"},
+		fsm.FormatChecks: {"NUMATopologyFilter", "ComputeFilter"}} {
+		rest, same := knownIn(format, s)
+		require.False(t, same)
+		require.Equal(t, config.Scheduler{Filters: filters, Weights: map[string]float64{"RAMWeigher": 2}}, rest)
+		_, same = knownIn(format, rest)
+		require.True(t, same)
+	}
+	_, same := knownIn(fsm.FormatJobs, s)
 	require.True(t, same)
+	require.Len(t, s.Filters, 3)
+}
+
+func TestSchedulerSettingsReachTheCluster(t *testing.T) {
+	t.Parallel()
+	const image = "70a599e0-31e7-49b7-b260-868f441e862b"
+	r := startAgent(t, ``)
+	var said string
+	reload := func(text string, arrived func(*settings.ClusterSettings) bool) *settings.ClusterSettings {
+		said = r.hangup("server {\nscheduler {\n" + text + "\n}\n}")
+		require.Eventually(t, func() bool { return arrived(settings.GetClusterSettings(r.server.Stale())) }, timeout,
+			5*time.Millisecond)
+		return settings.GetClusterSettings(r.server.Stale())
+	}
+	s := reload(`
+		isolated_hosts = ["a"]
+		isolated_images = ["`+image+`"]
+		restrict_isolated_hosts_to_isolated_images = false
+		custom_filters = { Own = "true" }
+		image_property_weights = { os_distro = 2 }
+		host_subset_size = 4
+		max_attempts = 5`, func(s *settings.ClusterSettings) bool { return s.MaxAttempts == 5 })
+	require.Equal(t, []any{[]string{"a"}, []string{image}, true, map[string]string{"Own": "true"},
+		map[string]float64{"os_distro": 2}, 4},
+		[]any{s.IsolatedHosts, s.IsolatedImages, s.SharedIsolatedHosts, s.CustomFilters, s.ImagePropertyWeights,
+			s.HostSubsetSize})
+
+	s = reload("custom_filters = {}\nisolated_hosts = []", func(s *settings.ClusterSettings) bool {
+		return len(s.CustomFilters)+len(s.IsolatedHosts) == 0
+	})
+	require.Contains(t, said, `applied="server.scheduler.custom_filters, server.scheduler.isolated_hosts"`)
+	require.Equal(t, []any{[]string{image}, 5}, []any{s.IsolatedImages, s.MaxAttempts}, "left out, so they stay")
 }

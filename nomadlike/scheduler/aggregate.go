@@ -3,7 +3,6 @@ package scheduler
 import (
 	"encoding/binary"
 	"math"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -31,9 +30,10 @@ const tenantKey = "filter_tenant_id"
 
 // grouping has the groups of all hosts, and which parts of them the enabled filters need.
 type grouping struct {
-	of      map[structs.HostID]*group
-	weighed bool // some group has its own multipliers
-	classed bool // an enabled static filter reads groups, so they are part of the class
+	of       map[structs.HostID]*group
+	weighed  bool // some group has its own multipliers
+	likeness bool // ImagePropertiesWeigher has a multiplier, in the settings or in some group
+	classed  bool // an enabled static filter reads groups, so they are part of the class
 	// tenants is set if AggregateMultiTenancyIsolation is enabled and some group is limited to
 	// projects. The project is then part of the profile.
 	tenants bool
@@ -76,15 +76,13 @@ func (c *Cache) regroup(r state.Reader) bool {
 
 // setGrouping stores the groups and determines which parts the enabled filters need.
 func (c *Cache) setGrouping(g *grouping, known map[string]*group) {
-	runs := func(f filter) bool {
-		return slices.ContainsFunc(c.filters, func(o filter) bool { return o.name() == f.name() })
-	}
-	specs, tenants, types, images := runs(aggregateInstanceExtraSpecs{}), runs(aggregateMultiTenancy{}),
-		runs(aggregateTypeAffinity{}), runs(aggregateImageProperties{})
-	g.classed = specs || tenants || types || images
+	specs, tenants, types, images := c.runs(aggregateInstanceExtraSpecs{}), c.runs(aggregateMultiTenancy{}),
+		c.runs(aggregateTypeAffinity{}), c.runs(aggregateImageProperties{})
+	g.classed, g.likeness = specs || tenants || types || images, c.multipliers[weighImageProperties] != 0
 	// order-free: each group adds to the same sums
 	for _, one := range known {
 		g.weighed = g.weighed || one.multipliers != nil
+		g.likeness = g.likeness || one.multipliers != nil && one.multipliers[weighImageProperties] != 0
 		g.tenants = g.tenants || tenants && one.tenants != nil
 		g.types = g.types || types && one.metadata[typeKey] != nil
 		if !images {
@@ -119,41 +117,17 @@ func (c *Cache) newGroup(in []*instances.Aggregate, number int32) *group {
 		}
 	}
 	whole := func(s string) (float64, bool) {
-		n, err := strconv.ParseInt(strings.TrimSpace(s), 10, 64)
+		n, err := strconv.ParseInt(s, 10, 64)
 		return float64(min(max(n, math.MinInt32), math.MaxInt32)), err == nil
 	}
-	g.maxIoOps = int32(minOf(in, "max_io_ops_per_host", maxIoOpsPerHost, whole))
-	g.maxInstances = int32(minOf(in, "max_instances_per_host", maxInstancesPerHost, whole))
-	finite := func(s string) (float64, bool) {
-		m, err := strconv.ParseFloat(strings.TrimSpace(s), 64)
-		return m, err == nil && !math.IsNaN(m) && !math.IsInf(m, 0)
-	}
+	g.maxIoOps = int32(instances.LeastNumber(in, "max_io_ops_per_host", maxIoOpsPerHost, whole))
+	g.maxInstances = int32(instances.LeastNumber(in, "max_instances_per_host", maxInstancesPerHost, whole))
 	own := c.multipliers
 	for w := range weighers {
-		own[w] = minOf(in, weighers[w].option, own[w], finite)
+		own[w] = instances.LeastNumber(in, weighers[w].option, own[w], instances.ParseFinite)
 	}
 	if own != c.multipliers {
 		g.multipliers = &own
 	}
 	return g
-}
-
-// minOf returns the smallest number under a key in the metadata of the aggregates. It returns def
-// if no aggregate has the key, or if any value is not a finite number (Nova's validate_num_values).
-func minOf(in []*instances.Aggregate, key string, def float64, parse func(string) (float64, bool)) float64 {
-	least, found := def, false
-	for _, a := range in {
-		v, ok := a.Metadata[key]
-		if !ok {
-			continue
-		}
-		n, ok := parse(v)
-		if !ok {
-			return def
-		}
-		if !found || n < least {
-			least, found = n, true
-		}
-	}
-	return least
 }

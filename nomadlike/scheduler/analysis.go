@@ -99,7 +99,8 @@ func (s *Scheduler) Best(r *Request, n int) (best []Weight) {
 		return found.preferences[host] + found.trees[found.leaves[host].tree].bonus(found)
 	}
 	for i, verdict := range found.verdicts {
-		if h := &c.hosts[i]; verdict == passes {
+		if verdict == passes {
+			h := found.host(c, i)
 			best = append(best, Weight{Host: h.host, Total: h.weight(&all) + byJob(i)})
 		}
 	}

@@ -50,11 +50,11 @@ func (c *Cache) liveAttribute(h *candidate, name string) (any, bool) {
 	case "num_io_ops":
 		return int64(h.building), true
 	case "cpu_allocation_ratio":
-		return h.host.Ratio(instances.ClassVCPU, c.settings.CPURatio), true
+		return h.host.Ratio(instances.ClassVCPU, c.settings), true
 	case "ram_allocation_ratio":
-		return h.host.Ratio(instances.ClassMemory, c.settings.MemoryRatio), true
+		return h.host.Ratio(instances.ClassMemory, c.settings), true
 	case "disk_allocation_ratio":
-		return h.host.Ratio(instances.ClassDisk, c.settings.DiskRatio), true
+		return h.host.Ratio(instances.ClassDisk, c.settings), true
 	}
 	return nil, false
 }

@@ -3,7 +3,6 @@ package scheduler
 import (
 	"cmp"
 	"maps"
-	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
@@ -24,6 +23,7 @@ type candidate struct {
 	free      instances.Resources // capacity with the overcommit ratios minus used; may be negative
 	instances int32
 	building  int32
+	devices   int32                 // free PCI devices
 	group     *group                // data of its aggregates
 	raw       [weigherCount]float64 // see weigh
 	class     int32                 // number of its class in this cache
@@ -44,6 +44,7 @@ func (h *candidate) physicalFree() instances.Resources {
 // single state.Store and its forks.
 type Cache struct {
 	// What was read last.
+	reader            state.Reader
 	seenHosts         state.Follower[instances.Host]
 	seenUsages        state.Follower[instances.HostUsage]
 	seenStores        volumes.Connectivity
@@ -54,6 +55,7 @@ type Cache struct {
 	metrics     []metricRatio
 	filters     []filter     // in order of refusal
 	live        []placedLive // the live filters among them
+	oneFlavor   bool         // TypeAffinityFilter is among them
 
 	hosts      []candidate            // by host id
 	positions  map[structs.HostID]int // in hosts
@@ -67,6 +69,8 @@ type Cache struct {
 	// held is filled only for requests with hardware. It is not in candidate, whose size sets the
 	// cost of all requests.
 	held map[structs.HostID]heldHardware
+
+	residents residents
 
 	planned []int            // hosts with placements of the running Place
 	weighed []structs.HostID // hosts that have weights for the server group of the last request
@@ -93,6 +97,7 @@ func NewCache() *Cache {
 // refresh updates the cache to the state r, which may also be older than the last one. Its cost depends
 // on what has changed.
 func (c *Cache) refresh(r state.Reader) error {
+	c.reader = r
 	capacityChanged, err := c.refreshSettings(settings.GetClusterSettings(r))
 	if err != nil {
 		return err
@@ -106,6 +111,7 @@ func (c *Cache) refresh(r state.Reader) error {
 	c.aggregatesVersion = aggregates
 	rearranged := c.refreshHosts(r)
 	c.refreshUsages(r)
+	c.refreshResidents(r)
 	if capacityChanged {
 		for i := range c.hosts {
 			c.recount(i)
@@ -129,9 +135,7 @@ func (c *Cache) refresh(r state.Reader) error {
 // refreshSettings applies new settings. It reports whether the capacities of hosts may have
 // changed.
 func (c *Cache) refreshSettings(s *settings.ClusterSettings) (capacityChanged bool, err error) {
-	old := c.settings
-	if old != nil && old.CPURatio == s.CPURatio && old.MemoryRatio == s.MemoryRatio && old.DiskRatio == s.DiskRatio &&
-		slices.Equal(old.Filters, s.Filters) && maps.Equal(old.Weights, s.Weights) && SameMetrics(old, s) {
+	if c.settings != nil && SameSettings(c.settings, s) {
 		return false, nil
 	}
 	multipliers, err := multipliersOf(s)
@@ -145,7 +149,7 @@ func (c *Cache) refreshSettings(s *settings.ClusterSettings) (capacityChanged bo
 	if err := c.setFilters(s); err != nil {
 		return false, err
 	}
-	c.settings, c.multipliers, c.metrics = s, multipliers, metrics
+	c.settings, c.multipliers, c.metrics, c.oneFlavor = s, multipliers, metrics, c.runs(typeAffinityFilter{})
 	return true, nil
 }
 
@@ -179,6 +183,7 @@ func (c *Cache) relist(r state.Reader) {
 	}
 	maps.DeleteFunc(c.disconnected, func(id structs.HostID, _ bool) bool { return instances.GetHost(r, id) == nil })
 	clear(c.held)
+	c.residents = residents{}
 	c.seenUsages = state.Follower[instances.HostUsage]{} // a new host may have an old usage
 	for i := range c.hosts {
 		c.setUsage(i, nil)
@@ -248,7 +253,8 @@ func (c *Cache) recount(i int) {
 	if h.usage != nil {
 		h.used, h.instances, h.building = h.usage.Used, int32(h.usage.Instances), int32(h.usage.Building)
 	}
-	h.free = h.host.Capacity(c.settings).Sub(h.used)
+	h.free, h.devices = h.host.Capacity(c.settings).Sub(h.used), freeDevices(c.reader, h.host)
+	c.residents.forget(h.host.ID)
 	c.measure(h)
 	h.weigh()
 }

@@ -1,16 +1,17 @@
 package scheduler
 
 import (
-	"math"
 	"slices"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // maxFilters is larger than the number of filters that can be enabled together, because none may be
-// listed twice. A position must fit into a byte of profile.verdicts.
+// listed twice, and maxCustomFilters is small. A position must fit into a byte of
+// profile.verdicts.
 const maxFilters = 64
 
 // filter decides which hosts can take a request. It is a staticFilter, a liveFilter or both. In the
@@ -59,11 +60,21 @@ var known = []filter{allHostsFilter{}, computeFilter{}, computeCapabilitiesFilte
 	differentHostFilter{}, simpleCIDRAffinityFilter{}, jsonFilter{}, ioOpsFilter{}, numInstancesFilter{},
 	aggregateInstanceExtraSpecs{}, aggregateImageProperties{}, aggregateMultiTenancy{}, aggregateTypeAffinity{},
 	aggregateIoOps{}, aggregateNumInstances{},
-	antiAffinityFilter{}, affinityFilter{}, metricsFilter{}, pciPassthroughFilter{}, numaTopologyFilter{}}
+	antiAffinityFilter{}, affinityFilter{}, metricsFilter{}, pciPassthroughFilter{}, numaTopologyFilter{},
+	isolatedHostsFilter{}, typeAffinityFilter{},
+	impliedFilter("AvailabilityZoneFilter"), impliedFilter("CoreFilter"), impliedFilter("DiskFilter"),
+	impliedFilter("RamFilter"), impliedFilter("RetryFilter"), impliedFilter(instances.FilterAggregateCore),
+	impliedFilter(instances.FilterAggregateRAM), impliedFilter(instances.FilterAggregateDisk)}
+
+// impliedFilter is a filter of Nova whose check one of always makes. Those for aggregates change the
+// capacity that placementCapacity checks: see instances.Host.Ratio.
+type impliedFilter string
+
+func (f impliedFilter) name() string { return string(f) }
 
 // enforced has filters that run even if they are not configured, because the plan applier makes the
-// same checks.
-var enforced = []filter{computeFilter{}, antiAffinityFilter{}, affinityFilter{}}
+// same checks, or because other settings ask for them.
+var enforced = []filter{computeFilter{}, antiAffinityFilter{}, affinityFilter{}, isolatedHostsFilter{}}
 
 // enforcedLast is like enforced for the expensive filters, which run after the configured ones.
 var enforcedLast = []filter{pciPassthroughFilter{}, numaTopologyFilter{}}
@@ -72,25 +83,13 @@ var enforcedLast = []filter{pciPassthroughFilter{}, numaTopologyFilter{}}
 var defaultFilters = []string{"ComputeFilter", "ComputeCapabilitiesFilter", "ImagePropertiesFilter",
 	"ServerGroupAntiAffinityFilter", "ServerGroupAffinityFilter"}
 
-// removedFilters has the filters that Nova has removed, with the release and their replacement.
+// removedFilters has the filters that Nova has removed and Kilonova lacks, with the release.
 var removedFilters = map[string]string{
-	"AvailabilityZoneFilter": "28.0.0 (2023.2); zones are always respected",
-	"CoreFilter":             "22.0.0 (Victoria); capacity is always respected",
-	"DiskFilter":             "22.0.0 (Victoria); capacity is always respected",
-	"RamFilter":              "22.0.0 (Victoria); capacity is always respected",
-	"RetryFilter":            "22.0.0 (Victoria); hosts where a build failed are always avoided",
-	"AggregateCoreFilter":    "22.0.0 (Victoria); capacity is always respected",
-	"AggregateDiskFilter":    "22.0.0 (Victoria); capacity is always respected",
-	"AggregateRamFilter":     "22.0.0 (Victoria); capacity is always respected",
-	"ExactCoreFilter":        "18.0.0 (Rocky)",
-	"ExactDiskFilter":        "18.0.0 (Rocky)",
-	"ExactRamFilter":         "18.0.0 (Rocky)",
-	"TypeAffinityFilter":     "17.0.0 (Queens)",
-	"TrustedFilter":          "17.0.0 (Queens)",
+	"ExactCoreFilter": "18.0.0 (Rocky)",
+	"ExactDiskFilter": "18.0.0 (Rocky)",
+	"ExactRamFilter":  "18.0.0 (Rocky)",
+	"TrustedFilter":   "17.0.0 (Queens)",
 }
-
-// unsupportedFilters are filters of Nova that Kilonova does not support.
-var unsupportedFilters = []string{"IsolatedHostsFilter"}
 
 // FilterNames returns the names that are allowed in ClusterSettings.Filters.
 func FilterNames() []string { return names(known) }
@@ -106,30 +105,8 @@ func names(fs []filter) []string {
 	return out
 }
 
-// Validate checks the scheduler's part of the settings and returns KindInvalid for unknown filters,
-// weighers or metrics and for invalid numbers. It must be called before settings are stored.
-func Validate(s *settings.ClusterSettings) error {
-	if _, err := filtersOf(s); err != nil {
-		return err
-	}
-	for _, r := range []struct {
-		name  string
-		ratio float64
-	}{{"VCPU", s.CPURatio}, {"MEMORY_MB", s.MemoryRatio}, {"DISK_GB", s.DiskRatio}} {
-		if math.IsNaN(r.ratio) || math.IsInf(r.ratio, 0) || r.ratio < 0 {
-			return structs.Errorf(structs.KindInvalid,
-				"invalid allocation ratio %[2]v of %[1]s (want a number of at least 0)", r.name, r.ratio)
-		}
-	}
-	if _, err := metricRatiosOf(s); err != nil {
-		return err
-	}
-	_, err := multipliersOf(s)
-	return err
-}
-
 // filtersOf returns the enabled filters in order: first those that always run, then the configured
-// ones.
+// ones, then the custom ones.
 func filtersOf(s *settings.ClusterSettings) ([]filter, error) {
 	want := s.Filters
 	if len(want) == 0 {
@@ -148,12 +125,21 @@ func filtersOf(s *settings.ClusterSettings) ([]filter, error) {
 		if slices.Contains(want[:i], name) {
 			return nil, structs.Errorf(structs.KindInvalid, "host filter %q is listed twice", name)
 		}
+		if _, custom := s.CustomFilters[name]; custom && !builtIn(name) {
+			return nil, structs.Errorf(structs.KindInvalid, "custom filter %q always runs: take it out of the list",
+				name)
+		}
 		f, err := filterNamed(name)
 		if err != nil {
 			return nil, err
 		}
 		out = append(out, f)
 	}
+	custom, err := customFiltersOf(s)
+	if err != nil {
+		return nil, err
+	}
+	out = append(out, custom...)
 	for _, f := range enforcedLast {
 		if !slices.Contains(want, f.name()) {
 			out = append(out, f)
@@ -161,6 +147,8 @@ func filtersOf(s *settings.ClusterSettings) ([]filter, error) {
 	}
 	return out, nil
 }
+
+func builtIn(name string) bool { return slices.Contains(names(slices.Concat(always, known)), name) }
 
 func filterNamed(name string) (filter, error) {
 	for _, f := range known {
@@ -172,10 +160,6 @@ func filterNamed(name string) (filter, error) {
 	if why, ok := removedFilters[name]; ok {
 		return nil, structs.Errorf(structs.KindInvalid,
 			"host filter %q was removed from Nova in %s: take it out of the list; %s", name, why, choice)
-	}
-	if slices.Contains(unsupportedFilters, name) {
-		return nil, structs.Errorf(structs.KindInvalid,
-			"host filter %q is one of Nova's, but this version of Kilonova does not have it; %s", name, choice)
 	}
 	if slices.Contains(names(always), name) {
 		return nil, structs.Errorf(structs.KindInvalid, "host filter %q always runs: take it out of the list; %s", name,
@@ -201,6 +185,9 @@ func (c *Cache) liveFilters(q *query) []placedLive {
 	}
 	return c.liveNow
 }
+
+// runs reports whether a filter is enabled.
+func (c *Cache) runs(f filter) bool { return slices.Contains(c.filters, f) }
 
 // setFilters enables the filters of the settings. It drops the profiles, because their cached
 // results refer to positions of the old filters.

@@ -32,17 +32,10 @@ func HardwareOf(r state.Reader, ins *instances.Instance, f *instances.Flavor,
 	return want.Like(has), nil
 }
 
-// HardwareRules returns the cluster's rules for hardware.Fit.
-func HardwareRules(r state.Reader) hardware.Rules {
-	s := settings.GetClusterSettings(r)
-	return hardware.Rules{CPURatio: s.CPURatio, MemoryRatio: s.MemoryRatio, Aliases: s.PCIAliases}
-}
-
-// RulesOn returns the cluster's rules with the ratios of a host.
-func RulesOn(h *instances.Host, rules hardware.Rules) hardware.Rules {
-	rules.CPURatio = h.Ratio(instances.ClassVCPU, rules.CPURatio)
-	rules.MemoryRatio = h.Ratio(instances.ClassMemory, rules.MemoryRatio)
-	return rules
+// HardwareRules returns the rules for hardware.Fit on a host.
+func HardwareRules(h *instances.Host, s *settings.ClusterSettings) hardware.Rules {
+	return hardware.Rules{CPURatio: h.Ratio(instances.ClassVCPU, s), MemoryRatio: h.Ratio(instances.ClassMemory, s),
+		Aliases: s.PCIAliases}
 }
 
 // ResourcesWith is ResourcesOf for an instance with an assignment, which may be nil. Its dedicated
@@ -91,11 +84,39 @@ func (s *Scheduler) held(h *candidate) *hardware.Usage {
 	return held.usage
 }
 
+func (q *query) rules(h *candidate) hardware.Rules {
+	return HardwareRules(h.host, q.scheduler.cache.settings)
+}
+
+// freeDevices returns the number of a host's PCI devices that no claim holds, for PCIWeigher.
+func freeDevices(r state.Reader, h *instances.Host) int32 {
+	n := 0
+	for i := 0; h.Topology != nil && i < len(h.Topology.Devices); i++ {
+		if h.Topology.Devices[i].MediatedType == "" {
+			n++
+		}
+	}
+	if n == 0 {
+		return 0
+	}
+	return int32(n - instances.HeldDevices(r, h.ID))
+}
+
+// planHardware lets a host hold an assignment until the running Place ends.
+func (s *Scheduler) planHardware(h *candidate, a *hardware.Assignment) {
+	s.held(h).Add(a)
+	for _, d := range a.Devices {
+		if d.MediatedType == "" {
+			h.devices--
+		}
+	}
+}
+
 func (q *query) fit(h *candidate) (*hardware.Assignment, error) {
 	if q.HardwareError != nil {
 		return nil, q.HardwareError
 	}
-	return hardware.Fit(q.Hardware, h.host.Topology, q.usage(h), RulesOn(h.host, q.rules))
+	return hardware.Fit(q.Hardware, h.host.Topology, q.usage(h), q.rules(h))
 }
 
 // pciPassthroughFilter is Nova's PciPassthroughFilter. The host must have the requested PCI devices
@@ -106,7 +127,7 @@ func (pciPassthroughFilter) name() string                       { return "PciPas
 func (pciPassthroughFilter) applies(q *query) bool              { return q.Hardware != nil }
 func (f pciPassthroughFilter) pass(q *query, h *candidate) bool { return f.why(q, h) == "" }
 func (pciPassthroughFilter) why(q *query, h *candidate) string {
-	return reason(hardware.FitDevices(q.Hardware, h.host.Topology, q.usage(h), RulesOn(h.host, q.rules)))
+	return reason(hardware.FitDevices(q.Hardware, h.host.Topology, q.usage(h), q.rules(h)))
 }
 
 // numaTopologyFilter is Nova's NUMATopologyFilter. The guest's cells, processors and pages must fit

@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"math"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -331,10 +332,11 @@ func TestValidate(t *testing.T) {
 	}
 	refuse(`unknown host filter "NoFilter"; the filters are AllHostsFilter, ComputeFilter`,
 		filters("ComputeFilter", "NoFilter"))
-	refuse(
-		`"RamFilter" was removed from Nova in 22.0.0 (Victoria); capacity is always respected: take it out of the list`,
-		filters("RamFilter"))
-	refuse(`"IsolatedHostsFilter" is one of Nova's, but`, filters("IsolatedHostsFilter"))
+	refuse(`"ExactRamFilter" was removed from Nova in 18.0.0 (Rocky): take it out of the list`,
+		filters("ExactRamFilter"))
+	refuse(`invalid weight NaN of the image property "a"`, func(s *settings.ClusterSettings) {
+		s.ImagePropertyWeights = map[string]float64{"a": math.NaN()}
+	})
 	refuse(`"PlacementCapacity" always runs`, filters("PlacementCapacity"))
 	refuse(`"JsonFilter" is listed twice`, filters("JsonFilter", "JsonFilter"))
 	refuse(`unknown weigher "RamWeigher" (want one of RAMWeigher`, func(s *settings.ClusterSettings) {
@@ -342,6 +344,8 @@ func TestValidate(t *testing.T) {
 	})
 	refuse("invalid allocation ratio -1 of VCPU", func(s *settings.ClusterSettings) { s.CPURatio = -1 })
 	s := settings.DefaultClusterSettings()
+	require.NoError(t, Validate(&s))
+	s.Filters = []string{"RetryFilter", "AvailabilityZoneFilter", "RamFilter", "CoreFilter", "DiskFilter"}
 	require.NoError(t, Validate(&s))
 	s.Filters = FilterNames()
 	s.Weights = map[string]float64{"NumInstancesWeigher": -1}

@@ -121,6 +121,7 @@ func TestRulesOfJobs(t *testing.T) {
 			w, large := newWorld(), sited(1, "east", "r1")
 			large.Total = instances.Resources{VCPUs: 800, MemoryMiB: 1 << 20, DiskGiB: 10000}
 			w.put(large, sited(2, "east", "r1", "r9"), sited(3, "west"))
+			w.settle(func(s *settings.ClusterSettings) { s.HostSubsetSize = 3 }) // preferences override it
 			w.submit(t, len(c.want), false, c.rules)
 			var batch []Request
 			want := make([]structs.HostID, len(c.want))
@@ -318,11 +319,11 @@ func checkSlots(t *rapid.T, w *world, cache *Cache, batch []Request) (placed []i
 			continue
 		}
 		require.Contains(t, feasible, instances.GetHost(r, p.HostID))
-		weights := ref.weights(feasible)
+		weights := ref.weights(req, feasible)
 		for _, h := range feasible {
 			require.GreaterOrEqual(t, weights[p.HostID]+byJob[p.HostID], weights[h.ID]+byJob[h.ID]-1e-6)
 		}
-		ref.take(p.HostID, req.Resources)
+		ref.take(p.HostID, req)
 		planned[req.InstanceID] = p.HostID
 	}
 	require.Equal(t, w.scheduler(t, nil).Place(batch), placed, "placements must not depend on the cache")

@@ -1,9 +1,7 @@
 package scheduler
 
 import (
-	"cmp"
 	"maps"
-	"math"
 	"slices"
 	"strings"
 
@@ -38,13 +36,13 @@ func metricRatiosOf(s *settings.ClusterSettings) ([]metricRatio, error) {
 				strings.Join(names, ", "))
 		}
 		ratio := s.MetricWeights[name]
-		if math.IsNaN(ratio) || math.IsInf(ratio, 0) {
+		if !finite(ratio) {
 			return nil, structs.Errorf(structs.KindInvalid,
 				"invalid ratio %[2]v of the metric %[1]s (want a finite number)", name, ratio)
 		}
 		out = append(out, metricRatio{name, ratio})
 	}
-	if m := s.MetricMissing; m != nil && (math.IsNaN(*m) || math.IsInf(*m, 0)) {
+	if m := s.MetricMissing; m != nil && !finite(*m) {
 		return nil, structs.Errorf(structs.KindInvalid,
 			"invalid weight %v of hosts without metrics (want a finite number)", *m)
 	}
@@ -90,12 +88,3 @@ func (metricsFilter) why(*query, *candidate) string    { return "the host does n
 func metricsRequired(s *settings.ClusterSettings) bool {
 	return len(s.MetricWeights) > 0 && !s.MetricsOptional
 }
-
-// SameMetrics reports whether a and b have the same settings for metrics.
-func SameMetrics(a, b *settings.ClusterSettings) bool {
-	missing := func(s *settings.ClusterSettings) float64 { return *cmp.Or(s.MetricMissing, ptr(float64(unmeasured))) }
-	return maps.Equal(a.MetricWeights, b.MetricWeights) && a.MetricsOptional == b.MetricsOptional &&
-		missing(a) == missing(b)
-}
-
-func ptr[T any](v T) *T { return &v }

@@ -58,7 +58,7 @@ func TestMetrics(t *testing.T) {
 			s.MetricWeights, s.MetricsOptional = map[string]float64{"cpu.percent": -1}, true
 		}, busy},
 		{"one without comes first", []*instances.Host{busy, silent}, func(s *settings.ClusterSettings) {
-			s.MetricWeights, s.MetricsOptional, s.MetricMissing = map[string]float64{"cpu.percent": -1}, true, ptr(1.0)
+			s.MetricWeights, s.MetricsOptional, s.MetricMissing = map[string]float64{"cpu.percent": -1}, true, new(1.0)
 		}, silent},
 		{"nothing is weighed", []*instances.Host{silent}, func(s *settings.ClusterSettings) {
 			s.Filters = []string{"MetricsFilter"}
@@ -79,11 +79,11 @@ func TestMetrics(t *testing.T) {
 func TestMetricSettingsAreChecked(t *testing.T) {
 	t.Parallel()
 	for _, s := range []settings.ClusterSettings{{MetricWeights: map[string]float64{"cpu.heat": 1}},
-		{MetricWeights: map[string]float64{"cpu.percent": math.NaN()}}, {MetricMissing: ptr(math.Inf(1))}} {
+		{MetricWeights: map[string]float64{"cpu.percent": math.NaN()}}, {MetricMissing: new(math.Inf(1))}} {
 		require.True(t, structs.IsKind(Validate(&s), structs.KindInvalid))
 	}
 	require.NoError(t, Validate(&settings.ClusterSettings{MetricWeights: map[string]float64{"cpu.percent": -1},
-		MetricMissing: ptr(0.0)}))
+		MetricMissing: new(0.0)}))
 }
 
 // A change of only the metric settings, or of only the metrics, takes effect.

@@ -47,11 +47,12 @@ type query struct {
 	hints     hints
 	servers   serverGroup
 	scheduler *Scheduler
-	rules     hardware.Rules // set if the request has Hardware
-	live      []placedLive   // the live filters that apply
+	live      []placedLive // the live filters that apply
 
 	job     *jobs.Placement   // nil unless the request has a slot with rules
 	counted map[jobs.Site]int // results of others
+
+	weighedProperties []weighedProperty // of the image; empty while ImagePropertiesWeigher is off
 }
 
 // query parses a request. The result is valid until the next call.
@@ -61,8 +62,8 @@ func (s *Scheduler) query(r *Request) *query {
 	if len(r.Hints) > 2 { // not empty, "{}" or "[]"
 		q.hints = s.parseHints(r.Hints)
 	}
-	if r.Hardware != nil {
-		q.rules = HardwareRules(s.reader)
+	if s.cache.groups.likeness {
+		q.weighedProperties = weighedProperties(r.ImageProps, s.cache.settings.ImagePropertyWeights)
 	}
 	q.servers = s.serverGroup(r)
 	q.live = s.cache.liveFilters(q)

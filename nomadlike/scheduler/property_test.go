@@ -11,6 +11,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -32,6 +33,13 @@ func drawHost(t *rapid.T, n int) *instances.Host {
 	if chance(t, 2, "measured") {
 		h.Metrics = &instances.HostMetrics{CPUPercent: rapid.Int64Range(0, 100).Draw(t, "cpu"),
 			Frequency: rapid.Int64Range(0, 4000).Draw(t, "mhz")}
+	}
+	h.HypervisorVersion += rapid.Int64Range(0, 2).Draw(t, "version")
+	if chance(t, 4, "devices") {
+		h.Topology = &hardware.Topology{Devices: make([]hardware.Device, rapid.IntRange(0, 3).Draw(t, "count"))}
+	}
+	if chance(t, 4, "ratios") {
+		h.AggregateRatios = map[string]float64{instances.ClassVCPU: 0.5, instances.ClassMemory: 2}
 	}
 	h.Disabled = chance(t, 10, "disabled")
 	if chance(t, 10, "down") {
@@ -59,6 +67,8 @@ func drawRequest(t *rapid.T, n int) Request {
 	set(r.ExtraSpecs, "capabilities:free_ram_mb", ">= 1024", ">= 8000")
 	r.ProjectID, r.Flavor = structs.ProjectID(rapid.SampledFrom([]string{"p1", "p2"}).Draw(t, "project")),
 		rapid.SampledFrom([]string{"f1", "f2"}).Draw(t, "flavor")
+	r.FlavorID = structs.FlavorID(r.Flavor)
+	r.ImageID = rapid.SampledFrom([]structs.ImageID{"", "x", "y"}).Draw(t, "image")
 	set(r.ExtraSpecs, "aggregate_instance_extra_specs:ssd", "true", "false")
 	set(r.ExtraSpecs, "gpu", "s== 1", "s== 2")
 	set(r.ImageProps, "os_distro", "y", "")
@@ -125,8 +135,18 @@ func drawSettings(t *rapid.T) settings.ClusterSettings {
 			"cpu.frequency": 0.25}
 		s.MetricsOptional = rapid.Bool().Draw(t, "optional")
 		if chance(t, 2, "missing") {
-			s.MetricMissing = ptr(5.0)
+			s.MetricMissing = new(5.0)
 		}
+	}
+	if chance(t, 4, "isolation") {
+		s.IsolatedHosts, s.IsolatedImages = []string{hostNo(1).Name, hostNo(2).Name}, []string{"x"}
+		s.SharedIsolatedHosts = chance(t, 2, "shared")
+	}
+	if chance(t, 4, "custom") {
+		s.CustomFilters = map[string]string{"Own": `request.project_id == "p1" || host.num_instances < 2`}
+	}
+	if chance(t, 3, "properties") {
+		s.ImagePropertyWeights = map[string]float64{"os_distro": -2}
 	}
 	s.Weights = map[string]float64{}
 	for _, w := range WeigherNames() {
@@ -141,7 +161,7 @@ func drawSettings(t *rapid.T) settings.ClusterSettings {
 func mutate(t *rapid.T, w *world) {
 	n := rapid.IntRange(0, 12).Draw(t, "which")
 	w.write(func(tx *state.Txn) {
-		switch rapid.IntRange(0, 7).Draw(t, "what") {
+		switch rapid.IntRange(0, 10).Draw(t, "what") {
 		case 0, 1:
 			instances.PutHost(tx, drawHost(t, n))
 		case 2:
@@ -153,6 +173,15 @@ func mutate(t *rapid.T, w *world) {
 				hostNo(n).ID)
 		case 4:
 			instances.AddHostBuilding(tx, hostNo(n).ID, rapid.Int64Range(0, 9).Draw(t, "building"))
+		case 8:
+			instances.SetFailedBuilds(tx, hostNo(n).ID, rapid.Int64Range(0, 2).Draw(t, "failed"))
+		case 9, 10: // an instance comes, or is rebuilt or resized
+			like, id := drawRequest(t, 0), structs.InstanceID(fmt.Sprint("on", n))
+			if instances.GetClaim(tx, id, hostNo(n).ID) == nil {
+				instances.PutClaim(tx, &instances.Claim{InstanceID: id, HostID: hostNo(n).ID})
+			}
+			instances.PutInstance(tx, &instances.Instance{ID: id, HostID: hostNo(n).ID, ImageProps: like.ImageProps,
+				Flavor: instances.Flavor{ID: like.FlavorID}})
 		case 6:
 			instances.PutAggregate(tx, drawAggregate(t))
 		case 7:
@@ -169,6 +198,10 @@ func referenceOf(r state.Reader) *reference {
 		aggregates: slices.Collect(instances.Aggregates(r)), usage: map[structs.HostID]instances.HostUsage{}}
 	for u := range instances.HostUsages(r) {
 		m.usage[u.HostID] = *u
+	}
+	m.residents = map[structs.HostID][]*Request{}
+	for ins := range instances.AllInstances(r) {
+		m.residents[ins.HostID] = append(m.residents[ins.HostID], new(BuildRequest(ins)))
 	}
 	return m
 }
@@ -240,11 +273,11 @@ func checkMoment(t *rapid.T, r state.Reader, cache *Cache, batch []Request) {
 			require.Empty(t, p.HostID)
 			continue
 		}
-		weights := ref.weights(feasible)
+		weights := ref.weights(&batch[i], feasible)
 		for _, weight := range weights {
-			require.GreaterOrEqual(t, weights[p.HostID], weight-1e-9)
+			require.GreaterOrEqual(t, weights[p.HostID], weight-1e-6)
 		}
-		ref.take(p.HostID, batch[i].needs(p.HostID))
+		ref.take(p.HostID, &batch[i])
 		u := ref.usage[p.HostID]
 		require.True(t, u.Used.Fits(instances.GetHost(r, p.HostID).Capacity(ref.settings)),
 			"the plan exceeds the host's capacity")

@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"maps"
 	"math"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -19,6 +21,7 @@ type reference struct {
 	hosts      []*instances.Host
 	aggregates []*instances.Aggregate
 	usage      map[structs.HostID]instances.HostUsage
+	residents  map[structs.HostID][]*Request
 }
 
 func (m *reference) enabled(name string) bool {
@@ -85,6 +88,17 @@ func (m *reference) passes(r *Request, h *instances.Host) bool {
 	}
 	if len(m.settings.MetricWeights) > 0 && h.Metrics == nil &&
 		(!m.settings.MetricsOptional || m.enabled("MetricsFilter")) {
+		return false
+	}
+	if m.enabled("TypeAffinityFilter") &&
+		slices.ContainsFunc(m.residents[h.ID], func(other *Request) bool { return other.FlavorID != r.FlavorID }) {
+		return false
+	}
+	if apart := slices.Contains(m.settings.IsolatedHosts, h.Name); len(m.settings.IsolatedHosts) > 0 &&
+		apart != (r.ImageID == "x") && !(apart && m.settings.SharedIsolatedHosts) {
+		return false
+	}
+	if len(m.settings.CustomFilters) > 0 && r.ProjectID != "p1" && u.Instances >= 2 {
 		return false
 	}
 	if !m.aggregatesPass(r, h, u) {
@@ -164,7 +178,7 @@ func (m *reference) aggregatesPass(r *Request, h *instances.Host, u instances.Ho
 }
 
 // weights returns the weight of each host.
-func (m *reference) weights(hosts []*instances.Host) map[structs.HostID]float64 {
+func (m *reference) weights(r *Request, hosts []*instances.Host) map[structs.HostID]float64 {
 	out := map[structs.HostID]float64{}
 	byID := map[structs.HostID]*instances.Host{}
 	for _, h := range hosts {
@@ -176,7 +190,10 @@ func (m *reference) weights(hosts []*instances.Host) map[structs.HostID]float64 
 		if !ok {
 			mult = def
 		}
-		values := map[structs.HostID]float64{}
+		values, sign := map[structs.HostID]float64{}, 1.0
+		if name == "BuildFailureWeigher" {
+			sign = -1
+		}
 		for _, h := range hosts {
 			values[h.ID] = raw(h, m.usage[h.ID])
 			if floor {
@@ -189,7 +206,7 @@ func (m *reference) weights(hosts []*instances.Host) map[structs.HostID]float64 
 		}
 		for id, v := range values {
 			if high > low {
-				out[id] += m.least(byID[id], option, mult) * (v - low) / (high - low)
+				out[id] += sign * m.least(byID[id], option, mult) * (v - low) / (high - low)
 			}
 		}
 	}
@@ -220,12 +237,35 @@ func (m *reference) weights(hosts []*instances.Host) map[structs.HostID]float64 
 			return m.settings.MetricWeights["cpu.frequency"]*float64(h.Metrics.Frequency) +
 				m.settings.MetricWeights["cpu.percent"]*float64(h.Metrics.CPUPercent)/100
 		})
+	add("PCIWeigher", "pci_weight_multiplier", 1, false, func(h *instances.Host, _ instances.HostUsage) float64 {
+		return float64(100 - len(cmp.Or(h.Topology, &hardware.Topology{}).Devices))
+	})
+	add("BuildFailureWeigher", "build_failure_weight_multiplier", 1e6, false,
+		func(_ *instances.Host, u instances.HostUsage) float64 { return float64(u.FailedBuilds) })
+	add("HypervisorVersionWeigher", "hypervisor_version_weight_multiplier", 1, false,
+		func(h *instances.Host, _ instances.HostUsage) float64 { return float64(h.HypervisorVersion) })
+	add("ImagePropertiesWeigher", "image_props_weight_multiplier", 0, false,
+		func(h *instances.Host, _ instances.HostUsage) float64 { return m.likeness(r, h) })
 	return out
 }
 
-func (m *reference) take(id structs.HostID, r instances.Resources) {
+func (m *reference) likeness(r *Request, h *instances.Host) (sum float64) {
+	for _, other := range m.residents[h.ID] {
+		for key, value := range other.ImageProps {
+			if wanted, ok := r.ImageProps[key]; ok && wanted == value && m.settings.ImagePropertyWeights == nil {
+				sum++
+			} else if ok && wanted == value {
+				sum += m.settings.ImagePropertyWeights[key]
+			}
+		}
+	}
+	return sum
+}
+
+func (m *reference) take(id structs.HostID, r *Request) {
+	m.residents[id] = append(m.residents[id], r)
 	u := m.usage[id]
-	u.Used = u.Used.Add(r)
+	u.Used = u.Used.Add(r.needs(id))
 	u.Instances++
 	u.Building++
 	m.usage[id] = u

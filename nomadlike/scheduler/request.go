@@ -20,7 +20,9 @@ type Request struct {
 	InstanceID   structs.InstanceID
 	OperationID  structs.OperationID
 	ProjectID    structs.ProjectID
-	Flavor       string                // name of the flavor
+	Flavor       string // name of the flavor
+	FlavorID     structs.FlavorID
+	ImageID      structs.ImageID       // "" for an instance that boots from a volume
 	ServerGroup  structs.ServerGroupID // "" if it is in no group
 	Resources    instances.Resources
 	ExtraSpecs   map[string]string // of the flavor
@@ -91,7 +93,7 @@ func BuildRequest(ins *instances.Instance) Request {
 func requestFor(ins *instances.Instance, flavor *instances.Flavor, host string) Request {
 	return Request{InstanceID: ins.ID, ProjectID: ins.ProjectID, Flavor: flavor.Name, ServerGroup: ins.ServerGroupID,
 		Resources: ResourcesOf(flavor), ExtraSpecs: flavor.ExtraSpecs, ImageProps: ins.ImageProps, Zone: ins.PinnedZone,
-		Host: host, Hints: ins.SchedulerHints}
+		Host: host, Hints: ins.SchedulerHints, FlavorID: flavor.ID, ImageID: ins.ImageID}
 }
 
 // ResourcesOf returns the resources that an instance of the flavor needs. The extra specs

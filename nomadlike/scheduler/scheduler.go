@@ -35,9 +35,9 @@ type Scheduler struct {
 	slots  map[groupSite]int                     // of jobs, placed by that call
 }
 
-// New returns a scheduler for the state r. rng only chooses between hosts of equal weight: equal
-// states, requests and seeds result in equal placements, whatever cache contains. If cache is nil,
-// a new one is used. New fails if Validate refuses the settings.
+// New returns a scheduler for the state r. rng only chooses among the best hosts: equal states,
+// requests and seeds result in equal placements, whatever cache contains. If cache is nil, a new one is
+// used. New fails if Validate refuses the settings.
 func New(r state.Reader, rng *rand.Rand, cache *Cache) (*Scheduler, error) {
 	if cache == nil {
 		cache = NewCache()
@@ -101,7 +101,7 @@ func (s *Scheduler) choose(q *query, found *survey) structs.HostID {
 	c := &s.cache.hosts[i]
 	if q.Hardware != nil {
 		if a, err := q.fit(c); err == nil {
-			s.held(c).Add(a)
+			s.planHardware(c, a)
 		}
 	}
 	if q.extras != nil {
@@ -112,6 +112,7 @@ func (s *Scheduler) choose(q *query, found *survey) structs.HostID {
 	if q.Slot != nil {
 		s.planSlot(q.Request, c.host)
 	}
+	s.cache.planResident(q.Request, c)
 	s.cache.plan(i, q.needs(c.host.ID))
 	if s.placed == nil {
 		s.placed = map[structs.InstanceID]structs.HostID{}

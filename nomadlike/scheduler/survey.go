@@ -22,6 +22,7 @@ type survey struct {
 
 	sites       []sharedSite
 	preferences []float64 // by host; empty unless query.prefers
+	likeness    []float64 // by host; empty unless the query has weighedProperties
 
 	seen       uint64 // Cache.changes at the last update
 	exceptions []int  // hosts whose verdict or weight held only for the last request
@@ -94,6 +95,7 @@ func (s *survey) rebuild(c *Cache, q *query) {
 	s.verdicts, s.counts = s.verdicts[:0], [passes + 1]int{}
 	s.trees, s.leaves, s.sites = s.trees[:0], s.leaves[:0], s.sites[:0]
 	s.preferences = resized(s.preferences, len(c.hosts), q.prefers())
+	s.likeness = resized(s.likeness, len(c.hosts), len(q.weighedProperties) > 0)
 	d := newDivider(q)
 	for i := range c.hosts {
 		at := c.judge(q, &c.hosts[i], 0)
@@ -131,6 +133,18 @@ func (s *survey) weighFor(c *Cache, q *query, host int) {
 	if s.verdicts[host] == passes && len(s.preferences) > 0 {
 		s.preferences[host] = q.preference(c.hosts[host].host)
 	}
+	if s.verdicts[host] == passes && len(s.likeness) > 0 {
+		s.likeness[host] = c.likeness(q, &c.hosts[host])
+	}
+}
+
+// host returns a feasible host with the raw values for this survey.
+func (s *survey) host(c *Cache, i int) *candidate {
+	h := &c.hosts[i]
+	if len(s.likeness) > 0 {
+		h.raw[weighImageProperties] = s.likeness[i]
+	}
+	return h
 }
 
 // update follows the change of one host.
@@ -186,7 +200,8 @@ func (s *survey) summarize(c *Cache, t *tree, node int) {
 	}
 	*sum = noHosts
 	for _, i := range t.block(node) {
-		if h := &c.hosts[i]; s.verdicts[i] == passes {
+		if s.verdicts[i] == passes {
+			h := s.host(c, int(i))
 			sum.add(&h.raw, &h.raw, s.weight(c, int(i)), 1)
 		}
 	}
@@ -194,7 +209,7 @@ func (s *survey) summarize(c *Cache, t *tree, node int) {
 
 // weight returns the weight of a feasible host without the bonus of its tree.
 func (s *survey) weight(c *Cache, host int) float64 {
-	sum := c.hosts[host].weight(&s.scales)
+	sum := s.host(c, host).weight(&s.scales)
 	if len(s.preferences) > 0 {
 		sum += s.preferences[host]
 	}
@@ -228,6 +243,9 @@ func (s *survey) best(c *Cache, q *query, random func(n int) int) int {
 		s.summarizeAll(c)
 		all = s.all()
 	}
+	if size := c.settings.HostSubsetSize; size > 1 && !q.prefers() { // chance would undo a job's spread
+		return s.anyOfBest(c, size, random)
+	}
 	n := 0
 	if all.ties > 1 {
 		n = random(all.ties)
@@ -241,6 +259,35 @@ func (s *survey) best(c *Cache, q *query, random func(n int) int) int {
 		}
 	}
 	return s.first(passes) // a multiplier is so large that no weight is a number
+}
+
+// anyOfBest returns one of the size best hosts of a survey with one tree, each with the same chance.
+func (s *survey) anyOfBest(c *Cache, size int, random func(n int) int) int {
+	rank := random(min(size, s.counts[passes]))
+	if size >= s.counts[passes] { // the order does not matter
+		for i, verdict := range s.verdicts {
+			if verdict == passes {
+				if rank--; rank < 0 {
+					return i
+				}
+			}
+		}
+	}
+	t := &s.trees[0]
+	root := &t.nodes[1]
+	for ; root.ties > 0 && rank >= root.ties; rank-- { // hide the better hosts until the end
+		host := s.tie(c, t, 0)
+		s.verdicts[host] = 0
+		s.summarizeAbove(c, host)
+		defer func() {
+			s.verdicts[host] = passes
+			s.summarizeAbove(c, host)
+		}()
+	}
+	if root.ties == 0 {
+		return s.first(passes)
+	}
+	return s.tie(c, t, random(root.ties))
 }
 
 // tie returns the host with the highest weight in a tree that has n such hosts before it.

@@ -6,13 +6,14 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// maxSurveys is the number of kinds of request whose surveys are kept. One needs about 80 bytes for each
+// maxSurveys is the number of kinds of request whose surveys are kept. One needs about 100 bytes for each
 // host.
 const maxSurveys = 128
 
@@ -20,7 +21,7 @@ const maxSurveys = 128
 type kind struct {
 	profile   *profile
 	resources instances.Resources
-	needs     string          // encodes the networks, stores, move, hardware and group policy
+	needs     string          // encodes what the live filters and the weighers read of it
 	job       *jobs.Placement // its address stands for one group in one version of a job
 }
 
@@ -31,7 +32,7 @@ func (c *Cache) kindOf(q *query) (k kind, exceptions []structs.HostID, ok bool) 
 	for _, l := range q.live {
 		// INVARIANT: for hosts that are not exceptions, a filter that is named here reads only the kind and
 		// the candidate. Or Cache.refresh follows the other data that it reads.
-		switch l.filter.(type) {
+		switch f := l.filter.(type) {
 		case placementCapacity, computeFilter, computeCapabilitiesFilter, metricsFilter, ioOpsFilter,
 			numInstancesFilter, aggregateIoOps, aggregateNumInstances, antiAffinityFilter, pciPassthroughFilter:
 		case networkFilter:
@@ -48,6 +49,12 @@ func (c *Cache) kindOf(q *query) (k kind, exceptions []structs.HostID, ok bool) 
 			needs, exceptions = append(needs, 's'), append(exceptions, q.hints.sameHosts...)
 		case affinityFilter:
 			needs = append(needs, 'a')
+		case typeAffinityFilter:
+			needs = appendString(append(needs, 't'), string(q.FlavorID))
+		case isolatedHostsFilter:
+			needs = strconv.AppendBool(append(needs, 'i'), isolated(c.settings, q.ImageID))
+		case *customFilter:
+			needs = appendString(append(needs, 'c'), f.request(q.Request).GoString())
 		case jobFilter:
 			// The slots at a site change only together with the usage of one of its hosts, and
 			// survey.update counts them again. A slot does not count itself.
@@ -63,13 +70,16 @@ func (c *Cache) kindOf(q *query) (k kind, exceptions []structs.HostID, ok bool) 
 			m.Source, m.SameHost, m.Holds = "", false, instances.Resources{} // they concern only the source
 			needs = fmt.Appendf(needs, "m%#v", m)
 		case numaTopologyFilter: // it applies whenever pciPassthroughFilter does
-			needs = fmt.Appendf(needs, "h%#v %#v %t", q.Hardware, q.rules, q.HardwareError != nil)
+			needs = fmt.Appendf(needs, "h%#v %t", q.Hardware, q.HardwareError != nil)
 		default:
 			return kind{}, nil, false
 		}
 	}
 	if exceptions = slices.AppendSeq(exceptions, maps.Keys(q.servers.members)); q.servers.soft() {
 		needs = appendString(append(needs, 'w'), string(q.servers.policy)) // the policy adds a weigher
+	}
+	for _, p := range q.weighedProperties {
+		needs = appendString(appendString(append(needs, 'p'), p.key), p.value)
 	}
 	c.signature = needs
 	return kind{q.profile, q.Resources, string(needs), q.job}, exceptions, q.extras == nil

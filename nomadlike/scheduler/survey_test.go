@@ -29,7 +29,7 @@ func naiveBest(c *Cache, q *query, rng *rand.Rand) structs.HostID {
 		case instances.PolicySoftAntiAffinity:
 			h.raw[weighSoftAntiAffinity] = -members
 		}
-		if c.judge(q, &h, 0) == passes {
+		if h.raw[weighImageProperties] = c.likeness(q, &h); c.judge(q, &h, 0) == passes {
 			feasible = append(feasible, &h)
 			all.add(&h.raw, &h.raw, 0, 0)
 		}

@@ -2,7 +2,6 @@ package scheduler
 
 import (
 	"maps"
-	"math"
 	"slices"
 	"strings"
 
@@ -18,7 +17,11 @@ const (
 	weighIoOps
 	weighNumInstances
 	weighMetrics
-	weighSoftAffinity // only for requests with a server group, see weighMembers
+	weighPCI
+	weighBuildFailures
+	weighHypervisorVersion
+	weighImageProperties // depends on the request, see survey.host
+	weighSoftAffinity    // only for requests with a server group, see weighMembers
 	weighSoftAntiAffinity
 	weigherCount
 )
@@ -34,14 +37,18 @@ type weigher struct {
 }
 
 var weighers = [weigherCount]weigher{
-	weighRAM:              {"RAMWeigher", "ram_weight_multiplier", 1, true},
-	weighCPU:              {"CPUWeigher", "cpu_weight_multiplier", 1, true},
-	weighDisk:             {"DiskWeigher", "disk_weight_multiplier", 1, true},
-	weighIoOps:            {"IoOpsWeigher", "io_ops_weight_multiplier", -1, true},
-	weighNumInstances:     {"NumInstancesWeigher", "num_instances_weight_multiplier", 0, false},
-	weighMetrics:          {"MetricsWeigher", "metrics_weight_multiplier", 1, false},
-	weighSoftAffinity:     {"ServerGroupSoftAffinityWeigher", "soft_affinity_weight_multiplier", 1, false},
-	weighSoftAntiAffinity: {"ServerGroupSoftAntiAffinityWeigher", "soft_anti_affinity_weight_multiplier", 1, false},
+	weighRAM:               {"RAMWeigher", "ram_weight_multiplier", 1, true},
+	weighCPU:               {"CPUWeigher", "cpu_weight_multiplier", 1, true},
+	weighDisk:              {"DiskWeigher", "disk_weight_multiplier", 1, true},
+	weighIoOps:             {"IoOpsWeigher", "io_ops_weight_multiplier", -1, true},
+	weighNumInstances:      {"NumInstancesWeigher", "num_instances_weight_multiplier", 0, false},
+	weighMetrics:           {"MetricsWeigher", "metrics_weight_multiplier", 1, false},
+	weighPCI:               {"PCIWeigher", "pci_weight_multiplier", 1, false},
+	weighBuildFailures:     {"BuildFailureWeigher", "build_failure_weight_multiplier", 1e6, false},
+	weighHypervisorVersion: {"HypervisorVersionWeigher", "hypervisor_version_weight_multiplier", 1, false},
+	weighImageProperties:   {"ImagePropertiesWeigher", "image_props_weight_multiplier", 0, false},
+	weighSoftAffinity:      {"ServerGroupSoftAffinityWeigher", "soft_affinity_weight_multiplier", 1, false},
+	weighSoftAntiAffinity:  {"ServerGroupSoftAntiAffinityWeigher", "soft_anti_affinity_weight_multiplier", 1, false},
 }
 
 // WeigherNames returns the keys that are allowed in ClusterSettings.Weights.
@@ -66,7 +73,7 @@ func multipliersOf(s *settings.ClusterSettings) ([weigherCount]float64, error) {
 				strings.Join(WeigherNames(), ", "))
 		}
 		m := s.Weights[name]
-		if math.IsNaN(m) || math.IsInf(m, 0) {
+		if !finite(m) {
 			return out, structs.Errorf(structs.KindInvalid, "invalid multiplier %[2]v of %[1]s (want a finite number)",
 				name, m)
 		}
@@ -77,7 +84,7 @@ func multipliersOf(s *settings.ClusterSettings) ([weigherCount]float64, error) {
 
 // weigh computes the raw values of the weighers, as in Nova's scheduler/weights: free memory and
 // disk without overcommit ratios, free VCPUs with their ratio, the numbers of disk-heavy operations
-// and instances, and the metrics.
+// and instances, the metrics, how few PCI devices are free, the failed builds and the hypervisor's version.
 func (h *candidate) weigh() {
 	free := h.physicalFree()
 	h.raw = [weigherCount]float64{
@@ -87,6 +94,12 @@ func (h *candidate) weigh() {
 		weighIoOps:        float64(h.building),
 		weighNumInstances: float64(h.instances),
 		weighMetrics:      h.metric,
+
+		weighPCI:               float64(100 - min(max(h.devices, 0), 99)),
+		weighHypervisorVersion: float64(h.host.HypervisorVersion),
+	}
+	if h.usage != nil {
+		h.raw[weighBuildFailures] = float64(h.usage.FailedBuilds)
 	}
 }
 
@@ -110,7 +123,10 @@ func (c *Cache) scalesFor(q *query, feasible *summary, old scales) (out scales) 
 			low = 0
 		}
 		switch {
-		case m == 0 && !c.groups.weighed, w >= weighSoftAffinity && !q.servers.soft():
+		case m == 0 && !c.groups.weighed, w >= weighSoftAffinity && !q.servers.soft(),
+			w == weighImageProperties && len(q.weighedProperties) == 0:
+		case high > low && w == weighBuildFailures: // as in Nova, its multiplier is a penalty
+			out[w] = scale{low, m / (low - high), low - high}
 		case high > low:
 			out[w] = scale{low, m / (high - low), high - low}
 		case weighers[w].fromZero:

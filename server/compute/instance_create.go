@@ -35,6 +35,8 @@ type CreateSpec struct {
 	// Zone is an availability zone; "" is Options.DefaultZone. Administrators may add a host:
 	// zone:host, zone:host:node or zone::node.
 	Zone string
+	// AnyZone keeps Options.DefaultZone from an instance whose job chooses the zones.
+	AnyZone bool
 	// Host and Node request a host or its hypervisor by name, instead of a host in Zone. The
 	// scheduler still checks that the instance fits.
 	Host, Node string

@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
@@ -56,6 +58,11 @@ func (s *Service) Rebuild(ctx context.Context, caller policy.Caller, id structs.
 	}
 	if err := checkRebuildHardware(rd, ins, img.Properties); err != nil {
 		return err
+	}
+	if img.ID != ins.ImageID && !ins.Flavor.RootOnVolume {
+		if why := scheduler.IsolationRefuses(settings.GetClusterSettings(rd), ins.Host, img.ID); why != "" {
+			return invalid("The instance cannot be rebuilt with image %s on its host: %s.", img.ID, why)
+		}
 	}
 	if spec.Metadata != nil {
 		if err := checkMetadata(instances.UserQuotaLimits(rd, ins.ProjectID, ""), *spec.Metadata); err != nil {

@@ -15,7 +15,7 @@ func (s *Service) resolveZone(caller policy.Caller, rd state.Reader, spec *Creat
 	if err != nil {
 		return "", "", err
 	}
-	if zone == "" {
+	if zone == "" && !spec.AnyZone {
 		zone = s.DefaultZone
 	}
 	forced := host != "" || node != ""

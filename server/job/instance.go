@@ -31,6 +31,7 @@ func instanceOf(g *jobs.Group, slot *jobs.Slot) compute.CreateSpec {
 	spec := compute.CreateSpec{Name: name, FlavorID: string(t.FlavorID), ImageID: string(t.ImageID),
 		KeyName: t.KeyName, PublicKey: t.PublicKey, UserData: []byte(fill(t.UserData)), Tags: t.Tags,
 		ConfigDrive: t.ConfigDrive, Metadata: map[string]string{}, Hints: map[string]any{}, Multiattach: true}
+	spec.AnyZone = choosesZones(&g.Placement)
 	for key, value := range t.Metadata {
 		spec.Metadata[key] = fill(value)
 	}

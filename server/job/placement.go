@@ -1,6 +1,8 @@
 package job
 
 import (
+	"slices"
+
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -30,4 +32,10 @@ func misplaced(rd state.Reader, key jobs.Key, g *jobs.Group) map[int]bool {
 		}
 	}
 	return broken
+}
+
+// choosesZones reports whether a group has a rule about zones, which the default zone would defeat.
+func choosesZones(p *jobs.Placement) bool {
+	return slices.ContainsFunc(slices.Concat(p.Constraints, p.Affinities, p.Spreads),
+		func(r jobs.Rule) bool { return r.Attribute == jobs.AttributeZone })
 }

@@ -142,3 +142,16 @@ func TestMovesObeyTheRules(t *testing.T) {
 		require.Equal(t, first, instances.GetInstance(c.core.Stale(), moved).HostID)
 	})
 }
+
+func TestRulesAboutZonesOverrideTheDefaultZone(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.stop()
+		c.Compute.DefaultZone = "nova"
+		c.lead()
+		spec := shopOf(1)
+		spec.Groups = append(spec.Groups, spec.Groups[0])
+		spec.Groups[1].Name, spec.Groups[1].Spreads = "wide", []api.SpreadSpec{{Attribute: "zone"}}
+		c.run(spec)
+		require.Equal(t, []string{"nova", ""}, []string{c.instance(0).PinnedZone, c.instance(1).PinnedZone})
+	})
+}

@@ -9,6 +9,7 @@
 //	unset    what the documentation says in place of a default that Load computes
 //	min, max bounds of a number or duration
 //	reload   "true": a running agent applies a change on SIGHUP
+//	clears   "true": an empty list or map removes the replicated value of a scheduler setting
 //	secret   "true": Sanitized hides the value
 //	json     its name in Sanitized, when that differs; "-" leaves it out
 //

@@ -37,6 +37,9 @@ var refusals = []struct {
 		[]string{"CPU 1 is also in cpu_dedicated_set", `invalid "vendor=1" in the device selector`}},
 	{"PCI alias", strings.TrimSuffix(serverBase, "}\n") + "scheduler {\npci_aliases = { a = \"vendor_id=x\" }\n}\n}",
 		[]string{"want four hexadecimal digits"}},
+	{"scheduler", strings.TrimSuffix(serverBase, "}\n") + "scheduler {\ndefault_schedule_zone = \"a:b\"\n" +
+		"isolated_images = [\"debian\"]\nmax_attempts = 0\n}\n}",
+		[]string{"max_attempts: invalid value 0", `invalid zone "a:b"`, `invalid image "debian" (want its id`}},
 	{"unknown key with a near miss", serverBase + `zoen = "x"`,
 		[]string{
 			`6,1: An argument named "zoen" is not expected here. Did you mean "zone"?` +

@@ -83,7 +83,8 @@ func ineffective(old, new *Config) (paths []string) {
 	}
 	eachSetting("server.scheduler", reflect.ValueOf(new.Server.Scheduler),
 		func(path string, field reflect.StructField, v reflect.Value) {
-			if field.Tag.Get("reload") == "true" && (v.IsZero() || v.Kind() != reflect.Pointer && v.Len() == 0) {
+			empty := (v.Kind() == reflect.Slice || v.Kind() == reflect.Map) && v.Len() == 0
+			if field.Tag.Get("reload") == "true" && (v.IsZero() || empty && field.Tag.Get("clears") != "true") {
 				paths = append(paths, path)
 			}
 		})

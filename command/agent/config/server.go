@@ -7,7 +7,10 @@ import (
 	"runtime"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
+
+	"github.com/google/uuid"
 )
 
 // Server is the server block: the control plane.
@@ -106,10 +109,28 @@ type Scheduler struct {
 	// nothing has to be copied. Nova's `allow_resize_to_same_host`, which is `false` by default. It
 	// applies to requests to this server, so it is the same on every server.
 	ResizeToSameHost bool `hcl:"resize_to_same_host,optional" default:"true"`
-	// Host filters in their order, by Nova's names.
-	Filters []string `hcl:"filters,optional" unset:"see below" reload:"true"`
-	// Multiplier by weigher.
-	Weights map[string]float64 `hcl:"weights,optional" unset:"see below" reload:"true"`
+	// Availability zone of new instances that request none. They stay in it when they move. The groups of
+	// jobs that have a rule about zones ignore it. It is the same on every server.
+	DefaultZone string `hcl:"default_schedule_zone,optional" unset:"any zone"`
+	// [Host filters](scheduler.md#filters) in their order, by Nova's names.
+	Filters []string `hcl:"filters,optional" unset:"Nova's five" reload:"true"`
+	// [Your own filters](scheduler.md#write-a-filter): up to 16 expressions by name. `{}` removes all.
+	CustomFilters map[string]string `hcl:"custom_filters,optional" reload:"true" clears:"true"`
+	// Names of the hosts that are [kept for](scheduler.md#isolate-images) `isolated_images`. `[]` removes all.
+	IsolatedHosts []string `hcl:"isolated_hosts,optional" reload:"true" clears:"true"`
+	// Ids of the images that run only on `isolated_hosts`. `[]` removes all.
+	IsolatedImages []string `hcl:"isolated_images,optional" reload:"true" clears:"true"`
+	// Isolated hosts take no other images.
+	RestrictIsolated *bool `hcl:"restrict_isolated_hosts_to_isolated_images,optional" unset:"true" reload:"true"`
+	// Multiplier by [weigher](scheduler.md#weighers).
+	Weights map[string]float64 `hcl:"weights,optional" unset:"as in Nova" reload:"true"`
+	// Weight by image property for `ImagePropertiesWeigher`, for example `{ os_distro = 2 }`. Others then
+	// do not count. Unset or `{}`, each property has the weight 1. Nova's `image_props_weight_setting`.
+	ImagePropertyWeights map[string]float64 `hcl:"image_property_weights,optional" reload:"true" clears:"true"`
+	// The scheduler takes any of this many best hosts.
+	HostSubsetSize int `hcl:"host_subset_size,optional" unset:"1" min:"1" reload:"true"`
+	// Hosts on which a build or a move is tried.
+	MaxAttempts int `hcl:"max_attempts,optional" unset:"3" min:"1" max:"100" reload:"true"`
 	// Ratio by metric, for example `{ "cpu.percent" = -1 }`, of hosts that have `cpu_metrics`.
 	// `MetricsWeigher` weighs the sum. Nova's `[metrics]weight_setting`. The metrics are
 	// `cpu.frequency`, `cpu.percent`, and `percent` and `time` of `cpu.user`, `cpu.kernel`,
@@ -202,6 +223,15 @@ func (r *resolver) scheduler() {
 	}
 	if !slices.Contains([]string{"", "keep", "stop"}, s.OnPartition) {
 		r.errorf("server.scheduler.on_partition", `invalid policy %q (want "keep" or "stop")`, s.OnPartition)
+	}
+	if strings.Contains(s.DefaultZone, ":") {
+		r.errorf("server.scheduler.default_schedule_zone", "invalid zone %q (want the name of a zone, without a host)",
+			s.DefaultZone)
+	}
+	for _, id := range s.IsolatedImages {
+		if parsed, err := uuid.Parse(id); err != nil || parsed.String() != id {
+			r.errorf("server.scheduler.isolated_images", "invalid image %q (want its id, in lower case)", id)
+		}
 	}
 	for i, name := range s.Filters {
 		if slices.Contains(s.Filters[:i], name) {

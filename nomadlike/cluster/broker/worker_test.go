@@ -181,9 +181,9 @@ func TestWorkerGivesBack(t *testing.T) {
 			"this server's state did not reach index 3: connection lost", 0},
 		"bad settings": {func(s *script) {
 			chosen := settings.DefaultClusterSettings()
-			chosen.Filters = []string{"RamFilter"}
+			chosen.Filters = []string{"ExactRamFilter"}
 			mustPropose(s.sim, settings.ClusterSettingsSet, &settings.ClusterSettingsRequest{Settings: chosen})
-		}, `host filter "RamFilter" was removed`, 0},
+		}, `host filter "ExactRamFilter" was removed`, 0},
 		"no answer": {func(s *script) { s.submit = func(context.Context, int) error { return errNet } },
 			"cannot submit the plan: connection lost", 1},
 		"always refused": {func(s *script) {

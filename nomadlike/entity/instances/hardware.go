@@ -80,6 +80,21 @@ func HardwareUsage(r state.Reader, host structs.HostID, except structs.InstanceI
 	return u
 }
 
+// HeldDevices returns the number of a host's PCI devices that claims hold as a whole.
+func HeldDevices(r state.Reader, host structs.HostID) int {
+	return claimTable.Count(r, "devices", string(host))
+}
+
+func addDeviceKeys(c *Claim, keys *state.Keys) {
+	for i := range c.Hardware {
+		for _, d := range c.Hardware[i].Assignment.Devices {
+			if d.MediatedType == "" {
+				keys.Add(string(c.HostID), d.Address)
+			}
+		}
+	}
+}
+
 // SetHardware tells the work where the guest is placed inside the host.
 func (w *Work) SetHardware(r state.Reader, host structs.HostID) {
 	h := GetHost(r, host)

@@ -119,6 +119,8 @@ type Host struct {
 	FailedChecks []FailedCheck `codec:"checks,omitempty" since:"8,drop"`
 	// Labels are constant. The state sets them from the host's aggregates, with sorted values.
 	Labels map[string][]string `codec:"labels,omitempty" since:"9,drop"`
+	// AggregateRatios are like Labels, for the allocation ratios by resource class; see Ratio.
+	AggregateRatios map[string]float64 `codec:"aggr,omitempty" since:"9,drop"`
 }
 
 // CPUInfo describes a host's processor.
@@ -146,9 +148,9 @@ func (h *Host) Copy() *Host {
 // Capacity returns what the scheduler may promise of the host under its ratios.
 func (h *Host) Capacity(s *settings.ClusterSettings) Resources {
 	free := h.Total.Sub(h.Reserved)
-	return Resources{overcommit(free.VCPUs, h.Ratio(ClassVCPU, s.CPURatio), s.Format),
-		overcommit(free.MemoryMiB, h.Ratio(ClassMemory, s.MemoryRatio), s.Format),
-		overcommit(free.DiskGiB, h.Ratio(ClassDisk, s.DiskRatio), s.Format)}
+	return Resources{overcommit(free.VCPUs, h.Ratio(ClassVCPU, s), s.Format),
+		overcommit(free.MemoryMiB, h.Ratio(ClassMemory, s), s.Format),
+		overcommit(free.DiskGiB, h.Ratio(ClassDisk, s), s.Format)}
 }
 
 // overcommit multiplies an amount by a ratio. The conversion of a float beyond the range of int64
@@ -192,6 +194,8 @@ type HostUsage struct {
 	Building  int64          `codec:"b"` // instances whose build or other disk-heavy operation runs here
 	// Generation counts the changes of claims; see ProviderGeneration.
 	Generation uint64 `codec:"g,omitempty" since:"4"`
+	// FailedBuilds counts since the last build that succeeded, or since the client has started.
+	FailedBuilds int64 `codec:"f,omitempty" since:"9"`
 }
 
 // Claim is what an instance holds of a host. Its key is (InstanceID, HostID): a migration holds
@@ -262,6 +266,7 @@ var (
 				keys.Add(string(a.ProviderID))
 			}
 		}),
+		state.NewIndex("devices", addDeviceKeys),
 		state.NewIndex("project", func(v *Claim, keys *state.Keys) { keys.Add(string(v.ProjectID)) }),
 		state.NewIndex("host", func(v *Claim, keys *state.Keys) { keys.Add(string(v.HostID)) })).Packed()
 )
@@ -411,4 +416,12 @@ func AddHostBuilding(t *state.Txn, h structs.HostID, n int64) {
 	u := GetHostUsage(t, h)
 	u.Building += n
 	hostUsageTable.Put(t, &u)
+}
+
+// SetFailedBuilds changes the count of failed builds on a host.
+func SetFailedBuilds(t *state.Txn, h structs.HostID, n int64) {
+	if u := GetHostUsage(t, h); u.FailedBuilds != n {
+		u.FailedBuilds = n
+		hostUsageTable.Put(t, &u)
+	}
 }

@@ -2,7 +2,9 @@ package instances
 
 import (
 	"maps"
+	"math"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
@@ -27,6 +29,45 @@ func labelsFrom(in []*Aggregate) (labels map[string][]string) {
 		labels[label] = values
 	}
 	return labels
+}
+
+func ratiosFrom(in []*Aggregate) (ratios map[string]float64) {
+	for _, r := range [...]struct{ class, key string }{{ClassVCPU, "cpu_allocation_ratio"},
+		{ClassMemory, "ram_allocation_ratio"}, {ClassDisk, "disk_allocation_ratio"}} {
+		if ratio := LeastNumber(in, r.key, unset, ParseFinite); ratio >= 0 {
+			if ratios == nil {
+				ratios = map[string]float64{}
+			}
+			ratios[r.class] = ratio
+		}
+	}
+	return ratios
+}
+
+// LeastNumber returns the smallest number under a key in the metadata of aggregates. It returns def if
+// none has the key, or if parse refuses any value (Nova's validate_num_values).
+func LeastNumber(in []*Aggregate, key string, def float64, parse func(string) (float64, bool)) float64 {
+	least, found := def, false
+	for _, a := range in {
+		v, ok := a.Metadata[key]
+		if !ok {
+			continue
+		}
+		n, ok := parse(strings.TrimSpace(v))
+		if !ok {
+			return def
+		}
+		if !found || n < least {
+			least, found = n, true
+		}
+	}
+	return least
+}
+
+// ParseFinite parses a finite number for LeastNumber.
+func ParseFinite(s string) (float64, bool) {
+	n, err := strconv.ParseFloat(s, 64)
+	return n, err == nil && !math.IsNaN(n) && !math.IsInf(n, 0)
 }
 
 // MergedMetadata returns the values of aggregates by key: split at commas, trimmed, sorted and without
@@ -81,9 +122,9 @@ func inherit(tx *state.Txn, hosts ...structs.HostID) {
 		}
 		h := *old
 		if h.SetZones(old.ConfiguredZone(), zone); settings.Reached(tx, fsm.FormatJobs) {
-			h.Labels = labelsFrom(in)
+			h.Labels, h.AggregateRatios = labelsFrom(in), ratiosFrom(in)
 		}
-		if old.AggregateZone != zone || !old.SameLocation(&h) {
+		if old.AggregateZone != zone || !old.SameLocation(&h) || !maps.Equal(old.AggregateRatios, h.AggregateRatios) {
 			PutHost(tx, h.Copy())
 		}
 	}

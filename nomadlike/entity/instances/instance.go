@@ -422,6 +422,11 @@ func InstancesOnHost(r state.Reader, h structs.HostID) iter.Seq[*Instance] {
 	return instanceTable.Scan(r, "host", string(h))
 }
 
+// ChangedInstances is ChangedHosts for instances.
+func ChangedInstances(r state.Reader, f *state.Follower[Instance]) iter.Seq2[*Instance, *Instance] {
+	return instanceTable.Changes(r, f)
+}
+
 // PutInstance writes an instance. A new one gets its small number. Its ports and volumes follow
 // it to its host, or are released when it is deleted. An instance that is deleted or leaves its
 // host loses the tokens of its consoles.

@@ -167,7 +167,7 @@ func (h *Host) SetTraits(traits []string) {
 }
 
 // SetInventories replaces what operators have set of the host's inventories. A value that equals the
-// client's report or the cluster's ratio keeps following it, and so does a class that is left out.
+// client's report or the default ratio keeps following it, and so does a class that is left out.
 // Hardware classes are ignored.
 func (h *Host) SetInventories(all map[string]Inventory, s *settings.ClusterSettings) {
 	a, shown := h.adjustment(), h.Inventories(s)
@@ -177,7 +177,7 @@ func (h *Host) SetInventories(all map[string]Inventory, s *settings.ClusterSetti
 	for class, inv := range all {
 		if ExtraClass(class) {
 			a.Inventories[class] = inv
-		} else if def := a.Report.inventory(class, s); !HardwareClass(class) && inv != def {
+		} else if def := a.Report.inventory(class, h.defaultRatio(class, s)); !HardwareClass(class) && inv != def {
 			a.Inventories[class] = inv.without(def)
 		}
 	}
@@ -192,14 +192,8 @@ func (h *Host) SetInventories(all map[string]Inventory, s *settings.ClusterSetti
 }
 
 // inventory returns the inventory of a basic class, and an empty one for other classes.
-func (r HostReport) inventory(class string, s *settings.ClusterSettings) Inventory {
-	total, ratio := r.Total.field(class), s.CPURatio
-	switch class {
-	case ClassMemory:
-		ratio = s.MemoryRatio
-	case ClassDisk:
-		ratio = s.DiskRatio
-	}
+func (r HostReport) inventory(class string, ratio float64) Inventory {
+	total := r.Total.field(class)
 	if total == nil {
 		return Inventory{}
 	}
@@ -211,7 +205,7 @@ func (h *Host) Inventories(s *settings.ClusterSettings) map[string]Inventory {
 	a, out := h.adjustment(), map[string]Inventory{}
 	maps.Copy(out, a.Inventories)
 	for _, class := range basicClasses {
-		inv := a.Report.inventory(class, s)
+		inv := a.Report.inventory(class, h.defaultRatio(class, s))
 		if set, ok := out[class]; ok {
 			inv = set.over(inv)
 		}
@@ -224,14 +218,37 @@ func (h *Host) Inventories(s *settings.ClusterSettings) map[string]Inventory {
 	return out
 }
 
-// Ratio returns the allocation ratio of a basic class on the host, given that of the cluster.
-func (h *Host) Ratio(class string, cluster float64) float64 {
+// Ratio returns the allocation ratio of a basic class on the host: that of its inventory if operators have
+// set one, else that of its aggregates if the filter for them is enabled, else that of the cluster.
+func (h *Host) Ratio(class string, s *settings.ClusterSettings) float64 {
+	ratio := h.defaultRatio(class, s)
 	if h.Adjustment != nil {
 		if inv, ok := h.Adjustment.Inventories[class]; ok {
-			return orElse(inv.Ratio, cluster)
+			return orElse(inv.Ratio, ratio)
 		}
 	}
-	return cluster
+	return ratio
+}
+
+// The host filters that enable the allocation ratios of aggregates.
+const (
+	FilterAggregateCore = "AggregateCoreFilter"
+	FilterAggregateRAM  = "AggregateRamFilter"
+	FilterAggregateDisk = "AggregateDiskFilter"
+)
+
+func (h *Host) defaultRatio(class string, s *settings.ClusterSettings) float64 {
+	ratio, filter := s.CPURatio, FilterAggregateCore
+	switch class {
+	case ClassMemory:
+		ratio, filter = s.MemoryRatio, FilterAggregateRAM
+	case ClassDisk:
+		ratio, filter = s.DiskRatio, FilterAggregateDisk
+	}
+	if own, ok := h.AggregateRatios[class]; ok && slices.Contains(s.Filters, filter) {
+		return own
+	}
+	return ratio
 }
 
 // UnitsRefuse returns why the units that operators have set do not allow an instance of size r on

@@ -40,6 +40,20 @@ type ClusterSettings struct {
 	StopOnPartition bool `codec:"pstop,omitempty" since:"2"`
 	// PCIAliases has the devices that flavors can ask for, by name.
 	PCIAliases map[string][]hardware.Selector `codec:"pci,omitempty" since:"3"`
+
+	// IsolatedImages run only on the IsolatedHosts, which take no other image unless SharedIsolatedHosts
+	// is set. Hosts are named, and images have their ids.
+	IsolatedHosts       []string `codec:"isoh,omitempty" since:"9"`
+	IsolatedImages      []string `codec:"isoi,omitempty" since:"9"`
+	SharedIsolatedHosts bool     `codec:"isos,omitempty" since:"9"`
+	// CustomFilters has the operator's expressions by name. A host must make all of them true.
+	CustomFilters map[string]string `codec:"cf,omitempty" since:"9"`
+	// ImagePropertyWeights has the properties that ImagePropertiesWeigher counts; empty counts each once.
+	ImagePropertyWeights map[string]float64 `codec:"ipw,omitempty" since:"9"`
+	// HostSubsetSize is the number of best hosts of which the scheduler takes any; 0 is 1.
+	HostSubsetSize int `codec:"subset,omitempty" since:"9"`
+	// MaxAttempts is the number of hosts on which an operation is tried; 0 selects the default.
+	MaxAttempts int `codec:"attempts,omitempty" since:"9"`
 }
 
 // ClusterSettingsKey is the id of the only record.

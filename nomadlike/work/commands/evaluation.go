@@ -60,6 +60,9 @@ func applyPlacement(tx *state.Txn, settings *settings.ClusterSettings, p *instan
 		return instances.PlacementResult{Reason: why}
 	}
 	flavor := cmp.Or(op.Args.NewFlavor, &ins.Flavor)
+	if why := scheduler.FlavorRefuses(tx, ins.ID, flavor.ID, h.ID); why != "" {
+		return instances.PlacementResult{Reason: why}
+	}
 	assigned, err := assign(tx, ins, flavor, op, h)
 	if err != nil {
 		return instances.PlacementResult{Reason: err.Error()}
@@ -91,6 +94,7 @@ func place(tx *state.Txn, ins *instances.Instance, op *instances.Operation, h *i
 	now structs.Time) {
 	ins.RaiseGeneration(tx)
 	op = operation.Placed(op, h.ID, ins.Generation, now)
+	op.MaxPlacements = settings.GetClusterSettings(tx).MaxAttempts
 	step, _ := operation.Lookup(op)
 	ins.Task, ins.UpdatedAt = step.Task, now
 	switch {

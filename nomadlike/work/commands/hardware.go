@@ -32,7 +32,7 @@ func assign(tx *state.Txn, ins *instances.Instance, f *instances.Flavor, op *ins
 		return nil, err
 	}
 	return hardware.Fit(r, h.Topology, instances.HardwareUsage(tx, h.ID, ins.ID),
-		scheduler.RulesOn(h, scheduler.HardwareRules(tx)))
+		scheduler.HardwareRules(h, settings.GetClusterSettings(tx)))
 }
 
 // chooseExtras chooses the providers for the extra resource classes of a flavor. It returns nil for a

@@ -12,6 +12,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/steps"
 )
 
 // HostRegister registers a host, or refreshes what its client says of it.
@@ -28,7 +29,7 @@ func applyHostRegister(tx *state.Txn, r *instances.HostRegisterRequest) (*instan
 	if old == nil {
 		h.Num, h.Epoch, h.CreatedAt = tx.NextNum("hosts"), instances.FirstHostEpoch(tx), r.Now
 		h.SetZones(r.Host.Zone, "") // a host that is new is in no aggregate
-		h.Labels = nil
+		h.Labels, h.AggregateRatios = nil, nil
 		instances.ExpectReport(tx, h.ID)
 	} else {
 		h.Num, h.Epoch, h.CreatedAt = old.Num, old.Epoch, old.CreatedAt
@@ -39,13 +40,14 @@ func applyHostRegister(tx *state.Txn, r *instances.HostRegisterRequest) (*instan
 			h.Topology = old.Topology
 		}
 		h.SetZones(r.Host.Zone, old.AggregateZone)
-		h.Labels = old.Labels
+		h.Labels, h.AggregateRatios = old.Labels, old.AggregateRatios
 		if old.Session != h.Session {
 			if r.Host.Epoch != 0 && r.Host.Epoch != old.Epoch && old.Session != instances.RestoredSession {
 				return nil, structs.Errorf(structs.KindConflict, "host %s has a newer session (epoch %d, not %d)",
 					h.Name, old.Epoch, r.Host.Epoch)
 			}
 			h.Epoch++
+			instances.SetFailedBuilds(tx, h.ID, 0)
 		}
 	}
 	carryFencing(h, old)
@@ -114,6 +116,21 @@ func tellLeftovers(tx *state.Txn, ins *instances.Instance, op *instances.Operati
 		if failed {
 			lookOver(tx, id)
 		}
+	}
+}
+
+// countBuild updates the failed builds of the host on which an attempt at a build has just ended. It does
+// not count what says nothing about the host's ability: invalid requests, cancellations and lost leases.
+func countBuild(tx *state.Txn, prior, op *instances.Operation, d steps.Decision, o instances.Outcome) {
+	if op.Kind != instances.OpBuild || prior.HostID == "" || d != steps.Replaces && !op.Status.Final() ||
+		!settings.Reached(tx, fsm.FormatJobs) {
+		return
+	}
+	switch {
+	case d == steps.Completes:
+		instances.SetFailedBuilds(tx, prior.HostID, 0)
+	case op.ErrorKind != structs.KindInvalid && op.Signal != instances.SignalAbort && !o.HostLost:
+		instances.SetFailedBuilds(tx, prior.HostID, instances.GetHostUsage(tx, prior.HostID).FailedBuilds+1)
 	}
 }
 

@@ -391,6 +391,7 @@ func applyDecision(tx *state.Txn, prior, op *instances.Operation, decision steps
 	}
 	trackPresence(tx, op)
 	settle(tx, ins.Copy(), prior, op, decision, o, now)
+	countBuild(tx, prior, op, decision, o)
 	ended(tx, op)
 	if op.Status.Final() && op.CreateIndex < state.IndexOffset(tx) {
 		lookOver(tx, ins.HostID) // the reconciliation after the restore has skipped the busy instance

@@ -1,6 +1,7 @@
 package steps
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -23,9 +24,8 @@ const (
 	Abandons                  // the work has failed, and parts of the subject may remain on the host
 )
 
-// MaxPlacements is the maximum number of hosts on which work is tried, as Nova's
-// [scheduler]max_attempts.
-const MaxPlacements = 3
+// defaultPlacements is the default of Progress.MaxPlacements, as Nova's [scheduler]max_attempts.
+const defaultPlacements = 3
 
 // Begin starts the first step. The caller must have set the hosts and the generation.
 func (w Work) Begin(now structs.Time) {
@@ -205,7 +205,8 @@ func (w Work) afterUndo(now structs.Time) Decision {
 // failed last and on the number of previous placements. An invalid request would fail on every
 // host.
 func (w Work) elsewhere() bool {
-	if w.ErrorKind == structs.KindInvalid || len(w.AvoidHosts)+1 >= MaxPlacements || w.Signal == Abort {
+	spent := len(w.AvoidHosts)+1 >= cmp.Or(w.MaxPlacements, defaultPlacements)
+	if w.ErrorKind == structs.KindInvalid || spent || w.Signal == Abort {
 		return false
 	}
 	for _, r := range slices.Backward(w.History) {

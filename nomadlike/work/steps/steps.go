@@ -111,6 +111,8 @@ type Progress struct {
 	// stale.
 	Generation uint64           `codec:"gen"`
 	AvoidHosts []structs.HostID `codec:"avoid"` // hosts on which the work has failed
+	// MaxPlacements is the number of hosts on which the work is tried; 0 is three.
+	MaxPlacements int `codec:"maxp,omitempty" since:"9,drop"`
 
 	// SourceID and DestID are set for work with two hosts.
 	SourceID structs.HostID `codec:"src,omitempty"`

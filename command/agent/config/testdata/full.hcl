@@ -71,7 +71,17 @@ server {
     memory_ratio = 1.25
     disk_ratio   = 2
 
-    resize_to_same_host = false
+    resize_to_same_host   = false
+    default_schedule_zone = "east"
+
+    custom_filters         = { Small = "request.vcpus <= 8" }
+    image_property_weights = { os_distro = 2 }
+    host_subset_size       = 4
+    max_attempts           = 5
+
+    isolated_hosts                             = ["vault1"]
+    isolated_images                            = ["70a599e0-31e7-49b7-b260-868f441e862b"]
+    restrict_isolated_hosts_to_isolated_images = false
   }
 
   api {

@@ -15,7 +15,7 @@ import (
 
 const (
 	maxSteps   = 500 // in a turn
-	maxLogs    = 100 // in a turn, so that they fit into a log entry
+	maxLogs    = 50  // in a turn, so that they fit into a log entry
 	maxRefusal = 30 * time.Second
 )
 

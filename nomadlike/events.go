@@ -5,6 +5,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/moves"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
@@ -34,6 +35,8 @@ func EventConfig() event.Config {
 			{Table: "job_slots", Keys: eventKeys},
 			{Table: "job_deployments", Keys: eventKeys},
 			{Table: "job_runs", Keys: eventKeys},
+			{Table: "drains", Keys: eventKeys},
+			{Table: "rebalance"},
 			// Only notifications read the rest.
 			{Table: "keypairs"},
 			{Table: "flavors"},
@@ -69,6 +72,8 @@ func eventKeys(e event.Event) (project, id string) {
 		return string(v.ProjectID), v.Job
 	case *jobs.Run:
 		return string(v.ProjectID), v.Job
+	case *moves.Drain:
+		return "", string(v.HostID)
 	case *networks.Agent:
 		return "", string(v.HostID)
 	case *volumes.Volume:

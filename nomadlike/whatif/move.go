@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 )
@@ -36,6 +37,60 @@ func (s *Simulation) Move(ctx context.Context, id structs.InstanceID, kind insta
 		s.revert(before)
 	}
 	return d, err
+}
+
+// Destinations returns the hosts that the scheduler accepts for a move, the best first. It changes nothing.
+func (s *Simulation) Destinations(ctx context.Context, ins *instances.Instance,
+	kind instances.OperationKind) (hosts []*instances.Host, err error) {
+	defer s.revert(s.State())
+	_, err = commands.OperationCreate.Propose(ctx, s,
+		&instances.OperationCreateRequest{Operation: s.operation(ins, kind), Admin: true, Now: s.now})
+	if err != nil {
+		return nil, err
+	}
+	req, err := s.request(ins.ID)
+	if err != nil {
+		return nil, err
+	}
+	planner, err := s.scheduler()
+	if err != nil {
+		return nil, err
+	}
+	for _, w := range planner.Best(req, instances.CountHosts(s.State())) {
+		hosts = append(hosts, w.Host)
+	}
+	return hosts, nil
+}
+
+// Complete ends the running operation of an instance, if it has one. Every step succeeds, but the operation
+// fails as in the cluster if no host takes the instance.
+func (s *Simulation) Complete(ctx context.Context, id structs.InstanceID) error {
+	d, err := s.finish(ctx, id)
+	if err != nil || d.HostID != "" || d.Explanation == nil {
+		return err
+	}
+	req, err := s.request(id)
+	if err != nil {
+		return err
+	}
+	_, err = commands.PlanApply.Propose(ctx, s, &instances.PlanApplyRequest{Now: s.now,
+		Placements: []instances.Placement{{EvaluationID: req.EvaluationID, InstanceID: id,
+			OperationID: req.OperationID, Explanation: d.Explanation}}})
+	return err
+}
+
+// CompleteVolume brings all copies of a volume in sync, which ends its migration.
+func (s *Simulation) CompleteVolume(ctx context.Context, id structs.VolumeID) error {
+	for _, c := range volumes.GetVolume(s.State(), id).Copies {
+		if v := volumes.GetVolume(s.State(), id); c.Stale {
+			_, err := volumes.CopiesChange.Propose(ctx, s, &volumes.CopyChangeRequest{HostID: v.Engine, Now: s.now,
+				Change: volumes.CopyChange{VolumeID: id, Generation: v.Generation, Rebuilt: c.HostID}})
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // Delete deletes an instance.

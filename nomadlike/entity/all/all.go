@@ -11,6 +11,7 @@ import (
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/metadefs"
+	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/moves"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/providers"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"

@@ -55,6 +55,18 @@ var VolumeMigrate = registerAction(312, "volume-migrate", func(tx *state.Txn, v 
 	return nil
 })
 
+// Destination chooses a host for VolumeMigrate that is not in avoid. It prefers the hosts of the volume's
+// guests. The volume must have a copy.
+func (v *Volume) Destination(r state.Reader, avoid []structs.HostID) (structs.HostID, error) {
+	w := wishBeside(r, v, v.Copies[1:])
+	w.hints.Avoid = append(w.hints.Avoid, avoid...)
+	s, err := w.another(r, v.Hosts)
+	if err != nil {
+		return "", err
+	}
+	return s.HostID, nil
+}
+
 func (v *Volume) checkMovable(r state.Reader, action string) error {
 	if err := v.Require(action, Available, InUse); err != nil {
 		return err

@@ -5,6 +5,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/admission"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/moves"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/providers"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
@@ -25,6 +26,8 @@ var HostAdmin = fsm.RegisterOnce(21, "host-admin",
 			h.Disabled, h.DisabledReason = *r.Disabled, ""
 			if h.Disabled {
 				h.DisabledReason = r.DisabledReason
+			} else {
+				moves.CancelDrain(tx, h.ID)
 			}
 		}
 		if r.ForcedDown != nil {
@@ -78,6 +81,7 @@ var HostDelete = fsm.RegisterOnce(24, "host-delete",
 			}
 		}
 		instances.LeaveAggregates(tx, h.ID)
+		moves.DeleteDrain(tx, h.ID)
 		instances.DeleteHost(tx, h.ID)
 		if settings.Reached(tx, fsm.FormatTrust) {
 			admission.LockOut(tx, h.ID)

@@ -118,6 +118,16 @@ func (s *Service) LiveMigrate(ctx context.Context, caller policy.Caller, id stru
 	return op.ID, s.move(ctx, caller, op, "")
 }
 
+// MoveRequest returns the request by which the leader begins OpLiveMigrate, OpMigrate or OpConfirmResize in
+// the name of a user. It passes the lock, needs the instance unchanged, and authorizes nothing.
+func MoveRequest(by policy.Caller, ins *instances.Instance, kind instances.OperationKind,
+	now structs.Time) *instances.OperationCreateRequest {
+	op := newOperation(by, ins, kind)
+	op.Args.BlockMigration = kind == instances.OpLiveMigrate
+	return &instances.OperationCreateRequest{Operation: op, Migration: structs.MigrationID(nomadlike.NewUUID()),
+		Admin: true, IfIndex: ins.ModifyIndex, Now: now}
+}
+
 const preCheckTimeout = 30 * time.Second
 
 // WaitForPreCheck waits until the hosts have checked a live migration, for at most 30 seconds. It

@@ -1,0 +1,147 @@
+package maintenance
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/moves"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
+	"github.com/kilonova-cloud/kilonova/server/compute"
+	"github.com/kilonova-cloud/kilonova/server/policy"
+)
+
+// The rules for drains.
+var (
+	RuleDrain     = policy.Define("kilonova:hosts:drain", policy.Admin)
+	RulePlanDrain = policy.Define("kilonova:hosts:drain:plan", policy.Admin)
+)
+
+// Defaults of a drain.
+const (
+	DefaultParallel = 2
+	DefaultDeadline = time.Hour
+)
+
+// DrainSpec describes the drain of hosts.
+type DrainSpec struct {
+	Hosts     []string // ids or names
+	Reason    string   // for disabling them; "" keeps that of a disabled host
+	NoRestart bool     // running guests that cannot move live stay
+	Volumes   bool     // volumes move too, if their only copy is on the host
+	Parallel  int      // moves that leave each host at a time; 0 is DefaultParallel
+	// Deadline is the time from now after which cold moves do not wait for jobs; 0 is never.
+	Deadline time.Duration
+}
+
+// Drain disables hosts, and has the leader move their instances away. A host whose drain is running takes
+// the new options, and what has stayed gets another try.
+func (s *Service) Drain(ctx context.Context, caller policy.Caller, spec DrainSpec) error {
+	if err := caller.Authorize(RuleDrain, caller.Own()); err != nil {
+		return err
+	}
+	rd, err := s.core.Read(ctx)
+	if err != nil {
+		return err
+	}
+	if !settings.Reached(rd, fsm.FormatJobs) {
+		return structs.Errorf(structs.KindNotSupported, "the leader drains hosts from log format %d on, nothing was "+
+			"changed: upgrade every server, or use `kilonova host drain` of the previous release", fsm.FormatJobs)
+	}
+	start, err := s.startRequest(rd, caller, spec)
+	if err == nil {
+		_, err = commands.DrainStart.Propose(ctx, s.core, start)
+	}
+	return err
+}
+
+func (s *Service) startRequest(rd state.Reader, caller policy.Caller,
+	spec DrainSpec) (*commands.DrainStartRequest, error) {
+	r := &commands.DrainStartRequest{Reason: spec.Reason, Now: s.compute.Time(), Options: moves.DrainOptions{
+		NoRestart: spec.NoRestart, Volumes: spec.Volumes, Parallel: cmp.Or(spec.Parallel, DefaultParallel),
+		UserID: caller.UserID, ProjectID: caller.ProjectID, RequestID: caller.RequestID}}
+	if spec.Deadline > 0 {
+		r.Options.Deadline = r.Now.Add(spec.Deadline)
+	}
+	for _, asked := range spec.Hosts {
+		id, err := hostID(rd, asked)
+		if err != nil {
+			return nil, err
+		}
+		if !slices.Contains(r.HostIDs, id) {
+			r.HostIDs = append(r.HostIDs, id)
+		}
+	}
+	return r, nil
+}
+
+func hostID(rd state.Reader, asked string) (structs.HostID, error) {
+	if h := compute.FindHost(rd, asked); h != nil {
+		return h.ID, nil
+	}
+	return "", structs.Errorf(structs.KindNotFound, "Host %s could not be found.", asked)
+}
+
+// FindDrain returns the last drain of the host with an id or a name, or KindNotFound.
+func FindDrain(rd state.Reader, host string) (*moves.Drain, error) {
+	id, err := hostID(rd, host)
+	if err != nil {
+		return nil, err
+	}
+	if d := moves.GetDrain(rd, id); d != nil {
+		return d, nil
+	}
+	return nil, structs.Errorf(structs.KindNotFound, "host %s has no drain", host)
+}
+
+// CancelDrain makes the drain of a host end after its present moves. The host stays disabled. A drain that
+// has ended stays as it is.
+func (s *Service) CancelDrain(ctx context.Context, caller policy.Caller, host string) error {
+	if err := caller.Authorize(RuleDrain, caller.Own()); err != nil {
+		return err
+	}
+	rd, err := s.core.Read(ctx)
+	if err != nil {
+		return err
+	}
+	d, err := FindDrain(rd, host)
+	if err == nil {
+		_, err = commands.DrainCancel.Propose(ctx, s.core, &commands.DrainCancelRequest{HostID: d.HostID})
+	}
+	return err
+}
+
+// KeepDrains carries out all drains until ctx ends. Only the leader may call it.
+func (s *Service) KeepDrains(ctx context.Context, lead Lead, logger hclog.Logger) {
+	for ctx.Err() == nil {
+		read, now := state.NewWatchSet(), s.compute.Time()
+		var wake time.Time
+		var acted bool
+		var pause time.Duration
+		for d := range moves.ActiveDrains(lead.Stale().Watching(read)) {
+			t := &turn{rd: lead.Stale().Watching(read), now: now, overdue: d.Deadline != 0 && now >= d.Deadline}
+			wrote, err := t.take(ctx, lead, d.HostID)
+			if acted = acted || wrote; structs.IsChanged(err) {
+				pause = max(pause, pace)
+			} else if err != nil && ctx.Err() == nil {
+				logger.Warn("cannot advance a drain, retrying", "host_id", d.HostID, "error", err)
+				pause = retryPause
+			}
+			if at := time.Now().Add(d.Deadline.Sub(now)); d.Deadline > now && (wake.IsZero() || at.Before(wake)) {
+				wake = at
+			}
+		}
+		if pause > 0 {
+			sleep(ctx, pause)
+		} else if !acted {
+			await(ctx, read, wake, nil)
+		}
+	}
+}

@@ -1,0 +1,94 @@
+// Package maintenance moves instances for operators: it drains hosts and rebalances zones. Both are duties
+// of the leader that keep their progress in the state, so a new leader continues them. Their plans take the
+// same decisions in a simulation.
+package maintenance
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/compute"
+)
+
+// Service drains and rebalances. Its methods authorize the caller. It is safe for concurrent use.
+type Service struct {
+	core       nomadlike.Core
+	compute    *compute.Service
+	settings   atomic.Pointer[Settings]
+	configured chan struct{} // receives after a change of settings
+}
+
+// New returns the service of a cluster.
+func New(core nomadlike.Core, computing *compute.Service, settings Settings) *Service {
+	s := &Service{core: core, compute: computing, configured: make(chan struct{}, 1)}
+	s.settings.Store(&settings)
+	return s
+}
+
+// Lead is the leader as a duty sees it. cluster.Lead implements it.
+type Lead interface {
+	fsm.Proposer
+	Stale() state.Reader
+}
+
+const (
+	// pace is the time in which changes gather before a duty looks at them.
+	pace = 20 * time.Millisecond
+	// retryPause passes after an error of the cluster.
+	retryPause = time.Second
+	// maxReason limits the bytes of a stored error, so that many fit into a log entry.
+	maxReason = 1000
+)
+
+// await returns after a change of what a duty has read, at the time until unless that is zero, or when it
+// can receive from other.
+func await(ctx context.Context, read *state.WatchSet, until time.Time, other <-chan struct{}) {
+	sleep(ctx, pace)
+	if !until.IsZero() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, until)
+		defer cancel()
+	}
+	_ = read.WaitOr(ctx, other) // the caller checks its own context
+}
+
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+}
+
+// refusal reports whether an error is about the request, and not about the cluster or a race.
+func refusal(err error) bool {
+	return !structs.IsChanged(err) && slices.Contains([]structs.Kind{structs.KindConflict, structs.KindInvalid,
+		structs.KindNotSupported, structs.KindNoCapacity}, structs.KindOf(err))
+}
+
+func shorten(reason string) string {
+	return strings.ToValidUTF8(reason[:min(len(reason), maxReason)], "")
+}
+
+// copyGiB returns the most that a migration copies: the local disks, and in a live one also the memory.
+func copyGiB(ins *instances.Instance, kind instances.OperationKind) int64 {
+	size := ins.Flavor.Resources()
+	if kind == instances.OpLiveMigrate {
+		return size.DiskGiB + (size.MemoryMiB+1023)/1024
+	}
+	return size.DiskGiB
+}
+
+// failure describes an operation of a move that has not succeeded.
+func failure(op *instances.Operation) string {
+	name := map[instances.OperationKind]string{instances.OpLiveMigrate: "live migration",
+		instances.OpMigrate: "migration", instances.OpConfirmResize: "confirmation"}[op.Kind]
+	return shorten("the " + name + " failed: " + op.Error)
+}

@@ -31,6 +31,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/image"
 	"github.com/kilonova-cloud/kilonova/server/image/glance"
 	"github.com/kilonova-cloud/kilonova/server/job"
+	"github.com/kilonova-cloud/kilonova/server/maintenance"
 	"github.com/kilonova-cloud/kilonova/server/network/neutron"
 	"github.com/kilonova-cloud/kilonova/server/notification"
 	"github.com/kilonova-cloud/kilonova/server/volume/cinder"
@@ -74,6 +75,9 @@ type agent struct {
 
 	jobs    *job.Service  // nil on a pure client
 	hasJobs chan struct{} // closed when jobs is set
+
+	maintenance    *maintenance.Service // nil on a pure client
+	hasMaintenance chan struct{}        // closed when maintenance is set
 
 	audit         *audit.Log           // nil on a pure client
 	notifications *notification.Runner // nil without webhooks and brokers
@@ -304,6 +308,7 @@ func (a *agent) newServer() error {
 	}
 	a.addDuties(&cfg)
 	a.keepJobs(&cfg)
+	a.keepHosts(&cfg)
 	if err := a.useGlance(&cfg); err != nil {
 		return err
 	}

@@ -171,6 +171,7 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 		Log: a.logger, Membership: a.member, Native: native.Options{Auth: auth, Version: version.Get().Version,
 			Compute:       computing,
 			Jobs:          a.newJobs(job.Options{Compute: computing, Network: own, Volumes: storage}, auth),
+			Maintenance:   a.newMaintenance(computing),
 			Metrics:       scrape,
 			Keys:          a.readKeys,
 			Fences:        a.server.Fences(),

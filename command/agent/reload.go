@@ -29,6 +29,9 @@ func (a *agent) parts(next *config.Config) []part {
 	if a.server != nil {
 		parts = append(parts, part{config.ReloadablePaths("server.scheduler"), a.reloadScheduler})
 	}
+	if a.maintenance != nil {
+		parts = append(parts, part{config.ReloadablePaths("server.rebalance"), a.reloadRebalance})
+	}
 	if a.policy != nil {
 		parts = append(parts, part{config.ReloadablePaths("server.policy_file"), a.reloadPolicy})
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/job"
+	"github.com/kilonova-cloud/kilonova/server/maintenance"
 	"github.com/kilonova-cloud/kilonova/server/notification"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
@@ -32,6 +33,8 @@ type Options struct {
 	Compute *compute.Service
 	// Jobs answers the routes that change jobs.
 	Jobs *job.Service
+	// Maintenance answers the routes of drains and of the rebalancer.
+	Maintenance *maintenance.Service
 	// Version is the version of the program, for /agent/self.
 	Version string
 	// Metrics serves /metrics (promhttp.HandlerFor); nil omits the route. Requests from this
@@ -64,7 +67,7 @@ func Services(o Options) []*httpapi.Service {
 		o.Keys = func() (map[string][]byte, error) { return nil, nil }
 	}
 	s := &service{opts: o}
-	native := newService("/v1", append(s.routes(), s.jobRoutes()...))
+	native := newService("/v1", slices.Concat(s.routes(), s.drainRoutes(), s.rebalanceRoutes(), s.jobRoutes()))
 	native.Scopes, native.MaxBody = policy.SystemScope, 2*job.MaxBytes
 	return []*httpapi.Service{native}
 }
@@ -162,7 +165,7 @@ func worksCutOff(r *http.Request) bool {
 	case r.Method != http.MethodGet:
 		return under("agent/join")
 	case slices.ContainsFunc([]string{"hosts", "instances", "operations", "orphans", "volumes",
-		"volume-stores", "jobs"}, under):
+		"volume-stores", "rebalance", "jobs"}, under):
 		return httpapi.WantsStale(r)
 	}
 	return slices.ContainsFunc([]string{"agent/", "status/", "operator/raft/peers", "metrics"}, under)

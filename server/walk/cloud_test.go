@@ -35,6 +35,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/identity/token"
 	"github.com/kilonova-cloud/kilonova/server/image"
 	"github.com/kilonova-cloud/kilonova/server/job"
+	"github.com/kilonova-cloud/kilonova/server/maintenance"
 	"github.com/kilonova-cloud/kilonova/server/native"
 	"github.com/kilonova-cloud/kilonova/server/network"
 	"github.com/kilonova-cloud/kilonova/server/policy"
@@ -85,8 +86,11 @@ func newCloud(t *testing.T, overrides string) *cloud {
 		Identity: &apis.Identity{Tokens: auth, BootstrapSecret: "bootstrap", Options: identity.Options{
 			Passwords: ids.Passwords, TokenTTL: time.Hour, Endpoints: []identity.Endpoint{identity.Compute}}},
 		Native: native.Options{Auth: auth, Compute: computing,
-			Jobs:    job.New(c.core, job.Options{Compute: computing, Network: nets, Tokens: auth}),
-			Metrics: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusOK) })},
+			Jobs:        job.New(c.core, job.Options{Compute: computing, Network: nets, Tokens: auth}),
+			Maintenance: maintenance.New(c.core, computing, maintenance.Settings{}),
+			Metrics: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				w.WriteHeader(http.StatusOK)
+			})},
 		Log: hclog.NewInterceptLogger(&hclog.LoggerOptions{Level: hclog.Off}), Membership: membership{}})
 	rules, err := policy.Parse("policy.yaml", []byte(overrides), config.PolicyRules())
 	require.NoError(t, err)

@@ -40,6 +40,10 @@ var refusals = []struct {
 	{"scheduler", strings.TrimSuffix(serverBase, "}\n") + "scheduler {\ndefault_schedule_zone = \"a:b\"\n" +
 		"isolated_images = [\"debian\"]\nmax_attempts = 0\n}\n}",
 		[]string{"max_attempts: invalid value 0", `invalid zone "a:b"`, `invalid image "debian" (want its id`}},
+	{"mode of the rebalancer", strings.TrimSuffix(serverBase, "}\n") + "rebalance { mode = \"on\" }\n}",
+		[]string{`invalid mode "on"`}},
+	{"rebalancer and packing", strings.TrimSuffix(serverBase, "}\n") + "rebalance { mode = \"auto\" }\n" +
+		"scheduler { weights = { RAMWeigher = -1 } }\n}", []string{"conflicts with a negative RAMWeigher"}},
 	{"unknown key with a near miss", serverBase + `zoen = "x"`,
 		[]string{
 			`6,1: An argument named "zoen" is not expected here. Did you mean "zone"?` +

@@ -77,6 +77,7 @@ type Server struct {
 	PolicyFile string `hcl:"policy_file,optional" reload:"true"`
 
 	Scheduler     Scheduler     `hcl:"scheduler,block"`
+	Rebalance     Rebalance     `hcl:"rebalance,block"`
 	API           API           `hcl:"api,block"`
 	Audit         Audit         `hcl:"audit,block"`
 	Consoles      Consoles      `hcl:"consoles,block"`
@@ -175,6 +176,7 @@ func (r *resolver) server() {
 		r.absolute("server.root_key_file", s.RootKeyFile)
 	}
 	r.scheduler()
+	r.rebalance()
 	r.policyFile()
 	r.notifications()
 	r.fences()

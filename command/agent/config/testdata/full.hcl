@@ -84,6 +84,15 @@ server {
     restrict_isolated_hosts_to_isolated_images = false
   }
 
+  rebalance {
+    mode      = "report"
+    interval  = "1m"
+    threshold = 30
+    hold      = 2
+    max_moves = 3
+    cooldown  = "1h"
+  }
+
   api {
     max_connections             = 5000
     max_connections_per_address = 50

@@ -36,6 +36,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/image"
 	imageapi "github.com/kilonova-cloud/kilonova/server/image/api"
 	"github.com/kilonova-cloud/kilonova/server/job"
+	"github.com/kilonova-cloud/kilonova/server/maintenance"
 	"github.com/kilonova-cloud/kilonova/server/native"
 	"github.com/kilonova-cloud/kilonova/server/network"
 	networkapi "github.com/kilonova-cloud/kilonova/server/network/api"
@@ -48,6 +49,7 @@ type cloud struct {
 	url    string
 	core   *coretest.Core
 	jobs   *job.Service
+	hosts  *maintenance.Service
 	logger hclog.InterceptLogger
 	admin  *identities.IdentityUpsertRequest // set by login
 
@@ -119,9 +121,10 @@ func (c *cloud) handler() http.Handler {
 			identity.Compute, identity.Identity, identity.Image, identity.Network}})...)
 	images := image.New(c.core, image.Options{MaxSize: 17<<20 - 1})
 	c.jobs = job.New(c.core, job.Options{Compute: computing, Network: net, Tokens: auth})
+	c.hosts = maintenance.New(c.core, computing, maintenance.Settings{Mode: "off", Threshold: 20, MaxMoves: 5})
 	services = append(services, imageapi.Services(images)...)
 	services = append(services, native.Services(native.Options{Auth: auth, Version: "9.9", Compute: computing,
-		Jobs: c.jobs})...)
+		Jobs: c.jobs, Maintenance: c.hosts})...)
 	handler, err := httpapi.NewHandler(c.core, services, httpapi.Options{Auth: auth})
 	require.NoError(c.t, err)
 	return console.Handler(echoingGuests{c.core}, console.Options{MaxPerServer: 10, Logger: c.logger}, handler)

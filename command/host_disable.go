@@ -47,7 +47,6 @@ func (s *session) openHost(ctx context.Context, asked string) (h *hostSession, e
 	if h.connection, err = s.connect(ctx); err != nil {
 		return nil, err
 	}
-	h.connection.allProjects = true
 	if h.compute, err = h.connection.compute(); err != nil {
 		return nil, err
 	}

@@ -8,10 +8,9 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"slices"
-
-	"github.com/gophercloud/gophercloud/v2"
+	"strings"
+	"time"
 
 	"github.com/kilonova-cloud/kilonova/api"
 )
@@ -20,23 +19,27 @@ func init() {
 	register(func() *definition {
 		c := &hostDrain{}
 		return &definition{
-			name: "host drain", usage: "[options] ID|NAME", synopsis: "Disable a host and move its instances away",
-			agent: true, output: true, min: 1, max: 1, flags: c.flags, run: c.run,
-			prose: "Disables a host and moves its instances to other hosts, one after the other. Running guests " +
-				"move live. If that is not possible, they are shut down, moved and started again, unless " +
-				"-no-restart is given. The command confirms all cold migrations from the host, but no resizes. " +
-				"It lists the instances that stay with the reason, and exits with 0 only if the host is empty. " +
-				"After an interrupt the present move goes on; run the command again to continue. For " +
-				"administrators.",
+			name: "host drain", usage: "[options] ID|NAME...", synopsis: "Disable hosts and move their instances away",
+			agent: true, output: true, min: 1, max: -1, flags: c.flags, run: c.run,
+			prose: "Disables hosts, and has the cluster move their instances to other hosts. Running guests move " +
+				"live. If that is not possible, they are shut down, moved and started again, unless -no-restart " +
+				"is given. The drain confirms all cold migrations from the hosts, but no resizes. The command " +
+				"lists the instances that stay with the reason, and exits with 0 only if the hosts are empty and " +
+				"no guest needs a volume on them. An interrupt ends only the waiting. Run the command again to " +
+				"follow the drain, with new options. For administrators.",
 		}
 	})
 }
 
-// hostDrain keeps no state between runs: it derives each action from the cluster's records.
 type hostDrain struct {
-	*hostSession
-	reason    string
-	noRestart bool
+	options                      api.DrainOptions
+	deadline                     time.Duration
+	plan, detach, cancel, status bool
+
+	*session
+	client *api.Client
+	hosts  []string          // names
+	noted  map[string]string // the last note about each instance and volume
 }
 
 // drainResult is the result for one instance.
@@ -44,207 +47,202 @@ type drainResult struct {
 	ID    string `json:"id"`
 	Name  string `json:"name"`
 	Host  string `json:"host"`  // afterwards
-	Moved string `json:"moved"` // live, cold, or "" if this command did not move it
+	Moved string `json:"moved"` // live, cold, or "" if the drain did not move it
 	Error string `json:"error"` // why it still uses the drained host
 }
 
 func (c *hostDrain) flags(set *flag.FlagSet) {
-	set.StringVar(&c.reason, "reason", "", reasonUsage)
-	set.BoolVar(&c.noRestart, "no-restart", false, "Leave running guests on the host if they cannot move live")
+	set.StringVar(&c.options.Reason, "reason", "", reasonUsage)
+	set.BoolVar(&c.options.NoRestart, "no-restart", false, "Leave running guests on the host if they cannot move live")
+	set.BoolVar(&c.options.Volumes, "volumes", false, "Also move the volumes whose only copy is on the host")
+	set.IntVar(&c.options.Parallel, "parallel", 2, "`NUMBER` of moves that leave each host at a time, up to 100")
+	set.DurationVar(&c.deadline, "deadline", time.Hour,
+		"`DURATION` after which cold moves do not wait for the budgets of jobs; 0 is never")
+	set.BoolVar(&c.plan, "plan", false, "Only show what would move, and what would stay")
+	set.BoolVar(&c.detach, "detach", false, "Do not wait for the end of the drain")
+	set.BoolVar(&c.cancel, "cancel", false, "End the drain after its present moves; the host stays disabled")
+	set.BoolVar(&c.status, "status", false, "Only show the last drain")
 }
 
-func (c *hostDrain) run(ctx context.Context, s *session, args []string) (err error) {
-	if c.hostSession, err = s.openHost(ctx, args[0]); err != nil {
-		return err
-	}
-	if c.host.Status == "down" || c.host.ForcedDown {
-		return fmt.Errorf("host %s is down, so its guests cannot move; `kilonova instance evacuate` rebuilds them "+
-			"on other hosts", c.host.Name)
-	}
-	if err := c.setStatus(ctx, "disabled", cmp.Or(c.reason, c.host.DisabledReason, "drained")); err != nil {
-		return err
-	}
-	ids, err := c.occupants(ctx)
-	if err != nil {
-		return err
-	}
-	results := make([]drainResult, len(ids))
-	for i, id := range ids {
-		results[i].ID = id
-		if err := c.drain(ctx, &results[i]); err != nil {
-			results[i].Error = friendly(err).Error()
-		}
-		if ctx.Err() != nil {
-			s.notef("\nThe host stays disabled. `kilonova host drain %s` continues.", c.host.Name)
-			return ctx.Err()
-		}
-	}
-	if err := s.print(results, func(w io.Writer) { table(w, drainRows(results)) }); err != nil {
-		return err
-	}
-	return c.verify(ctx, results)
-}
-
-func drainRows(results []drainResult) [][]string {
-	rows := [][]string{{"ID", "Name", "Host", "Moved", "Error"}}
-	for _, r := range results {
-		rows = append(rows, []string{r.ID, r.Name, r.Host, r.Moved, r.Error})
-	}
-	return rows
-}
-
-// verify reads the host again, because others may have changed it or its instances meanwhile.
-func (c *hostDrain) verify(ctx context.Context, results []drainResult) error {
-	host, err := c.connection.native.Host(ctx, c.host.ID)
+func (c *hostDrain) check() error {
 	switch {
-	case err != nil:
-		return err
-	case host.Instances > 0:
-		return fmt.Errorf("host %s still has %s", host.Name, count(int(host.Instances), "instance"))
-	case !host.Disabled:
-		return fmt.Errorf("host %s was enabled during the drain", host.Name)
-	case slices.ContainsFunc(results, func(r drainResult) bool { return r.Error != "" }):
-		return fmt.Errorf("host %s is empty, but not every move succeeded", host.Name)
+	case c.plan && (c.cancel || c.status) || c.cancel && c.status:
+		return usagef("-plan, -cancel and -status conflict (want only one of them)")
+	case c.options.Parallel < 1 || c.options.Parallel > 100:
+		return usagef("invalid -parallel %d (want 1 to 100)", c.options.Parallel)
+	case c.deadline < 0:
+		return usagef("invalid -deadline %s (want a duration such as 1h, or 0 for never)", c.deadline)
 	}
-	c.notef("Host %[1]s is empty. `kilonova host enable %[1]s` lets it take instances again.", host.Name)
+	c.options.Deadline = c.deadline.String()
 	return nil
 }
 
-// endedStatuses are the statuses of migrations that use none of their hosts any more.
-var endedStatuses = []string{"confirmed", "reverted", "completed", "done", "error", "failed", "cancelled"}
-
-// occupants returns the ids of the instances that are on the host, or on their way from or to it. It
-// reads the migrations first, so that an instance that arrives in between is in one of the lists.
-func (c *hostDrain) occupants(ctx context.Context) (ids []string, err error) {
-	moves, err := listMigrations(ctx, c.compute, url.Values{"host": {c.host.Name}})
-	if err != nil {
-		return nil, err
+func (c *hostDrain) run(ctx context.Context, s *session, args []string) error {
+	if err := cmp.Or(c.check(), checkNotEmpty(args)); err != nil {
+		return err
 	}
-	for _, m := range moves {
-		if !slices.Contains(endedStatuses, m.Status) && !slices.Contains(ids, m.InstanceID) {
-			ids = append(ids, m.InstanceID)
-		}
-	}
-	here, err := c.connection.native.Instances(ctx, api.InstanceFilter{Host: c.host.ID, AllProjects: true})
-	for _, ins := range here {
-		if !slices.Contains(ids, ins.ID) {
-			ids = append(ids, ins.ID)
-		}
-	}
-	return ids, err
-}
-
-// drain frees the host of one instance.
-func (c *hostDrain) drain(ctx context.Context, r *drainResult) error {
-	ins, err := c.waitIdle(ctx, r)
-	if err != nil || ins.VMState == "deleted" {
+	c.session, c.noted = s, map[string]string{}
+	if err := c.findHosts(ctx, args); err != nil {
 		return err
 	}
 	switch {
-	case ins.VMState == "resized":
-		return c.confirm(ctx, r)
-	case ins.HostID != c.host.ID:
-		return nil
-	case ins.VMState == "stopped":
-		return c.moveCold(ctx, r)
-	case ins.VMState != "active" && ins.VMState != "paused":
-		return fmt.Errorf("an instance in the state %s cannot move (want active, paused or stopped)", ins.VMState)
+	case c.plan:
+		return c.showPlan(ctx)
+	case c.status:
+		return c.showStatus(ctx)
+	case c.cancel:
+		return c.cancelDrains(ctx)
 	}
-	err = c.perform(ctx, r, (&instanceMigrate{live: true}).move())
-	if err == nil {
-		r.Moved = "live"
-		return nil
-	}
-	if c.noRestart || ins.VMState == "paused" || !c.liveImpossible(ctx, r.ID, err) {
+	if _, err := c.client.DrainHosts(ctx, c.hosts, c.options); api.IsStatus(err, http.StatusNotFound) {
+		return fmt.Errorf("%w; an agent of an earlier release needs `kilonova host drain` of that release", err)
+	} else if err != nil {
 		return err
 	}
-	c.notef("%s: %v", r.Name, friendly(err))
-	return c.moveCold(ctx, r)
-}
-
-// liveImpossible reports whether the driver, the scheduler or the hosts' checks have refused a live
-// migration. One that broke off or was aborted is no reason to restart the guest.
-func (c *hostDrain) liveImpossible(ctx context.Context, id string, failure error) bool {
-	if !errors.Is(failure, errMoveFailed) {
-		return gophercloud.ResponseCodeIs(failure, http.StatusNotImplemented)
+	for _, name := range c.hosts {
+		s.notef("Host %s is disabled.", name)
 	}
-	m, err := c.lastMigration(ctx, id)
-	return err == nil && m.Status == "error"
-}
-
-func (c *hostDrain) moveCold(ctx context.Context, r *drainResult) error {
-	if err := c.perform(ctx, r, (&instanceMigrate{}).move()); err != nil {
-		return err
+	if c.detach {
+		return c.showStatus(ctx)
 	}
-	return c.confirm(ctx, r)
-}
-
-// confirm confirms a cold migration from the host. The decision about a resize is left to its owner.
-func (c *hostDrain) confirm(ctx context.Context, r *drainResult) error {
-	m, err := c.lastMigration(ctx, r.ID)
+	drains, err := c.await(ctx)
 	if err != nil {
 		return err
 	}
-	if m.Type != "migration" || m.Source != c.host.Name {
-		return fmt.Errorf("its %s waits for `kilonova instance resize -confirm` or -revert", m.Type)
-	}
-	r.Moved = "cold"
-	return c.perform(ctx, r, confirmation)
+	return c.report(drains)
 }
 
-func (c *hostDrain) lastMigration(ctx context.Context, id string) (*migrationView, error) {
-	moves, err := listMigrations(ctx, c.compute, url.Values{"instance_uuid": {id}})
-	if err != nil {
-		return nil, err
-	}
-	if len(moves) == 0 {
-		return nil, errors.New("the instance has no migration")
-	}
-	last := slices.MaxFunc(moves, func(a, b migrationView) int { return cmp.Compare(a.ID, b.ID) })
-	return &last, nil
-}
-
-// errMoveFailed marks the error of an operation that was accepted.
-var errMoveFailed = errors.New("failed")
-
-// perform requests an operation and waits for its end.
-func (c *hostDrain) perform(ctx context.Context, r *drainResult, m move) error {
-	if err := m.ask(ctx, c.compute, r.ID); err != nil {
-		return err
-	}
-	c.notef("%s: %s accepted", r.Name, m.doing)
-	if _, err := c.waitIdle(ctx, r); err != nil {
-		return err
-	}
-	all, err := c.connection.native.Operations(ctx, api.OperationFilter{InstanceID: r.ID, AllProjects: true})
-	if err != nil {
-		return err
-	}
-	var last api.Operation // by log index, because the servers' clocks may differ
-	for _, o := range all {
-		if o.Kind == m.kind && o.CreateIndex > last.CreateIndex {
-			last = o
-		}
-	}
-	if last.Status != "succeeded" {
-		return fmt.Errorf("the %s %w: %s", m.doing, errMoveFailed, last.Error)
+func checkNotEmpty(hosts []string) error {
+	if slices.Contains(hosts, "") {
+		return usagef("empty id (want the id or name of a host)")
 	}
 	return nil
 }
 
-// waitIdle waits until no operation runs on the instance, and records its name and host in r.
-func (c *hostDrain) waitIdle(ctx context.Context, r *drainResult) (ins api.Instance, err error) {
-	noted := ""
-	err = c.connection.waitUntil(ctx, r.ID, func() (done bool, err error) {
-		if ins, err = c.connection.native.Instance(ctx, r.ID); err != nil {
+func (c *hostDrain) findHosts(ctx context.Context, asked []string) (err error) {
+	if c.client, err = c.native(ctx); err != nil {
+		return err
+	}
+	all, err := c.client.Hosts(ctx)
+	if err != nil {
+		return err
+	}
+	for _, text := range asked {
+		h, err := chooseHost(all, text)
+		if err != nil {
+			return err
+		}
+		if !slices.Contains(c.hosts, h.Name) {
+			c.hosts = append(c.hosts, h.Name)
+		}
+	}
+	return nil
+}
+
+// cancelDrains cancels every drain that it can, also if one of the hosts has none.
+func (c *hostDrain) cancelDrains(ctx context.Context) error {
+	var errs []error
+	for _, name := range c.hosts {
+		_, err := c.client.CancelDrain(ctx, name)
+		errs = append(errs, err)
+	}
+	if err := errors.Join(errs...); err != nil {
+		return err
+	}
+	if !c.detach {
+		if _, err := c.await(ctx); err != nil {
+			return err
+		}
+	}
+	return c.showStatus(ctx)
+}
+
+// await returns the drains when all have ended. It outlasts the election of a leader.
+func (c *hostDrain) await(ctx context.Context) ([]api.Drain, error) {
+	drains, answered := make([]api.Drain, len(c.hosts)), time.Now()
+	for pause := 20 * time.Millisecond; ; pause = min(pause+pause/4, time.Second) {
+		running, err := c.refresh(ctx, drains)
+		refused, _ := errors.AsType[*api.Error](err)
+		switch {
+		case ctx.Err() != nil:
+			c.notef("\nThe drain goes on. `kilonova host drain -status %s` shows it, and -cancel ends it.",
+				strings.Join(c.hosts, " "))
+			return nil, ctx.Err()
+		case err == nil && !running:
+			return drains, nil
+		case err == nil:
+			answered = time.Now()
+		case refused != nil && refused.Status < 500 || time.Since(answered) > followOutage:
+			return nil, err
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// refresh reads the drains that have not ended, and notes the changes of their items.
+func (c *hostDrain) refresh(ctx context.Context, drains []api.Drain) (running bool, err error) {
+	for i, name := range c.hosts {
+		if drains[i].Status != "" && drains[i].Ended() {
+			continue
+		}
+		d, err := c.client.Drain(ctx, name)
+		if err != nil {
 			return false, err
 		}
-		r.Name, r.Host = ins.Name, pick(ins.VMState == "deleted", "", ins.Host)
-		if o := ins.Operation; o != nil && o.ID != noted {
-			noted = o.ID
-			c.notef("%s: waiting for operation %s (%s)", r.Name, shortID(o.ID), o.Kind)
+		drains[i], running = d, running || !d.Ended()
+		for _, it := range slices.Concat(d.Instances, d.Volumes) {
+			if note := drainNote(&it); note != "" && note != c.noted[it.ID] {
+				c.noted[it.ID] = note
+				c.notef("%s: %s", printable(cmp.Or(it.Name, it.ID)), printable(note))
+			}
 		}
-		return ins.OperationID == "", nil
-	})
-	return ins, err
+	}
+	return running, nil
+}
+
+func drainNote(it *api.DrainItem) string {
+	switch {
+	case it.State == "waiting":
+		return it.Reason
+	case it.State == "moving":
+		return "moving"
+	case it.State != "done" || it.Moved == "":
+		return ""
+	case it.NotLive != "":
+		return fmt.Sprintf("moved cold to %s: %s", it.Host, it.NotLive)
+	}
+	return fmt.Sprintf("moved %s to %s", it.Moved, it.Host)
+}
+
+// report prints the results of drains that have ended, and returns why they are not complete.
+func (c *hostDrain) report(drains []api.Drain) error {
+	results, rows := []drainResult{}, [][]string{{"ID", "Name", "Host", "Moved", "Error"}}
+	var problems []string
+	for _, d := range drains {
+		for _, it := range d.Instances {
+			results = append(results, drainResult{it.ID, it.Name, it.Host, it.Moved, it.Reason})
+			rows = append(rows, []string{it.ID, it.Name, it.Host, it.Moved, it.Reason})
+		}
+	}
+	if err := c.print(results, func(w io.Writer) { table(w, rows) }); err != nil {
+		return err
+	}
+	for _, d := range drains {
+		for _, v := range d.Volumes {
+			if v.State == "stays" {
+				c.notef("Volume %s has its only copy on %s: %s", v.ID, d.Host, printable(v.Reason))
+			}
+		}
+		if d.Status == "complete" {
+			c.notef("Host %[1]s is empty. `kilonova host enable %[1]s` lets it take instances again.", d.Host)
+		} else {
+			problems = append(problems, d.Reason)
+		}
+	}
+	if problems != nil {
+		return errors.New(strings.Join(slices.Compact(problems), "; "))
+	}
+	return nil
 }

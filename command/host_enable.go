@@ -9,8 +9,8 @@ func init() {
 		return &definition{
 			name: "host enable", usage: "[options] ID|NAME", synopsis: "Place new instances on a host again",
 			agent: true, min: 1, max: 1,
-			prose: "Lets the scheduler use a disabled or drained host again. Instances do not move back. For " +
-				"administrators.",
+			prose: "Lets the scheduler use a disabled or drained host again. A running drain ends after its " +
+				"present moves. Instances do not move back. For administrators.",
 			run: func(ctx context.Context, s *session, args []string) error {
 				h, err := s.openHost(ctx, args[0])
 				if err != nil {

@@ -11,7 +11,7 @@ import (
 // bootIDFile has an id that Linux chooses anew at each boot.
 const bootIDFile = "/proc/sys/kernel/random/boot_id"
 
-// noteBoot makes the cluster start the guests again that a reboot of the machine has turned off. found
+// noteBoot remembers the guests that a reboot of the machine has turned off, for the cluster. found
 // has all guests. Only the first call of a process has an effect.
 func (h *Host) noteBoot(found []*driver.InstanceStatus) {
 	if h.cfg.BootFile == "" || h.bootNoted.Swap(true) {
@@ -22,11 +22,9 @@ func (h *Host) noteBoot(found []*driver.InstanceStatus) {
 	if err != nil || len(before) == 0 || bytes.Equal(now, before) {
 		return
 	}
-	h.c.logger.Info("the machine has rebooted, resuming its guests", "host", h.cfg.Name, "guests", len(found))
-	h.lease.mu.Lock()
-	defer h.lease.mu.Unlock()
+	h.c.logger.Info("the machine has rebooted", "host", h.cfg.Name, "guests", len(found), "resume", h.cfg.ResumeGuests)
 	for _, st := range found {
-		h.lease.stopped[structs.InstanceID(st.InstanceID)] = true
+		h.lease.noteStopped(structs.InstanceID(st.InstanceID), h.cfg.ResumeGuests)
 	}
 }
 

@@ -78,15 +78,16 @@ type HostConfig struct {
 	ID        structs.HostID
 	IDFile    string // file that ID was read from; named in errors
 	LeaseFile string // hands the lease to the next agent; "" for none
-	// BootFile records the boot of the machine in which its guests were last seen. After another boot,
-	// the guests of active instances are started again. "" leaves them off.
-	BootFile   string
-	Name       string
-	Zone       string
-	DriverName string
-	Reserved   instances.Resources
-	Offer      hardware.Offer // processors and devices for guests
-	MaxBuilds  int
+	// BootFile records the boot of the machine in which its guests were last seen; "" for none. After
+	// another boot, the guests of active instances are started again if ResumeGuests is set.
+	BootFile     string
+	ResumeGuests bool
+	Name         string
+	Zone         string
+	DriverName   string
+	Reserved     instances.Resources
+	Offer        hardware.Offer // processors and devices for guests
+	MaxBuilds    int
 	// Network connects the host's instances to their networks. nil is for simulated hosts: their
 	// ports count as connected at once.
 	Network *network.Agent

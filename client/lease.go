@@ -35,7 +35,8 @@ type hostLease struct {
 	armed                   []structs.InstanceID
 	armedEnds               time.Time
 	restarts, armedRestarts int
-	// stopped has the guests that the driver may have stopped at the end of an earlier term.
+	// stopped has the guests that the driver may have stopped at the end of an earlier term, or that the
+	// host has lost. It is true for those that the cluster should start again.
 	stopped map[structs.InstanceID]bool
 }
 
@@ -104,6 +105,20 @@ func (l *hostLease) mayHaveStopped(id structs.InstanceID) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.stopped[id] || !time.Now().Before(l.armedEnds) && (listed(l.armed, id) || listed(l.stop.Instances, id))
+}
+
+// noteStopped remembers a guest that the host has lost, until the cluster knows that it is off.
+func (l *hostLease) noteStopped(id structs.InstanceID, resume bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.stopped[id] = l.stopped[id] || resume
+}
+
+func (l *hostLease) isStopped(id structs.InstanceID) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	_, noted := l.stopped[id]
+	return noted
 }
 
 // renewLease records a lease that was granted for a request sent at the given time. In a new term

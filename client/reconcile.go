@@ -262,6 +262,7 @@ func (h *Host) reconcileOne(ctx context.Context, w instances.Work, st *driver.In
 		if err != nil {
 			return fmt.Errorf("cannot recover instance %s: %w", ins.ID, err)
 		}
+		h.lease.noteStopped(ins.ID, false)
 	}
 	ref := driver.InstanceRef{InstanceID: string(ins.ID), Generation: ins.Generation}
 	if err := h.runner.Thaw(ctx, ref); err != nil {

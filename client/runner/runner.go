@@ -9,6 +9,7 @@ package runner
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -330,10 +331,16 @@ func (r *Runner) ended(id structs.InstanceID, in *instance, t *task) {
 }
 
 // uncertain reports whether the guest may be in another state than the task's outcomes say, because
-// a step failed or was cancelled.
+// a step failed or was cancelled. The cluster also takes a built guest to be running, although it may
+// have powered off without an event for this process.
 func (t *task) uncertain() bool {
-	if operation.Creates(t.work.Operation.Kind) || t.removes {
+	if t.removes {
 		return false
+	}
+	if operation.Creates(t.work.Operation.Kind) {
+		return slices.ContainsFunc(t.outcomes, func(o instances.Outcome) bool {
+			return o.Error == "" && o.Power != instances.PowerNoState && o.Power != instances.PowerRunning
+		})
 	}
 	return t.replaced || len(t.outcomes) == 0 || t.outcomes[len(t.outcomes)-1].Error != ""
 }

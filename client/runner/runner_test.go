@@ -185,6 +185,17 @@ func TestBuildRunsItsSteps(t *testing.T) {
 	require.Equal(t, 1, g.d.count("create"))
 }
 
+// A guest can power off while its agent restarts, so that the repeated build gets no event.
+func TestGuestThatIsOffAfterItsBuildIsReported(t *testing.T) {
+	t.Parallel()
+	g := newRig(t, noImages{}, 0)
+	g.d.power = driver.PowerShutdown
+	g.r.Do(work("a", instances.OpBuild, instances.StepSpawn))
+	require.Equal(t, instances.PowerShutdown, next(t, g.syncs).Power)
+	require.Len(t, g.outcomes, 1, "the outcome comes first")
+	require.Empty(t, next(t, g.outcomes).Error)
+}
+
 // The cluster refuses a report from an old epoch, and sends the work again in the new one.
 func TestLostReportIsRepeatedWhileNextStepRuns(t *testing.T) {
 	t.Parallel()

@@ -116,8 +116,9 @@ func letThrough(dirs ...string) error {
 
 func (a *agent) addHost(driverName string, l localHost) {
 	h := a.client.AddHost(client.HostConfig{ID: l.id, IDFile: l.idFile, Name: l.name, Zone: a.config.Zone,
-		DriverName: driverName, LeaseFile: l.prefix + ".lease", BootFile: a.bootFile(l.prefix),
-		Reserved: a.config.Client.Reserved.Resources(), Network: a.network, Physical: a.physicalNetworks(),
+		DriverName: driverName, LeaseFile: l.prefix + ".lease", BootFile: l.prefix + ".boot",
+		ResumeGuests: a.config.Client.ResumeGuests,
+		Reserved:     a.config.Client.Reserved.Resources(), Network: a.network, Physical: a.physicalNetworks(),
 		Offer: a.config.Client.Offer, External: a.externalVolumes()},
 		func(h *client.Host) driver.Driver { return a.drivers.open(l.simulated, h) })
 	if l.simulated == "" {
@@ -289,12 +290,4 @@ func (i *imageSource) Get(ctx context.Context, img *images.Image, formats []stri
 	}
 	return &driver.Image{ID: string(img.ID), Path: e.Path, Format: e.Format, SHA512: e.SHA512,
 		DiskFormat: img.DiskFormat, VirtualSize: e.VirtualSize, Properties: img.Properties}, e.Release, nil
-}
-
-// bootFile returns client.HostConfig.BootFile for the host whose files begin with prefix.
-func (a *agent) bootFile(prefix string) string {
-	if !a.config.Client.ResumeGuests {
-		return ""
-	}
-	return prefix + ".boot"
 }

@@ -30,7 +30,7 @@ func (d *Driver) powerOnLocked() error {
 			continue
 		}
 		d.landLocked(g, nil)
-		g.setPower(driver.PowerShutdown, "the host lost power", d.now())
+		g.setPower(driver.PowerShutdown, driver.ReasonPowerCut, d.now())
 		if err := d.putLocked(g); err != nil {
 			return err
 		}

@@ -58,7 +58,7 @@ func (d *Driver) Control(c Control) error {
 	}
 	switch c.Action {
 	case HostPowerLoss:
-		return d.losePowerLocked("the host lost power")
+		return d.losePowerLocked(driver.ReasonPowerCut)
 	case HostPowerOn:
 		return d.powerOnLocked()
 	case HostHealth:

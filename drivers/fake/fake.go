@@ -43,8 +43,9 @@ type Driver struct {
 	host    hostState
 	journal *journal // nil: memory only
 	control *controlFile
-	moving  map[string]*migration // live migrations from this host, by instance
-	changed chan struct{}         // closed and replaced when a guest's power changed
+	moving  map[string]*migration  // live migrations from this host, by instance
+	runs    map[string]*time.Timer // that power guests off, see RunKey; nil after Close
+	changed chan struct{}          // closed and replaced when a guest's power changed
 }
 
 // New makes a driver for one host.
@@ -58,6 +59,7 @@ func New(logger hclog.Logger) *Driver {
 		die:     killSelf,
 		guests:  map[string]*guest{},
 		moving:  map[string]*migration{},
+		runs:    map[string]*time.Timer{},
 		host:    hostState{Powered: true, Healthy: true},
 		changed: make(chan struct{}),
 		lease:   driver.LeaseTimer{Logger: logger},
@@ -86,6 +88,9 @@ func (d *Driver) Configure(_ context.Context, c *driver.Configuration) error {
 		if err := d.openLocked(config); err != nil {
 			return err
 		}
+		for _, g := range d.guests {
+			d.timeRunLocked(g)
+		}
 	} else if d.config.StateDir != config.StateDir || d.config.Host != config.Host {
 		return driver.Errorf(driver.KindInvalid, "state_dir and host cannot change while the driver runs: they are "+
 			"%q and %q",
@@ -108,6 +113,10 @@ func (d *Driver) Close() error {
 	d.mu.Lock()
 	control := d.control
 	d.control = nil
+	for id := range d.runs {
+		d.cancelRunLocked(id)
+	}
+	d.runs = nil
 	d.mu.Unlock()
 	control.stop() // not under mu, which its goroutine takes
 

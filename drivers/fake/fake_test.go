@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -538,4 +539,34 @@ func TestSecretsOfVolumesAreNotKept(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, d.guests[spec.InstanceID].Volumes, 2)
 	require.NotContains(t, string(marshal(t, d.guests)), "secret")
+}
+
+func TestGuestPowersItselfOff(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		config := map[string]any{"state_dir": t.TempDir()}
+		d := open(t, config)
+		run := func(id, value string) error {
+			spec := testSpec()
+			spec.InstanceID, spec.Metadata = id, map[string]string{RunKey: value}
+			_, err := d.Create(t.Context(), spec)
+			return err
+		}
+		events, err := d.Events(t.Context())
+		require.NoError(t, err)
+		require.ErrorContains(t, run("bad", "soon"), "want a duration")
+		require.ErrorContains(t, run("bad", "-1s"), "want a duration")
+		require.NoError(t, run("at once", "0s"))
+		require.NoError(t, run("later", "5s"))
+		require.Equal(t, "at once", (<-events).InstanceID)
+		require.Equal(t, driver.PowerShutdown, power(t, d, "at once"))
+
+		time.Sleep(4 * time.Second) // in a bubble
+		require.NoError(t, d.Close())
+		d = open(t, config)
+		require.Equal(t, driver.PowerRunning, power(t, d, "later"))
+		time.Sleep(time.Second) // in a bubble
+		synctest.Wait()
+		require.Equal(t, driver.PowerShutdown, power(t, d, "later"), "the time outlives the driver's process")
+	})
 }

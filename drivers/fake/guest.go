@@ -25,6 +25,7 @@ type guest struct {
 	MemoryMiB  int64                   `json:"mem"`
 	RootGiB    int64                   `json:"root"`
 	Stubborn   bool                    `json:"stubborn,omitempty"` // does not shut down when asked
+	Run        string                  `json:"run,omitempty"`      // see RunKey
 	Rescued    bool                    `json:"rescued,omitempty"`
 	Quiesced   bool                    `json:"quiesced,omitempty"`
 	Volumes    []driver.Volume         `json:"vols,omitempty"`
@@ -83,6 +84,7 @@ func (g *guest) shape(spec *driver.InstanceSpec) {
 	g.Name, g.Hostname, g.Placement = spec.Name, spec.Hostname, spec.Placement
 	g.VCPUs, g.MemoryMiB, g.RootGiB = spec.VCPUs, spec.MemoryMiB, spec.RootGiB
 	g.Stubborn = spec.Metadata[StubbornKey] == "true" || spec.ExtraSpecs[StubbornKey] == "true"
+	g.Run = spec.Metadata[RunKey]
 	g.takeVolumes(spec)
 }
 

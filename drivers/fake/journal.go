@@ -120,7 +120,10 @@ func (d *Driver) replayLocked(e *entry) {
 
 // putLocked writes a guest down. The caller has changed it already: when the write fails the call
 // fails, and the agent's repetition writes again.
-func (d *Driver) putLocked(g *guest) error { return d.appendLocked(&entry{Guest: g}) }
+func (d *Driver) putLocked(g *guest) error {
+	d.timeRunLocked(g)
+	return d.appendLocked(&entry{Guest: g})
+}
 
 func (d *Driver) putHostLocked() error { return d.appendLocked(&entry{Host: &d.host}) }
 
@@ -129,6 +132,7 @@ func (d *Driver) buryLocked(id string, generation uint64) error {
 	if g := d.guests[id]; g != nil && g.State == stateIncoming && d.journal != nil {
 		_ = os.Remove(wire{Arrivals: d.arrivals()}.awaited(id)) // the source learns that nobody waits for it here
 	}
+	d.cancelRunLocked(id)
 	delete(d.guests, id)
 	d.graves.put(id, generation)
 	return d.appendLocked(&entry{Gone: &grave{ID: id, Generation: generation}})

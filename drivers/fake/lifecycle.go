@@ -95,6 +95,9 @@ func (d *Driver) Create(ctx context.Context, spec *driver.InstanceSpec) (st *dri
 			return invalid("instance %s: %d vcpus and %d MiB of memory: 1 or more of each is right",
 				spec.InstanceID, spec.VCPUs, spec.MemoryMiB)
 		}
+		if text, set := spec.Metadata[RunKey]; set && runTime(text) < 0 {
+			return invalid("invalid metadata %s=%q (want a duration such as 5s)", RunKey, text)
+		}
 		g = newGuest(spec)
 		g.Generation = max(g.Generation, d.graves.gens[g.ID])
 		g.setPower(powerFor(spec.PowerOn), "", d.now())

@@ -435,7 +435,7 @@ func (p power) text() string {
 		case golibvirt.DomainShutoffShutdown:
 			return "the guest shut down"
 		case golibvirt.DomainShutoffDestroyed:
-			return "its power was cut"
+			return driver.ReasonPowerCut
 		case golibvirt.DomainShutoffCrashed:
 			return "its kernel panicked, or the hypervisor process ended unexpectedly"
 		case golibvirt.DomainShutoffSaved:

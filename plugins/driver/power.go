@@ -15,3 +15,7 @@ const (
 	HostPowerShutdown HostPowerAction = "shutdown"
 	HostPowerReboot   HostPowerAction = "reboot"
 )
+
+// ReasonPowerCut is the InstanceStatus.Reason of a guest that is off and has not shut down by itself. A
+// batch job does not take such a guest for a success.
+const ReasonPowerCut = "its power was cut"

@@ -321,6 +321,8 @@ type InstanceSync struct {
 	// rebooted. The cluster starts it again.
 	LeaseEnded bool     `codec:"le,omitempty" since:"2,drop"`
 	Machine    *Machine `codec:"mach,omitempty" since:"3,drop"`
+	// Cut says that the guest is off, and that the host knows of a cause outside of the guest.
+	Cut bool `codec:"cut,omitempty" since:"9,drop"`
 }
 
 // InstanceUpdateRequest changes what the user may change of an instance (PUT /servers/{id}).

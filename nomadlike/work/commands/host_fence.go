@@ -6,7 +6,6 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -155,8 +154,7 @@ func abandon(tx *state.Txn, prior *instances.Operation, o instances.Outcome, why
 // restartAfterLease starts a guest again that its host stopped at the end of a lease. It returns
 // false if the report is to be handled like any other shutdown.
 func restartAfterLease(tx *state.Txn, old *instances.Instance, s instances.InstanceSync, now structs.Time) bool {
-	if !s.LeaseEnded || old.VM != instances.VMActive || s.Power != instances.PowerShutdown ||
-		jobs.Interrupt(tx, old.ID, "its host stopped it at the end of a lease") {
+	if old.VM != instances.VMActive || s.Power != instances.PowerShutdown || interrupts(tx, s) || !s.LeaseEnded {
 		return false
 	}
 	switch h := instances.GetHost(tx, old.HostID); {

@@ -27,6 +27,15 @@ func Boots(kind instances.OperationKind) bool {
 	return false
 }
 
+// interrupts fails the slot of a batch guest that is off and has not shut down by itself, and reports
+// whether it did so.
+func interrupts(tx *state.Txn, s instances.InstanceSync) bool {
+	if s.LeaseEnded {
+		return jobs.Interrupt(tx, s.InstanceID, "its host stopped it at the end of a lease, or has rebooted")
+	}
+	return s.Cut && jobs.Interrupt(tx, s.InstanceID, "its guest has lost its power")
+}
+
 // HealthReport has a verdict about the checks of an instance.
 type HealthReport struct {
 	InstanceID structs.InstanceID `codec:"i"`

@@ -19,6 +19,10 @@ import (
 // nameTTL is the number of seconds for which instances may keep an answer about the network.
 const nameTTL = 10
 
+// maxDatagram limits the bytes of an answer by UDP, so that it is not fragmented. Instances get
+// longer ones by TCP.
+const maxDatagram = 1232
+
 // forwardTimeout is the time that one of the host's resolvers has to answer.
 const forwardTimeout = 3 * time.Second
 
@@ -44,6 +48,7 @@ func hostResolvers() ([]string, error) {
 type names struct {
 	addresses map[string][]netip.Addr
 	reverse   map[string]string // names in in-addr.arpa and ip6.arpa
+	groups    map[groupName]members
 }
 
 // hostname returns the name of an address. Ports without an instance are named after the address.
@@ -89,7 +94,7 @@ func (n *network) hosts() iter.Seq2[netip.Addr, string] {
 }
 
 func (n *network) newNames() *names {
-	all := &names{addresses: map[string][]netip.Addr{}, reverse: map[string]string{}}
+	all := &names{addresses: map[string][]netip.Addr{}, reverse: map[string]string{}, groups: n.groups()}
 	for a, of := range n.hosts() {
 		host := strings.ToLower(hostname(of, a))
 		full := host + "." + dns.CanonicalName(n.domain)
@@ -121,7 +126,7 @@ func newReply(query *dns.Msg) *dns.Msg {
 }
 
 // resolve answers a query about the network, or returns nil if it is about something else.
-func (n *network) resolve(query *dns.Msg) *dns.Msg {
+func (n *network) resolve(query *dns.Msg, source netip.Addr) *dns.Msg {
 	q, known := query.Question[0], n.names()
 	if q.Qclass != dns.ClassINET {
 		return nil
@@ -140,6 +145,9 @@ func (n *network) resolve(query *dns.Msg) *dns.Msg {
 		return reply
 	}
 	addresses := known.addresses[name]
+	if group, ok := groupOf(name, domain); ok { // no host name can take its place
+		addresses, header.Ttl = n.groupAddresses(group, source), groupTTL
+	}
 	if len(addresses) == 0 && !dns.IsSubDomain(domain, name) {
 		return nil
 	}
@@ -158,9 +166,8 @@ func (n *network) resolve(query *dns.Msg) *dns.Msg {
 	}
 	if len(reply.Answer) == 0 { // says how long the absence may be remembered
 		reply.Ns = []dns.RR{&dns.SOA{Hdr: dns.RR_Header{Name: domain, Rrtype: dns.TypeSOA, Class: dns.ClassINET,
-			Ttl: nameTTL}, Ns: domain, Mbox: "hostmaster." + domain, Serial: 1, Refresh: 3600, Retry: 600,
-			Expire: 86400,
-			Minttl: nameTTL}}
+			Ttl: header.Ttl}, Ns: domain, Mbox: "hostmaster." + domain, Serial: 1, Refresh: 3600, Retry: 600,
+			Expire: 86400, Minttl: header.Ttl}}
 	}
 	return reply
 }
@@ -174,7 +181,7 @@ func (v *server) dnsHandler(ctx context.Context) dns.Handler {
 		if w.RemoteAddr().Network() == "udp" {
 			size = dns.MinMsgSize
 			if o := query.IsEdns0(); o != nil {
-				size = max(size, int(o.UDPSize()))
+				size = max(size, min(int(o.UDPSize()), maxDatagram))
 			}
 		}
 		reply.Truncate(size)
@@ -188,7 +195,7 @@ func (v *server) answerQuery(ctx context.Context, client net.Addr, query *dns.Ms
 	if len(query.Question) != 1 { // a message can end after a header that announces a question
 		return new(dns.Msg).SetRcodeFormatError(query)
 	}
-	if reply := v.network.Load().resolve(query); reply != nil {
+	if reply := v.network.Load().resolve(query, sourceOf(client)); reply != nil {
 		return reply
 	}
 	if source := sourceOf(client); forwarding.take(source) {

@@ -3,7 +3,9 @@ package service
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
+	"net/netip"
 	"strings"
 	"testing"
 
@@ -12,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 func TestResolve(t *testing.T) {
@@ -40,7 +43,7 @@ func TestResolve(t *testing.T) {
 		{"11.0.0.10.in-addr.arpa.", dns.TypeA, "", dns.RcodeSuccess},
 		{"21.0.0.10.in-addr.arpa.", dns.TypePTR, "db.openstacklocal.", dns.RcodeSuccess},
 	} {
-		reply := n.resolve(new(dns.Msg).SetQuestion(c.name, c.kind))
+		reply := n.resolve(new(dns.Msg).SetQuestion(c.name, c.kind), addr("10.0.0.11"))
 		require.NotNil(t, reply, c.name)
 		var got []string
 		for _, r := range reply.Answer {
@@ -53,7 +56,7 @@ func TestResolve(t *testing.T) {
 		require.NoError(t, err)
 	}
 	for _, name := range []string{"example.org.", "org.", ".", "99.0.0.10.in-addr.arpa.", "xopenstacklocal."} {
-		require.Nil(t, n.resolve(new(dns.Msg).SetQuestion(name, dns.TypeA)), name)
+		require.Nil(t, n.resolve(new(dns.Msg).SetQuestion(name, dns.TypeA), addr("10.0.0.11")), name)
 	}
 }
 
@@ -94,5 +97,81 @@ func TestQueriesWithoutAnswer(t *testing.T) {
 func TestInstancesCannotTakeOutsideNames(t *testing.T) {
 	t.Parallel()
 	n := newSample(t, func(n *networks.HostNetwork) { n.Remote[0].Hostname = "www.example.org" })
-	require.Nil(t, n.resolve(new(dns.Msg).SetQuestion("www.example.org.", dns.TypeA)))
+	require.Nil(t, n.resolve(new(dns.Msg).SetQuestion("www.example.org.", dns.TypeA), addr("10.0.0.11")))
+}
+
+// askGroup asks as the first port of sample, and returns the addresses and the reply.
+func askGroup(t *testing.T, n *network, query *dns.Msg) (found []string, reply *dns.Msg) {
+	v, w := &server{}, &writer{}
+	v.network.Store(n)
+	v.dnsHandler(t.Context()).ServeDNS(w, query)
+	for _, r := range w.reply.Answer {
+		require.EqualValues(t, groupTTL, r.Header().Ttl)
+		found = append(found, r.(*dns.A).A.String())
+	}
+	return found, w.reply
+}
+
+func member(project structs.ProjectID, rank networks.Rank, address string) networks.RemotePort {
+	return networks.RemotePort{ProjectID: project, Group: "web.shop", Rank: rank,
+		Addresses: []netip.Addr{addr(address)}}
+}
+
+func TestGroupHasItsBestMembers(t *testing.T) {
+	t.Parallel()
+	const none, running, available = networks.RankNone, networks.RankRunning, networks.RankAvailable
+	for name, c := range map[string]struct {
+		local, remote networks.Rank
+		inactive      bool
+		want          []string
+	}{
+		"available":  {available, available, false, []string{"10.0.1.11", "10.0.0.31"}},
+		"local":      {available, running, false, []string{"10.0.1.11"}},
+		"remote":     {running, available, false, []string{"10.0.0.31"}},
+		"running":    {running, running, false, []string{"10.0.1.11", "10.0.0.31"}},
+		"one is off": {none, running, false, []string{"10.0.0.31"}},
+		"migrating":  {available, running, true, []string{"10.0.0.31"}},
+		"all off":    {none, none, false, nil},
+	} {
+		n := newSample(t, func(n *networks.HostNetwork) {
+			n.Ports[0].ProjectID, n.Ports[1].ProjectID, n.Ports[1].Inactive = "p", "p", c.inactive
+			n.Ports[1].Member = &networks.Member{Name: "web.shop", Rank: c.local}
+			n.Remote[0].Hostname = "web.shop.job"
+			n.Remote = append(n.Remote, member("p", c.remote, "10.0.0.31"), member("other", available, "10.0.0.32"))
+		})
+		query := new(dns.Msg).SetQuestion("Web.Shop.job.openstacklocal.", dns.TypeA)
+		found, reply := askGroup(t, n, query)
+		require.ElementsMatch(t, c.want, found, name)
+		if c.want == nil {
+			require.Equal(t, dns.RcodeNameError, reply.Rcode)
+			require.EqualValues(t, groupTTL, reply.Ns[0].(*dns.SOA).Minttl)
+		}
+		require.Equal(t, dns.RcodeNameError, n.resolve(query, addr("10.0.0.99")).Rcode, "no port has this address")
+		n.Ports[0].ProjectID = "third"
+		found, _ = askGroup(t, n, query)
+		require.Empty(t, found, name)
+	}
+}
+
+func TestLargeGroup(t *testing.T) {
+	t.Parallel()
+	n := newSample(t, func(n *networks.HostNetwork) {
+		n.Ports[0].ProjectID = "p"
+		for i := range 5000 {
+			n.Remote = append(n.Remote, member("p", networks.RankAvailable, fmt.Sprintf("10.1.%d.%d", i/250, i%250)))
+		}
+	})
+	query := new(dns.Msg).SetQuestion("web.shop.job.openstacklocal.", dns.TypeA)
+	whole := n.resolve(query, addr("10.0.0.11"))
+	whole.Truncate(dns.MaxMsgSize)
+	require.False(t, whole.Truncated)
+	require.Len(t, whole.Answer, maxGroupAddresses)
+
+	first, reply := askGroup(t, n, query)
+	require.True(t, reply.Truncated)
+	require.Greater(t, len(first), 20)
+	require.LessOrEqual(t, reply.Len(), dns.MinMsgSize)
+	second, reply := askGroup(t, n, query.SetEdns0(4096, false))
+	require.LessOrEqual(t, reply.Len(), maxDatagram)
+	require.NotEqual(t, first, second[:len(first)])
 }

@@ -91,7 +91,7 @@ func FuzzMessages(f *testing.F) {
 		}
 		query := new(dns.Msg)
 		if query.Unpack(b) == nil && len(query.Question) == 1 {
-			if reply := n.resolve(query); reply != nil {
+			if reply := n.resolve(query, addr("10.0.0.11")); reply != nil {
 				_, _ = reply.Pack()
 			}
 		}

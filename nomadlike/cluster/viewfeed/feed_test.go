@@ -25,6 +25,7 @@ import (
 type host struct {
 	id      structs.HostID
 	noPeers bool
+	checked bool // it asks only for ports with checks
 
 	mu    sync.Mutex
 	view  *networks.HostView
@@ -33,18 +34,20 @@ type host struct {
 }
 
 // follow starts hosts in a synctest bubble. Every second one is connected to a physical network. The
-// third one does not know edits, and the fifth one asks for no peers.
+// third one does not know edits, the fifth one asks for no peers, and the sixth one for checked ports.
 func follow(t *testing.T, m *fsmtest.Machine, n int) (hosts []*host, ids []structs.HostID) {
 	f := New(m.Store)
 	for i := range n {
-		h := &host{id: structs.HostID(fmt.Sprint("host-", i)), view: &networks.HostView{}, noPeers: i == 4}
+		h := &host{id: structs.HostID(fmt.Sprint("host-", i)), view: &networks.HostView{}, noPeers: i == 4,
+			checked: i == 5 && n == 6}
 		hosts, ids = append(hosts, h), append(ids, h.id)
 		a := networks.Agent{HostID: h.id, Tunnel: netip.AddrFrom4([4]byte{198, 18, byte(i >> 8), byte(i)}),
 			Physical: []string{"physical"}[:i%2]}
 		require.NoError(t, fsmtest.Propose(m, networks.AgentRegister, &networks.AgentRegisterRequest{Agent: a}))
 		go func() {
 			for change := range f.Changes(t.Context(), networks.WatchRequest{
-				HostSession: networks.HostSession{HostID: h.id}, Edits: i != 2, NoPeers: h.noPeers}) {
+				HostSession: networks.HostSession{HostID: h.id}, Edits: i != 2, NoPeers: h.noPeers,
+				OnlyChecked: h.checked}) {
 				assert.False(t, i == 2 && len(change.NetworkEdits)+len(change.GroupEdits) > 0)
 				h.receive(t, change)
 			}
@@ -81,6 +84,18 @@ func (h *host) requireCurrent(t *testing.T, m *fsmtest.Machine) {
 	var want networks.HostView
 	data, err := structs.Encode(networks.ViewOf(m.Store.Snapshot(), h.id))
 	require.NoError(t, errors.Join(err, structs.Decode(data, &want)))
+	if h.checked {
+		ports := func(v *networks.HostView) (all []networks.HostPort) {
+			for _, n := range v.Networks {
+				all = append(all, n.Ports...)
+			}
+			return all
+		}
+		require.ElementsMatch(t, slices.DeleteFunc(ports(&want), func(p networks.HostPort) bool {
+			return !p.Member.Checked()
+		}), ports(h.view))
+		return
+	}
 	if h.noPeers {
 		for i := range want.Networks {
 			want.Networks[i].Remote, want.Networks[i].Peers = nil, nil
@@ -129,7 +144,7 @@ func TestHostsFollowTheState(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				m := fsmtest.New()
 				m.Store.KeepDecoded([]int{1000, 3}[seed%2])
-				hosts, ids := follow(t, m, 5)
+				hosts, ids := follow(t, m, 6)
 				cloud, err := networkstest.New(m, seed, "physical", ids...)
 				require.NoError(t, err)
 				holders := map[netip.Addr]holder{}

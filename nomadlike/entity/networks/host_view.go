@@ -60,7 +60,8 @@ type HostPort struct {
 	Hostname     string                    `codec:"hn,omitempty"`
 	// Inactive marks a port that a live migration will bring here. The host builds it, and forwards
 	// nothing to or from it yet.
-	Inactive bool `codec:"in,omitempty"`
+	Inactive bool    `codec:"in,omitempty"`
+	Member   *Member `codec:"job,omitempty"`
 
 	// Order, Tag and FloatingIPs are for the metadata of the instance.
 	Order       int          `codec:"ord,omitempty"` // among the interfaces of the instance
@@ -82,6 +83,11 @@ type RemotePort struct {
 	Addresses []netip.Addr   `codec:"ips,omitempty"`
 	Tunnel    netip.Addr     `codec:"tun,omitempty"` // of its host
 	Hostname  string         `codec:"hn,omitempty"`  // for DNS
+
+	// Group and Rank are the name and the rank of its Member. These fields are empty for RankNone.
+	ProjectID structs.ProjectID `codec:"pr,omitempty"`
+	Group     string            `codec:"job,omitempty"`
+	Rank      Rank              `codec:"rank,omitempty"`
 }
 
 // HostGroup is a security group that the ports on the host need: their own groups with rules, and
@@ -255,7 +261,8 @@ func (p *Port) onHost(host structs.HostID, floatingIPs []netip.Addr) HostPort {
 	return HostPort{ID: p.ID, ProjectID: p.ProjectID, InstanceID: structs.InstanceID(p.DeviceID),
 		Generation: p.BindingTo(host).Generation, MAC: p.MAC, AdminDown: p.AdminDown, FixedIPs: p.FixedIPs,
 		AddressPairs: p.AddressPairs, Groups: p.Groups, NoSecurity: p.NoSecurity, DHCPOptions: p.DHCPOptions,
-		Hostname: p.Hostname, Inactive: p.Binding.HostID != host, Order: p.Order, Tag: p.Tag, FloatingIPs: floatingIPs}
+		Hostname: p.Hostname, Inactive: p.Binding.HostID != host, Order: p.Order, Tag: p.Tag, FloatingIPs: floatingIPs,
+		Member: p.Member}
 }
 
 func floatingAddresses(r state.Reader, id structs.PortID) (all []netip.Addr) {
@@ -268,6 +275,9 @@ func floatingAddresses(r state.Reader, id structs.PortID) (all []netip.Addr) {
 // remotePort returns a bound port as the other hosts see it.
 func remotePort(r state.Reader, p *Port) RemotePort {
 	remote := RemotePort{ID: p.ID, MAC: p.MAC, Hostname: p.Hostname}
+	if m := p.Member; m != nil && m.Rank != RankNone {
+		remote.ProjectID, remote.Group, remote.Rank = p.ProjectID, m.Name, m.Rank
+	}
 	if a := GetAgent(r, p.Binding.HostID); a != nil {
 		remote.Tunnel = a.Tunnel
 	}

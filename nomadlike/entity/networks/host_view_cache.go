@@ -146,7 +146,9 @@ func onlyStatusDiffers(old, now *Port) bool {
 func (u *cacheUpdate) ownPort(p, known *Port) {
 	notify := func(b *Binding) {
 		for _, c := range u.hosts[b.HostID] {
-			c.portChanged(known)
+			if c.request.wants(p) {
+				c.portChanged(known)
+			}
 		}
 	}
 	notify(&p.Binding)

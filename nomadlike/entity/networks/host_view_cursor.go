@@ -84,7 +84,9 @@ func (c *ViewCache) Open(r state.Reader, req WatchRequest, notify func(urgent bo
 	c.Advance(r)
 	v := &ViewCursor{cache: c, request: req, notify: notify, newParts: true, newPorts: map[structs.PortID]*Port{}}
 	for p := range HostPorts(r, req.HostID) {
-		v.newPorts[p.ID] = p
+		if req.wants(p) {
+			v.newPorts[p.ID] = p
+		}
 	}
 	c.hosts[req.HostID] = append(c.hosts[req.HostID], v)
 	return v
@@ -209,7 +211,7 @@ func (v *ViewCursor) updatePorts(r state.Reader) {
 	var added []portVersion
 	for _, id := range slices.Sorted(maps.Keys(v.newPorts)) {
 		var now portVersion
-		if p := GetPort(r, id); p != nil && p.boundTo(v.request.HostID) {
+		if p := GetPort(r, id); p != nil && p.boundTo(v.request.HostID) && v.request.wants(p) {
 			now = portVersion{p, floatingAddresses(r, id)}
 		}
 		if i, found := v.findPort(v.newPorts[id].NetworkID, v.newPorts[id].MAC); found && v.ports[i].id == id {

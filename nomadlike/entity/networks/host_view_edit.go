@@ -39,12 +39,12 @@ func samePort(a, b *HostPort) bool {
 		a.Inactive == b.Inactive && a.Hostname == b.Hostname && a.Order == b.Order && a.Tag == b.Tag &&
 		slices.Equal(a.FixedIPs, b.FixedIPs) && slices.Equal(a.AddressPairs, b.AddressPairs) &&
 		slices.Equal(a.Groups, b.Groups) && slices.Equal(a.DHCPOptions, b.DHCPOptions) &&
-		slices.Equal(a.FloatingIPs, b.FloatingIPs)
+		slices.Equal(a.FloatingIPs, b.FloatingIPs) && a.Member.equal(b.Member)
 }
 
 func sameRemote(a, b *RemotePort) bool {
 	return a.ID == b.ID && a.MAC == b.MAC && a.Tunnel == b.Tunnel && a.Hostname == b.Hostname &&
-		slices.Equal(a.Addresses, b.Addresses)
+		a.ProjectID == b.ProjectID && a.Group == b.Group && a.Rank == b.Rank && slices.Equal(a.Addresses, b.Addresses)
 }
 
 // edit returns the edit that turns old into next.

@@ -14,6 +14,7 @@ func TestPortsCompareEveryField(t *testing.T) {
 	t.Parallel()
 	requireEveryField(t, samePort)
 	requireEveryField(t, sameRemote)
+	requireEveryField(t, (*Member).equal)
 }
 
 func requireEveryField[T any](t *testing.T, same func(a, b *T) bool) {
@@ -24,6 +25,8 @@ func requireEveryField[T any](t *testing.T, same func(a, b *T) bool) {
 			v.SetBool(true)
 		case reflect.Slice:
 			v.Set(reflect.MakeSlice(v.Type(), 1, 1))
+		case reflect.Pointer:
+			v.Set(reflect.New(v.Type().Elem()))
 		case reflect.Struct:
 			v.Set(reflect.ValueOf(netip.IPv6Loopback()))
 		default:

@@ -1,7 +1,7 @@
 package networks
 
 import (
-	"reflect"
+	"slices"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -17,6 +17,14 @@ type Member struct {
 	Checks  []Check `codec:"c,omitempty"`
 	Boot    uint64  `codec:"b,omitempty"`
 	Verdict Verdict `codec:"v,omitempty"`
+}
+
+// Checked reports whether the port has checks. m may be nil.
+func (m *Member) Checked() bool { return m != nil && len(m.Checks) > 0 }
+
+func (m *Member) equal(o *Member) bool {
+	return m == o || m != nil && o != nil && m.Name == o.Name && m.Rank == o.Rank && m.Boot == o.Boot &&
+		m.Verdict == o.Verdict && slices.Equal(m.Checks, o.Checks)
 }
 
 // Rank orders the members of a group. Its name stands for those with the highest rank, but never for RankNone.
@@ -52,8 +60,7 @@ const (
 
 // SetMember changes the Member of a port, if the instance still has it. Users see no change of the port.
 func SetMember(tx *state.Txn, id structs.PortID, ins structs.InstanceID, m *Member) {
-	if old := GetPort(tx, id); old != nil && ins != "" && old.DeviceID == string(ins) &&
-		!reflect.DeepEqual(old.Member, m) {
+	if old := GetPort(tx, id); old != nil && ins != "" && old.DeviceID == string(ins) && !old.Member.equal(m) {
 		p := old.Copy()
 		p.Member = m
 		portTable.Put(tx, p)

@@ -85,7 +85,7 @@ func (c *Cloud) Change() {
 	})
 	if len(ports) > 0 {
 		for _, f := range []func(*networks.Port) error{c.removePort, c.removePort, c.changePort, c.changePort,
-			c.changePort, c.migrate, c.migrate, c.float, c.float, c.report} {
+			c.changePort, c.migrate, c.migrate, c.float, c.float, c.report, c.changeMember} {
 			changes = append(changes, func() error { return f(pick(c, ports).Copy()) })
 		}
 	}
@@ -127,6 +127,19 @@ func (c *Cloud) report(p *networks.Port) error {
 	status := pick(c, []networks.PortStatus{networks.PortActive, networks.PortDown})
 	return fsmtest.Propose(c.m, networks.PortReported, &networks.PortReportRequest{HostID: p.Binding.HostID,
 		Ports: []networks.PortReport{{PortID: p.ID, Generation: p.Binding.Generation, Status: status}}})
+}
+
+// changeMember gives a port another part in a job, or none.
+func (c *Cloud) changeMember(p *networks.Port) error {
+	m := &networks.Member{Name: "web.shop", Rank: networks.Rank(c.random.IntN(3))}
+	if !c.oneIn(3) {
+		m.Checks, m.Boot = []networks.Check{{Port: 80 + c.random.IntN(2)}}, c.random.Uint64N(2)
+	}
+	if c.oneIn(5) {
+		m = nil
+	}
+	c.m.Write(func(tx *state.Txn) { networks.SetMember(tx, p.ID, structs.InstanceID(p.DeviceID), m) })
+	return nil
 }
 
 // migrate does one step of a live migration, or gives one up.

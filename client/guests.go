@@ -37,8 +37,7 @@ func (h *Host) Guest(ctx context.Context, id structs.InstanceID) (*guestdata.Gue
 	if known.data != nil && time.Since(known.at) < guestDataAge {
 		return known.data, nil
 	}
-	data, err := call[guestdata.Guest](ctx, h.c, "Guest.Get", &instances.GuestRequest{
-		HostSession: networks.HostSession{HostID: h.cfg.ID, Epoch: h.currentEpoch()}, InstanceID: id})
+	data, err := h.fetchGuest(ctx, id)
 	switch {
 	case structs.IsKind(err, structs.KindNotFound):
 		h.guests.forget(id)
@@ -60,6 +59,11 @@ func (h *Host) Guest(ctx context.Context, id structs.InstanceID) (*guestdata.Gue
 	return data, nil
 }
 
+func (h *Host) fetchGuest(ctx context.Context, id structs.InstanceID) (*guestdata.Guest, error) {
+	return call[guestdata.Guest](ctx, h.c, "Guest.Get", &instances.GuestRequest{
+		HostSession: networks.HostSession{HostID: h.cfg.ID, Epoch: h.currentEpoch()}, InstanceID: id})
+}
+
 func (g *guestData) forget(id structs.InstanceID) {
 	g.mu.Lock()
 	delete(g.guests, id)
@@ -72,5 +76,12 @@ func (h *Host) SetGuestPassword(ctx context.Context, id structs.InstanceID, pass
 		HostSession: networks.HostSession{HostID: h.cfg.ID, Epoch: h.currentEpoch()}, InstanceID: id,
 		Password: password})
 	h.guests.forget(id)
+	return err
+}
+
+// SetGuestResult stores the exit code that the guest of a batch job reports.
+func (h *Host) SetGuestResult(ctx context.Context, id structs.InstanceID, code uint8) error {
+	_, err := call[structs.Ack](ctx, h.c, "Guest.SetResult", &instances.GuestResultRequest{
+		HostSession: networks.HostSession{HostID: h.cfg.ID, Epoch: h.currentEpoch()}, InstanceID: id, Code: code})
 	return err
 }

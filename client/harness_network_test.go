@@ -39,6 +39,7 @@ func newFront(t testing.TB, w *world) *front {
 	forward[instances.OperationReportRequest, structs.Ack](f, "Host.Report")
 	forward[instances.InstanceSyncRequest, structs.Ack](f, "Host.Sync")
 	forward[instances.GuestRequest, guestdata.Guest](f, "Guest.Get")
+	forward[instances.GuestResultRequest, structs.Ack](f, "Guest.SetResult")
 	forward[instances.HostReconcileRequest, instances.HostReconcileResponse](f, "Host.Reconcile")
 	forward[blobstream.BlobFetchedRequest, structs.Ack](f, "Blob.Fetched")
 	rpc.HandleStream(f.rpc, "Host.Watch", rpc.AnyAgent, f.watch)

@@ -198,3 +198,14 @@ func TestSimulatedNetworks(t *testing.T) {
 	require.Empty(t, facts.Refuses(&networks.Network{Type: networks.TypeFlat, PhysicalNetwork: "provider"}))
 	require.Empty(t, facts.Refuses(&networks.Network{Type: networks.TypeVXLAN}))
 }
+
+func TestHostReportsOnlyResultsOfItsGuests(t *testing.T) {
+	t.Parallel()
+	w, own, other := steadyWorld(t), newNode(t, "a"), newNode(t, "b")
+	a := w.agent(own)
+	id := w.active(1)[0]
+	b := w.agent(other)
+	require.ErrorContains(t, a.hosts[own.id].SetGuestResult(callContext(t), id, 1), "no batch job")
+	eventually(t, "the host has its epoch", func() bool { return b.hosts[other.id].currentEpoch() != 0 })
+	require.EqualError(t, b.hosts[other.id].SetGuestResult(callContext(t), id, 1), instances.NotFound(id).Error())
+}

@@ -26,8 +26,10 @@ type Config struct {
 	Find func(ctx context.Context, network structs.NetworkID, source netip.Addr) (*guestdata.Guest, error)
 	// SetPassword stores the encrypted password that a guest reports.
 	SetPassword func(ctx context.Context, id structs.InstanceID, password string) error
-	VendorData  *VendorData // nil if the operator has no vendor data
-	Log         hclog.Logger
+	// SetResult stores the exit code that the guest of a batch job reports.
+	SetResult  func(ctx context.Context, id structs.InstanceID, code uint8) error
+	VendorData *VendorData // nil if the operator has no vendor data
+	Log        hclog.Logger
 }
 
 // Service answers the guests of a host.
@@ -56,7 +58,7 @@ func (s *Service) Server(network structs.NetworkID) *http.Server {
 // Handler answers requests that arrive in a network. It finds the guest by the address of the
 // connection alone: guests can send any X-Forwarded-For or X-Instance-ID.
 func (s *Service) Handler(network structs.NetworkID) http.Handler {
-	tree := &guesthttp.Tree{SetPassword: s.cfg.SetPassword, VendorData: s.cfg.VendorData}
+	tree := &guesthttp.Tree{SetPassword: s.cfg.SetPassword, SetResult: s.cfg.SetResult, VendorData: s.cfg.VendorData}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		peer, err := netip.ParseAddrPort(r.RemoteAddr)
 		if err != nil {

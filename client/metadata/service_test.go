@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"context"
 	"errors"
 	"net"
 	"net/http"
@@ -12,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/guestdata"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 func TestRequests(t *testing.T) {
@@ -59,6 +61,30 @@ func TestErrorsStayOnTheHost(t *testing.T) {
 	require.Equal(t, 500, w.Code)
 	require.NotContains(t, w.Body.String(), "192.0.2.1")
 	require.Contains(t, h.log.String(), "192.0.2.1")
+}
+
+func TestResult(t *testing.T) {
+	t.Parallel()
+	h := newHost()
+	var codes []uint8
+	handler := New(Config{Find: h.find, Log: h.logger(),
+		SetResult: func(_ context.Context, id structs.InstanceID, code uint8) error {
+			require.Equal(t, h.guest.ID, id)
+			codes = append(codes, code)
+			return nil
+		}}).Handler("net")
+	const path = "/kilonova/result"
+	for _, body := range []string{"", "-1", "+1", "256", "1.0", "ok", "1 2", strings.Repeat("0", 1<<20)} {
+		w := ask(handler, "POST", path, body, nil)
+		require.Equal(t, 400, w.Code)
+		require.Contains(t, w.Body.String(), "want a number from 0 to 255")
+	}
+	require.Equal(t, 400, ask(handler, "GET", path, "1", nil).Code)
+	require.Equal(t, 404, ask(handler, "POST", path, "1", func(r *http.Request) { r.RemoteAddr = "10.0.0.6:1" }).Code)
+	for _, body := range []string{"0", "255\r\n"} {
+		require.Equal(t, 200, ask(handler, "POST", path, body, nil).Code)
+	}
+	require.Equal(t, []uint8{0, 255}, codes)
 }
 
 func TestPassword(t *testing.T) {

@@ -42,6 +42,9 @@ func (a *agent) newNetworkAgent() (*network.Agent, error) {
 			},
 			SetPassword: func(ctx context.Context, id structs.InstanceID, password string) error {
 				return a.host.SetGuestPassword(ctx, id, password)
+			},
+			SetResult: func(ctx context.Context, id structs.InstanceID, code uint8) error {
+				return a.host.SetGuestResult(ctx, id, code)
 			}})})
 }
 

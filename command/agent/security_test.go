@@ -131,6 +131,7 @@ func requestsAs(h *instances.Host) map[string]any {
 		"Blob.Fetched":        &blobstream.BlobFetchedRequest{HostID: id, Epoch: epoch, SHA512: "a"},
 		"Guest.Get":           &instances.GuestRequest{HostSession: session},
 		"Guest.SetPassword":   &instances.GuestPasswordRequest{HostSession: session},
+		"Guest.SetResult":     &instances.GuestResultRequest{HostSession: session},
 		"Network.Report":      &networks.ReportPortsRequest{HostSession: session},
 		"Network.Bind":        &instances.BindPortsRequest{HostSession: session},
 		"Network.Watch":       streamed{&networks.WatchRequest{HostSession: session}},

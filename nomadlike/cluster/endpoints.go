@@ -34,6 +34,7 @@ func (s *Server) registerRPC() {
 	rpc.HandleStream(s.rpc, "Host.Watch", rpc.AnyAgent, s.whileCurrent(s.hostWatch))
 	handleHost(s, "Guest.Get", s.guestGet)
 	handleHost(s, "Guest.SetPassword", s.guestSetPassword)
+	handleHost(s, "Guest.SetResult", s.guestSetResult)
 	handleHost(s, "Network.Report", s.networkReport)
 	handleHost(s, "Network.Bind", s.networkBind)
 	rpc.HandleStream(s.rpc, "Network.Watch", rpc.AnyAgent, s.whileCurrent(s.networkWatch))

@@ -60,3 +60,20 @@ func (s *Server) guestSetPassword(ctx context.Context, req *instances.GuestPassw
 		Password: req.Password, Now: now()})
 	return &structs.Ack{}, err
 }
+
+// guestSetResult is Guest.SetResult.
+func (s *Server) guestSetResult(ctx context.Context, req *instances.GuestResultRequest) (*structs.Ack, error) {
+	r, err := s.Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := guestOn(r, req.HostSession, req.InstanceID); err != nil {
+		return nil, err
+	}
+	exit := &commands.ExitRequest{InstanceID: req.InstanceID, Code: int(req.Code)}
+	news, err := exit.News(r)
+	if news {
+		_, err = commands.JobExit.Propose(ctx, s, exit)
+	}
+	return &structs.Ack{}, err
+}

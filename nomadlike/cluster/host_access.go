@@ -33,6 +33,7 @@ func (s *Server) authorizeHosts() {
 	allowHost(s, "Blob.Fetched", func(r *blobstream.BlobFetchedRequest) structs.HostID { return r.HostID })
 	allowHost(s, "Guest.Get", func(r *instances.GuestRequest) structs.HostID { return r.HostID })
 	allowHost(s, "Guest.SetPassword", func(r *instances.GuestPasswordRequest) structs.HostID { return r.HostID })
+	allowHost(s, "Guest.SetResult", func(r *instances.GuestResultRequest) structs.HostID { return r.HostID })
 	allowHost(s, "Network.Report", func(r *networks.ReportPortsRequest) structs.HostID { return r.HostID })
 	allowHost(s, "Network.Bind", func(r *instances.BindPortsRequest) structs.HostID { return r.HostID })
 	allowHost(s, "Network.Watch", func(r *networks.WatchRequest) structs.HostID { return r.HostID })

@@ -42,7 +42,7 @@ type service struct {
 // asks for, it never reaches next.
 func Handler(core Core, o Options, next http.Handler) http.Handler {
 	s := &service{o, core}
-	tree := &guesthttp.Tree{SetPassword: s.setPassword, VendorData: o.VendorData}
+	tree := &guesthttp.Tree{SetPassword: s.setPassword, SetResult: s.setResult, VendorData: o.VendorData}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !guestdata.IsProxied(r.Header) {
 			next.ServeHTTP(w, r)
@@ -83,5 +83,18 @@ func (s *service) find(ctx context.Context, r *http.Request) (*guestdata.Guest, 
 func (s *service) setPassword(ctx context.Context, id structs.InstanceID, password string) error {
 	_, err := commands.InstancePassword.Propose(ctx, s.core, &instances.InstancePasswordRequest{ID: id,
 		Password: password, Now: structs.TimeOf(time.Now())})
+	return err
+}
+
+func (s *service) setResult(ctx context.Context, id structs.InstanceID, code uint8) error {
+	rd, err := s.core.Read(ctx)
+	if err != nil {
+		return err
+	}
+	exit := &commands.ExitRequest{InstanceID: id, Code: int(code)}
+	news, err := exit.News(rd)
+	if news {
+		_, err = commands.JobExit.Propose(ctx, s.core, exit)
+	}
 	return err
 }

@@ -12,7 +12,7 @@ import (
 
 // metadataServer returns the HTTP server for the instances of a network.
 func (v *server) metadataServer() *http.Server {
-	s := metadata.New(metadata.Config{Find: v.findGuest, SetPassword: v.cfg.SetPassword,
+	s := metadata.New(metadata.Config{Find: v.findGuest, SetPassword: v.cfg.SetPassword, SetResult: v.cfg.SetResult,
 		VendorData: v.cfg.VendorData, Log: v.log})
 	return s.Server(v.network.Load().ID)
 }

@@ -30,11 +30,13 @@ type Config struct {
 	// Domain is the DNS domain of all instances. Default: DefaultDomain.
 	Domain string
 	// Guest returns what an instance may read about itself, or nil if the instance does not exist.
-	// The service does not change the guest. Guest and SetPassword are required.
+	// The service does not change the guest. Guest, SetPassword and SetResult are required.
 	Guest func(ctx context.Context, id structs.InstanceID) (*guestdata.Guest, error)
 	// SetPassword stores the encrypted password that an instance reports.
 	SetPassword func(ctx context.Context, id structs.InstanceID, password string) error
-	VendorData  *metadata.VendorData // nil if the operator has no vendor data services
+	// SetResult stores the exit code that the instance of a batch job reports.
+	SetResult  func(ctx context.Context, id structs.InstanceID, code uint8) error
+	VendorData *metadata.VendorData // nil if the operator has no vendor data services
 	// Resolvers returns the DNS servers for names outside of the networks, each with its port. They
 	// are asked from the network namespace of the process. Default: those in /etc/resolv.conf.
 	Resolvers func() ([]string, error)

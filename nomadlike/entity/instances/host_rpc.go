@@ -216,6 +216,13 @@ type GuestRequest struct {
 	InstanceID structs.InstanceID `codec:"i"`
 }
 
+// GuestResultRequest stores the exit code that the guest of a batch job reports.
+type GuestResultRequest struct {
+	networks.HostSession
+	InstanceID structs.InstanceID `codec:"i"`
+	Code       uint8              `codec:"c"`
+}
+
 // GuestPasswordRequest stores the encrypted password that a guest reports. KindConflict: it has
 // one.
 type GuestPasswordRequest struct {

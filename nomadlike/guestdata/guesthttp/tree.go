@@ -7,7 +7,9 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"path"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/guestdata"
@@ -21,7 +23,9 @@ const Timeout = 30 * time.Second
 type Tree struct {
 	// SetPassword stores the encrypted password that a guest reports.
 	SetPassword func(ctx context.Context, id structs.InstanceID, password string) error
-	VendorData  *VendorData // may be nil
+	// SetResult stores the exit code that the guest of a batch job reports.
+	SetResult  func(ctx context.Context, id structs.InstanceID, code uint8) error
+	VendorData *VendorData // may be nil
 }
 
 // Finder returns the guest that a request comes from, or an error.
@@ -58,6 +62,10 @@ func (t *Tree) answer(ctx context.Context, w http.ResponseWriter, r *http.Reques
 	if err != nil {
 		return err
 	}
+	if path.Clean(r.URL.Path) == resultPath {
+		w.Header().Set("Content-Type", "text/plain") // Neutron's proxy fails without it
+		return t.setResult(ctx, guest, r)
+	}
 	if guest, err = t.VendorData.Add(ctx, guest, guestdata.WantsDynamicVendorData(r.URL.Path)); err != nil {
 		return err
 	}
@@ -92,4 +100,23 @@ func (t *Tree) setPassword(ctx context.Context, guest *guestdata.Guest, body io.
 		return err
 	}
 	return t.SetPassword(ctx, guest.ID, string(reported))
+}
+
+// resultPath takes the exit code of a guest, as text of at most maxResult bytes.
+const resultPath, maxResult = "/kilonova/result", 16
+
+// setResult stores the exit code that a guest reports.
+func (t *Tree) setResult(ctx context.Context, guest *guestdata.Guest, r *http.Request) error {
+	if r.Method != http.MethodPost {
+		return structs.Errorf(structs.KindInvalid, "only POST is supported")
+	}
+	text, err := io.ReadAll(io.LimitReader(r.Body, maxResult+1))
+	if err != nil {
+		return structs.Errorf(structs.KindInvalid, "the request was not received completely")
+	}
+	code, err := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 8)
+	if err != nil || len(text) > maxResult {
+		return structs.Errorf(structs.KindInvalid, "invalid exit code %q (want a number from 0 to 255)", text)
+	}
+	return t.SetResult(ctx, guest.ID, uint8(code))
 }

@@ -67,10 +67,25 @@ type ExitRequest struct {
 	Code       int                `codec:"c"`
 }
 
+// News reports whether JobExit would change the state, so that a guest cannot fill the log. It returns
+// KindConflict if the guest has reported another code.
+func (r *ExitRequest) News(rd state.Reader) (bool, error) {
+	switch s := jobs.SlotOf(rd, r.InstanceID); {
+	case s == nil || s.Run == 0:
+		return false, errNoRun
+	case s.ExitCode != nil && *s.ExitCode != r.Code:
+		return false, structs.Errorf(structs.KindConflict, "the exit code is already %d", *s.ExitCode)
+	default:
+		return s.ExitCode == nil, nil
+	}
+}
+
+var errNoRun = structs.Errorf(structs.KindNotFound, "the instance belongs to no batch job")
+
 // JobExit takes in an exit code.
 var JobExit = fsm.Register(387, "job-exit", func(tx *state.Txn, r *ExitRequest) (fsm.None, error) {
 	if !jobs.RecordExit(tx, r.InstanceID, r.Code) {
-		return fsm.None{}, structs.Errorf(structs.KindNotFound, "the instance belongs to no batch job")
+		return fsm.None{}, errNoRun
 	}
 	return fsm.None{}, nil
 }).Since(fsm.FormatJobs)

@@ -96,6 +96,8 @@ type HostConfig struct {
 	External ExternalVolumes
 	// Simulated, if set, gives a host without Network a stream of its networks.
 	Simulated *SimulatedNetwork
+	// FakeChecks makes a host without Network answer the checks of jobs. Simulated includes that.
+	FakeChecks bool
 	// Registered, if set, is called after each registration.
 	Registered func()
 }

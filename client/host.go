@@ -509,7 +509,7 @@ func (h *Host) startWatch(parent context.Context, epoch uint64) (stop func()) {
 		})
 		wg.Go(func() { h.reportPorts(ctx, epoch) })
 	}
-	if h.cfg.Simulated != nil {
+	if h.cfg.Simulated != nil || h.cfg.FakeChecks {
 		wg.Go(func() {
 			h.follow(ctx, "networks", func(addr string) error { return h.watchSimulatedNetworks(ctx, addr, epoch) })
 		})

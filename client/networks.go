@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/client/health"
 	"github.com/kilonova-cloud/kilonova/client/network"
 	"github.com/kilonova-cloud/kilonova/client/runner"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -87,6 +88,8 @@ func (h *Host) watchNetworks(ctx context.Context, addr string, epoch uint64) err
 	if err := st.Send(&networks.WatchRequest{HostSession: session, Edits: true}); err != nil {
 		return err
 	}
+	checker := h.newChecker(epoch, health.Connect(h.cfg.Network.Dial))
+	defer checker.Close()
 	view := &networks.HostView{} // a new stream begins with everything
 	for apply := h.cfg.Network.Resume; ; apply = h.cfg.Network.Apply {
 		var change networks.HostViewChange
@@ -97,6 +100,7 @@ func (h *Host) watchNetworks(ctx context.Context, addr string, epoch uint64) err
 		if err := apply(view); err != nil && ctx.Err() == nil {
 			h.c.logger.Error("cannot build all networks of the host, retrying", "host", h.cfg.Name, "error", err)
 		}
+		checker.Apply(&change) // after the filters, which admit the checks
 	}
 }
 

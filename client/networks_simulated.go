@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // SimulatedNetwork makes a host without a network agent talk to the servers like one with an agent: it
@@ -16,22 +17,29 @@ type SimulatedNetwork struct {
 	Peers bool
 }
 
-// watchSimulatedNetworks receives the networks of the host from the server at addr, and reports the
-// ports in each change as connected.
+// watchSimulatedNetworks receives the networks of the host from the server at addr, and answers the checks
+// of their ports. With HostConfig.Simulated, it also reports the ports in each change as connected.
 func (h *Host) watchSimulatedNetworks(ctx context.Context, addr string, epoch uint64) error {
 	st, err := h.c.cfg.Pool.OpenStream(ctx, addr, "Network.Watch")
 	if err != nil {
 		return err
 	}
 	defer st.Close()
-	session := networks.HostSession{HostID: h.cfg.ID, Epoch: epoch}
-	err = st.Send(&networks.WatchRequest{HostSession: session, Edits: true, NoPeers: !h.cfg.Simulated.Peers})
+	checker := h.newChecker(epoch, h.fakeCheck)
+	defer checker.Close()
+	session, simulated := networks.HostSession{HostID: h.cfg.ID, Epoch: epoch}, h.cfg.Simulated
+	err = st.Send(&networks.WatchRequest{HostSession: session, Edits: true, OnlyChecked: simulated == nil,
+		NoPeers: simulated == nil || !simulated.Peers})
 	for err == nil {
-		var change ownPorts
-		if err := st.Recv(&change); err != nil {
+		var own ownPorts
+		if err := st.Recv(&own); err != nil {
 			return err
 		}
-		for part := range slices.Chunk(connectedPorts(&change), maxReport) {
+		change := own.change()
+		if checker.Apply(change); simulated == nil {
+			continue
+		}
+		for part := range slices.Chunk(connectedPorts(change), maxReport) {
 			err = deliver(ctx, h, "Network.Report", &networks.ReportPortsRequest{HostSession: session, Ports: part})
 		}
 	}
@@ -41,14 +49,28 @@ func (h *Host) watchSimulatedNetworks(ctx context.Context, addr string, epoch ui
 // ownPorts is the part of a networks.HostViewChange that a simulated host decodes.
 type ownPorts struct {
 	Networks []struct {
+		ID    structs.NetworkID   `codec:"id"`
 		Ports []networks.HostPort `codec:"p"`
 	} `codec:"n"`
-	NetworkEdits []struct {
+	RemovedNetworks []structs.NetworkID `codec:"xn"`
+	NetworkEdits    []struct {
+		ID    structs.NetworkID                `codec:"id"`
 		Ports networks.Edit[networks.HostPort] `codec:"p"`
 	} `codec:"en"`
 }
 
-func connectedPorts(c *ownPorts) (reports []networks.PortReport) {
+func (o *ownPorts) change() *networks.HostViewChange {
+	c := &networks.HostViewChange{RemovedNetworks: o.RemovedNetworks}
+	for _, n := range o.Networks {
+		c.Networks = append(c.Networks, networks.HostNetwork{ID: n.ID, Ports: n.Ports})
+	}
+	for _, e := range o.NetworkEdits {
+		c.NetworkEdits = append(c.NetworkEdits, networks.NetworkEdit{ID: e.ID, Ports: e.Ports})
+	}
+	return c
+}
+
+func connectedPorts(c *networks.HostViewChange) (reports []networks.PortReport) {
 	add := func(ports []networks.HostPort) {
 		for i := range ports {
 			r := networks.PortReport{PortID: ports[i].ID, Generation: ports[i].Generation, Status: networks.PortActive}

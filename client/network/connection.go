@@ -30,19 +30,23 @@ func newConnectionReview(view *networks.HostView) *connectionReview {
 // check reports whether one end of a connection is a port of this host, and whether the connection
 // could begin now. first is the packet that began it.
 func (c *connectionReview) check(n *networks.HostNetwork, first *packet) (local, allowed bool) {
+	if first.source == metadataIPv4 || slices.Contains(serviceAddresses(n), first.source) {
+		first.from = deviceName(servicePrefix, n.ID) // conntrack keeps no devices
+	}
 	from, to := c.portsWith(n, first.source), c.portsWith(n, first.destination)
-	return len(from)+len(to) > 0, c.passes(from, c.rules.egress, first) && c.passes(to, c.rules.ingress, first)
+	return len(from)+len(to) > 0, c.passes(n, from, c.rules.egress, first) && c.passes(n, to, c.rules.ingress, first)
 }
 
 // passes reports whether a packet passes the chain of one of the ports, or there are no ports.
-func (c *connectionReview) passes(ports []*networks.HostPort, chains map[string]string, first *packet) bool {
+func (c *connectionReview) passes(n *networks.HostNetwork, ports []*networks.HostPort, chains map[string]string,
+	first *packet) bool {
 	for _, p := range ports {
 		device := p.Device()
 		if c.rules.local[device] == "" {
 			for _, g := range p.Groups {
 				c.addGroup(c.view.Group(g))
 			}
-			c.rules.addPort(p, c.view)
+			c.rules.addPort(p, n, c.view)
 		}
 		if chain := chains[device]; chain == "" || c.rules.allows(chain, first) {
 			return true

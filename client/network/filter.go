@@ -74,6 +74,7 @@ type rule struct {
 
 // match is the condition of a rule. Zero values match everything; all others must hold.
 type match struct {
+	from      string // the port of the bridge at which the frame has arrived
 	etherType uint16
 	sourceMAC string
 	targetMAC string
@@ -139,6 +140,7 @@ const (
 
 // packet is what matches look at.
 type packet struct {
+	from                 string
 	etherType            uint16
 	sourceMAC, targetMAC string
 	broadcast            bool
@@ -161,7 +163,8 @@ func (m *match) matches(r *ruleset, p *packet) bool {
 		i := sort.Search(len(all), func(i int) bool { return a.Less(all[i].Addr()) })
 		return g == "" || i > 0 && all[i-1].Contains(a)
 	}
-	return (m.etherType == 0 || m.etherType == p.etherType) &&
+	return (m.from == "" || m.from == p.from) &&
+		(m.etherType == 0 || m.etherType == p.etherType) &&
 		(m.sourceMAC == "" || m.sourceMAC == p.sourceMAC) &&
 		(m.targetMAC == "" || m.targetMAC == p.targetMAC) &&
 		(!m.broadcast || p.broadcast) &&

@@ -29,7 +29,7 @@ func newRuleset(view *networks.HostView) ruleset {
 		n := &view.Networks[i]
 		r.addUplink(n, view.Routers)
 		for j := range n.Ports {
-			r.addPort(&n.Ports[j], view)
+			r.addPort(&n.Ports[j], n, view)
 		}
 	}
 	r.addTunnels(view)
@@ -37,7 +37,7 @@ func newRuleset(view *networks.HostView) ruleset {
 }
 
 // addPort adds the chains of a port of the view.
-func (r *ruleset) addPort(p *networks.HostPort, view *networks.HostView) {
+func (r *ruleset) addPort(p *networks.HostPort, n *networks.HostNetwork, view *networks.HostView) {
 	device, id := p.Device(), string(p.ID)
 	r.local[device] = blockedChain
 	switch {
@@ -58,8 +58,8 @@ func (r *ruleset) addPort(p *networks.HostPort, view *networks.HostView) {
 	}
 	r.source[device], r.egress[device], r.ingress[device] = sourceChain+id, egressChain+id, ingressChain+id
 	r.chains[sourceChain+id], r.chains[addressChain+id] = sourceRules(p, addressChain+id)
-	r.chains[egressChain+id] = egressRules(p, stateless)
-	r.chains[ingressChain+id] = ingressRules(p, stateless)
+	r.chains[egressChain+id] = egressRules(p, n, stateless)
+	r.chains[ingressChain+id] = ingressRules(p, n, stateless)
 }
 
 // allowedPair is a source that a port may use.
@@ -139,7 +139,7 @@ func icmpv6(kind uint8) match {
 
 // egressRules returns what an instance may send: what it needs to get addresses, replies, and what
 // its groups allow.
-func egressRules(p *networks.HostPort, stateless bool) []rule {
+func egressRules(p *networks.HostPort, n *networks.HostNetwork, stateless bool) []rule {
 	rules := []rule{
 		{match: match{etherType: etherARP}, verdict: accept},
 		{match: match{etherType: etherRARP}, verdict: accept},
@@ -152,11 +152,17 @@ func egressRules(p *networks.HostPort, stateless bool) []rule {
 		listenerReport2} {
 		rules = append(rules, rule{match: icmpv6(kind), verdict: accept})
 	}
+	for _, port := range checkedPorts(p, n) {
+		if stateless {
+			rules = append(rules, rule{match: match{targetMAC: n.ServiceMAC, protocol: protoTCP, sourcePort: port},
+				verdict: accept})
+		}
+	}
 	return withGroups(rules, p, groupEgress, stateless)
 }
 
 // ingressRules returns what an instance may receive.
-func ingressRules(p *networks.HostPort, stateless bool) []rule {
+func ingressRules(p *networks.HostPort, n *networks.HostNetwork, stateless bool) []rule {
 	rules := []rule{{match: match{etherType: etherARP}, verdict: accept}}
 	kinds := []uint8{listenerQuery, neighbourSolicitation, neighbourAdvert}
 	dhcp := func(own netip.Prefix, from, to uint16) rule {
@@ -175,7 +181,23 @@ func ingressRules(p *networks.HostPort, stateless bool) []rule {
 	for _, kind := range kinds {
 		rules = append(rules, rule{match: icmpv6(kind), verdict: accept})
 	}
+	for _, port := range checkedPorts(p, n) { // by device, because a port without security can use any address
+		rules = append(rules, rule{verdict: accept,
+			match: match{from: deviceName(servicePrefix, n.ID), protocol: protoTCP, ports: &portRange{port, port}}})
+	}
 	return withGroups(rules, p, groupIngress, stateless)
+}
+
+// checkedPorts returns the TCP ports of an instance that its host connects to, from the services of the
+// network.
+func checkedPorts(p *networks.HostPort, n *networks.HostNetwork) (ports []uint16) {
+	if p.Member == nil || n.ServiceMAC == "" {
+		return nil
+	}
+	for _, c := range p.Member.Checks {
+		ports = append(ports, uint16(c.Port))
+	}
+	return ports
 }
 
 // withGroups completes a chain of a port with its security groups. What none of them accepts is

@@ -53,6 +53,10 @@ func (m *match) version() uint16 {
 func (m *match) expressions() []expr.Any {
 	var all []expr.Any
 	add := func(more ...expr.Any) { all = append(all, more...) }
+	if m.from != "" {
+		add(&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: 1},
+			&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: deviceKey(m.from)})
+	}
 	if m.sourceMAC != "" {
 		add(equal(expr.PayloadBaseLLHeader, 6, macBytes(m.sourceMAC))...)
 	}

@@ -117,8 +117,8 @@ func letThrough(dirs ...string) error {
 func (a *agent) addHost(driverName string, l localHost) {
 	h := a.client.AddHost(client.HostConfig{ID: l.id, IDFile: l.idFile, Name: l.name, Zone: a.config.Zone,
 		DriverName: driverName, LeaseFile: l.prefix + ".lease", BootFile: l.prefix + ".boot",
-		ResumeGuests: a.config.Client.ResumeGuests,
-		Reserved:     a.config.Client.Reserved.Resources(), Network: a.network, Physical: a.physicalNetworks(),
+		ResumeGuests: a.config.Client.ResumeGuests, FakeChecks: a.network == nil,
+		Reserved: a.config.Client.Reserved.Resources(), Network: a.network, Physical: a.physicalNetworks(),
 		Offer: a.config.Client.Offer, External: a.externalVolumes()},
 		func(h *client.Host) driver.Driver { return a.drivers.open(l.simulated, h) })
 	if l.simulated == "" {

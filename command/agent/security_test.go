@@ -132,6 +132,7 @@ func requestsAs(h *instances.Host) map[string]any {
 		"Guest.Get":           &instances.GuestRequest{HostSession: session},
 		"Guest.SetPassword":   &instances.GuestPasswordRequest{HostSession: session},
 		"Guest.SetResult":     &instances.GuestResultRequest{HostSession: session},
+		"Guest.Health":        &commands.HealthRequest{HostID: id, Epoch: epoch},
 		"Network.Report":      &networks.ReportPortsRequest{HostSession: session},
 		"Network.Bind":        &instances.BindPortsRequest{HostSession: session},
 		"Network.Watch":       streamed{&networks.WatchRequest{HostSession: session}},

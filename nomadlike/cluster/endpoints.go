@@ -35,6 +35,7 @@ func (s *Server) registerRPC() {
 	handleHost(s, "Guest.Get", s.guestGet)
 	handleHost(s, "Guest.SetPassword", s.guestSetPassword)
 	handleHost(s, "Guest.SetResult", s.guestSetResult)
+	handleHost(s, "Guest.Health", s.guestHealth)
 	handleHost(s, "Network.Report", s.networkReport)
 	handleHost(s, "Network.Bind", s.networkBind)
 	rpc.HandleStream(s.rpc, "Network.Watch", rpc.AnyAgent, s.whileCurrent(s.networkWatch))

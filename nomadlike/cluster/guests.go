@@ -77,3 +77,9 @@ func (s *Server) guestSetResult(ctx context.Context, req *instances.GuestResultR
 	}
 	return &structs.Ack{}, err
 }
+
+// guestHealth is Guest.Health. The command ignores reports about the instances of other hosts.
+func (s *Server) guestHealth(ctx context.Context, req *commands.HealthRequest) (*structs.Ack, error) {
+	_, err := commands.JobHealth.Propose(ctx, s, req)
+	return &structs.Ack{}, err
+}

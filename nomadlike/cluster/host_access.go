@@ -13,6 +13,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 )
 
 // authorizeHosts sets the rules of the methods that hosts call. Package rpc refuses hosts every
@@ -34,6 +35,7 @@ func (s *Server) authorizeHosts() {
 	allowHost(s, "Guest.Get", func(r *instances.GuestRequest) structs.HostID { return r.HostID })
 	allowHost(s, "Guest.SetPassword", func(r *instances.GuestPasswordRequest) structs.HostID { return r.HostID })
 	allowHost(s, "Guest.SetResult", func(r *instances.GuestResultRequest) structs.HostID { return r.HostID })
+	allowHost(s, "Guest.Health", func(r *commands.HealthRequest) structs.HostID { return r.HostID })
 	allowHost(s, "Network.Report", func(r *networks.ReportPortsRequest) structs.HostID { return r.HostID })
 	allowHost(s, "Network.Bind", func(r *instances.BindPortsRequest) structs.HostID { return r.HostID })
 	allowHost(s, "Network.Watch", func(r *networks.WatchRequest) structs.HostID { return r.HostID })

@@ -26,11 +26,16 @@ func writeJob(t *testing.T, lines string) string {
 }
 
 // awaitSlots waits until the slots of shop are accepted.
-func (f *fleet) awaitSlots(what string, accept func([]api.Slot) bool) (slots []api.Slot) {
+func (f *fleet) awaitSlots(what string, accept func([]api.Slot) bool) []api.Slot {
+	f.t.Helper()
+	return f.awaitSlotsOf("shop", what, accept)
+}
+
+func (f *fleet) awaitSlotsOf(job, what string, accept func([]api.Slot) bool) (slots []api.Slot) {
 	f.t.Helper()
 	eventually(f.t, 3*time.Minute, what, func() error {
 		var list struct{ Slots []api.Slot }
-		if err := f.native("/v1/jobs/shop/slots", &list); err != nil {
+		if err := f.native("/v1/jobs/"+job+"/slots", &list); err != nil {
 			return err
 		}
 		if slots = list.Slots; !accept(slots) {
@@ -80,7 +85,7 @@ func TestJobSurvivesLeadersAndHosts(t *testing.T) {
 		f.requireInstances(slots)
 	}
 
-	lost := f.clients[slices.IndexFunc(f.clients, func(a *agent) bool { return a.name == slots[0].Host })]
+	lost := f.hostOf(slots[0])
 	lost.kill()
 	lost.killPlugins()
 	f.awaitSlots("a slot is lost", func(s []api.Slot) bool { return strings.Contains(s[0].Reason, "not fenced") })

@@ -161,6 +161,20 @@ func TestCanaryWaitsForItsPromotion(t *testing.T) {
 	})
 }
 
+func TestCanaryOfAnEarlierVersionCounts(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		spec := checked(2, "0", "1")
+		spec.Groups[0].Update.Canary = 1
+		c.settle(spec)
+		spec.Groups[0].Image, spec.Groups[0].Metadata = "next", map[string]string{"fake_check": "fail"}
+		c.run(spec)
+		spec.Groups[0].Update.HealthyDeadline = "11s"
+		c.run(spec)
+		c.pass(time.Minute)
+		c.requireDeployed(4, 2)
+	})
+}
+
 func TestSlotLeavesDNSBeforeItsGuestStops(t *testing.T) {
 	inCloud(t, func(t *testing.T, c *cloud) {
 		spec := checked(1, "1", "0")
@@ -179,6 +193,7 @@ func TestFailingVersionIsReverted(t *testing.T) {
 	failing := map[string]string{"fake_check": "fail"}
 	for name, change := range map[string]func(*api.GroupSpec){
 		"rebuild": func(g *api.GroupSpec) { g.Image, g.Metadata = "next", failing },
+		"place":   func(g *api.GroupSpec) { g.Metadata = failing },
 		"check":   func(g *api.GroupSpec) { g.Checks[0].Port = 81 },
 		"canary": func(g *api.GroupSpec) {
 			g.Image, g.Metadata, g.Budget, g.Update.Canary = "next", failing, &api.BudgetSpec{MaxSurge: "1"}, 1

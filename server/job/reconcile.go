@@ -281,13 +281,20 @@ func (s situation) serve() step {
 		return next
 	}
 	next.status.Covered = false
-	if next.status.Task == jobs.NoTask && next.action == noAction && s.Passes(s.spec) {
+	if s.Trial && next.status.Task == jobs.NoTask && next.action == noAction && s.proven() {
 		next.status.Trial = false
 	}
 	if s.Repairs > 0 && s.elapsed(markOf("well", s.Slot, 0), healthyFor) {
 		next.status.Restarts, next.status.Repairs = 0, 0
 	}
 	return next
+}
+
+// proven reports whether an available guest has shown that it works with its version. One that was changed
+// while it stayed in service must pass its checks anew.
+func (s situation) proven() bool {
+	return s.State != jobs.SlotAvailable || len(s.spec.Checks) == 0 || s.Task == jobs.NoTask && s.Passes(s.spec) &&
+		s.elapsed(markOf("proving", s.Slot, s.Health.Boot), s.spec.Update.MinHealthyTime)
 }
 
 // judge returns the state that the checks give to a guest that runs, or its repair.

@@ -284,15 +284,14 @@ func (o *rollout) change(m member, c *jobs.Change) bool {
 	if c == nil || len(o.request.Changes) >= maxSteps || c.Task != jobs.NoTask && m.stuck() {
 		return false
 	}
-	if c == m.update && (!o.deploying() || o.room <= 0 || o.gated && c.Task == jobs.NoTask ||
-		m.slot.Task == jobs.TaskMove || m.slot.Task == jobs.TaskReboot) {
+	if c == m.update && (!o.deploying() || o.room <= 0 || m.slot.Task == jobs.TaskMove || m.slot.Task == jobs.TaskReboot) {
 		return false
 	}
 	if c.Task >= jobs.TaskMove && !o.budgets.Take(m.slot) {
 		return false
 	}
 	if c == m.update {
-		o.room--
+		o.room, c.Trial = o.room-1, c.Trial || o.gated // a canary of an earlier version may need no change
 	}
 	m.action, m.status = noAction, m.slot.Status // they were meant for the slot as it is
 	o.request.Changes, o.acted = append(o.request.Changes, *c), true

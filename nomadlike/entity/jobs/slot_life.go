@@ -198,6 +198,8 @@ func updateSlot(tx *state.Txn, j *Job, s Slot, u *SlotUpdate) {
 		return // the host has reported since
 	case s.Task == TaskMove && u.Status.Task != TaskMove:
 		s.Leave = ""
+	case s.Trial && s.State == SlotAvailable && s.Task != NoTask && u.Status.Task == NoTask:
+		s.Health = Health{Boot: s.Health.Boot + 1} // its checks have passed before the changes in place
 	}
 	if s.Status = u.Status; len(u.Log) > 0 {
 		s.Log = u.Log

@@ -30,7 +30,7 @@ func (v *view) execute(run *jobs.Run, slotsOf func(group string) []*step) {
 		}
 		for _, st := range slotsOf(g.Name) {
 			switch {
-			case st.slot.InstanceID != "" || st.slot.Ended():
+			case !st.empty():
 			case failed != "":
 				st.status.End, st.status.Failure = jobs.SlotFailed,
 					"it did not run, because group "+failed+" has failed"

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
@@ -87,4 +88,9 @@ func TestSlotsInAnExternalNeutronAndCinder(t *testing.T) {
 	})
 	require.Empty(t, n.Ports())
 	require.Empty(t, storage.Summary())
+
+	await(c.submit(user, batchOf(1, api.BatchSpec{})), func() bool { return c.slots()[0].State == available })
+	c.report(c.instance(0), instances.InstanceSync{Power: instances.PowerShutdown})
+	await(nil, func() bool { return c.runs()[0].Status == jobs.RunComplete })
+	require.Empty(t, n.Ports())
 }

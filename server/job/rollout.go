@@ -40,8 +40,10 @@ type member struct {
 	errand   *jobs.Change // for a wish or a drain, or nil
 }
 
+// empty reports whether the slot needs an instance.
 func (st *step) empty() bool {
-	return st.slot.InstanceID == "" && st.slot.State != jobs.SlotStopped && st.slot.Task != jobs.TaskRetire
+	s := st.slot
+	return s.InstanceID == "" && s.State != jobs.SlotStopped && !s.Ended() && s.Task != jobs.TaskRetire
 }
 
 // stuck reports whether only a person or a host can continue the slot.

@@ -246,6 +246,9 @@ func TestTrustActsAsAUserUntilItIsDeleted(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, id, again)
 
+	_, _, err = w.auth.Assume(t.Context(), "")
+	require.Equal(t, structs.KindUnauthorized, structs.KindOf(err), "a job without a trust is not the service user")
+
 	secret, acting, err := w.auth.Assume(t.Context(), id)
 	require.NoError(t, err)
 	require.Equal(t, []any{w.Demo.ID, w.Demo.DefaultProjectID, []string{"reader"}},

@@ -89,6 +89,9 @@ func findTrust(ctx context.Context, user *gophercloud.ServiceClient, want *trust
 // Assume returns a token of a trust that Delegate has made. It returns KindUnauthorized if Keystone does not
 // honour the trust any more.
 func (a *Authenticator) Assume(ctx context.Context, trustID string) (string, *policy.Token, error) {
+	if trustID == "" { // Keystone would issue a token of the service user itself
+		return "", nil, errInvalid
+	}
 	if text, ok := a.trusted.Get(trustID); ok {
 		if t, err := a.Verify(text); err == nil && t.ExpiresAt.Time().Sub(a.cfg.Now()) > trustTokenLeft {
 			return text, t, nil

@@ -87,7 +87,7 @@ func (s situation) result() (failure string, ended bool) {
 		return "it did not end within " + brief(s.spec.Batch.Timeout),
 			s.elapsed(markOf("working", s.Slot, ins.CreateIndex), s.spec.Batch.Timeout)
 	case s.stoppedByUser():
-		return "its instance was stopped", true
+		return wasStopped, true
 	case ins.Power != instances.PowerShutdown:
 		return "its guest has crashed, or is missing", true
 	case s.ExitCode != nil && *s.ExitCode != 0:

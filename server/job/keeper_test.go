@@ -330,3 +330,18 @@ func TestLargeJobDoesNotStarveAnother(t *testing.T) {
 		require.Less(t, c.live(), 3*maxSteps)
 	})
 }
+
+func TestStoppedSlotStaysHeldWhenItsHistoryIsReaped(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.run(shopOf(1))
+		id := c.instance(0).ID
+		require.NoError(t, c.Compute.Stop(c.ctx, alice, id))
+		c.pass(time.Second)
+		stop := slices.Collect(instances.OperationsOfInstance(c.core.Stale(), id))[0]
+		c.core.Write(func(tx *state.Txn) { instances.DeleteOperation(tx, stop.ID) })
+		c.stop()
+		c.lead()
+		c.pass(time.Minute)
+		c.requireStates(jobs.SlotHeld)
+	})
+}

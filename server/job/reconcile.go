@@ -20,6 +20,8 @@ const (
 	lingerFor = 10 * time.Second
 	// maxReason limits the bytes of a reason, so that the updates of a turn fit into a log entry.
 	maxReason = 500
+
+	wasStopped = "its instance was stopped"
 )
 
 // situation is a slot with what the state says about it.
@@ -195,7 +197,7 @@ func (s situation) heldBy() string {
 	switch {
 	case !own && (ins.Task == instances.TaskPoweringOff || ins.VM == instances.VMStopped && s.stoppedByUser()),
 		!own && ins.VM == instances.VMResized && ins.Power != instances.PowerRunning:
-		return "its instance was stopped"
+		return wasStopped
 	case (ins.VM == instances.VMStopped || ins.VM == instances.VMError) && !s.busy() && s.inDoubt():
 		return "its guest may be intact elsewhere: have an administrator look for an orphan, or delete the instance"
 	case ins.VM != instances.VMActive && ins.VM != instances.VMResized && ins.VM != instances.VMStopped &&
@@ -363,7 +365,10 @@ func (s situation) inDoubt() bool {
 func (s situation) stoppedByUser() bool {
 	op := s.newest(instances.OpStop, instances.OpStart, instances.OpSoftReboot, instances.OpHardReboot,
 		instances.OpUnshelve, instances.OpUnshelveHere, instances.OpUnrescue, instances.OpRestore)
-	return op != nil && op.Kind == instances.OpStop && op.Status != instances.OpFailed
+	if op == nil { // later operations, such as backups, have pushed the stop out of the history
+		return s.Reason == wasStopped
+	}
+	return op.Kind == instances.OpStop && op.Status != instances.OpFailed
 }
 
 // newest returns the newest operation of the instance that has one of the kinds, if any are given, or nil.

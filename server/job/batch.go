@@ -14,12 +14,12 @@ func (v *view) execute(run *jobs.Run, slotsOf func(group string) []*step) {
 		return
 	}
 	for _, g := range jobs.GetVersion(v.rd, run.Key, run.Version).Groups {
-		var waitsFor, failed string
+		var waits, failed string
 		for _, name := range g.After {
 			if slices.ContainsFunc(slotsOf(name), func(st *step) bool { return st.slot.State == jobs.SlotFailed }) {
 				failed = name
 			} else if slices.ContainsFunc(slotsOf(name), func(st *step) bool { return !st.slot.Ended() }) {
-				waitsFor = name
+				waits = waitsFor(name)
 			}
 		}
 		room := g.Batch.Parallel
@@ -34,21 +34,17 @@ func (v *view) execute(run *jobs.Run, slotsOf func(group string) []*step) {
 			case failed != "":
 				st.status.End, st.status.Failure = jobs.SlotFailed,
 					"it did not run, because group "+failed+" has failed"
-			case waitsFor != "":
-				st.waitFor(waitsFor)
-			case room > 0:
+			case waits == "" && room > 0:
 				st.action, st.version, room = create, run.Version, room-1
 			default:
-				st.status.State, st.status.Reason = jobs.SlotPending, ""
+				st.status.State, st.status.Reason = jobs.SlotPending, waits
 			}
 		}
 	}
 }
 
-// waitFor records that a slot gets its first instance after those of another group.
-func (st *step) waitFor(group string) {
-	st.status.State, st.status.Reason = jobs.SlotPending, "it waits for group "+group
-}
+// waitsFor returns the reason of a slot that gets its first instance after those of another group.
+func waitsFor(group string) string { return "it waits for group " + group }
 
 // await follows the guest of a slot in a run until it has ended, and then keeps its console.
 func (s situation) await() step {

@@ -24,31 +24,30 @@ func (v *view) deploy(slotsOf func(group string) []*step) *jobs.AdvanceRequest {
 	r := &jobs.AdvanceRequest{Key: v.job.Key, IfJob: v.job.ModifyIndex, IfDeployment: v.deployment.ModifyIndex,
 		Now: structs.TimeOf(v.wall)}
 	budgets, found := jobs.BudgetsOf(v.rd, v.job), map[string]progress{}
-	var roll func(g *jobs.Group) progress
-	roll = func(g *jobs.Group) progress {
-		if p, ok := found[g.Name]; ok {
+	var roll func(name string) progress
+	roll = func(name string) progress {
+		if p, ok := found[name]; ok {
 			return p
 		}
-		o := &rollout{view: v, group: g, count: v.job.Count(g.Name), budgets: budgets, request: r}
-		for _, name := range g.After {
-			if !roll(v.version.Group(name)).done && v.deployment.Status != jobs.DeploymentSuccessful {
-				o.after = name
+		o := &rollout{view: v, newest: jobs.NewestWith(v.rd, v.job.Key, name), count: v.job.Count(name),
+			budgets: budgets, request: r}
+		switch o.group = o.newest.Group(name); {
+		case o.group == nil: // dropped many versions ago, and without an instance
+			return progress{}
+		case v.version.Group(name) == nil:
+			o.waits = "the job's file has dropped its group"
+		default:
+			for _, other := range o.group.After {
+				if !roll(other).done && v.deployment.Status != jobs.DeploymentSuccessful {
+					o.waits = waitsFor(other)
+				}
 			}
 		}
-		found[g.Name] = o.decide(slotsOf(g.Name))
-		return found[g.Name]
+		found[name] = o.decide(slotsOf(name))
+		return found[name]
 	}
 	for _, c := range v.job.Counts {
-		if g := v.version.Group(c.Group); g != nil {
-			roll(g)
-			continue
-		}
-		for _, st := range slotsOf(c.Group) { // a removed group is only repaired
-			if st.empty() && st.slot.Version > 0 {
-				v.fill(st, st.slot.Version)
-			}
-			st.ration(true)
-		}
+		roll(c.Group)
 	}
 	if v.deployment.Active() && v.deployment.Status != jobs.DeploymentPaused {
 		r.Verdict = v.verdict(found)

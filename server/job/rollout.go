@@ -16,9 +16,10 @@ var tasks = [...]jobs.Task{jobs.InPlace: jobs.TaskAdjust, jobs.Resize: jobs.Task
 // rollout decides about one group of a service: its extra slots, and which slots change next.
 type rollout struct {
 	*view
-	group   *jobs.Group // in the job's version
+	newest  *jobs.Version // that has the group
+	group   *jobs.Group   // in that version
 	count   jobs.Count
-	after   string // the group that it waits for, or ""
+	waits   string // why its slots do not get the job's version, or ""
 	budgets jobs.Budgets
 	request *jobs.AdvanceRequest // gets the decisions
 
@@ -80,7 +81,7 @@ func (v *view) fill(st *step, version uint64) {
 
 // deploying reports whether slots are to get the job's version.
 func (o *rollout) deploying() bool {
-	return o.deployment.Active() && o.deployment.Status != jobs.DeploymentPaused && o.after == ""
+	return o.deployment.Active() && o.deployment.Status != jobs.DeploymentPaused && o.waits == ""
 }
 
 func (o *rollout) regular(m member) bool { return m.slot.Index < o.count.Slots }
@@ -149,7 +150,7 @@ func (o *rollout) survey(steps []*step) {
 			continue
 		}
 		m := member{step: st, outdated: slot.Version != o.version.Number, errand: o.errand(slot)}
-		if m.outdated && slot.InstanceID != "" && o.deployment.Active() {
+		if m.outdated && slot.InstanceID != "" && o.deployment.Active() && o.waits == "" {
 			if d := changeOf(o.rd, o.job, slot, o.group, o.misplaced()); d != nil && d.class() > o.group.Update.Allow {
 				o.forbidden = fmt.Sprintf("%s needs a %s, and allow is %q", slot.Name(), d.class(),
 					o.group.Update.Allow)
@@ -261,10 +262,13 @@ func (o *rollout) extras() int {
 }
 
 // fillSlot gives an empty slot the job's version if it may have that, or else its own or the stable one.
+// While its group waits, a new slot waits too, unless it is an extra one or the deployment has failed.
 func (o *rollout) fillSlot(m member) {
+	stable := jobs.StableVersion(o.rd, o.job.Key)
+	fallsBack := stable.Group(o.group.Name) != nil && stable.Number != o.version.Number
 	switch {
-	case m.slot.Version == 0 && o.after != "":
-		m.waitFor(o.after)
+	case m.slot.Version == 0 && o.waits != "" && o.regular(m) && (o.deployment.Active() || !fallsBack):
+		m.status.State, m.status.Reason = jobs.SlotPending, o.waits
 	case !m.outdated || o.deployment.Status == jobs.DeploymentSuccessful:
 		o.fill(m.step, o.version.Number)
 	case o.deploying() && o.room > 0:
@@ -272,12 +276,10 @@ func (o *rollout) fillSlot(m member) {
 		o.fill(m.step, o.version.Number)
 	case m.slot.Version > 0:
 		o.fill(m.step, m.slot.Version)
+	case fallsBack:
+		o.fill(m.step, stable.Number)
 	default:
-		version := o.version
-		if stable := jobs.StableVersion(o.rd, o.job.Key); stable.Group(o.group.Name) != nil {
-			version = stable
-		}
-		o.fill(m.step, version.Number)
+		o.fill(m.step, o.newest.Number)
 	}
 }
 
@@ -330,7 +332,7 @@ func (o *rollout) progress() (p progress) {
 	switch {
 	case left == 0:
 		p.done = true
-	case o.after != "":
+	case o.waits != "":
 		p.after = true
 	case o.gated && o.room <= 0 && trials == 0 && !o.acted && !slices.ContainsFunc(o.members, member.begins):
 		p.canaries = true

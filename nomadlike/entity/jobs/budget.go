@@ -112,8 +112,8 @@ func (b Budgets) Take(s *Slot) bool {
 		return true
 	}
 	spare, known := b.spare[s.Group]
-	if g := CurrentVersion(b.r, b.job).Group(s.Group); !known && g != nil {
-		spare = -g.Budget.Floor(b.job.Count(s.Group).Slots)
+	if !known { // the version of a slot with an instance is kept
+		spare = -NewestWith(b.r, s.Key, s.Group).Group(s.Group).Budget.Floor(b.job.Count(s.Group).Slots)
 		for other := range GroupSlots(b.r, s.Key, 0, s.Group) {
 			if other.Serves(b.r) {
 				spare++

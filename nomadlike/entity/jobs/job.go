@@ -209,15 +209,14 @@ func errJobChanged(k Key) error {
 }
 
 // CountsAfter returns the counts of a job that gets the version v. It takes a count from v only if that
-// differs from the one of the present version, so that a file does not undo a scaling.
+// differs from the last one that a file gave, so that a file or a revert does not undo a scaling.
 func CountsAfter(r state.Reader, j *Job, v *Version) (counts []Count) {
 	if v.Batch {
 		return nil
 	}
-	present := CurrentVersion(r, j)
 	for _, g := range v.Groups {
-		c := j.Count(g.Name)
-		if was := present.Group(g.Name); was == nil || was.Count != g.Count {
+		c, was := j.Count(g.Name), NewestWith(r, j.Key, g.Name).Group(g.Name)
+		if !slices.Contains(j.Counts, c) || was == nil || was.Count != g.Count {
 			c = c.Scaled(g.Count)
 		}
 		counts = append(counts, c)

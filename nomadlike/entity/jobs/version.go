@@ -210,6 +210,17 @@ func CurrentVersion(r state.Reader, j *Job) *Version { return GetVersion(r, j.Ke
 // Versions iterates over the versions that a job keeps, the oldest first.
 func Versions(r state.Reader, k Key) iter.Seq[*Version] { return allOf(versionTable, r, k) }
 
+// NewestWith returns the newest version of a job that has a group, or nil. That is not the job's own version
+// for a group that its file has dropped, and that stays until the deployment has succeeded.
+func NewestWith(r state.Reader, k Key, group string) (newest *Version) {
+	for v := range Versions(r, k) {
+		if v.Group(group) != nil {
+			newest = v
+		}
+	}
+	return newest
+}
+
 // StableVersion returns the newest version whose deployment has succeeded, or nil.
 func StableVersion(r state.Reader, k Key) (v *Version) {
 	for d := range Deployments(r, k) {

@@ -13,9 +13,10 @@ func (v *view) execute(run *jobs.Run, slotsOf func(group string) []*step) {
 	if run.Status != jobs.RunRunning || run.Cancelled {
 		return
 	}
-	for _, g := range jobs.GetVersion(v.rd, run.Key, run.Version).Groups {
+	version := jobs.GetVersion(v.rd, run.Key, run.Version)
+	for _, g := range version.Groups {
 		var waits, failed string
-		for _, name := range g.After {
+		for _, name := range earlierGroups(version, &g) {
 			if slices.ContainsFunc(slotsOf(name), func(st *step) bool { return st.slot.State == jobs.SlotFailed }) {
 				failed = name
 			} else if slices.ContainsFunc(slotsOf(name), func(st *step) bool { return !st.slot.Ended() }) {

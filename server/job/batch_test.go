@@ -197,3 +197,17 @@ func TestPeriodicLaunches(t *testing.T) {
 		c.requireQuiet()
 	})
 }
+
+func TestOrderPassesThroughAGroupWithoutSlots(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		spec := batchOf(1, api.BatchSpec{})
+		spec.Groups = append(spec.Groups, spec.Groups[0], spec.Groups[0])
+		spec.Groups[1].Name, spec.Groups[1].After, spec.Groups[1].Count = "none", []string{"web"}, new(0)
+		spec.Groups[2].Name, spec.Groups[2].After = "zip", []string{"none"}
+		c.run(spec)
+		c.requireStates(available, jobs.SlotPending)
+		c.crash(c.instance(0))
+		c.pass(time.Second)
+		c.requireStates(jobs.SlotFailed, jobs.SlotFailed)
+	})
+}

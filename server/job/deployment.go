@@ -37,7 +37,7 @@ func (v *view) deploy(slotsOf func(group string) []*step) *jobs.AdvanceRequest {
 		case v.version.Group(name) == nil:
 			o.waits = "the job's file has dropped its group"
 		default:
-			for _, other := range o.group.After {
+			for _, other := range earlierGroups(v.version, o.group) {
 				if !roll(other).done && v.deployment.Status != jobs.DeploymentSuccessful {
 					o.waits = waitsFor(other)
 				}

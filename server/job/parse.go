@@ -158,22 +158,29 @@ func parsePlacement(in scope, spec *api.GroupSpec) (p jobs.Placement) {
 // checkOrder notes a problem for each group that comes after an unknown one, or after itself.
 func checkOrder(top scope, v *jobs.Version) {
 	for i, g := range v.Groups {
-		in, earlier := top.block("group", i, g.Name), slices.Clone(g.After)
-		for n := 0; n < len(earlier); n++ {
-			other := v.Group(earlier[n])
-			if other == nil && n < len(g.After) {
-				in.add("after", "the job has no group %.40q", earlier[n])
-			}
-			for _, name := range cmp.Or(other, &jobs.Group{}).After {
-				if v.Group(name) != nil && !slices.Contains(earlier, name) {
-					earlier = append(earlier, name)
-				}
+		in := top.block("group", i, g.Name)
+		for _, name := range g.After {
+			if v.Group(name) == nil {
+				in.add("after", "the job has no group %.40q", name)
 			}
 		}
-		if slices.Contains(earlier, g.Name) {
+		if slices.Contains(earlierGroups(v, &g), g.Name) {
 			in.add("after", "the group would wait for itself")
 		}
 	}
+}
+
+// earlierGroups returns the names of the groups that a group comes after, also through others.
+func earlierGroups(v *jobs.Version, g *jobs.Group) []string {
+	earlier := slices.Clone(g.After)
+	for n := 0; n < len(earlier); n++ {
+		for _, name := range cmp.Or(v.Group(earlier[n]), &jobs.Group{}).After {
+			if v.Group(name) != nil && !slices.Contains(earlier, name) {
+				earlier = append(earlier, name)
+			}
+		}
+	}
+	return earlier
 }
 
 // cloneMap returns nil for an empty map, as the log does.

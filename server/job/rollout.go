@@ -79,9 +79,15 @@ func (v *view) fill(st *step, version uint64) {
 	st.action, st.version = create, version
 }
 
-// deploying reports whether slots are to get the job's version.
+// follows reports whether the slots are to get the job's version. That outlasts a success, because a larger
+// count can bring back a slot that the deployment has left out.
+func (o *rollout) follows() bool {
+	return o.waits == "" && (o.deployment.Active() || o.deployment.Status == jobs.DeploymentSuccessful)
+}
+
+// deploying reports whether they may get it at present.
 func (o *rollout) deploying() bool {
-	return o.deployment.Active() && o.deployment.Status != jobs.DeploymentPaused && o.waits == ""
+	return o.follows() && o.deployment.Status != jobs.DeploymentPaused
 }
 
 func (o *rollout) regular(m member) bool { return m.slot.Index < o.count.Slots }
@@ -150,7 +156,7 @@ func (o *rollout) survey(steps []*step) {
 			continue
 		}
 		m := member{step: st, outdated: slot.Version != o.version.Number, errand: o.errand(slot)}
-		if m.outdated && slot.InstanceID != "" && o.deployment.Active() && o.waits == "" {
+		if m.outdated && slot.InstanceID != "" && o.follows() {
 			if d := changeOf(o.rd, o.job, slot, o.group, o.misplaced()); d != nil && d.class() > o.group.Update.Allow {
 				o.forbidden = fmt.Sprintf("%s needs a %s, and allow is %q", slot.Name(), d.class(),
 					o.group.Update.Allow)
@@ -269,7 +275,7 @@ func (o *rollout) fillSlot(m member) {
 	switch {
 	case m.slot.Version == 0 && o.waits != "" && o.regular(m) && (o.deployment.Active() || !fallsBack):
 		m.status.State, m.status.Reason = jobs.SlotPending, o.waits
-	case !m.outdated || o.deployment.Status == jobs.DeploymentSuccessful:
+	case !m.outdated:
 		o.fill(m.step, o.version.Number)
 	case o.deploying() && o.room > 0:
 		o.room--

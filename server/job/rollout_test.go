@@ -86,3 +86,17 @@ func TestGroupGetsExtraSlotsWhileItWaitsForAnother(t *testing.T) {
 		require.Contains(t, c.history(2), instances.OpSoftReboot)
 	})
 }
+
+func TestSlotThatReturnsAfterADeploymentGetsItsVersion(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		spec := shopOf(2)
+		c.settle(spec)
+		require.NoError(t, c.Scale(c.ctx, alice, "shop", "", 1))
+		spec.Groups[0].Tags = []string{"new"}
+		c.run(spec)
+		require.Equal(t, jobs.DeploymentSuccessful, c.deployment().Status)
+		require.NoError(t, c.Scale(c.ctx, alice, "shop", "", 2))
+		c.wait()
+		c.requireDeployed(2, 2)
+	})
+}

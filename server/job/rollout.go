@@ -162,7 +162,8 @@ func (o *rollout) survey(steps []*step) {
 					o.group.Update.Allow)
 			} else if d != nil {
 				m.update = o.changeFor(slot, o.version.Number, d.class())
-				m.update.Trial = m.update.Task != jobs.NoTask || !slices.Equal(slot.Spec(o.rd).Checks, o.group.Checks)
+				m.update.Trial = m.update.Task != jobs.NoTask || slot.Task == jobs.TaskReplace ||
+					!slices.Equal(slot.Spec(o.rd).Checks, o.group.Checks)
 				changes = changes || m.update.Task != jobs.NoTask && o.regular(m)
 			}
 		}
@@ -310,7 +311,7 @@ func (o *rollout) change(m member, c *jobs.Change) bool {
 
 // progress returns how far the deployment is in the group.
 func (o *rollout) progress() (p progress) {
-	var left, trials uint64
+	var left, unproven uint64
 	var stuck, slow *jobs.Slot
 	moving, u := o.acted, &o.group.Update
 	for _, m := range o.members {
@@ -318,8 +319,8 @@ func (o *rollout) progress() (p progress) {
 		if m.stuck() {
 			stuck = slot
 		}
-		if slot.Trial && !m.outdated {
-			trials++
+		if !m.outdated && (slot.Trial || slot.State != jobs.SlotAvailable) {
+			unproven++
 		}
 		if slot.State == jobs.SlotBlocked || slow == nil && slot.Reason != "" {
 			slow = slot
@@ -340,7 +341,7 @@ func (o *rollout) progress() (p progress) {
 		p.done = true
 	case o.waits != "":
 		p.after = true
-	case o.gated && o.room <= 0 && trials == 0 && !o.acted && !slices.ContainsFunc(o.members, member.begins):
+	case o.gated && o.room <= 0 && unproven == 0 && !o.acted && !slices.ContainsFunc(o.members, member.begins):
 		p.canaries = true
 	case o.forbidden != "" && !moving:
 		p.stuck = o.forbidden

@@ -9,6 +9,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // broken returns a service whose only group has another name, and never passes its check.
@@ -97,6 +98,36 @@ func TestSlotThatReturnsAfterADeploymentGetsItsVersion(t *testing.T) {
 		require.Equal(t, jobs.DeploymentSuccessful, c.deployment().Status)
 		require.NoError(t, c.Scale(c.ctx, alice, "shop", "", 2))
 		c.wait()
+		c.requireDeployed(2, 2)
+	})
+}
+
+func TestVersionIsNotStableBeforeAReplacedSlotHasRunIt(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		spec := checked(1, "1", "0")
+		c.settle(spec)
+		require.NoError(t, c.Restart(c.ctx, alice, "shop", api.RestartRequest{Replace: true}))
+		c.pass(time.Second)
+		spec.Groups[0].Metadata = map[string]string{"fake_check": "fail"}
+		c.settle(spec)
+		c.requireDeployed(3, 1)
+	})
+}
+
+func TestUnhealthyCanaryCannotBePromoted(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		spec := checked(2, "1", "1")
+		spec.Groups[0].Update.Canary = 1
+		c.settle(spec)
+		spec.Groups[0].Image = "next"
+		c.settle(spec)
+		canary := c.instance(2).ID
+		c.sick[canary] = true
+		c.pass(time.Minute)
+		require.Equal(t, structs.KindConflict, structs.KindOf(c.Order(c.ctx, alice, "shop", jobs.Promote)))
+		c.sick[canary] = false
+		c.pass(time.Minute)
+		c.order(jobs.Promote)
 		c.requireDeployed(2, 2)
 	})
 }

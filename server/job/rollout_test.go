@@ -131,3 +131,24 @@ func TestUnhealthyCanaryCannotBePromoted(t *testing.T) {
 		c.requireDeployed(2, 2)
 	})
 }
+
+func TestRevertAfterAFailedResizeKeepsTheInstance(t *testing.T) {
+	for _, before := range []string{"resize", "replace"} {
+		t.Run(before, func(t *testing.T) {
+			inCloud(t, func(t *testing.T, c *cloud) {
+				spec := checked(1, "1", "0")
+				spec.Groups[0].Update.Allow = before
+				c.settle(spec)
+				first := c.instance(0).ID
+				c.fail = func(op *instances.Operation) string {
+					fails := op.Kind == instances.OpResize && op.Status == instances.OpRunning
+					return map[bool]string{true: "no"}[fails]
+				}
+				spec.Groups[0].Flavor, spec.Groups[0].Update.Allow = "m1.large", "resize"
+				c.settle(spec)
+				c.requireDeployed(3, 1)
+				require.Equal(t, first, c.instance(0).ID)
+			})
+		})
+	}
+}

@@ -35,8 +35,8 @@ func (s situation) update() (next step, goesOn bool) {
 		return next.with(confirmResize), rebuilds || s.ins.Power != instances.PowerRunning
 	case s.busy():
 		return next, resizes || rebuilds
-	case s.failed(instances.OpResize, instances.OpRebuild), resizes && (rebuilds || d.shrink),
-		(resizes || rebuilds) && s.ins.VM == instances.VMError:
+	case d.needs(jobs.Resize) && s.failed(instances.OpResize), s.failed(instances.OpRebuild),
+		resizes && (rebuilds || d.shrink), (resizes || rebuilds) && s.ins.VM == instances.VMError:
 		return s.replaceInstead()
 	case resizes:
 		return next.with(resize), true

@@ -192,6 +192,9 @@ func (c *cloud) heal() {
 	for quiet, rounds := 0, 0; quiet < 12; quiet, rounds = quiet+1, rounds+1 {
 		require.Less(c.t, rounds, 200, "the job does not settle")
 		before := c.core.Stale().Index()
+		for o := range instances.Orphans(c.core.Stale()) { // failed moves leave them, and they hold slots
+			c.core.Write(func(tx *state.Txn) { instances.DeleteOrphan(tx, o.Guest.InstanceID, o.HostID) })
+		}
 		if j := c.job(); j != nil && c.deployment().Active() {
 			_ = c.Order(c.ctx, alice, "shop", jobs.Resume)
 			_ = c.Order(c.ctx, alice, "shop", jobs.Promote)

@@ -295,7 +295,8 @@ func (o *rollout) change(m member, c *jobs.Change) bool {
 	if c == nil || len(o.request.Changes) >= maxSteps || c.Task != jobs.NoTask && m.stuck() {
 		return false
 	}
-	if c == m.update && (!o.deploying() || o.room <= 0 || m.slot.Task == jobs.TaskMove || m.slot.Task == jobs.TaskReboot) {
+	if c == m.update && (!o.deploying() || o.room <= 0 ||
+		m.slot.Task == jobs.TaskMove || m.slot.Task == jobs.TaskReboot) {
 		return false
 	}
 	if c.Task >= jobs.TaskMove && !o.budgets.Take(m.slot) {

@@ -112,7 +112,7 @@ func writeJobPlan(w io.Writer, p *api.JobPlan) {
 
 // changeLine describes a difference between two job files.
 func changeLine(c api.JobChange) string {
-	effect := map[string]string{"in-place": " (in place)", "resize": " (resize)",
+	effect := map[string]string{"in-place": " (in place)", "resize": " (resize, or else replace)",
 		"rebuild": " (rebuild; local disks are lost)", "replace": " (replace; local disks are lost)"}[c.Class]
 	sign, name := pick(c.Old == "", "+", pick(c.New == "", "-", "~")), cmp.Or(c.Group, "job")
 	switch {

@@ -73,6 +73,8 @@ func (s *Service) call(ctx context.Context, caller policy.Caller, rd state.Reade
 		return s.create(ctx, caller, rd, st)
 	case release:
 		return s.release(ctx, caller, rd, st.slot)
+	case rehearse:
+		return s.checkReplacement(ctx, caller, rd, st.slot)
 	case adjust:
 		return s.adjust(ctx, caller, rd, st.slot, st.change)
 	case collect: // a guest that is gone has no console, and its slot ends all the same
@@ -136,8 +138,7 @@ func (s *Service) update(ctx context.Context, caller policy.Caller, rd state.Rea
 		g.Update.Allow < jobs.Replace {
 		return err
 	}
-	// The instance stays if no new one is possible either, as without its image.
-	if _, err = s.Compute.PlanGroup(ctx, caller, rd, want, 1); err == nil {
+	if err = s.checkReplacement(ctx, caller, rd, st.slot); err == nil {
 		st.status.Task = jobs.TaskReplace
 	}
 	return err

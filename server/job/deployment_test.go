@@ -280,6 +280,32 @@ func TestOperationThatFailsLeadsToANewInstance(t *testing.T) {
 	}
 }
 
+func TestInstanceStaysIfItsReplacementWouldNotFit(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.setQuota(map[string]int64{"ram": -1})
+		spec := checked(1, "1", "0")
+		c.settle(spec)
+		first := c.instance(0).ID
+		spec.Groups[0].Flavor = "huge"
+		c.settle(spec)
+		c.requireDeployed(3, 1)
+		require.Equal(t, first, c.instance(0).ID)
+	})
+}
+
+func TestSlotThatIsWantedAgainFinishesItsReplacement(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		spec := checked(1, "1", "0")
+		c.settle(spec)
+		spec.Groups[0].ConfigDrive = true
+		c.run(spec)
+		require.NoError(t, c.Scale(c.ctx, alice, "shop", "", 0))
+		require.NoError(t, c.Scale(c.ctx, alice, "shop", "", 1))
+		c.wait()
+		require.True(t, c.instance(0).ConfigDrive)
+	})
+}
+
 func TestAllowRefusesWorseChanges(t *testing.T) {
 	inCloud(t, func(t *testing.T, c *cloud) {
 		spec := checked(1, "1", "0")

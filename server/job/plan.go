@@ -145,16 +145,11 @@ func (r *rehearsal) fill(ctx context.Context, slots ...*jobs.Slot) {
 func (r *rehearsal) replace(ctx context.Context, slots []*jobs.Slot) error {
 	slices.SortFunc(slots, func(a, b *jobs.Slot) int { return b.Index - a.Index })
 	for _, old := range slots {
-		if err := cmp.Or(ctx.Err(), r.sim.Delete(ctx,
-			instances.GetInstance(r.sim.State(), old.InstanceID))); err != nil {
+		empty, err := vacated(ctx, r.sim, old)
+		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return err
 		}
-		u := jobs.SlotUpdate{Slot: jobs.SlotOf(r.sim.State(), old.InstanceID).Ref(), Vacate: true}
-		if _, err := jobs.SlotsUpdate.Propose(ctx, r.sim,
-			&jobs.SlotsUpdateRequest{Key: r.job.Key, Updates: []jobs.SlotUpdate{u}}); err != nil {
-			return err
-		}
-		r.fill(ctx, jobs.GetSlot(r.sim.State(), r.job.Key, u.Slot))
+		r.fill(ctx, empty)
 	}
 	return nil
 }

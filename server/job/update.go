@@ -49,7 +49,7 @@ func (s situation) update() (next step, goesOn bool) {
 // replaceInstead follows a resize or rebuild that is not possible.
 func (s situation) replaceInstead() (next step, goesOn bool) {
 	if s.spec.Update.Allow == jobs.Replace {
-		return s.begin(jobs.TaskReplace), true
+		return s.begin(jobs.TaskReplace).with(rehearse), true
 	}
 	return s.become(jobs.SlotBlocked, "its instance cannot be resized or rebuilt, and `allow` forbids a new one"),
 		s.deployment.Active()

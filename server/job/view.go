@@ -69,8 +69,9 @@ const (
 	resize
 	confirmResize
 	revertResize
-	adjust  // makes the changes in place
-	collect // reads the console
+	rehearse // checks that a new instance would fit
+	adjust   // makes the changes in place
+	collect  // reads the console
 	remove
 	release // deletes volumes and external ports
 )

@@ -40,6 +40,8 @@ func align(tx *state.Txn, j *Job, s Slot) {
 	case wanted && s.Task == TaskRetire:
 		s.Status, s.Since = Status{State: SlotStarting, Task: TaskAdjust}, tx.Index()
 	case !wanted && s.Run == 0 && (s.Task != TaskRetire || j.Goal != Running):
+		// If the slot is wanted again before its instance is gone, it still needs what its task was doing.
+		s.Wish = max(s.Wish, map[Task]Wish{TaskUpdate: WishCorrection, TaskReplace: WishReplacement}[s.Task])
 		s.Status = Status{State: SlotChanging, Task: TaskRetire, Linger: j.Goal == Running && s.lingers()}
 	case !wanted && s.Run > 0 && s.End == "":
 		s.Status = Status{State: SlotChanging, Task: TaskRetire, Repairs: s.Repairs}

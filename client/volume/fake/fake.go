@@ -170,15 +170,27 @@ func (s *Store) rebuild(id structs.VolumeID) {
 	for l := s.nextRebuild(id); l != nil; l = s.nextRebuild(id) {
 		for _, c := range l.Copies {
 			if c.Stale && s.answers(c.HostID) {
-				// After an error the next round has a newer layout, or tries again.
-				_, _ = s.cluster.ChangeCopies(s.ctx, &volumes.CopyChange{VolumeID: id, Generation: l.Generation,
+				_, err := s.cluster.ChangeCopies(s.ctx, &volumes.CopyChange{VolumeID: id, Generation: l.Generation,
 					Rebuilt: c.HostID})
+				if structs.IsKind(err, structs.KindNotFound) || structs.IsKind(err, structs.KindConflict) {
+					s.giveUp(l)
+				}
 			}
 		}
 		select {
 		case <-time.After(rebuildPause):
 		case <-s.ctx.Done():
 		}
+	}
+}
+
+// giveUp ends the rebuild for a layout that the cluster has refused. No newer one may follow, as for a
+// deleted volume, and each attempt costs a log entry.
+func (s *Store) giveUp(l *volumes.Layout) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.rebuilding[l.ID] == l {
+		s.rebuilding[l.ID] = &volumes.Layout{}
 	}
 }
 

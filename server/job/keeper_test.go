@@ -241,6 +241,27 @@ func TestOrphanIsNeitherDestroyedNorDoubled(t *testing.T) {
 	})
 }
 
+// After a restore, a host can have a newer guest of an instance, which it does not destroy.
+func TestDeletionWaitsForTheOrphanOnItsHost(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.run(shopOf(1))
+		ins := c.instance(0)
+		c.core.Write(func(tx *state.Txn) {
+			instances.PutOrphan(tx, &instances.Orphan{HostID: ins.HostID,
+				Guest: instances.Guest{InstanceID: ins.ID, Generation: ins.Generation + 1}})
+		})
+		c.fail = func(*instances.Operation) string { return "the generation is stale" }
+		require.NoError(t, c.Stop(c.ctx, alice, "shop", api.StopOptions{}))
+		c.pass(time.Minute)
+		c.requireStates(jobs.SlotHeld)
+		c.requireQuiet()
+		c.fail = nil
+		c.core.Write(func(tx *state.Txn) { instances.DeleteOrphan(tx, ins.ID, ins.HostID) })
+		c.pass(time.Minute)
+		c.requireStates(jobs.SlotStopped)
+	})
+}
+
 func TestGuestThatIsOffSurvivesTheRebootOfItsHost(t *testing.T) {
 	inCloud(t, func(t *testing.T, c *cloud) {
 		spec := shopOf(1)

@@ -145,6 +145,10 @@ func (s situation) vacate() step {
 func (s situation) retire() step {
 	next := s.become(jobs.SlotChanging, "")
 	if op := s.newest(instances.OpDelete); op != nil && op.Status == instances.OpFailed {
+		if instances.GetOrphan(s.rd, s.InstanceID, s.ins.HostID) != nil { // the host refuses every attempt
+			return s.become(jobs.SlotHeld, "its instance could not be deleted, because its guest is newer: have an "+
+				"administrator adopt the orphan")
+		}
 		return s.mend("its instance could not be deleted", next.with(remove))
 	}
 	gentle := len(s.Volumes) > 0 || s.Task == jobs.TaskReplace && s.Repairs == 0

@@ -14,6 +14,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 )
 
 const available = jobs.SlotAvailable
@@ -237,6 +238,23 @@ func TestOrphanIsNeitherDestroyedNorDoubled(t *testing.T) {
 		c.requireStates(jobs.SlotLost, available)
 		c.core.Write(func(tx *state.Txn) { instances.DeleteOrphan(tx, ins.ID, other.ID) })
 		c.pass(time.Minute)
+		c.requireStates(available)
+	})
+}
+
+func TestOrphanOnALivingHostThatIsForcedDownKeepsItsSlot(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.run(shopOf(1))
+		ins, other := c.instance(0), c.core.AddHost("other")
+		c.core.Write(func(tx *state.Txn) {
+			instances.PutOrphan(tx, &instances.Orphan{HostID: other.ID, Guest: instances.Guest{InstanceID: ins.ID}})
+		})
+		require.NoError(t, c.Compute.ForceDelete(c.ctx, alice, ins.ID))
+		propose(c, commands.HostAdmin, &instances.HostAdminRequest{HostID: other.ID, ForcedDown: new(true)})
+		c.pass(30 * time.Second)
+		c.requireStates(jobs.SlotLost)
+		c.loseHost(other.ID)
+		c.pass(30 * time.Second)
 		c.requireStates(available)
 	})
 }

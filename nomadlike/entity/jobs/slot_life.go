@@ -118,20 +118,21 @@ func errChanged(ref instances.SlotRef) error {
 }
 
 // Gone reports whether an instance is deleted, and no guest of it can run any more. The deletion alone
-// proves nothing: it does not wait for a host that is down, and leaves orphans.
+// proves nothing: it does not wait for a host that is down, and leaves orphans. A host that is forced
+// down but still has its lease is not off.
 func Gone(r state.Reader, id structs.InstanceID) bool {
 	ins := instances.GetInstance(r, id)
 	if ins != nil && !ins.Deleted() {
 		return false
 	}
 	for o := range instances.OrphansOf(r, id) {
-		if h := instances.GetHost(r, o.HostID); h != nil && h.Fence == nil {
+		if h := instances.GetHost(r, o.HostID); h != nil && (h.Fence == nil || h.Status != instances.HostDown) {
 			return false
 		}
 	}
 	off := func(id structs.HostID) bool {
 		h := instances.GetHost(r, id)
-		return h == nil || h.Fence != nil || h.Status == instances.HostDown && h.ProvesOff(ins)
+		return h == nil || h.Status == instances.HostDown && h.ProvesOff(ins)
 	}
 	return ins == nil || !ins.Cleanup || off(ins.HostID) && off(ins.AlsoOn)
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/client"
+	"github.com/kilonova-cloud/kilonova/client/volume"
+	"github.com/kilonova-cloud/kilonova/client/volume/fake"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
@@ -41,8 +43,15 @@ func (c *clientMachine) startClient(a *agent) error {
 	}
 	a.closers = append(a.closers, func() { cl.Close(false) })
 	for _, h := range c.hosts {
-		session := cl.AddHost(client.HostConfig{ID: h.id, Name: string(h.id), Zone: "nova", DriverName: "fake"},
-			func(*client.Host) driver.Driver { return plugin{h.driver, h.process, a.ctx} })
+		session := cl.AddHost(client.HostConfig{ID: h.id, Name: string(h.id), Zone: "nova", DriverName: "fake",
+			FakeChecks: c.w.Jobs},
+			func(*client.Host) driver.Driver { return plugin{h.driver, h.process, a.ctx, &c.w.guests} })
+		if c.w.Jobs {
+			open := func(cl volume.Cluster) (volume.Store, error) { return fake.New(h.id, cl), nil }
+			if err := session.AddStore("fake", 2, open); err != nil {
+				return err
+			}
+		}
 		if err := forward(a.ctx, h.driver.Fingerprint, session.Fingerprint); err != nil {
 			return err
 		}

@@ -2,12 +2,9 @@ package sim
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"sync"
 	"time"
-
-	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
 )
 
 // badDisk makes a server's disk slow or full.
@@ -86,9 +83,7 @@ func (f *injection) restore() {
 	s := f.anyServer()
 	f.announce("restore: the backup of #%d goes to %s", saved.Index(), s.name)
 	f.guests.backup.Store(saved.Index())
-	index, err := request(s, func(ctx context.Context, srv *cluster.Server) (uint64, error) {
-		return srv.Restore(ctx, file.Bytes())
-	})
+	index, err := request(s, func(a *agent) (uint64, error) { return a.server.Restore(a.ctx, file.Bytes()) })
 	if err != nil {
 		f.trace.printf("operator", "restore at %s: %v", s.name, err)
 		return

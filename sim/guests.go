@@ -26,10 +26,12 @@ type guests struct {
 
 // copies are the guests of one instance.
 type copies struct {
-	power   map[structs.HostID]driver.PowerState
-	built   bool     // a user has seen the instance after its build
-	givenUp bool     // a user has asked for an operation that discards the disks
-	moves   []uint64 // indexes of the steps of operations that create or remove guests
+	power    map[structs.HostID]driver.PowerState
+	slot     string   // the name that a driver got for a guest of a job, or ""
+	built    bool     // a user has seen the instance after its build
+	givenUp  bool     // a user has asked for an operation that discards the disks
+	moves    []uint64 // indexes of the steps of operations that create or remove guests
+	inFlight bool     // a live migration runs, or ran until a restore
 }
 
 // restoreGap is the least number of indexes that a restore skips.
@@ -42,15 +44,27 @@ func (g *guests) rewound(c *copies) bool {
 	return backup != 0 && slices.ContainsFunc(c.moves, func(i uint64) bool { return backup < i && i < restoreGap })
 }
 
+// forgotten reports whether a restore may have left a guest that no slot can wait for: its instance was
+// created after the backup, or it arrives from a live migration after its host has listed its guests.
+func (g *guests) forgotten(c *copies) bool {
+	return g.rewound(c) && (c.inFlight || slices.Min(c.moves) > g.backup.Load())
+}
+
 // note records the changes of the state that limit the invariants of guests.
 func (g *guests) note(batch []event.Event) {
 	for _, e := range batch {
 		if h, ok := e.Entity.(*instances.Host); ok && h.ForcedDown && h.Status == instances.HostDown {
 			g.declaredOff.Store(h.ID, true)
 		}
+		if ins, ok := e.Entity.(*instances.Instance); ok && ins.ProjectID == jobProject && !ins.LaunchedAt.IsZero() {
+			g.update(ins.ID, func(c *copies) { c.built = true })
+		}
 		op, ok := e.Entity.(*instances.Operation)
 		if ok && (op.SourceID != "" || op.Kind == instances.OpBuild || op.Kind == instances.OpDelete) {
 			g.update(op.InstanceID, func(c *copies) { c.moves = append(c.moves, op.ModifyIndex) })
+		}
+		if ok && op.Kind == instances.OpLiveMigrate && op.ModifyIndex < restoreGap {
+			g.update(op.InstanceID, func(c *copies) { c.inFlight = !op.Status.Final() })
 		}
 	}
 }
@@ -69,7 +83,7 @@ func (g *guests) update(id structs.InstanceID, f func(*copies)) {
 }
 
 var powerNames = map[driver.PowerState]string{driver.PowerNoState: "missing", driver.PowerRunning: "running",
-	driver.PowerPaused: "paused", driver.PowerShutdown: "off"}
+	driver.PowerPaused: "paused", driver.PowerShutdown: "off", driver.PowerCrashed: "crashed"}
 
 // runs counts a paused guest, because it has its disks open.
 func runs(p driver.PowerState) bool { return p == driver.PowerRunning || p == driver.PowerPaused }
@@ -94,8 +108,27 @@ func (w *world) guestChanged(host structs.HostID, id structs.InstanceID, st *dri
 					w.verify(oneRunningGuest, fmt.Errorf("%s runs on %s and on %s", id, other, host))
 				}
 			}
+			if c.slot != "" && runs(st.Power) {
+				w.verify(oneGuestInSlot, w.guests.aloneLocked(id, host))
+			}
 		}
 	})
+}
+
+// aloneLocked returns an error if another instance in the slot of a running guest has one, too.
+func (g *guests) aloneLocked(id structs.InstanceID, host structs.HostID) error {
+	c := g.byID[id]
+	for otherID, other := range g.byID {
+		if otherID == id || other.slot != c.slot || g.forgotten(c) || g.forgotten(other) {
+			continue
+		}
+		for otherHost, power := range other.power {
+			if _, declaredOff := g.declaredOff.Load(otherHost); runs(power) && !declaredOff {
+				return fmt.Errorf("%s runs as %s on %s, and as %s on %s", c.slot, otherID, otherHost, id, host)
+			}
+		}
+	}
+	return nil
 }
 
 // match returns an error if the hypervisors differ from the state of an idle cluster.

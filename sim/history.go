@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/sim/seeded"
 )
@@ -53,6 +55,17 @@ func (h *history) upTo(last entryID) (log []*raft.Log, snapshots []*snapshot) {
 	}
 	slices.Reverse(log)
 	return log, slices.Clone(h.snapshots)
+}
+
+// commands returns the names of the commands in an entry.
+func (h *history) commands(id entryID) (names []string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	items, _ := fsm.DecodeEntry(h.entries[id].Data) // Raft's own entries have none
+	for _, item := range items {
+		names = append(names, fsm.CommandName(item.Type))
+	}
+	return names
 }
 
 // checkLog replays the final log from its first entry. It checks every state on the way, and compares
@@ -103,15 +116,17 @@ func (w *world) replay(log []*raft.Log) replayed {
 		if l.Type != raft.LogCommand {
 			continue
 		}
+		before := store.Snapshot()
 		results := machine.Apply(l)
 		r := store.Snapshot()
 		states[r.Index()] = r
 		w.verify(appliedOnce, w.ledger.applied(l.Data, results))
 		w.verify(claimsMatch, atIndex(r.Index(), checkClaims(r)))
-		w.verify(quotaMatches, atIndex(r.Index(), checkQuota(r)))
+		w.verify(quotaMatches, atIndex(r.Index(), cmp.Or(checkQuota(r, project), checkQuota(r, jobProject))))
 		w.verify(addressesUnique, atIndex(r.Index(), checkAddresses(r)))
 		w.verify(portsFollow, atIndex(r.Index(), checkPorts(r)))
 		w.verify(operationsEnd, atIndex(r.Index(), checkOperations(r)))
+		w.checkJobs(before, r)
 	}
 	w.verify(nothingLost, w.ledger.missing())
 	return states

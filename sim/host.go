@@ -47,6 +47,7 @@ type plugin struct {
 	*fake.Driver
 	process seeded.Process
 	agent   context.Context
+	guests  *guests
 }
 
 // invoke makes a call in the driver's process. It is canceled when the agent is killed, and at its
@@ -75,6 +76,9 @@ func command[Req any](ctx context.Context, p plugin, method func(context.Context
 }
 
 func (p plugin) Create(ctx context.Context, r *driver.InstanceSpec) (*driver.InstanceStatus, error) {
+	if r.ProjectID == jobProject {
+		p.guests.update(structs.InstanceID(r.InstanceID), func(c *copies) { c.slot = r.Name })
+	}
 	return invoke(ctx, p, p.Driver.Create, r)
 }
 

@@ -30,7 +30,7 @@ const (
 const (
 	// Claims equal what is placed, add up to the host's usage, and fit its capacity.
 	claimsMatch invariant = "claims-match-placement"
-	// The project's usage is the sum of its instances.
+	// A project's usage is the sum of its instances.
 	quotaMatches invariant = "quota-matches-instances"
 	// No two ports share an address. At the end, all other addresses of the pool can be taken.
 	addressesUnique invariant = "addresses-unique"
@@ -102,15 +102,18 @@ func checkClaims(r state.Reader) error {
 	return nil
 }
 
-func checkQuota(r state.Reader) error {
+func checkQuota(r state.Reader, p structs.ProjectID) error {
 	var sum [3]int64
 	for ins := range instances.AllInstances(r) {
+		if ins.ProjectID != p {
+			continue
+		}
 		n, cores, memory := instances.Holds(r, ins)
 		sum = [3]int64{sum[0] + n, sum[1] + cores, sum[2] + memory}
 	}
-	u := instances.GetQuotaUsage(r, project)
+	u := instances.GetQuotaUsage(r, p)
 	if booked := [3]int64{u.Instances, u.Cores, u.MemoryMiB}; booked != sum {
-		return fmt.Errorf("the project has %v instances, cores and MiB, but its usage is %v", sum, booked)
+		return fmt.Errorf("%s has %v instances, cores and MiB, but its usage is %v", p, sum, booked)
 	}
 	return nil
 }
@@ -118,9 +121,12 @@ func checkQuota(r state.Reader) error {
 func checkAddresses(r state.Reader) error {
 	owners := map[string]structs.PortID{}
 	for p := range networks.Ports(r) {
-		addresses := []string{p.MAC}
+		addresses, pool := []string{p.MAC}, addressPool
+		if p.NetworkID == jobNetwork {
+			pool = jobPool
+		}
 		for _, ip := range p.FixedIPs {
-			if !addressPool.Contains(ip.Address) {
+			if !pool.Contains(ip.Address) {
 				return fmt.Errorf("%s has %s, which is outside of the pool", p.ID, ip.Address)
 			}
 			addresses = append(addresses, ip.Address.String())

@@ -18,7 +18,7 @@ func TestChecksRefuseBrokenState(t *testing.T) {
 	tx.Commit()
 	r := store.Snapshot()
 	require.ErrorContains(t, checkClaims(r), "without a claim")
-	require.ErrorContains(t, checkQuota(r), "its usage is")
+	require.ErrorContains(t, checkQuota(r, project), "its usage is")
 	require.ErrorContains(t, checkOperations(r), "does not run")
 	require.ErrorContains(t, replayed{1: empty}.compare("server", r), "differs")
 

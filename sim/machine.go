@@ -13,6 +13,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
+	"github.com/kilonova-cloud/kilonova/server/job"
 	"github.com/kilonova-cloud/kilonova/sim/seeded"
 	"github.com/kilonova-cloud/kilonova/sim/simnet"
 )
@@ -48,6 +49,7 @@ type agent struct {
 	pool     *rpc.Pool
 	gossip   *gossip.Pool
 	server   *cluster.Server // nil on a client
+	jobs     *job.Service    // nil on a client
 	closers  []func()
 }
 

@@ -44,11 +44,12 @@ func (s *server) startServer(a *agent) (err error) {
 	tuning.Storage = s.disk.Load()
 	a.server, err = cluster.NewServer(cluster.Config{ID: structs.ServerID(s.name), Name: s.name, Region: region,
 		DataDir: filepath.Join(s.w.Dir, s.name), BootstrapExpect: expect, Advertise: s.address(rpcPort),
-		LeaseTTL: leaseTTL, TokenTTL: time.Hour, KeepFinished: 30 * 24 * time.Hour, Raft: tuning, Logger: a.logger},
-		a.rpc, a.pool)
+		LeaseTTL: leaseTTL, TokenTTL: time.Hour, KeepFinished: 30 * 24 * time.Hour, Raft: tuning, Logger: a.logger,
+		Duties: []cluster.Duty{{Name: "jobs", Start: a.keepJobs}}}, a.rpc, a.pool)
 	if err != nil {
 		return err
 	}
+	a.jobs = s.w.newJobs(a.server)
 	a.closers = append(a.closers, func() { _ = a.server.Close(false) })
 	if err := s.serve(a, gossip.Tags{Role: "server", Expect: expect, Bootstrap: a.server.HasState()}); err != nil {
 		return err
@@ -80,7 +81,7 @@ func (s *server) dropUnsynced() {
 }
 
 // request runs f in the server's process, as an HTTP handler would, and waits for its result.
-func request[T any](s *server, f func(context.Context, *cluster.Server) (T, error)) (T, error) {
+func request[T any](s *server, f func(*agent) (T, error)) (T, error) {
 	var none, value T
 	a := s.agent.Load()
 	if a == nil {
@@ -89,7 +90,7 @@ func request[T any](s *server, f func(context.Context, *cluster.Server) (T, erro
 	done := make(chan error, 1)
 	a.Go(func() {
 		var err error
-		value, err = f(a.ctx, a.server)
+		value, err = f(a)
 		done <- err
 	})
 	select {
@@ -106,7 +107,7 @@ func request[T any](s *server, f func(context.Context, *cluster.Server) (T, erro
 // read makes a linearizable read, and checks that it has everything that any user saw before.
 func (s *server) read() (state.Reader, error) {
 	seen := s.w.ledger.see(0)
-	r, err := request(s, func(ctx context.Context, srv *cluster.Server) (state.Reader, error) { return srv.Read(ctx) })
+	r, err := request(s, func(a *agent) (state.Reader, error) { return a.server.Read(a.ctx) })
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +119,7 @@ func (s *server) read() (state.Reader, error) {
 }
 
 func (s *server) health() error {
-	_, err := request(s, func(ctx context.Context, srv *cluster.Server) (any, error) { return nil, srv.Health(ctx) })
+	_, err := request(s, func(a *agent) (any, error) { return nil, a.server.Health(a.ctx) })
 	if err != nil {
 		return fmt.Errorf("%s: %w", s.name, err)
 	}

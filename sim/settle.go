@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -17,6 +18,10 @@ func (w *world) settle() {
 	attempts := map[string]time.Time{}
 	w.await(operationsEnd, w.onState(func(r state.Reader) error { return w.idle(r, attempts) }))
 	w.await(recovers, w.onState(w.hostsUp))
+	if w.Jobs { // they begin further operations
+		check := w.settled()
+		w.await(jobsSettle, w.onState(func(r state.Reader) error { return cmp.Or(w.idle(r, attempts), check(r)) }))
+	}
 	w.await(guestsMatch, w.onState(w.guests.match))
 	w.await(addressesUnique, w.onState(w.fillSubnet))
 }

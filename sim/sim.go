@@ -23,6 +23,7 @@ type Options struct {
 	Trace io.Writer
 	Logs  bool   // add the logs of the agents to the trace
 	Fault string // inject only faults of this kind; "" mixes all
+	Jobs  bool   // run jobs, whatever the seed
 }
 
 const (
@@ -32,6 +33,8 @@ const (
 	// recoveryTimeout limits each wait for a cluster without faults.
 	recoveryTimeout = 4 * time.Minute
 	users           = 3
+	// jobsEvery says that one of so many seeds has jobs. Such a run takes much longer.
+	jobsEvery = 10
 )
 
 // world is the state of a run. servers and clients do not change after the start.
@@ -59,6 +62,7 @@ type world struct {
 
 // Run simulates one cluster and returns the first violation of an invariant.
 func Run(o Options) error {
+	o.Jobs = o.Jobs || o.Seed%jobsEvery == 5
 	w := &world{Options: o, net: simnet.New(), plan: rand.New(rand.NewPCG(o.Seed, 0)),
 		trace: tracer{out: o.Trace, began: time.Now()}}
 	w.ctx, w.end = context.WithCancelCause(context.Background())
@@ -68,7 +72,8 @@ func Run(o Options) error {
 	if err != nil {
 		return err
 	}
-	for _, phase := range []func(){w.start, w.createProject, func() { w.runLoad(faults) }, w.settle, w.checkLog} {
+	for _, phase := range []func(){w.start, w.createProject, w.createJobs, func() { w.runLoad(faults) }, w.settle,
+		w.checkLog} {
 		if phase(); w.ctx.Err() != nil {
 			return context.Cause(w.ctx)
 		}
@@ -115,13 +120,18 @@ func (w *world) start() {
 func (w *world) runLoad(faults []plannedFault) {
 	var injecting, using sync.WaitGroup
 	var done atomic.Bool
-	for i := range users {
-		u := &user{w: w, name: fmt.Sprint("user-", i+1)}
+	repeat := func(act func()) {
 		using.Go(func() {
 			for !done.Load() && w.sleep(rand.N(2*time.Second)) {
-				using.Go(u.act) // a request that hangs does not delay the next one
+				using.Go(act) // a request that hangs does not delay the next one
 			}
 		})
+	}
+	for i := range users {
+		repeat((&user{w, fmt.Sprint("user-", i+1)}).act)
+	}
+	if w.Jobs {
+		repeat((&user{w, "owner"}).actOnJobs)
 	}
 	for _, f := range faults {
 		injecting.Go(func() {

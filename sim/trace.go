@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 )
 
@@ -70,6 +72,12 @@ func describe(entity any) string {
 			text += ": " + e.Error
 		}
 		return text
+	case *jobs.Slot:
+		return strings.TrimSuffix(fmt.Sprintf("slot %s is %s with %q, version %d, task %d: %s", e.Name(), e.State,
+			e.InstanceID, e.Version, e.Task, e.Reason), ": ")
+	case *jobs.Deployment:
+		return strings.TrimSuffix(fmt.Sprintf("deployment %d of %s is %s: %s", e.Version, e.Job, e.Status, e.Reason),
+			": ")
 	}
 	return ""
 }

@@ -1,14 +1,12 @@
 package sim
 
 import (
-	"context"
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
 	"slices"
 	"time"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
@@ -44,8 +42,8 @@ func (w *world) operator() *user { return &user{w, "operator"} }
 // propose sends a command through a server. build gets the time of that server's clock.
 func propose[Req, Resp any](u *user, s *server, what string, c fsm.Command[Req, Resp],
 	build func(now structs.Time) *Req) error {
-	index, err := request(s, func(ctx context.Context, srv *cluster.Server) (uint64, error) {
-		_, index, err := c.ProposeIndex(ctx, recorder{srv, &u.w.ledger, what}, build(structs.TimeOf(time.Now())))
+	index, err := request(s, func(a *agent) (uint64, error) {
+		_, index, err := c.ProposeIndex(a.ctx, recorder{a.server, &u.w.ledger, what}, build(structs.TimeOf(time.Now())))
 		return index, err
 	})
 	if err != nil {
@@ -59,38 +57,42 @@ func propose[Req, Resp any](u *user, s *server, what string, c fsm.Command[Req, 
 func (w *world) createProject() {
 	u, s := w.operator(), w.servers[0]
 	w.await(recovers, func() error { return u.setQuota(s) })
-	w.await(recovers, w.onState(func(r state.Reader) error {
-		if networks.GetNetwork(r, network) != nil {
-			return nil
-		}
-		return propose(u, s, "create network", networks.NetworkCreate,
-			func(now structs.Time) *networks.NetworkCreateRequest {
-				return &networks.NetworkCreateRequest{Now: now, Networks: []networks.Network{
-					{Resource: owner, ID: network, Type: networks.TypeVXLAN, MTU: 1450}}}
-			})
-	}))
-	w.await(recovers, w.onState(func(r state.Reader) error {
-		if networks.GetSubnet(r, subnet) != nil {
-			return nil
-		}
-		return propose(u, s, "create subnet", networks.SubnetCreate,
-			func(now structs.Time) *networks.SubnetCreateRequest {
-				return &networks.SubnetCreateRequest{Now: now, Subnets: []networks.Subnet{
-					{Resource: owner, ID: subnet, NetworkID: network, CIDR: netip.MustParsePrefix("10.0.0.0/24"),
-						Pools: []networks.AddressRange{addressPool}}}}
-			})
-	}))
+	w.createNetwork(project, network, subnet, addressPool)
 	for range instanceQuota / 2 {
 		u.create(s)
 	}
 }
 
+func (w *world) createNetwork(p structs.ProjectID, id structs.NetworkID, sub structs.SubnetID,
+	pool networks.AddressRange) {
+	own := networks.Resource{ProjectID: p}
+	create(w, "network", networks.NetworkCreate, &networks.NetworkCreateRequest{Networks: []networks.Network{
+		{Resource: own, ID: id, Type: networks.TypeVXLAN, MTU: 1450}}},
+		func(r state.Reader) bool { return networks.GetNetwork(r, id) != nil })
+	create(w, "subnet", networks.SubnetCreate, &networks.SubnetCreateRequest{Subnets: []networks.Subnet{
+		{Resource: own, ID: sub, NetworkID: id, CIDR: netip.PrefixFrom(pool.First, 24).Masked(),
+			Pools: []networks.AddressRange{pool}}}},
+		func(r state.Reader) bool { return networks.GetSubnet(r, sub) != nil })
+}
+
+// create proposes a request until it succeeds, or until its record exists.
+func create[Req, Resp any](w *world, what string, c fsm.Command[Req, Resp], req *Req, exists func(state.Reader) bool) {
+	w.await(recovers, w.onState(func(r state.Reader) error {
+		if exists(r) {
+			return nil
+		}
+		return propose(w.operator(), w.servers[0], "create "+what, c, func(structs.Time) *Req { return req })
+	}))
+}
+
 // setQuota is a write that the state machine never refuses.
-func (u *user) setQuota(s *server) error {
+func (u *user) setQuota(s *server) error { return u.setQuotaOf(s, project) }
+
+func (u *user) setQuotaOf(s *server, p structs.ProjectID) error {
 	limits := settings.UnlimitedQuota()
 	limits.Instances, limits.MetadataItems = instanceQuota, u.w.serial.Add(1) // the ledger needs a unique body
 	return propose(u, s, "set quota", instances.QuotaSet, func(structs.Time) *instances.QuotaSetRequest {
-		return &instances.QuotaSetRequest{Quota: instances.Quota{ProjectID: project, Limits: limits}}
+		return &instances.QuotaSetRequest{Quota: instances.Quota{ProjectID: p, Limits: limits}}
 	})
 }
 
@@ -101,11 +103,8 @@ func (u *user) act() {
 	if err != nil {
 		return
 	}
-	s, all := pick(u.w.servers...), slices.Collect(instances.AllInstances(r))
-	stranded := slices.DeleteFunc(slices.Clone(all), func(ins *instances.Instance) bool {
-		h := instances.GetHost(r, ins.HostID)
-		return h == nil || h.Status != instances.HostDown && !h.ForcedDown
-	})
+	s, all := pick(u.w.servers...), slices.Collect(instances.Instances(r, project))
+	lost := stranded(r, all)
 	switch n := rand.N(20); {
 	case n < 4 || len(all) == 0:
 		u.create(s)
@@ -113,8 +112,8 @@ func (u *user) act() {
 		u.rename(s, pick(all...))
 	case n < 7:
 		u.changePorts(s, r)
-	case n < 12 && len(stranded) > 0:
-		u.operate(s, r, pick(stranded...), instances.OpEvacuate)
+	case n < 12 && len(lost) > 0:
+		u.operate(s, r, pick(lost...), instances.OpEvacuate)
 	default:
 		ins := pick(all...)
 		u.operate(s, r, ins, pick(operationsFor(ins)...))
@@ -123,6 +122,14 @@ func (u *user) act() {
 			u.interrupt(s, ins.ID)
 		}
 	}
+}
+
+// stranded returns the instances whose host is down or forced down.
+func stranded(r state.Reader, all []*instances.Instance) []*instances.Instance {
+	return slices.DeleteFunc(slices.Clone(all), func(ins *instances.Instance) bool {
+		h := instances.GetHost(r, ins.HostID)
+		return h == nil || h.Status != instances.HostDown && !h.ForcedDown
+	})
 }
 
 // interrupt cancels the operation of an instance, aborts its live migration, or resets its state.
@@ -178,14 +185,15 @@ func (w *world) newPort() *networks.PortSpec {
 		Port: networks.Port{Resource: owner, ID: structs.PortID(w.newID("netport")), NetworkID: network}}
 }
 
-func (w *world) newOperation(id structs.InstanceID, kind instances.OperationKind) instances.Operation {
-	return instances.Operation{ID: structs.OperationID(w.newID("op")), InstanceID: id, ProjectID: project, Kind: kind}
+func (w *world) newOperation(ins *instances.Instance, kind instances.OperationKind) instances.Operation {
+	return instances.Operation{ID: structs.OperationID(w.newID("op")), InstanceID: ins.ID, ProjectID: ins.ProjectID,
+		Kind: kind}
 }
 
 func (u *user) create(s *server) {
 	ins := instances.Instance{ID: structs.InstanceID(u.w.newID("vm")), ProjectID: project, Flavor: pick(flavors...),
 		StopOnPartition: pick(true, false)}
-	op := u.w.newOperation(ins.ID, instances.OpBuild)
+	op := u.w.newOperation(&ins, instances.OpBuild)
 	req := &instances.InstanceConnectedCreateRequest{Ports: [][]networks.DevicePort{{{New: u.w.newPort()}}}}
 	req.Instances, req.Operations = []instances.Instance{ins}, []instances.Operation{op}
 	req.Evaluations = []instances.Evaluation{{ID: structs.EvaluationID(op.ID), InstanceID: ins.ID, OperationID: op.ID,
@@ -195,14 +203,14 @@ func (u *user) create(s *server) {
 }
 
 func (u *user) operate(s *server, r state.Reader, ins *instances.Instance, kind instances.OperationKind) {
-	req := &instances.OperationCreateRequest{Operation: u.w.newOperation(ins.ID, kind), Admin: true}
+	req := &instances.OperationCreateRequest{Operation: u.w.newOperation(ins, kind), Admin: true}
 	switch args := &req.Operation.Args; kind {
 	case instances.OpResize:
 		args.NewFlavor, args.SameHost = new(pick(flavors...)), pick(true, false)
 	case instances.OpAttachInterface:
 		req.Port = &networks.DevicePort{New: u.w.newPort()}
 		for p := range networks.Ports(r) {
-			if p.DeviceID == "" {
+			if p.DeviceID == "" && p.ProjectID == project {
 				req.Port = &networks.DevicePort{PortID: p.ID}
 			}
 		}
@@ -232,7 +240,8 @@ func (u *user) rename(s *server, ins *instances.Instance) {
 
 // changePorts creates a port, or deletes one that a guest may have.
 func (u *user) changePorts(s *server, r state.Reader) {
-	ports := slices.Collect(networks.Ports(r))
+	ports := slices.DeleteFunc(slices.Collect(networks.Ports(r)),
+		func(p *networks.Port) bool { return p.ProjectID != project })
 	if len(ports) == 0 || pick(true, false) {
 		spec := u.w.newPort()
 		_ = propose(u, s, fmt.Sprint("create ", spec.Port.ID), networks.PortCreate,

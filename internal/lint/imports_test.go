@@ -27,7 +27,7 @@ var mayImport = map[string][]string{
 	"website":   {"website"},
 	"e2e":       {"api", "e2e"},
 	"bench":     {"api", "bench"},
-	"sim":       {"sim", "client", "nomadlike", "drivers", "plugins", "internal"},
+	"sim":       {"sim", "api", "server", "client", "nomadlike", "drivers", "plugins", "internal"},
 	"scripts":   {},
 	"packaging": {},
 }

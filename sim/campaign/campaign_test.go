@@ -35,7 +35,8 @@ func TestSeedsKeepTheInvariants(t *testing.T) {
 	// A simulation in which nothing happens would keep all invariants, too.
 	missing := map[string]bool{"lost a write that was not synced": true, "is down, epoch": true,
 		"Quota exceeded": true, "succeeded: step arrive": true, "succeeded: step return": true,
-		"succeeded: step unplug": true, "step fence": true, "undoing: step": true, "is off at": true}
+		"succeeded: step unplug": true, "step fence": true, "undoing: step": true, "is off at": true,
+		"of shop is successful": true, "slot pg-vm-0 is available": true, "is complete with": true}
 	seeds := uint64(200)
 	if testing.Short() {
 		seeds = 50

@@ -25,7 +25,7 @@ func main() {
 
 func run(args []string) error {
 	if len(args) == 0 {
-		return errors.New("usage: simulate COUNT|FIRST-LAST [-logs] [-fault NAME] [-old-fault NAME]")
+		return errors.New("usage: simulate COUNT|FIRST-LAST [-logs] [-jobs] [-fault NAME] [-old-fault NAME]")
 	}
 	first, last, err := parseSeeds(args[0])
 	if err != nil {

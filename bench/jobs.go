@@ -67,7 +67,7 @@ func measureJob(ctx context.Context, o options, count int) (plan, run float64, e
 		return 0, 0, fmt.Errorf("the job does not fit (want more -hosts): %+v", planned.Groups)
 	}
 	if l.profiles != "" {
-		go func() { _ = l.profile(ctx, "cpu", fmt.Sprint("?seconds=", 1+count/2000)) }()
+		go func() { _ = l.profile(ctx, "cpu", fmt.Sprint("?seconds=", 1+count/700)) }()
 	}
 	start = time.Now()
 	err = l.runJob(ctx, spec)

@@ -14,6 +14,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/whatif"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/network"
 	"github.com/kilonova-cloud/kilonova/server/policy"
@@ -29,26 +30,30 @@ const (
 // errAwaited makes an action pause like one that has failed, until an external service has done its part.
 var errAwaited error = structs.Errorf(structs.KindBusy, "an external service has yet to finish")
 
-// act takes the actions of steps as the job's owner.
+// act takes the actions of steps as the job's owner. It simulates creations first, and leaves out those that
+// the cluster would refuse or that would end without a host. So slots that are blocked write nothing to the log.
 func (s *Service) act(ctx context.Context, rd state.Reader, j *jobs.Job, steps []*step) {
 	steps = slices.DeleteFunc(slices.Clone(steps), func(st *step) bool { return st.action <= vacate })
 	if len(steps) == 0 {
 		return
 	}
 	caller, refused := s.actAs(ctx, j)
-	if refused == nil {
-		s.checkFit(ctx, caller, rd, slices.DeleteFunc(slices.Clone(steps), func(st *step) bool {
-			return st.action != create
-		}))
-	}
+	sim := whatif.New(rd, s.Compute.Time())
 	var calls errgroup.Group
 	calls.SetLimit(maxCalls)
-	for _, st := range steps {
-		if st.err = cmp.Or(refused, st.err); st.err == nil {
-			calls.Go(func() error {
-				st.err = s.call(ctx, caller, rd, st)
-				return nil
-			})
+	for part := range slices.Chunk(steps, maxCalls) { // one part is simulated while the last one is committed
+		if refused == nil {
+			s.place(ctx, caller, sim, slices.DeleteFunc(slices.Clone(part), func(st *step) bool {
+				return st.action != create
+			}))
+		}
+		for _, st := range part {
+			if st.err = cmp.Or(refused, st.err); st.err == nil {
+				calls.Go(func() error {
+					st.err = s.call(ctx, caller, rd, st)
+					return nil
+				})
+			}
 		}
 	}
 	_ = calls.Wait()

@@ -15,14 +15,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
-// checkFit simulates the creations of a turn, and gives an error to each that the cluster would refuse
-// or that would end without a host. So slots that are blocked write nothing to the log.
-func (s *Service) checkFit(ctx context.Context, caller policy.Caller, rd state.Reader, creations []*step) {
-	if len(creations) > 0 {
-		s.place(ctx, caller, whatif.New(rd, s.Compute.Time()), creations)
-	}
-}
-
 // checkReplacement returns why a slot would get no new instance if its present one were deleted.
 func (s *Service) checkReplacement(ctx context.Context, caller policy.Caller, rd state.Reader, slot *jobs.Slot) error {
 	sim := whatif.New(rd, s.Compute.Time())

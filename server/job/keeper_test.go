@@ -359,14 +359,14 @@ func TestLargeJobDoesNotStarveAnother(t *testing.T) {
 	inCloud(t, func(t *testing.T, c *cloud) {
 		c.setQuota(map[string]int64{"instances": -1, "cores": -1, "ram": -1})
 		c.stop()
-		large := shopOf(3 * maxSteps)
+		large := shopOf(maxTurn + 1)
 		large.Name, large.Groups[0].Networks = "large", nil
 		require.NoError(t, c.submit(alice, large))
 		require.NoError(t, c.submit(alice, shopOf(1)))
 		c.lead()
 		time.Sleep(pace + pace/2) // in a bubble
 		require.NotEmpty(t, c.slots()[0].InstanceID)
-		require.Less(t, c.live(), 3*maxSteps)
+		require.Less(t, c.live(), maxTurn+2)
 	})
 }
 

@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	maxSteps   = 500 // in a turn
-	maxLogs    = 50  // in a turn, so that they fit into a log entry
+	maxTurn    = 2000 // steps, after which other jobs get their turns
+	maxSteps   = 500  // in a log entry
+	maxLogs    = 50   // in a turn, so that they fit into a log entry
 	maxRefusal = 30 * time.Second
 )
 
@@ -88,7 +89,7 @@ func (m memory) due(v *view, old memory, all []*step) (due []*step) {
 		if st.action == create && placing || st.action == collect && logs > maxLogs {
 			continue
 		}
-		if (st.action != noAction || st.status != st.slot.Status) && len(due) < maxSteps {
+		if (st.action != noAction || st.status != st.slot.Status) && len(due) < maxTurn {
 			due = append(due, st)
 		}
 	}
@@ -97,7 +98,7 @@ func (m memory) due(v *view, old memory, all []*step) (due []*step) {
 
 // record commits the outcomes of steps. It returns the first error that was no refusal.
 func (k *keeper) record(ctx context.Context, key jobs.Key, m memory, steps []*step) (failure error) {
-	r := &jobs.SlotsUpdateRequest{Key: key, Now: k.Compute.Time()}
+	var updates []jobs.SlotUpdate
 	for _, st := range steps {
 		u := jobs.SlotUpdate{Slot: st.slot.Ref(), Status: st.status, Vacate: st.action == vacate, Log: st.log}
 		switch {
@@ -114,14 +115,15 @@ func (k *keeper) record(ctx context.Context, key jobs.Key, m memory, steps []*st
 			}
 		}
 		if u.Vacate || u.Status != st.slot.Status {
-			r.Updates = append(r.Updates, u)
+			updates = append(updates, u)
 		}
 	}
-	if len(r.Updates) == 0 {
-		return failure
+	for part := range slices.Chunk(updates, maxSteps) {
+		_, err := jobs.SlotsUpdate.Propose(ctx, k.lead,
+			&jobs.SlotsUpdateRequest{Key: key, Updates: part, Now: k.Compute.Time()})
+		failure = cmp.Or(failure, err)
 	}
-	_, err := jobs.SlotsUpdate.Propose(ctx, k.lead, r)
-	return cmp.Or(failure, err)
+	return failure
 }
 
 // refused returns the status of a slot whose action has failed.

@@ -69,6 +69,7 @@ type Slot struct {
 	ExitCode *int   `json:"exit_code,omitempty"`
 
 	Extra       bool              `json:"extra,omitempty"`
+	Due         string            `json:"due,omitempty"`     // a correction, reboot or replacement that waits its turn
 	Drifted     []string          `json:"drifted,omitempty"` // what users have changed through other APIs
 	Addresses   []string          `json:"addresses,omitzero"`
 	FloatingIPs []string          `json:"floating_ips,omitempty"`

@@ -116,9 +116,9 @@ func (f *follower) explain(ctx context.Context, run uint64, problem string) erro
 	if err != nil {
 		return err
 	}
-	slots = slices.DeleteFunc(slots, func(x api.Slot) bool { return x.Reason == "" || run > 0 && x.Run != run })
+	slots = slices.DeleteFunc(slots, func(x api.Slot) bool { return slotReason(&x) == "" || run > 0 && x.Run != run })
 	for _, x := range slots[:min(len(slots), 10)] {
-		f.notef("%s is %s: %s", x.Name, x.State, printable(x.Reason))
+		f.notef("%s is %s: %s", x.Name, x.State, printable(slotReason(&x)))
 	}
 	return fmt.Errorf("%s; see `kilonova job status %s`", problem, f.job.Name)
 }

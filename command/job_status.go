@@ -62,7 +62,7 @@ func (v jobStatus) write(w io.Writer) {
 		about = append(about, [2]string{"Last run", fmt.Sprint(j.Run.Number, " ", j.Run.Status)})
 	}
 	if !j.NextLaunch.IsZero() {
-		about = append(about, [2]string{"Next launch", j.NextLaunch.Local().Format(time.DateTime)})
+		about = append(about, [2]string{"Next launch", j.NextLaunch.Local().Format(time.DateTime + " MST")})
 	}
 	details(w, about)
 	groups := [][]string{{"Group", "Count", "Extra", "Available", "Flavor", "Image"}}
@@ -73,14 +73,18 @@ func (v jobStatus) write(w io.Writer) {
 	}
 	slots := [][]string{{"Slot", "Version", "State", "Address", "Reason"}}
 	for _, x := range v.Slots {
-		if x.Reason == "" && x.Drifted != nil {
-			x.Reason = "drifted: " + joined(x.Drifted)
-		}
 		slots = append(slots, []string{x.Name, number(int(x.Version)), x.State,
-			joined(slices.Concat(x.Addresses, x.FloatingIPs)), x.Reason})
+			joined(slices.Concat(x.Addresses, x.FloatingIPs)), slotReason(&x)})
 	}
 	for _, rows := range [][][]string{groups, slots} {
 		_, _ = fmt.Fprintln(w)
 		table(w, rows)
 	}
+}
+
+// slotReason says why a slot is not as its job wants it, or "".
+func slotReason(x *api.Slot) string {
+	all := []string{x.Reason, pick(x.Drifted == nil, "", "drifted: "+joined(x.Drifted)),
+		pick(x.Due == "", "", "a "+x.Due+" is due")}
+	return strings.Join(slices.DeleteFunc(all, func(text string) bool { return text == "" }), "; ")
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"flag"
 	"net/http"
+	"slices"
 
 	"github.com/kilonova-cloud/kilonova/api"
 )
@@ -39,8 +40,16 @@ func (c *jobStop) run(ctx context.Context, s *session, args []string) error {
 	if err := c.open(ctx, s, args[0]); err != nil {
 		return err
 	}
-	if err := c.client.StopJob(ctx, args[0], c.options); err != nil {
+	slots, err := c.client.JobSlots(ctx, args[0])
+	if err == nil {
+		err = c.client.StopJob(ctx, args[0], c.options)
+	}
+	if err != nil {
 		return err
+	}
+	if c.options.Purge && !c.options.Volumes &&
+		slices.ContainsFunc(slots, func(x api.Slot) bool { return len(x.Volumes) > 0 }) {
+		s.notef("The volumes of the slots stay in `kilonova volume list`. No job uses them again.")
 	}
 	j, err := c.client.Job(ctx, args[0])
 	if api.IsStatus(err, http.StatusNotFound) {

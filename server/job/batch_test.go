@@ -127,7 +127,7 @@ func TestDispatch(t *testing.T) {
 			"missing parameter": {},
 			"unknown parameter": {Parameters: map[string]string{"who": "", "x": ""}},
 			"too long":          {Parameters: map[string]string{"who": strings.Repeat("x", 256)}},
-			"exceeds maximum":   {Parameters: who, Payload: make([]byte, 20_000)},
+			"at most 10240":     {Parameters: who, Payload: make([]byte, 20_000)},
 		} {
 			_, err := c.Dispatch(c.ctx, alice, "shop", r)
 			require.ErrorContains(t, err, want)
@@ -143,6 +143,16 @@ func TestDispatch(t *testing.T) {
 		require.Equal(t, map[string]string{"who": who["who"], "day": "today"}, ins.Metadata)
 		require.Equal(t, []any{"shop-web-1-0", []instances.InjectedFile{{Path: payloadPath, Contents: []byte{0, 1}}}},
 			[]any{string(ins.UserData), ins.Files})
+	})
+}
+
+func TestRevertOfABatchJobStartsNoRun(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.run(batchOf(1, api.BatchSpec{}))
+		c.run(batchOf(2, api.BatchSpec{}))
+		require.NoError(t, c.Revert(c.ctx, alice, "shop", 0))
+		require.Len(t, c.runs(), 2)
+		require.ErrorContains(t, c.Revert(c.ctx, alice, "shop", 1), "already")
 	})
 }
 

@@ -77,6 +77,8 @@ func (s *Service) Revert(ctx context.Context, caller policy.Caller, name string,
 			return err
 		} else if len(problems) > 0 {
 			return conflict("version %d cannot run any more: %v", to.Number, problems)
+		} else if !sub.isNew() && j.Goal == jobs.Running {
+			return conflict("job %s has the file of version %d already", name, to.Number)
 		}
 		return s.submit(ctx, caller, rd, sub)
 	})

@@ -70,6 +70,7 @@ func TestLimits(t *testing.T) {
 			"invalid path":        func(s *api.JobSpec) { s.Groups[0].Checks = []api.CheckSpec{{Path: "/\r\nX: y"}} },
 			"both 0":              func(s *api.JobSpec) { s.Groups[0].Budget = &api.BudgetSpec{MaxUnavailable: "0%"} },
 			"invalid max_surge":   func(s *api.JobSpec) { s.Groups[0].Budget = &api.BudgetSpec{MaxSurge: "101%"} },
+			"is the hash":         func(s *api.JobSpec) { s.Groups[0].UserData = "sha256:2bb80d537b1da3e3" },
 			"invalid allow":       func(s *api.JobSpec) { s.Groups[0].Update.Allow = "all" },
 			"invalid attribute": func(s *api.JobSpec) {
 				s.Groups[0].Spreads = []api.SpreadSpec{{Attribute: "trait"}}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -42,6 +43,11 @@ func (s *Service) Dispatch(ctx context.Context, caller policy.Caller, name strin
 		parameters, err := parametersOf(cmp.Or(v.Parameters, &jobs.Parameters{}), &r)
 		if err != nil {
 			return err
+		}
+		limit := instances.UserQuotaLimits(rd, j.ProjectID, j.Owner.UserID).InjectedFileBytes
+		if limit >= 0 && int64(len(r.Payload)) > limit {
+			return structs.Errorf(structs.KindQuota, "the payload has %d bytes (want at most %d, the quota of an "+
+				"injected file)", len(r.Payload), limit)
 		}
 		for i := range v.Groups {
 			first := instanceOf(&v.Groups[i], &jobs.Slot{Key: j.Key, Group: v.Groups[i].Name})

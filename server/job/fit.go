@@ -92,6 +92,9 @@ func (s *Service) fit(ctx context.Context, caller policy.Caller, sim *whatif.Sim
 	var filters strings.Builder
 	for _, f := range o.Explanation.Refused {
 		fmt.Fprintf(&filters, "; %s refuses %d", f.Filter, f.Count)
+		if _, rule, ok := strings.Cut(f.Example, ": "); ok && f.Filter == "JobFilter" { // without the host's name
+			fmt.Fprintf(&filters, " (%s)", rule)
+		}
 	}
 	return o.Placed, structs.Errorf(structs.KindNoCapacity, "it fits on none of %d hosts%s",
 		o.Explanation.Hosts, &filters)

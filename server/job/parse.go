@@ -83,6 +83,9 @@ func parseTemplate(in scope, job *api.JobSpec, spec *api.GroupSpec) jobs.Templat
 	if spec.Flavor == "" {
 		in.add("flavor", "missing flavor")
 	}
+	if userDataHash.MatchString(spec.UserData) {
+		in.add("user_data", "this is the hash that `kilonova job inspect` shows (want the user data itself)")
+	}
 	if spec.Image == "" {
 		in.add("image", "missing image")
 	}

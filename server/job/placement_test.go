@@ -100,7 +100,8 @@ func TestSlotsBeyondASpreadAreBlocked(t *testing.T) {
 		c.run(spec)
 		c.requireStates(available, available, jobs.SlotBlocked, jobs.SlotBlocked)
 		require.NotEqual(t, c.instance(0).HostID, c.instance(1).HostID)
-		require.Equal(t, "it fits on none of 2 hosts; JobFilter refuses 2", c.slots()[3].Reason)
+		require.Regexp(t, `^it fits on none of 2 hosts; JobFilter refuses 2 \(its host has as many slots as`,
+			c.slots()[3].Reason)
 		require.Equal(t, 2, c.live())
 		c.pass(time.Hour) // the deployment fails
 		c.requireQuiet()

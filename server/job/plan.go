@@ -3,6 +3,7 @@ package job
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/api"
@@ -10,6 +11,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/whatif"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
@@ -123,6 +125,9 @@ func (r *rehearsal) fill(ctx context.Context, slots ...*jobs.Slot) {
 	}
 	r.place(ctx, unprivileged(r.caller), r.sim, steps)
 	for _, st := range steps {
+		if structs.IsKind(st.err, structs.KindQuota) { // its figures include the simulated instances
+			st.err = errors.New("a quota would be exceeded")
+		}
 		if st.err != nil {
 			r.plan.Unplaced, r.plan.Reason = r.plan.Unplaced+1, cmp.Or(r.plan.Reason, st.err.Error())
 		}

@@ -214,7 +214,7 @@ func (s situation) heldBy() string {
 // booting reports whether the instance's operation takes its guest out of service.
 func (s situation) booting() bool {
 	op := instances.GetOperation(s.rd, s.ins.OperationID)
-	return op != nil && (commands.Boots(op.Kind) || op.Kind == instances.OpStop)
+	return op != nil && (commands.Boots(op) || op.Kind == instances.OpStop)
 }
 
 // leaving reports whether a drain still wants to take the instance of a slot from its host.

@@ -126,6 +126,9 @@ func TestSlotsKeepTheirAddressesAndFloatingIPs(t *testing.T) {
 		require.NoError(t, c.Scale(c.ctx, alice, "shop", "", 1))
 		c.wait()
 		require.Len(t, floating(), 1)
+		require.NoError(t, c.Network.FloatingIPs.Delete(c.ctx, alice, floating()[0].ID, nil))
+		c.pass(time.Minute)
+		require.Len(t, floating(), 1)
 		spec.Groups[0].Networks[0].FloatingIP, spec.Groups[0].Update.Canary = "", 0
 		c.settle(spec)
 		require.Empty(t, floating())

@@ -6,12 +6,15 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 )
+
+var userDataHash = regexp.MustCompile(`^sha256:[0-9a-f]{16}$`)
 
 // sourceOf returns the JSON of a spec with hashes in place of user data, which readers must not see.
 func sourceOf(spec *api.JobSpec) []byte {

@@ -139,7 +139,7 @@ func (sub *submission) isNew() bool {
 
 // request returns the command that commits the submission.
 func (sub *submission) request() *jobs.PutRequest {
-	r := &jobs.PutRequest{Job: sub.job, Submit: true}
+	r := &jobs.PutRequest{Job: sub.job, Submit: !sub.version.Batch || sub.version.CopyOf == 0} // a revert starts no run
 	if sub.isNew() {
 		r.Version = sub.version
 		return r

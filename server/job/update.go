@@ -34,7 +34,7 @@ func (s situation) update() (next step, goesOn bool) {
 		}
 		return next.with(confirmResize), rebuilds || s.ins.Power != instances.PowerRunning
 	case s.busy():
-		return next, resizes || rebuilds
+		return next, true
 	case d.needs(jobs.Resize) && s.failed(instances.OpResize), s.failed(instances.OpRebuild),
 		resizes && (rebuilds || d.shrink), (resizes || rebuilds) && s.ins.VM == instances.VMError:
 		return s.replaceInstead()
@@ -63,12 +63,17 @@ func (s situation) finish(next *step) {
 	if s.busy() || s.ins.VM != instances.VMActive {
 		return
 	}
-	d := &difference{}
+	d, floats := &difference{}, slices.ContainsFunc(s.spec.Networks, func(n jobs.Network) bool {
+		return n.FloatingFrom != ""
+	})
+	if floats { // floating IPs have no events
+		s.wakeIn(maxRefusal)
+	}
 	switch {
 	case s.Task != jobs.NoTask && !s.failed(instances.OpAttachVolume, instances.OpDetachVolume,
 		instances.OpDetachInterface):
 		d = compare(s.rd, s.job, s.Slot, s.ins, s.spec)
-	case !slices.ContainsFunc(s.spec.Networks, func(n jobs.Network) bool { return n.FloatingFrom != "" }):
+	case !floats:
 	case s.job.ExternalPorts:
 		d.note("floating_ip", compare(s.rd, s.job, s.Slot, s.ins, s.spec).has("floating_ip"))
 	default:

@@ -10,6 +10,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/moves"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/whatif"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 )
@@ -116,9 +117,18 @@ func (t *turn) chooseMove(k *task) {
 	case vm == instances.VMPaused || t.drain.NoRestart:
 		k.become(moves.Stays, k.NotLive)
 		k.ready = false
+	case slot != nil && !k.stored.WaitsForJob() && !t.hasDestination(k.ins):
+		k.become(moves.Stays, k.NotLive)
+		k.ready = false
 	case slot != nil:
 		t.takeBudget(k, slot)
 	}
+}
+
+// hasDestination reports whether a cold move could find a host. No slot leaves its service for one that cannot.
+func (t *turn) hasDestination(ins *instances.Instance) bool {
+	hosts, err := whatif.New(t.rd, t.now).Destinations(context.Background(), ins, instances.OpMigrate)
+	return len(hosts) > 0 || err != nil // the move itself reports the error
 }
 
 // takeBudget makes the cold move of a running guest wait for its job.

@@ -11,6 +11,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/moves"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 var shop = jobs.Key{ProjectID: "p", Job: "shop"}
@@ -68,6 +69,21 @@ func TestColdMovesKeepTheBudgetOfAJob(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestSlotsThatCannotMoveStayInService(t *testing.T) {
+	inCloud(t, threeHosts, func(t *testing.T, c *cloud) {
+		c.runJob("service", api.GroupSpec{Count: new(2)})
+		for _, name := range []structs.HostID{"h2", "h3"} {
+			c.setHost(name, func(h *instances.Host) { h.Disabled = true })
+		}
+		c.forbidLiveMoves()
+		c.check = func() { c.requireSettledJob(2) }
+		c.leadInTurns(c.KeepDrains)
+		c.drain(DrainSpec{Parallel: 2})
+		c.pass(30 * time.Second)
+		require.False(t, moves.GetDrain(c.core.Stale(), c.on("h1")[0].HostID).Active())
+	})
 }
 
 // blockedJob is a job that cannot give a budget, because its extra slot exceeds the quota.

@@ -90,5 +90,10 @@ func copyGiB(ins *instances.Instance, kind instances.OperationKind) int64 {
 func failure(op *instances.Operation) string {
 	name := map[instances.OperationKind]string{instances.OpLiveMigrate: "live migration",
 		instances.OpMigrate: "migration", instances.OpConfirmResize: "confirmation"}[op.Kind]
-	return shorten("the " + name + " failed: " + op.Error)
+	cause := op.Error
+	if i := slices.IndexFunc(op.History, func(r instances.StepRecord) bool { return r.Error != "" }); i >= 0 &&
+		len(op.AvoidHosts) > 0 { // the last error only says that no host was left
+		cause = op.History[i].Error
+	}
+	return shorten("the " + name + " failed: " + cause)
 }

@@ -59,6 +59,8 @@ func viewSlot(s *jobs.Slot) *api.Slot {
 func viewWholeSlot(st state.Reader, j *jobs.Job, s *jobs.Slot, admin bool) *api.Slot {
 	v := viewSlot(s)
 	v.Addresses, v.Volumes, v.Drifted = []string{}, map[string]string{}, job.Drift(st, j, s)
+	v.Due = [...]string{jobs.WishCorrection: "correction", jobs.WishReboot: "reboot",
+		jobs.WishReplacement: "replacement"}[s.Wish]
 	c := j.Count(s.Group)
 	v.Extra = s.Index >= c.Slots && s.Index < c.Slots+c.Extra
 	for _, id := range s.Ports {

@@ -113,6 +113,7 @@ func place(tx *state.Txn, ins *instances.Instance, op *instances.Operation, h *i
 		UserID: ins.UserID, Resources: want.resources, Hardware: want.hardware, Extras: want.extras,
 		Generation: ins.Generation, OperationID: op.ID, Stop: ins.StopOnPartition})
 	trackPresence(tx, op)
+	trackBoot(tx, op)
 	hostIsLost(tx, op, now)
 }
 

@@ -11,14 +11,18 @@ import (
 // trackBoot tells the slot of an instance about the beginning or the end of an operation that boots its
 // guest again. A host may report checks of the old guest between the two.
 func trackBoot(tx *state.Txn, op *instances.Operation) {
-	if Boots(op.Kind) {
+	if Boots(op) {
 		jobs.Booting(tx, op.InstanceID)
 	}
 }
 
-// Boots reports whether checks of a guest before an operation say nothing about the guest after it.
-func Boots(kind instances.OperationKind) bool {
-	switch kind {
+// Boots reports whether checks of a guest before an operation say nothing about the guest after it. An
+// operation that has had no host yet has left the guest alone.
+func Boots(op *instances.Operation) bool {
+	if op.Step == instances.StepPlace && len(op.AvoidHosts) == 0 {
+		return false
+	}
+	switch op.Kind {
 	case instances.OpStart, instances.OpSoftReboot, instances.OpHardReboot, instances.OpRebuild, instances.OpResize,
 		instances.OpMigrate, instances.OpRevertResize, instances.OpEvacuate, instances.OpUnshelve,
 		instances.OpUnshelveHere, instances.OpUnrescue, instances.OpRestore, instances.OpResume, instances.OpUnpause:

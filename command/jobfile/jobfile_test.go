@@ -97,7 +97,7 @@ job "Shop" {
     image  = var.image
     flavor = nope
     repair { delay = "soon" }
-    check "ready" {}
+    chekc "ready" {}
   }
 }
 `, Input{Vars: map[string]string{"imgae": "x"}})
@@ -107,7 +107,7 @@ job "Shop" {
 		`stdin:2,10: local "a" depends on a cycle`, `stdin:3,5: invalid job name`,
 		`stdin:5,5: An argument named "cuont" is not expected here. Did you mean "count"?`,
 		`stdin:7,14: There is no variable named "nope"`, `stdin:8,22: group "web": invalid delay`,
-		`stdin:9,5: Blocks of type "check" are not expected here`} {
+		`stdin:9,5: Blocks of type "chekc" are not expected here`} {
 		require.Contains(t, lines[i], want, err)
 	}
 	require.Len(t, lines, 8)

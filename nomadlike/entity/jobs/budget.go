@@ -34,12 +34,18 @@ type AdvanceRequest struct {
 // their budget.
 var Advance = fsm.Register(383, "job-advance", func(tx *state.Txn, r *AdvanceRequest) (fsm.None, error) {
 	j := Get(tx, r.Key)
-	if j == nil || j.ModifyIndex != r.IfJob || CurrentDeployment(tx, j).ModifyIndex != r.IfDeployment {
+	if j == nil || j.ModifyIndex != r.IfJob || CurrentVersion(tx, j).Batch ||
+		CurrentDeployment(tx, j).ModifyIndex != r.IfDeployment {
 		return fsm.None{}, nil
 	}
 	b := BudgetsOf(tx, j)
 	for _, c := range r.Changes {
-		if s := unchanged(tx, r.ProjectID, c.Slot); s != nil && (c.Task < TaskMove || b.Take(s)) {
+		s := unchanged(tx, r.ProjectID, c.Slot)
+		if s == nil || s.Key != r.Key || s.InstanceID == "" ||
+			GetVersion(tx, s.Key, c.Slot.Version).Group(s.Group) == nil {
+			continue
+		}
+		if c.Task < TaskMove || b.Take(s) {
 			s.change(tx, func(s *Slot) { c.apply(tx, s) })
 		}
 	}
@@ -48,14 +54,14 @@ var Advance = fsm.Register(383, "job-advance", func(tx *state.Txn, r *AdvanceReq
 		next.Counts = slices.Clone(j.Counts)
 		for i, c := range next.Counts {
 			if n := slices.IndexFunc(r.Extras, func(x Count) bool { return x.Group == c.Group }); n >= 0 {
-				next.Counts[i].Extra = b.Extra(c, r.Extras[n].Extra)
+				next.Counts[i].Extra = b.Extra(c, min(max(r.Extras[n].Extra, 0), maxExtra))
 			}
 		}
 		if !slices.Equal(next.Counts, j.Counts) {
 			putJob(tx, &next)
 		}
 	}
-	if r.Verdict != nil {
+	if r.Verdict != nil && CurrentDeployment(tx, j).Active() {
 		decide(tx, Get(tx, r.Key), r.Verdict, r.Now)
 	}
 	return fsm.None{}, nil

@@ -7,6 +7,7 @@
 package jobs
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 
@@ -21,6 +22,8 @@ import (
 const (
 	MaxJobs  = 100    // in a project
 	MaxSlots = 10_000 // in a job, without extra slots and those of finished runs
+
+	maxExtra = 3 * MaxSlots // of a group: surge, and cover for that and for its count
 )
 
 // Key names a job.
@@ -140,9 +143,8 @@ func applyPut(tx *state.Txn, r *PutRequest) (fsm.None, error) {
 	if err := checkPut(tx, old, r); err != nil {
 		return fsm.None{}, err
 	}
-	if j.CreatedAt = j.UpdatedAt; old != nil {
-		j.CreatedAt = old.CreatedAt
-	}
+	old = cmp.Or(old, &Job{CreatedAt: j.UpdatedAt})
+	j.Version, j.CreatedAt, j.LastRun, j.LastLaunch = old.Version, old.CreatedAt, old.LastRun, old.LastLaunch
 	for _, ref := range r.Drifted {
 		if s := GetSlot(tx, j.Key, ref); s != nil && s.Wish == NoWish {
 			s.change(tx, func(s *Slot) { s.Wish = WishCorrection })
@@ -193,9 +195,12 @@ func checkPut(tx *state.Txn, old *Job, r *PutRequest) error {
 	case old == nil && len(slices.Collect(OfProject(tx, j.ProjectID))) >= MaxJobs:
 		return structs.Errorf(structs.KindQuota, "the project has %d jobs, which is the limit", MaxJobs)
 	}
+	if r.Version != nil && old != nil && r.Version.Batch != CurrentVersion(tx, old).Batch {
+		return structs.Errorf(structs.KindInternal, "the type of a job cannot change")
+	}
 	left := MaxSlots
 	for _, c := range j.Counts {
-		if c.Slots < 0 || c.Slots > left {
+		if c.Slots < 0 || c.Slots > left || c.Extra < 0 || c.Extra > maxExtra {
 			return structs.Errorf(structs.KindInvalid, "invalid count %d of group %s (want 0 to %d: a job has at "+
 				"most %d slots)", c.Slots, c.Group, left, MaxSlots)
 		}

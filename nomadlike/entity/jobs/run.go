@@ -71,7 +71,7 @@ var RunStart = fsm.RegisterOnce(385, "job-run-start", func(tx *state.Txn, r *Run
 	if first := Dispatched(tx, run.Key, run.IdempotencyKey); first != nil {
 		return first, nil
 	}
-	if old == nil || old.Goal != Running || old.Version != run.Version {
+	if old == nil || old.Goal != Running || old.Version != run.Version || !CurrentVersion(tx, old).Batch {
 		return nil, errJobChanged(run.Key)
 	}
 	if run.ScheduledAt != 0 && run.ScheduledAt <= old.LastLaunch {
@@ -103,8 +103,9 @@ func startRun(tx *state.Txn, j *Job, run *Run) error {
 			open, slots = open+1, slots+other.Slots
 		}
 	}
+	run.Slots = 0
 	for _, g := range v.Groups {
-		run.Slots += g.Count
+		run.Slots += min(max(g.Count, 0), MaxSlots+1)
 	}
 	if slots += run.Slots; open >= MaxOpenRuns || slots > MaxSlots {
 		return structs.Errorf(structs.KindQuota, "job %s would have %d open runs with %d slots (want at most %d "+

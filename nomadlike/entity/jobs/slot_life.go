@@ -79,7 +79,7 @@ func deletePorts(tx *state.Txn, s *Slot, now structs.Time) {
 func Fill(tx *state.Txn, ref instances.SlotRef, ins *instances.Instance, ports []*networks.Port) error {
 	old := unchanged(tx, ins.ProjectID, ref)
 	if old == nil || old.InstanceID != "" || old.State != SlotPending && old.State != SlotBlocked ||
-		old.Task == TaskRetire || GetVersion(tx, old.Key, ref.Version) == nil {
+		old.Task == TaskRetire || GetVersion(tx, old.Key, ref.Version).Group(old.Group) == nil {
 		return errChanged(ref)
 	}
 	s, d := *old, CurrentDeployment(tx, Get(tx, old.Key))
@@ -182,7 +182,7 @@ var SlotsUpdate = fsm.Register(381, "job-slots-update",
 			return fsm.None{}, nil
 		}
 		for i := range r.Updates {
-			if old := unchanged(tx, r.ProjectID, r.Updates[i].Slot); old != nil {
+			if old := unchanged(tx, r.ProjectID, r.Updates[i].Slot); old != nil && old.Key == r.Key {
 				updateSlot(tx, j, *old, &r.Updates[i])
 			}
 		}
@@ -197,7 +197,7 @@ func updateSlot(tx *state.Txn, j *Job, s Slot, u *SlotUpdate) {
 			vacate(tx, j, s, u)
 		}
 		return
-	case u.Status.Guest == GuestHealthy && s.Guest != GuestHealthy && !s.Passes(s.Spec(tx)):
+	case u.Status.Guest == GuestHealthy && s.Guest != GuestHealthy && (s.InstanceID == "" || !s.Passes(s.Spec(tx))):
 		return // the host has reported since
 	case s.Task == TaskMove && u.Status.Task != TaskMove:
 		s.Leave = ""

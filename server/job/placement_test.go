@@ -156,3 +156,15 @@ func TestRulesAboutZonesOverrideTheDefaultZone(t *testing.T) {
 		require.Equal(t, []string{"nova", ""}, []string{c.instance(0).PinnedZone, c.instance(1).PinnedZone})
 	})
 }
+
+func TestSmallGroupWithASpreadIsPlacedSlotBySlot(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		spec := shopOf(4)
+		spec.Groups[0].Spreads = []api.SpreadSpec{{Attribute: "zone"}}
+		require.NoError(t, c.submit(alice, spec))
+		time.Sleep(time.Second) // in a bubble; no scheduler acts
+		require.Equal(t, 1, c.live())
+		c.wait()
+		c.requireDeployed(1, 4)
+	})
+}

@@ -18,6 +18,9 @@ const (
 	maxSteps   = 500  // in a log entry
 	maxLogs    = 50   // in a turn, so that they fit into a log entry
 	maxRefusal = 30 * time.Second
+	// evenSlots is how many slots of a group with a spread are placed one after the other. Schedulers work in
+	// parallel, so a spread could be off by one slot for each of them, which matters in a small group.
+	evenSlots = 32
 )
 
 // memory is what the keeper knows of a job between its turns.
@@ -76,12 +79,20 @@ func (st *step) mark() mark { return markOf("", st.slot, uint64(st.action)) }
 // due returns the steps to take in this turn. One whose action pauses only records the refusal.
 func (m memory) due(v *view, old memory, all []*step) (due []*step) {
 	placing, logs := slices.ContainsFunc(all, func(st *step) bool { return st.placing }), 0
+	spreading := map[mark]bool{}
 	for _, st := range all {
 		if p := old.pauses[st.mark()]; p != nil {
 			if m.pauses[st.mark()] = p; p.until.After(v.now) {
 				v.wakeIn(p.until.Sub(v.now))
 				st.status, st.action = st.refused(p.err), noAction
 			}
+		}
+		if st.action == create && st.slot.Index < evenSlots && st.group(v.rd).Placement.Spreads != nil {
+			group := mark{run: st.slot.Run, group: st.slot.Group}
+			if spreading[group] {
+				continue
+			}
+			spreading[group] = true
 		}
 		if st.action == collect {
 			logs++

@@ -60,7 +60,7 @@ type Slot struct {
 	Run        uint64 `json:"run,omitempty"`
 	Group      string `json:"group"`
 	Index      int    `json:"index"`
-	Version    uint64 `json:"version"` // that it has or is being brought to; 0 is none
+	Version    uint64 `json:"version"` // the job version that it runs or is moving to; 0 before its first
 	InstanceID string `json:"instance_id"`
 	// State is pending, starting, available, unhealthy, changing, held, lost, blocked or stopped. In a run
 	// it ends as complete or failed.

@@ -12,7 +12,7 @@ type JobPlan struct {
 	Groups  []GroupPlan `json:"groups"`
 	Fits    bool        `json:"fits"`    // on the hosts and in the quotas
 	Partial bool        `json:"partial"` // the time ran out, so more may fit
-	// PeakInstances is the most that the project would have, and InstanceQuota its limit; -1 is none.
+	// PeakInstances is the most that the project would have, and InstanceQuota its limit, or -1 if unlimited.
 	PeakInstances int64  `json:"peak_instances"`
 	InstanceQuota int64  `json:"instance_quota"`
 	QuotaError    string `json:"quota_error,omitempty"`

@@ -94,7 +94,7 @@ func TestRulesOfJobs(t *testing.T) {
 	type rules = []jobs.Rule
 	for name, c := range map[string]struct {
 		rules jobs.Placement
-		want  []int  // the hosts of a batch, in any order; 0 is none
+		want  []int  // the hosts of a batch, in any order; 0 for an unplaced instance
 		why   string // of the last request
 	}{
 		"zone": {jobs.Placement{Constraints: rules{{Attribute: "zone", Values: []string{"west", "x"}}}}, []int{3, 3},

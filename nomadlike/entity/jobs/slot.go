@@ -72,7 +72,7 @@ type Slot struct {
 	Index int    `codec:"i"`
 	// Revision rises when Version, InstanceID or Status change. The leader's decisions depend on it.
 	Revision   uint64             `codec:"rev,omitempty"`
-	Version    uint64             `codec:"v"`               // that it has or is being brought to; 0 is none yet
+	Version    uint64             `codec:"v"`               // the job version that it runs or is moving to; 0 at first
 	InstanceID structs.InstanceID `codec:"ins,omitempty"`   // it stays until the guest cannot run any more
 	Ports      []structs.PortID   `codec:"ports,omitempty"` // in the order of the group's networks
 	Volumes    []SlotVolume       `codec:"vols,omitempty"`  // also those that its version does not name
@@ -207,7 +207,7 @@ func putSlot(tx *state.Txn, s *Slot) {
 	}
 }
 
-// setMembers gives the ports of a slot's instance their part in a group; nil is none.
+// setMembers gives the ports of a slot's instance their part in a group. With nil they have no part.
 func setMembers(tx *state.Txn, s *Slot, g *Group) {
 	for i, id := range s.Ports {
 		var m *networks.Member

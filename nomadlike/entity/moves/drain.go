@@ -39,7 +39,7 @@ type DrainOptions struct {
 	NoRestart bool              `codec:"nr,omitempty"`
 	Volumes   bool              `codec:"vols,omitempty"`
 	Parallel  int               `codec:"par"`
-	Deadline  structs.Time      `codec:"dl,omitempty"` // of the waiting for jobs; 0 is none
+	Deadline  structs.Time      `codec:"dl,omitempty"` // when the drain stops waiting for jobs; 0 for never
 	UserID    structs.UserID    `codec:"u,omitempty"`
 	ProjectID structs.ProjectID `codec:"p,omitempty"`
 	RequestID string            `codec:"req,omitempty"`

@@ -24,4 +24,6 @@ type ConsoleEndpoint struct {
 	TLSPort  int // 0 is none
 	Socket   string
 	Password string
+	// Preconnection is what an RDP client sends first to choose the guest, such as the id of a virtual machine.
+	Preconnection string
 }

@@ -425,6 +425,9 @@ type Capabilities struct {
 	// no other kind.
 	InterfaceKinds []InterfaceKind
 	VolumeKinds    []VolumeKind
+	// MigrationNeedsImage asks for Spec.Image in PrepareMigration, because the hypervisor does not copy the
+	// base of a root disk. The image is nil all the same if it was deleted.
+	MigrationNeedsImage bool
 }
 
 // Fingerprint is the host as the driver sees it at one moment.

@@ -1,6 +1,10 @@
 package driver
 
-import "net"
+import (
+	"context"
+	"net"
+	"net/netip"
+)
 
 // InterfaceKind names a way to connect a guest to a network.
 type InterfaceKind string
@@ -67,6 +71,41 @@ type MacvtapInterface struct {
 type SwitchPortInterface struct {
 	Switch string // name or id
 	VLAN   int    // 0 is untagged
+	// Down and Filter are sent only to a driver that is an InterfaceUpdater.
+	Down   bool        // the port passes no frame
+	Filter *PortFilter // nil: the port passes every frame, with any source address
+}
+
+// PortFilter is the port security of a switch port. The guest may send only from the interface's MAC
+// and from Addresses, and may act neither as a DHCP server nor as an IPv6 router. ARP and neighbour
+// discovery pass. Other packets need a rule, or must answer a packet that a stateful rule has passed.
+// A driver that cannot express a rule lets less pass, never more.
+type PortFilter struct {
+	Addresses []netip.Prefix
+	MACs      []string // from which the guest may send too
+	Rules     []FilterRule
+}
+
+// FilterRule lets packets pass a switch port.
+type FilterRule struct {
+	Ingress   bool         // to the guest
+	Remote    netip.Prefix // the other end; 0.0.0.0/0 or ::/0 for any of that family
+	Protocol  int          // IP protocol number; 0 is any
+	Stateless bool
+	// PortMin and PortMax bound the destination port; 0 and 0 is any.
+	PortMin, PortMax int
+	// ICMPType and ICMPCode narrow a rule for ICMP; nil is any.
+	ICMPType, ICMPCode *int
+}
+
+// InterfaceUpdater is a Driver that filters its switch ports itself. It names UpdateInterface in
+// Capabilities.Methods.
+type InterfaceUpdater interface {
+	// UpdateInterface gives an attached switch port the Down and Filter of the request, whether or not the
+	// guest runs. The port passes at no moment what neither the old nor the new filter passes. The call
+	// belongs to no operation, and changes nothing if the port has these settings. A guest or an interface
+	// that is missing is ErrNotFound.
+	UpdateInterface(ctx context.Context, req *InterfaceRequest) error
 }
 
 // AttachedDevice is how a guest sees one of its volumes or interfaces. The Compute API shows it to

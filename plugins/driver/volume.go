@@ -9,6 +9,7 @@ const (
 	VolumeNBD   VolumeKind = "nbd"
 	VolumeRBD   VolumeKind = "rbd"
 	VolumeISCSI VolumeKind = "iscsi"
+	VolumeSMB   VolumeKind = "smb"
 )
 
 // Volume is one block device of a guest. Exactly one of File, Block, NBD, RBD and ISCSI is set, and
@@ -41,6 +42,7 @@ type Volume struct {
 	NBD   *NBDVolume
 	RBD   *RBDVolume
 	ISCSI *ISCSIVolume
+	SMB   *SMBVolume
 }
 
 // CacheMode is how the host caches a volume's data, by QEMU's names.
@@ -108,11 +110,20 @@ type ISCSIVolume struct {
 	Initiator string
 }
 
+// SMBVolume is a disk file on a Windows share. The driver connects to the share. Never log Password.
+type SMBVolume struct {
+	Share    string // \\server\share
+	File     string // path below Share
+	Format   string // vhd or vhdx
+	User     string // "" for the account of the host
+	Password string
+}
+
 // Kind returns the kind of a valid volume, and "" when none or several are set.
 func (v *Volume) Kind() VolumeKind {
 	return only([]kindOf[VolumeKind]{
 		{VolumeFile, v.File != nil}, {VolumeBlock, v.Block != nil}, {VolumeNBD, v.NBD != nil},
-		{VolumeRBD, v.RBD != nil}, {VolumeISCSI, v.ISCSI != nil},
+		{VolumeRBD, v.RBD != nil}, {VolumeISCSI, v.ISCSI != nil}, {VolumeSMB, v.SMB != nil},
 	})
 }
 

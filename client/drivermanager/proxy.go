@@ -231,6 +231,11 @@ func (d *Driver) DetachInterface(ctx context.Context, req *driver.InterfaceReque
 	return d.act(ctx, func(c *driver.Client) error { return c.DetachInterface(ctx, req) })
 }
 
+// UpdateInterface implements driver.InterfaceUpdater.
+func (d *Driver) UpdateInterface(ctx context.Context, req *driver.InterfaceRequest) error {
+	return d.act(ctx, func(c *driver.Client) error { return c.UpdateInterface(ctx, req) })
+}
+
 // CheckMigrateDestination implements driver.Driver.
 func (d *Driver) CheckMigrateDestination(ctx context.Context,
 	req *driver.MigrateRequest) (*driver.MigrateCheck, error) {

@@ -41,14 +41,17 @@ func (c *Capabilities) Validate() error {
 	return checkTraits(what, c.Traits)
 }
 
-// checkMethods refuses names in Methods that are not optional methods of this SDK. The SDK calls it
-// on the driver's side, where such a name is a mistake.
-func (c *Capabilities) checkMethods() error {
+// checkMethods refuses names in Methods that are neither optional methods of this SDK nor those of an
+// optional interface that d has. The SDK calls it on the driver's side, where such a name is a mistake.
+func (c *Capabilities) checkMethods(d Driver) error {
 	known := OptionalMethods()
+	if _, ok := d.(InterfaceUpdater); ok {
+		known = append(known, MethodUpdateInterface)
+	}
 	for i, m := range c.Methods {
 		if !slices.Contains(known, m) {
 			return wrong("capabilities", fmt.Sprintf("Methods[%d]", i), m,
-				"a method of driver.Unsupported, such as Pause")
+				"a method of driver.Unsupported, such as Pause, or of an optional interface that the driver has")
 		}
 	}
 	return nil

@@ -13,7 +13,8 @@ import (
 const hostKey = "kilonova-host"
 
 var (
-	_ Driver = (*Client)(nil)
+	_ Driver           = (*Client)(nil)
+	_ InterfaceUpdater = (*Client)(nil)
 
 	empty = &driverpb.Empty{}
 )

@@ -18,3 +18,9 @@ func (c *Client) DetachInterface(ctx context.Context, req *InterfaceRequest) err
 	_, err := c.pb.DetachInterface(c.outgoing(ctx), interfaceRequestToProto(req))
 	return fromWire(ctx, err)
 }
+
+// UpdateInterface implements InterfaceUpdater. It is ErrNotSupported if the driver is none.
+func (c *Client) UpdateInterface(ctx context.Context, req *InterfaceRequest) error {
+	_, err := c.pb.UpdateInterface(c.outgoing(ctx), interfaceRequestToProto(req))
+	return fromWire(ctx, err)
+}

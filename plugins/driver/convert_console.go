@@ -34,6 +34,8 @@ func consoleEndpointToProto(in *ConsoleEndpoint) *driverpb.ConsoleEndpointRespon
 		TlsPort:  int64(in.TLSPort),
 		Socket:   in.Socket,
 		Password: in.Password,
+
+		Preconnection: in.Preconnection,
 	}
 }
 
@@ -47,5 +49,7 @@ func consoleEndpointFromProto(in *driverpb.ConsoleEndpointResponse) *ConsoleEndp
 		TLSPort:  int(in.TlsPort),
 		Socket:   in.Socket,
 		Password: in.Password,
+
+		Preconnection: in.Preconnection,
 	}
 }

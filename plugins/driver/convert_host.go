@@ -42,6 +42,8 @@ func capabilitiesToProto(in *Capabilities) *driverpb.CapabilitiesResponse {
 
 		InterfaceKinds: namesTo[string](in.InterfaceKinds),
 		VolumeKinds:    namesTo[string](in.VolumeKinds),
+
+		MigrationNeedsImage: in.MigrationNeedsImage,
 	}
 }
 
@@ -58,6 +60,8 @@ func capabilitiesFromProto(in *driverpb.CapabilitiesResponse) *Capabilities {
 
 		InterfaceKinds: namesTo[InterfaceKind](in.InterfaceKinds),
 		VolumeKinds:    namesTo[VolumeKind](in.VolumeKinds),
+
+		MigrationNeedsImage: in.MigrationNeedsImage,
 	}
 }
 

@@ -1,6 +1,8 @@
 package driver
 
 import (
+	"net/netip"
+
 	"github.com/kilonova-cloud/kilonova/plugins/driver/proto"
 )
 
@@ -121,14 +123,64 @@ func switchPortToProto(in *SwitchPortInterface) *driverpb.SwitchPortInterface {
 	if in == nil {
 		return nil
 	}
-	return &driverpb.SwitchPortInterface{Switch: in.Switch, Vlan: int64(in.VLAN)}
+	return &driverpb.SwitchPortInterface{Switch: in.Switch, Vlan: int64(in.VLAN), Down: in.Down,
+		Filter: portFilterToProto(in.Filter)}
 }
 
 func switchPortFromProto(in *driverpb.SwitchPortInterface) *SwitchPortInterface {
 	if in == nil {
 		return nil
 	}
-	return &SwitchPortInterface{Switch: in.Switch, VLAN: int(in.Vlan)}
+	return &SwitchPortInterface{Switch: in.Switch, VLAN: int(in.Vlan), Down: in.Down,
+		Filter: portFilterFromProto(in.Filter)}
+}
+
+func portFilterToProto(in *PortFilter) *driverpb.PortFilter {
+	if in == nil {
+		return nil
+	}
+	out := &driverpb.PortFilter{Macs: in.MACs, Rules: valuesToProto(in.Rules, filterRuleToProto)}
+	for _, address := range in.Addresses {
+		out.Addresses = append(out.Addresses, address.String())
+	}
+	return out
+}
+
+func portFilterFromProto(in *driverpb.PortFilter) *PortFilter {
+	if in == nil {
+		return nil
+	}
+	out := &PortFilter{MACs: in.Macs, Rules: valuesFromProto(in.Rules, filterRuleFromProto)}
+	for _, address := range in.Addresses {
+		out.Addresses = append(out.Addresses, prefixFromProto(address))
+	}
+	return out
+}
+
+// prefixFromProto returns the zero Prefix for malformed text, which Validate refuses.
+func prefixFromProto(in string) netip.Prefix {
+	prefix, _ := netip.ParsePrefix(in)
+	return prefix
+}
+
+func filterRuleToProto(in *FilterRule) *driverpb.FilterRule {
+	return &driverpb.FilterRule{Ingress: in.Ingress, Remote: in.Remote.String(), Protocol: int64(in.Protocol),
+		Stateless: in.Stateless, PortMin: int64(in.PortMin), PortMax: int64(in.PortMax),
+		IcmpType: optionalTo[int64](in.ICMPType), IcmpCode: optionalTo[int64](in.ICMPCode)}
+}
+
+func filterRuleFromProto(in *driverpb.FilterRule) *FilterRule {
+	return &FilterRule{Ingress: in.Ingress, Remote: prefixFromProto(in.Remote), Protocol: int(in.Protocol),
+		Stateless: in.Stateless, PortMin: int(in.PortMin), PortMax: int(in.PortMax),
+		ICMPType: optionalTo[int](in.IcmpType), ICMPCode: optionalTo[int](in.IcmpCode)}
+}
+
+// optionalTo converts between two types of a number that may be absent.
+func optionalTo[To, From int | int64](in *From) *To {
+	if in == nil {
+		return nil
+	}
+	return new(To(*in))
 }
 
 func deviceToProto(in *AttachedDevice) *driverpb.AttachedDevice {

@@ -172,6 +172,8 @@ func volumeToProto(in *Volume) *driverpb.Volume {
 		out.Kind = &driverpb.Volume_Rbd{Rbd: rbdVolumeToProto(in.RBD)}
 	case VolumeISCSI:
 		out.Kind = &driverpb.Volume_Iscsi{Iscsi: iscsiVolumeToProto(in.ISCSI)}
+	case VolumeSMB:
+		out.Kind = &driverpb.Volume_Smb{Smb: smbVolumeToProto(in.SMB)}
 	}
 	return out
 }
@@ -197,6 +199,7 @@ func volumeFromProto(in *driverpb.Volume) *Volume {
 		NBD:        nbdVolumeFromProto(in.GetNbd()),
 		RBD:        rbdVolumeFromProto(in.GetRbd()),
 		ISCSI:      iscsiVolumeFromProto(in.GetIscsi()),
+		SMB:        smbVolumeFromProto(in.GetSmb()),
 	}
 }
 
@@ -300,4 +303,18 @@ func iscsiVolumeFromProto(in *driverpb.ISCSIVolume) *ISCSIVolume {
 	}
 	return &ISCSIVolume{Portals: in.Portals, IQN: in.Iqn, LUN: int(in.Lun), User: in.User, Password: in.Password,
 		Initiator: in.Initiator}
+}
+
+func smbVolumeToProto(in *SMBVolume) *driverpb.SMBVolume {
+	if in == nil {
+		return nil
+	}
+	return &driverpb.SMBVolume{Share: in.Share, File: in.File, Format: in.Format, User: in.User, Password: in.Password}
+}
+
+func smbVolumeFromProto(in *driverpb.SMBVolume) *SMBVolume {
+	if in == nil {
+		return nil
+	}
+	return &SMBVolume{Share: in.Share, File: in.File, Format: in.Format, User: in.User, Password: in.Password}
 }

@@ -296,6 +296,7 @@ type InstanceSpec struct {
 	EphemeralDisks []EphemeralDisk
 
 	// Image is for calls that make a disk of it, and for Recover unless it was deleted; otherwise nil.
+	// See also Capabilities.MigrationNeedsImage.
 	Image *Image
 	// ImageProperties are those that the instance's image had when the root disk was made. In Rescue
 	// they differ from those of Image.
@@ -426,7 +427,8 @@ type Capabilities struct {
 	InterfaceKinds []InterfaceKind
 	VolumeKinds    []VolumeKind
 	// MigrationNeedsImage asks for Spec.Image in PrepareMigration, because the hypervisor does not copy the
-	// base of a root disk. The image is nil all the same if it was deleted.
+	// base of a root disk. The image is nil all the same if it was deleted, or has other data than the
+	// disk was made of.
 	MigrationNeedsImage bool
 }
 

@@ -225,6 +225,11 @@ func (e *echo) DetachInterface(_ context.Context, req *InterfaceRequest) error {
 	return nil
 }
 
+func (e *echo) UpdateInterface(_ context.Context, req *InterfaceRequest) error {
+	e.note("UpdateInterface", req)
+	return nil
+}
+
 func (e *echo) CheckMigrateDestination(_ context.Context, req *MigrateRequest) (*MigrateCheck, error) {
 	e.note("CheckMigrateDestination", req)
 	return filled[*MigrateCheck](), nil

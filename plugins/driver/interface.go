@@ -2,6 +2,8 @@ package driver
 
 import (
 	"context"
+	"fmt"
+	"math"
 	"net"
 	"net/netip"
 )
@@ -132,7 +134,7 @@ func (i *Interface) Validate() error {
 	if err := checkDeviceID("interface", i.ID); err != nil {
 		return err
 	}
-	if mac, err := net.ParseMAC(i.MAC); err != nil || len(mac) != 6 {
+	if !isMAC(i.MAC) {
 		return wrong(what, "MAC", i.MAC, "an address such as fa:16:3e:00:00:01")
 	}
 	if i.MTU < 0 {
@@ -163,6 +165,9 @@ func (i *Interface) Validate() error {
 		if i.SwitchPort.Switch == "" {
 			return wrong(what, "SwitchPort.Switch", "", "the name or id of a virtual switch")
 		}
+		if err := i.SwitchPort.Filter.validate(what); err != nil {
+			return err
+		}
 		return needVLAN(what, "SwitchPort.VLAN", i.SwitchPort.VLAN)
 	default:
 		return Errorf(KindInvalid, "%s: exactly one of Tap, VhostUser, HostDevice, Macvtap and SwitchPort must be set",
@@ -171,7 +176,48 @@ func (i *Interface) Validate() error {
 	return nil
 }
 
-// InterfaceRequest plugs or unplugs one interface.
+func isMAC(s string) bool {
+	mac, err := net.ParseMAC(s)
+	return err == nil && len(mac) == 6
+}
+
+// validate accepts a nil filter.
+func (f *PortFilter) validate(what string) error {
+	if f == nil {
+		return nil
+	}
+	for _, address := range f.Addresses {
+		if !address.IsValid() {
+			return wrong(what, "Filter.Addresses", address, "prefixes such as 192.0.2.7/32")
+		}
+	}
+	for _, mac := range f.MACs {
+		if !isMAC(mac) {
+			return wrong(what, "Filter.MACs", mac, "addresses such as fa:16:3e:00:00:01")
+		}
+	}
+	isByte := func(n int) bool { return n >= 0 && n <= math.MaxUint8 }
+	for i, r := range f.Rules {
+		field := func(name string) string { return fmt.Sprintf("Filter.Rules[%d].%s", i, name) }
+		switch {
+		case !r.Remote.IsValid():
+			return wrong(what, field("Remote"), r.Remote, "a prefix such as 0.0.0.0/0")
+		case !isByte(r.Protocol):
+			return wrong(what, field("Protocol"), r.Protocol, "0 to 255")
+		case r.PortMin < 0 || r.PortMin > r.PortMax:
+			return wrong(what, field("PortMin"), r.PortMin, "0 to PortMax")
+		case r.PortMax > math.MaxUint16:
+			return wrong(what, field("PortMax"), r.PortMax, "at most 65535")
+		case !isByte(value(r.ICMPType)):
+			return wrong(what, field("ICMPType"), *r.ICMPType, "0 to 255")
+		case !isByte(value(r.ICMPCode)):
+			return wrong(what, field("ICMPCode"), *r.ICMPCode, "0 to 255")
+		}
+	}
+	return nil
+}
+
+// InterfaceRequest plugs, unplugs or updates one interface.
 type InterfaceRequest struct {
 	InstanceRef
 	Interface Interface

@@ -5,8 +5,11 @@ import (
 	"slices"
 )
 
+// MethodUpdateInterface is the name that an InterfaceUpdater adds to Capabilities.Methods.
+const MethodUpdateInterface = "UpdateInterface"
+
 // OptionalMethods returns the names of the Driver methods that a driver may lack, sorted: those of
-// Unsupported. They are the only names that belong in Capabilities.Methods.
+// Unsupported. Beside them, only the methods of optional interfaces belong in Capabilities.Methods.
 func OptionalMethods() []string {
 	t := reflect.TypeFor[Unsupported]()
 	names := make([]string, 0, t.NumMethod())

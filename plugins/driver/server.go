@@ -209,12 +209,13 @@ func (s *hosts) Configure(ctx context.Context, in *driverpb.ConfigureRequest) (_
 
 func (s *hosts) Capabilities(ctx context.Context, _ *driverpb.Empty) (_ *driverpb.CapabilitiesResponse, err error) {
 	defer s.recovered(ctx, &err)
-	out, err := s.driver(ctx).Capabilities(ctx)
+	d := s.driver(ctx).Driver
+	out, err := d.Capabilities(ctx)
 	if err == nil {
 		err = out.Validate()
 	}
 	if err == nil {
-		err = out.checkMethods()
+		err = out.checkMethods(d)
 	}
 	if err != nil {
 		return nil, toWire(ctx, err)

@@ -22,3 +22,20 @@ func (s *hosts) DetachInterface(ctx context.Context, in *driverpb.InterfaceReque
 		return d.DetachInterface(ctx, interfaceRequestFromProto(in))
 	})
 }
+
+func (s *hosts) UpdateInterface(ctx context.Context, in *driverpb.InterfaceRequest) (*driverpb.Empty, error) {
+	req := interfaceRequestFromProto(in)
+	return act(ctx, s, guest(in.Ref), func(d Driver) error {
+		updater, ok := d.(InterfaceUpdater)
+		if !ok {
+			return Errorf(KindNotSupported, "this driver does not support %s", MethodUpdateInterface)
+		}
+		if err := admitDevices(ctx, d, MethodUpdateInterface, []Interface{req.Interface}, nil); err != nil {
+			return err
+		}
+		if req.Interface.SwitchPort == nil {
+			return wrong("interface "+req.Interface.ID, "kind", req.Interface.Kind(), string(InterfaceSwitchPort))
+		}
+		return updater.UpdateInterface(ctx, req)
+	})
+}

@@ -93,6 +93,12 @@ func admitDevices(ctx context.Context, d Driver, method string, interfaces []Int
 		if !slices.Contains(declared.InterfaceKinds, nic.Kind()) {
 			return undeclared(method, "interface", nic.ID, nic.Kind(), declared.InterfaceKinds)
 		}
+		// Another driver would ignore these fields, and leave the port open.
+		if port := nic.SwitchPort; port != nil && (port.Down || port.Filter != nil) &&
+			!slices.Contains(declared.Methods, MethodUpdateInterface) {
+			return Errorf(KindNotSupported, "%s: this driver can neither filter nor shut interface %s, because it "+
+				"lacks %s", method, nic.ID, MethodUpdateInterface)
+		}
 	}
 	for i := range volumes {
 		v := &volumes[i]

@@ -2,6 +2,7 @@ package driver
 
 import (
 	"context"
+	"net/netip"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
@@ -57,6 +58,43 @@ func TestValidateNamesTheField(t *testing.T) {
 	}
 	require.NoError(t, volume(func(v *Volume) { v.File = &FileVolume{Path: `C:\volumes\v.vhdx`, Format: "vhdx"} }),
 		"on Windows")
+}
+
+func TestValidateFilter(t *testing.T) {
+	t.Parallel()
+	all := netip.MustParsePrefix("0.0.0.0/0")
+	for field, filter := range map[string]PortFilter{
+		"Addresses":         {Addresses: []netip.Prefix{{}}},
+		"MACs":              {MACs: []string{"x"}},
+		"Rules[0].Remote":   {Rules: []FilterRule{{}}},
+		"Rules[0].Protocol": {Rules: []FilterRule{{Remote: all, Protocol: 256}}},
+		"Rules[0].PortMin":  {Rules: []FilterRule{{Remote: all, PortMin: 2, PortMax: 1}}},
+		"Rules[0].PortMax":  {Rules: []FilterRule{{Remote: all, PortMax: 1 << 16}}},
+		"Rules[0].ICMPType": {Rules: []FilterRule{{Remote: all, ICMPType: new(-1)}}},
+		"Rules[0].ICMPCode": {Rules: []FilterRule{{Remote: all, ICMPCode: new(256)}}},
+	} {
+		nic := &Interface{ID: "p", MAC: "fa:16:3e:00:00:01", SwitchPort: &SwitchPortInterface{Switch: "s",
+			Filter: &filter}}
+		require.ErrorContains(t, ifaceFromProto(ifaceToProto(nic)).Validate(), "invalid Filter."+field)
+	}
+}
+
+func TestValidateSMB(t *testing.T) {
+	t.Parallel()
+	volume := func(share, file, format string) *Volume {
+		return &Volume{ID: "v", SMB: &SMBVolume{Share: share, File: file, Format: format, Password: "secret"}}
+	}
+	for _, file := range []string{"", "..", `a\..\..\v`, "../v", `.. \v`, `\v`, "/v", `C:\v`, "C:v", `\\a\b\v`} {
+		require.ErrorContains(t, volume(`\\a\b`, file, "vhd").Validate(), "invalid SMB.File", file)
+	}
+	for _, share := range []string{"", "//a/b", `\\a`, `\\a\`, `\\a\..`, `\\.\pipe`, `\\?\C:`, `C:\b`} {
+		require.ErrorContains(t, volume(share, "v", "vhd").Validate(), "invalid SMB.Share", share)
+	}
+	require.ErrorContains(t, volume(`\\a\b`, "v", "qcow2").Validate(), "invalid SMB.Format")
+	good := volume(`\\files.example\volumes$\it's`, "volume-1..vhdx", "vhdx")
+	require.NoError(t, good.Validate())
+	require.Empty(t, good.WithoutSecrets().SMB.Password)
+	require.Equal(t, "secret", good.SMB.Password)
 }
 
 // tapOnly is a driver that takes taps and no volumes.

@@ -1,5 +1,10 @@
 package driver
 
+import (
+	"regexp"
+	"strings"
+)
+
 // VolumeKind names a way to reach a volume.
 type VolumeKind string
 
@@ -12,14 +17,14 @@ const (
 	VolumeSMB   VolumeKind = "smb"
 )
 
-// Volume is one block device of a guest. Exactly one of File, Block, NBD, RBD and ISCSI is set, and
-// says how the hypervisor reaches the data. The SDK refuses any other volume before the driver sees
-// it.
+// Volume is one block device of a guest. Exactly one of File, Block, NBD, RBD, ISCSI and SMB is set,
+// and says how the hypervisor reaches the data. The SDK refuses any other volume before the driver
+// sees it.
 //
 // The agent prepares what the host needs (an NBD server, a mounted file system, a mapped device)
-// before the call, and removes it after DetachVolume or Destroy has returned. RBD and iSCSI are the
-// exceptions: the driver, or its hypervisor, connects to the cluster or logs in to the target, and
-// logs out. Where the host itself has logged in, the agent sends the resulting device as Block.
+// before the call, and removes it after DetachVolume or Destroy has returned. RBD, iSCSI and SMB are
+// the exceptions: the driver, or its hypervisor, connects to the cluster, target or share, and
+// disconnects. Where the host itself has logged in, the agent sends the resulting device as Block.
 //
 // A driver never exports or removes the data of a volume, and copies it only in SwapVolume. It keeps
 // passphrases and keys in memory only, because Recover brings them again; see WithoutSecrets.
@@ -141,6 +146,10 @@ func (v Volume) WithoutSecrets() Volume {
 		v.ISCSI = new(*v.ISCSI)
 		v.ISCSI.Password = ""
 	}
+	if v.SMB != nil {
+		v.SMB = new(*v.SMB)
+		v.SMB.Password = ""
+	}
 	return v
 }
 
@@ -191,8 +200,10 @@ func (v *Volume) Validate() error {
 		return nil
 	case VolumeISCSI:
 		return v.ISCSI.validate(what)
+	case VolumeSMB:
+		return v.SMB.validate(what)
 	}
-	return Errorf(KindInvalid, "%s: exactly one of File, Block, NBD, RBD and ISCSI must be set", what)
+	return Errorf(KindInvalid, "%s: exactly one of File, Block, NBD, RBD, ISCSI and SMB must be set", what)
 }
 
 func (n *NBDVolume) validate(what string) error {
@@ -215,6 +226,33 @@ func (i *ISCSIVolume) validate(what string) error {
 		}
 	}
 	return nil
+}
+
+// smbShare matches \\server\share, also with folders. It excludes the device paths \\.\ and \\?\.
+var smbShare = regexp.MustCompile(`^\\\\[^\\/?.][^\\/]*\\(.+)$`)
+
+func (s *SMBVolume) validate(what string) error {
+	if share := smbShare.FindStringSubmatch(s.Share); share == nil || !staysBelow(share[1]) {
+		return wrong(what, "SMB.Share", s.Share, `\\server\share`)
+	}
+	if !staysBelow(s.File) {
+		return wrong(what, "SMB.File", s.File, `a path below the share, without ".."`)
+	}
+	if s.Format != "vhd" && s.Format != "vhdx" {
+		return wrong(what, "SMB.Format", s.Format, "vhd or vhdx")
+	}
+	return nil
+}
+
+// staysBelow reports whether Windows takes path for something below the folder that it is joined to.
+// Windows drops dots and spaces from the end of a name, and a colon names a drive or a stream.
+func staysBelow(path string) bool {
+	for name := range strings.SplitSeq(strings.ReplaceAll(path, "/", `\`), `\`) {
+		if strings.TrimRight(name, ". ") == "" || strings.ContainsAny(name, ":\x00") {
+			return false
+		}
+	}
+	return true
 }
 
 // VolumeRequest attaches or detaches one volume.
@@ -244,7 +282,7 @@ type ExtendVolumeRequest struct {
 type SnapshotRequest struct {
 	InstanceRef
 	Path    string
-	Format  string // qcow2, raw
+	Format  string // one of Capabilities.ImageFormats
 	Quiesce bool   // freeze the guest's file systems around the moment
 }
 

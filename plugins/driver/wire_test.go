@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -58,6 +59,10 @@ func fill(v reflect.Value, n *int) {
 			v.Set(reflect.ValueOf(time.Unix(int64(*n), 7).UTC()))
 			return
 		}
+		if v.Type() == reflect.TypeFor[netip.Prefix]() {
+			v.Set(reflect.ValueOf(netip.PrefixFrom(netip.AddrFrom4([4]byte{192, 0, 2, byte(*n)}), 32)))
+			return
+		}
 		for i := range v.NumField() {
 			fill(v.Field(i), n)
 		}
@@ -79,10 +84,10 @@ func makeValid(v reflect.Value, n int) {
 	case *Volume:
 		kinds := volumeKinds()
 		device.Cache, device.Encryption.Format = CacheNone, "luks"
-		device.File, device.Block, device.NBD, device.RBD, device.ISCSI = nil, nil, nil, nil, nil
+		device.File, device.Block, device.NBD, device.RBD, device.ISCSI, device.SMB = nil, nil, nil, nil, nil, nil
 		kinds[n%len(kinds)](device)
 	case *Capabilities:
-		device.Methods = []string{"Pause", "Resume", "SetLease"}
+		device.Methods = []string{"Pause", "Resume", "SetLease", MethodUpdateInterface}
 		for _, set := range interfaceKinds() {
 			var i Interface
 			set(&i)
@@ -103,7 +108,51 @@ func interfaceKinds() []func(*Interface) {
 		func(i *Interface) { i.HostDevice = &HostDeviceInterface{Address: "0000:03:10.1", VLAN: 7} },
 		func(i *Interface) { i.Macvtap = &MacvtapInterface{Device: "eth1", Mode: "vepa"} },
 		func(i *Interface) { i.SwitchPort = &SwitchPortInterface{Switch: "external", VLAN: 7} },
+		func(i *Interface) { i.SwitchPort = &SwitchPortInterface{Switch: "external", Filter: &PortFilter{}} },
+		func(i *Interface) { i.SwitchPort = filteredPort() },
 	}
+}
+
+func filteredPort() *SwitchPortInterface {
+	filter := filled[*PortFilter]()
+	filter.MACs = []string{"fa:16:3e:00:00:02"}
+	filter.Rules = append(filter.Rules, FilterRule{Remote: netip.MustParsePrefix("::/0"), ICMPType: new(0)})
+	return &SwitchPortInterface{Switch: "external", Down: true, Filter: filter}
+}
+
+// TestUpdateInterface: the method exists only for a driver that has the optional interface, and no
+// other driver gets a filter.
+func TestUpdateInterface(t *testing.T) {
+	t.Parallel()
+	serve := func(d Driver) *Client {
+		client := NewClient(dial(t, func(hclog.Logger) Driver { return d }), "")
+		require.NoError(t, client.Configure(t.Context(), &Configuration{}))
+		return client
+	}
+	req := &InterfaceRequest{InstanceRef: InstanceRef{InstanceID: "i"},
+		Interface: Interface{ID: "port", MAC: "fa:16:3e:00:00:01", SwitchPort: filteredPort()}}
+	e := &echo{}
+	client := serve(e)
+	require.NoError(t, client.UpdateInterface(t.Context(), req))
+	require.Equal(t, call{MethodUpdateInterface, []any{req}}, e.calls[len(e.calls)-1])
+	tap := *req
+	tap.Interface.SwitchPort, tap.Interface.Tap = nil, &TapInterface{Device: "tap0"}
+	require.ErrorIs(t, client.UpdateInterface(t.Context(), &tap), ErrInvalid)
+
+	client = serve(struct{ Driver }{e})
+	require.ErrorIs(t, client.UpdateInterface(t.Context(), req), ErrNotSupported)
+	_, err := client.Capabilities(t.Context())
+	require.ErrorContains(t, err, `invalid Methods[3] "UpdateInterface"`)
+
+	_, err = serve(openPorts{e}).AttachInterface(t.Context(), req)
+	require.ErrorIs(t, err, ErrNotSupported)
+}
+
+// openPorts is a driver with switch ports that it cannot filter.
+type openPorts struct{ Driver }
+
+func (openPorts) Capabilities(context.Context) (*Capabilities, error) {
+	return &Capabilities{InterfaceKinds: []InterfaceKind{InterfaceSwitchPort}}, nil
 }
 
 func volumeKinds() []func(*Volume) {
@@ -119,6 +168,9 @@ func volumeKinds() []func(*Volume) {
 		func(v *Volume) {
 			v.ISCSI = &ISCSIVolume{Portals: []string{"a:3260", "b:3260"}, IQN: "iqn.2026-01.example:v", LUN: 1,
 				User: "u", Password: "p"}
+		},
+		func(v *Volume) {
+			v.SMB = &SMBVolume{Share: `\\files\volumes`, File: `a\v.vhdx`, Format: "vhdx", User: "u", Password: "p"}
 		},
 	}
 }

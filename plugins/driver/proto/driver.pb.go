@@ -246,16 +246,17 @@ func (x *ConfigureRequest) GetImagesDir() string {
 }
 
 type CapabilitiesResponse struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	Name           string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Version        string                 `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
-	ImageFormats   []string               `protobuf:"bytes,3,rep,name=image_formats,json=imageFormats,proto3" json:"image_formats,omitempty"`
-	Methods        []string               `protobuf:"bytes,4,rep,name=methods,proto3" json:"methods,omitempty"`
-	Traits         []string               `protobuf:"bytes,5,rep,name=traits,proto3" json:"traits,omitempty"`
-	InterfaceKinds []string               `protobuf:"bytes,6,rep,name=interface_kinds,json=interfaceKinds,proto3" json:"interface_kinds,omitempty"`
-	VolumeKinds    []string               `protobuf:"bytes,7,rep,name=volume_kinds,json=volumeKinds,proto3" json:"volume_kinds,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	state               protoimpl.MessageState `protogen:"open.v1"`
+	Name                string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Version             string                 `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	ImageFormats        []string               `protobuf:"bytes,3,rep,name=image_formats,json=imageFormats,proto3" json:"image_formats,omitempty"`
+	Methods             []string               `protobuf:"bytes,4,rep,name=methods,proto3" json:"methods,omitempty"`
+	Traits              []string               `protobuf:"bytes,5,rep,name=traits,proto3" json:"traits,omitempty"`
+	InterfaceKinds      []string               `protobuf:"bytes,6,rep,name=interface_kinds,json=interfaceKinds,proto3" json:"interface_kinds,omitempty"`
+	VolumeKinds         []string               `protobuf:"bytes,7,rep,name=volume_kinds,json=volumeKinds,proto3" json:"volume_kinds,omitempty"`
+	MigrationNeedsImage bool                   `protobuf:"varint,8,opt,name=migration_needs_image,json=migrationNeedsImage,proto3" json:"migration_needs_image,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *CapabilitiesResponse) Reset() {
@@ -335,6 +336,13 @@ func (x *CapabilitiesResponse) GetVolumeKinds() []string {
 		return x.VolumeKinds
 	}
 	return nil
+}
+
+func (x *CapabilitiesResponse) GetMigrationNeedsImage() bool {
+	if x != nil {
+		return x.MigrationNeedsImage
+	}
+	return false
 }
 
 type FingerprintResponse struct {
@@ -2251,6 +2259,8 @@ type SwitchPortInterface struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Switch        string                 `protobuf:"bytes,1,opt,name=switch,proto3" json:"switch,omitempty"`
 	Vlan          int64                  `protobuf:"varint,2,opt,name=vlan,proto3" json:"vlan,omitempty"`
+	Down          bool                   `protobuf:"varint,3,opt,name=down,proto3" json:"down,omitempty"`
+	Filter        *PortFilter            `protobuf:"bytes,4,opt,name=filter,proto3" json:"filter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2299,6 +2309,180 @@ func (x *SwitchPortInterface) GetVlan() int64 {
 	return 0
 }
 
+func (x *SwitchPortInterface) GetDown() bool {
+	if x != nil {
+		return x.Down
+	}
+	return false
+}
+
+func (x *SwitchPortInterface) GetFilter() *PortFilter {
+	if x != nil {
+		return x.Filter
+	}
+	return nil
+}
+
+type PortFilter struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Addresses     []string               `protobuf:"bytes,1,rep,name=addresses,proto3" json:"addresses,omitempty"` // CIDR
+	Macs          []string               `protobuf:"bytes,2,rep,name=macs,proto3" json:"macs,omitempty"`
+	Rules         []*FilterRule          `protobuf:"bytes,3,rep,name=rules,proto3" json:"rules,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PortFilter) Reset() {
+	*x = PortFilter{}
+	mi := &file_proto_driver_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PortFilter) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PortFilter) ProtoMessage() {}
+
+func (x *PortFilter) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_driver_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PortFilter.ProtoReflect.Descriptor instead.
+func (*PortFilter) Descriptor() ([]byte, []int) {
+	return file_proto_driver_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *PortFilter) GetAddresses() []string {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
+}
+
+func (x *PortFilter) GetMacs() []string {
+	if x != nil {
+		return x.Macs
+	}
+	return nil
+}
+
+func (x *PortFilter) GetRules() []*FilterRule {
+	if x != nil {
+		return x.Rules
+	}
+	return nil
+}
+
+type FilterRule struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ingress       bool                   `protobuf:"varint,1,opt,name=ingress,proto3" json:"ingress,omitempty"`
+	Remote        string                 `protobuf:"bytes,2,opt,name=remote,proto3" json:"remote,omitempty"` // CIDR
+	Protocol      int64                  `protobuf:"varint,3,opt,name=protocol,proto3" json:"protocol,omitempty"`
+	Stateless     bool                   `protobuf:"varint,4,opt,name=stateless,proto3" json:"stateless,omitempty"`
+	PortMin       int64                  `protobuf:"varint,5,opt,name=port_min,json=portMin,proto3" json:"port_min,omitempty"`
+	PortMax       int64                  `protobuf:"varint,6,opt,name=port_max,json=portMax,proto3" json:"port_max,omitempty"`
+	IcmpType      *int64                 `protobuf:"varint,7,opt,name=icmp_type,json=icmpType,proto3,oneof" json:"icmp_type,omitempty"`
+	IcmpCode      *int64                 `protobuf:"varint,8,opt,name=icmp_code,json=icmpCode,proto3,oneof" json:"icmp_code,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FilterRule) Reset() {
+	*x = FilterRule{}
+	mi := &file_proto_driver_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FilterRule) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FilterRule) ProtoMessage() {}
+
+func (x *FilterRule) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_driver_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FilterRule.ProtoReflect.Descriptor instead.
+func (*FilterRule) Descriptor() ([]byte, []int) {
+	return file_proto_driver_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *FilterRule) GetIngress() bool {
+	if x != nil {
+		return x.Ingress
+	}
+	return false
+}
+
+func (x *FilterRule) GetRemote() string {
+	if x != nil {
+		return x.Remote
+	}
+	return ""
+}
+
+func (x *FilterRule) GetProtocol() int64 {
+	if x != nil {
+		return x.Protocol
+	}
+	return 0
+}
+
+func (x *FilterRule) GetStateless() bool {
+	if x != nil {
+		return x.Stateless
+	}
+	return false
+}
+
+func (x *FilterRule) GetPortMin() int64 {
+	if x != nil {
+		return x.PortMin
+	}
+	return 0
+}
+
+func (x *FilterRule) GetPortMax() int64 {
+	if x != nil {
+		return x.PortMax
+	}
+	return 0
+}
+
+func (x *FilterRule) GetIcmpType() int64 {
+	if x != nil && x.IcmpType != nil {
+		return *x.IcmpType
+	}
+	return 0
+}
+
+func (x *FilterRule) GetIcmpCode() int64 {
+	if x != nil && x.IcmpCode != nil {
+		return *x.IcmpCode
+	}
+	return 0
+}
+
 type Volume struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Id         string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2319,6 +2503,7 @@ type Volume struct {
 	//	*Volume_Nbd
 	//	*Volume_Rbd
 	//	*Volume_Iscsi
+	//	*Volume_Smb
 	Kind          isVolume_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2326,7 +2511,7 @@ type Volume struct {
 
 func (x *Volume) Reset() {
 	*x = Volume{}
-	mi := &file_proto_driver_proto_msgTypes[30]
+	mi := &file_proto_driver_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2338,7 +2523,7 @@ func (x *Volume) String() string {
 func (*Volume) ProtoMessage() {}
 
 func (x *Volume) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[30]
+	mi := &file_proto_driver_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2351,7 +2536,7 @@ func (x *Volume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Volume.ProtoReflect.Descriptor instead.
 func (*Volume) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{30}
+	return file_proto_driver_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Volume) GetId() string {
@@ -2483,6 +2668,15 @@ func (x *Volume) GetIscsi() *ISCSIVolume {
 	return nil
 }
 
+func (x *Volume) GetSmb() *SMBVolume {
+	if x != nil {
+		if x, ok := x.Kind.(*Volume_Smb); ok {
+			return x.Smb
+		}
+	}
+	return nil
+}
+
 type isVolume_Kind interface {
 	isVolume_Kind()
 }
@@ -2507,6 +2701,10 @@ type Volume_Iscsi struct {
 	Iscsi *ISCSIVolume `protobuf:"bytes,17,opt,name=iscsi,proto3,oneof"`
 }
 
+type Volume_Smb struct {
+	Smb *SMBVolume `protobuf:"bytes,19,opt,name=smb,proto3,oneof"`
+}
+
 func (*Volume_File) isVolume_Kind() {}
 
 func (*Volume_Block) isVolume_Kind() {}
@@ -2516,6 +2714,8 @@ func (*Volume_Nbd) isVolume_Kind() {}
 func (*Volume_Rbd) isVolume_Kind() {}
 
 func (*Volume_Iscsi) isVolume_Kind() {}
+
+func (*Volume_Smb) isVolume_Kind() {}
 
 type VolumeLimits struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2531,7 +2731,7 @@ type VolumeLimits struct {
 
 func (x *VolumeLimits) Reset() {
 	*x = VolumeLimits{}
-	mi := &file_proto_driver_proto_msgTypes[31]
+	mi := &file_proto_driver_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2543,7 +2743,7 @@ func (x *VolumeLimits) String() string {
 func (*VolumeLimits) ProtoMessage() {}
 
 func (x *VolumeLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[31]
+	mi := &file_proto_driver_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2556,7 +2756,7 @@ func (x *VolumeLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeLimits.ProtoReflect.Descriptor instead.
 func (*VolumeLimits) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{31}
+	return file_proto_driver_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *VolumeLimits) GetTotalBytes() int64 {
@@ -2611,7 +2811,7 @@ type VolumeEncryption struct {
 
 func (x *VolumeEncryption) Reset() {
 	*x = VolumeEncryption{}
-	mi := &file_proto_driver_proto_msgTypes[32]
+	mi := &file_proto_driver_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2623,7 +2823,7 @@ func (x *VolumeEncryption) String() string {
 func (*VolumeEncryption) ProtoMessage() {}
 
 func (x *VolumeEncryption) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[32]
+	mi := &file_proto_driver_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2636,7 +2836,7 @@ func (x *VolumeEncryption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeEncryption.ProtoReflect.Descriptor instead.
 func (*VolumeEncryption) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{32}
+	return file_proto_driver_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *VolumeEncryption) GetFormat() string {
@@ -2663,7 +2863,7 @@ type FileVolume struct {
 
 func (x *FileVolume) Reset() {
 	*x = FileVolume{}
-	mi := &file_proto_driver_proto_msgTypes[33]
+	mi := &file_proto_driver_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2675,7 +2875,7 @@ func (x *FileVolume) String() string {
 func (*FileVolume) ProtoMessage() {}
 
 func (x *FileVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[33]
+	mi := &file_proto_driver_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2688,7 +2888,7 @@ func (x *FileVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileVolume.ProtoReflect.Descriptor instead.
 func (*FileVolume) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{33}
+	return file_proto_driver_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *FileVolume) GetPath() string {
@@ -2714,7 +2914,7 @@ type BlockVolume struct {
 
 func (x *BlockVolume) Reset() {
 	*x = BlockVolume{}
-	mi := &file_proto_driver_proto_msgTypes[34]
+	mi := &file_proto_driver_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2726,7 +2926,7 @@ func (x *BlockVolume) String() string {
 func (*BlockVolume) ProtoMessage() {}
 
 func (x *BlockVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[34]
+	mi := &file_proto_driver_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2739,7 +2939,7 @@ func (x *BlockVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockVolume.ProtoReflect.Descriptor instead.
 func (*BlockVolume) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{34}
+	return file_proto_driver_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *BlockVolume) GetPath() string {
@@ -2760,7 +2960,7 @@ type NBDVolume struct {
 
 func (x *NBDVolume) Reset() {
 	*x = NBDVolume{}
-	mi := &file_proto_driver_proto_msgTypes[35]
+	mi := &file_proto_driver_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2772,7 +2972,7 @@ func (x *NBDVolume) String() string {
 func (*NBDVolume) ProtoMessage() {}
 
 func (x *NBDVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[35]
+	mi := &file_proto_driver_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2785,7 +2985,7 @@ func (x *NBDVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NBDVolume.ProtoReflect.Descriptor instead.
 func (*NBDVolume) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{35}
+	return file_proto_driver_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *NBDVolume) GetSocket() string {
@@ -2822,7 +3022,7 @@ type RBDVolume struct {
 
 func (x *RBDVolume) Reset() {
 	*x = RBDVolume{}
-	mi := &file_proto_driver_proto_msgTypes[36]
+	mi := &file_proto_driver_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2834,7 +3034,7 @@ func (x *RBDVolume) String() string {
 func (*RBDVolume) ProtoMessage() {}
 
 func (x *RBDVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[36]
+	mi := &file_proto_driver_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2847,7 +3047,7 @@ func (x *RBDVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RBDVolume.ProtoReflect.Descriptor instead.
 func (*RBDVolume) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{36}
+	return file_proto_driver_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RBDVolume) GetMonitors() []string {
@@ -2899,7 +3099,7 @@ type ISCSIVolume struct {
 
 func (x *ISCSIVolume) Reset() {
 	*x = ISCSIVolume{}
-	mi := &file_proto_driver_proto_msgTypes[37]
+	mi := &file_proto_driver_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2911,7 +3111,7 @@ func (x *ISCSIVolume) String() string {
 func (*ISCSIVolume) ProtoMessage() {}
 
 func (x *ISCSIVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[37]
+	mi := &file_proto_driver_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2924,7 +3124,7 @@ func (x *ISCSIVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ISCSIVolume.ProtoReflect.Descriptor instead.
 func (*ISCSIVolume) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{37}
+	return file_proto_driver_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ISCSIVolume) GetPortals() []string {
@@ -2969,6 +3169,82 @@ func (x *ISCSIVolume) GetInitiator() string {
 	return ""
 }
 
+type SMBVolume struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Share         string                 `protobuf:"bytes,1,opt,name=share,proto3" json:"share,omitempty"`
+	File          string                 `protobuf:"bytes,2,opt,name=file,proto3" json:"file,omitempty"`
+	Format        string                 `protobuf:"bytes,3,opt,name=format,proto3" json:"format,omitempty"`
+	User          string                 `protobuf:"bytes,4,opt,name=user,proto3" json:"user,omitempty"`
+	Password      string                 `protobuf:"bytes,5,opt,name=password,proto3" json:"password,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SMBVolume) Reset() {
+	*x = SMBVolume{}
+	mi := &file_proto_driver_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SMBVolume) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SMBVolume) ProtoMessage() {}
+
+func (x *SMBVolume) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_driver_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SMBVolume.ProtoReflect.Descriptor instead.
+func (*SMBVolume) Descriptor() ([]byte, []int) {
+	return file_proto_driver_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *SMBVolume) GetShare() string {
+	if x != nil {
+		return x.Share
+	}
+	return ""
+}
+
+func (x *SMBVolume) GetFile() string {
+	if x != nil {
+		return x.File
+	}
+	return ""
+}
+
+func (x *SMBVolume) GetFormat() string {
+	if x != nil {
+		return x.Format
+	}
+	return ""
+}
+
+func (x *SMBVolume) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *SMBVolume) GetPassword() string {
+	if x != nil {
+		return x.Password
+	}
+	return ""
+}
+
 type AttachedDevice struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2981,7 +3257,7 @@ type AttachedDevice struct {
 
 func (x *AttachedDevice) Reset() {
 	*x = AttachedDevice{}
-	mi := &file_proto_driver_proto_msgTypes[38]
+	mi := &file_proto_driver_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2993,7 +3269,7 @@ func (x *AttachedDevice) String() string {
 func (*AttachedDevice) ProtoMessage() {}
 
 func (x *AttachedDevice) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[38]
+	mi := &file_proto_driver_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3006,7 +3282,7 @@ func (x *AttachedDevice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachedDevice.ProtoReflect.Descriptor instead.
 func (*AttachedDevice) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{38}
+	return file_proto_driver_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *AttachedDevice) GetId() string {
@@ -3057,7 +3333,7 @@ type InstanceStatus struct {
 
 func (x *InstanceStatus) Reset() {
 	*x = InstanceStatus{}
-	mi := &file_proto_driver_proto_msgTypes[39]
+	mi := &file_proto_driver_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3069,7 +3345,7 @@ func (x *InstanceStatus) String() string {
 func (*InstanceStatus) ProtoMessage() {}
 
 func (x *InstanceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[39]
+	mi := &file_proto_driver_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3082,7 +3358,7 @@ func (x *InstanceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstanceStatus.ProtoReflect.Descriptor instead.
 func (*InstanceStatus) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{39}
+	return file_proto_driver_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *InstanceStatus) GetInstanceId() string {
@@ -3178,7 +3454,7 @@ type InstanceList struct {
 
 func (x *InstanceList) Reset() {
 	*x = InstanceList{}
-	mi := &file_proto_driver_proto_msgTypes[40]
+	mi := &file_proto_driver_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3190,7 +3466,7 @@ func (x *InstanceList) String() string {
 func (*InstanceList) ProtoMessage() {}
 
 func (x *InstanceList) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[40]
+	mi := &file_proto_driver_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3203,7 +3479,7 @@ func (x *InstanceList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstanceList.ProtoReflect.Descriptor instead.
 func (*InstanceList) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{40}
+	return file_proto_driver_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *InstanceList) GetInstances() []*InstanceStatus {
@@ -3223,7 +3499,7 @@ type DestroyRequest struct {
 
 func (x *DestroyRequest) Reset() {
 	*x = DestroyRequest{}
-	mi := &file_proto_driver_proto_msgTypes[41]
+	mi := &file_proto_driver_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3235,7 +3511,7 @@ func (x *DestroyRequest) String() string {
 func (*DestroyRequest) ProtoMessage() {}
 
 func (x *DestroyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[41]
+	mi := &file_proto_driver_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3248,7 +3524,7 @@ func (x *DestroyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyRequest.ProtoReflect.Descriptor instead.
 func (*DestroyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{41}
+	return file_proto_driver_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *DestroyRequest) GetRef() *InstanceRef {
@@ -3275,7 +3551,7 @@ type StopRequest struct {
 
 func (x *StopRequest) Reset() {
 	*x = StopRequest{}
-	mi := &file_proto_driver_proto_msgTypes[42]
+	mi := &file_proto_driver_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3287,7 +3563,7 @@ func (x *StopRequest) String() string {
 func (*StopRequest) ProtoMessage() {}
 
 func (x *StopRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[42]
+	mi := &file_proto_driver_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3300,7 +3576,7 @@ func (x *StopRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopRequest.ProtoReflect.Descriptor instead.
 func (*StopRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{42}
+	return file_proto_driver_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *StopRequest) GetRef() *InstanceRef {
@@ -3328,7 +3604,7 @@ type RebootRequest struct {
 
 func (x *RebootRequest) Reset() {
 	*x = RebootRequest{}
-	mi := &file_proto_driver_proto_msgTypes[43]
+	mi := &file_proto_driver_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3340,7 +3616,7 @@ func (x *RebootRequest) String() string {
 func (*RebootRequest) ProtoMessage() {}
 
 func (x *RebootRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[43]
+	mi := &file_proto_driver_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3353,7 +3629,7 @@ func (x *RebootRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebootRequest.ProtoReflect.Descriptor instead.
 func (*RebootRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{43}
+	return file_proto_driver_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RebootRequest) GetRef() *InstanceRef {
@@ -3388,7 +3664,7 @@ type PasswordRequest struct {
 
 func (x *PasswordRequest) Reset() {
 	*x = PasswordRequest{}
-	mi := &file_proto_driver_proto_msgTypes[44]
+	mi := &file_proto_driver_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3400,7 +3676,7 @@ func (x *PasswordRequest) String() string {
 func (*PasswordRequest) ProtoMessage() {}
 
 func (x *PasswordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[44]
+	mi := &file_proto_driver_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3413,7 +3689,7 @@ func (x *PasswordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PasswordRequest.ProtoReflect.Descriptor instead.
 func (*PasswordRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{44}
+	return file_proto_driver_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *PasswordRequest) GetRef() *InstanceRef {
@@ -3447,7 +3723,7 @@ type VolumeRequest struct {
 
 func (x *VolumeRequest) Reset() {
 	*x = VolumeRequest{}
-	mi := &file_proto_driver_proto_msgTypes[45]
+	mi := &file_proto_driver_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3459,7 +3735,7 @@ func (x *VolumeRequest) String() string {
 func (*VolumeRequest) ProtoMessage() {}
 
 func (x *VolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[45]
+	mi := &file_proto_driver_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3472,7 +3748,7 @@ func (x *VolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeRequest.ProtoReflect.Descriptor instead.
 func (*VolumeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{45}
+	return file_proto_driver_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *VolumeRequest) GetRef() *InstanceRef {
@@ -3500,7 +3776,7 @@ type SwapVolumeRequest struct {
 
 func (x *SwapVolumeRequest) Reset() {
 	*x = SwapVolumeRequest{}
-	mi := &file_proto_driver_proto_msgTypes[46]
+	mi := &file_proto_driver_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3512,7 +3788,7 @@ func (x *SwapVolumeRequest) String() string {
 func (*SwapVolumeRequest) ProtoMessage() {}
 
 func (x *SwapVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[46]
+	mi := &file_proto_driver_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3525,7 +3801,7 @@ func (x *SwapVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwapVolumeRequest.ProtoReflect.Descriptor instead.
 func (*SwapVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{46}
+	return file_proto_driver_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SwapVolumeRequest) GetRef() *InstanceRef {
@@ -3560,7 +3836,7 @@ type ExtendVolumeRequest struct {
 
 func (x *ExtendVolumeRequest) Reset() {
 	*x = ExtendVolumeRequest{}
-	mi := &file_proto_driver_proto_msgTypes[47]
+	mi := &file_proto_driver_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3572,7 +3848,7 @@ func (x *ExtendVolumeRequest) String() string {
 func (*ExtendVolumeRequest) ProtoMessage() {}
 
 func (x *ExtendVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[47]
+	mi := &file_proto_driver_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3585,7 +3861,7 @@ func (x *ExtendVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendVolumeRequest.ProtoReflect.Descriptor instead.
 func (*ExtendVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{47}
+	return file_proto_driver_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ExtendVolumeRequest) GetRef() *InstanceRef {
@@ -3621,7 +3897,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_proto_driver_proto_msgTypes[48]
+	mi := &file_proto_driver_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3633,7 +3909,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[48]
+	mi := &file_proto_driver_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3646,7 +3922,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{48}
+	return file_proto_driver_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *SnapshotRequest) GetRef() *InstanceRef {
@@ -3690,7 +3966,7 @@ type VolumeSnapshotRequest struct {
 
 func (x *VolumeSnapshotRequest) Reset() {
 	*x = VolumeSnapshotRequest{}
-	mi := &file_proto_driver_proto_msgTypes[49]
+	mi := &file_proto_driver_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3702,7 +3978,7 @@ func (x *VolumeSnapshotRequest) String() string {
 func (*VolumeSnapshotRequest) ProtoMessage() {}
 
 func (x *VolumeSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[49]
+	mi := &file_proto_driver_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3715,7 +3991,7 @@ func (x *VolumeSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*VolumeSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{49}
+	return file_proto_driver_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *VolumeSnapshotRequest) GetRef() *InstanceRef {
@@ -3766,7 +4042,7 @@ type VolumeConnectorResponse struct {
 
 func (x *VolumeConnectorResponse) Reset() {
 	*x = VolumeConnectorResponse{}
-	mi := &file_proto_driver_proto_msgTypes[50]
+	mi := &file_proto_driver_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3778,7 +4054,7 @@ func (x *VolumeConnectorResponse) String() string {
 func (*VolumeConnectorResponse) ProtoMessage() {}
 
 func (x *VolumeConnectorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[50]
+	mi := &file_proto_driver_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3791,7 +4067,7 @@ func (x *VolumeConnectorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeConnectorResponse.ProtoReflect.Descriptor instead.
 func (*VolumeConnectorResponse) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{50}
+	return file_proto_driver_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *VolumeConnectorResponse) GetIp() string {
@@ -3842,7 +4118,7 @@ type ShareRequest struct {
 
 func (x *ShareRequest) Reset() {
 	*x = ShareRequest{}
-	mi := &file_proto_driver_proto_msgTypes[51]
+	mi := &file_proto_driver_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3854,7 +4130,7 @@ func (x *ShareRequest) String() string {
 func (*ShareRequest) ProtoMessage() {}
 
 func (x *ShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[51]
+	mi := &file_proto_driver_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3867,7 +4143,7 @@ func (x *ShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareRequest.ProtoReflect.Descriptor instead.
 func (*ShareRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{51}
+	return file_proto_driver_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ShareRequest) GetRef() *InstanceRef {
@@ -3915,7 +4191,7 @@ type InterfaceRequest struct {
 
 func (x *InterfaceRequest) Reset() {
 	*x = InterfaceRequest{}
-	mi := &file_proto_driver_proto_msgTypes[52]
+	mi := &file_proto_driver_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3927,7 +4203,7 @@ func (x *InterfaceRequest) String() string {
 func (*InterfaceRequest) ProtoMessage() {}
 
 func (x *InterfaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[52]
+	mi := &file_proto_driver_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3940,7 +4216,7 @@ func (x *InterfaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InterfaceRequest.ProtoReflect.Descriptor instead.
 func (*InterfaceRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{52}
+	return file_proto_driver_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *InterfaceRequest) GetRef() *InstanceRef {
@@ -3971,7 +4247,7 @@ type MigrateRequest struct {
 
 func (x *MigrateRequest) Reset() {
 	*x = MigrateRequest{}
-	mi := &file_proto_driver_proto_msgTypes[53]
+	mi := &file_proto_driver_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3983,7 +4259,7 @@ func (x *MigrateRequest) String() string {
 func (*MigrateRequest) ProtoMessage() {}
 
 func (x *MigrateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[53]
+	mi := &file_proto_driver_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3996,7 +4272,7 @@ func (x *MigrateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MigrateRequest.ProtoReflect.Descriptor instead.
 func (*MigrateRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{53}
+	return file_proto_driver_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *MigrateRequest) GetRef() *InstanceRef {
@@ -4052,7 +4328,7 @@ type MigrateCheck struct {
 
 func (x *MigrateCheck) Reset() {
 	*x = MigrateCheck{}
-	mi := &file_proto_driver_proto_msgTypes[54]
+	mi := &file_proto_driver_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4064,7 +4340,7 @@ func (x *MigrateCheck) String() string {
 func (*MigrateCheck) ProtoMessage() {}
 
 func (x *MigrateCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[54]
+	mi := &file_proto_driver_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4077,7 +4353,7 @@ func (x *MigrateCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MigrateCheck.ProtoReflect.Descriptor instead.
 func (*MigrateCheck) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{54}
+	return file_proto_driver_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *MigrateCheck) GetOk() bool {
@@ -4115,7 +4391,7 @@ type MigrateProgress struct {
 
 func (x *MigrateProgress) Reset() {
 	*x = MigrateProgress{}
-	mi := &file_proto_driver_proto_msgTypes[55]
+	mi := &file_proto_driver_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4127,7 +4403,7 @@ func (x *MigrateProgress) String() string {
 func (*MigrateProgress) ProtoMessage() {}
 
 func (x *MigrateProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[55]
+	mi := &file_proto_driver_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4140,7 +4416,7 @@ func (x *MigrateProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MigrateProgress.ProtoReflect.Descriptor instead.
 func (*MigrateProgress) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{55}
+	return file_proto_driver_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *MigrateProgress) GetDone() bool {
@@ -4196,7 +4472,7 @@ type DiskFile struct {
 
 func (x *DiskFile) Reset() {
 	*x = DiskFile{}
-	mi := &file_proto_driver_proto_msgTypes[56]
+	mi := &file_proto_driver_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4208,7 +4484,7 @@ func (x *DiskFile) String() string {
 func (*DiskFile) ProtoMessage() {}
 
 func (x *DiskFile) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[56]
+	mi := &file_proto_driver_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4221,7 +4497,7 @@ func (x *DiskFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskFile.ProtoReflect.Descriptor instead.
 func (*DiskFile) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{56}
+	return file_proto_driver_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *DiskFile) GetPath() string {
@@ -4254,7 +4530,7 @@ type DiskFiles struct {
 
 func (x *DiskFiles) Reset() {
 	*x = DiskFiles{}
-	mi := &file_proto_driver_proto_msgTypes[57]
+	mi := &file_proto_driver_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4266,7 +4542,7 @@ func (x *DiskFiles) String() string {
 func (*DiskFiles) ProtoMessage() {}
 
 func (x *DiskFiles) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[57]
+	mi := &file_proto_driver_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4279,7 +4555,7 @@ func (x *DiskFiles) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskFiles.ProtoReflect.Descriptor instead.
 func (*DiskFiles) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{57}
+	return file_proto_driver_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *DiskFiles) GetFiles() []*DiskFile {
@@ -4299,7 +4575,7 @@ type ConsoleOutputRequest struct {
 
 func (x *ConsoleOutputRequest) Reset() {
 	*x = ConsoleOutputRequest{}
-	mi := &file_proto_driver_proto_msgTypes[58]
+	mi := &file_proto_driver_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4311,7 +4587,7 @@ func (x *ConsoleOutputRequest) String() string {
 func (*ConsoleOutputRequest) ProtoMessage() {}
 
 func (x *ConsoleOutputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[58]
+	mi := &file_proto_driver_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4324,7 +4600,7 @@ func (x *ConsoleOutputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleOutputRequest.ProtoReflect.Descriptor instead.
 func (*ConsoleOutputRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{58}
+	return file_proto_driver_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ConsoleOutputRequest) GetInstanceId() string {
@@ -4350,7 +4626,7 @@ type ConsoleOutputResponse struct {
 
 func (x *ConsoleOutputResponse) Reset() {
 	*x = ConsoleOutputResponse{}
-	mi := &file_proto_driver_proto_msgTypes[59]
+	mi := &file_proto_driver_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4362,7 +4638,7 @@ func (x *ConsoleOutputResponse) String() string {
 func (*ConsoleOutputResponse) ProtoMessage() {}
 
 func (x *ConsoleOutputResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[59]
+	mi := &file_proto_driver_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4375,7 +4651,7 @@ func (x *ConsoleOutputResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleOutputResponse.ProtoReflect.Descriptor instead.
 func (*ConsoleOutputResponse) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{59}
+	return file_proto_driver_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ConsoleOutputResponse) GetOutput() []byte {
@@ -4395,7 +4671,7 @@ type ConsoleEndpointRequest struct {
 
 func (x *ConsoleEndpointRequest) Reset() {
 	*x = ConsoleEndpointRequest{}
-	mi := &file_proto_driver_proto_msgTypes[60]
+	mi := &file_proto_driver_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4407,7 +4683,7 @@ func (x *ConsoleEndpointRequest) String() string {
 func (*ConsoleEndpointRequest) ProtoMessage() {}
 
 func (x *ConsoleEndpointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[60]
+	mi := &file_proto_driver_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4420,7 +4696,7 @@ func (x *ConsoleEndpointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleEndpointRequest.ProtoReflect.Descriptor instead.
 func (*ConsoleEndpointRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{60}
+	return file_proto_driver_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ConsoleEndpointRequest) GetInstanceId() string {
@@ -4444,13 +4720,14 @@ type ConsoleEndpointResponse struct {
 	Socket        string                 `protobuf:"bytes,3,opt,name=socket,proto3" json:"socket,omitempty"`
 	Password      string                 `protobuf:"bytes,4,opt,name=password,proto3" json:"password,omitempty"`
 	TlsPort       int64                  `protobuf:"varint,5,opt,name=tls_port,json=tlsPort,proto3" json:"tls_port,omitempty"`
+	Preconnection string                 `protobuf:"bytes,6,opt,name=preconnection,proto3" json:"preconnection,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ConsoleEndpointResponse) Reset() {
 	*x = ConsoleEndpointResponse{}
-	mi := &file_proto_driver_proto_msgTypes[61]
+	mi := &file_proto_driver_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4462,7 +4739,7 @@ func (x *ConsoleEndpointResponse) String() string {
 func (*ConsoleEndpointResponse) ProtoMessage() {}
 
 func (x *ConsoleEndpointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[61]
+	mi := &file_proto_driver_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4475,7 +4752,7 @@ func (x *ConsoleEndpointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleEndpointResponse.ProtoReflect.Descriptor instead.
 func (*ConsoleEndpointResponse) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{61}
+	return file_proto_driver_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ConsoleEndpointResponse) GetHost() string {
@@ -4513,6 +4790,13 @@ func (x *ConsoleEndpointResponse) GetTlsPort() int64 {
 	return 0
 }
 
+func (x *ConsoleEndpointResponse) GetPreconnection() string {
+	if x != nil {
+		return x.Preconnection
+	}
+	return ""
+}
+
 type DiagnosticsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	State         string                 `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
@@ -4528,7 +4812,7 @@ type DiagnosticsResponse struct {
 
 func (x *DiagnosticsResponse) Reset() {
 	*x = DiagnosticsResponse{}
-	mi := &file_proto_driver_proto_msgTypes[62]
+	mi := &file_proto_driver_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4540,7 +4824,7 @@ func (x *DiagnosticsResponse) String() string {
 func (*DiagnosticsResponse) ProtoMessage() {}
 
 func (x *DiagnosticsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[62]
+	mi := &file_proto_driver_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4553,7 +4837,7 @@ func (x *DiagnosticsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnosticsResponse.ProtoReflect.Descriptor instead.
 func (*DiagnosticsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{62}
+	return file_proto_driver_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *DiagnosticsResponse) GetState() string {
@@ -4616,7 +4900,7 @@ type CPUTime struct {
 
 func (x *CPUTime) Reset() {
 	*x = CPUTime{}
-	mi := &file_proto_driver_proto_msgTypes[63]
+	mi := &file_proto_driver_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4628,7 +4912,7 @@ func (x *CPUTime) String() string {
 func (*CPUTime) ProtoMessage() {}
 
 func (x *CPUTime) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[63]
+	mi := &file_proto_driver_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4641,7 +4925,7 @@ func (x *CPUTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CPUTime.ProtoReflect.Descriptor instead.
 func (*CPUTime) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{63}
+	return file_proto_driver_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *CPUTime) GetId() int64 {
@@ -4679,7 +4963,7 @@ type DiskStats struct {
 
 func (x *DiskStats) Reset() {
 	*x = DiskStats{}
-	mi := &file_proto_driver_proto_msgTypes[64]
+	mi := &file_proto_driver_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4691,7 +4975,7 @@ func (x *DiskStats) String() string {
 func (*DiskStats) ProtoMessage() {}
 
 func (x *DiskStats) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[64]
+	mi := &file_proto_driver_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4704,7 +4988,7 @@ func (x *DiskStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskStats.ProtoReflect.Descriptor instead.
 func (*DiskStats) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{64}
+	return file_proto_driver_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *DiskStats) GetDevice() string {
@@ -4768,7 +5052,7 @@ type NICStats struct {
 
 func (x *NICStats) Reset() {
 	*x = NICStats{}
-	mi := &file_proto_driver_proto_msgTypes[65]
+	mi := &file_proto_driver_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4780,7 +5064,7 @@ func (x *NICStats) String() string {
 func (*NICStats) ProtoMessage() {}
 
 func (x *NICStats) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[65]
+	mi := &file_proto_driver_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4793,7 +5077,7 @@ func (x *NICStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NICStats.ProtoReflect.Descriptor instead.
 func (*NICStats) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{65}
+	return file_proto_driver_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *NICStats) GetMac() string {
@@ -4882,7 +5166,7 @@ type VolumeUsages struct {
 
 func (x *VolumeUsages) Reset() {
 	*x = VolumeUsages{}
-	mi := &file_proto_driver_proto_msgTypes[66]
+	mi := &file_proto_driver_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4894,7 +5178,7 @@ func (x *VolumeUsages) String() string {
 func (*VolumeUsages) ProtoMessage() {}
 
 func (x *VolumeUsages) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[66]
+	mi := &file_proto_driver_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4907,7 +5191,7 @@ func (x *VolumeUsages) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeUsages.ProtoReflect.Descriptor instead.
 func (*VolumeUsages) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{66}
+	return file_proto_driver_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *VolumeUsages) GetVolumes() []*VolumeUsageEntry {
@@ -4931,7 +5215,7 @@ type VolumeUsageEntry struct {
 
 func (x *VolumeUsageEntry) Reset() {
 	*x = VolumeUsageEntry{}
-	mi := &file_proto_driver_proto_msgTypes[67]
+	mi := &file_proto_driver_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4943,7 +5227,7 @@ func (x *VolumeUsageEntry) String() string {
 func (*VolumeUsageEntry) ProtoMessage() {}
 
 func (x *VolumeUsageEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[67]
+	mi := &file_proto_driver_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4956,7 +5240,7 @@ func (x *VolumeUsageEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeUsageEntry.ProtoReflect.Descriptor instead.
 func (*VolumeUsageEntry) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{67}
+	return file_proto_driver_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *VolumeUsageEntry) GetInstanceId() string {
@@ -5010,7 +5294,7 @@ type FilePaths struct {
 
 func (x *FilePaths) Reset() {
 	*x = FilePaths{}
-	mi := &file_proto_driver_proto_msgTypes[68]
+	mi := &file_proto_driver_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5022,7 +5306,7 @@ func (x *FilePaths) String() string {
 func (*FilePaths) ProtoMessage() {}
 
 func (x *FilePaths) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[68]
+	mi := &file_proto_driver_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5035,7 +5319,7 @@ func (x *FilePaths) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FilePaths.ProtoReflect.Descriptor instead.
 func (*FilePaths) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{68}
+	return file_proto_driver_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *FilePaths) GetPaths() []string {
@@ -5059,7 +5343,7 @@ type HostStatsResponse struct {
 
 func (x *HostStatsResponse) Reset() {
 	*x = HostStatsResponse{}
-	mi := &file_proto_driver_proto_msgTypes[69]
+	mi := &file_proto_driver_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5071,7 +5355,7 @@ func (x *HostStatsResponse) String() string {
 func (*HostStatsResponse) ProtoMessage() {}
 
 func (x *HostStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[69]
+	mi := &file_proto_driver_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5084,7 +5368,7 @@ func (x *HostStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostStatsResponse.ProtoReflect.Descriptor instead.
 func (*HostStatsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{69}
+	return file_proto_driver_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *HostStatsResponse) GetKernelNanoseconds() int64 {
@@ -5139,7 +5423,7 @@ type LeaseRequest struct {
 
 func (x *LeaseRequest) Reset() {
 	*x = LeaseRequest{}
-	mi := &file_proto_driver_proto_msgTypes[70]
+	mi := &file_proto_driver_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5151,7 +5435,7 @@ func (x *LeaseRequest) String() string {
 func (*LeaseRequest) ProtoMessage() {}
 
 func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[70]
+	mi := &file_proto_driver_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5164,7 +5448,7 @@ func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseRequest.ProtoReflect.Descriptor instead.
 func (*LeaseRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{70}
+	return file_proto_driver_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *LeaseRequest) GetRemaining() int64 {
@@ -5190,7 +5474,7 @@ type HostPowerRequest struct {
 
 func (x *HostPowerRequest) Reset() {
 	*x = HostPowerRequest{}
-	mi := &file_proto_driver_proto_msgTypes[71]
+	mi := &file_proto_driver_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5202,7 +5486,7 @@ func (x *HostPowerRequest) String() string {
 func (*HostPowerRequest) ProtoMessage() {}
 
 func (x *HostPowerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[71]
+	mi := &file_proto_driver_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5215,7 +5499,7 @@ func (x *HostPowerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostPowerRequest.ProtoReflect.Descriptor instead.
 func (*HostPowerRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{71}
+	return file_proto_driver_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *HostPowerRequest) GetAction() string {
@@ -5234,7 +5518,7 @@ type HostMaintenanceRequest struct {
 
 func (x *HostMaintenanceRequest) Reset() {
 	*x = HostMaintenanceRequest{}
-	mi := &file_proto_driver_proto_msgTypes[72]
+	mi := &file_proto_driver_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5246,7 +5530,7 @@ func (x *HostMaintenanceRequest) String() string {
 func (*HostMaintenanceRequest) ProtoMessage() {}
 
 func (x *HostMaintenanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[72]
+	mi := &file_proto_driver_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5259,7 +5543,7 @@ func (x *HostMaintenanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostMaintenanceRequest.ProtoReflect.Descriptor instead.
 func (*HostMaintenanceRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{72}
+	return file_proto_driver_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *HostMaintenanceRequest) GetOn() bool {
@@ -5288,7 +5572,7 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x06config\x18\x01 \x01(\fR\x06config\x12\x19\n" +
 	"\bdata_dir\x18\x02 \x01(\tR\adataDir\x12\x1d\n" +
 	"\n" +
-	"images_dir\x18\x03 \x01(\tR\timagesDir\"\xe7\x01\n" +
+	"images_dir\x18\x03 \x01(\tR\timagesDir\"\x9b\x02\n" +
 	"\x14CapabilitiesResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12#\n" +
@@ -5296,7 +5580,8 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\amethods\x18\x04 \x03(\tR\amethods\x12\x16\n" +
 	"\x06traits\x18\x05 \x03(\tR\x06traits\x12'\n" +
 	"\x0finterface_kinds\x18\x06 \x03(\tR\x0einterfaceKinds\x12!\n" +
-	"\fvolume_kinds\x18\a \x03(\tR\vvolumeKinds\"\xe0\x04\n" +
+	"\fvolume_kinds\x18\a \x03(\tR\vvolumeKinds\x122\n" +
+	"\x15migration_needs_image\x18\b \x01(\bR\x13migrationNeedsImage\"\xe0\x04\n" +
 	"\x13FingerprintResponse\x12\x18\n" +
 	"\ahealthy\x18\x01 \x01(\bR\ahealthy\x12-\n" +
 	"\x12health_description\x18\x02 \x01(\tR\x11healthDescription\x12'\n" +
@@ -5488,10 +5773,31 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x04vlan\x18\x02 \x01(\x03R\x04vlan\">\n" +
 	"\x10MacvtapInterface\x12\x16\n" +
 	"\x06device\x18\x01 \x01(\tR\x06device\x12\x12\n" +
-	"\x04mode\x18\x02 \x01(\tR\x04mode\"A\n" +
+	"\x04mode\x18\x02 \x01(\tR\x04mode\"\x8d\x01\n" +
 	"\x13SwitchPortInterface\x12\x16\n" +
 	"\x06switch\x18\x01 \x01(\tR\x06switch\x12\x12\n" +
-	"\x04vlan\x18\x02 \x01(\x03R\x04vlan\"\xfc\x04\n" +
+	"\x04vlan\x18\x02 \x01(\x03R\x04vlan\x12\x12\n" +
+	"\x04down\x18\x03 \x01(\bR\x04down\x126\n" +
+	"\x06filter\x18\x04 \x01(\v2\x1e.kilonova.driver.v1.PortFilterR\x06filter\"t\n" +
+	"\n" +
+	"PortFilter\x12\x1c\n" +
+	"\taddresses\x18\x01 \x03(\tR\taddresses\x12\x12\n" +
+	"\x04macs\x18\x02 \x03(\tR\x04macs\x124\n" +
+	"\x05rules\x18\x03 \x03(\v2\x1e.kilonova.driver.v1.FilterRuleR\x05rules\"\x8e\x02\n" +
+	"\n" +
+	"FilterRule\x12\x18\n" +
+	"\aingress\x18\x01 \x01(\bR\aingress\x12\x16\n" +
+	"\x06remote\x18\x02 \x01(\tR\x06remote\x12\x1a\n" +
+	"\bprotocol\x18\x03 \x01(\x03R\bprotocol\x12\x1c\n" +
+	"\tstateless\x18\x04 \x01(\bR\tstateless\x12\x19\n" +
+	"\bport_min\x18\x05 \x01(\x03R\aportMin\x12\x19\n" +
+	"\bport_max\x18\x06 \x01(\x03R\aportMax\x12 \n" +
+	"\ticmp_type\x18\a \x01(\x03H\x00R\bicmpType\x88\x01\x01\x12 \n" +
+	"\ticmp_code\x18\b \x01(\x03H\x01R\bicmpCode\x88\x01\x01B\f\n" +
+	"\n" +
+	"_icmp_typeB\f\n" +
+	"\n" +
+	"_icmp_code\"\xaf\x05\n" +
 	"\x06Volume\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06device\x18\x02 \x01(\tR\x06device\x12\x10\n" +
@@ -5512,7 +5818,8 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x05block\x18\x0e \x01(\v2\x1f.kilonova.driver.v1.BlockVolumeH\x00R\x05block\x121\n" +
 	"\x03nbd\x18\x0f \x01(\v2\x1d.kilonova.driver.v1.NBDVolumeH\x00R\x03nbd\x121\n" +
 	"\x03rbd\x18\x10 \x01(\v2\x1d.kilonova.driver.v1.RBDVolumeH\x00R\x03rbd\x127\n" +
-	"\x05iscsi\x18\x11 \x01(\v2\x1f.kilonova.driver.v1.ISCSIVolumeH\x00R\x05iscsiB\x06\n" +
+	"\x05iscsi\x18\x11 \x01(\v2\x1f.kilonova.driver.v1.ISCSIVolumeH\x00R\x05iscsi\x121\n" +
+	"\x03smb\x18\x13 \x01(\v2\x1d.kilonova.driver.v1.SMBVolumeH\x00R\x03smbB\x06\n" +
 	"\x04kindJ\x04\b\x04\x10\x05J\x04\b\x05\x10\x06\"\xca\x01\n" +
 	"\fVolumeLimits\x12\x1f\n" +
 	"\vtotal_bytes\x18\x01 \x01(\x03R\n" +
@@ -5553,7 +5860,13 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x03lun\x18\x03 \x01(\x03R\x03lun\x12\x12\n" +
 	"\x04user\x18\x04 \x01(\tR\x04user\x12\x1a\n" +
 	"\bpassword\x18\x05 \x01(\tR\bpassword\x12\x1c\n" +
-	"\tinitiator\x18\x06 \x01(\tR\tinitiator\"`\n" +
+	"\tinitiator\x18\x06 \x01(\tR\tinitiator\"}\n" +
+	"\tSMBVolume\x12\x14\n" +
+	"\x05share\x18\x01 \x01(\tR\x05share\x12\x12\n" +
+	"\x04file\x18\x02 \x01(\tR\x04file\x12\x16\n" +
+	"\x06format\x18\x03 \x01(\tR\x06format\x12\x12\n" +
+	"\x04user\x18\x04 \x01(\tR\x04user\x12\x1a\n" +
+	"\bpassword\x18\x05 \x01(\tR\bpassword\"`\n" +
 	"\x0eAttachedDevice\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -5673,13 +5986,14 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x16ConsoleEndpointRequest\x12\x1f\n" +
 	"\vinstance_id\x18\x01 \x01(\tR\n" +
 	"instanceId\x12\x12\n" +
-	"\x04kind\x18\x02 \x01(\tR\x04kind\"\x90\x01\n" +
+	"\x04kind\x18\x02 \x01(\tR\x04kind\"\xb6\x01\n" +
 	"\x17ConsoleEndpointResponse\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x12\n" +
 	"\x04port\x18\x02 \x01(\x03R\x04port\x12\x16\n" +
 	"\x06socket\x18\x03 \x01(\tR\x06socket\x12\x1a\n" +
 	"\bpassword\x18\x04 \x01(\tR\bpassword\x12\x19\n" +
-	"\btls_port\x18\x05 \x01(\x03R\atlsPort\"\xb8\x02\n" +
+	"\btls_port\x18\x05 \x01(\x03R\atlsPort\x12$\n" +
+	"\rpreconnection\x18\x06 \x01(\tR\rpreconnection\"\xb8\x02\n" +
 	"\x13DiagnosticsResponse\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12%\n" +
 	"\x0euptime_seconds\x18\x02 \x01(\x03R\ruptimeSeconds\x12/\n" +
@@ -5745,7 +6059,7 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x16HostMaintenanceRequest\x12\x0e\n" +
 	"\x02on\x18\x01 \x01(\bR\x02on2V\n" +
 	"\x06Plugin\x12L\n" +
-	"\bDescribe\x12\x19.kilonova.driver.v1.Empty\x1a%.kilonova.driver.v1.PluginDescription2\xb8$\n" +
+	"\bDescribe\x12\x19.kilonova.driver.v1.Empty\x1a%.kilonova.driver.v1.PluginDescription2\x8c%\n" +
 	"\x06Driver\x12L\n" +
 	"\tConfigure\x12$.kilonova.driver.v1.ConfigureRequest\x1a\x19.kilonova.driver.v1.Empty\x12S\n" +
 	"\fCapabilities\x12\x19.kilonova.driver.v1.Empty\x1a(.kilonova.driver.v1.CapabilitiesResponse\x12S\n" +
@@ -5787,7 +6101,8 @@ const file_proto_driver_proto_rawDesc = "" +
 	"MountShare\x12 .kilonova.driver.v1.ShareRequest\x1a\x19.kilonova.driver.v1.Empty\x12K\n" +
 	"\fUnmountShare\x12 .kilonova.driver.v1.ShareRequest\x1a\x19.kilonova.driver.v1.Empty\x12[\n" +
 	"\x0fAttachInterface\x12$.kilonova.driver.v1.InterfaceRequest\x1a\".kilonova.driver.v1.AttachedDevice\x12R\n" +
-	"\x0fDetachInterface\x12$.kilonova.driver.v1.InterfaceRequest\x1a\x19.kilonova.driver.v1.Empty\x12_\n" +
+	"\x0fDetachInterface\x12$.kilonova.driver.v1.InterfaceRequest\x1a\x19.kilonova.driver.v1.Empty\x12R\n" +
+	"\x0fUpdateInterface\x12$.kilonova.driver.v1.InterfaceRequest\x1a\x19.kilonova.driver.v1.Empty\x12_\n" +
 	"\x17CheckMigrateDestination\x12\".kilonova.driver.v1.MigrateRequest\x1a .kilonova.driver.v1.MigrateCheck\x12Z\n" +
 	"\x12CheckMigrateSource\x12\".kilonova.driver.v1.MigrateRequest\x1a .kilonova.driver.v1.MigrateCheck\x12Q\n" +
 	"\x10PrepareMigration\x12\".kilonova.driver.v1.MigrateRequest\x1a\x19.kilonova.driver.v1.Empty\x12X\n" +
@@ -5820,7 +6135,7 @@ func file_proto_driver_proto_rawDescGZIP() []byte {
 	return file_proto_driver_proto_rawDescData
 }
 
-var file_proto_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 79)
+var file_proto_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 82)
 var file_proto_driver_proto_goTypes = []any{
 	(*Empty)(nil),                   // 0: kilonova.driver.v1.Empty
 	(*PluginDescription)(nil),       // 1: kilonova.driver.v1.PluginDescription
@@ -5852,60 +6167,63 @@ var file_proto_driver_proto_goTypes = []any{
 	(*HostDeviceInterface)(nil),     // 27: kilonova.driver.v1.HostDeviceInterface
 	(*MacvtapInterface)(nil),        // 28: kilonova.driver.v1.MacvtapInterface
 	(*SwitchPortInterface)(nil),     // 29: kilonova.driver.v1.SwitchPortInterface
-	(*Volume)(nil),                  // 30: kilonova.driver.v1.Volume
-	(*VolumeLimits)(nil),            // 31: kilonova.driver.v1.VolumeLimits
-	(*VolumeEncryption)(nil),        // 32: kilonova.driver.v1.VolumeEncryption
-	(*FileVolume)(nil),              // 33: kilonova.driver.v1.FileVolume
-	(*BlockVolume)(nil),             // 34: kilonova.driver.v1.BlockVolume
-	(*NBDVolume)(nil),               // 35: kilonova.driver.v1.NBDVolume
-	(*RBDVolume)(nil),               // 36: kilonova.driver.v1.RBDVolume
-	(*ISCSIVolume)(nil),             // 37: kilonova.driver.v1.ISCSIVolume
-	(*AttachedDevice)(nil),          // 38: kilonova.driver.v1.AttachedDevice
-	(*InstanceStatus)(nil),          // 39: kilonova.driver.v1.InstanceStatus
-	(*InstanceList)(nil),            // 40: kilonova.driver.v1.InstanceList
-	(*DestroyRequest)(nil),          // 41: kilonova.driver.v1.DestroyRequest
-	(*StopRequest)(nil),             // 42: kilonova.driver.v1.StopRequest
-	(*RebootRequest)(nil),           // 43: kilonova.driver.v1.RebootRequest
-	(*PasswordRequest)(nil),         // 44: kilonova.driver.v1.PasswordRequest
-	(*VolumeRequest)(nil),           // 45: kilonova.driver.v1.VolumeRequest
-	(*SwapVolumeRequest)(nil),       // 46: kilonova.driver.v1.SwapVolumeRequest
-	(*ExtendVolumeRequest)(nil),     // 47: kilonova.driver.v1.ExtendVolumeRequest
-	(*SnapshotRequest)(nil),         // 48: kilonova.driver.v1.SnapshotRequest
-	(*VolumeSnapshotRequest)(nil),   // 49: kilonova.driver.v1.VolumeSnapshotRequest
-	(*VolumeConnectorResponse)(nil), // 50: kilonova.driver.v1.VolumeConnectorResponse
-	(*ShareRequest)(nil),            // 51: kilonova.driver.v1.ShareRequest
-	(*InterfaceRequest)(nil),        // 52: kilonova.driver.v1.InterfaceRequest
-	(*MigrateRequest)(nil),          // 53: kilonova.driver.v1.MigrateRequest
-	(*MigrateCheck)(nil),            // 54: kilonova.driver.v1.MigrateCheck
-	(*MigrateProgress)(nil),         // 55: kilonova.driver.v1.MigrateProgress
-	(*DiskFile)(nil),                // 56: kilonova.driver.v1.DiskFile
-	(*DiskFiles)(nil),               // 57: kilonova.driver.v1.DiskFiles
-	(*ConsoleOutputRequest)(nil),    // 58: kilonova.driver.v1.ConsoleOutputRequest
-	(*ConsoleOutputResponse)(nil),   // 59: kilonova.driver.v1.ConsoleOutputResponse
-	(*ConsoleEndpointRequest)(nil),  // 60: kilonova.driver.v1.ConsoleEndpointRequest
-	(*ConsoleEndpointResponse)(nil), // 61: kilonova.driver.v1.ConsoleEndpointResponse
-	(*DiagnosticsResponse)(nil),     // 62: kilonova.driver.v1.DiagnosticsResponse
-	(*CPUTime)(nil),                 // 63: kilonova.driver.v1.CPUTime
-	(*DiskStats)(nil),               // 64: kilonova.driver.v1.DiskStats
-	(*NICStats)(nil),                // 65: kilonova.driver.v1.NICStats
-	(*VolumeUsages)(nil),            // 66: kilonova.driver.v1.VolumeUsages
-	(*VolumeUsageEntry)(nil),        // 67: kilonova.driver.v1.VolumeUsageEntry
-	(*FilePaths)(nil),               // 68: kilonova.driver.v1.FilePaths
-	(*HostStatsResponse)(nil),       // 69: kilonova.driver.v1.HostStatsResponse
-	(*LeaseRequest)(nil),            // 70: kilonova.driver.v1.LeaseRequest
-	(*HostPowerRequest)(nil),        // 71: kilonova.driver.v1.HostPowerRequest
-	(*HostMaintenanceRequest)(nil),  // 72: kilonova.driver.v1.HostMaintenanceRequest
-	nil,                             // 73: kilonova.driver.v1.FingerprintResponse.AttributesEntry
-	nil,                             // 74: kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
-	nil,                             // 75: kilonova.driver.v1.InstanceSpec.MetadataEntry
-	nil,                             // 76: kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
-	nil,                             // 77: kilonova.driver.v1.Image.PropertiesEntry
-	nil,                             // 78: kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
+	(*PortFilter)(nil),              // 30: kilonova.driver.v1.PortFilter
+	(*FilterRule)(nil),              // 31: kilonova.driver.v1.FilterRule
+	(*Volume)(nil),                  // 32: kilonova.driver.v1.Volume
+	(*VolumeLimits)(nil),            // 33: kilonova.driver.v1.VolumeLimits
+	(*VolumeEncryption)(nil),        // 34: kilonova.driver.v1.VolumeEncryption
+	(*FileVolume)(nil),              // 35: kilonova.driver.v1.FileVolume
+	(*BlockVolume)(nil),             // 36: kilonova.driver.v1.BlockVolume
+	(*NBDVolume)(nil),               // 37: kilonova.driver.v1.NBDVolume
+	(*RBDVolume)(nil),               // 38: kilonova.driver.v1.RBDVolume
+	(*ISCSIVolume)(nil),             // 39: kilonova.driver.v1.ISCSIVolume
+	(*SMBVolume)(nil),               // 40: kilonova.driver.v1.SMBVolume
+	(*AttachedDevice)(nil),          // 41: kilonova.driver.v1.AttachedDevice
+	(*InstanceStatus)(nil),          // 42: kilonova.driver.v1.InstanceStatus
+	(*InstanceList)(nil),            // 43: kilonova.driver.v1.InstanceList
+	(*DestroyRequest)(nil),          // 44: kilonova.driver.v1.DestroyRequest
+	(*StopRequest)(nil),             // 45: kilonova.driver.v1.StopRequest
+	(*RebootRequest)(nil),           // 46: kilonova.driver.v1.RebootRequest
+	(*PasswordRequest)(nil),         // 47: kilonova.driver.v1.PasswordRequest
+	(*VolumeRequest)(nil),           // 48: kilonova.driver.v1.VolumeRequest
+	(*SwapVolumeRequest)(nil),       // 49: kilonova.driver.v1.SwapVolumeRequest
+	(*ExtendVolumeRequest)(nil),     // 50: kilonova.driver.v1.ExtendVolumeRequest
+	(*SnapshotRequest)(nil),         // 51: kilonova.driver.v1.SnapshotRequest
+	(*VolumeSnapshotRequest)(nil),   // 52: kilonova.driver.v1.VolumeSnapshotRequest
+	(*VolumeConnectorResponse)(nil), // 53: kilonova.driver.v1.VolumeConnectorResponse
+	(*ShareRequest)(nil),            // 54: kilonova.driver.v1.ShareRequest
+	(*InterfaceRequest)(nil),        // 55: kilonova.driver.v1.InterfaceRequest
+	(*MigrateRequest)(nil),          // 56: kilonova.driver.v1.MigrateRequest
+	(*MigrateCheck)(nil),            // 57: kilonova.driver.v1.MigrateCheck
+	(*MigrateProgress)(nil),         // 58: kilonova.driver.v1.MigrateProgress
+	(*DiskFile)(nil),                // 59: kilonova.driver.v1.DiskFile
+	(*DiskFiles)(nil),               // 60: kilonova.driver.v1.DiskFiles
+	(*ConsoleOutputRequest)(nil),    // 61: kilonova.driver.v1.ConsoleOutputRequest
+	(*ConsoleOutputResponse)(nil),   // 62: kilonova.driver.v1.ConsoleOutputResponse
+	(*ConsoleEndpointRequest)(nil),  // 63: kilonova.driver.v1.ConsoleEndpointRequest
+	(*ConsoleEndpointResponse)(nil), // 64: kilonova.driver.v1.ConsoleEndpointResponse
+	(*DiagnosticsResponse)(nil),     // 65: kilonova.driver.v1.DiagnosticsResponse
+	(*CPUTime)(nil),                 // 66: kilonova.driver.v1.CPUTime
+	(*DiskStats)(nil),               // 67: kilonova.driver.v1.DiskStats
+	(*NICStats)(nil),                // 68: kilonova.driver.v1.NICStats
+	(*VolumeUsages)(nil),            // 69: kilonova.driver.v1.VolumeUsages
+	(*VolumeUsageEntry)(nil),        // 70: kilonova.driver.v1.VolumeUsageEntry
+	(*FilePaths)(nil),               // 71: kilonova.driver.v1.FilePaths
+	(*HostStatsResponse)(nil),       // 72: kilonova.driver.v1.HostStatsResponse
+	(*LeaseRequest)(nil),            // 73: kilonova.driver.v1.LeaseRequest
+	(*HostPowerRequest)(nil),        // 74: kilonova.driver.v1.HostPowerRequest
+	(*HostMaintenanceRequest)(nil),  // 75: kilonova.driver.v1.HostMaintenanceRequest
+	nil,                             // 76: kilonova.driver.v1.FingerprintResponse.AttributesEntry
+	nil,                             // 77: kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
+	nil,                             // 78: kilonova.driver.v1.InstanceSpec.MetadataEntry
+	nil,                             // 79: kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
+	nil,                             // 80: kilonova.driver.v1.Image.PropertiesEntry
+	nil,                             // 81: kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
 }
 var file_proto_driver_proto_depIdxs = []int32{
 	7,   // 0: kilonova.driver.v1.FingerprintResponse.inventory:type_name -> kilonova.driver.v1.Inventory
 	16,  // 1: kilonova.driver.v1.FingerprintResponse.cpu:type_name -> kilonova.driver.v1.CPUInfo
-	73,  // 2: kilonova.driver.v1.FingerprintResponse.attributes:type_name -> kilonova.driver.v1.FingerprintResponse.AttributesEntry
+	76,  // 2: kilonova.driver.v1.FingerprintResponse.attributes:type_name -> kilonova.driver.v1.FingerprintResponse.AttributesEntry
 	6,   // 3: kilonova.driver.v1.FingerprintResponse.checks:type_name -> kilonova.driver.v1.HostCheck
 	9,   // 4: kilonova.driver.v1.Inventory.cells:type_name -> kilonova.driver.v1.NUMACell
 	11,  // 5: kilonova.driver.v1.Inventory.devices:type_name -> kilonova.driver.v1.HostDevice
@@ -5916,178 +6234,183 @@ var file_proto_driver_proto_depIdxs = []int32{
 	14,  // 10: kilonova.driver.v1.Placement.cells:type_name -> kilonova.driver.v1.GuestCell
 	15,  // 11: kilonova.driver.v1.Placement.devices:type_name -> kilonova.driver.v1.PlacedDevice
 	19,  // 12: kilonova.driver.v1.InstanceSpec.ref:type_name -> kilonova.driver.v1.InstanceRef
-	74,  // 13: kilonova.driver.v1.InstanceSpec.extra_specs:type_name -> kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
+	77,  // 13: kilonova.driver.v1.InstanceSpec.extra_specs:type_name -> kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
 	23,  // 14: kilonova.driver.v1.InstanceSpec.image:type_name -> kilonova.driver.v1.Image
-	75,  // 15: kilonova.driver.v1.InstanceSpec.metadata:type_name -> kilonova.driver.v1.InstanceSpec.MetadataEntry
+	78,  // 15: kilonova.driver.v1.InstanceSpec.metadata:type_name -> kilonova.driver.v1.InstanceSpec.MetadataEntry
 	24,  // 16: kilonova.driver.v1.InstanceSpec.interfaces:type_name -> kilonova.driver.v1.Interface
-	30,  // 17: kilonova.driver.v1.InstanceSpec.volumes:type_name -> kilonova.driver.v1.Volume
+	32,  // 17: kilonova.driver.v1.InstanceSpec.volumes:type_name -> kilonova.driver.v1.Volume
 	22,  // 18: kilonova.driver.v1.InstanceSpec.files:type_name -> kilonova.driver.v1.File
 	13,  // 19: kilonova.driver.v1.InstanceSpec.placement:type_name -> kilonova.driver.v1.Placement
-	76,  // 20: kilonova.driver.v1.InstanceSpec.image_properties:type_name -> kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
+	79,  // 20: kilonova.driver.v1.InstanceSpec.image_properties:type_name -> kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
 	23,  // 21: kilonova.driver.v1.InstanceSpec.kernel:type_name -> kilonova.driver.v1.Image
 	23,  // 22: kilonova.driver.v1.InstanceSpec.ramdisk:type_name -> kilonova.driver.v1.Image
 	21,  // 23: kilonova.driver.v1.InstanceSpec.ephemeral_disks:type_name -> kilonova.driver.v1.EphemeralDisk
-	77,  // 24: kilonova.driver.v1.Image.properties:type_name -> kilonova.driver.v1.Image.PropertiesEntry
+	80,  // 24: kilonova.driver.v1.Image.properties:type_name -> kilonova.driver.v1.Image.PropertiesEntry
 	25,  // 25: kilonova.driver.v1.Interface.tap:type_name -> kilonova.driver.v1.TapInterface
 	26,  // 26: kilonova.driver.v1.Interface.vhost_user:type_name -> kilonova.driver.v1.VhostUserInterface
 	27,  // 27: kilonova.driver.v1.Interface.host_device:type_name -> kilonova.driver.v1.HostDeviceInterface
 	28,  // 28: kilonova.driver.v1.Interface.macvtap:type_name -> kilonova.driver.v1.MacvtapInterface
 	29,  // 29: kilonova.driver.v1.Interface.switch_port:type_name -> kilonova.driver.v1.SwitchPortInterface
-	31,  // 30: kilonova.driver.v1.Volume.limits:type_name -> kilonova.driver.v1.VolumeLimits
-	32,  // 31: kilonova.driver.v1.Volume.encryption:type_name -> kilonova.driver.v1.VolumeEncryption
-	33,  // 32: kilonova.driver.v1.Volume.file:type_name -> kilonova.driver.v1.FileVolume
-	34,  // 33: kilonova.driver.v1.Volume.block:type_name -> kilonova.driver.v1.BlockVolume
-	35,  // 34: kilonova.driver.v1.Volume.nbd:type_name -> kilonova.driver.v1.NBDVolume
-	36,  // 35: kilonova.driver.v1.Volume.rbd:type_name -> kilonova.driver.v1.RBDVolume
-	37,  // 36: kilonova.driver.v1.Volume.iscsi:type_name -> kilonova.driver.v1.ISCSIVolume
-	38,  // 37: kilonova.driver.v1.InstanceStatus.devices:type_name -> kilonova.driver.v1.AttachedDevice
-	39,  // 38: kilonova.driver.v1.InstanceList.instances:type_name -> kilonova.driver.v1.InstanceStatus
-	19,  // 39: kilonova.driver.v1.DestroyRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	19,  // 40: kilonova.driver.v1.StopRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	19,  // 41: kilonova.driver.v1.RebootRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	19,  // 42: kilonova.driver.v1.PasswordRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	19,  // 43: kilonova.driver.v1.VolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	30,  // 44: kilonova.driver.v1.VolumeRequest.volume:type_name -> kilonova.driver.v1.Volume
-	19,  // 45: kilonova.driver.v1.SwapVolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	30,  // 46: kilonova.driver.v1.SwapVolumeRequest.old:type_name -> kilonova.driver.v1.Volume
-	30,  // 47: kilonova.driver.v1.SwapVolumeRequest.new:type_name -> kilonova.driver.v1.Volume
-	19,  // 48: kilonova.driver.v1.ExtendVolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	19,  // 49: kilonova.driver.v1.SnapshotRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	19,  // 50: kilonova.driver.v1.VolumeSnapshotRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	78,  // 51: kilonova.driver.v1.VolumeConnectorResponse.attributes:type_name -> kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
-	19,  // 52: kilonova.driver.v1.ShareRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	19,  // 53: kilonova.driver.v1.InterfaceRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	24,  // 54: kilonova.driver.v1.InterfaceRequest.interface:type_name -> kilonova.driver.v1.Interface
-	19,  // 55: kilonova.driver.v1.MigrateRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	20,  // 56: kilonova.driver.v1.MigrateRequest.spec:type_name -> kilonova.driver.v1.InstanceSpec
-	56,  // 57: kilonova.driver.v1.DiskFiles.files:type_name -> kilonova.driver.v1.DiskFile
-	63,  // 58: kilonova.driver.v1.DiagnosticsResponse.cpus:type_name -> kilonova.driver.v1.CPUTime
-	64,  // 59: kilonova.driver.v1.DiagnosticsResponse.disks:type_name -> kilonova.driver.v1.DiskStats
-	65,  // 60: kilonova.driver.v1.DiagnosticsResponse.nics:type_name -> kilonova.driver.v1.NICStats
-	67,  // 61: kilonova.driver.v1.VolumeUsages.volumes:type_name -> kilonova.driver.v1.VolumeUsageEntry
-	0,   // 62: kilonova.driver.v1.Plugin.Describe:input_type -> kilonova.driver.v1.Empty
-	3,   // 63: kilonova.driver.v1.Driver.Configure:input_type -> kilonova.driver.v1.ConfigureRequest
-	0,   // 64: kilonova.driver.v1.Driver.Capabilities:input_type -> kilonova.driver.v1.Empty
-	0,   // 65: kilonova.driver.v1.Driver.Fingerprint:input_type -> kilonova.driver.v1.Empty
-	0,   // 66: kilonova.driver.v1.Driver.Events:input_type -> kilonova.driver.v1.Empty
-	20,  // 67: kilonova.driver.v1.Driver.Create:input_type -> kilonova.driver.v1.InstanceSpec
-	41,  // 68: kilonova.driver.v1.Driver.Destroy:input_type -> kilonova.driver.v1.DestroyRequest
-	0,   // 69: kilonova.driver.v1.Driver.List:input_type -> kilonova.driver.v1.Empty
-	18,  // 70: kilonova.driver.v1.Driver.Inspect:input_type -> kilonova.driver.v1.InstanceID
-	20,  // 71: kilonova.driver.v1.Driver.Recover:input_type -> kilonova.driver.v1.InstanceSpec
-	20,  // 72: kilonova.driver.v1.Driver.Rebuild:input_type -> kilonova.driver.v1.InstanceSpec
-	20,  // 73: kilonova.driver.v1.Driver.Resize:input_type -> kilonova.driver.v1.InstanceSpec
-	20,  // 74: kilonova.driver.v1.Driver.RevertResize:input_type -> kilonova.driver.v1.InstanceSpec
-	19,  // 75: kilonova.driver.v1.Driver.ConfirmResize:input_type -> kilonova.driver.v1.InstanceRef
-	20,  // 76: kilonova.driver.v1.Driver.Redefine:input_type -> kilonova.driver.v1.InstanceSpec
-	20,  // 77: kilonova.driver.v1.Driver.Rescue:input_type -> kilonova.driver.v1.InstanceSpec
-	19,  // 78: kilonova.driver.v1.Driver.Unrescue:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 79: kilonova.driver.v1.Driver.Start:input_type -> kilonova.driver.v1.InstanceRef
-	42,  // 80: kilonova.driver.v1.Driver.Stop:input_type -> kilonova.driver.v1.StopRequest
-	43,  // 81: kilonova.driver.v1.Driver.Reboot:input_type -> kilonova.driver.v1.RebootRequest
-	19,  // 82: kilonova.driver.v1.Driver.Pause:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 83: kilonova.driver.v1.Driver.Unpause:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 84: kilonova.driver.v1.Driver.Suspend:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 85: kilonova.driver.v1.Driver.Resume:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 86: kilonova.driver.v1.Driver.TriggerCrashDump:input_type -> kilonova.driver.v1.InstanceRef
-	44,  // 87: kilonova.driver.v1.Driver.SetAdminPassword:input_type -> kilonova.driver.v1.PasswordRequest
-	19,  // 88: kilonova.driver.v1.Driver.Quiesce:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 89: kilonova.driver.v1.Driver.Unquiesce:input_type -> kilonova.driver.v1.InstanceRef
-	45,  // 90: kilonova.driver.v1.Driver.AttachVolume:input_type -> kilonova.driver.v1.VolumeRequest
-	45,  // 91: kilonova.driver.v1.Driver.DetachVolume:input_type -> kilonova.driver.v1.VolumeRequest
-	46,  // 92: kilonova.driver.v1.Driver.SwapVolume:input_type -> kilonova.driver.v1.SwapVolumeRequest
-	47,  // 93: kilonova.driver.v1.Driver.ExtendVolume:input_type -> kilonova.driver.v1.ExtendVolumeRequest
-	48,  // 94: kilonova.driver.v1.Driver.Snapshot:input_type -> kilonova.driver.v1.SnapshotRequest
-	49,  // 95: kilonova.driver.v1.Driver.VolumeSnapshotCreate:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
-	49,  // 96: kilonova.driver.v1.Driver.VolumeSnapshotDelete:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
-	0,   // 97: kilonova.driver.v1.Driver.VolumeConnector:input_type -> kilonova.driver.v1.Empty
-	51,  // 98: kilonova.driver.v1.Driver.MountShare:input_type -> kilonova.driver.v1.ShareRequest
-	51,  // 99: kilonova.driver.v1.Driver.UnmountShare:input_type -> kilonova.driver.v1.ShareRequest
-	52,  // 100: kilonova.driver.v1.Driver.AttachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
-	52,  // 101: kilonova.driver.v1.Driver.DetachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
-	53,  // 102: kilonova.driver.v1.Driver.CheckMigrateDestination:input_type -> kilonova.driver.v1.MigrateRequest
-	53,  // 103: kilonova.driver.v1.Driver.CheckMigrateSource:input_type -> kilonova.driver.v1.MigrateRequest
-	53,  // 104: kilonova.driver.v1.Driver.PrepareMigration:input_type -> kilonova.driver.v1.MigrateRequest
-	53,  // 105: kilonova.driver.v1.Driver.LiveMigrate:input_type -> kilonova.driver.v1.MigrateRequest
-	19,  // 106: kilonova.driver.v1.Driver.ForceCompleteMigration:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 107: kilonova.driver.v1.Driver.AbortMigration:input_type -> kilonova.driver.v1.InstanceRef
-	53,  // 108: kilonova.driver.v1.Driver.FinishMigration:input_type -> kilonova.driver.v1.MigrateRequest
-	53,  // 109: kilonova.driver.v1.Driver.RollbackMigration:input_type -> kilonova.driver.v1.MigrateRequest
-	53,  // 110: kilonova.driver.v1.Driver.ExportDisks:input_type -> kilonova.driver.v1.MigrateRequest
-	53,  // 111: kilonova.driver.v1.Driver.ImportDisks:input_type -> kilonova.driver.v1.MigrateRequest
-	58,  // 112: kilonova.driver.v1.Driver.ConsoleOutput:input_type -> kilonova.driver.v1.ConsoleOutputRequest
-	60,  // 113: kilonova.driver.v1.Driver.ConsoleEndpoint:input_type -> kilonova.driver.v1.ConsoleEndpointRequest
-	19,  // 114: kilonova.driver.v1.Driver.Diagnostics:input_type -> kilonova.driver.v1.InstanceRef
-	0,   // 115: kilonova.driver.v1.Driver.VolumeUsage:input_type -> kilonova.driver.v1.Empty
-	0,   // 116: kilonova.driver.v1.Driver.HostStats:input_type -> kilonova.driver.v1.Empty
-	18,  // 117: kilonova.driver.v1.Driver.BackingFiles:input_type -> kilonova.driver.v1.InstanceID
-	71,  // 118: kilonova.driver.v1.Driver.HostPower:input_type -> kilonova.driver.v1.HostPowerRequest
-	72,  // 119: kilonova.driver.v1.Driver.HostMaintenance:input_type -> kilonova.driver.v1.HostMaintenanceRequest
-	70,  // 120: kilonova.driver.v1.Driver.SetLease:input_type -> kilonova.driver.v1.LeaseRequest
-	1,   // 121: kilonova.driver.v1.Plugin.Describe:output_type -> kilonova.driver.v1.PluginDescription
-	0,   // 122: kilonova.driver.v1.Driver.Configure:output_type -> kilonova.driver.v1.Empty
-	4,   // 123: kilonova.driver.v1.Driver.Capabilities:output_type -> kilonova.driver.v1.CapabilitiesResponse
-	5,   // 124: kilonova.driver.v1.Driver.Fingerprint:output_type -> kilonova.driver.v1.FingerprintResponse
-	17,  // 125: kilonova.driver.v1.Driver.Events:output_type -> kilonova.driver.v1.Event
-	39,  // 126: kilonova.driver.v1.Driver.Create:output_type -> kilonova.driver.v1.InstanceStatus
-	0,   // 127: kilonova.driver.v1.Driver.Destroy:output_type -> kilonova.driver.v1.Empty
-	40,  // 128: kilonova.driver.v1.Driver.List:output_type -> kilonova.driver.v1.InstanceList
-	39,  // 129: kilonova.driver.v1.Driver.Inspect:output_type -> kilonova.driver.v1.InstanceStatus
-	39,  // 130: kilonova.driver.v1.Driver.Recover:output_type -> kilonova.driver.v1.InstanceStatus
-	39,  // 131: kilonova.driver.v1.Driver.Rebuild:output_type -> kilonova.driver.v1.InstanceStatus
-	0,   // 132: kilonova.driver.v1.Driver.Resize:output_type -> kilonova.driver.v1.Empty
-	0,   // 133: kilonova.driver.v1.Driver.RevertResize:output_type -> kilonova.driver.v1.Empty
-	0,   // 134: kilonova.driver.v1.Driver.ConfirmResize:output_type -> kilonova.driver.v1.Empty
-	0,   // 135: kilonova.driver.v1.Driver.Redefine:output_type -> kilonova.driver.v1.Empty
-	0,   // 136: kilonova.driver.v1.Driver.Rescue:output_type -> kilonova.driver.v1.Empty
-	0,   // 137: kilonova.driver.v1.Driver.Unrescue:output_type -> kilonova.driver.v1.Empty
-	0,   // 138: kilonova.driver.v1.Driver.Start:output_type -> kilonova.driver.v1.Empty
-	0,   // 139: kilonova.driver.v1.Driver.Stop:output_type -> kilonova.driver.v1.Empty
-	0,   // 140: kilonova.driver.v1.Driver.Reboot:output_type -> kilonova.driver.v1.Empty
-	0,   // 141: kilonova.driver.v1.Driver.Pause:output_type -> kilonova.driver.v1.Empty
-	0,   // 142: kilonova.driver.v1.Driver.Unpause:output_type -> kilonova.driver.v1.Empty
-	0,   // 143: kilonova.driver.v1.Driver.Suspend:output_type -> kilonova.driver.v1.Empty
-	0,   // 144: kilonova.driver.v1.Driver.Resume:output_type -> kilonova.driver.v1.Empty
-	0,   // 145: kilonova.driver.v1.Driver.TriggerCrashDump:output_type -> kilonova.driver.v1.Empty
-	0,   // 146: kilonova.driver.v1.Driver.SetAdminPassword:output_type -> kilonova.driver.v1.Empty
-	0,   // 147: kilonova.driver.v1.Driver.Quiesce:output_type -> kilonova.driver.v1.Empty
-	0,   // 148: kilonova.driver.v1.Driver.Unquiesce:output_type -> kilonova.driver.v1.Empty
-	38,  // 149: kilonova.driver.v1.Driver.AttachVolume:output_type -> kilonova.driver.v1.AttachedDevice
-	0,   // 150: kilonova.driver.v1.Driver.DetachVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 151: kilonova.driver.v1.Driver.SwapVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 152: kilonova.driver.v1.Driver.ExtendVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 153: kilonova.driver.v1.Driver.Snapshot:output_type -> kilonova.driver.v1.Empty
-	0,   // 154: kilonova.driver.v1.Driver.VolumeSnapshotCreate:output_type -> kilonova.driver.v1.Empty
-	0,   // 155: kilonova.driver.v1.Driver.VolumeSnapshotDelete:output_type -> kilonova.driver.v1.Empty
-	50,  // 156: kilonova.driver.v1.Driver.VolumeConnector:output_type -> kilonova.driver.v1.VolumeConnectorResponse
-	0,   // 157: kilonova.driver.v1.Driver.MountShare:output_type -> kilonova.driver.v1.Empty
-	0,   // 158: kilonova.driver.v1.Driver.UnmountShare:output_type -> kilonova.driver.v1.Empty
-	38,  // 159: kilonova.driver.v1.Driver.AttachInterface:output_type -> kilonova.driver.v1.AttachedDevice
-	0,   // 160: kilonova.driver.v1.Driver.DetachInterface:output_type -> kilonova.driver.v1.Empty
-	54,  // 161: kilonova.driver.v1.Driver.CheckMigrateDestination:output_type -> kilonova.driver.v1.MigrateCheck
-	54,  // 162: kilonova.driver.v1.Driver.CheckMigrateSource:output_type -> kilonova.driver.v1.MigrateCheck
-	0,   // 163: kilonova.driver.v1.Driver.PrepareMigration:output_type -> kilonova.driver.v1.Empty
-	55,  // 164: kilonova.driver.v1.Driver.LiveMigrate:output_type -> kilonova.driver.v1.MigrateProgress
-	0,   // 165: kilonova.driver.v1.Driver.ForceCompleteMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 166: kilonova.driver.v1.Driver.AbortMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 167: kilonova.driver.v1.Driver.FinishMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 168: kilonova.driver.v1.Driver.RollbackMigration:output_type -> kilonova.driver.v1.Empty
-	57,  // 169: kilonova.driver.v1.Driver.ExportDisks:output_type -> kilonova.driver.v1.DiskFiles
-	0,   // 170: kilonova.driver.v1.Driver.ImportDisks:output_type -> kilonova.driver.v1.Empty
-	59,  // 171: kilonova.driver.v1.Driver.ConsoleOutput:output_type -> kilonova.driver.v1.ConsoleOutputResponse
-	61,  // 172: kilonova.driver.v1.Driver.ConsoleEndpoint:output_type -> kilonova.driver.v1.ConsoleEndpointResponse
-	62,  // 173: kilonova.driver.v1.Driver.Diagnostics:output_type -> kilonova.driver.v1.DiagnosticsResponse
-	66,  // 174: kilonova.driver.v1.Driver.VolumeUsage:output_type -> kilonova.driver.v1.VolumeUsages
-	69,  // 175: kilonova.driver.v1.Driver.HostStats:output_type -> kilonova.driver.v1.HostStatsResponse
-	68,  // 176: kilonova.driver.v1.Driver.BackingFiles:output_type -> kilonova.driver.v1.FilePaths
-	0,   // 177: kilonova.driver.v1.Driver.HostPower:output_type -> kilonova.driver.v1.Empty
-	0,   // 178: kilonova.driver.v1.Driver.HostMaintenance:output_type -> kilonova.driver.v1.Empty
-	0,   // 179: kilonova.driver.v1.Driver.SetLease:output_type -> kilonova.driver.v1.Empty
-	121, // [121:180] is the sub-list for method output_type
-	62,  // [62:121] is the sub-list for method input_type
-	62,  // [62:62] is the sub-list for extension type_name
-	62,  // [62:62] is the sub-list for extension extendee
-	0,   // [0:62] is the sub-list for field type_name
+	30,  // 30: kilonova.driver.v1.SwitchPortInterface.filter:type_name -> kilonova.driver.v1.PortFilter
+	31,  // 31: kilonova.driver.v1.PortFilter.rules:type_name -> kilonova.driver.v1.FilterRule
+	33,  // 32: kilonova.driver.v1.Volume.limits:type_name -> kilonova.driver.v1.VolumeLimits
+	34,  // 33: kilonova.driver.v1.Volume.encryption:type_name -> kilonova.driver.v1.VolumeEncryption
+	35,  // 34: kilonova.driver.v1.Volume.file:type_name -> kilonova.driver.v1.FileVolume
+	36,  // 35: kilonova.driver.v1.Volume.block:type_name -> kilonova.driver.v1.BlockVolume
+	37,  // 36: kilonova.driver.v1.Volume.nbd:type_name -> kilonova.driver.v1.NBDVolume
+	38,  // 37: kilonova.driver.v1.Volume.rbd:type_name -> kilonova.driver.v1.RBDVolume
+	39,  // 38: kilonova.driver.v1.Volume.iscsi:type_name -> kilonova.driver.v1.ISCSIVolume
+	40,  // 39: kilonova.driver.v1.Volume.smb:type_name -> kilonova.driver.v1.SMBVolume
+	41,  // 40: kilonova.driver.v1.InstanceStatus.devices:type_name -> kilonova.driver.v1.AttachedDevice
+	42,  // 41: kilonova.driver.v1.InstanceList.instances:type_name -> kilonova.driver.v1.InstanceStatus
+	19,  // 42: kilonova.driver.v1.DestroyRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	19,  // 43: kilonova.driver.v1.StopRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	19,  // 44: kilonova.driver.v1.RebootRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	19,  // 45: kilonova.driver.v1.PasswordRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	19,  // 46: kilonova.driver.v1.VolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	32,  // 47: kilonova.driver.v1.VolumeRequest.volume:type_name -> kilonova.driver.v1.Volume
+	19,  // 48: kilonova.driver.v1.SwapVolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	32,  // 49: kilonova.driver.v1.SwapVolumeRequest.old:type_name -> kilonova.driver.v1.Volume
+	32,  // 50: kilonova.driver.v1.SwapVolumeRequest.new:type_name -> kilonova.driver.v1.Volume
+	19,  // 51: kilonova.driver.v1.ExtendVolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	19,  // 52: kilonova.driver.v1.SnapshotRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	19,  // 53: kilonova.driver.v1.VolumeSnapshotRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	81,  // 54: kilonova.driver.v1.VolumeConnectorResponse.attributes:type_name -> kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
+	19,  // 55: kilonova.driver.v1.ShareRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	19,  // 56: kilonova.driver.v1.InterfaceRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	24,  // 57: kilonova.driver.v1.InterfaceRequest.interface:type_name -> kilonova.driver.v1.Interface
+	19,  // 58: kilonova.driver.v1.MigrateRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	20,  // 59: kilonova.driver.v1.MigrateRequest.spec:type_name -> kilonova.driver.v1.InstanceSpec
+	59,  // 60: kilonova.driver.v1.DiskFiles.files:type_name -> kilonova.driver.v1.DiskFile
+	66,  // 61: kilonova.driver.v1.DiagnosticsResponse.cpus:type_name -> kilonova.driver.v1.CPUTime
+	67,  // 62: kilonova.driver.v1.DiagnosticsResponse.disks:type_name -> kilonova.driver.v1.DiskStats
+	68,  // 63: kilonova.driver.v1.DiagnosticsResponse.nics:type_name -> kilonova.driver.v1.NICStats
+	70,  // 64: kilonova.driver.v1.VolumeUsages.volumes:type_name -> kilonova.driver.v1.VolumeUsageEntry
+	0,   // 65: kilonova.driver.v1.Plugin.Describe:input_type -> kilonova.driver.v1.Empty
+	3,   // 66: kilonova.driver.v1.Driver.Configure:input_type -> kilonova.driver.v1.ConfigureRequest
+	0,   // 67: kilonova.driver.v1.Driver.Capabilities:input_type -> kilonova.driver.v1.Empty
+	0,   // 68: kilonova.driver.v1.Driver.Fingerprint:input_type -> kilonova.driver.v1.Empty
+	0,   // 69: kilonova.driver.v1.Driver.Events:input_type -> kilonova.driver.v1.Empty
+	20,  // 70: kilonova.driver.v1.Driver.Create:input_type -> kilonova.driver.v1.InstanceSpec
+	44,  // 71: kilonova.driver.v1.Driver.Destroy:input_type -> kilonova.driver.v1.DestroyRequest
+	0,   // 72: kilonova.driver.v1.Driver.List:input_type -> kilonova.driver.v1.Empty
+	18,  // 73: kilonova.driver.v1.Driver.Inspect:input_type -> kilonova.driver.v1.InstanceID
+	20,  // 74: kilonova.driver.v1.Driver.Recover:input_type -> kilonova.driver.v1.InstanceSpec
+	20,  // 75: kilonova.driver.v1.Driver.Rebuild:input_type -> kilonova.driver.v1.InstanceSpec
+	20,  // 76: kilonova.driver.v1.Driver.Resize:input_type -> kilonova.driver.v1.InstanceSpec
+	20,  // 77: kilonova.driver.v1.Driver.RevertResize:input_type -> kilonova.driver.v1.InstanceSpec
+	19,  // 78: kilonova.driver.v1.Driver.ConfirmResize:input_type -> kilonova.driver.v1.InstanceRef
+	20,  // 79: kilonova.driver.v1.Driver.Redefine:input_type -> kilonova.driver.v1.InstanceSpec
+	20,  // 80: kilonova.driver.v1.Driver.Rescue:input_type -> kilonova.driver.v1.InstanceSpec
+	19,  // 81: kilonova.driver.v1.Driver.Unrescue:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 82: kilonova.driver.v1.Driver.Start:input_type -> kilonova.driver.v1.InstanceRef
+	45,  // 83: kilonova.driver.v1.Driver.Stop:input_type -> kilonova.driver.v1.StopRequest
+	46,  // 84: kilonova.driver.v1.Driver.Reboot:input_type -> kilonova.driver.v1.RebootRequest
+	19,  // 85: kilonova.driver.v1.Driver.Pause:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 86: kilonova.driver.v1.Driver.Unpause:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 87: kilonova.driver.v1.Driver.Suspend:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 88: kilonova.driver.v1.Driver.Resume:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 89: kilonova.driver.v1.Driver.TriggerCrashDump:input_type -> kilonova.driver.v1.InstanceRef
+	47,  // 90: kilonova.driver.v1.Driver.SetAdminPassword:input_type -> kilonova.driver.v1.PasswordRequest
+	19,  // 91: kilonova.driver.v1.Driver.Quiesce:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 92: kilonova.driver.v1.Driver.Unquiesce:input_type -> kilonova.driver.v1.InstanceRef
+	48,  // 93: kilonova.driver.v1.Driver.AttachVolume:input_type -> kilonova.driver.v1.VolumeRequest
+	48,  // 94: kilonova.driver.v1.Driver.DetachVolume:input_type -> kilonova.driver.v1.VolumeRequest
+	49,  // 95: kilonova.driver.v1.Driver.SwapVolume:input_type -> kilonova.driver.v1.SwapVolumeRequest
+	50,  // 96: kilonova.driver.v1.Driver.ExtendVolume:input_type -> kilonova.driver.v1.ExtendVolumeRequest
+	51,  // 97: kilonova.driver.v1.Driver.Snapshot:input_type -> kilonova.driver.v1.SnapshotRequest
+	52,  // 98: kilonova.driver.v1.Driver.VolumeSnapshotCreate:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
+	52,  // 99: kilonova.driver.v1.Driver.VolumeSnapshotDelete:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
+	0,   // 100: kilonova.driver.v1.Driver.VolumeConnector:input_type -> kilonova.driver.v1.Empty
+	54,  // 101: kilonova.driver.v1.Driver.MountShare:input_type -> kilonova.driver.v1.ShareRequest
+	54,  // 102: kilonova.driver.v1.Driver.UnmountShare:input_type -> kilonova.driver.v1.ShareRequest
+	55,  // 103: kilonova.driver.v1.Driver.AttachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
+	55,  // 104: kilonova.driver.v1.Driver.DetachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
+	55,  // 105: kilonova.driver.v1.Driver.UpdateInterface:input_type -> kilonova.driver.v1.InterfaceRequest
+	56,  // 106: kilonova.driver.v1.Driver.CheckMigrateDestination:input_type -> kilonova.driver.v1.MigrateRequest
+	56,  // 107: kilonova.driver.v1.Driver.CheckMigrateSource:input_type -> kilonova.driver.v1.MigrateRequest
+	56,  // 108: kilonova.driver.v1.Driver.PrepareMigration:input_type -> kilonova.driver.v1.MigrateRequest
+	56,  // 109: kilonova.driver.v1.Driver.LiveMigrate:input_type -> kilonova.driver.v1.MigrateRequest
+	19,  // 110: kilonova.driver.v1.Driver.ForceCompleteMigration:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 111: kilonova.driver.v1.Driver.AbortMigration:input_type -> kilonova.driver.v1.InstanceRef
+	56,  // 112: kilonova.driver.v1.Driver.FinishMigration:input_type -> kilonova.driver.v1.MigrateRequest
+	56,  // 113: kilonova.driver.v1.Driver.RollbackMigration:input_type -> kilonova.driver.v1.MigrateRequest
+	56,  // 114: kilonova.driver.v1.Driver.ExportDisks:input_type -> kilonova.driver.v1.MigrateRequest
+	56,  // 115: kilonova.driver.v1.Driver.ImportDisks:input_type -> kilonova.driver.v1.MigrateRequest
+	61,  // 116: kilonova.driver.v1.Driver.ConsoleOutput:input_type -> kilonova.driver.v1.ConsoleOutputRequest
+	63,  // 117: kilonova.driver.v1.Driver.ConsoleEndpoint:input_type -> kilonova.driver.v1.ConsoleEndpointRequest
+	19,  // 118: kilonova.driver.v1.Driver.Diagnostics:input_type -> kilonova.driver.v1.InstanceRef
+	0,   // 119: kilonova.driver.v1.Driver.VolumeUsage:input_type -> kilonova.driver.v1.Empty
+	0,   // 120: kilonova.driver.v1.Driver.HostStats:input_type -> kilonova.driver.v1.Empty
+	18,  // 121: kilonova.driver.v1.Driver.BackingFiles:input_type -> kilonova.driver.v1.InstanceID
+	74,  // 122: kilonova.driver.v1.Driver.HostPower:input_type -> kilonova.driver.v1.HostPowerRequest
+	75,  // 123: kilonova.driver.v1.Driver.HostMaintenance:input_type -> kilonova.driver.v1.HostMaintenanceRequest
+	73,  // 124: kilonova.driver.v1.Driver.SetLease:input_type -> kilonova.driver.v1.LeaseRequest
+	1,   // 125: kilonova.driver.v1.Plugin.Describe:output_type -> kilonova.driver.v1.PluginDescription
+	0,   // 126: kilonova.driver.v1.Driver.Configure:output_type -> kilonova.driver.v1.Empty
+	4,   // 127: kilonova.driver.v1.Driver.Capabilities:output_type -> kilonova.driver.v1.CapabilitiesResponse
+	5,   // 128: kilonova.driver.v1.Driver.Fingerprint:output_type -> kilonova.driver.v1.FingerprintResponse
+	17,  // 129: kilonova.driver.v1.Driver.Events:output_type -> kilonova.driver.v1.Event
+	42,  // 130: kilonova.driver.v1.Driver.Create:output_type -> kilonova.driver.v1.InstanceStatus
+	0,   // 131: kilonova.driver.v1.Driver.Destroy:output_type -> kilonova.driver.v1.Empty
+	43,  // 132: kilonova.driver.v1.Driver.List:output_type -> kilonova.driver.v1.InstanceList
+	42,  // 133: kilonova.driver.v1.Driver.Inspect:output_type -> kilonova.driver.v1.InstanceStatus
+	42,  // 134: kilonova.driver.v1.Driver.Recover:output_type -> kilonova.driver.v1.InstanceStatus
+	42,  // 135: kilonova.driver.v1.Driver.Rebuild:output_type -> kilonova.driver.v1.InstanceStatus
+	0,   // 136: kilonova.driver.v1.Driver.Resize:output_type -> kilonova.driver.v1.Empty
+	0,   // 137: kilonova.driver.v1.Driver.RevertResize:output_type -> kilonova.driver.v1.Empty
+	0,   // 138: kilonova.driver.v1.Driver.ConfirmResize:output_type -> kilonova.driver.v1.Empty
+	0,   // 139: kilonova.driver.v1.Driver.Redefine:output_type -> kilonova.driver.v1.Empty
+	0,   // 140: kilonova.driver.v1.Driver.Rescue:output_type -> kilonova.driver.v1.Empty
+	0,   // 141: kilonova.driver.v1.Driver.Unrescue:output_type -> kilonova.driver.v1.Empty
+	0,   // 142: kilonova.driver.v1.Driver.Start:output_type -> kilonova.driver.v1.Empty
+	0,   // 143: kilonova.driver.v1.Driver.Stop:output_type -> kilonova.driver.v1.Empty
+	0,   // 144: kilonova.driver.v1.Driver.Reboot:output_type -> kilonova.driver.v1.Empty
+	0,   // 145: kilonova.driver.v1.Driver.Pause:output_type -> kilonova.driver.v1.Empty
+	0,   // 146: kilonova.driver.v1.Driver.Unpause:output_type -> kilonova.driver.v1.Empty
+	0,   // 147: kilonova.driver.v1.Driver.Suspend:output_type -> kilonova.driver.v1.Empty
+	0,   // 148: kilonova.driver.v1.Driver.Resume:output_type -> kilonova.driver.v1.Empty
+	0,   // 149: kilonova.driver.v1.Driver.TriggerCrashDump:output_type -> kilonova.driver.v1.Empty
+	0,   // 150: kilonova.driver.v1.Driver.SetAdminPassword:output_type -> kilonova.driver.v1.Empty
+	0,   // 151: kilonova.driver.v1.Driver.Quiesce:output_type -> kilonova.driver.v1.Empty
+	0,   // 152: kilonova.driver.v1.Driver.Unquiesce:output_type -> kilonova.driver.v1.Empty
+	41,  // 153: kilonova.driver.v1.Driver.AttachVolume:output_type -> kilonova.driver.v1.AttachedDevice
+	0,   // 154: kilonova.driver.v1.Driver.DetachVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 155: kilonova.driver.v1.Driver.SwapVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 156: kilonova.driver.v1.Driver.ExtendVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 157: kilonova.driver.v1.Driver.Snapshot:output_type -> kilonova.driver.v1.Empty
+	0,   // 158: kilonova.driver.v1.Driver.VolumeSnapshotCreate:output_type -> kilonova.driver.v1.Empty
+	0,   // 159: kilonova.driver.v1.Driver.VolumeSnapshotDelete:output_type -> kilonova.driver.v1.Empty
+	53,  // 160: kilonova.driver.v1.Driver.VolumeConnector:output_type -> kilonova.driver.v1.VolumeConnectorResponse
+	0,   // 161: kilonova.driver.v1.Driver.MountShare:output_type -> kilonova.driver.v1.Empty
+	0,   // 162: kilonova.driver.v1.Driver.UnmountShare:output_type -> kilonova.driver.v1.Empty
+	41,  // 163: kilonova.driver.v1.Driver.AttachInterface:output_type -> kilonova.driver.v1.AttachedDevice
+	0,   // 164: kilonova.driver.v1.Driver.DetachInterface:output_type -> kilonova.driver.v1.Empty
+	0,   // 165: kilonova.driver.v1.Driver.UpdateInterface:output_type -> kilonova.driver.v1.Empty
+	57,  // 166: kilonova.driver.v1.Driver.CheckMigrateDestination:output_type -> kilonova.driver.v1.MigrateCheck
+	57,  // 167: kilonova.driver.v1.Driver.CheckMigrateSource:output_type -> kilonova.driver.v1.MigrateCheck
+	0,   // 168: kilonova.driver.v1.Driver.PrepareMigration:output_type -> kilonova.driver.v1.Empty
+	58,  // 169: kilonova.driver.v1.Driver.LiveMigrate:output_type -> kilonova.driver.v1.MigrateProgress
+	0,   // 170: kilonova.driver.v1.Driver.ForceCompleteMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 171: kilonova.driver.v1.Driver.AbortMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 172: kilonova.driver.v1.Driver.FinishMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 173: kilonova.driver.v1.Driver.RollbackMigration:output_type -> kilonova.driver.v1.Empty
+	60,  // 174: kilonova.driver.v1.Driver.ExportDisks:output_type -> kilonova.driver.v1.DiskFiles
+	0,   // 175: kilonova.driver.v1.Driver.ImportDisks:output_type -> kilonova.driver.v1.Empty
+	62,  // 176: kilonova.driver.v1.Driver.ConsoleOutput:output_type -> kilonova.driver.v1.ConsoleOutputResponse
+	64,  // 177: kilonova.driver.v1.Driver.ConsoleEndpoint:output_type -> kilonova.driver.v1.ConsoleEndpointResponse
+	65,  // 178: kilonova.driver.v1.Driver.Diagnostics:output_type -> kilonova.driver.v1.DiagnosticsResponse
+	69,  // 179: kilonova.driver.v1.Driver.VolumeUsage:output_type -> kilonova.driver.v1.VolumeUsages
+	72,  // 180: kilonova.driver.v1.Driver.HostStats:output_type -> kilonova.driver.v1.HostStatsResponse
+	71,  // 181: kilonova.driver.v1.Driver.BackingFiles:output_type -> kilonova.driver.v1.FilePaths
+	0,   // 182: kilonova.driver.v1.Driver.HostPower:output_type -> kilonova.driver.v1.Empty
+	0,   // 183: kilonova.driver.v1.Driver.HostMaintenance:output_type -> kilonova.driver.v1.Empty
+	0,   // 184: kilonova.driver.v1.Driver.SetLease:output_type -> kilonova.driver.v1.Empty
+	125, // [125:185] is the sub-list for method output_type
+	65,  // [65:125] is the sub-list for method input_type
+	65,  // [65:65] is the sub-list for extension type_name
+	65,  // [65:65] is the sub-list for extension extendee
+	0,   // [0:65] is the sub-list for field type_name
 }
 
 func init() { file_proto_driver_proto_init() }
@@ -6102,12 +6425,14 @@ func file_proto_driver_proto_init() {
 		(*Interface_Macvtap)(nil),
 		(*Interface_SwitchPort)(nil),
 	}
-	file_proto_driver_proto_msgTypes[30].OneofWrappers = []any{
+	file_proto_driver_proto_msgTypes[31].OneofWrappers = []any{}
+	file_proto_driver_proto_msgTypes[32].OneofWrappers = []any{
 		(*Volume_File)(nil),
 		(*Volume_Block)(nil),
 		(*Volume_Nbd)(nil),
 		(*Volume_Rbd)(nil),
 		(*Volume_Iscsi)(nil),
+		(*Volume_Smb)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -6115,7 +6440,7 @@ func file_proto_driver_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_driver_proto_rawDesc), len(file_proto_driver_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   79,
+			NumMessages:   82,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

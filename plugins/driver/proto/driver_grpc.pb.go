@@ -171,6 +171,7 @@ const (
 	Driver_UnmountShare_FullMethodName            = "/kilonova.driver.v1.Driver/UnmountShare"
 	Driver_AttachInterface_FullMethodName         = "/kilonova.driver.v1.Driver/AttachInterface"
 	Driver_DetachInterface_FullMethodName         = "/kilonova.driver.v1.Driver/DetachInterface"
+	Driver_UpdateInterface_FullMethodName         = "/kilonova.driver.v1.Driver/UpdateInterface"
 	Driver_CheckMigrateDestination_FullMethodName = "/kilonova.driver.v1.Driver/CheckMigrateDestination"
 	Driver_CheckMigrateSource_FullMethodName      = "/kilonova.driver.v1.Driver/CheckMigrateSource"
 	Driver_PrepareMigration_FullMethodName        = "/kilonova.driver.v1.Driver/PrepareMigration"
@@ -237,6 +238,7 @@ type DriverClient interface {
 	UnmountShare(ctx context.Context, in *ShareRequest, opts ...grpc.CallOption) (*Empty, error)
 	AttachInterface(ctx context.Context, in *InterfaceRequest, opts ...grpc.CallOption) (*AttachedDevice, error)
 	DetachInterface(ctx context.Context, in *InterfaceRequest, opts ...grpc.CallOption) (*Empty, error)
+	UpdateInterface(ctx context.Context, in *InterfaceRequest, opts ...grpc.CallOption) (*Empty, error)
 	CheckMigrateDestination(ctx context.Context, in *MigrateRequest, opts ...grpc.CallOption) (*MigrateCheck, error)
 	CheckMigrateSource(ctx context.Context, in *MigrateRequest, opts ...grpc.CallOption) (*MigrateCheck, error)
 	PrepareMigration(ctx context.Context, in *MigrateRequest, opts ...grpc.CallOption) (*Empty, error)
@@ -674,6 +676,16 @@ func (c *driverClient) DetachInterface(ctx context.Context, in *InterfaceRequest
 	return out, nil
 }
 
+func (c *driverClient) UpdateInterface(ctx context.Context, in *InterfaceRequest, opts ...grpc.CallOption) (*Empty, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Empty)
+	err := c.cc.Invoke(ctx, Driver_UpdateInterface_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *driverClient) CheckMigrateDestination(ctx context.Context, in *MigrateRequest, opts ...grpc.CallOption) (*MigrateCheck, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(MigrateCheck)
@@ -918,6 +930,7 @@ type DriverServer interface {
 	UnmountShare(context.Context, *ShareRequest) (*Empty, error)
 	AttachInterface(context.Context, *InterfaceRequest) (*AttachedDevice, error)
 	DetachInterface(context.Context, *InterfaceRequest) (*Empty, error)
+	UpdateInterface(context.Context, *InterfaceRequest) (*Empty, error)
 	CheckMigrateDestination(context.Context, *MigrateRequest) (*MigrateCheck, error)
 	CheckMigrateSource(context.Context, *MigrateRequest) (*MigrateCheck, error)
 	PrepareMigration(context.Context, *MigrateRequest) (*Empty, error)
@@ -1063,6 +1076,9 @@ func (UnimplementedDriverServer) AttachInterface(context.Context, *InterfaceRequ
 }
 func (UnimplementedDriverServer) DetachInterface(context.Context, *InterfaceRequest) (*Empty, error) {
 	return nil, status.Error(codes.Unimplemented, "method DetachInterface not implemented")
+}
+func (UnimplementedDriverServer) UpdateInterface(context.Context, *InterfaceRequest) (*Empty, error) {
+	return nil, status.Error(codes.Unimplemented, "method UpdateInterface not implemented")
 }
 func (UnimplementedDriverServer) CheckMigrateDestination(context.Context, *MigrateRequest) (*MigrateCheck, error) {
 	return nil, status.Error(codes.Unimplemented, "method CheckMigrateDestination not implemented")
@@ -1830,6 +1846,24 @@ func _Driver_DetachInterface_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Driver_UpdateInterface_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(InterfaceRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DriverServer).UpdateInterface(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Driver_UpdateInterface_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DriverServer).UpdateInterface(ctx, req.(*InterfaceRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Driver_CheckMigrateDestination_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(MigrateRequest)
 	if err := dec(in); err != nil {
@@ -2319,6 +2353,10 @@ var Driver_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DetachInterface",
 			Handler:    _Driver_DetachInterface_Handler,
+		},
+		{
+			MethodName: "UpdateInterface",
+			Handler:    _Driver_UpdateInterface_Handler,
 		},
 		{
 			MethodName: "CheckMigrateDestination",

@@ -49,6 +49,11 @@ type Config struct {
 	// ImageFormats are those that it claims to need. The default begins with "none": it reads no
 	// image, so the agent need not fetch any.
 	ImageFormats []string `json:"image_formats"`
+	// InterfaceKinds and VolumeKinds are what it claims to attach; the default is every kind.
+	InterfaceKinds []driver.InterfaceKind `json:"interface_kinds"`
+	VolumeKinds    []driver.VolumeKind    `json:"volume_kinds"`
+	// MigrationNeedsImage makes it ask for the image in PrepareMigration.
+	MigrationNeedsImage bool `json:"migration_needs_image"`
 
 	Script
 }
@@ -109,6 +114,14 @@ func defaults() *Config {
 		Architectures: []string{"x86_64"},
 		ImageFormats: []string{"none", "raw", "qcow2", "vmdk", "vhd", "vhdx", "vdi", "iso", "ami", "aki", "ari",
 			"ploop"},
+		InterfaceKinds: []driver.InterfaceKind{
+			driver.InterfaceTap, driver.InterfaceVhostUser, driver.InterfaceHostDevice, driver.InterfaceMacvtap,
+			driver.InterfaceSwitchPort,
+		},
+		VolumeKinds: []driver.VolumeKind{
+			driver.VolumeFile, driver.VolumeBlock, driver.VolumeNBD, driver.VolumeRBD, driver.VolumeISCSI,
+			driver.VolumeSMB,
+		},
 	}
 }
 
@@ -181,7 +194,17 @@ func parseConfig(from *driver.Configuration) (*Config, error) {
 	case len(c.Architectures) == 0:
 		return nil, invalid("fake driver: architectures is empty: at least one, such as x86_64, is right")
 	}
-	return c, nil
+	return c, cmp.Or(checkKinds("interface_kinds", c.InterfaceKinds, defaults().InterfaceKinds),
+		checkKinds("volume_kinds", c.VolumeKinds, defaults().VolumeKinds))
+}
+
+func checkKinds[K ~string](key string, kinds, known []K) error {
+	for _, kind := range kinds {
+		if !slices.Contains(known, kind) {
+			return invalid("fake driver: %s has %q (want some of %v)", key, kind, known)
+		}
+	}
+	return nil
 }
 
 // strict decodes one JSON value and refuses unknown keys and what follows.

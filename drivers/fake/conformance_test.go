@@ -16,6 +16,25 @@ func TestConformance(t *testing.T) {
 	conformance.Run(t, harness)
 }
 
+// TestConformanceWithFaults runs two parts for a driver with switch ports whose calls fail now and then.
+func TestConformanceWithFaults(t *testing.T) {
+	t.Parallel()
+	var faulty conformance.Factory
+	faulty = func(t testing.TB) *conformance.Harness {
+		h := harness(t)
+		h.Config = []byte(`{"interface_kinds": ["switch-port"], "migration_needs_image": true, "failures": [
+			{"method": "live_migrate", "nth": 1}, {"method": "*", "every": 3}]}`)
+		h.Interface = func(testing.TB) driver.Interface {
+			return driver.Interface{ID: rand.Text(), MAC: "fa:16:3e:00:00:01",
+				SwitchPort: &driver.SwitchPortInterface{Switch: "lan"}}
+		}
+		h.Repeat, h.Peer = 3, faulty
+		return h
+	}
+	conformance.RunPart(t, conformance.Devices, faulty(t))
+	conformance.RunPart(t, conformance.LiveMigration, faulty(t))
+}
+
 func harness(testing.TB) *conformance.Harness {
 	var current *Driver
 	return &conformance.Harness{

@@ -225,3 +225,30 @@ func (d *Driver) DetachInterface(ctx context.Context, req *driver.InterfaceReque
 		return nil
 	})
 }
+
+// UpdateInterface implements driver.InterfaceUpdater.
+func (d *Driver) UpdateInterface(ctx context.Context, req *driver.InterfaceRequest) error {
+	return d.do(ctx, "update_interface", req.InstanceID, func() error {
+		g, err := d.findLocked(&req.InstanceRef)
+		if err != nil {
+			return err
+		}
+		i := slices.IndexFunc(g.Interfaces, func(i driver.Interface) bool { return i.ID == req.Interface.ID })
+		if i < 0 {
+			return driver.Errorf(driver.KindNotFound, "interface %s is not attached to instance %s",
+				req.Interface.ID, g.ID)
+		}
+		g.Interfaces[i].SwitchPort = req.Interface.SwitchPort
+		return d.putLocked(g)
+	})
+}
+
+// Interfaces returns the interfaces of a guest, which must not be changed.
+func (d *Driver) Interfaces(instanceID string) []driver.Interface {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if g := d.guests[instanceID]; g != nil {
+		return slices.Clone(g.Interfaces)
+	}
+	return nil
+}

@@ -133,23 +133,19 @@ func (d *Driver) Close() error {
 // Capabilities implements driver.Driver.
 func (d *Driver) Capabilities(context.Context) (*driver.Capabilities, error) {
 	d.mu.Lock()
-	formats := defaults().ImageFormats
-	if d.config != nil {
-		formats = d.config.ImageFormats
-	}
+	config := d.config
 	d.mu.Unlock()
+	if config == nil {
+		config = defaults()
+	}
 	return &driver.Capabilities{
-		Name:         Name,
-		Version:      version,
-		ImageFormats: formats,
-		Methods:      driver.OptionalMethods(),
-		InterfaceKinds: []driver.InterfaceKind{
-			driver.InterfaceTap, driver.InterfaceVhostUser, driver.InterfaceHostDevice, driver.InterfaceMacvtap,
-			driver.InterfaceSwitchPort,
-		},
-		VolumeKinds: []driver.VolumeKind{
-			driver.VolumeFile, driver.VolumeBlock, driver.VolumeNBD, driver.VolumeRBD, driver.VolumeISCSI,
-		},
+		Name:                Name,
+		Version:             version,
+		ImageFormats:        config.ImageFormats,
+		Methods:             append(driver.OptionalMethods(), driver.MethodUpdateInterface),
+		InterfaceKinds:      config.InterfaceKinds,
+		VolumeKinds:         config.VolumeKinds,
+		MigrationNeedsImage: config.MigrationNeedsImage,
 		Traits: []string{
 			"COMPUTE_ACCELERATORS", "COMPUTE_DEVICE_TAGGING", "COMPUTE_MEM_BACKING_FILE",
 			"COMPUTE_NET_ATTACH_INTERFACE_WITH_TAG", "COMPUTE_RESCUE_BFV", "COMPUTE_TRUSTED_CERTS",

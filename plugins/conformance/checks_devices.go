@@ -1,6 +1,8 @@
 package conformance
 
 import (
+	"net/netip"
+
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -32,7 +34,50 @@ func checkDevices(s *session) {
 					return s.d.DetachInterface(s.call(), &driver.InterfaceRequest{InstanceRef: ref, Interface: nic})
 				}
 		})
+		if s.has(driver.MethodUpdateInterface) {
+			s.updateInterface()
+		}
 	}
+}
+
+// updateInterface changes the filter of a switch port. The suite cannot see what the port passes.
+func (s *session) updateInterface() {
+	nic := s.h.Interface(s.tb)
+	if nic.SwitchPort == nil {
+		return
+	}
+	spec := s.spec(true)
+	spec.Interfaces = []driver.Interface{nic}
+	at := s.deviceOf(s.createAs(spec), nic.ID)
+	request := func(down bool, filter *driver.PortFilter) *driver.InterfaceRequest {
+		req := &driver.InterfaceRequest{Interface: nic,
+			InstanceRef: driver.InstanceRef{InstanceID: spec.InstanceID, Generation: spec.Generation}}
+		req.Interface.SwitchPort = &driver.SwitchPortInterface{Switch: nic.SwitchPort.Switch,
+			VLAN: nic.SwitchPort.VLAN, Down: down, Filter: filter}
+		return req
+	}
+	filter := &driver.PortFilter{
+		Addresses: []netip.Prefix{netip.MustParsePrefix("192.0.2.7/32"), netip.MustParsePrefix("2001:db8::7/128")},
+		Rules: []driver.FilterRule{
+			{Remote: netip.MustParsePrefix("::/0")},
+			{Ingress: true, Remote: netip.MustParsePrefix("192.0.2.0/24"), Protocol: 6, PortMin: 22, PortMax: 23},
+			{Ingress: true, Remote: netip.MustParsePrefix("0.0.0.0/0"), Protocol: 1, ICMPType: new(8)},
+		},
+	}
+	for _, power := range []driver.PowerState{driver.PowerRunning, driver.PowerShutdown} {
+		for _, req := range []*driver.InterfaceRequest{
+			request(false, filter), request(false, filter), request(true, filter),
+			request(false, &driver.PortFilter{}), request(false, nil),
+		} {
+			require.NoError(s, s.d.UpdateInterface(s.call(), req), "UpdateInterface in power state %d", power)
+		}
+		require.Equal(s, at, s.deviceOf(s.wantPower(spec.InstanceID, power), nic.ID), "an updated port stays")
+		require.NoError(s, s.d.Stop(s.call(), stopReq(again(spec), 0)))
+	}
+	other, missing := request(false, filter), request(false, filter)
+	other.Interface.ID, other.Interface.MAC, missing.InstanceID = id(), "fa:16:3e:ff:ff:fe", id()
+	require.ErrorIs(s, s.d.UpdateInterface(s.call(), other), driver.ErrNotFound, "a port that is not attached")
+	require.ErrorIs(s, s.d.UpdateInterface(s.call(), missing), driver.ErrNotFound, "a port of a missing guest")
 }
 
 type (

@@ -1,6 +1,8 @@
 package conformance
 
 import (
+	"errors"
+
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -49,27 +51,70 @@ func (s *session) prepareMigration(to *session, spec *driver.InstanceSpec) *driv
 	require.NoError(s, err)
 	require.True(s, check.OK, "CheckMigrateSource: %s", check.Reason)
 	req.CheckData = check.Data
+	caps, err := to.d.Capabilities(s.call())
+	require.NoError(s, err)
+	prepare := *req
+	if caps.MigrationNeedsImage {
+		prepare.Spec = new(*moved)
+		prepare.Spec.Image = spec.Image
+	}
 	for range 2 {
-		require.NoError(s, to.d.PrepareMigration(s.call(), req))
+		require.NoError(s, to.d.PrepareMigration(s.call(), &prepare))
 	}
 	return req
 }
 
-// migrate moves a guest, which must have the power state before and after.
-func (s *session) migrate(to *session, spec *driver.InstanceSpec, power driver.PowerState) {
+// liveMigrate makes one call of LiveMigrate. It returns the call's error, or the failure that its last
+// progress names.
+func (s *session) liveMigrate(req *driver.MigrateRequest) error {
 	s.Helper()
-	req := s.prepareMigration(to, spec)
 	progress, err := s.d.LiveMigrate(s.call(), req)
-	require.NoError(s, err)
+	if err != nil {
+		return err
+	}
 	last := &driver.MigrateProgress{}
 	for p := range progress {
 		last = p
 	}
 	require.True(s, last.Done, "the last progress has Done")
-	require.Empty(s, last.Err)
+	if last.Err != "" {
+		return errors.New(last.Err)
+	}
+	return nil
+}
 
+// transfer prepares and runs migrations until the guest has left, and returns the request of the last.
+func (s *session) transfer(to *session, spec *driver.InstanceSpec) *driver.MigrateRequest {
+	s.Helper()
+	for left := s.h.Repeat; ; left-- {
+		req := s.prepareMigration(to, spec)
+		err := s.liveMigrate(req)
+		var refused *driver.Error
+		for ; left > 0 && errors.As(err, &refused) && refused.Retryable; left-- {
+			err = s.liveMigrate(req)
+		}
+		if err == nil {
+			return req
+		}
+		if _, gone := s.d.Inspect(s.call(), spec.InstanceID); s.h.Repeat > 0 && errors.Is(gone, driver.ErrNotFound) {
+			return req // only the answer was lost
+		}
+		if left <= 0 || !driver.Retryable(err) {
+			require.NoError(s, err, "LiveMigrate")
+		}
+		require.NoError(s, to.d.RollbackMigration(s.call(), req), "RollbackMigration after: %v", err)
+	}
+}
+
+// migrate moves a guest, which must have the power state before and after.
+func (s *session) migrate(to *session, spec *driver.InstanceSpec, power driver.PowerState) {
+	s.Helper()
+	req := s.transfer(to, spec)
 	s.requireGone(spec, "a guest that has left")
-	_, err = s.d.LiveMigrate(s.call(), req)
+	_, err := s.d.LiveMigrate(s.call(), req)
+	for left := s.h.Repeat; left > 0 && driver.Retryable(err); left-- {
+		_, err = s.d.LiveMigrate(s.call(), req)
+	}
 	require.ErrorIs(s, err, driver.ErrNotFound, "a repetition of LiveMigrate")
 	to.restart()
 	require.ErrorIs(s, to.d.RollbackMigration(s.call(), req), driver.ErrConflict, "a guest that has arrived is kept")

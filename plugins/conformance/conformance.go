@@ -10,6 +10,7 @@
 package conformance
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -59,6 +60,10 @@ type Harness struct {
 	Grace time.Duration
 	// Parallel is how many guests exist at once in the Concurrency part. 0 is 16.
 	Parallel int
+	// Repeat is how often a call that failed with a retryable error is repeated, as the agent does. A
+	// live migration that failed is rolled back and begun anew as often. It is for a harness that
+	// injects faults.
+	Repeat int
 	// Logger gets the driver's log. nil is silence.
 	Logger hclog.Logger
 }
@@ -130,7 +135,7 @@ const (
 	// on. Needs SetLease in Capabilities.
 	Lease Part = "lease"
 	// Devices: volumes and interfaces, given to Create and attached later, are where the driver
-	// says. Needs Volume or Interface.
+	// says; a switch port takes new filters if the driver has UpdateInterface. Needs Volume or Interface.
 	Devices Part = "devices"
 	// Volumes: a guest keeps its volumes through all that Capabilities has, and a spec replaces them.
 	// Needs Volume. With Peer the guest also migrates live.
@@ -179,13 +184,31 @@ func Run(t *testing.T, factory Factory) {
 	for _, c := range checks {
 		t.Run(string(c.part), func(t *testing.T) {
 			t.Parallel()
-			h := factory(t)
-			if why := h.lacks(c.part); why != "" {
-				t.Skip(why)
-			}
-			c.check(newSession(t, h))
+			RunPart(t, c.part, factory(t))
 		})
 	}
+}
+
+// Parts returns all parts of the suite.
+func Parts() []Part {
+	parts := make([]Part, len(checks))
+	for i, c := range checks {
+		parts[i] = c.part
+	}
+	return parts
+}
+
+// RunPart runs one part in t itself, or skips t if the harness lacks the part. The guests are
+// destroyed when t ends.
+func RunPart(t *testing.T, part Part, h *Harness) {
+	i := slices.Index(Parts(), part)
+	if i < 0 {
+		t.Fatalf("unknown part %q (want one of %v)", part, Parts())
+	}
+	if why := h.lacks(part); why != "" {
+		t.Skip(why)
+	}
+	checks[i].check(newSession(t, h))
 }
 
 func (h *Harness) lacks(p Part) string {

@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -15,8 +16,10 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
 
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
+	driverpb "github.com/kilonova-cloud/kilonova/plugins/driver/proto"
 )
 
 // tester is what a check may do with a test. The suite's own tests give it a recorder, to see a
@@ -77,11 +80,27 @@ func (s *session) start() {
 	require.NoError(s, err)
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(listener) }()
-	conn, err := grpc.NewClient("unix:"+socket, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := grpc.NewClient("unix:"+socket, grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithUnaryInterceptor(s.repeat))
 	require.NoError(s, err)
 	s.d = driver.NewClient(conn, "")
 	s.stop = func() error {
 		return errors.Join(conn.Close(), stopServer(server, served), service.Close(), os.RemoveAll(dir))
+	}
+}
+
+// repeat is the gRPC interceptor that applies Harness.Repeat.
+func (s *session) repeat(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn,
+	invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
+	retryable := func(detail any) bool {
+		e, ok := detail.(*driverpb.Error)
+		return ok && e.Retryable
+	}
+	for left := s.h.Repeat; ; left-- {
+		err := invoke(ctx, method, req, reply, conn, options...)
+		if left <= 0 || !slices.ContainsFunc(status.Convert(err).Details(), retryable) {
+			return err
+		}
 	}
 }
 

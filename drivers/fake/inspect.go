@@ -1,11 +1,11 @@
 package fake
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/plugins/consolelog"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -13,24 +13,10 @@ import (
 // before it.
 func (d *Driver) ConsoleOutput(ctx context.Context, req *driver.ConsoleOutputRequest) (out []byte, err error) {
 	err = d.read(ctx, "console_output", req.InstanceID, func(g *guest) error {
-		out = lastLines(fmt.Appendf(nil, "%s\nFAKE CONSOLE OUTPUT\nANOTHER\nLAST LINE", g.Hostname), req.Lines)
+		out = consolelog.LastLines(fmt.Appendf(nil, "%s\nFAKE CONSOLE OUTPUT\nANOTHER\nLAST LINE", g.Hostname), req.Lines)
 		return nil
 	})
 	return out, err
-}
-
-// lastLines returns the last n lines of b, all for n below 1.
-func lastLines(b []byte, n int) []byte {
-	if n < 1 {
-		return b
-	}
-	end := len(bytes.TrimSuffix(b, []byte("\n")))
-	for ; n > 0; n-- {
-		if end = bytes.LastIndexByte(b[:end], '\n'); end < 0 {
-			return b
-		}
-	}
-	return b[end+1:]
 }
 
 // ConsoleEndpoint implements driver.Driver. Nothing listens there, as in Nova's fake driver.

@@ -1,22 +1,17 @@
 package libvirt
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/json"
-	"errors"
-	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"reflect"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
+	"github.com/kilonova-cloud/kilonova/plugins/settings"
 )
 
 // VirtType says what executes the guests' instructions.
@@ -107,24 +102,7 @@ func (c *Config) sockets() []string {
 const defaultDataDir = "/var/lib/kilonova/drivers/libvirt"
 
 // Duration is a time.Duration, in JSON a string such as "90s".
-type Duration time.Duration
-
-// UnmarshalJSON reads "90s" and the like.
-func (d *Duration) UnmarshalJSON(raw []byte) error {
-	var text string
-	if err := json.Unmarshal(raw, &text); err != nil {
-		return fmt.Errorf("%s is no duration; write a string such as \"90s\"", raw)
-	}
-	if text == "" {
-		return nil
-	}
-	parsed, err := time.ParseDuration(text)
-	if err != nil || parsed <= 0 {
-		return fmt.Errorf("%q is no positive duration; write a string such as \"90s\"", text)
-	}
-	*d = Duration(parsed)
-	return nil
-}
+type Duration = settings.Duration
 
 // sunPathMax is the longest path of a unix socket on Linux, without the closing zero.
 const sunPathMax = 107
@@ -132,45 +110,15 @@ const sunPathMax = 107
 // ParseConfig reads the settings, fills in the defaults and checks every value. Errors are
 // ErrInvalid and name the key.
 func ParseConfig(from *driver.Configuration) (*Config, error) {
-	c, raw := &Config{dataDir: from.DataDir, imagesDir: from.ImagesDir}, from.Settings
-	if len(bytes.TrimSpace(raw)) > 0 {
-		decoder := json.NewDecoder(bytes.NewReader(raw))
-		decoder.DisallowUnknownFields()
-		if err := decoder.Decode(c); err != nil {
-			return nil, explainJSON(err)
-		}
-		if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
-			return nil, invalid("driver configuration: more than one JSON object")
-		}
+	c := &Config{dataDir: from.DataDir, imagesDir: from.ImagesDir}
+	if err := settings.Decode(from.Settings, c); err != nil {
+		return nil, err
 	}
 	c.setDefaults()
 	if err := c.check(); err != nil {
 		return nil, err
 	}
 	return c, nil
-}
-
-func explainJSON(err error) error {
-	var wrongType *json.UnmarshalTypeError
-	if errors.As(err, &wrongType) {
-		return invalid("driver configuration: %s must be of type %s, not %s", wrongType.Field, wrongType.Type,
-			wrongType.Value)
-	}
-	if key, found := strings.CutPrefix(err.Error(), "json: unknown field "); found {
-		return invalid("driver configuration: unknown key %s; the keys are %s", key, strings.Join(configKeys(), ", "))
-	}
-	return invalid("driver configuration: %v", err)
-}
-
-// configKeys returns every key, in the order of the struct.
-func configKeys() []string {
-	var keys []string
-	for _, field := range reflect.VisibleFields(reflect.TypeFor[Config]()) {
-		if field.IsExported() && !field.Anonymous {
-			keys = append(keys, field.Tag.Get("json"))
-		}
-	}
-	return keys
 }
 
 // earlierDir returns where the agent had this driver keep a directory before every driver got its

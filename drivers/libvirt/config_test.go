@@ -11,6 +11,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
+	"github.com/kilonova-cloud/kilonova/plugins/settings"
 )
 
 func TestConfigDefaults(t *testing.T) {
@@ -63,7 +64,7 @@ func TestConfigEveryKey(t *testing.T) {
 		"live_migration_completion_timeout": "3s", "live_migration_timeout_action": "force_complete",
 		"live_migration_permit_auto_converge": false, "live_migration_permit_post_copy": true
 	}`
-	for _, key := range configKeys() {
+	for _, key := range settings.Keys[Config]() {
 		require.Contains(t, raw, `"`+key+`"`)
 	}
 	c, err := ParseConfig(&driver.Configuration{Settings: []byte(raw)})

@@ -9,6 +9,7 @@ import (
 
 	"libvirt.org/go/libvirtxml"
 
+	"github.com/kilonova-cloud/kilonova/plugins/consolelog"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -30,7 +31,7 @@ func (d *Driver) ConsoleOutput(ctx context.Context, req *driver.ConsoleOutputReq
 	if err != nil {
 		return nil, err
 	}
-	text, err := consoleTail(f.consoleLog(), req.Lines)
+	text, err := consolelog.Tail(f.consoleLog(), req.Lines)
 	text = firmwareControls.ReplaceAll(text, nil)
 	return text, fileError(describe("read the console log of", req.InstanceID), err)
 }

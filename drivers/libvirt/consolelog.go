@@ -1,7 +1,6 @@
 package libvirt
 
 import (
-	"bytes"
 	"errors"
 	"io"
 	"io/fs"
@@ -74,35 +73,4 @@ func rewriteTail(file *os.File, keep int64) error {
 	}
 	_, err = file.Write(tail)
 	return err
-}
-
-// consoleTail returns the last lines of a console log, all that is kept when lines is 0 or less.
-// What virtlogd has rotated away to console.log.0 comes before it. A log that does not exist yet is
-// empty.
-func consoleTail(path string, lines int) ([]byte, error) {
-	var text []byte
-	for _, part := range []string{path + ".0", path} {
-		raw, err := os.ReadFile(part)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return nil, err
-		}
-		text = append(text, raw...)
-	}
-	return lastLines(text, lines), nil
-}
-
-// lastLines returns the end of text that holds the given number of lines; an unfinished line counts
-// as one.
-func lastLines(text []byte, lines int) []byte {
-	if lines <= 0 {
-		return text
-	}
-	end := len(bytes.TrimSuffix(text, []byte("\n")))
-	for range lines {
-		end = bytes.LastIndexByte(text[:end], '\n')
-		if end < 0 {
-			return text
-		}
-	}
-	return text[end+1:]
 }

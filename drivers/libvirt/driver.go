@@ -9,6 +9,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/hub"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
+	"github.com/kilonova-cloud/kilonova/plugins/fencing"
 )
 
 const (
@@ -29,7 +30,7 @@ type Driver struct {
 	log          hclog.Logger
 	events       *hub.Hub[*driver.Event]
 	fingerprints *hub.Hub[*driver.Fingerprint]
-	locks        *instanceLocks
+	locks        *fencing.Locks
 	keys         keyring
 	lease        driver.LeaseTimer
 
@@ -45,7 +46,7 @@ func New(logger hclog.Logger) *Driver {
 		log:          logger.Named(Name),
 		events:       hub.New[*driver.Event](eventBacklog),
 		fingerprints: hub.New[*driver.Fingerprint](1),
-		locks:        newInstanceLocks(),
+		locks:        &fencing.Locks{},
 		lease:        driver.LeaseTimer{Logger: logger.Named(Name)},
 	}
 }

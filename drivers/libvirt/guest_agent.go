@@ -14,6 +14,7 @@ import (
 	golibvirt "github.com/digitalocean/go-libvirt"
 
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
+	"github.com/kilonova-cloud/kilonova/plugins/fencing"
 )
 
 const (
@@ -209,7 +210,7 @@ func (d credentialFiles) remove(id string) error { return records(d).remove(id) 
 
 // injectCredentials gives new guests their credentials when their agents have started. It runs in
 // the background, so that no build depends on an agent.
-func (h *host) injectCredentials(locks *instanceLocks) {
+func (h *host) injectCredentials(locks *fencing.Locks) {
 	var busy sync.Map // by instance: a slow agent must not delay other guests
 	for h.sleep(injectEvery) {
 		files, _ := os.ReadDir(string(h.credentials)) // missing until a guest needs it
@@ -232,8 +233,8 @@ func (h *host) injectCredentials(locks *instanceLocks) {
 }
 
 // inject makes one attempt if the guest's agent is connected.
-func (h *host) inject(ctx context.Context, locks *instanceLocks, id string) error {
-	unlock, err := locks.lock(ctx, id)
+func (h *host) inject(ctx context.Context, locks *fencing.Locks, id string) error {
+	unlock, err := locks.Lock(ctx, id)
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
+	"github.com/kilonova-cloud/kilonova/plugins/fencing"
 	"github.com/kilonova-cloud/kilonova/plugins/selinux"
 )
 
@@ -32,14 +33,14 @@ func TestCredentialsExpire(t *testing.T) {
 		log: hclog.NewNullLogger()}
 	file := filepath.Join(string(h.credentials), id)
 	require.NoError(t, h.credentials.store(id, credentials{Password: "s3cret"}))
-	require.NoError(t, h.inject(t.Context(), newInstanceLocks(), id))
+	require.NoError(t, h.inject(t.Context(), &fencing.Locks{}, id))
 	require.FileExists(t, file, "the guest has not started yet")
 
 	f, long := newFolder(h.cfg.InstancesDir, id), time.Now().Add(-2*injectWithin)
 	require.NoError(t, f.prepare(fileOwner{}, selinux.Host))
 	require.NoError(t, f.noteStart())
 	require.NoError(t, os.Chtimes(f.started(), long, long))
-	require.NoError(t, h.inject(t.Context(), newInstanceLocks(), id))
+	require.NoError(t, h.inject(t.Context(), &fencing.Locks{}, id))
 	require.NoFileExists(t, file)
 
 	require.NoError(t, h.credentials.store(id, credentials{Password: "s3cret", Tries: injectTries}))

@@ -40,7 +40,7 @@ type host struct {
 	unrescued   records  // the definitions of guests from before their rescue
 	departures  records  // of guests whose live migration may have taken them away
 	transfers   sync.Map // *transfer by instance id
-	locks       *instanceLocks
+	locks       *fencing.Locks
 	keys        *keyring
 	watch       volumeWatch
 
@@ -124,7 +124,7 @@ func (h *host) sameConfig(cfg *Config) bool { return reflect.DeepEqual(h.cfg, cf
 
 // start begins to watch libvirtd and the volumes, to report the host, to keep the console logs in
 // bounds, and to give new guests their credentials.
-func (h *host) start(locks *instanceLocks, keys *keyring) {
+func (h *host) start(locks *fencing.Locks, keys *keyring) {
 	h.locks, h.keys = locks, keys
 	h.wait.Go(func() { h.injectCredentials(locks) })
 	for _, loop := range []func(){h.watchEvents, h.reportHost, h.boundConsoleLogs, h.sweepMigrations, h.watchVolumes} {

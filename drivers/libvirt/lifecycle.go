@@ -130,7 +130,7 @@ func (d *Driver) begin(ctx context.Context, instanceID string) (*host, func(), e
 	if err != nil {
 		return nil, nil, err
 	}
-	unlock, err := d.locks.lock(ctx, instanceID)
+	unlock, err := d.locks.Lock(ctx, instanceID)
 	return h, unlock, err
 }
 

@@ -156,7 +156,7 @@ func (h *host) runTransfer(t *transfer, g *guest, k *handshake, spec *driver.Ins
 	defer close(t.done)
 	began := time.Now()
 	t.err = h.drive(t, g, k, spec)
-	unlock, err := h.locks.lock(h.ctx, g.id)
+	unlock, err := h.locks.Lock(h.ctx, g.id)
 	h.transfers.Delete(g.id)
 	if err != nil {
 		t.err = err

@@ -59,7 +59,7 @@ func (h *host) sweepOne(id string, f func(context.Context, string) error) {
 	}
 	ctx, cancel := context.WithTimeout(h.ctx, time.Duration(h.cfg.CallTimeout))
 	defer cancel()
-	unlock, err := h.locks.lock(ctx, id)
+	unlock, err := h.locks.Lock(ctx, id)
 	if err == nil {
 		defer unlock()
 		err = f(ctx, id)

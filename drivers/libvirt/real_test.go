@@ -24,6 +24,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/plugins/consolelog"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -312,7 +313,8 @@ func waitConsole(t testing.TB, d *Driver, id, text string, count int) {
 		if strings.Count(output, text) >= count {
 			return ""
 		}
-		return fmt.Sprintf("the console has not %d times %q; its end:\n%s", count, text, lastLines([]byte(output), 15))
+		return fmt.Sprintf("the console has not %d times %q; its end:\n%s", count, text,
+			consolelog.LastLines([]byte(output), 15))
 	})
 	t.Logf("console: %q after %s", text, time.Since(begun).Round(10*time.Millisecond))
 }

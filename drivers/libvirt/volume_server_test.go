@@ -16,6 +16,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/nbd"
+	"github.com/kilonova-cloud/kilonova/plugins/consolelog"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -160,7 +161,7 @@ func (l *login) require(command string) {
 	mark := uuid.NewString()[:8]
 	l.run(command + "; echo " + mark + "=$?")
 	text := console(l.t, l.d, l.id)
-	require.True(l.t, strings.Contains(text, mark+"=0"), "%s", lastLines([]byte(text), 15))
+	require.True(l.t, strings.Contains(text, mark+"=0"), "%s", consolelog.LastLines([]byte(text), 15))
 }
 
 // await waits until a condition of the shell holds in the guest.

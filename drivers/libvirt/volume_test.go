@@ -171,7 +171,7 @@ func TestGuestWithVolumes(t *testing.T) {
 // in turn.
 func (h *testHost) shortenDelay(spec *driver.InstanceSpec, id string) {
 	t, g := h.t, h.guest(spec)
-	unlock, err := h.locks.lock(t.Context(), g.id)
+	unlock, err := h.locks.Lock(t.Context(), g.id)
 	must(t, err)
 	defer unlock()
 	monitor := h.host.monitor(t.Context(), g)

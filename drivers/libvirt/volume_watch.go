@@ -68,7 +68,7 @@ func (h *host) watchVolumes() {
 			h.watch.pending.Delete(id)
 			h.wait.Go(func() {
 				defer busy.Delete(id)
-				if unlock, err := h.locks.lock(h.ctx, id); err == nil {
+				if unlock, err := h.locks.Lock(h.ctx, id); err == nil {
 					defer unlock()
 					h.protectVolumes(h.ctx, id)
 				}

@@ -1,4 +1,4 @@
-package libvirt
+package fencing
 
 import (
 	"context"
@@ -9,18 +9,18 @@ import (
 
 func TestInstanceLocks(t *testing.T) {
 	t.Parallel()
-	l := newInstanceLocks()
-	unlock, err := l.lock(t.Context(), "a")
+	var l Locks
+	unlock, err := l.Lock(t.Context(), "a")
 	require.NoError(t, err)
-	other, err := l.lock(t.Context(), "b")
+	other, err := l.Lock(t.Context(), "b")
 	require.NoError(t, err)
 	other()
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	_, err = l.lock(ctx, "a")
+	_, err = l.Lock(ctx, "a")
 	require.ErrorIs(t, err, context.Canceled)
 	unlock()
-	unlock, err = l.lock(t.Context(), "a")
+	unlock, err = l.Lock(t.Context(), "a")
 	require.NoError(t, err)
 	unlock()
 	require.Empty(t, l.locks)

@@ -1,26 +1,28 @@
-package libvirt
+package fencing
 
 import (
 	"context"
 	"sync"
 )
 
-// instanceLocks lets one call at a time work on an instance, and any number on different ones.
-type instanceLocks struct {
+// Locks lets one call at a time work on an instance, and any number on different ones. The zero
+// value is ready for use.
+type Locks struct {
 	mu    sync.Mutex
 	locks map[string]*instanceLock
 }
 
 type instanceLock struct {
 	held  chan struct{} // holds one token while somebody has the lock
-	users int           // who have it or wait for it; guarded by instanceLocks.mu
+	users int           // who have it or wait for it; guarded by Locks.mu
 }
 
-func newInstanceLocks() *instanceLocks { return &instanceLocks{locks: map[string]*instanceLock{}} }
-
-// lock waits for the instance, and returns what gives it back. Errors: ctx's.
-func (l *instanceLocks) lock(ctx context.Context, instanceID string) (unlock func(), err error) {
+// Lock waits for the instance, and returns what gives it back. Errors: ctx's.
+func (l *Locks) Lock(ctx context.Context, instanceID string) (unlock func(), err error) {
 	l.mu.Lock()
+	if l.locks == nil {
+		l.locks = map[string]*instanceLock{}
+	}
 	entry := l.locks[instanceID]
 	if entry == nil {
 		entry = &instanceLock{held: make(chan struct{}, 1)}

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/drivers/fake"
+	"github.com/kilonova-cloud/kilonova/drivers/hyperv"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -18,6 +19,7 @@ import (
 // Add a driver here.
 var catalog = map[string]func(hclog.Logger) driver.Driver{
 	fake.Name:    func(l hclog.Logger) driver.Driver { return fake.New(l) },
+	hyperv.Name:  func(l hclog.Logger) driver.Driver { return hyperv.New(l) },
 	libvirt.Name: func(l hclog.Logger) driver.Driver { return libvirt.New(l) },
 }
 

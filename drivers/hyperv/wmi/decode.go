@@ -8,9 +8,9 @@ import (
 )
 
 // Decode fills a struct from an object. Each field is the property of its name; one with the tag
-// wmi:"path" is the object's path, and an embedded struct is filled in the same way. Null is the zero
-// value. A property that the object lacks or that has another type is an error, so that a misspelt
-// name does not read as null.
+// wmi:"path" is the object's path, one of type Object is o, and an embedded struct is filled in the
+// same way. Null is the zero value. A property that the object lacks or that has another type is an
+// error, so that a misspelt name does not read as null.
 func Decode[T any](o Object) (T, error) {
 	var out T
 	return out, decodeStruct(o, reflect.ValueOf(&out).Elem())
@@ -22,6 +22,8 @@ func decodeStruct(o Object, out reflect.Value) error {
 		switch {
 		case field.Tag.Get("wmi") == "path":
 			to.SetString(string(o.Path))
+		case field.Type == reflect.TypeFor[Object]():
+			to.Set(reflect.ValueOf(o))
 		case field.Anonymous:
 			if err := decodeStruct(o, to); err != nil {
 				return err

@@ -1,0 +1,145 @@
+package hyperv
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return !errors.Is(err, os.ErrNotExist)
+}
+
+// digest returns a short name for text that is safe in a path.
+func digest(text string) string {
+	sum := sha256.Sum256([]byte(text))
+	return hex.EncodeToString(sum[:8])
+}
+
+// draftOf returns the path of a file until it is complete. Hyper-V needs the extension.
+func draftOf(path string) string {
+	return filepath.Join(filepath.Dir(path), "draft-"+filepath.Base(path))
+}
+
+func writeFile(path string, content io.Reader) error {
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return fileError(err)
+	}
+	file, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
+	if err != nil {
+		return fileError(err)
+	}
+	if _, err = io.Copy(file, content); err == nil {
+		err = file.Sync()
+	}
+	return fileError(errors.Join(err, file.Close()))
+}
+
+// produce has write make a file, unless it exists. The file gets its name only when it is complete.
+func (h *host) produce(path string, write func(draft string) error) error {
+	if exists(path) {
+		return nil
+	}
+	draft := draftOf(path)
+	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), h.machine.Remove(draft)); err != nil {
+		return fileError(err)
+	}
+	err := write(draft)
+	if err == nil {
+		err = h.machine.ClearSparse(draft)
+	}
+	if err == nil {
+		err = h.machine.Rename(draft, path)
+	}
+	if err != nil {
+		_ = h.machine.Remove(draft) // a job may still hold it; the next attempt removes it
+	}
+	return fileError(err)
+}
+
+// copyFile produces a copy of a file.
+func (h *host) copyFile(ctx context.Context, from, to string) error {
+	return h.produce(to, func(draft string) error {
+		file, err := os.Open(from)
+		if err != nil {
+			return err
+		}
+		defer file.Close()
+		defer context.AfterFunc(ctx, func() { _ = file.Close() })()
+		if err = writeFile(draft, file); ctx.Err() != nil {
+			return ctx.Err()
+		}
+		return err
+	})
+}
+
+// removeFolder removes the guest's folder. Hyper-V holds its files while it merges checkpoints.
+func (g *guest) removeFolder(ctx context.Context) error {
+	deadline := time.Now().Add(time.Minute)
+	return poll(ctx, func() (bool, error) {
+		err := g.machine.Remove(g.folder(g.id))
+		if errors.Is(err, wmi.ErrInUse) && time.Now().Before(deadline) {
+			return false, nil
+		}
+		g.record = nil
+		return true, fileError(err)
+	})
+}
+
+// removeUnusedFiles removes the disks and CDs that the driver has made and the record does not name.
+// After a failure the next start tries again.
+func (g *guest) removeUnusedFiles() {
+	used := slices.Concat(g.record.Drives, g.record.layout())
+	entries, _ := os.ReadDir(g.folder(g.id))
+	for _, e := range entries {
+		name := e.Name()
+		if !ownFile.MatchString(name) || slices.ContainsFunc(used, func(d drive) bool { return d.File == name }) {
+			continue
+		}
+		if err := g.machine.Remove(g.file(name)); err != nil {
+			g.log.Warn("unused disk not removed", "instance_id", g.id, "error", err)
+		}
+	}
+}
+
+// qemuFormats has the formats that the driver converts, with their names and options in qemu-img.
+var qemuFormats = map[string]struct{ name, options string }{
+	"vhdx":  {"vhdx", "subformat=dynamic,block_size=1M"},
+	"vhd":   {"vpc", "subformat=dynamic,force_size=on"},
+	"qcow2": {"qcow2", "compat=1.1"},
+	"raw":   {"raw", "preallocation=off"},
+}
+
+const needsQemuImg = "install QEMU for Windows, and add its folder to PATH or set qemu_img"
+
+// convert writes the content of a disk that has no parent to a new file.
+func (h *host) convert(ctx context.Context, from, fromFormat, to, toFormat string) error {
+	out := qemuFormats[toFormat]
+	command := exec.CommandContext(ctx, h.cfg.QemuImg, "convert", "-q", "-t", "writeback",
+		"-f", qemuFormats[fromFormat].name, "-O", out.name, "-o", out.options, "--", from, to)
+	output, err := command.CombinedOutput()
+	text := strings.Join(strings.Fields(string(output)), " ")
+	switch {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case err == nil:
+		return nil
+	case command.ProcessState == nil:
+		return unavailable("%v; %s", err, needsQemuImg)
+	case strings.Contains(text, "No space left"):
+		return driver.Errorf(driver.KindExhausted, "%s", text)
+	}
+	return driver.Errorf(driver.KindInternal, "convert %s to %s: %v: %s", from, toFormat, err, text)
+}

@@ -1,0 +1,267 @@
+package hyperv
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+
+	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+const maxInterfaces = 8
+
+var errTooManyInterfaces = invalid("a guest on Hyper-V has at most %d network interfaces", maxInterfaces)
+
+// Classes of a switch, and of the features of its ports.
+const (
+	switchClass   = "Msvm_VirtualEthernetSwitch"
+	vlanClass     = "Msvm_EthernetSwitchPortVlanSettingData"
+	securityClass = "Msvm_EthernetSwitchPortSecuritySettingData"
+)
+
+// Values of a connection's EnabledState.
+const (
+	portUp   = uint16(2)
+	portDown = uint16(3)
+)
+
+// nic is a network adapter, or its connection to a switch. Both have the id of the interface as their name.
+type nic struct {
+	setting
+	ElementName  string
+	Parent       wmi.Path
+	HostResource []wmi.Path
+}
+
+type virtualSwitch struct {
+	Path              wmi.Path `wmi:"path"`
+	Name, ElementName string   // Name is the GUID
+}
+
+// findSwitch returns the one switch that has a name or GUID.
+func (h *host) findSwitch(ctx context.Context, name string) (wmi.Path, error) {
+	found, err := list[virtualSwitch](ctx, h, switchClass, equal("ElementName", name)+" OR "+equal("Name", name))
+	if err == nil && len(found) == 0 {
+		_, err = first(list[object](ctx, h, systemService))
+	}
+	if err != nil {
+		return "", err
+	}
+	if len(found) != 1 {
+		return "", conflict("this host has %d virtual switches named %q (want one; see Get-VMSwitch and "+
+			"bridge_mappings)", len(found), name)
+	}
+	return found[0].Path, nil
+}
+
+func attachedInterface(i *driver.Interface) *driver.AttachedDevice {
+	return &driver.AttachedDevice{ID: i.ID, Name: i.ID, Bus: "vmbus"}
+}
+
+func (r *record) interfaceIndex(id string) int {
+	return slices.IndexFunc(r.Interfaces, func(i driver.Interface) bool { return i.ID == id })
+}
+
+// defineInterfaces gives the virtual machine the interfaces of the record, and no others.
+func (g *guest) defineInterfaces(ctx context.Context) error {
+	adapters, err := g.removeAdapters(ctx, func(id string) bool { return g.record.interfaceIndex(id) < 0 })
+	for i := 0; i < len(g.record.Interfaces) && err == nil; i++ {
+		err = g.plug(ctx, adapters, &g.record.Interfaces[i])
+	}
+	return err
+}
+
+// removeAdapters removes the adapters that match selects, with their connections, and returns the others.
+func (g *guest) removeAdapters(ctx context.Context, match func(id string) bool) (kept []nic, _ error) {
+	all, err := devices[nic](ctx, g, adapter.class)
+	for i := 0; i < len(all) && err == nil; i++ {
+		if match(all[i].ElementName) {
+			err = g.removeDevice(ctx, all[i].Path)
+		} else {
+			kept = append(kept, all[i])
+		}
+	}
+	return kept, err
+}
+
+// plug completes one interface. A new port stays down until it has its VLAN and its filter.
+func (g *guest) plug(ctx context.Context, adapters []nic, i *driver.Interface) error {
+	to, err := g.findSwitch(ctx, i.SwitchPort.Switch)
+	if err != nil {
+		return err
+	}
+	mac, _ := net.ParseMAC(i.MAC) // the SDK has checked it
+	values := wmi.Values{"ElementName": i.ID, "Address": fmt.Sprintf("%X", []byte(mac)), "StaticMacAddress": true}
+	var path wmi.Path
+	if at := slices.IndexFunc(adapters, func(a nic) bool { return a.ElementName == i.ID }); at >= 0 {
+		path, err = adapters[at].Path, g.set(ctx, &adapters[at].setting, values)
+	} else {
+		values["VirtualSystemIdentifiers"] = busID()
+		path, err = g.add(ctx, adapter, values)
+	}
+	if err != nil {
+		return err
+	}
+	port, err := g.portOf(ctx, path)
+	if err == nil && port == nil {
+		if _, err = g.add(ctx, connection, wmi.Values{"ElementName": i.ID, "Parent": path,
+			"HostResource": []wmi.Path{to}, "EnabledState": portDown}); err == nil {
+			port, err = g.portOf(ctx, path)
+		}
+	}
+	if err != nil || port == nil {
+		return cmp.Or(err, errGone)
+	}
+	values = wmi.Values{"EnabledState": portUp}
+	if !slices.ContainsFunc(port.HostResource, to.Is) {
+		values["HostResource"] = []wmi.Path{to}
+	}
+	if i.SwitchPort.Down {
+		values["EnabledState"] = portDown
+		err = g.set(ctx, &port.setting, values)
+	}
+	if err == nil {
+		err = g.defineFeatures(ctx, port, i)
+	}
+	if err != nil || i.SwitchPort.Down {
+		return err
+	}
+	return g.set(ctx, &port.setting, values)
+}
+
+// portOf returns the connection of an adapter, or nil.
+func (g *guest) portOf(ctx context.Context, adapter wmi.Path) (*nic, error) {
+	ports, err := devices[nic](ctx, g, connection.class)
+	if i := slices.IndexFunc(ports, func(p nic) bool { return p.Parent.Is(adapter) }); i >= 0 {
+		return &ports[i], nil
+	}
+	return nil, err
+}
+
+func features[T any](ctx context.Context, g *guest, port *nic, class string) ([]T, error) {
+	return list[T](ctx, g.host, class, begins("InstanceID", port.InstanceID))
+}
+
+func (g *guest) addFeatures(ctx context.Context, port *nic, all ...wmi.Settings) error {
+	if len(all) == 0 {
+		return nil
+	}
+	return g.do(ctx, systemService, "AddFeatureSettings",
+		wmi.Values{"AffectedConfiguration": port.Path, "FeatureSettings": all})
+}
+
+func (g *guest) removeFeatures(ctx context.Context, all ...wmi.Path) error {
+	if len(all) == 0 {
+		return nil
+	}
+	return g.do(ctx, systemService, "RemoveFeatureSettings", wmi.Values{"FeatureSettings": all})
+}
+
+// defineFeatures gives a port its VLAN, its guards and its ACLs.
+func (g *guest) defineFeatures(ctx context.Context, port *nic, i *driver.Interface) error {
+	const access = uint32(1)
+	tag := wmi.Values{"OperationMode": access, "AccessVlanId": uint16(i.SwitchPort.VLAN)}
+	old, err := features[setting](ctx, g, port, vlanClass)
+	if err == nil && len(old) > 0 && !old[0].has(tag) { // Hyper-V cannot modify it
+		old, err = nil, g.removeFeatures(ctx, old[0].Path)
+	}
+	if err == nil && len(old) == 0 && i.SwitchPort.VLAN != 0 {
+		err = g.addFeatures(ctx, port, wmi.Settings{Class: vlanClass, Values: tag})
+	}
+	if err != nil {
+		return err
+	}
+	guarded := i.SwitchPort.Filter != nil
+	guards := wmi.Values{"AllowMacSpoofing": !guarded, "EnableDhcpGuard": guarded, "EnableRouterGuard": guarded}
+	switch old, err = features[setting](ctx, g, port, securityClass); {
+	case err != nil:
+	case len(old) == 0:
+		err = g.addFeatures(ctx, port, wmi.Settings{Class: securityClass, Values: guards})
+	case !old[0].has(guards):
+		err = g.do(ctx, systemService, "ModifyFeatureSettings",
+			wmi.Values{"FeatureSettings": []wmi.Settings{old[0].changed(guards)}})
+	}
+	if err != nil {
+		return err
+	}
+	return g.defineACLs(ctx, port, i)
+}
+
+// plugsNow returns ErrConflict unless the guest can get or lose an interface in its present state.
+func (g *guest) plugsNow() error {
+	if g.record.Hardware.Generation == 1 && g.isOff() != nil {
+		return conflict("a virtual machine of generation 1 gets and loses interfaces only while it is off; stop "+
+			"instance %s first", g.id)
+	}
+	return g.takesDevices()
+}
+
+// AttachInterface implements driver.Driver.
+func (d *Driver) AttachInterface(ctx context.Context, req *driver.InterfaceRequest) (*driver.AttachedDevice, error) {
+	if err := d.with(ctx, req.InstanceRef, method{name: "attach-interface"}, func(g *guest) error {
+		if g.record.interfaceIndex(req.Interface.ID) < 0 {
+			if len(g.record.Interfaces) == maxInterfaces {
+				return errTooManyInterfaces
+			}
+			if err := g.plugsNow(); err != nil {
+				return err
+			}
+		}
+		return g.putInterface(ctx, req.Interface)
+	}); err != nil {
+		return nil, err
+	}
+	return attachedInterface(&req.Interface), nil
+}
+
+func (g *guest) putInterface(ctx context.Context, i driver.Interface) error {
+	if err := g.update(func(r *record) {
+		if at := r.interfaceIndex(i.ID); at >= 0 {
+			r.Interfaces[at] = i
+		} else {
+			r.Interfaces = append(r.Interfaces, i)
+		}
+	}); err != nil {
+		return err
+	}
+	adapters, err := devices[nic](ctx, g, adapter.class)
+	if err != nil {
+		return err
+	}
+	return g.plug(ctx, adapters, &i)
+}
+
+// UpdateInterface implements driver.InterfaceUpdater.
+func (d *Driver) UpdateInterface(ctx context.Context, req *driver.InterfaceRequest) error {
+	return d.with(ctx, req.InstanceRef, method{name: "update-interface"}, func(g *guest) error {
+		if g.record.interfaceIndex(req.Interface.ID) < 0 {
+			return driver.Errorf(driver.KindNotFound, "instance %s has no interface %s", g.id, req.Interface.ID)
+		}
+		return g.putInterface(ctx, req.Interface)
+	})
+}
+
+// DetachInterface implements driver.Driver.
+func (d *Driver) DetachInterface(ctx context.Context, req *driver.InterfaceRequest) error {
+	id := req.Interface.ID
+	return d.with(ctx, req.InstanceRef, method{name: "detach-interface"}, func(g *guest) error {
+		at := g.record.interfaceIndex(id)
+		if at < 0 {
+			return nil
+		}
+		if err := g.plugsNow(); err != nil {
+			return err
+		}
+		if _, err := g.removeAdapters(ctx, func(name string) bool { return strings.EqualFold(name, id) }); err != nil {
+			return err
+		}
+		if err := g.refresh(ctx, g.vm); err != nil { // a service that is restarting lists no adapters
+			return err
+		}
+		return g.update(func(r *record) { r.Interfaces = slices.Delete(r.Interfaces, at, at+1) })
+	})
+}

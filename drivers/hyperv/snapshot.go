@@ -1,0 +1,121 @@
+package hyperv
+
+import (
+	"cmp"
+	"context"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// Snapshot implements driver.Driver. A checkpoint keeps the disk of a running guest at rest during the copy.
+func (d *Driver) Snapshot(ctx context.Context, req *driver.SnapshotRequest) error {
+	if qemuFormats[req.Format].name == "" {
+		return invalid("invalid format of a snapshot %q (want vhdx, vhd, qcow2 or raw)", req.Format)
+	}
+	return d.with(ctx, req.InstanceRef, method{name: "snapshot"}, func(g *guest) error {
+		root := g.record.drive(withRole(roleRoot))
+		if root == nil || root.File == "" {
+			return conflict("instance %s has no root disk on its host", g.id)
+		}
+		if err := g.withoutCheckpoints(ctx); err != nil {
+			return err
+		}
+		whole := req.Path + ".vhdx"
+		if err := g.machine.Remove(whole); err != nil {
+			return fileError(err)
+		}
+		defer func() { _ = g.machine.Remove(whole) }()
+		if err := g.atRest(ctx, req.Quiesce, func() error {
+			return g.produce(whole, func(draft string) error { return g.flatten(ctx, g.file(root.File), draft) })
+		}); err != nil {
+			return err
+		}
+		if req.Format == "vhdx" {
+			return fileError(g.machine.Rename(whole, req.Path))
+		}
+		if err := g.machine.Remove(req.Path); err != nil {
+			return fileError(err)
+		}
+		return g.produce(req.Path, func(draft string) error { return g.convert(ctx, whole, "vhdx", draft, req.Format) })
+	})
+}
+
+// atRest calls read while the guest writes to none of its disk files.
+func (g *guest) atRest(ctx context.Context, quiesce bool, read func() error) error {
+	if g.isOn() != nil {
+		return read()
+	}
+	// A production checkpoint has the guest freeze its file systems. If the guest cannot, Hyper-V takes a
+	// standard one, unless the type forbids that.
+	const production, productionOnly = uint16(3), uint16(4)
+	kind := production
+	if quiesce {
+		kind = productionOnly
+	}
+	if err := g.setVM(ctx, wmi.Values{"UserSnapshotType": kind}); err != nil {
+		return err
+	}
+	if err := g.update(func(r *record) { r.Checkpoint = true }); err != nil {
+		return err
+	}
+	const full, applicationConsistent = uint16(2), uint8(1)
+	err := g.do(ctx, snapshotService, "CreateSnapshot", wmi.Values{"AffectedSystem": g.vm.Path, "SnapshotType": full,
+		"SnapshotSettings": wmi.Settings{Class: "Msvm_VirtualSystemSnapshotSettingData",
+			Values: wmi.Values{"ConsistencyLevel": applicationConsistent, "IgnoreNonSnapshottableDisks": true}}})
+	if err == nil {
+		err = read()
+	}
+	if ctx.Err() != nil { // the guest must not go on writing to a checkpoint that nobody removes
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
+		defer cancel()
+	}
+	return cmp.Or(err, g.withoutCheckpoints(ctx))
+}
+
+// withoutCheckpoints removes the checkpoint that a snapshot has left, and waits until the disks are merged.
+// It is ErrConflict if the virtual machine has any other.
+func (g *guest) withoutCheckpoints(ctx context.Context) error {
+	type checkpoint struct {
+		setting
+		ElementName, VirtualSystemType string
+	}
+	all, err := list[checkpoint](ctx, g.host, settingsClass, equal("VirtualSystemIdentifier", g.vm.guid()),
+		begins("VirtualSystemType", "Microsoft:Hyper-V:Snapshot:"))
+	if err != nil {
+		return err
+	}
+	for _, c := range all {
+		if !g.record.Checkpoint || !strings.HasSuffix(c.VirtualSystemType, ":Realized") { // a backup's has another type
+			return conflict("the virtual machine of instance %s has the checkpoint %q; delete it in Hyper-V first", g.id,
+				c.ElementName)
+		}
+		if err := g.do(ctx, snapshotService, "DestroySnapshot", wmi.Values{"AffectedSnapshot": c.Path}); err != nil {
+			return err
+		}
+	}
+	if !g.record.Checkpoint && !g.vm.has(statusMerging) {
+		return nil
+	}
+	if err := poll(ctx, func() (bool, error) { return g.merged(ctx) }); err != nil {
+		return err
+	}
+	return g.update(func(r *record) { r.Checkpoint = false })
+}
+
+// merged reports whether the virtual machine has its own disks back. The merge begins after the job that
+// removes a checkpoint has ended.
+func (g *guest) merged(ctx context.Context) (bool, error) {
+	media, err := devices[device](ctx, g, mediaClass)
+	if err == nil {
+		err = g.refresh(ctx, g.vm)
+	}
+	return !g.vm.has(statusMerging) && !slices.ContainsFunc(media, func(m device) bool {
+		return len(m.HostResource) > 0 && strings.HasPrefix(strings.ToLower(filepath.Ext(m.HostResource[0])), ".avhd")
+	}), err
+}

@@ -56,6 +56,8 @@ type method struct {
 	once bool
 	// absent lets the method run without a virtual machine or record.
 	absent bool
+	// undefined lets it run with a record alone.
+	undefined bool
 	// urgent ends the jobs of the virtual machine instead of waiting for them, and needs no record.
 	urgent bool
 	// joins leaves the jobs of the virtual machine to the method.
@@ -103,14 +105,14 @@ func (g *guest) admit(ref driver.InstanceRef, m method) error {
 	if ref.OperationID != "" {
 		g.call = m.name + "/" + ref.OperationID
 	}
-	if g.vm == nil && !m.absent {
-		return cmp.Or(g.fence.Check(ref), notFound(g.id))
+	if g.vm == nil && !m.absent && (!m.undefined || g.record == nil) {
+		return cmp.Or(g.unreadable, notFound(g.id))
 	}
 	var made uint64
 	if g.record != nil {
 		made = g.record.Generation
 	}
-	if err := g.fence.Admit(ref, made); err != nil || m.urgent || m.absent && g.vm == nil {
+	if err := g.fence.Admit(ref, made); err != nil || m.urgent || g.vm == nil {
 		return err
 	}
 	if g.record == nil {

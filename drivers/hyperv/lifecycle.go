@@ -181,7 +181,7 @@ func (d *Driver) Create(ctx context.Context, spec *driver.InstanceSpec) (st *dri
 
 // Rebuild implements driver.Driver. The new image may change the generation of the virtual machine.
 func (d *Driver) Rebuild(ctx context.Context, spec *driver.InstanceSpec) (st *driver.InstanceStatus, err error) {
-	err = d.with(ctx, spec.InstanceRef, method{name: "rebuild", absent: true}, func(g *guest) error {
+	err = d.with(ctx, spec.InstanceRef, method{name: "rebuild", undefined: true}, func(g *guest) error {
 		if g.vm == nil && (!g.shapedBy(spec.InstanceRef) || !g.record.Unfinished) {
 			return notFound(g.id)
 		}
@@ -223,11 +223,11 @@ func (g *guest) redefine(ctx context.Context, spec *driver.InstanceSpec) error {
 
 // Recover implements driver.Driver.
 func (d *Driver) Recover(ctx context.Context, spec *driver.InstanceSpec) (st *driver.InstanceStatus, err error) {
-	err = d.with(ctx, spec.InstanceRef, method{name: "recover", absent: true, joins: true}, func(g *guest) error {
+	err = d.with(ctx, spec.InstanceRef, method{name: "recover", undefined: true, joins: true}, func(g *guest) error {
 		g.remember(spec.Volumes...)
 		if g.vm == nil {
-			if g.record == nil || g.record.Moving || g.damage() != "" {
-				return cmp.Or(g.unreadable, notFound(g.id))
+			if g.record.Moving || g.damage() != "" {
+				return notFound(g.id)
 			}
 			if err := g.redefine(ctx, spec); err != nil {
 				return err

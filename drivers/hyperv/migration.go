@@ -148,7 +148,7 @@ func (g *guest) migration(ctx context.Context) (*job, error) {
 // reports a percentage only, which is shown as a part of the memory.
 func (d *Driver) LiveMigrate(ctx context.Context, req *driver.MigrateRequest) (<-chan *driver.MigrateProgress, error) {
 	progress := make(chan *driver.MigrateProgress, 1)
-	err := d.with(ctx, req.InstanceRef, method{name: "migrate", absent: true, joins: true}, func(g *guest) error {
+	err := d.with(ctx, req.InstanceRef, method{name: "migrate", undefined: true, joins: true}, func(g *guest) error {
 		if g.vm == nil {
 			return cmp.Or(g.leave(ctx), notFound(g.id))
 		}

@@ -63,20 +63,24 @@ func (a *acl) settings(weight uint16) wmi.Settings {
 	return wmi.Settings{Class: aclClass, Values: values}
 }
 
-// aclsOf translates a filter. It also returns how many rules Hyper-V cannot express; they pass nothing.
+// aclsOf translates a filter, and stops after one ACL more than maxACLs. It also returns how many rules
+// Hyper-V cannot express; they pass nothing.
 func aclsOf(f *driver.PortFilter) (all []acl, omitted int) {
 	if f == nil {
 		return nil, 0
 	}
 	seen := map[acl]bool{}
 	add := func(a acl) {
-		if a = a.canonical(); !seen[a] {
+		if a = a.canonical(); !seen[a] && len(all) <= maxACLs {
 			seen[a], all = true, append(all, a)
 		}
 	}
 	add(acl{Direction: inbound, Action: deny})
 	add(acl{Direction: outbound, Action: deny})
 	for _, r := range slices.Concat(neighbourRules(f.Addresses), f.Rules) {
+		if len(all) > maxACLs {
+			break
+		}
 		hasPorts := r.PortMin != 0 || r.PortMax != 0
 		if r.ICMPType != nil || r.ICMPCode != nil || hasPorts && r.Protocol != tcp && r.Protocol != udp {
 			omitted++
@@ -142,8 +146,8 @@ func (g *guest) defineACLs(ctx context.Context, port *nic, i *driver.Interface) 
 	wanted, omitted := aclsOf(i.SwitchPort.Filter)
 	var tooMany error
 	if len(wanted) > maxACLs { // those that were revoked must go all the same
-		tooMany = driver.Errorf(driver.KindExhausted, "the security groups of port %s need %d ACLs, and Hyper-V gets "+
-			"at most %d; use prefixes instead of large remote groups", i.ID, len(wanted), maxACLs)
+		tooMany = driver.Errorf(driver.KindExhausted, "the security groups of port %s need more than %d ACLs; "+
+			"use prefixes instead of large remote groups", i.ID, maxACLs)
 		wanted = wanted[:maxACLs]
 	}
 	old, err := features[struct {

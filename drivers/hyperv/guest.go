@@ -60,6 +60,8 @@ type method struct {
 	undefined bool
 	// urgent ends the jobs of the virtual machine instead of waiting for them, and needs no record.
 	urgent bool
+	// reads is for a method that leaves an existing virtual machine as it is, and so needs no record.
+	reads bool
 	// joins leaves the jobs of the virtual machine to the method.
 	joins bool
 }
@@ -112,7 +114,7 @@ func (g *guest) admit(ref driver.InstanceRef, m method) error {
 	if g.record != nil {
 		made = g.record.Generation
 	}
-	if err := g.fence.Admit(ref, made); err != nil || m.urgent || g.vm == nil {
+	if err := g.fence.Admit(ref, made); err != nil || m.urgent || m.reads || g.vm == nil {
 		return err
 	}
 	if g.record == nil {

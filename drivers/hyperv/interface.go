@@ -207,7 +207,8 @@ func (d *Driver) AttachInterface(ctx context.Context, req *driver.InterfaceReque
 			if len(g.record.Interfaces) == maxInterfaces {
 				return errTooManyInterfaces
 			}
-			if err := g.plugsNow(); err != nil {
+			_, err := g.findSwitch(ctx, req.Interface.SwitchPort.Switch)
+			if err := cmp.Or(g.plugsNow(), err); err != nil {
 				return err
 			}
 		}

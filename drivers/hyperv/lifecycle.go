@@ -223,7 +223,8 @@ func (g *guest) redefine(ctx context.Context, spec *driver.InstanceSpec) error {
 
 // Recover implements driver.Driver.
 func (d *Driver) Recover(ctx context.Context, spec *driver.InstanceSpec) (st *driver.InstanceStatus, err error) {
-	err = d.with(ctx, spec.InstanceRef, method{name: "recover", undefined: true, joins: true}, func(g *guest) error {
+	m := method{name: "recover", undefined: true, reads: true, joins: true}
+	err = d.with(ctx, spec.InstanceRef, m, func(g *guest) error {
 		g.remember(spec.Volumes...)
 		if g.vm == nil {
 			if g.record.Moving || g.damage() != "" {

@@ -90,7 +90,8 @@ func (h *Host) addCheckpoint(v *vm, checkpoint config) error {
 			return err
 		}
 		f, _ := h.stat(child)
-		v.attached, v.overlays = append(v.attached, f.info), append(v.overlays, &overlay{checkpoint[0].id(), parent, child})
+		v.attached = append(v.attached, f.info)
+		v.overlays = append(v.overlays, &overlay{checkpoint[0].id(), parent, child})
 		disk.set(props{"HostResource": []string{child}})
 	}
 	return nil

@@ -30,7 +30,8 @@ func (h *Host) addHardware() {
 	c := &h.config
 	h.addFixed("Win32_OperatingSystem", props{
 		"CSName": c.Name, "Caption": "Simulated Windows Server", "Version": c.Version,
-		"BuildNumber": c.Version[strings.LastIndex(c.Version, ".")+1:], "TotalVisibleMemorySize": uint64(c.MemoryMiB << 10),
+		"BuildNumber":            c.Version[strings.LastIndex(c.Version, ".")+1:],
+		"TotalVisibleMemorySize": uint64(c.MemoryMiB << 10),
 	}).live = func(p props) {
 		p.set(props{"FreePhysicalMemory": max(0, h.freeMiB(nil)) << 10, "LastBootUpTime": datetime(h.booted)})
 	}
@@ -62,7 +63,9 @@ func (h *Host) countersOf(v *vm) (all []*object) {
 	}
 	name := v.system.name()
 	for i := range v.config.quantity(processor) {
-		add(virtualProcessorCounters, fmt.Sprint(name, ":Hv VP ", i), map[string]int{"PercentTotalRunTime": millisecond / 10})
+		add(virtualProcessorCounters, fmt.Sprint(name, ":Hv VP ", i), map[string]int{
+			"PercentTotalRunTime": millisecond / 10,
+		})
 	}
 	for _, disk := range v.config.all(hardDisk, dvd) {
 		add(diskCounters, separators.Replace(disk.first("HostResource")), map[string]int{

@@ -50,7 +50,9 @@ func (e *edit) add(given *object) (*object, error) {
 	e.config = append(e.config, o)
 	if sourceType := map[*kind]int{diskDrive: 1, physicalDrive: 1, dvdDrive: 1, adapter: 2}[k]; sourceType != 0 &&
 		e.config.secondGeneration() {
-		source := e.h.newObject(bootSourceClass, props{"InstanceID": id + bootSourceSuffix, "BootSourceType": sourceType})
+		source := e.h.newObject(bootSourceClass, props{
+			"InstanceID": id + bootSourceSuffix, "BootSourceType": sourceType,
+		})
 		e.config = append(e.config, source)
 		e.config[0].set(props{"BootSourceOrder": append(e.config[0].texts("BootSourceOrder"), source.reference())})
 	}

@@ -46,7 +46,8 @@ func (h *Host) editEach(c *call, n int, find func(int) (*object, *vm, error), f 
 
 // addEach implements the methods that add objects of a class to AffectedConfiguration. kind is
 // "Resource" or "Feature", as in the names of their parameters.
-func (h *Host) addEach(c *call, kind, parentClass, class string, add func(e *edit, parent, given *object) (*object, error),
+func (h *Host) addEach(c *call, kind, parentClass, class string,
+	add func(e *edit, parent, given *object) (*object, error),
 ) error {
 	all, err := parseAllSettings(c.texts(kind+"Settings"), class)
 	if err != nil {

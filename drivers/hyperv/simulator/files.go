@@ -161,7 +161,9 @@ func (h *Host) openFiles(v *vm, c config, attached []fs.FileInfo) (open []openFi
 				!slices.ContainsFunc(h.granted, func(dir string) bool { return within(f.path, dir) }) {
 				return nil, failure(noAccess, "the account of the VM has no access to %s", f.path)
 			}
-			twice := slices.ContainsFunc(open, func(o openFile) bool { return o.path == f.path && (o.written || f.written) })
+			twice := slices.ContainsFunc(open, func(o openFile) bool {
+				return o.path == f.path && (o.written || f.written)
+			})
 			if twice || h.user(f.path, !f.written, v) != nil || h.merging[f.path] > 0 && v.merges == 0 {
 				return nil, failure(sharingViolation, "%s is used by another process", f.path)
 			}

@@ -82,7 +82,8 @@ func embedded(o *object) wmi.Object {
 }
 
 func portalOf(c *call) string {
-	return net.JoinHostPort(c.text("TargetPortalAddress"), fmt.Sprint(cmp.Or(c.number("TargetPortalPortNumber"), iscsiPort)))
+	port := cmp.Or(c.number("TargetPortalPortNumber"), iscsiPort)
+	return net.JoinHostPort(c.text("TargetPortalAddress"), fmt.Sprint(port))
 }
 
 func (h *Host) discover(iqn string) {
@@ -136,7 +137,8 @@ func (h *Host) logIn(c *call) error {
 
 func (h *Host) logOut(c *call) error {
 	iqn, id := c.target.text("NodeAddress"), c.text("SessionIdentifier")
-	if sessions := h.stored(sessionClass, "iqn", iqn); sessions == nil || id != "" && id != sessions[0].text("SessionIdentifier") {
+	sessions := h.stored(sessionClass, "iqn", iqn)
+	if sessions == nil || id != "" && id != sessions[0].text("SessionIdentifier") {
 		return comError(invalidSession, "invalid session")
 	}
 	for _, v := range filter(h.vms, (*vm).active) {
@@ -198,7 +200,8 @@ func (h *Host) setOffline(disk *object, offline bool) {
 }
 
 func (h *Host) storageSetting(c *call) error {
-	c.out["StorageSetting"] = embedded(h.newObject("MSFT_StorageSetting", props{"NewDiskPolicy": h.config.NewDiskPolicy}))
+	setting := h.newObject("MSFT_StorageSetting", props{"NewDiskPolicy": h.config.NewDiskPolicy})
+	c.out["StorageSetting"] = embedded(setting)
 	return nil
 }
 

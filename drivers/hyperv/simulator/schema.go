@@ -46,7 +46,8 @@ func parseSchema(text string) map[string]*class {
 		f := strings.Split(line, "\t")
 		c := all[strings.ToLower(f[1])]
 		if c == nil {
-			c = &class{wmi.Namespace(f[0]), f[1], all[strings.ToLower(f[2])], map[string]property{}, map[string]method{}}
+			c = &class{namespace: wmi.Namespace(f[0]), name: f[1], super: all[strings.ToLower(f[2])]}
+			c.properties, c.methods = map[string]property{}, map[string]method{}
 			if c.super != nil {
 				c.properties, c.methods = maps.Clone(c.super.properties), maps.Clone(c.super.methods)
 			}

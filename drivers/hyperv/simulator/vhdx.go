@@ -53,9 +53,9 @@ type virtualDisk struct {
 // locator names the parent of a differencing disk.
 type locator struct{ Relative, Absolute, Identity string }
 
-func formatOf(path string) uint64 {
-	return map[string]uint64{".vhd": formatVHD, ".vhdx": formatVHDX, ".avhdx": formatVHDX}[strings.ToLower(filepath.Ext(path))]
-}
+var formats = map[string]uint64{".vhd": formatVHD, ".vhdx": formatVHDX, ".avhdx": formatVHDX}
+
+func formatOf(path string) uint64 { return formats[strings.ToLower(filepath.Ext(path))] }
 
 // readPage returns zeros for what cannot be read.
 func readPage(f *os.File, offset int64) []byte {
@@ -86,7 +86,8 @@ func readDisk(path string) (d virtualDisk, err error) {
 		if !bytes.HasPrefix(footer, []byte("conectix")) {
 			return d, errors.New("unknown format")
 		}
-		d.format, d.size, d.identity = formatVHD, binary.BigEndian.Uint64(footer[48:]), hex.EncodeToString(footer[68:84])
+		d.format, d.size = formatVHD, binary.BigEndian.Uint64(footer[48:])
+		d.identity = hex.EncodeToString(footer[68:84])
 		return d, nil
 	}
 	header, second := readPage(f, headerOffset), readPage(f, 2*headerOffset)

@@ -23,7 +23,8 @@ func (g *guest) start(ctx context.Context) (err error) {
 		}
 		err = g.define(ctx)
 	case g.vm.EnabledState == saved: // the host's disks have other numbers after its restart
-		err = g.insertDrives(ctx, func(d drive) bool { return d.Volume != nil })
+		err = inContext(g.insertDrives(ctx, func(d drive) bool { return d.Volume != nil }),
+			"the volumes of the suspended guest cannot be connected again (a hard reboot discards its memory)")
 	case g.vm.EnabledState == running:
 		return nil
 	default:

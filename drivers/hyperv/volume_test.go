@@ -10,6 +10,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/simulator"
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -31,6 +32,7 @@ func (l *lab) requireOwnDisks(spec *driver.InstanceSpec) {
 // TestVolumesAfterAPowerCut starts guests in another order, so that their disks get each other's numbers.
 func TestVolumesAfterAPowerCut(t *testing.T) {
 	t.Parallel()
+	testtool.Slow(t) // Hyper-V refuses the resume for six seconds
 	l := newLab(t, simulator.Config{}).start()
 	var specs []*driver.InstanceSpec
 	for _, target := range []string{"a", "b", "c"} {
@@ -44,7 +46,10 @@ func TestVolumesAfterAPowerCut(t *testing.T) {
 	require.ErrorContains(t, l.d.Start(l.ctx(), next(specs[1])), "password")
 	for _, spec := range specs {
 		require.NoError(t, second(l.d.Recover(l.ctx(), spec)))
-		require.NoError(t, l.d.Start(l.ctx(), next(spec)))
+		if spec == specs[0] { // it must not run on the disks that have its old numbers
+			require.ErrorContains(t, l.d.Resume(l.ctx(), next(spec)), "hard reboot")
+		}
+		require.NoError(t, l.d.Reboot(l.ctx(), &driver.RebootRequest{InstanceRef: *next(spec), Type: driver.RebootHard}))
 		l.requireOwnDisks(spec)
 	}
 	require.NoError(t, filepath.WalkDir(l.dataDir, func(path string, e fs.DirEntry, err error) error {
@@ -71,7 +76,7 @@ func TestSessionOutlivesItsOtherLUN(t *testing.T) {
 
 func TestRefusedLogins(t *testing.T) {
 	t.Parallel()
-	for policy, want := range map[uint16]string{1: "NewDiskPolicy", 2: "Connect failed"} {
+	for policy, want := range map[uint16]string{1: "NewDiskPolicy", 2: "authentication failure"} {
 		l := newLab(t, simulator.Config{NewDiskPolicy: policy}).start()
 		spec, v := l.create(l.spec()), l.storage.lun("a", 1)
 		v.ISCSI.Password = "another-secret"

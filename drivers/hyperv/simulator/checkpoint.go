@@ -49,8 +49,9 @@ func (h *Host) rename(objects []wmi.Object, from, to string) (c config) {
 func (h *Host) createCheckpoint(c *call) error {
 	const disabled, productionOnly = 2, 4
 	v, err := h.idleVM(c.text("AffectedSystem"), systemClass)
+	settings := &object{}
 	if text := c.text("SnapshotSettings"); err == nil && text != "" {
-		_, err = parseSettings(text, "Msvm_VirtualSystemSnapshotSettingData")
+		settings, err = parseSettings(text, "Msvm_VirtualSystemSnapshotSettingData")
 	}
 	if err != nil {
 		return err
@@ -65,7 +66,7 @@ func (h *Host) createCheckpoint(c *call) error {
 	case policy == productionOnly && v.active() &&
 		(!v.booted || v.state != running || h.modeOf(v) == NoIntegrationServices):
 		return failure(unspecified, "a production checkpoint needs the guest's integration services")
-	case v.config.all(physicalDrive) != nil:
+	case v.config.all(physicalDrive) != nil && !settings.flag("IgnoreNonSnapshottableDisks"):
 		return failure(unspecified, "a VM with a physical disk cannot have checkpoints")
 	}
 	id := newGUID()

@@ -1,8 +1,10 @@
 // Command hyperv-simulator runs a simulated Hyper-V host as a process of its own, for tests.
 //
 //	hyperv-simulator host [-listen ADDR] [-name NAME] [-switch NAME]... [-peer NAME=ADDR]...
+//	hyperv-simulator driver ADDR
 //
-// It prints the address that it listens on, and runs until it is interrupted.
+// The host prints the address that it listens on, and runs until it is interrupted. The second form
+// is a plugin for an agent: the real driver, with the host at ADDR in the place of Windows.
 package main
 
 import (
@@ -16,15 +18,28 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/kilonova-cloud/kilonova/drivers/hyperv"
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/simulator"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
 func main() {
-	if len(os.Args) < 2 || os.Args[1] != "host" {
-		fmt.Fprintln(os.Stderr, "usage: hyperv-simulator host [options]")
+	var err error
+	switch args := os.Args[1:]; {
+	case len(args) > 0 && args[0] == "host":
+		err = runHost(args[1:])
+	case len(args) == 2 && args[0] == "driver":
+		client := simulator.Dial(args[1])
+		err = driver.Serve(driver.ServeConfig{Name: hyperv.Name, New: func(l hclog.Logger) driver.Driver {
+			return hyperv.NewWith(l, client, client)
+		}})
+	default:
+		fmt.Fprintln(os.Stderr, "usage: hyperv-simulator host [options] | hyperv-simulator driver ADDR")
 		os.Exit(2)
 	}
-	if err := runHost(os.Args[2:]); err != nil {
+	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}

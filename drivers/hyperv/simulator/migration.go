@@ -118,7 +118,7 @@ func (h *Host) migrate(c *call) error {
 	if !h.migration {
 		return refuse(codeInvalidState, "migration is disabled")
 	}
-	if len(v.checkpoints)+v.merges > 0 && len(t.Moves) > 0 {
+	if len(v.checkpoints)+v.merges > 0 && t.Type != migrateStaged {
 		return refuse(codeInvalidState, "the VM has checkpoints")
 	}
 	peer := h.peers[strings.ToLower(c.text("DestinationHost"))]

@@ -43,7 +43,7 @@ func (h *Host) setState(v *vm, state uint64) {
 	}
 	if v.state = state; !v.active() {
 		v.hangUp()
-		v.storageLost = false
+		v.storageLost, v.shuttingDown = false, false
 	}
 	if state == off {
 		v.halt()

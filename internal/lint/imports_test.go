@@ -55,6 +55,17 @@ func TestImportsPointOneWay(t *testing.T) {
 	report(t, unknown, "Add these new directories to mayImport, with what they may import:")
 }
 
+func TestHyperVSimulatorIsOnlyForTests(t *testing.T) {
+	const simulator = "drivers/hyperv/simulator"
+	var findings []string
+	for _, s := range sources(t) {
+		if !s.test && !strings.HasPrefix(s.dir()+"/", simulator+"/") && slices.Contains(ours(s), simulator) {
+			findings = append(findings, s.path)
+		}
+	}
+	report(t, findings, "Only tests may import "+simulator+", so that it is never linked into kilonova:")
+}
+
 // serviceOf returns the service that a directory belongs to, such as server/compute for
 // server/compute/api/request, and whether the directory is part of its HTTP API. Services are the
 // directories of server that have a directory api: their other packages can be called from Go

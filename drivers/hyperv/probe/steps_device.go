@@ -27,6 +27,7 @@ var deviceSteps = []step{
 	change("change the processors while running", badState, running, processor, wmi.Values{
 		"VirtualQuantity": uint64(2),
 	}),
+	change("change the memory while running", done, running, memory, memoryOf(512)),
 	change("odd memory", badParameter, off, memory, memoryOf(257)),
 	change("reserve more memory than the VM has", badParameter, off, memory, wmi.Values{"Reservation": uint64(512)}),
 	{"dynamic memory with virtual NUMA", badParameter, func(p *prober) string {
@@ -69,6 +70,11 @@ var deviceSteps = []step{
 	{"add a DVD drive on SCSI in generation 2", done, func(p *prober) string {
 		v := p.newVM(2)
 		return v.add(dvdDrive, slot(v.added(scsi, identifier()), 0))
+	}},
+	{"add a DVD drive while running", badState, func(p *prober) string {
+		v := p.newVM(2)
+		controller := v.added(scsi, identifier())
+		return v.in(running).add(dvdDrive, slot(controller, 0))
 	}},
 	{"add a DVD drive on SCSI in generation 1", badParameter, func(p *prober) string {
 		v := p.newVM(1)
@@ -122,7 +128,8 @@ var vlan = wmi.Values{"OperationMode": uint32(1), "AccessVlanId": uint16(7)}
 
 var portSteps = []step{
 	{"add an adapter with a static address", done, func(p *prober) string {
-		return p.newVM(1).add(adapter, with(identifier(), wmi.Values{"Address": "FA163E000001", "StaticMacAddress": true}))
+		address := wmi.Values{"Address": "FA163E000001", "StaticMacAddress": true}
+		return p.newVM(1).add(adapter, with(identifier(), address))
 	}},
 	oneTooMany("add a ninth adapter", adapter, 8),
 	{"add an adapter to a running generation 1", badState, func(p *prober) string {
@@ -150,12 +157,14 @@ var portSteps = []step{
 	features("add port security", done, "Msvm_EthernetSwitchPortSecuritySettingData", wmi.Values{
 		"AllowMacSpoofing": false, "EnableDhcpGuard": true, "EnableRouterGuard": true,
 	}),
-	features("deny the protocol ANY", done, aclClass, acl(deny, inbound, 1, "ANY", nil), acl(deny, outbound, 2, "ANY", nil)),
+	features("deny the protocol ANY", done, aclClass,
+		acl(deny, inbound, 1, "ANY", nil), acl(deny, outbound, 2, "ANY", nil)),
 	features("allow TCP ports with state", done, aclClass, acl(allow, inbound, 9, "TCP", wmi.Values{
 		"LocalPort": "22-23", "RemoteIPAddress": "192.0.2.0/24", "Stateful": true,
 	})),
 	features("allow ICMP with the ports ANY", done, aclClass, acl(allow, inbound, 9, "1", nil)),
-	features("allow ICMP with state", badParameter, aclClass, acl(allow, inbound, 9, "1", wmi.Values{"Stateful": true})),
+	features("allow ICMP with state", badParameter, aclClass,
+		acl(allow, inbound, 9, "1", wmi.Values{"Stateful": true})),
 	features("add two ACLs of one weight", jobFailed, aclClass,
 		acl(deny, inbound, 1, "TCP", nil), acl(deny, inbound, 1, "UDP", nil)),
 }

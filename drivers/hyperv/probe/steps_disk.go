@@ -29,7 +29,9 @@ var diskSteps = []step{
 	{"create a VHDX with the extension .vhd", badParameter, func(p *prober) string {
 		return p.create(strings.TrimSuffix(p.newFile(), "x"), "")
 	}},
-	{"grow a differencing disk", done, func(p *prober) string { return p.resize(p.newDisk(p.newDisk("")), 2*diskSize) }},
+	{"grow a differencing disk", done, func(p *prober) string {
+		return p.resize(p.newDisk(p.newDisk("")), 2*diskSize)
+	}},
 	{"shrink an empty disk", badParameter, func(p *prober) string { return p.resize(p.newDisk(""), diskSize/2) }},
 	{"convert a chain", done, func(p *prober) string { return p.convert(p.newDisk(p.newDisk(""))) }},
 	attach("add a disk", done, func(p *prober) string { return p.newDisk("") }),
@@ -146,7 +148,7 @@ var checkpointSteps = []step{
 	afterCheckpoint("the disk after a checkpoint", ".avhdx", func(v *vm, _ string, _ wmi.Path) string {
 		return strings.ToLower(filepath.Ext(first(v.part(hardDisk), "HostResource")))
 	}),
-	afterCheckpoint("convert the disk of a checkpoint while running", done, func(v *vm, disk string, _ wmi.Path) string {
+	afterCheckpoint("convert the disk of a checkpoint", done, func(v *vm, disk string, _ wmi.Path) string {
 		return v.convert(disk)
 	}),
 	afterCheckpoint("the old disk is back when the merge has ended", "yes", (*vm).merge),

@@ -134,8 +134,8 @@ func (p *prober) notices(class, condition string, change func(*vm) string) strin
 	v := p.newVM(1)
 	ctx, cancel := context.WithTimeout(p.ctx, 30*time.Second)
 	defer cancel()
-	events, err := p.service.Watch(ctx, wmi.Virtualization, "SELECT * FROM "+class+" WITHIN 2 WHERE TargetInstance ISA "+
-		"'Msvm_ComputerSystem' AND TargetInstance.Name = "+wmi.Quote(v.id)+condition)
+	events, err := p.service.Watch(ctx, wmi.Virtualization, "SELECT * FROM "+class+" WITHIN 2 "+
+		"WHERE TargetInstance ISA 'Msvm_ComputerSystem' AND TargetInstance.Name = "+wmi.Quote(v.id)+condition)
 	if err != nil {
 		return comError + ": " + err.Error()
 	}
@@ -157,7 +157,8 @@ var powerSteps = []step{
 		return yesNo(text(p.get(v.in(running).path), "TimeOfLastStateChange") != before)
 	}},
 	{"a start is an event", "yes", func(p *prober) string {
-		return p.notices("__InstanceModificationEvent", " AND TargetInstance.EnabledState <> PreviousInstance.EnabledState",
+		return p.notices("__InstanceModificationEvent",
+			" AND TargetInstance.EnabledState <> PreviousInstance.EnabledState",
 			func(v *vm) string { return v.request(running) })
 	}},
 	{"a removal is an event", "yes", func(p *prober) string {

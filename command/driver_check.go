@@ -14,6 +14,10 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/drivermanager"
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/drivers"
+	"github.com/kilonova-cloud/kilonova/drivers/hyperv"
+	"github.com/kilonova-cloud/kilonova/drivers/hyperv/local"
+	"github.com/kilonova-cloud/kilonova/drivers/hyperv/probe"
+	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -22,44 +26,84 @@ func init() {
 		"Tries drivers without an agent. With the name of a built-in driver "+
 			"it serves that\ndriver to the agent that started it.")
 	register(func() *definition {
-		c := &driverCheck{}
+		c := &driverCheck{connect: local.Connect, tempDir: os.TempDir()}
 		return &definition{
 			name: "driver check", usage: "[options] PROGRAM [ARG...]", synopsis: "Try a driver without an agent",
 			output: true,
 			min:    1, max: -1, run: c.run, flags: c.register,
 			prose: "Starts a driver's program, gives it its settings, and asks what an agent asks\nbefore it uses " +
 				"a driver. Prints what the driver can do and what is wrong with it.\n" +
-				"PROGRAM is a path or the name of a built-in driver. No guest is touched. With\nproblems the exit " +
-				"code is 1.",
+				"PROGRAM is a path or the name of a built-in driver. No existing guest is\ntouched. With problems " +
+				"the exit code is 1.\n\nFor hyperv it then tries, on a healthy host, the answers that the driver " +
+				"expects\nof Hyper-V. That takes some minutes, and makes and removes small virtual machines\nnamed " +
+				probe.Prefix + "*. Run one such check at a time. If an assumption is wrong,\nthe exit code is 1: " +
+				"please report the output as a bug.",
 		}
 	})
 }
 
-type driverCheck struct{ config string }
+type driverCheck struct {
+	config  string
+	connect func() (wmi.Service, wmi.Machine, error) // for the probe of Hyper-V
+	tempDir string
+}
+
+type driverReport struct {
+	*drivermanager.Report
+	Probe *probe.Report `json:"probe,omitempty"`
+}
 
 func (c *driverCheck) register(set *flag.FlagSet) {
 	set.StringVar(&c.config, "config", "", "Agent's configuration `FILE`, for the settings in its plugin block")
 }
 
 func (c *driverCheck) run(ctx context.Context, s *session, args []string) error {
-	if slices.Contains(drivers.Names(), args[0]) {
+	program := args[0]
+	if slices.Contains(drivers.Names(), program) {
 		self, err := os.Executable()
 		if err != nil {
 			return err
 		}
 		args = append([]string{self, "driver"}, args...)
-	} else if _, err := exec.LookPath(args[0]); err != nil {
+	} else if _, err := exec.LookPath(program); err != nil {
 		return usagef("%v (want the path of a driver's program, or a built-in driver: %s)", err,
 			strings.Join(drivers.Names(), ", "))
 	}
 	report := drivermanager.Check(ctx, drivermanager.CheckConfig{Command: args, Settings: c.settings, Stderr: s.Err})
+	return c.finish(ctx, s, program, &driverReport{Report: report})
+}
+
+// finish probes a healthy Hyper-V host, and prints the report.
+func (c *driverCheck) finish(ctx context.Context, s *session, program string, report *driverReport) error {
+	if program == hyperv.Name && len(report.Problems) == 0 {
+		s.notef("Trying Hyper-V with temporary virtual machines. This takes some minutes.")
+		if err := c.probe(ctx, report); err != nil {
+			report.Problems = append(report.Problems, "probe Hyper-V: "+err.Error())
+		}
+	}
 	if err := s.print(report, func(w io.Writer) { writeReport(w, report) }); err != nil {
 		return err
 	}
-	if len(report.Problems) > 0 {
+	switch {
+	case report.Probe != nil && ctx.Err() != nil:
+		return ctx.Err()
+	case len(report.Problems) > 0:
 		return exitError(ExitFailed)
 	}
 	return nil
+}
+
+func (c *driverCheck) probe(ctx context.Context, report *driverReport) error {
+	service, machine, err := c.connect()
+	if err != nil {
+		return err
+	}
+	defer service.Close()
+	report.Probe, err = probe.Run(ctx, service, machine, c.tempDir)
+	if n := report.Probe.Count(probe.Wrong); n > 0 {
+		report.Problems = append(report.Problems, "Hyper-V contradicts "+count(n, "assumption")+" of the driver")
+	}
+	return err
 }
 
 func (c *driverCheck) settings(name string) (json.RawMessage, error) {
@@ -69,7 +113,7 @@ func (c *driverCheck) settings(name string) (json.RawMessage, error) {
 	return config.ReadDriverSettings(c.config, name)
 }
 
-func writeReport(w io.Writer, r *drivermanager.Report) {
+func writeReport(w io.Writer, r *driverReport) {
 	var rows [][2]string
 	if r.Name != "" {
 		rows = append(rows, [][2]string{{"Driver", r.Name}, {"Protocol version", fmt.Sprint(r.ProtocolVersion)}}...)
@@ -95,7 +139,17 @@ func writeReport(w io.Writer, r *drivermanager.Report) {
 			{"Health", f.HealthDescription}, {"Guests", fmt.Sprint(r.Guests)},
 		}...)
 	}
-	details(w, rows)
+	if p := r.Probe; p == nil {
+		details(w, rows)
+	} else {
+		details(w, append(rows, [][2]string{{"Windows", p.Windows}, {"Assumptions", fmt.Sprintf(
+			"%d confirmed, %d wrong, %d not reached", p.Count(probe.Confirmed), p.Count(probe.Wrong),
+			p.Count(probe.NotReached))}}...))
+		for _, result := range p.Results {
+			fmt.Fprintf(w, "%-11s  %s: assumed %s; seen %s\n", result.Outcome, result.Step, result.Assumed,
+				printable(result.Seen))
+		}
+	}
 	for _, p := range r.Problems {
 		fmt.Fprintf(w, "Problem: %s\n", p)
 	}

@@ -1,15 +1,23 @@
 package command
 
 import (
+	"context"
 	"encoding/json"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/client/drivermanager"
+	"github.com/kilonova-cloud/kilonova/drivers/hyperv/probe"
+	"github.com/kilonova-cloud/kilonova/drivers/hyperv/simulator"
+	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 )
 
 func TestDriverCheck(t *testing.T) {
@@ -39,4 +47,51 @@ func TestDriverCheck(t *testing.T) {
 	require.Equal(t, ExitUsage, r.code)
 	require.Contains(t, r.err, "a built-in driver: fake, ")
 	require.Equal(t, ExitUsage, run(t, "driver", "check").code)
+}
+
+func TestDriverCheckProbesHyperV(t *testing.T) {
+	testtool.Need(t, "qemu-img")
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		host := simulator.New(simulator.Config{Delay: time.Millisecond})
+		defer host.Stop()
+		c := &driverCheck{tempDir: t.TempDir()}
+		c.connect = func() (wmi.Service, wmi.Machine, error) { return host, host, nil }
+		finish := func(ctx context.Context, program string, asJSON bool, problems ...string) (string, error) {
+			var out, notes strings.Builder
+			s := &session{Env: Env{Out: &out, Err: &notes}, output: outputFlags{json: asJSON}}
+			report := &drivermanager.Report{Name: "hyperv", Problems: problems}
+			err := c.finish(ctx, s, program, &driverReport{Report: report})
+			return out.String(), err
+		}
+
+		out, err := finish(t.Context(), "fake", true)
+		require.NoError(t, err)
+		require.NotContains(t, out, "probe")
+		_, err = finish(t.Context(), "hyperv", false, "the host is not healthy")
+		require.Equal(t, exitError(ExitFailed), err)
+		require.Zero(t, host.Calls())
+
+		out, err = finish(t.Context(), "hyperv", false)
+		require.NoError(t, err, out)
+		require.Contains(t, out, "Windows          = Simulated Windows Server 10.0.20348\n")
+		require.Contains(t, out, " confirmed, 0 wrong, 0 not reached\n")
+		require.Contains(t, out, "confirmed    destroy a running VM: assumed code 32775; seen code 32775\n")
+
+		host.Inject(simulator.Fault{Kind: simulator.ReturnCode, Method: "InitiateShutdown"})
+		out, err = finish(t.Context(), "hyperv", true)
+		require.Equal(t, exitError(ExitFailed), err)
+		var report driverReport
+		require.NoError(t, json.Unmarshal([]byte(out), &report))
+		require.Equal(t, []string{"Hyper-V contradicts one assumption of the driver"}, report.Problems)
+		require.Contains(t, report.Probe.Results, probe.Result{
+			Step: "shut down a VM without a guest", Outcome: probe.Wrong, Assumed: "code 32780", Seen: "code 32768",
+		})
+
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		_, err = finish(ctx, "hyperv", false)
+		require.ErrorIs(t, err, context.Canceled)
+		require.Empty(t, host.VMs())
+	})
 }

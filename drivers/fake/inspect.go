@@ -13,7 +13,8 @@ import (
 // before it.
 func (d *Driver) ConsoleOutput(ctx context.Context, req *driver.ConsoleOutputRequest) (out []byte, err error) {
 	err = d.read(ctx, "console_output", req.InstanceID, func(g *guest) error {
-		out = consolelog.LastLines(fmt.Appendf(nil, "%s\nFAKE CONSOLE OUTPUT\nANOTHER\nLAST LINE", g.Hostname), req.Lines)
+		out = fmt.Appendf(nil, "%s\nFAKE CONSOLE OUTPUT\nANOTHER\nLAST LINE", g.Hostname)
+		out = consolelog.LastLines(out, req.Lines)
 		return nil
 	})
 	return out, err

@@ -1,18 +1,22 @@
 package hyperv
 
 import (
+	"context"
 	"fmt"
 	"net/netip"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/simulator"
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
+	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -74,15 +78,16 @@ func TestACLsFollowTheFilter(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		rules := rapid.SliceOfN(rule, 0, 4).Draw(t, "rules")
 		nic.SwitchPort.Filter.Rules = rules
-		require.NoError(t, l.d.UpdateInterface(l.ctx(), &driver.InterfaceRequest{InstanceRef: *next(spec), Interface: nic}))
+		req := &driver.InterfaceRequest{InstanceRef: *next(spec), Interface: nic}
+		require.NoError(t, l.d.UpdateInterface(l.ctx(), req))
 		acls := l.values(spec, aclClass)
 		for i := range 2 * 2 * 4 * 3 {
 			p := packet{ingress: i%2 == 0, remote: netip.MustParseAddr([]string{"198.51.100.1", "203.0.113.1"}[i/2%2]),
 				protocol: []int{1, tcp, udp, 47}[i/4%4], port: 22 + i/16, local: own}
 			var passes, stateful bool
 			for _, r := range rules {
-				if r.Ingress == p.ingress && r.Remote.Contains(p.remote) && (r.Protocol == 0 || r.Protocol == p.protocol) &&
-					r.ICMPType == nil && (r.PortMax == 0 || p.port <= r.PortMax) {
+				if r.Ingress == p.ingress && r.Remote.Contains(p.remote) && r.ICMPType == nil &&
+					(r.Protocol == 0 || r.Protocol == p.protocol) && (r.PortMax == 0 || p.port <= r.PortMax) {
 					passes, stateful = true, stateful || !r.Stateless && (p.protocol == tcp || p.protocol == udp)
 				}
 			}
@@ -123,10 +128,12 @@ func TestPortSettings(t *testing.T) {
 		}
 	}
 
-	nic.SwitchPort.Filter, nic.SwitchPort.Down, nic.SwitchPort.VLAN = nil, true, 0
+	require.NoError(t, l.d.Suspend(l.ctx(), next(spec)))
+	nic.SwitchPort = &driver.SwitchPortInterface{Switch: "no part of an update", Down: true}
 	require.NoError(t, l.d.UpdateInterface(l.ctx(), request()))
 	require.Empty(t, l.values(spec, aclClass))
-	require.Empty(t, l.values(spec, vlanClass))
+	require.Len(t, l.values(spec, vlanClass), 1)
+	require.NoError(t, l.d.Resume(l.ctx(), next(spec)))
 	require.Equal(t, true, l.values(spec, securityClass)[0]["AllowMacSpoofing"])
 	require.EqualValues(t, portDown, l.values(spec, connection.class)[0]["EnabledState"])
 
@@ -137,6 +144,27 @@ func TestPortSettings(t *testing.T) {
 	nic.SwitchPort.Switch = "' OR Name <> '"
 	require.ErrorContains(t, second(l.d.AttachInterface(l.ctx(), request())), "has 0 virtual switches")
 	require.Len(t, l.inspect(spec).Devices, 1, "a port without a switch would prevent the next start")
+}
+
+func TestFilterChangesDuringASnapshot(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, simulator.Config{}).start()
+	spec, nic := l.spec(), newInterface(t)
+	spec.Interfaces = []driver.Interface{nic}
+	l.create(spec)
+	l.sim.Inject(simulator.Fault{Kind: simulator.JobHangs, Method: "ConvertVirtualHardDisk"})
+	ctx, cancel := context.WithCancel(t.Context())
+	ended, path := make(chan error), filepath.Join(t.TempDir(), "snapshot")
+	go func() {
+		ended <- l.d.Snapshot(ctx, &driver.SnapshotRequest{InstanceRef: *next(spec), Path: path, Format: "vhdx"})
+	}()
+	require.Eventually(t, func() bool { return l.guest(spec).record.Checkpoint }, testwait.Timeout, time.Millisecond)
+	nic.SwitchPort = &driver.SwitchPortInterface{Filter: &driver.PortFilter{}}
+	require.NoError(t, l.d.UpdateInterface(l.ctx(), &driver.InterfaceRequest{InstanceRef: *next(spec), Interface: nic}))
+	require.Len(t, l.values(spec, aclClass), 2)
+	cancel()
+	require.ErrorIs(t, testwait.Receive(t, ended), context.Canceled)
+	require.Empty(t, l.guest(spec).record.Interfaces[0].SwitchPort.Filter.Rules)
 }
 
 func TestTooManyACLs(t *testing.T) {

@@ -91,7 +91,8 @@ func (h *host) service(ctx context.Context, class string) (wmi.Path, error) {
 }
 
 // invoke calls a method. It returns the path of the job, if one goes on, and does not wait for it.
-func (h *host) invoke(ctx context.Context, path wmi.Path, method string, args wmi.Values) (wmi.Values, wmi.Path, error) {
+func (h *host) invoke(ctx context.Context, path wmi.Path, method string,
+	args wmi.Values) (wmi.Values, wmi.Path, error) {
 	call, cancel := h.limit(ctx)
 	defer cancel()
 	out, code, err := h.wmi.Invoke(call, path, method, args)

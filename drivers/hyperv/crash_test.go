@@ -126,7 +126,8 @@ func (l *lab) liveWithCrashes(n int) (died bool) {
 	})
 	spec.Volumes = append(spec.Volumes, volume)
 	step("snapshot", on, func(d *Driver) error {
-		return d.Snapshot(ctx, &driver.SnapshotRequest{InstanceRef: *ref, Path: filepath.Join(dir, "s"), Format: "vhdx"})
+		return d.Snapshot(ctx, &driver.SnapshotRequest{InstanceRef: *ref, Path: filepath.Join(dir, "s"),
+			Format: "vhdx"})
 	})
 	step("rescue", on, func(d *Driver) error { return d.Rescue(ctx, spec) })
 	step("unrescue", on, func(d *Driver) error { return d.Unrescue(ctx, ref) })

@@ -122,7 +122,7 @@ func TestOperatorsCheckpoint(t *testing.T) {
 	g := l.guest(spec)
 	require.NoError(t, g.do(l.ctx(), snapshotService, "CreateSnapshot",
 		wmi.Values{"AffectedSystem": g.vm.Path, "SnapshotType": uint16(2)}))
-	require.NoError(t, l.d.Reboot(l.ctx(), &driver.RebootRequest{InstanceRef: *next(spec), Type: driver.RebootHard}))
+	require.NoError(t, l.reboot(spec))
 	s, err := g.readStorage(l.ctx())
 	require.NoError(t, err)
 	require.Equal(t, ".avhdx", filepath.Ext(s.bays[place{IDE: true}].source()))
@@ -140,7 +140,7 @@ func TestDamage(t *testing.T) {
 	g := l.guest(spec)
 	require.NoError(t, os.Remove(g.parentFile(l.parents()[0])))
 	require.Contains(t, l.inspect(spec).Damage, "parent")
-	require.ErrorIs(t, l.d.Reboot(l.ctx(), &driver.RebootRequest{InstanceRef: *next(spec), Type: driver.RebootHard}),
+	require.ErrorIs(t, l.reboot(spec),
 		driver.ErrConflict)
 	require.NoError(t, os.WriteFile(g.file(recordFile), []byte("{"), 0o600))
 	list, err := l.d.List(l.ctx())

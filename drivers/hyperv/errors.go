@@ -83,13 +83,12 @@ var meanings = map[uint32]struct {
 // codeError returns the error for a code. detail is a job's own text, in the language of the host.
 func codeError(method string, code uint32, detail string) error {
 	m := meanings[code]
-	if m.kind == driver.KindInvalid { // the driver checks the user's values, so the fault is the host's or its own
-		e := driver.Errorf(driver.KindInternal, "Hyper-V refused %s: %s (code %d)", method, cmp.Or(detail, m.text), code)
-		e.Retryable = false
-		return e
-	}
-	return driver.Errorf(cmp.Or(m.kind, driver.KindInternal), "Hyper-V failed at %s: %s (code %d)", method,
+	e := driver.Errorf(cmp.Or(m.kind, driver.KindInternal), "Hyper-V failed at %s: %s (code %d)", method,
 		cmp.Or(detail, m.text, "no reason given"), code)
+	if e.Kind == driver.KindInvalid { // the driver has checked the user's values, and another host may take them
+		e.Kind = driver.KindInternal
+	}
+	return e
 }
 
 // fileError gives an error of the file system a kind.

@@ -17,7 +17,8 @@ type guest struct {
 	record *record // nil if the folder has none
 	// unreadable is why a record that exists is nil. Such a guest can still be stopped and destroyed.
 	unreadable error
-	call       string // method and operation; "" without an operation
+	call       string  // method and operation; "" without an operation
+	unlock     *func() // of the instance; see aside
 }
 
 func (g *guest) file(name string) string { return filepath.Join(g.folder(g.id), name) }
@@ -64,6 +65,8 @@ type method struct {
 	reads bool
 	// joins leaves the jobs of the virtual machine to the method.
 	joins bool
+	// between lets the method run while another is in aside.
+	between bool
 }
 
 // with calls f with the instance locked, its generation admitted, and its virtual machine at rest.
@@ -72,15 +75,23 @@ func (d *Driver) with(ctx context.Context, ref driver.InstanceRef, m method, f f
 	if err != nil {
 		return err
 	}
+	if !m.between {
+		unlock, err := d.locks.Lock(ctx, "method of "+ref.InstanceID)
+		if err != nil {
+			return err
+		}
+		defer unlock()
+	}
 	unlock, err := d.locks.Lock(ctx, ref.InstanceID)
 	if err != nil {
 		return err
 	}
-	defer unlock()
+	defer func() { unlock() }()
 	g, err := h.look(ctx, ref.InstanceID)
 	if err != nil {
 		return err
 	}
+	g.unlock = &unlock
 	if err := g.admit(ref, m); err != nil {
 		return err
 	}
@@ -101,6 +112,16 @@ func (d *Driver) with(ctx context.Context, ref driver.InstanceRef, m method, f f
 		return err
 	}
 	return h.fence.Note(ref, m.name)
+}
+
+// aside calls f, which takes long and changes neither record nor virtual machine. Filters can change meanwhile.
+func (g *guest) aside(ctx context.Context, f func() error) error {
+	(*g.unlock)()
+	err := f()
+	*g.unlock, _ = g.locks.Lock(context.WithoutCancel(ctx), g.id) // fails only with its context
+	r, unreadable := g.readRecord(g.id)
+	g.record = cmp.Or(r, g.record)
+	return cmp.Or(err, unreadable)
 }
 
 func (g *guest) admit(ref driver.InstanceRef, m method) error {

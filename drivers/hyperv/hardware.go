@@ -105,7 +105,8 @@ func hardwareOf(cfg *Config, spec *driver.InstanceSpec, machineType string) (har
 		return w, invalid("invalid size of %d vCPUs and %d MiB (want at least 1 and %d)", spec.VCPUs, spec.MemoryMiB,
 			leastMiB)
 	case number("quota:cpu_shares") > maxWeight:
-		return w, invalid("invalid quota:cpu_shares %s on Hyper-V (want at most %d)", keys["quota:cpu_shares"], maxWeight)
+		return w, invalid("invalid quota:cpu_shares %s on Hyper-V (want at most %d)", keys["quota:cpu_shares"],
+			maxWeight)
 	case firmware != 0 && firmware != w.Generation:
 		return w, invalid("hw_firmware_type %s does not fit hw_machine_type %s (want bios for hyperv-gen1, uefi for "+
 			"hyperv-gen2)", keys["hw_firmware_type"], keys["hw_machine_type"])

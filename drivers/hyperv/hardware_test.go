@@ -26,13 +26,16 @@ func withKeys(spec *driver.InstanceSpec, text string) *driver.InstanceSpec {
 func TestHardware(t *testing.T) {
 	t.Parallel()
 	const uefi = "hw_firmware_type=UEFI "
+	secure := func(template string) func(*hardware) {
+		return func(w *hardware) { w.Generation, w.SecureBoot = 2, template }
+	}
 	for keys, change := range map[string]func(*hardware){
 		"os_distro=debian hw_rng:allowed=True hw_qemu_guest_agent=no": func(*hardware) {},
 		"os_secure_boot=optional":                                     func(*hardware) {},
 		"hw_machine_type=hyperv-gen2":                                 func(w *hardware) { w.Generation = 2 },
 		uefi + "os:secure_boot=optional os_secure_boot=disabled":      func(w *hardware) { w.Generation = 2 },
-		uefi + "os_secure_boot=required":                              func(w *hardware) { w.Generation, w.SecureBoot = 2, templateUEFI },
-		uefi + "os:secure_boot=optional os_type=Windows":              func(w *hardware) { w.Generation, w.SecureBoot = 2, templateWindows },
+		uefi + "os_secure_boot=required":                              secure(templateUEFI),
+		uefi + "os:secure_boot=optional os_type=Windows":              secure(templateWindows),
 		"quota:cpu_shares=200":                                        func(w *hardware) { w.Weight = 200 },
 		"quota:disk_total_iops_sec=9":                                 func(w *hardware) { w.IOPS = 9 },
 		"quota:disk_total_iops_sec=9 quota:disk_total_bytes_sec=8193": func(w *hardware) { w.IOPS = 2 },
@@ -117,7 +120,7 @@ func TestSettingsReachHyperV(t *testing.T) {
 	l.config["dynamic_memory_ratio"], spec.ImageProperties = 1, nil
 	require.NoError(t, l.d.Configure(l.ctx(), &driver.Configuration{Settings: l.settings(), DataDir: l.dataDir}))
 	require.NoError(t, l.d.Redefine(l.ctx(), spec))
-	require.NoError(t, l.d.Reboot(l.ctx(), &driver.RebootRequest{InstanceRef: *next(spec), Type: driver.RebootHard}))
+	require.NoError(t, l.reboot(spec))
 	require.Equal(t, false, l.values(spec, memoryClass)[0]["DynamicMemoryEnabled"])
 	require.Equal(t, "hyperv-gen2", l.inspect(spec).MachineType)
 }
@@ -125,7 +128,7 @@ func TestSettingsReachHyperV(t *testing.T) {
 func TestWrongSettings(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
-		`{"instances_dir": "vms"}`: "instances_dir", `{"state_dir": "s"}`: "state_dir", `{"switch": "a"}`: "the keys are",
+		`{"instances_dir": "vms"}`: "instances_dir", `{"state_dir": "s"}`: "state_dir", `{"switch": "a"}`: "keys are",
 		`{"default_generation": 0}`: "1 or 2", `{"dynamic_memory_ratio": 0.5}`: "1 or more",
 		`{"console_log_kib": 1}`: "64", `{"call_timeout": 5}`: "duration", `{"instances_dir": "/"}`: "instances_dir",
 	} {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -116,21 +117,23 @@ func (g *guest) plug(ctx context.Context, adapters []nic, i *driver.Interface) e
 	if err != nil || port == nil {
 		return cmp.Or(err, errGone)
 	}
-	values = wmi.Values{"EnabledState": portUp}
 	if !slices.ContainsFunc(port.HostResource, to.Is) {
-		values["HostResource"] = []wmi.Path{to}
+		if err := g.set(ctx, &port.setting, wmi.Values{"HostResource": []wmi.Path{to}}); err != nil {
+			return err
+		}
 	}
+	return g.definePort(ctx, port, i)
+}
+
+// definePort gives a port its features and its state.
+func (g *guest) definePort(ctx context.Context, port *nic, i *driver.Interface) error {
 	if i.SwitchPort.Down {
-		values["EnabledState"] = portDown
-		err = g.set(ctx, &port.setting, values)
+		return cmp.Or(g.set(ctx, &port.setting, wmi.Values{"EnabledState": portDown}), g.defineFeatures(ctx, port, i))
 	}
-	if err == nil {
-		err = g.defineFeatures(ctx, port, i)
-	}
-	if err != nil || i.SwitchPort.Down {
+	if err := g.defineFeatures(ctx, port, i); err != nil {
 		return err
 	}
-	return g.set(ctx, &port.setting, values)
+	return g.set(ctx, &port.setting, wmi.Values{"EnabledState": portUp})
 }
 
 // portOf returns the connection of an adapter, or nil.
@@ -212,37 +215,55 @@ func (d *Driver) AttachInterface(ctx context.Context, req *driver.InterfaceReque
 				return err
 			}
 		}
-		return g.putInterface(ctx, req.Interface)
+		if err := g.putInterface(req.Interface); err != nil {
+			return err
+		}
+		adapters, err := devices[nic](ctx, g, adapter.class)
+		if err != nil {
+			return err
+		}
+		return g.plug(ctx, adapters, &req.Interface)
 	}); err != nil {
 		return nil, err
 	}
 	return attachedInterface(&req.Interface), nil
 }
 
-func (g *guest) putInterface(ctx context.Context, i driver.Interface) error {
-	if err := g.update(func(r *record) {
-		if at := r.interfaceIndex(i.ID); at >= 0 {
+// putInterface adds an interface to the record, or replaces it.
+func (g *guest) putInterface(i driver.Interface) error {
+	at := g.record.interfaceIndex(i.ID)
+	if at >= 0 && reflect.DeepEqual(g.record.Interfaces[at], i) {
+		return nil
+	}
+	return g.update(func(r *record) {
+		if at >= 0 {
 			r.Interfaces[at] = i
 		} else {
 			r.Interfaces = append(r.Interfaces, i)
 		}
-	}); err != nil {
-		return err
-	}
-	adapters, err := devices[nic](ctx, g, adapter.class)
-	if err != nil {
-		return err
-	}
-	return g.plug(ctx, adapters, &i)
+	})
 }
 
-// UpdateInterface implements driver.InterfaceUpdater.
+// UpdateInterface implements driver.InterfaceUpdater. It waits neither for a snapshot nor for a migration.
 func (d *Driver) UpdateInterface(ctx context.Context, req *driver.InterfaceRequest) error {
-	return d.with(ctx, req.InstanceRef, method{name: "update-interface"}, func(g *guest) error {
-		if g.record.interfaceIndex(req.Interface.ID) < 0 {
+	m := method{name: "update-interface", joins: true, between: true}
+	return d.with(ctx, req.InstanceRef, m, func(g *guest) error {
+		at := g.record.interfaceIndex(req.Interface.ID)
+		if at < 0 {
 			return driver.Errorf(driver.KindNotFound, "instance %s has no interface %s", g.id, req.Interface.ID)
 		}
-		return g.putInterface(ctx, req.Interface)
+		i := g.record.Interfaces[at]
+		i.SwitchPort = new(*i.SwitchPort)
+		i.SwitchPort.Down, i.SwitchPort.Filter = req.Interface.SwitchPort.Down, req.Interface.SwitchPort.Filter
+		unsaved := g.putInterface(i) // a full disk must not keep a port open
+		ports, err := devices[nic](ctx, g, connection.class)
+		for _, port := range ports {
+			if port.ElementName == i.ID {
+				return cmp.Or(g.definePort(ctx, &port, &i), unsaved)
+			}
+		}
+		// The call that completes the interface reads the record. A service that restarts lists no ports.
+		return cmp.Or(err, unsaved, g.refresh(ctx, g.vm))
 	})
 }
 

@@ -25,7 +25,8 @@ type session struct {
 }
 
 func (h *host) sessions(ctx context.Context, target string) ([]session, error) {
-	return query[session](ctx, h, wmi.Storage, "SELECT * FROM MSFT_iSCSISession WHERE "+equal("TargetNodeAddress", target))
+	return query[session](ctx, h, wmi.Storage,
+		"SELECT * FROM MSFT_iSCSISession WHERE "+equal("TargetNodeAddress", target))
 }
 
 // initiator returns the iSCSI name of the host, or "" while the service MSiSCSI is stopped.

@@ -208,6 +208,10 @@ func (l *lab) stop(spec *driver.InstanceSpec) {
 	require.NoError(l.t, l.d.Stop(l.ctx(), &driver.StopRequest{InstanceRef: *next(spec)}))
 }
 
+func (l *lab) reboot(spec *driver.InstanceSpec) error {
+	return l.d.Reboot(l.ctx(), &driver.RebootRequest{InstanceRef: *next(spec), Type: driver.RebootHard})
+}
+
 func (l *lab) inspect(spec *driver.InstanceSpec) *driver.InstanceStatus {
 	l.t.Helper()
 	st, err := l.d.Inspect(l.ctx(), spec.InstanceID)

@@ -207,7 +207,9 @@ func (d *Driver) Resize(ctx context.Context, spec *driver.InstanceSpec) error {
 
 // Redefine implements driver.Driver. It only writes the record, which the next start applies.
 func (d *Driver) Redefine(ctx context.Context, spec *driver.InstanceSpec) error {
-	return d.with(ctx, spec.InstanceRef, method{name: "redefine"}, func(g *guest) error { return g.redefine(ctx, spec) })
+	return d.with(ctx, spec.InstanceRef, method{name: "redefine"}, func(g *guest) error {
+		return g.redefine(ctx, spec)
+	})
 }
 
 func (g *guest) redefine(ctx context.Context, spec *driver.InstanceSpec) error {

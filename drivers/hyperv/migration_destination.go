@@ -114,7 +114,8 @@ func (g *guest) checkCompatibility(ctx context.Context, k *handshake) error {
 	if err != nil {
 		return err
 	}
-	out, _, err := g.invoke(ctx, service, "CheckSystemCompatibilityInfo", wmi.Values{"CompatibilityInfo": k.Compatibility})
+	out, _, err := g.invoke(ctx, service, "CheckSystemCompatibilityInfo",
+		wmi.Values{"CompatibilityInfo": k.Compatibility})
 	answer, _ := results[struct{ Reasons []string }](out, nil) // the reasons come with a code of failure
 	if len(answer.Reasons) == 0 {
 		return err

@@ -77,10 +77,12 @@ func TestMigrationConditions(t *testing.T) {
 	}{
 		"destination: live migration is switched off": {spoil: func(m *move) { m.to.sim.SetMigration(false) }},
 		"source: live migration is switched off":      {spoil: func(m *move) { m.from.sim.SetMigration(false) }},
-		"has 0 virtual switches":                      {spoil: func(m *move) { m.spec.Interfaces[0].SwitchPort.Switch = "other" }},
-		"migrate the instance cold":                   {spoil: func(m *move) { m.spec.Image = nil }},
-		"does not fit the destinatio":                 {to: simulator.Config{Vendor: "AuthenticAMD"}},
-		"version":                                     {to: simulator.Config{VMVersion: 9}},
+		"has 0 virtual switches": {spoil: func(m *move) {
+			m.spec.Interfaces[0].SwitchPort.Switch = "other"
+		}},
+		"migrate the instance cold":    {spoil: func(m *move) { m.spec.Image = nil }},
+		"does not fit the destination": {to: simulator.Config{Vendor: "AuthenticAMD"}},
+		"version":                      {to: simulator.Config{VMVersion: 9}},
 	} {
 		t.Run(want, func(t *testing.T) {
 			t.Parallel()

@@ -25,6 +25,9 @@ func (g *guest) start(ctx context.Context) (err error) {
 	case g.vm.EnabledState == saved: // the host's disks have other numbers after its restart
 		err = inContext(g.insertDrives(ctx, func(d drive) bool { return d.Volume != nil }),
 			"the volumes of the suspended guest cannot be connected again (a hard reboot discards its memory)")
+		if err == nil {
+			err = g.defineInterfaces(ctx)
+		}
 	case g.vm.EnabledState == running:
 		return nil
 	default:

@@ -41,7 +41,11 @@ func (d *Driver) Snapshot(ctx context.Context, req *driver.SnapshotRequest) erro
 		if err := g.machine.Remove(req.Path); err != nil {
 			return fileError(err)
 		}
-		return g.produce(req.Path, func(draft string) error { return g.convert(ctx, whole, "vhdx", draft, req.Format) })
+		return g.aside(ctx, func() error {
+			return g.produce(req.Path, func(draft string) error {
+				return g.convert(ctx, whole, "vhdx", draft, req.Format)
+			})
+		})
 	})
 }
 
@@ -68,7 +72,7 @@ func (g *guest) atRest(ctx context.Context, quiesce bool, read func() error) err
 		"SnapshotSettings": wmi.Settings{Class: "Msvm_VirtualSystemSnapshotSettingData",
 			Values: wmi.Values{"ConsistencyLevel": applicationConsistent, "IgnoreNonSnapshottableDisks": true}}})
 	if err == nil {
-		err = read()
+		err = g.aside(ctx, read)
 	}
 	if ctx.Err() != nil { // the guest must not go on writing to a checkpoint that nobody removes
 		var cancel context.CancelFunc
@@ -92,8 +96,8 @@ func (g *guest) withoutCheckpoints(ctx context.Context) error {
 	}
 	for _, c := range all {
 		if !g.record.Checkpoint || !strings.HasSuffix(c.VirtualSystemType, ":Realized") { // a backup's has another type
-			return conflict("the virtual machine of instance %s has the checkpoint %q; delete it in Hyper-V first", g.id,
-				c.ElementName)
+			return conflict("the virtual machine of instance %s has the checkpoint %q; delete it in Hyper-V first",
+				g.id, c.ElementName)
 		}
 		if err := g.do(ctx, snapshotService, "DestroySnapshot", wmi.Values{"AffectedSnapshot": c.Path}); err != nil {
 			return err

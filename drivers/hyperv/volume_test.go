@@ -49,7 +49,7 @@ func TestVolumesAfterAPowerCut(t *testing.T) {
 		if spec == specs[0] { // it must not run on the disks that have its old numbers
 			require.ErrorContains(t, l.d.Resume(l.ctx(), next(spec)), "hard reboot")
 		}
-		require.NoError(t, l.d.Reboot(l.ctx(), &driver.RebootRequest{InstanceRef: *next(spec), Type: driver.RebootHard}))
+		require.NoError(t, l.reboot(spec))
 		l.requireOwnDisks(spec)
 	}
 	require.NoError(t, filepath.WalkDir(l.dataDir, func(path string, e fs.DirEntry, err error) error {
@@ -70,7 +70,8 @@ func TestSessionOutlivesItsOtherLUN(t *testing.T) {
 	l.create(other)
 	require.NoError(t, l.d.Destroy(l.ctx(), &driver.DestroyRequest{InstanceRef: *next(one), DestroyDisks: true}))
 	require.Len(t, l.sim.Sessions(), 1)
-	require.NoError(t, l.d.DetachVolume(l.ctx(), &driver.VolumeRequest{InstanceRef: *next(other), Volume: other.Volumes[0]}))
+	require.NoError(t, l.d.DetachVolume(l.ctx(), &driver.VolumeRequest{InstanceRef: *next(other),
+		Volume: other.Volumes[0]}))
 	require.Empty(t, l.sim.Sessions())
 }
 

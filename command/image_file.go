@@ -18,7 +18,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"github.com/ulikunitz/xz"
 
-	"github.com/kilonova-cloud/kilonova/server/image/inspect"
+	"github.com/kilonova-cloud/kilonova/nomadlike/inspect"
 )
 
 // disk is the unpacked data of a source.

@@ -13,9 +13,9 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/inspect"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/server/image/inspect"
 	"github.com/kilonova-cloud/kilonova/server/image/store"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )

@@ -12,10 +12,10 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/inspect"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/tasks"
-	"github.com/kilonova-cloud/kilonova/server/image/inspect"
 )
 
 // job is one attempt at an import.

@@ -37,7 +37,7 @@ type Config struct {
 	// Fetched, if set, is called after an image was fetched completely and can be opened with
 	// OpenOrigin. It must not block.
 	Fetched func(sha512 string)
-	// QemuImg is the path of qemu-img. Default: qemu-img in PATH.
+	// QemuImg is the path of qemu-img. Default: qemu-img in PATH, or where Windows has QEMU.
 	QemuImg string
 	// ConvertTimeout limits the time for one conversion. Default 30 minutes.
 	ConvertTimeout time.Duration

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/inspect"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -74,6 +75,36 @@ func TestConvert(t *testing.T) {
 			require.EqualValues(t, 1, s.fetches.Load())
 		})
 	}
+}
+
+func TestConvertForHyperV(t *testing.T) {
+	t.Parallel()
+	raw, qcow2 := made(t, "qcow2")
+	s := &source{}
+	c := newCache(t, s, nil)
+	for _, format := range []string{"vhdx", "vhd"} {
+		e, err := c.Get(t.Context(), image(s.add(qcow2), len(qcow2), "qcow2"), []string{format, "iso"})
+		require.NoError(t, err)
+		defer e.Release()
+		data := read(t, e.Path)
+		info, err := inspect.Inspect(bytes.NewReader(data), int64(len(data)))
+		require.NoError(t, err)
+		require.Equal(t, []any{format, int64(len(raw)), ""}, []any{info.Formats[0], info.VirtualSize, info.Unsafe})
+		back := filepath.Join(t.TempDir(), "back")
+		require.NoError(t, exec.Command("qemu-img", "convert", "-f", qemuNames[format], e.Path, back).Run())
+		require.True(t, bytes.Equal(raw, read(t, back)), format)
+	}
+	e, err := c.Get(t.Context(), image(s.add(raw), len(raw), "iso"), []string{"vhdx", "vhd", "iso"})
+	require.NoError(t, err)
+	defer e.Release()
+	require.Equal(t, "iso", e.Format)
+}
+
+func TestFindQemuImgOnWindows(t *testing.T) {
+	t.Setenv("PATH", "")
+	tool, advice := findQemuImg("windows", "programs")
+	require.Equal(t, filepath.Join("programs", "qemu", "qemu-img.exe"), tool)
+	require.Contains(t, advice, "QEMU for Windows")
 }
 
 func TestConvertToTheDriversFormat(t *testing.T) {

@@ -50,3 +50,19 @@ func (c *Client) RevokeConsole(ctx context.Context, instanceID, consoleID string
 func (c *Client) RevokeConsoles(ctx context.Context, instanceID string) error {
 	return c.remove(ctx, consolesPath(instanceID), false)
 }
+
+// RDPConsole says where a host offers the screen of a guest. The user needs an account on that host.
+type RDPConsole struct {
+	Host          string `json:"host"`
+	Port          int    `json:"port"`
+	Preconnection string `json:"preconnection"` // what an RDP client sends first, to choose the guest
+}
+
+// RDPConsole returns the RDP console of a running instance. It is for administrators.
+func (c *Client) RDPConsole(ctx context.Context, instanceID string) (console RDPConsole, err error) {
+	response, err := c.do(ctx, http.MethodGet, "/v1/instances/"+url.PathEscape(instanceID)+"/rdp", nil, nil)
+	if err != nil {
+		return console, err
+	}
+	return console, decode(response, &console)
+}

@@ -37,7 +37,7 @@ func (c *Client) consoleEndpoint(ctx context.Context,
 	if err != nil {
 		return nil, runner.Translate(err)
 	}
-	return &instances.ConsoleEndpoint{Host: e.Host, Port: e.Port, TLSPort: e.TLSPort}, nil
+	return &instances.ConsoleEndpoint{Host: e.Host, Port: e.Port, TLSPort: e.TLSPort, Path: e.Preconnection}, nil
 }
 
 // serveConsole serves Client.Console: it connects the stream to a guest's console.

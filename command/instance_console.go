@@ -6,7 +6,9 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"net"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -28,7 +30,9 @@ func init() {
 				"the command prints new output until it is interrupted.\n\n" +
 				"With -attach the terminal becomes the guest's serial console, until you press Ctrl-].\n\n" +
 				"With -url the command prints the URL of a console for a browser. Anyone who has the URL can use " +
-				"the console, until it expires or you run the command with -revoke.",
+				"the console, until it expires or you run the command with -revoke.\n\n" +
+				"With -rdp the command prints where a Hyper-V host offers the screen of the guest. That is for " +
+				"administrators, and needs an account on the host.",
 		}
 	})
 }
@@ -40,6 +44,7 @@ type instanceConsole struct {
 	lines                         int
 	follow                        bool
 	attach, url, revoke, readOnly bool
+	rdp                           bool
 	protocol                      string
 }
 
@@ -50,12 +55,13 @@ func (c *instanceConsole) flags(set *flag.FlagSet) {
 	set.BoolVar(&c.url, "url", false, "Print the URL of a console for a browser")
 	set.StringVar(&c.protocol, "protocol", "", "With -url: the console's `PROTOCOL`, vnc (default), serial or spice")
 	set.BoolVar(&c.readOnly, "read-only", false, "With -attach or -url: the server drops all input")
+	set.BoolVar(&c.rdp, "rdp", false, "Print the address of the RDP console, and a command that opens it")
 	set.BoolVar(&c.revoke, "revoke", false, "Make all console URLs of the instance invalid, and end their sessions")
 }
 
 func (c *instanceConsole) check() error {
 	modes := 0
-	for _, chosen := range []bool{c.follow || c.lines != 0, c.attach, c.url, c.revoke} {
+	for _, chosen := range []bool{c.follow || c.lines != 0, c.attach, c.url, c.rdp, c.revoke} {
 		if chosen {
 			modes++
 		}
@@ -64,7 +70,7 @@ func (c *instanceConsole) check() error {
 	case c.lines < 0:
 		return usagef("invalid -n %d (want a number of lines, or 0 for all)", c.lines)
 	case modes > 1:
-		return usagef("-attach, -url and -revoke exclude each other, -f and -n")
+		return usagef("-attach, -url, -rdp and -revoke exclude each other, -f and -n")
 	case c.readOnly && !c.attach && !c.url:
 		return usagef("-read-only needs -attach or -url")
 	case c.protocol != "" && !c.url:
@@ -98,6 +104,14 @@ func (c *instanceConsole) run(ctx context.Context, s *session, args []string) er
 		return terminal.Run(ctx, server.ID)
 	case c.revoke:
 		return connection.native.RevokeConsoles(ctx, server.ID)
+	case c.rdp:
+		console, err := connection.native.RDPConsole(ctx, server.ID)
+		if err == nil {
+			_, err = fmt.Fprintf(s.Out, "Host           %s\nPort           %d\nPreconnection  %s\n\n"+
+				"xfreerdp /v:%[4]s /vmconnect:%[3]s /u:USER\n", console.Host, console.Port, console.Preconnection,
+				net.JoinHostPort(console.Host, strconv.Itoa(console.Port)))
+		}
+		return err
 	case c.url:
 		console, err := connection.native.CreateConsole(ctx, server.ID, api.ConsoleRequest{
 			Protocol: cmp.Or(c.protocol, "vnc"), ReadOnly: c.readOnly})

@@ -15,6 +15,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/consolestream"
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // echoingGuests has consoles that print a prompt and then their input.
@@ -24,6 +25,25 @@ func (echoingGuests) OpenConsole(context.Context, *consolestream.Request) (io.Re
 	here, guest := net.Pipe()
 	go func() { _, _ = io.Copy(guest, io.MultiReader(strings.NewReader("login: "), guest)) }()
 	return here, nil
+}
+
+func TestRDPConsole(t *testing.T) {
+	c := newCloud(t)
+	c.core.Endpoint = func(_ *instances.Instance, kind string) (*instances.ConsoleEndpoint, error) {
+		if kind != "rdp" {
+			return nil, structs.Errorf(structs.KindInvalid, "no such console")
+		}
+		return &instances.ConsoleEndpoint{Host: "192.0.2.9", Port: 2179, Path: "VM-ID"}, nil
+	}
+	c.login()
+	c.core.AddHost("h1")
+	c.work()
+	c.upload("disk")
+	require.Equal(t, 0, run(t, "instance", "run", "-flavor", "1", "-image", "disk", "one").code)
+	require.Equal(t, "Host           192.0.2.9\nPort           2179\nPreconnection  VM-ID\n\n"+
+		"xfreerdp /v:192.0.2.9:2179 /vmconnect:VM-ID /u:USER\n", run(t, "instance", "console", "-rdp", "one").out)
+	require.Equal(t, ExitFailed, run(t, "instance", "console", "-url", "one").code)
+	require.Equal(t, 2, run(t, "instance", "console", "-url", "-rdp", "one").code)
 }
 
 func TestRemoteConsole(t *testing.T) {

@@ -35,6 +35,8 @@ func (d *Driver) ConsoleEndpoint(ctx context.Context,
 		e = &driver.ConsoleEndpoint{Host: "127.0.0.1", Port: 6969}
 		if req.Kind == driver.ConsoleSPICE {
 			e.TLSPort = 6970
+		} else if req.Kind == driver.ConsoleRDP {
+			e.Preconnection = g.ID
 		}
 		return nil
 	})

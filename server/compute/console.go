@@ -126,6 +126,27 @@ func (s *Service) CreateBuiltInConsole(ctx context.Context, caller policy.Caller
 		ExpiresAt: record.ExpiresAt}, nil
 }
 
+// RDPConsole returns where the host of an instance offers its screen by RDP. Path is the preconnection text.
+// The caller must have made sure that the user may know hosts.
+func (s *Service) RDPConsole(ctx context.Context, caller policy.Caller,
+	id structs.InstanceID) (*instances.ConsoleEndpoint, error) {
+	rd, ins, err := s.Instance(ctx, caller, RuleRemoteConsole, id)
+	if err != nil {
+		return nil, err
+	}
+	if ins.HostID == "" {
+		return nil, notReady(ins)
+	}
+	endpoint, err := s.core.ConsoleEndpoint(ctx, ins, "rdp")
+	if err != nil {
+		return nil, endpointError(caller, rd, ins, "rdp", err)
+	}
+	if !endpoint.TCP() {
+		return nil, noConsole("rdp")
+	}
+	return endpoint, nil
+}
+
 // issueConsoleToken checks that the guest has the console, and records a new token for it.
 func (s *Service) issueConsoleToken(ctx context.Context, caller policy.Caller, rd state.Reader,
 	ins *instances.Instance, console *ConsoleType, readOnly bool) (string, *instances.ConsoleToken, error) {

@@ -39,3 +39,11 @@ func (s *service) revokeConsoles(r *httpapi.Request) (any, error) {
 	return nil, s.opts.Compute.RevokeConsoles(r.Context(), r.Caller, structs.InstanceID(r.Vars["id"]),
 		r.Vars["console"])
 }
+
+func (s *service) showRDPConsole(r *httpapi.Request) (any, error) {
+	e, err := s.opts.Compute.RDPConsole(r.Context(), r.Caller, structs.InstanceID(r.Vars["id"]))
+	if err != nil {
+		return nil, err
+	}
+	return &api.RDPConsole{Host: e.Host, Port: e.Port, Preconnection: e.Path}, nil
+}

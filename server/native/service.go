@@ -122,6 +122,7 @@ func (s *service) routes() []httpapi.Route {
 			Status: http.StatusNoContent, Handler: s.revokeConsoles},
 		{Method: http.MethodDelete, Path: "/instances/{id}/consoles/{console}", Rule: ruleRevokeConsole,
 			Status: http.StatusNoContent, Handler: s.revokeConsoles},
+		{Method: get, Path: "/instances/{id}/rdp", Rule: admin("kilonova:consoles:rdp"), Handler: s.showRDPConsole},
 		{Method: get, Path: "/operations", Rule: user("kilonova:operations:list"), Query: operationsQuery,
 			Handler: listOperations},
 		{Method: get, Path: "/operations/{id}", Rule: user("kilonova:operations:show"), Query: showQuery,

@@ -1,10 +1,11 @@
 package volumes
 
-// ConnectionInfo says how a host reaches an external volume. If neither RBD nor ISCSI is set, the
+// ConnectionInfo says how a host reaches an external volume. If none of RBD, ISCSI and SMB is set, the
 // connection is not made yet, and the host must ask again. It may have a password: never store or log it.
 type ConnectionInfo struct {
 	RBD      *RBDInfo   `codec:"rbd,omitempty"`
 	ISCSI    *ISCSIInfo `codec:"iscsi,omitempty"`
+	SMB      *SMBInfo   `codec:"smb,omitempty"`
 	ReadOnly bool       `codec:"ro,omitempty"`
 	Limits   Limits     `codec:"l"`
 }
@@ -26,3 +27,18 @@ type ISCSIInfo struct {
 	User     string `codec:"u,omitempty"` // for CHAP
 	Password string `codec:"pw,omitempty"`
 }
+
+// SMBInfo names a disk file on a Windows share.
+type SMBInfo struct {
+	Share    string `codec:"s"` // \\server\share
+	File     string `codec:"f"`
+	Format   string `codec:"t"`
+	User     string `codec:"u,omitempty"`
+	Password string `codec:"pw,omitempty"`
+}
+
+// The attributes of a host that complete its Connector, if its driver names them.
+const (
+	AttributeOSType   = "connector_os_type"
+	AttributePlatform = "connector_platform"
+)

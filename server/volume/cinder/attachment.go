@@ -1,12 +1,14 @@
 package cinder
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
 	"net/url"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -54,8 +56,13 @@ func (a *API) detach(ctx context.Context, id string) error {
 	return ignoreMissing(a.call(ctx, http.MethodDelete, pathOf("attachment", id), nil, nil))
 }
 
-// connectorOf returns a connector with the keys of os-brick that drivers of Cinder expect.
-func connectorOf(c volumes.Connector, device string) object {
-	return object{"host": c.Host, "ip": c.IP, "initiator": c.Initiator, "multipath": false, "os_type": "linux",
-		"platform": "x86_64", "mountpoint": device}
+// connector returns that of a connection, with the keys of os-brick that drivers of Cinder expect.
+func (s *settlement) connector(c *volumes.Connection, device string) object {
+	var attributes map[string]string
+	if h := instances.GetHost(s.leader.Stale(), c.HostID); h != nil {
+		attributes = h.Attributes
+	}
+	return object{"host": c.Connector.Host, "ip": c.Connector.IP, "initiator": c.Connector.Initiator,
+		"os_type":  cmp.Or(attributes[volumes.AttributeOSType], "linux"),
+		"platform": cmp.Or(attributes[volumes.AttributePlatform], "x86_64"), "multipath": false, "mountpoint": device}
 }

@@ -1,11 +1,14 @@
 package cinder
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"net"
 	"net/http"
+	"path"
+	"regexp"
 	"strconv"
 	"strings"
 
@@ -63,7 +66,7 @@ type connectionInfo struct {
 	QoS        map[string]any `json:"qos_specs"`
 	User       string         `json:"auth_username"`
 
-	Name       string // pool/image
+	Name       string // pool/image, or the file on a share
 	Hosts      []string
 	Ports      []any  // strings or numbers, by driver
 	SecretUUID string `json:"secret_uuid"`
@@ -72,7 +75,37 @@ type connectionInfo struct {
 	IQN      string `json:"target_iqn"`
 	LUN      any    `json:"target_lun"`
 	Password string `json:"auth_password"`
+
+	Export  string // //server/share, also with backslashes
+	Format  string
+	Options string // as for mount: -o username=NAME,password=SECRET
 }
+
+// smb returns the disk file of the type smbfs.
+func (in *connectionInfo) smb() *volumes.SMBInfo {
+	out := &volumes.SMBInfo{Share: strings.TrimRight(strings.ReplaceAll(in.Export, "/", `\`), `\`), File: in.Name,
+		Format: strings.ToLower(cmp.Or(in.Format, strings.TrimPrefix(path.Ext(in.Name), ".")))}
+	if out.Format == "vpc" { // QEMU's name
+		out.Format = "vhd"
+	}
+	domain := ""
+	for _, option := range optionSeparator.Split(strings.TrimSpace(in.Options), -1) {
+		switch key, value, _ := strings.Cut(option, "="); key {
+		case "username", "user":
+			out.User = value
+		case "password", "pass":
+			out.Password = value
+		case "domain", "dom", "workgroup":
+			domain = value
+		}
+	}
+	if domain != "" && out.User != "" && !strings.ContainsAny(out.User, `\@`) {
+		out.User = domain + `\` + out.User
+	}
+	return out
+}
+
+var optionSeparator = regexp.MustCompile(`,\s*|(^|\s+)-o\s*`)
 
 // connectionOf converts connection_info. Its errors have nothing of it but the type.
 func connectionOf(data json.RawMessage, d *volumes.ExternalDisk) (*volumes.ConnectionInfo, error) {
@@ -109,8 +142,12 @@ func connectionOf(data json.RawMessage, d *volumes.ExternalDisk) (*volumes.Conne
 		}
 		portal, _, _ := strings.Cut(in.Portal, ",") // a portal group may follow
 		out.ISCSI = &volumes.ISCSIInfo{Portal: portal, IQN: in.IQN, LUN: lun, User: in.User, Password: in.Password}
+	case in.Type == "smbfs":
+		if out.SMB = in.smb(); out.SMB.Share == "" || out.SMB.File == "" {
+			return refuse(malformed)
+		}
 	default:
-		return refuse("has the connection type %q, which hosts cannot use (want rbd or iscsi)", in.Type)
+		return refuse("has the connection type %q, which hosts cannot use (want rbd, iscsi or smbfs)", in.Type)
 	}
 	return out, nil
 }

@@ -36,7 +36,7 @@ func (s *settlement) connectTarget(ctx context.Context, a *volumes.Attachment) e
 	if err := s.removeAll(ctx, d.Swap.Target); err != nil { // of an earlier attempt
 		return err
 	}
-	at, err := s.api.attach(ctx, d.InstanceID, d.Swap.Target, connectorOf(d.Connections[i].Connector, a.Device))
+	at, err := s.api.attach(ctx, d.InstanceID, d.Swap.Target, s.connector(&d.Connections[i], a.Device))
 	if err == nil {
 		d.Connections[i].AttachmentID = at.ID
 	}

@@ -136,7 +136,7 @@ func (s *settlement) connectHosts(ctx context.Context, a *volumes.Attachment, ke
 			continue
 		}
 		var at *attachment
-		if connector := connectorOf(c.Connector, a.Device); d.Reservation != "" {
+		if connector := s.connector(c, a.Device); d.Reservation != "" {
 			at, err = s.api.connect(ctx, d.Reservation, connector)
 		} else {
 			at, err = s.attachBeside(ctx, kept, connector)

@@ -104,7 +104,8 @@ func (w *world) connect(host structs.HostID, id structs.AttachmentID, target boo
 		w.info, err = w.client.Connect(w.t.Context(), w.core, &volumes.ExternalConnectRequest{ID: id, Target: target,
 			HostSession: volumes.HostSession{HostID: host},
 			Connector:   volumes.Connector{Host: instances.GetHost(w.core.Stale(), host).Name}})
-		if err == nil && w.info.ISCSI != nil || err != nil && !structs.IsKind(err, structs.KindUnavailable) {
+		if err == nil && (w.info.ISCSI != nil || w.info.SMB != nil) ||
+			err != nil && !structs.IsKind(err, structs.KindUnavailable) {
 			return err
 		}
 		w.round(time.Minute)

@@ -2,6 +2,7 @@ package cindertest
 
 import (
 	"cmp"
+	"maps"
 	"net/http"
 	"slices"
 
@@ -50,7 +51,7 @@ func (s *Server) serveAttachment(r *request) (int, any) {
 		if !v.Multiattach && slices.ContainsFunc(s.attachmentsOf(v.ID), func(o *attachment) bool { return o.host != "" }) {
 			return refuse(http.StatusInternalServerError, "duplicate connectors detected on volume %s", v.ID)
 		}
-		s.connect(a, r.Attachment.Connector.Host)
+		s.connect(a, r.Attachment.Connector)
 	case http.MethodPost:
 		a.Status, v.Status = "attached", "in-use"
 	case http.MethodDelete:
@@ -78,17 +79,19 @@ func (s *Server) attach(r *request) (int, any) {
 	}
 	a := &attachment{ID: uuid.NewString(), Instance: in.Instance, Volume: v.ID, Status: "reserved"}
 	if s.attachments = append(s.attachments, a); in.Connector != nil {
-		s.connect(a, in.Connector.Host)
+		s.connect(a, in.Connector)
 	}
 	return ok("attachment", a)
 }
 
-func (s *Server) connect(a *attachment, host string) {
-	v := s.volumes[a.Volume]
+func (s *Server) connect(a *attachment, c *Connector) {
+	v, host := s.volumes[a.Volume], c.Host
+	v.Connector = *c
 	a.host, a.Status, v.Status = host, "attaching", "attaching"
 	a.Info = map[string]any{"driver_volume_type": cmp.Or(v.Protocol, "iscsi"), "target_portal": "192.0.2.1:3260,1",
 		"target_iqn": "iqn.2010-10.org.openstack:" + v.ID, "target_lun": 1, "auth_username": "user",
 		"auth_password": Password, "qos_specs": map[string]any{"total_iops_sec": "100"}}
+	maps.Copy(a.Info, v.Info)
 	s.log = append(s.log, "connect "+host)
 }
 

@@ -38,6 +38,14 @@ type Volume struct {
 	Metadata      map[string]string `json:"metadata"`
 	ImageMetadata map[string]string `json:"volume_image_metadata"`
 	Protocol      string            `json:"-"` // "" is iscsi
+	Info          map[string]any    `json:"-"` // more keys of its connection_info
+	Connector     Connector         `json:"-"` // of its last connection
+}
+
+// Connector is how a host has described itself.
+type Connector struct {
+	Host, Initiator, Platform string
+	OSType                    string `json:"os_type"`
 }
 
 type snapshot struct {
@@ -140,7 +148,7 @@ type request struct {
 	Attachment struct {
 		Instance  string `json:"instance_uuid"`
 		Volume    string `json:"volume_uuid"`
-		Connector *struct{ Host string }
+		Connector *Connector
 	}
 	Extend struct {
 		Size int64 `json:"new_size"`

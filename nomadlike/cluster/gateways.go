@@ -100,8 +100,8 @@ func routerNetworks(r state.Reader, v *networks.Router) []*networks.Network {
 	return all
 }
 
-// canRoute reports whether an agent, which may be nil, is enabled and carries all the networks.
+// canRoute reports whether an agent, which may be nil, is enabled, has routers and carries all the networks.
 func canRoute(a *networks.Agent, all []*networks.Network) bool {
-	return a != nil && !a.AdminDown &&
+	return a != nil && !a.AdminDown && !a.OnlySwitches() &&
 		!slices.ContainsFunc(all, func(n *networks.Network) bool { return n == nil || !a.Carries(n) })
 }

@@ -54,3 +54,12 @@ func TestGatewayMoves(t *testing.T) {
 	require.Equal(t, []string{"c", "c"}, set("c", instances.HostUp, fit, noBridge), "no other host has the bridge")
 	require.Equal(t, []string{"b", "b"}, set("b", instances.HostUp, fit))
 }
+
+func TestHostWithOnlySwitchesIsNoGateway(t *testing.T) {
+	t.Parallel()
+	a := &networks.Agent{Physical: []string{"outside"}}
+	external := []*networks.Network{{Type: networks.TypeFlat, PhysicalNetwork: "outside"}}
+	require.True(t, canRoute(a, external))
+	a.Missing = map[networks.NetworkType]string{networks.TypeLocal: "no", networks.TypeVXLAN: "no"}
+	require.False(t, canRoute(a, external))
+}

@@ -5,6 +5,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 )
 
 // imageKeys are the image properties that parseImageNeeds reads. Each current name comes before its
@@ -95,7 +98,7 @@ func (imagePropertiesFilter) refuse(p *profile, c *candidate) string {
 		return fmt.Sprintf("the image wants architecture %s, it has %s", n.arch, strings.Join(h.Architectures, ", "))
 	}
 	hv := canonicalHypervisor(h.HypervisorType)
-	if n.hypervisor != "" && n.hypervisor != hv && !(hv == "kvm" && n.hypervisor == "qemu") {
+	if !n.runsOn(hv) {
 		return fmt.Sprintf("the image wants hypervisor %s, it has %s", n.hypervisor, hv)
 	}
 	mode := "hvm"
@@ -110,6 +113,21 @@ func (imagePropertiesFilter) refuse(p *profile, c *candidate) string {
 			versionText(h.HypervisorVersion))
 	}
 	return ""
+}
+
+func (n *imageNeeds) runsOn(hypervisor string) bool {
+	return n.hypervisor == "" || n.hypervisor == hypervisor || hypervisor == "kvm" && n.hypervisor == "qemu"
+}
+
+// HypervisorRefuses returns why ImagePropertiesFilter, if it is enabled, keeps an image with these properties
+// from the hypervisor of a host, or "". It is for a rebuild, which stays on its host.
+func HypervisorRefuses(s *settings.ClusterSettings, h *instances.Host, props map[string]string) string {
+	n := parseImageNeeds(props)
+	if len(s.Filters) > 0 && !slices.Contains(s.Filters, imagePropertiesFilter{}.name()) || h == nil ||
+		n.runsOn(canonicalHypervisor(h.HypervisorType)) {
+		return ""
+	}
+	return "the image wants hypervisor " + n.hypervisor + ", and the instance's host has another"
 }
 
 // versionText formats a hypervisor version, which is major*1e6 + minor*1e3 + micro.

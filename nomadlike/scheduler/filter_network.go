@@ -17,6 +17,9 @@ func (networkFilter) name() string { return "NetworkFilter" }
 
 // applies skips the search for agents in the common case: all hosts can carry tunnels.
 func (networkFilter) applies(q *query) bool {
+	if q.Services != "" {
+		return true
+	}
 	return len(q.Networks) > 0 && (!q.scheduler.cache.agents.alike || len(q.scheduler.cache.disconnected) > 0 ||
 		slices.ContainsFunc(q.Networks, func(n *networks.Network) bool { return n.PhysicalNetwork != "" }))
 }
@@ -28,7 +31,36 @@ func (networkFilter) pass(q *query, h *candidate) bool {
 			return false
 		}
 	}
-	return BlockingNetworks(h.host, q.Networks) == nil
+	if q.Services != "" && a.OnlySwitches() {
+		return false
+	}
+	return len(q.Networks) == 0 || BlockingNetworks(h.host, q.Networks) == nil
+}
+
+// servicesOf returns Request.Services. An instance that is on such a host already loses nothing on another,
+// and must be able to leave it.
+func servicesOf(r state.Reader, req *Request) string {
+	if !networks.AnyOnlySwitches(r) || req.Move != nil && networks.GetAgent(r, req.Move.Source).OnlySwitches() {
+		return ""
+	}
+	if len(networks.ExternalPorts(r, req.InstanceID)) > 0 {
+		return "ports of an external Network service"
+	}
+	for _, p := range networks.DevicePorts(r, string(req.InstanceID)) {
+		if need := networks.RouterNeed(r, p); need != "" {
+			return need
+		}
+	}
+	if req.Slot == nil {
+		return ""
+	}
+	switch group := req.Slot.Spec(r); { // a floating IP of a slot needs a router, too
+	case group != nil && len(group.Checks) > 0:
+		return "the checks of jobs"
+	case group != nil && group.Batch.RequireResult:
+		return "the results of batch jobs"
+	}
+	return ""
 }
 
 // BlockingNetworks returns a failed check that keeps the host from one of the networks, or nil.
@@ -45,7 +77,7 @@ func BlockingNetworks(h *instances.Host, all []*networks.Network) *instances.Fai
 }
 
 func (networkFilter) why(q *query, h *candidate) string {
-	if c := BlockingNetworks(h.host, q.Networks); c != nil {
+	if c := BlockingNetworks(h.host, q.Networks); c != nil && len(q.Networks) > 0 {
 		return c.Reason()
 	}
 	a := q.scheduler.cache.agents.byHost[h.host.ID]
@@ -57,7 +89,7 @@ func (networkFilter) why(q *query, h *candidate) string {
 			return why
 		}
 	}
-	return ""
+	return "the virtual switches of the hypervisor do not serve " + q.Services
 }
 
 // agents has the network agents of all hosts.

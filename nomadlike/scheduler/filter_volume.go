@@ -21,9 +21,13 @@ func (volumeStoreFilter) pass(q *query, h *candidate) bool {
 	})
 }
 
-func (volumeStoreFilter) why(_ *query, h *candidate) string {
+func (volumeStoreFilter) why(q *query, h *candidate) string {
 	if c := h.host.Blocking(instances.AbilityVolumes); c != nil {
 		return c.Reason()
+	}
+	if !volumes.HasStore(q.scheduler.reader, h.host.ID) {
+		return "the host has no volume store, so its driver " + h.host.Driver +
+			" can attach only volumes of an external Block Storage service"
 	}
 	return "the host has no working volume store for the instance's volumes"
 }

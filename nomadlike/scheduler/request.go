@@ -33,6 +33,7 @@ type Request struct {
 	Hints        []byte           // scheduler hints as a JSON object; empty if there are none
 	Move         *Move            // for an instance that already has a host; otherwise nil
 	Networks     []*networks.Network
+	Services     string   // what the instance would miss on a host with networks.Agent.OnlySwitches, or ""
 	Stores       []string // of the instance's volumes; "" is any store
 	// Hardware is nil if any place inside a host will do. With HardwareError no host will.
 	Hardware      *hardware.Request
@@ -80,6 +81,7 @@ func RequestOf(r state.Reader, e *instances.Evaluation) (Request, bool) {
 	if req.Slot = jobs.SlotOf(r, ins.ID); req.Slot != nil && op.Kind == instances.OpBuild {
 		req.Shun = req.Slot.Avoid
 	}
+	req.Services = servicesOf(r, &req)
 	return req, true
 }
 

@@ -1,6 +1,7 @@
 package compute
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/netip"
@@ -39,6 +40,9 @@ func (c *clusterNetworks) AttachInterface(ctx context.Context, caller policy.Cal
 		return nil, err
 	}
 	port := &ports[0]
+	if err := c.checkHostCarries(ctx, ins, port); err != nil {
+		return nil, err
+	}
 	port.Tag = spec.Tag
 	if port.New != nil {
 		port.New.Port.ID = structs.PortID(nomadlike.NewUUID())
@@ -65,6 +69,33 @@ func (c *clusterNetworks) AttachInterface(ctx context.Context, caller policy.Cal
 		return nil, conflict("Port %s was removed while it was attached", id)
 	}
 	return &list[i], nil
+}
+
+// checkHostCarries refuses a port that would not work on the host of the instance. The message names neither
+// the host nor its physical networks.
+func (c *clusterNetworks) checkHostCarries(ctx context.Context, ins *instances.Instance,
+	wish *networks.DevicePort) error {
+	rd, err := c.core.Read(ctx)
+	if err != nil {
+		return err
+	}
+	a, p := networks.GetAgent(rd, ins.HostID), networks.GetPort(rd, wish.PortID)
+	if wish.New != nil {
+		p = &wish.New.Port
+	}
+	if !a.OnlySwitches() || p == nil {
+		return nil
+	}
+	n, why := networks.GetNetwork(rd, p.NetworkID), ""
+	switch need := networks.RouterNeed(rd, p); {
+	case n != nil && !a.Carries(n):
+		why = cmp.Or(a.Missing[n.Type], "it is not connected to that network")
+	case need != "":
+		why = "the virtual switches of the hypervisor do not serve " + need
+	default:
+		return nil
+	}
+	return invalid("The host of instance %s cannot connect a port of network %s: %s.", ins.ID, p.NetworkID, why)
 }
 
 // waitFor waits until an operation has ended. It returns the error of one that failed.

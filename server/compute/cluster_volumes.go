@@ -112,6 +112,14 @@ func (c *clusterVolumes) AttachVolume(ctx context.Context, caller policy.Caller,
 	if err := checkHostCan(ctx, c.core, ins, instances.AbilityVolumes); err != nil {
 		return nil, err
 	}
+	rd, err := c.core.Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if ins.HostID != "" && !volumes.HasStore(rd, ins.HostID) {
+		return nil, invalid("Invalid volume: The instance's host cannot reach the store of volume %s: it has no "+
+			"volume store, and attaches only volumes of an external Block Storage service.", spec.VolumeID)
+	}
 	return c.attach(ctx, caller, ins, diskSpecOf(spec))
 }
 

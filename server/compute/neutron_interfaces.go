@@ -44,6 +44,14 @@ func (c *neutronNetworks) AttachInterface(ctx context.Context, caller policy.Cal
 	if err != nil {
 		return nil, err
 	}
+	rd, err := c.core.Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if networks.GetAgent(rd, ins.HostID).OnlySwitches() {
+		return nil, invalid("The host of instance %s cannot connect the port: the virtual switches of the hypervisor "+
+			"do not serve ports of an external Network service.", ins.ID)
+	}
 	wishes[0].tag = spec.Tag
 	op := newOperation(caller, ins, instances.OpAttachInterface)
 	var port networks.ExternalPort
@@ -64,7 +72,7 @@ func (c *neutronNetworks) AttachInterface(ctx context.Context, caller policy.Cal
 	if err := waitFor(ctx, c.core, op.ID); err != nil {
 		return nil, err
 	}
-	rd, err := c.core.Read(ctx)
+	rd, err = c.core.Read(ctx)
 	if err != nil {
 		return nil, err
 	}

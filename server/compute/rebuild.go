@@ -64,6 +64,10 @@ func (s *Service) Rebuild(ctx context.Context, caller policy.Caller, id structs.
 			return invalid("The instance cannot be rebuilt with image %s on its host: %s.", img.ID, why)
 		}
 	}
+	if why := scheduler.HypervisorRefuses(settings.GetClusterSettings(rd), instances.GetHost(rd, ins.HostID),
+		img.Properties); why != "" && img.ID != ins.ImageID {
+		return invalid("The instance cannot be rebuilt with image %s: %s.", img.ID, why)
+	}
 	if spec.Metadata != nil {
 		if err := checkMetadata(instances.UserQuotaLimits(rd, ins.ProjectID, ""), *spec.Metadata); err != nil {
 			return err

@@ -48,8 +48,8 @@ func (s *Service) floatingIPKind() kind[structs.FloatingIPID, networks.FloatingI
 	}
 }
 
-// checkFloatingIP refuses an association with a port that the caller may not see, or that belongs
-// to another project.
+// checkFloatingIP refuses an association with a port that the caller may not see, that belongs
+// to another project, or that no router reaches.
 func (s *Service) checkFloatingIP(rd state.Reader, caller policy.Caller, old *networks.FloatingIP,
 	spec *networks.FloatingIPSpec, _ Given) error {
 	f := &spec.FloatingIP
@@ -70,6 +70,10 @@ func (s *Service) checkFloatingIP(rd state.Reader, caller policy.Caller, old *ne
 		return invalid(networks.ReasonBadRequest,
 			"Bad floatingip request: Cannot process floating IP association with Port %s, since that port is owned "+
 				"by a different project.", p.ID)
+	}
+	if networks.GetAgent(rd, p.Binding.HostID).OnlySwitches() {
+		return invalid(networks.ReasonBadRequest, "Bad floatingip request: Port %s is on a virtual switch of its "+
+			"hypervisor, which does not serve floating IPs.", p.ID)
 	}
 	return nil
 }

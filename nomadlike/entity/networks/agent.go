@@ -60,6 +60,38 @@ func (a *Agent) Refuses(n *Network) string {
 	return "the host is not connected to physical network " + n.PhysicalNetwork
 }
 
+// OnlySwitches reports whether the host only connects ports to the virtual switches of its hypervisor. It
+// then has no routers, floating IPs, DHCP, DNS or metadata service. Those need the bridges of local
+// networks, and no other host carries VLANs without them. a may be nil.
+func (a *Agent) OnlySwitches() bool {
+	return a != nil && a.Missing[TypeLocal] != "" && a.Missing[TypeVLAN] == ""
+}
+
+// AnyOnlySwitches reports whether any agent has OnlySwitches.
+func AnyOnlySwitches(r state.Reader) bool {
+	for a := range agentTable.Distinct(r, "kind") {
+		if a.OnlySwitches() {
+			return true
+		}
+	}
+	return false
+}
+
+// RouterNeed returns what a port, which need not be stored, would miss on a host with OnlySwitches, or "".
+func RouterNeed(r state.Reader, p *Port) string {
+	if p.ID != "" && len(floatingAddresses(r, p.ID)) > 0 {
+		return "floating IPs"
+	}
+	for router := range portTable.Scan(r, "router", string(p.NetworkID), OwnerRouterInterface) {
+		for _, ip := range router.FixedIPs {
+			if s := GetSubnet(r, ip.SubnetID); s != nil && s.Gateway == ip.Address {
+				return "networks whose gateway is a router of this cloud"
+			}
+		}
+	}
+	return ""
+}
+
 // AgentRegisterRequest stores what the agent of a host has found at its start.
 type AgentRegisterRequest struct {
 	Agent Agent `codec:"a"`

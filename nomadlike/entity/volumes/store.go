@@ -120,6 +120,16 @@ func reachable(r state.Reader, h structs.HostID, name string) bool {
 	return s != nil && s.DownAt == 0
 }
 
+// HasStore reports whether a host offers a store, even one that does not work.
+func HasStore(r state.Reader, h structs.HostID) bool {
+	for s := range HostStores(r, h) {
+		if !s.Missing {
+			return true
+		}
+	}
+	return false
+}
+
 // CanConnect reports whether guests on a host can use the volumes of a store; "" is any store.
 func CanConnect(r state.Reader, h structs.HostID, name string) bool {
 	for s := range HostStores(r, h) {

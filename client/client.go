@@ -19,7 +19,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/configdrive"
 	"github.com/kilonova-cloud/kilonova/client/console"
 	"github.com/kilonova-cloud/kilonova/client/imagecache"
-	"github.com/kilonova-cloud/kilonova/client/network"
 	"github.com/kilonova-cloud/kilonova/client/runner"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/blobstream"
@@ -88,15 +87,12 @@ type HostConfig struct {
 	Reserved     instances.Resources
 	Offer        hardware.Offer // processors and devices for guests
 	MaxBuilds    int
-	// Network connects the host's instances to their networks. nil is for simulated hosts: their
-	// ports count as connected at once.
-	Network *network.Agent
 	// Physical has the physical networks that a simulated host reports, sorted.
 	Physical []string
 	External ExternalVolumes
-	// Simulated, if set, gives a host without Network a stream of its networks.
+	// Simulated, if set, gives a host without a network agent a stream of its networks.
 	Simulated *SimulatedNetwork
-	// FakeChecks makes a host without Network answer the checks of jobs. Simulated includes that.
+	// FakeChecks makes a host without a network agent answer the checks of jobs. Simulated includes that.
 	FakeChecks bool
 	// Registered, if set, is called after each registration.
 	Registered func()

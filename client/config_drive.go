@@ -9,6 +9,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/client/configdrive"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/guestdata"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -63,7 +64,9 @@ func (d configDrives) write(ctx context.Context, path string, ins *instances.Ins
 	if err != nil {
 		return "", err
 	}
-	g.AdminPassword = password
+	if g.AdminPassword = password; h.switches != nil {
+		g.Interfaces = guestdata.WithoutDHCP(g.Interfaces)
+	}
 	if err := os.MkdirAll(h.c.cfg.ConfigDrives, 0o711); err != nil {
 		return "", err
 	}

@@ -11,6 +11,8 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/blobstream"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/guestdata"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -26,6 +28,8 @@ type front struct {
 	calls  map[string][]any // requests by method
 	refuse map[string]error
 	hang   chan struct{} // if set, calls wait until it is closed
+
+	connections map[structs.AttachmentID]volumes.ConnectionInfo
 }
 
 func newFront(t testing.TB, w *world) *front {
@@ -42,7 +46,10 @@ func newFront(t testing.TB, w *world) *front {
 	forward[instances.GuestResultRequest, structs.Ack](f, "Guest.SetResult")
 	forward[instances.HostReconcileRequest, instances.HostReconcileResponse](f, "Host.Reconcile")
 	forward[blobstream.BlobFetchedRequest, structs.Ack](f, "Blob.Fetched")
-	rpc.HandleStream(f.rpc, "Host.Watch", rpc.AnyAgent, f.watch)
+	forward[networks.ReportPortsRequest, structs.Ack](f, "Network.Report")
+	forwardStream[instances.HostWatchRequest, instances.WorkBatch](f, "Host.Watch")
+	forwardStream[networks.WatchRequest, networks.HostViewChange](f, "Network.Watch")
+	f.serveConnections()
 	go f.rpc.Serve()
 	t.Cleanup(func() { f.rpc.Close(); f.pool.Close() })
 	return f
@@ -74,12 +81,18 @@ func (f *front) took(method string, req any) error {
 	return f.refuse[method]
 }
 
-func (f *front) watch(ctx context.Context, down rpc.Stream) error {
-	var req instances.HostWatchRequest
+func forwardStream[Req, Item any](f *front, method string) {
+	rpc.HandleStream(f.rpc, method, rpc.AnyAgent, func(ctx context.Context, down rpc.Stream) error {
+		return watch[Req, Item](ctx, f, method, down)
+	})
+}
+
+func watch[Req, Item any](ctx context.Context, f *front, method string, down rpc.Stream) error {
+	var req Req
 	if err := down.Recv(&req); err != nil {
 		return err
 	}
-	if err := f.took("Host.Watch", &req); err != nil {
+	if err := f.took(method, &req); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -89,7 +102,7 @@ func (f *front) watch(ctx context.Context, down rpc.Stream) error {
 		_ = down.Recv(&none)
 		cancel()
 	}()
-	up, err := f.pool.OpenStream(ctx, f.w.addr, "Host.Watch")
+	up, err := f.pool.OpenStream(ctx, f.w.addr, method)
 	if err != nil {
 		return err
 	}
@@ -98,7 +111,7 @@ func (f *front) watch(ctx context.Context, down rpc.Stream) error {
 		return err
 	}
 	for {
-		var b instances.WorkBatch
+		var b Item
 		if err := up.Recv(&b); err != nil {
 			return err
 		}

@@ -84,7 +84,8 @@ type gated struct {
 	gates map[string]*gate
 	calls map[string]int
 
-	damaged atomic.Bool // Inspect reports damage
+	damaged   atomic.Bool       // Inspect reports damage
+	connector map[string]string // attributes of VolumeConnector
 }
 
 // gate holds the calls of a method until it is opened or their context ends.

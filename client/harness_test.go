@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/client/network"
 	"github.com/kilonova-cloud/kilonova/internal/testport"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
@@ -50,6 +51,8 @@ type world struct {
 	far      farStore
 
 	password string // if set, instances have a config drive with it
+
+	switches map[string]string // if set, hosts have these virtual switches
 
 	stops   bool // new instances have the partition policy stop
 	clients []*agent
@@ -346,6 +349,9 @@ func (w *world) newAgent(over *wire, nodes ...*node) *agent {
 			})
 			return n.drv
 		})
+		if w.switches != nil {
+			a.hosts[n.id].UseSwitches(network.Config{Dir: n.dir, BridgeMappings: w.switches}, n.drv)
+		}
 	}
 	w.clients = append(w.clients, a)
 	t.Cleanup(func() { a.close(false) })

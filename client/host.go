@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/client/network"
 	"github.com/kilonova-cloud/kilonova/client/runner"
 	"github.com/kilonova-cloud/kilonova/client/volume"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/blobstream"
@@ -28,6 +29,9 @@ type Host struct {
 	runner  *runner.Runner
 	lease   *hostLease
 	volumes *volume.Agent
+	// At most one of network and switches is set.
+	network  *network.Agent
+	switches *network.Switches
 
 	restoring atomic.Bool // missing base images are being fetched
 	bootNoted atomic.Bool
@@ -59,6 +63,8 @@ type Host struct {
 	// checksDropped is set if servers of an older format did not store the failed checks.
 	checksDropped bool
 	reserved      instances.Resources // resources that are not available to instances
+	// system is what the driver has last said of the host, and knownSystem what the cluster has.
+	system, knownSystem connectorSystem
 	// images has the hashes of the images of this host's instances, from the last reconciliation.
 	// It is nil before the first one.
 	images      []string
@@ -160,7 +166,11 @@ func (h *Host) Restarted() {
 	h.lease.driverRestarted()
 	h.mu.Lock()
 	h.askCaps, h.register = true, true
+	switches := h.switches
 	h.mu.Unlock()
+	if switches != nil {
+		switches.Refresh("") // the driver may have ended in the middle of a call
+	}
 	wake(h.kick)
 	h.wantReconcile()
 }
@@ -356,6 +366,9 @@ func (h *Host) giveUp() {
 func (h *Host) close(ctx context.Context, leave bool) {
 	h.runner.Close()
 	h.volumes.Close()
+	if h.switches != nil {
+		h.switches.Close()
+	}
 	epoch := h.currentEpoch()
 	if !leave {
 		return
@@ -400,7 +413,7 @@ func (h *Host) capabilities(ctx context.Context, fp *driver.Fingerprint) (*drive
 	defer cancel()
 	now, err := h.driver.Capabilities(cctx)
 	if err == nil {
-		h.runner.SetImageFormats(now.ImageFormats)
+		h.runner.SetCapabilities(now)
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -418,6 +431,13 @@ func (h *Host) capabilities(ctx context.Context, fp *driver.Fingerprint) (*drive
 	return now, nil
 }
 
+// knownCapabilities returns the capabilities that the driver has last reported, or nil.
+func (h *Host) knownCapabilities() *driver.Capabilities {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.caps
+}
+
 // doRegister registers the host. epoch is that of this session, or 0 to take over the host from any
 // other session.
 func (h *Host) doRegister(ctx context.Context, fp *driver.Fingerprint, epoch uint64) error {
@@ -426,10 +446,11 @@ func (h *Host) doRegister(ctx context.Context, fp *driver.Fingerprint, epoch uin
 		return err
 	}
 	h.mu.Lock()
-	reserved, checks := h.reserved, h.checks
+	reserved, checks, system := h.reserved, h.checks, h.system
 	h.mu.Unlock()
 	host := h.describe(fp, caps, reserved)
-	host.Epoch, host.FailedChecks = epoch, append(failedChecks(fp.Checks), checks...)
+	host.Epoch, host.FailedChecks = epoch, slices.Concat(failedChecks(fp.Checks), checks, h.checkInterfaceKinds(caps))
+	host.Attributes = system.addTo(host.Attributes)
 	facts, stores, sent := h.networkFacts(), h.volumes.RecentFacts(ctx), time.Now()
 	resp, err := call[instances.HostRegisterResponse](ctx, h.c, "Host.Register", &instances.HostRegisterRequest{
 		Host: host, Network: &facts, Stores: &stores})
@@ -456,7 +477,8 @@ func (h *Host) doRegister(ctx context.Context, fp *driver.Fingerprint, epoch uin
 	h.epoch, h.doubted = resp.Host.Epoch, false
 	h.checksDropped = len(resp.Host.FailedChecks) < len(host.FailedChecks)
 	h.register = h.fingerprint != fp || h.reserved != reserved || h.askCaps && fp.Healthy ||
-		!slices.Equal(h.checks, checks)
+		!slices.Equal(h.checks, checks) || h.system != system
+	h.knownSystem = system
 	if h.register {
 		wake(h.kick)
 	}
@@ -503,13 +525,17 @@ func (h *Host) startWatch(parent context.Context, epoch uint64) (stop func()) {
 	ctx, cancel := context.WithCancel(parent)
 	var wg sync.WaitGroup
 	wg.Go(func() { h.follow(ctx, "work", func(addr string) error { return h.watch(ctx, addr, epoch) }) })
-	if h.cfg.Network != nil {
+	if h.network != nil {
 		wg.Go(func() {
 			h.follow(ctx, "networks", func(addr string) error { return h.watchNetworks(ctx, addr, epoch) })
 		})
-		wg.Go(func() { h.reportPorts(ctx, epoch) })
-	}
-	if h.cfg.Simulated != nil || h.cfg.FakeChecks {
+		wg.Go(func() { h.reportPorts(ctx, epoch, h.network.Reports(ctx)) })
+	} else if h.switches != nil {
+		wg.Go(func() {
+			h.follow(ctx, "networks", func(addr string) error { return h.watchSwitchNetworks(ctx, addr, epoch) })
+		})
+		wg.Go(func() { h.reportPorts(ctx, epoch, h.switches.Reports(ctx)) })
+	} else if h.cfg.Simulated != nil || h.cfg.FakeChecks {
 		wg.Go(func() {
 			h.follow(ctx, "networks", func(addr string) error { return h.watchSimulatedNetworks(ctx, addr, epoch) })
 		})

@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"iter"
 	"net/netip"
 	"slices"
 
@@ -14,11 +15,18 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
+// UseNetwork gives the host the network agent that connects its guests. It must be called before Start.
+// Without it and UseSwitches, the host is simulated: its ports count as connected at once.
+func (h *Host) UseNetwork(a *network.Agent) { h.network = a }
+
 // networkFacts returns what the network agent of the host can do. A simulated host can carry every
 // network that it is configured for.
 func (h *Host) networkFacts() networks.Agent {
-	if h.cfg.Network != nil {
-		return h.cfg.Network.Facts()
+	if h.network != nil {
+		return h.network.Facts()
+	}
+	if h.switches != nil {
+		return h.switches.Facts()
 	}
 	if h.cfg.Simulated != nil {
 		return networks.Agent{Tunnel: h.cfg.Simulated.Tunnel, Physical: h.cfg.Physical}
@@ -33,34 +41,46 @@ func (h *Host) networkFacts() networks.Agent {
 // connect connects the interfaces of an instance before its guest starts. It returns the ports that
 // are connected.
 func (h *Host) connect(ctx context.Context, w *instances.Work, step instances.StepName) ([]networks.PortReport, error) {
+	if h.switches != nil {
+		return h.connectSwitchPorts(ctx, w)
+	}
 	if slices.ContainsFunc(w.Interfaces, instances.Interface.External) {
 		return nil, h.connectExternal(ctx, w, step)
 	}
 	return h.connectPorts(ctx, w.Interfaces, runner.Multiqueue(w, step))
 }
 
-// connectPorts waits until the network agent has connected the interfaces.
-func (h *Host) connectPorts(ctx context.Context, interfaces []instances.Interface,
-	multiqueue bool) ([]networks.PortReport, error) {
-	var reports []networks.PortReport
-	var bindings []network.PortBinding
+// bindingsOf returns the bindings of interfaces to this host, or an error if one has failed.
+func bindingsOf(interfaces []instances.Interface) (bindings []network.PortBinding, err error) {
 	for _, i := range interfaces {
 		if i.Failed != "" {
 			return nil, structs.Errorf(structs.KindUnavailable, "cannot connect port %s: %s", i.PortID, i.Failed)
 		}
-		reports = append(reports, networks.PortReport{PortID: i.PortID, Generation: i.Generation,
-			Status: networks.PortActive})
 		bindings = append(bindings, network.PortBinding{PortID: i.PortID, Generation: i.Generation})
 	}
-	if h.cfg.Network == nil || len(bindings) == 0 {
+	return bindings, nil
+}
+
+// connectPorts waits until the network agent has connected the interfaces.
+func (h *Host) connectPorts(ctx context.Context, interfaces []instances.Interface,
+	multiqueue bool) ([]networks.PortReport, error) {
+	bindings, err := bindingsOf(interfaces)
+	if err != nil || len(bindings) == 0 {
+		return nil, err
+	}
+	if h.network == nil {
+		var reports []networks.PortReport
+		for _, b := range bindings {
+			reports = append(reports, (&network.PortStatus{PortBinding: b}).Report())
+		}
 		return reports, nil
 	}
-	wired, err := h.cfg.Network.Wired(ctx, bindings)
+	wired, err := h.network.Wired(ctx, bindings)
 	if err == nil {
-		err = h.cfg.Network.SetMultiqueue(bindings, multiqueue)
+		err = h.network.SetMultiqueue(bindings, multiqueue)
 	}
 	if err == nil {
-		wired, err = h.cfg.Network.Wired(ctx, bindings) // a device may have been replaced
+		wired, err = h.network.Wired(ctx, bindings) // a device may have been replaced
 	}
 	if err != nil {
 		return nil, structs.Errorf(structs.KindUnavailable, "%w", err)
@@ -74,11 +94,26 @@ func (h *Host) watchNetworks(ctx context.Context, addr string, epoch uint64) err
 	defer cancel()
 	go func() {
 		select {
-		case <-h.cfg.Network.Fenced():
+		case <-h.network.Fenced():
 			cancel() // only the first view of a stream is certain to be current
 		case <-ctx.Done():
 		}
 	}()
+	checker := h.newChecker(epoch, health.Connect(h.network.Dial))
+	defer checker.Close()
+	apply := h.network.Resume
+	return h.watchViews(ctx, addr, epoch, func(view *networks.HostView, change *networks.HostViewChange) {
+		if err := apply(view); err != nil && ctx.Err() == nil {
+			h.c.logger.Error("cannot build all networks of the host, retrying", "host", h.cfg.Name, "error", err)
+		}
+		apply = h.network.Apply
+		checker.Apply(change) // after the filters, which admit the checks
+	})
+}
+
+// watchViews calls apply for each view of the host's networks that the server at addr sends.
+func (h *Host) watchViews(ctx context.Context, addr string, epoch uint64,
+	apply func(*networks.HostView, *networks.HostViewChange)) error {
 	st, err := h.c.cfg.Pool.OpenStream(ctx, addr, "Network.Watch")
 	if err != nil {
 		return err
@@ -88,25 +123,19 @@ func (h *Host) watchNetworks(ctx context.Context, addr string, epoch uint64) err
 	if err := st.Send(&networks.WatchRequest{HostSession: session, Edits: true}); err != nil {
 		return err
 	}
-	checker := h.newChecker(epoch, health.Connect(h.cfg.Network.Dial))
-	defer checker.Close()
-	view := &networks.HostView{} // a new stream begins with everything
-	for apply := h.cfg.Network.Resume; ; apply = h.cfg.Network.Apply {
+	for view := (&networks.HostView{}); ; { // a new stream begins with everything
 		var change networks.HostViewChange
 		if err := st.Recv(&change); err != nil {
 			return cmp.Or(ctx.Err(), err) // a cancellation is no failure of the server
 		}
 		view = view.Apply(&change)
-		if err := apply(view); err != nil && ctx.Err() == nil {
-			h.c.logger.Error("cannot build all networks of the host, retrying", "host", h.cfg.Name, "error", err)
-		}
-		checker.Apply(&change) // after the filters, which admit the checks
+		apply(view, &change)
 	}
 }
 
 // reportPorts tells the cluster which ports are connected or have failed.
-func (h *Host) reportPorts(ctx context.Context, epoch uint64) {
-	for ports := range h.cfg.Network.Reports(ctx) {
+func (h *Host) reportPorts(ctx context.Context, epoch uint64, reports iter.Seq[[]network.PortStatus]) {
+	for ports := range reports {
 		// Delivery fails when the session has ended. The next one reports all ports again.
 		_ = deliver(ctx, h, "Network.Report", &networks.ReportPortsRequest{
 			HostSession: networks.HostSession{HostID: h.cfg.ID, Epoch: epoch}, Ports: portReports(ports)})
@@ -127,10 +156,15 @@ func (c *Client) portWiring(_ context.Context, req *networks.PortWiringRequest) 
 	if err != nil {
 		return nil, err
 	}
-	if h.cfg.Network == nil {
+	if h.switches != nil {
+		p, known := h.switches.Status(req.PortID)
+		return &networks.PortWiring{Known: known, Generation: p.Generation, Bridge: p.Bridge, MTU: p.MTU,
+			Failed: p.Failed}, nil
+	}
+	if h.network == nil {
 		return &networks.PortWiring{Simulated: true}, nil
 	}
-	p, known := h.cfg.Network.Status(req.PortID)
+	p, known := h.network.Status(req.PortID)
 	return &networks.PortWiring{Known: known, Generation: p.Generation, Device: p.Device, Bridge: p.Bridge, MTU: p.MTU,
-		Failed: p.Failed, Incomplete: p.Incomplete, Detached: known && h.cfg.Network.Detached(req.PortID)}, nil
+		Failed: p.Failed, Incomplete: p.Incomplete, Detached: known && h.network.Detached(req.PortID)}, nil
 }

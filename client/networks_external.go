@@ -27,12 +27,12 @@ func (h *Host) connectExternal(ctx context.Context, w *instances.Work, step inst
 		return err
 	}
 	w.Interfaces = resp.Interfaces
-	if h.cfg.Network == nil || len(w.Interfaces) == 0 {
+	if h.network == nil || len(w.Interfaces) == 0 {
 		return nil
 	}
 	for _, p := range externalPorts(w.Instance.ID, w.Interfaces) {
 		p.Multiqueue = runner.Multiqueue(w, step)
-		if err := h.cfg.Network.Plug(ctx, &p); err != nil {
+		if err := h.network.Plug(ctx, &p); err != nil {
 			return structs.Errorf(structs.KindUnavailable, "connect port %s: %w", p.PortID, err)
 		}
 	}
@@ -63,12 +63,12 @@ func externalPorts(id structs.InstanceID, interfaces []instances.Interface) []ne
 
 // disconnect removes the devices that connectExternal has made for interfaces.
 func (h *Host) disconnect(ctx context.Context, id structs.InstanceID, gone []instances.Interface) error {
-	if h.cfg.Network == nil {
+	if h.network == nil {
 		return nil
 	}
 	var errs []error
 	for _, p := range externalPorts(id, gone) {
-		errs = append(errs, h.cfg.Network.Unplug(ctx, &p))
+		errs = append(errs, h.network.Unplug(ctx, &p))
 	}
 	return errors.Join(errs...)
 }

@@ -224,8 +224,8 @@ func (h *Host) destroyLeftover(ctx context.Context, g instances.Guest, task *run
 	if err != nil {
 		return fmt.Errorf("cannot destroy the guest of instance %s: %w", g.InstanceID, err)
 	}
-	if h.cfg.Network != nil {
-		if err := h.cfg.Network.UnplugAll(ctx, g.InstanceID); err != nil {
+	if h.network != nil {
+		if err := h.network.UnplugAll(ctx, g.InstanceID); err != nil {
 			return err
 		}
 	}

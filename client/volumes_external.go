@@ -3,7 +3,10 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
+	"maps"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -33,8 +36,10 @@ func (g guestVolumes) Disk(ctx context.Context, d *volumes.GuestDisk) (*driver.V
 	if d.External == "" {
 		return g.Agent.Disk(ctx, d)
 	}
-	connector := volumes.Connector{Host: g.h.cfg.Name, IP: g.h.cfg.External.IP,
-		Initiator: initiatorPrefix + string(g.h.cfg.ID)}
+	connector, err := g.connector(ctx)
+	if err != nil {
+		return nil, err
+	}
 	info, err := g.awaitConnection(ctx, d, connector)
 	if err != nil {
 		return nil, err
@@ -42,17 +47,67 @@ func (g guestVolumes) Disk(ctx context.Context, d *volumes.GuestDisk) (*driver.V
 	v := &driver.Volume{ID: string(d.VolumeID)}
 	if r := info.RBD; r != nil {
 		v.RBD = &driver.RBDVolume{Monitors: r.Monitors, Pool: r.Pool, Image: r.Image, User: r.User}
-		if v.RBD.Key, err = g.h.cfg.External.cephKey(r); err != nil {
-			return nil, err
-		}
-	} else {
-		i := info.ISCSI
+	} else if i := info.ISCSI; i != nil {
 		v.ISCSI = &driver.ISCSIVolume{Portals: []string{i.Portal}, IQN: i.IQN, LUN: i.LUN, User: i.User,
 			Password: i.Password, Initiator: connector.Initiator}
+	} else {
+		v.SMB = new(driver.SMBVolume(*info.SMB))
+	}
+	if caps := g.h.knownCapabilities(); caps != nil && !slices.Contains(caps.VolumeKinds, v.Kind()) {
+		return nil, structs.Errorf(structs.KindNotSupported, "volume %s is reached by %s, which the driver %s cannot "+
+			"attach (it has %v)", d.VolumeID, v.Kind(), caps.Name, caps.VolumeKinds)
+	}
+	if v.RBD != nil {
+		if v.RBD.Key, err = g.h.cfg.External.cephKey(info.RBD); err != nil {
+			return nil, err
+		}
 	}
 	disk := *d
 	disk.ReadOnly, disk.Limits = info.ReadOnly, info.Limits
 	return volume.AsDisk(v, &disk), nil
+}
+
+// connector describes the host to the Block Storage service, as far as possible in the driver's words.
+func (g guestVolumes) connector(ctx context.Context) (volumes.Connector, error) {
+	c := volumes.Connector{Host: g.h.cfg.Name, IP: g.h.cfg.External.IP, Initiator: initiatorPrefix + string(g.h.cfg.ID)}
+	own, err := g.h.driver.VolumeConnector(ctx)
+	if errors.Is(err, driver.ErrNotSupported) {
+		return c, nil
+	} else if err != nil {
+		return c, err
+	}
+	c.Initiator = cmp.Or(own.InitiatorName, c.Initiator)
+	return c, g.h.announceSystem(ctx, connectorSystem{own.Attributes["os_type"], own.Attributes["platform"]})
+}
+
+// connectorSystem is the operating system in a connector; "" for the default. The leader reads it from the
+// attributes of the host.
+type connectorSystem struct{ osType, platform string }
+
+// addTo returns the attributes with the system.
+func (s connectorSystem) addTo(attributes map[string]string) map[string]string {
+	if s == (connectorSystem{}) {
+		return attributes
+	}
+	all := map[string]string{volumes.AttributeOSType: s.osType, volumes.AttributePlatform: s.platform}
+	maps.Copy(all, attributes)
+	return all
+}
+
+// announceSystem returns when the host is registered with the system.
+func (h *Host) announceSystem(ctx context.Context, s connectorSystem) error {
+	for {
+		h.mu.Lock()
+		known := h.knownSystem == s
+		h.system, h.register = s, h.register || h.system != s
+		h.mu.Unlock()
+		if known {
+			return nil
+		}
+		if wake(h.kick); !sleep(ctx, minRetry) {
+			return ctx.Err()
+		}
+	}
 }
 
 // awaitConnection asks the servers until the leader has connected a volume to this host.
@@ -62,7 +117,7 @@ func (g guestVolumes) awaitConnection(ctx context.Context, d *volumes.GuestDisk,
 		info, err := call[volumes.ConnectionInfo](ctx, g.h.c, "Volume.Connect", &volumes.ExternalConnectRequest{
 			HostSession: volumes.HostSession{HostID: g.h.cfg.ID, Epoch: g.h.currentEpoch()}, ID: d.External,
 			Connector: connector, Target: d.SwapTarget})
-		if err != nil && !transient(err) || err == nil && (info.RBD != nil || info.ISCSI != nil) {
+		if err != nil && !transient(err) || err == nil && (info.RBD != nil || info.ISCSI != nil || info.SMB != nil) {
 			return info, err
 		}
 		if !sleep(ctx, pause) {

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"os"
 	"path/filepath"
 	"testing"
@@ -8,6 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
 func TestCephKey(t *testing.T) {
@@ -28,4 +32,48 @@ func TestCephKey(t *testing.T) {
 	}
 	_, err := e.cephKey(&volumes.RBDInfo{User: "nova", SecretUUID: "other"})
 	require.ErrorContains(t, err, `want "other" in client.ceph_key_files`)
+}
+
+func TestExternalVolumesFitTheDriver(t *testing.T) {
+	t.Parallel()
+	w, n := steadyWorld(t), newNode(t, "a")
+	n.script(t, `,"volume_kinds":["iscsi","smb"]`)
+	n.drv.connector = map[string]string{"os_type": "win32", "platform": "AMD64"}
+	smb := volumes.SMBInfo{Share: `\\files\v`, File: "v.vhdx", Format: "vhdx", User: "u", Password: "s3cret"}
+	w.front.mu.Lock()
+	w.front.connections = map[structs.AttachmentID]volumes.ConnectionInfo{"smb": {SMB: &smb},
+		"iscsi": {ISCSI: &volumes.ISCSIInfo{}}, "rbd": {RBD: &volumes.RBDInfo{User: "cinder"}}}
+	w.front.mu.Unlock()
+	h := w.agent(n).hosts[n.id]
+	disk := func(id structs.AttachmentID) (*driver.Volume, error) {
+		return guestVolumes{h: h}.Disk(callContext(t), &volumes.GuestDisk{External: id})
+	}
+	v, err := disk("smb")
+	require.NoError(t, err)
+	require.Equal(t, driver.SMBVolume(smb), *v.SMB)
+	require.Equal(t, "win32", w.host(n).Attributes[volumes.AttributeOSType])
+	v, err = disk("iscsi")
+	require.NoError(t, err)
+	require.Equal(t, "iqn.2026-01.fake:a", v.ISCSI.Initiator)
+	_, err = disk("rbd")
+	require.ErrorContains(t, err, "is reached by rbd, which the driver fake cannot attach (it has [iscsi smb])")
+}
+
+// VolumeConnector adds the attributes of the test.
+func (g *gated) VolumeConnector(ctx context.Context) (*driver.VolumeConnector, error) {
+	c, err := g.Driver.VolumeConnector(ctx)
+	if err == nil {
+		c.Attributes = g.connector
+	}
+	return c, err
+}
+
+// serveConnections answers Volume.Connect from f.connections.
+func (f *front) serveConnections() {
+	rpc.Handle(f.rpc, "Volume.Connect", rpc.AnyAgent,
+		func(_ context.Context, req *volumes.ExternalConnectRequest) (*volumes.ConnectionInfo, error) {
+			f.mu.Lock()
+			defer f.mu.Unlock()
+			return new(f.connections[req.ID]), nil
+		})
 }

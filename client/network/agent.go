@@ -27,15 +27,11 @@ type Agent struct {
 	journal journal
 	awaited map[structs.PortID]context.CancelFunc // see awaitArrival
 
-	mu         sync.Mutex
-	facts      networks.Agent
-	ports      map[structs.PortID]PortStatus
-	unreported map[structs.PortID]PortStatus
-	changed    chan struct{} // closed and replaced when a port is new or has changed
+	*portStates
+	facts networks.Agent // guarded by mu
 
 	applied chan struct{} // wakes maintain after a view was applied
 	fenced  chan struct{} // see Fenced
-	stop    chan struct{}
 	tasks   sync.WaitGroup
 }
 
@@ -50,9 +46,8 @@ const (
 // and no error.
 func New(cfg Config) (*Agent, error) {
 	cfg.setDefaults()
-	a := &Agent{cfg: cfg, awaited: map[structs.PortID]context.CancelFunc{}, ports: map[structs.PortID]PortStatus{},
-		unreported: map[structs.PortID]PortStatus{}, changed: make(chan struct{}), applied: make(chan struct{}, 1),
-		fenced: make(chan struct{}), stop: make(chan struct{})}
+	a := &Agent{cfg: cfg, awaited: map[structs.PortID]context.CancelFunc{}, portStates: newPortStates(),
+		applied: make(chan struct{}, 1), fenced: make(chan struct{})}
 	if cfg.Dir != "" {
 		a.journal.path = filepath.Join(cfg.Dir, journalFile)
 		_ = os.Remove(filepath.Join(cfg.Dir, "view")) // of older agents, which would restore it after a downgrade

@@ -15,4 +15,7 @@
 // network), and veth pairs to network namespaces. One namespace per network has the address of the
 // DHCP, DNS and metadata services; one per router forwards packets. Both exist on every host of the
 // network with the same addresses, so instances use those on their own host.
+//
+// A host whose hypervisor has virtual switches of its own runs Switches instead of the Agent, on any
+// system. The files switch*.go have it.
 package network

@@ -8,6 +8,7 @@ import (
 	"iter"
 	"maps"
 	"slices"
+	"sync"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -50,6 +51,20 @@ func (p *PortStatus) Report() networks.PortReport {
 		r.Status = networks.PortDown
 	}
 	return r
+}
+
+// portStates has the status of the ports of a host, for those who wait for it or report it.
+type portStates struct {
+	mu         sync.Mutex
+	ports      map[structs.PortID]PortStatus
+	unreported map[structs.PortID]PortStatus
+	changed    chan struct{} // closed and replaced when a port is new or has changed
+	stop       chan struct{} // closed by the owner's Close
+}
+
+func newPortStates() *portStates {
+	return &portStates{ports: map[structs.PortID]PortStatus{}, unreported: map[structs.PortID]PortStatus{},
+		changed: make(chan struct{}), stop: make(chan struct{})}
 }
 
 // failures has what could not be built, by the name of the device or namespace.
@@ -138,12 +153,17 @@ func (a *Agent) publish(old, p *plan, failed failures) {
 }
 
 // setStatus stores the status of a port. The caller holds a.mu.
-func (a *Agent) setStatus(p PortStatus) {
+func (a *portStates) setStatus(p PortStatus) {
 	if a.ports[p.PortID] != p {
 		a.ports[p.PortID], a.unreported[p.PortID] = p, p
-		close(a.changed)
-		a.changed = make(chan struct{})
+		a.notify()
 	}
+}
+
+// notify wakes the callers of waitFor. The caller holds a.mu.
+func (a *portStates) notify() {
+	close(a.changed)
+	a.changed = make(chan struct{})
 }
 
 // awaitArrival waits in the background for the instance of an inactive port. A migrated instance is
@@ -170,7 +190,7 @@ func (a *Agent) awaitArrival(p PortStatus) {
 }
 
 // waitFor calls done with a.mu held, now and after each change of a port, until it returns true.
-func (a *Agent) waitFor(ctx context.Context, done func() bool) error {
+func (a *portStates) waitFor(ctx context.Context, done func() bool) error {
 	for {
 		a.mu.Lock()
 		ok, changed := done(), a.changed
@@ -190,7 +210,7 @@ func (a *Agent) waitFor(ctx context.Context, done func() bool) error {
 
 // Reports yields the status of all ports, and then of those that have changed, until ctx ends or the
 // agent is closed. Only one caller at a time may iterate.
-func (a *Agent) Reports(ctx context.Context) iter.Seq[[]PortStatus] {
+func (a *portStates) Reports(ctx context.Context) iter.Seq[[]PortStatus] {
 	return func(yield func([]PortStatus) bool) {
 		a.mu.Lock()
 		maps.Copy(a.unreported, a.ports)
@@ -233,7 +253,7 @@ func (a *Agent) Wired(ctx context.Context, bindings []PortBinding) (all []PortSt
 }
 
 // Status returns how a port is connected, and whether the view of this host has it.
-func (a *Agent) Status(id structs.PortID) (PortStatus, bool) {
+func (a *portStates) Status(id structs.PortID) (PortStatus, bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	p, there := a.ports[id]

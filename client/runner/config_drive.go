@@ -34,7 +34,8 @@ var definesGuest = map[instances.StepName]bool{
 
 // hasDrive reports whether the instance has a config drive.
 func (r *Runner) hasDrive(ins *instances.Instance) bool {
-	return r.cfg.ConfigDrives != nil && (ins.ConfigDrive || ins.ImageProps["img_config_drive"] == "mandatory")
+	return r.cfg.ConfigDrives != nil &&
+		(ins.ConfigDrive || r.switches != nil || ins.ImageProps["img_config_drive"] == "mandatory")
 }
 
 // prepareDrive provides the config drive for a step. A new root disk gets a new drive. A migration

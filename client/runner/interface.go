@@ -42,7 +42,7 @@ func (j *job) interfaceRequest() (*driver.InterfaceRequest, error) {
 	if i < 0 {
 		return nil, structs.Errorf(structs.KindNotFound, "port %s was removed from the instance", id)
 	}
-	nic := interfaceOf(j.work.Instance, j.work.Interfaces[i])
+	nic := j.r.withPort(j.work.Instance.ID, interfaceOf(j.work.Instance, j.work.Interfaces[i]))
 	return &driver.InterfaceRequest{InstanceRef: *j.ref(), Interface: nic}, nil
 }
 

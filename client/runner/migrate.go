@@ -89,7 +89,7 @@ func (j *job) specOf(flavor *instances.Flavor) *driver.InstanceSpec {
 	w, ins := j.work, *j.work.Instance
 	ins.Flavor = *flavor
 	w.Instance = &ins
-	s := SpecOf(w)
+	s := j.r.withPorts(SpecOf(w))
 	s.InstanceRef, s.ConfigDrivePath, s.Volumes = *j.ref(), j.drive, j.volumes
 	return s
 }
@@ -308,12 +308,21 @@ func stepPrepare(ctx context.Context, j *job) (instances.PowerState, error) {
 		return instances.PowerNoState, structs.Errorf(structs.KindConflict, "%w", err)
 	}
 	req.Spec.Kernel, req.Spec.Ramdisk = j.kernel, j.ramdisk
-	if img := j.work.Image; img != nil && img.DiskFormat == "iso" { // no hypervisor copies a CD
-		if req.Spec.Image, err = j.get(ctx, img); err != nil {
+	if j.migrationNeedsImage() {
+		if req.Spec.Image, err = j.get(ctx, j.work.Image); err != nil {
 			return instances.PowerNoState, err
 		}
 	}
+	j.r.withPorts(req.Spec) // fetching may have taken long
 	return instances.PowerNoState, j.r.cfg.Driver.PrepareMigration(ctx, req)
+}
+
+// migrationNeedsImage reports whether the destination of a live migration gets the instance's image. No
+// hypervisor copies a CD. A base is of use only if it has the data that the root disk was made of.
+func (j *job) migrationNeedsImage() bool {
+	img := j.work.Image
+	return img != nil && (img.DiskFormat == "iso" ||
+		j.r.capabilities().MigrationNeedsImage && img.SHA512 == j.work.Instance.ImageSHA512)
 }
 
 // pollPause is the interval at which the runner polls the driver where the driver sends no event.

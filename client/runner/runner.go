@@ -89,8 +89,10 @@ type Runner struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
+	switches SwitchPorts // nil on a host with taps
+
 	mu       sync.Mutex
-	formats  []string
+	caps     *driver.Capabilities
 	progress map[structs.InstanceID]*instances.MigrationProgress // of live migrations
 	// deleted has the instances that this runner removed, oldest first. Their entries in instances
 	// are kept for the newest rememberDeleted ones.
@@ -145,17 +147,23 @@ func New(cfg Config) *Runner {
 		cfg.MaxBuilds = 10
 	}
 	r := &Runner{cfg: cfg, builds: make(chan struct{}, cfg.MaxBuilds), instances: map[structs.InstanceID]*instance{},
-		progress: map[structs.InstanceID]*instances.MigrationProgress{}}
+		progress: map[structs.InstanceID]*instances.MigrationProgress{}, caps: &driver.Capabilities{}}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	return r
 }
 
-// SetImageFormats sets the image formats that the driver supports. The client calls it as soon as
-// the driver's capabilities are known.
-func (r *Runner) SetImageFormats(formats []string) {
+// SetCapabilities takes the capabilities of the driver, which must not change afterwards. The client
+// calls it as soon as they are known.
+func (r *Runner) SetCapabilities(caps *driver.Capabilities) {
 	r.mu.Lock()
-	r.formats = formats
+	r.caps = caps
 	r.mu.Unlock()
+}
+
+func (r *Runner) capabilities() *driver.Capabilities {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.caps
 }
 
 // Close cancels the running tasks and waits until they have ended. Guests keep running. The cluster

@@ -2,7 +2,6 @@ package runner
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"io"
 	"os"
@@ -12,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/inspect"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -23,13 +23,13 @@ func (j *job) snapshotFile() string {
 	return filepath.Join(j.r.cfg.Scratch, snapshotPrefix+string(j.work.Operation.ID))
 }
 
-// snapshotFormat returns qcow2 if the driver supports it, because such a file has only the used
-// parts of the disk. Otherwise it returns raw.
+// snapshotFormat returns the first format that the driver supports. qcow2 comes before raw because such a
+// file has only the used parts of the disk.
 func (j *job) snapshotFormat() string {
-	j.r.mu.Lock()
-	defer j.r.mu.Unlock()
-	if slices.Contains(j.r.formats, "qcow2") {
-		return "qcow2"
+	for _, format := range []string{"qcow2", "raw", "vhdx", "vhd", "vmdk", "vdi"} {
+		if slices.Contains(j.r.capabilities().ImageFormats, format) {
+			return format
+		}
 	}
 	return "raw"
 }
@@ -59,17 +59,15 @@ func (j *job) snapshotSize() int64 {
 		return size
 	}
 	defer func() { _ = f.Close() }()
-	var header struct { // of qcow2
-		Magic [4]byte
-		_     [20]byte
-		Size  int64
+	length, err := f.Seek(0, io.SeekEnd)
+	if err != nil || j.snapshotFormat() == "raw" { // a guest can write any header to a raw disk
+		return max(size, length)
 	}
-	if j.snapshotFormat() == "raw" {
-		header.Size, _ = f.Seek(0, io.SeekEnd)
-	} else if binary.Read(f, binary.BigEndian, &header) != nil || string(header.Magic[:]) != "QFI\xfb" {
+	info, err := inspect.Inspect(f, length)
+	if err != nil || info.Formats[0] != j.snapshotFormat() {
 		return size
 	}
-	return max(size, header.Size)
+	return max(size, info.VirtualSize)
 }
 
 // stepUpload uploads the snapshot file. It removes the file after success and after an error that

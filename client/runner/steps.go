@@ -128,6 +128,12 @@ func (j *job) do(ctx context.Context, step instances.StepName) (instances.PowerS
 			return j.power(ctx), err
 		}
 	}
+	if j.needsPorts(step) {
+		if err := j.r.switches.Await(ctx, &j.work); err != nil {
+			return j.power(ctx), err
+		}
+		defer j.r.switches.Refresh(j.work.Instance.ID)
+	}
 	if err := j.prepareVolumes(ctx, step); err != nil {
 		return j.power(ctx), err
 	}
@@ -244,10 +250,7 @@ func (j *job) get(ctx context.Context, img *images.Image) (*driver.Image, error)
 	if img == nil {
 		return nil, nil
 	}
-	j.r.mu.Lock()
-	formats := j.r.formats
-	j.r.mu.Unlock()
-	file, release, err := j.r.cfg.Images.Get(ctx, img, formats)
+	file, release, err := j.r.cfg.Images.Get(ctx, img, j.r.capabilities().ImageFormats)
 	if err == nil {
 		j.releases = append(j.releases, release)
 	}
@@ -300,7 +303,7 @@ func (j *job) redefine(ctx context.Context) error {
 	switch {
 	case err == nil:
 		j.dropRescueDrive()
-		return nil
+		return j.renewPorts(ctx)
 	case errors.Is(err, driver.ErrInvalid) || errors.Is(err, driver.ErrConflict):
 		j.r.cfg.Logger.Warn("guest keeps its old definition", "instance_id", j.work.Instance.ID, "error", err)
 	case !errors.Is(err, driver.ErrNotSupported) && !errors.Is(err, driver.ErrNotFound):
@@ -338,10 +341,7 @@ func startOrRecover(ctx context.Context, j *job, spec *driver.InstanceSpec) (ins
 func (r *Runner) Recover(ctx context.Context, spec *driver.InstanceSpec,
 	w instances.Work) (*driver.InstanceStatus, error) {
 	if spec.Image == nil && w.Image != nil && w.Image.SHA512 == w.Instance.ImageSHA512 {
-		r.mu.Lock()
-		formats := r.formats
-		r.mu.Unlock()
-		image, release, err := r.cfg.Images.Get(ctx, w.Image, formats)
+		image, release, err := r.cfg.Images.Get(ctx, w.Image, r.capabilities().ImageFormats)
 		if err != nil {
 			return nil, err
 		}
@@ -358,7 +358,13 @@ func (r *Runner) Recover(ctx context.Context, spec *driver.InstanceSpec,
 	if spec.Volumes, err = r.connectVolumes(ctx, w.Volumes); err != nil {
 		return nil, err
 	}
-	return r.cfg.Driver.Recover(ctx, spec)
+	if r.switches != nil {
+		if err := r.switches.Await(ctx, &w); err != nil {
+			return nil, err
+		}
+		defer r.switches.Refresh(w.Instance.ID)
+	}
+	return r.cfg.Driver.Recover(ctx, r.withPorts(spec))
 }
 
 func stepStop(ctx context.Context, j *job) (instances.PowerState, error) {
@@ -491,7 +497,7 @@ func (j *job) ref() *driver.InstanceRef {
 }
 
 func (j *job) spec() *driver.InstanceSpec {
-	s := SpecOf(j.work)
+	s := j.r.withPorts(SpecOf(j.work))
 	s.InstanceRef, s.Image, s.ConfigDrivePath, s.AdminPassword = *j.ref(), j.image, j.drive, j.password
 	s.Kernel, s.Ramdisk, s.Volumes = j.kernel, j.ramdisk, j.volumes
 	return s
@@ -507,7 +513,7 @@ func (j *job) files() []driver.File {
 }
 
 // SpecOf converts an instance to the specification for a driver. It does not set Image, Files and
-// Volumes.
+// Volumes, and its interfaces are taps.
 func SpecOf(w instances.Work) *driver.InstanceSpec {
 	ins := w.Instance
 	spec := &driver.InstanceSpec{

@@ -82,7 +82,7 @@ func (a *agent) newChecker() *hostcheck.Checker {
 // startChecks checks the machine at each interval, unless its hosts are simulated. The first local results
 // are there when it returns, so that the host's first registration has them.
 func (a *agent) startChecks(ctx context.Context, interval time.Duration) {
-	if a.client != nil && a.network == nil {
+	if a.client != nil && a.drivers.name == "fake" {
 		return
 	}
 	checker := a.newChecker()

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -18,6 +19,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/configdrive"
 	"github.com/kilonova-cloud/kilonova/client/drivermanager"
 	"github.com/kilonova-cloud/kilonova/client/imagecache"
+	"github.com/kilonova-cloud/kilonova/client/network"
 	"github.com/kilonova-cloud/kilonova/client/runner"
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/blobstream"
@@ -54,9 +56,6 @@ func (a *agent) newClient() error {
 	if c.CPUMetrics {
 		cfg.Metrics = client.NewCPUMonitor("/proc", "/sys").Measure
 	}
-	if a.network, err = a.newNetworkAgent(); err != nil {
-		return fmt.Errorf("start the network agent: %w", err)
-	}
 	a.client = client.New(cfg, uuid.NewString())
 	name := c.Drivers[0]
 	if a.drivers, err = newDriverSet(a, name); err != nil {
@@ -64,7 +63,9 @@ func (a *agent) newClient() error {
 	}
 	hosts, err := a.localHosts()
 	for _, h := range hosts {
-		a.addHost(name, h)
+		if err := a.addHost(name, h); err != nil {
+			return err
+		}
 	}
 	return err
 }
@@ -114,17 +115,57 @@ func letThrough(dirs ...string) error {
 	return nil
 }
 
-func (a *agent) addHost(driverName string, l localHost) {
+func (a *agent) addHost(driverName string, l localHost) error {
 	h := a.client.AddHost(client.HostConfig{ID: l.id, IDFile: l.idFile, Name: l.name, Zone: a.config.Zone,
 		DriverName: driverName, LeaseFile: l.prefix + ".lease", BootFile: l.prefix + ".boot",
-		ResumeGuests: a.config.Client.ResumeGuests, FakeChecks: a.network == nil,
-		Reserved: a.config.Client.Reserved.Resources(), Network: a.network, Physical: a.physicalNetworks(),
+		ResumeGuests: a.config.Client.ResumeGuests, FakeChecks: driverName == "fake",
+		Reserved: a.config.Client.Reserved.Resources(), Physical: a.physicalNetworks(),
 		Offer: a.config.Client.Offer, External: a.externalVolumes()},
 		func(h *client.Host) driver.Driver { return a.drivers.open(l.simulated, h) })
 	if l.simulated == "" {
 		a.host = h
 	}
-	a.addStores(h, l.id, driverName)
+	d := a.drivers.drivers[l.simulated]
+	caps := a.drivers.kinds(d)
+	switches := network.HasOnlySwitches(caps)
+	if !switches || slices.Contains(caps.VolumeKinds, driver.VolumeNBD) {
+		a.addStores(h, l.id, driverName)
+	}
+	if switches {
+		return a.addSwitches(h, l, d)
+	}
+	var err error
+	if a.network, err = a.newNetworkAgent(); err != nil {
+		return fmt.Errorf("start the network agent: %w", err)
+	}
+	h.UseNetwork(a.network)
+	return nil
+}
+
+// kindsTimeout is how long the start of the agent waits for the capabilities of a driver.
+const kindsTimeout = 5 * time.Second
+
+// kinds returns capabilities that have the driver's kinds of interfaces and volumes, if they may differ from
+// taps and NBD. Other drivers are not asked, so that their hosts start without them. A wrong guess becomes
+// a failed check of the host.
+func (s *driverSet) kinds(d driver.Driver) *driver.Capabilities {
+	p := s.a.config.Plugin(s.name)
+	var settings map[string]json.RawMessage
+	_ = json.Unmarshal(p.Config, &settings) // config.Load has checked it
+	if UsesLibvirt(s.a.config) || s.name == "fake" && settings["interface_kinds"] == nil {
+		return &driver.Capabilities{}
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), kindsTimeout)
+	defer cancel()
+	caps, err := d.Capabilities(ctx)
+	switch {
+	case err == nil:
+		return caps
+	case s.name == config.HyperV:
+		return &driver.Capabilities{InterfaceKinds: []driver.InterfaceKind{driver.InterfaceSwitchPort}}
+	}
+	s.a.logger.Warn("the driver has not named its kinds of interfaces, assuming taps", "error", err)
+	return &driver.Capabilities{}
 }
 
 // driverSet is the plugin process of this agent, with a driver for each of its hosts.

@@ -94,6 +94,19 @@ func (d *networkDataFile) add(i *Interface) {
 	}
 }
 
+// WithoutDHCP returns copies of interfaces for a guest that must set all its addresses itself.
+func WithoutDHCP(interfaces []Interface) []Interface {
+	interfaces = slices.Clone(interfaces)
+	for i := range interfaces {
+		subnets := slices.Clone(interfaces[i].Subnets)
+		for j := range subnets {
+			subnets[j].NoDHCP, subnets[j].AddressMode = true, ""
+		}
+		interfaces[i].Subnets = subnets
+	}
+	return interfaces
+}
+
 // firstAddresses returns the first IPv4 address and the first IPv6 address.
 func (i *Interface) firstAddresses() (found []networks.FixedIP) {
 	for _, version := range []int{4, 6} {

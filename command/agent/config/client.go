@@ -36,7 +36,8 @@ type Client struct {
 	// With `drivers = ["fake"]`: number of hosts to simulate in one process, named `NAME-1`,
 	// `NAME-2` and so on. 0 means one host, this machine.
 	SimulatedHosts int `hcl:"simulated_hosts,optional" min:"0"`
-	// File system of new [config drives](guest-data.md): `iso9660`, a CD-ROM, or `vfat`, a disk.
+	// File system of new [config drives](guest-data.md): `iso9660`, a CD-ROM, or `vfat`, a disk
+	// (not with `hyperv`).
 	ConfigDriveFormat string `hcl:"config_drive_format,optional" default:"iso9660"`
 	// After a reboot of this machine, start the guests of ACTIVE instances again (Linux only). Nova
 	// does not by default.
@@ -67,7 +68,7 @@ type Client struct {
 // Volumes is the volumes block within client: the host's [volume store](storage.md). With the fake
 // driver the store keeps no data.
 type Volumes struct {
-	// This host stores volumes, and its instances can use volumes.
+	// This host stores volumes, and its instances can use volumes. A Hyper-V host has no store.
 	Enabled bool `hcl:"enabled,optional" default:"true"`
 	// Number of hosts that keep a new volume whose type has no extra spec `kilonova:copies`. Set it
 	// alike on all hosts.
@@ -123,7 +124,7 @@ type Network struct {
 	TunnelAddress string `hcl:"tunnel_address,optional" unset:"the address that others reach RPC at"`
 	// Physical networks that this host is connected to, each with its bridge: `{ provider = "br0"
 	// }`. Networks of the types `flat` and `vlan` name one of them. The bridge belongs to the
-	// machine; the agent does not change its settings.
+	// machine; the agent does not change its settings. With `hyperv` it is the name of a virtual switch.
 	BridgeMappings map[string]string `hcl:"bridge_mappings,optional"`
 	// Makes this machine the gateway of the physical network `public`, with this IPv4 address and
 	// prefix length: `"172.24.4.1/24"`. The agent makes the bridge `kilonova0` for it, turns on
@@ -227,6 +228,7 @@ func (r *resolver) client() {
 	if c.Enabled {
 		r.drivers()
 		r.network(&c.Network)
+		r.hyperV(c)
 		r.veNCrypt(c.VeNCrypt)
 	}
 	r.volumes(c)
@@ -280,7 +282,8 @@ func (r *resolver) network(n *Network) {
 			n.TunnelAddress)
 	}
 	mapped := n.BridgeMappings[PublicNetwork] != ""
-	if r.config.Dev && !mapped && !r.isSet("client.network.nat_address") {
+	drivers := r.config.Client.Drivers
+	if r.config.Dev && !mapped && !slices.Contains(drivers, HyperV) && !r.isSet("client.network.nat_address") {
 		n.NATAddress = DefaultNATAddress
 	}
 	switch nat := n.NAT(); {
@@ -292,12 +295,36 @@ func (r *resolver) network(n *Network) {
 		r.errorf("client.network.nat_address", "conflicts with the bridge of %s in bridge_mappings (want one of them)",
 			PublicNetwork)
 	}
+	// Other drivers may have virtual switches, with any name.
+	devices := slices.Contains(drivers, "libvirt") || slices.Contains(drivers, "fake")
 	for _, physical := range slices.Sorted(maps.Keys(n.BridgeMappings)) {
-		if bridge := n.BridgeMappings[physical]; bridge == "" || len(bridge) > 15 || strings.ContainsAny(bridge, "/ ") {
+		bridge := n.BridgeMappings[physical]
+		if bridge == "" || devices && (len(bridge) > 15 || strings.ContainsAny(bridge, "/ ")) {
 			r.errorf("client.network.bridge_mappings", "invalid bridge %q of %s (want the name of a network device)",
-				bridge,
-				physical)
+				bridge, physical)
 		}
+	}
+}
+
+// HyperV is the name of the driver for Hyper-V.
+const HyperV = "hyperv"
+
+// hyperV refuses the settings that cannot work with that driver.
+func (r *resolver) hyperV(c *Client) {
+	if !slices.Contains(c.Drivers, HyperV) {
+		return
+	}
+	if configdrive.Format(c.ConfigDriveFormat) == configdrive.VFAT {
+		r.errorf("client.config_drive_format", `the driver hyperv attaches config drives as DVDs (want "iso9660")`)
+	}
+	if c.Network.NATAddress != "" {
+		r.errorf("client.network.nat_address", "a host with the driver hyperv is no gateway (want it on a Linux host)")
+	}
+	if c.Network.TunnelAddress != "" {
+		r.errorf("client.network.tunnel_address", "a host with the driver hyperv carries no VXLAN networks (want none)")
+	}
+	if len(c.Volumes.Ceph)+len(c.Volumes.NFS) > 0 {
+		r.errorf("client.volumes", "a host with the driver hyperv has no volume stores (want no ceph and nfs blocks)")
 	}
 }
 

@@ -35,6 +35,11 @@ var refusals = []struct {
 	{"hardware of a client", strings.TrimSuffix(clientBase, "}\n") + "cpu_dedicated_set = \"1-2\"\n" +
 		"cpu_shared_set = \"0-1\"\ndevice_spec = [\"vendor=1\"]\n}",
 		[]string{"CPU 1 is also in cpu_dedicated_set", `invalid "vendor=1" in the device selector`}},
+	{"what Hyper-V lacks", "data_dir = \"DIR/data\"\nplugin \"hyperv\" { path = \"/bin/sh\" }\nclient {\n" +
+		"enabled = true\ndrivers = [\"hyperv\"]\nretry_join = [\"a\"]\nconfig_drive_format = \"vfat\"\nnetwork {\n" +
+		"bridge_mappings = { lab = \"Bob's external switch / 2\" }\nnat_address = \"10.0.0.1/24\"\n" +
+		"tunnel_address = \"10.0.0.1\"\n}\nvolumes {\nnfs \"a\" { dir = \"/a\" }\n}\n}",
+		[]string{"config drives as DVDs", "is no gateway", "carries no VXLAN", "has no volume stores"}},
 	{"PCI alias", strings.TrimSuffix(serverBase, "}\n") + "scheduler {\npci_aliases = { a = \"vendor_id=x\" }\n}\n}",
 		[]string{"want four hexadecimal digits"}},
 	{"scheduler", strings.TrimSuffix(serverBase, "}\n") + "scheduler {\ndefault_schedule_zone = \"a:b\"\n" +

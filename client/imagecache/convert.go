@@ -10,11 +10,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/qemuimg"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -26,12 +26,6 @@ var qemuNames = map[string]string{"raw": "raw", "iso": "raw", "ami": "raw", "aki
 
 // writable has the formats that images can be converted to.
 var writable = []string{"raw", "qcow2", "vmdk", "vdi", "vhd", "vhdx"}
-
-// createOptions has those of "qemu-img convert" by format. Without force_size a VHD is rounded to a disk
-// geometry. Small blocks keep a VHDX near the size of its data.
-var createOptions = map[string]string{
-	"vhd": "subformat=dynamic,force_size=on", "vhdx": "subformat=dynamic,block_size=1M",
-}
 
 // choose returns the format in which an image is delivered, and whether it must be converted.
 func choose(have string, want []string) (format string, convert bool, err error) {
@@ -113,10 +107,7 @@ func (c *Cache) convertFile(ctx context.Context, img Image, origin, format, path
 	tmp := filepath.Join(c.cfg.Dir, partialFolder, filepath.Base(path)+".tmp")
 	defer func() { _ = os.Remove(tmp) }() // after a success there is nothing to remove
 	began := time.Now()
-	args := []string{"convert", "-f", source, "-O", target}
-	if options := createOptions[format]; options != "" {
-		args = append(args, "-o", options)
-	}
+	args := slices.Concat([]string{"convert", "-f", source, "-O", target}, qemuimg.Options[format])
 	if _, err := c.qemuImg(ctx, append(args, origin, tmp)...); err != nil {
 		return structs.Errorf(structs.KindOf(err), "cannot convert image %s from %s to %s: %w", img.ID,
 			img.DiskFormat, format, err)
@@ -200,7 +191,7 @@ func (c *Cache) info(ctx context.Context, path, format string) (*imageInfo, erro
 // if qemu-img refuses the image, KindNoCapacity if the disk is full, KindTimeout after the time
 // limit, KindNotSupported if qemu-img is not installed.
 func (c *Cache) qemuImg(ctx context.Context, args ...string) ([]byte, error) {
-	tool, advice := findQemuImg(runtime.GOOS, os.Getenv("ProgramFiles"))
+	tool, advice := qemuimg.Find()
 	tool = cmp.Or(c.cfg.QemuImg, tool)
 	limited, cancel := context.WithTimeout(ctx, c.cfg.ConvertTimeout)
 	defer cancel()
@@ -233,19 +224,6 @@ func (c *Cache) qemuImg(ctx context.Context, args ...string) ([]byte, error) {
 		return nil, structs.Errorf(structs.KindInvalid, "qemu-img %s: %s", args[0], said)
 	}
 	return nil, fmt.Errorf("qemu-img %s: %w: %s", args[0], err, said)
-}
-
-// findQemuImg returns the program to run on a system, and how to get it. QEMU's installer for Windows does not
-// change PATH.
-func findQemuImg(system, programFiles string) (tool, advice string) {
-	if tool = "qemu-img"; system != "windows" {
-		return tool, "Debian package qemu-utils"
-	}
-	advice = `QEMU for Windows, in Program Files\qemu or in the PATH of the system`
-	if _, err := exec.LookPath(tool); err != nil && programFiles != "" {
-		tool = filepath.Join(programFiles, "qemu", "qemu-img.exe")
-	}
-	return tool, advice
 }
 
 // lastLine returns the last line of a program's output, with at most 300 bytes.

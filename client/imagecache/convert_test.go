@@ -100,13 +100,6 @@ func TestConvertForHyperV(t *testing.T) {
 	require.Equal(t, "iso", e.Format)
 }
 
-func TestFindQemuImgOnWindows(t *testing.T) {
-	t.Setenv("PATH", "")
-	tool, advice := findQemuImg("windows", "programs")
-	require.Equal(t, filepath.Join("programs", "qemu", "qemu-img.exe"), tool)
-	require.Contains(t, advice, "QEMU for Windows")
-}
-
 func TestConvertToTheDriversFormat(t *testing.T) {
 	t.Parallel()
 	raw, vdi := made(t, "vdi")

@@ -17,7 +17,7 @@ type Config struct {
 	// StateDir holds the fencing records and the sockets of consoles. Default: state, in the driver's
 	// data directory.
 	StateDir string `json:"state_dir"`
-	// QemuImg is the program that converts disks. Default: qemu-img, found in PATH.
+	// QemuImg is the program that converts disks. Default: qemu-img in PATH or below Program Files.
 	QemuImg string `json:"qemu_img"`
 	// DefaultGeneration is that of a virtual machine whose image names none: 1 (BIOS) or 2 (UEFI).
 	// Default: 1.
@@ -49,7 +49,6 @@ func parseConfig(from *driver.Configuration) (*Config, error) {
 	}
 	c.InstancesDir = filepath.Clean(cmp.Or(c.InstancesDir, filepath.Join(from.DataDir, "instances")))
 	c.StateDir = filepath.Clean(cmp.Or(c.StateDir, filepath.Join(from.DataDir, "state")))
-	c.QemuImg = cmp.Or(c.QemuImg, "qemu-img")
 	switch {
 	case !filepath.IsAbs(c.InstancesDir):
 		return nil, invalid("invalid instances_dir %q (want an absolute path)", c.InstancesDir)

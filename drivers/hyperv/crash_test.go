@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
@@ -73,12 +72,7 @@ func (l *lab) crashing(n int, spec *driver.InstanceSpec, method func(*Driver) er
 	require.NoError(l.t, d.Close())
 
 	l.start().d.remember(spec.Volumes...)
-	err = method(l.d)
-	for attempt := 0; attempt < 100 && driver.Retryable(err); attempt++ { // a job of the dead driver holds a file
-		require.NoError(l.t, sleep(l.ctx(), 5*time.Millisecond))
-		err = method(l.d)
-	}
-	require.NoError(l.t, err)
+	require.NoError(l.t, method(l.d))
 	return layer.left.Load() <= 0
 }
 

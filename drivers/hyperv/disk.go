@@ -34,10 +34,16 @@ func (h *host) createDisk(ctx context.Context, disk wmi.Settings) error {
 	return h.do(ctx, imageService, "CreateVirtualHardDisk", wmi.Values{"VirtualDiskSettingData": disk})
 }
 
-// flatten copies a disk and its parents to one new VHDX file.
+// flatten copies a disk and its parents to one VHDX file. It replaces that of an earlier attempt, because
+// the guest may have run since.
 func (h *host) flatten(ctx context.Context, from, to string) error {
-	return h.do(ctx, imageService, "ConvertVirtualHardDisk",
-		wmi.Values{"SourcePath": from, "VirtualDiskSettingData": newDisk(to)})
+	if err := h.remove(ctx, to); err != nil {
+		return err
+	}
+	return h.produce(ctx, to, func(draft string) error {
+		return h.do(ctx, imageService, "ConvertVirtualHardDisk",
+			wmi.Values{"SourcePath": from, "VirtualDiskSettingData": newDisk(draft)})
+	})
 }
 
 // diskSize returns the bytes that a guest sees of a disk.
@@ -65,7 +71,7 @@ func (h *host) grow(ctx context.Context, path string, size int64) error {
 // blankDisk makes an empty disk.
 func (g *guest) blankDisk(ctx context.Context, role, version string, size int64) (drive, error) {
 	d := drive{Role: role, File: fileName(role, version, false)}
-	return d, g.produce(g.file(d.File), func(draft string) error {
+	return d, g.produce(ctx, g.file(d.File), func(draft string) error {
 		disk := newDisk(draft)
 		disk.Values["MaxInternalSize"] = uint64(size)
 		return g.createDisk(ctx, disk)
@@ -81,11 +87,11 @@ func (g *guest) imageDrive(ctx context.Context, role string, image *driver.Image
 		return d, invalid("the file %s of image %s is missing", image.Path, image.ID)
 	case d.CD:
 		return d, g.copyFile(ctx, image.Path, g.file(d.File))
-	case qemuFormats[image.Format].name == "":
+	case qemuFormats[image.Format] == "":
 		return d, invalid("invalid format %q of image %s (want vhdx or vhd)", image.Format, image.ID)
 	case image.Properties["instance_uuid"] == g.id:
 		// The snapshot of a shelved instance is deleted next, and no other host could make a parent of it.
-		return d, g.produce(g.file(d.File), func(draft string) error {
+		return d, g.produce(ctx, g.file(d.File), func(draft string) error {
 			return g.convert(ctx, image.Path, image.Format, draft, "vhdx")
 		})
 	}
@@ -93,7 +99,7 @@ func (g *guest) imageDrive(ctx context.Context, role string, image *driver.Image
 	if err := g.makeParent(ctx, image); err != nil {
 		return d, err
 	}
-	return d, g.produce(g.file(d.File), func(draft string) error {
+	return d, g.produce(ctx, g.file(d.File), func(draft string) error {
 		const differencing = uint16(4)
 		disk := newDisk(draft)
 		disk.Values["Type"], disk.Values["ParentPath"] = differencing, g.parentFile(d.Parent)

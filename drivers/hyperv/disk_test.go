@@ -36,7 +36,7 @@ func TestContentSurvives(t *testing.T) {
 		l.create(withKeys(spec, "hw_firmware_type=uefi")) // which boots no VHD
 		require.NoError(t, l.d.Snapshot(l.ctx(), &driver.SnapshotRequest{InstanceRef: *next(spec), Path: snapshot,
 			Format: to}))
-		qemuImg(t, "compare", "-f", "raw", "-F", qemuFormats[to].name, raw, snapshot)
+		qemuImg(t, "compare", "-f", "raw", "-F", qemuFormats[to], raw, snapshot)
 		left, err := os.ReadDir(filepath.Dir(snapshot))
 		require.NoError(t, err)
 		require.Len(t, left, 1)
@@ -131,6 +131,17 @@ func TestOperatorsCheckpoint(t *testing.T) {
 	require.Equal(t, driver.PowerRunning, l.inspect(spec).Power)
 	require.NoError(t, l.d.Destroy(l.ctx(), &driver.DestroyRequest{InstanceRef: *next(spec), DestroyDisks: true}))
 	l.requireEmpty()
+}
+
+func TestCheckpointOfALostAnswer(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, simulator.Config{Delay: 20 * time.Millisecond}).start()
+	spec := l.create(l.spec())
+	l.sim.Inject(simulator.Fault{Kind: simulator.AnswerLost, Method: "CreateSnapshot"})
+	req := &driver.SnapshotRequest{InstanceRef: *next(spec), Path: filepath.Join(t.TempDir(), "s"), Format: "vhdx"}
+	require.ErrorIs(t, l.d.Snapshot(l.ctx(), req), driver.ErrUnavailable)
+	require.NoError(t, l.d.Snapshot(l.ctx(), req))
+	l.requireAsRecorded(spec)
 }
 
 func TestDamage(t *testing.T) {

@@ -42,13 +42,11 @@ func (d *Driver) ExportDisks(ctx context.Context, req *driver.MigrateRequest) (f
 
 func (g *guest) export(ctx context.Context, d *drive, path string) (*driver.DiskFile, error) {
 	file := &driver.DiskFile{Path: path, Format: "vhdx"}
-	err := fileError(g.machine.Remove(path)) // the guest may have run since an earlier export
-	if err == nil && d.CD {
-		file.Format, err = "iso", g.copyFile(ctx, g.file(d.File), path)
-	} else if err == nil {
-		err = g.produce(path, func(draft string) error { return g.flatten(ctx, g.file(d.File), draft) })
+	write := g.flatten
+	if d.CD {
+		file.Format, write = "iso", g.copyFile
 	}
-	if err != nil {
+	if err := write(ctx, g.file(d.File), path); err != nil {
 		return nil, err
 	}
 	info, err := os.Stat(path)

@@ -1,6 +1,7 @@
 package hyperv
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
+	"github.com/kilonova-cloud/kilonova/internal/qemuimg"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -48,15 +50,19 @@ func writeFile(path string, content io.Reader) error {
 }
 
 // produce has write make a file, unless it exists. The file gets its name only when it is complete.
-func (h *host) produce(path string, write func(draft string) error) error {
+func (h *host) produce(ctx context.Context, path string, write func(draft string) error) error {
 	if exists(path) {
 		return nil
 	}
 	draft := draftOf(path)
-	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), h.machine.Remove(draft)); err != nil {
+	if err := cmp.Or(os.MkdirAll(filepath.Dir(path), 0o700), h.remove(ctx, draft)); err != nil {
 		return fileError(err)
 	}
 	err := write(draft)
+	const fileExists = "0x80070050" // the job of a call whose answer was lost has made the file meanwhile
+	if err != nil && strings.Contains(err.Error(), fileExists) && h.remove(ctx, draft) == nil {
+		err = write(draft)
+	}
 	if err == nil {
 		err = h.machine.ClearSparse(draft)
 	}
@@ -71,7 +77,7 @@ func (h *host) produce(path string, write func(draft string) error) error {
 
 // copyFile produces a copy of a file.
 func (h *host) copyFile(ctx context.Context, from, to string) error {
-	return h.produce(to, func(draft string) error {
+	return h.produce(ctx, to, func(draft string) error {
 		file, err := os.Open(from)
 		if err != nil {
 			return err
@@ -85,15 +91,15 @@ func (h *host) copyFile(ctx context.Context, from, to string) error {
 	})
 }
 
-// removeFolder removes the guest's folder. Hyper-V holds its files while it merges checkpoints.
-func (g *guest) removeFolder(ctx context.Context) error {
+// remove removes a file or folder, and waits up to a minute while it is in use. Hyper-V holds files while it
+// merges checkpoints, and during the job of a call whose answer was lost.
+func (h *host) remove(ctx context.Context, path string) error {
 	deadline := time.Now().Add(time.Minute)
 	return poll(ctx, func() (bool, error) {
-		err := g.machine.Remove(g.folder(g.id))
+		err := h.machine.Remove(path)
 		if errors.Is(err, wmi.ErrInUse) && time.Now().Before(deadline) {
 			return false, nil
 		}
-		g.record = nil
 		return true, fileError(err)
 	})
 }
@@ -114,30 +120,34 @@ func (g *guest) removeUnusedFiles() {
 	}
 }
 
-// qemuFormats has the formats that the driver converts, with their names and options in qemu-img.
-var qemuFormats = map[string]struct{ name, options string }{
-	"vhdx":  {"vhdx", "subformat=dynamic,block_size=1M"},
-	"vhd":   {"vpc", "subformat=dynamic,force_size=on"},
-	"qcow2": {"qcow2", "compat=1.1"},
-	"raw":   {"raw", "preallocation=off"},
-}
+// qemuFormats has the formats that the driver converts, with their names in qemu-img.
+var qemuFormats = map[string]string{"vhdx": "vhdx", "vhd": "vpc", "qcow2": "qcow2", "raw": "raw"}
 
-const needsQemuImg = "install QEMU for Windows, and add its folder to PATH or set qemu_img"
+// qemuImg returns the path of qemu-img, or an error that says how to get it.
+func (h *host) qemuImg() (string, error) {
+	program, advice := qemuimg.Find()
+	path, err := exec.LookPath(cmp.Or(h.cfg.QemuImg, program))
+	if err != nil {
+		return "", unavailable("%s was not found; install it (%s)", cmp.Or(h.cfg.QemuImg, "qemu-img"), advice)
+	}
+	return path, nil
+}
 
 // convert writes the content of a disk that has no parent to a new file.
 func (h *host) convert(ctx context.Context, from, fromFormat, to, toFormat string) error {
-	out := qemuFormats[toFormat]
-	command := exec.CommandContext(ctx, h.cfg.QemuImg, "convert", "-q", "-t", "writeback",
-		"-f", qemuFormats[fromFormat].name, "-O", out.name, "-o", out.options, "--", from, to)
-	output, err := command.CombinedOutput()
+	program, err := h.qemuImg()
+	if err != nil {
+		return err
+	}
+	args := []string{"convert", "-q", "-t", "writeback", "-f", qemuFormats[fromFormat], "-O", qemuFormats[toFormat]}
+	args = slices.Concat(args, qemuimg.Options[toFormat], []string{"--", from, to})
+	output, err := exec.CommandContext(ctx, program, args...).CombinedOutput()
 	text := strings.Join(strings.Fields(string(output)), " ")
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case err == nil:
 		return nil
-	case command.ProcessState == nil:
-		return unavailable("%v; %s", err, needsQemuImg)
 	case strings.Contains(text, "No space left"):
 		return driver.Errorf(driver.KindExhausted, "%s", text)
 	}

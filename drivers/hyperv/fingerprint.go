@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/exec"
 	"reflect"
 	"slices"
 	"strings"
@@ -149,10 +148,7 @@ func (h *host) checkInventory(ctx context.Context, f *driver.Fingerprint) driver
 }
 
 func (h *host) checkQemuImg() driver.HostCheck {
-	path, err := exec.LookPath(h.cfg.QemuImg)
-	if err != nil {
-		err = fmt.Errorf("%s is not installed; %s", h.cfg.QemuImg, needsQemuImg)
-	}
+	path, err := h.qemuImg()
 	return outcome("qemu-img", path, err, driver.AbilityInstances, "")
 }
 

@@ -95,7 +95,7 @@ func (h *host) logIn(ctx context.Context, v *driver.Volume, target string) (err 
 			return err
 		}
 	}
-	if err := h.produce(filepath.Join(h.targetsDir(), digest(target)), func(draft string) error {
+	if err := h.produce(ctx, filepath.Join(h.targetsDir(), digest(target)), func(draft string) error {
 		return writeFile(draft, strings.NewReader(target))
 	}); err != nil {
 		return err

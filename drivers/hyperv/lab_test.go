@@ -22,6 +22,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/simulator"
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
+	"github.com/kilonova-cloud/kilonova/internal/qemuimg"
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -95,8 +96,7 @@ func (s *storageLab) newDisk(t testing.TB, format string) string {
 		require.NoError(t, os.WriteFile(path, content.([]byte), 0o600))
 		return path
 	}
-	f := qemuFormats[format]
-	qemuImg(t, "create", "-f", f.name, "-o", f.options, path, "64M")
+	qemuImg(t, append([]string{"create", "-f", qemuFormats[format], path, "64M"}, qemuimg.Options[format]...)...)
 	content, err := os.ReadFile(path)
 	require.NoError(t, err)
 	emptyDisks.Store(format, content)

@@ -271,7 +271,7 @@ func (g *guest) forget(ctx context.Context, disks bool) (err error) {
 		}
 	}
 	if disks {
-		err = g.removeFolder(ctx)
+		err = g.remove(ctx, g.folder(g.id))
 	} else if g.record != nil {
 		err = g.update(func(r *record) { r.remove(func(d drive) bool { return d.Volume != nil }) })
 	}

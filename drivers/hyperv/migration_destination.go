@@ -145,7 +145,7 @@ func (g *guest) expect(ctx context.Context, r *record, req *driver.MigrateReques
 			err = conflict("the destination needs the image of instance %s, which was deleted or replaced; migrate "+
 				"the instance cold", g.id)
 		case d.File != "" && !d.CD: // left by an earlier attempt
-			err = fileError(g.machine.Remove(g.file(d.File)))
+			err = g.remove(ctx, g.file(d.File))
 		}
 		if err != nil {
 			return err

@@ -39,7 +39,7 @@ func (h *host) makeParent(ctx context.Context, image *driver.Image) error {
 	}
 	defer unlock()
 	h.parents.idle(name, true)
-	return h.produce(h.parentFile(name), func(draft string) error {
+	return h.produce(ctx, h.parentFile(name), func(draft string) error {
 		if err := h.convert(ctx, image.Path, image.Format, draft, "vhdx"); err != nil {
 			return err
 		}

@@ -14,7 +14,7 @@ import (
 
 // Snapshot implements driver.Driver. A checkpoint keeps the disk of a running guest at rest during the copy.
 func (d *Driver) Snapshot(ctx context.Context, req *driver.SnapshotRequest) error {
-	if qemuFormats[req.Format].name == "" {
+	if qemuFormats[req.Format] == "" {
 		return invalid("invalid format of a snapshot %q (want vhdx, vhd, qcow2 or raw)", req.Format)
 	}
 	return d.with(ctx, req.InstanceRef, method{name: "snapshot"}, func(g *guest) error {
@@ -26,23 +26,20 @@ func (d *Driver) Snapshot(ctx context.Context, req *driver.SnapshotRequest) erro
 			return err
 		}
 		whole := req.Path + ".vhdx"
-		if err := g.machine.Remove(whole); err != nil {
-			return fileError(err)
-		}
 		defer func() { _ = g.machine.Remove(whole) }()
 		if err := g.atRest(ctx, req.Quiesce, func() error {
-			return g.produce(whole, func(draft string) error { return g.flatten(ctx, g.file(root.File), draft) })
+			return g.flatten(ctx, g.file(root.File), whole)
 		}); err != nil {
 			return err
 		}
 		if req.Format == "vhdx" {
 			return fileError(g.machine.Rename(whole, req.Path))
 		}
-		if err := g.machine.Remove(req.Path); err != nil {
-			return fileError(err)
+		if err := g.remove(ctx, req.Path); err != nil {
+			return err
 		}
 		return g.aside(ctx, func() error {
-			return g.produce(req.Path, func(draft string) error {
+			return g.produce(ctx, req.Path, func(draft string) error {
 				return g.convert(ctx, whole, "vhdx", draft, req.Format)
 			})
 		})
@@ -78,6 +75,9 @@ func (g *guest) atRest(ctx context.Context, quiesce bool, read func() error) err
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
 		defer cancel()
+	}
+	if unsettled := g.settle(ctx, g.vm, false); unsettled != nil { // a job may still be making the checkpoint
+		return cmp.Or(err, unsettled)
 	}
 	return cmp.Or(err, g.withoutCheckpoints(ctx))
 }

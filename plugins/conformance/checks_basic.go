@@ -74,9 +74,12 @@ func callByName(s *session, name, instanceID string) error {
 		}
 		args = append(args, arg)
 	}
-	out := m.Call(args)
-	err, _ := out[len(out)-1].Interface().(error)
-	return err
+	for left := s.h.Repeat; ; left-- { // the session repeats no call that opens a stream
+		out := m.Call(args)
+		if err, _ := out[len(out)-1].Interface().(error); left <= 0 || !driver.Retryable(err) {
+			return err
+		}
+	}
 }
 
 // putDevices gives a request the device that it is about, as the SDK refuses one without.

@@ -213,10 +213,13 @@ func (d *Driver) compactLocked() error {
 	if err != nil {
 		return err
 	}
+	j.closeFile() // Windows renames no open file, and replaces none
+	if err := f.Close(); err != nil {
+		return err
+	}
 	if err := os.Rename(j.path+".new", j.path); err != nil {
 		return err
 	}
-	j.closeFile()
 	j.size, j.base = info.Size(), info.Size()
 	return nil
 }

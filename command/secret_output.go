@@ -3,6 +3,8 @@ package command
 import (
 	"fmt"
 	"os"
+
+	"github.com/kilonova-cloud/kilonova/internal/secretfile"
 )
 
 // protectOutput makes a file that stdout is redirected to readable only by its owner. Commands call
@@ -13,10 +15,10 @@ func (s *session) protectOutput() error {
 		return nil
 	}
 	info, err := file.Stat()
-	if err != nil || !info.Mode().IsRegular() || info.Mode().Perm()&0o077 == 0 {
+	if err != nil || !info.Mode().IsRegular() {
 		return nil
 	}
-	if err := file.Chmod(0o600); err != nil {
+	if err := secretfile.Restrict(file); err != nil {
 		return fmt.Errorf("others can read the output file, which would hold a secret (want mode 0600): %w", err)
 	}
 	return nil

@@ -1,4 +1,5 @@
-// Package secretfile writes files that only their owner may read.
+// Package secretfile writes files that only their owner may read. On Windows, SYSTEM and the
+// administrators take the place of root.
 package secretfile
 
 import (
@@ -6,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
 )
 
 // Write creates or replaces a regular file atomically and durably, with mode 0600.
@@ -14,7 +14,7 @@ func Write(path string, data []byte) error {
 	if info, err := os.Lstat(path); err == nil && !info.Mode().IsRegular() {
 		return fmt.Errorf("%s is not a regular file", path)
 	}
-	tmp, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-")
+	tmp, err := createTemp(filepath.Dir(path), "."+filepath.Base(path)+"-")
 	if err != nil {
 		return fmt.Errorf("create %s: %w", path, errors.Unwrap(err)) // without the temporary name
 	}
@@ -23,19 +23,12 @@ func Write(path string, data []byte) error {
 	if err := errors.Join(err, tmp.Sync(), tmp.Close()); err != nil {
 		return err
 	}
-	if err := os.Rename(tmp.Name(), path); err != nil || runtime.GOOS == "windows" {
-		return err // Windows cannot sync a directory
-	}
-	dir, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return replace(tmp.Name(), path)
 }
 
 // Install is like Write, but first creates missing directories with mode 0700.
 func Install(path string, data []byte) error {
-	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+	if err := makeAll(filepath.Dir(path)); err != nil {
 		return err
 	}
 	return Write(path, data)

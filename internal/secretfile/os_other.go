@@ -1,0 +1,41 @@
+//go:build !windows
+
+package secretfile
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+)
+
+func createTemp(dir, prefix string) (*os.File, error) { return os.CreateTemp(dir, prefix) }
+
+func makeAll(dir string) error { return os.MkdirAll(dir, 0o700) }
+
+func replace(from, to string) error {
+	if err := os.Rename(from, to); err != nil {
+		return err
+	}
+	dir, err := os.Open(filepath.Dir(to))
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}
+
+// MakeDir makes a directory that only its owner can use. Others can pass through new parents, as QEMU's
+// user must.
+func MakeDir(dir string) error {
+	if err := os.MkdirAll(filepath.Dir(filepath.Clean(dir)), 0o711); err != nil {
+		return err
+	}
+	return makeAll(dir)
+}
+
+// Restrict makes an open regular file readable only by its owner.
+func Restrict(f *os.File) error {
+	if info, err := f.Stat(); err != nil || info.Mode().Perm()&0o077 == 0 {
+		return err
+	}
+	return f.Chmod(0o600)
+}

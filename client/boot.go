@@ -8,16 +8,13 @@ import (
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
-// bootIDFile has an id that Linux chooses anew at each boot.
-const bootIDFile = "/proc/sys/kernel/random/boot_id"
-
 // noteBoot remembers the guests that a reboot of the machine has turned off, for the cluster. found
 // has all guests. Only the first call of a process has an effect.
 func (h *Host) noteBoot(found []*driver.InstanceStatus) {
 	if h.cfg.BootFile == "" || h.bootNoted.Swap(true) {
 		return
 	}
-	now, err := os.ReadFile(bootIDFile)
+	now, err := bootID()
 	before, _ := os.ReadFile(h.cfg.BootFile) // missing at the first start
 	if err != nil || len(before) == 0 || bytes.Equal(now, before) {
 		return
@@ -34,7 +31,7 @@ func (h *Host) recordBoot() error {
 	if h.cfg.BootFile == "" {
 		return nil
 	}
-	now, err := os.ReadFile(bootIDFile)
+	now, err := bootID()
 	before, _ := os.ReadFile(h.cfg.BootFile)
 	h.lease.mu.Lock()
 	unreported := len(h.lease.stopped) > 0

@@ -2,8 +2,6 @@ package client
 
 import (
 	"context"
-	"os"
-	"os/exec"
 	"sync"
 	"time"
 
@@ -12,7 +10,7 @@ import (
 )
 
 // uptime serves Client.HostUptime. Clients of the API parse the output of the program uptime, so it
-// runs that program, at most once a second for all hosts of this machine.
+// returns that, read at most once a second for all hosts of this machine.
 type uptime struct {
 	mu   sync.Mutex
 	text string
@@ -23,9 +21,7 @@ func (u *uptime) serve(ctx context.Context, _ *structs.Ack) (*instances.HostUpti
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if time.Since(u.at) > time.Second {
-		cmd := exec.CommandContext(ctx, "uptime")
-		cmd.Env = append(os.Environ(), "LC_ALL=C")
-		out, err := cmd.Output()
+		out, err := uptimeText(ctx)
 		if err != nil {
 			return nil, structs.Errorf(structs.KindNotSupported, "the host cannot run the program uptime: %w", err)
 		}

@@ -3,12 +3,15 @@
 package imagecache
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 	"syscall"
 
 	"golang.org/x/sys/unix"
 )
+
+func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
 
 // freeBytes returns the space on dir's file system that is available to unprivileged programs.
 func freeBytes(dir string) (int64, error) {

@@ -1,12 +1,18 @@
 package imagecache
 
 import (
+	"errors"
 	"io/fs"
 	"math"
 	"os"
 
 	"golang.org/x/sys/windows"
 )
+
+func isFull(err error) bool {
+	return errors.Is(err, windows.ERROR_DISK_FULL) || errors.Is(err, windows.ERROR_HANDLE_DISK_FULL) ||
+		errors.Is(err, windows.ERROR_DISK_QUOTA_EXCEEDED)
+}
 
 // freeBytes returns the space on dir's volume that is available to this user.
 func freeBytes(dir string) (int64, error) {

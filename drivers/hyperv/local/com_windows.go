@@ -208,7 +208,7 @@ func (u *unknown) text(name string) string {
 	var v ole.VARIANT
 	defer v.Clear()
 	u.call(objectGet, s.add(name), 0, uintptr(unsafe.Pointer(&v)), 0, 0)
-	return v.ToString()
+	return strings.TrimRight(v.ToString(), "\x00") // Wine pads a path
 }
 
 // take copies the content of a VARIANT, and clears it.

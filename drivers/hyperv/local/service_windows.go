@@ -207,10 +207,12 @@ func (s *service) Watch(ctx context.Context, namespace wmi.Namespace, wql string
 		if err != nil {
 			return nil, err
 		}
+		c.call(unknownAddRef) // for as long as the subscription lasts
 		events := make(chan struct{}, 1)
 		go func() {
 			defer close(events)
 			_ = onThread(func() error {
+				defer c.release()
 				return s.each(ctx, enum, func(*unknown) error {
 					select {
 					case events <- struct{}{}:

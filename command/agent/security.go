@@ -96,7 +96,7 @@ func (a *agent) warnOfForeignToken() {
 // retries until ctx ends.
 func Join(ctx context.Context, c *config.Config) error {
 	a := newAgent(c, nil, io.Discard)
-	if err := config.MakeDir(c.DataDir); err != nil {
+	if err := secretfile.MakeDir(c.DataDir); err != nil {
 		return err
 	}
 	if err := a.lockDataDir(); err != nil {

@@ -22,8 +22,8 @@ type Client struct {
 
 	Gossip `json:"-"`
 
-	// The driver of this host; exactly one. `libvirt` and `fake` are built in, any other needs a
-	// `plugin` block with `path`.
+	// The driver of this host; exactly one. `libvirt`, `hyperv` and `fake` are built in, any other
+	// needs a `plugin` block with `path`. On Windows the default is `hyperv`.
 	Drivers []string `hcl:"drivers,optional" default:"libvirt"`
 	// Absolute path for the host's id, its image cache, and the records that the agent needs to
 	// find running drivers again.
@@ -39,8 +39,8 @@ type Client struct {
 	// File system of new [config drives](guest-data.md): `iso9660`, a CD-ROM, or `vfat`, a disk
 	// (not with `hyperv`).
 	ConfigDriveFormat string `hcl:"config_drive_format,optional" default:"iso9660"`
-	// After a reboot of this machine, start the guests of ACTIVE instances again (Linux only). Nova
-	// does not by default.
+	// After a reboot of this machine, start the guests of ACTIVE instances again. Nova does
+	// not by default.
 	ResumeGuests bool `hcl:"resume_guests_state_on_host_boot,optional" default:"true"`
 	// For the RBD volumes of an [external Cinder](external-cinder.md): absolute paths of files with a
 	// key of Ceph, each by Cinder's `rbd_secret_uuid` or `rbd_user`: `{ cinder = "/etc/kilonova/key" }`.

@@ -35,7 +35,8 @@ type Config struct {
 	DataDir string `hcl:"data_dir,optional" unset:"required"`
 	// IP address that HTTP, RPC and Serf listen on. `addresses` overrides it for one service.
 	BindAddr string `hcl:"bind_addr,optional" default:"0.0.0.0" json:"-"`
-	// `trace`, `debug`, `info`, `warn`, `error` or `off`. The log goes to stderr.
+	// `trace`, `debug`, `info`, `warn`, `error` or `off`. The log goes to stderr, and that of a
+	// Windows service to a [file](install.md#windows).
 	LogLevel string `hcl:"log_level,optional" default:"info" reload:"true"`
 	// Log as JSON lines.
 	LogJSON bool `hcl:"log_json,optional"`

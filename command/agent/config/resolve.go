@@ -7,11 +7,13 @@ import (
 	"path/filepath"
 	"reflect"
 	"regexp"
+	"runtime"
 	"strings"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/drivers"
+	"github.com/kilonova-cloud/kilonova/internal/secretfile"
 )
 
 // resolver checks a loaded configuration and computes the fields that are no settings. It collects
@@ -27,10 +29,12 @@ type system struct {
 	interfaces func() ([]net.Addr, error)
 	outgoing   func(v4 bool) net.IP // source address of the default route, or nil
 	drivers    []string             // built-in drivers, which need no plugin block with a path
+	windows    bool
 }
 
 func realSystem() system {
-	return system{hostname: os.Hostname, interfaces: net.InterfaceAddrs, outgoing: outgoing, drivers: drivers.Names()}
+	return system{hostname: os.Hostname, interfaces: net.InterfaceAddrs, outgoing: outgoing, drivers: drivers.Names(),
+		windows: runtime.GOOS == "windows"}
 }
 
 // resolve checks and completes the loaded configuration.
@@ -39,6 +43,9 @@ func (l *loader) resolve(sys system) {
 	r.checkBounds()
 	r.top()
 	r.joinToken()
+	if sys.windows && !r.onWindows() {
+		return
+	}
 	r.server()
 	r.client()
 	r.vendorData()
@@ -119,7 +126,10 @@ func (r *resolver) writable(path, dir string) {
 	if _, err := os.Stat(dir); r.checkOnly && os.IsNotExist(err) || r.anyDataDir && path == "data_dir" {
 		return
 	}
-	err := MakeDir(dir)
+	var err error
+	if !r.checkOnly {
+		err = secretfile.MakeDir(dir)
+	}
 	if err == nil {
 		var probe *os.File
 		if probe, err = os.CreateTemp(dir, ".probe-*"); err == nil {
@@ -127,7 +137,9 @@ func (r *resolver) writable(path, dir string) {
 			err = os.Remove(probe.Name())
 		}
 	}
-	if err != nil {
+	if err != nil && r.system.windows {
+		r.errorf(path, "%s cannot be used: %v", dir, withoutPath(err))
+	} else if err != nil {
 		r.errorf(path, "%s is not writable: %v (want a directory that user %d may write to)", dir, withoutPath(err),
 			os.Getuid())
 	}
@@ -183,13 +195,4 @@ func (r *resolver) secret(block, name, value, file string) string {
 		r.errorf(path, "%s is empty (want a file that holds the %s)", file, name)
 	}
 	return value
-}
-
-// MakeDir makes a directory that only its owner can use. Others can pass through new parents, as QEMU's
-// user must.
-func MakeDir(dir string) error {
-	if err := os.MkdirAll(filepath.Dir(filepath.Clean(dir)), 0o711); err != nil {
-		return err
-	}
-	return os.MkdirAll(dir, 0o700)
 }

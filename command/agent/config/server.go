@@ -60,7 +60,7 @@ type Server struct {
 	RaftSnapshotThreshold int `hcl:"raft_snapshot_threshold,optional" unset:"by size" min:"1"`
 	// Log entries that are kept after a snapshot, for followers that lag.
 	RaftTrailingLogs int `hcl:"raft_trailing_logs,optional" unset:"10240, more for a large state" min:"1"`
-	// Store of the Raft log: `bolt`, or `wal` (not on Windows). A server converts its log when it
+	// Store of the Raft log: `bolt`, or `wal`. A server converts its log when it
 	// starts: see [The log store](operating.md#the-log-store).
 	RaftLogStore string `hcl:"raft_log_store,optional" default:"bolt"`
 	// Factor for Raft's timeouts on slow machines.
@@ -169,8 +169,8 @@ func (r *resolver) server() {
 		r.errorf("server.heartbeat_interval", "invalid interval %s (want at most %s, half of lease_ttl: otherwise one "+
 			"lost heartbeat ends a lease)", s.HeartbeatInterval, s.LeaseTTL/2)
 	}
-	if s.RaftLogStore != "bolt" && (s.RaftLogStore != "wal" || runtime.GOOS == "windows") {
-		r.errorf("server.raft_log_store", `invalid store %q (want "bolt", or "wal" except on Windows)`, s.RaftLogStore)
+	if s.RaftLogStore != "bolt" && s.RaftLogStore != "wal" {
+		r.errorf("server.raft_log_store", `invalid store %q (want "bolt" or "wal")`, s.RaftLogStore)
 	}
 	if s.RootKeyFile != "" {
 		r.absolute("server.root_key_file", s.RootKeyFile)

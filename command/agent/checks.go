@@ -2,11 +2,15 @@ package agent
 
 import (
 	"context"
+	"encoding/json"
+	"io"
 	"os"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/client/drivermanager"
 	"github.com/kilonova-cloud/kilonova/client/network"
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/command/agent/firewall"
@@ -49,7 +53,29 @@ func HostChecks(ctx context.Context, c *config.Config) (checks []driver.HostChec
 		checks = libvirt.Check(ctx, &driver.Configuration{Settings: p.Config, DataDir: driverDir(c, p.Name),
 			ImagesDir: imagesDir(c.Client)})
 	}
+	if runtime.GOOS == "windows" && c.Client.Enabled {
+		checks = driverChecks(ctx, c.Plugin(c.Client.Drivers[0]))
+	}
 	return slices.Concat(checks, checker.Local(ctx), checker.Remote(ctx))
+}
+
+// driverChecks starts a driver beside that of the agent, and returns its checks and its problems.
+func driverChecks(ctx context.Context, p config.Plugin) (checks []driver.HostCheck) {
+	command := p.Command()
+	if command == nil {
+		self, _ := os.Executable() // Check reports an empty path
+		command = []string{self, "driver", p.Name}
+	}
+	report := drivermanager.Check(ctx, drivermanager.CheckConfig{Command: command, Stderr: io.Discard,
+		Settings: func(string) (json.RawMessage, error) { return p.Config, nil }})
+	if report.Fingerprint != nil {
+		checks = report.Fingerprint.Checks
+	}
+	if len(report.Problems) > 0 {
+		return append(checks, driver.HostCheck{Name: "driver", Text: strings.Join(report.Problems, "; "),
+			Blocks: driver.AbilityInstances})
+	}
+	return append(checks, driver.HostCheck{Name: "driver", Passed: true, Text: "the driver " + p.Name + " is ready"})
 }
 
 // UsesLibvirt reports whether an agent runs the built-in driver for libvirt.

@@ -1,6 +1,6 @@
 // Package firewall returns the shell commands that let an agent and its instances through the
-// firewall of this machine. It knows ufw, firewalld and the FORWARD chain of iptables, and changes
-// nothing itself.
+// firewall of this machine. It knows ufw, firewalld, the FORWARD chain of iptables and Windows
+// Firewall, and changes nothing itself.
 package firewall
 
 import (
@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -40,6 +41,9 @@ type Needs struct {
 // lasts over a reboot. A rule that names a port opens it even if it limits the sources; for rules
 // without ports, see isOwnNetwork. The caller must be root, or finds no firewall.
 func Commands(ctx context.Context, n Needs) []string {
+	if runtime.GOOS == "windows" {
+		return netsh(windowsRules(), n)
+	}
 	if os.Geteuid() != 0 {
 		return nil
 	}

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -72,6 +73,9 @@ const libvirtCertificate = "/etc/pki/libvirt/servercert.pem"
 // NeedsOf returns the needs of an agent. An agent that listens on loopback addresses needs no ports.
 func NeedsOf(c *config.Config) Needs {
 	n := Needs{Instances: c.Client.Enabled && !slices.Contains(c.Client.Drivers, "fake")}
+	if runtime.GOOS == "windows" { // it has no bridges, tunnels or volumes, and Hyper-V opens its own ports
+		n.Instances = false
+	}
 	if advertised, err := netip.ParseAddrPort(c.RPC.Advertise); err == nil {
 		n.Address = advertised.Addr()
 	}

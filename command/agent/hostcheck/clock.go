@@ -3,6 +3,7 @@ package hostcheck
 import (
 	"fmt"
 	"os"
+	"runtime"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/packaging"
@@ -34,7 +35,9 @@ func (c *Checker) checkClock(against *comparison, synchronized bool) driver.Host
 			direction = "behind"
 		}
 		check.Text = fmt.Sprintf("the clock is %s %s a server's", c.offset.Abs(), direction)
-		if synchronized {
+		if runtime.GOOS == "windows" { // which does not tell whether it is synchronized
+			check.Cure = "w32tm /resync /force"
+		} else if synchronized {
 			check.Text += ", although it is synchronized: run `kilonova host check` on the servers"
 		} else {
 			check.Cure = fmt.Sprintf("date -s '%+d seconds'\n%s", -c.offset/time.Second, startTimeService())

@@ -6,11 +6,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"syscall"
 
 	"al.essio.dev/pkg/shellescape"
 
-	"github.com/kilonova-cloud/kilonova/client/volume/diskspace"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -22,7 +22,7 @@ func checkDataDir(dir string) driver.HostCheck {
 	for _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) && dir != filepath.Dir(dir); _, err = os.Stat(dir) {
 		dir = filepath.Dir(dir)
 	}
-	_, free, unknown := diskspace.Of(dir)
+	free, unknown := freeBytes(dir)
 	if unknown != nil {
 		free = -1
 	}
@@ -46,8 +46,11 @@ func describeDisk(dir string, free int64, write error) driver.HostCheck {
 	c := driver.HostCheck{Name: "data", Blocks: driver.AbilityInstances}
 	mount := `"$(findmnt -n -o TARGET -T ` + shellescape.Quote(dir) + `)"`
 	tooFull := func(mib int) string {
-		return fmt.Sprintf("%s has less than %d MiB free: enlarge its file system or delete files (`du -xh -d 3 %s | "+
-			"sort -h | tail` shows the largest)", dir, mib, mount)
+		text := fmt.Sprintf("%s has less than %d MiB free: enlarge its file system or delete files", dir, mib)
+		if runtime.GOOS != "windows" {
+			text += " (`du -xh -d 3 " + mount + " | sort -h | tail` shows the largest)"
+		}
+		return text
 	}
 	var path *fs.PathError
 	if errors.As(write, &path) {

@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/command/agent/firewall"
@@ -39,7 +38,7 @@ func (t *target) try(ctx context.Context) {
 		}
 		_ = conn.Close()
 	}
-	t.reached = err == nil || !t.listens && errors.Is(err, syscall.ECONNREFUSED)
+	t.reached = err == nil || !t.listens && errors.Is(err, errRefused)
 }
 
 // targets returns the ports to try. Other machines are taken to use the ports of this one.

@@ -1,0 +1,5 @@
+//go:build !windows
+
+package firewall
+
+func windowsRules() []string { return nil }

@@ -24,7 +24,16 @@ func init() {
 			flags: func(set *flag.FlagSet) {
 				own.VisitAll(func(f *flag.Flag) { set.Var(f.Value, f.Name, f.Usage) })
 			},
-			run: func(ctx context.Context, s *session, _ []string) error { return runAgent(ctx, s, *flags) },
+			run: func(ctx context.Context, s *session, _ []string) error {
+				signals := make(chan os.Signal, 1)
+				signal.Notify(signals, syscall.SIGHUP)
+				defer signal.Stop(signals)
+				conf, err := loadAgent(s, *flags)
+				if err != nil {
+					return err
+				}
+				return runAgent(ctx, s, *flags, conf, signals)
+			},
 		}
 	})
 }
@@ -53,16 +62,20 @@ Environment:
 // startAgent runs the agent and returns its exit code. Tests replace it.
 var startAgent = agent.Run
 
-func runAgent(ctx context.Context, s *session, flags config.Flags) error {
+func loadAgent(s *session, flags config.Flags) (*config.Config, error) {
 	conf, err := config.Load(flags)
 	if err != nil {
 		s.notef("The configuration cannot be used:\n%s", indent(err.Error()))
-		return exitError(ExitUsage)
+		return nil, exitError(ExitUsage)
 	}
+	return conf, nil
+}
+
+func runAgent(ctx context.Context, s *session, flags config.Flags, conf *config.Config, hup <-chan os.Signal) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends reloads
 	ui := &cli.BasicUi{Reader: s.In, Writer: s.Out, ErrorWriter: s.Err}
-	if code := startAgent(ctx, conf, reloads(ctx, s, flags, conf), ui); code != ExitDone {
+	if code := startAgent(ctx, conf, reloads(ctx, s, flags, conf, hup), ui); code != ExitDone {
 		return exitError(code)
 	}
 	return nil
@@ -70,12 +83,10 @@ func runAgent(ctx context.Context, s *session, flags config.Flags) error {
 
 // reloads reads the configuration again at each SIGHUP and sends it to the returned channel. It
 // prints the problems of an invalid one and does not send it. Its goroutine ends with ctx.
-func reloads(ctx context.Context, s *session, flags config.Flags, conf *config.Config) <-chan *config.Config {
-	signals := make(chan os.Signal, 1)
-	signal.Notify(signals, syscall.SIGHUP)
+func reloads(ctx context.Context, s *session, flags config.Flags, conf *config.Config, signals <-chan os.Signal,
+) <-chan *config.Config {
 	out := make(chan *config.Config)
 	go func() {
-		defer signal.Stop(signals)
 		for {
 			select {
 			case <-signals:

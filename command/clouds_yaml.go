@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"runtime"
 
 	"github.com/gophercloud/gophercloud/v2/openstack/config/clouds"
 	"go.yaml.in/yaml/v3"
@@ -30,6 +31,9 @@ func cloudsFiles() []string {
 	if dir, err := os.UserHomeDir(); err == nil {
 		files = append(files, filepath.Join(cmp.Or(os.Getenv("XDG_CONFIG_HOME"), filepath.Join(dir, ".config")),
 			"openstack", "clouds.yaml"))
+	}
+	if runtime.GOOS == "windows" { // every user could create the next two there
+		return files
 	}
 	return append(files, "/etc/openstack/clouds.yaml", machineClouds)
 }

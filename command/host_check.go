@@ -55,6 +55,11 @@ func runHostCheck(ctx context.Context, s *session, paths []string) error {
 		}
 		s.notef("Only root can try libvirt, networks and the firewall.")
 	}
+	if runtime.GOOS == "windows" && len(paths) == 0 {
+		if err := needService(); err != nil {
+			return err
+		}
+	}
 	conf, err := configToCheck(s, paths)
 	if err != nil {
 		return err
@@ -111,7 +116,8 @@ func writeChecks(w io.Writer, checks []driver.HostCheck) {
 		_, _ = fmt.Fprintf(w, "%-7s  %-8s  %s\n", state, printable(c.Name), text)
 		if !c.Passed && c.Cure != "" {
 			margin := strings.Repeat(" ", 19)
-			_, _ = fmt.Fprint(w, margin, "To cure it, run as root:\n", printableLines(margin+"  ", c.Cure))
+			_, _ = fmt.Fprint(w, margin, "To cure it, run as ", pick(runtime.GOOS == "windows", "administrator", "root"),
+				":\n", printableLines(margin+"  ", c.Cure))
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/command/agent"
@@ -56,6 +57,9 @@ func (c *initCloud) flags(set *flag.FlagSet) {
 }
 
 func (c *initCloud) run(ctx context.Context, s *session, _ []string) error {
+	if runtime.GOOS == "windows" {
+		return errors.New(config.NoServerOnWindows)
+	}
 	c.Server = true
 	for _, name := range []string{"bridge", "nat", "pool", "cidr", "gateway"} {
 		if !c.Client && c.given(name) {

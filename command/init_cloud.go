@@ -69,7 +69,7 @@ func (c *firstCloud) healthy(ctx context.Context) error {
 
 // stagedPassword keeps the administrator's password from before the cluster has it until machineClouds
 // does, so that an interrupt cannot lose it.
-const stagedPassword = setup.Dir + "/.admin-password"
+var stagedPassword = setup.Dir + "/.admin-password"
 
 // useClouds logs in with machineClouds, unless an interrupted run has left that unfinished.
 func (c *firstCloud) useClouds(ctx context.Context) {

@@ -2,15 +2,18 @@ package command
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
-	"net"
 	"path/filepath"
+	"runtime"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/command/agent"
+	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/command/agent/membership"
 	"github.com/kilonova-cloud/kilonova/command/setup"
 )
@@ -27,7 +30,8 @@ func init() {
 				"`kilonova join-token create`. The TOKEN - is read from stdin, which keeps it out of the " +
 				"process list and needs -yes.\n\n" +
 				"The command shows its changes and asks first. It can be repeated, and keeps an existing " +
-				"configuration. It ends with `kilonova host check`.",
+				"configuration. It ends with `kilonova host check`.\n\n" +
+				"A Windows machine can only be a compute host. Run the command as an administrator there.",
 		}
 	})
 }
@@ -37,6 +41,17 @@ type joinCloud struct{ machineFlags }
 func (c *joinCloud) flags(set *flag.FlagSet) {
 	c.register(set)
 	set.BoolVar(&c.Client, "client", false, "With a token for servers: also run instances")
+	set.StringVar(&c.Driver, "driver", "", "`NAME` of the driver. Default: libvirt, and hyperv on Windows")
+	c.Mappings = map[string]string{}
+	set.Func("bridge-mapping", "`PHYSICAL=BRIDGE`: a physical network, and the existing bridge or virtual switch "+
+		"that leads to it. May be given several times", func(text string) error {
+		physical, bridge, _ := strings.Cut(text, "=")
+		if physical == "" || bridge == "" || c.Mappings[physical] != "" {
+			return errors.New("want PHYSICAL=BRIDGE, once for each physical network")
+		}
+		c.Mappings[physical] = bridge
+		return nil
+	})
 }
 
 // joinTimeout limits the attempts to reach a server.
@@ -55,12 +70,20 @@ func (c *joinCloud) run(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return usagef("%v", err)
 	}
-	c.Server = token.Server
+	if c.Server = token.Server; c.Server && runtime.GOOS == "windows" {
+		return errors.New("the token is for servers, and " + config.NoServerOnWindows)
+	}
 	if !token.Server && !c.given("client") {
 		c.Client = true
 	}
 	if !c.Client && (!c.Server || c.Bridge != "") {
 		return usagef("a token for compute hosts and -bridge need -client")
+	}
+	if !c.Client && (c.Driver != "" || len(c.Mappings) > 0) {
+		return usagef("-driver and -bridge-mapping need -client")
+	}
+	if c.Bridge != "" && c.Mappings[config.PublicNetwork] != "" {
+		return usagef("-bridge conflicts with -bridge-mapping %s= (want one of them)", config.PublicNetwork)
 	}
 	m, steps, err := c.prepare(ctx, s)
 	if err != nil {
@@ -68,8 +91,8 @@ func (c *joinCloud) run(ctx context.Context, s *session, args []string) error {
 	}
 	switch dir := membership.Dir(m.DataDir); {
 	case dir.HasOtherCA(token):
-		return fmt.Errorf("this machine belongs to another cloud (want the agent stopped, and %s and %s/agent.hcl "+
-			"moved away)", m.DataDir, setup.Dir)
+		return fmt.Errorf("this machine belongs to another cloud (want the agent stopped, and %s and %s "+
+			"moved away)", m.DataDir, setup.AgentFile)
 	case dir.HasCA() && m.Server.Enabled != token.Server:
 		return fmt.Errorf("this machine is already in the token's cloud, as %s (want `kilonova join` run on a new "+
 			"machine)", pick(m.Server.Enabled, "a server", "a compute host"))
@@ -88,13 +111,7 @@ func (c *joinCloud) run(ctx context.Context, s *session, args []string) error {
 				return agent.Join(ctx, m.Config)
 			}})
 	}
-	steps = m.Start(ctx, steps, func(ctx context.Context) error {
-		conn, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(ctx, "tcp", m.RPC.Advertise)
-		if err != nil {
-			return err
-		}
-		return conn.Close()
-	})
+	steps = m.Start(ctx, steps, m.Listens)
 	if err := c.apply(ctx, s, steps); err != nil || c.dryRun {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,12 +28,17 @@ type machineFlags struct {
 }
 
 func (f *machineFlags) register(set *flag.FlagSet) {
-	f.set = set
 	set.StringVar(&f.Name, "name", "", "`NAME` of the agent. Default: the machine's host name")
 	set.StringVar(&f.Bind, "bind", "", "IP `ADDRESS` to listen on. Default: all")
 	set.StringVar(&f.Region, "region", "", "`NAME` of the cluster's region. Default: RegionOne")
 	set.StringVar(&f.Zone, "zone", "", "`NAME` of the availability zone of this host")
-	set.StringVar(&f.Bridge, "bridge", "", "Existing `BRIDGE` of this machine that leads to the network public")
+	set.StringVar(&f.Bridge, "bridge", "", "Existing `BRIDGE` of this machine that leads to the network public; on "+
+		"Windows a virtual switch")
+	f.registerConsent(set)
+}
+
+func (f *machineFlags) registerConsent(set *flag.FlagSet) {
+	f.set = set
 	set.BoolVar(&f.yes, "yes", false, "Do not ask before the changes")
 	set.BoolVar(&f.dryRun, "dry-run", false, "Only show the changes")
 }
@@ -54,10 +60,10 @@ func (f *machineFlags) prepare(ctx context.Context, s *session) (*setup.Machine,
 			_ = os.Unsetenv(name)
 		}
 	}
-	if f.Bridge != "" {
-		if _, err := os.Stat("/sys/class/net/" + f.Bridge + "/bridge"); err != nil {
-			return nil, nil, usagef("invalid -bridge %q (want a bridge that contains the machine's network card; "+
-				"`ip link show type bridge` lists them)", f.Bridge)
+	for _, bridge := range f.Bridges() { // on Windows, the driver reports a missing switch
+		if _, err := os.Stat("/sys/class/net/" + bridge + "/bridge"); err != nil && runtime.GOOS == "linux" {
+			return nil, nil, usagef("invalid -bridge%s %q (want a bridge that contains the machine's network card; "+
+				"`ip link show type bridge` lists them)", pick(bridge == f.Bridge, "", "-mapping"), bridge)
 		}
 	}
 	if f.Bind != "" {
@@ -103,15 +109,24 @@ func (s *session) checkMachine(ctx context.Context, conf *config.Config) error {
 
 // agreeWith fails if a flag would be without effect, because a configuration file says otherwise.
 func (f *machineFlags) agreeWith(c *config.Config) error {
+	conflict := func(flag, setting, value string) error {
+		return fmt.Errorf("-%s conflicts with the configuration, in which %s is %q (want the flag left out, or "+
+			"%s changed and the agent restarted)", flag, setting, value, setup.AgentFile)
+	}
+	for physical, bridge := range f.Mappings {
+		if value := c.Client.Network.BridgeMappings[physical]; value != bridge {
+			return conflict("bridge-mapping", "client.network.bridge_mappings."+physical, value)
+		}
+	}
 	for _, s := range []struct{ flag, setting, value string }{
 		{"name", "name", c.Name}, {"bind", "bind_addr", c.BindAddr}, {"region", "region", c.Region},
 		{"zone", "zone", c.Zone}, {"client", "client.enabled", strconv.FormatBool(c.Client.Enabled)},
+		{"driver", "client.drivers", strings.Join(c.Client.Drivers, ", ")},
 		{"nat", "client.network.nat_address", c.Client.Network.NATAddress},
 		{"bridge", "client.network.bridge_mappings.public", c.Client.Network.BridgeMappings[config.PublicNetwork]},
 	} {
 		if f.given(s.flag) && f.set.Lookup(s.flag).Value.String() != s.value {
-			return fmt.Errorf("-%s conflicts with the configuration, in which %s is %q (want the flag left out, or "+
-				"%s/agent.hcl changed and the agent restarted)", s.flag, s.setting, s.value, setup.Dir)
+			return conflict(s.flag, s.setting, s.value)
 		}
 	}
 	return nil

@@ -8,14 +8,13 @@ import (
 	"strings"
 
 	"github.com/hashicorp/cli"
-	"github.com/mattn/go-isatty"
 
 	"github.com/kilonova-cloud/kilonova/version"
 )
 
 // SystemEnv returns the environment of the process.
 func SystemEnv() Env {
-	return Env{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Terminal: isatty.IsTerminal(os.Stderr.Fd())}
+	return Env{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Terminal: canRedraw(os.Stderr)}
 }
 
 // Main runs the command in args, which do not include the program's name, and returns the exit

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -15,17 +16,14 @@ import (
 	"github.com/kilonova-cloud/kilonova/command/agent/membership"
 )
 
-// The directories of the service.
-const (
-	Dir     = "/etc/kilonova" // of the configuration
-	DataDir = "/var/lib/kilonova"
-)
+// AgentFile is the configuration file that Configure writes.
+var AgentFile = filepath.Join(Dir, "agent.hcl")
+
+var bootstrapFile = filepath.Join(Dir, "bootstrap.hcl")
 
 const (
-	agentFile     = Dir + "/agent.hcl"
-	bootstrapFile = Dir + "/bootstrap.hcl"
-	serverDropIn  = "/etc/systemd/system/kilonova.service.d/server.conf"
-	serverUnit    = "/usr/share/kilonova/server.conf" // the target of serverDropIn
+	serverDropIn = "/etc/systemd/system/kilonova.service.d/server.conf"
+	serverUnit   = "/usr/share/kilonova/server.conf" // the target of serverDropIn
 
 	bootstrapText = "# Starts a new cluster. 'kilonova init' removes this file when that is done.\n" +
 		"server {\n  bootstrap_expect = 1\n}\n"
@@ -36,7 +34,9 @@ const (
 type Settings struct {
 	Name, Bind, Region, Zone string
 	Server, Client           bool
-	Bridge, NAT              string // the way to config.PublicNetwork; at most one of them
+	Bridge, NAT              string            // the way to config.PublicNetwork; at most one of them
+	Mappings                 map[string]string // bridges or virtual switches by physical network, beside Bridge
+	Driver                   string
 	Token                    string // to join a cluster with; "" starts a new one. It is not stored
 }
 
@@ -64,14 +64,31 @@ func (s Settings) text(dataDir string) string {
 		role("server")
 	}
 	if s.Client {
-		if client := role("client"); s.NAT != "" {
-			set(client.AppendNewBlock("network", nil).Body(), "nat_address", s.NAT)
-		} else if s.Bridge != "" {
-			client.AppendNewBlock("network", nil).Body().SetAttributeValue("bridge_mappings",
-				cty.ObjectVal(map[string]cty.Value{config.PublicNetwork: cty.StringVal(s.Bridge)}))
+		client := role("client")
+		if s.Driver != "" {
+			client.SetAttributeValue("drivers", cty.ListVal([]cty.Value{cty.StringVal(s.Driver)}))
+		}
+		bridges := map[string]cty.Value{}
+		for physical, bridge := range s.Bridges() {
+			bridges[physical] = cty.StringVal(bridge)
+		}
+		if s.NAT != "" || len(bridges) > 0 {
+			network := client.AppendNewBlock("network", nil).Body()
+			if set(network, "nat_address", s.NAT); len(bridges) > 0 {
+				network.SetAttributeValue("bridge_mappings", cty.ObjectVal(bridges))
+			}
 		}
 	}
 	return string(file.Bytes())
+}
+
+// Bridges returns Mappings together with Bridge.
+func (s Settings) Bridges() map[string]string {
+	all := map[string]string{}
+	if maps.Copy(all, s.Mappings); s.Bridge != "" {
+		all[config.PublicNetwork] = s.Bridge
+	}
+	return all
 }
 
 // Machine is the configuration that the service has after the steps of Configure.
@@ -81,7 +98,7 @@ type Machine struct{ *config.Config }
 // writes, valid or not, or other files that are enough.
 func Configured() bool {
 	_, err := load("", nil)
-	return err == nil || exists(agentFile)
+	return err == nil || exists(AgentFile)
 }
 
 // Preview returns the configuration that the service would have after the steps of Configure.
@@ -91,11 +108,11 @@ func Preview(s Settings) (*config.Config, error) {
 		return conf, nil
 	}
 	var files [][2]string
-	if s.Token == "" {
+	if s.Server && s.Token == "" {
 		files = append(files, [2]string{bootstrapFile, bootstrapText})
 	}
 	if !Configured() {
-		files = append(files, [2]string{agentFile, s.text(DataDir)})
+		files = append(files, [2]string{AgentFile, s.text(DataDir)})
 	}
 	return load(s.Token, files)
 }
@@ -129,12 +146,12 @@ func Configure(s Settings) (*Machine, []Step, error) {
 		steps = append(steps, Shell("let the agent run as the user kilonova", "mkdir -p "+filepath.Dir(serverDropIn),
 			"ln -s "+serverUnit+" "+serverDropIn, "systemctl daemon-reload"))
 	}
-	// The defaults must not overrule an operator's file whose name sorts before agentFile.
+	// The defaults must not overrule an operator's file whose name sorts before AgentFile.
 	s.Name, s.Client, s.NAT = m.Name, m.Client.Enabled, m.Client.Network.NATAddress
-	if len(m.Client.Network.BridgeMappings) > 1 { // they are the operator's, and a map replaces a map
-		s.Bridge = ""
+	if !maps.Equal(m.Client.Network.BridgeMappings, s.Bridges()) { // they are the operator's, and a map replaces a map
+		s.Bridge, s.Mappings = "", nil
 	}
-	return m, append(steps, writeStep(agentFile, s.text(m.DataDir))), nil
+	return m, append(steps, writeStep(AgentFile, s.text(m.DataDir))), nil
 }
 
 func writeStep(path, content string) Step {

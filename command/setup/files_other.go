@@ -1,15 +1,26 @@
+//go:build !windows
+
 package setup
 
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/internal/secretfile"
 	"github.com/kilonova-cloud/kilonova/packaging"
+)
+
+// The directories of the service.
+const (
+	Dir     = "/etc/kilonova" // of the configuration
+	DataDir = "/var/lib/kilonova"
 )
 
 const (
@@ -81,4 +92,26 @@ func install(ctx context.Context, files []packaging.File, notes io.Writer) error
 		return err
 	}
 	return os.Remove(unfinished)
+}
+
+// write replaces a file atomically. Its mode and that of new directories do not depend on the umask.
+func write(path string, data []byte, mode os.FileMode) error {
+	if err := makeDir(filepath.Dir(path)); err != nil {
+		return err
+	}
+	staged := filepath.Join(filepath.Dir(path), "."+filepath.Base(path))
+	if err := errors.Join(secretfile.Write(staged, data), os.Chmod(staged, mode)); err != nil {
+		return err
+	}
+	return os.Rename(staged, path)
+}
+
+func makeDir(dir string) error {
+	if exists(dir) {
+		return nil
+	}
+	if err := makeDir(filepath.Dir(dir)); err != nil {
+		return err
+	}
+	return errors.Join(os.Mkdir(dir, 0o755), os.Chmod(dir, 0o755))
 }

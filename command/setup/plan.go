@@ -1,19 +1,15 @@
-// Package setup changes a machine so that systemd runs an agent on it: files, configuration and service.
-// Its functions return steps for what is still missing, so that a caller can show them first, and a
-// second run continues an interrupted one.
+// Package setup changes a machine so that systemd or Windows runs an agent on it: files, configuration
+// and service. Its functions return steps for what is still missing, so that a caller can show them
+// first, and a second run continues an interrupted one.
 package setup
 
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
-
-	"github.com/kilonova-cloud/kilonova/internal/secretfile"
 )
 
 // Step is one change.
@@ -26,10 +22,7 @@ type Step struct {
 // Shell returns a step that runs shell commands, and stops at the first one that fails.
 func Shell(text string, commands ...string) Step {
 	script := strings.Join(commands, "\n")
-	return Step{Text: text, Detail: script, Do: func(ctx context.Context) error {
-		_, err := run(ctx, "sh", "-ec", script)
-		return err
-	}}
+	return Step{Text: text, Detail: script, Do: func(ctx context.Context) error { return runScript(ctx, script) }}
 }
 
 // run returns the output of a program. Its error has the output, too.
@@ -40,28 +33,6 @@ func run(ctx context.Context, program string, args ...string) (string, error) {
 		return text, fmt.Errorf("%w: %s", err, text)
 	}
 	return text, nil
-}
-
-// write replaces a file atomically. Its mode and that of new directories do not depend on the umask.
-func write(path string, data []byte, mode os.FileMode) error {
-	if err := makeDir(filepath.Dir(path)); err != nil {
-		return err
-	}
-	staged := filepath.Join(filepath.Dir(path), "."+filepath.Base(path))
-	if err := errors.Join(secretfile.Write(staged, data), os.Chmod(staged, mode)); err != nil {
-		return err
-	}
-	return os.Rename(staged, path)
-}
-
-func makeDir(dir string) error {
-	if exists(dir) {
-		return nil
-	}
-	if err := makeDir(filepath.Dir(dir)); err != nil {
-		return err
-	}
-	return errors.Join(os.Mkdir(dir, 0o755), os.Chmod(dir, 0o755))
 }
 
 func exists(path string) bool {

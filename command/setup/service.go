@@ -4,21 +4,25 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
-	"runtime"
 	"time"
 )
 
-// Supported returns why this process cannot set the machine up, or nil.
-func Supported() error {
-	switch {
-	case runtime.GOOS != "linux" || !exists("/run/systemd/system"):
-		return errors.New("this machine does not run systemd (want Linux with systemd; elsewhere, run `kilonova " +
-			"agent` yourself)")
-	case os.Geteuid() != 0:
-		return errors.New("this command changes the machine (want root, for example by sudo)")
+// ErrNeedsWindows is the error of the commands for the Windows service on other systems.
+var ErrNeedsWindows = errors.New("this command needs Windows (want systemctl and the package on Linux)")
+
+// Agent runs an agent until ctx ends, and reads its configuration again for each value of reload. It
+// passes the patterns of further log files to bound, which limits their size from then on.
+type Agent func(ctx context.Context, reload <-chan os.Signal, bound func(pattern string)) error
+
+// Listens returns nil if the agent accepts connections for RPC.
+func (m *Machine) Listens(ctx context.Context) error {
+	conn, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(ctx, "tcp", m.RPC.Advertise)
+	if err != nil {
+		return err
 	}
-	return nil
+	return conn.Close()
 }
 
 // startTimeout is how long an agent may take to answer after its start.
@@ -27,12 +31,11 @@ const startTimeout = 3 * time.Minute
 // Start appends the step that starts the service, at once and at each boot, and waits until ready
 // returns nil. It adds no step if before is empty and the service is enabled, running and ready.
 func (m *Machine) Start(ctx context.Context, before []Step, ready func(context.Context) error) []Step {
-	enabled, _ := run(ctx, "systemctl", "is-enabled", "kilonova")
 	bootstrapping := exists(bootstrapFile) && m.TLS.Auto
-	if len(before) == 0 && !bootstrapping && enabled == "enabled" && active(ctx) && ready(ctx) == nil {
+	if len(before) == 0 && !bootstrapping && enabled(ctx) && active(ctx) && ready(ctx) == nil {
 		return nil
 	}
-	step := Shell("start the agent, also at each boot", "systemctl enable --now kilonova")
+	step := startStep("start the agent, also at each boot")
 	if nat := m.Client.Network.NAT(); nat.IsValid() && m.Client.Enabled {
 		step.Detail += fmt.Sprintf("\n(it turns on net.ipv4.ip_forward, and routes %s from the new bridge kilonova0)",
 			nat.Masked())
@@ -44,17 +47,12 @@ func (m *Machine) Start(ctx context.Context, before []Step, ready func(context.C
 			err = await(ctx, ready)
 		}
 		if err != nil {
-			log, _ := run(ctx, "journalctl", "--unit", "kilonova", "--lines", "15", "--output", "cat", "--no-pager")
-			return fmt.Errorf("%w; the end of `journalctl -u kilonova`:\n%s", err, log)
+			source, log := logEnd(ctx, 15)
+			return fmt.Errorf("%w; the end of %s:\n%s", err, source, log)
 		}
 		return m.endBootstrap()
 	}
 	return append(before, step)
-}
-
-func active(ctx context.Context) bool {
-	_, err := run(ctx, "systemctl", "is-active", "--quiet", "kilonova")
-	return err == nil
 }
 
 // await waits until ready returns nil, and fails early if the agent ends.

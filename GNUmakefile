@@ -23,6 +23,7 @@ SERVICES      := ./client/volume/ceph ./server/image/store/s3 ./server/metadata 
 SERVICE_TESTS := ^Test(With|LikeKeystone|Cinder|Terraform|VolumesInSharedStores|VolumeJobs)
 # The end-to-end tests with real guests, except for TestVolumesOfARealGuest, which has a network too.
 GUEST_TESTS   := (Client|Cluster|Consoles|LifeOfA|Fences|WhileA)RealGuest|^Test(GuestData|JobOfReal|NetworkGuests|RootVolume)
+WINE_TESTS    := ^TestWine
 # Many unit tests wait for elections or processes, and would leave a processor idle.
 UNIT    := -p $(shell expr $$(getconf _NPROCESSORS_ONLN) + 1) -parallel $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2)
 # By default each process with the race detector sleeps a second at its exit. `make lint` has more checks than go test.
@@ -50,6 +51,10 @@ TARGETS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 .PHONY: package
 package: console ## Build packages, archives and SHA256SUMS in build/package (TARGETS=linux/amd64)
 	NFPM=$(NFPM) LDFLAGS='$(LDFLAGS)' scripts/package build/package $(TARGETS)
+
+.PHONY: windows
+windows: ## Build bin/kilonova.exe
+	GOOS=windows GOARCH=amd64 go build -ldflags '$(LDFLAGS)' -o bin/kilonova.exe .
 
 .PHONY: guest-image
 guest-image: ## Build the test guest, build/guest-image/disk.qcow2
@@ -104,7 +109,7 @@ fuzz: ## Run each fuzz target for a while (FUZZTIME=1m, PKG=./server/compute/api
 
 .PHONY: e2e
 e2e: build ## Test the built binary end to end, with one real guest and against the last release (root; after make deps)
-	$(GO_E2E) -timeout 30m -skip '$(SERVICE_TESTS)|$(GUEST_TESTS)' ./e2e $(ARGS)
+	$(GO_E2E) -timeout 30m -skip '$(SERVICE_TESTS)|$(GUEST_TESTS)|$(WINE_TESTS)' ./e2e $(ARGS)
 
 .PHONY: e2e-guests
 e2e-guests: build ## Test the built binary with real guests: networks, consoles, moves (root; after make deps)
@@ -119,6 +124,11 @@ e2e-services: build ## Install Keystone, Glance, Neutron, Cinder, Ceph, RabbitMQ
 	scripts/deps/install services
 	$(GO_RACE) -count=1 -p 1 -timeout 20m $(SERVICES)
 	$(GO_E2E) -timeout 60m -run '$(SERVICE_TESTS)' ./e2e
+
+.PHONY: e2e-wine
+e2e-wine: build ## Install Wine, and test kilonova.exe as command line, client and service (root; after make deps)
+	scripts/deps/install long
+	$(GO_E2E) -timeout 30m -run '$(WINE_TESTS)' ./e2e $(ARGS)
 
 .PHONY: e2e-long
 e2e-long: build package ## All of these, with kills at every step of moves and ten runs with random faults; then e2e-host

@@ -139,7 +139,7 @@ e2e-long: build package ## All of these, with kills at every step of moves and t
 	$(GO_RACE) -count=10 -timeout 2h ./nomadlike/cluster ./nomadlike/fsm ./client/...
 	$(GO_RACE) -count=1 -timeout 2h ./client/volume/local -long -seeds 200
 	$(GO_RACE) -count=1 -p 1 -timeout 2h ./client/volume/nfs ./client/volume/ceph -long
-	go test -count=1 -timeout 1h ./command/agent/hostcheck -long
+	go test -count=1 -timeout 1h ./command/agent/hostcheck ./drivers/hyperv -long
 	$(GO_RACE) -tags sim -count=10 -timeout 2h -run TestWithoutSeed ./sim
 	$(GO_E2E) -timeout 3h ./e2e -long
 	$(MAKE) --no-print-directory e2e-host

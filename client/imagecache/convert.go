@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/internal/qemuimg"
+	"github.com/kilonova-cloud/kilonova/nomadlike/inspect"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -91,6 +92,11 @@ func (c *Cache) convertFile(ctx context.Context, img Image, origin, format, path
 	if err := checkQCOW2(origin); err != nil {
 		return structs.Errorf(structs.KindInvalid, "Image %s %s", img.ID, err.Error())
 	}
+	if source == "raw" {
+		if err := checkRaw(origin, img); err != nil {
+			return err
+		}
+	}
 	info, err := c.info(ctx, origin, img.DiskFormat)
 	if err != nil {
 		return err
@@ -117,6 +123,18 @@ func (c *Cache) convertFile(ctx context.Context, img Image, origin, format, path
 	}
 	c.log.Info("converted an image", "image", img.ID, "from", img.DiskFormat, "to", format, "took", time.Since(began))
 	return nil
+}
+
+// checkRaw refuses data of another format. Every image with these bytes would get the wrong result, also
+// one that names their true format.
+func checkRaw(path string, img Image) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	_, err = inspect.Check(f, img.Size, img.DiskFormat, "bare")
+	return err
 }
 
 // finalize syncs a converted file, sets its mode and moves it to path.

@@ -82,6 +82,8 @@ func TestConvertForHyperV(t *testing.T) {
 	raw, qcow2 := made(t, "qcow2")
 	s := &source{}
 	c := newCache(t, s, nil)
+	_, err := c.Get(t.Context(), image(s.add(qcow2), len(qcow2), "raw"), []string{"vhdx"})
+	require.ErrorContains(t, err, "The image data is qcow2", "its conversion would be that of the true image")
 	for _, format := range []string{"vhdx", "vhd"} {
 		e, err := c.Get(t.Context(), image(s.add(qcow2), len(qcow2), "qcow2"), []string{format, "iso"})
 		require.NoError(t, err)

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"path/filepath"
 	"reflect"
 	"slices"
 	"sync"
@@ -26,6 +25,7 @@ func HasOnlySwitches(c *driver.Capabilities) bool {
 // SwitchDriver is what Switches needs of a driver.
 type SwitchDriver interface {
 	driver.InterfaceUpdater
+	List(ctx context.Context) ([]*driver.InstanceStatus, error)
 	Inspect(ctx context.Context, instanceID string) (*driver.InstanceStatus, error)
 }
 
@@ -39,10 +39,9 @@ type Switches struct {
 	tasks  sync.WaitGroup
 	calls  chan struct{} // one element for each running update
 
-	build   sync.Mutex // serializes Apply, and guards this group of fields
-	view    *networks.HostView
-	rules   map[string][]driver.FilterRule // see switchFilters
-	journal journal
+	build sync.Mutex                     // serializes Apply, and guards rules
+	rules map[string][]driver.FilterRule // see switchFilters
+	first sync.Once                      // for the first view
 
 	*portStates
 	known map[switchPortKey]*switchPort // guarded by mu, with their fields
@@ -72,24 +71,13 @@ const (
 	firstRetry    = 250 * time.Millisecond
 )
 
-// NewSwitches returns an agent that has changed nothing yet. Of cfg it uses Logger, Dir and
+// NewSwitches returns an agent that has changed nothing yet. Of cfg it uses Logger and
 // BridgeMappings, which name virtual switches. The caller must call Close.
 func NewSwitches(cfg Config, d SwitchDriver) *Switches {
 	cfg.setDefaults()
 	s := &Switches{cfg: cfg, driver: d, calls: make(chan struct{}, maxUpdates), portStates: newPortStates(),
-		known: map[switchPortKey]*switchPort{}, view: &networks.HostView{}}
+		known: map[switchPortKey]*switchPort{}}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	if cfg.Dir != "" {
-		s.journal.path = filepath.Join(cfg.Dir, journalFile)
-	}
-	// The first view shuts the ports that the host has lost while no agent ran.
-	last, err := s.journal.read()
-	if err != nil {
-		cfg.Logger.Warn("cannot read the networks of the last run", "err", err)
-	}
-	if last != nil {
-		s.known = s.portsOf(last)
-	}
 	return s
 }
 
@@ -137,10 +125,6 @@ func (s *Switches) portsOf(view *networks.HostView) map[switchPortKey]*switchPor
 func (s *Switches) Apply(view *networks.HostView) {
 	s.build.Lock()
 	defer s.build.Unlock()
-	if err := s.journal.write(view, s.view.ChangeTo(view)); err != nil {
-		s.cfg.Logger.Warn("cannot store the host's networks", "err", err)
-	}
-	s.view = view
 	next := s.portsOf(view)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -148,8 +132,6 @@ func (s *Switches) Apply(view *networks.HostView) {
 		if next[key] == nil && !p.left {
 			p.left, p.want.SwitchPort = true, new(*p.want.SwitchPort)
 			p.want.SwitchPort.Down = true
-			// The switch may have lost its mapping. Shutting a port needs none, but must name one.
-			p.want.SwitchPort.Switch = cmp.Or(p.want.SwitchPort.Switch, "unknown")
 			delete(s.ports, key.port)
 			delete(s.unreported, key.port)
 			s.outdate(key, p)
@@ -163,6 +145,44 @@ func (s *Switches) Apply(view *networks.HostView) {
 		}
 	}
 	s.notify()
+	if s.ctx.Err() == nil {
+		s.first.Do(func() { s.tasks.Go(s.shutLostPorts) })
+	}
+}
+
+// shutLostPorts shuts the ports that guests have and the view lacks, which the host has lost before this
+// agent started. It tries until the driver has answered.
+func (s *Switches) shutLostPorts() {
+	for pause := firstRetry; ; pause = min(2*pause, retryInterval) {
+		guests, err := s.driver.List(s.ctx)
+		for _, guest := range guests {
+			if len(guest.Devices) == 0 { // a list may leave them out
+				var failure error
+				if guest, failure = s.driver.Inspect(s.ctx, guest.InstanceID); failure != nil {
+					err = failure
+					continue
+				}
+			}
+			s.mu.Lock()
+			for _, d := range guest.Devices { // the update of a volume finds no interface
+				key := switchPortKey{structs.InstanceID(guest.InstanceID), structs.PortID(d.ID)}
+				if s.known[key] == nil {
+					s.known[key] = &switchPort{left: true,
+						want: driver.Interface{ID: d.ID, SwitchPort: &driver.SwitchPortInterface{Down: true}}}
+					s.outdate(key, s.known[key])
+				}
+			}
+			s.mu.Unlock()
+		}
+		if err == nil {
+			return
+		}
+		select {
+		case <-time.After(pause):
+		case <-s.ctx.Done():
+			return
+		}
+	}
 }
 
 // Refresh updates the ports of an instance again, or all ports for "". It is for the time after a call
@@ -171,7 +191,7 @@ func (s *Switches) Refresh(id structs.InstanceID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for key, p := range s.known { // order-free
-		if p.version > 0 && (id == "" || key.instance == id) {
+		if id == "" || key.instance == id {
 			s.outdate(key, p)
 		}
 	}
@@ -277,7 +297,7 @@ func (s *Switches) Port(id structs.InstanceID, port structs.PortID) *driver.Swit
 // inView returns a port that the view has in the binding or a newer one, or nil. The caller holds s.mu.
 func (s *Switches) inView(id structs.InstanceID, b PortBinding) *switchPort {
 	p := s.known[switchPortKey{id, b.PortID}]
-	if p == nil || p.left || p.version == 0 || p.status.Generation < b.Generation {
+	if p == nil || p.left || p.status.Generation < b.Generation {
 		return nil
 	}
 	return p

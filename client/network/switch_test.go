@@ -82,6 +82,15 @@ type switchDriver struct {
 	err     error
 }
 
+func (d *switchDriver) List(context.Context) ([]*driver.InstanceStatus, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if _, found := d.ports["c"]; !found || d.err != nil {
+		return nil, d.err
+	}
+	return []*driver.InstanceStatus{{InstanceID: "c", Devices: []driver.AttachedDevice{{ID: "p"}}}}, nil
+}
+
 func (*switchDriver) Inspect(context.Context, string) (*driver.InstanceStatus, error) {
 	return &driver.InstanceStatus{}, nil
 }
@@ -117,7 +126,7 @@ func TestSwitchesFollowViews(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		d := &switchDriver{ports: map[string]driver.SwitchPortInterface{}}
-		cfg := Config{Dir: t.TempDir(), BridgeMappings: map[string]string{"lab": `Bob's "LAN"`}}
+		cfg := Config{BridgeMappings: map[string]string{"lab": `Bob's "LAN"`}}
 		s := NewSwitches(cfg, d)
 		defer func() { s.Close() }()
 		apply := func(ports ...networks.HostPort) networks.PortStatus {
@@ -150,11 +159,15 @@ func TestSwitchesFollowViews(t *testing.T) {
 		require.True(t, d.ports["b"].Down, "a guest that has lost its port")
 		require.False(t, d.ports["c"].Down)
 
+		d.fail(driver.Errorf(driver.KindUnavailable, "no hypervisor"))
+		apply()
 		s.Close()
 		s = NewSwitches(cfg, d)
-		require.Nil(t, s.Port("c", "p"), "the last run's view may be outdated")
 		apply()
-		require.True(t, d.ports["c"].Down, "the port was lost while no agent ran")
+		d.fail(nil)
+		time.Sleep(retryInterval)
+		synctest.Wait()
+		require.True(t, d.ports["c"].Down, "the last agent could not shut the port")
 		require.Empty(t, s.known)
 
 		d.fail(driver.Errorf(driver.KindNotSupported, "no filters"))

@@ -132,7 +132,9 @@ func (a *agent) addHost(driverName string, l localHost) error {
 		a.addStores(h, l.id, driverName)
 	}
 	if switches {
-		return a.addSwitches(h, l, d)
+		h.UseSwitches(network.Config{Logger: a.logger.Named("network"),
+			BridgeMappings: a.config.Client.Network.BridgeMappings}, d)
+		return nil
 	}
 	var err error
 	if a.network, err = a.newNetworkAgent(); err != nil {

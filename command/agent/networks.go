@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kilonova-cloud/kilonova/client"
 	"github.com/kilonova-cloud/kilonova/client/network"
 	"github.com/kilonova-cloud/kilonova/client/network/service"
 	"github.com/kilonova-cloud/kilonova/nomadlike/guestdata"
@@ -47,18 +46,6 @@ func (a *agent) newNetworkAgent() (*network.Agent, error) {
 			SetResult: func(ctx context.Context, id structs.InstanceID, code uint8) error {
 				return a.host.SetGuestResult(ctx, id, code)
 			}})})
-}
-
-// addSwitches connects a host to the virtual switches of its driver.
-func (a *agent) addSwitches(h *client.Host, l localHost, d network.SwitchDriver) error {
-	c := a.config.Client
-	cfg := network.Config{Logger: a.logger.Named("network"), BridgeMappings: c.Network.BridgeMappings,
-		Dir: filepath.Join(c.StateDir, "network", l.simulated)}
-	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
-		return err
-	}
-	h.UseSwitches(cfg, d)
-	return nil
 }
 
 // physicalNetworks returns the physical networks of simulated hosts.

@@ -1,6 +1,7 @@
 package fake
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -238,7 +239,9 @@ func (d *Driver) UpdateInterface(ctx context.Context, req *driver.InterfaceReque
 			return driver.Errorf(driver.KindNotFound, "interface %s is not attached to instance %s",
 				req.Interface.ID, g.ID)
 		}
-		g.Interfaces[i].SwitchPort = req.Interface.SwitchPort
+		port := *cmp.Or(g.Interfaces[i].SwitchPort, req.Interface.SwitchPort)
+		port.Down, port.Filter = req.Interface.SwitchPort.Down, req.Interface.SwitchPort.Filter
+		g.Interfaces[i].SwitchPort = &port
 		return d.putLocked(g)
 	})
 }

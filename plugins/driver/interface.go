@@ -106,7 +106,7 @@ type InterfaceUpdater interface {
 	// UpdateInterface gives an attached switch port the Down and Filter of the request, whether or not the
 	// guest runs. The port passes at no moment what neither the old nor the new filter passes. The call
 	// belongs to no operation, and changes nothing if the port has these settings. A guest or an interface
-	// that is missing is ErrNotFound.
+	// that is missing is ErrNotFound. Of the rest of req.Interface only the ID counts, and may be set.
 	UpdateInterface(ctx context.Context, req *InterfaceRequest) error
 }
 

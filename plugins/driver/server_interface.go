@@ -1,6 +1,7 @@
 package driver
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/kilonova-cloud/kilonova/plugins/driver/proto"
@@ -30,11 +31,13 @@ func (s *hosts) UpdateInterface(ctx context.Context, in *driverpb.InterfaceReque
 		if !ok {
 			return Errorf(KindNotSupported, "this driver does not support %s", MethodUpdateInterface)
 		}
-		if err := admitDevices(ctx, d, MethodUpdateInterface, []Interface{req.Interface}, nil); err != nil {
-			return err
+		nic := &req.Interface
+		if nic.Kind() != InterfaceSwitchPort {
+			return wrong("interface "+nic.ID, "kind", nic.Kind(), string(InterfaceSwitchPort))
 		}
-		if req.Interface.SwitchPort == nil {
-			return wrong("interface "+req.Interface.ID, "kind", req.Interface.Kind(), string(InterfaceSwitchPort))
+		err := cmp.Or(checkDeviceID("interface", nic.ID), nic.SwitchPort.Filter.validate("interface "+nic.ID))
+		if err != nil {
+			return err
 		}
 		return updater.UpdateInterface(ctx, req)
 	})

@@ -133,6 +133,8 @@ func TestUpdateInterface(t *testing.T) {
 		Interface: Interface{ID: "port", MAC: "fa:16:3e:00:00:01", SwitchPort: filteredPort()}}
 	e := &echo{}
 	client := serve(e)
+	require.NoError(t, client.UpdateInterface(t.Context(), &InterfaceRequest{InstanceRef: req.InstanceRef,
+		Interface: Interface{ID: "port", SwitchPort: &SwitchPortInterface{Down: true}}}), "without MAC and switch")
 	require.NoError(t, client.UpdateInterface(t.Context(), req))
 	require.Equal(t, call{MethodUpdateInterface, []any{req}}, e.calls[len(e.calls)-1])
 	tap := *req

@@ -162,6 +162,8 @@ func TestFilterChangesDuringASnapshot(t *testing.T) {
 	nic.SwitchPort = &driver.SwitchPortInterface{Filter: &driver.PortFilter{}}
 	require.NoError(t, l.d.UpdateInterface(l.ctx(), &driver.InterfaceRequest{InstanceRef: *next(spec), Interface: nic}))
 	require.Len(t, l.values(spec, aclClass), 2)
+	require.NoError(t, l.d.Stop(l.ctx(), &driver.StopRequest{InstanceRef: driver.InstanceRef{
+		InstanceID: spec.InstanceID, Generation: 1}}), "as does the end of the lease")
 	cancel()
 	require.ErrorIs(t, testwait.Receive(t, ended), context.Canceled)
 	require.Empty(t, l.guest(spec).record.Interfaces[0].SwitchPort.Filter.Rules)

@@ -20,7 +20,7 @@ func quiet(t testing.TB, guests int) *lab {
 	for range guests {
 		spec := l.spec()
 		g := &guest{host: l.d.host, id: spec.InstanceID}
-		r, err := g.plan(spec, false)
+		r, err := g.plan(spec)
 		require.NoError(t, err)
 		require.NoError(t, g.save(r))
 		require.NoError(t, g.createVM(l.ctx(), "Microsoft:Hyper-V:SubType:1"))

@@ -240,8 +240,7 @@ func (d *Driver) ConsoleOutput(ctx context.Context, req *driver.ConsoleOutputReq
 func (d *Driver) ConsoleEndpoint(ctx context.Context,
 	req *driver.ConsoleEndpointRequest) (*driver.ConsoleEndpoint, error) {
 	if req.Kind != driver.ConsoleSerial && req.Kind != driver.ConsoleRDP {
-		return nil, driver.Errorf(driver.KindNotSupported, "a guest on Hyper-V has no %s console (want serial or rdp)",
-			req.Kind)
+		return nil, notSupported("a guest on Hyper-V has no %s console (want serial or rdp)", req.Kind)
 	}
 	g, err := d.inspect(ctx, req.InstanceID)
 	if err == nil {

@@ -72,7 +72,10 @@ func (l *lab) crashing(n int, spec *driver.InstanceSpec, method func(*Driver) er
 	require.NoError(l.t, d.Close())
 
 	l.start().d.remember(spec.Volumes...)
-	require.NoError(l.t, method(l.d))
+	if err = method(l.d); errors.Is(err, errGone) { // by a job of the dead driver
+		err = method(l.d)
+	}
+	require.NoError(l.t, err)
 	return layer.left.Load() <= 0
 }
 

@@ -12,7 +12,7 @@ import (
 )
 
 // ownFile matches the names that fileName returns, and their drafts.
-var ownFile = regexp.MustCompile(`^(draft-)?[a-z0-9]+-[0-9a-f]{16}\.(vhdx|iso)$`)
+var ownFile = regexp.MustCompile(`^[a-z0-9]+-[0-9a-f]{16}(\.draft)?\.(vhdx|iso)$`)
 
 // fileName returns the name of a drive's file. Windows cannot replace the file of a running guest, so
 // each version has a name of its own, which a repeated call finds again.
@@ -84,7 +84,7 @@ func (g *guest) imageDrive(ctx context.Context, role string, image *driver.Image
 	d.File = fileName(role, g.call+parentOf(image), d.CD)
 	switch {
 	case !exists(image.Path):
-		return d, invalid("the file %s of image %s is missing", image.Path, image.ID)
+		return d, unavailable("the file %s of image %s is missing", image.Path, image.ID)
 	case d.CD:
 		return d, g.copyFile(ctx, image.Path, g.file(d.File))
 	case qemuFormats[image.Format] == "":
@@ -111,7 +111,6 @@ func isCD(image *driver.Image) bool { return image.DiskFormat == "iso" || image.
 
 // makeRoot gives r a new root disk. An image that is a CD comes with an empty one to install on.
 func (g *guest) makeRoot(ctx context.Context, r *record, spec *driver.InstanceSpec) error {
-	r.remove(withRole(roleISO))
 	image, size := spec.Image, spec.RootGiB<<30
 	if root := spec.RootVolume(); root != nil {
 		return r.put(volumeDrive(root))
@@ -126,7 +125,7 @@ func (g *guest) makeRoot(ctx context.Context, r *record, spec *driver.InstanceSp
 	role := roleRoot
 	if isCD(image) {
 		role = roleISO
-		if r.remove(withRole(roleRoot)); size > 0 {
+		if size > 0 {
 			if err := r.putMade(g.blankDisk(ctx, roleRoot, g.call, size)); err != nil {
 				return err
 			}
@@ -169,7 +168,8 @@ func (g *guest) fitDisks(ctx context.Context, r *record, spec *driver.InstanceSp
 		return nil
 	}
 	const leastMiB = 3 // of a VHDX
-	return r.putMade(g.blankDisk(ctx, roleSwap, fmt.Sprint(spec.SwapMiB), max(spec.SwapMiB, leastMiB)<<20))
+	size := max(spec.SwapMiB, leastMiB) << 20
+	return r.putMade(g.blankDisk(ctx, roleSwap, fmt.Sprint(g.call, size), size))
 }
 
 // copyConfigDrive copies the agent's config drive, which virtual machines may not read, and returns the
@@ -177,7 +177,7 @@ func (g *guest) fitDisks(ctx context.Context, r *record, spec *driver.InstanceSp
 func (g *guest) copyConfigDrive(ctx context.Context, path string) (string, error) {
 	content, err := os.ReadFile(path)
 	if err != nil {
-		return "", invalid("read the config drive: %v", err)
+		return "", unavailable("read the config drive: %v", err)
 	}
 	name := fileName(roleConfig, string(content), true)
 	return name, g.copyFile(ctx, path, g.file(name))

@@ -51,6 +51,9 @@ func TestParents(t *testing.T) {
 	unshelved.Image = l.storage.newImage(t, "vhdx")
 	unshelved.Image.Properties = map[string]string{"instance_uuid": unshelved.InstanceID}
 	l.create(unshelved)
+	other := *first.Image
+	other.DiskFormat = "raw"
+	require.NotEqual(t, parentOf(first.Image), parentOf(&other))
 	require.Len(t, l.parents(), 1, "two guests share one, and the snapshot of a shelved instance needs none")
 	qemuImg(t, "check", "-f", "vhdx", h.parentFile(l.parents()[0]))
 	size, err := h.diskSize(l.ctx(), l.guest(first).file(l.guest(first).record.Drives[0].File))
@@ -151,8 +154,9 @@ func TestDamage(t *testing.T) {
 	g := l.guest(spec)
 	require.NoError(t, os.Remove(g.parentFile(l.parents()[0])))
 	require.Contains(t, l.inspect(spec).Damage, "parent")
-	require.ErrorIs(t, l.reboot(spec),
-		driver.ErrConflict)
+	require.ErrorIs(t, l.reboot(spec), driver.ErrConflict)
+	require.NoError(t, second(l.d.Recover(l.ctx(), spec)))
+	require.NoError(t, l.reboot(spec), "the new parent fits the old child")
 	require.NoError(t, os.WriteFile(g.file(recordFile), []byte("{"), 0o600))
 	list, err := l.d.List(l.ctx())
 	require.NoError(t, err)
@@ -163,4 +167,56 @@ func TestDamage(t *testing.T) {
 	require.ErrorContains(t, l.d.Start(l.ctx(), next(spec)), recordFile)
 	require.NoError(t, l.d.Destroy(l.ctx(), &driver.DestroyRequest{InstanceRef: *next(spec), DestroyDisks: true}))
 	l.requireEmpty()
+}
+
+func TestRebuildErasesLocalDisks(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, simulator.Config{}).start()
+	spec := l.spec()
+	spec.EphemeralGiB, spec.SwapMiB, spec.MachineType = 1, 8, "hyperv-gen2"
+	old := l.guest(l.create(spec))
+	require.Equal(t, 2, old.record.Hardware.Generation, "an unshelved disk needs its firmware")
+	spec.InstanceRef = *next(spec)
+	st, err := l.d.Rebuild(l.ctx(), spec)
+	require.NoError(t, err)
+	require.Equal(t, "hyperv-gen1", st.MachineType)
+	require.Len(t, l.guest(spec).record.Drives, 4)
+	for _, d := range old.record.Drives {
+		require.Equal(t, d.Role == roleConfig, exists(old.file(d.File)), d.Role)
+	}
+}
+
+// TestCheckpointOfAKilledSnapshot wants it merged by whatever comes next, or else by the sweep.
+func TestCheckpointOfAKilledSnapshot(t *testing.T) {
+	t.Parallel()
+	for name, next := range map[string]func(*lab, *driver.InstanceSpec) error{
+		"reboot": (*lab).reboot,
+		"sweep":  func(l *lab, _ *driver.InstanceSpec) error { return l.d.host.tidyGuests(l.ctx(), &lastUse{}, 0) },
+		"detach": func(l *lab, spec *driver.InstanceSpec) error {
+			return l.d.DetachVolume(l.ctx(), &driver.VolumeRequest{InstanceRef: *next(spec), Volume: spec.Volumes[0]})
+		},
+	} {
+		l := newLab(t, simulator.Config{}).start()
+		spec := l.spec()
+		spec.Volumes = []driver.Volume{l.storage.smb(t)}
+		g := l.guest(l.create(spec))
+		require.NoError(t, g.update(func(r *record) { r.Checkpoint = true }))
+		require.NoError(t, g.do(l.ctx(), snapshotService, "CreateSnapshot",
+			wmi.Values{"AffectedSystem": g.vm.Path, "SnapshotType": uint16(2)}))
+		require.NoError(t, next(l, spec), name)
+		left, _ := filepath.Glob(filepath.Join(l.storage.dir, "*.avhdx"))
+		require.Empty(t, left, name)
+		l.requireAsRecorded(spec)
+	}
+}
+
+func TestInstancesDirStaysWithItsGuests(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, simulator.Config{}).start()
+	spec := l.create(l.spec())
+	l.config["instances_dir"] = t.TempDir()
+	moved := &driver.Configuration{Settings: l.settings(), DataDir: l.dataDir}
+	require.ErrorContains(t, l.d.Configure(l.ctx(), moved), "has 1 instances")
+	require.NoError(t, l.d.Destroy(l.ctx(), &driver.DestroyRequest{InstanceRef: *next(spec), DestroyDisks: true}))
+	require.NoError(t, l.d.Configure(l.ctx(), moved))
 }

@@ -172,6 +172,11 @@ func (g *guest) insert(ctx context.Context, s *storage, d *drive, source string)
 	b, values := s.bays[d.place], wmi.Values{}
 	if b == nil || !b.fits(source) {
 		values["HostResource"] = []string{source}
+		if kind == physicalDrive {
+			if err := g.release(ctx, wmi.Path(source)); err != nil {
+				return err
+			}
+		}
 	}
 	if mediumKind == virtualDisk {
 		values["IOPSLimit"] = g.record.Hardware.IOPS
@@ -202,6 +207,28 @@ func (g *guest) insert(ctx context.Context, s *storage, d *drive, source string)
 		values["Parent"] = path
 	}
 	_, err := g.add(ctx, mediumKind, values)
+	return err
+}
+
+// release takes a disk of the host from the stopped guests that name it. They had its number before the host
+// restarted, and get their own disks at their next start.
+func (g *guest) release(ctx context.Context, disk wmi.Path) error {
+	drives, err := list[device](ctx, g.host, deviceClass, equal("ResourceSubType", physicalDrive.subtype))
+	drives = slices.DeleteFunc(drives, func(d device) bool {
+		return len(d.HostResource) == 0 || !disk.Is(wmi.Path(d.HostResource[0]))
+	})
+	if len(drives) == 0 {
+		return err
+	}
+	vms, err := g.findAll(ctx)
+	for id, v := range vms {
+		for _, d := range drives {
+			stale := id != g.id && v.EnabledState == off && strings.HasPrefix(d.InstanceID, v.setting.InstanceID)
+			if stale && err == nil {
+				err = g.removeDevice(ctx, d.Path)
+			}
+		}
+	}
 	return err
 }
 

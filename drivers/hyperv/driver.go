@@ -15,12 +15,14 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/local"
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
+	"github.com/kilonova-cloud/kilonova/internal/secretfile"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 	"github.com/kilonova-cloud/kilonova/plugins/fanout"
 	"github.com/kilonova-cloud/kilonova/plugins/fencing"
@@ -99,7 +101,7 @@ func (d *Driver) Configure(_ context.Context, config *driver.Configuration) erro
 		h.wmi, h.machine = old.wmi, old.machine
 	default:
 		if h.wmi, h.machine, err = d.connect(); err != nil {
-			return driver.Errorf(driver.KindNotSupported, "%v", err)
+			return notSupported("%v", err)
 		}
 	}
 	if err := h.makeFolders(); err != nil {
@@ -120,15 +122,37 @@ func (d *Driver) Configure(_ context.Context, config *driver.Configuration) erro
 }
 
 func (h *host) makeFolders() (err error) {
-	for _, dir := range []string{h.parentsDir(), h.socketsDir(), h.targetsDir()} {
-		if err := os.MkdirAll(dir, 0o700); err != nil {
+	// By default, every user of Windows can read and add files on a data volume.
+	for _, dir := range []string{h.cfg.InstancesDir, h.cfg.StateDir, h.parentsDir(), h.socketsDir(), h.targetsDir()} {
+		if err := secretfile.MakeDir(dir); err != nil {
 			return fileError(err)
 		}
+	}
+	if err := h.noteInstancesDir(); err != nil {
+		return err
 	}
 	if h.fence, err = fencing.Open(filepath.Join(h.cfg.StateDir, "fence")); err != nil {
 		return fileError(err)
 	}
 	return fileError(h.machine.Grant(h.cfg.InstancesDir))
+}
+
+// noteInstancesDir refuses a new instances_dir while the old one has guests. They would run on unseen, also
+// after the end of the lease.
+func (h *host) noteInstancesDir() error {
+	note := filepath.Join(h.cfg.StateDir, "instances_dir")
+	old, _ := os.ReadFile(note) // a new host has none
+	if strings.EqualFold(string(old), h.cfg.InstancesDir) {
+		return nil
+	}
+	if len(old) > 0 {
+		records, _ := (&host{cfg: &Config{InstancesDir: string(old)}}).readRecords()
+		if len(records) > 0 {
+			return invalid("instances_dir cannot change while %s has %d instances; move or delete them first", old,
+				len(records))
+		}
+	}
+	return writeFile(note, strings.NewReader(h.cfg.InstancesDir))
 }
 
 func (h *host) stop() {

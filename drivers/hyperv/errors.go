@@ -10,8 +10,13 @@ import (
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
+// invalid and notSupported are for messages that the instance's owner reads, so they name nothing of the host.
 func invalid(format string, args ...any) error {
 	return driver.Errorf(driver.KindInvalid, format, args...)
+}
+
+func notSupported(format string, args ...any) error {
+	return driver.Errorf(driver.KindNotSupported, format, args...)
 }
 
 func conflict(format string, args ...any) error {
@@ -63,19 +68,19 @@ const (
 	codeJobStarted = 4096
 )
 
-// meanings has the codes with a meaning. Those below 4096 are CIM's, the others Hyper-V's.
+// meanings has the codes with a meaning. Those below 4096 are CIM's, the others Hyper-V's. None is the
+// user's fault: the driver has checked the user's values.
 var meanings = map[uint32]struct {
 	kind driver.Kind
 	text string
 }{
-	1: {driver.KindNotSupported, "not supported"}, 32770: {driver.KindNotSupported, "not supported"},
+	1: {text: "not supported"}, 32770: {text: "not supported"},
 	3: {driver.KindTimeout, "timeout"}, 32772: {driver.KindTimeout, "timeout"},
-	4: {driver.KindInvalid, "invalid parameter"}, 32773: {driver.KindInvalid, "invalid parameter"},
+	4: {text: "invalid parameter"}, 32773: {text: "invalid parameter"}, 32776: {text: "wrong data type"},
 	5: {driver.KindConflict, "wrong state"}, 32775: {driver.KindConflict, "wrong state"},
 	6: {driver.KindConflict, "in use"}, 32774: {driver.KindConflict, "in use"},
 	32769: {driver.KindUnavailable, "access denied; " + needsRights},
 	32771: {driver.KindUnavailable, "status unknown"},
-	32776: {driver.KindInvalid, "wrong data type"},
 	32777: {driver.KindUnavailable, "not available"},
 	32778: {driver.KindExhausted, "out of memory"},
 }
@@ -83,12 +88,8 @@ var meanings = map[uint32]struct {
 // codeError returns the error for a code. detail is a job's own text, in the language of the host.
 func codeError(method string, code uint32, detail string) error {
 	m := meanings[code]
-	e := driver.Errorf(cmp.Or(m.kind, driver.KindInternal), "Hyper-V failed at %s: %s (code %d)", method,
+	return driver.Errorf(cmp.Or(m.kind, driver.KindInternal), "Hyper-V failed at %s: %s (code %d)", method,
 		cmp.Or(detail, m.text, "no reason given"), code)
-	if e.Kind == driver.KindInvalid { // the driver has checked the user's values, and another host may take them
-		e.Kind = driver.KindInternal
-	}
-	return e
 }
 
 // fileError gives an error of the file system a kind.

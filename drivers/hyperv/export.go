@@ -70,7 +70,7 @@ func (d *Driver) ImportDisks(ctx context.Context, req *driver.MigrateRequest) er
 		}
 		g.remember(spec.Volumes...)
 		if !g.shapedBy(req.InstanceRef) {
-			if err := g.shape(ctx, &spec, true, func(r *record) error {
+			if err := g.shape(ctx, &spec, func(r *record) error {
 				return g.importDisks(ctx, r, &spec, req.DiskDir)
 			}); err != nil {
 				return err
@@ -97,7 +97,7 @@ func (g *guest) importDisks(ctx context.Context, r *record, spec *driver.Instanc
 		}
 	}
 	if r.drive(func(d drive) bool { return bootRanks[d.Role] > 0 }) == nil {
-		return invalid("%s has no disk that a Hyper-V host has exported", dir)
+		return conflict("%s has no disk that a Hyper-V host has exported", dir)
 	}
 	return nil
 }

@@ -30,9 +30,11 @@ func digest(text string) string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// draftOf returns the path of a file until it is complete. Hyper-V needs the extension.
+// draftOf returns the path of a file until it is complete. Hyper-V needs the extension, and the agent
+// removes old snapshots by the beginning of their names.
 func draftOf(path string) string {
-	return filepath.Join(filepath.Dir(path), "draft-"+filepath.Base(path))
+	ext := filepath.Ext(path)
+	return strings.TrimSuffix(path, ext) + ".draft" + ext
 }
 
 func writeFile(path string, content io.Reader) error {

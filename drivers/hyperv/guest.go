@@ -3,6 +3,7 @@ package hyperv
 import (
 	"cmp"
 	"context"
+	"errors"
 	"path/filepath"
 
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -18,6 +19,7 @@ type guest struct {
 	// unreadable is why a record that exists is nil. Such a guest can still be stopped and destroyed.
 	unreadable error
 	call       string  // method and operation; "" without an operation
+	rebuilds   bool    // the call is Rebuild
 	unlock     *func() // of the instance; see aside
 }
 
@@ -95,7 +97,7 @@ func (d *Driver) with(ctx context.Context, ref driver.InstanceRef, m method, f f
 	if err := g.admit(ref, m); err != nil {
 		return err
 	}
-	if done, err := h.fence.Done(ref, m.name); err != nil || done && m.once {
+	if done, err := h.fence.Done(ref, m.name); m.once && (err != nil || done) {
 		return err
 	}
 	if g.vm != nil && !m.joins {
@@ -114,7 +116,8 @@ func (d *Driver) with(ctx context.Context, ref driver.InstanceRef, m method, f f
 	return h.fence.Note(ref, m.name)
 }
 
-// aside calls f, which takes long and changes neither record nor virtual machine. Filters can change meanwhile.
+// aside calls f, which takes long and changes neither record nor virtual machine. Meanwhile filters can
+// change, and the lease can stop the guest.
 func (g *guest) aside(ctx context.Context, f func() error) error {
 	(*g.unlock)()
 	err := f()
@@ -135,7 +138,11 @@ func (g *guest) admit(ref driver.InstanceRef, m method) error {
 	if g.record != nil {
 		made = g.record.Generation
 	}
-	if err := g.fence.Admit(ref, made); err != nil || m.urgent || m.reads || g.vm == nil {
+	err := g.fence.Admit(ref, made)
+	if m.urgent && m.between && !errors.Is(err, driver.ErrConflict) { // a damaged file must not keep a guest running
+		return nil
+	}
+	if err != nil || m.urgent || m.reads || g.vm == nil {
 		return err
 	}
 	if g.record == nil {

@@ -119,7 +119,7 @@ func hardwareOf(cfg *Config, spec *driver.InstanceSpec, machineType string) (har
 	case spec.Kernel != nil || spec.Ramdisk != nil:
 		return w, invalid("Hyper-V cannot boot a separate kernel (want an image without kernel_id)")
 	case spec.Placement != nil:
-		return w, driver.Errorf(driver.KindNotSupported, "Hyper-V cannot pin processors, place memory or pass devices")
+		return w, notSupported("Hyper-V cannot pin processors, place memory or pass devices")
 	}
 	if w.Generation == 2 && !disabled && (required || slices.Contains(secure, "optional")) {
 		w.SecureBoot = templateUEFI

@@ -79,6 +79,7 @@ func TestRefusedSpecsLeaveNothing(t *testing.T) {
 		"cannot format": func(s *driver.InstanceSpec) {
 			s.EphemeralDisks = []driver.EphemeralDisk{{GiB: 1, FileSystem: "xfs"}}
 		},
+		"at most two":       func(s *driver.InstanceSpec) { s.EphemeralDisks = make([]driver.EphemeralDisk, 3) },
 		"read-only":         volume(func(v *driver.Volume) { v.ReadOnly = true }),
 		"several instances": volume(func(v *driver.Volume) { v.Shared = true }),
 		"encrypted":         volume(func(v *driver.Volume) { v.Encryption = &driver.VolumeEncryption{} }),

@@ -205,3 +205,13 @@ func requireWithin(t *testing.T, want, got any) {
 		require.Equal(t, want, got)
 	}
 }
+
+func TestLeaseStopsAGuestWithDamagedFiles(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, simulator.Config{}).start()
+	g := l.guest(l.create(l.spec()))
+	require.NoError(t, os.WriteFile(filepath.Join(g.cfg.StateDir, "fence", g.id), nil, 0o600))
+	require.NoError(t, os.WriteFile(g.file(recordFile), nil, 0o600))
+	ref := driver.InstanceRef{InstanceID: g.id}
+	require.NoError(t, l.start().d.Stop(l.ctx(), &driver.StopRequest{InstanceRef: ref}))
+}

@@ -128,9 +128,11 @@ func (g *guest) plug(ctx context.Context, adapters []nic, i *driver.Interface) e
 // definePort gives a port its features and its state.
 func (g *guest) definePort(ctx context.Context, port *nic, i *driver.Interface) error {
 	if i.SwitchPort.Down {
-		return cmp.Or(g.set(ctx, &port.setting, wmi.Values{"EnabledState": portDown}), g.defineFeatures(ctx, port, i))
+		if err := g.set(ctx, &port.setting, wmi.Values{"EnabledState": portDown}); err != nil {
+			return err
+		}
 	}
-	if err := g.defineFeatures(ctx, port, i); err != nil {
+	if err := g.defineFeatures(ctx, port, i); err != nil || i.SwitchPort.Down {
 		return err
 	}
 	return g.set(ctx, &port.setting, wmi.Values{"EnabledState": portUp})
@@ -197,8 +199,8 @@ func (g *guest) defineFeatures(ctx context.Context, port *nic, i *driver.Interfa
 // plugsNow returns ErrConflict unless the guest can get or lose an interface in its present state.
 func (g *guest) plugsNow() error {
 	if g.record.Hardware.Generation == 1 && g.isOff() != nil {
-		return conflict("a virtual machine of generation 1 gets and loses interfaces only while it is off; stop "+
-			"instance %s first", g.id)
+		return notSupported("a virtual machine of generation 1 gets and loses interfaces only while it is off; stop " +
+			"the instance first")
 	}
 	return g.takesDevices()
 }

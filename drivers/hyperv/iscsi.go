@@ -1,6 +1,7 @@
 package hyperv
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -85,7 +86,12 @@ func (h *host) connectLUN(ctx context.Context, v *driver.Volume) (path wmi.Path,
 
 // logIn tries the portals of a volume in turn.
 func (h *host) logIn(ctx context.Context, v *driver.Volume, target string) (err error) {
-	if err := h.keepsDisksOffline(ctx); err != nil {
+	name, err := h.initiator(ctx)
+	if want := v.ISCSI.Initiator; err == nil && (name == "" || want != "" && !strings.EqualFold(want, name)) {
+		err = conflict("the volume is exported to %q, and the host's initiator is %q; start the service MSiSCSI, and "+
+			"attach the volume again", want, name)
+	}
+	if err = cmp.Or(err, h.keepsDisksOffline(ctx)); err != nil {
 		return err
 	}
 	login := wmi.Values{"NodeAddress": target, "AuthenticationType": "NONE", "IsPersistent": false}

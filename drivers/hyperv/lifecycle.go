@@ -13,14 +13,15 @@ import (
 )
 
 // plan returns a record for a spec, with the guest's present drives and without its rescue. It checks
-// the whole spec, and changes nothing. keepsRoot is false if the guest gets a new root disk.
-func (g *guest) plan(spec *driver.InstanceSpec, keepsRoot bool) (*record, error) {
+// the whole spec, and changes nothing.
+func (g *guest) plan(spec *driver.InstanceSpec) (*record, error) {
 	r, machineType := &record{}, spec.MachineType
 	if g.record != nil {
 		r, machineType = g.record.clone(), g.record.Hardware.machineType()
 	}
-	if !keepsRoot {
+	if g.rebuilds { // all starts anew but the places of the volumes
 		machineType = ""
+		r.remove(func(d drive) bool { return d.File != "" && d.Role != roleConfig })
 	}
 	w, err := hardwareOf(g.cfg, spec, machineType)
 	if err = cmp.Or(err, checkDevices(spec)); err != nil {
@@ -53,6 +54,9 @@ func (g *guest) plan(spec *driver.InstanceSpec, keepsRoot bool) (*record, error)
 func checkDevices(spec *driver.InstanceSpec) error {
 	if len(spec.Interfaces) > maxInterfaces {
 		return errTooManyInterfaces
+	}
+	if len(spec.Ephemerals()) > 2 {
+		return invalid("a guest has at most two ephemeral disks")
 	}
 	for _, disk := range spec.Ephemerals() {
 		if disk.FileSystem != "" {
@@ -92,8 +96,8 @@ func (g *guest) shapedBy(ref driver.InstanceRef) bool {
 
 // shape gives the guest the record of a spec, with the disks that disks puts into it, and defines the
 // virtual machine. The old guest runs until its new files are complete.
-func (g *guest) shape(ctx context.Context, spec *driver.InstanceSpec, keepsRoot bool, disks func(*record) error) error {
-	r, err := g.plan(spec, keepsRoot)
+func (g *guest) shape(ctx context.Context, spec *driver.InstanceSpec, disks func(*record) error) error {
+	r, err := g.plan(spec)
 	if err != nil {
 		return err
 	}
@@ -143,7 +147,7 @@ func (g *guest) finish(ctx context.Context, powerOn bool) (err error) {
 func (g *guest) install(ctx context.Context, spec *driver.InstanceSpec) (*driver.InstanceStatus, error) {
 	g.remember(spec.Volumes...)
 	if !g.shapedBy(spec.InstanceRef) {
-		if err := g.shape(ctx, spec, false, func(r *record) error { return g.makeRoot(ctx, r, spec) }); err != nil {
+		if err := g.shape(ctx, spec, func(r *record) error { return g.makeRoot(ctx, r, spec) }); err != nil {
 			return nil, err
 		}
 	}
@@ -179,13 +183,14 @@ func (d *Driver) Create(ctx context.Context, spec *driver.InstanceSpec) (st *dri
 	return st, err
 }
 
-// Rebuild implements driver.Driver. The new image may change the generation of the virtual machine.
+// Rebuild implements driver.Driver. It erases all local disks, and the new image may change the generation
+// of the virtual machine.
 func (d *Driver) Rebuild(ctx context.Context, spec *driver.InstanceSpec) (st *driver.InstanceStatus, err error) {
 	err = d.with(ctx, spec.InstanceRef, method{name: "rebuild", undefined: true}, func(g *guest) error {
 		if g.vm == nil && (!g.shapedBy(spec.InstanceRef) || !g.record.Unfinished) {
 			return notFound(g.id)
 		}
-		g.call = cmp.Or(g.call, uuid.NewString()) // the new disk needs a new name
+		g.rebuilds, g.call = true, cmp.Or(g.call, uuid.NewString()) // new disks need new names
 		st, err = g.install(ctx, spec)
 		return err
 	})
@@ -198,7 +203,7 @@ func (d *Driver) Resize(ctx context.Context, spec *driver.InstanceSpec) error {
 		if err := g.isOff(); err != nil {
 			return err
 		}
-		if err := g.shape(ctx, spec, true, func(*record) error { return nil }); err != nil {
+		if err := g.shape(ctx, spec, func(*record) error { return nil }); err != nil {
 			return err
 		}
 		return g.finish(ctx, false)
@@ -213,7 +218,7 @@ func (d *Driver) Redefine(ctx context.Context, spec *driver.InstanceSpec) error 
 }
 
 func (g *guest) redefine(ctx context.Context, spec *driver.InstanceSpec) error {
-	r, err := g.plan(spec, true)
+	r, err := g.plan(spec)
 	if err != nil {
 		return err
 	}
@@ -228,6 +233,9 @@ func (d *Driver) Recover(ctx context.Context, spec *driver.InstanceSpec) (st *dr
 	m := method{name: "recover", undefined: true, reads: true, joins: true}
 	err = d.with(ctx, spec.InstanceRef, m, func(g *guest) error {
 		g.remember(spec.Volumes...)
+		if err := g.restoreParent(ctx, spec.Image); err != nil {
+			return err
+		}
 		if g.vm == nil {
 			if g.record.Moving || g.damage() != "" {
 				return notFound(g.id)

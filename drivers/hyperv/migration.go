@@ -275,6 +275,9 @@ func (g *guest) leave(ctx context.Context) error {
 	if g.record == nil || !g.record.Moving {
 		return g.logOut(ctx)
 	}
+	if expected, err := g.settingsOf(ctx, g.id, planned); err != nil || len(expected) > 0 { // this is its destination
+		return err
+	}
 	return g.forget(ctx, g.record.drive(func(d drive) bool {
 		return d.File != "" && !d.CD && exists(g.file(d.File))
 	}) == nil)
@@ -282,7 +285,10 @@ func (g *guest) leave(ctx context.Context) error {
 
 // AbortMigration implements driver.Driver.
 func (d *Driver) AbortMigration(ctx context.Context, ref *driver.InstanceRef) error {
-	return d.with(ctx, *ref, method{name: "abort-migration", joins: true}, func(g *guest) error {
+	return d.with(ctx, *ref, method{name: "abort-migration", undefined: true, joins: true}, func(g *guest) error {
+		if g.vm == nil {
+			return cmp.Or(g.leave(ctx), notFound(g.id))
+		}
 		j, err := g.migration(ctx)
 		if j == nil {
 			return cmp.Or(err, conflict("instance %s is not being migrated", g.id))

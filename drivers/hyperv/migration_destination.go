@@ -62,22 +62,6 @@ func (g *guest) destroyPlanned(ctx context.Context) error {
 	return err
 }
 
-// prunePlanned removes the planned virtual machines of migrations that have ended before PrepareMigration,
-// and so had no rollback.
-func (h *host) prunePlanned(ctx context.Context, seen *lastUse, keep time.Duration) error {
-	all, err := list[vmSetting](ctx, h, settingsClass, begins("ElementName", namePrefix),
-		equal("VirtualSystemType", planned))
-	for i := 0; i < len(all) && err == nil; i++ {
-		id, ours := h.owner(&all[i])
-		g := &guest{host: h, id: id}
-		if ours && seen.idle(id, exists(g.file(recordFile))) > keep {
-			seen.times.Delete(id)
-			err = g.destroyPlanned(ctx)
-		}
-	}
-	return err
-}
-
 // PrepareMigration implements driver.Driver.
 func (d *Driver) PrepareMigration(ctx context.Context, req *driver.MigrateRequest) error {
 	return d.with(ctx, req.InstanceRef, method{name: "prepare", absent: true}, func(g *guest) error {

@@ -164,3 +164,29 @@ func TestAbandonedPlannedVM(t *testing.T) {
 	require.NoError(t, m.to.d.host.prunePlanned(m.to.ctx(), &seen, 0))
 	require.Empty(t, m.to.sim.VMs())
 }
+
+// TestMigrationOutlastsItsCall wants the source cleaned by the agent's next call, or else by the sweep.
+func TestMigrationOutlastsItsCall(t *testing.T) {
+	t.Parallel()
+	for _, byAgent := range []bool{true, false} {
+		m := newMove(t, simulator.Config{}, simulator.Config{})
+		require.Empty(t, m.prepare())
+		var gone lastUse
+		sweep := func(l *lab) {
+			require.NoError(t, l.d.host.tidyGuests(l.ctx(), &gone, -1))
+		}
+		sweep(m.to) // which must keep what it has prepared
+		g := m.from.guest(m.spec)
+		k, err := handshakeOf(m.req)
+		require.NoError(t, err)
+		args, err := g.beginMigration(m.from.ctx(), k)
+		require.NoError(t, err)
+		require.NoError(t, g.do(m.from.ctx(), migrationService, "MigrateVirtualSystemToHost", args))
+		if byAgent {
+			require.ErrorIs(t, m.from.d.AbortMigration(m.from.ctx(), next(m.spec)), driver.ErrNotFound)
+		} else {
+			sweep(m.from)
+		}
+		m.from.requireEmpty()
+	}
+}

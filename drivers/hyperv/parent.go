@@ -10,9 +10,6 @@ import (
 	"hash/crc32"
 	"os"
 	"path/filepath"
-	"slices"
-	"sync"
-	"time"
 
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -25,9 +22,11 @@ func (h *host) parentsDir() string { return filepath.Join(h.cfg.InstancesDir, "_
 
 func (h *host) parentFile(name string) string { return filepath.Join(h.parentsDir(), name) }
 
-// parentOf returns the name of an image's parent, which is the same on all hosts.
+// parentOf returns the name of an image's parent, which is the same on all hosts. The same bytes
+// with another format are another disk.
 func parentOf(image *driver.Image) string {
-	return fmt.Sprintf("%x.vhdx", sha256.Sum256([]byte(cmp.Or(image.SHA512, image.ID+image.Path))))
+	source := image.DiskFormat + " " + cmp.Or(image.SHA512, image.ID+image.Path)
+	return fmt.Sprintf("%x.vhdx", sha256.Sum256([]byte(source)))
 }
 
 // makeParent makes the parent of an image, unless the host has it.
@@ -74,64 +73,11 @@ func stamp(path string, id [32]byte) (err error) {
 	return file.Sync()
 }
 
-// keepUnused is how long a parent stays after its last child has gone.
-const keepUnused = 24 * time.Hour
-
-// lastUse has the time at which things were last seen in use, or first seen at all.
-type lastUse struct{ times sync.Map }
-
-// idle notes whether something is in use, and returns for how long it has not been.
-func (u *lastUse) idle(name string, used bool) time.Duration {
-	if used {
-		u.times.Delete(name)
-		return 0
+// restoreParent makes the parent of the guest's root disk again, if it is missing and is that of the image.
+func (g *guest) restoreParent(ctx context.Context, image *driver.Image) error {
+	isChild := func(d drive) bool { return d.Parent == parentOf(image) }
+	if image == nil || g.record == nil || g.record.drive(isChild) == nil {
+		return nil
 	}
-	since, _ := u.times.LoadOrStore(name, time.Now())
-	return time.Since(since.(time.Time))
-}
-
-// pruneParents removes the parents, and drafts of parents, that have been unused for longer than keep.
-func (h *host) pruneParents(ctx context.Context, keep time.Duration) error {
-	records, err := h.readRecords()
-	if err != nil {
-		return err
-	}
-	vms, err := h.findAll(ctx)
-	if err != nil {
-		return err
-	}
-	for id := range vms {
-		if !exists(filepath.Join(h.folder(id), recordFile)) {
-			return fmt.Errorf("instance %s has no record, and may need any parent", id)
-		}
-	}
-	entries, err := os.ReadDir(h.parentsDir())
-	for i := 0; i < len(entries) && err == nil; i++ {
-		name := entries[i].Name()
-		used := slices.ContainsFunc(records, func(r *record) bool {
-			return slices.ContainsFunc(r.layout(), func(d drive) bool { return d.Parent == name })
-		})
-		var unlock func()
-		if unlock, err = h.locks.Lock(ctx, name); err != nil {
-			break
-		}
-		if h.parents.idle(name, used) > keep {
-			err = h.machine.Remove(h.parentFile(name))
-			h.parents.times.Delete(name)
-		}
-		unlock()
-	}
-	return err
-}
-
-// sweep removes each hour what no guest needs.
-func (h *host) sweep() {
-	var abandoned lastUse
-	for sleep(h.ctx, time.Hour) == nil {
-		err := errors.Join(h.pruneParents(h.ctx, keepUnused), h.prunePlanned(h.ctx, &abandoned, keepUnused),
-			h.logOut(h.ctx))
-		if err != nil && h.ctx.Err() == nil {
-			h.log.Warn("cannot remove what no guest needs", "error", err)
-		}
-	}
+	return g.makeParent(ctx, image)
 }

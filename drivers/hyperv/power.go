@@ -21,7 +21,12 @@ func (g *guest) start(ctx context.Context) (err error) {
 		if damage := g.damage(); damage != "" {
 			return conflict("instance %s cannot start, because %s", g.id, damage)
 		}
-		err = g.define(ctx)
+		if g.vm != nil && g.record.Checkpoint { // define may remove a volume
+			err = g.withoutCheckpoints(ctx)
+		}
+		if err == nil {
+			err = g.define(ctx)
+		}
 	case g.vm.EnabledState == saved: // the host's disks have other numbers after its restart
 		err = inContext(g.insertDrives(ctx, func(d drive) bool { return d.Volume != nil }),
 			"the volumes of the suspended guest cannot be connected again (a hard reboot discards its memory)")
@@ -64,6 +69,11 @@ func (g *guest) cutPower(ctx context.Context) error {
 
 // Stop implements driver.Driver.
 func (d *Driver) Stop(ctx context.Context, req *driver.StopRequest) error {
+	if req.OperationID == "" && req.Timeout == 0 { // the lease has ended, and nothing may delay this
+		return d.with(ctx, req.InstanceRef, method{name: "fence", urgent: true, between: true}, func(g *guest) error {
+			return g.cutPower(ctx)
+		})
+	}
 	return d.with(ctx, req.InstanceRef, method{name: "stop", once: true, urgent: true}, func(g *guest) error {
 		return g.shutDown(ctx, req.Timeout)
 	})

@@ -67,17 +67,17 @@ func (h *host) readRecord(id string) (*record, error) {
 	return r, nil
 }
 
-// readRecords returns the records of all folders, also of those without a virtual machine.
-func (h *host) readRecords() ([]*record, error) {
+// readRecords returns the records of all folders by instance id, also of those without a virtual machine.
+func (h *host) readRecords() (map[string]*record, error) {
 	entries, err := os.ReadDir(h.cfg.InstancesDir)
-	var all []*record
+	all := map[string]*record{}
 	for i := 0; i < len(entries) && err == nil; i++ {
 		var r *record
 		if entries[i].IsDir() {
 			r, err = h.readRecord(entries[i].Name())
 		}
 		if r != nil {
-			all = append(all, r)
+			all[entries[i].Name()] = r
 		}
 	}
 	return all, err

@@ -26,7 +26,7 @@ func (g *guest) enterRescue(ctx context.Context, spec *driver.InstanceSpec) erro
 	if spec.Image == nil {
 		return invalid("the rescue of instance %s has no image", g.id)
 	}
-	r, err := g.plan(spec, true)
+	r, err := g.plan(spec)
 	if err != nil {
 		return err
 	}

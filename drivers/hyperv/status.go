@@ -120,7 +120,8 @@ func (g *guest) damage() string {
 			return fmt.Sprintf("its disk %s is missing", g.file(d.File))
 		}
 		if d.Parent != "" && !exists(g.parentFile(d.Parent)) {
-			return fmt.Sprintf("the parent %s of its root disk is missing", g.parentFile(d.Parent))
+			return fmt.Sprintf("the parent %s of its root disk is missing; a restart of the agent makes it of the "+
+				"image again", g.parentFile(d.Parent))
 		}
 	}
 	return ""

@@ -144,6 +144,15 @@ func (g *guest) takesDevices() error {
 	return nil
 }
 
+// whole returns when a volume has all that the guest has written to it. A checkpoint has the newer data of a
+// file beside it.
+func (g *guest) whole(ctx context.Context, v *driver.Volume) error {
+	if v.ISCSI != nil {
+		return nil
+	}
+	return g.withoutCheckpoints(ctx)
+}
+
 // DetachVolume implements driver.Driver. Hyper-V does not ask the guest.
 func (d *Driver) DetachVolume(ctx context.Context, req *driver.VolumeRequest) error {
 	id := req.Volume.ID
@@ -155,8 +164,11 @@ func (d *Driver) DetachVolume(ctx context.Context, req *driver.VolumeRequest) er
 			if d.IDE && g.isOff() != nil {
 				return conflict("volume %s is the boot disk of instance %s, which is not stopped", id, g.id)
 			}
+			if err := cmp.Or(g.takesDevices(), g.whole(ctx, d.Volume)); err != nil {
+				return err
+			}
 			s, err := g.readStorage(ctx)
-			if err = cmp.Or(err, g.takesDevices()); err != nil {
+			if err != nil {
 				return err
 			}
 			if len(s.controllers) == 0 {
@@ -183,6 +195,9 @@ func (d *Driver) ExtendVolume(ctx context.Context, req *driver.ExtendVolumeReque
 			return driver.Errorf(driver.KindNotFound, "instance %s has no volume %q", g.id, req.VolumeID)
 		case d.Volume.ISCSI != nil && g.isOn() != nil:
 			return nil // the next start reads the size
+		}
+		if err := g.whole(ctx, d.Volume); err != nil {
+			return err
 		}
 		source, err := g.connectVolume(ctx, d.Volume) // reads the size of an iSCSI disk again
 		if err != nil || d.Volume.ISCSI != nil {

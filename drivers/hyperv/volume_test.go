@@ -99,3 +99,12 @@ func TestExtendOnAShare(t *testing.T) {
 		VolumeID: spec.Volumes[0].ID, SizeBytes: 1 << 30}))
 	require.Contains(t, string(qemuImg(t, "info", filepath.Join(l.storage.dir, spec.Volumes[0].SMB.File))), "1 GiB")
 }
+
+func TestVolumeOfAnotherInitiator(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, simulator.Config{}).start()
+	spec := l.spec()
+	spec.Volumes = []driver.Volume{l.storage.lun("a", 1)}
+	spec.Volumes[0].ISCSI.Initiator = "iqn.2026-01.cloud.kilonova:host"
+	require.ErrorContains(t, second(l.d.Create(l.ctx(), spec)), "start the service MSiSCSI")
+}

@@ -213,7 +213,7 @@ func (h *Host) physicalDisk(v *vm, drive *object) (*object, error) {
 	}
 	for _, other := range filter(h.vms, func(other *vm) bool { return other.id != v.id }) {
 		for _, o := range other.config.all(physicalDrive) {
-			if keyOf(o.first("HostResource")) == disk.key && o.text("lun") == disk.text("lun") {
+			if keyOf(o.first("HostResource")) == disk.key {
 				return nil, failure(sharingViolation, "the physical disk belongs to another VM")
 			}
 		}

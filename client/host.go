@@ -449,7 +449,8 @@ func (h *Host) doRegister(ctx context.Context, fp *driver.Fingerprint, epoch uin
 	reserved, checks, system := h.reserved, h.checks, h.system
 	h.mu.Unlock()
 	host := h.describe(fp, caps, reserved)
-	host.Epoch, host.FailedChecks = epoch, slices.Concat(failedChecks(fp.Checks), checks, h.checkInterfaceKinds(caps))
+	host.Epoch, host.FailedChecks = epoch, slices.Concat(failedChecks(fp.Checks), checks, h.checkInterfaceKinds(caps),
+		h.checkSwitches(fp))
 	host.Attributes = system.addTo(host.Attributes)
 	facts, stores, sent := h.networkFacts(), h.volumes.RecentFacts(ctx), time.Now()
 	resp, err := call[instances.HostRegisterResponse](ctx, h.c, "Host.Register", &instances.HostRegisterRequest{

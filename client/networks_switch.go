@@ -58,6 +58,14 @@ func (h *Host) watchSwitchNetworks(ctx context.Context, addr string, epoch uint6
 	})
 }
 
+// checkSwitches fails for each physical network whose virtual switch the driver lacks.
+func (h *Host) checkSwitches(fp *driver.Fingerprint) []instances.FailedCheck {
+	if h.switches == nil || len(fp.Switches) == 0 {
+		return nil
+	}
+	return failedChecks(h.switches.Check(fp.Switches))
+}
+
 // checkInterfaceKinds fails if the driver connects guests in another way than the agent was set up for,
 // because it did not answer at the agent's start or was replaced.
 func (h *Host) checkInterfaceKinds(caps *driver.Capabilities) []instances.FailedCheck {

@@ -64,7 +64,8 @@ func startHyperV(t *testing.T, simulatorProgram, server string) *hyperVFleet {
 			if i > len(addresses) {
 				return "drivers = [\"fake\"]\n network { bridge_mappings = { lab = \"br0\" } }\n"
 			}
-			return fmt.Sprintf("drivers = [\"hyperv\"]\n network { bridge_mappings = { lab = %q } }\n", hyperVSwitch)
+			return fmt.Sprintf("drivers = [\"hyperv\"]\n network { bridge_mappings = { lab = %q, typo = \"Extrenal\" } }\n",
+				hyperVSwitch)
 		},
 		clientFile: func(i int) string {
 			if i > len(addresses) {
@@ -226,6 +227,7 @@ func (f *hyperVFleet) create() string {
 	f.openstack("security group rule create --protocol tcp --dst-port 443 --remote-group web web")
 	f.awaitACL(ins.Host, "443", true)
 
+	require.Equal(t, "hyperv", f.openstack("server show --diagnostics -f value -c driver", id))
 	require.Regexp(t, `xfreerdp /v:HV\d:2179 /vmconnect:\S{36} `, f.cli("instance", "console", "-rdp", id))
 	_, err = f.admin.try("console", "url", "show", "--novnc", id)
 	require.ErrorContains(t, err, "Unavailable console type novnc")
@@ -234,6 +236,7 @@ func (f *hyperVFleet) create() string {
 
 func (f *hyperVFleet) refuseWhatHostsLack(id string) {
 	const noVXLAN, noVolumes = "flat and VLAN networks, not VXLAN", "only volumes of an external Block Storage service"
+	require.Contains(f.t, f.cli("host", "status", "client-1"), `"Extrenal" of bridge_mappings is no virtual switch`)
 	f.openstack("network create overlay")
 	f.openstack("subnet create --network overlay --subnet-range 10.0.0.0/24 overlay")
 	f.openstack("volume create --size 1 ours")
@@ -245,6 +248,8 @@ func (f *hyperVFleet) refuseWhatHostsLack(id string) {
 	}
 	_, err := f.admin.try("server", "add", "network", id, "overlay")
 	require.ErrorContains(f.t, err, noVXLAN)
+	_, err = f.admin.try("server", "add", "network", id, "lab")
+	require.ErrorContains(f.t, err, "only while it is off")
 	_, err = f.admin.try("server", "add", "volume", id, "ours")
 	require.ErrorContains(f.t, err, noVolumes)
 }

@@ -8,9 +8,11 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -86,6 +88,19 @@ func (s *Switches) Facts() networks.Agent {
 	const why = "the virtual switches of the hypervisor carry only flat and VLAN networks"
 	return networks.Agent{Physical: slices.Sorted(maps.Keys(s.cfg.BridgeMappings)),
 		Missing: map[networks.NetworkType]string{networks.TypeVXLAN: why + ", not VXLAN", networks.TypeLocal: why}}
+}
+
+// Check returns a failed check for each mapping to another switch than these.
+func (s *Switches) Check(switches []string) (failed []driver.HostCheck) {
+	for _, physical := range slices.Sorted(maps.Keys(s.cfg.BridgeMappings)) {
+		name := s.cfg.BridgeMappings[physical]
+		if !slices.ContainsFunc(switches, func(other string) bool { return strings.EqualFold(name, other) }) {
+			failed = append(failed, driver.HostCheck{Name: CheckPhysical,
+				Text:   fmt.Sprintf("%q of bridge_mappings is no virtual switch (want one of %q)", name, switches),
+				Blocks: driver.Ability(instances.AbilityPhysical(physical))})
+		}
+	}
+	return failed
 }
 
 // Close ends the updates. The ports keep their settings.

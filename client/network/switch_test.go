@@ -135,6 +135,8 @@ func TestSwitchesFollowViews(t *testing.T) {
 			status, _ := s.Status("p")
 			return status.Report().Status
 		}
+		require.Empty(t, s.Check([]string{"other", `BOB'S "lan"`}))
+		require.Contains(t, s.Check([]string{"other"})[0].Text, `is no virtual switch (want one of ["other"])`)
 		port, busy := networks.HostPort{ID: "p", InstanceID: "a", NoSecurity: true}, networks.HostPort{ID: "q",
 			InstanceID: "busy"}
 		require.Equal(t, networks.PortActive, apply(port, busy), "a busy guest delays no other")

@@ -170,10 +170,14 @@ func logEnd(_ context.Context, lines int) (source, text string) {
 
 // Reload tells the service to read its configuration again.
 func Reload() error {
-	return withService(false, func(s *mgr.Service) error {
+	err := withService(false, func(s *mgr.Service) error {
 		_, err := s.Control(svc.ParamChange)
 		return err
 	})
+	if errors.Is(err, errNoService) {
+		return errors.New("this machine has no service kilonova (want `kilonova join` first)")
+	}
+	return err
 }
 
 // Remove returns the steps that remove the service, its firewall rules and its program.

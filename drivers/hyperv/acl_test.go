@@ -140,8 +140,12 @@ func TestPortSettings(t *testing.T) {
 	nic = newInterface(t)
 	require.ErrorContains(t, second(l.d.AttachInterface(l.ctx(), request())), "generation 1")
 	require.Len(t, l.inspect(spec).Devices, 1)
+	nic.SwitchPort.Switch = "' OR ElementName <> '"
+	spec.Interfaces[0].SwitchPort = nic.SwitchPort
+	require.NoError(t, l.d.Redefine(l.ctx(), spec))
+	require.ErrorContains(t, l.reboot(spec), "has 0 virtual switches")
+	require.Equal(t, driver.PowerRunning, l.inspect(spec).Power)
 	l.stop(spec)
-	nic.SwitchPort.Switch = "' OR Name <> '"
 	require.ErrorContains(t, second(l.d.AttachInterface(l.ctx(), request())), "has 0 virtual switches")
 	require.Len(t, l.inspect(spec).Devices, 1, "a port without a switch would prevent the next start")
 }

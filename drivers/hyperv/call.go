@@ -30,7 +30,9 @@ func query[T any](ctx context.Context, h *host, namespace wmi.Namespace, wql str
 	call, cancel := h.limit(ctx)
 	defer cancel()
 	objects, err := h.wmi.Query(call, namespace, wql)
-	return decodeAll[T](objects, wmiError(ctx, wql, namespace, err))
+	_, from, _ := strings.Cut(wql, " FROM ")
+	class, _, _ := strings.Cut(from, " ")
+	return decodeAll[T](objects, wmiError(ctx, "ask WMI for "+class, namespace, err))
 }
 
 // list returns the objects of a class of Hyper-V that meet all conditions.

@@ -35,7 +35,7 @@ const needsRights = "run the agent as SYSTEM, or elevated as an administrator"
 
 var (
 	errNoRole = unavailable("the Hyper-V role is missing on this host; install it with " +
-		"'Install-WindowsFeature Hyper-V -Restart'")
+		"'Install-WindowsFeature Hyper-V -IncludeManagementTools -Restart'")
 	// errNoAnswer explains an empty list, which WMI returns instead of an error in both cases.
 	errNoAnswer = unavailable("Hyper-V lists nothing: the service vmms is starting or stopped, or the driver "+
 		"lacks rights (%s)", needsRights)

@@ -159,11 +159,15 @@ func (h *host) checkSwitches(ctx context.Context, f *driver.Fingerprint) driver.
 		names = append(names, s.ElementName)
 	}
 	slices.Sort(names)
-	if f.Attributes["driver.hyperv.switches"] = strings.Join(names, ", "); err == nil && len(names) == 0 {
-		err = errors.New("Hyper-V has no virtual switch")
+	var blocks driver.Ability
+	if err == nil {
+		f.Switches = names
 	}
-	return outcome("switches", strings.Join(names, ", "), err, "",
-		"New-VMSwitch -Name external -NetAdapterName (Get-NetAdapter -Physical)[0].Name")
+	if err == nil && len(names) == 0 {
+		err, blocks = errors.New("Hyper-V has no virtual switch"), driver.AbilityNetworks
+	}
+	return outcome("switches", strings.Join(names, ", "), err, blocks,
+		"New-VMSwitch -Name External -NetAdapterName (Get-NetAdapter -Physical)[0].Name")
 }
 
 func (h *host) checkMigration(ctx context.Context) driver.HostCheck {

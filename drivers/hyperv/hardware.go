@@ -61,6 +61,7 @@ func hardwareKeys(spec *driver.InstanceSpec) (map[string]string, error) {
 	keys := map[string]string{}
 	maps.Copy(keys, spec.Properties())
 	maps.Copy(keys, spec.ExtraSpecs)
+	var lacking []string
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		value := strings.ToLower(keys[key])
 		keys[key] = value
@@ -73,8 +74,11 @@ func hardwareKeys(spec *driver.InstanceSpec) (map[string]string, error) {
 			return nil, invalid("invalid %s %q on Hyper-V (want %s)", key, value, strings.Join(allowed, " or "))
 		case known || slices.Contains([]string{"", "false", "no", "off", "0", "none", "disabled"}, value):
 		case strings.HasPrefix(key, "hw:") || strings.HasPrefix(key, "hw_") || strings.HasPrefix(key, "quota:"):
-			return nil, invalid("Hyper-V cannot provide %s=%s; remove the key from the image or flavor", key, value)
+			lacking = append(lacking, key+"="+value)
 		}
+	}
+	if len(lacking) > 0 {
+		return nil, invalid("Hyper-V cannot provide %s of the image or flavor", strings.Join(lacking, ", "))
 	}
 	return keys, nil
 }

@@ -64,7 +64,7 @@ func TestRefusedSpecsLeaveNothing(t *testing.T) {
 	for want, change := range map[string]func(*driver.InstanceSpec){
 		"want ide or scsi":            keys("hw_disk_bus=virtio"),
 		"cannot provide hw_vif_model": keys("hw_vif_model=virtio"),
-		"cannot provide hw:tpm":       keys("hw:tpm_version=2.0"),
+		"hw:pmu=true, hw_x=1":         keys("hw:pmu=true hw_x=1"),
 		"want hyperv-gen1 or":         keys("hw_machine_type=q35"),
 		"does not fit hw_machine":     keys("hw_machine_type=hyperv-gen1 hw_firmware_type=uefi"),
 		"hw_firmware_type=uefi":       keys("os_secure_boot=required"),

@@ -29,6 +29,7 @@ func TestFingerprint(t *testing.T) {
 	require.NoError(t, f.Validate())
 	require.Empty(t, f.HealthDescription)
 	require.Equal(t, driver.Inventory{VCPUs: 8, MemoryMiB: 4096, DiskGiB: 100}, f.Inventory)
+	require.Equal(t, []string{awkward}, f.Switches)
 	require.EqualValues(t, 10020348, f.HypervisorVersion)
 
 	for _, test := range []struct {

@@ -39,13 +39,13 @@ type nic struct {
 }
 
 type virtualSwitch struct {
-	Path              wmi.Path `wmi:"path"`
-	Name, ElementName string   // Name is the GUID
+	Path        wmi.Path `wmi:"path"`
+	ElementName string
 }
 
-// findSwitch returns the one switch that has a name or GUID.
+// findSwitch returns the one switch that has a name.
 func (h *host) findSwitch(ctx context.Context, name string) (wmi.Path, error) {
-	found, err := list[virtualSwitch](ctx, h, switchClass, equal("ElementName", name)+" OR "+equal("Name", name))
+	found, err := list[virtualSwitch](ctx, h, switchClass, equal("ElementName", name))
 	if err == nil && len(found) == 0 {
 		_, err = first(list[object](ctx, h, systemService))
 	}

@@ -127,6 +127,11 @@ func (d *Driver) Reboot(ctx context.Context, req *driver.RebootRequest) error {
 		if damage := g.damage(); damage != "" {
 			return conflict("instance %s would not start again, because %s", g.id, damage)
 		}
+		for _, i := range g.record.Interfaces {
+			if _, err := g.findSwitch(ctx, i.SwitchPort.Switch); err != nil {
+				return err
+			}
+		}
 		if !g.startedByThisCall() {
 			if err := g.shutDown(ctx, timeout); err != nil {
 				return err

@@ -89,8 +89,11 @@ func (networkFilter) why(q *query, h *candidate) string {
 			return why
 		}
 	}
-	return "the virtual switches of the hypervisor do not serve " + q.Services
+	return NotServed + q.Services
 }
+
+// NotServed begins the reason for what a host with networks.Agent.OnlySwitches lacks. Users may read it.
+const NotServed = "the virtual switches of the hypervisor do not serve "
 
 // agents has the network agents of all hosts.
 type agents struct {

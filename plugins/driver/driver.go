@@ -446,6 +446,8 @@ type Fingerprint struct {
 	Attributes         map[string]string // anything else worth showing
 	// Checks are the driver's tests of the host, passed and failed, each name once.
 	Checks []HostCheck
+	// Switches has all that SwitchPortInterface.Switch may be, in any letter case; empty if that is not known.
+	Switches []string
 }
 
 // EventType says what a guest did.

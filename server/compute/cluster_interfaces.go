@@ -11,6 +11,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 	"github.com/kilonova-cloud/kilonova/server/network"
@@ -91,7 +92,7 @@ func (c *clusterNetworks) checkHostCarries(ctx context.Context, ins *instances.I
 	case n != nil && !a.Carries(n):
 		why = cmp.Or(a.Missing[n.Type], "it is not connected to that network")
 	case need != "":
-		why = "the virtual switches of the hypervisor do not serve " + need
+		why = scheduler.NotServed + need
 	default:
 		return nil
 	}
@@ -105,6 +106,9 @@ func waitFor(ctx context.Context, core nomadlike.Core, id structs.OperationID) e
 		return structs.Errorf(structs.KindTimeout, "the interface is not attached yet: see the actions of the instance")
 	case op.Status == instances.OpCancelled:
 		return conflict("The attachment was canceled, for example because instance %s is being deleted", op.InstanceID)
+	case op.Status != instances.OpSucceeded &&
+		(op.ErrorKind == structs.KindInvalid || op.ErrorKind == structs.KindNotSupported): // as public as in a fault
+		return invalid("Failed to attach network adapter device to %s: %s", op.InstanceID, op.Error)
 	case op.Status != instances.OpSucceeded:
 		return structs.Errorf(structs.KindInternal, "Failed to attach network adapter device to %s", op.InstanceID)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/whatif"
@@ -92,7 +93,8 @@ func (s *Service) fit(ctx context.Context, caller policy.Caller, sim *whatif.Sim
 	var filters strings.Builder
 	for _, f := range o.Explanation.Refused {
 		fmt.Fprintf(&filters, "; %s refuses %d", f.Filter, f.Count)
-		if _, rule, ok := strings.Cut(f.Example, ": "); ok && f.Filter == "JobFilter" { // without the host's name
+		_, rule, ok := strings.Cut(f.Example, ": ") // without the host's name
+		if ok && (f.Filter == "JobFilter" || strings.HasPrefix(rule, scheduler.NotServed)) {
 			fmt.Fprintf(&filters, " (%s)", rule)
 		}
 	}

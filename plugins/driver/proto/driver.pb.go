@@ -358,6 +358,7 @@ type FingerprintResponse struct {
 	Cpu                *CPUInfo               `protobuf:"bytes,9,opt,name=cpu,proto3" json:"cpu,omitempty"`
 	Attributes         map[string]string      `protobuf:"bytes,10,rep,name=attributes,proto3" json:"attributes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Checks             []*HostCheck           `protobuf:"bytes,11,rep,name=checks,proto3" json:"checks,omitempty"`
+	Switches           []string               `protobuf:"bytes,12,rep,name=switches,proto3" json:"switches,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -465,6 +466,13 @@ func (x *FingerprintResponse) GetAttributes() map[string]string {
 func (x *FingerprintResponse) GetChecks() []*HostCheck {
 	if x != nil {
 		return x.Checks
+	}
+	return nil
+}
+
+func (x *FingerprintResponse) GetSwitches() []string {
+	if x != nil {
+		return x.Switches
 	}
 	return nil
 }
@@ -5581,7 +5589,7 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x06traits\x18\x05 \x03(\tR\x06traits\x12'\n" +
 	"\x0finterface_kinds\x18\x06 \x03(\tR\x0einterfaceKinds\x12!\n" +
 	"\fvolume_kinds\x18\a \x03(\tR\vvolumeKinds\x122\n" +
-	"\x15migration_needs_image\x18\b \x01(\bR\x13migrationNeedsImage\"\xe0\x04\n" +
+	"\x15migration_needs_image\x18\b \x01(\bR\x13migrationNeedsImage\"\xfc\x04\n" +
 	"\x13FingerprintResponse\x12\x18\n" +
 	"\ahealthy\x18\x01 \x01(\bR\ahealthy\x12-\n" +
 	"\x12health_description\x18\x02 \x01(\tR\x11healthDescription\x12'\n" +
@@ -5596,7 +5604,8 @@ const file_proto_driver_proto_rawDesc = "" +
 	"attributes\x18\n" +
 	" \x03(\v27.kilonova.driver.v1.FingerprintResponse.AttributesEntryR\n" +
 	"attributes\x125\n" +
-	"\x06checks\x18\v \x03(\v2\x1d.kilonova.driver.v1.HostCheckR\x06checks\x1a=\n" +
+	"\x06checks\x18\v \x03(\v2\x1d.kilonova.driver.v1.HostCheckR\x06checks\x12\x1a\n" +
+	"\bswitches\x18\f \x03(\tR\bswitches\x1a=\n" +
 	"\x0fAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"w\n" +

@@ -61,7 +61,7 @@ func flatDiagnostics(d *instances.Diagnostics) map[string]int64 {
 }
 
 // diagnosticsDrivers are the values that the API allows for driver.
-var diagnosticsDrivers = []string{"libvirt", "xenapi", "vmwareapi", "ironic"}
+var diagnosticsDrivers = []string{"libvirt", "xenapi", "hyperv", "vmwareapi", "ironic"}
 
 func diagnosticsView(rd state.Reader, ins *instances.Instance, d *instances.Diagnostics) map[string]any {
 	// Other drivers are shown as libvirt, like Nova's fake driver.

@@ -37,6 +37,8 @@ type Config struct {
 	ShutdownRetry settings.Duration `json:"shutdown_retry"`
 	// CallTimeout is how long WMI may take to answer one call. Default: 60s.
 	CallTimeout settings.Duration `json:"call_timeout"`
+
+	dataDir string // the driver's, or StateDir if it has none
 }
 
 // parseConfig reads the settings and fills in the defaults. Errors are ErrInvalid and name the key.
@@ -49,6 +51,7 @@ func parseConfig(from *driver.Configuration) (*Config, error) {
 	}
 	c.InstancesDir = filepath.Clean(cmp.Or(c.InstancesDir, filepath.Join(from.DataDir, "instances")))
 	c.StateDir = filepath.Clean(cmp.Or(c.StateDir, filepath.Join(from.DataDir, "state")))
+	c.dataDir = cmp.Or(from.DataDir, c.StateDir)
 	switch {
 	case !filepath.IsAbs(c.InstancesDir):
 		return nil, invalid("invalid instances_dir %q (want an absolute path)", c.InstancesDir)

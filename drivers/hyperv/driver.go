@@ -140,7 +140,7 @@ func (h *host) makeFolders() (err error) {
 // noteInstancesDir refuses a new instances_dir while the old one has guests. They would run on unseen, also
 // after the end of the lease.
 func (h *host) noteInstancesDir() error {
-	note := filepath.Join(h.cfg.StateDir, "instances_dir")
+	note := filepath.Join(h.cfg.dataDir, "instances_dir") // a check beside the agent has another
 	old, _ := os.ReadFile(note) // a new host has none
 	if strings.EqualFold(string(old), h.cfg.InstancesDir) {
 		return nil

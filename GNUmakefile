@@ -77,13 +77,13 @@ check: lint race sim-test ## Linters, all unit tests, the race detector, and the
 # The tests of SEQUENTIAL mostly compute, and take ten times as long with the race detector. `make e2e-long`
 # runs them with it too, and with all cases of properties.
 SEQUENTIAL := server/[a-z]*/api(/.*)?|server/(walk|lists|httpapi/schema)|command(/jobfile|/agent/config)?|internal/docs
-SEQUENTIAL := $(SEQUENTIAL)|nomadlike/(entity/.*|work/commands|state/btree|scheduler|whatif)|plugins/selinux
+SEQUENTIAL := $(SEQUENTIAL)|nomadlike/(entity/.*|work/commands|state/btree|scheduler|whatif)|plugins/selinux|drivers/hyperv
 .PHONY: race
 race:
 	go test -vet=off -count=1 $(UNIT) $$(go list ./... | grep -xE '$(MODULE)/($(SEQUENTIAL))')
 	RAPID_CHECKS=25 $(GO_RACE) -count=1 -timeout 20m $(UNIT) $$(go list ./... | grep -vxE '$(MODULE)/($(SEQUENTIAL))' | \
 		grep -vx $(patsubst ./%,-e $(MODULE)/%,$(SERVICES) ./drivers/libvirt ./internal/lint))
-	$(GO_RACE) -count=1 -short $(SERVICES) ./drivers/libvirt
+	$(GO_RACE) -count=1 -short $(SERVICES) ./drivers/libvirt ./drivers/hyperv
 
 # The simulator has one thread, so the race detector would find nothing. See website/docs/simulator.md.
 .PHONY: sim-test

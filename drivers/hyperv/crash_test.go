@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
@@ -15,6 +16,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/simulator"
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
+	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -168,7 +170,9 @@ func second[T any](_ T, err error) error { return err }
 func (l *lab) requireAsRecorded(spec *driver.InstanceSpec) {
 	t, g := l.t, l.guest(spec)
 	t.Helper()
-	require.Len(t, l.sim.VMs(), 1)
+	require.Eventually(t, func() bool { // any call removes a twin that a job of a dead driver has made
+		return len(l.sim.VMs()) == 1 || second(l.d.Recover(l.ctx(), spec)) == nil && len(l.sim.VMs()) == 1
+	}, testwait.Timeout, time.Millisecond)
 	require.False(t, g.record.Unfinished || g.record.Checkpoint)
 	s, err := g.readStorage(l.ctx())
 	require.NoError(t, err)

@@ -31,8 +31,10 @@ const (
 	FormatChecks Format = 8
 	// FormatJobs adds jobs.
 	FormatJobs Format = 9
+	// FormatCertificates adds the certificates of projects, and rules for instances that move or have failed.
+	FormatCertificates Format = 10
 	// FormatCurrent is the newest format that this program can apply.
-	FormatCurrent = FormatJobs
+	FormatCurrent = FormatCertificates
 )
 
 // typeFormats has the formats that introduced the types which FormatFirst lacks.

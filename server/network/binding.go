@@ -95,11 +95,9 @@ func (s *Service) CreateBinding(ctx context.Context, caller policy.Caller, id st
 	h := instances.HostByName(rd, spec.Host)
 	switch {
 	case h == nil:
-		return nil, conflict(networks.ReasonBindingFailed, "Binding for port %s on host %s could not be created: "+
-			"the host is unknown.", id, spec.Host)
+		return nil, cannotBind(id, spec.Host, "the host is unknown")
 	case spec.VNICType != nil && *spec.VNICType != "":
-		return nil, conflict(networks.ReasonBindingFailed, "Binding for port %s on host %s could not be created: "+
-			"the host has no devices for vnic_type %s.", id, spec.Host, *spec.VNICType)
+		return nil, cannotBind(id, spec.Host, "the host has no devices for vnic_type "+*spec.VNICType)
 	}
 	b, err := networks.BindingCreate.Propose(ctx, s.core, &networks.BindingCreateRequest{PortID: id, HostID: h.ID,
 		Profile: spec.Profile, Now: now()})
@@ -159,8 +157,7 @@ func (s *Service) UpdateBinding(ctx context.Context, caller policy.Caller, id st
 		case err != nil:
 			return nil, err
 		case spec.Host != "" && spec.Host != host || spec.VNICType != nil && *spec.VNICType != old.VNICType:
-			return nil, conflict(networks.ReasonBindingFailed,
-				"The host and the vnic_type of a binding cannot be changed: create another binding.")
+			return nil, cannotBind(id, host, "its host and vnic_type cannot be changed; create another binding")
 		case spec.Profile == nil:
 			return b, nil
 		}
@@ -179,4 +176,9 @@ func (s *Service) UpdateBinding(ctx context.Context, caller policy.Caller, id st
 		}
 		return pickBinding(changed, host)
 	})
+}
+
+func cannotBind(id structs.PortID, host, reason string) error {
+	return conflict(networks.ReasonBindingFailed, "Binding for port %s on host %s could not be created or updated. "+
+		"Reason: %s.", id, host, reason)
 }

@@ -3,6 +3,7 @@ package network
 import (
 	"context"
 	"iter"
+	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -60,7 +61,7 @@ func (s *Service) checkFloatingIP(rd state.Reader, caller policy.Caller, old *ne
 		return nil
 	}
 	if old != nil && old.PortID == f.PortID {
-		return nil
+		return checkFixedIP(networks.GetPort(rd, f.PortID), f)
 	}
 	p, err := s.Ports.find(rd, caller, f.PortID)
 	if err != nil {
@@ -74,6 +75,18 @@ func (s *Service) checkFloatingIP(rd state.Reader, caller policy.Caller, old *ne
 	if networks.GetAgent(rd, p.Binding.HostID).OnlySwitches() {
 		return invalid(networks.ReasonBadRequest, "Bad floatingip request: Port %s is on a virtual switch of its "+
 			"hypervisor, which does not serve floating IPs.", p.ID)
+	}
+	return checkFixedIP(p, f)
+}
+
+// checkFixedIP wants the address that a floating IP leads to, if its port has a choice.
+func checkFixedIP(p *networks.Port, f *networks.FloatingIP) error {
+	if p == nil || f.FixedIP.IsValid() {
+		return nil
+	}
+	if len(slices.DeleteFunc(slices.Clone(p.FixedIPs), func(ip networks.FixedIP) bool { return ip.Address.Is6() })) > 1 {
+		return invalid(networks.ReasonBadRequest, "Bad floatingip request: Port %s has multiple fixed IPv4 addresses.  "+
+			"Must provide a specific IPv4 address when assigning a floating IP.", p.ID)
 	}
 	return nil
 }

@@ -33,7 +33,7 @@ func TestOtherProjectsAreOutOfReach(t *testing.T) {
 
 	_, err = s.Ports.Update(t.Context(), guest, port.ID, Change[networks.PortSpec]{Given: Given{"device_id"},
 		Apply: func(p *networks.PortSpec) { p.Port.DeviceID = "victim" }})
-	require.ErrorContains(t, err, "not owned by your tenant", "the instance of another project")
+	require.ErrorContains(t, err, "not owned by your project", "the instance of another project")
 
 	routers, err := s.Routers.Create(t.Context(), guest, []Creation[networks.RouterSpec]{{}})
 	require.NoError(t, err)

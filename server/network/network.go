@@ -147,9 +147,8 @@ func (s *Service) checkMTU(rd state.Reader, n *networks.Network) error {
 }
 
 func smallMTU(n *networks.Network, subnet any) error {
-	return conflict("NetworkMTUSubnetConflict", "MTU %d of network %s is too small for IPv6 subnet %s (want at "+
-		"least %d)",
-		n.MTU, n.ID, subnet, minMTUv6)
+	return conflict("NetworkMTUSubnetConflict", "MTU of %s is not valid, subnet requires a minimum of %d: %d is too "+
+		"small for IPv6 subnet %s", n.ID, minMTUv6, n.MTU, subnet)
 }
 
 // checkZones returns an error if an availability zone does not exist.

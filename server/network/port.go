@@ -195,15 +195,15 @@ func checkDeviceChange(rd state.Reader, caller policy.Caller, old, p *networks.P
 	case p.ServesDevice():
 		return invalidInput("device_owner %s is reserved: add an interface to a router instead", p.DeviceOwner)
 	case old.Managed() || deviceProject(rd, old.DeviceID) != "":
-		return conflict(networks.ReasonPortInUse, "Port %s belongs to %s %s: remove it there.", p.ID, old.DeviceOwner,
-			old.DeviceID)
+		return conflict(networks.ReasonPortInUse, "Unable to complete operation on port %s for network %s. Port "+
+			"already has an attached device %s. Remove it from that %s.", p.ID, p.NetworkID, old.DeviceID, old.DeviceOwner)
 	case p.DeviceOwner == networks.OwnerDHCP && !anyProject(caller):
 		return invalidInput("device_owner %s is reserved: set enable_dhcp on a subnet instead", p.DeviceOwner)
 	case project == "":
 		return nil
 	case project != p.ProjectID:
 		return conflict("DeviceIDNotOwnedByTenant",
-			"The following device_id %s is not owned by your tenant or matches another tenants router.", p.DeviceID)
+			"The following device_id %s is not owned by your project or matches another project router.", p.DeviceID)
 	}
 	return invalidInput("device_id %s is an instance or a router: add the port there as an interface", p.DeviceID)
 }
@@ -225,8 +225,8 @@ func checkPortSecurity(old, p *networks.Port) error {
 	case !p.NoSecurity:
 		return nil
 	case len(p.Groups) > 0 && old != nil && slices.Equal(old.Groups, p.Groups):
-		return conflict("PortSecurityPortHasSecurityGroup", "Port %s has security groups: remove them to disable "+
-			"port security.", p.ID)
+		return conflict("PortSecurityPortHasSecurityGroup", "Port has security group associated. Cannot disable "+
+			"port security or IP address until security group is removed.")
 	case len(p.Groups) > 0:
 		return invalid(networks.ReasonSecurityNeedsAddress, "Port security must be enabled and port must have an IP "+
 			"address in order to use security groups.")

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
@@ -54,6 +56,9 @@ func (s *Service) SetQuota(ctx context.Context, caller policy.Caller, p structs.
 		if _, ok := known[name]; !ok {
 			return nil, invalid("HTTPBadRequest", "Unrecognized attribute(s) '%s' (want some of %s)", name,
 				strings.Join(slices.Sorted(maps.Keys(known)), ", "))
+		}
+		if slices.Contains(networks.AbsentQuotas, name) && !settings.Reached(s.core.Stale(), fsm.FormatCertificates) {
+			return nil, invalidInput("the quota %s can be set after every server is upgraded.", name)
 		}
 		if limits[name] < -1 {
 			return nil, invalidInput("quota limit for %s must be -1 or greater.", name)

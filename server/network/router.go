@@ -2,6 +2,8 @@ package network
 
 import (
 	"context"
+	"maps"
+	"net/netip"
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
@@ -47,11 +49,27 @@ func (s *Service) checkRouter(rd state.Reader, caller policy.Caller, old *networ
 			return err
 		}
 	}
+	if p := networks.GatewayPort(rd, v.ID); old != nil && p != nil && namesTheSame(spec.External, p.FixedIPs) {
+		spec.SetExternal = false
+	}
 	if len(v.Routes) > maxRoutes {
 		return invalid("RoutesExhausted", "Unable to complete operation for %s. The number of routes exceeds the "+
 			"maximum %d.", v.ID, maxRoutes)
 	}
 	return checkZones(rd, v.ZoneHints)
+}
+
+// namesTheSame reports whether the wishes name the subnets and addresses of a gateway, and no others. Neutron
+// takes that as no change, also if a subnet is named twice.
+func namesTheSame(wishes, have []networks.FixedIP) bool {
+	named := func(ips []networks.FixedIP) map[any]bool {
+		set := map[any]bool{structs.SubnetID(""): true, netip.Addr{}: true}
+		for _, ip := range ips {
+			set[ip.SubnetID], set[ip.Address] = true, true
+		}
+		return set
+	}
+	return maps.Equal(named(wishes), named(have))
 }
 
 // AddInterface connects a router to a subnet, or to the subnets of a port, and returns the port.

@@ -86,6 +86,7 @@ func (s *Service) securityGroupRuleKind() kind[structs.SecurityGroupRuleID, netw
 					return err
 				}
 			}
+			normalizeRule(r)
 			return checkRule(r)
 		},
 		create: func(ctx context.Context, list []networks.SecurityGroupRule,
@@ -117,63 +118,6 @@ func (o *groupRuleObject) PolicyAttribute(name string) (value string, present bo
 		return policy.Flag(o.group.Default()), true
 	}
 	return "", false
-}
-
-// portProtocols are the protocols with ports.
-var portProtocols = []int{networks.ProtocolNumber("dccp"), networks.ProtocolNumber("sctp"),
-	networks.ProtocolNumber("tcp"), networks.ProtocolNumber("udp"), networks.ProtocolNumber("udplite")}
-
-// checkRule validates the conditions of a rule.
-func checkRule(r *networks.SecurityGroupRule) error {
-	number := networks.ProtocolNumber(r.Protocol)
-	icmp := number == networks.ProtocolNumber("icmp") || number == networks.ProtocolNumber("ipv6-icmp")
-	switch {
-	case r.Protocol != "" && number < 0:
-		return invalid("SecurityGroupRuleInvalidProtocol", "Security group rule protocol %s not supported. Only "+
-			"known names and integer representations [0 to 255] are supported.", r.Protocol)
-	case r.RemoteAddressGroupID != "" && (r.RemoteGroupID != "" || r.RemotePrefix.IsValid()):
-		return invalid("SecurityGroupMultipleRemoteEntites", "Only one of remote_ip_prefix or remote_group_id or "+
-			"remote_address_group_id may be provided.")
-	case r.RemoteGroupID != "" && r.RemotePrefix.IsValid():
-		return invalid("SecurityGroupRemoteGroupAndRemoteIpPrefix", "Only remote_ip_prefix or remote_group_id may "+
-			"be provided.")
-	case r.RemotePrefix.IsValid() && r.RemotePrefix.Addr().Is4() != (r.IPVersion == 4):
-		return invalid("SecurityGroupRuleParameterConflict", "Conflicting value ethertype IPv%d for CIDR %s",
-			r.IPVersion,
-			r.RemotePrefix)
-	case r.IPVersion == 4 && (number == networks.ProtocolNumber("ipv6-icmp") || len(r.Protocol) > 5 &&
-		r.Protocol[:5] == "ipv6-"):
-		return invalid("SecurityGroupEthertypeConflictWithProtocol", "Invalid ethertype IPv4 for protocol %s.",
-			r.Protocol)
-	case r.PortMin == nil && r.PortMax == nil:
-		return nil
-	case r.Protocol == "":
-		return invalid("SecurityGroupProtocolRequiredWithPorts", "Must also specify protocol if port range is given.")
-	case icmp:
-		return checkICMP(r)
-	case !slices.Contains(portProtocols, number):
-		return invalid("SecurityGroupInvalidProtocolForPort", "Invalid protocol %s for port range, only supported "+
-			"for DCCP, SCTP, TCP, UDP and UDPLITE.", r.Protocol)
-	case r.PortMin == nil || r.PortMax == nil || *r.PortMin > *r.PortMax:
-		return invalid("SecurityGroupInvalidPortRange",
-			"For TCP/UDP protocols, port_range_min must be <= port_range_max")
-	}
-	return nil
-}
-
-func checkICMP(r *networks.SecurityGroupRule) error {
-	if r.PortMin == nil {
-		return invalid("SecurityGroupMissingIcmpType", "ICMP code (port-range-max) %d is provided but ICMP type "+
-			"(port-range-min) is missing.", *r.PortMax)
-	}
-	for _, v := range []*int{r.PortMin, r.PortMax} {
-		if v != nil && *v > 255 {
-			return invalid("SecurityGroupInvalidIcmpValue",
-				"Invalid value for ICMP type or code %d. It must be 0 to 255.",
-				*v)
-		}
-	}
-	return nil
 }
 
 // securityGroupRuleIndexes find rules by their group.

@@ -79,7 +79,8 @@ var AddressGroupCreate = fsm.RegisterOnce(158, "address-group-create",
 		for i := range r.Groups {
 			g := &r.Groups[i]
 			if len(slices.Collect(ProjectAddressGroups(tx, g.ProjectID))) >= maxAddressGroups {
-				return nil, errorf(ReasonOverQuota, "A project can have at most %d address groups.", maxAddressGroups)
+				return nil, errorf(ReasonOverQuota, "Quota exceeded for resources: ['address_group']. A project can "+
+					"have at most %d.", maxAddressGroups)
 			}
 			g.created(r.Now)
 			addressGroupTable.Put(tx, g)

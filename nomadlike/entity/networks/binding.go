@@ -193,8 +193,8 @@ var BindingCreate = fsm.RegisterOnce(127, "port-binding-create",
 		p := old.Copy()
 		b := bindingTo(tx, p, r.HostID)
 		if b.Failed != "" {
-			return nil, errorf(ReasonBindingFailed, "Binding for port %s on host %s could not be created: %s.", p.ID,
-				r.HostID, b.Failed)
+			return nil, errorf(ReasonBindingFailed, "Binding for port %s on host %s could not be created or "+
+				"updated. Reason: %s.", p.ID, r.HostID, b.Failed)
 		}
 		b.Profile = r.Profile
 		p.Others = append(p.Others, b)

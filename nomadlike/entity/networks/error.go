@@ -36,6 +36,7 @@ const (
 	ReasonGroupCannotRename      Reason = "SecurityGroupCannotUpdateDefault"
 	ReasonDefaultGroupExists     Reason = "SecurityGroupDefaultAlreadyExists"
 	ReasonRuleExists             Reason = "SecurityGroupRuleExists"
+	ReasonRuleRepeated           Reason = "DuplicateSecurityGroupRuleInPost"
 	ReasonInterfaceHasFloatingIP Reason = "RouterInterfaceInUseByFloatingIP"
 	ReasonInterfaceHasRoute      Reason = "RouterInterfaceInUseByRoute"
 	ReasonGatewayHasFloatingIP   Reason = "RouterExternalGatewayInUseByFloatingIp"

@@ -188,7 +188,8 @@ func associate(tx *state.Txn, f *FloatingIP) error {
 	})
 	switch {
 	case f.FixedIP.Is6():
-		return errorf(ReasonBadRequest, "Bad floatingip request: fixed IP %s is not an IPv4 address.", f.FixedIP)
+		return errorf(ReasonBadRequest, "Bad floatingip request: Cannot process floating IP association with %s, "+
+			"since that is not an IPv4 address.", f.FixedIP)
 	case i < 0 && f.FixedIP.IsValid():
 		return errorf(ReasonBadRequest, "Bad floatingip request: Port %s does not have fixed ip %s.", p.ID, f.FixedIP)
 	case i < 0:
@@ -207,7 +208,7 @@ func associate(tx *state.Txn, f *FloatingIP) error {
 	}
 	f.RouterID = routerBetween(tx, p.FixedIPs[i].SubnetID, f.NetworkID, p.ProjectID)
 	if f.RouterID == "" {
-		return errorf(ReasonGatewayNotFound, "External network %s is not reachable from subnet %s. Therefore, "+
+		return errorf(ReasonGatewayNotFound, "External network %s is not reachable from subnet %s.  Therefore, "+
 			"cannot associate Port %s with a Floating IP.", f.NetworkID, p.FixedIPs[i].SubnetID, p.ID)
 	}
 	return nil

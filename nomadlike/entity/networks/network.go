@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -135,12 +136,13 @@ func chooseSegment(tx *state.Txn, n *Network) error {
 		}
 		switch n.Type {
 		case TypeFlat:
-			return errorf(ReasonFlatNetworkInUse, "physical network %s already has a flat network", n.PhysicalNetwork)
-		case TypeVLAN:
-			return errorf(ReasonVLANInUse, "VLAN %d of physical network %s is in use", n.SegmentationID,
+			return errorf(ReasonFlatNetworkInUse, "Unable to create the flat network. Physical network %s is in use.",
 				n.PhysicalNetwork)
+		case TypeVLAN:
+			return errorf(ReasonVLANInUse, "Unable to create the network. The VLAN %d on physical network %s is in use.",
+				n.SegmentationID, n.PhysicalNetwork)
 		}
-		return errorf(ReasonTunnelInUse, "VXLAN network identifier %d is in use", n.SegmentationID)
+		return errorf(ReasonTunnelInUse, "Unable to create the network. The tunnel ID %d is in use.", n.SegmentationID)
 	}
 	first := derivedNumber(string(n.ID))
 	for i := range uint64(maxVNI) {
@@ -149,7 +151,7 @@ func chooseSegment(tx *state.Txn, n *Network) error {
 			return nil
 		}
 	}
-	return errorf(ReasonNoNetwork, "all VXLAN network identifiers are in use")
+	return errorf(ReasonNoNetwork, "Unable to create the network. No project network is available for allocation.")
 }
 
 // NetworkUpdate replaces a network.
@@ -165,13 +167,13 @@ var NetworkUpdate = fsm.RegisterOnce(114, "network-update",
 		case old.External && !n.External && hasPort(tx, n.ID, func(p *Port) bool {
 			return p.DeviceOwner == OwnerRouterGateway || p.DeviceOwner == OwnerFloatingIP
 		}):
-			return nil, errorf(ReasonExternalNetworkInUse,
-				"network %s must stay external while routers or floating IPs use it", n.ID)
+			return nil, errorf(ReasonExternalNetworkInUse, "External network %s cannot be updated to be made "+
+				"non-external, since it has existing gateway ports. Floating IPs count as such.", n.ID)
 		case old.Shared && !n.Shared && hasPort(tx, n.ID, func(p *Port) bool {
 			return p.ProjectID != n.ProjectID && p.ProjectID != ""
 		}):
 			return nil, errorf(ReasonInvalidSharedSetting,
-				"network %s must stay shared while other projects have ports on it", n.ID)
+				"Unable to reconfigure sharing settings for network %s. Multiple projects are using it.", n.ID)
 		}
 		n.changed(r.Now)
 		networkTable.Put(tx, n)
@@ -188,7 +190,7 @@ func hasPort(r state.Reader, id structs.NetworkID, condition func(*Port) bool) b
 	return false
 }
 
-// NetworkDelete removes a network.
+// NetworkDelete removes a network, and its floating IPs that lead nowhere.
 var NetworkDelete = fsm.RegisterOnce(115, "network-delete",
 	func(tx *state.Txn, r *NetworkDeleteRequest) (fsm.None, error) {
 		n := GetNetwork(tx, r.ID)
@@ -198,15 +200,20 @@ var NetworkDelete = fsm.RegisterOnce(115, "network-delete",
 		if err := checkIndex(n.Meta, r.IfIndex); err != nil {
 			return fsm.None{}, err
 		}
-		for p := range NetworkPorts(tx, n.ID) {
-			if p.Deleted {
-				return fsm.None{}, errorf(ReasonNetworkInUse, "network %s still has the deleted port %s, until "+
-					"instance %s is active or stopped and has released it", n.ID, p.ID, p.DeviceID)
-			}
-			if !p.ownService() {
-				return fsm.None{}, errorf(ReasonNetworkInUse,
-					"network %s still has ports, for example %s (%s): delete them first", n.ID, p.ID,
-					describeOwner(p.DeviceOwner))
+		const inUse = "Unable to complete operation on network %s. There are one or more ports still in use on the " +
+			"network"
+		for _, p := range slices.Collect(NetworkPorts(tx, n.ID)) {
+			f := GetFloatingIP(tx, structs.FloatingIPID(p.DeviceID))
+			switch {
+			case p.Deleted:
+				return fsm.None{}, errorf(ReasonNetworkInUse, inUse+": the deleted port %s, until instance %s is "+
+					"active or stopped and has released it.", n.ID, p.ID, p.DeviceID)
+			case f != nil && p.ID == floatingPortID(f.ID) && f.PortID == "" &&
+				settings.Reached(tx, fsm.FormatCertificates):
+				DeleteFloatingIP(tx, f)
+			case !p.ownService():
+				return fsm.None{}, errorf(ReasonNetworkInUse, inUse+", for example %s (%s): delete them first.", n.ID,
+					p.ID, describeOwner(p.DeviceOwner))
 			}
 		}
 		deleteNetwork(tx, n)

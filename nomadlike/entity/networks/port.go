@@ -476,7 +476,7 @@ func chooseAddress(tx *state.Txn, p *Port, wish FixedIP, old, chosen []FixedIP) 
 		own := EUI64(s.CIDR, p.MAC) // replaces the address of an earlier MAC address
 		if wish.Address.IsValid() && wish.Address != own && !slices.Contains(old, wish) {
 			return FixedIP{}, errorf(ReasonAddressIsAutomatic,
-				"IPv6 address %s can not be directly assigned to a port on subnet %s as the subnet is configured "+
+				"IPv6 address %s cannot be directly assigned to a port on subnet %s as the subnet is configured "+
 					"for automatic addresses", wish.Address, s.ID)
 		}
 		return claimAddress(tx, p, s, own)

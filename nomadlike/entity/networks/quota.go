@@ -23,7 +23,11 @@ const (
 
 // defaultQuotas are the limits of projects without limits of their own. -1 is unlimited.
 var defaultQuotas = map[string]int64{QuotaNetwork: 100, QuotaSubnet: 100, QuotaPort: 500, QuotaRouter: 10,
-	QuotaFloatingIP: 50, QuotaGroup: 10, QuotaRule: 100}
+	QuotaFloatingIP: 50, QuotaGroup: 10, QuotaRule: 100, "rbac_policy": 10, "subnetpool": -1, "trunk": -1}
+
+// AbsentQuotas are of resources that the service does not have. Clients set them along with the others. They
+// can be stored from fsm.FormatCertificates on.
+var AbsentQuotas = []string{"rbac_policy", "subnetpool", "trunk"}
 
 // DefaultQuotas returns the limits of projects without limits of their own.
 func DefaultQuotas() map[string]int64 { return maps.Clone(defaultQuotas) }
@@ -148,8 +152,8 @@ var QuotaSet = fsm.RegisterOnce(116, "network-quota-set", func(tx *state.Txn, r 
 			continue
 		}
 		if n >= 0 && n < used[name] && !r.Force {
-			return fsm.None{}, errorf(ReasonInvalidInput,
-				"invalid quota %d for %s: the project uses %d (set force to allow less)", n, name, used[name])
+			return fsm.None{}, errorf(ReasonInvalidInput, "Invalid input for operation: Quota limit %d for %s must be "+
+				"greater than or equal to already used %d. Set force to allow less.", n, name, used[name])
 		}
 		q.Limits[name] = n
 	}
@@ -161,11 +165,13 @@ var QuotaSet = fsm.RegisterOnce(116, "network-quota-set", func(tx *state.Txn, r 
 var QuotaReset = fsm.RegisterOnce(117, "network-quota-reset",
 	func(tx *state.Txn, r *QuotaResetRequest) (fsm.None, error) {
 		if quotaTable.Delete(tx, string(r.ProjectID)) == nil {
-			return fsm.None{}, errorf("TenantQuotaNotFound", "Quota for tenant %s could not be found.", r.ProjectID)
+			return fsm.None{}, errorf("TenantQuotaNotFound", "Quota for project %s could not be found.",
+				r.ProjectID)
 		}
 		return fsm.None{}, nil
 	})
 
 func quotaNames() []string {
-	return []string{QuotaNetwork, QuotaSubnet, QuotaPort, QuotaRouter, QuotaFloatingIP, QuotaGroup, QuotaRule}
+	return append([]string{QuotaNetwork, QuotaSubnet, QuotaPort, QuotaRouter, QuotaFloatingIP, QuotaGroup, QuotaRule},
+		AbsentQuotas...)
 }

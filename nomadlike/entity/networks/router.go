@@ -355,7 +355,8 @@ func addPort(tx *state.Txn, v *Router, r *RouterInterfaceRequest) (*Port, error)
 		return nil, errorf(ReasonBadRequest, "Bad router request: Router port must have at least one fixed IP.")
 	}
 	for f := range PortFloatingIPs(tx, old.ID) {
-		return nil, errorf(ReasonPortInUse, "Port %s has floating IP %s: disassociate it first.", old.ID, f.Address)
+		return nil, errorf(ReasonPortInUse, "Unable to complete operation on port %s for network %s. It has floating "+
+			"IP %s: disassociate it first.", old.ID, old.NetworkID, f.Address)
 	}
 	for _, ip := range old.FixedIPs {
 		if err := checkInterface(tx, v, GetSubnet(tx, ip.SubnetID)); err != nil {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -70,6 +71,17 @@ func (r *SecurityGroupRule) same(o *SecurityGroupRule) bool {
 		ProtocolNumber(r.Protocol) == ProtocolNumber(o.Protocol) &&
 		equal(r.PortMin, o.PortMin) && equal(r.PortMax, o.PortMax) && r.RemoteGroupID == o.RemoteGroupID &&
 		r.RemotePrefix == o.RemotePrefix && r.RemoteAddressGroupID == o.RemoteAddressGroupID
+}
+
+// Plain returns the rule without the conditions that every packet meets.
+func (r SecurityGroupRule) Plain() *SecurityGroupRule {
+	if r.RemotePrefix.Bits() == 0 {
+		r.RemotePrefix = netip.Prefix{}
+	}
+	if r.PortMin != nil && r.PortMax != nil && *r.PortMin == 1 && *r.PortMax == 65535 {
+		r.PortMin, r.PortMax = nil, nil
+	}
+	return &r
 }
 
 // SecurityGroupCreateRequest creates all the groups or none. Each gets rules that allow all egress.
@@ -242,8 +254,13 @@ func createRules(tx *state.Txn, rules []SecurityGroupRule, now structs.Time) err
 			r.ProjectID = g.ProjectID
 		}
 		existing := StoredRules(tx, g.ID)
+		plain := settings.Reached(tx, fsm.FormatCertificates)
 		for _, o := range existing {
-			if r.same(o) {
+			switch {
+			case !r.same(o) && !(plain && r.Plain().same(o.Plain())):
+			case slices.ContainsFunc(rules[:i], func(v SecurityGroupRule) bool { return v.ID == o.ID }):
+				return errorf(ReasonRuleRepeated, "Duplicate Security Group Rule in POST.")
+			default:
 				return errorf(ReasonRuleExists, "Security group rule already exists. Rule id is %s.", o.ID)
 			}
 		}
@@ -329,7 +346,8 @@ var SecurityGroupDelete = fsm.RegisterOnce(133, "security-group-delete",
 		case g == nil:
 			return fsm.None{}, groupNotFound(r.ID)
 		case g.Default() && !r.Force:
-			return fsm.None{}, errorf(ReasonGroupIsDefault, "Removing default security group not allowed.")
+			return fsm.None{}, errorf(ReasonGroupIsDefault, "Insufficient rights for removing default "+
+				"security group.")
 		case groupInUse(tx, r.ID):
 			return fsm.None{}, errorf(ReasonGroupInUse, "Security Group %s in use.", r.ID)
 		}

@@ -85,7 +85,7 @@ func (k *resource[ID, T, S]) changes(o map[string]any, allowed use) (set []func(
 		}
 		f, err := a.set(o[name])
 		if err != nil {
-			return nil, nil, httpapi.BadRequest("Invalid input for %s. Reason: %s.", name, err)
+			return nil, nil, invalidValue(name, err)
 		}
 		set = append(set, f)
 		if allowed == updates || !isDefault(o[name], a.def) {

@@ -168,3 +168,68 @@ func TestDefaultGroupNeedsNoQuota(t *testing.T) {
 	require.Len(t, c.get(member, "/security-groups").list("security_groups"), 1)
 	c.post(member, "/security-groups", `{"security_group": {}}`).refused(409, "OverQuota")
 }
+
+func TestDeletingANetworkTakesItsUnusedFloatingIPs(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	ext, _ := c.external()
+	floating := c.make(member, "floatingip", `"floating_network_id": "`+ext+`"`)
+	router := c.make(member, "router", `"external_gateway_info": {"network_id": "`+ext+`"}`)
+	c.delete(admin, "/networks/"+ext).want(409)
+	c.get(member, "/floatingips/"+floating).want(200)
+	c.delete(member, "/routers/"+router).want(204)
+	c.delete(admin, "/networks/"+ext).want(204)
+	c.get(member, "/floatingips/"+floating).want(404)
+	require.Contains(t, string(c.get(admin, "/quotas/p1/details").body), `"floatingip":{"limit":50,"reserved":0,"used":0}`)
+}
+
+func TestAFloatingIPWantsTheAddressOfAPortWithSeveral(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	ext, _ := c.external()
+	net, subnet := c.network(member, "blue")
+	router := c.make(member, "router", `"external_gateway_info": {"network_id": "`+ext+`"}`)
+	c.put(member, "/routers/"+router+"/add_router_interface", `{"subnet_id": "`+subnet+`"}`).want(200)
+	port := `"port_id": "` + c.make(member, "port", `"network_id": "`+net+`",
+		"fixed_ips": [{"ip_address": "10.0.0.7"}, {"ip_address": "10.0.0.8"}]`) + `"`
+	floating := c.make(member, "floatingip", `"floating_network_id": "`+ext+`", "fixed_ip_address": "10.0.0.8", `+port)
+	c.refuses(nil, []string{
+		`member POST /floatingips 400 BadRequest {"floatingip": {"floating_network_id": "` + ext + `", ` + port + `}}`,
+		`member PUT /floatingips/` + floating + ` 400 BadRequest {"floatingip": {` + port + `}}`})
+	c.put(member, "/floatingips/"+floating, `{"floatingip": {"description": "d"}}`).want(200)
+}
+
+func TestAGatewayChangesOnlyForOtherSubnetsOrAddresses(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	ext, subnet := c.external()
+	router := c.make(admin, "router", `"external_gateway_info": {"network_id": "`+ext+`"}`)
+	addresses := func(a answer) []any {
+		info := a.want(200).json()["router"].(map[string]any)["external_gateway_info"]
+		return info.(map[string]any)["external_fixed_ips"].([]any)
+	}
+	before := addresses(c.get(admin, "/routers/"+router))
+	set := func(wishes string) []any {
+		return addresses(c.put(admin, "/routers/"+router, `{"router": {"external_gateway_info": {"network_id": "`+ext+
+			`", "external_fixed_ips": [`+wishes+`, {"subnet_id": "`+subnet+`"}]}}}`))
+	}
+	require.Equal(t, before, set(fmt.Sprintf(`{"ip_address": %q}`, before[0].(map[string]any)["ip_address"])))
+	require.Len(t, set(`{"subnet_id": "`+subnet+`"}`), 2)
+}
+
+func TestQuotasOfAbsentResourcesAreKept(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	c.put(admin, "/quotas/p1", `{"quota": {"network": 20, "rbac_policy": 7, "subnetpool": 3}}`).want(200)
+	require.Subset(t, c.get(member, "/quotas/p1").json()["quota"],
+		map[string]any{"network": 20.0, "rbac_policy": 7.0, "subnetpool": 3.0, "trunk": -1.0})
+}
+
+func TestRulesAreStoredInOneForm(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	rule := c.make(member, "security_group_rule", `"security_group_id": "`+c.make(member, "security_group", "")+`",
+		"direction": "ingress", "protocol": "TCP", "port_range_min": 1, "port_range_max": 65535`)
+	require.Subset(t, c.get(member, "/security-group-rules/"+rule).json()["security_group_rule"],
+		map[string]any{"protocol": "tcp", "port_range_min": nil, "port_range_max": nil})
+}

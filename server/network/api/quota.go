@@ -96,14 +96,14 @@ func (s quotas) update(r *httpapi.Request) (any, error) {
 		case "force", "check_limit":
 			on, err := boolean(raw)
 			if err != nil {
-				return nil, httpapi.BadRequest("Invalid input for %s. Reason: %s.", name, err)
+				return nil, invalidValue(name, err)
 			}
 			force = force || name == "force" && on
 			continue
 		}
 		n, err := integer(-1, 1<<31-1)(raw)
 		if err != nil {
-			return nil, httpapi.BadRequest("Invalid input for %s. Reason: %s.", name, err)
+			return nil, invalidValue(name, err)
 		}
 		limits[name] = int64(n)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/network"
 )
 
 type (
@@ -35,7 +36,8 @@ func securityGroupAttributes(rules *groupRules) []groupAttribute {
 
 func securityGroupRuleAttributes() []ruleAttribute {
 	type entity = networks.SecurityGroupRule
-	number := pointer(integer(0, 65535))
+	number := pointer(failing(integer(0, 65535), "SecurityGroupInvalidPortValue", "Invalid value for port %s"))
+	prefix := failing(cidrOrAddress, "InvalidCIDR", "Invalid CIDR %s given as IP prefix.")
 	portOrNull := func(n *int) any {
 		if n == nil {
 			return nil
@@ -51,15 +53,15 @@ func securityGroupRuleAttributes() []ruleAttribute {
 	return []ruleAttribute{
 		{name: "security_group_id", use: creates | sorts | required, filter: exactly,
 			get: func(_ view, r *entity) any { return string(r.GroupID) },
-			set: with(uuid[structs.SecurityGroupID], func(r *entity, id structs.SecurityGroupID) { r.GroupID = id })},
+			set: with(text(36), func(r *entity, id string) { r.GroupID = structs.SecurityGroupID(strings.ToLower(id)) })},
 		{name: "remote_group_id", use: creates | sorts, def: nil, filter: exactly,
 			get: func(_ view, r *entity) any { return orNull(r.RemoteGroupID) },
-			set: with(optional(uuid[structs.SecurityGroupID]),
-				func(r *entity, id structs.SecurityGroupID) { r.RemoteGroupID = id })},
+			set: with(optional(text(255)),
+				func(r *entity, id string) { r.RemoteGroupID = structs.SecurityGroupID(strings.ToLower(id)) })},
 		{name: "remote_address_group_id", use: creates | sorts, def: nil, filter: exactly,
 			get: func(_ view, r *entity) any { return orNull(r.RemoteAddressGroupID) },
-			set: with(optional(uuid[structs.AddressGroupID]),
-				func(r *entity, id structs.AddressGroupID) { r.RemoteAddressGroupID = id })},
+			set: with(optional(text(255)),
+				func(r *entity, id string) { r.RemoteAddressGroupID = structs.AddressGroupID(strings.ToLower(id)) })},
 		{name: "direction", use: creates | sorts | required, filter: exactly,
 			get: func(_ view, r *entity) any {
 				if r.Egress {
@@ -88,7 +90,7 @@ func securityGroupRuleAttributes() []ruleAttribute {
 			absent: func(r *entity) { r.IPVersion = 4 }},
 		{name: "remote_ip_prefix", use: creates | sorts, def: nil, filter: exactly,
 			get: func(_ view, r *entity) any { return prefixOrNull(r.RemotePrefix) },
-			set: with(optional(cidrOrAddress), func(r *entity, p netip.Prefix) { r.RemotePrefix = p })},
+			set: with(orEmpty(prefix), func(r *entity, p netip.Prefix) { r.RemotePrefix = p })},
 		{name: "normalized_cidr", use: sorts, filter: asAddress,
 			get: func(_ view, r *entity) any { return prefixOrNull(r.RemotePrefix.Masked()) }},
 		{name: "belongs_to_default_sg", filter: asBool, get: func(v view, r *entity) any {
@@ -107,8 +109,8 @@ func etherType(raw any) (int, error) {
 	case "ipv6":
 		return 6, nil
 	}
-	_, err := oneOf("IPv4", "IPv6")(raw)
-	return 0, err
+	return 0, typed("SecurityGroupRuleInvalidEtherType", "Security group rule for ethertype '%s' not supported. "+
+		"Allowed values are ['IPv4', 'IPv6'].", raw)
 }
 
 // protocol reads the protocol of a rule, which is a name or a number. "" is any.
@@ -117,11 +119,8 @@ func protocol(raw any) (string, error) {
 		return strconv.Itoa(n), nil
 	}
 	s, err := optional(text(255))(raw)
-	switch s = strings.ToLower(s); s {
-	case "any":
-		s = ""
-	case "icmpv6":
-		s = "ipv6-icmp"
+	if err != nil {
+		return "", network.InvalidProtocol(show(raw))
 	}
-	return s, err
+	return s, nil
 }

@@ -2,6 +2,7 @@ package api
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -9,6 +10,10 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/network"
 )
 
 // A decoder converts a value of a JSON body. Like Neutron it accepts strings for numbers and
@@ -25,6 +30,32 @@ func show(raw any) string {
 		return string(text[:100]) + "..."
 	}
 	return string(text)
+}
+
+// typed returns an error for which Neutron has a class of its own. format has one verb, for the value.
+func typed(class, format string, raw any) error {
+	e := structs.Errorf(structs.KindInvalid, format, strings.Trim(show(raw), `"`))
+	e.Reason = class
+	return e
+}
+
+// failing replaces the errors of a decoder with a typed one.
+func failing[V any](d decoder[V], class, format string) decoder[V] {
+	return func(raw any) (V, error) {
+		v, err := d(raw)
+		if err != nil {
+			err = typed(class, format, raw)
+		}
+		return v, err
+	}
+}
+
+// invalidValue returns the answer to a decoder's error.
+func invalidValue(attribute string, err error) error {
+	if network.ReasonOf(err) != "" {
+		return err
+	}
+	return httpapi.BadRequest("Invalid input for %s. Reason: %s.", attribute, err)
 }
 
 // text accepts strings of at most max characters. It refuses NUL, which separates the parts of the
@@ -51,7 +82,8 @@ func boolean(raw any) (bool, error) {
 	case "false", "0":
 		return false, nil
 	}
-	return false, fmt.Errorf("%s cannot be converted to boolean (want true or false)", show(raw))
+	return false, typed("InvalidInput", "Invalid input for operation: '%s' cannot be converted to boolean. Use true or "+
+		"false.", raw)
 }
 
 // inverted is boolean for attributes that are stored as their opposite.
@@ -63,10 +95,10 @@ func inverted(raw any) (bool, error) {
 // integer accepts numbers from min to max.
 func integer(min, max int) decoder[int] {
 	return func(raw any) (int, error) {
-		if _, isBool := raw.(bool); isBool {
-			return 0, fmt.Errorf("%s is not an integer", show(raw))
-		}
 		n, err := strconv.Atoi(fmt.Sprint(raw))
+		if errors.Is(err, strconv.ErrSyntax) {
+			return 0, typed("InvalidInput", "Invalid input for operation: '%s' is not an integer.", raw)
+		}
 		if err != nil || n < min || n > max {
 			return 0, fmt.Errorf("%s is not an integer from %d to %d", show(raw), min, max)
 		}
@@ -91,6 +123,16 @@ func optional[V any](d decoder[V]) decoder[V] {
 			return v, nil
 		}
 		return d(raw)
+	}
+}
+
+// orEmpty is optional that also accepts "".
+func orEmpty[V any](d decoder[V]) decoder[V] {
+	return func(raw any) (V, error) {
+		if raw == "" {
+			raw = nil
+		}
+		return optional(d)(raw)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/internal/clip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
@@ -563,7 +564,7 @@ func Translate(err error) error {
 // classify returns how a step's error is reported. Errors of a driver say themselves whether a
 // retry can succeed. Other errors are retryable unless their kind means that a retry fails too.
 func classify(err error) (text string, k structs.Kind, retryable bool) {
-	text = shorten(strings.TrimSpace(err.Error()))
+	text = clip.Middle(strings.TrimSpace(err.Error()), maxErrorText)
 	k = structs.KindOf(Translate(err))
 	if errors.Is(err, context.DeadlineExceeded) {
 		k = structs.KindTimeout
@@ -583,13 +584,3 @@ func classify(err error) (text string, k structs.Kind, retryable bool) {
 // maxErrorText limits the length of an error's text in bytes, because the cluster's state keeps it
 // with the operation and the instance.
 const maxErrorText = 2048
-
-// shorten removes the middle of a long text. In a hypervisor's output the cause is usually at the
-// beginning or at the end.
-func shorten(text string) string {
-	if len(text) <= maxErrorText {
-		return text
-	}
-	half := maxErrorText / 2
-	return strings.ToValidUTF8(text[:half], "") + " ... " + strings.ToValidUTF8(text[len(text)-half:], "")
-}

@@ -195,6 +195,9 @@ func kindOfStatus(status int) structs.Kind {
 	return structs.KindInvalid
 }
 
+// maxMessage limits the bytes of an error's message, which may quote the request.
+const maxMessage = 1000
+
 // message returns what the client may read of an error. Internal errors could contain secrets, so
 // their text goes to the log only.
 func message(err error, status int) string {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/internal/clip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 )
@@ -60,7 +61,7 @@ func (s situation) await() step {
 	case s.Repairs < s.spec.Batch.Retries:
 		next.status.Task, next.status.Repairs = jobs.TaskReplace, s.Repairs+1
 	default:
-		next.status.End, next.status.Failure = jobs.SlotFailed, shorten(failure)
+		next.status.End, next.status.Failure = jobs.SlotFailed, clip.Middle(failure, maxReason)
 	}
 	return next
 }

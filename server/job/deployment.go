@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/internal/clip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -64,13 +65,13 @@ func (v *view) verdict(groups map[string]progress) *jobs.Verdict {
 	for _, g := range v.version.Groups {
 		switch p := groups[g.Name]; {
 		case p.failure != "":
-			return &jobs.Verdict{Status: jobs.DeploymentFailed, Reason: shorten(p.failure), Revert: g.Update.AutoRevert}
+			return &jobs.Verdict{Status: jobs.DeploymentFailed, Reason: clip.Middle(p.failure, maxReason), Revert: g.Update.AutoRevert}
 		case p.canaries && g.Update.AutoPromote:
 			next.Promote, goesOn = append(next.Promote, g.Name), true
 		case p.canaries:
 			next.Canaries = append(next.Canaries, g.Name)
 		case p.stuck != "":
-			stuck = cmp.Or(stuck, shorten(p.stuck))
+			stuck = cmp.Or(stuck, clip.Middle(p.stuck, maxReason))
 		case !p.done && !p.after:
 			goesOn = true
 		}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/clip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
@@ -80,7 +81,7 @@ func (s situation) stay() step { return step{slot: s.Slot, status: s.Status} }
 // become records a state in which the guest is off, or out of service.
 func (s situation) become(state jobs.SlotState, reason string) step {
 	next := s.stay()
-	next.status.State, next.status.Reason, next.status.Guest = state, shorten(reason), jobs.GuestOff
+	next.status.State, next.status.Reason, next.status.Guest = state, clip.Middle(reason, maxReason), jobs.GuestOff
 	return next
 }
 
@@ -94,10 +95,6 @@ func (s situation) begin(task jobs.Task) step {
 func (st step) with(a action) step {
 	st.action = a
 	return st
-}
-
-func shorten(reason string) string {
-	return strings.ToValidUTF8(reason[:min(len(reason), maxReason)], "")
 }
 
 func (s situation) busy() bool { return s.ins.OperationID != "" }

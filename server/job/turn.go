@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/clip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -146,7 +147,7 @@ func (st *step) refused(err error) jobs.Status {
 	}
 	switch {
 	case refusal(err):
-		status.Reason = shorten(err.Error())
+		status.Reason = clip.Middle(err.Error(), maxReason)
 	case structs.IsKind(err, structs.KindInternal): // its text is not for users
 		status.Reason = "an internal error; the leader's log has it"
 	default:

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/internal/clip"
 )
 
 // The limits of a spec.
@@ -54,7 +55,7 @@ func (s scope) add(field, format string, args ...any) {
 		return
 	}
 	*s.all = append(*s.all, api.Problem{Path: strings.TrimSuffix(s.path+"/"+field, "/"),
-		Message: s.name + fmt.Sprintf(format, args...)})
+		Message: clip.Middle(s.name+fmt.Sprintf(format, args...), maxReason)})
 }
 
 // block returns the scope of a labelled block in s.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/internal/clip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/moves"
@@ -42,7 +43,7 @@ type task struct {
 }
 
 func (k *task) become(state moves.ItemState, reason string) {
-	k.State, k.Reason = state, shorten(reason)
+	k.State, k.Reason = state, clip.Middle(reason, maxReason)
 }
 
 func (k *task) open() bool { return k.State != moves.Done && k.State != moves.Stays }
@@ -176,7 +177,7 @@ func (t *turn) begin(ctx context.Context, p fsm.Proposer, k *task) (err error) {
 		return err
 	}
 	if k.kind == instances.OpLiveMigrate && structs.IsKind(err, structs.KindNotSupported) {
-		k.NotLive = shorten(err.Error())
+		k.NotLive = clip.Middle(err.Error(), maxReason)
 	} else {
 		k.become(moves.Stays, err.Error())
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/internal/clip"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/moves"
@@ -197,7 +198,7 @@ func (s *Service) followMoves(ctx context.Context, p fsm.Proposer, rd state.Read
 			if !refusal(err) {
 				return true, err
 			}
-			endMove(record, m, shorten(err.Error()))
+			endMove(record, m, clip.Middle(err.Error(), maxReason))
 		default:
 			endMove(record, m, "")
 		}

@@ -6,10 +6,10 @@ package maintenance
 import (
 	"context"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/clip"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -73,10 +73,6 @@ func refusal(err error) bool {
 		structs.KindNotSupported, structs.KindNoCapacity}, structs.KindOf(err))
 }
 
-func shorten(reason string) string {
-	return strings.ToValidUTF8(reason[:min(len(reason), maxReason)], "")
-}
-
 // copyGiB returns the most that a migration copies: the local disks, and in a live one also the memory.
 func copyGiB(ins *instances.Instance, kind instances.OperationKind) int64 {
 	size := ins.Flavor.Resources()
@@ -95,5 +91,5 @@ func failure(op *instances.Operation) string {
 		len(op.AvoidHosts) > 0 { // the last error only says that no host was left
 		cause = op.History[i].Error
 	}
-	return shorten("the " + name + " failed: " + cause)
+	return clip.Middle("the "+name+" failed: "+cause, maxReason)
 }

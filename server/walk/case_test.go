@@ -1,7 +1,6 @@
 package walk
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -20,15 +19,7 @@ import (
 func TestKeysInAnotherCaseHaveNoEffect(t *testing.T) {
 	t.Parallel()
 	w := newWalk(t, "")
-	visits := slices.DeleteFunc(w.plan(w.services), func(v *visit) bool { return v.side != own || v.body == "" })
-	token := w.token(&user{name: "project admin"})
-	withoutSetup := w.core.Checkpoint()
-	for _, v := range visits {
-		if withoutSetup(); v.setup != "" {
-			w.run(v.setup, own)
-		}
-		w.changeKeys(v, token)
-	}
+	w.withEachRequest(w.changeKeys)
 	for _, finding := range w.findings() {
 		t.Error(finding)
 	}
@@ -38,12 +29,11 @@ func TestKeysInAnotherCaseHaveNoEffect(t *testing.T) {
 // changeKeys sends each key of a visit's body in upper case: instead of the key, and beside it with
 // a value of the wrong type. The status must be that for an unknown key, but Identity refuses the
 // name of a secret, which it would store and show.
-func (w *walk) changeKeys(v *visit, token string) {
-	body, _, err := schema.Decode([]byte(w.expand(v.body, own)))
+func (w *walk) changeKeys(v *visit, req request) {
+	body, _, err := schema.Decode([]byte(req.body))
 	if err != nil {
-		return // image data
+		return // none, or image data
 	}
-	path := v.service.Prefix + w.expand(cmp.Or(v.path, v.route.Path), own)
 	rewind, info := w.core.Checkpoint(), w.core.Info
 	statusWith := func(object map[string]any, key string, value any) int {
 		object[key] = value
@@ -51,8 +41,8 @@ func (w *walk) changeKeys(v *visit, token string) {
 		require.NoError(w.t, err)
 		delete(object, key)
 		w.requests++
-		a := w.send(request{method: v.route.Method, path: path, body: string(text),
-			header: w.expand(v.header, own), token: token, version: v.version, waits: v.waits})
+		req.body = string(text)
+		a := w.send(req)
 		rewind()
 		w.core.Info = info
 		return a.Code

@@ -17,6 +17,13 @@ import (
 // key.
 var ErrMalformed = structs.Errorf(structs.KindInvalid, "Malformed request body")
 
+// MaxDepth limits how deeply a body nests objects and lists. Checks of deeper values would take more than
+// linear time.
+const MaxDepth = 64
+
+var errTooDeep = structs.Errorf(structs.KindInvalid, "Malformed request body: it is nested more than %d levels deep",
+	MaxDepth)
+
 // errNotUTF8 is the error for invalid UTF-8. encoding/json would replace it silently.
 var errNotUTF8 = errors.New("invalid UTF-8")
 
@@ -25,10 +32,14 @@ var errNotUTF8 = errors.New("invalid UTF-8")
 // without the others. Decoding the original text into a struct would merge values that were not
 // validated.
 func Decode(body []byte) (value any, text []byte, err error) {
+	keys, depth := shapeOf(body)
+	if depth > MaxDepth {
+		return nil, nil, errTooDeep
+	}
 	if value, err = decodeJSON(body); err != nil {
 		return nil, nil, ErrMalformed
 	}
-	if keysIn(body) == keysOf(value) {
+	if keys == keysOf(value) {
 		return value, body, nil
 	}
 	text, err = json.Marshal(value)
@@ -88,20 +99,26 @@ func hugeNumber(v any) bool {
 	return false
 }
 
-// keysIn counts the keys in a valid JSON text: the colons outside of strings.
-func keysIn(text []byte) int {
-	n, quoted := 0, false
+// shapeOf counts the keys in a JSON text, which are the colons outside of strings, and its levels.
+func shapeOf(text []byte) (keys, depth int) {
+	level, quoted := 0, false
 	for i := 0; i < len(text); i++ {
 		switch c := text[i]; {
 		case c == '"':
 			quoted = !quoted
 		case quoted && c == '\\':
 			i++
-		case !quoted && c == ':':
-			n++
+		case quoted:
+		case c == ':':
+			keys++
+		case c == '{' || c == '[':
+			level++
+			depth = max(depth, level)
+		case c == '}' || c == ']':
+			level--
 		}
 	}
-	return n
+	return keys, depth
 }
 
 // keysOf counts the keys of a decoded value.

@@ -26,8 +26,8 @@ func TestCountKeys(t *testing.T) {
 		require.NoError(t, err)
 		v, err := decodeJSON(text)
 		require.NoError(t, err)
-		if keysIn(text) != keysOf(v) {
-			t.Fatalf("%s: %d keys in the text, %d in the value", text, keysIn(text), keysOf(v))
-		}
+		keys, depth := shapeOf(text)
+		require.Equal(t, keysOf(v), keys, "%s", text)
+		require.LessOrEqual(t, depth, 3, "%s", text)
 	})
 }

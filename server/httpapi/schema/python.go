@@ -10,9 +10,14 @@ import (
 	"strconv"
 	"strings"
 	"unicode"
+
+	"github.com/kilonova-cloud/kilonova/internal/clip"
 )
 
 // Nova's messages quote values as Python prints them. Clients and test suites compare the text.
+
+// maxQuoted limits the bytes of a value in a message. A name that is a little too long is quoted whole.
+const maxQuoted = 300
 
 // object is a JSON object with its keys in the order of the text: Python keeps it.
 type object struct {
@@ -110,13 +115,13 @@ func hideSecrets(v any) {
 }
 
 // repr returns Python's repr of the value and str its str. They differ only for strings.
-func (i instance) repr() string { return pyRepr(i.v) }
+func (i instance) repr() string { return clip.Middle(pyRepr(i.v), maxQuoted) }
 
 func (i instance) str() string {
 	if s, ok := i.v.(string); ok {
-		return s
+		return clip.Line(s, maxQuoted)
 	}
-	return pyRepr(i.v)
+	return i.repr()
 }
 
 // number returns a number for a message about its bounds. Digits in a string count as a number.

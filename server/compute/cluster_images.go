@@ -2,6 +2,7 @@ package compute
 
 import (
 	"context"
+	"io"
 	"iter"
 	"strings"
 
@@ -36,6 +37,11 @@ func (c clusterImages) Show(ctx context.Context, caller policy.Caller, id string
 // by themselves, so that download_image is for downloads through the Image API alone.
 func (c clusterImages) Use(ctx context.Context, caller policy.Caller, id string) (*images.Image, error) {
 	return c.Show(ctx, caller, id)
+}
+
+// Data implements Images.
+func (c clusterImages) Data(ctx context.Context, img *images.Image) (io.ReadCloser, error) {
+	return c.service.Data(ctx, img)
 }
 
 // List implements Images.

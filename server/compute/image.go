@@ -14,8 +14,10 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
-// activeImage returns an image that the caller may use and that has its data.
-func (s *Service) activeImage(ctx context.Context, caller policy.Caller, id string) (*images.Image, error) {
+// activeImage returns an image that the caller may use for an instance, that has its data, and whose
+// signature the instance accepts.
+func (s *Service) activeImage(ctx context.Context, caller policy.Caller, id string,
+	ins *instances.Instance) (*images.Image, error) {
 	img, err := s.Images.Use(ctx, caller, id)
 	switch {
 	case structs.IsKind(err, structs.KindNotFound):
@@ -25,13 +27,17 @@ func (s *Service) activeImage(ctx context.Context, caller policy.Caller, id stri
 	case img.Status != images.ImageActive:
 		return nil, invalid("Image %s is not active.", img.ID)
 	}
-	return img, nil
+	return img, s.signatures.Verify(ctx, ins.ProjectID, img, ins.TrustedCerts)
 }
+
+// errTrustedVolume is Nova's error for trusted certificates of an instance that boots from a volume.
+var errTrustedVolume = invalid("Image certificate validation is not supported when booting from volume")
 
 // bootableImage is activeImage for an image to boot from. The caller must also be allowed to use the
 // kernel and ramdisk that it names.
-func (s *Service) bootableImage(ctx context.Context, caller policy.Caller, id string) (*images.Image, error) {
-	img, err := s.activeImage(ctx, caller, id)
+func (s *Service) bootableImage(ctx context.Context, caller policy.Caller, id string,
+	ins *instances.Instance) (*images.Image, error) {
+	img, err := s.activeImage(ctx, caller, id, ins)
 	if err != nil {
 		return nil, err
 	}
@@ -40,7 +46,7 @@ func (s *Service) bootableImage(ctx context.Context, caller policy.Caller, id st
 		if part == "" {
 			continue
 		}
-		if _, err := s.activeImage(ctx, caller, string(part)); structs.IsKind(err, structs.KindInvalid) {
+		if _, err := s.activeImage(ctx, caller, string(part), ins); structs.IsKind(err, structs.KindInvalid) {
 			return nil, invalid("Image %s needs image %s as its kernel or ramdisk: %v", img.ID, part, err)
 		} else if err != nil {
 			return nil, err
@@ -55,7 +61,7 @@ func (s *Service) resolveBoot(ctx context.Context, caller policy.Caller, rd stat
 	ins *instances.Instance) (disks []volumes.DiskSpec, err error) {
 	var img *images.Image
 	if spec.ImageID != "" {
-		if img, err = s.bootableImage(ctx, caller, spec.ImageID); err != nil {
+		if img, err = s.bootableImage(ctx, caller, spec.ImageID, ins); err != nil {
 			return nil, err
 		}
 		if spec.Devices, err = s.withImageDevices(ctx, caller, spec.Devices, img); err != nil {
@@ -73,6 +79,8 @@ func (s *Service) resolveBoot(ctx context.Context, caller policy.Caller, rd stat
 	switch {
 	case err != nil:
 		return nil, err
+	case root != nil && len(ins.TrustedCerts) > 0:
+		return nil, errTrustedVolume
 	case root != nil:
 		if img != nil && img.Properties[mappingProperty] != "" { // an image of an instance has its settings
 			root = imageOnVolume(img.Properties)

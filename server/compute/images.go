@@ -5,6 +5,7 @@ import (
 	"iter"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/server/image/signature"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
@@ -12,6 +13,7 @@ import (
 // Image service authorizes the caller. It returns KindNotFound for an image that the caller may not
 // see, and KindForbidden for an action that the caller may not take.
 type Images interface {
+	signature.Source
 	// Show returns an image.
 	Show(ctx context.Context, caller policy.Caller, id string) (*images.Image, error)
 	// Use returns an image to build an instance from. If the image is active, hosts can fetch its

@@ -115,7 +115,7 @@ func (s *Service) Rescue(ctx context.Context, caller policy.Caller, id structs.I
 	op.Args.ImageID = ins.ImageID
 	s.setPassword(&op.Args, op.ID, password)
 	if imageID != "" {
-		img, err := s.bootableImage(ctx, caller, imageID)
+		img, err := s.bootableImage(ctx, caller, imageID, ins)
 		if err != nil {
 			return err
 		}

@@ -46,7 +46,14 @@ func (s *Service) Rebuild(ctx context.Context, caller policy.Caller, id structs.
 	if spec.PreserveEphemeral {
 		return invalid("The current driver does not support preserving ephemeral partitions.")
 	}
-	img, err := s.bootableImage(ctx, caller, spec.ImageID)
+	rebuilt := &instances.Instance{ProjectID: ins.ProjectID, TrustedCerts: ins.TrustedCerts}
+	if spec.TrustedCerts.Set {
+		rebuilt.TrustedCerts = spec.TrustedCerts.Value
+	}
+	if ins.Flavor.RootOnVolume && len(rebuilt.TrustedCerts) > 0 {
+		return errTrustedVolume
+	}
+	img, err := s.bootableImage(ctx, caller, spec.ImageID, rebuilt)
 	if err != nil {
 		return err
 	}

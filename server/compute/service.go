@@ -8,6 +8,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/image"
+	"github.com/kilonova-cloud/kilonova/server/image/signature"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
@@ -18,6 +19,7 @@ type Service struct {
 	Options
 	Services
 	core        nomadlike.Core
+	signatures  *signature.Verifier
 	simulations chan struct{} // has an element for each that runs
 }
 
@@ -29,7 +31,7 @@ func New(core nomadlike.Core, o Options, others Services) *Service {
 		o.Images = ClusterImages(image.New(core, image.Options{}))
 	}
 	return &Service{Options: o, Services: others.WithDefaults(), core: core,
-		simulations: make(chan struct{}, maxSimulations)}
+		signatures: signature.NewVerifier(core, o.Images), simulations: make(chan struct{}, maxSimulations)}
 }
 
 // Instance returns an instance that the caller may apply the rule to, and the state that it was

@@ -56,6 +56,12 @@ func (s *Service) Download(ctx context.Context, caller policy.Caller, id structs
 	return i, b, nil
 }
 
+// Data returns the data of an active image, for the servers' own use.
+func (s *Service) Data(ctx context.Context, i *images.Image) (io.ReadCloser, error) {
+	data, _, err := s.opts.Stores.Open(ctx, s.core, i)
+	return data, err
+}
+
 // checkPreferred checks that the caller may choose the stores, if any, and that they exist.
 func (s *Service) checkPreferred(a access, i *images.Image, stores []string) error {
 	if len(stores) == 0 {

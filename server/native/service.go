@@ -67,7 +67,8 @@ func Services(o Options) []*httpapi.Service {
 		o.Keys = func() (map[string][]byte, error) { return nil, nil }
 	}
 	s := &service{opts: o}
-	native := newService("/v1", slices.Concat(s.routes(), s.drainRoutes(), s.rebalanceRoutes(), s.jobRoutes()))
+	native := newService("/v1", slices.Concat(s.routes(), s.drainRoutes(), s.rebalanceRoutes(), s.jobRoutes(),
+		certificateRoutes()))
 	native.Scopes, native.MaxBody = policy.SystemScope, 2*job.MaxBytes
 	return []*httpapi.Service{native}
 }

@@ -10,11 +10,13 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/image/signature"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
 // Images is the Image service, of this cluster or an external one. Every compute.Images is one.
 type Images interface {
+	signature.Source
 	// Use returns an image. If it is active, the state has it and hosts can fetch its data.
 	Use(ctx context.Context, caller policy.Caller, id string) (*images.Image, error)
 	// List returns the images of the caller's image list, and the one with the id also, if not "".
@@ -39,8 +41,10 @@ func (s *Service) useImage(ctx context.Context, caller policy.Caller, ref string
 		return nil, errNoImage
 	case err == nil && img.Status != images.ImageActive:
 		return nil, invalidInput("Image %s is not active.", img.ID)
+	case err != nil:
+		return nil, err
 	}
-	return img, err
+	return img, s.signatures.Verify(ctx, caller.ProjectID, img, nil)
 }
 
 var errNoImage = structs.Errorf(structs.KindInvalid, "Invalid image identifier or unable to access requested image.")

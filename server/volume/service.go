@@ -18,6 +18,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/image/signature"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
@@ -31,12 +32,15 @@ type Options struct {
 // Service is the Block Storage service on a cluster. It is safe for concurrent use and has no state
 // of its own.
 type Service struct {
-	core nomadlike.Core
-	opts Options
+	core       nomadlike.Core
+	opts       Options
+	signatures *signature.Verifier
 }
 
 // New returns the Block Storage service. core may be nil if only the routes are needed.
-func New(core nomadlike.Core, o Options) *Service { return &Service{core, o} }
+func New(core nomadlike.Core, o Options) *Service {
+	return &Service{core, o, signature.NewVerifier(core, o.Images)}
+}
 
 // Scope selects the projects of a list. The zero Scope is the caller's project, and the only one
 // for a caller who is not an administrator.

@@ -34,6 +34,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/identity/api/apitest"
 	"github.com/kilonova-cloud/kilonova/server/identity/token"
 	"github.com/kilonova-cloud/kilonova/server/image"
+	"github.com/kilonova-cloud/kilonova/server/image/signature/signaturetest"
 	"github.com/kilonova-cloud/kilonova/server/job"
 	"github.com/kilonova-cloud/kilonova/server/maintenance"
 	"github.com/kilonova-cloud/kilonova/server/native"
@@ -71,18 +72,20 @@ func newCloud(t *testing.T, overrides string) *cloud {
 		own: {"name": "secret-own"}, foreign: {"name": "secret-foreign"},
 		shared: {"root": ids.AdminToken(), "root_project": string(ids.Admin.DefaultProjectID),
 			"root_user": string(ids.Admin.ID)}}}
+	c.vars[shared]["pem"] = strconv.Quote(signaturetest.New(t, "signer", signaturetest.Options{}).PEM())
 	for _, role := range []string{"reader", "member", "manager", "admin", "service"} {
 		c.vars[shared][role+"_role"] = string(ids.Role(role))
 	}
 	c.addMachines()
 	auth := token.NewAuthenticator(c.core, nil)
 	images, nets := image.New(c.core, image.Options{}), network.New(c.core, network.Options{})
+	storage := volume.New(c.core, volume.Options{Images: compute.ClusterImages(images)})
 	computing := compute.New(c.core, compute.Options{Images: compute.ClusterImages(images), Tokens: auth,
 		ReclaimAfter: time.Hour, OffloadAfter: time.Hour,
 		Consoles: compute.Consoles{BuiltIn: true, TokenTTL: time.Hour, SessionTTL: time.Hour}},
-		compute.ClusterNetworks(c.core, nets, compute.Services{}))
+		compute.ClusterNetworks(c.core, nets, compute.ClusterVolumes(c.core, storage, compute.Services{})))
 	c.services = apis.Services(apis.Parts{Core: c.core, Compute: computing, Image: images, Network: nets,
-		Volume: volume.New(c.core, volume.Options{Images: compute.ClusterImages(images)}),
+		Volume: storage,
 		Identity: &apis.Identity{Tokens: auth, BootstrapSecret: "bootstrap", Options: identity.Options{
 			Passwords: ids.Passwords, TokenTTL: time.Hour, Endpoints: []identity.Endpoint{identity.Compute}}},
 		Native: native.Options{Auth: auth, Compute: computing,

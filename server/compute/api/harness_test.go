@@ -2,10 +2,16 @@ package api_test
 
 import (
 	"bytes"
+	"crypto"
+	"crypto/sha512"
 	"encoding/json"
+	"fmt"
+	"maps"
 	"net/http"
 	"testing"
 	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
@@ -14,6 +20,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/compute/api/apitest"
+	"github.com/kilonova-cloud/kilonova/server/image/signature"
+	"github.com/kilonova-cloud/kilonova/server/image/signature/signaturetest"
 )
 
 // Short names for what most tests use.
@@ -108,6 +116,23 @@ func (c *cloud) addImage(i images.Image) images.Image {
 	apitest.Propose(c.TB, c.Core, images.ImageUpsert, &images.ImageUpsertRequest{Image: i, Create: true})
 	return i
 }
+
+// sign gives an image a good signature, whose certificate the projects of alice and admin have under each of the ids.
+func (c *cloud) sign(id structs.ImageID, ids ...string) {
+	signer, img := signaturetest.New(c.TB, "signer", signaturetest.Options{}), *images.GetImage(c.Core.Stale(), id)
+	for _, id := range ids {
+		for _, project := range []structs.ProjectID{aliceProject, adminProject} {
+		_, err := signature.Store(c.TB.Context(), c.Core, project, id, "", signer.PEM())
+		require.NoError(c.TB, err)
+		}
+	}
+	properties := signer.Sign(c.TB, ids[0], crypto.SHA512, "")
+	maps.Copy(properties, img.Properties)
+	img.Properties, img.SHA512 = properties, fmt.Sprintf("%x", sha512.Sum512(nil))
+	apitest.Propose(c.TB, c.Core, images.ImageUpsert, &images.ImageUpsertRequest{Image: img})
+}
+
+const certificate = "0b5d2c72-12cc-4ba6-a8d7-3ff5cc1d8cb8"
 
 func (c *cloud) cirros() images.Image {
 	return c.addImage(images.Image{Name: "cirros", Size: 1 << 20, Properties: map[string]string{

@@ -39,7 +39,7 @@ func TestCreateStoresWhatWasAsked(t *testing.T) {
 		"networks": "none",
 		"key_name": "k", "config_drive": "true", "user_data": "aGVs\nbG8=", "accessIPv4": "1.2.3.4",
 		"accessIPv6": "fe80::1", "OS-DCF:diskConfig": "AUTO",
-		"tags": []string{"b", "a", "b"}, "description": "d", "trusted_image_certificates": []string{"c"},
+		"tags": []string{"b", "a", "b"}, "description": "d",
 		"availability_zone": "nova",
 		"security_groups":   []any{map[string]string{"name": "default"}},
 		"block_device_mapping_v2": []any{

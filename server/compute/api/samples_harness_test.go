@@ -427,6 +427,9 @@ func (w *world) furnish() {
 	}
 	w.addImage(images.Image{ID: sampleImage, Name: "fakeimage7", Size: 74185822, Properties: map[string]string{
 		"architecture": "x86_64", "auto_disk_config": "True"}})
+	if strings.Contains(w.text+fmt.Sprint(w.want), certificate) {
+		w.sign(sampleImage, certificate, "674736e3-f25c-405c-8362-bbf991e0ce0a")
+	}
 }
 
 const sampleImage = "70a599e0-31e7-49b7-b260-868f441e862b"

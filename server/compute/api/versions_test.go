@@ -42,9 +42,11 @@ func TestAnswersAtEveryBoundary(t *testing.T) {
 	img := c.cirros()
 	c.want(201, "alice", "2.2", "POST", "/os-keypairs", map[string]any{
 		"keypair": map[string]any{"name": "k", "public_key": sshKey}})
+	c.sign(img.ID, certificate)
 	active := c.boot("alice", map[string]any{"imageRef": img.ID, "key_name": "k", "user_data": "aGVsbG8=",
 		"config_drive": true, "tags": []string{"x"},
-		"metadata": map[string]string{"a": "b"}, "description": "d", "trusted_image_certificates": []string{"c1"}})
+		"metadata": map[string]string{"a": "b"}, "description": "d",
+		"trusted_image_certificates": []string{certificate}})
 	c.want(202, "alice", "2.104", "POST", "/servers", map[string]any{
 		"server": map[string]any{"name": "new", "flavorRef": "1", "imageRef": img.ID, "networks": "none"}})
 	failed := c.want(202, "alice", "2.104", "POST", "/servers", map[string]any{

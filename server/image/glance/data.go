@@ -37,6 +37,11 @@ func (c *Client) Open(ctx context.Context, _ nomadlike.Core, i *images.Image) (i
 	return store.Verified(body, i.Size, i.SHA512), i.Size, nil
 }
 
+// Data implements compute.Images.
+func (c *Client) Data(ctx context.Context, i *images.Image) (io.ReadCloser, error) {
+	return c.download(ctx, i.ID)
+}
+
 // download returns the data of an image without verifying it.
 func (c *Client) download(ctx context.Context, id structs.ImageID) (io.ReadCloser, error) {
 	g, err := c.ownSession(ctx)

@@ -56,8 +56,11 @@ func (s *Service) Snapshots(ctx context.Context, caller policy.Caller) ([]*volum
 
 // MaySnapshot returns an error unless the caller may take snapshots of a volume.
 func (s *Service) MaySnapshot(ctx context.Context, caller policy.Caller, id structs.VolumeID) error {
-	_, err := s.volume(ctx, caller, id, RuleCreateSnapshot)
-	return err
+	rd, _, err := volumeKind.find(ctx, s, caller, id, RuleCreateSnapshot)
+	if err != nil {
+		return err
+	}
+	return checkThawed(rd, id)
 }
 
 // SnapshotSpec describes a new snapshot.
@@ -94,6 +97,9 @@ func (s *Service) deleteSnapshot(ctx context.Context, caller policy.Caller, id s
 	rules ...*policy.Rule) error {
 	snap, err := s.snapshot(ctx, caller, id, rules...)
 	if err != nil {
+		return err
+	}
+	if err := checkThawed(s.core.Stale(), snap.VolumeID); err != nil {
 		return err
 	}
 	return propose(ctx, s, volumes.SnapshotDelete, &volumes.SnapshotDeleteRequest{

@@ -112,7 +112,11 @@ func (s *Service) ForceDelete(ctx context.Context, caller policy.Caller, id stru
 
 func (s *Service) delete(ctx context.Context, caller policy.Caller, id structs.VolumeID, o DeleteOptions,
 	rules ...*policy.Rule) error {
-	if _, err := s.volume(ctx, caller, id, rules...); err != nil {
+	rd, _, err := volumeKind.find(ctx, s, caller, id, rules...)
+	if err != nil {
+		return err
+	}
+	if err := checkThawed(rd, id); err != nil {
 		return err
 	}
 	return propose(ctx, s, volumes.VolumeDelete, &volumes.DeleteRequest{Action: action(caller, id),

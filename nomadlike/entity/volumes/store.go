@@ -58,6 +58,8 @@ type Store struct {
 	DownAt         structs.Time `codec:"down,omitempty"`
 	Disabled       bool         `codec:"dis,omitempty"`
 	DisabledReason string       `codec:"why,omitempty"`
+	// Frozen makes the API refuse to delete the store's volumes, and to take or delete their snapshots.
+	Frozen bool `codec:"frz,omitempty" since:"10"`
 	// PromisedGiB and Volumes count the copies in the store.
 	PromisedGiB int64        `codec:"pr"`
 	Volumes     int64        `codec:"nv"`
@@ -69,6 +71,18 @@ func (s *Store) Service() string { return s.Host + "@" + s.Name }
 
 // Pool returns the name of the store as a pool of the API.
 func (s *Store) Pool() string { return s.Service() + "#" + s.Name }
+
+// Holds reports whether a store of Pools has a volume, or a copy of it.
+func (s *Store) Holds(v *Volume) bool {
+	return v.Store == s.Name && (s.HostID == "" || v.CopyOn(s.HostID) != nil)
+}
+
+// InFrozenStore reports whether a frozen store holds the volume.
+func (v *Volume) InFrozenStore(r state.Reader) bool {
+	frozen := func(s *Store) bool { return s != nil && s.Frozen }
+	return frozen(sharedTable.Get(r, v.Store)) ||
+		slices.ContainsFunc(v.Copies, func(c Copy) bool { return frozen(GetStore(r, c.HostID, v.Store)) })
+}
 
 // Capabilities returns the values that extra specs are compared with.
 func (s *Store) Capabilities() map[string]string {
@@ -187,6 +201,7 @@ type StoreDisableRequest struct {
 	Name     string         `codec:"n"`
 	Disabled bool           `codec:"d"`
 	Reason   string         `codec:"r,omitempty"`
+	Frozen   *bool          `codec:"f,omitempty" since:"10"` // nil keeps it
 }
 
 // StoreDisable disables or enables a store.
@@ -201,6 +216,9 @@ var StoreDisable = fsm.RegisterOnce(311, "volume-store-disable",
 		}
 		s := *old
 		s.Disabled, s.DisabledReason = r.Disabled, r.Reason
+		if r.Frozen != nil {
+			s.Frozen = *r.Frozen
+		}
 		table.Put(tx, &s)
 		return fsm.None{}, nil
 	}).Since(fsm.FormatVolumes)

@@ -29,6 +29,8 @@ func (s service) encryptionRoutes() []httpapi.Route {
 			Status: http.StatusAccepted, Handler: byID(s.DeleteTypeEncryption)},
 		{Method: http.MethodGet, Path: "/volumes/{id}/encryption", Rule: volume.RuleShowEncryption,
 			Handler: s.showVolumeEncryption},
+		{Method: http.MethodGet, Path: "/volumes/{id}/encryption/{key}", Rule: volume.RuleShowEncryption,
+			Handler: s.showVolumeEncryption},
 	}
 }
 
@@ -94,5 +96,13 @@ func (s service) showVolumeEncryption(r *httpapi.Request) (any, error) {
 		o = viewEncryption(e)
 	}
 	o["encryption_key_id"] = nullable(keyID)
-	return o, err
+	key := r.Vars["key"]
+	if key == "" || err != nil {
+		return o, err
+	}
+	value, ok := o[key]
+	if !ok {
+		return nil, volumes.NotFound("Encryption spec", key)
+	}
+	return &value, nil // a nil would be no body
 }

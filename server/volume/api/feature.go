@@ -47,7 +47,7 @@ var extensions = []extension{
 	{"os-availability-zone", "AvailabilityZones", "The list of availability zones."},
 	{"os-extended-services", "ExtendedServices", "The reason why a service is disabled."},
 	{"os-extended-snapshot-attributes", "ExtendedSnapshotAttributes", "The project and progress of a snapshot."},
-	{"os-hosts", "Hosts", "The list of hosts."},
+	{"os-hosts", "Hosts", "Stores as hosts."},
 	{"os-quota-class-sets", "QuotaClasses", "Default quotas."},
 	{"os-quota-sets", "Quotas", "Quotas of projects."},
 	{"os-services", "Services", "Stores as services."},

@@ -6,8 +6,11 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
@@ -24,13 +27,22 @@ func (s service) storeRoutes() []httpapi.Route {
 		return httpapi.Route{Method: http.MethodPut, Path: "/os-services/" + name, Rule: volume.RuleUpdateService,
 			Body: schema.Must(f.object()), Handler: s.disableService(disabled)}
 	}
+	freeze := func(name string, frozen bool) httpapi.Route {
+		return httpapi.Route{Method: http.MethodPut, Path: "/os-services/" + name, Rule: volume.RuleUpdateService,
+			Body: schema.Must(fields{"host!": aText, "cluster": aTextOrNull}.object()), Handler: s.freezeService(frozen)}
+	}
 	return []httpapi.Route{
 		{Method: http.MethodGet, Path: "/os-availability-zone", Rule: volume.RuleAnyUser, Handler: s.listZones},
 		{Method: http.MethodGet, Path: "/os-services", Rule: volume.RuleListServices, Handler: s.listServices},
 		put("enable", false, fields{}),
 		put("disable", true, fields{}),
 		put("disable-log-reason", true, fields{"disabled_reason!": aText}),
+		freeze("freeze", true),
+		freeze("thaw", false),
 		{Method: http.MethodGet, Path: "/os-hosts", Rule: volume.RuleListHosts, Handler: s.listHosts},
+		{Method: http.MethodGet, Path: "/os-hosts/{id}", Rule: volume.RuleListHosts, Handler: s.showHost},
+		{Method: http.MethodPut, Path: "/os-hosts/{id}", Rule: volume.RuleListHosts, Handler: s.updateHost,
+			Body: schema.Must(fields{"status!": aText}.object())},
 		{Method: http.MethodGet, Path: "/scheduler-stats/get_pools", Rule: volume.RuleListPools, Handler: s.listPools},
 		{Method: http.MethodGet, Path: "/capabilities/{id}", Rule: volume.RuleShowCapabilities,
 			Handler: s.showCapabilities},
@@ -66,9 +78,9 @@ func (s service) listServices(r *httpapi.Request) (any, error) {
 	return object{"services": viewAll(all, func(store *volumes.Store) object {
 		o := object{"binary": binary, "host": store.Service(), "zone": store.Zone,
 			"status": word(store.Disabled, "disabled", "enabled"), "state": word(store.DownAt == 0, "up", "down"),
-			"updated_at": body.Micros(store.UpdatedAt), "disabled_reason": nullable(store.DisabledReason),
+			"updated_at": lastReport(store), "disabled_reason": nullable(store.DisabledReason),
 			"replication_status": word(store.Copies > 1, "enabled", "disabled"), "active_backend_id": nil,
-			"frozen": false}
+			"frozen": store.Frozen}
 		add := adder(r, o)
 		add(7, "cluster", nil)
 		add(49, "backend_state", word(volume.Working(store), "up", "down"))
@@ -91,8 +103,24 @@ func (s service) disableService(disabled bool) httpapi.Handler {
 		}
 		o := object{"host": b["host"], "binary": binary, "service": b["service"], "disabled": disabled,
 			"status": word(disabled, "disabled", "enabled"), "disabled_reason": nullable(b["disabled_reason"])}
-		return o, s.DisableService(r.Context(), r.Caller, b["host"], disabled, b["disabled_reason"])
+		return o, s.DisableService(r.Context(), r.Caller, volume.RuleUpdateService, b["host"], disabled,
+			b["disabled_reason"])
 	}
+}
+
+func (s service) freezeService(frozen bool) httpapi.Handler {
+	return func(r *httpapi.Request) (any, error) {
+		b, err := body.Decode[map[string]string](r)
+		if err != nil {
+			return nil, err
+		}
+		return nil, s.FreezeService(r.Context(), r.Caller, (*b)["host"], frozen)
+	}
+}
+
+// lastReport returns the last sign of life of a store. A host that is up gives one every few seconds.
+func lastReport(store *volumes.Store) any {
+	return body.Micros(cmp.Or(store.DownAt, structs.TimeOf(time.Now())))
 }
 
 func (s service) listHosts(r *httpapi.Request) (any, error) {
@@ -101,8 +129,31 @@ func (s service) listHosts(r *httpapi.Request) (any, error) {
 	return object{"hosts": viewAll(all, func(store *volumes.Store) object {
 		return object{"host_name": store.Service(), "service": binary, "zone": store.Zone,
 			"service-status": word(store.DownAt == 0, "available", "unavailable"),
-			"service-state":  word(store.Disabled, "disabled", "enabled"), "last-update": body.Micros(store.UpdatedAt)}
+			"service-state":  word(store.Disabled, "disabled", "enabled"), "last-update": lastReport(store)}
 	})}, err
+}
+
+func (s service) showHost(r *httpapi.Request) (any, error) {
+	used, err := s.HostUsage(r.Context(), r.Caller, r.Vars["id"])
+	return object{"host": viewAll(slices.Sorted(maps.Keys(used)), func(project structs.ProjectID) object {
+		u := used[project]
+		return object{"resource": object{"host": r.Vars["id"], "project": cmp.Or(project, "(total)"),
+			"volume_count": fmt.Sprint(u.Volumes), "total_volume_gb": fmt.Sprint(u.VolumeGiB),
+			"snapshot_count": fmt.Sprint(u.Snapshots), "total_snapshot_gb": fmt.Sprint(u.SnapshotGiB)}}
+	})}, err
+}
+
+func (s service) updateHost(r *httpapi.Request) (any, error) {
+	b, err := body.Decode[map[string]string](r)
+	if err != nil {
+		return nil, err
+	}
+	status := strings.ToLower(strings.TrimSpace((*b)["status"]))
+	if status != "enable" && status != "disable" {
+		return nil, httpapi.BadRequest("Invalid status: '%s' (want enable or disable)", status)
+	}
+	return object{"host": r.Vars["id"], "status": status + "d"},
+		s.DisableService(r.Context(), r.Caller, volume.RuleListHosts, r.Vars["id"], status == "disable", "")
 }
 
 func (s service) listPools(r *httpapi.Request) (any, error) {
@@ -142,7 +193,7 @@ func viewPool(store *volumes.Store) object {
 		"allocated_capacity_gb": store.PromisedGiB, "provisioned_capacity_gb": store.PromisedGiB,
 		"total_volumes": store.Volumes, "reserved_percentage": 0, "QoS_support": false, "driver_version": driverVersion,
 		"max_over_subscription_ratio": fmt.Sprintf("%d.0", volumes.Overcommit),
-		"timestamp":                   body.Micros(store.UpdatedAt)})
+		"timestamp":                   lastReport(store)})
 	return o
 }
 

@@ -2,7 +2,7 @@
 // that carry the bytes of VNC, SPICE or a serial port.
 //
 // /console/vnc, /console/spice and /console/serial are both a page and a WebSocket. The only
-// credential is the console token in the query. It is never logged.
+// credential is the console token in the query, or in a cookie. It is never logged.
 package console
 
 import (
@@ -26,8 +26,12 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/revocation"
 )
 
-// prefix begins every path of this package.
-const prefix = "/console/"
+const (
+	// prefix begins every path of this package but websockify.
+	prefix = "/console/"
+	// websockify is where programs for Nova's proxies open a console of any kind.
+	websockify = "/websockify"
+)
 
 // Cluster is the part of cluster.Server that consoles use. See nomadlike.Core for the methods that
 // it has, too.
@@ -79,7 +83,7 @@ func Handler(cluster Cluster, o Options, next http.Handler) http.Handler {
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	name, ok := strings.CutPrefix(r.URL.Path, prefix)
-	if !ok {
+	if !ok && name != websockify {
 		h.next.ServeHTTP(w, r)
 		return
 	}
@@ -91,6 +95,8 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "Only GET and HEAD are allowed.", http.StatusMethodNotAllowed)
 	case isConsole && r.Header.Get("Upgrade") != "":
 		h.serveWebSocket(w, r, name)
+	case "/"+strings.TrimPrefix(name, "/") == websockify && r.Header.Get("Upgrade") != "":
+		h.serveWebSocket(w, r, "")
 	case isConsole:
 		h.servePage(w, r, name)
 	case name == "session":
@@ -106,18 +112,22 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 var errToken = structs.Errorf(structs.KindUnauthorized,
 	"This console's URL is invalid, expired or revoked. Ask for a new one.")
 
-// tokenOf returns the parameter token. In Nova's URLs of noVNC it is inside the parameter path.
-func tokenOf(u *url.URL) string {
-	query := u.Query()
+// tokenOf returns the parameter token, or else the cookie. In Nova's URLs of noVNC it is inside the
+// parameter path.
+func tokenOf(r *http.Request) string {
+	query := r.URL.Query()
 	if _, inner, ok := strings.Cut(query.Get("path"), "?"); ok && !query.Has("token") {
 		query, _ = url.ParseQuery(inner)
+	}
+	if cookie, err := r.Cookie("token"); err == nil && query.Get("token") == "" {
+		return cookie.Value
 	}
 	return query.Get("token")
 }
 
 // authenticate returns the request's token if it may begin a session, and its instance.
 func (h *handler) authenticate(r *http.Request) (*instances.ConsoleToken, *instances.Instance, error) {
-	hash := instances.ConsoleTokenHash(tokenOf(r.URL))
+	hash := instances.ConsoleTokenHash(tokenOf(r))
 	// Guessed tokens must not cause a request to the leader each.
 	if st := h.cluster.Stale(); instances.GetConsoleToken(st, hash) == nil {
 		if st, newer := h.cluster.Newer(r.Context(), st); !newer || instances.GetConsoleToken(st, hash) == nil {
@@ -144,7 +154,7 @@ func (h *handler) authenticate(r *http.Request) (*instances.ConsoleToken, *insta
 
 // checkRights returns an error if the user who asked for the request's console has lost rights since.
 func (h *handler) checkRights(r *http.Request, t *instances.ConsoleToken) error {
-	rights, err := revocation.Open(tokenOf(r.URL), t.Rights)
+	rights, err := revocation.Open(tokenOf(r), t.Rights)
 	if err != nil {
 		return err
 	}

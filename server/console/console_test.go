@@ -235,6 +235,25 @@ func TestOrigin(t *testing.T) {
 	}
 }
 
+func TestProgramsForNovasProxies(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	status := func(path, token, origin string) int {
+		ws, response, _ := websocket.Dial(w.ctx, w.url+path, &websocket.DialOptions{
+			HTTPHeader: http.Header{"Cookie": {"other=1; token=" + token}, "Origin": {origin}}})
+		if ws != nil {
+			_ = ws.CloseNow()
+		}
+		return response.StatusCode
+	}
+	for _, path := range []string{"/console/serial", "/websockify", "/console/websockify"} {
+		token := w.token("serial")
+		require.Equal(t, http.StatusSwitchingProtocols, status(path, token, w.url), path)
+		require.Equal(t, http.StatusForbidden, status(path, token, "https://other.example"), path)
+		require.Equal(t, http.StatusForbidden, status(path+"?token=wrong", token, w.url), path)
+	}
+}
+
 func TestSessionsEnd(t *testing.T) {
 	t.Parallel()
 	for name, cause := range map[string]func(*world){

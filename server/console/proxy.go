@@ -27,7 +27,7 @@ func Proxy(servers []*url.URL, transport http.RoundTripper, logger hclog.Logger)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		p := r.URL.Path
 		if r.Method != http.MethodGet && r.Method != http.MethodHead || r.ContentLength != 0 ||
-			!strings.HasPrefix(p, prefix) || path.Clean(p) != p {
+			!strings.HasPrefix(p, prefix) && p != websockify || path.Clean(p) != p {
 			http.NotFound(w, r)
 			return
 		}

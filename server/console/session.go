@@ -37,6 +37,9 @@ func (h *handler) serveWebSocket(w http.ResponseWriter, r *http.Request, kind st
 		return
 	}
 	t, _, err := h.authenticate(r)
+	if err == nil && kind == "" {
+		kind = t.Kind
+	}
 	if err == nil && (t.Kind != kind || t.ReadOnly && kind == "spice") {
 		err = errToken
 	}

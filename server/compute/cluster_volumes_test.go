@@ -284,3 +284,14 @@ func TestRebuildWaitsForSnapshots(t *testing.T) {
 	require.Len(t, c.volume("vm-vda").Jobs, 1)
 	c.call(`alice POST /servers/<vm>/action 409 {"rebuild": {"imageRef": "<other>"}}`)
 }
+
+func TestAnAssistedSnapshotIsRefusedForItsRealReason(t *testing.T) {
+	t.Parallel()
+	c := newVolumeCloud(t)
+	const ask = `admin POST /os-assisted-volume-snapshots 400 {"snapshot": {"volume_id": "<data>",
+		"create_info": {"snapshot_id": "s", "type": "qcow2", "new_file": "f"}}}`
+	require.Contains(t, c.do(ask), "No volume Block Device Mapping")
+	c.boot("vm", 202, `"imageRef": "<image>"`)
+	c.do(`alice POST /servers/<vm>/os-volume_attachments 200 {"volumeAttachment": {"volumeId": "<data>"}}`)
+	require.Contains(t, c.do(ask), "Hypervisors do not assist")
+}

@@ -3,6 +3,7 @@ package compute
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"time"
 
 	"github.com/google/uuid"
@@ -21,6 +22,31 @@ import (
 type instanceDisks struct {
 	absentService
 	core nomadlike.Core
+}
+
+// CreateAssistedSnapshot implements Attachments.
+func (c *instanceDisks) CreateAssistedSnapshot(ctx context.Context, _ policy.Caller, s AssistedSnapshot) error {
+	return c.refuseAssistance(ctx, s.VolumeID)
+}
+
+// DeleteAssistedSnapshot implements Attachments.
+func (c *instanceDisks) DeleteAssistedSnapshot(ctx context.Context, _ policy.Caller, volumeID, _ string,
+	_ json.RawMessage) error {
+	return c.refuseAssistance(ctx, volumeID)
+}
+
+func (c *instanceDisks) refuseAssistance(ctx context.Context, volumeID string) error {
+	rd, err := c.core.Read(ctx)
+	if err != nil {
+		return err
+	}
+	for a := range volumes.VolumeAttachments(rd, structs.VolumeID(volumeID)) {
+		if a.Disk != nil {
+			return invalid("Hypervisors do not assist with snapshots. The storage of volume %s has to take them by "+
+				"itself.", volumeID)
+		}
+	}
+	return NoAttachment(volumeID)
 }
 
 func attachmentOf(rd state.Reader, a *volumes.Attachment) Attachment {

@@ -122,8 +122,8 @@ func (c *cloud) sign(id structs.ImageID, ids ...string) {
 	signer, img := signaturetest.New(c.TB, "signer", signaturetest.Options{}), *images.GetImage(c.Core.Stale(), id)
 	for _, id := range ids {
 		for _, project := range []structs.ProjectID{aliceProject, adminProject} {
-		_, err := signature.Store(c.TB.Context(), c.Core, project, id, "", signer.PEM())
-		require.NoError(c.TB, err)
+			_, err := signature.Store(c.TB.Context(), c.Core, project, id, "", signer.PEM())
+			require.NoError(c.TB, err)
 		}
 	}
 	properties := signer.Sign(c.TB, ids[0], crypto.SHA512, "")

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -49,7 +50,7 @@ type serviceEntry struct {
 	disabled bool
 	num      int64        // id before 2.53
 	uuid     string       // id from 2.53 on
-	seen     structs.Time // last change; 0 for a service of a server
+	seen     structs.Time // last sign of life; 0 for a server that is down
 }
 
 // serviceEntries returns the services of the servers by name, and then those of the hosts in the
@@ -60,7 +61,7 @@ func serviceEntries(core nomadlike.Core, rd state.Reader) []serviceEntry {
 		for _, b := range []string{binaryScheduler, binaryConductor} {
 			key := b + "/" + m.name
 			entries = append(entries, serviceEntry{name: m.name, binary: b, zone: internalZone, up: m.up,
-				num: serverNumber(key), uuid: compute.DerivedID(key)})
+				num: serverNumber(key), uuid: compute.DerivedID(key), seen: lastSeen(m.up, 0)})
 		}
 	}
 	for _, h := range hostsByNumber(rd) {
@@ -72,7 +73,15 @@ func serviceEntries(core nomadlike.Core, rd state.Reader) []serviceEntry {
 func hostEntry(h *instances.Host) serviceEntry {
 	return serviceEntry{host: h, name: h.Name, binary: binaryCompute, zone: h.Zone, up: hostState(h) == "up",
 		disabled: hostDisabled(h), num: h.Num,
-		uuid: string(h.ID), seen: max(h.UpdatedAt, h.StatusAt)}
+		uuid: string(h.ID), seen: lastSeen(h.Status == instances.HostUp, h.StatusAt)}
+}
+
+// lastSeen returns the last sign of life of an agent. One that is up gives one every few seconds.
+func lastSeen(up bool, downSince structs.Time) structs.Time {
+	if up {
+		return structs.TimeOf(time.Now())
+	}
+	return downSince
 }
 
 // serverNumber derives the id before 2.53 from the name of a server's service. It is larger than

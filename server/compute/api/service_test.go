@@ -5,12 +5,16 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/compute/api"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/nomadlike"
 )
 
 func TestVersionDocuments(t *testing.T) {
@@ -176,5 +180,20 @@ func TestAnswerChecker(t *testing.T) {
 		if got := fmt.Sprint(a.check("GET /os-keypairs", 1, []byte(body))); got != want {
 			t.Errorf("%s: %s, want %s", body, got, want)
 		}
+	}
+}
+
+func TestUpdatedAtOfAServiceIsItsLastSignOfLife(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	c.Core.Agents = []nomadlike.Member{{Name: "server-1", Role: "server", Status: "alive"}}
+	c.Core.AddHost("host-1")
+	before := time.Now().Truncate(time.Microsecond)
+	services := c.want(200, "admin", "2.104", "GET", "/os-services", nil).json(t)["services"].([]any)
+	require.Len(t, services, 3)
+	for _, s := range services {
+		seen, err := time.Parse("2006-01-02T15:04:05.999999", fmt.Sprint(s.(map[string]any)["updated_at"]))
+		require.NoError(t, err)
+		require.False(t, seen.Before(before), s)
 	}
 }

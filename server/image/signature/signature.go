@@ -17,10 +17,10 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 )
 
 // The properties of a signed image.

@@ -10,6 +10,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/kilonova-cloud/kilonova/internal/termtext"
 )
 
 // Options configure a Log.
@@ -75,6 +77,7 @@ func Open(o Options) (*Log, error) {
 func (l *Log) Write(r *Record) {
 	r.Server = l.opts.Server
 	line, _ := json.Marshal(r) // of strings and numbers
+	line = termtext.EscapeJSON(line)
 	kind := users
 	if r.Result == Refused {
 		kind = refusals

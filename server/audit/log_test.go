@@ -185,3 +185,14 @@ func TestFailedRotationKeepsOldFiles(t *testing.T) {
 	}
 	require.FileExists(t, path+".1")
 }
+
+func TestNamesCannotControlATerminal(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	l := open(t, dir)
+	l.Write(&Record{Result: Refused, Caller: &Caller{UserName: "é\x1b\u009b\u202e\u2066\x7f"}})
+	l.Close()
+	text, err := os.ReadFile(filepath.Join(dir, "refusals.log"))
+	require.NoError(t, err)
+	require.Contains(t, string(text), `"é\u001b\u009b\u202e\u2066\u007f"`)
+}

@@ -69,6 +69,9 @@ func (s *Service) CreateKeypair(ctx context.Context, caller policy.Caller,
 	if len(k.PublicKey) > maxPublicKey {
 		return nil, "", invalidKeypair(fmt.Sprintf("the public key has more than %d bytes", maxPublicKey))
 	}
+	if k.Type == keypairSSH {
+		k.PublicKey = bareSSHKey(k.PublicKey)
+	}
 	if k.Fingerprint, err = fingerprint(k.Type, k.PublicKey); err != nil {
 		return nil, "", err
 	}

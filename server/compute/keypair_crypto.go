@@ -1,7 +1,6 @@
 package compute
 
 import (
-	"crypto/md5"
 	"crypto/rand"
 	"crypto/rsa"
 	"crypto/sha1"
@@ -119,27 +118,7 @@ func fingerprint(kind, public string) (string, error) {
 		sum := sha1.Sum(cert.Raw)
 		return colons(sum[:]), nil
 	}
-	line := strings.Trim(public, " \t\r\n")
-	if strings.HasPrefix(line, "-----BEGIN CERTIFICATE") {
-		return "", invalidKeypair("failed to generate fingerprint: a certificate needs the type x509, not ssh")
-	}
-	fields := strings.Fields(line)
-	if len(fields) < 2 || strings.ContainsAny(line, "\n\r") {
-		return "", invalidKeypair("failed to generate fingerprint")
-	}
-	if c, ok := control(line, "\t"); ok {
-		return "", invalidKeypair(fmt.Sprintf("failed to generate fingerprint: it has the control character %U", c))
-	}
-	blob, err := base64.StdEncoding.DecodeString(fields[1])
-	if err != nil {
-		return "", invalidKeypair("failed to generate fingerprint")
-	}
-	key, err := ssh.ParsePublicKey(blob)
-	if err != nil || key.Type() != fields[0] {
-		return "", invalidKeypair("failed to generate fingerprint")
-	}
-	sum := md5.Sum(blob)
-	return colons(sum[:]), nil
+	return sshFingerprint(public)
 }
 
 func colons(sum []byte) string {

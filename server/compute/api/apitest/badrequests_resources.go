@@ -190,8 +190,8 @@ func keypairs(w World) []BadRequest {
 	}
 	key := `"public_key": "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIA8FIhjWOnf5yb7BmAM+dDsv3e8r7LXhRRcVWKUOqGcd a"`
 	commented := func(comment string) string { return strings.TrimSuffix(key, `a"`) + comment + `"` }
-	unfit := "Keypair data is invalid: failed to generate fingerprint"
-	control := unfit + ": it has the control character U+…"
+	unfit := "Keypair data is invalid: failed to generate fingerprint: …"
+	control := "Keypair data is invalid: failed to generate fingerprint: it has the control character U+…"
 	return []BadRequest{
 		post("no name", "", key, 400, bad, "Invalid input for field/attribute keypair. Value: {…"),
 		post("name with a slash", "", `"name": "a/b", `+key, 400, bad,

@@ -40,6 +40,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/native"
 	"github.com/kilonova-cloud/kilonova/server/network"
 	networkapi "github.com/kilonova-cloud/kilonova/server/network/api"
+	"github.com/kilonova-cloud/kilonova/server/volume"
+	volumeapi "github.com/kilonova-cloud/kilonova/server/volume/api"
 )
 
 // cloud serves everything that the command line uses over HTTP, on an in-process core. Its hosts
@@ -111,15 +113,18 @@ func propose[Req, Res any](t *testing.T, command fsm.Command[Req, Res], core *co
 func (c *cloud) handler() http.Handler {
 	auth := token.NewAuthenticator(c.core, nil)
 	net := network.New(c.core, network.Options{})
-	computing := compute.New(c.core, compute.Options{Consoles: compute.Consoles{BuiltIn: true}},
-		compute.ClusterNetworks(c.core, net, compute.Services{}))
+	images := image.New(c.core, image.Options{MaxSize: 17<<20 - 1})
+	storage := volume.New(c.core, volume.Options{Images: compute.ClusterImages(images)})
+	computing := compute.New(c.core, compute.Options{Consoles: compute.Consoles{BuiltIn: true},
+		Images: compute.ClusterImages(images)},
+		compute.ClusterVolumes(c.core, storage, compute.ClusterNetworks(c.core, net, compute.Services{})))
 	services := append(computeapi.Services(computing),
 		native.BootstrapService("bootstrap secret"), native.MonitorService(c.logger))
 	services = append(services, networkapi.Services(net)...)
 	services = append(services,
 		identityapi.Services(c.core, auth, identity.Options{TokenTTL: time.Hour, Endpoints: []identity.Endpoint{
-			identity.Compute, identity.Identity, identity.Image, identity.Network}})...)
-	images := image.New(c.core, image.Options{MaxSize: 17<<20 - 1})
+			identity.Compute, identity.Identity, identity.Image, identity.Network, identity.VolumeV3}})...)
+	services = append(services, volumeapi.Services(storage)...)
 	c.jobs = job.New(c.core, job.Options{Compute: computing, Network: net, Tokens: auth})
 	c.hosts = maintenance.New(c.core, computing, maintenance.Settings{Mode: "off", Threshold: 20, MaxMoves: 5})
 	services = append(services, imageapi.Services(images)...)

@@ -1,16 +1,18 @@
-// Package command is the kilonova program's command line, one file per command. A file registers
-// its command in init; there is no other list of commands.
+// Package command is the kilonova program's command line, one file per command or resource. A
+// file registers its commands in init; there is no other list of commands.
 //
 // Results go to stdout, notes and errors to stderr, so that output can be piped. Exit codes: 0
 // success, 1 failure, 2 invalid arguments, 3 a job waits for a person, 130 interrupted.
 package command
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -51,6 +53,9 @@ type definition struct {
 	output   bool
 	min, max int // number of arguments; max < 0 is no limit
 	flags    func(*flag.FlagSet)
+	required []string // flags that must be given
+	// check refuses wrong flags before the login.
+	check func() error
 	// rawArgs passes all arguments to run without parsing flags.
 	rawArgs bool
 	run     func(ctx context.Context, s *session, args []string) error
@@ -111,13 +116,13 @@ func (a *adapter) Run(args []string) int {
 	case errors.As(err, &code):
 		return int(code)
 	case errors.As(err, &usage):
-		fmt.Fprintf(s.Err, "%s\nFor help: kilonova %s -help\n", usage.text, a.name)
+		s.notef("%s\nFor help: kilonova %s -help", usage.text, a.name)
 		return ExitUsage
 	case a.ctx.Err() != nil:
 		fmt.Fprintln(s.Err, "interrupted")
 		return ExitInterrupted
 	}
-	fmt.Fprintf(s.Err, "Error: %v\n", err)
+	s.notef("Error: %v", err)
 	return ExitFailed
 }
 
@@ -125,7 +130,8 @@ func (a *adapter) runWith(s *session, args []string) error {
 	if a.rawArgs {
 		return a.run(a.ctx, s, args)
 	}
-	args, err := parseInterleaved(a.flagSet(s), args)
+	set := a.flagSet(s)
+	args, err := parseInterleaved(set, args)
 	switch {
 	case err != nil:
 		return usagef("%v", err)
@@ -139,11 +145,25 @@ func (a *adapter) runWith(s *session, args []string) error {
 		return usagef("This command takes at most %s, not %d: kilonova %s %s", count(a.max, "argument"), len(args),
 			a.name, a.usage)
 	}
-	if err := s.output.check(); err != nil {
+	if err := cmp.Or(s.output.check(), a.checkFlags(set)); err != nil {
 		return err
 	}
 	s.general.stale = s.general.stale || a.duringOutage
 	return a.run(a.ctx, s, args)
+}
+
+func (d *definition) checkFlags(set *flag.FlagSet) error {
+	missing := slices.Clone(d.required)
+	set.Visit(func(f *flag.Flag) {
+		missing = slices.DeleteFunc(missing, func(name string) bool { return name == f.Name })
+	})
+	if len(missing) > 0 {
+		return usagef("missing -%s: kilonova %s %s", strings.Join(missing, " and -"), d.name, d.usage)
+	}
+	if d.check == nil {
+		return nil
+	}
+	return d.check()
 }
 
 func count(n int, what string) string {
@@ -165,9 +185,16 @@ func (a *adapter) flagSet(s *session) *flag.FlagSet {
 	return set
 }
 
+// listVerb matches the names of commands that print a list.
+var listVerb = regexp.MustCompile(` (list|list-peers|members|stores|rules|grants)$`)
+
 func (a *adapter) ownFlags(s *session, set *flag.FlagSet) {
 	if a.output {
 		s.output.register(set)
+	}
+	if a.output && listVerb.MatchString(a.name) {
+		set.StringVar(&s.output.columns, "columns", "", "Print these `COLUMNS`, separated by commas: headings of the "+
+			"table, or keys of -json")
 	}
 	if a.flags != nil {
 		a.flags(set)

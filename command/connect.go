@@ -16,7 +16,6 @@ import (
 	"strings"
 
 	"github.com/gophercloud/gophercloud/v2"
-	"github.com/gophercloud/gophercloud/v2/openstack"
 	"github.com/gophercloud/gophercloud/v2/openstack/config"
 	"github.com/gophercloud/gophercloud/v2/openstack/config/clouds"
 
@@ -266,34 +265,30 @@ func (g *generalFlags) httpClient(config *tls.Config) http.Client {
 	return http.Client{Transport: transport}
 }
 
-// compute returns the compute API's client.
-func (c *connection) compute() (*gophercloud.ServiceClient, error) {
-	client, err := openstack.NewComputeV2(c.provider, c.endpoint)
-	if err != nil {
-		return nil, fmt.Errorf("find the compute API: %w", err)
-	}
-	client.Microversion = computeMicroversion
-	return client, nil
+// refusal is an error response with the message of the API. It wraps the error of the SDK, which has
+// the status.
+type refusal struct {
+	text  string
+	cause error
 }
 
-// image returns the image API's client.
-func (c *connection) image() (*gophercloud.ServiceClient, error) {
-	client, err := openstack.NewImageV2(c.provider, c.endpoint)
-	if err != nil {
-		return nil, fmt.Errorf("find the image API: %w", err)
-	}
-	return client, nil
-}
+func (r refusal) Error() string { return r.text }
+
+// Unwrap returns the error of the SDK.
+func (r refusal) Unwrap() error { return r.cause }
 
 // friendly reduces an error of the OpenStack SDK to the message of the API.
 func friendly(err error) error {
+	if errors.As(err, new(refusal)) {
+		return err
+	}
 	var refused gophercloud.ErrUnexpectedResponseCode
 	if errors.As(err, &refused) {
 		if message := messageIn(refused.Body); message != "" {
-			return fmt.Errorf("%s (HTTP %d)", message, refused.Actual)
+			return refusal{fmt.Sprintf("%s (HTTP %d)", message, refused.Actual), refused}
 		}
-		return fmt.Errorf("%s %s answered %d: %s", refused.Method, refused.URL, refused.Actual,
-			strings.TrimSpace(string(refused.Body)))
+		return refusal{fmt.Sprintf("%s %s answered %d: %.300s", refused.Method, refused.URL, refused.Actual,
+			strings.TrimSpace(string(refused.Body))), refused}
 	}
 	var unreachable *url.Error
 	if errors.As(err, &unreachable) && !errors.Is(err, context.Canceled) {

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/gophercloud/gophercloud/v2"
@@ -14,77 +16,123 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/image/v2/images"
 )
 
-// find returns the resource with the id asked, or else the only one with that name. list is the
-// command that lists the resources.
-func find[T any](what, asked, list string, get func(id string) (*T, error), byName func() ([]T, error)) (*T, error) {
-	if !strings.ContainsAny(asked, "/ ?#") { // these would make another path
-		found, err := get(asked)
-		if err == nil {
-			return found, nil
-		}
-		if !gophercloud.ResponseCodeIs(err, http.StatusNotFound) && !gophercloud.ResponseCodeIs(err,
-			http.StatusBadRequest) {
-			return nil, friendly(err)
+// idPrefix matches what can stand for an id that begins with it. Shorter ones are too often names,
+// such as "db".
+var idPrefix = regexp.MustCompile(`^[0-9a-f]{4}[0-9a-f-]*$`)
+
+// find returns the item with the id asked, else the only one with that name, else the only one whose
+// id begins with it.
+func (r *resource) find(ctx context.Context, in *service, asked string) (record, error) {
+	if asked == "" {
+		return nil, r.missing(asked)
+	}
+	if r.idKey == r.nameKey || !strings.ContainsAny(asked, "/ ?#") && strings.Trim(asked, ".") != "" {
+		item, err := r.get(ctx, in, asked)
+		switch {
+		case err == nil && item.text(r.idKey) != "": // a name such as "detail" is another route
+			return item, nil
+		case err == nil, gophercloud.ResponseCodeIs(err, http.StatusNotFound):
+		case gophercloud.ResponseCodeIs(err, http.StatusBadRequest):
+		case gophercloud.ResponseCodeIs(err, http.StatusForbidden) && r.ownPath != "":
+		default:
+			return nil, err
 		}
 	}
-	named, err := byName()
+	found, err := r.named(ctx, in, asked)
+	how := "are named"
+	if err == nil && len(found) == 0 && r.idKey != r.nameKey && (r.anyPrefix || idPrefix.MatchString(asked)) {
+		how = "have ids that begin with"
+		found, err = r.list(ctx, &service{in.ServiceClient, pick(r.anyPrefix, "", in.project)}, r.query(""), false)
+		found = slices.DeleteFunc(found, func(i record) bool { return !strings.HasPrefix(i.text(r.idKey), asked) })
+	}
 	switch {
 	case err != nil:
-		return nil, friendly(err)
-	case len(named) == 1:
-		return &named[0], nil
-	case len(named) > 1:
-		return nil, fmt.Errorf("%d %ss are named %q (want an id; `%s` lists them)", len(named), what, asked, list)
+		return nil, err
+	case len(found) == 0:
+		return nil, r.missing(asked)
+	case len(found) > 1:
+		var ids []string
+		for _, item := range found {
+			ids = append(ids, item.text(r.idKey))
+		}
+		return nil, r.ambiguous(how, asked, ids)
+	case r.detail:
+		return r.get(ctx, in, found[0].text(r.idKey))
 	}
-	return nil, missingError(fmt.Sprintf("no %s with the id or name %q; `%s` lists them", what, asked, list))
+	return found[0], nil
 }
+
+// named returns the items with a name.
+func (r *resource) named(ctx context.Context, in *service, name string) ([]record, error) {
+	found, err := r.list(ctx, in, r.query(name), false)
+	exact := slices.DeleteFunc(slices.Clone(found), func(item record) bool { return item.text(r.nameKey) != name })
+	if len(exact) == 0 && r.ownPath != "" { // the Identity API ignores case
+		return slices.DeleteFunc(found, func(i record) bool { return !strings.EqualFold(i.text(r.nameKey), name) }), err
+	}
+	return exact, err
+}
+
+func (r *resource) query(name string) url.Values {
+	switch {
+	case r.byName != nil:
+		return r.byName(name)
+	case name == "":
+		return nil
+	}
+	return url.Values{r.nameKey: {name}}
+}
+
+// unfiltered is byName of a resource whose lists cannot be narrowed.
+func unfiltered(string) url.Values { return nil }
 
 // missingError is returned if nothing has the id or name that the user has given.
 type missingError string
 
 func (e missingError) Error() string { return string(e) }
 
-func findInstance(ctx context.Context, c *gophercloud.ServiceClient, asked string) (*servers.Server, error) {
-	return find("instance", asked, "kilonova instance list",
-		func(id string) (*servers.Server, error) { return servers.Get(ctx, c, id).Extract() },
-		func() ([]servers.Server, error) {
-			pages, err := servers.List(c, servers.ListOpts{Name: exactly(asked)}).AllPages(ctx)
-			if err != nil {
-				return nil, err
-			}
-			return servers.ExtractServers(pages)
-		})
+func (r *resource) missing(asked string) error {
+	return missingError(fmt.Sprintf("no %s with the %s %q; `kilonova %s list` lists them", r.noun,
+		pick(r.nameKey == "name", "id or name", "address or id"), asked, r.word))
 }
 
-// exactly returns a regular expression that only name matches, for the name filter of the Compute
-// API.
-func exactly(name string) string { return "^" + regexp.QuoteMeta(name) + "$" }
+func (r *resource) ambiguous(how, asked string, ids []string) error {
+	const shown = 5
+	return fmt.Errorf("%d %ss %s %q (want one of the ids %s%s)", len(ids), r.noun, how, asked,
+		joined(ids[:min(len(ids), shown)]), pick(len(ids) > shown, ", ...", ""))
+}
+
+// findAs finds an item, and returns it as a type of the SDK.
+func findAs[T any](ctx context.Context, r *resource, in *service, asked string) (*T, error) {
+	item, err := r.find(ctx, in, asked)
+	if err != nil {
+		return nil, err
+	}
+	found := new(T)
+	return found, item.into(found)
+}
+
+func findInstance(ctx context.Context, c *gophercloud.ServiceClient, asked string) (*servers.Server, error) {
+	return findAs[servers.Server](ctx, instanceResource, &service{ServiceClient: c}, asked)
+}
 
 func findFlavor(ctx context.Context, c *gophercloud.ServiceClient, asked string) (*flavors.Flavor, error) {
-	return find("flavor", asked, "kilonova flavor list",
-		func(id string) (*flavors.Flavor, error) { return flavors.Get(ctx, c, id).Extract() },
-		func() (named []flavors.Flavor, err error) {
-			pages, err := flavors.ListDetail(c, flavors.ListOpts{AccessType: flavors.AllAccess}).AllPages(ctx)
-			if err != nil {
-				return nil, err
-			}
-			all, err := flavors.ExtractFlavors(pages)
-			for _, f := range all {
-				if f.Name == asked {
-					named = append(named, f)
-				}
-			}
-			return named, err
-		})
+	return findAs[flavors.Flavor](ctx, flavorResource, &service{ServiceClient: c}, asked)
 }
 
 func findImage(ctx context.Context, c *gophercloud.ServiceClient, asked string) (*images.Image, error) {
-	return findImageAmong(ctx, c, images.ListOpts{Name: asked})
+	return findAs[images.Image](ctx, imageResource, &service{ServiceClient: c}, asked)
 }
 
 // findActiveImage passes over the images of that name that killed uploads have left.
 func findActiveImage(ctx context.Context, c *gophercloud.ServiceClient, asked string) (*images.Image, error) {
-	image, err := findImageAmong(ctx, c, images.ListOpts{Name: asked, Status: images.ImageStatusActive})
+	active := *imageResource
+	active.byName = func(name string) url.Values {
+		if name == "" {
+			return nil
+		}
+		return url.Values{"name": {name}, "status": {"active"}}
+	}
+	image, err := findAs[images.Image](ctx, &active, &service{ServiceClient: c}, asked)
 	if errors.As(err, new(missingError)) {
 		image, err = findImage(ctx, c, asked)
 	}
@@ -93,17 +141,4 @@ func findActiveImage(ctx context.Context, c *gophercloud.ServiceClient, asked st
 			image.ID)
 	}
 	return image, err
-}
-
-// findImageAmong takes the id or name in named.Name.
-func findImageAmong(ctx context.Context, c *gophercloud.ServiceClient, named images.ListOpts) (*images.Image, error) {
-	return find("image", named.Name, "kilonova image list",
-		func(id string) (*images.Image, error) { return images.Get(ctx, c, id).Extract() },
-		func() ([]images.Image, error) {
-			pages, err := images.List(c, named).AllPages(ctx)
-			if err != nil {
-				return nil, err
-			}
-			return images.ExtractImages(pages)
-		})
 }

@@ -12,6 +12,19 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/ports"
 )
 
+var floatingIPResource = newResource(resource{word: "floating-ip", noun: "floating IP",
+	api: (*connection).networkAPI, path: "floatingips", one: "floatingip", many: "floatingips",
+	nameKey: "floating_ip_address"})
+
+func init() {
+	register(func() *definition {
+		d := deleteCommand(floatingIPResource, "Detaches floating IPs and gives their addresses back. Other projects "+
+			"can get the addresses then.", nil)
+		d.usage = "[options] ADDRESS|ID..."
+		return d
+	})
+}
+
 // floatingIPView is a floating IP as the command line prints it.
 type floatingIPView struct {
 	ID           string `json:"id"`
@@ -41,20 +54,10 @@ func (n *networkClient) floatingIPs(ctx context.Context,
 
 // findFloatingIP returns the floating IP with an address or id.
 func (n *networkClient) findFloatingIP(ctx context.Context, asked string) (*floatingips.FloatingIP, error) {
-	options := floatingips.ListOpts{ID: asked}
 	if address, err := netip.ParseAddr(asked); err == nil {
-		options = floatingips.ListOpts{FloatingIP: address.String()}
+		asked = address.String()
 	}
-	found, err := n.floatingIPs(ctx, options)
-	if err != nil {
-		return nil, err
-	}
-	if len(found) != 1 || asked == "" {
-		return nil, missingError(fmt.Sprintf("no floating IP with the address or id %q; `kilonova floating-ip "+
-			"list` lists "+
-			"them", asked))
-	}
-	return &found[0], nil
+	return findAs[floatingips.FloatingIP](ctx, floatingIPResource, n.service, asked)
 }
 
 // interfaceHelp describes the flag that selects a port for choosePort.

@@ -3,11 +3,22 @@ package command
 import (
 	"fmt"
 	"maps"
+	"net/url"
+	"regexp"
 	"slices"
 	"time"
 
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servers"
 )
+
+var instanceResource = newResource(resource{word: "instance", noun: "instance", api: (*connection).computeAPI,
+	path: "servers", one: "server", many: "servers", detail: true,
+	byName: func(name string) url.Values { // the filter is a regular expression
+		if name == "" {
+			return nil
+		}
+		return url.Values{"name": {"^" + regexp.QuoteMeta(name) + "$"}}
+	}})
 
 // instanceView is an instance as the command line prints it.
 type instanceView struct {

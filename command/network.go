@@ -2,14 +2,8 @@ package command
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"slices"
-	"strings"
 
-	"github.com/gophercloud/gophercloud/v2"
-	"github.com/gophercloud/gophercloud/v2/openstack"
-	"github.com/gophercloud/gophercloud/v2/openstack/identity/v3/tokens"
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/extensions/layer3/routers"
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/extensions/security/groups"
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/networks"
@@ -19,27 +13,22 @@ import (
 
 // networkClient is the network API's client. The API shows administrators the resources of all
 // projects, so the commands select those of one project.
-type networkClient struct {
-	*gophercloud.ServiceClient
-	project string // of the token; "" if it has none
-}
+type networkClient struct{ *service }
 
 // network returns the network API's client.
 func (c *connection) network() (*networkClient, error) {
-	client, err := openstack.NewNetworkV2(c.provider, c.endpoint)
-	if err != nil {
-		return nil, fmt.Errorf("find the network API: %w", err)
-	}
-	n := &networkClient{ServiceClient: client}
-	if login, ok := c.provider.GetAuthResult().(interface {
-		ExtractProject() (*tokens.Project, error)
-	}); ok {
-		if project, err := login.ExtractProject(); err == nil && project != nil {
-			n.project = project.ID
-		}
-	}
-	return n, nil
+	in, err := c.networkAPI()
+	return &networkClient{in}, err
 }
+
+var (
+	networkResource = newResource(resource{word: "network", noun: "network", api: (*connection).networkAPI,
+		path: "networks", one: "network", many: "networks", ofProject: true})
+	portResource = newResource(resource{word: "port", noun: "port", api: (*connection).networkAPI, path: "ports",
+		one: "port", many: "ports", ofProject: true, anyPrefix: true})
+	routerResource = newResource(resource{word: "router", noun: "router", api: (*connection).networkAPI,
+		path: "routers", one: "router", many: "routers", ofProject: true})
+)
 
 // networkView is a network as the command line prints it.
 type networkView struct {
@@ -106,12 +95,7 @@ func (n *networkClient) networks(ctx context.Context, options networks.ListOpts)
 }
 
 func (n *networkClient) findNetwork(ctx context.Context, asked string) (*networkRecord, error) {
-	return find("network", asked, "kilonova network list",
-		func(id string) (*networkRecord, error) {
-			var found networkRecord
-			return &found, networks.Get(ctx, n.ServiceClient, id).ExtractInto(&found)
-		},
-		func() ([]networkRecord, error) { return n.networks(ctx, networks.ListOpts{Name: asked}) })
+	return findAs[networkRecord](ctx, networkResource, n.service, asked)
 }
 
 // externalNetwork returns the external network with an id or name, or the only one if asked is "".
@@ -179,43 +163,12 @@ func (n *networkClient) ports(ctx context.Context, options ports.ListOpts) ([]po
 	return all, ports.ExtractPortsInto(pages, &all)
 }
 
-// findPort returns the port with an id or name, or else the only one whose id begins with asked.
 func (n *networkClient) findPort(ctx context.Context, asked string) (*portRecord, error) {
-	port, notFound := find("port", asked, "kilonova port list",
-		func(id string) (*portRecord, error) {
-			var found portRecord
-			return &found, ports.Get(ctx, n.ServiceClient, id).ExtractInto(&found)
-		},
-		func() ([]portRecord, error) { return n.ports(ctx, ports.ListOpts{Name: asked, ProjectID: n.project}) })
-	var missing missingError
-	if !errors.As(notFound, &missing) {
-		return port, notFound
-	}
-	all, err := n.ports(ctx, ports.ListOpts{})
-	if err != nil {
-		return nil, err
-	}
-	all = slices.DeleteFunc(all, func(p portRecord) bool { return !strings.HasPrefix(p.ID, asked) })
-	switch len(all) {
-	case 0:
-		return nil, notFound
-	case 1:
-		return &all[0], nil
-	}
-	return nil, fmt.Errorf("several ports have ids that begin with %q (want a longer part of the id)", asked)
+	return findAs[portRecord](ctx, portResource, n.service, asked)
 }
 
 func (n *networkClient) findRouter(ctx context.Context, asked string) (*routers.Router, error) {
-	return find("router", asked, "openstack router list",
-		func(id string) (*routers.Router, error) { return routers.Get(ctx, n.ServiceClient, id).Extract() },
-		func() ([]routers.Router, error) {
-			pages, err := routers.List(n.ServiceClient, routers.ListOpts{Name: asked, ProjectID: n.project}).
-				AllPages(ctx)
-			if err != nil {
-				return nil, err
-			}
-			return routers.ExtractRouters(pages)
-		})
+	return findAs[routers.Router](ctx, routerResource, n.service, asked)
 }
 
 func (n *networkClient) securityGroups(ctx context.Context, options groups.ListOpts) ([]groups.SecGroup, error) {
@@ -227,11 +180,7 @@ func (n *networkClient) securityGroups(ctx context.Context, options groups.ListO
 }
 
 func (n *networkClient) findSecurityGroup(ctx context.Context, asked string) (*groups.SecGroup, error) {
-	return find("security group", asked, "kilonova security-group list",
-		func(id string) (*groups.SecGroup, error) { return groups.Get(ctx, n.ServiceClient, id).Extract() },
-		func() ([]groups.SecGroup, error) {
-			return n.securityGroups(ctx, groups.ListOpts{Name: asked, ProjectID: n.project})
-		})
+	return findAs[groups.SecGroup](ctx, securityGroupResource, n.service, asked)
 }
 
 // networkCommand returns the run function of a command that uses only the network API.

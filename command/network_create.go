@@ -105,6 +105,7 @@ func (c *networkCreate) create(ctx context.Context, s *session, n *networkClient
 		return errors.Join(err, c.undo(context.WithoutCancel(ctx), n, made.ID))
 	}
 	c.warn(s)
+	s.warnOfNamesakes(ctx, networkResource, n.service, c.name)
 	return s.print(view, func(w io.Writer) {
 		_, _ = fmt.Fprintf(w, "%s  %s  %s\n", view.ID, view.Name, joined(view.prefixes()))
 	})

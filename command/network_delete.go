@@ -11,23 +11,11 @@ import (
 
 func init() {
 	register(func() *definition {
-		return &definition{
-			name: "network delete", usage: "[options] ID|NAME", synopsis: "Delete a network", agent: true, min: 1,
-			max: 1,
-			prose: "Deletes a network with its subnets, and disconnects it from its routers. It fails while " +
-				"instances use the network. There is no confirmation.",
-			run: networkCommand(func(ctx context.Context, s *session, n *networkClient, args []string) error {
-				network, err := n.findNetwork(ctx, args[0])
-				if err != nil {
-					return err
-				}
-				if err := n.removeNetwork(ctx, network.ID); err != nil {
-					return err
-				}
-				s.notef("Deleted: network %s (%s).", network.Name, network.ID)
-				return nil
-			}),
-		}
+		return deleteCommand(networkResource, "Deletes networks with their subnets, and disconnects them from their "+
+			"routers. It fails while instances use the network.",
+			func(ctx context.Context, q *request, item record) error {
+				return (&networkClient{q.in}).removeNetwork(ctx, item.text("id"))
+			})
 	})
 }
 

@@ -1,21 +1,27 @@
 package command
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"flag"
 	"fmt"
 	"io"
+	"reflect"
+	"regexp"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"text/template"
-	"unicode"
+
+	"github.com/kilonova-cloud/kilonova/internal/termtext"
 )
 
-// outputFlags are -json and -t.
+// outputFlags are -json, -t and -columns.
 type outputFlags struct {
 	json     bool
 	template string
+	columns  string
 	parsed   *template.Template
 }
 
@@ -27,6 +33,9 @@ func (o *outputFlags) register(set *flag.FlagSet) {
 func (o *outputFlags) check() error {
 	if o.json && o.template != "" {
 		return usagef("-json conflicts with -t (want only one of them)")
+	}
+	if o.columns != "" && (o.json || o.template != "") {
+		return usagef("-columns conflicts with -json and -t (want only one of them)")
 	}
 	if o.template == "" {
 		return nil
@@ -46,24 +55,47 @@ func jsonText(v any) (string, error) {
 
 // print writes a result in the format of the flags. text writes the default format.
 func (s *session) print(result any, text func(w io.Writer)) error {
+	var out bytes.Buffer
 	switch {
 	case s.output.json:
-		encoder := json.NewEncoder(s.Out)
+		encoder := json.NewEncoder(&out)
 		encoder.SetIndent("", "  ")
 		encoder.SetEscapeHTML(false)
-		return encoder.Encode(result)
-	case s.output.parsed != nil:
-		plain, err := plainValue(result)
-		if err != nil {
+		if err := encoder.Encode(result); err != nil {
 			return err
 		}
-		if err := s.output.parsed.Execute(s.Out, plain); err != nil {
+		_, err := s.Out.Write(termtext.EscapeJSON(out.Bytes()))
+		return err
+	case s.output.parsed != nil:
+		if err := s.output.execute(&out, result); err != nil {
 			return fmt.Errorf("print through -t: %w", err)
 		}
-		_, err = fmt.Fprintln(s.Out)
+		_, err := fmt.Fprintln(s.Out, out.String())
+		return err
+	case s.output.columns != "":
+		return s.printColumns(result, text)
+	}
+	text(&out)
+	_, err := io.WriteString(s.Out, termtext.Clean(out.String()))
+	return err
+}
+
+var missingKey = regexp.MustCompile(`map has no entry for key "(.*)"$`)
+
+// execute writes a result with the template. It refuses to print a key that no such result has.
+func (o *outputFlags) execute(out *bytes.Buffer, result any) error {
+	plain, err := plainValue(result)
+	if err != nil {
 		return err
 	}
-	text(s.Out)
+	err = o.parsed.Option("missingkey=default").Execute(out, plain)
+	if err != nil || !strings.Contains(out.String(), "<no value>") {
+		return err
+	}
+	key := missingKey.FindStringSubmatch(fmt.Sprint(o.parsed.Option("missingkey=error").Execute(io.Discard, plain)))
+	if key != nil && !slices.Contains(jsonKeys(reflect.TypeOf(result), map[reflect.Type]bool{}), key[1]) {
+		return fmt.Errorf("the result has no key %q (want one that -json shows)", key[1])
+	}
 	return nil
 }
 
@@ -81,6 +113,12 @@ func plainValue(v any) (plain any, err error) {
 
 // table writes rows in columns; the first row is the heading.
 func table(w io.Writer, rows [][]string) {
+	if capture, ok := w.(*tableCapture); ok {
+		if capture.rows == nil {
+			capture.rows = rows
+		}
+		return
+	}
 	out := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 	for _, row := range rows {
 		for i, cell := range row {
@@ -105,8 +143,10 @@ func details(w io.Writer, pairs [][2]string) {
 // printable returns a value for one line of a terminal. Users and hosts choose names, and could forge
 // rows or send escape sequences with them.
 func printable(value string) string {
-	return cmp.Or(strings.Join(strings.FieldsFunc(value, unicode.IsControl), " "), "-")
+	return cmp.Or(strings.Join(strings.FieldsFunc(value, termtext.IsControl), " "), "-")
 }
 
 // notef writes a note for people.
-func (s *session) notef(format string, args ...any) { _, _ = fmt.Fprintf(s.Err, format+"\n", args...) }
+func (s *session) notef(format string, args ...any) {
+	_, _ = fmt.Fprintln(s.Err, termtext.Clean(fmt.Sprintf(format, args...)))
+}

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/kilonova-cloud/kilonova/internal/termtext"
 )
 
 // progressLine shows the state of an operation: on a terminal in one line that changes, elsewhere in
@@ -50,7 +52,7 @@ func (p *progressLine) keepDrawing() {
 func (p *progressLine) Say(format string, args ...any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	text := fmt.Sprintf(format, args...)
+	text := termtext.Clean(fmt.Sprintf(format, args...))
 	if text == p.text {
 		return
 	}
@@ -66,7 +68,7 @@ func (p *progressLine) Say(format string, args ...any) {
 func (p *progressLine) Note(format string, args ...any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	_, _ = fmt.Fprintf(p.out, "%s%s\n", pick(p.terminal, "\r\x1b[K", ""), fmt.Sprintf(format, args...))
+	_, _ = fmt.Fprintf(p.out, "%s%s\n", pick(p.terminal, "\r\x1b[K", ""), termtext.Clean(fmt.Sprintf(format, args...)))
 }
 
 func (p *progressLine) elapsed() string { return fmt.Sprintf("%.1fs", time.Since(p.began).Seconds()) }

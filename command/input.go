@@ -1,0 +1,57 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"golang.org/x/term"
+)
+
+// readInput returns a file, or stdin for "-". It reads one byte more than limit, so that the caller
+// can tell a file that is too large.
+func (s *session) readInput(path string, limit int64) ([]byte, error) {
+	in := s.In
+	if path != "-" {
+		file, err := os.Open(path)
+		if err != nil {
+			return nil, err
+		}
+		defer file.Close()
+		in = file
+	}
+	return io.ReadAll(io.LimitReader(in, limit+1))
+}
+
+// errNoTerminal is returned if a password is needed, and nobody can type it.
+var errNoTerminal = errors.New("stdin is no terminal to ask on")
+
+// askPassword reads a line from the terminal without showing it.
+func (s *session) askPassword(ctx context.Context, prompt string) (string, error) {
+	file, ok := s.In.(*os.File)
+	if !ok {
+		return "", errNoTerminal
+	}
+	fd := int(file.Fd())
+	state, err := term.GetState(fd)
+	if err != nil {
+		return "", errNoTerminal
+	}
+	_, _ = fmt.Fprintf(s.Err, "%s: ", printable(prompt))
+	defer s.notef("")
+	var line []byte
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		line, err = term.ReadPassword(fd)
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return string(line), err
+	case <-ctx.Done(): // the read cannot be cancelled, and would leave the echo off
+		return "", errors.Join(ctx.Err(), term.Restore(fd, state))
+	}
+}

@@ -1,0 +1,110 @@
+package command
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/gophercloud/gophercloud/v2"
+	"github.com/gophercloud/gophercloud/v2/openstack"
+)
+
+// service is the client of one OpenStack API.
+type service struct {
+	*gophercloud.ServiceClient
+	project string // of the token; "" if it has none
+}
+
+// call sends body as JSON to a path below the API's endpoint, and decodes the answer. Both may be nil.
+func (in *service) call(ctx context.Context, method, path string, body, answer any) error {
+	options := &gophercloud.RequestOpts{JSONBody: body, KeepResponseBody: true,
+		OkCodes: []int{http.StatusOK, http.StatusCreated, http.StatusAccepted, http.StatusNoContent}}
+	response, err := in.Request(ctx, method, in.ServiceURL(path), options)
+	if err != nil {
+		return friendly(err)
+	}
+	defer response.Body.Close()
+	if answer == nil {
+		return nil
+	}
+	if err := json.NewDecoder(response.Body).Decode(answer); err != nil {
+		return fmt.Errorf("decode the response to %s: %w", response.Request.URL.Path, err)
+	}
+	return nil
+}
+
+func (c *connection) computeAPI() (*service, error) {
+	return c.open("compute", openstack.NewComputeV2, computeMicroversion)
+}
+
+func (c *connection) imageAPI() (*service, error) { return c.open("image", openstack.NewImageV2, "") }
+
+func (c *connection) networkAPI() (*service, error) {
+	return c.open("network", openstack.NewNetworkV2, "")
+}
+
+func (c *connection) identityAPI() (*service, error) {
+	return c.open("identity", openstack.NewIdentityV3, "")
+}
+
+// volumeAPI asks for the microversion from which attached volumes can grow.
+func (c *connection) volumeAPI() (*service, error) {
+	return c.open("block storage", openstack.NewBlockStorageV3, "3.42")
+}
+
+// open finds an API in the catalog.
+func (c *connection) open(name string,
+	find func(*gophercloud.ProviderClient, gophercloud.EndpointOpts) (*gophercloud.ServiceClient, error),
+	microversion string) (*service, error) {
+	client, err := find(c.provider, c.endpoint)
+	token := c.token()
+	if regions := token.regions(); err != nil && c.endpoint.Region != "" && len(regions) > 0 &&
+		!slices.Contains(regions, c.endpoint.Region) {
+		return nil, fmt.Errorf("the cloud has no region %q (want %s in region_name or $OS_REGION_NAME)",
+			c.endpoint.Region, strings.Join(regions, " or "))
+	}
+	if err != nil {
+		return nil, fmt.Errorf("find the %s API: %w", name, err)
+	}
+	client.Microversion = microversion
+	return &service{client, token.Project.ID}, nil
+}
+
+// tokenFacts is what commands need of the answer to a login.
+type tokenFacts struct {
+	User, Project struct{ ID, Name string }
+	Catalog       []struct{ Endpoints []struct{ Region string } }
+}
+
+func (c *connection) token() (facts tokenFacts) {
+	if login, ok := c.provider.GetAuthResult().(interface{ ExtractInto(any) error }); ok {
+		_ = login.ExtractInto(&facts) // the SDK has decoded the same answer
+	}
+	return facts
+}
+
+func (t *tokenFacts) regions() (regions []string) {
+	for _, entry := range t.Catalog {
+		for _, endpoint := range entry.Endpoints {
+			regions = append(regions, endpoint.Region)
+		}
+	}
+	slices.Sort(regions)
+	return slices.Compact(regions)
+}
+
+// compute returns the compute API's client for the SDK.
+func (c *connection) compute() (*gophercloud.ServiceClient, error) { return sdkClient(c.computeAPI()) }
+
+// image returns the image API's client for the SDK.
+func (c *connection) image() (*gophercloud.ServiceClient, error) { return sdkClient(c.imageAPI()) }
+
+func sdkClient(in *service, err error) (*gophercloud.ServiceClient, error) {
+	if err != nil {
+		return nil, err
+	}
+	return in.ServiceClient, nil
+}

@@ -114,8 +114,8 @@ func (l *loader) duration(path string, attribute *hcl.Attribute, into reflect.Va
 	}
 	d, err := time.ParseDuration(text)
 	if err != nil {
-		l.problems.add(position(attribute.Range), "%s: invalid duration %q (want a number with a unit, for example "+
-			"\"90s\" or \"5m\")", path, text)
+		l.problems.add(position(attribute.Range), "%s: invalid duration %q (want a number with the unit ms, s, m "+
+			"or h, for example \"90s\" or \"5m\")", path, text)
 		return
 	}
 	into.SetInt(int64(d))

@@ -292,7 +292,8 @@ var refusals = []struct {
 		}},
 	{"durations", "data_dir = \"DIR/data\"\nserver {\n enabled = true\n bootstrap_expect = 1\n token_ttl = \"10\"\n}",
 		[]string{
-			`5,2: server.token_ttl: invalid duration "10" (want a number with a unit, for example "90s" or "5m")`,
+			`5,2: server.token_ttl: invalid duration "10" (want a number with the unit ms, s, m or h, ` +
+				`for example "90s" or "5m")`,
 		}},
 	{"relative policy file", "data_dir = \"DIR/data\"\nserver {\n enabled = true\n bootstrap_expect = 1\n " +
 		"policy_file = \"policy.yaml\"\n}",

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -104,6 +105,13 @@ func Run(ctx context.Context, c *config.Config, reload <-chan *config.Config, ui
 		}
 		cancel()
 		a.stop()
+		if c.Dev && strings.Contains(err.Error(), "address already in use") { // Serf does not wrap its errors
+			a.ui.Error("Another agent may be running. Stop it, or choose other ports with -http-addr, -rpc-addr and " +
+				"-serf-addr.")
+			if c.TempDataDir { // it is new, and has no guests
+				_ = os.RemoveAll(c.DataDir)
+			}
+		}
 		if interrupted {
 			return 0
 		}

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"net"
 	"path/filepath"
 	"testing"
 
@@ -26,6 +27,22 @@ func TestInterruptedStart(t *testing.T) {
 	ui := cli.NewMockUi()
 	require.Zero(t, Run(ctx, conf, nil, ui))
 	require.Empty(t, ui.ErrorWriter.String())
+}
+
+func TestSecondDevelopmentAgent(t *testing.T) {
+	t.Parallel()
+	first, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer first.Close()
+	set, flags := config.NewFlagSet()
+	require.NoError(t, set.Parse([]string{"-dev", "-driver", "fake", "-http-addr", first.Addr().String(),
+		"-rpc-addr", "127.0.0.1:0", "-serf-addr", "127.0.0.1:0"}))
+	conf, err := config.Load(*flags)
+	require.NoError(t, err)
+	ui := cli.NewMockUi()
+	require.Equal(t, 1, Run(t.Context(), conf, nil, ui))
+	require.Contains(t, ui.ErrorWriter.String(), "-http-addr")
+	require.NoDirExists(t, conf.DataDir)
 }
 
 func TestBannerSaysHowToContinue(t *testing.T) {

@@ -42,6 +42,9 @@ func runConfigValidate(_ context.Context, s *session, paths []string) error {
 		}
 		return exitError(ExitFailed)
 	}
+	if conf.Client.Enabled {
+		s.notef("Settings in plugin blocks were not checked: `kilonova driver check -config FILE DRIVER` does that.")
+	}
 	_, err = fmt.Fprintf(s.Out, "The configuration is valid: %s\n", joined(conf.Files))
 	return err
 }

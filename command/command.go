@@ -59,7 +59,7 @@ type definition struct {
 	// rawArgs passes all arguments to run without parsing flags.
 	rawArgs bool
 	run     func(ctx context.Context, s *session, args []string) error
-	// complete predicts arguments for the shell; nil predicts nothing.
+	// complete predicts arguments for the shell; nil leaves that to completer.
 	complete complete.Predictor
 }
 
@@ -88,6 +88,14 @@ type usageError struct{ text string }
 func (e usageError) Error() string { return e.text }
 
 func usagef(format string, args ...any) error { return usageError{fmt.Sprintf(format, args...)} }
+
+// usageIf returns an error in the arguments if wrong is true, else nil.
+func usageIf(wrong bool, format string, args ...any) error {
+	if wrong {
+		return usagef(format, args...)
+	}
+	return nil
+}
 
 // exitError ends the program with an exit code and without a further message.
 type exitError int
@@ -149,6 +157,9 @@ func (a *adapter) runWith(s *session, args []string) error {
 		return err
 	}
 	s.general.stale = s.general.stale || a.duringOutage
+	if s.general.debug {
+		s.general.log = s
+	}
 	return a.run(a.ctx, s, args)
 }
 
@@ -217,29 +228,6 @@ func parseInterleaved(set *flag.FlagSet, args []string) (rest []string, err erro
 		}
 	}
 	return append(rest, after...), nil
-}
-
-// AutocompleteFlags completes flag names.
-func (a *adapter) AutocompleteFlags() complete.Flags {
-	flags := complete.Flags{}
-	if a.rawArgs {
-		return flags
-	}
-	a.flagSet(&session{}).VisitAll(func(f *flag.Flag) {
-		flags["-"+f.Name] = complete.PredictAnything
-		if isBool(f) {
-			flags["-"+f.Name] = complete.PredictNothing
-		}
-	})
-	return flags
-}
-
-// AutocompleteArgs completes arguments.
-func (a *adapter) AutocompleteArgs() complete.Predictor {
-	if a.complete == nil {
-		return complete.PredictNothing
-	}
-	return a.complete
 }
 
 func isBool(f *flag.Flag) bool {

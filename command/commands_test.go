@@ -21,6 +21,9 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	if os.Getenv("COMP_LINE") != "" { // a shell of TestCompletion runs this program
+		os.Exit(Main(context.Background(), SystemEnv(), os.Args[1:]))
+	}
 	machineClouds = "machine-clouds.yaml" // the machine may have a cloud of its own
 	goleak.VerifyTestMain(m, goleak.Cleanup(func(code int) { os.Exit(code) }))
 }
@@ -130,7 +133,7 @@ func TestRefusalsBeforeAnyRequest(t *testing.T) {
 	for _, c := range []struct{ line, want string }{
 		{"server members", "no credentials: name a cloud"},
 		{"server members -cloud none", `cloud "none" not found`},
-		{"server members -cloud half", `cloud "half" has no auth section`},
+		{"server members -cloud half", `cloud "half" in clouds.yaml has no auth section`},
 		{"server members -cloud away", "cannot reach an agent at " + closed},
 		{"server members -cloud away -ca-cert none.pem", "none.pem: no such file"},
 		{"identity bootstrap -secret-file clouds.yaml -address " + closed, "cannot reach an agent at " + closed},

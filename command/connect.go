@@ -17,7 +17,6 @@ import (
 
 	"github.com/gophercloud/gophercloud/v2"
 	"github.com/gophercloud/gophercloud/v2/openstack/config"
-	"github.com/gophercloud/gophercloud/v2/openstack/config/clouds"
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/command/agent"
@@ -38,13 +37,20 @@ type generalFlags struct {
 	caCert   string
 	insecure bool
 	stale    bool
+	debug    bool
+	log      *session // gets the lines of -debug
 }
 
 func (g *generalFlags) register(set *flag.FlagSet) {
 	set.StringVar(&g.address, "address", "", "`URL` of any server's HTTP API, for example "+defaultAddress+
 		". Default: $KILONOVA_ADDR, else the host of the cloud's auth URL")
-	set.StringVar(&g.cloud, "cloud", "", "`NAME` of the cloud in clouds.yaml with the address and credentials. "+
-		"Default: $OS_CLOUD, else $OS_AUTH_URL and the other OS_ variables, else the cloud of kilonova init")
+	set.Func("cloud", "`NAME` of the cloud in clouds.yaml with the address and credentials. "+
+		"Default: $OS_CLOUD, else $OS_AUTH_URL and the other OS_ variables, else the cloud of kilonova init",
+		func(name string) error {
+			g.cloud = name
+			return usageIf(name == "", "want the name of a cloud") // an unset variable must not choose another one
+		})
+	set.BoolVar(&g.debug, "debug", false, "Print each request's URL, status, id and duration to stderr")
 	set.StringVar(&g.caCert, "ca-cert", "", "`FILE` with the CA certificate to verify the agent with. Default: "+
 		"$OS_CACERT, else the cloud's")
 	set.BoolVar(&g.insecure, "insecure", false, "Do not verify the agent's certificate")
@@ -66,58 +72,60 @@ var errNoCredentials = errors.New("no credentials: name a cloud of a clouds.yaml
 	"$OS_PASSWORD and $OS_PROJECT_NAME; `kilonova init` and `kilonova agent -dev` write a clouds.yaml, " +
 	"`kilonova identity bootstrap` creates the first user of a new cluster")
 
-// login returns the credentials of the named cloud, else those of the environment, else those that
-// `kilonova init` has written.
-func (g *generalFlags) login() (*login, error) {
-	options := []clouds.ParseOption{clouds.WithCACertPath(g.caCert)}
-	if g.insecure {
-		options = append(options, clouds.WithInsecure(true))
-	}
-	caFile := cmp.Or(g.caCert, os.Getenv("OS_CACERT"))
+// settings returns those of the named cloud, else those of the environment.
+func (g *generalFlags) settings() (*cloudSettings, error) {
+	environment, err := environmentSettings()
 	name := cmp.Or(g.cloud, os.Getenv("OS_CLOUD"))
-	var files []string
-	switch {
-	case name != "":
-		files = cloudsFiles()
-	case os.Getenv("OS_AUTH_URL") != "" || os.Getenv("OS_USERNAME") != "":
-		options = append(options, clouds.WithCloudName("environment"),
-			clouds.WithCloudsYAML(cloudsOfEnvironment()))
-	case g.explicitAddress() != "": // the password of this machine's cloud must not go to another one
-		return nil, errNoCredentials
-	default:
-		if _, err := os.ReadFile(machineClouds); errors.Is(err, fs.ErrPermission) {
-			return nil, fmt.Errorf("no credentials: only the user who ran `kilonova init` can read %s (want that "+
-				"user, sudo, or -cloud with a clouds.yaml of your own)", machineClouds)
-		} else if err != nil {
-			return nil, errNoCredentials
-		}
-		name, files = agent.AdminCloud, []string{machineClouds}
+	if err != nil || name == "" || name == "envvars" && environment.get("auth_url") != "" {
+		return environment, err
 	}
-	if name != "" {
-		options = append(options, clouds.WithCloudName(name), clouds.WithLocations(files...))
-		cloud, _ := readCloud(name, files...)
-		caFile = cmp.Or(caFile, cloud.CACertFile)
+	c, err := readCloud(name, cloudsFiles()...)
+	if err == nil && c.get("auth_url") == "" && g.explicitAddress() == "" {
+		return nil, c.lacks(pick(len(c.values) == 0, "auth section", "auth_url"))
 	}
-	l, err := parseCloud(name, options)
-	if err == nil {
-		l.caFile, l.machine = caFile, len(files) == 1 && files[0] == machineClouds
+	return c, err
+}
+
+// login returns the credentials of the named cloud, else those of the environment, else those that
+// `kilonova init` has written. It asks for a missing password.
+func (s *session) login(ctx context.Context) (*login, error) {
+	c, err := s.general.settings()
+	machine := err == nil && c.origin == fromEnvironment &&
+		c.get("auth_url", "username", "user_id", "token", "application_credential_id") == ""
+	if machine {
+		c, err = s.general.machineSettings()
+	}
+	if err != nil {
+		return nil, err
+	}
+	l, err := c.transport(&s.general)
+	if err != nil {
+		return nil, err
+	}
+	l.machine = machine
+	l.auth, err = c.authOptions()
+	if err != nil || l.auth.Password+l.auth.TokenID+l.auth.ApplicationCredentialSecret != "" {
+		return l, err
+	}
+	l.auth.Password, err = s.askPassword(ctx, "Password of "+cmp.Or(l.auth.Username, l.auth.UserID))
+	if errors.Is(err, errNoTerminal) {
+		err = fmt.Errorf("%w, and %w (want $OS_PASSWORD)", c.lacks("password"), err)
 	}
 	return l, err
 }
 
-// parseCloud returns an error where the library panics: on incomplete files.
-func parseCloud(name string, options []clouds.ParseOption) (l *login, err error) {
-	defer func() {
-		if recover() != nil {
-			l, err = nil, fmt.Errorf("cloud %q has no auth section in clouds.yaml", name)
-		}
-	}()
-	auth, endpoint, tlsConfig, err := clouds.Parse(options...)
-	if err != nil {
-		return nil, err
+func (g *generalFlags) machineSettings() (*cloudSettings, error) {
+	_, err := os.ReadFile(machineClouds)
+	switch {
+	case g.explicitAddress() != "": // the password of this machine's cloud must not go to another one
+		return nil, errNoCredentials
+	case errors.Is(err, fs.ErrPermission):
+		return nil, fmt.Errorf("no credentials: only the user who ran `kilonova init` can read %s (want that "+
+			"user, sudo, or -cloud with a clouds.yaml of your own)", machineClouds)
+	case err != nil:
+		return nil, errNoCredentials
 	}
-	auth.AllowReauth = true
-	return &login{auth: auth, endpoint: endpoint, tls: tlsConfig}, nil
+	return readCloud(agent.AdminCloud, machineClouds)
 }
 
 // explicitAddress returns the agent's address from the flag or the environment, or "".
@@ -128,13 +136,14 @@ type connection struct {
 	provider *gophercloud.ProviderClient
 	endpoint gophercloud.EndpointOpts
 	native   *api.Client
+	password string // of the login, if it has used one
 	// allProjects includes the instances of other projects; for administrators.
 	allProjects bool
 }
 
 // connect logs in and returns the connection.
 func (s *session) connect(ctx context.Context) (*connection, error) {
-	l, err := s.general.login()
+	l, err := s.login(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -162,7 +171,7 @@ func (g *generalFlags) connect(ctx context.Context, l *login) (*connection, erro
 	if err != nil {
 		return nil, err
 	}
-	return &connection{provider: provider, endpoint: l.endpoint, native: native}, nil
+	return &connection{provider: provider, endpoint: l.endpoint, native: native, password: l.auth.Password}, nil
 }
 
 // loginAdvice returns a further line for the error of a login, or "".
@@ -234,35 +243,44 @@ func (s *session) native(ctx context.Context) (*api.Client, error) {
 
 // anonymous returns a client of the agent's own API without credentials.
 func (s *session) anonymous() (*api.Client, error) {
-	address := cmp.Or(s.general.explicitAddress(), os.Getenv("OS_AUTH_URL"), defaultAddress)
+	c := &cloudSettings{origin: fromEnvironment}
+	address, err := s.general.explicitAddress(), error(nil)
+	if address == "" { // else a named cloud need not exist yet
+		if c, err = s.general.settings(); err != nil {
+			return nil, err
+		}
+		address = cmp.Or(c.get("auth_url"), defaultAddress)
+	}
 	if _, err := parseAddress(address); err != nil {
 		return nil, err
 	}
-	tlsConfig, err := s.general.tlsConfig()
+	l, err := c.transport(&s.general)
 	if err != nil {
 		return nil, err
 	}
-	return api.New(api.Config{Address: address, HTTP: new(s.general.httpClient(tlsConfig))})
+	return api.New(api.Config{Address: address, HTTP: new(s.general.httpClient(l.tls))})
 }
 
 // tlsConfig returns the TLS configuration of the flags and the environment.
 func (g *generalFlags) tlsConfig() (*tls.Config, error) {
-	options := []clouds.ParseOption{clouds.WithCACertPath(g.caCert), clouds.WithCloudName("environment"),
-		clouds.WithCloudsYAML(cloudsOfEnvironment())}
-	if g.insecure {
-		options = append(options, clouds.WithInsecure(true))
+	l, err := (&cloudSettings{origin: fromEnvironment}).transport(g)
+	if err != nil {
+		return nil, err
 	}
-	_, _, config, err := clouds.Parse(options...)
-	return config, err
+	return l.tls, nil
 }
 
 func (g *generalFlags) httpClient(config *tls.Config) http.Client {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.TLSClientConfig = config
-	if g.stale {
-		return http.Client{Transport: staleTransport{transport}}
+	client := http.Client{Transport: transport}
+	if g.log != nil {
+		client.Transport = debugTransport{client.Transport, g.log}
 	}
-	return http.Client{Transport: transport}
+	if g.stale {
+		client.Transport = staleTransport{client.Transport}
+	}
+	return client
 }
 
 // refusal is an error response with the message of the API. It wraps the error of the SDK, which has

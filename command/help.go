@@ -18,15 +18,15 @@ func (a *adapter) Help() string {
 	if a.rawArgs {
 		return b.String()
 	}
-	if a.agent {
-		set := flag.NewFlagSet("", flag.ContinueOnError)
-		(&generalFlags{}).register(set)
-		fmt.Fprintf(&b, "\nGeneral Options:\n\n%s", options(set))
-	}
 	set := flag.NewFlagSet("", flag.ContinueOnError)
 	a.ownFlags(&session{}, set)
 	if text := options(set); text != "" {
 		fmt.Fprintf(&b, "\nOptions:\n\n%s", text)
+	}
+	if a.agent {
+		set := flag.NewFlagSet("", flag.ContinueOnError)
+		(&generalFlags{}).register(set)
+		fmt.Fprintf(&b, "\nGeneral Options:\n\n%s", options(set))
 	}
 	return b.String()
 }
@@ -104,7 +104,7 @@ func programHelp(commands map[string]cli.CommandFactory) string {
 		}
 	}
 	b.WriteString("\nRun 'kilonova <command> -help' for details. Exit codes: 0 success, 1 failure,\n2 invalid " +
-		"arguments, 130 interrupted. -autocomplete-install adds tab completion\nto your shell.\n")
+		"arguments, 130 interrupted. -autocomplete-install adds tab completion\nto bash, zsh and fish.\n")
 	return b.String()
 }
 

@@ -97,8 +97,8 @@ func (c *firstCloud) createAdmin(ctx context.Context) (err error) {
 		return err
 	}
 	passwords := []string{string(staged)}
-	if cloud, _ := readCloud(agent.AdminCloud, machineClouds); cloud.AuthInfo != nil && cloud.AuthInfo.Password != "" {
-		passwords = append(passwords, cloud.AuthInfo.Password) // the file's CA or address may be out of date
+	if cloud, err := readCloud(agent.AdminCloud, machineClouds); err == nil && cloud.get("password") != "" {
+		passwords = append(passwords, cloud.get("password")) // the file's CA or address may be out of date
 	}
 	for _, password := range passwords {
 		if c.admin, err = c.logIn(ctx, password); err == nil {

@@ -23,6 +23,9 @@ func Main(ctx context.Context, env Env, args []string) int {
 	if os.Getenv("COMP_LINE") != "" { // a shell asks for completions, and the arguments are its own
 		args = []string{"-help"}
 	}
+	if len(args) > 0 && args[0] == "help" {
+		args = append(slices.Clone(args[1:]), "-help")
+	}
 	for i, arg := range args {
 		if arg == "--" {
 			break

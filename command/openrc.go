@@ -13,8 +13,8 @@ func init() {
 			prose: "Prints the credentials that this program uses, including the password, as shell commands. " +
 				"They are for tools that read OS_ variables but not clouds.yaml:\n\n    eval \"$(kilonova " +
 				"openrc -cloud=NAME)\"",
-			run: func(_ context.Context, s *session, _ []string) error {
-				l, err := s.general.login()
+			run: func(ctx context.Context, s *session, _ []string) error {
+				l, err := s.login(ctx)
 				if err != nil {
 					return err
 				}

@@ -44,6 +44,9 @@ func (p *parentCommand) Run(args []string) int {
 	}
 	fmt.Fprintf(p.env.Err, "Unknown command \"%s %s\" (want %s with one of %s)\n", p.words, args[0], p.words,
 		strings.Join(subcommands(p.words), ", "))
+	if _, ok := registry["instance "+args[0]]; p.words == "server" && (ok || isOneOf(args[0], "create|show")) {
+		fmt.Fprintln(p.env.Err, "What OpenStack calls a server is an instance here: see `kilonova instance`.")
+	}
 	return ExitUsage
 }
 

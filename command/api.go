@@ -1,0 +1,143 @@
+package command
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/url"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/posener/complete"
+
+	"github.com/kilonova-cloud/kilonova/internal/termtext"
+)
+
+func init() {
+	register(func() *definition {
+		c := &apiRequest{header: http.Header{}}
+		return &definition{
+			name: "api", group: groupUse, usage: "[options] METHOD PATH", synopsis: "Send any request to an API",
+			agent: true, min: 2, max: 2, flags: c.flags, run: c.run,
+			complete: complete.PredictSet("GET", "POST", "PUT", "PATCH", "DELETE", "HEAD"),
+			prose: "Logs in, sends one request to the agent, and prints the body of the response. The exit code is 1 " +
+				"for a status of 400 or more. PATH begins with /compute, /identity, /image, /network, /volume, " +
+				"/placement or /v1.\n\n" +
+				"    kilonova api GET /compute/v2.1/os-hypervisors -microversion 2.88\n" +
+				"    kilonova api POST /compute/v2.1/os-aggregates -body aggregate.json",
+		}
+	})
+}
+
+type apiRequest struct {
+	body, microversion string
+	header             http.Header
+	include            bool
+}
+
+func (c *apiRequest) flags(set *flag.FlagSet) {
+	set.StringVar(&c.body, "body", "", "`FILE` with the body of the request; - is stdin")
+	set.StringVar(&c.microversion, "microversion", "", "`VERSION` of the API, for example 2.90 or latest. Default: "+
+		"the oldest")
+	set.BoolVar(&c.include, "include", false, "Print the status and the headers of the response to stderr")
+	set.Func("header", "A header, `NAME:VALUE`. May be given several times. Default: Content-Type:application/json",
+		func(text string) error {
+			name, value, ok := strings.Cut(text, ":")
+			c.header.Add(strings.TrimSpace(name), strings.TrimSpace(value))
+			return usageIf(!ok, "want NAME:VALUE")
+		})
+}
+
+func (c *apiRequest) run(ctx context.Context, s *session, args []string) error {
+	path := "/" + strings.TrimPrefix(args[1], "/")
+	if _, err := url.ParseRequestURI(path); err != nil || strings.Contains(strings.Split(path, "?")[0], "//") {
+		return usagef("invalid path %q (want one without a host, for example /compute/v2.1/flavors)", args[1])
+	}
+	var body io.Reader
+	if c.body == "-" {
+		body = s.In
+	} else if c.body != "" {
+		file, err := os.Open(c.body)
+		if err != nil {
+			return fmt.Errorf("-body: %w", err)
+		}
+		defer file.Close()
+		body = file
+	}
+	connection, err := s.connect(ctx)
+	if err != nil {
+		return err
+	}
+	r, err := http.NewRequestWithContext(ctx, strings.ToUpper(args[0]), connection.native.Address()+path, body)
+	if err != nil {
+		return usagef("%v", err)
+	}
+	r.Header.Set("X-Auth-Token", connection.provider.Token())
+	if body != nil {
+		r.Header.Set("Content-Type", "application/json")
+	}
+	if c.microversion != "" {
+		r.Header.Set("OpenStack-API-Version", strings.Split(path, "/")[1]+" "+c.microversion)
+	}
+	maps.Copy(r.Header, c.header)
+	client := connection.provider.HTTPClient
+	client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	response, err := client.Do(r)
+	if err != nil {
+		return friendly(err)
+	}
+	defer response.Body.Close()
+	return c.print(s, response)
+}
+
+// maxIndented is the size of the largest response that is indented.
+const maxIndented = 16 << 20
+
+func (c *apiRequest) print(s *session, response *http.Response) (err error) {
+	if c.include {
+		var head strings.Builder
+		_ = response.Header.Write(&head)
+		s.notef("%s\n%s", response.Status, strings.ReplaceAll(head.String(), "\r", ""))
+	}
+	if strings.HasPrefix(response.Header.Get("Content-Type"), "application/json") {
+		var text []byte
+		text, err = io.ReadAll(io.LimitReader(response.Body, maxIndented))
+		if indented := new(bytes.Buffer); json.Indent(indented, bytes.TrimSpace(text), "", "  ") == nil {
+			text = append(termtext.EscapeJSON(indented.Bytes()), '\n')
+		}
+		_, failed := s.Out.Write(text)
+		err = cmp.Or(err, failed)
+	}
+	if err == nil { // streams and the data of images pass as they come
+		_, err = io.Copy(s.Out, response.Body)
+	}
+	if err == nil && response.StatusCode >= http.StatusBadRequest {
+		err = fmt.Errorf("the agent answered %s", response.Status)
+	}
+	return err
+}
+
+// debugTransport writes a line for each request. It leaves out headers and bodies, which have secrets.
+type debugTransport struct {
+	http.RoundTripper
+	log *session
+}
+
+// RoundTrip sends the request, and writes the line when the response begins.
+func (t debugTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	began := time.Now()
+	response, err := t.RoundTripper.RoundTrip(r)
+	result := fmt.Sprint(err)
+	if err == nil {
+		result = strings.TrimSpace(response.Status + " " + response.Header.Get("X-Openstack-Request-Id"))
+	}
+	t.log.notef("%s %s: %s, %s", r.Method, r.URL.Redacted(), result, time.Since(began).Round(time.Millisecond))
+	return response, err
+}

@@ -47,13 +47,14 @@ import (
 // cloud serves everything that the command line uses over HTTP, on an in-process core. Its hosts
 // complete the steps of operations at once.
 type cloud struct {
-	t      *testing.T
-	url    string
-	core   *coretest.Core
-	jobs   *job.Service
-	hosts  *maintenance.Service
-	logger hclog.InterceptLogger
-	admin  *identities.IdentityUpsertRequest // set by login
+	t        *testing.T
+	url      string
+	core     *coretest.Core
+	jobs     *job.Service
+	hosts    *maintenance.Service
+	logger   hclog.InterceptLogger
+	admin    *identities.IdentityUpsertRequest // set by login
+	alsoWork func()                            // if set, work calls it after each change
 
 	mu   sync.Mutex
 	fail func(*instances.Operation) string // error of a host's step; nil for success
@@ -174,6 +175,9 @@ func (c *cloud) work() {
 				return
 			}
 			c.core.Drive(c.stepError)
+			if c.alsoWork != nil {
+				c.alsoWork()
+			}
 		}
 	}()
 	c.t.Cleanup(func() { cancel(); <-done })

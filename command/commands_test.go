@@ -85,7 +85,7 @@ func TestBadArguments(t *testing.T) {
 		{"instance evacuate", "takes one argument"},
 		{"migration status", "takes one argument"},
 		{"migration abort", "takes one argument"},
-		{"instance stop", "takes one argument"},
+		{"instance stop", "at least one argument"},
 		{"image create a", `"a" is no short name (want one of debian-12, `},
 		{"image create a b -checksum=", "want a checksum"},
 		{"network create", "takes one argument, not 0"},

@@ -66,7 +66,7 @@ func (r *resource) find(ctx context.Context, in *service, asked string) (record,
 func (r *resource) named(ctx context.Context, in *service, name string) ([]record, error) {
 	found, err := r.list(ctx, in, r.query(name), false)
 	exact := slices.DeleteFunc(slices.Clone(found), func(item record) bool { return item.text(r.nameKey) != name })
-	if len(exact) == 0 && r.ownPath != "" { // the Identity API ignores case
+	if len(exact) == 0 && r.anyCase {
 		return slices.DeleteFunc(found, func(i record) bool { return !strings.EqualFold(i.text(r.nameKey), name) }), err
 	}
 	return exact, err

@@ -53,11 +53,12 @@ func (c *instanceList) run(ctx context.Context, s *session, _ []string) error {
 		return err
 	}
 	views := make([]instanceView, len(all))
-	rows := [][]string{{"ID", "Name", "Status", "Power", "Flavor", "Host", "Created"}}
+	rows := [][]string{{"ID", "Name", "Status", "Power", "Flavor", "Host", "Created", "Addresses"}}
 	for i := range all {
 		v := viewInstance(&all[i])
 		views[i] = v
-		rows = append(rows, []string{v.ID, v.Name, v.state(), v.Power, v.Flavor, v.Host, moment(v.Created)})
+		rows = append(rows, []string{v.ID, v.Name, v.state(), v.Power, v.Flavor, v.Host, moment(v.Created),
+			joined(v.markedAddresses())})
 	}
 	return s.print(views, func(w io.Writer) { table(w, rows) })
 }

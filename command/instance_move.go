@@ -28,7 +28,7 @@ type move struct {
 }
 
 func (c *instanceMove) flags(set *flag.FlagSet) {
-	set.BoolVar(&c.detach, "detach", false, "Do not wait for the end of the operation")
+	detachFlag(set, &c.detach)
 }
 
 // do requests the moves one after the other, waits for each, and prints the instance.
@@ -77,7 +77,7 @@ func (c *instanceMove) do(ctx context.Context, s *session, name string,
 	}
 	view := viewInstance(server)
 	return s.print(view, func(w io.Writer) {
-		_, _ = fmt.Fprintf(w, "%s  %s  %s\n", view.ID, view.Name, view.state())
+		_, _ = fmt.Fprintf(w, "%s  %s  %s\n", view.ID, printable(view.Name), view.state())
 	})
 }
 

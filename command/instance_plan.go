@@ -18,6 +18,13 @@ func planRequest(o *servers.CreateOpts, key string) api.PlanRequest {
 	for _, n := range listed {
 		request.NetworkIDs = append(request.NetworkIDs, n.UUID)
 	}
+	for _, root := range o.BlockDevice {
+		volume := api.PlanVolume{VolumeID: root.UUID, SizeGiB: int64(root.VolumeSize), Boot: true}
+		if root.SourceType == servers.SourceImage {
+			request.ImageID, volume.VolumeID = root.UUID, ""
+		}
+		request.Volumes = append(request.Volumes, volume)
+	}
 	return request
 }
 

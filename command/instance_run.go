@@ -6,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 
@@ -33,11 +32,14 @@ func init() {
 }
 
 type instanceRun struct {
-	flavor, image, key, zone, userData string
-	onPartition                        string
-	networks, groups                   texts
-	metadata                           keyValues
-	configDrive, detach, dryRun        bool
+	flavor, image, key, zone    string
+	userData                    userDataFlag
+	serverGroup, volume         string
+	rootGiB                     int
+	onPartition                 string
+	networks, groups            texts
+	metadata                    keyValues
+	configDrive, detach, dryRun bool
 }
 
 // placementFlags are the flags that `placement explain` has, too.
@@ -54,7 +56,11 @@ func (c *instanceRun) flags(set *flag.FlagSet) {
 	set.StringVar(&c.key, "key", "", "`NAME` of the key pair for the guest")
 	set.Var(&c.groups, "security-group", "Name or id of a security `GROUP`. May be given several times. Default: "+
 		"default")
-	set.StringVar(&c.userData, "user-data", "", "`FILE` with user data for the guest; - is stdin")
+	c.userData.register(set)
+	set.StringVar(&c.serverGroup, "server-group", "", "Name or id of the server `GROUP` to join")
+	set.IntVar(&c.rootGiB, "root-volume", 0, "Put the root disk on a new volume of this size in `GIB`, which outlives "+
+		"the instance")
+	set.StringVar(&c.volume, "volume", "", "Boot from this `VOLUME` instead of -image")
 	set.Var(c.metadata, "meta", "Metadata, `KEY=VALUE`. May be given several times")
 	set.StringVar(&c.onPartition, "on-partition", "", "`POLICY` when the host is cut off: keep the guest running, "+
 		"or stop it and rebuild it from its image on another host. Default: that of the flavor, image or cluster")
@@ -67,9 +73,12 @@ func (c *instanceRun) flags(set *flag.FlagSet) {
 // prepare checks the flags, connects, and returns the request for the Compute API.
 func (c *instanceRun) prepare(ctx context.Context, s *session,
 	name string) (*connection, *gophercloud.ServiceClient, *servers.CreateOpts, error) {
-	if c.flavor == "" || c.image == "" {
+	if c.flavor == "" || c.image+c.volume == "" {
 		return nil, nil, nil, usagef(
 			"missing -flavor or -image; `kilonova flavor list` and `kilonova image list` list them")
+	}
+	if c.volume != "" && (c.image != "" || c.rootGiB != 0) {
+		return nil, nil, nil, usagef("-volume conflicts with -image and -root-volume")
 	}
 	for _, word := range []string{"none", "auto"} {
 		if len(c.networks) > 1 && slices.Contains(c.networks, word) {
@@ -93,29 +102,33 @@ func (c *instanceRun) run(ctx context.Context, s *session, args []string) error 
 	if err != nil {
 		return err
 	}
-	if c.dryRun {
-		request := planRequest(options, c.key)
-		if c.onPartition != "" {
-			request.Hints = map[string]any{"on_partition": c.onPartition}
-		}
-		return nameNetworkFlag(s.plan(ctx, connection.native, request))
+	group, err := connection.idOf(ctx, serverGroupResource, c.serverGroup)
+	if err != nil {
+		return err
 	}
 	var hints servers.SchedulerHintOptsBuilder
-	if c.onPartition != "" {
-		hints = servers.SchedulerHintOpts{AdditionalProperties: map[string]any{"on_partition": c.onPartition}}
+	request := planRequest(options, c.key)
+	if all := given(object{"on_partition": c.onPartition, "group": group}); len(all) > 0 {
+		request.Hints, hints = all, servers.SchedulerHintOpts{AdditionalProperties: all}
+	}
+	if c.dryRun {
+		return nameFlags(s.plan(ctx, connection.native, request))
 	}
 	created, err := servers.Create(ctx, compute, keypairs.CreateOptsExt{CreateOptsBuilder: options, KeyName: c.key},
 		hints).Extract()
 	if err != nil {
-		return nameNetworkFlag(friendly(err))
+		return nameFlags(friendly(err))
 	}
 	return s.finish(ctx, connection, compute, created.ID, goal{"build", "ACTIVE"}, c.detach)
 }
 
-// nameNetworkFlag replaces the error of Nova for a project with several networks.
-func nameNetworkFlag(err error) error {
+// nameFlags says in the errors of Nova what to do with the command line.
+func nameFlags(err error) error {
 	if err != nil && strings.Contains(err.Error(), "Multiple possible networks") {
 		return errors.New("the project has several networks (want -network; `kilonova network list` lists them)")
+	}
+	if err != nil && strings.Contains(err.Error(), "Invalid key_name") {
+		return fmt.Errorf("%w (want the name of a key pair; `kilonova keypair create NAME FILE` stores one)", err)
 	}
 	return err
 }
@@ -126,15 +139,11 @@ func (c *instanceRun) options(ctx context.Context, s *session, connection *conne
 	if err != nil {
 		return nil, err
 	}
-	glance, err := connection.image()
+	image, devices, err := c.rootDisk(ctx, connection)
 	if err != nil {
 		return nil, err
 	}
-	image, err := findActiveImage(ctx, glance, c.image)
-	if err != nil {
-		return nil, err
-	}
-	userData, err := c.readUserData(s.In)
+	userData, err := c.userData.encoded(s)
 	if err != nil {
 		return nil, err
 	}
@@ -142,8 +151,19 @@ func (c *instanceRun) options(ctx context.Context, s *session, connection *conne
 	if err != nil {
 		return nil, err
 	}
-	options := servers.CreateOpts{Name: name, FlavorRef: flavor.ID, ImageRef: image.ID, AvailabilityZone: c.zone,
-		UserData: userData, Networks: networks, SecurityGroups: c.groups}
+	options := servers.CreateOpts{Name: name, FlavorRef: flavor.ID, ImageRef: image, AvailabilityZone: c.zone,
+		Networks: networks, BlockDevice: devices}
+	if userData != "" {
+		options.UserData = []byte(userData) // the SDK encodes only what is not base64 yet
+	}
+	for _, group := range c.groups {
+		if idPrefix.MatchString(group) { // the Compute API takes names and whole ids
+			if group, err = connection.idOf(ctx, securityGroupResource, group); err != nil {
+				return nil, err
+			}
+		}
+		options.SecurityGroups = append(options.SecurityGroups, group)
+	}
 	if len(c.metadata) > 0 {
 		options.Metadata = c.metadata
 	}
@@ -151,6 +171,29 @@ func (c *instanceRun) options(ctx context.Context, s *session, connection *conne
 		options.ConfigDrive = &c.configDrive
 	}
 	return &options, nil
+}
+
+// rootDisk returns the id of the image for a local root disk, or else the volume to boot from.
+func (c *instanceRun) rootDisk(ctx context.Context, connection *connection) (string, []servers.BlockDevice, error) {
+	root := servers.BlockDevice{SourceType: servers.SourceVolume, DestinationType: servers.DestinationVolume}
+	if c.volume != "" {
+		id, err := connection.idOf(ctx, volumeResource, c.volume)
+		root.UUID = id
+		return "", []servers.BlockDevice{root}, err
+	}
+	glance, err := connection.image()
+	if err != nil {
+		return "", nil, err
+	}
+	image, err := findActiveImage(ctx, glance, c.image)
+	if err != nil {
+		return "", nil, err
+	}
+	if c.rootGiB == 0 {
+		return image.ID, nil, nil
+	}
+	root.SourceType, root.UUID, root.VolumeSize = servers.SourceImage, image.ID, c.rootGiB
+	return "", []servers.BlockDevice{root}, nil
 }
 
 // chooseNetworks returns the networks for the Compute API: a list, "auto" or "none".
@@ -190,20 +233,6 @@ func (n *networkClient) defaultNetworks(ctx context.Context, s *session) (string
 	return "none", nil
 }
 
-func (c *instanceRun) readUserData(stdin io.Reader) ([]byte, error) {
-	switch c.userData {
-	case "":
-		return nil, nil
-	case "-":
-		return io.ReadAll(stdin)
-	}
-	text, err := os.ReadFile(c.userData)
-	if err != nil {
-		return nil, fmt.Errorf("-user-data: %w", err)
-	}
-	return text, nil
-}
-
 // finish waits until the instance has reached the goal, unless detach is set, and prints the
 // instance.
 func (s *session) finish(ctx context.Context, c *connection, compute *gophercloud.ServiceClient, id string, g goal,
@@ -224,6 +253,6 @@ func (s *session) finish(ctx context.Context, c *connection, compute *gopherclou
 	}
 	view := viewInstance(server)
 	return s.print(view, func(w io.Writer) {
-		_, _ = fmt.Fprintf(w, "%s  %s  %s\n", view.ID, view.Name, view.state())
+		_, _ = fmt.Fprintf(w, "%s  %s  %s\n", view.ID, printable(view.Name), view.state())
 	})
 }

@@ -49,11 +49,37 @@ func runInstanceStatus(ctx context.Context, s *session, args []string) error {
 	status := instanceStatus{viewInstance(server), native.OnPartition, native.Operation, native.Explanation,
 		native.Hardware}
 	status.PowerReason = native.PowerReason
-	return s.print(status, func(w io.Writer) { status.write(w) })
+	return s.print(status, func(w io.Writer) { status.write(w, connection.namesOfDisks(ctx, &status.instanceView)) })
 }
 
-func (i *instanceStatus) write(w io.Writer) {
-	details(w, slices.Concat(i.details(), [][2]string{{"Partition", i.OnPartition}},
+// namesOfDisks returns the names of an instance's image and volumes by id, as far as they can be read.
+func (c *connection) namesOfDisks(ctx context.Context, v *instanceView) map[string]string {
+	var items []record
+	for r, ids := range map[*resource][]string{imageResource: {v.ImageID}, volumeResource: v.VolumeIDs} {
+		for _, id := range ids {
+			if in, err := r.api(c); err == nil && id != "" {
+				item, _ := r.get(ctx, in, id)
+				items = append(items, item)
+			}
+		}
+	}
+	return namesByID(items)
+}
+
+// instanceNames returns a function that replaces the id of an instance by its name, if commands take
+// that name for it.
+func instanceNames(ctx context.Context, client *api.Client) func(id string) string {
+	all, _ := client.Instances(ctx, api.InstanceFilter{}) // the ids remain after an error
+	names, uses := map[string]string{}, map[string]int{}
+	for _, i := range all {
+		names[i.ID] = i.Name
+		uses[i.Name]++
+	}
+	return func(id string) string { return pick(uses[names[id]] == 1, names[id], id) }
+}
+
+func (i *instanceStatus) write(w io.Writer, names map[string]string) {
+	details(w, slices.Concat(i.details(names), [][2]string{{"Partition", i.OnPartition}},
 		instanceHardwareLines(i.Hardware)))
 	if o := i.Operation; o != nil {
 		_, _ = fmt.Fprintf(w, "\nOperation %s: %s, %s, step %s, attempt %d\n", o.ID, o.Kind, o.Status, o.Step,

@@ -41,20 +41,45 @@ type instanceView struct {
 	KeyName     string            `json:"key_name"`
 	Metadata    map[string]string `json:"metadata"`
 	Addresses   []string          `json:"addresses"`
+	FloatingIPs []string          `json:"floating_ips"`
+	Groups      []string          `json:"security_groups"`
+	VolumeIDs   []string          `json:"volume_ids"`
+	Tags        []string          `json:"tags"`
+	Locked      bool              `json:"locked"`
 	Created     time.Time         `json:"created_at"`
 	Updated     time.Time         `json:"updated_at"`
 	Fault       string            `json:"fault"`
 }
 
 func viewInstance(s *servers.Server) instanceView {
-	return instanceView{ID: s.ID, Name: s.Name, Status: s.Status, Task: s.TaskState, VMState: s.VmState,
+	v := instanceView{ID: s.ID, Name: s.Name, Status: s.Status, Task: s.TaskState, VMState: s.VmState,
 		Power:  s.PowerState.String(),
 		Flavor: textOf(s.Flavor["original_name"]), VCPUs: numberOf(s.Flavor["vcpus"]),
 		MemoryMiB: numberOf(s.Flavor["ram"]), DiskGiB: numberOf(s.Flavor["disk"]),
 		ImageID: textOf(s.Image["id"]), Host: s.Host, Zone: s.AvailabilityZone, ProjectID: s.TenantID, UserID: s.UserID,
 		KeyName:  s.KeyName,
-		Metadata: s.Metadata, Addresses: addressesOf(s.Addresses), Created: s.Created, Updated: s.Updated,
-		Fault: s.Fault.Message}
+		Metadata: s.Metadata, Addresses: addressesOf(s.Addresses, ""), Created: s.Created, Updated: s.Updated,
+		Fault: s.Fault.Message, FloatingIPs: addressesOf(s.Addresses, "floating"), Groups: []string{},
+		VolumeIDs: []string{}, Tags: []string{}, Locked: s.Locked != nil && *s.Locked}
+	for _, group := range s.SecurityGroups {
+		if name := textOf(group["name"]); !slices.Contains(v.Groups, name) { // each port repeats them
+			v.Groups = append(v.Groups, name)
+		}
+	}
+	for _, volume := range s.AttachedVolumes {
+		v.VolumeIDs = append(v.VolumeIDs, volume.ID)
+	}
+	if s.Tags != nil {
+		v.Tags = *s.Tags
+	}
+	return v
+}
+
+func (v *instanceView) markedAddresses() (marked []string) {
+	for _, address := range v.Addresses {
+		marked = append(marked, address+pick(slices.Contains(v.FloatingIPs, address), " (floating)", ""))
+	}
+	return marked
 }
 
 func textOf(v any) string {
@@ -67,13 +92,14 @@ func numberOf(v any) int64 {
 	return int64(number)
 }
 
-// addressesOf flattens the compute API's {"network": [{"addr": ...}]}.
-func addressesOf(networks map[string]any) []string {
+// addressesOf flattens the compute API's {"network": [{"addr": ...}]}. A kind selects fixed or
+// floating ones.
+func addressesOf(networks map[string]any, kind string) []string {
 	found := []string{}
 	for _, name := range slices.Sorted(maps.Keys(networks)) {
 		entries, _ := networks[name].([]any)
 		for _, entry := range entries {
-			if fields, ok := entry.(map[string]any); ok {
+			if fields, ok := entry.(map[string]any); ok && (kind == "" || fields["OS-EXT-IPS:type"] == kind) {
 				found = append(found, name+"="+textOf(fields["addr"]))
 			}
 		}
@@ -88,7 +114,14 @@ func (v *instanceView) state() string {
 	return v.Status
 }
 
-func (v *instanceView) details() [][2]string {
+// details returns the lines of `instance status`. names has those of the image and the volumes by id.
+func (v *instanceView) details(names map[string]string) [][2]string {
+	named := func(ids ...string) string {
+		for i, id := range ids {
+			ids[i] = pick(names[id] == "", id, names[id]+" ("+id+")")
+		}
+		return joined(ids)
+	}
 	power := v.Power
 	if v.PowerReason != "" {
 		power += " (" + v.PowerReason + ")"
@@ -97,8 +130,9 @@ func (v *instanceView) details() [][2]string {
 		{"ID", v.ID}, {"Name", v.Name}, {"Status", v.state()}, {"VM state", v.VMState}, {"Power", power},
 		{"Fault", v.Fault},
 		{"Flavor", fmt.Sprintf("%s: %d VCPUs, %d MiB memory, %d GiB disk", v.Flavor, v.VCPUs, v.MemoryMiB, v.DiskGiB)},
-		{"Image", v.ImageID},
+		{"Image", named(v.ImageID)}, {"Volumes", named(slices.Clone(v.VolumeIDs)...)}, {"Locked", yesNo(v.Locked)},
 		{"Host", v.Host}, {"Zone", v.Zone}, {"Project", v.ProjectID}, {"User", v.UserID}, {"Key", v.KeyName},
-		{"Addresses", joined(v.Addresses)}, {"Created", moment(v.Created)}, {"Updated", moment(v.Updated)},
+		{"Addresses", joined(v.markedAddresses())}, {"Groups", joined(v.Groups)}, {"Tags", joined(v.Tags)},
+		{"Metadata", cellText(v.Metadata)}, {"Created", moment(v.Created)}, {"Updated", moment(v.Updated)},
 	}
 }

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -25,7 +26,7 @@ const (
 // goal is the expected result of a change.
 type goal struct {
 	doing  string // name in messages: "build"
-	status string // of the Compute API, or "" if the instance is to be gone
+	status string // of the Compute API, with "|" between several, or "" if the instance is to be gone
 }
 
 // wait waits until the instance has reached the goal, and returns it, or nil if it is gone. It
@@ -96,7 +97,7 @@ func (g goal) reached(server *servers.Server, err error) (done bool, failure err
 		return false, friendly(err)
 	case server.TaskState != "" || server.Status == "BUILD":
 		return false, nil
-	case server.Status == g.status:
+	case isOneOf(server.Status, cmp.Or(g.status, "SOFT_DELETED")):
 		return true, nil
 	case server.Status == "ERROR" && server.Fault.Message != "":
 		return false, fmt.Errorf("%s `kilonova operation list -instance=%s` shows the steps",

@@ -26,8 +26,6 @@ var (
 		path: "networks", one: "network", many: "networks", ofProject: true})
 	portResource = newResource(resource{word: "port", noun: "port", api: (*connection).networkAPI, path: "ports",
 		one: "port", many: "ports", ofProject: true, anyPrefix: true})
-	routerResource = newResource(resource{word: "router", noun: "router", api: (*connection).networkAPI,
-		path: "routers", one: "router", many: "routers", ofProject: true})
 )
 
 // networkView is a network as the command line prints it.

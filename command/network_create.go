@@ -107,7 +107,7 @@ func (c *networkCreate) create(ctx context.Context, s *session, n *networkClient
 	c.warn(s)
 	s.warnOfNamesakes(ctx, networkResource, n.service, c.name)
 	return s.print(view, func(w io.Writer) {
-		_, _ = fmt.Fprintf(w, "%s  %s  %s\n", view.ID, view.Name, joined(view.prefixes()))
+		_, _ = fmt.Fprintf(w, "%s  %s  %s\n", view.ID, printable(view.Name), joined(view.prefixes()))
 	})
 }
 
@@ -225,7 +225,7 @@ func (n *networkClient) createRouter(ctx context.Context, name string, network *
 		external, err := n.externalNetwork(ctx, "")
 		var missing missingError
 		if err != nil && !errors.As(err, &missing) {
-			return nil, fmt.Errorf("%w; create the router with `openstack router create --external-gateway NETWORK %s`",
+			return nil, fmt.Errorf("%w; create the router with `kilonova router create -gateway NETWORK %s`",
 				err, name)
 		}
 		if err == nil {

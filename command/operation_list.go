@@ -60,8 +60,10 @@ func (c *operationList) run(ctx context.Context, s *session, _ []string) error {
 	}
 	return s.print(operations, func(w io.Writer) {
 		rows := [][]string{{"ID", "Instance", "Kind", "Status", "Step", "Attempt", "Created", "Took", "Error"}}
-		for i := range operations {
-			rows = append(rows, operationRow(&operations[i], time.Now()))
+		name := instanceNames(ctx, connection.native)
+		for _, o := range operations {
+			o.InstanceID = name(o.InstanceID)
+			rows = append(rows, operationRow(&o, time.Now()))
 		}
 		table(w, rows)
 	})

@@ -100,7 +100,7 @@ func (c *placementExplain) run(ctx context.Context, s *session, _ []string) erro
 	}
 	plan, err := connection.native.Plan(ctx, request)
 	if err != nil {
-		return nameNetworkFlag(err)
+		return nameFlags(err)
 	}
 	s.notePartial(plan.Partial, "more instances may fit, and remedies may be missing")
 	if c.verbose && plan.Placed > 0 && plan.Best == nil {

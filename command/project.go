@@ -9,9 +9,9 @@ import (
 
 var (
 	projectResource = newResource(resource{word: "project", noun: "project", api: (*connection).identityAPI,
-		path: "projects", one: "project", many: "projects", ownPath: "auth/projects"})
+		path: "projects", one: "project", many: "projects", ownPath: "auth/projects", anyCase: true})
 	domainResource = newResource(resource{word: "domain", noun: "domain", api: (*connection).identityAPI,
-		path: "domains", one: "domain", many: "domains", ownPath: "auth/domains"})
+		path: "domains", one: "domain", many: "domains", ownPath: "auth/domains", anyCase: true})
 )
 
 type projectView struct {

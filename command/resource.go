@@ -36,6 +36,9 @@ type resource struct {
 	ofProject bool
 	// anyPrefix accepts the shortest prefixes of ids, and those of all projects.
 	anyPrefix bool
+	anyCase   bool // the API ignores the case of names
+	// enrich, if set, adds fields to items before the usual commands print them.
+	enrich func(context.Context, *request, []record) error
 }
 
 // resources has all resources by their word.

@@ -94,11 +94,21 @@ func listCommand[V any](r *resource, prose string) *definition {
 			q.in.project = ""
 		}
 		items, err := r.list(ctx, q.in, nil, true)
+		if err == nil {
+			err = q.enrich(ctx, r, items...)
+		}
 		if err != nil {
 			return err
 		}
 		return printList[V](q.session, items)
 	})
+}
+
+func (q *request) enrich(ctx context.Context, r *resource, items ...record) error {
+	if r.enrich == nil {
+		return nil
+	}
+	return r.enrich(ctx, q, items)
 }
 
 func allProjectsFlag(set *flag.FlagSet, r *resource, value *bool) {
@@ -110,7 +120,12 @@ func statusCommand[V any](r *resource) *definition {
 	d := definition{name: "status", usage: "[options] ID|NAME", synopsis: "Show " + withArticle(r.noun), output: true,
 		prose: "Shows " + withArticle(r.noun) + ", with the fields that its list leaves out.", min: 1, max: 1}
 	return r.command(d, func(ctx context.Context, q *request) error {
-		return q.each(ctx, r, q.args, func(item record) error { return printDetails[V](q.session, item) })
+		return q.each(ctx, r, q.args, func(item record) error {
+			if err := q.enrich(ctx, r, item); err != nil {
+				return err
+			}
+			return printDetails[V](q.session, item)
+		})
 	})
 }
 

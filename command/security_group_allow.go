@@ -20,36 +20,44 @@ func init() {
 		return &definition{
 			name: "security-group allow", usage: "[options] ID|NAME",
 			synopsis: "Let traffic in to the instances of a group",
-			agent:    true, output: true, min: 1, max: 1, flags: c.flags, run: c.run,
-			prose: "Adds a rule for incoming traffic to a security group. It applies at once, also to running " +
-				"instances. If the group has the rule already, nothing changes.\n\n" +
+			agent:    true, output: true, min: 1, max: 1, flags: c.flags, check: c.check,
+			run: networkCommand(c.allow),
+			prose: "Adds a rule, by default for incoming traffic, to a security group. It applies at once, also " +
+				"to running instances. If the group has the rule already, nothing changes.\n\n" +
 				"    kilonova security-group allow -protocol tcp -port 22 default\n" +
 				"    kilonova security-group allow -protocol tcp -port 5432 -from web database",
 		}
 	})
 }
 
+// anywhere is the default of -from.
+const anywhere = "0.0.0.0/0"
+
 type securityGroupAllow struct {
-	protocol, port, from string
-	min, max             int
+	protocol, port, from, to string
+	min, max                 int
 }
 
 func (c *securityGroupAllow) flags(set *flag.FlagSet) {
 	set.StringVar(&c.protocol, "protocol", "", "`PROTOCOL`: tcp, udp, icmp or another one that the Network API knows. "+
 		"Default: all")
 	set.StringVar(&c.port, "port", "", "`PORT` or range, for example 80 or 8000-8099. Default: all")
-	set.StringVar(&c.from, "from", "0.0.0.0/0", "Senders, as a `PREFIX` or as the name of a security group; ::/0 "+
+	set.StringVar(&c.from, "from", anywhere, "Senders, as a `PREFIX` or as the name of a security group; ::/0 "+
 		"is all of IPv6")
+	set.StringVar(&c.to, "to", "", "Make it a rule for outgoing traffic to this `PREFIX` or security group")
 }
 
 func (c *securityGroupAllow) check() error {
-	if c.port == "" {
+	if c.to != "" && c.from != anywhere {
+		return usagef("-to conflicts with -from")
+	}
+	if c.protocol = strings.ToLower(c.protocol); c.port == "" {
 		return nil
 	}
 	if c.protocol != "tcp" && c.protocol != "udp" {
 		return usagef("-port needs -protocol=tcp or -protocol=udp")
 	}
-	first, last, isRange := strings.Cut(c.port, "-")
+	first, last, isRange := strings.Cut(strings.Replace(c.port, ":", "-", 1), "-")
 	if !isRange {
 		last = first
 	}
@@ -62,22 +70,43 @@ func (c *securityGroupAllow) check() error {
 	return nil
 }
 
-func (c *securityGroupAllow) run(ctx context.Context, s *session, args []string) error {
-	if err := c.check(); err != nil {
-		return err
-	}
-	return networkCommand(c.allow)(ctx, s, args)
-}
-
 func (c *securityGroupAllow) allow(ctx context.Context, s *session, n *networkClient, args []string) error {
 	group, err := n.findSecurityGroup(ctx, args[0])
 	if err != nil {
 		return err
 	}
-	options := rules.CreateOpts{SecGroupID: group.ID, Direction: rules.DirIngress, EtherType: rules.EtherType4,
+	options, names, err := c.rule(ctx, n, group.ID)
+	if err != nil {
+		return err
+	}
+	rule, err := n.equalRule(ctx, options)
+	if err != nil {
+		return err
+	}
+	verb := "already lets"
+	if rule == nil {
+		if rule, err = rules.Create(ctx, n.ServiceClient, options).Extract(); err != nil {
+			return friendly(err)
+		}
+		verb = "lets"
+	}
+	view := viewSecurityGroupRule(rule)
+	return s.print(view, func(w io.Writer) {
+		_, _ = fmt.Fprintf(w, "%s  %s %s %s %s\n", view.ID, printable(group.Name), verb, pick(c.to == "", "in", "out"),
+			view.text(names))
+	})
+}
+
+// rule returns the rule of the flags, and the name of the group that it refers to by id.
+func (c *securityGroupAllow) rule(ctx context.Context, n *networkClient,
+	group string) (*rules.CreateOpts, map[string]string, error) {
+	options := &rules.CreateOpts{SecGroupID: group, Direction: rules.DirIngress, EtherType: rules.EtherType4,
 		Protocol: rules.RuleProtocol(c.protocol), PortRangeMin: c.min, PortRangeMax: c.max}
-	names := map[string]string{}
-	if prefix, ok := parsePrefix(c.from); ok {
+	names, other := map[string]string{}, cmp.Or(c.to, c.from)
+	if c.to != "" {
+		options.Direction = rules.DirEgress
+	}
+	if prefix, ok := parsePrefix(other); ok {
 		options.RemoteIPPrefix = prefix.String()
 		if prefix.Addr().Is6() {
 			options.EtherType = rules.EtherType6
@@ -86,27 +115,14 @@ func (c *securityGroupAllow) allow(ctx context.Context, s *session, n *networkCl
 			}
 		}
 	} else {
-		senders, err := n.findSecurityGroup(ctx, c.from)
+		senders, err := n.findSecurityGroup(ctx, other)
 		if err != nil {
-			return fmt.Errorf("-from is no prefix such as 10.0.0.0/8, and %w", err)
+			return nil, nil, fmt.Errorf("%s is no prefix such as 10.0.0.0/8, and %w",
+				pick(c.to == "", "-from", "-to"), err)
 		}
 		options.RemoteGroupID, names[senders.ID] = senders.ID, senders.Name
 	}
-	rule, err := n.equalRule(ctx, &options)
-	if err != nil {
-		return err
-	}
-	verb := "already lets in"
-	if rule == nil {
-		if rule, err = rules.Create(ctx, n.ServiceClient, options).Extract(); err != nil {
-			return friendly(err)
-		}
-		verb = "lets in"
-	}
-	view := viewSecurityGroupRule(rule)
-	return s.print(view, func(w io.Writer) {
-		_, _ = fmt.Fprintf(w, "%s  %s %s %s\n", view.ID, group.Name, verb, view.text(names))
-	})
+	return options, names, nil
 }
 
 // equalRule returns the rule that has the same effect as the options, or nil. A rule without a
@@ -123,12 +139,12 @@ func (n *networkClient) equalRule(ctx context.Context, o *rules.CreateOpts) (*ru
 	if err := answer.ExtractIntoStructPtr(&raw, "security_group"); err != nil {
 		return nil, err
 	}
-	anywhere := pick(o.EtherType == rules.EtherType4, "0.0.0.0/0", "::/0")
+	all := pick(o.EtherType == rules.EtherType4, anywhere, "::/0")
 	for i, r := range group.Rules {
 		sameTraffic := r.Direction == string(o.Direction) && r.EtherType == string(o.EtherType) &&
 			r.Protocol == string(o.Protocol) && r.PortRangeMin == o.PortRangeMin && r.PortRangeMax == o.PortRangeMax
 		sameSenders := r.RemoteGroupID == o.RemoteGroupID && r.RemoteAddressGroupID == "" &&
-			cmp.Or(r.RemoteIPPrefix, anywhere) == cmp.Or(o.RemoteIPPrefix, anywhere)
+			cmp.Or(r.RemoteIPPrefix, all) == cmp.Or(o.RemoteIPPrefix, all)
 		if sameTraffic && sameSenders && raw.Rules[i]["port_range_min"] != 0.0 {
 			return &r, nil
 		}

@@ -84,7 +84,7 @@ func (r *securityGroupRuleView) text(names map[string]string) string {
 	if from == "" {
 		from = "any " + r.IPVersion
 	}
-	return text + " from " + from
+	return text + pick(r.Direction == "egress", " to ", " from ") + from
 }
 
 type securityGroupList struct{ allProjects bool }

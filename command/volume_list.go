@@ -10,8 +10,8 @@ import (
 )
 
 func init() {
-	registerParent(groupUse, "volume", "Show and recover volumes",
-		"Shows the health of volumes and the stores of hosts. `openstack volume` creates and changes volumes.")
+	registerParent(groupUse, "volume", "Manage volumes",
+		"Manages volumes: disks that outlive instances. It also shows their health and the stores of hosts.")
 	register(func() *definition {
 		c := &volumeList{}
 		return &definition{
@@ -39,11 +39,12 @@ func (c *volumeList) run(ctx context.Context, s *session, _ []string) error {
 		return err
 	}
 	rows := [][]string{{"ID", "Name", "Status", "Health", "GiB", "Type", "Attached to"}}
+	name := instanceNames(ctx, client)
 	for i := range all {
 		v := &all[i]
 		var instances []string
 		for _, a := range v.Attachments {
-			instances = append(instances, a.InstanceID)
+			instances = append(instances, name(a.InstanceID))
 		}
 		rows = append(rows, []string{v.ID, v.Name, v.Status, v.Health, fmt.Sprint(v.SizeGiB), v.Type,
 			joined(instances)})

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 
 	"github.com/google/uuid"
 
@@ -41,14 +43,23 @@ func findVolume(ctx context.Context, client *api.Client, asked string) (api.Volu
 		return api.Volume{}, usagef("empty id (want the id or name of a volume)")
 	}
 	named, err := client.Volumes(ctx, api.VolumeFilter{Name: asked})
+	how, whole := "are named", uuid.Validate(asked) == nil
+	if err == nil && len(named) == 0 && !whole && idPrefix.MatchString(asked) {
+		how = "have ids that begin with"
+		named, err = client.Volumes(ctx, api.VolumeFilter{})
+		named = slices.DeleteFunc(named, func(v api.Volume) bool { return !strings.HasPrefix(v.ID, asked) })
+	}
 	switch {
 	case err != nil:
 		return api.Volume{}, err
-	case len(named) == 0 || uuid.Validate(asked) == nil: // a name must not hide another volume's id
+	case len(named) == 0 || whole: // a name must not hide another volume's id
 		return client.Volume(ctx, asked)
 	case len(named) > 1:
-		return api.Volume{}, fmt.Errorf("%d volumes are named %q (want an id; `kilonova volume list` lists them)",
-			len(named), asked)
+		var ids []string
+		for _, v := range named {
+			ids = append(ids, v.ID)
+		}
+		return api.Volume{}, volumeResource.ambiguous(how, asked, ids)
 	}
 	return client.Volume(ctx, named[0].ID)
 }

@@ -45,7 +45,7 @@ func TestVolumeIsLostAndRecovered(t *testing.T) {
 	require.Contains(t, run(t, "volume", "status", "other").err, "Volume other could not be found")
 }
 
-// Users copy these ids into `kilonova instance` commands, which refuse shortened ids.
+// An instance whose name is not known is shown by its whole id.
 func TestVolumeListHasWholeIDsOfInstances(t *testing.T) {
 	const instance = "cac4860a-52d1-4f0e-9a57-0c1d7e3b6f24"
 	c := newCloud(t)

@@ -1,0 +1,31 @@
+package command
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
+)
+
+func TestSSH(t *testing.T) {
+	testtool.Need(t, "sh")
+	newNetworkCloud(t)
+	dir := t.TempDir()
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "ssh"), []byte("#!/bin/sh\necho \"$@\"; exit 7\n"), 0o700))
+	t.Setenv("PATH", dir)
+	require.NoError(t, os.WriteFile("disk.img", make([]byte, 1<<20), 0o600))
+	do(t, "image create -property os_admin_user=debian linux disk.img")
+	do(t, "network create -external -physical provider -cidr 192.0.2.0/24 outside")
+	do(t, "network create -cidr fd00:1::/64 -cidr 10.1.0.0/24 -router main web")
+	do(t, "instance run -flavor 1 -image linux a")
+	r := run(t, "instance", "ssh", "a", "--", "-v", "uptime", "-h")
+	require.Equal(t, 7, r.code, r.err)
+	require.Regexp(t, `^-o ConnectionAttempts=120 -l debian 10\.1\.0\.\d+ -v uptime -h\n$`, r.out)
+	address := do(t, "floating-ip create -instance a -t {{.address}}")
+	require.Contains(t, run(t, "instance", "ssh", "-user", "root", "a").out, "-l root "+address+"\n")
+	do(t, "instance stop a")
+	require.Contains(t, refused(t, "instance ssh a"), "is SHUTOFF")
+}

@@ -1,0 +1,50 @@
+package command
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestProjectsUsersRolesAndQuotas(t *testing.T) {
+	newNetworkCloud(t)
+	do(t, "project create -description retail shop")
+	require.Contains(t, run(t, "user", "create", "alice").err, "want -password-stdin")
+	r := runWith(t, t.Context(), "first one\r\n", "user", "create", "-project", "shop", "-password-stdin", "alice")
+	require.Zero(t, r.code, r.err)
+	do(t, "role create auditor")
+	do(t, "role grant -project shop auditor alice admin")
+	require.Regexp(t, `auditor +alice +- +shop`, do(t, "role grants -user alice"))
+	do(t, "role revoke -project shop auditor alice")
+	require.Equal(t, "Role\nmember", do(t, "role grants -project shop -user alice -columns role"))
+	do(t, "role delete auditor")
+	require.NotContains(t, do(t, "role list"), "auditor")
+	require.Contains(t, do(t, "domain list"), "Default")
+
+	require.Contains(t, run(t, "quota", "set", "shop", "cores=1", "nope=1").err, `unknown quota "nope"`)
+	require.Contains(t, run(t, "quota", "set", "shop", "cores").err, "invalid quota")
+	do(t, "quota set shop instances=1 gigabytes=7 router=-1")
+
+	t.Run("as the user", func(t *testing.T) {
+		t.Setenv("OS_USERNAME", "alice")
+		t.Setenv("OS_PASSWORD", "first one")
+		t.Setenv("OS_PROJECT_NAME", "shop")
+		require.Equal(t, "Name\nshop", do(t, "project list -columns name"))
+		do(t, "instance run -flavor 1 -image disk a")
+		require.Regexp(t, `(?s)compute +instances +1 +1\n.*network +router +0 +-1\n.*volume +gigabytes +0 +7\n`,
+			do(t, "quota list shop"))
+		require.Contains(t, refused(t, "quota set shop cores=99"), "403")
+		r := runWith(t, t.Context(), "second one", "user", "password", "-password-stdin")
+		require.Zero(t, r.code, r.err)
+		require.Contains(t, refused(t, "quota list"), "401")
+	})
+	do(t, "quota reset shop")
+	require.NotRegexp(t, `instances +1 +1\n|gigabytes +0 +7\n`, do(t, "quota list shop"))
+	require.Zero(t, runWith(t, t.Context(), "third one", "user", "password", "-password-stdin", "alice").code)
+	do(t, "user disable alice")
+	require.Equal(t, "false", do(t, "user status ALICE -t {{.enabled}}"))
+	do(t, "user delete alice")
+	do(t, "project disable shop")
+	do(t, "project delete shop")
+	require.NotContains(t, do(t, "user list")+do(t, "project list"), "alice")
+}

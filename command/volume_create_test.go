@@ -1,0 +1,48 @@
+package command
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes/volumestest"
+)
+
+func TestVolumesAndSnapshots(t *testing.T) {
+	c := newCloud(t)
+	c.login()
+	hosts := volumestest.Hosts{Proposer: c.core, State: c.core.Stale}
+	require.NoError(t, hosts.AddStore(c.core.AddHost("h1").ID))
+	c.alsoWork = func() { _ = hosts.Finish() }
+	c.work()
+	c.upload("disk")
+	do(t, "instance run -flavor 1 -image disk a")
+
+	id := do(t, "volume create -size 1 data -t {{.id}}")
+	require.Regexp(t, `data  in-use  /dev/vd.$`, do(t, "volume attach "+id[:6]+" a"))
+	require.Regexp(t, `data +in-use .* a$`, do(t, "volume list"))
+	require.Contains(t, do(t, "instance status a"), "data ("+id+")")
+	require.Equal(t, "2", do(t, "volume extend -size 2 data -t {{.size_gib}}"))
+	require.Equal(t, "available", do(t, "volume snapshot create data monday -t {{.status}}"))
+	require.Regexp(t, `monday +available +2 +data `, do(t, "volume snapshot list"))
+	require.Equal(t, "2", do(t, "volume create -snapshot monday copy -t {{.size_gib}}"))
+	require.Equal(t, "available", do(t, "volume create -size 1 -image disk root -t {{.status}}"))
+	require.Contains(t, refused(t, "volume delete data"), "HTTP 400")
+	require.Equal(t, "available", do(t, "volume detach data -t {{.status}}"))
+	require.Contains(t, refused(t, "volume detach data"), "not attached")
+	require.Equal(t, "data", do(t, "volume status "+id[:6]+" -t {{.name}}"))
+
+	c.failWith(func(o *instances.Operation) string { return pick(o.Status == "undoing", "", "no slot") })
+	require.Contains(t, refused(t, "volume attach copy a"), "operation status")
+	c.failWith(nil)
+	for _, root := range []string{"-volume root", "-image disk -root-volume 1"} {
+		do(t, "instance run -dry-run -flavor 1 "+root+" pet")
+		require.Regexp(t, `^\[\S+\]$`, do(t, "instance run -flavor 1 "+root+" pet -t {{.volume_ids}}"))
+		do(t, "instance delete pet")
+	}
+	do(t, "volume delete copy root")
+	do(t, "volume snapshot delete monday")
+	do(t, "volume delete data")
+	require.Equal(t, "Status\navailable", do(t, "volume list -columns status"), "the root volume stays")
+}

@@ -199,7 +199,8 @@ func guestImage() string {
 func (a *agent) importGuest(ctx context.Context, owner structs.ProjectID, now structs.Time) error {
 	img := images.Image{ID: structs.ImageID(uuid.NewString()), Name: guestImageName, ProjectID: owner,
 		Visibility: "public", Status: images.ImageActive,
-		DiskFormat: "qcow2", ContainerFormat: "bare", CreatedAt: now, UpdatedAt: now}
+		DiskFormat: "qcow2", ContainerFormat: "bare", CreatedAt: now, UpdatedAt: now,
+		Properties: map[string]string{"os_admin_user": "root"}}
 	w, err := a.server.Blobs().Create(ctx)
 	if err != nil {
 		return err

@@ -45,6 +45,7 @@ func FirstInstance() string {
 	return strings.ReplaceAll(`  kilonova image create debian-13
   kilonova keypair create mine ~/.ssh/id_ed25519.pub
   kilonova instance run -flavor m1.small -image debian-13 -key mine hello
-  ssh debian@$(kilonova floating-ip create -instance hello -t '{{.address}}')
+  kilonova floating-ip create -instance hello
+  kilonova instance ssh hello
 `, "kilonova", Program())
 }

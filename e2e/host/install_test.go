@@ -35,8 +35,7 @@ func TestReadme(t *testing.T) {
 		}
 		m.run("export KILONOVA_IMAGE_MIRROR=http://" + gateway + "; echo y | " + command + " 2>&1")
 	}
-	target := m.run(strings.Replace(login, "ssh", "echo", 1))
-	require.Equal(t, "hello", m.eventually("ssh -o BatchMode=yes "+target+" hostname"))
+	require.Equal(t, "hello", m.eventually(login+" -attempts 1 -- -o BatchMode=yes hostname"))
 	m.requireQuiet()
 }
 

@@ -80,6 +80,7 @@ func (c *apiRequest) run(ctx context.Context, s *session, args []string) error {
 		return usagef("%v", err)
 	}
 	r.Header.Set("X-Auth-Token", connection.provider.Token())
+	r.Header.Set("Accept", "application/json")
 	if body != nil {
 		r.Header.Set("Content-Type", "application/json")
 	}

@@ -62,7 +62,7 @@ type cloud struct {
 
 // newCloud starts a cloud without an administrator. Tests that use it change the environment, so
 // they cannot be parallel.
-func newCloud(t *testing.T) *cloud {
+func newCloud(t *testing.T, options ...func(*compute.Options)) *cloud {
 	t.Helper()
 	clearEnvironment(t)
 	store, err := blob.Open(t.TempDir(), nil)
@@ -82,7 +82,7 @@ func newCloud(t *testing.T) *cloud {
 	propose(t, identities.TokenKeyRotate, core, nomadlike.RotateTokenKeys(nil, now(), time.Hour))
 	propose(t, instances.FlavorCreate, core, &instances.FlavorCreateRequest{
 		Flavor: instances.Flavor{ID: "1", Name: "m1.tiny", VCPUs: 1, MemoryMiB: 128, RootGiB: 1, Public: true}})
-	server := httptest.NewServer(c.handler())
+	server := httptest.NewServer(c.handler(options...))
 	t.Cleanup(server.Close)
 	t.Cleanup(server.CloseClientConnections) // event streams do not end by themselves
 	c.url = server.URL
@@ -111,13 +111,16 @@ func propose[Req, Res any](t *testing.T, command fsm.Command[Req, Res], core *co
 	require.NoError(t, err)
 }
 
-func (c *cloud) handler() http.Handler {
+func (c *cloud) handler(changes ...func(*compute.Options)) http.Handler {
 	auth := token.NewAuthenticator(c.core, nil)
 	net := network.New(c.core, network.Options{})
 	images := image.New(c.core, image.Options{MaxSize: 17<<20 - 1})
 	storage := volume.New(c.core, volume.Options{Images: compute.ClusterImages(images)})
-	computing := compute.New(c.core, compute.Options{Consoles: compute.Consoles{BuiltIn: true},
-		Images: compute.ClusterImages(images)},
+	options := compute.Options{Consoles: compute.Consoles{BuiltIn: true}, Images: compute.ClusterImages(images)}
+	for _, change := range changes {
+		change(&options)
+	}
+	computing := compute.New(c.core, options,
 		compute.ClusterVolumes(c.core, storage, compute.ClusterNetworks(c.core, net, compute.Services{})))
 	services := append(computeapi.Services(computing),
 		native.BootstrapService("bootstrap secret"), native.MonitorService(c.logger))

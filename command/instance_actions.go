@@ -26,6 +26,9 @@ var plainChanges = []instanceChange{
 		synopsis: "Take instances off their hosts",
 		prose: "Stops the guest, saves its root disk as an image, and frees its host. It keeps addresses and " +
 			"volumes."},
+	{verb: "offload", ask: plainAction("shelveOffload"), status: "SHELVED_OFFLOADED",
+		synopsis: "Free the hosts of shelved instances",
+		prose:    "Removes a shelved instance from its host before the cloud does; for administrators."},
 	{verb: "unshelve", ask: plainAction("unshelve"), status: "ACTIVE", synopsis: "Start shelved instances",
 		prose: "Places a shelved instance on a host and starts it."},
 	{verb: "unrescue", ask: plainAction("unrescue"), status: "ACTIVE", synopsis: "End the rescue of instances",
@@ -43,7 +46,7 @@ func init() {
 		register(c.command)
 	}
 	for _, make := range []func() instanceChange{instanceDelete, instanceReboot, instanceLock, instanceRescue,
-		instanceRebuild, instanceResetState} {
+		instanceRebuild, instanceResetState, instancePassword} {
 		register(func() *definition { return make().command() })
 	}
 }
@@ -108,7 +111,7 @@ func instanceRebuild() instanceChange {
 	var userData userDataFlag
 	return instanceChange{verb: "rebuild", status: "ACTIVE|SHUTOFF", synopsis: "Give instances a fresh root disk",
 		prose: "Replaces the root disk by a fresh copy of an image; its data is lost. The instance keeps its id, " +
-			"addresses and volumes. There is no confirmation.",
+			"addresses and other volumes. There is no confirmation.",
 		flags: func(set *flag.FlagSet) {
 			set.StringVar(&image, "image", "", "The new `IMAGE`. Default: that of the instance")
 			set.StringVar(&key, "key", "", "`NAME` of another key pair")
@@ -120,6 +123,8 @@ func instanceRebuild() instanceChange {
 			if err := cmp.Or(err1, err2, usageIf(id == "", "missing -image: the instance has none")); err != nil {
 				return err
 			}
+			// Before 2.93 a root volume keeps its data.
+			q.in.Microversion = pick(imageOf(i) == "", "2.93", computeMicroversion)
 			return q.act(ctx, i, "rebuild", given(object{"imageRef": id, "key_name": key, "user_data": data}))
 		}}
 }
@@ -138,5 +143,22 @@ func instanceResetState() instanceChange {
 		flags: func(set *flag.FlagSet) { set.BoolVar(&active, "active", false, "Set it to ACTIVE instead") },
 		ask: func(ctx context.Context, q *request, i record) error {
 			return q.act(ctx, i, "os-resetState", object{"state": pick(active, "active", "error")})
+		}}
+}
+
+func instancePassword() instanceChange {
+	var source newPassword
+	var password string
+	return instanceChange{verb: "password", status: "ACTIVE", synopsis: "Set the administrator's password in guests",
+		prose: "Asks for a password, and sets it for the guest's administrator. The guest must run QEMU's agent.",
+		flags: source.register,
+		ask: func(ctx context.Context, q *request, i record) (err error) {
+			if password == "" {
+				if password, err = source.read(ctx, q.session, "the guest"); err != nil {
+					password = ""
+					return err
+				}
+			}
+			return q.act(ctx, i, "changePassword", object{"adminPass": password})
 		}}
 }

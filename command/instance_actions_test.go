@@ -3,11 +3,13 @@ package command
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/server/compute"
 )
 
 func TestActionsOnSeveralInstances(t *testing.T) {
@@ -57,4 +59,22 @@ func TestActionsOnSeveralInstances(t *testing.T) {
 	require.Contains(t, r.err, "Error: instance b (")
 	do(t, "instance delete -force b c")
 	require.Equal(t, "[]", do(t, "instance list -json"))
+}
+
+func TestActionsOfACloudThatKeepsInstances(t *testing.T) {
+	c := newCloud(t, func(o *compute.Options) { o.ReclaimAfter, o.OffloadAfter = time.Hour, time.Hour })
+	c.login()
+	c.core.AddHost("h1")
+	c.work()
+	c.upload("disk")
+	id := do(t, "instance run -flavor 1 -image disk a -t {{.id}}")
+	require.Contains(t, do(t, "instance delete a"), "SOFT_DELETED")
+	require.Equal(t, "ACTIVE", do(t, "instance restore "+id+" -t {{.status}}"))
+	r := runWith(t, t.Context(), "new one\n", "instance", "password", "-password-stdin", "a")
+	require.Zero(t, r.code, r.err)
+	require.Equal(t, "SHELVED", do(t, "instance shelve a -t {{.status}}"))
+	require.Equal(t, "SHELVED_OFFLOADED", do(t, "instance offload a -t {{.status}}"))
+	do(t, "instance unshelve a")
+	do(t, "instance delete a")
+	require.Empty(t, do(t, "instance delete -force "+id))
 }

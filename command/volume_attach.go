@@ -50,6 +50,11 @@ func (q *request) changeAttachment(ctx context.Context, attach bool) error {
 			return err
 		}
 		instances = []string{named.text("id")}
+	} else if len(instances) == 0 { // the Block Storage API leaves out shelved instances
+		own, _ := q.connection.native.Volume(ctx, id)
+		for _, a := range own.Attachments {
+			instances = append(instances, a.InstanceID)
+		}
 	}
 	if len(instances) != 1 {
 		return errors.New(pick(len(instances) == 0, "the volume is not attached",

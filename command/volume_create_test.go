@@ -31,6 +31,10 @@ func TestVolumesAndSnapshots(t *testing.T) {
 	require.Contains(t, refused(t, "volume delete data"), "HTTP 400")
 	require.Equal(t, "available", do(t, "volume detach data -t {{.status}}"))
 	require.Contains(t, refused(t, "volume detach data"), "not attached")
+	do(t, "instance shelve a")
+	require.Equal(t, "reserved", do(t, "volume attach data a -t {{.status}}"))
+	require.Equal(t, "available", do(t, "volume detach data -t {{.status}}"))
+	do(t, "instance unshelve a")
 	require.Equal(t, "data", do(t, "volume status "+id[:6]+" -t {{.name}}"))
 
 	c.failWith(func(o *instances.Operation) string { return pick(o.Status == "undoing", "", "no slot") })
@@ -39,6 +43,7 @@ func TestVolumesAndSnapshots(t *testing.T) {
 	for _, root := range []string{"-volume root", "-image disk -root-volume 1"} {
 		do(t, "instance run -dry-run -flavor 1 "+root+" pet")
 		require.Regexp(t, `^\[\S+\]$`, do(t, "instance run -flavor 1 "+root+" pet -t {{.volume_ids}}"))
+		do(t, "instance rebuild -image disk pet")
 		do(t, "instance delete pet")
 	}
 	do(t, "volume delete copy root")

@@ -17,7 +17,7 @@ import (
 
 	"github.com/posener/complete"
 
-	"github.com/kilonova-cloud/kilonova/internal/termtext"
+	"github.com/kilonova-cloud/kilonova/server/termtext"
 )
 
 func init() {

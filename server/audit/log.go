@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/kilonova-cloud/kilonova/internal/termtext"
+	"github.com/kilonova-cloud/kilonova/server/termtext"
 )
 
 // Options configure a Log.

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,8 @@ import (
 	"os"
 
 	"golang.org/x/term"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // readInput returns a file, or stdin for "-". It reads one byte more than limit, so that the caller
@@ -27,6 +30,23 @@ func (s *session) readInput(path string, limit int64) ([]byte, error) {
 
 // errNoTerminal is returned if a password is needed, and nobody can type it.
 var errNoTerminal = errors.New("stdin is no terminal to ask on")
+
+// readPublic is readInput for a public key or a certificate. It refuses a private key, and an empty file.
+func (s *session) readPublic(path string, limit int64) ([]byte, error) {
+	text, err := s.readInput(path, limit)
+	if err != nil {
+		return nil, err
+	}
+	tooLarge := int64(len(text)) >= limit
+	text, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), text) // PowerShell writes UTF-16
+	switch {
+	case bytes.Contains(text, []byte("PRIVATE KEY")) || bytes.Contains(text, []byte("PuTTY-User-Key-File")):
+		return nil, fmt.Errorf("%s is a private key, and was not sent", path)
+	case len(bytes.TrimSpace(text)) == 0 || tooLarge:
+		return nil, fmt.Errorf("%s is empty or too large, with a limit of %d KiB", path, limit>>10)
+	}
+	return text, err
+}
 
 // askPassword reads a line from the terminal without showing it.
 func (s *session) askPassword(ctx context.Context, prompt string) (string, error) {

@@ -37,7 +37,7 @@ type instanceRun struct {
 	serverGroup, volume         string
 	rootGiB                     int
 	onPartition                 string
-	networks, groups            texts
+	networks, groups, trusted   texts
 	metadata                    keyValues
 	configDrive, detach, dryRun bool
 }
@@ -61,6 +61,8 @@ func (c *instanceRun) flags(set *flag.FlagSet) {
 	set.IntVar(&c.rootGiB, "root-volume", 0, "Put the root disk on a new volume of this size in `GIB`, which outlives "+
 		"the instance")
 	set.StringVar(&c.volume, "volume", "", "Boot from this `VOLUME` instead of -image")
+	set.Var(&c.trusted, "trusted-certificate", "Demand a signature of the image by this `CERTIFICATE`, or by one "+
+		"that it has issued. May be given several times")
 	set.Var(c.metadata, "meta", "Metadata, `KEY=VALUE`. May be given several times")
 	set.StringVar(&c.onPartition, "on-partition", "", "`POLICY` when the host is cut off: keep the guest running, "+
 		"or stop it and rebuild it from its image on another host. Default: that of the flavor, image or cluster")
@@ -114,8 +116,15 @@ func (c *instanceRun) run(ctx context.Context, s *session, args []string) error 
 	if c.dryRun {
 		return nameFlags(s.plan(ctx, connection.native, request))
 	}
-	created, err := servers.Create(ctx, compute, keypairs.CreateOptsExt{CreateOptsBuilder: options, KeyName: c.key},
-		hints).Extract()
+	body := trusting{CreateOptsBuilder: keypairs.CreateOptsExt{CreateOptsBuilder: options, KeyName: c.key}}
+	for _, name := range c.trusted {
+		id, err := connection.idOf(ctx, certificateResource, name)
+		if err != nil {
+			return err
+		}
+		body.ids = append(body.ids, id)
+	}
+	created, err := servers.Create(ctx, compute, body, hints).Extract()
 	if err != nil {
 		return nameFlags(friendly(err))
 	}

@@ -5,9 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
 )
 
 var keypairResource = newResource(resource{word: "keypair", noun: "key pair", api: (*connection).computeAPI,
@@ -44,22 +41,12 @@ func init() {
 const maxPublicKey = 64 << 10
 
 func runKeypairCreate(ctx context.Context, q *request) error {
-	file := q.args[1]
-	key, err := q.readInput(file, maxPublicKey)
+	key, err := q.readPublic(q.args[1], maxPublicKey)
 	if err != nil {
-		return fmt.Errorf("%w (want a public key; `ssh-keygen -t ed25519` makes one)", err)
+		return fmt.Errorf("%w (want a public key, usually with .pub; `ssh-keygen -t ed25519` makes one)", err)
 	}
-	tooLarge := len(key) >= maxPublicKey
-	key, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), key) // PowerShell writes UTF-16
-	switch key = bytes.TrimSpace(key); {
-	case err != nil:
-		return err
-	case bytes.Contains(key, []byte("PRIVATE KEY")) || bytes.HasPrefix(key, []byte("PuTTY-User-Key-File")):
-		return fmt.Errorf("%s is a private key, and was not sent (want the public one, usually with .pub)", file)
-	case len(key) == 0 || tooLarge: // without a key, the API would make one
-		return fmt.Errorf("%s is empty or too large (want a public key of less than 64 KiB)", file)
-	}
-	made, err := keypairResource.create(ctx, q.in, object{"name": q.args[0], "public_key": string(key)})
+	made, err := keypairResource.create(ctx, q.in, object{"name": q.args[0],
+		"public_key": string(bytes.TrimSpace(key))})
 	if err != nil {
 		return err
 	}

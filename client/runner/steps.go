@@ -7,13 +7,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kilonova-cloud/kilonova/internal/clip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/operation"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
+	"github.com/kilonova-cloud/kilonova/nomadlike/clip"
 )
 
 // job has the state that the steps of one task share.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kilonova-cloud/kilonova/internal/clip"
+	"github.com/kilonova-cloud/kilonova/nomadlike/clip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -65,7 +65,8 @@ func (v *view) verdict(groups map[string]progress) *jobs.Verdict {
 	for _, g := range v.version.Groups {
 		switch p := groups[g.Name]; {
 		case p.failure != "":
-			return &jobs.Verdict{Status: jobs.DeploymentFailed, Reason: clip.Middle(p.failure, maxReason), Revert: g.Update.AutoRevert}
+			return &jobs.Verdict{Status: jobs.DeploymentFailed, Reason: clip.Middle(p.failure, maxReason),
+				Revert: g.Update.AutoRevert}
 		case p.canaries && g.Update.AutoPromote:
 			next.Promote, goesOn = append(next.Promote, g.Name), true
 		case p.canaries:

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kilonova-cloud/kilonova/internal/clip"
+	"github.com/kilonova-cloud/kilonova/nomadlike/clip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/api"
-	"github.com/kilonova-cloud/kilonova/internal/clip"
+	"github.com/kilonova-cloud/kilonova/nomadlike/clip"
 )
 
 // The limits of a spec.

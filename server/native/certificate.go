@@ -23,10 +23,11 @@ var errNoProject = httpapi.Forbidden("certificates belong to projects (want a to
 
 // certificateRoutes work on the token's project.
 func certificateRoutes() []httpapi.Route {
+	show := httpapi.ReaderOrAdmin("kilonova:certificates:show")
 	return []httpapi.Route{
-		{Method: http.MethodGet, Path: "/certificates", Rule: httpapi.ReaderOrAdmin("kilonova:certificates:list"),
-			Query: noQuery, Handler: listCertificates},
-		{Method: http.MethodPut, Path: "/certificates", Rule: httpapi.MemberOrAdmin("kilonova:certificates:create"),
+		{Method: http.MethodGet, Path: "/certificates", Rule: show, Query: noQuery, Handler: listCertificates},
+		{Method: http.MethodGet, Path: "/certificates/{id}", Rule: show, Query: noQuery, Handler: showCertificate},
+		{Method: http.MethodPost, Path: "/certificates", Rule: httpapi.MemberOrAdmin("kilonova:certificates:create"),
 			Query: noQuery, Body: certificateSchema, Status: http.StatusCreated, Handler: createCertificate},
 		{Method: http.MethodDelete, Path: "/certificates/{id}",
 			Rule:  httpapi.MemberOrAdmin("kilonova:certificates:delete"),
@@ -44,6 +45,17 @@ func listCertificates(r *httpapi.Request) (any, error) {
 		all = append(all, viewCertificate(c))
 	}
 	return map[string]any{"certificates": all}, nil
+}
+
+func showCertificate(r *httpapi.Request) (any, error) {
+	rd, err := r.Core.Read(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	if c := images.GetCertificate(rd, r.Token.ProjectID, strings.ToLower(r.Vars["id"])); c != nil {
+		return viewCertificate(c), nil
+	}
+	return nil, images.NoCertificate(r.Vars["id"])
 }
 
 func createCertificate(r *httpapi.Request) (any, error) {

@@ -196,7 +196,8 @@ func checkDeviceChange(rd state.Reader, caller policy.Caller, old, p *networks.P
 		return invalidInput("device_owner %s is reserved: add an interface to a router instead", p.DeviceOwner)
 	case old.Managed() || deviceProject(rd, old.DeviceID) != "":
 		return conflict(networks.ReasonPortInUse, "Unable to complete operation on port %s for network %s. Port "+
-			"already has an attached device %s. Remove it from that %s.", p.ID, p.NetworkID, old.DeviceID, old.DeviceOwner)
+			"already has an attached device %s. Remove it from that %s.", p.ID, p.NetworkID, old.DeviceID,
+			old.DeviceOwner)
 	case p.DeviceOwner == networks.OwnerDHCP && !anyProject(caller):
 		return invalidInput("device_owner %s is reserved: set enable_dhcp on a subnet instead", p.DeviceOwner)
 	case project == "":

@@ -66,7 +66,8 @@ func checkRule(r *networks.SecurityGroupRule) error {
 
 func checkICMP(r *networks.SecurityGroupRule) error {
 	tooLarge := func(field string, value int) error {
-		return invalid("SecurityGroupInvalidIcmpValue", "Invalid value for ICMP %s %d. It must be 0 to 255.", field, value)
+		return invalid("SecurityGroupInvalidIcmpValue", "Invalid value for ICMP %s %d. It must be 0 to 255.", field,
+			value)
 	}
 	switch {
 	case r.PortMin != nil && *r.PortMin > 255:

@@ -31,7 +31,7 @@ func TestEveryUseOfAnImageChecksItsSignature(t *testing.T) {
 		return extract(a, "id") + extract(a, "badRequest.message")
 	}
 	signer := signaturetest.New(t, "signer", signaturetest.Options{})
-	id := do("PUT /v1/certificates", http.StatusCreated, `{"pem":%q}`, signer.PEM())
+	id := do("POST /v1/certificates", http.StatusCreated, `{"pem":%q}`, signer.PEM())
 	upload := func(signed string) string {
 		properties := signer.Sign(t, id, crypto.SHA256, signed)
 		properties["disk_format"], properties["container_format"] = "raw", "bare"
@@ -67,7 +67,7 @@ func TestEveryUseOfAnImageChecksItsSignature(t *testing.T) {
 	do("DELETE /v1/certificates/"+id, http.StatusNoContent, "")
 	require.Contains(t, do("POST /compute/v2.1/servers", 400, boot+`"imageRef":%q}}`, good), "certificate create")
 
-	do("PUT /v1/certificates", http.StatusCreated, `{"pem":%q}`, signer.PEM())
+	do("POST /v1/certificates", http.StatusCreated, `{"pem":%q}`, signer.PEM())
 	do("DELETE /identity/v3/projects/$project", http.StatusNoContent, "")
 	require.Empty(t, slices.Collect(images.Certificates(w.core.Stale(), structs.ProjectID(w.vars[own]["project"]))))
 }

@@ -9,12 +9,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/compute/api"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
-	"github.com/kilonova-cloud/kilonova/nomadlike"
 )
 
 func TestVersionDocuments(t *testing.T) {

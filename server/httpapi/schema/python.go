@@ -11,7 +11,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/kilonova-cloud/kilonova/internal/clip"
+	"github.com/kilonova-cloud/kilonova/nomadlike/clip"
 )
 
 // Nova's messages quote values as Python prints them. Clients and test suites compare the text.

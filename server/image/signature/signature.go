@@ -105,7 +105,8 @@ func checkOf(rd state.Reader, project structs.ProjectID, img *images.Image,
 		return 0, nil, err
 	}
 	if now := time.Now(); now.Before(signer.NotBefore) || now.After(signer.NotAfter) {
-		return 0, nil, fmt.Errorf("the certificate %s is valid from %s to %s", id, signer.NotBefore.Format(time.DateTime),
+		return 0, nil, fmt.Errorf("the certificate %s is valid from %s to %s", id,
+			signer.NotBefore.Format(time.DateTime),
 			signer.NotAfter.Format(time.DateTime))
 	}
 	if err := checkTrust(rd, project, stored.ProjectID, signer, trusted); err != nil {

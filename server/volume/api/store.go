@@ -29,7 +29,8 @@ func (s service) storeRoutes() []httpapi.Route {
 	}
 	freeze := func(name string, frozen bool) httpapi.Route {
 		return httpapi.Route{Method: http.MethodPut, Path: "/os-services/" + name, Rule: volume.RuleUpdateService,
-			Body: schema.Must(fields{"host!": aText, "cluster": aTextOrNull}.object()), Handler: s.freezeService(frozen)}
+			Body:    schema.Must(fields{"host!": aText, "cluster": aTextOrNull}.object()),
+			Handler: s.freezeService(frozen)}
 	}
 	return []httpapi.Route{
 		{Method: http.MethodGet, Path: "/os-availability-zone", Rule: volume.RuleAnyUser, Handler: s.listZones},

@@ -122,6 +122,7 @@ func (w *world) replay(log []*raft.Log) replayed {
 		states[r.Index()] = r
 		w.verify(appliedOnce, w.ledger.applied(l.Data, results))
 		w.verify(claimsMatch, atIndex(r.Index(), checkClaims(r)))
+		w.verify(groupsHold, atIndex(r.Index(), checkGroups(r)))
 		w.verify(quotaMatches, atIndex(r.Index(), cmp.Or(checkQuota(r, project), checkQuota(r, jobProject))))
 		w.verify(addressesUnique, atIndex(r.Index(), checkAddresses(r)))
 		w.verify(portsFollow, atIndex(r.Index(), checkPorts(r)))

@@ -30,6 +30,9 @@ const (
 const (
 	// Claims equal what is placed, add up to the host's usage, and fit its capacity.
 	claimsMatch invariant = "claims-match-placement"
+	// The members of a server group keep its policy on the hosts where they are, and on all where their moves
+	// can end.
+	groupsHold invariant = "groups-keep-policy"
 	// A project's usage is the sum of its instances.
 	quotaMatches invariant = "quota-matches-instances"
 	// No two ports share an address. At the end, all other addresses of the pool can be taken.
@@ -97,6 +100,34 @@ func checkClaims(r state.Reader) error {
 		if u.Used != used[u.HostID].Add(orphans[u.HostID]) || !used[u.HostID].Fits(capacity) || u.Building < 0 {
 			return fmt.Errorf("%s has claims of %v, a usage of %v with %d builds, and a capacity of %v", u.HostID,
 				used[u.HostID], u.Used, u.Building, capacity)
+		}
+	}
+	return nil
+}
+
+func checkGroups(r state.Reader) error {
+	for g := range instances.AllServerGroups(r) {
+		members, placed := map[structs.HostID][]structs.InstanceID{}, 0
+		for ins := range instances.GroupMembers(r, g.ID) {
+			hosts := []structs.HostID{ins.HostID}
+			if m := instances.OpenMigration(r, ins); m.Open() {
+				hosts = append(hosts, m.SourceID, m.DestID)
+			}
+			if ins.HostID != "" {
+				placed++
+			}
+			for _, h := range hosts {
+				if h == "" || slices.Contains(members[h], ins.ID) {
+					continue
+				}
+				members[h] = append(members[h], ins.ID)
+				if g.Policy == instances.PolicyAntiAffinity && int64(len(members[h])) > g.PerHost() {
+					return fmt.Errorf("%s has %v on %s, but allows %d", g.ID, members[h], h, g.PerHost())
+				}
+			}
+		}
+		if g.Policy == instances.PolicyAffinity && placed > 1 && len(members) > 1 {
+			return fmt.Errorf("%s has its members on several hosts: %v", g.ID, members)
 		}
 	}
 	return nil

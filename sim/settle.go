@@ -78,7 +78,7 @@ func (w *world) idle(r state.Reader, began map[string]time.Time) (err error) {
 func (w *world) fillSubnet(r state.Reader) error {
 	var specs []networks.PortSpec
 	for a := addressPool.First; addressPool.Contains(a); a = a.Next() {
-		if networks.AddressOwner(r, subnet, a) == nil {
+		if networks.AddressOwner(r, subnet, a) == nil { // all hosts are up, so none is held
 			specs = append(specs, *w.newPort())
 		}
 	}

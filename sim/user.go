@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -29,6 +30,10 @@ var (
 	addressPool = networks.AddressRange{First: netip.MustParseAddr("10.0.0.2"), Last: netip.MustParseAddr("10.0.0.21")}
 	flavors     = []instances.Flavor{
 		{ID: "small", VCPUs: 1, MemoryMiB: 512, RootGiB: 1}, {ID: "large", VCPUs: 2, MemoryMiB: 1024, RootGiB: 1}}
+	groups = []instances.ServerGroup{
+		{ID: "apart", Policy: instances.PolicyAntiAffinity},
+		{ID: "pairs", Policy: instances.PolicyAntiAffinity, MaxPerHost: 2},
+		{ID: "together", Policy: instances.PolicyAffinity}}
 )
 
 // user sends the commands that the HTTP services would send for an API client.
@@ -58,6 +63,11 @@ func (w *world) createProject() {
 	u, s := w.operator(), w.servers[0]
 	w.await(recovers, func() error { return u.setQuota(s) })
 	w.createNetwork(project, network, subnet, addressPool)
+	for _, g := range groups {
+		g.ProjectID = project
+		create(w, "group", instances.ServerGroupCreate, &instances.ServerGroupCreateRequest{Group: g},
+			func(r state.Reader) bool { return instances.GetServerGroup(r, g.ID) != nil })
+	}
 	for range instanceQuota / 2 {
 		u.create(s)
 	}
@@ -114,6 +124,8 @@ func (u *user) act() {
 		u.changePorts(s, r)
 	case n < 12 && len(lost) > 0:
 		u.operate(s, r, pick(lost...), instances.OpEvacuate)
+	case n == 19:
+		u.moveGroup(s, r, pick(groups...).ID)
 	default:
 		ins := pick(all...)
 		u.operate(s, r, ins, pick(operationsFor(ins)...))
@@ -122,6 +134,21 @@ func (u *user) act() {
 			u.interrupt(s, ins.ID)
 		}
 	}
+}
+
+// moveGroup moves all members of a group at once, and creates another one meanwhile.
+func (u *user) moveGroup(s *server, r state.Reader, id structs.ServerGroupID) {
+	var requests sync.WaitGroup
+	for ins := range instances.GroupMembers(r, id) {
+		kind := pick(instances.OpLiveMigrate, instances.OpMigrate, instances.OpResize)
+		if ins.VM == instances.VMResized {
+			kind = instances.OpRevertResize
+		}
+		requests.Go(func() { u.operate(s, r, ins, kind) })
+	}
+	time.Sleep(rand.N(time.Second))
+	u.createIn(s, id)
+	requests.Wait()
 }
 
 // stranded returns the instances whose host is down or forced down.
@@ -190,9 +217,12 @@ func (w *world) newOperation(ins *instances.Instance, kind instances.OperationKi
 		Kind: kind}
 }
 
-func (u *user) create(s *server) {
+// create creates an instance, which is in a server group half of the time.
+func (u *user) create(s *server) { u.createIn(s, pick("", pick(groups...).ID)) }
+
+func (u *user) createIn(s *server, group structs.ServerGroupID) {
 	ins := instances.Instance{ID: structs.InstanceID(u.w.newID("vm")), ProjectID: project, Flavor: pick(flavors...),
-		StopOnPartition: pick(true, false)}
+		StopOnPartition: pick(true, false), ServerGroupID: group}
 	op := u.w.newOperation(&ins, instances.OpBuild)
 	req := &instances.InstanceConnectedCreateRequest{Ports: [][]networks.DevicePort{{{New: u.w.newPort()}}}}
 	req.Instances, req.Operations = []instances.Instance{ins}, []instances.Operation{op}

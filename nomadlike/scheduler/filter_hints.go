@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -30,6 +31,11 @@ func (s *Scheduler) parseHints(raw []byte) hints {
 	}
 	h.same, h.sameHosts = s.locate(oneOrMore(in["same_host"]))
 	h.different, h.differentHosts = s.locate(oneOrMore(in["different_host"]))
+	for _, id := range h.different {
+		if ins := instances.GetInstance(s.reader, id); ins != nil && !ins.Deleted() {
+			h.differentHosts = append(h.differentHosts, s.heldHosts(ins)...)
+		}
+	}
 	if ips := oneOrMore(in["build_near_host_ip"]); len(ips) > 0 {
 		h.near = ips[0]
 		h.net = near(h.near, oneOrMore(in["cidr"]))
@@ -53,14 +59,14 @@ func oneOrMore(raw []byte) (list []string) {
 }
 
 // locate returns the ids as instance ids, and the hosts of these instances.
-func (s *Scheduler) locate(ids []string) (instances []structs.InstanceID, hosts []structs.HostID) {
+func (s *Scheduler) locate(ids []string) (all []structs.InstanceID, hosts []structs.HostID) {
 	for _, id := range ids {
-		instances = append(instances, structs.InstanceID(id))
+		all = append(all, structs.InstanceID(id))
 		if h := s.hostOf(structs.InstanceID(id)); h != "" {
 			hosts = append(hosts, h)
 		}
 	}
-	return instances, hosts
+	return all, hosts
 }
 
 // near returns the network of an address. The prefix length is 24 unless cidr has one.
@@ -90,7 +96,7 @@ func (sameHostFilter) why(q *query, _ *candidate) string {
 }
 
 // differentHostFilter is Nova's DifferentHostFilter. No instance of the hint different_host may be
-// on the host.
+// on the host, or move to or from it.
 type differentHostFilter struct{}
 
 func (differentHostFilter) name() string          { return "DifferentHostFilter" }

@@ -11,8 +11,8 @@ import (
 // group, or if the group was deleted.
 type serverGroup struct {
 	policy  instances.ServerGroupPolicy
-	perHost int64                    // maximum number of members per host, for anti-affinity
-	members map[structs.HostID]int64 // number of other members by host, including placements of the running Place
+	perHost int64                // maximum number of members per host, for anti-affinity
+	others  instances.GroupHosts // including the placements of the running Place
 }
 
 func (s *Scheduler) serverGroup(r *Request) serverGroup {
@@ -23,10 +23,10 @@ func (s *Scheduler) serverGroup(r *Request) serverGroup {
 	if g == nil {
 		return serverGroup{}
 	}
-	out := serverGroup{policy: g.Policy, perHost: g.PerHost(), members: map[structs.HostID]int64{}}
+	out := serverGroup{policy: g.Policy, perHost: g.PerHost()}
 	for ins := range instances.GroupMembers(s.reader, g.ID) {
-		if h := s.hostOf(ins.ID); h != "" && ins.ID != r.InstanceID {
-			out.members[h]++
+		if ins.ID != r.InstanceID {
+			out.others.Add(s.heldHosts(ins))
 		}
 	}
 	return out
@@ -41,23 +41,26 @@ func (antiAffinityFilter) applies(q *query) bool {
 	return q.servers.policy == instances.PolicyAntiAffinity
 }
 func (antiAffinityFilter) pass(q *query, h *candidate) bool {
-	return q.servers.members[h.host.ID] < q.servers.perHost
+	return q.servers.others.Members[h.host.ID] < q.servers.perHost
 }
 func (antiAffinityFilter) why(q *query, h *candidate) string {
-	return fmt.Sprintf("has %d of the members of server group %s, which allows %d", q.servers.members[h.host.ID],
+	return fmt.Sprintf("has %d of the members of server group %s, which allows %d", q.servers.others.Members[h.host.ID],
 		q.ServerGroup, q.servers.perHost)
 }
 
-// affinityFilter is Nova's ServerGroupAffinityFilter. The host must have a member of the group,
-// unless no member has a host yet.
+// affinityFilter is Nova's ServerGroupAffinityFilter. The host must have a member of the group
+// that does not move, unless no member has a host yet.
 type affinityFilter struct{}
 
 func (affinityFilter) name() string { return "ServerGroupAffinityFilter" }
 func (affinityFilter) applies(q *query) bool {
-	return q.servers.policy == instances.PolicyAffinity && len(q.servers.members) > 0
+	return q.servers.policy == instances.PolicyAffinity && len(q.servers.others.Members) > 0
 }
-func (affinityFilter) pass(q *query, h *candidate) bool { return q.servers.members[h.host.ID] > 0 }
-func (affinityFilter) why(q *query, _ *candidate) string {
+func (affinityFilter) pass(q *query, h *candidate) bool { return q.servers.others.Joins(h.host.ID) }
+func (affinityFilter) why(q *query, h *candidate) string {
+	if q.servers.others.Members[h.host.ID] > 0 {
+		return fmt.Sprintf("has only a member of server group %s whose move has not ended", q.ServerGroup)
+	}
 	return fmt.Sprintf("has no member of server group %s, whose members are elsewhere", q.ServerGroup)
 }
 
@@ -75,7 +78,7 @@ func (c *Cache) weighMembers(g *serverGroup) {
 	if c.weighed = c.weighed[:0]; !g.soft() {
 		return
 	}
-	for id, n := range g.members { // order-free: hosts are independent
+	for id, n := range g.others.Members { // order-free: hosts are independent
 		if c.weighed = append(c.weighed, id); g.policy == instances.PolicySoftAffinity {
 			c.setMemberWeights(id, n, 0)
 		} else {

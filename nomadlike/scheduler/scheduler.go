@@ -132,3 +132,12 @@ func (s *Scheduler) hostOf(id structs.InstanceID) structs.HostID {
 	}
 	return ""
 }
+
+// heldHosts is Instance.HeldHosts with the placements of the running Place.
+func (s *Scheduler) heldHosts(ins *instances.Instance) []structs.HostID {
+	hosts := ins.HeldHosts(s.reader)
+	if h, ok := s.placed[ins.ID]; ok && !slices.Contains(hosts, h) {
+		hosts = append(hosts, h)
+	}
+	return hosts
+}

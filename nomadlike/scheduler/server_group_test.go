@@ -127,3 +127,24 @@ func TestGroupIsGone(t *testing.T) {
 	w.write(func(tx *state.Txn) { instances.DeleteServerGroup(tx, "g") })
 	require.NotEmpty(t, w.scheduler(t, nil).Place([]Request{r})[0].HostID)
 }
+
+func TestMemberThatMovesCountsOnBothHosts(t *testing.T) {
+	t.Parallel()
+	for policy, want := range map[instances.ServerGroupPolicy]structs.HostID{
+		instances.PolicyAntiAffinity: hostNo(3).ID, instances.PolicyAffinity: "", "": hostNo(3).ID} {
+		w := newWorld()
+		w.put(hostNo(1), hostNo(2), hostNo(3))
+		w.settle(func(s *settings.ClusterSettings) { s.Filters = []string{"DifferentHostFilter"} })
+		w.grouped(instances.ServerGroup{ID: "g", Policy: policy}, 1)
+		w.write(func(tx *state.Txn) {
+			instances.PutClaim(tx, &instances.Claim{InstanceID: "m0", HostID: hostNo(2).ID})
+		})
+		r := member(w, 1)
+		if policy == "" {
+			r.Hints = []byte(`{"different_host": "m0"}`)
+		}
+		p := w.scheduler(t, nil).Place([]Request{r})[0]
+		require.Equal(t, want, p.HostID, policy)
+		require.GreaterOrEqual(t, p.Explanation.Refused[0].Count, 2, policy)
+	}
+}

@@ -76,7 +76,7 @@ func (c *Cache) kindOf(q *query) (k kind, exceptions []structs.HostID, ok bool) 
 			return kind{}, nil, false
 		}
 	}
-	if exceptions = slices.AppendSeq(exceptions, maps.Keys(q.servers.members)); q.servers.soft() {
+	if exceptions = slices.AppendSeq(exceptions, maps.Keys(q.servers.others.Members)); q.servers.soft() {
 		needs = appendString(append(needs, 'w'), string(q.servers.policy)) // the policy adds a weigher
 	}
 	for _, p := range q.weighedProperties {

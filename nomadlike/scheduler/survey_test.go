@@ -22,7 +22,7 @@ func naiveBest(c *Cache, q *query, rng *rand.Rand) structs.HostID {
 	all := noHosts
 	for i := range c.hosts {
 		h := c.hosts[i]
-		members := float64(q.servers.members[h.host.ID])
+		members := float64(q.servers.others.Members[h.host.ID])
 		switch h.raw[weighSoftAffinity], h.raw[weighSoftAntiAffinity] = 0, 0; q.servers.policy {
 		case instances.PolicySoftAffinity:
 			h.raw[weighSoftAffinity] = members

@@ -168,3 +168,18 @@ func TestSmallGroupWithASpreadIsPlacedSlotBySlot(t *testing.T) {
 		c.requireDeployed(1, 4)
 	})
 }
+
+func TestOverlappingMovesKeepASpread(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		spec := shopOf(2)
+		spec.Groups[0].Spreads = []api.SpreadSpec{{Attribute: "host", Max: 1}}
+		c.run(spec)
+		empty := c.core.AddHost("empty")
+		c.core.Hold = func(*instances.Operation) bool { return true }
+		for i := range 2 {
+			require.NoError(t, c.Compute.Migrate(c.ctx, root, c.instance(i).ID, ""))
+		}
+		c.pass(time.Second)
+		require.Len(t, slices.Collect(instances.ClaimsOnHost(c.core.Stale(), empty.ID)), 1)
+	})
+}

@@ -146,8 +146,8 @@ func (t *turn) takeBudget(k *task, slot *jobs.Slot) {
 	k.ready = k.slot != nil || t.overdue
 }
 
-// groupMoves reports whether a member of the instance's server group is on its way to another host. The
-// scheduler counts it on its old host until it arrives, and could break the group's policy meanwhile.
+// groupMoves reports whether a member of the instance's server group is on its way to another host. It
+// counts on both hosts meanwhile, so the instance might find none.
 func (t *turn) groupMoves(ins *instances.Instance) bool {
 	if ins.ServerGroupID == "" {
 		return false

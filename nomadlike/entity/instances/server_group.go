@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"iter"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -142,8 +143,44 @@ func GroupTakes(tx *state.Txn, model *Instance, n int) error {
 	return nil
 }
 
-// GroupRefuses says why an instance's server group does not let it onto a host, "" when it does. It
-// is judged when a placement is committed: two that were planned at once may each be right alone.
+// HeldHosts returns the hosts on which the instance is, or may be when its move has succeeded, has
+// failed or is reverted.
+func (i *Instance) HeldHosts(r state.Reader) (hosts []structs.HostID) {
+	if i.HostID != "" {
+		hosts = append(hosts, i.HostID)
+	}
+	for c := range Claims(r, i.ID) {
+		if c.HostID != i.HostID {
+			hosts = append(hosts, c.HostID)
+		}
+	}
+	return hosts
+}
+
+// GroupHosts counts members of a server group by host. The zero value has none.
+type GroupHosts struct {
+	// Members counts a member that moves on both of its hosts.
+	Members map[structs.HostID]int64
+	settled map[structs.HostID]bool // the host has a member that does not move
+}
+
+// Add counts a member that holds the hosts.
+func (g *GroupHosts) Add(hosts []structs.HostID) {
+	if g.Members == nil {
+		g.Members, g.settled = map[structs.HostID]int64{}, map[structs.HostID]bool{}
+	}
+	for _, h := range hosts {
+		g.Members[h]++
+		g.settled[h] = g.settled[h] || len(hosts) == 1
+	}
+}
+
+// Joins reports whether one more member on the host keeps the policy affinity, however the moves of
+// the others end.
+func (g *GroupHosts) Joins(h structs.HostID) bool { return len(g.Members) == 0 || g.settled[h] }
+
+// GroupRefuses returns why an instance's server group does not let it onto a host, or "". It is for
+// the plan applier, because two placements can each be right alone.
 func GroupRefuses(tx *state.Txn, ins *Instance, h *Host) string {
 	if ins.ServerGroupID == "" {
 		return ""
@@ -152,21 +189,22 @@ func GroupRefuses(tx *state.Txn, ins *Instance, h *Host) string {
 	if g == nil || g.Policy != PolicyAffinity && g.Policy != PolicyAntiAffinity {
 		return ""
 	}
-	here, elsewhere := int64(0), int64(0)
+	var others GroupHosts
+	countsMoves := settings.Reached(tx, fsm.FormatCertificates)
 	for m := range GroupMembers(tx, g.ID) {
 		switch {
-		case m.ID == ins.ID || m.HostID == "":
-		case m.HostID == h.ID:
-			here++
-		default:
-			elsewhere++
+		case m.ID == ins.ID:
+		case countsMoves:
+			others.Add(m.HeldHosts(tx))
+		case m.HostID != "":
+			others.Add([]structs.HostID{m.HostID})
 		}
 	}
-	switch {
+	switch here := others.Members[h.ID]; {
 	case g.Policy == PolicyAntiAffinity && here >= g.PerHost():
 		return fmt.Sprintf("the host has %d of the members of server group %s by now, which allows %d", here, g.ID,
 			g.PerHost())
-	case g.Policy == PolicyAffinity && here == 0 && elsewhere > 0:
+	case g.Policy == PolicyAffinity && !others.Joins(h.ID):
 		return fmt.Sprintf("the members of server group %s are on another host by now", g.ID)
 	}
 	return ""

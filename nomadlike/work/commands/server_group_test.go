@@ -136,3 +136,62 @@ func TestGroupQuotas(t *testing.T) {
 		Group: instances.ServerGroup{ID: "z", ProjectID: "p", UserID: "v"}})
 	require.EqualError(t, err, "Quota exceeded, too many server groups.")
 }
+
+const thirdHost, fourthHost structs.HostID = "id-host-2", "id-host-3"
+
+// members builds one member of a group on each of the hosts.
+func (w *world) members(g structs.ServerGroupID, hosts ...structs.HostID) []structs.InstanceID {
+	ids, err := w.createIn(g, len(hosts))
+	require.NoError(w.t, err)
+	require.NotContains(w.t, w.placeAll(ids, hosts...), false)
+	for w.work() {
+	}
+	return ids
+}
+
+func (w *world) mustStart(id structs.InstanceID, k instances.OperationKind) {
+	_, err := w.start(id, k)
+	require.NoError(w.t, err)
+}
+
+func TestOverlappingMovesKeepAntiAffinity(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []instances.OperationKind{instances.OpLiveMigrate, instances.OpMigrate, instances.OpResize,
+		instances.OpEvacuate} {
+		for perHost, want := range map[int64][]bool{1: {true, false, false}, 2: {true, true, false}} {
+			w, hosts := newWorld(t, 4), []structs.HostID{firstHost, secondHost, thirdHost}
+			ids := w.members(w.group(instances.PolicyAntiAffinity, perHost), hosts...)
+			for i, id := range ids {
+				if kind == instances.OpEvacuate {
+					w.lose(hosts[i])
+					w.confirmOff(hosts[i])
+				}
+				w.mustStart(id, kind)
+			}
+			require.Equal(t, want, w.placeAll(ids, fourthHost, fourthHost, fourthHost), kind)
+		}
+	}
+}
+
+// A move can be reverted until it is confirmed, so no other member may count on its result.
+func TestUnconfirmedMoveHoldsBothHosts(t *testing.T) {
+	t.Parallel()
+	for policy, free := range map[instances.ServerGroupPolicy]structs.HostID{
+		instances.PolicyAntiAffinity: firstHost, instances.PolicyAffinity: secondHost} {
+		w := newWorld(t, 2)
+		g := w.group(policy, 0)
+		ids := w.members(g, firstHost)
+		w.mustStart(ids[0], instances.OpMigrate)
+		require.Equal(t, []bool{true}, w.placeAll(ids, secondHost))
+		more, err := w.createIn(g, 1)
+		require.NoError(t, err)
+		for moving := true; moving; moving = w.work() {
+			require.Equal(t, []bool{false}, w.placeAll(more, firstHost), policy)
+			require.Equal(t, []bool{false}, w.placeAll(more, secondHost), policy)
+		}
+		w.mustStart(ids[0], instances.OpConfirmResize)
+		for w.work() {
+		}
+		require.Equal(t, []bool{true}, w.placeAll(more, free), policy)
+	}
+}

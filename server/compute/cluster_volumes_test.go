@@ -295,3 +295,13 @@ func TestAnAssistedSnapshotIsRefusedForItsRealReason(t *testing.T) {
 	c.do(`alice POST /servers/<vm>/os-volume_attachments 200 {"volumeAttachment": {"volumeId": "<data>"}}`)
 	require.Contains(t, c.do(ask), "Hypervisors do not assist")
 }
+
+func TestFailedRebuildKeepsImageOfRootVolume(t *testing.T) {
+	t.Parallel()
+	c := newVolumeCloud(t)
+	c.boot("vm", 202, mapping(rootFromImage))
+	c.call(`alice POST /servers/<vm>/action 202 {"rebuild": {"imageRef": "<other>"}}`)
+	c.Core.Drive(func(*instances.Operation) string { return "refused" })
+	require.Equal(t, "image", c.instance("vm").ImageProps["os_distro"])
+	require.Equal(t, c.ids["image"], compute.RootImageID(c.Core.Stale(), c.instance("vm").ID))
+}

@@ -215,6 +215,19 @@ type OperationArgs struct {
 	RootOnVolume bool `codec:"rvol,omitempty" since:"5"`
 	// Freeze makes a snapshot only freeze and thaw the guest, while the snapshots of its volumes are taken.
 	Freeze bool `codec:"frz,omitempty" since:"6"`
+	// PriorImage is what the instance gets back if its rebuild fails. The state sets it.
+	PriorImage *PriorImage `codec:"pimg,omitempty" since:"10"`
+}
+
+// PriorImage has the fields of an instance that describe its image before a rebuild. It is constant.
+type PriorImage struct {
+	ID           structs.ImageID   `codec:"id,omitempty"`
+	SHA512       string            `codec:"sha,omitempty"`
+	Props        map[string]string `codec:"p,omitempty"`
+	MinDisk      int64             `codec:"d,omitempty"`
+	TrustedCerts []string          `codec:"tc,omitempty"`
+	// OnVolume is the image metadata of the root volume, if the rebuild writes to that.
+	OnVolume map[string]string `codec:"v,omitempty"`
 }
 
 // BootImages are the images for the direct boot of a kernel; "" for none.
@@ -297,7 +310,7 @@ type InstancePortDeleteRequest struct {
 }
 
 // InstanceRebuild is what a rebuild changes of the instance. It does so when the operation begins,
-// as in Nova: a rebuild that failed is repeated, not undone.
+// as in Nova. A failure takes back only the image: see PriorImage.
 type InstanceRebuild struct {
 	ImageID        structs.ImageID    `codec:"img"`
 	ImageSHA512    string             `codec:"sha"`

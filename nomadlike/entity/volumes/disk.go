@@ -287,6 +287,13 @@ func ReimageDisk(tx *state.Txn, a *Attachment, image structs.ImageID, now struct
 	return nil
 }
 
+// UndoReimage gives a volume the image metadata that it had before ReimageDisk.
+func UndoReimage(tx *state.Txn, a *Attachment, metadata map[string]string, now structs.Time) {
+	v := GetVolume(tx, a.VolumeID).Copy()
+	v.ImageMetadata = metadata
+	putVolume(tx, v, now)
+}
+
 // FailDisk gives up the pending change of a disk, and tells the user why.
 func FailDisk(tx *state.Txn, a *Attachment, cause, detail string, now structs.Time) {
 	p, v := a.Disk.Pending, a.Volume(tx)

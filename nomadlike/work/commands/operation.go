@@ -99,10 +99,7 @@ func applyOperationCreate(tx *state.Txn, r *instances.OperationCreateRequest) (s
 		r.Operation.Args.PortID = ports[0].ID
 	}
 	if r.Rebuild != nil {
-		ins = rebuilt(ins, r.Rebuild)
-	}
-	if r.Rebuild != nil && r.Operation.Args.RootOnVolume {
-		if err := reimageRoot(tx, &r.Operation, r.Now); err != nil {
+		if ins, err = prepareRebuild(tx, ins, r); err != nil {
 			return "", err
 		}
 	}
@@ -215,33 +212,6 @@ func checkReady(tx *state.Txn, ins *instances.Instance, t *operation.Table) erro
 			t.Action)
 	}
 	return nil
-}
-
-// rebuilt is the instance as a rebuild that begins changes it.
-func rebuilt(old *instances.Instance, r *instances.InstanceRebuild) *instances.Instance {
-	ins := old.Copy()
-	ins.ImageID, ins.ImageSHA512, ins.ImageProps, ins.ImageMinDisk = r.ImageID, r.ImageSHA512, r.ImageProps,
-		r.ImageMinDisk
-	ins.Files = r.Files
-	set(&ins.Name, r.Name)
-	set(&ins.Metadata, r.Metadata)
-	set(&ins.Hostname, r.Hostname)
-	set(&ins.DiskConfig, r.DiskConfig)
-	set(&ins.AccessIPv4, r.AccessIPv4)
-	set(&ins.AccessIPv6, r.AccessIPv6)
-	if r.SetDescription {
-		ins.Description = r.Description
-	}
-	if r.SetKey {
-		ins.KeyName, ins.PublicKeys = r.KeyName, r.PublicKeys
-	}
-	if r.SetUserData {
-		ins.UserData = r.UserData
-	}
-	if r.SetTrusted {
-		ins.TrustedCerts = r.TrustedCerts
-	}
-	return ins
 }
 
 // set changes dst when there is a new value.
@@ -557,6 +527,7 @@ func failed(tx *state.Txn, ins *instances.Instance, prior, op *instances.Operati
 		}
 	}
 	dropUnfinished(tx, op)
+	keepPriorImage(tx, ins, op, now)
 	if operation.Of(op.Kind).ConnectsPort {
 		releasePort(tx, op, now)
 	}

@@ -258,11 +258,3 @@ func settleDisks(tx *state.Txn, op *instances.Operation, now structs.Time) {
 		volumes.CompleteDisk(tx, a, now)
 	}
 }
-
-// reimageRoot prepares a rebuild that writes an image to the volume that its instance boots from.
-func reimageRoot(tx *state.Txn, op *instances.Operation, now structs.Time) error {
-	if a := volumes.RootDisk(tx, op.InstanceID); a != nil {
-		return volumes.ReimageDisk(tx, a, op.Args.ImageID, now)
-	}
-	return structs.Errorf(structs.KindConflict, "Instance %s has no root volume any more.", op.InstanceID)
-}

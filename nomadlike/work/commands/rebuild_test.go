@@ -1,0 +1,39 @@
+package commands_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
+)
+
+func TestFailedRebuildKeepsOldImage(t *testing.T) {
+	t.Parallel()
+	w, id := activeInstance(t)
+	rebuild := func(image string, failing instances.StepName) {
+		w.fail = func(_ *instances.Operation, step instances.StepName) *instances.Outcome {
+			if step != failing {
+				return nil
+			}
+			return &instances.Outcome{Error: "refused", ErrorKind: structs.KindInvalid}
+		}
+		commit(w, commands.OperationCreate, &instances.OperationCreateRequest{Now: w.now,
+			Operation: instances.Operation{ID: structs.OperationID(w.id("op")), InstanceID: id,
+				Kind: instances.OpRebuild},
+			Rebuild: &instances.InstanceRebuild{ImageID: structs.ImageID(image), ImageSHA512: image,
+				ImageProps: map[string]string{"os_distro": image}, SetTrusted: true, TrustedCerts: []string{image}}})
+		w.settle()
+	}
+	rebuild("old", "")
+	for _, step := range []instances.StepName{instances.StepImage, instances.StepRebuild} {
+		rebuild("new", step)
+		ins := instances.GetInstance(w.Store.Snapshot(), id)
+		require.Equal(t, instances.VMError, ins.VM)
+		require.Equal(t, []string{"old", "old", "old", "old"},
+			[]string{string(ins.ImageID), ins.ImageSHA512, ins.ImageProps["os_distro"], ins.TrustedCerts[0]})
+	}
+	require.Equal(t, w.Bytes(t), w.Replay(t))
+}

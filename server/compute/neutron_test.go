@@ -11,6 +11,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/network/neutron"
 	"github.com/kilonova-cloud/kilonova/server/network/neutron/neutrontest"
@@ -169,4 +170,35 @@ func TestAttachAndDetachPortsOfNeutron(t *testing.T) {
 	w.settle()
 	require.Empty(t, w.server.Ports())
 	require.Equal(t, structs.KindNotFound, structs.KindOf(w.DetachInterface(t.Context(), w.alice, ins.ID, made.PortID)))
+}
+
+func TestPortsOfNeutronOutlastADeleteOnADownHost(t *testing.T) {
+	t.Parallel()
+	w, ctx := newNeutronWorld(t), t.Context()
+	ids, err := w.create(1, compute.NetworkRequest{NetworkID: w.net})
+	require.NoError(t, err)
+	h := instances.HostByName(w.core.Stale(), "host-1")
+	_, err = commands.HostStatus.Propose(ctx, w.core, &instances.HostStatusRequest{
+		Changes: []instances.HostStatusChange{{HostID: h.ID, Epoch: h.Epoch, Status: instances.HostDown}}})
+	require.NoError(t, err)
+	require.NoError(t, w.Delete(ctx, w.alice, ids[0]))
+	require.NoError(t, w.keeper.Round(ctx, w.core))
+	require.Len(t, w.server.Ports(), 1)
+	_, err = commands.HostFence.Propose(ctx, w.core, &instances.HostFenceRequest{HostID: h.ID})
+	require.NoError(t, err)
+	w.settle()
+	require.Empty(t, w.server.Ports())
+}
+
+func TestFailedBuildReleasesPortsOfNeutron(t *testing.T) {
+	t.Parallel()
+	w, s := newNeutronWorld(t), spec
+	s.Networks = []compute.NetworkRequest{{NetworkID: w.net}}
+	_, err := w.Create(t.Context(), w.alice, s)
+	require.NoError(t, err)
+	w.core.Drive(func(op *instances.Operation) string {
+		return map[instances.StepName]string{instances.StepSpawn: "refused"}[op.Step]
+	})
+	w.settle()
+	require.Empty(t, w.server.Ports())
 }

@@ -76,3 +76,21 @@ func (h *Host) StopsGuests() bool { return h.SelfFences && h.DriverHealthy }
 func (h *Host) ProvesOff(ins *Instance) bool {
 	return h.ForcedDown || h.Fence != nil || ins.StopOnPartition && h.StopsGuests()
 }
+
+// MayRunUnseen reports whether a guest of an instance may run on a host that has not learned of the
+// latest changes of its ports. ins may be deleted, or nil if its record is gone.
+func MayRunUnseen(r state.Reader, id structs.InstanceID, ins *Instance) bool {
+	unproven := func(id structs.HostID) bool {
+		h := GetHost(r, id)
+		return h != nil && !h.ProvesOff(ins)
+	}
+	if ins != nil && !ins.Deleted() {
+		return unproven(ins.HostID) && GetHost(r, ins.HostID).Status == HostDown
+	}
+	for o := range OrphansOf(r, id) {
+		if h := GetHost(r, o.HostID); h != nil && h.Status == HostDown && h.Fence == nil {
+			return true
+		}
+	}
+	return ins != nil && ins.Cleanup && (unproven(ins.HostID) || unproven(ins.AlsoOn))
+}

@@ -131,9 +131,10 @@ func occupy(tx *state.Txn, s structs.SubnetID, a netip.Addr) {
 	freeRangeTable.Put(tx, &freeRange{SubnetID: s, AddressRange: AddressRange{a.Next(), f.Last}})
 }
 
-// release returns an address to the free ranges, unless it is not in a pool.
+// release returns an address to the free ranges, unless it is held or not in a pool.
 func release(tx *state.Txn, s *Subnet, a netip.Addr) {
-	if !slices.ContainsFunc(s.Pools, func(p AddressRange) bool { return p.Contains(a) }) {
+	if !slices.ContainsFunc(s.Pools, func(p AddressRange) bool { return p.Contains(a) }) ||
+		AddressHolder(tx, s.ID, a) != "" {
 		return
 	}
 	merged := AddressRange{a, a}
@@ -156,6 +157,9 @@ func resetFree(tx *state.Txn, s *Subnet) {
 	}
 	for _, p := range s.Pools {
 		freeRangeTable.Put(tx, &freeRange{SubnetID: s.ID, AddressRange: p})
+	}
+	for _, h := range subnetHolds(tx, s.ID) {
+		occupy(tx, s.ID, h.IP.Address)
 	}
 	for p := range SubnetPorts(tx, s.ID) {
 		for _, ip := range p.FixedIPs {

@@ -118,6 +118,8 @@ func connect(tx *state.Txn, d Device, wish *DevicePort, order int, now structs.T
 		return nil, portNotFound(wish.PortID)
 	case old.DeviceID != "":
 		return nil, errorf(ReasonPortInUse, "Port %s is still in use.", old.ID)
+	case old.hasHeldAddress(tx):
+		return nil, errorf(ReasonPortInUse, "Port %s is still in use. %s", old.ID, whyHeld)
 	}
 	p := old.Copy()
 	d.own(p, wish.Tag, order)

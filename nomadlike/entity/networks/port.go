@@ -461,6 +461,9 @@ func (p *Port) derivesAddress(s *Subnet) bool {
 func claimAddress(tx *state.Txn, p *Port, s *Subnet, a netip.Addr) (FixedIP, error) {
 	if other := AddressOwner(tx, s.ID, a); other != nil && other.ID != p.ID {
 		return FixedIP{}, errorf(ReasonAddressAllocated, "IP address %s already allocated in subnet %s", a, s.ID)
+	} else if other == nil && AddressHolder(tx, s.ID, a) != "" {
+		return FixedIP{}, errorf(ReasonAddressAllocated, "IP address %s already allocated in subnet %s. %s", a, s.ID,
+			whyHeld)
 	}
 	occupy(tx, s.ID, a)
 	return FixedIP{s.ID, a}, nil

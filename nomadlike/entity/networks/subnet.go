@@ -236,6 +236,9 @@ func deleteSubnet(tx *state.Txn, s *Subnet) {
 	for _, f := range slices.Collect(freeRanges(tx, s.ID)) {
 		freeRangeTable.Delete(tx, string(s.ID), addressKey(f.Last))
 	}
+	for _, h := range subnetHolds(tx, s.ID) {
+		holdTable.Delete(tx, string(s.ID), addressKey(h.IP.Address))
+	}
 	subnetTable.Delete(tx, string(s.ID))
 	addUsage(tx, s.ProjectID, QuotaSubnet, -1)
 }

@@ -68,6 +68,7 @@ func applyHostRegister(tx *state.Txn, r *instances.HostRegisterRequest) (*instan
 	if old != nil && (old.Status == instances.HostDown || old.Session == instances.RestoredSession) {
 		resumeStarts(tx, r.Now)
 		detachDeletedPortsOn(tx, h.ID, r.Now)
+		freeAddresses(tx)
 	}
 	return h, nil
 }

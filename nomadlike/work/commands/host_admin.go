@@ -37,6 +37,7 @@ var HostAdmin = fsm.RegisterOnce(21, "host-admin",
 		h.UpdatedAt = r.Now
 		instances.PutHost(tx, h)
 		resumeStarts(tx, r.Now)
+		freeAddresses(tx)
 		return h, nil
 	})
 
@@ -83,6 +84,7 @@ var HostDelete = fsm.RegisterOnce(24, "host-delete",
 		instances.LeaveAggregates(tx, h.ID)
 		moves.DeleteDrain(tx, h.ID)
 		instances.DeleteHost(tx, h.ID)
+		freeAddresses(tx)
 		if settings.Reached(tx, fsm.FormatTrust) {
 			admission.LockOut(tx, h.ID)
 			resumeStarts(tx, r.Now)

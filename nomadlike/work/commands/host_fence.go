@@ -29,6 +29,7 @@ var HostFence = fsm.RegisterOnce(180, "host-fence",
 		h.Fence, h.UpdatedAt = &r.Fence, r.Fence.At
 		instances.PutHost(tx, h)
 		resumeStarts(tx, r.Fence.At)
+		freeAddresses(tx)
 		return h, nil
 	}).Since(fsm.FormatTrust)
 

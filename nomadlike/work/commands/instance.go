@@ -224,6 +224,9 @@ var InstanceSync = fsm.Register(19, "instance-sync",
 				detachDeletedPort(tx, ins.ID, r.Now)
 			}
 		}
+		if slices.ContainsFunc(r.Syncs, func(s instances.InstanceSync) bool { return s.CleanedUp }) {
+			freeAddresses(tx)
+		}
 		return fsm.None{}, nil
 	})
 

@@ -528,6 +528,9 @@ func failed(tx *state.Txn, ins *instances.Instance, prior, op *instances.Operati
 	}
 	dropUnfinished(tx, op)
 	keepPriorImage(tx, ins, op, now)
+	if operation.Creates(op.Kind) && !abandoned && settings.Reached(tx, fsm.FormatCertificates) {
+		networks.ReleaseDevice(tx, ins.ID, now) // it can only be deleted
+	}
 	if operation.Of(op.Kind).ConnectsPort {
 		releasePort(tx, op, now)
 	}
@@ -629,5 +632,6 @@ func deleteInstance(tx *state.Txn, old *instances.Instance, left []structs.HostI
 	if ins.ShelvedImageID != "" {
 		images.DropImage(tx, ins.ShelvedImageID)
 	}
+	holdAddresses(tx, ins, networks.DevicePorts(tx, string(ins.ID))...)
 	instances.PutInstance(tx, ins)
 }

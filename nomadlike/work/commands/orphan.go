@@ -137,6 +137,7 @@ func applyOrphanAdopt(tx *state.Txn, r *instances.OrphanAdoptRequest) (fsm.None,
 		UserID: ins.UserID, Resources: held.resources, Hardware: held.hardware, Generation: ins.Generation,
 		Extras: held.extras, Stop: ins.StopOnPartition})
 	lookOver(tx, h.ID)
+	freeAddresses(tx)
 	return fsm.None{}, nil
 }
 

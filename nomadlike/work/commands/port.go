@@ -8,6 +8,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -19,6 +20,9 @@ import (
 var InstancePortDelete = fsm.RegisterOnce(157, "instance-port-delete",
 	func(tx *state.Txn, r *instances.InstancePortDeleteRequest) (fsm.None, error) {
 		p := networks.GetPort(tx, r.ID)
+		if p != nil && p.Binding.HostID != "" {
+			holdAddresses(tx, instances.GetInstance(tx, structs.InstanceID(p.DeviceID)), p)
+		}
 		if p == nil || !canDetach(tx, structs.InstanceID(p.DeviceID)) {
 			return fsm.None{}, networks.DeletePort(tx, &r.PortDeleteRequest)
 		}
@@ -64,6 +68,27 @@ func detachDeletedPortsOn(tx *state.Txn, host structs.HostID, now structs.Time) 
 	for _, p := range slices.Collect(networks.HostPorts(tx, host)) {
 		if p.Deleted {
 			detachDeletedPort(tx, structs.InstanceID(p.DeviceID), now)
+		}
+	}
+}
+
+// holdAddresses keeps the addresses of ports that an instance is about to lose, if its guest may go on
+// using them. ins may be nil.
+func holdAddresses(tx *state.Txn, ins *instances.Instance, ports ...*networks.Port) {
+	if ins == nil || !settings.Reached(tx, fsm.FormatCertificates) || !instances.MayRunUnseen(tx, ins.ID, ins) {
+		return
+	}
+	for _, p := range ports {
+		networks.HoldAddresses(tx, p, ins.ID)
+	}
+}
+
+// freeAddresses ends the holds that no guest needs any more. Every command that can prove a guest off
+// calls it.
+func freeAddresses(tx *state.Txn) {
+	for _, id := range networks.AddressHolders(tx) {
+		if !instances.MayRunUnseen(tx, id, instances.GetInstance(tx, id)) {
+			networks.FreeAddresses(tx, id)
 		}
 	}
 }

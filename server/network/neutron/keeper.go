@@ -69,6 +69,10 @@ func (k *Keeper) release(ctx context.Context, p Proposer) error {
 			}
 			continue
 		}
+		rd, id := p.Stale(), structs.InstanceID(d.ID)
+		if instances.MayRunUnseen(rd, id, instances.GetInstance(rd, id)) {
+			continue // Neutron would give the addresses to other guests
+		}
 		if n++; n > releaseBatch {
 			break
 		}

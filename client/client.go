@@ -47,6 +47,8 @@ type Config struct {
 	// directory for such files.
 	Upload  func(ctx context.Context, req blobstream.BlobWriteRequest, path string) error
 	Scratch string
+	// HardwareNotes is the directory in which hosts note the hardware of their guests; "" is none.
+	HardwareNotes string
 	// ConfigDrives is the directory for config drives. "" is for simulated hosts, which need none.
 	ConfigDrives      string
 	ConfigDriveFormat configdrive.Format    // "" is ISO 9660

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"path/filepath"
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
@@ -63,4 +64,12 @@ func (h *Host) warnOfMissingCPUs(t *hardware.Topology, shared int) {
 		h.c.logger.Warn("cpu_dedicated_set or cpu_shared_set names processors that the host lacks", "host", h.cfg.Name,
 			"dedicated_found", dedicated, "shared_found", shared)
 	}
+}
+
+// hardwareNotes returns runner.Config.HardwareNotes for this host.
+func (h *Host) hardwareNotes() string {
+	if h.c.cfg.HardwareNotes == "" {
+		return ""
+	}
+	return filepath.Join(h.c.cfg.HardwareNotes, string(h.cfg.ID))
 }

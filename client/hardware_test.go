@@ -144,3 +144,24 @@ func TestMovesGetThePlacementOfTheDestination(t *testing.T) {
 	require.Equal(t, [][]int{{6}, {7}}, b.drv.Placement(string(id)).CPUs)
 	require.Equal(t, []int{2, 3}, w.freeCPUs(a))
 }
+
+func TestHostReportsTheHardwareOfAnOrphan(t *testing.T) {
+	t.Parallel()
+	w := steadyWorld(t)
+	n := newNode(t, "a")
+	n.script(t, `,"vcpus":4,"memory_mib":4096,"numa_cells":1`)
+	n.offer, n.notes = hardware.Offer{Dedicated: []int{2, 3}}, t.TempDir()
+	h := w.agentOver(anotherWire(t, w), n).hosts[n.id]
+	w.untilHost(n, instances.HostUp)
+	pinned, plain := w.build(flavorWith("1", 2, "hw:cpu_policy", "dedicated")), w.build(flavorWith("2", 1))
+	guests := []instances.Guest{{InstanceID: pinned.ID}, {InstanceID: plain.ID}, {InstanceID: "older"}}
+	h.runner.AddHardware(guests)
+	require.Equal(t, []*hardware.Assignment{pinned.Assignment(w.srv.Stale()), {}, nil},
+		[]*hardware.Assignment{guests[0].Hardware, guests[1].Hardware, guests[2].Hardware})
+
+	// A guest with a higher generation than the state's is an orphan, as after a restore.
+	require.NoError(t, n.drv.Stop(callContext(t), &driver.StopRequest{InstanceRef: driver.InstanceRef{
+		InstanceID: string(pinned.ID), OperationID: "lost", Generation: pinned.Generation + 1}}))
+	require.NoError(t, h.doReconcile(callContext(t), false))
+	require.Equal(t, guests[0].Hardware, instances.GetOrphan(w.srv.Stale(), pinned.ID, n.id).Guest.Hardware)
+}

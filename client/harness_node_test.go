@@ -19,6 +19,8 @@ import (
 
 // node is the machine of a compute host. It outlives its client.
 type node struct {
+	notes string // directory for the hardware of guests, or ""
+
 	id    structs.HostID
 	name  string
 	drv   *gated

@@ -325,7 +325,7 @@ func (w *world) newAgent(over *wire, nodes ...*node) *agent {
 	a.c = New(Config{RPC: a.rpc, Pool: a.pool, Servers: func() []string { return w.serversOver(over) },
 		Advertise: a.rpc.Addr().String(), Version: "test",
 		Images: noImages{}, Scratch: nodes[0].scratch(), ConfigDrives: nodes[0].drives(), SecretKey: secretKey,
-		Logger: logger}, nomadlike.NewUUID())
+		HardwareNotes: nodes[0].notes, Logger: logger}, nomadlike.NewUUID())
 	go a.rpc.Serve()
 	ctx, cancel := context.WithCancel(context.Background())
 	a.cancel = cancel

@@ -95,7 +95,8 @@ func (h *Host) setDriver(d driver.Driver) {
 		AwaitDriver: h.awaitDriver,
 		Logger:      h.c.logger.With("host", h.cfg.Name),
 		Report:      h.report, Sync: h.observe, Missing: h.wantReconcile, Upload: h.upload, Scratch: h.c.cfg.Scratch,
-		Fetch: h.c.fetchDisks, Connect: h.connect, Disconnect: h.disconnect, SecretKey: h.c.cfg.SecretKey,
+		HardwareNotes: h.hardwareNotes(),
+		Fetch:         h.c.fetchDisks, Connect: h.connect, Disconnect: h.disconnect, SecretKey: h.c.cfg.SecretKey,
 		Volumes: guestVolumes{h.volumes, h}, ReportSoon: h.reportSoon}
 	if h.c.cfg.ConfigDrives != "" {
 		cfg.ConfigDrives = configDrives{h}
@@ -495,6 +496,7 @@ func (h *Host) describe(fp *driver.Fingerprint, caps *driver.Capabilities,
 	slices.Sort(traits)
 	topology, shared := topologyOf(&inv, &h.cfg.Offer)
 	if fp.Healthy {
+		h.runner.SetTopology(topology != nil)
 		h.warnOfMissingCPUs(topology, shared)
 	}
 	total := instances.Resources{VCPUs: int64(shared), MemoryMiB: inv.MemoryMiB, DiskGiB: inv.DiskGiB}

@@ -91,6 +91,7 @@ func (h *Host) doReconcile(ctx context.Context, routine bool) error {
 			req.Guests = append(req.Guests, instances.Guest{InstanceID: id, Generation: t.Generation()})
 		}
 	}
+	h.runner.AddHardware(req.Guests)
 	resp, err := call[instances.HostReconcileResponse](ctx, h.c, "Host.Reconcile", req)
 	if err != nil {
 		if structs.IsKind(err, structs.KindConflict) {

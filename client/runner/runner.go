@@ -11,6 +11,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -32,6 +33,8 @@ type Config struct {
 	Upload func(ctx context.Context, image structs.ImageID, format, path string, virtualSize int64) error
 	// Scratch is the directory for snapshots and for disks in transit.
 	Scratch string
+	// HardwareNotes is the directory in which the host notes the hardware of its guests; "" is none.
+	HardwareNotes string
 	// Fetch creates dir and copies the disks into it that the host at the RPC address addr has
 	// exported.
 	Fetch func(ctx context.Context, addr string, req instances.DisksRequest, dir string) error
@@ -83,6 +86,8 @@ type ImageSource interface {
 
 // Runner runs one host's instances.
 type Runner struct {
+	hasTopology atomic.Bool
+
 	cfg    Config
 	builds chan struct{}
 	ctx    context.Context

@@ -146,6 +146,9 @@ func (j *job) do(ctx context.Context, step instances.StepName) (instances.PowerS
 			return j.power(ctx), err
 		}
 	}
+	if err := j.noteHardware(step); err != nil {
+		j.r.cfg.Logger.Warn("hardware of the guest not noted", "instance_id", j.work.Instance.ID, "error", err)
+	}
 	if _, err := j.admit(ctx, step); err != nil { // the preparations may have outlasted the lease
 		return instances.PowerNoState, err
 	}

@@ -83,7 +83,8 @@ func (a *agent) clientConfig(dir string) (client.Config, error) {
 	return client.Config{RPC: a.rpc, Pool: a.pool, Servers: a.servers, Gossiped: a.member.Gossiped,
 		Advertise: a.rpcAddr, Version: version.Get().Version,
 		Images: images, OpenImage: images.cache.OpenOrigin, Prune: images.prune, Upload: images.upload,
-		Scratch: scratch, SecretKey: a.config.Gossip.Key, Logger: a.logger}, nil
+		Scratch: scratch, HardwareNotes: filepath.Join(dir, "hardware"),
+		SecretKey: a.config.Gossip.Key, Logger: a.logger}, nil
 }
 
 // imagesDir returns the directory of the hosts' image cache.

@@ -116,6 +116,9 @@ func (q *query) fit(h *candidate) (*hardware.Assignment, error) {
 	if q.HardwareError != nil {
 		return nil, q.HardwareError
 	}
+	if err := instances.CheckHardwareKnown(q.scheduler.reader, h.host.ID); err != nil {
+		return nil, err
+	}
 	return hardware.Fit(q.Hardware, h.host.Topology, q.usage(h), q.rules(h))
 }
 

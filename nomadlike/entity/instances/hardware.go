@@ -1,6 +1,11 @@
 package instances
 
 import (
+	"fmt"
+	"slices"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -66,18 +71,39 @@ func (i *Instance) Assignment(r state.Reader) *hardware.Assignment {
 // HardwareUsage returns what the claims and orphans of a host hold, without those of one instance.
 // except may be "".
 func HardwareUsage(r state.Reader, host structs.HostID, except structs.InstanceID) *hardware.Usage {
-	u := &hardware.Usage{}
+	u, counted := &hardware.Usage{}, map[structs.InstanceID]bool{except: true}
+	for o := range OrphansOnHost(r, host) {
+		id, held := o.Guest.InstanceID, o.Hardware
+		if id == except {
+			continue
+		}
+		if o.Guest.Hardware != nil { // the host has one guest of the instance, so these are alternatives
+			held, counted[id] = append(slices.Clip(held), Holding{Assignment: *o.Guest.Hardware}), true
+			if c := GetClaim(r, id, host); c != nil {
+				held = append(held, c.Hardware...)
+			}
+		}
+		held.AddTo(u)
+	}
 	for c := range ClaimsOnHost(r, host) {
-		if c.InstanceID != except {
+		if !counted[c.InstanceID] {
 			c.Hardware.AddTo(u)
 		}
 	}
+	return u
+}
+
+// CheckHardwareKnown returns an error if a host has an orphan that may hold any of its processors,
+// pages and devices, because neither the state nor the host knows which.
+func CheckHardwareKnown(r state.Reader, host structs.HostID) error {
 	for o := range OrphansOnHost(r, host) {
-		if o.Guest.InstanceID != except {
-			o.Hardware.AddTo(u)
+		listed := o.Guest.Power != PowerNoState || o.Guest.MemoryMiB > 0
+		if listed && o.Guest.Hardware == nil && len(o.Hardware) == 0 && settings.Reached(r, fsm.FormatCertificates) {
+			return fmt.Errorf("the processors, pages and devices of orphan %s are unknown (adopt or remove it)",
+				o.Guest.InstanceID)
 		}
 	}
-	return u
+	return nil
 }
 
 // HeldDevices returns the number of a host's PCI devices that claims hold as a whole.

@@ -5,6 +5,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -149,6 +150,9 @@ type Guest struct {
 	MemoryMiB  int64              `codec:"m,omitempty"`
 	// Busy says that the host is executing a step on the guest, which may yet start it.
 	Busy bool `codec:"b,omitempty" since:"6,drop"`
+	// Hardware is what the guest has of its host, which may be nothing. It is nil if the host does not
+	// know that.
+	Hardware *hardware.Assignment `codec:"hw,omitempty" since:"10,drop"`
 }
 
 // HostReconcileRequest asks what should be on a host, given what is.

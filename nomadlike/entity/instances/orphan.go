@@ -83,6 +83,9 @@ func AsOrphan(r state.Reader, host structs.HostID, g Guest) *Orphan {
 		!arrivedLate(r, ins, host, g) && !newerThanBackup(r, ins, host, g) {
 		return nil
 	}
+	if !settings.Reached(r, fsm.FormatCertificates) {
+		g.Hardware = nil // the log cannot carry it yet
+	}
 	o := &Orphan{HostID: host, Guest: g, LeftByMove: leftByMove}
 	if old != nil {
 		o.Meta, o.Remove, o.LeftByMove, o.Hardware = old.Meta, old.Remove, old.LeftByMove, old.Hardware

@@ -64,6 +64,9 @@ func applyPlacement(tx *state.Txn, settings *settings.ClusterSettings, p *instan
 		return instances.PlacementResult{Reason: why}
 	}
 	assigned, err := assign(tx, ins, flavor, op, h)
+	if assigned != nil {
+		err = instances.CheckHardwareKnown(tx, h.ID)
+	}
 	if err != nil {
 		return instances.PlacementResult{Reason: err.Error()}
 	}

@@ -54,9 +54,12 @@ func heldExtras(tx *state.Txn, ins *instances.Instance, host structs.HostID) []i
 	return nil
 }
 
-// adoptHardware returns the recorded assignment of an orphan's guest. Without a record it chooses
-// a new assignment, because drivers do not report placements.
+// adoptHardware returns the assignment of an orphan's guest, as its host or else the state knows it.
+// If neither does, it chooses a new one.
 func adoptHardware(tx *state.Txn, ins *instances.Instance, o *instances.Orphan) (*hardware.Assignment, error) {
+	if a := o.Guest.Hardware; a != nil && len(a.Cells)+len(a.Devices) > 0 {
+		return a, nil
+	}
 	held := o.Hardware
 	if c := instances.GetClaim(tx, ins.ID, o.HostID); c != nil {
 		held = c.Hardware

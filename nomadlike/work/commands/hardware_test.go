@@ -153,3 +153,30 @@ func TestInstanceWithInvalidSettingsCanMove(t *testing.T) {
 		require.Equal(t, refused, err != nil, kind)
 	}
 }
+
+func TestHardwareOfOrphansIsNotGivenOut(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	w.dedicate(firstHost, 4, 5, 6)
+	report := func(a *hardware.Assignment) {
+		commit(w, commands.OrphanReport, &instances.OrphanReportRequest{HostID: firstHost, Epoch: 1,
+			Guests: []instances.Guest{{InstanceID: "unknown", Generation: 1, Power: instances.PowerRunning, VCPUs: 2,
+				MemoryMiB: 512, Hardware: a}}})
+	}
+	report(nil)
+	id := w.createPinned()
+	w.schedule()
+	require.Nil(t, w.pins(id), "the orphan may have any processor")
+	report(&hardware.Assignment{})
+	require.NoError(t, instances.CheckHardwareKnown(w.Store.Snapshot(), firstHost))
+
+	report(&hardware.Assignment{Cells: []hardware.GuestCell{{CPUs: []int{0, 1}, Pins: []int{4, 6}, MemoryMiB: 512}}})
+	w.schedule()
+	require.Equal(t, []int{5}, w.pins(id))
+
+	commit(w, instances.FlavorCreate, &instances.FlavorCreateRequest{
+		Flavor: instances.Flavor{ID: "two", Name: "two", VCPUs: 2, MemoryMiB: 512}})
+	commit(w, commands.OrphanAdopt, &instances.OrphanAdoptRequest{ProjectID: "p", FlavorID: "two",
+		OrphanRequest: instances.OrphanRequest{HostID: firstHost, InstanceID: "unknown"}})
+	require.Equal(t, []int{4, 6}, w.pins("unknown"))
+}

@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/operation"
@@ -79,6 +81,7 @@ func abandonRestored(tx *state.Txn, ins *instances.Instance, prior *instances.Op
 	if operation.Of(prior.Kind).Reverts {
 		host = prior.SourceID
 	}
+	claim := instances.GetClaim(tx, ins.ID, host)
 	op := operation.Cancel(prior, instances.EndedByRestore, now)
 	op.Status, op.ErrorKind = instances.OpFailed, structs.KindUnavailable
 	instances.PutOperation(tx, op)
@@ -90,6 +93,10 @@ func abandonRestored(tx *state.Txn, ins *instances.Instance, prior *instances.Op
 	if instances.GetHost(tx, host) != nil { // its report removes the record if it has no guest
 		instances.PutOrphan(tx, &instances.Orphan{HostID: host,
 			Guest: instances.Guest{InstanceID: ins.ID, Generation: op.Generation}})
+		if claim != nil && settings.Reached(tx, fsm.FormatCertificates) &&
+			instances.GetClaim(tx, ins.ID, host) == nil {
+			keepHardware(tx, claim)
+		}
 	}
 	if op.Kind == instances.OpStart {
 		postponedTable.Put(tx, &postponedStart{InstanceID: ins.ID})

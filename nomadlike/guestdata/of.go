@@ -1,7 +1,6 @@
 package guestdata
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -61,10 +60,10 @@ func keyOf(ins *instances.Instance) *Key {
 	return k
 }
 
-// disksOf returns the names that the disks of the flavor have on a virtio bus, or on that of the
-// image's root device name. Drivers attach them in this order.
+// disksOf returns the names that the disks of the flavor have on the bus of the root
+// device. Drivers attach them in this order.
 func disksOf(ins *instances.Instance) Disks {
-	root := cmp.Or(ins.ImageProps["img_root_device_name"], ins.ImageProps["root_device_name"], "/dev/vda")
+	root := ins.LocalRootDevice()
 	prefix, isFirst := strings.CutSuffix(root, "a")
 	if !isFirst {
 		prefix = "/dev/vd"

@@ -296,6 +296,48 @@ func TestAnAssistedSnapshotIsRefusedForItsRealReason(t *testing.T) {
 	require.Contains(t, c.do(ask), "Hypervisors do not assist")
 }
 
+func TestMoreVolumesThanLetters(t *testing.T) {
+	t.Parallel()
+	c := newVolumeCloud(t)
+	c.do(`admin PUT /v3/os-quota-sets/` + apitest.AliceProject + ` 200 {"quota_set": {"volumes": 40}}`)
+	c.boot("vm", 202, `"imageRef": "<image>"`)
+	for range 30 {
+		c.make("more", `alice POST /v3/volumes 202 {"volume": {"size": 1}}`)
+		c.rest()
+		c.do(`alice POST /servers/<vm>/os-volume_attachments 200 {"volumeAttachment": {"volumeId": "<more>"}}`)
+	}
+	require.Equal(t, []string{"vdz in-use", "vdaa in-use", "vdab in-use"}, c.disks("vm")[24:27])
+}
+
+func TestBlankRootVolume(t *testing.T) {
+	t.Parallel()
+	c := newVolumeCloud(t)
+	const blank = `{"boot_index": 0, "source_type": "blank", "destination_type": "volume", "volume_size": 1}`
+	const iso = `{"boot_index": 1, "source_type": "image", "uuid": "<image>", "destination_type": "volume",
+		"volume_size": 1, "device_type": "cdrom"}`
+	for _, attributes := range []string{mapping(blank), mapping(blank, iso), `"imageRef": "<image>", ` + mapping(blank)} {
+		c.boot("vm", 202, attributes)
+		require.Equal(t, instances.VMActive, c.instance("vm").VM)
+		require.Contains(t, c.disks("vm"), "vda in-use")
+	}
+}
+
+func TestRootDeviceFollowsTheBus(t *testing.T) {
+	t.Parallel()
+	c := newVolumeCloud(t)
+	c.ids["scsi"] = "cccccccc-31e7-49b7-b260-868f441e862b"
+	apitest.Propose(t, c.Core, images.ImageUpsert, &images.ImageUpsertRequest{Create: true, Image: images.Image{
+		ID: structs.ImageID(c.ids["scsi"]), Status: images.ImageActive, Visibility: "public", Size: 1, SHA512: "scsi",
+		Properties: map[string]string{"hw_disk_bus": "scsi"}}})
+	for _, attributes := range []string{`"imageRef": "<scsi>"`,
+		mapping(strings.Replace(rootFromImage, "<image>", "<scsi>", 1)),
+		mapping(strings.Replace(rootFromImage, "{", `{"disk_bus": "scsi", `, 1))} {
+		c.boot("vm", 202, attributes)
+		require.Contains(t, c.call("admin GET /servers/<vm> 200"), `root_device_name":"/dev/sda"`)
+		require.Contains(t, c.call("admin GET /servers?all_tenants=1&root_device_name=sda 200"), c.ids["vm"])
+	}
+}
+
 func TestFailedRebuildKeepsImageOfRootVolume(t *testing.T) {
 	t.Parallel()
 	c := newVolumeCloud(t)

@@ -94,7 +94,7 @@ func (s *Service) resolveDisks(ctx context.Context, caller policy.Caller,
 			return nil, nil, err
 		}
 		if d.BootIndex == 0 {
-			if !content.Bootable {
+			if !content.Bootable && d.SourceType != sourceBlank { // a system may be installed on it
 				return nil, nil, invalid("Block Device %s is not bootable.", cmp.Or(d.UUID, d.SourceType))
 			}
 			root = imageOnVolume(content.ImageMetadata)

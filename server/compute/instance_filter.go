@@ -304,7 +304,7 @@ var regexColumns = map[string]column{
 	"progress":            text(func(i *instances.Instance) string { return strconv.Itoa(i.Progress) }),
 	"launch_index":        text(func(i *instances.Instance) string { return strconv.Itoa(i.LaunchIndex) }),
 	"reservation_id":      text(func(i *instances.Instance) string { return i.ReservationID }),
-	"root_device_name":    nullable(RootDevice),
+	"root_device_name":    rootDeviceColumn,
 	"locked_by":           nullable(func(i *instances.Instance) string { return i.LockedBy }),
 	"availability_zone":   nullable(ZoneOf),
 	"access_ip_v4":        nullable(func(i *instances.Instance) string { return i.AccessIPv4 }),
@@ -352,18 +352,19 @@ func ZoneOf(i *instances.Instance) string {
 	return i.PinnedZone
 }
 
-// RootDevice returns the name of the root disk in the guest, which image properties can set. It is
-// "" before the instance has a host.
-func RootDevice(i *instances.Instance) string {
-	for _, p := range []string{"img_root_device_name", "root_device_name"} {
-		if v := i.ImageProps[p]; v != "" {
-			return v
-		}
-	}
-	if i.HostID == "" {
+// RootDevice returns the name of the root disk in the guest, or "" while the instance has neither a host
+// nor a volume or image that names the device.
+func RootDevice(i *instances.Instance, rd state.Reader) string {
+	if i.HostID == "" && i.ImageProps["img_root_device_name"]+i.ImageProps["root_device_name"] == "" &&
+		!i.Flavor.RootOnVolume {
 		return ""
 	}
-	return "/dev/vda"
+	return i.RootDevice(rd)
+}
+
+func rootDeviceColumn(i *instances.Instance, rd state.Reader) (string, bool) {
+	name := RootDevice(i, rd)
+	return name, name != ""
 }
 
 func (f *instanceFilter) byColumns(rd state.Reader, opts map[string]string) error {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -82,8 +83,26 @@ func (i *Instance) ForVolumes() volumes.Instance {
 	if i.SwapMiB() > 0 {
 		local++
 	}
-	return volumes.Instance{ID: i.ID, HostID: i.HostID, LocalDisks: local,
-		Bus: cmp.Or(i.ImageProps["hw_disk_bus"], "virtio")}
+	return volumes.Instance{ID: i.ID, HostID: i.HostID, LocalDisks: local, Bus: i.DiskBus()}
+}
+
+// DiskBus returns the bus of the instance's local disks, and of volumes that name none.
+func (i *Instance) DiskBus() string { return cmp.Or(i.ImageProps["hw_disk_bus"], "virtio") }
+
+// LocalRootDevice returns the name of a root disk that is not a volume. Image properties can set it.
+func (i *Instance) LocalRootDevice() string {
+	return cmp.Or(i.ImageProps["img_root_device_name"], i.ImageProps["root_device_name"],
+		volumes.DeviceName(i.DiskBus(), 0))
+}
+
+// RootDevice returns the name of the root disk, which for a volume is that of its attachment.
+func (i *Instance) RootDevice(r state.Reader) string {
+	if i.Flavor.RootOnVolume {
+		if a := volumes.RootDisk(r, i.ID); a != nil {
+			return a.Device
+		}
+	}
+	return i.LocalRootDevice()
 }
 
 // ForVolumes returns the host as its stores know it.

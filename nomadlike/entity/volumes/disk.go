@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -59,8 +61,24 @@ type Instance struct {
 	Bus        string
 }
 
-// maxDevices is the number of device names with one letter.
-const maxDevices = 26
+const letters = 26
+
+// maxDevices returns the number of device names on a bus: those with one or two letters.
+func maxDevices(r state.Reader, bus string) int {
+	if bus == "ide" || !settings.Reached(r, fsm.FormatCertificates) {
+		return letters
+	}
+	return letters + letters*letters
+}
+
+// DeviceName returns the name of a device on a bus by its position: /dev/vda for 0, /dev/vdaa for 26.
+func DeviceName(bus string, position int) string {
+	name := ""
+	for ; position >= 0; position = position/letters - 1 {
+		name = string(rune('a'+position%letters)) + name
+	}
+	return devicePrefix(bus) + name
+}
 
 // AddDisk gives a volume to an instance. A new volume is placed when the instance is. After an error
 // the command must fail.
@@ -81,7 +99,7 @@ func AddDisk(tx *state.Txn, ins Instance, s *DiskSpec, requestID string, now str
 	}
 	if a.Device == "" {
 		return nil, structs.Errorf(structs.KindForbidden, "The maximum allowed number of disk devices (%d) to "+
-			"attach to a single instance has been exceeded.", maxDevices)
+			"attach to a single instance has been exceeded.", maxDevices(tx, d.Bus))
 	}
 	a.bind(tx, v, ins.HostID)
 	putDisk(tx, a, v, now)
@@ -145,8 +163,8 @@ func freeDevice(r state.Reader, ins Instance, bus string) string {
 	for a := range InstanceDisks(r, ins.ID) {
 		used = append(used, a.Device)
 	}
-	for i := range maxDevices {
-		name := devicePrefix(bus) + string(rune('a'+i))
+	for i := range maxDevices(r, bus) {
+		name := DeviceName(bus, i)
 		if !slices.Contains(used, name) && (i >= ins.LocalDisks || !strings.HasPrefix(name, devicePrefix(ins.Bus))) {
 			return name
 		}
@@ -196,12 +214,13 @@ func UnreachableDisk(r state.Reader, ins structs.InstanceID) structs.VolumeID {
 
 // bind sets the host of a disk; "" is none.
 func (a *Attachment) bind(r state.Reader, v *Volume, host structs.HostID) {
+	hadNone := len(a.Disk.Hosts) == 0
 	a.Disk.Hosts, a.HostName = nil, ""
 	if host == "" {
 		a.Status, a.AttachedAt = AttachmentReserved, 0
 		return
 	}
-	if a.Disk.Hosts = []structs.HostID{host}; a.Status == AttachmentReserved {
+	if a.Disk.Hosts = []structs.HostID{host}; hadNone {
 		a.Status, a.Disk.SizeGiB = AttachmentAttaching, v.SizeGiB
 	}
 	if s := storeTable.First(r, "id", string(host)); s != nil {
@@ -249,6 +268,11 @@ func CompleteDisk(tx *state.Txn, old *Attachment, now structs.Time) {
 			a.Status, a.AttachedAt = AttachmentAttached, now
 		}
 	})
+}
+
+// CompleteWithoutHost makes a volume in-use that an offloaded instance has just got, as Nova does.
+func CompleteWithoutHost(tx *state.Txn, old *Attachment, now structs.Time) {
+	changeDisk(tx, old, now, func(a *Attachment, _ *Volume) { a.Status, a.AttachedAt = AttachmentAttached, now })
 }
 
 // BeginDetach records the request to detach a volume.

@@ -50,10 +50,14 @@ var InstanceVolumeAttach = fsm.RegisterOnce(317, "instance-volume-attach",
 			r.Spec.Disk.Pending = &r.By
 		}
 		a, err := volumes.AddDisk(tx, ins.ForVolumes(), &r.Spec, r.By.RequestID, r.Now)
-		if err == nil {
-			changeNextDisk(tx, ins.ID, r.Now)
+		if err != nil {
+			return nil, err
 		}
-		return a, err
+		if ins.HostID == "" && settings.Reached(tx, fsm.FormatCertificates) {
+			volumes.CompleteWithoutHost(tx, a, r.Now)
+		}
+		changeNextDisk(tx, ins.ID, r.Now)
+		return a, nil
 	}).Since(fsm.FormatVolumes)
 
 // InstanceVolumeDetach takes a volume from an instance.

@@ -443,3 +443,41 @@ func TestSharedVolumeOutlivesTheHostOfItsEngine(t *testing.T) {
 	w.down(dead)
 	require.NotEqual(t, dead, w.volume(s.ID).Engine)
 }
+
+func TestVolumeStatusInEachState(t *testing.T) {
+	t.Parallel()
+	for vm, kind := range map[instances.VMState]instances.OperationKind{instances.VMActive: instances.OpHardReboot,
+		instances.VMPaused: instances.OpPause, instances.VMStopped: instances.OpStop,
+		instances.VMResized: instances.OpMigrate, instances.VMSoftDeleted: instances.OpSoftDelete,
+		instances.VMShelved: instances.OpShelve, instances.VMShelvedOffloaded: instances.OpShelve} {
+		w := newStorageWorld(t, 2, 1)
+		id, v := w.mustCreate(1)[0], w.newVolume()
+		w.rest()
+		if vm == instances.VMShelved {
+			commit(w.world, commands.OperationCreate, &instances.OperationCreateRequest{Operation: instances.Operation{
+				ID: "shelve", InstanceID: id, Kind: kind, Args: instances.OperationArgs{OffloadAfter: -1}}})
+		} else {
+			w.mustStart(id, kind)
+		}
+		w.rest()
+		require.Equal(t, vm, instances.GetInstance(w.state(), id).VM)
+		reaches := func(want volumes.Status, err error) {
+			t.Helper()
+			require.NoError(t, err, vm)
+			w.rest()
+			require.Equal(t, want, w.volume(v).Status, vm)
+		}
+		reaches(volumes.InUse, w.attach(id, v))
+		reaches(volumes.InUse, fsmtest.Propose(w, volumes.VolumeExtend,
+			&volumes.ExtendRequest{Action: w.action(v), SizeGiB: 2, InUse: true}))
+		reaches(volumes.Available, w.detach(id, v))
+		if vm == instances.VMShelvedOffloaded {
+			reaches(volumes.InUse, w.attach(id, v))
+			_, err := w.start(id, instances.OpUnshelve)
+			reaches(volumes.InUse, err)
+			require.Len(t, volumes.DiskOf(w.state(), id, v).Disk.Hosts, 1)
+			_, err = w.start(id, instances.OpShelve)
+			reaches(volumes.Reserved, err)
+		}
+	}
+}

@@ -347,7 +347,7 @@ func (w *viewer) appendAdmin(b []byte, i *instances.Instance, s shape) []byte {
 	b = body.AppendStringField(b, "OS-EXT-SRV-ATTR:reservation_id", i.ReservationID)
 	b = body.AppendStringField(b, "OS-EXT-SRV-ATTR:kernel_id", i.ImageProps["kernel_id"])
 	b = body.AppendStringField(b, "OS-EXT-SRV-ATTR:ramdisk_id", i.ImageProps["ramdisk_id"])
-	b = body.AppendNullable(b, "OS-EXT-SRV-ATTR:root_device_name", compute.RootDevice(i))
+	b = body.AppendNullable(b, "OS-EXT-SRV-ATTR:root_device_name", compute.RootDevice(i, w.rd))
 	if s == shapeRebuild { // appendRebuilt adds the user data
 		return b
 	}

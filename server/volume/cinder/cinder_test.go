@@ -246,3 +246,22 @@ func TestImageOfAnInstanceOnVolumes(t *testing.T) {
 	require.True(t, w.instance(created.IDs[0]).Flavor.RootOnVolume)
 	require.ElementsMatch(t, []string{w.at(id), w.at(created.IDs[0])}, w.server.Summary())
 }
+
+func TestVolumeOfAnOffloadedInstance(t *testing.T) {
+	t.Parallel()
+	w, ctx := newWorld(t), t.Context()
+	id, data := w.boot(rootFromImage), w.volume()
+	w.must(w.Shelve(ctx, alice, id))
+	w.must(w.attach(id, data))
+	for range 3 { // the leader compares again
+		w.requireCinder("in-use @", "reserved @")
+		w.round(time.Hour)
+	}
+	w.must(w.DetachVolume(ctx, alice, id, data, true))
+	w.requireCinder("available", "reserved @")
+	w.must(w.attach(id, data))
+	w.must(w.Unshelve(ctx, alice, id, nil))
+	w.requireCinder(w.at(id), w.at(id))
+	w.must(w.Shelve(ctx, alice, id))
+	w.requireCinder("reserved @", "reserved @")
+}

@@ -44,7 +44,12 @@ func (s *settlement) use(ctx context.Context) error {
 	}
 	if len(kept) > 0 {
 		d.Reservation = ""
-	} else if others, err = s.reserve(ctx, v, others); err != nil {
+	} else if a.Status == volumes.AttachmentAttached && len(a.Disk.Hosts) == 0 {
+		others, err = s.completeWithoutHost(ctx, v, others)
+	} else {
+		others, err = s.reserve(ctx, v, others)
+	}
+	if err != nil {
 		return err
 	}
 	if err := s.remove(ctx, others); err != nil {
@@ -110,6 +115,21 @@ func (s *settlement) reserve(ctx context.Context, v *Volume, found []attachment)
 	}
 	d.Reservation = at.ID
 	return found, nil
+}
+
+// completeWithoutHost is reserve for a volume that was given to an offloaded instance. As Nova does, it
+// completes the reservation, so that the volume is in-use.
+func (s *settlement) completeWithoutHost(ctx context.Context, v *Volume, found []attachment) ([]attachment, error) {
+	if i := slices.IndexFunc(found, func(at attachment) bool {
+		return at.ID == s.disk.Reservation && at.Status == volumes.AttachmentAttached
+	}); i >= 0 {
+		return slices.Delete(found, i, i+1), nil
+	}
+	others, err := s.reserve(ctx, v, found)
+	if err != nil || s.disk.Reservation == "" {
+		return others, err
+	}
+	return others, s.api.complete(ctx, s.disk.Reservation)
 }
 
 // attachBeside creates an attachment. Cinder accepts none while the volume is attaching, so it completes

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -335,6 +336,26 @@ func TestRootDeviceFollowsTheBus(t *testing.T) {
 		c.boot("vm", 202, attributes)
 		require.Contains(t, c.call("admin GET /servers/<vm> 200"), `root_device_name":"/dev/sda"`)
 		require.Contains(t, c.call("admin GET /servers?all_tenants=1&root_device_name=sda 200"), c.ids["vm"])
+	}
+}
+
+func TestActionsWaitForAnAttachment(t *testing.T) {
+	t.Parallel()
+	for _, action := range []string{`"os-stop": null`, `"reboot": {"type": "HARD"}`, `"createImage": {"name": "i"}`,
+		`"migrate": null`} {
+		c := newVolumeCloud(t)
+		c.boot("vm", 202, mapping(rootFromImage))
+		c.call(`alice POST /servers/<vm>/os-volume_attachments 200 {"volumeAttachment": {"volumeId": "<data>"}}`)
+		answered := make(chan string)
+		go func() { answered <- c.call("admin POST /servers/<vm>/action 202 {" + action + "}") }()
+		select {
+		case text := <-answered:
+			t.Fatalf("%s has not waited: %s", action, text)
+		case <-time.After(50 * time.Millisecond):
+		}
+		c.rest()
+		<-answered
+		require.Contains(t, c.disks("vm"), "vdb in-use")
 	}
 }
 

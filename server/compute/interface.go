@@ -83,7 +83,7 @@ func (s *Service) DetachInterface(ctx context.Context, caller policy.Caller, id 
 	return s.inTurn(ctx, ins.ID, func() error { return s.Interfaces.DetachInterface(ctx, caller, ins, portID) })
 }
 
-// turnTimeout is how long a change of interfaces waits for other changes of the instance's devices.
+// turnTimeout is how long a request waits for changes of the instance's devices.
 const turnTimeout = 30 * time.Second
 
 // inTurn calls change when no other device of the instance is being attached or detached. Nova accepts
@@ -108,6 +108,20 @@ func (s *Service) inTurn(ctx context.Context, id structs.InstanceID, change func
 			return err
 		}
 	}
+}
+
+// requireSettledDevices refuses an image of an instance while one of its devices is being changed.
+func (s *Service) requireSettledDevices(ctx context.Context, id structs.InstanceID) error {
+	rd, err := s.core.Read(ctx)
+	if err != nil {
+		return err
+	}
+	if ins := instances.GetInstance(rd, id); ins != nil {
+		if op := instances.GetOperation(rd, ins.OperationID); op != nil && changesDevices(op.Kind) {
+			return instances.Busy("createImage", op)
+		}
+	}
+	return nil
 }
 
 func changesDevices(kind instances.OperationKind) bool {

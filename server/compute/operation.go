@@ -13,6 +13,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/operation"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
@@ -244,10 +245,18 @@ func (s *Service) start(ctx context.Context, caller policy.Caller, op instances.
 }
 
 // propose commits a request for an operation, after it has set the fields that all requests share.
+// It waits for changes of devices, which have no task state that a client could wait for.
 func (s *Service) propose(ctx context.Context, caller policy.Caller, req *instances.OperationCreateRequest) error {
-	req.Admin, req.Now, req.Slot = caller.IsAdmin(), s.Time(), slotOf(ctx)
-	_, err := commands.OperationCreate.Propose(ctx, s.core, req)
-	return err
+	commit := func() error {
+		req.Admin, req.Now, req.Slot = caller.IsAdmin(), s.Time(), slotOf(ctx)
+		_, err := commands.OperationCreate.Propose(ctx, s.core, req)
+		return err
+	}
+	// The keeper of jobs must not wait, and tries again by itself.
+	if t := operation.Of(req.Operation.Kind); t == nil || t.Allow.AnyTask || slotOf(ctx) != nil {
+		return commit()
+	}
+	return s.inTurn(ctx, req.Operation.InstanceID, commit)
 }
 
 // setPassword gives an operation a password for the guest.

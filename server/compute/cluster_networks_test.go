@@ -206,3 +206,15 @@ func TestSecurityGroupProxies(t *testing.T) {
 	c.call(`alice DELETE /os-security-groups/<web> 202`)
 	require.Contains(t, made, `"from_port":-1`)
 }
+
+func TestAddressesAreHiddenDuringTheBuild(t *testing.T) {
+	t.Parallel()
+	c := newNetworkCloud(t)
+	c.make("vm", `alice POST /servers 202 {"server": {"name": "vm", "flavorRef": "1", "imageRef": "`+spec.ImageID+
+		`", "networks": [{"uuid": "<net>"}]}}`)
+	for _, want := range []string{`"addresses":{}`, `"addr":"10.0.0.`} {
+		require.Contains(t, c.call("alice GET /servers/<vm> 200"), want)
+		require.Contains(t, c.call("alice GET /servers/detail 200"), want)
+		c.Core.Drive(nil)
+	}
+}

@@ -177,10 +177,11 @@ func (w *viewer) appendBase(b []byte, i *instances.Instance, full bool) []byte {
 	return b
 }
 
-// appendAddresses appends the addresses of an instance by network, in the order of its interfaces.
+// appendAddresses appends the addresses of an instance by network, in the order of its interfaces. As in
+// Nova, there are none while it is being built.
 func (w *viewer) appendAddresses(b []byte, i *instances.Instance, full bool) []byte {
 	b = append(b, '{')
-	if !w.connected {
+	if !w.connected || i.VM == instances.VMBuilding {
 		return append(b, '}')
 	}
 	list := compute.InterfacesWith(w.rd, i.ID, w.ports)

@@ -30,16 +30,17 @@ func init() {
 }
 
 type policyCheck struct {
-	file, roles, project, user string
-	targetProject, targetUser  string
-	named                      bool // by flags
+	file                      policyFile
+	roles, project, user      string
+	targetProject, targetUser string
+	named                     bool // by flags
 }
 
 func (c *policyCheck) register(set *flag.FlagSet) {
 	caller := func(to *string) func(string) error {
 		return func(text string) error { *to, c.named = text, true; return nil }
 	}
-	set.StringVar(&c.file, "policy-file", "", policyFileUsage)
+	c.file.register(set)
 	set.Func("token-roles", "`ROLES` of the caller, separated by commas: member,reader. They imply no other roles "+
 		"here. "+
 		"Default: those of the cloud's token", caller(&c.roles))

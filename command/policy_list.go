@@ -17,7 +17,7 @@ func init() {
 		c := &policyList{}
 		return &definition{
 			name: "policy list", usage: "[options]", synopsis: "Print all access rules", output: true, run: c.run,
-			flags: func(set *flag.FlagSet) { set.StringVar(&c.file, "policy-file", "", policyFileUsage) },
+			flags: c.file.register,
 			prose: "Prints all rules with their defaults as a policy file in which every line is a comment. To " +
 				"change a rule, uncomment it. With -policy-file the command prints the rules that apply with " +
 				"that file, and those from the file are not comments.",
@@ -25,9 +25,20 @@ func init() {
 	})
 }
 
-const policyFileUsage = "`FILE` in the format of policy.yaml. Default: none, for the default rules"
+// policyFile has the flags that name a policy file.
+type policyFile struct {
+	path    string
+	lenient bool
+}
 
-type policyList struct{ file string }
+func (f *policyFile) register(set *flag.FlagSet) {
+	set.StringVar(&f.path, "policy-file", "",
+		"`FILE` in the format of policy.yaml. Default: none, for the default rules")
+	set.BoolVar(&f.lenient, "lenient", false,
+		"Only warn of unknown rules and attributes in the file, as with server.policy_lenient")
+}
+
+type policyList struct{ file policyFile }
 
 func (c *policyList) run(_ context.Context, s *session, _ []string) error {
 	set, err := s.loadPolicy(c.file)
@@ -42,8 +53,8 @@ func (c *policyList) run(_ context.Context, s *session, _ []string) error {
 }
 
 // loadPolicy reads a policy file as a server does, and prints its notes.
-func (s *session) loadPolicy(file string) (*policy.Set, error) {
-	set, err := config.LoadPolicy(file)
+func (s *session) loadPolicy(file policyFile) (*policy.Set, error) {
+	set, err := config.LoadPolicy(file.path, file.lenient)
 	if err != nil {
 		return nil, err
 	}

@@ -21,11 +21,11 @@ func TestPolicyList(t *testing.T) {
 		"\"rule:context_is_admin\"\n")
 	require.Contains(t, r.out, "#\"project_member_api\": \"role:member and project_id:%(project_id)s\"\n")
 	require.Contains(t, r.out, "#\"os_compute_api:limits:other_project\": ")
-	defaults, err := config.LoadPolicy("")
+	defaults, err := config.LoadPolicy("", false)
 	require.NoError(t, err)
 	for _, text := range []string{r.out, strings.ReplaceAll(r.out, "\n#\"", "\n\"")} {
 		require.NoError(t, os.WriteFile("policy.yaml", []byte(text), 0o600))
-		set, err := config.LoadPolicy("policy.yaml")
+		set, err := config.LoadPolicy("policy.yaml", false)
 		require.NoError(t, err)
 		require.Len(t, set.Rules(), len(defaults.Rules()))
 		for i, rule := range set.Rules() {
@@ -113,4 +113,13 @@ func TestPolicyCheckOfTheToken(t *testing.T) {
 	r = run(t, "policy", "check")
 	require.Equal(t, 0, r.code, r.err)
 	require.Regexp(t, `os_compute_api:servers:create\s+allowed`, r.out)
+}
+
+func TestPolicyFileOfAnotherCloud(t *testing.T) {
+	t.Chdir(t.TempDir())
+	require.NoError(t, os.WriteFile("policy.yaml", []byte(`"compute:start": "role:admin"`), 0o600))
+	require.Equal(t, ExitFailed, run(t, "policy", "list", "-policy-file", "policy.yaml").code)
+	r := run(t, "policy", "list", "-lenient", "-policy-file", "policy.yaml")
+	require.Equal(t, 0, r.code, r.err)
+	require.Contains(t, r.err, `policy.yaml:1: ignored: unknown rule "compute:start"`)
 }

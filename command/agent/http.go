@@ -150,7 +150,8 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 	if err != nil {
 		return nil, err
 	}
-	if a.policy, err = newPolicyKeeper(a.config.Server.PolicyFile, a.logger.Named("policy")); err != nil {
+	a.policy, err = newPolicyKeeper(a.config.Server.PolicyFile, a.config.Server.PolicyLenient, a.logger.Named("policy"))
+	if err != nil {
 		return nil, err
 	}
 	var scrape http.Handler

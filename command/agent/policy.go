@@ -21,25 +21,27 @@ type policyKeeper struct {
 	live   *policy.Live
 	logger hclog.Logger
 
-	mu   sync.Mutex // never held while a file is read
-	path string
-	seen os.FileInfo // the file when it was last read, nil without one
+	mu      sync.Mutex // never held while a file is read
+	path    string
+	lenient bool
+	seen    os.FileInfo // the file when it was last read, nil without one
 }
 
-func newPolicyKeeper(path string, logger hclog.Logger) (*policyKeeper, error) {
+func newPolicyKeeper(path string, lenient bool, logger hclog.Logger) (*policyKeeper, error) {
 	k := &policyKeeper{live: policy.NewLive(nil), logger: logger}
-	return k, k.load(path)
+	return k, k.load(path, lenient)
 }
 
 // load applies the rules of a file, and watches that file from then on.
-func (k *policyKeeper) load(path string) error {
+func (k *policyKeeper) load(path string, lenient bool) error {
 	info := look(path)
-	set, err := config.LoadPolicy(path)
+	set, err := config.LoadPolicy(path, lenient)
 	if err != nil {
 		return err
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	k.lenient = lenient
 	k.apply(set, path, info)
 	return nil
 }
@@ -68,17 +70,17 @@ func (k *policyKeeper) apply(set *policy.Set, path string, info os.FileInfo) {
 // poll reads the file again if it has changed. It logs an invalid or missing file once per change.
 func (k *policyKeeper) poll() {
 	k.mu.Lock()
-	path, seen := k.path, k.seen
+	path, lenient, seen := k.path, k.lenient, k.seen
 	k.mu.Unlock()
 	info := look(path)
 	if path == "" || same(info, seen) {
 		return
 	}
-	set, err := config.LoadPolicy(path)
+	set, err := config.LoadPolicy(path, lenient)
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	switch {
-	case k.path != path || !same(k.seen, seen): // load was faster
+	case k.path != path || k.lenient != lenient || !same(k.seen, seen): // load was faster
 	case err != nil:
 		k.seen = info
 		k.logger.Error("cannot load the changed policy file, keeping the old rules", "policy_file", path,
@@ -125,5 +127,5 @@ func (k *policyKeeper) run(ctx context.Context, period time.Duration) {
 
 // reloadPolicy reads the file even if its name is the same.
 func (a *agent) reloadPolicy(ctx context.Context, next *config.Config) error {
-	return await(ctx, func() error { return a.policy.load(next.Server.PolicyFile) })
+	return await(ctx, func() error { return a.policy.load(next.Server.PolicyFile, next.Server.PolicyLenient) })
 }

@@ -22,9 +22,9 @@ func TestPolicyFileThatBlocks(t *testing.T) {
 	require.NoError(t, os.WriteFile(path, []byte("{}"), 0o600))
 	require.NoError(t, os.WriteFile(other, []byte(aggregates+": '@'\n"), 0o600))
 	require.NoError(t, syscall.Mkfifo(pipe, 0o600))
-	k, err := newPolicyKeeper(path, hclog.NewNullLogger())
+	k, err := newPolicyKeeper(path, false, hclog.NewNullLogger())
 	require.NoError(t, err)
-	require.ErrorContains(t, k.load(pipe), "is a named pipe")
+	require.ErrorContains(t, k.load(pipe, false), "is a named pipe")
 
 	require.NoError(t, os.Remove(path))
 	require.NoError(t, os.Symlink(pipe, path)) // stands for a file system that hangs
@@ -37,7 +37,7 @@ func TestPolicyFileThatBlocks(t *testing.T) {
 		return err == nil
 	}, timeout, time.Millisecond)
 	defer writer.Close()
-	require.NoError(t, k.load(other))
+	require.NoError(t, k.load(other, false))
 	require.True(t, opened(k.live))
 	cancel()
 	<-done

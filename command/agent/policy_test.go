@@ -27,7 +27,7 @@ func opened(live *policy.Live) bool {
 
 func TestPolicyRules(t *testing.T) {
 	t.Parallel()
-	set, err := config.LoadPolicy("")
+	set, err := config.LoadPolicy("", false)
 	require.NoError(t, err)
 	defaults := map[string]string{}
 	for _, r := range set.Rules() {
@@ -57,7 +57,7 @@ func TestPolicyFileIsFollowed(t *testing.T) {
 		require.NoError(t, os.Rename(path+"~", path))
 	}
 	write("# nothing yet\n")
-	k, err := newPolicyKeeper(path, hclog.New(&hclog.LoggerOptions{Output: log}))
+	k, err := newPolicyKeeper(path, false, hclog.New(&hclog.LoggerOptions{Output: log}))
 	require.NoError(t, err)
 	require.False(t, opened(k.live))
 	ctx, cancel := context.WithCancel(t.Context())
@@ -111,4 +111,14 @@ func TestPolicyFileAtSIGHUP(t *testing.T) {
 	configtest.WriteFile(t, r.dir, "policy.yaml", aggregates+": '@'\n")
 	require.Contains(t, r.hangup(``), "applied=server.policy_file\n")
 	require.False(t, opened(r.policy.live), "the defaults hold again")
+}
+
+func TestLenientPolicyFile(t *testing.T) {
+	t.Parallel()
+	r := startAgent(t, ``)
+	configtest.WriteFile(t, r.dir, "policy.yaml", aggregates+": '@ or site_flag:True'\ncompute:start: '!'\n")
+	said := r.hangup("server {\n policy_file = \"DIR/policy.yaml\"\n policy_lenient = true\n}\n")
+	require.Contains(t, said, "server.policy_lenient")
+	require.True(t, opened(r.policy.live))
+	require.Len(t, r.policy.live.Set().Notes(), 2)
 }

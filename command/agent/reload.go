@@ -33,7 +33,7 @@ func (a *agent) parts(next *config.Config) []part {
 		parts = append(parts, part{config.ReloadablePaths("server.rebalance"), a.reloadRebalance})
 	}
 	if a.policy != nil {
-		parts = append(parts, part{config.ReloadablePaths("server.policy_file"), a.reloadPolicy})
+		parts = append(parts, part{[]string{"server.policy_file", "server.policy_lenient"}, a.reloadPolicy})
 	}
 	if a.client != nil {
 		parts = append(parts, part{config.ReloadablePaths("client.reserved"), a.reloadReserved})

@@ -2,7 +2,6 @@ package policy
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -37,10 +36,34 @@ type override struct {
 }
 
 // file is a parsed policy file.
-type file struct{ rules []override }
+type file struct {
+	rules   []override
+	lenient bool
+	notes   []string
+}
+
+// Strictness says what becomes of the mistakes in a file that oslo.policy accepts.
+type Strictness bool
+
+const (
+	// Strict makes them errors.
+	Strict Strictness = true
+	// Lenient makes them notes. An unknown rule has no effect, a check with an unknown name is false,
+	// and the last of two rules with one name counts.
+	Lenient Strictness = false
+)
+
+// doubt records a mistake that oslo.policy accepts. effect says what a lenient reading makes of it.
+func (f *file) doubt(wrong *problems, where, effect, format string, args ...any) {
+	if f.lenient {
+		f.notes = append(f.notes, where+": "+effect+": "+fmt.Sprintf(format, args...))
+	} else {
+		wrong.add(where, format, args...)
+	}
+}
 
 // Load reads a policy file in YAML or JSON. See Parse.
-func Load(path string, defaults []Entry) (*Set, error) {
+func Load(path string, defaults []Entry, s Strictness) (*Set, error) {
 	// Opening a named pipe waits for a writer. One that the shell made for <(command) is a symbolic
 	// link here, and has a writer.
 	if info, err := os.Lstat(path); err == nil && info.Mode()&os.ModeNamedPipe != 0 {
@@ -55,13 +78,18 @@ func Load(path string, defaults []Entry) (*Set, error) {
 	if err != nil {
 		return nil, structs.Errorf(structs.KindInvalid, "policy file: %w", err)
 	}
-	return Parse(path, text, defaults)
+	return s.Parse(path, text, defaults)
 }
 
 // Parse returns the defaults with the overrides of a policy file. If the file has errors, the
 // returned error lists all of them, with file and line and what would be accepted.
 func Parse(name string, text []byte, defaults []Entry) (*Set, error) {
-	f, err := read(name, text)
+	return Strict.Parse(name, text, defaults)
+}
+
+// Parse is the function Parse with this strictness.
+func (s Strictness) Parse(name string, text []byte, defaults []Entry) (*Set, error) {
+	f, err := read(name, text, s)
 	if err != nil {
 		return nil, err
 	}
@@ -69,8 +97,8 @@ func Parse(name string, text []byte, defaults []Entry) (*Set, error) {
 }
 
 // read parses a policy file and the syntax of its checks.
-func read(name string, text []byte) (*file, error) {
-	f := &file{}
+func read(name string, text []byte, s Strictness) (*file, error) {
+	f := &file{lenient: s == Lenient}
 	var wrong problems
 	if len(text) > maxFile {
 		wrong.add(name, "the file is larger than %d bytes (list only rules that differ from the defaults)", maxFile)
@@ -108,16 +136,22 @@ func (f *file) readBlock(name string, words *vocabulary, rules *yaml.Node, wrong
 		}
 		o := override{Entry: Entry{Block: words.block, Name: key.Value, Where: at}}
 		if line, twice := seen[key.Value]; twice {
-			wrong.add(at, "rule %s: duplicate of the rule in line %d", o.Path(), line)
-			continue
+			f.doubt(wrong, at, "the last one counts", "rule %s: duplicate of the rule in line %d", o.Path(), line)
+			if !f.lenient {
+				continue
+			}
 		}
 		seen[key.Value] = key.Line
 		if block := vocabularies[key.Value]; block != nil && words.block == "" && isBlock(value) {
 			f.readBlock(name, block, value, wrong)
 			continue
 		}
+		reader := *words
+		if f.lenient {
+			reader.warn = func(err error) { f.doubt(wrong, at, isFalse, "rule %s: %v", o.Path(), err) }
+		}
 		var err error
-		if o.check, o.Check, err = words.checkOf(value); err != nil {
+		if o.check, o.Check, err = reader.checkOf(value); err != nil {
 			if advice := words.misplaced(key.Value); advice != "" {
 				err = errors.New(advice)
 			}
@@ -127,6 +161,8 @@ func (f *file) readBlock(name string, words *vocabulary, rules *yaml.Node, wrong
 		f.rules = append(f.rules, o)
 	}
 }
+
+const isFalse = "a check is always false"
 
 // isBlock reports whether a value is a map of rules or empty. A block in which every rule is a
 // comment is empty.
@@ -235,6 +271,7 @@ func (f *file) overlay(defs definitions, wrong *problems) (notes []string) {
 	for _, o := range f.rules {
 		o.check.references(func(c *check) { referred[key{o.Block, c.name}] = true })
 	}
+	const unknownRule = "unknown rule %q, to which no other rule refers; %s"
 	var own []override
 	for _, o := range f.rules {
 		v := vocabularies[o.Block]
@@ -251,16 +288,25 @@ func (f *file) overlay(defs definitions, wrong *problems) (notes []string) {
 				v.projects[o.Name]))
 		case o.Name == "default":
 			notes = append(notes, o.Where+": rule default has no effect here, because every rule has a default")
+		case v.misplaced(o.Name) != "": // ignoring it could drop a restriction
+			wrong.add(o.Where, unknownRule, o.Name, v.misplaced(o.Name))
 		default:
-			wrong.add(o.Where, "unknown rule %q, to which no other rule refers; %s", o.Name,
-				cmp.Or(v.misplaced(o.Name), hint(o.Name, defs.names(o.Block))))
+			f.doubt(wrong, o.Where, "ignored", unknownRule, o.Name, hint(o.Name, defs.names(o.Block)))
 		}
 	}
 	for _, o := range own {
 		o.Base = true
 		defs[key{o.Block, o.Name}] = &definition{Entry: o.Entry, check: o.check}
 	}
-	return notes
+	for _, o := range f.rules {
+		o.check.references(func(c *check) {
+			if f.lenient && defs.find(o.Block, c.name) == nil { // link reports it otherwise
+				f.doubt(wrong, o.Where, isFalse, "rule %s: unknown rule %q", o.Path(), c.name)
+				c.op = never
+			}
+		})
+	}
+	return append(f.notes, notes...)
 }
 
 // hint returns advice for an unknown rule name.

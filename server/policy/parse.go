@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -128,8 +129,22 @@ func (p *parser) one() (*check, error) {
 	return p.words.single(text)
 }
 
+// unknownError is about a check that oslo.policy accepts, but that no token or target here can meet.
+type unknownError struct{ error }
+
+func unknownf(format string, args ...any) error { return unknownError{fmt.Errorf(format, args...)} }
+
 // single parses a check without and, or, not.
 func (v *vocabulary) single(text string) (*check, error) {
+	c, err := v.strictSingle(text)
+	if v.warn != nil && errors.As(err, new(unknownError)) {
+		v.warn(err)
+		return &check{op: never}, nil
+	}
+	return c, err
+}
+
+func (v *vocabulary) strictSingle(text string) (*check, error) {
 	switch text {
 	case "@":
 		return &check{op: always}, nil
@@ -154,7 +169,7 @@ func (v *vocabulary) single(text string) (*check, error) {
 		return &check{op: rule, name: match}, nil
 	case "is_admin":
 		if match != "True" && match != "False" {
-			return nil, fmt.Errorf("invalid check %q (want is_admin:True or is_admin:False)",
+			return nil, unknownf("invalid check %q (want is_admin:True or is_admin:False)",
 				text)
 		}
 		return &check{op: isAdmin, name: adminRule, want: match == "True"}, nil
@@ -196,7 +211,7 @@ func (v *vocabulary) comparison(text, kind, match string) (*check, error) {
 	case len(kind) >= 2 && (kind[0] == '\'' || kind[0] == '"'):
 		c.l = kind[1 : len(kind)-1]
 	default:
-		return nil, fmt.Errorf("%q: unknown kind %q (want role:, rule:, is_admin:, None:, 'literal':, %s)", text, kind,
+		return nil, unknownf("%q: unknown kind %q (want role:, rule:, is_admin:, None:, 'literal':, %s)", text, kind,
 			strings.Join(callerAttributes, ":, ")+":")
 	}
 	if c.left == literal && strings.ContainsAny(c.l, "'%") || strings.ContainsAny(match, `'"`) {
@@ -209,7 +224,7 @@ func (v *vocabulary) comparison(text, kind, match string) (*check, error) {
 	case found && closed && v.hasAttribute(v.normal(name)):
 		c.right, c.r = attribute, v.normal(name)
 	case strings.Contains(match, "%"):
-		return nil, fmt.Errorf("%q: unknown attribute %s (want %s)", text, match, v.placeholders())
+		return nil, unknownf("%q: unknown attribute %s (want %s)", text, match, v.placeholders())
 	case match == "None":
 		c.right = none
 	case match == "":
@@ -237,7 +252,7 @@ func (v *vocabulary) fieldCheck(text, match string) (*check, error) {
 		}
 		c.r = Flag(b)
 	case !slices.Contains(v.fields, name):
-		return nil, fmt.Errorf("%q: unknown field %q (want one of %s)", text, name,
+		return nil, unknownf("%q: unknown field %q (want one of %s)", text, name,
 			strings.Join(union(v.flags, v.fields), ", "))
 	case value == "" || strings.ContainsAny(value, `'"`):
 		return nil, fmt.Errorf("%q: invalid value %q (want field:%s=VALUE without quotes)", text, value, name)

@@ -243,7 +243,7 @@ func TestFile(t *testing.T) {
 		"ours: role:service\nproject_reader_api: role:auditor\n\"os_compute_api:os-evacuate\": '!'\n"
 	path := filepath.Join(t.TempDir(), "policy.yaml")
 	require.NoError(t, os.WriteFile(path, []byte(yaml), 0o600))
-	s, err := Load(path, defaults)
+	s, err := Load(path, defaults, Strict)
 	require.NoError(t, err)
 	auditor := Caller{UserID: "x", ProjectID: "z", Roles: []string{"auditor"}}
 	assert.True(t, allows(s, "os_compute_api:os-aggregates:index", Admin, auditor, Target{}))
@@ -260,7 +260,7 @@ func TestFile(t *testing.T) {
 				Where: path + ":3"}, r)
 		}
 	}
-	_, err = Load(path+"x", defaults)
+	_, err = Load(path+"x", defaults, Strict)
 	assert.ErrorContains(t, err, "policy.yamlx: no such file")
 }
 
@@ -461,4 +461,35 @@ func TestRegisterRefusesTwoMeaningsOfARule(t *testing.T) { // not parallel: it r
 	ours.Common[0].Check = "role:admin"
 	require.PanicsWithValue(t, `policy: rule admin_api of Test is already registered with the check "is_admin:True"`,
 		func() { Register(ours) })
+}
+
+func TestLenientFile(t *testing.T) {
+	t.Parallel()
+	const name = "os_compute_api:servers:create"
+	rule := func(check string) string { return fmt.Sprintf("%q: %s\n", name, check) }
+	for text, allowed := range map[string]bool{
+		`"compute:start": "role:admin"`:          true,
+		`"unused": "role:admin"`:                 true,
+		rule(`"role:member or site_flag:True"`):  true,
+		rule(`"role:member and site_flag:True"`): false,
+		rule(`"not site_flag:True"`):             true,
+		rule(`[["site_flag:True"]]`):             false,
+		rule(`"project_id:%(site)s"`):            false,
+		rule(`"is_admin:1"`):                     false,
+		rule(`"rule:gone"`):                      false,
+		rule(`"rule:gone or role:member"`):       true,
+		rule(`"@"`) + rule(`"!"`):                false,
+	} {
+		_, err := Parse("p", []byte(text), defaults)
+		require.Error(t, err, text)
+		s, err := Lenient.Parse("p", []byte(text), defaults)
+		require.NoError(t, err, text)
+		require.Len(t, s.Notes(), 1, text)
+		require.Regexp(t, `^p:\d: `, s.Notes()[0])
+		require.Equal(t, allowed, allows(s, name, MemberOrAdmin, member, Target{ProjectID: "p"}), text)
+	}
+	for _, check := range []string{`"role:a or"`, `"http://example.org"`, `"rule:` + name + `"`} {
+		_, err := Lenient.Parse("p", []byte(rule(check)), defaults)
+		require.Error(t, err, check)
+	}
 }

@@ -43,6 +43,8 @@ type vocabulary struct {
 	tenantID      bool
 	scopes        []scopeTypes
 	projects      map[string]string // by the names of their rules
+	// warn is set in a copy that reads a file leniently. It gets the checks that count as false.
+	warn func(error)
 }
 
 // vocabularies has an element for each block. It needs no lock, because services register while

@@ -26,9 +26,9 @@ func allServices() []*httpapi.Service {
 }
 
 // LoadPolicy returns the defaults with the overrides of a policy file; "" means the defaults alone.
-func LoadPolicy(path string) (*policy.Set, error) {
+func LoadPolicy(path string, lenient bool) (*policy.Set, error) {
 	if path == "" {
 		return policy.New(PolicyRules())
 	}
-	return policy.Load(path, PolicyRules())
+	return policy.Load(path, PolicyRules(), policy.Strictness(!lenient))
 }

@@ -75,6 +75,9 @@ type Server struct {
 	// of oslo.policy: see [Policies](policies.md). The agent also reads it again when the file
 	// changes. It is the same on every server.
 	PolicyFile string `hcl:"policy_file,optional" reload:"true"`
+	// Loads a `policy_file` with unknown rules and attributes as oslo.policy does, and logs a warning for
+	// each: see [Policies](policies.md#files-from-another-cloud).
+	PolicyLenient bool `hcl:"policy_lenient,optional" reload:"true"`
 
 	Scheduler     Scheduler     `hcl:"scheduler,block"`
 	Rebalance     Rebalance     `hcl:"rebalance,block"`
@@ -213,7 +216,7 @@ func (r *resolver) policyFile() {
 	if file == "" || !r.absolute(path, file) || !r.config.Server.Enabled {
 		return
 	}
-	if _, err := LoadPolicy(file); err != nil {
+	if _, err := LoadPolicy(file, r.config.Server.PolicyLenient); err != nil {
 		r.errorf(path, "%v", err)
 	}
 }

@@ -31,6 +31,7 @@ server {
   gc_percent              = 150
   memory_limit_mib        = 4096
   policy_file             = "DIR/policy.yaml"
+  policy_lenient          = true
 
   fence "host-1" {
     type            = "redfish"

@@ -84,10 +84,10 @@ func checkFixedIP(p *networks.Port, f *networks.FloatingIP) error {
 	if p == nil || f.FixedIP.IsValid() {
 		return nil
 	}
-	if len(slices.DeleteFunc(slices.Clone(p.FixedIPs),
-		func(ip networks.FixedIP) bool { return ip.Address.Is6() })) > 1 {
-		return invalid(networks.ReasonBadRequest, "Bad floatingip request: Port %s has multiple fixed IPv4 addresses.  "+
-			"Must provide a specific IPv4 address when assigning a floating IP.", p.ID)
+	choices := slices.DeleteFunc(slices.Clone(p.FixedIPs), func(ip networks.FixedIP) bool { return ip.Address.Is6() })
+	if len(choices) > 1 {
+		return invalid(networks.ReasonBadRequest, "Bad floatingip request: Port %s has multiple fixed IPv4 "+
+			"addresses.  Must provide a specific IPv4 address when assigning a floating IP.", p.ID)
 	}
 	return nil
 }

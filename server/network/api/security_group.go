@@ -53,10 +53,8 @@ func securityGroupRuleAttributes() []ruleAttribute {
 	return []ruleAttribute{
 		{name: "security_group_id", use: creates | sorts | required, filter: exactly,
 			get: func(_ view, r *entity) any { return string(r.GroupID) },
-			set: with(text(36), func(r *entity,
-				id string) {
-				r.GroupID = structs.SecurityGroupID(strings.ToLower(id))
-			})},
+			set: with(text(36),
+				func(r *entity, id string) { r.GroupID = structs.SecurityGroupID(strings.ToLower(id)) })},
 		{name: "remote_group_id", use: creates | sorts, def: nil, filter: exactly,
 			get: func(_ view, r *entity) any { return orNull(r.RemoteGroupID) },
 			set: with(optional(text(255)),

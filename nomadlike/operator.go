@@ -2,6 +2,7 @@ package nomadlike
 
 import (
 	"context"
+	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -25,4 +26,6 @@ type PeerStatus struct {
 	Answer *structs.ServerIdentity // nil if the server did not answer
 	// Successor is the id of a different server that answered at this peer's address, or "".
 	Successor structs.ServerID
+	// ClockAhead is the least by which its clock is ahead of this server's; negative if it is behind.
+	ClockAhead time.Duration
 }

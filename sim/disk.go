@@ -26,6 +26,7 @@ type disk struct {
 	unsynced func(*diskData) // the write under way, or nil
 	slowness time.Duration   // a sync takes up to this much longer
 	full     bool
+	hangEnd  time.Time // no sync returns before it
 }
 
 type diskData struct {
@@ -58,6 +59,12 @@ func (d *disk) degrade(slowness time.Duration, full bool) {
 	d.slowness, d.full = slowness, full
 }
 
+func (d *disk) hang(duration time.Duration) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.hangEnd = time.Now().Add(duration)
+}
+
 func (d *disk) write(change func(*diskData)) error {
 	d.writing.Lock()
 	defer d.writing.Unlock()
@@ -67,7 +74,7 @@ func (d *disk) write(change func(*diskData)) error {
 		return errors.New("no space left on device")
 	}
 	d.unsynced = change
-	duration := rand.N(3*time.Millisecond + d.slowness)
+	duration := max(rand.N(3*time.Millisecond+d.slowness), time.Until(d.hangEnd))
 	d.mu.Unlock()
 	time.Sleep(duration)
 	d.mu.Lock()

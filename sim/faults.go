@@ -29,6 +29,7 @@ var faultKinds = map[string]func(*injection){
 	"clock-jump":    (*injection).clockJump,
 	"blackout":      (*injection).blackout,
 	"bad-disk":      (*injection).badDisk,
+	"hung-disk":     (*injection).hungDisk,
 	"wiped-disk":    (*injection).wipedDisk,
 	"restored-disk": (*injection).restoredDisk,
 	"restore":       (*injection).restore,

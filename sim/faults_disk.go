@@ -3,6 +3,7 @@ package sim
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 )
@@ -15,6 +16,40 @@ func (f *injection) badDisk() {
 	disk.degrade(400*time.Millisecond, how == "full")
 	f.sleep(d)
 	disk.degrade(0, false)
+}
+
+// hungDisk makes the leader's disk hang. In a run without other kinds of faults, another server must
+// lead within the limit.
+func (f *injection) hungDisk() {
+	const limit = 10 * time.Second
+	alone := f.Fault == "hung-disk"
+	if alone {
+		if !f.repairing.TryLock() {
+			return
+		}
+		defer f.repairing.Unlock()
+		for _, s := range f.servers {
+			f.await(recovers, s.health)
+		}
+	}
+	s, d := f.leader(), limit+f.duration()/2
+	f.announce("hung-disk: the disk of %s hangs for %s", s.name, d)
+	s.disk.Load().hang(d)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { _ = f.operator().setQuota(s) }) // a Storage gets no probes
+	f.sleep(limit)
+	for _, other := range f.servers {
+		if !alone || f.ctx.Err() != nil {
+			break
+		}
+		if err := other.health(); other != s {
+			f.verify(recovers, err)
+		} else if err == nil || s.agent.Load().server.Cluster().IsLeader {
+			f.verify(recovers, fmt.Errorf("%s leads or is healthy after its disk has hung for %s", s.name, limit))
+		}
+	}
+	f.sleep(d - limit)
 }
 
 // wipedDisk restarts a server with an empty disk. The worst time for that is when one server lags

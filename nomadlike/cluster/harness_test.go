@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -88,10 +89,11 @@ const taskLease = 3 * time.Second
 
 // options configures the servers of a test cluster.
 type options struct {
-	net    *faultNet
-	ttl    time.Duration // 0 is a second for each step of slowness
-	raft   consensus.Tuning
-	memory bool // Raft keeps its log in memory
+	net     *faultNet
+	ttl     time.Duration // 0 is a second for each step of slowness
+	raft    consensus.Tuning
+	memory  bool // Raft keeps its log in memory
+	hanging bool // Raft keeps its data in a hangingDisk
 
 	reclaim time.Duration // Config.ReclaimAfter
 	offload time.Duration // Config.OffloadAfter
@@ -108,6 +110,10 @@ type options struct {
 // startWith starts the member, or restarts it with its directory and address.
 func (m *member) startWith(o options, join []string) {
 	o.raft.Multiplier = cmp.Or(o.raft.Multiplier, slowness())
+	if o.hanging {
+		o.raft.Storage = &hangingDisk{InmemStore: raft.NewInmemStore(),
+			InmemSnapshotStore: raft.NewInmemSnapshotStore()}
+	}
 	var duties []Duty
 	if o.duties != nil {
 		duties = o.duties()

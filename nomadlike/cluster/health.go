@@ -33,24 +33,35 @@ func (s *Server) Health(ctx context.Context) error {
 		return errCatchingUp
 	}
 	s.synced.Store(true)
+	s.current.Store(true)
 	return nil
 }
 
 var errCatchingUp = structs.Errorf(structs.KindUnavailable, "this server is catching up with the leader")
 
-// problem is the part of Health that needs no other server.
+// problem is the part of Health that waits for no other server.
 func (s *Server) problem() error {
 	switch leader, _ := s.node.Leader(); {
 	case s.checks.diverged.Load():
 		return errDiverged
 	case s.node.DiskError() != nil:
 		return structs.Errorf(structs.KindUnavailable, "this server cannot write to its disk")
+	case s.tooFewDisks.Load():
+		return structs.Errorf(structs.KindUnavailable, "too few servers can write to their disks")
 	case leader == "":
 		return structs.Errorf(structs.KindUnavailable, "there is no leader")
 	case s.node.Abstains():
 		return errCatchingUp
 	}
-	return nil
+	return s.clockError()
+}
+
+// condition is Health without waiting: it relies on the reads of watchProgress.
+func (s *Server) condition() error {
+	if err := s.problem(); err != nil || s.current.Load() {
+		return err
+	}
+	return structs.Errorf(structs.KindUnavailable, "this server is behind the leader, or cannot reach it")
 }
 
 // Synced returns nil if the state has been up to date at some time since the server started. If not,
@@ -107,6 +118,7 @@ func (s *Server) watchProgress(ctx context.Context) {
 		limited, cancel := context.WithTimeout(ctx, stallTimeout)
 		_, err := s.Read(limited)
 		s.stalls.set(err != nil)
+		s.current.Store(err == nil)
 		cancel()
 		select {
 		case <-time.After(identityLeaseTime / 3):

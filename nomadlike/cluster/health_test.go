@@ -18,6 +18,12 @@ func (m *member) awaitHealth() {
 		10*time.Millisecond, "%s does not become healthy", m.id)
 }
 
+func (m *member) awaitLag() {
+	m.t.Helper()
+	require.Eventually(m.t, func() bool { return m.identity().Problem != "" }, testwait.Timeout,
+		10*time.Millisecond, "the survey calls %s healthy", m.id)
+}
+
 // A follower still has its leader, but its state does not move. It must be unhealthy, and end the
 // streams of its hosts.
 func TestStalledFollower(t *testing.T) {
@@ -40,6 +46,7 @@ func TestStalledFollower(t *testing.T) {
 		defer f.store.Begin(0).Abort() // the state machine waits for this transaction
 		eventuallyFlavor(t, c.leader(), "missed")
 		require.Error(t, f.Health(ctx))
+		f.awaitLag()
 		testwait.Returns(t, "the end of the stream", func() {
 			for stream.Recv(&instances.WorkBatch{}) == nil {
 			}

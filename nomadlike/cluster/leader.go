@@ -118,6 +118,10 @@ func (s *Server) setEstablished(l *leadership) {
 func (s *Server) lead(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
+	wg.Go(func() {
+		s.resignOnBadDisk(ctx)
+		cancel() // Raft reports the end of the leadership only when the disk answers
+	})
 	wg.Add(1)
 	go func() {
 		defer wg.Done()

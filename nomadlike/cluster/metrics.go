@@ -20,7 +20,9 @@ var (
 	metricTerm      = newDesc("raft_term", "Raft's term.")
 	metricPeers     = newDesc("raft_peers", "Servers in Raft's configuration.")
 	metricContact   = newDesc("raft_last_contact_seconds", "Time since the leader's last message; only on followers.")
-	metricDisk      = newDesc("raft_disk_error", "1 while this server cannot write its log.")
+	metricDisk      = newDesc("raft_disk_error", "1 while writes of this server's log fail, hang or take seconds.")
+	metricHealthy   = newDesc("server_healthy", "1 while this server can do its work.")
+	metricClock     = newDesc("server_clock_offset_seconds", "Time by which its clock is ahead of the other servers.")
 	metricHosts     = newDesc("hosts", "Hosts by status.", "status")
 	metricInstances = newDesc("instances", "Instances by vm_state.", "vm_state")
 	metricActive    = newDesc("operations_active", "Operations that are not finished, by kind and step.", "kind",
@@ -51,7 +53,7 @@ type collector struct{ s *Server }
 // Describe implements prometheus.Collector.
 func (c collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{metricLeader, metricApplied, metricCommit, metricTerm, metricPeers,
-		metricContact, metricDisk, metricHosts, metricInstances, metricActive,
+		metricContact, metricDisk, metricHealthy, metricClock, metricHosts, metricInstances, metricActive,
 		metricPending, metricBroker, metricOldest, metricPlans, metricLeases, metricImages,
 		metricVolumes, metricStoreSize, metricStoreFree, metricStorePromised} {
 		ch <- d
@@ -66,6 +68,8 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	s := c.s
 	gauge(metricLeader, oneIf(s.isEstablished()))
 	gauge(metricDisk, oneIf(s.node.DiskError() != nil))
+	gauge(metricHealthy, oneIf(s.condition() == nil))
+	gauge(metricClock, time.Duration(s.clockOffset.Load()).Seconds())
 	if at := s.node.LastContact(); !s.node.IsLeader() && !at.IsZero() {
 		gauge(metricContact, time.Since(at).Seconds())
 	}

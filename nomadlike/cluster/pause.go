@@ -14,7 +14,12 @@ func pause(ctx context.Context, attempt int) bool { return pauseAtLeast(ctx, att
 // pauseAtLeast is pause for a random time that is at least half of least.
 func pauseAtLeast(ctx context.Context, attempt int, least time.Duration) bool {
 	d := max(least, min(20*time.Millisecond<<min(attempt, 5), 200*time.Millisecond))
-	t := time.NewTimer(d/2 + rand.N(d/2+1))
+	return sleep(ctx, d/2+rand.N(d/2+1))
+}
+
+// sleep waits for d. It returns false if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
 	case <-t.C:

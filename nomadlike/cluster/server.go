@@ -146,7 +146,11 @@ type Server struct {
 	consent consent
 	started atomic.Bool // gossip is set
 	synced  atomic.Bool // see Synced
+	current atomic.Bool // the last read has succeeded
 	stalls  stalls
+
+	tooFewDisks atomic.Bool  // see watchPeers
+	clockOffset atomic.Int64 // see noteClock
 
 	usedFormat atomic.Uint32 // see format
 	identities identityLease
@@ -231,6 +235,7 @@ func (s *Server) Start(g *gossip.Pool) {
 	s.goRun(s.bootstrapLoop)
 	s.goRun(s.watchProgress)
 	s.goRun(s.probeLeader)
+	s.goRun(s.watchPeers)
 	s.goRun(s.runStateChecks)
 	s.goRun(func(ctx context.Context) { s.taskWorker().Run(ctx, s, s.cfg.ID) })
 	for n := range max(1, s.cfg.Workers) {
@@ -345,6 +350,7 @@ func (s *Server) Read(ctx context.Context) (state.Reader, error) {
 					"this server is behind the leader and did not catch up in time")
 			}
 			s.synced.Store(true)
+			s.current.Store(true)
 			s.identities.renew(asked)
 			scope.RecordRead()
 			return s.store.Snapshot(), nil

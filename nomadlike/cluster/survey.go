@@ -29,12 +29,13 @@ func (s *Server) Survey(ctx context.Context) []nomadlike.PeerStatus {
 			continue
 		}
 		wg.Go(func() {
+			sent := now()
 			r, err := s.identify(ctx, p.Addr)
 			if err != nil {
 				return
 			}
 			if r.ID == p.ID {
-				all[i].Answer = r
+				all[i].Answer, all[i].ClockAhead = r, clockAhead(r.Clock, sent, now())
 			} else {
 				all[i].Successor = r.ID
 			}
@@ -42,6 +43,29 @@ func (s *Server) Survey(ctx context.Context) []nomadlike.PeerStatus {
 	}
 	wg.Wait()
 	return all
+}
+
+// quickSurvey is Survey without the servers that need more than a second.
+func (s *Server) quickSurvey(ctx context.Context) []nomadlike.PeerStatus {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	return s.Survey(ctx)
+}
+
+// watchPeers keeps the parts of this server's health that depend on the others. Its calls also keep
+// the connections open that the servers need after an election.
+func (s *Server) watchPeers(ctx context.Context) {
+	for sleep(ctx, surveyInterval) {
+		all := s.quickSurvey(ctx)
+		good, bad, quorum := countDisks(all)
+		s.tooFewDisks.Store(bad > 0 && good < quorum)
+		// A server that gets no answers learns nothing about its clock.
+		if len(all) < 2 || slices.ContainsFunc(all, func(p nomadlike.PeerStatus) bool {
+			return p.ID != s.cfg.ID && p.Answer != nil
+		}) {
+			s.noteClock(clockOffset(all))
+		}
+	}
 }
 
 // allPeers returns the Raft peers, with and without a vote.
@@ -73,7 +97,8 @@ func (s *Server) identity() *structs.ServerIdentity {
 	if check := s.checks.newest.Load(); check != nil {
 		id.Check = *check
 	}
-	if err := s.problem(); err != nil {
+	id.BadDisk, id.Clock = s.node.DiskError() != nil, now()
+	if err := s.condition(); err != nil {
 		id.Problem = err.Error()
 	}
 	return id

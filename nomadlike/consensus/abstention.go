@@ -117,11 +117,14 @@ func (s guardedStable) SetUint64(key []byte, value uint64) error {
 	return s.StableStore.SetUint64(key, value)
 }
 
-// RequestPreVote asks for a pre-vote, unless the node abstains.
+// RequestPreVote asks for a pre-vote, unless the node abstains or has just resigned.
 func (t *edgeTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestPreVoteRequest,
 	resp *raft.RequestPreVoteResponse) error {
 	if t.votes.active.Load() {
 		return errAbstains
+	}
+	if t.resignedRecently() {
+		return errResigned
 	}
 	return t.NetworkTransport.RequestPreVote(id, target, req, resp)
 }

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"runtime"
@@ -14,32 +15,42 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// disk remembers whether the last write of Raft on this server failed. A leader that cannot write
-// steps down; DiskError lets the API tell operators why the cluster has no leader.
+// disk knows whether Raft on this server can write. See disk_watch.go for writes that do not return.
 type disk struct {
 	logger hclog.Logger
 	closed chan struct{}
 
 	mu sync.Mutex
-	// err is the result of the last write, without file names.
-	err error
+	// err and probeErr are the results of Raft's last write and of the last probe, without file names.
+	err, probeErr error
+	ticks         int         // counts the calls of tick
+	pending       map[int]int // number of running writes, by the tick at which they began
+	slowUntil     int         // the tick from which the disk no longer counts as slow
 }
 
-func newDisk(logger hclog.Logger) *disk { return &disk{logger: logger, closed: make(chan struct{})} }
+func newDisk(logger hclog.Logger) *disk {
+	return &disk{logger: logger, closed: make(chan struct{}), pending: map[int]int{}}
+}
 
 // wrote records the result of a write and returns it. It logs only changes, not every failure.
 func (d *disk) wrote(err error) error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	switch {
-	case err != nil && d.err == nil:
-		d.logger.Error("cannot write the Raft log, this server cannot lead or vote until it can",
-			"error", err)
-	case err == nil && d.err != nil:
-		d.logger.Info("can write the Raft log again")
-	}
-	d.err = reason(err)
+	d.record(&d.err, err)
 	return err
+}
+
+// record stores a result in a field of d. It logs without the lock, because the log may be on the
+// same disk.
+func (d *disk) record(last *error, err error) {
+	d.mu.Lock()
+	was := *last
+	*last = reason(err)
+	d.mu.Unlock()
+	switch {
+	case err != nil && was == nil:
+		d.logger.Error("cannot write to the disk of the Raft log", "error", err)
+	case err == nil && was != nil:
+		d.logger.Info("can write to the disk of the Raft log again")
+	}
 }
 
 // reason reduces the error of a write to the system's error code. API users see it, and must not
@@ -61,7 +72,7 @@ func (d *disk) close() { close(d.closed) }
 // meantime, insist ends the calling goroutine: to return would let Raft act on a term that was not
 // saved.
 func (d *disk) insist(write func() error) error {
-	for d.wrote(write()) != nil {
+	for d.wrote(d.timed(write)) != nil {
 		t := time.NewTimer(250 * time.Millisecond)
 		select {
 		case <-t.C:
@@ -73,11 +84,16 @@ func (d *disk) insist(write func() error) error {
 	return nil
 }
 
-// DiskError returns the error of the last write of Raft on this server, or nil if it succeeded.
-func (n *Node) DiskError() error {
-	n.disk.mu.Lock()
-	defer n.disk.mu.Unlock()
-	return n.disk.err
+// DiskError returns an error while writes to the disk of the log fail, hang or take seconds.
+func (n *Node) DiskError() error { return n.disk.problem() }
+
+func (d *disk) problem() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.ticks < d.slowUntil {
+		return errSlowDisk
+	}
+	return cmp.Or(d.err, d.probeErr)
 }
 
 // watchedLogs is a log store that records the result of each write.
@@ -91,7 +107,7 @@ func (l watchedLogs) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Lo
 
 // StoreLogs stores entries. Raft returns the error to the proposers of the entries.
 func (l watchedLogs) StoreLogs(es []*raft.Log) error {
-	if err := l.disk.wrote(l.LogStore.StoreLogs(es)); err != nil {
+	if err := l.disk.wrote(l.disk.timed(func() error { return l.LogStore.StoreLogs(es) })); err != nil {
 		return structs.Errorf(structs.KindUnavailable, "the server cannot write to its disk: %w", reason(err))
 	}
 	return nil
@@ -110,6 +126,11 @@ func (s watchedStable) Set(k, v []byte) error {
 
 // SetUint64 saves the value; it blocks while the disk refuses writes.
 func (s watchedStable) SetUint64(k []byte, v uint64) error {
+	// Raft writes its term again at each start, which must work on a full disk. After a failed
+	// write insist does not return, so a stored value is durable.
+	if old, err := s.GetUint64(k); err == nil && old == v {
+		return nil
+	}
 	return s.disk.insist(func() error { return s.StableStore.SetUint64(k, v) })
 }
 

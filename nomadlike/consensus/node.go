@@ -174,6 +174,10 @@ func newNode(cfg Config, m *machine, st stores) (*Node, error) {
 	if cfg.TrailingLogs == 0 {
 		n.loops.Go(func() { every(ctx, scheduleTick, n.adaptTrailing) })
 	}
+	n.loops.Go(func() { n.disk.watch(ctx, slowWrite+rc.HeartbeatTimeout) })
+	if cfg.DataDir != "" && cfg.Storage == nil {
+		n.loops.Go(func() { n.disk.probe(ctx, filepath.Join(cfg.DataDir, "raft")) })
+	}
 	n.batch = newBatcher(n.raft)
 	n.terms = &termCheck{n.raft, n.transport, rc.LocalID, map[raft.Server]chan struct{}{}}
 	n.verify = newVerifier(n.terms.majority)
@@ -327,12 +331,17 @@ func (n *Node) TransferLeadership() error { return wrap(n.raft.LeadershipTransfe
 // there is none.
 func (n *Node) Leader() (structs.ServerID, string) {
 	addr, id := n.raft.LeaderWithID()
+	if structs.ServerID(id) == n.id && n.transport.hasResigned(n.Term()) {
+		return "", ""
+	}
 	return structs.ServerID(id), string(addr)
 }
 
 // IsLeader reports whether this server considers itself the leader. Another server may have taken
 // over since; use Verify to rule that out.
-func (n *Node) IsLeader() bool { return n.raft.State() == raft.Leader }
+func (n *Node) IsLeader() bool {
+	return n.raft.State() == raft.Leader && !n.transport.hasResigned(n.Term())
+}
 
 // Term returns the current Raft term. A term has at most one leader.
 func (n *Node) Term() uint64 { return n.raft.CurrentTerm() }

@@ -3,6 +3,7 @@ package consensus
 import (
 	"context"
 	"strconv"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 )
@@ -23,6 +24,7 @@ type edgeTransport struct {
 	*raft.NetworkTransport
 	votes     *abstention
 	transfers transfers
+	resigned  atomic.Pointer[resignation]
 	heartbeat func(raft.RPC) // see SetHeartbeatHandler
 	out       chan raft.RPC
 	done      chan struct{} // closed when the node closes

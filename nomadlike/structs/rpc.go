@@ -71,6 +71,10 @@ type ServerIdentity struct {
 	UnreachedTerm uint64 `codec:"unreached,omitempty"`
 	// Images is empty if the server's program is too old to report it.
 	Images ImageCopies `codec:"images,omitempty"`
+	// BadDisk is set if writes to its disk fail, hang or take seconds.
+	BadDisk bool `codec:"disk,omitempty"`
+	// Clock is the time of the answer, or 0 if the server's program is too old to report it.
+	Clock Time `codec:"clock,omitempty"`
 }
 
 // ImageCopies says whether a server has its share of the image data.

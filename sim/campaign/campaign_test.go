@@ -54,6 +54,15 @@ func TestSeedsKeepTheInvariants(t *testing.T) {
 	require.Empty(t, missing, "no trace has these events")
 }
 
+// Without other faults, hung-disk requires a new leader within ten seconds.
+func TestHungDiskIsLeftInTime(t *testing.T) {
+	t.Parallel()
+	for r := range simulator.RunAll(t.Context(), 1, 8, "-fault=hung-disk") {
+		require.NoError(t, r.Err, "seed %d", r.Seed)
+		require.Contains(t, r.Trace, "hangs for")
+	}
+}
+
 // TestOneSeedGivesOneTrace compares traces with all logs. Their times count each turn of a goroutine.
 func TestOneSeedGivesOneTrace(t *testing.T) {
 	t.Parallel()

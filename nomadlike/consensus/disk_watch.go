@@ -1,0 +1,92 @@
+package consensus
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"runtime"
+	"time"
+)
+
+const (
+	// diskTick is the unit in which writes are timed. Ticks that the process misses do not count, so
+	// that a pause or a lack of processor time is not taken for a slow disk.
+	diskTick = 250 * time.Millisecond
+	// slowWrite plus Raft's heartbeat timeout is the longest time that a write may take.
+	slowWrite = 1500 * time.Millisecond
+	// probeInterval is the time between two probes of the disk.
+	probeInterval = 2 * time.Second
+	// probeBytes is the free space that a probe needs.
+	probeBytes = 256 << 10
+)
+
+var errSlowDisk = errors.New("writes hang or take seconds")
+
+// timed runs a write, and lets tick see it meanwhile.
+func (d *disk) timed(write func() error) error {
+	d.mu.Lock()
+	began := d.ticks
+	d.pending[began]++
+	d.mu.Unlock()
+	defer func() {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		if d.pending[began]--; d.pending[began] == 0 {
+			delete(d.pending, began)
+		}
+	}()
+	return write()
+}
+
+// tick marks the disk as slow if a write has been running for limit. The mark lasts until the next
+// probe would have renewed it. tick returns whether the disk is marked.
+func (d *disk) tick(limit time.Duration) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.ticks++
+	for began := range d.pending {
+		if d.ticks-began >= int(limit/diskTick) {
+			d.slowUntil = d.ticks + int((probeInterval+limit)/diskTick) + 2
+		}
+	}
+	return d.ticks < d.slowUntil
+}
+
+// watch times the writes until ctx ends.
+func (d *disk) watch(ctx context.Context, limit time.Duration) {
+	was := false
+	every(ctx, diskTick, func() {
+		// A busy process delays a write after each of its system calls, so it must delay ticks as much.
+		for range 4 {
+			runtime.Gosched()
+		}
+		slow := d.tick(limit)
+		if slow && !was {
+			d.logger.Error("writes to the disk of the Raft log hang or are slow", "limit", limit)
+		} else if was && !slow {
+			d.logger.Info("the disk of the Raft log answers in time again")
+		}
+		was = slow
+	})
+}
+
+// probe writes to a file in dir until ctx ends, so that an idle server notices a bad disk too.
+func (d *disk) probe(ctx context.Context, dir string) {
+	data := make([]byte, probeBytes)
+	once := func() {
+		d.record(&d.probeErr, d.timed(func() error { return writeProbe(filepath.Join(dir, "probe"), data) }))
+	}
+	once()
+	every(ctx, probeInterval, once)
+}
+
+// writeProbe reserves the space for data, but syncs only one byte, which spares the disk.
+func writeProbe(path string, data []byte) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(data)
+	return errors.Join(err, f.Truncate(1), f.Sync(), f.Close())
+}

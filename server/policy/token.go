@@ -24,6 +24,7 @@ type Token struct {
 	AuditID       string
 	ParentAuditID string   // of the first token of the chain that this one was made from, or ""
 	Methods       []string // password, token, ...
+	Stamp         uint32   // by which its issuer notices new passwords and disabled owners; 0 for none
 
 	TrustID             string // "" unless the token comes from a trust
 	ApplicationCredID   string // "" unless the token comes from an application credential

@@ -17,12 +17,12 @@ func bind(r state.Reader, c claims, now structs.Time) (*policy.Token, error) {
 	if c.expires <= now || identities.Revoked(r, c.audit) {
 		return nil, errInvalid
 	}
-	u, d := holderIn(r, c.user, c.issued)
+	u, d := holderIn(r, c.user, c.validFrom())
 	if u == nil || c.userIndex != 0 && c.userIndex != u.ModifyIndex || c.outdated(r) {
 		return nil, errInvalid
 	}
 	t := &policy.Token{IssuedAt: c.issued, ExpiresAt: c.expires, AuditID: c.audit, ParentAuditID: c.parent,
-		Methods: c.methods}
+		Methods: c.methods, Stamp: c.stamp}
 	t.UserID, t.UserName, t.UserDomain = u.ID, u.Name, u.DomainID
 	var p *identities.Project
 	if c.project != "" {
@@ -87,13 +87,13 @@ func holderIn(r state.Reader, id structs.UserID, issued structs.Time) (*identiti
 // token is too old for it. d is the user's domain, which usually is the project's too.
 func setProject(r state.Reader, t *policy.Token, c claims, d *identities.Domain) *identities.Project {
 	p := identities.GetProject(r, c.project)
-	if p == nil || !p.Enabled || c.issued < p.TokensFrom {
+	if p == nil || !p.Enabled || c.validFrom() < p.TokensFrom {
 		return nil
 	}
 	if d.ID != p.DomainID {
 		d = identities.GetDomain(r, p.DomainID)
 	}
-	if d == nil || !d.Enabled || c.issued < d.TokensFrom {
+	if d == nil || !d.Enabled || c.validFrom() < d.TokensFrom {
 		return nil
 	}
 	t.ProjectID, t.ProjectName, t.ProjectDomain = p.ID, p.Name, p.DomainID
@@ -104,7 +104,7 @@ func setProject(r state.Reader, t *policy.Token, c claims, d *identities.Domain)
 // old for it.
 func setDomain(r state.Reader, t *policy.Token, c claims) bool {
 	d := identities.GetDomain(r, c.domain)
-	if d == nil || !d.Enabled || c.issued < d.TokensFrom {
+	if d == nil || !d.Enabled || c.validFrom() < d.TokensFrom {
 		return false
 	}
 	t.DomainID, t.DomainName = d.ID, d.Name
@@ -144,7 +144,8 @@ func rolesOfTrust(r state.Reader, t *policy.Token, c claims, now structs.Time) (
 	if trust == nil || trust.TrusteeID != c.user || trust.ProjectID != c.project || c.project == "" {
 		return nil, errInvalid
 	}
-	trustor, original := holder(r, trust.TrustorID, c.issued), holder(r, originalTrustor(r, trust, now), c.issued)
+	from := c.validFrom()
+	trustor, original := holder(r, trust.TrustorID, from), holder(r, originalTrustor(r, trust, now), from)
 	if trustor == nil || original == nil {
 		return nil, errInvalid
 	}

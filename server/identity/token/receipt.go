@@ -58,8 +58,9 @@ func (a *attempt) addReceipt() error {
 		return errUnknown
 	}
 	user := structs.UserID(unpackID(r.User))
-	if structs.Time(r.ExpiresAt) <= a.now || user != a.user || holder(a.st, user, structs.Time(r.IssuedAt)) == nil ||
-		(claims{user: user, stamp: r.Stamp}).outdated(a.st) {
+	c := claims{user: user, issued: structs.Time(r.IssuedAt), stamp: r.Stamp}
+	if structs.Time(r.ExpiresAt) <= a.now || user != a.user || holder(a.st, user, c.validFrom()) == nil ||
+		c.outdated(a.st) {
 		return errUnknown
 	}
 	a.methods = append(a.methods, unpackMethods(r.Methods)...)

@@ -48,7 +48,7 @@ func (s *Service) IssueFor(ctx context.Context, st state.Reader, b Bearer) (*Iss
 // issue returns a token with the claims, after checking that they hold. A token of a trust consumes
 // one of the trust's uses.
 func (s *Service) issue(ctx context.Context, st state.Reader, c claims) (*Issued, error) {
-	c.expires = expiry(st, c)
+	c.expires, c.stamp = expiry(st, c), c.stampIn(st)
 	t, err := bind(st, c, c.issued)
 	if err != nil {
 		if c.trust != "" && structs.IsKind(err, structs.KindUnauthorized) { // Keystone answers 403 here
@@ -56,7 +56,6 @@ func (s *Service) issue(ctx context.Context, st state.Reader, c claims) (*Issued
 		}
 		return nil, err
 	}
-	c.stamp = c.stampIn(st)
 	text, err := s.auth.sign(st, c)
 	if err != nil {
 		return nil, err

@@ -3,6 +3,7 @@ package token
 import (
 	"encoding/binary"
 	"hash/crc32"
+	"math"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -42,3 +43,12 @@ func (c claims) stampIn(r state.Reader) uint32 {
 
 // outdated reports whether the stamp has changed. The tokens of older servers have none.
 func (c claims) outdated(r state.Reader) bool { return c.stamp != 0 && c.stamp != c.stampIn(r) }
+
+// validFrom returns the time to compare with those at which owners lost their tokens. A token with a
+// stamp passes each comparison, because a clock that was ahead would refuse it until its time has come.
+func (c claims) validFrom() structs.Time {
+	if c.stamp != 0 {
+		return math.MaxInt64
+	}
+	return c.issued
+}

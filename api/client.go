@@ -23,7 +23,7 @@ type TokenFunc func(ctx context.Context, fresh bool) (string, error)
 // Config holds the agent's address and the credentials.
 type Config struct {
 	Address string       // scheme://host:port of any agent
-	Token   TokenFunc    // nil sends no token, which only health and bootstrap accept
+	Token   TokenFunc    // nil sends no token, which only Health, Bootstrap and ResetPassword accept
 	HTTP    *http.Client // nil: http.DefaultClient
 }
 

@@ -27,3 +27,18 @@ type Administrator struct {
 func (c *Client) Bootstrap(ctx context.Context, request BootstrapRequest) (admin Administrator, err error) {
 	return admin, c.put(ctx, "/v1/identity/bootstrap", request, &admin)
 }
+
+// PasswordReset is the request and the result of ResetPassword.
+type PasswordReset struct {
+	// Secret is the content of the file reset-secret in the data directory of the called server. It is
+	// valid for one request.
+	Secret     string `json:"secret,omitempty"`
+	UserName   string `json:"user_name,omitempty"`   // "" is admin
+	DomainName string `json:"domain_name,omitempty"` // "" is Default
+	Password   string `json:"password,omitempty"`    // "" generates one
+}
+
+// ResetPassword sets a user's password, enables the user and ends the user's tokens. It needs no token.
+func (c *Client) ResetPassword(ctx context.Context, request PasswordReset) (done PasswordReset, err error) {
+	return done, c.put(ctx, "/v1/identity/reset-password", request, &done)
+}

@@ -16,8 +16,8 @@ import (
 )
 
 func init() {
-	registerParent(groupOperate, "identity", "Create the first administrator",
-		"Creates the first user, project and roles of a new cluster.")
+	registerParent(groupOperate, "identity", "Create the first administrator, or reset a password",
+		"Creates the first user, project and roles of a new cluster, and resets a lost password.")
 	register(func() *definition {
 		c := &identityBootstrap{}
 		return &definition{
@@ -57,12 +57,15 @@ func (c *identityBootstrap) run(ctx context.Context, s *session, _ []string) err
 		return usagef("-openrc conflicts with -json and -t (want only one of them)")
 	}
 	if c.passwordStdin {
-		line, err := bufio.NewReader(s.In).ReadString('\n')
-		if c.request.Password = strings.TrimRight(line, "\r\n"); c.request.Password == "" {
-			return usagef("no password on stdin (%v)", err)
+		var err error
+		if c.request.Password, err = passwordLine(s.In); err != nil {
+			return err
 		}
 	}
-	secretFile := c.useDataDir(&s.general)
+	secretFile := c.secretFile
+	if secretFile == "" {
+		secretFile = filepath.Join(useDataDir(&s.general, c.dataDir), agent.BootstrapSecretFile)
+	}
 	client, err := s.anonymous()
 	if err != nil {
 		return err
@@ -94,19 +97,25 @@ func (c *identityBootstrap) run(ctx context.Context, s *session, _ []string) err
 	})
 }
 
-// useDataDir returns the file with the secret. Without -secret-file it also takes the address and the
-// CA from the data directory, unless the user has named them.
-func (c *identityBootstrap) useDataDir(g *generalFlags) string {
-	if c.secretFile != "" {
-		return c.secretFile
+// passwordLine reads a password from the first line of in.
+func passwordLine(in io.Reader) (string, error) {
+	line, err := bufio.NewReader(in).ReadString('\n')
+	if line = strings.TrimRight(line, "\r\n"); line == "" {
+		return "", usagef("no password on stdin (%v)", err)
 	}
-	dir := cmp.Or(c.dataDir, os.Getenv("KILONOVA_DATA_DIR"), "/var/lib/kilonova")
+	return line, nil
+}
+
+// useDataDir returns a server's data directory, by default the usual one. It takes the address and the
+// CA from there, unless the user has named them.
+func useDataDir(g *generalFlags, dir string) string {
+	dir = cmp.Or(dir, os.Getenv("KILONOVA_DATA_DIR"), "/var/lib/kilonova")
 	if text, err := os.ReadFile(filepath.Join(dir, agent.AddressFile)); err == nil {
 		address, caFile, _ := strings.Cut(strings.TrimSpace(string(text)), "\n")
 		g.address = cmp.Or(g.explicitAddress(), address)
 		g.caCert = cmp.Or(g.caCert, caFile, os.Getenv("OS_CACERT"))
 	}
-	return filepath.Join(dir, agent.BootstrapSecretFile)
+	return dir
 }
 
 func openrcOf(a api.Administrator, caCert string) [][2]string {

@@ -232,5 +232,6 @@ func (a *agent) identityServices() (httpapi.Authenticator, *apis.Identity, error
 	o.TokenTTL, o.Endpoints = a.config.Server.TokenTTL, []identity.Endpoint{identity.Compute, identity.Identity, images,
 		identity.Placement, networks, storage, volumeV3}
 	secret, err := a.bootstrapSecret()
-	return auth, &apis.Identity{Tokens: auth, Options: o, BootstrapSecret: secret}, err
+	return auth, &apis.Identity{Tokens: auth, Options: o, BootstrapSecret: secret,
+		RedeemResetSecret: a.newResetSecret().redeem}, err
 }

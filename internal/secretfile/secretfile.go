@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"syscall"
 )
 
 // Write creates or replaces a regular file atomically and durably, with mode 0600.
@@ -32,4 +33,9 @@ func Install(path string, data []byte) error {
 		return err
 	}
 	return Write(path, data)
+}
+
+// DiskFull reports whether a write failed for lack of space.
+func DiskFull(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }

@@ -30,7 +30,7 @@ type Record struct {
 	Server    string    `json:"server"`
 	RequestID string    `json:"request_id"`
 	Caller    *Caller   `json:"caller,omitempty"` // nil without a token
-	// Account is the user whom a failed login names, if that user exists.
+	// Account is the user whom a failed login or a password reset names, if that user exists.
 	Account structs.UserID `json:"account,omitempty"`
 	Address string         `json:"address"`
 	Service string         `json:"service"`

@@ -47,6 +47,32 @@ func (s *Service) ChangePassword(ctx context.Context, id structs.UserID, current
 	return err
 }
 
+// ResetPassword gives a user a password without any authorization, for the owner of a server. It also
+// enables the user, and ends a lockout and the user's tokens. The password needs no change at first use.
+func (s *Service) ResetPassword(ctx context.Context, domain, name, password string) (*identities.User, error) {
+	hash, err := s.Passwords.Hash(ctx, password)
+	if err != nil {
+		return nil, err
+	}
+	return fsm.Retry(ctx, s.core, func(st state.Reader) (*identities.User, error) {
+		var old *identities.User
+		if d := identities.DomainByName(st, domain); d != nil {
+			old = identities.UserByName(st, d.ID, name)
+		}
+		if old == nil {
+			return nil, structs.Errorf(structs.KindNotFound, "no user %.64q in domain %.64q", name, domain)
+		}
+		u, now := *old, s.Time()
+		s.Security.SetPassword(&u, hash, now, true)
+		if u.Enabled, u.PasswordSelfAt = true, 0; s.Security.InactiveDays > 0 {
+			u.ActiveAt = now
+		}
+		_, err := identities.UserWrite.Propose(ctx, s.core, &identities.UserWriteRequest{
+			User: u, Index: old.ModifyIndex})
+		return &u, err
+	})
+}
+
 // verifyCurrentPassword returns the user if the password is right. It clears the count of failed
 // logins even if the new password is refused afterwards.
 func (s *Service) verifyCurrentPassword(ctx context.Context, id structs.UserID, password string,

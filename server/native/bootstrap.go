@@ -22,11 +22,12 @@ import (
 // cluster. No user exists yet, so the request must have the secret from the server's data directory
 // instead of a token; with "" all requests are refused. It succeeds once per cluster: the state
 // machine enforces this, so that only one of two simultaneous requests succeeds.
-func BootstrapService(secret string) *httpapi.Service {
+// others are further routes below /v1/identity.
+func BootstrapService(secret string, others ...httpapi.Route) *httpapi.Service {
 	handler := func(r *httpapi.Request) (any, error) { return bootstrap(r, secret) }
-	return newService("/v1/identity", []httpapi.Route{
+	return newService("/v1/identity", append([]httpapi.Route{
 		{Method: http.MethodPut, Path: "/bootstrap", Rule: httpapi.Anyone, Body: bootstrapSchema, Handler: handler,
-			Audited: true}})
+			Audited: true}}, others...))
 }
 
 var bootstrapSchema = schema.Must(`{"type": "object", "additionalProperties": false, "properties": {

@@ -40,6 +40,8 @@ type Identity struct {
 	Tokens          *token.Authenticator
 	Options         identity.Options
 	BootstrapSecret string
+	// RedeemResetSecret checks the secret of a password reset; nil refuses all.
+	RedeemResetSecret func(secret string) bool
 }
 
 // Services returns the HTTP services that a server with these parts offers.
@@ -47,7 +49,8 @@ func Services(p Parts) []*httpapi.Service {
 	all := computeapi.Services(p.Compute)
 	if i := p.Identity; i != nil {
 		all = append(all, identityapi.Services(p.Core, i.Tokens, i.Options)...)
-		all = append(all, native.BootstrapService(i.BootstrapSecret))
+		all = append(all, native.BootstrapService(i.BootstrapSecret,
+			native.PasswordResetRoute(i.Options, i.RedeemResetSecret)))
 	}
 	if p.Network != nil {
 		all = append(all, networkapi.Services(p.Network)...)

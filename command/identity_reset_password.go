@@ -1,0 +1,71 @@
+package command
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/command/agent"
+)
+
+func init() {
+	register(func() *definition {
+		c := &identityResetPassword{}
+		return &definition{
+			name: "identity reset-password", usage: "[options]", synopsis: "Reset a lost password, without a login",
+			agent: true, output: true, flags: c.flags, run: c.run,
+			prose: "Gives a user a new password and prints it. Run it on a running server, as a user who can " +
+				"read its data directory. It also enables the user, and ends a lockout and the user's tokens. " +
+				"The audit log records it.",
+		}
+	})
+}
+
+type identityResetPassword struct {
+	request       api.PasswordReset
+	passwordStdin bool
+	dataDir       string
+}
+
+func (c *identityResetPassword) flags(set *flag.FlagSet) {
+	set.StringVar(&c.request.UserName, "user", "", "`NAME` of the user. Default: admin")
+	set.StringVar(&c.request.DomainName, "domain", "", "`NAME` of the user's domain. Default: Default")
+	set.BoolVar(&c.passwordStdin, "password-stdin", false,
+		"Read the password from a line of stdin instead of generating one")
+	set.StringVar(&c.dataDir, "data-dir", "", "`PATH` of the server's data directory. Default: $KILONOVA_DATA_DIR, "+
+		"else /var/lib/kilonova")
+}
+
+func (c *identityResetPassword) run(ctx context.Context, s *session, _ []string) (err error) {
+	if c.passwordStdin {
+		if c.request.Password, err = passwordLine(s.In); err != nil {
+			return err
+		}
+	}
+	secret, err := os.ReadFile(filepath.Join(useDataDir(&s.general, c.dataDir), agent.ResetSecretFile))
+	if err != nil {
+		return fmt.Errorf("cannot read the reset secret (want the -data-dir of a running server, and its user): %w",
+			err)
+	}
+	c.request.Secret = strings.TrimSpace(string(secret))
+	client, err := s.anonymous()
+	if err != nil {
+		return err
+	}
+	if err := s.protectOutput(); err != nil {
+		return err
+	}
+	done, err := client.ResetPassword(ctx, c.request)
+	if err != nil {
+		return err
+	}
+	return s.print(done, func(w io.Writer) {
+		details(w, [][2]string{{"User", done.UserName}, {"Domain", done.DomainName}, {"Password", done.Password}})
+		s.notef("\nKeep the password: it cannot be shown again.")
+	})
+}

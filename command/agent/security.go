@@ -214,7 +214,9 @@ func (a *agent) bootstrapSecret() (string, error) {
 		lines += a.files().CA() + "\n"
 	}
 	if old, _ := os.ReadFile(address); string(old) != lines {
-		if err := secretfile.Install(address, []byte(lines)); err != nil {
+		if err := secretfile.Install(address, []byte(lines)); secretfile.DiskFull(err) {
+			a.logger.Warn("cannot record the address of this server", "error", err)
+		} else if err != nil {
 			return "", err
 		}
 	}

@@ -135,6 +135,8 @@ func (r *resolver) writable(path, dir string) {
 		if probe, err = os.CreateTemp(dir, ".probe-*"); err == nil {
 			_ = probe.Close()
 			err = os.Remove(probe.Name())
+		} else if secretfile.DiskFull(err) { // the agent runs, and reports that
+			return
 		}
 	}
 	if err != nil && r.system.windows {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/internal/secretfile"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
@@ -83,7 +85,12 @@ func New(cfg Config) (m *Member, err error) {
 	if m.ring.Keys == nil {
 		m.ring.Keys = [][]byte{m.authority.firstGossipKey()}
 	}
-	return m, errors.Join(m.adopt(keyring{Version: max(m.ring.Version, 1), Keys: m.ring.Keys}), m.certifySelf())
+	err = m.certifySelf()
+	if _, missing := os.Stat(cfg.Dir.Cert()); secretfile.DiskFull(err) && missing == nil {
+		cfg.Logger.Warn("keeping the previous certificate", "error", err)
+		err = nil
+	}
+	return m, errors.Join(m.adopt(keyring{Version: max(m.ring.Version, 1), Keys: m.ring.Keys}), err)
 }
 
 // Register adds the RPC methods. self is the agent's RPC address; server is nil on a client.

@@ -189,6 +189,9 @@ type OperationArgs struct {
 	// SealedSecret replaces Secret before fsm.FormatTrust. nomadlike.SecretKey encrypts it.
 	SealedSecret []byte `codec:"sealed,omitempty"`
 
+	// Reason says why the cluster did this by itself. Such an operation has no user.
+	Reason string `codec:"why,omitempty" since:"10"`
+
 	NewFlavor      *Flavor `codec:"nfl,omitempty"`  // that the instance has when it has moved
 	SameHost       bool    `codec:"same,omitempty"` // a resize may stay on its host
 	StayOff        bool    `codec:"off,omitempty"`  // an evacuated guest is not started

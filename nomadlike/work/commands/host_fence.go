@@ -2,6 +2,7 @@ package commands
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/google/uuid"
 
@@ -165,7 +166,33 @@ func restartAfterLease(tx *state.Txn, old *instances.Instance, s instances.Insta
 		postponedTable.Put(tx, &postponedStart{InstanceID: old.ID})
 		return false
 	}
-	return restart(tx, observed(tx, old, s, now), now)
+	if !restart(tx, observed(tx, old, s, now), now) {
+		return false
+	}
+	recordSelfStop(tx, old, now)
+	return true
+}
+
+// recordSelfStop adds the stop of a guest by its host to the actions of the instance. Its time is not
+// known, so it comes just before the start.
+func recordSelfStop(tx *state.Txn, ins *instances.Instance, now structs.Time) {
+	if !settings.Reached(tx, fsm.FormatCertificates) {
+		return
+	}
+	op, at := ownOperation(tx, ins, instances.OpStop, "self-stop"), now.Add(-time.Microsecond)
+	op.Args.PriorVM = instances.VMActive
+	op.Args.Reason = "The host lost contact with the cluster, or rebooted, and the guest was switched off."
+	op.Status, op.Generation = instances.OpSucceeded, ins.Generation
+	op.CreatedAt, op.UpdatedAt, op.FinishedAt = at, at, at
+	instances.PutOperation(tx, &op)
+}
+
+// ownOperation returns an operation that no user has asked for. name makes its id unique in the entry.
+func ownOperation(tx *state.Txn, ins *instances.Instance, kind instances.OperationKind,
+	name string) instances.Operation {
+	id := uuid.NewSHA1(uuid.NameSpaceOID, fmt.Appendf(nil, "%s/%s/%d", ins.ID, name, tx.Index())).String()
+	return instances.Operation{ID: structs.OperationID(id), InstanceID: ins.ID, ProjectID: ins.ProjectID,
+		RequestID: "req-" + id, Kind: kind}
 }
 
 // restart starts the guest of ins, a copy of a stopped instance. It returns false if it must not.
@@ -175,9 +202,12 @@ func restart(tx *state.Txn, ins *instances.Instance, now structs.Time) bool {
 		requireNoSwap(tx, ins, start) != nil {
 		return false
 	}
-	id := uuid.NewSHA1(uuid.NameSpaceOID, fmt.Appendf(nil, "%s/restart/%d", ins.ID, tx.Index())).String()
-	op := instances.Operation{ID: structs.OperationID(id), InstanceID: ins.ID, ProjectID: ins.ProjectID,
-		UserID: ins.UserID, RequestID: "req-" + id, Kind: instances.OpStart}
+	op := ownOperation(tx, ins, instances.OpStart, "restart")
+	if settings.Reached(tx, fsm.FormatCertificates) {
+		op.Args.Reason = "The host is back, and the cluster starts the guest again."
+	} else {
+		op.UserID = ins.UserID
+	}
 	op.Args.PriorVM = instances.VMStopped
 	_, _ = begin(tx, ins, op, now) // the kind has a table
 	return true

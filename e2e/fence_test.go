@@ -131,6 +131,18 @@ func TestStoppedAgentAndAutomaticFence(t *testing.T) {
 	require.Eventually(t, func() bool { return a.runsGuest(stop) }, time.Minute, 50*time.Millisecond)
 	f.awaitActive(stop, a)
 	require.NoFileExists(t, off)
+	var history struct{ InstanceActions []map[string]any }
+	require.NoError(t, f.cloud.get(f.cloud.compute.Endpoint+"servers/"+stop+"/os-instance-actions", &history))
+	for i, name := range []string{"start", "stop"} {
+		require.Equal(t, name, history.InstanceActions[i]["action"])
+		require.Nil(t, history.InstanceActions[i]["user_id"])
+		require.Contains(t, history.InstanceActions[i]["message"], "The host")
+	}
+	for id, want := range map[string]any{keep: nil, stop: "stop"} {
+		var shown struct{ Server map[string]any }
+		require.NoError(t, f.cloud.get(f.cloud.compute.Endpoint+"servers/"+id, &shown))
+		require.Equal(t, want, shown.Server["kilonova:on_partition"])
+	}
 
 	a.kill()
 	for _, pid := range a.pluginPIDs() {

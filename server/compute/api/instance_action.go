@@ -50,6 +50,9 @@ func actionView(r *httpapi.Request, op *instances.Operation) map[string]any {
 	v := map[string]any{"action": actionName(op.Kind), "instance_uuid": op.InstanceID, "request_id": op.RequestID,
 		"user_id":    op.UserID,
 		"project_id": op.ProjectID, "start_time": body.Micros(op.CreatedAt), "message": nil}
+	if op.Args.Reason != "" {
+		v["user_id"], v["message"] = nil, op.Args.Reason
+	}
 	if op.Status == instances.OpFailed {
 		v["message"] = "Error"
 	}

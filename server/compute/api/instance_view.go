@@ -311,6 +311,9 @@ func (w *viewer) appendExtended(b []byte, i *instances.Instance, s shape) []byte
 	b = body.AppendNullable(b, "OS-EXT-STS:task_state", string(i.Task))
 	b = body.AppendStringField(b, "OS-EXT-STS:vm_state", string(i.VM))
 	b = body.AppendIntField(b, "OS-EXT-STS:power_state", int64(i.Power))
+	if i.StopOnPartition { // only then, because strict clients know only Nova's keys
+		b = body.AppendStringField(b, "kilonova:on_partition", string(i.OnPartition()))
+	}
 	b = w.appendVolumes(b, i)
 	b = w.appendSecurityGroups(b, i)
 	if w.extended {

@@ -361,10 +361,12 @@ func (c *Client) heartbeats(ctx context.Context) {
 		bctx, cancel := context.WithTimeout(ctx, max(beat, time.Second))
 		resp, err := call[instances.HostHeartbeatResponse](bctx, c, "Host.Heartbeat", req)
 		cancel()
+		if err != nil && !failed && ctx.Err() == nil {
+			c.logger.Warn("no server answers heartbeats, retrying", "error", err)
+		} else if err == nil && failed {
+			c.logger.Info("a server answers heartbeats again")
+		}
 		if failed = err != nil; failed {
-			if ctx.Err() == nil {
-				c.logger.Debug("cannot renew leases, retrying", "error", err)
-			}
 			continue
 		}
 		if measured != nil {

@@ -379,3 +379,9 @@ func (noImages) Get(context.Context, *images.Image, []string) (*driver.Image, fu
 }
 
 func (noImages) Restore(context.Context, string, *images.Image) error { return nil }
+
+func (l *log) String() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.b.String()
+}

@@ -21,6 +21,8 @@ import (
 // work that was received in an earlier term may belong to another host by now.
 type hostLease struct {
 	changed chan struct{} // wakes leaseLoop
+	// ended, if set, is called at the end of a term with the stop list.
+	ended   func(stop []structs.InstanceID)
 	sending chan struct{} // capacity 1; held during SetLease, so that the newest call is the last
 
 	mu      sync.Mutex
@@ -64,7 +66,12 @@ func (l *hostLease) renew(ends time.Time, list *instances.StopList) (began bool)
 		l.term++
 		l.running, l.cancel = context.WithCancel(context.Background())
 	}
-	l.ends, l.timer = ends, time.AfterFunc(time.Until(ends), l.cancel)
+	cancel := l.cancel
+	l.ends, l.timer = ends, time.AfterFunc(time.Until(ends), func() {
+		if cancel(); l.ended != nil {
+			l.ended(l.stopList())
+		}
+	})
 	return began
 }
 
@@ -80,6 +87,12 @@ func (l *hostLease) setList(list *instances.StopList) {
 		l.stop = *list
 		wake(l.changed)
 	}
+}
+
+func (l *hostLease) stopList() []structs.InstanceID {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.stop.Instances
 }
 
 func (l *hostLease) currentTerm() uint64 {
@@ -125,8 +138,18 @@ func (l *hostLease) isStopped(id structs.InstanceID) bool {
 // the host asks for its work again.
 func (h *Host) renewLease(sent time.Time, ttlMS int64, list *instances.StopList) {
 	if h.lease.renew(sent.Add(time.Duration(ttlMS)*time.Millisecond), list) {
+		if h.lease.currentTerm() > 1 {
+			h.c.logger.Info("the host has a lease again", "host", h.cfg.Name)
+		}
 		wake(h.kick)
 		h.wantReconcile()
+	}
+}
+
+func (h *Host) logLeaseEnd(stop []structs.InstanceID) {
+	if h.ctx.Err() == nil {
+		h.c.logger.Warn("the host's lease has ended, guests with the policy stop are switched off", "host", h.cfg.Name,
+			"instance_ids", stop)
 	}
 }
 

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"io"
 	"os"
 	"testing"
 	"testing/synctest"
@@ -111,7 +112,7 @@ func TestForcedDownHostStopsGuestFirst(t *testing.T) {
 func TestOutageOfAllServers(t *testing.T) {
 	t.Parallel()
 	w, n := newWorld(t, shortLease), newNode(t, "a")
-	w.agent(n)
+	a := w.agent(n)
 	keep, stop := w.keepAndStop()
 	started := n.guest(keep).StartedAt
 	w.stops = false
@@ -128,6 +129,8 @@ func TestOutageOfAllServers(t *testing.T) {
 		w.untilVM(id, instances.VMActive)
 	}
 	require.Equal(t, started, n.guest(keep).StartedAt)
+	require.Regexp(t, `WARN.*no server answers heartbeats`, a.log.String())
+	require.Regexp(t, `WARN.*lease has ended.*`+string(stop)+`(?s:.*)has a lease again`, a.log.String())
 }
 
 // After an upgrade, a new driver gets the deadline although no server answers. The stopped guest
@@ -164,7 +167,8 @@ func testLeaseSurvivesAgent(t *testing.T, leave bool) {
 func TestNothingStartsWithoutLease(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		h := &Host{lease: newHostLease()}
+		h := &Host{c: &Client{logger: testLogger(t, "client", io.Discard)},
+			lease: newHostLease()}
 		admit := func(term uint64) error {
 			_, err := h.admit(t.Context(), "i", instances.StepStart, term)
 			return err

@@ -8,7 +8,7 @@ import (
 // Orphan is a guest that the cluster does not know, or that is newer than its instance.
 type Orphan struct {
 	InstanceID string `json:"instance_id"`
-	Name       string `json:"name"` // of the instance; "" if the cluster has none
+	Name       string `json:"name"` // of the instance; "" if it is not known
 	HostID     string `json:"host_id"`
 	Host       string `json:"host"`
 	Generation uint64 `json:"generation"`
@@ -16,14 +16,22 @@ type Orphan struct {
 	VCPUs      int64  `json:"vcpus"`
 	MemoryMiB  int64  `json:"memory_mib"`
 	Removing   bool   `json:"removing"`
+	// Unknown is set if the cluster has no instance for the guest. Name and the fields below are then
+	// from the host's record of it, or empty without one.
+	Unknown   bool   `json:"unknown,omitempty"`
+	ProjectID string `json:"project_id,omitempty"`
+	Flavor    string `json:"flavor,omitempty"` // its name
+	// Ports has the id and the MAC address of each port, as "ID=MAC", separated by commas.
+	Ports string `json:"ports,omitempty"`
 }
 
 // Adoption describes the instance for an orphan that the cluster has none for. An existing instance
-// takes only the flavor, and needs it only if the guest was resized.
+// takes only the flavor, and needs it only if the guest was resized. The defaults for a new one are in
+// the Orphan.
 type Adoption struct {
 	Name      string `json:"name,omitempty"`
 	Flavor    string `json:"flavor,omitempty"`     // id or name
-	ProjectID string `json:"project_id,omitempty"` // "" is the caller's
+	ProjectID string `json:"project_id,omitempty"` // "" is the guest's, or else the caller's
 }
 
 // Orphans returns the orphans of all hosts. For administrators.

@@ -332,7 +332,7 @@ func (w *world) newAgent(over *wire, nodes ...*node) *agent {
 	for _, n := range nodes {
 		a.hosts[n.id] = a.c.AddHost(HostConfig{ID: n.id, IDFile: "/data/of/" + n.name + "/host-id", Name: n.name,
 			Zone: "nova", DriverName: "fake", MaxBuilds: 50, Offer: n.offer,
-			LeaseFile: n.dir + "/lease"}, func(h *Host) driver.Driver {
+			LeaseFile: n.dir + "/lease", GuestDir: n.dir + "/guests"}, func(h *Host) driver.Driver {
 			fps, err := n.drv.Fingerprint(ctx)
 			require.NoError(t, err)
 			events, err := n.drv.Events(ctx)

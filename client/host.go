@@ -36,6 +36,7 @@ type Host struct {
 	restoring atomic.Bool // missing base images are being fetched
 	bootNoted atomic.Bool
 	orphans   sync.Map // ids of the orphans that were logged
+	origins   origins
 
 	followed sync.Map    // the server of each stream, by its name in follow
 	reopen   atomic.Bool // run must open the streams again
@@ -86,6 +87,7 @@ func newHost(c *Client, cfg HostConfig) *Host {
 		}, Logger: c.logger.With("host", cfg.Name)})
 	h.loadLease()
 	h.ctx, h.stop = context.WithCancel(c.ctx)
+	h.lease.ended, h.origins.dir = h.logLeaseEnd, cfg.GuestDir
 	return h
 }
 
@@ -567,6 +569,7 @@ func (h *Host) watch(ctx context.Context, addr string, epoch uint64) error {
 		}
 		h.lease.setList(b.Stop)
 		for _, w := range b.Work {
+			h.keepOrigin(w)
 			h.runner.DoInTerm(w, term)
 		}
 		if b.Reconcile {

@@ -84,7 +84,8 @@ func (h *Host) doReconcile(ctx context.Context, routine bool) error {
 		byID[id] = st
 		req.Guests = append(req.Guests, instances.Guest{
 			InstanceID: id, Generation: max(st.Generation, tasks[id].Generation()), Busy: tasks[id] != nil,
-			Power: instances.PowerState(st.Power), VCPUs: int64(st.VCPUs), MemoryMiB: st.MemoryMiB})
+			Power: instances.PowerState(st.Power), VCPUs: int64(st.VCPUs), MemoryMiB: st.MemoryMiB,
+			Origin: h.orphanOrigin(id)})
 	}
 	for id, t := range tasks { // guests that are being created
 		if byID[id] == nil {
@@ -114,7 +115,9 @@ func (h *Host) doReconcile(ctx context.Context, routine bool) error {
 	}
 	h.restoreImages(missing, resp.Instances)
 	h.unrecordedMachines = false
+	h.origins.prune(req.Guests)
 	for _, w := range resp.Instances {
+		h.keepOrigin(w)
 		st := byID[w.Instance.ID]
 		if st != nil && !w.Instance.HasMachine(runner.MachineOf(st)) {
 			h.unrecordedMachines = true
@@ -186,11 +189,14 @@ func (h *Host) restoreImages(files []string, known []instances.Work) {
 	})
 }
 
-// warnOrphan logs an orphan, once in the life of this process.
+// warnOrphan notes and logs an orphan, once in the life of this process.
 func (h *Host) warnOrphan(what string, id structs.InstanceID, fields ...any) {
 	if _, logged := h.orphans.LoadOrStore(id, true); !logged {
 		h.c.logger.Warn(what+": adopt or remove it with `kilonova host orphans`",
 			append([]any{"host", h.cfg.Name, "instance_id", id}, fields...)...)
+		if h.origins.read(id) != nil {
+			h.wantReconcile() // the next request has the origin
+		}
 	}
 }
 

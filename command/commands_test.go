@@ -81,6 +81,7 @@ func TestBadArguments(t *testing.T) {
 		{"host fence", "takes one argument"},
 		{"host orphans -remove a", "missing HOST"},
 		{"host orphans -remove a -adopt a h", "conflicts"},
+		{"host orphans -adopt-all -remove a h", "conflicts"},
 		{"host orphans -name a", "need -adopt"},
 		{"instance evacuate", "takes one argument"},
 		{"migration status", "takes one argument"},

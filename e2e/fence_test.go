@@ -183,21 +183,28 @@ func TestOrphansAfterRestore(t *testing.T) {
 	moved, backup := f.runOn(a, flavor, "keep"), filepath.Join(t.TempDir(), "backup")
 	f.cli("operator", "snapshot", "save", backup)
 	wanted, unwanted := f.runOn(b, flavor, "keep"), f.runOn(b, flavor, "keep")
+	renamed := f.runOn(b, flavor, "keep")
+	const identity = "{{.name}} {{.project_id}}"
+	was := f.cli("instance", "status", wanted, "-t", identity)
 	f.cli("instance", "migrate", "-host", b.name, moved)
 	f.cli("instance", "resize", "-confirm", moved)
 	used := f.cli("host", "status", b.name, "-t", "{{.used.memory_mib}}")
 	f.cli("operator", "snapshot", "restore", backup)
-	f.awaitCLI("3", "{{len .}}", "host", "orphans")
+	f.awaitCLI("4", "{{len .}}", "host", "orphans")
 	f.awaitCLI(used, "{{.used.memory_mib}}", "host", "status", b.name)
 	f.awaitCLI("SHUTOFF", "{{.status}}", "instance", "status", moved)
-	require.Regexp(t, wanted+` +client-2 +\(unknown\) +1 +yes`, f.cli("host", "orphans", b.name))
+	f.awaitCLI(was+" flavor-test",
+		`{{range .}}{{if eq .instance_id "`+wanted+`"}}`+identity+" {{.flavor}}{{end}}{{end}}",
+		"host", "orphans", b.name)
 
 	f.cli("host", "orphans", "-adopt", moved, b.name)
-	f.cli("host", "orphans", "-adopt", wanted, "-flavor", "flavor-test", "-name", "found", b.name)
+	f.cli("host", "orphans", "-adopt", renamed, "-flavor", "flavor-test", "-name", "found", b.name)
 	f.cli("host", "orphans", "-remove", unwanted, b.name)
+	f.cli("host", "orphans", "-adopt-all")
 	f.awaitCLI("0", "{{len .}}", "host", "orphans")
+	require.Equal(t, was, f.cli("instance", "status", wanted, "-t", identity))
 	require.False(t, b.runsGuest(unwanted))
-	for _, id := range []string{moved, wanted} {
+	for _, id := range []string{moved, wanted, renamed} {
 		f.awaitActive(id, b)
 		require.True(t, b.runsGuest(id))
 		require.Equal(t, 1, strings.Count(b.out.String(), "orphans`: host=client-2 instance_id="+id))

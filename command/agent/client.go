@@ -119,6 +119,7 @@ func letThrough(dirs ...string) error {
 func (a *agent) addHost(driverName string, l localHost) error {
 	h := a.client.AddHost(client.HostConfig{ID: l.id, IDFile: l.idFile, Name: l.name, Zone: a.config.Zone,
 		DriverName: driverName, LeaseFile: l.prefix + ".lease", BootFile: l.prefix + ".boot",
+		GuestDir:     l.prefix + ".guests",
 		ResumeGuests: a.config.Client.ResumeGuests, FakeChecks: driverName == "fake",
 		Reserved: a.config.Client.Reserved.Resources(), Physical: a.physicalNetworks(),
 		Offer: a.config.Client.Offer, External: a.externalVolumes()},

@@ -2,12 +2,14 @@ package native
 
 import (
 	"cmp"
+	"strings"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
@@ -27,7 +29,14 @@ func listOrphans(r *httpapi.Request) (any, error) {
 			Host: instances.GetHost(st, o.HostID).Name, PowerState: int(g.Power), VCPUs: g.VCPUs,
 			MemoryMiB: g.MemoryMiB, Removing: o.Remove}
 		if ins := instances.GetInstance(st, g.InstanceID); ins != nil && !ins.Deleted() {
-			v.Name = ins.Name
+			v.Name, v.ProjectID, v.Flavor = ins.Name, string(ins.ProjectID), ins.Flavor.Name
+		} else if v.Unknown = true; g.Origin != nil {
+			v.Name, v.ProjectID, v.Flavor = g.Origin.Name, string(g.Origin.ProjectID), g.Origin.Flavor
+			var ports []string
+			for _, p := range g.Origin.Ports {
+				ports = append(ports, string(p.ID)+"="+p.MAC)
+			}
+			v.Ports = strings.Join(ports, ",")
 		}
 		out = append(out, v)
 	}
@@ -47,6 +56,17 @@ func adoptOrphan(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	id, user := structs.InstanceID(r.Vars["instance"]), r.Caller.UserID
+	if origin := originOf(st, id, h.ID); origin != nil {
+		in.Name, in.ProjectID = cmp.Or(in.Name, origin.Name), cmp.Or(in.ProjectID, string(origin.ProjectID))
+		if in.Flavor == "" && instances.GetFlavor(st, origin.FlavorID) != nil {
+			in.Flavor = string(origin.FlavorID)
+		}
+		in.Flavor = cmp.Or(in.Flavor, origin.Flavor) // an operator may have created it again
+		if in.ProjectID == string(origin.ProjectID) {
+			user = cmp.Or(origin.UserID, user)
+		}
+	}
 	flavor, project := structs.FlavorID(in.Flavor), structs.ProjectID(in.ProjectID)
 	if flavor != "" && instances.GetFlavor(st, flavor) == nil {
 		if f := instances.FlavorByName(st, in.Flavor); f != nil {
@@ -58,12 +78,20 @@ func adoptOrphan(r *httpapi.Request) (any, error) {
 		identities.GetUser(st, r.Caller.UserID) != nil {
 		return nil, httpapi.BadRequest("unknown project %s (want the id of a project)", project)
 	}
-	id := structs.InstanceID(r.Vars["instance"])
 	_, err = commands.OrphanAdopt.Propose(r.Context(), r.Core, &instances.OrphanAdoptRequest{
 		OrphanRequest: instances.OrphanRequest{HostID: h.ID, InstanceID: id}, Name: in.Name, FlavorID: flavor,
-		ProjectID: cmp.Or(project, r.Caller.ProjectID), UserID: r.Caller.UserID,
+		ProjectID: cmp.Or(project, r.Caller.ProjectID), UserID: user,
 		Now: structs.TimeOf(time.Now())})
 	return map[string]any{"instance_id": id}, err
+}
+
+// originOf returns the host's record of an orphan whose instance the state lacks, or nil.
+func originOf(st state.Reader, id structs.InstanceID, host structs.HostID) *instances.GuestOrigin {
+	o, ins := instances.GetOrphan(st, id, host), instances.GetInstance(st, id)
+	if o == nil || ins != nil && !ins.Deleted() {
+		return nil
+	}
+	return o.Guest.Origin
 }
 
 func removeOrphan(r *httpapi.Request) (any, error) {

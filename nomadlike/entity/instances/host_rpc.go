@@ -153,6 +153,24 @@ type Guest struct {
 	// Hardware is what the guest has of its host, which may be nothing. It is nil if the host does not
 	// know that.
 	Hardware *hardware.Assignment `codec:"hw,omitempty" since:"10,drop"`
+	// Origin is set for an orphan, if its host has a record of it.
+	Origin *GuestOrigin `codec:"o,omitempty" since:"10,drop"`
+}
+
+// GuestOrigin is what a host keeps of a guest's instance, for a cluster that has lost the instance.
+type GuestOrigin struct {
+	Name      string            `codec:"n"`
+	ProjectID structs.ProjectID `codec:"p"`
+	UserID    structs.UserID    `codec:"u"`
+	FlavorID  structs.FlavorID  `codec:"f"`
+	Flavor    string            `codec:"fn"` // its name
+	Ports     []GuestPort       `codec:"ports,omitempty"`
+}
+
+// GuestPort is a port in a GuestOrigin.
+type GuestPort struct {
+	ID  structs.PortID `codec:"id"`
+	MAC string         `codec:"m"`
 }
 
 // HostReconcileRequest asks what should be on a host, given what is.

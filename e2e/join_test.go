@@ -125,15 +125,19 @@ func (in *installer) await(command, word string, n int) {
 
 // followGuide starts servers and clients as the operators' guide says, and returns a used token.
 func (in *installer) followGuide(nServers, nClients int) (servers, clients []*agent, token string) {
+	return in.followGuideWith("server {\n"+steadyLeader+"}\n", nServers, nClients)
+}
+
+// followGuideWith is followGuide with other settings for the servers.
+func (in *installer) followGuideWith(conf string, nServers, nClients int) (servers, clients []*agent, token string) {
 	guide := func(heading string) []string { return codeBlocks(in.t, operatingPage, heading) }
-	const patient = "server {\n" + steadyLeader + "}\n"
-	servers = []*agent{in.machine("server-1", 1, patient+"tls { auto = true }")} // not the default on loopback
+	servers = []*agent{in.machine("server-1", 1, conf+"tls { auto = true }")} // not the default on loopback
 	in.start(in.first, guide("The first server")[0], "")
 	awaitOutput(in.first, "entering leader state")
 	in.run(guide("The first administrator")[0])
 	token = in.run(guide("Servers")[0])
 	for i := 2; i <= nServers; i++ {
-		servers = append(servers, in.machine(fmt.Sprint("server-", i), i, patient))
+		servers = append(servers, in.machine(fmt.Sprint("server-", i), i, conf))
 		in.start(servers[i-1], guide("Servers")[1], token)
 	}
 	token = in.run(guide("Clients")[0])

@@ -50,6 +50,7 @@ type Server struct {
 	raft     chan net.Conn
 	join     func(context.Context, *bufio.Reader) (any, error) // nil without HandleJoin
 	refusals refusals
+	gate     *gate        // nil without PreferServers
 	sessions atomic.Int64 // number of the open ones
 
 	calls       chan func() // see goReusing
@@ -194,7 +195,7 @@ func (s *Server) serveConn(raw net.Conn) {
 	_ = raw.SetDeadline(time.Now().Add(handshakeTimeout))
 	conn := raw
 	if s.tls != nil {
-		tc := tls.Server(raw, s.tls.incoming(s.join != nil))
+		tc := tls.Server(raw, s.gate.beforeHandshakes(s.tls.incoming(s.join != nil)))
 		if err := tc.Handshake(); err != nil {
 			s.logRefusal(raw, "TLS handshake failed", "error", err)
 			return
@@ -225,6 +226,9 @@ func (s *Server) serveConn(raw net.Conn) {
 		case <-s.ctx.Done():
 		}
 	case byteRPC:
+		if s.gate != nil && (!peer.Server || s.tls == nil) {
+			conn = &gatedConn{Conn: conn, g: s.gate}
+		}
 		s.serveSession(conn, peer)
 	default:
 		s.logRefusal(raw, "unknown protocol on the RPC port (is TLS enabled on only one side?)",
@@ -280,6 +284,9 @@ func (s *Server) serveCall(out *output, conn *yamux.Stream, r *bufio.Reader, pee
 		}
 		_ = writeFrames(conn, replyOf(err))
 		return false
+	}
+	if c, gated := out.conn.(*gatedConn); gated && h.who == ServerOnly {
+		c.ofServer.Store(true)
 	}
 	ctx, cancel := s.callContext(call.TimeoutMS)
 	defer cancel()

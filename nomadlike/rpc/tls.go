@@ -60,6 +60,9 @@ func (t *TLS) Reload(f TLSFiles) error {
 		out = &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{cert}, RootCAs: pool,
 			ServerName: f.ServerName}
 	}
+	if cert.Leaf != nil && IdentityOf(cert.Leaf).Server {
+		out.NextProtos = []string{serverProtocol}
+	}
 	t.pair.Store(&tlsPair{in, out, anyOut, f.VerifyHostID})
 	return nil
 }

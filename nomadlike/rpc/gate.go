@@ -1,0 +1,142 @@
+package rpc
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"runtime"
+	"runtime/metrics"
+	"slices"
+	"sync/atomic"
+	"time"
+)
+
+// Go has no priorities: it runs goroutines in the order in which they become ready, and looks at the
+// network rarely while it is busy. When a server is lost, thousands of hosts connect and retry at once. On
+// servers with little processor time, Raft's messages would wait behind them for longer than an election
+// may take. So the work of hosts waits at a gate, outside of the runtime's queues.
+
+const (
+	// gateTick is the interval in which the gate gets an allowance. Its unit is one message of a host.
+	gateTick = time.Millisecond
+	// busyAllowance and idleAllowance are for each processor, if other goroutines wait for one and if not.
+	busyAllowance, idleAllowance = 1, 8
+	handshakeCost                = 16
+	// A timer that is more than lateTimer late shows that the process has had no processor.
+	watchInterval, lateTimer = 50 * time.Millisecond, 100 * time.Millisecond
+	// settleTime is how long messages pass the gate after that, and after an election.
+	settleTime = 5 * time.Second
+	// serverProtocol is offered by servers in their TLS handshakes, which then skip the gate. It proves
+	// nothing, and gives no other right.
+	serverProtocol = "kilonova-server"
+)
+
+// gate lets hosts have the processor time that the rest of a server leaves, and a minimum. All their
+// handshakes pass it, and their messages while Raft is in danger.
+type gate struct {
+	ctx                  context.Context
+	handshakes, messages chan struct{} // a send passes the gate
+	inDanger             atomic.Bool
+}
+
+// PreferServers puts the work of hosts behind that of servers. electing reports whether the server knows
+// no leader. It must be called before Serve.
+func (s *Server) PreferServers(electing func() bool) {
+	s.gate = &gate{ctx: s.ctx, handshakes: make(chan struct{}), messages: make(chan struct{})}
+	s.wg.Go(func() { s.gate.watch(electing) })
+	s.wg.Go(func() { s.gate.admit(runtime.GOMAXPROCS(0), waitingGoroutines()) })
+}
+
+// watch sets inDanger.
+func (g *gate) watch(electing func() bool) {
+	var until time.Time
+	for before := time.Now(); g.sleep(watchInterval); before = time.Now() {
+		if electing() || time.Since(before) > watchInterval+lateTimer {
+			until = time.Now().Add(settleTime)
+		}
+		g.inDanger.Store(time.Now().Before(until))
+	}
+}
+
+// admit lets handshakes and messages pass in turn, each in the order of their arrival.
+func (g *gate) admit(processors int, waiting func() uint64) {
+	for allowance := 0; ; {
+		select {
+		case <-g.handshakes:
+			allowance -= handshakeCost
+		case <-g.messages:
+			allowance--
+		case <-g.ctx.Done():
+			return
+		}
+		for allowance <= 0 && g.sleep(gateTick) {
+			if waiting() > 0 {
+				allowance += busyAllowance * processors
+			} else {
+				allowance += idleAllowance * processors
+			}
+		}
+	}
+}
+
+// waitingGoroutines returns a function that counts those which wait for a processor.
+func waitingGoroutines() func() uint64 {
+	sample := []metrics.Sample{{Name: "/sched/goroutines/runnable:goroutines"}}
+	return func() uint64 {
+		metrics.Read(sample)
+		return sample[0].Value.Uint64()
+	}
+}
+
+func (g *gate) sleep(d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-g.ctx.Done():
+		return false
+	}
+}
+
+// beforeHandshakes returns a configuration whose handshakes wait before their costly part. One fails when
+// its host is about to give up, and not earlier, because the host would only dial again. g may be nil.
+func (g *gate) beforeHandshakes(c *tls.Config) *tls.Config {
+	if g == nil {
+		return c
+	}
+	c = c.Clone()
+	c.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		if slices.Contains(hello.SupportedProtos, serverProtocol) {
+			return nil, nil
+		}
+		ctx, cancel := context.WithTimeout(g.ctx, handshakeTimeout-time.Second)
+		defer cancel()
+		select {
+		case g.handshakes <- struct{}{}:
+			return nil, nil
+		case <-ctx.Done():
+			return nil, errBusy
+		}
+	}
+	return c
+}
+
+var errBusy = errors.New("this server is busy with other hosts")
+
+// gatedConn is the connection of a host.
+type gatedConn struct {
+	net.Conn
+	g        *gate
+	ofServer atomic.Bool // without TLS, only its calls tell
+}
+
+func (c *gatedConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if c.g.inDanger.Load() && !c.ofServer.Load() {
+		select {
+		case c.g.messages <- struct{}{}:
+		case <-c.g.ctx.Done():
+		}
+	}
+	return n, err
+}

@@ -1,0 +1,65 @@
+package rpc
+
+import (
+	"context"
+	"crypto/tls"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// endless always has data.
+type endless struct{ net.Conn }
+
+func (endless) Read(p []byte) (int, error) { return len(p), nil }
+
+func TestMessagesOfHostsWaitOnlyWhileRaftIsInDanger(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		g := &gate{ctx: t.Context(), messages: make(chan struct{})}
+		var electing atomic.Bool
+		var waiting atomic.Uint64
+		go g.watch(electing.Load)
+		go g.admit(1, waiting.Load)
+		const hosts = 800
+		crowd := func(ofServer bool) time.Duration {
+			time.Sleep(2 * watchInterval)
+			began := time.Now()
+			var wg sync.WaitGroup
+			for range hosts {
+				c := &gatedConn{Conn: endless{}, g: g}
+				c.ofServer.Store(ofServer)
+				wg.Go(func() { _, _ = c.Read(nil) })
+			}
+			wg.Wait()
+			return time.Since(began)
+		}
+		require.Zero(t, crowd(false))
+		electing.Store(true)
+		require.InEpsilon(t, hosts/idleAllowance*gateTick, crowd(false), 0.05)
+		require.Zero(t, crowd(true))
+		electing.Store(false)
+		waiting.Store(1)
+		require.InEpsilon(t, hosts/busyAllowance*gateTick, crowd(false), 0.05, "the new leader is busy")
+		time.Sleep(settleTime)
+		require.Zero(t, crowd(false))
+	})
+}
+
+func TestHandshakesOfServersSkipTheGate(t *testing.T) {
+	t.Parallel()
+	config, err := NewTLS(newAuthority(t).issue(t, "server.RegionOne.kilonova"))
+	require.NoError(t, err)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	admit := (&gate{ctx: ctx}).beforeHandshakes(&tls.Config{}).GetConfigForClient
+	_, err = admit(&tls.ClientHelloInfo{SupportedProtos: config.outgoing(false).NextProtos})
+	require.NoError(t, err)
+	_, err = admit(&tls.ClientHelloInfo{})
+	require.ErrorIs(t, err, errBusy)
+}

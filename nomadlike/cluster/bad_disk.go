@@ -16,11 +16,11 @@ const diskCheckInterval = 250 * time.Millisecond
 func (s *Server) resignOnBadDisk(ctx context.Context) {
 	for wait := diskCheckInterval; sleep(ctx, wait); {
 		wait = diskCheckInterval
-		term, cause := s.node.Term(), s.node.DiskError()
+		term, cause := s.node.Term(), s.node.DiskFailure()
 		if cause == nil || !s.node.IsLeader() {
 			continue
 		}
-		if good, _, quorum := countDisks(s.quickSurvey(ctx)); good >= quorum && s.node.DiskError() != nil {
+		if good, _, quorum := countDisks(s.quickSurvey(ctx)); good >= quorum && s.node.DiskFailure() != nil {
 			s.node.Resign(term)
 			s.logger.Error("giving up the leadership because of the disk", "error", cause)
 			return

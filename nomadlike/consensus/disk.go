@@ -26,6 +26,9 @@ type disk struct {
 	ticks         int         // counts the calls of tick
 	pending       map[int]int // number of running writes, by the tick at which they began
 	slowUntil     int         // the tick from which the disk no longer counts as slow
+	slowEnded     int         // the tick at which the last write ended, if it was slow; else 0
+	hangs         bool        // a write takes twice the limit, or is slow like the one before
+	limit         int         // the ticks from which a write is slow; 0 before the first tick
 }
 
 func newDisk(logger hclog.Logger) *disk {
@@ -86,6 +89,18 @@ func (d *disk) insist(write func() error) error {
 
 // DiskError returns an error while writes to the disk of the log fail, hang or take seconds.
 func (n *Node) DiskError() error { return n.disk.problem() }
+
+// DiskFailure is DiskError without a single slow write, which a busy disk has too.
+func (n *Node) DiskFailure() error { return n.disk.failure() }
+
+func (d *disk) failure() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.hangs {
+		return errSlowDisk
+	}
+	return cmp.Or(d.err, d.probeErr)
+}
 
 func (d *disk) problem() error {
 	d.mu.Lock()

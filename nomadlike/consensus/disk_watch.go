@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"syscall"
 	"time"
 )
 
@@ -35,6 +36,11 @@ func (d *disk) timed(write func() error) error {
 		if d.pending[began]--; d.pending[began] == 0 {
 			delete(d.pending, began)
 		}
+		if d.limit > 0 && d.ticks-began >= d.limit {
+			d.slowEnded = d.ticks
+		} else {
+			d.slowEnded, d.hangs = 0, false
+		}
 	}()
 	return write()
 }
@@ -44,10 +50,11 @@ func (d *disk) timed(write func() error) error {
 func (d *disk) tick(limit time.Duration) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.ticks++
+	d.ticks, d.limit = d.ticks+1, int(limit/diskTick)
 	for began := range d.pending {
-		if d.ticks-began >= int(limit/diskTick) {
+		if age := d.ticks - began; age >= d.limit {
 			d.slowUntil = d.ticks + int((probeInterval+limit)/diskTick) + 2
+			d.hangs = d.hangs || age >= 2*d.limit || d.slowEnded != 0 && began >= d.slowEnded
 		}
 	}
 	return d.ticks < d.slowUntil
@@ -84,7 +91,9 @@ func (d *disk) probe(ctx context.Context, dir string) {
 // writeProbe reserves the space for data, but syncs only one byte, which spares the disk.
 func writeProbe(path string, data []byte) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
-	if err != nil {
+	if errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) { // no fault of the disk
+		return nil
+	} else if err != nil {
 		return err
 	}
 	_, err = f.Write(data)

@@ -18,6 +18,13 @@ func TestSlowDiskIsAnErrorUntilWritesAreQuick(t *testing.T) {
 		write(time.Second)
 		require.NoError(t, d.problem())
 		write(3 * time.Second)
+		require.NoError(t, d.failure(), "one slow write")
+		write(3 * time.Second)
+		require.ErrorIs(t, d.failure(), errSlowDisk, "two in a row")
+		write(0)
+		require.NoError(t, d.failure())
+		write(5 * time.Second)
+		require.ErrorIs(t, d.failure(), errSlowDisk, "one that hangs")
 		for range 3 {
 			time.Sleep(probeInterval)
 			write(time.Second)

@@ -37,6 +37,7 @@ type check struct {
 	name        string // of a role or a rule
 	to          *check // rule, isAdmin: the referenced rule, set by link
 	want        bool   // isAdmin
+	unknown     bool   // never: it stands for a check that cannot be made
 	left, right operand
 	l, r        string // literals, or attributes' names; field: the value as it is written, and to compare with
 
@@ -166,6 +167,29 @@ func (c *check) references(f func(*check)) {
 	for _, k := range c.kids {
 		k.references(f)
 	}
+}
+
+type visited struct {
+	*check
+	negated bool
+}
+
+// negatesUnknown reports whether an unknown check is below an odd number of nots, also in other rules.
+func (c *check) negatesUnknown(defs definitions, block string, negated bool, seen map[visited]bool) bool {
+	if seen[visited{c, negated}] {
+		return false
+	}
+	seen[visited{c, negated}] = true
+	kids := c.kids
+	if c.op == rule || c.op == isAdmin {
+		if d := defs.find(block, c.name); d != nil {
+			kids = []*check{d.check}
+		}
+	}
+	turns := c.op == not || c.op == isAdmin && !c.want
+	return c.unknown && negated || slices.ContainsFunc(kids, func(k *check) bool {
+		return k.negatesUnknown(defs, block, negated != turns, seen)
+	})
 }
 
 func (c *check) size() int {

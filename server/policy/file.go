@@ -302,9 +302,15 @@ func (f *file) overlay(defs definitions, wrong *problems) (notes []string) {
 		o.check.references(func(c *check) {
 			if f.lenient && defs.find(o.Block, c.name) == nil { // link reports it otherwise
 				f.doubt(wrong, o.Where, isFalse, "rule %s: unknown rule %q", o.Path(), c.name)
-				c.op = never
+				c.op, c.unknown = never, true
 			}
 		})
+	}
+	for _, o := range f.rules {
+		if f.lenient && o.check.negatesUnknown(defs, o.Block, false, map[visited]bool{}) {
+			wrong.add(o.Where, "rule %s: `not` would turn a check that is unknown here into a permission (remove "+
+				"it, or use a role)", o.Path())
+		}
 	}
 	return append(f.notes, notes...)
 }

@@ -139,7 +139,7 @@ func (v *vocabulary) single(text string) (*check, error) {
 	c, err := v.strictSingle(text)
 	if v.warn != nil && errors.As(err, new(unknownError)) {
 		v.warn(err)
-		return &check{op: never}, nil
+		return &check{op: never, unknown: true}, nil
 	}
 	return c, err
 }

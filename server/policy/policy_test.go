@@ -472,7 +472,6 @@ func TestLenientFile(t *testing.T) {
 		`"unused": "role:admin"`:                 true,
 		rule(`"role:member or site_flag:True"`):  true,
 		rule(`"role:member and site_flag:True"`): false,
-		rule(`"not site_flag:True"`):             true,
 		rule(`[["site_flag:True"]]`):             false,
 		rule(`"project_id:%(site)s"`):            false,
 		rule(`"is_admin:1"`):                     false,
@@ -488,7 +487,8 @@ func TestLenientFile(t *testing.T) {
 		require.Regexp(t, `^p:\d: `, s.Notes()[0])
 		require.Equal(t, allowed, allows(s, name, MemberOrAdmin, member, Target{ProjectID: "p"}), text)
 	}
-	for _, check := range []string{`"role:a or"`, `"http://example.org"`, `"rule:` + name + `"`} {
+	for _, check := range []string{`"role:a or"`, `"http://example.org"`, `"rule:` + name + `"`,
+		`"not site_flag:True"`, `"not rule:gone"`, `"not rule:own"` + "\n" + `"own": "roles:contractor"`} {
 		_, err := Lenient.Parse("p", []byte(rule(check)), defaults)
 		require.Error(t, err, check)
 	}

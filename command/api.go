@@ -2,7 +2,6 @@ package command
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"flag"
@@ -98,26 +97,25 @@ func (c *apiRequest) run(ctx context.Context, s *session, args []string) error {
 	return c.print(s, response)
 }
 
-// maxIndented is the size of the largest response that is indented.
-const maxIndented = 16 << 20
-
 func (c *apiRequest) print(s *session, response *http.Response) (err error) {
 	if c.include {
 		var head strings.Builder
 		_ = response.Header.Write(&head)
 		s.notef("%s\n%s", response.Status, strings.ReplaceAll(head.String(), "\r", ""))
 	}
+	var rest io.Reader = response.Body
 	if strings.HasPrefix(response.Header.Get("Content-Type"), "application/json") {
-		var text []byte
-		text, err = io.ReadAll(io.LimitReader(response.Body, maxIndented))
-		if indented := new(bytes.Buffer); json.Indent(indented, bytes.TrimSpace(text), "", "  ") == nil {
-			text = append(termtext.EscapeJSON(indented.Bytes()), '\n')
+		values := json.NewDecoder(response.Body) // a stream has many
+		for value := json.RawMessage(nil); err == nil && values.Decode(&value) == nil; {
+			var indented bytes.Buffer
+			_ = json.Indent(&indented, value, "", "  ") // it is valid
+			_, err = s.Out.Write(append(termtext.EscapeJSON(indented.Bytes()), '\n'))
 		}
-		_, failed := s.Out.Write(text)
-		err = cmp.Or(err, failed)
+		left, _ := io.ReadAll(values.Buffered())
+		rest = io.MultiReader(bytes.NewReader(bytes.TrimLeft(left, " \r\n")), response.Body)
 	}
-	if err == nil { // streams and the data of images pass as they come
-		_, err = io.Copy(s.Out, response.Body)
+	if err == nil { // the data of images pass as they come
+		_, err = io.Copy(s.Out, rest)
 	}
 	if err == nil && response.StatusCode >= http.StatusBadRequest {
 		err = fmt.Errorf("the agent answered %s", response.Status)

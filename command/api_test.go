@@ -2,6 +2,9 @@ package command
 
 import (
 	"testing"
+	"bufio"
+	"io"
+	"net/http"
 
 	"github.com/stretchr/testify/require"
 )
@@ -22,4 +25,22 @@ func TestAnyRequest(t *testing.T) {
 	}
 	require.Contains(t, run(t, "help", "api").out, "Usage: kilonova api")
 	require.Contains(t, run(t, "server", "list").err, "`kilonova instance`")
+}
+
+func TestAnyRequestPrintsAStreamAsItComes(t *testing.T) {
+	t.Parallel()
+	events, server := io.Pipe()
+	printed, out := io.Pipe()
+	done := make(chan error)
+	go func() {
+		done <- new(apiRequest).print(&session{Env: Env{Out: out}}, &http.Response{Body: events,
+			Header: http.Header{"Content-Type": {"application/json"}}})
+	}()
+	_, err := io.WriteString(server, "{}\n")
+	require.NoError(t, err)
+	line, err := bufio.NewReader(printed).ReadString('\n')
+	require.NoError(t, err)
+	require.Equal(t, "{}\n", line)
+	require.NoError(t, server.Close())
+	require.NoError(t, <-done)
 }

@@ -1,7 +1,6 @@
 package command
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"flag"
@@ -58,7 +57,7 @@ func (c *identityBootstrap) run(ctx context.Context, s *session, _ []string) err
 	}
 	if c.passwordStdin {
 		var err error
-		if c.request.Password, err = passwordLine(s.In); err != nil {
+		if c.request.Password, err = s.passwordLine(); err != nil {
 			return err
 		}
 	}
@@ -97,25 +96,22 @@ func (c *identityBootstrap) run(ctx context.Context, s *session, _ []string) err
 	})
 }
 
-// passwordLine reads a password from the first line of in.
-func passwordLine(in io.Reader) (string, error) {
-	line, err := bufio.NewReader(in).ReadString('\n')
-	if line = strings.TrimRight(line, "\r\n"); line == "" {
-		return "", usagef("no password on stdin (%v)", err)
-	}
-	return line, nil
-}
-
 // useDataDir returns a server's data directory, by default the usual one. It takes the address and the
 // CA from there, unless the user has named them.
 func useDataDir(g *generalFlags, dir string) string {
 	dir = cmp.Or(dir, os.Getenv("KILONOVA_DATA_DIR"), "/var/lib/kilonova")
-	if text, err := os.ReadFile(filepath.Join(dir, agent.AddressFile)); err == nil {
-		address, caFile, _ := strings.Cut(strings.TrimSpace(string(text)), "\n")
+	if address, caFile := ownAddress(dir); address != "" {
 		g.address = cmp.Or(g.explicitAddress(), address)
 		g.caCert = cmp.Or(g.caCert, caFile, os.Getenv("OS_CACERT"))
 	}
 	return dir
+}
+
+// ownAddress returns the address and the CA file that a server has noted in its data directory, or "".
+func ownAddress(dir string) (address, caFile string) {
+	text, _ := os.ReadFile(filepath.Join(dir, agent.AddressFile))
+	address, caFile, _ = strings.Cut(strings.TrimSpace(string(text)), "\n")
+	return address, caFile
 }
 
 func openrcOf(a api.Administrator, caCert string) [][2]string {

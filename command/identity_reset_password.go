@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -43,14 +44,25 @@ func (c *identityResetPassword) flags(set *flag.FlagSet) {
 
 func (c *identityResetPassword) run(ctx context.Context, s *session, _ []string) (err error) {
 	if c.passwordStdin {
-		if c.request.Password, err = passwordLine(s.In); err != nil {
+		if c.request.Password, err = s.passwordLine(); err != nil {
 			return err
 		}
 	}
-	secret, err := os.ReadFile(filepath.Join(useDataDir(&s.general, c.dataDir), agent.ResetSecretFile))
+	if s.general.cloud != "" {
+		return usagef("-cloud has no effect here (want the -data-dir of one of its servers)")
+	}
+	// The secret must not go to a cloud of the environment.
+	named := s.general.address
+	dir := useDataDir(&s.general, c.dataDir)
+	own, _ := ownAddress(dir)
+	s.general.address = cmp.Or(named, own)
+	secret, err := os.ReadFile(filepath.Join(dir, agent.ResetSecretFile))
 	if err != nil {
 		return fmt.Errorf("cannot read the reset secret (want the -data-dir of a running server, and its user): %w",
 			err)
+	}
+	if s.general.address == "" {
+		return usagef("%s does not have the server's address (want -address)", dir)
 	}
 	c.request.Secret = strings.TrimSpace(string(secret))
 	client, err := s.anonymous()

@@ -1,12 +1,14 @@
 package command
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"strings"
 
 	"golang.org/x/term"
 	"golang.org/x/text/encoding/unicode"
@@ -46,6 +48,13 @@ func (s *session) readPublic(path string, limit int64) ([]byte, error) {
 		return nil, fmt.Errorf("%s is empty or too large, with a limit of %d KiB", path, limit>>10)
 	}
 	return text, err
+}
+
+// passwordLine reads a password from the first line of stdin.
+func (s *session) passwordLine() (string, error) {
+	line, err := bufio.NewReader(io.LimitReader(s.In, 1<<16)).ReadString('\n')
+	line = strings.TrimRight(strings.TrimPrefix(line, "\ufeff"), "\r\n")
+	return line, usageIf(line == "", "no password on stdin (%v)", err)
 }
 
 // askPassword reads a line from the terminal without showing it.

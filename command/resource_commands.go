@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"flag"
+	"fmt"
 	"slices"
 	"strings"
 )
@@ -14,11 +15,18 @@ type request struct {
 	*connection
 	in   *service // the resource's API
 	args []string
+	// destroys says that the command loses data, so that a missing name such as db01 must not count as
+	// the beginning of an id.
+	destroys bool
 }
+
+// safePrefix is the length of the shortest prefix of an id for a command that destroys.
+const safePrefix = 6
 
 // command completes a definition for a command of the resource, and logs in before run. d.name is
 // the verb.
 func (r *resource) command(d definition, run func(context.Context, *request) error) *definition {
+	destroys := isOneOf(d.name, "delete|rebuild")
 	d.name, d.agent = r.word+" "+d.name, true
 	d.usage = cmp.Or(d.usage, "[options]")
 	d.run = func(ctx context.Context, s *session, args []string) error {
@@ -30,7 +38,7 @@ func (r *resource) command(d definition, run func(context.Context, *request) err
 		if err != nil {
 			return err
 		}
-		return run(ctx, &request{s, c, in, args})
+		return run(ctx, &request{s, c, in, args, destroys})
 	}
 	return &d
 }
@@ -69,6 +77,11 @@ func (q *request) each(ctx context.Context, r *resource, asked []string, steps .
 	var items []record
 	for _, name := range asked {
 		item, err := r.find(ctx, in, name)
+		if err == nil && q.destroys && len(name) < safePrefix && name != item.text(r.idKey) &&
+			!strings.EqualFold(name, item.text(r.nameKey)) {
+			err = fmt.Errorf("no %s is named %q; for %s give %d characters of its id", r.noun, name, r.label(item),
+				safePrefix)
+		}
 		same := func(other record) bool { return other.text(r.idKey) == item.text(r.idKey) }
 		if !failed("", err) && !slices.ContainsFunc(items, same) {
 			items = append(items, item)

@@ -32,6 +32,9 @@ func TestNamesAndPrefixes(t *testing.T) {
 	}
 	require.Contains(t, refused(t, "flavor delete abcd"), "(want one of the ids abcd-1, abcd-2)")
 	require.Contains(t, refused(t, "flavor delete db"), "no flavor")
+	do(t, "flavor create -memory 1 -disk 1 -id db0123456 other")
+	require.Contains(t, refused(t, "flavor delete db01"), "give 6 characters")
+	do(t, "flavor delete db0123")
 	for _, name := range []string{"detail", "..", "a/b?c"} {
 		require.Contains(t, refused(t, "flavor delete "+name), "no flavor")
 	}

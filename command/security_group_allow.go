@@ -79,18 +79,19 @@ func (c *securityGroupAllow) allow(ctx context.Context, s *session, n *networkCl
 	if err != nil {
 		return err
 	}
-	rule, err := n.equalRule(ctx, options)
+	equal, err := n.equalRules(ctx, options)
 	if err != nil {
 		return err
 	}
 	verb := "already lets"
-	if rule == nil {
-		if rule, err = rules.Create(ctx, n.ServiceClient, options).Extract(); err != nil {
+	if len(equal) == 0 {
+		rule, err := rules.Create(ctx, n.ServiceClient, options).Extract()
+		if err != nil {
 			return friendly(err)
 		}
-		verb = "lets"
+		equal, verb = append(equal, *rule), "lets"
 	}
-	view := viewSecurityGroupRule(rule)
+	view := viewSecurityGroupRule(&equal[0])
 	return s.print(view, func(w io.Writer) {
 		_, _ = fmt.Fprintf(w, "%s  %s %s %s %s\n", view.ID, printable(group.Name), verb, pick(c.to == "", "in", "out"),
 			view.text(names))
@@ -125,9 +126,9 @@ func (c *securityGroupAllow) rule(ctx context.Context, n *networkClient,
 	return options, names, nil
 }
 
-// equalRule returns the rule that has the same effect as the options, or nil. A rule without a
-// prefix equals one with the prefix of all addresses.
-func (n *networkClient) equalRule(ctx context.Context, o *rules.CreateOpts) (*rules.SecGroupRule, error) {
+// equalRules returns the rules that have the same effect as the options. A rule without a prefix or
+// ports equals one with all of them.
+func (n *networkClient) equalRules(ctx context.Context, o *rules.CreateOpts) (equal []rules.SecGroupRule, _ error) {
 	answer := groups.Get(ctx, n.ServiceClient, o.SecGroupID)
 	group, err := answer.Extract()
 	if err != nil {
@@ -140,16 +141,18 @@ func (n *networkClient) equalRule(ctx context.Context, o *rules.CreateOpts) (*ru
 		return nil, err
 	}
 	all := pick(o.EtherType == rules.EtherType4, anywhere, "::/0")
+	ports := func(first, last int) string { return pick(first == 1 && last == 65535, "0 0", fmt.Sprint(first, last)) }
 	for i, r := range group.Rules {
 		sameTraffic := r.Direction == string(o.Direction) && r.EtherType == string(o.EtherType) &&
-			r.Protocol == string(o.Protocol) && r.PortRangeMin == o.PortRangeMin && r.PortRangeMax == o.PortRangeMax
+			r.Protocol == string(o.Protocol) &&
+			ports(r.PortRangeMin, r.PortRangeMax) == ports(o.PortRangeMin, o.PortRangeMax)
 		sameSenders := r.RemoteGroupID == o.RemoteGroupID && r.RemoteAddressGroupID == "" &&
 			cmp.Or(r.RemoteIPPrefix, all) == cmp.Or(o.RemoteIPPrefix, all)
 		if sameTraffic && sameSenders && raw.Rules[i]["port_range_min"] != 0.0 {
-			return &r, nil
+			equal = append(equal, r)
 		}
 	}
-	return nil, nil
+	return equal, nil
 }
 
 // parsePrefix accepts a single address, too.

@@ -69,7 +69,7 @@ func (c *securityGroupAllow) revoke(ctx context.Context, q *request) error {
 	return nil
 }
 
-// chooseRules returns the ids of the rules that begin as asked, or else of the rule of the flags.
+// chooseRules returns the ids of the rules that begin as asked, or else of those of the flags.
 func (c *securityGroupAllow) chooseRules(ctx context.Context, n *networkClient, group *groups.SecGroup,
 	asked []string) (ids []string, err error) {
 	absent := fmt.Errorf("the group has no such rule; `kilonova security-group rules %s` lists them", group.ID)
@@ -78,11 +78,14 @@ func (c *securityGroupAllow) chooseRules(ctx context.Context, n *networkClient, 
 		if err != nil {
 			return nil, err
 		}
-		rule, err := n.equalRule(ctx, options)
-		if rule == nil {
+		equal, err := n.equalRules(ctx, options)
+		if len(equal) == 0 {
 			return nil, cmp.Or(err, absent)
 		}
-		return []string{rule.ID}, nil
+		for _, rule := range equal {
+			ids = append(ids, rule.ID)
+		}
+		return ids, nil
 	}
 	if c.protocol != "" || c.from != anywhere || c.to != "" {
 		return nil, usagef("ids of rules conflict with -protocol, -port, -from and -to")

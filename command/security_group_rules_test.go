@@ -16,6 +16,9 @@ func TestRulesAndGroupsOfAnInstance(t *testing.T) {
 	require.Contains(t, refused(t, "security-group revoke web"), "no such rule")
 	do(t, "security-group revoke -protocol tcp -port 8100-8199 web")
 	do(t, "security-group revoke web "+id[:8])
+	for _, verb := range []string{"allow", "allow", "revoke"} {
+		do(t, "security-group "+verb+" -protocol tcp -port 1-65535 web")
+	}
 	require.NotRegexp(t, "tcp|udp", do(t, "security-group rules web"))
 
 	do(t, "instance run -flavor 1 -image disk a")

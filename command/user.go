@@ -6,7 +6,6 @@ import (
 	"errors"
 	"flag"
 	"net/http"
-	"strings"
 )
 
 var userResource = newResource(resource{word: "user", noun: "user", api: (*connection).identityAPI, path: "users",
@@ -122,10 +121,7 @@ func (p *newPassword) register(set *flag.FlagSet) {
 
 func (p *newPassword) read(ctx context.Context, s *session, user string) (string, error) {
 	if p.stdin {
-		text, err := s.readInput("-", 1<<16)
-		line, _, _ := strings.Cut(strings.TrimPrefix(string(text), "\ufeff"), "\n")
-		line = strings.TrimSuffix(line, "\r")
-		return line, cmp.Or(err, usageIf(line == "", "no password on stdin"))
+		return s.passwordLine()
 	}
 	first, err := s.askPassword(ctx, "New password of "+user)
 	if errors.Is(err, errNoTerminal) {

@@ -2,8 +2,12 @@ package command
 
 import (
 	"testing"
+	"os"
+	"path/filepath"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/command/agent"
 )
 
 func TestProjectsUsersRolesAndQuotas(t *testing.T) {
@@ -47,4 +51,12 @@ func TestProjectsUsersRolesAndQuotas(t *testing.T) {
 	do(t, "project disable shop")
 	do(t, "project delete shop")
 	require.NotContains(t, do(t, "user list")+do(t, "project list"), "alice")
+}
+
+func TestResetSecretGoesOnlyToItsServer(t *testing.T) {
+	dir := t.TempDir()
+	require.NoError(t, os.WriteFile(filepath.Join(dir, agent.ResetSecretFile), []byte("secret"), 0o600))
+	t.Setenv("KILONOVA_ADDR", "http://127.0.0.1:1")
+	require.Contains(t, run(t, "identity", "reset-password", "-data-dir", dir).err, "want -address")
+	require.Contains(t, run(t, "identity", "reset-password", "-data-dir", dir, "-cloud", "other").err, "no effect")
 }

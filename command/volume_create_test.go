@@ -32,7 +32,7 @@ func TestVolumesAndSnapshots(t *testing.T) {
 	require.Equal(t, "available", do(t, "volume detach data -t {{.status}}"))
 	require.Contains(t, refused(t, "volume detach data"), "not attached")
 	do(t, "instance shelve a")
-	require.Equal(t, "reserved", do(t, "volume attach data a -t {{.status}}"))
+	require.Equal(t, "in-use", do(t, "volume attach data a -t {{.status}}"))
 	require.Equal(t, "available", do(t, "volume detach data -t {{.status}}"))
 	do(t, "instance unshelve a")
 	require.Equal(t, "data", do(t, "volume status "+id[:6]+" -t {{.name}}"))

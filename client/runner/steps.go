@@ -7,13 +7,13 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/clip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/operation"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
-	"github.com/kilonova-cloud/kilonova/nomadlike/clip"
 )
 
 // job has the state that the steps of one task share.
@@ -437,6 +437,11 @@ func stepRebuild(ctx context.Context, j *job) (instances.PowerState, error) {
 	}
 	st, err := j.r.cfg.Driver.Rebuild(ctx, spec)
 	if err != nil {
+		// With a machine, the instance keeps the new image.
+		left, lost := j.r.cfg.Driver.Inspect(ctx, spec.InstanceID)
+		if j.work.Operation.Args.RootOnVolume || lost == nil && left.OperationID == spec.OperationID {
+			j.machine = &instances.Machine{}
+		}
 		return j.power(ctx), err
 	}
 	j.machine = MachineOf(st)

@@ -14,6 +14,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/operation"
+	"github.com/kilonova-cloud/kilonova/server/image/signature"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
@@ -203,7 +204,7 @@ type slotKey struct{}
 // InSlot returns a context in which operations begin only while the slot of a job is unchanged, and in
 // which Create gives its only instance to the slot. Otherwise the error is one of structs.IsChanged.
 func InSlot(ctx context.Context, slot instances.SlotRef) context.Context {
-	return context.WithValue(ctx, slotKey{}, &slot)
+	return context.WithValue(signature.InAHurry(ctx), slotKey{}, &slot)
 }
 
 func slotOf(ctx context.Context) *instances.SlotRef {

@@ -88,7 +88,7 @@ func MayRunUnseen(r state.Reader, id structs.InstanceID, ins *Instance) bool {
 		return unproven(ins.HostID) && GetHost(r, ins.HostID).Status == HostDown
 	}
 	for o := range OrphansOf(r, id) {
-		if h := GetHost(r, o.HostID); h != nil && h.Status == HostDown && h.Fence == nil {
+		if h := GetHost(r, o.HostID); h != nil && h.Status == HostDown && h.Fence == nil && !h.ForcedDown {
 			return true
 		}
 	}

@@ -362,7 +362,8 @@ type Outcome struct {
 	Ports []networks.PortReport `codec:"pt,omitempty"`
 	// VIFEvents are those of this attempt.
 	VIFEvents []VIFEvent `codec:"vif,omitempty"`
-	// Machine is that of the guest that the step has made, or nil.
+	// Machine is that of the guest that the step has made, or nil. A rebuild that fails has one if it has
+	// replaced the disk.
 	Machine *Machine `codec:"mach,omitempty" since:"3,drop"`
 }
 

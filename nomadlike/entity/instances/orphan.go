@@ -84,7 +84,7 @@ func AsOrphan(r state.Reader, host structs.HostID, g Guest) *Orphan {
 		return nil
 	}
 	if !settings.Reached(r, fsm.FormatCertificates) {
-		g.Hardware = nil // the log cannot carry it yet
+		g.Hardware, g.Origin = nil, nil // the log cannot carry them yet
 	}
 	o := &Orphan{HostID: host, Guest: g, LeftByMove: leftByMove}
 	if old != nil {

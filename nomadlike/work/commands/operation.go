@@ -527,7 +527,7 @@ func failed(tx *state.Txn, ins *instances.Instance, prior, op *instances.Operati
 		}
 	}
 	dropUnfinished(tx, op)
-	keepPriorImage(tx, ins, op, now)
+	keepPriorImage(tx, ins, op, o, now)
 	if operation.Creates(op.Kind) && !abandoned && settings.Reached(tx, fsm.FormatCertificates) {
 		networks.ReleaseDevice(tx, ins.ID, now) // it can only be deleted
 	}

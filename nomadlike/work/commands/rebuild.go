@@ -59,12 +59,13 @@ func rebuilt(old *instances.Instance, r *instances.InstanceRebuild) *instances.I
 	return ins
 }
 
-// keepPriorImage gives ins, a copy, its old image back if op is a rebuild that has failed. Otherwise the
-// old disk would boot with the firmware and buses of the new image. After a restore, the rebuild has
-// probably succeeded in the lost history.
-func keepPriorImage(tx *state.Txn, ins *instances.Instance, op *instances.Operation, now structs.Time) {
+// keepPriorImage gives ins, a copy, its old image back if op is a rebuild that has failed, unless the disk
+// is known to be the new one. Otherwise the old disk would boot with the firmware and buses of the new image.
+// After a restore, the rebuild has probably succeeded in the lost history.
+func keepPriorImage(tx *state.Txn, ins *instances.Instance, op *instances.Operation, o instances.Outcome,
+	now structs.Time) {
 	p := op.Args.PriorImage
-	if p == nil || op.Error == instances.EndedByRestore {
+	if p == nil || o.Machine != nil || op.Error == instances.EndedByRestore {
 		return
 	}
 	ins.ImageID, ins.ImageSHA512, ins.ImageProps, ins.ImageMinDisk = p.ID, p.SHA512, p.Props, p.MinDisk

@@ -13,12 +13,13 @@ import (
 func TestFailedRebuildKeepsOldImage(t *testing.T) {
 	t.Parallel()
 	w, id := activeInstance(t)
+	var made *instances.Machine
 	rebuild := func(image string, failing instances.StepName) {
 		w.fail = func(_ *instances.Operation, step instances.StepName) *instances.Outcome {
 			if step != failing {
 				return nil
 			}
-			return &instances.Outcome{Error: "refused", ErrorKind: structs.KindInvalid}
+			return &instances.Outcome{Error: "refused", ErrorKind: structs.KindInvalid, Machine: made}
 		}
 		commit(w, commands.OperationCreate, &instances.OperationCreateRequest{Now: w.now,
 			Operation: instances.Operation{ID: structs.OperationID(w.id("op")), InstanceID: id,
@@ -35,5 +36,8 @@ func TestFailedRebuildKeepsOldImage(t *testing.T) {
 		require.Equal(t, []string{"old", "old", "old", "old"},
 			[]string{string(ins.ImageID), ins.ImageSHA512, ins.ImageProps["os_distro"], ins.TrustedCerts[0]})
 	}
+	made = &instances.Machine{}
+	rebuild("new", instances.StepRebuild)
+	require.EqualValues(t, "new", instances.GetInstance(w.Store.Snapshot(), id).ImageID, "the disk was replaced")
 	require.Equal(t, w.Bytes(t), w.Replay(t))
 }

@@ -203,7 +203,7 @@ func (w *world) do(h *modelHost, op *instances.Operation, step instances.StepNam
 		Power: instances.PowerRunning}
 	if w.fail != nil {
 		if f := w.fail(op, step); f != nil {
-			o.Error, o.ErrorKind, o.Retryable = f.Error, f.ErrorKind, f.Retryable
+			o.Error, o.ErrorKind, o.Retryable, o.Machine = f.Error, f.ErrorKind, f.Retryable, f.Machine
 			if step == instances.StepSpawn || step == instances.StepImport || step == instances.StepMigrate &&
 				f.ErrorKind == structs.KindUnavailable {
 				w.act(h, op, step, &instances.Outcome{}) // the worst case: it failed after it had made the guest

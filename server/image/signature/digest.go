@@ -7,6 +7,7 @@ import (
 	"crypto/sha512"
 	"encoding/hex"
 	"io"
+	"sync"
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
@@ -24,11 +25,16 @@ type Source interface {
 
 const (
 	maxDigests  = 4096
-	maxReads    = 2 // at once; each takes a processor
+	maxReads    = 4 // at once, and one for each project
 	readTimeout = time.Hour
 	// waitTimeout is how long a request waits for a read, which goes on without it.
 	waitTimeout = 20 * time.Second
 )
+
+type hurryKey struct{}
+
+// InAHurry returns a context in which Verify hardly waits for the reading of an image.
+func InAHurry(ctx context.Context) context.Context { return context.WithValue(ctx, hurryKey{}, true) }
 
 // digests computes hashes of images. The state has only their SHA-512, for which hosts check the data.
 type digests struct {
@@ -36,6 +42,7 @@ type digests struct {
 	known   *lru.Cache[string, []byte] // by hash function and SHA-512
 	flights singleflight.Group
 	reads   chan struct{} // has an element for each that runs
+	turns   sync.Map      // a *sync.Mutex for each project that has had an image read
 }
 
 func newDigests(source Source) *digests {
@@ -63,18 +70,25 @@ func (d *digests) of(ctx context.Context, img *images.Image, hash crypto.Hash) (
 		}
 		return digest, err
 	})
+	patience := waitTimeout
+	if ctx.Value(hurryKey{}) != nil {
+		patience = time.Second / 10
+	}
 	select {
 	case r := <-result:
 		return r.Val.([]byte), r.Err
 	case <-ctx.Done():
 		return nil, ctx.Err()
-	case <-time.After(waitTimeout):
+	case <-time.After(patience):
 		return nil, structs.Errorf(structs.KindUnavailable, "The signature of image %s is being verified. Try again.",
 			img.ID)
 	}
 }
 
 func (d *digests) read(ctx context.Context, img *images.Image, hash crypto.Hash) ([]byte, error) {
+	turn, _ := d.turns.LoadOrStore(img.ProjectID, new(sync.Mutex))
+	turn.(*sync.Mutex).Lock()
+	defer turn.(*sync.Mutex).Unlock()
 	d.reads <- struct{}{}
 	defer func() { <-d.reads }()
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)

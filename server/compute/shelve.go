@@ -42,6 +42,9 @@ func (s *Service) Unshelve(ctx context.Context, caller policy.Caller, id structs
 	op := newOperation(caller, ins, instances.OpUnshelve)
 	op.Args.Pin = to
 	if to == nil {
+		if ins.VM == instances.VMShelvedOffloaded {
+			op.Args.Pin = &instances.Pin{} // a host that an earlier request has named does not count
+		}
 		return s.start(ctx, caller, op)
 	}
 	if ins.VM == instances.VMShelved {

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/clip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -223,6 +224,7 @@ func writeFault(w http.ResponseWriter, format Errors, f *Fault) error {
 	if f.Status == http.StatusServiceUnavailable || f.Status == http.StatusTooManyRequests {
 		h.Set("Retry-After", strconv.Itoa(int(retryAfter.Seconds())))
 	}
+	f.Message = clip.Middle(f.Message, maxMessage)
 	body := format.Body(f, h)
 	if raw, ok := body.([]byte); ok {
 		return writeBody(w, f.Status, raw)

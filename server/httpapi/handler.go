@@ -15,7 +15,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
-	"github.com/kilonova-cloud/kilonova/nomadlike/clip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/connlimit"
 	"github.com/kilonova-cloud/kilonova/server/policy"
@@ -325,8 +324,8 @@ func (c *call) fault(err error) {
 		c.h.log.Debug("client disconnected", "request_id", c.id, "error", err)
 	}
 	status := statusOf(err, format)
-	f := &Fault{Status: status, Kind: structs.KindOf(err), Message: clip.Middle(message(err, status), maxMessage),
-		RequestID: c.id, Cause: err, Version: c.version, Accept: strings.Join(c.r.Header.Values("Accept"), ",")}
+	f := &Fault{Status: status, Kind: structs.KindOf(err), Message: message(err, status), RequestID: c.id,
+		Cause: err, Version: c.version, Accept: strings.Join(c.r.Header.Values("Accept"), ",")}
 	var e *structs.Error
 	if errors.As(err, &e) {
 		f.Reason = e.Reason

@@ -21,7 +21,7 @@ import (
 const maxError = 1500
 
 // TestErrorsDoNotRepeatTheirInput puts a long text into each value of each valid body, beside them as a key, and
-// into the path and the query.
+// into the path, the query and the version.
 func TestErrorsDoNotRepeatTheirInput(t *testing.T) {
 	t.Parallel()
 	w := newWalk(t, "")
@@ -42,6 +42,9 @@ func TestErrorsDoNotRepeatTheirInput(t *testing.T) {
 			try("query", req)
 			req.path = path[:strings.LastIndex(path, "/")+1] + url.PathEscape(long)
 			try("path", req)
+			req = valid
+			req.version += strings.ReplaceAll(long, " ", "")
+			try("version", req)
 		}
 		body, _, _ := schema.Decode([]byte(valid.body)) // nil for image data
 		for _, object := range objectsIn(body) {

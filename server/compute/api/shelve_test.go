@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -115,4 +117,19 @@ func TestShelveKeepsItsHost(t *testing.T) {
 			t.Errorf("%s, %d claims", got, c.claims(id))
 		}
 	}
+}
+
+func TestARequestedHostCountsForOneRequest(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	first := c.Core.AddHost("host-1")
+	c.Core.AddHost("host-2")
+	c.small()
+	id := c.boot("admin", map[string]any{"imageRef": c.cirros().ID, "host": "host-1"})
+	c.want(200, "admin", "2.53", "PUT", "/os-services/"+string(first.ID), `{"status": "disabled"}`)
+	for _, action := range []string{"shelve", "unshelve"} {
+		c.want(202, "admin", "2.91", "POST", "/servers/"+id+"/action", map[string]any{action: nil})
+		c.Core.Drive(nil)
+	}
+	require.Equal(t, "host-2", instances.GetInstance(c.Core.Stale(), structs.InstanceID(id)).Host)
 }

@@ -21,8 +21,7 @@ func (f *injection) badDisk() {
 // hungDisk makes the leader's disk hang. In a run without other kinds of faults, another server must
 // lead within the limit.
 func (f *injection) hungDisk() {
-	const limit = 10 * time.Second
-	alone := f.Fault == "hung-disk"
+	limit, alone := 10*time.Second, f.Fault == "hung-disk"
 	if alone {
 		if !f.repairing.TryLock() {
 			return
@@ -30,6 +29,8 @@ func (f *injection) hungDisk() {
 		defer f.repairing.Unlock()
 		for _, s := range f.servers {
 			f.await(recovers, s.health)
+			// A step of the multiplier delays both the resignation and the election.
+			limit = max(limit, 10*time.Second+time.Duration(s.tuning.Multiplier-1)*1500*time.Millisecond)
 		}
 	}
 	s, d := f.leader(), limit+f.duration()/2

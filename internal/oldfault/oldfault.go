@@ -12,4 +12,5 @@ const (
 	StaleLeaderReads Fault = "stale-leader-reads" // earlier heartbeats count as a proof of leadership
 	NewerGuestsLose  Fault = "newer-guests-lose"  // a restore destroys the guests that moved since the backup
 	RepeatedWrites   Fault = "repeated-writes"    // every write with an unknown result is proposed again
+	GroupsMissMoves  Fault = "groups-miss-moves"  // a member of a server group counts on one host while it moves
 )

@@ -212,7 +212,9 @@ func NewServer(cfg Config, r *rpc.Server, pool *rpc.Pool) (*Server, error) {
 	s.reads = newShared(0, s.askReadIndex)
 	s.secondLooks = newShared(secondLookPause, s.askReadIndex)
 	s.registerRPC()
-	r.PreferServers(func() bool { id, _ := s.node.Leader(); return id == "" })
+	if cfg.Raft.Storage == nil { // in the simulator, the state of Go's runtime must not decide anything
+		r.PreferServers(func() bool { id, _ := s.node.Leader(); return id == "" })
+	}
 	return s, nil
 }
 

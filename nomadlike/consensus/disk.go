@@ -27,7 +27,7 @@ type disk struct {
 	pending       map[int]int // number of running writes, by the tick at which they began
 	slowUntil     int         // the tick from which the disk no longer counts as slow
 	slowEnded     int         // the tick at which the last write ended, if it was slow; else 0
-	hangs         bool        // a write takes twice the limit, or is slow like the one before
+	hangs         bool        // a write takes hangTime more than the limit, or is slow like the one before
 	limit         int         // the ticks from which a write is slow; 0 before the first tick
 }
 

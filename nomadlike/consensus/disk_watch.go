@@ -16,6 +16,8 @@ const (
 	diskTick = 250 * time.Millisecond
 	// slowWrite plus Raft's heartbeat timeout is the longest time that a write may take.
 	slowWrite = 1500 * time.Millisecond
+	// hangTime is how much longer a single write may take before the leader gives up.
+	hangTime = 2 * time.Second
 	// probeInterval is the time between two probes of the disk.
 	probeInterval = 2 * time.Second
 	// probeBytes is the free space that a probe needs.
@@ -54,7 +56,8 @@ func (d *disk) tick(limit time.Duration) bool {
 	for began := range d.pending {
 		if age := d.ticks - began; age >= d.limit {
 			d.slowUntil = d.ticks + int((probeInterval+limit)/diskTick) + 2
-			d.hangs = d.hangs || age >= 2*d.limit || d.slowEnded != 0 && began >= d.slowEnded
+			d.hangs = d.hangs || age >= d.limit+int(hangTime/diskTick) ||
+				d.slowEnded != 0 && began >= d.slowEnded
 		}
 	}
 	return d.ticks < d.slowUntil

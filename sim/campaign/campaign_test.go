@@ -98,6 +98,7 @@ func TestOldFaultsAreFound(t *testing.T) {
 		oldfault.StaleLeaderReads: "reads-never-go-back",
 		oldfault.NewerGuestsLose:  "no-guest-lost",
 		oldfault.RepeatedWrites:   "no-write-twice",
+		oldfault.GroupsMissMoves:  "groups-keep-policy",
 	} {
 		t.Run(string(fault), func(t *testing.T) {
 			want := regexp.MustCompile("^(" + invariants + "):")

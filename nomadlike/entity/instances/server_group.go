@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"iter"
 
+	"github.com/kilonova-cloud/kilonova/internal/oldfault"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -150,7 +151,7 @@ func (i *Instance) HeldHosts(r state.Reader) (hosts []structs.HostID) {
 		hosts = append(hosts, i.HostID)
 	}
 	for c := range Claims(r, i.ID) {
-		if c.HostID != i.HostID {
+		if c.HostID != i.HostID && !oldfault.On(oldfault.GroupsMissMoves) {
 			hosts = append(hosts, c.HostID)
 		}
 	}

@@ -169,3 +169,15 @@ func TestStoreTakesOneCertificateAsPeopleSaveIt(t *testing.T) {
 	}
 	require.Equal(t, structs.KindQuota, structs.KindOf(err))
 }
+
+func TestADeletedCertificateVerifiesNothing(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	s := signaturetest.New(t, "signer", signaturetest.Options{})
+	request := &images.CertificateDeleteRequest{ProjectID: owner, ID: c.store(owner, s)}
+	_, err := images.CertificateDelete.Propose(t.Context(), c.core, request)
+	require.NoError(t, err)
+	c.refuses(c.verify(owner, s.Sign(t, request.ID, crypto.SHA512, data)), "neither this project")
+	_, err = images.CertificateDelete.Propose(t.Context(), c.core, request)
+	require.Equal(t, structs.KindNotFound, structs.KindOf(err))
+}

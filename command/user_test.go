@@ -1,9 +1,9 @@
 package command
 
 import (
-	"testing"
 	"os"
 	"path/filepath"
+	"testing"
 
 	"github.com/stretchr/testify/require"
 
@@ -49,7 +49,7 @@ func TestProjectsUsersRolesAndQuotas(t *testing.T) {
 	require.Equal(t, "false", do(t, "user status ALICE -t {{.enabled}}"))
 	do(t, "user delete alice")
 	do(t, "project disable shop")
-	do(t, "project delete shop")
+	do(t, "project delete -force shop")
 	require.NotContains(t, do(t, "user list")+do(t, "project list"), "alice")
 }
 
@@ -59,4 +59,19 @@ func TestResetSecretGoesOnlyToItsServer(t *testing.T) {
 	t.Setenv("KILONOVA_ADDR", "http://127.0.0.1:1")
 	require.Contains(t, run(t, "identity", "reset-password", "-data-dir", dir).err, "want -address")
 	require.Contains(t, run(t, "identity", "reset-password", "-data-dir", dir, "-cloud", "other").err, "no effect")
+}
+
+func TestProjectDeleteNamesWhatIsLeft(t *testing.T) {
+	c := newNetworkCloud(t)
+	do(t, "instance run -flavor 1 -image disk other")
+	c.switchProject("shop")
+	instance := do(t, "instance run -flavor 1 -image disk web -t {{.id}}")
+	volume := do(t, "volume create -size 1 -detach data -t {{.id}}")
+	t.Setenv("OS_PROJECT_NAME", "admin")
+	require.Contains(t, refused(t, "project delete shop"),
+		"-force):\n  instance web ("+instance+")\n  volume data ("+volume+")\n")
+	do(t, "instance delete "+instance)
+	require.NotContains(t, refused(t, "project delete shop"), "web")
+	do(t, "project create empty")
+	do(t, "project delete empty")
 }

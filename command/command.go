@@ -156,6 +156,7 @@ func (a *adapter) runWith(s *session, args []string) error {
 	if err := cmp.Or(s.output.check(), a.checkFlags(set)); err != nil {
 		return err
 	}
+	s.output.repeatable = listVerb.MatchString(a.name) || strings.HasSuffix(a.name, " status")
 	s.general.stale = s.general.stale || a.duringOutage
 	if s.general.debug {
 		s.general.log = s

@@ -23,6 +23,9 @@ type outputFlags struct {
 	template string
 	columns  string
 	parsed   *template.Template
+	// repeatable says that the command only reads, so that a failed template loses nothing.
+	repeatable bool
+	secret     bool // the result cannot be shown again
 }
 
 func (o *outputFlags) register(set *flag.FlagSet) {
@@ -58,16 +61,12 @@ func (s *session) print(result any, text func(w io.Writer)) error {
 	var out bytes.Buffer
 	switch {
 	case s.output.json:
-		encoder := json.NewEncoder(&out)
-		encoder.SetIndent("", "  ")
-		encoder.SetEscapeHTML(false)
-		if err := encoder.Encode(result); err != nil {
-			return err
-		}
-		_, err := s.Out.Write(termtext.EscapeJSON(out.Bytes()))
-		return err
+		return s.printJSON(result)
 	case s.output.parsed != nil:
 		if err := s.output.execute(&out, result); err != nil {
+			if !s.output.repeatable && s.printJSON(result) == nil {
+				err = fmt.Errorf("%w; the command has run, and has printed its result as JSON", err)
+			}
 			return fmt.Errorf("print through -t: %w", err)
 		}
 		_, err := fmt.Fprintln(s.Out, out.String())
@@ -80,6 +79,18 @@ func (s *session) print(result any, text func(w io.Writer)) error {
 	return err
 }
 
+func (s *session) printJSON(result any) error {
+	var out bytes.Buffer
+	encoder := json.NewEncoder(&out)
+	encoder.SetIndent("", "  ")
+	encoder.SetEscapeHTML(false)
+	if err := encoder.Encode(result); err != nil {
+		return err
+	}
+	_, err := s.Out.Write(termtext.EscapeJSON(out.Bytes()))
+	return err
+}
+
 var missingKey = regexp.MustCompile(`map has no entry for key "(.*)"$`)
 
 // execute writes a result with the template. It refuses to print a key that no such result has.
@@ -89,7 +100,7 @@ func (o *outputFlags) execute(out *bytes.Buffer, result any) error {
 		return err
 	}
 	err = o.parsed.Option("missingkey=default").Execute(out, plain)
-	if err != nil || !strings.Contains(out.String(), "<no value>") {
+	if err != nil || !o.secret && !strings.Contains(out.String(), "<no value>") {
 		return err
 	}
 	key := missingKey.FindStringSubmatch(fmt.Sprint(o.parsed.Option("missingkey=error").Execute(io.Discard, plain)))

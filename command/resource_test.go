@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/api"
 )
 
 func TestFlavors(t *testing.T) {
@@ -89,5 +91,20 @@ func TestNamesCannotControlTheTerminal(t *testing.T) {
 		r := run(t, strings.Fields(strings.ReplaceAll(line, "NAME", name))...)
 		require.Contains(t, r.out+r.err, "red", line)
 		require.False(t, strings.ContainsAny(r.out+r.err, "\x1b\u009b\u202e\u2066"), "%s: %q", line, r)
+	}
+}
+
+func TestFailedTemplateKeepsTheResult(t *testing.T) {
+	newCloud(t).login()
+	r := run(t, "project", "create", "shop", "-t", "{{.nope}}")
+	require.Equal(t, ExitFailed, r.code)
+	require.Contains(t, r.out, `"name": "shop"`)
+	for _, template := range []string{"{{.nope}}", "{{json .nope}}", "{{.password.nope}}"} {
+		var out strings.Builder
+		s := &session{Env: Env{Out: &out}, output: outputFlags{template: template}}
+		require.NoError(t, s.output.check())
+		require.NoError(t, s.protectOutput())
+		require.ErrorContains(t, s.print(api.Administrator{Password: "new one"}, nil), "nope")
+		require.Contains(t, out.String(), "new one")
 	}
 }

@@ -10,6 +10,7 @@ import (
 // protectOutput makes a file that stdout is redirected to readable only by its owner. Commands call
 // it before they create or print a secret, because shells create such files with the umask.
 func (s *session) protectOutput() error {
+	s.output.secret = true
 	file, ok := s.Out.(*os.File)
 	if !ok {
 		return nil

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strings"
 )
 
 var keypairResource = newResource(resource{word: "keypair", noun: "key pair", api: (*connection).computeAPI,
@@ -44,6 +45,9 @@ func runKeypairCreate(ctx context.Context, q *request) error {
 	key, err := q.readPublic(q.args[1], maxPublicKey)
 	if err != nil {
 		return fmt.Errorf("%w (want a public key, usually with .pub; `ssh-keygen -t ed25519` makes one)", err)
+	}
+	if strings.ContainsAny(q.args[0], "@.") { // other names also work with older clouds
+		q.in.Microversion = "2.92"
 	}
 	made, err := keypairResource.create(ctx, q.in, object{"name": q.args[0],
 		"public_key": string(bytes.TrimSpace(key))})

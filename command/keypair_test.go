@@ -34,6 +34,8 @@ func TestKeypairs(t *testing.T) {
 	require.Equal(t, key, strings.TrimSpace(r.out), r.err)
 	require.Contains(t, run(t, "keypair", "list").out, "my key")
 	require.Zero(t, run(t, "keypair", "delete", "my key").code)
+	require.Empty(t, create("me@laptop.home", key).err)
+	do(t, "keypair delete me@laptop.home")
 	require.Equal(t, "[]", strings.TrimSpace(run(t, "keypair", "list", "-json").out))
 }
 

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
+	"regexp"
 	"strings"
 	"time"
 
@@ -54,7 +56,7 @@ func (s *session) wait(ctx context.Context, c *connection, compute *gophercloud.
 		}
 		if err != nil || done {
 			p.Say("%s: %s", g.doing, outcome(server, err))
-			return server, err
+			return server, c.withCause(ctx, server, err)
 		}
 		select {
 		case <-changes:
@@ -62,6 +64,34 @@ func (s *session) wait(ctx context.Context, c *connection, compute *gophercloud.
 		case <-ctx.Done():
 		}
 	}
+}
+
+// lostVolume matches the error of a host about a volume without data.
+var lostVolume = regexp.MustCompile("(volume (\\S+) could not be created or was lost); `[^`]*` has the cause")
+
+// withCause adds the cause to the error of a change, where the Compute API does not show it: the error
+// of the newest operation, or the message of a volume.
+func (c *connection) withCause(ctx context.Context, server *servers.Server, err error) error {
+	if err == nil || server == nil {
+		return err
+	}
+	if server.Status != "ERROR" || server.Fault.Message == "" {
+		all, _ := c.operationsOf(ctx, server.ID) // err is still of use without them
+		var newest api.Operation
+		for _, o := range all {
+			if o.CreateIndex > newest.CreateIndex {
+				newest = o
+			}
+		}
+		if newest.Error != "" {
+			err = fmt.Errorf("the instance ended as %s: %s `kilonova operation status %s` shows the steps",
+				server.Status, sentence(newest.Error), newest.ID)
+		}
+	}
+	if lost := lostVolume.FindStringSubmatch(err.Error()); lost != nil {
+		return c.withVolumeMessage(ctx, lost[2], errors.New(strings.Replace(err.Error(), lost[0], lost[1], 1)))
+	}
+	return err
 }
 
 func outcome(server *servers.Server, err error) string {

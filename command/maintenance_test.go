@@ -45,7 +45,7 @@ func TestOperationListFilters(t *testing.T) {
 	c, _ := newMovers(t, nil)
 	ok(t, "h2", "instance", "migrate", "-live", "one", "-t", "{{.host}}")
 	c.failWith(func(*instances.Operation) string { return "it broke" })
-	fails(t, "ended as ACTIVE", "instance", "stop", "one")
+	fails(t, "it broke", "instance", "stop", "one")
 	list := func(want string, args ...string) result {
 		return ok(t, want, append([]string{"operation", "list", "-t", "{{range .}}{{.kind}} {{end}}"}, args...)...)
 	}

@@ -174,15 +174,18 @@ func (r *resource) nextPage(page record) string {
 
 // await requests an item until done returns true or an error, and shows its status meanwhile. done
 // gets nil when the item is gone.
-func (s *session) await(ctx context.Context, r *resource, in *service, id, doing string,
+func (q *request) await(ctx context.Context, r *resource, in *service, id, doing string,
 	done func(record) (bool, error)) (record, error) {
-	p := startProgress(s.Err, s.Terminal)
+	p := startProgress(q.Err, q.Terminal)
 	defer p.Stop()
 	for pause := 20 * time.Millisecond; ; pause = min(2*pause, lookWithout) {
 		item, err := r.get(ctx, in, id)
 		if err == nil || gophercloud.ResponseCodeIs(err, http.StatusNotFound) {
 			p.Say("%s: %s", doing, cmp.Or(item.text("status"), "gone"))
 			if finished, err := done(item); finished || err != nil {
+				if err != nil && (r == volumeResource || r == snapshotResource) {
+					err = q.withVolumeMessage(ctx, cmp.Or(item.text("volume_id"), id), err)
+				}
 				return item, err
 			}
 		} else if ctx.Err() == nil {

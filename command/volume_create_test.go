@@ -6,7 +6,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes/volumestest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 func TestVolumesAndSnapshots(t *testing.T) {
@@ -50,4 +52,38 @@ func TestVolumesAndSnapshots(t *testing.T) {
 	do(t, "volume snapshot delete monday")
 	do(t, "volume delete data")
 	require.Equal(t, "Status\navailable", do(t, "volume list -columns status"), "the root volume stays")
+}
+
+func TestFailuresShowTheirCauses(t *testing.T) {
+	c := newCloud(t)
+	c.login()
+	hosts := volumestest.Hosts{Proposer: c.core, State: c.core.Stale}
+	require.NoError(t, hosts.AddStore(c.core.AddHost("h1").ID))
+	c.alsoWork = func() {
+		for v := range volumes.Volumes(c.core.Stale()) {
+			if len(v.Jobs) > 0 {
+				_ = hosts.EndJob(v.ID, &structs.Error{Kind: structs.KindInvalid, Message: "the store is full"})
+			}
+		}
+	}
+	c.work()
+	c.upload("disk")
+	require.Contains(t, refused(t, "volume create -size 1 data"), "the store is full")
+	fail := func(text string) {
+		c.failWith(func(o *instances.Operation) string { return pick(o.Status == "undoing", "", text) })
+	}
+	fail("volume " + do(t, "volume status data -t {{.id}}") +
+		" could not be created or was lost; `openstack volume message list` has the cause")
+	message := refused(t, "instance run -flavor 1 -image disk pet")
+	require.Contains(t, message, "the store is full")
+	require.NotContains(t, message, "openstack")
+
+	c.failWith(nil)
+	do(t, "instance run -flavor 1 -image disk a")
+	fail("no space")
+	require.Contains(t, refused(t, "instance shelve a"), "no space")
+	c.failWith(nil)
+	do(t, "instance shelve a")
+	do(t, "host disable h1")
+	require.Contains(t, refused(t, "instance unshelve a"), "No valid host")
 }

@@ -80,10 +80,26 @@ func writeVolume(w io.Writer, v *api.Volume) {
 		}
 	}
 	for _, m := range v.Messages {
-		lines = append(lines, [2]string{"Message", fmt.Sprintf("%s cannot %s: %s%s", moment(m.CreatedAt.Time),
-			m.Action, m.Cause, pick(m.Detail == "" || m.Detail == m.Cause, "", " ("+m.Detail+")"))})
+		lines = append(lines, [2]string{"Message", messageText(m)})
 	}
 	details(w, lines)
+}
+
+func messageText(m api.VolumeMessage) string {
+	return fmt.Sprintf("%s cannot %s: %s%s", moment(m.CreatedAt.Time), m.Action, m.Cause,
+		pick(m.Detail == "" || m.Detail == m.Cause, "", " ("+m.Detail+")"))
+}
+
+// withVolumeMessage adds the newest message of a volume to err, if it can read one.
+func (c *connection) withVolumeMessage(ctx context.Context, id string, err error) error {
+	v, _ := c.native.Volume(ctx, id)
+	if len(v.Messages) == 0 {
+		return err
+	}
+	newest := slices.MaxFunc(v.Messages, func(a, b api.VolumeMessage) int {
+		return a.CreatedAt.Compare(b.CreatedAt.Time)
+	})
+	return fmt.Errorf("%w\nMessage of the volume: %s", err, printable(messageText(newest)))
 }
 
 func copyText(c api.VolumeCopy) string {

@@ -137,7 +137,7 @@ type connection struct {
 	endpoint gophercloud.EndpointOpts
 	native   *api.Client
 	password string // of the login, if it has used one
-	// allProjects includes the instances of other projects; for administrators.
+	// allProjects includes the items of other projects; for administrators.
 	allProjects bool
 }
 

@@ -91,8 +91,10 @@ type missingError string
 func (e missingError) Error() string { return string(e) }
 
 func (r *resource) missing(asked string) error {
-	return missingError(fmt.Sprintf("no %s with the %s %q; `kilonova %s list` lists them", r.noun,
-		pick(r.nameKey == "name", "id or name", "address or id"), asked, r.word))
+	return missingError(fmt.Sprintf("no %s with the %s %q; `kilonova %s list` lists them%s", r.noun,
+		pick(r.nameKey == "name", "id or name", "address or id"), asked, r.word,
+		pick(r.ofProject || r.allProjects != nil,
+			". For one of another project, administrators give the whole id, which -all-projects shows", "")))
 }
 
 func (r *resource) ambiguous(how, asked string, ids []string) error {

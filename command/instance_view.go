@@ -12,7 +12,7 @@ import (
 )
 
 var instanceResource = newResource(resource{word: "instance", noun: "instance", api: (*connection).computeAPI,
-	path: "servers", one: "server", many: "servers", detail: true,
+	path: "servers", one: "server", many: "servers", detail: true, allProjects: allTenants,
 	byName: func(name string) url.Values { // the filter is a regular expression
 		if name == "" {
 			return nil

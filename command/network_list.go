@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"flag"
 	"io"
 
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/networks"
@@ -12,16 +13,21 @@ func init() {
 	registerParent(groupUse, "network", "Manage networks",
 		"Manages the networks that connect instances with each other and with the outside.")
 	register(func() *definition {
+		var all bool
 		return &definition{
 			name: "network list", usage: "[options]", synopsis: "List networks", agent: true, output: true,
-			run: networkCommand(runNetworkList),
+			flags: func(set *flag.FlagSet) { allProjectsFlag(set, networkResource, &all) },
+			run: networkCommand(func(ctx context.Context, s *session, n *networkClient, _ []string) error {
+				n.project = pick(all, "", n.project)
+				return runNetworkList(ctx, s, n)
+			}),
 			prose: "Lists the networks that the project can use: its own, shared and external ones. Floating IPs " +
 				"come from external networks.",
 		}
 	})
 }
 
-func runNetworkList(ctx context.Context, s *session, n *networkClient, _ []string) error {
+func runNetworkList(ctx context.Context, s *session, n *networkClient) error {
 	all, err := n.networks(ctx, networks.ListOpts{})
 	if err != nil {
 		return err

@@ -34,12 +34,16 @@ type resource struct {
 	// ofProject says that the API shows administrators the items of all projects. Lists and names
 	// then mean those of the token's project, and shared and external ones.
 	ofProject bool
+	// allProjects is the query with which the other APIs list the items of all projects.
+	allProjects url.Values
 	// anyPrefix accepts the shortest prefixes of ids, and those of all projects.
 	anyPrefix bool
 	anyCase   bool // the API ignores the case of names
 	// enrich, if set, adds fields to items before the usual commands print them.
 	enrich func(context.Context, *request, []record) error
 }
+
+var allTenants = url.Values{"all_tenants": {"true"}}
 
 // resources has all resources by their word.
 var resources = map[string]*resource{}

@@ -99,14 +99,14 @@ func (q *request) each(ctx context.Context, r *resource, asked []string, steps .
 func listCommand[V any](r *resource, prose string) *definition {
 	var allProjects bool
 	d := definition{name: "list", synopsis: "List " + r.noun + "s", prose: prose, output: true}
-	if r.ofProject {
+	if r.ofProject || r.allProjects != nil {
 		d.flags = func(set *flag.FlagSet) { allProjectsFlag(set, r, &allProjects) }
 	}
 	return r.command(d, func(ctx context.Context, q *request) error {
 		if allProjects {
-			q.in.project = ""
+			q.in.project, q.allProjects = "", true
 		}
-		items, err := r.list(ctx, q.in, nil, true)
+		items, err := r.list(ctx, q.in, pick(allProjects, r.allProjects, nil), true)
 		if err == nil {
 			err = q.enrich(ctx, r, items...)
 		}

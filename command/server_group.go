@@ -3,11 +3,12 @@ package command
 import (
 	"context"
 	"flag"
+	"net/url"
 )
 
 var serverGroupResource = newResource(resource{word: "server-group", noun: "server group",
 	api: (*connection).computeAPI, path: "os-server-groups", one: "server_group", many: "server_groups",
-	byName: unfiltered})
+	byName: unfiltered, allProjects: url.Values{"all_projects": {"true"}}})
 
 type serverGroupView struct {
 	ID        string         `json:"id" column:"ID"`

@@ -8,7 +8,7 @@ import (
 
 func compareText(a, b string) int { return strings.Compare(a, b) }
 
-func pick(yes bool, a, b string) string {
+func pick[T any](yes bool, a, b T) T {
 	if yes {
 		return a
 	}

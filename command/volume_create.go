@@ -11,7 +11,7 @@ import (
 )
 
 var volumeResource = newResource(resource{word: "volume", noun: "volume", api: (*connection).volumeAPI,
-	path: "volumes", one: "volume", many: "volumes", detail: true})
+	path: "volumes", one: "volume", many: "volumes", detail: true, allProjects: allTenants})
 
 func init() {
 	register(volumeCreate)

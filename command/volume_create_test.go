@@ -87,3 +87,27 @@ func TestFailuresShowTheirCauses(t *testing.T) {
 	do(t, "host disable h1")
 	require.Contains(t, refused(t, "instance unshelve a"), "No valid host")
 }
+
+func TestListsOfAllProjects(t *testing.T) {
+	c := newCloud(t)
+	c.login()
+	hosts := volumestest.Hosts{Proposer: c.core, State: c.core.Stale}
+	require.NoError(t, hosts.AddStore(c.core.AddHost("h1").ID))
+	c.alsoWork = func() { _ = hosts.Finish() }
+	c.work()
+	c.upload("disk")
+	c.switchProject("shop")
+	id := do(t, "instance run -flavor 1 -image disk theirs -t {{.id}}")
+	do(t, "network create -cidr 10.1.0.0/24 theirs")
+	do(t, "server-group create theirs")
+	volume := do(t, "volume create -size 1 theirs -t {{.id}}")
+	do(t, "volume snapshot create theirs monday")
+	t.Setenv("OS_PROJECT_NAME", "admin")
+	for _, word := range []string{"network", "server-group", "volume snapshot"} {
+		require.NotContains(t, do(t, word+" list"), "theirs")
+		require.Contains(t, do(t, word+" list -all-projects"), "theirs")
+	}
+	require.Contains(t, refused(t, "instance status "+id[:8]), "whole id, which -all-projects shows")
+	require.Contains(t, refused(t, "volume status "+volume[:8]), "whole id, which -all-projects shows")
+	do(t, "instance status "+id)
+}

@@ -8,7 +8,7 @@ import (
 )
 
 var snapshotResource = newResource(resource{word: "volume snapshot", noun: "snapshot", api: (*connection).volumeAPI,
-	path: "snapshots", one: "snapshot", many: "snapshots", detail: true})
+	path: "snapshots", one: "snapshot", many: "snapshots", detail: true, allProjects: allTenants})
 
 type snapshotView struct {
 	ID          string `json:"id" column:"ID"`
@@ -24,7 +24,7 @@ type snapshotView struct {
 func init() {
 	r := snapshotResource
 	r.enrich = func(ctx context.Context, q *request, snapshots []record) error {
-		volumes, err := volumeResource.list(ctx, q.in, nil, false)
+		volumes, err := volumeResource.list(ctx, q.in, pick(q.allProjects, allTenants, nil), false)
 		names := namesByID(volumes)
 		for _, s := range snapshots {
 			s["volume"], _ = json.Marshal(cmp.Or(names[s.text("volume_id")], s.text("volume_id")))

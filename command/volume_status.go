@@ -52,6 +52,8 @@ func findVolume(ctx context.Context, client *api.Client, asked string) (api.Volu
 	switch {
 	case err != nil:
 		return api.Volume{}, err
+	case len(named) == 0 && !whole && idPrefix.MatchString(asked):
+		return api.Volume{}, volumeResource.missing(asked)
 	case len(named) == 0 || whole: // a name must not hide another volume's id
 		return client.Volume(ctx, asked)
 	case len(named) > 1:

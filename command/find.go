@@ -26,6 +26,7 @@ func (r *resource) find(ctx context.Context, in *service, asked string) (record,
 	if asked == "" {
 		return nil, r.missing(asked)
 	}
+	own := r == userResource && strings.EqualFold(asked, in.user.Name)
 	if r.idKey == r.nameKey || !strings.ContainsAny(asked, "/ ?#") && strings.Trim(asked, ".") != "" {
 		item, err := r.get(ctx, in, asked)
 		switch {
@@ -34,6 +35,7 @@ func (r *resource) find(ctx context.Context, in *service, asked string) (record,
 		case err == nil, gophercloud.ResponseCodeIs(err, http.StatusNotFound):
 		case gophercloud.ResponseCodeIs(err, http.StatusBadRequest):
 		case gophercloud.ResponseCodeIs(err, http.StatusForbidden) && r.ownPath != "":
+		case gophercloud.ResponseCodeIs(err, http.StatusForbidden) && own:
 		default:
 			return nil, err
 		}
@@ -42,10 +44,13 @@ func (r *resource) find(ctx context.Context, in *service, asked string) (record,
 	how := "are named"
 	if err == nil && len(found) == 0 && r.idKey != r.nameKey && (r.anyPrefix || idPrefix.MatchString(asked)) {
 		how = "have ids that begin with"
-		found, err = r.list(ctx, &service{in.ServiceClient, pick(r.anyPrefix, "", in.project)}, r.query(""), false)
+		found, err = r.list(ctx, &service{ServiceClient: in.ServiceClient, project: pick(r.anyPrefix, "", in.project)},
+			r.query(""), false)
 		found = slices.DeleteFunc(found, func(i record) bool { return !strings.HasPrefix(i.text(r.idKey), asked) })
 	}
 	switch {
+	case own && gophercloud.ResponseCodeIs(err, http.StatusForbidden): // members cannot list users
+		return r.get(ctx, in, in.user.ID)
 	case err != nil:
 		return nil, err
 	case len(found) == 0:

@@ -2,7 +2,9 @@ package command
 
 import (
 	"context"
+	"errors"
 	"flag"
+	"fmt"
 	"io"
 
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servers"
@@ -21,6 +23,8 @@ func init() {
 		}
 	})
 }
+
+var errHostFilter = errors.New("-host is only for administrators")
 
 type instanceList struct{ options servers.ListOpts }
 
@@ -56,6 +60,9 @@ func (c *instanceList) run(ctx context.Context, s *session, _ []string) error {
 	rows := [][]string{{"ID", "Name", "Status", "Power", "Flavor", "Host", "Created", "Addresses"}}
 	for i := range all {
 		v := viewInstance(&all[i])
+		if c.options.Host != "" && v.Host == "" { // the Compute API has ignored the filter
+			return errHostFilter
+		}
 		views[i] = v
 		rows = append(rows, []string{v.ID, v.Name, v.state(), v.Power, v.Flavor, v.Host, moment(v.Created),
 			joined(v.markedAddresses())})
@@ -73,6 +80,12 @@ func (c *instanceList) runStale(ctx context.Context, s *session) error {
 		return err
 	}
 	all, err := client.Instances(ctx, api.InstanceFilter{Host: c.options.Host, AllProjects: c.options.AllTenants})
+	if err == nil && len(all) == 0 && c.options.Host != "" { // no host matches for those who cannot see hosts
+		_, err = client.Instances(ctx, api.InstanceFilter{Host: c.options.Host, AllProjects: true})
+		if err != nil {
+			return fmt.Errorf("%w: %w", errHostFilter, err)
+		}
+	}
 	if err != nil {
 		return err
 	}

@@ -15,7 +15,8 @@ import (
 // service is the client of one OpenStack API.
 type service struct {
 	*gophercloud.ServiceClient
-	project string // of the token; "" if it has none
+	project string                    // of the token; "" if it has none
+	user    struct{ ID, Name string } // of the token
 }
 
 // call sends body as JSON to a path below the API's endpoint, and decodes the answer. Both may be nil.
@@ -70,7 +71,7 @@ func (c *connection) open(name string,
 		return nil, fmt.Errorf("find the %s API: %w", name, err)
 	}
 	client.Microversion = microversion
-	return &service{client, token.Project.ID}, nil
+	return &service{client, token.Project.ID, token.User}, nil
 }
 
 // tokenFacts is what commands need of the answer to a login.

@@ -37,6 +37,10 @@ func TestProjectsUsersRolesAndQuotas(t *testing.T) {
 		do(t, "instance run -flavor 1 -image disk a")
 		require.Regexp(t, `(?s)compute +instances +1 +1\n.*network +router +0 +-1\n.*volume +gigabytes +0 +7\n`,
 			do(t, "quota list shop"))
+		require.Equal(t, "alice", do(t, "user status alice -t {{.name}}"))
+		require.Contains(t, refused(t, "user status admin"), "403")
+		require.Contains(t, refused(t, "instance list -host h2"), "only for administrators")
+		require.Contains(t, refused(t, "instance list -stale -host h1"), "only for administrators")
 		require.Contains(t, refused(t, "quota set shop cores=99"), "403")
 		r := runWith(t, t.Context(), "second one", "user", "password", "-password-stdin")
 		require.Zero(t, r.code, r.err)

@@ -77,6 +77,7 @@ func readClouds(files []string, key string) (file string, all map[string]yaml.No
 		if len(root.Content) == 0 {
 			return file, nil, nil
 		}
+		dropRepeatedKeys(&root)
 		top, err := members(*root.Content[0], "the file")
 		if err == nil {
 			all, err = members(top[key], key)
@@ -87,6 +88,21 @@ func readClouds(files []string, key string) (file string, all map[string]yaml.No
 		return file, all, err
 	}
 	return "", nil, nil
+}
+
+// dropRepeatedKeys keeps the last of equal keys in each mapping, as openstackclient does.
+func dropRepeatedKeys(node *yaml.Node) {
+	for _, child := range node.Content {
+		dropRepeatedKeys(child)
+	}
+	seen := map[string]bool{}
+	for i := len(node.Content) - 2; i >= 0 && node.Kind == yaml.MappingNode; i -= 2 {
+		key := node.Content[i].Value
+		if seen[key] && key != "<<" {
+			node.Content = slices.Delete(node.Content, i, i+2)
+		}
+		seen[key] = true
+	}
 }
 
 var indentingTab = regexp.MustCompile(`(?m)^ *\t`)

@@ -28,6 +28,7 @@ func TestFormsOfCloudsYAML(t *testing.T) {
 	}
 	const name = "clouds.yaml"
 	for _, files := range [][]string{
+		{name, "clouds:\n  c: {auth: 7}\n  c:\n" + auth + "      password: secret\n"},
 		{name, plain}, {"clouds.yml", plain + domains},
 		{name, "\ufeff# mine\r\n---\r\n" + strings.ReplaceAll(plain, "\n", " # x\r\n")},
 		{"clouds.json", "{\n\t\"clouds\": {\"c\": {\"auth\": {\"auth_url\": \"URL\", \"username\": \"admin\",\n" +
@@ -53,11 +54,13 @@ func TestFormsOfCloudsYAML(t *testing.T) {
 		without("auth_url: URL"):      `cloud "c" in clouds.yaml has no auth_url`,
 		without("username: admin"):    "has no username",
 		without("password: secret"):   "has no password, and stdin is no terminal",
-		strings.Replace(plain, "URL", "host:5000", 1): `invalid auth_url "host:5000"`,
-		plain + "    region_name: Mars\n":             `no region "Mars" (want RegionOne`,
-		plain + "    auth_type: v3oidcpassword\n":     `auth_type "v3oidcpassword"`,
-		plain + "    verify: absent.pem\n":            "absent.pem: no such file",
-		plain + "      password: secret\n":            `"password" already defined`,
+		strings.Replace(plain, "URL", "host:5000", 1):         `invalid auth_url "host:5000"`,
+		plain + "    region_name: Mars\n":                     `no region "Mars" (want RegionOne`,
+		plain + "    auth_type: v3oidcpassword\n":             `auth_type "v3oidcpassword"`,
+		plain + "    verify: absent.pem\n":                    "absent.pem: no such file",
+		plain + "      password: last\n":                      "401",
+		plain + "    compute_endpoint_override: URL/absent\n": "404",
+		plain + "    compute_endpoint_override: nova\n":       `invalid compute_endpoint_override "nova"`,
 	} {
 		r := try(name, text)
 		require.Equal(t, ExitFailed, r.code, text)
@@ -100,4 +103,18 @@ func TestFormsOfOpenrc(t *testing.T) {
 
 	t.Setenv("OS_AUTH_URL", os.Getenv("OS_AUTH_URL")+"\r")
 	require.Contains(t, refused(t, "flavor list"), "$OS_AUTH_URL ends with a carriage return")
+}
+
+func TestEndpointOverrides(t *testing.T) {
+	c := newCloud(t)
+	c.login()
+	t.Setenv("KILONOVA_ADDR", "")
+	t.Setenv("OS_REGION_NAME", "Mars") // no endpoint of the catalog matches
+	for _, o := range [][3]string{{"COMPUTE", "/compute", "server-group"}, {"COMPUTE", "/compute/v2.1/", "flavor"},
+		{"IMAGE", "/image", "image"}, {"NETWORK", "/network/", "network"}, {"IDENTITY", "/identity/v3", "user"},
+		{"BLOCK_STORAGE", "/volume/v3/%(project_id)s", "volume snapshot"}} {
+		t.Setenv("OS_"+o[0]+"_ENDPOINT_OVERRIDE", c.url+o[1])
+		do(t, o[2]+" list")
+	}
+	require.Contains(t, refused(t, "flavor list -address "+c.url), "Mars")
 }

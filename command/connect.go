@@ -63,8 +63,9 @@ type login struct {
 	auth     gophercloud.AuthOptions
 	endpoint gophercloud.EndpointOpts
 	tls      *tls.Config
-	caFile   string // CA file of tls, "" for the system's
-	machine  bool   // the credentials are those of machineClouds
+	caFile   string        // CA file of tls, "" for the system's
+	settings cloudSettings // for the overrides of endpoints
+	machine  bool          // the credentials are those of machineClouds
 }
 
 var errNoCredentials = errors.New("no credentials: name a cloud of a clouds.yaml with -cloud or " +
@@ -103,6 +104,9 @@ func (s *session) login(ctx context.Context) (*login, error) {
 		return nil, err
 	}
 	l.machine = machine
+	if s.general.explicitAddress() == "" {
+		l.settings = *c
+	}
 	l.auth, err = c.authOptions()
 	if err != nil || l.auth.Password+l.auth.TokenID+l.auth.ApplicationCredentialSecret != "" {
 		return l, err
@@ -135,6 +139,7 @@ func (g *generalFlags) explicitAddress() string { return cmp.Or(g.address, os.Ge
 type connection struct {
 	provider *gophercloud.ProviderClient
 	endpoint gophercloud.EndpointOpts
+	settings cloudSettings // for the overrides of endpoints
 	native   *api.Client
 	password string // of the login, if it has used one
 	// allProjects includes the items of other projects; for administrators.
@@ -171,7 +176,8 @@ func (g *generalFlags) connect(ctx context.Context, l *login) (*connection, erro
 	if err != nil {
 		return nil, err
 	}
-	return &connection{provider: provider, endpoint: l.endpoint, native: native, password: l.auth.Password}, nil
+	return &connection{provider: provider, endpoint: l.endpoint, settings: l.settings, native: native,
+		password: l.auth.Password}, nil
 }
 
 // loginAdvice returns a further line for the error of a login, or "".

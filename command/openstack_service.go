@@ -1,10 +1,12 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -62,6 +64,11 @@ func (c *connection) open(name string,
 	microversion string) (*service, error) {
 	client, err := find(c.provider, c.endpoint)
 	token := c.token()
+	if named, wrong := c.override(name, token.Project.ID); wrong != nil {
+		return nil, wrong
+	} else if named != nil {
+		client, err = named, nil
+	}
 	if regions := token.regions(); err != nil && c.endpoint.Region != "" && len(regions) > 0 &&
 		!slices.Contains(regions, c.endpoint.Region) {
 		return nil, fmt.Errorf("the cloud has no region %q (want %s in region_name or $OS_REGION_NAME)",
@@ -72,6 +79,32 @@ func (c *connection) open(name string,
 	}
 	client.Microversion = microversion
 	return &service{client, token.Project.ID, token.User}, nil
+}
+
+var versionInPath = regexp.MustCompile(`/v[0-9.]+(/|$)`)
+
+// override returns a client for the endpoint that the settings give an API in place of the catalog's,
+// or nil.
+func (c *connection) override(name, project string) (*gophercloud.ServiceClient, error) {
+	kinds := pick(name == "block storage", []string{"block_storage", "volumev3", "volume"}, []string{name})
+	for _, kind := range kinds {
+		key := kind + "_endpoint_override"
+		text := strings.ReplaceAll(c.settings.get(key), "%(project_id)s", project)
+		if text == "" {
+			continue
+		}
+		to, err := parseAddress(text)
+		if err != nil {
+			return nil, fmt.Errorf("%s has the invalid %s %q (want a URL)", c.settings.origin, c.settings.spelled(key),
+				text)
+		}
+		if !versionInPath.MatchString(to.Path) {
+			to = to.JoinPath(cmp.Or(map[string]string{"compute": "v2.1", "image": "v2", "network": "v2.0"}[name], "v3"))
+		}
+		return &gophercloud.ServiceClient{ProviderClient: c.provider, Type: kinds[len(kinds)-1],
+			Endpoint: gophercloud.NormalizeURL(to.String())}, nil
+	}
+	return nil, nil
 }
 
 // tokenFacts is what commands need of the answer to a login.

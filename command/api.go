@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"regexp"
 	"strings"
 	"time"
 
@@ -46,7 +47,8 @@ func (c *apiRequest) flags(set *flag.FlagSet) {
 	set.StringVar(&c.microversion, "microversion", "", "`VERSION` of the API, for example 2.90 or latest. Default: "+
 		"the oldest")
 	set.BoolVar(&c.include, "include", false, "Print the status and the headers of the response to stderr")
-	set.Func("header", "A header, `NAME:VALUE`. May be given several times. Default: Content-Type:application/json",
+	set.Func("header", "A header, `NAME:VALUE`. May be given several times. Default: the Content-Type that "+
+		"the route takes",
 		func(text string) error {
 			name, value, ok := strings.Cut(text, ":")
 			c.header.Add(strings.TrimSpace(name), strings.TrimSpace(value))
@@ -55,7 +57,7 @@ func (c *apiRequest) flags(set *flag.FlagSet) {
 }
 
 func (c *apiRequest) run(ctx context.Context, s *session, args []string) error {
-	path := "/" + strings.TrimPrefix(args[1], "/")
+	path := "/" + strings.NewReplacer(" ", "%20", "#", "%23").Replace(strings.TrimPrefix(args[1], "/"))
 	if _, err := url.ParseRequestURI(path); err != nil || strings.Contains(strings.Split(path, "?")[0], "//") {
 		return usagef("invalid path %q (want one without a host, for example /compute/v2.1/flavors)", args[1])
 	}
@@ -81,7 +83,7 @@ func (c *apiRequest) run(ctx context.Context, s *session, args []string) error {
 	r.Header.Set("X-Auth-Token", connection.provider.Token())
 	r.Header.Set("Accept", "application/json")
 	if body != nil {
-		r.Header.Set("Content-Type", "application/json")
+		r.Header.Set("Content-Type", contentType(r))
 	}
 	if c.microversion != "" {
 		r.Header.Set("OpenStack-API-Version", strings.Split(path, "/")[1]+" "+c.microversion)
@@ -95,6 +97,19 @@ func (c *apiRequest) run(ctx context.Context, s *session, args []string) error {
 	}
 	defer response.Body.Close()
 	return c.print(s, response)
+}
+
+var imageData = regexp.MustCompile(`^/image/v2/images/[^/]+/(file|stage)$`)
+
+// contentType returns the type of body that a route takes. Only the Image API has others than JSON.
+func contentType(r *http.Request) string {
+	switch {
+	case r.Method == http.MethodPatch && strings.HasPrefix(r.URL.Path, "/image/v2/images/"):
+		return "application/openstack-images-v2.1-json-patch"
+	case imageData.MatchString(r.URL.Path):
+		return "application/octet-stream"
+	}
+	return "application/json"
 }
 
 func (c *apiRequest) print(s *session, response *http.Response) (err error) {

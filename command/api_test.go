@@ -1,10 +1,10 @@
 package command
 
 import (
-	"testing"
 	"bufio"
 	"io"
 	"net/http"
+	"testing"
 
 	"github.com/stretchr/testify/require"
 )
@@ -20,6 +20,12 @@ func TestAnyRequest(t *testing.T) {
 	r = run(t, "api", "GET", "/v1/instances/none")
 	require.Equal(t, ExitFailed, r.code)
 	require.Contains(t, r.out, "not found")
+	require.Empty(t, run(t, "api", "GET", "/compute/v2.1/servers?name=a b").err)
+	image := "/image/v2/images/" + do(t, "image status disk -t {{.id}}")
+	r = runWith(t, t.Context(), `[{"op": "replace", "path": "/name", "value": "a #1"}]`, "api", "PATCH", "-body", "-",
+		image)
+	require.Zero(t, r.code, r.out)
+	require.Contains(t, run(t, "api", "GET", "/image/v2/images?name=a #1").out, `"name": "a #1"`)
 	for _, path := range []string{"http://localhost/v1", "//localhost/v1", "/%zz"} {
 		require.Equal(t, ExitUsage, run(t, "api", "GET", path).code, path)
 	}

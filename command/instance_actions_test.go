@@ -40,8 +40,8 @@ func TestActionsOnSeveralInstances(t *testing.T) {
 				runWith(t, t.Context(), `[{"op": "replace", "path": "/disk_format", "value": "raw"}]`, "api", "PATCH",
 					"-body", "-", "-header", "Content-Type: application/openstack-images-v2.1-json-patch",
 					"/image/v2/images/"+string(image.ID))
-				return runWith(t, t.Context(), strings.Repeat("\x00", 512), "api", "PUT", "-body", "-", "-header",
-					"Content-Type: application/octet-stream", "/image/v2/images/"+string(image.ID)+"/file").out
+				return runWith(t, t.Context(), strings.Repeat("\x00", 512), "api", "PUT", "-body", "-",
+					"/image/v2/images/"+string(image.ID)+"/file").out
 			}
 		}
 		return ""

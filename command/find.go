@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/google/uuid"
 	"github.com/gophercloud/gophercloud/v2"
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/flavors"
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servers"
@@ -18,7 +19,12 @@ import (
 
 // idPrefix matches what can stand for an id that begins with it. Shorter ones are too often names,
 // such as "db".
-var idPrefix = regexp.MustCompile(`^[0-9a-f]{4}[0-9a-f-]*$`)
+var idPrefix = regexp.MustCompile(`^(?i)[0-9a-f]{4}[0-9a-f-]*$`)
+
+// beginsWith reports whether an id has a prefix, in any letter case.
+func beginsWith(id, prefix string) bool {
+	return strings.HasPrefix(strings.ToLower(id), strings.ToLower(prefix))
+}
 
 // find returns the item with the id asked, else the only one with that name, else the only one whose
 // id begins with it.
@@ -29,6 +35,9 @@ func (r *resource) find(ctx context.Context, in *service, asked string) (record,
 	own := r == userResource && strings.EqualFold(asked, in.user.Name)
 	if r.idKey == r.nameKey || !strings.ContainsAny(asked, "/ ?#") && strings.Trim(asked, ".") != "" {
 		item, err := r.get(ctx, in, asked)
+		if id := strings.ToLower(asked); err != nil && id != asked && r.idKey != r.nameKey && uuid.Validate(id) == nil {
+			item, err = r.get(ctx, in, id)
+		}
 		switch {
 		case err == nil && item.text(r.idKey) != "": // a name such as "detail" is another route
 			return item, nil
@@ -46,7 +55,7 @@ func (r *resource) find(ctx context.Context, in *service, asked string) (record,
 		how = "have ids that begin with"
 		found, err = r.list(ctx, &service{ServiceClient: in.ServiceClient, project: pick(r.anyPrefix, "", in.project)},
 			r.query(""), false)
-		found = slices.DeleteFunc(found, func(i record) bool { return !strings.HasPrefix(i.text(r.idKey), asked) })
+		found = slices.DeleteFunc(found, func(i record) bool { return !beginsWith(i.text(r.idKey), asked) })
 	}
 	switch {
 	case own && gophercloud.ResponseCodeIs(err, http.StatusForbidden): // members cannot list users
@@ -137,7 +146,7 @@ func findActiveImage(ctx context.Context, c *gophercloud.ServiceClient, asked st
 		if name == "" {
 			return nil
 		}
-		return url.Values{"name": {name}, "status": {"active"}}
+		return url.Values{"name": {"eq:" + name}, "status": {"active"}}
 	}
 	image, err := findAs[images.Image](ctx, &active, &service{ServiceClient: c}, asked)
 	if errors.As(err, new(missingError)) {

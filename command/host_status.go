@@ -84,7 +84,7 @@ func chooseHost(hosts []api.Host, asked string) (*api.Host, error) {
 		if h.ID == asked || h.Name == asked {
 			return h, nil
 		}
-		if strings.HasPrefix(h.ID, asked) {
+		if beginsWith(h.ID, asked) {
 			found = append(found, h)
 		}
 	}

@@ -1,13 +1,16 @@
 package command
 
 import (
+	"net/url"
 	"time"
 
 	"github.com/gophercloud/gophercloud/v2/openstack/image/v2/images"
 )
 
 var imageResource = newResource(resource{word: "image", noun: "image", api: (*connection).imageAPI, path: "images",
-	many: "images"})
+	many: "images", byName: func(name string) url.Values { // the beginning of a name could be an operator
+		return pick(name == "", nil, url.Values{"name": {"eq:" + name}})
+	}})
 
 type imageView struct {
 	ID           string    `json:"id" column:"ID"`

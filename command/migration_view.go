@@ -6,7 +6,6 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/gophercloud/gophercloud/v2"
@@ -89,7 +88,7 @@ func findMigration(ctx context.Context, compute *gophercloud.ServiceClient, aske
 		if strconv.FormatInt(m.ID, 10) == asked {
 			return m, nil
 		}
-		if asked == "" || !strings.HasPrefix(m.UUID, asked) {
+		if asked == "" || !beginsWith(m.UUID, asked) {
 			continue
 		}
 		if found != nil {

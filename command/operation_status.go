@@ -68,6 +68,7 @@ func printVIFEvents(w io.Writer, events []api.VIFEvent) {
 const uuidLength = 36
 
 func findOperation(ctx context.Context, client *api.Client, asked string) (*api.Operation, error) {
+	asked = strings.ToLower(asked)
 	if len(asked) == uuidLength {
 		operation, err := client.Operation(ctx, asked)
 		return &operation, err

@@ -28,7 +28,11 @@ func TestFlavors(t *testing.T) {
 }
 
 func TestNamesAndPrefixes(t *testing.T) {
-	newNetworkCloud(t)
+	image := newNetworkCloud(t).upload("in:a,b")
+	for _, asked := range []string{"in:a,b", strings.ToUpper(image), strings.ToUpper(image[:8])} {
+		require.Equal(t, image, do(t, "image status "+asked+" -t {{.id}}"))
+		do(t, "instance run -dry-run -flavor 1 -image "+asked+" a")
+	}
 	for _, id := range []string{"abcd-1", "abcd-2", "db00"} {
 		do(t, "flavor create -memory 1 -disk 1 -id "+id+" of-"+id)
 	}

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/extensions/security/groups"
 )
@@ -93,7 +92,7 @@ func (c *securityGroupAllow) chooseRules(ctx context.Context, n *networkClient, 
 	for _, prefix := range asked {
 		var found []string
 		for _, rule := range group.Rules {
-			if idPrefix.MatchString(prefix) && strings.HasPrefix(rule.ID, prefix) {
+			if idPrefix.MatchString(prefix) && beginsWith(rule.ID, prefix) {
 				found = append(found, rule.ID)
 			}
 		}

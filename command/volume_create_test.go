@@ -1,6 +1,7 @@
 package command
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -109,5 +110,6 @@ func TestListsOfAllProjects(t *testing.T) {
 	}
 	require.Contains(t, refused(t, "instance status "+id[:8]), "whole id, which -all-projects shows")
 	require.Contains(t, refused(t, "volume status "+volume[:8]), "whole id, which -all-projects shows")
-	do(t, "instance status "+id)
+	do(t, "instance status "+strings.ToUpper(id))
+	do(t, "volume status "+strings.ToUpper(volume))
 }

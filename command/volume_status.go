@@ -47,7 +47,7 @@ func findVolume(ctx context.Context, client *api.Client, asked string) (api.Volu
 	if err == nil && len(named) == 0 && !whole && idPrefix.MatchString(asked) {
 		how = "have ids that begin with"
 		named, err = client.Volumes(ctx, api.VolumeFilter{})
-		named = slices.DeleteFunc(named, func(v api.Volume) bool { return !strings.HasPrefix(v.ID, asked) })
+		named = slices.DeleteFunc(named, func(v api.Volume) bool { return !beginsWith(v.ID, asked) })
 	}
 	switch {
 	case err != nil:
@@ -55,7 +55,7 @@ func findVolume(ctx context.Context, client *api.Client, asked string) (api.Volu
 	case len(named) == 0 && !whole && idPrefix.MatchString(asked):
 		return api.Volume{}, volumeResource.missing(asked)
 	case len(named) == 0 || whole: // a name must not hide another volume's id
-		return client.Volume(ctx, asked)
+		return client.Volume(ctx, pick(whole, strings.ToLower(asked), asked))
 	case len(named) > 1:
 		var ids []string
 		for _, v := range named {

@@ -38,6 +38,17 @@ func Main(ctx context.Context, env Env, args []string) int {
 			break
 		}
 	}
+	if i := slices.IndexFunc(args, completionFlag.MatchString); i >= 0 && !slices.Contains(args[:i], "--") {
+		if len(args) > 1 {
+			fmt.Fprintf(env.Err, "%s takes no command and no other flag\n", args[i])
+			return ExitUsage
+		}
+		if err := (&session{Env: env}).installCompletion(strings.HasSuffix(args[0], "-install")); err != nil {
+			fmt.Fprintf(env.Err, "Error: %v\n", err)
+			return ExitFailed
+		}
+		return ExitDone
+	}
 	if len(args) == 0 {
 		fmt.Fprint(env.Out, programHelp(topLevel(registered(ctx, env))))
 		return ExitDone

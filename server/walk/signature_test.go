@@ -61,7 +61,8 @@ func TestEveryUseOfAnImageChecksItsSignature(t *testing.T) {
 		do(use.request, use.status, use.body, good)
 	}
 	trusting := boot + `"trusted_image_certificates":["` + id + `"],`
-	require.Contains(t, do("POST /compute/v2.1/servers", 400, trusting+`"imageRef":"$image"}}`), "lacks the properties")
+	require.Contains(t, do("POST /compute/v2.1/servers", 400, trusting+`"imageRef":%q}}`, "$image"),
+		"lacks the properties")
 	require.Contains(t, do("POST /compute/v2.1/servers", 400, trusting+onVolume, good), "booting from volume")
 
 	do("DELETE /v1/certificates/"+id, http.StatusNoContent, "")

@@ -427,7 +427,7 @@ func (w *world) furnish() {
 	}
 	w.addImage(images.Image{ID: sampleImage, Name: "fakeimage7", Size: 74185822, Properties: map[string]string{
 		"architecture": "x86_64", "auto_disk_config": "True"}})
-	if strings.Contains(w.text+fmt.Sprint(w.want), certificate) {
+	if w.minor >= 63 && w.minor <= 66 { // these samples name trusted certificates
 		w.sign(sampleImage, certificate, "674736e3-f25c-405c-8362-bbf991e0ce0a")
 	}
 }

@@ -37,8 +37,7 @@ func TestBadRequests(t *testing.T) {
 	state := func() []byte {
 		var all []any
 		for _, path := range []string{base + "/servers/detail?all_tenants=1", base + "/flavors/detail?is_public=none",
-			base + "/os-keypairs",
-			base + "/os-services", a.url() + "/image/v2/images"} {
+			base + "/os-keypairs", a.url() + "/v1/hosts", a.url() + "/image/v2/images"} {
 			var v any
 			require.NoError(t, admin.get(path, &v))
 			all = append(all, v)

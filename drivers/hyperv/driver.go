@@ -141,7 +141,7 @@ func (h *host) makeFolders() (err error) {
 // after the end of the lease.
 func (h *host) noteInstancesDir() error {
 	note := filepath.Join(h.cfg.dataDir, "instances_dir") // a check beside the agent has another
-	old, _ := os.ReadFile(note) // a new host has none
+	old, _ := os.ReadFile(note)                           // a new host has none
 	if strings.EqualFold(string(old), h.cfg.InstancesDir) {
 		return nil
 	}

@@ -204,6 +204,7 @@ docs: ## Write the generated pages and tables of website/docs again
 	go test -count=1 -run '^Test(CompatibilityPages|ConfigurationPage|DriverMethods)$$' ./internal/docs -rewrite
 	go test -count=1 -run '^(TestDefaultsAreStated|TestFullFixtureReachesTheConfig)$$' ./command/agent/config -rewrite
 	go test -count=1 -run '^TestReferencePage$$' ./command -rewrite
+	go test -count=1 -run '^TestTypeScript$$' ./api -rewrite
 
 .PHONY: site
 site: ## Build the manual as a static site with search, in build/site (needs mkdocs)

@@ -1,0 +1,1350 @@
+// Generated from the Go package api by `make docs`. DO NOT EDIT.
+
+/** A time in the format of RFC 3339, or "" for none. */
+export type Time = string;
+
+/** Member is an agent in the gossip pool. */
+export interface Member {
+  name: string;
+  addr: string;
+  role: string;
+  status: string;
+  tags: Record<string, string>;
+}
+
+/** Leader is the server that leads the cluster. */
+export interface Leader {
+  id: string;
+  /** of RPC */
+  addr: string;
+}
+
+/** Self describes the server that answers. */
+export interface Self {
+  server_id: string;
+  region: string;
+  version: string;
+  leader: boolean;
+  leader_id: string;
+  leader_addr: string;
+  applied_index: number;
+  commit_index: number;
+  last_contact_ms: number;
+  /** of Raft */
+  stats: Record<string, string>;
+  duties: Duty[];
+}
+
+/** Duty is the state of one of the leader's duties. */
+export interface Duty {
+  name: string;
+  running: boolean;
+  runs: number;
+  last_error: string;
+}
+
+/** Capacity says how many more instances fit. The numbers are alternatives: they do not add up. */
+export interface Capacity {
+  /** of the state that was counted */
+  index: number;
+  flavors: FlavorCapacity[];
+  /** a count was cut short */
+  partial: boolean;
+}
+
+/** FlavorCapacity is the room for one flavor in one zone. */
+export interface FlavorCapacity {
+  flavor_id: string;
+  flavor: string;
+  zone: string;
+  count: number;
+  /** Limit is what ends first: a resource class such as MEMORY_MB, the name of a filter, or "quota". */
+  limit: string;
+  /** more may fit */
+  partial: boolean;
+}
+
+/** Failover says what the loss of each host or zone would mean for its instances. */
+export interface Failover {
+  /** of the state that was examined */
+  index: number;
+  /** host or zone */
+  by: string;
+  /** Survives is set if all domains were examined, and all their instances are movable. */
+  survives: boolean;
+  /** the fullest first */
+  domains: FailureDomain[];
+  /** the time ran out, so domains are missing */
+  partial: boolean;
+}
+
+/** FailureDomain is a host or a zone, with the number of its instances of each kind. */
+export interface FailureDomain {
+  name: string;
+  movable: number;
+  no_room: number;
+  data_unreachable: number;
+  blocked: number;
+  need_fencing: number;
+  lose_disks: number;
+  instances: FailoverInstance[];
+}
+
+/** FailoverInstance says whether an instance could be evacuated if its host were lost. */
+export interface FailoverInstance {
+  id: string;
+  name: string;
+  /** Verdict is movable, no_room, data_unreachable, or blocked if the evacuation would be refused. */
+  verdict: string;
+  /** the new host */
+  to?: string;
+  /** that refuses the nearest host */
+  filter?: string;
+  reason?: string;
+  /** an evacuation needs proof that the host is off */
+  needs_fencing: boolean;
+  /** it has a local root disk or ephemeral disks */
+  loses_disks: boolean;
+}
+
+/** Certificate is an X.509 certificate with which a project verifies the signatures of images. */
+export interface Certificate {
+  id: string;
+  name: string;
+  subject: string;
+  issuer: string;
+  not_before: string;
+  not_after: string;
+  /** SHA-256, in hexadecimal digits */
+  fingerprint: string;
+  pem: string;
+  created_at: string;
+}
+
+/** CertificateRequest is a certificate to store. */
+export interface CertificateRequest {
+  /** a UUID; "" is a new one */
+  id?: string;
+  /** "" is the common name of its subject */
+  name?: string;
+  pem: string;
+}
+
+/** Error is an error response of the agent. */
+export interface Error {
+  /** not found, conflict, invalid, forbidden, unavailable, ... */
+  kind: string;
+  message: string;
+  request_id: string;
+}
+
+/** ConsoleRequest asks for a console of an instance. */
+export interface ConsoleRequest {
+  /** vnc, spice or serial */
+  protocol: string;
+  read_only: boolean;
+}
+
+/** Console has the URLs of a console. Anyone who has one of them can use the console. */
+export interface Console {
+  /** for RevokeConsole */
+  id: string;
+  /** page for a browser */
+  url: string;
+  websocket_url: string;
+  read_only: boolean;
+  /** no session begins after it */
+  expires_at: string;
+}
+
+/** RDPConsole says where a host offers the screen of a guest. The user needs an account on that host. */
+export interface RDPConsole {
+  host: string;
+  port: number;
+  /** what an RDP client sends first, to choose the guest */
+  preconnection: string;
+}
+
+/** DrainOptions describe a drain. The zero value has the defaults. */
+export interface DrainOptions {
+  /** for disabling the hosts */
+  reason?: string;
+  /** running guests that cannot move live stay */
+  no_restart?: boolean;
+  /** volumes move too, if their only copy is on the host */
+  volumes?: boolean;
+  /** moves that leave each host at a time; 0 is 2 */
+  parallel?: number;
+  /** Deadline is the duration after which cold moves do not wait for jobs. "" is "1h", and "0s" is never. */
+  deadline?: string;
+}
+
+/** Drain is the last drain of a host. */
+export interface Drain {
+  host_id: string;
+  host: string;
+  /** Status is running or cancelling, and in the end complete, incomplete or cancelled. */
+  status: string;
+  /** why it is incomplete or cancelled */
+  reason: string;
+  no_restart: boolean;
+  moves_volumes: boolean;
+  parallel: number;
+  /** zero for never */
+  deadline: Time;
+  started_at: Time;
+  ended_at: Time;
+  /** in the order of their last changes */
+  instances: DrainItem[];
+  /** those whose only copy was on the host */
+  volumes: DrainItem[];
+}
+
+/** DrainItem is an instance or a volume in a drain. */
+export interface DrainItem {
+  id: string;
+  name: string;
+  project_id: string;
+  /** pending, waiting, moving, done or stays */
+  state: string;
+  /** why it waits or stays */
+  reason: string;
+  /** that it is on */
+  host: string;
+  /** live or cold, after the drain has moved it */
+  moved: string;
+  /** why its running guest cannot move live */
+  not_live: string;
+  /** whose budget its cold move needs */
+  job: string;
+  /** at most */
+  copy_gib: number;
+}
+
+/** DrainPlan has drains as they would end. */
+export interface DrainPlan {
+  /** of the state that was examined */
+  index: number;
+  complete: boolean;
+  drains: Drain[];
+  /** the time ran out */
+  partial: boolean;
+}
+
+/** Commit holds the changes of one commit that the caller may see. */
+export interface Commit {
+  index: number;
+  events: Event[];
+}
+
+/** Event is one change. */
+export interface Event {
+  /** instances, operations, volumes, hosts, claims, evaluations */
+  table: string;
+  deleted: boolean;
+  /** an Instance, Operation, Host, ... */
+  entity: unknown;
+}
+
+/** HostHardware is what a host offers to instances that ask for more than amounts. Sets of
+ * processors have the form "0-3,8". */
+export interface HostHardware {
+  cells: HostCell[];
+  devices: HostDevice[];
+}
+
+/** HostCell is a NUMA cell of a host. */
+export interface HostCell {
+  id: number;
+  shared_cpus: string;
+  dedicated_cpus: string;
+  /** of the dedicated ones */
+  free_cpus: string;
+  huge_pages: HugePages[];
+}
+
+/** HugePages counts the pages of one size in a cell. */
+export interface HugePages {
+  size_kib: number;
+  total: number;
+  used: number;
+}
+
+/** HostDevice is a PCI device that a host offers. */
+export interface HostDevice {
+  address: string;
+  vendor_id: string;
+  product_id: string;
+  /** -1 if unknown */
+  cell: number;
+  mediated_type: string;
+  /** how many more instances can have it */
+  free: number;
+}
+
+/** InstanceHardware is what an instance has inside its host. */
+export interface InstanceHardware {
+  cells: InstanceCell[];
+  /** dedicated to the hypervisor's threads */
+  emulator_cpus: string;
+  /** 0 if none was asked for */
+  page_size_kib: number;
+  /** addresses */
+  devices: string[];
+}
+
+/** InstanceCell is a NUMA cell of a guest. */
+export interface InstanceCell {
+  host_cell: number;
+  vcpus: string;
+  /** of the host */
+  pinned_cpus: string;
+  memory_mib: number;
+}
+
+/** Resources is an amount of each class. */
+export interface Resources {
+  vcpus: number;
+  memory_mib: number;
+  disk_gib: number;
+}
+
+/** CPU describes a host's processor. */
+export interface CPU {
+  arch: string;
+  model: string;
+  vendor: string;
+  sockets: number;
+  cores: number;
+  threads: number;
+  features: string[];
+}
+
+/** Host is a compute host. */
+export interface Host {
+  id: string;
+  name: string;
+  zone: string;
+  /** of RPC */
+  addr: string;
+  agent_version: string;
+  /** of its lease */
+  epoch: number;
+  /** up, suspect, down */
+  status: string;
+  status_reason: string;
+  status_at: Time;
+  disabled: boolean;
+  disabled_reason: string;
+  forced_down: boolean;
+  /** it stops guests when its lease ends */
+  self_fences: boolean;
+  /** nil without proof that it is off */
+  fence: Fence | null;
+  schedulable: boolean;
+  unschedulable_why: string;
+  driver: string;
+  driver_healthy: boolean;
+  driver_health: string;
+  failed_checks: FailedCheck[];
+  hypervisor_type: string;
+  hypervisor_version: number;
+  hypervisor_hostname: string;
+  architectures: string[];
+  cpu: CPU;
+  total: Resources;
+  reserved: Resources;
+  /** total that the scheduler can allocate; not in events */
+  capacity: Resources;
+  /** not in events */
+  used: Resources;
+  instances: number;
+  building: number;
+  traits: string[];
+  attributes: Record<string, string>;
+  image_formats: string[];
+  /** nil if the driver reports none; not in events */
+  hardware: HostHardware | null;
+  /** nil without a network agent; not in events */
+  network: HostNetwork | null;
+  created_at: Time;
+  updated_at: Time;
+  create_index: number;
+  modify_index: number;
+}
+
+/** FailedCheck is something that a host needs and lacks. */
+export interface FailedCheck {
+  name: string;
+  text: string;
+  /** shell commands for root on the host, one on each line */
+  cure: string;
+  /** instances, networks, "ports on PHYSICAL", volumes, or "" for a warning */
+  blocks: string;
+}
+
+/** HostNetwork is what a host can connect instances to. */
+export interface HostNetwork {
+  /** of VXLAN networks */
+  tunnel_address: string;
+  physical_networks: string[];
+  /** types of networks that the host cannot carry, with the reason */
+  missing: Record<string, string>;
+}
+
+/** Fence is the proof that a host is off. */
+export interface Fence {
+  /** statement, forced_down, ipmi, redfish or command */
+  method: string;
+  /** "" if the leader fenced the host by itself */
+  user_id: string;
+  reason: string;
+  at: Time;
+}
+
+/** BootstrapRequest describes the first administrator of a cluster. The agent chooses defaults for
+ * empty fields. */
+export interface BootstrapRequest {
+  /** Secret is the content of the file bootstrap-secret in the data directory of the called server. */
+  secret?: string;
+  user_name?: string;
+  project_name?: string;
+  password?: string;
+}
+
+/** Administrator is the user that Bootstrap created. No later request returns the password. */
+export interface Administrator {
+  user_name: string;
+  project_name: string;
+  domain_name: string;
+  password: string;
+  auth_url: string;
+  region: string;
+}
+
+/** PasswordReset is the request and the result of ResetPassword. */
+export interface PasswordReset {
+  /** Secret is the content of the file reset-secret in the data directory of the called server. It is
+   * valid for one request. */
+  secret?: string;
+  /** "" is admin */
+  user_name?: string;
+  /** "" is Default */
+  domain_name?: string;
+  /** "" generates one */
+  password?: string;
+}
+
+/** Instance is a virtual machine. In addition to the Compute API it has the current operation and
+ * the reasons for which hosts were rejected when it was placed. */
+export interface Instance {
+  id: string;
+  name: string;
+  project_id: string;
+  user_id: string;
+  vm_state: string;
+  task_state: string;
+  power_state: number;
+  /** why the guest changed its state by itself */
+  power_reason?: string;
+  fault: Fault | null;
+  progress: number;
+  flavor: Flavor;
+  image_id: string;
+  key_name: string;
+  metadata: Record<string, string>;
+  tags: string[];
+  zone: string;
+  locked: boolean;
+  /** keep or stop */
+  on_partition: string;
+  /** this one and the next two only for administrators */
+  host_id?: string;
+  host?: string;
+  host_status?: string;
+  generation: number;
+  /** of the running operation */
+  operation_id: string;
+  operation?: Operation;
+  /** only for administrators */
+  hardware?: InstanceHardware;
+  explanation?: Explanation;
+  created_at: Time;
+  updated_at: Time;
+  launched_at: Time;
+  deleted_at: Time;
+  create_index: number;
+  modify_index: number;
+}
+
+/** Fault is the reason for an instance's error state. */
+export interface Fault {
+  code: number;
+  message: string;
+  details?: string;
+  at: Time;
+}
+
+/** Flavor is an instance's size. */
+export interface Flavor {
+  id: string;
+  name: string;
+  vcpus: number;
+  memory_mib: number;
+  root_gib: number;
+}
+
+/** Explanation is the result of the latest placement of an instance: how many hosts each filter
+ * rejected. */
+export interface Explanation {
+  hosts: number;
+  refused: Refusal[];
+}
+
+/** Refusal is the number of hosts that one filter rejected. */
+export interface Refusal {
+  filter: string;
+  count: number;
+  /** a host, for administrators */
+  example?: string;
+}
+
+/** Job is a set of groups of instances that the cluster keeps running, or runs to their end. Events have
+ * only the fields up to UpdatedAt. */
+export interface Job {
+  name: string;
+  project_id: string;
+  /** as whom it acts */
+  user_id: string;
+  /** running, stopped or purged */
+  goal: string;
+  version: number;
+  created_at: Time;
+  updated_at: Time;
+  /** service or batch */
+  type?: string;
+  status?: string;
+  /** how many are in each state, without those of finished runs */
+  slots?: Record<string, number>;
+  groups?: JobGroup[];
+  /** of its version */
+  deployment?: Deployment;
+  /** Run is the run that a submission has started, or else the newest one. */
+  run?: Run;
+  next_launch?: Time;
+  /** Index is the log index of the answer, for WatchJob. */
+  index?: number;
+}
+
+/** JobGroup is a group of a job. */
+export interface JobGroup {
+  name: string;
+  count: number;
+  extra: number;
+  available: number;
+  /** as the file names it */
+  flavor: string;
+  flavor_id: string;
+  image: string;
+  image_id: string;
+}
+
+/** Slot is the place of one instance in a group. Events have only the fields up to ExitCode. */
+export interface Slot {
+  name: string;
+  project_id: string;
+  job: string;
+  run?: number;
+  group: string;
+  index: number;
+  /** the job version that it runs or is moving to; 0 before its first */
+  version: number;
+  instance_id: string;
+  /** State is pending, starting, available, unhealthy, changing, held, lost, blocked or stopped. In a run
+   * it ends as complete or failed. */
+  state: string;
+  reason: string;
+  exit_code?: number;
+  extra?: boolean;
+  /** a correction, reboot or replacement that waits its turn */
+  due?: string;
+  /** what users have changed through other APIs */
+  drifted?: string[];
+  addresses?: string[];
+  floating_ips?: string[];
+  /** ids by name */
+  volumes?: Record<string, string>;
+  /** for administrators */
+  host?: string;
+}
+
+/** JobVersion is a file that was submitted. */
+export interface JobVersion {
+  version: number;
+  user_id: string;
+  created_at: Time;
+  /** its deployment has succeeded */
+  stable: boolean;
+  /** the version that a revert went back to */
+  copy_of?: number;
+  /** with hashes in place of user data */
+  spec: JobSpec;
+  /** Changes are those since the version before, if the job still has it. */
+  changes: JobChange[];
+}
+
+/** Deployment brings the slots of a service to a version. */
+export interface Deployment {
+  project_id: string;
+  job: string;
+  version: number;
+  /** Status is running, waiting or paused, and then successful, failed or cancelled. */
+  status: string;
+  reason: string;
+  /** the groups that wait for a promotion */
+  canaries?: string[];
+  /** it follows a failed one */
+  reverts?: boolean;
+  started_at: Time;
+  ended_at?: Time;
+}
+
+/** Run is one execution of a batch job. */
+export interface Run {
+  project_id: string;
+  job: string;
+  number: number;
+  version: number;
+  /** running, and then complete, failed or cancelled */
+  status: string;
+  parameters?: Record<string, string>;
+  scheduled_at?: Time;
+  created_at: Time;
+  ended_at?: Time;
+}
+
+/** SlotLog is the end of the console of a slot's guest. */
+export interface SlotLog {
+  output: string;
+}
+
+/** ScaleRequest sets the number of slots of a group. Group may be "" if the job has only one. */
+export interface ScaleRequest {
+  group?: string;
+  count: number;
+}
+
+/** RevertRequest names the version to go back to; 0 is the newest stable one before the present one. */
+export interface RevertRequest {
+  version?: number;
+}
+
+/** RestartRequest describes a restart of the slots of a service. */
+export interface RestartRequest {
+  /** a name; "" is all */
+  slot?: string;
+  /** new instances in place of reboots */
+  replace?: boolean;
+  /** NewVolumes restarts only slots whose volumes are missing, with new instances and empty volumes. */
+  new_volumes?: boolean;
+}
+
+/** DeploymentOrder is what a user can tell a deployment. */
+export type DeploymentOrder = string;
+
+/** DispatchRequest describes a run of a batch job. */
+export interface DispatchRequest {
+  /** become metadata of its instances */
+  parameters?: Record<string, string>;
+  /** becomes a file in its guests */
+  payload?: string;
+  /** IdempotencyKey makes a repeated request return the first run, as long as the job keeps that. */
+  idempotency_key?: string;
+}
+
+/** JobPlan says what a submission would do. */
+export interface JobPlan {
+  /** for RunPlannedJob */
+  check_index: string;
+  /** of the state that was planned on */
+  index: number;
+  /** Changed is false if the submission would do nothing. */
+  changed: boolean;
+  changes: JobChange[];
+  groups: GroupPlan[];
+  /** on the hosts and in the quotas */
+  fits: boolean;
+  /** the time ran out, so more may fit */
+  partial: boolean;
+  /** PeakInstances is the most that the project would have, and InstanceQuota its limit, or -1 if unlimited. */
+  peak_instances: number;
+  instance_quota: number;
+  quota_error?: string;
+}
+
+/** JobChange is a difference between two files. A group that is added or removed has no attribute. */
+export interface JobChange {
+  /** "" is the job */
+  group: string;
+  attribute: string;
+  /** "" if it was not set */
+  old: string;
+  new: string;
+  /** none, in-place, resize, rebuild or replace */
+  class: string;
+}
+
+/** GroupPlan counts what would happen to the slots of a group. */
+export interface GroupPlan {
+  name: string;
+  create: number;
+  in_place: number;
+  resize: number;
+  rebuild: number;
+  replace: number;
+  remove: number;
+  extra: number;
+  /** Drifted counts the changed slots that only correct what users have done through other APIs. */
+  drifted: number;
+  unplaced: number;
+  /** why they do not fit */
+  reason?: string;
+  /** new instances on each, for administrators */
+  hosts?: Record<string, number>;
+}
+
+/** JobSpec is a job file with its variables and functions evaluated. website/docs/job-file.md
+ * describes the fields and their defaults. Durations are texts such as "15s". */
+export interface JobSpec {
+  name: string;
+  type?: string;
+  periodic?: PeriodicSpec;
+  parameterized?: ParameterizedSpec;
+  groups: GroupSpec[];
+}
+
+/** PeriodicSpec starts runs of a batch job at the times of a cron expression. */
+export interface PeriodicSpec {
+  cron: string;
+  time_zone?: string;
+  overlap?: boolean;
+}
+
+/** ParameterizedSpec describes what DispatchJob may give to a run of a batch job. */
+export interface ParameterizedSpec {
+  required?: string[];
+  defaults?: Record<string, string>;
+  payload?: boolean;
+}
+
+/** GroupSpec describes equal instances. Flavors, images, networks, security groups and volume types are
+ * names or ids. */
+export interface GroupSpec {
+  name: string;
+  count?: number;
+  flavor: string;
+  image: string;
+  key?: string;
+  user_data?: string;
+  on_partition?: string;
+  metadata?: Record<string, string>;
+  hints?: Record<string, string>;
+  tags?: string[];
+  config_drive?: boolean;
+  /** in GiB */
+  root_volume?: number;
+  after?: string[];
+  networks?: NetworkSpec[];
+  volumes?: VolumeSpec[];
+  constraints?: ConstraintSpec[];
+  affinities?: AffinitySpec[];
+  spreads?: SpreadSpec[];
+  checks?: CheckSpec[];
+  budget?: BudgetSpec;
+  update?: UpdateSpec;
+  repair?: RepairSpec;
+  batch?: BatchSpec;
+}
+
+/** NetworkSpec gives each slot of a group a port on a network. */
+export interface NetworkSpec {
+  name: string;
+  security_groups?: string[];
+  /** an external network */
+  floating_ip?: string;
+  /** by the index of the slot */
+  addresses?: string[];
+}
+
+/** VolumeSpec gives each slot of a group a volume. */
+export interface VolumeSpec {
+  name: string;
+  /** in GiB */
+  size: number;
+  type?: string;
+}
+
+/** ConstraintSpec limits the hosts of a group by an attribute: zone, trait or label.KEY. */
+export interface ConstraintSpec {
+  attribute: string;
+  values?: string[];
+  not?: boolean;
+}
+
+/** AffinitySpec prefers or avoids hosts by an attribute, as in ConstraintSpec. */
+export interface AffinitySpec {
+  attribute: string;
+  values?: string[];
+  weight?: number;
+}
+
+/** SpreadSpec distributes the slots of a group over the values of an attribute: host, zone or label.KEY. */
+export interface SpreadSpec {
+  attribute: string;
+  max?: number;
+}
+
+/** CheckSpec is a test that a guest must pass to be available. */
+export interface CheckSpec {
+  name: string;
+  port: number;
+  path?: string;
+  tls?: boolean;
+  interval?: string;
+  timeout?: string;
+  failures?: number;
+}
+
+/** Amount is a number of slots, such as "2", or a percentage of the count, such as "25%". In JSON it may
+ * also be a number. */
+export type Amount = string;
+
+/** BudgetSpec limits what updates and drains do to a group at one time. */
+export interface BudgetSpec {
+  max_unavailable?: Amount;
+  max_surge?: Amount;
+}
+
+/** UpdateSpec says how a deployment changes a group. */
+export interface UpdateSpec {
+  canary?: number;
+  auto_promote?: boolean;
+  auto_revert?: boolean;
+  min_healthy_time?: string;
+  healthy_deadline?: string;
+  progress_deadline?: string;
+  allow?: string;
+}
+
+/** RepairSpec says what happens to a guest that fails. */
+export interface RepairSpec {
+  restarts?: number;
+  unhealthy_after?: string;
+  lost_after?: string;
+  delay?: string;
+  max_delay?: string;
+}
+
+/** BatchSpec says how the slots of a run are executed. */
+export interface BatchSpec {
+  timeout?: string;
+  retries?: number;
+  parallel?: number;
+  require_result?: boolean;
+}
+
+/** Problem is one mistake in a request. */
+export interface Problem {
+  /** a JSON pointer, such as /groups/0/flavor */
+  path: string;
+  message: string;
+}
+
+/** JoinTokenRequest describes a new join token. */
+export interface JoinTokenRequest {
+  /** client (the default) or server */
+  role?: string;
+  /** an existing host that is to get a new key */
+  host_id?: string;
+  /** 0 is an hour */
+  ttl_seconds?: number;
+}
+
+/** JoinToken lets machines join the cluster. */
+export interface JoinToken {
+  id: string;
+  role: string;
+  host_id: string;
+  created_at: Time;
+  expires_at: Time;
+  /** only CreateJoinToken returns it */
+  token?: string;
+}
+
+/** Operation is a requested change to an instance. */
+export interface Operation {
+  id: string;
+  instance_id: string;
+  project_id: string;
+  user_id: string;
+  request_id: string;
+  kind: string;
+  /** running, undoing, succeeded, failed, cancelled */
+  status: string;
+  step: string;
+  attempt: number;
+  started_at: Time;
+  deadline: Time;
+  host_id: string;
+  history: StepRecord[];
+  vif_events: VIFEvent[];
+  error: string;
+  error_kind: string;
+  created_at: Time;
+  updated_at: Time;
+  finished_at: Time;
+  create_index: number;
+  modify_index: number;
+}
+
+/** StepRecord is a finished attempt at a step. */
+export interface StepRecord {
+  step: string;
+  attempt: number;
+  undo: boolean;
+  host_id: string;
+  started_at: Time;
+  finished_at: Time;
+  error: string;
+}
+
+/** VIFEvent is a change of a network interface during an operation. */
+export interface VIFEvent {
+  port_id: string;
+  /** plugged, failed, unplugged */
+  event: string;
+  host_id: string;
+  at: Time;
+  /** reason of a failure */
+  error: string;
+}
+
+/** Orphan is a guest that the cluster does not know, or that is newer than its instance. */
+export interface Orphan {
+  instance_id: string;
+  /** of the instance; "" if it is not known */
+  name: string;
+  host_id: string;
+  host: string;
+  generation: number;
+  power_state: number;
+  vcpus: number;
+  memory_mib: number;
+  removing: boolean;
+  /** Unknown is set if the cluster has no instance for the guest. Name and the fields below are then
+   * from the host's record of it, or empty without one. */
+  unknown?: boolean;
+  project_id?: string;
+  /** its name */
+  flavor?: string;
+  /** Ports has the id and the MAC address of each port, as "ID=MAC", separated by commas. */
+  ports?: string;
+}
+
+/** Adoption describes the instance for an orphan that the cluster has none for. An existing instance
+ * takes only the flavor, and needs it only if the guest was resized. The defaults for a new one are in
+ * the Orphan. */
+export interface Adoption {
+  name?: string;
+  /** id or name */
+  flavor?: string;
+  /** "" is the guest's, or else the caller's */
+  project_id?: string;
+}
+
+/** PlanRequest describes instances for a dry run. FlavorID is required, and so is ImageID unless they
+ * boot from an existing volume. */
+export interface PlanRequest {
+  flavor_id: string;
+  image_id?: string;
+  zone?: string;
+  key_name?: string;
+  /** use the only network of the project */
+  auto_network?: boolean;
+  network_ids?: string[];
+  security_groups?: string[];
+  /** Count is the number of instances, at most 10,000. If it is 0, the request is for one instance, an
+   * exceeded quota is an error, and the plan has no remedies. */
+  count?: number;
+  /** scheduler hints: strings or lists of strings */
+  hints?: Record<string, unknown>;
+  /** of each instance */
+  volumes?: PlanVolume[];
+  /** WithoutHosts names hosts that take none of the instances; for administrators. */
+  without_hosts?: string[];
+  /** for administrators */
+  add_hosts?: AddHosts;
+}
+
+/** PlanVolume is an existing volume, or a new one with a size and an optional type. */
+export interface PlanVolume {
+  volume_id?: string;
+  size_gib?: number;
+  type?: string;
+  /** the root disk; a new one gets the image */
+  boot?: boolean;
+}
+
+/** AddHosts describes empty hosts that are like an existing one. */
+export interface AddHosts {
+  /** name or id */
+  like: string;
+  count: number;
+}
+
+/** Plan is the result of a dry run. It reserves nothing. */
+export interface Plan {
+  /** all instances do */
+  fits: boolean;
+  /** of the first instance; for administrators */
+  host: string;
+  /** Explanation is that for the first instance without a host, or else for the first instance. */
+  explanation: Explanation;
+  /** of the state that the plan is for */
+  index: number;
+  count: number;
+  /** how many fit */
+  placed: number;
+  /** QuotaAllows is how many of Count the quotas of instances, cores and memory allow. */
+  quota_allows: number;
+  /** Refusal says why the next instance would be refused before it needs a host, or lack a volume. */
+  refusal?: string;
+  /** Partial is set if the time ran out. More instances may fit, and remedies may be missing. */
+  partial: boolean;
+  /** The other fields are for administrators.
+   * those with the most instances first */
+  hosts?: HostCount[];
+  nearest_miss?: Miss;
+  /** the five best hosts for the first instance */
+  best?: HostWeight[];
+  remedies?: Remedy[];
+}
+
+/** HostCount is the number of instances that a plan gives a host. */
+export interface HostCount {
+  host: string;
+  count: number;
+}
+
+/** Miss is a host with all filters that refuse it. */
+export interface Miss {
+  host: string;
+  filters: string[];
+  /** one for each filter */
+  reasons: string[];
+}
+
+/** HostWeight is the weight of a host, and the part of each weigher that counts. */
+export interface HostWeight {
+  host: string;
+  weight: number;
+  weighers: Record<string, number>;
+}
+
+/** Remedy is a change after which all instances of a plan fit. All of its parts are needed. */
+export interface Remedy {
+  /** new limits */
+  quota?: Record<string, number>;
+  enable_hosts?: string[];
+  add_hosts?: AddHosts;
+  migrations?: PlannedMigration[];
+}
+
+/** PlannedMigration is a live migration of a remedy. */
+export interface PlannedMigration {
+  instance_id: string;
+  from: string;
+  to: string;
+}
+
+/** Port is a port of the Network API and how its hosts have connected it. */
+export interface Port {
+  id: string;
+  name: string;
+  project_id: string;
+  network_id: string;
+  network: string;
+  network_type: string;
+  mac: string;
+  addresses: string[];
+  device_owner: string;
+  device_id: string;
+  status: string;
+  bindings: PortBinding[];
+  problems: PortProblem[];
+}
+
+/** PortBinding is a port on one host. A port has two during a live migration. */
+export interface PortBinding {
+  host_id: string;
+  host: string;
+  active: boolean;
+  connected: boolean;
+  /** the host's driver is fake */
+  simulated: boolean;
+  /** tap device of the instance */
+  device: string;
+  bridge: string;
+  mtu: number;
+}
+
+/** PortProblem is a reason why a port does not work. */
+export interface PortProblem {
+  problem: string;
+  advice: string;
+}
+
+/** Peer is a server in the Raft configuration. The fields after Health are empty if it is unreachable. */
+export interface Peer {
+  id: string;
+  name: string;
+  addr: string;
+  voter: boolean;
+  leader: boolean;
+  /** "ok", "unreachable", or why it cannot answer requests */
+  health: string;
+  applied_index: number;
+  /** newest log format that it can apply */
+  format: number;
+  /** log index of its newest state check */
+  check_index: number;
+  /** SHA-256 of its state at that index */
+  check_hash: string;
+  /** name of its root key */
+  root_key: string;
+  /** its copies of image data: "complete", "copying" or "waiting" */
+  images: string;
+}
+
+/** Rebalance is a cycle of the rebalancer. A load is the larger of a host's claimed shares of VCPUs and
+ * memory, in percent. */
+export interface Rebalance {
+  /** of the state that a plan has examined */
+  index?: number;
+  /** of the server that answers: off, report or auto */
+  mode: string;
+  /** zero before the first cycle */
+  at: Time;
+  zones: RebalanceZone[];
+  /** Moves has those of the cycle, after those of earlier cycles that were running then. */
+  moves: RebalanceMove[];
+  /** the time ran out, so moves may be missing */
+  partial: boolean;
+}
+
+/** RebalanceZone is an availability zone in a cycle. */
+export interface RebalanceZone {
+  name: string;
+  mean_load: number;
+  overloaded: OverloadedHost[];
+  /** why the cycle has left it alone */
+  rests: string;
+  /** moves in a row */
+  failures: number;
+  /** of those */
+  last_error: string;
+  /** until ResumeRebalance */
+  stopped: boolean;
+}
+
+/** OverloadedHost is a host that is too far above the mean of its zone. */
+export interface OverloadedHost {
+  host: string;
+  load: number;
+  /** in a row */
+  cycles: number;
+  /** the rebalancer takes instances from it */
+  sheds: boolean;
+}
+
+/** RebalanceMove is a migration that the rebalancer has chosen. */
+export interface RebalanceMove {
+  instance_id: string;
+  name: string;
+  from: LoadChange;
+  to: LoadChange;
+  /** only guests that are off move cold */
+  live: boolean;
+  copy_gib: number;
+  reason: string;
+  /** proposed, running, succeeded or failed */
+  status: string;
+  error: string;
+}
+
+/** LoadChange is what a move does to a host. */
+export interface LoadChange {
+  host: string;
+  load_before: number;
+  load_after: number;
+}
+
+/** InstanceRow is the short form of an instance, for long lists. */
+export interface InstanceRow {
+  id: string;
+  name: string;
+  project_id: string;
+  /** Instance.VMState */
+  state: string;
+  task: string;
+  progress: number;
+  /** the fixed ones, then the floating ones */
+  addresses: string[];
+  floating: string[];
+  /** its name */
+  flavor: string;
+  /** its name; "" except for administrators */
+  host: string;
+  zone: string;
+  locked: boolean;
+  tags: string[];
+  /** Unix seconds */
+  created: number;
+  /** the message for users, at most 200 bytes */
+  fault: string;
+}
+
+/** HostRow is the short form of a host, for long lists. Its totals are what the scheduler can allocate. */
+export interface HostRow {
+  id: string;
+  name: string;
+  zone: string;
+  /** up, suspect, down */
+  status: string;
+  /** Unix seconds */
+  status_at: number;
+  disabled: boolean;
+  draining: boolean;
+  schedulable: boolean;
+  instances: number;
+  vcpus: number;
+  vcpus_claimed: number;
+  memory_mib: number;
+  memory_claimed_mib: number;
+  disk_gib: number;
+  disk_claimed_gib: number;
+  /** measured; null if unknown */
+  cpu_percent: number | null;
+  /** measured; null if unknown */
+  memory_used_mib: number | null;
+}
+
+/** ResourceRow is what the event stream has of a network, port, floating IP, router, security group, image
+ * or volume snapshot. The OpenStack APIs have the rest. */
+export interface ResourceRow {
+  id: string;
+  /** of a floating IP: its address */
+  name: string;
+  project_id: string;
+  /** "" for a security group */
+  status: string;
+}
+
+/** HistoryPoint has the cluster's gauges at one time. */
+export interface HistoryPoint {
+  /** Unix seconds */
+  at: number;
+  instances: number;
+  /** instances in the state error */
+  errors: number;
+  /** that are running */
+  operations: number;
+  hosts_up: number;
+  vcpus: number;
+  vcpus_claimed: number;
+  memory_mib: number;
+  memory_claimed_mib: number;
+}
+
+/** Volume is a volume of the Block Storage API, and the state of its data. Events have only the fields
+ * up to UpdatedAt. */
+export interface Volume {
+  id: string;
+  name: string;
+  project_id: string;
+  status: string;
+  size_gib: number;
+  type_id: string;
+  zone: string;
+  encrypted: boolean;
+  created_at: Time;
+  updated_at: Time;
+  type: string;
+  /** healthy, degraded, lost or in doubt */
+  health: string;
+  attachments: VolumeAttachment[];
+  /** for administrators */
+  layout?: VolumeLayout;
+  /** newest first; not in lists */
+  messages?: VolumeMessage[];
+}
+
+/** VolumeAttachment says that an instance has a volume. */
+export interface VolumeAttachment {
+  id: string;
+  instance_id: string;
+  status: string;
+  device: string;
+  /** for administrators */
+  host?: string;
+}
+
+/** VolumeLayout says where the data of a volume is. */
+export interface VolumeLayout {
+  store: string;
+  /** name of the host through which all reads and writes go */
+  engine: string;
+  generation: number;
+  /** that runs; "" if none does */
+  job: string;
+  copies: VolumeCopy[];
+}
+
+/** VolumeCopy is the data of a volume on one host. */
+export interface VolumeCopy {
+  host_id: string;
+  host: string;
+  down: boolean;
+  /** it lacks the writes since StaleAt, or has no data yet */
+  stale: boolean;
+  stale_at: Time;
+  /** it is removed when the others are in sync */
+  leaving: boolean;
+}
+
+/** VolumeMessage says why work on a volume has failed. */
+export interface VolumeMessage {
+  action: string;
+  cause: string;
+  /** for administrators */
+  detail?: string;
+  request_id: string;
+  created_at: Time;
+}
+
+/** VolumeStore is a place for volumes on a host. */
+export interface VolumeStore {
+  host_id: string;
+  host: string;
+  name: string;
+  zone: string;
+  /** up, down, problem or disabled */
+  status: string;
+  /** of a problem, or for disabling it */
+  reason: string;
+  total_gib: number;
+  free_gib: number;
+  /** sum of the sizes of its volumes */
+  promised_gib: number;
+  volumes: number;
+}

@@ -1,0 +1,98 @@
+// The parts of OpenStack's answers that several pages read, and their lists.
+import { get, list, query } from "./http";
+import { me, type Named, projectId } from "./session";
+
+export const compute = "/compute/v2.1";
+export const network = "/network/v2.0";
+export const image = "/image/v2";
+export const volume = "/volume/v3";
+export const identity = "/identity/v3";
+
+export interface Flavor extends Named {
+  vcpus: number;
+  ram: number;
+  disk: number;
+  "os-flavor-access:is_public": boolean;
+  extra_specs: Record<string, string>;
+}
+
+export interface Image extends Named {
+  status: string;
+  visibility: string;
+  owner: string;
+  size: number | null;
+  disk_format: string | null;
+  min_ram: number;
+  min_disk: number;
+  created_at: string;
+}
+
+export interface Network extends Named {
+  project_id: string;
+  status: string;
+  shared: boolean;
+  "router:external": boolean;
+  subnets: string[];
+  mtu: number;
+}
+
+export interface Port extends Named {
+  network_id: string;
+  status: string;
+  mac_address: string;
+  device_id: string;
+  device_owner: string;
+  fixed_ips: { ip_address: string; subnet_id: string }[];
+  security_groups: string[];
+}
+
+export interface FloatingIP {
+  id: string;
+  floating_ip_address: string;
+  floating_network_id: string;
+  fixed_ip_address: string | null;
+  port_id: string | null;
+  port_details: { device_id: string } | null;
+  status: string;
+}
+
+export interface Keypair {
+  name: string;
+  fingerprint: string;
+  type: string;
+}
+
+/** Limits are -1 for none. */
+export interface Limits {
+  maxTotalInstances: number;
+  maxTotalCores: number;
+  maxTotalRAMSize: number;
+  totalInstancesUsed: number;
+  totalCoresUsed: number;
+  totalRAMUsed: number;
+}
+
+/** The smallest first. */
+export const flavors = async () =>
+  (await list<Flavor>(`${compute}/flavors/detail`, "flavors")).sort(
+    (a, b) => a.ram - b.ram || a.vcpus - b.vcpus || a.disk - b.disk,
+  );
+
+export const images = async () => (me().services.image ? list<Image>(`${image}/images?limit=1000`, "images") : []);
+
+export const keypairs = async () =>
+  (await list<{ keypair: Keypair }>(`${compute}/os-keypairs`, "keypairs")).map((item) => item.keypair);
+
+export const limits = async () => (await get<{ limits: { absolute: Limits } }>(`${compute}/limits`)).limits.absolute;
+
+/** A list of the Network API, which is empty if this server does not have that API. */
+export const networking = async <T>(collection: string, filter: Record<string, string>) =>
+  me().services.network ? list<T>(`${network}/${collection}${query(filter)}`, collection.replaceAll("-", "_")) : [];
+
+/** Those that the project can use. An administrator's list has all others too. */
+export const networks = async () =>
+  (await networking<Network>("networks", {})).filter(
+    (n) => n.project_id === projectId() || n.shared || n["router:external"],
+  );
+
+export const floatingIPs = (project = projectId()) => networking<FloatingIP>("floatingips", { project_id: project });

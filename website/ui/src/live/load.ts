@@ -1,0 +1,60 @@
+import { useEffect, useState } from "preact/hooks";
+import { changesMade } from "../api/change";
+import { listen } from "./connection";
+import type { Event } from "./stream";
+
+export interface Loaded<T> {
+  /** undefined before the first answer. After an error it is the last one. */
+  data?: T;
+  error?: unknown;
+}
+
+/** Tables of the event stream, or a test of its events. */
+export type Watch = string[] | ((event: Event) => boolean);
+
+/** The shortest time between two reads that events cause. */
+const pause = 400;
+
+/**
+ * Calls read, and again when an event, a change by this tab or a gap in the stream may have outdated its result.
+ * Other keys are another question: they drop the old answer, and abort the signal.
+ */
+export function useLoad<T>(
+  read: (signal: AbortSignal) => Promise<T>,
+  watch: Watch = [],
+  keys: unknown[] = [],
+): Loaded<T> {
+  const key = JSON.stringify(keys);
+  const [loaded, setLoaded] = useState<Loaded<T> & { key?: string }>({});
+  useEffect(() => {
+    const stop = new AbortController();
+    let running = false;
+    let outdated = false;
+    const load = async () => {
+      outdated = true;
+      if (running) return;
+      for (running = true; outdated && !stop.signal.aborted; ) {
+        outdated = false;
+        const result = await read(stop.signal).then(
+          (data) => ({ data, error: undefined }),
+          (error: unknown) => ({ error }),
+        );
+        if (!stop.signal.aborted) setLoaded((old) => ({ ...(old.key === key ? old : {}), ...result, key }));
+        if (outdated) await new Promise((resolve) => setTimeout(resolve, pause));
+      }
+      running = false;
+    };
+    const matters = typeof watch === "function" ? watch : (event: Event) => watch.includes(event.table);
+    const ends = [
+      changesMade.subscribe(load),
+      listen((message) => {
+        if (message.type === "commit" ? message.events.some(matters) : message.type === "open") void load();
+      }),
+    ];
+    return () => {
+      stop.abort();
+      for (const end of ends) end();
+    };
+  }, [key]);
+  return loaded.key === key ? loaded : {};
+}

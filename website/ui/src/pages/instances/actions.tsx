@@ -1,0 +1,198 @@
+// What can be done to instances, one or many.
+import { type Change, combine, perform, type Words } from "../../api/change";
+import { compute } from "../../api/openstack";
+import { me } from "../../api/session";
+import type { InstanceRow } from "../../api/types";
+import { count, counted } from "../../format";
+import { report } from "../../shell/notes";
+import { Button } from "../../widgets/button";
+import { CopyAs } from "../../widgets/copy";
+import { ask, tell } from "../../widgets/dialog";
+import { messageOf } from "../../widgets/page";
+
+export type Target = Pick<InstanceRow, "id" | "name" | "state" | "locked">;
+
+export interface Action {
+  name: string;
+  /** After "os_compute_api:". */
+  rule: string;
+  applies: (target: Target) => boolean;
+  change: (target: Target) => Change;
+  /** Makes it ask first, with this sentence. */
+  warning?: string;
+}
+
+export const ruleOf = (name: string) => `os_compute_api:${name}`;
+
+/** An action of the Compute API, with the words of both commands before the id. */
+export const act = (id: string, body: object, kilonova: Words, openstack: Words, ...after: string[]): Change => ({
+  requests: [{ method: "POST", path: `${compute}/servers/${id}/action`, body }],
+  kilonova: [["instance", ...kilonova, id, after]],
+  openstack: [["server", ...openstack, id]],
+});
+
+export const from =
+  (...states: string[]) =>
+  ({ state }: Target) =>
+    states.includes(state);
+
+function plain(name: string, rule: string, applies: Action["applies"], key = name.toLowerCase()): Action {
+  const verb = name.toLowerCase();
+  return { name, rule, applies, change: ({ id }) => act(id, { [key]: null }, [verb], [verb]) };
+}
+
+export const start = plain("Start", "servers:start", from("stopped"), "os-start");
+export const stop = plain("Stop", "servers:stop", from("active", "error", "rescued"), "os-stop");
+
+export const reboot: Action = {
+  name: "Reboot",
+  rule: "servers:reboot",
+  applies: from("active"),
+  change: ({ id }) => act(id, { reboot: { type: "SOFT" } }, ["reboot"], ["reboot", "--soft"]),
+};
+
+export const move: Action = {
+  name: "Move",
+  rule: "os-migrate-server:migrate_live",
+  applies: (target) => me().admin && from("active", "paused", "stopped")(target),
+  change: ({ id, state }) =>
+    state === "stopped"
+      ? act(id, { migrate: null }, ["migrate"], ["migrate"])
+      : act(
+          id,
+          { "os-migrateLive": { host: null, block_migration: "auto" } },
+          ["migrate", "-live"],
+          ["migrate", "--live-migration"],
+        ),
+};
+
+export const remove: Action = {
+  name: "Delete",
+  rule: "servers:delete",
+  applies: () => true,
+  warning: "Local disks are deleted too, and so are volumes that were made to go with an instance.",
+  change: ({ id }) => ({
+    requests: [{ method: "DELETE", path: `${compute}/servers/${id}` }],
+    kilonova: [["instance", "delete", id]],
+    openstack: [["server", "delete", id]],
+  }),
+};
+
+const resized = (verb: string): Action => ({
+  name: `${verb} the move`,
+  rule: `servers:${verb.toLowerCase()}_resize`,
+  applies: from("resized"),
+  change: ({ id }) => {
+    const word = verb.toLowerCase();
+    return act(id, { [`${word}Resize`]: null }, ["resize", `-${word}`], ["resize", word]);
+  },
+});
+
+export const common = [start, stop, reboot, resized("Confirm"), resized("Revert")];
+
+export const others: Action[] = [
+  {
+    name: "Reset",
+    rule: "servers:reboot",
+    applies: from("active", "stopped", "paused", "suspended", "error"),
+    change: ({ id }) => act(id, { reboot: { type: "HARD" } }, ["reboot", "-hard"], ["reboot", "--hard"]),
+  },
+  plain("Pause", "os-pause-server:pause", from("active")),
+  plain("Unpause", "os-pause-server:unpause", from("paused")),
+  plain("Suspend", "os-suspend-server:suspend", from("active")),
+  plain("Resume", "os-suspend-server:resume", from("suspended")),
+  plain("Shelve", "os-shelve:shelve", from("active", "stopped", "paused", "suspended")),
+  plain("Unshelve", "os-shelve:unshelve", from("shelved", "shelved_offloaded")),
+  plain("Rescue", "os-rescue", from("active", "stopped", "error")),
+  plain("Unrescue", "os-unrescue", from("rescued")),
+  plain("Restore", "os-deferred-delete:restore", from("soft-delete")),
+  plain("Lock", "os-lock-server:lock", ({ locked }) => !locked),
+  plain("Unlock", "os-lock-server:unlock", ({ locked }) => locked),
+  move,
+];
+
+/** Requests at a time. The browser has six connections, and the stream needs one. */
+const parallel = 4;
+/** From this number on, a deletion must be confirmed by typing it. */
+const many = 5;
+/** The most instances in the text of "Copy as". */
+const maxCopied = 1000;
+
+/** Goes on after a failure, and reports the first. */
+async function applyToAll(action: Action, targets: Target[]): Promise<unknown[]> {
+  const waiting = targets.toReversed();
+  const failures: string[] = [];
+  const work = async () => {
+    for (let target = waiting.pop(); target; target = waiting.pop()) {
+      const { name } = target;
+      await perform(action.change(target)).catch((error: unknown) => failures.push(`${name}: ${messageOf(error)}`));
+    }
+  };
+  await Promise.all(Array.from({ length: parallel }, work));
+  if (failures.length > 0)
+    report(`${action.name} failed for ${count(failures.length)} of ${count(targets.length)}. ${failures[0]}`);
+  return [];
+}
+
+const copied = (action: Action, targets: Target[]) =>
+  targets.length > maxCopied ? { requests: [] } : combine(targets.map(action.change));
+
+function begin(action: Action, targets: Target[], done?: () => void) {
+  const [only] = targets.length === 1 ? targets : [];
+  const run = () => (only ? perform(action.change(only)) : applyToAll(action, targets));
+  if (!action.warning) return run();
+  const names = targets.slice(0, 2 * many).map(({ name }) => name);
+  return ask({
+    title: `${action.name} ${only?.name ?? counted(targets.length, "instance")}?`,
+    verb: action.name,
+    danger: true,
+    confirm: targets.length >= many ? String(targets.length) : undefined,
+    body: (
+      <>
+        {!only && <p>{names.join(", ") + (targets.length > names.length ? ", …" : "")}</p>}
+        <p>{action.warning}</p>
+      </>
+    ),
+    change: () => copied(action, targets),
+    run,
+    done,
+  });
+}
+
+/** The buttons of those actions that apply to at least one of the instances. */
+export const ActionButtons = (props: { actions: Action[]; targets: Target[]; done?: () => void }) => (
+  <>
+    {props.actions
+      .filter((action) => props.targets.some(action.applies))
+      .map((action) => (
+        <Button
+          key={action.name}
+          rule={ruleOf(action.rule)}
+          onClick={() => begin(action, props.targets.filter(action.applies), props.done)}
+        >
+          {action.name}
+        </Button>
+      ))}
+  </>
+);
+
+/** Shows the commands for each action instead of taking it. */
+export function CopyActions({ targets }: { targets: Target[] }) {
+  const open = () =>
+    tell(
+      "Copy as",
+      [...common, ...others, remove]
+        .filter((action) => targets.some(action.applies))
+        .map((action, i) => (
+          <details key={action.name} name="action" open={i === 0}>
+            <summary>{action.name}</summary>
+            <CopyAs change={copied(action, targets.filter(action.applies))} />
+          </details>
+        )),
+    );
+  return (
+    <Button off={targets.length > maxCopied && `Choose at most ${count(maxCopied)}.`} onClick={open}>
+      Copy as
+    </Button>
+  );
+}

@@ -1,0 +1,118 @@
+// The actions on one instance that ask for something.
+import { operand, option } from "../../api/change";
+import { compute, flavors, images } from "../../api/openstack";
+import { me } from "../../api/session";
+import type { Instance } from "../../api/types";
+import { Button } from "../../widgets/button";
+import { ask } from "../../widgets/dialog";
+import { Input, Select } from "../../widgets/field";
+import { act, ruleOf } from "./actions";
+import { sizeOf } from "./fit";
+
+const rename = ({ id, name }: Instance) =>
+  ask({
+    title: `Rename ${name}`,
+    verb: "Rename",
+    body: <Input label="Name" name="name" defaultValue={name} required />,
+    change: (values) => ({
+      requests: [{ method: "PUT", path: `${compute}/servers/${id}`, body: { server: { name: values.text("name") } } }],
+      kilonova: [["instance", "rename", id, operand(values.text("name"))]],
+      openstack: [["server", "set", `--name=${values.text("name")}`, id]],
+    }),
+  });
+
+async function resize({ id, name, flavor }: Instance) {
+  const options = (await flavors()).filter((f) => f.id !== flavor.id);
+  ask({
+    title: `Resize ${name}`,
+    verb: "Resize",
+    body: (
+      <Select
+        label="Size"
+        name="flavor"
+        hint="The guest restarts. Afterwards you confirm the move, or revert it."
+        options={options.map((f) => ({ id: f.id, name: `${f.name}: ${sizeOf(f)}` }))}
+      />
+    ),
+    change: (values) => {
+      const to = values.text("flavor");
+      return act(
+        id,
+        { resize: { flavorRef: to } },
+        ["resize", option("-flavor", to)],
+        ["resize", option("--flavor", to)],
+      );
+    },
+  });
+}
+
+async function rebuild({ id, name, image_id }: Instance) {
+  const options = (await images()).filter(({ status }) => status === "active");
+  ask({
+    title: `Rebuild ${name}`,
+    verb: "Rebuild",
+    danger: true,
+    body: (
+      <Select
+        label="Image"
+        name="image"
+        hint="All data on the root disk is lost."
+        options={options}
+        initial={image_id}
+      />
+    ),
+    change: (values) => {
+      const to = values.text("image");
+      return act(
+        id,
+        { rebuild: { imageRef: to } },
+        ["rebuild", option("-image", to)],
+        ["rebuild", option("--image", to)],
+      );
+    },
+  });
+}
+
+const snapshot = ({ id, name }: Instance) =>
+  ask({
+    title: `Make an image of ${name}`,
+    verb: "Make the image",
+    body: <Input label="Name" name="name" defaultValue={`${name}-${new Date().toISOString().slice(0, 10)}`} required />,
+    change: (values) => {
+      const to = values.text("name");
+      return act(id, { createImage: { name: to } }, ["snapshot"], ["image", "create", `--name=${to}`], ...operand(to));
+    },
+  });
+
+export const evacuate = ({ id, name }: { id: string; name: string }) =>
+  ask({
+    title: `Evacuate ${name}`,
+    verb: "Evacuate",
+    danger: true,
+    body: <p>It is built again on another host. Its local disks are lost; its volumes and addresses stay.</p>,
+    change: () => act(id, { evacuate: {} }, ["evacuate"], ["evacuate"]),
+  });
+
+export function FormButtons({ instance }: { instance: Instance }) {
+  const state = instance.vm_state;
+  const built = state === "active" || state === "stopped";
+  const forms: [string, string, boolean, (instance: Instance) => unknown][] = [
+    ["Rename", "servers:update", true, rename],
+    ["Resize", "servers:resize", built, resize],
+    ["Rebuild", "servers:rebuild", built || (state === "error" && !!instance.launched_at), rebuild],
+    ["Make an image", "servers:create_image", built, snapshot],
+    ["Evacuate", "os-evacuate", me().admin && instance.host_status === "down", evacuate],
+  ];
+  return (
+    <>
+      {forms.map(
+        ([name, rule, applies, open]) =>
+          applies && (
+            <Button key={name} rule={ruleOf(rule)} onClick={() => open(instance)}>
+              {name}…
+            </Button>
+          ),
+      )}
+    </>
+  );
+}

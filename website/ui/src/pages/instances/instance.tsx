@@ -1,0 +1,165 @@
+import { ApiError, get, list, query } from "../../api/http";
+import { flavors, type Image, image } from "../../api/openstack";
+import { me } from "../../api/session";
+import type { Instance, Operation } from "../../api/types";
+import { age, date } from "../../format";
+import { useLoad } from "../../live/load";
+import { instances } from "../../live/rows";
+import type { Event } from "../../live/stream";
+import { go, href } from "../../router";
+import { Menu } from "../../widgets/button";
+import { Await, Card, Empty, Facts, Failure, Page, Tabs } from "../../widgets/page";
+import { ActionButtons, CopyActions, common, others, remove } from "./actions";
+import { Console, Log } from "./console";
+import { Disks } from "./disks";
+import { Refusals, sizeOf, useFits } from "./fit";
+import { FormButtons } from "./forms";
+import { History } from "./history";
+import { Interfaces } from "./interfaces";
+import { InstanceState } from "./status";
+
+type Props = { instance: Instance };
+
+const about = (id: string) => (event: Event) => event.entity.id === id || event.entity.instance_id === id;
+
+function WhatFits({ instance }: Props) {
+  const sizes = useLoad(flavors).data;
+  const fits = useFits(sizes, { image_id: instance.image_id });
+  const names = sizes?.filter(({ id }) => fits?.[id]).map(({ name }) => name);
+  if (!names || !fits || Object.keys(fits).length === 0) return null;
+  return <p>{names.length > 0 ? `What would fit now: ${names.join(", ")}.` : "No flavor would fit now."}</p>;
+}
+
+function Why({ instance }: Props) {
+  const { fault, explanation } = instance;
+  const unplaced = !!explanation && explanation.refused.reduce((sum, { count }) => sum + count, 0) >= explanation.hosts;
+  return (
+    <section class="notice bad" aria-label="Why it failed">
+      <p>
+        <strong>{fault?.message ?? "The instance was put into this state."}</strong>
+      </p>
+      {unplaced ? (
+        <>
+          <Refusals explanation={explanation} />
+          <WhatFits instance={instance} />
+        </>
+      ) : (
+        fault?.details && <p>{fault.details}</p>
+      )}
+    </section>
+  );
+}
+
+function Operations({ instance: { id }, limit }: Props & { limit: number }) {
+  const path = `/v1/operations${query({ instance: id, all_projects: me().admin })}`;
+  const loaded = useLoad(() => list<Operation>(path, "operations"), about(id));
+  const newest = (all: Operation[]) => all.toSorted((a, b) => b.create_index - a.create_index).slice(0, limit);
+  return (
+    <Card title={limit > 1 ? "History" : "Last operation"}>
+      <Await {...loaded}>
+        {(all) => (all.length > 0 ? <History operations={newest(all)} /> : <Empty text="None is recorded." />)}
+      </Await>
+    </Card>
+  );
+}
+
+function Summary({ instance }: Props) {
+  const { id, flavor, image_id, host, host_id, created_at } = instance;
+  const imageName = useLoad(
+    async () => image_id && (await get<Image>(`${image}/images/${image_id}`)).name,
+    [],
+    [image_id],
+  ).data;
+  const row = instances.find(id);
+  const facts = {
+    Size: `${flavor.name}: ${sizeOf({ vcpus: flavor.vcpus, ram: flavor.memory_mib, disk: flavor.root_gib })}`,
+    Image: imageName || image_id,
+    Addresses: row?.addresses.join(", "),
+    "Floating IPs": row?.floating.join(", "),
+    Key: instance.key_name,
+    Zone: instance.zone,
+    Host: host_id && <a href={href("capacity", host_id)}>{host}</a>,
+    Power: instance.power_reason,
+    Tags: instance.tags.join(", "),
+    Metadata: Object.entries(instance.metadata)
+      .map((pair) => pair.join("="))
+      .join(", "),
+    Locked: instance.locked && "yes",
+    Created: `${date(created_at)}, ${age(created_at)} ago`,
+    Id: <code>{id}</code>,
+  };
+  return (
+    <div class="columns">
+      <Card title="Details">
+        <Facts of={facts} />
+      </Card>
+      <Operations instance={instance} limit={1} />
+    </div>
+  );
+}
+
+const tabs = {
+  Overview: Summary,
+  Console,
+  Log,
+  Networks: Interfaces,
+  Disks,
+  History: ({ instance }: Props) => <Operations instance={instance} limit={100} />,
+};
+
+export function InstancePage({ id, tab }: { id: string; tab: string }) {
+  const { data: instance, error } = useLoad(() => get<Instance>(`/v1/instances/${encodeURIComponent(id)}`), about(id));
+  if ((error instanceof ApiError && error.status === 404) || instance?.vm_state === "deleted") {
+    return (
+      <Page title={instance?.name ?? "Instance"}>
+        <Empty text={instance ? "This instance was deleted." : "This project has no such instance."}>
+          <a href={href("instances")}>All instances</a>
+        </Empty>
+      </Page>
+    );
+  }
+  if (!instance) {
+    return (
+      <Page title="Instance">
+        <Await error={error}>{() => null}</Await>
+      </Page>
+    );
+  }
+  const { name, vm_state: state, task_state: task, progress, locked, host } = instance;
+  const targets = [{ id, name, state, locked }];
+  const View = Object.entries(tabs).find(([title]) => title.toLowerCase() === tab)?.[1] ?? Summary;
+  const tools = (
+    <>
+      <ActionButtons actions={common} targets={targets} />
+      <Menu text="More">
+        <FormButtons instance={instance} />
+        <hr />
+        <ActionButtons actions={others} targets={targets} />
+        <hr />
+        <ActionButtons actions={[remove]} targets={targets} done={() => go(href("instances"))} />
+      </Menu>
+      <CopyActions targets={targets} />
+    </>
+  );
+  const beside = (
+    <span role="status">
+      <InstanceState {...{ state, task, progress }} /> {host && <span class="muted">on {host}</span>}
+    </span>
+  );
+  return (
+    <Page title={name} beside={beside} tools={tools}>
+      <Failure error={error} />
+      {instance.host_status === "down" && (
+        <p class="notice warn">Its host is down, so this state is the last one known.</p>
+      )}
+      {state === "error" && <Why instance={instance} />}
+      <Tabs
+        current={tab}
+        links={Object.fromEntries(
+          Object.keys(tabs).map((title) => [title, href("instances", id, title.toLowerCase())]),
+        )}
+      />
+      <View instance={instance} />
+    </Page>
+  );
+}

@@ -1,0 +1,183 @@
+import { useMemo, useState } from "preact/hooks";
+import { me, projectId } from "../../api/session";
+import type { InstanceRow } from "../../api/types";
+import { age, count } from "../../format";
+import { useLoad } from "../../live/load";
+import { instances, maxRows, readRows } from "../../live/rows";
+import { go, href, parameter, setParameter } from "../../router";
+import { Button, Menu } from "../../widgets/button";
+import { type Column, Grid } from "../../widgets/grid";
+import { Await, Empty, Page } from "../../widgets/page";
+import { Filter, NoMatch } from "../../widgets/table";
+import { ActionButtons, CopyActions, common, move, others, remove, ruleOf } from "./actions";
+import { matcher, termsOf } from "./filter";
+import { InstanceState } from "./status";
+
+const Age = ({ of }: { of: number }) => <>{age(of)}</>;
+
+type Sortable = Column<InstanceRow> & { key: (row: InstanceRow) => string | number; operator?: boolean };
+
+const text = (heading: string, width: string, key: (row: InstanceRow) => string): Sortable => ({
+  heading,
+  width,
+  key,
+  cell: key,
+});
+
+const columns: Sortable[] = [
+  {
+    ...text("Name", "minmax(9rem, 2fr)", (row) => row.name),
+    cell: (row) => (
+      <a href={href("instances", row.id)} tabIndex={-1}>
+        {row.name}
+      </a>
+    ),
+  },
+  {
+    ...text("State", "minmax(9rem, 1.3fr)", (row) => row.state),
+    cell: (row) => (
+      <>
+        <InstanceState {...row} />{" "}
+        {row.state === "error" && (
+          <a href={href("instances", row.id)} tabIndex={-1} title={row.fault}>
+            Why
+          </a>
+        )}
+      </>
+    ),
+  },
+  text("Address", "minmax(8rem, 1.8fr)", (row) => [...row.floating, ...row.addresses].join(", ")),
+  text("Flavor", "minmax(6rem, 1fr)", (row) => row.flavor),
+  { ...text("Host", "minmax(6rem, 1fr)", (row) => row.host), operator: true },
+  text("Zone", "minmax(4rem, 1fr)", (row) => row.zone),
+  text("Tags", "minmax(4rem, 1fr)", (row) => row.tags.join(", ")),
+  { heading: "Age", width: "5rem", key: (row) => -row.created, cell: (row) => <Age of={row.created} /> },
+];
+
+const collator = new Intl.Collator("en", { numeric: true });
+
+function sorted(rows: InstanceRow[], sort: string): InstanceRow[] {
+  const key = columns.find(({ heading }) => heading === sort.replace("-", ""))?.key;
+  if (!key) return rows;
+  const sign = sort.startsWith("-") ? -1 : 1;
+  const keyed = rows.map((row) => ({ row, by: key(row) }));
+  keyed.sort(({ by: a }, { by: b }) => sign * (typeof a === "number" ? a - Number(b) : collator.compare(a, String(b))));
+  return keyed.map(({ row }) => row);
+}
+
+/** While the tab has only a part of the instances, the server filters, by what it understands of the filter. */
+function useRows(filter: string, project: string): InstanceRow[] | undefined {
+  const partial = instances.missing.value > 0 && (filter !== "" || (me().admin && project !== ""));
+  const found = useLoad(
+    async () => {
+      if (!partial) return undefined;
+      const terms = Object.fromEntries(termsOf(filter));
+      const wanted = { text: terms[""], state: terms.state, project: me().admin ? project : "", limit: maxRows / 10 };
+      return (await readRows<InstanceRow>("instances", wanted)).rows;
+    },
+    partial ? ["instances"] : [],
+    [partial, partial && filter, project],
+  );
+  const all = found.data ?? instances.all;
+  return useMemo(() => {
+    const matches = matcher(filter);
+    return filter || project ? all?.filter((row) => (!project || row.project_id === project) && matches(row)) : all;
+  }, [all, filter, project]);
+}
+
+export const CreateButton = () => (
+  <Button look="primary" rule={ruleOf("servers:create")} onClick={() => go(href("instances", "new"))}>
+    Create
+  </Button>
+);
+
+export function InstanceList() {
+  const [filter, sort, everywhere] = [parameter("q"), parameter("sort"), me().admin && parameter("projects") === "all"];
+  const matching = useRows(filter, everywhere ? "" : projectId());
+  const rows = useMemo(() => matching && sorted(matching, sort), [matching, sort]);
+  const [chosen, setChosen] = useState(new Set<string>());
+  const [hidden, setHidden] = useState(localStorage.getItem("hidden-columns") ?? "Zone Tags");
+  const targets = useMemo(() => (chosen.size > 0 && rows?.filter(({ id }) => chosen.has(id))) || [], [rows, chosen]);
+  const offered = columns.filter(({ operator }) => !operator || me().admin);
+  const toggle = (heading: string) => {
+    const next = hidden.includes(heading) ? hidden.replace(heading, "") : `${hidden} ${heading}`;
+    localStorage.setItem("hidden-columns", next.trim());
+    setHidden(next.trim());
+  };
+  const tools = (
+    <>
+      <Filter hint={me().admin ? "state:error host:host-0 web" : "state:error web"} />
+      {me().admin && (
+        <label class="check">
+          <input
+            type="checkbox"
+            checked={everywhere}
+            onChange={() => setParameter("projects", everywhere ? "" : "all")}
+          />{" "}
+          All projects
+        </label>
+      )}
+      <Menu text="Columns">
+        {offered.slice(1).map(({ heading }) => (
+          <label key={heading} class="check">
+            <input type="checkbox" checked={!hidden.includes(heading)} onChange={() => toggle(heading)} /> {heading}
+          </label>
+        ))}
+      </Menu>
+      <CreateButton />
+    </>
+  );
+  const more = instances.missing.value;
+  const beside = rows && (
+    <span class="muted" role="status">
+      {count(rows.length)}
+      {more > 0 && `; ${count(more)} older ones are searched on the server`}
+    </span>
+  );
+  return (
+    <Page title="Instances" beside={beside} tools={tools}>
+      <Await data={rows} error={instances.error.value}>
+        {(shown) => {
+          if (shown.length === 0 && filter) return <NoMatch />;
+          if (shown.length === 0) {
+            return (
+              <Empty
+                text={`No instances in ${me().project?.name} yet.`}
+                command="kilonova instance run -flavor FLAVOR -image IMAGE hello"
+              >
+                <a href={href("instances", "new")}>Create one</a>
+              </Empty>
+            );
+          }
+          return (
+            <Grid
+              label="Instances"
+              rows={shown}
+              columns={offered.filter(({ heading }) => !hidden.includes(heading))}
+              chosen={chosen}
+              onChoose={setChosen}
+              onOpen={({ id }) => go(href("instances", id))}
+              sort={sort}
+              onSort={(by) => setParameter("sort", by)}
+            />
+          );
+        }}
+      </Await>
+      {rows && targets.length > 0 && (
+        <section id="actions" class="tools chosen" aria-label="Chosen instances">
+          <strong>{count(targets.length)} chosen</strong>
+          <ActionButtons actions={[...common, move, remove]} targets={targets} />
+          <Menu text="More">
+            <ActionButtons actions={others.filter((action) => action !== move)} targets={targets} />
+          </Menu>
+          <CopyActions targets={targets} />
+          {targets.length < rows.length && (
+            <Button look="quiet" onClick={() => setChosen(new Set(rows.map(({ id }) => id)))}>
+              Choose all {count(rows.length)}
+            </Button>
+          )}
+        </section>
+      )}
+    </Page>
+  );
+}

@@ -1,0 +1,39 @@
+// Every view is a URL below /ui, also its filters.
+import { computed, signal } from "@preact/signals";
+
+const root = "/ui";
+const url = signal(new URL(location.href));
+
+/** The parts of the path after /ui: ["instances", ID, "console"]. */
+export const segments = computed(() =>
+  url.value.pathname.slice(root.length).split("/").filter(Boolean).map(decodeURIComponent),
+);
+
+export const href = (...parts: string[]) => `${root}/${parts.map(encodeURIComponent).join("/")}`;
+
+export function go(to: string, replace = false) {
+  history[replace ? "replaceState" : "pushState"](null, "", to);
+  url.value = new URL(location.href);
+}
+
+export const parameter = (name: string) => url.value.searchParams.get(name) ?? "";
+
+export function setParameter(name: string, value: string) {
+  const next = new URL(location.href);
+  if (value) next.searchParams.set(name, value);
+  else next.searchParams.delete(name);
+  go(next.href, true);
+}
+
+addEventListener("popstate", () => {
+  url.value = new URL(location.href);
+});
+
+addEventListener("click", (event) => {
+  const link = (event.target as Element).closest("a");
+  const plain = !(event.ctrlKey || event.metaKey || event.shiftKey || event.altKey || event.defaultPrevented);
+  if (!link || !plain || link.target || link.download || link.hash || !link.href.startsWith(location.origin + href()))
+    return;
+  event.preventDefault();
+  go(link.href);
+});

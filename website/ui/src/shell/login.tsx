@@ -1,0 +1,53 @@
+import { useState } from "preact/hooks";
+import { logIn, session } from "../api/session";
+import { Input } from "../widgets/field";
+import { Failure } from "../widgets/page";
+
+/** The form of a login. After a session has ended it asks for the same user and project. */
+export function Login({ failure }: { failure?: unknown }) {
+  const [state, setState] = useState<{ busy?: boolean; error?: unknown }>({ error: failure });
+  const submit = (event: SubmitEvent) => {
+    event.preventDefault();
+    const given = [...new FormData(event.target as HTMLFormElement)].filter(([, value]) => value);
+    setState({ busy: true });
+    logIn(Object.fromEntries(given) as Record<string, string>).catch((error: unknown) => setState({ error }));
+  };
+  const { user, project } = session.value ?? {};
+  return (
+    <form onSubmit={submit}>
+      <Input label="User" name="user" autocomplete="username" defaultValue={user?.name} required autofocus={!user} />
+      <Input
+        label="Password"
+        name="password"
+        type="password"
+        autocomplete="current-password"
+        required
+        autofocus={!!user}
+      />
+      <details>
+        <summary>Domain, project, passcode</summary>
+        <Input label="Domain" name="domain" placeholder="Default" />
+        <Input label="Project" name="project" defaultValue={project?.name} />
+        <Input label="Passcode" name="passcode" inputMode="numeric" autocomplete="one-time-code" />
+      </details>
+      <Failure error={state.error} />
+      <button type="submit" class="primary" aria-disabled={state.busy}>
+        Log in
+      </button>
+    </form>
+  );
+}
+
+export const LoginPage = ({ failure }: { failure?: unknown }) => (
+  <main class="login">
+    <div class="card">
+      <h1 class="brand">
+        <img src="/ui/icon.svg" alt="" /> Kilonova
+      </h1>
+      <Login failure={failure} />
+    </div>
+    <p class="muted">
+      <code>kilonova ui</code> prints a link that logs you in.
+    </p>
+  </main>
+);

@@ -1,0 +1,81 @@
+// The bar at the bottom: what is under way for the user, and failures until they are dismissed.
+import { useEffect } from "preact/hooks";
+import { list } from "../api/http";
+import { me } from "../api/session";
+import type { Operation } from "../api/types";
+import { duration, millis, words } from "../format";
+import { listen } from "../live/connection";
+import { instances } from "../live/rows";
+import { href } from "../router";
+import { Button } from "../widgets/button";
+import { State } from "../widgets/state";
+import { dismiss, notes, post } from "./notes";
+
+/** The names of instances with running operations, which outlast a delete. */
+const names = new Map<string, string>();
+
+function note(op: Operation) {
+  if (op.user_id !== me().user.id) return;
+  const name = instances.find(op.instance_id)?.name ?? names.get(op.id) ?? op.instance_id.slice(0, 8);
+  const what = `${name}: ${words(op.kind)}`;
+  const link = { text: "Why", href: href("instances", op.instance_id) };
+  names.delete(op.id);
+  if (op.status === "running" || op.status === "undoing") {
+    names.set(op.id, name);
+    post({ id: op.id, tone: "busy", text: `${what}, step ${words(op.step)}` });
+  } else if (op.status === "failed") {
+    post({ id: op.id, tone: "bad", text: `${what} failed`, link });
+  } else {
+    const took = duration(millis(op.finished_at) - millis(op.created_at));
+    post({ id: op.id, tone: op.status === "succeeded" ? "good" : "off", text: `${what} ${op.status} after ${took}` });
+  }
+}
+
+async function readRunning() {
+  const running = await list<Operation>("/v1/operations?active=true", "operations");
+  for (const old of notes.value) if (names.delete(old.id)) dismiss(old);
+  running.forEach(note);
+}
+
+const shown = 3;
+
+export function Tasks() {
+  useEffect(
+    () =>
+      listen((message) => {
+        if (message.type === "open" && message.fresh) readRunning().catch(() => {});
+        if (message.type !== "commit") return;
+        for (const { table, deleted, entity } of message.events) {
+          if (table === "operations" && !deleted) note(entity as unknown as Operation);
+        }
+      }),
+    [],
+  );
+  const all = notes.value.toSorted((a, b) => Number(b.tone === "bad") - Number(a.tone === "bad"));
+  return (
+    <footer class="tasks">
+      <ul aria-label="Tasks" aria-live="polite">
+        {all.slice(0, shown).map((task) => (
+          <li key={task.id}>
+            <State is="" tone={task.tone}>
+              {task.text}
+            </State>
+            {task.link && <a href={task.link.href}>{task.link.text}</a>}
+            {task.tone === "bad" && (
+              <Button look="quiet" label={`Dismiss ${task.text}`} onClick={() => dismiss(task)}>
+                Dismiss
+              </Button>
+            )}
+          </li>
+        ))}
+        {all.length > shown && (
+          <li>
+            <Button look="quiet" onClick={() => all.filter(({ tone }) => tone !== "busy").forEach(dismiss)}>
+              {all.length - shown} more; dismiss all
+            </Button>
+          </li>
+        )}
+      </ul>
+    </footer>
+  );
+}

@@ -1,0 +1,94 @@
+// The fields of forms. The browser keeps what was typed; a form reads it by the fields' names.
+import type { ComponentChildren, InputHTMLAttributes } from "preact";
+import { useId } from "preact/hooks";
+
+interface Labelled {
+  label: string;
+  name: string;
+  hint?: ComponentChildren;
+}
+
+type Control = { id: string; name: string; "aria-describedby"?: string };
+
+function Frame({ label, name, hint, children }: Labelled & { children: (control: Control) => ComponentChildren }) {
+  const id = useId();
+  return (
+    <div class="field">
+      <label for={id}>{label}</label>
+      {children({ id, name, "aria-describedby": hint ? `${id}-hint` : undefined })}
+      {hint && <small id={`${id}-hint`}>{hint}</small>}
+    </div>
+  );
+}
+
+export const Input = ({ label, name, hint, ...rest }: Labelled & InputHTMLAttributes<HTMLInputElement>) => (
+  <Frame {...{ label, name, hint }}>
+    {(control) => <input autocomplete="off" spellcheck={false} {...control} {...rest} />}
+  </Frame>
+);
+
+export const TextArea = (props: Labelled & { rows?: number; required?: boolean; defaultValue?: string }) => (
+  <Frame {...props}>
+    {(control) => (
+      <textarea
+        {...control}
+        spellcheck={false}
+        rows={props.rows ?? 4}
+        required={props.required}
+        defaultValue={props.defaultValue}
+      />
+    )}
+  </Frame>
+);
+
+export type Option = string | { id: string; name: string };
+
+/** none is the text of an empty choice. Without it one is required. */
+export const Select = (props: Labelled & { options: Option[]; none?: string; initial?: string }) => (
+  <Frame {...props}>
+    {(control) => (
+      <select {...control} required={!props.none}>
+        {props.none && <option value="">{props.none}</option>}
+        {props.options
+          .map((option) => (typeof option === "string" ? { id: option, name: option } : option))
+          .map(({ id, name }) => (
+            <option
+              key={id}
+              value={id}
+              ref={(option) => void (option && id === props.initial && option.setAttribute("selected", ""))}
+            >
+              {name || id}
+            </option>
+          ))}
+      </select>
+    )}
+  </Frame>
+);
+
+export const Check = ({ label, name, initial }: Labelled & { initial?: boolean }) => (
+  <label class="check">
+    <input type="checkbox" name={name} defaultChecked={initial} /> {label}
+  </label>
+);
+
+/** The values of a form. */
+export class Values {
+  private readonly data: FormData;
+
+  constructor(form?: HTMLFormElement) {
+    this.data = new FormData(form);
+  }
+
+  text(name: string): string {
+    const value = this.data.get(name);
+    return typeof value === "string" ? value : "";
+  }
+
+  number = (name: string) => Number(this.text(name));
+  checked = (name: string) => this.data.has(name);
+
+  file(name: string): File | undefined {
+    const value = this.data.get(name);
+    return value instanceof File && value.name ? value : undefined;
+  }
+}

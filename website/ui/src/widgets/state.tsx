@@ -1,0 +1,38 @@
+import type { ComponentChildren } from "preact";
+import { count, words } from "../format";
+
+export type Tone = "good" | "busy" | "warn" | "bad" | "off";
+
+const signs: Record<Tone, string> = { good: "●", busy: "◐", warn: "▲", bad: "✕", off: "○" };
+
+const tones: [Tone, RegExp][] = [
+  ["bad", /error|failed|killed|^down$|lost|unreachable/],
+  ["good", /^(active|up|ok|alive|available|in-use|healthy|succeeded|successful|complete|enabled|done)$/],
+  ["warn", /suspect|degraded|doubt|rescued|resized|incomplete|blocked|stays|problem/],
+  ["busy", /ing$|queued|^build$/],
+];
+
+/** A state is a word and a sign, never a colour alone. Without a tone the word decides. */
+export function State({ is, tone, children }: { is: string; tone?: Tone; children?: ComponentChildren }) {
+  const shown = tone ?? tones.find(([, pattern]) => pattern.test(is.toLowerCase()))?.[0] ?? "off";
+  return (
+    <span class={`state ${shown}`}>
+      <span aria-hidden="true">{signs[shown]}</span> {children ?? words(is)}
+    </span>
+  );
+}
+
+/** A bar of what is used. A limit below 0 is none. */
+export function Meter(props: { label: string; used: number; limit: number; unit?: (n: number) => string }) {
+  const { label, used, limit, unit = count } = props;
+  const share = limit > 0 ? Math.min(1, used / limit) : 0;
+  return (
+    <div class="meter">
+      <span>{label}</span>
+      <span class="muted">{limit < 0 ? `${unit(used)}, no limit` : `${unit(used)} of ${unit(limit)}`}</span>
+      <div class={`bar ${share >= 0.9 ? "warn" : ""}`}>
+        <div style={{ width: `${100 * share}%` }} />
+      </div>
+    </div>
+  );
+}

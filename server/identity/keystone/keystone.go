@@ -10,6 +10,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/gophercloud/gophercloud/v2"
@@ -113,6 +114,22 @@ func (a *Authenticator) Verify(token string) (*policy.Token, error) {
 		return nil, err
 	}
 	return activeToken(v.(answer), a.cfg.Now())
+}
+
+// Forget removes a token from the cache, so that this server notices its revocation at once.
+func (a *Authenticator) Forget(token string) { a.cache.Remove(sha256.Sum256([]byte(token))) }
+
+// URL returns the URL of Keystone's API, which ends in /v3.
+func (a *Authenticator) URL() string {
+	return strings.TrimSuffix(strings.TrimRight(a.cfg.AuthURL, "/"), "/v3") + "/v3"
+}
+
+// RoundTrip sends a request to Keystone as it is, without the service user's token.
+func (a *Authenticator) RoundTrip(r *http.Request) (*http.Response, error) {
+	if a.cfg.Transport == nil {
+		return http.DefaultTransport.RoundTrip(r)
+	}
+	return a.cfg.Transport.RoundTrip(r)
 }
 
 // cached returns Keystone's last answer about a token, unless it is too old.

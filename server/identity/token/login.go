@@ -64,6 +64,14 @@ type ApplicationCredential struct {
 	Secret   string
 }
 
+type lifetimeKey struct{}
+
+// WithLifetime returns a context in which Login issues tokens for life instead of the service's
+// TokenTTL. A token still expires with the token or credential that it was made from.
+func WithLifetime(ctx context.Context, life time.Duration) context.Context {
+	return context.WithValue(ctx, lifetimeKey{}, life)
+}
+
 // attempt checks a login with one state.
 type attempt struct {
 	*Service
@@ -127,7 +135,11 @@ func newerStateMayHelp(err error) bool {
 
 // run authenticates the user, determines the scope and issues the token.
 func (a *attempt) run() (*Issued, error) {
-	a.claims = claims{issued: a.now, expires: a.now.Add(a.users.TokenTTL), audit: newAuditID()}
+	life, ok := a.ctx.Value(lifetimeKey{}).(time.Duration)
+	if !ok {
+		life = a.users.TokenTTL
+	}
+	a.claims = claims{issued: a.now, expires: a.now.Add(life), audit: newAuditID()}
 	if err := a.authenticate(); err != nil {
 		return nil, err
 	}

@@ -300,7 +300,7 @@ func (a *agent) newServer() error {
 	s := a.config.Server
 	cfg := cluster.Config{ID: structs.ServerID(id), Name: a.config.Name, Region: a.config.Region,
 		DataDir:         filepath.Join(a.config.DataDir, "server"),
-		BootstrapExpect: s.BootstrapExpect, Advertise: a.rpcAddr, LeaseTTL: s.LeaseTTL, TokenTTL: s.TokenTTL,
+		BootstrapExpect: s.BootstrapExpect, Advertise: a.rpcAddr, LeaseTTL: s.LeaseTTL, TokenTTL: s.LongestTokenTTL(),
 		ReclaimAfter: s.ReclaimInterval, OffloadAfter: s.ShelvedOffloadAfter, Workers: s.Scheduler.Workers,
 		KeepFinished: keepFinished, HeartbeatInterval: s.HeartbeatInterval, Raft: consensus.Tuning{
 			SnapshotThreshold: uint64(s.RaftSnapshotThreshold),

@@ -112,13 +112,13 @@ func (a *agent) sayReady(clouds string, hasGuest bool) {
 
   export OS_CLIENT_CONFIG_FILE=%s OS_CLOUD=%s
 %s
-Ctrl-C stops the agent; guests of a hypervisor keep running. To continue with this cloud:
+%sCtrl-C stops the agent; guests of a hypervisor keep running. To continue with this cloud:
 
   %s
 
 Without -data-dir, the next development agent is a new cloud and disconnects the guests of this one.`,
 		a.httpURL(), a.config.Client.Drivers[0], a.config.DataDir, shellescape.Quote(clouds), AdminCloud, steps,
-		a.repeatCommand(os.Args[1:], os.Getenv)))
+		a.dashboardBanner(), a.repeatCommand(os.Args[1:], os.Getenv)))
 }
 
 // repeatCommand returns the command that starts this agent again with its data. args are those of

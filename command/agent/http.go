@@ -79,6 +79,7 @@ func (a *agent) serveHTTP(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	handler = a.withDashboard(auth, handler)
 	if a.neutron != nil {
 		handler = metadata.Handler(a.server, metadata.Options{Secret: a.config.Server.Network.MetadataSecret,
 			VendorData: a.vendorData, Logger: a.logger.Named("metadata")}, handler)

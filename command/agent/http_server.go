@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/server/httpapi/connlimit"
+	"github.com/kilonova-cloud/kilonova/server/ui"
 )
 
 // httpServer serves the agent's HTTP port.
@@ -24,6 +25,8 @@ type httpServer struct {
 	errs     chan error
 	cancel   context.CancelFunc         // ends every request's context
 	tls      atomic.Pointer[tls.Config] // for new connections; nil without TLS
+
+	dashboard *ui.Handler // nil if it is disabled
 
 	mu    sync.Mutex
 	fresh map[net.Conn]struct{} // accepted connections without a request

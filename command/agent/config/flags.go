@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -74,6 +75,14 @@ func NewFlagSet() (*flag.FlagSet, *Flags) {
 		f.settings = append(f.settings, setting{"server.bootstrap_expect", n, "-bootstrap-expect"})
 		return nil
 	})
+	set.Func("ui-dir", "`PATH` of a directory with the dashboard's files, to serve in place of the built-in ones",
+		func(v string) (err error) {
+			if v != "" {
+				v, err = filepath.Abs(v)
+			}
+			f.settings = append(f.settings, setting{"server.ui.dir", v, "-ui-dir"})
+			return err
+		})
 	f.retryJoin(set)
 	f.endpoint(set, "http-addr", "http", "`HOST:PORT` that the HTTP APIs listen on")
 	f.endpoint(set, "rpc-addr", "rpc", "`HOST:PORT` that RPC and Raft listen on")

@@ -84,6 +84,7 @@ type Server struct {
 	API           API           `hcl:"api,block"`
 	Audit         Audit         `hcl:"audit,block"`
 	Consoles      Consoles      `hcl:"consoles,block"`
+	UI            UI            `hcl:"ui,block"`
 	Image         Image         `hcl:"image,block"`
 	Network       ServerNetwork `hcl:"network,block"`
 	Volume        ServerVolume  `hcl:"volume,block"`
@@ -186,6 +187,7 @@ func (r *resolver) server() {
 	r.api()
 	r.audit()
 	r.consoles()
+	r.ui()
 	r.identity()
 	r.image()
 	r.serverNetwork()

@@ -128,6 +128,12 @@ server {
     max_sessions_per_server   = 200
   }
 
+  ui {
+    enabled     = false
+    session_ttl = "4h"
+    dir         = "DIR/ui"
+  }
+
   volume {
     mode           = "cinder"
     endpoint       = "https://cinder.example.org:8776/v3"

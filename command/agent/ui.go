@@ -1,0 +1,36 @@
+package agent
+
+import (
+	"net/http"
+
+	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/identity/keystone"
+	"github.com/kilonova-cloud/kilonova/server/identity/token"
+	"github.com/kilonova-cloud/kilonova/server/ui"
+	"github.com/kilonova-cloud/kilonova/version"
+)
+
+// withDashboard adds the dashboard to the handler of the APIs, if it is enabled.
+func (a *agent) withDashboard(auth httpapi.Authenticator, apis http.Handler) http.Handler {
+	s := &a.config.Server
+	if !s.UI.Enabled {
+		return apis
+	}
+	external, _ := auth.(*keystone.Authenticator)
+	a.http.dashboard = ui.New(ui.Options{API: apis, Tokens: auth, Keystone: external,
+		Codes: token.NewAuthenticator(a.server, nil), Policy: a.policy.live, SessionTTL: s.UI.SessionTTL,
+		Dir: s.UI.Dir, ConsoleOrigin: s.Consoles.PublicURL, TrustForwarded: len(s.API.TrustedProxies) > 0,
+		Region: a.config.Region, Version: version.Get().Version, Logger: a.logger.Named("ui"),
+		Services: ui.Services{Identity: external == nil, Image: a.glance == nil, Network: a.neutron == nil,
+			Volume: a.cinder == nil}}, apis)
+	return a.http.dashboard
+}
+
+// dashboardBanner returns the lines of a development agent's banner that lead to the dashboard.
+func (a *agent) dashboardBanner() string {
+	if a.http == nil || a.http.dashboard == nil || a.config.Server.Identity.Keystone.AuthURL != "" {
+		return ""
+	}
+	return "The dashboard (this link logs in once; then use admin or demo with the password " + devPassword +
+		"):\n\n  " + a.httpURL() + a.http.dashboard.LocalLink("admin", devPassword) + "\n\n"
+}

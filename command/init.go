@@ -143,6 +143,9 @@ func sayNext(s *session, conf *config.Config) {
 	if conf.Client.Enabled {
 		fmt.Fprintf(s.Out, "Boot Debian and log in (ssh-keygen -t ed25519 makes a key):\n\n%s\n", agent.FirstInstance())
 	}
+	if conf.Server.UI.Enabled {
+		fmt.Fprint(s.Out, "For a link that logs in to the dashboard:\n\n  kilonova ui\n\n")
+	}
 	fmt.Fprintf(s.Out, `To add a compute host, run 'sudo kilonova join TOKEN' there, with the token of:
 
   kilonova join-token create

@@ -3,6 +3,7 @@ package nomadlike
 import (
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/moves"
@@ -14,6 +15,13 @@ import (
 
 // StoreReachability is the event.Want.ID of the changes of volume stores that alter the health of volumes.
 const StoreReachability = "reachability"
+
+// PortLeavesDevice is the event.Want.ID of the changes of ports that take them from their devices.
+const PortLeavesDevice = "leaves-device"
+
+// Shared is the event.Want.ID of the changes of networks and images that other projects may see, before or
+// after the change.
+const Shared = "shared"
 
 // EventConfig returns the configuration of a server's events. MinEvents lets a notification sink of a
 // quiet cloud be down for long. The upper limits are enough for a minute of 1,000 creates per second.
@@ -37,6 +45,16 @@ func EventConfig() event.Config {
 			{Table: "job_runs", Keys: eventKeys},
 			{Table: "drains", Keys: eventKeys},
 			{Table: "rebalance"},
+			{Table: "networks", Keys: eventKeys},
+			{Table: "subnets"},
+			{Table: "ports", Keys: eventKeys},
+			{Table: "floating_ips", Keys: eventKeys},
+			{Table: "routers", Keys: eventKeys},
+			{Table: "security_groups", Keys: eventKeys},
+			{Table: "external-devices", Keys: eventKeys},
+			{Table: "images", Keys: eventKeys},
+			{Table: "image_members", Keys: eventKeys},
+			{Table: "volume_snapshots", Keys: eventKeys},
 			// Only notifications read the rest.
 			{Table: "keypairs"},
 			{Table: "flavors"},
@@ -44,7 +62,6 @@ func EventConfig() event.Config {
 			{Table: "server_groups"},
 			{Table: "usage_audits"},
 			{Table: "image_cachings"},
-			{Table: "ports", Keep: leavesDevice},
 			{Table: "volume_attachments", Keep: func(e event.Event) bool { return e.Deleted }},
 		}}
 }
@@ -82,8 +99,35 @@ func eventKeys(e event.Event) (project, id string) {
 		if before, ok := e.Before.(*volumes.Store); ok && (before.DownAt != v.DownAt || before.Shared != v.Shared) {
 			return "", StoreReachability
 		}
+	case *volumes.Snapshot:
+		return string(v.ProjectID), ""
+	case *networks.Port:
+		if leavesDevice(e) {
+			id = PortLeavesDevice
+		}
+		return string(v.ProjectID), id
+	case *networks.ExternalDevice:
+		return string(v.ProjectID), ""
+	case *images.ImageMember:
+		return string(v.ProjectID), ""
+	case *images.Image:
+		return string(v.ProjectID), sharedKey(e)
+	case interface{ GetResource() *networks.Resource }:
+		return string(v.GetResource().ProjectID), sharedKey(e)
 	}
 	return "", ""
+}
+
+func sharedKey(e event.Event) string {
+	for _, entity := range [...]any{e.Entity, e.Before} {
+		if n, ok := entity.(*networks.Network); ok && (n.Shared || n.External) {
+			return Shared
+		}
+		if i, ok := entity.(*images.Image); ok && i.Visibility != "private" {
+			return Shared
+		}
+	}
+	return ""
 }
 
 // leavesDevice reports whether a change of a port takes it from its device.

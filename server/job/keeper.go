@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
@@ -58,8 +59,8 @@ func (k *keeper) follow(ctx context.Context) {
 	idle := k.wakeAll(rd, 0) == 0
 	if !idle { // a cluster without jobs does not pay for them
 		wants = append(wants, event.Want{Table: "instances"}, event.Want{Table: "hosts"},
-			event.Want{Table: "orphans"}, event.Want{Table: "ports"}, event.Want{Table: "job_slots"},
-			event.Want{Table: "job_deployments"})
+			event.Want{Table: "orphans"}, event.Want{Table: "ports", ID: nomadlike.PortLeavesDevice},
+			event.Want{Table: "job_slots"}, event.Want{Table: "job_deployments"})
 	}
 	changes, _ := k.lead.Events().Subscribe(rd.Index(), wants...)
 	for ctx.Err() == nil {
@@ -99,7 +100,7 @@ func (k *keeper) note(events []event.Event) {
 			k.wake(v.Key, 0)
 		case *instances.Instance:
 			k.wakeFor(rd, v.ID)
-		case *networks.Port: // only those that leave a device have events
+		case *networks.Port: // it leaves a device
 			k.wakeFor(rd, structs.InstanceID(e.Before.(*networks.Port).DeviceID))
 		case *instances.Orphan:
 			hosts = true

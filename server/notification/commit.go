@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
@@ -48,7 +49,8 @@ func Commits(events []event.Event) [][]event.Event {
 // Wants returns the events that Translate needs. It selects all projects: when an administrator acts on
 // an instance, the operation has the administrator's project, but the notification has the instance's.
 func Wants() []event.Want {
-	wants := []event.Want{{Table: "ports"}, {Table: "volume_attachments"}} // for deleted instances
+	// The first two are for deleted instances.
+	wants := []event.Want{{Table: "ports", ID: nomadlike.PortLeavesDevice}, {Table: "volume_attachments"}}
 	for _, table := range slices.Sorted(maps.Keys(translators)) {
 		wants = append(wants, event.Want{Table: table})
 	}

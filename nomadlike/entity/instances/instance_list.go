@@ -53,6 +53,11 @@ func CountByState(r state.Reader) map[VMState]int {
 	return counts
 }
 
+// CountLiveInstances returns the number of a project's instances that are not deleted.
+func CountLiveInstances(r state.Reader, p structs.ProjectID) int {
+	return instanceTable.Count(r, "live", string(p))
+}
+
 // CountInstances returns the number of a project's instances, with the deleted ones.
 func CountInstances(r state.Reader, p structs.ProjectID) int {
 	return instanceTable.Count(r, "live", string(p)) + instanceTable.Count(r, "dead", string(p))

@@ -8,11 +8,12 @@ import (
 	"sync"
 )
 
-// Reply is returned by handlers whose status depends on the request. Others have the route's
-// Status.
+// Reply is returned by handlers whose status depends on the request, or whose body is large. A
+// Status of 0 is the route's.
 type Reply struct {
 	Status int
 	Body   any
+	Gzip   bool // compress the body if the client accepts that
 }
 
 // buffers has encoding buffers. Buffers larger than keepBuffer are not reused.

@@ -234,8 +234,12 @@ func (c *call) answer(route *Route, v any) error {
 	if v == any(Written) {
 		return nil
 	}
+	send := c.send
 	if r, ok := v.(Reply); ok {
 		v = r.Body
+		if r.Gzip {
+			send = c.sendCompressed
+		}
 		if r.Status != 0 {
 			status = r.Status
 		}
@@ -244,7 +248,7 @@ func (c *call) answer(route *Route, v any) error {
 		writeEmpty(c.w, status)
 		return nil
 	}
-	return withJSON(v, func(body []byte) error { return c.send(status, body) })
+	return withJSON(v, func(body []byte) error { return send(status, body) })
 }
 
 // unknownPath answers a request that matches no route: with 405 if the path has routes for other

@@ -75,7 +75,7 @@ func (c *policyCheck) run(ctx context.Context, s *session, args []string) error 
 	if c.targetUser != "" {
 		what.UserID = structs.UserID(c.targetUser)
 	}
-	what.Attributes = attributesOf(what)
+	what.Attributes = what.OwnerAttributes()
 	results := []ruleResult{}
 	for _, r := range set.Rules() {
 		if len(args) == 0 || r.Path() == args[0] {
@@ -96,23 +96,6 @@ func (c *policyCheck) run(ctx context.Context, s *session, args []string) error 
 		return exitError(ExitFailed)
 	}
 	return err
-}
-
-// attributesOf returns the names by which the rules of the services refer to the owner of a target.
-func attributesOf(what policy.Target) map[string]string {
-	attributes := map[string]string{}
-	if what.ProjectID != "" {
-		for _, name := range []string{"owner", "target.project.id", "target.limit.project_id"} {
-			attributes[name] = string(what.ProjectID)
-		}
-	}
-	if what.UserID != "" {
-		for _, name := range []string{"target.user.id", "target.credential.user_id", "target.token.user_id",
-			"target.trust.trustor_user_id"} {
-			attributes[name] = string(what.UserID)
-		}
-	}
-	return attributes
 }
 
 func (j ruleResult) answer() string {

@@ -187,3 +187,21 @@ func (t *Target) attribute(name string) (value string, present bool) {
 	}
 	return value, present
 }
+
+// OwnerAttributes returns the names by which the rules of the services refer to the owner of a target.
+func (t *Target) OwnerAttributes() map[string]string {
+	attributes := map[string]string{}
+	if t.ProjectID != "" {
+		for _, name := range []string{"owner", "target.project.id", "target.limit.project_id",
+			"network:project_id", "security_group:project_id", "ext_parent:project_id"} {
+			attributes[name] = string(t.ProjectID)
+		}
+	}
+	if t.UserID != "" {
+		for _, name := range []string{"target.user.id", "target.credential.user_id", "target.token.user_id",
+			"target.trust.trustor_user_id"} {
+			attributes[name] = string(t.UserID)
+		}
+	}
+	return attributes
+}

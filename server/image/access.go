@@ -92,6 +92,12 @@ func (a access) visible(rd state.Reader, i *images.Image) bool {
 // mayShow reports whether the policy lets the caller know of a visible image.
 func (a access) mayShow(i *images.Image) bool { return a.Can(RuleShow, a.target(i)) }
 
+// Shows reports whether the caller may see an image, which need not be in the state any more.
+func Shows(rd state.Reader, caller policy.Caller, i *images.Image) bool {
+	a := access{caller}
+	return a.visible(rd, i) && a.mayShow(i)
+}
+
 // allow returns an error of KindForbidden unless a rule allows the caller to act on an image.
 func (a access) allow(rule *policy.Rule, i *images.Image) error {
 	if a.Authorize(rule, a.target(i)) != nil {

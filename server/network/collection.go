@@ -113,6 +113,11 @@ func (c *Collection[ID, T, S]) find(rd state.Reader, caller policy.Caller, id ID
 	return v, nil
 }
 
+// Shows reports whether the caller may see a resource, which need not be in the state any more.
+func (c *Collection[ID, T, S]) Shows(rd state.Reader, caller policy.Caller, v *T) bool {
+	return c.exists(v) && caller.Can(c.rule("get"), c.Target(rd, v))
+}
+
 func (c *Collection[ID, T, S]) exists(v *T) bool {
 	return v != nil && (c.kind.deleted == nil || !c.kind.deleted(v))
 }

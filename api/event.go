@@ -19,7 +19,7 @@ type Commit struct {
 
 // Event is one change.
 type Event struct {
-	Table   string          `json:"table"` // instances, operations, volumes, hosts, claims, evaluations
+	Table   string          `json:"table"` // instances, operations, volumes, hosts, networks, ...
 	Deleted bool            `json:"deleted"`
 	Entity  json.RawMessage `json:"entity"` // an Instance, Operation, Host, ...
 }

@@ -37,7 +37,7 @@ type HostRow struct {
 	DiskGiB          int64    `json:"disk_gib"`
 	DiskClaimedGiB   int64    `json:"disk_claimed_gib"`
 	CPUPercent       *float64 `json:"cpu_percent"`     // measured; null if unknown
-	MemoryUsedMiB    *int64   `json:"memory_used_mib"` // measured; null if unknown
+	MemoryUsedMiB    *int64   `json:"memory_used_mib"` // always null: hosts do not report it
 }
 
 // ResourceRow is what the event stream has of a network, port, floating IP, router, security group, image
@@ -47,6 +47,12 @@ type ResourceRow struct {
 	Name      string `json:"name"` // of a floating IP: its address
 	ProjectID string `json:"project_id"`
 	Status    string `json:"status"` // "" for a security group
+}
+
+// DrainRow is what the event stream has of a Drain.
+type DrainRow struct {
+	HostID string `json:"host_id"`
+	Status string `json:"status"`
 }
 
 // HistoryPoint has the cluster's gauges at one time.

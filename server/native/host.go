@@ -69,8 +69,8 @@ func viewHost(h *instances.Host) *hostView {
 			Sockets: h.CPUInfo.Sockets, Cores: h.CPUInfo.Cores,
 			Threads: h.CPUInfo.Threads, Features: list(h.CPUInfo.Features)},
 		Total: resources(h.Total), Reserved: resources(h.Reserved), Traits: list(h.Traits), Attributes: h.Attributes,
-		ImageFormats: list(h.ImageFormats),
-		CreatedAt:    stamp(h.CreatedAt), UpdatedAt: stamp(h.UpdatedAt), CreateIndex: h.CreateIndex,
+		ImageFormats: list(h.ImageFormats), CPUPercent: cpuPercent(h),
+		CreatedAt: stamp(h.CreatedAt), UpdatedAt: stamp(h.UpdatedAt), CreateIndex: h.CreateIndex,
 		ModifyIndex: h.ModifyIndex}}
 }
 
@@ -106,6 +106,11 @@ func hostEvents(id structs.HostID) []event.Want {
 }
 
 func listHosts(r *httpapi.Request) (any, error) {
+	if asColumns, err := wantsColumns(r); err != nil {
+		return nil, err
+	} else if asColumns {
+		return hostColumns(r)
+	}
 	p, err := r.Page()
 	if err != nil {
 		return nil, err

@@ -115,7 +115,12 @@ func requestedProject(r *httpapi.Request) (p structs.ProjectID, all bool, err er
 	return r.Token.ProjectID, false, nil
 }
 
-func listInstances(r *httpapi.Request) (any, error) {
+func (s *service) listInstances(r *httpapi.Request) (any, error) {
+	if asColumns, err := wantsColumns(r); err != nil {
+		return nil, err
+	} else if asColumns {
+		return s.instanceColumns(r)
+	}
 	p, err := r.Page()
 	if err != nil {
 		return nil, err

@@ -26,6 +26,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
 // fakeAuth accepts the token "admin", an administrator in project p1. Any other token is a user of
@@ -64,10 +65,11 @@ func newWorld(t *testing.T) *world {
 	metrics := http.HandlerFunc(func(rw http.ResponseWriter, _ *http.Request) {
 		_, _ = rw.Write([]byte("kilonova_up 1\n"))
 	})
-	h, err := httpapi.NewHandler(w.core,
-		Services(Options{Auth: w.auth, Version: "1.2.3", Metrics: metrics, Heartbeat: 20 * time.Millisecond,
-			Compute: compute.New(w.core, compute.Options{}, compute.Services{})}),
-		httpapi.Options{Auth: w.auth})
+	services := Services(Options{Auth: w.auth, Version: "1.2.3", Metrics: metrics, Heartbeat: 20 * time.Millisecond,
+		Compute: compute.New(w.core, compute.Options{}, compute.Services{})})
+	rules, err := policy.New(httpapi.PolicyRules(services))
+	require.NoError(t, err)
+	h, err := httpapi.NewHandler(w.core, services, httpapi.Options{Auth: w.auth, Policy: policy.NewLive(rules)})
 	require.NoError(t, err)
 	w.srv = httptest.NewServer(h)
 	t.Cleanup(w.srv.Close)
@@ -177,6 +179,7 @@ func TestAccess(t *testing.T) {
 		{"/event/stream?all_projects=true&table=hosts", 401, 403, -1},
 		{"/agent/pprof/heap", 401, 403, 200}, {"/agent/pprof/cpu?seconds=1", 401, 403, 200},
 		{"/agent/pprof/cpu?seconds=0", 401, 400, 400}, {"/agent/pprof/cmdline", 401, 403, 404},
+		{"/history", 401, 403, 200}, {"/policy/allowed", 401, 200, 200}, {"/hosts?view=columns", 401, 403, 200},
 		{"/orphans", 401, 403, 200}, {"/volume-stores", 401, 403, 200},
 		{"/capacity", 401, 403, 200}, {"/capacity/failover", 401, 403, 200}, {"/capacity/failover?by=x", 401, 400, 400},
 		{"/volumes", 401, 200, 200}, {"/volumes?all_projects", 401, 403, 200},

@@ -16,11 +16,15 @@ func querySchema(extra string) *schema.Schema {
 
 const paging = `"limit": {"type": "string", "pattern": "^[0-9]{1,9}$"}, "marker": {"type": "string"},`
 
+const columnsView = `"view": {"type": "string", "enum": ["columns"]}, "state": {"type": "string"},
+	"text": {"type": "string", "maxLength": 255, "pattern": "^[^\\x00]*$"},`
+
 var (
 	showQuery      = querySchema("")
 	listQuery      = querySchema(paging)
-	instancesQuery = querySchema(paging +
-		`"host": {"type": "string"}, "name": {"type": "string"}, "project": {"type": "string"},
+	hostsQuery     = querySchema(paging + columnsView)
+	instancesQuery = querySchema(paging + columnsView +
+		`"flavor": {"type": "string"}, "host": {"type": "string"}, "name": {"type": "string"}, "project": {"type": "string"},
 		"all_projects": {"type": "string", "enum": ["true", "false", ""]},`)
 	operationsQuery = querySchema(paging +
 		`"instance": {"type": "string"}, "active": {"type": "string", "enum": ["true", "false", ""]},
@@ -33,6 +37,7 @@ var (
 		"all_projects": {"type": "string", "enum": ["true", "false", ""]},`)
 	streamQuery = schema.Must(`{"type": "object", "additionalProperties": false, "properties": {
 		"index": {"type": "string", "pattern": "^[0-9]{1,19}$"}, "table": {"type": "string"},
+		"view": {"type": "string", "enum": ["row"]}, "every": {"type": "string"},
 		"all_projects": {"type": "string", "enum": ["true", "false", ""]}}}`)
 	forceQuery = schema.Must(
 		`{"type": "object", "additionalProperties": false, "properties": {"force": {"type": "string", "enum": ["true", "false", ""]}}}`)

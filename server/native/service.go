@@ -20,6 +20,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/job"
 	"github.com/kilonova-cloud/kilonova/server/maintenance"
+	"github.com/kilonova-cloud/kilonova/server/network"
 	"github.com/kilonova-cloud/kilonova/server/notification"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
@@ -47,6 +48,8 @@ type Options struct {
 	Notifications notification.Settings
 	// Fences has the fence agents of hosts.
 	Fences fence.Devices
+	// History answers /history; nil has no points. The caller runs it.
+	History *History
 	// Heartbeat is the interval of heartbeats in an idle event stream; 0 is 10 s.
 	Heartbeat time.Duration
 }
@@ -57,16 +60,19 @@ var ruleAllProjects = httpapi.Admin("kilonova:all_projects")
 var ruleMetrics = policy.Define("kilonova:metrics:show", policy.Admin+" or (role:reader and system_scope:all)")
 
 type service struct {
-	opts Options
+	opts    Options
+	search  searcher
+	network *network.Service // only decides who sees its resources
 }
 
 // Services returns the API at /v1.
 func Services(o Options) []*httpapi.Service {
 	o.Heartbeat = cmp.Or(o.Heartbeat, 10*time.Second)
+	o.History = cmp.Or(o.History, &History{})
 	if o.Keys == nil {
 		o.Keys = func() (map[string][]byte, error) { return nil, nil }
 	}
-	s := &service{opts: o}
+	s := &service{opts: o, network: network.New(nil, network.Options{})}
 	native := newService("/v1", slices.Concat(s.routes(), s.drainRoutes(), s.rebalanceRoutes(), s.jobRoutes(),
 		certificateRoutes()))
 	native.Scopes, native.MaxBody = policy.SystemScope, 2*job.MaxBytes
@@ -102,7 +108,7 @@ func (s *service) routes() []httpapi.Route {
 		{Method: http.MethodPut, Path: "/operator/snapshot", Rule: admin("kilonova:operator:snapshot:restore"),
 			Query: forceQuery, Handler: restoreSnapshot, Raw: true},
 
-		{Method: get, Path: "/hosts", Rule: admin("kilonova:hosts:list"), Query: listQuery, Handler: listHosts},
+		{Method: get, Path: "/hosts", Rule: admin("kilonova:hosts:list"), Query: hostsQuery, Handler: listHosts},
 		{Method: get, Path: "/hosts/{id}", Rule: admin("kilonova:hosts:show"), Query: showQuery, Handler: showHost},
 		{Method: http.MethodDelete, Path: "/hosts/{id}", Rule: admin("kilonova:hosts:delete"), Query: forceQuery,
 			Status: http.StatusNoContent, Handler: deleteHost},
@@ -114,7 +120,7 @@ func (s *service) routes() []httpapi.Route {
 		{Method: http.MethodDelete, Path: "/hosts/{id}/orphans/{instance}", Rule: admin("kilonova:orphans:remove"),
 			Status: http.StatusAccepted, Handler: removeOrphan},
 		{Method: get, Path: "/instances", Rule: user("kilonova:instances:list"), Query: instancesQuery,
-			Handler: listInstances},
+			Handler: s.listInstances},
 		{Method: get, Path: "/instances/{id}", Rule: user("kilonova:instances:show"), Query: showQuery,
 			Handler: showInstance},
 		{Method: http.MethodPost, Path: "/instances/{id}/consoles", Rule: ruleCreateConsole, Body: consoleSchema,
@@ -143,6 +149,10 @@ func (s *service) routes() []httpapi.Route {
 			Body: recoverSchema, Handler: recoverVolume},
 		{Method: get, Path: "/volume-stores", Rule: admin("kilonova:volume_stores:list"), Query: showQuery,
 			Handler: listVolumeStores},
+		{Method: get, Path: "/policy/allowed", Rule: policy.Define("kilonova:policy:allowed", policy.Anybody),
+			Query: allowedQuery, Handler: allowedRules},
+		{Method: get, Path: "/history", Rule: admin("kilonova:history:show"), Query: noQuery,
+			Handler: s.opts.History.show},
 		{Method: get, Path: "/event/stream", Rule: user("kilonova:events:stream"), Query: streamQuery,
 			Handler: s.stream, Raw: true, WatchesToken: true},
 	}

@@ -22,8 +22,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
-// eventLine is one line of the stream. It has the changes of one commit that the caller may see. A
-// line without an index is a heartbeat.
+// eventLine is one line of the stream. It has the changes that the caller may see of one commit, or with
+// ?every of several. A line without an index is a heartbeat.
 type eventLine struct {
 	// Bookmark, in a heartbeat, is an index from which a new stream continues this one.
 	Bookmark uint64       `json:"bookmark,omitempty"`
@@ -61,7 +61,7 @@ type evaluationView struct {
 	Explanation *api.Explanation `json:"explanation"`
 }
 
-// streamed has a function for each table in the stream. The function returns the view of an entity
+// streamed has a function for each table in the stream, but resourceTables. It returns the view of an entity
 // for the caller, or nil if the caller may not see it. This is an allow list: tables with secrets,
 // such as keys, and tables that are added in future are not streamed by default.
 var streamed = map[string]func(entity any, c *policy.Caller, all bool) any{
@@ -113,6 +113,7 @@ var streamed = map[string]func(entity any, c *policy.Caller, all bool) any{
 		}
 		return nil
 	},
+	"drains": viewDrainRow,
 	"claims": func(v any, c *policy.Caller, all bool) any {
 		if x, ok := v.(*instances.Claim); ok && c.IsAdmin() && (all || x.ProjectID == c.ProjectID) {
 			return claimView{string(x.InstanceID), string(x.HostID), string(x.ProjectID), resources(x.Resources),
@@ -135,7 +136,7 @@ const notificationsTable = "notifications"
 
 // requestedTables parses ?table=a&table=b or ?table=a,b. The default is all tables of the state.
 func requestedTables(r *httpapi.Request) (map[string]bool, error) {
-	tables := slices.Sorted(maps.Keys(streamed))
+	tables := append(slices.Sorted(maps.Keys(streamed)), resourceTables...)
 	known := append(slices.Clone(tables), notificationsTable)
 	out := map[string]bool{}
 	for _, v := range r.Query()["table"] {
@@ -154,12 +155,32 @@ func requestedTables(r *httpapi.Request) (map[string]bool, error) {
 	return out, nil
 }
 
+// maxEvery keeps the pauses of a stream well within the history of events.
+const maxEvery = 10 * time.Second
+
+// requestedPause parses ?every; 0 is a line for each commit.
+func requestedPause(r *httpapi.Request) (time.Duration, error) {
+	if !r.Query().Has("every") {
+		return 0, nil
+	}
+	text := r.Query().Get("every")
+	d, err := time.ParseDuration(text)
+	if err != nil || d <= 0 || d > maxEvery {
+		return 0, httpapi.BadRequest("invalid every %q (want a duration up to %s, for example 250ms)", text, maxEvery)
+	}
+	return d, nil
+}
+
 // stream writes the changes after ?index, by default those from now on, as lines of JSON. It ends
 // when the client disconnects, when the token becomes invalid, when the server is cut off, or when
 // the client reads so slowly that changes were dropped. In the last case the client must list the records
 // again and continue from the list's index.
 func (s *service) stream(r *httpapi.Request) (any, error) {
 	tables, err := requestedTables(r)
+	if err != nil {
+		return nil, err
+	}
+	every, err := requestedPause(r)
 	if err != nil {
 		return nil, err
 	}
@@ -176,7 +197,9 @@ func (s *service) stream(r *httpapi.Request) (any, error) {
 				q.Get("index"))
 		}
 	}
-	sub, whole := r.Core.Events().Subscribe(index, streamEvents(tables, &r.Caller, all)...)
+	f := &feed{caller: &r.Caller, network: s.network, tables: tables, all: all, rows: r.Query().Has("view")}
+	f.merge = f.rows || every > 0
+	sub, whole := r.Core.Events().Subscribe(index, f.wants()...)
 	if !whole {
 		return nil, httpapi.Conflict("changes after index %d are no longer available; list the records, then stream "+
 			"from the X-Kilonova-Index of the list", index)
@@ -188,45 +211,16 @@ func (s *service) stream(r *httpapi.Request) (any, error) {
 	if w.line(eventLine{Bookmark: index}) != nil { // a heartbeat at once shows that the stream is open
 		return httpapi.Written, nil
 	}
-	s.run(r, sub, w, func(commit []event.Event) []eventView {
-		views := tableViews(commit, tables, &r.Caller, all)
+	s.run(r, sub, w, every, func(events []event.Event) []eventView {
+		views := f.views(r.Core.Stale(), events)
 		if tables[notificationsTable] {
-			views = append(views, s.notificationViews(r, commit, all)...)
+			for _, commit := range notification.Commits(events) {
+				views = append(views, s.notificationViews(r, commit, all)...)
+			}
 		}
 		return views
 	})
 	return httpapi.Written, nil
-}
-
-// streamEvents selects the events for a stream of the tables. It leaves out most of those that the
-// caller may not see, so that they do not wake the stream; streamed decides on the rest.
-func streamEvents(tables map[string]bool, c *policy.Caller, all bool) (wants []event.Want) {
-	project := projectKey(c.ProjectID, all)
-	for _, name := range slices.Sorted(maps.Keys(tables)) {
-		switch {
-		case name == notificationsTable:
-			wants = append(wants, notification.Wants()...)
-		case name == "hosts" && c.IsAdmin():
-			wants = append(wants, event.Want{Table: name})
-		default: // hosts and evaluations have no project, so a project selects none of them
-			wants = append(wants, event.Want{Table: name, Project: project})
-		}
-	}
-	return wants
-}
-
-// tableViews returns the changes of a commit in the given tables that the caller may see.
-func tableViews(commit []event.Event, tables map[string]bool, c *policy.Caller, all bool) (views []eventView) {
-	for i := range commit {
-		e := &commit[i]
-		if !tables[e.Table] || streamed[e.Table] == nil {
-			continue
-		}
-		if v := streamed[e.Table](e.Entity, c, all); v != nil {
-			views = append(views, eventView{e.Table, e.Deleted, v})
-		}
-	}
-	return views
 }
 
 // notificationViews returns the notifications for a commit. Users get those of their project,
@@ -247,13 +241,18 @@ func (s *service) notificationViews(r *httpapi.Request, commit []event.Event, al
 	return views
 }
 
-// run writes a line for each commit of which views returns changes, until the stream ends.
-func (s *service) run(r *httpapi.Request, sub *event.Subscription, w *lineWriter,
+// run writes a line for each commit of which views returns changes, until the stream ends. If every
+// is not 0, lines are at least that far apart, and each has all commits since the one before.
+func (s *service) run(r *httpapi.Request, sub *event.Subscription, w *lineWriter, every time.Duration,
 	views func([]event.Event) []eventView) {
+	var due time.Time // of the next line with events
 	for written := time.Now(); ; {
 		ctx, cancel := context.WithDeadline(r.Context(), written.Add(s.opts.Heartbeat))
 		events, whole, err := sub.Next(ctx)
 		cancel()
+		if every > 0 && len(events) > 0 {
+			events, whole = gather(r, sub, events, due)
+		}
 		if r.Context().Err() != nil {
 			return
 		}
@@ -272,11 +271,16 @@ func (s *service) run(r *httpapi.Request, sub *event.Subscription, w *lineWriter
 					"list the records again"}})
 			return
 		}
-		for _, commit := range notification.Commits(events) {
-			if v := views(commit); len(v) > 0 {
-				if written = time.Now(); w.line(eventLine{Index: commit[0].Index, Events: v}) != nil {
+		lines := notification.Commits(events)
+		if every > 0 && len(events) > 0 {
+			lines = [][]event.Event{events}
+		}
+		for _, of := range lines {
+			if v := views(of); len(v) > 0 {
+				if written = time.Now(); w.line(eventLine{Index: of[len(of)-1].Index, Events: v}) != nil {
 					return
 				}
+				due = written.Add(every)
 			}
 		}
 		if time.Since(written) >= s.opts.Heartbeat { // also while only others' changes come
@@ -286,6 +290,21 @@ func (s *service) run(r *httpapi.Request, sub *event.Subscription, w *lineWriter
 			written = time.Now()
 		}
 	}
+}
+
+// gather waits until due, and appends the events up to then. It returns false if some were dropped.
+func gather(r *httpapi.Request, sub *event.Subscription, events []event.Event, due time.Time) ([]event.Event, bool) {
+	ended, cancel := context.WithDeadline(r.Context(), due)
+	defer cancel()
+	<-ended.Done()
+	for newest := r.Core.Events().Newest(); sub.Bookmark() < newest; {
+		more, whole, _ := sub.Next(ended)
+		if len(more) == 0 {
+			return events, whole
+		}
+		events = append(events, more...)
+	}
+	return events, true
 }
 
 // heartbeat sends a bookmark, and reports whether the stream goes on. A server that cannot

@@ -239,7 +239,7 @@ export interface Commit {
 
 /** Event is one change. */
 export interface Event {
-  /** instances, operations, volumes, hosts, claims, evaluations */
+  /** instances, operations, volumes, hosts, networks, ... */
   table: string;
   deleted: boolean;
   /** an Instance, Operation, Host, ... */
@@ -358,6 +358,8 @@ export interface Host {
   capacity: Resources;
   /** not in events */
   used: Resources;
+  /** measured; nil if unknown */
+  cpu_percent: number | null;
   instances: number;
   building: number;
   traits: string[];
@@ -1235,7 +1237,7 @@ export interface HostRow {
   disk_claimed_gib: number;
   /** measured; null if unknown */
   cpu_percent: number | null;
-  /** measured; null if unknown */
+  /** always null: hosts do not report it */
   memory_used_mib: number | null;
 }
 
@@ -1247,6 +1249,12 @@ export interface ResourceRow {
   name: string;
   project_id: string;
   /** "" for a security group */
+  status: string;
+}
+
+/** DrainRow is what the event stream has of a Drain. */
+export interface DrainRow {
+  host_id: string;
   status: string;
 }
 

@@ -1,0 +1,80 @@
+package native
+
+import (
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/nomadlike/clip"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/moves"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/event"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/compute"
+)
+
+const (
+	maxRowFault = 200 // bytes
+	// maxMetricsAge is how long a measurement counts. Clients send one every minute.
+	maxMetricsAge = 5 * time.Minute
+)
+
+func instanceRow(st state.Reader, i *instances.Instance, admin bool) api.InstanceRow {
+	row := api.InstanceRow{ID: string(i.ID), Name: i.Name, ProjectID: string(i.ProjectID), State: string(i.VM),
+		Task: string(i.Task), Progress: i.Progress, Flavor: i.Flavor.Name, Zone: i.Zone, Locked: i.Locked,
+		Tags: list(i.Tags), Created: unixSeconds(i.CreatedAt)}
+	row.Addresses, row.Floating = addressesOf(st, i.ID)
+	if admin {
+		row.Host = i.Host
+	}
+	if i.Fault != nil {
+		row.Fault = clip.Middle(i.Fault.For(false), maxRowFault)
+	}
+	return row
+}
+
+// addressesOf returns all addresses of an instance, the fixed ones first, and the floating ones alone.
+func addressesOf(st state.Reader, id structs.InstanceID) (all, floating []string) {
+	for _, nic := range compute.InterfacesOf(st, id) {
+		for _, ip := range nic.FixedIPs {
+			all, floating = append(all, ip.Address), append(floating, ip.Floating...)
+		}
+	}
+	return list(append(all, floating...)), list(floating)
+}
+
+// instanceRowEvents selects the events that can change the rows of a project's instances; "" is any project.
+func instanceRowEvents(project string) []event.Want {
+	return []event.Want{{Table: "instances", Project: project}, {Table: "ports", Project: project},
+		{Table: "external-devices", Project: project},
+		{Table: "floating_ips"}} // administrators can attach those of other projects
+}
+
+func hostRow(st state.Reader, h *instances.Host) api.HostRow {
+	usage, capacity := instances.GetHostUsage(st, h.ID), h.Capacity(settings.GetClusterSettings(st))
+	schedulable, _ := h.Schedulable()
+	return api.HostRow{ID: string(h.ID), Name: h.Name, Zone: h.Zone, Status: string(h.Status),
+		StatusAt: unixSeconds(h.StatusAt), Disabled: h.Disabled, Draining: moves.GetDrain(st, h.ID).Active(),
+		Schedulable: schedulable, Instances: usage.Instances,
+		VCPUs: capacity.VCPUs, VCPUsClaimed: usage.Used.VCPUs,
+		MemoryMiB: capacity.MemoryMiB, MemoryClaimedMiB: usage.Used.MemoryMiB,
+		DiskGiB: capacity.DiskGiB, DiskClaimedGiB: usage.Used.DiskGiB, CPUPercent: cpuPercent(h)}
+}
+
+// hostRowEvents selects the events that can change the rows of hosts.
+func hostRowEvents() []event.Want {
+	return []event.Want{{Table: "hosts"}, {Table: "host_usages"}, {Table: "drains"}}
+}
+
+// cpuPercent returns the measured use of a host's processors, or nil. The state keeps the last measurement
+// also of a host that is down or no longer measures.
+func cpuPercent(h *instances.Host) *float64 {
+	if h.Metrics == nil || h.Status == instances.HostDown || time.Since(h.Metrics.At.Time()) > maxMetricsAge {
+		return nil
+	}
+	return new(float64(h.Metrics.CPUPercent))
+}
+
+// unixSeconds converts a time; 0 stays 0.
+func unixSeconds(t structs.Time) int64 { return int64(t) / int64(time.Second) }

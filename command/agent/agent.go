@@ -33,6 +33,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/image/glance"
 	"github.com/kilonova-cloud/kilonova/server/job"
 	"github.com/kilonova-cloud/kilonova/server/maintenance"
+	"github.com/kilonova-cloud/kilonova/server/native"
 	"github.com/kilonova-cloud/kilonova/server/network/neutron"
 	"github.com/kilonova-cloud/kilonova/server/notification"
 	"github.com/kilonova-cloud/kilonova/server/volume/cinder"
@@ -46,6 +47,8 @@ type agent struct {
 	ui     cli.Ui
 	logger hclog.InterceptLogger
 	lock   *os.File
+
+	history native.History
 
 	tls     *rpc.TLS // nil without TLS on RPC
 	rpc     *rpc.Server
@@ -206,6 +209,7 @@ func (a *agent) start(ctx context.Context) error {
 	}
 	if a.server != nil {
 		a.goRun(func() { a.recoverUploads(ctx) })
+		a.goRun(func() { a.history.Run(ctx, a.server) })
 		a.goRun(func() { a.images.Imports.Run(ctx, a.server) })
 		a.goRun(func() { a.policy.run(ctx, policyPeriod) })
 		a.goRun(func() { a.applyScheduler(ctx, a.config.Server.Scheduler) })

@@ -175,6 +175,7 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 			Jobs:          a.newJobs(job.Options{Compute: computing, Network: own, Volumes: storage}, auth),
 			Maintenance:   a.newMaintenance(computing),
 			Metrics:       scrape,
+			History:       &a.history,
 			Keys:          a.readKeys,
 			Fences:        a.server.Fences(),
 			Notifications: notificationSettings(a.config.Server.Notifications)}}

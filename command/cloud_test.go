@@ -136,7 +136,8 @@ func (c *cloud) handler(changes ...func(*compute.Options)) http.Handler {
 		Jobs: c.jobs, Maintenance: c.hosts})...)
 	handler, err := httpapi.NewHandler(c.core, services, httpapi.Options{Auth: auth})
 	require.NoError(c.t, err)
-	return console.Handler(echoingGuests{c.core}, console.Options{MaxPerServer: 10, Logger: c.logger}, handler)
+	return console.Handler(echoingGuests{c.core}, console.Options{MaxPerServer: 10, MaxPerProject: 10,
+		Logger: c.logger}, handler)
 }
 
 // login creates the administrator and sets the environment for commands. The hash of the password

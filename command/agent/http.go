@@ -87,7 +87,8 @@ func (a *agent) serveHTTP(ctx context.Context) error {
 	if c := a.config.Server.Consoles; c.BuiltIn {
 		handler = console.Handler(a.server, console.Options{Origins: append([]string{c.PublicURL}, c.AllowedOrigins...),
 			MaxPerInstance: c.MaxSessionsPerInstance, MaxPerServer: c.MaxSessionsPerServer, Tokens: auth,
-			SPICELibrary: c.SPICEHTML5File, Logger: a.logger.Named("console")}, handler)
+			MaxPerProject: c.MaxSessionsPerProject, SPICELibrary: c.SPICEHTML5File,
+			Logger: a.logger.Named("console")}, handler)
 	}
 	handler = httpapi.BehindProxies(a.config.Server.API.Proxies(), handler)
 	var l net.Listener = a.http.listener

@@ -14,7 +14,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -50,8 +49,8 @@ type Options struct {
 	// scheme://host[:port]. Empty ones are ignored.
 	Origins []string
 	// MaxPerInstance limits the WebSockets of an instance on all servers together, MaxPerServer those
-	// of this handler.
-	MaxPerInstance, MaxPerServer int
+	// of this handler, and MaxPerProject those of this handler for the instances of one project.
+	MaxPerInstance, MaxPerServer, MaxPerProject int
 	// SPICELibrary is the path of a file to serve in place of the built-in spice-html5, or "".
 	SPICELibrary string
 	// Tokens ends URLs and sessions with the rights of the user who asked for them; nil never does.
@@ -65,7 +64,7 @@ type handler struct {
 	next       http.Handler
 	files      fs.FS
 	checkEvery time.Duration // interval at which sessions check the viewer and the leader
-	sessions   atomic.Int64
+	sessions   counter
 }
 
 // Handler serves the paths below /console, and passes other requests to next. A session ends with

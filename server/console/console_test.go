@@ -25,9 +25,12 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/consolestream"
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/identity"
+	"github.com/kilonova-cloud/kilonova/server/identity/api/apitest"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 	"github.com/kilonova-cloud/kilonova/server/revocation"
 )
@@ -60,7 +63,8 @@ func newWorld(t *testing.T, change ...func(*world)) *world {
 	w.put(&instances.Instance{ID: "a", Name: "first", HostID: "h1"})
 	w.put(&instances.Instance{ID: "b", Name: "second", HostID: "h1"})
 	w.handler = Handler(w, Options{Origins: []string{"", "https://Horizon.example:443/"}, MaxPerInstance: 3,
-		MaxPerServer: 10, Logger: hclog.New(&hclog.LoggerOptions{Output: &w.log, Mutex: &w.mu, Level: hclog.Trace})},
+		MaxPerServer: 10, MaxPerProject: 10,
+		Logger: hclog.New(&hclog.LoggerOptions{Output: &w.log, Mutex: &w.mu, Level: hclog.Trace})},
 		http.RedirectHandler("/next", http.StatusTeapot)).(*handler)
 	for _, f := range change {
 		f(w)
@@ -303,6 +307,32 @@ func TestConsoleEndsWithTheRightsOfItsUser(t *testing.T) {
 	require.Equal(t, http.StatusForbidden, w.status("serial?token="+token))
 }
 
+// The user stays a reader, so the token stays valid.
+func TestConsoleEndsWhenItsUserLosesTheRole(t *testing.T) {
+	t.Parallel()
+	cloud := apitest.New(t, identity.Options{})
+	grant := func(role string, remove bool) {
+		_, err := identities.GrantWrite.Propose(t.Context(), cloud.Core, &identities.GrantWriteRequest{Remove: remove,
+			Grant: identities.Grant{UserID: cloud.Demo.ID, ProjectID: cloud.Demo.DefaultProjectID,
+				RoleID: cloud.Role(role)}})
+		require.NoError(t, err)
+	}
+	grant("reader", false)
+	text := cloud.DemoToken()
+	claims, err := cloud.Auth.Verify(text)
+	require.NoError(t, err)
+	w := newWorld(t, func(w *world) { w.handler.Tokens = cloud.Auth })
+	const token = "of-demo"
+	w.token("serial", func(t *instances.ConsoleToken) {
+		demo := policy.Caller{Token: policy.NewSecret(text), Claims: claims}
+		t.Hash, t.Rights = instances.ConsoleTokenHash(token), revocation.Of(demo).Seal(token)
+	})
+	v, g := w.open("serial", token)
+	grant("member", true)
+	expectEnd(t, v, g, endRights)
+	require.Equal(t, http.StatusForbidden, w.status("serial?token="+token))
+}
+
 func TestSessionTimeLimit(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -329,11 +359,32 @@ func TestLimits(t *testing.T) {
 	v, _ := w.open("serial", token)
 	require.Equal(t, http.StatusTooManyRequests, w.status("serial?token="+token))
 	require.NoError(t, v.ws.CloseNow())
-	require.Eventually(t, func() bool { return w.handler.sessions.Load() == 0 }, time.Minute, time.Millisecond)
+	require.Eventually(t, func() bool { return w.sessions() == 0 }, time.Minute, time.Millisecond)
 	w.open("serial", token)
 
 	w = newWorld(t, func(w *world) { w.refusal = structs.Errorf(structs.KindBusy, "the host's limit") })
 	require.Equal(t, http.StatusTooManyRequests, w.status("serial?token="+w.token("serial")))
+}
+
+func (w *world) sessions() int {
+	w.handler.sessions.mu.Lock()
+	defer w.handler.sessions.mu.Unlock()
+	return w.handler.sessions.total
+}
+
+func TestLimitOfAProject(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, func(w *world) { w.handler.MaxPerProject = 1 })
+	w.put(&instances.Instance{ID: "c", HostID: "h1", ProjectID: "other"})
+	of := func(id structs.InstanceID) string {
+		return w.token("serial", func(t *instances.ConsoleToken) { t.InstanceID = id })
+	}
+	v, _ := w.open("serial", of("a"))
+	require.Equal(t, http.StatusTooManyRequests, w.status("serial?token="+of("b")))
+	w.open("serial", of("c"))
+	require.NoError(t, v.ws.CloseNow())
+	require.Eventually(t, func() bool { return w.sessions() == 1 }, time.Minute, time.Millisecond)
+	w.open("serial", of("b"))
 }
 
 func TestReadOnlySerial(t *testing.T) {

@@ -12,7 +12,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/consolestream"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
-	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // ending is why a session ended. The viewer gets it as the reason of the close frame, which has at
@@ -36,7 +35,7 @@ func (h *handler) serveWebSocket(w http.ResponseWriter, r *http.Request, kind st
 		http.Error(w, "This origin may not open consoles; see server.consoles.allowed_origins.", http.StatusForbidden)
 		return
 	}
-	t, _, err := h.authenticate(r)
+	t, ins, err := h.authenticate(r)
 	if err == nil && kind == "" {
 		kind = t.Kind
 	}
@@ -51,11 +50,9 @@ func (h *handler) serveWebSocket(w http.ResponseWriter, r *http.Request, kind st
 	logger := h.Logger.With("instance", t.InstanceID, "kind", kind, "user", t.UserID, "remote", r.RemoteAddr)
 	ctx, end := context.WithCancelCause(r.Context())
 	defer end(nil)
-	defer h.sessions.Add(-1)
 	var guest io.ReadWriteCloser
-	if h.sessions.Add(1) > int64(h.MaxPerServer) {
-		err = structs.Errorf(structs.KindBusy, "the server has %d console sessions, which is the limit", h.MaxPerServer)
-	} else {
+	if err = h.sessions.add(ins.ProjectID, h.MaxPerProject, h.MaxPerServer); err == nil {
+		defer h.sessions.remove(ins.ProjectID)
 		guest, err = h.cluster.OpenConsole(ctx, &consolestream.Request{HostID: t.HostID, InstanceID: t.InstanceID,
 			Kind: kind, MaxSessions: h.MaxPerInstance})
 	}

@@ -27,6 +27,8 @@ type Consoles struct {
 	// Connections to the consoles of one instance, through all servers together. A SPICE viewer needs
 	// up to six.
 	MaxSessionsPerInstance int `hcl:"max_sessions_per_instance,optional" default:"16" min:"1"`
+	// Connections to the consoles of one project's instances, through one server.
+	MaxSessionsPerProject int `hcl:"max_sessions_per_project,optional" default:"100" min:"1"`
 	// Connections to consoles through one server.
 	MaxSessionsPerServer int `hcl:"max_sessions_per_server,optional" default:"1000" min:"1"`
 	// Absolute path of [your own spice-html5](consoles.md#building), which the SPICE page then loads. It is

@@ -125,6 +125,7 @@ server {
     session_ttl               = "2h"
     spice_html5_file          = "DIR/vendor.json"
     max_sessions_per_instance = 8
+    max_sessions_per_project  = 50
     max_sessions_per_server   = 200
   }
 

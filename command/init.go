@@ -144,7 +144,8 @@ func sayNext(s *session, conf *config.Config) {
 		fmt.Fprintf(s.Out, "Boot Debian and log in (ssh-keygen -t ed25519 makes a key):\n\n%s\n", agent.FirstInstance())
 	}
 	if conf.Server.UI.Enabled {
-		fmt.Fprint(s.Out, "For a link that logs in to the dashboard:\n\n  kilonova ui\n\n")
+		fmt.Fprintf(s.Out, "The dashboard is at %s/ui. For a link that logs in:\n\n  kilonova ui\n\n",
+			apiURL(conf, conf.HTTP.Advertise))
 	}
 	fmt.Fprintf(s.Out, `To add a compute host, run 'sudo kilonova join TOKEN' there, with the token of:
 

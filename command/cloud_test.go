@@ -40,6 +40,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/native"
 	"github.com/kilonova-cloud/kilonova/server/network"
 	networkapi "github.com/kilonova-cloud/kilonova/server/network/api"
+	"github.com/kilonova-cloud/kilonova/server/ui"
 	"github.com/kilonova-cloud/kilonova/server/volume"
 	volumeapi "github.com/kilonova-cloud/kilonova/server/volume/api"
 )
@@ -136,6 +137,8 @@ func (c *cloud) handler(changes ...func(*compute.Options)) http.Handler {
 		Jobs: c.jobs, Maintenance: c.hosts})...)
 	handler, err := httpapi.NewHandler(c.core, services, httpapi.Options{Auth: auth})
 	require.NoError(c.t, err)
+	handler = ui.New(ui.Options{API: handler, Tokens: auth, Codes: auth, SessionTTL: 12 * time.Hour, Logger: c.logger},
+		handler)
 	return console.Handler(echoingGuests{c.core}, console.Options{MaxPerServer: 10, MaxPerProject: 10,
 		Logger: c.logger}, handler)
 }

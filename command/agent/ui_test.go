@@ -1,0 +1,50 @@
+package agent
+
+import (
+	"context"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/cli"
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/command/agent/config"
+	"github.com/kilonova-cloud/kilonova/command/agent/config/configtest"
+)
+
+func TestBannerHasALinkToTheDashboard(t *testing.T) {
+	t.Parallel()
+	dir := configtest.FixtureDir(t)
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "from-disk.js"), nil, 0o600))
+	set, flags := config.NewFlagSet()
+	require.NoError(t, set.Parse([]string{"-dev", "-driver", "fake", "-hosts", "0", "-data-dir",
+		filepath.Join(dir, "data"), "-ui-dir", dir, "-log-level", "error",
+		"-http-addr", "127.0.0.1:0", "-rpc-addr", "127.0.0.1:0", "-serf-addr", "127.0.0.1:0"}))
+	conf, err := config.Load(*flags)
+	require.NoError(t, err)
+	ctx, cancel := context.WithCancel(t.Context())
+	ui, code := cli.NewMockUi(), make(chan int)
+	go func() { code <- Run(ctx, conf, nil, ui) }()
+	defer func() { cancel(); require.Zero(t, <-code) }()
+
+	pattern := regexp.MustCompile(`(http://\S+/ui/)#code=(\S+)`)
+	require.Eventually(t, func() bool { return pattern.MatchString(ui.OutputWriter.String()) }, time.Minute,
+		10*time.Millisecond)
+	link := pattern.FindStringSubmatch(ui.OutputWriter.String())
+	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	for _, status := range []int{http.StatusOK, http.StatusUnauthorized} {
+		response, err := client.Post(link[1]+"session", "", strings.NewReader(`{"code":"`+link[2]+`"}`))
+		require.NoError(t, err)
+		require.NoError(t, response.Body.Close())
+		require.Equal(t, status, response.StatusCode)
+	}
+	response, err := client.Get(link[1] + "from-disk.js")
+	require.NoError(t, err)
+	require.NoError(t, response.Body.Close())
+	require.Contains(t, response.Header.Get("Content-Type"), "text/javascript")
+}

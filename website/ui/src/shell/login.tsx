@@ -1,7 +1,11 @@
 import { useState } from "preact/hooks";
+import { ApiError } from "../api/http";
 import { logIn, session } from "../api/session";
 import { Input } from "../widgets/field";
 import { Failure } from "../widgets/page";
+
+const lacksPasscode = (error: unknown) =>
+  error instanceof ApiError && (error.body as { error?: { kind: string } } | undefined)?.error?.kind === "passcode_required";
 
 /** The form of a login. After a session has ended it asks for the same user and project. */
 export function Login({ failure }: { failure?: unknown }) {
@@ -24,7 +28,7 @@ export function Login({ failure }: { failure?: unknown }) {
         required
         autofocus={!!user}
       />
-      <details>
+      <details open={lacksPasscode(state.error) || undefined}>
         <summary>Domain, project, passcode</summary>
         <Input label="Domain" name="domain" placeholder="Default" />
         <Input label="Project" name="project" defaultValue={project?.name} />

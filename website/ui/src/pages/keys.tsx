@@ -1,0 +1,3 @@
+import { Page } from "../widgets/page";
+
+export default () => <Page title="Keys" />;

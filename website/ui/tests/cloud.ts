@@ -1,0 +1,80 @@
+// A development agent with the fake driver, for one test.
+import { type ChildProcess, execFile, spawn } from "node:child_process";
+import { randomInt } from "node:crypto";
+import { once } from "node:events";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join, resolve } from "node:path";
+import { promisify } from "node:util";
+
+const program = resolve(process.env.KILONOVA_BIN ?? "../../bin/kilonova");
+
+export type User = "admin" | "demo";
+
+export class Cloud {
+  readonly dir = mkdtempSync(join(tmpdir(), "kilonova-ui-"));
+  readonly ip = `127.${randomInt(1, 255)}.${randomInt(255)}.1`;
+  readonly url = `http://${this.ip}:4746`;
+  /** What the agent has printed. */
+  output = "";
+  private agent?: ChildProcess;
+
+  constructor(
+    private readonly hosts: number,
+    settings: string,
+  ) {
+    writeFileSync(join(this.dir, "test.hcl"), settings);
+  }
+
+  async start() {
+    const files = process.env.KILONOVA_UI_DIR ? ["-ui-dir", process.env.KILONOVA_UI_DIR] : [];
+    const own = ["-data-dir", join(this.dir, "data"), "-bind", this.ip, "-config", join(this.dir, "test.hcl")];
+    const agent = spawn(program, ["agent", "-dev", "-driver", "fake", "-name", "host", "-hosts", `${this.hosts}`, ...own, ...files]);
+    this.agent = agent;
+    this.output = "";
+    await new Promise<void>((ready, fail) => {
+      const read = (data: Buffer) => {
+        this.output += data;
+        if (this.output.includes("is ready")) ready();
+      };
+      agent.stdout.on("data", read);
+      agent.stderr.on("data", read);
+      agent.on("error", fail).on("exit", () => fail(new Error(this.output)));
+    });
+  }
+
+  async stop(signal: NodeJS.Signals = "SIGTERM") {
+    if (this.agent?.kill(signal)) await once(this.agent, "exit");
+  }
+
+  async remove() {
+    await this.stop();
+    rmSync(this.dir, { recursive: true });
+  }
+
+  /** Runs a script with bash as a user, and returns its output. `kilonova` is the program under test. */
+  async sh(user: User, script: string): Promise<string> {
+    const env = {
+      PATH: `${dirname(program)}:${process.env.PATH}`,
+      HOME: this.dir,
+      OS_CLIENT_CONFIG_FILE: join(this.dir, "data", "clouds.yaml"),
+      OS_CLOUD: `kilonova-${user}`,
+    };
+    const options = { env, cwd: this.dir, maxBuffer: 2 ** 26 };
+    return (await promisify(execFile)("bash", ["-euo", "pipefail", "-c", script], options)).stdout.trim();
+  }
+
+  /** Sends a request as a user, and returns its answer. */
+  async api(user: User, method: string, path: string, body?: unknown) {
+    const file = join(this.dir, `${randomInt(2 ** 40)}.json`);
+    writeFileSync(file, JSON.stringify(body ?? null));
+    const version = path.startsWith("/compute") ? "-microversion 2.96" : "";
+    const text = await this.sh(user, `kilonova api ${version} ${body ? `-body ${file}` : ""} ${method} '${path}'`);
+    return text ? JSON.parse(text) : undefined;
+  }
+
+  /** Boots an instance of the smallest flavor, and returns its id. */
+  run(user: User, name: string, flags = ""): Promise<string> {
+    return this.sh(user, `kilonova instance run -flavor m1.tiny -image kilonova-guest -t '{{.id}}' ${flags} '${name}'`);
+  }
+}

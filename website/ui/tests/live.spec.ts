@@ -1,0 +1,38 @@
+import { audit, expect, test } from "./fixtures";
+
+/** The agent's open streams, by the goroutines that serve them. */
+const streams = async (cloud) =>
+  (await cloud.sh("admin", "kilonova api GET '/v1/agent/pprof/goroutine?debug=2'")).split("native.(*service).stream(").length - 1;
+
+test("twenty tabs share one stream, and none polls", async ({ page, context, open, cloud }) => {
+  await open("demo", "instances");
+  const tabs = [page];
+  while (tabs.length < 20) {
+    const tab = await context.newPage();
+    await tab.goto(page.url());
+    await expect(tab.getByText("No instances in demo yet.")).toBeVisible();
+    tabs.push(tab);
+  }
+  expect(await streams(cloud)).toBe(1);
+  const requests: string[] = [];
+  page.on("request", (request) => requests.push(request.url()));
+  await cloud.run("demo", "web");
+  for (const tab of tabs) await expect(tab.getByRole("row", { name: /web active/ })).toBeVisible();
+  expect(requests).toEqual([]);
+});
+
+for (const worker of [true, false]) {
+  test(`the page says that the server is lost, and catches up (worker: ${worker})`, async ({ page, context, open, cloud }) => {
+    if (!worker) await context.addInitScript("delete window.SharedWorker");
+    await cloud.run("demo", "old");
+    await open("demo", "instances");
+    await expect(page.getByRole("row", { name: /old active/ })).toBeVisible();
+    await cloud.stop("SIGKILL");
+    await expect(page.getByRole("alert")).toContainText("No connection to the server since");
+    if (worker) await audit(page, "lost");
+    await cloud.start();
+    await cloud.sh("demo", "kilonova instance rename old new");
+    await expect(page.getByRole("row", { name: /new active/ })).toBeVisible();
+    await expect(page.getByRole("alert")).toBeHidden();
+  });
+}

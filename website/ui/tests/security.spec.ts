@@ -1,0 +1,115 @@
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { audit, expect, press, test } from "./fixtures";
+
+test("a login by form and by link, and its end", async ({ page, context, cloud }) => {
+  await page.goto(`${cloud.url}/ui`);
+  const logIn = async (password: string) => {
+    await page.getByLabel("Password").fill(password);
+    await page.keyboard.press("Enter");
+  };
+  await page.getByLabel("User").fill("demo");
+  await logIn("wrong");
+  await expect(page.getByRole("alert")).toBeVisible();
+  await audit(page, "login");
+  await logIn("kilonova");
+  await expect(page.getByRole("heading", { name: "Overview" })).toBeVisible();
+
+  await page.keyboard.press("c");
+  await page.getByLabel("Name").fill("typed");
+  await expect(page.getByText("1 of 1 fit")).toBeVisible();
+  await context.request.delete(`${cloud.url}/ui/api/session`);
+  await page.getByLabel("Count").fill("2");
+  await expect(page.getByRole("dialog", { name: "Your session has ended" })).toBeVisible();
+  await logIn("kilonova");
+  await expect(page.getByRole("dialog")).toBeHidden();
+  await expect(page.getByLabel("Name")).toHaveValue("typed");
+
+  await page.getByRole("button", { name: "demo" }).last().click();
+  await press(page, "Log out");
+  await expect(page.getByRole("button", { name: "Log in" })).toBeVisible();
+
+  const link = (await cloud.sh("admin", "kilonova ui")).match(/http\S+/)[0];
+  for (const works of [true, false]) {
+    await context.clearCookies();
+    await page.goto("about:blank");
+    await page.goto(link);
+    await expect(works ? page.getByRole("link", { name: "Capacity" }) : page.getByRole("alert")).toBeVisible();
+    expect(page.url()).not.toContain("code");
+  }
+});
+
+test("the token reaches no script", async ({ page, context, open }) => {
+  await open("demo", "instances");
+  const [{ value: token, httpOnly }] = await context.cookies();
+  expect(httpOnly).toBe(true);
+  const seen = await page.evaluate(async () => {
+    const texts = [document.cookie, JSON.stringify([localStorage, sessionStorage]), document.documentElement.outerHTML];
+    const login = JSON.stringify({ user: "demo", password: "kilonova" });
+    const headers = { "Content-Type": "application/json" };
+    for (const [path, init] of [["api/session"], ["api/identity/v3/auth/tokens"], ["session", { method: "POST", headers, body: login }]]) {
+      const response = await fetch(`/ui/${path}`, init);
+      texts.push(JSON.stringify([...response.headers]), await response.text());
+    }
+    return texts.join();
+  });
+  expect(seen).not.toContain(token);
+  expect(seen).not.toContain((await context.cookies())[0].value);
+});
+
+test("a page on another port of the same host gets nothing", async ({ page, open, cloud }) => {
+  const id = await cloud.run("demo", "web");
+  await open("demo");
+  const foreign = createServer((_, response) => response.setHeader("Content-Type", "text/html").end("<p>other"));
+  await once(foreign.listen(0, cloud.ip), "listening");
+  try {
+    await page.goto(`http://${cloud.ip}:${foreign.address().port}/`);
+    const root = `${cloud.url}/ui/api`;
+    const read = await page.evaluate((url) => fetch(url, { credentials: "include" }).then(() => "read", () => "refused"), `${root}/v1/instances`);
+    expect(read).toBe("refused");
+    const stop = page.waitForResponse(/action/);
+    const request = { method: "POST", mode: "no-cors", credentials: "include", body: '{"os-stop":null}' };
+    await page.evaluate(([url, init]) => fetch(url, init).catch(() => {}), [`${root}/compute/v2.1/servers/${id}/action`, request]);
+    expect((await stop).status()).toBe(403);
+  } finally {
+    foreign.close().closeAllConnections();
+  }
+});
+
+test("a reader sees no other project, and is told which rule forbids a button", async ({ page, open, cloud }) => {
+  await cloud.sh("admin", "echo kilonova | kilonova user create -password-stdin -project demo -role reader rita");
+  const foreign = await cloud.run("admin", "secret-before");
+  await open("rita", "instances?projects=all");
+  await cloud.run("admin", "secret-after");
+  await cloud.run("demo", "web");
+  await expect(page.getByRole("grid").getByRole("link")).toHaveText(["web"]);
+  await page.getByRole("button", { name: "Create" }).press("Enter");
+  await expect(page.getByRole("list", { name: "Tasks" })).toContainText("os_compute_api:servers:create");
+  await page.keyboard.press("Control+k");
+  await page.keyboard.type("secret");
+  await expect(page.getByText("Nothing found.")).toBeVisible();
+  await page.goto(`${cloud.url}/ui/instances/${foreign}`);
+  await expect(page.getByText("This project has no such instance.")).toBeVisible();
+  await page.goto(`${cloud.url}/ui/capacity`);
+  await expect(page.getByRole("heading", { name: "Not found" })).toBeVisible();
+});
+
+const markup = "<script>planted=1<img src=x onerror=planted=1>";
+
+test.describe(() => {
+  test.use({ settings: `plugin "fake" { config { failures = { rebuild = { error = "${markup}" } } } }` });
+
+  test("markup in a name, tag, fault or console log stays text", async ({ page, open, cloud }) => {
+    const id = await cloud.run("admin", markup, `-tag '${markup}'`);
+    await open("admin", `instances/${id}/log`);
+    await expect(page.getByRole("region", { name: "Console log" })).toContainText(markup);
+    await cloud.sh("admin", `! kilonova instance rebuild ${id}`);
+    await expect(page.getByRole("region", { name: "Why it failed" })).toContainText(markup);
+    await page.getByRole("link", { name: "Overview" }).last().click();
+    await expect(page.getByRole("heading", { level: 1 })).toHaveText(markup);
+    await expect(page.getByRole("definition").filter({ hasText: markup })).toBeVisible();
+    await page.getByRole("link", { name: "Instances" }).click();
+    await expect(page.getByRole("gridcell", { name: markup, exact: true })).toBeVisible();
+    expect(await page.evaluate("[window.planted, document.querySelectorAll('main img, main script').length]")).toEqual([undefined, 0]);
+  });
+});

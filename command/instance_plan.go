@@ -35,6 +35,10 @@ func (s *session) plan(ctx context.Context, client *api.Client, request api.Plan
 		return err
 	}
 	return failUnless(plan.Fits, s.print(plan, func(w io.Writer) {
+		if request.Count > 1 {
+			printPlan(w, &plan)
+			return
+		}
 		fit := plan.Explanation.Hosts
 		for _, r := range plan.Explanation.Refused {
 			fit -= r.Count

@@ -35,9 +35,10 @@ type instanceRun struct {
 	flavor, image, key, zone    string
 	userData                    userDataFlag
 	serverGroup, volume         string
-	rootGiB                     int
+	rootGiB, count              int
 	onPartition                 string
 	networks, groups, trusted   texts
+	tags                        texts
 	metadata                    keyValues
 	configDrive, detach, dryRun bool
 }
@@ -53,6 +54,8 @@ func (c *instanceRun) placementFlags(set *flag.FlagSet) {
 
 func (c *instanceRun) flags(set *flag.FlagSet) {
 	c.placementFlags(set)
+	set.IntVar(&c.count, "count", 1, "Create `N` instances, all or none, named NAME-1 to NAME-N")
+	set.Var(&c.tags, "tag", "`TAG` of the instance. May be given several times")
 	set.StringVar(&c.key, "key", "", "`NAME` of the key pair for the guest")
 	set.Var(&c.groups, "security-group", "Name or id of a security `GROUP`. May be given several times. Default: "+
 		"default")
@@ -100,6 +103,9 @@ func (c *instanceRun) prepare(ctx context.Context, s *session,
 }
 
 func (c *instanceRun) run(ctx context.Context, s *session, args []string) error {
+	if c.count < 1 {
+		return usagef("invalid -count %d (want at least 1)", c.count)
+	}
 	connection, compute, options, err := c.prepare(ctx, s, args[0])
 	if err != nil {
 		return err
@@ -113,6 +119,9 @@ func (c *instanceRun) run(ctx context.Context, s *session, args []string) error 
 	if all := given(object{"on_partition": c.onPartition, "group": group}); len(all) > 0 {
 		request.Hints, hints = all, servers.SchedulerHintOpts{AdditionalProperties: all}
 	}
+	if c.count > 1 {
+		request.Count, options.Min, options.Max = c.count, c.count, c.count
+	}
 	if c.dryRun {
 		return nameFlags(s.plan(ctx, connection.native, request))
 	}
@@ -123,6 +132,9 @@ func (c *instanceRun) run(ctx context.Context, s *session, args []string) error 
 			return err
 		}
 		body.ids = append(body.ids, id)
+	}
+	if c.count > 1 {
+		return s.runMany(ctx, connection, compute, body, hints, c.detach)
 	}
 	created, err := servers.Create(ctx, compute, body, hints).Extract()
 	if err != nil {
@@ -161,7 +173,7 @@ func (c *instanceRun) options(ctx context.Context, s *session, connection *conne
 		return nil, err
 	}
 	options := servers.CreateOpts{Name: name, FlavorRef: flavor.ID, ImageRef: image, AvailabilityZone: c.zone,
-		Networks: networks, BlockDevice: devices}
+		Networks: networks, BlockDevice: devices, Tags: c.tags}
 	if userData != "" {
 		options.UserData = []byte(userData) // the SDK encodes only what is not base64 yet
 	}

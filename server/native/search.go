@@ -155,7 +155,10 @@ func (x *searchIndex) rewrite(word int, added []*searchEntry) {
 		x.bitmaps[b] = bitmap[:min(word, len(bitmap))]
 	}
 	for n, e := range tail {
-		x.put(64*word+n, e)
+		// A search that matches most entries is much faster if they lie in memory in their order.
+		moved := *e
+		moved.text = strings.Clone(e.text)
+		x.put(64*word+n, &moved)
 	}
 }
 

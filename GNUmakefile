@@ -40,8 +40,9 @@ deps: ## Install what building and testing needs (Debian; root or sudo)
 	scripts/deps/install test
 
 .PHONY: console
-console: ## Build the pages of consoles, which the binary embeds (needs npm)
+console: ## Build the dashboard and the pages of consoles, which the binary embeds (needs npm)
 	scripts/console-pages
+	scripts/ui-pages
 
 .PHONY: build
 build: console ## Build bin/kilonova
@@ -111,6 +112,19 @@ fuzz: ## Run each fuzz target for a while (FUZZTIME=1m, PKG=./server/compute/api
 e2e: build ## Test the built binary end to end, with one real guest and against the last release (root; after make deps)
 	$(GO_E2E) -timeout 30m -skip '$(SERVICE_TESTS)|$(GUEST_TESTS)|$(WINE_TESTS)' ./e2e $(ARGS)
 
+PLAYWRIGHT := KILONOVA_BIN=$(CURDIR)/bin/kilonova scripts/ui-tools playwright test
+.PHONY: e2e-ui
+e2e-ui: build ## Test the dashboard in Chromium (after make deps; ARGS=jobs; SCREENSHOTS=DIR saves each view)
+	$(PLAYWRIGHT) --project=pages $(ARGS)
+
+.PHONY: bench-ui
+bench-ui: build ## Time the dashboard with 100,000 instances against 1,000
+	$(PLAYWRIGHT) --project=bench
+
+.PHONY: picture
+picture: build ## Take the README's picture of the dashboard again
+	$(PLAYWRIGHT) --project=picture
+
 .PHONY: e2e-guests
 e2e-guests: build ## Test the built binary with real guests: networks, consoles, moves (root; after make deps)
 	$(GO_E2E) -timeout 60m -run '$(GUEST_TESTS)' ./e2e $(ARGS)
@@ -142,6 +156,7 @@ e2e-long: build package ## All of these, with kills at every step of moves and t
 	go test -count=1 -timeout 1h ./command/agent/hostcheck ./drivers/hyperv -long
 	$(GO_RACE) -tags sim -count=10 -timeout 2h -run TestWithoutSeed ./sim
 	$(GO_E2E) -timeout 3h ./e2e -long
+	$(PLAYWRIGHT) --project=pages
 	$(MAKE) --no-print-directory e2e-host
 
 build/released/kilonova: internal/released/commit
@@ -178,7 +193,7 @@ bench-million: build ## A million instances on 10,000 hosts, then a restart (45 
 	go run ./bench -bin bin/kilonova -remote -hosts 10000 -n 1000000 -restart $(ARGS)
 
 .PHONY: lint
-lint: vet lint-rules ## Formatting, go.mod, vet, staticcheck and the rules in internal/lint
+lint: vet lint-rules lint-ui ## Formatting, go.mod, vet, staticcheck, the rules in internal/lint, and TypeScript
 	go mod tidy -diff
 	@unformatted=$$(gofmt -l $$(git ls-files --cached --others --exclude-standard '*.go')); \
 		[ -z "$$unformatted" ] || { echo "gofmt -w these:"; echo "$$unformatted"; exit 1; }
@@ -190,6 +205,11 @@ vet:
 	go vet ./...
 	go vet -tags e2e ./e2e/...
 	go vet -tags sim ./sim/...
+
+.PHONY: lint-ui
+lint-ui:
+	scripts/ui-tools biome ci --error-on-warnings
+	scripts/ui-tools tsc
 
 .PHONY: lint-rules
 lint-rules:
@@ -212,5 +232,5 @@ site: ## Build the manual as a static site with search, in build/site (needs mkd
 
 .PHONY: clean
 clean: ## Remove what was built
-	rm -rf bin build website/console/node_modules
+	rm -rf bin build website/{console,ui}/node_modules
 	find server/console/dist -type f ! -name README -delete

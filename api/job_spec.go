@@ -165,3 +165,15 @@ func (e *InvalidError) Error() string { return e.Response.Error() }
 
 // Unwrap returns the response, for IsStatus.
 func (e *InvalidError) Unwrap() error { return e.Response }
+
+// JobFile is the text of a job file, with the values of its variables.
+type JobFile struct {
+	Text      string            `json:"text"`
+	Variables map[string]string `json:"variables,omitempty"`
+}
+
+// ParsedJob is a JobFile as the API takes it.
+type ParsedJob struct {
+	Name string  `json:"name"`
+	Job  JobSpec `json:"job"`
+}

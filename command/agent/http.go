@@ -15,6 +15,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/command/agent/apis"
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
+	"github.com/kilonova-cloud/kilonova/command/jobfile"
 	"github.com/kilonova-cloud/kilonova/server/audit"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/console"
@@ -175,6 +176,7 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 			Compute:       computing,
 			Jobs:          a.newJobs(job.Options{Compute: computing, Network: own, Volumes: storage}, auth),
 			Maintenance:   a.newMaintenance(computing),
+			ReadJob:       jobfile.ReadPlain,
 			Metrics:       scrape,
 			History:       &a.history,
 			Keys:          a.readKeys,

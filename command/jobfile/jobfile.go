@@ -1,5 +1,5 @@
 // Package jobfile reads job files. It evaluates their variables and functions, so that servers run no
-// expression of a user.
+// expression of a user. They read only plain files.
 package jobfile
 
 import (
@@ -33,6 +33,7 @@ type Input struct {
 	Vars     map[string]string
 	VarFiles []string
 	Getenv   func(string) (string, bool)
+	plain    bool // see ReadPlain
 }
 
 // File is a job that was read.
@@ -92,6 +93,11 @@ func (f *File) decodeRequest(text []byte) error {
 }
 
 func (f *File) decode(text []byte, in Input) hcl.Diagnostics {
+	if in.plain {
+		if diags := checkPlain(f.name, text); diags.HasErrors() {
+			return diags
+		}
+	}
 	top, diags := parse(f.name, text)
 	if diags.HasErrors() {
 		return diags

@@ -102,6 +102,8 @@ func valueOf(scope *hcl.EvalContext, block *hcl.Block, inFile *hcl.Attribute, in
 	value, err := convert.Convert(value, t)
 	if err != nil && !diags.HasErrors() {
 		diags = append(diags, mistake(expr.Range(), "invalid value of variable %q: %v", name, err))
+	} else if err == nil && hugeNumber(value) {
+		return cty.NilVal, append(diags, mistake(expr.Range(), "the number in variable %q is out of range", name))
 	}
 	return value, diags
 }

@@ -33,6 +33,7 @@ func (s *service) jobRoutes() []httpapi.Route {
 		{Method: put, Path: "/jobs/{name}", Rule: job.RuleRun, Query: runQuery, Body: jobSchema, Handler: s.runJob},
 		{Method: put, Path: "/jobs/{name}/plan", Rule: job.RulePlan, Query: noQuery, Body: jobSchema,
 			Handler: s.planJob},
+		{Method: put, Path: "/job-file", Rule: job.RulePlan, Query: noQuery, Body: jobFileSchema, Handler: s.parseJob},
 		jobAction("scale", job.RuleScale, s.scaleJob, "count"),
 		jobAction("revert", job.RuleRevert, s.revertJob),
 		jobAction("restart", job.RuleRestart, s.restartJob),

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/fence"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
@@ -27,6 +28,8 @@ import (
 
 // Options configure the service.
 type Options struct {
+	// ReadJob reads a job file of a user.
+	ReadJob func(api.JobFile) (*api.JobSpec, error)
 	// Auth verifies the token of an open event stream repeatedly, so that the stream ends when the
 	// token is revoked. If nil, a stream ends only when its token expires.
 	Auth httpapi.Authenticator

@@ -20,6 +20,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/command/agent/apis"
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
+	"github.com/kilonova-cloud/kilonova/command/jobfile"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
@@ -88,7 +89,7 @@ func newCloud(t *testing.T, overrides string) *cloud {
 		Volume: storage,
 		Identity: &apis.Identity{Tokens: auth, BootstrapSecret: "bootstrap", Options: identity.Options{
 			Passwords: ids.Passwords, TokenTTL: time.Hour, Endpoints: []identity.Endpoint{identity.Compute}}},
-		Native: native.Options{Auth: auth, Compute: computing,
+		Native: native.Options{Auth: auth, Compute: computing, ReadJob: jobfile.ReadPlain,
 			Jobs:        job.New(c.core, job.Options{Compute: computing, Network: nets, Tokens: auth}),
 			Maintenance: maintenance.New(c.core, computing, maintenance.Settings{}),
 			Metrics: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

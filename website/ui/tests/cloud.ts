@@ -61,7 +61,7 @@ export class Cloud {
       OS_CLOUD: `kilonova-${user}`,
     };
     const options = { env, cwd: this.dir, maxBuffer: 2 ** 26 };
-    return (await promisify(execFile)("bash", ["-euo", "pipefail", "-c", script], options)).stdout.trim();
+    return (await promisify(execFile)("bash", ["--norc", "-euo", "pipefail", "-c", script], options)).stdout.trim();
   }
 
   /** Sends a request as a user, and returns its answer. */
@@ -71,6 +71,11 @@ export class Cloud {
     const version = path.startsWith("/compute") ? "-microversion 2.96" : "";
     const text = await this.sh(user, `kilonova api ${version} ${body ? `-body ${file}` : ""} ${method} '${path}'`);
     return text ? JSON.parse(text) : undefined;
+  }
+
+  /** Boots NAME-1 to NAME-COUNT. */
+  async runMany(user: User, name: string, count: number) {
+    await this.sh(user, `kilonova instance run -flavor m1.tiny -image kilonova-guest -count ${count} ${name}`);
   }
 
   /** Boots an instance of the smallest flavor, and returns its id. */

@@ -33,7 +33,7 @@ test("each copied command creates what the button does", async ({ page, open, cl
 });
 
 test("each copied command acts on the chosen instances", async ({ page, open, cloud }) => {
-  await cloud.run("demo", "web", "-count 2");
+  await cloud.runMany("demo", "web", 2);
   await open("demo", "instances");
   await page.getByLabel("Choose all").check();
   for (const program of programs) {

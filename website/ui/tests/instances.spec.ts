@@ -19,6 +19,7 @@ test("the placement is shown before Create", async ({ page, open, cloud }) => {
   await expect(preview).toContainText(/20 of 20 fit: host-[12] ×\d+/);
   await expect(preview).toContainText("ComputeFilter 1");
   await expect(page.locator("label", { hasText: "huge" })).toContainText("0 fit");
+  await expect(page.getByText("0 fit", { exact: true })).toHaveCount(1);
   await audit(page, "create");
   expect((await cloud.api("admin", "GET", "/v1/instances")).instances).toEqual([]);
   await page.keyboard.press("Control+Enter");
@@ -28,7 +29,7 @@ test("the placement is shown before Create", async ({ page, open, cloud }) => {
 });
 
 test("one click leads from a red row to the reasons and to what would fit", async ({ page, open, cloud }) => {
-  await cloud.sh("admin", "kilonova flavor create -memory 9000000 -disk 1 huge; kilonova quota set -memory -1 demo");
+  await cloud.sh("admin", "kilonova flavor create -memory 9000000 -disk 1 huge; kilonova quota set demo ram=-1");
   await open("demo", "instances");
   await cloud.run("demo", "big", "-flavor huge -detach");
   await page.getByRole("row", { name: /big error/ }).getByRole("link", { name: "Why" }).click();
@@ -42,7 +43,7 @@ test("one click leads from a red row to the reasons and to what would fit", asyn
 });
 
 test("Ctrl K finds by name, id, address and host", async ({ page, open, cloud }) => {
-  await cloud.run("admin", "web", "-count 12");
+  await cloud.runMany("admin", "web", 12);
   const [{ id }] = (await cloud.api("admin", "GET", "/v1/instances?name=web-1")).instances;
   const [port] = (await cloud.api("admin", "GET", `/network/v2.0/ports?device_id=${id}`)).ports;
   await open("admin");
@@ -66,7 +67,7 @@ test("Ctrl K finds by name, id, address and host", async ({ page, open, cloud })
 
 test("the list is filtered, sorted, chosen from and acted on by keyboard", async ({ page, open, cloud }) => {
   await cloud.run("admin", "db");
-  await cloud.run("admin", "web", "-count 300");
+  await cloud.runMany("admin", "web", 300);
   await open("admin", "instances?sort=Name");
   const grid = page.getByRole("grid");
   await expect(grid).toHaveAttribute("aria-rowcount", "302");

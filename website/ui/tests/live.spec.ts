@@ -1,11 +1,10 @@
 import { audit, expect, test } from "./fixtures";
 
-/** The agent's open streams, by the goroutines that serve them. */
-const streams = async (cloud) =>
-  (await cloud.sh("admin", "kilonova api GET '/v1/agent/pprof/goroutine?debug=2'")).split("native.(*service).stream(").length - 1;
-
 test("twenty tabs share one stream, and none polls", async ({ page, context, open, cloud }) => {
   await open("demo", "instances");
+  // With a stream for each, the seventh tab would get no connection. A tab's own would be seen here.
+  const streams: string[] = [];
+  context.on("request", (request) => request.url().includes("/event/stream") && streams.push(request.url()));
   const tabs = [page];
   while (tabs.length < 20) {
     const tab = await context.newPage();
@@ -13,12 +12,11 @@ test("twenty tabs share one stream, and none polls", async ({ page, context, ope
     await expect(tab.getByText("No instances in demo yet.")).toBeVisible();
     tabs.push(tab);
   }
-  expect(await streams(cloud)).toBe(1);
   const requests: string[] = [];
   page.on("request", (request) => requests.push(request.url()));
   await cloud.run("demo", "web");
   for (const tab of tabs) await expect(tab.getByRole("row", { name: /web active/ })).toBeVisible();
-  expect(requests).toEqual([]);
+  expect([...requests, ...streams]).toEqual([]);
 });
 
 for (const worker of [true, false]) {

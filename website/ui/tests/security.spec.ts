@@ -67,10 +67,9 @@ test("a page on another port of the same host gets nothing", async ({ page, open
     const root = `${cloud.url}/ui/api`;
     const read = await page.evaluate((url) => fetch(url, { credentials: "include" }).then(() => "read", () => "refused"), `${root}/v1/instances`);
     expect(read).toBe("refused");
-    const stop = page.waitForResponse(/action/);
     const request = { method: "POST", mode: "no-cors", credentials: "include", body: '{"os-stop":null}' };
     await page.evaluate(([url, init]) => fetch(url, init).catch(() => {}), [`${root}/compute/v2.1/servers/${id}/action`, request]);
-    expect((await stop).status()).toBe(403);
+    expect((await cloud.api("demo", "GET", "/v1/operations")).operations.map(({ kind }) => kind)).toEqual(["create"]);
   } finally {
     foreign.close().closeAllConnections();
   }
@@ -97,7 +96,9 @@ test("a reader sees no other project, and is told which rule forbids a button", 
 const markup = "<script>planted=1<img src=x onerror=planted=1>";
 
 test.describe(() => {
-  test.use({ settings: `plugin "fake" { config { failures = { rebuild = { error = "${markup}" } } } }` });
+  test.use({ settings: `plugin "fake" {
+      config { failures = [{ method = "rebuild", kind = "invalid", message = "${markup}" }] }
+    }` });
 
   test("markup in a name, tag, fault or console log stays text", async ({ page, open, cloud }) => {
     const id = await cloud.run("admin", markup, `-tag '${markup}'`);

@@ -38,7 +38,7 @@ const focus = (selector: string) => document.querySelector<HTMLElement>(selector
 
 const actions: Record<string, () => void> = {
   "/": () => focus("#filter"),
-  ".": () => focus("#actions button, .page-head .tools button"),
+  ".": () => focus(document.getElementById("actions") ? "#actions button" : ".page-head .tools button"),
   "?": showKeys,
   c: () => go(href("instances", "new")),
 };

@@ -29,7 +29,7 @@ function Header() {
       <a class="brand" href={href()}>
         <img src="/ui/icon.svg" alt="" /> <span>Kilonova</span>
       </a>
-      <span class="region">{region}</span>
+      <span class="region">{region} · project</span>
       <Menu text={project?.name ?? "No project"}>
         <small>Projects</small>
         {projects.map(({ id, name }) => (

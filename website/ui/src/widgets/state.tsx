@@ -30,7 +30,7 @@ export function Meter(props: { label: string; used: number; limit: number; unit?
     <div class="meter">
       <span>{label}</span>
       <span class="muted">{limit < 0 ? `${unit(used)}, no limit` : `${unit(used)} of ${unit(limit)}`}</span>
-      <div class={`bar ${share >= 0.9 ? "warn" : ""}`}>
+      <div class={`bar ${share >= 0.9 ? "warn" : ""}`} hidden={limit < 0}>
         <div style={{ width: `${100 * share}%` }} />
       </div>
     </div>

@@ -1,5 +1,5 @@
 // Where instances would go, and why not.
-import { send } from "../../api/http";
+import { ApiError, send } from "../../api/http";
 import type { Flavor } from "../../api/openstack";
 import type { Explanation, Plan, PlanRequest } from "../../api/types";
 import { count, counted, gibibytes, mebibytes } from "../../format";
@@ -21,8 +21,12 @@ export const useFits = (flavors: Flavor[] | undefined, request: Omit<PlanRequest
     async (signal) => {
       const fits: Record<string, boolean> = {};
       for (const { id } of flavors?.slice(0, maxTried) ?? []) {
-        const answer = await plan({ ...request, flavor_id: id, count: 0 }, signal).catch(() => undefined);
-        fits[id] = answer?.fits ?? false;
+        try {
+          fits[id] = (await plan({ ...request, flavor_id: id }, signal)).fits;
+        } catch (error) {
+          if (!(error instanceof ApiError && [400, 403].includes(error.status))) throw error;
+          fits[id] = false; // too small for the image, or too large for the quota
+        }
       }
       return fits;
     },

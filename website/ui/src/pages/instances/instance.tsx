@@ -1,6 +1,6 @@
 import { ApiError, get, list, query } from "../../api/http";
 import { flavors, type Image, image } from "../../api/openstack";
-import { me } from "../../api/session";
+import { forbidden, me } from "../../api/session";
 import type { Instance, Operation } from "../../api/types";
 import { age, date } from "../../format";
 import { useLoad } from "../../live/load";
@@ -23,7 +23,7 @@ type Props = { instance: Instance };
 const about = (id: string) => (event: Event) => event.entity.id === id || event.entity.instance_id === id;
 
 function WhatFits({ instance }: Props) {
-  const sizes = useLoad(flavors).data;
+  const sizes = useLoad(async () => (forbidden("kilonova:instances:plan") ? [] : flavors())).data;
   const fits = useFits(sizes, { image_id: instance.image_id });
   const names = sizes?.filter(({ id }) => fits?.[id]).map(({ name }) => name);
   if (!names || !fits || Object.keys(fits).length === 0) return null;

@@ -1,0 +1,26 @@
+package native
+
+import (
+	"strings"
+
+	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
+)
+
+var jobFileSchema = schema.Must(`{"type": "object", "additionalProperties": false, "required": ["text"], "properties":
+	{"text": {"type": "string"}, "variables": {"type": "object", "additionalProperties": {"type": "string"}}}}`)
+
+// parseJob reads a job file for clients that cannot.
+func (s *service) parseJob(r *httpapi.Request) (any, error) {
+	file, err := body.Decode[api.JobFile](r)
+	if err != nil {
+		return nil, err
+	}
+	spec, err := s.opts.ReadJob(*file)
+	if err != nil {
+		return nil, httpapi.BadRequest("%s", strings.ReplaceAll(err.Error(), "stdin:", "line "))
+	}
+	return api.ParsedJob{Name: spec.Name, Job: *spec}, nil
+}

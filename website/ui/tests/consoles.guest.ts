@@ -1,0 +1,46 @@
+// TestDashboardConsolesRealGuest in e2e runs this, with a real guest of the user demo.
+import { execFileSync } from "node:child_process";
+import { expect, test } from "@playwright/test";
+import { press } from "./fixtures";
+
+const url = process.env.KILONOVA_URL;
+
+test("the screen and the serial line work inside the page, and end with the user's role", async ({ page, context }) => {
+  await context.request.post(`${url}/ui/session`, { data: { user: "demo", password: "kilonova" } });
+  await page.goto(`${url}/ui/instances`);
+  await page.getByRole("link", { name: "guest" }).click();
+  await page.getByRole("link", { name: "Console" }).click();
+  const frame = page.frameLocator("iframe");
+  const enter = async (text: string) => {
+    await page.keyboard.type(`${text}\n`, { delay: 50 });
+  };
+
+  await press(page, "Serial");
+  await expect(frame.getByRole("status")).toContainText("Connected");
+  await frame.locator(".xterm").click();
+  const dialogue = { "": "login:", root: "Password:", kilonova: "#", "echo serial-$((6*7))": "serial-42" };
+  for (const [text, prompt] of Object.entries(dialogue)) {
+    await enter(text);
+    await expect(frame.locator("body")).toContainText(prompt);
+  }
+
+  // The screen is pixels, so what is typed there writes to the serial line. A wrong login is tried again.
+  await press(page, "Screen");
+  await expect(frame.getByRole("status")).toContainText("Connected");
+  const id = page.url().match(/instances\/([^/]+)/)[1];
+  const kilonova = (...words: string[]) => execFileSync(process.env.KILONOVA_BIN, words).toString();
+  await frame.locator("canvas").click();
+  const lines = ["root", "kilonova", "expr 123123000 / 1000 | tee /dev/console /dev/ttyS0"];
+  await expect(async () => {
+    for (const text of lines) {
+      const before = await frame.locator("canvas").screenshot();
+      await enter(text);
+      await expect.poll(async () => before.equals(await frame.locator("canvas").screenshot())).toBe(false);
+    }
+    await expect.poll(() => kilonova("instance", "console", id), { timeout: 5000 }).toContain("123123");
+  }).toPass({ timeout: 120_000 });
+  if (process.env.SCREENSHOTS) await page.screenshot({ path: `${process.env.SCREENSHOTS}/console.png` });
+
+  kilonova("role", "revoke", "-project=demo", "-user=demo", "member");
+  await expect(frame.getByRole("status")).toContainText("Disconnected", { timeout: 60_000 });
+});

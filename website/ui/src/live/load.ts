@@ -18,11 +18,13 @@ const pause = 400;
 /**
  * Calls read, and again when an event, a change by this tab or a gap in the stream may have outdated its result.
  * Other keys are another question: they drop the old answer, and abort the signal.
+ * A costly read has a pace: events then cause at most one read in that many milliseconds.
  */
 export function useLoad<T>(
   read: (signal: AbortSignal) => Promise<T>,
   watch: Watch = [],
   keys: unknown[] = [],
+  pace = 0,
 ): Loaded<T> {
   const key = JSON.stringify(keys);
   const [loaded, setLoaded] = useState<Loaded<T> & { key?: string }>({});
@@ -44,15 +46,24 @@ export function useLoad<T>(
       }
       running = false;
     };
+    let timer = 0;
+    let due = 0;
+    const loadPaced = () => {
+      timer ||= setTimeout(() => {
+        [timer, due] = [0, Date.now() + pace];
+        void load();
+      }, due - Date.now());
+    };
     const matters = typeof watch === "function" ? watch : (event: Event) => watch.includes(event.table);
     const ends = [
       changesMade.subscribe(load),
       listen((message) => {
-        if (message.type === "commit" ? message.events.some(matters) : message.type === "open") void load();
+        if (message.type === "commit" ? message.events.some(matters) : message.type === "open") loadPaced();
       }),
     ];
     return () => {
       stop.abort();
+      clearTimeout(timer);
       for (const end of ends) end();
     };
   }, [key]);

@@ -43,4 +43,8 @@ export const clock = (ms: number) => new Date(ms).toLocaleTimeString("en-GB");
 export const date = (time: string | number | null) => (time ? new Date(millis(time)).toLocaleString("sv") : "");
 
 /** A state of any API as words: SHELVED_OFFLOADED is "shelved offloaded". */
-export const words = (state: string) => state.replace(/([a-z])([A-Z])/g, "$1 $2").toLowerCase().replaceAll("_", " ");
+export const words = (state: string) =>
+  state
+    .replace(/([a-z])([A-Z])/g, "$1 $2")
+    .toLowerCase()
+    .replaceAll("_", " ");

@@ -29,7 +29,18 @@ export class Cloud {
   async start() {
     const files = process.env.KILONOVA_UI_DIR ? ["-ui-dir", process.env.KILONOVA_UI_DIR] : [];
     const own = ["-data-dir", join(this.dir, "data"), "-bind", this.ip, "-config", join(this.dir, "test.hcl")];
-    const agent = spawn(program, ["agent", "-dev", "-driver", "fake", "-name", "host", "-hosts", `${this.hosts}`, ...own, ...files]);
+    const agent = spawn(program, [
+      "agent",
+      "-dev",
+      "-driver",
+      "fake",
+      "-name",
+      "host",
+      "-hosts",
+      `${this.hosts}`,
+      ...own,
+      ...files,
+    ]);
     this.agent = agent;
     this.output = "";
     await new Promise<void>((ready, fail) => {

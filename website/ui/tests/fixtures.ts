@@ -43,7 +43,8 @@ export const test = base.extend<Fixtures>({
 });
 
 /** Presses the button with exactly this name. */
-export const press = (within: Page | Locator, name: string) => within.getByRole("button", { name, exact: true }).click();
+export const press = (within: Page | Locator, name: string) =>
+  within.getByRole("button", { name, exact: true }).click();
 
 /** Fills the open dialog by its labels, presses its button, and waits until it has closed. */
 export async function answer(page: Page, verb: string, fields: Record<string, string> = {}) {

@@ -32,7 +32,10 @@ test("one click leads from a red row to the reasons and to what would fit", asyn
   await cloud.sh("admin", "kilonova flavor create -memory 9000000 -disk 1 huge; kilonova quota set demo ram=-1");
   await open("demo", "instances");
   await cloud.run("demo", "big", "-flavor huge -detach");
-  await page.getByRole("row", { name: /big error/ }).getByRole("link", { name: "Why" }).click();
+  await page
+    .getByRole("row", { name: /big error/ })
+    .getByRole("link", { name: "Why" })
+    .click();
   const why = page.getByRole("region", { name: "Why it failed" });
   await expect(why).toContainText("PlacementCapacity 3");
   await expect(why).toContainText("What would fit now: m1.tiny");

@@ -20,7 +20,12 @@ test("twenty tabs share one stream, and none polls", async ({ page, context, ope
 });
 
 for (const worker of [true, false]) {
-  test(`the page says that the server is lost, and catches up (worker: ${worker})`, async ({ page, context, open, cloud }) => {
+  test(`the page says that the server is lost, and catches up (worker: ${worker})`, async ({
+    page,
+    context,
+    open,
+    cloud,
+  }) => {
     if (!worker) await context.addInitScript("delete window.SharedWorker");
     await cloud.run("demo", "old");
     await open("demo", "instances");

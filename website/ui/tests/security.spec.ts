@@ -47,7 +47,11 @@ test("the token reaches no script", async ({ page, context, open }) => {
     const texts = [document.cookie, JSON.stringify([localStorage, sessionStorage]), document.documentElement.outerHTML];
     const login = JSON.stringify({ user: "demo", password: "kilonova" });
     const headers = { "Content-Type": "application/json" };
-    for (const [path, init] of [["api/session"], ["api/identity/v3/auth/tokens"], ["session", { method: "POST", headers, body: login }]]) {
+    for (const [path, init] of [
+      ["api/session"],
+      ["api/identity/v3/auth/tokens"],
+      ["session", { method: "POST", headers, body: login }],
+    ]) {
       const response = await fetch(`/ui/${path}`, init);
       texts.push(JSON.stringify([...response.headers]), await response.text());
     }
@@ -65,10 +69,20 @@ test("a page on another port of the same host gets nothing", async ({ page, open
   try {
     await page.goto(`http://${cloud.ip}:${foreign.address().port}/`);
     const root = `${cloud.url}/ui/api`;
-    const read = await page.evaluate((url) => fetch(url, { credentials: "include" }).then(() => "read", () => "refused"), `${root}/v1/instances`);
+    const read = await page.evaluate(
+      (url) =>
+        fetch(url, { credentials: "include" }).then(
+          () => "read",
+          () => "refused",
+        ),
+      `${root}/v1/instances`,
+    );
     expect(read).toBe("refused");
     const request = { method: "POST", mode: "no-cors", credentials: "include", body: '{"os-stop":null}' };
-    await page.evaluate(([url, init]) => fetch(url, init).catch(() => {}), [`${root}/compute/v2.1/servers/${id}/action`, request]);
+    await page.evaluate(
+      ([url, init]) => fetch(url, init).catch(() => {}),
+      [`${root}/compute/v2.1/servers/${id}/action`, request],
+    );
     expect((await cloud.api("demo", "GET", "/v1/operations")).operations.map(({ kind }) => kind)).toEqual(["create"]);
   } finally {
     foreign.close().closeAllConnections();
@@ -96,9 +110,11 @@ test("a reader sees no other project, and is told which rule forbids a button", 
 const markup = "<script>planted=1<img src=x onerror=planted=1>";
 
 test.describe(() => {
-  test.use({ settings: `plugin "fake" {
+  test.use({
+    settings: `plugin "fake" {
       config { failures = [{ method = "rebuild", kind = "invalid", message = "${markup}" }] }
-    }` });
+    }`,
+  });
 
   test("markup in a name, tag, fault or console log stays text", async ({ page, open, cloud }) => {
     const id = await cloud.run("admin", markup, `-tag '${markup}'`);
@@ -111,6 +127,9 @@ test.describe(() => {
     await expect(page.getByRole("definition").filter({ hasText: markup })).toBeVisible();
     await page.getByRole("link", { name: "Instances" }).click();
     await expect(page.getByRole("gridcell", { name: markup, exact: true })).toBeVisible();
-    expect(await page.evaluate("[window.planted, document.querySelectorAll('main img, main script').length]")).toEqual([undefined, 0]);
+    expect(await page.evaluate("[window.planted, document.querySelectorAll('main img, main script').length]")).toEqual([
+      undefined,
+      0,
+    ]);
   });
 });

@@ -22,7 +22,9 @@ test("first rows and search", async ({ page, open, cloud }) => {
     await page.goto("about:blank");
     for (; made < count; made += batch) {
       const server = { name: `group${made / batch}`, flavorRef: "least", imageRef: image.id, min_count: batch };
-      await cloud.api("admin", "POST", "/compute/v2.1/servers", { server: { ...server, networks: [{ uuid: wide.id }] } });
+      await cloud.api("admin", "POST", "/compute/v2.1/servers", {
+        server: { ...server, networks: [{ uuid: wide.id }] },
+      });
     }
     await expect.poll(() => total("building"), { timeout: 600_000 }).toBe(0);
     expect(await total("active")).toBe(count);
@@ -33,7 +35,8 @@ test("first rows and search", async ({ page, open, cloud }) => {
       window.appears = (selector: string, text: string) =>
         new Promise((resolve) => {
           const check = () =>
-            [...document.querySelectorAll(selector)].some((e) => e.textContent.startsWith(text)) && resolve(performance.now());
+            [...document.querySelectorAll(selector)].some((e) => e.textContent.startsWith(text)) &&
+            resolve(performance.now());
           new MutationObserver(check).observe(document, { subtree: true, childList: true, characterData: true });
         });
       window.firstRows = window.appears("[role=gridcell] a", "group");
@@ -63,6 +66,8 @@ test("first rows and search", async ({ page, open, cloud }) => {
   };
   const [few, many] = [await measure(1000), await measure(Number(process.env.INSTANCES ?? 100_000))];
   for (const name of Object.keys(few)) {
-    console.log(`${name}: ${few[name].toFixed(0)} ms, ${many[name].toFixed(0)} ms, ratio ${(many[name] / few[name]).toFixed(1)}`);
+    console.log(
+      `${name}: ${few[name].toFixed(0)} ms, ${many[name].toFixed(0)} ms, ratio ${(many[name] / few[name]).toFixed(1)}`,
+    );
   }
 });

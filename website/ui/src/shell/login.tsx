@@ -5,7 +5,8 @@ import { Input } from "../widgets/field";
 import { Failure } from "../widgets/page";
 
 const lacksPasscode = (error: unknown) =>
-  error instanceof ApiError && (error.body as { error?: { kind: string } } | undefined)?.error?.kind === "passcode_required";
+  error instanceof ApiError &&
+  (error.body as { error?: { kind: string } } | undefined)?.error?.kind === "passcode_required";
 
 /** The form of a login. After a session has ended it asks for the same user and project. */
 export function Login({ failure }: { failure?: unknown }) {

@@ -43,7 +43,10 @@ async function readChoices() {
 type Choices = Awaited<ReturnType<typeof readChoices>>;
 
 function Sizes({ sizes, image, wish }: { sizes: Choices["sizes"]; image?: Image; wish: Wish }) {
-  const fits = useFits(wish.image && !forbidden(ruleOf("servers:create")) ? sizes : undefined, { image_id: wish.image, zone: wish.zone });
+  const fits = useFits(wish.image && !forbidden(ruleOf("servers:create")) ? sizes : undefined, {
+    image_id: wish.image,
+    zone: wish.zone,
+  });
   const enough = sizes.find(
     ({ ram, disk }) => ram >= (image?.min_ram ?? 0) && (!disk || disk >= (image?.min_disk ?? 0)),
   );

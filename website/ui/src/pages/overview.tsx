@@ -1,3 +1,0 @@
-import { Page } from "../widgets/page";
-
-export const Overview = () => <Page title="Overview" />;

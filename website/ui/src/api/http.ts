@@ -42,7 +42,9 @@ export function headersOf({ method, path, body }: ApiRequest): Record<string, st
 /** Finds the message in the error of any service. Each wraps it in another key, and Glance sends plain text. */
 function messageIn(value: unknown): string {
   if (typeof value !== "object" || value === null) return "";
-  if ("message" in value && typeof value.message === "string") return value.message;
+  if ("message" in value && typeof value.message === "string") {
+    return value.message.replace(/(<br \/>|\s)+$/, ""); // Glance ends it with HTML
+  }
   return Object.values(value).map(messageIn).find(Boolean) ?? "";
 }
 

@@ -21,6 +21,7 @@ export interface Image extends Named {
   visibility: string;
   owner: string;
   size: number | null;
+  virtual_size: number | null;
   disk_format: string | null;
   min_ram: number;
   min_disk: number;

@@ -1,3 +1,0 @@
-import { Page } from "../widgets/page";
-
-export default () => <Page title="Images" />;

@@ -1,0 +1,205 @@
+// A job file, with its mistakes and its plan answered while one types.
+import { useState } from "preact/hooks";
+import { type Change, perform } from "../../api/change";
+import { ApiError, query, send } from "../../api/http";
+import { put } from "../../api/rest";
+import type { GroupPlan, JobPlan, JobSpec, Problem } from "../../api/types";
+import { counted } from "../../format";
+import { useLoad } from "../../live/load";
+import { go, href, parameter } from "../../router";
+import { Button } from "../../widgets/button";
+import { CopyAs } from "../../widgets/copy";
+import { TextArea, Values } from "../../widgets/field";
+import { Await, Card, Empty, Failure, Page } from "../../widgets/page";
+import { Meter, State } from "../../widgets/state";
+import { TextOrFile } from "../../widgets/textfile";
+import { Differences, jobPath } from "./parts";
+
+interface Source {
+  text: string;
+  /** Lines of the form NAME=VALUE. */
+  variables: string;
+}
+
+/** The files that this tab has run, by their jobs. The servers do not keep the text. */
+const sources = new Map<string, Source>();
+
+const example = `job "example" {
+  group "web" {
+    count  = 2
+    flavor = "m1.tiny"
+    image  = "kilonova-guest"
+
+    network "private" {}
+
+    # An update changes one slot, and waits for your promotion.
+    update {
+      canary           = 1
+      min_healthy_time = "2s"
+    }
+  }
+}
+`;
+
+const typingPause = 300;
+
+export const linesOf = (text: string) =>
+  text
+    .split("\n")
+    .map((line) => line.trim())
+    .filter(Boolean);
+
+/** Reads lines of the form NAME=VALUE. */
+export const pairsOf = (text: string): Record<string, string> =>
+  Object.fromEntries(linesOf(text).map((line) => [line.split("=", 1)[0], line.split("=").slice(1).join("=")]));
+
+async function readPlan({ text, variables }: Source, signal: AbortSignal) {
+  await new Promise((resolve) => setTimeout(resolve, typingPause));
+  const parse = put("/v1/job-file", { text, variables: pairsOf(variables) });
+  const { name, job } = await send<{ name: string; job: JobSpec }>({ ...parse, signal });
+  return { name, job, plan: await send<JobPlan>({ ...put(`${jobPath(name)}/plan`, job), signal }) };
+}
+
+type Planned = Awaited<ReturnType<typeof readPlan>>;
+
+/** With the check index the servers refuse anything but the plan that was shown. */
+const submission = ({ text, variables }: Source, { name, job, plan }: Planned): Change => ({
+  requests: [put(jobPath(name) + query({ check_index: plan.check_index }), job)],
+  input: text,
+  kilonova: [["job", "run", `-check-index=${plan.check_index}`, linesOf(variables).map((pair) => `-var=${pair}`), "-"]],
+});
+
+function Mistakes({ error }: { error: unknown }) {
+  const problems = error instanceof ApiError ? (error.body as { errors?: Problem[] } | undefined)?.errors : undefined;
+  if (!problems?.length) return <Failure error={error} />;
+  return (
+    <div class="notice bad" role="alert">
+      <strong>The file has {counted(problems.length, "mistake")}.</strong>
+      <ul>
+        {problems.map(({ path, message }) => (
+          <li key={path + message}>
+            {path && <code>{path}</code>} {message}
+          </li>
+        ))}
+      </ul>
+    </div>
+  );
+}
+
+function workOf(group: GroupPlan): string {
+  const work = {
+    "to create": group.create,
+    "to change in place": group.in_place,
+    "to resize": group.resize,
+    "to rebuild": group.rebuild,
+    "to replace": group.replace,
+    "to remove": group.remove,
+    extra: group.extra,
+    drifted: group.drifted,
+  };
+  const some = Object.entries(work).filter(([, n]) => n > 0);
+  return some.map(([what, n]) => `${n} ${what}`).join(", ") || "no instance changes";
+}
+
+function Plan({ name, plan }: Planned) {
+  const unfit = plan.partial ? "The time ran out before all had a host" : "It does not fit";
+  return (
+    <>
+      <p>
+        <strong>{name}</strong>{" "}
+        <State is="" tone={plan.fits ? "good" : "warn"}>
+          {plan.fits ? (plan.changed ? "All fit" : "Nothing changes") : unfit}
+        </State>
+      </p>
+      <Differences changes={plan.changes ?? []} />
+      <ul>
+        {(plan.groups ?? []).map((group) => (
+          <li key={group.name}>
+            <strong>{group.name}:</strong> {workOf(group)}
+            {group.unplaced > 0 && `; no room for ${group.unplaced}: ${group.reason}`}
+            <small class="aside">
+              {Object.entries(group.hosts ?? {})
+                .slice(0, 10)
+                .map(([host, n]) => `${host} ×${n}`)
+                .join(", ")}
+            </small>
+          </li>
+        ))}
+      </ul>
+      {plan.quota_error && <p class="notice bad">{plan.quota_error}</p>}
+      <Meter label="Instances of the project at the peak" used={plan.peak_instances} limit={plan.instance_quota} />
+    </>
+  );
+}
+
+export function JobFile() {
+  const [initial, setInitial] = useState(sources.get(parameter("job")) ?? { text: "", variables: "" });
+  const [source, setSource] = useState(initial);
+  const [state, setState] = useState<{ busy?: boolean; error?: unknown }>({});
+  const blank = !source.text.trim();
+  const { data, error } = useLoad(async (signal) => (blank ? undefined : readPlan(source, signal)), ["jobs"], [source]);
+  const planned = error ? undefined : data;
+
+  const type = ({ currentTarget }: { currentTarget: HTMLFormElement }) => {
+    const values = new Values(currentTarget);
+    setSource({ text: values.text("text"), variables: values.text("variables") });
+    setState({});
+  };
+  const fillExample = () => {
+    const filled = { ...source, text: example };
+    setInitial(filled);
+    setSource(filled);
+  };
+  const run = async () => {
+    if (!planned || state.busy) return;
+    setState({ busy: true });
+    try {
+      await perform(submission(source, planned));
+      sources.set(planned.name, source);
+      go(href("jobs", planned.name));
+    } catch (failure) {
+      setState({ error: failure });
+    }
+  };
+  return (
+    <Page title="Run a job file">
+      <div class="columns">
+        <form key={initial} class="card" onInput={type}>
+          <TextOrFile label="Job file" name="text" rows={20} defaultValue={initial.text} />
+          <TextArea
+            label="Variables"
+            name="variables"
+            rows={2}
+            hint="A NAME=VALUE on each line."
+            defaultValue={initial.variables}
+          />
+        </form>
+        <Card title="What it would do" tools={<small>Nothing is changed yet</small>}>
+          {blank ? (
+            <Empty text="Paste or choose a file, and its plan appears here.">
+              <Button onClick={fillExample}>Begin with an example</Button>
+            </Empty>
+          ) : (
+            <div aria-live="polite">
+              {error ? <Mistakes error={error} /> : <Await data={planned}>{(answer) => <Plan {...answer} />}</Await>}
+            </div>
+          )}
+          <Mistakes error={state.error} />
+          {planned && (
+            <>
+              <div class="buttons">
+                <Button look="primary" rule="kilonova:jobs:run" onClick={run}>
+                  Run {planned.name}
+                </Button>
+              </div>
+              <details>
+                <summary>As a command</summary>
+                <CopyAs change={submission(source, planned)} />
+              </details>
+            </>
+          )}
+        </Card>
+      </div>
+    </Page>
+  );
+}

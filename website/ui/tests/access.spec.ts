@@ -1,8 +1,7 @@
 import { answer, audit, expect, press, test } from "./fixtures";
-import { copied, region } from "./operator";
+import { copied, region, tab } from "./steps";
 
 test("an administrator sets up a project, in which a new user then works", async ({ page, open, cloud, browser }) => {
-  const tab = (name: string) => page.getByRole("navigation", { name: "Views" }).getByRole("link", { name }).click();
   const dialog = page.getByRole("dialog");
   await open("admin", "access/roles");
   await press(page, "Create role");
@@ -10,7 +9,7 @@ test("an administrator sets up a project, in which a new user then works", async
   await expect(page.getByRole("row", { name: /^auditor/ })).toBeVisible();
   await audit(page, "roles");
 
-  await tab("Flavors");
+  await tab(page, "Flavors");
   await press(page, "Create flavor");
   await page.getByLabel("Name").fill("shop.small");
   await page.getByLabel("Extra specs").fill("fast");
@@ -20,7 +19,7 @@ test("an administrator sets up a project, in which a new user then works", async
   await expect(page.getByRole("row", { name: /shop.small 2 1 GiB 10 GiB all projects team=a=b/ })).toBeVisible();
   await audit(page, "flavors");
 
-  await tab("Projects");
+  await tab(page, "Projects");
   await press(page, "Create project");
   await answer(page, "Create", { Name: "shop", Description: "The web shop" });
   await expect(page.getByRole("heading", { level: 1 })).toHaveText("shop");
@@ -36,7 +35,7 @@ test("an administrator sets up a project, in which a new user then works", async
   await page.getByRole("link", { name: "All projects" }).click();
   await expect(page.getByRole("link", { name: "shop" })).toBeVisible();
   await audit(page, "projects");
-  await tab("Users");
+  await tab(page, "Users");
   await press(page, "Create user");
   await dialog.getByLabel("Password").fill("first secret");
   for (const program of ["kilonova", "openstack"]) expect(await copied(page, program)).not.toContain("secret");
@@ -85,7 +84,7 @@ test("an administrator sets up a project, in which a new user then works", async
     Roles: "auditor",
     Flavors: "shop.small",
   })) {
-    await tab(view);
+    await tab(page, view);
     await press(page, `Delete ${name}`);
     await answer(page, "Delete");
     await expect(page.getByRole("row", { name })).toHaveCount(0);

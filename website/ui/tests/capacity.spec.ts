@@ -1,5 +1,6 @@
+import { smallHosts } from "./cloud";
 import { answer, audit, expect, press, test } from "./fixtures";
-import { copied, countClicks, region, smallHosts } from "./operator";
+import { copied, countClicks, region } from "./steps";
 
 const check = `{ name = "kvm", passed = false, text = "no nested KVM", cure = "modprobe kvm_amd" }`;
 

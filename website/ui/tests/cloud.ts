@@ -11,6 +11,21 @@ const program = resolve(process.env.KILONOVA_BIN ?? "../../bin/kilonova");
 
 export type User = "admin" | "demo";
 
+/** Settings for hosts that fill up visibly. more is added to the driver's. */
+export const smallHosts = (more = "") => `plugin "fake" {
+  config {
+    vcpus      = 8
+    memory_mib = 32768
+    disk_gib   = 500
+    ${more}
+  }
+}
+`;
+
+async function end(child: ChildProcess | undefined, signal: NodeJS.Signals) {
+  if (child?.kill(signal)) await once(child, "exit");
+}
+
 export class Cloud {
   readonly dir = mkdtempSync(join(tmpdir(), "kilonova-ui-"));
   readonly ip = `127.${randomInt(1, 255)}.${randomInt(255)}.1`;
@@ -18,6 +33,7 @@ export class Cloud {
   /** What the agent has printed. */
   output = "";
   private agent?: ChildProcess;
+  private simulator?: ChildProcess;
 
   constructor(
     private readonly hosts: number,
@@ -29,36 +45,37 @@ export class Cloud {
   async start() {
     const files = process.env.KILONOVA_UI_DIR ? ["-ui-dir", process.env.KILONOVA_UI_DIR] : [];
     const own = ["-data-dir", join(this.dir, "data"), "-bind", this.ip, "-config", join(this.dir, "test.hcl")];
-    const agent = spawn(program, [
-      "agent",
-      "-dev",
-      "-driver",
-      "fake",
-      "-name",
-      "host",
-      "-hosts",
-      `${this.hosts}`,
-      ...own,
-      ...files,
-    ]);
-    this.agent = agent;
+    const flags = ["-dev", "-driver", "fake", "-name", "host", "-hosts", `${this.hosts}`, ...own, ...files];
+    this.agent = spawn(program, ["agent", ...flags]);
+    await this.read(this.agent, "is ready");
+  }
+
+  /** Joins a host from a process of its own, named sim-1. The returned function cuts its power. */
+  async addHost(): Promise<() => Promise<void>> {
+    const flags = ["-bind", this.ip, "-retry-join", this.ip, "-zone", "az2", "-data-dir", join(this.dir, "simulator")];
+    this.simulator = spawn(program, ["operator", "simulate", "-hosts", "1", ...flags]);
+    await this.read(this.simulator, "hosts are registered");
+    return () => end(this.simulator, "SIGKILL");
+  }
+
+  /** Waits until a process has printed a text. */
+  private read(child: ChildProcess, text: string) {
     this.output = "";
-    await new Promise<void>((ready, fail) => {
-      const read = (data: Buffer) => {
+    return new Promise<void>((ready, fail) => {
+      const add = (data: Buffer) => {
         this.output += data;
-        if (this.output.includes("is ready")) ready();
+        if (this.output.includes(text)) ready();
       };
-      agent.stdout.on("data", read);
-      agent.stderr.on("data", read);
-      agent.on("error", fail).on("exit", () => fail(new Error(this.output)));
+      child.stdout?.on("data", add);
+      child.stderr?.on("data", add);
+      child.on("error", fail).on("exit", () => fail(new Error(this.output)));
     });
   }
 
-  async stop(signal: NodeJS.Signals = "SIGTERM") {
-    if (this.agent?.kill(signal)) await once(this.agent, "exit");
-  }
+  stop = (signal: NodeJS.Signals = "SIGTERM") => end(this.agent, signal);
 
   async remove() {
+    await end(this.simulator, "SIGKILL");
     await this.stop();
     rmSync(this.dir, { recursive: true });
   }

@@ -41,6 +41,6 @@ test("the screen and the serial line work inside the page, and end with the user
   }).toPass({ timeout: 120_000 });
   if (process.env.SCREENSHOTS) await page.screenshot({ path: `${process.env.SCREENSHOTS}/console.png` });
 
-  kilonova("role", "revoke", "-project=demo", "-user=demo", "member");
+  kilonova("role", "revoke", "-project=demo", "member", "demo");
   await expect(frame.getByRole("status")).toContainText("Disconnected", { timeout: 60_000 });
 });

@@ -1,10 +1,5 @@
-import type { Page } from "@playwright/test";
 import { expect, press, test } from "./fixtures";
-
-async function command(page: Page, program: string): Promise<string> {
-  await page.getByRole("button", { name: program, exact: true }).first().click();
-  return (await page.getByRole("figure", { name: "Command" }).first().locator("pre").textContent()) ?? "";
-}
+import { copied } from "./steps";
 
 const programs = ["kilonova", "openstack", "curl"];
 const name = `-it's "$(touch planted)" \`x\` é`;
@@ -16,7 +11,7 @@ test("each copied command creates what the button does", async ({ page, open, cl
   await page.getByText("Zone, groups").click();
   await page.getByLabel("Tags").fill("a b");
   await page.getByLabel("User data").fill(userData);
-  for (const program of programs) await cloud.sh("admin", await command(page, program));
+  for (const program of programs) await cloud.sh("admin", await copied(page, program));
   await page.getByRole("button", { name: /^Create/ }).click();
   await expect(page.getByRole("heading", { level: 1 })).toHaveText(name);
 
@@ -38,7 +33,7 @@ test("each copied command acts on the chosen instances", async ({ page, open, cl
   await page.getByLabel("Choose all").check();
   for (const program of programs) {
     await press(page, "Copy as");
-    const script = await command(page, program);
+    const script = await copied(page, program);
     await press(page, "Close");
     await cloud.sh("demo", script);
     await expect(page.getByRole("row", { name: /web-\d stopped/ })).toHaveCount(2);

@@ -1,5 +1,6 @@
+import { smallHosts } from "./cloud";
 import { answer, audit, expect, press, test } from "./fixtures";
-import { countClicks, region, simulate, smallHosts } from "./operator";
+import { countClicks, region } from "./steps";
 
 test.use({ settings: `${smallHosts()}server { lease_ttl = "6s" }` });
 
@@ -8,7 +9,7 @@ test("the first line says whether the cluster is well, and one click leads to th
   open,
   cloud,
 }) => {
-  const cutPower = await simulate(cloud, 1);
+  const cutPower = await cloud.addHost();
   await cloud.sh("admin", "kilonova instance run -image kilonova-guest -flavor m1.tiny -count 2 -zone az2 db");
   await cloud.sh("demo", "kilonova instance run -image kilonova-guest -count 5 -flavor m1.medium -zone nova web");
   await open("admin");
@@ -39,7 +40,7 @@ test("the first line says whether the cluster is well, and one click leads to th
 });
 
 test("a host that is down is fenced and evacuated", async ({ page, open, cloud }) => {
-  const cutPower = await simulate(cloud, 1);
+  const cutPower = await cloud.addHost();
   await cloud.sh("admin", "for n in 1 2 3; do kilonova host disable host-$n; done");
   await cloud.runMany("admin", "db", 2);
   await cloud.sh("admin", "for n in 1 2 3; do kilonova host enable host-$n; done");

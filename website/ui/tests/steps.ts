@@ -18,11 +18,20 @@ export async function choose(page: Page, item: string, action: string) {
   await press(page, action);
 }
 
-/** Returns the text of "Copy as" for a program. */
+/** Returns the text of "Copy as" for a program: that of the open dialog, or else the page's. */
 export async function copied(page: Page, program: string): Promise<string> {
-  await press(page, program);
-  return (await page.getByRole("figure", { name: "Command" }).locator("pre").textContent()) ?? "";
+  const copy = page.getByRole("group", { name: "Copy as" }).last();
+  await press(copy, program);
+  return (await copy.locator("pre").textContent()) ?? "";
 }
+
+/** Returns a function that says how often the user has clicked since. */
+export async function countClicks(page: Page): Promise<() => Promise<number>> {
+  await page.evaluate(`window.clicks = 0; addEventListener("click", () => window.clicks++, true)`);
+  return () => page.evaluate("window.clicks");
+}
+
+export const region = (page: Page, name: string) => page.getByRole("region", { name, exact: true });
 
 export const file = (name: string, content: string | Buffer) => ({
   name,

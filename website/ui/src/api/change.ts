@@ -39,8 +39,8 @@ export async function perform(change: Change): Promise<unknown[]> {
 /** A flag with its value, or nothing for an empty value. */
 export const option = (name: string, value: string | number | undefined) => (value ? [`${name}=${value}`] : []);
 
-/** A name as the last argument. One that looks like a flag comes after "--". */
-export const operand = (name: string) => (name.startsWith("-") ? ["--", name] : [name]);
+/** Names as the last arguments, after "--" if one looks like a flag. */
+export const operands = (...names: string[]) => (names.some((name) => name.startsWith("-")) ? ["--", ...names] : names);
 
 /** Quotes a word for a POSIX shell. */
 export const quote = (word: string) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`);

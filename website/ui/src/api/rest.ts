@@ -1,12 +1,9 @@
 // Changes that look alike for all resources.
-import type { Change, Words } from "./change";
+import { type Change, operands, type Words } from "./change";
 import { type ApiRequest, send } from "./http";
 
 export const post = (path: string, body: unknown): ApiRequest => ({ method: "POST", path, body });
 export const put = (path: string, body?: unknown): ApiRequest => ({ method: "PUT", path, body });
-
-/** Names as the last arguments, after "--" if one looks like a flag. */
-export const operands = (...names: string[]) => (names.some((name) => name.startsWith("-")) ? ["--", ...names] : names);
 
 /** Deletes an item of a collection. kilonova and openstack are the words before "delete". */
 export function deletion(collection: string, id: string, kilonova: string, openstack = kilonova): Change {

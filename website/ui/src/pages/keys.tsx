@@ -1,7 +1,7 @@
 // The user's public ssh keys.
-import { type Change, perform } from "../api/change";
+import { type Change, operands, perform } from "../api/change";
 import { compute, keypairs } from "../api/openstack";
-import { deletion, operands, post } from "../api/rest";
+import { deletion, post } from "../api/rest";
 import { useLoad } from "../live/load";
 import { Button } from "../widgets/button";
 import { ask, askDelete } from "../widgets/dialog";

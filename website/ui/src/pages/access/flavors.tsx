@@ -1,4 +1,4 @@
-import { type Change, operand, perform } from "../../api/change";
+import { type Change, operands, perform } from "../../api/change";
 import { list, send } from "../../api/http";
 import { compute, type Flavor } from "../../api/openstack";
 import { count, gibibytes, mebibytes } from "../../format";
@@ -33,10 +33,10 @@ function creation(values: Values): Change {
     requests: [{ method: "POST", path, body: { flavor: { name, vcpus, ram, disk } } }],
     follow: specs.length > 0 ? addSpecs : undefined,
     kilonova: [
-      ["flavor", "create", `-vcpus=${vcpus}`, `-memory=${ram}`, `-disk=${disk}`, flags("-spec"), operand(name)],
+      ["flavor", "create", `-vcpus=${vcpus}`, `-memory=${ram}`, `-disk=${disk}`, flags("-spec"), operands(name)],
     ],
     openstack: [
-      ["flavor", "create", `--vcpus=${vcpus}`, `--ram=${ram}`, `--disk=${disk}`, flags("--property"), operand(name)],
+      ["flavor", "create", `--vcpus=${vcpus}`, `--ram=${ram}`, `--disk=${disk}`, flags("--property"), operands(name)],
     ],
   };
 }
@@ -83,8 +83,8 @@ const remove = ({ id, name }: Flavor) =>
     `the flavor ${name}`,
     {
       requests: [{ method: "DELETE", path: `${path}/${encodeURIComponent(id)}` }],
-      kilonova: [["flavor", "delete", operand(id)]],
-      openstack: [["flavor", "delete", operand(id)]],
+      kilonova: [["flavor", "delete", operands(id)]],
+      openstack: [["flavor", "delete", operands(id)]],
     },
     "Its instances keep their size.",
   );

@@ -1,5 +1,5 @@
 // Projects, users and roles, which the Identity API and both commands treat alike.
-import { type Change, operand, option } from "../../api/change";
+import { type Change, operands, option } from "../../api/change";
 import { list } from "../../api/http";
 import { identity } from "../../api/openstack";
 import type { Named } from "../../api/session";
@@ -30,8 +30,8 @@ export function creation(kind: "project" | "role", values: Values): Change {
   const body = { [kind]: { name, description, domain_id: kind === "project" ? "default" : undefined } };
   return {
     requests: [{ method: "POST", path: pathOf(kind), body }],
-    kilonova: [[kind, "create", option("-description", description), operand(name)]],
-    openstack: [[kind, "create", option("--description", description), operand(name)]],
+    kilonova: [[kind, "create", option("-description", description), operands(name)]],
+    openstack: [[kind, "create", option("--description", description), operands(name)]],
   };
 }
 

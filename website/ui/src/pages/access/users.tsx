@@ -1,5 +1,5 @@
 // A request with a password is sent by a change's follow, which "Copy as" never shows. The commands ask for it.
-import { type Change, operand, option, perform } from "../../api/change";
+import { type Change, operands, option, perform } from "../../api/change";
 import { send } from "../../api/http";
 import { me, type Named } from "../../api/session";
 import { useLoad } from "../../live/load";
@@ -25,9 +25,9 @@ function creation(values: Values): Change {
       const { id } = (await send<{ user: Named }>({ method: "POST", path: pathOf("user"), body: { user } })).user;
       if (project) await perform(granting({ project, role, holder: "user", id }, true));
     },
-    kilonova: [["user", "create", option("-email", email), membership, operand(name)]],
+    kilonova: [["user", "create", option("-email", email), membership, operands(name)]],
     openstack: [
-      ["user", "create", "--password-prompt", option("--email", email), option("--project", project), operand(name)],
+      ["user", "create", "--password-prompt", option("--email", email), option("--project", project), operands(name)],
       ...(project ? (granting({ project, role, holder: "user", id: name }, true).openstack ?? []) : []),
     ],
   };

@@ -1,7 +1,7 @@
-import { type Change, option } from "../../api/change";
+import { type Change, operands, option } from "../../api/change";
 import { send } from "../../api/http";
 import { type Image, image } from "../../api/openstack";
-import { deletion, operands, orDelete, post } from "../../api/rest";
+import { deletion, orDelete, post } from "../../api/rest";
 import { forbidden } from "../../api/session";
 import { ask, askDelete } from "../../widgets/dialog";
 import { Input, Select, type Values } from "../../widgets/field";

@@ -1,4 +1,4 @@
-import { type Change, operand, option } from "../../api/change";
+import { type Change, operands, option } from "../../api/change";
 import { compute } from "../../api/openstack";
 import type { PlanRequest } from "../../api/types";
 import type { Values } from "../../widgets/field";
@@ -70,7 +70,7 @@ export function creation(wish: Wish): Change {
         option("-root-volume", rootGiB),
         tags.map((tag) => `-tag=${tag}`),
         option("-user-data", userData && "-"),
-        operand(name),
+        operands(name),
       ],
     ],
     openstack: [
@@ -85,7 +85,7 @@ export function creation(wish: Wish): Change {
         option("--boot-from-volume", rootGiB),
         tags.map((tag) => `--tag=${tag}`),
         option("--user-data", userData && "/dev/stdin"),
-        operand(name),
+        operands(name),
       ],
     ],
   };

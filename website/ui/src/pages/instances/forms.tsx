@@ -1,5 +1,5 @@
 // The actions on one instance that ask for something.
-import { operand, option } from "../../api/change";
+import { operands, option } from "../../api/change";
 import { compute, flavors, images } from "../../api/openstack";
 import { me } from "../../api/session";
 import type { Instance } from "../../api/types";
@@ -16,7 +16,7 @@ const rename = ({ id, name }: Instance) =>
     body: <Input label="Name" name="name" defaultValue={name} required />,
     change: (values) => ({
       requests: [{ method: "PUT", path: `${compute}/servers/${id}`, body: { server: { name: values.text("name") } } }],
-      kilonova: [["instance", "rename", id, operand(values.text("name"))]],
+      kilonova: [["instance", "rename", id, operands(values.text("name"))]],
       openstack: [["server", "set", `--name=${values.text("name")}`, id]],
     }),
   });
@@ -80,7 +80,7 @@ const snapshot = ({ id, name }: Instance) =>
     body: <Input label="Name" name="name" defaultValue={`${name}-${new Date().toISOString().slice(0, 10)}`} required />,
     change: (values) => {
       const to = values.text("name");
-      return act(id, { createImage: { name: to } }, ["snapshot"], ["image", "create", `--name=${to}`], ...operand(to));
+      return act(id, { createImage: { name: to } }, ["snapshot"], ["image", "create", `--name=${to}`], ...operands(to));
     },
   });
 

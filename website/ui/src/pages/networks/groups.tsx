@@ -1,7 +1,7 @@
 // Security groups and their rules.
-import { type Change, option } from "../../api/change";
+import { type Change, operands, option } from "../../api/change";
 import { network, networking } from "../../api/openstack";
-import { deletion, operands, post } from "../../api/rest";
+import { deletion, post } from "../../api/rest";
 import { type Named, projectId } from "../../api/session";
 import { useLoad } from "../../live/load";
 import { parameter } from "../../router";

@@ -1,7 +1,7 @@
-import { type Change, combine, option, perform } from "../../api/change";
+import { type Change, combine, operands, option, perform } from "../../api/change";
 import { query, send } from "../../api/http";
 import { type Network, network, networking, type Port } from "../../api/openstack";
-import { deletion, operands, orDelete, post } from "../../api/rest";
+import { deletion, orDelete, post } from "../../api/rest";
 import { me, type Named, projectId } from "../../api/session";
 import { counted } from "../../format";
 import { href } from "../../router";

@@ -1,6 +1,6 @@
-import { type Change, combine, option } from "../../api/change";
+import { type Change, combine, operands, option } from "../../api/change";
 import { type Network, network } from "../../api/openstack";
-import { deletion, operands, post, put } from "../../api/rest";
+import { deletion, post, put } from "../../api/rest";
 import { projectId } from "../../api/session";
 import { Button, Menu } from "../../widgets/button";
 import { ask, askDelete } from "../../widgets/dialog";

@@ -1,8 +1,8 @@
 // Application credentials, which let programs act as the user in this project.
-import { option } from "../../api/change";
+import { operands, option } from "../../api/change";
 import { list } from "../../api/http";
 import { identity } from "../../api/openstack";
-import { deletion, operands, post } from "../../api/rest";
+import { deletion, post } from "../../api/rest";
 import { me, type Named, projectId } from "../../api/session";
 import { date, millis, now } from "../../format";
 import { useLoad } from "../../live/load";

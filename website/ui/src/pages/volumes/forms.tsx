@@ -1,7 +1,7 @@
-import { type Change, option } from "../../api/change";
+import { type Change, operands, option } from "../../api/change";
 import { list } from "../../api/http";
 import { images, volume as volumeApi } from "../../api/openstack";
-import { deletion, operands, post } from "../../api/rest";
+import { deletion, post } from "../../api/rest";
 import type { Named } from "../../api/session";
 import type { Volume } from "../../api/types";
 import { gibibytes } from "../../format";

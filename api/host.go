@@ -52,9 +52,10 @@ type Host struct {
 	CPU                CPU               `json:"cpu"`
 	Total              Resources         `json:"total"`
 	Reserved           Resources         `json:"reserved"`
-	Capacity           Resources         `json:"capacity"`    // total that the scheduler can allocate; not in events
-	Used               Resources         `json:"used"`        // not in events
-	CPUPercent         *float64          `json:"cpu_percent"` // measured; nil if unknown
+	Capacity           Resources         `json:"capacity"`        // total that the scheduler can allocate; not in events
+	Used               Resources         `json:"used"`            // not in events
+	CPUPercent         *float64          `json:"cpu_percent"`     // measured; nil if unknown
+	MemoryUsedMiB      *int64            `json:"memory_used_mib"` // measured; nil if unknown
 	Instances          int64             `json:"instances"`
 	Building           int64             `json:"building"`
 	Traits             []string          `json:"traits"`

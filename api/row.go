@@ -37,7 +37,7 @@ type HostRow struct {
 	DiskGiB          int64    `json:"disk_gib"`
 	DiskClaimedGiB   int64    `json:"disk_claimed_gib"`
 	CPUPercent       *float64 `json:"cpu_percent"`     // measured; null if unknown
-	MemoryUsedMiB    *int64   `json:"memory_used_mib"` // always null: hosts do not report it
+	MemoryUsedMiB    *int64   `json:"memory_used_mib"` // measured; null if unknown
 }
 
 // ResourceRow is what the event stream has of a network, port, floating IP, router, security group, image

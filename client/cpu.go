@@ -10,11 +10,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/prometheus/procfs"
+
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// CPUMonitor measures the CPU usage of a Linux machine. It must be used by one goroutine at a time.
+// CPUMonitor measures the CPU and memory usage of a Linux machine. One goroutine at a time may use it.
 type CPUMonitor struct {
 	proc, sys string
 	before    cpuTimes
@@ -88,7 +90,20 @@ func (m *CPUMonitor) Measure(now time.Time) (*instances.HostMetrics, error) {
 		IdleTime:   nanoseconds(t.idle), IowaitTime: nanoseconds(t.iowait),
 		UserPercent: percent(d.user), KernelPercent: percent(d.kernel), IdlePercent: percent(d.idle),
 		IowaitPercent: percent(d.iowait),
-		CPUPercent:    percent(d.user + d.kernel), Frequency: m.frequency()}, nil
+		CPUPercent:    percent(d.user + d.kernel), Frequency: m.frequency(), MemoryUsedMiB: m.memoryUsed()}, nil
+}
+
+// memoryUsed returns the memory that is not available in MiB, or 0 if it is unknown.
+func (m *CPUMonitor) memoryUsed() int64 {
+	fs, err := procfs.NewFS(m.proc)
+	if err != nil {
+		return 0
+	}
+	info, err := fs.Meminfo()
+	if err != nil || info.MemTotal == nil || info.MemAvailable == nil {
+		return 0
+	}
+	return max(int64(*info.MemTotal)-int64(*info.MemAvailable), 0) / 1024
 }
 
 // frequency returns the frequency of the first processor in MHz, or 0 if it is unknown, as on some

@@ -50,8 +50,11 @@ func TestCPUMonitor(t *testing.T) {
 	freq := filepath.Join(sys, "devices/system/cpu/cpu0/cpufreq")
 	require.NoError(t, os.MkdirAll(freq, 0o700))
 	require.NoError(t, os.WriteFile(filepath.Join(freq, "scaling_cur_freq"), []byte("800000\n"), 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(proc, "meminfo"),
+		[]byte("MemTotal: 8388608 kB\nMemFree: 1024 kB\nMemAvailable: 5242880 kB\n"), 0o600))
 	got, err = m.Measure(time.Unix(4, 0))
 	require.NoError(t, err)
+	require.EqualValues(t, 3072, got.MemoryUsedMiB)
 	require.EqualValues(t, 800, got.Frequency)
 	require.Zero(t, got.CPUPercent+got.IdlePercent, "percentages without elapsed time must be 0")
 }

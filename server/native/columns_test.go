@@ -130,7 +130,7 @@ func TestHostColumns(t *testing.T) {
 	for name, age := range map[string]time.Duration{"Fresh": 0, "stale": time.Hour} {
 		old := w.core.AddHost(name)
 		h := old.Copy()
-		h.Metrics = &instances.HostMetrics{At: structs.TimeOf(time.Now().Add(-age)), CPUPercent: 31}
+		h.Metrics = &instances.HostMetrics{At: structs.TimeOf(time.Now().Add(-age)), CPUPercent: 31, MemoryUsedMiB: 9}
 		change(w.core, "hosts", old, h)
 	}
 	l := w.columns("/hosts?view=columns&text=node", "admin")
@@ -139,13 +139,14 @@ func TestHostColumns(t *testing.T) {
 		"schedulable": true, "draining": false, "cpu_percent": nil, "memory_used_mib": nil} {
 		require.Equal(t, []any{want}, l.Columns[name], name)
 	}
-	require.Equal(t, []any{31.0}, w.columns("/hosts?view=columns&text=fRESH", "admin").Columns["cpu_percent"])
+	l = w.columns("/hosts?view=columns&text=fRESH", "admin")
+	require.Equal(t, []any{31.0, 9.0}, append(l.Columns["cpu_percent"], l.Columns["memory_used_mib"]...))
 	require.Equal(t, []any{nil}, w.columns("/hosts?view=columns&text=stale", "admin").Columns["cpu_percent"])
 	require.Zero(t, w.columns("/hosts?view=columns&state=down", "admin").Total)
 	l = w.columns("/hosts?view=columns&state=up&limit=2", "admin")
 	require.Equal(t, []int{3, 2}, []int{l.Total, len(l.Columns["id"])})
 	_, body, _ := w.get("/hosts/Fresh", "admin")
-	require.Contains(t, body, `"cpu_percent":31`)
+	require.Contains(t, body, `"cpu_percent":31,"memory_used_mib":9`)
 }
 
 // The index must find what a scan finds, after any changes, and also in an older state.

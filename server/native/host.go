@@ -56,6 +56,7 @@ func viewHost(h *instances.Host) *hostView {
 	for _, c := range h.FailedChecks {
 		checks = append(checks, api.FailedCheck{Name: c.Name, Text: c.Text, Cure: c.Cure, Blocks: string(c.Blocks)})
 	}
+	cpu, memory := measuredUse(h)
 	return &hostView{Host: api.Host{ID: string(h.ID), Name: h.Name, Zone: h.Zone, Addr: h.RPCAddr,
 		AgentVersion: h.Version, Epoch: h.Epoch, Status: string(h.Status),
 		StatusReason: h.StatusReason, StatusAt: stamp(h.StatusAt), Disabled: h.Disabled,
@@ -69,7 +70,7 @@ func viewHost(h *instances.Host) *hostView {
 			Sockets: h.CPUInfo.Sockets, Cores: h.CPUInfo.Cores,
 			Threads: h.CPUInfo.Threads, Features: list(h.CPUInfo.Features)},
 		Total: resources(h.Total), Reserved: resources(h.Reserved), Traits: list(h.Traits), Attributes: h.Attributes,
-		ImageFormats: list(h.ImageFormats), CPUPercent: cpuPercent(h),
+		ImageFormats: list(h.ImageFormats), CPUPercent: cpu, MemoryUsedMiB: memory,
 		CreatedAt: stamp(h.CreatedAt), UpdatedAt: stamp(h.UpdatedAt), CreateIndex: h.CreateIndex,
 		ModifyIndex: h.ModifyIndex}}
 }

@@ -54,12 +54,13 @@ func instanceRowEvents(project string) []event.Want {
 func hostRow(st state.Reader, h *instances.Host) api.HostRow {
 	usage, capacity := instances.GetHostUsage(st, h.ID), h.Capacity(settings.GetClusterSettings(st))
 	schedulable, _ := h.Schedulable()
+	cpu, memory := measuredUse(h)
 	return api.HostRow{ID: string(h.ID), Name: h.Name, Zone: h.Zone, Status: string(h.Status),
 		StatusAt: unixSeconds(h.StatusAt), Disabled: h.Disabled, Draining: moves.GetDrain(st, h.ID).Active(),
 		Schedulable: schedulable, Instances: usage.Instances,
 		VCPUs: capacity.VCPUs, VCPUsClaimed: usage.Used.VCPUs,
 		MemoryMiB: capacity.MemoryMiB, MemoryClaimedMiB: usage.Used.MemoryMiB,
-		DiskGiB: capacity.DiskGiB, DiskClaimedGiB: usage.Used.DiskGiB, CPUPercent: cpuPercent(h)}
+		DiskGiB: capacity.DiskGiB, DiskClaimedGiB: usage.Used.DiskGiB, CPUPercent: cpu, MemoryUsedMiB: memory}
 }
 
 // hostRowEvents selects the events that can change the rows of hosts.
@@ -67,13 +68,16 @@ func hostRowEvents() []event.Want {
 	return []event.Want{{Table: "hosts"}, {Table: "host_usages"}, {Table: "drains"}}
 }
 
-// cpuPercent returns the measured use of a host's processors, or nil. The state keeps the last measurement
-// also of a host that is down or no longer measures.
-func cpuPercent(h *instances.Host) *float64 {
+// measuredUse returns the use of a host's processors and memory, each nil if it is unknown. The state keeps the
+// last measurement also of a host that is down or has stopped measuring.
+func measuredUse(h *instances.Host) (cpuPercent *float64, memoryMiB *int64) {
 	if h.Metrics == nil || h.Status == instances.HostDown || time.Since(h.Metrics.At.Time()) > maxMetricsAge {
-		return nil
+		return nil, nil
 	}
-	return new(float64(h.Metrics.CPUPercent))
+	if h.Metrics.MemoryUsedMiB > 0 {
+		memoryMiB = new(h.Metrics.MemoryUsedMiB)
+	}
+	return new(float64(h.Metrics.CPUPercent)), memoryMiB
 }
 
 // unixSeconds converts a time; 0 stays 0.

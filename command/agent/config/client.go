@@ -30,8 +30,8 @@ type Client struct {
 	StateDir string `hcl:"state_dir,optional" unset:"client below data_dir"`
 	// Measure this machine's processors once a minute (Linux only): frequency, and times and shares
 	// of user, kernel, idle and I/O wait. The values are part of the host's record and of the
-	// notification `metrics.update`. Each measurement changes the replicated state. Nova's
-	// `compute_monitors = cpu.virt_driver`.
+	// notification `metrics.update`. The dashboard shows the use of processors and memory. Each
+	// measurement changes the replicated state. Nova's `compute_monitors = cpu.virt_driver`.
 	CPUMetrics bool `hcl:"cpu_metrics,optional"`
 	// With `drivers = ["fake"]`: number of hosts to simulate in one process, named `NAME-1`,
 	// `NAME-2` and so on. 0 means one host, this machine.

@@ -20,6 +20,8 @@ type HostMetrics struct {
 	IowaitPercent int64 `codec:"wp"`
 	CPUPercent    int64 `codec:"cp"`
 	Frequency     int64 `codec:"f"` // MHz; 0: not known
+	// MemoryUsedMiB is what the kernel could not give to a new program; 0 if it is unknown. Nova has no such metric.
+	MemoryUsedMiB int64 `codec:"mu,omitempty" since:"10,drop"`
 }
 
 // HostMetric is one of them by Nova's name.

@@ -360,6 +360,8 @@ export interface Host {
   used: Resources;
   /** measured; nil if unknown */
   cpu_percent: number | null;
+  /** measured; nil if unknown */
+  memory_used_mib: number | null;
   instances: number;
   building: number;
   traits: string[];
@@ -862,6 +864,18 @@ export interface Problem {
   message: string;
 }
 
+/** JobFile is the text of a job file, with the values of its variables. */
+export interface JobFile {
+  text: string;
+  variables?: Record<string, string>;
+}
+
+/** ParsedJob is a JobFile as the API takes it. */
+export interface ParsedJob {
+  name: string;
+  job: JobSpec;
+}
+
 /** JoinTokenRequest describes a new join token. */
 export interface JoinTokenRequest {
   /** client (the default) or server */
@@ -1237,7 +1251,7 @@ export interface HostRow {
   disk_claimed_gib: number;
   /** measured; null if unknown */
   cpu_percent: number | null;
-  /** always null: hosts do not report it */
+  /** measured; null if unknown */
   memory_used_mib: number | null;
 }
 

@@ -11,7 +11,7 @@ test("four clicks empty a host, and show first where each instance would go", as
   await open("admin");
   const clicks = await countClicks(page);
   await page.getByRole("navigation", { name: "Pages" }).getByRole("link", { name: "Capacity" }).click();
-  await page.getByRole("option", { name: /^host-1, up/ }).click();
+  await page.getByRole("option", { name: /^host-1 up/ }).click();
   await expect(region(page, "host-1")).toContainText("no nested KVM");
   await audit(page, "capacity");
   await press(page, "Empty…");
@@ -29,7 +29,7 @@ test("four clicks empty a host, and show first where each instance would go", as
   await audit(page, "capacity-emptied");
   await press(page, "Enable");
 
-  await page.getByRole("option", { name: /^host-1, up/ }).click();
+  await page.getByRole("option", { name: /^host-1 up/ }).click();
   await page.keyboard.press("ArrowRight");
   await press(region(page, "host-2"), "Empty…");
   await cloud.sh("admin", (await copied(page, "kilonova")).replace("drain", "drain -detach -parallel 1"));

@@ -18,11 +18,15 @@ test("the screen and the serial line work inside the page, and end with the user
   await press(page, "Serial");
   await expect(frame.getByRole("status")).toContainText("Connected");
   await frame.locator(".xterm").click();
-  const dialogue = { "": "login:", root: "Password:", kilonova: "#", "echo serial-$((6*7))": "serial-42" };
+  const dialogue = { "": "login:", root: "Password:", kilonova: "#", 'echo "<script>$((6*7))"': "<script>42" };
   for (const [text, prompt] of Object.entries(dialogue)) {
     await enter(text);
     await expect(frame.locator("body")).toContainText(prompt);
   }
+
+  await page.getByRole("link", { name: "Log", exact: true }).click();
+  await expect(page.getByRole("region", { name: "Console log" })).toContainText("<script>42");
+  await page.getByRole("link", { name: "Console" }).click();
 
   // The screen is pixels, so what is typed there writes to the serial line. A wrong login is tried again.
   await press(page, "Screen");

@@ -33,7 +33,7 @@ test("the first line says whether the cluster is well, and one click leads to th
 
   await page.getByRole("link", { name: "Plan evacuation" }).click();
   const evacuation = region(page, "Evacuation of sim-1");
-  await expect(evacuation.getByRole("status")).toContainText("Fence the host first");
+  await expect(evacuation.getByRole("status")).toContainText("0 of 2 can be built again"); // they asked for its zone
   expect(await clicks()).toBe(1);
   await expect(evacuation.getByRole("button", { name: "Evacuate…" })).toBeDisabled();
   await audit(page, "capacity-down");
@@ -49,6 +49,7 @@ test("a host that is down is fenced and evacuated", async ({ page, open, cloud }
   await page.getByRole("link", { name: "Plan evacuation" }).click();
   const evacuation = region(page, "Evacuation of sim-1");
   await expect(evacuation.getByRole("row", { name: /db-\d host-\d loses its local disks/ })).toHaveCount(2);
+  await expect(evacuation.getByRole("status")).toContainText("Fence the host first");
   const typed = { "Type sim-1 to confirm": "sim-1" };
   await press(page, "Force down…");
   await answer(page, "Force down", typed);

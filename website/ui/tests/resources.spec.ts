@@ -190,7 +190,7 @@ test("an upload that is refused or cancelled leaves no image", async ({ page, op
   await (await throttle(page))(100_000);
   await answer(page, "Upload");
   await visit(page, "Keys");
-  await expect(tasks).toContainText(/slow: upload \d+ %/);
+  await expect(tasks).toContainText("slow: uploading");
   await visit(page, "Images");
   await press(page, "Cancel the upload of slow");
   await expect(tasks).toContainText("slow: upload cancelled");
@@ -217,7 +217,7 @@ test.describe(() => {
         await press(page, "Import from a URL");
         await answer(page, "Import", { URL: `http://${cloud.ip}:4780/${name}.raw` });
       }
-      await expect(row(page, /good active raw 4 MiB shared/)).toBeVisible();
+      await expect(row(page, /good active raw 4 MiB private/)).toBeVisible();
       await expect(row(page, /missing import failed.*404/)).toBeVisible();
       await choose(page, "good", "Visibility…");
       await expect(page.getByRole("option", { name: /^Public/ })).toHaveCount(0);
@@ -289,7 +289,7 @@ test("volumes grow, and are copied through snapshots", async ({ page, open, clou
   await tab(page, "Volumes");
   await cloud.sh("admin", "kilonova quota set demo gigabytes=-1");
   await press(page, "Create a volume");
-  await answer(page, "Create", { Name: "huge", "Size in GiB": "9000000" });
+  await answer(page, "Create", { Name: "huge", "Size in GiB": "900000000" });
   await expect(row(page, /huge error \w+ \w+ \w+ \w+/)).toBeVisible();
   await audit(page, "volumes-failed");
   await choose(page, "huge", "Details");
@@ -340,7 +340,7 @@ for (const program of ["kilonova", "openstack"]) {
     writeFileSync(join(cloud.dir, "my disk.img"), disk);
     await upload(page, "my disk.img", disk);
     await run({ Name: name });
-    await expect(row(page, /-it's \$x active raw 4 MiB shared/)).toBeVisible();
+    await expect(row(page, /-it's \$x active raw 4 MiB private/)).toBeVisible();
 
     await visit(page, "Networks");
     await press(page, "Create a network");
@@ -349,7 +349,7 @@ for (const program of ["kilonova", "openstack"]) {
     await expect(row(page, /-it's \$x active 10\.1\.0\.0\/24 private -it's \$x-router/)).toBeVisible();
     await press(page, `Delete ${name}`);
     await run();
-    await expect(row(page, /it's/)).toBeHidden();
+    await expect(row(page, /^-it's/)).toBeHidden();
 
     await tab(page, "Security groups");
     await press(page, "Add a rule");

@@ -118,6 +118,8 @@ test.describe(() => {
 
   test("markup in a name, tag, fault or console log stays text", async ({ page, open, cloud }) => {
     const id = await cloud.run("admin", markup, `-tag '${markup}'`);
+    // A fake guest prints no markup. consoles.guest.ts has a real one do it.
+    await page.route("**/action", (route) => route.fulfill({ json: { output: markup } }));
     await open("admin", `instances/${id}/log`);
     await expect(page.getByRole("region", { name: "Console log" })).toContainText(markup);
     await cloud.sh("admin", `! kilonova instance rebuild ${id}`);

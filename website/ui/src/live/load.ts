@@ -49,10 +49,13 @@ export function useLoad<T>(
     let timer = 0;
     let due = 0;
     const loadPaced = () => {
-      timer ||= setTimeout(() => {
-        [timer, due] = [0, Date.now() + pace];
-        void load();
-      }, due - Date.now());
+      timer ||= setTimeout(
+        () => {
+          [timer, due] = [0, Date.now() + pace];
+          void load();
+        },
+        Math.max(0, due - Date.now()),
+      );
     };
     const matters = typeof watch === "function" ? watch : (event: Event) => watch.includes(event.table);
     const ends = [

@@ -2,7 +2,7 @@
 import { useEffect } from "preact/hooks";
 import { list } from "../api/http";
 import { me } from "../api/session";
-import type { Operation } from "../api/types";
+import type { InstanceRow, Operation } from "../api/types";
 import { duration, millis, words } from "../format";
 import { listen } from "../live/connection";
 import { instances } from "../live/rows";
@@ -14,9 +14,10 @@ import { dismiss, notes, post } from "./notes";
 /** The names of instances with running operations, which outlast a delete. */
 const names = new Map<string, string>();
 
-function note(op: Operation) {
+/** row is the instance as it came with the operation. */
+function note(op: Operation, row?: InstanceRow) {
   if (op.user_id !== me().user.id) return;
-  const name = instances.find(op.instance_id)?.name ?? names.get(op.id) ?? op.instance_id.slice(0, 8);
+  const name = row?.name || names.get(op.id) || instances.find(op.instance_id)?.name || op.instance_id.slice(0, 8);
   const what = `${name}: ${words(op.kind)}`;
   const link = { text: "Why", href: href("instances", op.instance_id) };
   names.delete(op.id);
@@ -34,7 +35,7 @@ function note(op: Operation) {
 async function readRunning() {
   const running = await list<Operation>("/v1/operations?active=true", "operations");
   for (const old of notes.value) if (names.delete(old.id)) dismiss(old);
-  running.forEach(note);
+  for (const op of running) note(op);
 }
 
 const shown = 3;
@@ -45,8 +46,10 @@ export function Tasks() {
       listen((message) => {
         if (message.type === "open" && message.fresh) readRunning().catch(() => {});
         if (message.type !== "commit") return;
+        const changed = message.events.filter(({ table }) => table === "instances");
+        const rows = new Map(changed.map(({ entity }) => [entity.id, entity as unknown as InstanceRow]));
         for (const { table, deleted, entity } of message.events) {
-          if (table === "operations" && !deleted) note(entity as unknown as Operation);
+          if (table === "operations" && !deleted) note(entity as unknown as Operation, rows.get(entity.instance_id));
         }
       }),
     [],

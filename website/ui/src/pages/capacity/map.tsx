@@ -47,11 +47,11 @@ function Cells({ hosts, columns, share, chosen, onChoose }: Props & { hosts: Hos
             class={state.is !== "up" ? state.tone : (value ?? 0) >= full ? "warn" : undefined}
             style={{ "--share": `${100 * Math.min(1, value ?? 0)}%` }}
             title={host.name}
-            aria-label={describe(host, share)}
             aria-selected={host.id === chosen}
             onClick={() => onChoose(host.id)}
           >
             <strong>{host.name}</strong>
+            {state.is === "up" && <span class="unseen">up</span>}
             {state.is === "up" ? <small>{value === null ? "unknown" : percent(value)}</small> : <State {...state} />}
           </div>
         );

@@ -67,9 +67,9 @@ function creation(values: Values, source: string, openstackFlags: string[]): Cha
     ...option(`${dash}min-disk`, min_disk),
   ];
   return {
-    requests: [post(path, { name, disk_format, container_format: "bare", min_ram, min_disk })],
+    requests: [post(path, { name, disk_format, container_format: "bare", visibility: "private", min_ram, min_disk })],
     kilonova: [["image", "create", flags("-"), operands(name, source)]],
-    openstack: [["image", "create", flags("--"), openstackFlags, operands(name)]],
+    openstack: [["image", "create", "--private", flags("--"), openstackFlags, operands(name)]],
   };
 }
 

@@ -60,7 +60,7 @@ function byFlavor(all: FlavorCapacity[]): FlavorCapacity[] {
 
 function StillFits() {
   // The server simulates the placement of every flavor for this.
-  const loaded = useLoad(() => get<Capacity>("/v1/capacity"), ["hosts"], [], 15_000);
+  const loaded = useLoad(() => get<Capacity>("/v1/capacity"), ["hosts", "instances"], [], 15_000);
   return (
     <Card title="What still fits" tools={<small>of one flavor at a time</small>}>
       <Await {...loaded}>

@@ -19,7 +19,7 @@ func (a *agent) withDashboard(auth httpapi.Authenticator, apis http.Handler) htt
 	external, _ := auth.(*keystone.Authenticator)
 	a.http.dashboard = ui.New(ui.Options{API: apis, Tokens: auth, Keystone: external,
 		Codes: token.NewAuthenticator(a.server, nil), Policy: a.policy.live, SessionTTL: s.UI.SessionTTL,
-		Dir: s.UI.Dir, ConsoleOrigin: s.Consoles.PublicURL, TrustForwarded: len(s.API.TrustedProxies) > 0,
+		Dir: s.UI.Dir, TrustForwarded: len(s.API.TrustedProxies) > 0,
 		Region: a.config.Region, Version: version.Get().Version, Logger: a.logger.Named("ui"),
 		Services: ui.Services{Identity: external == nil, Image: a.glance == nil, Network: a.neutron == nil,
 			Volume: a.cinder == nil}}, apis)

@@ -19,6 +19,8 @@ import (
 const (
 	maxPlain, maxDepth, maxReferences = 128 << 10, 16, 100
 	maxNumber                         = 1e18
+	// The conversion of a list or map takes a time that is quadratic in its length, at each reference to it.
+	maxElements, maxTokens = 256, 20_000
 )
 
 // ReadPlain reads a job that has only literal values and variables, and so is safe to read on a server. It
@@ -60,18 +62,26 @@ func checkPlain(name string, text []byte) hcl.Diagnostics {
 	tokens = slices.DeleteFunc(tokens, func(t hclsyntax.Token) bool {
 		return t.Type == hclsyntax.TokenNewline || t.Type == hclsyntax.TokenComment
 	})
-	depth, references, before := 0, 0, hclsyntax.TokenNil
-	for _, t := range tokens {
+	elements := []int{0} // by depth
+	references, before := 0, hclsyntax.TokenNil
+	for i, t := range tokens {
 		word := func(w string) bool { return t.Type == hclsyntax.TokenIdent && string(t.Bytes) == w }
+		if slices.Contains(beforeValue, before) {
+			elements[len(elements)-1]++
+		}
 		switch {
 		case slices.Contains(opening, t.Type):
-			depth++
+			elements = append(elements, 0)
 		case slices.Contains(closing, t.Type):
-			depth = max(0, depth-1)
+			elements = elements[:max(1, len(elements)-1)]
 		case word("var"):
 			references++
 		}
-		if !slices.Contains(harmless, t.Type) || word("for") || word("locals") || depth > maxDepth ||
+		if slices.Max(elements) > maxElements || i >= maxTokens {
+			return hcl.Diagnostics{mistake(t.Range, "servers read only plain values, at most %d in a list, map or "+
+				"block (want `kilonova job run` for large files)", maxElements)}
+		}
+		if !slices.Contains(harmless, t.Type) || word("for") || word("locals") || len(elements) > maxDepth ||
 			references > maxReferences || t.Type == hclsyntax.TokenOBrack && !slices.Contains(beforeValue, before) ||
 			t.Type == hclsyntax.TokenNumberLit && !plainNumber.Match(t.Bytes) ||
 			before == hclsyntax.TokenNil && bytes.HasPrefix(t.Bytes, []byte("{")) { // the JSON syntax

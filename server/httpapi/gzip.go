@@ -18,7 +18,7 @@ var gzipWriters = sync.Pool{New: func() any {
 func (c *call) sendCompressed(status int, body []byte) error {
 	h := c.w.Header()
 	h.Add("Vary", "Accept-Encoding")
-	if !acceptsGzip(c.r.Header.Values("Accept-Encoding")) {
+	if !AcceptsGzip(c.r.Header.Values("Accept-Encoding")) {
 		return c.send(status, body)
 	}
 	var packed bytes.Buffer
@@ -35,8 +35,8 @@ func (c *call) sendCompressed(status int, body []byte) error {
 	return err
 }
 
-// acceptsGzip reports whether the values of Accept-Encoding name gzip with a weight above 0.
-func acceptsGzip(values []string) bool {
+// AcceptsGzip reports whether the values of Accept-Encoding name gzip with a weight above 0.
+func AcceptsGzip(values []string) bool {
 	for item := range strings.SplitSeq(strings.ToLower(strings.Join(values, ",")), ",") {
 		if name, weight, _ := strings.Cut(strings.ReplaceAll(item, " ", ""), ";q="); name == "gzip" {
 			q, err := strconv.ParseFloat(weight, 64)

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/google/uuid"
 
@@ -68,11 +69,13 @@ func writeJSON(w http.ResponseWriter, status int, body any) {
 	_ = json.NewEncoder(w).Encode(body) // fails only with the connection
 }
 
-// maxBody limits the bytes of a login.
-const maxBody = 16 << 10
+// Limits of the body of a login.
+const maxBody, bodyTimeout = 16 << 10, 30 * time.Second
 
 // readJSON decodes the request's body. Its error does not quote the body, which has a password.
 func readJSON(w http.ResponseWriter, r *http.Request, into any, want string) error {
+	// The server sets the next request's own deadline. Not every ResponseWriter supports one.
+	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyTimeout))
 	err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBody)).Decode(into)
 	if errors.As(err, new(*http.MaxBytesError)) {
 		return refuse(http.StatusRequestEntityTooLarge, "Request is too large.")

@@ -12,6 +12,8 @@ import (
 	"regexp"
 	"strings"
 	"time"
+
+	"github.com/kilonova-cloud/kilonova/server/httpapi"
 )
 
 // dist has what `make build` builds from website/ui. Only a placeholder is in git.
@@ -44,8 +46,6 @@ var fileTypes = map[string]string{
 var (
 	// chunkName matches the files whose name changes with their content.
 	chunkName = regexp.MustCompile(`^chunk-[^/]+\.(js|css)$`)
-	// acceptsGzip matches an Accept-Encoding that lists gzip with a weight above 0.
-	acceptsGzip = regexp.MustCompile(`(?i)(^|,)\s*gzip\s*($|,|;\s*q=(1|0\.0*[1-9]))`)
 )
 
 type file struct {
@@ -101,7 +101,7 @@ func (h *Handler) serveFile(w http.ResponseWriter, r *http.Request) error {
 		return nil
 	}
 	header, data, tag := w.Header(), f.plain, f.hash
-	if acceptsGzip.MatchString(r.Header.Get("Accept-Encoding")) && r.Header.Get("Range") == "" {
+	if httpapi.AcceptsGzip(r.Header.Values("Accept-Encoding")) && r.Header.Get("Range") == "" {
 		data, tag = f.compressed, tag+"-gzip"
 		header.Set("Content-Encoding", "gzip")
 	}

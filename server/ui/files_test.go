@@ -58,7 +58,7 @@ func TestFilesFromDisk(t *testing.T) {
 	t.Parallel()
 	parent := t.TempDir()
 	dir := filepath.Join(parent, "dist")
-	w := newWorld(t, func(_ *world, o *Options) { o.Dir, o.ConsoleOrigin = dir, "https://consoles.example" })
+	w := newWorld(t, func(_ *world, o *Options) { o.Dir = dir })
 	require.Contains(t, w.want(501, "GET", "/ui/", "").Body.String(), "-ui-dir")
 	require.NoError(t, os.Mkdir(dir, 0o700))
 	require.NoError(t, os.WriteFile(filepath.Join(parent, "outside.txt"), []byte("outside"), 0o600))
@@ -67,7 +67,6 @@ func TestFilesFromDisk(t *testing.T) {
 		for _, path := range []string{"/ui/", "/ui/../outside.txt", "/ui/..%2Foutside.txt"} {
 			a := w.want(200, "GET", path, "")
 			require.Equal(t, text, a.Body.String())
-			require.Contains(t, a.Header().Get("Content-Security-Policy"), "frame-src 'self' https://consoles.example;")
 		}
 	}
 }

@@ -41,8 +41,6 @@ type Options struct {
 	SessionTTL time.Duration
 	// Dir has the files to serve in place of the built-in ones, or is "". They are read for each request.
 	Dir string
-	// ConsoleOrigin is another origin whose pages the dashboard may show in a frame, or "".
-	ConsoleOrigin string
 	// TrustForwarded accepts X-Forwarded-Host and X-Forwarded-Proto.
 	TrustForwarded  bool
 	Region, Version string
@@ -83,7 +81,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.next.ServeHTTP(w, r)
 		return
 	}
-	h.setHeaders(w.Header())
+	setHeaders(w.Header())
 	var err error
 	switch {
 	case path == "/ui":
@@ -107,10 +105,10 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (h *Handler) setHeaders(header http.Header) {
+func setHeaders(header http.Header) {
 	header.Set("Content-Security-Policy", "default-src 'none'; script-src 'self'; worker-src 'self'; "+
 		"style-src 'self'; img-src 'self' data: blob:; font-src 'self'; connect-src 'self'; "+
-		strings.TrimSpace("frame-src 'self' "+h.o.ConsoleOrigin)+"; base-uri 'none'; form-action 'none'; "+
+		"frame-src 'self'; base-uri 'none'; form-action 'none'; "+
 		"frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types kilonova")
 	header.Set("X-Content-Type-Options", "nosniff")
 	header.Set("Referrer-Policy", "same-origin")

@@ -15,6 +15,9 @@ test("an administrator sets up a project, in which a new user then works", async
   await page.getByLabel("Extra specs").fill("fast");
   await press(dialog, "Create");
   await expect(dialog.getByRole("alert")).toContainText("is not KEY=VALUE");
+  await page.getByLabel("Extra specs").fill("hw:cpu_policy=fast");
+  await press(dialog, "Create");
+  await expect(dialog.getByRole("alert")).toContainText("is not one of");
   await answer(page, "Create", { vCPUs: "2", "Extra specs": "team=a=b" });
   await expect(page.getByRole("row", { name: /shop.small 2 1 GiB 10 GiB all projects team=a=b/ })).toBeVisible();
   await audit(page, "flavors");

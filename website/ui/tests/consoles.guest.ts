@@ -45,6 +45,13 @@ test("the screen and the serial line work inside the page, and end with the user
   }).toPass({ timeout: 120_000 });
   if (process.env.SCREENSHOTS) await page.screenshot({ path: `${process.env.SCREENSHOTS}/console.png` });
 
+  // The project may have two consoles.
+  for (const status of ["Connected", "too many sessions"]) {
+    const tab = await context.newPage();
+    await tab.goto(page.url());
+    await expect(tab.frameLocator("iframe").getByRole("status")).toContainText(status);
+  }
+
   kilonova("role", "revoke", "-project=demo", "member", "demo");
   await expect(frame.getByRole("status")).toContainText("Disconnected", { timeout: 60_000 });
 });

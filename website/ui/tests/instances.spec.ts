@@ -1,4 +1,5 @@
 import { answer, audit, expect, press, test } from "./fixtures";
+import { tab } from "./steps";
 
 test("c and Enter make an instance and open its console", async ({ page, open }) => {
   await open("demo", "instances");
@@ -64,7 +65,7 @@ test("Ctrl K finds by name, id, address and host", async ({ page, open, cloud })
   await expect(page).toHaveURL(/capacity\/./);
   await page.keyboard.press("Control+k");
   await page.keyboard.type("web");
-  await expect(page.getByRole("option")).toHaveCount(8);
+  await expect(page.getByRole("dialog").getByRole("option")).toHaveCount(8);
   await audit(page, "palette");
 });
 
@@ -106,7 +107,6 @@ test("an instance's page resizes, attaches and shows the steps", async ({ page, 
   await cloud.sh("admin", "kilonova volume create -size 1 data");
   await open("admin", `instances/${await cloud.run("admin", "web")}`);
   const state = page.getByRole("main").getByRole("status").first();
-  const tab = (name: string) => page.getByRole("navigation", { name: "Views" }).getByRole("link", { name }).click();
   await press(page, "More");
   await press(page, "Resize…");
   await answer(page, "Resize");
@@ -115,31 +115,71 @@ test("an instance's page resizes, attaches and shows the steps", async ({ page, 
   await expect(page.getByRole("region", { name: "Details" })).toContainText("m1.small");
   await audit(page, "instance");
 
-  await tab("History");
+  await tab(page, "History");
   await page.locator("summary", { hasText: /^resize/ }).click();
   await expect(page.getByRole("listitem").filter({ hasText: "import" })).toContainText(/ s ?host-/);
   await audit(page, "instance-history");
 
-  await tab("Disks");
+  await tab(page, "Disks");
   await press(page, "Attach a volume");
   await answer(page, "Attach");
   await expect(page.getByRole("row", { name: /data in-use \/dev\/vdb/ })).toBeVisible();
   await audit(page, "instance-disks");
-  await press(page, "Detach");
+  await press(page, "Detach…");
+  await answer(page, "Detach");
   await expect(page.getByText("The instance has no volumes.")).toBeVisible();
 
-  await tab("Networks");
+  await tab(page, "Networks");
   await press(page, "Add a floating IP");
   await answer(page, "Add");
   await expect(page.getByRole("table")).toContainText(/172\.24\.4\.\d+/);
   await audit(page, "instance-networks");
 
-  await tab("Log");
+  await tab(page, "Log");
   await audit(page, "instance-log");
-  await tab("Console");
+  await tab(page, "Console");
   await audit(page, "instance-console");
   await press(page, "More");
   await press(page, "Delete");
   await answer(page, "Delete");
   await expect(page.getByText("No instances in admin yet.")).toBeVisible();
+});
+
+test("an administrator sees whose an instance is, and acts for its project", async ({ page, open, cloud }) => {
+  await cloud.run("demo", "web");
+  await open("admin", "instances?projects=all");
+  await expect(page.getByRole("row", { name: /web active .* demo/ })).toBeVisible();
+  await page.getByRole("link", { name: "web" }).click();
+  await expect(page.getByRole("main").getByRole("status").first()).toContainText("in demo");
+  await tab(page, "Networks");
+  await expect(page.getByRole("row", { name: /^private/ })).toBeVisible();
+  await press(page, "Add a floating IP");
+  await answer(page, "Add");
+  await expect(page.getByRole("table")).toContainText(/172\.24\.4\.\d+/);
+  expect(await cloud.sh("demo", "kilonova floating-ip list")).toContain("172.24.4.");
+  await page.goto(`${cloud.url}/ui/instances?projects=all`);
+  await expect(page.getByRole("gridcell", { name: /^172[\d.]+, 10[\d.]+$/ })).toBeVisible();
+});
+
+test.describe(() => {
+  test.use({ hosts: 11 });
+
+  test("filters find instances that the tab does not hold, and host-1 is not host-11", async ({
+    page,
+    open,
+    cloud,
+  }) => {
+    await cloud.runMany("admin", "web", 11);
+    // As with more than 100,000, the tab gets only the newest.
+    await page.route(/\/v1\/instances\?.*limit=(200|100000)$/, (route) =>
+      route.continue({ url: route.request().url().replace(/\d+$/, "2") }),
+    );
+    await open("admin", "instances?projects=all");
+    const status = page.getByRole("main").getByRole("status");
+    await expect(status).toHaveText(/^2; 9 older ones need/);
+    for (const [filter, found] of Object.entries({ "host:host-1": 1, "state:act": 11, "flavor:m1.tiny web-1": 3 })) {
+      await page.getByLabel("Filter").fill(filter);
+      await expect(status).toHaveText(`${found}`);
+    }
+  });
 });

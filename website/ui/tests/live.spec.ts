@@ -1,6 +1,7 @@
 import { audit, expect, test } from "./fixtures";
 
 test("twenty tabs share one stream, and none polls", async ({ page, context, open, cloud }) => {
+  await page.clock.install();
   await open("demo", "instances");
   // With a stream for each, the seventh tab would get no connection. A tab's own would be seen here.
   const streams: string[] = [];
@@ -14,6 +15,7 @@ test("twenty tabs share one stream, and none polls", async ({ page, context, ope
   }
   const requests: string[] = [];
   page.on("request", (request) => requests.push(request.url()));
+  await page.clock.fastForward("10:00");
   await cloud.run("demo", "web");
   for (const tab of tabs) await expect(tab.getByRole("row", { name: /web active/ })).toBeVisible();
   expect([...requests, ...streams]).toEqual([]);
@@ -39,3 +41,24 @@ for (const worker of [true, false]) {
     await expect(page.getByRole("alert")).toBeHidden();
   });
 }
+
+test("a list whose first read fails is read again", async ({ page, open, cloud }) => {
+  await cloud.run("demo", "web");
+  await page.route(/view=columns/, (route) => route.fulfill({ status: 503, body: "No leader" }), { times: 2 });
+  await open("demo", "instances");
+  await expect(page.getByRole("row", { name: /web active/ })).toBeVisible();
+});
+
+test("a login in a new tab ends the dialog of an ended session", async ({ page, context, open, cloud }) => {
+  await open("demo", "instances");
+  const [{ value: token }] = await context.cookies();
+  const headers = { "X-Auth-Token": token, "X-Subject-Token": token };
+  await expect(await context.request.delete(`${cloud.url}/identity/v3/auth/tokens`, { headers })).toBeOK();
+  await expect(page.getByRole("dialog", { name: "Your session has ended" })).toBeVisible();
+  const other = await context.newPage();
+  await other.goto(await cloud.sh("demo", "kilonova ui"));
+  for (const tab of [page, other]) {
+    await expect(tab.getByRole("banner").getByRole("status")).toContainText("live");
+    await expect(tab.getByRole("dialog")).toBeHidden();
+  }
+});

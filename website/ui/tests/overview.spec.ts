@@ -73,6 +73,7 @@ test("a user sees the project's instances, quota and failures", async ({ page, o
   await cloud.sh("admin", "kilonova flavor create -memory 40000 -disk 1 huge");
   await cloud.runMany("demo", "web", 3);
   await cloud.sh("demo", "kilonova instance stop web-1; kilonova instance delete web-2");
+  await expect(page.getByRole("list", { name: "Tasks" })).toContainText("web-2: delete");
   await cloud.run("demo", "big", "-flavor huge -detach");
   for (const name of ["Instances 3", "active 1", "stopped 1", "error 1"]) {
     await expect(page.getByRole("link", { name, exact: true })).toBeVisible();

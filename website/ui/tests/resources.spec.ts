@@ -104,6 +104,12 @@ test("a user builds a reachable instance from nothing, and removes it all", asyn
   await answer(page, "Lead");
   await expect(row(page, /172\.24\.4\.\d+ .*shop-1 10\.1\.0\./)).toBeVisible();
   await audit(page, "floating");
+  await tab(page, "Routers");
+  await choose(page, "router", "Delete…");
+  await press(page.getByRole("dialog"), "Delete");
+  await expect(page.getByRole("alert")).toContainText("needs the router");
+  await press(page, "Cancel");
+  await expect(row(page, /^router /)).toContainText("private");
 
   await visit(page, "Project");
   await expect(page.getByRole("region", { name: "Compute" })).toContainText("Instances1 of 10");

@@ -46,10 +46,12 @@ test("the token reaches no script", async ({ page, context, open }) => {
   const seen = await page.evaluate(async () => {
     const texts = [document.cookie, JSON.stringify([localStorage, sessionStorage]), document.documentElement.outerHTML];
     const login = JSON.stringify({ user: "demo", password: "kilonova" });
+    const user = { name: "demo", domain: { id: "default" }, password: "kilonova" };
+    const identity = { methods: ["password"], password: { user } };
     const headers = { "Content-Type": "application/json" };
     for (const [path, init] of [
       ["api/session"],
-      ["api/identity/v3/auth/tokens"],
+      ["api/identity/v3/auth/tokens", { method: "POST", headers, body: JSON.stringify({ auth: { identity } }) }],
       ["session", { method: "POST", headers, body: login }],
     ]) {
       const response = await fetch(`/ui/${path}`, init);
@@ -57,36 +59,55 @@ test("the token reaches no script", async ({ page, context, open }) => {
     }
     return texts.join();
   });
+  expect(seen).toContain("issued_at");
+  expect(seen).not.toContain("x-subject-token");
   expect(seen).not.toContain(token);
   expect(seen).not.toContain((await context.cookies())[0].value);
 });
 
-test("a page on another port of the same host gets nothing", async ({ page, open, cloud }) => {
-  const id = await cloud.run("demo", "web");
-  await open("demo");
-  const foreign = createServer((_, response) => response.setHeader("Content-Type", "text/html").end("<p>other"));
-  await once(foreign.listen(0, cloud.ip), "listening");
-  try {
-    await page.goto(`http://${cloud.ip}:${foreign.address().port}/`);
-    const root = `${cloud.url}/ui/api`;
-    const read = await page.evaluate(
-      (url) =>
-        fetch(url, { credentials: "include" }).then(
-          () => "read",
-          () => "refused",
-        ),
-      `${root}/v1/instances`,
-    );
-    expect(read).toBe("refused");
-    const request = { method: "POST", mode: "no-cors", credentials: "include", body: '{"os-stop":null}' };
-    await page.evaluate(
-      ([url, init]) => fetch(url, init).catch(() => {}),
-      [`${root}/compute/v2.1/servers/${id}/action`, request],
-    );
-    expect((await cloud.api("demo", "GET", "/v1/operations")).operations.map(({ kind }) => kind)).toEqual(["create"]);
-  } finally {
-    foreign.close().closeAllConnections();
-  }
+// Only to a secure or loopback address does a browser say who sends a request.
+for (const named of [false, true]) {
+  test(`a page on another port gets nothing (by name: ${named})`, async ({ cloud, playwright, launchOptions }) => {
+    const id = await cloud.run("demo", "web");
+    const host = named ? "cloud.test" : cloud.ip;
+    const args = [...launchOptions.args, `--host-resolver-rules=MAP cloud.test ${cloud.ip}`];
+    const browser = await playwright.chromium.launch({ ...launchOptions, args });
+    const foreign = createServer((_, response) => response.setHeader("Content-Type", "text/html").end("<p>other"));
+    try {
+      await once(foreign.listen(0, cloud.ip), "listening");
+      const page = await browser.newPage();
+      await page.goto((await cloud.sh("demo", "kilonova ui")).replace(cloud.ip, host));
+      await expect(page.getByRole("banner").getByRole("status")).toContainText("live");
+      await page.goto(`http://${host}:${foreign.address().port}/`);
+      const devtools = await page.context().newCDPSession(page);
+      const statuses: number[] = [];
+      devtools.on("Network.responseReceivedExtraInfo", ({ statusCode }) => statuses.push(statusCode));
+      await devtools.send("Network.enable");
+      const root = `http://${host}:4746/ui/api`;
+      const stop = { method: "POST", body: '{"os-stop":null}' };
+      for (const [path, init] of Object.entries({
+        "/v1/instances": {},
+        [`/compute/v2.1/servers/${id}/action`]: stop,
+      })) {
+        const request = { ...init, mode: "no-cors", credentials: "include" };
+        await page.evaluate(([url, request]) => fetch(url, request).catch(() => {}), [root + path, request]);
+      }
+      await expect.poll(() => statuses.filter((status) => status !== 200)).toEqual([403, 403]);
+      expect((await cloud.api("demo", "GET", "/v1/operations")).operations.map(({ kind }) => kind)).toEqual(["create"]);
+    } finally {
+      await browser.close();
+      foreign.close().closeAllConnections();
+    }
+  });
+}
+
+test("a user without a project is told so", async ({ page, cloud }) => {
+  await cloud.sh("admin", "echo kilonova | kilonova user create -password-stdin ada");
+  await page.request.post(`${cloud.url}/ui/session`, { data: { user: "ada", password: "kilonova" } });
+  await page.goto(`${cloud.url}/ui/`);
+  await expect(page.getByText("You have no project yet.")).toBeVisible();
+  await audit(page, "no-project");
+  await expect(page.getByRole("alert")).toHaveCount(0);
 });
 
 test("a reader sees no other project, and is told which rule forbids a button", async ({ page, open, cloud }) => {

@@ -38,6 +38,7 @@ export interface Network extends Named {
 }
 
 export interface Port extends Named {
+  project_id: string;
   network_id: string;
   status: string;
   mac_address: string;
@@ -91,9 +92,9 @@ export const networking = async <T>(collection: string, filter: Record<string, s
   me().services.network ? list<T>(`${network}/${collection}${query(filter)}`, collection.replaceAll("-", "_")) : [];
 
 /** Those that the project can use. An administrator's list has all others too. */
-export const networks = async () =>
+export const networks = async (project = projectId()) =>
   (await networking<Network>("networks", {})).filter(
-    (n) => n.project_id === projectId() || n.shared || n["router:external"],
+    (n) => n.project_id === project || n.shared || n["router:external"],
   );
 
 export const floatingIPs = (project = projectId()) => networking<FloatingIP>("floatingips", { project_id: project });

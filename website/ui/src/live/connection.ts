@@ -17,7 +17,10 @@ export function listen(listener: (message: Message) => void): () => void {
 }
 
 function receive(message: Message) {
-  if (message.type === "open") lostSince.value = 0;
+  if (message.type === "open") {
+    lostSince.value = 0;
+    expired.value = false; // the worker may have repeated a refusal from before a login
+  }
   if (message.type === "lost") {
     lostSince.value = message.since;
     if (message.unauthorized) expired.value = true;

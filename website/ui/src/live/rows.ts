@@ -9,6 +9,7 @@ import type { Message } from "./stream";
 /** Beyond this the server has to filter. */
 export const maxRows = 100_000;
 const firstRows = 200;
+const retryPause = 2000;
 
 /** Reads a list with view=columns. */
 export async function readRows<Row>(table: string, filter: Record<string, string | number | undefined>) {
@@ -56,20 +57,31 @@ class Rows<Row extends { id: string }> {
   private start() {
     this.started = true;
     // A short list shows at once. The whole one must be newer than the beginning of the stream.
-    let first: Promise<void> = this.read(firstRows);
+    let reading: Promise<unknown> = this.read(firstRows);
+    let complete = false;
     const readAll = () => {
-      first = first.then(() => this.read(maxRows));
+      reading = reading.then(async () => {
+        if (complete || lostSince.peek() !== 0) return;
+        complete = true; // unless the stream begins anew meanwhile
+        if (await this.read(maxRows)) return;
+        complete = false;
+        setTimeout(readAll, retryPause);
+      });
     };
-    if (lostSince.peek() === 0) readAll();
+    readAll();
     listen((message) => {
-      if (message.type === "open" && (message.fresh || this.error.peek())) readAll();
+      if (message.type === "open") {
+        complete &&= !message.fresh;
+        readAll();
+      }
       if (message.type !== "commit") return;
       this.meanwhile?.push(message);
       if (this.apply(message)) this.publish();
     });
   }
 
-  private async read(limit: number) {
+  /** Reports whether it has succeeded. */
+  private async read(limit: number): Promise<boolean> {
     this.meanwhile = [];
     try {
       const { rows, total, index } = await readRows<Row>(this.table, { limit });
@@ -86,6 +98,7 @@ class Rows<Row extends { id: string }> {
       this.error.value = error;
     }
     this.meanwhile = undefined;
+    return !this.error.peek();
   }
 
   private apply({ index, events }: Commit): boolean {

@@ -7,6 +7,7 @@ import { images, networks } from "../api/openstack";
 import { me, type Named } from "../api/session";
 import type { InstanceRow } from "../api/types";
 import { hosts, readRows } from "../live/rows";
+import { inProject } from "../pages/operations/recent";
 import { go, href } from "../router";
 import { closeDialog, show } from "../widgets/dialog";
 import { Failure } from "../widgets/page";
@@ -17,6 +18,7 @@ interface Hit {
   name: string;
   detail?: string;
   id?: string;
+  project?: string;
   to: string;
 }
 
@@ -60,9 +62,9 @@ async function search(typed: string, others: Promise<Hit[]>): Promise<Hit[]> {
     ...[...commands(), ...machines, ...(await others)]
       .filter((hit: Hit) => hit.name?.toLowerCase().includes(text) || hit.id?.startsWith(text))
       .slice(0, 50),
-    ...rows.map(({ id, name, addresses, floating, host }) => {
-      const detail = [...addresses, ...floating, host].join(" ");
-      return { kind: "instance", id, name, detail, to: href("instances", id) };
+    ...rows.map(({ id, name, addresses, host, project_id: project }) => {
+      const detail = [...addresses, host].join(" ");
+      return { kind: "instance", id, name, detail, project, to: href("instances", id) };
     }),
   ];
   const rank = ({ name, kind, detail }: Hit) =>
@@ -121,7 +123,9 @@ function Palette() {
           <div key={hit.to + hit.id} id={id + i} role="option" aria-selected={i === active} onClick={() => open(hit)}>
             <span>{hit.name || hit.id}</span>
             <small>{hit.detail}</small>
-            <small>{hit.kind}</small>
+            <small>
+              {hit.kind} {inProject(hit.project)}
+            </small>
           </div>
         ))}
       </div>

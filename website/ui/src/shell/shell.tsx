@@ -42,7 +42,7 @@ function Header() {
         Search<span> or do…</span> <kbd>Ctrl K</kbd>
       </button>
       <span class="connection" role="status">
-        {lostSince.value === 0 ? <State is="live" tone="good" /> : <State is="connecting" tone="warn" />}
+        {lostSince.value === 0 ? <State is="live" tone="good" /> : project && <State is="connecting" tone="warn" />}
       </span>
       <Menu text={user.name}>
         {Object.entries(themes).map(([name, theme]) => (
@@ -88,7 +88,7 @@ export function Shell() {
   const route = routes().find((r) => r.name === name);
   const main = useRef<HTMLElement>(null);
   useLayoutEffect(() => {
-    connect(me());
+    if (me().project) connect(me()); // a stream is a project's
     addEventListener("keydown", pressKey);
   }, []);
   // After a change of the page, the keyboard goes on in the new one.

@@ -1,6 +1,6 @@
 // The fields of forms. The browser keeps what was typed; a form reads it by the fields' names.
 import type { ComponentChildren, InputHTMLAttributes } from "preact";
-import { useId } from "preact/hooks";
+import { useId, useState } from "preact/hooks";
 
 interface Labelled {
   label: string;
@@ -44,26 +44,29 @@ export const TextArea = (props: Labelled & { rows?: number; required?: boolean; 
 export type Option = string | { id: string; name: string };
 
 /** none is the text of an empty choice. Without it one is required. */
-export const Select = (props: Labelled & { options: Option[]; none?: string; initial?: string }) => (
-  <Frame {...props}>
-    {(control) => (
-      <select {...control} required={!props.none}>
-        {props.none && <option value="">{props.none}</option>}
-        {props.options
-          .map((option) => (typeof option === "string" ? { id: option, name: option } : option))
-          .map(({ id, name }) => (
-            <option
-              key={id}
-              value={id}
-              ref={(option) => void (option && id === props.initial && option.setAttribute("selected", ""))}
-            >
-              {name || id}
-            </option>
-          ))}
-      </select>
-    )}
-  </Frame>
-);
+export function Select(props: Labelled & { options: Option[]; none?: string; initial?: string }) {
+  const [initial] = useState(props.initial); // a list that is read again must not change the choice
+  return (
+    <Frame {...props}>
+      {(control) => (
+        <select {...control} required={!props.none}>
+          {props.none && <option value="">{props.none}</option>}
+          {props.options
+            .map((option) => (typeof option === "string" ? { id: option, name: option } : option))
+            .map(({ id, name }) => (
+              <option
+                key={id}
+                value={id}
+                ref={(option) => void (option && id === initial && option.setAttribute("selected", ""))}
+              >
+                {name || id}
+              </option>
+            ))}
+        </select>
+      )}
+    </Frame>
+  );
+}
 
 export const Check = ({ label, name, initial }: Labelled & { initial?: boolean }) => (
   <label class="check">
@@ -92,3 +95,13 @@ export class Values {
     return value instanceof File && value.name ? value : undefined;
   }
 }
+
+export const linesOf = (text: string) =>
+  text
+    .split("\n")
+    .map((line) => line.trim())
+    .filter(Boolean);
+
+/** Reads lines of the form NAME=VALUE. */
+export const pairsOf = (text: string): Record<string, string> =>
+  Object.fromEntries(linesOf(text).map((line) => [line.split("=", 1)[0], line.split("=").slice(1).join("=")]));

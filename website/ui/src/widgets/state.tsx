@@ -22,15 +22,24 @@ export function State({ is, tone, children }: { is: string; tone?: Tone; childre
   );
 }
 
-/** A bar of what is used. A limit below 0 is none. */
-export function Meter(props: { label: string; used: number; limit: number; unit?: (n: number) => string }) {
-  const { label, used, limit, unit = count } = props;
+interface MeterProps {
+  label: string;
+  used: number;
+  /** Below 0 is none. */
+  limit: number;
+  unit?: (n: number) => string;
+  /** A full bar is the goal, and no warning. */
+  progress?: boolean;
+}
+
+/** A bar of what is used. */
+export function Meter({ label, used, limit, unit = count, progress }: MeterProps) {
   const share = limit > 0 ? Math.min(1, used / limit) : 0;
   return (
     <div class="meter">
       <span>{label}</span>
       <span class="muted">{limit < 0 ? `${unit(used)}, no limit` : `${unit(used)} of ${unit(limit)}`}</span>
-      <div class={`bar ${share >= 0.9 ? "warn" : ""}`} hidden={limit < 0}>
+      <div class={`bar ${share >= 0.9 && !progress ? "warn" : ""}`} hidden={limit < 0}>
         <div style={{ width: `${100 * share}%` }} />
       </div>
     </div>

@@ -1,32 +1,26 @@
 import { type Change, operands, perform } from "../../api/change";
 import { list, send } from "../../api/http";
 import { compute, type Flavor } from "../../api/openstack";
+import { deletion, orDelete, post } from "../../api/rest";
 import { count, gibibytes, mebibytes } from "../../format";
 import { useLoad } from "../../live/load";
 import { Button } from "../../widgets/button";
 import { ask, askDelete } from "../../widgets/dialog";
-import { Input, TextArea, type Values } from "../../widgets/field";
+import { Input, linesOf, pairsOf, TextArea, type Values } from "../../widgets/field";
 import { Await, Empty } from "../../widgets/page";
 import { Table } from "../../widgets/table";
 import { ruleOf } from "../instances/actions";
 
 const path = `${compute}/flavors`;
 
-const specsIn = (values: Values) =>
-  values
-    .text("specs")
-    .split("\n")
-    .map((line) => line.trim())
-    .filter(Boolean);
-
 function creation(values: Values): Change {
   const name = values.text("name");
   const [vcpus, ram, disk] = ["vcpus", "ram", "disk"].map(values.number);
-  const specs = specsIn(values);
-  const extra_specs = Object.fromEntries(specs.map((spec) => spec.split(/=(.*)/, 2)));
+  const specs = linesOf(values.text("specs"));
+  const extra_specs = pairsOf(values.text("specs"));
   const addSpecs = ([answer]: unknown[]) => {
     const { id } = (answer as { flavor: Flavor }).flavor;
-    return send({ method: "POST", path: `${path}/${id}/os-extra_specs`, body: { extra_specs } });
+    return orDelete(`${path}/${id}`, () => send(post(`${path}/${id}/os-extra_specs`, { extra_specs })));
   };
   const flags = (flag: string) => specs.map((spec) => `${flag}=${spec}`);
   return {
@@ -66,7 +60,7 @@ const create = () =>
     ),
     change: creation,
     run: (change, values) => {
-      const bad = specsIn(values).find((spec) => spec.indexOf("=") < 1);
+      const bad = linesOf(values.text("specs")).find((spec) => spec.indexOf("=") < 1);
       if (bad) throw new Error(`The extra spec “${bad}” is not KEY=VALUE.`);
       return perform(change);
     },
@@ -79,15 +73,7 @@ export const CreateFlavor = () => (
 );
 
 const remove = ({ id, name }: Flavor) =>
-  askDelete(
-    `the flavor ${name}`,
-    {
-      requests: [{ method: "DELETE", path: `${path}/${encodeURIComponent(id)}` }],
-      kilonova: [["flavor", "delete", operands(id)]],
-      openstack: [["flavor", "delete", operands(id)]],
-    },
-    "Its instances keep their size.",
-  );
+  askDelete(`the flavor ${name}`, deletion(path, id, "flavor"), "Its instances keep their size.");
 
 export const Flavors = () => (
   <Await {...useLoad(() => list<Flavor>(`${path}/detail?is_public=None&sort_key=memory_mb`, "flavors"))}>

@@ -1,6 +1,7 @@
 // A request with a password is sent by a change's follow, which "Copy as" never shows. The commands ask for it.
 import { type Change, operands, option, perform } from "../../api/change";
 import { send } from "../../api/http";
+import { orDelete } from "../../api/rest";
 import { me, type Named } from "../../api/session";
 import { useLoad } from "../../live/load";
 import { Button } from "../../widgets/button";
@@ -23,7 +24,8 @@ function creation(values: Values): Change {
     requests: [],
     follow: async () => {
       const { id } = (await send<{ user: Named }>({ method: "POST", path: pathOf("user"), body: { user } })).user;
-      if (project) await perform(granting({ project, role, holder: "user", id }, true));
+      if (project)
+        await orDelete(pathOf("user", id), () => perform(granting({ project, role, holder: "user", id }, true)));
     },
     kilonova: [["user", "create", option("-email", email), membership, operands(name)]],
     openstack: [

@@ -126,7 +126,7 @@ export function DrainProgress({ row }: { row: HostRow }) {
     <Card title={row.draining ? "Emptying" : "Last emptying"} tools={tools}>
       <Failure error={error} />
       {drain.reason && <p>{drain.reason}</p>}
-      <Meter label="Moved" used={doneIn(items)} limit={items.length} />
+      <Meter label="Moved" used={doneIn(items)} limit={items.length} progress />
       <Table
         label="Moves"
         rows={items}

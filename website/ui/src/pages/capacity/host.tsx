@@ -96,7 +96,7 @@ function Summary({ row, host }: { row: HostRow; host?: Host }) {
       <>
         <State {...stateOf(row)} />{" "}
         <span class="muted">
-          {stateOf(row).is !== row.status && `${row.status} `}for <Age of={status_at} />
+          {stateOf(row).is !== row.status && `and ${row.status} `}for <Age of={status_at} />
         </span>
       </>
     ),

@@ -136,7 +136,7 @@ function Preview({ choices: { sizes, quota }, wish }: { choices: Choices; wish: 
 
 export function Create() {
   const form = useRef<HTMLFormElement>(null);
-  const { data: choices, error } = useLoad(readChoices, ["images", "networks", "security_groups"]);
+  const { data: choices, error } = useLoad(readChoices, ["images", "networks", "security_groups"], [], 2000);
   const suggested = useMemo(() => `vm-${Math.random().toString(36).slice(2, 6)}`, []);
   const [wish, setWish] = useState(wishOf(new Values()));
   const [state, setState] = useState<{ busy?: boolean; error?: unknown }>({});

@@ -1,8 +1,8 @@
 // The volumes of an instance.
-import { type Change, perform } from "../../api/change";
+import type { Change } from "../../api/change";
 import { list, query } from "../../api/http";
 import { compute } from "../../api/openstack";
-import { me } from "../../api/session";
+import { me, type Named } from "../../api/session";
 import type { Instance, Volume } from "../../api/types";
 import { gibibytes } from "../../format";
 import { useLoad } from "../../live/load";
@@ -27,11 +27,17 @@ export const attachment = (instance: string, volumeId: string): Change => ({
   openstack: [["server", "add", "volume", instance, volumeId]],
 });
 
-export const detachment = (instance: string, volumeId: string): Change => ({
-  requests: [{ method: "DELETE", path: `${compute}/servers/${instance}/os-volume_attachments/${volumeId}` }],
-  kilonova: [["volume", "detach", volumeId]],
-  openstack: [["server", "remove", "volume", instance, volumeId]],
-});
+export const askDetach = ({ id, name }: Volume, instance: Named) =>
+  ask({
+    title: `Detach ${name || id} from ${instance.name}?`,
+    verb: "Detach",
+    body: <p>Unmount it in the guest first, or data that is not written yet is lost.</p>,
+    change: () => ({
+      requests: [{ method: "DELETE", path: `${compute}/servers/${instance.id}/os-volume_attachments/${id}` }],
+      kilonova: [["volume", "detach", id, instance.id]],
+      openstack: [["server", "remove", "volume", instance.id, id]],
+    }),
+  });
 
 export function Disks({ instance: { id, name, project_id } }: { instance: Instance }) {
   const path = `/v1/volumes${query({ project: me().admin && project_id })}`;
@@ -69,11 +75,8 @@ export function Disks({ instance: { id, name, project_id } }: { instance: Instan
               Size: (volume) => gibibytes(volume.size_gib),
               Health: (volume) => <State is={volume.health} />,
               Actions: (volume) => (
-                <Button
-                  rule={ruleOf("os-volumes-attachments:delete")}
-                  onClick={() => perform(detachment(id, volume.id))}
-                >
-                  Detach
+                <Button rule={ruleOf("os-volumes-attachments:delete")} onClick={() => askDetach(volume, { id, name })}>
+                  Detach…
                 </Button>
               ),
             }}

@@ -52,7 +52,15 @@ async function rebuild({ id, name, image_id }: Instance) {
     title: `Rebuild ${name}`,
     verb: "Rebuild",
     danger: true,
-    body: (
+    body: !me().services.image ? (
+      <Input
+        label="Image"
+        name="image"
+        hint="Its id in Glance. All data on the root disk is lost."
+        defaultValue={image_id}
+        required
+      />
+    ) : (
       <Select
         label="Image"
         name="image"

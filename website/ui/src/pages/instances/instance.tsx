@@ -9,6 +9,7 @@ import type { Event } from "../../live/stream";
 import { go, href } from "../../router";
 import { Menu } from "../../widgets/button";
 import { Await, Card, Empty, Facts, Failure, Page, Tabs } from "../../widgets/page";
+import { inProject } from "../operations/recent";
 import { ActionButtons, CopyActions, common, others, remove } from "./actions";
 import { Console, Log } from "./console";
 import { Disks } from "./disks";
@@ -74,7 +75,7 @@ function Summary({ instance }: Props) {
   const facts = {
     Size: `${flavor.name}: ${sizeOf({ vcpus: flavor.vcpus, ram: flavor.memory_mib, disk: flavor.root_gib })}`,
     Image: imageName || image_id,
-    Addresses: row?.addresses.join(", "),
+    Addresses: row?.addresses.filter((address) => !row.floating.includes(address)).join(", "),
     "Floating IPs": row?.floating.join(", "),
     Key: instance.key_name,
     Zone: instance.zone,
@@ -127,7 +128,11 @@ export function InstancePage({ id, tab }: { id: string; tab: string }) {
   }
   const { name, vm_state: state, task_state: task, progress, locked, host } = instance;
   const targets = [{ id, name, state, locked }];
-  const View = Object.entries(tabs).find(([title]) => title.toLowerCase() === tab)?.[1] ?? Summary;
+  const { network, volume } = me().services; // the page cannot read an external Neutron or Cinder
+  const views = Object.entries(tabs).filter(
+    ([, view]) => (view !== Interfaces || network) && (view !== Disks || volume),
+  );
+  const View = views.find(([title]) => title.toLowerCase() === tab)?.[1] ?? Summary;
   const tools = (
     <>
       <ActionButtons actions={common} targets={targets} />
@@ -143,7 +148,12 @@ export function InstancePage({ id, tab }: { id: string; tab: string }) {
   );
   const beside = (
     <span role="status">
-      <InstanceState {...{ state, task, progress }} /> {host && <span class="muted">on {host}</span>}
+      <InstanceState {...{ state, task, progress }} />{" "}
+      {host && (
+        <span class="muted">
+          on {host} {inProject(instance.project_id)}
+        </span>
+      )}
     </span>
   );
   return (
@@ -155,9 +165,7 @@ export function InstancePage({ id, tab }: { id: string; tab: string }) {
       {state === "error" && <Why instance={instance} />}
       <Tabs
         current={tab}
-        links={Object.fromEntries(
-          Object.keys(tabs).map((title) => [title, href("instances", id, title.toLowerCase())]),
-        )}
+        links={Object.fromEntries(views.map(([title]) => [title, href("instances", id, title.toLowerCase())]))}
       />
       <View instance={instance} />
     </Page>

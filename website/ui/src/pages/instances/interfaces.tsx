@@ -1,7 +1,7 @@
 // The ports of an instance, with their floating IPs and security groups.
-import { type Change, perform } from "../../api/change";
+import { type Change, option, perform } from "../../api/change";
 import { compute, type FloatingIP, floatingIPs, network, networking, networks, type Port } from "../../api/openstack";
-import type { Named } from "../../api/session";
+import { type Named, projectId } from "../../api/session";
 import type { Instance } from "../../api/types";
 import { useLoad } from "../../live/load";
 import { Button, Menu } from "../../widgets/button";
@@ -10,21 +10,20 @@ import { Select } from "../../widgets/field";
 import { Await, Card, Empty } from "../../widgets/page";
 import { State } from "../../widgets/state";
 import { Table } from "../../widgets/table";
+import { nameIn, pace, within } from "../networks/topology";
 import { ruleOf } from "./actions";
 
 async function read({ id, project_id }: Instance) {
   const [ports, floating, usable, groups] = await Promise.all([
     networking<Port>("ports", { device_id: id }),
     floatingIPs(project_id),
-    networks(),
+    networks(project_id),
     networking<Named>("security-groups", { project_id }),
   ]);
   return { ports, floating, networks: usable, groups };
 }
 
 type Data = Awaited<ReturnType<typeof read>>;
-
-const nameIn = (items: Named[], id: string) => items.find((item) => item.id === id)?.name ?? id;
 
 export const lead = (floating: FloatingIP, port?: Port): Change => ({
   requests: [
@@ -65,18 +64,19 @@ function addFloatingIP(port: Port, data: Data) {
       const from = values.text("from");
       const old = free.find(({ id }) => id === from);
       if (old) return lead(old, port);
+      const owner = port.project_id === projectId() ? undefined : port.project_id;
       return {
         requests: [
           {
             method: "POST",
             path: `${network}/floatingips`,
-            body: { floatingip: { floating_network_id: from, port_id: port.id } },
+            body: { floatingip: { floating_network_id: from, port_id: port.id, project_id: owner } },
           },
         ],
-        kilonova: [
-          ["floating-ip", "create", `-network=${from}`, `-instance=${port.device_id}`, `-interface=${port.id}`],
-        ],
-        openstack: [["floating", "ip", "create", `--port=${port.id}`, from]],
+        kilonova: owner
+          ? undefined
+          : [["floating-ip", "create", `-network=${from}`, `-instance=${port.device_id}`, `-interface=${port.id}`]],
+        openstack: [["floating", "ip", "create", `--port=${port.id}`, option("--project", owner), from]],
       };
     },
   });
@@ -92,7 +92,8 @@ const setGroups = (port: Port, { groups }: Data) =>
       </label>
     )),
     change: (values) => {
-      const ids = groups.map(({ id }) => id).filter(values.checked);
+      const offered = groups.map(({ id }) => id);
+      const ids = [...offered.filter(values.checked), ...port.security_groups.filter((id) => !offered.includes(id))];
       return {
         requests: [{ method: "PUT", path: `${network}/ports/${port.id}`, body: { port: { security_groups: ids } } }],
         openstack: [["port", "set", "--no-security-group", ids.map((id) => `--security-group=${id}`), port.id]],
@@ -134,7 +135,9 @@ const disconnect = ({ id, device_id, fixed_ips }: Port) =>
 export function Interfaces({ instance }: { instance: Instance }) {
   const loaded = useLoad(
     () => read(instance),
-    ({ table, entity }) => table === "floating_ips" || table === "ports" || entity.id === instance.id,
+    (event) => within(instance.project_id, ["floating_ips", "ports"])(event) || event.entity.id === instance.id,
+    [],
+    pace,
   );
   const { data } = loaded;
   const floatingOf = (port: Port) => data?.floating.find(({ port_id }) => port_id === port.id);

@@ -1,19 +1,20 @@
 import { useMemo, useState } from "preact/hooks";
 import { me, projectId } from "../../api/session";
 import type { InstanceRow } from "../../api/types";
-import { age, count } from "../../format";
+import { count } from "../../format";
 import { useLoad } from "../../live/load";
-import { instances, maxRows, readRows } from "../../live/rows";
+import { hosts, instances, maxRows, readRows } from "../../live/rows";
 import { go, href, parameter, setParameter } from "../../router";
 import { Button, Menu } from "../../widgets/button";
 import { type Column, Grid } from "../../widgets/grid";
 import { Await, Empty, Page } from "../../widgets/page";
 import { Filter, NoMatch } from "../../widgets/table";
+import { Age, nameOf } from "../operations/recent";
 import { ActionButtons, CopyActions, common, move, others, remove, ruleOf } from "./actions";
-import { matcher, termsOf } from "./filter";
+import { matcher, serverFilter } from "./filter";
 import { InstanceState } from "./status";
 
-const Age = ({ of }: { of: number }) => <>{age(of)}</>;
+const Project = ({ id }: { id: string }) => <>{nameOf("project", id) || id.slice(0, 8)}</>;
 
 type Sortable = Column<InstanceRow> & { key: (row: InstanceRow) => string | number; operator?: boolean };
 
@@ -46,9 +47,10 @@ const columns: Sortable[] = [
       </>
     ),
   },
-  text("Address", "minmax(8rem, 1.8fr)", (row) => [...row.floating, ...row.addresses].join(", ")),
+  text("Address", "minmax(8rem, 1.8fr)", (row) => [...new Set([...row.floating, ...row.addresses])].join(", ")),
   text("Flavor", "minmax(6rem, 1fr)", (row) => row.flavor),
   { ...text("Host", "minmax(6rem, 1fr)", (row) => row.host), operator: true },
+  { ...text("Project", "minmax(6rem, 1fr)", (row) => row.project_id), cell: (row) => <Project id={row.project_id} /> },
   text("Zone", "minmax(4rem, 1fr)", (row) => row.zone),
   text("Tags", "minmax(4rem, 1fr)", (row) => row.tags.join(", ")),
   { heading: "Age", width: "5rem", key: (row) => -row.created, cell: (row) => <Age of={row.created} /> },
@@ -65,24 +67,24 @@ function sorted(rows: InstanceRow[], sort: string): InstanceRow[] {
   return keyed.map(({ row }) => row);
 }
 
-/** While the tab has only a part of the instances, the server filters, by what it understands of the filter. */
-function useRows(filter: string, project: string): InstanceRow[] | undefined {
+/** While the tab has only the newest instances, the server finds the older ones, by what it understands of the filter. */
+function useRows(filter: string, project: string) {
   const partial = instances.missing.value > 0 && (filter !== "" || (me().admin && project !== ""));
+  const wanted = partial && { ...serverFilter(filter), project: me().admin ? project : "", limit: maxRows / 10 };
   const found = useLoad(
-    async () => {
-      if (!partial) return undefined;
-      const terms = Object.fromEntries(termsOf(filter));
-      const wanted = { text: terms[""], state: terms.state, project: me().admin ? project : "", limit: maxRows / 10 };
-      return (await readRows<InstanceRow>("instances", wanted)).rows;
-    },
+    async () => (wanted ? readRows<InstanceRow>("instances", wanted) : undefined),
     partial ? ["instances"] : [],
-    [partial, partial && filter, project],
+    [wanted],
+    10_000,
   );
-  const all = found.data ?? instances.all;
-  return useMemo(() => {
+  const held = instances.all;
+  const rows = useMemo(() => {
+    const all = found.data ? held?.concat(found.data.rows.filter(({ id }) => !instances.find(id))) : held;
     const matches = matcher(filter);
     return filter || project ? all?.filter((row) => (!project || row.project_id === project) && matches(row)) : all;
-  }, [all, filter, project]);
+  }, [held, found.data, filter, project, filter.includes("host:") && me().admin && hosts.all?.length]);
+  const complete = !!found.data && found.data.total === found.data.rows.length;
+  return { rows, error: instances.error.value ?? found.error, unseen: complete ? 0 : instances.missing.value };
 }
 
 export const CreateButton = () => (
@@ -93,12 +95,14 @@ export const CreateButton = () => (
 
 export function InstanceList() {
   const [filter, sort, everywhere] = [parameter("q"), parameter("sort"), me().admin && parameter("projects") === "all"];
-  const matching = useRows(filter, everywhere ? "" : projectId());
+  const { rows: matching, error, unseen } = useRows(filter, everywhere ? "" : projectId());
   const rows = useMemo(() => matching && sorted(matching, sort), [matching, sort]);
   const [chosen, setChosen] = useState(new Set<string>());
   const [hidden, setHidden] = useState(localStorage.getItem("hidden-columns") ?? "Zone Tags");
   const targets = useMemo(() => (chosen.size > 0 && rows?.filter(({ id }) => chosen.has(id))) || [], [rows, chosen]);
-  const offered = columns.filter(({ operator }) => !operator || me().admin);
+  const offered = columns.filter(({ heading, operator }) =>
+    heading === "Project" ? everywhere : !operator || me().admin,
+  );
   const toggle = (heading: string) => {
     const next = hidden.includes(heading) ? hidden.replace(heading, "") : `${hidden} ${heading}`;
     localStorage.setItem("hidden-columns", next.trim());
@@ -127,16 +131,15 @@ export function InstanceList() {
       <CreateButton />
     </>
   );
-  const more = instances.missing.value;
   const beside = rows && (
     <span class="muted" role="status">
       {count(rows.length)}
-      {more > 0 && `; ${count(more)} older ones are searched on the server`}
+      {unseen > 0 && `; ${count(unseen)} older ones need a narrower filter by name, address or state`}
     </span>
   );
   return (
     <Page title="Instances" beside={beside} tools={tools}>
-      <Await data={rows} error={instances.error.value}>
+      <Await data={rows} error={error}>
         {(shown) => {
           if (shown.length === 0 && filter) return <NoMatch />;
           if (shown.length === 0) {

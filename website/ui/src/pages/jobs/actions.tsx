@@ -5,8 +5,7 @@ import type { Job, JobGroup, SlotLog } from "../../api/types";
 import { go, href } from "../../router";
 import { Button } from "../../widgets/button";
 import { ask, closeDialog, show } from "../../widgets/dialog";
-import { Check, Input, TextArea } from "../../widgets/field";
-import { linesOf, pairsOf } from "./file";
+import { Check, Input, linesOf, pairsOf, TextArea } from "../../widgets/field";
 import { jobPath } from "./parts";
 
 /** An action below a job, which has the same name as its command. words follow that name. */

@@ -9,7 +9,7 @@ import { useLoad } from "../../live/load";
 import { go, href, parameter } from "../../router";
 import { Button } from "../../widgets/button";
 import { CopyAs } from "../../widgets/copy";
-import { TextArea, Values } from "../../widgets/field";
+import { linesOf, pairsOf, TextArea, Values } from "../../widgets/field";
 import { Await, Card, Empty, Failure, Page } from "../../widgets/page";
 import { Meter, State } from "../../widgets/state";
 import { TextOrFile } from "../../widgets/textfile";
@@ -42,16 +42,6 @@ const example = `job "example" {
 `;
 
 const typingPause = 300;
-
-export const linesOf = (text: string) =>
-  text
-    .split("\n")
-    .map((line) => line.trim())
-    .filter(Boolean);
-
-/** Reads lines of the form NAME=VALUE. */
-export const pairsOf = (text: string): Record<string, string> =>
-  Object.fromEntries(linesOf(text).map((line) => [line.split("=", 1)[0], line.split("=").slice(1).join("=")]));
 
 async function readPlan({ text, variables }: Source, signal: AbortSignal) {
   await new Promise((resolve) => setTimeout(resolve, typingPause));

@@ -21,7 +21,7 @@ import { State } from "../../widgets/state";
 import { Table } from "../../widgets/table";
 import { lead } from "../instances/interfaces";
 import { Frame } from "./frame";
-import { nameIn } from "./topology";
+import { nameIn, pace } from "./topology";
 
 const path = `${network}/floatingips`;
 
@@ -96,7 +96,7 @@ function Target({ floating }: { floating: FloatingIP }) {
 }
 
 export function FloatingIPs() {
-  const loaded = useLoad(read, ["floating_ips", "networks"]);
+  const loaded = useLoad(read, ["floating_ips", "networks"], [], pace);
   const external = loaded.data?.external;
   const button = external && (
     <Button

@@ -1,9 +1,9 @@
-import { type Change, combine, operands, option } from "../../api/change";
-import { type Network, network } from "../../api/openstack";
+import { type Change, combine, operands, option, perform } from "../../api/change";
+import { type FloatingIP, type Network, network, networking } from "../../api/openstack";
 import { deletion, post, put } from "../../api/rest";
 import { projectId } from "../../api/session";
 import { Button, Menu } from "../../widgets/button";
-import { ask, askDelete } from "../../widgets/dialog";
+import { ask } from "../../widgets/dialog";
 import { Input, Select } from "../../widgets/field";
 import { Await, Empty } from "../../widgets/page";
 import { State } from "../../widgets/state";
@@ -79,13 +79,27 @@ const choose = (title: string, verb: string, options: Network[], change: (chosen
     },
   });
 
+const remove = (router: Router, topology: Topology) =>
+  ask({
+    title: `Delete the router ${router.name || router.id}?`,
+    verb: "Delete",
+    danger: true,
+    body: <p>Its networks stay, but no longer reach each other or the outside.</p>,
+    change: () => combine([unlinking(linksOf(router, topology)), deletion(path, router.id, "router")]),
+    // A router that cannot be deleted must keep its networks.
+    run: async (change) => {
+      const [user] = await networking<FloatingIP>("floatingips", { router_id: router.id });
+      if (user) throw new Error(`The floating IP ${user.floating_ip_address} needs the router. Detach it first.`);
+      return perform(change);
+    },
+  });
+
 function Actions({ router, topology }: { router: Router; topology: Topology }) {
   const name = router.name || router.id;
   const on = topology.networks.filter((n) => isOn(router, n, topology));
   const others = topology.networks.filter(
     (n) => !on.includes(n) && n.subnets.length > 0 && (n["router:external"] || n.project_id === projectId()),
   );
-  const removal = combine([unlinking(linksOf(router, topology)), deletion(path, router.id, "router")]);
   return (
     <Menu text="⋯" label={`Actions for ${name}`}>
       <Button
@@ -104,12 +118,7 @@ function Actions({ router, topology }: { router: Router; topology: Topology }) {
       >
         Disconnect a network…
       </Button>
-      <Button
-        rule="network/delete_router"
-        onClick={() =>
-          askDelete(`the router ${name}`, removal, "Its networks stay, but no longer reach each other or the outside.")
-        }
-      >
+      <Button rule="network/delete_router" onClick={() => remove(router, topology)}>
         Delete…
       </Button>
     </Menu>

@@ -4,6 +4,7 @@ import { network, networking, networks, type Port } from "../../api/openstack";
 import { put } from "../../api/rest";
 import { type Named, projectId } from "../../api/session";
 import { useLoad } from "../../live/load";
+import type { Event } from "../../live/stream";
 
 export interface Subnet extends Named {
   network_id: string;
@@ -30,7 +31,17 @@ async function read() {
 /** links are the ports of routers on their networks. */
 export type Topology = Awaited<ReturnType<typeof read>>;
 
-export const useTopology = () => useLoad(read, ["networks", "routers", "ports"]);
+/** Selects the events of one project. An administrator's stream has those of all. */
+export const within =
+  (project: string, tables: string[]) =>
+  ({ table, entity }: Event) =>
+    tables.includes(table) && entity.project_id === project;
+
+/** Ports change with every instance. */
+export const pace = 1000;
+
+export const useTopology = () =>
+  useLoad(read, (event) => event.table === "networks" || within(projectId(), ["routers", "ports"])(event), [], pace);
 
 export const nameIn = (items: Named[], id: string) => items.find((item) => item.id === id)?.name || id;
 

@@ -2,7 +2,7 @@
 import { type Signal, signal } from "@preact/signals";
 import { get, query } from "../../api/http";
 import { identity } from "../../api/openstack";
-import { me, type Named } from "../../api/session";
+import { me, type Named, projectId } from "../../api/session";
 import type { Operation } from "../../api/types";
 import { age, duration, millis, words } from "../../format";
 import { useLoad } from "../../live/load";
@@ -39,6 +39,9 @@ export function nameOf(kind: "user" | "project", id: string): string {
   if (own?.id === id) return own.name;
   return id && admin && services.identity ? lookUp(`${identity}/${kind}s/${id}`, (a) => a[kind]?.name ?? "") : "";
 }
+
+/** "in shop" for another project than the user's. */
+export const inProject = (id?: string) => (id && id !== projectId() ? `in ${nameOf("project", id) || id}` : "");
 
 /** The rows lack deleted instances, whose names the server has for a while. */
 export function instanceName(id: string): string {

@@ -7,7 +7,7 @@ import type { Volume } from "../../api/types";
 import { gibibytes } from "../../format";
 import { ask, askDelete } from "../../widgets/dialog";
 import { Input, Select, type Values } from "../../widgets/field";
-import { attachment, detachment } from "../instances/disks";
+import { attachment } from "../instances/disks";
 
 export interface Snapshot extends Named {
   volume_id: string;
@@ -99,14 +99,6 @@ export const askAttach = (volume: Volume, instances: Named[]) =>
     verb: "Attach",
     body: <Select label="Instance" name="instance" options={instances} />,
     change: (values) => attachment(values.text("instance"), volume.id),
-  });
-
-export const askDetach = (volume: Volume, instance: Named) =>
-  ask({
-    title: `Detach ${nameOf(volume)} from ${instance.name}?`,
-    verb: "Detach",
-    body: <p>Unmount it in the guest first, or data that is not written yet is lost.</p>,
-    change: () => ({ ...detachment(instance.id, volume.id), kilonova: [["volume", "detach", volume.id, instance.id]] }),
   });
 
 export const askExtend = (volume: Volume) =>

@@ -10,10 +10,10 @@ import { Await, Empty, Facts, Page, Tabs } from "../../widgets/page";
 import { State } from "../../widgets/state";
 import { Filter, Table } from "../../widgets/table";
 import { ruleOf } from "../instances/actions";
+import { askDetach } from "../instances/disks";
 import {
   askAttach,
   askCreate,
-  askDetach,
   askExtend,
   askRemove,
   askRemoveSnapshot,

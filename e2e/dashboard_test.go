@@ -17,6 +17,8 @@ func TestDashboardConsolesRealGuest(t *testing.T) {
 	t.Parallel()
 	a := newLibvirtDev(t)
 	a.configure("server {\n consoles { max_sessions_per_project = 2 }\n}\n")
+	a.restart()
+	a.waitReady()
 	s := newStock(t, a, "kilonova-admin")
 	s.run("image", "create", "--public", "--disk-format", "qcow2", "--file", guestImage(t), "mine")
 	s.run("flavor", "create", "--ram", "128", "--disk", "1", "--vcpus", "1", "small")

@@ -28,20 +28,18 @@ test("the screen and the serial line work inside the page, and end with the user
   await expect(page.getByRole("region", { name: "Console log" })).toContainText("<script>42");
   await page.getByRole("link", { name: "Console" }).click();
 
-  // The screen is pixels, so what is typed there writes to the serial line. A wrong login is tried again.
-  await press(page, "Screen");
+  // The screen is pixels, but the guest logs a login there. A wrong one is tried again.
   await expect(frame.getByRole("status")).toContainText("Connected");
   const id = page.url().match(/instances\/([^/]+)/)[1];
   const kilonova = (...words: string[]) => execFileSync(process.env.KILONOVA_BIN, words).toString();
   await frame.locator("canvas").click();
-  const lines = ["root", "kilonova", "expr 123123000 / 1000 | tee /dev/console /dev/ttyS0"];
   await expect(async () => {
-    for (const text of lines) {
+    for (const text of ["root", "kilonova"]) {
       const before = await frame.locator("canvas").screenshot();
       await enter(text);
       await expect.poll(async () => before.equals(await frame.locator("canvas").screenshot())).toBe(false);
     }
-    await expect.poll(() => kilonova("instance", "console", id), { timeout: 5000 }).toContain("123123");
+    await expect.poll(() => kilonova("instance", "console", id), { timeout: 5000 }).toContain("login on 'tty1'");
   }).toPass({ timeout: 120_000 });
   if (process.env.SCREENSHOTS) await page.screenshot({ path: `${process.env.SCREENSHOTS}/console.png` });
 

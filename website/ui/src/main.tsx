@@ -2,24 +2,30 @@ import { render } from "preact";
 import { ApiError } from "./api/http";
 import { logIn, resume, session } from "./api/session";
 import { go } from "./router";
-import { LoginPage } from "./shell/login";
+import { LoginPage, Waiting } from "./shell/login";
 import { applyTheme, Shell } from "./shell/shell";
 
-/** Uses the code in the link of `kilonova ui`, or else the cookie. It returns the error to show. */
-async function start(): Promise<unknown> {
-  const code = new URLSearchParams(location.hash.slice(1)).get("code");
-  let failure: unknown;
-  if (code) {
-    go(location.pathname + location.search, true);
-    failure = await logIn({ code }).catch((error: unknown) => error);
+const retryPause = 2000;
+
+/** Uses the cookie, if there is one, as soon as the cluster answers. */
+async function awaitSession() {
+  for (;;) {
+    const error = await resume().catch((error: unknown) => error);
+    if (!(error instanceof ApiError) || (error.status > 0 && error.status < 500)) return;
+    render(<Waiting failure={error} />, document.body);
+    await new Promise((resolve) => setTimeout(resolve, retryPause));
   }
-  if (session.value) return;
-  return resume().catch(
-    (error: unknown) => failure ?? (error instanceof ApiError && error.status === 401 ? undefined : error),
-  );
 }
 
+const codeOfLink = () => new URLSearchParams(location.hash.slice(1)).get("code");
+
+// A link that differs from the address only in its code loads no new page.
+addEventListener("hashchange", () => codeOfLink() && location.reload());
 applyTheme();
-const failure = await start();
+render(<Waiting />, document.body);
+const code = codeOfLink();
+if (code) go(location.pathname + location.search, true);
+const failure = code ? await logIn({ code }).catch((error: unknown) => error) : undefined;
+if (!session.value) await awaitSession();
 const App = () => (session.value ? <Shell /> : <LoginPage failure={failure} />);
 render(<App />, document.body);

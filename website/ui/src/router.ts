@@ -4,10 +4,16 @@ import { computed, signal } from "@preact/signals";
 const root = "/ui";
 const url = signal(new URL(location.href));
 
+function decode(part: string): string {
+  try {
+    return decodeURIComponent(part);
+  } catch {
+    return part; // names nothing
+  }
+}
+
 /** The parts of the path after /ui: ["instances", ID, "console"]. */
-export const segments = computed(() =>
-  url.value.pathname.slice(root.length).split("/").filter(Boolean).map(decodeURIComponent),
-);
+export const segments = computed(() => url.value.pathname.slice(root.length).split("/").filter(Boolean).map(decode));
 
 export const href = (...parts: string[]) => `${root}/${parts.map(encodeURIComponent).join("/")}`;
 

@@ -55,3 +55,16 @@ test("keys lead to every page, to each of its controls, and through its form", a
     await page.getByRole("main").focus(); // single keys do not count in a field
   }
 });
+
+test("an arrow enters the list, and Back closes a dialog", async ({ page, open, cloud }) => {
+  await cloud.run("demo", "web");
+  await open("demo", "keys");
+  await page.keyboard.type("gi");
+  await expect(page.getByRole("grid")).toBeVisible();
+  await page.keyboard.press("ArrowDown");
+  await page.keyboard.type("x?");
+  await expect(page.getByText("1 chosen")).toBeVisible();
+  await expect(page.getByRole("dialog")).toBeVisible();
+  await page.goBack();
+  await expect(page.getByRole("dialog")).toBeHidden();
+});

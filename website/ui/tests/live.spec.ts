@@ -62,3 +62,20 @@ test("a login in a new tab ends the dialog of an ended session", async ({ page, 
     await expect(tab.getByRole("dialog")).toBeHidden();
   }
 });
+
+test("a page that is opened without a leader waits for one", async ({ page, open }) => {
+  await open("demo", "instances");
+  await page.route("**/api/session", (route) => route.fulfill({ status: 503 }));
+  await page.reload();
+  await expect(page.getByRole("alert")).toContainText("has no leader");
+  await page.unrouteAll();
+  await expect(page.getByText("No instances in demo yet.")).toBeVisible();
+});
+
+test("a form keeps its choice when the list changes", async ({ page, open, cloud }) => {
+  await cloud.sh("demo", "kilonova network create -cidr 10.9.0.0/24 shop");
+  await open("demo", "instances/new");
+  await page.getByLabel("Network").selectOption("shop");
+  await cloud.sh("demo", "kilonova network delete shop");
+  await expect(page.getByLabel("Network").locator(":checked")).toHaveText("shop (gone)");
+});

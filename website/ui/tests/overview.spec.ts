@@ -64,6 +64,8 @@ test("a host that is down is fenced and evacuated", async ({ page, open, cloud }
   await answer(page, "Evacuate", typed);
   await expect(region(page, "Instances on sim-1")).toContainText("It has no instances.");
   await expect(evacuation).toContainText("No instance is left");
+  await page.goto(`${cloud.url}/ui/instances`);
+  await expect(page.getByRole("row", { name: /db-\d active/ })).toHaveCount(2);
 });
 
 test("a user sees the project's instances, quota and failures", async ({ page, open, cloud }) => {

@@ -197,6 +197,7 @@ test("an upload that is refused or cancelled leaves no image", async ({ page, op
   await answer(page, "Upload");
   await visit(page, "Keys");
   await expect(tasks).toContainText("slow: uploading");
+  await expect(page.getByRole("button", { name: "Log out", includeHidden: true })).toBeDisabled();
   await visit(page, "Images");
   await press(page, "Cancel the upload of slow");
   await expect(tasks).toContainText("slow: upload cancelled");

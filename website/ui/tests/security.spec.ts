@@ -10,7 +10,7 @@ test("a login by form and by link, and its end", async ({ page, context, cloud }
   };
   await page.getByLabel("User").fill("demo");
   await logIn("wrong");
-  await expect(page.getByRole("alert")).toBeVisible();
+  await expect(page.getByRole("alert")).toContainText("is wrong");
   await audit(page, "login");
   await logIn("kilonova");
   await expect(page.getByRole("heading", { name: "Overview" })).toBeVisible();
@@ -155,4 +155,13 @@ test.describe(() => {
       0,
     ]);
   });
+});
+
+test("a link works in a tab that shows the login, and an odd address names nothing", async ({ page, cloud }) => {
+  await page.goto(`${cloud.url}/ui/`);
+  await expect(page.getByLabel("Password")).toBeVisible();
+  await page.goto(await cloud.sh("demo", "kilonova ui"));
+  await expect(page.getByText("No instances in demo yet.")).toBeVisible();
+  await page.goto(`${cloud.url}/ui/instances/%ff`);
+  await expect(page.getByText("This project has no such instance.")).toBeVisible();
 });

@@ -53,7 +53,8 @@ function line(program: string, words: Words): string {
 function curl(request: ApiRequest): string {
   const headers = Object.entries(headersOf(request)).flatMap(([name, value]) => ["-H", `${name}: ${value}`]);
   const body = request.body !== undefined && ["--data-raw", JSON.stringify(request.body)];
-  return line(`curl -fsS -H "X-Auth-Token: $OS_TOKEN"`, [
+  const trust = location.protocol === "https:" ? ` \${OS_CACERT:+--cacert "$OS_CACERT"}` : "";
+  return line(`curl -fsS${trust} -H "X-Auth-Token: $OS_TOKEN"`, [
     ["-X", request.method],
     headers,
     body,

@@ -8,6 +8,8 @@ export interface ApiRequest {
   /** As in the manual: /v1/instances, /compute/v2.1/servers. */
   path: string;
   body?: unknown;
+  /** Replaces the service's usual microversion. */
+  version?: string;
   signal?: AbortSignal;
 }
 
@@ -26,12 +28,12 @@ export class ApiError extends Error {
 /** Set when the server has refused the login. */
 export const expired = signal(false);
 
-const microversions: Record<string, string> = { compute: "compute 2.96", volume: "volume 3.71" };
+const microversions: Record<string, string> = { compute: "2.96", volume: "3.71" };
 
-export function headersOf({ method, path, body }: ApiRequest): Record<string, string> {
+export function headersOf({ method, path, body, version }: ApiRequest): Record<string, string> {
   const headers: Record<string, string> = {};
   const service = path.split("/")[1] ?? "";
-  if (microversions[service]) headers["OpenStack-API-Version"] = microversions[service];
+  if (microversions[service]) headers["OpenStack-API-Version"] = `${service} ${version ?? microversions[service]}`;
   if (body !== undefined) {
     const patch = service === "image" && method === "PATCH";
     headers["Content-Type"] = patch ? "application/openstack-images-v2.1-json-patch" : "application/json";

@@ -50,8 +50,10 @@ export function pressKey(event: KeyboardEvent) {
   if (document.querySelector("dialog[open]") || key === "Shift") return;
   const typing = (event.target as Element).matches("input:not([type=checkbox], [type=radio]), textarea, select");
   const route = previous === "g" ? routes().find((r) => r.key === key) : undefined;
+  const grid = document.querySelector<HTMLElement>("[role=grid]");
   let act: (() => void) | undefined;
   if ((ctrlKey || metaKey) && key === "k") act = openPalette;
+  else if (key === "ArrowDown" && grid && (event.target as Element).matches("main, #filter")) act = () => grid.focus();
   else if (!(ctrlKey || metaKey || altKey || typing) && singleKeys()) {
     act = route ? () => go(href(route.name)) : actions[key];
   }

@@ -8,6 +8,9 @@ const lacksPasscode = (error: unknown) =>
   error instanceof ApiError &&
   (error.body as { error?: { kind: string } } | undefined)?.error?.kind === "passcode_required";
 
+/** Keystone's one sentence for all wrong credentials. */
+const isRefusal = (error: unknown) => error instanceof ApiError && error.message.includes("requires authentication");
+
 /** The form of a login. After a session has ended it asks for the same user and project. */
 export function Login({ failure }: { failure?: unknown }) {
   const [state, setState] = useState<{ busy?: boolean; error?: unknown }>({ error: failure });
@@ -35,13 +38,24 @@ export function Login({ failure }: { failure?: unknown }) {
         <Input label="Project" name="project" defaultValue={project?.name} />
         <Input label="Passcode" name="passcode" inputMode="numeric" autocomplete="one-time-code" />
       </details>
-      <Failure error={state.error} />
+      <Failure error={isRefusal(state.error) ? "The user, password, project or passcode is wrong." : state.error} />
       <button type="submit" class="primary" aria-disabled={state.busy}>
         Log in
       </button>
     </form>
   );
 }
+
+export const Waiting = ({ failure }: { failure?: unknown }) => (
+  <main class="login">
+    <p class="loading">Loading…</p>
+    {!!failure && (
+      <p class="notice warn" role="alert">
+        The server is down, or its cluster has no leader. This page keeps trying.
+      </p>
+    )}
+  </main>
+);
 
 export const LoginPage = ({ failure }: { failure?: unknown }) => (
   <main class="login">

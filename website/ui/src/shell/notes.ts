@@ -9,6 +9,8 @@ export interface Note {
   tone: Tone;
   text: string;
   link?: { text: string; href: string };
+  /** The work fails if the session's token is revoked. */
+  needsSession?: boolean;
 }
 
 export const notes = signal<Note[]>([]);

@@ -11,6 +11,7 @@ import { Empty, Failure, Page } from "../widgets/page";
 import { State } from "../widgets/state";
 import { pressKey, showKeys } from "./keys";
 import { Login } from "./login";
+import { notes } from "./notes";
 import { openPalette } from "./palette";
 import { type Route, routes } from "./routes";
 import { Tasks } from "./tasks";
@@ -24,6 +25,8 @@ export function applyTheme(theme = localStorage.getItem("theme") ?? "") {
 
 function Header() {
   const { user, project, projects, region, version } = me();
+  const busy =
+    notes.value.some(({ needsSession }) => needsSession) && "Wait for the upload, or cancel it under Images.";
   return (
     <header>
       <a class="brand" href={href()}>
@@ -33,7 +36,7 @@ function Header() {
       <Menu text={project?.name ?? "No project"}>
         <small>Projects</small>
         {projects.map(({ id, name }) => (
-          <Button key={id} onClick={() => changeProject(id)}>
+          <Button key={id} off={busy} onClick={() => changeProject(id)}>
             {name}
           </Button>
         ))}
@@ -53,9 +56,11 @@ function Header() {
         <hr />
         <Button onClick={showKeys}>Keyboard</Button>
         <a href="/ui/licenses.txt" target="_blank" rel="noopener">
-          Licences
+          Licenses
         </a>
-        <Button onClick={logOut}>Log out</Button>
+        <Button off={busy} onClick={logOut}>
+          Log out
+        </Button>
         <small>Kilonova {version}</small>
       </Menu>
     </header>
@@ -115,7 +120,8 @@ export function Shell() {
       <main ref={main} tabIndex={0} class={since ? "old" : undefined}>
         {!!since && !expired.value && (
           <p class="notice warn" role="alert">
-            No connection to the server since {clock(since)}. What you see may be old; the page catches up by itself.
+            No connection to the server since {clock(since)}, or its cluster has no leader. What you see may be old; the
+            page catches up by itself.
           </p>
         )}
         {route ? (

@@ -46,6 +46,8 @@ export function closeDialog() {
   shown.value = null;
 }
 
+addEventListener("popstate", closeDialog);
+
 export function show(title: string, content: ComponentChildren, look?: string) {
   shown.value = (
     <Dialog key={serial++} title={title} onClose={closeDialog} look={look}>

@@ -1,6 +1,6 @@
 // The fields of forms. The browser keeps what was typed; a form reads it by the fields' names.
 import type { ComponentChildren, InputHTMLAttributes } from "preact";
-import { useId, useState } from "preact/hooks";
+import { useId, useRef, useState } from "preact/hooks";
 
 interface Labelled {
   label: string;
@@ -45,23 +45,28 @@ export type Option = string | { id: string; name: string };
 
 /** none is the text of an empty choice. Without it one is required. */
 export function Select(props: Labelled & { options: Option[]; none?: string; initial?: string }) {
-  const [initial] = useState(props.initial); // a list that is read again must not change the choice
+  // A list that is read again must not change the choice, even if that is gone.
+  const [initial] = useState(props.initial);
+  const select = useRef<HTMLSelectElement>(null);
+  const options = props.options.map((option) => (typeof option === "string" ? { id: option, name: option } : option));
+  const chosen = select.current?.selectedOptions[0];
+  if (chosen?.value && !options.some(({ id }) => id === chosen.value)) {
+    options.push({ id: chosen.value, name: chosen.text.replace(/( \(gone\))?$/, " (gone)") });
+  }
   return (
     <Frame {...props}>
       {(control) => (
-        <select {...control} required={!props.none}>
+        <select {...control} ref={select} required={!props.none}>
           {props.none && <option value="">{props.none}</option>}
-          {props.options
-            .map((option) => (typeof option === "string" ? { id: option, name: option } : option))
-            .map(({ id, name }) => (
-              <option
-                key={id}
-                value={id}
-                ref={(option) => void (option && id === initial && option.setAttribute("selected", ""))}
-              >
-                {name || id}
-              </option>
-            ))}
+          {options.map(({ id, name }) => (
+            <option
+              key={id}
+              value={id}
+              ref={(option) => void (option && id === initial && option.setAttribute("selected", ""))}
+            >
+              {name || id}
+            </option>
+          ))}
         </select>
       )}
     </Frame>
@@ -96,10 +101,11 @@ export class Values {
   }
 }
 
+/** Without empty lines, and without spaces at the ends and around the first "=". */
 export const linesOf = (text: string) =>
   text
     .split("\n")
-    .map((line) => line.trim())
+    .map((line) => line.trim().replace(/\s*=\s*/, "="))
     .filter(Boolean);
 
 /** Reads lines of the form NAME=VALUE. */

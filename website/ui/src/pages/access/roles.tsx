@@ -50,7 +50,12 @@ const remove = ({ id, name }: Item) =>
     verb: "Delete",
     danger: true,
     confirm: meanings.has(name) ? name : undefined,
-    body: <p>All users and groups lose it, in every project.</p>,
+    body: (
+      <p>
+        All users and groups lose it, in every project.{" "}
+        {name === "admin" && <strong>Nobody can administer the cloud afterwards.</strong>}
+      </p>
+    ),
     change: () => deletion("role", id),
   });
 

@@ -54,7 +54,7 @@ function Preview({ row, options }: { row: HostRow; options: DrainOptions }) {
                 rows={items}
                 empty={null}
                 columns={{
-                  Name: ({ name, id }) => name || id,
+                  Name: (item) => `${drain?.volumes?.includes(item) ? "volume " : ""}${item.name || item.id}`,
                   "Would go to": ({ state, host }) => (state === "done" ? host : <State is={state} tone="warn" />),
                   How: howOf,
                 }}

@@ -12,7 +12,7 @@ import { Check, Input } from "../../widgets/field";
 import { Await, Card, Empty } from "../../widgets/page";
 import { State } from "../../widgets/state";
 import { Table } from "../../widgets/table";
-import { act, ruleOf } from "../instances/actions";
+import { evacuation, ruleOf } from "../instances/actions";
 
 export const serviceRule = ruleOf("os-services:update");
 
@@ -69,7 +69,7 @@ function evacuate(host: Host, ready: FailoverInstance[]) {
         {losing > 0 && <strong>The local disks of {counted(losing, "instance")} are lost.</strong>}
       </p>
     ),
-    change: () => combine(ready.map(({ id }) => act(id, { evacuate: {} }, ["evacuate"], ["evacuate"]))),
+    change: () => combine(ready.map(({ id }) => evacuation(id))),
   });
 }
 

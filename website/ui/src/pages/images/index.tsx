@@ -26,7 +26,8 @@ function FailedImport({ id }: { id: string }) {
 function Status({ id, name, status, os_glance_failed_import }: Row) {
   const percent = uploads.value[id]?.percent;
   if (percent === undefined) {
-    return status === "queued" && os_glance_failed_import ? <FailedImport id={id} /> : <State is={status} />;
+    if (status !== "queued") return <State is={status} />;
+    return os_glance_failed_import ? <FailedImport id={id} /> : <State is="no data" />;
   }
   return (
     <div class="upload">

@@ -36,7 +36,7 @@ function transfer({ id, name }: Named, file: File) {
     uploads.value = { ...uploads.value, [id]: { percent, cancel: () => request.abort() } };
     // A screen reader speaks every change of a note.
     const done = percent < 10 ? "" : `, past ${percent - (percent % 10)} %`;
-    post({ id, tone: "busy", text: `${name}: uploading${done}` });
+    post({ id, tone: "busy", text: `${name}: uploading${done}`, needsSession: true });
   };
   return new Promise<void>((resolve, reject) => {
     request.upload.onprogress = ({ loaded }) => advance(Math.floor((100 * loaded) / file.size));

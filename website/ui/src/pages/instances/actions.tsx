@@ -31,6 +31,12 @@ export const act = (id: string, body: object, kilonova: Words, openstack: Words,
   openstack: [["server", ...openstack, id]],
 });
 
+/** From 2.95 on, the Compute API leaves an evacuated instance stopped. */
+export function evacuation(id: string): Change {
+  const change = act(id, { evacuate: {} }, ["evacuate"], ["evacuate", "--os-compute-api-version=2.94"]);
+  return { ...change, requests: change.requests.map((request) => ({ ...request, version: "2.94" })) };
+}
+
 export const from =
   (...states: string[]) =>
   ({ state }: Target) =>

@@ -53,7 +53,7 @@ export function Console({ instance: { id, name, vm_state, task_state, generation
       {running ? (
         <Await {...page}>{(url) => <iframe key={url} class="console" title={`Console of ${name}`} src={url} />}</Await>
       ) : (
-        <Empty text={`The instance is ${words(task_state || vm_state)}. The console opens when its guest runs.`} />
+        <Empty text={`The console opens when the guest runs. Its state: ${words(task_state || vm_state)}.`} />
       )}
     </Card>
   );

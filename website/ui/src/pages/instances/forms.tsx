@@ -6,7 +6,7 @@ import type { Instance } from "../../api/types";
 import { Button } from "../../widgets/button";
 import { ask } from "../../widgets/dialog";
 import { Input, Select } from "../../widgets/field";
-import { act, ruleOf } from "./actions";
+import { act, evacuation, ruleOf } from "./actions";
 import { sizeOf } from "./fit";
 
 const rename = ({ id, name }: Instance) =>
@@ -98,7 +98,7 @@ export const evacuate = ({ id, name }: { id: string; name: string }) =>
     verb: "Evacuate",
     danger: true,
     body: <p>It is built again on another host. Its local disks are lost; its volumes and addresses stay.</p>,
-    change: () => act(id, { evacuate: {} }, ["evacuate"], ["evacuate"]),
+    change: () => evacuation(id),
   });
 
 export function FormButtons({ instance }: { instance: Instance }) {

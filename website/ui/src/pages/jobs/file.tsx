@@ -152,7 +152,7 @@ export function JobFile() {
     }
   };
   return (
-    <Page title="Run a job file">
+    <Page title={parameter("job") ? `Run a new version of ${parameter("job")}` : "Run a job file"}>
       <div class="columns">
         <form key={initial} class="card" onInput={type}>
           <TextOrFile label="Job file" name="text" rows={20} defaultValue={initial.text} />

@@ -49,7 +49,9 @@ function reveal([answer]: unknown[]) {
       <p class="notice warn">The secret is shown only this once.</p>
       <Copyable label="clouds.yaml" text={text} />
       <p>
-        Save it as <code>~/.config/openstack/clouds.yaml</code> and set <code>OS_CLOUD=kilonova</code>.
+        Add it to <code>~/.config/openstack/clouds.yaml</code> and set <code>OS_CLOUD=kilonova</code>.
+        {me().auth_url.startsWith("https:") &&
+          " If the cloud has a CA of its own, name that file as cacert, below region_name."}
       </p>
       <div class="buttons">
         <Button onClick={closeDialog}>Close</Button>

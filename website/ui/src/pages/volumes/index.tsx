@@ -75,7 +75,7 @@ const instanceOf = ({ instance_id: id }: VolumeAttachment) => ({ id, name: insta
 
 function Actions({ volume, snapshots }: { volume: Volume; snapshots: number }) {
   const { status, attachments } = volume;
-  const busy = !["available", "in-use"].includes(status) && `The volume is ${words(status)}.`;
+  const busy = !["available", "in-use"].includes(status) && `The volume has the state “${words(status)}”.`;
   const attach = () => {
     const candidates = (instances.all ?? []).filter(
       ({ id, project_id }) => project_id === volume.project_id && !attachments.some((a) => a.instance_id === id),
@@ -182,7 +182,7 @@ function Snapshots({ volumes, snapshots }: Data) {
           <Menu text="⋯" label={`Actions for ${nameOf(row)}`}>
             <Button
               rule="volume/volume:create"
-              off={row.status !== "available" && `The snapshot is ${words(row.status)}.`}
+              off={row.status !== "available" && `The snapshot has the state “${words(row.status)}”.`}
               onClick={() => askCreate(row.id)}
             >
               Create a volume from it…

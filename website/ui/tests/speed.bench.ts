@@ -56,7 +56,7 @@ test("first rows and search", async ({ page, open, cloud }) => {
     for (let round = 0; round < rounds; round++) {
       await page.goto(`${cloud.url}/ui/instances`);
       times.rows.push(await page.evaluate("window.firstRows"));
-      await page.waitForFunction(`document.querySelector("[role=grid]").ariaRowCount == ${count + 1}`);
+      await page.waitForFunction((rows) => document.querySelector("[role=grid]").ariaRowCount === rows, `${count + 1}`);
       times.all.push(await page.evaluate("performance.now()"));
       times.filter.push(await typed("#filter", "[role=gridcell] a", `group0-${100 + round}`));
       await page.keyboard.press("Control+k");

@@ -41,7 +41,9 @@ export function matcher(filter: string): (row: InstanceRow) => boolean {
   const tests = termsOf(filter.toLowerCase()).map(([field, value]) => {
     if (field === "host" && hostNamed(value)) return (row: InstanceRow) => row.host.toLowerCase() === value;
     const read = fields[field];
-    const within = (text: string) => text.toLowerCase().includes(value);
+    // A pattern needs no lower-case copy of each of 100,000 texts.
+    const pattern = new RegExp(value.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&"), "i");
+    const within = (text: string) => pattern.test(text);
     return read
       ? (row: InstanceRow) => read(row).some((text) => text.toLowerCase().startsWith(value))
       : (row: InstanceRow) =>

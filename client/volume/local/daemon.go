@@ -137,9 +137,18 @@ func (c *command) credentials(side string, e endpoint) string {
 	id := "tls-" + e.id()
 	c.files[filepath.Join(id, "keys.psk")] = []byte("qemu:" + e.Key + "\n")
 	c.files[filepath.Join(id, "dh-params.pem")] = dhParams
-	c.add("object", node{"qom-type": "tls-creds-psk", "id": id, "endpoint": side,
-		"dir": filepath.Join(string(c.daemon), id)})
+	c.add("object", keyObject(id, side, filepath.Join(string(c.daemon), id)))
 	return id
+}
+
+// keyObject describes the TLS key in dir. With such a key GnuTLS would choose ChaCha20, which takes several
+// times as long as AES on processors with instructions for that. A server follows its client's order.
+func keyObject(id, side, dir string) node {
+	key := node{"qom-type": "tls-creds-psk", "id": id, "endpoint": side, "dir": dir}
+	if side == "client" {
+		key["priority"] = "NORMAL:-CIPHER-ALL:+AES-128-GCM:+CHACHA20-POLY1305"
+	}
+	return key
 }
 
 // remote returns a node for the export of another host.

@@ -32,7 +32,7 @@ func init() {
 				if _, err := fmt.Fprintln(s.Out, link); err != nil {
 					return err
 				}
-				// A browser would use up the link that a script waits for.
+				// The link works only once, so no browser gets it if a script reads the output.
 				out, isFile := s.Out.(*os.File)
 				opener := browserCommand(runtime.GOOS, os.Getenv)
 				if opener != nil && !printOnly && isFile && canRedraw(out) {

@@ -12,7 +12,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-func TestVolumesAndSnapshots(t *testing.T) {
+// newCloudWithStore returns a cloud with a login, the image "disk", and the host h1 with a volume store.
+func newCloudWithStore(t *testing.T) *cloud {
 	c := newCloud(t)
 	c.login()
 	hosts := volumestest.Hosts{Proposer: c.core, State: c.core.Stale}
@@ -20,6 +21,11 @@ func TestVolumesAndSnapshots(t *testing.T) {
 	c.alsoWork = func() { _ = hosts.Finish() }
 	c.work()
 	c.upload("disk")
+	return c
+}
+
+func TestVolumesAndSnapshots(t *testing.T) {
+	c := newCloudWithStore(t)
 	do(t, "instance run -flavor 1 -image disk a")
 
 	id := do(t, "volume create -size 1 data -t {{.id}}")
@@ -90,13 +96,7 @@ func TestFailuresShowTheirCauses(t *testing.T) {
 }
 
 func TestListsOfAllProjects(t *testing.T) {
-	c := newCloud(t)
-	c.login()
-	hosts := volumestest.Hosts{Proposer: c.core, State: c.core.Stale}
-	require.NoError(t, hosts.AddStore(c.core.AddHost("h1").ID))
-	c.alsoWork = func() { _ = hosts.Finish() }
-	c.work()
-	c.upload("disk")
+	c := newCloudWithStore(t)
 	c.switchProject("shop")
 	id := do(t, "instance run -flavor 1 -image disk theirs -t {{.id}}")
 	do(t, "network create -cidr 10.1.0.0/24 theirs")

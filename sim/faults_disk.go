@@ -29,7 +29,7 @@ func (f *injection) hungDisk() {
 		defer f.repairing.Unlock()
 		for _, s := range f.servers {
 			f.await(recovers, s.health)
-			// A step of the multiplier delays both the resignation and the election.
+			// A higher Raft multiplier lengthens the timeouts for resigning and for the next election.
 			limit = max(limit, 10*time.Second+time.Duration(s.tuning.Multiplier-1)*1500*time.Millisecond)
 		}
 	}

@@ -19,9 +19,9 @@ func clockAhead(theirs, sent, received structs.Time) time.Duration {
 	return theirs.Sub(min(max(theirs, sent), received))
 }
 
-// clockOffset returns by how much this server's clock is ahead of the median of all. Of two medians it
-// takes the one that is nearer to the leader's clock, so that one of two servers that differ stays
-// healthy.
+// clockOffset returns by how much this server's clock is ahead of the median of all servers' clocks.
+// An even number of clocks has two medians, and the one nearer to the leader's clock counts. So if two
+// servers disagree, the leader stays healthy.
 func clockOffset(all []nomadlike.PeerStatus) time.Duration {
 	var clocks []time.Duration
 	var leader time.Duration

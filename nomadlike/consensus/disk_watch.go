@@ -67,7 +67,7 @@ func (d *disk) tick(limit time.Duration) bool {
 func (d *disk) watch(ctx context.Context, limit time.Duration) {
 	was := false
 	every(ctx, diskTick, func() {
-		// A busy process delays a write after each of its system calls, so it must delay ticks as much.
+		// Yield as a write does at its system calls. Otherwise a busy processor would look like a slow disk.
 		for range 4 {
 			runtime.Gosched()
 		}

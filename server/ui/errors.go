@@ -74,7 +74,7 @@ const maxBody, bodyTimeout = 16 << 10, 30 * time.Second
 
 // readJSON decodes the request's body. Its error does not quote the body, which has a password.
 func readJSON(w http.ResponseWriter, r *http.Request, into any, want string) error {
-	// The server sets the next request's own deadline. Not every ResponseWriter supports one.
+	// net/http resets the deadline for the next request. The error means that w supports no deadlines.
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyTimeout))
 	err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBody)).Decode(into)
 	if errors.As(err, new(*http.MaxBytesError)) {

@@ -53,7 +53,7 @@ type file struct {
 	hash              string
 }
 
-// load returns a file, or nil if there is none.
+// load returns the dashboard's file with a name, or nil if it is missing or of a type that is not served.
 func (h *Handler) load(name string) *file {
 	if f, ok := h.loaded.Load(name); ok {
 		return f.(*file)

@@ -40,7 +40,7 @@ type Identity struct {
 	Tokens          *token.Authenticator
 	Options         identity.Options
 	BootstrapSecret string
-	// RedeemResetSecret checks the secret of a password reset; nil refuses all.
+	// RedeemResetSecret reports whether a secret allows a password reset. If it is nil, none does.
 	RedeemResetSecret func(secret string) bool
 }
 

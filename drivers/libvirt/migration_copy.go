@@ -52,19 +52,26 @@ func (h *host) flatten(t *transfer, g *guest, k *handshake) error {
 	})
 }
 
+// arrivalXML returns the guest's definition for the destination, and the names of the disks to copy.
+func (h *host) arrivalXML(g *guest, k *handshake, spec *driver.InstanceSpec) (text string, copied []string, err error) {
+	moved, err := h.migratableXML(h.ctx, g)
+	if err != nil {
+		return "", nil, err
+	}
+	copied = h.relocate(moved, g, k)
+	domain.Place(moved, &driver.InstanceSpec{InstanceRef: spec.InstanceRef, Placement: k.Dest.Placement})
+	if text, err = moved.Marshal(); err != nil {
+		return "", nil, driver.Errorf(driver.KindInternal, "write the domain's XML: %v", err)
+	}
+	return strings.ReplaceAll(text, escaped(g.folder.path()), escaped(k.Dest.Folder)), copied, nil
+}
+
 // perform returns when libvirtd has moved the guest or has given up.
 func (h *host) perform(g *guest, k *handshake, spec *driver.InstanceSpec) error {
-	moved, err := h.migratableXML(h.ctx, g)
+	text, copied, err := h.arrivalXML(g, k, spec)
 	if err != nil {
 		return err
 	}
-	copied := h.relocate(moved, g, k)
-	domain.Place(moved, &driver.InstanceSpec{InstanceRef: spec.InstanceRef, Placement: k.Dest.Placement})
-	text, err := moved.Marshal()
-	if err != nil {
-		return driver.Errorf(driver.KindInternal, "write the domain's XML: %v", err)
-	}
-	text = strings.ReplaceAll(text, escaped(g.folder.path()), escaped(k.Dest.Folder))
 	params, flags := h.transferParams(k, text, copied)
 	own := newLink(h.cfg) // the call lasts as long as the copy
 	own.timeout = 24 * time.Hour

@@ -56,12 +56,28 @@ func (h *host) job(ctx context.Context, g *guest) (job, error) {
 	})
 	switch {
 	case isKind(err, driver.KindNotSupported): // libvirt has no figures of a migration to this host
-		return job{active: true, stats: map[string]int64{
-			"operation": int64(golibvirt.DomainJobOperationStrMigrationIn)}}, nil
+		return migrationJob(golibvirt.DomainJobOperationStrMigrationIn), nil
 	case isKind(err, driver.KindConflict): // the guest is off
-		return job{}, nil
+		return h.lastOfDeparture(ctx, g)
 	}
 	return j, err
+}
+
+// lastOfDeparture returns the job of a guest that is off. libvirt ends the process of a guest that has
+// migrated a moment before it removes the domain, and the migration lasts until then.
+func (h *host) lastOfDeparture(ctx context.Context, g *guest) (job, error) {
+	if !h.departures.has(g.id) {
+		return job{}, nil
+	}
+	p, err := h.power(ctx, g)
+	if err != nil || p.state != golibvirt.DomainShutoff || p.reason != int32(golibvirt.DomainShutoffMigrated) {
+		return job{}, err
+	}
+	return migrationJob(golibvirt.DomainJobOperationStrMigrationOut), nil
+}
+
+func migrationJob(operation golibvirt.DomainJobOperation) job {
+	return job{active: true, stats: map[string]int64{"operation": int64(operation)}}
 }
 
 // LiveMigrate sends a running guest to the host that has prepared for it, or watches the migration that

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	golibvirt "github.com/digitalocean/go-libvirt"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
@@ -223,6 +224,34 @@ func TestLiveMigrationOutlivesTheDriverAndIsForced(t *testing.T) {
 	m, _ := endless(t, realBed(t).migrating(t), false)
 	m.from.restart()
 	m.force(m.begin())
+}
+
+// The test keeps the domain that libvirt has for a moment after the guest has left.
+func TestMigrationLastsUntilTheDomainIsGone(t *testing.T) {
+	t.Parallel()
+	m := newMove(t, nil, nil).prepare()
+	h, err := m.from.configured()
+	must(t, err)
+	k, err := handshakeOf(m.req)
+	must(t, err)
+	g := m.from.guest(m.spec)
+	text, copied, err := h.arrivalXML(g, k, m.spec)
+	must(t, err)
+	params, flags := h.transferParams(k, text, copied)
+	must(t, h.departures.write(g.id, nil))
+	must(t, do(t.Context(), h.link, "migrate", func(s *session) error {
+		_, err := s.DomainMigratePerform3Params(g.domain, golibvirt.OptString{k.Dest.URI}, params, nil,
+			flags&^golibvirt.MigrateUndefineSource)
+		return err
+	}))
+
+	j, err := h.job(t.Context(), g)
+	must(t, err)
+	require.True(t, j.migrates())
+	h.sweep(time.Time{})
+	must(t, do(t.Context(), h.link, "undefine", func(s *session) error { return s.DomainUndefine(g.domain) }))
+	h.sweep(time.Time{})
+	m.requireArrived()
 }
 
 // It is not parallel, because all migrations share the libvirtds.

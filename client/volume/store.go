@@ -75,6 +75,22 @@ type Replicator interface {
 	Close()
 }
 
+// Tracker is a Store that notes which parts of a volume are written, so that a backup need not read the rest.
+type Tracker interface {
+	// ExportChanges is Export of the volume as of one moment, which it names mark. If it knows, it says
+	// where the data may differ from that of the moment named since. It may forget older moments.
+	ExportChanges(ctx context.Context, l *volumes.Layout, since, mark string) (disk *driver.Volume,
+		changes *Changes, release func(), err error)
+}
+
+// Changes are the parts of a disk that may have changed. A nil *Changes stands for all of it.
+type Changes struct {
+	Extents []Extent // sorted and disjoint
+}
+
+// Extent is a range of bytes.
+type Extent struct{ Offset, Length int64 }
+
 // Cluster connects a Replicator to the servers and to other hosts.
 type Cluster interface {
 	// Layout returns the present layout of a volume in which this host is involved, or that is the

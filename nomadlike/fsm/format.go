@@ -33,8 +33,10 @@ const (
 	FormatJobs Format = 9
 	// FormatCertificates adds the certificates of projects, and rules for instances that move or have failed.
 	FormatCertificates Format = 10
+	// FormatGroups adds groups of volumes, incremental backups, moves between stores, and keys of local disks.
+	FormatGroups Format = 11
 	// FormatCurrent is the newest format that this program can apply.
-	FormatCurrent = FormatCertificates
+	FormatCurrent = FormatGroups
 )
 
 // typeFormats has the formats that introduced the types which FormatFirst lacks.

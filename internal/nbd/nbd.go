@@ -1,5 +1,5 @@
-// Package nbd is a client of the Network Block Device protocol for health checks and tests. It sends
-// one request at a time, and neither encrypts nor reconnects.
+// Package nbd is a client of the Network Block Device protocol for health checks, dirty bitmaps and tests.
+// It sends one request at a time, and neither encrypts nor reconnects.
 package nbd
 
 import (
@@ -22,6 +22,7 @@ const (
 	optionGo              = 7
 	replyAck              = 1
 	replyInfo             = 3
+	replyContext          = 4
 	infoExport            = 0
 	maxOptionReply        = 8192
 
@@ -41,8 +42,9 @@ type Conn struct {
 	// Size is the size of the export in bytes.
 	Size int64
 
-	conn net.Conn
-	stop func() bool
+	conn    net.Conn
+	stop    func() bool
+	flagged bool // the client's flags were sent
 }
 
 // Dial connects to an export on a unix socket. The connection ends with ctx.
@@ -64,8 +66,12 @@ func Size(ctx context.Context, network, address, export string) (int64, error) {
 }
 
 func dial(ctx context.Context, network, address, export string) (*Conn, error) {
-	c, err := greet(ctx, network, address)
+	c, err := connect(ctx, network, address)
 	if err != nil {
+		return nil, err
+	}
+	if err := c.greet(); err != nil {
+		c.Close()
 		return nil, err
 	}
 	if err := c.open(export); err != nil {
@@ -78,25 +84,39 @@ func dial(ctx context.Context, network, address, export string) (*Conn, error) {
 // open selects an export with NBD_OPT_GO. QEMU 7.2 crashes if a client leaves during the simpler
 // NBD_OPT_EXPORT_NAME.
 func (c *Conn) open(export string) error {
+	return c.option(optionGo, append(appendName(nil, export), 0, 0)) // no further information is asked for
+}
+
+func appendName(data []byte, name string) []byte {
+	return append(binary.BigEndian.AppendUint32(data, uint32(len(name))), name...)
+}
+
+// option returns nil when the server has accepted an option.
+func (c *Conn) option(number uint32, data []byte) error {
 	option := struct {
-		Flags                      uint32
-		Magic                      uint64
-		Option, Length, NameLength uint32
-	}{fixedNewstyleNoZeroes, optionMagic, optionGo, uint32(4 + len(export) + 2), uint32(len(export))}
+		Magic          uint64
+		Option, Length uint32
+	}{optionMagic, number, uint32(len(data))}
 	var reply struct {
 		Magic                uint64
 		Option, Type, Length uint32
 	}
-	err := c.exchange(option, append([]byte(export), 0, 0), &reply) // no further information is asked for
+	if !c.flagged {
+		c.flagged = true
+		if err := binary.Write(c.conn, binary.BigEndian, uint32(fixedNewstyleNoZeroes)); err != nil {
+			return err
+		}
+	}
+	err := c.exchange(option, data, &reply)
 	for ; err == nil && reply.Type != replyAck; err = binary.Read(c.conn, binary.BigEndian, &reply) {
 		data, err := io.ReadAll(io.LimitReader(c.conn, int64(min(reply.Length, maxOptionReply))))
 		if err != nil {
 			return err
 		}
-		if reply.Type != replyInfo {
+		if reply.Type != replyInfo && reply.Type != replyContext {
 			return fmt.Errorf("refused: %s", data)
 		}
-		if len(data) >= 10 && binary.BigEndian.Uint16(data) == infoExport {
+		if reply.Type == replyInfo && len(data) >= 10 && binary.BigEndian.Uint16(data) == infoExport {
 			c.Size = int64(binary.BigEndian.Uint64(data[2:]))
 		}
 	}
@@ -105,32 +125,38 @@ func (c *Conn) open(export string) error {
 
 // Ping returns nil if an NBD server answers on a TCP address.
 func Ping(ctx context.Context, address string) error {
-	c, err := greet(ctx, "tcp", address)
-	if err == nil {
-		c.Close()
+	c, err := connect(ctx, "tcp", address)
+	if err != nil {
+		return err
 	}
-	return err
+	defer c.Close()
+	return c.greet()
 }
 
-func greet(ctx context.Context, network, address string) (*Conn, error) {
+// Connect connects to a unix socket without waiting for its server, for a later call of Dirty.
+func Connect(ctx context.Context, socket string) (*Conn, error) { return connect(ctx, "unix", socket) }
+
+func connect(ctx context.Context, network, address string) (*Conn, error) {
 	conn, err := new(net.Dialer).DialContext(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}
-	c := &Conn{conn: conn, stop: context.AfterFunc(ctx, func() { _ = conn.Close() })}
+	return &Conn{conn: conn, stop: context.AfterFunc(ctx, func() { _ = conn.Close() })}, nil
+}
+
+func (c *Conn) greet() error {
 	var greeting struct {
 		Magic, Style uint64
 		Flags        uint16
 	}
-	err = binary.Read(conn, binary.BigEndian, &greeting)
+	err := binary.Read(c.conn, binary.BigEndian, &greeting)
 	if err == nil && (greeting.Magic != greetingMagic || greeting.Style != optionMagic) {
 		err = errors.New("unknown protocol")
 	}
 	if err != nil {
-		c.Close()
-		return nil, fmt.Errorf("no NBD server answers on %s: %w", address, err)
+		return fmt.Errorf("no NBD server answers on %s: %w", c.conn.RemoteAddr(), err)
 	}
-	return c, nil
+	return nil
 }
 
 // Close ends the connection.

@@ -135,7 +135,7 @@ func bareExport(b *testing.B, path string, listener *os.File, args ...string) {
 	defer listener.Close()
 	cmd := exec.Command("sh", append([]string{"-c", `LISTEN_PID=$$ LISTEN_FDS=1 exec qemu-nbd "$@"`, "sh",
 		"--persistent", "--shared=0", "--cache=none", "--image-opts",
-		"driver=qcow2,file.locking=off,file.filename=" + path}, args...)...)
+		"driver=raw,file.locking=off,file.filename=" + path}, args...)...)
 	cmd.ExtraFiles = []*os.File{listener}
 	require.NoError(b, cmd.Start())
 	b.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
@@ -150,15 +150,15 @@ func cephImage(b *testing.B) node {
 	return node{"driver": "rbd", "pool": c.Pool, "image": "bench", "user": c.User, "conf": c.ConfigFile}
 }
 
-// BenchmarkDataPath compares volumes with QEMU on a qcow2 file, with qemu-nbd on that file, and with Ceph.
+// BenchmarkDataPath compares volumes with QEMU on a raw file, with qemu-nbd on that file, and with Ceph.
 // Nothing else may run on the machine.
 func BenchmarkDataPath(b *testing.B) {
 	cluster := storetest.NewCluster(b, open(b, func(c *Config) { c.Logger, c.CheckInterval = nil, 0 }), "a", "b")
 	dir := b.TempDir()
-	path := filepath.Join(dir, "disk")
-	require.NoError(b, qemuimg.Create(b.Context(), path, gib))
+	path, err := createLayer(b.Context(), dir, gib, true)
+	require.NoError(b, err)
 	file := cluster.Store("a").(*Store).chain([]string{path})
-	fill.seconds(b, file) // from here on no table of the file changes, so several programs may have it open
+	fill.seconds(b, file)
 
 	socket := filepath.Join(dir, "nbd")
 	listener, err := qsd.Listen(socket, -1)

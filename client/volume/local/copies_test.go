@@ -111,13 +111,20 @@ func TestHostsRemainWhenOneLeaves(t *testing.T) {
 // A guest does not notice that a daemon has lost its cache, so it would not repeat the write.
 func TestWritesWithoutFlushSurviveAKill(t *testing.T) {
 	t.Parallel()
-	l := newLab(t, nil, "a", "b")
-	disk := l.Attach("a")
-	l.cluster.Stop("a") // its health checks flush
-	storetest.Fill(t, disk, 0, 7)
-	for _, host := range []structs.HostID{"a", "b"} {
-		l.powerOff(host)
-		require.NoError(t, qemuIO(l.layerFiles(host)[0], "read -P 7 0 4096"), host)
+	for _, suffix := range []string{rawSuffix, layerSuffix} {
+		l := newLab(t, nil, "a", "b")
+		if suffix == layerSuffix {
+			l.Must("", storetest.Snapshot("s"))
+		}
+		disk := l.Attach("a")
+		l.cluster.Stop("a") // its health checks flush
+		storetest.Fill(t, disk, 0, 7)
+		for _, host := range []structs.HostID{"a", "b"} {
+			l.powerOff(host)
+			files := l.layerFiles(host)
+			top := files[slices.IndexFunc(files, func(path string) bool { return filepath.Ext(path) == suffix })]
+			require.NoError(t, qemuIO(top, "read -P 7 0 4096"), host)
+		}
 	}
 }
 

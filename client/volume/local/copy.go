@@ -117,7 +117,7 @@ func (v *vol) execute(ctx context.Context, host structs.HostID, r *request) (*re
 	case opClose:
 		return answer, v.withLock(ctx, func() error { return v.closeCopy(host, r) })
 	case opMark:
-		return change(func() error { return v.updateState(func(s *state) { s.OpenBy = host }) })
+		return change(func() error { return v.updateState(func(s *state) { s.OpenBy, s.Boot = host, v.store.boot }) })
 	case opFreeze:
 		return change(func() error { return v.freeze(ctx, r.Token, r.Snapshot) })
 	case opRevert:
@@ -141,7 +141,7 @@ func (v *vol) status(r *request, answer *response) (err error) {
 		return err
 	}
 	s := v.state.get()
-	answer.OpenBy = s.OpenBy
+	answer.OpenBy, answer.Rebooted = s.OpenBy, s.OpenBy != "" && s.Boot != "" && s.Boot != v.store.boot
 	for _, l := range s.Frozen {
 		answer.Layers = append(answer.Layers, layerInfo{Token: l.Token, Snapshot: l.Snapshot})
 	}
@@ -166,13 +166,13 @@ func (v *vol) open(ctx context.Context, host structs.HostID, r *request, answer 
 	if answer.Size, err = v.size(); err != nil {
 		return err
 	}
-	if r.Shared {
-		if err := v.updateState(func(s *state) { s.OpenBy = host }); err != nil {
-			return err
+	err = v.updateState(func(s *state) {
+		if s.Boot = v.store.boot; r.Shared {
+			s.OpenBy = host
 		}
-	}
-	if host == v.host {
-		return nil
+	})
+	if err != nil || host == v.host {
+		return err
 	}
 	e, listener, err := v.newEndpoint(r.Generation)
 	if err != nil {
@@ -184,6 +184,9 @@ func (v *vol) open(ctx context.Context, host structs.HostID, r *request, answer 
 
 func (v *vol) startReplica(ctx context.Context, s session, listener *os.File) error {
 	defer func() { _ = listener.Close() }()
+	if err := errors.Join(v.syncTop(), v.updateState((*state).voidMarks)); err != nil {
+		return err
+	}
 	s.Files = v.paths()
 	if err := v.updateRun(func(r *runState) { r.Replica = &s }); err != nil {
 		return err
@@ -191,7 +194,7 @@ func (v *vol) startReplica(ctx context.Context, s session, listener *os.File) er
 	c := v.command(replicaDaemon)
 	c.blockdev(rootNode, v.store.chain(s.Files))
 	c.serve(&s.Endpoint)
-	c.export(s.Endpoint.Export, rootNode, durable)
+	c.export(s.Endpoint.Export, rootNode, accessTo(s.Files))
 	return v.start(ctx, c, listener)
 }
 
@@ -228,11 +231,19 @@ func (v *vol) closeCopy(host structs.HostID, r *request) error {
 	}
 	defer v.wake()
 	if r.Settled && v.state.get().OpenBy == host {
-		if err := v.updateState(func(s *state) { s.OpenBy = "" }); err != nil {
+		if err := v.settle(); err != nil {
 			return err
 		}
 	}
 	return v.tidy()
+}
+
+// settle records that the copy has all writes of its last engine, and no others.
+func (v *vol) settle() error {
+	if err := v.syncTop(); err != nil {
+		return err
+	}
+	return v.updateState(func(s *state) { s.OpenBy = "" })
 }
 
 func (v *vol) forgetSnapshot(r *request) error {

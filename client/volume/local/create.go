@@ -61,11 +61,11 @@ func (v *vol) create(ctx context.Context, l *volumes.Layout, from volume.Source)
 		return err
 	}
 	defer remove()
-	path := filepath.Join(dir, "new")
+	var path string
 	if from.Volume != nil {
-		err = v.clone(ctx, path, l, from)
+		path, err = v.clone(ctx, dir, l, from)
 	} else {
-		err = v.store.build(ctx, path, l, from)
+		path, err = v.store.build(ctx, dir, l, from)
 	}
 	if err != nil {
 		return err
@@ -75,63 +75,71 @@ func (v *vol) create(ctx context.Context, l *volumes.Layout, from volume.Source)
 		if err != nil {
 			return err
 		}
-		return v.updateLayers(func(s *state) { s.Frozen, s.Top = nil, top })
+		return v.updateLayers(func(s *state) { s.Frozen, s.Top, s.Marks = nil, top, nil })
 	})
 }
 
-// build makes a layer that is empty or has an image.
-func (s *Store) build(ctx context.Context, path string, l *volumes.Layout, from volume.Source) (err error) {
-	target := qemuimg.Disk{Node: s.chain([]string{path})}
+// build makes a layer in dir that is empty or has an image, and returns its path.
+func (s *Store) build(ctx context.Context, dir string, l *volumes.Layout, from volume.Source) (path string, err error) {
 	if l.Encrypted {
-		err = s.createEncrypted(ctx, path, l.SizeGiB*gib, from.Passphrase)
-		target = target.Decrypted(from.Passphrase)
+		path, err = s.createEncrypted(ctx, dir, l.SizeGiB*gib, from.Passphrase)
 	} else {
-		err = qemuimg.Create(ctx, path, l.SizeGiB*gib)
+		path, err = createLayer(ctx, dir, l.SizeGiB*gib, true)
 	}
 	if err != nil || from.Image == nil {
-		return err
+		return path, err
 	}
 	image, err := qemuimg.Image(from.Image.Path, from.Image.Format)
 	if err != nil {
-		return err
+		return "", err
 	}
-	return qemuimg.Copy(ctx, image, target, !l.Encrypted)
+	target := qemuimg.Disk{Node: s.chain([]string{path})}
+	if l.Encrypted {
+		target = target.Decrypted(from.Passphrase)
+	}
+	return path, qemuimg.Copy(ctx, image, target, !l.Encrypted)
 }
 
-func (s *Store) createEncrypted(ctx context.Context, path string, size int64, passphrase []byte) error {
-	header, length, err := qemuimg.LUKSHeader(ctx, path+".luks", passphrase)
+func (s *Store) createEncrypted(ctx context.Context, dir string, size int64, passphrase []byte) (string, error) {
+	header, length, err := qemuimg.LUKSHeader(ctx, filepath.Join(dir, "luks"), passphrase)
 	if err != nil {
-		return err
+		return "", err
 	}
-	return s.flatten(ctx, header, path, length+size)
+	return s.flatten(ctx, header, dir, length+size)
 }
 
-// flatten makes a layer of a size that begins with the data of source.
-func (s *Store) flatten(ctx context.Context, source qemuimg.Disk, path string, size int64) error {
-	if err := qemuimg.Create(ctx, path, size); err != nil {
-		return err
+// flatten makes a layer of a size in dir that begins with the data of source, and returns its path.
+func (s *Store) flatten(ctx context.Context, source qemuimg.Disk, dir string, size int64) (string, error) {
+	path, err := createLayer(ctx, dir, size, true)
+	if err != nil {
+		return "", err
 	}
+	return path, s.fill(ctx, path, source)
+}
+
+// fill copies source into an empty layer.
+func (s *Store) fill(ctx context.Context, path string, source qemuimg.Disk) error {
 	return qemuimg.Copy(ctx, source, qemuimg.Disk{Node: s.chain([]string{path})}, true)
 }
 
 // clone makes a layer with the data of another volume, and shares no file with it.
-func (v *vol) clone(ctx context.Context, path string, l *volumes.Layout, from volume.Source) error {
+func (v *vol) clone(ctx context.Context, dir string, l *volumes.Layout, from volume.Source) (string, error) {
 	// The copies of the source may have changed since the job was assigned.
 	source, err := v.store.cfg.Cluster.Layout(ctx, from.Volume.ID)
 	if err != nil {
-		return err
+		return "", err
 	}
 	paths, done, err := v.obtain(ctx, source, from.Snapshot)
 	if structs.IsKind(err, structs.KindConflict) { // about the generation of the source
-		return structs.Errorf(structs.KindUnavailable, "%w", err)
+		return "", structs.Errorf(structs.KindUnavailable, "%w", err)
 	}
 	if err != nil {
-		return err
+		return "", err
 	}
 	defer done()
 	size, err := virtualSize(paths[len(paths)-1])
 	if err != nil {
-		return err
+		return "", err
 	}
-	return v.store.flatten(ctx, qemuimg.Disk{Node: v.store.chain(paths)}, path, l.SizeGiB*gib+size%gib)
+	return v.store.flatten(ctx, qemuimg.Disk{Node: v.store.chain(paths)}, dir, l.SizeGiB*gib+size%gib)
 }

@@ -171,6 +171,8 @@ func (c *command) serve(e *endpoint) {
 	server := node{"addr": node{"type": "fd", "str": qsd.ListenerFD}}
 	if e != nil {
 		server["tls-creds"] = c.credentials("server", *e)
+	} else {
+		server["max-connections"] = maxClients
 	}
 	c.add("nbd-server", server)
 }
@@ -180,7 +182,7 @@ type access int
 
 const (
 	readOnly access = iota
-	forward         // the server behind the node makes writes durable
+	forward         // writes are acknowledged when the node has done so
 	durable         // writes are flushed before they are acknowledged
 )
 

@@ -2,9 +2,10 @@
 //
 // # Files
 //
-// A copy of a volume is a chain of qcow2 layers. Only the top one is written; a snapshot is a frozen
-// layer with a name. A state file lists the layers and has the highest generation seen. Backing file
-// names in the layers are never used. Frozen layers without a name are merged in the background.
+// A copy of a volume is a chain of layers. The lowest is a raw or qcow2 file, the others are qcow2
+// files. Only the top one is written; a snapshot is a frozen layer with a name. A state file lists the
+// layers and has the highest generation seen. Backing file names in the layers are never used. Frozen
+// layers without a name are merged in the background.
 //
 // # Processes
 //
@@ -19,8 +20,11 @@
 // TCP, each for one client with its own TLS key.
 //
 // A daemon is never reconfigured, but replaced. Its clients wait, reconnect and repeat their open
-// requests. They cannot know that a cache was lost meanwhile, so every write is made durable before
-// it is acknowledged, and killing a daemon is always safe.
+// requests. They cannot know that a cache was lost meanwhile, so killing a daemon must lose nothing.
+// A daemon caches the tables of qcow2 files, and therefore flushes each write to one. Writes to a raw
+// file are in the kernel when they are acknowledged, and only a loss of power can undo them. They are
+// flushed when the guest asks if it would lose its power too, that is, if its own host has a copy;
+// otherwise the engine flushes each of them.
 //
 // # Rules
 //
@@ -30,6 +34,7 @@
 //     lower ones. Every new engine gets a new key, so late packets of an old one change nothing.
 //   - Copies may differ in writes that were never acknowledged. A guest that outlives the engine
 //     repeats them. Otherwise all copies but one become stale.
+//   - A copy whose host has rebooted while it was open becomes stale, if another one has not.
 //   - A stale copy fetches frozen layers in rounds that get shorter, the last one while the engine is
 //     stopped. From then on it gets all writes, and only then is it reported as in sync.
 package local

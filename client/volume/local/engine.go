@@ -38,6 +38,8 @@ type engineRecord struct {
 	Plan enginePlan
 	// Unsettled says that the members may differ until a guest has repeated its open writes.
 	Unsettled bool
+	// Bitmap says that the engine has noted all its writes.
+	Bitmap bool `json:",omitempty"`
 }
 
 func (v *vol) plan(l *volumes.Layout) enginePlan {
@@ -109,9 +111,16 @@ func (v *vol) startEngine(ctx context.Context, p enginePlan, opened []*response,
 	if err := v.holdSocket(); err != nil {
 		return err
 	}
+	if p.Files != nil {
+		if err := v.syncTop(); err != nil {
+			return err
+		}
+	}
+	guests := accessTo(p.Files)
 	err := v.updateRun(func(r *runState) {
 		r.Engine = &engineRecord{ID: randomName(), Plan: p, Unsettled: unsettled}
 		r.Settled, r.Served, r.Listening = false, true, true
+		r.Unflushed = p.Guests && guests != durable
 	})
 	if err != nil {
 		return err
@@ -121,13 +130,13 @@ func (v *vol) startEngine(ctx context.Context, p enginePlan, opened []*response,
 	c.serve(nil)
 	c.export(gatewayExport, root, durable)
 	if p.Guests {
-		c.export(string(v.id), root, durable)
+		c.export(string(v.id), root, guests)
 	}
 	for i := range p.Members {
 		c.export(memberNode(i), memberNode(i), readOnly)
 	}
 	v.log.Debug("starting the engine", "generation", v.generation(), "copies", p.Members)
-	return v.start(ctx, c, v.takeListener())
+	return v.startNoting(ctx, p, func() error { return v.start(ctx, c, v.takeListener()) })
 }
 
 // addEngineNodes returns the name of the top node.
@@ -168,21 +177,26 @@ func (v *vol) addEngineNodes(c *command, p enginePlan, opened []*response) strin
 // for the next daemon.
 func (v *vol) stopEngine(ctx context.Context, l *volumes.Layout) (drained bool, err error) {
 	r := v.run.get()
+	harvest := v.prepareHarvest(ctx, r.Engine)
 	if r.Engine != nil {
 		if err := v.holdSocket(); err != nil {
+			harvest(false)
 			return false, err
 		}
 	}
 	drained = r.Engine == nil
-	if r.Engine != nil && v.daemon(engineDaemon).Running() {
+	if r.Engine == nil || !v.daemon(engineDaemon).Running() {
+		harvest(false)
+	} else {
 		var settled bool
 		drained, settled = v.drain(ctx, l, r.Engine)
+		harvest(drained)
 		if err := v.updateRun(func(r *runState) { r.Settled = settled }); err != nil {
 			return false, err
 		}
 		// The next engine's host asks for the state of this copy as soon as the daemon is gone.
 		if settled && l.Engine != v.host && v.state.get().OpenBy == v.host {
-			_ = v.updateState(func(s *state) { s.OpenBy = "" }) // failing costs a rebuild at worst
+			_ = v.settle() // failing costs a rebuild at worst
 		}
 	}
 	if err := v.kill(engineDaemon); err != nil {
@@ -201,21 +215,27 @@ func (v *vol) drain(ctx context.Context, l *volumes.Layout, e *engineRecord) (dr
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 	defer cancel()
-	d := v.daemon(engineDaemon)
 	if err := v.closeExports(ctx); err != nil {
 		v.log.Debug("ending the engine with open requests", "error", err)
 		return false, false
 	}
+	// A guest repeats its open writes as soon as it reconnects, so any write shows that it has.
+	repeated := !e.Unsettled
+	if !repeated {
+		repeated, _ = v.engineHasWritten(ctx)
+	}
+	return true, repeated && len(v.reportedErrors(e)) == 0
+}
+
+func (v *vol) engineHasWritten(ctx context.Context) (bool, error) {
 	type stats struct {
 		Stats struct {
 			Written int64 `json:"wr_highest_offset"`
 		}
 	}
 	var nodes []stats
-	// A guest repeats its open writes as soon as it reconnects, so any write shows that it has.
-	repeated := !e.Unsettled || d.Call(ctx, "query-blockstats", node{"query-nodes": true}, &nodes) == nil &&
-		slices.ContainsFunc(nodes, func(n stats) bool { return n.Stats.Written > 0 })
-	return true, repeated && len(v.reportedErrors(e)) == 0
+	err := v.daemon(engineDaemon).Call(ctx, "query-blockstats", node{"query-nodes": true}, &nodes)
+	return slices.ContainsFunc(nodes, func(n stats) bool { return n.Stats.Written > 0 }), err
 }
 
 // closeExports removes the engine's writable exports, and waits until their requests have ended. The

@@ -45,13 +45,15 @@ func (v *vol) renewForwarder(ctx context.Context, l *volumes.Layout, keep bool) 
 	if err := v.stopForwarder(); err != nil {
 		return err
 	}
-	if err := v.updateRun(func(r *runState) { r.Forwarder, r.Served, r.Listening = s, true, true }); err != nil {
+	err = v.updateRun(func(r *runState) { r.Forwarder, r.Served, r.Listening, r.Unflushed = s, true, true, false })
+	if err != nil {
 		return err
 	}
 	c := v.command(forwarderDaemon)
 	c.blockdev(rootNode, c.remote(s.Endpoint))
 	c.serve(nil)
 	c.export(string(v.id), rootNode, forward)
+	v.openGate()
 	return v.start(ctx, c, v.takeListener())
 }
 

@@ -142,7 +142,7 @@ func (v *vol) rest(ctx context.Context, l *volumes.Layout) error {
 	if err := removeFile(v.socket()); err != nil {
 		return err
 	}
-	if err := v.updateRun(func(r *runState) { r.Forwarder, r.Served = nil, false }); err != nil {
+	if err := v.updateRun(func(r *runState) { r.Forwarder, r.Served, r.Unflushed = nil, false, false }); err != nil {
 		return err
 	}
 	if err := v.closeMembers(ctx, l); err != nil {
@@ -167,7 +167,7 @@ func (v *vol) holdSocket() error {
 	v.endCheck()
 	v.mu.Unlock()
 	if err == nil && v.listener == nil {
-		v.listener, err = qsd.Listen(v.socket(), v.store.guestUID)
+		v.listener, err = qsd.ListenAfter(v.socket(), v.store.guestUID, v.closeGate)
 	}
 	return err
 }
@@ -182,6 +182,7 @@ func (v *vol) takeListener() *os.File {
 }
 
 func (v *vol) closeListener() {
+	v.openGate()
 	if listener := v.takeListener(); listener != nil {
 		_ = listener.Close()
 	}

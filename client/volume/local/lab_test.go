@@ -31,6 +31,7 @@ type lab struct {
 	network *network
 	model   *model
 	full    sync.Map     // hosts whose disks are nearly full
+	boots   sync.Map     // of hosts that have lost power
 	reports atomic.Int64 // attempts to report failed copies
 }
 
@@ -65,6 +66,9 @@ func newLab(t testing.TB, configure func(*Config), copies ...structs.HostID) *la
 		s, err := openStore(h)
 		if err != nil {
 			return nil, err
+		}
+		if boot, ok := l.boots.Load(h.ID); ok {
+			s.(*Store).boot = boot.(string)
 		}
 		s.(*Store).freeBytes = func() (int64, error) {
 			if _, full := l.full.Load(h.ID); full {
@@ -129,13 +133,14 @@ func (l *lab) powerOff(host structs.HostID) {
 	}
 	_, runDir := l.cluster.Dirs(host)
 	require.NoError(l.t, os.RemoveAll(runDir))
+	l.boots.Store(host, randomName())
 }
 
-// layerFiles returns the qcow2 files that a host has.
+// layerFiles returns the layers that a host has.
 func (l *lab) layerFiles(host structs.HostID) []string {
 	dir, _ := l.cluster.Dirs(host)
-	files, _ := filepath.Glob(filepath.Join(dir, string(l.ID), "*"+layerSuffix))
-	return files
+	files, _ := filepath.Glob(filepath.Join(dir, string(l.ID), "*"))
+	return slices.DeleteFunc(files, func(path string) bool { return !isLayer(path) })
 }
 
 // checkCopies checks that all copies in sync have the same data in a snapshot, or with "" at present,

@@ -22,6 +22,8 @@ const (
 	tempPrefix  = "tmp-"
 )
 
+func isLayer(path string) bool { return isRaw(path) || filepath.Ext(path) == layerSuffix }
+
 func (v *vol) path(file string) string { return filepath.Join(v.dir, file) }
 
 func (v *vol) pathsOf(layers []layer) []string {
@@ -41,16 +43,20 @@ func (v *vol) paths() []string {
 	return append(v.pathsOf(s.Frozen), v.path(s.Top))
 }
 
-// chain returns the node for qcow2 files, the top one last. The lower files are not locked, because
+// chain returns the node for layers, the top one last. The lower files are not locked, because
 // a merge writes to them; see beginMerge.
 func (s *Store) chain(paths []string) node {
 	var top node
 	for i, path := range paths {
-		file := node{"driver": "file", "filename": path, "cache": node{"direct": s.directIO()}}
+		file := node{"driver": "file", "filename": path, "cache": node{"direct": s.directIO()}, "discard": "unmap"}
 		if i < len(paths)-1 {
 			file["locking"] = "off"
 		}
-		top = node{"driver": "qcow2", "file": file, "backing": top}
+		if isRaw(path) {
+			top = node{"driver": "raw", "file": file, "discard": "unmap"}
+		} else {
+			top = node{"driver": "qcow2", "file": file, "backing": top}
+		}
 	}
 	return top
 }
@@ -61,6 +67,9 @@ func virtualSize(path string) (int64, error) {
 		return 0, structs.Errorf(structs.KindNotFound, "a layer is missing: %w", err)
 	}
 	defer func() { _ = f.Close() }()
+	if isRaw(path) {
+		return f.Seek(0, io.SeekEnd)
+	}
 	h, err := qemuimg.ReadHeader(f)
 	if err != nil {
 		return 0, err
@@ -77,13 +86,17 @@ func (v *vol) size() (int64, error) {
 	return virtualSize(v.path(top))
 }
 
-// isEmpty reports whether a layer is known to have no data of its own: its first table is all zeros.
+// isEmpty reports whether a layer is known to have no data of its own.
 func isEmpty(path string) bool {
 	f, err := os.Open(path)
 	if err != nil {
 		return false
 	}
 	defer func() { _ = f.Close() }()
+	if isRaw(path) {
+		data, err := nextData(f, 0)
+		return err == nil && data.Length == 0
+	}
 	h, err := qemuimg.ReadHeader(f)
 	if err != nil {
 		return false
@@ -121,7 +134,7 @@ func (v *vol) install(path string) (string, error) {
 	if err := errors.Join(os.Chmod(path, 0o600), syncPath(path)); err != nil {
 		return "", err
 	}
-	name := randomName() + layerSuffix
+	name := randomName() + filepath.Ext(path)
 	return name, os.Rename(path, v.path(name))
 }
 
@@ -140,7 +153,7 @@ func (v *vol) removeGarbage() (err error) {
 		name := e.Name()
 		used := name == s.Top || slices.ContainsFunc(s.Frozen, func(l layer) bool { return l.File == name })
 		// Without a state the files are kept: they may be all that is left of a damaged copy.
-		if v.store.isAbandoned(name) || strings.HasSuffix(name, layerSuffix) && !used && s.Generation > 0 {
+		if v.store.isAbandoned(name) || isLayer(name) && !used && s.Generation > 0 {
 			err = errors.Join(err, os.RemoveAll(v.path(name)))
 		}
 	}
@@ -148,13 +161,12 @@ func (v *vol) removeGarbage() (err error) {
 }
 
 // newTop replaces the top layer by an empty one, after change has seen the old one.
-func (v *vol) newTop(ctx context.Context, size int64, change func(*state)) error {
+func (v *vol) newTop(ctx context.Context, size int64, lowest bool, change func(*state)) error {
 	if err := os.MkdirAll(v.dir, 0o700); err != nil {
 		return err
 	}
-	path := v.path(randomName() + layerSuffix)
-	if err := qemuimg.Create(ctx, path, size); err != nil {
-		_ = os.Remove(path)
+	path, err := createLayer(ctx, v.dir, size, lowest)
+	if err != nil {
 		return err
 	}
 	top, err := v.install(path)
@@ -176,7 +188,15 @@ func (v *vol) freeze(ctx context.Context, token string, id structs.SnapshotID) e
 	if err != nil {
 		return err
 	}
-	return v.newTop(ctx, size, func(s *state) {
+	return v.cover(ctx, size, token, id)
+}
+
+// cover freezes the top layer below a new one of a size.
+func (v *vol) cover(ctx context.Context, size int64, token string, id structs.SnapshotID) error {
+	if err := v.syncTop(); err != nil {
+		return err
+	}
+	return v.newTop(ctx, size, false, func(s *state) {
 		s.forget(id)
 		s.Frozen = append(s.Frozen, layer{File: s.Top, Token: token, Snapshot: id})
 	})
@@ -208,7 +228,10 @@ func (v *vol) revert(ctx context.Context, id structs.SnapshotID) error {
 	if err != nil {
 		return err
 	}
-	return v.newTop(ctx, size, func(s *state) { s.Frozen = s.Frozen[:i+1] })
+	return v.newTop(ctx, size, false, func(s *state) {
+		s.Frozen = s.Frozen[:i+1]
+		s.voidMarks()
+	})
 }
 
 func (v *vol) grow(ctx context.Context, sizeGiB int64) error {
@@ -216,11 +239,14 @@ func (v *vol) grow(ctx context.Context, sizeGiB int64) error {
 	if err != nil || size/gib >= sizeGiB {
 		return err
 	}
-	if err := v.store.step(); err != nil {
+	if err := errors.Join(v.updateState((*state).voidMarks), v.store.step()); err != nil {
 		return err
 	}
-	paths := v.paths()
-	if err := qemuimg.Grow(ctx, v.store.chain(paths), sizeGiB*gib+size%gib); err != nil {
+	paths, size := v.paths(), sizeGiB*gib+size%gib
+	if isRaw(paths[len(paths)-1]) && size >= rawLimit {
+		return v.cover(ctx, size, randomName(), "")
+	}
+	if err := qemuimg.Grow(ctx, v.store.chain(paths), size); err != nil {
 		return err
 	}
 	return syncPath(paths[len(paths)-1])

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"os/exec"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -36,9 +37,9 @@ func needQEMU(t testing.TB) {
 	}
 }
 
-// qemuIO runs a command of qemu-io on a qcow2 file, with the backing file that its header names.
+// qemuIO runs a command of qemu-io on a layer, with the backing file that its header names.
 func qemuIO(path, command string) error {
-	return exec.Command("qemu-io", "-f", "qcow2", "-c", command, path).Run()
+	return exec.Command("qemu-io", "-f", filepath.Ext(path)[1:], "-c", command, path).Run()
 }
 
 // open returns stores that check often, but wait long for a copy, because the machine may be busy.

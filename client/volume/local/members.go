@@ -135,13 +135,25 @@ func (v *vol) changeCopies(ctx context.Context, l *volumes.Layout, change *volum
 	return errNewLayout
 }
 
-// survey fences and describes all members. It reports whether they may differ in writes that a guest
-// is going to repeat. If no guest is going to, it keeps one of them and drops the others.
+// survey fences and describes all members. It drops those that may have lost writes with their power. It
+// reports whether they may differ in writes that a guest is going to repeat. If no guest is going to, it
+// keeps one of them and drops the others.
 func (v *vol) survey(ctx context.Context, l *volumes.Layout) (statuses []*response, unsettled bool, err error) {
 	if statuses, err = v.askMembers(ctx, l, request{Op: opStatus}); err != nil {
 		return nil, false, err
 	}
-	if !v.mayDiffer(statuses) {
+	rebooted := failures{}
+	for i, host := range v.members(l) {
+		if statuses[i].Rebooted {
+			rebooted[host] = errors.New("its host has rebooted, and may have lost writes that were not flushed")
+		}
+	}
+	switch {
+	case len(rebooted) > 0 && len(rebooted) < len(statuses):
+		return nil, false, v.drop(ctx, l, rebooted)
+	case len(rebooted) > 0 && v.run.get().Unflushed:
+		return nil, false, fmt.Errorf("%w; detach the volume to go on with that copy", rebooted.join())
+	case !v.mayDiffer(statuses):
 		return statuses, false, nil
 	}
 	if v.run.get().Served {

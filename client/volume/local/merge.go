@@ -11,9 +11,12 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// maxMergeRounds bounds how often busy guests are interrupted to merge the top layer. What remains
-// is merged when they have left.
-const maxMergeRounds = 3
+// Busy guests are interrupted at most maxMergeRounds times to merge the top layer, and then left
+// alone for mergeRest.
+const (
+	maxMergeRounds = 3
+	mergeRest      = 10 * time.Minute
+)
 
 // merge is the writing of a layer into the one below it, which has no name.
 type merge struct {
@@ -44,6 +47,9 @@ func (v *vol) mergeLayers(ctx context.Context) (again bool, err error) {
 	defer v.store.merges.unlock()
 	var run func() error
 	err = v.withLock(ctx, func() (err error) {
+		if time.Since(v.lastRound) > mergeRest {
+			v.mergeRounds = 0
+		}
 		i := v.mergeable()
 		switch {
 		case i < 0 || v.isBeingRead():
@@ -51,8 +57,10 @@ func (v *vol) mergeLayers(ctx context.Context) (again bool, err error) {
 		case i < len(v.state.get().Frozen)-1 || !v.isServed():
 			run, err = v.beginMerge(ctx, i)
 		case v.mergeRounds < maxMergeRounds:
-			v.mergeRounds++
+			v.mergeRounds, v.lastRound = v.mergeRounds+1, time.Now()
 			run = func() error { return v.interrupt(ctx, func() error { return v.mergeTop(ctx) }) }
+		default:
+			again = true
 		}
 		return err
 	})
@@ -69,12 +77,23 @@ func (v *vol) mergeable() int {
 	if l, _ := v.current(); l == nil || s.Top == "" || !slices.Contains(l.InSync(), v.host) {
 		return -1
 	}
-	for i := len(s.Frozen) - 2; i >= 0; i-- {
-		if s.Frozen[i].Snapshot == "" {
+	free := func(i int) bool {
+		if i < 0 || s.Frozen[i].Snapshot != "" {
+			return false
+		}
+		size, _ := v.size() // the merge reports an error
+		return !isRaw(s.Frozen[i].File) || size < rawLimit
+	}
+	last := len(s.Frozen) - 1
+	for i := last - 1; i >= 0; i-- {
+		if free(i) {
 			return i
 		}
 	}
-	return s.find("")
+	if free(last) {
+		return last
+	}
+	return -1
 }
 
 // isBeingRead reports whether layers have readers, or a rebuild is between its rounds.

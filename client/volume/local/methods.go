@@ -152,10 +152,16 @@ func (v *vol) revertMembers(ctx context.Context, l *volumes.Layout, id structs.S
 
 // Export implements volume.Store. Layers are not merged until it is released.
 func (s *Store) Export(ctx context.Context, l *volumes.Layout, id structs.SnapshotID) (*driver.Volume, func(), error) {
+	return s.export(ctx, l, func(ctx context.Context, v *vol) ([]string, func(), error) { return v.obtain(ctx, l, id) })
+}
+
+// export serves the layers that obtain returns.
+func (s *Store) export(ctx context.Context, l *volumes.Layout,
+	obtain func(context.Context, *vol) ([]string, func(), error)) (*driver.Volume, func(), error) {
 	name := s.tempName()
 	var end func()
 	err := s.call(ctx, l, func(ctx context.Context, v *vol) error {
-		paths, done, err := v.obtain(ctx, l, id)
+		paths, done, err := obtain(ctx, v)
 		if err != nil {
 			return err
 		}

@@ -8,12 +8,27 @@ import (
 	"sync"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/kilonova-cloud/kilonova/client/volume"
 )
 
 // supportsDirectIO reports whether files in dir can bypass the page cache.
 func supportsDirectIO(dir string) bool {
 	fd, err := unix.Open(dir, unix.O_TMPFILE|unix.O_RDWR|unix.O_DIRECT|unix.O_CLOEXEC, 0o600)
 	return err == nil && unix.Close(fd) == nil
+}
+
+// nextData returns the first extent of a sparse file from offset on that has data, or an empty one.
+func nextData(f *os.File, offset int64) (volume.Extent, error) {
+	begin, err := f.Seek(offset, unix.SEEK_DATA)
+	if errors.Is(err, unix.ENXIO) {
+		return volume.Extent{}, nil
+	}
+	if err != nil {
+		return volume.Extent{}, err
+	}
+	end, err := f.Seek(begin, unix.SEEK_HOLE)
+	return volume.Extent{Offset: begin, Length: end - begin}, err
 }
 
 // sendAtOnce turns Nagle's algorithm off for the connections of a listener. The NBD server of QEMU 7

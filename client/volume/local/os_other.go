@@ -2,7 +2,15 @@
 
 package local
 
-import "net"
+import (
+	"errors"
+	"net"
+	"os"
+
+	"github.com/kilonova-cloud/kilonova/client/volume"
+)
+
+func nextData(*os.File, int64) (volume.Extent, error) { return volume.Extent{}, errors.ErrUnsupported }
 
 func supportsDirectIO(string) bool { return false }
 

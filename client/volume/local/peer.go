@@ -62,6 +62,7 @@ type request struct {
 	Limited  bool               `codec:"li,omitempty"` // the pull keeps the limits of rebuilds
 	Freeze   bool               `codec:"fr,omitempty"` // the read includes the top layer
 	Have     []string           `codec:"h,omitempty"`  // the tokens of the reader's layers
+	Raw      bool               `codec:"ra,omitempty"` // the reader knows raw layers
 
 	// stillWanted asks the sender whether it still waits. It is nil for requests of this host.
 	stillWanted func() error
@@ -83,6 +84,7 @@ type response struct {
 
 	Size     int64          `codec:"sz,omitempty"` // of the disk, in bytes
 	OpenBy   structs.HostID `codec:"o,omitempty"`
+	Rebooted bool           `codec:"rb,omitempty"` // while the copy was open
 	Endpoint endpoint       `codec:"e,omitempty"`
 	Layers   []layerInfo    `codec:"l,omitempty"`
 	Pulled   int64          `codec:"p,omitempty"` // bytes
@@ -95,6 +97,7 @@ type layerInfo struct {
 	// Length is the size of the file that follows the response to a read; 0 if the reader has the data.
 	Length    int64 `codec:"l,omitempty"`
 	Allocated int64 `codec:"a,omitempty"`
+	Raw       bool  `codec:"r,omitempty"` // the file follows as sendRaw writes it
 }
 
 func send(w io.Writer, message any) error {

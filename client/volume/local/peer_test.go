@@ -120,10 +120,13 @@ func TestPortsNeedTheKeyOfThePresentEngine(t *testing.T) {
 
 // receiveLayer downloads a file as a layer of a disk of 1 GiB.
 func receiveLayer(t *testing.T, data []byte) (path string, err error) {
+	return receiveAs(t, layerInfo{Length: int64(len(data))}, data)
+}
+
+func receiveAs(t *testing.T, info layerInfo, data []byte) (path string, err error) {
 	s := &Store{freeBytes: func() (int64, error) { return 100 * gib, nil }}
 	d := &download{store: s, data: bytes.NewReader(data), size: gib, watchdog: time.NewTimer(time.Hour)}
-	path = filepath.Join(t.TempDir(), "layer")
-	return path, d.next(t.Context(), layerInfo{Length: int64(len(data))}, path)
+	return d.next(t.Context(), info, t.TempDir(), true)
 }
 
 func TestReceivedLayersCannotNameOtherFiles(t *testing.T) {

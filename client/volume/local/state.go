@@ -28,13 +28,18 @@ type state struct {
 	// OpenBy is the host whose engine may have left this copy different from the others. It is set on
 	// all copies before the first write, so they are equal if one lacks it.
 	OpenBy structs.HostID `json:",omitempty"`
+	// Boot is the boot of this host in which the copy was last opened.
+	Boot string `json:",omitempty"`
 	// Joining is a rebuilt copy about which this host's engine may have told the servers. It gets all
 	// writes for as long as the generation is JoiningAt.
 	Joining   structs.HostID `json:",omitempty"`
 	JoiningAt uint64         `json:",omitempty"`
+	Marks     []mark         `json:",omitempty"`
+	// Noting says that the marks lack the writes of the last engine.
+	Noting bool `json:",omitempty"`
 }
 
-// layer is a qcow2 file that is no longer written.
+// layer is a file that is no longer written.
 type layer struct {
 	File string
 	// Token identifies the data of the volume up to and including this layer, on all hosts.
@@ -56,6 +61,8 @@ type runState struct {
 	Forwarder *session                    `json:",omitempty"`
 	Gateways  map[structs.HostID]endpoint `json:",omitempty"`
 	Replica   *session                    `json:",omitempty"`
+	// Unflushed says that guests may have writes acknowledged that a copy would lose with its power.
+	Unflushed bool `json:",omitempty"`
 	// Listening says that the guests' socket has not been taken from the engine or forwarder.
 	Listening bool `json:",omitempty"`
 	// Opened are the hosts whose copies the engine has opened and not yet closed.
@@ -198,7 +205,7 @@ func (v *vol) load() error {
 	if err := v.run.load(); err != nil {
 		return err
 	}
-	if v.run.get().Boot != bootID() {
+	if v.run.get().Boot != v.store.boot {
 		v.run.value.Store(nil)
 	}
 	return v.state.load()
@@ -215,7 +222,7 @@ func (v *vol) updateRun(change func(*runState)) error {
 	return v.run.update(v.store.step, func(r *runState) {
 		change(r)
 		if r.Boot != "" || !r.empty() {
-			r.Boot, r.Generation = bootID(), v.generation()
+			r.Boot, r.Generation = v.store.boot, v.generation()
 		}
 	})
 }

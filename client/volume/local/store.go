@@ -61,7 +61,7 @@ type Config struct {
 	RebuildRate int64
 }
 
-// Store keeps volumes as qcow2 files. It implements volume.Replicator.
+// Store keeps volumes as files. It implements volume.Replicator and volume.Tracker.
 type Store struct {
 	cfg      Config
 	guestUID int    // -1 for the agent's user
@@ -73,6 +73,7 @@ type Store struct {
 	// Tests replace these. step is called before each change of a record or process.
 	step      func() error
 	freeBytes func() (int64, error)
+	boot      string
 
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -82,7 +83,10 @@ type Store struct {
 	volumes map[structs.VolumeID]*vol
 }
 
-var _ volume.Replicator = (*Store)(nil)
+var (
+	_ volume.Replicator = (*Store)(nil)
+	_ volume.Tracker    = (*Store)(nil)
+)
 
 // New returns a store. It adopts the processes of an earlier one when it learns of their volumes.
 func New(cfg Config) (*Store, error) {
@@ -101,7 +105,7 @@ func New(cfg Config) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Store{cfg: cfg, guestUID: uid, instance: randomName(), volumes: map[structs.VolumeID]*vol{},
+	s := &Store{cfg: cfg, guestUID: uid, instance: randomName(), boot: bootID(), volumes: map[structs.VolumeID]*vol{},
 		rebuilds: make(semaphore, cfg.Rebuilds), pulls: make(semaphore, cfg.Rebuilds),
 		merges: make(semaphore, cfg.Rebuilds)}
 	if err := s.makeDirs(); err != nil {

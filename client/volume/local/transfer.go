@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/client/volume"
 	"github.com/kilonova-cloud/kilonova/client/volume/diskspace"
 	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
@@ -81,7 +82,12 @@ func (v *vol) sendLayers(ctx context.Context, r *request, conn io.WriteCloser) e
 	for i, l := range layers {
 		info := layerInfo{Token: l.Token, Snapshot: l.Snapshot}
 		if i >= known {
-			f, err := os.Open(v.path(l.File))
+			var f *os.File
+			if info.Raw = isRaw(l.File) && r.Raw; info.Raw == isRaw(l.File) {
+				f, err = os.Open(v.path(l.File))
+			} else {
+				f, err = v.openAsQcow2(ctx, v.path(l.File))
+			}
 			if err != nil {
 				return err
 			}
@@ -89,7 +95,7 @@ func (v *vol) sendLayers(ctx context.Context, r *request, conn io.WriteCloser) e
 			if info.Length, err = f.Seek(0, io.SeekEnd); err != nil {
 				return err
 			}
-			files, info.Allocated = append(files, f), diskspace.Allocated(f.Name())
+			files, info.Allocated = append(files, f), diskspace.Allocated(v.path(l.File))
 		}
 		answer.Layers = append(answer.Layers, info)
 	}
@@ -97,13 +103,17 @@ func (v *vol) sendLayers(ctx context.Context, r *request, conn io.WriteCloser) e
 	defer watchdog.Stop()
 	err = send(conn, answer)
 	for i, f := range files {
-		data := io.NewSectionReader(f, 0, answer.Layers[known+i].Length)
-		for err == nil {
-			watchdog.Reset(v.store.stallTimeout())
-			_, err = io.CopyN(conn, data, clusterSize)
+		sendRange := func(offset, length int64) (err error) {
+			for data := io.NewSectionReader(f, offset, length); length > 0 && err == nil; length -= clusterSize {
+				watchdog.Reset(v.store.stallTimeout())
+				_, err = io.CopyN(conn, data, min(length, clusterSize))
+			}
+			return err
 		}
-		if errors.Is(err, io.EOF) {
-			err = nil
+		if info := answer.Layers[known+i]; err == nil && info.Raw {
+			err = sendRaw(conn, f, sendRange)
+		} else if err == nil {
+			err = sendRange(0, info.Length)
 		}
 	}
 	if err != nil {
@@ -143,7 +153,7 @@ func (s *Store) download(ctx context.Context, host structs.HostID, r *request,
 	defer cancel()
 	watchdog := time.AfterFunc(s.stallTimeout(), cancel)
 	defer watchdog.Stop()
-	r.Op = opRead
+	r.Op, r.Raw = opRead, true
 	return s.exchange(ctx, host, r, func(answer *response, data io.Reader) error {
 		if err := checkSize(answer.Size / gib); err != nil {
 			return err
@@ -152,41 +162,57 @@ func (s *Store) download(ctx context.Context, host structs.HostID, r *request,
 	})
 }
 
-// next writes the next file to path, sparse. It refuses a file that is not a plain qcow2 layer of the
-// disk, and erases the name of its backing file.
-func (d *download) next(ctx context.Context, info layerInfo, path string) (err error) {
-	if info.Length <= 0 || info.Length > 2*d.size {
-		return fmt.Errorf("invalid layer of %d bytes for a disk of %d", info.Length, d.size)
+// next writes the next file into dir, sparse, and returns its path. It refuses a file that is not a plain
+// layer of the disk, and erases the name of its backing file. Only the lowest layer may be raw.
+func (d *download) next(ctx context.Context, info layerInfo, dir string, lowest bool) (path string, err error) {
+	if info.Length <= 0 || info.Length > 2*d.size || info.Raw && (info.Length > d.size || !lowest) {
+		return "", fmt.Errorf("invalid layer of %d bytes for a disk of %d", info.Length, d.size)
 	}
 	if err := d.store.checkSpace(info.Allocated); err != nil {
-		return err
+		return "", err
+	}
+	if path = filepath.Join(dir, randomName()+layerSuffix); info.Raw {
+		path = filepath.Join(dir, randomName()+rawSuffix)
 	}
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
-		return err
+		return "", err
 	}
-	defer func() { err = errors.Join(err, f.Close()) }()
-	buffer, zeros := make([]byte, clusterSize), make([]byte, clusterSize)
-	for offset := int64(0); offset < info.Length; offset += clusterSize {
-		chunk := buffer[:min(clusterSize, info.Length-offset)]
+	if info.Raw {
+		err = d.receiveRaw(ctx, f, info.Length)
+	} else {
+		err = d.receive(ctx, f, volume.Extent{Length: info.Length}, d.cleanHeader)
+	}
+	if err == nil {
+		err = f.Truncate(info.Length)
+	}
+	return path, errors.Join(err, f.Close())
+}
+
+// receive writes the next bytes to an extent of f, except for zeros. first, if set, sees the first cluster.
+func (d *download) receive(ctx context.Context, f *os.File, e volume.Extent, first func([]byte) error) error {
+	size := min(clusterSize, e.Length)
+	buffer, zeros := make([]byte, size), make([]byte, size)
+	for done := int64(0); done < e.Length; done += size {
+		chunk := buffer[:min(size, e.Length-done)]
 		if _, err := io.ReadFull(d.data, chunk); err != nil {
 			return err
 		}
-		if offset == 0 {
-			if err := d.cleanHeader(chunk); err != nil {
+		if done == 0 && first != nil {
+			if err := first(chunk); err != nil {
 				return err
 			}
 		}
 		if !bytes.Equal(chunk, zeros[:len(chunk)]) {
-			if _, err := f.WriteAt(chunk, offset); err != nil {
+			if _, err := f.WriteAt(chunk, e.Offset+done); err != nil {
 				return err
 			}
 		}
-		if err := d.pace(ctx, f); err != nil {
+		if err := d.pace(ctx, f, int64(len(chunk))); err != nil {
 			return err
 		}
 	}
-	return f.Truncate(info.Length)
+	return nil
 }
 
 func (d *download) cleanHeader(chunk []byte) error {
@@ -202,10 +228,10 @@ func (d *download) cleanHeader(chunk []byte) error {
 }
 
 // pace follows each cluster. It keeps the rate, and bounds the data in the page cache and on the disk.
-func (d *download) pace(ctx context.Context, f *os.File) error {
-	d.received += clusterSize
+func (d *download) pace(ctx context.Context, f *os.File, length int64) error {
+	d.received += length
 	d.watchdog.Reset(d.store.stallTimeout())
-	if d.received%(64*mib) == 0 {
+	if d.received%(64*mib) < length {
 		if err := errors.Join(f.Sync(), d.store.checkSpace(0)); err != nil {
 			return err
 		}
@@ -255,7 +281,12 @@ func (v *vol) pull(ctx context.Context, r *request, answer *response) error {
 	if !r.Last {
 		return nil
 	}
-	return v.withLock(ctx, func() error { return v.newTop(ctx, answer.Size, func(*state) {}) })
+	return v.withLock(ctx, func() error {
+		if err := v.underlay(ctx, answer.Size); err != nil {
+			return err
+		}
+		return v.newTop(ctx, answer.Size, len(v.state.get().Frozen) == 0, func(*state) {})
+	})
 }
 
 func (v *vol) pullLayers(ctx context.Context, r *request, freeze bool, result *response) error {
@@ -282,9 +313,9 @@ func (v *vol) pullLayers(ctx context.Context, r *request, freeze bool, result *r
 		if err := v.store.checkSpace(0); err != nil {
 			return err
 		}
-		for _, info := range answer.Layers[known:] {
-			path := filepath.Join(dir, "layer")
-			if err := d.next(ctx, info, path); err != nil {
+		for i, info := range answer.Layers[known:] {
+			path, err := d.next(ctx, info, dir, known+i == 0)
+			if err != nil {
 				return err
 			}
 			if err := v.withLock(ctx, func() error { return v.appendLayer(path, info) }); err != nil {
@@ -309,6 +340,7 @@ func (v *vol) keepLayers(source []layerInfo) error {
 	}
 	return v.updateLayers(func(s *state) {
 		s.Frozen, s.Top, s.OpenBy = s.Frozen[:count], "", ""
+		s.voidMarks()
 		for i := range s.Frozen {
 			s.Frozen[i].Snapshot = names[s.Frozen[i].Token]
 		}
@@ -349,11 +381,12 @@ func (v *vol) obtain(ctx context.Context, source *volumes.Layout, id structs.Sna
 		remove()
 	}
 	if id == "" { // the volume may have no layers, or have grown since the last one
-		paths = append(paths, filepath.Join(dir, "top"))
-		if err := qemuimg.Create(ctx, paths[len(paths)-1], size); err != nil {
+		top, err := createLayer(ctx, dir, size, false)
+		if err != nil {
 			done()
 			return nil, nil, err
 		}
+		paths = append(paths, top)
 	}
 	return paths, done, nil
 }
@@ -385,8 +418,8 @@ func (s *Store) readOthers(ctx context.Context, l *volumes.Layout, id structs.Sn
 		err = s.download(ctx, host, r, func(answer *response, d *download) (err error) {
 			size = answer.Size
 			for _, info := range answer.Layers {
-				paths = append(paths, filepath.Join(dir, randomName()))
-				if err = d.next(ctx, info, paths[len(paths)-1]); err != nil {
+				path, err := d.next(ctx, info, dir, len(paths) == 0)
+				if paths = append(paths, path); err != nil {
 					return err
 				}
 			}

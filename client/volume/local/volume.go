@@ -3,6 +3,7 @@ package local
 import (
 	"context"
 	"errors"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -37,15 +38,18 @@ type vol struct {
 
 	// front guards the engine, the forwarder, the gateways and the following fields.
 	front     semaphore
-	listener  *os.File  // the guest's socket while no daemon has it
-	openSince time.Time // since when the copy of an idle volume is known to be open
+	listener  *os.File   // the guest's socket while no daemon has it
+	gate      []net.Conn // in the queue of listener
+	openSince time.Time  // since when the copy of an idle volume is known to be open
 
 	// files guards the layers, the replica and the following fields. Its holder never waits for
 	// the front of any host.
 	files       semaphore
 	merging     *merge
 	mergeRounds int // how often the top layer was frozen for a merge
+	lastRound   time.Time
 	readers     atomic.Int32
+	marking     atomic.Int32 // calls that are about to add a mark
 	lastRead    atomic.Int64 // in Unix nanoseconds
 
 	pulling   semaphore    // held while the copy is created or receives layers

@@ -33,6 +33,10 @@ const (
 // ListenerFD is the number under which the daemon has the listener that was passed to Start.
 const ListenerFD = "6"
 
+// keepBuffers makes glibc keep up to 32 MiB of freed memory. It would return the buffer of each large
+// request to the kernel, and the next one would take a fault for every page.
+var keepBuffers = []string{"MALLOC_MMAP_THRESHOLD_=8388608", "MALLOC_TRIM_THRESHOLD_=33554432"}
+
 // Daemon is the directory of a daemon, which may or may not be running. Callers must not run Start
 // concurrently with Start or Kill.
 type Daemon string
@@ -111,7 +115,7 @@ func (d Daemon) spawn(in Inherited, listener *os.File, args []string) error {
 		keep(feed, err), listener, input}
 	cmd.ExtraFiles = append(cmd.ExtraFiles, in.Files...)
 	cmd.Stdout, cmd.Stderr = keep(os.Create(d.path(eventsFile))), keep(os.Create(d.path(logFile)))
-	cmd.Dir, cmd.Env = "/", slices.Concat(os.Environ(), in.Env, []string{"LC_ALL=C"})
+	cmd.Dir, cmd.Env = "/", slices.Concat(os.Environ(), in.Env, []string{"LC_ALL=C"}, keepBuffers)
 	if failures != nil {
 		return failures
 	}
@@ -173,7 +177,10 @@ func (d Daemon) Quit(ctx context.Context) error {
 // Listen returns a listening unix socket to which only its owner can connect. An owner of -1 is this
 // process's user; any other runs guests, which SELinux then lets connect. It replaces an existing
 // socket atomically, so clients always find one. The length of the path is not limited.
-func Listen(path string, owner int) (*os.File, error) {
+func Listen(path string, owner int) (*os.File, error) { return ListenAfter(path, owner, nil) }
+
+// ListenAfter is Listen that calls first, if set, with a name of the socket before others can connect.
+func ListenAfter(path string, owner int, first func(socket string) error) (*os.File, error) {
 	// Only this user can enter the directory, so the socket is never open to others.
 	private, err := os.MkdirTemp(filepath.Dir(path), ".socket")
 	if err != nil {
@@ -202,6 +209,11 @@ func Listen(path string, owner int) (*os.File, error) {
 	defer func() { _ = l.Close() }()
 	if err := errors.Join(os.Chmod(name, 0o600), os.Chown(name, owner, -1)); err != nil {
 		return nil, err
+	}
+	if first != nil {
+		if err := withShortPath(name, first); err != nil {
+			return nil, err
+		}
 	}
 	if err := os.Rename(name, path); err != nil {
 		return nil, err

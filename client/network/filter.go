@@ -79,6 +79,7 @@ type match struct {
 	sourceMAC string
 	targetMAC string
 	broadcast bool // the frame goes to a broadcast or multicast address
+	unicast   bool // it does not
 
 	// source and destination of an IP packet. Each implies the IP version.
 	source, destination netip.Prefix
@@ -167,7 +168,7 @@ func (m *match) matches(r *ruleset, p *packet) bool {
 		(m.etherType == 0 || m.etherType == p.etherType) &&
 		(m.sourceMAC == "" || m.sourceMAC == p.sourceMAC) &&
 		(m.targetMAC == "" || m.targetMAC == p.targetMAC) &&
-		(!m.broadcast || p.broadcast) &&
+		(!m.broadcast || p.broadcast) && (!m.unicast || !p.broadcast) &&
 		within(m.source, p.source) && within(m.destination, p.destination) &&
 		member(m.sourceGroup, p.source) && member(m.destinationGroup, p.destination) &&
 		(m.protocol == 0 || m.protocol == p.protocol) &&

@@ -45,6 +45,7 @@ func (r *ruleset) addUplink(n *networks.HostNetwork, routers []networks.HostRout
 	var rules []rule
 	if n.ServiceMAC != "" {
 		rules = append(rules, rule{match: match{sourceMAC: n.ServiceMAC}, verdict: drop},
+			rule{match: match{protocol: protoTCP, unicast: true}, verdict: accept}, // a short way for most packets
 			rule{match: match{etherType: etherIPv4, protocol: protoUDP, sourcePort: 68, ports: &portRange{67, 67}},
 				verdict: drop},
 			rule{match: match{etherType: etherIPv6, protocol: protoUDP, sourcePort: 546, ports: &portRange{547, 547}},

@@ -66,6 +66,9 @@ func (m *match) expressions() []expr.Any {
 	if m.broadcast {
 		add(masked(expr.PayloadBaseLLHeader, 0, []byte{1}, []byte{1})...)
 	}
+	if m.unicast {
+		add(masked(expr.PayloadBaseLLHeader, 0, []byte{1}, []byte{0})...)
+	}
 	version := m.version()
 	if version != 0 {
 		add(equal(expr.PayloadBaseLLHeader, 12, binary.BigEndian.AppendUint16(nil, version))...)
@@ -211,14 +214,14 @@ func hideRouter(uplink, mac string) []expr.Any {
 }
 
 // answersToAll sends the answers of neighbours to a router of gatewaySet to the routers of all
-// hosts.
+// hosts. The lookup comes last, because it costs most.
 func answersToAll() [][]expr.Any {
 	toGateway := []expr.Any{load(expr.PayloadBaseLLHeader, 0, 6), &expr.Lookup{SourceRegister: 1, SetName: gatewaySet}}
 	advert := icmpv6(neighbourAdvert)
 	return [][]expr.Any{
-		slices.Concat(toGateway, equal(expr.PayloadBaseLLHeader, 12, []byte{8, 6}),
-			equal(expr.PayloadBaseNetworkHeader, 6, []byte{0, 2}), write(0, "ff:ff:ff:ff:ff:ff")),
-		slices.Concat(toGateway, advert.expressions(), write(0, "33:33:00:00:00:01")),
+		slices.Concat(equal(expr.PayloadBaseLLHeader, 12, []byte{8, 6}),
+			equal(expr.PayloadBaseNetworkHeader, 6, []byte{0, 2}), toGateway, write(0, "ff:ff:ff:ff:ff:ff")),
+		slices.Concat(advert.expressions(), toGateway, write(0, "33:33:00:00:00:01")),
 	}
 }
 
@@ -249,10 +252,10 @@ func stateRules() [][]expr.Any {
 	stateIs := func(bits uint32) []expr.Any { return connectionHas(expr.CtKeySTATE, bits) }
 	cut := []expr.Any{&expr.Ct{Key: expr.CtKeyMARK, Register: 1},
 		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: native(connectionCut)}}
-	rule := func(condition []expr.Any, bit uint32) []expr.Any {
-		return slices.Concat(deviceBegins(expr.MetaKeyIIFNAME, bridgePrefix), condition, setMark(^bit, bit))
-	}
+	rule := func(condition []expr.Any, bit uint32) []expr.Any { return append(condition, setMark(^bit, bit)...) }
 	return [][]expr.Any{
+		append([]expr.Any{&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: 1},
+			&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: []byte(bridgePrefix)}}, then(expr.VerdictAccept)...),
 		rule(stateIs(expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED), markEstablished),
 		rule(stateIs(expr.CtStateBitINVALID), markInvalid),
 		rule(cut, markInvalid),

@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -92,6 +93,36 @@ func TestReleasedPrograms(t *testing.T) {
 	}
 }
 
+// upgradeUnderWrites gives one agent after the other this program, while the guest writes to two copies.
+func (r *volumeSite) upgradeUnderWrites() {
+	r.create("busy", "--size 1 --type double")
+	r.shell.run(fmt.Sprintf("mke2fs -q %[1]s && mkdir /busy && mount -t ext4 %[1]s /busy", r.attach("busy")))
+	r.count("/busy/counter")
+	own, other := r.hosts()
+	for _, a := range []*agent{r.servers[0], own, other} {
+		a.stop()
+		a.bin = ""
+		a.start()
+		r.waitHosts(len(r.clients))
+		if a == own { // a snapshot replaces the daemons, so that those of both programs work together
+			r.os("volume snapshot create --force --volume busy mixed")
+			r.await("snapshot mixed", "status", "available")
+			r.counted("counter")
+		}
+	}
+	r.requireNumbers("/busy/counter", r.counted("counter"))
+	r.await("busy", "replication_status", "enabled")
+	r.shell.run("touch /tmp/stop; until umount /busy; do sleep 0.1; done")
+	r.detach("busy")
+	r.os("volume delete --purge busy")
+	eventually(r.t, time.Minute, "the volume is gone", func() error {
+		if listed := r.os("volume list -f value -c Name"); listed != "data" {
+			return errors.New(listed)
+		}
+		return nil
+	})
+}
+
 // This program opens the data directories, the backup and the volume that the release has written.
 func TestReleasedData(t *testing.T) {
 	old := filepath.Join(buildCommit(t, released.Commit()), "kilonova")
@@ -118,12 +149,7 @@ func TestReleasedData(t *testing.T) {
 	}
 	before := listed()
 
-	for _, a := range append(r.servers, r.clients...) {
-		a.stop()
-		a.bin = ""
-		a.start()
-	}
-	r.waitHosts(len(r.clients))
+	r.upgradeUnderWrites()
 	require.Equal(t, before, listed(), "from the server's data directory")
 	r.os("flavor create later")
 	r.operate(server, "operator snapshot restore "+backup)

@@ -61,6 +61,8 @@ type entry struct {
 	last       volumes.Outcome    // of the last job or removal; it is sent again to a new stream
 	finished   bool               // last is set
 
+	held uint64 // number of the last job of runHold; only the goroutine uses it
+
 	// connection is held during Connect, Disconnect and Delete. It guards the fields below.
 	connection sync.Mutex
 	idle       bool // the store is known to have no connection of the volume
@@ -266,6 +268,7 @@ func (a *Agent) work(id structs.VolumeID, e *entry) {
 	pause, logged := minPause, ""
 	for failed := false; a.hasWork(id, e, failed); {
 		err := a.connect(a.ctx, e)
+		a.runHold(e)
 		a.runJob(e)
 		if failed = err != nil && a.ctx.Err() == nil; !failed {
 			continue

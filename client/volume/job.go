@@ -138,6 +138,8 @@ func (a *Agent) attempt(ctx context.Context, e *entry, as *volumes.Assignment, o
 		return err
 	case volumes.JobSnapshot:
 		return s.Snapshot(ctx, l, j.SnapshotID)
+	case volumes.JobHeldSnapshot:
+		return a.heldSnapshot(ctx, as, j)
 	case volumes.JobDeleteSnapshot:
 		return s.DeleteSnapshot(ctx, l, j.SnapshotID)
 	case volumes.JobRevert:

@@ -27,10 +27,8 @@ const (
 
 // The rules of the lists of features that the service does not have.
 var (
-	RuleListGroups         = Policy.Define("group:get_all", reader)
-	RuleListGroupSnapshots = Policy.Define("group:get_all_group_snapshots", reader)
-	RuleListClusters       = Policy.Define("clusters:get_all", admin)
-	RuleListDefaultTypes   = Policy.Define("volume_extension:default_get_all", admin)
+	RuleListClusters     = Policy.Define("clusters:get_all", admin)
+	RuleListDefaultTypes = Policy.Define("volume_extension:default_get_all", admin)
 )
 
 // RuleAnyUser protects the routes for which Cinder has no rule.

@@ -104,6 +104,9 @@ func (s *Service) Migrate(ctx context.Context, caller policy.Caller, id structs.
 	if err != nil {
 		return err
 	}
+	if err := v.CheckUngrouped("migrate it"); err != nil { // not in the command, which drains also use
+		return err
+	}
 	store := storeNamed(rd, to)
 	if store == nil || store.Name != v.Store && v.Shared == "" { // the command explains a shared store
 		return volumes.Invalid("host", "No available service named '%s' (want HOST@%s).", to, v.Store)

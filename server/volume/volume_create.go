@@ -32,6 +32,8 @@ type Spec struct {
 	// Origin has at most one field. Its ImageID may also be the name or URL of an image.
 	Origin volumes.Origin
 	Hints  Hints
+	// GroupID is a group that the volume joins.
+	GroupID string
 }
 
 // Hints limit the hosts of a new volume by volumes and an instance that the caller can see.
@@ -72,6 +74,13 @@ func (s *Service) Prepare(ctx context.Context, caller policy.Caller, spec Spec) 
 		return nil, err
 	}
 	t = cmp.Or(t, from.t, volumes.GetType(rd, volumes.DefaultTypeID))
+	if spec.GroupID != "" {
+		g, err := groupKind.in(rd, caller, spec.GroupID, RuleShowGroup)
+		if err != nil {
+			return nil, err
+		}
+		spec.Zone = cmp.Or(spec.Zone, g.Zone)
+	}
 	hints, err := resolveHints(rd, caller, spec.Hints)
 	if err := cmp.Or(err, checkMultiattach(caller, t), checkZone(rd, t, spec.Zone)); err != nil {
 		return nil, err
@@ -79,7 +88,7 @@ func (s *Service) Prepare(ctx context.Context, caller policy.Caller, spec Spec) 
 	return &volumes.Spec{ProjectID: caller.ProjectID, UserID: caller.UserID,
 		Attributes: volumes.Attributes{Name: spec.Name, Description: spec.Description, Metadata: spec.Metadata},
 		TypeID:     t.ID, SizeGiB: cmp.Or(spec.SizeGiB, from.sizeGiB), Zone: spec.Zone, Origin: from.Origin,
-		Hints: hints}, nil
+		Hints: hints, GroupID: spec.GroupID}, nil
 }
 
 // Fresh returns the spec with a new id and key. The state drops the key unless the type is

@@ -70,7 +70,7 @@ func (d *directory) freeze(ctx context.Context, data image, draft string, w shar
 	if err != nil {
 		return "", err
 	}
-	return qcow2, w.Local.Backup(ctx, shared.RootNode, qcow2.disk().Node)
+	return qcow2, w.Local.Backup(ctx, shared.RootNode, qcow2.disk().Node, w.Fixed)
 }
 
 // DeleteSnapshot implements shared.Backend.

@@ -25,18 +25,18 @@ type jobInfo struct{ ID, Status, Error string }
 
 // Backup copies a node, as it is at the start of the call, to an existing disk of the same size. Clients
 // continue to write meanwhile. Calls for one daemon must not overlap; a call cancels the backup that a
-// killed process has left.
-func (d Daemon) Backup(ctx context.Context, source string, target qemuimg.Node) error {
+// killed process has left. It calls fixed, unless that is nil, when later writes no longer reach the copy.
+func (d Daemon) Backup(ctx context.Context, source string, target qemuimg.Node, fixed func()) error {
 	if err := d.endBackup(ctx); err != nil {
 		return err
 	}
-	err := d.runBackup(ctx, source, target)
+	err := d.runBackup(ctx, source, target, fixed)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanTimeout)
 	defer cancel()
 	return cmp.Or(err, d.endBackup(ctx))
 }
 
-func (d Daemon) runBackup(ctx context.Context, source string, target qemuimg.Node) error {
+func (d Daemon) runBackup(ctx context.Context, source string, target qemuimg.Node, fixed func()) error {
 	node := qemuimg.Node{"node-name": backupNode, "detect-zeroes": "on"}
 	maps.Copy(node, target)
 	if err := d.Call(ctx, "blockdev-add", node, nil); err != nil {
@@ -46,6 +46,9 @@ func (d Daemon) runBackup(ctx context.Context, source string, target qemuimg.Nod
 		"sync": "full", "auto-dismiss": false}, nil)
 	if err != nil {
 		return err
+	}
+	if fixed != nil {
+		fixed()
 	}
 	job, err := d.awaitBackup(ctx)
 	switch {

@@ -38,3 +38,6 @@ func isLocked(path string) bool {
 
 // ownSession keeps signals for this process's group or terminal from the daemon.
 func ownSession(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} }
+
+// killSession kills a process that was started with ownSession, and its children.
+func killSession(cmd *exec.Cmd) { _ = unix.Kill(-cmd.Process.Pid, unix.SIGKILL) }

@@ -13,3 +13,5 @@ func createLocked(string) (*os.File, error) { return nil, errors.New("storage da
 func isLocked(string) bool { return false }
 
 func ownSession(*exec.Cmd) {}
+
+func killSession(cmd *exec.Cmd) { _ = cmd.Process.Kill() }

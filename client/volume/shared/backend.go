@@ -75,6 +75,8 @@ type Writers struct {
 	Local qsd.Daemon
 	// Remote are the other hosts with a daemon.
 	Remote []structs.HostID
+	// Fixed, unless nil, may be called when their writes no longer change the snapshot.
+	Fixed func()
 }
 
 // RootNode is the name of the block node that a daemon exports.

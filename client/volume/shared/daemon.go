@@ -48,14 +48,18 @@ func (s *Store) start(ctx context.Context, e export, files ...*os.File) error {
 		"cache": qemuimg.Node{"direct": true}}
 	maps.Copy(root, e.disk.Node)
 	server := qemuimg.Node{"addr": qemuimg.Node{"type": "fd", "str": qsd.ListenerFD}}
-	options := qemuimg.Node{"type": "nbd", "id": "export", "name": e.volume, "node-name": RootNode,
-		"writable": e.writable, "writethrough": true}
+	options := exportOptions("export", e.volume, e.writable)
 	err = e.daemon.StartWith(ctx, qsd.Inherited{Env: e.disk.Env, Files: files}, listener,
 		"--blockdev", root.String(), "--nbd-server", server.String(), "--export", options.String())
 	if qemuimg.IsLocked(err) {
 		return structs.Errorf(structs.KindConflict, "volume %s is being copied: %w", e.volume, err)
 	}
 	return err
+}
+
+func exportOptions(id string, name structs.VolumeID, writable bool) qemuimg.Node {
+	return qemuimg.Node{"type": "nbd", "id": id, "name": name, "node-name": RootNode, "writable": writable,
+		"writethrough": true}
 }
 
 // stop ends a daemon, and reports whether it has closed its disk. Otherwise some of its writes may

@@ -94,15 +94,10 @@ func (s *Store) awaitGrowth(ctx context.Context, l *volumes.Layout, sizeGiB int6
 
 // Snapshot implements volume.Store.
 func (s *Store) Snapshot(ctx context.Context, l *volumes.Layout, id structs.SnapshotID) error {
-	return s.snapshotJob(ctx, l, id, func(ctx context.Context) error {
-		if _, err := s.fence(ctx, l); err != nil {
-			return err
-		}
-		return s.snapshot(ctx, l, id)
-	})
+	return s.SnapshotHeld(ctx, l, id, nil)
 }
 
-func (s *Store) snapshot(ctx context.Context, l *volumes.Layout, id structs.SnapshotID) error {
+func (s *Store) snapshot(ctx context.Context, l *volumes.Layout, id structs.SnapshotID, fixed func()) error {
 	unlock, err := s.snapshotting.lock(ctx, l.ID)
 	if err != nil {
 		return err
@@ -116,7 +111,7 @@ func (s *Store) snapshot(ctx context.Context, l *volumes.Layout, id structs.Snap
 	if err != nil {
 		return err
 	}
-	w := Writers{Remote: r.otherHosts(s.cfg.HostID, anyClaim)}
+	w := Writers{Remote: r.otherHosts(s.cfg.HostID, anyClaim), Fixed: fixed}
 	if d := s.daemon(string(l.ID)); d.Running() {
 		w.Local = d
 	}

@@ -41,7 +41,7 @@ func (s *Store) openView(ctx context.Context, l *volumes.Layout, id structs.Snap
 	if err := s.writeNote(v.name, temporarySnapshot{Layout: *l, ID: id}); err != nil {
 		return v, id, err
 	}
-	return v, id, s.snapshot(ctx, l, id)
+	return v, id, s.snapshot(ctx, l, id, nil)
 }
 
 // serveView starts the daemon of a view.

@@ -66,7 +66,10 @@ func (s *Store) runWatcher(id structs.VolumeID) {
 // check repairs a connection unless it is known to be in order.
 func (s *Store) check(c *connection) error {
 	l := &c.Layout
-	works := c.Claim != "" && s.probe(l.ID) == nil
+	works := false
+	for range 3 { // the beginning and the end of a hold each make one probe fail
+		works = works || c.Claim != "" && s.probe(l.ID) == nil
+	}
 	if works && !s.cfg.PollAlways && l.Engine == s.cfg.HostID {
 		return nil
 	}

@@ -25,8 +25,8 @@ type Shared struct {
 
 var sharedTests = map[string]func(*suite){
 	"two hosts": (*suite).twoHosts, "killed daemon": (*suite).killedDaemon, "return": (*suite).hostReturns,
-	"busy guest": (*suite).busyGuest,
-	"delete":     (*suite).deleteShared, "wrong storage": (*suite).wrongStorage, "full storage": (*suite).fullStorage,
+	"busy guest": (*suite).busyGuest, "hold on two hosts": (*suite).holdOnTwoHosts,
+	"delete": (*suite).deleteShared, "wrong storage": (*suite).wrongStorage, "full storage": (*suite).fullStorage,
 
 	"move in create": (*suite).moveInCreate, "move in snapshot": (*suite).moveInSnapshot,
 	"move in revert": (*suite).moveInRevert, "move in connect": (*suite).moveInConnect,

@@ -55,6 +55,7 @@ func Run(t *testing.T, cfg Config) {
 
 		"crash in create": (*suite).crashInCreate, "crash in connect": (*suite).crashInConnect,
 		"crash in snapshot": (*suite).crashInSnapshot, "crash in revert": (*suite).crashInRevert,
+		"hold": (*suite).hold, "crash in hold": (*suite).crashInHold,
 		"crash in grow": (*suite).crashInGrow, "crash in export": (*suite).crashInExport,
 	}
 	if cfg.Shared != nil {

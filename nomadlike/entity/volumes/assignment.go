@@ -24,6 +24,8 @@ type Assignment struct {
 	FinishedJob uint64 `codec:"fj,omitempty"`
 	// Passphrase is sent to the hosts of guests, and to the engine's for a job that encrypts.
 	Passphrase []byte `codec:"pw,omitempty"`
+	// Hold is a JobHeldSnapshot that another host executes, and for which this one must hold writes.
+	Hold *Job `codec:"hold,omitempty"`
 
 	// The other fields are sent to the engine's host only. Source and Image are nil if the job needs
 	// none, or if it is gone.
@@ -46,7 +48,10 @@ func AssignmentOf(r state.Reader, host structs.HostID, id structs.VolumeID) *Ass
 	}
 	a := &Assignment{Layout: v.Layout, NoData: v.NoData, FinishedJob: v.finishedJob(),
 		Writing: slices.ContainsFunc(v.Jobs, func(j Job) bool { return j.Writes() })}
-	if v.Engine == host && len(v.Jobs) > 0 && v.Jobs[0].HeldFor == "" {
+	if v.Engine != host && len(v.Jobs) > 0 && v.Jobs[0].holds() && slices.Contains(v.Jobs[0].Holders, host) {
+		a.Hold = &v.Jobs[0]
+	}
+	if v.Engine == host && len(v.Jobs) > 0 && v.Jobs[0].HeldFor == "" && v.Jobs[0].Phase != PhaseWait {
 		a.Job, a.Image = &v.Jobs[0], images.GetImage(r, v.Jobs[0].ImageID)
 		if source := GetVolume(r, a.Job.SourceID); source != nil {
 			a.Source = &source.Layout

@@ -27,6 +27,7 @@ const (
 	JobBackup         JobKind = "create backup"
 	JobRestore        JobKind = "restore backup"
 	JobMeasure        JobKind = "measure volume"
+	JobHeldSnapshot   JobKind = "create group snapshot"
 
 	// These are actions of messages only.
 	ActionAttach JobKind = "attach volume"
@@ -53,6 +54,11 @@ type Job struct {
 	Failed []structs.HostID `codec:"f,omitempty"`
 	// HeldFor is an instance whose guest must freeze its file systems before the job begins.
 	HeldFor structs.InstanceID `codec:"held,omitempty"`
+	// Phase is set for the jobs of a group that wait for each other. Holders take part in it, and Reported
+	// have done so.
+	Phase    Phase            `codec:"ph,omitempty"`
+	Holders  []structs.HostID `codec:"hh,omitempty"`
+	Reported []structs.HostID `codec:"hr,omitempty"`
 }
 
 // Writes reports whether the job replaces the data of the volume, so that no guest may start with
@@ -76,6 +82,8 @@ type Outcome struct {
 	Generation uint64         `codec:"g,omitempty"`
 	SizeGiB    int64          `codec:"sz,omitempty" since:"6,drop"` // that JobMeasure has found
 	Error      *structs.Error `codec:"e,omitempty"`
+	// Phase, if set, is the part of the job that has ended.
+	Phase Phase `codec:"ph,omitempty" since:"11"`
 }
 
 // ending says what the end of a job makes of its volume.
@@ -92,6 +100,7 @@ var endings = map[JobKind]ending{
 	JobCreate:         {during: Creating, failed: Error, apply: created},
 	JobGrow:           {during: Extending, apply: grown},
 	JobSnapshot:       {apply: snapshotTaken},
+	JobHeldSnapshot:   {apply: snapshotTaken},
 	JobDeleteSnapshot: {apply: snapshotDeleted},
 	JobRevert:         {during: Reverting, failed: Error, apply: reverted},
 	JobReimage:        {during: Downloading, failed: Error},
@@ -124,6 +133,7 @@ func dispatch(tx *state.Txn, v *Volume, now structs.Time) {
 		failJob(tx, v, structs.Errorf(structs.KindUnavailable, "%s", v.outage()), now)
 	}
 	putVolume(tx, v, now)
+	settleGroup(tx, v.GroupID, now)
 }
 
 // outage says why the data of a volume cannot be reached.
@@ -139,6 +149,10 @@ func (v *Volume) awaitsInstance() bool { return v.Engine == "" && v.creating() }
 
 // Report applies an outcome. It ignores one that is out of date or from the wrong host.
 func Report(tx *state.Txn, host structs.HostID, o *Outcome, now structs.Time) {
+	if o.Phase != "" {
+		reportPhase(tx, host, o, now)
+		return
+	}
 	if o.Job == 0 && !o.Verified && !o.Missing {
 		if r := remnantTable.Get(tx, string(host), string(o.VolumeID)); r != nil && r.Generation == o.Generation {
 			remnantTable.Delete(tx, string(host), string(o.VolumeID))

@@ -134,6 +134,7 @@ func overQuota(r state.Reader, c charge, limit, used int64) error {
 	return structs.Errorf(structs.KindQuota, "%s", map[string]string{
 		QuotaVolumes:         "VolumeLimitExceeded: " + count,
 		QuotaSnapshots:       "SnapshotLimitExceeded: " + count,
+		QuotaGroups:          "GroupLimitExceeded: " + count,
 		QuotaBackups:         "BackupLimitExceeded: " + count,
 		QuotaGigabytes:       "VolumeSizeExceedsAvailableQuota: Requested volume or snapshot " + size,
 		QuotaBackupGigabytes: "VolumeBackupSizeExceedsAvailableQuota: Requested backup " + size,

@@ -38,6 +38,9 @@ func Restored(tx *state.Txn) {
 		v.measureIfNeeded(tx)
 		putVolume(tx, v, v.UpdatedAt)
 	}
+	for _, g := range slices.Collect(Groups(tx)) {
+		settleGroup(tx, g.ID, g.CreatedAt)
+	}
 }
 
 // overrule ends a doubt, and raises the generation above any that a lost history has used.

@@ -31,6 +31,8 @@ type Snapshot struct {
 	Progress      string               `codec:"pg,omitempty"` // as a client has reported it, such as 80%
 	CreatedAt     structs.Time         `codec:"created"`
 	UpdatedAt     structs.Time         `codec:"updated"`
+
+	GroupSnapshotID string `codec:"gs,omitempty" since:"11"`
 }
 
 // Require returns Cinder's refusal unless the snapshot has one of the statuses.
@@ -41,6 +43,11 @@ func (s *Snapshot) Require(action string, allowed ...Status) error {
 var snapshotTable = state.NewTable("volume_snapshots", func(v *Snapshot) []string { return []string{string(v.ID)} },
 	state.NewIndex("project", func(v *Snapshot, keys *state.Keys) {
 		keys.Add(string(v.ProjectID), state.NewestFirst(v.CreatedAt))
+	}),
+	state.NewIndex("group_snapshot", func(v *Snapshot, keys *state.Keys) {
+		if v.GroupSnapshotID != "" {
+			keys.Add(v.GroupSnapshotID)
+		}
 	}),
 	state.NewIndex("volume", func(v *Snapshot, keys *state.Keys) {
 		keys.Add(string(v.VolumeID), state.NewestFirst(structs.Time(v.Job)))
@@ -80,6 +87,7 @@ func putSnapshot(tx *state.Txn, s *Snapshot, now structs.Time) {
 func removeSnapshot(tx *state.Txn, id structs.SnapshotID) {
 	if old := snapshotTable.Delete(tx, string(id)); old != nil {
 		addUsage(tx, old.ProjectID, old.charge(), -1)
+		partDeleted(tx, old.GroupSnapshotID)
 	}
 }
 
@@ -117,20 +125,37 @@ func CreateSnapshot(tx *state.Txn, r *SnapshotCreateRequest) (*Snapshot, error) 
 	if r.InUse {
 		allowed = append(allowed, InUse)
 	}
-	s.ProjectID, s.TypeID, s.SizeGiB, s.Status, s.CreatedAt = v.ProjectID, v.TypeID, v.SizeGiB, Creating, r.Now
-	s.Bootable, s.ImageMetadata = v.Bootable, v.ImageMetadata
+	v.addSnapshot(s, Job{Kind: JobSnapshot, RequestID: r.RequestID}, r.Now)
 	if err := cmp.Or(v.Require("take a snapshot", allowed...), checkQuota(tx, s.ProjectID, s.charge())); err != nil {
 		return nil, err
 	}
-	v.enqueue(Job{Kind: JobSnapshot, SnapshotID: s.ID, RequestID: r.RequestID})
-	s.Job = v.LastJob
 	putSnapshot(tx, s, r.Now)
 	dispatch(tx, v, r.Now)
 	return s, nil
 }
 
+// addSnapshot completes a new snapshot, and gives a copy of its volume the job that makes it.
+func (v *Volume) addSnapshot(s *Snapshot, j Job, now structs.Time) {
+	s.ProjectID, s.TypeID, s.SizeGiB, s.Status, s.CreatedAt = v.ProjectID, v.TypeID, v.SizeGiB, Creating, now
+	s.Bootable, s.ImageMetadata, j.SnapshotID = v.Bootable, v.ImageMetadata, s.ID
+	v.enqueue(j)
+	s.Job = v.LastJob
+}
+
+// checkUnread refuses to delete a snapshot while it is being copied.
+func (s *Snapshot) checkUnread(r state.Reader) error {
+	for reader := range Readers(r, s.VolumeID) {
+		if reader.Jobs[0].SnapshotID == s.ID {
+			return Invalid("snapshot", "Snapshot %s is being copied to a new volume. Delete it when that has ended.", s.ID)
+		}
+	}
+	return nil
+}
+
 func snapshotTaken(tx *state.Txn, _ *Volume, j *Job, err *structs.Error, now structs.Time) {
 	switch s := GetSnapshot(tx, j.SnapshotID); {
+	case s != nil && s.GroupSnapshotID != "": // all parts get their status together
+		changeGroupSnapshot(tx, s.GroupSnapshotID, func(g *GroupSnapshot) { g.Failed = g.Failed || err != nil })
 	case s == nil || s.Status != Creating:
 	case err != nil:
 		setSnapshotStatus(tx, s.ID, Error, now)
@@ -156,11 +181,8 @@ var SnapshotDelete = registerAction(307, "volume-snapshot-delete",
 		if err := s.Require("delete it", Available, Error, ErrorDeleting); err != nil && !r.Force {
 			return err
 		}
-		for reader := range Readers(tx, v.ID) {
-			if reader.Jobs[0].SnapshotID == s.ID {
-				return Invalid("snapshot", "Snapshot %s is being copied to a new volume. Delete it when that has ended.",
-					s.ID)
-			}
+		if err := cmp.Or(s.checkUngrouped(), s.checkUnread(tx)); err != nil {
+			return err
 		}
 		setSnapshotStatus(tx, s.ID, Deleting, r.Now)
 		v.enqueue(Job{Kind: JobDeleteSnapshot, SnapshotID: s.ID, RequestID: r.RequestID})
@@ -170,6 +192,9 @@ var SnapshotDelete = registerAction(307, "volume-snapshot-delete",
 func snapshotDeleted(tx *state.Txn, v *Volume, j *Job, err *structs.Error, now structs.Time) {
 	if err != nil && v.Engine != "" {
 		setSnapshotStatus(tx, j.SnapshotID, ErrorDeleting, now)
+		if s := GetSnapshot(tx, j.SnapshotID); s != nil {
+			partDeleted(tx, s.GroupSnapshotID)
+		}
 		return
 	}
 	removeSnapshot(tx, j.SnapshotID)
@@ -200,7 +225,7 @@ var SnapshotUpdate = register(326, "volume-snapshot-update",
 		s := *old
 		busy := slices.ContainsFunc(GetVolume(tx, s.VolumeID).Jobs, func(j Job) bool {
 			return j.SnapshotID == s.ID || j.Kind == JobDelete
-		})
+		}) || s.GroupSnapshotID != ""
 		if r.Reported && (busy || !slices.Contains(reportable[s.Status], r.Status)) {
 			return nil, Invalid("snapshot", "The status %s cannot be reported for snapshot %s, which is %s.", r.Status,
 				s.ID, s.Status)

@@ -66,7 +66,7 @@ var TransferCreate = register(338, "volume-transfer-create",
 		if err != nil {
 			return nil, err
 		}
-		if err := cmp.Or(v.Require("transfer it", Available), checkUnread(tx, v),
+		if err := cmp.Or(v.Require("transfer it", Available), v.CheckUngrouped("transfer it"), checkUnread(tx, v),
 			checkTransferable(tx, t)); err != nil {
 			return nil, err
 		}
@@ -86,7 +86,7 @@ func checkTransferable(r state.Reader, t *Transfer) error {
 			return Invalid("volume", "The snapshots of volume %s cannot stay behind. Delete them first, or transfer "+
 				"them with the volume.", t.VolumeID)
 		}
-		if err := s.Require("transfer its volume", Available); err != nil {
+		if err := cmp.Or(s.checkUngrouped(), s.Require("transfer its volume", Available)); err != nil {
 			return err
 		}
 	}

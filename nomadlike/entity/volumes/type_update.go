@@ -153,8 +153,8 @@ var TypeEncrypt = register(336, "volume-type-encrypt", func(tx *state.Txn, r *En
 	})
 })
 
-// TypeDeleteRequest deletes a type with its quotas. The default type, and one that a volume or
-// snapshot has, are KindInvalid.
+// TypeDeleteRequest deletes a type with its quotas. The default type, and one that a volume,
+// snapshot or group has, are KindInvalid.
 type TypeDeleteRequest struct {
 	ID structs.VolumeTypeID `codec:"id"`
 }
@@ -164,7 +164,7 @@ var TypeDelete = register(337, "volume-type-delete", func(tx *state.Txn, r *Type
 	switch {
 	case r.ID == DefaultTypeID:
 		return fsm.None{}, Invalid("volume type", "The volume type %s is the default, and cannot be deleted.", r.ID)
-	case typeUsed(tx, r.ID, QuotaGigabytes):
+	case typeUsed(tx, r.ID, QuotaGigabytes), groupTable.First(tx, "volume_type", string(r.ID)) != nil:
 		return fsm.None{}, errTypeInUse
 	case typeTable.Delete(tx, string(r.ID)) == nil:
 		return fsm.None{}, NotFound("Volume type", r.ID)

@@ -58,6 +58,7 @@ type Volume struct {
 	// Migration is the status of the latest move to another host: migrating, success, error or "".
 	Migration string `codec:"mig,omitempty"`
 	Origin    Origin `codec:"o"`
+	GroupID   string `codec:"grp,omitempty"`
 	// NoData says that the creation has failed, or that the only copy was lost with its host.
 	NoData bool   `codec:"nd,omitempty"`
 	Doubt  *Doubt `codec:"doubt,omitempty"` // constant
@@ -145,6 +146,11 @@ var volumeTable = state.NewTable("volumes", func(v *Volume) []string { return []
 			}
 		}
 	}),
+	state.NewIndex("group", func(v *Volume, keys *state.Keys) {
+		if v.GroupID != "" {
+			keys.Add(v.GroupID)
+		}
+	}),
 	state.NewIndex("source", func(v *Volume, keys *state.Keys) {
 		if len(v.Jobs) != 0 && v.Jobs[0].SourceID != "" {
 			keys.Add(string(v.Jobs[0].SourceID))
@@ -199,7 +205,10 @@ func removeVolume(tx *state.Txn, id structs.VolumeID) {
 	}
 	removeTransfer(tx, id)
 	keyTable.Delete(tx, string(id))
-	account(tx, volumeTable.Delete(tx, string(id)), nil)
+	old := volumeTable.Delete(tx, string(id))
+	if account(tx, old, nil); old != nil {
+		settleGroup(tx, old.GroupID, old.UpdatedAt)
+	}
 }
 
 // account books the difference between two states of a volume. Either may be nil.

@@ -71,6 +71,9 @@ var VolumeDelete = registerAction(301, "volume-delete", func(tx *state.Txn, v *V
 
 // checkUnused refuses the deletion of a volume that something depends on.
 func checkUnused(r state.Reader, v *Volume, cascade bool) error {
+	if err := v.CheckUngrouped("delete it"); err != nil {
+		return err
+	}
 	for a := range VolumeAttachments(r, v.ID) {
 		return Invalid("volume", "Volume %s must not be attached to delete it, but has the attachment %s.", v.ID, a.ID)
 	}
@@ -78,6 +81,9 @@ func checkUnused(r state.Reader, v *Volume, cascade bool) error {
 		if !cascade {
 			return Invalid("volume", "Volume %s must not have snapshots to delete it, but has %s. Delete them "+
 				"first, or set cascade.", v.ID, s.ID)
+		}
+		if err := s.checkUngrouped(); err != nil {
+			return err
 		}
 	}
 	return checkUnread(r, v)

@@ -24,6 +24,7 @@ type Spec struct {
 	Zone       string               `codec:"z,omitempty"`
 	Origin     Origin               `codec:"o"`
 	Hints      Hints                `codec:"h"`
+	GroupID    string               `codec:"grp,omitempty" since:"11"`
 	// KeyID and Passphrase are random, and used if the type is encrypted. A volume from an encrypted
 	// origin gets the origin's passphrase.
 	KeyID      string `codec:"kid,omitempty"`
@@ -73,6 +74,11 @@ func newVolume(tx *state.Txn, s *Spec, requestID string, now structs.Time) (*Vol
 	if err := cmp.Or(t.CheckSize(v.SizeGiB), checkSize(tx, v.ProjectID, v.SizeGiB),
 		checkQuota(tx, v.ProjectID, v.charge())); err != nil {
 		return nil, err
+	}
+	if s.GroupID != "" {
+		if err := v.join(tx, s.GroupID); err != nil {
+			return nil, err
+		}
 	}
 	if v.Encrypted {
 		if from.passphrase == nil && len(s.Passphrase) == 0 {

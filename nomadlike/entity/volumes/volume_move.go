@@ -132,7 +132,7 @@ var VolumeRetype = registerAction(313, "volume-retype", func(tx *state.Txn, v *V
 	case t.Multiattach() != v.Multiattach && v.Status != Available:
 		return Invalid("input received", "A retype can change multiattach only while the volume is available.")
 	}
-	if err := cmp.Or(v.checkMovable(tx, "retype it"), t.CheckSize(v.PromisedGiB()),
+	if err := cmp.Or(v.CheckUngrouped("retype it"), v.checkMovable(tx, "retype it"), t.CheckSize(v.PromisedGiB()),
 		checkQuota(tx, v.ProjectID, typeCharge(t.ID, QuotaVolumes, 1, v.PromisedGiB())[2:])); err != nil {
 		return err
 	}

@@ -32,7 +32,8 @@ func Services(v *volume.Service) []*httpapi.Service {
 	current := newService("volume", prefix, slices.Concat(versionRoutes(), s.volumeRoutes(), s.actionRoutes(),
 		s.legacyRoutes(), s.attachmentRoutes(), s.snapshotRoutes(), s.metadataRoutes(), s.backupRoutes(),
 		s.transferRoutes(), s.messageRoutes(), s.typeRoutes(), s.extraSpecRoutes(), s.encryptionRoutes(), s.qosRoutes(),
-		s.quotaRoutes(), s.storeRoutes(), featureRoutes()))
+		s.quotaRoutes(), s.storeRoutes(), s.groupTypeRoutes(), s.groupRoutes(), s.groupSnapshotRoutes(),
+		featureRoutes()))
 	current.Versioning, current.ProjectInPath = new(Versioning), true
 	return []*httpapi.Service{newService("volume-versions", root, rootRoutes()), current}
 }
@@ -96,6 +97,14 @@ func actions(collection string, all ...action) (routes []httpapi.Route) {
 			route.Body = a.fields.in(a.name)
 		}
 		routes = append(routes, route)
+	}
+	return routes
+}
+
+// from returns the routes, none of which begins before a microversion.
+func from(v httpapi.Microversion, routes []httpapi.Route) []httpapi.Route {
+	for i := range routes {
+		routes[i].Min = max(routes[i].Min, v)
 	}
 	return routes
 }

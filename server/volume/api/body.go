@@ -17,6 +17,7 @@ import (
 // Parts of schemas.
 const (
 	aText       = `{"type": "string", "minLength": 1, "maxLength": 255}`
+	aName       = `{"type": "string", "maxLength": 255, "pattern": "\\S"}`
 	aTextOrNull = `{"type": ["string", "null"], "maxLength": 255}`
 	aUUID       = `{"type": "string", "format": "uuid"}`
 	aUUIDOrNull = `{"type": ["string", "null"], "format": "uuid"}`

@@ -17,11 +17,6 @@ func featureRoutes() []httpapi.Route {
 		{Method: http.MethodGet, Path: "/extensions", Rule: volume.RuleAnyUser, Handler: listExtensions},
 		{Method: http.MethodGet, Path: "/extensions/{id}", Rule: volume.RuleAnyUser, Handler: showExtension},
 		{Method: http.MethodGet, Path: "/resource_filters", Min: 33, Rule: volume.RuleAnyUser, Handler: listFilters},
-		absent("/groups", 13, "groups", volume.RuleListGroups),
-		absent("/groups/detail", 13, "groups", volume.RuleListGroups),
-		absent("/group_snapshots", 14, "group_snapshots", volume.RuleListGroupSnapshots),
-		absent("/group_snapshots/detail", 14, "group_snapshots", volume.RuleListGroupSnapshots),
-		absent("/group_types", 11, "group_types", volume.RuleAnyUser),
 		absent("/clusters", 7, "clusters", volume.RuleListClusters),
 		absent("/clusters/detail", 7, "clusters", volume.RuleListClusters),
 		absent("/default-types", 62, "default_types", volume.RuleListDefaultTypes),
@@ -88,7 +83,8 @@ func showExtension(r *httpapi.Request) (any, error) {
 func listFilters(r *httpapi.Request) (any, error) {
 	filters := map[string][]string{"volume": volumeListing.filters, "snapshot": snapshotListing.filters,
 		"backup": backupListing.filters, "attachment": attachmentListing.filters, "message": messageListing.filters,
-		"volume_type": typeListing.filters, "pool": {"name", "volume_type"}}
+		"volume_type": typeListing.filters, "pool": {"name", "volume_type"}, "group": groupListing.filters,
+		"group_snapshot": groupSnapshotListing.filters}
 	maps.DeleteFunc(filters, func(resource string, _ []string) bool { return !selects(r, "resource", resource) })
 	return object{"resource_filters": viewAll(slices.Sorted(maps.Keys(filters)), func(resource string) object {
 		return object{"resource": resource, "filters": filters[resource]}

@@ -67,7 +67,7 @@ func resourceType(m *volumes.Message) string {
 var eventCodes = map[volumes.JobKind]string{volumes.JobCreate: "008_012", volumes.JobGrow: "007_010",
 	volumes.JobSnapshot: "009_013", volumes.JobDeleteSnapshot: "010_016", volumes.JobReimage: "005_001",
 	volumes.JobUpload: "003_004", volumes.JobBackup: "013_020", volumes.JobRestore: "015_026",
-	volumes.ActionAttach: "002_021", volumes.ActionDetach: "004_022"}
+	volumes.ActionAttach: "002_021", volumes.ActionDetach: "004_022", volumes.JobHeldSnapshot: "009_013"}
 
 // eventID returns the id of a message's event. Actions that Cinder has no number for have 000.
 func eventID(m *volumes.Message) string {

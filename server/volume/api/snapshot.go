@@ -52,6 +52,8 @@ var snapshotListing = listing[volumes.Snapshot]{key: "snapshots",
 		"created_at":     func(_ state.Reader, s *volumes.Snapshot) any { return s.CreatedAt },
 		"updated_at":     func(_ state.Reader, s *volumes.Snapshot) any { return s.UpdatedAt },
 		"consumes_quota": func(state.Reader, *volumes.Snapshot) any { return true },
+
+		"group_snapshot_id": func(_ state.Reader, s *volumes.Snapshot) any { return s.GroupSnapshotID },
 		"availability_zone": func(rd state.Reader, s *volumes.Snapshot) any {
 			if v := volumes.GetVolume(rd, s.VolumeID); v != nil {
 				return v.Zone
@@ -70,7 +72,7 @@ func viewSnapshotSummary(_ *httpapi.Request, _ state.Reader, s *volumes.Snapshot
 func viewSnapshot(r *httpapi.Request, s *volumes.Snapshot) object {
 	o := viewSnapshotSummary(r, nil, s)
 	add := adder(r, o)
-	add(14, "group_snapshot_id", nil)
+	add(14, "group_snapshot_id", nullable(s.GroupSnapshotID))
 	add(41, "user_id", s.UserID)
 	add(65, "consumes_quota", true)
 	return o

@@ -17,16 +17,15 @@ import (
 const publicKey = "os-volume-type-access:is_public"
 
 func (s service) typeRoutes() []httpapi.Route {
-	const name = `{"type": "string", "maxLength": 255, "pattern": "\\S"}`
 	project := fields{"project!": aText}
 	return append([]httpapi.Route{
 		{Method: http.MethodGet, Path: "/types", Rule: volume.RuleListTypes, Handler: s.listTypes},
 		{Method: http.MethodPost, Path: "/types", Rule: volume.RuleCreateType,
-			Body: fields{"name!": name, "description": aTextOrNull, "extra_specs": someSpecs,
+			Body: fields{"name!": aName, "description": aTextOrNull, "extra_specs": someSpecs,
 				publicKey: aBool}.in("volume_type"), Handler: withBody("volume_type", s.createType)},
 		{Method: http.MethodGet, Path: "/types/{id}", Rule: volume.RuleShowType, Handler: s.showType},
 		{Method: http.MethodPut, Path: "/types/{id}", Rule: volume.RuleUpdateType,
-			Body:    fields{"name": orNull(name), "description": aTextOrNull, "is_public": aBool}.in("volume_type"),
+			Body:    fields{"name": orNull(aName), "description": aTextOrNull, "is_public": aBool}.in("volume_type"),
 			Handler: withBody("volume_type", s.updateType)},
 		{Method: http.MethodDelete, Path: "/types/{id}", Rule: volume.RuleDeleteType, Status: http.StatusAccepted,
 			Handler: byID(s.DeleteType)},
@@ -53,13 +52,22 @@ var typeListing = listing[volumes.Type]{key: "volume_types", linksKey: "volume_t
 	},
 	handled: []string{"is_public"}}
 
-// listTypes lists by default the types that the caller's project may use. For administrators,
-// is_public=false selects the private types, and is_public=none all.
-func (s service) listTypes(r *httpapi.Request) (any, error) {
+// publicFilter returns the filter is_public, by default true. Only administrators have one.
+func publicFilter(r *httpapi.Request) (public, filtered bool, err error) {
 	want := cmp.Or(body.Last(r.Query()["is_public"]), "true")
 	public, ok := oslo.ParseBool(want)
 	if !ok && !strings.EqualFold(want, "none") {
-		return nil, httpapi.BadRequest("Invalid is_public filter [%s]", want)
+		return false, false, httpapi.BadRequest("Invalid is_public filter [%s]", want)
+	}
+	return public, ok && r.Caller.IsAdmin(), nil
+}
+
+// listTypes lists by default the types that the caller's project may use. For administrators,
+// is_public=false selects the private types, and is_public=none all.
+func (s service) listTypes(r *httpapi.Request) (any, error) {
+	public, filtered, err := publicFilter(r)
+	if err != nil {
+		return nil, err
 	}
 	all, err := s.Types(r.Context(), r.Caller)
 	if err != nil {
@@ -67,7 +75,7 @@ func (s service) listTypes(r *httpapi.Request) (any, error) {
 	}
 	var shown []*volumes.Type
 	for _, t := range all {
-		if !r.Caller.IsAdmin() || !ok || public && t.OpenTo(r.Caller.ProjectID) || !public && !t.Public {
+		if !filtered || public && t.OpenTo(r.Caller.ProjectID) || !public && !t.Public {
 			visible := *t
 			visible.ExtraSpecs = volume.VisibleSpecs(r.Caller, t)
 			shown = append(shown, &visible)

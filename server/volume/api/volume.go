@@ -61,7 +61,7 @@ var volumeListing = listing[volumes.Volume]{key: "volumes",
 		"source_volid":      func(_ state.Reader, v *volumes.Volume) any { return string(v.Origin.VolumeID) },
 		"created_at":        func(_ state.Reader, v *volumes.Volume) any { return v.CreatedAt },
 		"updated_at":        func(_ state.Reader, v *volumes.Volume) any { return v.UpdatedAt },
-		"group_id":          func(state.Reader, *volumes.Volume) any { return "" },
+		"group_id":          func(_ state.Reader, v *volumes.Volume) any { return v.GroupID },
 		"consumes_quota":    func(state.Reader, *volumes.Volume) any { return true },
 		"host":              func(rd state.Reader, v *volumes.Volume) any { return poolOf(rd, v) },
 	}}
@@ -84,7 +84,7 @@ func viewVolume(r *httpapi.Request, rd state.Reader, v *volumes.Volume) object {
 		o["volume_type"] = t.Name
 	}
 	add := adder(r, o)
-	add(13, "group_id", nil)
+	add(13, "group_id", nullable(v.GroupID))
 	add(48, "shared_targets", false)
 	add(48, "service_uuid", serviceID(v))
 	add(63, "volume_type_id", v.TypeID)
@@ -292,8 +292,6 @@ func (s service) createVolume(r *httpapi.Request, b createVolumeBody) (any, erro
 	case bool(b.Multiattach):
 		return nil, httpapi.BadRequest("The multiattach parameter has been removed. Use a volume type with the " +
 			`extra spec multiattach="<is> True".`)
-	case b.ConsistencyGroupID != "", b.GroupID != "" && r.Version >= 13:
-		return nil, volumes.NotFound("Group", cmp.Or(b.ConsistencyGroupID, b.GroupID))
 	}
 	spec := volume.Spec{Name: b.name(), Description: b.description(), Type: b.Type, Zone: b.Zone, Metadata: b.Metadata,
 		Origin: volumes.Origin{ImageID: cmp.Or(b.ImageRef, b.ImageID), SnapshotID: b.SnapshotID, VolumeID: b.VolumeID},
@@ -301,6 +299,9 @@ func (s service) createVolume(r *httpapi.Request, b createVolumeBody) (any, erro
 			LocalToInstance: hints.LocalToInstance}}
 	if b.Size != nil {
 		spec.SizeGiB = int64(*b.Size)
+	}
+	if spec.GroupID = b.ConsistencyGroupID; r.Version >= 13 {
+		spec.GroupID = cmp.Or(b.GroupID, spec.GroupID)
 	}
 	if r.Version >= 47 {
 		spec.Origin.BackupID = b.BackupID

@@ -2,6 +2,7 @@
 package volumestest
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -78,6 +79,13 @@ func (h Hosts) work(s *volumes.Store, a *volumes.Assignment) (bool, error) {
 	case a.Remove:
 		return true, h.Report(s.HostID, &volumes.ReportRequest{Outcomes: []volumes.Outcome{{VolumeID: a.ID,
 			Generation: a.Generation}}})
+	case a.Hold != nil || a.Job != nil && a.Job.Phase != "" && a.Job.Phase != volumes.PhaseFinish:
+		j := cmp.Or(a.Hold, a.Job)
+		if slices.Contains(j.Reported, s.HostID) {
+			return false, nil
+		}
+		return true, h.Report(s.HostID, &volumes.ReportRequest{Outcomes: []volumes.Outcome{{VolumeID: a.ID,
+			Job: j.Number, Phase: j.Phase}}})
 	case a.Job != nil:
 		return true, h.EndJob(a.ID, nil)
 	}

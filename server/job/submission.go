@@ -11,7 +11,6 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"
@@ -117,7 +116,7 @@ func (g *survey) checkChange(in scope, rd state.Reader, sub *submission) {
 			if want.SizeGiB < was.SizeGiB {
 				at.add("size", "a volume cannot shrink from %d to %d GiB", was.SizeGiB, want.SizeGiB)
 			}
-			if want.TypeID != was.TypeID && typeOr(want.TypeID) != v.TypeID {
+			if want.TypeID != was.TypeID && g.typeOr(want.TypeID) != v.TypeID {
 				at.add("type", "the type of a volume cannot change")
 			}
 			break
@@ -125,9 +124,9 @@ func (g *survey) checkChange(in scope, rd state.Reader, sub *submission) {
 	}
 }
 
-func typeOr(id structs.VolumeTypeID) structs.VolumeTypeID {
+func (g *survey) typeOr(id structs.VolumeTypeID) structs.VolumeTypeID {
 	if id == "" {
-		return volumes.DefaultTypeID
+		return g.defaultType
 	}
 	return id
 }

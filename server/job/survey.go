@@ -21,6 +21,7 @@ type survey struct {
 	worst                 *difference
 	drifted               []instances.SlotRef
 	needs                 demand
+	defaultType           structs.VolumeTypeID // of the project
 }
 
 // demand is what a job needs of the quotas at its peak, beyond what it has.
@@ -32,8 +33,9 @@ type demand struct {
 
 // surveyOf compares the slots of a job, which has the counts that it is to get, with a group of a version.
 func surveyOf(rd state.Reader, j *jobs.Job, v *jobs.Version, g *jobs.Group) *survey {
-	s := &survey{Group: g, worst: &difference{}, needs: demand{volumes: map[structs.VolumeTypeID]int64{},
-		gib: map[structs.VolumeTypeID]int64{}}}
+	s := &survey{defaultType: volumes.DefaultTypeOf(rd, j.ProjectID).ID,
+		Group: g, worst: &difference{}, needs: demand{volumes: map[structs.VolumeTypeID]int64{},
+			gib: map[structs.VolumeTypeID]int64{}}}
 	count, flavor := j.Count(g.Name), cmp.Or(instances.GetFlavor(rd, g.Template.FlavorID), &instances.Flavor{})
 	if v.Batch {
 		count.Slots = min(g.Count, g.Batch.Parallel)
@@ -75,8 +77,8 @@ func (s *survey) need(rd state.Reader, slot *jobs.Slot, flavor *instances.Flavor
 	if ins := instances.GetInstance(rd, slot.InstanceID); ins != nil && ins.Counts() {
 		has = &ins.Flavor
 	} else if d.Instances++; s.Template.RootGiB > 0 {
-		d.volumes[volumes.DefaultTypeID]++
-		d.gib[volumes.DefaultTypeID] += s.Template.RootGiB
+		d.volumes[s.defaultType]++
+		d.gib[s.defaultType] += s.Template.RootGiB
 	}
 	d.Cores += int64(max(0, flavor.VCPUs-has.VCPUs))
 	d.MemoryMiB += max(0, flavor.MemoryMiB-has.MemoryMiB)
@@ -91,8 +93,8 @@ func (s *survey) need(rd state.Reader, slot *jobs.Slot, flavor *instances.Flavor
 		if v := volumes.GetVolume(rd, slot.Volume(want.Name)); v != nil {
 			d.gib[v.TypeID] += max(0, want.SizeGiB-v.PromisedGiB())
 		} else {
-			d.volumes[typeOr(want.TypeID)]++
-			d.gib[typeOr(want.TypeID)] += want.SizeGiB
+			d.volumes[s.typeOr(want.TypeID)]++
+			d.gib[s.typeOr(want.TypeID)] += want.SizeGiB
 		}
 	}
 }

@@ -25,11 +25,8 @@ const (
 	member = "rule:xena_system_admin_or_project_member"
 )
 
-// The rules of the lists of features that the service does not have.
-var (
-	RuleListClusters     = Policy.Define("clusters:get_all", admin)
-	RuleListDefaultTypes = Policy.Define("volume_extension:default_get_all", admin)
-)
+// RuleListClusters is the rule of a list that is always empty.
+var RuleListClusters = Policy.Define("clusters:get_all", admin)
 
 // RuleAnyUser protects the routes for which Cinder has no rule.
 var RuleAnyUser = Policy.Define("any_user", policy.Anybody)

@@ -41,8 +41,8 @@ func (s *Service) quotasOf(ctx context.Context, caller policy.Caller, p structs.
 	return quotas, nil
 }
 
-// authorizeQuotas applies a rule to a project. Only administrators reach other projects.
-func authorizeQuotas(caller policy.Caller, rule *policy.Rule, p structs.ProjectID) error {
+// authorizeProject applies a rule to a project. Only administrators reach other projects.
+func authorizeProject(caller policy.Caller, rule *policy.Rule, p structs.ProjectID) error {
 	target := policy.Target{ProjectID: p}
 	if p == volumes.DefaultClass {
 		return errNoProject
@@ -52,7 +52,7 @@ func authorizeQuotas(caller policy.Caller, rule *policy.Rule, p structs.ProjectI
 
 // Quotas returns the quotas of a project by their names in the API.
 func (s *Service) Quotas(ctx context.Context, caller policy.Caller, p structs.ProjectID) (map[string]Quota, error) {
-	if err := authorizeQuotas(caller, RuleShowQuotas, p); err != nil {
+	if err := authorizeProject(caller, RuleShowQuotas, p); err != nil {
 		return nil, err
 	}
 	return s.quotasOf(ctx, caller, p)
@@ -61,7 +61,7 @@ func (s *Service) Quotas(ctx context.Context, caller policy.Caller, p structs.Pr
 // DefaultQuotas returns the quotas that a project has without limits of its own.
 func (s *Service) DefaultQuotas(ctx context.Context, caller policy.Caller,
 	p structs.ProjectID) (map[string]Quota, error) {
-	if err := authorizeQuotas(caller, RuleShowQuotas, p); err != nil {
+	if err := authorizeProject(caller, RuleShowQuotas, p); err != nil {
 		return nil, err
 	}
 	return s.quotasOf(ctx, caller, volumes.DefaultClass)
@@ -79,7 +79,7 @@ func (s *Service) Limits(ctx context.Context, caller policy.Caller, p structs.Pr
 // SetQuotas sets limits of a project, and returns all its quotas.
 func (s *Service) SetQuotas(ctx context.Context, caller policy.Caller, p structs.ProjectID,
 	limits map[string]int64) (map[string]Quota, error) {
-	if err := authorizeQuotas(caller, RuleUpdateQuotas, p); err != nil {
+	if err := authorizeProject(caller, RuleUpdateQuotas, p); err != nil {
 		return nil, err
 	}
 	if err := propose(ctx, s, volumes.QuotaSet, &volumes.QuotaRequest{ProjectID: p, Limits: limits}); err != nil {
@@ -90,7 +90,7 @@ func (s *Service) SetQuotas(ctx context.Context, caller policy.Caller, p structs
 
 // ResetQuotas removes the limits that a project has of its own.
 func (s *Service) ResetQuotas(ctx context.Context, caller policy.Caller, p structs.ProjectID) error {
-	if err := authorizeQuotas(caller, RuleResetQuotas, p); err != nil {
+	if err := authorizeProject(caller, RuleResetQuotas, p); err != nil {
 		return err
 	}
 	return propose(ctx, s, volumes.QuotaSet, &volumes.QuotaRequest{ProjectID: p, Reset: true})

@@ -25,7 +25,7 @@ var (
 type Spec struct {
 	Name, Description *string
 	SizeGiB           int64 // 0 is the size of the snapshot, volume or backup
-	// Type is an id or a name. "" is the type of the origin, or else the default type.
+	// Type is an id or a name. "" is the type of the origin, or else the project's default.
 	Type     string
 	Zone     string // "" is any
 	Metadata map[string]string
@@ -73,7 +73,7 @@ func (s *Service) Prepare(ctx context.Context, caller policy.Caller, spec Spec) 
 	if err != nil {
 		return nil, err
 	}
-	t = cmp.Or(t, from.t, volumes.GetType(rd, volumes.DefaultTypeID))
+	t = cmp.Or(t, from.t, volumes.DefaultTypeOf(rd, caller.ProjectID))
 	if spec.GroupID != "" {
 		g, err := groupKind.in(rd, caller, spec.GroupID, RuleShowGroup)
 		if err != nil {

@@ -28,7 +28,8 @@ const (
 // MaxCopies is the largest number of copies that a volume can be given.
 const MaxCopies = 3
 
-// DefaultTypeID is the type of volumes that ask for none. It always exists.
+// DefaultTypeID is the type of volumes that ask for none, unless their project has a default. It
+// always exists.
 const DefaultTypeID structs.VolumeTypeID = "00000000-0000-4000-8000-000000000001"
 
 var defaultType = &Type{ID: DefaultTypeID, Name: "__DEFAULT__", Description: new("Default Volume Type"), Public: true}

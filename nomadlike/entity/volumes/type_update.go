@@ -153,7 +153,7 @@ var TypeEncrypt = register(336, "volume-type-encrypt", func(tx *state.Txn, r *En
 	})
 })
 
-// TypeDeleteRequest deletes a type with its quotas. The default type, and one that a volume,
+// TypeDeleteRequest deletes a type with its quotas. A default type, and one that a volume,
 // snapshot or group has, are KindInvalid.
 type TypeDeleteRequest struct {
 	ID structs.VolumeTypeID `codec:"id"`
@@ -162,8 +162,8 @@ type TypeDeleteRequest struct {
 // TypeDelete deletes a type.
 var TypeDelete = register(337, "volume-type-delete", func(tx *state.Txn, r *TypeDeleteRequest) (fsm.None, error) {
 	switch {
-	case r.ID == DefaultTypeID:
-		return fsm.None{}, Invalid("volume type", "The volume type %s is the default, and cannot be deleted.", r.ID)
+	case r.ID == DefaultTypeID, defaultTable.First(tx, "type", string(r.ID)) != nil:
+		return fsm.None{}, Invalid("volume type", "The volume type %s is a default, and cannot be deleted.", r.ID)
 	case typeUsed(tx, r.ID, QuotaGigabytes), groupTable.First(tx, "volume_type", string(r.ID)) != nil:
 		return fsm.None{}, errTypeInUse
 	case typeTable.Delete(tx, string(r.ID)) == nil:

@@ -19,7 +19,6 @@ func featureRoutes() []httpapi.Route {
 		{Method: http.MethodGet, Path: "/resource_filters", Min: 33, Rule: volume.RuleAnyUser, Handler: listFilters},
 		absent("/clusters", 7, "clusters", volume.RuleListClusters),
 		absent("/clusters/detail", 7, "clusters", volume.RuleListClusters),
-		absent("/default-types", 62, "default_types", volume.RuleListDefaultTypes),
 	}
 }
 

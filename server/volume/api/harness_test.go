@@ -12,6 +12,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
@@ -77,6 +78,7 @@ func newCloud(t testing.TB) *cloud {
 		Status: images.ImageActive, DiskFormat: "qcow2", ContainerFormat: "bare", Size: 27262976, VirtualSize: 2 << 30,
 		MD5: "0123456789abcdef0123456789abcdef", SHA512: "sha", Properties: map[string]string{"hw_disk_bus": "virtio"}})
 	c.core.Write(func(tx *state.Txn) {
+		identities.PutProject(tx, &identities.Project{ID: project, Name: "own"})
 		instances.PutInstance(tx, &instances.Instance{ID: instanceID, ProjectID: project, HostID: "host-a"})
 	})
 	service := volume.New(c.core, volume.Options{Images: compute.ClusterImages(image.New(c.core, image.Options{}))})

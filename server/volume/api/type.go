@@ -104,12 +104,13 @@ func viewTypeDetail(r *httpapi.Request, _ state.Reader, t *volumes.Type) object 
 	return o
 }
 
-func (s service) showType(r *httpapi.Request) (any, error) {
-	id := typeID(r)
-	if id == "default" {
-		id = volumes.DefaultTypeID
+func (s service) showType(r *httpapi.Request) (_ any, err error) {
+	var t *volumes.Type
+	if id := typeID(r); id == "default" {
+		t, err = s.DefaultType(r.Context(), r.Caller)
+	} else {
+		t, err = s.Type(r.Context(), r.Caller, id)
 	}
-	t, err := s.Type(r.Context(), r.Caller, id)
 	if err != nil {
 		return nil, err
 	}

@@ -21,6 +21,7 @@ func (c *Client) registerHostCalls() {
 	rpc.Handle(c.cfg.RPC, "Client.Diagnostics", rpc.ServerOnly, c.diagnostics)
 	rpc.Handle(c.cfg.RPC, "Client.ConsoleEndpoint", rpc.ServerOnly, c.consoleEndpoint)
 	rpc.Handle(c.cfg.RPC, "Client.MigrationProgress", rpc.ServerOnly, c.migrationProgress)
+	rpc.Handle(c.cfg.RPC, "Client.Manageable", rpc.ServerOnly, c.manageable)
 	rpc.HandleStream(c.cfg.RPC, consolestream.Method, rpc.ServerOnly, c.serveConsole)
 	rpc.HandleStream(c.cfg.RPC, "Client.Disks", rpc.AnyAgent, c.serveDisks)
 	rpc.HandleStream(c.cfg.RPC, "Client.ReadImage", rpc.AnyAgent, c.readImage)

@@ -155,6 +155,16 @@ func (s storeCluster) Dial(ctx context.Context, host structs.HostID) (net.Conn, 
 	return &streamConn{stream: st, close: st.Close}, nil
 }
 
+// manageable serves Client.Manageable.
+func (c *Client) manageable(ctx context.Context, req *volumes.ManageableRequest) (*volumes.ManageableList, error) {
+	h, err := c.hostOf(req.HostID)
+	if err != nil {
+		return nil, err
+	}
+	found, err := h.volumes.Manageable(ctx, req)
+	return &volumes.ManageableList{Found: found}, err
+}
+
 // mayReachStore authorizes Client.Volume. The store checks what the peer then asks for.
 func (c *Client) mayReachStore(ctx context.Context, peer rpc.Identity, req *volumes.PeerRequest) error {
 	if err := c.checkPeer(ctx, peer, &admission.PeerRequest{Store: true}); err != nil {

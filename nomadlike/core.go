@@ -9,6 +9,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -69,6 +70,9 @@ type Core interface {
 	// PortWiring returns how a host has connected a port. It returns KindUnavailable or KindTimeout
 	// if the host does not answer.
 	PortWiring(ctx context.Context, host structs.HostID, port structs.PortID) (*networks.PortWiring, error)
+	// Manageable returns the data in a host's store that could become volumes or snapshots, with the same
+	// errors.
+	Manageable(ctx context.Context, req *volumes.ManageableRequest) ([]volumes.Manageable, error)
 	// Cluster returns the leader, the Raft peers and the progress of the log, as this server knows them.
 	Cluster() ClusterInfo
 	// Members returns the servers and clients that gossip knows. That takes long in a large cluster.

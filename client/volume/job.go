@@ -140,6 +140,8 @@ func (a *Agent) attempt(ctx context.Context, e *entry, as *volumes.Assignment, o
 		return s.Snapshot(ctx, l, j.SnapshotID)
 	case volumes.JobHeldSnapshot:
 		return a.heldSnapshot(ctx, as, j)
+	case volumes.JobManage, volumes.JobUnmanage, volumes.JobManageSnapshot:
+		return a.manage(ctx, as)
 	case volumes.JobDeleteSnapshot:
 		return s.DeleteSnapshot(ctx, l, j.SnapshotID)
 	case volumes.JobRevert:

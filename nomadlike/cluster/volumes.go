@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
@@ -206,6 +207,18 @@ func (s *Server) volumeAddress(_ context.Context, req *volumes.AddressRequest) (
 		return nil, structs.Errorf(structs.KindUnavailable, "host %s is not registered", req.Peer)
 	}
 	return &volumes.Address{RPC: h.RPCAddr}, nil
+}
+
+// manageableTimeout limits the listing of a store, which inspects each image.
+const manageableTimeout = time.Minute
+
+// Manageable asks the host's store.
+func (s *Server) Manageable(ctx context.Context, req *volumes.ManageableRequest) ([]volumes.Manageable, error) {
+	list, err := callHost[volumes.ManageableList](ctx, s, req.HostID, manageableTimeout, "Client.Manageable", req)
+	if err != nil {
+		return nil, err
+	}
+	return list.Found, nil
 }
 
 // repairBatch limits the volumes whose copies are replaced in one round.

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -14,6 +15,7 @@ type HostCalls struct {
 	Maintenance func(id structs.HostID, on bool) error
 	Uptime      string // of every host; "" if they cannot tell
 	PortWiring  func(host structs.HostID, port structs.PortID) (*networks.PortWiring, error)
+	Manageable  func(*volumes.ManageableRequest) ([]volumes.Manageable, error)
 }
 
 // HostPower calls HostCalls.Power.
@@ -46,4 +48,12 @@ func (c *Core) PortWiring(_ context.Context, host structs.HostID, port structs.P
 		return &networks.PortWiring{Simulated: true}, nil
 	}
 	return c.HostCalls.PortWiring(host, port)
+}
+
+// Manageable calls HostCalls.Manageable. Without it, stores have nothing to manage.
+func (c *Core) Manageable(_ context.Context, req *volumes.ManageableRequest) ([]volumes.Manageable, error) {
+	if c.HostCalls.Manageable == nil {
+		return nil, nil
+	}
+	return c.HostCalls.Manageable(req)
 }

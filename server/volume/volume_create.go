@@ -60,6 +60,11 @@ func (s *Service) Prepare(ctx context.Context, caller policy.Caller, spec Spec) 
 	if err != nil {
 		return nil, err
 	}
+	return s.prepare(ctx, rd, caller, spec)
+}
+
+func (s *Service) prepare(ctx context.Context, rd state.Reader, caller policy.Caller, spec Spec) (_ *volumes.Spec,
+	err error) {
 	if caller.ProjectID == "" {
 		return nil, errNoProject
 	}

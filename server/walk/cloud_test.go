@@ -27,6 +27,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/admission"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes/volumestest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/compute"
@@ -122,7 +123,10 @@ func (c *cloud) addMachines() {
 	c.core.Endpoint = func(*instances.Instance, string) (*instances.ConsoleEndpoint, error) {
 		return &instances.ConsoleEndpoint{Host: hostName, Port: 5900}, nil
 	}
-	c.core.HostCalls = coretest.HostCalls{Uptime: "1 day", Power: func(structs.HostID, string) error { return nil }}
+	c.core.HostCalls = coretest.HostCalls{Uptime: "1 day", Power: func(structs.HostID, string) error { return nil },
+		Manageable: func(*volumes.ManageableRequest) ([]volumes.Manageable, error) {
+			return []volumes.Manageable{{Name: "found", SizeGiB: 1}}, nil
+		}}
 	for i := range 3 {
 		h := c.core.AddHost(fmt.Sprint(hostName, i))
 		_, err := networks.AgentRegister.Propose(c.t.Context(), c.core, &networks.AgentRegisterRequest{

@@ -1,6 +1,7 @@
 package ceph
 
 import (
+	"context"
 	"flag"
 	"math/rand/v2"
 	"os"
@@ -70,7 +71,7 @@ func TestWithCeph(t *testing.T) {
 	t.Run("conformance", func(t *testing.T) {
 		t.Parallel()
 		cfg := storetest.Config{Open: open(t, configOf(c)), Copies: []structs.HostID{"a", "b"}, Guest: "a",
-			Shared: &storetest.Shared{OpenFull: open(t, fullPool(t, c))}}
+			Shared: &storetest.Shared{KeepsSnapshots: true, OpenFull: open(t, fullPool(t, c))}}
 		if !*long {
 			cfg.Stride = 12
 			cfg.FirstStep = 1 + rand.IntN(cfg.Stride)
@@ -79,7 +80,7 @@ func TestWithCeph(t *testing.T) {
 	})
 	for name, test := range map[string]func(*testing.T, *cephtest.Cluster){"blocklisted daemon": testBlocklisted,
 		"simultaneous connects": testSimultaneousConnects, "wrong credentials": testWrongCredentials,
-		"frozen host": testFrozenHost} {
+		"frozen host": testFrozenHost, "foreign image": testForeignImage} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			test(t, c)
@@ -91,6 +92,37 @@ func created(t *testing.T, c *cephtest.Cluster) *storetest.Volume {
 	v := storetest.NewCluster(t, open(t, configOf(c)), "a", "b").Place("a")
 	v.Must("", storetest.Create(volume.Source{}))
 	return v
+}
+
+// testForeignImage manages an image with Ceph's default features, an odd size and a snapshot.
+func testForeignImage(t *testing.T, c *cephtest.Cluster) {
+	p, image := &pool{cfg: configOf(c)}, c.Pool+"/foreign"
+	c.Admin(t, "rbd", "create", "--size=1G", image)
+	c.Admin(t, "rbd", "snap", "create", image+"@nightly")
+	c.Admin(t, "rbd", "resize", "--size=1500M", image)
+	c.Admin(t, "rbd", "clone", "--rbd-default-clone-format=2", image+"@nightly", image+"-clone")
+	found, err := p.Unmanaged(t.Context(), "foreign-clone")
+	require.NoError(t, err)
+	require.Contains(t, found[0].Unsafe, "flatten")
+	c.Admin(t, "rbd", "rm", image+"-clone")
+
+	v := storetest.NewCluster(t, open(t, configOf(c)), "a").Place("a")
+	require.ErrorContains(t, v.Try("", storetest.Manage("foreign")), "grown")
+	v.Update(func(l *volumes.Layout) { l.SizeGiB = 2 })
+	v.Must("", storetest.Manage("foreign"))
+	storetest.Fill(t, v.Attach("a"), 2*gib-storetest.BlockSize, 1)
+	info, unsafe, err := p.inspect(t.Context(), string(v.ID))
+	require.NoError(t, err)
+	require.Equal(t, "volume in use", unsafe)
+	require.NotContains(t, info.Features, "exclusive-lock")
+	for range 2 {
+		v.Must("", func(ctx context.Context, s volume.Store, l *volumes.Layout) error {
+			return s.(volume.Renamer).RenameSnapshot(ctx, l, "nightly", "id")
+		})
+	}
+	found, err = p.Snapshots(t.Context(), v.ID)
+	require.NoError(t, err)
+	require.Equal(t, []volumes.Manageable{{Name: "id", SizeGiB: 1}}, found)
 }
 
 // testBlocklisted blocks the client of a host that may use its volume, as an operator might.

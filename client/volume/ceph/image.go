@@ -107,11 +107,7 @@ func (p *pool) copy(ctx context.Context, from, image string, size int64) error {
 		return err
 	}
 	// The records of the source are copied as well, and would get its daemons fenced.
-	inherited, err := p.records(ctx, image)
-	for name := range inherited {
-		err = errors.Join(err, p.removeRecord(ctx, image, name))
-	}
-	if err != nil {
+	if err := p.removeRecords(ctx, image); err != nil {
 		return err
 	}
 	return p.grow(ctx, image, size)

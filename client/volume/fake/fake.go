@@ -35,13 +35,14 @@ type Store struct {
 
 	mu         sync.Mutex
 	found      map[structs.VolumeID]volume.Found
+	named      map[name]int64                       // sizes in GiB
 	rebuilding map[structs.VolumeID]*volumes.Layout // the newest layout of each volume with a goroutine
 }
 
 // New returns an empty store.
 func New(host structs.HostID, cluster volume.Cluster) *Store {
 	s := &Store{host: host, cluster: cluster, found: map[structs.VolumeID]volume.Found{},
-		rebuilding: map[structs.VolumeID]*volumes.Layout{}}
+		named: map[name]int64{}, rebuilding: map[structs.VolumeID]*volumes.Layout{}}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s
 }
@@ -84,6 +85,7 @@ func (s *Store) Delete(_ context.Context, l *volumes.Layout) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.found, l.ID)
+	maps.DeleteFunc(s.named, func(n name, _ int64) bool { return n.volume == l.ID })
 	return nil
 }
 
@@ -93,12 +95,14 @@ func (s *Store) Grow(_ context.Context, l *volumes.Layout, sizeGiB int64) error 
 }
 
 // Snapshot implements volume.Store.
-func (s *Store) Snapshot(_ context.Context, l *volumes.Layout, _ structs.SnapshotID) error {
+func (s *Store) Snapshot(_ context.Context, l *volumes.Layout, id structs.SnapshotID) error {
+	s.note(name{l.ID, string(id)}, l.SizeGiB)
 	return s.record(l, 0)
 }
 
 // DeleteSnapshot implements volume.Store.
-func (s *Store) DeleteSnapshot(_ context.Context, l *volumes.Layout, _ structs.SnapshotID) error {
+func (s *Store) DeleteSnapshot(_ context.Context, l *volumes.Layout, id structs.SnapshotID) error {
+	s.note(name{l.ID, string(id)}, 0)
 	return s.record(l, 0)
 }
 

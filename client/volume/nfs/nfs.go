@@ -7,6 +7,7 @@
 //	volumes/ID/generation.N        records of package shared
 //	volumes/ID/claim.RANDOM
 //	volumes/ID/draft.*, trash.*    directories that are being written or removed
+//	unmanaged.d/                   files that can become volumes
 //
 // A file system cannot shut a host out. Instead each daemon holds a lock on its claim, and fencing
 // waits until that lock is free: because the daemon has ended, or the file server has given its host

@@ -14,6 +14,8 @@ import (
 // two hosts at once. They may block beyond their context while the storage does not answer. Sizes are
 // in bytes, and a snapshot id of "" stands for the volume itself.
 type Backend interface {
+	Adopter
+
 	// Info describes the storage, and prepares it if this is its first use.
 	Info(ctx context.Context) (*volumes.StoreInfo, error)
 	// Identify returns StoreInfo.Shared and changes nothing.

@@ -137,23 +137,26 @@ func (s *Store) Delete(ctx context.Context, l *volumes.Layout) error {
 		return s.endProcesses(ctx, l)
 	}
 	return s.call(ctx, l, func(ctx context.Context) error {
-		r, err := s.advance(ctx, l)
-		if err != nil && !structs.IsKind(err, structs.KindNotFound) {
+		if err := s.endWriters(ctx, l); err != nil {
 			return err
-		}
-		if err := s.endProcesses(ctx, l); err != nil {
-			return err
-		}
-		if r != nil {
-			if err := s.evictAll(ctx, l.ID); err != nil {
-				return err
-			}
 		}
 		if err := s.backend.Delete(ctx, l.ID); err != nil {
 			return err
 		}
 		return s.checkStorage(ctx, l) // nothing is found in a directory that was unmounted meanwhile
 	})
+}
+
+// endWriters ends the daemons of all hosts for a volume, which may be missing.
+func (s *Store) endWriters(ctx context.Context, l *volumes.Layout) error {
+	r, err := s.advance(ctx, l)
+	if err != nil && !structs.IsKind(err, structs.KindNotFound) {
+		return err
+	}
+	if err := s.endProcesses(ctx, l); err != nil || r == nil {
+		return err
+	}
+	return s.evictAll(ctx, l.ID)
 }
 
 func (s *Store) endProcesses(ctx context.Context, l *volumes.Layout) error {

@@ -21,6 +21,8 @@ type Shared struct {
 	CannotEvict bool
 	// OneWriterSnapshots says that a snapshot is refused while another host has the volume connected.
 	OneWriterSnapshots bool
+	// KeepsSnapshots says that the snapshots of an unmanaged volume stay with its data.
+	KeepsSnapshots bool
 }
 
 var sharedTests = map[string]func(*suite){

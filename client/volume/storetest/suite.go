@@ -56,6 +56,7 @@ func Run(t *testing.T, cfg Config) {
 		"crash in create": (*suite).crashInCreate, "crash in connect": (*suite).crashInConnect,
 		"crash in snapshot": (*suite).crashInSnapshot, "crash in revert": (*suite).crashInRevert,
 		"hold": (*suite).hold, "crash in hold": (*suite).crashInHold,
+		"manage": (*suite).manage, "crash in manage": (*suite).crashInManage,
 		"crash in grow": (*suite).crashInGrow, "crash in export": (*suite).crashInExport,
 	}
 	if cfg.Shared != nil {

@@ -28,6 +28,9 @@ const (
 	JobRestore        JobKind = "restore backup"
 	JobMeasure        JobKind = "measure volume"
 	JobHeldSnapshot   JobKind = "create group snapshot"
+	JobManage         JobKind = "manage volume"
+	JobUnmanage       JobKind = "unmanage volume"
+	JobManageSnapshot JobKind = "manage snapshot"
 
 	// These are actions of messages only.
 	ActionAttach JobKind = "attach volume"
@@ -54,6 +57,8 @@ type Job struct {
 	Failed []structs.HostID `codec:"f,omitempty"`
 	// HeldFor is an instance whose guest must freeze its file systems before the job begins.
 	HeldFor structs.InstanceID `codec:"held,omitempty"`
+	// Reference is the name of the data that JobManage or JobManageSnapshot takes over.
+	Reference string `codec:"ref,omitempty"`
 	// Phase is set for the jobs of a group that wait for each other. Holders take part in it, and Reported
 	// have done so.
 	Phase    Phase            `codec:"ph,omitempty"`
@@ -64,11 +69,14 @@ type Job struct {
 // Writes reports whether the job replaces the data of the volume, so that no guest may start with
 // it.
 func (j *Job) Writes() bool {
-	return j.Kind == JobCreate || j.Kind == JobReimage || j.Kind == JobRestore || j.Kind == JobRevert
+	return j.Kind == JobCreate || j.Kind == JobReimage || j.Kind == JobRestore || j.Kind == JobRevert ||
+		j.Kind == JobManage
 }
 
 // Copies reports whether the job moves all data of the volume.
-func (j *Job) Copies() bool { return j.ImageID != "" || j.SourceID != "" }
+func (j *Job) Copies() bool {
+	return j.ImageID != "" || j.SourceID != "" || j.Kind == JobManage || j.Kind == JobUnmanage
+}
 
 // Outcome is how a job has ended.
 type Outcome struct {
@@ -101,6 +109,9 @@ var endings = map[JobKind]ending{
 	JobGrow:           {during: Extending, apply: grown},
 	JobSnapshot:       {apply: snapshotTaken},
 	JobHeldSnapshot:   {apply: snapshotTaken},
+	JobManage:         {during: Creating, failed: ErrorManaging, apply: created},
+	JobUnmanage:       {during: Unmanaging, failed: Error, apply: unmanaged},
+	JobManageSnapshot: {apply: snapshotTaken},
 	JobDeleteSnapshot: {apply: snapshotDeleted},
 	JobRevert:         {during: Reverting, failed: Error, apply: reverted},
 	JobReimage:        {during: Downloading, failed: Error},

@@ -64,7 +64,7 @@ func addMessage(tx *state.Txn, v *Volume, j *Job, kind structs.Kind, cause, deta
 		Detail: strings.ToValidUTF8(detail[:min(len(detail), maxDetail)], ""), RequestID: j.RequestID,
 		CreatedAt: now}
 	switch j.Kind {
-	case JobSnapshot, JobHeldSnapshot, JobDeleteSnapshot:
+	case JobSnapshot, JobHeldSnapshot, JobManageSnapshot, JobDeleteSnapshot:
 		m.SnapshotID = j.SnapshotID
 	case JobBackup:
 		m.BackupID = j.BackupID

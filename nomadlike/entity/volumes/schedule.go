@@ -244,4 +244,6 @@ func route(r state.Reader, v *Volume, now structs.Time) {
 	v.assign(engine, all)
 }
 
-func (v *Volume) creating() bool { return len(v.Jobs) > 0 && v.Jobs[0].Kind == JobCreate }
+func (v *Volume) creating() bool {
+	return len(v.Jobs) > 0 && (v.Jobs[0].Kind == JobCreate || v.Jobs[0].Kind == JobManage)
+}

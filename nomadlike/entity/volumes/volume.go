@@ -31,6 +31,7 @@ const (
 	AwaitingTransfer Status = "awaiting-transfer"
 	Maintenance      Status = "maintenance"
 	Deleting         Status = "deleting"
+	Unmanaging       Status = "unmanaging"
 	Error            Status = "error"
 	ErrorDeleting    Status = "error_deleting"
 	ErrorRestoring   Status = "error_restoring"

@@ -55,6 +55,9 @@ var VolumeDelete = registerAction(301, "volume-delete", func(tx *state.Txn, v *V
 			return err
 		}
 	}
+	if v.Status == ErrorManaging && v.NoData && !r.Force { // the store may have taken the data over nevertheless
+		return beginUnmanage(tx, v, r.RequestID)
+	}
 	if err := checkUnused(tx, v, r.Cascade); err != nil {
 		return err
 	}

@@ -67,7 +67,7 @@ type ResetRequest struct {
 
 // VolumeReset resets the statuses of a volume.
 var VolumeReset = registerAction(321, "volume-reset", func(tx *state.Txn, v *Volume, r *ResetRequest) error {
-	if slices.ContainsFunc(v.Jobs, func(j Job) bool { return j.Kind == JobDelete }) {
+	if slices.ContainsFunc(v.Jobs, func(j Job) bool { return j.Kind == JobDelete || j.Kind == JobUnmanage }) {
 		return Invalid("volume", "Volume %s is being deleted, which a reset cannot stop.", v.ID)
 	}
 	for a := range VolumeAttachments(tx, v.ID) {

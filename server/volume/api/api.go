@@ -33,7 +33,7 @@ func Services(v *volume.Service) []*httpapi.Service {
 		s.legacyRoutes(), s.attachmentRoutes(), s.snapshotRoutes(), s.metadataRoutes(), s.backupRoutes(),
 		s.transferRoutes(), s.messageRoutes(), s.typeRoutes(), s.extraSpecRoutes(), s.encryptionRoutes(), s.qosRoutes(),
 		s.quotaRoutes(), s.storeRoutes(), s.groupTypeRoutes(), s.groupRoutes(), s.groupSnapshotRoutes(),
-		s.defaultTypeRoutes(), featureRoutes()))
+		s.defaultTypeRoutes(), s.manageRoutes(), featureRoutes()))
 	current.Versioning, current.ProjectInPath = new(Versioning), true
 	return []*httpapi.Service{newService("volume-versions", root, rootRoutes()), current}
 }

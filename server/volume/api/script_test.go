@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/policy"
@@ -93,6 +94,7 @@ func (c *cloud) expand(text string) string {
 //	disk VAR VOLUME    an instance gets the volume; VAR is the attachment
 //	nodisk VOLUME      an instance cannot get the volume
 //	image JSON         stores an images.Image
+//	found JSON         every store and volume has these volumes.Manageable
 //	policy JSON        replaces the rules of the block "volume" in the policy file
 //	sample NAME        sends a sample and compares the answer
 func (c *cloud) directive(verb, rest string) {
@@ -119,6 +121,12 @@ func (c *cloud) directive(verb, rest string) {
 		img := &images.Image{ProjectID: project, Visibility: "private", Status: images.ImageActive, SHA512: "sha"}
 		err = json.Unmarshal([]byte(rest), img)
 		c.putImage(img)
+	case "found":
+		var found []volumes.Manageable
+		err = json.Unmarshal([]byte(rest), &found)
+		c.core.HostCalls.Manageable = func(*volumes.ManageableRequest) ([]volumes.Manageable, error) {
+			return found, nil
+		}
 	case "policy":
 		var rules *policy.Set
 		rules, err = policy.Parse("policy.yaml", []byte(`{"volume":`+rest+`}`), httpapi.PolicyRules(Services(nil)))

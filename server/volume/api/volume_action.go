@@ -139,8 +139,8 @@ type migrateBody struct {
 }
 
 func (s service) migrate(r *httpapi.Request, b migrateBody) (any, error) {
-	if b.Host == "" || b.Cluster != "" {
-		return nil, httpapi.BadRequest("Specify a host such as HOST@STORE#STORE. There are no clusters.")
+	if err := checkHost(b.Host, b.Cluster); err != nil {
+		return nil, err
 	}
 	return nil, s.Migrate(r.Context(), r.Caller, volumeID(r), b.Host)
 }

@@ -17,6 +17,7 @@ type Volume struct {
 	TypeID    string `json:"type_id"`
 	Zone      string `json:"zone"`
 	Encrypted bool   `json:"encrypted"`
+	Moving    bool   `json:"moving,omitempty"` // to another store; it accepts no other work meanwhile
 	CreatedAt Time   `json:"created_at"`
 	UpdatedAt Time   `json:"updated_at"`
 
@@ -43,6 +44,8 @@ type VolumeLayout struct {
 	Generation uint64       `json:"generation"`
 	Job        string       `json:"job"` // that runs; "" if none does
 	Copies     []VolumeCopy `json:"copies"`
+	// TargetStore is the store that the volume is moving to.
+	TargetStore string `json:"target_store,omitempty"`
 }
 
 // VolumeCopy is the data of a volume on one host.

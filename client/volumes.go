@@ -123,12 +123,13 @@ type storeCluster struct {
 }
 
 func (s storeCluster) Layout(ctx context.Context, id structs.VolumeID) (*volumes.Layout, error) {
-	return call[volumes.Layout](ctx, s.h.c, "Volume.Layout", &volumes.LayoutRequest{HostID: s.h.cfg.ID, VolumeID: id})
+	return call[volumes.Layout](ctx, s.h.c, "Volume.Layout", &volumes.LayoutRequest{HostID: s.h.cfg.ID, VolumeID: id,
+		Store: s.name})
 }
 
 func (s storeCluster) MayRead(ctx context.Context, peer structs.HostID, id structs.VolumeID) error {
 	_, err := call[volumes.Layout](ctx, s.h.c, "Volume.Layout", &volumes.LayoutRequest{HostID: s.h.cfg.ID, VolumeID: id,
-		Reader: peer})
+		Reader: peer, Store: s.name})
 	return err
 }
 

@@ -67,7 +67,8 @@ func findVolume(ctx context.Context, client *api.Client, asked string) (api.Volu
 }
 
 func writeVolume(w io.Writer, v *api.Volume) {
-	lines := [][2]string{{"ID", v.ID}, {"Name", v.Name}, {"Status", v.Status}, {"Health", v.Health},
+	lines := [][2]string{{"ID", v.ID}, {"Name", v.Name},
+		{"Status", v.Status + pick(v.Moving, ", moving to another store", "")}, {"Health", v.Health},
 		{"Size", fmt.Sprint(v.SizeGiB, " GiB")}, {"Type", v.Type}, {"Encrypted", yesNo(v.Encrypted)},
 		{"Zone", v.Zone}, {"Project", v.ProjectID}}
 	for _, a := range v.Attachments {
@@ -75,8 +76,8 @@ func writeVolume(w io.Writer, v *api.Volume) {
 			pick(a.Host == "", "", " on "+a.Host), a.Status)})
 	}
 	if l := v.Layout; l != nil {
-		lines = append(lines, [][2]string{{"Store", l.Store}, {"Engine", l.Engine},
-			{"Generation", fmt.Sprint(l.Generation)}, {"Job", l.Job}}...)
+		lines = append(lines, [][2]string{{"Store", l.Store + pick(v.Moving, ", moving to "+l.TargetStore, "")},
+			{"Engine", l.Engine}, {"Generation", fmt.Sprint(l.Generation)}, {"Job", l.Job}}...)
 		for _, c := range l.Copies {
 			lines = append(lines, [2]string{"Copy", c.Host + ": " + copyText(c)})
 		}

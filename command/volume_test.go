@@ -8,7 +8,9 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes/volumestest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 )
 
 func TestVolumeIsLostAndRecovered(t *testing.T) {
@@ -58,4 +60,21 @@ func TestVolumeListHasWholeIDsOfInstances(t *testing.T) {
 	propose(t, volumes.AttachmentCreate, c.core, &volumes.AttachRequest{Now: now(), Attachment: volumes.Attachment{
 		ID: "a1", VolumeID: "v1", InstanceID: instance, Status: volumes.AttachmentAttached}})
 	require.Contains(t, run(t, "volume", "list").out, instance)
+}
+
+func TestVolumeStatusNamesBothStoresOfAMove(t *testing.T) {
+	c := newCloud(t)
+	c.login()
+	hosts := volumestest.Hosts{Proposer: c.core, State: c.core.Stale, Shared: "pool"}
+	propose(t, commands.HostRegister, c.core, &instances.HostRegisterRequest{Now: now(),
+		Host: instances.Host{ID: "h1", Name: "h1", Format: fsm.FormatCurrent}})
+	require.NoError(t, hosts.AddStore("h1"))
+	propose(t, volumes.VolumeCreate, c.core, &volumes.CreateRequest{Now: now(), Spec: volumes.Spec{ID: "v1",
+		ProjectID: c.admin.Projects[0].ID, TypeID: volumes.DefaultTypeID, SizeGiB: 1}})
+	require.NoError(t, hosts.Finish())
+	propose(t, commands.VolumeMove, c.core, &volumes.MoveRequest{Action: volumes.Action{VolumeID: "v1"}, Store: "local"})
+	require.Regexp(t, `(?s)Status += available, moving to another store\n.*Store += ceph, moving to local\n`,
+		run(t, "volume", "status", "v1").out)
+	require.NoError(t, hosts.Finish())
+	require.Regexp(t, `(?s)Status += available\n.*Store += local\n`, run(t, "volume", "status", "v1").out)
 }

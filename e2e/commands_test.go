@@ -114,6 +114,13 @@ const slowDriver = `plugin "fake" {
 }
 `
 
+// groupConfigs has the further settings that groups of commands need, by their names.
+var groupConfigs = map[string]string{"moves between stores": `client {
+  volumes {
+    nfs "nfs" { dir = "/srv/volumes" }
+  }
+}`}
+
 // runCommands runs a command file that must have at least the given number of commands. begin
 // returns the client for an agent with three simulated hosts.
 func runCommands(t *testing.T, path string, least int,
@@ -125,7 +132,7 @@ func runCommands(t *testing.T, path string, least int,
 		t.Run(g.name, func(t *testing.T) {
 			t.Parallel()
 			conf := filepath.Join(t.TempDir(), "slow.hcl")
-			require.NoError(t, os.WriteFile(conf, []byte(slowDriver), 0o600))
+			require.NoError(t, os.WriteFile(conf, []byte(slowDriver+groupConfigs[g.name]), 0o600))
 			client, variables := begin(t, newDev(t, "-driver", "fake", "-hosts", "3", "-config", conf)),
 				map[string]string{}
 			for _, c := range g.commands {

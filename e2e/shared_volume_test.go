@@ -22,36 +22,34 @@ import (
 // name.
 type sharedSite struct {
 	*volumeSite
-	ceph *cephtest.Cluster
-	dir  string // of the store nfs
+	ceph *cephtest.Cluster // nil without that store
+	dir  string            // of the store nfs
 }
 
-func newSharedSite(t *testing.T) *sharedSite {
+func newSharedSite(t *testing.T) *sharedSite { return newSiteWithStores(t, true) }
+
+func newSiteWithStores(t *testing.T, withCeph bool) *sharedSite {
 	t.Helper()
 	r := &sharedSite{dir: t.TempDir()}
+	stores, blocks := []string{"nfs", "local"}, fmt.Sprintf(`nfs "nfs" { dir = %q }`, r.dir)
 	r.volumeSite = newVolumeSite(t, func(f *site) {
-		r.ceph = cephtest.StartAt(t, f.wire.outside())
+		if withCeph {
+			r.ceph, stores = cephtest.StartAt(t, f.wire.outside()), append(stores, "ceph")
+			blocks += fmt.Sprintf("\n ceph \"ceph\" {\n pool = %q\n config_file = %q\n keyring_file = %q\n }",
+				r.ceph.Pool, r.ceph.ConfigFile, r.ceph.Keyring)
+		}
 		for _, a := range f.clients {
 			path := filepath.Join(a.dir, "stores.hcl")
-			require.NoError(t, os.WriteFile(path, fmt.Appendf(nil, `client {
- volumes {
-  ceph "ceph" {
-   pool         = %q
-   config_file  = %q
-   keyring_file = %q
-  }
-  nfs "nfs" { dir = %q }
- }
-}`, r.ceph.Pool, r.ceph.ConfigFile, r.ceph.Keyring, r.dir), 0o600))
+			require.NoError(t, os.WriteFile(path, []byte("client {\n volumes {\n "+blocks+"\n }\n}"), 0o600))
 			a.args = append(a.args, "-config", path)
 		}
 	})
-	for _, name := range []string{"ceph", "nfs", "local"} {
+	for _, name := range stores {
 		r.os("volume type create --property volume_backend_name=" + name + " " + name)
 	}
 	eventually(t, time.Minute, "all stores work", func() error {
 		pools, err := r.cloud.send(http.MethodGet, volumeURL(r.cloud)+"scheduler-stats/get_pools", "")
-		if err == nil && strings.Count(string(pools), "#") != 4 {
+		if err == nil && strings.Count(string(pools), "#") != len(stores)+1 {
 			err = fmt.Errorf("the pools are %s", pools)
 		}
 		return err
@@ -64,7 +62,10 @@ func (r *sharedSite) requireNothingLeft() {
 	r.t.Helper()
 	r.volumeSite.requireNothingLeft()
 	eventually(r.t, time.Minute, "the shared stores are empty", func() error {
-		left := strings.Fields(r.ceph.Admin(r.t, "rbd", "ls", r.ceph.Pool))
+		var left []string
+		if r.ceph != nil {
+			left = strings.Fields(r.ceph.Admin(r.t, "rbd", "ls", r.ceph.Pool))
+		}
 		_ = filepath.WalkDir(r.dir, func(path string, d fs.DirEntry, err error) error {
 			if err == nil && !d.IsDir() && filepath.Dir(path) != r.dir { // the store's own files are at the top
 				left = append(left, path)

@@ -17,6 +17,8 @@ import (
 type Volumes interface {
 	// Disk waits until a guest can use a volume, and returns it for the driver.
 	Disk(ctx context.Context, d *volumes.GuestDisk) (*driver.Volume, error)
+	// CopyDisk overwrites the place of a moving volume that d selects with the data of the other place.
+	CopyDisk(ctx context.Context, d *volumes.GuestDisk) error
 	// Reimage writes an image to a volume of a guest that is powered off.
 	Reimage(ctx context.Context, d *volumes.GuestDisk, img *images.Image) error
 	// AwaitJobs waits until the jobs that a volume had when d was made have ended. It returns false if

@@ -40,6 +40,10 @@ func (g *volumeRig) Reimage(ctx context.Context, d *volumes.GuestDisk, img *imag
 	return g.call(ctx, fmt.Sprintf("reimage %s with %s", d.VolumeID, img.ID))
 }
 
+func (g *volumeRig) CopyDisk(ctx context.Context, d *volumes.GuestDisk) error {
+	return g.call(ctx, fmt.Sprintf("copy %s to the target: %t", d.VolumeID, d.SwapTarget))
+}
+
 func (g *volumeRig) AwaitJobs(ctx context.Context, d *volumes.GuestDisk) bool {
 	return g.call(ctx, fmt.Sprint("await ", d.VolumeID)) == nil && !g.slow
 }

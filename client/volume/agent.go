@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -29,7 +30,8 @@ type Config struct {
 	Logger  hclog.Logger
 }
 
-// Agent does what the assignments of one host ask for. Each volume with work has a goroutine.
+// Agent does what the assignments of one host ask for. A volume has a goroutine for each store
+// in which it has work.
 type Agent struct {
 	cfg     Config
 	stores  map[string]namedStore // constant after the first Apply
@@ -41,8 +43,8 @@ type Agent struct {
 	facts   atomic.Pointer[[]volumes.StoreFacts] // the last result of Facts
 
 	mu       sync.Mutex
-	volumes  map[structs.VolumeID]*entry
-	changed  chan struct{} // closed and replaced by Apply
+	volumes  map[structs.VolumeID][]*entry // several during and after a move between stores
+	changed  chan struct{}                 // closed and replaced by Apply
 	outcomes []volumes.Outcome
 }
 
@@ -51,8 +53,9 @@ type namedStore struct {
 	copies int
 }
 
-// entry is the state of one volume. Agent.mu guards its fields, except for the last ones.
+// entry is the state of one volume in one store. Agent.mu guards its fields, except for the last ones.
 type entry struct {
+	store      string // constant
 	assignment *volumes.Assignment
 	dirty      bool               // the assignment is newer than the last pass
 	working    bool               // the goroutine runs
@@ -73,7 +76,7 @@ const maxCopying = 4
 // New returns an agent without stores.
 func New(cfg Config) *Agent {
 	a := &Agent{cfg: cfg, stores: map[string]namedStore{}, copying: make(chan struct{}, maxCopying),
-		report: make(chan struct{}, 1), volumes: map[structs.VolumeID]*entry{}, changed: make(chan struct{})}
+		report: make(chan struct{}, 1), volumes: map[structs.VolumeID][]*entry{}, changed: make(chan struct{})}
 	a.ctx, a.cancel = context.WithCancel(context.Background())
 	return a
 }
@@ -155,10 +158,14 @@ func (a *Agent) Apply(b *volumes.AssignmentBatch) {
 		gone = a.unassigned(b.Assignments)
 	}
 	for _, id := range gone {
-		a.forget(id)
+		a.forget(id, nil)
 	}
-	for _, as := range b.Assignments {
-		a.assign(as, b.All)
+	for _, first := range b.Assignments {
+		all := append([]*volumes.Assignment{first}, first.Others...)
+		a.forget(first.ID, all)
+		for _, as := range all {
+			a.assign(as, b.All)
+		}
 	}
 	close(a.changed)
 	a.changed = make(chan struct{})
@@ -173,28 +180,46 @@ func (a *Agent) unassigned(all []*volumes.Assignment) []structs.VolumeID {
 	return slices.Collect(maps.Keys(rest))
 }
 
-// forget stops the work on a volume, and leaves its data and processes alone: the state may have
-// been restored from a backup that does not know the volume. The caller holds mu.
-func (a *Agent) forget(id structs.VolumeID) {
-	e := a.volumes[id]
-	if e == nil {
-		return
+// forget stops the work on a volume in the stores without one of the assignments. It leaves data and
+// processes alone: the state may have been restored from a backup that does not know them. The caller
+// holds mu.
+func (a *Agent) forget(id structs.VolumeID, except []*volumes.Assignment) {
+	for _, e := range a.volumes[id] {
+		if slices.ContainsFunc(except, func(as *volumes.Assignment) bool { return as.Store == e.store }) {
+			continue
+		}
+		if e.assignment = nil; e.cancel != nil {
+			e.cancel()
+		}
 	}
-	if e.assignment = nil; e.cancel != nil {
-		e.cancel()
-	}
-	if !e.working {
+	a.prune(id)
+}
+
+// prune drops the entries of a volume that have neither an assignment nor a goroutine. The caller holds mu.
+func (a *Agent) prune(id structs.VolumeID) {
+	a.volumes[id] = slices.DeleteFunc(a.volumes[id], func(e *entry) bool { return e.assignment == nil && !e.working })
+	if len(a.volumes[id]) == 0 {
 		delete(a.volumes, id)
 	}
+}
+
+// entry returns the entry of a volume in a store, or nil. The caller holds mu.
+func (a *Agent) entry(id structs.VolumeID, store string) *entry {
+	for _, e := range a.volumes[id] {
+		if e.store == store {
+			return e
+		}
+	}
+	return nil
 }
 
 // assign records an assignment and starts its work. With again it also repeats the report of finished
 // work, which may have been lost. The caller holds mu.
 func (a *Agent) assign(as *volumes.Assignment, again bool) {
-	e := a.volumes[as.ID]
+	e := a.entry(as.ID, as.Store)
 	if e == nil {
-		e = &entry{}
-		a.volumes[as.ID] = e
+		e = &entry{store: as.Store}
+		a.volumes[as.ID] = append(a.volumes[as.ID], e)
 	}
 	deleted := deletes(e.assignment) && deletes(as) // Follow would bring the volume back
 	e.assignment, e.dirty = as, true
@@ -228,7 +253,7 @@ func (e *entry) hasDone(as *volumes.Assignment) bool {
 	case as.Verify:
 		return e.last.Verified
 	case as.Remove:
-		return e.last == volumes.Outcome{VolumeID: as.ID, Generation: as.Generation}
+		return e.last == removed(as)
 	}
 	return as.Job != nil && e.last.Job == as.Job.Number
 }
@@ -284,9 +309,8 @@ func (a *Agent) hasWork(id structs.VolumeID, e *entry, failed bool) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	e.working = (e.dirty || failed) && e.assignment != nil && a.ctx.Err() == nil
-	if e.dirty = false; e.assignment == nil {
-		delete(a.volumes, id)
-	}
+	e.dirty = false
+	a.prune(id)
 	return e.working
 }
 
@@ -341,14 +365,14 @@ func (a *Agent) compare(store string, found []Found) {
 	defer a.mu.Unlock()
 	has := map[structs.VolumeID]bool{}
 	for _, f := range found {
-		if has[f.ID] = f.SizeGiB > 0; has[f.ID] && a.volumes[f.ID] == nil {
+		if has[f.ID] = f.SizeGiB > 0; has[f.ID] && a.entry(f.ID, store) == nil {
 			a.cfg.Logger.Warn("keeping the data of a volume that the cluster does not know", "store", store,
 				"volume_id", f.ID)
 		}
 	}
-	for id, e := range a.volumes {
-		as := e.assignment
-		if as == nil || has[id] || as.Store != store || as.Writing || as.NoData || as.Verify || as.Job != nil ||
+	for id := range a.volumes {
+		as := cmp.Or(a.entry(id, store), &entry{}).assignment
+		if as == nil || has[id] || as.Writing || as.NoData || as.Verify || as.Job != nil ||
 			!slices.Contains(as.InSync(), a.cfg.HostID) {
 			continue
 		}

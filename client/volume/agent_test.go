@@ -118,7 +118,7 @@ func TestWithdrawnJobIsCancelled(t *testing.T) {
 		require.Equal(t, []string{"grow 1"}, s.taken())
 		assign(a, 2, false, volumes.Assignment{Remove: true})
 		require.Equal(t, []string{"delete 2"}, s.taken())
-		require.Equal(t, []volumes.Outcome{{VolumeID: "v", Generation: 2}}, a.Outcomes())
+		require.Equal(t, []volumes.Outcome{{VolumeID: "v", Generation: 2, Store: "local"}}, a.Outcomes())
 	})
 }
 
@@ -208,5 +208,21 @@ func TestDeletedVolumeIsNotFollowedAgain(t *testing.T) {
 		require.Equal(t, []string{"follow 1", "delete 1"}, s.taken())
 		assign(a, 1, true, deletion)
 		require.Empty(t, s.taken())
+	})
+}
+
+func TestVolumeIsRemovedFromOneStoreWhileAGuestUsesAnother(t *testing.T) {
+	withAgent(t, func(t *testing.T, a *Agent, s *scripted) {
+		old := &scripted{}
+		a.AddStore("old", old, 1)
+		used := volumes.Assignment{Layout: volumes.Layout{Hosts: []structs.HostID{"here"}},
+			Others: []*volumes.Assignment{{Layout: volumes.Layout{ID: "v", Store: "old", Generation: 2}, Remove: true}}}
+		assign(a, 3, true, used)
+		require.Equal(t, [][]string{{"connect 3"}, {"delete 2"}}, [][]string{s.taken(), old.taken()})
+		require.Equal(t, []volumes.Outcome{{VolumeID: "v", Generation: 2, Store: "old"}}, a.Outcomes())
+		used.Others = nil
+		assign(a, 3, false, used)
+		require.Empty(t, old.taken())
+		require.Len(t, a.volumes["v"], 1)
 	})
 }

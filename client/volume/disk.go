@@ -54,12 +54,17 @@ func (a *Agent) remove(ctx context.Context, s Store, e *entry, as *volumes.Assig
 	} else if err != nil {
 		return err
 	}
-	a.finish(e, volumes.Outcome{VolumeID: as.ID, Generation: as.Generation})
+	a.finish(e, removed(as))
 	if newer, _ := a.current(e); newer != nil && !newer.Remove && !newer.Verify &&
 		a.Replicator(newer.Store) != nil {
 		a.Replicator(newer.Store).Follow(&newer.Layout) // Delete has dropped what the store knew
 	}
 	return nil
+}
+
+// removed returns the outcome of the removal that an assignment asks for.
+func removed(as *volumes.Assignment) volumes.Outcome {
+	return volumes.Outcome{VolumeID: as.ID, Generation: as.Generation, Store: as.Store}
 }
 
 // dropCopy removes the data of a volume that has moved away, while a guest on this host still uses it.
@@ -94,7 +99,7 @@ func (a *Agent) usable(as *volumes.Assignment) bool {
 
 // Disk waits until a guest can use a volume, and returns it for the driver.
 func (a *Agent) Disk(ctx context.Context, d *volumes.GuestDisk) (*driver.Volume, error) {
-	if d.NoData {
+	if d = selected(d); d.NoData {
 		return nil, noData(d)
 	}
 	s, err := a.store(d.Store)
@@ -116,7 +121,7 @@ func (a *Agent) Disk(ctx context.Context, d *volumes.GuestDisk) (*driver.Volume,
 
 // await waits for the assignment that lets this host use a volume.
 func (a *Agent) await(ctx context.Context, d *volumes.GuestDisk) (e *entry, err error) {
-	if e = a.awaitAssignment(ctx, d.VolumeID, func(as *volumes.Assignment) bool {
+	if e = a.awaitAssignment(ctx, d, func(as *volumes.Assignment) bool {
 		if as.Generation >= d.Generation && as.NoData {
 			err = noData(d)
 		}
@@ -131,16 +136,16 @@ func (a *Agent) await(ctx context.Context, d *volumes.GuestDisk) (e *entry, err 
 // ctx ends first.
 func (a *Agent) AwaitJobs(ctx context.Context, d *volumes.GuestDisk) bool {
 	ended := func(as *volumes.Assignment) bool { return as.FinishedJob >= d.LastJob }
-	return a.awaitAssignment(ctx, d.VolumeID, ended) != nil
+	return a.awaitAssignment(ctx, d, ended) != nil
 }
 
-// awaitAssignment waits until a volume has an assignment that accept accepts. It returns nil if ctx ends
-// first.
-func (a *Agent) awaitAssignment(ctx context.Context, id structs.VolumeID,
+// awaitAssignment waits until the store of a disk has an assignment that accept accepts. It returns nil
+// if ctx ends first.
+func (a *Agent) awaitAssignment(ctx context.Context, d *volumes.GuestDisk,
 	accept func(*volumes.Assignment) bool) *entry {
 	for ctx.Err() == nil {
 		a.mu.Lock()
-		e, changed := a.volumes[id], a.changed
+		e, changed := a.entry(d.VolumeID, d.Store), a.changed
 		accepted := e != nil && e.assignment != nil && accept(e.assignment)
 		a.mu.Unlock()
 		if accepted {

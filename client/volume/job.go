@@ -31,6 +31,8 @@ type Copier interface {
 	Formats() []string
 	Write(ctx context.Context, from File, to *driver.Volume) error
 	Read(ctx context.Context, from *driver.Volume, to File) error
+	// Copy writes all of a disk to one of another store, and flushes that.
+	Copy(ctx context.Context, from, to *driver.Volume) error
 }
 
 type qemuCopier struct{}
@@ -43,6 +45,18 @@ func (qemuCopier) Write(ctx context.Context, from File, to *driver.Volume) error
 
 func (qemuCopier) Read(ctx context.Context, from *driver.Volume, to File) error {
 	return qemuimg.Read(ctx, from, to.Path, to.Format)
+}
+
+func (qemuCopier) Copy(ctx context.Context, from, to *driver.Volume) error {
+	source, err := qemuimg.DiskOf(from)
+	if err != nil {
+		return err
+	}
+	target, err := qemuimg.DiskOf(to)
+	if err != nil {
+		return err
+	}
+	return qemuimg.Copy(ctx, source, target, false) // an earlier attempt may have written other data
 }
 
 func copierOf(s Store) Copier {
@@ -149,6 +163,8 @@ func (a *Agent) attempt(ctx context.Context, e *entry, as *volumes.Assignment, o
 		return a.overwrite(ctx, s, e, as)
 	case volumes.JobUpload, volumes.JobBackup:
 		return a.upload(ctx, s, as)
+	case volumes.JobMove:
+		return a.move(ctx, as)
 	}
 	return structs.Errorf(structs.KindNotSupported, "this host cannot %s: upgrade it", j.Kind)
 }

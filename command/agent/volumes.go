@@ -31,7 +31,13 @@ func (a *agent) addStores(h *client.Host, id structs.HostID, driverName string) 
 		}
 	}
 	if driverName == "fake" {
-		add("fake", c.Copies, func(cluster volume.Cluster) (volume.Store, error) { return fake.New(id, cluster), nil })
+		add("fake", c.Copies, openFake(id, ""))
+		for _, s := range c.Ceph {
+			add(s.Name, 1, openFake(id, s.Pool))
+		}
+		for _, s := range c.NFS {
+			add(s.Name, 1, openFake(id, s.Dir))
+		}
 		return
 	}
 	runDir, logger := a.volumeRunDir(id), a.logger.Named("volumes")
@@ -52,6 +58,15 @@ func (a *agent) addStores(h *client.Host, id structs.HostID, driverName string) 
 			return nfs.New(nfs.Config{Dir: s.Dir, ReserveGiB: int64(c.ReserveGiB), RunDir: sharedRunDir(runDir, s.Name),
 				HostID: id, Logger: logger.With("store", s.Name)})
 		})
+	}
+}
+
+// openFake opens a store without data. shared is the storage that it simulates, or "".
+func openFake(id structs.HostID, shared string) opener {
+	return func(cluster volume.Cluster) (volume.Store, error) {
+		s := fake.New(id, cluster)
+		s.Shared = shared
+		return s, nil
 	}
 }
 

@@ -34,6 +34,7 @@ func (d *Driver) SwapVolume(ctx context.Context, req *driver.SwapVolumeRequest) 
 	if err := h.admitVolumes(ctx, *to); err != nil {
 		return err
 	}
+	defer h.protectVolumes(ctx, g.id) // QEMU opens the new place without a reconnect delay
 	move := &blockcopy.Move{Domain: g.domain, To: to}
 	return poll(ctx, serverPoll, func() (bool, error) {
 		now, err := h.mustFind(ctx, g.id)

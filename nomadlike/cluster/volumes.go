@@ -175,12 +175,15 @@ func (s *Server) volumeLayout(ctx context.Context, req *volumes.LayoutRequest) (
 	if err != nil {
 		return nil, err
 	}
-	v := volumes.GetVolume(r, req.VolumeID)
-	if v == nil || !slices.Contains(v.Involved(), req.HostID) && !volumes.MayRead(r, req.HostID, v.ID) ||
-		req.Reader != "" && !volumes.MayRead(r, req.Reader, v.ID) {
+	var l *volumes.Layout
+	if v := volumes.GetVolume(r, req.VolumeID); v != nil {
+		l = v.LayoutIn(req.Store)
+	}
+	if l == nil || !slices.Contains(l.Involved(), req.HostID) && !volumes.MayRead(r, req.HostID, l.ID) ||
+		req.Reader != "" && !volumes.MayRead(r, req.Reader, l.ID) {
 		return nil, volumes.NotFound("Volume", req.VolumeID)
 	}
-	return new(v.Clone()), nil
+	return new(l.Clone()), nil
 }
 
 // volumeChangeCopies is Volume.ChangeCopies.

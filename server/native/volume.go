@@ -29,6 +29,7 @@ type volumeView struct {
 func viewVolume(v *volumes.Volume) *volumeView {
 	view := &volumeView{Volume: api.Volume{ID: string(v.ID), ProjectID: string(v.ProjectID), Status: string(v.Status),
 		SizeGiB: v.SizeGiB, TypeID: string(v.TypeID), Zone: v.Zone, Encrypted: v.Encrypted,
+		Moving:    v.Move != nil,
 		CreatedAt: stamp(v.CreatedAt), UpdatedAt: stamp(v.UpdatedAt)}}
 	if v.Name != nil {
 		view.Name = *v.Name
@@ -61,6 +62,9 @@ func viewVolumeLayout(st state.Reader, v *volumes.Volume) *api.VolumeLayout {
 	}
 	if len(v.Jobs) > 0 {
 		l.Job = string(v.Jobs[0].Kind)
+	}
+	if v.Move != nil {
+		l.Job, l.TargetStore = string(volumes.JobMove), v.Move.Target.Store
 	}
 	for _, c := range v.Copies {
 		held := api.VolumeCopy{HostID: string(c.HostID), Down: true, Stale: c.Stale, StaleAt: stamp(c.StaleAt),

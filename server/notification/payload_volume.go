@@ -22,6 +22,8 @@ func swapPayload(c *translation, ins *instances.Instance, op *instances.Operatio
 		if swap := volumes.GetExternalDisk(c.reader, a.ID).Swap; swap != nil {
 			ids["new_volume_id"] = string(swap.Target)
 		}
+	} else if a != nil { // it keeps its id in the other store
+		ids["new_volume_id"] = string(a.VolumeID)
 	}
 	return object("InstanceActionVolumeSwapPayload", "1.9", c.actionData(ins, op, fault, ids))
 }

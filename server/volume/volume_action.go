@@ -10,6 +10,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
@@ -83,7 +84,7 @@ func (s *Service) Reimage(ctx context.Context, caller policy.Caller, id structs.
 // Retype gives a volume the type with an id or name. migrate allows moving it to stores that match.
 func (s *Service) Retype(ctx context.Context, caller policy.Caller, id structs.VolumeID, ref string,
 	migrate bool) error {
-	rd, _, err := volumeKind.find(ctx, s, caller, id, RuleRetype)
+	rd, v, err := volumeKind.find(ctx, s, caller, id, RuleRetype)
 	if err != nil {
 		return err
 	}
@@ -94,19 +95,29 @@ func (s *Service) Retype(ctx context.Context, caller policy.Caller, id structs.V
 	if err := checkMultiattach(caller, t); err != nil {
 		return err
 	}
+	if migrate && v.MustLeaveStore(rd, t) {
+		return propose(ctx, s, commands.VolumeMove, &volumes.MoveRequest{Action: action(caller, id),
+			UserID: caller.UserID, TypeID: t.ID})
+	}
 	return propose(ctx, s, volumes.VolumeRetype, &volumes.RetypeRequest{Action: action(caller, id), TypeID: t.ID,
 		Migrate: migrate})
 }
 
-// Migrate begins to move a volume to the store with the name of a service or pool.
-func (s *Service) Migrate(ctx context.Context, caller policy.Caller, id structs.VolumeID, to string) error {
+// Migrate begins to move a volume to the store with the name of a service or pool. lock gives an
+// available volume the status maintenance while it moves to a store with another name.
+func (s *Service) Migrate(ctx context.Context, caller policy.Caller, id structs.VolumeID, to string,
+	lock bool) error {
 	rd, v, err := volumeKind.find(ctx, s, caller, id, RuleMigrate)
 	if err != nil {
 		return err
 	}
 	store := storeNamed(rd, to)
-	if store == nil || store.Name != v.Store && v.Shared == "" { // the command explains a shared store
-		return volumes.Invalid("host", "No available service named '%s' (want HOST@%s).", to, v.Store)
+	switch {
+	case store == nil:
+		return volumes.Invalid("host", "No available service named '%s' (want HOST@STORE).", to)
+	case store.Name != v.Store:
+		return propose(ctx, s, commands.VolumeMove, &volumes.MoveRequest{Action: action(caller, id),
+			UserID: caller.UserID, Store: store.Name, HostID: store.HostID, Lock: lock})
 	}
 	return propose(ctx, s, volumes.VolumeMigrate, &volumes.MigrateRequest{Action: action(caller, id),
 		HostID: store.HostID})

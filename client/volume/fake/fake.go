@@ -27,6 +27,9 @@ const (
 
 // Store implements volume.Replicator.
 type Store struct {
+	// Shared, if set before the first call, makes the store simulate the shared storage with this id.
+	Shared string
+
 	host    structs.HostID
 	cluster volume.Cluster
 	ctx     context.Context
@@ -47,8 +50,9 @@ func New(host structs.HostID, cluster volume.Cluster) *Store {
 }
 
 // Info implements volume.Store.
-func (*Store) Info(context.Context) (*volumes.StoreInfo, error) {
-	return &volumes.StoreInfo{Kind: "fake", TotalGiB: sizeGiB, FreeGiB: sizeGiB, Replicates: true}, nil
+func (s *Store) Info(context.Context) (*volumes.StoreInfo, error) {
+	return &volumes.StoreInfo{Kind: "fake", TotalGiB: sizeGiB, FreeGiB: sizeGiB, Replicates: s.Shared == "",
+		Shared: s.Shared}, nil
 }
 
 // record refuses an old generation, and otherwise stores the layout's with at least the given size.
@@ -145,6 +149,9 @@ func (*Store) Write(context.Context, volume.File, *driver.Volume) error { return
 func (*Store) Read(_ context.Context, from *driver.Volume, to volume.File) error {
 	return os.WriteFile(to.Path, []byte(from.ID), 0o600)
 }
+
+// Copy implements volume.Copier.
+func (*Store) Copy(context.Context, *driver.Volume, *driver.Volume) error { return nil }
 
 // Follow implements volume.Replicator. A stale copy is in sync as soon as its host answers.
 func (s *Store) Follow(l *volumes.Layout) {

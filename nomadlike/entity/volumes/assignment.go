@@ -9,9 +9,11 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// Assignment is what a host has to do for one volume.
+// Assignment is what a host has to do for one volume in one store.
 type Assignment struct {
 	Layout
+	// Others are the assignments for the volume in further stores of the host, during and after a move.
+	Others []*Assignment `codec:"o,omitempty"`
 	// Remove says that the host is no longer involved, and must remove what it has of the volume.
 	Remove bool `codec:"rm,omitempty"`
 	// Verify says that the layout may be wrong. The host must only report the generation of its copy.
@@ -25,8 +27,8 @@ type Assignment struct {
 	// Passphrase is sent to the hosts of guests, and to the engine's for a job that encrypts.
 	Passphrase []byte `codec:"pw,omitempty"`
 
-	// The other fields are sent to the engine's host only. Source and Image are nil if the job needs
-	// none, or if it is gone.
+	// The other fields are sent only to the host of the job. Source and Image are nil if the job
+	// needs none, or if it is gone.
 	Job    *Job          `codec:"job,omitempty"`
 	Source *Layout       `codec:"src,omitempty"`
 	Image  *images.Image `codec:"img,omitempty"`
@@ -34,13 +36,42 @@ type Assignment struct {
 
 // AssignmentOf returns what a host has to do for a volume, or nil.
 func AssignmentOf(r state.Reader, host structs.HostID, id structs.VolumeID) *Assignment {
-	if m := remnantTable.Get(r, string(host), string(id)); m != nil {
-		return &Assignment{Layout: m.layout(), Remove: true}
-	}
+	var all []*Assignment
 	v := GetVolume(r, id)
-	if v == nil || !slices.Contains(v.Involved(), host) {
-		return nil
+	if v != nil && slices.Contains(v.Involved(), host) {
+		all = append(all, v.assignment(r, host))
 	}
+	if v != nil && v.Move != nil && slices.Contains(v.Move.Target.Involved(), host) {
+		all = append(all, v.targetAssignment(r, host))
+	}
+	for _, m := range volumeRemnants(r, host, id) {
+		all = append(all, &Assignment{Layout: m.layout(), Remove: true})
+	}
+	if len(all) == 0 {
+		return nil
+	} else if len(all) > 1 {
+		all[0].Others = all[1:]
+	}
+	return all[0]
+}
+
+// targetAssignment returns what a host has to do for the target of the volume's move.
+func (v *Volume) targetAssignment(r state.Reader, host structs.HostID) *Assignment {
+	m := v.Move
+	a := &Assignment{Layout: m.Target, Writing: m.Job.Kind == JobCreate}
+	if m.worker() == host {
+		if a.Job = &m.Job; !a.Writing {
+			a.Source = &v.Layout
+		}
+	}
+	if v.Encrypted && (m.Swap && host == m.HostID || a.Job != nil && a.Writing) {
+		a.Passphrase = passphrase(r, v.ID)
+	}
+	return a
+}
+
+// assignment returns what a host has to do in the store that has the volume's data.
+func (v *Volume) assignment(r state.Reader, host structs.HostID) *Assignment {
 	if v.Doubt != nil {
 		return &Assignment{Layout: v.Layout, Verify: true, NoData: v.Doubt.Refuted}
 	}
@@ -53,7 +84,7 @@ func AssignmentOf(r state.Reader, host structs.HostID, id structs.VolumeID) *Ass
 		}
 	}
 	if v.Encrypted && (slices.Contains(v.Hosts, host) || a.Job != nil && a.Job.Writes()) {
-		a.Passphrase = passphrase(r, id)
+		a.Passphrase = passphrase(r, v.ID)
 	}
 	return a
 }
@@ -63,10 +94,14 @@ func Assigned(r state.Reader, host structs.HostID) (ids []structs.VolumeID) {
 	for v := range HostVolumes(r, host) {
 		ids = append(ids, v.ID)
 	}
+	hosted := len(ids)
 	for m := range Remnants(r, host) {
 		ids = append(ids, m.VolumeID)
 	}
-	return ids
+	if len(ids) > hosted { // a volume may have remnants in other stores
+		slices.Sort(ids)
+	}
+	return slices.Compact(ids)
 }
 
 // Concerned returns the volume whose assignments a change of the state may affect, and their hosts.
@@ -78,7 +113,7 @@ func Concerned(c state.Change) (id structs.VolumeID, hosts []structs.HostID) {
 	for _, record := range []any{c.Before, c.After} {
 		switch v := record.(type) {
 		case *Volume:
-			id, hosts = v.ID, append(hosts, v.Involved()...)
+			id, hosts = v.ID, append(hosts, v.allHosts()...)
 		case *Remnant:
 			id, hosts = v.VolumeID, append(hosts, v.HostID)
 		}
@@ -89,7 +124,7 @@ func Concerned(c state.Change) (id structs.VolumeID, hosts []structs.HostID) {
 // sameAssignments is true for the changes of an idle volume that hosts do not see, such as of its status.
 func sameAssignments(a, b *Volume) bool {
 	return len(a.Jobs)+len(b.Jobs) == 0 && a.Doubt == nil && b.Doubt == nil && a.NoData == b.NoData &&
-		a.LastJob == b.LastJob && reflect.DeepEqual(&a.Layout, &b.Layout)
+		a.LastJob == b.LastJob && a.Move == nil && b.Move == nil && reflect.DeepEqual(&a.Layout, &b.Layout)
 }
 
 // HasJob reports whether a host executes a job that match accepts.

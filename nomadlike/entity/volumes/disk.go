@@ -346,6 +346,9 @@ func RemoveDisk(tx *state.Txn, a *Attachment, remove bool, now structs.Time) {
 		removeVolume(tx, v.ID)
 		return
 	}
+	if v.Move != nil && v.Move.Swap {
+		endMove(tx, v, publicError(structs.KindConflict, "its instance was deleted"), now)
+	}
 	attachmentsChanged(tx, v, now)
 	if remove && checkUnused(tx, v, false) == nil {
 		v = v.Copy()
@@ -383,6 +386,9 @@ type GuestDisk struct {
 	// External is the id of the ExternalDisk, for which the host must call Volume.Connect; "" for a
 	// volume in a store.
 	External structs.AttachmentID `codec:"x,omitempty"`
+	// TargetStore and TargetGeneration are set while the volume moves to that store.
+	TargetStore      string `codec:"ts,omitempty"`
+	TargetGeneration uint64 `codec:"tg,omitempty"`
 	// SwapTarget is set by the host, to reach the target of the volume's swap.
 	SwapTarget bool `codec:"-"`
 }
@@ -402,6 +408,9 @@ func GuestDisks(r state.Reader, id structs.InstanceID, attaching structs.VolumeI
 			d.External = a.ID
 		} else {
 			d.Limits = LimitsOf(r, v)
+		}
+		if v.Move != nil {
+			d.TargetStore, d.TargetGeneration = v.Move.Target.Store, v.Move.Target.Generation
 		}
 		disks = append(disks, d)
 	}

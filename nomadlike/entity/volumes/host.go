@@ -89,7 +89,7 @@ func reroute(tx *state.Txn, host structs.HostID, now structs.Time) {
 		if len(v.Hosts) > 0 || checkUnread(tx, v) != nil && v.Doubt == nil && settings.Reached(tx, fsm.FormatStores) {
 			route(tx, v, now)
 		}
-		if len(v.Jobs) > 0 || v.Unmeasured || v.Generation != old.Generation {
+		if len(v.Jobs) > 0 || v.Move != nil || v.Unmeasured || v.Generation != old.Generation {
 			dispatch(tx, v, now)
 		}
 	}
@@ -100,6 +100,9 @@ func reroute(tx *state.Txn, host structs.HostID, now structs.Time) {
 func CheckForget(r state.Reader, h Host, force bool) error {
 	for v := range HostVolumes(r, h.ID) {
 		switch {
+		case v.Move != nil:
+			return structs.Errorf(structs.KindConflict, "Host %s takes part in the move of volume %s: start its "+
+				"client, or give the move up by setting the volume's instance to error.", h.Name, v.ID)
 		case !slices.Equal(v.InSync(), []structs.HostID{h.ID}):
 		case len(v.Copies) > 1:
 			return structs.Errorf(structs.KindConflict, "Host %s has the only copy of volume %s that is in sync: start "+
@@ -145,7 +148,7 @@ func ForgetHost(tx *state.Txn, host structs.HostID, now structs.Time) {
 	}
 	passRemnants(tx, host)
 	for _, r := range slices.Collect(Remnants(tx, host)) {
-		remnantTable.Delete(tx, string(host), string(r.VolumeID))
+		deleteRemnant(tx, host, r.VolumeID, r.Store)
 	}
 }
 

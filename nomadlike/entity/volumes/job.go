@@ -27,6 +27,7 @@ const (
 	JobBackup         JobKind = "create backup"
 	JobRestore        JobKind = "restore backup"
 	JobMeasure        JobKind = "measure volume"
+	JobMove           JobKind = "migrate volume" // only of a Move
 
 	// These are actions of messages only.
 	ActionAttach JobKind = "attach volume"
@@ -62,7 +63,7 @@ func (j *Job) Writes() bool {
 }
 
 // Copies reports whether the job moves all data of the volume.
-func (j *Job) Copies() bool { return j.ImageID != "" || j.SourceID != "" }
+func (j *Job) Copies() bool { return j.ImageID != "" || j.SourceID != "" || j.Kind == JobMove }
 
 // Outcome is how a job has ended.
 type Outcome struct {
@@ -76,6 +77,7 @@ type Outcome struct {
 	Generation uint64         `codec:"g,omitempty"`
 	SizeGiB    int64          `codec:"sz,omitempty" since:"6,drop"` // that JobMeasure has found
 	Error      *structs.Error `codec:"e,omitempty"`
+	Store      string         `codec:"st,omitempty" since:"11,drop"` // of the removed remnant; older hosts send none
 }
 
 // ending says what the end of a job makes of its volume.
@@ -115,6 +117,7 @@ func dispatch(tx *state.Txn, v *Volume, now structs.Time) {
 	if len(v.Jobs) > 0 || v.Unmeasured {
 		route(tx, v, now)
 	}
+	checkMoveHosts(tx, v, now)
 	v.measureIfNeeded(tx)
 	for len(v.Jobs) > 0 && !v.awaitsInstance() && (v.Doubt != nil || !reachable(tx, v.Engine, v.Store)) {
 		if v.Jobs[0].Kind == JobDelete {
@@ -140,8 +143,8 @@ func (v *Volume) awaitsInstance() bool { return v.Engine == "" && v.creating() }
 // Report applies an outcome. It ignores one that is out of date or from the wrong host.
 func Report(tx *state.Txn, host structs.HostID, o *Outcome, now structs.Time) {
 	if o.Job == 0 && !o.Verified && !o.Missing {
-		if r := remnantTable.Get(tx, string(host), string(o.VolumeID)); r != nil && r.Generation == o.Generation {
-			remnantTable.Delete(tx, string(host), string(o.VolumeID))
+		if r := getRemnant(tx, host, o.VolumeID, o.Store); r != nil && r.Generation == o.Generation {
+			deleteRemnant(tx, host, o.VolumeID, r.Store)
 		}
 		return
 	}
@@ -154,6 +157,14 @@ func Report(tx *state.Txn, host structs.HostID, o *Outcome, now structs.Time) {
 		loseCopy(tx, v, host, o.Generation, now)
 		return
 	}
+	if o.Error != nil { // without its Reason, so that a host cannot choose what users read
+		o.Error = &structs.Error{Kind: o.Error.Kind, Message: o.Error.Message}
+	}
+	if err == nil && v.Move != nil && v.Move.Job.Number == o.Job && v.Move.worker() == host {
+		moveJobEnded(tx, v, o.Error, now)
+		dispatch(tx, v, now)
+		return
+	}
 	if err != nil || v.Engine != host || len(v.Jobs) == 0 || v.Jobs[0].Number != o.Job {
 		return
 	}
@@ -161,14 +172,14 @@ func Report(tx *state.Txn, host structs.HostID, o *Outcome, now structs.Time) {
 	case v.Jobs[0].Kind == JobDelete:
 		removeVolume(tx, v.ID)
 		if o.Error == nil && (v.CopyOn(host) != nil || v.Shared != "") { // otherwise the host goes on trying
-			remnantTable.Delete(tx, string(host), string(v.ID))
+			deleteRemnant(tx, host, v.ID, v.Store)
 		}
 		return
 	case o.Error != nil && o.Error.Kind == structs.KindConflict && v.Shared != "" && len(v.Hosts) > 1:
 		failJob(tx, v, publicError(structs.KindConflict, "its store cannot do that while instances on several hosts "+
 			"have the volume"), now)
-	case o.Error != nil: // without its Reason, so that a host cannot choose what users read
-		failJob(tx, v, &structs.Error{Kind: o.Error.Kind, Message: o.Error.Message}, now)
+	case o.Error != nil:
+		failJob(tx, v, o.Error, now)
 	default:
 		if v.Jobs[0].Kind == JobMeasure {
 			v.SizeGiB = max(v.SizeGiB, min(o.SizeGiB, math.MaxInt32))

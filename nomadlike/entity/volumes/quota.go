@@ -81,7 +81,19 @@ func typeCharge(t structs.VolumeTypeID, name string, count, gib int64) []charge 
 		{TypeQuota(name, t), count}, {TypeQuota(QuotaGigabytes, t), gib}}
 }
 
-func (v *Volume) charge() []charge { return typeCharge(v.TypeID, QuotaVolumes, 1, v.PromisedGiB()) }
+// charge counts a volume that is being retyped for both types.
+func (v *Volume) charge() []charge {
+	charges := typeCharge(v.TypeID, QuotaVolumes, 1, v.PromisedGiB())
+	if v.Move != nil && v.Move.TypeID != v.TypeID {
+		charges = append(charges, v.chargeOfType(v.Move.TypeID)...)
+	}
+	return charges
+}
+
+// chargeOfType returns what the volume would take of the quotas of a type alone.
+func (v *Volume) chargeOfType(t structs.VolumeTypeID) []charge {
+	return typeCharge(t, QuotaVolumes, 1, v.PromisedGiB())[2:]
+}
 
 func (s *Snapshot) charge() []charge { return typeCharge(s.TypeID, QuotaSnapshots, 1, s.SizeGiB) }
 

@@ -3,6 +3,7 @@ package volumes
 import (
 	"iter"
 	"slices"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -16,13 +17,58 @@ type Remnant struct {
 	VolumeID   structs.VolumeID `codec:"v"`
 	Store      string           `codec:"st"`
 	Generation uint64           `codec:"g"`
-	// Shared is that of a deleted volume in a shared store, for the one host that removes its data.
+	// Shared is that of a volume that has left a shared store, for the one host that removes its data.
 	Shared string `codec:"sh,omitempty"`
+	// Further says that the host had a remnant of the volume in another store when this one was made.
+	Further bool `codec:"f,omitempty" since:"11"`
 }
 
 var remnantTable = state.NewTable("volume_remnants", func(v *Remnant) []string {
-	return []string{string(v.HostID), string(v.VolumeID)}
+	return []string{string(v.HostID), v.name()}
 })
+
+// name tells the remnants of a host apart.
+func (m *Remnant) name() string {
+	if m.Further {
+		return string(m.VolumeID) + "/" + m.Store
+	}
+	return string(m.VolumeID)
+}
+
+// getRemnant returns the remnant of a volume in a store of a host, or nil. The store "" is that of the
+// first one.
+func getRemnant(r state.Reader, h structs.HostID, id structs.VolumeID, store string) *Remnant {
+	if m := remnantTable.Get(r, string(h), string(id)); store == "" || m != nil && m.Store == store {
+		return m
+	}
+	return remnantTable.Get(r, string(h), (&Remnant{VolumeID: id, Store: store, Further: true}).name())
+}
+
+// volumeRemnants returns the remnants of a volume in all stores of a host.
+func volumeRemnants(r state.Reader, h structs.HostID, id structs.VolumeID) (all []*Remnant) {
+	for m := range remnantTable.ScanWithin(r, "id", []string{string(h)}, string(id)) {
+		if !strings.HasPrefix(m.name(), string(id)) {
+			break
+		} else if m.VolumeID == id {
+			all = append(all, m)
+		}
+	}
+	return all
+}
+
+func putRemnant(tx *state.Txn, m *Remnant) {
+	m.Further = getRemnant(tx, m.HostID, m.VolumeID, "") != nil
+	if old := getRemnant(tx, m.HostID, m.VolumeID, m.Store); old != nil {
+		m.Further = old.Further
+	}
+	remnantTable.Put(tx, m)
+}
+
+func deleteRemnant(tx *state.Txn, h structs.HostID, id structs.VolumeID, store string) {
+	if m := getRemnant(tx, h, id, store); m != nil {
+		remnantTable.Delete(tx, string(h), m.name())
+	}
+}
 
 // Remnants iterates over the remnants of a host.
 func Remnants(r state.Reader, h structs.HostID) iter.Seq[*Remnant] {
@@ -46,12 +92,12 @@ func leaveRemnants(tx *state.Txn, before, after *Volume) {
 			if after == nil && h == before.Engine {
 				m.Shared = before.Shared
 			}
-			remnantTable.Put(tx, m)
+			putRemnant(tx, m)
 		}
 	}
 	for _, h := range involved {
 		if before != nil && !slices.Contains(old, h) {
-			remnantTable.Delete(tx, string(h), string(after.ID))
+			deleteRemnant(tx, h, after.ID, after.Store)
 		}
 	}
 }
@@ -81,8 +127,8 @@ func passRemnants(tx *state.Txn, host structs.HostID) {
 		if GetStore(tx, old.HostID, old.Store) != nil { // the host may have a process of the volume
 			remnantTable.Put(tx, &left)
 		} else {
-			remnantTable.Delete(tx, string(old.HostID), string(old.VolumeID))
+			deleteRemnant(tx, old.HostID, old.VolumeID, old.Store)
 		}
-		remnantTable.Put(tx, &passed)
+		putRemnant(tx, &passed)
 	}
 }

@@ -17,6 +17,9 @@ type Doubt struct {
 	Refuted bool `codec:"r,omitempty"`
 }
 
+var errRestored = publicError(structs.KindUnavailable, "its result is unknown, because the cluster's state was "+
+	"restored")
+
 // Restored adapts the volumes of a restored state to stores that may have seen a later history. It
 // ends their jobs, because repeating one could overwrite newer data.
 func Restored(tx *state.Txn) {
@@ -26,9 +29,12 @@ func Restored(tx *state.Txn) {
 		if v.Engine == "" {
 			continue
 		}
+		if v.Move != nil {
+			forgetMove(tx, v)
+			v = v.Copy()
+		}
 		for len(v.Jobs) > 0 && v.Jobs[0].Kind != JobDelete {
-			endJob(tx, v, publicError(structs.KindUnavailable, "its result is unknown, because the cluster's state was "+
-				"restored"), v.UpdatedAt)
+			endJob(tx, v, errRestored, v.UpdatedAt)
 		}
 		if v.doubtSize(tx); len(v.Jobs) == 0 && v.Shared == "" { // a shared store has no copies that could be stale
 			v.Doubt = &Doubt{Hosts: v.InSync(), Generation: v.Generation}

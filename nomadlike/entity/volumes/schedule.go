@@ -219,6 +219,9 @@ func route(r state.Reader, v *Volume, now structs.Time) {
 			current, all = append(current, a.Disk.Hosts[0]), append(all, a.Disk.Hosts...)
 		}
 	}
+	if v.Move != nil {
+		all = append(all, v.Move.HostID)
+	}
 	if v.Shared != "" {
 		v.assign(v.sharedEngine(r, current), all)
 		return

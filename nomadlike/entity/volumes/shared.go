@@ -182,11 +182,7 @@ func (v *Volume) sharedEngine(r state.Reader, guests []structs.HostID) structs.H
 func (v *Volume) checkSharedType(r state.Reader, t *Type) error {
 	s, zones := sharedTable.Get(r, v.Store), t.Zones()
 	if t.Unmet(s) != "" || t.copies(s) > 1 || len(zones) > 0 && !slices.Contains(zones, v.Zone) {
-		return Invalid("input received", "The store of volume %s does not match the type %s. %s", v.ID, t.Name,
-			cannotLeaveStore)
+		return errMustMove(v, t)
 	}
 	return nil
 }
-
-const cannotLeaveStore = "A volume cannot move to another kind of store: back it up, and create a new volume from " +
-	"the backup."

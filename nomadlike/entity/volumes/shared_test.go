@@ -157,7 +157,7 @@ func TestOtherStorageTakesTheNameOfOneThatHasGone(t *testing.T) {
 	require.Equal(t, "right", s.request(volumes.Spec{}).Shared)
 }
 
-func TestSharedVolumeStaysInItsStore(t *testing.T) {
+func TestSharedVolumeHasNoCopiesToMove(t *testing.T) {
 	s := newSharedSite(t)
 	v := s.available()
 	s.newType("local", map[string]string{"volume_backend_name": "local"})
@@ -166,7 +166,7 @@ func TestSharedVolumeStaysInItsStore(t *testing.T) {
 		return fsmtest.Propose(s.Machine, volumes.VolumeRetype,
 			&volumes.RetypeRequest{Action: on(v), TypeID: id, Migrate: true})
 	}
-	require.ErrorContains(t, retype("local"), "back it up")
+	require.ErrorContains(t, retype("local"), "does not match the type")
 	require.NoError(t, retype("ceph"))
 	require.ErrorContains(t, fsmtest.Propose(s.Machine, volumes.VolumeMigrate,
 		&volumes.MigrateRequest{Action: on(v), HostID: "c"}), "shared store")

@@ -23,6 +23,7 @@ const (
 	InUse            Status = "in-use"
 	Detaching        Status = "detaching"
 	Extending        Status = "extending"
+	Retyping         Status = "retyping"
 	Uploading        Status = "uploading"
 	BackingUp        Status = "backing-up"
 	RestoringBackup  Status = "restoring-backup"
@@ -55,8 +56,9 @@ type Volume struct {
 	Multiattach bool   `codec:"ma,omitempty"`
 	// KeyID names the key of an encrypted volume in the API.
 	KeyID string `codec:"key,omitempty"`
-	// Migration is the status of the latest move to another host: migrating, success, error or "".
+	// Migration is the status of the latest move to another host or store: migrating, success, error or "".
 	Migration string `codec:"mig,omitempty"`
+	Move      *Move  `codec:"mv,omitempty" since:"11"`
 	Origin    Origin `codec:"o"`
 	// NoData says that the creation has failed, or that the only copy was lost with its host.
 	NoData bool   `codec:"nd,omitempty"`
@@ -91,11 +93,15 @@ type Origin struct {
 	BackupID   structs.BackupID   `codec:"b,omitempty"`
 }
 
-// Copy returns a copy whose layout, jobs and maps may be changed.
+// Copy returns a copy whose layouts, jobs and maps may be changed.
 func (v *Volume) Copy() *Volume {
 	c := *v
 	c.Layout, c.Jobs = v.Clone(), slices.Clone(v.Jobs)
 	c.Metadata, c.ImageMetadata = maps.Clone(v.Metadata), maps.Clone(v.ImageMetadata)
+	if v.Move != nil {
+		c.Move = new(*v.Move)
+		c.Move.Target = v.Move.Target.Clone()
+	}
 	return &c
 }
 
@@ -109,9 +115,12 @@ func (v *Volume) PromisedGiB() int64 {
 	return size
 }
 
-// Require returns Cinder's refusal unless the volume has one of the statuses. action completes
-// "to ...".
+// Require returns Cinder's refusal unless the volume has one of the statuses, and stays in its
+// store. action completes "to ...".
 func (v *Volume) Require(action string, allowed ...Status) error {
+	if v.Move != nil {
+		return Invalid("volume", "Volume %s must not be migrating to %s.", v.ID, action)
+	}
 	return requireStatus("volume", string(v.ID), v.Status, action, allowed)
 }
 
@@ -134,7 +143,7 @@ var volumeTable = state.NewTable("volumes", func(v *Volume) []string { return []
 	state.NewIndex("created", func(v *Volume, keys *state.Keys) { keys.Add(state.NewestFirst(v.CreatedAt)) }),
 	state.NewIndex("impaired", addImpairedKey),
 	state.NewIndex("host", func(v *Volume, keys *state.Keys) {
-		for _, h := range v.Involved() {
+		for _, h := range v.allHosts() {
 			keys.Add(string(h))
 		}
 	}),
@@ -162,7 +171,7 @@ func ProjectVolumes(r state.Reader, p structs.ProjectID) iter.Seq[*Volume] {
 	return volumeTable.Scan(r, "project", string(p))
 }
 
-// HostVolumes iterates over the volumes in whose layout a host is involved.
+// HostVolumes iterates over the volumes in whose layouts a host is involved.
 func HostVolumes(r state.Reader, h structs.HostID) iter.Seq[*Volume] {
 	return volumeTable.Scan(r, "host", string(h))
 }
@@ -205,7 +214,7 @@ func removeVolume(tx *state.Txn, id structs.VolumeID) {
 // account books the difference between two states of a volume. Either may be nil.
 func account(tx *state.Txn, before, after *Volume) {
 	if before == nil || after == nil || before.ProjectID != after.ProjectID || before.TypeID != after.TypeID ||
-		before.PromisedGiB() != after.PromisedGiB() {
+		before.PromisedGiB() != after.PromisedGiB() || before.Move != nil || after.Move != nil {
 		if before != nil {
 			addUsage(tx, before.ProjectID, before.charge(), -1)
 		}
@@ -213,9 +222,7 @@ func account(tx *state.Txn, before, after *Volume) {
 			addUsage(tx, after.ProjectID, after.charge(), 1)
 		}
 	}
-	accountStores(tx, before, after)
-	accountShared(tx, before, after)
-	leaveRemnants(tx, before, after)
+	accountLayouts(tx, before, after)
 }
 
 // attachedStatus returns the status that a volume has by its attachments.

@@ -95,6 +95,9 @@ var errDeleted = publicError(structs.KindInvalid, "the volume was deleted")
 
 // beginDelete gives a volume the job that deletes it. Earlier jobs are cancelled up to a backup.
 func beginDelete(tx *state.Txn, v *Volume, requestID string, now structs.Time) {
+	if v.Move != nil {
+		endMove(tx, v, errDeleted, now)
+	}
 	for len(v.Jobs) > 0 && v.Jobs[0].Kind != JobBackup {
 		endJob(tx, v, errDeleted, now)
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// A volume moves by getting a stale copy on another host, which its engine rebuilds. The old copy is
-// marked as leaving, and goes when the new one is in sync.
+// Within a store, a volume moves by getting a stale copy on another host, which its engine
+// rebuilds. The old copy is marked as leaving, and goes when the new one is in sync.
 
 // Statuses of a move.
 const (
@@ -32,10 +32,9 @@ type MigrateRequest struct {
 // VolumeMigrate moves a volume.
 var VolumeMigrate = registerAction(312, "volume-migrate", func(tx *state.Txn, v *Volume, r *MigrateRequest) error {
 	if v.Shared != "" {
-		return Invalid("volume", "Volume %s is in a shared store, which all its hosts reach. %s", v.ID,
-			cannotLeaveStore)
+		return Invalid("volume", "Volume %s is in a shared store, which all its hosts reach.", v.ID)
 	}
-	if err := v.checkMovable(tx, "migrate it"); err != nil {
+	if err := v.checkMovable(tx, "migrate it", Available, InUse); err != nil {
 		return err
 	}
 	if v.CopyOn(r.HostID) != nil {
@@ -67,8 +66,8 @@ func (v *Volume) Destination(r state.Reader, avoid []structs.HostID) (structs.Ho
 	return s.HostID, nil
 }
 
-func (v *Volume) checkMovable(r state.Reader, action string) error {
-	if err := v.Require(action, Available, InUse); err != nil {
+func (v *Volume) checkMovable(r state.Reader, action string, allowed ...Status) error {
+	if err := v.Require(action, allowed...); err != nil {
 		return err
 	}
 	if v.Engine == "" || v.Doubt != nil || slices.ContainsFunc(v.Copies, func(c Copy) bool {
@@ -122,18 +121,7 @@ type RetypeRequest struct {
 // VolumeRetype changes the type of a volume at once. New copies are built afterwards.
 var VolumeRetype = registerAction(313, "volume-retype", func(tx *state.Txn, v *Volume, r *RetypeRequest) error {
 	t := GetType(tx, r.TypeID)
-	switch {
-	case t == nil:
-		return NotFound("Volume type", r.TypeID)
-	case t.ID == v.TypeID:
-		return Invalid("input received", "New volume type not specified, or the same as the volume's: %s.", t.Name)
-	case v.Encrypted != (t.Encryption != nil):
-		return Invalid("input received", "A retype cannot add or remove encryption. Copy the data to a new volume.")
-	case t.Multiattach() != v.Multiattach && v.Status != Available:
-		return Invalid("input received", "A retype can change multiattach only while the volume is available.")
-	}
-	if err := cmp.Or(v.checkMovable(tx, "retype it"), t.CheckSize(v.PromisedGiB()),
-		checkQuota(tx, v.ProjectID, typeCharge(t.ID, QuotaVolumes, 1, v.PromisedGiB())[2:])); err != nil {
+	if err := cmp.Or(v.checkNewType(tx, t, r.TypeID), v.checkMovable(tx, "retype it", Available, InUse)); err != nil {
 		return err
 	}
 	v.TypeID, v.Multiattach = t.ID, t.Multiattach()
@@ -142,6 +130,27 @@ var VolumeRetype = registerAction(313, "volume-retype", func(tx *state.Txn, v *V
 	}
 	return fitCopies(tx, v, t, r)
 })
+
+// checkNewType refuses the type with an id for a volume. t is nil if there is none.
+func (v *Volume) checkNewType(r state.Reader, t *Type, id structs.VolumeTypeID) error {
+	switch {
+	case t == nil:
+		return NotFound("Volume type", id)
+	case t.ID == v.TypeID:
+		return Invalid("input received", "New volume type not specified, or the same as the volume's: %s.", t.Name)
+	case v.Encrypted != (t.Encryption != nil):
+		return Invalid("input received", "A retype cannot add or remove encryption. Copy the data to a new volume.")
+	case t.Multiattach() != v.Multiattach && v.Status != Available:
+		return Invalid("input received", "A retype can change multiattach only while the volume is available.")
+	}
+	return cmp.Or(t.CheckSize(v.PromisedGiB()), checkQuota(r, v.ProjectID, v.chargeOfType(t.ID)))
+}
+
+// errMustMove refuses a retype that needs a move, which its request does not allow.
+func errMustMove(v *Volume, t *Type) error {
+	return Invalid("input received", "The store of volume %s does not match the type %s. Set the migration "+
+		"policy on-demand to move the volume.", v.ID, t.Name)
+}
 
 // fitCopies adds and removes copies, so that a volume has those that its new type wants.
 func fitCopies(tx *state.Txn, v *Volume, t *Type, r *RetypeRequest) error {
@@ -158,8 +167,7 @@ func fitCopies(tx *state.Txn, v *Volume, t *Type, r *RetypeRequest) error {
 			})
 		}
 		if !fits && !r.Migrate {
-			return Invalid("input received", "The store of volume %s does not match the type %s. Set the migration "+
-				"policy on-demand to move the volume.", v.ID, t.Name)
+			return errMustMove(v, t)
 		}
 		if v.Copies[i].Leaving = !fits || len(kept) == want; !v.Copies[i].Leaving {
 			kept = append(kept, c)
@@ -205,13 +213,18 @@ var CopiesChange = fsm.RegisterOnce(314, "volume-copies-change",
 		if err := v.Change(r.HostID, &r.Change, r.Now); err != nil {
 			return nil, err
 		}
-		if v.Migration == MigrationRunning && len(v.InSync()) == len(v.Copies) {
+		if v.copiesHaveMoved() {
 			v.Migration, v.Zone = MigrationSuccess, GetStore(tx, v.Copies[0].HostID, v.Store).Zone
 		}
 		route(tx, v, r.Now)
 		dispatch(tx, v, r.Now)
 		return &v.Layout, nil
 	}).Since(fsm.FormatVolumes)
+
+// copiesHaveMoved reports whether a move between hosts has just ended.
+func (v *Volume) copiesHaveMoved() bool {
+	return v.Migration == MigrationRunning && v.Move == nil && len(v.InSync()) == len(v.Copies)
+}
 
 // loseCopy has the missing copy of an idle volume rebuilt. The engine of a volume in use finds the loss by
 // itself. The last copy stays in sync, because its disk may only be unmounted.
@@ -289,7 +302,7 @@ func replaceCopy(r state.Reader, v *Volume, host structs.HostID, now structs.Tim
 
 // keepCopies sets the copies of a volume, one of which must be in sync.
 func (v *Volume) keepCopies(copies []Copy) {
-	if v.Copies = copies; v.Migration == MigrationRunning && len(v.InSync()) == len(copies) {
+	if v.Copies = copies; v.copiesHaveMoved() {
 		v.Migration = MigrationSuccess
 	}
 	if len(copies) == 1 {

@@ -66,6 +66,7 @@ func applyHostRegister(tx *state.Txn, r *instances.HostRegisterRequest) (*instan
 		volumes.RegisterStores(tx, h.ForVolumes(), *r.Stores, r.Now)
 	}
 	if old != nil && (old.Status == instances.HostDown || old.Session == instances.RestoredSession) {
+		resumeSwaps(tx, h.ID, r.Now)
 		resumeStarts(tx, r.Now)
 		detachDeletedPortsOn(tx, h.ID, r.Now)
 		freeAddresses(tx)

@@ -53,6 +53,9 @@ func applyOperationCreate(tx *state.Txn, r *instances.OperationCreateRequest) (s
 		return "", locked(ins)
 	}
 	if t.Deletes {
+		if err := requireNoMove(tx, ins, t); err != nil {
+			return "", err
+		}
 		return beginDelete(tx, ins, r)
 	}
 	if deletion, err := checkSoftDelete(tx, ins, t); deletion != "" || err != nil {

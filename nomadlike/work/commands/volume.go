@@ -30,11 +30,7 @@ var VolumeReport = fsm.Register(316, "volume-report", func(tx *state.Txn, r *vol
 	}
 	for i := range r.Outcomes {
 		volumes.Report(tx, r.HostID, &r.Outcomes[i], r.Now)
-		for _, a := range slices.Collect(volumes.VolumeAttachments(tx, r.Outcomes[i].VolumeID)) {
-			if a.Disk != nil {
-				changeNextDisk(tx, a.InstanceID, r.Now) // the volume may have grown
-			}
-		}
+		changeDisksOf(tx, r.Outcomes[i].VolumeID, r.Now) // the volume may have grown, or a swap may wait
 	}
 	return fsm.None{}, nil
 }).Since(fsm.FormatVolumes)
@@ -199,7 +195,9 @@ func changeNextDisk(tx *state.Txn, id structs.InstanceID, now structs.Time) {
 		case ins.HostID == "" && ins.LaunchedAt.IsZero(): // its build was cancelled
 			volumes.RemoveDisk(tx, a, false, now)
 		case a.Disk.Pending.Swaps():
-			beginDiskChange(tx, ins, a, instances.OpSwapVolume, now)
+			if maySwap(tx, a) {
+				beginDiskChange(tx, ins, a, instances.OpSwapVolume, now)
+			}
 		case a.Disk.Pending != nil && a.Disk.Pending.Detach:
 			beginDiskChange(tx, ins, a, instances.OpDetachVolume, now)
 		case a.Disk.Pending != nil:

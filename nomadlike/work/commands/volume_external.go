@@ -60,9 +60,9 @@ func requireNoSwap(tx *state.Txn, ins *instances.Instance, t *operation.Table) e
 func settleSwap(tx *state.Txn, a *volumes.Attachment, op *instances.Operation, now structs.Time) {
 	switch n := len(op.History); {
 	case op.Status == instances.OpSucceeded:
-		volumes.EndSwap(tx, a, volumes.SwapSucceeded, now)
+		endSwap(tx, a, 0, "", now)
 	case op.Status == instances.OpFailed && n > 0 && op.History[n-1].Undo && op.History[n-1].Error == "":
-		volumes.EndSwap(tx, a, volumes.SwapFailed, now)
+		endSwap(tx, a, op.ErrorKind, cmp.Or(op.Error, "the swap has failed"), now)
 	}
 }
 
@@ -70,7 +70,7 @@ func settleSwap(tx *state.Txn, a *volumes.Attachment, op *instances.Operation, n
 // error or its host is down.
 func giveUpSwap(tx *state.Txn, ins *instances.Instance, now structs.Time) {
 	a, h := volumes.SwappingDisk(tx, ins.ID), instances.GetHost(tx, ins.HostID)
-	if a != nil && (ins.VM == instances.VMError || h == nil || h.Status == instances.HostDown) {
-		volumes.EndSwap(tx, a, volumes.SwapFailed, now)
+	if a != nil && maySwap(tx, a) && (ins.VM == instances.VMError || h == nil || h.Status == instances.HostDown) {
+		endSwap(tx, a, structs.KindUnavailable, "an administrator has reset the instance", now)
 	}
 }

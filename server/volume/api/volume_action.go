@@ -134,13 +134,14 @@ func (s service) reset(r *httpapi.Request, b resetBody) (any, error) {
 }
 
 type migrateBody struct {
-	Host    string `json:"host"`
-	Cluster string `json:"cluster"`
+	Host    string        `json:"host"`
+	Cluster string        `json:"cluster"`
+	Lock    body.FlexBool `json:"lock_volume"`
 }
 
 func (s service) migrate(r *httpapi.Request, b migrateBody) (any, error) {
 	if b.Host == "" || b.Cluster != "" {
 		return nil, httpapi.BadRequest("Specify a host such as HOST@STORE#STORE. There are no clusters.")
 	}
-	return nil, s.Migrate(r.Context(), r.Caller, volumeID(r), b.Host)
+	return nil, s.Migrate(r.Context(), r.Caller, volumeID(r), b.Host, bool(b.Lock))
 }

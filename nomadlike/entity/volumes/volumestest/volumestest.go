@@ -59,13 +59,24 @@ func (h Hosts) Finish() error {
 		worked = false
 		for _, s := range slices.Collect(volumes.Stores(h.State())) {
 			for _, id := range volumes.Assigned(h.State(), s.HostID) {
-				did, err := h.work(s, volumes.AssignmentOf(h.State(), s.HostID, id))
+				did, err := h.work(s, inStore(volumes.AssignmentOf(h.State(), s.HostID, id), s.Name))
 				if err != nil {
 					return err
 				}
 				worked = worked || did
 			}
 		}
+	}
+	return nil
+}
+
+// inStore returns the assignment for a store among a and its others, or nil.
+func inStore(a *volumes.Assignment, store string) *volumes.Assignment {
+	if a == nil || a.Store == store {
+		return a
+	}
+	if i := slices.IndexFunc(a.Others, func(o *volumes.Assignment) bool { return o.Store == store }); i >= 0 {
+		return a.Others[i]
 	}
 	return nil
 }
@@ -77,7 +88,7 @@ func (h Hosts) work(s *volumes.Store, a *volumes.Assignment) (bool, error) {
 		return false, nil
 	case a.Remove:
 		return true, h.Report(s.HostID, &volumes.ReportRequest{Outcomes: []volumes.Outcome{{VolumeID: a.ID,
-			Generation: a.Generation}}})
+			Generation: a.Generation, Store: a.Store}}})
 	case a.Job != nil:
 		return true, h.EndJob(a.ID, nil)
 	}
@@ -92,9 +103,17 @@ func (h Hosts) work(s *volumes.Store, a *volumes.Assignment) (bool, error) {
 	return false, nil
 }
 
-// EndJob ends the first job of a volume. failure is nil for a success.
+// EndJob ends the first job of a volume, or that of its move. failure is nil for a success.
 func (h Hosts) EndJob(id structs.VolumeID, failure *structs.Error) error {
 	v := volumes.GetVolume(h.State(), id)
+	if m := v.Move; m != nil {
+		host := m.HostID
+		if m.Job.Kind == volumes.JobCreate {
+			host = m.Target.Engine
+		}
+		return h.Report(host, &volumes.ReportRequest{Outcomes: []volumes.Outcome{{VolumeID: id, Job: m.Job.Number,
+			Error: failure}}})
+	}
 	j := v.Jobs[0]
 	uploads := j.Kind == volumes.JobUpload || j.Kind == volumes.JobBackup
 	if uploads && failure == nil && images.GetImage(h.State(), j.ImageID) != nil {

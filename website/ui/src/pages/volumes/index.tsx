@@ -48,6 +48,7 @@ function Details({ volume }: { volume: Volume }) {
     Zone: volume.zone,
     Encrypted: volume.encrypted && "yes",
     Health: volume.health && <State is={volume.health} />,
+    Store: [volume.layout?.store, volume.layout?.target_store].filter(Boolean).join(", moving to "),
     Copies: volume.layout?.copies.map(({ host }) => host).join(", "),
     Created: date(volume.created_at),
     Id: <code>{volume.id}</code>,
@@ -75,7 +76,8 @@ const instanceOf = ({ instance_id: id }: VolumeAttachment) => ({ id, name: insta
 
 function Actions({ volume, snapshots }: { volume: Volume; snapshots: number }) {
   const { status, attachments } = volume;
-  const busy = !["available", "in-use"].includes(status) && `The volume has the state “${words(status)}”.`;
+  const moving = !!volume.moving && "The volume is moving to another store.";
+  const busy = moving || (!["available", "in-use"].includes(status) && `The volume has the state “${words(status)}”.`);
   const attach = () => {
     const candidates = (instances.all ?? []).filter(
       ({ id, project_id }) => project_id === volume.project_id && !attachments.some((a) => a.instance_id === id),
@@ -94,6 +96,7 @@ function Actions({ volume, snapshots }: { volume: Volume; snapshots: number }) {
         <Button
           key={instance.id}
           rule={ruleOf("os-volumes-attachments:delete")}
+          off={moving}
           onClick={() => askDetach(volume, instance)}
         >
           Detach from {instance.name}…
@@ -112,7 +115,11 @@ function Actions({ volume, snapshots }: { volume: Volume; snapshots: number }) {
       <hr />
       <Button
         rule="volume/volume:delete"
-        off={(status === "in-use" && "Detach the volume first.") || (snapshots > 0 && "Delete its snapshots first.")}
+        off={
+          moving ||
+          (status === "in-use" && "Detach the volume first.") ||
+          (snapshots > 0 && "Delete its snapshots first.")
+        }
         onClick={() => askRemove(volume)}
       >
         Delete…
@@ -136,9 +143,9 @@ function Volumes({ volumes, snapshots }: Data) {
       }
       columns={{
         Name: nameOf,
-        State: ({ id, status, health }) => (
+        State: ({ id, status, health, moving }) => (
           <>
-            <State is={status} />{" "}
+            <State is={status} /> {moving && status !== "retyping" && <State is="migrating" />}{" "}
             {status.includes("error") ? <Reason id={id} /> : health && health !== "healthy" && <State is={health} />}
           </>
         ),

@@ -1,0 +1,134 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// storageVictims kill a kind of process on all hosts, and start what does not start by itself.
+var storageVictims = []struct {
+	name string
+	kill func(*site)
+}{
+	{"agents", func(f *site) { f.eachClient((*agent).restart) }},
+	{"daemons", func(f *site) { f.eachClient((*agent).killDaemons) }},
+	{"leader", func(f *site) { f.servers[0].restart() }},
+	{"drivers", func(f *site) { f.eachClient((*agent).killPlugins) }},
+}
+
+func (f *site) eachClient(do func(*agent)) {
+	for _, a := range f.clients {
+		do(a)
+	}
+}
+
+// killPoint is a step of work on a volume. reached reports whether it has begun.
+type killPoint struct {
+	name    string
+	reached func() bool
+}
+
+// running returns the kill point at which a client has a child with a pattern in its command line.
+func (f *site) running(name, pattern string) killPoint {
+	return killPoint{name, func() bool {
+		return len(f.clients[0].childPIDs(pattern))+len(f.clients[1].childPIDs(pattern)) > 0
+	}}
+}
+
+// killAt calls begin, kills a kind of process at a point, and calls check. With -long it does so for each
+// kind, and otherwise for those with the given positions in storageVictims.
+func (r *sharedSite) killAt(p killPoint, begin, check func(), usual ...int) {
+	r.t.Helper()
+	if *long {
+		usual = []int{0, 1, 2, 3}
+	}
+	for _, i := range usual {
+		begin()
+		for deadline := time.Now().Add(2 * time.Minute); !p.reached(); {
+			require.True(r.t, time.Now().Before(deadline), "the step %q was not seen", p.name)
+		}
+		r.t.Logf("killing the %s at the step %q", storageVictims[i].name, p.name)
+		storageVictims[i].kill(r.site)
+		check()
+	}
+}
+
+// digest returns a hash of the beginning of a device, which the guest reads from the volume.
+func (r *volumeSite) digest(device string) string {
+	r.t.Helper()
+	return r.shell.run("sync; echo 3 >/proc/sys/vm/drop_caches; dd if=" + device + " bs=1M count=96 2>/dev/null | md5sum")
+}
+
+// fill writes 64 MiB to a device.
+func (r *volumeSite) fill(device string) {
+	r.shell.run("dd if=/dev/urandom of=/tmp/block bs=1M count=1 2>/dev/null; for i in $(seq 64); do cat /tmp/block; " +
+		"done | dd of=" + device + " bs=1M conv=fsync 2>/dev/null")
+}
+
+// TestKilledVolumeWorkOfMoves kills processes at each step of a move. The volume must end in one store with
+// all its data. Only the loss of a daemon or driver during a copy may fail the move.
+func TestKilledVolumeWorkOfMoves(t *testing.T) {
+	t.Parallel()
+	r := newSiteWithStores(t, false)
+	r.create("root", "--size 1 --type local --image guest")
+	r.create("data", "--size 1 --type local")
+	r.boot("--volume root")
+	device := r.attach("data")
+	r.fill(device)
+	want := r.digest(device)
+	r.detach("data")
+	r.count("/counter")
+	own, _ := r.hosts()
+	instance := r.s.server(residentName).ID
+
+	name, from := "root", map[string]string{"root": "local", "data": "local"}
+	other := map[string]string{"local": "nfs", "nfs": "local"}
+	begin := func() { r.beginRetype(name, other[from[name]]) }
+	check := func() {
+		v := r.moved(name)
+		if v.Migration == "error" {
+			t.Logf("the move has failed: %s", r.messages())
+			require.Contains(t, r.messages(), v.ID)
+		}
+		require.Equal(t, v.Migration == "error", v.store() == from[name], "%+v", v)
+		require.Equal(t, v.store(), v.Type)
+		from[name] = v.store()
+	}
+	checkWrites := func() {
+		check()
+		r.requireNumbers("/counter", r.counted("counter"))
+	}
+	mirroring := killPoint{"swap", func() bool {
+		xml, _ := own.virt.virsh("dumpxml", instance)
+		return strings.Contains(xml, "<mirror")
+	}}
+	ended := killPoint{"removal", func() bool {
+		v, _ := r.look(name)
+		return v.Migration != "migrating"
+	}}
+	boot := r.bootID()
+	r.killAt(killPoint{"creation", func() bool { return true }}, begin, checkWrites, 0)
+	r.killAt(mirroring, begin, checkWrites, 0, 1, 3)
+	r.killAt(ended, begin, checkWrites, 0)
+	require.Equal(t, boot, r.bootID(), "the guest was restarted")
+
+	name = "data"
+	r.killAt(r.running("copy", "qemu-img convert"), begin, check, 0, 1, 2)
+	device = r.attach("data")
+	synced := r.counted("counter")
+	r.do("stop", "SHUTOFF")
+	r.killAt(r.running("copy for a stopped guest", "qemu-img convert"), begin, check, 0)
+	r.do("start", "ACTIVE")
+	r.bootID()
+	r.requireNumbers("/counter", synced)
+	require.Equal(t, want, r.digest(device), "the data of %s", device)
+
+	r.os("server delete --wait " + residentName)
+	r.os("volume delete root data")
+	r.requireNothingLeft()
+}

@@ -20,7 +20,7 @@ LDFLAGS := -s -w -X $(MODULE)/version.Commit=$(COMMIT) -X $(MODULE)/version.Date
 
 # Packages whose tests run other projects' services, and the end-to-end tests that do.
 SERVICES      := ./client/volume/ceph ./server/image/store/s3 ./server/metadata ./server/notification
-SERVICE_TESTS := ^Test(With|LikeKeystone|Cinder|Terraform|VolumesInSharedStores|VolumeMovesBetween|VolumeJobs)
+SERVICE_TESTS := ^Test(With|LikeKeystone|Cinder|Terraform|VolumesInSharedStores|VolumeMovesBetween|VolumeBackupChains|VolumeJobs)
 # The end-to-end tests with real guests, except for TestVolumesOfARealGuest, which has a network too.
 GUEST_TESTS   := (Client|Cluster|Consoles|LifeOfA|Fences|WhileA)RealGuest|^Test(GuestData|JobOfReal|NetworkGuests|RootVolume|KilledVolumeWork)
 WINE_TESTS    := ^TestWine

@@ -3,6 +3,11 @@
 package e2e
 
 import (
+	"bytes"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -131,4 +136,75 @@ func TestKilledVolumeWorkOfMoves(t *testing.T) {
 	r.os("server delete --wait " + residentName)
 	r.os("volume delete root data")
 	r.requireNothingLeft()
+}
+
+// scratchFile returns the beginning of the file in which a client prepares an image.
+func (f *site) scratchFile(image string) (head []byte, exists bool) {
+	for _, a := range f.clients {
+		paths, _ := filepath.Glob(filepath.Join(a.state, "*", "snapshot-"+image))
+		for _, path := range paths {
+			if file, err := os.Open(path); err == nil {
+				defer file.Close()
+				head, _ = io.ReadAll(io.LimitReader(file, 8))
+				return head, true
+			}
+		}
+	}
+	return nil, false
+}
+
+// TestKilledVolumeWorkOfBackups kills processes at each step of an incremental backup, and of the restore of
+// the resulting chain. All work must succeed.
+func TestKilledVolumeWorkOfBackups(t *testing.T) {
+	t.Parallel()
+	r := newSiteWithStores(t, false)
+	r.boot("--image guest")
+	r.create("data", "--size 1 --type local")
+	r.create("restored", "--size 1 --type local")
+	r.os("quota set --backups 20 " + r.os("token issue -f value -c project_id"))
+	device := r.attach("data")
+	r.fill(device)
+	id, links := r.beginBackup("data", `"incremental": false`), 0
+	r.awaitBackup(id)
+
+	begin := func() { // each link has a block that no later one has
+		r.fill(device)
+		links++
+		r.shell.run(fmt.Sprintf("dd if=/tmp/block of=%s bs=1M seek=%d conv=fsync 2>/dev/null", device, 64+links))
+		id = r.beginBackup("data", `"incremental": true`)
+	}
+	check := func() { r.awaitBackup(id) }
+	r.killAt(killPoint{"export", func() bool {
+		_, exists := r.scratchFile(id)
+		return exists
+	}}, begin, check, 0)
+	r.killAt(killPoint{"comparison", func() bool {
+		head, _ := r.scratchFile(id)
+		return len(head) > 0
+	}}, begin, check, 1)
+	r.killAt(killPoint{"upload", func() bool { // the hash of the data is the last part of the index
+		head, _ := r.scratchFile(id + ".index")
+		return len(bytes.Trim(head, "\x00")) > 0
+	}}, begin, check, 0, 2)
+	begin()
+	check()
+	want := r.digest(device)
+
+	full, seen := r.running("full backup", "qemu-img convert"), false
+	increments := killPoint{"increments", func() bool {
+		now := full.reached()
+		seen = seen || now
+		return seen && !now
+	}}
+	restore := func() {
+		seen = false
+		r.beginRestore(id, "restored")
+	}
+	r.killAt(increments, restore, func() { r.requireDigest("restored", want) }, 0, 1)
+
+	r.os("server delete --wait " + residentName)
+	r.os("volume delete data restored")
+	r.requireNothingLeft()
+	_, left := r.scratchFile("*")
+	require.False(t, left, "a file of a backup is left")
 }

@@ -66,6 +66,9 @@ func copierOf(s Store) Copier {
 	return qemuCopier{}
 }
 
+// hasData is false for a store that only simulates its volumes.
+func hasData(s Store) bool { return copierOf(s) == Copier(qemuCopier{}) }
+
 // runJob executes the job of a volume's assignment, if it has one, and reports its outcome. A job that
 // the cluster has withdrawn is cancelled and not reported.
 func (a *Agent) runJob(e *entry) {
@@ -141,7 +144,7 @@ func (a *Agent) attempt(ctx context.Context, e *entry, as *volumes.Assignment, o
 		}
 	}
 	switch j.Kind {
-	case volumes.JobCreate:
+	case volumes.JobCreate, volumes.JobCreateFromChain:
 		return a.create(ctx, s, e, as)
 	case volumes.JobDelete:
 		return s.Delete(ctx, l)
@@ -159,7 +162,7 @@ func (a *Agent) attempt(ctx context.Context, e *entry, as *volumes.Assignment, o
 			return structs.Errorf(structs.KindInvalid, "%w", err) // which says that the volume is unchanged
 		}
 		return err
-	case volumes.JobReimage, volumes.JobRestore:
+	case volumes.JobReimage, volumes.JobRestore, volumes.JobRestoreChain:
 		return a.overwrite(ctx, s, e, as)
 	case volumes.JobUpload, volumes.JobBackup:
 		return a.upload(ctx, s, as)
@@ -213,19 +216,24 @@ func (a *Agent) overwrite(ctx context.Context, s Store, e *entry, as *volumes.As
 	if as.Job.BackupID == "" {
 		disk = encrypted(disk, as)
 	}
-	if err := a.write(ctx, s, as.Image, disk); err != nil {
+	if err := a.write(ctx, s, disk, as.Image, as.Increments...); err != nil {
 		return err // the next pass disconnects
 	}
 	return s.Disconnect(ctx, &as.Layout)
 }
 
-func (a *Agent) write(ctx context.Context, s Store, img *images.Image, to *driver.Volume) error {
+// write writes an image to a disk, and then the increments of a backup.
+func (a *Agent) write(ctx context.Context, s Store, to *driver.Volume, img *images.Image,
+	increments ...*images.Image) error {
 	file, release, err := a.fetch(ctx, s, img)
 	if err != nil {
 		return err
 	}
 	defer release()
-	return copierOf(s).Write(ctx, file, to)
+	if err := copierOf(s).Write(ctx, file, to); err != nil || len(increments) == 0 || !hasData(s) {
+		return err
+	}
+	return a.applyIncrements(ctx, file, increments, to)
 }
 
 // Reimage writes an image to a volume of a guest that is powered off.
@@ -234,7 +242,7 @@ func (a *Agent) Reimage(ctx context.Context, d *volumes.GuestDisk, img *images.I
 	if err != nil {
 		return err
 	}
-	return a.write(ctx, a.stores[d.Store].Store, img, disk)
+	return a.write(ctx, a.stores[d.Store].Store, disk, img)
 }
 
 // upload copies a volume or snapshot to the image of a job.
@@ -244,13 +252,15 @@ func (a *Agent) upload(ctx context.Context, s Store, as *volumes.Assignment) err
 		return structs.Errorf(structs.KindInvalid, "image %s was deleted before its data was uploaded", as.Job.ImageID)
 	case as.Image.HasData(): // by an earlier attempt
 		return nil
+	case as.Backup != nil && hasData(s):
+		return a.backUp(ctx, s, as)
 	}
-	if err := os.MkdirAll(a.cfg.Scratch, 0o700); err != nil {
+	f, err := a.scratch(as.Image.ID)
+	if err != nil {
 		return err
 	}
-	// The prefix makes the runner remove the file if this process is killed.
-	file := File{filepath.Join(a.cfg.Scratch, "snapshot-"+string(as.Image.ID)), as.Image.DiskFormat}
-	defer os.Remove(file.Path)
+	defer discard(f)
+	file := File{f.Name(), as.Image.DiskFormat}
 	disk, release, err := s.Export(ctx, &as.Layout, as.Job.SnapshotID)
 	if err != nil {
 		return err
@@ -261,4 +271,18 @@ func (a *Agent) upload(ctx context.Context, s Store, as *volumes.Assignment) err
 		return err
 	}
 	return a.cfg.Upload(ctx, as.Image.ID, file.Format, file.Path, as.SizeGiB<<30)
+}
+
+// scratch returns an empty file for the data of an image. The caller must discard it.
+func (a *Agent) scratch(id structs.ImageID) (*os.File, error) {
+	if err := os.MkdirAll(a.cfg.Scratch, 0o700); err != nil {
+		return nil, err
+	}
+	// The prefix makes the runner remove the file if this process is killed.
+	return os.OpenFile(filepath.Join(a.cfg.Scratch, "snapshot-"+string(id)), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
+}
+
+func discard(f *os.File) {
+	_ = f.Close()
+	_ = os.Remove(f.Name())
 }

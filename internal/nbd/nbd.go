@@ -1,4 +1,4 @@
-// Package nbd is a client of the Network Block Device protocol for health checks, dirty bitmaps and tests.
+// Package nbd is a client of the Network Block Device protocol for health checks, backups and tests.
 // It sends one request at a time, and neither encrypts nor reconnects.
 package nbd
 

@@ -113,7 +113,7 @@ func mayWriteBlob(r state.Reader, caller rpc.Identity, req *blobstream.BlobWrite
 			return nil
 		}
 	}
-	if volumes.HasJob(r, req.HostID, func(j *volumes.Job) bool { return j.ImageID == req.ImageID && !j.Writes() }) {
+	if volumes.HasJob(r, req.HostID, func(j *volumes.Job) bool { return j.Uploads(req.ImageID) }) {
 		return nil
 	}
 	return structs.Errorf(structs.KindForbidden, "no operation on host %s creates image %s", req.HostID, req.ImageID)
@@ -153,7 +153,9 @@ func needsImage(r state.Reader, host structs.HostID, sha512 string) bool {
 			return true
 		}
 	}
-	return volumes.HasJob(r, host, func(j *volumes.Job) bool { return has(j.ImageID) })
+	return volumes.HasJob(r, host, func(j *volumes.Job) bool {
+		return j.Reads(r, func(img *images.Image) bool { return img.SHA512 == sha512 })
+	})
 }
 
 func mayCheckPeer(_ state.Reader, caller rpc.Identity, req *admission.PeerRequest) error {

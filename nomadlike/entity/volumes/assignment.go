@@ -32,6 +32,9 @@ type Assignment struct {
 	Job    *Job          `codec:"job,omitempty"`
 	Source *Layout       `codec:"src,omitempty"`
 	Image  *images.Image `codec:"img,omitempty"`
+	// Increments are applied after Image, which is the full backup that they begin with.
+	Increments []*images.Image `codec:"inc,omitempty"`
+	Backup     *BackupWork     `codec:"b,omitempty"`
 }
 
 // AssignmentOf returns what a host has to do for a volume, or nil.
@@ -78,7 +81,8 @@ func (v *Volume) assignment(r state.Reader, host structs.HostID) *Assignment {
 	a := &Assignment{Layout: v.Layout, NoData: v.NoData, FinishedJob: v.finishedJob(),
 		Writing: slices.ContainsFunc(v.Jobs, func(j Job) bool { return j.Writes() })}
 	if v.Engine == host && len(v.Jobs) > 0 && v.Jobs[0].HeldFor == "" {
-		a.Job, a.Image = &v.Jobs[0], images.GetImage(r, v.Jobs[0].ImageID)
+		a.Job = new(v.Jobs[0])
+		a.addImages(r)
 		if source := GetVolume(r, a.Job.SourceID); source != nil {
 			a.Source = &source.Layout
 		}

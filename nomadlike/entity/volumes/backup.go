@@ -5,6 +5,7 @@ import (
 	"iter"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -31,7 +32,7 @@ type Backup struct {
 	Status    Status               `codec:"s"`
 	SizeGiB   int64                `codec:"sz"`
 	Volume    Attributes           `codec:"a"`
-	// ParentID is the previous backup of an incremental one, which has all data nevertheless.
+	// ParentID is the previous backup of an incremental one.
 	ParentID   structs.BackupID `codec:"par,omitempty"`
 	FailReason string           `codec:"why,omitempty"`
 	DataAt     structs.Time     `codec:"at"`
@@ -42,9 +43,9 @@ type Backup struct {
 // ImageID returns the image that has the backup's data.
 func (b *Backup) ImageID() structs.ImageID { return structs.ImageID(b.ID) }
 
-// IsBackupData reports whether an image has the data of a backup, or is going to get it.
+// IsBackupData reports whether an image has the data or the index of a backup, or is going to get it.
 func IsBackupData(r state.Reader, i *images.Image) bool {
-	return i.ProjectID == "" && GetBackup(r, structs.BackupID(i.ID)) != nil
+	return i.ProjectID == "" && GetBackup(r, structs.BackupID(cmp.Or(i.Properties[indexOf], string(i.ID)))) != nil
 }
 
 // Require returns Cinder's refusal unless the backup has one of the statuses.
@@ -119,7 +120,7 @@ var BackupCreate = registerAction(308, "volume-backup-create",
 			return err
 		}
 		if r.Incremental {
-			if b.ParentID = newestBackup(tx, v); b.ParentID == "" {
+			if b.ParentID = chooseParent(tx, b); b.ParentID == "" {
 				return Invalid("backup", "No backups available to do an incremental backup.")
 			}
 		}
@@ -129,13 +130,20 @@ var BackupCreate = registerAction(308, "volume-backup-create",
 		addUsage(tx, b.ProjectID, b.charge(), 1)
 		backupTable.Put(tx, b)
 		setPassphrase(tx, b.ID, passphrase(tx, v.ID))
-		images.PutImage(tx, &images.Image{ID: b.ImageID(), Name: "backup of volume " + string(v.ID),
-			Visibility: "private", Status: images.ImageQueued, DiskFormat: "qcow2", ContainerFormat: "bare",
-			Protected: true, Hidden: true, CreatedAt: r.Now, UpdatedAt: r.Now})
+		b.queueImage(tx, b.ImageID(), "qcow2", nil)
+		if settings.Reached(tx, fsm.FormatGroups) {
+			b.queueImage(tx, indexID(b.ID), "raw", map[string]string{indexOf: string(b.ID)})
+		}
 		v.enqueue(Job{Kind: JobBackup, BackupID: b.ID, ImageID: b.ImageID(), SnapshotID: b.SnapshotID,
 			RequestID: r.RequestID})
 		return nil
 	})
+
+func (b *Backup) queueImage(tx *state.Txn, id structs.ImageID, format string, properties map[string]string) {
+	images.PutImage(tx, &images.Image{ID: id, Name: "backup of volume " + string(b.VolumeID), Visibility: "private",
+		Status: images.ImageQueued, DiskFormat: format, ContainerFormat: "bare", Protected: true, Hidden: true,
+		Properties: properties, CreatedAt: b.CreatedAt, UpdatedAt: b.CreatedAt})
+}
 
 // chooseBackupData gives the status backing-up to the volume or snapshot that is copied.
 func chooseBackupData(tx *state.Txn, v *Volume, r *BackupCreateRequest) error {
@@ -157,20 +165,15 @@ func chooseBackupData(tx *state.Txn, v *Volume, r *BackupCreateRequest) error {
 	return s.Require("back it up", Available)
 }
 
-func newestBackup(r state.Reader, v *Volume) structs.BackupID {
-	for b := range backupTable.Scan(r, "volume", string(v.ID)) {
-		if b.Status == Available && b.ProjectID == v.ProjectID {
-			return b.ID
-		}
-	}
-	return ""
-}
-
 func backedUp(tx *state.Txn, _ *Volume, j *Job, err *structs.Error, now structs.Time) {
 	if s := GetSnapshot(tx, j.SnapshotID); s != nil && s.Status == BackingUp {
 		setSnapshotStatus(tx, s.ID, Available, now)
 	}
-	if img := images.GetImage(tx, j.ImageID); img != nil && img.HasData() {
+	complete := withData(tx, j.ImageID) != nil
+	if !complete || withData(tx, indexID(j.BackupID)) == nil {
+		images.DropImage(tx, indexID(j.BackupID))
+	}
+	if complete {
 		setBackupStatus(tx, j.BackupID, Available, "", now)
 		return
 	}
@@ -239,6 +242,7 @@ var BackupDelete = fsm.RegisterOnce(310, "volume-backup-delete",
 		keyTable.Delete(tx, string(b.ID))
 		addUsage(tx, b.ProjectID, b.charge(), -1)
 		images.DropImage(tx, b.ImageID())
+		images.DropImage(tx, indexID(b.ID))
 		return fsm.None{}, nil
 	}).Since(fsm.FormatVolumes)
 

@@ -29,6 +29,11 @@ const (
 	JobMeasure        JobKind = "measure volume"
 	JobMove           JobKind = "migrate volume" // only of a Move
 
+	// Assignments have these in place of JobRestore and JobCreate if the backup is an increment, so that
+	// older hosts refuse them.
+	JobRestoreChain    JobKind = "restore incremental backup"
+	JobCreateFromChain JobKind = "create volume from incremental backup"
+
 	// These are actions of messages only.
 	ActionAttach JobKind = "attach volume"
 	ActionDetach JobKind = "detach volume"
@@ -59,7 +64,8 @@ type Job struct {
 // Writes reports whether the job replaces the data of the volume, so that no guest may start with
 // it.
 func (j *Job) Writes() bool {
-	return j.Kind == JobCreate || j.Kind == JobReimage || j.Kind == JobRestore || j.Kind == JobRevert
+	return j.Kind == JobCreate || j.Kind == JobReimage || j.Kind == JobRestore || j.Kind == JobRevert ||
+		j.Kind == JobRestoreChain || j.Kind == JobCreateFromChain
 }
 
 // Copies reports whether the job moves all data of the volume.

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/client/volume/diskspace"
 )
 
 // movingVolume is a volume as the tests of moves see it.
@@ -78,10 +80,16 @@ func (r *sharedSite) storesWith(id string) (stores []string) {
 	if r.ceph != nil && strings.Contains(r.ceph.Admin(r.t, "rbd", "ls", r.ceph.Pool), id) {
 		stores = append(stores, "ceph")
 	}
+	r.eachFile(id, func(store, _ string) { stores = append(stores, store) })
+	return slices.Compact(stores)
+}
+
+// eachFile calls f with the files of a volume in the stores local and nfs.
+func (r *sharedSite) eachFile(id string, f func(store, path string)) {
 	look := func(store, dir string) {
 		_ = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 			if err == nil && !d.IsDir() && strings.Contains(path, id) {
-				stores = append(stores, store)
+				f(store, path)
 			}
 			return nil
 		})
@@ -90,7 +98,19 @@ func (r *sharedSite) storesWith(id string) (stores []string) {
 		look("local", filepath.Join(a.state, "volumes"))
 	}
 	look("nfs", r.dir)
-	return slices.Compact(stores)
+}
+
+// requireThin checks that no copy of a volume of 1 GiB takes a quarter of that.
+func (r *sharedSite) requireThin(name string) {
+	r.t.Helper()
+	v, err := r.look(name)
+	require.NoError(r.t, err)
+	if v.store() == "ceph" {
+		require.Regexp(r.t, ` 1 GiB +[12]?\d?\d MiB`, r.ceph.Admin(r.t, "rbd", "du", r.ceph.Pool+"/"+v.ID))
+	}
+	r.eachFile(v.ID, func(_, path string) {
+		require.Less(r.t, diskspace.Allocated(path), int64(256<<20), path)
+	})
 }
 
 // retype moves a volume to a store, by a type.
@@ -132,12 +152,14 @@ func TestVolumeMovesBetweenStores(t *testing.T) {
 	}
 
 	for _, move := range [][3]string{{"root", "ceph", "ceph"}, {"root", "double", "local"}, {"root", "nfs", "nfs"},
-		{"locked", "secret-local", "local"}, {"root", "ceph", "ceph"}} {
+		{"locked", "secret-local", "local"}} {
 		r.retype(move[0], move[1], move[2])
 		synced = [2]int{r.counted("on-root"), r.counted("on-locked")}
 		requireAll()
+		if move[0] == "root" {
+			r.requireThin("root")
+		}
 	}
-	require.Contains(t, r.ceph.Admin(t, "rbd", "du", r.ceph.Pool+"/"+r.idOf("root")), " MiB", "it is no longer thin")
 	r.do("migrate --live-migration", "ACTIVE")
 	requireAll()
 	require.Equal(t, boot, r.bootID(), "the guest was restarted")

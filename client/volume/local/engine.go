@@ -31,6 +31,7 @@ type enginePlan struct {
 	// gateway is still on its way when the next one begins.
 	Gateways  []string
 	WriteRate int64
+	Filling   bool `json:",omitempty"` // see volumes.Layout
 }
 
 type engineRecord struct {
@@ -44,7 +45,7 @@ type engineRecord struct {
 
 func (v *vol) plan(l *volumes.Layout) enginePlan {
 	r := v.run.get()
-	p := enginePlan{Members: v.members(l), Guests: r.Use != "", WriteRate: v.writeRate.Load()}
+	p := enginePlan{Members: v.members(l), Guests: r.Use != "", WriteRate: v.writeRate.Load(), Filling: l.Filling}
 	if slices.Contains(p.Members, v.host) {
 		p.Files = v.paths()
 	}
@@ -153,6 +154,9 @@ func (v *vol) addEngineNodes(c *command, p enginePlan, opened []*response) strin
 		}
 		if opened[i].Size > size { // an interrupted Grow has reached only this copy
 			n = node{"driver": "raw", "size": size, "file": n}
+		}
+		if p.Filling {
+			n["detect-zeroes"] = "unmap"
 		}
 		c.blockdev(memberNode(i), n)
 		children = append(children, memberNode(i))

@@ -131,7 +131,7 @@ func (s *Store) startClaimed(ctx context.Context, l *volumes.Layout, size int64)
 	}
 	d := s.daemon(string(l.ID))
 	e := export{daemon: d, volume: l.ID, disk: disk, writable: true, socket: filepath.Join(string(d), "nbd"),
-		owner: s.guestUID}
+		owner: s.guestUID, filling: l.Filling}
 	record := encode(Claim{Host: s.cfg.HostID, Generation: l.Generation, Size: size})
 	name, err := s.backend.Claim(ctx, l.ID, record, func(files ...*os.File) error { return s.start(ctx, e, files...) })
 	if err == nil {

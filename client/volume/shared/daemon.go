@@ -31,6 +31,7 @@ type export struct {
 	volume   structs.VolumeID
 	disk     qemuimg.Disk
 	writable bool
+	filling  bool // see volumes.Layout
 	socket   string
 	owner    int // of the socket
 }
@@ -46,6 +47,9 @@ func (s *Store) start(ctx context.Context, e export, files ...*os.File) error {
 	}
 	root := qemuimg.Node{"node-name": RootNode, "read-only": !e.writable, "discard": "unmap",
 		"cache": qemuimg.Node{"direct": true}}
+	if e.filling {
+		root["detect-zeroes"] = "unmap"
+	}
 	maps.Copy(root, e.disk.Node)
 	server := qemuimg.Node{"addr": qemuimg.Node{"type": "fd", "str": qsd.ListenerFD}}
 	options := qemuimg.Node{"type": "nbd", "id": "export", "name": e.volume, "node-name": RootNode,

@@ -25,6 +25,9 @@ type Layout struct {
 	// Shared is StoreInfo.Shared of a volume in a shared store. Such a volume has no Copies, each of
 	// its Hosts reaches the data directly, and Engine only executes the jobs.
 	Shared string `codec:"sh,omitempty" since:"6"`
+	// Filling marks the target of a move. A hypervisor may copy the holes of a volume as data, so the
+	// store turns writes of zeros into holes.
+	Filling bool `codec:"fill,omitempty" since:"11" json:",omitempty"`
 }
 
 // Copy is the data of a volume on one host.

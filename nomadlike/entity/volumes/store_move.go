@@ -161,7 +161,7 @@ func (v *Volume) planMove(r state.Reader, t *Type, req *MoveRequest,
 		}
 		m := &Move{TypeID: t.ID, Zone: s.Zone, HostID: host, Swap: len(v.Hosts) > 0, Target: Layout{ID: v.ID,
 			Store: s.Name, SizeGiB: v.SizeGiB, Generation: v.Generation + 2, Engine: s.HostID,
-			Hosts: []structs.HostID{host}, Encrypted: v.Encrypted, Shared: s.Shared}}
+			Hosts: []structs.HostID{host}, Encrypted: v.Encrypted, Shared: s.Shared, Filling: true}}
 		if s.Shared == "" {
 			m.Target.Copies = []Copy{{HostID: s.HostID}}
 		}
@@ -261,7 +261,7 @@ func endMove(tx *state.Txn, v *Volume, err *structs.Error, now structs.Time) {
 		t := GetType(tx, m.TypeID)
 		dropped = v.Generation
 		v.Layout, v.TypeID, v.Multiattach, v.Zone = m.Target, t.ID, t.Multiattach(), m.Zone
-		v.Migration = MigrationSuccess
+		v.Migration, v.Filling = MigrationSuccess, false
 		v.addMissingCopies(tx, t, now)
 	} else {
 		v.Migration = MigrationError

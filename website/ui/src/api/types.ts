@@ -1299,6 +1299,8 @@ export interface Volume {
   type_id: string;
   zone: string;
   encrypted: boolean;
+  /** to another store; it accepts no other work meanwhile */
+  moving?: boolean;
   created_at: Time;
   updated_at: Time;
   type: string;
@@ -1330,6 +1332,8 @@ export interface VolumeLayout {
   /** that runs; "" if none does */
   job: string;
   copies: VolumeCopy[];
+  /** TargetStore is the store that the volume is moving to. */
+  target_store?: string;
 }
 
 /** VolumeCopy is the data of a volume on one host. */

@@ -54,13 +54,33 @@ func (r *sharedSite) killAt(p killPoint, begin, check func(), usual ...int) {
 	}
 	for _, i := range usual {
 		begin()
-		for deadline := time.Now().Add(2 * time.Minute); !p.reached(); {
-			require.True(r.t, time.Now().Before(deadline), "the step %q was not seen", p.name)
-		}
+		r.awaitPoint(p)
 		r.t.Logf("killing the %s at the step %q", storageVictims[i].name, p.name)
 		storageVictims[i].kill(r.site)
 		check()
 	}
+}
+
+// awaitPoint does not pause, because some steps are short.
+func (r *sharedSite) awaitPoint(p killPoint) {
+	r.t.Helper()
+	for deadline := time.Now().Add(2 * time.Minute); !p.reached(); {
+		require.True(r.t, time.Now().Before(deadline), "the step %q was not seen", p.name)
+	}
+}
+
+// loseHostsAt kills the agents and daemons at a point, and starts them after their hosts were declared down.
+func (r *sharedSite) loseHostsAt(p killPoint) {
+	r.awaitPoint(p)
+	r.eachClient((*agent).kill)
+	r.eachClient(func(a *agent) {
+		a.killDaemons()
+		r.os("--os-compute-api-version 2.11 compute service set --down " + a.name + " nova-compute")
+	})
+	r.eachClient(func(a *agent) {
+		a.start()
+		r.os("--os-compute-api-version 2.11 compute service set --up " + a.name + " nova-compute")
+	})
 }
 
 // digest returns a hash of the beginning of a device, which the guest reads from the volume.
@@ -76,7 +96,7 @@ func (r *volumeSite) fill(device string) {
 }
 
 // TestKilledVolumeWorkOfMoves kills processes at each step of a move. The volume must end in one store with
-// all its data. Only the loss of a daemon or driver during a copy may fail the move.
+// all its data. The loss of a host fails the move.
 func TestKilledVolumeWorkOfMoves(t *testing.T) {
 	t.Parallel()
 	r := newSiteWithStores(t, false)
@@ -124,12 +144,18 @@ func TestKilledVolumeWorkOfMoves(t *testing.T) {
 
 	name = "data"
 	r.killAt(r.running("copy", "qemu-img convert"), begin, check, 0, 1, 2)
-	device = r.attach("data")
+	r.attach("data")
 	synced := r.counted("counter")
 	r.do("stop", "SHUTOFF")
 	r.killAt(r.running("copy for a stopped guest", "qemu-img convert"), begin, check, 0)
+	r.detach("data")
+	begin()
+	r.loseHostsAt(r.running("copy", "qemu-img convert"))
+	require.Equal(t, "error", r.moved(name).Migration)
+	check()
 	r.do("start", "ACTIVE")
 	r.bootID()
+	device = r.attach("data")
 	r.requireNumbers("/counter", synced)
 	require.Equal(t, want, r.digest(device), "the data of %s", device)
 

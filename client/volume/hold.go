@@ -74,7 +74,7 @@ func (a *Agent) followPhases(ctx context.Context, as *volumes.Assignment, j *vol
 	}
 	release = sync.OnceValue(release)
 	defer func() { _ = release() }()
-	if err := a.passPhase(holding, as.ID, j, volumes.PhaseHold); err != nil {
+	if err := a.passPhase(holding, as, j, volumes.PhaseHold); err != nil {
 		return err
 	}
 	result, fixed := make(chan error, 1), make(chan struct{})
@@ -98,7 +98,7 @@ func (a *Agent) followPhases(ctx context.Context, as *volumes.Assignment, j *vol
 			return err
 		}
 	}
-	if err := a.passPhase(holding, as.ID, j, volumes.PhaseFix); err != nil {
+	if err := a.passPhase(holding, as, j, volumes.PhaseFix); err != nil {
 		return err
 	}
 	if err := release(); err != nil {
@@ -110,7 +110,7 @@ func (a *Agent) followPhases(ctx context.Context, as *volumes.Assignment, j *vol
 	}
 	confirming, stop := context.WithTimeout(ctx, volumes.HoldLimit)
 	defer stop()
-	if err := a.passPhase(confirming, as.ID, j, volumes.PhaseRelease); err != nil {
+	if err := a.passPhase(confirming, as, j, volumes.PhaseRelease); err != nil {
 		return err
 	}
 	return <-result
@@ -120,10 +120,10 @@ var errHoldLimit = errors.New("the hosts of the group's volumes have not all don
 	volumes.HoldLimit.String() + "; is one down, busy or not upgraded?")
 
 // passPhase reports that this host has done a phase, and waits until all have.
-func (a *Agent) passPhase(ctx context.Context, id structs.VolumeID, j *volumes.Job, p volumes.Phase) error {
-	a.reportPhase(id, j, p, nil)
+func (a *Agent) passPhase(ctx context.Context, held *volumes.Assignment, j *volumes.Job, p volumes.Phase) error {
+	a.reportPhase(held.ID, j, p, nil)
 	withdrawn := false
-	if a.awaitAssignment(ctx, id, func(as *volumes.Assignment) bool {
+	if a.awaitAssignment(ctx, held.ID, held.Store, func(as *volumes.Assignment) bool {
 		now := as.Job
 		if now == nil {
 			now = as.Hold

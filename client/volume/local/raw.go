@@ -78,7 +78,8 @@ func (v *vol) underlay(ctx context.Context, size int64) error {
 	if err != nil {
 		return err
 	}
-	return v.updateLayers(func(s *state) { s.Frozen = slices.Insert(s.Frozen, 0, layer{File: file, Token: randomName()}) })
+	lowest := layer{File: file, Token: randomName()}
+	return v.updateLayers(func(s *state) { s.Frozen = slices.Insert(s.Frozen, 0, lowest) })
 }
 
 // sendRaw writes each extent of a file that has data, followed by that data, and then an empty extent.

@@ -31,6 +31,12 @@ const (
 	JobManage         JobKind = "manage volume"
 	JobUnmanage       JobKind = "unmanage volume"
 	JobManageSnapshot JobKind = "manage snapshot"
+	JobMove           JobKind = "migrate volume" // only of a Move
+
+	// Assignments have these in place of JobRestore and JobCreate if the backup is an increment, so that
+	// older hosts refuse them.
+	JobRestoreChain    JobKind = "restore incremental backup"
+	JobCreateFromChain JobKind = "create volume from incremental backup"
 
 	// These are actions of messages only.
 	ActionAttach JobKind = "attach volume"
@@ -70,12 +76,12 @@ type Job struct {
 // it.
 func (j *Job) Writes() bool {
 	return j.Kind == JobCreate || j.Kind == JobReimage || j.Kind == JobRestore || j.Kind == JobRevert ||
-		j.Kind == JobManage
+		j.Kind == JobManage || j.Kind == JobRestoreChain || j.Kind == JobCreateFromChain
 }
 
 // Copies reports whether the job moves all data of the volume.
 func (j *Job) Copies() bool {
-	return j.ImageID != "" || j.SourceID != "" || j.Kind == JobManage || j.Kind == JobUnmanage
+	return j.ImageID != "" || j.SourceID != "" || j.Kind == JobManage || j.Kind == JobUnmanage || j.Kind == JobMove
 }
 
 // Outcome is how a job has ended.
@@ -90,6 +96,7 @@ type Outcome struct {
 	Generation uint64         `codec:"g,omitempty"`
 	SizeGiB    int64          `codec:"sz,omitempty" since:"6,drop"` // that JobMeasure has found
 	Error      *structs.Error `codec:"e,omitempty"`
+	Store      string         `codec:"st,omitempty" since:"11,drop"` // of the removed remnant; older hosts send none
 	// Phase, if set, is the part of the job that has ended.
 	Phase Phase `codec:"ph,omitempty" since:"11"`
 }
@@ -135,6 +142,7 @@ func dispatch(tx *state.Txn, v *Volume, now structs.Time) {
 	if len(v.Jobs) > 0 || v.Unmeasured {
 		route(tx, v, now)
 	}
+	checkMoveHosts(tx, v, now)
 	v.measureIfNeeded(tx)
 	for len(v.Jobs) > 0 && !v.awaitsInstance() && (v.Doubt != nil || !reachable(tx, v.Engine, v.Store)) {
 		if v.Jobs[0].Kind == JobDelete {
@@ -165,8 +173,8 @@ func Report(tx *state.Txn, host structs.HostID, o *Outcome, now structs.Time) {
 		return
 	}
 	if o.Job == 0 && !o.Verified && !o.Missing {
-		if r := remnantTable.Get(tx, string(host), string(o.VolumeID)); r != nil && r.Generation == o.Generation {
-			remnantTable.Delete(tx, string(host), string(o.VolumeID))
+		if r := getRemnant(tx, host, o.VolumeID, o.Store); r != nil && r.Generation == o.Generation {
+			deleteRemnant(tx, host, o.VolumeID, r.Store)
 		}
 		return
 	}
@@ -179,6 +187,14 @@ func Report(tx *state.Txn, host structs.HostID, o *Outcome, now structs.Time) {
 		loseCopy(tx, v, host, o.Generation, now)
 		return
 	}
+	if o.Error != nil { // without its Reason, so that a host cannot choose what users read
+		o.Error = &structs.Error{Kind: o.Error.Kind, Message: o.Error.Message}
+	}
+	if err == nil && v.Move != nil && v.Move.Job.Number == o.Job && v.Move.worker() == host {
+		moveJobEnded(tx, v, o.Error, now)
+		dispatch(tx, v, now)
+		return
+	}
 	if err != nil || v.Engine != host || len(v.Jobs) == 0 || v.Jobs[0].Number != o.Job {
 		return
 	}
@@ -186,14 +202,14 @@ func Report(tx *state.Txn, host structs.HostID, o *Outcome, now structs.Time) {
 	case v.Jobs[0].Kind == JobDelete:
 		removeVolume(tx, v.ID)
 		if o.Error == nil && (v.CopyOn(host) != nil || v.Shared != "") { // otherwise the host goes on trying
-			remnantTable.Delete(tx, string(host), string(v.ID))
+			deleteRemnant(tx, host, v.ID, v.Store)
 		}
 		return
 	case o.Error != nil && o.Error.Kind == structs.KindConflict && v.Shared != "" && len(v.Hosts) > 1:
 		failJob(tx, v, publicError(structs.KindConflict, "its store cannot do that while instances on several hosts "+
 			"have the volume"), now)
-	case o.Error != nil: // without its Reason, so that a host cannot choose what users read
-		failJob(tx, v, &structs.Error{Kind: o.Error.Kind, Message: o.Error.Message}, now)
+	case o.Error != nil:
+		failJob(tx, v, o.Error, now)
 	default:
 		if v.Jobs[0].Kind == JobMeasure {
 			v.SizeGiB = max(v.SizeGiB, min(o.SizeGiB, math.MaxInt32))

@@ -174,6 +174,8 @@ func volumeToProto(in *Volume) *driverpb.Volume {
 		out.Kind = &driverpb.Volume_Iscsi{Iscsi: iscsiVolumeToProto(in.ISCSI)}
 	case VolumeSMB:
 		out.Kind = &driverpb.Volume_Smb{Smb: smbVolumeToProto(in.SMB)}
+	case VolumeNFS:
+		out.Kind = &driverpb.Volume_Nfs{Nfs: nfsVolumeToProto(in.NFS)}
 	}
 	return out
 }
@@ -200,6 +202,7 @@ func volumeFromProto(in *driverpb.Volume) *Volume {
 		RBD:        rbdVolumeFromProto(in.GetRbd()),
 		ISCSI:      iscsiVolumeFromProto(in.GetIscsi()),
 		SMB:        smbVolumeFromProto(in.GetSmb()),
+		NFS:        nfsVolumeFromProto(in.GetNfs()),
 	}
 }
 
@@ -294,7 +297,7 @@ func iscsiVolumeToProto(in *ISCSIVolume) *driverpb.ISCSIVolume {
 		return nil
 	}
 	return &driverpb.ISCSIVolume{Portals: in.Portals, Iqn: in.IQN, Lun: int64(in.LUN), User: in.User,
-		Password: in.Password, Initiator: in.Initiator}
+		Password: in.Password, Initiator: in.Initiator, Paths: valuesToProto(in.Paths, iscsiPathToProto)}
 }
 
 func iscsiVolumeFromProto(in *driverpb.ISCSIVolume) *ISCSIVolume {
@@ -302,7 +305,26 @@ func iscsiVolumeFromProto(in *driverpb.ISCSIVolume) *ISCSIVolume {
 		return nil
 	}
 	return &ISCSIVolume{Portals: in.Portals, IQN: in.Iqn, LUN: int(in.Lun), User: in.User, Password: in.Password,
-		Initiator: in.Initiator}
+		Initiator: in.Initiator, Paths: valuesFromProto(in.Paths, iscsiPathFromProto)}
+}
+
+func iscsiPathToProto(in *ISCSIPath) *driverpb.ISCSIPath {
+	return &driverpb.ISCSIPath{Portal: in.Portal, Iqn: in.IQN, Lun: int64(in.LUN)}
+}
+
+func iscsiPathFromProto(in *driverpb.ISCSIPath) *ISCSIPath {
+	return &ISCSIPath{Portal: in.GetPortal(), IQN: in.GetIqn(), LUN: int(in.GetLun())}
+}
+
+func nfsVolumeToProto(in *NFSVolume) *driverpb.NFSVolume {
+	return &driverpb.NFSVolume{Server: in.Server, Path: in.Path, Format: in.Format}
+}
+
+func nfsVolumeFromProto(in *driverpb.NFSVolume) *NFSVolume {
+	if in == nil {
+		return nil
+	}
+	return &NFSVolume{Server: in.Server, Path: in.Path, Format: in.Format}
 }
 
 func smbVolumeToProto(in *SMBVolume) *driverpb.SMBVolume {

@@ -294,6 +294,13 @@ type InstanceSpec struct {
 	// EphemeralDisks divides EphemeralGiB into at most two disks. Older agents leave it empty; see
 	// Ephemerals.
 	EphemeralDisks []EphemeralDisk
+	// Key is a random passphrase for the instance's local disks, if its flavor or image asks for their
+	// encryption, and for the state of its TPM. It is nil for an instance without one, and otherwise the
+	// same in every call. Keep it in memory only, because Recover brings it again, and never log it.
+	Key []byte
+	// Evacuated says that Create replaces the guest of a lost host. A driver that reaches the disks of
+	// that guest goes on with their content, and keeps that guest from changing it.
+	Evacuated bool
 
 	// Image is for calls that make a disk of it, and for Recover unless it was deleted; otherwise nil.
 	// See also Capabilities.MigrationNeedsImage.

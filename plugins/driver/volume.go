@@ -1,6 +1,7 @@
 package driver
 
 import (
+	"path"
 	"regexp"
 	"strings"
 )
@@ -15,15 +16,16 @@ const (
 	VolumeRBD   VolumeKind = "rbd"
 	VolumeISCSI VolumeKind = "iscsi"
 	VolumeSMB   VolumeKind = "smb"
+	VolumeNFS   VolumeKind = "nfs"
 )
 
-// Volume is one block device of a guest. Exactly one of File, Block, NBD, RBD, ISCSI and SMB is set,
-// and says how the hypervisor reaches the data. The SDK refuses any other volume before the driver
-// sees it.
+// Volume is one block device of a guest. Exactly one of File, Block, NBD, RBD, ISCSI, SMB and NFS is
+// set, and says how the hypervisor reaches the data. The SDK refuses any other volume before the
+// driver sees it.
 //
 // The agent prepares what the host needs (an NBD server, a mounted file system, a mapped device)
-// before the call, and removes it after DetachVolume or Destroy has returned. RBD, iSCSI and SMB are
-// the exceptions: the driver, or its hypervisor, connects to the cluster, target or share, and
+// before the call, and removes it after DetachVolume or Destroy has returned. RBD, iSCSI, SMB and NFS
+// are the exceptions: the driver, or its hypervisor, connects to the cluster, target or share, and
 // disconnects. Where the host itself has logged in, the agent sends the resulting device as Block.
 //
 // A driver never exports or removes the data of a volume, and copies it only in SwapVolume. It keeps
@@ -48,6 +50,7 @@ type Volume struct {
 	RBD   *RBDVolume
 	ISCSI *ISCSIVolume
 	SMB   *SMBVolume
+	NFS   *NFSVolume
 }
 
 // CacheMode is how the host caches a volume's data, by QEMU's names.
@@ -113,6 +116,23 @@ type ISCSIVolume struct {
 	Password string
 	// Initiator is the name with which the host logs in; "" leaves the choice to the driver.
 	Initiator string
+	// Paths are all ways to the unit, to be used together. They are set only for a driver whose
+	// VolumeConnector has Multipath.
+	Paths []ISCSIPath
+}
+
+// ISCSIPath is one way to a logical unit.
+type ISCSIPath struct {
+	Portal string // host:port
+	IQN    string
+	LUN    int
+}
+
+// NFSVolume is a disk file on an NFS server.
+type NFSVolume struct {
+	Server string // name or IP address
+	Path   string // of the file on the server
+	Format string // raw or qcow2, without a backing file
 }
 
 // SMBVolume is a disk file on a Windows share. The driver connects to the share. Never log Password.
@@ -129,6 +149,7 @@ func (v *Volume) Kind() VolumeKind {
 	return only([]kindOf[VolumeKind]{
 		{VolumeFile, v.File != nil}, {VolumeBlock, v.Block != nil}, {VolumeNBD, v.NBD != nil},
 		{VolumeRBD, v.RBD != nil}, {VolumeISCSI, v.ISCSI != nil}, {VolumeSMB, v.SMB != nil},
+		{VolumeNFS, v.NFS != nil},
 	})
 }
 
@@ -202,8 +223,10 @@ func (v *Volume) Validate() error {
 		return v.ISCSI.validate(what)
 	case VolumeSMB:
 		return v.SMB.validate(what)
+	case VolumeNFS:
+		return v.NFS.validate(what)
 	}
-	return Errorf(KindInvalid, "%s: exactly one of File, Block, NBD, RBD, ISCSI and SMB must be set", what)
+	return Errorf(KindInvalid, "%s: exactly one of File, Block, NBD, RBD, ISCSI, SMB and NFS must be set", what)
 }
 
 func (n *NBDVolume) validate(what string) error {
@@ -224,6 +247,26 @@ func (i *ISCSIVolume) validate(what string) error {
 		if err := needPort(what, "ISCSI.Portals", p); err != nil {
 			return err
 		}
+	}
+	for _, p := range i.Paths {
+		if p.IQN == "" || p.LUN < 0 {
+			return Errorf(KindInvalid, "%s: one of ISCSI.Paths lacks IQN, or its LUN is negative", what)
+		}
+		if err := needPort(what, "ISCSI.Paths.Portal", p.Portal); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (n *NFSVolume) validate(what string) error {
+	switch {
+	case n.Server == "":
+		return wrong(what, "NFS.Server", "", "a name or an IP address")
+	case !path.IsAbs(n.Path) || path.Clean(n.Path) != n.Path:
+		return wrong(what, "NFS.Path", n.Path, `an absolute path without ".."`)
+	case n.Format != "raw" && n.Format != "qcow2":
+		return wrong(what, "NFS.Format", n.Format, "raw or qcow2")
 	}
 	return nil
 }

@@ -85,6 +85,7 @@ func makeValid(v reflect.Value, n int) {
 		kinds := volumeKinds()
 		device.Cache, device.Encryption.Format = CacheNone, "luks"
 		device.File, device.Block, device.NBD, device.RBD, device.ISCSI, device.SMB = nil, nil, nil, nil, nil, nil
+		device.NFS = nil
 		kinds[n%len(kinds)](device)
 	case *Capabilities:
 		device.Methods = []string{"Pause", "Resume", "SetLease", MethodUpdateInterface}
@@ -169,8 +170,9 @@ func volumeKinds() []func(*Volume) {
 		},
 		func(v *Volume) {
 			v.ISCSI = &ISCSIVolume{Portals: []string{"a:3260", "b:3260"}, IQN: "iqn.2026-01.example:v", LUN: 1,
-				User: "u", Password: "p"}
+				User: "u", Password: "p", Paths: []ISCSIPath{{Portal: "b:3260", IQN: "iqn.2026-01.example:w", LUN: 2}}}
 		},
+		func(v *Volume) { v.NFS = &NFSVolume{Server: "files", Path: "/volumes/v", Format: "raw"} },
 		func(v *Volume) {
 			v.SMB = &SMBVolume{Share: `\\files\volumes`, File: `a\v.vhdx`, Format: "vhdx", User: "u", Password: "p"}
 		},

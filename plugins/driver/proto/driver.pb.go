@@ -1452,6 +1452,8 @@ type InstanceSpec struct {
 	Ramdisk         *Image                 `protobuf:"bytes,27,opt,name=ramdisk,proto3" json:"ramdisk,omitempty"`
 	HypervisorName  string                 `protobuf:"bytes,28,opt,name=hypervisor_name,json=hypervisorName,proto3" json:"hypervisor_name,omitempty"`
 	EphemeralDisks  []*EphemeralDisk       `protobuf:"bytes,29,rep,name=ephemeral_disks,json=ephemeralDisks,proto3" json:"ephemeral_disks,omitempty"`
+	Key             []byte                 `protobuf:"bytes,30,opt,name=key,proto3" json:"key,omitempty"`
+	Evacuated       bool                   `protobuf:"varint,31,opt,name=evacuated,proto3" json:"evacuated,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1687,6 +1689,20 @@ func (x *InstanceSpec) GetEphemeralDisks() []*EphemeralDisk {
 		return x.EphemeralDisks
 	}
 	return nil
+}
+
+func (x *InstanceSpec) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *InstanceSpec) GetEvacuated() bool {
+	if x != nil {
+		return x.Evacuated
+	}
+	return false
 }
 
 type EphemeralDisk struct {
@@ -2512,6 +2528,7 @@ type Volume struct {
 	//	*Volume_Rbd
 	//	*Volume_Iscsi
 	//	*Volume_Smb
+	//	*Volume_Nfs
 	Kind          isVolume_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2685,6 +2702,15 @@ func (x *Volume) GetSmb() *SMBVolume {
 	return nil
 }
 
+func (x *Volume) GetNfs() *NFSVolume {
+	if x != nil {
+		if x, ok := x.Kind.(*Volume_Nfs); ok {
+			return x.Nfs
+		}
+	}
+	return nil
+}
+
 type isVolume_Kind interface {
 	isVolume_Kind()
 }
@@ -2713,6 +2739,10 @@ type Volume_Smb struct {
 	Smb *SMBVolume `protobuf:"bytes,19,opt,name=smb,proto3,oneof"`
 }
 
+type Volume_Nfs struct {
+	Nfs *NFSVolume `protobuf:"bytes,20,opt,name=nfs,proto3,oneof"`
+}
+
 func (*Volume_File) isVolume_Kind() {}
 
 func (*Volume_Block) isVolume_Kind() {}
@@ -2724,6 +2754,8 @@ func (*Volume_Rbd) isVolume_Kind() {}
 func (*Volume_Iscsi) isVolume_Kind() {}
 
 func (*Volume_Smb) isVolume_Kind() {}
+
+func (*Volume_Nfs) isVolume_Kind() {}
 
 type VolumeLimits struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3101,6 +3133,7 @@ type ISCSIVolume struct {
 	User          string                 `protobuf:"bytes,4,opt,name=user,proto3" json:"user,omitempty"`
 	Password      string                 `protobuf:"bytes,5,opt,name=password,proto3" json:"password,omitempty"`
 	Initiator     string                 `protobuf:"bytes,6,opt,name=initiator,proto3" json:"initiator,omitempty"`
+	Paths         []*ISCSIPath           `protobuf:"bytes,7,rep,name=paths,proto3" json:"paths,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3177,6 +3210,133 @@ func (x *ISCSIVolume) GetInitiator() string {
 	return ""
 }
 
+func (x *ISCSIVolume) GetPaths() []*ISCSIPath {
+	if x != nil {
+		return x.Paths
+	}
+	return nil
+}
+
+type ISCSIPath struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Portal        string                 `protobuf:"bytes,1,opt,name=portal,proto3" json:"portal,omitempty"`
+	Iqn           string                 `protobuf:"bytes,2,opt,name=iqn,proto3" json:"iqn,omitempty"`
+	Lun           int64                  `protobuf:"varint,3,opt,name=lun,proto3" json:"lun,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ISCSIPath) Reset() {
+	*x = ISCSIPath{}
+	mi := &file_proto_driver_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ISCSIPath) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ISCSIPath) ProtoMessage() {}
+
+func (x *ISCSIPath) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_driver_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ISCSIPath.ProtoReflect.Descriptor instead.
+func (*ISCSIPath) Descriptor() ([]byte, []int) {
+	return file_proto_driver_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *ISCSIPath) GetPortal() string {
+	if x != nil {
+		return x.Portal
+	}
+	return ""
+}
+
+func (x *ISCSIPath) GetIqn() string {
+	if x != nil {
+		return x.Iqn
+	}
+	return ""
+}
+
+func (x *ISCSIPath) GetLun() int64 {
+	if x != nil {
+		return x.Lun
+	}
+	return 0
+}
+
+type NFSVolume struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Server        string                 `protobuf:"bytes,1,opt,name=server,proto3" json:"server,omitempty"`
+	Path          string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	Format        string                 `protobuf:"bytes,3,opt,name=format,proto3" json:"format,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NFSVolume) Reset() {
+	*x = NFSVolume{}
+	mi := &file_proto_driver_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NFSVolume) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NFSVolume) ProtoMessage() {}
+
+func (x *NFSVolume) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_driver_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NFSVolume.ProtoReflect.Descriptor instead.
+func (*NFSVolume) Descriptor() ([]byte, []int) {
+	return file_proto_driver_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *NFSVolume) GetServer() string {
+	if x != nil {
+		return x.Server
+	}
+	return ""
+}
+
+func (x *NFSVolume) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *NFSVolume) GetFormat() string {
+	if x != nil {
+		return x.Format
+	}
+	return ""
+}
+
 type SMBVolume struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Share         string                 `protobuf:"bytes,1,opt,name=share,proto3" json:"share,omitempty"`
@@ -3190,7 +3350,7 @@ type SMBVolume struct {
 
 func (x *SMBVolume) Reset() {
 	*x = SMBVolume{}
-	mi := &file_proto_driver_proto_msgTypes[40]
+	mi := &file_proto_driver_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3202,7 +3362,7 @@ func (x *SMBVolume) String() string {
 func (*SMBVolume) ProtoMessage() {}
 
 func (x *SMBVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[40]
+	mi := &file_proto_driver_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3215,7 +3375,7 @@ func (x *SMBVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SMBVolume.ProtoReflect.Descriptor instead.
 func (*SMBVolume) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{40}
+	return file_proto_driver_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SMBVolume) GetShare() string {
@@ -3265,7 +3425,7 @@ type AttachedDevice struct {
 
 func (x *AttachedDevice) Reset() {
 	*x = AttachedDevice{}
-	mi := &file_proto_driver_proto_msgTypes[41]
+	mi := &file_proto_driver_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3277,7 +3437,7 @@ func (x *AttachedDevice) String() string {
 func (*AttachedDevice) ProtoMessage() {}
 
 func (x *AttachedDevice) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[41]
+	mi := &file_proto_driver_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3290,7 +3450,7 @@ func (x *AttachedDevice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachedDevice.ProtoReflect.Descriptor instead.
 func (*AttachedDevice) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{41}
+	return file_proto_driver_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *AttachedDevice) GetId() string {
@@ -3341,7 +3501,7 @@ type InstanceStatus struct {
 
 func (x *InstanceStatus) Reset() {
 	*x = InstanceStatus{}
-	mi := &file_proto_driver_proto_msgTypes[42]
+	mi := &file_proto_driver_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3353,7 +3513,7 @@ func (x *InstanceStatus) String() string {
 func (*InstanceStatus) ProtoMessage() {}
 
 func (x *InstanceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[42]
+	mi := &file_proto_driver_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3366,7 +3526,7 @@ func (x *InstanceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstanceStatus.ProtoReflect.Descriptor instead.
 func (*InstanceStatus) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{42}
+	return file_proto_driver_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *InstanceStatus) GetInstanceId() string {
@@ -3462,7 +3622,7 @@ type InstanceList struct {
 
 func (x *InstanceList) Reset() {
 	*x = InstanceList{}
-	mi := &file_proto_driver_proto_msgTypes[43]
+	mi := &file_proto_driver_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3474,7 +3634,7 @@ func (x *InstanceList) String() string {
 func (*InstanceList) ProtoMessage() {}
 
 func (x *InstanceList) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[43]
+	mi := &file_proto_driver_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3487,7 +3647,7 @@ func (x *InstanceList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstanceList.ProtoReflect.Descriptor instead.
 func (*InstanceList) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{43}
+	return file_proto_driver_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *InstanceList) GetInstances() []*InstanceStatus {
@@ -3507,7 +3667,7 @@ type DestroyRequest struct {
 
 func (x *DestroyRequest) Reset() {
 	*x = DestroyRequest{}
-	mi := &file_proto_driver_proto_msgTypes[44]
+	mi := &file_proto_driver_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3519,7 +3679,7 @@ func (x *DestroyRequest) String() string {
 func (*DestroyRequest) ProtoMessage() {}
 
 func (x *DestroyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[44]
+	mi := &file_proto_driver_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3532,7 +3692,7 @@ func (x *DestroyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyRequest.ProtoReflect.Descriptor instead.
 func (*DestroyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{44}
+	return file_proto_driver_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *DestroyRequest) GetRef() *InstanceRef {
@@ -3559,7 +3719,7 @@ type StopRequest struct {
 
 func (x *StopRequest) Reset() {
 	*x = StopRequest{}
-	mi := &file_proto_driver_proto_msgTypes[45]
+	mi := &file_proto_driver_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3571,7 +3731,7 @@ func (x *StopRequest) String() string {
 func (*StopRequest) ProtoMessage() {}
 
 func (x *StopRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[45]
+	mi := &file_proto_driver_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3584,7 +3744,7 @@ func (x *StopRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopRequest.ProtoReflect.Descriptor instead.
 func (*StopRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{45}
+	return file_proto_driver_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *StopRequest) GetRef() *InstanceRef {
@@ -3612,7 +3772,7 @@ type RebootRequest struct {
 
 func (x *RebootRequest) Reset() {
 	*x = RebootRequest{}
-	mi := &file_proto_driver_proto_msgTypes[46]
+	mi := &file_proto_driver_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3624,7 +3784,7 @@ func (x *RebootRequest) String() string {
 func (*RebootRequest) ProtoMessage() {}
 
 func (x *RebootRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[46]
+	mi := &file_proto_driver_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3637,7 +3797,7 @@ func (x *RebootRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebootRequest.ProtoReflect.Descriptor instead.
 func (*RebootRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{46}
+	return file_proto_driver_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RebootRequest) GetRef() *InstanceRef {
@@ -3672,7 +3832,7 @@ type PasswordRequest struct {
 
 func (x *PasswordRequest) Reset() {
 	*x = PasswordRequest{}
-	mi := &file_proto_driver_proto_msgTypes[47]
+	mi := &file_proto_driver_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3684,7 +3844,7 @@ func (x *PasswordRequest) String() string {
 func (*PasswordRequest) ProtoMessage() {}
 
 func (x *PasswordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[47]
+	mi := &file_proto_driver_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3697,7 +3857,7 @@ func (x *PasswordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PasswordRequest.ProtoReflect.Descriptor instead.
 func (*PasswordRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{47}
+	return file_proto_driver_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *PasswordRequest) GetRef() *InstanceRef {
@@ -3731,7 +3891,7 @@ type VolumeRequest struct {
 
 func (x *VolumeRequest) Reset() {
 	*x = VolumeRequest{}
-	mi := &file_proto_driver_proto_msgTypes[48]
+	mi := &file_proto_driver_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3743,7 +3903,7 @@ func (x *VolumeRequest) String() string {
 func (*VolumeRequest) ProtoMessage() {}
 
 func (x *VolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[48]
+	mi := &file_proto_driver_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3756,7 +3916,7 @@ func (x *VolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeRequest.ProtoReflect.Descriptor instead.
 func (*VolumeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{48}
+	return file_proto_driver_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *VolumeRequest) GetRef() *InstanceRef {
@@ -3784,7 +3944,7 @@ type SwapVolumeRequest struct {
 
 func (x *SwapVolumeRequest) Reset() {
 	*x = SwapVolumeRequest{}
-	mi := &file_proto_driver_proto_msgTypes[49]
+	mi := &file_proto_driver_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3796,7 +3956,7 @@ func (x *SwapVolumeRequest) String() string {
 func (*SwapVolumeRequest) ProtoMessage() {}
 
 func (x *SwapVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[49]
+	mi := &file_proto_driver_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3809,7 +3969,7 @@ func (x *SwapVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwapVolumeRequest.ProtoReflect.Descriptor instead.
 func (*SwapVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{49}
+	return file_proto_driver_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *SwapVolumeRequest) GetRef() *InstanceRef {
@@ -3844,7 +4004,7 @@ type ExtendVolumeRequest struct {
 
 func (x *ExtendVolumeRequest) Reset() {
 	*x = ExtendVolumeRequest{}
-	mi := &file_proto_driver_proto_msgTypes[50]
+	mi := &file_proto_driver_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3856,7 +4016,7 @@ func (x *ExtendVolumeRequest) String() string {
 func (*ExtendVolumeRequest) ProtoMessage() {}
 
 func (x *ExtendVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[50]
+	mi := &file_proto_driver_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3869,7 +4029,7 @@ func (x *ExtendVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendVolumeRequest.ProtoReflect.Descriptor instead.
 func (*ExtendVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{50}
+	return file_proto_driver_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ExtendVolumeRequest) GetRef() *InstanceRef {
@@ -3905,7 +4065,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_proto_driver_proto_msgTypes[51]
+	mi := &file_proto_driver_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3917,7 +4077,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[51]
+	mi := &file_proto_driver_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3930,7 +4090,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{51}
+	return file_proto_driver_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *SnapshotRequest) GetRef() *InstanceRef {
@@ -3974,7 +4134,7 @@ type VolumeSnapshotRequest struct {
 
 func (x *VolumeSnapshotRequest) Reset() {
 	*x = VolumeSnapshotRequest{}
-	mi := &file_proto_driver_proto_msgTypes[52]
+	mi := &file_proto_driver_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3986,7 +4146,7 @@ func (x *VolumeSnapshotRequest) String() string {
 func (*VolumeSnapshotRequest) ProtoMessage() {}
 
 func (x *VolumeSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[52]
+	mi := &file_proto_driver_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3999,7 +4159,7 @@ func (x *VolumeSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*VolumeSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{52}
+	return file_proto_driver_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *VolumeSnapshotRequest) GetRef() *InstanceRef {
@@ -4050,7 +4210,7 @@ type VolumeConnectorResponse struct {
 
 func (x *VolumeConnectorResponse) Reset() {
 	*x = VolumeConnectorResponse{}
-	mi := &file_proto_driver_proto_msgTypes[53]
+	mi := &file_proto_driver_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4062,7 +4222,7 @@ func (x *VolumeConnectorResponse) String() string {
 func (*VolumeConnectorResponse) ProtoMessage() {}
 
 func (x *VolumeConnectorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[53]
+	mi := &file_proto_driver_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4075,7 +4235,7 @@ func (x *VolumeConnectorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeConnectorResponse.ProtoReflect.Descriptor instead.
 func (*VolumeConnectorResponse) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{53}
+	return file_proto_driver_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *VolumeConnectorResponse) GetIp() string {
@@ -4126,7 +4286,7 @@ type ShareRequest struct {
 
 func (x *ShareRequest) Reset() {
 	*x = ShareRequest{}
-	mi := &file_proto_driver_proto_msgTypes[54]
+	mi := &file_proto_driver_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4138,7 +4298,7 @@ func (x *ShareRequest) String() string {
 func (*ShareRequest) ProtoMessage() {}
 
 func (x *ShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[54]
+	mi := &file_proto_driver_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4151,7 +4311,7 @@ func (x *ShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareRequest.ProtoReflect.Descriptor instead.
 func (*ShareRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{54}
+	return file_proto_driver_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ShareRequest) GetRef() *InstanceRef {
@@ -4199,7 +4359,7 @@ type InterfaceRequest struct {
 
 func (x *InterfaceRequest) Reset() {
 	*x = InterfaceRequest{}
-	mi := &file_proto_driver_proto_msgTypes[55]
+	mi := &file_proto_driver_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4211,7 +4371,7 @@ func (x *InterfaceRequest) String() string {
 func (*InterfaceRequest) ProtoMessage() {}
 
 func (x *InterfaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[55]
+	mi := &file_proto_driver_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4224,7 +4384,7 @@ func (x *InterfaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InterfaceRequest.ProtoReflect.Descriptor instead.
 func (*InterfaceRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{55}
+	return file_proto_driver_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *InterfaceRequest) GetRef() *InstanceRef {
@@ -4255,7 +4415,7 @@ type MigrateRequest struct {
 
 func (x *MigrateRequest) Reset() {
 	*x = MigrateRequest{}
-	mi := &file_proto_driver_proto_msgTypes[56]
+	mi := &file_proto_driver_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4267,7 +4427,7 @@ func (x *MigrateRequest) String() string {
 func (*MigrateRequest) ProtoMessage() {}
 
 func (x *MigrateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[56]
+	mi := &file_proto_driver_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4280,7 +4440,7 @@ func (x *MigrateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MigrateRequest.ProtoReflect.Descriptor instead.
 func (*MigrateRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{56}
+	return file_proto_driver_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *MigrateRequest) GetRef() *InstanceRef {
@@ -4336,7 +4496,7 @@ type MigrateCheck struct {
 
 func (x *MigrateCheck) Reset() {
 	*x = MigrateCheck{}
-	mi := &file_proto_driver_proto_msgTypes[57]
+	mi := &file_proto_driver_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4348,7 +4508,7 @@ func (x *MigrateCheck) String() string {
 func (*MigrateCheck) ProtoMessage() {}
 
 func (x *MigrateCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[57]
+	mi := &file_proto_driver_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4361,7 +4521,7 @@ func (x *MigrateCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MigrateCheck.ProtoReflect.Descriptor instead.
 func (*MigrateCheck) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{57}
+	return file_proto_driver_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *MigrateCheck) GetOk() bool {
@@ -4399,7 +4559,7 @@ type MigrateProgress struct {
 
 func (x *MigrateProgress) Reset() {
 	*x = MigrateProgress{}
-	mi := &file_proto_driver_proto_msgTypes[58]
+	mi := &file_proto_driver_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4411,7 +4571,7 @@ func (x *MigrateProgress) String() string {
 func (*MigrateProgress) ProtoMessage() {}
 
 func (x *MigrateProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[58]
+	mi := &file_proto_driver_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4424,7 +4584,7 @@ func (x *MigrateProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MigrateProgress.ProtoReflect.Descriptor instead.
 func (*MigrateProgress) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{58}
+	return file_proto_driver_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *MigrateProgress) GetDone() bool {
@@ -4480,7 +4640,7 @@ type DiskFile struct {
 
 func (x *DiskFile) Reset() {
 	*x = DiskFile{}
-	mi := &file_proto_driver_proto_msgTypes[59]
+	mi := &file_proto_driver_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4492,7 +4652,7 @@ func (x *DiskFile) String() string {
 func (*DiskFile) ProtoMessage() {}
 
 func (x *DiskFile) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[59]
+	mi := &file_proto_driver_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4505,7 +4665,7 @@ func (x *DiskFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskFile.ProtoReflect.Descriptor instead.
 func (*DiskFile) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{59}
+	return file_proto_driver_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *DiskFile) GetPath() string {
@@ -4538,7 +4698,7 @@ type DiskFiles struct {
 
 func (x *DiskFiles) Reset() {
 	*x = DiskFiles{}
-	mi := &file_proto_driver_proto_msgTypes[60]
+	mi := &file_proto_driver_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4550,7 +4710,7 @@ func (x *DiskFiles) String() string {
 func (*DiskFiles) ProtoMessage() {}
 
 func (x *DiskFiles) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[60]
+	mi := &file_proto_driver_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4563,7 +4723,7 @@ func (x *DiskFiles) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskFiles.ProtoReflect.Descriptor instead.
 func (*DiskFiles) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{60}
+	return file_proto_driver_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *DiskFiles) GetFiles() []*DiskFile {
@@ -4583,7 +4743,7 @@ type ConsoleOutputRequest struct {
 
 func (x *ConsoleOutputRequest) Reset() {
 	*x = ConsoleOutputRequest{}
-	mi := &file_proto_driver_proto_msgTypes[61]
+	mi := &file_proto_driver_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4595,7 +4755,7 @@ func (x *ConsoleOutputRequest) String() string {
 func (*ConsoleOutputRequest) ProtoMessage() {}
 
 func (x *ConsoleOutputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[61]
+	mi := &file_proto_driver_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4608,7 +4768,7 @@ func (x *ConsoleOutputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleOutputRequest.ProtoReflect.Descriptor instead.
 func (*ConsoleOutputRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{61}
+	return file_proto_driver_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ConsoleOutputRequest) GetInstanceId() string {
@@ -4634,7 +4794,7 @@ type ConsoleOutputResponse struct {
 
 func (x *ConsoleOutputResponse) Reset() {
 	*x = ConsoleOutputResponse{}
-	mi := &file_proto_driver_proto_msgTypes[62]
+	mi := &file_proto_driver_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4646,7 +4806,7 @@ func (x *ConsoleOutputResponse) String() string {
 func (*ConsoleOutputResponse) ProtoMessage() {}
 
 func (x *ConsoleOutputResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[62]
+	mi := &file_proto_driver_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4659,7 +4819,7 @@ func (x *ConsoleOutputResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleOutputResponse.ProtoReflect.Descriptor instead.
 func (*ConsoleOutputResponse) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{62}
+	return file_proto_driver_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ConsoleOutputResponse) GetOutput() []byte {
@@ -4679,7 +4839,7 @@ type ConsoleEndpointRequest struct {
 
 func (x *ConsoleEndpointRequest) Reset() {
 	*x = ConsoleEndpointRequest{}
-	mi := &file_proto_driver_proto_msgTypes[63]
+	mi := &file_proto_driver_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4691,7 +4851,7 @@ func (x *ConsoleEndpointRequest) String() string {
 func (*ConsoleEndpointRequest) ProtoMessage() {}
 
 func (x *ConsoleEndpointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[63]
+	mi := &file_proto_driver_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4704,7 +4864,7 @@ func (x *ConsoleEndpointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleEndpointRequest.ProtoReflect.Descriptor instead.
 func (*ConsoleEndpointRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{63}
+	return file_proto_driver_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ConsoleEndpointRequest) GetInstanceId() string {
@@ -4735,7 +4895,7 @@ type ConsoleEndpointResponse struct {
 
 func (x *ConsoleEndpointResponse) Reset() {
 	*x = ConsoleEndpointResponse{}
-	mi := &file_proto_driver_proto_msgTypes[64]
+	mi := &file_proto_driver_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4747,7 +4907,7 @@ func (x *ConsoleEndpointResponse) String() string {
 func (*ConsoleEndpointResponse) ProtoMessage() {}
 
 func (x *ConsoleEndpointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[64]
+	mi := &file_proto_driver_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4760,7 +4920,7 @@ func (x *ConsoleEndpointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleEndpointResponse.ProtoReflect.Descriptor instead.
 func (*ConsoleEndpointResponse) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{64}
+	return file_proto_driver_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ConsoleEndpointResponse) GetHost() string {
@@ -4820,7 +4980,7 @@ type DiagnosticsResponse struct {
 
 func (x *DiagnosticsResponse) Reset() {
 	*x = DiagnosticsResponse{}
-	mi := &file_proto_driver_proto_msgTypes[65]
+	mi := &file_proto_driver_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4832,7 +4992,7 @@ func (x *DiagnosticsResponse) String() string {
 func (*DiagnosticsResponse) ProtoMessage() {}
 
 func (x *DiagnosticsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[65]
+	mi := &file_proto_driver_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4845,7 +5005,7 @@ func (x *DiagnosticsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnosticsResponse.ProtoReflect.Descriptor instead.
 func (*DiagnosticsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{65}
+	return file_proto_driver_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *DiagnosticsResponse) GetState() string {
@@ -4908,7 +5068,7 @@ type CPUTime struct {
 
 func (x *CPUTime) Reset() {
 	*x = CPUTime{}
-	mi := &file_proto_driver_proto_msgTypes[66]
+	mi := &file_proto_driver_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4920,7 +5080,7 @@ func (x *CPUTime) String() string {
 func (*CPUTime) ProtoMessage() {}
 
 func (x *CPUTime) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[66]
+	mi := &file_proto_driver_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4933,7 +5093,7 @@ func (x *CPUTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CPUTime.ProtoReflect.Descriptor instead.
 func (*CPUTime) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{66}
+	return file_proto_driver_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *CPUTime) GetId() int64 {
@@ -4971,7 +5131,7 @@ type DiskStats struct {
 
 func (x *DiskStats) Reset() {
 	*x = DiskStats{}
-	mi := &file_proto_driver_proto_msgTypes[67]
+	mi := &file_proto_driver_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4983,7 +5143,7 @@ func (x *DiskStats) String() string {
 func (*DiskStats) ProtoMessage() {}
 
 func (x *DiskStats) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[67]
+	mi := &file_proto_driver_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4996,7 +5156,7 @@ func (x *DiskStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskStats.ProtoReflect.Descriptor instead.
 func (*DiskStats) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{67}
+	return file_proto_driver_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *DiskStats) GetDevice() string {
@@ -5060,7 +5220,7 @@ type NICStats struct {
 
 func (x *NICStats) Reset() {
 	*x = NICStats{}
-	mi := &file_proto_driver_proto_msgTypes[68]
+	mi := &file_proto_driver_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5072,7 +5232,7 @@ func (x *NICStats) String() string {
 func (*NICStats) ProtoMessage() {}
 
 func (x *NICStats) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[68]
+	mi := &file_proto_driver_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5085,7 +5245,7 @@ func (x *NICStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NICStats.ProtoReflect.Descriptor instead.
 func (*NICStats) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{68}
+	return file_proto_driver_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *NICStats) GetMac() string {
@@ -5174,7 +5334,7 @@ type VolumeUsages struct {
 
 func (x *VolumeUsages) Reset() {
 	*x = VolumeUsages{}
-	mi := &file_proto_driver_proto_msgTypes[69]
+	mi := &file_proto_driver_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5186,7 +5346,7 @@ func (x *VolumeUsages) String() string {
 func (*VolumeUsages) ProtoMessage() {}
 
 func (x *VolumeUsages) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[69]
+	mi := &file_proto_driver_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5199,7 +5359,7 @@ func (x *VolumeUsages) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeUsages.ProtoReflect.Descriptor instead.
 func (*VolumeUsages) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{69}
+	return file_proto_driver_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *VolumeUsages) GetVolumes() []*VolumeUsageEntry {
@@ -5223,7 +5383,7 @@ type VolumeUsageEntry struct {
 
 func (x *VolumeUsageEntry) Reset() {
 	*x = VolumeUsageEntry{}
-	mi := &file_proto_driver_proto_msgTypes[70]
+	mi := &file_proto_driver_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5235,7 +5395,7 @@ func (x *VolumeUsageEntry) String() string {
 func (*VolumeUsageEntry) ProtoMessage() {}
 
 func (x *VolumeUsageEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[70]
+	mi := &file_proto_driver_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5248,7 +5408,7 @@ func (x *VolumeUsageEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeUsageEntry.ProtoReflect.Descriptor instead.
 func (*VolumeUsageEntry) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{70}
+	return file_proto_driver_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *VolumeUsageEntry) GetInstanceId() string {
@@ -5302,7 +5462,7 @@ type FilePaths struct {
 
 func (x *FilePaths) Reset() {
 	*x = FilePaths{}
-	mi := &file_proto_driver_proto_msgTypes[71]
+	mi := &file_proto_driver_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5314,7 +5474,7 @@ func (x *FilePaths) String() string {
 func (*FilePaths) ProtoMessage() {}
 
 func (x *FilePaths) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[71]
+	mi := &file_proto_driver_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5327,7 +5487,7 @@ func (x *FilePaths) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FilePaths.ProtoReflect.Descriptor instead.
 func (*FilePaths) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{71}
+	return file_proto_driver_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *FilePaths) GetPaths() []string {
@@ -5351,7 +5511,7 @@ type HostStatsResponse struct {
 
 func (x *HostStatsResponse) Reset() {
 	*x = HostStatsResponse{}
-	mi := &file_proto_driver_proto_msgTypes[72]
+	mi := &file_proto_driver_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5363,7 +5523,7 @@ func (x *HostStatsResponse) String() string {
 func (*HostStatsResponse) ProtoMessage() {}
 
 func (x *HostStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[72]
+	mi := &file_proto_driver_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5376,7 +5536,7 @@ func (x *HostStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostStatsResponse.ProtoReflect.Descriptor instead.
 func (*HostStatsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{72}
+	return file_proto_driver_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *HostStatsResponse) GetKernelNanoseconds() int64 {
@@ -5431,7 +5591,7 @@ type LeaseRequest struct {
 
 func (x *LeaseRequest) Reset() {
 	*x = LeaseRequest{}
-	mi := &file_proto_driver_proto_msgTypes[73]
+	mi := &file_proto_driver_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5443,7 +5603,7 @@ func (x *LeaseRequest) String() string {
 func (*LeaseRequest) ProtoMessage() {}
 
 func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[73]
+	mi := &file_proto_driver_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5456,7 +5616,7 @@ func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseRequest.ProtoReflect.Descriptor instead.
 func (*LeaseRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{73}
+	return file_proto_driver_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *LeaseRequest) GetRemaining() int64 {
@@ -5482,7 +5642,7 @@ type HostPowerRequest struct {
 
 func (x *HostPowerRequest) Reset() {
 	*x = HostPowerRequest{}
-	mi := &file_proto_driver_proto_msgTypes[74]
+	mi := &file_proto_driver_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5494,7 +5654,7 @@ func (x *HostPowerRequest) String() string {
 func (*HostPowerRequest) ProtoMessage() {}
 
 func (x *HostPowerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[74]
+	mi := &file_proto_driver_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5507,7 +5667,7 @@ func (x *HostPowerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostPowerRequest.ProtoReflect.Descriptor instead.
 func (*HostPowerRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{74}
+	return file_proto_driver_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *HostPowerRequest) GetAction() string {
@@ -5526,7 +5686,7 @@ type HostMaintenanceRequest struct {
 
 func (x *HostMaintenanceRequest) Reset() {
 	*x = HostMaintenanceRequest{}
-	mi := &file_proto_driver_proto_msgTypes[75]
+	mi := &file_proto_driver_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5538,7 +5698,7 @@ func (x *HostMaintenanceRequest) String() string {
 func (*HostMaintenanceRequest) ProtoMessage() {}
 
 func (x *HostMaintenanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[75]
+	mi := &file_proto_driver_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5551,7 +5711,7 @@ func (x *HostMaintenanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostMaintenanceRequest.ProtoReflect.Descriptor instead.
 func (*HostMaintenanceRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{75}
+	return file_proto_driver_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *HostMaintenanceRequest) GetOn() bool {
@@ -5687,7 +5847,7 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\foperation_id\x18\x02 \x01(\tR\voperationId\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x03 \x01(\x04R\n" +
-	"generation\"\xd4\v\n" +
+	"generation\"\x84\f\n" +
 	"\fInstanceSpec\x121\n" +
 	"\x03ref\x18\x01 \x01(\v2\x1f.kilonova.driver.v1.InstanceRefR\x03ref\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
@@ -5724,7 +5884,9 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x06kernel\x18\x1a \x01(\v2\x19.kilonova.driver.v1.ImageR\x06kernel\x123\n" +
 	"\aramdisk\x18\x1b \x01(\v2\x19.kilonova.driver.v1.ImageR\aramdisk\x12'\n" +
 	"\x0fhypervisor_name\x18\x1c \x01(\tR\x0ehypervisorName\x12J\n" +
-	"\x0fephemeral_disks\x18\x1d \x03(\v2!.kilonova.driver.v1.EphemeralDiskR\x0eephemeralDisks\x1a=\n" +
+	"\x0fephemeral_disks\x18\x1d \x03(\v2!.kilonova.driver.v1.EphemeralDiskR\x0eephemeralDisks\x12\x10\n" +
+	"\x03key\x18\x1e \x01(\fR\x03key\x12\x1c\n" +
+	"\tevacuated\x18\x1f \x01(\bR\tevacuated\x1a=\n" +
 	"\x0fExtraSpecsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
@@ -5806,7 +5968,7 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\n" +
 	"_icmp_typeB\f\n" +
 	"\n" +
-	"_icmp_code\"\xaf\x05\n" +
+	"_icmp_code\"\xe2\x05\n" +
 	"\x06Volume\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06device\x18\x02 \x01(\tR\x06device\x12\x10\n" +
@@ -5828,7 +5990,8 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x03nbd\x18\x0f \x01(\v2\x1d.kilonova.driver.v1.NBDVolumeH\x00R\x03nbd\x121\n" +
 	"\x03rbd\x18\x10 \x01(\v2\x1d.kilonova.driver.v1.RBDVolumeH\x00R\x03rbd\x127\n" +
 	"\x05iscsi\x18\x11 \x01(\v2\x1f.kilonova.driver.v1.ISCSIVolumeH\x00R\x05iscsi\x121\n" +
-	"\x03smb\x18\x13 \x01(\v2\x1d.kilonova.driver.v1.SMBVolumeH\x00R\x03smbB\x06\n" +
+	"\x03smb\x18\x13 \x01(\v2\x1d.kilonova.driver.v1.SMBVolumeH\x00R\x03smb\x121\n" +
+	"\x03nfs\x18\x14 \x01(\v2\x1d.kilonova.driver.v1.NFSVolumeH\x00R\x03nfsB\x06\n" +
 	"\x04kindJ\x04\b\x04\x10\x05J\x04\b\x05\x10\x06\"\xca\x01\n" +
 	"\fVolumeLimits\x12\x1f\n" +
 	"\vtotal_bytes\x18\x01 \x01(\x03R\n" +
@@ -5862,14 +6025,23 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x04pool\x18\x02 \x01(\tR\x04pool\x12\x14\n" +
 	"\x05image\x18\x03 \x01(\tR\x05image\x12\x12\n" +
 	"\x04user\x18\x04 \x01(\tR\x04user\x12\x10\n" +
-	"\x03key\x18\x05 \x01(\tR\x03key\"\x99\x01\n" +
+	"\x03key\x18\x05 \x01(\tR\x03key\"\xce\x01\n" +
 	"\vISCSIVolume\x12\x18\n" +
 	"\aportals\x18\x01 \x03(\tR\aportals\x12\x10\n" +
 	"\x03iqn\x18\x02 \x01(\tR\x03iqn\x12\x10\n" +
 	"\x03lun\x18\x03 \x01(\x03R\x03lun\x12\x12\n" +
 	"\x04user\x18\x04 \x01(\tR\x04user\x12\x1a\n" +
 	"\bpassword\x18\x05 \x01(\tR\bpassword\x12\x1c\n" +
-	"\tinitiator\x18\x06 \x01(\tR\tinitiator\"}\n" +
+	"\tinitiator\x18\x06 \x01(\tR\tinitiator\x123\n" +
+	"\x05paths\x18\a \x03(\v2\x1d.kilonova.driver.v1.ISCSIPathR\x05paths\"G\n" +
+	"\tISCSIPath\x12\x16\n" +
+	"\x06portal\x18\x01 \x01(\tR\x06portal\x12\x10\n" +
+	"\x03iqn\x18\x02 \x01(\tR\x03iqn\x12\x10\n" +
+	"\x03lun\x18\x03 \x01(\x03R\x03lun\"O\n" +
+	"\tNFSVolume\x12\x16\n" +
+	"\x06server\x18\x01 \x01(\tR\x06server\x12\x12\n" +
+	"\x04path\x18\x02 \x01(\tR\x04path\x12\x16\n" +
+	"\x06format\x18\x03 \x01(\tR\x06format\"}\n" +
 	"\tSMBVolume\x12\x14\n" +
 	"\x05share\x18\x01 \x01(\tR\x05share\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\tR\x04file\x12\x16\n" +
@@ -6144,7 +6316,7 @@ func file_proto_driver_proto_rawDescGZIP() []byte {
 	return file_proto_driver_proto_rawDescData
 }
 
-var file_proto_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 82)
+var file_proto_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 84)
 var file_proto_driver_proto_goTypes = []any{
 	(*Empty)(nil),                   // 0: kilonova.driver.v1.Empty
 	(*PluginDescription)(nil),       // 1: kilonova.driver.v1.PluginDescription
@@ -6186,53 +6358,55 @@ var file_proto_driver_proto_goTypes = []any{
 	(*NBDVolume)(nil),               // 37: kilonova.driver.v1.NBDVolume
 	(*RBDVolume)(nil),               // 38: kilonova.driver.v1.RBDVolume
 	(*ISCSIVolume)(nil),             // 39: kilonova.driver.v1.ISCSIVolume
-	(*SMBVolume)(nil),               // 40: kilonova.driver.v1.SMBVolume
-	(*AttachedDevice)(nil),          // 41: kilonova.driver.v1.AttachedDevice
-	(*InstanceStatus)(nil),          // 42: kilonova.driver.v1.InstanceStatus
-	(*InstanceList)(nil),            // 43: kilonova.driver.v1.InstanceList
-	(*DestroyRequest)(nil),          // 44: kilonova.driver.v1.DestroyRequest
-	(*StopRequest)(nil),             // 45: kilonova.driver.v1.StopRequest
-	(*RebootRequest)(nil),           // 46: kilonova.driver.v1.RebootRequest
-	(*PasswordRequest)(nil),         // 47: kilonova.driver.v1.PasswordRequest
-	(*VolumeRequest)(nil),           // 48: kilonova.driver.v1.VolumeRequest
-	(*SwapVolumeRequest)(nil),       // 49: kilonova.driver.v1.SwapVolumeRequest
-	(*ExtendVolumeRequest)(nil),     // 50: kilonova.driver.v1.ExtendVolumeRequest
-	(*SnapshotRequest)(nil),         // 51: kilonova.driver.v1.SnapshotRequest
-	(*VolumeSnapshotRequest)(nil),   // 52: kilonova.driver.v1.VolumeSnapshotRequest
-	(*VolumeConnectorResponse)(nil), // 53: kilonova.driver.v1.VolumeConnectorResponse
-	(*ShareRequest)(nil),            // 54: kilonova.driver.v1.ShareRequest
-	(*InterfaceRequest)(nil),        // 55: kilonova.driver.v1.InterfaceRequest
-	(*MigrateRequest)(nil),          // 56: kilonova.driver.v1.MigrateRequest
-	(*MigrateCheck)(nil),            // 57: kilonova.driver.v1.MigrateCheck
-	(*MigrateProgress)(nil),         // 58: kilonova.driver.v1.MigrateProgress
-	(*DiskFile)(nil),                // 59: kilonova.driver.v1.DiskFile
-	(*DiskFiles)(nil),               // 60: kilonova.driver.v1.DiskFiles
-	(*ConsoleOutputRequest)(nil),    // 61: kilonova.driver.v1.ConsoleOutputRequest
-	(*ConsoleOutputResponse)(nil),   // 62: kilonova.driver.v1.ConsoleOutputResponse
-	(*ConsoleEndpointRequest)(nil),  // 63: kilonova.driver.v1.ConsoleEndpointRequest
-	(*ConsoleEndpointResponse)(nil), // 64: kilonova.driver.v1.ConsoleEndpointResponse
-	(*DiagnosticsResponse)(nil),     // 65: kilonova.driver.v1.DiagnosticsResponse
-	(*CPUTime)(nil),                 // 66: kilonova.driver.v1.CPUTime
-	(*DiskStats)(nil),               // 67: kilonova.driver.v1.DiskStats
-	(*NICStats)(nil),                // 68: kilonova.driver.v1.NICStats
-	(*VolumeUsages)(nil),            // 69: kilonova.driver.v1.VolumeUsages
-	(*VolumeUsageEntry)(nil),        // 70: kilonova.driver.v1.VolumeUsageEntry
-	(*FilePaths)(nil),               // 71: kilonova.driver.v1.FilePaths
-	(*HostStatsResponse)(nil),       // 72: kilonova.driver.v1.HostStatsResponse
-	(*LeaseRequest)(nil),            // 73: kilonova.driver.v1.LeaseRequest
-	(*HostPowerRequest)(nil),        // 74: kilonova.driver.v1.HostPowerRequest
-	(*HostMaintenanceRequest)(nil),  // 75: kilonova.driver.v1.HostMaintenanceRequest
-	nil,                             // 76: kilonova.driver.v1.FingerprintResponse.AttributesEntry
-	nil,                             // 77: kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
-	nil,                             // 78: kilonova.driver.v1.InstanceSpec.MetadataEntry
-	nil,                             // 79: kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
-	nil,                             // 80: kilonova.driver.v1.Image.PropertiesEntry
-	nil,                             // 81: kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
+	(*ISCSIPath)(nil),               // 40: kilonova.driver.v1.ISCSIPath
+	(*NFSVolume)(nil),               // 41: kilonova.driver.v1.NFSVolume
+	(*SMBVolume)(nil),               // 42: kilonova.driver.v1.SMBVolume
+	(*AttachedDevice)(nil),          // 43: kilonova.driver.v1.AttachedDevice
+	(*InstanceStatus)(nil),          // 44: kilonova.driver.v1.InstanceStatus
+	(*InstanceList)(nil),            // 45: kilonova.driver.v1.InstanceList
+	(*DestroyRequest)(nil),          // 46: kilonova.driver.v1.DestroyRequest
+	(*StopRequest)(nil),             // 47: kilonova.driver.v1.StopRequest
+	(*RebootRequest)(nil),           // 48: kilonova.driver.v1.RebootRequest
+	(*PasswordRequest)(nil),         // 49: kilonova.driver.v1.PasswordRequest
+	(*VolumeRequest)(nil),           // 50: kilonova.driver.v1.VolumeRequest
+	(*SwapVolumeRequest)(nil),       // 51: kilonova.driver.v1.SwapVolumeRequest
+	(*ExtendVolumeRequest)(nil),     // 52: kilonova.driver.v1.ExtendVolumeRequest
+	(*SnapshotRequest)(nil),         // 53: kilonova.driver.v1.SnapshotRequest
+	(*VolumeSnapshotRequest)(nil),   // 54: kilonova.driver.v1.VolumeSnapshotRequest
+	(*VolumeConnectorResponse)(nil), // 55: kilonova.driver.v1.VolumeConnectorResponse
+	(*ShareRequest)(nil),            // 56: kilonova.driver.v1.ShareRequest
+	(*InterfaceRequest)(nil),        // 57: kilonova.driver.v1.InterfaceRequest
+	(*MigrateRequest)(nil),          // 58: kilonova.driver.v1.MigrateRequest
+	(*MigrateCheck)(nil),            // 59: kilonova.driver.v1.MigrateCheck
+	(*MigrateProgress)(nil),         // 60: kilonova.driver.v1.MigrateProgress
+	(*DiskFile)(nil),                // 61: kilonova.driver.v1.DiskFile
+	(*DiskFiles)(nil),               // 62: kilonova.driver.v1.DiskFiles
+	(*ConsoleOutputRequest)(nil),    // 63: kilonova.driver.v1.ConsoleOutputRequest
+	(*ConsoleOutputResponse)(nil),   // 64: kilonova.driver.v1.ConsoleOutputResponse
+	(*ConsoleEndpointRequest)(nil),  // 65: kilonova.driver.v1.ConsoleEndpointRequest
+	(*ConsoleEndpointResponse)(nil), // 66: kilonova.driver.v1.ConsoleEndpointResponse
+	(*DiagnosticsResponse)(nil),     // 67: kilonova.driver.v1.DiagnosticsResponse
+	(*CPUTime)(nil),                 // 68: kilonova.driver.v1.CPUTime
+	(*DiskStats)(nil),               // 69: kilonova.driver.v1.DiskStats
+	(*NICStats)(nil),                // 70: kilonova.driver.v1.NICStats
+	(*VolumeUsages)(nil),            // 71: kilonova.driver.v1.VolumeUsages
+	(*VolumeUsageEntry)(nil),        // 72: kilonova.driver.v1.VolumeUsageEntry
+	(*FilePaths)(nil),               // 73: kilonova.driver.v1.FilePaths
+	(*HostStatsResponse)(nil),       // 74: kilonova.driver.v1.HostStatsResponse
+	(*LeaseRequest)(nil),            // 75: kilonova.driver.v1.LeaseRequest
+	(*HostPowerRequest)(nil),        // 76: kilonova.driver.v1.HostPowerRequest
+	(*HostMaintenanceRequest)(nil),  // 77: kilonova.driver.v1.HostMaintenanceRequest
+	nil,                             // 78: kilonova.driver.v1.FingerprintResponse.AttributesEntry
+	nil,                             // 79: kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
+	nil,                             // 80: kilonova.driver.v1.InstanceSpec.MetadataEntry
+	nil,                             // 81: kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
+	nil,                             // 82: kilonova.driver.v1.Image.PropertiesEntry
+	nil,                             // 83: kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
 }
 var file_proto_driver_proto_depIdxs = []int32{
 	7,   // 0: kilonova.driver.v1.FingerprintResponse.inventory:type_name -> kilonova.driver.v1.Inventory
 	16,  // 1: kilonova.driver.v1.FingerprintResponse.cpu:type_name -> kilonova.driver.v1.CPUInfo
-	76,  // 2: kilonova.driver.v1.FingerprintResponse.attributes:type_name -> kilonova.driver.v1.FingerprintResponse.AttributesEntry
+	78,  // 2: kilonova.driver.v1.FingerprintResponse.attributes:type_name -> kilonova.driver.v1.FingerprintResponse.AttributesEntry
 	6,   // 3: kilonova.driver.v1.FingerprintResponse.checks:type_name -> kilonova.driver.v1.HostCheck
 	9,   // 4: kilonova.driver.v1.Inventory.cells:type_name -> kilonova.driver.v1.NUMACell
 	11,  // 5: kilonova.driver.v1.Inventory.devices:type_name -> kilonova.driver.v1.HostDevice
@@ -6243,18 +6417,18 @@ var file_proto_driver_proto_depIdxs = []int32{
 	14,  // 10: kilonova.driver.v1.Placement.cells:type_name -> kilonova.driver.v1.GuestCell
 	15,  // 11: kilonova.driver.v1.Placement.devices:type_name -> kilonova.driver.v1.PlacedDevice
 	19,  // 12: kilonova.driver.v1.InstanceSpec.ref:type_name -> kilonova.driver.v1.InstanceRef
-	77,  // 13: kilonova.driver.v1.InstanceSpec.extra_specs:type_name -> kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
+	79,  // 13: kilonova.driver.v1.InstanceSpec.extra_specs:type_name -> kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
 	23,  // 14: kilonova.driver.v1.InstanceSpec.image:type_name -> kilonova.driver.v1.Image
-	78,  // 15: kilonova.driver.v1.InstanceSpec.metadata:type_name -> kilonova.driver.v1.InstanceSpec.MetadataEntry
+	80,  // 15: kilonova.driver.v1.InstanceSpec.metadata:type_name -> kilonova.driver.v1.InstanceSpec.MetadataEntry
 	24,  // 16: kilonova.driver.v1.InstanceSpec.interfaces:type_name -> kilonova.driver.v1.Interface
 	32,  // 17: kilonova.driver.v1.InstanceSpec.volumes:type_name -> kilonova.driver.v1.Volume
 	22,  // 18: kilonova.driver.v1.InstanceSpec.files:type_name -> kilonova.driver.v1.File
 	13,  // 19: kilonova.driver.v1.InstanceSpec.placement:type_name -> kilonova.driver.v1.Placement
-	79,  // 20: kilonova.driver.v1.InstanceSpec.image_properties:type_name -> kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
+	81,  // 20: kilonova.driver.v1.InstanceSpec.image_properties:type_name -> kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
 	23,  // 21: kilonova.driver.v1.InstanceSpec.kernel:type_name -> kilonova.driver.v1.Image
 	23,  // 22: kilonova.driver.v1.InstanceSpec.ramdisk:type_name -> kilonova.driver.v1.Image
 	21,  // 23: kilonova.driver.v1.InstanceSpec.ephemeral_disks:type_name -> kilonova.driver.v1.EphemeralDisk
-	80,  // 24: kilonova.driver.v1.Image.properties:type_name -> kilonova.driver.v1.Image.PropertiesEntry
+	82,  // 24: kilonova.driver.v1.Image.properties:type_name -> kilonova.driver.v1.Image.PropertiesEntry
 	25,  // 25: kilonova.driver.v1.Interface.tap:type_name -> kilonova.driver.v1.TapInterface
 	26,  // 26: kilonova.driver.v1.Interface.vhost_user:type_name -> kilonova.driver.v1.VhostUserInterface
 	27,  // 27: kilonova.driver.v1.Interface.host_device:type_name -> kilonova.driver.v1.HostDeviceInterface
@@ -6269,157 +6443,159 @@ var file_proto_driver_proto_depIdxs = []int32{
 	37,  // 36: kilonova.driver.v1.Volume.nbd:type_name -> kilonova.driver.v1.NBDVolume
 	38,  // 37: kilonova.driver.v1.Volume.rbd:type_name -> kilonova.driver.v1.RBDVolume
 	39,  // 38: kilonova.driver.v1.Volume.iscsi:type_name -> kilonova.driver.v1.ISCSIVolume
-	40,  // 39: kilonova.driver.v1.Volume.smb:type_name -> kilonova.driver.v1.SMBVolume
-	41,  // 40: kilonova.driver.v1.InstanceStatus.devices:type_name -> kilonova.driver.v1.AttachedDevice
-	42,  // 41: kilonova.driver.v1.InstanceList.instances:type_name -> kilonova.driver.v1.InstanceStatus
-	19,  // 42: kilonova.driver.v1.DestroyRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	19,  // 43: kilonova.driver.v1.StopRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	19,  // 44: kilonova.driver.v1.RebootRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	19,  // 45: kilonova.driver.v1.PasswordRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	19,  // 46: kilonova.driver.v1.VolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	32,  // 47: kilonova.driver.v1.VolumeRequest.volume:type_name -> kilonova.driver.v1.Volume
-	19,  // 48: kilonova.driver.v1.SwapVolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	32,  // 49: kilonova.driver.v1.SwapVolumeRequest.old:type_name -> kilonova.driver.v1.Volume
-	32,  // 50: kilonova.driver.v1.SwapVolumeRequest.new:type_name -> kilonova.driver.v1.Volume
-	19,  // 51: kilonova.driver.v1.ExtendVolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	19,  // 52: kilonova.driver.v1.SnapshotRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	19,  // 53: kilonova.driver.v1.VolumeSnapshotRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	81,  // 54: kilonova.driver.v1.VolumeConnectorResponse.attributes:type_name -> kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
-	19,  // 55: kilonova.driver.v1.ShareRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	19,  // 56: kilonova.driver.v1.InterfaceRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	24,  // 57: kilonova.driver.v1.InterfaceRequest.interface:type_name -> kilonova.driver.v1.Interface
-	19,  // 58: kilonova.driver.v1.MigrateRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	20,  // 59: kilonova.driver.v1.MigrateRequest.spec:type_name -> kilonova.driver.v1.InstanceSpec
-	59,  // 60: kilonova.driver.v1.DiskFiles.files:type_name -> kilonova.driver.v1.DiskFile
-	66,  // 61: kilonova.driver.v1.DiagnosticsResponse.cpus:type_name -> kilonova.driver.v1.CPUTime
-	67,  // 62: kilonova.driver.v1.DiagnosticsResponse.disks:type_name -> kilonova.driver.v1.DiskStats
-	68,  // 63: kilonova.driver.v1.DiagnosticsResponse.nics:type_name -> kilonova.driver.v1.NICStats
-	70,  // 64: kilonova.driver.v1.VolumeUsages.volumes:type_name -> kilonova.driver.v1.VolumeUsageEntry
-	0,   // 65: kilonova.driver.v1.Plugin.Describe:input_type -> kilonova.driver.v1.Empty
-	3,   // 66: kilonova.driver.v1.Driver.Configure:input_type -> kilonova.driver.v1.ConfigureRequest
-	0,   // 67: kilonova.driver.v1.Driver.Capabilities:input_type -> kilonova.driver.v1.Empty
-	0,   // 68: kilonova.driver.v1.Driver.Fingerprint:input_type -> kilonova.driver.v1.Empty
-	0,   // 69: kilonova.driver.v1.Driver.Events:input_type -> kilonova.driver.v1.Empty
-	20,  // 70: kilonova.driver.v1.Driver.Create:input_type -> kilonova.driver.v1.InstanceSpec
-	44,  // 71: kilonova.driver.v1.Driver.Destroy:input_type -> kilonova.driver.v1.DestroyRequest
-	0,   // 72: kilonova.driver.v1.Driver.List:input_type -> kilonova.driver.v1.Empty
-	18,  // 73: kilonova.driver.v1.Driver.Inspect:input_type -> kilonova.driver.v1.InstanceID
-	20,  // 74: kilonova.driver.v1.Driver.Recover:input_type -> kilonova.driver.v1.InstanceSpec
-	20,  // 75: kilonova.driver.v1.Driver.Rebuild:input_type -> kilonova.driver.v1.InstanceSpec
-	20,  // 76: kilonova.driver.v1.Driver.Resize:input_type -> kilonova.driver.v1.InstanceSpec
-	20,  // 77: kilonova.driver.v1.Driver.RevertResize:input_type -> kilonova.driver.v1.InstanceSpec
-	19,  // 78: kilonova.driver.v1.Driver.ConfirmResize:input_type -> kilonova.driver.v1.InstanceRef
-	20,  // 79: kilonova.driver.v1.Driver.Redefine:input_type -> kilonova.driver.v1.InstanceSpec
-	20,  // 80: kilonova.driver.v1.Driver.Rescue:input_type -> kilonova.driver.v1.InstanceSpec
-	19,  // 81: kilonova.driver.v1.Driver.Unrescue:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 82: kilonova.driver.v1.Driver.Start:input_type -> kilonova.driver.v1.InstanceRef
-	45,  // 83: kilonova.driver.v1.Driver.Stop:input_type -> kilonova.driver.v1.StopRequest
-	46,  // 84: kilonova.driver.v1.Driver.Reboot:input_type -> kilonova.driver.v1.RebootRequest
-	19,  // 85: kilonova.driver.v1.Driver.Pause:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 86: kilonova.driver.v1.Driver.Unpause:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 87: kilonova.driver.v1.Driver.Suspend:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 88: kilonova.driver.v1.Driver.Resume:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 89: kilonova.driver.v1.Driver.TriggerCrashDump:input_type -> kilonova.driver.v1.InstanceRef
-	47,  // 90: kilonova.driver.v1.Driver.SetAdminPassword:input_type -> kilonova.driver.v1.PasswordRequest
-	19,  // 91: kilonova.driver.v1.Driver.Quiesce:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 92: kilonova.driver.v1.Driver.Unquiesce:input_type -> kilonova.driver.v1.InstanceRef
-	48,  // 93: kilonova.driver.v1.Driver.AttachVolume:input_type -> kilonova.driver.v1.VolumeRequest
-	48,  // 94: kilonova.driver.v1.Driver.DetachVolume:input_type -> kilonova.driver.v1.VolumeRequest
-	49,  // 95: kilonova.driver.v1.Driver.SwapVolume:input_type -> kilonova.driver.v1.SwapVolumeRequest
-	50,  // 96: kilonova.driver.v1.Driver.ExtendVolume:input_type -> kilonova.driver.v1.ExtendVolumeRequest
-	51,  // 97: kilonova.driver.v1.Driver.Snapshot:input_type -> kilonova.driver.v1.SnapshotRequest
-	52,  // 98: kilonova.driver.v1.Driver.VolumeSnapshotCreate:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
-	52,  // 99: kilonova.driver.v1.Driver.VolumeSnapshotDelete:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
-	0,   // 100: kilonova.driver.v1.Driver.VolumeConnector:input_type -> kilonova.driver.v1.Empty
-	54,  // 101: kilonova.driver.v1.Driver.MountShare:input_type -> kilonova.driver.v1.ShareRequest
-	54,  // 102: kilonova.driver.v1.Driver.UnmountShare:input_type -> kilonova.driver.v1.ShareRequest
-	55,  // 103: kilonova.driver.v1.Driver.AttachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
-	55,  // 104: kilonova.driver.v1.Driver.DetachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
-	55,  // 105: kilonova.driver.v1.Driver.UpdateInterface:input_type -> kilonova.driver.v1.InterfaceRequest
-	56,  // 106: kilonova.driver.v1.Driver.CheckMigrateDestination:input_type -> kilonova.driver.v1.MigrateRequest
-	56,  // 107: kilonova.driver.v1.Driver.CheckMigrateSource:input_type -> kilonova.driver.v1.MigrateRequest
-	56,  // 108: kilonova.driver.v1.Driver.PrepareMigration:input_type -> kilonova.driver.v1.MigrateRequest
-	56,  // 109: kilonova.driver.v1.Driver.LiveMigrate:input_type -> kilonova.driver.v1.MigrateRequest
-	19,  // 110: kilonova.driver.v1.Driver.ForceCompleteMigration:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 111: kilonova.driver.v1.Driver.AbortMigration:input_type -> kilonova.driver.v1.InstanceRef
-	56,  // 112: kilonova.driver.v1.Driver.FinishMigration:input_type -> kilonova.driver.v1.MigrateRequest
-	56,  // 113: kilonova.driver.v1.Driver.RollbackMigration:input_type -> kilonova.driver.v1.MigrateRequest
-	56,  // 114: kilonova.driver.v1.Driver.ExportDisks:input_type -> kilonova.driver.v1.MigrateRequest
-	56,  // 115: kilonova.driver.v1.Driver.ImportDisks:input_type -> kilonova.driver.v1.MigrateRequest
-	61,  // 116: kilonova.driver.v1.Driver.ConsoleOutput:input_type -> kilonova.driver.v1.ConsoleOutputRequest
-	63,  // 117: kilonova.driver.v1.Driver.ConsoleEndpoint:input_type -> kilonova.driver.v1.ConsoleEndpointRequest
-	19,  // 118: kilonova.driver.v1.Driver.Diagnostics:input_type -> kilonova.driver.v1.InstanceRef
-	0,   // 119: kilonova.driver.v1.Driver.VolumeUsage:input_type -> kilonova.driver.v1.Empty
-	0,   // 120: kilonova.driver.v1.Driver.HostStats:input_type -> kilonova.driver.v1.Empty
-	18,  // 121: kilonova.driver.v1.Driver.BackingFiles:input_type -> kilonova.driver.v1.InstanceID
-	74,  // 122: kilonova.driver.v1.Driver.HostPower:input_type -> kilonova.driver.v1.HostPowerRequest
-	75,  // 123: kilonova.driver.v1.Driver.HostMaintenance:input_type -> kilonova.driver.v1.HostMaintenanceRequest
-	73,  // 124: kilonova.driver.v1.Driver.SetLease:input_type -> kilonova.driver.v1.LeaseRequest
-	1,   // 125: kilonova.driver.v1.Plugin.Describe:output_type -> kilonova.driver.v1.PluginDescription
-	0,   // 126: kilonova.driver.v1.Driver.Configure:output_type -> kilonova.driver.v1.Empty
-	4,   // 127: kilonova.driver.v1.Driver.Capabilities:output_type -> kilonova.driver.v1.CapabilitiesResponse
-	5,   // 128: kilonova.driver.v1.Driver.Fingerprint:output_type -> kilonova.driver.v1.FingerprintResponse
-	17,  // 129: kilonova.driver.v1.Driver.Events:output_type -> kilonova.driver.v1.Event
-	42,  // 130: kilonova.driver.v1.Driver.Create:output_type -> kilonova.driver.v1.InstanceStatus
-	0,   // 131: kilonova.driver.v1.Driver.Destroy:output_type -> kilonova.driver.v1.Empty
-	43,  // 132: kilonova.driver.v1.Driver.List:output_type -> kilonova.driver.v1.InstanceList
-	42,  // 133: kilonova.driver.v1.Driver.Inspect:output_type -> kilonova.driver.v1.InstanceStatus
-	42,  // 134: kilonova.driver.v1.Driver.Recover:output_type -> kilonova.driver.v1.InstanceStatus
-	42,  // 135: kilonova.driver.v1.Driver.Rebuild:output_type -> kilonova.driver.v1.InstanceStatus
-	0,   // 136: kilonova.driver.v1.Driver.Resize:output_type -> kilonova.driver.v1.Empty
-	0,   // 137: kilonova.driver.v1.Driver.RevertResize:output_type -> kilonova.driver.v1.Empty
-	0,   // 138: kilonova.driver.v1.Driver.ConfirmResize:output_type -> kilonova.driver.v1.Empty
-	0,   // 139: kilonova.driver.v1.Driver.Redefine:output_type -> kilonova.driver.v1.Empty
-	0,   // 140: kilonova.driver.v1.Driver.Rescue:output_type -> kilonova.driver.v1.Empty
-	0,   // 141: kilonova.driver.v1.Driver.Unrescue:output_type -> kilonova.driver.v1.Empty
-	0,   // 142: kilonova.driver.v1.Driver.Start:output_type -> kilonova.driver.v1.Empty
-	0,   // 143: kilonova.driver.v1.Driver.Stop:output_type -> kilonova.driver.v1.Empty
-	0,   // 144: kilonova.driver.v1.Driver.Reboot:output_type -> kilonova.driver.v1.Empty
-	0,   // 145: kilonova.driver.v1.Driver.Pause:output_type -> kilonova.driver.v1.Empty
-	0,   // 146: kilonova.driver.v1.Driver.Unpause:output_type -> kilonova.driver.v1.Empty
-	0,   // 147: kilonova.driver.v1.Driver.Suspend:output_type -> kilonova.driver.v1.Empty
-	0,   // 148: kilonova.driver.v1.Driver.Resume:output_type -> kilonova.driver.v1.Empty
-	0,   // 149: kilonova.driver.v1.Driver.TriggerCrashDump:output_type -> kilonova.driver.v1.Empty
-	0,   // 150: kilonova.driver.v1.Driver.SetAdminPassword:output_type -> kilonova.driver.v1.Empty
-	0,   // 151: kilonova.driver.v1.Driver.Quiesce:output_type -> kilonova.driver.v1.Empty
-	0,   // 152: kilonova.driver.v1.Driver.Unquiesce:output_type -> kilonova.driver.v1.Empty
-	41,  // 153: kilonova.driver.v1.Driver.AttachVolume:output_type -> kilonova.driver.v1.AttachedDevice
-	0,   // 154: kilonova.driver.v1.Driver.DetachVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 155: kilonova.driver.v1.Driver.SwapVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 156: kilonova.driver.v1.Driver.ExtendVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 157: kilonova.driver.v1.Driver.Snapshot:output_type -> kilonova.driver.v1.Empty
-	0,   // 158: kilonova.driver.v1.Driver.VolumeSnapshotCreate:output_type -> kilonova.driver.v1.Empty
-	0,   // 159: kilonova.driver.v1.Driver.VolumeSnapshotDelete:output_type -> kilonova.driver.v1.Empty
-	53,  // 160: kilonova.driver.v1.Driver.VolumeConnector:output_type -> kilonova.driver.v1.VolumeConnectorResponse
-	0,   // 161: kilonova.driver.v1.Driver.MountShare:output_type -> kilonova.driver.v1.Empty
-	0,   // 162: kilonova.driver.v1.Driver.UnmountShare:output_type -> kilonova.driver.v1.Empty
-	41,  // 163: kilonova.driver.v1.Driver.AttachInterface:output_type -> kilonova.driver.v1.AttachedDevice
-	0,   // 164: kilonova.driver.v1.Driver.DetachInterface:output_type -> kilonova.driver.v1.Empty
-	0,   // 165: kilonova.driver.v1.Driver.UpdateInterface:output_type -> kilonova.driver.v1.Empty
-	57,  // 166: kilonova.driver.v1.Driver.CheckMigrateDestination:output_type -> kilonova.driver.v1.MigrateCheck
-	57,  // 167: kilonova.driver.v1.Driver.CheckMigrateSource:output_type -> kilonova.driver.v1.MigrateCheck
-	0,   // 168: kilonova.driver.v1.Driver.PrepareMigration:output_type -> kilonova.driver.v1.Empty
-	58,  // 169: kilonova.driver.v1.Driver.LiveMigrate:output_type -> kilonova.driver.v1.MigrateProgress
-	0,   // 170: kilonova.driver.v1.Driver.ForceCompleteMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 171: kilonova.driver.v1.Driver.AbortMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 172: kilonova.driver.v1.Driver.FinishMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 173: kilonova.driver.v1.Driver.RollbackMigration:output_type -> kilonova.driver.v1.Empty
-	60,  // 174: kilonova.driver.v1.Driver.ExportDisks:output_type -> kilonova.driver.v1.DiskFiles
-	0,   // 175: kilonova.driver.v1.Driver.ImportDisks:output_type -> kilonova.driver.v1.Empty
-	62,  // 176: kilonova.driver.v1.Driver.ConsoleOutput:output_type -> kilonova.driver.v1.ConsoleOutputResponse
-	64,  // 177: kilonova.driver.v1.Driver.ConsoleEndpoint:output_type -> kilonova.driver.v1.ConsoleEndpointResponse
-	65,  // 178: kilonova.driver.v1.Driver.Diagnostics:output_type -> kilonova.driver.v1.DiagnosticsResponse
-	69,  // 179: kilonova.driver.v1.Driver.VolumeUsage:output_type -> kilonova.driver.v1.VolumeUsages
-	72,  // 180: kilonova.driver.v1.Driver.HostStats:output_type -> kilonova.driver.v1.HostStatsResponse
-	71,  // 181: kilonova.driver.v1.Driver.BackingFiles:output_type -> kilonova.driver.v1.FilePaths
-	0,   // 182: kilonova.driver.v1.Driver.HostPower:output_type -> kilonova.driver.v1.Empty
-	0,   // 183: kilonova.driver.v1.Driver.HostMaintenance:output_type -> kilonova.driver.v1.Empty
-	0,   // 184: kilonova.driver.v1.Driver.SetLease:output_type -> kilonova.driver.v1.Empty
-	125, // [125:185] is the sub-list for method output_type
-	65,  // [65:125] is the sub-list for method input_type
-	65,  // [65:65] is the sub-list for extension type_name
-	65,  // [65:65] is the sub-list for extension extendee
-	0,   // [0:65] is the sub-list for field type_name
+	42,  // 39: kilonova.driver.v1.Volume.smb:type_name -> kilonova.driver.v1.SMBVolume
+	41,  // 40: kilonova.driver.v1.Volume.nfs:type_name -> kilonova.driver.v1.NFSVolume
+	40,  // 41: kilonova.driver.v1.ISCSIVolume.paths:type_name -> kilonova.driver.v1.ISCSIPath
+	43,  // 42: kilonova.driver.v1.InstanceStatus.devices:type_name -> kilonova.driver.v1.AttachedDevice
+	44,  // 43: kilonova.driver.v1.InstanceList.instances:type_name -> kilonova.driver.v1.InstanceStatus
+	19,  // 44: kilonova.driver.v1.DestroyRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	19,  // 45: kilonova.driver.v1.StopRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	19,  // 46: kilonova.driver.v1.RebootRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	19,  // 47: kilonova.driver.v1.PasswordRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	19,  // 48: kilonova.driver.v1.VolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	32,  // 49: kilonova.driver.v1.VolumeRequest.volume:type_name -> kilonova.driver.v1.Volume
+	19,  // 50: kilonova.driver.v1.SwapVolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	32,  // 51: kilonova.driver.v1.SwapVolumeRequest.old:type_name -> kilonova.driver.v1.Volume
+	32,  // 52: kilonova.driver.v1.SwapVolumeRequest.new:type_name -> kilonova.driver.v1.Volume
+	19,  // 53: kilonova.driver.v1.ExtendVolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	19,  // 54: kilonova.driver.v1.SnapshotRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	19,  // 55: kilonova.driver.v1.VolumeSnapshotRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	83,  // 56: kilonova.driver.v1.VolumeConnectorResponse.attributes:type_name -> kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
+	19,  // 57: kilonova.driver.v1.ShareRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	19,  // 58: kilonova.driver.v1.InterfaceRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	24,  // 59: kilonova.driver.v1.InterfaceRequest.interface:type_name -> kilonova.driver.v1.Interface
+	19,  // 60: kilonova.driver.v1.MigrateRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	20,  // 61: kilonova.driver.v1.MigrateRequest.spec:type_name -> kilonova.driver.v1.InstanceSpec
+	61,  // 62: kilonova.driver.v1.DiskFiles.files:type_name -> kilonova.driver.v1.DiskFile
+	68,  // 63: kilonova.driver.v1.DiagnosticsResponse.cpus:type_name -> kilonova.driver.v1.CPUTime
+	69,  // 64: kilonova.driver.v1.DiagnosticsResponse.disks:type_name -> kilonova.driver.v1.DiskStats
+	70,  // 65: kilonova.driver.v1.DiagnosticsResponse.nics:type_name -> kilonova.driver.v1.NICStats
+	72,  // 66: kilonova.driver.v1.VolumeUsages.volumes:type_name -> kilonova.driver.v1.VolumeUsageEntry
+	0,   // 67: kilonova.driver.v1.Plugin.Describe:input_type -> kilonova.driver.v1.Empty
+	3,   // 68: kilonova.driver.v1.Driver.Configure:input_type -> kilonova.driver.v1.ConfigureRequest
+	0,   // 69: kilonova.driver.v1.Driver.Capabilities:input_type -> kilonova.driver.v1.Empty
+	0,   // 70: kilonova.driver.v1.Driver.Fingerprint:input_type -> kilonova.driver.v1.Empty
+	0,   // 71: kilonova.driver.v1.Driver.Events:input_type -> kilonova.driver.v1.Empty
+	20,  // 72: kilonova.driver.v1.Driver.Create:input_type -> kilonova.driver.v1.InstanceSpec
+	46,  // 73: kilonova.driver.v1.Driver.Destroy:input_type -> kilonova.driver.v1.DestroyRequest
+	0,   // 74: kilonova.driver.v1.Driver.List:input_type -> kilonova.driver.v1.Empty
+	18,  // 75: kilonova.driver.v1.Driver.Inspect:input_type -> kilonova.driver.v1.InstanceID
+	20,  // 76: kilonova.driver.v1.Driver.Recover:input_type -> kilonova.driver.v1.InstanceSpec
+	20,  // 77: kilonova.driver.v1.Driver.Rebuild:input_type -> kilonova.driver.v1.InstanceSpec
+	20,  // 78: kilonova.driver.v1.Driver.Resize:input_type -> kilonova.driver.v1.InstanceSpec
+	20,  // 79: kilonova.driver.v1.Driver.RevertResize:input_type -> kilonova.driver.v1.InstanceSpec
+	19,  // 80: kilonova.driver.v1.Driver.ConfirmResize:input_type -> kilonova.driver.v1.InstanceRef
+	20,  // 81: kilonova.driver.v1.Driver.Redefine:input_type -> kilonova.driver.v1.InstanceSpec
+	20,  // 82: kilonova.driver.v1.Driver.Rescue:input_type -> kilonova.driver.v1.InstanceSpec
+	19,  // 83: kilonova.driver.v1.Driver.Unrescue:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 84: kilonova.driver.v1.Driver.Start:input_type -> kilonova.driver.v1.InstanceRef
+	47,  // 85: kilonova.driver.v1.Driver.Stop:input_type -> kilonova.driver.v1.StopRequest
+	48,  // 86: kilonova.driver.v1.Driver.Reboot:input_type -> kilonova.driver.v1.RebootRequest
+	19,  // 87: kilonova.driver.v1.Driver.Pause:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 88: kilonova.driver.v1.Driver.Unpause:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 89: kilonova.driver.v1.Driver.Suspend:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 90: kilonova.driver.v1.Driver.Resume:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 91: kilonova.driver.v1.Driver.TriggerCrashDump:input_type -> kilonova.driver.v1.InstanceRef
+	49,  // 92: kilonova.driver.v1.Driver.SetAdminPassword:input_type -> kilonova.driver.v1.PasswordRequest
+	19,  // 93: kilonova.driver.v1.Driver.Quiesce:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 94: kilonova.driver.v1.Driver.Unquiesce:input_type -> kilonova.driver.v1.InstanceRef
+	50,  // 95: kilonova.driver.v1.Driver.AttachVolume:input_type -> kilonova.driver.v1.VolumeRequest
+	50,  // 96: kilonova.driver.v1.Driver.DetachVolume:input_type -> kilonova.driver.v1.VolumeRequest
+	51,  // 97: kilonova.driver.v1.Driver.SwapVolume:input_type -> kilonova.driver.v1.SwapVolumeRequest
+	52,  // 98: kilonova.driver.v1.Driver.ExtendVolume:input_type -> kilonova.driver.v1.ExtendVolumeRequest
+	53,  // 99: kilonova.driver.v1.Driver.Snapshot:input_type -> kilonova.driver.v1.SnapshotRequest
+	54,  // 100: kilonova.driver.v1.Driver.VolumeSnapshotCreate:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
+	54,  // 101: kilonova.driver.v1.Driver.VolumeSnapshotDelete:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
+	0,   // 102: kilonova.driver.v1.Driver.VolumeConnector:input_type -> kilonova.driver.v1.Empty
+	56,  // 103: kilonova.driver.v1.Driver.MountShare:input_type -> kilonova.driver.v1.ShareRequest
+	56,  // 104: kilonova.driver.v1.Driver.UnmountShare:input_type -> kilonova.driver.v1.ShareRequest
+	57,  // 105: kilonova.driver.v1.Driver.AttachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
+	57,  // 106: kilonova.driver.v1.Driver.DetachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
+	57,  // 107: kilonova.driver.v1.Driver.UpdateInterface:input_type -> kilonova.driver.v1.InterfaceRequest
+	58,  // 108: kilonova.driver.v1.Driver.CheckMigrateDestination:input_type -> kilonova.driver.v1.MigrateRequest
+	58,  // 109: kilonova.driver.v1.Driver.CheckMigrateSource:input_type -> kilonova.driver.v1.MigrateRequest
+	58,  // 110: kilonova.driver.v1.Driver.PrepareMigration:input_type -> kilonova.driver.v1.MigrateRequest
+	58,  // 111: kilonova.driver.v1.Driver.LiveMigrate:input_type -> kilonova.driver.v1.MigrateRequest
+	19,  // 112: kilonova.driver.v1.Driver.ForceCompleteMigration:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 113: kilonova.driver.v1.Driver.AbortMigration:input_type -> kilonova.driver.v1.InstanceRef
+	58,  // 114: kilonova.driver.v1.Driver.FinishMigration:input_type -> kilonova.driver.v1.MigrateRequest
+	58,  // 115: kilonova.driver.v1.Driver.RollbackMigration:input_type -> kilonova.driver.v1.MigrateRequest
+	58,  // 116: kilonova.driver.v1.Driver.ExportDisks:input_type -> kilonova.driver.v1.MigrateRequest
+	58,  // 117: kilonova.driver.v1.Driver.ImportDisks:input_type -> kilonova.driver.v1.MigrateRequest
+	63,  // 118: kilonova.driver.v1.Driver.ConsoleOutput:input_type -> kilonova.driver.v1.ConsoleOutputRequest
+	65,  // 119: kilonova.driver.v1.Driver.ConsoleEndpoint:input_type -> kilonova.driver.v1.ConsoleEndpointRequest
+	19,  // 120: kilonova.driver.v1.Driver.Diagnostics:input_type -> kilonova.driver.v1.InstanceRef
+	0,   // 121: kilonova.driver.v1.Driver.VolumeUsage:input_type -> kilonova.driver.v1.Empty
+	0,   // 122: kilonova.driver.v1.Driver.HostStats:input_type -> kilonova.driver.v1.Empty
+	18,  // 123: kilonova.driver.v1.Driver.BackingFiles:input_type -> kilonova.driver.v1.InstanceID
+	76,  // 124: kilonova.driver.v1.Driver.HostPower:input_type -> kilonova.driver.v1.HostPowerRequest
+	77,  // 125: kilonova.driver.v1.Driver.HostMaintenance:input_type -> kilonova.driver.v1.HostMaintenanceRequest
+	75,  // 126: kilonova.driver.v1.Driver.SetLease:input_type -> kilonova.driver.v1.LeaseRequest
+	1,   // 127: kilonova.driver.v1.Plugin.Describe:output_type -> kilonova.driver.v1.PluginDescription
+	0,   // 128: kilonova.driver.v1.Driver.Configure:output_type -> kilonova.driver.v1.Empty
+	4,   // 129: kilonova.driver.v1.Driver.Capabilities:output_type -> kilonova.driver.v1.CapabilitiesResponse
+	5,   // 130: kilonova.driver.v1.Driver.Fingerprint:output_type -> kilonova.driver.v1.FingerprintResponse
+	17,  // 131: kilonova.driver.v1.Driver.Events:output_type -> kilonova.driver.v1.Event
+	44,  // 132: kilonova.driver.v1.Driver.Create:output_type -> kilonova.driver.v1.InstanceStatus
+	0,   // 133: kilonova.driver.v1.Driver.Destroy:output_type -> kilonova.driver.v1.Empty
+	45,  // 134: kilonova.driver.v1.Driver.List:output_type -> kilonova.driver.v1.InstanceList
+	44,  // 135: kilonova.driver.v1.Driver.Inspect:output_type -> kilonova.driver.v1.InstanceStatus
+	44,  // 136: kilonova.driver.v1.Driver.Recover:output_type -> kilonova.driver.v1.InstanceStatus
+	44,  // 137: kilonova.driver.v1.Driver.Rebuild:output_type -> kilonova.driver.v1.InstanceStatus
+	0,   // 138: kilonova.driver.v1.Driver.Resize:output_type -> kilonova.driver.v1.Empty
+	0,   // 139: kilonova.driver.v1.Driver.RevertResize:output_type -> kilonova.driver.v1.Empty
+	0,   // 140: kilonova.driver.v1.Driver.ConfirmResize:output_type -> kilonova.driver.v1.Empty
+	0,   // 141: kilonova.driver.v1.Driver.Redefine:output_type -> kilonova.driver.v1.Empty
+	0,   // 142: kilonova.driver.v1.Driver.Rescue:output_type -> kilonova.driver.v1.Empty
+	0,   // 143: kilonova.driver.v1.Driver.Unrescue:output_type -> kilonova.driver.v1.Empty
+	0,   // 144: kilonova.driver.v1.Driver.Start:output_type -> kilonova.driver.v1.Empty
+	0,   // 145: kilonova.driver.v1.Driver.Stop:output_type -> kilonova.driver.v1.Empty
+	0,   // 146: kilonova.driver.v1.Driver.Reboot:output_type -> kilonova.driver.v1.Empty
+	0,   // 147: kilonova.driver.v1.Driver.Pause:output_type -> kilonova.driver.v1.Empty
+	0,   // 148: kilonova.driver.v1.Driver.Unpause:output_type -> kilonova.driver.v1.Empty
+	0,   // 149: kilonova.driver.v1.Driver.Suspend:output_type -> kilonova.driver.v1.Empty
+	0,   // 150: kilonova.driver.v1.Driver.Resume:output_type -> kilonova.driver.v1.Empty
+	0,   // 151: kilonova.driver.v1.Driver.TriggerCrashDump:output_type -> kilonova.driver.v1.Empty
+	0,   // 152: kilonova.driver.v1.Driver.SetAdminPassword:output_type -> kilonova.driver.v1.Empty
+	0,   // 153: kilonova.driver.v1.Driver.Quiesce:output_type -> kilonova.driver.v1.Empty
+	0,   // 154: kilonova.driver.v1.Driver.Unquiesce:output_type -> kilonova.driver.v1.Empty
+	43,  // 155: kilonova.driver.v1.Driver.AttachVolume:output_type -> kilonova.driver.v1.AttachedDevice
+	0,   // 156: kilonova.driver.v1.Driver.DetachVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 157: kilonova.driver.v1.Driver.SwapVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 158: kilonova.driver.v1.Driver.ExtendVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 159: kilonova.driver.v1.Driver.Snapshot:output_type -> kilonova.driver.v1.Empty
+	0,   // 160: kilonova.driver.v1.Driver.VolumeSnapshotCreate:output_type -> kilonova.driver.v1.Empty
+	0,   // 161: kilonova.driver.v1.Driver.VolumeSnapshotDelete:output_type -> kilonova.driver.v1.Empty
+	55,  // 162: kilonova.driver.v1.Driver.VolumeConnector:output_type -> kilonova.driver.v1.VolumeConnectorResponse
+	0,   // 163: kilonova.driver.v1.Driver.MountShare:output_type -> kilonova.driver.v1.Empty
+	0,   // 164: kilonova.driver.v1.Driver.UnmountShare:output_type -> kilonova.driver.v1.Empty
+	43,  // 165: kilonova.driver.v1.Driver.AttachInterface:output_type -> kilonova.driver.v1.AttachedDevice
+	0,   // 166: kilonova.driver.v1.Driver.DetachInterface:output_type -> kilonova.driver.v1.Empty
+	0,   // 167: kilonova.driver.v1.Driver.UpdateInterface:output_type -> kilonova.driver.v1.Empty
+	59,  // 168: kilonova.driver.v1.Driver.CheckMigrateDestination:output_type -> kilonova.driver.v1.MigrateCheck
+	59,  // 169: kilonova.driver.v1.Driver.CheckMigrateSource:output_type -> kilonova.driver.v1.MigrateCheck
+	0,   // 170: kilonova.driver.v1.Driver.PrepareMigration:output_type -> kilonova.driver.v1.Empty
+	60,  // 171: kilonova.driver.v1.Driver.LiveMigrate:output_type -> kilonova.driver.v1.MigrateProgress
+	0,   // 172: kilonova.driver.v1.Driver.ForceCompleteMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 173: kilonova.driver.v1.Driver.AbortMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 174: kilonova.driver.v1.Driver.FinishMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 175: kilonova.driver.v1.Driver.RollbackMigration:output_type -> kilonova.driver.v1.Empty
+	62,  // 176: kilonova.driver.v1.Driver.ExportDisks:output_type -> kilonova.driver.v1.DiskFiles
+	0,   // 177: kilonova.driver.v1.Driver.ImportDisks:output_type -> kilonova.driver.v1.Empty
+	64,  // 178: kilonova.driver.v1.Driver.ConsoleOutput:output_type -> kilonova.driver.v1.ConsoleOutputResponse
+	66,  // 179: kilonova.driver.v1.Driver.ConsoleEndpoint:output_type -> kilonova.driver.v1.ConsoleEndpointResponse
+	67,  // 180: kilonova.driver.v1.Driver.Diagnostics:output_type -> kilonova.driver.v1.DiagnosticsResponse
+	71,  // 181: kilonova.driver.v1.Driver.VolumeUsage:output_type -> kilonova.driver.v1.VolumeUsages
+	74,  // 182: kilonova.driver.v1.Driver.HostStats:output_type -> kilonova.driver.v1.HostStatsResponse
+	73,  // 183: kilonova.driver.v1.Driver.BackingFiles:output_type -> kilonova.driver.v1.FilePaths
+	0,   // 184: kilonova.driver.v1.Driver.HostPower:output_type -> kilonova.driver.v1.Empty
+	0,   // 185: kilonova.driver.v1.Driver.HostMaintenance:output_type -> kilonova.driver.v1.Empty
+	0,   // 186: kilonova.driver.v1.Driver.SetLease:output_type -> kilonova.driver.v1.Empty
+	127, // [127:187] is the sub-list for method output_type
+	67,  // [67:127] is the sub-list for method input_type
+	67,  // [67:67] is the sub-list for extension type_name
+	67,  // [67:67] is the sub-list for extension extendee
+	0,   // [0:67] is the sub-list for field type_name
 }
 
 func init() { file_proto_driver_proto_init() }
@@ -6442,6 +6618,7 @@ func file_proto_driver_proto_init() {
 		(*Volume_Rbd)(nil),
 		(*Volume_Iscsi)(nil),
 		(*Volume_Smb)(nil),
+		(*Volume_Nfs)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -6449,7 +6626,7 @@ func file_proto_driver_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_driver_proto_rawDesc), len(file_proto_driver_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   82,
+			NumMessages:   84,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

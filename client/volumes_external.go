@@ -36,7 +36,7 @@ func (g guestVolumes) Disk(ctx context.Context, d *volumes.GuestDisk) (*driver.V
 	if d.External == "" {
 		return g.Agent.Disk(ctx, d)
 	}
-	connector, err := g.connector(ctx)
+	connector, multipath, err := g.connector(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -48,8 +48,9 @@ func (g guestVolumes) Disk(ctx context.Context, d *volumes.GuestDisk) (*driver.V
 	if r := info.RBD; r != nil {
 		v.RBD = &driver.RBDVolume{Monitors: r.Monitors, Pool: r.Pool, Image: r.Image, User: r.User}
 	} else if i := info.ISCSI; i != nil {
-		v.ISCSI = &driver.ISCSIVolume{Portals: []string{i.Portal}, IQN: i.IQN, LUN: i.LUN, User: i.User,
-			Password: i.Password, Initiator: connector.Initiator}
+		v.ISCSI = iscsiVolume(i, connector.Initiator, multipath)
+	} else if info.NFS != nil {
+		v.NFS = new(driver.NFSVolume(*info.NFS))
 	} else {
 		v.SMB = new(driver.SMBVolume(*info.SMB))
 	}
@@ -67,22 +68,42 @@ func (g guestVolumes) Disk(ctx context.Context, d *volumes.GuestDisk) (*driver.V
 	return volume.AsDisk(v, &disk), nil
 }
 
+// iscsiVolume converts a connection. With multipath the host logs in, even if there is only one path.
+func iscsiVolume(i *volumes.ISCSIInfo, initiator string, multipath bool) *driver.ISCSIVolume {
+	v := &driver.ISCSIVolume{Portals: []string{i.Portal}, IQN: i.IQN, LUN: i.LUN, User: i.User, Password: i.Password,
+		Initiator: initiator}
+	if !multipath {
+		return v
+	}
+	for _, p := range i.Paths {
+		v.Paths = append(v.Paths, driver.ISCSIPath(p))
+	}
+	if v.Paths == nil {
+		v.Paths = []driver.ISCSIPath{{Portal: i.Portal, IQN: i.IQN, LUN: i.LUN}}
+	}
+	return v
+}
+
 // connector describes the host to the Block Storage service, as far as possible in the driver's words.
-func (g guestVolumes) connector(ctx context.Context) (volumes.Connector, error) {
-	c := volumes.Connector{Host: g.h.cfg.Name, IP: g.h.cfg.External.IP, Initiator: initiatorPrefix + string(g.h.cfg.ID)}
+func (g guestVolumes) connector(ctx context.Context) (c volumes.Connector, multipath bool, err error) {
+	c = volumes.Connector{Host: g.h.cfg.Name, IP: g.h.cfg.External.IP, Initiator: initiatorPrefix + string(g.h.cfg.ID)}
 	own, err := g.h.driver.VolumeConnector(ctx)
 	if errors.Is(err, driver.ErrNotSupported) {
-		return c, nil
+		return c, false, nil
 	} else if err != nil {
-		return c, err
+		return c, false, err
 	}
 	c.Initiator = cmp.Or(own.InitiatorName, c.Initiator)
-	return c, g.h.announceSystem(ctx, connectorSystem{own.Attributes["os_type"], own.Attributes["platform"]})
+	return c, own.Multipath, g.h.announceSystem(ctx,
+		connectorSystem{own.Attributes["os_type"], own.Attributes["platform"], own.Multipath})
 }
 
 // connectorSystem is the operating system in a connector; "" for the default. The leader reads it from the
 // attributes of the host.
-type connectorSystem struct{ osType, platform string }
+type connectorSystem struct {
+	osType, platform string
+	multipath        bool
+}
 
 // addTo returns the attributes with the system.
 func (s connectorSystem) addTo(attributes map[string]string) map[string]string {
@@ -90,6 +111,9 @@ func (s connectorSystem) addTo(attributes map[string]string) map[string]string {
 		return attributes
 	}
 	all := map[string]string{volumes.AttributeOSType: s.osType, volumes.AttributePlatform: s.platform}
+	if s.multipath {
+		all[volumes.AttributeMultipath] = "true"
+	}
 	maps.Copy(all, attributes)
 	return all
 }
@@ -116,8 +140,8 @@ func (g guestVolumes) awaitConnection(ctx context.Context, d *volumes.GuestDisk,
 	for pause := minRetry; ; pause = min(pause+minRetry, 2*time.Second) {
 		info, err := call[volumes.ConnectionInfo](ctx, g.h.c, "Volume.Connect", &volumes.ExternalConnectRequest{
 			HostSession: volumes.HostSession{HostID: g.h.cfg.ID, Epoch: g.h.currentEpoch()}, ID: d.External,
-			Connector: connector, Target: d.SwapTarget})
-		if err != nil && !transient(err) || err == nil && (info.RBD != nil || info.ISCSI != nil || info.SMB != nil) {
+			Connector: connector, Target: d.SwapTarget, KnowsNFS: true})
+		if err != nil && !transient(err) || err == nil && info.Made() {
 			return info, err
 		}
 		if !sleep(ctx, pause) {

@@ -37,11 +37,12 @@ func TestCephKey(t *testing.T) {
 func TestExternalVolumesFitTheDriver(t *testing.T) {
 	t.Parallel()
 	w, n := steadyWorld(t), newNode(t, "a")
-	n.script(t, `,"volume_kinds":["iscsi","smb"]`)
+	n.script(t, `,"volume_kinds":["iscsi","smb","nfs"]`)
 	n.drv.connector = map[string]string{"os_type": "win32", "platform": "AMD64"}
 	smb := volumes.SMBInfo{Share: `\\files\v`, File: "v.vhdx", Format: "vhdx", User: "u", Password: "s3cret"}
 	w.front.mu.Lock()
 	w.front.connections = map[structs.AttachmentID]volumes.ConnectionInfo{"smb": {SMB: &smb},
+		"nfs":   {NFS: &volumes.NFSInfo{Server: "files"}},
 		"iscsi": {ISCSI: &volumes.ISCSIInfo{}}, "rbd": {RBD: &volumes.RBDInfo{User: "cinder"}}}
 	w.front.mu.Unlock()
 	h := w.agent(n).hosts[n.id]
@@ -55,8 +56,20 @@ func TestExternalVolumesFitTheDriver(t *testing.T) {
 	v, err = disk("iscsi")
 	require.NoError(t, err)
 	require.Equal(t, "iqn.2026-01.fake:a", v.ISCSI.Initiator)
+	v, err = disk("nfs")
+	require.NoError(t, err)
+	require.Equal(t, "files", v.NFS.Server)
 	_, err = disk("rbd")
-	require.ErrorContains(t, err, "is reached by rbd, which the driver fake cannot attach (it has [iscsi smb])")
+	require.ErrorContains(t, err, "is reached by rbd, which the driver fake cannot attach (it has [iscsi smb nfs])")
+}
+
+func TestOnlyMultipathHostsGetPaths(t *testing.T) {
+	t.Parallel()
+	info := &volumes.ISCSIInfo{Portal: "a:3260", IQN: "x", LUN: 1}
+	require.Equal(t, []driver.ISCSIPath{{Portal: "a:3260", IQN: "x", LUN: 1}}, iscsiVolume(info, "", true).Paths)
+	info.Paths = []volumes.ISCSIPath{{Portal: "a:3260"}, {Portal: "b:3260"}}
+	require.Equal(t, []driver.ISCSIPath{{Portal: "a:3260"}, {Portal: "b:3260"}}, iscsiVolume(info, "", true).Paths)
+	require.Empty(t, iscsiVolume(info, "", false).Paths)
 }
 
 // VolumeConnector adds the attributes of the test.

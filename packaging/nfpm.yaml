@@ -51,8 +51,8 @@ overrides:
   deb:
     depends: [systemd, kmod, ca-certificates]
     recommends: [libvirt-daemon-system, qemu-system-x86, qemu-utils, ovmf]
-    suggests: [qemu-block-extra, swtpm-tools, python3-openstackclient]
+    suggests: [qemu-block-extra, swtpm-tools, python3-openstackclient, open-iscsi, multipath-tools]
   rpm:
     depends: [systemd, kmod, ca-certificates]
     recommends: [libvirt-daemon-kvm, qemu-img, edk2-ovmf, kernel-modules-extra]
-    suggests: [swtpm-tools]
+    suggests: [swtpm-tools, iscsi-initiator-utils, device-mapper-multipath]

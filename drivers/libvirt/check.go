@@ -18,9 +18,9 @@ import (
 )
 
 // Check tests this machine for a configuration, as a running driver does for its fingerprint. It
-// changes nothing, and works with or without such a driver. The checks are libvirt, kvm, security and
-// disk; kvm and security are left out while libvirt does not answer. It may take as long as
-// call_timeout and kvm_probe_timeout together.
+// changes nothing, and works with or without such a driver. The checks are libvirt, kvm, security,
+// disk and, if it is used, multipath; only libvirt and disk remain while libvirt does not answer. It
+// may take as long as call_timeout and kvm_probe_timeout together.
 func Check(ctx context.Context, config *driver.Configuration) []driver.HostCheck {
 	cfg, err := ParseConfig(config)
 	if err = cmp.Or(checkSystem(), err); err != nil {
@@ -55,7 +55,11 @@ func (h *host) checks(ctx context.Context) (checks []driver.HostCheck, healthy b
 		daemon.Passed = false
 		daemon.Text += ", but libvirt-guests is disabled, so a shutdown of the host cuts the power of its guests"
 	}
-	return []driver.HostCheck{daemon, known.kvm, h.checkSecurity(known), disk}, usable && known.kvm.Blocks == ""
+	checks = []driver.HostCheck{daemon, known.kvm, h.checkSecurity(known), disk}
+	if h.cfg.Multipath {
+		checks = append(checks, h.checkMultipath(ctx))
+	}
+	return checks, usable && known.kvm.Blocks == ""
 }
 
 // checkDisk tests that QEMU can reach its directories, and that disks can be made there. The first

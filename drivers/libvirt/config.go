@@ -66,6 +66,8 @@ type Config struct {
 	// CallTimeout is how long libvirtd may take to accept a connection, and to answer an ordinary
 	// call on it; then the connection is dropped. Default: 30s.
 	CallTimeout Duration `json:"call_timeout"`
+	// Multipath has open-iscsi and multipathd connect iSCSI volumes, instead of QEMU.
+	Multipath bool `json:"volume_use_multipath"`
 
 	StorageConfig
 	MigrationConfig

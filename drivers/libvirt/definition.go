@@ -233,21 +233,23 @@ func (h *host) define(ctx context.Context, def definition) (*guest, error) {
 	if err != nil {
 		return nil, driver.Errorf(driver.KindInternal, "write the domain's XML: %v", err)
 	}
-	g, err := h.defineXML(ctx, def.spec.InstanceID, text)
+	g, err := h.defineXML(ctx, def.spec.InstanceID, text, golibvirt.DomainDefineValidate)
 	if err != nil {
 		return nil, err
 	}
 	return g, h.setSecrets(ctx, g.id, "", def.spec.Volumes...)
 }
 
-func (h *host) defineXML(ctx context.Context, id, text string) (*guest, error) {
+// defineXML defines a domain. Do not validate libvirt's own text: for a disk on NFS, that of libvirt 9.0
+// does not fit its schema.
+func (h *host) defineXML(ctx context.Context, id, text string, flags golibvirt.DomainDefineFlags) (*guest, error) {
 	// libvirt replaces a definition of the same uuid without asking whose it is.
 	var foreign *foreignError
 	if _, err := h.findAny(ctx, id); errors.As(err, &foreign) {
 		return nil, conflict("instance %s cannot be made here: %v", id, foreign)
 	}
 	err := do(ctx, h.link, describe("define", id), func(s *session) error {
-		_, err := s.DomainDefineXMLFlags(text, golibvirt.DomainDefineValidate)
+		_, err := s.DomainDefineXMLFlags(text, flags)
 		return err
 	})
 	if err != nil {

@@ -111,7 +111,7 @@ var optional = []string{
 	"ExportDisks", "ExtendVolume", "FinishMigration", "ForceCompleteMigration", "ImportDisks", "LiveMigrate", "Pause",
 	"PrepareMigration", "Quiesce", "Rebuild", "Redefine", "Rescue", "Resize", "Resume", "RevertResize",
 	"RollbackMigration", "SetAdminPassword", "SetLease", "Snapshot", "Suspend", "SwapVolume", "TriggerCrashDump",
-	"Unpause", "Unquiesce", "Unrescue",
+	"Unpause", "Unquiesce", "Unrescue", "VolumeConnector",
 }
 
 // Capabilities says what the driver can do on any host; what depends on the host is in the
@@ -125,6 +125,7 @@ func (d *Driver) Capabilities(context.Context) (*driver.Capabilities, error) {
 		InterfaceKinds: []driver.InterfaceKind{driver.InterfaceTap},
 		VolumeKinds: []driver.VolumeKind{
 			driver.VolumeFile, driver.VolumeBlock, driver.VolumeNBD, driver.VolumeRBD, driver.VolumeISCSI,
+			driver.VolumeNFS,
 		},
 		Traits: []string{"COMPUTE_RESCUE_BFV", "COMPUTE_VOLUME_ATTACH_WITH_TAG", "COMPUTE_VOLUME_MULTI_ATTACH"},
 	}, nil

@@ -16,6 +16,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/hub"
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/iscsi"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 	"github.com/kilonova-cloud/kilonova/plugins/fencing"
 	"github.com/kilonova-cloud/kilonova/plugins/selinux"
@@ -36,6 +37,7 @@ type host struct {
 	known  *knownGuests
 
 	storage     *storage
+	initiator   *iscsi.Initiator
 	credentials credentialFiles
 	unrescued   records  // the definitions of guests from before their rescue
 	departures  records  // of guests whose live migration may have taken them away
@@ -74,7 +76,7 @@ func bareHost(cfg *Config, log hclog.Logger) *host {
 		agents: newSlowLink(cfg), credentials: credentialFiles(filepath.Join(cfg.StateDir, "credentials")),
 		storage: newStorage(cfg), unrescued: records(filepath.Join(cfg.StateDir, "unrescued")),
 		departures: records(filepath.Join(cfg.StateDir, "departures")),
-		cache:      cfg.DiskCache, root: os.DirFS("/"), selinux: selinux.Host,
+		cache:      cfg.DiskCache, root: os.DirFS("/"), selinux: selinux.Host, initiator: newInitiator(cfg),
 		kick: make(chan struct{}, 1), reading: make(chan struct{}, 1),
 	}
 }

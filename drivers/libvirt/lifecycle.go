@@ -217,7 +217,8 @@ func (d *Driver) Destroy(ctx context.Context, req *driver.DestroyRequest) error 
 			return err
 		}
 	}
-	if err := cmp.Or(mdev.Host.Remove(req.InstanceID, nil), h.setSecrets(ctx, req.InstanceID, "")); err != nil {
+	if err := cmp.Or(mdev.Host.Remove(req.InstanceID, nil), h.setSecrets(ctx, req.InstanceID, ""),
+		h.releaseUnits(ctx, req.InstanceID)); err != nil {
 		return err
 	}
 	if err := h.credentials.remove(req.InstanceID); err != nil {
@@ -263,7 +264,8 @@ func (h *host) removeDisks(ctx context.Context, id string) error {
 		err = errors.Join(h.credentials.remove(id), h.unrescued.remove(id), h.departures.remove(id),
 			removeFiles(h.probeFile(id)))
 	}
-	return cmp.Or(fileError(describe("remove the disks of", id), err), h.setSecrets(ctx, id, ""))
+	return cmp.Or(fileError(describe("remove the disks of", id), err), h.setSecrets(ctx, id, ""),
+		h.releaseUnits(ctx, id))
 }
 
 // powerOff ends the hypervisor process. A guest that is off, or gone, is success.

@@ -154,7 +154,7 @@ func (h *host) transferParams(k *handshake, text string, copied []string) ([]gol
 		add(golibvirt.MigrateParamParallelConnections, golibvirt.NewTypedParamValueInt(n))
 	}
 	shared := k.Source.Shared ||
-		slices.ContainsFunc(k.Dest.Volumes, func(v driver.Volume) bool { return v.File != nil })
+		slices.ContainsFunc(k.Dest.Volumes, func(v driver.Volume) bool { return v.File != nil || v.NFS != nil })
 	flags := golibvirt.MigrateLive | golibvirt.MigratePeer2peer | golibvirt.MigratePersistDest |
 		golibvirt.MigrateUndefineSource | golibvirt.MigrateAbortOnError
 	for flag, wanted := range map[golibvirt.DomainMigrateFlags]bool{

@@ -135,7 +135,8 @@ func (h *host) prepareFiles(ctx context.Context, spec *driver.InstanceSpec, s *s
 	return err
 }
 
-// prepareVolumes defines the secrets of the guest's volumes, and lets QEMU use those that are files.
+// prepareVolumes defines the secrets of the guest's volumes, lets QEMU use those that are files, and logs
+// in to iSCSI targets.
 func (h *host) prepareVolumes(ctx context.Context, spec *driver.InstanceSpec) error {
 	platform, _, err := h.platform(ctx)
 	if err != nil {
@@ -152,7 +153,13 @@ func (h *host) prepareVolumes(ctx context.Context, spec *driver.InstanceSpec) er
 			return err
 		}
 	}
-	return h.setSecrets(ctx, spec.InstanceID, "", spec.Volumes...)
+	err = h.setSecrets(ctx, spec.InstanceID, "", spec.Volumes...)
+	for _, v := range spec.Volumes {
+		if unit := domain.UnitPath(spec.InstanceID, &v); unit != "" && err == nil {
+			err = h.connectUnit(ctx, unit)
+		}
+	}
+	return err
 }
 
 // awaitArrival returns the instance's guest once no migration brings it here any more; nil if it has
@@ -199,7 +206,7 @@ func (d *Driver) FinishMigration(ctx context.Context, req *driver.MigrateRequest
 	if !h.persistent(ctx, g) { // libvirtd ended between the guest's start and its definition
 		text, err := h.xmlOf(ctx, g, golibvirt.DomainXMLMigratable|golibvirt.DomainXMLSecure)
 		if err == nil {
-			_, err = h.defineXML(ctx, g.id, text)
+			_, err = h.defineXML(ctx, g.id, text, 0)
 		}
 		if err != nil {
 			return err

@@ -18,10 +18,15 @@ const (
 	abandonedAfter = 6 * time.Hour
 )
 
-// sweepMigrations ends the live migrations that no call has ended, as after the loss of an agent.
+// sweepMigrations ends the live migrations that no call has ended, as after the loss of an agent. It
+// also has unused iSCSI volumes disconnected.
 func (h *host) sweepMigrations() {
 	for h.sleep(sweepEvery) {
 		h.sweep(time.Now().Add(-abandonedAfter))
+		for _, use := range h.initiator.Uses("") {
+			id, _, _ := strings.Cut(use, "_")
+			h.watch.add(id)
+		}
 	}
 }
 

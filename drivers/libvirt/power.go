@@ -99,6 +99,9 @@ func (h *host) powerOn(ctx context.Context, g *guest) error {
 	if err := h.defineSecrets(ctx, g.id); err != nil {
 		return err
 	}
+	if err := h.releaseUnits(ctx, g.id); err != nil {
+		return err
+	}
 	if err := h.admitVolumes(ctx, g.volumes...); err != nil {
 		return err
 	}

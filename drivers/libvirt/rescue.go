@@ -73,7 +73,7 @@ func (d *Driver) Unrescue(ctx context.Context, ref *driver.InstanceRef) error {
 			if err := h.turnOff(ctx, g, p, time.Duration(h.cfg.SoftRebootTimeout)); err != nil {
 				return err
 			}
-			if g, err = h.defineXML(ctx, g.id, string(saved)); err != nil {
+			if g, err = h.defineXML(ctx, g.id, string(saved), 0); err != nil {
 				return err
 			}
 		}

@@ -18,6 +18,35 @@ import (
 type keyring struct {
 	mu      sync.Mutex
 	secrets map[string]domain.Secret // by usage id
+	units   map[string]driver.Volume // to which the host logs in, by their domain.UnitPath
+}
+
+// setUnits puts volumes in the place of the units of one volume of an instance, or with the volume id ""
+// of all.
+func (k *keyring) setUnits(id, volumeID string, volumes []driver.Volume) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.units == nil {
+		k.units = map[string]driver.Volume{}
+	}
+	maps.DeleteFunc(k.units, func(path string, v driver.Volume) bool {
+		return path == domain.UnitPath(id, &v) && (volumeID == "" || volumeID == v.ID)
+	})
+	for _, v := range volumes {
+		if path := domain.UnitPath(id, &v); path != "" {
+			k.units[path] = v
+		}
+	}
+}
+
+// unit returns the volume with a domain.UnitPath, or nil.
+func (k *keyring) unit(path string) *driver.Volume {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if v, ok := k.units[path]; ok {
+		return &v
+	}
+	return nil
 }
 
 // replace puts secrets in the place of those whose usage id has the prefix.
@@ -55,6 +84,7 @@ func (h *host) setSecrets(ctx context.Context, id, volumeID string, volumes ...d
 	prefix := domain.SecretPrefix(id, volumeID)
 	needed := len(secrets) > 0 || len(h.keys.find(prefix)) > 0
 	h.keys.replace(prefix, secrets)
+	h.keys.setUnits(id, volumeID, volumes)
 	err = do(ctx, h.link, describe("remove secrets of", id), func(s *session) error {
 		defined, _, err := s.ConnectListAllSecrets(1, golibvirt.ConnectListSecretsEphemeral)
 		for _, old := range defined {

@@ -56,6 +56,9 @@ func TestCheckAppArmor(t *testing.T) {
 	}
 }
 
+// onNFS precedes a path that is not the host's.
+const onNFS = `"nfs" name="`
+
 var (
 	pathInXML  = regexp.MustCompile(`[">](/[^"<]+)`)
 	ruleOfPath = regexp.MustCompile(`(?m)^\s*"?(/[^"\s]+)"? (\w+),`)
@@ -135,7 +138,7 @@ func domainPaths(t *testing.T, plan *domain.Plan) (paths, readOnly []string, tex
 	built.Devices.RNGs = nil // libvirt allows /dev/urandom to all guests
 	text, err = built.Marshal()
 	require.NoError(t, err)
-	for _, match := range pathInXML.FindAllStringSubmatch(text, -1) {
+	for _, match := range pathInXML.FindAllStringSubmatch(strings.ReplaceAll(text, onNFS, ""), -1) {
 		if filepath.Base(match[1]) != domain.ConsoleLog { // virtlogd writes it, and gives QEMU a pipe
 			paths = append(paths, match[1])
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -56,7 +57,7 @@ func (d *Driver) AttachVolume(ctx context.Context, req *driver.VolumeRequest) (*
 	}
 	now, findErr := h.mustFind(ctx, g.id)
 	if findErr == nil && now.volume(v.ID) == nil {
-		return nil, cmp.Or[error](err, h.setSecrets(ctx, g.id, v.ID),
+		return nil, cmp.Or[error](err, h.setSecrets(ctx, g.id, v.ID), h.releaseUnits(ctx, g.id),
 			conflict("instance %s has released volume %s meanwhile", g.id, v.ID))
 	}
 	if err = cmp.Or(err, findErr); err != nil {
@@ -127,14 +128,16 @@ func checkHotPlug(g *guest, disk *libvirtxml.DomainDisk) error {
 	return nil
 }
 
-// admitVolumes makes sure that QEMU can open volumes: it gives files to QEMU's user, and waits for
-// NBD servers that are being replaced.
+// admitVolumes makes sure that QEMU can open volumes: it gives files to QEMU's user, logs in to iSCSI
+// targets, and waits for NBD servers that are being replaced.
 func (h *host) admitVolumes(ctx context.Context, disks ...libvirtxml.DomainDisk) error {
 	for i := range disks {
 		disk := &disks[i]
 		var err error
 		if _, ok := nbd.ExportOf(disk); ok {
 			_, err = h.awaitExport(ctx, disk, 0)
+		} else if unit := domain.UnitOf(disk); unit != "" {
+			err = h.connectUnit(ctx, unit)
 		} else if disk.Source.File != nil {
 			err = h.admitVolumeFile(ctx, disk.Source.File.File, disk.Driver.Type, disk.ReadOnly != nil)
 		}
@@ -216,7 +219,7 @@ func (d *Driver) DetachVolume(ctx context.Context, req *driver.VolumeRequest) er
 			return err
 		}
 	}
-	return h.setSecrets(ctx, g.id, cmp.Or(id, "-")) // "" would stand for all volumes
+	return cmp.Or(h.releaseUnits(ctx, g.id), h.setSecrets(ctx, g.id, cmp.Or(id, "-"))) // "" would be all volumes
 }
 
 // detachDisk does not wait for a running guest.
@@ -341,6 +344,11 @@ func (h *host) growDisk(ctx context.Context, g *guest, disk *libvirtxml.DomainDi
 	if onNBD {
 		if stored, err = h.awaitExport(ctx, disk, bytes); err != nil {
 			return err
+		}
+	}
+	if unit := domain.UnitOf(disk); unit != "" {
+		if err := h.initiator.Grow(ctx, filepath.Base(unit), bytes); err != nil {
+			return unitError(ctx, "extend volume "+domain.VolumeID(disk), err)
 		}
 	}
 	monitor := h.monitor(ctx, g)

@@ -24,10 +24,9 @@ func (d *Driver) SwapVolume(ctx context.Context, req *driver.SwapVolumeRequest) 
 	if v.ID != req.Old.ID { // the alias of a disk has the id, and cannot change
 		return invalid("volume %s cannot be swapped for %s (want the same id)", req.Old.ID, v.ID)
 	}
-	to := &libvirtxml.DomainDisk{Source: &libvirtxml.DomainDiskSource{}, Driver: &libvirtxml.DomainDiskDriver{Type: "raw"}}
-	if domain.MoveVolume(to, g.id, v); v.File != nil {
-		to.Driver.Type = v.File.Format
-	}
+	to := &libvirtxml.DomainDisk{Source: &libvirtxml.DomainDiskSource{},
+		Driver: &libvirtxml.DomainDiskDriver{Type: domain.VolumeFormat(v)}}
+	domain.MoveVolume(to, g.id, v)
 	if err := h.setSecrets(ctx, g.id, v.ID, *v); err != nil {
 		return err
 	}
@@ -35,7 +34,7 @@ func (d *Driver) SwapVolume(ctx context.Context, req *driver.SwapVolumeRequest) 
 		return err
 	}
 	move := &blockcopy.Move{Domain: g.domain, To: to}
-	return poll(ctx, serverPoll, func() (bool, error) {
+	err = poll(ctx, serverPoll, func() (bool, error) {
 		now, err := h.mustFind(ctx, g.id)
 		if err != nil {
 			return false, err
@@ -48,4 +47,8 @@ func (d *Driver) SwapVolume(ctx context.Context, req *driver.SwapVolumeRequest) 
 			return move.Advance(s, disk)
 		})
 	})
+	if err != nil {
+		return err
+	}
+	return h.releaseUnits(ctx, g.id)
 }

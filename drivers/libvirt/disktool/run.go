@@ -39,7 +39,7 @@ func Run(ctx context.Context, program string, args ...string) ([]byte, error) {
 	case errors.Is(err, exec.ErrNotFound):
 		return nil, driver.Errorf(driver.KindInternal,
 			"%s is not installed on this host (Debian: qemu-utils, e2fsprogs, util-linux, lvm2, xfsprogs, "+
-				"dosfstools, ntfs-3g)", program)
+				"dosfstools, ntfs-3g, open-iscsi, multipath-tools, ceph-common)", program)
 	case err != nil && strings.Contains(stderr.String(), "No space left on device"):
 		return nil, fmt.Errorf("%s: %w", program, syscall.ENOSPC)
 	case err != nil:

@@ -49,7 +49,7 @@ type Host struct {
 	CacheMode string
 	Machines  []string // nil if not known
 	Devices   []string // QEMU's names of its devices; nil if not known
-	// MissingProtocols are those of iscsi and rbd for which QEMU has no block driver.
+	// MissingProtocols are those of iscsi, nfs and rbd for which QEMU has no block driver.
 	MissingProtocols []string
 	Libvirt          uint64 // version: major*1e6 + minor*1e3 + micro
 

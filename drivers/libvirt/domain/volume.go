@@ -2,6 +2,7 @@ package domain
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"fmt"
 	"maps"
 	"net"
@@ -22,6 +23,44 @@ const ReconnectDelay = 120
 const reconnectSince = 9_002_000
 
 const volumePrefix = AliasPrefix + "volume-"
+
+// UnitDir has the devices of the iSCSI volumes to which the host has logged in.
+const UnitDir = "/dev/kilonova"
+
+// UnitPath returns the device of an iSCSI volume with Paths, and "" for any other volume. The source of a
+// migration must know it beforehand, and it must differ between the two sides of a swap. Its name begins
+// with the id of the instance and "_".
+func UnitPath(instanceID string, v *driver.Volume) string {
+	if v.ISCSI == nil || len(v.ISCSI.Paths) == 0 {
+		return ""
+	}
+	var paths []string
+	for _, p := range v.ISCSI.Paths {
+		paths = append(paths, fmt.Sprint(p.Portal, " ", p.IQN, " ", p.LUN))
+	}
+	slices.Sort(paths)
+	sum := sha256.Sum256([]byte(strings.Join(paths, "\n")))
+	return fmt.Sprintf("%s/%s_%s_%x", UnitDir, instanceID, v.ID, sum[:6])
+}
+
+// UnitOf returns the UnitPath of a disk, or "".
+func UnitOf(disk *libvirtxml.DomainDisk) string {
+	if b := disk.Source.Block; b != nil && strings.HasPrefix(b.Dev, UnitDir+"/") {
+		return b.Dev
+	}
+	return ""
+}
+
+// VolumeFormat returns QEMU's name for the format of a volume.
+func VolumeFormat(v *driver.Volume) string {
+	switch {
+	case v.File != nil:
+		return v.File.Format
+	case v.NFS != nil:
+		return v.NFS.Format
+	}
+	return "raw"
+}
 
 // VolumeID returns the id of the volume that a disk is, or "" for another disk.
 func VolumeID(disk *libvirtxml.DomainDisk) string {
@@ -125,16 +164,14 @@ func (o volumeOptions) disk(v *driver.Volume) (*libvirtxml.DomainDisk, error) {
 		// The content is the tenant's, so libvirt must not follow a header in it.
 		BackingStore: &libvirtxml.DomainDiskBackingStore{},
 		// A guest that is paused loses no write; one that sees the error may.
-		Driver: &libvirtxml.DomainDiskDriver{Name: "qemu", Type: "raw", Cache: o.cache(v), ErrorPolicy: "stop"},
+		Driver: &libvirtxml.DomainDiskDriver{Name: "qemu", Type: VolumeFormat(v), Cache: o.cache(v),
+			ErrorPolicy: "stop"},
 		Target: &libvirtxml.DomainDiskTarget{Bus: cmp.Or(v.Bus, o.diskBus, "virtio")},
 		Serial: cmp.Or(v.Serial, v.ID),
 		Alias:  &libvirtxml.DomainAlias{Name: volumePrefix + v.ID},
 	}
 	if v.CDROM {
 		disk.Device, disk.Target.Bus = "cdrom", cmp.Or(v.Bus, o.cdBus)
-	}
-	if v.File != nil {
-		disk.Driver.Type = v.File.Format
 	}
 	if v.NBD != nil && o.host.Libvirt >= reconnectSince {
 		delay := strconv.Itoa(ReconnectDelay)
@@ -200,12 +237,12 @@ func (o volumeOptions) check(v *driver.Volume, disk *libvirtxml.DomainDisk) erro
 
 // CheckProtocol refuses a volume for which the host's QEMU has no block driver.
 func (h *Host) CheckProtocol(v *driver.Volume) error {
-	if !slices.Contains(h.MissingProtocols, string(v.Kind())) {
+	if !slices.Contains(h.MissingProtocols, string(v.Kind())) || UnitPath("", v) != "" {
 		return nil
 	}
 	return invalid("volume %s: the QEMU of this host has no driver for %s (on Debian and Ubuntu, install "+
-		"qemu-block-extra and restart the agent; RHEL and Rocky have qemu-kvm-block-rbd, and none for iscsi)",
-		v.ID, v.Kind())
+		"qemu-block-extra and restart the agent; RHEL and Rocky have qemu-kvm-block-rbd, and none for iscsi "+
+		"and nfs)", v.ID, v.Kind())
 }
 
 // MoveVolume points the disk of a volume at the place where another host reaches it. v needs no
@@ -243,6 +280,12 @@ func volumeSource(instanceID string, v *driver.Volume) *libvirtxml.DomainDiskSou
 	case v.RBD != nil:
 		source.Network = &libvirtxml.DomainDiskSourceNetwork{Protocol: "rbd", Name: v.RBD.Pool + "/" + v.RBD.Image,
 			Hosts: servers(v.RBD.Monitors...), Auth: auth(v.RBD.User, secretCeph)}
+	case v.NFS != nil:
+		source.Network = &libvirtxml.DomainDiskSourceNetwork{Protocol: "nfs", Name: v.NFS.Path,
+			Hosts:    []libvirtxml.DomainDiskSourceHost{{Name: v.NFS.Server}},
+			Identity: &libvirtxml.DomainDiskSourceNetworkIdentity{}} // QEMU's; the schema of libvirt 9.0 wants it
+	case UnitPath(instanceID, v) != "":
+		source = (&Disk{Path: UnitPath(instanceID, v), Block: true}).Source()
 	case v.ISCSI != nil: // QEMU's initiator uses one portal
 		source.Network = &libvirtxml.DomainDiskSourceNetwork{Protocol: "iscsi",
 			Name: v.ISCSI.IQN + "/" + strconv.Itoa(v.ISCSI.LUN), Hosts: servers(v.ISCSI.Portals[0]),

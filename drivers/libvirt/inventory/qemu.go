@@ -62,10 +62,10 @@ func QEMUDevices(ctx context.Context, emulator string) ([]string, error) {
 
 var noBlockDriver = regexp.MustCompile(`Unknown driver|not whitelisted`)
 
-// MissingProtocols returns those of iscsi and rbd that QEMU cannot open. Its list of formats also
-// names modules that are not installed, so each driver is tried. Without a server QEMU ends at once.
+// MissingProtocols returns those of iscsi, nfs and rbd that QEMU cannot open. Its list of formats
+// also names modules that are not installed, so each driver is tried. Without a server QEMU ends at once.
 func MissingProtocols(ctx context.Context, emulator string) (missing []string) {
-	for _, name := range []driver.VolumeKind{driver.VolumeISCSI, driver.VolumeRBD} {
+	for _, name := range []driver.VolumeKind{driver.VolumeISCSI, driver.VolumeNFS, driver.VolumeRBD} {
 		output, _ := exec.CommandContext(ctx, emulator, "-nodefaults", "-no-user-config", "-display", "none",
 			"-machine", "none", "-drive", "if=none,driver="+string(name)).CombinedOutput()
 		if noBlockDriver.Match(output) {

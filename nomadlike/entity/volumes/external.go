@@ -267,6 +267,8 @@ type ExternalConnectRequest struct {
 	Target    bool                 `codec:"t,omitempty"` // asks for the target of the swap
 	// Withdraw removes the connection, so that the next request gets a new one. Only servers set it.
 	Withdraw bool `codec:"w,omitempty"`
+	// KnowsNFS is set by hosts that can read ConnectionInfo.NFS.
+	KnowsNFS bool `codec:"nfs,omitempty" since:"11,drop"`
 }
 
 // Check returns the refusal of the request, or nil.

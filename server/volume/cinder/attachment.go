@@ -64,5 +64,6 @@ func (s *settlement) connector(c *volumes.Connection, device string) object {
 	}
 	return object{"host": c.Connector.Host, "ip": c.Connector.IP, "initiator": c.Connector.Initiator,
 		"os_type":  cmp.Or(attributes[volumes.AttributeOSType], "linux"),
-		"platform": cmp.Or(attributes[volumes.AttributePlatform], "x86_64"), "multipath": false, "mountpoint": device}
+		"platform": cmp.Or(attributes[volumes.AttributePlatform], "x86_64"), "mountpoint": device,
+		"multipath": attributes[volumes.AttributeMultipath] == "true"}
 }

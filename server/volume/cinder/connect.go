@@ -55,7 +55,12 @@ func (c *Client) Connect(ctx context.Context, core nomadlike.Core,
 	} else if err != nil {
 		return nil, err
 	}
-	return connectionOf(at.Info, d)
+	info, err := connectionOf(at.Info, d)
+	if err == nil && info.NFS != nil && !req.KnowsNFS {
+		return nil, structs.Errorf(structs.KindNotSupported, "volume %s is on NFS, which needs a newer agent on the host",
+			d.VolumeID)
+	}
+	return info, err
 }
 
 // connectionInfo has the keys of connection_info that the supported types use.
@@ -75,10 +80,54 @@ type connectionInfo struct {
 	IQN      string `json:"target_iqn"`
 	LUN      any    `json:"target_lun"`
 	Password string `json:"auth_password"`
+	// These have one entry for each path.
+	Portals []string `json:"target_portals"`
+	IQNs    []string `json:"target_iqns"`
+	LUNs    []any    `json:"target_luns"`
 
-	Export  string // //server/share, also with backslashes
+	Export  string // server:/path, or //server/share, also with backslashes
 	Format  string
 	Options string // as for mount: -o username=NAME,password=SECRET
+}
+
+// iscsi returns the logical unit of the type iscsi, or nil if the keys do not describe one.
+func (in *connectionInfo) iscsi() *volumes.ISCSIInfo {
+	if len(in.IQNs) != len(in.Portals) || len(in.LUNs) != len(in.Portals) {
+		return nil
+	}
+	portals, iqns, luns := in.Portals, in.IQNs, in.LUNs
+	if in.Portal != "" { // some drivers give a multipath host only the lists
+		portals, iqns, luns = append(portals, in.Portal), append(iqns, in.IQN), append(luns, in.LUN)
+	}
+	var paths []volumes.ISCSIPath
+	for i := range portals {
+		lun, err := strconv.Atoi(text(luns[i]))
+		if err != nil {
+			return nil
+		}
+		portal, _, _ := strings.Cut(portals[i], ",") // a portal group may follow
+		paths = append(paths, volumes.ISCSIPath{Portal: portal, IQN: iqns[i], LUN: lun})
+	}
+	if len(paths) == 0 {
+		return nil
+	}
+	single := paths[len(paths)-1]
+	out := &volumes.ISCSIInfo{Portal: single.Portal, IQN: single.IQN, LUN: single.LUN, User: in.User,
+		Password: in.Password}
+	if len(in.Portals) > 0 {
+		out.Paths = paths[:len(in.Portals)]
+	}
+	return out
+}
+
+// nfs returns the disk file of the type nfs, or nil if the keys do not describe one.
+func (in *connectionInfo) nfs() *volumes.NFSInfo {
+	server, dir, ok := strings.Cut(in.Export, ":/")
+	if !ok || server == "" || in.Name == "" || strings.Contains(in.Name, "/") {
+		return nil
+	}
+	return &volumes.NFSInfo{Server: strings.Trim(server, "[]"), Path: path.Join("/", dir, in.Name),
+		Format: cmp.Or(in.Format, "raw")}
 }
 
 // smb returns the disk file of the type smbfs.
@@ -136,18 +185,22 @@ func connectionOf(data json.RawMessage, d *volumes.ExternalDisk) (*volumes.Conne
 			out.RBD.Monitors = append(out.RBD.Monitors, net.JoinHostPort(strings.Trim(host, "[]"), text(in.Ports[i])))
 		}
 	case in.Type == "iscsi":
-		lun, err := strconv.Atoi(text(in.LUN))
-		if err != nil {
+		if out.ISCSI = in.iscsi(); out.ISCSI == nil {
 			return refuse(malformed)
 		}
-		portal, _, _ := strings.Cut(in.Portal, ",") // a portal group may follow
-		out.ISCSI = &volumes.ISCSIInfo{Portal: portal, IQN: in.IQN, LUN: lun, User: in.User, Password: in.Password}
+	case in.Type == "nfs" && in.Format == "qcow2" && strings.Contains(in.Name, "."):
+		// Cinder names an overlay VOLUME.SNAPSHOT. Without its backing files the guest would read zeros.
+		return refuse("is an overlay on its snapshots, which hosts cannot read over NFS; delete the snapshots")
+	case in.Type == "nfs":
+		if out.NFS = in.nfs(); out.NFS == nil {
+			return refuse(malformed)
+		}
 	case in.Type == "smbfs":
 		if out.SMB = in.smb(); out.SMB.Share == "" || out.SMB.File == "" {
 			return refuse(malformed)
 		}
 	default:
-		return refuse("has the connection type %q, which hosts cannot use (want rbd, iscsi or smbfs)", in.Type)
+		return refuse("has the connection type %q, which hosts cannot use (want rbd, iscsi, nfs or smbfs)", in.Type)
 	}
 	return out, nil
 }

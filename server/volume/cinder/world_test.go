@@ -33,7 +33,8 @@ var (
 
 // world is a Compute service with two hosts and an external Cinder.
 type world struct {
-	t *testing.T
+	oldHosts bool // they know no NFS
+	t        *testing.T
 	*compute.Service
 	core   *coretest.Core
 	server *cindertest.Server
@@ -102,10 +103,9 @@ func (w *world) step(op *instances.Operation) string {
 func (w *world) connect(host structs.HostID, id structs.AttachmentID, target bool) (err error) {
 	for range 10 {
 		w.info, err = w.client.Connect(w.t.Context(), w.core, &volumes.ExternalConnectRequest{ID: id, Target: target,
-			HostSession: volumes.HostSession{HostID: host},
-			Connector:   volumes.Connector{Host: instances.GetHost(w.core.Stale(), host).Name}})
-		if err == nil && (w.info.ISCSI != nil || w.info.SMB != nil) ||
-			err != nil && !structs.IsKind(err, structs.KindUnavailable) {
+			HostSession: volumes.HostSession{HostID: host}, KnowsNFS: !w.oldHosts,
+			Connector: volumes.Connector{Host: instances.GetHost(w.core.Stale(), host).Name}})
+		if err == nil && w.info.Made() || err != nil && !structs.IsKind(err, structs.KindUnavailable) {
 			return err
 		}
 		w.round(time.Minute)

@@ -46,6 +46,7 @@ type Volume struct {
 type Connector struct {
 	Host, Initiator, Platform string
 	OSType                    string `json:"os_type"`
+	Multipath                 bool
 }
 
 type snapshot struct {

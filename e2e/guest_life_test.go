@@ -24,14 +24,17 @@ type resident struct {
 
 const residentName = "resident"
 
-// newResident starts a site with two hosts and boots a guest with a floating IP.
-func newResident(t *testing.T, servers int) *resident {
+// newResident starts a site with two hosts and boots a guest with a floating IP. Its image gets the
+// properties, which are written KEY=VALUE.
+func newResident(t *testing.T, servers int, properties ...string) *resident {
 	t.Helper()
 	f := newSite(t, servers, 2)
 	r := &resident{site: f, s: f.stock(f.servers[0])}
 	r.s.quick = true
 	key := f.prepareGuests(r.s)
-	r.s.run("image", "set", "--property", "hw_qemu_guest_agent=yes", "guest")
+	for _, property := range append(properties, "hw_qemu_guest_agent=yes") {
+		r.s.run("image", "set", "--property", property, "guest")
+	}
 	r.s.run("flavor", "create", "--ram", "160", "--disk", "2", "--vcpus", "2",
 		"--property", "hw:vif_multiqueue_enabled=true", "large")
 	r.s.run("server", "create", "--image", "guest", "--flavor", "small", "--key-name", "k", "--network", "red",

@@ -112,6 +112,9 @@ func stepExport(ctx context.Context, j *job) (instances.PowerState, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return instances.PowerShutdown, err
 	}
+	if err := j.supplySecrets(ctx, j.spec()); err != nil {
+		return j.power(ctx), err
+	}
 	if _, err := j.r.cfg.Driver.ExportDisks(ctx, &driver.MigrateRequest{
 		InstanceRef: *j.ref(), DiskDir: dir}); err != nil {
 		return j.power(ctx), err

@@ -267,7 +267,7 @@ func stepSpawn(ctx context.Context, j *job) (instances.PowerState, error) {
 		return instances.PowerNoState, err
 	}
 	spec := j.spec()
-	spec.PowerOn = !j.staysOff()
+	spec.PowerOn, spec.Evacuated = !j.staysOff(), j.work.Operation.Kind == instances.OpEvacuate
 	// Only a build injects files. Like Nova, an evacuation does not, and an unshelved disk has
 	// them.
 	if operation.Creates(j.work.Operation.Kind) {
@@ -534,7 +534,7 @@ func SpecOf(w instances.Work) *driver.InstanceSpec {
 		PublicKeys: ins.PublicKeys,
 		UserData:   ins.UserData, Metadata: ins.Metadata,
 	}
-	spec.ImageProperties, spec.HypervisorName = ins.ImageProps, ins.NumberedName()
+	spec.ImageProperties, spec.HypervisorName, spec.Key = ins.ImageProps, ins.NumberedName(), w.Key
 	if ins.Machine != nil {
 		spec.MachineType = ins.Machine.Type
 	}

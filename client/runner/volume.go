@@ -55,10 +55,10 @@ func (j *job) prepareVolumes(ctx context.Context, step instances.StepName) (err 
 	return err
 }
 
-// supplySecrets gives the driver the secrets of the guest's volumes, before a call that starts the
-// guest without a specification. Drivers keep secrets in memory only, so a restart loses them.
+// supplySecrets gives the driver the guest's key and the secrets of its volumes, before a call that
+// needs them and has no specification. Drivers keep secrets in memory only, so a restart loses them.
 func (j *job) supplySecrets(ctx context.Context, spec *driver.InstanceSpec) error {
-	if !slices.ContainsFunc(spec.Volumes, func(v driver.Volume) bool {
+	if spec.Key == nil && !slices.ContainsFunc(spec.Volumes, func(v driver.Volume) bool {
 		return v.Encryption != nil || v.RBD != nil || v.ISCSI != nil || v.SMB != nil
 	}) {
 		return nil

@@ -59,7 +59,7 @@ func (h *host) plan(ctx context.Context, def definition) (*domain.Plan, error) {
 	}
 	f := newFolder(h.cfg.InstancesDir, spec.InstanceID)
 	plan := &domain.Plan{Settings: &h.cfg.Settings, Host: platform, Spec: &spec, Dir: f.path(),
-		PreviousCPU: def.previousCPU}
+		PreviousCPU: def.previousCPU, ClearTPM: len(spec.Key) > 0 && h.hasClearTPM(spec.InstanceID)}
 	if plan.Name, err = h.nameFor(ctx, &spec); err != nil {
 		return nil, err
 	}
@@ -84,11 +84,14 @@ func (h *host) checkPlan(ctx context.Context, def definition) error {
 	if err != nil {
 		return err
 	}
-	if !h.bootsFromVolume(def.spec) {
-		plan.Disks = []domain.Disk{*h.storage.place(def.spec.InstanceID, domain.Root, h.storage.kind)}
+	id, kind := def.spec.InstanceID, h.kindFor(plan.Spec)
+	if root := h.storage.find(id, domain.Root); root != nil && def.old != nil {
+		plan.Disks = []domain.Disk{*root}
+	} else if !h.bootsFromVolume(def.spec) {
+		plan.Disks = []domain.Disk{*h.storage.place(id, domain.Root, kind)}
 	}
 	if def.rescue {
-		plan.Disks = slices.Insert(plan.Disks, 0, *h.storage.place(def.spec.InstanceID, domain.Rescue, ""))
+		plan.Disks = slices.Insert(plan.Disks, 0, *h.storage.place(id, domain.Rescue, kind))
 	}
 	if err := addConfigDrive(plan); err != nil {
 		return err
@@ -131,7 +134,7 @@ func (h *host) roleOf(id, path string) domain.Role {
 		return domain.Rescue
 	}
 	for _, role := range diskRoles {
-		for _, kind := range []string{"qcow2", "raw", "lvm"} {
+		for _, kind := range []string{"qcow2", "raw", kindLUKS, "lvm"} {
 			if (kind != "lvm" || h.storage.volumes != nil) && h.storage.place(id, role, kind).Path == path {
 				return role
 			}
@@ -144,7 +147,7 @@ func (h *host) roleOf(id, path string) domain.Role {
 func (h *host) addDisks(ctx context.Context, plan *domain.Plan, def definition) error {
 	spec, f, suffix := plan.Spec, folder(plan.Dir), ""
 	if def.rescue {
-		rescue := h.storage.place(spec.InstanceID, domain.Rescue, "")
+		rescue := h.storage.place(spec.InstanceID, domain.Rescue, h.kindFor(spec))
 		rescue.Base, suffix = diskOf(plan.Rescue), rescueSuffix
 		plan.Disks = append(plan.Disks, *rescue)
 	}
@@ -237,7 +240,7 @@ func (h *host) define(ctx context.Context, def definition) (*guest, error) {
 	if err != nil {
 		return nil, err
 	}
-	return g, h.setSecrets(ctx, g.id, "", def.spec.Volumes...)
+	return g, h.supplySecrets(ctx, def.spec)
 }
 
 // defineXML defines a domain. Do not validate libvirt's own text: for a disk on NFS, that of libvirt 9.0

@@ -46,7 +46,7 @@ func (h *host) makeDisks(ctx context.Context, spec *driver.InstanceSpec, size in
 	if spec.Image.DiskFormat == "iso" {
 		base = nil
 	}
-	err := h.storage.create(ctx, spec.InstanceID, domain.Root, size, base, nil)
+	err := h.storageFor(spec).create(ctx, spec.InstanceID, domain.Root, size, base, nil)
 	if err == nil {
 		err = errors.Join(h.makeScratchDisks(ctx, spec), copyBootFiles(f, spec))
 	}
@@ -73,7 +73,7 @@ func (h *host) rootSize(ctx context.Context, spec *driver.InstanceSpec) (int64, 
 // makeScratchDisks makes and formats the ephemeral and swap disks, unless they exist.
 func (h *host) makeScratchDisks(ctx context.Context, spec *driver.InstanceSpec) error {
 	create := func(role domain.Role, size int64, command ...string) error {
-		return h.storage.create(ctx, spec.InstanceID, role, size, nil, func(fresh *domain.Disk) error {
+		return h.storageFor(spec).create(ctx, spec.InstanceID, role, size, nil, func(fresh *domain.Disk) error {
 			_, err := disktool.Run(ctx, command[0], append(command[1:], fresh.Path)...)
 			return err
 		})
@@ -173,7 +173,7 @@ func (h *host) checkAfterCrash(ctx context.Context, g *guest, p power) error {
 	if !crashed || p.saved || g.folder.startedAt().IsZero() || root == nil || root.Format != "qcow2" {
 		return nil
 	}
-	err := h.storage.qemuImg.Check(ctx, root.Path)
+	err := h.storage.qemuImg.Check(ctx, root)
 	if err != nil && ctx.Err() == nil {
 		return driver.Errorf(driver.KindInternal, "%s: its disk is not sound after a crash (%v); copy %s, then "+
 			"repair it with: qemu-img check -r all", describe("start", g.id), err, root.Path)

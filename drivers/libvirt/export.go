@@ -13,7 +13,7 @@ import (
 
 // An export has the root and the ephemeral disk as ROLE.qcow2, those of plainFiles that the guest has,
 // the state of its TPM as tpm-VERSION-FILE, its machine type and its processor model. The swap disk
-// is made anew. Volumes stay where they are.
+// is made anew. Volumes stay where they are. Encrypted files stay encrypted.
 const (
 	machineFile = "machine"
 	cpuFile     = "cpu" // an export without it counts as one of domain.BasicCPU
@@ -151,7 +151,7 @@ func (d *Driver) ImportDisks(ctx context.Context, req *driver.MigrateRequest) er
 	if err := h.prepareFolder(ctx, req.InstanceRef); err != nil {
 		return err
 	}
-	if err := h.importFiles(ctx, req.InstanceID, req.DiskDir, spec.RootVolume() == nil); err != nil {
+	if err := h.importFiles(ctx, &spec, req.DiskDir); err != nil {
 		return fileError(describe("import", req.InstanceID), err)
 	}
 	if err := h.fitDisks(ctx, &spec, nil); err != nil {
@@ -185,10 +185,11 @@ func alreadyHere(g *guest) error {
 	return conflict("instance %s is here already, made by operation %s; destroy it first", g.id, g.meta.Operation)
 }
 
-func (h *host) importFiles(ctx context.Context, id, dir string, needsRoot bool) error {
+func (h *host) importFiles(ctx context.Context, spec *driver.InstanceSpec, dir string) error {
+	id, store := spec.InstanceID, h.storageFor(spec)
 	for _, role := range exportedRoles {
-		if path := exportedDisk(dir, role); role == domain.Root && needsRoot || isFile(path) {
-			if err := h.importDisk(ctx, id, role, path); err != nil {
+		if path := exportedDisk(dir, role); role == domain.Root && spec.RootVolume() == nil || isFile(path) {
+			if err := store.importDisk(ctx, id, role, path); err != nil {
 				return err
 			}
 		}
@@ -205,16 +206,19 @@ func (h *host) importFiles(ctx context.Context, id, dir string, needsRoot bool) 
 }
 
 // importDisk treats the file like an image: it comes from another machine.
-func (h *host) importDisk(ctx context.Context, id string, role domain.Role, path string) error {
+func (s *storage) importDisk(ctx context.Context, id string, role domain.Role, path string) error {
 	image := &driver.Image{ID: filepath.Base(path), Path: path, Format: "qcow2"}
-	info, err := h.storage.qemuImg.Inspect(ctx, image)
+	info, err := s.qemuImg.Inspect(ctx, image)
 	if err != nil {
 		return err
 	}
-	if place := h.storage.place(id, role, h.storage.kind); place.Format == image.Format {
+	if info.Encrypted != (s.kind == kindLUKS) {
+		return invalid("the encryption of the %s disk cannot be turned on or off", role)
+	}
+	if place := s.place(id, role, s.kind); place.Format == image.Format {
 		return linkOrCopy(path, place.Path)
 	}
-	return h.storage.create(ctx, id, role, info.VirtualSize, diskOf(image), nil)
+	return s.create(ctx, id, role, info.VirtualSize, diskOf(image), nil)
 }
 
 func (h *host) importTPM(id, dir string) error {

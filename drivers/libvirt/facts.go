@@ -66,6 +66,11 @@ func (h *host) readFacts(ctx context.Context, s *session) (*facts, error) {
 		return nil, err
 	}
 	f.hardwareTraits = domain.Traits(&f.host, &cfg.Settings)
+	if cfg.ImagesType != "qcow2" && cfg.ImagesType != "raw" { // encrypted disks are files, whose room is not reported
+		f.hardwareTraits = slices.DeleteFunc(f.hardwareTraits, func(trait string) bool {
+			return strings.HasPrefix(trait, domain.EncryptionTrait)
+		})
+	}
 	f.guestFeatures, err = guestFeatures(s, cfg, virtType, caps)
 	return f, err
 }

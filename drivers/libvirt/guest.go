@@ -53,12 +53,14 @@ type guestDisk struct {
 	target          string // such as vda
 	serial          string
 	block, readOnly bool
+	encrypted       bool
 	base            *domain.Disk
 }
 
 func guestDiskOf(d *libvirtxml.DomainDisk) guestDisk {
 	disk := guestDisk{path: pathOf(d.Source), serial: d.Serial, readOnly: d.ReadOnly != nil,
-		block: d.Source != nil && d.Source.Block != nil}
+		block:     d.Source != nil && d.Source.Block != nil,
+		encrypted: d.Encryption != nil || d.Source != nil && d.Source.Encryption != nil}
 	if d.Target != nil {
 		disk.target = d.Target.Dev
 	}

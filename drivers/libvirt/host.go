@@ -127,7 +127,7 @@ func (h *host) sameConfig(cfg *Config) bool { return reflect.DeepEqual(h.cfg, cf
 // start begins to watch libvirtd and the volumes, to report the host, to keep the console logs in
 // bounds, and to give new guests their credentials.
 func (h *host) start(locks *fencing.Locks, keys *keyring) {
-	h.locks, h.keys = locks, keys
+	h.locks, h.keys, h.storage.keys = locks, keys, keys
 	h.wait.Go(func() { h.injectCredentials(locks) })
 	for _, loop := range []func(){h.watchEvents, h.reportHost, h.boundConsoleLogs, h.sweepMigrations, h.watchVolumes} {
 		h.wait.Go(loop)

@@ -193,7 +193,8 @@ func TestImportRefusesDiskThatNamesAnotherFile(t *testing.T) {
 	t.Parallel()
 	h := realBed(t).host(t, nil)
 	spec, dir := h.bed.blankSpec(t), t.TempDir()
-	must(t, h.host.storage.qemuImg.Create(t.Context(), exportedDisk(dir, domain.Root), mib, diskOf(spec.Image)))
+	must(t, h.host.storage.qemuImg.Create(t.Context(), &domain.Disk{Path: exportedDisk(dir, domain.Root)}, mib,
+		diskOf(spec.Image)))
 	err := h.ImportDisks(t.Context(), &driver.MigrateRequest{InstanceRef: spec.InstanceRef, Spec: spec, DiskDir: dir})
 	require.ErrorContains(t, err, "refers to another file")
 }
@@ -273,7 +274,7 @@ func TestGuestCannotForgeAnOverlay(t *testing.T) {
 	t.Parallel()
 	h := realBed(t).host(t, nil)
 	spec := h.marked()
-	must(t, h.host.storage.qemuImg.Create(t.Context(), h.disk(spec, domain.Ephemeral).Path, mib,
+	must(t, h.host.storage.qemuImg.Create(t.Context(), &domain.Disk{Path: h.disk(spec, domain.Ephemeral).Path}, mib,
 		&domain.Disk{Path: h.bed.blankSpec(t).Image.Path, Format: "raw"}))
 	files, err := h.BackingFiles(t.Context(), "")
 	must(t, err)

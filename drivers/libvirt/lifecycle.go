@@ -49,7 +49,7 @@ func (d *Driver) Create(ctx context.Context, spec *driver.InstanceSpec) (*driver
 		return nil, alreadyHere(g)
 	}
 	if g != nil { // the driver may have restarted since the first attempt
-		if err := h.setSecrets(ctx, g.id, "", spec.Volumes...); err != nil {
+		if err := h.supplySecrets(ctx, spec); err != nil {
 			return nil, err
 		}
 	} else {
@@ -348,7 +348,7 @@ func (d *Driver) Recover(ctx context.Context, spec *driver.InstanceSpec) (*drive
 	if g == nil || !h.persistent(ctx, g) {
 		g, err = h.restoreDefinition(ctx, spec, g)
 	} else {
-		err = h.setSecrets(ctx, g.id, "", spec.Volumes...)
+		err = h.supplySecrets(ctx, spec)
 	}
 	if err != nil {
 		return nil, err

@@ -114,7 +114,7 @@ func (d *Driver) CheckMigrateDestination(ctx context.Context,
 		}
 	}
 	for _, role := range diskRoles {
-		dest.Disks[role] = h.storage.place(req.InstanceID, role, h.storage.kind)
+		dest.Disks[role] = h.storage.place(req.InstanceID, role, h.kindFor(req.Spec))
 	}
 	if err := writeFileAtomic(dest.Probe, []byte(dest.Secret), 0o600); err != nil {
 		return nil, fileError(describe("check the storage for", req.InstanceID), err)
@@ -161,6 +161,9 @@ func (d *Driver) CheckMigrateSource(ctx context.Context, req *driver.MigrateRequ
 	}
 	if err := cmp.Or(h.checkOwnDisks(g), checkVolumesMove(g, &k.Dest)); err != nil {
 		return refusal("%v", err)
+	}
+	if root := k.Dest.Disks[domain.Root]; g.encrypted() && (root == nil || root.Secret == "") {
+		return refusal("host %s would not encrypt the guest's disks; upgrade it", k.Dest.Host)
 	}
 	if hasContent(h.probeFile(g.id), k.Dest.Secret) {
 		return refusal("%v", sameDirError(k.Dest.Host))

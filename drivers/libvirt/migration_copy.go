@@ -117,8 +117,12 @@ func (h *host) relocate(d *libvirtxml.Domain, g *guest, k *handshake) (copied []
 			continue
 		default:
 			there = &domain.Disk{Path: old.path, Format: disk.Driver.Type} // it keeps its name in the folder
+			if old.encrypted {
+				there.Secret = domain.DiskSecret(g.id)
+			}
 		}
 		disk.Source, disk.BackingStore, disk.Driver.Type = there.Source(), there.BackingStore(), there.Format
+		disk.Auth, disk.Encryption = nil, nil // libvirt may repeat those of the source here
 	}
 	for _, graphics := range d.Devices.Graphics {
 		if vnc := graphics.VNC; vnc != nil && vnc.Listen != "" && net.ParseIP(k.Dest.VNC) != nil {

@@ -89,7 +89,7 @@ func (h *host) prepareDisks(ctx context.Context, spec *driver.InstanceSpec, s *s
 			continue
 		}
 		if !s.Shared || !h.cfg.SharedStorage {
-			if err := h.storage.create(ctx, id, role, size, nil, nil); err != nil {
+			if err := h.storageFor(spec).create(ctx, id, role, size, nil, nil); err != nil {
 				return err
 			}
 			continue
@@ -153,7 +153,7 @@ func (h *host) prepareVolumes(ctx context.Context, spec *driver.InstanceSpec) er
 			return err
 		}
 	}
-	err = h.setSecrets(ctx, spec.InstanceID, "", spec.Volumes...)
+	err = h.supplySecrets(ctx, spec)
 	for _, v := range spec.Volumes {
 		if unit := domain.UnitPath(spec.InstanceID, &v); unit != "" && err == nil {
 			err = h.connectUnit(ctx, unit)

@@ -277,7 +277,7 @@ func (d *Driver) Unpause(ctx context.Context, ref *driver.InstanceRef) error {
 }
 
 // Suspend writes the guest's memory to disk and ends its process. A suspended guest is success, one
-// that is off without saved memory ErrConflict.
+// that is off without saved memory or has encrypted disks ErrConflict.
 func (d *Driver) Suspend(ctx context.Context, ref *driver.InstanceRef) error {
 	return d.act(ctx, *ref, "suspend", func(h *host, g *guest, p power) error {
 		switch {
@@ -285,6 +285,8 @@ func (d *Driver) Suspend(ctx context.Context, ref *driver.InstanceRef) error {
 			return nil
 		case !p.on():
 			return notRunning(g, p)
+		case g.encrypted():
+			return conflict("the disks of instance %s are encrypted, and its saved memory would not be", g.id)
 		}
 		return do(ctx, h.slow, describe("suspend", g.id), func(s *session) error {
 			return s.DomainManagedSave(g.domain, uint32(golibvirt.DomainSaveRunning))

@@ -47,7 +47,10 @@ func (h *host) defineRescue(ctx context.Context, g *guest, p power, spec *driver
 	if err := h.removeRescue(ctx, g); err != nil {
 		return nil, err
 	}
-	if err := errors.Join(h.storage.create(ctx, g.id, domain.Rescue, info.VirtualSize, diskOf(spec.Image), nil),
+	own := *spec
+	own.Image = nil // the properties of the rescue image say nothing about encryption
+	store := h.storageFor(&own)
+	if err := errors.Join(store.create(ctx, g.id, domain.Rescue, info.VirtualSize, diskOf(spec.Image), nil),
 		copyKernel(g.folder, spec, rescueSuffix), h.unrescued.write(g.id, []byte(normal)),
 		h.credentials.store(g.id, credentialsOf(spec))); err != nil {
 		return nil, fileError(describe("make the rescue disk of", g.id), err)

@@ -193,15 +193,16 @@ func (h *host) restoreDisks(ctx context.Context, g *guest, kept string) error {
 
 // fitDisks brings the existing disks to the sizes of spec, and makes the missing ones. g may be nil.
 func (h *host) fitDisks(ctx context.Context, spec *driver.InstanceSpec, g *guest) (err error) {
+	store := h.storageFor(spec)
 	if !h.bootsFromVolume(spec) {
 		var root *domain.Disk
 		if root, err = h.rootDisk(ctx, spec.InstanceID, g, nil); err == nil {
-			err = h.storage.grow(ctx, root, spec.RootGiB*gib)
+			err = store.grow(ctx, root, spec.RootGiB*gib)
 		}
 	}
 	for i, e := range spec.Ephemerals() {
-		if disk := h.storage.find(spec.InstanceID, ephemeralRoles[i]); err == nil && disk != nil {
-			err = h.storage.grow(ctx, disk, e.GiB*gib)
+		if disk := store.find(spec.InstanceID, ephemeralRoles[i]); err == nil && disk != nil {
+			err = store.grow(ctx, disk, e.GiB*gib)
 		}
 	}
 	if err == nil {

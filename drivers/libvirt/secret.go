@@ -13,8 +13,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
-// keyring has the secrets of volumes, in memory only. libvirtd forgets them when it ends, and calls
-// such as Resume bring none. After a restart of the driver, Recover fills it again.
+// keyring has the keys of instances and the secrets of volumes, in memory only. libvirtd forgets them
+// when it ends, and calls such as Resume bring none. After a restart of the driver, Recover fills it again.
 type keyring struct {
 	mu      sync.Mutex
 	secrets map[string]domain.Secret // by usage id
@@ -74,13 +74,24 @@ func (k *keyring) find(prefix string) (secrets []domain.Secret) {
 	return secrets
 }
 
+// supplySecrets is setSecrets for a whole instance, with its key.
+func (h *host) supplySecrets(ctx context.Context, spec *driver.InstanceSpec) error {
+	return h.replaceSecrets(ctx, spec.InstanceID, "", spec.Volumes, domain.KeySecrets(spec))
+}
+
 // setSecrets makes the secrets of volumes the only ones that the driver and libvirtd have for one
 // volume of an instance, or with the volume id "" for the whole instance. The caller holds its lock.
 func (h *host) setSecrets(ctx context.Context, id, volumeID string, volumes ...driver.Volume) error {
+	return h.replaceSecrets(ctx, id, volumeID, volumes, nil)
+}
+
+func (h *host) replaceSecrets(ctx context.Context, id, volumeID string, volumes []driver.Volume,
+	own []domain.Secret) error {
 	secrets, err := domain.Secrets(id, volumes...)
 	if err != nil {
 		return err
 	}
+	secrets = append(secrets, own...)
 	prefix := domain.SecretPrefix(id, volumeID)
 	needed := len(secrets) > 0 || len(h.keys.find(prefix)) > 0
 	h.keys.replace(prefix, secrets)

@@ -16,7 +16,7 @@ import (
 // Snapshot writes the root disk as of one moment, whole and without its base image. QEMU copies the
 // disk of a running guest while that goes on. If the guest has an agent, its file systems are frozen
 // for that moment; otherwise they are as after a power cut. Errors: ErrConflict if req.Quiesce
-// cannot be met, or the guest has a root volume.
+// cannot be met, or the guest has a root volume or encrypted disks.
 func (d *Driver) Snapshot(ctx context.Context, req *driver.SnapshotRequest) error {
 	if req.Format != "qcow2" && req.Format != "raw" {
 		return invalid("snapshot format %q: qcow2 or raw is right", req.Format)
@@ -24,6 +24,9 @@ func (d *Driver) Snapshot(ctx context.Context, req *driver.SnapshotRequest) erro
 	return d.act(ctx, req.InstanceRef, "snapshot", func(h *host, g *guest, p power) error {
 		if !h.hasRootDisk(g) {
 			return conflict("instance %s boots from a volume; take a snapshot of the volume", g.id)
+		}
+		if g.encrypted() {
+			return conflict("the root disk of instance %s is encrypted, and an image of it would not be", g.id)
 		}
 		root, err := h.rootDisk(ctx, g.id, g, nil)
 		if err != nil {

@@ -3,6 +3,7 @@ package libvirt
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
@@ -52,8 +53,9 @@ var ephemeralRoles = []domain.Role{domain.Ephemeral, domain.Ephemeral1}
 // storage makes, finds and removes the disks of guests. A disk's name determines its format, because
 // the content is the guest's and must never be probed.
 type storage struct {
-	dir     string // instances_dir
-	kind    string // images_type
+	dir     string   // instances_dir
+	kind    string   // of new disks: images_type, or kindLUKS
+	keys    *keyring // nil if no key is needed
 	qemuImg disktool.QemuImg
 	volumes *disktool.VolumeGroup // nil without images_volume_group
 }
@@ -66,12 +68,24 @@ func newStorage(cfg *Config) *storage {
 	return s
 }
 
-// place returns where a disk is with an images_type.
+// fileKinds are the kinds of disks in an instance's folder.
+var fileKinds = []string{"qcow2", "raw", kindLUKS}
+
+// withKind returns the same storage with another kind of new disks.
+func (s *storage) withKind(kind string) *storage {
+	other := *s
+	other.kind = kind
+	return &other
+}
+
+// place returns where a disk of a kind is. A rescue disk has one name for all kinds.
 func (s *storage) place(id string, role domain.Role, kind string) *domain.Disk {
 	d, f := &domain.Disk{Role: role, Format: "raw"}, newFolder(s.dir, id)
 	switch {
 	case role == domain.Rescue:
 		d.Path, d.Format = f.file("disk"+rescueSuffix), "qcow2"
+	case kind == kindLUKS:
+		d.Path, d.Format = f.file(string(role)+".luks"), "qcow2"
 	case kind == "lvm":
 		d.Path, d.Block = s.volumes.Path(id+"_"+string(role)), true
 	case role == domain.Ephemeral:
@@ -85,12 +99,15 @@ func (s *storage) place(id string, role domain.Role, kind string) *domain.Disk {
 	default:
 		d.Path, d.Format = f.file("disk"), "qcow2"
 	}
+	if kind == kindLUKS {
+		d.Secret, d.Key = domain.DiskSecret(id), s.keys.instanceKey(id)
+	}
 	return d
 }
 
 // find returns an existing disk without its base, or nil.
 func (s *storage) find(id string, role domain.Role) *domain.Disk {
-	for _, kind := range []string{"qcow2", "raw"} {
+	for _, kind := range fileKinds {
 		if d := s.place(id, role, kind); isFile(d.Path) {
 			return d
 		}
@@ -113,11 +130,12 @@ func (s *storage) create(ctx context.Context, id string, role domain.Role, size 
 	}
 	d := s.place(id, role, s.kind)
 	write := func(path string) error {
-		fresh := &domain.Disk{Path: path, Format: d.Format, Block: d.Block}
+		fresh := new(*d)
+		fresh.Path = path
 		var err error
 		switch {
 		case d.Format == "qcow2":
-			err = s.qemuImg.Create(ctx, path, size, base)
+			err = s.qemuImg.Create(ctx, fresh, size, base)
 		case !d.Block:
 			err = sparse(path, size)
 		}
@@ -125,7 +143,7 @@ func (s *storage) create(ctx context.Context, id string, role domain.Role, size 
 			err = s.qemuImg.CopyInto(ctx, base, fresh)
 		}
 		if err == nil && fill != nil {
-			err = fill(fresh)
+			err = s.fill(ctx, fresh, size, fill)
 		}
 		return err
 	}
@@ -133,6 +151,22 @@ func (s *storage) create(ctx context.Context, id string, role domain.Role, size 
 		return s.volumes.Create(ctx, d.Path, size, write)
 	}
 	return makeFile(d.Path, write)
+}
+
+// fill calls write with a new disk, or with a raw file that it then copies to the disk.
+func (s *storage) fill(ctx context.Context, d *domain.Disk, size int64, write func(*domain.Disk) error) error {
+	if d.Secret == "" {
+		return write(d)
+	}
+	plain := &domain.Disk{Path: d.Path + ".plain", Format: "raw"}
+	err := sparse(plain.Path, size)
+	if err == nil {
+		err = write(plain)
+	}
+	if err == nil {
+		err = s.qemuImg.CopyInto(ctx, plain, d)
+	}
+	return errors.Join(err, removeFiles(plain.Path))
 }
 
 // grow enlarges a disk to size bytes. It never shrinks one.
@@ -150,8 +184,10 @@ func (s *storage) grow(ctx context.Context, d *domain.Disk, size int64) error {
 // remove removes disks, of which missing ones are no error.
 func (s *storage) remove(ctx context.Context, id string, roles ...domain.Role) error {
 	for _, role := range roles {
-		if err := removeFiles(s.place(id, role, "qcow2").Path, s.place(id, role, "raw").Path); err != nil {
-			return err
+		for _, kind := range fileKinds {
+			if err := removeFiles(s.place(id, role, kind).Path); err != nil {
+				return err
+			}
 		}
 		if s.volumes != nil && role != domain.Rescue {
 			if err := s.volumes.Remove(ctx, s.place(id, role, "lvm").Path); err != nil {

@@ -247,7 +247,7 @@ func filesComeAndGo(h *testHost, spec *driver.InstanceSpec, l *login) {
 		Limits: &driver.VolumeLimits{TotalIOPS: 500}, File: &driver.FileVolume{Path: h.bed.volumeFile(t), Format: "qcow2"}}
 	raw := driver.Volume{ID: uuid.NewString(), Device: "vdk", Bus: "scsi", BootIndex: -1, ReadOnly: true,
 		File: &driver.FileVolume{Path: h.bed.volumeFile(t), Format: "raw"}}
-	must(t, h.host.storage.qemuImg.Create(t.Context(), qcow2.File.Path, mib, nil))
+	must(t, h.host.storage.qemuImg.Create(t.Context(), &domain.Disk{Path: qcow2.File.Path}, mib, nil))
 	must(t, sparse(raw.File.Path, mib))
 	require.Equal(t, &driver.AttachedDevice{ID: qcow2.ID, Name: "sdk", Bus: "scsi", Address: "0:0:0:10"},
 		h.attach(spec, qcow2))
@@ -380,7 +380,8 @@ func TestVolumesThatAreRefused(t *testing.T) {
 	h, spec := b.host(t, nil), b.blankSpec(t)
 	h.create(spec)
 	overlay := driver.Volume{ID: "overlay", File: &driver.FileVolume{Path: b.volumeFile(t), Format: "qcow2"}}
-	must(t, h.host.storage.qemuImg.Create(t.Context(), overlay.File.Path, mib, diskOf(spec.Image)))
+	must(t, h.host.storage.qemuImg.Create(t.Context(), &domain.Disk{Path: overlay.File.Path}, mib,
+		diskOf(spec.Image)))
 	for want, v := range map[string]driver.Volume{
 		"Invalid password": wrongKey.Volume, "stop it first": sata.Volume, "is an overlay": overlay,
 	} {

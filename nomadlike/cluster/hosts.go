@@ -428,7 +428,7 @@ func workOf(r state.Reader, op *instances.Operation, ins *instances.Instance, ho
 	if op != nil {
 		image, attaching = cmp.Or(operation.ImageOf(op, ins), image), op.Args.VolumeID
 	}
-	w.Volumes = volumes.GuestDisks(r, ins.ID, attaching)
+	w.Volumes, w.Key = volumes.GuestDisks(r, ins.ID, attaching), volumes.InstanceKey(r, ins.ID)
 	if image != "" {
 		w.Image = images.GetImage(r, image)
 	}

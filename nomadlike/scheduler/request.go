@@ -1,6 +1,8 @@
 package scheduler
 
 import (
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -77,12 +79,25 @@ func RequestOf(r state.Reader, e *instances.Evaluation) (Request, bool) {
 	req.EvaluationID, req.OperationID, req.Avoid = e.ID, op.ID, op.AvoidHosts
 	req.Move, req.Networks = move, networks.DeviceNetworks(r, ins.ID)
 	req.Stores = volumes.InstanceStores(r, ins.ID)
+	if hasEncryptedTPM(r, ins, flavor) { // an older host could not read its state
+		req.ExtraSpecs = map[string]string{"trait:" + hardware.EncryptsTPM: "required"}
+		maps.Copy(req.ExtraSpecs, flavor.ExtraSpecs)
+	}
 	req.setHardware(HardwareOf(r, ins, flavor, op))
 	if req.Slot = jobs.SlotOf(r, ins.ID); req.Slot != nil && op.Kind == instances.OpBuild {
 		req.Shun = req.Slot.Avoid
 	}
 	req.Services = servicesOf(r, &req)
 	return req, true
+}
+
+// hasEncryptedTPM reports whether an instance keeps a TPM with a flavor, and its host encrypts that.
+func hasEncryptedTPM(r state.Reader, ins *instances.Instance, flavor *instances.Flavor) bool {
+	if ins.HostID == "" || volumes.InstanceKey(r, ins.ID) == nil || !flavor.HardwareInput(ins.ImageProps).HasTPM() {
+		return false
+	}
+	h := instances.GetHost(r, ins.HostID)
+	return h != nil && slices.Contains(h.Traits, hardware.EncryptsTPM)
 }
 
 // BuildRequest returns the request for an instance that is not stored yet, without its networks.

@@ -26,6 +26,9 @@ func checkHardware(rd state.Reader, in hardware.Input) error {
 			return invalid("%v.", err)
 		}
 	}
+	if in.Encrypted() && !settings.Reached(rd, fsm.FormatGroups) {
+		return invalid("Encrypted local disks are not available until every server is upgraded.")
+	}
 	for _, t := range hardware.Traits(in.Specs, in.Props) {
 		if noHostHas(rd, t) {
 			return invalid("No host supports %s of the flavor or image: none has the trait %s.", t.Setting, t.Name)

@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -25,6 +26,7 @@ type ImageInfo struct {
 	VirtualSize    int64  `json:"virtual-size"` // bytes
 	BackingFile    string `json:"backing-filename"`
 	BackingFormat  string `json:"backing-filename-format"`
+	Encrypted      bool   `json:"encrypted"`
 	FormatSpecific struct {
 		Data struct {
 			DataFile string `json:"data-file"`
@@ -76,27 +78,67 @@ func (q QemuImg) Size(ctx context.Context, d *domain.Disk) (int64, error) {
 }
 
 // Create makes a qcow2 file, as an overlay on base unless that is nil.
-func (q QemuImg) Create(ctx context.Context, path string, size int64, base *domain.Disk) error {
+func (q QemuImg) Create(ctx context.Context, d *domain.Disk, size int64, base *domain.Disk) (err error) {
 	args := []string{"create", "-q", "-f", "qcow2"}
 	if base != nil {
 		args = append(args, "-F", base.Format, "-b", base.Path)
 	}
-	_, err := Run(ctx, string(q), append(args, "--", path, fmt.Sprint(size))...)
+	if d.Secret != "" { // the key is random, so its derivation may be short
+		args = append(args, "-o", "encrypt.format=luks,encrypt.iter-time=10,encrypt.key-secret="+secretID)
+	}
+	// QEMU times the derivation, and gives up if the kernel has accounted no CPU time to it yet.
+	for range 10 {
+		err = q.run(ctx, d, append(args, "--", d.Path, fmt.Sprint(size)))
+		if err == nil || !strings.Contains(err.Error(), "accurate CPU usage") {
+			break
+		}
+	}
 	return err
 }
 
-// CopyTo writes the content of a disk to a new file that needs no other.
-func (q QemuImg) CopyTo(ctx context.Context, from *domain.Disk, path, format string) error {
-	return q.runOn(ctx, from, []string{"convert", "-q", "-O", format}, path)
+// secretID is the name under which qemu-img knows the key of a disk.
+const secretID = "key"
+
+// run executes a command. It passes the key of a disk through a pipe, so that no file has it.
+func (q QemuImg) run(ctx context.Context, d *domain.Disk, args []string) error {
+	if d.Secret != "" {
+		if d.Key == nil {
+			return driver.Errorf(driver.KindConflict, "the key of the disk %s is not known; recover its instance", d.Path)
+		}
+		args = slices.Insert(slices.Clone(args), 1, "--object", "secret,file=/dev/stdin,id="+secretID)
+	}
+	_, err := runWith(ctx, d.Key, string(q), args...)
+	return err
 }
 
-// CopyInto writes the content of a disk to the beginning of a new disk without a base.
+// CopyTo writes the content of a disk to a new file that needs no other. The copy of an encrypted disk
+// is a qcow2 file with the same key.
+func (q QemuImg) CopyTo(ctx context.Context, from *domain.Disk, path, format string) error {
+	if from.Secret == "" {
+		return q.runOn(ctx, from, []string{"convert", "-q", "-O", format}, path)
+	}
+	to := &domain.Disk{Path: path, Format: "qcow2", Secret: from.Secret, Key: from.Key}
+	size, err := q.Size(ctx, from)
+	if err == nil {
+		err = q.Create(ctx, to, size, nil)
+	}
+	if err != nil {
+		return err
+	}
+	return q.CopyInto(ctx, from, to)
+}
+
+// CopyInto writes the content of a disk to the beginning of a new disk without a base. If from
+// is encrypted, to must have the same key.
 func (q QemuImg) CopyInto(ctx context.Context, from, to *domain.Disk) error {
 	args := []string{"convert", "-q", "-n", "-O", to.Format}
 	if !to.Block {
 		args = append(args, "--target-is-zero")
 	}
-	return q.runOn(ctx, from, args, to.Path)
+	if err := checkDataFile(from); err != nil {
+		return err
+	}
+	return q.run(ctx, to, append(args, "--", ChainOf(from), ChainOf(to)))
 }
 
 // Resize gives a disk a new size in bytes.
@@ -105,21 +147,28 @@ func (q QemuImg) Resize(ctx context.Context, d *domain.Disk, size int64) error {
 }
 
 // Check frees the clusters that a crash has leaked in a qcow2 file. It fails if the file is damaged.
-func (q QemuImg) Check(ctx context.Context, path string) error {
-	return q.runOn(ctx, &domain.Disk{Path: path, Format: "qcow2"}, []string{"check", "-q", "-r", "leaks"})
+func (q QemuImg) Check(ctx context.Context, d *domain.Disk) error {
+	return q.runOn(ctx, d, []string{"check", "-q", "-r", "leaks"})
 }
 
-// runOn runs a command with a disk as its first argument. It refuses a disk that keeps its data in
-// another file: QEMU can write the header, and qemu-img would open that file with the driver's rights.
+// runOn runs a command with a disk as its first argument.
 func (q QemuImg) runOn(ctx context.Context, d *domain.Disk, command []string, args ...string) error {
+	if err := checkDataFile(d); err != nil {
+		return err
+	}
+	return q.run(ctx, d, slices.Concat(command, []string{"--", ChainOf(d)}, args))
+}
+
+// checkDataFile refuses a disk that keeps its data in another file: QEMU can write the header, and
+// qemu-img would open that file with the driver's rights.
+func checkDataFile(d *domain.Disk) error {
 	if d.Format == "qcow2" {
 		if external, err := hasDataFile(d.Path); err != nil || external {
 			return cmp.Or[error](err, driver.Errorf(driver.KindInvalid,
 				"the disk %s names an external data file, which is not allowed", d.Path))
 		}
 	}
-	_, err := Run(ctx, string(q), slices.Concat(command, []string{"--", ChainOf(d)}, args)...)
-	return err
+	return nil
 }
 
 // hasDataFile reads bit 2 of the incompatible features in a qcow2 header, which version 2 lacks.
@@ -147,6 +196,9 @@ func ChainOf(d *domain.Disk) string {
 		n := map[string]any{"driver": d.Format, "file": map[string]string{"filename": d.Path}}
 		if d.Format == "qcow2" {
 			n["backing"] = node(d.Base)
+		}
+		if d.Secret != "" { // with the format, QEMU refuses a file that is not encrypted
+			n["encrypt"] = map[string]string{"format": "luks", "key-secret": secretID}
 		}
 		return n
 	}

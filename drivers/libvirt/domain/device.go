@@ -81,8 +81,7 @@ func (b *builder) addWatchdog() {
 	}
 }
 
-// addTPM adds a TPM that swtpm emulates. libvirt keeps its state, unencrypted, until the domain is
-// undefined.
+// addTPM adds a TPM that swtpm emulates. libvirt keeps its state until the domain is undefined.
 func (b *builder) addTPM() {
 	v, named := b.agreed("tpm_version"), b.agreed("tpm_model")
 	version, model := v.oneOf("1.2", "2.0"), named.model(b.Host, tpmModels)
@@ -96,11 +95,9 @@ func (b *builder) addTPM() {
 	case !slices.Contains(b.Host.TPMVersions, version):
 		v.refuse("this host cannot emulate such a TPM (install swtpm)")
 	}
-	if security := b.flavor("hw:tpm_secret_security"); security.given() && !strings.EqualFold(security.text, "host") {
-		security.refuse("the state of a TPM is readable by its host (want host)")
-	}
+	emulator := &libvirtxml.DomainTPMBackendEmulator{Version: version, Encryption: b.tpmEncryption()}
 	b.devices.TPMs = []libvirtxml.DomainTPM{{Model: cmp.Or(model, "tpm-tis"),
-		Backend: &libvirtxml.DomainTPMBackend{Emulator: &libvirtxml.DomainTPMBackendEmulator{Version: version}}}}
+		Backend: &libvirtxml.DomainTPMBackend{Emulator: emulator}}}
 }
 
 func (b *builder) iommuModel() value {

@@ -49,6 +49,7 @@ func (p *Plan) Build() (*libvirtxml.Domain, error) {
 		Devices: b.devices,
 	}
 	b.refuseUnsupported()
+	b.checkDiskEncryption()
 	b.addFeatures()
 	b.addClock()
 	b.addCPU()
@@ -101,9 +102,6 @@ func (b *builder) refuseUnsupported() {
 	}
 	b.image("hw_emulation_architecture").oneOf(Arch, "amd64", "x86-64")
 	b.image("hw_vm_mode").or(b.image("vm_mode")).oneOf("hvm", "hv", "baremetal")
-	if v := b.agreed("ephemeral_encryption"); v.isTrue() {
-		v.refuse("the libvirt driver does not encrypt local disks")
-	}
 	if v := b.flavor("hw:pmem"); v.given() {
 		v.refuse("the libvirt driver has no persistent memory")
 	}

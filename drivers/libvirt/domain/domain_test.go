@@ -171,8 +171,9 @@ func TestTraits(t *testing.T) {
 		p := plan(t, request)
 		return domain.Traits(p.Host, p.Settings)
 	}
-	require.Equal(t, []string{"COMPUTE_FIRMWARE_BIOS", "COMPUTE_GRAPHICS_MODEL_NONE", "COMPUTE_NET_VIRTIO_PACKED",
-		"COMPUTE_SOUND_MODEL_AC97"}, traits(`host {"Devices": ["AC97"], "UEFI": [], "TPMVersions": []}`))
+	require.Equal(t, []string{"COMPUTE_EPHEMERAL_ENCRYPTION", "COMPUTE_EPHEMERAL_ENCRYPTION_LUKS",
+		"COMPUTE_FIRMWARE_BIOS", "COMPUTE_GRAPHICS_MODEL_NONE", "COMPUTE_NET_VIRTIO_PACKED", "COMPUTE_SOUND_MODEL_AC97"},
+		traits(`host {"Devices": ["AC97"], "UEFI": [], "TPMVersions": []}`))
 	all := traits(`host {"VirtType": "kvm", "StatelessFirmware": true}
 		host {"SEV": {"Models": ["amd-sev", "amd-sev-es", "amd-sev-snp"]}}
 		settings {"cpu_mode": "host-passthrough"}`)

@@ -40,6 +40,8 @@ type Plan struct {
 	Rescue *driver.Image
 	// PreviousCPU is the processor model of the guest that this one replaces, or "".
 	PreviousCPU string
+	// ClearTPM says that the guest's TPM has state that is not encrypted.
+	ClearTPM bool
 }
 
 // Host is what the hypervisor offers.
@@ -101,6 +103,10 @@ type Disk struct {
 	Block  bool
 	// Base is the image that a qcow2 disk is an overlay on, or nil. Only its Path and Format count.
 	Base *Disk
+	// Secret is the UUID of libvirt's secret with the key of an encrypted disk; "" for another disk.
+	Secret string `json:",omitempty"`
+	// Key is that key, if the driver has it. Never log it.
+	Key []byte `json:"-"`
 }
 
 // Source returns the disk's element source. The driver gives the disk to QEMU's user, so libvirt
@@ -111,7 +117,11 @@ func (d *Disk) Source() *libvirtxml.DomainDiskSource {
 	if d.Block { // udev resets the owner of devices
 		return &libvirtxml.DomainDiskSource{Block: &libvirtxml.DomainDiskSourceBlock{Dev: d.Path}}
 	}
-	return &libvirtxml.DomainDiskSource{File: &libvirtxml.DomainDiskSourceFile{File: d.Path, SecLabel: keepOwner}}
+	source := &libvirtxml.DomainDiskSource{File: &libvirtxml.DomainDiskSourceFile{File: d.Path, SecLabel: keepOwner}}
+	if d.Secret != "" {
+		source.Encryption = luks(d.Secret)
+	}
+	return source
 }
 
 // BackingStore returns the whole chain below the disk. libvirt would otherwise read it from the

@@ -14,9 +14,10 @@ const (
 	secretLUKS  = "volume"
 	secretCeph  = "ceph"
 	secretISCSI = "iscsi"
+	secretTPM   = "vtpm"
 )
 
-// Secret is a libvirt secret that the disk of a volume names. Never log Value.
+// Secret is a libvirt secret that a disk or a TPM names. Never log Value.
 type Secret struct {
 	// Usage is libvirt's usage id. It begins with SecretPrefix.
 	Usage string
@@ -39,21 +40,32 @@ func secretUUID(instanceID, volumeID, kind string) string {
 	return uuid.NewSHA1(uuid.NameSpaceURL, []byte(SecretPrefix(instanceID, volumeID)+kind)).String()
 }
 
+func newSecret(instanceID, volumeID, kind string, value []byte) Secret {
+	id := SecretPrefix(instanceID, volumeID) + kind
+	usage := &libvirtxml.SecretUsage{Type: kind}
+	switch kind {
+	case secretLUKS:
+		usage.Volume = id
+	case secretISCSI:
+		usage.Target = id
+	default:
+		usage.Name = id
+	}
+	text, _ := (&libvirtxml.Secret{Ephemeral: "yes", Private: "yes", Usage: usage, // strings cannot fail
+		UUID: secretUUID(instanceID, volumeID, kind)}).Marshal()
+	return Secret{Usage: id, XML: text, Value: value}
+}
+
 // Secrets returns the secrets that the volumes of an instance need. Errors: ErrInvalid.
 func Secrets(instanceID string, volumes ...driver.Volume) ([]Secret, error) {
 	var secrets []Secret
 	for _, v := range volumes {
-		prefix := SecretPrefix(instanceID, v.ID)
-		add := func(usage libvirtxml.SecretUsage, value []byte) {
-			text, _ := (&libvirtxml.Secret{Ephemeral: "yes", Private: "yes", Usage: &usage, // strings cannot fail
-				UUID: secretUUID(instanceID, v.ID, usage.Type)}).Marshal()
-			secrets = append(secrets, Secret{Usage: prefix + usage.Type, XML: text, Value: value})
-		}
+		add := func(kind string, value []byte) { secrets = append(secrets, newSecret(instanceID, v.ID, kind, value)) }
 		if v.Encryption != nil {
-			add(libvirtxml.SecretUsage{Type: secretLUKS, Volume: prefix + secretLUKS}, v.Encryption.Passphrase)
+			add(secretLUKS, v.Encryption.Passphrase)
 		}
 		if v.ISCSI != nil && v.ISCSI.User != "" {
-			add(libvirtxml.SecretUsage{Type: secretISCSI, Target: prefix + secretISCSI}, []byte(v.ISCSI.Password))
+			add(secretISCSI, []byte(v.ISCSI.Password))
 		}
 		if v.RBD != nil && v.RBD.User != "" {
 			key, err := base64.StdEncoding.DecodeString(v.RBD.Key)
@@ -61,7 +73,7 @@ func Secrets(instanceID string, volumes ...driver.Volume) ([]Secret, error) {
 				return nil, invalid("volume %s: invalid key of Ceph user %s (want base64, as ceph auth get-key "+
 					"prints it)", v.ID, v.RBD.User)
 			}
-			add(libvirtxml.SecretUsage{Type: secretCeph, Name: prefix + secretCeph}, key)
+			add(secretCeph, key)
 		}
 	}
 	return secrets, nil

@@ -7,12 +7,17 @@ import (
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
+// EncryptionTrait begins the traits of encrypted local disks.
+const EncryptionTrait = "COMPUTE_EPHEMERAL_ENCRYPTION"
+
 // traitRequests maps each trait to the image properties of a guest that needs it.
 func traitRequests() map[string]string {
 	const uefi, sev = "hw_firmware_type=uefi ", "hw_firmware_type=uefi hw_mem_encryption=true "
 	requests := map[string]string{
 		"COMPUTE_ADDRESS_SPACE_EMULATED":            "hw_maxphysaddr_mode=emulate hw_maxphysaddr_bits=40",
 		"COMPUTE_ADDRESS_SPACE_PASSTHROUGH":         "hw_maxphysaddr_mode=passthrough",
+		EncryptionTrait:                             "hw_ephemeral_encryption=true",
+		EncryptionTrait + "_LUKS":                   "hw_ephemeral_encryption=true hw_ephemeral_encryption_format=luks",
 		"COMPUTE_FIRMWARE_BIOS":                     "hw_firmware_type=bios",
 		"COMPUTE_FIRMWARE_UEFI":                     uefi,
 		"COMPUTE_NET_VIRTIO_PACKED":                 "hw_virtio_packed_ring=true",
@@ -30,6 +35,7 @@ func traitRequests() map[string]string {
 		"HW_CPU_X86_AMD_SEV_SNP": sev + "hw_mem_encryption_model=amd-sev-snp " +
 			"hw_firmware_stateless=true",
 	}
+	requests["COMPUTE_SECURITY_TPM_SECRET_SECURITY_DEPLOYMENT"] = "hw_tpm_version=2.0"
 	family := func(prefix, property string, models map[string]string) {
 		for model := range models {
 			requests[prefix+strings.ToUpper(model)] = property + "=" + model
@@ -48,7 +54,7 @@ func traitRequests() map[string]string {
 func Traits(host *Host, settings *Settings) []string {
 	var traits []string
 	for trait, request := range traitRequests() {
-		spec := &driver.InstanceSpec{VCPUs: 1, MemoryMiB: 1, ImageProperties: map[string]string{}}
+		spec := &driver.InstanceSpec{VCPUs: 1, MemoryMiB: 1, ImageProperties: map[string]string{}, Key: []byte{0}}
 		for pair := range strings.FieldsSeq(request) {
 			key, text, _ := strings.Cut(pair, "=")
 			spec.ImageProperties[key] = text

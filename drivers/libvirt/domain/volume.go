@@ -296,9 +296,7 @@ func volumeSource(instanceID string, v *driver.Volume) *libvirtxml.DomainDiskSou
 		}
 	}
 	if v.Encryption != nil {
-		secret := libvirtxml.DomainDiskSecret{Type: "passphrase", UUID: secretUUID(instanceID, v.ID, secretLUKS)}
-		source.Encryption = &libvirtxml.DomainDiskEncryption{Format: v.Encryption.Format,
-			Secrets: []libvirtxml.DomainDiskSecret{secret}}
+		source.Encryption = luks(secretUUID(instanceID, v.ID, secretLUKS))
 	}
 	return source
 }

@@ -141,3 +141,11 @@ func (w *Work) SetHardware(r state.Reader, host structs.HostID) {
 		}
 	}
 }
+
+// Encrypted reports whether the flavor or image of the instance asks for encrypted local disks.
+func (i *Instance) Encrypted() bool { return i.Flavor.HardwareInput(i.ImageProps).Encrypted() }
+
+// NeedsKey reports whether a new instance has local disks or a TPM to encrypt.
+func (i *Instance) NeedsKey() bool {
+	return i.Encrypted() || i.Flavor.HardwareInput(i.ImageProps).HasTPM()
+}

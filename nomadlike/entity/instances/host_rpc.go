@@ -78,6 +78,8 @@ type Work struct {
 	Hardware Holdings `codec:"hw,omitempty"`
 	// SharedCPUs has the host's shared processors by cell. It is nil if the guest may use all.
 	SharedCPUs map[int]string `codec:"cpus,omitempty"`
+	// Key is that of the instance's local disks and TPM, or nil. Never store or log it.
+	Key []byte `codec:"key,omitempty"`
 }
 
 // Interface connects an instance to a network through a port.

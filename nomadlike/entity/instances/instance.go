@@ -273,6 +273,8 @@ type InstanceCreateRequest struct {
 	Disks [][]volumes.DiskSpec `codec:"disks,omitempty" since:"5"`
 	// Slot gets the only instance. If it has changed, the error is one of structs.IsChanged.
 	Slot *SlotRef `codec:"slot,omitempty" since:"9"`
+	// Keys has a random key for each instance, or is empty; see Instance.NeedsKey.
+	Keys [][]byte `codec:"keys,omitempty" since:"11,drop"`
 }
 
 // SlotRef names a slot of a job in the project of a request.
@@ -442,6 +444,7 @@ func PutInstance(t *state.Txn, v *Instance) {
 		case v.Deleted():
 			networks.ReleaseDevice(t, v.ID, v.UpdatedAt)
 			volumes.ReleaseInstance(t, v.ID, false, v.UpdatedAt)
+			volumes.SetInstanceKey(t, v.ID, nil)
 		case v.HostID != old.HostID:
 			v.BindDevices(t, v.UpdatedAt)
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -52,6 +53,9 @@ func createInstances(tx *state.Txn, r *instances.InstanceCreateRequest,
 		instances.PutOperation(tx, &op)
 		instances.PutEvaluation(tx, &r.Evaluations[i])
 		instances.AddQuotaUsage(tx, ins.ProjectID, 1, int64(ins.Flavor.VCPUs), ins.Flavor.MemoryMiB)
+		if i < len(r.Keys) {
+			volumes.SetInstanceKey(tx, ins.ID, r.Keys[i])
+		}
 		if i < len(r.Disks) {
 			if err := addDisks(tx, ins, r.Disks[i], op.RequestID, r.Now); err != nil {
 				return nil, err

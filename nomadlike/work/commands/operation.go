@@ -58,7 +58,7 @@ func applyOperationCreate(tx *state.Txn, r *instances.OperationCreateRequest) (s
 	if deletion, err := checkSoftDelete(tx, ins, t); deletion != "" || err != nil {
 		return deletion, err
 	}
-	if err := checkReady(tx, ins, t); err != nil {
+	if err := cmp.Or(checkReady(tx, ins, t), keepEncrypted(tx, ins, t, r)); err != nil {
 		return "", err
 	}
 	if err := protectGuests(tx, ins, t, &r.Operation); err != nil {

@@ -91,6 +91,12 @@ func apply(p *domain.Plan, line string) error {
 	decoder.DisallowUnknownFields()
 	switch kind {
 	case "", "#":
+	case "key":
+		p.Spec.Key = []byte(rest)
+	case "encrypt": // the disks so far
+		for i := range p.Disks {
+			p.Disks[i].Format, p.Disks[i].Secret = "qcow2", domain.DiskSecret(p.Spec.InstanceID)
+		}
 	case "flavor":
 		p.Spec.ExtraSpecs[key] = value
 	case "image":

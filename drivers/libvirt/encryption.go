@@ -1,0 +1,65 @@
+package libvirt
+
+import (
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// kindLUKS is the kind of encrypted disks, whatever images_type says: qcow2 files with LUKS inside. The
+// base image of a root disk stays in the clear, because guests share it.
+const kindLUKS = "luks"
+
+// storageFor returns the storage that makes the new disks of an instance, and gives the keyring its key.
+func (h *host) storageFor(spec *driver.InstanceSpec) *storage {
+	if len(spec.Key) > 0 {
+		h.keys.replace(domain.KeyPrefix(spec.InstanceID), domain.KeySecrets(spec))
+	}
+	return h.storage.withKind(h.kindFor(spec))
+}
+
+// kindFor returns the kind of an instance's new disks.
+func (h *host) kindFor(spec *driver.InstanceSpec) string {
+	if spec != nil && domain.Encrypted(spec) {
+		return kindLUKS
+	}
+	return h.storage.kind
+}
+
+// instanceKey returns the key of an instance, or nil. k may be nil.
+func (k *keyring) instanceKey(id string) []byte {
+	if k == nil {
+		return nil
+	}
+	if secrets := k.find(domain.KeyPrefix(id)); len(secrets) > 0 {
+		return secrets[0].Value
+	}
+	return nil
+}
+
+// encrypted reports whether the guest has encrypted local disks.
+func (g *guest) encrypted() bool {
+	return slices.ContainsFunc(g.disks, func(d guestDisk) bool { return d.encrypted })
+}
+
+// hasClearTPM reports whether the host has state of an instance's TPM that is not encrypted, as that
+// of a guest which an earlier driver made. swtpm reads such state only without a key.
+func (h *host) hasClearTPM(id string) bool {
+	paths, _ := filepath.Glob(filepath.Join(h.cfg.TPMStateDir, id, "*", "*.permall")) // the pattern is valid
+	return slices.ContainsFunc(paths, func(path string) bool {
+		file, err := os.Open(path)
+		if err != nil {
+			return false
+		}
+		defer func() { _ = file.Close() }()
+		// The header has two versions, its length, and flags in big-endian order.
+		const flagEncrypted = 1
+		var header [6]byte
+		_, err = io.ReadFull(file, header[:])
+		return err == nil && header[5]&flagEncrypted == 0
+	})
+}

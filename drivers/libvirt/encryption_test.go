@@ -1,0 +1,195 @@
+//go:build linux
+
+package libvirt
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/google/uuid"
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// tpmHost returns a host that finds the TPMs of its libvirtd.
+func (b *testBed) tpmHost(t *testing.T) *testHost {
+	return b.host(t, map[string]any{"tpm_state_dir": filepath.Join(b.dir, "v", "lib", "swtpm")})
+}
+
+func encrypt(spec *driver.InstanceSpec) *driver.InstanceSpec {
+	spec.Key, spec.ExtraSpecs = []byte(uuid.NewString()), map[string]string{"hw:ephemeral_encryption": "true"}
+	spec.RootGiB, spec.EphemeralGiB, spec.SwapMiB = 1, 1, 4
+	return spec
+}
+
+// filesWith returns the files below directories that contain a text.
+func filesWith(text string, dirs ...string) []string {
+	out, _ := exec.Command("grep", append([]string{"-rlaFs", "-D", "skip", text}, dirs...)...).Output()
+	return strings.Fields(string(out))
+}
+
+// The guest puts its marker together, so that the console does not show it.
+const (
+	guestMarker = "secret-42-data"
+	writeMarker = `m=secret-$((6*7))-data; echo $m >/marker; for d in vdb vdc; do ` +
+		`echo $m | dd of=/dev/$d bs=4k seek=900 conv=fsync; done; sync`
+	countMarkers = `echo 3 >/proc/sys/vm/drop_caches; echo markers=$({ cat /marker; for d in vdb vdc; do ` +
+		`dd if=/dev/$d bs=4k skip=900 count=1; echo; done; } 2>&- | grep -c secret-$((6*7))-data)`
+)
+
+// requireMarkers has a guest count the disks with its marker.
+func (l *login) requireMarkers(n string) {
+	l.t.Helper()
+	before := len(console(l.t, l.d, l.id))
+	l.run(countMarkers)
+	require.Contains(l.t, console(l.t, l.d, l.id)[before:], "markers="+n)
+}
+
+// moveCold exports a stopped guest, imports it on another host, and returns the directory of the export.
+func moveCold(from, to *testHost, spec *driver.InstanceSpec) string {
+	t, dir := from.t, from.t.TempDir()
+	_, err := from.ExportDisks(t.Context(), &driver.MigrateRequest{InstanceRef: next(spec).InstanceRef, DiskDir: dir})
+	must(t, err)
+	spec = next(spec)
+	must(t, to.ImportDisks(t.Context(), &driver.MigrateRequest{InstanceRef: spec.InstanceRef, Spec: spec,
+		DiskDir: dir}))
+	return dir
+}
+
+func (h *testHost) destroy(spec *driver.InstanceSpec) {
+	must(h.t, h.Destroy(h.t.Context(), &driver.DestroyRequest{InstanceRef: next(spec).InstanceRef, DestroyDisks: true}))
+}
+
+func TestEncryptedGuest(t *testing.T) {
+	newWorkbench(t).needFirmware(t)
+	b, ctx := realBed(t), t.Context()
+	pair := b.migrating(t)
+	first, second := pair[0].tpmHost(t), pair[1].tpmHost(t)
+	spec := encrypt(b.spec(t, "encrypted"))
+	spec.ExtraSpecs["hw:tpm_version"] = "2.0"
+	id := spec.InstanceID
+	requireHidden := func(h *testHost, dirs ...string) {
+		t.Helper()
+		dirs = append(dirs, pair[0].dir, pair[1].dir, b.image)
+		require.Empty(t, filesWith(guestMarker, dirs...))
+		require.Empty(t, filesWith(string(spec.Key), dirs...))
+		require.Empty(t, processes(t, string(spec.Key)))
+		require.FileExists(t, filepath.Join(h.host.cfg.TPMStateDir, id, "tpm2", "tpm2-00.permall"))
+		require.False(t, h.host.hasClearTPM(id))
+	}
+	first.create(spec)
+	l := logIn(t, first.Driver, id)
+	l.run(writeMarker)
+	l.close()
+	requireHidden(first)
+	wantKind(t, first.Suspend(ctx, &next(spec).InstanceRef), driver.KindConflict)
+	wantKind(t, first.Snapshot(ctx, &driver.SnapshotRequest{InstanceRef: next(spec).InstanceRef, Format: "raw",
+		Path: filepath.Join(t.TempDir(), "image")}), driver.KindConflict)
+
+	m := &move{t: t, from: first, to: second, spec: spec}
+	require.Empty(t, result(m.check().begin()))
+	must(t, second.FinishMigration(ctx, m.req))
+	l = l.reconnect(second.Driver)
+	l.requireMarkers("3")
+	l.close()
+	requireHidden(second)
+	require.Zero(t, first.secrets(spec))
+	require.Nil(t, first.keys.instanceKey(id))
+
+	second.stop(spec) // as after a reboot of the host, nothing has the key
+	second.restartLibvirtd()
+	second.restart()
+	require.Error(t, second.Start(ctx, &next(spec).InstanceRef))
+	_, err := second.Recover(ctx, next(spec))
+	must(t, err)
+	rescue := next(spec)
+	rescue.Image = b.blankSpec(t).Image
+	must(t, second.Rescue(ctx, rescue))
+	for _, d := range second.guest(spec).disks {
+		require.True(t, d.encrypted, d.path)
+	}
+	must(t, second.Unrescue(ctx, &next(spec).InstanceRef))
+	second.stop(spec)
+	larger := next(spec)
+	larger.RootGiB = 2
+	must(t, second.Resize(ctx, larger))
+	require.Equal(t, 2*gib, second.size(spec, domain.Root))
+	requireHidden(second)
+	larger.RootGiB = 1
+	must(t, second.RevertResize(ctx, larger))
+
+	export := moveCold(second, first, spec)
+	second.destroy(spec)
+	must(t, first.Start(ctx, &next(spec).InstanceRef))
+	l = logIn(t, first.Driver, id)
+	l.requireMarkers("2") // the swap disk is new
+	l.close()
+	requireHidden(first, export)
+
+	first.stop(spec)
+	plain := &domain.Disk{Path: filepath.Join(t.TempDir(), "plain")}
+	key := filepath.Join(t.TempDir(), "key")
+	must(t, os.WriteFile(key, spec.Key, 0o600))
+	_, err = disktool.Run(ctx, "qemu-img", "convert", "--object", "secret,id=key,file="+key, "-O", "qcow2",
+		disktool.ChainOf(first.disk(spec, domain.Root)), plain.Path)
+	must(t, err)
+	require.NotEmpty(t, filesWith(guestMarker, plain.Path), "the search finds the marker in a decrypted copy")
+
+	rebuilt := next(spec)
+	rebuilt.Image = rescue.Image
+	_, err = first.Rebuild(ctx, rebuilt)
+	must(t, err)
+	require.True(t, first.guest(spec).encrypted())
+	first.destroy(spec)
+	require.Zero(t, first.secrets(spec))
+	require.Nil(t, first.keys.instanceKey(id))
+	require.Empty(t, first.files())
+}
+
+func TestEncryptionIsNeverDropped(t *testing.T) {
+	t.Parallel()
+	pair, ctx := realBed(t).migrating(t), t.Context()
+	shared := map[string]any{"shared_storage": true, "disk_cache": "none"}
+	m := &move{t: t, from: pair[0].host(t, shared), to: pair[1].host(t, shared), spec: encrypt(pair[0].blankSpec(t))}
+	spec, dir := m.spec, t.TempDir()
+	spec.PowerOn, spec.EphemeralGiB, spec.SwapMiB = false, 0, 0
+	keyless := *spec
+	keyless.Key = nil
+	_, err := m.from.Create(ctx, &keyless)
+	require.ErrorContains(t, err, "has no key")
+	m.from.create(spec)
+	plain := next(spec)
+	plain.ExtraSpecs = nil
+	require.ErrorContains(t, m.from.Resize(ctx, plain), "cannot be turned on or off")
+	_, err = m.from.ExportDisks(ctx, &driver.MigrateRequest{InstanceRef: next(spec).InstanceRef, DiskDir: dir})
+	must(t, err)
+	require.ErrorContains(t, m.to.ImportDisks(ctx, &driver.MigrateRequest{InstanceRef: plain.InstanceRef, Spec: plain,
+		DiskDir: dir}), "cannot be turned on or off")
+	m.to.destroy(spec)
+
+	require.Empty(t, result(m.prepare().begin()))
+	must(t, m.to.FinishMigration(ctx, m.req))
+	require.True(t, m.to.guest(spec).encrypted())
+	m.requireRunsOn(m.to, m.from)
+}
+
+// An older host has ignored the key of the instance.
+func TestClearTPMKeepsWorking(t *testing.T) {
+	t.Parallel()
+	newWorkbench(t).needFirmware(t)
+	h := realBed(t).tpmHost(t)
+	spec := h.bed.blankSpec(t)
+	spec.ExtraSpecs = map[string]string{"hw:tpm_version": "2.0"}
+	h.create(spec)
+	h.stop(spec)
+	spec.Key = []byte("key")
+	must(t, h.Redefine(t.Context(), next(spec)))
+	must(t, h.Start(t.Context(), &next(spec).InstanceRef))
+	require.True(t, h.host.hasClearTPM(spec.InstanceID))
+}

@@ -1,0 +1,9 @@
+package hardware
+
+// EncryptsTPM is the trait of hosts that encrypt the state of a TPM with the key of its instance.
+const EncryptsTPM = "COMPUTE_SECURITY_TPM_SECRET_SECURITY_DEPLOYMENT"
+
+// Encrypted reports whether the flavor or the image asks for encrypted local disks.
+func (in Input) Encrypted() bool {
+	return (&parser{Input: in}).agreed("ephemeral_encryption") == "true"
+}

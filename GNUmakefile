@@ -137,6 +137,7 @@ e2e-libvirt: ## Test the libvirt driver with real guests (root; after make deps)
 e2e-services: build ## Install Keystone, Glance, Neutron, Cinder, Ceph, RabbitMQ and OpenTofu, and test with them (root)
 	scripts/deps/install services
 	$(GO_RACE) -count=1 -p 1 -timeout 20m $(SERVICES)
+	$(GO_RACE) -count=1 -timeout 20m -run InCeph ./drivers/libvirt -ceph
 	$(GO_E2E) -timeout 60m -run '$(SERVICE_TESTS)' ./e2e
 
 .PHONY: e2e-wine

@@ -51,7 +51,7 @@ overrides:
   deb:
     depends: [systemd, kmod, ca-certificates]
     recommends: [libvirt-daemon-system, qemu-system-x86, qemu-utils, ovmf]
-    suggests: [qemu-block-extra, swtpm-tools, python3-openstackclient, open-iscsi, multipath-tools]
+    suggests: [qemu-block-extra, swtpm-tools, python3-openstackclient, open-iscsi, multipath-tools, ceph-common]
   rpm:
     depends: [systemd, kmod, ca-certificates]
     recommends: [libvirt-daemon-kvm, qemu-img, edk2-ovmf, kernel-modules-extra]

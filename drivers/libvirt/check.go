@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/hashicorp/go-hclog"
@@ -50,6 +51,11 @@ func (h *host) checks(ctx context.Context) (checks []driver.HostCheck, healthy b
 			Cure: cureLibvirt(h.root, err), Blocks: driver.AbilityInstances}, disk}, false
 	}
 	disk, usable := h.checkDisk(ctx, known.owner)
+	if disk.Passed && h.storage.pool != nil && slices.Contains(known.host.MissingProtocols, "rbd") {
+		disk = driver.HostCheck{Name: "disk", Text: "QEMU has no driver for the disks in Ceph",
+			Blocks: driver.AbilityInstances, Cure: lines(packaging.KindOf(h.root).Install("qemu-block-extra",
+				"qemu-kvm-block-rbd"), cureLibvirt(h.root, nil))}
+	}
 	daemon := passed("libvirt", fmt.Sprintf("libvirt %s answers at %s", versionText(known.libvirtVersion), socket))
 	if daemon.Cure = cureShutdown(h.root); daemon.Cure != "" {
 		daemon.Passed = false
@@ -75,6 +81,9 @@ func (h *host) checkDisk(ctx context.Context, owner fileOwner) (check driver.Hos
 	switch {
 	case err != nil:
 		check.Text = fmt.Sprintf("the storage of the disks cannot be measured: %v", err)
+		if _, missing := exec.LookPath("ceph"); missing != nil && h.storage.kind == "rbd" {
+			check.Cure = packaging.KindOf(h.root).Install("ceph-common", "ceph-common")
+		}
 	case noTool != nil:
 		check.Text = fmt.Sprintf("the program %s, which makes disks, is missing", h.cfg.QemuImg)
 		check.Cure = packaging.KindOf(h.root).Install("qemu-utils", "qemu-img")

@@ -200,7 +200,8 @@ func (c *Config) check() error {
 func (c *Config) checkPaths() error {
 	for key, path := range map[string]string{
 		"socket": c.Socket, "instances_dir": c.InstancesDir, "state_dir": c.StateDir,
-		"emulator": c.Emulator, "tpm_state_dir": c.TPMStateDir,
+		"emulator": c.Emulator, "tpm_state_dir": c.TPMStateDir, "images_rbd_ceph_conf": c.CephConf,
+		"rbd_key_file": c.RBDKeyFile,
 	} {
 		if path != "" && !filepath.IsAbs(path) {
 			return invalid("%s %q must be an absolute path", key, path)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	golibvirt "github.com/digitalocean/go-libvirt"
 	"libvirt.org/go/libvirtxml"
@@ -134,6 +135,9 @@ func (h *host) roleOf(id, path string) domain.Role {
 		return domain.Rescue
 	}
 	for _, role := range diskRoles {
+		if strings.HasPrefix(path, domain.PoolPrefix+h.cfg.RBDPool+"/"+imagePrefix(id, role)) {
+			return role
+		}
 		for _, kind := range []string{"qcow2", "raw", kindLUKS, "lvm"} {
 			if (kind != "lvm" || h.storage.volumes != nil) && h.storage.place(id, role, kind).Path == path {
 				return role

@@ -39,6 +39,12 @@ func rootBytes(spec *driver.InstanceSpec, info *disktool.ImageInfo) (int64, erro
 // makeDisks makes what is missing of the disks and boot files of a new guest. A repetition after a
 // crash goes on where it stopped.
 func (h *host) makeDisks(ctx context.Context, spec *driver.InstanceSpec, size int64) error {
+	store := h.storageFor(spec)
+	if spec.Evacuated && store.pool != nil && store.kind != kindLUKS {
+		if err := store.pool.inherit(ctx, spec.InstanceID); err != nil {
+			return fileError(describe("take over the disks of", spec.InstanceID), err)
+		}
+	}
 	if spec.RootVolume() != nil {
 		return fileError(describe("make the disks of", spec.InstanceID), h.makeScratchDisks(ctx, spec))
 	}
@@ -46,7 +52,12 @@ func (h *host) makeDisks(ctx context.Context, spec *driver.InstanceSpec, size in
 	if spec.Image.DiskFormat == "iso" {
 		base = nil
 	}
-	err := h.storageFor(spec).create(ctx, spec.InstanceID, domain.Root, size, base, nil)
+	var err error
+	if store.kind == "rbd" && base != nil && store.find(spec.InstanceID, domain.Root) == nil {
+		err = store.pool.cloneImage(ctx, spec.InstanceID, spec.Image, size)
+	} else {
+		err = store.create(ctx, spec.InstanceID, domain.Root, size, base, nil)
+	}
 	if err == nil {
 		err = errors.Join(h.makeScratchDisks(ctx, spec), copyBootFiles(f, spec))
 	}

@@ -3,6 +3,7 @@ package libvirt
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,7 +14,8 @@ import (
 
 // An export has the root and the ephemeral disk as ROLE.qcow2, those of plainFiles that the guest has,
 // the state of its TPM as tpm-VERSION-FILE, its machine type and its processor model. The swap disk
-// is made anew. Volumes stay where they are. Encrypted files stay encrypted.
+// is made anew. Volumes stay where they are. Encrypted files stay encrypted. Of a disk in Ceph it has
+// the number, as ROLE.rbd, and an empty ROLE.qcow2, which an older driver refuses.
 const (
 	machineFile = "machine"
 	cpuFile     = "cpu" // an export without it counts as one of domain.BasicCPU
@@ -77,7 +79,13 @@ func (h *host) export(ctx context.Context, g *guest, dir string) error {
 		}
 	}
 	for _, disk := range disks {
-		if err := h.storage.qemuImg.CopyTo(ctx, disk, exportedDisk(dir, disk.Role), "qcow2"); err != nil {
+		var err error
+		if to := exportedDisk(dir, disk.Role); disk.Pool != nil {
+			err = errors.Join(sparse(to, 0), writeNumber(dir, disk.Role, readNumber(g.folder.path(), disk.Role)))
+		} else {
+			err = h.storage.qemuImg.CopyTo(ctx, disk, to, "qcow2")
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -207,6 +215,15 @@ func (h *host) importFiles(ctx context.Context, spec *driver.InstanceSpec, dir s
 
 // importDisk treats the file like an image: it comes from another machine.
 func (s *storage) importDisk(ctx context.Context, id string, role domain.Role, path string) error {
+	if n := readNumber(filepath.Dir(path), role); n > 0 {
+		if s.pool == nil {
+			return pooledError(id, nil)
+		}
+		if err := s.pool.succeed(ctx, id, role, fmt.Sprint(imagePrefix(id, role), n), true); err != nil {
+			return pooledError(id, err)
+		}
+		return nil
+	}
 	image := &driver.Image{ID: filepath.Base(path), Path: path, Format: "qcow2"}
 	info, err := s.qemuImg.Inspect(ctx, image)
 	if err != nil {
@@ -215,7 +232,7 @@ func (s *storage) importDisk(ctx context.Context, id string, role domain.Role, p
 	if info.Encrypted != (s.kind == kindLUKS) {
 		return invalid("the encryption of the %s disk cannot be turned on or off", role)
 	}
-	if place := s.place(id, role, s.kind); place.Format == image.Format {
+	if place := s.place(id, role, s.kind); place.Format == image.Format && s.kind != "rbd" {
 		return linkOrCopy(path, place.Path)
 	}
 	return s.create(ctx, id, role, info.VirtualSize, diskOf(image), nil)

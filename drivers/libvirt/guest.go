@@ -49,7 +49,7 @@ func (g *guest) generation() uint64 {
 
 // guestDisk is a disk as a guest's definition has it.
 type guestDisk struct {
-	path            string // "" unless it is a file or block device
+	path            string // as that of a domain.Disk; "" for other kinds
 	target          string // such as vda
 	serial          string
 	block, readOnly bool
@@ -76,9 +76,13 @@ func pathOf(s *libvirtxml.DomainDiskSource) string {
 		return s.File.File
 	case s != nil && s.Block != nil:
 		return s.Block.Dev
+	case s != nil && s.Network != nil && s.Network.Protocol == "rbd":
+		return domain.PoolPrefix + s.Network.Name
 	}
 	return ""
 }
+
+func (d *guestDisk) inPool() bool { return strings.HasPrefix(d.path, domain.PoolPrefix) }
 
 func (d *guestDisk) isConfigDrive() bool {
 	return d.serial == string(domain.ConfigDisk) || d.serial == string(domain.ConfigCD) ||

@@ -117,6 +117,9 @@ func newHost(cfg *Config, log hclog.Logger, events *hub.Hub[*driver.Event],
 	} else if err != nil {
 		return nil, fileError("read the host's id", err)
 	}
+	if h.storage.pool != nil {
+		h.storage.pool.hostID = h.id
+	}
 	h.adoptFolders()
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	return h, nil

@@ -38,6 +38,8 @@ type destination struct {
 	VNC      string `json:"vnc"`
 	// Disks are where the guest's disks will be.
 	Disks map[domain.Role]*domain.Disk `json:"disks"`
+	// Pool is how the destination reaches disks in Ceph, which stay where they are.
+	Pool *domain.Pool `json:"pool,omitempty"`
 	// Volumes are as the destination reaches them, without their secrets.
 	Volumes []driver.Volume `json:"volumes,omitempty"`
 	// Placement has the processors and memory that the guest will get.
@@ -58,6 +60,8 @@ type source struct {
 	QEMU uint64 `json:"qemu,omitempty"`
 	// Sizes has the bytes of each disk that moves.
 	Sizes map[domain.Role]int64 `json:"sizes"`
+	// Pooled has the numbers of the disks in Ceph.
+	Pooled map[domain.Role]int `json:"pooled,omitempty"`
 	// Files are those of plainFiles that the guest's process has open or has loaded.
 	Files     []string  `json:"files"`
 	StartedAt time.Time `json:"started_at"`
@@ -116,6 +120,9 @@ func (d *Driver) CheckMigrateDestination(ctx context.Context,
 	for _, role := range diskRoles {
 		dest.Disks[role] = h.storage.place(req.InstanceID, role, h.kindFor(req.Spec))
 	}
+	if p := h.storage.pool; p != nil {
+		dest.Pool = p.access(req.InstanceID)
+	}
 	if err := writeFileAtomic(dest.Probe, []byte(dest.Secret), 0o600); err != nil {
 		return nil, fileError(describe("check the storage for", req.InstanceID), err)
 	}
@@ -164,6 +171,11 @@ func (d *Driver) CheckMigrateSource(ctx context.Context, req *driver.MigrateRequ
 	}
 	if root := k.Dest.Disks[domain.Root]; g.encrypted() && (root == nil || root.Secret == "") {
 		return refusal("host %s would not encrypt the guest's disks; upgrade it", k.Dest.Host)
+	}
+	if slices.ContainsFunc(g.disks, func(d guestDisk) bool { return d.inPool() && !d.readOnly }) &&
+		(k.Dest.Pool == nil || k.Dest.Pool.Name != h.cfg.RBDPool) {
+		return refusal("the guest's disks are in the pool %s of Ceph, which host %s does not use", h.cfg.RBDPool,
+			k.Dest.Host)
 	}
 	if hasContent(h.probeFile(g.id), k.Dest.Secret) {
 		return refusal("%v", sameDirError(k.Dest.Host))
@@ -230,10 +242,14 @@ func (h *host) describeSource(ctx context.Context, g *guest, s *source) error {
 			return driver.Errorf(driver.KindInternal, "describe the processor of instance %s: %v", g.id, err)
 		}
 	}
-	s.Sizes = map[domain.Role]int64{}
+	s.Sizes, s.Pooled = map[domain.Role]int64{}, map[domain.Role]int{}
 	for _, disk := range g.disks {
 		role := h.roleOf(g.id, disk.path)
 		if role == "" {
+			continue
+		}
+		if disk.inPool() {
+			s.Pooled[role] = readNumber(g.folder.path(), role)
 			continue
 		}
 		if s.Sizes[role], err = call(ctx, h.link, describe("measure a disk of", g.id), func(c *session) (int64, error) {

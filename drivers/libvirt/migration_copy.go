@@ -109,11 +109,13 @@ func (h *host) relocate(d *libvirtxml.Domain, g *guest, k *handshake) (copied []
 		old := guestDiskOf(disk)
 		there := k.Dest.Disks[h.roleOf(g.id, old.path)]
 		switch {
+		case there != nil && old.inPool():
+			there = &domain.Disk{Path: old.path, Format: "raw", Pool: k.Dest.Pool}
 		case there != nil && !k.Source.Shared:
 			copied = append(copied, old.target)
 		case old.isConfigDrive():
 			there = &domain.Disk{Path: folder(k.Dest.Folder).file(configFile), Format: "raw"}
-		case old.path == "":
+		case old.path == "" || old.inPool():
 			continue
 		default:
 			there = &domain.Disk{Path: old.path, Format: disk.Driver.Type} // it keeps its name in the folder

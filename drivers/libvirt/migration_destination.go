@@ -83,13 +83,25 @@ func (h *host) checkCompatible(ctx context.Context, s *source) error {
 func (h *host) prepareDisks(ctx context.Context, spec *driver.InstanceSpec, s *source) error {
 	id := spec.InstanceID
 	theirs := &storage{dir: filepath.Dir(s.Folder)}
+	store := h.storageFor(spec)
+	if store.kind == "rbd" { // files stay files, because the source needs their names beforehand
+		store = store.withKind("qcow2")
+	}
+	for role, number := range s.Pooled {
+		if store.pool == nil || !slices.Contains(diskRoles, role) {
+			return pooledError(id, nil)
+		}
+		if err := store.pool.share(ctx, id, role, number); err != nil {
+			return pooledError(id, err)
+		}
+	}
 	for _, role := range diskRoles {
 		size, moves := s.Sizes[role]
 		if !moves {
 			continue
 		}
 		if !s.Shared || !h.cfg.SharedStorage {
-			if err := h.storageFor(spec).create(ctx, id, role, size, nil, nil); err != nil {
+			if err := store.create(ctx, id, role, size, nil, nil); err != nil {
 				return err
 			}
 			continue
@@ -128,7 +140,7 @@ func (h *host) prepareFiles(ctx context.Context, spec *driver.InstanceSpec, s *s
 		err = errors.Join(err, copyOnce(spec.ConfigDrivePath, f.file(configFile)), owner.take(f.file(configFile)))
 	}
 	for _, role := range diskRoles {
-		if disk := h.storage.find(spec.InstanceID, role); disk != nil && !disk.Block {
+		if disk := h.storage.find(spec.InstanceID, role); disk != nil && disk.IsFile() {
 			err = errors.Join(err, owner.take(disk.Path))
 		}
 	}

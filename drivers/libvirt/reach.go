@@ -88,7 +88,7 @@ func (h *host) admitDisks(ctx context.Context, g *guest) error {
 	}
 	for _, d := range g.disks {
 		switch {
-		case d.path == "" || d.block:
+		case d.path == "" || d.block || d.inPool():
 		case d.readOnly && isFile(d.path):
 			err = owner.admit(d.path)
 		default:

@@ -18,8 +18,8 @@ import (
 )
 
 // Resize gives a stopped guest the flavor of spec. Its root and ephemeral disks grow and never shrink;
-// its swap disk is made anew. It keeps copies of the disks, unless they are logical volumes. Errors:
-// ErrConflict if it runs, and those of Create.
+// its swap disk is made anew. It keeps copies or snapshots of the disks, unless they are logical volumes.
+// Errors: ErrConflict if it runs, and those of Create.
 func (d *Driver) Resize(ctx context.Context, spec *driver.InstanceSpec) error {
 	return d.act(ctx, spec.InstanceRef, "resize", func(h *host, g *guest, p power) error {
 		if p.on() || p.saved {
@@ -54,7 +54,7 @@ func (d *Driver) RevertResize(ctx context.Context, spec *driver.InstanceSpec) er
 		if err := h.reshape(ctx, reverted); err != nil {
 			return err
 		}
-		err := os.RemoveAll(g.folder.file(keptDir))
+		err := h.forgetKept(ctx, g)
 		if len(spec.Ephemerals()) == 0 { // the resize may have made one
 			err = errors.Join(err, h.storage.remove(ctx, g.id, domain.Ephemeral))
 		}
@@ -68,8 +68,17 @@ func (d *Driver) ConfirmResize(ctx context.Context, ref *driver.InstanceRef) err
 		if damage := h.damage(g); damage != "" {
 			return conflict("the old disks of instance %s were kept, because %s", g.id, damage)
 		}
-		return fileError(describe("remove the old disks of", g.id), os.RemoveAll(g.folder.file(keptDir)))
+		return fileError(describe("remove the old disks of", g.id), h.forgetKept(ctx, g))
 	})
+}
+
+// forgetKept removes what keepDisks has kept.
+func (h *host) forgetKept(ctx context.Context, g *guest) error {
+	if err := os.RemoveAll(g.folder.file(keptDir)); err != nil {
+		return err
+	}
+	p := h.storage.pool
+	return p.each(g.id, exportedRoles, func(image string) error { return p.Unsnap(ctx, image+resizeSnapshot) })
 }
 
 // damage names a disk with data that the guest's definition has and the host lacks, or is "".
@@ -123,7 +132,7 @@ func (h *host) stateFiles(g *guest) map[string]string {
 		files = map[string]string{}
 	}
 	for _, role := range exportedRoles {
-		if d := h.storage.find(g.id, role); d != nil && !d.Block {
+		if d := h.storage.find(g.id, role); d != nil && d.IsFile() {
 			files[filepath.Base(d.Path)] = d.Path
 		}
 	}
@@ -135,7 +144,8 @@ func (h *host) stateFiles(g *guest) map[string]string {
 	return files
 }
 
-// keepDisks copies the guest's stateFiles, unless an earlier attempt of the operation has done so.
+// keepDisks copies the guest's stateFiles and takes snapshots of its disks in Ceph, unless an earlier
+// attempt of the operation has done so.
 func (h *host) keepDisks(ctx context.Context, g *guest, operation string) error {
 	if _, err := os.Stat(keptBy(g.folder, operation)); err == nil {
 		return nil
@@ -159,6 +169,12 @@ func (h *host) keepDisks(ctx context.Context, g *guest, operation string) error 
 			return err
 		}
 	}
+	p := h.storage.pool
+	if err := p.each(g.id, exportedRoles, func(image string) error {
+		return p.Snap(ctx, image+resizeSnapshot)
+	}); err != nil {
+		return err
+	}
 	return os.Rename(fresh, keptBy(g.folder, operation))
 }
 
@@ -174,7 +190,7 @@ func clone(ctx context.Context, from, to string) error {
 	return os.Rename(temporary, to)
 }
 
-// restoreDisks moves the files back that keepDisks has copied to a directory, if that exists.
+// restoreDisks brings back what keepDisks has kept, if its directory exists.
 func (h *host) restoreDisks(ctx context.Context, g *guest, kept string) error {
 	entries, err := os.ReadDir(kept)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -188,7 +204,13 @@ func (h *host) restoreDisks(ctx context.Context, g *guest, kept string) error {
 			err = errors.Join(err, clone(ctx, from, to))
 		}
 	}
-	return err
+	p := h.storage.pool
+	return errors.Join(err, p.each(g.id, exportedRoles, func(image string) error {
+		if err := p.RollBack(ctx, image+resizeSnapshot); !disktool.IsMissing(err) { // else the resize has made the disk
+			return err
+		}
+		return nil
+	}))
 }
 
 // fitDisks brings the existing disks to the sizes of spec, and makes the missing ones. g may be nil.

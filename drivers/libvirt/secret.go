@@ -113,10 +113,18 @@ func (h *host) replaceSecrets(ctx context.Context, id, volumeID string, volumes 
 	return h.defineSecrets(ctx, id)
 }
 
-// defineSecrets gives libvirtd the secrets that the keyring has for an instance. The caller holds
-// its lock.
+// defineSecrets gives libvirtd the secrets that the keyring has for an instance, and the key of the
+// pool if that has one of its disks. The caller holds its lock.
 func (h *host) defineSecrets(ctx context.Context, id string) error {
-	for _, secret := range h.keys.find(domain.SecretPrefix(id, "")) {
+	secrets, p := h.keys.find(domain.SecretPrefix(id, "")), h.storage.pool
+	if slices.ContainsFunc(diskRoles, func(role domain.Role) bool { return p.find(id, role) != nil }) {
+		key, err := p.Key()
+		if err != nil {
+			return err
+		}
+		secrets = append(secrets, domain.PoolSecret(id, key))
+	}
+	for _, secret := range secrets {
 		if err := do(ctx, h.link, describe("define a secret of", id), func(s *session) error {
 			defined, err := s.SecretDefineXML(secret.XML, 0)
 			if err != nil {

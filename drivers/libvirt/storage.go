@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
@@ -13,10 +14,18 @@ import (
 // StorageConfig has the keys that say where the guests' disks are.
 type StorageConfig struct {
 	// ImagesType is how new disks are stored: qcow2 (default) for overlays on shared base images, raw
-	// for whole files, or lvm for logical volumes. Existing disks stay as they are.
+	// for whole files, lvm for logical volumes, or rbd for images in Ceph. Existing disks stay as they are.
 	ImagesType string `json:"images_type"`
 	// VolumeGroup has the logical volumes of images_type lvm.
 	VolumeGroup string `json:"images_volume_group"`
+	// RBDPool has the disks of images_type rbd.
+	RBDPool string `json:"images_rbd_pool"`
+	// CephConf names the monitors. QEMU's user must be able to read it. Default: /etc/ceph/ceph.conf.
+	CephConf string `json:"images_rbd_ceph_conf"`
+	// RBDUser is the user of Ceph, without "client.".
+	RBDUser string `json:"rbd_user"`
+	// RBDKeyFile has that user's key, as ceph auth get-key prints it.
+	RBDKeyFile string `json:"rbd_key_file"`
 	// SharedStorage says that other hosts see instances_dir under the same path, each in a directory of
 	// its own on one file system. A live migration between such hosts copies no disks.
 	SharedStorage bool `json:"shared_storage"`
@@ -30,17 +39,25 @@ type StorageConfig struct {
 func (c *StorageConfig) setDefaults() {
 	c.ImagesType = cmp.Or(c.ImagesType, "qcow2")
 	c.MinFreeMiB = cmp.Or(c.MinFreeMiB, 256)
+	if c.RBDPool != "" {
+		c.CephConf = cmp.Or(c.CephConf, "/etc/ceph/ceph.conf")
+	}
 	c.TPMStateDir = cmp.Or(c.TPMStateDir, "/var/lib/libvirt/swtpm")
 }
 
 func (c *StorageConfig) check() error {
 	switch {
-	case !slices.Contains([]string{"qcow2", "raw", "lvm"}, c.ImagesType):
-		return invalid("images_type %q is not known; it may be qcow2, raw or lvm", c.ImagesType)
+	case !slices.Contains([]string{"qcow2", "raw", "lvm", "rbd"}, c.ImagesType):
+		return invalid("images_type %q is not known; it may be qcow2, raw, lvm or rbd", c.ImagesType)
 	case c.ImagesType == "lvm" && c.VolumeGroup == "":
 		return invalid("images_type lvm needs images_volume_group")
-	case c.ImagesType == "lvm" && c.SharedStorage:
-		return invalid("shared_storage needs images_type qcow2 or raw, not lvm")
+	case (c.ImagesType == "lvm" || c.ImagesType == "rbd") && c.SharedStorage:
+		return invalid("shared_storage needs images_type qcow2 or raw, not %s", c.ImagesType)
+	case (c.ImagesType == "rbd" || c.RBDPool+c.CephConf+c.RBDUser+c.RBDKeyFile != "") &&
+		(c.RBDPool == "" || c.RBDUser == "" || c.RBDKeyFile == ""):
+		return invalid("disks in Ceph need images_rbd_pool, rbd_user and rbd_key_file")
+	case strings.ContainsAny(c.RBDPool, "/@") || strings.HasPrefix(c.RBDPool, "-"):
+		return invalid("invalid images_rbd_pool %q (want the name of a pool)", c.RBDPool)
 	}
 	return nil
 }
@@ -58,12 +75,17 @@ type storage struct {
 	keys    *keyring // nil if no key is needed
 	qemuImg disktool.QemuImg
 	volumes *disktool.VolumeGroup // nil without images_volume_group
+	pool    *pool                 // nil without images_rbd_pool
 }
 
 func newStorage(cfg *Config) *storage {
 	s := &storage{dir: cfg.InstancesDir, kind: cfg.ImagesType, qemuImg: disktool.QemuImg(cfg.QemuImg)}
 	if cfg.VolumeGroup != "" {
 		s.volumes = &disktool.VolumeGroup{Name: cfg.VolumeGroup, Devices: "/dev", Run: disktool.Run}
+	}
+	if cfg.RBDPool != "" {
+		s.pool = &pool{dir: s.dir, qemuImg: s.qemuImg, Ceph: &disktool.Ceph{Pool: cfg.RBDPool,
+			ConfigFile: cfg.CephConf, User: cfg.RBDUser, KeyFile: cfg.RBDKeyFile}}
 	}
 	return s
 }
@@ -78,7 +100,8 @@ func (s *storage) withKind(kind string) *storage {
 	return &other
 }
 
-// place returns where a disk of a kind is. A rescue disk has one name for all kinds.
+// place returns where a disk of a kind is. A rescue disk has one name for all kinds. The kind rbd
+// counts as qcow2: only the pool knows the places of its disks.
 func (s *storage) place(id string, role domain.Role, kind string) *domain.Disk {
 	d, f := &domain.Disk{Role: role, Format: "raw"}, newFolder(s.dir, id)
 	switch {
@@ -117,7 +140,7 @@ func (s *storage) find(id string, role domain.Role) *domain.Disk {
 			return d
 		}
 	}
-	return nil
+	return s.pool.find(id, role)
 }
 
 // create makes a disk of size bytes, unless it exists. It is an overlay on base, if that is not nil
@@ -127,6 +150,18 @@ func (s *storage) create(ctx context.Context, id string, role domain.Role, size 
 	fill func(*domain.Disk) error) error {
 	if s.find(id, role) != nil {
 		return nil
+	}
+	if s.kind == "rbd" && role != domain.Rescue {
+		return s.pool.add(ctx, id, role, func(image string) error {
+			d, err := s.pool.disk(id, role, image), s.pool.Create(ctx, image, size)
+			if err == nil && base != nil {
+				err = s.qemuImg.CopyInto(ctx, base, d)
+			}
+			if err == nil && fill != nil {
+				err = s.fill(ctx, id, d, size, fill)
+			}
+			return err
+		})
 	}
 	d := s.place(id, role, s.kind)
 	write := func(path string) error {
@@ -143,7 +178,7 @@ func (s *storage) create(ctx context.Context, id string, role domain.Role, size 
 			err = s.qemuImg.CopyInto(ctx, base, fresh)
 		}
 		if err == nil && fill != nil {
-			err = s.fill(ctx, fresh, size, fill)
+			err = s.fill(ctx, id, fresh, size, fill)
 		}
 		return err
 	}
@@ -154,11 +189,12 @@ func (s *storage) create(ctx context.Context, id string, role domain.Role, size 
 }
 
 // fill calls write with a new disk, or with a raw file that it then copies to the disk.
-func (s *storage) fill(ctx context.Context, d *domain.Disk, size int64, write func(*domain.Disk) error) error {
-	if d.Secret == "" {
+func (s *storage) fill(ctx context.Context, id string, d *domain.Disk, size int64,
+	write func(*domain.Disk) error) error {
+	if d.Secret == "" && d.Pool == nil {
 		return write(d)
 	}
-	plain := &domain.Disk{Path: d.Path + ".plain", Format: "raw"}
+	plain := &domain.Disk{Path: newFolder(s.dir, id).file("disk.raw.empty"), Format: "raw"}
 	err := sparse(plain.Path, size)
 	if err == nil {
 		err = write(plain)
@@ -171,6 +207,9 @@ func (s *storage) fill(ctx context.Context, d *domain.Disk, size int64, write fu
 
 // grow enlarges a disk to size bytes. It never shrinks one.
 func (s *storage) grow(ctx context.Context, d *domain.Disk, size int64) error {
+	if d.Pool != nil {
+		return s.pool.Grow(ctx, d.Image(), size)
+	}
 	have, err := s.qemuImg.Size(ctx, d)
 	switch {
 	case err != nil || have >= size:
@@ -194,22 +233,41 @@ func (s *storage) remove(ctx context.Context, id string, roles ...domain.Role) e
 				return err
 			}
 		}
+		if d := s.pool.find(id, role); d != nil {
+			if err := removeFiles(numberFile(s.pool.folder(id), role)); err != nil {
+				return err
+			}
+			if err := s.pool.leave(ctx, d.Image()); err != nil { // else the next add or removeAll does
+				return err
+			}
+		}
 	}
 	return nil
 }
 
 // removeAll removes the instance's folder and disks.
 func (s *storage) removeAll(ctx context.Context, id string) error {
+	pooled := slices.DeleteFunc(slices.Clone(diskRoles),
+		func(role domain.Role) bool { return s.pool.find(id, role) == nil })
+	if err := s.remove(ctx, id, pooled...); err != nil { // only the folder names them
+		return err
+	}
 	if err := newFolder(s.dir, id).remove(); err != nil {
 		return err
 	}
-	return s.remove(ctx, id, diskRoles...)
+	if err := s.remove(ctx, id, diskRoles...); err != nil || s.pool == nil {
+		return err
+	}
+	return s.pool.release(ctx, id+"_")
 }
 
 // space returns the size of the storage and its free part, in bytes.
 func (s *storage) space(ctx context.Context) (total, free int64, err error) {
-	if s.kind == "lvm" {
+	switch s.kind {
+	case "lvm":
 		return s.volumes.Space(ctx)
+	case "rbd":
+		return s.pool.Space(ctx)
 	}
 	return fileSystemBytes(nearestDir(s.dir))
 }

@@ -101,9 +101,9 @@ const secretID = "key"
 
 // run executes a command. It passes the key of a disk through a pipe, so that no file has it.
 func (q QemuImg) run(ctx context.Context, d *domain.Disk, args []string) error {
-	if d.Secret != "" {
+	if d.Secret != "" || d.Pool != nil {
 		if d.Key == nil {
-			return driver.Errorf(driver.KindConflict, "the key of the disk %s is not known; recover its instance", d.Path)
+			return driver.Errorf(driver.KindConflict, "the key of the disk %s is not known", d.Path)
 		}
 		args = slices.Insert(slices.Clone(args), 1, "--object", "secret,file=/dev/stdin,id="+secretID)
 	}
@@ -194,6 +194,10 @@ func ChainOf(d *domain.Disk) string {
 			return nil
 		}
 		n := map[string]any{"driver": d.Format, "file": map[string]string{"filename": d.Path}}
+		if p := d.Pool; p != nil {
+			n["file"] = map[string]string{"driver": "rbd", "pool": p.Name, "image": d.Image(), "conf": p.ConfigFile,
+				"user": p.User, "key-secret": secretID}
+		}
 		if d.Format == "qcow2" {
 			n["backing"] = node(d.Base)
 		}

@@ -1,4 +1,4 @@
-// Package disktool runs the programs that make and change the disks of guests: qemu-img and LVM.
+// Package disktool runs the programs that make and change the disks of guests: qemu-img, LVM and rbd.
 package disktool
 
 import (

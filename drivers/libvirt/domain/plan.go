@@ -95,7 +95,7 @@ const (
 	ConfigDisk Role = "config-disk"
 )
 
-// Disk is a file or block device of a guest.
+// Disk is a file, a block device or an image in Ceph.
 type Disk struct {
 	Role   Role
 	Path   string
@@ -105,7 +105,9 @@ type Disk struct {
 	Base *Disk
 	// Secret is the UUID of libvirt's secret with the key of an encrypted disk; "" for another disk.
 	Secret string `json:",omitempty"`
-	// Key is that key, if the driver has it. Never log it.
+	// Pool is set for a disk in Ceph.
+	Pool *Pool `json:",omitempty"`
+	// Key is that of the encryption or of the pool's user, if the driver has it. Never log it.
 	Key []byte `json:"-"`
 }
 
@@ -114,6 +116,9 @@ type Disk struct {
 // would be taken from the guest when it has migrated.
 func (d *Disk) Source() *libvirtxml.DomainDiskSource {
 	keepOwner := []libvirtxml.DomainDeviceSecLabel{{Model: "dac", Relabel: "no"}}
+	if d.Pool != nil {
+		return d.poolSource()
+	}
 	if d.Block { // udev resets the owner of devices
 		return &libvirtxml.DomainDiskSource{Block: &libvirtxml.DomainDiskSourceBlock{Dev: d.Path}}
 	}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/hashicorp/go-hclog"
@@ -18,9 +19,9 @@ import (
 )
 
 // Check tests this machine for a configuration, as a running driver does for its fingerprint. It
-// changes nothing, and works with or without such a driver. The checks are libvirt, kvm, security and
-// disk; kvm and security are left out while libvirt does not answer. It may take as long as
-// call_timeout and kvm_probe_timeout together.
+// changes nothing, and works with or without such a driver. The checks are libvirt, kvm, security,
+// disk and, if it is used, multipath; only libvirt and disk remain while libvirt does not answer. It
+// may take as long as call_timeout and kvm_probe_timeout together.
 func Check(ctx context.Context, config *driver.Configuration) []driver.HostCheck {
 	cfg, err := ParseConfig(config)
 	if err = cmp.Or(checkSystem(), err); err != nil {
@@ -50,12 +51,21 @@ func (h *host) checks(ctx context.Context) (checks []driver.HostCheck, healthy b
 			Cure: cureLibvirt(h.root, err), Blocks: driver.AbilityInstances}, disk}, false
 	}
 	disk, usable := h.checkDisk(ctx, known.owner)
+	if disk.Passed && h.storage.pool != nil && slices.Contains(known.host.MissingProtocols, "rbd") {
+		disk = driver.HostCheck{Name: "disk", Text: "QEMU has no driver for the disks in Ceph",
+			Blocks: driver.AbilityInstances, Cure: lines(packaging.KindOf(h.root).Install("qemu-block-extra",
+				"qemu-kvm-block-rbd"), cureLibvirt(h.root, nil))}
+	}
 	daemon := passed("libvirt", fmt.Sprintf("libvirt %s answers at %s", versionText(known.libvirtVersion), socket))
 	if daemon.Cure = cureShutdown(h.root); daemon.Cure != "" {
 		daemon.Passed = false
 		daemon.Text += ", but libvirt-guests is disabled, so a shutdown of the host cuts the power of its guests"
 	}
-	return []driver.HostCheck{daemon, known.kvm, h.checkSecurity(known), disk}, usable && known.kvm.Blocks == ""
+	checks = []driver.HostCheck{daemon, known.kvm, h.checkSecurity(known), disk}
+	if h.cfg.Multipath {
+		checks = append(checks, h.checkMultipath(ctx))
+	}
+	return checks, usable && known.kvm.Blocks == ""
 }
 
 // checkDisk tests that QEMU can reach its directories, and that disks can be made there. The first
@@ -71,6 +81,9 @@ func (h *host) checkDisk(ctx context.Context, owner fileOwner) (check driver.Hos
 	switch {
 	case err != nil:
 		check.Text = fmt.Sprintf("the storage of the disks cannot be measured: %v", err)
+		if _, missing := exec.LookPath("ceph"); missing != nil && h.storage.kind == "rbd" {
+			check.Cure = packaging.KindOf(h.root).Install("ceph-common", "ceph-common")
+		}
 	case noTool != nil:
 		check.Text = fmt.Sprintf("the program %s, which makes disks, is missing", h.cfg.QemuImg)
 		check.Cure = packaging.KindOf(h.root).Install("qemu-utils", "qemu-img")

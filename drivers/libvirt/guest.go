@@ -49,16 +49,18 @@ func (g *guest) generation() uint64 {
 
 // guestDisk is a disk as a guest's definition has it.
 type guestDisk struct {
-	path            string // "" unless it is a file or block device
+	path            string // as that of a domain.Disk; "" for other kinds
 	target          string // such as vda
 	serial          string
 	block, readOnly bool
+	encrypted       bool
 	base            *domain.Disk
 }
 
 func guestDiskOf(d *libvirtxml.DomainDisk) guestDisk {
 	disk := guestDisk{path: pathOf(d.Source), serial: d.Serial, readOnly: d.ReadOnly != nil,
-		block: d.Source != nil && d.Source.Block != nil}
+		block:     d.Source != nil && d.Source.Block != nil,
+		encrypted: d.Encryption != nil || d.Source != nil && d.Source.Encryption != nil}
 	if d.Target != nil {
 		disk.target = d.Target.Dev
 	}
@@ -74,9 +76,13 @@ func pathOf(s *libvirtxml.DomainDiskSource) string {
 		return s.File.File
 	case s != nil && s.Block != nil:
 		return s.Block.Dev
+	case s != nil && s.Network != nil && s.Network.Protocol == "rbd":
+		return domain.PoolPrefix + s.Network.Name
 	}
 	return ""
 }
+
+func (d *guestDisk) inPool() bool { return strings.HasPrefix(d.path, domain.PoolPrefix) }
 
 func (d *guestDisk) isConfigDrive() bool {
 	return d.serial == string(domain.ConfigDisk) || d.serial == string(domain.ConfigCD) ||

@@ -16,6 +16,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/hub"
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/iscsi"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 	"github.com/kilonova-cloud/kilonova/plugins/fencing"
 	"github.com/kilonova-cloud/kilonova/plugins/selinux"
@@ -36,6 +37,7 @@ type host struct {
 	known  *knownGuests
 
 	storage     *storage
+	initiator   *iscsi.Initiator
 	credentials credentialFiles
 	unrescued   records  // the definitions of guests from before their rescue
 	departures  records  // of guests whose live migration may have taken them away
@@ -74,7 +76,7 @@ func bareHost(cfg *Config, log hclog.Logger) *host {
 		agents: newSlowLink(cfg), credentials: credentialFiles(filepath.Join(cfg.StateDir, "credentials")),
 		storage: newStorage(cfg), unrescued: records(filepath.Join(cfg.StateDir, "unrescued")),
 		departures: records(filepath.Join(cfg.StateDir, "departures")),
-		cache:      cfg.DiskCache, root: os.DirFS("/"), selinux: selinux.Host,
+		cache:      cfg.DiskCache, root: os.DirFS("/"), selinux: selinux.Host, initiator: newInitiator(cfg),
 		kick: make(chan struct{}, 1), reading: make(chan struct{}, 1),
 	}
 }
@@ -115,6 +117,9 @@ func newHost(cfg *Config, log hclog.Logger, events *hub.Hub[*driver.Event],
 	} else if err != nil {
 		return nil, fileError("read the host's id", err)
 	}
+	if h.storage.pool != nil {
+		h.storage.pool.hostID = h.id
+	}
 	h.adoptFolders()
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	return h, nil
@@ -125,7 +130,7 @@ func (h *host) sameConfig(cfg *Config) bool { return reflect.DeepEqual(h.cfg, cf
 // start begins to watch libvirtd and the volumes, to report the host, to keep the console logs in
 // bounds, and to give new guests their credentials.
 func (h *host) start(locks *fencing.Locks, keys *keyring) {
-	h.locks, h.keys = locks, keys
+	h.locks, h.keys, h.storage.keys = locks, keys, keys
 	h.wait.Go(func() { h.injectCredentials(locks) })
 	for _, loop := range []func(){h.watchEvents, h.reportHost, h.boundConsoleLogs, h.sweepMigrations, h.watchVolumes} {
 		h.wait.Go(loop)

@@ -49,7 +49,7 @@ func (d *Driver) Create(ctx context.Context, spec *driver.InstanceSpec) (*driver
 		return nil, alreadyHere(g)
 	}
 	if g != nil { // the driver may have restarted since the first attempt
-		if err := h.setSecrets(ctx, g.id, "", spec.Volumes...); err != nil {
+		if err := h.supplySecrets(ctx, spec); err != nil {
 			return nil, err
 		}
 	} else {
@@ -217,7 +217,8 @@ func (d *Driver) Destroy(ctx context.Context, req *driver.DestroyRequest) error 
 			return err
 		}
 	}
-	if err := cmp.Or(mdev.Host.Remove(req.InstanceID, nil), h.setSecrets(ctx, req.InstanceID, "")); err != nil {
+	if err := cmp.Or(mdev.Host.Remove(req.InstanceID, nil), h.setSecrets(ctx, req.InstanceID, ""),
+		h.releaseUnits(ctx, req.InstanceID)); err != nil {
 		return err
 	}
 	if err := h.credentials.remove(req.InstanceID); err != nil {
@@ -263,7 +264,8 @@ func (h *host) removeDisks(ctx context.Context, id string) error {
 		err = errors.Join(h.credentials.remove(id), h.unrescued.remove(id), h.departures.remove(id),
 			removeFiles(h.probeFile(id)))
 	}
-	return cmp.Or(fileError(describe("remove the disks of", id), err), h.setSecrets(ctx, id, ""))
+	return cmp.Or(fileError(describe("remove the disks of", id), err), h.setSecrets(ctx, id, ""),
+		h.releaseUnits(ctx, id))
 }
 
 // powerOff ends the hypervisor process. A guest that is off, or gone, is success.
@@ -346,7 +348,7 @@ func (d *Driver) Recover(ctx context.Context, spec *driver.InstanceSpec) (*drive
 	if g == nil || !h.persistent(ctx, g) {
 		g, err = h.restoreDefinition(ctx, spec, g)
 	} else {
-		err = h.setSecrets(ctx, g.id, "", spec.Volumes...)
+		err = h.supplySecrets(ctx, spec)
 	}
 	if err != nil {
 		return nil, err

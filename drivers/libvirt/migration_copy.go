@@ -109,16 +109,22 @@ func (h *host) relocate(d *libvirtxml.Domain, g *guest, k *handshake) (copied []
 		old := guestDiskOf(disk)
 		there := k.Dest.Disks[h.roleOf(g.id, old.path)]
 		switch {
+		case there != nil && old.inPool():
+			there = &domain.Disk{Path: old.path, Format: "raw", Pool: k.Dest.Pool}
 		case there != nil && !k.Source.Shared:
 			copied = append(copied, old.target)
 		case old.isConfigDrive():
 			there = &domain.Disk{Path: folder(k.Dest.Folder).file(configFile), Format: "raw"}
-		case old.path == "":
+		case old.path == "" || old.inPool():
 			continue
 		default:
 			there = &domain.Disk{Path: old.path, Format: disk.Driver.Type} // it keeps its name in the folder
+			if old.encrypted {
+				there.Secret = domain.DiskSecret(g.id)
+			}
 		}
 		disk.Source, disk.BackingStore, disk.Driver.Type = there.Source(), there.BackingStore(), there.Format
+		disk.Auth, disk.Encryption = nil, nil // libvirt may repeat those of the source here
 	}
 	for _, graphics := range d.Devices.Graphics {
 		if vnc := graphics.VNC; vnc != nil && vnc.Listen != "" && net.ParseIP(k.Dest.VNC) != nil {
@@ -154,7 +160,7 @@ func (h *host) transferParams(k *handshake, text string, copied []string) ([]gol
 		add(golibvirt.MigrateParamParallelConnections, golibvirt.NewTypedParamValueInt(n))
 	}
 	shared := k.Source.Shared ||
-		slices.ContainsFunc(k.Dest.Volumes, func(v driver.Volume) bool { return v.File != nil })
+		slices.ContainsFunc(k.Dest.Volumes, func(v driver.Volume) bool { return v.File != nil || v.NFS != nil })
 	flags := golibvirt.MigrateLive | golibvirt.MigratePeer2peer | golibvirt.MigratePersistDest |
 		golibvirt.MigrateUndefineSource | golibvirt.MigrateAbortOnError
 	for flag, wanted := range map[golibvirt.DomainMigrateFlags]bool{

@@ -83,13 +83,25 @@ func (h *host) checkCompatible(ctx context.Context, s *source) error {
 func (h *host) prepareDisks(ctx context.Context, spec *driver.InstanceSpec, s *source) error {
 	id := spec.InstanceID
 	theirs := &storage{dir: filepath.Dir(s.Folder)}
+	store := h.storageFor(spec)
+	if store.kind == "rbd" { // files stay files, because the source needs their names beforehand
+		store = store.withKind("qcow2")
+	}
+	for role, number := range s.Pooled {
+		if store.pool == nil || !slices.Contains(diskRoles, role) {
+			return pooledError(id, nil)
+		}
+		if err := store.pool.share(ctx, id, role, number); err != nil {
+			return pooledError(id, err)
+		}
+	}
 	for _, role := range diskRoles {
 		size, moves := s.Sizes[role]
 		if !moves {
 			continue
 		}
 		if !s.Shared || !h.cfg.SharedStorage {
-			if err := h.storage.create(ctx, id, role, size, nil, nil); err != nil {
+			if err := store.create(ctx, id, role, size, nil, nil); err != nil {
 				return err
 			}
 			continue
@@ -128,14 +140,15 @@ func (h *host) prepareFiles(ctx context.Context, spec *driver.InstanceSpec, s *s
 		err = errors.Join(err, copyOnce(spec.ConfigDrivePath, f.file(configFile)), owner.take(f.file(configFile)))
 	}
 	for _, role := range diskRoles {
-		if disk := h.storage.find(spec.InstanceID, role); disk != nil && !disk.Block {
+		if disk := h.storage.find(spec.InstanceID, role); disk != nil && disk.IsFile() {
 			err = errors.Join(err, owner.take(disk.Path))
 		}
 	}
 	return err
 }
 
-// prepareVolumes defines the secrets of the guest's volumes, and lets QEMU use those that are files.
+// prepareVolumes defines the secrets of the guest's volumes, lets QEMU use those that are files, and logs
+// in to iSCSI targets.
 func (h *host) prepareVolumes(ctx context.Context, spec *driver.InstanceSpec) error {
 	platform, _, err := h.platform(ctx)
 	if err != nil {
@@ -152,7 +165,13 @@ func (h *host) prepareVolumes(ctx context.Context, spec *driver.InstanceSpec) er
 			return err
 		}
 	}
-	return h.setSecrets(ctx, spec.InstanceID, "", spec.Volumes...)
+	err = h.supplySecrets(ctx, spec)
+	for _, v := range spec.Volumes {
+		if unit := domain.UnitPath(spec.InstanceID, &v); unit != "" && err == nil {
+			err = h.connectUnit(ctx, unit)
+		}
+	}
+	return err
 }
 
 // awaitArrival returns the instance's guest once no migration brings it here any more; nil if it has
@@ -199,7 +218,7 @@ func (d *Driver) FinishMigration(ctx context.Context, req *driver.MigrateRequest
 	if !h.persistent(ctx, g) { // libvirtd ended between the guest's start and its definition
 		text, err := h.xmlOf(ctx, g, golibvirt.DomainXMLMigratable|golibvirt.DomainXMLSecure)
 		if err == nil {
-			_, err = h.defineXML(ctx, g.id, text)
+			_, err = h.defineXML(ctx, g.id, text, 0)
 		}
 		if err != nil {
 			return err

@@ -1,4 +1,4 @@
-// Package disktool runs the programs that make and change the disks of guests: qemu-img and LVM.
+// Package disktool runs the programs that make and change the disks of guests: qemu-img, LVM and rbd.
 package disktool
 
 import (
@@ -18,9 +18,17 @@ import (
 // Run executes a program and returns what it printed. The error carries the program's own words.
 // The program is killed when ctx ends.
 func Run(ctx context.Context, program string, args ...string) ([]byte, error) {
+	return runWith(ctx, nil, program, args...)
+}
+
+// runWith is Run with a standard input, unless that is nil.
+func runWith(ctx context.Context, input []byte, program string, args ...string) ([]byte, error) {
 	var stdout, stderr bytes.Buffer
 	command := exec.CommandContext(ctx, program, args...)
 	command.Stdout, command.Stderr = &stdout, &stderr
+	if input != nil {
+		command.Stdin = bytes.NewReader(input)
+	}
 	command.Env = append(os.Environ(), "LC_ALL=C")
 	if command.Err != nil { // mkfs and mkswap are in folders that an ordinary user's PATH lacks
 		for _, dir := range []string{"/usr/sbin/", "/sbin/"} {
@@ -39,7 +47,7 @@ func Run(ctx context.Context, program string, args ...string) ([]byte, error) {
 	case errors.Is(err, exec.ErrNotFound):
 		return nil, driver.Errorf(driver.KindInternal,
 			"%s is not installed on this host (Debian: qemu-utils, e2fsprogs, util-linux, lvm2, xfsprogs, "+
-				"dosfstools, ntfs-3g)", program)
+				"dosfstools, ntfs-3g, open-iscsi, multipath-tools, ceph-common)", program)
 	case err != nil && strings.Contains(stderr.String(), "No space left on device"):
 		return nil, fmt.Errorf("%s: %w", program, syscall.ENOSPC)
 	case err != nil:

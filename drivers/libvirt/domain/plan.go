@@ -40,6 +40,8 @@ type Plan struct {
 	Rescue *driver.Image
 	// PreviousCPU is the processor model of the guest that this one replaces, or "".
 	PreviousCPU string
+	// ClearTPM says that the guest's TPM has state that is not encrypted.
+	ClearTPM bool
 }
 
 // Host is what the hypervisor offers.
@@ -49,7 +51,7 @@ type Host struct {
 	CacheMode string
 	Machines  []string // nil if not known
 	Devices   []string // QEMU's names of its devices; nil if not known
-	// MissingProtocols are those of iscsi and rbd for which QEMU has no block driver.
+	// MissingProtocols are those of iscsi, nfs and rbd for which QEMU has no block driver.
 	MissingProtocols []string
 	Libvirt          uint64 // version: major*1e6 + minor*1e3 + micro
 
@@ -93,7 +95,7 @@ const (
 	ConfigDisk Role = "config-disk"
 )
 
-// Disk is a file or block device of a guest.
+// Disk is a file, a block device or an image in Ceph.
 type Disk struct {
 	Role   Role
 	Path   string
@@ -101,6 +103,12 @@ type Disk struct {
 	Block  bool
 	// Base is the image that a qcow2 disk is an overlay on, or nil. Only its Path and Format count.
 	Base *Disk
+	// Secret is the UUID of libvirt's secret with the key of an encrypted disk; "" for another disk.
+	Secret string `json:",omitempty"`
+	// Pool is set for a disk in Ceph.
+	Pool *Pool `json:",omitempty"`
+	// Key is that of the encryption or of the pool's user, if the driver has it. Never log it.
+	Key []byte `json:"-"`
 }
 
 // Source returns the disk's element source. The driver gives the disk to QEMU's user, so libvirt
@@ -108,10 +116,17 @@ type Disk struct {
 // would be taken from the guest when it has migrated.
 func (d *Disk) Source() *libvirtxml.DomainDiskSource {
 	keepOwner := []libvirtxml.DomainDeviceSecLabel{{Model: "dac", Relabel: "no"}}
+	if d.Pool != nil {
+		return d.poolSource()
+	}
 	if d.Block { // udev resets the owner of devices
 		return &libvirtxml.DomainDiskSource{Block: &libvirtxml.DomainDiskSourceBlock{Dev: d.Path}}
 	}
-	return &libvirtxml.DomainDiskSource{File: &libvirtxml.DomainDiskSourceFile{File: d.Path, SecLabel: keepOwner}}
+	source := &libvirtxml.DomainDiskSource{File: &libvirtxml.DomainDiskSourceFile{File: d.Path, SecLabel: keepOwner}}
+	if d.Secret != "" {
+		source.Encryption = luks(d.Secret)
+	}
+	return source
 }
 
 // BackingStore returns the whole chain below the disk. libvirt would otherwise read it from the

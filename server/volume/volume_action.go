@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"regexp"
+	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
@@ -96,8 +97,7 @@ func (s *Service) Retype(ctx context.Context, caller policy.Caller, id structs.V
 		return err
 	}
 	if migrate && v.MustLeaveStore(rd, t) {
-		return propose(ctx, s, commands.VolumeMove, &volumes.MoveRequest{Action: action(caller, id),
-			UserID: caller.UserID, TypeID: t.ID})
+		return s.move(ctx, rd, v, &volumes.MoveRequest{Action: action(caller, id), UserID: caller.UserID, TypeID: t.ID})
 	}
 	return propose(ctx, s, volumes.VolumeRetype, &volumes.RetypeRequest{Action: action(caller, id), TypeID: t.ID,
 		Migrate: migrate})
@@ -119,11 +119,26 @@ func (s *Service) Migrate(ctx context.Context, caller policy.Caller, id structs.
 	case store == nil:
 		return volumes.Invalid("host", "No available service named '%s' (want HOST@STORE).", to)
 	case store.Name != v.Store:
-		return propose(ctx, s, commands.VolumeMove, &volumes.MoveRequest{Action: action(caller, id),
+		return s.move(ctx, rd, v, &volumes.MoveRequest{Action: action(caller, id),
 			UserID: caller.UserID, Store: store.Name, HostID: store.HostID, Lock: lock})
 	}
 	return propose(ctx, s, volumes.VolumeMigrate, &volumes.MigrateRequest{Action: action(caller, id),
 		HostID: store.HostID})
+}
+
+// move begins a move to another store, which takes no snapshots along. The state knows only managed ones.
+func (s *Service) move(ctx context.Context, rd state.Reader, v *volumes.Volume, r *volumes.MoveRequest) error {
+	if hasStableData(v) && v.Move == nil && v.Reachable(rd) {
+		found, err := s.manageable(ctx, rd, snapshotsOf(rd, v))
+		if err != nil { // it may name a host
+			return volumes.Invalid("volume", "The store of volume %s does not say which snapshots it has. Its hosts "+
+				"must be up and upgraded.", v.ID)
+		}
+		if slices.ContainsFunc(found, func(m *Manageable) bool { return m.ID == "" }) {
+			return volumes.Invalid("volume", "Volume %s has unmanaged snapshots, which a move would delete.", v.ID)
+		}
+	}
+	return propose(ctx, s, commands.VolumeMove, r)
 }
 
 // CompleteMigration is the call by which Nova ends a move of Cinder. Moves end without it here, so

@@ -105,6 +105,11 @@ func testForeignImage(t *testing.T, c *cephtest.Cluster) {
 	require.NoError(t, err)
 	require.Contains(t, found[0].Unsafe, "flatten")
 	c.Admin(t, "rbd", "rm", image+"-clone")
+	c.Admin(t, "rbd", "snap", "protect", image+"@nightly")
+	_, unsafe, err := p.inspect(t.Context(), "foreign")
+	require.NoError(t, err)
+	require.Contains(t, unsafe, "protected")
+	c.Admin(t, "rbd", "snap", "unprotect", image+"@nightly")
 
 	v := storetest.NewCluster(t, open(t, configOf(c)), "a").Place("a")
 	require.ErrorContains(t, v.Try("", storetest.Manage("foreign")), "grown")

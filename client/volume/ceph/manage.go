@@ -39,8 +39,14 @@ func (p *pool) inspect(ctx context.Context, name string) (info imageInfo, unsafe
 	if err := p.query(ctx, &info, "rbd", "info", p.spec(name)); err != nil {
 		return info, "", err
 	}
+	snapshots, err := p.snapshotsOf(ctx, p.spec(name))
+	if err != nil {
+		return info, "", err
+	}
 	clients, err := p.watchers(ctx, name)
 	switch {
+	case slices.ContainsFunc(snapshots, func(s snapshotInfo) bool { return s.Protected == "true" }):
+		unsafe = "it has a protected snapshot, with which it could not be deleted"
 	case len(clients) > 0:
 		unsafe = "volume in use"
 	case info.Parent != nil:
@@ -133,14 +139,20 @@ func (p *pool) Unmanage(ctx context.Context, id structs.VolumeID) error {
 	return p.removeRecords(ctx, name)
 }
 
+type snapshotInfo struct {
+	Name      string
+	Size      int64
+	Protected string
+}
+
+func (p *pool) snapshotsOf(ctx context.Context, spec string) (snapshots []snapshotInfo, err error) {
+	err = p.query(ctx, &snapshots, "rbd", "snap", "ls", spec)
+	return snapshots, err
+}
+
 // Snapshots implements shared.Adopter.
 func (p *pool) Snapshots(ctx context.Context, id structs.VolumeID) (found []volumes.Manageable, err error) {
-	var snapshots []struct {
-		Name      string
-		Size      int64
-		Protected string
-	}
-	err = p.query(ctx, &snapshots, "rbd", "snap", "ls", p.specOf(id, ""))
+	snapshots, err := p.snapshotsOf(ctx, p.specOf(id, ""))
 	for _, s := range snapshots {
 		m := volumes.Manageable{Name: s.Name, SizeGiB: volume.WholeGiB(s.Size)}
 		switch {

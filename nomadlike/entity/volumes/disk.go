@@ -350,7 +350,7 @@ func RemoveDisk(tx *state.Txn, a *Attachment, remove bool, now structs.Time) {
 		endMove(tx, v, publicError(structs.KindConflict, "its instance was deleted"), now)
 	}
 	attachmentsChanged(tx, v, now)
-	if remove && checkUnused(tx, v, false) == nil {
+	if remove && v.GroupID == "" && checkUnused(tx, v, false) == nil {
 		v = v.Copy()
 		beginDelete(tx, v, "", now)
 		dispatch(tx, v, now)

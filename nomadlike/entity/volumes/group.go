@@ -243,11 +243,9 @@ var GroupDelete = register(434, "volume-group-delete", func(tx *state.Txn, r *Gr
 		if slices.ContainsFunc(v.Jobs, func(j Job) bool { return j.Kind == JobDelete }) {
 			continue
 		}
-		v.GroupID = "" // which alone keeps it from being deleted
 		if err := checkUnused(tx, v, false); err != nil {
 			return fsm.None{}, err
 		}
-		v.GroupID = g.ID
 		beginDelete(tx, v, r.RequestID, r.Now)
 		dispatch(tx, v, r.Now)
 	}

@@ -208,6 +208,8 @@ func Report(tx *state.Txn, host structs.HostID, o *Outcome, now structs.Time) {
 	case o.Error != nil && o.Error.Kind == structs.KindConflict && v.Shared != "" && len(v.Hosts) > 1:
 		failJob(tx, v, publicError(structs.KindConflict, "its store cannot do that while instances on several hosts "+
 			"have the volume"), now)
+	case o.Error != nil && o.Error.Kind == structs.KindInvalid && v.Jobs[0].Kind == JobUnmanage:
+		failJob(tx, v, publicError(structs.KindInvalid, "its unmanaged snapshots would be lost"), now)
 	case o.Error != nil:
 		failJob(tx, v, o.Error, now)
 	default:

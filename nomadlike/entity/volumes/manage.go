@@ -70,8 +70,9 @@ var VolumeManage = register(439, "volume-manage", func(tx *state.Txn, r *ManageR
 	if err := schedule(tx, v, ""); err != nil {
 		return nil, Invalid("input received", "%s.", err)
 	}
-	for other := range HostVolumes(tx, v.Engine) {
-		if other.Store == v.Store && other.creating() && other.Jobs[0].Reference == r.Name {
+	for other := range Volumes(tx) {
+		sameStore := other.Store == v.Store && (v.Shared != "" || other.Engine == v.Engine)
+		if sameStore && other.creating() && other.Jobs[0].Reference == r.Name {
 			return nil, BadReference(r.Name, AlreadyManaged)
 		}
 	}
@@ -110,7 +111,10 @@ var VolumeUnmanage = registerAction(440, "volume-unmanage", func(tx *state.Txn, 
 }).Since(fsm.FormatGroups)
 
 func beginUnmanage(r state.Reader, v *Volume, requestID string) error {
-	if err := checkUnused(r, v, false); err != nil {
+	if snapshotTable.First(r, "volume", string(v.ID)) != nil {
+		return Invalid("volume", "Volume %s must not have snapshots to unmanage it.", v.ID)
+	}
+	if err := cmp.Or(v.CheckUngrouped("unmanage it"), checkUnused(r, v, false)); err != nil {
 		return err
 	}
 	if len(v.Jobs) > 0 || v.Migration == MigrationRunning || v.Doubt != nil || !v.Reachable(r) {

@@ -30,7 +30,7 @@ func Restored(tx *state.Txn) {
 			continue
 		}
 		if v.Move != nil {
-			forgetMove(tx, v)
+			restoreMove(tx, v)
 			v = v.Copy()
 		}
 		for len(v.Jobs) > 0 && v.Jobs[0].Kind != JobDelete {

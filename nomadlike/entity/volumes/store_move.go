@@ -27,6 +27,8 @@ type Move struct {
 	Job Job `codec:"j"`
 	// Status is the one that the move has given the volume, or "".
 	Status Status `codec:"s,omitempty"`
+	// Restored says that the swap may have ended in a history that a restore has lost.
+	Restored bool `codec:"rs,omitempty"`
 }
 
 // Swapping reports whether the guest of the volume may be on either layout. m may be nil.
@@ -159,6 +161,10 @@ func (v *Volume) planMove(r state.Reader, t *Type, req *MoveRequest,
 			why = err.Message
 			continue
 		}
+		if len(v.Hosts) > 0 && s.Shared == "" && s.HostID != host { // its loss would stop the guest's writes
+			why = "A volume in use can move to a local store only on the host of its instance"
+			continue
+		}
 		m := &Move{TypeID: t.ID, Zone: s.Zone, HostID: host, Swap: len(v.Hosts) > 0, Target: Layout{ID: v.ID,
 			Store: s.Name, SizeGiB: v.SizeGiB, Generation: v.Generation + 2, Engine: s.HostID,
 			Hosts: []structs.HostID{host}, Encrypted: v.Encrypted, Shared: s.Shared, Filling: true}}
@@ -263,6 +269,9 @@ func endMove(tx *state.Txn, v *Volume, err *structs.Error, now structs.Time) {
 		v.Layout, v.TypeID, v.Multiattach, v.Zone = m.Target, t.ID, t.Multiattach(), m.Zone
 		v.Migration, v.Filling = MigrationSuccess, false
 		v.addMissingCopies(tx, t, now)
+		if v.Doubt != nil { // it was about the old layout
+			v.Doubt, v.Status = nil, attachedStatus(tx, v.ID)
+		}
 	} else {
 		v.Migration = MigrationError
 		addMessage(tx, v, &Job{Kind: JobMove, RequestID: m.Job.RequestID}, err.Kind, publicCause(err), err.Message, now)
@@ -298,19 +307,30 @@ func EndMove(tx *state.Txn, id structs.VolumeID, kind structs.Kind, failure stri
 	if failure != "" {
 		err = &structs.Error{Kind: kind, Message: failure}
 	}
+	m := v.Move
 	endMove(tx, v, err, now)
-	dispatch(tx, v, now)
+	if dispatch(tx, v, now); m.Restored && err != nil {
+		keepData(tx, &m.Target)
+	}
 }
 
-// forgetMove ends the move of a volume in a restored state. The data of the target is kept, because the
-// move may have ended in the history that was lost.
-func forgetMove(tx *state.Txn, v *Volume) {
+// restoreMove adapts the move of a volume in a restored state. A swap goes on, because its guest may have
+// changed to the target. Any other move ends.
+func restoreMove(tx *state.Txn, v *Volume) {
+	if v.Move.Restored = v.Move.Swapping(); v.Move.Restored {
+		return
+	}
 	target := v.Move.Target
 	endMove(tx, v, errRestored, v.UpdatedAt)
 	v.Generation = GetVolume(tx, v.ID).Generation // which the copies are compared with
 	putVolume(tx, v, v.UpdatedAt)
+	keepData(tx, &target)
+}
+
+// keepData keeps hosts from removing the target of a move that may have ended in a history that was lost.
+func keepData(tx *state.Txn, target *Layout) {
 	for _, host := range target.Involved() {
-		deleteRemnant(tx, host, v.ID, target.Store)
+		deleteRemnant(tx, host, target.ID, target.Store)
 	}
 }
 

@@ -58,7 +58,7 @@ var VolumeDelete = registerAction(301, "volume-delete", func(tx *state.Txn, v *V
 	if v.Status == ErrorManaging && v.NoData && !r.Force { // the store may have taken the data over nevertheless
 		return beginUnmanage(tx, v, r.RequestID)
 	}
-	if err := checkUnused(tx, v, r.Cascade); err != nil {
+	if err := cmp.Or(v.CheckUngrouped("delete it"), checkUnused(tx, v, r.Cascade)); err != nil {
 		return err
 	}
 	backsUp := slices.ContainsFunc(v.Jobs, func(j Job) bool { return j.Kind == JobBackup })
@@ -74,9 +74,6 @@ var VolumeDelete = registerAction(301, "volume-delete", func(tx *state.Txn, v *V
 
 // checkUnused refuses the deletion of a volume that something depends on.
 func checkUnused(r state.Reader, v *Volume, cascade bool) error {
-	if err := v.CheckUngrouped("delete it"); err != nil {
-		return err
-	}
 	for a := range VolumeAttachments(r, v.ID) {
 		return Invalid("volume", "Volume %s must not be attached to delete it, but has the attachment %s.", v.ID, a.ID)
 	}

@@ -242,16 +242,67 @@ func TestMoveOutlastsAStorageThatIsSlowToAnswer(t *testing.T) {
 }
 
 func TestRestoreKeepsTheDataOfBothStores(t *testing.T) {
-	w := newMoveWorld(t).attached()
-	w.swapping()
+	w := newMoveWorld(t)
+	require.NoError(t, w.retype("ceph"))
 	host := w.volume(w.id).Move.HostID
-	tx := w.Store.Begin(w.Index() + 1)
-	volumes.Restored(tx)
-	tx.Commit()
+	w.restore(t)
 	require.Nil(t, w.volume(w.id).Move)
-	require.Nil(t, volumes.SwappingDisk(w.state(), w.instance))
 	a := volumes.AssignmentOf(w.state(), host, w.id)
 	require.True(t, a.Verify && len(a.Others) == 0, "the move may have ended: %+v", a)
+}
+
+// The guest may write to the target already, so a restore must not go back to the source.
+func TestSwapGoesOnAfterARestore(t *testing.T) {
+	t.Parallel()
+	restored := func(t *testing.T) *moveWorld {
+		w := newMoveWorld(t).attached()
+		w.swapping()
+		w.restore(t)
+		require.True(t, w.volume(w.id).Move.Swapping())
+		return w
+	}
+	t.Run("it succeeds", func(t *testing.T) {
+		w := restored(t)
+		for _, id := range slices.Sorted(maps.Keys(w.hosts)) {
+			h := *instances.GetHost(w.state(), id)
+			h.Session = "new"
+			commit(w.world, commands.HostRegister, &instances.HostRegisterRequest{Host: h, Now: w.now})
+			w.reportGuests(id)
+		}
+		w.settle()
+		v := w.volume(w.id)
+		require.Equal(t, []any{"ceph", volumes.InUse, true}, []any{v.Store, v.Status, v.Doubt == nil && v.Move == nil})
+	})
+	t.Run("it fails", func(t *testing.T) {
+		w := restored(t)
+		host := w.volume(w.id).Move.HostID
+		tx := w.Store.Begin(w.Index() + 1)
+		defer tx.Abort()
+		volumes.EndMove(tx, w.id, structs.KindNotFound, "the source is gone", w.now)
+		require.Empty(t, slices.Collect(volumes.Remnants(tx, host)), "the target may have the only data")
+	})
+}
+
+func TestVolumeInUseMovesOnlyToTheLocalStoreOfItsGuest(t *testing.T) {
+	w := newMoveWorld(t).attached()
+	commit(w.world, commands.VolumeMove, &volumes.MoveRequest{Action: w.action(w.id), Store: "ceph"})
+	w.rest()
+	for host := range w.hosts {
+		if !slices.Contains(w.volume(w.id).Hosts, host) {
+			require.ErrorContains(t, fsmtest.Propose(w, commands.VolumeMove, &volumes.MoveRequest{
+				Action: w.action(w.id), Store: "local", HostID: host}), "only on the host of its instance")
+		}
+	}
+}
+
+func TestDataInASharedStoreIsManagedOnce(t *testing.T) {
+	w := newMoveWorld(t)
+	manage := func(id structs.VolumeID) error {
+		return fsmtest.Propose(w, volumes.VolumeManage, &volumes.ManageRequest{Store: "ceph", Name: "disk",
+			Spec: volumes.Spec{ID: id, ProjectID: "p", SizeGiB: 1, TypeID: "ceph"}})
+	}
+	require.NoError(t, manage("first"))
+	require.ErrorContains(t, manage("second"), volumes.AlreadyManaged)
 }
 
 func TestDeletionDuringAMoveEmptiesBothStores(t *testing.T) {

@@ -91,6 +91,7 @@ func (j *job) specOf(flavor *instances.Flavor) *driver.InstanceSpec {
 	w.Instance = &ins
 	s := j.r.withPorts(SpecOf(w))
 	s.InstanceRef, s.ConfigDrivePath, s.Volumes = *j.ref(), j.drive, j.volumes
+	s.HostID = string(j.work.Operation.HostID)
 	return s
 }
 

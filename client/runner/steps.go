@@ -267,7 +267,10 @@ func stepSpawn(ctx context.Context, j *job) (instances.PowerState, error) {
 		return instances.PowerNoState, err
 	}
 	spec := j.spec()
-	spec.PowerOn, spec.Evacuated = !j.staysOff(), j.work.Operation.Kind == instances.OpEvacuate
+	spec.PowerOn = !j.staysOff()
+	if op := j.work.Operation; op.Kind == instances.OpEvacuate {
+		spec.LostHostID = string(op.SourceID)
+	}
 	// Only a build injects files. Like Nova, an evacuation does not, and an unshelved disk has
 	// them.
 	if operation.Creates(j.work.Operation.Kind) {
@@ -508,7 +511,7 @@ func (j *job) ref() *driver.InstanceRef {
 func (j *job) spec() *driver.InstanceSpec {
 	s := j.r.withPorts(SpecOf(j.work))
 	s.InstanceRef, s.Image, s.ConfigDrivePath, s.AdminPassword = *j.ref(), j.image, j.drive, j.password
-	s.Kernel, s.Ramdisk, s.Volumes = j.kernel, j.ramdisk, j.volumes
+	s.Kernel, s.Ramdisk, s.Volumes, s.HostID = j.kernel, j.ramdisk, j.volumes, string(j.work.Operation.HostID)
 	return s
 }
 

@@ -32,6 +32,23 @@ func TestBuildPassesKernelAndRamdisk(t *testing.T) {
 	require.NotNil(t, spec.Ramdisk)
 }
 
+func TestDriverGetsTheHostsOfAnEvacuation(t *testing.T) {
+	t.Parallel()
+	for kind, lost := range map[instances.OperationKind]string{instances.OpEvacuate: "old", instances.OpBuild: ""} {
+		g := newRig(t, noImages{}, 0)
+		d := &specs{g.d, make(chan *driver.InstanceSpec, 1)}
+		g.r.cfg.Driver = d
+		j := &job{r: g.r, work: work("a", kind, instances.StepSpawn)}
+		j.work.Operation.SourceID, j.work.Operation.HostID = "old", "new"
+		_, err := stepSpawn(t.Context(), j)
+		require.NoError(t, err)
+		spec := next(t, d.seen)
+		require.Equal(t, "new", spec.HostID)
+		require.Equal(t, lost, spec.LostHostID)
+		require.Equal(t, "new", j.specOf(&instances.Flavor{}).HostID, "in a migration")
+	}
+}
+
 func TestRetryAwaitsTheDriver(t *testing.T) {
 	t.Parallel()
 	g := newRig(t, noImages{}, 0)

@@ -240,6 +240,9 @@ func (h *host) define(ctx context.Context, def definition) (*guest, error) {
 	if err != nil {
 		return nil, driver.Errorf(driver.KindInternal, "write the domain's XML: %v", err)
 	}
+	if err := h.storage.pool.sign(ctx, def.spec); err != nil {
+		return nil, err
+	}
 	g, err := h.defineXML(ctx, def.spec.InstanceID, text, golibvirt.DomainDefineValidate)
 	if err != nil {
 		return nil, err

@@ -40,8 +40,8 @@ func rootBytes(spec *driver.InstanceSpec, info *disktool.ImageInfo) (int64, erro
 // crash goes on where it stopped.
 func (h *host) makeDisks(ctx context.Context, spec *driver.InstanceSpec, size int64) error {
 	store := h.storageFor(spec)
-	if spec.Evacuated && store.pool != nil && store.kind != kindLUKS {
-		if err := store.pool.inherit(ctx, spec.InstanceID); err != nil {
+	if spec.LostHostID != "" && store.pool != nil && store.kind != kindLUKS {
+		if err := store.pool.inherit(ctx, spec.InstanceID, spec.LostHostID); err != nil {
 			return fileError(describe("take over the disks of", spec.InstanceID), err)
 		}
 	}

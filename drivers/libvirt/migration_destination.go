@@ -95,6 +95,9 @@ func (h *host) prepareDisks(ctx context.Context, spec *driver.InstanceSpec, s *s
 			return pooledError(id, err)
 		}
 	}
+	if err := store.pool.sign(ctx, spec); err != nil {
+		return err
+	}
 	for _, role := range diskRoles {
 		size, moves := s.Sizes[role]
 		if !moves {

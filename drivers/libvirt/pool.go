@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
@@ -28,8 +27,11 @@ import (
 const (
 	noteHost = "kilonova.host." // and the host's id; the value is its name
 	noteBase = "kilonova.base"  // the imported image at the bottom of the clones
-	noteUsed = "kilonova.used"  // when a guest last started on the image, in Unix nanoseconds
 	noteDeep = "kilonova.moves" // how many clones of moves lie below the image
+
+	// noteAgent and the cluster's id of a host have that host's id as their value. Clones get the note too,
+	// so it counts only together with the noteHost that it names.
+	noteAgent = "kilonova.agent."
 
 	// deepest is the number of such clones at which a cold move flattens a disk. Each one slows reads.
 	deepest = 8
@@ -219,27 +221,26 @@ func (p *pool) succeed(ctx context.Context, id string, role domain.Role, old str
 	})
 }
 
-// inherit gives the host the disks that an instance has had on a lost host, if the pool has them. Of
-// several, the one on which a guest was started last counts: a move that failed may have left a newer one.
-func (p *pool) inherit(ctx context.Context, id string) error {
+// inherit gives the host the disks that an instance has on a lost host, if the pool has them. Images of
+// other hosts are stale, whatever their numbers.
+func (p *pool) inherit(ctx context.Context, id, lostHostID string) error {
 	all, err := p.List(ctx, id+"_")
 	if err != nil {
 		return err
 	}
 	for _, role := range exportedRoles {
-		latest, rank := "", []int64{0, 0}
+		latest, highest := "", 0
 		for _, image := range all {
-			suffix, _ := strings.CutPrefix(image, imagePrefix(id, role))
-			n, err := strconv.ParseInt(suffix, 10, 64)
-			if err != nil {
+			n, err := strconv.Atoi(strings.TrimPrefix(image, imagePrefix(id, role)))
+			if err != nil || n <= highest {
 				continue
 			}
 			notes, err := p.Notes(ctx, image)
 			if err != nil {
 				return err
 			}
-			if used, _ := strconv.ParseInt(notes[noteUsed], 10, 64); slices.Compare([]int64{used, n}, rank) > 0 {
-				latest, rank = image, []int64{used, n}
+			if notes[noteHost+notes[noteAgent+lostHostID]] != "" {
+				latest, highest = image, n
 			}
 		}
 		if latest != "" {
@@ -251,11 +252,15 @@ func (p *pool) inherit(ctx context.Context, id string) error {
 	return nil
 }
 
-// noteUse records that a guest starts on the disks of an instance. p may be nil.
-func (p *pool) noteUse(ctx context.Context, id string) error {
-	return p.each(id, exportedRoles, func(image string) error {
-		return p.Note(ctx, image, noteUsed, strconv.FormatInt(time.Now().UnixNano(), 10))
+// sign notes the cluster's id of the host with the disks of an instance, for inherit. p may be nil.
+func (p *pool) sign(ctx context.Context, spec *driver.InstanceSpec) error {
+	if spec.HostID == "" {
+		return nil
+	}
+	err := p.each(spec.InstanceID, exportedRoles, func(image string) error {
+		return p.Note(ctx, image, noteAgent+spec.HostID, p.hostID)
 	})
+	return fileError(describe("note the host in the disks of", spec.InstanceID), err)
 }
 
 // share gives the host the disk of a guest that is going to arrive by a live migration.

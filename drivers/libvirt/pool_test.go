@@ -66,6 +66,7 @@ func TestGuestInCeph(t *testing.T) {
 	spec := first.bed.spec(t, "pooled")
 	spec.RootGiB, spec.EphemeralGiB, spec.SwapMiB = 1, 1, 4
 	id := spec.InstanceID
+	spec.HostID = "first"
 	first.create(spec)
 	l := logIn(t, first.Driver, id)
 	l.run(writeMarker)
@@ -78,6 +79,7 @@ func TestGuestInCeph(t *testing.T) {
 	must(t, first.Snapshot(ctx, snapshot))
 	require.NotEmpty(t, filesWith(guestMarker, snapshot.Path))
 
+	spec.HostID = "second"
 	m := (&move{t: t, from: first, to: second, spec: spec}).check()
 	must(t, second.RollbackMigration(ctx, m.req))
 	for p := range m.check().begin() {
@@ -92,7 +94,7 @@ func TestGuestInCeph(t *testing.T) {
 
 	// The second host counts as lost, and its guest goes on. The first evacuation fails.
 	evacuated := *spec
-	evacuated.Evacuated, evacuated.OperationID, evacuated.PowerOn = true, "evacuate", false
+	evacuated.HostID, evacuated.LostHostID, evacuated.OperationID, evacuated.PowerOn = "first", "second", "fails", false
 	first.create(&evacuated)
 	first.destroy(spec)
 	evacuated.OperationID, evacuated.PowerOn = "again", true
@@ -113,7 +115,7 @@ func TestGuestInCeph(t *testing.T) {
 	pid, err := os.ReadFile(filepath.Join(first.bed.dir, "v", "run", "qemu", domainName(id)+".pid"))
 	must(t, err)
 	must(t, exec.Command("kill", "-KILL", strings.TrimSpace(string(pid))).Run())
-	evacuated.OperationID, evacuated.PowerOn = "back", false
+	evacuated.HostID, evacuated.LostHostID, evacuated.OperationID, evacuated.PowerOn = "second", "first", "back", false
 	second.create(&evacuated)
 	first.destroy(spec)
 	snapshot.InstanceRef = next(spec).InstanceRef
@@ -209,6 +211,28 @@ func TestDisksInCeph(t *testing.T) {
 	second.destroy(spec)
 	c.requireEmpty()
 
+	// An evacuation takes the disk of the lost host, and never that of another dead one.
+	evacuate := func(h *testHost, from, to string) {
+		s := next(spec)
+		s.Image, s.LostHostID, s.HostID = spec.Image, from, to
+		h.create(s)
+	}
+	third := first.bed.host(t, c.settings)
+	evacuate(first, "", "first")
+	evacuate(second, "first", "second")
+	write(first, "current.")
+	must(t, first.host.undefine(ctx, first.guest(spec), false)) // the third host has the same libvirtd
+	evacuate(third, "first", "third")
+	requireDisk(third, "current.", gib)
+	third.destroy(spec)
+	evacuate(third, "with-files", "third")
+	notes, err := third.host.storage.pool.Notes(ctx, third.disk(spec, domain.Root).Image())
+	must(t, err)
+	require.Empty(t, notes[noteDeep], "the disk is new")
+	third.destroy(spec)
+	first.destroy(spec)
+
+	second.destroy(spec)
 	files.create(other) // a cold move brings files into the pool
 	moveCold(files, second, other)
 	require.NotNil(t, second.disk(other, domain.Root).Pool)

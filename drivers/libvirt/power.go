@@ -99,9 +99,6 @@ func (h *host) powerOn(ctx context.Context, g *guest) error {
 	if err := h.defineSecrets(ctx, g.id); err != nil {
 		return err
 	}
-	if err := h.storage.pool.noteUse(ctx, g.id); err != nil {
-		return fileError(describe("start", g.id), err)
-	}
 	if err := h.releaseUnits(ctx, g.id); err != nil {
 		return err
 	}

@@ -298,11 +298,15 @@ type InstanceSpec struct {
 	// encryption, and for the state of its TPM. It is nil for an instance without one, and otherwise the
 	// same in every call. Keep it in memory only, because Recover brings it again, and never log it.
 	Key []byte
-	// Evacuated says that Create replaces the guest of a lost host. A driver that reaches the disks of
-	// that guest goes on with their content, and keeps that guest from changing it.
-	Evacuated bool
+	// HostID is the cluster's id of the host that gets the call. It is "" outside of an operation, and
+	// from older agents.
+	HostID string
+	// LostHostID is the HostID of the lost host whose guest Create replaces, or "". A driver that reaches
+	// the disks of that guest goes on with their content, and keeps that guest from changing it.
+	LostHostID string
 
-	// Image is for calls that make a disk of it, and for Recover unless it was deleted; otherwise nil.
+	// Image is for calls that make a disk of it, and for Recover unless it was deleted or the call only
+	// brings secrets; otherwise nil.
 	// See also Capabilities.MigrationNeedsImage.
 	Image *Image
 	// ImageProperties are those that the instance's image had when the root disk was made. In Rescue

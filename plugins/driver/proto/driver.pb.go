@@ -1453,7 +1453,8 @@ type InstanceSpec struct {
 	HypervisorName  string                 `protobuf:"bytes,28,opt,name=hypervisor_name,json=hypervisorName,proto3" json:"hypervisor_name,omitempty"`
 	EphemeralDisks  []*EphemeralDisk       `protobuf:"bytes,29,rep,name=ephemeral_disks,json=ephemeralDisks,proto3" json:"ephemeral_disks,omitempty"`
 	Key             []byte                 `protobuf:"bytes,30,opt,name=key,proto3" json:"key,omitempty"`
-	Evacuated       bool                   `protobuf:"varint,31,opt,name=evacuated,proto3" json:"evacuated,omitempty"`
+	HostId          string                 `protobuf:"bytes,31,opt,name=host_id,json=hostId,proto3" json:"host_id,omitempty"`
+	LostHostId      string                 `protobuf:"bytes,32,opt,name=lost_host_id,json=lostHostId,proto3" json:"lost_host_id,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1698,11 +1699,18 @@ func (x *InstanceSpec) GetKey() []byte {
 	return nil
 }
 
-func (x *InstanceSpec) GetEvacuated() bool {
+func (x *InstanceSpec) GetHostId() string {
 	if x != nil {
-		return x.Evacuated
+		return x.HostId
 	}
-	return false
+	return ""
+}
+
+func (x *InstanceSpec) GetLostHostId() string {
+	if x != nil {
+		return x.LostHostId
+	}
+	return ""
 }
 
 type EphemeralDisk struct {
@@ -5847,7 +5855,7 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\foperation_id\x18\x02 \x01(\tR\voperationId\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x03 \x01(\x04R\n" +
-	"generation\"\x84\f\n" +
+	"generation\"\xa1\f\n" +
 	"\fInstanceSpec\x121\n" +
 	"\x03ref\x18\x01 \x01(\v2\x1f.kilonova.driver.v1.InstanceRefR\x03ref\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
@@ -5885,8 +5893,10 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\aramdisk\x18\x1b \x01(\v2\x19.kilonova.driver.v1.ImageR\aramdisk\x12'\n" +
 	"\x0fhypervisor_name\x18\x1c \x01(\tR\x0ehypervisorName\x12J\n" +
 	"\x0fephemeral_disks\x18\x1d \x03(\v2!.kilonova.driver.v1.EphemeralDiskR\x0eephemeralDisks\x12\x10\n" +
-	"\x03key\x18\x1e \x01(\fR\x03key\x12\x1c\n" +
-	"\tevacuated\x18\x1f \x01(\bR\tevacuated\x1a=\n" +
+	"\x03key\x18\x1e \x01(\fR\x03key\x12\x17\n" +
+	"\ahost_id\x18\x1f \x01(\tR\x06hostId\x12 \n" +
+	"\flost_host_id\x18  \x01(\tR\n" +
+	"lostHostId\x1a=\n" +
 	"\x0fExtraSpecsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +

@@ -74,6 +74,9 @@ func (h *host) fingerprint(ctx context.Context) *driver.Fingerprint {
 		f.Attributes["driver.libvirt.qemu_version"] = versionText(known.qemuVersion)
 		f.Attributes["driver.libvirt.emulator"] = known.emulator
 	}
+	if h.cfg.RBDPool != "" { // also without libvirtd, because an evacuation depends on it
+		f.Traits = slices.Sorted(slices.Values(append(f.Traits, poolTrait(h.cfg.RBDPool))))
+	}
 	var blocking, others []string
 	for _, check := range checks {
 		if !check.Passed && check.Blocks == driver.AbilityInstances {

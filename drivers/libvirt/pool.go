@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -46,6 +47,14 @@ type pool struct {
 	hostID  string
 	qemuImg disktool.QemuImg
 }
+
+// poolTrait returns the trait of the hosts that use a pool. The scheduler knows its prefix, and moves
+// their instances only among them.
+func poolTrait(name string) string {
+	return "CUSTOM_CEPH_POOL_" + notInTraits.ReplaceAllString(strings.ToUpper(name), "_")
+}
+
+var notInTraits = regexp.MustCompile(`[^A-Z0-9]`)
 
 func imagePrefix(id string, role domain.Role) string { return id + "_" + string(role) + "_" }
 

@@ -60,6 +60,11 @@ func (c *cephHosts) requireEmpty() {
 	require.Empty(c.t, append(c.first.files(), c.second.files()...))
 }
 
+func TestPoolTrait(t *testing.T) {
+	t.Parallel()
+	require.Equal(t, "CUSTOM_CEPH_POOL_VMS_SSD_2", poolTrait("vms.ssd-2"))
+}
+
 func TestGuestInCeph(t *testing.T) {
 	c, ctx := newCephHosts(t), t.Context()
 	first, second := c.first, c.second
@@ -240,6 +245,7 @@ func TestDisksInCeph(t *testing.T) {
 
 	f := second.host.fingerprint(ctx)
 	require.InDelta(t, 190, f.Inventory.DiskGiB, 15, "the size of the pool")
+	require.Contains(t, f.Traits, poolTrait(c.Pool))
 	require.NotContains(t, f.Traits, domain.EncryptionTrait)
 	for key, value := range map[string]string{"images_rbd_pool": "absent", "rbd_key_file": "/absent"} {
 		wrong := first.bed.ownDirs(t)

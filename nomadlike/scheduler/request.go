@@ -80,8 +80,10 @@ func RequestOf(r state.Reader, e *instances.Evaluation) (Request, bool) {
 	req.Move, req.Networks = move, networks.DeviceNetworks(r, ins.ID)
 	req.Stores = volumes.InstanceStores(r, ins.ID)
 	if hasEncryptedTPM(r, ins, flavor) { // an older host could not read its state
-		req.ExtraSpecs = map[string]string{"trait:" + hardware.EncryptsTPM: "required"}
-		maps.Copy(req.ExtraSpecs, flavor.ExtraSpecs)
+		req.require(hardware.EncryptsTPM)
+	}
+	for _, trait := range poolTraits(r, move) {
+		req.require(trait)
 	}
 	req.setHardware(HardwareOf(r, ins, flavor, op))
 	if req.Slot = jobs.SlotOf(r, ins.ID); req.Slot != nil && op.Kind == instances.OpBuild {
@@ -89,6 +91,29 @@ func RequestOf(r state.Reader, e *instances.Evaluation) (Request, bool) {
 	}
 	req.Services = servicesOf(r, &req)
 	return req, true
+}
+
+// require adds a trait to those that the flavor requires.
+func (r *Request) require(trait string) {
+	specs := map[string]string{}
+	maps.Copy(specs, r.ExtraSpecs)
+	specs["trait:"+trait] = "required"
+	r.ExtraSpecs = specs
+}
+
+// poolTraits returns the traits that name the pools of Ceph in which the source of a move has disks. A host
+// without them would evacuate the instance to blank disks. move may be nil.
+func poolTraits(r state.Reader, move *Move) []string {
+	if move == nil {
+		return nil
+	}
+	h := instances.GetHost(r, move.Source)
+	if h == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(h.Traits), func(trait string) bool {
+		return !strings.HasPrefix(trait, "CUSTOM_CEPH_POOL_")
+	})
 }
 
 // hasEncryptedTPM reports whether an instance keeps a TPM with a flavor, and its host encrypts that.

@@ -1,0 +1,32 @@
+package commands_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+)
+
+func TestInstanceMovesOnlyToHostsWithItsPool(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []instances.OperationKind{instances.OpEvacuate, instances.OpMigrate, instances.OpLiveMigrate} {
+		w, id := activeInstance(t)
+		w.Write(func(tx *state.Txn) {
+			h := instances.GetHost(tx, firstHost).Copy()
+			h.Traits = []string{"CUSTOM_CEPH_POOL_VMS", "CUSTOM_OTHER"}
+			instances.PutHost(tx, h)
+		})
+		if kind == instances.OpEvacuate {
+			w.lose(firstHost)
+			w.forceDown(t, firstHost, true)
+		}
+		_, err := w.start(id, kind)
+		require.NoError(t, err)
+		r := w.Store.Snapshot()
+		req, _ := scheduler.RequestOf(r, collect(instances.PendingEvaluations(r))[0])
+		require.Equal(t, map[string]string{"trait:CUSTOM_CEPH_POOL_VMS": "required"}, req.ExtraSpecs, kind)
+	}
+}

@@ -40,7 +40,7 @@ type host struct {
 	initiator   *iscsi.Initiator
 	credentials credentialFiles
 	unrescued   records  // the definitions of guests from before their rescue
-	departures  records  // of guests whose live migration may have taken them away
+	departures  records  // of guests that a live migration or Destroy may have taken away
 	transfers   sync.Map // *transfer by instance id
 	locks       *fencing.Locks
 	keys        *keyring

@@ -213,6 +213,11 @@ func (d *Driver) Destroy(ctx context.Context, req *driver.DestroyRequest) error 
 		if err := h.powerOff(ctx, g); err != nil {
 			return err
 		}
+		if req.DestroyDisks && h.storage.pool != nil { // if Ceph fails, no call follows, but the sweep does
+			if err := h.departures.write(g.id, nil); err != nil { // as on a full disk, which Destroy must free
+				h.log.Warn("removal of disks not recorded", "instance_id", g.id, "error", err)
+			}
+		}
 		if err := h.undefine(ctx, g, req.DestroyDisks); err != nil {
 			return err
 		}

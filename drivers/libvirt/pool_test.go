@@ -11,6 +11,7 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -237,7 +238,15 @@ func TestDisksInCeph(t *testing.T) {
 	third.destroy(spec)
 	first.destroy(spec)
 
-	second.destroy(spec)
+	// The sweep removes the disks that Destroy could not.
+	key := c.settings["rbd_key_file"].(string)
+	must(t, os.Rename(key, key+".away"))
+	require.Error(t, second.Destroy(ctx, &driver.DestroyRequest{InstanceRef: next(spec).InstanceRef,
+		DestroyDisks: true}))
+	must(t, os.Rename(key+".away", key))
+	second.host.sweep(time.Time{})
+	c.requireEmpty()
+
 	files.create(other) // a cold move brings files into the pool
 	moveCold(files, second, other)
 	require.NotNil(t, second.disk(other, domain.Root).Pool)

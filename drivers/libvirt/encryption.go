@@ -48,7 +48,10 @@ func (g *guest) encrypted() bool {
 
 // hasClearTPM reports whether the host has state of an instance's TPM that is not encrypted, as that
 // of a guest which an earlier driver made. swtpm reads such state only without a key.
-func (h *host) hasClearTPM(id string) bool {
+func (h *host) hasClearTPM(id string) bool { return h.hasTPMState(id, false) }
+
+// hasTPMState reports whether the host has state of an instance's TPM that is, or is not, encrypted.
+func (h *host) hasTPMState(id string, encrypted bool) bool {
 	paths, _ := filepath.Glob(filepath.Join(h.cfg.TPMStateDir, id, "*", "*.permall")) // the pattern is valid
 	return slices.ContainsFunc(paths, func(path string) bool {
 		file, err := os.Open(path)
@@ -60,6 +63,6 @@ func (h *host) hasClearTPM(id string) bool {
 		const flagEncrypted = 1
 		var header [6]byte
 		_, err = io.ReadFull(file, header[:])
-		return err == nil && header[5]&flagEncrypted == 0
+		return err == nil && (header[5]&flagEncrypted != 0) == encrypted
 	})
 }

@@ -193,3 +193,27 @@ func TestClearTPMKeepsWorking(t *testing.T) {
 	must(t, h.Start(t.Context(), &next(spec).InstanceRef))
 	require.True(t, h.host.hasClearTPM(spec.InstanceID))
 }
+
+// After a restore, the cluster may lack the key of a guest that it has adopted.
+func TestHostKeepsTheLastKeyOfATPM(t *testing.T) {
+	t.Parallel()
+	newWorkbench(t).needFirmware(t)
+	h, ctx := realBed(t).tpmHost(t), t.Context()
+	spec := h.bed.blankSpec(t)
+	spec.Key, spec.ExtraSpecs = []byte("key"), map[string]string{"hw:tpm_version": "2.0"}
+	h.create(spec)
+	spec.Key = nil
+	for _, key := range []string{"key", ""} { // the second time, only libvirtd has it
+		h.stop(spec)
+		err := h.Redefine(ctx, next(spec))
+		wantKind(t, err, driver.KindInvalid)
+		require.ErrorContains(t, err, "does not have its key")
+		_, err = h.Recover(ctx, next(spec))
+		must(t, err)
+		require.Equal(t, key, string(h.keys.instanceKey(spec.InstanceID)))
+		must(t, h.Start(ctx, &next(spec).InstanceRef))
+		h.restart()
+	}
+	h.destroy(spec)
+	require.Zero(t, h.secrets(spec))
+}

@@ -74,19 +74,25 @@ func (k *keyring) find(prefix string) (secrets []domain.Secret) {
 	return secrets
 }
 
-// supplySecrets is setSecrets for a whole instance, with its key.
+// supplySecrets is setSecrets for a whole instance, with its key. If the spec has no key, the host keeps
+// its own: after a restore of the cluster, that is the last copy.
 func (h *host) supplySecrets(ctx context.Context, spec *driver.InstanceSpec) error {
-	return h.replaceSecrets(ctx, spec.InstanceID, "", spec.Volumes, domain.KeySecrets(spec))
+	own := domain.KeySecrets(spec)
+	if own == nil {
+		own = h.keys.find(domain.KeyPrefix(spec.InstanceID))
+	}
+	return h.replaceSecrets(ctx, spec.InstanceID, "", spec.Volumes, own, true)
 }
 
 // setSecrets makes the secrets of volumes the only ones that the driver and libvirtd have for one
 // volume of an instance, or with the volume id "" for the whole instance. The caller holds its lock.
 func (h *host) setSecrets(ctx context.Context, id, volumeID string, volumes ...driver.Volume) error {
-	return h.replaceSecrets(ctx, id, volumeID, volumes, nil)
+	return h.replaceSecrets(ctx, id, volumeID, volumes, nil, false)
 }
 
+// replaceSecrets with keepKey leaves the key of the instance in libvirtd, which may outlive the keyring.
 func (h *host) replaceSecrets(ctx context.Context, id, volumeID string, volumes []driver.Volume,
-	own []domain.Secret) error {
+	own []domain.Secret, keepKey bool) error {
 	secrets, err := domain.Secrets(id, volumes...)
 	if err != nil {
 		return err
@@ -99,7 +105,8 @@ func (h *host) replaceSecrets(ctx context.Context, id, volumeID string, volumes 
 	err = do(ctx, h.link, describe("remove secrets of", id), func(s *session) error {
 		defined, _, err := s.ConnectListAllSecrets(1, golibvirt.ConnectListSecretsEphemeral)
 		for _, old := range defined {
-			wanted := slices.ContainsFunc(secrets, func(s domain.Secret) bool { return s.Usage == old.UsageID })
+			wanted := slices.ContainsFunc(secrets, func(s domain.Secret) bool { return s.Usage == old.UsageID }) ||
+				keepKey && strings.HasPrefix(old.UsageID, domain.KeyPrefix(id))
 			if err == nil && !wanted && strings.HasPrefix(old.UsageID, prefix) {
 				err = s.SecretUndefine(old)
 			}

@@ -58,6 +58,9 @@ func (b *builder) tpmEncryption() *libvirtxml.DomainTPMBackendEncryption {
 	if len(b.Spec.Key) > 0 && !b.ClearTPM {
 		return &libvirtxml.DomainTPMBackendEncryption{Secret: secretUUID(b.Spec.InstanceID, ownSecrets, secretTPM)}
 	}
+	if b.LockedTPM {
+		b.fail("the state of the TPM is encrypted, and the cluster does not have its key")
+	}
 	if security == "deployment" {
 		v.refuse("the instance was not created with an encrypted TPM (want host)")
 	}

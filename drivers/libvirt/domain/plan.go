@@ -42,6 +42,8 @@ type Plan struct {
 	PreviousCPU string
 	// ClearTPM says that the guest's TPM has state that is not encrypted.
 	ClearTPM bool
+	// LockedTPM says that the state of the TPM is encrypted, and Spec has no key.
+	LockedTPM bool
 }
 
 // Host is what the hypervisor offers.

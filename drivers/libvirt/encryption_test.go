@@ -217,3 +217,23 @@ func TestHostKeepsTheLastKeyOfATPM(t *testing.T) {
 	h.destroy(spec)
 	require.Zero(t, h.secrets(spec))
 }
+
+func TestRepeatedRebuildAndRescueBringTheKey(t *testing.T) {
+	t.Parallel()
+	h, ctx := realBed(t).host(t, nil), t.Context()
+	spec := encrypt(h.bed.blankSpec(t))
+	spec.PowerOn, spec.EphemeralGiB, spec.SwapMiB = false, 0, 0
+	h.create(spec) // as the first attempt of a rebuild leaves the guest
+	must(t, h.host.setSecrets(ctx, spec.InstanceID, ""))
+	spec.PowerOn = true
+	_, err := h.Rebuild(ctx, spec)
+	must(t, err)
+
+	h.stop(spec)
+	rescue := next(spec)
+	rescue.Image = spec.Image
+	_, err = h.host.defineRescue(ctx, h.guest(spec), power{}, rescue)
+	must(t, err)
+	must(t, h.host.setSecrets(ctx, spec.InstanceID, ""))
+	must(t, h.Rescue(ctx, rescue))
+}

@@ -31,9 +31,12 @@ func (d *Driver) Rebuild(ctx context.Context, spec *driver.InstanceSpec) (*drive
 		return nil, err
 	}
 	if g == nil || g.meta.Operation != spec.OperationID {
-		if g, err = h.rebuild(ctx, g, spec); err != nil {
-			return nil, err
-		}
+		g, err = h.rebuild(ctx, g, spec)
+	} else { // the driver may have restarted since the first attempt
+		err = h.supplySecrets(ctx, spec)
+	}
+	if err != nil {
+		return nil, err
 	}
 	return h.firstStart(ctx, g, spec)
 }

@@ -20,7 +20,10 @@ func (d *Driver) Rescue(ctx context.Context, spec *driver.InstanceSpec) error {
 			if g, err = h.defineRescue(ctx, g, p, spec); err != nil {
 				return err
 			}
-		case spec.OperationID: // a repetition
+		case spec.OperationID: // a repetition, perhaps after a restart of the driver
+			if err := h.supplySecrets(ctx, spec); err != nil {
+				return err
+			}
 		default:
 			return conflict("instance %s is in rescue already; unrescue it or reboot it hard", g.id)
 		}

@@ -65,7 +65,9 @@ func (j *job) supplySecrets(ctx context.Context, spec *driver.InstanceSpec) erro
 	}) {
 		return nil
 	}
-	_, err := j.r.Recover(ctx, spec, j.work)
+	w := j.work
+	w.Image = nil // Recover would download it
+	_, err := j.r.Recover(ctx, spec, w)
 	return err
 }
 

@@ -177,6 +177,15 @@ func TestDriverGetsPassphrasesBeforeAGuestStarts(t *testing.T) {
 	}
 }
 
+func TestKeyIsSuppliedWithoutTheImage(t *testing.T) {
+	t.Parallel()
+	g := newRig(t, noImages{err: structs.Errorf(structs.KindUnavailable, "the image was fetched")}, 0)
+	j := &job{r: g.r, work: work("a", instances.OpStart, instances.StepStart)}
+	j.work.Key = []byte("key")
+	require.NoError(t, j.supplySecrets(t.Context(), j.spec()))
+	require.Equal(t, j.work.Key, g.d.recovered.Key)
+}
+
 func TestGuestIsThawedAfterItsSnapshotsOrACrash(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"path"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -92,10 +93,14 @@ type connectionInfo struct {
 
 // iscsi returns the logical unit of the type iscsi, or nil if the keys do not describe one.
 func (in *connectionInfo) iscsi() *volumes.ISCSIInfo {
-	if len(in.IQNs) != len(in.Portals) || len(in.LUNs) != len(in.Portals) {
-		return nil
-	}
 	portals, iqns, luns := in.Portals, in.IQNs, in.LUNs
+	if len(luns) == 0 { // all paths have the same
+		luns = slices.Repeat([]any{in.LUN}, len(portals))
+	}
+	if len(iqns) != len(portals) || len(luns) != len(portals) {
+		portals, iqns, luns = nil, nil, nil
+	}
+	listed := len(portals)
 	if in.Portal != "" { // some drivers give a multipath host only the lists
 		portals, iqns, luns = append(portals, in.Portal), append(iqns, in.IQN), append(luns, in.LUN)
 	}
@@ -114,8 +119,8 @@ func (in *connectionInfo) iscsi() *volumes.ISCSIInfo {
 	single := paths[len(paths)-1]
 	out := &volumes.ISCSIInfo{Portal: single.Portal, IQN: single.IQN, LUN: single.LUN, User: in.User,
 		Password: in.Password}
-	if len(in.Portals) > 0 {
-		out.Paths = paths[:len(in.Portals)]
+	if listed > 0 {
+		out.Paths = paths[:listed]
 	}
 	return out
 }

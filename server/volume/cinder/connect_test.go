@@ -56,4 +56,13 @@ func TestMultipathVolumes(t *testing.T) {
 	info["target_luns"] = []any{1}
 	w.must(w.attach(id, w.server.Add(cindertest.Volume{Project: "p1", Info: info})))
 	require.Nil(t, w.info)
+
+	info["target_portal"], info["target_iqn"], info["target_lun"] = "c:3260", "z", 7
+	w.must(w.attach(id, w.server.Add(cindertest.Volume{Project: "p1", Info: info})))
+	require.Equal(t, "c:3260", w.info.ISCSI.Portal)
+	require.Empty(t, w.info.ISCSI.Paths, "the lists are unequal")
+	delete(info, "target_luns")
+	w.must(w.attach(id, w.server.Add(cindertest.Volume{Project: "p1", Info: info})))
+	require.Equal(t, []volumes.ISCSIPath{{Portal: "a:3260", IQN: "x", LUN: 7}, {Portal: "b:3260", IQN: "y", LUN: 7}},
+		w.info.ISCSI.Paths)
 }

@@ -60,6 +60,28 @@ func TestValidateNamesTheField(t *testing.T) {
 		"on Windows")
 }
 
+func TestValidateISCSIPaths(t *testing.T) {
+	t.Parallel()
+	validate := func(portal, iqn, user, password string) error {
+		v := Volume{ID: "v", ISCSI: &ISCSIVolume{Portals: []string{"a:1"}, IQN: "i", User: user, Password: password,
+			Paths: []ISCSIPath{{Portal: portal, IQN: iqn}}}}
+		return v.Validate()
+	}
+	for _, portal := range []string{"192.0.2.1:3260", "[2001:db8::1]:3260", "san-1.example:3260"} {
+		require.NoError(t, validate(portal, "iqn.2026-01.example:Volume_1", "u", "p w!"))
+	}
+	for _, portal := range []string{"a", "a:iscsi", "a:65536", ":3260", "-a:1", "..:1", "a/b:1", "a\n:1", "a:1,2"} {
+		require.ErrorContains(t, validate(portal, "i", "", ""), "invalid ISCSI.Paths.Portal", portal)
+	}
+	for _, iqn := range []string{"", "..", "-i", "a/b", "a b", "a\n"} {
+		require.ErrorContains(t, validate("a:1", iqn, "", ""), "invalid ISCSI.Paths.IQN", iqn)
+	}
+	require.ErrorContains(t, validate("a:1", "i", "u\n", "p"), "control characters")
+	err := validate("a:1", "i", "u", "s3cret\n")
+	require.ErrorIs(t, err, ErrInvalid)
+	require.NotContains(t, err.Error(), "s3cret")
+}
+
 func TestValidateFilter(t *testing.T) {
 	t.Parallel()
 	all := netip.MustParsePrefix("0.0.0.0/0")

@@ -1,9 +1,12 @@
 package driver
 
 import (
+	"net"
 	"path"
 	"regexp"
+	"strconv"
 	"strings"
+	"unicode"
 )
 
 // VolumeKind names a way to reach a volume.
@@ -248,13 +251,33 @@ func (i *ISCSIVolume) validate(what string) error {
 			return err
 		}
 	}
+	if len(i.Paths) > 0 && strings.ContainsFunc(i.User+i.Password, unicode.IsControl) {
+		return Errorf(KindInvalid, "%s: ISCSI.User or ISCSI.Password has control characters", what)
+	}
 	for _, p := range i.Paths {
-		if p.IQN == "" || p.LUN < 0 {
-			return Errorf(KindInvalid, "%s: one of ISCSI.Paths lacks IQN, or its LUN is negative", what)
-		}
-		if err := needPort(what, "ISCSI.Paths.Portal", p.Portal); err != nil {
+		if err := p.validate(what); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+var (
+	iscsiName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9.:_-]*$`)
+	dnsName   = regexp.MustCompile(`^([A-Za-z0-9][A-Za-z0-9_-]*\.?)+$`)
+)
+
+// validate is strict, because open-iscsi makes names and lines of its files from the values.
+func (p *ISCSIPath) validate(what string) error {
+	host, port, _ := net.SplitHostPort(p.Portal) // after an error, both are empty
+	_, err := strconv.ParseUint(port, 10, 16)
+	switch {
+	case err != nil || net.ParseIP(host) == nil && !dnsName.MatchString(host):
+		return wrong(what, "ISCSI.Paths.Portal", p.Portal, "an IP address or DNS name, and the number of a port")
+	case !iscsiName.MatchString(p.IQN):
+		return wrong(what, "ISCSI.Paths.IQN", p.IQN, "a letter or digit, then letters, digits and .:_-")
+	case p.LUN < 0:
+		return wrong(what, "ISCSI.Paths.LUN", p.LUN, "0 or more")
 	}
 	return nil
 }

@@ -20,9 +20,11 @@ LDFLAGS := -s -w -X $(MODULE)/version.Commit=$(COMMIT) -X $(MODULE)/version.Date
 
 # Packages whose tests run other projects' services, and the end-to-end tests that do.
 SERVICES      := ./client/volume/ceph ./server/image/store/s3 ./server/metadata ./server/notification
-SERVICE_TESTS := ^Test(With|LikeKeystone|Cinder|Terraform|VolumesInSharedStores|VolumeMovesBetween|VolumeBackupChains|VolumeJobs|GroupSnapshots|Managing)
+SERVICE_TESTS := ^Test(With|LikeKeystone|Cinder|Terraform|VolumesInSharedStores|VolumeJobs)
+# The end-to-end tests of work on volumes that needs real guests, Ceph and kills.
+VOLUME_TESTS  := ^Test(VolumeMovesBetween|VolumeBackupChains|GroupSnapshots|Managing|KilledVolumeWork)
 # The end-to-end tests with real guests, except for TestVolumesOfARealGuest, which has a network too.
-GUEST_TESTS   := (Client|Cluster|Consoles|LifeOfA|Fences|WhileA)RealGuest|^Test(GuestData|JobOfReal|NetworkGuests|RootVolume|KilledVolumeWork)
+GUEST_TESTS   := (Client|Cluster|Consoles|LifeOfA|Fences|WhileA)RealGuest|^Test(GuestData|JobOfReal|NetworkGuests|RootVolume)
 WINE_TESTS    := ^TestWine
 # Many unit tests wait for elections or processes, and would leave a processor idle.
 UNIT    := -p $(shell expr $$(getconf _NPROCESSORS_ONLN) + 1) -parallel $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2)
@@ -110,7 +112,7 @@ fuzz: ## Run each fuzz target for a while (FUZZTIME=1m, PKG=./server/compute/api
 
 .PHONY: e2e
 e2e: build ## Test the built binary end to end, with one real guest and against the last release (root; after make deps)
-	$(GO_E2E) -timeout 30m -skip '$(SERVICE_TESTS)|$(GUEST_TESTS)|$(WINE_TESTS)' ./e2e $(ARGS)
+	$(GO_E2E) -timeout 30m -skip '$(SERVICE_TESTS)|$(GUEST_TESTS)|$(VOLUME_TESTS)|$(WINE_TESTS)' ./e2e $(ARGS)
 
 PLAYWRIGHT := KILONOVA_BIN=$(CURDIR)/bin/kilonova scripts/ui-tools playwright test
 .PHONY: e2e-ui
@@ -137,8 +139,13 @@ e2e-libvirt: ## Test the libvirt driver with real guests (root; after make deps)
 e2e-services: build ## Install Keystone, Glance, Neutron, Cinder, Ceph, RabbitMQ and OpenTofu, and test with them (root)
 	scripts/deps/install services
 	$(GO_RACE) -count=1 -p 1 -timeout 20m $(SERVICES)
-	$(GO_RACE) -count=1 -timeout 20m -run InCeph ./drivers/libvirt -ceph
 	$(GO_E2E) -timeout 60m -run '$(SERVICE_TESTS)' ./e2e
+
+.PHONY: e2e-volumes
+e2e-volumes: build ## Install Ceph, and test groups, moves and backups of volumes, and disks in Ceph (root)
+	scripts/deps/install services
+	$(GO_E2E) -timeout 60m -run '$(VOLUME_TESTS)' ./e2e $(ARGS)
+	$(GO_RACE) -count=1 -timeout 20m -run InCeph ./drivers/libvirt -ceph
 
 .PHONY: e2e-wine
 e2e-wine: build ## Install Wine, and test kilonova.exe as command line, client and service (root; after make deps)
@@ -150,6 +157,7 @@ e2e-long: build package ## All of these, with kills at every step of moves and t
 	scripts/deps/install services
 	scripts/deps/install long
 	$(GO_RACE) -count=1 -p 1 -timeout 1h ./...
+	$(GO_RACE) -count=1 -timeout 20m -run InCeph ./drivers/libvirt -ceph
 	go test -tags sim -count=1 -timeout 1h ./sim/campaign
 	$(GO_RACE) -count=10 -timeout 2h ./nomadlike/cluster ./nomadlike/fsm ./client/...
 	$(GO_RACE) -count=1 -timeout 2h ./client/volume/local -long -seeds 200

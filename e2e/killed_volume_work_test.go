@@ -219,6 +219,9 @@ func TestKilledVolumeWorkOfBackups(t *testing.T) {
 	full, seen := r.running("full backup", "qemu-img convert"), false
 	increments := killPoint{"increments", func() bool {
 		now := full.reached()
+		if v, _ := r.look("restored"); !seen && !now && v.Status == "available" { // it was too quick to be seen
+			r.beginRestore(id, "restored")
+		}
 		seen = seen || now
 		return seen && !now
 	}}

@@ -32,7 +32,7 @@ type cephHosts struct {
 
 func newCephHosts(t *testing.T) *cephHosts {
 	if !*withCeph {
-		t.Skip("make e2e-services runs it, with -ceph")
+		t.Skip("make e2e-volumes runs it, with -ceph")
 	}
 	b := realBed(t)
 	// The cluster ends with the thread that has started it, and the driver ends threads.

@@ -58,14 +58,14 @@ func (h *host) job(ctx context.Context, g *guest) (job, error) {
 	case isKind(err, driver.KindNotSupported): // libvirt has no figures of a migration to this host
 		return migrationJob(golibvirt.DomainJobOperationStrMigrationIn), nil
 	case isKind(err, driver.KindConflict): // the guest is off
-		return h.lastOfDeparture(ctx, g)
+		return h.jobWhileOff(ctx, g)
 	}
 	return j, err
 }
 
-// lastOfDeparture returns the job of a guest that is off. libvirt ends the process of a guest that has
-// migrated a moment before it removes the domain, and the migration lasts until then.
-func (h *host) lastOfDeparture(ctx context.Context, g *guest) (job, error) {
+// jobWhileOff returns the job of a guest that is off. After a migration, libvirt first stops the guest
+// on the source and then removes its domain. In between, the migration counts as still running.
+func (h *host) jobWhileOff(ctx context.Context, g *guest) (job, error) {
 	if !h.departures.has(g.id) {
 		return job{}, nil
 	}

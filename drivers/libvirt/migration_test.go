@@ -226,7 +226,8 @@ func TestLiveMigrationOutlivesTheDriverAndIsForced(t *testing.T) {
 	m.force(m.begin())
 }
 
-// The test keeps the domain that libvirt has for a moment after the guest has left.
+// After a migration, the source has a stopped domain for a moment. The test prolongs that moment: it
+// migrates without MigrateUndefineSource, and removes the domain itself.
 func TestMigrationLastsUntilTheDomainIsGone(t *testing.T) {
 	t.Parallel()
 	m := newMove(t, nil, nil).prepare()

@@ -151,7 +151,7 @@ func cephImage(b *testing.B) node {
 }
 
 // BenchmarkDataPath compares volumes with QEMU on a qcow2 file, with qemu-nbd on that file, and with Ceph.
-// Nothing else may run on the machine.
+// Run it on an idle machine, because it counts the processor time of all processes.
 func BenchmarkDataPath(b *testing.B) {
 	cluster := storetest.NewCluster(b, open(b, func(c *Config) { c.Logger, c.CheckInterval = nil, 0 }), "a", "b")
 	dir := b.TempDir()

@@ -17,6 +17,7 @@ type controlFile struct {
 	path string
 	quit chan struct{}
 	once sync.Once
+	read chan struct{} // closed when the lines that the file had at first are obeyed
 	done chan struct{}
 }
 
@@ -39,9 +40,17 @@ func (d *Driver) watchControlLocked(path string) {
 			d.host.Control = info.Size()
 		}
 	}
-	c := &controlFile{path: path, quit: make(chan struct{}), done: make(chan struct{})}
+	c := &controlFile{path: path, quit: make(chan struct{}), read: make(chan struct{}), done: make(chan struct{})}
 	d.control = c
 	go d.follow(c, d.host.Control)
+}
+
+// catchUp waits until the lines from before the driver's start are obeyed, so that its first answers
+// include what has happened without it; nil is no file.
+func (c *controlFile) catchUp() {
+	if c != nil {
+		<-c.read
+	}
 }
 
 // stop ends the following and waits for it; nil is none.
@@ -55,6 +64,8 @@ func (c *controlFile) stop() {
 
 func (d *Driver) follow(c *controlFile, offset int64) {
 	defer close(c.done)
+	offset = d.obeyFrom(c, offset)
+	close(c.read)
 	tick := time.NewTicker(controlInterval)
 	defer tick.Stop()
 	for {
@@ -62,17 +73,22 @@ func (d *Driver) follow(c *controlFile, offset int64) {
 		case <-c.quit:
 			return
 		case <-tick.C:
-		}
-		lines, err := readFrom(c.path, offset)
-		if err != nil {
-			d.logger.Warn("cannot read the control file", "path", c.path, "error", err)
-			continue
-		}
-		for _, line := range lines {
-			offset += int64(len(line))
-			d.obey(c, line, offset)
+			offset = d.obeyFrom(c, offset)
 		}
 	}
+}
+
+// obeyFrom does the lines after offset, and returns the offset after them.
+func (d *Driver) obeyFrom(c *controlFile, offset int64) int64 {
+	lines, err := readFrom(c.path, offset)
+	if err != nil {
+		d.logger.Warn("cannot read the control file", "path", c.path, "error", err)
+	}
+	for _, line := range lines {
+		offset += int64(len(line))
+		d.obey(c, line, offset)
+	}
+	return offset
 }
 
 // obey does one line. The offset is written down first, or a line that kills the driver would kill

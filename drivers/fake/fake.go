@@ -82,6 +82,8 @@ func (d *Driver) Configure(_ context.Context, c *driver.Configuration) error {
 	if err != nil {
 		return err
 	}
+	var control *controlFile
+	defer func() { control.catchUp() }() // after the unlock, because controls take mu
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.config == nil {
@@ -97,7 +99,7 @@ func (d *Driver) Configure(_ context.Context, c *driver.Configuration) error {
 			d.config.StateDir, d.config.Host)
 	}
 	d.watchControlLocked(config.ControlFile)
-	d.config = config
+	control, d.config = d.control, config
 	rules.disarm(d.host.Fired)
 	d.script.Store(rules)
 	d.fingerprints.Publish(d.fingerprintLocked())

@@ -258,9 +258,7 @@ func TestControlFile(t *testing.T) {
 
 	say(`{"action":"guest_crash","instance":"g"}` + "\n")
 	d = open(t, config)
-	require.Eventually(t, func() bool { return power(t, d, "g") == driver.PowerCrashed }, 10*time.Second,
-		time.Millisecond,
-		"it goes on after the last line that it obeyed")
+	require.Equal(t, driver.PowerCrashed, power(t, d, "g"), "what happened without a driver is known at its start")
 	require.NoError(t, d.Start(t.Context(), op("g", "s")))
 	require.Equal(t, driver.PowerRunning, power(t, d, "g"))
 }

@@ -161,6 +161,19 @@ func TestSourceStaysOffUntilCutOffMoveIsDiscarded(t *testing.T) {
 	}
 }
 
+func TestCutOffMoveCountsWhileItsForcedDownHostLives(t *testing.T) {
+	t.Parallel()
+	w, op := reach(t, instances.OpLiveMigrate, 4)
+	_, err := w.start(op.InstanceID, instances.OpDelete)
+	require.NoError(t, err)
+	require.NoError(t, w.resetToError(op.InstanceID))
+	w.forceDown(t, op.DestID, true)
+	_, err = w.start(op.InstanceID, instances.OpHardReboot)
+	require.ErrorContains(t, err, "kilonova host orphans")
+	w.lose(op.DestID)
+	w.run(op.InstanceID, instances.OpHardReboot)
+}
+
 func TestResetDoesNotDestroyTheOnlyGuest(t *testing.T) {
 	t.Parallel()
 	for kind, step := range map[instances.OperationKind]int{instances.OpLiveMigrate: 4, instances.OpRevertResize: 0} {

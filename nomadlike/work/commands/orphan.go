@@ -210,8 +210,12 @@ func requireNoOrphan(tx *state.Txn, ins *instances.Instance, t *operation.Table)
 	}
 	for o := range instances.OrphansOf(tx, ins.ID) {
 		h := instances.GetHost(tx, o.HostID)
-		if h.ID != ins.HostID && (h.ForcedDown || o.LeftByMove && h.Fence != nil) {
-			continue // it is off; forced_down also overrules a host that lies
+		// forced_down overrules a host that lies. A guest that the cluster has sent there is no lie, and may
+		// run until the host's lease has ended.
+		sentThere := (o.Remove || o.LeftByMove) && h.Status != instances.HostDown &&
+			settings.Reached(tx, fsm.FormatGroups)
+		if h.ID != ins.HostID && !sentThere && (h.ForcedDown || o.LeftByMove && h.Fence != nil) {
+			continue
 		}
 		beingRemoved := o.Remove && o.Guest.Generation == ins.Generation
 		mayBeInUse := o.Guest.Generation == ins.Generation && ins.FromBackup(tx)

@@ -30,7 +30,7 @@ func (c *cloud) keys(u structs.UserID, text string) (access, secret string) {
 func signedV2(access, secret, host string, at time.Time) map[string]any {
 	params := map[string]string{"SignatureVersion": "2", "SignatureMethod": "HmacSHA256", "Action": "Test",
 		"Timestamp": at.UTC().Format("2006-01-02T15:04:05Z")}
-	sig := awssign.V2(secret, awssign.Request{Verb: "GET", Host: host, Path: "/", Params: params})
+	sig := awssign.V2(secret, awssign.Request{Verb: "GET", Host: host, Path: "/", Params: awssign.Values(params)})
 	return map[string]any{"access": access, "host": host, "verb": "GET", "path": "/", "params": params,
 		"signature": sig}
 }
@@ -40,7 +40,8 @@ func signedV4(access, secret string, at time.Time) map[string]any {
 	headers := map[string]string{"Host": "cloud", "X-Amz-Date": date,
 		"Authorization": fmt.Sprintf("AWS4-HMAC-SHA256 Credential=%s/%s/r/ec2/aws4_request, "+
 			"SignedHeaders=host;x-amz-date, Signature=x", access, date[:8])}
-	sig, _, _ := awssign.V4(secret, awssign.Request{Verb: "POST", Path: "/", Headers: headers, BodyHash: "h"})
+	sig, _, _ := awssign.V4(secret, awssign.Request{Verb: "POST", Path: "/", Headers: awssign.Header(headers),
+		BodyHash: "h"})
 	return map[string]any{"access": access, "host": "cloud", "verb": "POST", "path": "/", "params": map[string]string{},
 		"headers": headers, "body_hash": "h", "signature": sig}
 }

@@ -4,12 +4,15 @@
 package awssign
 
 import (
+	"cmp"
 	"crypto/hmac"
 	"crypto/sha1" //nolint:gosec // S3's first signature version uses SHA-1
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/hex"
 	"errors"
+	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -23,11 +26,39 @@ const terminator = "aws4_request"
 // Request is the signed request.
 type Request struct {
 	Verb     string
-	Host     string            // used by version 2 only
-	Path     string            // in the form in which it was signed
-	Params   map[string]string // query parameters; for version 2 also those of a form
-	Headers  map[string]string
-	BodyHash string // used by version 4: hexadecimal SHA-256 of the body, or a placeholder such as UNSIGNED-PAYLOAD
+	Host     string      // used by version 2 only
+	Path     string      // in the form in which it was signed
+	Params   url.Values  // query parameters; for version 2 also those of a form
+	Headers  http.Header // used by version 4; with Host
+	BodyHash string      // used by version 4: hexadecimal SHA-256 of the body, or UNSIGNED-PAYLOAD and its kin
+	// OmitQuery leaves Params out of a signature of version 4, as Keystone does for a POST.
+	OmitQuery bool
+}
+
+// Values converts parameters that have one value each.
+func Values(single map[string]string) url.Values {
+	all := make(url.Values, len(single))
+	for name, value := range single {
+		all.Set(name, value)
+	}
+	return all
+}
+
+// Header is Values for headers, whose names may have any case.
+func Header(single map[string]string) http.Header {
+	all := make(http.Header, len(single))
+	for name, value := range single {
+		all.Set(strings.TrimSpace(name), value)
+	}
+	return all
+}
+
+func (r Request) header(name string) string {
+	var values []string
+	for _, v := range r.Headers.Values(name) {
+		values = append(values, strings.Join(strings.Fields(v), " "))
+	}
+	return strings.Join(values, ",")
 }
 
 // ErrForm is returned for requests without a signature of version 2 or 4.
@@ -36,11 +67,11 @@ var ErrForm = errors.New("the request is not signed with version 2 or 4")
 // Sign returns the signature that r must have if it was signed with secret, and the time of the
 // request. The time is zero if a request of version 2 does not contain one.
 func Sign(secret string, r Request) (signature string, at time.Time, err error) {
-	if version, ok := r.Params["SignatureVersion"]; ok {
-		if version != "2" {
+	if r.Params.Has("SignatureVersion") {
+		if r.Params.Get("SignatureVersion") != "2" {
 			return "", time.Time{}, ErrForm
 		}
-		if text := r.Params["Timestamp"]; text != "" {
+		if text := r.Params.Get("Timestamp"); text != "" {
 			if at, err = ParseTime(text); err != nil {
 				return "", time.Time{}, err
 			}
@@ -62,53 +93,105 @@ func V2(secret string, r Request) string {
 	return base64.StdEncoding.EncodeToString(mac([]byte(secret), text))
 }
 
-// V4 returns the signature of version 4 and the time of the request. The Authorization header or
-// the X-Amz- parameters of r must list the signed headers.
+// Claim is what a request of version 4 says about its signature.
+type Claim struct {
+	Access, Day, Region, Service string
+	Headers                      []string // those that are signed, in lower case
+	Signature                    string
+	At                           time.Time
+	InQuery                      bool // the URL is presigned
+}
+
+const timeForm = "20060102T150405Z"
+
+// ClaimOf reads the Authorization header of r, or its X-Amz- parameters. With an invalid time it
+// returns the other fields beside the error.
+func ClaimOf(r Request) (c Claim, err error) {
+	part, date := map[string]string{}, cmp.Or(r.header("X-Amz-Date"), r.Params.Get("X-Amz-Date"))
+	if fields, ok := strings.CutPrefix(r.header("Authorization"), Algorithm); ok {
+		for field := range strings.SplitSeq(fields, ",") {
+			name, value, _ := strings.Cut(strings.TrimSpace(field), "=")
+			part[name] = value
+		}
+	} else if c.InQuery = r.Params.Get("X-Amz-Algorithm") == Algorithm; c.InQuery {
+		for _, name := range []string{"Credential", "SignedHeaders", "Signature"} {
+			part[name] = r.Params.Get("X-Amz-" + name)
+		}
+	}
+	scope := strings.Split(part["Credential"], "/")
+	if len(scope) != 5 || scope[4] != terminator {
+		return Claim{}, ErrForm
+	}
+	c.Access, c.Day, c.Region, c.Service = scope[0], scope[1], scope[2], scope[3]
+	c.Headers, c.Signature = strings.Split(part["SignedHeaders"], ";"), part["Signature"]
+	if !strings.HasPrefix(date, c.Day) {
+		return c, ErrForm
+	}
+	if c.At, err = time.Parse(timeForm, date); err != nil {
+		return c, errTime
+	}
+	return c, nil
+}
+
+// V4 returns the signature of version 4 and the time of the request.
 func V4(secret string, r Request) (signature string, at time.Time, err error) {
-	part, err := v4Fields(r)
+	c, err := ClaimOf(r)
 	if err != nil {
 		return "", at, err
 	}
-	date := r.Headers["X-Amz-Date"]
-	if date == "" {
-		date = r.Params["X-Amz-Date"]
-	}
-	scope := strings.Split(part["Credential"], "/") // access key, date, region, service, terminator
-	if len(scope) != 5 || scope[4] != terminator || !strings.HasPrefix(date, scope[1]) {
-		return "", at, ErrForm
-	}
-	if at, err = time.Parse("20060102T150405Z", date); err != nil {
-		return "", at, errTime
-	}
-	signed := part["SignedHeaders"]
-	canonical := ""
-	if !strings.EqualFold(r.Verb, "POST") { // the parameters of a POST are in its body
-		canonical = canonicalQuery(r.Params, "X-Amz-Signature")
-	}
-	request := strings.Join([]string{strings.ToUpper(r.Verb), r.Path, canonical, canonicalHeaders(r.Headers, signed),
-		signed,
-		r.BodyHash}, "\n")
-	sum := sha256.Sum256([]byte(request))
-	text := strings.Join([]string{Algorithm, date, strings.Join(scope[1:], "/"), hex.EncodeToString(sum[:])}, "\n")
-	return hex.EncodeToString(mac(Key(secret, scope[1], scope[2], scope[3]), text)), at, nil
+	return c.Signer(secret).Request(r), c.At, nil
 }
 
-// v4Fields returns the Credential and SignedHeaders of a request of version 4.
-func v4Fields(r Request) (map[string]string, error) {
-	auth := r.Headers["Authorization"]
-	if !strings.HasPrefix(auth, Algorithm) {
-		if r.Params["X-Amz-Algorithm"] != Algorithm {
-			return nil, ErrForm
+// Signer computes the signatures of one request of version 4.
+type Signer struct {
+	claim Claim
+	key   []byte
+}
+
+// Signer returns the signer for a secret.
+func (c Claim) Signer(secret string) Signer {
+	return Signer{c, Key(secret, c.Day, c.Region, c.Service)}
+}
+
+// Request returns the signature of the request itself.
+func (s Signer) Request(r Request) string {
+	var query string
+	if !r.OmitQuery {
+		query = canonicalQuery(r.Params, "X-Amz-Signature")
+	}
+	var headers strings.Builder
+	for _, name := range s.claim.Headers {
+		if len(r.Headers.Values(name)) > 0 {
+			headers.WriteString(name + ":" + r.header(name) + "\n")
 		}
-		return map[string]string{"Credential": r.Params["X-Amz-Credential"],
-			"SignedHeaders": r.Params["X-Amz-SignedHeaders"]}, nil
 	}
-	out := map[string]string{}
-	for _, p := range strings.Split(strings.TrimPrefix(auth, Algorithm), ",") {
-		name, value, _ := strings.Cut(strings.TrimSpace(p), "=")
-		out[name] = value
-	}
-	return out, nil
+	return s.sign(Algorithm, Hash([]byte(strings.Join([]string{strings.ToUpper(r.Verb), r.Path, query,
+		cmp.Or(headers.String(), "\n"), strings.Join(s.claim.Headers, ";"), r.BodyHash}, "\n"))))
+}
+
+// Chunk returns the signature of a chunk of the body, from the signature before it and the Hash of its data.
+func (s Signer) Chunk(previous, hash string) string {
+	return s.sign(Algorithm+"-PAYLOAD", previous+"\n"+Hash(nil)+"\n"+hash)
+}
+
+// Trailer is Chunk for the headers after the last chunk.
+func (s Signer) Trailer(previous, hash string) string {
+	return s.sign(Algorithm+"-TRAILER", previous+"\n"+hash)
+}
+
+// Policy returns the signature of the policy of a POST form.
+func (s Signer) Policy(text string) string { return hex.EncodeToString(mac(s.key, text)) }
+
+func (s Signer) sign(algorithm, rest string) string {
+	c := s.claim
+	scope := strings.Join([]string{c.Day, c.Region, c.Service, terminator}, "/")
+	return s.Policy(strings.Join([]string{algorithm, c.At.Format(timeForm), scope, rest}, "\n"))
+}
+
+// Hash returns the SHA-256 of data in hexadecimal digits.
+func Hash(data []byte) string {
+	sum := sha256.Sum256(data)
+	return hex.EncodeToString(sum[:])
 }
 
 // Key derives the signing key of version 4 for a date, a region and a service.
@@ -120,35 +203,26 @@ func Key(secret, day, region, service string) []byte {
 	return key
 }
 
-// canonicalHeaders returns the signed headers in the order of the list in signed.
-func canonicalHeaders(all map[string]string, signed string) string {
-	lower := make(map[string]string, len(all))
-	for k, v := range all {
-		lower[strings.ToLower(strings.TrimSpace(k))] = strings.Join(strings.Fields(v), " ")
-	}
-	var b strings.Builder
-	for _, name := range strings.Split(signed, ";") {
-		if v, ok := lower[name]; ok {
-			b.WriteString(name + ":" + v + "\n")
+// canonicalQuery returns the parameters except one, escaped, and sorted by name and then by value.
+func canonicalQuery(params url.Values, without string) string {
+	var pairs [][]string
+	for name, values := range params {
+		for _, v := range values {
+			if name != without {
+				pairs = append(pairs, []string{escape(name), escape(v)})
+			}
 		}
 	}
-	if b.Len() == 0 {
-		return "\n"
+	slices.SortFunc(pairs, slices.Compare)
+	joined := make([]string, len(pairs))
+	for i, pair := range pairs {
+		joined[i] = pair[0] + "=" + pair[1]
 	}
-	return b.String()
+	return strings.Join(joined, "&")
 }
 
-// canonicalQuery returns the parameters except one, sorted and escaped by RFC 3986.
-func canonicalQuery(params map[string]string, without string) string {
-	pairs := make([]string, 0, len(params))
-	for k, v := range params {
-		if k != without {
-			pairs = append(pairs, escape(k)+"="+escape(v))
-		}
-	}
-	slices.Sort(pairs)
-	return strings.Join(pairs, "&")
-}
+// EscapePath returns a path as S3 signs it.
+func EscapePath(path string) string { return strings.ReplaceAll(escape(path), "%2F", "/") }
 
 func escape(s string) string {
 	const digits = "0123456789ABCDEF"
@@ -194,7 +268,7 @@ var errTime = errors.New("invalid request time (want ISO 8601, for example 2030-
 
 // ParseTime parses a time in ISO 8601, with or without separators. Times without a zone are in UTC.
 func ParseTime(s string) (time.Time, error) {
-	for _, layout := range []string{"20060102T150405Z", time.RFC3339Nano, "2006-01-02T15:04:05.999999999"} {
+	for _, layout := range []string{timeForm, time.RFC3339Nano, "2006-01-02T15:04:05.999999999"} {
 		if t, err := time.Parse(layout, s); err == nil {
 			return t.UTC(), nil
 		}

@@ -1,16 +1,20 @@
 package token
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
+	"math"
 	"net"
 	"strings"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/identity"
 	"github.com/kilonova-cloud/kilonova/server/identity/awssign"
+	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
 // clockSkew is how far the clock of a client that signs requests may be ahead.
@@ -57,25 +61,58 @@ func (s *Service) loginSigned(ctx context.Context, q *SignedRequest, matches fun
 	if secret := identity.EC2KeysOf(c).Secret; secret == "" || !matches(secret) {
 		return nil, identity.ErrUnauthorized
 	}
+	b, err := bearerOfKey(st, c)
+	if err != nil {
+		return nil, err
+	}
+	return s.IssueFor(ctx, st, b)
+}
+
+func bearerOfKey(st state.Reader, c *identities.Credential) (Bearer, error) {
 	b := Bearer{User: c.UserID, Project: c.ProjectID, Trust: c.TrustID, AppCred: c.AppCredID,
 		Methods: []string{"ec2credential"}}
 	if c.TrustID != "" {
 		trust := identities.GetTrust(st, c.TrustID)
 		if trust == nil {
-			return nil, identity.ErrUnauthorized
+			return b, identity.ErrUnauthorized
 		}
 		if trust.Impersonation && c.UserID == trust.TrustorID { // the trustee created it while impersonating
 			b.User = trust.TrusteeID
 		}
 	}
-	return s.IssueFor(ctx, st, b)
+	return b, nil
+}
+
+// AccessKey returns the secret of an access key, and the rights of requests that are signed with it, by
+// this server's state. It issues no token, and so refuses the keys of a trust with a number of uses.
+// An unknown key is KindNotFound, and one whose user, project or roles are gone KindUnauthorized.
+func (a *Authenticator) AccessKey(access string) (secret string, t *policy.Token, err error) {
+	st, now := a.core.Stale(), structs.TimeOf(a.now())
+	c := identities.GetCredential(st, identity.EC2CredentialID(access))
+	if c == nil {
+		if newer, ok := a.core.Newer(context.Background(), st); ok {
+			st, c = newer, identities.GetCredential(newer, identity.EC2CredentialID(access))
+		}
+	}
+	if c == nil || !identity.IsEC2(c) || identity.EC2KeysOf(c).Secret == "" {
+		return "", nil, cmp.Or(ready(st), error(structs.Errorf(structs.KindNotFound, "EC2 access key not found.")))
+	}
+	b, err := bearerOfKey(st, c)
+	if trust := identities.GetTrust(st, c.TrustID); err != nil || trust != nil && trust.RemainingUses != nil {
+		return "", nil, errInvalid
+	}
+	claimed := claims{user: b.User, project: b.Project, trust: b.Trust, appCred: b.AppCred, methods: b.Methods,
+		issued: now, expires: math.MaxInt64}
+	claimed.stamp = claimed.stampIn(st)
+	t, err = bind(st, claimed, now)
+	return identity.EC2KeysOf(c).Secret, t, err
 }
 
 // matches checks a signature of version 2 or 4, which expires ttl after the request's time. Some
 // clients sign the host without its port.
 func (q *SignedRequest) matches(secret string, now time.Time, ttl time.Duration) bool {
-	req := awssign.Request{Verb: q.Verb, Host: q.Host, Path: q.Path, Params: q.Params, Headers: q.Headers,
-		BodyHash: q.BodyHash}
+	req := awssign.Request{Verb: q.Verb, Host: q.Host, Path: q.Path, Params: awssign.Values(q.Params),
+		Headers: awssign.Header(q.Headers), BodyHash: q.BodyHash, OmitQuery: strings.EqualFold(q.Verb, "POST")}
 	want, at, err := awssign.Sign(secret, req)
 	if err != nil || !at.IsZero() && (now.Sub(at) > ttl || at.Sub(now) > clockSkew) {
 		return false

@@ -26,6 +26,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -333,6 +334,9 @@ func (s *Server) noLeader(err error) error {
 func (s *Server) Read(ctx context.Context) (state.Reader, error) {
 	if s.checks.diverged.Load() {
 		return nil, errDiverged
+	}
+	if b := fsm.BatchOf(ctx); b != nil {
+		return b.State(), nil
 	}
 	scope := nomadlike.ReadScopeOf(ctx)
 	if scope.Current() {

@@ -90,7 +90,10 @@ func (c *Core) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64, 
 }
 
 // Read returns the newest state and ends the effect of Lag.
-func (c *Core) Read(context.Context) (state.Reader, error) {
+func (c *Core) Read(ctx context.Context) (state.Reader, error) {
+	if b := fsm.BatchOf(ctx); b != nil {
+		return b.State(), nil
+	}
 	if err := c.readErr.Load(); err != nil {
 		return nil, *err
 	}

@@ -35,8 +35,10 @@ const (
 	FormatCertificates Format = 10
 	// FormatGroups adds groups of volumes, incremental backups, moves between stores, and keys of local disks.
 	FormatGroups Format = 11
+	// FormatAWS adds batches of commands, the records of EC2, and the buckets and objects of S3.
+	FormatAWS Format = 12
 	// FormatCurrent is the newest format that this program can apply.
-	FormatCurrent = FormatGroups
+	FormatCurrent = FormatAWS
 )
 
 // typeFormats has the formats that introduced the types which FormatFirst lacks.
@@ -72,6 +74,14 @@ func Fit(f Format, t Type, body []byte) ([]byte, error) {
 	req := NewRequest(t)
 	if err := structs.Decode(body, req); err != nil {
 		return nil, structs.Errorf(structs.KindInvalid, "cannot decode %s: %w", CommandName(t), err)
+	}
+	if batch, ok := req.(*BatchRequest); ok {
+		for i, it := range batch.Items {
+			var err error
+			if batch.Items[i].Body, err = Fit(f, it.Type, it.Body); err != nil {
+				return nil, err
+			}
+		}
 	}
 	if name := fitValue(f, reflect.ValueOf(req)); name != "" {
 		return nil, needsUpgrade(name+" in "+CommandName(t), f)

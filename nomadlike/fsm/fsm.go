@@ -98,6 +98,9 @@ func (c Command[Req, Resp]) ProposeIndex(ctx context.Context, p Proposer, req *R
 	if err != nil {
 		return zero, 0, structs.Errorf(structs.KindInternal, "cannot encode %s: %w", c.Name, err)
 	}
+	if b := BatchOf(ctx); b != nil {
+		p = b
+	}
 	index, v, err := p.Propose(ctx, c.Type, body)
 	if err != nil {
 		return zero, index, err
@@ -117,8 +120,8 @@ func (c Command[Req, Resp]) ProposeIndex(ctx context.Context, p Proposer, req *R
 
 // Item is a command in a log entry.
 type Item struct {
-	Type Type
-	Body []byte
+	Type Type   `codec:"t"`
+	Body []byte `codec:"b"`
 }
 
 // EncodeEntry returns the log entry with the given commands.

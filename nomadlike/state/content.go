@@ -197,6 +197,9 @@ func (t *table) delete(tx *Txn, id []string) any {
 	}
 	old := t.write(tx, id, nil)
 	tx.journal = append(tx.journal, Change{Table: t.name, Before: old})
+	for _, hook := range deleteHooks[t.name] {
+		hook(tx, slices.Clone(id)) // a copy, so that the id of other tables stays on the stack
+	}
 	return t.private(&tx.now, old)
 }
 

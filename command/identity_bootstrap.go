@@ -123,9 +123,12 @@ func openrcOf(a api.Administrator, caCert string) [][2]string {
 
 // openrcText returns shell commands that set the variables that are not empty. It unsets OS_CLOUD,
 // which would override them.
-func openrcText(variables [][2]string) string {
+func openrcText(variables [][2]string) string { return exports("OS_CLOUD", variables) }
+
+// exports returns commands for a shell that unset some variables and set others.
+func exports(unset string, variables [][2]string) string {
 	var b strings.Builder
-	b.WriteString("unset OS_CLOUD\n")
+	b.WriteString("unset " + unset + "\n")
 	for _, v := range variables {
 		if v[1] != "" {
 			fmt.Fprintf(&b, "export %s='%s'\n", v[0], strings.ReplaceAll(v[1], "'", `'\''`))

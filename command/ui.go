@@ -44,7 +44,19 @@ func init() {
 	})
 }
 
-// dashboardLink asks the server of the Compute API for a link. The auth URL may be a Keystone's.
+// root returns the scheme and host of the server of the Compute API. The auth URL may be a Keystone's.
+func (c *connection) root() (string, error) {
+	compute, err := c.compute()
+	if err != nil {
+		return "", err
+	}
+	server, err := url.Parse(compute.Endpoint)
+	if err != nil {
+		return "", err
+	}
+	return server.Scheme + "://" + server.Host, nil
+}
+
 func dashboardLink(ctx context.Context, s *session) (string, error) {
 	l, err := s.login(ctx)
 	if err != nil {
@@ -54,15 +66,10 @@ func dashboardLink(ctx context.Context, s *session) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	compute, err := c.compute()
+	root, err := c.root()
 	if err != nil {
 		return "", err
 	}
-	server, err := url.Parse(compute.Endpoint)
-	if err != nil {
-		return "", err
-	}
-	root := server.Scheme + "://" + server.Host
 	var link struct{ Path string }
 	request := &gophercloud.RequestOpts{JSONResponse: &link, OkCodes: []int{http.StatusCreated}}
 	// Credentials get a longer session than the token, but go only to the server that has seen them.

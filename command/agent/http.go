@@ -17,8 +17,10 @@ import (
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/command/jobfile"
 	"github.com/kilonova-cloud/kilonova/server/audit"
+	"github.com/kilonova-cloud/kilonova/server/aws"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/console"
+	"github.com/kilonova-cloud/kilonova/server/ec2"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/connlimit"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/metrics"
@@ -76,11 +78,11 @@ func (a *agent) serveHTTP(ctx context.Context) error {
 	if err := a.openAudit(); err != nil {
 		return err
 	}
-	handler, err := a.handler(auth, identities)
+	services, api, err := a.handler(auth, identities)
 	if err != nil {
 		return err
 	}
-	handler = a.withDashboard(auth, handler)
+	handler := a.withDashboard(auth, withIndex(&a.config.Server, api))
 	if a.neutron != nil {
 		handler = metadata.Handler(a.server, metadata.Options{Secret: a.config.Server.Network.MetadataSecret,
 			VendorData: a.vendorData, Logger: a.logger.Named("metadata")}, handler)
@@ -91,7 +93,7 @@ func (a *agent) serveHTTP(ctx context.Context) error {
 			MaxPerProject: c.MaxSessionsPerProject, SPICELibrary: c.SPICEHTML5File,
 			Logger: a.logger.Named("console")}, handler)
 	}
-	handler = httpapi.BehindProxies(a.config.Server.API.Proxies(), handler)
+	handler = httpapi.BehindProxies(a.config.Server.API.Proxies(), httpapi.SignedFirst(services, api, handler))
 	var l net.Listener = a.http.listener
 	if a.config.TLS.HTTP {
 		l = tls.NewListener(l, &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: httpProtocols,
@@ -139,8 +141,9 @@ func consoleSettings(c config.Consoles) compute.Consoles {
 		SessionTTL: c.SessionTTL}
 }
 
-// handler returns the handler of all services.
-func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (http.Handler, error) {
+// handler returns all services and their handler.
+func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) ([]*httpapi.Service, http.Handler,
+	error) {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), a.server.Collector(), a.member.Collector())
@@ -151,11 +154,11 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 	}
 	counts, err := metrics.New(registry)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	a.policy, err = newPolicyKeeper(a.config.Server.PolicyFile, a.config.Server.PolicyLenient, a.logger.Named("policy"))
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	var scrape http.Handler
 	if a.config.Telemetry.Prometheus {
@@ -191,8 +194,13 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 	if k := &a.config.Server.Identity.Keystone; k.AuthURL != "" {
 		options.AuthURL = k.AuthURL
 	}
-	handler, err := httpapi.NewHandler(a.server, apis.Services(parts), options)
-	return withMetricsToken(a.config.Telemetry.Token, scrape, handler), err
+	if s := &a.config.Server; s.ServesEC2() || s.ServesS3() {
+		parts.EC2 = ec2.Options{Enabled: s.ServesEC2(), Region: s.AWSRegion,
+			Verifier: aws.NewVerifier(identities.Tokens, nil)}
+	}
+	services := apis.Services(parts)
+	handler, err := httpapi.NewHandler(a.server, services, options)
+	return services, withMetricsToken(a.config.Telemetry.Token, scrape, handler), err
 }
 
 func (a *agent) openAudit() (err error) {

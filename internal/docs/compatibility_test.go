@@ -22,6 +22,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	computeapi "github.com/kilonova-cloud/kilonova/server/compute/api"
+	"github.com/kilonova-cloud/kilonova/server/ec2"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
 	"github.com/kilonova-cloud/kilonova/server/identity"
@@ -56,6 +57,8 @@ func pages(t *testing.T) []page {
 		{"image.md", "Image", imageapi.Services(image.New(nil, image.Options{})), nil},
 		{"network.md", "Network", networkapi.Services(network.New(nil, network.Options{})), nil},
 		{"volume.md", "Block Storage", volumeapi.Services(nil), nil},
+		{"ec2.md", "EC2 and STS", ec2.Services(ec2.Options{}),
+			func(r *httpapi.Route) string { return ec2.Notes(r.Action) }},
 		{"placement.md", "Placement", placementapi.Services(), nil},
 		{"native.md", "Kilonova's own API", append(native.Services(native.Options{Metrics: http.NotFoundHandler()}),
 			native.BootstrapService(""), native.MembershipService(nil), native.MonitorService(
@@ -111,7 +114,25 @@ func firstDifference(have, want string) string {
 	return fmt.Sprintf("extra text after line %d", len(w))
 }
 
+// actions is text for services whose requests name an action.
+func (p page) actions() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "# %s: the actions\n\n<!-- Generated from the route tables by `make docs`. DO NOT EDIT. -->\n\n"+
+		"These are all actions that the server has. [EC2 and S3](../aws.md) has what holds for all of them.\n"+
+		"A [policy file](../policies.md) can change the rules.\n\n"+
+		"| action | rule | differences from AWS |\n|---|---|---|\n", p.title)
+	for _, s := range p.services {
+		for i, r := range s.Routes {
+			fmt.Fprintf(&b, "| %s | `%s` | %s |\n", r.Action, r.Rule.Name(), p.notes(&s.Routes[i]))
+		}
+	}
+	return b.String()
+}
+
 func (p page) text() string {
+	if p.services[0].Signed != nil {
+		return p.actions()
+	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "# %s: the routes\n\n", p.title)
 	b.WriteString("<!-- Generated from the route tables by `make docs`. DO NOT EDIT. -->\n\n" +

@@ -33,7 +33,11 @@ func (c *call) isAudited() bool {
 	if c.h.opts.Audit == nil || c.request == nil {
 		return false
 	}
-	writes := c.r.Method != http.MethodGet && c.r.Method != http.MethodHead
+	method := c.r.Method
+	if c.service.Signed != nil {
+		method = c.request.Route.Method
+	}
+	writes := method != http.MethodGet && method != http.MethodHead
 	return c.request.Route != nil && c.request.Route.Audited ||
 		writes && (c.byAdministrator() || c.token.Has("service"))
 }

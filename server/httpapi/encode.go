@@ -16,6 +16,12 @@ type Reply struct {
 	Gzip   bool // compress the body if the client accepts that
 }
 
+// Document is returned by handlers whose answer is not JSON.
+type Document struct {
+	Type string // Content-Type
+	Body []byte
+}
+
 // buffers has encoding buffers. Buffers larger than keepBuffer are not reused.
 var buffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
 

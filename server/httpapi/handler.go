@@ -24,7 +24,8 @@ import (
 // handler is the wrapper around all services.
 type handler struct {
 	core     nomadlike.Core
-	services []*Service // longest prefix first
+	services []*Service // with a prefix, longest first
+	signed   []signedService
 	router   *mux.Router
 	opts     Options
 	log      hclog.Logger
@@ -49,10 +50,16 @@ func NewHandler(core nomadlike.Core, services []*Service, opts Options) (http.Ha
 		h.opts.BodyTimeout = bodyTimeout
 	}
 	h.opts.PublicURL = strings.TrimRight(opts.PublicURL, "/")
-	prefixes := map[string]string{}
+	prefixes, routed := map[string]string{}, []*Service{}
 	for _, s := range services {
 		if s.Errors == nil {
 			return nil, fmt.Errorf("httpapi: service %s has no error format", s.Name)
+		}
+		if s.Signed != nil {
+			if err := h.addSigned(s); err != nil {
+				return nil, err
+			}
+			continue
 		}
 		if s.Prefix == "" || s.Prefix[0] != '/' || strings.HasSuffix(s.Prefix, "/") || strings.Contains(s.Prefix, "{") {
 			return nil, fmt.Errorf("httpapi: service %s: invalid prefix %q (want, for example, /image/v2)", s.Name,
@@ -61,14 +68,14 @@ func NewHandler(core nomadlike.Core, services []*Service, opts Options) (http.Ha
 		if other, taken := prefixes[s.Prefix]; taken {
 			return nil, fmt.Errorf("httpapi: services %s and %s share the prefix %s", other, s.Name, s.Prefix)
 		}
-		prefixes[s.Prefix] = s.Name
+		prefixes[s.Prefix], routed = s.Name, append(routed, s)
 	}
-	router, err := buildRouter(services)
+	router, err := buildRouter(routed)
 	if err != nil {
 		return nil, err
 	}
 	h.router = router
-	h.services = longestFirst(services)
+	h.services = longestFirst(routed)
 	return h, nil
 }
 
@@ -81,8 +88,9 @@ type call struct {
 	global   string // request id of the client, for the log
 	service  *Service
 	endpoint *endpoint
-	cutOff   bool // see Request.CutOff
-	aborted  bool // the response was cut short
+	opened   Opened // of a Signed service
+	cutOff   bool   // see Request.CutOff
+	aborted  bool   // the response was cut short
 	vars     map[string]string
 	token    *Token
 	policy   *policy.Set
@@ -100,13 +108,20 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		r: r, id: newRequestID(), global: globalID(r.Header), route: "unmatched", started: time.Now()}
 	hdr := w.Header()
 	hdr["X-Openstack-Request-Id"] = []string{c.id}
-	c.service = h.serviceOf(r.URL.EscapedPath())
+	signed := h.signedOf(r)
+	if c.service = signed.Service; c.service == nil {
+		c.service = h.serviceOf(r.URL.EscapedPath())
+	}
 	if c.service != nil && c.service.RequestIDHeader != "" {
 		hdr.Set(c.service.RequestIDHeader, c.id)
 	}
 	defer c.finish()
 	c.startBody()
-	c.serve()
+	if signed.Service == nil {
+		c.serve()
+	} else if err := c.serveSigned(signed.routes); err != nil {
+		c.fault(err)
+	}
 }
 
 // finish turns a panic into a 500, and logs and counts the response.
@@ -197,20 +212,25 @@ func (c *call) serve() {
 		return
 	}
 	c.route = c.endpoint.template
+	err := c.counted(func() error { return c.process(m) })
+	if errors.Is(err, errTokenEnded) || errors.Is(err, revocation.ErrRevoked) {
+		c.unauthorized()
+	} else if err != nil {
+		c.fault(err)
+	}
+}
+
+// counted calls serve as one of the user's requests in progress.
+func (c *call) counted(serve func() error) error {
 	if c.token != nil {
 		if err := c.h.requests.take(c.token, 1); err != nil {
-			c.fault(err)
-			return
+			return err
 		}
 		defer c.h.requests.give(c.token, 1)
 		connlimit.Keep(c.r.Context())
 		defer connlimit.Release(c.r.Context())
 	}
-	if err := c.process(m); errors.Is(err, errTokenEnded) || errors.Is(err, revocation.ErrRevoked) {
-		c.unauthorized()
-	} else if err != nil {
-		c.fault(err)
-	}
+	return serve()
 }
 
 // routed returns the request with the path by which its route is found.
@@ -277,6 +297,9 @@ var errNoToken = structs.Errorf(structs.KindUnauthorized, "no token")
 
 // verify returns the token that the request is made with.
 func (c *call) verify() (*Token, error) {
+	if c.opened.Verify != nil {
+		return c.opened.Verify()
+	}
 	if c.service.Authenticate != nil {
 		return c.service.Authenticate(c.r)
 	}
@@ -344,7 +367,7 @@ func (c *call) fault(err error) {
 	case http.StatusServiceUnavailable:
 		c.h.log.Debug("service unavailable", "request_id", c.id, "route", c.route, "error", err)
 	case http.StatusUnauthorized:
-		if c.w.Header().Get("WWW-Authenticate") == "" {
+		if c.w.Header().Get("WWW-Authenticate") == "" && (c.service == nil || c.service.Signed == nil) {
 			c.w.Header().Set("WWW-Authenticate", c.challenge())
 		}
 	}

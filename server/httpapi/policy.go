@@ -20,7 +20,9 @@ func PolicyRules(services []*Service) []policy.Entry {
 				continue // NewHandler refuses it
 			}
 			operation := r.Method + " " + r.Path
-			if r.Action != "" {
+			if s.Signed != nil {
+				operation = s.Name + ":" + r.Action
+			} else if r.Action != "" {
 				operation += " (" + r.Action + ")"
 			}
 			if !slices.Contains(operations[r.Rule], operation) {

@@ -17,9 +17,7 @@ import (
 // process handles an authenticated request: version, content type, project in the path, body,
 // schema and policy rule, then the handler.
 func (c *call) process(m *methodRoutes) error {
-	req := &Request{Request: c.r, Writer: c.w, Core: c.h.core, Token: c.token, RequestID: c.id, Service: c.service,
-		rootURL: c.rootURL(), maxLimit: c.h.opts.MaxLimit, CutOff: c.cutOff, call: c}
-	c.request = req
+	req := c.newRequest()
 	if !c.negotiate(req) {
 		return nil
 	}
@@ -42,6 +40,17 @@ func (c *call) process(m *methodRoutes) error {
 	if err := c.validate(req, value); err != nil {
 		return err
 	}
+	return c.run(req)
+}
+
+func (c *call) newRequest() *Request {
+	c.request = &Request{Request: c.r, Writer: c.w, Core: c.h.core, Token: c.token, RequestID: c.id,
+		Service: c.service, rootURL: c.rootURL(), maxLimit: c.h.opts.MaxLimit, CutOff: c.cutOff, call: c}
+	return c.request
+}
+
+// run checks the rule of the request's route, calls its handler, and writes the answer.
+func (c *call) run(req *Request) error {
 	if err := c.authorize(req); err != nil {
 		return err
 	}
@@ -235,6 +244,10 @@ func (c *call) answer(route *Route, v any) error {
 		return nil
 	}
 	send := c.send
+	if d, ok := v.(Document); ok {
+		c.w.Header().Set("Content-Type", d.Type)
+		return send(status, d.Body)
+	}
 	if r, ok := v.(Reply); ok {
 		v = r.Body
 		if r.Gzip {

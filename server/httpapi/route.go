@@ -38,6 +38,8 @@ type Service struct {
 	// RequestIDHeader is a second response header with the request id, or "".
 	RequestIDHeader string
 
+	// Signed is set for a service without Prefix, whose requests are recognized by their signature.
+	Signed Signed
 	// Authenticate returns the token that a request is made with, for a service whose clients sign
 	// requests. nil verifies X-Auth-Token. Errors are handled as those of an Authenticator.
 	Authenticate func(*http.Request) (*Token, error)
@@ -73,7 +75,8 @@ type Service struct {
 type Route struct {
 	Method string
 	Path   string // a gorilla/mux pattern below the prefix: "/servers/{id}"
-	// Action is, for POST .../action, the only key of the body. It selects the route.
+	// Action is, for POST .../action, the only key of the body. It selects the route. In a Signed
+	// service it alone does, and Method is GET for routes that change nothing.
 	Action   string
 	Min, Max Microversion // outside them the route answers 404
 	// Rule is checked before the handler is called, with a target that belongs to the caller. If
@@ -123,6 +126,7 @@ type Request struct {
 	BaseURL string
 	Route   *Route
 	Service *Service
+	Opened  any // in a Signed service, the Value of Opened
 	// Account may be set by a handler that checks credentials, for the audit log: the user they name.
 	Account structs.UserID
 	// ByAdministrator may be set, for the audit log, if the user is an administrator of the cloud with

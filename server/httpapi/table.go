@@ -68,6 +68,7 @@ func (r *Route) check(s *Service) error {
 			r.Rule.Name())
 	case r.Handler == nil:
 		return bad("no handler")
+	case s.Signed != nil: // the other checks are about paths
 	case r.Action != "" && (!strings.HasSuffix(r.Path, "/action") || r.Method != http.MethodPost):
 		return bad("a route with an action has to be POST on a path that ends in /action")
 	case r.Action == "" && r.Method == http.MethodPost && strings.HasSuffix(r.Path, "/action"):

@@ -10,8 +10,7 @@ import (
 
 // transfer ends an upload or a download when the rights that it began with are revoked.
 type transfer struct {
-	rights revocation.Rights
-	auth   Authenticator
+	rights func() error
 	next   time.Time // of a check
 	err    error     // of the check that failed
 }
@@ -19,7 +18,7 @@ type transfer struct {
 // check spends at most a twentieth of the time on checks, which matters if each asks a Keystone.
 func (t *transfer) check() error {
 	if began := time.Now(); t.err == nil && !began.Before(t.next) {
-		t.err = t.rights.Check(t.auth)
+		t.err = t.rights()
 		t.next = began.Add(min(20*time.Since(began), 5*time.Second))
 	}
 	return t.err
@@ -46,7 +45,10 @@ func (c *call) handle(req *Request) (any, error) {
 	if !req.Route.Raw || req.Route.WatchesToken || c.token == nil {
 		return req.Route.Handler(req)
 	}
-	t := &transfer{rights: revocation.Of(req.Caller), auth: c.h.opts.Auth}
+	t := &transfer{rights: func() error { return revocation.Of(req.Caller).Check(c.h.opts.Auth) }}
+	if c.service.Signed != nil {
+		t.rights = req.VerifyToken
+	}
 	if c.hasBody() {
 		req.Request = req.WithContext(req.Context()) // net/http needs the original body in its request
 		req.Request.Body = checkedBody{req.Request.Body, t}

@@ -118,6 +118,9 @@ func (v *visit) String() string {
 // plan returns the visits of all routes, and reports routes without a row.
 func (w *walk) plan(services []*httpapi.Service) (visits []*visit) {
 	for _, s := range services {
+		if s.Signed != nil {
+			continue // their own packages walk their actions
+		}
 		// The legacy API has the rules and requests of microversion 2.1.
 		prefix := s.Prefix
 		if prefix == "/compute/v2" {

@@ -8,6 +8,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	computeapi "github.com/kilonova-cloud/kilonova/server/compute/api"
+	"github.com/kilonova-cloud/kilonova/server/ec2"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/identity"
 	identityapi "github.com/kilonova-cloud/kilonova/server/identity/api"
@@ -31,6 +32,7 @@ type Parts struct {
 	Network    *network.Service // nil with an external Neutron
 	Volume     *volume.Service  // nil with an external Cinder
 	Native     native.Options
+	EC2        ec2.Options           // without the services, which are taken from above
 	Log        hclog.InterceptLogger // the log that /v1/agent/monitor streams
 	Membership native.Membership
 }
@@ -61,6 +63,9 @@ func Services(p Parts) []*httpapi.Service {
 	if p.Volume != nil {
 		all = append(all, volumeapi.Services(p.Volume)...)
 	}
+	p.EC2.Core, p.EC2.Compute, p.EC2.Image = p.Core, p.Compute, p.Image
+	p.EC2.Network, p.EC2.Volume = p.Network, p.Volume
+	all = append(all, ec2.Services(p.EC2)...)
 	all = append(all, placementapi.Services()...)
 	all = append(all, native.Services(p.Native)...)
 	return append(all, native.MonitorService(p.Log), native.MembershipService(p.Membership))

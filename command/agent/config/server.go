@@ -78,6 +78,8 @@ type Server struct {
 	// Loads a `policy_file` with unknown rules and attributes as oslo.policy does, and logs a warning for
 	// each: see [Policies](policies.md#files-from-another-cloud).
 	PolicyLenient bool `hcl:"policy_lenient,optional" reload:"true"`
+	// The region that [EC2 and S3](aws.md) report. Requests may be signed for any. It is the same on every server.
+	AWSRegion string `hcl:"aws_region,optional" default:"us-east-1"`
 
 	Scheduler     Scheduler     `hcl:"scheduler,block"`
 	Rebalance     Rebalance     `hcl:"rebalance,block"`
@@ -85,6 +87,8 @@ type Server struct {
 	Audit         Audit         `hcl:"audit,block"`
 	Consoles      Consoles      `hcl:"consoles,block"`
 	UI            UI            `hcl:"ui,block"`
+	EC2           EC2           `hcl:"ec2,block"`
+	S3            S3            `hcl:"s3,block"`
 	Image         Image         `hcl:"image,block"`
 	Network       ServerNetwork `hcl:"network,block"`
 	Volume        ServerVolume  `hcl:"volume,block"`
@@ -188,6 +192,7 @@ func (r *resolver) server() {
 	r.audit()
 	r.consoles()
 	r.ui()
+	r.aws()
 	r.identity()
 	r.image()
 	r.serverNetwork()

@@ -129,6 +129,16 @@ server {
     max_sessions_per_server   = 200
   }
 
+  aws_region = "eu-west-1"
+
+  ec2 {
+    enabled = false
+  }
+
+  s3 {
+    enabled = false
+  }
+
   ui {
     enabled     = false
     session_ttl = "4h"

@@ -439,6 +439,19 @@ export interface PasswordReset {
   password?: string;
 }
 
+/** Index is the answer to GET /, which needs no token. */
+export interface Index {
+  apis: API[];
+  /** AWSRegion is the region of EC2 and S3, or "" if both are off. */
+  aws_region?: string;
+}
+
+/** API is one of the APIs of a server. */
+export interface API {
+  name: string;
+  path: string;
+}
+
 /** Instance is a virtual machine. In addition to the Compute API it has the current operation and
  * the reasons for which hosts were rejected when it was placed. */
 export interface Instance {

@@ -1,0 +1,190 @@
+package ec2
+
+import (
+	"encoding/base64"
+	"fmt"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// listing has the parameters of every Describe action. Embed it in the action's own.
+type listing struct {
+	Filter []struct {
+		Name  string `form:",required"`
+		Value []string
+	}
+	MaxResults *int
+	NextToken  string
+}
+
+// paged is embedded in the answer of a Describe action.
+type paged struct {
+	NextToken string `xml:"nextToken,omitempty"`
+}
+
+// maxFilterValues bounds the values of all filters of a request, as in AWS.
+const maxFilterValues = 200
+
+// describe returns a page of the views of the entities with the ids, or of all if there are none.
+func describe[T, V any](c *call, k *kind[T], ids []string, l listing, view func(*call, *T) V) ([]V, paged, error) {
+	if len(ids) > 0 && l.MaxResults != nil {
+		return nil, paged{}, combination("The parameter MaxResults cannot be used with ids.")
+	}
+	all, err := k.findAll(c, ids)
+	if err != nil {
+		return nil, paged{}, err
+	}
+	if len(ids) == 0 {
+		all = k.list(c)
+	}
+	return page(l, all, k.id, func(v *T) V { return view(c, v) })
+}
+
+// page sorts items by their keys, and returns the views of those that pass the filters. The filters are the
+// fields of V, at any depth, with a tag such as `filter:"vpc-id,network-interface.vpc-id"`. A view that embeds
+// tagged also has the filters tag:KEY, tag-key and tag-value.
+func page[T, V any](l listing, items []T, key func(T) string, view func(T) V) (views []V, p paged, _ error) {
+	passes, err := l.compile(reflect.TypeFor[V]())
+	if err != nil {
+		return nil, p, err
+	}
+	if l.MaxResults != nil && (*l.MaxResults < 5 || *l.MaxResults > 1000) {
+		return nil, p, invalid("Invalid value %d for MaxResults (want 5 to 1000).", *l.MaxResults)
+	}
+	token, err := base64.RawURLEncoding.DecodeString(l.NextToken)
+	after, ok := strings.CutPrefix(string(token), "after ")
+	if l.NextToken != "" && (err != nil || !ok) {
+		return nil, p, refuse("InvalidPaginationToken", "The NextToken is not from an earlier answer.")
+	}
+	type keyed struct {
+		key  string
+		item T
+	}
+	var rest []keyed
+	for _, item := range items {
+		if k := key(item); k > after {
+			rest = append(rest, keyed{k, item})
+		}
+	}
+	slices.SortFunc(rest, func(a, b keyed) int { return strings.Compare(a.key, b.key) })
+	for _, r := range rest {
+		v := view(r.item)
+		if !passes(reflect.ValueOf(v)) {
+			continue
+		}
+		if l.MaxResults != nil && len(views) == *l.MaxResults {
+			return views, paged{base64.RawURLEncoding.EncodeToString([]byte("after " + after))}, nil
+		}
+		views, after = append(views, v), r.key
+	}
+	return views, p, nil
+}
+
+// compile returns whether a view of type t passes all filters.
+func (l listing) compile(t reflect.Type) (func(reflect.Value) bool, error) {
+	var tests []func(reflect.Value) bool
+	values := 0
+	for _, f := range l.Filter {
+		if values += max(1, len(f.Value)); values > maxFilterValues {
+			return nil, refuse("FilterLimitExceeded", "The filters can have %d values together.", maxFilterValues)
+		}
+		matches, err := patterns(f.Value)
+		if err != nil {
+			return nil, err
+		}
+		key, byTag := strings.CutPrefix(f.Name, "tag:")
+		if byTag && t.Implements(reflect.TypeFor[hasTags]()) {
+			tests = append(tests, func(v reflect.Value) bool {
+				return slices.ContainsFunc(v.Interface().(hasTags).tags(), func(t tag) bool {
+					return t.Key == key && matches(*t.Value)
+				})
+			})
+			continue
+		}
+		paths := filterPaths(t, f.Name)
+		if len(paths) == 0 {
+			return nil, invalid("The filter '%s' is invalid", f.Name)
+		}
+		tests = append(tests, func(v reflect.Value) bool {
+			return slices.ContainsFunc(paths, func(path []int) bool { return anyAt(v, path, matches) })
+		})
+	}
+	return func(v reflect.Value) bool {
+		return !slices.ContainsFunc(tests, func(test func(reflect.Value) bool) bool { return !test(v) })
+	}, nil
+}
+
+// filterPaths returns the indexes of the fields that lead to each field with a filter's name. The tag "-"
+// hides the filters below a field.
+func filterPaths(t reflect.Type, name string) (paths [][]int) {
+	for t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice {
+		t = t.Elem()
+	}
+	if t.Kind() != reflect.Struct {
+		return nil
+	}
+	for i := range t.NumField() {
+		switch f := t.Field(i); {
+		case f.Tag.Get("filter") == "-":
+		case slices.Contains(strings.Split(f.Tag.Get("filter"), ","), name):
+			paths = append(paths, []int{i})
+		default:
+			for _, below := range filterPaths(f.Type, name) {
+				paths = append(paths, append([]int{i}, below...))
+			}
+		}
+	}
+	return paths
+}
+
+// anyAt reports whether one of the values at a path matches.
+func anyAt(v reflect.Value, path []int, matches func(string) bool) bool {
+	switch v.Kind() {
+	case reflect.Pointer:
+		return !v.IsNil() && anyAt(v.Elem(), path, matches)
+	case reflect.Slice:
+		for i := range v.Len() {
+			if anyAt(v.Index(i), path, matches) {
+				return true
+			}
+		}
+		return false
+	case reflect.Struct:
+		return anyAt(v.Field(path[0]), path[1:], matches)
+	}
+	return matches(fmt.Sprint(v))
+}
+
+// patterns returns whether a text matches one of the values, in which * and ? are wildcards unless they
+// follow a backslash.
+func patterns(values []string) (func(string) bool, error) {
+	if len(values) == 0 {
+		return nil, missing("Value of each filter")
+	}
+	alternatives := make([]string, len(values))
+	for i, value := range values {
+		if len(value) > 1024 {
+			return nil, invalid("A filter's value has at most 1024 bytes.")
+		}
+		alternatives[i] = wildcard.ReplaceAllStringFunc(value, func(part string) string {
+			switch {
+			case part == "*":
+				return ".*"
+			case part == "?":
+				return "."
+			case len(part) > 1:
+				part = strings.TrimPrefix(part, `\`)
+			}
+			return regexp.QuoteMeta(part)
+		})
+	}
+	re, err := regexp.Compile(`(?s)^(?:` + strings.Join(alternatives, "|") + `)$`)
+	if err != nil {
+		return nil, invalid("The values of a filter are too complex.")
+	}
+	return re.MatchString, nil
+}
+
+var wildcard = regexp.MustCompile(`(?s)\\.|.`)

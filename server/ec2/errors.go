@@ -1,0 +1,115 @@
+package ec2
+
+import (
+	"cmp"
+	"encoding/xml"
+	"errors"
+	"net/http"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/aws"
+	"github.com/kilonova-cloud/kilonova/server/httpapi"
+)
+
+// refuse returns a 400 with one of EC2's codes.
+func refuse(code, format string, args ...any) error {
+	return aws.Errorf(http.StatusBadRequest, code, format, args...)
+}
+
+func invalid(format string, args ...any) error {
+	return refuse("InvalidParameterValue", format, args...)
+}
+
+func missing(name string) error {
+	return refuse("MissingParameter", "The request must contain the parameter %s", name)
+}
+
+func combination(format string, args ...any) error {
+	return refuse("InvalidParameterCombination", format, args...)
+}
+
+func unsupported(format string, args ...any) error {
+	return refuse("UnsupportedOperation", format, args...)
+}
+
+// usualCodes are the codes for the errors of services, unless the action or the error has another.
+var usualCodes = map[structs.Kind]string{
+	structs.KindInvalid:      "InvalidParameterValue",
+	structs.KindNotFound:     "InvalidParameterValue",
+	structs.KindTooLarge:     "InvalidParameterValue",
+	structs.KindConflict:     "IncorrectState",
+	structs.KindQuota:        "ResourceLimitExceeded",
+	structs.KindNoCapacity:   "InsufficientCapacity",
+	structs.KindNotSupported: "UnsupportedOperation",
+}
+
+// translate gives the error of a service its code. The others get theirs from their status.
+func (a *action) translate(err error) error {
+	var e *structs.Error
+	if !errors.As(err, &e) || e.Changed {
+		return err
+	}
+	if code := cmp.Or(ec2s.CodeOf(err), a.codes[e.Kind], usualCodes[e.Kind]); code != "" {
+		return refuse(code, "%s", e.Message)
+	}
+	return err
+}
+
+// signatureCodes has EC2's status and code for each error of package aws.
+var signatureCodes = map[string]struct {
+	status int
+	code   string
+}{
+	aws.Malformed:  {http.StatusUnauthorized, "AuthFailure"},
+	aws.UnknownKey: {http.StatusUnauthorized, "AuthFailure"},
+	aws.Mismatch:   {http.StatusUnauthorized, "AuthFailure"},
+	aws.Skewed:     {http.StatusBadRequest, "RequestExpired"},
+	aws.Expired:    {http.StatusBadRequest, "RequestExpired"},
+	aws.Throttled:  {http.StatusServiceUnavailable, "RequestLimitExceeded"},
+}
+
+// faults is the error format of EC2, or of STS and IAM.
+type faults struct{ sts bool }
+
+func (faults) Status(kind structs.Kind) int {
+	if kind == structs.KindBusy || kind == structs.KindConflict { // a conflict is one that every retry has met
+		return http.StatusServiceUnavailable
+	}
+	return 0
+}
+
+func (e faults) Body(f *httpapi.Fault, h http.Header) any {
+	type detail struct {
+		Type          string `xml:",omitempty"`
+		Code, Message string
+	}
+	d := detail{Code: f.Reason, Message: f.Message}
+	var own *httpapi.StatusError
+	switch known, ok := signatureCodes[f.Reason]; {
+	case ok && !e.sts:
+		f.Status, d.Code = known.status, known.code
+	case errors.As(f.Cause, &own) && d.Code != "":
+	case f.Kind == structs.KindBusy:
+		d.Code = "RequestLimitExceeded"
+	default:
+		d.Code = cmp.Or(map[int]string{http.StatusUnauthorized: "AuthFailure", http.StatusForbidden: "UnauthorizedOperation",
+			http.StatusServiceUnavailable: "Unavailable"}[f.Status], "InternalError")
+	}
+	var envelope any = struct {
+		XMLName   xml.Name `xml:"Response"`
+		Error     detail   `xml:"Errors>Error"`
+		RequestID string
+	}{Error: d, RequestID: f.RequestID}
+	if e.sts {
+		d.Type = "Sender"
+		envelope = struct {
+			XMLName   xml.Name `xml:"ErrorResponse"`
+			Error     detail
+			RequestID string `xml:"RequestId"`
+		}{Error: d, RequestID: f.RequestID}
+	}
+	h.Set("Content-Type", xmlType)
+	body, _ := xml.Marshal(envelope) // of strings
+	return append([]byte(xml.Header), body...)
+}

@@ -68,7 +68,7 @@ func init() {
 
 func (p awsProfile) write(w io.Writer, name string, env bool) {
 	if env {
-		var variables [][2]string
+		variables := [][2]string{{"AWS_DEFAULT_REGION", p.Region}} // for boto3
 		for _, s := range p.settings() {
 			variables = append(variables, [2]string{s[1], s[2]})
 		}

@@ -41,24 +41,25 @@ type CreateSpec struct {
 	// scheduler still checks that the instance fits.
 	Host, Node string
 
-	NetworkChoice  NetworkChoice
-	Networks       []NetworkRequest
-	SecurityGroups []string // names or ids; empty is the default group of the project
-	Devices        []BlockDevice
-	Multiattach    bool   // the client knows volumes with several attachments
-	DiskConfig     string // AUTO or MANUAL; "" follows the image
-	ConfigDrive    bool
-	KeyName        string // of a keypair of the caller
-	PublicKey      string // if set, it counts instead of the keypair's
-	AdminPassword  string // of the guest's administrator; "" sets none
-	UserData       []byte
-	Files          []instances.InjectedFile
-	Metadata       map[string]string
-	Tags           []string
-	TrustedCerts   []string
-	AccessIPv4     string
-	AccessIPv6     string
-	Hints          map[string]any // for the scheduler; values as encoding/json decodes them
+	NetworkChoice   NetworkChoice
+	Networks        []NetworkRequest
+	SecurityGroups  []string // names or ids; empty is the default group of the project
+	Devices         []BlockDevice
+	Multiattach     bool   // the client knows volumes with several attachments
+	DiskConfig      string // AUTO or MANUAL; "" follows the image
+	ConfigDrive     bool
+	MetadataOptions *instances.MetadataOptions // nil for the default
+	KeyName         string                     // of a keypair of the caller
+	PublicKey       string                     // if set, it counts instead of the keypair's
+	AdminPassword   string                     // of the guest's administrator; "" sets none
+	UserData        []byte
+	Files           []instances.InjectedFile
+	Metadata        map[string]string
+	Tags            []string
+	TrustedCerts    []string
+	AccessIPv4      string
+	AccessIPv6      string
+	Hints           map[string]any // for the scheduler; values as encoding/json decodes them
 }
 
 // Created describes new instances.
@@ -179,7 +180,7 @@ func (s *Service) resolve(ctx context.Context, caller policy.Caller, rd state.Re
 	if ins.ServerGroupID, ins.SchedulerHints, err = resolveHints(caller, rd, spec.Hints); err != nil {
 		return nil, err
 	}
-	return model, nil
+	return model, takeMetadataOptions(spec, ins)
 }
 
 func suppressed(d BlockDevice) bool { return d.Suppressed }

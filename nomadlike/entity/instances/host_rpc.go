@@ -238,6 +238,8 @@ type ConsoleOutputResponse struct {
 type GuestRequest struct {
 	networks.HostSession
 	InstanceID structs.InstanceID `codec:"i"`
+	// KnowsOptions says that the host obeys MetadataOptions. Otherwise it gets no guest that they restrict.
+	KnowsOptions bool `codec:"o,omitempty"`
 }
 
 // GuestResultRequest stores the exit code that the guest of a batch job reports.

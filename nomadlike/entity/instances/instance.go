@@ -192,6 +192,8 @@ type Instance struct {
 	PowerReason string `codec:"powwhy,omitempty" since:"3"`
 	// Scratch is constant; nil if the instance has the ephemeral and swap disks of its flavor.
 	Scratch *ScratchDisks `codec:"scratch,omitempty" since:"4"`
+	// MetadataOptions is constant; nil for the default.
+	MetadataOptions *MetadataOptions `codec:"imds,omitempty" since:"12"`
 }
 
 // Machine is what a driver has chosen for a guest.

@@ -358,6 +358,7 @@ var instanceTable = state.NewTable("instances", func(v *Instance) []string { ret
 			keys.Add(state.NewestFirst(v.CreatedAt))
 		}
 	}),
+	state.NewIndex("num", func(v *Instance, keys *state.Keys) { keys.Add(state.Ascending(v.Num)) }),
 	state.NewIndex("state", addStateKeys),
 	state.NewIndex("host", func(v *Instance, keys *state.Keys) {
 		if v.HostID == "" || v.Deleted() && !v.Cleanup {
@@ -379,6 +380,11 @@ var instanceTable = state.NewTable("instances", func(v *Instance) []string { ret
 // GetInstance returns an instance by id, deleted ones too while their record stays, or nil.
 func GetInstance(r state.Reader, id structs.InstanceID) *Instance {
 	return instanceTable.Get(r, string(id))
+}
+
+// InstanceByNum is GetInstance by the small number.
+func InstanceByNum(r state.Reader, num int64) *Instance {
+	return instanceTable.First(r, "num", state.Ascending(num))
 }
 
 // Instances iterates over a project's instances that are not deleted, newest first (created, then

@@ -48,12 +48,7 @@ func newKind[T any](k kind[T]) *kind[T] {
 }
 
 // shortID returns the id of a resource from its UUID, or "" for none.
-func shortID[S ~string](prefix string, uuid S) string {
-	if digits := strings.ToLower(strings.ReplaceAll(string(uuid), "-", "")); digits != "" {
-		return prefix + "-" + digits[:min(len(digits), 17)]
-	}
-	return ""
-}
+func shortID[S ~string](prefix string, uuid S) string { return ec2s.ShortID(prefix, uuid) }
 
 func (k *kind[T]) id(v *T) string {
 	if k.format != nil {

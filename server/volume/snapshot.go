@@ -83,6 +83,22 @@ func (s *Service) CreateSnapshot(ctx context.Context, caller policy.Caller,
 		InUse: spec.InUse, RequestID: caller.RequestID, Now: now()})
 }
 
+// CopySnapshot begins to copy a snapshot, and returns the id of the copy. A retired volume holds it.
+func (s *Service) CopySnapshot(ctx context.Context, caller policy.Caller, id structs.SnapshotID,
+	name string) (structs.SnapshotID, error) {
+	holder, err := s.Prepare(ctx, caller, Spec{Name: &name, Origin: volumes.Origin{SnapshotID: id}})
+	if err != nil {
+		return "", err
+	}
+	if err := caller.Authorize(RuleCreateSnapshot, caller.Own()); err != nil {
+		return "", err
+	}
+	r := &volumes.SnapshotCopyRequest{ID: structs.SnapshotID(nomadlike.NewUUID()),
+		CreateRequest: volumes.CreateRequest{Spec: *Fresh(*holder), RequestID: caller.RequestID, Now: now()}}
+	_, err = volumes.SnapshotCopy.Propose(ctx, s.core, r)
+	return r.ID, err
+}
+
 // DeleteSnapshot begins to delete a snapshot.
 func (s *Service) DeleteSnapshot(ctx context.Context, caller policy.Caller, id structs.SnapshotID) error {
 	return s.deleteSnapshot(ctx, caller, id, false, RuleShowSnapshot, RuleDeleteSnapshot)

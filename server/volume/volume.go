@@ -94,6 +94,7 @@ func action(caller policy.Caller, id structs.VolumeID) volumes.Action {
 type DeleteOptions struct {
 	Cascade bool // deletes the snapshots, too
 	Force   bool // allows any status; for administrators
+	Retire  bool // keeps a volume that has snapshots until they are deleted
 }
 
 // Delete begins to delete a volume.
@@ -120,7 +121,7 @@ func (s *Service) delete(ctx context.Context, caller policy.Caller, id structs.V
 		return err
 	}
 	return propose(ctx, s, volumes.VolumeDelete, &volumes.DeleteRequest{Action: action(caller, id),
-		Cascade: o.Cascade, Force: o.Force})
+		Cascade: o.Cascade, Force: o.Force, Retire: o.Retire})
 }
 
 // Update changes the name, description or metadata of a volume.

@@ -185,6 +185,10 @@ var SnapshotDelete = registerAction(307, "volume-snapshot-delete",
 			return err
 		}
 		setSnapshotStatus(tx, s.ID, Deleting, r.Now)
+		if v.Retired && !keepsSnapshots(tx, v.ID) && v.GroupID == "" && checkUnused(tx, v, true) == nil {
+			beginDelete(tx, v, r.RequestID, r.Now)
+			return nil
+		}
 		v.enqueue(Job{Kind: JobDeleteSnapshot, SnapshotID: s.ID, RequestID: r.RequestID})
 		return nil
 	})

@@ -69,6 +69,9 @@ type Volume struct {
 	RevertFailed bool `codec:"rf,omitempty"`
 	// Unmeasured says that the data may be larger than SizeGiB.
 	Unmeasured bool `codec:"um,omitempty"`
+	// Retired says that the volume only holds its snapshots, and is deleted with the last one. Using the
+	// volume again ends that.
+	Retired bool `codec:"ret,omitempty" since:"12"`
 	// Jobs are executed in their order. LastJob is the number of the newest one.
 	Jobs      []Job        `codec:"j,omitempty"`
 	LastJob   uint64       `codec:"lj"`
@@ -199,7 +202,7 @@ func edit(r state.Reader, id structs.VolumeID) (*Volume, error) {
 
 // putVolume writes a volume, and keeps the usage of quotas and stores and the remnants in step.
 func putVolume(tx *state.Txn, v *Volume, now structs.Time) {
-	v.UpdatedAt = now
+	v.UpdatedAt, v.Retired = now, v.Retired && v.unused()
 	account(tx, GetVolume(tx, v.ID), v)
 	volumeTable.Put(tx, v)
 }

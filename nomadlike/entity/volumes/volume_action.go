@@ -46,10 +46,16 @@ type DeleteRequest struct {
 	Action
 	Cascade bool `codec:"c,omitempty"`
 	Force   bool `codec:"f,omitempty"`
+	// Retire keeps a volume that has snapshots until they are deleted; see Volume.Retired.
+	Retire bool `codec:"ret,omitempty" since:"12"`
 }
 
 // VolumeDelete deletes a volume.
 var VolumeDelete = registerAction(301, "volume-delete", func(tx *state.Txn, v *Volume, r *DeleteRequest) error {
+	if r.Retire && v.retire(tx) {
+		return nil
+	}
+	r.Cascade = r.Cascade || r.Retire && !keepsSnapshots(tx, v.ID) // those that are being deleted
 	if !r.Force {
 		if err := v.Require("delete it", Available, Error, ErrorRestoring, ErrorExtending, ErrorManaging); err != nil {
 			return err

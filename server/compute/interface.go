@@ -7,6 +7,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/operation"
 	"github.com/kilonova-cloud/kilonova/server/policy"
@@ -100,7 +101,9 @@ func (s *Service) inTurn(ctx context.Context, id structs.InstanceID, change func
 		}
 		if running != nil && changesDevices(running.Kind) {
 			if awaitOperation(ctx, s.core, running.ID, time.Until(deadline), hasEnded) != nil {
-				running = nil
+				if running = nil; fsm.BatchOf(ctx) != nil { // its copy of the state still has the operation
+					return structs.Changedf("The devices of instance %s have changed.", id)
+				}
 			}
 		}
 		// Try again only if another request has begun an operation since the read above.

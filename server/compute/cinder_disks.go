@@ -88,13 +88,13 @@ func (s *Service) snapshotExternal(ctx context.Context, caller policy.Caller, rd
 		return conflict("Instance %s has os_require_quiesce, but cannot be frozen for snapshots in an external Block "+
 			"Storage service. Stop it first.", ins.ID)
 	}
-	var mapped []mappedDevice
+	var mapped []BlockDevice
 	defer func() {
 		if err == nil || structs.IsKind(err, structs.KindUnavailable) || structs.IsKind(err, structs.KindTimeout) {
 			return // after a timeout the image may exist
 		}
 		for _, m := range mapped {
-			_ = s.Snapshots.DeleteSnapshot(ctx, caller, *m.SnapshotID) // the user can delete what is left
+			_ = s.Snapshots.DeleteSnapshot(ctx, caller, m.UUID) // the user can delete what is left
 		}
 	}()
 	for a := range volumes.InstanceDisks(rd, req.Action.InstanceID) {

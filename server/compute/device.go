@@ -31,6 +31,8 @@ type BlockDevice struct {
 	Tag                 string
 	VolumeName          string // of a new volume; "" is Nova's
 	DeleteOnTermination bool
+	// OfImage says that an image lists the device. Its snapshot then boots without being marked bootable.
+	OfImage bool
 }
 
 // Sources and destinations of block devices.

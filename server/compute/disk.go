@@ -94,7 +94,7 @@ func (s *Service) resolveDisks(ctx context.Context, caller policy.Caller,
 			return nil, nil, err
 		}
 		if d.BootIndex == 0 {
-			if !content.Bootable && d.SourceType != sourceBlank { // a system may be installed on it
+			if !content.Bootable && !d.OfImage && d.SourceType != sourceBlank { // a system may be installed on it
 				return nil, nil, invalid("Block Device %s is not bootable.", cmp.Or(d.UUID, d.SourceType))
 			}
 			root = imageOnVolume(content.ImageMetadata)
@@ -190,25 +190,56 @@ type mappedDevice struct {
 	Tag                 *string `json:"tag"`
 }
 
+// ImageDevices returns the devices that an image lists. Their snapshots may be of any project.
+func ImageDevices(img *images.Image) (devices []BlockDevice, _ error) {
+	var mapped []mappedDevice
+	if text := img.Properties[mappingProperty]; text != "" && json.Unmarshal([]byte(text), &mapped) != nil {
+		return nil, invalid(badMapping+"the property %s of image %s is not a list of devices.", mappingProperty, img.ID)
+	}
+	for _, m := range mapped {
+		value := func(s *string) string { return *cmp.Or(s, new("")) }
+		devices = append(devices, BlockDevice{SourceType: m.SourceType, DestinationType: m.DestinationType,
+			Name: m.DeviceName, UUID: value(cmp.Or(m.SnapshotID, m.VolumeID, m.ImageID)), Size: m.Size, Bus: m.Bus,
+			BootIndex: *cmp.Or(m.BootIndex, new(int64(-1))), GuestFormat: value(m.GuestFormat), OfImage: true,
+			DeviceType: m.DeviceType, Tag: value(m.Tag), DeleteOnTermination: m.DeleteOnTermination})
+	}
+	return devices, nil
+}
+
+// SetImageDevices makes an image list devices, which are snapshots or blank.
+func SetImageDevices(img *images.Image, devices []BlockDevice) {
+	var mapped []mappedDevice
+	for _, d := range devices {
+		m := mappedDevice{SourceType: d.SourceType, DestinationType: d.DestinationType, DeviceName: d.Name,
+			DeviceType: cmp.Or(d.DeviceType, "disk"), Bus: d.Bus, Size: d.Size, DeleteOnTermination: d.DeleteOnTermination}
+		if d.UUID != "" {
+			m.SnapshotID = &d.UUID
+		}
+		if d.BootIndex >= 0 {
+			m.BootIndex = &d.BootIndex
+		}
+		if d.GuestFormat != "" {
+			m.GuestFormat = &d.GuestFormat
+		}
+		if d.Tag != "" {
+			m.Tag = &d.Tag
+		}
+		mapped = append(mapped, m)
+	}
+	list, _ := json.Marshal(mapped) // of texts and numbers
+	img.Properties[mappingProperty], img.Properties["bdm_v2"] = string(list), "True"
+}
+
 // withImageDevices adds the devices that an image lists to those of a request. The request wins if
 // both name a device, and a root volume of the image replaces the image as the root disk.
 func (s *Service) withImageDevices(ctx context.Context, caller policy.Caller, devices []BlockDevice,
 	img *images.Image) ([]BlockDevice, error) {
-	text := img.Properties[mappingProperty]
-	if text == "" {
-		return devices, nil
-	}
-	var mapped []mappedDevice
-	if err := json.Unmarshal([]byte(text), &mapped); err != nil {
-		return nil, invalid(badMapping+"the property %s of image %s is not a list of devices.", mappingProperty, img.ID)
+	listed, err := ImageDevices(img)
+	if err != nil {
+		return nil, err
 	}
 	all := slices.Clone(devices)
-	for _, m := range mapped {
-		value := func(s *string) string { return *cmp.Or(s, new("")) }
-		d := BlockDevice{SourceType: m.SourceType, DestinationType: m.DestinationType, Name: m.DeviceName,
-			UUID: value(cmp.Or(m.SnapshotID, m.VolumeID, m.ImageID)), Size: m.Size, Bus: m.Bus,
-			BootIndex: *cmp.Or(m.BootIndex, new(int64(-1))), GuestFormat: value(m.GuestFormat),
-			DeviceType: m.DeviceType, Tag: value(m.Tag), DeleteOnTermination: m.DeleteOnTermination}
+	for _, d := range listed {
 		if slices.ContainsFunc(devices, func(given BlockDevice) bool { return given.replaces(&d) }) {
 			continue
 		}
@@ -261,7 +292,7 @@ func (s *Service) snapshotVolumes(ctx context.Context, caller policy.Caller, rd 
 	if root := volumes.RootDisk(rd, ins.ID); root != nil && root.External {
 		return s.snapshotExternal(ctx, caller, rd, req, img)
 	}
-	var mapped []mappedDevice
+	var mapped []BlockDevice
 	for a := range volumes.InstanceDisks(rd, ins.ID) {
 		if err := s.Disks.MaySnapshot(ctx, caller, a.VolumeID); err != nil {
 			return err
@@ -279,36 +310,26 @@ func (s *Service) snapshotVolumes(ctx context.Context, caller policy.Caller, rd 
 
 // proposeVolumesImage creates the image that lists the snapshots of an instance's volumes.
 func (s *Service) proposeVolumesImage(ctx context.Context, caller policy.Caller,
-	req *instances.VolumesSnapshotRequest, img *images.Image, mapped []mappedDevice) error {
-	list, err := json.Marshal(mapped)
-	if err != nil {
-		return err
-	}
-	img.Properties[mappingProperty], img.Properties["bdm_v2"] = string(list), "True"
+	req *instances.VolumesSnapshotRequest, img *images.Image, mapped []BlockDevice) error {
+	SetImageDevices(img, mapped)
 	if _, err := s.Images.Create(ctx, caller, img); err != nil {
 		return err
 	}
 	img.Status, img.MinDiskGiB = images.ImageActive, 0
 	req.Image, req.Action.Args.NewImageID = *img, img.ID
-	_, err = commands.InstanceVolumesSnapshot.Propose(ctx, s.core, req)
+	_, err := commands.InstanceVolumesSnapshot.Propose(ctx, s.core, req)
 	return imageLimitError(err, img)
 }
 
 // mappingOf returns the device that an instance gets from the snapshot of an attached volume.
-func mappingOf(a *volumes.Attachment, snapshotID string, sizeGiB int64) mappedDevice {
-	m := mappedDevice{SourceType: sourceSnapshot, DestinationType: destinationVolume, DeviceName: a.Device,
-		DeviceType: "disk", Bus: a.Disk.Bus, SnapshotID: &snapshotID, Size: sizeGiB,
+func mappingOf(a *volumes.Attachment, snapshotID string, sizeGiB int64) BlockDevice {
+	d := BlockDevice{SourceType: sourceSnapshot, DestinationType: destinationVolume, Name: a.Device, Bus: a.Disk.Bus,
+		UUID: snapshotID, Size: sizeGiB, BootIndex: int64(a.Disk.BootIndex), Tag: a.Disk.Tag,
 		DeleteOnTermination: a.Disk.DeleteOnTermination}
 	if a.Disk.CDROM {
-		m.DeviceType = "cdrom"
+		d.DeviceType = "cdrom"
 	}
-	if a.Disk.BootIndex >= 0 {
-		m.BootIndex = new(int64(a.Disk.BootIndex))
-	}
-	if a.Disk.Tag != "" {
-		m.Tag = &a.Disk.Tag
-	}
-	return m
+	return d
 }
 
 // RootImageID returns the image that was written to the volume that an instance boots from, or "".

@@ -19,6 +19,20 @@ import (
 // keep the present value.
 func (s *Service) Resize(ctx context.Context, caller policy.Caller, id structs.InstanceID, flavorID,
 	diskConfig string) error {
+	return s.resize(ctx, caller, id, flavorID, diskConfig, false)
+}
+
+// ResizeStopped is Resize for a stopped instance, and needs no ConfirmResize.
+func (s *Service) ResizeStopped(ctx context.Context, caller policy.Caller, id structs.InstanceID,
+	flavorID string) error {
+	if _, _, err := s.Instance(ctx, caller, RuleConfirmResize, id); err != nil {
+		return err
+	}
+	return s.resize(ctx, caller, id, flavorID, "", true)
+}
+
+func (s *Service) resize(ctx context.Context, caller policy.Caller, id structs.InstanceID, flavorID,
+	diskConfig string, confirm bool) error {
 	rd, ins, err := s.Instance(ctx, caller, RuleResize, id)
 	if err != nil {
 		return err
@@ -52,7 +66,7 @@ func (s *Service) Resize(ctx context.Context, caller policy.Caller, id structs.I
 		return err
 	}
 	op := newOperation(caller, ins, instances.OpResize)
-	op.Args.NewFlavor, op.Args.SameHost = f, s.ResizeToSameHost
+	op.Args.NewFlavor, op.Args.SameHost, op.Args.Confirm = f, s.ResizeToSameHost, confirm
 	return s.move(ctx, caller, op, diskConfig)
 }
 

@@ -194,6 +194,8 @@ type Instance struct {
 	Scratch *ScratchDisks `codec:"scratch,omitempty" since:"4"`
 	// MetadataOptions is constant; nil for the default.
 	MetadataOptions *MetadataOptions `codec:"imds,omitempty" since:"12"`
+	// Lifecycle is zero unless the EC2 API has set it.
+	Lifecycle Lifecycle `codec:"life,omitempty" since:"12"`
 }
 
 // Machine is what a driver has chosen for a guest.

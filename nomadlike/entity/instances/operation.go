@@ -220,6 +220,8 @@ type OperationArgs struct {
 	Freeze bool `codec:"frz,omitempty" since:"6"`
 	// PriorImage is what the instance gets back if its rebuild fails. The state sets it.
 	PriorImage *PriorImage `codec:"pimg,omitempty" since:"10"`
+	// Confirm makes a resize, which must be that of a stopped instance, confirm itself.
+	Confirm bool `codec:"cfm,omitempty" since:"12"`
 }
 
 // PriorImage has the fields of an instance that describe its image before a rebuild. It is constant.

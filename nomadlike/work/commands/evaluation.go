@@ -154,7 +154,8 @@ func noValidHost(tx *state.Txn, ins *instances.Instance, op *instances.Operation
 		public = fmt.Sprintf("%s (After the build failed on %d of them: %s.)", public, n, publicCause(op))
 	}
 	advance(tx, o, now)
-	if got := instances.GetInstance(tx, ins.ID); got != nil && got.VM == instances.VMError && got.Fault != nil {
+	if got := instances.GetInstance(tx, ins.ID); got != nil && got.Fault != nil &&
+		(got.VM == instances.VMError || got.Deleted()) {
 		failed, fault := got.Copy(), *got.Fault
 		fault.Public = public
 		failed.Fault = &fault

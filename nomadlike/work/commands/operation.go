@@ -52,6 +52,9 @@ func applyOperationCreate(tx *state.Txn, r *instances.OperationCreateRequest) (s
 	if ins.Locked && !r.Admin && !t.Allow.NoLock {
 		return "", locked(ins)
 	}
+	if err := checkLifecycle(ins, &r.Operation); err != nil {
+		return "", err
+	}
 	if t.Deletes {
 		if err := requireNoMove(tx, ins, t); err != nil {
 			return "", err
@@ -374,6 +377,7 @@ func applyDecision(tx *state.Txn, prior, op *instances.Operation, decision steps
 	if op.Status == instances.OpSucceeded || op.Status.Final() && !operation.Of(op.Kind).ReleasesPort {
 		detachDeletedPort(tx, ins.ID, now)
 	}
+	followLifecycle(tx, op, now)
 }
 
 func settle(tx *state.Txn, ins *instances.Instance, prior, op *instances.Operation, d steps.Decision,
@@ -636,5 +640,8 @@ func deleteInstance(tx *state.Txn, old *instances.Instance, left []structs.HostI
 		images.DropImage(tx, ins.ShelvedImageID)
 	}
 	holdAddresses(tx, ins, networks.DevicePorts(tx, string(ins.ID))...)
+	if ins.Lifecycle.Has(instances.LeavesNothing) {
+		volumes.RetireDisks(tx, ins.ID, now)
+	}
 	instances.PutInstance(tx, ins)
 }

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -32,15 +33,15 @@ var vms = newKind(kind[instances.Instance]{prefix: "i", resourceType: "instance"
 		return i.ProjectID == c.project && (i.Counts() || i.DeletedAt.Add(terminatedFor) > c.now())
 	},
 	rename: func(c *call, i *instances.Instance, name string) error {
-		if !i.Counts() {
+		if name = resourceName(name); name == "" || !i.Counts() {
 			return nil
 		}
-		return c.Compute.Update(c.ctx, c.caller, i.ID, compute.UpdateSpec{Name: new(resourceName(name))})
+		return c.Compute.Update(c.ctx, c.caller, i.ID, compute.UpdateSpec{Name: &name})
 	}})
 
 // resourceName returns the tag Name as a name that the OpenStack APIs allow.
 func resourceName(tag string) string {
-	name := []rune(strings.Join(strings.Fields(tag), " "))
+	name := []rune(strings.Join(strings.FieldsFunc(tag, func(r rune) bool { return !unicode.IsPrint(r) }), " "))
 	return strings.TrimSpace(string(name[:min(len(name), 240)])) // Compute appends a number to the names of several
 }
 

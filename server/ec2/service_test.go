@@ -183,7 +183,7 @@ func TestReadersChangeNothing(t *testing.T) {
 	for name, a := range actions {
 		c.Pass(time.Second)
 		c.refused("AuthFailure", nobody, name)
-		if a.writes && !strings.HasSuffix(name, "KeyPair") {
+		if a.writes && !strings.HasSuffix(name, "KeyPair") || name == "GetConsoleOutput" {
 			c.refused("UnauthorizedOperation", reader, name)
 		} else {
 			r := c.send(c.signed(reader, "ec2", name))

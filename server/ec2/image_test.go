@@ -1,0 +1,111 @@
+package ec2
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/aws"
+	"github.com/kilonova-cloud/kilonova/server/compute"
+)
+
+func TestImagesOfInstances(t *testing.T) {
+	c := newMachines(t)
+	id := c.running("BlockDeviceMapping.1.DeviceName", "/dev/sdf", "BlockDeviceMapping.1.Ebs.VolumeSize", "3")
+	ami := c.ok(c.member, "CreateImage", "InstanceId", id, "Name", "golden").first("imageId")
+	c.refused("InvalidAMIID.Unavailable", c.member, "RunInstances", "ImageId", ami, "MinCount", "1", "MaxCount", "1")
+	c.work()
+	c.refused("InvalidAMIName.Duplicate", c.member, "CreateImage", "InstanceId", id, "Name", "golden")
+	c.refused("UnsupportedOperation", c.member, "ModifyImageAttribute", "ImageId", ami, "LaunchPermission.Add.1.UserId",
+		aws.AccountID(c.admin.Project))
+	c.ok(c.member, "TerminateInstances", "InstanceId.1", id)
+	c.work()
+	require.Empty(t, c.ok(c.member, "DescribeVolumes").all("volumeId"))
+	c.refused("InvalidSnapshot.InUse", c.member, "DeleteSnapshot", "SnapshotId",
+		c.ok(c.member, "DescribeSnapshots").first("snapshotId"))
+
+	c.ami = c.ok(c.member, "CopyImage", "SourceImageId", ami, "SourceRegion", "any", "Name", "copy").first("imageId")
+	c.work()
+	c.ok(c.member, "DeregisterImage", "ImageId", ami, "DeleteAssociatedSnapshots", "true")
+	c.work()
+	whole := c.running()
+	bare := c.running("BlockDeviceMapping.1.DeviceName", "sdf", "BlockDeviceMapping.1.NoDevice", "")
+	r := c.ok(c.member, "DescribeInstances", "InstanceId.1", whole, "InstanceId.2", bare)
+	require.Equal(t, []string{"/dev/vda", "/dev/sdf", "/dev/vda"}, r.all("deviceName"))
+	require.Equal(t, []string{c.ami, c.ami}, r.all("imageId"))
+	c.ok(c.member, "TerminateInstances", "InstanceId.1", whole, "InstanceId.2", bare)
+	c.work()
+
+	own := slices.Collect(images.ImagesOfProject(c.Core.Stale(), c.member.Project))
+	require.NoError(t, c.o.Image.Delete(t.Context(), c.member.Caller, own[0].ID))
+	for _, s := range slices.Collect(volumes.Snapshots(c.Core.Stale())) {
+		require.NoError(t, c.o.Volume.DeleteSnapshot(t.Context(), c.member.Caller, s.ID))
+	}
+	c.work()
+	c.wantNoRecords()
+}
+
+func TestRegisteredImageBootsInBothAPIs(t *testing.T) {
+	c := newMachines(t)
+	c.ami = c.ok(c.member, "RegisterImage", "Name", "surrogate", "RootDeviceName", "/dev/xvda",
+		"BlockDeviceMapping.1.DeviceName", "/dev/xvda",
+		"BlockDeviceMapping.1.Ebs.SnapshotId", c.completeSnapshot(c.availableVolume("Size", "2"))).first("imageId")
+	c.wantState("running", c.running())
+	own := slices.Collect(images.ImagesOfProject(c.Core.Stale(), c.member.Project))
+	_, err := c.o.Compute.Create(t.Context(), c.member.Caller, compute.CreateSpec{Name: "nova", FlavorID: "m1.small",
+		ImageID: string(own[0].ID), NetworkChoice: compute.NetworksOnly})
+	require.NoError(t, err)
+}
+
+func TestImageGetsNoSnapshotOfItsUser(t *testing.T) {
+	c := newMachines(t)
+	c.completeSnapshot(c.availableVolume("Size", "1"))
+	secret := slices.Collect(volumes.Snapshots(c.Core.Stale()))[0]
+	c.ami = c.putImage(func(img *images.Image) {
+		img.Visibility, img.Properties = "public", map[string]string{}
+		compute.SetImageDevices(img, []compute.BlockDevice{{SourceType: "snapshot", UUID: string(secret.ID),
+			Name: "/dev/sdf", BootIndex: -1}})
+	})
+	c.refused("InvalidAMIID.Unavailable", c.member, "RunInstances", c.runPairs()...)
+	c.refused("InvalidAMIID.Unavailable", c.member, "CopyImage", "SourceImageId", c.ami, "SourceRegion", "r", "Name", "copy")
+}
+
+func TestImageWithAKernelBootsFromALocalDisk(t *testing.T) {
+	c := newMachines(t)
+	var kernel structs.ImageID
+	c.putImage(func(img *images.Image) { img.Visibility, img.DiskFormat, kernel = "public", "aki", img.ID })
+	c.ami = c.putImage(func(img *images.Image) {
+		img.Visibility, img.Properties = "public", map[string]string{"kernel_id": string(kernel)}
+	})
+	require.False(t, c.stored(c.running()).Flavor.RootOnVolume)
+	require.ElementsMatch(t, []string{"ebs", "instance-store"}, c.ok(c.member, "DescribeImages").all("rootDeviceType"))
+}
+
+func TestImageIDsAndSharing(t *testing.T) {
+	c := newMachines(t)
+	base := slices.Collect(images.Images(c.Core.Stale()))[0]
+	c.putImage(func(img *images.Image) {
+		img.ID, img.Name, img.Visibility = base.ID[:24]+"000000000000", "later", "public"
+	})
+	for _, ids := range [][]string{nil, {"ImageId.1", c.ami}, {"ImageId.1", c.ami[:12]}} {
+		require.Equal(t, []string{"base"}, c.ok(c.member, "DescribeImages", ids...).all("name"), "the oldest wins")
+	}
+	c.refused("UnauthorizedOperation", c.member, "DeregisterImage", "ImageId", c.ami)
+	ami := c.ok(c.member, "CopyImage", "SourceImageId", c.ami, "SourceRegion", "r", "Name", "copy").first("imageId")
+	c.refused("UnauthorizedOperation", c.member, "ModifyImageAttribute", "ImageId", ami, "LaunchPermission.Add.1.Group", "all")
+	c.refused("InvalidAMIAttributeItemValue", c.member, "ModifyImageAttribute", "ImageId", ami,
+		"LaunchPermission.Add.1.UserId", "000000000000")
+	other := c.User("member", "")
+	share := []string{"ImageId", ami, "Attribute", "launchPermission", "UserId.1", aws.AccountID(other.Project),
+		"OperationType"}
+	c.ok(c.member, "ModifyImageAttribute", append(share, "add")...)
+	require.Equal(t, []string{c.ami}, c.ok(other, "DescribeImages").all("imageId"), "it is not accepted")
+	require.Equal(t, []string{ami}, c.ok(other, "DescribeImages", "ExecutableBy.1", "self").all("imageId"))
+	c.ok(other, "RunInstances", "ImageId", ami, "MinCount", "1", "MaxCount", "1")
+	c.ok(c.member, "ModifyImageAttribute", append(share, "remove")...)
+	c.refused("InvalidAMIID.NotFound", other, "DescribeImages", "ImageId.1", ami)
+}

@@ -1,0 +1,204 @@
+package ec2
+
+import (
+	"context"
+	"encoding/base64"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/compute"
+	"github.com/kilonova-cloud/kilonova/server/policy"
+)
+
+// ruleUserData allows reading the user data of instances and launch templates, which often has secrets.
+var ruleUserData = policy.Define("ec2:user_data", "rule:project_member_or_admin")
+
+func describeInstanceAttribute(c *call, in *struct {
+	InstanceID, Attribute string `form:",required"`
+}) (out oneAttribute, _ error) {
+	ins, err := vms.find(c, in.InstanceID)
+	if err != nil {
+		return out, err
+	}
+	v := viewInstance(c, ins)
+	out = oneAttribute{idName: "instanceId", id: v.ID, name: in.Attribute, value: map[string]any{
+		"instanceType":                      textAttribute{v.Type},
+		"kernel":                            textAttribute{v.KernelID},
+		"ramdisk":                           textAttribute{v.RamdiskID},
+		"rootDeviceName":                    textAttribute{v.RootDeviceName},
+		"userData":                          textAttribute{base64.StdEncoding.EncodeToString(ins.UserData)},
+		"instanceInitiatedShutdownBehavior": textAttribute{"stop"},
+		"sriovNetSupport":                   textAttribute{},
+		"productCodes":                      struct{}{},
+		"disableApiTermination":             attribute[bool]{ins.Lifecycle.Has(instances.NoDelete)},
+		"disableApiStop":                    attribute[bool]{ins.Lifecycle.Has(instances.NoStop)},
+		"sourceDestCheck":                   attribute[bool]{v.SourceDestCheck},
+		"ebsOptimized":                      attribute[bool]{},
+		"enaSupport":                        attribute[bool]{},
+		"blockDeviceMapping":                itemList[instanceMapping]{v.Mappings},
+		"groupSet":                          itemList[groupRef]{v.Groups},
+	}[in.Attribute]}
+	switch {
+	case out.value == nil:
+		err = unknownAttribute(in.Attribute)
+	case in.Attribute == "userData":
+		err = c.caller.Authorize(ruleUserData, policy.Target{ProjectID: ins.ProjectID, UserID: ins.UserID})
+	}
+	return out, err
+}
+
+// instanceAttributes are those that can be changed, one at a time.
+type instanceAttributes struct {
+	InstanceType, UserData                                 *attribute[string]
+	DisableAPITermination, DisableAPIStop, SourceDestCheck *attribute[bool]
+	GroupID                                                []string
+	BlockDeviceMapping                                     []struct {
+		DeviceName string `form:",required"`
+		Ebs        struct {
+			VolumeID            string
+			DeleteOnTermination *bool
+		}
+	}
+	InstanceInitiatedShutdownBehavior *struct {
+		Value string `only:"stop"`
+	}
+	EbsOptimized, EnaSupport *struct {
+		Value bool `only:"false"`
+	}
+}
+
+type modifyInstanceInput struct {
+	InstanceID       string `form:",required"`
+	Attribute, Value string // the older form of the others
+	instanceAttributes
+}
+
+// modifyInstanceAttribute returns the UUID of an instance whose type is being changed, and the flavor's id.
+func modifyInstanceAttribute(c *call, in *modifyInstanceInput) ([]string, error) {
+	ins, err := liveInstance(c, in.InstanceID)
+	if err != nil {
+		return nil, err
+	}
+	a := in.instanceAttributes
+	if in.Attribute != "" && c.parameters().Has("Value") {
+		if err := decodeForm(url.Values{in.Attribute + ".Value": {in.Value}}, &a); err != nil {
+			return nil, err
+		}
+	}
+	switch given := slices.DeleteFunc([]bool{a.InstanceType != nil, a.UserData != nil, a.DisableAPITermination != nil,
+		a.DisableAPIStop != nil, a.SourceDestCheck != nil, a.GroupID != nil, a.BlockDeviceMapping != nil,
+		a.InstanceInitiatedShutdownBehavior != nil, a.EbsOptimized != nil, a.EnaSupport != nil},
+		func(set bool) bool { return !set }); {
+	case len(given) != 1:
+		return nil, combination("The request must change exactly one attribute.")
+	case a.InstanceType != nil:
+		return changeInstanceType(c, ins, a.InstanceType.Value)
+	case a.UserData != nil:
+		data, err := decodeUserData(a.UserData.Value)
+		if err != nil {
+			return nil, err
+		}
+		return nil, c.Compute.SetUserData(c.ctx, c.caller, ins.ID, data)
+	case a.DisableAPITermination != nil:
+		return nil, protect(c, ins, instances.NoDelete, a.DisableAPITermination.Value)
+	case a.DisableAPIStop != nil:
+		return nil, protect(c, ins, instances.NoStop, a.DisableAPIStop.Value)
+	case a.SourceDestCheck != nil:
+		return nil, setInstanceSourceDestCheck(c, ins, a.SourceDestCheck.Value)
+	case a.GroupID != nil:
+		return nil, setInstanceGroups(c, ins, a.GroupID)
+	}
+	return nil, a.changeMappings(c, ins)
+}
+
+func protect(c *call, ins *instances.Instance, rule instances.Lifecycle, on bool) error {
+	if on {
+		return c.Compute.SetLifecycle(c.ctx, c.caller, ins.ID, 0, rule)
+	}
+	return c.Compute.SetLifecycle(c.ctx, c.caller, ins.ID, rule, 0)
+}
+
+func (a *instanceAttributes) changeMappings(c *call, ins *instances.Instance) error {
+	attached := instanceDisks(c, ins.ID)
+	for _, m := range a.BlockDeviceMapping {
+		i := slices.IndexFunc(attached, func(a *volumes.Attachment) bool {
+			return sameDevice(ec2s.DeviceName(c.state(), a), m.DeviceName) &&
+				(m.Ebs.VolumeID == "" || m.Ebs.VolumeID == shortID("vol", a.VolumeID))
+		})
+		if i < 0 {
+			return refuse("InvalidInstanceAttributeValue", "No such volume is currently mapped at %s", m.DeviceName)
+		}
+		id := string(attached[i].VolumeID)
+		if err := c.Compute.UpdateAttachment(c.ctx, c.caller, ins.ID, id, compute.AttachmentChange{VolumeID: id,
+			DeleteOnTermination: m.Ebs.DeleteOnTermination}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func changeInstanceType(c *call, ins *instances.Instance, name string) ([]string, error) {
+	f, err := flavorByName(c, name)
+	switch {
+	case err != nil:
+		return nil, err
+	case stateOf(c, ins) != stateStopped:
+		return nil, refuse("IncorrectInstanceState", "The instance '%s' is not in the 'stopped' state.", vms.id(ins))
+	case resizing(c.state(), ins) && awaitResize(c, ins.ID) != nil:
+		return nil, structs.Changedf("The type of the instance has changed.")
+	case f.ID == ins.Flavor.ID && f.CreatedAt == ins.Flavor.CreatedAt:
+		return nil, nil
+	}
+	return []string{string(ins.ID), string(f.ID)}, c.Compute.ResizeStopped(c.ctx, c.caller, ins.ID, string(f.ID))
+}
+
+// instanceModified waits for a new type, because clients start the instance next, and never ask how it ended.
+func instanceModified(c *call, in *modifyInstanceInput, ids []string) (done, error) {
+	if len(ids) == 0 {
+		return result(nil)
+	}
+	if ins := awaitResize(c, structs.InstanceID(ids[0])); ins != nil && string(ins.Flavor.ID) != ids[1] {
+		return done{}, refuse("InsufficientInstanceCapacity", "No host could give the instance '%s' that type. Its "+
+			"actions in Compute say why.", in.InstanceID)
+	}
+	return result(nil)
+}
+
+func resizing(r state.Reader, ins *instances.Instance) bool {
+	kind := operationOf(r, ins)
+	return kind == instances.OpResize || kind == instances.OpConfirmResize
+}
+
+// resizeWait is less than the minute for which clients wait for an answer.
+const resizeWait = 45 * time.Second
+
+// awaitResize returns an instance as soon as it is not being resized, or nil after resizeWait.
+func awaitResize(c *call, id structs.InstanceID) *instances.Instance {
+	ctx, cancel := context.WithTimeout(c.ctx, resizeWait)
+	defer cancel()
+	for {
+		watch := state.NewWatchSet()
+		r := c.Core.Stale().Watching(watch)
+		if ins := instances.GetInstance(r, id); ins == nil || !resizing(r, ins) {
+			return ins
+		}
+		if watch.Wait(ctx) != nil {
+			return nil
+		}
+	}
+}
+
+func init() {
+	read("DescribeInstanceAttribute", compute.RuleListDetail, describeInstanceAttribute).
+		differs("`userData` needs the rule `ec2:user_data`, which readers lack.")
+	create("ModifyInstanceAttribute", compute.RuleUpdate, modifyInstanceAttribute, instanceModified).
+		on(structs.KindConflict, "IncorrectInstanceState").on(structs.KindQuota, "InstanceLimitExceeded").
+		differs("`DisableApiTermination` and `DisableApiStop` hold in every API. The user data of an instance with a " +
+			"config drive cannot be changed.")
+}

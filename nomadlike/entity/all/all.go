@@ -14,6 +14,7 @@ import (
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/metadefs"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/moves"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/providers"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"

@@ -4,8 +4,8 @@ package blob
 
 import "os"
 
-// syncFolder makes the entries of a directory durable.
-func syncFolder(path string) error {
+// SyncFolder makes the entries of a directory durable.
+func SyncFolder(path string) error {
 	d, err := os.Open(path)
 	if err != nil {
 		return err

@@ -1,4 +1,4 @@
 package blob
 
-// syncFolder does nothing: NTFS journals its directories, and Windows has no call to sync one.
-func syncFolder(string) error { return nil }
+// SyncFolder does nothing: NTFS journals its directories, and Windows has no call to sync one.
+func SyncFolder(string) error { return nil }

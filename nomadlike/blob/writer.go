@@ -196,7 +196,7 @@ func (s *Store) publish(staged, sha string, size int64) error {
 	}
 	folder := filepath.Dir(final)
 	if err := os.Mkdir(folder, 0o700); err == nil {
-		if err := syncFolder(filepath.Dir(folder)); err != nil {
+		if err := SyncFolder(filepath.Dir(folder)); err != nil {
 			return diskError(err)
 		}
 	} else if !errors.Is(err, os.ErrExist) {
@@ -208,7 +208,7 @@ func (s *Store) publish(staged, sha string, size int64) error {
 	if err := os.Rename(staged, final); err != nil {
 		return diskError(err)
 	}
-	if err := syncFolder(folder); err != nil {
+	if err := SyncFolder(folder); err != nil {
 		_ = os.Remove(final)
 		return diskError(err)
 	}

@@ -1,0 +1,165 @@
+package objectstore
+
+import (
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+var (
+	errLost = objects.Refuse(structs.KindNotFound, "DataLost",
+		"No server has the data of the object. It can only be deleted or written again.")
+	errUnreachable = objects.Refuse(structs.KindUnavailable, "ServiceUnavailable",
+		"No server that can be reached has the data of the object. Try again.")
+)
+
+// Reader reads a range of the bytes of some pieces. It returns only verified bytes, and turns to another
+// server where a copy is missing or damaged. It must be used by one goroutine at a time.
+type Reader struct {
+	store  *Store
+	ctx    context.Context
+	pinned []objects.Piece
+	pieces []objects.Piece // those that are left
+	offset int64           // in the first of them
+	left   int64
+	data   []byte // read from the source, and not yet returned
+
+	source  source
+	untried []string // addresses for the first piece; nil until this server's file has failed
+	failure error    // what to report if they fail, too
+}
+
+// Open returns length bytes from an offset in the pieces. It fails if no server has the first of them. Until
+// Close, this server keeps its files of the pieces even if their object is deleted.
+func (s *Store) Open(ctx context.Context, pieces []objects.Piece, offset, length int64) (*Reader, error) {
+	r := &Reader{store: s, ctx: ctx, pinned: pieces, pieces: pieces, offset: offset, left: length}
+	s.pin(pieces, 1)
+	if err := r.fill(); err != nil && err != io.EOF {
+		_ = r.Close()
+		return nil, err
+	}
+	return r, nil
+}
+
+func (s *Store) pin(pieces []objects.Piece, readers int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, p := range pieces {
+		if s.pins[p.Blob] += readers; s.pins[p.Blob] == 0 {
+			delete(s.pins, p.Blob)
+		}
+	}
+}
+
+// fill reads more data if there is none.
+func (r *Reader) fill() (err error) {
+	for len(r.data) == 0 {
+		switch {
+		case r.left == 0:
+			return io.EOF
+		case len(r.pieces) == 0:
+			return io.ErrUnexpectedEOF
+		case r.ctx.Err() != nil:
+			return r.ctx.Err()
+		}
+		p := r.pieces[0]
+		if r.offset >= p.Size {
+			r.closeSource()
+			r.pieces, r.offset, r.untried, r.failure = r.pieces[1:], r.offset-p.Size, nil, nil
+			continue
+		}
+		if r.data, err = r.next(p, min(p.Size, r.offset+r.left)); err == nil {
+			r.offset, r.left = r.offset+int64(len(r.data)), r.left-int64(len(r.data))
+			continue
+		}
+		r.closeSource()
+		if r.failure == nil {
+			r.untried, r.failure = r.store.others(r.store.cfg.Peers()), errLost
+			if errors.Is(err, fs.ErrNotExist) {
+				r.store.mark(r.store.damaged, p.Blob)
+			}
+		}
+		if !absent(err) {
+			r.failure = errUnreachable
+		}
+		if len(r.untried) == 0 && objects.GetBlob(r.store.cluster.Stale(), p.Blob) == nil {
+			return structs.Changedf("The object was replaced or deleted while it was read.")
+		} else if len(r.untried) == 0 {
+			return r.failure
+		}
+	}
+	return nil
+}
+
+// absent reports whether an error says that a server has no good copy.
+func absent(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, errDamaged) || structs.IsKind(err, structs.KindNotFound)
+}
+
+func (r *Reader) next(p objects.Piece, end int64) ([]byte, error) {
+	switch {
+	case r.source != nil:
+	case r.failure == nil:
+		f, err := r.store.openFile(p.Blob, p.Size)
+		if err != nil {
+			return nil, err
+		}
+		r.source = f
+	case len(r.untried) == 0:
+		return nil, r.failure
+	default:
+		addr := r.untried[0]
+		r.untried = r.untried[1:]
+		remote, err := r.store.openRemote(r.ctx, addr,
+			&readRequest{ID: p.Blob, Size: p.Size, Offset: r.offset, End: end})
+		if err != nil {
+			return nil, err
+		}
+		r.source = remote
+	}
+	return r.source.next(r.offset, end)
+}
+
+// Read implements io.Reader.
+func (r *Reader) Read(p []byte) (int, error) {
+	if err := r.fill(); err != nil {
+		return 0, err
+	}
+	n := copy(p, r.data)
+	r.data = r.data[n:]
+	return n, nil
+}
+
+// WriteTo implements io.WriterTo.
+func (r *Reader) WriteTo(w io.Writer) (written int64, err error) {
+	for {
+		if err := r.fill(); err == io.EOF {
+			return written, nil
+		} else if err != nil {
+			return written, err
+		}
+		n, err := w.Write(r.data)
+		if written, r.data = written+int64(n), r.data[n:]; err != nil {
+			return written, err
+		}
+	}
+}
+
+func (r *Reader) closeSource() {
+	if r.source != nil {
+		r.source.close()
+		r.source, r.data = nil, nil
+	}
+}
+
+// Close implements io.Closer.
+func (r *Reader) Close() error {
+	r.closeSource()
+	r.store.pin(r.pinned, -1)
+	r.pinned, r.pieces = nil, nil
+	return nil
+}

@@ -1,0 +1,187 @@
+package api
+
+import (
+	"cmp"
+	"encoding/base64"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
+	"github.com/kilonova-cloud/kilonova/server/identity/awssign"
+	"github.com/kilonova-cloud/kilonova/server/s3"
+)
+
+func init() {
+	define("ListObjects", "GET /BUCKET", s3.RuleRead, listObjects)
+	define("ListObjectsV2", "GET /BUCKET?list-type", s3.RuleRead, listObjectsV2)
+	define("ListObjectVersions", "GET /BUCKET?versions", s3.RuleRead, listVersions).
+		differs("Each object has one version, `null`.")
+	define("ListMultipartUploads", "GET /BUCKET?uploads", s3.RuleRead, listUploads)
+}
+
+func (c *call) pageSize(name string) (int, error) {
+	n, err := number(name, c.query.Get(name), s3.MaxPage)
+	return min(n, s3.MaxPage), err
+}
+
+// listing returns what a request lists after a key.
+func (c *call) listing(after, maxName string) (l s3.Listing, err error) {
+	if encoding := c.query.Get("encoding-type"); encoding != "" && encoding != "url" {
+		return l, badArgument("Invalid Encoding Method specified in Request")
+	}
+	l = s3.Listing{Prefix: c.query.Get("prefix"), Delimiter: c.query.Get("delimiter"), After: after}
+	l.Max, err = c.pageSize(maxName)
+	return l, err
+}
+
+// encoded returns a key in the encoding that the request asks for.
+func (c *call) encoded(key string) string {
+	if c.query.Get("encoding-type") == "" {
+		return key
+	}
+	return awssign.EscapePath(key)
+}
+
+// pageView has what all lists of keys have.
+type pageView struct {
+	Prefix                  string
+	Delimiter, EncodingType string `xml:",omitempty"`
+	IsTruncated             bool
+}
+
+type commonPrefix struct{ Prefix string }
+
+func viewPage[T any](c *call, page s3.Page[T]) (pageView, []commonPrefix) {
+	prefixes := make([]commonPrefix, len(page.Prefixes))
+	for i, p := range page.Prefixes {
+		prefixes[i].Prefix = c.encoded(p)
+	}
+	return pageView{c.encoded(c.query.Get("prefix")), c.encoded(c.query.Get("delimiter")), c.query.Get("encoding-type"),
+		page.Truncated}, prefixes
+}
+
+// next returns where the page after a truncated one begins.
+func next[T any](page s3.Page[T]) string {
+	if page.Truncated {
+		return page.Last
+	}
+	return ""
+}
+
+type objectView struct {
+	Key                             string
+	VersionID                       string `xml:"VersionId,omitempty"`
+	IsLatest                        bool   `xml:",omitempty"`
+	LastModified, ETag              string
+	ChecksumAlgorithm, ChecksumType string `xml:",omitempty"`
+	Size                            int64
+	Owner                           *owner
+	StorageClass                    string
+}
+
+// objectPage is a page of objects.
+type objectPage struct {
+	Name string
+	pageView
+	MaxKeys           int
+	Contents, Version []objectView
+	CommonPrefixes    []commonPrefix
+}
+
+// objects returns a page, and the key after which the next one begins.
+func (c *call) objects(after string, withOwner bool) (v objectPage, _ string, err error) {
+	l, err := c.listing(after, "max-keys")
+	if err != nil {
+		return v, "", err
+	}
+	page, err := c.s3.List(c.Context(), c.Caller, c.Bucket, l)
+	if err != nil {
+		return v, "", err
+	}
+	v = objectPage{Name: c.Bucket, MaxKeys: l.Max, Contents: make([]objectView, len(page.Items))}
+	v.pageView, v.CommonPrefixes = viewPage(c, page)
+	var project *owner
+	if withOwner {
+		project = ownerOf(page.Bucket)
+	}
+	for i, o := range page.Items {
+		v.Contents[i] = objectView{Key: c.encoded(o.Key), LastModified: timestamp(o.Modified), ETag: quoted(o.ETag),
+			ChecksumAlgorithm: o.Checksum.Algorithm, ChecksumType: checksumType(o.Checksum), Size: o.Size,
+			Owner: project, StorageClass: storageClass}
+	}
+	return v, next(page), nil
+}
+
+func listObjects(c *call) (any, error) {
+	page, last, err := c.objects(c.query.Get("marker"), true)
+	return root{"ListBucketResult", struct {
+		Marker     string
+		NextMarker string `xml:",omitempty"`
+		objectPage
+	}{c.encoded(c.query.Get("marker")), c.encoded(last), page}}, err
+}
+
+func listObjectsV2(c *call) (any, error) {
+	token := c.query.Get("continuation-token")
+	after, err := base64.RawURLEncoding.DecodeString(token)
+	if err != nil || c.query.Get("list-type") != "2" {
+		return nil, badArgument("The list-type or the continuation token provided is incorrect")
+	}
+	page, last, err := c.objects(cmp.Or(string(after), c.query.Get("start-after")), c.query.Get("fetch-owner") == "true")
+	return root{"ListBucketResult", struct {
+		ContinuationToken, NextContinuationToken, StartAfter string `xml:",omitempty"`
+		KeyCount                                             int
+		objectPage
+	}{token, base64.RawURLEncoding.EncodeToString([]byte(last)), c.encoded(c.query.Get("start-after")),
+		len(page.Contents) + len(page.CommonPrefixes), page}}, err
+}
+
+func listVersions(c *call) (any, error) {
+	page, last, err := c.objects(c.query.Get("key-marker"), true)
+	page.Version, page.Contents = page.Contents, nil
+	for i := range page.Version {
+		page.Version[i].VersionID, page.Version[i].IsLatest = nullVersion, true
+	}
+	var nextVersion string
+	if last != "" {
+		nextVersion = nullVersion
+	}
+	return root{"ListVersionsResult", struct {
+		KeyMarker     string
+		VersionMarker string `xml:"VersionIdMarker"`
+		NextKeyMarker string `xml:",omitempty"`
+		NextVersion   string `xml:"NextVersionIdMarker,omitempty"`
+		objectPage
+	}{c.encoded(c.query.Get("key-marker")), c.query.Get("version-id-marker"), c.encoded(last), nextVersion, page}}, err
+}
+
+func listUploads(c *call) (any, error) {
+	l, err := c.listing(c.query.Get("key-marker"), "max-uploads")
+	if err != nil {
+		return nil, err
+	}
+	var v struct {
+		Bucket, KeyMarker string
+		IDMarker          string `xml:"UploadIdMarker"`
+		NextKeyMarker     string `xml:",omitempty"`
+		NextID            string `xml:"NextUploadIdMarker,omitempty"`
+		pageView
+		MaxUploads     int
+		Upload         []uploadView
+		CommonPrefixes []commonPrefix
+	}
+	v.Bucket, v.KeyMarker, v.MaxUploads = c.Bucket, c.encoded(l.After), l.Max
+	v.IDMarker = c.query.Get("upload-id-marker")
+	var page s3.Page[objects.Upload]
+	if page, err = c.s3.Uploads(c.Context(), c.Caller, c.Bucket, l, v.IDMarker); err != nil {
+		return nil, err
+	}
+	v.pageView, v.CommonPrefixes = viewPage(c, page)
+	v.NextKeyMarker = c.encoded(next(page))
+	for _, u := range page.Items {
+		view := viewUpload(s3.Upload{Upload: u, Bucket: page.Bucket})
+		if view.Key = c.encoded(u.Key); u.Key == next(page) {
+			v.NextID = u.ID
+		}
+		v.Upload = append(v.Upload, view)
+	}
+	return root{"ListMultipartUploadsResult", v}, nil
+}

@@ -22,6 +22,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/command/agent/gctune"
 	"github.com/kilonova-cloud/kilonova/command/agent/membership"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/blob/objectstore"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
 	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
@@ -69,11 +70,12 @@ type agent struct {
 	drivers *driverSet
 	hosts   []localHost // see localHosts
 	http    *httpServer
-	policy  *policyKeeper   // nil on a pure client
-	images  image.Options   // of the Image service; zero on a pure client
-	glance  *glance.Client  // external Image service, or nil if this cluster has the images
-	neutron *neutron.Client // external Network service, or nil if this cluster has the networks
-	cinder  *cinder.Client  // external Block Storage service, or nil if this cluster has the volumes
+	policy  *policyKeeper                     // nil on a pure client
+	images  image.Options                     // of the Image service; zero on a pure client
+	objects atomic.Pointer[objectstore.Store] // set after server, whose Raft may ask for it earlier
+	glance  *glance.Client                    // external Image service, or nil if this cluster has the images
+	neutron *neutron.Client                   // external Network service, or nil if this cluster has the networks
+	cinder  *cinder.Client                    // external Block Storage service, or nil if this cluster has the volumes
 
 	vendorData *guesthttp.VendorData
 
@@ -209,6 +211,7 @@ func (a *agent) start(ctx context.Context) error {
 	}
 	if a.server != nil {
 		a.goRun(func() { a.recoverUploads(ctx) })
+		a.goRun(func() { a.objects.Load().Run(ctx) })
 		a.goRun(func() { a.history.Run(ctx, a.server) })
 		a.goRun(func() { a.images.Imports.Run(ctx, a.server) })
 		a.goRun(func() { a.policy.run(ctx, policyPeriod) })
@@ -335,8 +338,11 @@ func (a *agent) newServer() error {
 	}
 	cfg.ImageSource = a.images.Stores.OpenElsewhere
 	cfg.BackupSink = a.putBackup
-	a.server, err = cluster.NewServer(cfg, a.rpc, a.pool)
-	return err
+	a.keepObjects(&cfg)
+	if a.server, err = cluster.NewServer(cfg, a.rpc, a.pool); err != nil {
+		return err
+	}
+	return a.openObjects(cfg.DataDir)
 }
 
 func (a *agent) startGossip(ctx context.Context) error {

@@ -32,6 +32,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/metadata"
 	"github.com/kilonova-cloud/kilonova/server/native"
 	"github.com/kilonova-cloud/kilonova/server/network"
+	s3api "github.com/kilonova-cloud/kilonova/server/s3/api"
 	"github.com/kilonova-cloud/kilonova/version"
 )
 
@@ -197,6 +198,8 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 	if s := &a.config.Server; s.ServesEC2() || s.ServesS3() {
 		parts.EC2 = ec2.Options{Enabled: s.ServesEC2(), Region: s.AWSRegion,
 			Verifier: aws.NewVerifier(identities.Tokens, nil)}
+		parts.S3 = s3api.Options{Service: a.objectService(), Verifier: parts.EC2.Verifier, Region: s.AWSRegion,
+			Domain: s.S3.Domain}
 	}
 	services := apis.Services(parts)
 	handler, err := httpapi.NewHandler(a.server, services, options)

@@ -34,6 +34,7 @@ import (
 	networkapi "github.com/kilonova-cloud/kilonova/server/network/api"
 	placementapi "github.com/kilonova-cloud/kilonova/server/placement/api"
 	"github.com/kilonova-cloud/kilonova/server/policy"
+	s3api "github.com/kilonova-cloud/kilonova/server/s3/api"
 	volumeapi "github.com/kilonova-cloud/kilonova/server/volume/api"
 )
 
@@ -59,6 +60,8 @@ func pages(t *testing.T) []page {
 		{"volume.md", "Block Storage", volumeapi.Services(nil), nil},
 		{"ec2.md", "EC2 and STS", ec2.Services(ec2.Options{}),
 			func(r *httpapi.Route) string { return ec2.Notes(r.Action) }},
+		{"s3.md", "S3", s3api.Services(s3api.Options{}),
+			func(r *httpapi.Route) string { return s3api.Notes(r.Action) }},
 		{"placement.md", "Placement", placementapi.Services(), nil},
 		{"native.md", "Kilonova's own API", append(native.Services(native.Options{Metrics: http.NotFoundHandler()}),
 			native.BootstrapService(""), native.MembershipService(nil), native.MonitorService(

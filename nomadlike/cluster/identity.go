@@ -93,7 +93,7 @@ func (s *Server) AwaitIdentities(ctx context.Context) error {
 func (s *Server) announce(index uint64) {
 	holders := s.identities.holders()
 	if l := s.established(); l == nil || time.Since(l.began) < identityLeaseTime {
-		for _, p := range s.allPeers() { // any of them may have a lease from the previous leader
+		for _, p := range s.AllPeers() { // any of them may have a lease from the previous leader
 			if p.ID != s.cfg.ID {
 				holders[p.Addr] = time.Now().Add(identityLeaseTime)
 			}

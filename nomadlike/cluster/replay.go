@@ -13,7 +13,7 @@ const replayStall = 10 * time.Second
 // make the replay several times as long. With other servers it returns at once, because they need the port.
 func (s *Server) AwaitReplay(ctx context.Context) {
 	index, moved := s.store.Index(), time.Now()
-	for len(s.allPeers()) == 1 && !s.isEstablished() && time.Since(moved) < replayStall && pause(ctx, 0) {
+	for len(s.AllPeers()) == 1 && !s.isEstablished() && time.Since(moved) < replayStall && pause(ctx, 0) {
 		if now := s.store.Index(); now != index {
 			index, moved = now, time.Now()
 		}

@@ -92,6 +92,8 @@ type Config struct {
 	ImageSink func(ctx context.Context, i *images.Image, format string, sums nomadlike.BlobSums, r io.ReadSeeker) error
 	// BackupSink is that of distribution.Config.
 	BackupSink func(ctx context.Context, sums nomadlike.BlobSums) (stores []string, err error)
+	// ObjectCopies, if set, says whether this server has its share of the objects. It counts as that of the images.
+	ObjectCopies func() structs.ImageCopies
 	// BindPorts connects the ports of an instance to a host in an external Network service, and
 	// returns the interfaces. It is nil if this cluster has the networks.
 	BindPorts func(ctx context.Context, core nomadlike.Core, ins *instances.Instance, host *instances.Host,
@@ -478,7 +480,7 @@ func (s *Server) Cluster() nomadlike.ClusterInfo {
 	if at := s.node.LastContact(); !info.IsLeader && !at.IsZero() {
 		info.LastContactMS = time.Since(at).Milliseconds()
 	}
-	info.Peers = s.allPeers()
+	info.Peers = s.AllPeers()
 	return info
 }
 
@@ -504,7 +506,7 @@ func (s *Server) Peers() ([]consensus.Peer, error) {
 
 // PeerAddrs returns the RPC addresses of all Raft peers. It is empty until this server is in a cluster.
 func (s *Server) PeerAddrs() (addrs []string) {
-	for _, p := range s.allPeers() {
+	for _, p := range s.AllPeers() {
 		addrs = append(addrs, p.Addr)
 	}
 	return addrs

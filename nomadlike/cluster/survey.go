@@ -19,7 +19,7 @@ const surveyInterval = 2 * time.Second
 // Survey asks all Raft peers for their status. Gossip is no source for it, because every agent can
 // influence gossip.
 func (s *Server) Survey(ctx context.Context) []nomadlike.PeerStatus {
-	peers := s.allPeers()
+	peers := s.AllPeers()
 	all := make([]nomadlike.PeerStatus, len(peers))
 	var wg sync.WaitGroup
 	for i, p := range peers {
@@ -68,8 +68,8 @@ func (s *Server) watchPeers(ctx context.Context) {
 	}
 }
 
-// allPeers returns the Raft peers, with and without a vote.
-func (s *Server) allPeers() (all []nomadlike.Peer) {
+// AllPeers returns the Raft peers, with and without a vote.
+func (s *Server) AllPeers() (all []nomadlike.Peer) {
 	leader, _ := s.node.Leader()
 	peers, _ := s.node.Peers() // none after an error
 	for _, p := range peers {
@@ -94,6 +94,11 @@ func (s *Server) identity() *structs.ServerIdentity {
 	id.Addr, id.Name, id.Applied = s.cfg.Advertise, s.cfg.Name, s.store.Index()
 	id.Format, id.RootKey = uint32(fsm.FormatCurrent), s.node.Keys().Root().String()
 	id.UnreachedTerm, id.Images = s.unreachedTerm.Load(), s.blobs.Status()
+	if s.cfg.ObjectCopies != nil && id.Images != structs.ImagesCopying {
+		if objects := s.cfg.ObjectCopies(); objects != structs.ImagesComplete {
+			id.Images = objects
+		}
+	}
 	if check := s.checks.newest.Load(); check != nil {
 		id.Check = *check
 	}
@@ -123,7 +128,7 @@ func (s *Server) startSurveys(ctx context.Context) (func(), error) {
 func (s *Server) ifPeersAre(all []nomadlike.PeerStatus, change func() error) error {
 	s.peersMu.Lock()
 	defer s.peersMu.Unlock()
-	if !slices.EqualFunc(all, s.allPeers(), func(a nomadlike.PeerStatus, b nomadlike.Peer) bool {
+	if !slices.EqualFunc(all, s.AllPeers(), func(a nomadlike.PeerStatus, b nomadlike.Peer) bool {
 		return a.Peer == b
 	}) {
 		return nil

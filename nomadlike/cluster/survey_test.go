@@ -58,7 +58,7 @@ func TestDeadServerIsRemoved(t *testing.T) {
 	c.members = append(c.members, added)
 	added.startWith(o, join)
 	require.Eventually(t, func() bool {
-		peers := added.allPeers()
+		peers := added.AllPeers()
 		return len(peers) == 3 && !slices.ContainsFunc(peers, func(p nomadlike.Peer) bool {
 			return p.ID == dead.id || !p.Voter
 		})

@@ -19,6 +19,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/network"
 	networkapi "github.com/kilonova-cloud/kilonova/server/network/api"
 	placementapi "github.com/kilonova-cloud/kilonova/server/placement/api"
+	s3api "github.com/kilonova-cloud/kilonova/server/s3/api"
 	"github.com/kilonova-cloud/kilonova/server/volume"
 	volumeapi "github.com/kilonova-cloud/kilonova/server/volume/api"
 )
@@ -32,7 +33,8 @@ type Parts struct {
 	Network    *network.Service // nil with an external Neutron
 	Volume     *volume.Service  // nil with an external Cinder
 	Native     native.Options
-	EC2        ec2.Options           // without the services, which are taken from above
+	EC2        ec2.Options // without the services, which are taken from above
+	S3         s3api.Options
 	Log        hclog.InterceptLogger // the log that /v1/agent/monitor streams
 	Membership native.Membership
 }
@@ -66,6 +68,7 @@ func Services(p Parts) []*httpapi.Service {
 	p.EC2.Core, p.EC2.Compute, p.EC2.Image = p.Core, p.Compute, p.Image
 	p.EC2.Network, p.EC2.Volume = p.Network, p.Volume
 	all = append(all, ec2.Services(p.EC2)...)
+	all = append(all, s3api.Services(p.S3)...)
 	all = append(all, placementapi.Services()...)
 	all = append(all, native.Services(p.Native)...)
 	return append(all, native.MonitorService(p.Log), native.MembershipService(p.Membership))

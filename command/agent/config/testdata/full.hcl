@@ -136,7 +136,15 @@ server {
   }
 
   s3 {
-    enabled = false
+    enabled         = false
+    domain          = "s3.example.org"
+    copies          = 2
+    reserve_mib     = 4096
+    verify_interval = "24h"
+    max_objects     = 500000
+    project_buckets = 10
+    project_objects = 20000
+    project_gib     = 50
   }
 
   ui {

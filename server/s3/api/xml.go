@@ -8,6 +8,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/s3"
 )
 
 const (
@@ -17,6 +18,8 @@ const (
 	storageClass = "STANDARD"
 	// maxSettings and maxList are the largest bodies with a configuration, and with a list of keys or parts.
 	maxSettings, maxList = 64 << 10, 4 << 20
+	// maxMarkup bounds the memory for a document of tiny elements. It allows for five elements in each part.
+	maxMarkup = 10*s3.MaxParts + 10
 )
 
 // root is a document: the name of its outer element, and a struct with the inner ones.
@@ -63,6 +66,9 @@ func (c *call) readXML(into any, limit int64) (bool, error) {
 	var text bytes.Buffer
 	if _, err := body.Copy(&text); err != nil || text.Len() == 0 {
 		return false, err
+	}
+	if bytes.Count(text.Bytes(), []byte("<")) > maxMarkup {
+		return true, malformedXML("The document has too many elements.")
 	}
 	switch err := xml.Unmarshal(text.Bytes(), into).(type) { //nolint:errorlint // the decoder wraps none
 	case nil:

@@ -141,7 +141,7 @@ func (r *fileReader) next(offset, end int64) ([]byte, error) {
 	data := r.buf[:min(chunkSize, blocks(end)*blockSize-start, r.size-start)]
 	if err := r.readBlocks(data, start); err != nil {
 		r.store.cfg.Logger.Error("object data is damaged", "file", r.f.Name(), "offset", start, "error", err)
-		r.store.mark(r.store.damaged, r.id)
+		r.store.noteLack(r.id, true)
 		return nil, errDamaged
 	}
 	return data[offset-start : min(int64(len(data)), end-start)], nil

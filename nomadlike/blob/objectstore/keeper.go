@@ -81,13 +81,12 @@ func (k *keeper) pass(ctx context.Context) error {
 	if len(voters) == 0 || k.idle(k.cluster.Stale(), voters) {
 		return nil
 	}
-	// Files are noted before the state is read, so that it has the session of each.
-	damaged := map[objects.BlobID]bool{}
 	if k.era != objects.Era(k.cluster.Stale()) || !slices.Equal(k.members, voters) {
 		if err := k.start(ctx, voters); err != nil {
 			return err
 		}
 	}
+	// Files are noted before the state is read, so that it has the session of each.
 	k.mu.Lock()
 	maps.Copy(k.unrecorded, k.arrived)
 	clear(k.arrived)
@@ -97,7 +96,7 @@ func (k *keeper) pass(ctx context.Context) error {
 		return err
 	}
 	k.mu.Lock()
-	maps.Copy(damaged, k.damaged)
+	damaged := maps.Clone(k.damaged)
 	clear(k.damaged)
 	k.mu.Unlock()
 	k.follow(r, damaged)
@@ -108,7 +107,7 @@ func (k *keeper) pass(ctx context.Context) error {
 
 // start forgets what the keeper knows, and notes all files.
 func (k *keeper) start(ctx context.Context, voters []nomadlike.Peer) error {
-	k.status.Store(structs.ImagesCopying)
+	k.progress.Store(nil)
 	r, err := k.cluster.Read(ctx)
 	if err != nil {
 		return err
@@ -160,9 +159,9 @@ func (k *keeper) follow(r state.Reader, damaged map[objects.BlobID]bool) {
 			k.missing[b.ID] = &lack{size: b.Size, status: structs.ImagesCopying}
 		}
 	}
-	for id := range damaged {
+	for id, isDamaged := range damaged {
 		if b := objects.GetBlob(r, id); b != nil && k.missing[id] == nil && k.keeps(id, k.members) {
-			k.missing[id] = &lack{size: b.Size, damaged: true, status: structs.ImagesCopying}
+			k.missing[id] = &lack{size: b.Size, damaged: isDamaged, status: structs.ImagesCopying}
 		}
 	}
 }
@@ -238,7 +237,7 @@ func (k *keeper) repair(ctx context.Context) {
 		copies errgroup.Group
 		mu     sync.Mutex
 		done   []objects.BlobID
-		failed = map[string]int{}
+		failed = map[structs.ImageCopies]int{}
 	)
 	copies.SetLimit(parallelCopies)
 	end := k.after(passLimit)
@@ -255,14 +254,14 @@ func (k *keeper) repair(ctx context.Context) {
 			if err == nil {
 				done = append(done, id)
 			} else {
-				failed[string(l.status)]++
+				failed[l.status]++
 			}
 			return err
 		})
 	}
 	if err := copies.Wait(); err != nil && ctx.Err() == nil {
-		k.cfg.Logger.Warn("cannot copy object data, retrying", "lost", failed[string(structs.ImagesComplete)],
-			"unreachable", failed[string(structs.ImagesWaiting)], "failed", failed[string(structs.ImagesCopying)],
+		k.cfg.Logger.Warn("cannot copy object data, retrying", "lost", failed[structs.ImagesComplete],
+			"unreachable", failed[structs.ImagesWaiting], "failed", failed[structs.ImagesCopying],
 			"error", err)
 	}
 	for _, id := range done {
@@ -274,7 +273,7 @@ func (k *keeper) repair(ctx context.Context) {
 			status = l.status
 		}
 	}
-	k.status.Store(status)
+	k.progress.Store(&progress{k.members, status})
 }
 
 // copyBlob tries each server. If none has the blob, its status is complete, because waiting would not help.

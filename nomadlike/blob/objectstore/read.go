@@ -80,7 +80,7 @@ func (r *Reader) fill() (err error) {
 		if r.failure == nil {
 			r.untried, r.failure = r.store.others(r.store.cfg.Peers()), errLost
 			if errors.Is(err, fs.ErrNotExist) {
-				r.store.mark(r.store.damaged, p.Blob)
+				r.store.noteLack(p.Blob, false)
 			}
 		}
 		if !absent(err) {

@@ -158,7 +158,7 @@ func (s *Store) fetch(ctx context.Context, req *storeRequest, replace bool) erro
 	err = s.receive(ctx, req, w)
 	if w.close(); err == nil {
 		err = diskError(s.move(staged, s.path(req.ID)))
-		s.mark(s.arrived, req.ID)
+		s.noteArrival(req.ID)
 	}
 	if err != nil {
 		_ = os.Remove(staged) // or the next start does

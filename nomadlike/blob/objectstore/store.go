@@ -66,16 +66,16 @@ type Store struct {
 	ctx     context.Context // of copies that outlast their upload; ends with Run
 	cancel  context.CancelFunc
 
-	folders  sync.Map     // paths of those that exist durably
-	promised atomic.Int64 // bytes that open files have yet to write
-	status   atomic.Value // structs.ImageCopies
+	folders  sync.Map                 // paths of those that exist durably
+	promised atomic.Int64             // bytes that open files have yet to write
+	progress atomic.Pointer[progress] // nil until the first repair
 
 	sessionMu sync.Mutex // also held while a session is opened
 	session   *session
 
 	mu       sync.Mutex
 	arrived  map[objects.BlobID]bool          // files whose record has not been seen
-	damaged  map[objects.BlobID]bool          // files to copy again
+	damaged  map[objects.BlobID]bool          // files to copy again; false if one was only missing
 	pins     map[objects.BlobID]int           // readers
 	fetching map[objects.BlobID]chan struct{} // closed at the end of the copy
 
@@ -92,7 +92,6 @@ func New(cfg Config, cluster Cluster) (*Store, error) {
 	s := &Store{cfg: cfg, cluster: cluster, arrived: map[objects.BlobID]bool{}, damaged: map[objects.BlobID]bool{},
 		pins: map[objects.BlobID]int{}, fetching: map[objects.BlobID]chan struct{}{}}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.status.Store(structs.ImagesCopying)
 	return s, os.RemoveAll(filepath.Join(cfg.Dir, "staging"))
 }
 
@@ -130,12 +129,21 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
+// progress is the result of the last repair among these voters.
+type progress struct {
+	voters []nomadlike.Peer
+	status structs.ImageCopies
+}
+
 // Status reports whether this server had its share of the blobs when it last looked.
 func (s *Store) Status() structs.ImageCopies {
 	if objects.BlobCount(s.cluster.Stale()) == 0 {
 		return structs.ImagesComplete
 	}
-	return s.status.Load().(structs.ImageCopies)
+	if p := s.progress.Load(); p != nil && slices.Equal(p.voters, s.voters()) {
+		return p.status
+	}
+	return structs.ImagesCopying
 }
 
 // path returns the file of a valid id. 256 consecutive blobs share a folder.
@@ -191,10 +199,18 @@ func (s *Store) move(from, to string) error {
 	return blob.SyncFolder(filepath.Dir(to))
 }
 
-func (s *Store) mark(set map[objects.BlobID]bool, id objects.BlobID) {
+// noteArrival tells the keeper of a new file.
+func (s *Store) noteArrival(id objects.BlobID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	set[id] = true
+	s.arrived[id] = true
+}
+
+// noteLack tells the keeper of a file that is missing or damaged.
+func (s *Store) noteLack(id objects.BlobID, damaged bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.damaged[id] = s.damaged[id] || damaged
 }
 
 var errFull = objects.Refuse(structs.KindNoCapacity, "InsufficientStorage",

@@ -36,7 +36,7 @@ func (s *Store) verifyIfDue(ctx context.Context) error {
 	for _, p := range all {
 		f, err := s.openFile(p.Blob, p.Size)
 		if errors.Is(err, fs.ErrNotExist) {
-			s.mark(s.damaged, p.Blob)
+			s.noteLack(p.Blob, false)
 			continue
 		} else if err != nil {
 			return err

@@ -116,7 +116,7 @@ func (s *Store) Create(ctx context.Context, size int64) (*Writer, error) {
 func (w *Writer) Close() {
 	w.close()
 	if w.spread || os.Remove(w.f.Name()) != nil {
-		w.store.mark(w.store.arrived, w.id)
+		w.store.noteArrival(w.id)
 	}
 	w.store.release(w.session, w.number)
 }

@@ -344,7 +344,9 @@ func (p *Port) appendSources(list []netip.Prefix) []netip.Prefix {
 		list = append(list, netip.PrefixFrom(ip.Address, ip.Address.BitLen()))
 	}
 	for _, pair := range p.AddressPairs {
-		list = append(list, pair.Prefix.Masked())
+		if !pair.NotMember {
+			list = append(list, pair.Prefix.Masked())
+		}
 	}
 	return list
 }

@@ -42,6 +42,8 @@ type FixedIP struct {
 type AddressPair struct {
 	Prefix netip.Prefix `codec:"p"`
 	MAC    string       `codec:"m,omitempty"` // "" is the port's own
+	// NotMember keeps the prefix out of the port's groups, where rules that name one would admit all of it.
+	NotMember bool `codec:"nm,omitempty" since:"12"`
 }
 
 // DHCPOption is an option that the DHCP service sends to one port.

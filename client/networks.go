@@ -120,7 +120,7 @@ func (h *Host) watchViews(ctx context.Context, addr string, epoch uint64,
 	}
 	defer st.Close()
 	session := networks.HostSession{HostID: h.cfg.ID, Epoch: epoch}
-	if err := st.Send(&networks.WatchRequest{HostSession: session, Edits: true}); err != nil {
+	if err := st.Send(&networks.WatchRequest{HostSession: session, Edits: true, Egress: true}); err != nil {
 		return err
 	}
 	for view := (&networks.HostView{}); ; { // a new stream begins with everything

@@ -28,7 +28,7 @@ func (h *Host) watchSimulatedNetworks(ctx context.Context, addr string, epoch ui
 	checker := h.newChecker(epoch, h.fakeCheck)
 	defer checker.Close()
 	session, simulated := networks.HostSession{HostID: h.cfg.ID, Epoch: epoch}, h.cfg.Simulated
-	err = st.Send(&networks.WatchRequest{HostSession: session, Edits: true, OnlyChecked: simulated == nil,
+	err = st.Send(&networks.WatchRequest{HostSession: session, Edits: true, Egress: true, OnlyChecked: simulated == nil,
 		NoPeers: simulated == nil || !simulated.Peers})
 	for err == nil {
 		var own ownPorts

@@ -15,11 +15,13 @@ func (t *transaction) guardRouter(n *nat, floating *nftables.Set) {
 	t.hook(floating.Table, "arrivals", nftables.ChainHookForward, 0, n.arrivalRules()...)
 	t.hook(floating.Table, "departures", nftables.ChainHookPostrouting, afterTranslation,
 		n.departureRules(floating)...)
+	t.restrict(floating.Table, &n.egress)
 	if !hasIPv6() {
 		return
 	}
 	table := &nftables.Table{Name: tableName, Family: nftables.TableFamilyIPv6}
 	t.replaceTable(table)
+	t.restrict(table, &n.egress)
 	t.hook(table, "arrivals", nftables.ChainHookForward, 0, slices.Concat(dropSources(gatewayPrefix, 8, n.inside6),
 		dropSources(floatingPrefix, 8, []netip.Prefix{everyIPv6}))...) // floating IPs are IPv4 only
 	t.hook(table, "departures", nftables.ChainHookPostrouting, afterTranslation,
@@ -62,9 +64,7 @@ func (n *nat) arrivalRules() [][]expr.Any {
 func (n *nat) departureRules(floating *nftables.Set) [][]expr.Any {
 	pass, refuse := then(expr.VerdictAccept), then(expr.VerdictDrop)
 	dhcp := match{protocol: protoUDP, sourcePort: 67, ports: &portRange{68, 68}}
-	fromFloating := []expr.Any{load(expr.PayloadBaseNetworkHeader, 12, 4),
-		&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: floating.Name}}
-	rules := [][]expr.Any{slices.Concat(dhcp.transportExpressions(), refuse), slices.Concat(fromFloating, pass)}
+	rules := [][]expr.Any{slices.Concat(dhcp.transportExpressions(), refuse), slices.Concat(isKey(12, floating), pass)}
 	for _, own := range n.gateway {
 		if own.Addr().Is4() {
 			rules = append(rules, slices.Concat(equal(expr.PayloadBaseNetworkHeader, 12, own.Addr().AsSlice()), pass))

@@ -33,9 +33,15 @@ func cutTranslations(ns netns.NsHandle, n *nat) error {
 	if err != nil {
 		return fmt.Errorf("read connections: %w", err)
 	}
+	translated := n.egress.translated()
 	for i := range flows {
 		f := &flows[i]
-		if n.agrees(f, floatingOf[f.TupleOrig.IP.SourceAddress]) {
+		from := f.TupleOrig.IP.SourceAddress
+		floating := floatingOf[from]
+		if i := slices.IndexFunc(translated, func(s egressSubnet) bool { return s.Subnet.Contains(from) }); i >= 0 {
+			floating = translated[i].Address
+		}
+		if n.agrees(f, floating) {
 			continue
 		}
 		err := c.Delete(conntrack.Flow{TupleOrig: f.TupleOrig, TupleReply: f.TupleReply})
@@ -47,7 +53,7 @@ func cutTranslations(ns netns.NsHandle, n *nat) error {
 }
 
 // agrees reports whether a connection is translated as a new one would be. floating is the floating
-// IP of its source, if that has one.
+// IP of its source or of the source's subnet, if there is one.
 func (n *nat) agrees(f *conntrack.Flow, floating netip.Addr) bool {
 	from, to := f.TupleOrig.IP.SourceAddress, f.TupleOrig.IP.DestinationAddress
 	seenFrom, sentTo := f.TupleReply.IP.DestinationAddress, f.TupleReply.IP.SourceAddress
@@ -83,7 +89,7 @@ type loadedNAT struct {
 func (d *dataplane) changeNAT(in *space, name string, n *nat) (err error) {
 	old, known := d.translations[name]
 	delete(d.translations, name)
-	if len(n.floating) == 0 && len(n.gateway) == 0 {
+	if len(n.floating) == 0 && len(n.gateway) == 0 && len(n.egress.subnets) == 0 {
 		return deleteTables(in.ns, tableName)
 	}
 	now := generation(in.ns)
@@ -153,9 +159,9 @@ func (n *nat) addTables(c *nftables.Conn) error {
 }
 
 // sourceRules returns the translations of source addresses: to the floating IP of the sender if it
-// has one, otherwise to the external address of the router. They concern packets that leave by the
-// external network, and those that reach a floating IP from inside: the receiver must answer by the
-// router.
+// has one, or to that of its subnet, otherwise to the external address of the router. They concern packets
+// that leave by the external network, and those that reach a floating IP from inside: the receiver must
+// answer by the router.
 func (n *nat) sourceRules(floating string) [][]expr.Any {
 	out := func(prefix string) []expr.Any { return deviceBegins(expr.MetaKeyOIFNAME, prefix) }
 	hairpin := func(p netip.Prefix) []expr.Any {
@@ -167,19 +173,29 @@ func (n *nat) sourceRules(floating string) [][]expr.Any {
 	for _, p := range n.inside {
 		rules = append(rules, slices.Concat(hairpin(p), toFloating))
 	}
+	for _, s := range n.egress.translated() {
+		rules = append(rules, slices.Concat(hairpin(s.Subnet), toSource(s.Address)),
+			slices.Concat(out(floatingPrefix), within(expr.PayloadBaseNetworkHeader, 12, s.Subnet),
+				toSource(s.Address)))
+	}
 	if !n.external.IsValid() {
 		for _, p := range n.inside { // the floating IP leads to an instance on this host
 			rules = append(rules, append(hairpin(p), &expr.Masq{}))
 		}
 		return rules
 	}
-	toExternal := []expr.Any{&expr.Immediate{Register: 1, Data: n.external.AsSlice()},
-		&expr.NAT{Type: expr.NATTypeSourceNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: 1}}
+	toExternal := toSource(n.external)
 	rules = append(rules, slices.Concat(out(gatewayPrefix), toExternal))
 	for _, p := range n.inside {
 		rules = append(rules, slices.Concat(hairpin(p), toExternal))
 	}
 	return rules
+}
+
+// toSource replaces the source address.
+func toSource(a netip.Addr) []expr.Any {
+	return []expr.Any{&expr.Immediate{Register: 1, Data: a.AsSlice()},
+		&expr.NAT{Type: expr.NATTypeSourceNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: 1}}
 }
 
 // translate replaces the address at an offset of the IP header by the one that a map has for it.

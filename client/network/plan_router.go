@@ -20,6 +20,7 @@ const (
 	metadataPriority = 50
 	mainPriority     = 100
 	floatingPriority = 200
+	natPriority      = 250
 	externalPriority = 300
 )
 
@@ -34,6 +35,7 @@ type nat struct {
 	inside   []netip.Prefix // IPv4 subnets of the router
 	inside6  []netip.Prefix
 	gateway  []netip.Prefix // addresses of the gateway, if it is on this host
+	egress   egress
 }
 
 // transitNextHop stands for the gateway host in the routes of the other hosts. Nothing has the
@@ -82,6 +84,7 @@ func (b *planner) addRouter(r *networks.HostRouter) {
 		b.addFloatingIPs(&space, r)
 	}
 	b.addExtraRoutes(&space, r)
+	b.addEgress(&space, r)
 	b.spaces = append(b.spaces, space)
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -23,7 +24,7 @@ func (s *Server) gatewaysCommitted(_ uint64, changes []state.Change) {
 		case *networks.Agent, *networks.Router:
 		case *instances.Host:
 			if before, known := c.Before.(*instances.Host); known && before.Status == after.Status &&
-				slices.Equal(before.FailedChecks, after.FailedChecks) {
+				before.Format == after.Format && slices.Equal(before.FailedChecks, after.FailedChecks) {
 				continue
 			}
 		default:
@@ -63,7 +64,7 @@ func gatewayMoves(r state.Reader) (moves []networks.RouterGatewayHostRequest) {
 		load[v.GatewayHostID]++
 		h, needed := instances.GetHost(r, v.GatewayHostID), routerNetworks(r, v)
 		if h == nil || h.Status == instances.HostDown || !canRoute(networks.GetAgent(r, h.ID), needed) ||
-			scheduler.BlockingNetworks(h, needed) != nil {
+			!suits(h, v, needed) {
 			misplaced = append(misplaced, v)
 		}
 	}
@@ -77,7 +78,7 @@ func gatewayMoves(r state.Reader) (moves []networks.RouterGatewayHostRequest) {
 		best, needed := structs.HostID(""), routerNetworks(r, v)
 		for _, a := range candidates() {
 			if canRoute(a, needed) && (best == "" || load[a.HostID] < load[best]) &&
-				scheduler.BlockingNetworks(instances.GetHost(r, a.HostID), needed) == nil {
+				suits(instances.GetHost(r, a.HostID), v, needed) {
 				best = a.HostID
 			}
 		}
@@ -98,6 +99,11 @@ func routerNetworks(r state.Reader, v *networks.Router) []*networks.Network {
 		all = append(all, networks.GetNetwork(r, p.NetworkID))
 	}
 	return all
+}
+
+// suits reports whether no failed check keeps a host from the networks of a router, and it enforces its Egress.
+func suits(h *instances.Host, v *networks.Router, all []*networks.Network) bool {
+	return scheduler.BlockingNetworks(h, all) == nil && (len(v.Egress) == 0 || h.Format >= fsm.FormatAWS)
 }
 
 // canRoute reports whether an agent, which may be nil, is enabled, has routers and carries all the networks.

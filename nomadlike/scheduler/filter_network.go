@@ -5,6 +5,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -17,7 +18,7 @@ func (networkFilter) name() string { return "NetworkFilter" }
 
 // applies skips the search for agents in the common case: all hosts can carry tunnels.
 func (networkFilter) applies(q *query) bool {
-	if q.Services != "" {
+	if q.Services != "" || q.Egress {
 		return true
 	}
 	return len(q.Networks) > 0 && (!q.scheduler.cache.agents.alike || len(q.scheduler.cache.disconnected) > 0 ||
@@ -31,7 +32,7 @@ func (networkFilter) pass(q *query, h *candidate) bool {
 			return false
 		}
 	}
-	if q.Services != "" && a.OnlySwitches() {
+	if q.Services != "" && a.OnlySwitches() || q.Egress && h.host.Format < fsm.FormatAWS {
 		return false
 	}
 	return len(q.Networks) == 0 || BlockingNetworks(h.host, q.Networks) == nil
@@ -88,6 +89,9 @@ func (networkFilter) why(q *query, h *candidate) string {
 		if why := a.Refuses(n); why != "" {
 			return why
 		}
+	}
+	if q.Egress && h.host.Format < fsm.FormatAWS {
+		return "the host's agent is too old for the route tables and DHCP options of a VPC"
 	}
 	return NotServed + q.Services
 }

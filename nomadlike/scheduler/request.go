@@ -36,6 +36,7 @@ type Request struct {
 	Move         *Move            // for an instance that already has a host; otherwise nil
 	Networks     []*networks.Network
 	Services     string   // what the instance would miss on a host with networks.Agent.OnlySwitches, or ""
+	Egress       bool     // one of the networks has networks.NeedsEgress
 	Stores       []string // of the instance's volumes; "" is any store
 	// Hardware is nil if any place inside a host will do. With HardwareError no host will.
 	Hardware      *hardware.Request
@@ -90,6 +91,8 @@ func RequestOf(r state.Reader, e *instances.Evaluation) (Request, bool) {
 		req.Shun = req.Slot.Avoid
 	}
 	req.Services = servicesOf(r, &req)
+	req.Egress = slices.ContainsFunc(req.Networks,
+		func(n *networks.Network) bool { return networks.NeedsEgress(r, n.ID) })
 	return req, true
 }
 

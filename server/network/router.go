@@ -13,9 +13,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
-// maxRoutes limits the extra routes of a router, as in Neutron.
-const maxRoutes = 30
-
 func (s *Service) routerKind() kind[structs.RouterID, networks.Router, networks.RouterSpec] {
 	return kind[structs.RouterID, networks.Router, networks.RouterSpec]{
 		name: "router", quota: networks.QuotaRouter,
@@ -52,9 +49,9 @@ func (s *Service) checkRouter(rd state.Reader, caller policy.Caller, old *networ
 	if p := networks.GatewayPort(rd, v.ID); old != nil && p != nil && namesTheSame(spec.External, p.FixedIPs) {
 		spec.SetExternal = false
 	}
-	if len(v.Routes) > maxRoutes {
+	if len(v.Routes) > networks.MaxRoutes {
 		return invalid("RoutesExhausted", "Unable to complete operation for %s. The number of routes exceeds the "+
-			"maximum %d.", v.ID, maxRoutes)
+			"maximum %d.", v.ID, networks.MaxRoutes)
 	}
 	return checkZones(rd, v.ZoneHints)
 }

@@ -140,8 +140,8 @@ func (n *network) serverIPv4(s *networks.Subnet) netip.Addr {
 	return metadataIPv4
 }
 
-// addOptionsIPv4 adds the options that a client asks for, and those of the port. The MTU is not
-// optional.
+// addOptionsIPv4 adds the options that a client asks for, and those of the subnet and the port.
+// The MTU is not optional.
 func (n *network) addOptionsIPv4(reply, request *dhcpv4.DHCPv4, p *networks.HostPort, lease netip.Addr,
 	s *networks.Subnet) {
 	add := func(o dhcpv4.Option) {
@@ -165,7 +165,7 @@ func (n *network) addOptionsIPv4(reply, request *dhcpv4.DHCPv4, p *networks.Host
 	}
 	add(dhcpv4.OptDomainName(n.domain))
 	add(dhcpv4.OptHostName(hostname(p.Hostname, lease)))
-	for _, o := range p.DHCPOptions {
+	for _, o := range slices.Concat(s.DHCPOptions, p.DHCPOptions) {
 		if o.IPVersion != 6 {
 			addPortOptionIPv4(reply, o)
 		}

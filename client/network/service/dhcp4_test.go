@@ -244,3 +244,15 @@ func TestDHCPv4Frames(t *testing.T) {
 		require.Empty(t, newSample(t, nil).answer(f.bytes()), "for another server")
 	}
 }
+
+func TestDHCPv4SubnetOptions(t *testing.T) {
+	t.Parallel()
+	n := newSample(t, func(n *networks.HostNetwork) {
+		n.Subnets[0].DHCPOptions = []networks.DHCPOption{{Name: "domain-name", Value: "corp.example", IPVersion: 4},
+			{Name: "ntp-server", Value: "10.0.0.68", IPVersion: 4}}
+		n.Ports[0].DHCPOptions = []networks.DHCPOption{{Name: "ntp-server", Value: "10.0.0.69", IPVersion: 4}}
+	})
+	reply := ask(t, n, webMAC, dhcpv4.MessageTypeDiscover)
+	require.Equal(t, "corp.example", reply.DomainName())
+	require.Equal(t, []net.IP{{10, 0, 0, 69}}, reply.NTPServers(), "the port's option counts")
+}

@@ -110,6 +110,7 @@ type HostRouter struct {
 	Routes      []Route           `codec:"rt,omitempty"`
 	External    *RouterExternal   `codec:"ext,omitempty"` // nil without a gateway
 	FloatingIPs []HostFloatingIP  `codec:"fip,omitempty"`
+	Egress      []HostEgress      `codec:"eg,omitempty"`
 }
 
 // RouterInterface connects a router to a network.
@@ -183,6 +184,7 @@ type viewBuilder struct {
 	networks map[structs.NetworkID]*HostNetwork
 	routers  map[structs.RouterID]*Router
 	groups   map[structs.SecurityGroupID]*HostGroup
+	noEgress bool // the host would ignore HostRouter.Egress
 }
 
 // boundTo reports whether the port has a binding to the host that works.
@@ -395,6 +397,10 @@ func (b *viewBuilder) router(v *Router) HostRouter {
 	if gateway == nil {
 		return h
 	}
+	if h.Egress = hostEgress(b.r, v); len(h.Egress) > 0 && b.noEgress {
+		h.Egress = nil
+		return h // without its gateway, rather than with open subnets
+	}
 	h.External = &RouterExternal{NetworkID: v.ExternalID, PortID: gateway.ID, MAC: gateway.MAC,
 		Addresses: b.prefixes(gateway), SNAT: !v.NoSNAT, Here: v.GatewayHostID == b.host,
 		Reachable: b.reachable(v.ExternalID)}
@@ -410,7 +416,7 @@ func (b *viewBuilder) router(v *Router) HostRouter {
 	}
 	for f := range routerFloatingIPs(b.r, v.ID) {
 		host, generation := floatingHost(b.r, v, f)
-		if p := GetPort(b.r, floatingPortID(f.ID)); host == b.host && p != nil {
+		if p := GetPort(b.r, floatingPortID(f.ID)); host == b.host && p != nil && floats(h.Egress, f.FixedIP) {
 			h.FloatingIPs = append(h.FloatingIPs, HostFloatingIP{f.ID, f.Address, p.MAC, f.FixedIP, generation})
 		}
 	}

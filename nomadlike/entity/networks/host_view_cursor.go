@@ -374,7 +374,7 @@ func (v *ViewCursor) needRouter(r state.Reader, id structs.RouterID) {
 	if s.needed = true; !s.current {
 		s.now, s.networks, s.current = nil, nil, true
 		if router := GetRouter(r, id); router != nil {
-			b := viewBuilder{r: r, host: v.request.HostID}
+			b := viewBuilder{r: r, host: v.request.HostID, noEgress: !v.request.Egress}
 			s.now, s.networks = new(b.router(router)), b.routerNetworks(router)
 		}
 	}

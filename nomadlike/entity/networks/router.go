@@ -11,6 +11,9 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
+// MaxRoutes limits the extra routes of a router, as in Neutron.
+const MaxRoutes = 30
+
 // Router forwards packets between subnets, and to an external network.
 type Router struct {
 	structs.Meta
@@ -28,6 +31,8 @@ type Router struct {
 	GatewayGeneration uint64         `codec:"gwg,omitempty"`
 	// Gateways counts the gateway ports that the router has had.
 	Gateways int `codec:"gws,omitempty"`
+	// Egress is empty if all subnets have EgressOpen. EC2's route tables set it.
+	Egress []Egress `codec:"egress,omitempty" since:"12"`
 }
 
 // RouterSpec is a router to be created or changed.

@@ -19,6 +19,8 @@ type ReportPortsRequest struct {
 type WatchRequest struct {
 	HostSession
 	Edits bool `codec:"ed,omitempty"` // the client knows NetworkEdit and GroupEdit
+	// Egress says that the client enforces HostRouter.Egress. Otherwise such routers have no gateway in its view.
+	Egress bool `codec:"eg,omitempty"`
 	// NoPeers leaves out the ports of other hosts and the members of groups. It is for simulated hosts.
 	NoPeers bool `codec:"np,omitempty"`
 	// OnlyChecked leaves out the host's own ports that have no checks. It is for hosts of the fake driver.

@@ -44,6 +44,8 @@ type Subnet struct {
 	NoDHCP      bool         `codec:"nodhcp,omitempty"`
 	RAMode      IPv6Mode     `codec:"ra,omitempty"`
 	AddressMode IPv6Mode     `codec:"mode,omitempty"`
+	// DHCPOptions are for IPv4. Those of a port replace them.
+	DHCPOptions []DHCPOption `codec:"dhcp,omitempty" since:"12"`
 }
 
 // IPVersion returns 4 or 6.

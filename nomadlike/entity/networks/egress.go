@@ -1,0 +1,132 @@
+package networks
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// EgressMode says which packets pass between a subnet and the external network of its router.
+type EgressMode string
+
+// Egress modes. Floating IPs work only with EgressOpen and EgressFloating.
+const (
+	EgressOpen     EgressMode = ""         // all, translated as the router does it
+	EgressNone     EgressMode = "none"     // none
+	EgressFloating EgressMode = "floating" // those of addresses with a floating IP
+	EgressNAT      EgressMode = "nat"      // those of connections from inside, with one floating IP as their source
+)
+
+// Egress restricts an IPv4 subnet of a router, and the IPv6 subnets of its network.
+type Egress struct {
+	SubnetID structs.SubnetID `codec:"s,omitempty"` // "" for the subnets without an Egress of their own
+	Mode     EgressMode       `codec:"m,omitempty"`
+	// NATPort has the floating IP of EgressNAT. While it has none that works, the mode is EgressNone.
+	NATPort structs.PortID `codec:"nat,omitempty"`
+	NoIPv6  bool           `codec:"no6,omitempty"` // IPv6 has EgressNone instead of EgressOpen
+}
+
+// HostEgress is the mode of a subnet, unless that is EgressOpen.
+type HostEgress struct {
+	Subnet  netip.Prefix `codec:"s"`
+	Mode    EgressMode   `codec:"m"`
+	Address netip.Addr   `codec:"a,omitempty"` // of EgressNAT: a floating IP on the gateway host
+}
+
+// egressOf returns the restriction of one of the router's subnets.
+func (v *Router) egressOf(r state.Reader, s *Subnet) Egress {
+	i := slices.IndexFunc(v.Egress, func(e Egress) bool {
+		if s.IPVersion() == 4 {
+			return e.SubnetID == s.ID
+		}
+		other := GetSubnet(r, e.SubnetID)
+		return other != nil && other.NetworkID == s.NetworkID
+	})
+	if i < 0 {
+		i = slices.IndexFunc(v.Egress, func(e Egress) bool { return e.SubnetID == "" })
+	}
+	switch {
+	case i < 0 || s.IPVersion() == 6 && !v.Egress[i].NoIPv6:
+		return Egress{}
+	case s.IPVersion() == 6:
+		return Egress{Mode: EgressNone}
+	}
+	return v.Egress[i]
+}
+
+// hostEgress returns the restricted subnets of a router.
+func hostEgress(r state.Reader, v *Router) (all []HostEgress) {
+	if len(v.Egress) == 0 {
+		return nil
+	}
+	var natPorts []structs.PortID
+	for _, s := range interfaceSubnets(r, v.ID) {
+		if e := v.egressOf(r, s); e.Mode != EgressOpen {
+			all, natPorts = append(all, HostEgress{Subnet: s.CIDR, Mode: e.Mode}), append(natPorts, e.NATPort)
+		}
+	}
+	for i := range all {
+		e := &all[i]
+		if e.Mode != EgressNAT {
+			continue
+		}
+		for f := range PortFloatingIPs(r, natPorts[i]) {
+			if f.RouterID == v.ID && floats(all, f.FixedIP) {
+				e.Address = f.Address
+			}
+		}
+		if !e.Address.IsValid() {
+			e.Mode = EgressNone
+		}
+	}
+	return all
+}
+
+// floats reports whether a floating IP that leads to an address works.
+func floats(egress []HostEgress, a netip.Addr) bool {
+	return !slices.ContainsFunc(egress, func(e HostEgress) bool {
+		return e.Subnet.Contains(a) &&
+			e.Mode != EgressFloating
+	})
+}
+
+// NeedsEgress reports whether a network has settings that hosts before fsm.FormatAWS would ignore: a router with
+// Egress, or a subnet with DHCPOptions.
+func NeedsEgress(r state.Reader, id structs.NetworkID) bool {
+	for p := range portTable.Scan(r, "router", string(id), OwnerRouterInterface) {
+		if v := routerOf(r, p); v != nil && len(v.Egress) > 0 {
+			return true
+		}
+	}
+	for s := range NetworkSubnets(r, id) {
+		if len(s.DHCPOptions) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// SetRouting replaces the restrictions and the extra routes of a router, as a part of a command. It writes
+// nothing if they are the same.
+func SetRouting(tx *state.Txn, old *Router, egress []Egress, routes []Route, now structs.Time) error {
+	if slices.Equal(old.Egress, egress) && slices.Equal(old.Routes, routes) {
+		return nil
+	}
+	v := *old
+	v.Egress, v.Routes = egress, routes
+	if err := checkRoutes(tx, &v); err != nil {
+		return err
+	}
+	touchRouter(tx, &v, now)
+	return nil
+}
+
+// SetDHCP replaces what DHCP tells the instances of a subnet, as a part of a command.
+func SetDHCP(tx *state.Txn, old *Subnet, nameServers []netip.Addr, options []DHCPOption, now structs.Time) {
+	s := *old
+	s.NameServers, s.DHCPOptions = nameServers, options
+	s.changed(now)
+	subnetTable.Put(tx, &s)
+}

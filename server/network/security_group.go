@@ -1,6 +1,7 @@
 package network
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"slices"
@@ -100,6 +101,25 @@ func (s *Service) securityGroupRuleKind() kind[structs.SecurityGroupRuleID, netw
 			return err
 		},
 	}
+}
+
+// ReplaceRules gives rules other conditions and descriptions, for a caller who may delete and create them.
+func (s *Service) ReplaceRules(ctx context.Context, caller policy.Caller, list []networks.SecurityGroupRule) error {
+	c, checked := s.SecurityGroupRules, make([]networks.SecurityGroupRule, len(list))
+	for i, r := range list {
+		rd, old, err := c.Find(ctx, caller, r.ID)
+		if err != nil {
+			return err
+		}
+		item := Creation[networks.SecurityGroupRule]{Spec: r}
+		if err := cmp.Or(c.authorize(rd, caller, "delete", old, nil), c.allowCreate(rd, caller, &item)); err != nil {
+			return err
+		}
+		checked[i] = item.Spec
+	}
+	_, err := networks.SecurityGroupRuleReplace.Propose(ctx, s.core, &networks.SecurityGroupRuleCreateRequest{
+		Rules: checked, Now: now()})
+	return err
 }
 
 // groupRuleObject is a rule of a security group as policy rules see it.

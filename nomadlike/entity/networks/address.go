@@ -1,6 +1,7 @@
 package networks
 
 import (
+	"encoding/binary"
 	"iter"
 	"net"
 	"net/netip"
@@ -77,6 +78,14 @@ func rangeFrom(r state.Reader, s structs.SubnetID, a netip.Addr) *freeRange {
 // freeRanges iterates over the free ranges of a subnet in the order of their addresses.
 func freeRanges(r state.Reader, s structs.SubnetID) iter.Seq[*freeRange] {
 	return freeRangeTable.Scan(r, "id", string(s))
+}
+
+// FreeIPv4 returns the number of addresses that the pools of an IPv4 subnet have left.
+func FreeIPv4(r state.Reader, s structs.SubnetID) (n int) {
+	for f := range freeRanges(r, s) {
+		n += int(binary.BigEndian.Uint32(f.Last.AsSlice())-binary.BigEndian.Uint32(f.First.AsSlice())) + 1
+	}
+	return n
 }
 
 // takeAddress takes a free address from the pools of a subnet. seed spreads the addresses over

@@ -109,7 +109,7 @@ var FloatingIPCreate = fsm.RegisterOnce(142, "floating-ip-create",
 	func(tx *state.Txn, r *FloatingIPCreateRequest) ([]*FloatingIP, error) {
 		var made []*FloatingIP
 		for i := range r.FloatingIPs {
-			f, err := createFloatingIP(tx, &r.FloatingIPs[i], r.Now)
+			f, err := CreateFloatingIP(tx, &r.FloatingIPs[i], r.Now)
 			if err != nil {
 				return nil, err
 			}
@@ -118,7 +118,8 @@ var FloatingIPCreate = fsm.RegisterOnce(142, "floating-ip-create",
 		return made, nil
 	})
 
-func createFloatingIP(tx *state.Txn, spec *FloatingIPSpec, now structs.Time) (*FloatingIP, error) {
+// CreateFloatingIP creates a floating IP as a part of a command. After an error its writes must be undone.
+func CreateFloatingIP(tx *state.Txn, spec *FloatingIPSpec, now structs.Time) (*FloatingIP, error) {
 	f := &spec.FloatingIP
 	n := GetNetwork(tx, f.NetworkID)
 	switch {

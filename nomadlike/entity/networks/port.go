@@ -527,7 +527,10 @@ func wishedSubnet(r state.Reader, network structs.NetworkID, wish FixedIP) (*Sub
 }
 
 // PortUpdate replaces a port.
-var PortUpdate = fsm.RegisterOnce(122, "port-update", func(tx *state.Txn, r *PortUpdateRequest) (*Port, error) {
+var PortUpdate = fsm.RegisterOnce(122, "port-update", UpdatePort)
+
+// UpdatePort replaces a port as a part of a command. After an error the command must fail.
+func UpdatePort(tx *state.Txn, r *PortUpdateRequest) (*Port, error) {
 	p := &r.Port
 	old := GetPort(tx, p.ID)
 	switch {
@@ -567,7 +570,7 @@ var PortUpdate = fsm.RegisterOnce(122, "port-update", func(tx *state.Txn, r *Por
 		return p, checkRoutes(tx, v)
 	}
 	return p, nil
-})
+}
 
 // checkServiceAddresses refuses changes of addresses that other records depend on. The ports of
 // routers and of the DHCP service stay in their subnets, and that of a floating IP keeps its address.

@@ -368,6 +368,13 @@ func deleteGroup(tx *state.Txn, g *SecurityGroup) {
 	addUsage(tx, g.ProjectID, QuotaGroup, -1)
 }
 
+// DeleteUnusedGroup removes a group as a part of a command, unless ports are in it.
+func DeleteUnusedGroup(tx *state.Txn, id structs.SecurityGroupID) {
+	if g := GetSecurityGroup(tx, id); g != nil && !groupInUse(tx, id) {
+		deleteGroup(tx, g)
+	}
+}
+
 // deleteRule removes a rule, if it is still there.
 func deleteRule(tx *state.Txn, id structs.SecurityGroupRuleID) {
 	if r := ruleTable.Delete(tx, string(id)); r != nil {
@@ -387,6 +394,38 @@ var SecurityGroupRuleCreate = fsm.RegisterOnce(134, "security-group-rule-create"
 		}
 		return made, nil
 	})
+
+// SecurityGroupRuleReplace gives rules that exist other conditions and descriptions. They keep their ids.
+var SecurityGroupRuleReplace = fsm.RegisterOnce(505, "security-group-rule-replace",
+	func(tx *state.Txn, r *SecurityGroupRuleCreateRequest) (fsm.None, error) {
+		for i := range r.Rules {
+			rule := &r.Rules[i]
+			old := GetSecurityGroupRule(tx, rule.ID)
+			switch {
+			case old == nil || old.GroupID != rule.GroupID:
+				return fsm.None{}, errorf(ReasonRuleNotFound, "Security group rule %s does not exist.", rule.ID)
+			case rule.RemoteGroupID != "" && GetSecurityGroup(tx, rule.RemoteGroupID) == nil:
+				return fsm.None{}, groupNotFound(rule.RemoteGroupID)
+			case rule.RemoteAddressGroupID != "" && GetAddressGroup(tx, rule.RemoteAddressGroupID) == nil:
+				return fsm.None{}, AddressGroupNotFound(rule.RemoteAddressGroupID)
+			}
+			description := rule.Description
+			rule.Resource = old.Resource
+			rule.Description, rule.Tags = description, slices.Clone(old.Tags)
+			rule.changed(r.Now)
+			ruleTable.Put(tx, rule)
+			touchGroup(tx, GetSecurityGroup(tx, rule.GroupID), r.Now)
+		}
+		for _, rule := range r.Rules {
+			for _, o := range StoredRules(tx, rule.GroupID) {
+				if o.ID != rule.ID && rule.Plain().same(o.Plain()) {
+					return fsm.None{}, errorf(ReasonRuleExists, "Security group rule already exists. Rule id is %s.",
+						o.ID)
+				}
+			}
+		}
+		return fsm.None{}, nil
+	}).Since(fsm.FormatAWS)
 
 // SecurityGroupRuleDelete removes a rule.
 var SecurityGroupRuleDelete = fsm.RegisterOnce(135, "security-group-rule-delete",

@@ -11,6 +11,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
@@ -101,6 +102,9 @@ func (c *clusterNetworks) checkHostCarries(ctx context.Context, ins *instances.I
 
 // waitFor waits until an operation has ended. It returns the error of one that failed.
 func waitFor(ctx context.Context, core nomadlike.Core, id structs.OperationID) error {
+	if fsm.BatchOf(ctx) != nil { // it begins with the commit
+		return nil
+	}
 	switch op := awaitOperation(ctx, core, id, attachTimeout, hasEnded); {
 	case op == nil:
 		return structs.Errorf(structs.KindTimeout, "the interface is not attached yet: see the actions of the instance")

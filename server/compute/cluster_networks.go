@@ -165,14 +165,16 @@ func (c *clusterNetworks) connect(ctx context.Context, caller policy.Caller, pro
 		return nil, errNoPortSecurity
 	}
 	spec := &networks.PortSpec{Port: networks.Port{NetworkID: n.ID, Groups: groups, NoSecurity: n.NoSecurity},
-		AutoAddresses: r.FixedIP == "", DefaultGroup: len(groups) == 0 && !n.NoSecurity}
-	spec.Port.ProjectID = project
+		DefaultGroup: len(groups) == 0 && !n.NoSecurity}
+	spec.Port.ProjectID, spec.Port.FixedIPs = project, r.Addresses
 	if r.FixedIP != "" {
 		address, err := netip.ParseAddr(r.FixedIP)
 		if err != nil {
 			return nil, invalid("Invalid fixed IP address (%s)", r.FixedIP)
 		}
 		spec.Port.FixedIPs = []networks.FixedIP{{Address: address}}
+	}
+	if spec.AutoAddresses = len(spec.Port.FixedIPs) == 0; !spec.AutoAddresses {
 		rule := c.Ports.AttributeRule("create", "fixed_ips:ip_address")
 		if !caller.Can(rule, c.Ports.Target(rd, &spec.Port)) {
 			return nil, forbidden("Only the owner of network %s may choose addresses on it", n.ID)

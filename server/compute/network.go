@@ -19,6 +19,9 @@ type NetworkRequest struct {
 	// SecurityGroups, if there are any, count instead of the instance's. Only the networks of this
 	// cluster have them.
 	SecurityGroups []string
+	// Addresses, if there are any, count instead of FixedIP. They are wishes as in networks.PortSpec, for the
+	// networks of this cluster.
+	Addresses []networks.FixedIP
 }
 
 // NetworkChoice says how a new instance gets its networks.

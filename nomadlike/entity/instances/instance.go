@@ -441,6 +441,12 @@ func ChangedInstances(r state.Reader, f *state.Follower[Instance]) iter.Seq2[*In
 	return instanceTable.Changes(r, f)
 }
 
+var stateHooks []func(*state.Txn, *Instance)
+
+// OnStateChange has hook called with an instance that gets another VMState, before it is written. It must be
+// called during the initialization of a package.
+func OnStateChange(hook func(*state.Txn, *Instance)) { stateHooks = append(stateHooks, hook) }
+
 // PutInstance writes an instance. A new one gets its small number. Its ports and volumes follow
 // it to its host, or are released when it is deleted. An instance that is deleted or leaves its
 // host loses the tokens of its consoles.
@@ -450,6 +456,11 @@ func PutInstance(t *state.Txn, v *Instance) {
 	}
 	closeConsoles(t, v)
 	if old := GetInstance(t, v.ID); old != nil && !old.Deleted() {
+		if v.VM != old.VM {
+			for _, hook := range stateHooks {
+				hook(t, v)
+			}
+		}
 		switch {
 		case v.Deleted():
 			networks.ReleaseDevice(t, v.ID, v.UpdatedAt)

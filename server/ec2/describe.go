@@ -117,7 +117,7 @@ func (l listing) compile(t reflect.Type) (func(reflect.Value) bool, error) {
 }
 
 // filterPaths returns the indexes of the fields that lead to each field with a filter's name. The tag "-"
-// hides the filters below a field.
+// hides the filters below a field, and one such as "attachment." is the beginning of their names.
 func filterPaths(t reflect.Type, name string) (paths [][]int) {
 	for t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice {
 		t = t.Elem()
@@ -131,8 +131,12 @@ func filterPaths(t reflect.Type, name string) (paths [][]int) {
 		case slices.Contains(strings.Split(f.Tag.Get("filter"), ","), name):
 			paths = append(paths, []int{i})
 		default:
-			for _, below := range filterPaths(f.Type, name) {
-				paths = append(paths, append([]int{i}, below...))
+			for prefix := range strings.SplitSeq(f.Tag.Get("filter"), ",") {
+				if rest, ok := strings.CutPrefix(name, prefix); ok {
+					for _, below := range filterPaths(f.Type, rest) {
+						paths = append(paths, append([]int{i}, below...))
+					}
+				}
 			}
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/aws"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
@@ -50,7 +51,8 @@ func (a *action) translate(err error) error {
 	if !errors.As(err, &e) || e.Changed {
 		return err
 	}
-	if code := cmp.Or(ec2s.CodeOf(err), a.codes[e.Kind], usualCodes[e.Kind]); code != "" {
+	if code := cmp.Or(ec2s.CodeOf(err), networkCodes[networks.Reason(e.Reason)], a.codes[e.Kind],
+		usualCodes[e.Kind]); code != "" {
 		return refuse(code, "%s", e.Message)
 	}
 	return err
@@ -93,7 +95,8 @@ func (e faults) Body(f *httpapi.Fault, h http.Header) any {
 	case f.Kind == structs.KindBusy:
 		d.Code = "RequestLimitExceeded"
 	default:
-		d.Code = cmp.Or(map[int]string{http.StatusUnauthorized: "AuthFailure", http.StatusForbidden: "UnauthorizedOperation",
+		d.Code = cmp.Or(map[int]string{http.StatusUnauthorized: "AuthFailure",
+			http.StatusForbidden:          "UnauthorizedOperation",
 			http.StatusServiceUnavailable: "Unavailable"}[f.Status], "InternalError")
 	}
 	var envelope any = struct {

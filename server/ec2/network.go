@@ -1,0 +1,147 @@
+package ec2
+
+import (
+	"iter"
+	"net/netip"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/network"
+)
+
+// This file has what the actions on networks share.
+
+// networkCodes are the codes for the reasons of the Network service.
+var networkCodes = map[networks.Reason]string{
+	networks.ReasonNetworkInUse:           "DependencyViolation",
+	networks.ReasonSubnetInUse:            "DependencyViolation",
+	networks.ReasonRouterInUse:            "DependencyViolation",
+	networks.ReasonGroupInUse:             "DependencyViolation",
+	networks.ReasonInterfaceHasFloatingIP: "DependencyViolation",
+	networks.ReasonInterfaceHasRoute:      "DependencyViolation",
+	networks.ReasonGatewayHasFloatingIP:   "DependencyViolation",
+	networks.ReasonGatewayNotFound:        "Gateway.NotAttached",
+	networks.ReasonGroupNotFound:          "InvalidGroup.NotFound",
+	networks.ReasonRuleExists:             "InvalidPermission.Duplicate",
+	networks.ReasonRuleRepeated:           "InvalidPermission.Duplicate",
+	networks.ReasonAddressAllocated:       "InvalidIPAddress.InUse",
+	networks.ReasonFloatingIPAssociated:   "Resource.AlreadyAssociated",
+}
+
+// submit proposes a command that has no result.
+func submit[Request any](c *call, command fsm.Command[Request, fsm.None], r *Request) error {
+	_, err := command.Propose(c.ctx, c.Core, r)
+	return err
+}
+
+// createIn creates one resource of the Network service. given names the attributes with rules of their own.
+func createIn[ID ~string, T, S any](c *call, in *network.Collection[ID, T, S], spec S, given ...string) (*T, error) {
+	made, err := in.Create(c.ctx, c.caller, []network.Creation[S]{{Spec: spec, Given: given}})
+	if err != nil {
+		return nil, err
+	}
+	return made[0], nil
+}
+
+// updateIn changes a resource of the Network service, which the batch must not have written.
+func updateIn[ID ~string, T, S any](c *call, in *network.Collection[ID, T, S], id ID, apply func(*S),
+	given ...string) error {
+	_, err := in.Update(c.ctx, c.caller, id, network.Change[S]{Apply: apply, Given: given})
+	return err
+}
+
+// shownAs returns the answer of an action that creates one resource. wrap names its element.
+func shownAs[In, T, V, Out any](k *kind[T], view func(*call, *T) V,
+	wrap func(V) Out) func(*call, *In, []string) (Out, error) {
+	return func(c *call, _ *In, ids []string) (out Out, _ error) {
+		v, err := k.find(c, ids[0])
+		if err != nil {
+			return out, err
+		}
+		return wrap(view(c, v)), nil
+	}
+}
+
+// among returns a kind's lookup for entities that are in no table, or not always.
+func among[T any](prefix string, all func(*call) iter.Seq[*T], uuid func(*T) string) func(*call, string) *T {
+	return func(c *call, id string) *T {
+		for v := range all(c) {
+			if shortID(prefix, uuid(v)) == id {
+				return v
+			}
+		}
+		return nil
+	}
+}
+
+// madeUp is a kind whose entities have no record while their VPC has none. Tags need one.
+type madeUp[T any] struct {
+	*kind[T]
+	vpc func(*T) structs.RouterID
+}
+
+func (k madeUp[T]) tag(c *call, id string, set map[string]string, remove []tag) error {
+	v, err := k.find(c, id)
+	if err == nil && !state.Has(c.state(), k.table, k.uuid(v)) {
+		err = changeVPC(c, ec2s.VPCChangeRequest{ID: k.vpc(v)})
+	}
+	if err != nil {
+		return err
+	}
+	return k.kind.tag(c, id, set, remove)
+}
+
+// setting is an attribute in a request or an answer.
+type setting[T any] struct {
+	Value T `xml:"value" form:",required"`
+}
+
+// valueOf returns the value of an attribute that a request may have, or nil.
+func valueOf[T any](s *setting[T]) *T {
+	if s == nil {
+		return nil
+	}
+	return &s.Value
+}
+
+// parseCIDR returns a prefix of an IP version without its host bits.
+func parseCIDR(parameter, text string, version int) (netip.Prefix, error) {
+	p, err := netip.ParsePrefix(text)
+	if err != nil || p.Addr().Is4() != (version == 4) || p.Addr().Is4In6() {
+		return p, invalid("Invalid value %q for %s (want an IPv%d prefix such as %s).", text, parameter, version,
+			map[int]string{4: "10.0.0.0/16", 6: "2001:db8::/64"}[version])
+	}
+	return p.Masked(), nil
+}
+
+// addressText returns an address, or "" for none.
+func addressText(a netip.Addr) string {
+	if !a.IsValid() {
+		return ""
+	}
+	return a.String()
+}
+
+// externalNetwork returns the network for gateways and public addresses: the default one, or the only one, or that
+// of the default VPC.
+func externalNetwork(c *call) (structs.NetworkID, error) {
+	var all []structs.NetworkID
+	for n := range networks.PublicNetworks(c.state()) {
+		if n.External && n.IsDefault {
+			return n.ID, nil
+		} else if n.External {
+			all = append(all, n.ID)
+		}
+	}
+	if len(all) == 1 {
+		return all[0], nil
+	}
+	if v := networks.GetRouter(c.state(), ec2s.DefaultVPC(c.state(), c.project)); v != nil && v.ExternalID != "" {
+		return v.ExternalID, nil
+	}
+	return "", unsupported("The cloud has %d external networks and no default one. An administrator has to make one.",
+		len(all))
+}

@@ -211,7 +211,8 @@ func SetImageDevices(img *images.Image, devices []BlockDevice) {
 	var mapped []mappedDevice
 	for _, d := range devices {
 		m := mappedDevice{SourceType: d.SourceType, DestinationType: d.DestinationType, DeviceName: d.Name,
-			DeviceType: cmp.Or(d.DeviceType, "disk"), Bus: d.Bus, Size: d.Size, DeleteOnTermination: d.DeleteOnTermination}
+			DeviceType: cmp.Or(d.DeviceType, "disk"), Bus: d.Bus, Size: d.Size,
+			DeleteOnTermination: d.DeleteOnTermination}
 		if d.UUID != "" {
 			m.SnapshotID = &d.UUID
 		}

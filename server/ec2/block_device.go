@@ -30,8 +30,10 @@ type mappingInput struct {
 // maxMappings limits the volumes of a new instance or an image.
 const maxMappings = 26
 
-// rootNames are the names of the root device of any image, beside its own.
-var rootNames = []string{"sda", "sda1", "xvda", "vda"}
+// namesRoot reports whether a device is the root device of any image, whatever name the image has for that.
+func namesRoot(device string) bool {
+	return slices.Contains([]string{"sda", "sda1", "xvda", "vda"}, path.Base(device))
+}
 
 func sameDevice(a, b string) bool { return path.Base(a) == path.Base(b) }
 
@@ -56,7 +58,8 @@ const listedProperty = "block_device_mapping"
 // imageDisks returns the volumes of an image's instances, the root volume first. The owner of the image chooses
 // the snapshots: imageState checks them.
 func imageDisks(c *call, img *images.Image) []ec2s.Disk {
-	if known := ec2s.GetImage(c.state(), img.ID); len(known.Disks) > 0 && known.Listed == img.Properties[listedProperty] {
+	known := ec2s.GetImage(c.state(), img.ID)
+	if len(known.Disks) > 0 && known.Listed == img.Properties[listedProperty] {
 		return slices.Clone(known.Disks)
 	}
 	all := []ec2s.Disk{{Device: cmp.Or(img.Properties["root_device_name"], "/dev/vda"), DeleteOnTermination: true}}
@@ -89,7 +92,7 @@ func applyMappings(c *call, all []ec2s.Disk, mappings []mappingInput) ([]ec2s.Di
 			return nil, err
 		}
 		i := slices.IndexFunc(all, func(d ec2s.Disk) bool { return sameDevice(d.Device, m.DeviceName) })
-		if i < 0 && slices.Contains(rootNames, path.Base(m.DeviceName)) {
+		if i < 0 && namesRoot(m.DeviceName) {
 			i = 0
 		}
 		name := path.Base(m.DeviceName)

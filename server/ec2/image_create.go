@@ -41,7 +41,8 @@ func (in *newImageInput) created(c *call, record ec2s.Image, made []structs.Snap
 		return nil, err
 	}
 	for _, id := range made {
-		if _, err := snapshots.created(c, volumes.GetSnapshot(c.state(), id), in.TagSpecification, "image"); err != nil {
+		s := volumes.GetSnapshot(c.state(), id)
+		if _, err := snapshots.created(c, s, in.TagSpecification, "image"); err != nil {
 			return nil, err
 		}
 	}
@@ -115,14 +116,16 @@ type registerImageInput struct {
 
 // properties returns those of the new image.
 func (in *registerImageInput) properties() (map[string]string, error) {
-	arch, knownArch := map[string]string{"": "", "x86_64": "x86_64", "i386": "i686", "arm64": "aarch64"}[in.Architecture]
+	arch, knownArch := map[string]string{"": "", "x86_64": "x86_64", "i386": "i686",
+		"arm64": "aarch64"}[in.Architecture]
 	firmware, knownMode := map[string]string{"": "", "legacy-bios": "bios", "uefi": "uefi",
 		"uefi-preferred": "uefi"}[in.BootMode]
 	if !knownArch || !knownMode {
 		return nil, invalid("Invalid Architecture %q or BootMode %q (want x86_64, i386 or arm64, and legacy-bios, "+
 			"uefi or uefi-preferred).", in.Architecture, in.BootMode)
 	}
-	properties := map[string]string{"description": in.Description, "hw_architecture": arch, "hw_firmware_type": firmware}
+	properties := map[string]string{"description": in.Description, "hw_architecture": arch,
+		"hw_firmware_type": firmware}
 	maps.DeleteFunc(properties, func(_, value string) bool { return value == "" })
 	return properties, nil
 }
@@ -189,13 +192,14 @@ func copyImage(c *call, in *copyImageInput) ([]string, error) {
 		return nil, err
 	}
 	if tags := ec2s.TagsOf(c.state(), amis.resource(from), c.project); in.CopyImageTags && len(tags) > 0 {
-		if _, err := ec2s.Tag.Propose(c.ctx, c.Core, &ec2s.TagRequest{Resource: amis.resource(img), ProjectID: c.project,
-			Set: tags}); err != nil {
+		if _, err := ec2s.Tag.Propose(c.ctx, c.Core, &ec2s.TagRequest{Resource: amis.resource(img),
+			ProjectID: c.project, Set: tags}); err != nil {
 			return nil, err
 		}
 	}
 	known := ec2s.GetImage(c.state(), from.ID)
-	return in.created(c, ec2s.Image{ID: img.ID, Disks: all, SourceImage: from.ID, ENA: known.ENA, SRIOV: known.SRIOV}, made)
+	return in.created(c, ec2s.Image{ID: img.ID, Disks: all, SourceImage: from.ID, ENA: known.ENA, SRIOV: known.SRIOV},
+		made)
 }
 
 func init() {

@@ -71,7 +71,8 @@ func TestImageGetsNoSnapshotOfItsUser(t *testing.T) {
 			Name: "/dev/sdf", BootIndex: -1}})
 	})
 	c.refused("InvalidAMIID.Unavailable", c.member, "RunInstances", c.runPairs()...)
-	c.refused("InvalidAMIID.Unavailable", c.member, "CopyImage", "SourceImageId", c.ami, "SourceRegion", "r", "Name", "copy")
+	c.refused("InvalidAMIID.Unavailable", c.member, "CopyImage", "SourceImageId", c.ami, "SourceRegion", "r", "Name",
+		"copy")
 }
 
 func TestImageWithAKernelBootsFromALocalDisk(t *testing.T) {
@@ -96,7 +97,8 @@ func TestImageIDsAndSharing(t *testing.T) {
 	}
 	c.refused("UnauthorizedOperation", c.member, "DeregisterImage", "ImageId", c.ami)
 	ami := c.ok(c.member, "CopyImage", "SourceImageId", c.ami, "SourceRegion", "r", "Name", "copy").first("imageId")
-	c.refused("UnauthorizedOperation", c.member, "ModifyImageAttribute", "ImageId", ami, "LaunchPermission.Add.1.Group", "all")
+	c.refused("UnauthorizedOperation", c.member, "ModifyImageAttribute", "ImageId", ami, "LaunchPermission.Add.1.Group",
+		"all")
 	c.refused("InvalidAMIAttributeItemValue", c.member, "ModifyImageAttribute", "ImageId", ami,
 		"LaunchPermission.Add.1.UserId", "000000000000")
 	other := c.User("member", "")

@@ -92,8 +92,8 @@ func startInstances(c *call, in *instanceIDs) (stateChanges, error) {
 			return wrongState(ins, "started")
 		case resizing(c.state(), ins):
 			if awaitResize(c, ins.ID) == nil {
-				return aws.Errorf(http.StatusServiceUnavailable, "Unavailable", "The type of the instance '%s' is being "+
-					"changed. Try again.", vms.id(ins))
+				return aws.Errorf(http.StatusServiceUnavailable, "Unavailable",
+					"The type of the instance '%s' is being changed. Try again.", vms.id(ins))
 			}
 			return structs.Changedf("The type of the instance has changed.")
 		}

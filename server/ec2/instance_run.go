@@ -132,11 +132,12 @@ func (l *launch) resolveVolumes(c *call, flavor *instances.Flavor) (err error) {
 	for i, d := range l.volumes {
 		b := blockDevice(d, i)
 		if i == 0 && d.SnapshotID == "" {
-			b.SourceType, b.UUID, b.Size = "image", l.spec.ImageID, cmp.Or(b.Size, max(imageGiB(l.image), flavor.RootGiB))
+			b.SourceType, b.UUID = "image", l.spec.ImageID
+			b.Size = cmp.Or(b.Size, max(imageGiB(l.image), flavor.RootGiB))
 		}
 		b.VolumeName = resourceName(l.TagSpecification.name("volume"))
-		b.VolumeType, err = chooseVolumeType(c, d.Type, d.Encrypted, false, volumes.GetSnapshot(c.state(), d.SnapshotID))
-		if err != nil {
+		from := volumes.GetSnapshot(c.state(), d.SnapshotID)
+		if b.VolumeType, err = chooseVolumeType(c, d.Type, d.Encrypted, false, from); err != nil {
 			return err
 		}
 		l.spec.Devices = append(l.spec.Devices, b)
@@ -172,7 +173,8 @@ func (l *launch) record(c *call, id structs.InstanceID) error {
 	}
 	attached := slices.DeleteFunc(instanceDisks(c, id), func(a *volumes.Attachment) bool { return a.Disk.CDROM })
 	for i, d := range l.volumes {
-		if _, err := ec2s.DeviceSet.Propose(c.ctx, c.Core, &ec2s.Device{ID: attached[i].ID, Name: d.Device}); err != nil {
+		_, err := ec2s.DeviceSet.Propose(c.ctx, c.Core, &ec2s.Device{ID: attached[i].ID, Name: d.Device})
+		if err != nil {
 			return err
 		}
 		if _, err := volumeCreated(c, attached[i].Volume(c.state()), d.Type, l.TagSpecification, "instance",

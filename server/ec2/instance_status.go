@@ -95,7 +95,8 @@ func describeProfileAssociations(_ *call, in *struct {
 	AssociationID []string
 }) (out profileAssociationList, err error) {
 	if len(in.AssociationID) > 0 {
-		return out, refuse("InvalidAssociationID.NotFound", "The association ID '%s' does not exist", in.AssociationID[0])
+		return out, refuse("InvalidAssociationID.NotFound", "The association ID '%s' does not exist",
+			in.AssociationID[0])
 	}
 	_, _, err = page(in.listing, nil, itself, func(string) profileAssociation { return profileAssociation{} })
 	return out, err

@@ -141,7 +141,8 @@ func TestInstanceStates(t *testing.T) {
 		c.work()
 		c.wantState("running", id)
 	}
-	c.refused("InvalidInstanceID.NotFound", c.member, "TerminateInstances", "InstanceId.1", id, "InstanceId.2", "i-00000fff")
+	c.refused("InvalidInstanceID.NotFound", c.member, "TerminateInstances", "InstanceId.1", id, "InstanceId.2",
+		"i-00000fff")
 	c.o.Compute.ReclaimAfter = time.Hour
 	c.ok(c.member, "TerminateInstances", "InstanceId.1", id)
 	c.wantState("shutting-down", id)
@@ -154,7 +155,8 @@ func TestInstanceStates(t *testing.T) {
 	c.Pass(c.stored(id).DeletedAt.Time().Sub(c.Now()) + terminatedFor)
 	c.refused("InvalidInstanceID.NotFound", c.member, "DescribeInstances", "InstanceId.1", id)
 	require.Empty(t, c.ok(c.member, "DescribeTags").all("key"))
-	_, err := commands.Reap.Propose(t.Context(), c.Core, &instances.ReapRequest{Instances: []structs.InstanceID{ins.ID}})
+	_, err := commands.Reap.Propose(t.Context(), c.Core,
+		&instances.ReapRequest{Instances: []structs.InstanceID{ins.ID}})
 	require.NoError(t, err)
 	require.Empty(t, ec2s.GetLaunch(c.Core.Stale(), ins.ID).ImageID)
 }
@@ -240,7 +242,8 @@ func TestProtectionHoldsInEveryAPI(t *testing.T) {
 	refuses(nova.Stop, nova.Pause, nova.Suspend, nova.Shelve, nova.Delete)
 
 	require.NoError(t, nova.Lock(t.Context(), c.admin.Caller, uuid, nil))
-	c.refused("IncorrectInstanceState", c.member, "ModifyInstanceAttribute", "InstanceId", id, "DisableApiStop.Value", "false")
+	c.refused("IncorrectInstanceState", c.member, "ModifyInstanceAttribute", "InstanceId", id, "DisableApiStop.Value",
+		"false")
 	require.NoError(t, nova.Unlock(t.Context(), c.admin.Caller, uuid))
 	c.ok(c.member, "ModifyInstanceAttribute", "InstanceId", id, "DisableApiStop.Value", "false")
 	require.NoError(t, nova.ForceDelete(t.Context(), c.member.Caller, uuid))
@@ -265,8 +268,8 @@ func TestChangesOfAStoppedInstance(t *testing.T) {
 	ins := c.stored(id)
 	require.Equal(t, []any{"m1.large", instances.VMStopped, structs.MigrationID(""), "new"},
 		[]any{ins.Flavor.Name, ins.VM, ins.MigrationID, string(ins.UserData)})
-	c.refused("UnauthorizedOperation", c.User("reader", c.member.Project), "DescribeInstanceAttribute", "InstanceId", id,
-		"Attribute", "userData")
+	c.refused("UnauthorizedOperation", c.User("reader", c.member.Project), "DescribeInstanceAttribute", "InstanceId",
+		id, "Attribute", "userData")
 
 	require.NoError(t, c.o.Compute.ResizeStopped(t.Context(), c.member.Caller, ins.ID, "m1.small"))
 	c.wantState("stopped", id)
@@ -299,8 +302,7 @@ func TestInstancesOfCompute(t *testing.T) {
 func TestOtherProjectsGetNoMachines(t *testing.T) {
 	c := newMachines(t)
 	c.ok(c.member, "CreatePlacementGroup", "GroupName", "group", "Strategy", "spread")
-	template := c.ok(c.member, "CreateLaunchTemplate", "LaunchTemplateName", "web", "LaunchTemplateData.ImageId", c.ami).
-		first("launchTemplateId")
+	template := c.ok(c.member, "CreateLaunchTemplate", "LaunchTemplateName", "web").first("launchTemplateId")
 	id := c.running()
 	vol := c.ok(c.member, "DescribeVolumes").first("volumeId")
 	ami := c.ok(c.member, "CreateImage", "InstanceId", id, "Name", "mine").first("imageId")
@@ -311,7 +313,8 @@ func TestOtherProjectsGetNoMachines(t *testing.T) {
 			"StopInstances InstanceId.1 $", "StartInstances InstanceId.1 $", "RebootInstances InstanceId.1 $",
 			"GetConsoleOutput InstanceId $", "GetPasswordData InstanceId $", "DescribeInstanceStatus InstanceId.1 $",
 			"DescribeInstanceAttribute InstanceId $ Attribute userData", "CreateImage InstanceId $ Name copy",
-			"ModifyInstanceAttribute InstanceId $ DisableApiStop.Value true", "ModifyInstanceMetadataOptions InstanceId $",
+			"ModifyInstanceAttribute InstanceId $ DisableApiStop.Value true",
+			"ModifyInstanceMetadataOptions InstanceId $",
 			"DescribeInstanceCreditSpecifications InstanceId.1 $", "CreateTags ResourceId.1 $ Tag.1.Key k"},
 		"InvalidVolume.NotFound": {"DescribeVolumes VolumeId.1 $", "DeleteVolume VolumeId $", "DetachVolume VolumeId $",
 			"AttachVolume VolumeId $ Device sdf InstanceId " + id, "CreateSnapshot VolumeId $",
@@ -321,7 +324,8 @@ func TestOtherProjectsGetNoMachines(t *testing.T) {
 				"BlockDeviceMapping.1.DeviceName sda BlockDeviceMapping.1.Ebs.SnapshotId $"},
 		"InvalidAMIID.NotFound": {"DescribeImages ImageId.1 $", "DeregisterImage ImageId $",
 			"RunInstances ImageId $ MinCount 1 MaxCount 1", "CopyImage SourceImageId $ SourceRegion r Name copy",
-			"DescribeImageAttribute ImageId $ Attribute description", "ModifyImageAttribute ImageId $ Description.Value x"},
+			"DescribeImageAttribute ImageId $ Attribute description",
+			"ModifyImageAttribute ImageId $ Description.Value x"},
 		"InvalidLaunchTemplateId.NotFound": {"DescribeLaunchTemplateVersions LaunchTemplateId $",
 			"DeleteLaunchTemplate LaunchTemplateId $", "ModifyLaunchTemplate LaunchTemplateId $",
 			"CreateLaunchTemplateVersion LaunchTemplateId $",
@@ -329,7 +333,8 @@ func TestOtherProjectsGetNoMachines(t *testing.T) {
 			"RunInstances MinCount 1 MaxCount 1 LaunchTemplate.LaunchTemplateId $"},
 		"InvalidPlacementGroup.Unknown": {"DeletePlacementGroup GroupName $", "DescribePlacementGroups GroupName.1 $"},
 	} {
-		own := map[byte]string{'I': id, 'V': vol, 'S': snap, 'A': ami, 'L': template, 'P': "group"}[code[len("Invalid")]]
+		own := map[byte]string{'I': id, 'V': vol, 'S': snap, 'A': ami, 'L': template,
+			'P': "group"}[code[len("Invalid")]]
 		for _, request := range requests {
 			words := strings.Fields(strings.ReplaceAll(request, "$", own))
 			c.refused(code, c.admin, words[0], words[1:]...)

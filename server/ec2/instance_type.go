@@ -90,8 +90,8 @@ func describeInstanceTypes(c *call, in *struct {
 	out.Types, out.paged, err = page(in.listing, all, func(f *instances.Flavor) string { return f.Name },
 		func(f *instances.Flavor) instanceTypeView {
 			v := instanceTypeView{Name: f.Name, Current: true, UsageClass: "on-demand", Virtualization: "hvm",
-				RootDevices: []string{"ebs", "instance-store"},
-				VCPUs:       f.VCPUs, Cores: f.VCPUs, Threads: 1, MemoryMiB: f.MemoryMiB, HasStorage: f.EphemeralGiB > 0,
+				RootDevices: []string{"ebs", "instance-store"}, VCPUs: f.VCPUs, Cores: f.VCPUs,
+				Threads: 1, MemoryMiB: f.MemoryMiB, HasStorage: f.EphemeralGiB > 0,
 				EBSOptimized: "unsupported", ENA: "unsupported", Strategies: []string{"cluster", "spread"}}
 			if v.Processor.Architectures = slices.Sorted(maps.Keys(found)); v.HasStorage {
 				v.Storage = &instanceStorage{f.EphemeralGiB}
@@ -135,13 +135,15 @@ func describeOfferings(c *call, in *struct {
 			all = append(all, offeringView{f.Name, in.LocationType, location})
 		}
 	}
-	out.Offerings, out.paged, err = page(in.listing, all, func(v offeringView) string { return v.Type + "\n" + v.Location },
+	out.Offerings, out.paged, err = page(in.listing, all,
+		func(v offeringView) string { return v.Type + "\n" + v.Location },
 		func(v offeringView) offeringView { return v })
 	return out, err
 }
 
 func init() {
 	rule := httpapi.Authenticated("os_compute_api:flavors")
-	read("DescribeInstanceTypes", rule, describeInstanceTypes).differs("Instance types are the flavors, by their names.")
+	read("DescribeInstanceTypes", rule, describeInstanceTypes).
+		differs("Instance types are the flavors, by their names.")
 	read("DescribeInstanceTypeOfferings", rule, describeOfferings).differs("Each zone offers every type.")
 }

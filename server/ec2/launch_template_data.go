@@ -5,7 +5,6 @@ import (
 	"encoding/xml"
 	"maps"
 	"net/url"
-	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -78,14 +77,14 @@ func (in *runInput) withTemplate(c *call) (*launchData, map[string]string, error
 	}
 	data.BlockDeviceMapping = append(slices.DeleteFunc(data.BlockDeviceMapping, func(m mappingInput) bool {
 		return slices.ContainsFunc(in.BlockDeviceMapping, func(own mappingInput) bool {
-			return sameDevice(own.DeviceName, m.DeviceName) ||
-				slices.Contains(rootNames, path.Base(own.DeviceName)) && slices.Contains(rootNames, path.Base(m.DeviceName))
+			return sameDevice(own.DeviceName, m.DeviceName) || namesRoot(own.DeviceName) && namesRoot(m.DeviceName)
 		})
 	}), in.BlockDeviceMapping...)
 	for i := range data.TagSpecification {
 		s := &data.TagSpecification[i]
+		given := in.TagSpecification.of(s.ResourceType)
 		s.Tag = slices.DeleteFunc(s.Tag, func(t tag) bool {
-			return slices.ContainsFunc(in.TagSpecification.of(s.ResourceType), func(own tag) bool { return own.Key == t.Key })
+			return slices.ContainsFunc(given, func(own tag) bool { return own.Key == t.Key })
 		})
 	}
 	data.TagSpecification = append(data.TagSpecification, in.TagSpecification...)
@@ -126,7 +125,8 @@ func (d templateData) MarshalXML(e *xml.Encoder, start xml.StartElement) error {
 		case lists[part]:
 			name += "Set"
 		}
-		err = cmp.Or(err, e.EncodeElement(templateData{parts[part], true}, xml.StartElement{Name: xml.Name{Local: name}}))
+		err = cmp.Or(err, e.EncodeElement(templateData{parts[part], true},
+			xml.StartElement{Name: xml.Name{Local: name}}))
 	}
 	return cmp.Or(err, e.EncodeToken(start.End()))
 }

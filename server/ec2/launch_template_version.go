@@ -66,7 +66,8 @@ func (in *versionInput) addTo(c *call, t *ec2s.Template, base url.Values) error 
 	}
 	_, err = ec2s.TemplateAdd.Propose(c.ctx, c.Core, &ec2s.TemplateAddRequest{Name: t.Name,
 		Version: ec2s.TemplateVersion{TemplateID: t.ID, Number: t.Last + 1, ProjectID: c.project,
-			Description: in.VersionDescription, Parameters: []byte(stored), UserID: c.caller.UserID, CreatedAt: c.now()}})
+			Description: in.VersionDescription, Parameters: []byte(stored), UserID: c.caller.UserID,
+			CreatedAt: c.now()}})
 	return err
 }
 
@@ -97,7 +98,8 @@ func viewVersion(c *call, t *ec2s.Template, v *ec2s.TemplateVersion) versionView
 	}
 	return versionView{versionName{launchTemplates.id(t), t.Name, v.Number}, v.Description, timestamp(v.CreatedAt),
 		creatorARN(c, v.UserID), v.Number == t.Default, templateData{params: params}, params.Get("ImageId"),
-		params.Get("InstanceType"), params.Get("MetadataOptions.HttpTokens"), params.Get("MetadataOptions.HttpEndpoint")}
+		params.Get("InstanceType"), params.Get("MetadataOptions.HttpTokens"),
+		params.Get("MetadataOptions.HttpEndpoint")}
 }
 
 type createVersionInput struct {
@@ -176,7 +178,8 @@ func describeVersions(c *call, in *struct {
 			asked[v.Number] = true
 		}
 		for v := range t.Versions(c.state()) {
-			if (len(asked) == 0 || asked[v.Number]) && v.Number >= in.MinVersion && v.Number <= cmp.Or(in.MaxVersion, t.Last) {
+			if (len(asked) == 0 || asked[v.Number]) && v.Number >= in.MinVersion &&
+				v.Number <= cmp.Or(in.MaxVersion, t.Last) {
 				all = append(all, version{t, v})
 			}
 		}

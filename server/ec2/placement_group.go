@@ -68,7 +68,8 @@ func createPlacementGroup(c *call, in *createPlacementGroupInput) ([]string, err
 	case !keyName.MatchString(in.GroupName):
 		return nil, invalid("Invalid GroupName %q (want up to 255 printable ASCII characters).", in.GroupName)
 	}
-	g, err := c.Compute.CreateServerGroup(c.ctx, c.caller, compute.ServerGroupSpec{Name: in.GroupName, Policy: strategy})
+	g, err := c.Compute.CreateServerGroup(c.ctx, c.caller, compute.ServerGroupSpec{Name: in.GroupName,
+		Policy: strategy})
 	if err == nil {
 		_, err = ec2s.PlacementGroupCheck.Propose(c.ctx, c.Core, &ec2s.PlacementGroupRequest{ID: g.ID})
 	}

@@ -4,6 +4,7 @@ package ec2
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	awsec2 "github.com/aws/aws-sdk-go-v2/service/ec2"
@@ -20,13 +21,16 @@ func (c machines) sdkInstance(e *awsec2.Client, id *string) types.Instance {
 		Reservations[0].Instances[0]
 }
 
+func spaced(values ...any) string { return strings.TrimSpace(fmt.Sprintln(values...)) }
+
 func TestSDKInstances(t *testing.T) {
 	c := newMachines(t)
 	e := c.client(c.member)
 	c.key("mine")
 	run := must(t, e.RunInstances, &awsec2.RunInstancesInput{ImageId: &c.ami, MinCount: new(int32(1)),
 		MaxCount: new(int32(1)), KeyName: new("mine"), UserData: new("ZGF0YQ=="), EbsOptimized: new(false),
-		Monitoring: &types.RunInstancesMonitoringEnabled{Enabled: new(false)}, TagSpecifications: tagsFor("volume", "k", "v"),
+		Monitoring:        &types.RunInstancesMonitoringEnabled{Enabled: new(false)},
+		TagSpecifications: tagsFor("volume", "k", "v"),
 		BlockDeviceMappings: []types.BlockDeviceMapping{{DeviceName: new("/dev/sda1"),
 			Ebs: &types.EbsBlockDevice{VolumeSize: new(int32(7)), VolumeType: "gp3"}}}})
 	id := run.Instances[0].InstanceId
@@ -35,16 +39,17 @@ func TestSDKInstances(t *testing.T) {
 	require.Empty(t, must(t, e.DescribeInstanceStatus, nil).InstanceStatuses)
 	c.work()
 	ins := c.sdkInstance(e, id)
-	require.Equal(t, "running mine nova ebs /dev/sda1 attached "+c.ami, fmt.Sprint(ins.State.Name, " ", *ins.KeyName, " ",
-		*ins.Placement.AvailabilityZone, " ", ins.RootDeviceType, " ", *ins.BlockDeviceMappings[0].DeviceName, " ",
-		ins.BlockDeviceMappings[0].Ebs.Status, " ", *ins.ImageId))
+	require.Equal(t, "running mine nova ebs /dev/sda1 attached "+c.ami, spaced(ins.State.Name, *ins.KeyName,
+		*ins.Placement.AvailabilityZone, ins.RootDeviceType, *ins.BlockDeviceMappings[0].DeviceName,
+		ins.BlockDeviceMappings[0].Ebs.Status, *ins.ImageId))
 	root := must(t, e.DescribeVolumes, &awsec2.DescribeVolumesInput{Filters: filterBy("tag:k", "v")}).Volumes[0]
 	require.Equal(t, []any{int32(7), types.VolumeTypeGp3}, []any{*root.Size, root.VolumeType})
 	status := must(t, e.DescribeInstanceStatus, nil).InstanceStatuses[0]
-	require.Equal(t, "ok passed", fmt.Sprint(status.InstanceStatus.Status, " ", status.SystemStatus.Details[0].Status))
+	require.Equal(t, "ok passed", spaced(status.InstanceStatus.Status, status.SystemStatus.Details[0].Status))
 
 	attribute := func(name types.InstanceAttributeName) *awsec2.DescribeInstanceAttributeOutput {
-		return must(t, e.DescribeInstanceAttribute, &awsec2.DescribeInstanceAttributeInput{InstanceId: id, Attribute: name})
+		return must(t, e.DescribeInstanceAttribute, &awsec2.DescribeInstanceAttributeInput{InstanceId: id,
+			Attribute: name})
 	}
 	require.Equal(t, "ZGF0YQ==", *attribute("userData").UserData.Value)
 	require.Equal(t, "stop", *attribute("instanceInitiatedShutdownBehavior").InstanceInitiatedShutdownBehavior.Value)
@@ -56,7 +61,7 @@ func TestSDKInstances(t *testing.T) {
 	options := must(t, e.ModifyInstanceMetadataOptions, &awsec2.ModifyInstanceMetadataOptionsInput{InstanceId: id,
 		HttpTokens: "required", InstanceMetadataTags: "enabled"}).InstanceMetadataOptions
 	require.Equal(t, options, c.sdkInstance(e, id).MetadataOptions)
-	require.Equal(t, "required enabled 1", fmt.Sprint(options.HttpTokens, " ", options.InstanceMetadataTags, " ",
+	require.Equal(t, "required enabled 1", spaced(options.HttpTokens, options.InstanceMetadataTags,
 		*options.HttpPutResponseHopLimit))
 
 	c.Core.Console = func(*instances.Instance, int) ([]byte, error) { return []byte("login:"), nil }
@@ -65,8 +70,9 @@ func TestSDKInstances(t *testing.T) {
 		&instances.InstancePasswordRequest{ID: c.stored(*id).ID, Password: "c2VhbGVk"})
 	require.NoError(t, err)
 	require.Equal(t, "c2VhbGVk", *must(t, e.GetPasswordData, &awsec2.GetPasswordDataInput{InstanceId: id}).PasswordData)
-	require.Empty(t, must(t, e.DescribeIamInstanceProfileAssociations, &awsec2.DescribeIamInstanceProfileAssociationsInput{
-		Filters: filterBy("instance-id", *id)}).IamInstanceProfileAssociations)
+	require.Empty(t, must(t, e.DescribeIamInstanceProfileAssociations,
+		&awsec2.DescribeIamInstanceProfileAssociationsInput{
+			Filters: filterBy("instance-id", *id)}).IamInstanceProfileAssociations)
 	require.Equal(t, "standard", *must(t, e.DescribeInstanceCreditSpecifications,
 		&awsec2.DescribeInstanceCreditSpecificationsInput{InstanceIds: ids}).InstanceCreditSpecifications[0].CpuCredits)
 
@@ -81,7 +87,8 @@ func TestSDKInstances(t *testing.T) {
 	})
 	require.Len(t, must(t, e.StartInstances, &awsec2.StartInstancesInput{InstanceIds: ids}).StartingInstances, 1)
 	require.EqualValues(t, "m1.large", c.sdkInstance(e, id).InstanceType)
-	require.Len(t, must(t, e.TerminateInstances, &awsec2.TerminateInstancesInput{InstanceIds: ids}).TerminatingInstances, 1)
+	ended := must(t, e.TerminateInstances, &awsec2.TerminateInstancesInput{InstanceIds: ids})
+	require.Len(t, ended.TerminatingInstances, 1)
 	c.work()
 	require.Equal(t, "Client.UserInitiatedShutdown", *c.sdkInstance(e, id).StateReason.Code)
 }
@@ -91,7 +98,7 @@ func TestSDKInstanceTypes(t *testing.T) {
 	e := c.client(c.member)
 	found := must(t, e.DescribeInstanceTypes, &awsec2.DescribeInstanceTypesInput{
 		Filters: filterBy("vcpu-info.default-vcpus", "2")}).InstanceTypes
-	require.Equal(t, "m1.large 1024 [x86_64]", fmt.Sprint(found[0].InstanceType, " ", *found[0].MemoryInfo.SizeInMiB, " ",
+	require.Equal(t, "m1.large 1024 [x86_64]", spaced(found[0].InstanceType, *found[0].MemoryInfo.SizeInMiB,
 		found[0].ProcessorInfo.SupportedArchitectures))
 	fails(t, "InvalidInstanceType", e.DescribeInstanceTypes, &awsec2.DescribeInstanceTypesInput{
 		InstanceTypes: []types.InstanceType{"t2.micro"}})
@@ -104,7 +111,7 @@ func TestSDKVolumes(t *testing.T) {
 	e, id := c.client(c.member), c.running()
 	made := must(t, e.CreateVolume, &awsec2.CreateVolumeInput{AvailabilityZone: new("nova"), Size: new(int32(2)),
 		VolumeType: "gp3", TagSpecifications: tagsFor("volume", "Name", "data")})
-	require.Equal(t, "creating 3000 data", fmt.Sprint(made.State, " ", *made.Iops, " ", *made.Tags[0].Value))
+	require.Equal(t, "creating 3000 data", spaced(made.State, *made.Iops, *made.Tags[0].Value))
 	vol := []string{*made.VolumeId}
 	c.work()
 	require.EqualValues(t, "attaching", must(t, e.AttachVolume, &awsec2.AttachVolumeInput{VolumeId: &vol[0],
@@ -119,15 +126,16 @@ func TestSDKVolumes(t *testing.T) {
 	require.EqualValues(t, "completed",
 		must(t, e.DescribeVolumesModifications, modifications).VolumesModifications[0].ModificationState)
 	v := must(t, e.DescribeVolumes, &awsec2.DescribeVolumesInput{VolumeIds: vol}).Volumes[0]
-	require.Equal(t, "in-use 4 attached "+id, fmt.Sprint(v.State, " ", *v.Size, " ", v.Attachments[0].State, " ",
+	require.Equal(t, "in-use 4 attached "+id, spaced(v.State, *v.Size, v.Attachments[0].State,
 		*v.Attachments[0].InstanceId))
 
 	snap := must(t, e.CreateSnapshot, &awsec2.CreateSnapshotInput{VolumeId: &vol[0], Description: new("nightly")})
 	require.EqualValues(t, "pending", snap.State)
 	c.work()
 	s := must(t, e.DescribeSnapshots, &awsec2.DescribeSnapshotsInput{OwnerIds: []string{"self"}}).Snapshots[0]
-	require.Equal(t, "completed nightly 4", fmt.Sprint(s.State, " ", *s.Description, " ", *s.VolumeSize))
-	require.Empty(t, must(t, e.DescribeSnapshots, &awsec2.DescribeSnapshotsInput{OwnerIds: []string{"amazon"}}).Snapshots)
+	require.Equal(t, "completed nightly 4", spaced(s.State, *s.Description, *s.VolumeSize))
+	others := &awsec2.DescribeSnapshotsInput{OwnerIds: []string{"amazon"}}
+	require.Empty(t, must(t, e.DescribeSnapshots, others).Snapshots)
 	require.EqualValues(t, "detaching", must(t, e.DetachVolume, &awsec2.DetachVolumeInput{VolumeId: &vol[0]}).State)
 	c.work()
 	must(t, e.DeleteSnapshot, &awsec2.DeleteSnapshotInput{SnapshotId: snap.SnapshotId})
@@ -139,14 +147,15 @@ func TestSDKVolumes(t *testing.T) {
 func TestSDKImages(t *testing.T) {
 	c := newMachines(t)
 	e, id := c.client(c.member), c.running()
-	ami := must(t, e.CreateImage, &awsec2.CreateImageInput{InstanceId: &id, Name: new("golden"), Description: new("one"),
+	ami := must(t, e.CreateImage, &awsec2.CreateImageInput{InstanceId: &id, Name: new("golden"),
+		Description:       new("one"),
 		TagSpecifications: append(tagsFor("image", "k", "v"), tagsFor("snapshot", "of", "golden")...)}).ImageId
 	c.work()
 	img := must(t, e.DescribeImages, &awsec2.DescribeImagesInput{Owners: []string{"self"},
 		Filters: filterBy("tag:k", "v")}).Images[0]
 	root := img.BlockDeviceMappings[0]
-	require.Equal(t, "available ebs one 5 "+*img.RootDeviceName, fmt.Sprint(img.State, " ", img.RootDeviceType, " ",
-		*img.Description, " ", *root.Ebs.VolumeSize, " ", *root.DeviceName))
+	require.Equal(t, "available ebs one 5 "+*img.RootDeviceName, spaced(img.State, img.RootDeviceType,
+		*img.Description, *root.Ebs.VolumeSize, *root.DeviceName))
 	require.Equal(t, root.Ebs.SnapshotId, must(t, e.DescribeSnapshots, &awsec2.DescribeSnapshotsInput{
 		Filters: filterBy("tag:of", "golden")}).Snapshots[0].SnapshotId)
 	must(t, e.ModifyImageAttribute, &awsec2.ModifyImageAttributeInput{ImageId: ami,
@@ -161,8 +170,8 @@ func TestSDKImages(t *testing.T) {
 	registered := must(t, e.RegisterImage, &awsec2.RegisterImageInput{Name: new("again"), Architecture: "arm64",
 		BootMode: "uefi", RootDeviceName: root.DeviceName, BlockDeviceMappings: img.BlockDeviceMappings}).ImageId
 	c.work()
-	require.Equal(t, copied, must(t, e.DescribeImages, &awsec2.DescribeImagesInput{Filters: append(filterBy("tag:k", "v"),
-		filterBy("source-image-id", *ami)...)}).Images[0].ImageId)
+	require.Equal(t, copied, must(t, e.DescribeImages, &awsec2.DescribeImagesInput{
+		Filters: append(filterBy("tag:k", "v"), filterBy("source-image-id", *ami)...)}).Images[0].ImageId)
 	require.Equal(t, registered, must(t, e.DescribeImages, &awsec2.DescribeImagesInput{
 		Filters: append(filterBy("architecture", "arm64"), filterBy("boot-mode", "uefi")...)}).Images[0].ImageId)
 	for i, image := range []*string{ami, registered, copied} {
@@ -179,7 +188,7 @@ func TestSDKPlacementGroups(t *testing.T) {
 		TagSpecifications: tagsFor("placement-group", "k", "v")}).PlacementGroup
 	require.Equal(t, []types.PlacementGroup{*g}, must(t, e.DescribePlacementGroups,
 		&awsec2.DescribePlacementGroupsInput{Filters: filterBy("strategy", "cluster")}).PlacementGroups)
-	require.Equal(t, "near available v", fmt.Sprint(*g.GroupName, " ", g.State, " ", *g.Tags[0].Value))
+	require.Equal(t, "near available v", spaced(*g.GroupName, g.State, *g.Tags[0].Value))
 	must(t, e.DeletePlacementGroup, &awsec2.DeletePlacementGroupInput{GroupName: g.GroupName})
 }
 
@@ -188,10 +197,13 @@ func TestSDKLaunchTemplates(t *testing.T) {
 	e := c.client(c.member)
 	id := must(t, e.CreateLaunchTemplate, &awsec2.CreateLaunchTemplateInput{LaunchTemplateName: new("web"),
 		TagSpecifications: tagsFor("launch-template", "k", "v"),
-		LaunchTemplateData: &types.RequestLaunchTemplateData{ImageId: &c.ami, SecurityGroupIds: []string{"sg-1", "sg-2"},
-			DisableApiStop: new(true), Placement: &types.LaunchTemplatePlacementRequest{GroupName: new("later")},
-			BlockDeviceMappings: []types.LaunchTemplateBlockDeviceMappingRequest{{DeviceName: new("sdf"), NoDevice: new("")}},
-			NetworkInterfaces:   []types.LaunchTemplateInstanceNetworkInterfaceSpecificationRequest{{Groups: []string{"sg-3"}}},
+		LaunchTemplateData: &types.RequestLaunchTemplateData{ImageId: &c.ami,
+			SecurityGroupIds: []string{"sg-1", "sg-2"},
+			DisableApiStop:   new(true), Placement: &types.LaunchTemplatePlacementRequest{GroupName: new("later")},
+			BlockDeviceMappings: []types.LaunchTemplateBlockDeviceMappingRequest{{DeviceName: new("sdf"),
+				NoDevice: new("")}},
+			NetworkInterfaces: []types.LaunchTemplateInstanceNetworkInterfaceSpecificationRequest{
+				{Groups: []string{"sg-3"}}},
 			TagSpecifications: []types.LaunchTemplateTagSpecificationRequest{{ResourceType: "volume",
 				Tags: []types.Tag{{Key: new("a"), Value: new("<b>")}}}}}}).LaunchTemplate.LaunchTemplateId
 	second := must(t, e.CreateLaunchTemplateVersion, &awsec2.CreateLaunchTemplateVersionInput{LaunchTemplateId: id,
@@ -199,9 +211,11 @@ func TestSDKLaunchTemplates(t *testing.T) {
 		LaunchTemplateData: &types.RequestLaunchTemplateData{SecurityGroupIds: []string{"sg-4"}}}).LaunchTemplateVersion
 	d := second.LaunchTemplateData
 	require.Equal(t, []any{c.ami, []string{"sg-4"}, true, "later", "", []string{"sg-3"}, "<b>"},
-		[]any{*d.ImageId, d.SecurityGroupIds, *d.DisableApiStop, *d.Placement.GroupName, *d.BlockDeviceMappings[0].NoDevice,
+		[]any{*d.ImageId, d.SecurityGroupIds, *d.DisableApiStop, *d.Placement.GroupName,
+			*d.BlockDeviceMappings[0].NoDevice,
 			d.NetworkInterfaces[0].Groups, *d.TagSpecifications[0].Tags[0].Value})
-	versions := must(t, e.DescribeLaunchTemplateVersions, &awsec2.DescribeLaunchTemplateVersionsInput{LaunchTemplateId: id})
+	versions := must(t, e.DescribeLaunchTemplateVersions,
+		&awsec2.DescribeLaunchTemplateVersionsInput{LaunchTemplateId: id})
 	require.Equal(t, *second, versions.LaunchTemplateVersions[0])
 	require.True(t, *versions.LaunchTemplateVersions[1].DefaultVersion)
 

@@ -89,7 +89,8 @@ func volumeTypeName(c *call, v *volumes.Volume) string {
 // volumeCreated records the name of a new volume's type and its tags.
 func volumeCreated(c *call, v *volumes.Volume, typeName string, specs tagSpecifications,
 	others ...string) ([]string, error) {
-	_, err := ec2s.VolumeSet.Propose(c.ctx, c.Core, &ec2s.Volume{ID: v.ID, Type: cmp.Or(typeName, "gp2"), TypeID: v.TypeID})
+	_, err := ec2s.VolumeSet.Propose(c.ctx, c.Core, &ec2s.Volume{ID: v.ID, Type: cmp.Or(typeName, "gp2"),
+		TypeID: v.TypeID})
 	if err != nil {
 		return nil, err
 	}

@@ -118,7 +118,8 @@ func TestVolumeTypes(t *testing.T) {
 	require.NoError(t, err)
 	r := c.ok(c.member, "CreateVolume", append(size, "Encrypted", "true", "VolumeType", "gp3")...)
 	require.Equal(t, []string{"true", "gp3"}, []string{r.first("encrypted"), r.first("volumeType")})
-	c.refused("UnsupportedOperation", c.member, "CreateVolume", append(size, "Encrypted", "true", "VolumeType", "st1")...)
+	c.refused("UnsupportedOperation", c.member, "CreateVolume", append(size, "Encrypted", "true", "VolumeType",
+		"st1")...)
 
 	vol := c.availableVolume("Size", "1")
 	for _, name := range []string{"gp3", "st1", "gp2"} {

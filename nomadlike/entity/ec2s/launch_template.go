@@ -110,7 +110,9 @@ func deleteTemplate(tx *state.Txn, id string) {
 var errTemplateChanged = structs.Changedf("Another request has changed the launch template.")
 
 // TemplateAdd adds a version to a launch template.
-var TemplateAdd = fsm.RegisterOnce(534, "ec2-template-add", func(tx *state.Txn, r *TemplateAddRequest) (fsm.None, error) {
+var TemplateAdd = fsm.RegisterOnce(534, "ec2-template-add", addVersion).Since(fsm.FormatAWS)
+
+func addVersion(tx *state.Txn, r *TemplateAddRequest) (fsm.None, error) {
 	v := &r.Version
 	t := Template{ID: v.TemplateID, ProjectID: v.ProjectID, Name: r.Name, Default: 1, UserID: v.UserID,
 		CreatedAt: v.CreatedAt}
@@ -130,7 +132,7 @@ var TemplateAdd = fsm.RegisterOnce(534, "ec2-template-add", func(tx *state.Txn, 
 	templateTable.Put(tx, &t)
 	templateVersionTable.Put(tx, v)
 	return fsm.None{}, nil
-}).Since(fsm.FormatAWS)
+}
 
 // TemplateChange changes or deletes a launch template.
 var TemplateChange = fsm.RegisterOnce(535, "ec2-template-change",

@@ -26,8 +26,8 @@ var ImageRegister = fsm.RegisterOnce(528, "image-register",
 		case from == nil || from.Status != ImageActive || from.External:
 			return fsm.None{}, structs.Errorf(structs.KindConflict, "Image %s is not active.", r.Source)
 		}
-		i.Status, i.Size, i.VirtualSize, i.MD5, i.SHA512 = ImageActive, from.Size, from.VirtualSize, from.MD5, from.SHA512
-		i.Servers, i.Stores = from.Servers, from.Stores
+		i.Status, i.Size, i.VirtualSize = ImageActive, from.Size, from.VirtualSize
+		i.MD5, i.SHA512, i.Servers, i.Stores = from.MD5, from.SHA512, from.Servers, from.Stores
 		err := WithinImageLimits(i.ProjectID, GetImageUsage(tx, i.ProjectID), r.Limits,
 			map[string]int64{ImageCountTotal: 1, ImageSizeTotal: i.Size >> 20})
 		if err == nil {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/base64"
 	"slices"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
@@ -214,7 +215,9 @@ func runInstances(c *call, in *runInput) (uuids []string, err error) {
 		return nil, err
 	}
 	created, err := c.Compute.Create(c.ctx, c.caller, l.spec)
-	if err != nil {
+	if structs.IsKind(err, structs.KindQuota) && strings.HasPrefix(err.Error(), "Volume") { // Cinder's exceptions
+		return nil, refuse("VolumeLimitExceeded", "%v", err)
+	} else if err != nil {
 		return nil, err
 	}
 	for _, id := range created.IDs {

@@ -2,6 +2,7 @@ package ec2
 
 import (
 	"context"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
@@ -175,6 +177,31 @@ func TestReservationsAndTokens(t *testing.T) {
 	c.refused("InstanceLimitExceeded", c.member, "RunInstances", "ImageId", c.ami, "MinCount", "7", "MaxCount", "7")
 }
 
+func TestConcurrentRunsShareTheQuota(t *testing.T) {
+	c := newMachines(t)
+	var all sync.WaitGroup
+	for range 4 {
+		all.Go(func() {
+			r := c.send(c.signed(c.member, "ec2", "RunInstances", append(tagPairs("instance", "k", "v"), "ImageId",
+				c.ami,
+				"MinCount", "1", "MaxCount", "3")...))
+			assert.Equal(t, http.StatusOK, r.status, r.body)
+		})
+	}
+	all.Wait()
+	require.Len(t, c.ok(c.member, "DescribeTags").all("resourceId"), 10)
+}
+
+func TestInstanceOnAHostThatIsDown(t *testing.T) {
+	c := newMachines(t)
+	id := c.running()
+	h := instances.GetHost(c.Core.Stale(), c.stored(id).HostID)
+	require.NoError(t, c.Core.FenceHost(t.Context(), h, structs.TimeOf(c.Now())))
+	require.Contains(t, c.ok(c.member, "DescribeInstanceStatus").all("status"), "impaired")
+	require.NotContains(t, c.refused("IncorrectInstanceState", c.member, "StopInstances", "InstanceId.1", id).body,
+		h.Name)
+}
+
 func TestBadRuns(t *testing.T) {
 	c := newMachines(t)
 	const mapping = "BlockDeviceMapping.1."
@@ -195,6 +222,7 @@ func TestBadRuns(t *testing.T) {
 		{"InvalidParameterValue", mapping + "DeviceName", "/dev/sda1", mapping + "Ebs.VolumeSize", "1"},
 		{"InvalidBlockDeviceMapping", mapping + "DeviceName", "/dev/vda", mapping + "NoDevice", ""},
 		{"InvalidBlockDeviceMapping", mapping + "DeviceName", "/dev/sdf", mapping + "Ebs.VolumeType", "gp2"},
+		{"VolumeLimitExceeded", mapping + "DeviceName", "/dev/sda1", mapping + "Ebs.VolumeSize", "5000"},
 		{"UnknownParameter", "InstanceMarketOptions.MarketType", "spot"},
 	} {
 		c.refused(bad[0], c.member, "RunInstances", c.runPairs(bad[1:]...)...)
@@ -276,6 +304,24 @@ func TestChangesOfAStoppedInstance(t *testing.T) {
 	c.workWhile(func() { c.ok(c.member, "StartInstances", "InstanceId.1", id) })
 	c.work()
 	c.wantState("running", id)
+}
+
+func TestTypeThatNoHostTakes(t *testing.T) {
+	c := newMachines(t)
+	id := c.running()
+	c.ok(c.member, "StopInstances", "InstanceId.1", id)
+	c.work()
+	for h := range instances.Hosts(c.Core.Stale()) {
+		if h.ID != c.stored(id).HostID {
+			require.NoError(t, c.Core.FenceHost(t.Context(), h, structs.TimeOf(c.Now())))
+		}
+	}
+	c.workWhile(func() {
+		r := c.send(c.signed(c.member, "ec2", "ModifyInstanceAttribute", "InstanceId", id,
+			"InstanceType.Value", "m1.large"))
+		require.Equal(t, "InsufficientInstanceCapacity", r.first("Code"), r.body)
+	})
+	c.wantState("stopped", id)
 }
 
 func TestInstancesOfCompute(t *testing.T) {

@@ -61,7 +61,8 @@ func (h *Host) Guest(ctx context.Context, id structs.InstanceID) (*guestdata.Gue
 
 func (h *Host) fetchGuest(ctx context.Context, id structs.InstanceID) (*guestdata.Guest, error) {
 	return call[guestdata.Guest](ctx, h.c, "Guest.Get", &instances.GuestRequest{
-		HostSession: networks.HostSession{HostID: h.cfg.ID, Epoch: h.currentEpoch()}, InstanceID: id})
+		HostSession: networks.HostSession{HostID: h.cfg.ID, Epoch: h.currentEpoch()}, InstanceID: id,
+		KnowsOptions: true})
 }
 
 func (g *guestData) forget(id structs.InstanceID) {

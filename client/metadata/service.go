@@ -46,6 +46,7 @@ func New(cfg Config) *Service { return &Service{cfg: cfg, limits: newLimiter()} 
 func (s *Service) Server(network structs.NetworkID) *http.Server {
 	return &http.Server{
 		Handler:           s.Handler(network),
+		ConnContext:       withConn,
 		ReadHeaderTimeout: 10 * time.Second,
 		ReadTimeout:       20 * time.Second,
 		WriteTimeout:      guesthttp.Timeout + 30*time.Second,
@@ -58,7 +59,8 @@ func (s *Service) Server(network structs.NetworkID) *http.Server {
 // Handler answers requests that arrive in a network. It finds the guest by the address of the
 // connection alone: guests can send any X-Forwarded-For or X-Instance-ID.
 func (s *Service) Handler(network structs.NetworkID) http.Handler {
-	tree := &guesthttp.Tree{SetPassword: s.cfg.SetPassword, SetResult: s.cfg.SetResult, VendorData: s.cfg.VendorData}
+	tree := &guesthttp.Tree{SetPassword: s.cfg.SetPassword, SetResult: s.cfg.SetResult, VendorData: s.cfg.VendorData,
+		LimitHops: limitHops}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		peer, err := netip.ParseAddrPort(r.RemoteAddr)
 		if err != nil {

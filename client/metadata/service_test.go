@@ -29,7 +29,6 @@ func TestRequests(t *testing.T) {
 		{"GET", "/latest/meta-data/hostname", nil, 200, "web-1"},
 		{"GET", "/openstack/latest/user_data", nil, 200, "s3cret user data"},
 		{"DELETE", "/latest/meta-data/hostname", nil, 200, "web-1"}, // as GET
-		{"PUT", "/latest/api/token", nil, 404, ""},                  // of EC2's second version, as in Nova
 		{"GET", "/openstack/2000-01-01", nil, 404, ""},
 		{"GET", "/latest/meta-data/hostname", from("10.0.0.6:1"), 404, ""},
 		{"GET", "/latest/meta-data/hostname", from("[::ffff:10.0.0.5]:1"), 200, "web-1"},

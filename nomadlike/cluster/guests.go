@@ -37,8 +37,12 @@ func (s *Server) guestGet(ctx context.Context, req *instances.GuestRequest) (*gu
 	if err != nil {
 		return nil, err
 	}
+	if ins.GuestOptions().Restricts() && !req.KnowsOptions { // with any other error it would use its last answer
+		return nil, structs.Errorf(structs.KindNotFound, "instance %s needs a newer agent on its host", ins.ID)
+	}
 	g := guestdata.Of(ins, guestdata.Interfaces(r, ins.ID))
 	g.AddVolumes(r)
+	g.AddEC2(r, ins, s.cfg.AWSRegion)
 	g.Domain = guestdata.DefaultDomain
 	return g, nil
 }

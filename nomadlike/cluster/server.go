@@ -38,6 +38,8 @@ type Config struct {
 	ID     structs.ServerID
 	Name   string
 	Region string
+	// AWSRegion is the region that guests read in the EC2 layout of their metadata.
+	AWSRegion string
 	// DataDir has Raft's log and snapshots, and the images. If "", Raft keeps its data in memory,
 	// which is for tests.
 	DataDir string

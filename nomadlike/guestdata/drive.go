@@ -1,12 +1,12 @@
 package guestdata
 
-// Drive returns the files of the config drive. It has all OpenStack versions but only the newest of
+// Drive returns the files of the config drive. It has all OpenStack versions but only one of
 // EC2, as Nova's default. The guest's own password page is a service, so it is not on the drive.
 func (g *Guest) Drive() []File {
 	var files []File
-	for _, version := range []string{newestEC2, latest} {
+	for _, version := range []string{driveEC2, latest} {
 		directory := "ec2/" + version + "/"
-		files = append(files, File{directory + "meta-data.json", encode(g.ec2MetaData(newestEC2))})
+		files = append(files, File{directory + "meta-data.json", encode(g.ec2MetaData(driveEC2))})
 		if len(g.UserData) > 0 {
 			files = append(files, File{directory + "user-data", g.UserData})
 		}

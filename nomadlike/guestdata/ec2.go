@@ -12,10 +12,10 @@ import (
 
 // ec2Versions are the versions of the EC2 layout. Their order is that of their text, too.
 var ec2Versions = []string{"1.0", "2007-01-19", "2007-03-01", "2007-08-29", "2007-10-10", "2007-12-15", "2008-02-01",
-	"2008-09-01", "2009-04-04"}
+	"2008-09-01", "2009-04-04", firstVPC, "2018-09-24", "2021-03-23"}
 
-// newestEC2 is the only dated version on the config drive.
-const newestEC2 = "2009-04-04"
+// driveEC2 is the only dated version on the config drive.
+const driveEC2 = "2009-04-04"
 
 // directory is a part of the EC2 tree. Its values are directories, texts, numbers, lists of texts,
 // and bytes.
@@ -26,14 +26,14 @@ func (g *Guest) findEC2(names []string) *Page {
 	if len(names) == 0 {
 		return list(append(slices.Clone(ec2Versions), latest))
 	}
-	version := names[0]
-	if version == latest {
-		version = newestEC2
-	}
-	if !slices.Contains(ec2Versions, version) {
+	version := names[0] // latest sorts after all dates
+	if version != latest && !slices.Contains(ec2Versions, version) {
 		return nil
 	}
 	root := directory{"meta-data": g.ec2MetaData(version)}
+	if version >= firstVPC {
+		g.addVPC(root, version)
+	}
 	if len(g.UserData) > 0 {
 		root["user-data"] = g.UserData
 	}

@@ -2,16 +2,20 @@ package guestdata
 
 import (
 	"encoding/base64"
+	"net/netip"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 )
 
 func TestLists(t *testing.T) {
 	t.Parallel()
 	g := sample()
-	ec2 := "1.0 2007-01-19 2007-03-01 2007-08-29 2007-10-10 2007-12-15 2008-02-01 2008-09-01 2009-04-04 latest"
+	ec2 := "1.0 2007-01-19 2007-03-01 2007-08-29 2007-10-10 2007-12-15 2008-02-01 2008-09-01 2009-04-04 " +
+		"2016-09-02 2018-09-24 2021-03-23 latest"
 	for path, want := range map[string]string{
 		"/": ec2, "": ec2, "/ec2": ec2, "//ec2/": ec2,
 		"/openstack": "2012-08-10 2013-04-04 2013-10-17 2015-10-15 2016-06-30 2016-10-06 2017-02-22 2018-08-27 " +
@@ -22,17 +26,17 @@ func TestLists(t *testing.T) {
 		"/openstack/2015-10-15": "meta_data.json user_data password vendor_data.json network_data.json",
 		"/openstack/latest/": "meta_data.json user_data password vendor_data.json network_data.json " +
 			"vendor_data2.json",
-		"/latest":                           "meta-data/ user-data",
-		"/ec2/latest":                       "meta-data/ user-data",
+		"/latest":                           "dynamic/ meta-data/ user-data",
+		"/ec2/latest":                       "dynamic/ meta-data/ user-data",
 		"/latest/meta-data/public-keys/":    "0=laptop",
 		"/latest/meta-data/public-keys/0":   "openssh-key",
-		"/latest/meta-data/placement/":      "availability-zone",
+		"/2009-04-04/meta-data/placement/":  "availability-zone",
 		"/latest/meta-data/security-groups": "default web",
 	} {
 		require.Equal(t, strings.Fields(want), strings.Split(body(t, g, path), "\n"), path)
 	}
 	g.UserData, g.Key = nil, nil
-	require.Equal(t, "meta-data/", body(t, g, "/latest"))
+	require.Equal(t, "dynamic/\nmeta-data/", body(t, g, "/latest"))
 	require.NotContains(t, body(t, g, "/latest/meta-data"), "public-keys")
 	require.NotContains(t, body(t, g, "/openstack/latest"), "user_data")
 }
@@ -41,7 +45,7 @@ func TestUnknownPaths(t *testing.T) {
 	t.Parallel()
 	g := sample()
 	g.UserData = nil
-	for _, path := range []string{"/2010-01-01", "/latest/user-data", "/latest/dynamic", "/latest/meta-data/hostname/x",
+	for _, path := range []string{"/2010-01-01", "/latest/user-data", "/2009-04-04/dynamic", "/latest/meta-data/hostname/x",
 		"/latest/meta-data/security-groups/default", "/latest/api/token", "/openstack/2010-01-01/meta_data.json",
 		"/openstack/latest/user_data", "/openstack/latest/meta_data.json/x", "/openstack/latest/nothing",
 		"/openstack/2012-08-10/password", "/openstack/2013-04-04/vendor_data.json", "/openstack/content",
@@ -250,4 +254,25 @@ func FuzzFind(f *testing.F) {
 			require.NotNil(t, g.Find(path+"/"), "a slash at the end changes nothing")
 		}
 	})
+}
+
+func TestVersionsWithInterfaces(t *testing.T) {
+	t.Parallel()
+	const mac = "fa:16:3e:00:00:01"
+	g := &Guest{Num: 10, ImageID: "01234567-89ab-cdef-0123-456789abcdef", Interfaces: []Interface{{MAC: mac,
+		FixedIPs: []networks.FixedIP{{SubnetID: "s", Address: netip.MustParseAddr("10.0.0.5")}},
+		Subnets:  []networks.Subnet{{ID: "s", CIDR: netip.MustParsePrefix("10.0.0.0/24")}}}},
+		EC2: EC2{Region: "us-east-1", ImageID: "ami-0123456789abcdef0", Tags: map[string]string{"Name": "a", "b/c": "d"},
+			Interfaces: map[string]EC2Interface{mac: {VPC: "vpc-1"}}}}
+	require.Nil(t, g.Find("/latest/meta-data/tags/instance"))
+	g.Options.Tags = true
+	const nic = "2016-09-02/meta-data/network/interfaces/macs/" + mac + "/"
+	for path, want := range map[string]string{"latest/meta-data/ami-id": "ami-01234567", "latest/meta-data/mac": mac,
+		"2021-03-23/meta-data/ami-id": g.EC2.ImageID, "latest/meta-data/tags/instance": "Name",
+		"2018-09-24/meta-data/placement/region": "us-east-1", nic + "device-number": "0", nic + "vpc-id": "vpc-1",
+		nic + "local-ipv4s": "10.0.0.5", nic + "subnet-ipv4-cidr-block": "10.0.0.0/24"} {
+		require.Equal(t, want, string(g.Find(path).Body), path)
+	}
+	require.Contains(t, string(g.Find("latest/dynamic/instance-identity/document").Body), `"instanceId": "i-0000000a"`)
+	require.Nil(t, g.Find("2009-04-04/meta-data/mac"))
 }

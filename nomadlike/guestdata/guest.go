@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -48,6 +49,9 @@ type Guest struct {
 	Devices        []Device
 	Interfaces     []Interface // in the order of the guest's devices
 	SecurityGroups []string    // names
+
+	Options instances.MetadataOptions
+	EC2     EC2
 
 	// VendorData is the operator's JSON object for all guests. Empty or invalid data is {}.
 	VendorData json.RawMessage

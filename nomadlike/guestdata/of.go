@@ -19,7 +19,8 @@ func Of(ins *instances.Instance, interfaces []Interface) *Guest {
 		LaunchIndex: ins.LaunchIndex, ReservationID: ins.ReservationID, Zone: ins.Zone, FlavorName: ins.Flavor.Name,
 		ImageID: ins.ImageID, KernelID: structs.ImageID(ins.ImageProps["kernel_id"]),
 		RamdiskID: structs.ImageID(ins.ImageProps["ramdisk_id"]), Key: keyOf(ins), UserData: ins.UserData,
-		Metadata: ins.Metadata, Password: ins.Password, Disks: disksOf(ins), Interfaces: interfaces}
+		Metadata: ins.Metadata, Password: ins.Password, Disks: disksOf(ins), Interfaces: interfaces,
+		Options: ins.GuestOptions()}
 	for _, f := range ins.Files {
 		g.Files = append(g.Files, File{f.Path, f.Contents})
 	}

@@ -3,8 +3,6 @@
 package aws
 
 import (
-	"crypto/sha256"
-	"encoding/binary"
 	"fmt"
 	"net/http"
 	"net/netip"
@@ -13,6 +11,7 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 	"golang.org/x/time/rate"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/policy"
@@ -92,6 +91,15 @@ func (v *Verifier) Verify(r *http.Request, s *Signature) func() (*policy.Token, 
 	}
 }
 
+// Rights returns those of an access key, for work that goes on after its request.
+func (v *Verifier) Rights(access string) (*policy.Token, error) {
+	_, t, err := v.keys.AccessKey(access)
+	if err != nil && !structs.IsKind(err, structs.KindUnavailable) {
+		return nil, structs.Errorf(structs.KindForbidden, "The access key was deleted, or has lost its roles.")
+	}
+	return t, err
+}
+
 func (v *Verifier) rights(s *Signature) (*policy.Token, error) {
 	secret, t, err := v.keys.AccessKey(s.Access)
 	switch {
@@ -113,9 +121,5 @@ func (v *Verifier) rights(s *Signature) (*policy.Token, error) {
 	return t, nil
 }
 
-// AccountID returns the twelve digits by which clients know a project. Two projects can have the same,
-// so nothing is authorized by them.
-func AccountID(project structs.ProjectID) string {
-	sum := sha256.Sum256([]byte(project))
-	return fmt.Sprintf("%012d", binary.BigEndian.Uint64(sum[:])%1e12)
-}
+// AccountID is ec2s.AccountID.
+func AccountID(project structs.ProjectID) string { return ec2s.AccountID(project) }

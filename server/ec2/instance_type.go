@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 )
@@ -84,7 +85,7 @@ func describeInstanceTypes(c *call, in *struct {
 	found := map[string]bool{}
 	for h := range instances.Hosts(c.state()) {
 		for _, name := range h.Architectures {
-			found[cmp.Or(architectures[name], name)] = true
+			found[ec2s.ArchitectureName(name)] = true
 		}
 	}
 	out.Types, out.paged, err = page(in.listing, all, func(f *instances.Flavor) string { return f.Name },

@@ -29,6 +29,7 @@ type Core interface {
 type Options struct {
 	Secret     string                // Neutron's metadata_proxy_shared_secret; "" refuses all signatures
 	VendorData *guesthttp.VendorData // may be nil
+	AWSRegion  string
 	Logger     hclog.Logger
 }
 
@@ -76,6 +77,7 @@ func (s *service) find(ctx context.Context, r *http.Request) (*guestdata.Guest, 
 	}
 	g := guestdata.Of(ins, guestdata.Interfaces(rd, ins.ID))
 	g.AddVolumes(rd)
+	g.AddEC2(rd, ins, s.AWSRegion)
 	g.Domain = guestdata.DefaultDomain
 	return g, nil
 }

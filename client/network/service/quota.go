@@ -107,6 +107,9 @@ func (l *listener) Close() error {
 	return err
 }
 
+// NetConn returns the socket, for its options.
+func (c *conn) NetConn() net.Conn { return c.Conn }
+
 func (c *conn) Close() error {
 	c.once.Do(func() {
 		c.listener.quota.give(c.source)

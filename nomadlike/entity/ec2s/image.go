@@ -24,6 +24,16 @@ type Image struct {
 	SRIOV string `codec:"sr,omitempty"`
 }
 
+// ArchitectureName returns EC2's name for the architecture of an image or a host.
+func ArchitectureName(name string) string {
+	return cmp.Or(map[string]string{"": "x86_64", "aarch64": "arm64", "i686": "i386"}[name], name)
+}
+
+// Architecture returns EC2's name for the architecture in the properties of an image.
+func Architecture(properties map[string]string) string {
+	return ArchitectureName(cmp.Or(properties["hw_architecture"], properties["architecture"]))
+}
+
 // Disk is a volume that a new instance gets.
 type Disk struct {
 	Device              string             `codec:"dev"`

@@ -26,6 +26,8 @@ type Tree struct {
 	// SetResult stores the exit code that the guest of a batch job reports.
 	SetResult  func(ctx context.Context, id structs.InstanceID, code uint8) error
 	VendorData *VendorData // may be nil
+	// LimitHops sets the time to live of the packets that answer a request. Without it there are no tokens.
+	LimitHops func(r *http.Request, hops int) error
 }
 
 // Finder returns the guest that a request comes from, or an error.
@@ -35,6 +37,7 @@ type Finder func(ctx context.Context) (*guestdata.Guest, error)
 var statuses = map[structs.Kind]int{
 	structs.KindInvalid: http.StatusBadRequest, structs.KindForbidden: http.StatusForbidden,
 	structs.KindNotFound: http.StatusNotFound, structs.KindConflict: http.StatusConflict,
+	structs.KindUnauthorized: http.StatusUnauthorized,
 }
 
 // Serve answers a request. The guest gets the text of an error that is about its request. Other
@@ -60,6 +63,9 @@ func (t *Tree) answer(ctx context.Context, w http.ResponseWriter, r *http.Reques
 	}
 	guest, err := find(ctx)
 	if err != nil {
+		return err
+	}
+	if answered, err := t.admit(w, r, guest); answered || err != nil {
 		return err
 	}
 	if path.Clean(r.URL.Path) == resultPath {

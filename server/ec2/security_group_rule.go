@@ -120,7 +120,10 @@ func viewRule(c *call, r *networks.SecurityGroupRule) ruleView {
 		v.From, v.To = g.from, g.to
 	}
 	if g.group != "" {
-		v.Group = &endView{GroupID: end.GroupID, Owner: end.Owner}
+		// Terraform takes a group with an owner for a foreign one, unless it has asked for its own account.
+		if v.Group = (&endView{GroupID: end.GroupID}); end.Owner != c.account() {
+			v.Group.Owner = end.Owner
+		}
 	}
 	return v
 }

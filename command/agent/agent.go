@@ -30,6 +30,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/audit"
+	"github.com/kilonova-cloud/kilonova/server/ec2"
 	"github.com/kilonova-cloud/kilonova/server/image"
 	"github.com/kilonova-cloud/kilonova/server/image/glance"
 	"github.com/kilonova-cloud/kilonova/server/job"
@@ -72,6 +73,7 @@ type agent struct {
 	http    *httpServer
 	policy  *policyKeeper                     // nil on a pure client
 	images  image.Options                     // of the Image service; zero on a pure client
+	ec2     ec2.Options                       // set before the first import runs
 	objects atomic.Pointer[objectstore.Store] // set after server, whose Raft may ask for it earlier
 	glance  *glance.Client                    // external Image service, or nil if this cluster has the images
 	neutron *neutron.Client                   // external Network service, or nil if this cluster has the networks
@@ -214,6 +216,9 @@ func (a *agent) start(ctx context.Context) error {
 		a.goRun(func() { a.objects.Load().Run(ctx) })
 		a.goRun(func() { a.history.Run(ctx, a.server) })
 		a.goRun(func() { a.images.Imports.Run(ctx, a.server) })
+		if a.ec2.Enabled {
+			a.goRun(func() { a.ec2.RunImports(ctx) })
+		}
 		a.goRun(func() { a.policy.run(ctx, policyPeriod) })
 		a.goRun(func() { a.applyScheduler(ctx, a.config.Server.Scheduler) })
 		if a.neutron != nil {
@@ -306,6 +311,7 @@ func (a *agent) newServer() error {
 	}
 	s := a.config.Server
 	cfg := cluster.Config{ID: structs.ServerID(id), Name: a.config.Name, Region: a.config.Region,
+		AWSRegion:       s.AWSRegion,
 		DataDir:         filepath.Join(a.config.DataDir, "server"),
 		BootstrapExpect: s.BootstrapExpect, Advertise: a.rpcAddr, LeaseTTL: s.LeaseTTL, TokenTTL: s.LongestTokenTTL(),
 		ReclaimAfter: s.ReclaimInterval, OffloadAfter: s.ShelvedOffloadAfter, Workers: s.Scheduler.Workers,
@@ -333,7 +339,7 @@ func (a *agent) newServer() error {
 	if err := a.useNeutron(&cfg); err != nil {
 		return err
 	}
-	if a.images, err = imageOptions(&s.Image, a.glance, a.logger.Named("image")); err != nil {
+	if a.images, err = imageOptions(&s.Image, a.glance, a.ec2.OpenImport, a.logger.Named("image")); err != nil {
 		return err
 	}
 	cfg.ImageSource = a.images.Stores.OpenElsewhere

@@ -12,12 +12,14 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/image"
 	"github.com/kilonova-cloud/kilonova/server/image/fetch"
 	"github.com/kilonova-cloud/kilonova/server/image/glance"
+	"github.com/kilonova-cloud/kilonova/server/image/importer"
 	"github.com/kilonova-cloud/kilonova/server/image/store"
 	"github.com/kilonova-cloud/kilonova/server/image/store/s3"
 )
 
 // imageOptions returns the options of the Image service.
-func imageOptions(conf *config.Image, external *glance.Client, logger hclog.Logger) (image.Options, error) {
+func imageOptions(conf *config.Image, external *glance.Client, objects importer.Objects,
+	logger hclog.Logger) (image.Options, error) {
 	var others []store.Store
 	if external != nil {
 		others = append(others, external)
@@ -36,8 +38,8 @@ func imageOptions(conf *config.Image, external *glance.Client, logger hclog.Logg
 		return image.Options{}, err
 	}
 	o := image.Options{Logger: logger, Limits: conf.Limits(), Stores: stores, ImportMethods: conf.ImportMethods,
-		TaskTTL: conf.TaskTTL,
-		Fetch:   fetch.New(fetch.Options{Rules: conf.WebDownload.Rules()})}
+		TaskTTL: conf.TaskTTL, Objects: objects,
+		Fetch: fetch.New(fetch.Options{Rules: conf.WebDownload.Rules()})}
 	o.Imports = image.NewImports(o)
 	return o, nil
 }

@@ -30,6 +30,7 @@ type call struct {
 	caller  policy.Caller
 	project structs.ProjectID
 	request *httpapi.Request
+	access  string // the access key
 	dryRun  bool
 	token   string // the client token, or ""
 
@@ -219,7 +220,7 @@ func (a *action) serve(o *Options, r *httpapi.Request) (out any, err error) {
 		}
 	}
 	c := &call{Options: o, ctx: r.Context(), caller: r.Caller, project: r.Caller.ProjectID, request: r,
-		dryRun: common.DryRun, token: common.ClientToken}
+		dryRun: common.DryRun, token: common.ClientToken, access: params.Get("AWSAccessKeyId")}
 	if !a.writes {
 		if c.snapshot, err = o.Core.Read(c.ctx); err != nil {
 			return nil, err

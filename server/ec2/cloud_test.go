@@ -14,7 +14,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
+	"github.com/kilonova-cloud/kilonova/nomadlike/blob/objectstore"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes/volumestest"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
@@ -22,6 +24,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/identity/awssign"
 	"github.com/kilonova-cloud/kilonova/server/image"
 	"github.com/kilonova-cloud/kilonova/server/network"
+	"github.com/kilonova-cloud/kilonova/server/s3"
 	"github.com/kilonova-cloud/kilonova/server/volume"
 )
 
@@ -47,10 +50,14 @@ func newCloud(t *testing.T, options ...func(*httpapi.Options)) *cloud {
 		require.NoError(t, err)
 		require.NoError(t, c.stores().AddStore(h.ID))
 	}
+	store, err := objectstore.New(objectstore.Config{ID: "server-1", Dir: t.TempDir(),
+		Free: func() (int64, error) { return 1 << 40, nil }}, c.Core)
+	require.NoError(t, err)
 	images, nets := image.New(c.Core, image.Options{}), network.New(c.Core, network.Options{})
 	storage := volume.New(c.Core, volume.Options{Images: compute.ClusterImages(images)})
 	c.o = Options{Enabled: true, Region: "us-east-1", Verifier: c.Verifier, Core: c.Core, Image: images, Network: nets,
-		Volume: storage,
+		Volume: storage, Objects: s3.New(c.Core, store, s3.Options{
+			Limits: objects.Limits{ClusterObjects: -1, Buckets: -1, Objects: -1, Bytes: -1}}),
 		Compute: compute.New(c.Core, compute.Options{Images: compute.ClusterImages(images), Tokens: c.Auth},
 			compute.ClusterNetworks(c.Core, nets, compute.ClusterVolumes(c.Core, storage, compute.Services{})))}
 	var o httpapi.Options

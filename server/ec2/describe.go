@@ -11,12 +11,14 @@ import (
 
 // listing has the parameters of every Describe action. Embed it in the action's own.
 type listing struct {
-	Filter []struct {
-		Name  string `form:",required"`
-		Value []string
-	}
+	Filter     []filter
 	MaxResults *int
 	NextToken  string
+}
+
+type filter struct {
+	Name  string `form:",required"`
+	Value []string
 }
 
 // paged is embedded in the answer of a Describe action.

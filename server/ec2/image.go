@@ -1,7 +1,6 @@
 package ec2
 
 import (
-	"cmp"
 	"iter"
 	"net/http"
 	"slices"
@@ -69,6 +68,9 @@ func imageState(c *call, img *images.Image) string {
 	case images.ImageDeactivated:
 		return "disabled"
 	default:
+		if imageFailure(c, img) != nil {
+			return "failed"
+		}
 		return "pending"
 	}
 	result := "available"
@@ -84,6 +86,19 @@ func imageState(c *call, img *images.Image) string {
 	return result
 }
 
+type imageReason struct {
+	Code    string `xml:"code" filter:"state-reason-code"`
+	Message string `xml:"message" filter:"state-reason-message"`
+}
+
+// imageFailure returns why the import into an image has failed, or nil.
+func imageFailure(c *call, img *images.Image) *imageReason {
+	if i := ec2s.GetImport(c.state(), img.ID); i != nil && i.Failure != "" && !img.HasData() {
+		return &imageReason{"Client.InvalidManifest", i.Failure}
+	}
+	return nil
+}
+
 func availableImage(c *call, id string) (*images.Image, error) {
 	img, err := amis.find(c, id)
 	if err == nil && imageState(c, img) != "available" {
@@ -91,9 +106,6 @@ func availableImage(c *call, id string) (*images.Image, error) {
 	}
 	return img, err
 }
-
-// architectures has EC2's names where they differ from those of images and hosts.
-var architectures = map[string]string{"": "x86_64", "aarch64": "arm64", "i686": "i386"}
 
 // guestSystem has the fields that an instance takes from its image.
 type guestSystem struct {
@@ -110,8 +122,8 @@ type guestSystem struct {
 }
 
 func viewGuestSystem(properties map[string]string, rootDevice string, local bool) guestSystem {
-	arch, boot := cmp.Or(properties["hw_architecture"], properties["architecture"]), instances.BootImagesOf(properties)
-	v := guestSystem{Architecture: cmp.Or(architectures[arch], arch), PlatformDetails: "Linux/UNIX",
+	boot := instances.BootImagesOf(properties)
+	v := guestSystem{Architecture: ec2s.Architecture(properties), PlatformDetails: "Linux/UNIX",
 		BootMode: map[string]string{"uefi": "uefi", "bios": "legacy-bios"}[properties["hw_firmware_type"]],
 		KernelID: shortID("aki", boot.Kernel), RamdiskID: shortID("ari", boot.Ramdisk), Virtualization: "hvm",
 		Hypervisor:     "xen", // what AWS says of every hypervisor
@@ -131,6 +143,7 @@ type imageView struct {
 	Description    string         `xml:"description,omitempty" filter:"description"`
 	Location       string         `xml:"imageLocation" filter:"manifest-location"`
 	State          string         `xml:"imageState" filter:"state"`
+	Reason         *imageReason   `xml:"stateReason"`
 	Owner          string         `xml:"imageOwnerId" filter:"owner-id"`
 	OwnerAlias     string         `xml:"-" filter:"owner-alias"`
 	CreationDate   string         `xml:"creationDate" filter:"creation-date"`
@@ -151,7 +164,7 @@ func viewImage(c *call, img *images.Image) imageView {
 		Location: owner + "/" + img.Name, State: imageState(c, img), Owner: owner, Type: "machine",
 		CreationDate: timestamp(img.CreatedAt), Public: img.Visibility == "public", ENA: known.ENA, SRIOV: known.SRIOV,
 		SourceInstance: known.SourceInstance, SourceImage: shortID("ami", known.SourceImage),
-		Mappings:    viewImageMappings(c, img),
+		Mappings: viewImageMappings(c, img), Reason: imageFailure(c, img),
 		guestSystem: viewGuestSystem(img.Properties, imageDisks(c, img)[0].Device, bootsLocally(img)),
 		tagged:      amis.tagsOf(c, img)}
 }

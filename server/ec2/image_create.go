@@ -114,10 +114,12 @@ type registerImageInput struct {
 	KernelID, RamdiskID                                   string `only:""`
 }
 
+// imageArchitectures has the names that images have for those of EC2.
+var imageArchitectures = map[string]string{"": "", "x86_64": "x86_64", "i386": "i686", "arm64": "aarch64"}
+
 // properties returns those of the new image.
 func (in *registerImageInput) properties() (map[string]string, error) {
-	arch, knownArch := map[string]string{"": "", "x86_64": "x86_64", "i386": "i686",
-		"arm64": "aarch64"}[in.Architecture]
+	arch, knownArch := imageArchitectures[in.Architecture]
 	firmware, knownMode := map[string]string{"": "", "legacy-bios": "bios", "uefi": "uefi",
 		"uefi-preferred": "uefi"}[in.BootMode]
 	if !knownArch || !knownMode {
@@ -131,10 +133,10 @@ func (in *registerImageInput) properties() (map[string]string, error) {
 }
 
 func registerImage(c *call, in *registerImageInput) ([]string, error) {
-	if in.ImageLocation != "" {
-		return nil, unsupported("An image cannot be registered from an ImageLocation.")
-	}
 	properties, err := in.properties()
+	if err == nil && in.ImageLocation != "" {
+		return registerBundle(c, in, properties)
+	}
 	if err := cmp.Or(err, in.check()); err != nil {
 		return nil, err
 	}
@@ -207,7 +209,8 @@ func init() {
 		on(structs.KindConflict, "IncorrectInstanceState").
 		differs("The instance is never rebooted. Stop it first, or give it a guest agent, for consistent file " +
 			"systems. Only the project can use an image that has snapshots.")
-	create("RegisterImage", ruleWrite, registerImage, showImageID).on(structs.KindTooLarge, "ResourceLimitExceeded")
+	create("RegisterImage", ruleWrite, registerImage, showImageID).on(structs.KindTooLarge, "ResourceLimitExceeded").
+		differs("`ImageLocation` takes the bundle of a whole disk, not of a kernel or a ramdisk.")
 	create("CopyImage", ruleWrite, copyImage, showImageID).on(structs.KindTooLarge, "ResourceLimitExceeded").
 		differs("The copy of a snapshot also takes a volume of the quota.")
 }

@@ -23,6 +23,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/identity/awssign"
 	"github.com/kilonova-cloud/kilonova/server/image"
 	"github.com/kilonova-cloud/kilonova/server/network"
+	"github.com/kilonova-cloud/kilonova/server/policy"
+	"github.com/kilonova-cloud/kilonova/server/s3"
 	"github.com/kilonova-cloud/kilonova/server/volume"
 )
 
@@ -36,6 +38,8 @@ type Options struct {
 	Network  *network.Service
 	Image    *image.Service
 	Volume   *volume.Service
+	Objects  *s3.Service  // for imports; nil if S3 is off
+	Policy   *policy.Live // for imports; nil is the defaults
 }
 
 const (
@@ -88,6 +92,7 @@ func (d door) Open(r *http.Request) (o httpapi.Opened, err error) {
 		return o, err
 	}
 	o = httpapi.Opened{Action: params.Get("Action"), Verify: d.Verifier.Verify(r, signature), Value: params}
+	params.Set("AWSAccessKeyId", signature.Access) // where version 2 has it
 	switch {
 	case aws.ServiceOf(r) == "iam":
 		return o, aws.Errorf(http.StatusForbidden, "AccessDenied", "There is no IAM. Identity has users and roles.")

@@ -17,8 +17,9 @@ import (
 // ImportSpec describes an import. At most one of Store, Stores and AllStores may be set; without
 // them the data goes to the default store.
 type ImportSpec struct {
-	Method    string // images.ImportDirect, ImportDownload or ImportCopy
-	URI       string // for ImportDownload
+	Method    string               // images.ImportDirect, ImportDownload or ImportCopy
+	URI       string               // for ImportDownload
+	Object    *images.ObjectSource // for ImportDownload, instead of URI; ImportMethods do not apply to it
 	Store     string
 	Stores    []string
 	AllStores bool
@@ -31,7 +32,7 @@ type ImportSpec struct {
 // Import begins an import and returns once it is recorded as a task. The engine in Options.Imports
 // does the work.
 func (s *Service) Import(ctx context.Context, caller policy.Caller, id structs.ImageID, spec ImportSpec) error {
-	if !slices.Contains(s.opts.ImportMethods, spec.Method) {
+	if spec.Object == nil && !slices.Contains(s.opts.ImportMethods, spec.Method) {
 		return invalid("Unknown import method name '%s'.", spec.Method)
 	}
 	a := access{caller}
@@ -50,15 +51,16 @@ func (s *Service) Import(ctx context.Context, caller policy.Caller, id structs.I
 	if err != nil || len(stores) == 0 { // all stores have a copy already
 		return err
 	}
-	if spec.Method == images.ImportDownload && (spec.URI == "" || s.opts.Fetch.Check(spec.URI) != nil) {
+	if spec.Method == images.ImportDownload && spec.Object == nil &&
+		(spec.URI == "" || s.opts.Fetch.Check(spec.URI) != nil) {
 		return invalid("URI for web-download does not pass filtering: %s", cmp.Or(spec.URI, "None"))
 	}
 	at := structs.TimeOf(time.Now())
 	t := images.ImageTask{ID: structs.ImageTaskID(nomadlike.NewUUID()), ImageID: i.ID, ProjectID: caller.ProjectID,
 		UserID: caller.UserID, RequestID: caller.RequestID,
 		Status: images.ImageTaskPending, Method: spec.Method, URI: spec.URI, Stores: stores,
-		AllMust: spec.AllMustSucceed,
-		Body:    spec.Request, ServerID: s.core.Cluster().ServerID,
+		AllMust: spec.AllMustSucceed, Object: spec.Object,
+		Body: spec.Request, ServerID: s.core.Cluster().ServerID,
 		CreatedAt: at, UpdatedAt: at, ExpireAfter: int64(s.opts.TaskTTL)}
 	_, err = update(ctx, s.core, i.ID, noImage(i.ID), func(_ state.Reader, i *images.Image) error {
 		if err := a.importable(spec.Method, i); err != nil {

@@ -37,6 +37,8 @@ type Options struct {
 	ImportMethods []string
 	// Fetch downloads images for web-download; nil applies Glance's default restrictions.
 	Fetch Fetcher
+	// Objects opens disks in the object storage; nil refuses their imports.
+	Objects importer.Objects
 	// TaskTTL is how long the record of a finished import is kept; 0 is 48 hours
 	// (task_time_to_live).
 	TaskTTL time.Duration
@@ -60,7 +62,7 @@ func NewImports(o Options) *importer.Engine {
 	defaults(&o)
 	limits := o.Limits
 	return importer.New(importer.Options{Logger: o.Logger, Stores: o.Stores, Fetch: o.Fetch, MaxSize: o.MaxSize,
-		Lease: o.TaskLease,
+		Lease: o.TaskLease, Objects: o.Objects,
 		Limits: func(rd state.Reader, p structs.ProjectID) images.ImageLimits {
 			return images.GetImageLimits(rd, p, limits)
 		}})

@@ -33,7 +33,7 @@ type Parts struct {
 	Network    *network.Service // nil with an external Neutron
 	Volume     *volume.Service  // nil with an external Cinder
 	Native     native.Options
-	EC2        ec2.Options // without the services, which are taken from above
+	EC2        ec2.Options
 	S3         s3api.Options
 	Log        hclog.InterceptLogger // the log that /v1/agent/monitor streams
 	Membership native.Membership
@@ -65,8 +65,6 @@ func Services(p Parts) []*httpapi.Service {
 	if p.Volume != nil {
 		all = append(all, volumeapi.Services(p.Volume)...)
 	}
-	p.EC2.Core, p.EC2.Compute, p.EC2.Image = p.Core, p.Compute, p.Image
-	p.EC2.Network, p.EC2.Volume = p.Network, p.Volume
 	all = append(all, ec2.Services(p.EC2)...)
 	all = append(all, s3api.Services(p.S3)...)
 	all = append(all, placementapi.Services()...)

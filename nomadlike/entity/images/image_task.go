@@ -58,6 +58,17 @@ type ImageTask struct {
 	UpdatedAt   structs.Time        `codec:"updated"`
 	ExpiresAt   structs.Time        `codec:"expires,omitempty"` // when the record of an ended task goes
 	ExpireAfter int64               `codec:"ttl"`               // nanoseconds from its end
+	// Object, if set, is where a download gets the data instead of URI.
+	Object *ObjectSource `codec:"obj,omitempty" since:"12"`
+}
+
+// ObjectSource is a disk in the cluster's object storage.
+type ObjectSource struct {
+	Access string `codec:"a"` // the access key with whose rights it is read
+	Bucket string `codec:"b"`
+	Key    string `codec:"k"`
+	Bundle bool   `codec:"m,omitempty"` // the object is the manifest of a bundle
+	Detect bool   `codec:"d,omitempty"` // the image gets the disk format that the data has
 }
 
 // StepImport brings an image's data to its stores.

@@ -27,12 +27,16 @@ type Fetcher interface {
 	Open(ctx context.Context, url string) (r io.ReadCloser, size int64, err error)
 }
 
+// Objects opens a disk in the object storage, and returns its size.
+type Objects func(context.Context, images.ObjectSource) (io.ReadCloser, int64, error)
+
 // Options configure an engine.
 type Options struct {
 	Logger  hclog.Logger // may be nil
 	Stores  *store.Set
 	Fetch   Fetcher
-	MaxSize int64 // maximum size of an image in bytes
+	Objects Objects // may be nil
+	MaxSize int64   // maximum size of an image in bytes
 	Limits  func(rd state.Reader, p structs.ProjectID) images.ImageLimits
 	// Period is the interval at which the leader removes expired records of imports; 0 is 10 s.
 	Period time.Duration

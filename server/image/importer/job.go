@@ -1,6 +1,7 @@
 package importer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -25,6 +26,7 @@ type job struct {
 	task   *images.ImageTask
 	log    hclog.Logger
 	failed []string // ids of the stores that could not store the image
+	format string   // that check has found, or ""
 }
 
 // errGone ends an import whose image was deleted.
@@ -155,9 +157,32 @@ func (j *job) run(ctx context.Context) error {
 	return j.distribute(ctx, i, virtual)
 }
 
+func (j *job) open(ctx context.Context) (io.ReadCloser, int64, error) {
+	switch {
+	case j.task.Object == nil:
+		return j.opts.Fetch.Open(ctx, j.task.URI)
+	case j.opts.Objects == nil:
+		return nil, 0, structs.Errorf(structs.KindNotSupported, "This server has no object storage.")
+	}
+	r, size, err := j.opts.Objects(ctx, *j.task.Object)
+	return r, size, markUnknown(err)
+}
+
+// check is inspect.Check. It first finds the format if the task leaves that open.
+func (j *job) check(r io.ReaderAt, size int64, i *images.Image) (int64, error) {
+	if j.task.Object != nil && j.task.Object.Detect {
+		info, err := inspect.Inspect(r, size)
+		if err != nil {
+			return 0, err
+		}
+		j.format = info.Formats[0]
+	}
+	return inspect.Check(r, size, cmp.Or(j.format, i.DiskFormat), i.ContainerFormat)
+}
+
 // download stages the data from the task's URL and records its size and hashes in the image.
 func (j *job) download(ctx context.Context, i *images.Image) (*images.Image, error) {
-	r, size, err := j.opts.Fetch.Open(ctx, j.task.URI)
+	r, size, err := j.open(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -224,7 +249,7 @@ func (j *job) inspect(ctx context.Context, i *images.Image) (int64, error) {
 	}
 	defer func() { _ = r.Close() }()
 	if at, ok := r.(io.ReaderAt); ok {
-		return inspect.Check(at, size, i.DiskFormat, i.ContainerFormat)
+		return j.check(at, size, i)
 	}
 	// The data comes from another server as a stream. The check needs random access, so it is
 	// copied.
@@ -242,7 +267,7 @@ func (j *job) inspect(ctx context.Context, i *images.Image) (int64, error) {
 		return 0, err
 	}
 	defer func() { _ = f.Close() }()
-	virtual, err := inspect.Check(f, size, i.DiskFormat, i.ContainerFormat)
+	virtual, err := j.check(f, size, i)
 	if err != nil {
 		return 0, err
 	}
@@ -310,6 +335,7 @@ func (j *job) distribute(ctx context.Context, i *images.Image, virtual int64) er
 		_, err = j.write(ctx, status, "", func(i *images.Image) error {
 			i.SetImporting(j.task.Stores[n+1:], j.failed)
 			if has {
+				i.DiskFormat = cmp.Or(j.format, i.DiskFormat)
 				setStored(i, done, servers, virtual)
 			}
 			if last {

@@ -26,6 +26,7 @@ VOLUME_TESTS  := ^Test(VolumeMovesBetween|VolumeBackupChains|GroupSnapshots|Mana
 # The end-to-end tests with real guests, except for TestVolumesOfARealGuest, which has a network too.
 GUEST_TESTS   := (Client|Cluster|Consoles|LifeOfA|Fences|WhileA)RealGuest|^Test(GuestData|JobOfReal|NetworkGuests|RootVolume)
 WINE_TESTS    := ^TestWine
+AWS_TESTS     := ^TestAWS
 # Many unit tests wait for elections or processes, and would leave a processor idle.
 UNIT    := -p $(shell expr $$(getconf _NPROCESSORS_ONLN) + 1) -parallel $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2)
 # By default each process with the race detector sleeps a second at its exit. `make lint` has more checks than go test.
@@ -112,7 +113,7 @@ fuzz: ## Run each fuzz target for a while (FUZZTIME=1m, PKG=./server/compute/api
 
 .PHONY: e2e
 e2e: build ## Test the built binary end to end, with one real guest and against the last release (root; after make deps)
-	$(GO_E2E) -timeout 30m -skip '$(SERVICE_TESTS)|$(GUEST_TESTS)|$(VOLUME_TESTS)|$(WINE_TESTS)' ./e2e $(ARGS)
+	$(GO_E2E) -timeout 30m -skip '$(SERVICE_TESTS)|$(GUEST_TESTS)|$(VOLUME_TESTS)|$(WINE_TESTS)|$(AWS_TESTS)' ./e2e $(ARGS)
 
 PLAYWRIGHT := KILONOVA_BIN=$(CURDIR)/bin/kilonova scripts/ui-tools playwright test
 .PHONY: e2e-ui
@@ -146,6 +147,12 @@ e2e-volumes: build ## Install Ceph, and test groups, moves and backups of volume
 	scripts/deps/install services
 	$(GO_E2E) -timeout 60m -run '$(VOLUME_TESTS)' ./e2e $(ARGS)
 	$(GO_RACE) -count=1 -timeout 20m -run InCeph ./drivers/libvirt -ceph
+
+.PHONY: e2e-aws
+e2e-aws: build ## Install the clients of AWS, and test EC2 and S3 with them, with its Go SDK and with real guests (root)
+	scripts/deps/install aws
+	go test -tags aws -count=1 ./server/ec2/... ./server/s3/...
+	$(GO_E2E) -timeout 60m -run '$(AWS_TESTS)' ./e2e $(ARGS)
 
 .PHONY: e2e-wine
 e2e-wine: build ## Install Wine, and test kilonova.exe as command line, client and service (root; after make deps)

@@ -96,7 +96,7 @@ func TestCloudInit(t *testing.T) {
 		port := s.run("port", "list", "--server", name, "--network", "red", "-f", "value", "-c", "ID")
 		floating := s.run("floating", "ip", "create", "outside", "--port", strings.TrimSpace(port), "-f", "value",
 			"-c", "floating_ip_address")
-		guest := &shell{t, "debian@" + strings.TrimSpace(floating), key}
+		guest := &shell{t: t, address: "debian@" + strings.TrimSpace(floating), key: key}
 		require.Equal(t, name, guest.run("hostname"))
 		status, err := guest.try("sudo cloud-init status --wait --long") // fails after warnings, too
 		require.NoError(t, err)

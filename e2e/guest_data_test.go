@@ -52,7 +52,7 @@ func TestGuestData(t *testing.T) {
 		port := s.run("port", "list", "--server", name, "--network", "red", "-f", "value", "-c", "ID")
 		floating := s.run("floating", "ip", "create", "outside", "--port", strings.TrimSpace(port), "-f", "value",
 			"-c", "floating_ip_address")
-		guest := &shell{t, strings.TrimSpace(floating), key}
+		guest := &shell{t: t, address: strings.TrimSpace(floating), key: key}
 		require.Equal(t, name+".novalocal", guest.run("hostname"))
 		require.Equal(t, "for "+name, guest.run("cat /etc/given"))
 		require.Contains(t, guest.run("ip -4 addr show eth1"), address+"/24")

@@ -205,6 +205,7 @@ type shell struct {
 	t       *testing.T
 	address string // with "USER@" for another user than root
 	key     string
+	through string // a guest that forwards the connection, or ""
 }
 
 // floatingIP gives an instance a floating IP and waits until ssh works.
@@ -213,7 +214,7 @@ func (f *site) floatingIP(s *stock, instance, key string) *shell {
 	address := strings.TrimSpace(s.run("floating", "ip", "create", "outside", "-f", "value", "-c",
 		"floating_ip_address"))
 	s.run("server", "add", "floating", "ip", instance, address)
-	c := &shell{f.t, address, key}
+	c := &shell{t: f.t, address: address, key: key}
 	c.run("true")
 	return c
 }
@@ -223,8 +224,12 @@ func (c *shell) try(command string) (string, error) {
 	if !strings.Contains(login, "@") {
 		login = "root@" + login
 	}
-	out, err := exec.Command("ssh", "-i", c.key, "-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile=/dev/null",
-		"-o", "LogLevel=ERROR", "-o", "BatchMode=yes", "-o", "ConnectTimeout=5", login, command).CombinedOutput()
+	args := []string{"-i", c.key, "-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile=/dev/null",
+		"-o", "LogLevel=ERROR", "-o", "BatchMode=yes", "-o", "ConnectTimeout=5"}
+	if c.through != "" {
+		args = append(args, "-o", "ProxyCommand=ssh "+strings.Join(args, " ")+" -W %h:%p root@"+c.through)
+	}
+	out, err := exec.Command("ssh", append(args, login, command)...).CombinedOutput()
 	if err != nil {
 		err = fmt.Errorf("%s: %w: %s", command, err, out)
 	}

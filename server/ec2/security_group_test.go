@@ -2,11 +2,13 @@ package ec2
 
 import (
 	"fmt"
+	"net/netip"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/server/network"
 )
 
 func TestGroupsOfAVPC(t *testing.T) {
@@ -78,8 +80,17 @@ func TestPortWithoutSourceCheckAdmitsNoOthers(t *testing.T) {
 	c := newNetworked(t)
 	id := c.running()
 	c.do("ModifyInstanceAttribute", "InstanceId", id, "SourceDestCheck.Value", "false")
-	view := networks.ViewOf(c.Core.Stale(), c.stored(id).HostID)
-	require.Equal(t, "[172.31.0.4/32]", fmt.Sprint(view.Groups[0].Members))
-	require.NotEmpty(t, networks.DevicePorts(c.Core.Stale(), string(c.stored(id).ID))[0].AddressPairs)
+	members := func() string {
+		return fmt.Sprint(networks.ViewOf(c.Core.Stale(), c.stored(id).HostID).Groups[0].Members)
+	}
+	require.Equal(t, "[172.31.0.4/32]", members())
+	port := networks.DevicePorts(c.Core.Stale(), string(c.stored(id).ID))[0]
+	_, err := c.o.Network.Ports.Update(t.Context(), c.member.Caller, port.ID, network.Change[networks.PortSpec]{
+		Apply: func(s *networks.PortSpec) { // as a client of the Network API adds a pair
+			s.Port.AddressPairs = []networks.AddressPair{{Prefix: port.AddressPairs[0].Prefix, MAC: port.MAC},
+				{Prefix: netip.MustParsePrefix("172.31.0.99/32")}}
+		}})
+	require.NoError(t, err)
+	require.Equal(t, "[172.31.0.4/32 172.31.0.99/32]", members())
 	require.Equal(t, []string{"false", "false"}, c.do("DescribeInstances").all("sourceDestCheck"))
 }

@@ -165,7 +165,21 @@ func (s *Service) checkPort(rd state.Reader, caller policy.Caller, old *networks
 			}
 		}
 	}
+	p.AddressPairs = keepNotMember(before.AddressPairs, p.AddressPairs)
 	return checkAddressPairs(p)
+}
+
+// keepNotMember returns pairs with the NotMember of the old ones. Clients of the Network API do not see it, and send
+// all pairs to add one.
+func keepNotMember(old, pairs []networks.AddressPair) []networks.AddressPair {
+	pairs = slices.Clone(pairs)
+	for i, pair := range pairs {
+		pairs[i].NotMember = pair.NotMember ||
+			slices.ContainsFunc(old, func(o networks.AddressPair) bool {
+				return o.NotMember && o.Prefix == pair.Prefix
+			})
+	}
+	return pairs
 }
 
 // checkPortLists bounds the lists of a port. SLAAC subnets may give it more addresses than a request

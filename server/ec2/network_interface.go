@@ -148,7 +148,7 @@ func viewInterface(c *call, p *networks.Port) interfaceView {
 		Status: "available", MAC: p.MAC, SourceDestCheck: checksSource(p), tagged: interfaces.tagsOf(c, p)}
 	vpc, s := ec2s.PortVPC(r, p)
 	if s != nil {
-		v.VPCID, v.SubnetID, v.Zone = shortID("vpc", vpc), subnets.id(s), subnetZone(c, s)
+		v.VPCID, v.SubnetID = shortID("vpc", vpc), subnets.id(s)
 	}
 	if p.DeviceID != "" {
 		v.Status = "in-use"
@@ -157,7 +157,7 @@ func viewInterface(c *call, p *networks.Port) interfaceView {
 		v.Type, v.RequesterManaged = "nat_gateway", true
 	}
 	if ins := ec2s.InstanceOf(r, p); ins != nil {
-		v.PrivateDNSName, v.Zone = p.Hostname+"."+guestdata.DefaultDomain, cmp.Or(ins.Zone, v.Zone)
+		v.PrivateDNSName, v.Zone = p.Hostname+"."+guestdata.DefaultDomain, ins.Zone
 		v.Attachment = &interfaceAttachment{ID: attachmentID(p), InstanceID: vms.id(ins), Owner: v.Owner,
 			Index:  p.Order,
 			Status: "attached", Time: timestamp(max(p.CreatedAt, ins.CreatedAt)), DeleteOnTermination: p.OfInstance}
@@ -166,6 +166,9 @@ func viewInterface(c *call, p *networks.Port) interfaceView {
 			v.Attachment.Status = map[bool]string{true: "attaching",
 				false: "detaching"}[op.Kind == instances.OpAttachInterface]
 		}
+	}
+	if s != nil && v.Zone == "" { // not for each instance of a list: it may read all hosts
+		v.Zone = subnetZone(c, s)
 	}
 	for _, id := range p.Groups {
 		v.Groups = append(v.Groups, groupRef{shortID("sg", id), ec2s.GroupName(r, networks.GetSecurityGroup(r, id))})

@@ -126,7 +126,7 @@ func provideDefaultVPC(c *call, l listing, filters ...string) error {
 		_, err := defaultVPC(c)
 		return err
 	})
-	if structs.IsKind(err, structs.KindQuota) {
+	if structs.IsKind(err, structs.KindQuota) || structs.IsKind(err, structs.KindForbidden) {
 		return nil
 	}
 	return err

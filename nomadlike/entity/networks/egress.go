@@ -87,8 +87,7 @@ func hostEgress(r state.Reader, v *Router) (all []HostEgress) {
 // floats reports whether a floating IP that leads to an address works.
 func floats(egress []HostEgress, a netip.Addr) bool {
 	return !slices.ContainsFunc(egress, func(e HostEgress) bool {
-		return e.Subnet.Contains(a) &&
-			e.Mode != EgressFloating
+		return e.Subnet.Contains(a) && e.Mode != EgressFloating
 	})
 }
 

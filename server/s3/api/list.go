@@ -1,8 +1,11 @@
 package api
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/base64"
+	"encoding/xml"
+	"strconv"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/server/identity/awssign"
@@ -66,57 +69,67 @@ func next[T any](page s3.Page[T]) string {
 	return ""
 }
 
-type objectView struct {
-	Key                             string
-	VersionID                       string `xml:"VersionId,omitempty"`
-	IsLatest                        bool   `xml:",omitempty"`
-	LastModified, ETag              string
-	ChecksumAlgorithm, ChecksumType string `xml:",omitempty"`
-	Size                            int64
-	Owner                           *owner
-	StorageClass                    string
-}
-
 // objectPage is a page of objects.
 type objectPage struct {
 	Name string
 	pageView
-	MaxKeys           int
-	Contents, Version []objectView
-	CommonPrefixes    []commonPrefix
+	MaxKeys        int
+	Entries        []byte `xml:",innerxml"`
+	CommonPrefixes []commonPrefix
+
+	count int
+	next  string // the key after which the next page begins
 }
 
-// objects returns a page, and the key after which the next one begins.
-func (c *call) objects(after string, withOwner bool) (v objectPage, _ string, err error) {
+// objects returns a page whose entries are the element Contents or Version.
+func (c *call) objects(element, after string, withOwner bool) (v objectPage, err error) {
 	l, err := c.listing(after, "max-keys")
 	if err != nil {
-		return v, "", err
+		return v, err
 	}
 	page, err := c.s3.List(c.Context(), c.Caller, c.Bucket, l)
 	if err != nil {
-		return v, "", err
+		return v, err
 	}
-	v = objectPage{Name: c.Bucket, MaxKeys: l.Max, Contents: make([]objectView, len(page.Items))}
+	v = objectPage{Name: c.Bucket, MaxKeys: l.Max, count: len(page.Items) + len(page.Prefixes), next: next(page)}
 	v.pageView, v.CommonPrefixes = viewPage(c, page)
-	var project *owner
+	same := bytes.NewBufferString("<StorageClass>" + storageClass + "</StorageClass>")
+	if element == "Version" {
+		same.WriteString("<VersionId>" + nullVersion + "</VersionId><IsLatest>true</IsLatest>")
+	}
 	if withOwner {
-		project = ownerOf(page.Bucket)
+		err = xml.NewEncoder(same).EncodeElement(ownerOf(page.Bucket), xml.StartElement{Name: xml.Name{Local: "Owner"}})
 	}
-	for i, o := range page.Items {
-		v.Contents[i] = objectView{Key: c.encoded(o.Key), LastModified: timestamp(o.Modified), ETag: quoted(o.ETag),
-			ChecksumAlgorithm: o.Checksum.Algorithm, ChecksumType: checksumType(o.Checksum), Size: o.Size,
-			Owner: project, StorageClass: storageClass}
+	// encoding/xml would take two thirds of the time of a list.
+	b := bytes.NewBuffer(make([]byte, 0, len(page.Items)*(256+same.Len())))
+	write := func(texts ...string) {
+		for _, text := range texts {
+			b.WriteString(text)
+		}
 	}
-	return v, next(page), nil
+	for _, o := range page.Items {
+		write("<", element, "><Key>")
+		_ = xml.EscapeText(b, []byte(c.encoded(o.Key))) // a buffer takes everything
+		write("</Key><LastModified>", timestamp(o.Modified), "</LastModified><ETag>&#34;", o.ETag, "&#34;</ETag><Size>",
+			strconv.FormatInt(o.Size, 10), "</Size>")
+		if o.Checksum.Algorithm != "" {
+			write("<ChecksumAlgorithm>", o.Checksum.Algorithm, "</ChecksumAlgorithm><ChecksumType>",
+				checksumType(o.Checksum), "</ChecksumType>")
+		}
+		b.Write(same.Bytes())
+		write("</", element, ">")
+	}
+	v.Entries = b.Bytes()
+	return v, err
 }
 
 func listObjects(c *call) (any, error) {
-	page, last, err := c.objects(c.query.Get("marker"), true)
+	page, err := c.objects("Contents", c.query.Get("marker"), true)
 	return root{"ListBucketResult", struct {
 		Marker     string
 		NextMarker string `xml:",omitempty"`
 		objectPage
-	}{c.encoded(c.query.Get("marker")), c.encoded(last), page}}, err
+	}{c.encoded(c.query.Get("marker")), c.encoded(page.next), page}}, err
 }
 
 func listObjectsV2(c *call) (any, error) {
@@ -125,23 +138,20 @@ func listObjectsV2(c *call) (any, error) {
 	if err != nil || c.query.Get("list-type") != "2" {
 		return nil, badArgument("The list-type or the continuation token provided is incorrect")
 	}
-	page, last, err := c.objects(cmp.Or(string(after), c.query.Get("start-after")), c.query.Get("fetch-owner") == "true")
+	page, err := c.objects("Contents", cmp.Or(string(after), c.query.Get("start-after")),
+		c.query.Get("fetch-owner") == "true")
 	return root{"ListBucketResult", struct {
 		ContinuationToken, NextContinuationToken, StartAfter string `xml:",omitempty"`
 		KeyCount                                             int
 		objectPage
-	}{token, base64.RawURLEncoding.EncodeToString([]byte(last)), c.encoded(c.query.Get("start-after")),
-		len(page.Contents) + len(page.CommonPrefixes), page}}, err
+	}{token, base64.RawURLEncoding.EncodeToString([]byte(page.next)), c.encoded(c.query.Get("start-after")),
+		page.count, page}}, err
 }
 
 func listVersions(c *call) (any, error) {
-	page, last, err := c.objects(c.query.Get("key-marker"), true)
-	page.Version, page.Contents = page.Contents, nil
-	for i := range page.Version {
-		page.Version[i].VersionID, page.Version[i].IsLatest = nullVersion, true
-	}
+	page, err := c.objects("Version", c.query.Get("key-marker"), true)
 	var nextVersion string
-	if last != "" {
+	if page.next != "" {
 		nextVersion = nullVersion
 	}
 	return root{"ListVersionsResult", struct {
@@ -150,7 +160,8 @@ func listVersions(c *call) (any, error) {
 		NextKeyMarker string `xml:",omitempty"`
 		NextVersion   string `xml:"NextVersionIdMarker,omitempty"`
 		objectPage
-	}{c.encoded(c.query.Get("key-marker")), c.query.Get("version-id-marker"), c.encoded(last), nextVersion, page}}, err
+	}{c.encoded(c.query.Get("key-marker")), c.query.Get("version-id-marker"), c.encoded(page.next), nextVersion,
+		page}}, err
 }
 
 func listUploads(c *call) (any, error) {

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -13,6 +14,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -147,7 +149,13 @@ func TestAWSObjectSurvivesTheLossOfAServer(t *testing.T) {
 	require.NoError(t, f.put(others[0], "later", all["later"]))
 
 	lost.start()
-	f.awaitFiles(len(all)-1, f.servers...) // the empty object has none
+	eventually(t, 2*time.Minute, "all copies", func() error {
+		if peers := f.operate(others[0], "operator raft list-peers"); strings.Count(peers, "complete") != 3 {
+			return errors.New(peers)
+		}
+		return nil
+	})
+	require.Len(t, objectFiles(lost), len(all)-1) // the empty object has none
 	for _, a := range others {
 		require.NoError(t, os.RemoveAll(filepath.Join(a.dir, "server", "objects")))
 	}

@@ -17,7 +17,6 @@ func TestAWSGuests(t *testing.T) {
 	s := f.stock(f.servers[0])
 	s.quick = true
 	key, outside := f.prepareGuests(s), f.wire.outside()
-	s.run("network", "set", "--default", "outside")
 	w := newAWSTools(t, s)
 	vpc := w.aws("ec2 create-vpc --cidr-block 10.7.0.0/16 --query Vpc.VpcId")
 	const subnet = "ec2 create-subnet --vpc-id %s --cidr-block 10.7.%d.0/24 --query Subnet.SubnetId"

@@ -25,8 +25,8 @@ type EC2 struct {
 
 // EC2Interface has the ids of an interface. VPC, VPCBlocks and Subnet are empty outside of a VPC.
 type EC2Interface struct {
-	ID, Subnet, VPC   string
-	VPCBlocks, Groups []string
+	ID, Subnet, VPC               string
+	VPCBlocks, Groups, GroupNames []string
 }
 
 // addVPC adds what the versions from firstVPC on have to the root of a version.
@@ -75,7 +75,7 @@ func (g *Guest) ec2Interface(number int, i Interface) directory {
 	add("vpc-ipv4-cidr-block", ids.VPCBlocks[:min(1, len(ids.VPCBlocks))]...)
 	add("vpc-ipv4-cidr-blocks", ids.VPCBlocks...)
 	add("security-group-ids", ids.Groups...)
-	add("security-groups", i.SecurityGroups...)
+	add("security-groups", ids.GroupNames...)
 	for _, ip := range i.FixedIPs {
 		addresses, block := "local-ipv4s", "subnet-ipv4-cidr-block"
 		if ip.Address.Is6() {

@@ -31,6 +31,7 @@ func (g *Guest) AddEC2(r state.Reader, ins *instances.Instance, region string) {
 		}
 		for _, group := range p.Groups {
 			i.Groups = append(i.Groups, ec2s.ShortID("sg", group))
+			i.GroupNames = append(i.GroupNames, ec2s.GroupName(r, networks.GetSecurityGroup(r, group)))
 		}
 		g.EC2.Interfaces[p.MAC] = i
 	}

@@ -142,6 +142,6 @@ func externalNetwork(c *call) (structs.NetworkID, error) {
 	if v := networks.GetRouter(c.state(), ec2s.DefaultVPC(c.state(), c.project)); v != nil && v.ExternalID != "" {
 		return v.ExternalID, nil
 	}
-	return "", unsupported("The cloud has %d external networks and no default one. An administrator has to make one.",
+	return "", unsupported("The cloud has %d external networks (want one, or a default VPC whose router has a gateway).",
 		len(all))
 }

@@ -27,6 +27,8 @@ VOLUME_TESTS  := ^Test(VolumeMovesBetween|VolumeBackupChains|GroupSnapshots|Mana
 GUEST_TESTS   := (Client|Cluster|Consoles|LifeOfA|Fences|WhileA)RealGuest|^Test(GuestData|JobOfReal|NetworkGuests|RootVolume)
 WINE_TESTS    := ^TestWine
 AWS_TESTS     := ^TestAWS
+# The packages that have tests with the build tag aws.
+AWS_SDK       := ./server/ec2 ./server/s3/api
 # Many unit tests wait for elections or processes, and would leave a processor idle.
 UNIT    := -p $(shell expr $$(getconf _NPROCESSORS_ONLN) + 1) -parallel $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2)
 # By default each process with the race detector sleeps a second at its exit. `make lint` has more checks than go test.
@@ -151,7 +153,9 @@ e2e-volumes: build ## Install Ceph, and test groups, moves and backups of volume
 .PHONY: e2e-aws
 e2e-aws: build ## Install the clients of AWS, and test EC2 and S3 with them, with its Go SDK and with real guests (root)
 	scripts/deps/install aws
-	go test -tags aws -count=1 ./server/ec2/... ./server/s3/...
+	go vet -tags aws $(AWS_SDK)
+	GOGC=200 go run $(STATICCHECK) -tags aws $(AWS_SDK)
+	go test -tags aws -vet=off -count=1 -run SDK $(AWS_SDK)
 	$(GO_E2E) -timeout 60m -run '$(AWS_TESTS)' ./e2e $(ARGS)
 
 .PHONY: e2e-wine
@@ -162,8 +166,9 @@ e2e-wine: build ## Install Wine, and test kilonova.exe as command line, client a
 .PHONY: e2e-long
 e2e-long: build package ## All of these, with kills at every step of moves and ten runs with random faults; then e2e-host
 	scripts/deps/install services
+	scripts/deps/install aws
 	scripts/deps/install long
-	$(GO_RACE) -count=1 -p 1 -timeout 1h ./...
+	$(GO_RACE) -tags aws -count=1 -p 1 -timeout 1h ./...
 	$(GO_RACE) -count=1 -timeout 20m -run InCeph ./drivers/libvirt -ceph
 	go test -tags sim -count=1 -timeout 1h ./sim/campaign
 	$(GO_RACE) -count=10 -timeout 2h ./nomadlike/cluster ./nomadlike/fsm ./client/...

@@ -50,10 +50,8 @@ func init() {
 				set.BoolVar(&fresh, "new", false, "Create another key")
 			},
 			check: func() error {
-				if !profileName.MatchString(name) {
-					return fmt.Errorf("invalid -profile %q (want letters, digits, dots, dashes and underscores)", name)
-				}
-				return nil
+				return usageIf(!profileName.MatchString(name),
+					"invalid -profile %q (want letters, digits, dots, dashes and underscores)", name)
 			},
 			run: func(ctx context.Context, s *session, _ []string) error {
 				p, err := s.awsProfile(ctx, fresh)

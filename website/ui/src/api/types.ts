@@ -43,6 +43,12 @@ export interface Duty {
   last_error: string;
 }
 
+/** BundleCertificate is the answer to POST /v1/aws/certificate: the certificate that bundles of images are
+ * encrypted for. The first request makes it. */
+export interface BundleCertificate {
+  pem: string;
+}
+
 /** Capacity says how many more instances fit. The numbers are alternatives: they do not add up. */
 export interface Capacity {
   /** of the state that was counted */

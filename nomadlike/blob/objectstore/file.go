@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io/fs"
 	"os"
 	"sync"
 
@@ -128,12 +129,20 @@ type fileReader struct {
 	buf   *[chunkSize]byte
 }
 
-func (s *Store) openFile(id objects.BlobID, size int64) (*fileReader, error) {
-	f, err := os.Open(s.path(id))
-	if err != nil {
-		return nil, err
+// openFile opens this server's file of a blob, and tells the keeper if it cannot. After a restore the file may
+// be in unknown/, or leave it at this moment.
+func (s *Store) openFile(id objects.BlobID, size int64) (_ *fileReader, err error) {
+	for _, path := range []func(objects.BlobID) string{s.path, s.unknownPath, s.path} {
+		var f *os.File
+		if f, err = os.Open(path(id)); err == nil {
+			return &fileReader{s, id, size, f, chunks.Get().(*[chunkSize]byte)}, nil
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			s.cfg.Logger.Error("cannot open object data", "error", err)
+			break
+		}
 	}
-	return &fileReader{s, id, size, f, chunks.Get().(*[chunkSize]byte)}, nil
+	s.noteLack(id, !errors.Is(err, fs.ErrNotExist))
+	return nil, err
 }
 
 func (r *fileReader) next(offset, end int64) ([]byte, error) {

@@ -3,6 +3,7 @@ package objectstore
 import (
 	"context"
 	"errors"
+	"io"
 	"io/fs"
 	"maps"
 	"os"
@@ -101,7 +102,9 @@ func (k *keeper) pass(ctx context.Context) error {
 	k.mu.Unlock()
 	k.follow(r, damaged)
 	err = errors.Join(k.classify(r), k.remove(r))
+	k.setStatus() // a repair may take minutes
 	k.repair(ctx)
+	k.setStatus()
 	return errors.Join(err, k.handOver(ctx, r))
 }
 
@@ -111,6 +114,11 @@ func (k *keeper) start(ctx context.Context, voters []nomadlike.Peer) error {
 	r, err := k.cluster.Read(ctx)
 	if err != nil {
 		return err
+	}
+	for id, l := range k.missing {
+		if l.damaged { // only a read would find the damage again
+			k.noteLack(id, true)
+		}
 	}
 	*k = keeper{Store: k.Store, purged: k.purged, unrecorded: map[objects.BlobID]bool{},
 		deleted: map[objects.BlobID]time.Time{}, surplus: map[objects.BlobID]time.Time{},
@@ -160,7 +168,9 @@ func (k *keeper) follow(r state.Reader, damaged map[objects.BlobID]bool) {
 		}
 	}
 	for id, isDamaged := range damaged {
-		if b := objects.GetBlob(r, id); b != nil && k.missing[id] == nil && k.keeps(id, k.members) {
+		if l := k.missing[id]; l != nil {
+			l.damaged = l.damaged || isDamaged
+		} else if b := objects.GetBlob(r, id); b != nil && k.keeps(id, k.members) {
 			k.missing[id] = &lack{size: b.Size, damaged: isDamaged, status: structs.ImagesCopying}
 		}
 	}
@@ -183,7 +193,7 @@ func (k *keeper) classify(r state.Reader) (err error) {
 			now := time.Now()
 			failed := os.Chtimes(k.path(id), now, now)
 			if failed == nil {
-				failed = k.move(k.path(id), filepath.Join(k.cfg.Dir, "unknown", string(id)))
+				failed = k.move(k.path(id), k.unknownPath(id))
 			}
 			if unlessMissing(failed) != nil {
 				waiting[id], err = true, failed
@@ -231,7 +241,7 @@ func (k *keeper) purge() {
 	}
 }
 
-// repair copies missing and damaged blobs from other servers, and sets the status.
+// repair copies missing and damaged blobs from other servers.
 func (k *keeper) repair(ctx context.Context) {
 	var (
 		copies errgroup.Group
@@ -267,6 +277,9 @@ func (k *keeper) repair(ctx context.Context) {
 	for _, id := range done {
 		delete(k.missing, id)
 	}
+}
+
+func (k *keeper) setStatus() {
 	status := structs.ImagesComplete
 	for _, l := range k.missing {
 		if status != structs.ImagesCopying && l.status != structs.ImagesComplete {
@@ -276,23 +289,30 @@ func (k *keeper) repair(ctx context.Context) {
 	k.progress.Store(&progress{k.members, status})
 }
 
-// copyBlob tries each server. If none has the blob, its status is complete, because waiting would not help.
+// copyBlob reads a blob from all servers, so that copies with damage in different places make a good one. If that
+// fails for good, the status is complete, because waiting would not help.
 func (k *keeper) copyBlob(ctx context.Context, id objects.BlobID, l *lack) error {
-	var failure error = errLost
-	l.status, l.due = structs.ImagesComplete, k.after(lostRetryAfter)
-	for _, addr := range k.others(k.cfg.Peers()) {
-		switch err := k.fetch(ctx, &storeRequest{ID: id, Size: l.size, From: addr}, l.damaged); {
-		case err == nil:
-			return nil
-		case structs.IsKind(err, structs.KindNotFound):
-		case structs.IsKind(err, structs.KindUnavailable) || structs.IsKind(err, structs.KindTimeout):
-			l.status, l.due, failure = structs.ImagesWaiting, k.after(retryAfter), err
-		default: // such as this server's disk
-			l.status, l.due = structs.ImagesCopying, k.after(retryAfter)
+	p := objects.Piece{Blob: id, Size: l.size}
+	err := k.fetch(ctx, p, l.damaged, func(w io.Writer) error {
+		r, err := k.Open(ctx, []objects.Piece{p}, 0, p.Size)
+		if err != nil {
 			return err
 		}
+		defer r.Close()
+		_, err = r.WriteTo(w)
+		return err
+	})
+	switch {
+	case structs.IsChanged(err): // the blob was deleted
+		return nil
+	case errors.Is(err, errLost):
+		l.status, l.due = structs.ImagesComplete, k.after(lostRetryAfter)
+	case errors.Is(err, errUnreachable):
+		l.status, l.due = structs.ImagesWaiting, k.after(retryAfter)
+	default: // such as this server's disk
+		l.status, l.due = structs.ImagesCopying, k.after(retryAfter)
 	}
-	return failure
+	return err
 }
 
 // handOver removes the copies that this server need not keep, once all their keepers have one.
@@ -319,7 +339,7 @@ func (k *keeper) handOver(ctx context.Context, r state.Reader) (err error) {
 }
 
 func (k *keeper) keptElsewhere(ctx context.Context, b *objects.Blob) bool {
-	ctx, cancel := context.WithTimeout(ctx, stallTimeout)
+	ctx, cancel := context.WithTimeout(ctx, stallTimeout+transferTime(b.Size, 16<<20))
 	defer cancel()
 	return !slices.ContainsFunc(k.keepers(b.ID, k.members), func(p nomadlike.Peer) bool {
 		_, err := rpc.Call[structs.Ack](ctx, k.cfg.Pool, p.Addr, "Object.Keeps", &storeRequest{ID: b.ID, Size: b.Size})

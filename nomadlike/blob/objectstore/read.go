@@ -29,9 +29,12 @@ type Reader struct {
 	data   []byte // read from the source, and not yet returned
 
 	source  source
-	untried []string // addresses for the first piece; nil until this server's file has failed
-	failure error    // what to report if they fail, too
+	untried []string // addresses to ask for the next byte
+	failure error    // what to report if they fail, too; nil until a source has failed at this byte
 }
+
+// thisServer stands for the local file in Reader.untried.
+const thisServer = ""
 
 // Open returns length bytes from an offset in the pieces. It fails if no server has the first of them. Until
 // Close, this server keeps its files of the pieces even if their object is deleted.
@@ -69,19 +72,16 @@ func (r *Reader) fill() (err error) {
 		p := r.pieces[0]
 		if r.offset >= p.Size {
 			r.closeSource()
-			r.pieces, r.offset, r.untried, r.failure = r.pieces[1:], r.offset-p.Size, nil, nil
+			r.pieces, r.offset = r.pieces[1:], r.offset-p.Size
 			continue
 		}
 		if r.data, err = r.next(p, min(p.Size, r.offset+r.left)); err == nil {
-			r.offset, r.left = r.offset+int64(len(r.data)), r.left-int64(len(r.data))
+			r.offset, r.left, r.failure = r.offset+int64(len(r.data)), r.left-int64(len(r.data)), nil
 			continue
 		}
 		r.closeSource()
-		if r.failure == nil {
-			r.untried, r.failure = r.store.others(r.store.cfg.Peers()), errLost
-			if errors.Is(err, fs.ErrNotExist) {
-				r.store.noteLack(p.Blob, false)
-			}
+		if r.failure == nil { // a copy that has failed at an earlier byte may have this one
+			r.untried, r.failure = append(r.store.others(r.store.cfg.Peers()), thisServer), errLost
 		}
 		if !absent(err) {
 			r.failure = errUnreachable
@@ -100,28 +100,28 @@ func absent(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, errDamaged) || structs.IsKind(err, structs.KindNotFound)
 }
 
-func (r *Reader) next(p objects.Piece, end int64) ([]byte, error) {
-	switch {
-	case r.source != nil:
-	case r.failure == nil:
-		f, err := r.store.openFile(p.Blob, p.Size)
-		if err != nil {
+func (r *Reader) next(p objects.Piece, end int64) (_ []byte, err error) {
+	if r.source == nil {
+		if r.source, err = r.open(p, end); err != nil {
 			return nil, err
 		}
-		r.source = f
-	case len(r.untried) == 0:
-		return nil, r.failure
-	default:
-		addr := r.untried[0]
-		r.untried = r.untried[1:]
-		remote, err := r.store.openRemote(r.ctx, addr,
-			&readRequest{ID: p.Blob, Size: p.Size, Offset: r.offset, End: end})
-		if err != nil {
-			return nil, err
-		}
-		r.source = remote
 	}
 	return r.source.next(r.offset, end)
+}
+
+func (r *Reader) open(p objects.Piece, end int64) (source, error) {
+	addr := thisServer
+	if r.failure != nil && len(r.untried) > 0 {
+		addr, r.untried = r.untried[0], r.untried[1:]
+	}
+	if addr != thisServer {
+		return r.store.openRemote(r.ctx, addr, &readRequest{ID: p.Blob, Size: p.Size, Offset: r.offset, End: end})
+	}
+	f, err := r.store.openFile(p.Blob, p.Size)
+	if err != nil {
+		return nil, err
+	}
+	return f, nil
 }
 
 // Read implements io.Reader.

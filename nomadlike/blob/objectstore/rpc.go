@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -45,6 +46,8 @@ type storeRequest struct {
 	From  string         `codec:"f,omitempty"`
 }
 
+func (r *storeRequest) piece() objects.Piece { return objects.Piece{Blob: r.ID, Size: r.Size} }
+
 // readRequest asks for the chunks of a blob from Offset to End.
 type readRequest struct {
 	ID     objects.BlobID `codec:"id"`
@@ -66,14 +69,25 @@ func (s *Store) rpcStore(ctx context.Context, req *storeRequest) (*structs.Ack, 
 	if !req.ID.Valid() || req.Size <= 0 || req.Whole != nil && int64(len(req.Whole.Data)) != req.Size {
 		return nil, errRequest
 	}
-	return &structs.Ack{}, s.fetch(ctx, req, false)
+	return &structs.Ack{}, s.fetch(ctx, req.piece(), false, func(w io.Writer) error { return s.receive(ctx, req, w) })
 }
 
 // rpcKeeps succeeds if this server has a good copy of a blob, and takes itself for one of its keepers.
-func (s *Store) rpcKeeps(_ context.Context, req *storeRequest) (*structs.Ack, error) {
+func (s *Store) rpcKeeps(ctx context.Context, req *storeRequest) (*structs.Ack, error) {
+	if !req.ID.Valid() {
+		return nil, errRequest
+	}
+	unlock, err := s.lockBlob(ctx, req.ID) // a file that is arriving may not be durable
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	if err := s.check(req.piece(), func([]byte) error { return ctx.Err() }); err != nil {
+		return nil, err
+	}
 	s.handover.Lock()
 	defer s.handover.Unlock()
-	if !req.ID.Valid() || !s.keeps(req.ID, s.voters()) || !s.has(req.ID, req.Size) {
+	if !s.keeps(req.ID, s.voters()) || !s.has(req.ID, req.Size) {
 		return nil, structs.Errorf(structs.KindNotFound, "this server does not keep the blob")
 	}
 	return &structs.Ack{}, nil
@@ -140,33 +154,36 @@ func (r remote) next(offset, end int64) ([]byte, error) {
 
 func (r remote) close() { r.stream.Close() }
 
-// fetch stores a blob from another server, unless this one has it and replace is false.
-func (s *Store) fetch(ctx context.Context, req *storeRequest, replace bool) error {
-	unlock, err := s.lockBlob(ctx, req.ID)
+// fetch stores the bytes that fill writes as a blob, unless this server has it and replace is false.
+func (s *Store) fetch(ctx context.Context, p objects.Piece, replace bool, fill func(io.Writer) error) error {
+	unlock, err := s.lockBlob(ctx, p.Blob)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	if !replace && s.has(req.ID, req.Size) {
+	if !replace && s.has(p.Blob, p.Size) {
 		return nil
 	}
-	staged := filepath.Join(s.cfg.Dir, "staging", string(req.ID))
-	w, err := s.createFile(staged, req.ID, req.Size)
+	staged, final := filepath.Join(s.cfg.Dir, "staging", string(p.Blob)), s.path(p.Blob)
+	w, err := s.createFile(staged, p.Blob, p.Size)
 	if err != nil {
 		return err
 	}
-	err = s.receive(ctx, req, w)
+	if err = fill(w); err == nil {
+		err = errors.Join(w.finish(), w.sync())
+	}
 	if w.close(); err == nil {
-		err = diskError(s.move(staged, s.path(req.ID)))
-		s.noteArrival(req.ID)
+		err = s.move(staged, final)
 	}
 	if err != nil {
 		_ = os.Remove(staged) // or the next start does
+		return diskError(err)
 	}
-	return err
+	s.noteArrival(p.Blob)
+	return diskError(blob.SyncFolder(filepath.Dir(final)))
 }
 
-func (s *Store) receive(ctx context.Context, req *storeRequest, w *fileWriter) (err error) {
+func (s *Store) receive(ctx context.Context, req *storeRequest, w io.Writer) (err error) {
 	var from source = req.Whole
 	if req.Whole == nil {
 		from, err = s.openRemote(ctx, req.From, &readRequest{ID: req.ID, Size: req.Size, End: req.Size})
@@ -175,14 +192,10 @@ func (s *Store) receive(ctx context.Context, req *storeRequest, w *fileWriter) (
 		}
 	}
 	defer from.close()
-	err = copyRange(from, 0, req.Size, func(data []byte) error {
+	return copyRange(from, 0, req.Size, func(data []byte) error {
 		_, err := w.Write(data)
 		return err
 	})
-	if err != nil {
-		return err
-	}
-	return errors.Join(w.finish(), w.sync())
 }
 
 // lockBlob waits until no other fetch of a blob is running.

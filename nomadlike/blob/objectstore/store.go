@@ -69,6 +69,8 @@ type Store struct {
 	folders  sync.Map                 // paths of those that exist durably
 	promised atomic.Int64             // bytes that open files have yet to write
 	progress atomic.Pointer[progress] // nil until the first repair
+	// lingering has an element for each blob that is still being sent after its Spread.
+	lingering chan struct{}
 
 	sessionMu sync.Mutex // also held while a session is opened
 	session   *session
@@ -90,7 +92,8 @@ func New(cfg Config, cluster Cluster) (*Store, error) {
 		cfg.Peers = func() []nomadlike.Peer { return []nomadlike.Peer{{ID: cfg.ID, Voter: true, Leader: true}} }
 	}
 	s := &Store{cfg: cfg, cluster: cluster, arrived: map[objects.BlobID]bool{}, damaged: map[objects.BlobID]bool{},
-		pins: map[objects.BlobID]int{}, fetching: map[objects.BlobID]chan struct{}{}}
+		pins: map[objects.BlobID]int{}, fetching: map[objects.BlobID]chan struct{}{},
+		lingering: make(chan struct{}, maxLingering)}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s, os.RemoveAll(filepath.Join(cfg.Dir, "staging"))
 }
@@ -151,6 +154,10 @@ func (s *Store) path(id objects.BlobID) string {
 	return filepath.Join(s.cfg.Dir, "blobs", string(id[len(id)-4:len(id)-2]), string(id))
 }
 
+func (s *Store) unknownPath(id objects.BlobID) string {
+	return filepath.Join(s.cfg.Dir, "unknown", string(id))
+}
+
 // has reports whether there is a file of the right length.
 func (s *Store) has(id objects.BlobID, size int64) bool {
 	info, err := os.Stat(s.path(id))
@@ -191,19 +198,17 @@ func (s *Store) inFolder(path string, create func() error) (err error) {
 	return err
 }
 
-// move renames a file durably.
+// move renames a file. That is not durable until its new folder is synced.
 func (s *Store) move(from, to string) error {
-	if err := s.inFolder(to, func() error { return os.Rename(from, to) }); err != nil {
-		return err
-	}
-	return blob.SyncFolder(filepath.Dir(to))
+	return s.inFolder(to, func() error { return os.Rename(from, to) })
 }
 
-// noteArrival tells the keeper of a new file.
+// noteArrival tells the keeper of a new file, which ends the damage of an earlier one.
 func (s *Store) noteArrival(id objects.BlobID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.arrived[id] = true
+	delete(s.damaged, id)
 }
 
 // noteLack tells the keeper of a file that is missing or damaged.

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -48,11 +49,16 @@ type server struct {
 	*Store
 	dir  string
 	free atomic.Int64
+	disk sync.Mutex // stalls new files while it is held
 	stop func()
 }
 
 func newCluster(t *testing.T, servers, copies int) *cluster {
 	t.Parallel()
+	return startCluster(t, servers, copies)
+}
+
+func startCluster(t *testing.T, servers, copies int) *cluster {
 	c := &cluster{t: t, core: coretest.New(), copies: copies}
 	_, err := objects.BucketCreate.Propose(t.Context(), c.core, &objects.BucketCreateRequest{Limits: noLimits,
 		Bucket: objects.Bucket{Name: bucket.Name, ID: bucket.ID, ProjectID: "p"}})
@@ -76,7 +82,11 @@ func (c *cluster) start(i int, voter bool) *server {
 		Leader: i == 0}, rpc.NewPool(nil)
 	c.setPeer(peer.ID, peer)
 	s.Store, err = New(Config{ID: peer.ID, Dir: s.dir, Pool: pool, Copies: c.copies, Interval: 5 * time.Millisecond,
-		Reserve: 1 << 20, Free: func() (int64, error) { return s.free.Load(), nil },
+		Reserve: 1 << 20, Free: func() (int64, error) {
+			s.disk.Lock()
+			defer s.disk.Unlock()
+			return s.free.Load(), nil
+		},
 		Peers: func() []nomadlike.Peer {
 			c.mu.Lock()
 			defer c.mu.Unlock()
@@ -101,7 +111,8 @@ func (c *cluster) start(i int, voter bool) *server {
 func (c *cluster) setPeer(id structs.ServerID, with ...nomadlike.Peer) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.peers = append(slices.DeleteFunc(slices.Clone(c.peers), func(p nomadlike.Peer) bool { return p.ID == id }), with...)
+	others := slices.DeleteFunc(slices.Clone(c.peers), func(p nomadlike.Peer) bool { return p.ID == id })
+	c.peers = append(others, with...)
 }
 
 func random(size int) []byte {
@@ -414,4 +425,109 @@ func TestIDsAreNoPaths(t *testing.T) {
 		require.ErrorIs(t, err, errRequest)
 	}
 	require.NoDirExists(t, s.dir)
+}
+
+// makeUnreadable replaces a file with one that cannot be opened.
+func makeUnreadable(t *testing.T, s *server, p objects.Piece) {
+	require.NoError(t, os.Remove(s.path(p.Blob)))
+	if err := os.Symlink(s.path(p.Blob), s.path(p.Blob)); err != nil {
+		t.Skip(err)
+	}
+}
+
+func TestUnreadableFileStopsNoRepair(t *testing.T) {
+	c, data := newCluster(t, 3, 0), random(10)
+	first, second := c.put(c.servers[0], "first", data), c.put(c.servers[0], "second", data)
+	c.awaitFiles("blobs", 2, 2, 2)
+	c.passes(c.servers[0])
+	require.NoError(t, os.RemoveAll(c.servers[2].dir))
+	makeUnreadable(t, c.servers[0], first) // whichever server is asked first fails for one blob
+	makeUnreadable(t, c.servers[1], second)
+	for _, s := range slices.Backward(c.servers) {
+		require.NoError(t, s.verifyIfDue(t.Context()))
+		c.await("repair", func() bool { return s.isIntact(first, data) && s.isIntact(second, data) })
+	}
+}
+
+func TestDamagedCopiesCompleteEachOther(t *testing.T) {
+	c, data := newCluster(t, 2, 0), random(4*chunkSize)
+	p := c.put(c.servers[0], "k", data)
+	for i := range 4 {
+		damage(t, c.servers[i%2], p, int64(i*chunkSize))
+	}
+	got, err := c.servers[0].read(0, p.Size, p)
+	require.NoError(t, err)
+	require.True(t, bytes.Equal(data, got))
+	c.await("repair", func() bool { return c.servers[0].isIntact(p, data) && c.servers[1].isIntact(p, data) })
+}
+
+func TestDamageOutlastsAChangeOfVoters(t *testing.T) {
+	c, data := newCluster(t, 2, 0), random(10)
+	p, s := c.put(c.servers[0], "k", data), c.servers[0]
+	c.servers[1].stop()
+	damage(t, s, p, 0)
+	require.NoError(t, s.verifyIfDue(t.Context()))
+	c.await("a status that says so", func() bool { return s.Status() == structs.ImagesWaiting })
+	c.start(1, true) // at another address
+	c.await("repair", func() bool { return s.isIntact(p, data) })
+}
+
+// An operator unpacks an archive on a server that is not the keeper of the damaged blob.
+func TestDamagedCopyReplacesNoGoodOne(t *testing.T) {
+	c, data := newCluster(t, 2, 1), random(10)
+	p := c.put(c.servers[0], "k", data)
+	k := slices.IndexFunc(c.servers, func(s *server) bool { return s.keeps(p.Blob, s.voters()) })
+	keeper, other := c.servers[k], c.servers[1-k]
+	c.await("one copy", func() bool { return keeper.files("blobs") == 1 && other.files("") == 0 })
+	archived, err := os.ReadFile(keeper.path(p.Blob))
+	require.NoError(t, err)
+	other.stop()
+	damage(t, keeper, p, 0)
+	require.NoError(t, os.MkdirAll(filepath.Dir(other.path(p.Blob)), 0o700))
+	require.NoError(t, os.WriteFile(other.path(p.Blob), archived, 0o600))
+	other = c.start(1-k, true)
+	c.await("one copy", func() bool { return other.files("") == 0 })
+	require.True(t, keeper.isIntact(p, data))
+}
+
+func TestUploadNeedsKnownVoters(t *testing.T) {
+	c := newCluster(t, 1, 0)
+	c.setPeer("s0") // as while Raft shuts down
+	w, _, err := c.spread(c.servers[0], random(10))
+	require.ErrorIs(t, err, errTooFew)
+	w.Close()
+}
+
+// The return of a million files takes time, and DataLost tells a user to delete the object.
+func TestFileIsReadBeforeItReturnsFromUnknown(t *testing.T) {
+	c := newCluster(t, 1, 0)
+	s := c.servers[0]
+	p := c.put(s, "k", random(10))
+	s.stop()
+	require.NoError(t, os.Mkdir(filepath.Join(s.dir, "unknown"), 0o700))
+	require.NoError(t, os.Rename(s.path(p.Blob), filepath.Join(s.dir, "unknown", string(p.Blob))))
+	got, err := s.read(0, p.Size, p)
+	require.NoError(t, err)
+	require.Equal(t, random(10), got)
+}
+
+// The test is not parallel, because it counts the goroutines of the process.
+func TestStalledServer(t *testing.T) {
+	c := startCluster(t, 3, 0)
+	stalled := c.servers[2]
+	c.passes(stalled)
+	stalled.disk.Lock()
+	resume := sync.OnceFunc(stalled.disk.Unlock)
+	defer resume()
+	const blobs = 2 * maxLingering
+	for i := range blobs {
+		c.put(c.servers[0], fmt.Sprint(i), random(10))
+	}
+	assert.Equal(t, structs.ImagesCopying, stalled.Status(), "while its first copy lasts")
+	stacks := make([]byte, 16<<20)
+	assert.Eventually(t, func() bool {
+		return bytes.Count(stacks[:runtime.Stack(stacks, true)], []byte("/rpc.Call[")) <= maxLingering
+	}, 10*time.Second, 10*time.Millisecond, "each call holds the data of its blob")
+	resume()
+	c.awaitFiles("blobs", blobs, blobs, blobs)
 }

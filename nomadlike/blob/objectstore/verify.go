@@ -2,8 +2,6 @@ package objectstore
 
 import (
 	"context"
-	"errors"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"time"
@@ -34,20 +32,23 @@ func (s *Store) verifyIfDue(ctx context.Context) error {
 		}
 	}
 	for _, p := range all {
-		f, err := s.openFile(p.Blob, p.Size)
-		if errors.Is(err, fs.ErrNotExist) {
-			s.noteLack(p.Blob, false)
-			continue
-		} else if err != nil {
-			return err
-		}
-		_ = copyRange(f, 0, p.Size, func(data []byte) error { // f reports damage
+		_ = s.check(p, func(data []byte) error { // the keeper is told of each failure
 			sleep(ctx, transferTime(int64(max(len(data), blockSize)), verifyRate))
 			return ctx.Err()
 		})
-		if f.close(); ctx.Err() != nil {
+		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 	}
 	return s.inFolder(stamp, func() error { return os.WriteFile(stamp, []byte("\n"), 0o600) })
+}
+
+// check reads this server's file of a blob, and calls pace for each chunk.
+func (s *Store) check(p objects.Piece, pace func([]byte) error) error {
+	f, err := s.openFile(p.Blob, p.Size)
+	if err != nil {
+		return err
+	}
+	defer f.close()
+	return copyRange(f, 0, p.Size, pace)
 }

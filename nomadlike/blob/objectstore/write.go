@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
@@ -131,6 +132,9 @@ func (w *Writer) Spread(ctx context.Context) (objects.Piece, error) {
 		return objects.Piece{}, err
 	}
 	s, voters := w.store, w.store.voters()
+	if len(voters) == 0 { // this server does not know its cluster
+		return objects.Piece{}, errTooFew
+	}
 	keepers := s.keepers(w.id, voters)
 	need := min(len(voters)/2+1, len(keepers))
 	if slices.ContainsFunc(voters, s.isSelf) { // the loss of a server without a vote must do no harm
@@ -139,10 +143,14 @@ func (w *Writer) Spread(ctx context.Context) (objects.Piece, error) {
 	first := s.others(keepers)
 	spare := slices.DeleteFunc(s.others(voters), func(addr string) bool { return slices.Contains(first, addr) })
 	results := make(chan error, len(voters))
-	send, err := w.sender(results, len(first)+len(spare))
+	req, err := w.request(len(first)+len(spare) > 0)
 	if err != nil {
 		return objects.Piece{}, err
 	}
+	var calls sync.WaitGroup
+	sending, cancel := context.WithTimeout(s.ctx, stallTimeout+transferTime(w.size, 1<<20))
+	defer s.linger(&calls, cancel)
+	send := func(addr string) { calls.Go(func() { results <- s.send(sending, addr, req) }) }
 	for _, addr := range first {
 		send(addr)
 	}
@@ -182,35 +190,45 @@ func transferTime(size, rate int64) time.Duration {
 	return time.Duration(float64(size) / float64(rate) * float64(time.Second))
 }
 
-// sender returns a function that begins to copy the blob to one of so many servers.
-func (w *Writer) sender(results chan<- error, servers int) (func(addr string), error) {
+// request returns what makes another server store the blob. With inline it holds the data of a small one.
+func (w *Writer) request(inline bool) (*storeRequest, error) {
 	s, req := w.store, &storeRequest{ID: w.id, Size: w.size}
 	for _, p := range s.cfg.Peers() {
 		if s.isSelf(p) {
 			req.From = p.Addr
 		}
 	}
-	if servers > 0 && w.size <= chunkSize {
-		f, err := s.openFile(w.id, w.size)
-		if err != nil {
-			return nil, err
-		}
-		defer f.close()
-		data, err := f.next(0, w.size)
-		if err != nil {
-			return nil, err
-		}
-		req.Whole = newChunk(data)
+	if !inline || w.size > chunkSize {
+		return req, nil
 	}
-	return func(addr string) {
+	return req, s.check(req.piece(), func(data []byte) error {
+		req.Whole = newChunk(data)
+		return nil
+	})
+}
+
+func (s *Store) send(ctx context.Context, addr string, req *storeRequest) error {
+	_, err := rpc.Call[structs.Ack](ctx, s.cfg.Pool, addr, "Object.Store", req)
+	if err != nil {
+		s.cfg.Logger.Debug("object data not copied", "blob", req.ID, "server", addr, "error", err)
+	}
+	return err
+}
+
+// maxLingering is the number of blobs that are sent on after their Spread. It bounds the memory for a stalled
+// server, whose repair copies the others.
+const maxLingering = 128
+
+// linger cancels the calls of a Spread when they have ended, or at once if too many others are running.
+func (s *Store) linger(calls *sync.WaitGroup, cancel func()) {
+	select {
+	case s.lingering <- struct{}{}:
 		go func() {
-			ctx, cancel := context.WithTimeout(s.ctx, 20*time.Second+transferTime(req.Size, 1<<20))
-			defer cancel()
-			_, err := rpc.Call[structs.Ack](ctx, s.cfg.Pool, addr, "Object.Store", req)
-			if err != nil {
-				s.cfg.Logger.Debug("object data not copied", "blob", req.ID, "server", addr, "error", err)
-			}
-			results <- err
+			calls.Wait()
+			cancel()
+			<-s.lingering
 		}()
-	}, nil
+	default:
+		cancel()
+	}
 }

@@ -11,6 +11,8 @@ import (
 	"sync"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
 // Body is data to store, with what the client says about it. Nothing is stored unless Reader reaches io.EOF.
@@ -109,18 +111,50 @@ func (b *Body) copyHashing(w io.Writer, h hash.Hash) (size int64, err error) {
 	return size, nil
 }
 
-// receive stores a body in a new blob on enough servers, and calls commit to refer to it.
-func (s *Service) receive(ctx context.Context, b *Body, commit func(Data, objects.Piece) error) error {
+// admit counts an upload as running. Its bytes take disk space before they count in the quota, so those of a
+// project's running uploads have the same limit.
+func (s *Service) admit(project structs.ProjectID, size int64) (done func(), err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.Limits.Bytes >= 0 && s.receiving[project] > s.Limits.Bytes {
+		return nil, structs.Errorf(structs.KindBusy, "The running uploads of the project exceed its quota. Try again.")
+	}
+	s.receiving[project] += size
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.receiving[project] -= size; s.receiving[project] == 0 {
+			delete(s.receiving, project)
+		}
+	}, nil
+}
+
+// receive stores a body for a bucket in a new blob on enough servers, and calls commit to refer to it.
+func (s *Service) receive(ctx context.Context, c policy.Caller, to *objects.Bucket, b *Body,
+	commit func(Data, objects.Piece) error) error {
 	if b.Size > MaxSize {
 		return invalid("EntityTooLarge", "One request can store %d GiB. Upload more in parts.", MaxSize>>30)
+	}
+	finish := func(d Data, piece objects.Piece) error {
+		if c.ProjectID != to.ProjectID { // its grant may have ended
+			if _, _, err := s.bucket(ctx, c, Write, to.Name); err != nil {
+				return err
+			}
+		}
+		return commit(d, piece)
 	}
 	if b.Size == 0 {
 		d, err := b.Copy(io.Discard)
 		if err != nil {
 			return err
 		}
-		return commit(d, objects.Piece{})
+		return finish(d, objects.Piece{})
 	}
+	done, err := s.admit(to.ProjectID, b.Size)
+	if err != nil {
+		return err
+	}
+	defer done()
 	w, err := s.store.Create(ctx, b.Size)
 	if err != nil {
 		return err
@@ -134,5 +168,5 @@ func (s *Service) receive(ctx context.Context, b *Body, commit func(Data, object
 	if err != nil {
 		return err
 	}
-	return commit(d, piece)
+	return finish(d, piece)
 }

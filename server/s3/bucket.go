@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -56,10 +57,8 @@ func (s *Service) CreateBucket(ctx context.Context, c policy.Caller, name string
 	}
 	b := objects.Bucket{Name: name, ID: nomadlike.NewUUID(), ProjectID: c.ProjectID, CreatedAt: s.now(), Tags: p.Tags,
 		Grants: withoutOwner(p.Grants, c.ProjectID)}
-	for _, err := range []error{checkName(name), checkTags(b.Tags, maxBucketTags), checkGrants(r, b.Grants)} {
-		if err != nil {
-			return err
-		}
+	if err := cmp.Or(checkName(name), checkTags(b.Tags, maxBucketTags), checkGrants(r, b.Grants)); err != nil {
+		return err
 	}
 	_, err = objects.BucketCreate.Propose(ctx, s.core, &objects.BucketCreateRequest{Bucket: b, Limits: s.Limits})
 	return err
@@ -90,6 +89,11 @@ func (s *Service) UpdateBucket(ctx context.Context, c policy.Caller, name string
 		}
 		if l := change.Lifecycle; l != nil {
 			b.Expiry, b.Lifecycle = l.Rules, l.Document
+			for _, rule := range l.Rules {
+				if err := checkTags(rule.Tags, maxObjectTags); err != nil {
+					return err
+				}
+			}
 		}
 		return checkTags(b.Tags, maxBucketTags)
 	})

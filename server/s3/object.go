@@ -91,8 +91,8 @@ type Target struct {
 	If objects.Condition
 }
 
-// prepare checks a new object, and returns its bucket and properties. As in AWS, a writer from another project
-// keeps full control of what it writes.
+// prepare checks a new object, and returns its bucket and properties. A writer from another project gets a
+// grant of full control.
 func prepare(r state.Reader, c policy.Caller, t Target) (*objects.Bucket, objects.Properties, error) {
 	b, err := bucketIn(r, c, Write, t.Bucket)
 	if err != nil {
@@ -101,13 +101,12 @@ func prepare(r state.Reader, c policy.Caller, t Target) (*objects.Bucket, object
 	if t.Grants = withoutOwner(t.Grants, b.ProjectID); len(t.Grants) > 0 {
 		err = authorize(r, c, Access{RuleManage, objects.Write}, b, b.Grants)
 	}
-	err = cmp.Or(err, checkKey(t.Key), checkHeaders(t.Headers), checkTags(t.Tags, maxObjectTags),
-		checkGrants(r, t.Grants))
 	if c.ProjectID != b.ProjectID && !c.Can(RuleWrite, policy.Target{ProjectID: b.ProjectID}) {
 		t.Grants = append(withoutOwner(t.Grants, c.ProjectID),
 			objects.Grant{ProjectID: c.ProjectID, Permission: objects.FullControl})
 	}
-	return b, t.Properties, err
+	return b, t.Properties, cmp.Or(err, checkKey(t.Key), checkHeaders(t.Headers), checkTags(t.Tags, maxObjectTags),
+		checkGrants(r, t.Grants))
 }
 
 // Put stores an object. It checks what it can before it reads the body.
@@ -120,15 +119,13 @@ func (s *Service) Put(ctx context.Context, c policy.Caller, t Target, body *Body
 	if err != nil {
 		return Object{}, err
 	}
-	old, more := objects.GetObject(r, b, t.Key), objects.Amount{Objects: 1, Bytes: min(body.Size, MaxSize)}
+	old := objects.GetObject(r, b, t.Key)
+	more := objects.Amount{Objects: 1 + properties.Excess(t.Key), Bytes: min(body.Size, MaxSize)}
 	if err := cmp.Or(t.If.Check(old), s.Limits.Check(r, b.ProjectID, more.Minus(old.Amount()))); err != nil {
 		return Object{}, err
 	}
 	req := &objects.PutRequest{Bucket: b.Ref(), Fresh: true, If: t.If, Limits: s.Limits}
-	return Object{&req.Object, b}, s.receive(ctx, body, func(d Data, piece objects.Piece) error {
-		if _, err := bucketIn(s.core.Stale(), c, Write, t.Bucket); err != nil { // a grant may have ended
-			return err
-		}
+	return Object{&req.Object, b}, s.receive(ctx, c, b, body, func(d Data, piece objects.Piece) error {
 		req.Object = objects.Object{Properties: properties, Key: t.Key, Size: d.Size, ETag: d.ETag, Modified: s.now(),
 			Checksum: d.Checksum, Pieces: []objects.Piece{piece}}
 		_, err := objects.Put.Propose(ctx, s.core, req)
@@ -182,8 +179,11 @@ func (s *Service) Copy(ctx context.Context, c policy.Caller, t Target, how Copyi
 				o.Pieces[i].Checksum = ""
 			}
 		}
-		_, err = objects.Put.Propose(ctx, s.core, &objects.PutRequest{Bucket: b.Ref(), Object: o, If: t.If,
-			Limits: s.Limits})
+		req := &objects.PutRequest{Bucket: b.Ref(), Object: o, If: t.If, Limits: s.Limits}
+		if how.Source == t.Path { // a change of headers must not undo a write
+			req.Index = from.ModifyIndex
+		}
+		_, err = objects.Put.Propose(ctx, s.core, req)
 		return Object{&o, b}, err
 	})
 }
@@ -222,7 +222,7 @@ func (s *Service) update(ctx context.Context, c policy.Caller, a Access, p Path,
 			return none, err
 		}
 		req := &objects.UpdateRequest{Properties: o.Properties, Bucket: o.Bucket.Ref(), Key: o.Key,
-			Index: o.ModifyIndex}
+			Index: o.ModifyIndex, Limits: s.Limits}
 		if err := change(r, o.Bucket, &req.Properties); err != nil {
 			return none, err
 		}

@@ -5,6 +5,7 @@ package s3
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/objectstore"
@@ -12,6 +13,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/identity"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
@@ -26,6 +28,9 @@ type Service struct {
 	core  objectstore.Cluster
 	store *objectstore.Store
 	Options
+
+	mu        sync.Mutex
+	receiving map[structs.ProjectID]int64 // announced bytes of the running uploads to a project's buckets
 }
 
 // New returns a service whose data is in store.
@@ -33,7 +38,7 @@ func New(core objectstore.Cluster, store *objectstore.Store, o Options) *Service
 	if o.Now == nil {
 		o.Now = time.Now
 	}
-	return &Service{core, store, o}
+	return &Service{core: core, store: store, Options: o, receiving: map[structs.ProjectID]int64{}}
 }
 
 func (s *Service) now() structs.Time { return structs.TimeOf(s.Now()) }
@@ -63,7 +68,7 @@ var (
 )
 
 // authorize decides with the grants of the bucket or of one of its objects. They have no effect while the bucket's
-// project is disabled or deleted.
+// project or its domain is disabled or deleted.
 func authorize(r state.Reader, c policy.Caller, a Access, b *objects.Bucket, grants []objects.Grant) error {
 	granted := func(to structs.ProjectID) bool {
 		if !slices.ContainsFunc(grants, func(g objects.Grant) bool {
@@ -71,8 +76,7 @@ func authorize(r state.Reader, c policy.Caller, a Access, b *objects.Bucket, gra
 		}) || a.Permission == "" {
 			return false
 		}
-		owner := identities.GetProject(r, b.ProjectID)
-		return owner != nil && owner.Enabled
+		return identity.EnabledProject(r, b.ProjectID) != nil
 	}
 	target := policy.Target{ProjectID: b.ProjectID}
 	if granted(objects.Everyone) {

@@ -76,12 +76,9 @@ func (s *Service) partFor(r state.Reader, c policy.Caller, p UploadPath, number 
 }
 
 // addPart returns the function that commits a part, and fills it in.
-func (s *Service) addPart(ctx context.Context, c policy.Caller, u Upload, part *objects.Part,
+func (s *Service) addPart(ctx context.Context, u Upload, part *objects.Part,
 	fresh bool) func(Data, objects.Piece) error {
 	return func(d Data, piece objects.Piece) error {
-		if _, err := bucketIn(s.core.Stale(), c, Write, u.Bucket.Name); err != nil { // a grant may have ended
-			return err
-		}
 		part.Blob, part.Size, part.ETag, part.Checksum, part.Modified = piece.Blob, d.Size, d.ETag, d.Checksum, s.now()
 		_, err := objects.PartPut.Propose(ctx, s.core, &objects.PartRequest{Upload: u.ref(), Part: *part, Fresh: fresh,
 			Limits: s.Limits})
@@ -106,7 +103,7 @@ func (s *Service) PutPart(ctx context.Context, c policy.Caller, p UploadPath, nu
 			body.Algorithm)
 	}
 	part := &objects.Part{Number: number}
-	return part, s.receive(ctx, body, s.addPart(ctx, c, u, part, true))
+	return part, s.receive(ctx, c, u.Bucket, body, s.addPart(ctx, u, part, true))
 }
 
 // CopyPart makes a part of a range of an object. It refers to the data if the range is a whole piece. Otherwise
@@ -137,7 +134,7 @@ func (s *Service) CopyPart(ctx context.Context, c policy.Caller, p UploadPath, n
 				if err != nil {
 					return nil, err
 				}
-				return part, s.addPart(ctx, c, u, part, false)(d, piece)
+				return part, s.addPart(ctx, u, part, false)(d, piece)
 			}
 			offset += piece.Size
 		}
@@ -146,8 +143,8 @@ func (s *Service) CopyPart(ctx context.Context, c policy.Caller, p UploadPath, n
 			return nil, err
 		}
 		defer data.Close()
-		return part, s.receive(ctx, &Body{Reader: data, Size: chosen.Length, Algorithm: u.Checksum.Algorithm},
-			s.addPart(ctx, c, u, part, true))
+		body := &Body{Reader: data, Size: chosen.Length, Algorithm: u.Checksum.Algorithm}
+		return part, s.receive(ctx, c, u.Bucket, body, s.addPart(ctx, u, part, true))
 	})
 }
 
@@ -172,10 +169,11 @@ func (s *Service) Parts(ctx context.Context, c policy.Caller, p UploadPath, afte
 
 // Completion is what a client says about the object that an upload becomes.
 type Completion struct {
-	Parts    []objects.Part   // with Number, ETag and, if the client has one, Checksum
-	Checksum objects.Checksum // or zero
-	Size     *int64
-	If       objects.Condition
+	Parts     []objects.Part   // with Number, ETag and, if the client has one, Checksum
+	Checksum  objects.Checksum // or zero
+	Composite *bool
+	Size      *int64
+	If        objects.Condition
 }
 
 // CompleteUpload makes an object of some parts, and discards the others. A repetition returns the same object.
@@ -183,7 +181,8 @@ func (s *Service) CompleteUpload(ctx context.Context, c policy.Caller, p UploadP
 	return fsm.Retry(ctx, s.core, func(r state.Reader) (Object, error) {
 		u, err := uploadIn(r, c, Write, p)
 		if err != nil && u.Bucket != nil {
-			if o := objects.GetObject(r, u.Bucket, p.Key); o != nil && o.UploadID == p.ID && p.ID != "" {
+			o := objects.GetObject(r, u.Bucket, p.Key)
+			if o != nil && o.UploadID == p.ID && o.ETag == etagOf(want.Parts) {
 				return Object{o, u.Bucket}, nil
 			}
 		}
@@ -205,12 +204,22 @@ func (s *Service) CompleteUpload(ctx context.Context, c policy.Caller, p UploadP
 	})
 }
 
+// etagOf returns the ETag of an object of these parts.
+func etagOf(parts []objects.Part) string {
+	all := md5.New() //nolint:gosec // as above
+	for _, p := range parts {
+		sum, _ := hex.DecodeString(p.ETag) // no stored part has an invalid one
+		all.Write(sum)
+	}
+	return fmt.Sprintf("%x-%d", all.Sum(nil), len(parts))
+}
+
 // assemble checks a completion, and returns the object without its pieces.
 func assemble(r state.Reader, u Upload, want Completion) (*objects.Object, error) {
 	if len(want.Parts) == 0 {
 		return nil, invalid("MalformedXML", "You must specify at least one part.")
 	}
-	o, etags := &objects.Object{Properties: u.Properties, Key: u.Key}, md5.New() //nolint:gosec // as above
+	o := &objects.Object{Properties: u.Properties, Key: u.Key}
 	var parts []*objects.Part
 	for i, named := range want.Parts {
 		if i > 0 && named.Number <= want.Parts[i-1].Number {
@@ -227,15 +236,15 @@ func assemble(r state.Reader, u Upload, want Completion) (*objects.Object, error
 			return nil, invalid("EntityTooSmall", "Part %d has %d bytes. All but the last need %d MiB.", part.Number,
 				part.Size, MinPartSize>>20)
 		}
-		sum, _ := hex.DecodeString(part.ETag) // the service has encoded it
-		etags.Write(sum)
 		parts, o.Size = append(parts, part), o.Size+part.Size
 	}
-	o.ETag, o.Checksum = fmt.Sprintf("%x-%d", etags.Sum(nil), len(parts)), combine(u.Checksum, parts)
+	o.ETag, o.Checksum = etagOf(want.Parts), combine(u.Checksum, parts)
 	withoutCount := func(c objects.Checksum) string { return c.Algorithm + strings.Split(c.Value, "-")[0] }
 	switch {
 	case want.Size != nil && *want.Size != o.Size:
 		return nil, invalid("InvalidRequest", "The parts have %d bytes, not %d.", o.Size, *want.Size)
+	case want.Composite != nil && *want.Composite != o.Checksum.Composite:
+		return nil, invalid("BadDigest", "The checksum type differs from that of the upload.")
 	case want.Checksum.Value != "" && withoutCount(want.Checksum) != withoutCount(o.Checksum):
 		return nil, badChecksum(want.Checksum.Algorithm)
 	}

@@ -24,6 +24,25 @@ type Properties struct {
 	Grants  []Grant `codec:"g,omitempty"`
 }
 
+// recordUnit is the number of bytes in a record that count as one more object.
+const recordUnit = 2 << 10
+
+// Excess returns how many more objects a record with a key and these properties counts as. So the quota of
+// objects bounds the memory of the servers.
+func (p Properties) Excess(key string) int64 {
+	const framing = 8 // bytes around each pair or grant
+	size := len(key)
+	for _, pairs := range [][]Pair{p.Headers, p.Tags} {
+		for _, pair := range pairs {
+			size += len(pair.Key) + len(pair.Value) + framing
+		}
+	}
+	for _, g := range p.Grants {
+		size += len(g.ProjectID) + len(g.Permission) + framing
+	}
+	return int64(size / recordUnit)
+}
+
 // Object is data under a key.
 type Object struct {
 	structs.Meta
@@ -43,7 +62,7 @@ func (o *Object) Amount() Amount {
 	if o == nil {
 		return Amount{}
 	}
-	return Amount{int64(max(1, len(o.Pieces))), o.Size}
+	return Amount{int64(max(1, len(o.Pieces))) + o.Excess(o.Key), o.Size}
 }
 
 // Condition is what a write requires of the object that it replaces. The zero value requires nothing.
@@ -68,11 +87,12 @@ func (c Condition) Check(old *Object) error {
 }
 
 // PutRequest adds or replaces an object. Its blobs are new if Fresh is set. Otherwise the error is
-// structs.IsChanged if one of them is gone.
+// structs.IsChanged if one of them is gone. With an Index, it is also that unless the replaced object has it.
 type PutRequest struct {
 	Bucket BucketRef `codec:"b"`
 	Object Object    `codec:"o"`
 	Fresh  bool      `codec:"f,omitempty"`
+	Index  uint64    `codec:"i,omitempty"`
 	If     Condition `codec:"if"`
 	Limits Limits    `codec:"l"`
 }
@@ -83,6 +103,7 @@ type UpdateRequest struct {
 	Bucket BucketRef `codec:"b"`
 	Key    string    `codec:"k"`
 	Index  uint64    `codec:"i"`
+	Limits Limits    `codec:"l"`
 }
 
 // Deletion is an object to delete.
@@ -115,6 +136,16 @@ func ObjectsFrom(r state.Reader, b *Bucket, from string) iter.Seq[*Object] {
 	return objectTable.ScanWithin(r, "id", []string{b.ID}, from)
 }
 
+var errChanged = structs.Changedf("The object has changed.")
+
+// unchanged returns an object if it has the ModifyIndex, or nil.
+func unchanged(r state.Reader, b BucketRef, key string, index uint64) *Object {
+	if o := objectTable.Get(r, b.ID, key); o != nil && o.ModifyIndex == index {
+		return o
+	}
+	return nil
+}
+
 // Put applies a PutRequest.
 var Put = fsm.RegisterOnce(546, "object-put", func(tx *state.Txn, r *PutRequest) (fsm.None, error) {
 	b, err := r.Bucket.find(tx)
@@ -122,6 +153,9 @@ var Put = fsm.RegisterOnce(546, "object-put", func(tx *state.Txn, r *PutRequest)
 		return fsm.None{}, err
 	}
 	o := r.Object
+	if r.Index != 0 && unchanged(tx, r.Bucket, o.Key, r.Index) == nil {
+		return fsm.None{}, errChanged
+	}
 	if err := refer(tx, r.Fresh, o.Pieces...); err != nil {
 		return fsm.None{}, err
 	}
@@ -148,14 +182,15 @@ func replace(tx *state.Txn, b *Bucket, o *Object, c Condition) (Amount, error) {
 
 // Update applies an UpdateRequest.
 var Update = fsm.RegisterOnce(547, "object-update", func(tx *state.Txn, r *UpdateRequest) (fsm.None, error) {
-	old := objectTable.Get(tx, r.Bucket.ID, r.Key)
-	if old == nil || old.ModifyIndex != r.Index {
-		return fsm.None{}, structs.Changedf("The object has changed.")
+	b, err := r.Bucket.find(tx)
+	old := unchanged(tx, r.Bucket, r.Key, r.Index)
+	if err != nil || old == nil {
+		return fsm.None{}, errChanged
 	}
 	o := *old
 	o.Properties = r.Properties
 	objectTable.Put(tx, &o)
-	return fsm.None{}, nil
+	return fsm.None{}, r.Limits.charge(tx, b.ProjectID, o.Amount().Minus(old.Amount()))
 }).Since(fsm.FormatAWS)
 
 // Delete applies a DeleteRequest.

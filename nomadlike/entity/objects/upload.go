@@ -21,6 +21,8 @@ type Upload struct {
 	Checksum  Checksum     `codec:"c"` // without a Value
 }
 
+func (u *Upload) amount() Amount { return Amount{Objects: 1 + u.Excess(u.Key)} }
+
 // Part is a part of an upload.
 type Part struct {
 	structs.Meta
@@ -66,7 +68,7 @@ type PartRequest struct {
 }
 
 // CompleteRequest makes an object of some parts, and removes the upload. The error is structs.IsChanged
-// unless the upload has the Index.
+// unless the upload exists and has the Index.
 type CompleteRequest struct {
 	Upload   UploadRef    `codec:"u"`
 	Index    uint64       `codec:"i"`
@@ -121,7 +123,7 @@ func (ref UploadRef) find(r state.Reader) (*Bucket, *Upload, error) {
 }
 
 func removeUpload(tx *state.Txn, b *Bucket, u *Upload) {
-	freed := Amount{Objects: 1}
+	freed := u.amount()
 	for _, p := range slices.Collect(PartsFrom(tx, u, 0)) {
 		freed = Amount{freed.Objects + 1, freed.Bytes + p.Size}
 		release(tx, p.piece())
@@ -142,7 +144,7 @@ func createUpload(tx *state.Txn, r *UploadCreateRequest) (fsm.None, error) {
 	u := r.Upload
 	u.BucketID = b.ID
 	uploadTable.Put(tx, &u)
-	return fsm.None{}, r.Limits.charge(tx, b.ProjectID, Amount{Objects: 1})
+	return fsm.None{}, r.Limits.charge(tx, b.ProjectID, u.amount())
 }
 
 // PartPut applies a PartRequest.
@@ -169,15 +171,15 @@ var UploadComplete = fsm.RegisterOnce(551, "object-upload-complete", completeUpl
 
 func completeUpload(tx *state.Txn, r *CompleteRequest) (none fsm.None, err error) {
 	b, u, err := r.Upload.find(tx)
-	if err != nil {
-		return none, err
+	if err != nil || u.ModifyIndex != r.Index {
+		return none, structs.Changedf("The upload has changed.")
 	}
 	o := &Object{Properties: u.Properties, Key: u.Key, ETag: r.ETag, Modified: r.Now, Checksum: r.Checksum,
 		UploadID: u.ID}
 	for _, n := range r.Numbers {
 		p := GetPart(tx, u, n)
-		if p == nil || u.ModifyIndex != r.Index {
-			return none, structs.Changedf("The parts of the upload have changed.")
+		if p == nil {
+			return none, Refuse(structs.KindInvalid, "InvalidPart", "Part %d was not uploaded.", n)
 		}
 		piece := p.piece()
 		if r.Checksum.Algorithm != "" {

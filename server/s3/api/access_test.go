@@ -1,14 +1,17 @@
 package api
 
 import (
+	"io"
 	"maps"
 	"net/http"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/aws"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/identity/api/awstest"
@@ -108,6 +111,8 @@ func TestGrants(t *testing.T) {
 	c.refused("AccessDenied", partner, "DELETE /box", "")
 	c.ok(partner, "PUT /box/theirs", "x")
 	c.ok(partner, "GET /box/theirs", "")
+	c.refused("MalformedACLError", partner, "PUT /box/theirs", "x", "X-Amz-Grant-Read",
+		strings.Repeat("uri="+allUsers+",", 19)+"uri="+allUsers) // with its own they are 21
 	c.ok(c.owner, "GET /box/theirs", "")
 	slow := c.held(c.request(partner, "PUT /box/late", "xx"))
 	c.ok(c.owner, "PUT /box?acl", "", "X-Amz-Acl", "private")
@@ -214,9 +219,80 @@ func TestCORS(t *testing.T) {
 		require.Equal(t, []any{http.StatusOK, app, "X-Amz-Acl", ""}, []any{r.status, r.Get("Access-Control-Allow-Origin"),
 			r.Get("Access-Control-Allow-Headers"), r.Get("Access-Control-Allow-Credentials")})
 	}
-	for _, r := range []reply{ask(host, app+".test", "PUT", ""), ask(host, app, "GET", ""), ask(host, app, "PUT", "a")} {
+	for _, r := range []reply{ask(host, app+".test", "PUT", ""), ask(host, app, "GET", ""), ask(host, app, "PUT", "a"),
+		ask(host, app, "PUT", strings.Repeat("x-amz-a,", 101))} {
 		require.Equal(t, http.StatusForbidden, r.status)
 	}
 	require.Equal(t, "ETag", c.ok(c.owner, "PUT /box/k", "", "Origin", app).Get("Access-Control-Expose-Headers"))
 	require.Empty(t, c.ok(c.owner, "GET /box/k", "", "Origin", app).Get("Access-Control-Allow-Origin"))
 }
+
+func TestConditionsAreEnforcedOrRefused(t *testing.T) {
+	c := newCloud(t)
+	for _, request := range slices.Sorted(maps.Keys(requests)) {
+		a := requests[request]
+		if !a.writes() && a.name != "GetObjectAttributes" || a == postObject {
+			continue
+		}
+		c.ok(c.owner, "PUT /box/k", "x")
+		upload := c.upload("/box/k")
+		etag := c.ok(c.owner, "PUT "+upload+"&partNumber=1", "x").Get("ETag")
+		r := c.sample(c.owner, request, upload, etag)
+		r.Header.Set("If-Match", `"other"`)
+		assert.Contains(t, []string{"PreconditionFailed", "NotImplemented"}, c.send(r).first("Code"), a.name)
+	}
+}
+
+func TestUnusableHeadersAreRefused(t *testing.T) {
+	c := newCloud(t)
+	upload := c.upload("/box/k", "X-Amz-Checksum-Algorithm", "CRC32")
+	parts := completion(c.ok(c.owner, "PUT "+upload+"&partNumber=1", "x").Get("ETag"))
+	for _, test := range [][]string{ // the code, the request, its body and headers
+		{"InvalidArgument", "PUT /box/k", "", copySource, ""},
+		{"NotImplemented", "PUT /box/k", "", copySource, "box/k", copySource + "-Range", "bytes=0-0"},
+		{"InvalidArgument", "PUT /box/k", "", "If-Match", ""},
+		{"InvalidArgument", "DELETE /box/k", "", "If-Match", ","},
+		{"InvalidArgument", "PUT /box/k", "", "If-Match", strings.Repeat(`",`, maxLine)},
+		{"NotImplemented", "PUT /box/k", "", "If-None-Match", ""},
+		{"BadDigest", "PUT /box/k?content-md5=JfnnlDI7RTiF9RgfG2JNCw%3D%3D", "other"},
+		{"BadDigest", "PUT /box/k?Content-MD5=JfnnlDI7RTiF9RgfG2JNCw%3D%3D", "other"},
+		{"InvalidArgument", "PUT /box/k?content-type=image/png", "", "Content-Type", "text/html"},
+		{"BadDigest", "POST " + upload, parts, "X-Amz-Checksum-Type", "FULL_OBJECT"},
+		{"AccessDenied", "PUT /box?acl", "<A><Owner><ID>another</ID></Owner></A>"},
+		{"InvalidTag", "PUT /box?lifecycle", "<L><Rule><Status>Enabled</Status><Filter><And><Tag/><Tag/></And>" +
+			"</Filter><Expiration><Days>1</Days></Expiration></Rule></L>"},
+	} {
+		c.ok(c.owner, "PUT /box/k", "data")
+		assert.Equal(t, test[0], c.do(c.owner, test[1], test[2], test[3:]...).first("Code"), "%.80s", test[1:])
+	}
+	c.ok(c.owner, "POST "+upload, parts, "X-Amz-Checksum-Type", "COMPOSITE")
+}
+
+func TestGrantsEndWithTheDomainOfTheOwner(t *testing.T) {
+	c := newCloud(t)
+	d := c.Make("domains", "domain", `{"name": "customer"}`)
+	owner := c.User("member", structs.ProjectID(c.Make("projects", "project", `{"name": "p", "domain_id": "`+d+`"}`)))
+	c.ok(owner, "PUT /site", "", "X-Amz-Acl", "public-read")
+	c.ok(c.owner, "GET /site", "")
+	c.Want(http.StatusOK, http.MethodPatch, "/domains/"+d, c.AdminToken(), `{"domain": {"enabled": false}}`)
+	c.refused("AccessDenied", c.owner, "GET /site", "")
+}
+
+func TestLaggingServerKnowsOfARevokedGrant(t *testing.T) {
+	c := newCloud(t)
+	partner := c.User("member", "")
+	c.ok(c.owner, "PUT /box?acl", "", "X-Amz-Grant-Write", "id="+string(partner.Project))
+	granted := c.Core.Stale()
+	body := readerFunc(func([]byte) (int, error) {
+		c.ok(c.owner, "PUT /box?acl", "", "X-Amz-Acl", "private")
+		c.Core.Lag(granted)
+		return 0, io.EOF
+	})
+	_, err := c.service.Put(t.Context(), partner.Caller, s3.Target{Path: s3.Path{Bucket: "box", Key: "k"}},
+		&s3.Body{Reader: body})
+	require.True(t, structs.IsKind(err, structs.KindForbidden), err)
+}
+
+type readerFunc func([]byte) (int, error)
+
+func (f readerFunc) Read(p []byte) (int, error) { return f(p) }

@@ -19,8 +19,11 @@ func init() {
 		return viewACL(b, b.Grants), nil
 	})
 	define("PutBucketAcl", "PUT /BUCKET?acl", s3.RuleManage, func(c *call) (any, error) {
-		_, err := c.bucket(s3.WriteACL)
-		return c.putACL(err, func(grants []objects.Grant) error {
+		b, err := c.bucket(s3.WriteACL)
+		if err != nil {
+			return nil, err
+		}
+		return c.putACL(b, func(grants []objects.Grant) error {
 			return c.s3.SetBucketGrants(c.Context(), c.Caller, c.Bucket, grants)
 		})
 	}).differs(note)
@@ -32,8 +35,11 @@ func init() {
 		return viewACL(o.Bucket, o.Grants), nil
 	})
 	define("PutObjectAcl", "PUT /BUCKET/KEY?acl", s3.RuleManage, func(c *call) (any, error) {
-		_, err := c.s3.Object(c.Context(), c.Caller, s3.WriteACL, c.Path)
-		return c.putACL(err, func(grants []objects.Grant) error {
+		o, err := c.s3.Object(c.Context(), c.Caller, s3.WriteACL, c.Path)
+		if err != nil {
+			return nil, err
+		}
+		return c.putACL(o.Bucket, func(grants []objects.Grant) error {
 			return c.s3.SetGrants(c.Context(), c.Caller, c.Path, grants)
 		})
 	}).differs(note)
@@ -85,11 +91,8 @@ func (g grant) stored() (objects.Grant, error) {
 	return objects.Grant{ProjectID: structs.ProjectID(g.Grantee.ID), Permission: g.Permission}, nil
 }
 
-// putACL reads the grants from the headers or the body, unless the caller was refused.
-func (c *call) putACL(refusal error, set func([]objects.Grant) error) (any, error) {
-	if refusal != nil {
-		return nil, refusal
-	}
+// putACL reads the grants from the headers or the body.
+func (c *call) putACL(b *objects.Bucket, set func([]objects.Grant) error) (any, error) {
 	grants, inHeaders, err := c.grantsInHeaders()
 	if err != nil {
 		return nil, err
@@ -99,6 +102,9 @@ func (c *call) putACL(refusal error, set func([]objects.Grant) error) (any, erro
 		return nil, err
 	} else if inBody == inHeaders {
 		return nil, invalid("InvalidRequest", "The grants must be either in the headers or in the body.")
+	}
+	if in.Owner != nil && in.Owner.ID != "" && in.Owner.ID != b.ProjectID {
+		return nil, denied("The owner cannot be changed (want the id of the bucket's project).")
 	}
 	for _, g := range in.AccessControlList.Grant {
 		stored, err := g.stored()

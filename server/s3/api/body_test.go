@@ -157,6 +157,7 @@ func TestPresignedURLs(t *testing.T) {
 			c.refused("SignatureDoesNotMatch", anonymous, "PUT "+put.String(), "x", "X-Amz-Acl", "public-read")
 			c.refused("SignatureDoesNotMatch", anonymous, "PUT "+put.String()+"&x-amz-acl=public-read", "x")
 			c.refused("SignatureDoesNotMatch", anonymous, "PUT "+put.String()+"&tagging", "x")
+			c.refused("SignatureDoesNotMatch", anonymous, "PUT "+put.String()+"&content-type=text/html", "x")
 			get, err := client.PresignedGetObject(t.Context(), "box", key, time.Hour,
 				map[string][]string{"response-content-type": {"text/plain; a=b"}})
 			require.NoError(t, err)

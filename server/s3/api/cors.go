@@ -15,6 +15,9 @@ import (
 // maxRules is the most rules of CORS, and of a lifecycle.
 const maxRules = 100
 
+// maxAskedHeaders bounds the work for a preflight, which needs no key.
+const maxAskedHeaders = 100
+
 var preflight *action
 
 func init() {
@@ -111,6 +114,9 @@ func (c *call) allowOrigin() error {
 		headers = strings.Fields(strings.ReplaceAll(c.Header.Get("Access-Control-Request-Headers"), ",", " "))
 		h.Set("Vary", "Origin, Access-Control-Request-Headers, Access-Control-Request-Method")
 	}
+	if len(headers) > maxAskedHeaders {
+		return nil
+	}
 	for _, r := range b.CORS {
 		if !matchesAny(r.Origins, origin) || !slices.Contains(r.Methods, method) ||
 			slices.ContainsFunc(headers, func(name string) bool { return !matchesAny(r.Headers, name) }) {
@@ -135,7 +141,8 @@ func (c *call) allowOrigin() error {
 
 func answerPreflight(c *call) (any, error) {
 	if c.Writer.Header().Get("Access-Control-Allow-Origin") == "" {
-		return nil, aws.Errorf(http.StatusForbidden, "AccessForbidden", "No CORS rule of the bucket allows this request.")
+		return nil, aws.Errorf(http.StatusForbidden, "AccessForbidden",
+			"No CORS rule of the bucket allows this request.")
 	}
 	return http.StatusOK, nil
 }

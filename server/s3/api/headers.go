@@ -69,16 +69,20 @@ func etags(values ...string) (tags []string) {
 	return tags
 }
 
-// condition returns that of a write.
+// writeConditions are the headers that make a write conditional.
+var writeConditions = []string{"If-Match", "If-None-Match", "If-Unmodified-Since"}
+
+// condition returns that of a write. An empty header is refused, because the client expects a condition.
 func (c *call) condition() (objects.Condition, error) {
-	none, match := c.header.Get("If-None-Match"), etags(c.header.Values("If-Match")...)
+	none, match := c.header.Values("If-None-Match"), c.header.Values("If-Match")
 	switch {
-	case none != "" && (none != "*" || c.Method == http.MethodDelete) || c.header.Get("If-Unmodified-Since") != "":
+	case none != nil && (strings.Join(none, ",") != "*" || c.Method == http.MethodDelete) ||
+		c.header.Values("If-Unmodified-Since") != nil:
 		return objects.Condition{}, notImplemented("A write can have If-Match, or If-None-Match with *.")
-	case len(strings.Join(match, "")) > maxLine:
-		return objects.Condition{}, badArgument("If-Match is too long.")
+	case match != nil && (len(strings.Join(match, ",")) > maxLine || etags(match...) == nil):
+		return objects.Condition{}, badArgument("Invalid If-Match (want ETags in at most %d bytes).", maxLine)
 	}
-	return objects.Condition{Absent: none == "*", ETags: match}, nil
+	return objects.Condition{Absent: none != nil, ETags: etags(match...)}, nil
 }
 
 var errNotModified = aws.Errorf(http.StatusNotModified, "NotModified", "Not Modified")

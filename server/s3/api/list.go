@@ -17,7 +17,8 @@ func init() {
 	define("ListObjectsV2", "GET /BUCKET?list-type", s3.RuleRead, listObjectsV2)
 	define("ListObjectVersions", "GET /BUCKET?versions", s3.RuleRead, listVersions).
 		differs("Each object has one version, `null`.")
-	define("ListMultipartUploads", "GET /BUCKET?uploads", s3.RuleRead, listUploads)
+	define("ListMultipartUploads", "GET /BUCKET?uploads", s3.RuleRead, listUploads).
+		differs("The initiator is always the bucket's project.")
 }
 
 func (c *call) pageSize(name string) (int, error) {
@@ -36,21 +37,22 @@ func (c *call) listing(after, maxName string) (l s3.Listing, err error) {
 }
 
 // encoded returns a key in the encoding that the request asks for.
-func (c *call) encoded(key string) string {
+func (c *call) encoded(key string) keyText {
 	if c.query.Get("encoding-type") == "" {
-		return key
+		return keyText(key)
 	}
-	return awssign.EscapePath(key)
+	return keyText(awssign.EscapePath(key))
 }
 
 // pageView has what all lists of keys have.
 type pageView struct {
-	Prefix                  string
-	Delimiter, EncodingType string `xml:",omitempty"`
-	IsTruncated             bool
+	Prefix       keyText
+	Delimiter    keyText `xml:",omitempty"`
+	EncodingType string  `xml:",omitempty"`
+	IsTruncated  bool
 }
 
-type commonPrefix struct{ Prefix string }
+type commonPrefix struct{ Prefix keyText }
 
 func viewPage[T any](c *call, page s3.Page[T]) (pageView, []commonPrefix) {
 	prefixes := make([]commonPrefix, len(page.Prefixes))
@@ -109,7 +111,7 @@ func (c *call) objects(element, after string, withOwner bool) (v objectPage, err
 	}
 	for _, o := range page.Items {
 		write("<", element, "><Key>")
-		_ = xml.EscapeText(b, []byte(c.encoded(o.Key))) // a buffer takes everything
+		c.encoded(o.Key).write(b)
 		write("</Key><LastModified>", timestamp(o.Modified), "</LastModified><ETag>&#34;", o.ETag, "&#34;</ETag><Size>",
 			strconv.FormatInt(o.Size, 10), "</Size>")
 		if o.Checksum.Algorithm != "" {
@@ -126,8 +128,8 @@ func (c *call) objects(element, after string, withOwner bool) (v objectPage, err
 func listObjects(c *call) (any, error) {
 	page, err := c.objects("Contents", c.query.Get("marker"), true)
 	return root{"ListBucketResult", struct {
-		Marker     string
-		NextMarker string `xml:",omitempty"`
+		Marker     keyText
+		NextMarker keyText `xml:",omitempty"`
 		objectPage
 	}{c.encoded(c.query.Get("marker")), c.encoded(page.next), page}}, err
 }
@@ -141,8 +143,9 @@ func listObjectsV2(c *call) (any, error) {
 	page, err := c.objects("Contents", cmp.Or(string(after), c.query.Get("start-after")),
 		c.query.Get("fetch-owner") == "true")
 	return root{"ListBucketResult", struct {
-		ContinuationToken, NextContinuationToken, StartAfter string `xml:",omitempty"`
-		KeyCount                                             int
+		ContinuationToken, NextContinuationToken string  `xml:",omitempty"`
+		StartAfter                               keyText `xml:",omitempty"`
+		KeyCount                                 int
 		objectPage
 	}{token, base64.RawURLEncoding.EncodeToString([]byte(page.next)), c.encoded(c.query.Get("start-after")),
 		page.count, page}}, err
@@ -155,10 +158,10 @@ func listVersions(c *call) (any, error) {
 		nextVersion = nullVersion
 	}
 	return root{"ListVersionsResult", struct {
-		KeyMarker     string
-		VersionMarker string `xml:"VersionIdMarker"`
-		NextKeyMarker string `xml:",omitempty"`
-		NextVersion   string `xml:"NextVersionIdMarker,omitempty"`
+		KeyMarker     keyText
+		VersionMarker string  `xml:"VersionIdMarker"`
+		NextKeyMarker keyText `xml:",omitempty"`
+		NextVersion   string  `xml:"NextVersionIdMarker,omitempty"`
 		objectPage
 	}{c.encoded(c.query.Get("key-marker")), c.query.Get("version-id-marker"), c.encoded(page.next), nextVersion,
 		page}}, err
@@ -170,10 +173,11 @@ func listUploads(c *call) (any, error) {
 		return nil, err
 	}
 	var v struct {
-		Bucket, KeyMarker string
-		IDMarker          string `xml:"UploadIdMarker"`
-		NextKeyMarker     string `xml:",omitempty"`
-		NextID            string `xml:"NextUploadIdMarker,omitempty"`
+		Bucket        string
+		KeyMarker     keyText
+		IDMarker      string  `xml:"UploadIdMarker"`
+		NextKeyMarker keyText `xml:",omitempty"`
+		NextID        string  `xml:"NextUploadIdMarker,omitempty"`
 		pageView
 		MaxUploads     int
 		Upload         []uploadView

@@ -18,15 +18,15 @@ import (
 )
 
 func init() {
-	define("PutObject", "PUT /BUCKET/KEY", s3.RuleWrite, putObject).
+	define("PutObject", "PUT /BUCKET/KEY", s3.RuleWrite, putObject).conditional().
 		differs("Only the storage class `STANDARD`. An object has a checksum only if the request asks for one.")
 	define("GetObject", "GET /BUCKET/KEY", s3.RuleRead, getObject).
 		differs("Browsers show an object in a sandbox, without scripts.")
 	define("HeadObject", "HEAD /BUCKET/KEY", s3.RuleRead, getObject)
 	define("GetObjectAttributes", "GET /BUCKET/KEY?attributes", s3.RuleRead, getAttributes)
-	define("CopyObject", "PUT /BUCKET/KEY copy", s3.RuleWrite, copyObject).
+	define("CopyObject", "PUT /BUCKET/KEY copy", s3.RuleWrite, copyObject).conditional().
 		differs("The copy keeps the source's parts and ETag, and shares its data.")
-	define("DeleteObject", "DELETE /BUCKET/KEY", s3.RuleWrite, deleteObject)
+	define("DeleteObject", "DELETE /BUCKET/KEY", s3.RuleWrite, deleteObject).conditional()
 	define("DeleteObjects", "POST /BUCKET?delete", s3.RuleWrite, deleteObjects)
 }
 
@@ -189,7 +189,12 @@ type partAttributes struct {
 
 func getAttributes(c *call) (any, error) {
 	o, err := c.s3.Object(c.Context(), c.Caller, s3.Read, c.Path)
-	if err != nil {
+	if err == nil {
+		err = c.checkConditions("", o)
+	}
+	if errors.Is(err, errNotModified) {
+		return http.StatusNotModified, nil
+	} else if err != nil {
 		return nil, err
 	}
 	type checksum struct {
@@ -282,6 +287,9 @@ type copyResult struct {
 }
 
 func copyObject(c *call) (any, error) {
+	if c.header.Values(copySource+"-Range") != nil {
+		return nil, notImplemented("Only a part of a multipart upload can be copied from a range.")
+	}
 	how := s3.Copying{Check: c.checkSource, Algorithm: strings.ToUpper(c.header.Get(checksumPrefix + "Algorithm"))}
 	var headersErr, tagsErr, sourceErr error
 	how.KeepHeaders, headersErr = c.keeps("X-Amz-Metadata-Directive")

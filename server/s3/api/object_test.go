@@ -3,6 +3,7 @@ package api
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"crypto/md5"
 	"fmt"
 	"io"
@@ -18,10 +19,13 @@ import (
 	"testing/iotest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
+	"github.com/kilonova-cloud/kilonova/nomadlike/blob/objectstore"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/identity/awssign"
 	"github.com/kilonova-cloud/kilonova/server/s3"
@@ -339,4 +343,115 @@ func TestMemoryOfALargeObject(t *testing.T) {
 	require.Equal(t, mib<<20, size)
 	t.Logf("%d MiB: a heap of %d MiB up, %d MiB down", mib, heap.peak>>20, read.peak>>20)
 	require.Less(t, max(heap.peak, read.peak), uint64(64<<20))
+}
+
+// interrupting is a cluster that calls a function before it applies the next command.
+type interrupting struct {
+	objectstore.Cluster
+	before func()
+}
+
+func (i *interrupting) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64, any, error) {
+	if before := i.before; before != nil {
+		i.before = nil
+		before()
+	}
+	return i.Cluster.Propose(ctx, typ, body)
+}
+
+// interrupted returns the service of another server, on which a function runs before the first command.
+func (c *cloud) interrupted(before func()) *s3.Service {
+	return s3.New(&interrupting{c.Core, before}, nil, c.service.Options)
+}
+
+// Clients change an object's headers by copying it onto itself.
+func TestCopyOntoItselfUndoesNoWrite(t *testing.T) {
+	c, path := newCloud(t), s3.Path{Bucket: "box", Key: "k"}
+	c.ok(c.owner, "PUT /box/k", "old")
+	c.ok(c.owner, "PUT /box/shares-the-data", "", copySource, "box/k")
+	touch := func(meanwhile, body string) error {
+		_, err := c.interrupted(func() { c.ok(c.owner, meanwhile, body) }).Copy(t.Context(), c.owner.Caller,
+			s3.Target{Path: path}, s3.Copying{Source: path})
+		return err
+	}
+	require.NoError(t, touch("PUT /box/k", "new"))
+	require.Equal(t, "new", c.ok(c.owner, "GET /box/k", "").body)
+	c.ok(c.owner, "PUT /box/k", "")
+	require.ErrorIs(t, touch("DELETE /box/k", ""), objects.ErrNoKey)
+}
+
+func TestOnlyTheSameCompletionIsRepeated(t *testing.T) {
+	c := newCloud(t)
+	upload := c.upload("/box/k")
+	first := c.ok(c.owner, "PUT "+upload+"&partNumber=1", "a").Get("ETag")
+	second := c.ok(c.owner, "PUT "+upload+"&partNumber=2", "b").Get("ETag")
+	overtaken := c.interrupted(func() { c.ok(c.owner, "POST "+upload, completion(first)) })
+	_, err := overtaken.CompleteUpload(t.Context(), c.owner.Caller,
+		s3.UploadPath{Path: s3.Path{Bucket: "box", Key: "k"}, ID: strings.TrimPrefix(upload, "/box/k?uploadId=")},
+		s3.Completion{Parts: []objects.Part{{Number: 1, ETag: strings.Trim(first, `"`)}}})
+	assert.NoError(t, err)
+	c.refused("NoSuchUpload", c.owner, "POST "+upload, completion("", second))
+}
+
+func TestRunningUploadsAreLimited(t *testing.T) {
+	c := newCloud(t, func(l *objects.Limits) { l.Bytes = 10 })
+	other := c.User("member", "")
+	c.ok(other, "PUT /other", "")
+	upload := c.upload("/box/u")
+	running := []func() reply{c.held(c.request(c.owner, "PUT /box/k", "123456")),
+		c.held(c.request(c.owner, "PUT /box/k", "123456"))}
+	for _, line := range []string{"PUT /box/k", "PUT " + upload + "&partNumber=1"} {
+		assert.Equal(t, "SlowDown", c.do(c.owner, line, "1").first("Code"))
+	}
+	c.ok(other, "PUT /other/k", "123456")
+	for _, finish := range running {
+		assert.Equal(t, http.StatusOK, finish().status)
+	}
+	c.ok(c.owner, "PUT /box/k", "1")
+}
+
+// The quota of objects bounds the memory that a project takes on every server.
+func TestLargeRecordsCountAsSeveralObjects(t *testing.T) {
+	c := newCloud(t, func(l *objects.Limits) { l.Objects = 3 })
+	used := func() int64 { return objects.Usage(c.Core.Stale(), c.owner.Project).Objects }
+	var names []string
+	for i := range 100 {
+		names = append(names, fmt.Sprint("X-Amz-Meta-", i), "")
+	}
+	tags := "<T><TagSet>"
+	for i := range 3 {
+		tags += fmt.Sprintf("<Tag><Key>%d</Key><Value>%s</Value></Tag>", i, strings.Repeat("🙂", 256))
+	}
+	tags += "</TagSet></T>"
+	c.ok(c.owner, "PUT /box/"+strings.Repeat("k", 1024), "", "X-Amz-Meta-A", "b", "Content-Type", "text/plain")
+	require.EqualValues(t, 1, used())
+	c.ok(c.owner, "DELETE /box/"+strings.Repeat("k", 1024), "")
+	upload := c.upload("/box/k", names...)
+	c.ok(c.owner, "POST "+upload, completion(c.ok(c.owner, "PUT "+upload+"&partNumber=1", "").Get("ETag")))
+	require.EqualValues(t, 2, used())
+	c.refused("QuotaExceeded", c.owner, "PUT /box/l", "", copySource, "box/k")
+	c.refused("QuotaExceeded", c.owner, "POST /box/l?uploads", "", names...)
+	c.ok(c.owner, "PUT /box/l", "")
+	c.refused("QuotaExceeded", c.owner, "PUT /box/l?tagging", tags)
+	c.ok(c.owner, "DELETE /box/k", "")
+	c.ok(c.owner, "PUT /box/l?tagging", tags)
+	require.EqualValues(t, 2, used())
+	c.ok(c.owner, "DELETE /box/l", "")
+	require.Zero(t, used())
+}
+
+// XML 1.0 lacks some characters of keys. A list has references to them, as in AWS, and never another key.
+func TestListsChangeNoKey(t *testing.T) {
+	c := newCloud(t)
+	for _, key := range []string{"a%01%3C", "b%EF%BF%BE/c", "c"} {
+		c.ok(c.owner, "PUT /box/"+key, "")
+		c.upload("/box/" + key)
+	}
+	for _, list := range []string{"", "versions&", "uploads&", "list-type=2&"} {
+		for _, most := range []string{"1", "2"} {
+			body := c.ok(c.owner, "GET /box?"+list+"delimiter=/&max-keys="+most+"&max-uploads="+most, "").body
+			require.Contains(t, body, "<Key>a&#x1;&lt;</Key>")
+			require.NotContains(t, body, "\uFFFD")
+		}
+	}
 }

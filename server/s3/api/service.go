@@ -34,7 +34,7 @@ func Services(o Options) []*httpapi.Service {
 	for _, name := range slices.Sorted(maps.Keys(actions)) {
 		a := actions[name]
 		route := httpapi.Route{Method: http.MethodGet, Action: name, Rule: a.rule, Raw: true, Handler: a.serve}
-		if a.rule == s3.RuleWrite || a.rule == s3.RuleManage {
+		if a.writes() {
 			route.Method = http.MethodPost
 		}
 		s.Routes = append(s.Routes, route)
@@ -48,7 +48,11 @@ type action struct {
 	rule *policy.Rule
 	run  func(*call) (any, error)
 	note string
+
+	hasConditions bool // it enforces writeConditions
 }
+
+func (a *action) writes() bool { return a.rule == s3.RuleWrite || a.rule == s3.RuleManage }
 
 var (
 	actions  = map[string]*action{} // by name
@@ -61,6 +65,12 @@ var (
 func define(name, request string, rule *policy.Rule, run func(*call) (any, error)) *action {
 	a := &action{name: name, rule: rule, run: run}
 	actions[name], requests[request] = a, a
+	return a
+}
+
+// conditional lets a writing action have the headers of conditions.
+func (a *action) conditional() *action {
+	a.hasConditions = true
 	return a
 }
 
@@ -89,6 +99,11 @@ func (a *action) serve(r *httpapi.Request) (any, error) {
 	protect(r.Writer.Header())
 	if err := cmp.Or(c.allowOrigin(), c.checkOwner("X-Amz-Expected-Bucket-Owner", c.Bucket)); err != nil {
 		return nil, err
+	}
+	for _, name := range writeConditions {
+		if r.Header[name] != nil && a.writes() && !a.hasConditions {
+			return nil, notImplemented("%s cannot have the header %s.", a.name, name)
+		}
 	}
 	answer, err := a.run(c)
 	if err != nil || answer == any(httpapi.Written) {
@@ -179,12 +194,17 @@ func (d door) Open(r *http.Request) (o httpapi.Opened, err error) {
 	return o, nil
 }
 
+// isHeader reports whether a parameter stands for a header, or is part of a signature of version 4.
+func isHeader(name string) bool {
+	name = strings.ToLower(name)
+	return strings.HasPrefix(name, "x-amz-") || name == "content-type" || name == "content-md5"
+}
+
 // takeHeadersFromQuery adds the headers that clients move into a presigned URL.
 func (c *call) takeHeadersFromQuery() error {
 	cloned := false
 	for name, values := range c.query { // order-free: each name once
-		lower := strings.ToLower(name)
-		if !strings.HasPrefix(lower, "x-amz-") || slices.Contains(signatureParameters, lower) {
+		if !isHeader(name) || slices.Contains(signatureParameters, strings.ToLower(name)) {
 			continue
 		}
 		if !validHeader(name, values...) {
@@ -206,9 +226,9 @@ func (c *call) takeHeadersFromQuery() error {
 var arguments = map[string]bool{}
 
 func init() {
-	for _, name := range strings.Fields(`AWSAccessKeyId Signature Expires content-type content-md5 x-id versionId
-		partNumber prefix delimiter marker max-keys encoding-type continuation-token start-after fetch-owner key-marker
-		version-id-marker upload-id-marker max-uploads max-parts part-number-marker max-buckets bucket-region tagKeys
+	for _, name := range strings.Fields(`AWSAccessKeyId Signature Expires x-id versionId partNumber prefix delimiter
+		marker max-keys encoding-type continuation-token start-after fetch-owner key-marker version-id-marker
+		upload-id-marker max-uploads max-parts part-number-marker max-buckets bucket-region tagKeys
 		response-content-type response-content-language response-expires response-cache-control
 		response-content-disposition response-content-encoding`) {
 		arguments[name] = true
@@ -241,7 +261,7 @@ func (c *call) find(r *http.Request, hostBucket string) (*action, error) {
 	}
 	var resources []string
 	for name := range c.query { // order-free: they are sorted
-		if !arguments[name] && !strings.HasPrefix(strings.ToLower(name), "x-amz-") {
+		if !arguments[name] && !isHeader(name) {
 			resources = append(resources, name)
 		}
 	}
@@ -251,7 +271,7 @@ func (c *call) find(r *http.Request, hostBucket string) (*action, error) {
 	if slices.Sort(resources); resources != nil {
 		request += "?" + strings.Join(resources, "&")
 	}
-	if c.header.Get(copySource) != "" {
+	if c.header[copySource] != nil {
 		request += " copy"
 	}
 	if id := c.query.Get("versionId"); c.query.Has("versionId") && id != nullVersion {

@@ -52,11 +52,12 @@ func (c *call) readV2(r *http.Request, hostBucket string) (*aws.Signature, error
 		s.Access, signature, date = c.query.Get("AWSAccessKeyId"), c.query.Get("Signature"), c.query.Get("Expires")
 		seconds, err := strconv.ParseUint(date, 10, 40)
 		if err != nil {
-			return nil, denied("Query-string authentication requires the Signature, Expires and AWSAccessKeyId parameters")
+			return nil, denied("Query-string authentication requires the Signature, Expires and AWSAccessKeyId " +
+				"parameters")
 		}
 		s.Expires = time.Unix(int64(seconds), 0)
 	}
-	head := strings.Join([]string{r.Method, r.Header.Get("Content-Md5"), r.Header.Get("Content-Type"), date, ""}, "\n")
+	head := strings.Join([]string{r.Method, c.header.Get("Content-Md5"), c.header.Get("Content-Type"), date, ""}, "\n")
 	for _, name := range slices.SortedFunc(maps.Keys(c.header), func(a, b string) int {
 		return strings.Compare(strings.ToLower(a), strings.ToLower(b))
 	}) {
@@ -90,7 +91,7 @@ func (c *call) resourcesV2() string {
 	var signed []string
 	for _, name := range slices.Sorted(maps.Keys(c.query)) {
 		if name == "partNumber" || name == "versionId" || strings.HasPrefix(name, "response-") ||
-			!arguments[name] && name != "list-type" && !strings.HasPrefix(strings.ToLower(name), "x-amz-") {
+			!arguments[name] && name != "list-type" && !isHeader(name) {
 			if value := c.query.Get(name); value != "" {
 				name += "=" + value
 			}

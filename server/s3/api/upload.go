@@ -16,7 +16,7 @@ func init() {
 		differs("An upload is aborted after 7 days.")
 	define("UploadPart", "PUT /BUCKET/KEY?partNumber&uploadId", s3.RuleWrite, uploadPart)
 	define("UploadPartCopy", "PUT /BUCKET/KEY?partNumber&uploadId copy", s3.RuleWrite, copyPart)
-	define("CompleteMultipartUpload", "POST /BUCKET/KEY?uploadId", s3.RuleWrite, completeUpload)
+	define("CompleteMultipartUpload", "POST /BUCKET/KEY?uploadId", s3.RuleWrite, completeUpload).conditional()
 	define("AbortMultipartUpload", "DELETE /BUCKET/KEY?uploadId", s3.RuleWrite, func(c *call) (any, error) {
 		return http.StatusNoContent, c.s3.AbortUpload(c.Context(), c.Caller, c.upload())
 	})
@@ -38,9 +38,6 @@ func createUpload(c *call) (any, error) {
 	if named != "" && named != checksumType(kind) {
 		return nil, invalid("InvalidRequest", "Invalid x-amz-checksum-type (want COMPOSITE or FULL_OBJECT, with "+
 			"x-amz-checksum-algorithm).")
-	}
-	if t.If.Absent || t.If.ETags != nil {
-		return nil, notImplemented("The condition of an upload belongs to its completion.")
 	}
 	u, err := c.s3.CreateUpload(c.Context(), c.Caller, t, kind)
 	if err != nil {
@@ -123,6 +120,9 @@ func completeUpload(c *call) (any, error) {
 	if want.Checksum, wrong = c.checksum(); ifErr != nil || wrong != nil {
 		return nil, cmp.Or(ifErr, wrong)
 	}
+	if named := c.header.Get(checksumPrefix + "Type"); named != "" {
+		want.Composite = new(named == "COMPOSITE")
+	}
 	if text := c.header.Get("X-Amz-Mp-Object-Size"); text != "" {
 		size, err := strconv.ParseInt(text, 10, 64)
 		if err != nil {
@@ -191,7 +191,7 @@ func listParts(c *call) (any, error) {
 }
 
 type uploadView struct {
-	Key                             string
+	Key                             keyText
 	ID                              string `xml:"UploadId"`
 	Initiator, Owner                *owner
 	StorageClass, Initiated         string
@@ -199,6 +199,6 @@ type uploadView struct {
 }
 
 func viewUpload(u s3.Upload) uploadView {
-	return uploadView{u.Key, u.ID, ownerOf(u.Bucket), ownerOf(u.Bucket), storageClass, timestamp(u.CreatedAt),
+	return uploadView{keyText(u.Key), u.ID, ownerOf(u.Bucket), ownerOf(u.Bucket), storageClass, timestamp(u.CreatedAt),
 		u.Checksum.Algorithm, checksumType(u.Checksum)}
 }

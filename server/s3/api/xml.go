@@ -3,7 +3,10 @@ package api
 import (
 	"bytes"
 	"encoding/xml"
+	"fmt"
 	"strconv"
+	"strings"
+	"unicode/utf8"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -33,6 +36,32 @@ func document(answer any) (httpapi.Document, error) {
 	b := bytes.NewBufferString(xml.Header)
 	err := xml.NewEncoder(b).EncodeElement(r.fields, xml.StartElement{Name: xml.Name{Space: namespace, Local: r.name}})
 	return httpapi.Document{Type: xmlType, Body: b.Bytes()}, err
+}
+
+// keyText is a key or prefix in a list. For a character that XML 1.0 lacks it has a reference, as in AWS.
+// encoding/xml would write U+FFFD, so that a client would get another key, and skip those before it.
+type keyText string
+
+func (k keyText) write(b *bytes.Buffer) {
+	for rest := string(k); rest != ""; {
+		end := strings.IndexFunc(rest, func(r rune) bool { return r < ' ' || r == 0xfffe || r == 0xffff })
+		if end < 0 {
+			end = len(rest)
+		}
+		_ = xml.EscapeText(b, []byte(rest[:end])) // a buffer takes everything
+		r, size := utf8.DecodeRuneInString(rest[end:])
+		if rest = rest[end+size:]; size > 0 {
+			fmt.Fprintf(b, "&#x%X;", r)
+		}
+	}
+}
+
+func (k keyText) MarshalXML(e *xml.Encoder, start xml.StartElement) error {
+	var b bytes.Buffer
+	k.write(&b)
+	return e.EncodeElement(struct {
+		Text []byte `xml:",innerxml"`
+	}{b.Bytes()}, start)
 }
 
 // strict is embedded in the elements of requests, so that an element without a field is refused, not ignored.

@@ -66,7 +66,8 @@ func startKilonovaS3(b *testing.B) s3Server {
 	dir, ip := b.TempDir(), nextNet()+".1"
 	conf := filepath.Join(dir, "agent.hcl")
 	require.NoError(b, os.WriteFile(conf, []byte("server {\n s3 {\n project_objects = -1\n }\n}\n"), 0o600))
-	pid := startS3Process(b, dir, bin, "agent", "-dev", "-driver", "fake", "-bind", ip, "-data-dir", dir, "-config", conf)
+	pid := startS3Process(b, dir, bin, "agent", "-dev", "-driver", "fake", "-bind", ip, "-data-dir", dir, "-config",
+		conf)
 	var env []byte
 	require.Eventually(b, func() bool {
 		cmd := exec.Command(bin, "aws", "credentials", "-env")
@@ -143,7 +144,8 @@ func compareS3(b *testing.B, name string, servers []s3Server, clients, count int
 		slices.Sort(rates[n])
 		slices.Sort(ratios[n])
 		fmt.Printf("%-10s %-14s %8.1f/s  ratio %5.2f (%.2f to %.2f)  %7.2f ms of processor time each\n", name, s.name,
-			rates[n][rounds/2], ratios[n][rounds/2], ratios[n][0], ratios[n][rounds-1], 10*ticks[n]/float64(rounds*count))
+			rates[n][rounds/2], ratios[n][rounds/2], ratios[n][0], ratios[n][rounds-1],
+			10*ticks[n]/float64(rounds*count))
 	}
 }
 
@@ -164,7 +166,8 @@ func BenchmarkObjects(b *testing.B) {
 			return fmt.Sprint(s.url, "/box/", load.size, "-", round, "-", i)
 		}
 		compareS3(b, "PUT "+load.name, servers, load.clients, load.count, func(s s3Server, round, i int) error {
-			return s.key.send(b.Context(), http.MethodPut, url(s, round, i), bytes.NewReader(data), len(data), io.Discard)
+			return s.key.send(b.Context(), http.MethodPut, url(s, round, i), bytes.NewReader(data), len(data),
+				io.Discard)
 		})
 		compareS3(b, "GET "+load.name, servers, load.clients, 3*load.count, func(s s3Server, round, i int) error {
 			return s.key.send(b.Context(), http.MethodGet, url(s, round, i%load.count), nil, 0, io.Discard)
@@ -173,7 +176,8 @@ func BenchmarkObjects(b *testing.B) {
 	const keys, page = 100_000, 1000
 	for _, s := range servers[:2] {
 		rateOf(b, 16, keys, func(i int) error {
-			return s.key.send(b.Context(), http.MethodPut, fmt.Sprintf("%s/box/list-%06d", s.url, i), nil, 0, io.Discard)
+			return s.key.send(b.Context(), http.MethodPut, fmt.Sprintf("%s/box/list-%06d", s.url, i), nil, 0,
+				io.Discard)
 		})
 	}
 	whole := regexp.MustCompile(fmt.Sprintf("<KeyCount>%d<", page))

@@ -265,8 +265,8 @@ func TestAWSFullDiskRefusesUploads(t *testing.T) {
 		require.NoError(t, f.has(a, "0", data))
 	}
 	for i := range 2 {
-		require.NoError(t, f.key.send(t.Context(), http.MethodDelete, fmt.Sprint(f.servers[0].url(), "/box/", i), nil, 0,
-			io.Discard))
+		url := fmt.Sprint(f.servers[0].url(), "/box/", i)
+		require.NoError(t, f.key.send(t.Context(), http.MethodDelete, url, nil, 0, io.Discard))
 	}
 	eventually(t, time.Minute, "an upload after deletions", func() error { return upload(f.servers[0]) })
 }

@@ -42,8 +42,8 @@ func (a *agent) keepObjects(cfg *cluster.Config) {
 // openObjects opens the store of objects. A server keeps its copies even if it does not serve the S3 API.
 func (a *agent) openObjects(dataDir string) error {
 	o, dir := &a.config.Server.S3, filepath.Join(dataDir, "objects")
-	store, err := objectstore.New(objectstore.Config{ID: a.server.ID(), Dir: dir, Peers: a.server.AllPeers, Pool: a.pool,
-		Copies: o.Copies, Reserve: int64(o.ReserveMiB) << 20, Verify: o.VerifyInterval,
+	store, err := objectstore.New(objectstore.Config{ID: a.server.ID(), Dir: dir, Peers: a.server.AllPeers,
+		Pool: a.pool, Copies: o.Copies, Reserve: int64(o.ReserveMiB) << 20, Verify: o.VerifyInterval,
 		Logger: a.logger.Named("objects"),
 		Free: func() (int64, error) {
 			_, free, err := diskspace.Of(dir)

@@ -16,7 +16,8 @@ func TestCRCsOfPartsCombine(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		algorithm := rapid.SampledFrom([]string{"CRC32", "CRC32C", "CRC64NVME"}).Draw(t, "algorithm")
 		sum := func(data []byte) objects.Checksum {
-			d, err := (&Body{Reader: bytes.NewReader(data), Size: int64(len(data)), Algorithm: algorithm}).Copy(io.Discard)
+			body := &Body{Reader: bytes.NewReader(data), Size: int64(len(data)), Algorithm: algorithm}
+			d, err := body.Copy(io.Discard)
 			require.NoError(t, err)
 			return d.Checksum
 		}

@@ -75,7 +75,9 @@ func TestPagesHaveEachEntryOnce(t *testing.T) {
 		}
 		for more := true; more; {
 			page := list(&f.bucket, l, l.After+"\x00", func(o *objects.Object) string { return o.Key },
-				func(from string) iter.Seq[*objects.Object] { return objects.ObjectsFrom(f.Snapshot(), &f.bucket, from) })
+				func(from string) iter.Seq[*objects.Object] {
+					return objects.ObjectsFrom(f.Snapshot(), &f.bucket, from)
+				})
 			entries := page.Prefixes
 			for _, o := range page.Items {
 				entries = append(entries, o.Key)

@@ -139,7 +139,8 @@ func TestPublicRead(t *testing.T) {
 	c.ok(c.owner, "PUT /box?acl", "", "X-Amz-Acl", "public-read")
 	require.Len(t, c.ok(anonymous, "GET "+host+"/", "").all("Key"), 2)
 	c.refused("AccessDenied", anonymous, "DELETE "+host+"/public", "")
-	require.False(t, door{&Options{Service: c.service, Domain: domain}}.Claims(c.request(anonymous, "GET /box/public", "")))
+	pathStyle := c.request(anonymous, "GET /box/public", "")
+	require.False(t, door{&Options{Service: c.service, Domain: domain}}.Claims(pathStyle))
 
 	// The buckets of a deleted project remain, for administrators alone.
 	admin := c.User("admin", "")
@@ -164,10 +165,10 @@ func TestRevokedKeyEndsAnUpload(t *testing.T) {
 func TestNothingIsAcceptedAndIgnored(t *testing.T) {
 	c := newCloud(t)
 	c.ok(c.owner, "PUT /box/k", "x")
-	for _, line := range []string{"PUT /box?policy", "PUT /box?encryption", "PUT /box?versioning", "PUT /box?object-lock",
-		"PUT /box?website", "PUT /box?replication", "PUT /box?logging", "PUT /box?notification", "GET /box?unknown",
-		"PUT /box?publicAccessBlock", "POST /box/k?select&select-type=2", "PUT /box/k?retention", "GET /box/k?torrent",
-		"DELETE /box?policy", "DELETE /box/k?acl"} {
+	for _, line := range []string{"PUT /box?policy", "PUT /box?encryption", "PUT /box?versioning",
+		"PUT /box?object-lock", "PUT /box?website", "PUT /box?replication", "PUT /box?logging", "PUT /box?notification",
+		"GET /box?unknown", "PUT /box?publicAccessBlock", "POST /box/k?select&select-type=2", "PUT /box/k?retention",
+		"GET /box/k?torrent", "DELETE /box?policy", "DELETE /box/k?acl"} {
 		require.Equal(t, http.StatusNotImplemented, c.refused("NotImplemented", c.owner, line, "").status)
 	}
 	for _, name := range []string{"Server-Side-Encryption", "Server-Side-Encryption-Customer-Key", "Object-Lock-Mode",
@@ -177,7 +178,8 @@ func TestNothingIsAcceptedAndIgnored(t *testing.T) {
 	}
 	c.refused("NotImplemented", c.owner, "PUT /new", "", "X-Amz-Bucket-Object-Lock-Enabled", "true")
 	c.ok(c.owner, "PUT /new", "", "X-Amz-Bucket-Object-Lock-Enabled", "False")
-	for _, name := range []string{"ab", "Upper", "a..b", "-ab", "192.0.2.1", "a_b", "a--x-s3", strings.Repeat("a", 64)} {
+	for _, name := range []string{"ab", "Upper", "a..b", "-ab", "192.0.2.1", "a_b", "a--x-s3",
+		strings.Repeat("a", 64)} {
 		c.refused("InvalidBucketName", c.owner, "PUT /"+name, "")
 	}
 }
@@ -212,12 +214,14 @@ func TestCORS(t *testing.T) {
 	}
 	const host, app = "http://box." + domain + "/k", "https://app.example.org"
 	require.Equal(t, http.StatusForbidden, ask(host, app, "PUT", "").status)
-	c.ok(c.owner, "PUT /box?cors", "<C><CORSRule><AllowedOrigin>https://*.example.org</AllowedOrigin><AllowedMethod>PUT"+
-		"</AllowedMethod><AllowedHeader>x-amz-*</AllowedHeader><ExposeHeader>ETag</ExposeHeader></CORSRule></C>")
+	c.ok(c.owner, "PUT /box?cors", "<C><CORSRule><AllowedOrigin>https://*.example.org</AllowedOrigin>"+
+		"<AllowedMethod>PUT</AllowedMethod><AllowedHeader>x-amz-*</AllowedHeader><ExposeHeader>ETag</ExposeHeader>"+
+		"</CORSRule></C>")
 	for _, target := range []string{host, "/box/k?AWSAccessKeyId=a&Signature=b&Expires=1"} {
 		r := ask(target, app, "PUT", "X-Amz-Acl")
-		require.Equal(t, []any{http.StatusOK, app, "X-Amz-Acl", ""}, []any{r.status, r.Get("Access-Control-Allow-Origin"),
-			r.Get("Access-Control-Allow-Headers"), r.Get("Access-Control-Allow-Credentials")})
+		require.Equal(t, []any{http.StatusOK, app, "X-Amz-Acl", ""}, []any{r.status,
+			r.Get("Access-Control-Allow-Origin"), r.Get("Access-Control-Allow-Headers"),
+			r.Get("Access-Control-Allow-Credentials")})
 	}
 	for _, r := range []reply{ask(host, app+".test", "PUT", ""), ask(host, app, "GET", ""), ask(host, app, "PUT", "a"),
 		ask(host, app, "PUT", strings.Repeat("x-amz-a,", 101))} {

@@ -35,7 +35,8 @@ func TestBodiesAreVerified(t *testing.T) {
 			r := c.request(c.owner, put, "", contentHash, unsignedChunks, "X-Amz-Trailer", name,
 				"X-Amz-Decoded-Content-Length", size, "Content-Encoding", "gzip, aws-chunked")
 			r.ContentLength = -1
-			r.Body = io.NopCloser(strings.NewReader("4\r\n" + data[:4] + "\r\n5\r\n" + data[4:] + "\r\n0\r\n" + trailer))
+			r.Body = io.NopCloser(strings.NewReader("4\r\n" + data[:4] + "\r\n5\r\n" + data[4:] + "\r\n0\r\n" +
+				trailer))
 			return r
 		}
 		trailer := name + ":" + value + "\r\n\r\n"

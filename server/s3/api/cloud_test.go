@@ -69,7 +69,8 @@ func startCloud(t *testing.T, options ...func(*objects.Limits)) *cloud {
 	c.service = s3.New(c.Core, store, s3.Options{Limits: limits, Now: c.Now})
 	c.Start(httpapi.Options{}, Services(Options{Service: c.service, Verifier: c.Verifier, Region: "us-east-1",
 		Domain: domain})...)
-	c.client = &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	c.client = &http.Client{
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{DisableCompression: true, ExpectContinueTimeout: time.Minute,
 			DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
 				return new(net.Dialer).DialContext(ctx, network, strings.TrimPrefix(c.Endpoint, "http://"))

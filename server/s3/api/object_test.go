@@ -103,8 +103,8 @@ func TestReads(t *testing.T) {
 		}
 	}
 	r := c.ok(c.owner, "HEAD /box/k?response-content-disposition=inline", "")
-	require.Equal(t, []string{"10", "text/html", "b", "inline"}, []string{r.Get("Content-Length"), r.Get("Content-Type"),
-		r.Get("X-Amz-Meta-A"), r.Get("Content-Disposition")})
+	require.Equal(t, []string{"10", "text/html", "b", "inline"}, []string{r.Get("Content-Length"),
+		r.Get("Content-Type"), r.Get("X-Amz-Meta-A"), r.Get("Content-Disposition")})
 	c.refused("NoSuchKey", c.owner, "GET /box/none", "")
 	c.refused("NoSuchBucket", c.owner, "GET /none/k", "")
 	c.refused("InvalidArgument", c.owner, "GET /box/k?versionId=7", "")
@@ -202,7 +202,8 @@ func TestRefusalsPrecedeTheBody(t *testing.T) {
 	c.refused("QuotaExceeded", c.owner, "PUT /box/b", "", copySource, "box/a")
 	c.ok(c.owner, "PUT /box/a", "123456789")
 	c.full.Store(true)
-	require.Equal(t, http.StatusInsufficientStorage, early("InsufficientStorage", c.request(c.owner, "PUT /box/b", "x")))
+	require.Equal(t, http.StatusInsufficientStorage,
+		early("InsufficientStorage", c.request(c.owner, "PUT /box/b", "x")))
 	c.full.Store(false)
 	upload := c.upload("/box/u")
 	c.ok(c.owner, "PUT "+upload+"&partNumber=1", "x")
@@ -238,7 +239,8 @@ func TestMultipart(t *testing.T) {
 	c.refused("NotImplemented", c.owner, "PUT /box/k?partNumber=1", "x")
 	c.refused("InvalidPart", c.owner, "POST "+upload, completion(replaced))
 	c.refused("EntityTooSmall", c.owner, "POST "+upload, completion(first, unused, last))
-	c.refused("InvalidPartOrder", c.owner, "POST "+upload, strings.Replace(completion(first, "", last), ">3<", ">1<", 1))
+	c.refused("InvalidPartOrder", c.owner, "POST "+upload,
+		strings.Replace(completion(first, "", last), ">3<", ">1<", 1))
 	c.refused("MalformedXML", c.owner, "POST "+upload, completion())
 	c.refused("MalformedXML", c.owner, "POST "+upload, "<C>"+strings.Repeat("<Part/>", maxMarkup)+"</C>")
 	c.refused("NoSuchUpload", c.owner, "POST "+strings.Replace(upload, "/k", "/l", 1), completion(first))
@@ -254,7 +256,8 @@ func TestMultipart(t *testing.T) {
 	require.Equal(t, []string{"end", "2", "b"}, []string{r.body, r.Get("X-Amz-Mp-Parts-Count"), r.Get("X-Amz-Meta-A")})
 	c.refused("InvalidPartNumber", c.owner, "GET /box/k?partNumber=3", "")
 	c.awaitFiles(2)
-	require.Equal(t, objects.Amount{Objects: 2, Bytes: s3.MinPartSize + 3}, objects.Usage(c.Core.Stale(), c.owner.Project))
+	require.Equal(t, objects.Amount{Objects: 2, Bytes: s3.MinPartSize + 3},
+		objects.Usage(c.Core.Stale(), c.owner.Project))
 
 	upload = c.upload("/box/copy")
 	copyRange := func(number, from, to int) string {
@@ -281,9 +284,11 @@ func TestExpiry(t *testing.T) {
 	const put, day = "PUT /box?lifecycle", 24 * time.Hour
 	const inADay = "<Expiration><Days>1</Days></Expiration>"
 	c.refused("NotImplemented", c.owner, put, "<L>"+rule("Enabled", "<Transition><Days>1</Days></Transition>")+"</L>")
-	c.refused("NotImplemented", c.owner, put, "<L>"+rule("Enabled", "<Filter><Suffix>a</Suffix></Filter>"+inADay)+"</L>")
+	c.refused("NotImplemented", c.owner, put,
+		"<L>"+rule("Enabled", "<Filter><Suffix>a</Suffix></Filter>"+inADay)+"</L>")
 	c.ok(c.owner, put, "<L>"+rule("Disabled", inADay)+rule("Enabled", "<Prefix>tmp/</Prefix>"+inADay+
-		"<AbortIncompleteMultipartUpload><DaysAfterInitiation>1</DaysAfterInitiation></AbortIncompleteMultipartUpload>")+
+		"<AbortIncompleteMultipartUpload><DaysAfterInitiation>1</DaysAfterInitiation>"+
+		"</AbortIncompleteMultipartUpload>")+
 		rule("Enabled", "<Filter><And><Tag><Key>a</Key><Value>b</Value></Tag><ObjectSizeGreaterThan>1"+
 			"</ObjectSizeGreaterThan></And></Filter><Expiration><Date>2020-01-01T00:00:00Z</Date></Expiration>")+"</L>")
 	require.Contains(t, c.ok(c.owner, "PUT /box/tmp/a", "xx").Get("X-Amz-Expiration"), "00:00:00 GMT")

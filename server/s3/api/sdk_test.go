@@ -76,25 +76,31 @@ func TestSDKObjects(t *testing.T) {
 	c := newCloud(t)
 	for _, client := range []*awss3.Client{c.sdk(false), c.sdk(true)} {
 		for _, algorithm := range []types.ChecksumAlgorithm{"CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256"} {
-			put := must(t, client.PutObject, &awss3.PutObjectInput{Bucket: box, Key: key, Body: strings.NewReader("data"),
-				ChecksumAlgorithm: algorithm, Metadata: map[string]string{"a": "b"}, Tagging: new("t=1")})
+			put := must(t, client.PutObject, &awss3.PutObjectInput{Bucket: box, Key: key,
+				Body: strings.NewReader("data"), ChecksumAlgorithm: algorithm, Metadata: map[string]string{"a": "b"},
+				Tagging: new("t=1")})
 			got := must(t, client.GetObject, &awss3.GetObjectInput{Bucket: box, Key: key})
-			require.Equal(t, []any{"data", put.ETag, map[string]string{"a": "b"}, int32(1), types.ChecksumTypeFullObject},
+			require.Equal(t,
+				[]any{"data", put.ETag, map[string]string{"a": "b"}, int32(1), types.ChecksumTypeFullObject},
 				[]any{content(t, got), got.ETag, got.Metadata, *got.TagCount, got.ChecksumType})
 			require.Nil(t, got.ContentEncoding)
 		}
 		copied := must(t, client.CopyObject, &awss3.CopyObjectInput{Bucket: box, Key: new("copy"),
 			CopySource: new("box/dir/a%20b%2B%C3%BC"), ChecksumAlgorithm: "CRC32", MetadataDirective: "REPLACE"})
-		head := must(t, client.HeadObject, &awss3.HeadObjectInput{Bucket: box, Key: new("copy"), ChecksumMode: "ENABLED"})
+		head := must(t, client.HeadObject, &awss3.HeadObjectInput{Bucket: box, Key: new("copy"),
+			ChecksumMode: "ENABLED"})
 		require.Equal(t, *copied.CopyObjectResult.ChecksumCRC32, *head.ChecksumCRC32)
 		require.Empty(t, head.Metadata)
-		require.Len(t, must(t, client.GetObjectTagging, &awss3.GetObjectTaggingInput{Bucket: box, Key: new("copy")}).TagSet, 1)
+		require.Len(t, must(t, client.GetObjectTagging,
+			&awss3.GetObjectTaggingInput{Bucket: box, Key: new("copy")}).TagSet, 1)
 		fails(t, "NotFound", client.HeadObject, &awss3.HeadObjectInput{Bucket: box, Key: new("none")})
 		deleted := must(t, client.DeleteObjects, &awss3.DeleteObjectsInput{Bucket: box, Delete: &types.Delete{
 			Objects: []types.ObjectIdentifier{{Key: key, VersionId: new("null")}, {Key: new("copy"), ETag: new("x")}}}})
-		require.Equal(t, []string{*key, "PreconditionFailed"}, []string{*deleted.Deleted[0].Key, *deleted.Errors[0].Code})
+		require.Equal(t, []string{*key, "PreconditionFailed"},
+			[]string{*deleted.Deleted[0].Key, *deleted.Errors[0].Code})
 	}
-	presigned := must(t, awss3.NewPresignClient(c.sdk(false)).PresignPutObject, &awss3.PutObjectInput{Bucket: box, Key: key})
+	presigned := must(t, awss3.NewPresignClient(c.sdk(false)).PresignPutObject,
+		&awss3.PutObjectInput{Bucket: box, Key: key})
 	c.ok(anonymous, "PUT "+presigned.URL, "presigned")
 }
 
@@ -167,7 +173,8 @@ func TestSDKMultipart(t *testing.T) {
 		wrong.ChecksumCRC64NVME = new("AAAAAAAAAAA=")
 		fails(t, "BadDigest", client.CompleteMultipartUpload, &wrong)
 		require.Equal(t, kind, must(t, client.CompleteMultipartUpload, in).ChecksumType)
-		require.True(t, large+"end" == content(t, must(t, client.GetObject, &awss3.GetObjectInput{Bucket: box, Key: key})))
+		require.True(t, large+"end" == content(t,
+			must(t, client.GetObject, &awss3.GetObjectInput{Bucket: box, Key: key})))
 		require.Equal(t, "end", content(t, must(t, client.GetObject, &awss3.GetObjectInput{Bucket: box, Key: key,
 			PartNumber: new(int32(2))})))
 		a := must(t, client.GetObjectAttributes, &awss3.GetObjectAttributesInput{Bucket: box, Key: key,

@@ -81,7 +81,7 @@ func (r *Reader) fill() (err error) {
 		}
 		r.closeSource()
 		if r.failure == nil { // a copy that has failed at an earlier byte may have this one
-			r.untried, r.failure = append(r.store.others(r.store.cfg.Peers()), thisServer), errLost
+			r.untried, r.failure = r.store.sources(p.Blob), errLost
 		}
 		if !absent(err) {
 			r.failure = errUnreachable
@@ -93,6 +93,16 @@ func (r *Reader) fill() (err error) {
 		}
 	}
 	return nil
+}
+
+// sources returns where to look for a blob. Its keepers are asked again at the end: a server that was asked after
+// them may have removed its copy because they have got theirs.
+func (s *Store) sources(id objects.BlobID) []string {
+	addrs := s.others(s.cfg.Peers())
+	if s.cfg.Copies > 0 {
+		addrs = append(addrs, s.others(s.keepers(id, s.voters()))...)
+	}
+	return append(addrs, thisServer)
 }
 
 // absent reports whether an error says that a server has no good copy.

@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
@@ -530,4 +531,25 @@ func TestStalledServer(t *testing.T) {
 	}, 10*time.Second, 10*time.Millisecond, "each call holds the data of its blob")
 	resume()
 	c.awaitFiles("blobs", blobs, blobs, blobs)
+}
+
+// A blob moves from the server that has received it to its keeper, while a third one asks each of them.
+func TestReadDuringAHandover(t *testing.T) {
+	testtool.Slow(t)
+	c, data := newCluster(t, 3, 1), random(10)
+	var wg sync.WaitGroup
+	for w := range 8 {
+		wg.Go(func() {
+			for i := range 25 {
+				p := c.put(c.servers[0], fmt.Sprint(w, "-", i), data)
+				for done := false; !done; {
+					done = !c.servers[0].has(p.Blob, p.Size) || c.servers[0].keeps(p.Blob, c.servers[0].voters())
+					if _, err := c.servers[1].read(0, p.Size, p); !assert.NoError(t, err) {
+						return
+					}
+				}
+			}
+		})
+	}
+	wg.Wait()
 }

@@ -19,7 +19,7 @@ func TestAWSTerraform(t *testing.T) {
 		example, err := os.ReadFile("../examples/aws/main.tf")
 		require.NoError(t, err)
 		w.write("main.tf", example)
-		w.write(".tofurc", fmt.Appendf(nil, "provider_installation {\nfilesystem_mirror { path = %q }\n}", // no registry
+		w.write(".tofurc", fmt.Appendf(nil, "provider_installation {\nfilesystem_mirror { path = %q }\n}",
 			filepath.Join(w.prefix, "plugins")))
 		mirrored, _ := filepath.Glob(filepath.Join(w.prefix, "plugins", "*", "hashicorp", "aws"))
 		require.Len(t, mirrored, 1)

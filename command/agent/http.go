@@ -86,7 +86,8 @@ func (a *agent) serveHTTP(ctx context.Context) error {
 	handler := a.withDashboard(auth, withIndex(&a.config.Server, api))
 	if a.neutron != nil {
 		handler = metadata.Handler(a.server, metadata.Options{Secret: a.config.Server.Network.MetadataSecret,
-			VendorData: a.vendorData, AWSRegion: a.config.Server.AWSRegion, Logger: a.logger.Named("metadata")}, handler)
+			VendorData: a.vendorData, AWSRegion: a.config.Server.AWSRegion,
+			Logger: a.logger.Named("metadata")}, handler)
 	}
 	if c := a.config.Server.Consoles; c.BuiltIn {
 		handler = console.Handler(a.server, console.Options{Origins: append([]string{c.PublicURL}, c.AllowedOrigins...),
@@ -196,9 +197,9 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 		options.AuthURL = k.AuthURL
 	}
 	if s := &a.config.Server; s.ServesEC2() || s.ServesS3() {
-		a.ec2 = ec2.Options{Enabled: s.ServesEC2(), Region: s.AWSRegion, Verifier: aws.NewVerifier(identities.Tokens, nil),
-			Core: a.server, Compute: computing, Network: own, Image: images, Volume: storage, Objects: a.objectService(),
-			Policy: a.policy.live}
+		a.ec2 = ec2.Options{Enabled: s.ServesEC2(), Region: s.AWSRegion,
+			Verifier: aws.NewVerifier(identities.Tokens, nil), Core: a.server, Compute: computing, Network: own,
+			Image: images, Volume: storage, Objects: a.objectService(), Policy: a.policy.live}
 		parts.EC2 = a.ec2
 		parts.S3 = s3api.Options{Service: a.ec2.Objects, Verifier: a.ec2.Verifier, Region: s.AWSRegion,
 			Domain: s.S3.Domain}

@@ -62,8 +62,8 @@ func (c *call) audit() {
 	}
 	address, _, _ := net.SplitHostPort(c.r.RemoteAddr)
 	r := &audit.Record{Time: c.started.UTC(), RequestID: c.id, Address: address, Service: c.service.Name,
-		Method: c.r.Method, Path: plain(loggedPath(c.r.URL.Path)), Status: c.w.code(), Result: result,
-		ByAdministrator: byAdministrator}
+		Method: c.r.Method, Path: plain(cmp.Or(c.opened.Path, loggedPath(c.r.URL.Path))), Status: c.w.code(),
+		Result: result, ByAdministrator: byAdministrator}
 	if t := c.token; t != nil {
 		r.Caller = &audit.Caller{UserID: t.UserID, UserName: t.UserName, ProjectID: t.ProjectID, DomainID: t.DomainID,
 			System: t.System, TrustID: t.TrustID, ApplicationCredentialID: t.ApplicationCredID, AuditID: t.AuditID}

@@ -19,6 +19,7 @@ type Signed interface {
 // Opened is a request whose action is known.
 type Opened struct {
 	Action string
+	Path   string // for the audit log, if that of the URL does not name the resource
 	// Verify returns the rights of the request's key. It is called again while a transfer lasts. If it is nil,
 	// the request is anonymous, and the route's rule decides about a caller without a token.
 	Verify func() (*Token, error)

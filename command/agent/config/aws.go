@@ -31,7 +31,7 @@ type S3 struct {
 	MaxObjects int `hcl:"max_objects,optional" default:"1000000" min:"-1"`
 	// Buckets of each project.
 	ProjectBuckets int `hcl:"project_buckets,optional" default:"100" min:"-1"`
-	// Objects and parts of each project.
+	// Objects and parts of each project. [Large records](object-storage.md#limits) count as several.
 	ProjectObjects int `hcl:"project_objects,optional" default:"100000" min:"-1"`
 	// GiB in the objects and parts of each project.
 	ProjectGiB int `hcl:"project_gib,optional" default:"100" min:"-1" max:"1073741824"`

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -300,3 +301,19 @@ func TestLaggingServerKnowsOfARevokedGrant(t *testing.T) {
 type readerFunc func([]byte) (int, error)
 
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
+
+func TestOwnPagesLoadNoScriptsFromBuckets(t *testing.T) {
+	c := newCloud(t)
+	c.ok(c.owner, "PUT /box/a.js", "alert(1)", "Content-Type", "text/javascript")
+	for _, dest := range []string{"script", "sharedworker"} {
+		c.refused("AccessDenied", c.owner, "GET /box/a.js", "", "Sec-Fetch-Site", "same-origin", "Sec-Fetch-Dest", dest)
+		c.ok(c.owner, "GET /box/a.js", "", "Sec-Fetch-Site", "cross-site", "Sec-Fetch-Dest", dest)
+	}
+}
+
+func TestAuditNamesTheBucketOfAHost(t *testing.T) {
+	c := newCloud(t)
+	c.refused("AccessDenied", c.User("reader", c.owner.Project), "PUT http://box."+domain+"/key", "")
+	require.Eventually(t, func() bool { return c.audited.Load() != nil }, time.Minute, time.Millisecond)
+	require.Equal(t, "/box/key", c.audited.Load().Path)
+}

@@ -23,6 +23,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/objectstore"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
+	"github.com/kilonova-cloud/kilonova/server/audit"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/identity/api/awstest"
 	"github.com/kilonova-cloud/kilonova/server/identity/awssign"
@@ -40,6 +41,7 @@ type cloud struct {
 	client  *http.Client // reaches the server under every name
 	owner   awstest.User
 	full    atomic.Bool // the disk
+	audited atomic.Pointer[audit.Record]
 }
 
 var anonymous awstest.User
@@ -67,8 +69,8 @@ func startCloud(t *testing.T, options ...func(*objects.Limits)) *cloud {
 		set(&limits)
 	}
 	c.service = s3.New(c.Core, store, s3.Options{Limits: limits, Now: c.Now})
-	c.Start(httpapi.Options{}, Services(Options{Service: c.service, Verifier: c.Verifier, Region: "us-east-1",
-		Domain: domain})...)
+	c.Start(httpapi.Options{Audit: func(r *audit.Record) { c.audited.Store(r) }},
+		Services(Options{Service: c.service, Verifier: c.Verifier, Region: "us-east-1", Domain: domain})...)
 	c.client = &http.Client{
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{DisableCompression: true, ExpectContinueTimeout: time.Minute,

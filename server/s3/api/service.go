@@ -97,6 +97,9 @@ func (a *action) serve(r *httpapi.Request) (any, error) {
 	c := r.Opened.(*call)
 	c.Request = r
 	protect(r.Writer.Header())
+	if isOwnScript(r.Header) {
+		return nil, denied("The pages of this server load no scripts from buckets.")
+	}
 	if err := cmp.Or(c.allowOrigin(), c.checkOwner("X-Amz-Expected-Bucket-Owner", c.Bucket)); err != nil {
 		return nil, err
 	}
@@ -122,6 +125,13 @@ func (a *action) serve(r *httpapi.Request) (any, error) {
 // protect keeps browsers from running an object, which shares its origin with the dashboard and consoles.
 func protect(h http.Header) {
 	h["Content-Security-Policy"], h["X-Content-Type-Options"] = []string{"sandbox"}, []string{"nosniff"}
+}
+
+// isOwnScript reports whether a browser asks for code for the dashboard or a console, whose policies trust their
+// whole origin.
+func isOwnScript(h http.Header) bool {
+	dest := h.Get("Sec-Fetch-Dest")
+	return h.Get("Sec-Fetch-Site") == "same-origin" && (dest == "script" || strings.HasSuffix(dest, "worker"))
 }
 
 // checkOwner enforces a header that names the account of a bucket.
@@ -188,7 +198,8 @@ func (d door) Open(r *http.Request) (o httpapi.Opened, err error) {
 	if err = cmp.Or(err, refuseUnsupported(c.header)); err != nil {
 		return o, err
 	}
-	if o = (httpapi.Opened{Action: a.name, Value: c}); c.signature != nil {
+	o = httpapi.Opened{Action: a.name, Path: strings.TrimSuffix("/"+c.Bucket+"/"+c.Key, "/"), Value: c}
+	if c.signature != nil {
 		o.Verify = d.Verifier.Verify(r, c.signature)
 	}
 	return o, nil

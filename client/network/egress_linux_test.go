@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -165,6 +166,37 @@ func TestEgressWithForgedSources(t *testing.T) {
 		g.reaches(l, behind)
 		for _, a := range forged {
 			require.False(t, w.hears(l, g, a), a)
+		}
+	}
+}
+
+// TestGuestsCannotUseTheTransit sends to the MAC address at which the gateway host trusts the other hosts, with a
+// source in an open subnet. Either network may be the one that has this address.
+func TestGuestsCannotUseTheTransit(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 2)
+	w, external, open := l.newWorld(), l.external(), l.openGroup()
+	nets := []structs.NetworkID{l.network(networks.Network{}, "10.0.1.0/24"),
+		l.network(networks.Network{}, "10.0.2.0/24")}
+	router := l.router(external, nets...)
+	l.gatewayHost(router, l.hosts[1])
+	anySource := func(p *networks.Port) {
+		open(p)
+		p.AddressPairs = []networks.AddressPair{{Prefix: everyIPv4, NotMember: true}}
+	}
+	for n, id := range nets {
+		forged := netip.AddrFrom4([4]byte{10, 0, byte(2 - n), 200})
+		for i, change := range []func(*networks.Port){anySource, func(p *networks.Port) { p.NoSecurity = true }} {
+			p := l.port(l.hosts[i], id, change)
+			l.restrict(router, nil, networks.Egress{SubnetID: p.FixedIPs[0].SubnetID, Mode: networks.EgressNone})
+			g, hop := l.hosts[i].boot(p), netip.AddrFrom4([4]byte{10, 0, byte(1 + n), 250})
+			eth0, err := g.LinkByName("eth0")
+			require.NoError(t, err)
+			require.NoError(t, g.NeighSet(&netlink.Neigh{LinkIndex: eth0.Attrs().Index, IP: hop.AsSlice(),
+				HardwareAddr: macBytes(transitMAC(router)), State: netlink.NUD_PERMANENT}))
+			g.route(w.beyond, hop)
+			g.addAddress(host(forged))
+			assert.False(t, w.hears(l, g, forged), "network %d, host %d", n, i)
 		}
 	}
 }

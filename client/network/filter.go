@@ -25,6 +25,9 @@ type ruleset struct {
 	// routers has the MAC addresses of routers on physical networks. Frames that leave the host
 	// get an address of the host instead, because a switch expects an address at one port only.
 	routers []string
+	// transits has the transitMAC of each router with egress modes. The gateway host believes the
+	// sources of packets that arrive there, so instances must not send to it.
+	transits []string
 
 	// tunnels has the identifiers of the VXLAN networks, and peers the hosts that may send into them.
 	// Both are sorted.

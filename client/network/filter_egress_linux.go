@@ -21,6 +21,12 @@ func (t *transaction) restrict(table *nftables.Table, e *egress) {
 	}
 }
 
+// guardTransits drops the frames that instances send to an address of transitSet.
+func guardTransits() []expr.Any {
+	return slices.Concat(deviceBegins(expr.MetaKeyIIFNAME, "tap"), []expr.Any{load(expr.PayloadBaseLLHeader, 0, 6),
+		&expr.Lookup{SourceRegister: 1, SetName: transitSet}}, then(expr.VerdictDrop))
+}
+
 // onLink has the IPv6 destinations that no router forwards.
 var onLink = []destination{{prefix: netip.MustParsePrefix("fe80::/10")}, {prefix: netip.MustParsePrefix("ff00::/8")}}
 

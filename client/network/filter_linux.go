@@ -31,6 +31,7 @@ const (
 	ingressMap = "ingress"
 	gatewaySet = "gateways" // see ruleset.gateways
 	routerSet  = "routers"  // see ruleset.routers
+	transitSet = "transits" // see ruleset.transits
 	tapSet     = "taps"     // in the inet table
 	zonesMap   = "zones"    // in the inet table: from a bridge to its conntrack zone
 )
@@ -222,12 +223,14 @@ func (t *transaction) begin(mac string) {
 	for _, name := range []string{localMap, sourceMap, egressMap, ingressMap} {
 		t.addSet(t.verdicts(name))
 	}
-	for _, set := range []*nftables.Set{t.addresses(gatewaySet), t.addresses(routerSet), t.zones(), t.taps()} {
+	for _, set := range []*nftables.Set{t.addresses(gatewaySet), t.addresses(routerSet), t.addresses(transitSet),
+		t.zones(), t.taps()} {
 		t.addSet(set)
 	}
 	t.hook(t.bridge, "prerouting", nftables.ChainHookPrerouting, -200, lookupDevice(expr.MetaKeyIIFNAME, sourceMap))
 	t.hook(t.bridge, "answers", nftables.ChainHookPrerouting, -150, answersToAll()...)
-	t.hook(t.bridge, "from", nftables.ChainHookForward, 0, lookupDevice(expr.MetaKeyIIFNAME, egressMap))
+	t.hook(t.bridge, "from", nftables.ChainHookForward, 0, guardTransits(),
+		lookupDevice(expr.MetaKeyIIFNAME, egressMap))
 	t.hook(t.bridge, "to", nftables.ChainHookForward, 10, lookupDevice(expr.MetaKeyOIFNAME, ingressMap))
 	t.hook(t.bridge, "input", nftables.ChainHookInput, 0, lookupDevice(expr.MetaKeyIIFNAME, localMap),
 		append(deviceBegins(expr.MetaKeyIIFNAME, physicalPrefix), &expr.Verdict{Kind: expr.VerdictAccept}),
@@ -311,7 +314,8 @@ func (t *transaction) change(old, r *ruleset) error {
 		t.changeVerdicts(ingressMap, old.ingress, r.ingress), t.changeTunnels(old, r),
 		changeKeys(t, t.taps(), slices.Collect(maps.Keys(old.local)), slices.Collect(maps.Keys(r.local)), deviceKey),
 		changeKeys(t, t.addresses(gatewaySet), old.gateways, r.gateways, macBytes),
-		changeKeys(t, t.addresses(routerSet), old.routers, r.routers, macBytes))
+		changeKeys(t, t.addresses(routerSet), old.routers, r.routers, macBytes),
+		changeKeys(t, t.addresses(transitSet), old.transits, r.transits, macBytes))
 	var gone []string
 	for _, name := range slices.Sorted(maps.Keys(old.chains)) {
 		if r.chains[name] == nil {

@@ -32,6 +32,11 @@ func newRuleset(view *networks.HostView) ruleset {
 			r.addPort(&n.Ports[j], n, view)
 		}
 	}
+	for i := range view.Routers {
+		if router := &view.Routers[i]; len(router.Egress) > 0 {
+			r.transits = append(r.transits, transitMAC(router.ID))
+		}
+	}
 	r.addTunnels(view)
 	return r
 }

@@ -90,7 +90,7 @@ func viewTable(c *call, t *ec2s.RouteTable) tableView {
 	for _, route := range t.Shown(r) {
 		one := routeView{Gateway: shortID("igw", route.Target.GatewayID), NAT: shortID("nat", route.Target.NATID),
 			Interface: shortID("eni", route.Target.PortID), State: "blackhole", Origin: "CreateRoute"}
-		if route.Leads(r, t.VPCID) {
+		if route.Active(r, t.VPCID) {
 			one.State = "active"
 		}
 		if p := networks.GetPort(r, route.Target.PortID); p != nil && ec2s.InstanceOf(r, p) != nil {
@@ -273,12 +273,11 @@ func init() {
 		"without a public address out, until it is replaced. Extra routes from that API are not shown.")
 	write("CreateRoute", update, func(c *call, in *targetInput) (done, error) { return in.set(c, false) }).
 		differs("A route to a gateway must be a default route. A route to an interface applies to the whole " +
-			"VPC, and is refused if another table has another target for its destination.")
+			"VPC, and is refused if another table has another target for its destination. One in the state " +
+			"`blackhole` drops nothing: the packets take the next route that matches.")
 	write("ReplaceRoute", update, func(c *call, in *targetInput) (done, error) { return in.set(c, true) })
-	write("DeleteRoute", update, func(c *call, in *routeInput) (done,
-		error) {
-		return in.change(c, ec2s.Target{}, false)
-	})
+	write("DeleteRoute", update,
+		func(c *call, in *routeInput) (done, error) { return in.change(c, ec2s.Target{}, false) })
 	write("AssociateRouteTable", update, associateTable)
 	write("DisassociateRouteTable", update, disassociateTable)
 	write("ReplaceRouteTableAssociation", update, replaceTableAssociation)

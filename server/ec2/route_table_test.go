@@ -9,6 +9,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/server/network"
 )
 
 func TestRouteTablesSetEgress(t *testing.T) {
@@ -101,4 +102,19 @@ func TestIPv6Blocks(t *testing.T) {
 	require.Len(t, addresses(), 1)
 	require.Empty(t, addresses("Ipv6AddressCount", "0"))
 	c.no("InvalidParameterValue", "RunInstances", c.runPairs("SubnetId", s.private, "Ipv6AddressCount", "1")...)
+}
+
+func TestRouteThatTheNetworkAPIHasRemovedIsNotActive(t *testing.T) {
+	c := newNetworked(t)
+	s := c.newStack()
+	route := []string{"RouteTableId", s.table, "DestinationCidrBlock", "192.168.0.0/16", "NetworkInterfaceId",
+		c.do("CreateNetworkInterface", "SubnetId", s.public).first("networkInterfaceId")}
+	c.do("CreateRoute", route...)
+	_, err := c.o.Network.Routers.Update(t.Context(), c.member.Caller, entity(c, vpcs, s.vpc).ID,
+		network.Change[networks.RouterSpec]{Apply: func(s *networks.RouterSpec) { s.Router.Routes = nil }})
+	require.NoError(t, err)
+	c.wantEgress(s.vpc, "10.0.1.0/24 floating", "10.0.2.0/24 none")
+	require.Contains(t, c.do("DescribeRouteTables").all("state"), "blackhole")
+	c.do("ReplaceRoute", route...)
+	require.NotContains(t, c.do("DescribeRouteTables").all("state"), "blackhole")
 }

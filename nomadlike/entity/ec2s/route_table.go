@@ -21,7 +21,7 @@ type RouteTable struct {
 	Routes    []Route           `codec:"r,omitempty"`
 }
 
-// Route is a route of a table. It stays when its target goes, and then leads nowhere.
+// Route is a route of a table. It stays when its target goes, and then has no effect.
 type Route struct {
 	Destination netip.Prefix `codec:"d"`
 	Target      Target       `codec:"t"`
@@ -135,20 +135,29 @@ func (route Route) Leads(r state.Reader, vpc structs.RouterID) bool {
 		g := GatewayOf(r, vpc)
 		return g != nil && g.ID == id
 	}
-	return route.nextHop(r, vpc).IsValid()
+	return route.extra(r, vpc).NextHop.IsValid()
 }
 
-// nextHop returns the first address of a route's interface or NAT gateway in the VPC, if it has one.
-func (route Route) nextHop(r state.Reader, vpc structs.RouterID) netip.Addr {
+// Active reports whether the router does what a route says. The Network API can remove an extra route, or change
+// the address that it leads to.
+func (route Route) Active(r state.Reader, vpc structs.RouterID) bool {
+	if route.Target.PortID != "" {
+		return slices.Contains(networks.GetRouter(r, vpc).Routes, route.extra(r, vpc))
+	}
+	return route.Leads(r, vpc)
+}
+
+// extra returns the route with the first address of its interface or NAT gateway in the VPC, or zero for none.
+func (route Route) extra(r state.Reader, vpc structs.RouterID) networks.Route {
 	if p := networks.GetPort(r, cmp.Or(route.Target.PortID, route.Target.NATID)); p != nil {
 		for _, ip := range p.FixedIPs {
 			s := networks.GetSubnet(r, ip.SubnetID)
 			if s != nil && ip.Address.Is4() == route.Destination.Addr().Is4() && SubnetVPC(r, s) == vpc {
-				return ip.Address
+				return networks.Route{Destination: route.Destination, NextHop: ip.Address}
 			}
 		}
 	}
-	return netip.Addr{}
+	return networks.Route{}
 }
 
 // egress returns the restriction of the table's subnets.
@@ -174,6 +183,7 @@ func (t *RouteTable) egress(r state.Reader) networks.Egress {
 func applyTables(tx *state.Txn, id structs.RouterID, now structs.Time) error {
 	v, router := *GetVPC(tx, id), networks.GetRouter(tx, id)
 	egress, own := []networks.Egress{MainTable(tx, &v).egress(tx)}, []networks.Route(nil)
+	seen := map[Route]bool{}
 	for _, t := range Tables(tx, &v) {
 		for s := range subnetTable.Scan(tx, "table", t.ID) {
 			e := t.egress(tx)
@@ -181,8 +191,11 @@ func applyTables(tx *state.Txn, id structs.RouterID, now structs.Time) error {
 			egress = append(egress, e)
 		}
 		for _, route := range t.Routes {
-			extra := networks.Route{Destination: route.Destination, NextHop: route.nextHop(tx, id)}
-			if route.Target.PortID != "" && extra.NextHop.IsValid() && !slices.Contains(own, extra) {
+			if route.Target.PortID == "" || seen[route] {
+				continue
+			}
+			seen[route] = true
+			if extra := route.extra(tx, id); extra.NextHop.IsValid() {
 				own = append(own, extra)
 			}
 		}
@@ -322,8 +335,7 @@ var RouteChange = fsm.RegisterOnce(517, "ec2-route", func(tx *state.Txn, r *Rout
 			ShortID("rtb", t.ID))
 	case exists && !remove && !r.Replace:
 		return fsm.None{}, Refuse(structs.KindConflict, "RouteAlreadyExists",
-			"The route identified by %s already exists.",
-			to)
+			"The route identified by %s already exists.", to)
 	case !exists && len(t.Routes) >= maxTableRoutes:
 		return fsm.None{}, Refuse(structs.KindQuota, "RouteLimitExceeded", "A table can have %d routes.",
 			maxTableRoutes)
@@ -349,34 +361,42 @@ func checkRoute(r state.Reader, v *VPC, route Route) error {
 	case !route.Leads(r, v.ID):
 		return invalid("The target is not in the VPC of the route table, or has no address of the route's IP version.")
 	}
-	tables := Tables(r, v)
-	for _, t := range tables {
-		for _, extra := range t.Routes {
-			if extra.Target.PortID == "" || !extra.Destination.Overlaps(route.Destination) || !extra.Leads(r, v.ID) {
-				continue
+	// Each table may repeat the same routes, and the state machine waits: look at each route once.
+	tables, leads, extras := Tables(r, v), map[Route]bool{}, []Route(nil)
+	live := make([][]Route, len(tables))
+	for i, t := range tables {
+		for _, one := range t.Shown(r) {
+			if _, seen := leads[one]; !seen {
+				leads[one] = one.Leads(r, v.ID)
+				if leads[one] && one.Target.PortID != "" && one.Destination.Overlaps(route.Destination) {
+					extras = append(extras, one)
+				}
 			}
-			if i := slices.IndexFunc(tables, func(o *RouteTable) bool { return o.contradicts(r, extra) }); i >= 0 {
-				return structs.Errorf(structs.KindNotSupported,
-					"A route to an interface applies to the whole VPC, but "+
-						"%s and %s would have different targets for %s.", ShortID("rtb", t.ID),
-					ShortID("rtb", tables[i].ID),
-					extra.Destination)
+			if leads[one] {
+				live[i] = append(live[i], one)
 			}
+		}
+	}
+	for _, extra := range extras {
+		if i := slices.IndexFunc(live, extra.contradicts); i >= 0 {
+			return structs.Errorf(structs.KindNotSupported, "A route to an interface applies to the whole VPC, but "+
+				"%s would have another target than %s for %s.", ShortID("rtb", tables[i].ID),
+				ShortID("eni", extra.Target.PortID), extra.Destination)
 		}
 	}
 	return nil
 }
 
-// contradicts reports whether the table sends the packets for the destination of a route elsewhere. A default route
-// to a gateway yields to one that is more specific.
-func (t *RouteTable) contradicts(r state.Reader, extra Route) bool {
-	var best *Route
-	for _, own := range t.Shown(r) {
-		applies := own.Destination == extra.Destination || own.Target.PortID != "" &&
-			Covers(own.Destination, extra.Destination)
-		if applies && own.Leads(r, t.VPCID) && (best == nil || own.Destination.Bits() > best.Destination.Bits()) {
-			best = &own
+// contradicts reports whether the routes of a table send the packets for the route's destination elsewhere. A
+// default route to a gateway yields to one that is more specific.
+func (route Route) contradicts(table []Route) bool {
+	best := Route{Target: route.Target}
+	for _, own := range table {
+		applies := own.Destination == route.Destination ||
+			own.Target.PortID != "" && Covers(own.Destination, route.Destination)
+		if applies && own.Destination.Bits() > best.Destination.Bits() {
+			best = own
 		}
 	}
-	return best != nil && best.Target != extra.Target
+	return best.Target != route.Target
 }

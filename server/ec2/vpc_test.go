@@ -423,3 +423,21 @@ func TestDHCPOptionsReachSubnets(t *testing.T) {
 	require.Empty(t, entity(c, subnets, later).NameServers)
 	require.Empty(t, entity(c, subnets, later).DHCPOptions)
 }
+
+// TestSubnetOnARouterOfAnotherProject has an administrator give the port with the gateway address to the router.
+func TestSubnetOnARouterOfAnotherProject(t *testing.T) {
+	c := newNetworked(t)
+	vpc, other := c.do("CreateVpc", "CidrBlock", "10.0.0.0/16").first("vpcId"), c.User("member", "")
+	n := neutron(c, other, c.o.Network.Networks, networks.Network{})
+	s := neutron(c, other, c.o.Network.Subnets, subnetSpec(n.ID, "10.9.0.0/24"))
+	p := neutron(c, other, c.o.Network.Ports, networks.PortSpec{Port: networks.Port{NetworkID: n.ID,
+		FixedIPs: []networks.FixedIP{{SubnetID: s.ID, Address: s.Gateway}}}})
+	_, err := c.o.Network.AddInterface(t.Context(), c.admin.Caller, entity(c, vpcs, vpc).ID, "", p.ID)
+	require.NoError(t, err)
+
+	c.do("AssociateDhcpOptions", "VpcId", vpc, "DhcpOptionsId", c.do("CreateDhcpOptions", "DhcpConfiguration.1.Key",
+		"domain-name-servers", "DhcpConfiguration.1.Value.1", "192.0.2.53").first("dhcpOptionsId"))
+	require.Empty(t, networks.GetSubnet(c.Core.Stale(), s.ID).NameServers)
+	require.Empty(t, c.do("DescribeNetworkAcls").all("subnetId"))
+	require.Empty(t, c.ok(other, "DescribeSubnets").all("vpcId"))
+}

@@ -31,9 +31,10 @@ func DerivedUUID(parts ...string) string {
 // the gateway address comes first.
 func SubnetVPC(r state.Reader, s *networks.Subnet) structs.RouterID {
 	if s.Gateway.IsValid() {
-		if p := networks.AddressOwner(r, s.ID, s.Gateway); p != nil && p.ProjectID == s.ProjectID &&
-			p.DeviceOwner == networks.OwnerRouterInterface {
-			return structs.RouterID(p.DeviceID)
+		if p := networks.AddressOwner(r, s.ID, s.Gateway); p != nil && p.DeviceOwner == networks.OwnerRouterInterface {
+			if v := networks.GetRouter(r, structs.RouterID(p.DeviceID)); v != nil && v.ProjectID == s.ProjectID {
+				return v.ID
+			}
 		}
 	}
 	for v := range networks.ProjectRouters(r, s.ProjectID) {

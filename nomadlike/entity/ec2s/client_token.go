@@ -1,7 +1,6 @@
 package ec2s
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -11,6 +10,9 @@ import (
 
 // TokenLife is how long a client token is remembered.
 const TokenLife = 24 * time.Hour
+
+// maxTokens bounds the tokens of a project, also of requests that take no quota.
+const maxTokens = 10_000
 
 // ClientToken remembers what a request has created, for its repetitions.
 type ClientToken struct {
@@ -25,8 +27,11 @@ type ClientToken struct {
 
 func (t *ClientToken) id() []string { return []string{string(t.ProjectID), t.Action, t.Token} }
 
+func (t *ClientToken) age() string { return state.Ascending(int64(t.At)) }
+
 var tokenTable = state.NewTable("ec2_client_tokens", (*ClientToken).id,
-	state.NewIndex("age", func(t *ClientToken, keys *state.Keys) { keys.Add(fmt.Sprintf("%020d", t.At)) }))
+	state.NewIndex("age", func(t *ClientToken, keys *state.Keys) { keys.Add(t.age()) }),
+	state.NewIndex("project", func(t *ClientToken, keys *state.Keys) { keys.Add(string(t.ProjectID), t.age()) }))
 
 // Earlier returns the record of an earlier request with the same project, action and token, or nil.
 func (t *ClientToken) Earlier(r state.Reader) *ClientToken {
@@ -36,8 +41,8 @@ func (t *ClientToken) Earlier(r state.Reader) *ClientToken {
 	return nil
 }
 
-// TokenUse stores a token, and removes a few that have expired. If the token is in use, the error is
-// structs.IsChanged.
+// TokenUse stores a token, and removes a few that have expired, and the project's oldest beyond maxTokens. If the
+// token is in use, the error is structs.IsChanged.
 var TokenUse = fsm.RegisterOnce(502, "ec2-client-token", func(tx *state.Txn, t *ClientToken) (fsm.None, error) {
 	if t.Earlier(tx) != nil {
 		return fsm.None{}, structs.Changedf("Another request has used the client token.")
@@ -47,6 +52,8 @@ var TokenUse = fsm.RegisterOnce(502, "ec2-client-token", func(tx *state.Txn, t *
 			tokenTable.Delete(tx, old.id()...)
 		}
 	}
-	tokenTable.Put(tx, t)
+	if tokenTable.Put(tx, t); tokenTable.Count(tx, "project", string(t.ProjectID)) > maxTokens {
+		tokenTable.Delete(tx, tokenTable.First(tx, "project", string(t.ProjectID)).id()...)
+	}
 	return fsm.None{}, nil
 }).Since(fsm.FormatAWS)

@@ -1,6 +1,7 @@
 package ec2s
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
@@ -83,15 +84,24 @@ func detachGateways(tx *state.Txn, vpc structs.RouterID) {
 	}
 }
 
+// addGateway stores a gateway, which may be nil, unless it has a record. Records outlive their routers, so those of
+// the routers' own gateways count towards the limit, too.
+func addGateway(tx *state.Txn, g *Gateway) error {
+	switch {
+	case g == nil || gatewayTable.Get(tx, g.ID) != nil:
+	case gatewayTable.Count(tx, "project", string(g.ProjectID)) >= maxRecords:
+		return Refuse(structs.KindQuota, "InternetGatewayLimitExceeded", "A project can have %d internet gateways.",
+			maxRecords)
+	default:
+		gatewayTable.Put(tx, g)
+	}
+	return nil
+}
+
 // GatewayCreate stores a gateway that is not attached.
 var GatewayCreate = fsm.RegisterOnce(510, "ec2-gateway-create",
 	func(tx *state.Txn, r *GatewayRequest) (fsm.None, error) {
-		if gatewayTable.Count(tx, "project", string(r.Gateway.ProjectID)) >= maxRecords {
-			return fsm.None{}, Refuse(structs.KindQuota, "InternetGatewayLimitExceeded",
-				"A project can have %d internet gateways.", maxRecords)
-		}
-		gatewayTable.Put(tx, &Gateway{ID: r.Gateway.ID, ProjectID: r.Gateway.ProjectID})
-		return fsm.None{}, nil
+		return fsm.None{}, addGateway(tx, &Gateway{ID: r.Gateway.ID, ProjectID: r.Gateway.ProjectID})
 	}).Since(fsm.FormatAWS)
 
 // GatewayAttach attaches a gateway to its VPCID, and gives the running instances there their public addresses.
@@ -114,10 +124,11 @@ var GatewayAttach = fsm.RegisterOnce(511, "ec2-gateway-attach",
 // GatewayDetach detaches a gateway from its VPCID.
 var GatewayDetach = fsm.RegisterOnce(512, "ec2-gateway-detach",
 	func(tx *state.Txn, r *GatewayRequest) (fsm.None, error) {
-		gatewayTable.Put(tx, &Gateway{ID: r.Gateway.ID, ProjectID: r.Gateway.ProjectID})
-		if _, err := adopt(tx, r.Gateway.VPCID); err != nil {
+		_, err := adopt(tx, r.Gateway.VPCID)
+		if err := cmp.Or(err, addGateway(tx, &r.Gateway)); err != nil {
 			return fsm.None{}, err
 		}
+		detachGateways(tx, r.Gateway.VPCID)
 		return fsm.None{}, applyTables(tx, r.Gateway.VPCID, r.Now)
 	}).Since(fsm.FormatAWS)
 

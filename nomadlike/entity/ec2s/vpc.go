@@ -168,10 +168,7 @@ func adopt(tx *state.Txn, id structs.RouterID) (*VPC, error) {
 		v.Default, v.Blocks = DefaultVPC(tx, v.ProjectID) == id, BlocksOf(tx, old)
 		vpcTable.Put(tx, new(v))
 	}
-	if g := GatewayOf(tx, id); g != nil && gatewayTable.Get(tx, g.ID) == nil {
-		gatewayTable.Put(tx, g)
-	}
-	return &v, nil
+	return &v, addGateway(tx, GatewayOf(tx, id))
 }
 
 func notFound(code, prefix, uuid string) error {
@@ -214,7 +211,9 @@ var VPCCreate = fsm.RegisterOnce(506, "ec2-vpc-create", func(tx *state.Txn, r *V
 	vpcTable.Put(tx, v)
 	main := &RouteTable{ID: v.MainTableID, ProjectID: v.ProjectID, VPCID: v.ID}
 	if g := GatewayOf(tx, v.ID); g != nil {
-		gatewayTable.Put(tx, g)
+		if err := addGateway(tx, g); err != nil {
+			return fsm.None{}, err
+		}
 		main.Routes = []Route{{everyIPv4, Target{GatewayID: g.ID}}}
 	}
 	tableTable.Put(tx, main)

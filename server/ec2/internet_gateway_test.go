@@ -1,0 +1,20 @@
+package ec2
+
+import (
+	"testing"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+)
+
+func TestGatewaysOfRoutersCountTowardsTheLimit(t *testing.T) {
+	c := newNetworked(t)
+	for range 200 {
+		c.do("CreateInternetGateway")
+	}
+	router := neutron(c, c.member, c.o.Network.Routers,
+		networks.RouterSpec{Router: networks.Router{ExternalID: c.external}})
+	vpc, igw := vpcs.id(router), shortID("igw", ec2s.GatewayOf(c.Core.Stale(), router.ID).ID)
+	c.no("InternetGatewayLimitExceeded", "DetachInternetGateway", "InternetGatewayId", igw, "VpcId", vpc)
+	c.no("InternetGatewayLimitExceeded", "CreateTags", "ResourceId.1", igw, "Tag.1.Key", "k")
+}

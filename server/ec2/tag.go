@@ -51,7 +51,7 @@ func tagValues(tags []tag) (map[string]string, error) {
 		switch {
 		case twice:
 			return nil, invalid("The tag %q is given twice.", t.Key)
-		case strings.HasPrefix(strings.ToLower(t.Key), "aws:"):
+		case ec2s.ReservedKey(t.Key):
 			return nil, invalid("Tag keys starting with 'aws:' are reserved for internal use")
 		case utf8.RuneCountInString(t.Key) > 128 || utf8.RuneCountInString(value) > 256:
 			return nil, invalid("The key of a tag has at most 128 characters, and its value 256.")
@@ -120,6 +120,9 @@ func (k *kind[T]) tag(c *call, id string, set map[string]string, remove []tag) e
 	}
 	req := &ec2s.TagRequest{Resource: k.resource(v), ProjectID: c.project, Set: set}
 	for _, old := range k.tagsOf(c, v).Tags {
+		if ec2s.ReservedKey(old.Key) {
+			continue
+		}
 		if set == nil && remove == nil || slices.ContainsFunc(remove, func(t tag) bool {
 			return t.Key == old.Key && (t.Value == nil || *t.Value == *old.Value)
 		}) {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -12,6 +13,9 @@ import (
 
 // MaxTags is the most tags that a project gives one resource.
 const MaxTags = 50
+
+// ReservedKey reports whether a key is for the tags that EC2 sets by itself. They do not count towards MaxTags.
+func ReservedKey(key string) bool { return strings.HasPrefix(strings.ToLower(key), "aws:") }
 
 // Resource is an entity of any table.
 type Resource struct {
@@ -40,7 +44,13 @@ type TagRequest struct {
 
 var tagTable = state.NewTable("ec2_tags", func(t *Tags) []string {
 	return []string{t.Resource.key(), string(t.ProjectID)}
-})
+}, state.NewIndex("project", func(t *Tags, keys *state.Keys) { keys.Add(string(t.ProjectID)) }))
+
+func dropTags(tx *state.Txn, index, key string) {
+	for _, t := range slices.Collect(tagTable.Scan(tx, index, key)) {
+		tagTable.Delete(tx, t.Resource.key(), string(t.ProjectID))
+	}
+}
 
 var taggable = map[string]bool{}
 
@@ -49,17 +59,15 @@ var taggable = map[string]bool{}
 func Taggable(tables ...string) {
 	for _, table := range tables {
 		taggable[table] = true
-		state.AfterDelete(table, func(tx *state.Txn, id []string) {
-			for _, t := range slices.Collect(tagTable.Scan(tx, "id", Resource{table, id}.key())) {
-				tagTable.Delete(tx, t.Resource.key(), string(t.ProjectID))
-			}
-		})
+		state.AfterDelete(table, func(tx *state.Txn, id []string) { dropTags(tx, "id", Resource{table, id}.key()) })
 	}
 }
 
 func init() {
 	Taggable("instances", "keypairs", "server_groups", "images", "volumes", "volume_snapshots", "routers", "subnets",
 		"ports", "floating_ips", "security_groups", "security_group_rules")
+	// A project also tags what outlives it: key pairs, and the images of others.
+	identities.OnProjectDelete(func(tx *state.Txn, id structs.ProjectID) { dropTags(tx, "project", string(id)) })
 }
 
 // TagsOf returns the tags of a resource, which must not be changed.
@@ -82,7 +90,7 @@ var Tag = fsm.RegisterOnce(501, "ec2-tag", func(tx *state.Txn, r *TagRequest) (f
 	}
 	maps.Copy(values, r.Set)
 	switch {
-	case len(values) > MaxTags:
+	case len(slices.DeleteFunc(slices.Sorted(maps.Keys(values)), ReservedKey)) > MaxTags:
 		return fsm.None{}, Refuse(structs.KindInvalid, "TagLimitExceeded", "A resource can have %d tags.", MaxTags)
 	case len(values) == 0:
 		tagTable.Delete(tx, r.Resource.key(), string(r.ProjectID))

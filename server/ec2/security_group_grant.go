@@ -64,8 +64,9 @@ func parseGrant(egress bool, protocol string, from, to *int) (grant, error) {
 		protocol = "ipv6-icmp"
 	}
 	switch g.protocol = networks.ProtocolNumber(protocol); {
-	case g.protocol < 0:
-		return g, invalid("Invalid value '%s' for IP protocol (want tcp, udp, icmp, icmpv6, a number or -1).", protocol)
+	case g.protocol <= 0: // hosts take 0 for every protocol
+		return g, invalid("Invalid value '%s' for IP protocol (want tcp, udp, icmp, icmpv6, 1 to 255, or -1).",
+			protocol)
 	case g.hasPorts() && (g.from < 0 || g.to < max(g.from, 1) || g.to > 65535):
 		return g, invalid("Invalid ports %d to %d (want FromPort from 0 and ToPort from 1, up to 65535).", g.from, g.to)
 	case g.isICMP() && (min(g.from, g.to) < -1 || max(g.from, g.to) > 255):
@@ -79,8 +80,8 @@ func parseGrant(egress bool, protocol string, from, to *int) (grant, error) {
 }
 
 func grantOf(c *call, r *networks.SecurityGroupRule) grant {
-	g := grant{egress: r.Egress, protocol: networks.ProtocolNumber(r.Protocol), cidr: r.RemotePrefix.Masked(),
-		group: r.RemoteGroupID, addresses: r.RemoteAddressGroupID}
+	g := grant{egress: r.Egress, protocol: cmp.Or(networks.ProtocolNumber(r.Protocol), anyProtocol),
+		cidr: r.RemotePrefix.Masked(), group: r.RemoteGroupID, addresses: r.RemoteAddressGroupID}
 	if !g.cidr.IsValid() && g.group == "" && g.addresses == "" {
 		g.cidr = everyAddress(r.IPVersion)
 	}

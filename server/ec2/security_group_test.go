@@ -94,3 +94,14 @@ func TestPortWithoutSourceCheckAdmitsNoOthers(t *testing.T) {
 	require.Equal(t, "[172.31.0.4/32 172.31.0.99/32]", members())
 	require.Equal(t, []string{"false", "false"}, c.do("DescribeInstances").all("sourceDestCheck"))
 }
+
+// TestProtocolZero has a number that hosts take for every protocol.
+func TestProtocolZero(t *testing.T) {
+	c := newNetworked(t)
+	id := c.do("CreateSecurityGroup", "GroupName", "web", "GroupDescription", "d").first("groupId")
+	c.no("InvalidParameterValue", "AuthorizeSecurityGroupIngress", "GroupId", id, "IpProtocol", "0")
+	neutron(c, c.member, c.o.Network.SecurityGroupRules,
+		networks.SecurityGroupRule{GroupID: entity(c, groups, id).ID, IPVersion: 4, Protocol: "0"})
+	require.Equal(t, []string{"-1", "-1"}, c.do("DescribeSecurityGroups", "GroupId.1", id).all("ipProtocol"))
+	c.do("RevokeSecurityGroupIngress", "GroupId", id, "IpProtocol", "-1")
+}

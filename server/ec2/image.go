@@ -28,8 +28,8 @@ var amis = newKind(kind[images.Image]{prefix: "ami", resourceType: "image", erro
 	}})
 
 func seesImage(c *call, img *images.Image) bool {
-	return (img.ProjectID == c.project || img.ProjectID == "" || img.Visibility == "public" ||
-		img.Visibility == "community" || images.ImageShared(c.state(), img, c.project)) &&
+	return (img.ProjectID == c.project || img.ProjectID == "" || forAll(img) ||
+		images.ImageShared(c.state(), img, c.project)) &&
 		img.DiskFormat != "aki" && img.DiskFormat != "ari" && image.Shows(c.state(), c.caller, img) &&
 		!volumes.IsBackupData(c.state(), img)
 }

@@ -30,6 +30,11 @@ type launchPermission struct {
 	UserID string `xml:"userId,omitempty"`
 }
 
+// forAll reports whether every project may launch an image.
+func forAll(img *images.Image) bool {
+	return img.Visibility == "public" || img.Visibility == "community"
+}
+
 // oneAttribute is the answer with one attribute of a resource.
 type oneAttribute struct {
 	idName, id, name string
@@ -71,7 +76,7 @@ func describeImageAttribute(c *call, in *struct {
 		out.value = itemList[imageMapping]{v.Mappings}
 	case in.Attribute == "launchPermission":
 		var all []launchPermission
-		if v.Public {
+		if forAll(img) {
 			all = append(all, launchPermission{Group: "all"})
 		}
 		for m := range images.ImageMembers(c.state(), img.ID) {
@@ -122,16 +127,11 @@ func (in modifyImageInput) normalize() (*modifyImageInput, error) {
 }
 
 // project returns the only project with the account id of a permission, or "" for the group all.
-func (p launchPermission) project(c *call) (structs.ProjectID, error) {
+func (p launchPermission) project(accounts map[string][]structs.ProjectID) (structs.ProjectID, error) {
 	if p.Group == "all" && p.UserID == "" {
 		return "", nil
 	}
-	var found []structs.ProjectID
-	for project := range identities.Projects(c.state()) {
-		if aws.AccountID(project.ID) == p.UserID {
-			found = append(found, project.ID)
-		}
-	}
+	found := accounts[p.UserID]
 	if len(found) != 1 || p.Group != "" {
 		return "", refuse("InvalidAMIAttributeItemValue", "Invalid attribute item value %q (want the group all or "+
 			"the id of an account).", p.Group+p.UserID)
@@ -141,12 +141,17 @@ func (p launchPermission) project(c *call) (structs.ProjectID, error) {
 
 // launchPermissions returns who may launch an image after a change: projects, and "" for all.
 func launchPermissions(c *call, img *images.Image, add, remove []launchPermission) (map[structs.ProjectID]bool, error) {
-	allowed := map[structs.ProjectID]bool{"": img.Visibility == "public"}
+	allowed := map[structs.ProjectID]bool{"": forAll(img)}
 	for m := range images.ImageMembers(c.state(), img.ID) {
 		allowed[m.ProjectID] = img.Visibility == "shared"
 	}
+	accounts := map[string][]structs.ProjectID{}
+	for project := range identities.Projects(c.state()) {
+		id := ec2s.AccountID(project.ID)
+		accounts[id] = append(accounts[id], project.ID)
+	}
 	for i, p := range slices.Concat(remove, add) {
-		project, err := p.project(c)
+		project, err := p.project(accounts)
 		if err != nil {
 			return nil, err
 		}
@@ -177,9 +182,9 @@ func modifyImageAttribute(c *call, given *modifyImageInput) (done, error) {
 		changes = append(changes, image.Change{Op: image.Add, Name: "description", Value: in.Description.Value})
 	}
 	visibility := img.Visibility
-	if allowed[""] {
+	if slices.Contains(add, launchPermission{Group: "all"}) {
 		visibility = "public"
-	} else if len(add) > 0 || visibility == "public" {
+	} else if !allowed[""] && (len(add) > 0 || forAll(img)) {
 		visibility = "shared"
 	}
 	if visibility != img.Visibility {
@@ -204,5 +209,5 @@ func init() {
 	read("DescribeImageAttribute", image.RuleList, describeImageAttribute)
 	write("ModifyImageAttribute", image.RuleModify, modifyImageAttribute).
 		differs("The group `all` makes an image public, which needs an administrator and ends its other " +
-			"permissions. An image that has snapshots cannot be shared.")
+			"permissions. A community image has this group, too. An image that has snapshots cannot be shared.")
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
@@ -11,6 +12,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/aws"
 	"github.com/kilonova-cloud/kilonova/server/compute"
+	"github.com/kilonova-cloud/kilonova/server/image"
 )
 
 func TestImagesOfInstances(t *testing.T) {
@@ -110,4 +112,28 @@ func TestImageIDsAndSharing(t *testing.T) {
 	c.ok(other, "RunInstances", "ImageId", ami, "MinCount", "1", "MaxCount", "1")
 	c.ok(c.member, "ModifyImageAttribute", append(share, "remove")...)
 	c.refused("InvalidAMIID.NotFound", other, "DescribeImages", "ImageId.1", ami)
+}
+
+func TestEverybodyMayLaunchACommunityImage(t *testing.T) {
+	c := newMachines(t)
+	ami := c.putImage(func(img *images.Image) { img.ProjectID, img.Visibility = c.member.Project, "community" })
+	other := c.User("member", "")
+	c.ok(c.member, "ModifyImageAttribute", "ImageId", ami, "Description.Value", "d")
+	c.ok(other, "DescribeImages", "ImageId.1", ami)
+	r := c.ok(c.member, "DescribeImageAttribute", "ImageId", ami, "Attribute", "launchPermission")
+	assert.Equal(t, "all", r.first("group"))
+	c.ok(c.member, "ModifyImageAttribute", "ImageId", ami, "LaunchPermission.Remove.1.Group", "all")
+	c.refused("InvalidAMIID.NotFound", other, "DescribeImages", "ImageId.1", ami)
+}
+
+func TestCopiesOfImagesAreLimited(t *testing.T) {
+	for _, limit := range []string{images.ImageCountTotal, images.ImageSizeTotal} {
+		t.Run(limit, func(t *testing.T) {
+			c := newMachines(t)
+			*c.o.Image = *image.New(c.Core, image.Options{Limits: images.ImageLimits{limit: 1}})
+			from := []string{"SourceImageId", c.ami, "SourceRegion", "r", "Name"}
+			c.ok(c.member, "CopyImage", append(from, "first")...)
+			c.refused("ResourceLimitExceeded", c.member, "CopyImage", append(from, "second")...)
+		})
+	}
 }

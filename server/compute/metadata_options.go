@@ -29,7 +29,8 @@ func takeMetadataOptions(spec *CreateSpec, ins *instances.Instance) (err error) 
 	return err
 }
 
-// SetMetadataOptions changes how the metadata service answers a guest. It adds no config drive.
+// SetMetadataOptions changes how the metadata service answers a guest. It adds no config drive. The error is
+// structs.IsChanged if the instance changes between the read and the commit of the caller's batch.
 func (s *Service) SetMetadataOptions(ctx context.Context, caller policy.Caller, id structs.InstanceID,
 	o instances.MetadataOptions) error {
 	_, ins, err := s.Instance(ctx, caller, RuleUpdate, id)
@@ -39,7 +40,7 @@ func (s *Service) SetMetadataOptions(ctx context.Context, caller policy.Caller, 
 	valid, err := keyed(o)
 	if err == nil {
 		_, err = commands.MetadataOptionsSet.Propose(ctx, s.core, &instances.MetadataOptionsRequest{ID: ins.ID,
-			Options: *valid, Now: s.Time()})
+			IfIndex: ins.ModifyIndex, Options: *valid, Admin: caller.IsAdmin(), Now: s.Time()})
 	}
 	return err
 }

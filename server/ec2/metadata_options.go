@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 )
 
@@ -56,10 +57,12 @@ type metadataOptionsAnswer struct {
 	Options metadataOptionsView `xml:"instanceMetadataOptions"`
 }
 
-func modifyMetadataOptions(c *call, in *struct {
+type modifyMetadataInput struct {
 	InstanceID string `form:",required"`
 	metadataOptionsInput
-}) (out metadataOptionsAnswer, _ error) {
+}
+
+func modifyMetadataOptions(c *call, in *modifyMetadataInput) (out metadataOptionsAnswer, _ error) {
 	ins, err := liveInstance(c, in.InstanceID)
 	if err != nil {
 		return out, err
@@ -73,5 +76,7 @@ func modifyMetadataOptions(c *call, in *struct {
 }
 
 func init() {
-	write("ModifyInstanceMetadataOptions", compute.RuleUpdate, modifyMetadataOptions)
+	write("ModifyInstanceMetadataOptions", compute.RuleUpdate, modifyMetadataOptions).
+		on(structs.KindConflict, "IncorrectInstanceState").
+		differs("Whatever `HttpProtocolIpv6` says, the service also answers at `fe80::a9fe:a9fe`, with the same options.")
 }

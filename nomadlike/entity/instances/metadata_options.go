@@ -23,8 +23,11 @@ func (i *Instance) GuestOptions() MetadataOptions {
 	return *i.MetadataOptions
 }
 
-// MetadataOptionsRequest replaces the options of an instance, but keeps a Key that it has.
+// MetadataOptionsRequest replaces the options of an instance, but keeps a Key that it has. It is KindConflict for a
+// locked instance, and structs.IsChanged unless the instance has the ModifyIndex IfIndex.
 type MetadataOptionsRequest struct {
+	IfIndex uint64             `codec:"if"`
+	Admin   bool               `codec:"adm"` // passes the lock
 	ID      structs.InstanceID `codec:"id"`
 	Options MetadataOptions    `codec:"o"`
 	Now     structs.Time       `codec:"now"`

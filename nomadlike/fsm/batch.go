@@ -40,10 +40,14 @@ type Batch struct {
 	mu    sync.Mutex
 	store *state.Store
 	items []Item
+	bytes int // at least those of the items in a BatchRequest
 	ended bool
 }
 
 type batchKey struct{}
+
+// itemOverhead is more than the bytes that an item needs beside its body.
+const itemOverhead = 32
 
 // copyGap keeps the indexes of the copy apart from those of the commit, so that a command that relies
 // on them fails also in a cluster that is otherwise idle.
@@ -72,15 +76,21 @@ func BatchOf(ctx context.Context) *Batch {
 // State returns the copy with the commands so far.
 func (b *Batch) State() state.Reader { return b.store.Snapshot() }
 
-// Propose applies a command to the copy, and keeps it for Commit unless it fails.
+// Propose applies a command to the copy, and keeps it for Commit unless it fails. One with which the batch would
+// not fit into a log entry is KindTooLarge.
 func (b *Batch) Propose(_ context.Context, typ Type, body []byte) (uint64, any, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	bytes := b.bytes + len(body) + itemOverhead
+	if bytes > MaxEntryBytes {
+		return 0, nil, structs.Errorf(structs.KindTooLarge, "the change has more than %d bytes: make it in several "+
+			"requests", MaxEntryBytes)
+	}
 	it, tx := Item{typ, body}, b.store.Begin(b.store.Index()+copyGap)
 	r := Apply(tx, tx.Index()-state.IndexOffset(tx), EncodeEntry([]Item{it}))[0]
 	tx.Commit()
 	if r.Err == nil {
-		b.items = append(b.items, it)
+		b.items, b.bytes = append(b.items, it), bytes
 	}
 	return r.Index, r.Value, r.Err
 }

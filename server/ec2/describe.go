@@ -26,8 +26,12 @@ type paged struct {
 	NextToken string `xml:"nextToken,omitempty"`
 }
 
-// maxFilterValues bounds the values of all filters of a request, as in AWS.
-const maxFilterValues = 200
+const (
+	// maxFilterValues bounds the values of all filters of a request, as in AWS.
+	maxFilterValues = 200
+	// maxPatternBytes bounds those with wildcards together. The time of each match grows with them.
+	maxPatternBytes = 1024
+)
 
 // describe returns a page of the views of the entities with the ids, or of all if there are none.
 func describe[T, V any](c *call, k *kind[T], ids []string, l listing, view func(*call, *T) V) ([]V, paged, error) {
@@ -87,15 +91,18 @@ func page[T, V any](l listing, items []T, key func(T) string, view func(T) V) (v
 // compile returns whether a view of type t passes all filters.
 func (l listing) compile(t reflect.Type) (func(reflect.Value) bool, error) {
 	var tests []func(reflect.Value) bool
-	values := 0
+	values, patternBytes := 0, 0
 	for _, f := range l.Filter {
-		if values += max(1, len(f.Value)); values > maxFilterValues {
-			return nil, refuse("FilterLimitExceeded", "The filters can have %d values together.", maxFilterValues)
+		patterns := slices.DeleteFunc(slices.Clone(f.Value), isLiteral)
+		values, patternBytes = values+len(f.Value), patternBytes+len(strings.Join(patterns, ""))
+		switch {
+		case len(f.Value) == 0:
+			return nil, missing("Value of each filter")
+		case values > maxFilterValues || patternBytes > maxPatternBytes:
+			return nil, refuse("FilterLimitExceeded", "The filters can have %d values together, and those with "+
+				"wildcards %d bytes.", maxFilterValues, maxPatternBytes)
 		}
-		matches, err := patterns(f.Value)
-		if err != nil {
-			return nil, err
-		}
+		matches := matcher(f.Value)
 		key, byTag := strings.CutPrefix(f.Name, "tag:")
 		if byTag && t.Implements(reflect.TypeFor[hasTags]()) {
 			tests = append(tests, func(v reflect.Value) bool {
@@ -163,18 +170,18 @@ func anyAt(v reflect.Value, path []int, matches func(string) bool) bool {
 	return matches(fmt.Sprint(v))
 }
 
-// patterns returns whether a text matches one of the values, in which * and ? are wildcards unless they
+func isLiteral(value string) bool { return !strings.ContainsAny(value, `*?\`) }
+
+// matcher returns whether a text matches one of the values, in which * and ? are wildcards unless they
 // follow a backslash.
-func patterns(values []string) (func(string) bool, error) {
-	if len(values) == 0 {
-		return nil, missing("Value of each filter")
-	}
-	alternatives := make([]string, len(values))
-	for i, value := range values {
-		if len(value) > 1024 {
-			return nil, invalid("A filter's value has at most 1024 bytes.")
+func matcher(values []string) func(string) bool {
+	var literals, alternatives []string
+	for _, value := range values {
+		if isLiteral(value) {
+			literals = append(literals, value)
+			continue
 		}
-		alternatives[i] = wildcard.ReplaceAllStringFunc(value, func(part string) string {
+		alternatives = append(alternatives, wildcard.ReplaceAllStringFunc(value, func(part string) string {
 			switch {
 			case part == "*":
 				return ".*"
@@ -184,13 +191,12 @@ func patterns(values []string) (func(string) bool, error) {
 				part = strings.TrimPrefix(part, `\`)
 			}
 			return regexp.QuoteMeta(part)
-		})
+		}))
 	}
-	re, err := regexp.Compile(`(?s)^(?:` + strings.Join(alternatives, "|") + `)$`)
-	if err != nil {
-		return nil, invalid("The values of a filter are too complex.")
+	re := regexp.MustCompile(`(?s)^(?:` + strings.Join(alternatives, "|") + `)$`) // quoted, short, and in UTF-8
+	return func(text string) bool {
+		return slices.Contains(literals, text) || alternatives != nil && re.MatchString(text)
 	}
-	return re.MatchString, nil
 }
 
 var wildcard = regexp.MustCompile(`(?s)\\.|.`)

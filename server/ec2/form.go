@@ -46,6 +46,9 @@ func decodeForm(params url.Values, into any) error {
 // maxDepth is more parts than the name of any parameter has.
 const maxDepth = 12
 
+// maxList bounds the elements of a list, for each of which an action may search or propose.
+const maxList = 1000
+
 // notXML reports whether an answer could not have the character.
 func notXML(r rune) bool {
 	return r < ' ' && r != '\t' && r != '\n' && r != '\r' || r == 0xfffe || r == 0xffff
@@ -144,6 +147,9 @@ func (n *node) fillList(v reflect.Value) error {
 	}
 	if n.value != "" {
 		numbered[-1] = &node{name: n.name, value: n.value, set: true}
+	}
+	if len(numbered) > maxList {
+		return invalid("The list %s has %d elements (want at most %d).", n.name, len(numbered), maxList)
 	}
 	v.Set(reflect.MakeSlice(v.Type(), len(numbered), len(numbered)))
 	for i, number := range slices.Sorted(maps.Keys(numbered)) {

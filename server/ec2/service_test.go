@@ -125,6 +125,23 @@ func TestTagsAndFilters(t *testing.T) {
 		"tags go with a resource that another API deletes")
 }
 
+func TestListsAndWildcardsAreBounded(t *testing.T) {
+	c := newCloud(t)
+	id := c.key("k")
+	list := func(n int, name, value string, pairs ...string) []string {
+		for i := range n {
+			pairs = append(pairs, fmt.Sprint(name, ".", i+1), value)
+		}
+		return pairs
+	}
+	long := strings.Repeat("a", 255)
+	c.ok(c.member, "DescribeKeyPairs", list(200, "Filter.1.Value", long, "Filter.1.Name", "tag-value")...)
+	c.refused("FilterLimitExceeded", c.member, "DescribeKeyPairs",
+		list(200, "Filter.1.Value", "*"+long, "Filter.1.Name", "tag-value")...)
+	c.ok(c.member, "DescribeKeyPairs", list(1000, "KeyPairId", id)...)
+	c.refused("InvalidParameterValue", c.member, "DescribeKeyPairs", list(1001, "KeyPairId", id)...)
+}
+
 func TestPages(t *testing.T) {
 	c := newCloud(t)
 	var want, got []string

@@ -63,6 +63,13 @@ func Parse(r io.Reader) (*Manifest, error) {
 	if m.Size <= 0 || m.Key == "" || m.IV == "" || len(m.Parts) == 0 {
 		return nil, invalid("The manifest needs size, ec2_encrypted_key, ec2_encrypted_iv and parts.")
 	}
+	seen := map[string]bool{}
+	for _, p := range m.Parts { // or a small manifest could have terabytes read
+		if seen[p.Name] {
+			return nil, invalid("The manifest lists the part %q twice.", p.Name)
+		}
+		seen[p.Name] = true
+	}
 	return m, nil
 }
 

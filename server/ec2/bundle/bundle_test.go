@@ -63,6 +63,15 @@ func TestOpen(t *testing.T) {
 	require.ErrorContains(t, err, `"disk.part.3" does not have the digest`)
 }
 
+// TestPartIsListedOnce keeps a manifest from having one large object read thousands of times.
+func TestPartIsListedOnce(t *testing.T) {
+	t.Parallel()
+	_, err := Parse(strings.NewReader("<manifest><image><size>1</size><ec2_encrypted_key>k</ec2_encrypted_key>" +
+		"<ec2_encrypted_iv>i</ec2_encrypted_iv><parts>" + strings.Repeat("<part><filename>a</filename></part>", 2) +
+		"</parts></image></manifest>"))
+	require.ErrorContains(t, err, "twice")
+}
+
 func FuzzParse(f *testing.F) {
 	f.Add("<manifest><image><size>1</size><parts><part/></parts></image></manifest>")
 	f.Fuzz(func(t *testing.T, text string) {

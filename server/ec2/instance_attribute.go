@@ -56,7 +56,7 @@ func describeInstanceAttribute(c *call, in *struct {
 // instanceAttributes are those that can be changed, one at a time.
 type instanceAttributes struct {
 	InstanceType, UserData                                 *attribute[string]
-	DisableAPITermination, DisableAPIStop, SourceDestCheck *attribute[bool]
+	DisableAPITermination, DisableAPIStop, SourceDestCheck *setting[bool]
 	GroupID                                                []string
 	BlockDeviceMapping                                     []struct {
 		DeviceName string `form:",required"`

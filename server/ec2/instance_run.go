@@ -172,7 +172,9 @@ func (l *launch) record(c *call, id structs.InstanceID) error {
 	if err := c.Compute.SetLifecycle(c.ctx, c.caller, id, 0, rules); err != nil {
 		return err
 	}
-	attached := slices.DeleteFunc(instanceDisks(c, id), func(a *volumes.Attachment) bool { return a.Disk.CDROM })
+	attached := slices.DeleteFunc(instanceDisks(c, id), func(a *volumes.Attachment) bool {
+		return a.Disk.CDROM || a.Disk.BootIndex == 0 && bootsLocally(l.image) // Compute has added it for the image
+	})
 	for i, d := range l.volumes {
 		_, err := ec2s.DeviceSet.Propose(c.ctx, c.Core, &ec2s.Device{ID: attached[i].ID, Name: d.Device})
 		if err != nil {

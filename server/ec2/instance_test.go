@@ -392,3 +392,24 @@ func TestOtherProjectsGetNoMachines(t *testing.T) {
 	}
 	require.Equal(t, []string{c.ami}, c.ok(c.admin, "DescribeImages").all("imageId"))
 }
+
+func TestAttributeWithoutAValueLiftsNoRestriction(t *testing.T) {
+	c := newMachines(t)
+	id := c.running("DisableApiTermination", "true", "DisableApiStop", "true")
+	for _, name := range []string{"DisableApiTermination", "DisableApiStop", "SourceDestCheck"} {
+		c.refused("MissingParameter", c.member, "ModifyInstanceAttribute", "InstanceId", id, name, "")
+	}
+}
+
+func TestDeviceNamesOfAnImageWithAKernelAndARootVolume(t *testing.T) {
+	c := newMachines(t)
+	var kernel structs.ImageID
+	c.putImage(func(img *images.Image) { img.Visibility, img.DiskFormat, kernel = "public", "aki", img.ID })
+	c.ami = c.putImage(func(img *images.Image) {
+		img.Visibility, img.Properties = "public", map[string]string{"kernel_id": string(kernel)}
+		compute.SetImageDevices(img, []compute.BlockDevice{{SourceType: "blank", DestinationType: "volume", Size: 1}})
+	})
+	c.running("BlockDeviceMapping.1.DeviceName", "/dev/sdf", "BlockDeviceMapping.1.Ebs.VolumeSize", "3")
+	r := c.ok(c.member, "DescribeVolumes", "Filter.1.Name", "attachment.device", "Filter.1.Value.1", "/dev/sdf")
+	require.Equal(t, []string{"3"}, r.all("size"))
+}

@@ -34,13 +34,14 @@ func listOf(parameter string) string {
 
 // overlay returns the parameters of both. Those of over win, and a list in over replaces all of that in base.
 func overlay(base, over url.Values) url.Values {
-	lists := map[string]bool{}
+	unit := func(name string) string { return strings.ToLower(cmp.Or(listOf(name), name)) }
+	replaced := map[string]bool{}
 	for name := range over { // order-free: a set
-		lists[listOf(name)] = listOf(name) != ""
+		replaced[unit(name)] = true
 	}
 	both := url.Values{}
 	maps.Copy(both, base)
-	maps.DeleteFunc(both, func(name string, _ []string) bool { return lists[listOf(name)] })
+	maps.DeleteFunc(both, func(name string, _ []string) bool { return replaced[unit(name)] })
 	maps.Copy(both, over)
 	return both
 }

@@ -52,3 +52,14 @@ func TestTemplatesAreLimitedAndGoWithTheirProject(t *testing.T) {
 	require.Empty(t, slices.Collect(ec2s.Templates(c.Core.Stale(), c.member.Project)))
 	require.Empty(t, slices.Collect((&ec2s.Template{ID: "full"}).Versions(c.Core.Stale())))
 }
+
+func TestParametersReplaceThoseOfATemplateInAnyCase(t *testing.T) {
+	c := newMachines(t)
+	c.ok(c.member, "CreateLaunchTemplate", "LaunchTemplateName", "web", "LaunchTemplateData.instancetype", "gone",
+		"LaunchTemplateData.securitygroup.2", "gone")
+	c.ok(c.member, "CreateLaunchTemplateVersion", "LaunchTemplateName", "web", "SourceVersion", "1",
+		"LaunchTemplateData.InstanceType", "m1.large")
+	id := c.running("LaunchTemplate.LaunchTemplateName", "web", "LaunchTemplate.Version", "2", "SecurityGroup.1",
+		"default")
+	require.Equal(t, "m1.large", c.stored(id).Flavor.Name)
+}

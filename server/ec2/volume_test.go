@@ -129,3 +129,29 @@ func TestVolumeTypes(t *testing.T) {
 		require.Equal(t, "completed", c.ok(c.member, "DescribeVolumesModifications").first("modificationState"))
 	}
 }
+
+func TestMultiattach(t *testing.T) {
+	c := newMachines(t)
+	wish := []string{"AvailabilityZone", "nova", "Size", "1", "MultiAttachEnabled", "true"}
+	c.refused("UnsupportedOperation", c.member, "CreateVolume", wish...)
+	_, err := volumes.TypeCreate.Propose(t.Context(), c.Core, &volumes.TypeRequest{
+		ID: structs.VolumeTypeID(nomadlike.NewUUID()), Changes: volumes.TypeChanges{Name: "shared",
+			ExtraSpecs: volumes.MapEdit{Set: map[string]string{volumes.SpecMultiattach: "<is> True"}}}})
+	require.NoError(t, err)
+	vol, ids := c.availableVolume(wish[2:]...), []string{c.running(), c.running(), c.running()}
+	for _, id := range ids {
+		c.ok(c.member, "AttachVolume", "VolumeId", vol, "InstanceId", id, "Device", "/dev/sdf")
+		c.work()
+		c.ok(c.member, "ModifyInstanceAttribute", "InstanceId", id, "BlockDeviceMapping.1.DeviceName", "/dev/sdf",
+			"BlockDeviceMapping.1.Ebs.DeleteOnTermination", "true")
+	}
+	c.refused("VolumeInUse", c.member, "AttachVolume", "VolumeId", vol, "InstanceId", ids[0], "Device", "/dev/sdg")
+	c.refused("MissingParameter", c.member, "DetachVolume", "VolumeId", vol)
+	c.ok(c.member, "DetachVolume", "VolumeId", vol, "InstanceId", ids[0])
+	c.ok(c.member, "TerminateInstances", "InstanceId.1", ids[1])
+	c.work()
+	require.Equal(t, ids[2:], c.ok(c.member, "DescribeVolumes", "VolumeId.1", vol).all("instanceId"))
+	c.ok(c.member, "TerminateInstances", "InstanceId.1", ids[0], "InstanceId.2", ids[2])
+	c.work()
+	c.wantNoRecords()
+}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -162,5 +163,14 @@ func TestNamesAreResolvedOnce(t *testing.T) {
 		require.Equal(t, uint64(1), jobs.Get(c.core.Stale(), shop).Version)
 		spec.Name = "another"
 		require.Contains(t, c.mistakes(alice, spec)[0], `2 images have the name "disk"`)
+	})
+}
+
+func TestInstanceOfAJobCannotBeProtected(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.run(shopOf(1))
+		for _, rule := range []instances.Lifecycle{instances.NoDelete, instances.NoStop} {
+			require.ErrorContains(t, c.Compute.SetLifecycle(c.ctx, root, c.instance(0).ID, 0, rule), "job")
+		}
 	})
 }

@@ -52,9 +52,9 @@ func (g *Guest) addVPC(root directory, version string) {
 		d["tags"] = directory{"instance": tags}
 	}
 	document, _ := json.MarshalIndent(map[string]any{"accountId": g.EC2.Account, "architecture": g.EC2.Architecture,
-		"availabilityZone": g.Zone, "imageId": g.EC2.ImageID, "instanceId": d["instance-id"], "instanceType": g.FlavorName,
-		"pendingTime": g.EC2.Launched.Time().UTC().Format(time.RFC3339), "privateIp": g.localIPv4(), "region": g.EC2.Region,
-		"version": "2017-09-30"}, "", "  ") // of strings
+		"availabilityZone": g.Zone, "imageId": g.EC2.ImageID, "instanceId": d["instance-id"],
+		"instanceType": g.FlavorName, "pendingTime": g.EC2.Launched.Time().UTC().Format(time.RFC3339),
+		"privateIp": g.localIPv4(), "region": g.EC2.Region, "version": "2017-09-30"}, "", "  ") // of strings
 	root["dynamic"] = directory{"instance-identity": directory{"document": document}}
 }
 

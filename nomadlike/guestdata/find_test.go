@@ -45,7 +45,8 @@ func TestUnknownPaths(t *testing.T) {
 	t.Parallel()
 	g := sample()
 	g.UserData = nil
-	for _, path := range []string{"/2010-01-01", "/latest/user-data", "/2009-04-04/dynamic", "/latest/meta-data/hostname/x",
+	for _, path := range []string{"/2010-01-01", "/latest/user-data", "/2009-04-04/dynamic",
+		"/latest/meta-data/hostname/x",
 		"/latest/meta-data/security-groups/default", "/latest/api/token", "/openstack/2010-01-01/meta_data.json",
 		"/openstack/latest/user_data", "/openstack/latest/meta_data.json/x", "/openstack/latest/nothing",
 		"/openstack/2012-08-10/password", "/openstack/2013-04-04/vendor_data.json", "/openstack/content",
@@ -262,7 +263,8 @@ func TestVersionsWithInterfaces(t *testing.T) {
 	g := &Guest{Num: 10, ImageID: "01234567-89ab-cdef-0123-456789abcdef", Interfaces: []Interface{{MAC: mac,
 		FixedIPs: []networks.FixedIP{{SubnetID: "s", Address: netip.MustParseAddr("10.0.0.5")}},
 		Subnets:  []networks.Subnet{{ID: "s", CIDR: netip.MustParsePrefix("10.0.0.0/24")}}}},
-		EC2: EC2{Region: "us-east-1", ImageID: "ami-0123456789abcdef0", Tags: map[string]string{"Name": "a", "b/c": "d"},
+		EC2: EC2{Region: "us-east-1", ImageID: "ami-0123456789abcdef0",
+			Tags:       map[string]string{"Name": "a", "b/c": "d"},
 			Interfaces: map[string]EC2Interface{mac: {VPC: "vpc-1"}}}}
 	require.Nil(t, g.Find("/latest/meta-data/tags/instance"))
 	g.Options.Tags = true

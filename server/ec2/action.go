@@ -46,7 +46,7 @@ func (c *call) state() state.Reader {
 	return c.snapshot
 }
 
-func (c *call) account() string { return aws.AccountID(c.project) }
+func (c *call) account() string { return ec2s.AccountID(c.project) }
 
 func (c *call) now() structs.Time { return structs.TimeOf(c.Verifier.Now()) }
 
@@ -262,4 +262,10 @@ func result(err error) (done, error) { return done{true}, err }
 // timestamp returns a time as EC2 writes it.
 func timestamp(t structs.Time) string {
 	return t.Time().UTC().Format("2006-01-02T15:04:05.000Z")
+}
+
+// submit proposes a command that has no result.
+func submit[Request any](c *call, command fsm.Command[Request, fsm.None], r *Request) error {
+	_, err := command.Propose(c.ctx, c.Core, r)
+	return err
 }

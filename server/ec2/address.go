@@ -233,7 +233,7 @@ func describeAddressAttributes(c *call, in *struct {
 func init() {
 	get, update := network.Rule("get_floatingip"), network.Rule("update_floatingip")
 	create("AllocateAddress", network.Rule("create_floatingip"), allocateAddress,
-		shownAs[allocateInput](elasticIPs, viewAddress, func(v addressView) addressView { return v })).
+		showCreated[allocateInput](elasticIPs, viewAddress)).
 		on(structs.KindQuota, "AddressLimitExceeded").on(structs.KindConflict, "InsufficientAddressCapacity")
 	write("ReleaseAddress", network.Rule("delete_floatingip"), releaseAddress)
 	write("AssociateAddress", update, associateAddress)

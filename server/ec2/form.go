@@ -178,3 +178,10 @@ func fixedParameters(t reflect.Type, prefix string) (names []string) {
 	}
 	return names
 }
+
+func checkDescription(text string) error {
+	if len([]rune(text)) > 255 {
+		return invalid("A description has at most 255 characters.")
+	}
+	return nil
+}

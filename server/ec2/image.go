@@ -159,7 +159,7 @@ type imageView struct {
 }
 
 func viewImage(c *call, img *images.Image) imageView {
-	owner, known := aws.AccountID(img.ProjectID), ec2s.GetImage(c.state(), img.ID)
+	owner, known := ec2s.AccountID(img.ProjectID), ec2s.GetImage(c.state(), img.ID)
 	return imageView{ID: amis.id(img), Name: img.Name, Description: img.Properties["description"],
 		Location: owner + "/" + img.Name, State: imageState(c, img), Owner: owner, Type: "machine",
 		CreationDate: timestamp(img.CreatedAt), Public: img.Visibility == "public", ENA: known.ENA, SRIOV: known.SRIOV,
@@ -181,7 +181,7 @@ func (in *describeImagesInput) lists(c *call, img *images.Image) bool {
 	own, public := img.ProjectID == c.project, img.Visibility == "public"
 	shared := images.ImageShared(c.state(), img, c.project)
 	switch {
-	case len(in.Owner) > 0 && !slices.Contains(in.Owner, aws.AccountID(img.ProjectID)) &&
+	case len(in.Owner) > 0 && !slices.Contains(in.Owner, ec2s.AccountID(img.ProjectID)) &&
 		(!own || !slices.Contains(in.Owner, "self")):
 		return false
 	case len(in.ExecutableBy) > 0 && (!shared || !includesSelf(c, in.ExecutableBy)) &&

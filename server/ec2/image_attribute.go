@@ -2,8 +2,6 @@ package ec2
 
 import (
 	"cmp"
-	"encoding/xml"
-	"errors"
 	"maps"
 	"slices"
 
@@ -11,19 +9,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/server/aws"
 	"github.com/kilonova-cloud/kilonova/server/image"
 )
-
-// attribute is the value of an attribute, in a request or an answer.
-type attribute[T any] struct {
-	Value T `xml:"value"`
-}
-
-// textAttribute is the answer for an attribute that has no value if it is empty.
-type textAttribute struct {
-	Value string `xml:"value,omitempty"`
-}
 
 type launchPermission struct {
 	Group  string `xml:"group,omitempty"`
@@ -33,28 +20,6 @@ type launchPermission struct {
 // forAll reports whether every project may launch an image.
 func forAll(img *images.Image) bool {
 	return img.Visibility == "public" || img.Visibility == "community"
-}
-
-// oneAttribute is the answer with one attribute of a resource.
-type oneAttribute struct {
-	idName, id, name string
-	value            any
-}
-
-// MarshalXML implements xml.Marshaler.
-func (a oneAttribute) MarshalXML(e *xml.Encoder, start xml.StartElement) error {
-	element := func(name string) xml.StartElement { return xml.StartElement{Name: xml.Name{Local: name}} }
-	return errors.Join(e.EncodeToken(start), e.EncodeElement(a.id, element(a.idName)),
-		e.EncodeElement(a.value, element(a.name)), e.EncodeToken(start.End()))
-}
-
-// itemList is an attribute that is a list.
-type itemList[T any] struct {
-	Items []T `xml:"item"`
-}
-
-func unknownAttribute(name string) error {
-	return invalid("Value (%s) for parameter attribute is invalid. Unknown attribute.", name)
 }
 
 func describeImageAttribute(c *call, in *struct {
@@ -81,7 +46,7 @@ func describeImageAttribute(c *call, in *struct {
 		}
 		for m := range images.ImageMembers(c.state(), img.ID) {
 			if images.ImageShared(c.state(), img, m.ProjectID) {
-				all = append(all, launchPermission{UserID: aws.AccountID(m.ProjectID)})
+				all = append(all, launchPermission{UserID: ec2s.AccountID(m.ProjectID)})
 			}
 		}
 		out.value = itemList[launchPermission]{all}
@@ -93,7 +58,7 @@ func describeImageAttribute(c *call, in *struct {
 
 type modifyImageInput struct {
 	ImageID                         string `form:",required"`
-	Description                     *attribute[string]
+	Description                     *textAttribute
 	LaunchPermission                struct{ Add, Remove []launchPermission }
 	Attribute, Value, OperationType string
 	UserID, UserGroup               []string
@@ -110,7 +75,7 @@ func (in modifyImageInput) normalize() (*modifyImageInput, error) {
 	}
 	switch p := &in.LaunchPermission; {
 	case in.Attribute == "description" && in.Description == nil:
-		in.Description = &attribute[string]{in.Value}
+		in.Description = &textAttribute{in.Value}
 	case in.Attribute != "" && in.Attribute != "description" && in.Attribute != "launchPermission":
 		return nil, unknownAttribute(in.Attribute)
 	case in.OperationType == "add":
@@ -176,7 +141,7 @@ func modifyImageAttribute(c *call, given *modifyImageInput) (done, error) {
 	}
 	var changes []image.Change
 	if in.Description != nil {
-		if err := checkDescriptionLength(in.Description.Value); err != nil {
+		if err := checkDescription(in.Description.Value); err != nil {
 			return done{}, err
 		}
 		changes = append(changes, image.Change{Op: image.Add, Name: "description", Value: in.Description.Value})

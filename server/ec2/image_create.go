@@ -30,7 +30,7 @@ func (in *newImageInput) check() error {
 		return refuse("InvalidAMIName.Malformed", "AMI names must be between 3 and 128 characters long, and may "+
 			"contain letters, numbers, spaces and ()[]./-'@_")
 	}
-	return checkDescriptionLength(in.Description)
+	return checkDescription(in.Description)
 }
 
 // created stores the record of a new image, and tags the image and the snapshots that were made for it.

@@ -7,10 +7,10 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/server/aws"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/image"
 )
@@ -23,7 +23,7 @@ func TestImagesOfInstances(t *testing.T) {
 	c.work()
 	c.refused("InvalidAMIName.Duplicate", c.member, "CreateImage", "InstanceId", id, "Name", "golden")
 	c.refused("UnsupportedOperation", c.member, "ModifyImageAttribute", "ImageId", ami, "LaunchPermission.Add.1.UserId",
-		aws.AccountID(c.admin.Project))
+		ec2s.AccountID(c.admin.Project))
 	c.ok(c.member, "TerminateInstances", "InstanceId.1", id)
 	c.work()
 	require.Empty(t, c.ok(c.member, "DescribeVolumes").all("volumeId"))
@@ -104,7 +104,7 @@ func TestImageIDsAndSharing(t *testing.T) {
 	c.refused("InvalidAMIAttributeItemValue", c.member, "ModifyImageAttribute", "ImageId", ami,
 		"LaunchPermission.Add.1.UserId", "000000000000")
 	other := c.User("member", "")
-	share := []string{"ImageId", ami, "Attribute", "launchPermission", "UserId.1", aws.AccountID(other.Project),
+	share := []string{"ImageId", ami, "Attribute", "launchPermission", "UserId.1", ec2s.AccountID(other.Project),
 		"OperationType"}
 	c.ok(c.member, "ModifyImageAttribute", append(share, "add")...)
 	require.Equal(t, []string{c.ami}, c.ok(other, "DescribeImages").all("imageId"), "it is not accepted")

@@ -62,7 +62,7 @@ func beginImport(c *call, i ec2s.Import, name string, properties map[string]stri
 	if i.Source.Bucket == "" || i.Source.Key == "" {
 		return nil, missing("S3Bucket and S3Key")
 	}
-	if err := checkDescriptionLength(i.Description); err != nil {
+	if err := checkDescription(i.Description); err != nil {
 		return nil, err
 	}
 	data, size, err := c.openObject(c.ctx, c.caller, i.Source.Bucket, i.Source.Key)
@@ -266,7 +266,7 @@ func cancelImport(c *call, in *struct {
 		k = snapshotImports
 	}
 	old, err := k.find(c, in.ImportTaskID)
-	if err := cmp.Or(err, checkDescriptionLength(in.CancelReason)); err != nil {
+	if err := cmp.Or(err, checkDescription(in.CancelReason)); err != nil {
 		return cancelled{}, err
 	}
 	if status := stateOfImport(old).Status; status != "active" {
@@ -297,7 +297,8 @@ func init() {
 		Tasks []snapshotImportView `xml:"importSnapshotTaskSet>item"`
 		paged
 	}
-	read("DescribeImportSnapshotTasks", ruleRead, func(c *call, in *describeImportsInput) (out snapshotTasks, err error) {
+	read("DescribeImportSnapshotTasks", ruleRead, func(c *call, in *describeImportsInput) (out snapshotTasks,
+		err error) {
 		out.Tasks, out.paged, err = describe(c, snapshotImports, in.ImportTaskID, in.all(), viewSnapshotImport)
 		return out, err
 	})

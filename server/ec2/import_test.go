@@ -64,7 +64,8 @@ func (c importing) ownImages() []*images.Image {
 }
 
 func (c importing) begin(key string, more ...string) string {
-	return c.ok(c.member, "ImportImage", append(more, "DiskContainer.1.Url", "s3://disks/"+key)...).first("importTaskId")
+	return c.ok(c.member, "ImportImage", append(more, "DiskContainer.1.Url", "s3://disks/"+key)...).
+		first("importTaskId")
 }
 
 func (c importing) task(id string) reply {
@@ -117,9 +118,11 @@ func TestImportEndsWithItsKey(t *testing.T) {
 func TestImportSnapshot(t *testing.T) {
 	c := newImporting(t)
 	c.put("disk", make([]byte, 1<<20))
-	c.ok(c.member, "ImportSnapshot", "DiskContainer.UserBucket.S3Bucket", "disks", "DiskContainer.UserBucket.S3Key", "disk")
+	c.ok(c.member, "ImportSnapshot", "DiskContainer.UserBucket.S3Bucket", "disks",
+		"DiskContainer.UserBucket.S3Key", "disk")
 	c.finish()
-	task := c.ok(c.member, "DescribeImportSnapshotTasks", "Filters.1.Name", "task-state", "Filters.1.Value.1", "completed")
+	task := c.ok(c.member, "DescribeImportSnapshotTasks", "Filters.1.Name", "task-state",
+		"Filters.1.Value.1", "completed")
 	require.Equal(t, []string{task.first("snapshotId")}, c.ok(c.member, "DescribeSnapshots").all("snapshotId"))
 	require.Empty(t, c.ownImages())
 	require.Empty(t, c.ok(c.member, "DescribeVolumes").all("volumeId"))

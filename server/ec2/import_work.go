@@ -36,7 +36,7 @@ func readManifest(r io.Reader) (*bundle.Manifest, error) {
 	return m, err
 }
 
-// importer returns the caller of an import: its access key, with the rights that this has now.
+// importer returns the caller of an import: its access key, with its current rights.
 func (o *Options) importer(source images.ObjectSource) (policy.Caller, error) {
 	t, err := o.Verifier.Rights(source.Access)
 	return t.Caller(o.Policy.Set()), err
@@ -171,14 +171,14 @@ func (c *call) advance(i *ec2s.Import) (err error) {
 		for t := range images.ImageTasksOf(r, img.ID) {
 			return importFailed("%s", t.Message)
 		}
-		return c.Image.Import(c.ctx, c.caller, img.ID, image.ImportSpec{Method: images.ImportDownload, Object: &i.Source,
-			AllMustSucceed: true})
+		return c.Image.Import(c.ctx, c.caller, img.ID,
+			image.ImportSpec{Method: images.ImportDownload, Object: &i.Source, AllMustSucceed: true})
 	case i.Kind != ec2s.ImportSnapshot:
 		i.Format, i.EndedAt = img.DiskFormat, c.now()
 		return nil
 	}
 	if v, err = c.Volume.Create(c.ctx, c.caller, volume.Spec{Name: &img.Name, Origin: volumes.Origin{ImageID: img.ID},
-		SizeGiB: max(1, (max(img.VirtualSize, img.Size)+1<<30-1)>>30)}); err == nil {
+		SizeGiB: imageGiB(img)}); err == nil {
 		i.Format, i.VolumeID = img.DiskFormat, v.ID
 	}
 	return err
@@ -188,7 +188,8 @@ func (c *call) advance(i *ec2s.Import) (err error) {
 func (c *call) endImport(i *ec2s.Import, img *images.Image, v *volumes.Volume) (err error) {
 	i.EndedAt = c.now()
 	if v != nil && v.Status != volumes.Deleting {
-		err = c.Volume.Delete(c.ctx, c.caller, v.ID, volume.DeleteOptions{Retire: i.Failure == "", Cascade: i.Failure != ""})
+		err = c.Volume.Delete(c.ctx, c.caller, v.ID,
+			volume.DeleteOptions{Retire: i.Failure == "", Cascade: i.Failure != ""})
 	}
 	if err == nil && img != nil && i.Kind != ec2s.ImportBundle {
 		err = c.Image.Delete(c.ctx, c.caller, img.ID)

@@ -36,11 +36,11 @@ func describeInstanceAttribute(c *call, in *struct {
 		"instanceInitiatedShutdownBehavior": textAttribute{"stop"},
 		"sriovNetSupport":                   textAttribute{},
 		"productCodes":                      struct{}{},
-		"disableApiTermination":             attribute[bool]{ins.Lifecycle.Has(instances.NoDelete)},
-		"disableApiStop":                    attribute[bool]{ins.Lifecycle.Has(instances.NoStop)},
-		"sourceDestCheck":                   attribute[bool]{v.SourceDestCheck},
-		"ebsOptimized":                      attribute[bool]{},
-		"enaSupport":                        attribute[bool]{},
+		"disableApiTermination":             setting[bool]{ins.Lifecycle.Has(instances.NoDelete)},
+		"disableApiStop":                    setting[bool]{ins.Lifecycle.Has(instances.NoStop)},
+		"sourceDestCheck":                   setting[bool]{v.SourceDestCheck},
+		"ebsOptimized":                      setting[bool]{},
+		"enaSupport":                        setting[bool]{},
 		"blockDeviceMapping":                itemList[instanceMapping]{v.Mappings},
 		"groupSet":                          itemList[groupRef]{v.Groups},
 	}[in.Attribute]}
@@ -55,7 +55,7 @@ func describeInstanceAttribute(c *call, in *struct {
 
 // instanceAttributes are those that can be changed, one at a time.
 type instanceAttributes struct {
-	InstanceType, UserData                                 *attribute[string]
+	InstanceType, UserData                                 *textAttribute
 	DisableAPITermination, DisableAPIStop, SourceDestCheck *setting[bool]
 	GroupID                                                []string
 	BlockDeviceMapping                                     []struct {
@@ -109,10 +109,9 @@ func modifyInstanceAttribute(c *call, in *modifyInstanceInput) ([]string, error)
 		return nil, protect(c, ins, instances.NoDelete, a.DisableAPITermination.Value)
 	case a.DisableAPIStop != nil:
 		return nil, protect(c, ins, instances.NoStop, a.DisableAPIStop.Value)
-	case a.SourceDestCheck != nil:
-		return nil, setInstanceSourceDestCheck(c, ins, a.SourceDestCheck.Value)
-	case a.GroupID != nil:
-		return nil, setInstanceGroups(c, ins, a.GroupID)
+	case a.SourceDestCheck != nil || a.GroupID != nil:
+		return nil, changeFirstInterface(c, ins,
+			portChange{SourceDestCheck: a.SourceDestCheck, SecurityGroupID: a.GroupID})
 	}
 	return nil, a.changeMappings(c, ins)
 }

@@ -233,17 +233,6 @@ func viewInstanceNetwork(c *call, ins *instances.Instance) instanceNetwork {
 	return v
 }
 
-// setInstanceGroups replaces the security groups of an instance's first interface. ids are EC2's. In one batch,
-// call it or setInstanceSourceDestCheck, not both.
-func setInstanceGroups(c *call, ins *instances.Instance, ids []string) error {
-	return changeFirstInterface(c, ins, portChange{SecurityGroupID: ids})
-}
-
-// setInstanceSourceDestCheck sets whether an instance's first interface must use its own addresses.
-func setInstanceSourceDestCheck(c *call, ins *instances.Instance, check bool) error {
-	return changeFirstInterface(c, ins, portChange{SourceDestCheck: &setting[bool]{check}})
-}
-
 func changeFirstInterface(c *call, ins *instances.Instance, change portChange) error {
 	ports := interfacesOf(c, ins.ID)
 	if len(ports) == 0 {

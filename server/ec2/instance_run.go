@@ -96,8 +96,8 @@ func (l *launch) resolve(c *call) (err error) {
 	s.Name = cmp.Or(resourceName(l.TagSpecification.name("instance")), "ec2-"+nomadlike.NewHexID()[:8])
 	s.ImageID, s.FlavorID, s.KeyName, s.Multiattach = string(l.image.ID), string(flavor.ID), l.KeyName, true
 	s.Zone = cmp.Or(l.Placement.AvailabilityZone, l.Placement.AvailabilityZoneID)
-	if _, ok := zones(c)[s.Zone]; s.Zone != "" && !ok { // Compute would also take the name of a host
-		return invalid("Invalid availability zone: [%s]", s.Zone)
+	if err := checkZone(c, s.Zone); s.Zone != "" && err != nil { // Compute would also take the name of a host
+		return err
 	}
 	if l.KeyName != "" {
 		if _, err := keypairByName(c, l.KeyName); err != nil {
@@ -247,6 +247,7 @@ func showReservation(c *call, _ *runInput, uuids []string) (reservationView, err
 func init() {
 	create("RunInstances", compute.RuleCreate, runInstances, showReservation).
 		on(structs.KindQuota, "InstanceLimitExceeded").
-		differs("At most 100 instances. Without a size, the root volume is as large as the flavor's disk. " +
+		differs("At most 100 instances, whose user data and tags must fit into 1 MiB together. " +
+			"Without a size, the root volume is as large as the flavor's disk. " +
 			"`/dev/sda1`, `/dev/xvda` and `/dev/vda` all name the root device.")
 }

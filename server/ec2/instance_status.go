@@ -1,8 +1,6 @@
 package ec2
 
 import (
-	"slices"
-
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 )
@@ -55,9 +53,7 @@ func describeInstanceStatus(c *call, in *struct {
 	IncludeAllInstances bool
 }) (out instanceStatusList, err error) {
 	if !in.IncludeAllInstances {
-		in.Filter = slices.Grow(in.Filter, 1)[:len(in.Filter)+1]
-		last := &in.Filter[len(in.Filter)-1]
-		last.Name, last.Value = "instance-state-name", []string{stateRunning.Name}
+		in.Filter = append(in.Filter, filter{"instance-state-name", []string{stateRunning.Name}})
 	}
 	out.Statuses, out.paged, err = describe(c, vms, in.InstanceID, in.listing, viewInstanceStatus)
 	return out, err

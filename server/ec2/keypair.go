@@ -218,5 +218,6 @@ func init() {
 		on(structs.KindConflict, "InvalidKeyPair.Duplicate").on(structs.KindQuota, "KeyPairLimitExceeded").
 		on(structs.KindInvalid, "InvalidKey.Format")
 	write("DeleteKeyPair", compute.RuleDeleteKeypair, deleteKey)
-	read("DescribeKeyPairs", compute.RuleListKeypairs, describeKeys).differs("Key pairs belong to a user, not a project.")
+	read("DescribeKeyPairs", compute.RuleListKeypairs, describeKeys).
+		differs("Key pairs belong to a user, not a project.")
 }

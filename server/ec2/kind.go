@@ -128,3 +128,20 @@ func (k *kind[T]) list(c *call) (all []*T) {
 	}
 	return all
 }
+
+// showCreated returns the answer of an action that creates one resource.
+func showCreated[In, T, V any](k *kind[T], view func(*call, *T) V) func(*call, *In, []string) (V, error) {
+	return func(c *call, _ *In, ids []string) (out V, _ error) {
+		v, err := k.find(c, ids[0])
+		if err != nil {
+			return out, err
+		}
+		return view(c, v), nil
+	}
+}
+
+// shownAs is showCreated for an answer whose element wrap names.
+func shownAs[In, T, V, Out any](k *kind[T], view func(*call, *T) V,
+	wrap func(V) Out) func(*call, *In, []string) (Out, error) {
+	return showCreated[In](k, func(c *call, v *T) Out { return wrap(view(c, v)) })
+}

@@ -59,7 +59,7 @@ func (in *versionInput) addTo(c *call, t *ec2s.Template, base url.Values) error 
 		_, tagErr := tagValues(s.Tag)
 		err = cmp.Or(err, tagErr)
 	}
-	if err := cmp.Or(err, checkDescriptionLength(in.VersionDescription),
+	if err := cmp.Or(err, checkDescription(in.VersionDescription),
 		data.MetadataOptions.apply(&instances.MetadataOptions{}),
 		data.TagSpecification.check("instance", "volume", "network-interface")); err != nil {
 		return err

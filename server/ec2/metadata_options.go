@@ -78,5 +78,6 @@ func modifyMetadataOptions(c *call, in *modifyMetadataInput) (out metadataOption
 func init() {
 	write("ModifyInstanceMetadataOptions", compute.RuleUpdate, modifyMetadataOptions).
 		on(structs.KindConflict, "IncorrectInstanceState").
-		differs("Whatever `HttpProtocolIpv6` says, the service also answers at `fe80::a9fe:a9fe`, with the same options.")
+		differs("Whatever `HttpProtocolIpv6` says, the service also answers at `fe80::a9fe:a9fe`, " +
+			"with the same options.")
 }

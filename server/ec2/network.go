@@ -6,7 +6,6 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/network"
@@ -31,12 +30,6 @@ var networkCodes = map[networks.Reason]string{
 	networks.ReasonFloatingIPAssociated:   "Resource.AlreadyAssociated",
 }
 
-// submit proposes a command that has no result.
-func submit[Request any](c *call, command fsm.Command[Request, fsm.None], r *Request) error {
-	_, err := command.Propose(c.ctx, c.Core, r)
-	return err
-}
-
 // createIn creates one resource of the Network service. given names the attributes with rules of their own.
 func createIn[ID ~string, T, S any](c *call, in *network.Collection[ID, T, S], spec S, given ...string) (*T, error) {
 	made, err := in.Create(c.ctx, c.caller, []network.Creation[S]{{Spec: spec, Given: given}})
@@ -51,18 +44,6 @@ func updateIn[ID ~string, T, S any](c *call, in *network.Collection[ID, T, S], i
 	given ...string) error {
 	_, err := in.Update(c.ctx, c.caller, id, network.Change[S]{Apply: apply, Given: given})
 	return err
-}
-
-// shownAs returns the answer of an action that creates one resource. wrap names its element.
-func shownAs[In, T, V, Out any](k *kind[T], view func(*call, *T) V,
-	wrap func(V) Out) func(*call, *In, []string) (Out, error) {
-	return func(c *call, _ *In, ids []string) (out Out, _ error) {
-		v, err := k.find(c, ids[0])
-		if err != nil {
-			return out, err
-		}
-		return wrap(view(c, v)), nil
-	}
 }
 
 // among returns a kind's lookup for entities that are in no table, or not always.
@@ -92,19 +73,6 @@ func (k madeUp[T]) tag(c *call, id string, set map[string]string, remove []tag) 
 		return err
 	}
 	return k.kind.tag(c, id, set, remove)
-}
-
-// setting is an attribute in a request or an answer.
-type setting[T any] struct {
-	Value T `xml:"value" form:",required"`
-}
-
-// valueOf returns the value of an attribute that a request may have, or nil.
-func valueOf[T any](s *setting[T]) *T {
-	if s == nil {
-		return nil
-	}
-	return &s.Value
 }
 
 // parseCIDR returns a prefix of an IP version without its host bits.
@@ -142,6 +110,6 @@ func externalNetwork(c *call) (structs.NetworkID, error) {
 	if v := networks.GetRouter(c.state(), ec2s.DefaultVPC(c.state(), c.project)); v != nil && v.ExternalID != "" {
 		return v.ExternalID, nil
 	}
-	return "", unsupported("The cloud has %d external networks (want one, or a default VPC whose router has a gateway).",
-		len(all))
+	return "", unsupported("The cloud has %d external networks (want one, or a default VPC whose router has a "+
+		"gateway).", len(all))
 }

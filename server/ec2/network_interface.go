@@ -159,12 +159,13 @@ func viewInterface(c *call, p *networks.Port) interfaceView {
 	if ins := ec2s.InstanceOf(r, p); ins != nil {
 		v.PrivateDNSName, v.Zone = p.Hostname+"."+guestdata.DefaultDomain, ins.Zone
 		v.Attachment = &interfaceAttachment{ID: attachmentID(p), InstanceID: vms.id(ins), Owner: v.Owner,
-			Index:  p.Order,
-			Status: "attached", Time: timestamp(max(p.CreatedAt, ins.CreatedAt)), DeleteOnTermination: p.OfInstance}
+			Index: p.Order, Status: "attached", Time: timestamp(max(p.CreatedAt, ins.CreatedAt)),
+			DeleteOnTermination: p.OfInstance}
 		v.Attachment.InstanceFilter = v.Attachment.InstanceID
 		if op := instances.GetOperation(r, ins.OperationID); op != nil && op.Args.PortID == p.ID {
-			v.Attachment.Status = map[bool]string{true: "attaching",
-				false: "detaching"}[op.Kind == instances.OpAttachInterface]
+			if v.Attachment.Status = "detaching"; op.Kind == instances.OpAttachInterface {
+				v.Attachment.Status = "attaching"
+			}
 		}
 	}
 	if s != nil && v.Zone == "" { // not for each instance of a list: it may read all hosts
@@ -209,13 +210,6 @@ func viewPublic(c *call, p *networks.Port, fixed netip.Addr) *publicView {
 func addPort(c *call, s *networks.Subnet, p networks.Port) (*networks.Port, error) {
 	p.NetworkID = s.NetworkID
 	return createIn(c, c.Network.Ports, networks.PortSpec{Port: p}, fixedIPRules(p.FixedIPs)...)
-}
-
-func checkDescription(text string) error {
-	if len([]rune(text)) > 255 {
-		return invalid("The description of an interface has up to 255 characters.")
-	}
-	return nil
 }
 
 type createInterfaceInput struct {
@@ -323,111 +317,6 @@ func detachInterface(c *call, in *struct {
 	return done{}, refuse("InvalidAttachmentID.NotFound", "The attachment ID '%s' does not exist", in.AttachmentID)
 }
 
-// portChange has the attributes of an interface that the Network service changes.
-type portChange struct {
-	Description *struct {
-		Value string
-	}
-	SourceDestCheck *setting[bool]
-	SecurityGroupID []string
-}
-
-func (in *portChange) apply(c *call, p *networks.Port) error {
-	next, given := p.Copy(), []string(nil)
-	if in.Description == nil && in.SourceDestCheck == nil && len(in.SecurityGroupID) == 0 {
-		return nil
-	}
-	if in.Description != nil {
-		next.Description = in.Description.Value
-	}
-	if len(in.SecurityGroupID) > 0 {
-		vpc, _ := ec2s.PortVPC(c.state(), p)
-		var err error
-		if next.Groups, err = groupsFor(c, vpc, in.SecurityGroupID, nil); err != nil {
-			return err
-		}
-	}
-	if check := valueOf(in.SourceDestCheck); check != nil && *check != checksSource(p) {
-		if p.NoSecurity {
-			return unsupported("The interface has no port security, which only the Network API can turn on.")
-		}
-		next.AddressPairs, given = slices.DeleteFunc(slices.Clone(p.AddressPairs), isWildcard),
-			[]string{"allowed_address_pairs"}
-		if !*check {
-			next.AddressPairs = append(next.AddressPairs,
-				networks.AddressPair{Prefix: everyAddress(4), NotMember: true},
-				networks.AddressPair{Prefix: everyAddress(6), NotMember: true})
-		}
-	}
-	return cmp.Or(checkDescription(next.Description),
-		updatePort(c, p.ID, func(p *networks.Port) { *p = *next }, given...))
-}
-
-func modifyInterface(c *call, in *struct {
-	interfaceName
-	portChange
-	Attachment *struct {
-		AttachmentID        string `form:",required"`
-		DeleteOnTermination bool   `form:",required"`
-	}
-}) (done, error) {
-	p, err := ownInterface(c, in.NetworkInterfaceID)
-	if err == nil {
-		err = in.apply(c, p)
-	}
-	if err != nil || in.Attachment == nil {
-		return result(err)
-	}
-	if in.Attachment.AttachmentID != attachmentID(p) {
-		return done{}, refuse("InvalidAttachmentID.NotFound", "The attachment ID '%s' does not exist",
-			in.Attachment.AttachmentID)
-	}
-	return result(changePort(c, ec2s.InterfaceRequest{ID: p.ID, OfInstance: &in.Attachment.DeleteOnTermination}))
-}
-
-func resetInterface(c *call, in *struct {
-	interfaceName
-	SourceDestCheck string // it is the only attribute
-}) (done, error) {
-	p, err := ownInterface(c, in.NetworkInterfaceID)
-	if err != nil {
-		return done{}, err
-	}
-	return result((&portChange{SourceDestCheck: &setting[bool]{true}}).apply(c, p))
-}
-
-type interfaceAttribute struct {
-	ID              string               `xml:"networkInterfaceId"`
-	Description     *setting[string]     `xml:"description"`
-	SourceDestCheck *setting[bool]       `xml:"sourceDestCheck"`
-	Groups          *[]groupRef          `xml:"groupSet>item"`
-	Attachment      *interfaceAttachment `xml:"attachment"`
-}
-
-func describeInterfaceAttribute(c *call, in *struct {
-	NetworkInterfaceID, Attribute string `form:",required"`
-}) (out interfaceAttribute, _ error) {
-	p, err := interfaces.find(c, in.NetworkInterfaceID)
-	if err != nil {
-		return out, err
-	}
-	v := viewInterface(c, p)
-	switch out.ID = v.ID; in.Attribute {
-	case "description":
-		out.Description = &setting[string]{v.Description}
-	case "sourceDestCheck":
-		out.SourceDestCheck = &setting[bool]{v.SourceDestCheck}
-	case "groupSet":
-		out.Groups = &v.Groups
-	case "attachment":
-		out.Attachment = v.Attachment
-	default:
-		return out, invalid("Invalid Attribute %q (want description, sourceDestCheck, groupSet or attachment).",
-			in.Attribute)
-	}
-	return out, nil
-}
-
 func init() {
 	type one struct {
 		Interface interfaceView `xml:"networkInterface"`
@@ -436,20 +325,16 @@ func init() {
 		Interfaces []interfaceView `xml:"networkInterfaceSet>item"`
 		paged
 	}
-	get, update := network.Rule("get_port"), network.Rule("update_port")
 	create("CreateNetworkInterface", network.Rule("create_port"), createInterface,
 		shownAs[createInterfaceInput](interfaces, viewInterface, func(v interfaceView) one { return one{v} })).
-		on(structs.KindQuota, "NetworkInterfaceLimitExceeded").on(structs.KindConflict,
-		"InsufficientFreeAddressesInSubnet")
+		on(structs.KindQuota, "NetworkInterfaceLimitExceeded").
+		on(structs.KindConflict, "InsufficientFreeAddressesInSubnet")
 	write("DeleteNetworkInterface", network.Rule("delete_port"), deleteInterface)
 	write("AttachNetworkInterface", compute.RuleAttachInterface, attachInterface).
 		on(structs.KindConflict, "IncorrectInstanceState").differs("The interface may be in any zone and VPC.")
 	write("DetachNetworkInterface", compute.RuleDetachInterface, detachInterface).
 		on(structs.KindConflict, "IncorrectInstanceState")
-	write("ModifyNetworkInterfaceAttribute", update, modifyInterface)
-	write("ResetNetworkInterfaceAttribute", update, resetInterface)
-	read("DescribeNetworkInterfaceAttribute", get, describeInterfaceAttribute)
-	read("DescribeNetworkInterfaces", get, func(c *call, in *struct {
+	read("DescribeNetworkInterfaces", network.Rule("get_port"), func(c *call, in *struct {
 		listing
 		NetworkInterfaceID []string
 	}) (out list, err error) {

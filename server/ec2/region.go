@@ -1,8 +1,10 @@
 package ec2
 
 import (
+	"cmp"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
@@ -84,5 +86,22 @@ func describeZones(c *call, in *struct {
 func init() {
 	rule := httpapi.Authenticated("os_compute_api:os-availability-zone:list")
 	read("DescribeRegions", rule, describeRegions)
-	read("DescribeAvailabilityZones", rule, describeZones).differs("Zones have Compute's names, which are also their ids.")
+	read("DescribeAvailabilityZones", rule, describeZones).
+		differs("Zones have Compute's names, which are also their ids.")
+}
+
+func checkZone(c *call, name string) error {
+	if _, ok := zones(c)[name]; !ok {
+		return invalid("Invalid availability zone: [%s]", name)
+	}
+	return nil
+}
+
+// zoneNames returns the zones, those with an enabled host first.
+func zoneNames(c *call) []string {
+	all := zones(c)
+	rank := map[bool]int{false: 1}
+	return slices.SortedFunc(maps.Keys(all), func(a, b string) int {
+		return cmp.Or(rank[all[a]]-rank[all[b]], strings.Compare(a, b))
+	})
 }

@@ -121,9 +121,7 @@ func viewRule(c *call, r *networks.SecurityGroupRule) ruleView {
 	}
 	if g.group != "" {
 		// Terraform takes a group with an owner for a foreign one, unless it has asked for its own account.
-		if v.Group = (&endView{GroupID: end.GroupID}); end.Owner != c.account() {
-			v.Group.Owner = end.Owner
-		}
+		v.Group = &endView{GroupID: end.GroupID}
 	}
 	return v
 }

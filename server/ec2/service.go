@@ -2,7 +2,8 @@
 // those of Compute, Network, Image and Volume: an action calls their functions, which authorize the caller,
 // and keeps what only EC2 knows in nomadlike/entity/ec2s. A caller sees one project, even an administrator.
 //
-// action.go has the three kinds of action, kind.go ids, and describe.go lists. Each other file has one resource.
+// action.go has the three kinds of action, form.go their parameters, kind.go ids, and describe.go lists. Most other
+// files have one resource.
 package ec2
 
 import (
@@ -51,7 +52,7 @@ const (
 
 // Services returns the EC2 API.
 func Services(o Options) []*httpapi.Service {
-	s := &httpapi.Service{Name: "ec2", Signed: door{&o, claimsEC2, actions}, FollowsPolicy: true, Errors: faults{}}
+	s := &httpapi.Service{Name: "ec2", Signed: queryAPI{&o, claimsEC2, actions}, FollowsPolicy: true, Errors: faults{}}
 	for _, name := range slices.Sorted(maps.Keys(actions)) {
 		s.Routes = append(s.Routes, actions[name].route(&o))
 	}
@@ -71,18 +72,18 @@ func hasForm(r *http.Request) bool {
 	return r.Method == http.MethodPost && t == "application/x-www-form-urlencoded"
 }
 
-// door implements httpapi.Signed for an API with Amazon's query protocol.
-type door struct {
+// queryAPI implements httpapi.Signed for an API with Amazon's query protocol.
+type queryAPI struct {
 	*Options
 	claims  func(*http.Request) bool
 	actions map[string]*action
 }
 
-func (d door) Claims(r *http.Request) bool { return d.claims(r) }
+func (q queryAPI) Claims(r *http.Request) bool { return q.claims(r) }
 
-func (d door) Open(r *http.Request) (o httpapi.Opened, err error) {
+func (q queryAPI) Open(r *http.Request) (o httpapi.Opened, err error) {
 	switch {
-	case !d.Enabled:
+	case !q.Enabled:
 		return o, refuse("UnsupportedOperation", "This server has no EC2 API: its setting server.ec2.enabled is false.")
 	case r.Method != http.MethodGet && r.Method != http.MethodPost:
 		return o, aws.Errorf(http.StatusMethodNotAllowed, "InvalidHttpRequest", "EC2 takes GET and POST.")
@@ -91,14 +92,14 @@ func (d door) Open(r *http.Request) (o httpapi.Opened, err error) {
 	if err != nil {
 		return o, err
 	}
-	o = httpapi.Opened{Action: params.Get("Action"), Verify: d.Verifier.Verify(r, signature), Value: params}
+	o = httpapi.Opened{Action: params.Get("Action"), Verify: q.Verifier.Verify(r, signature), Value: params}
 	params.Set("AWSAccessKeyId", signature.Access) // where version 2 has it
 	switch {
 	case aws.ServiceOf(r) == "iam":
 		return o, aws.Errorf(http.StatusForbidden, "AccessDenied", "There is no IAM. Identity has users and roles.")
 	case o.Action == "":
 		return o, refuse("MissingAction", "The request must contain the parameter Action")
-	case d.actions[o.Action] == nil:
+	case q.actions[o.Action] == nil:
 		return o, refuse("InvalidAction", "The action %s is not valid for this web service.", o.Action)
 	}
 	return o, nil

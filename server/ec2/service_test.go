@@ -22,7 +22,7 @@ import (
 func TestCallerIdentity(t *testing.T) {
 	c := newCloud(t)
 	r := c.send(c.signed(c.member, "sts", "GetCallerIdentity"))
-	require.Equal(t, aws.AccountID(c.member.Project), r.first("Account"), r.body)
+	require.Equal(t, ec2s.AccountID(c.member.Project), r.first("Account"), r.body)
 	require.Regexp(t, `^\d{12}$`, r.first("Account"))
 	require.Equal(t, "AccessDenied", c.send(c.signed(c.member, "iam", "GetUser")).first("Code"))
 	require.Equal(t, "InvalidAction", c.send(c.signed(c.member, "sts", "AssumeRole")).first("Code"))
@@ -100,9 +100,11 @@ var withTag = []string{"TagSpecification.1.ResourceType", "key-pair", "TagSpecif
 func TestTagsAndFilters(t *testing.T) {
 	c := newCloud(t)
 	first, second := c.key("first", withTag...), c.key("second")
-	c.ok(c.member, "CreateTags", "ResourceId.1", second, "Tag.1.Key", "team", "Tag.1.Value", "axb", "Tag.2.Key", "empty")
-	for filter, want := range map[[2]string][]string{{"tag:team", "a*b"}: {first, second}, {"tag:team", `a\*b`}: {first},
-		{"tag:team", "A?B"}: nil, {"tag-key", "empty"}: {second}, {"key-name", "f?rst"}: {first}, {"key-name", "f.*"}: nil} {
+	c.ok(c.member, "CreateTags", "ResourceId.1", second, "Tag.1.Key", "team", "Tag.1.Value", "axb",
+		"Tag.2.Key", "empty")
+	for filter, want := range map[[2]string][]string{{"tag:team", "a*b"}: {first, second},
+		{"tag:team", `a\*b`}: {first}, {"tag:team", "A?B"}: nil, {"tag-key", "empty"}: {second},
+		{"key-name", "f?rst"}: {first}, {"key-name", "f.*"}: nil} {
 		require.Equal(t, want, c.ok(c.member, "DescribeKeyPairs", "Filter.1.Name", filter[0], "Filter.1.Value.1",
 			filter[1], "Filter.1.Value.2", "other").all("keyPairId"), filter)
 	}
@@ -118,7 +120,8 @@ func TestTagsAndFilters(t *testing.T) {
 	c.refused("InvalidParameterValue", c.member, "CreateKeyPair", "KeyName", "third", "KeyType", "ed25519",
 		"TagSpecification.1.ResourceType", "volume")
 
-	c.ok(c.member, "DeleteTags", "ResourceId.1", second, "Tag.1.Key", "team", "Tag.1.Value", "other", "Tag.2.Key", "empty")
+	c.ok(c.member, "DeleteTags", "ResourceId.1", second, "Tag.1.Key", "team", "Tag.1.Value", "other",
+		"Tag.2.Key", "empty")
 	require.Equal(t, []string{"a*b", "axb"}, c.ok(c.member, "DescribeTags").all("value"))
 	require.NoError(t, c.o.Compute.DeleteKeypair(t.Context(), c.member.Caller, c.member.ID, "first"))
 	require.Empty(t, c.ok(c.member, "DescribeKeyPairs", "KeyPairId.1", c.key("first")).all("value"),
@@ -174,7 +177,8 @@ func TestClientTokensAndDryRuns(t *testing.T) {
 	c.Pass(ec2s.TokenLife)
 	c.key("other", "ClientToken", "t")
 
-	r := c.refused("DryRunOperation", c.member, "CreateKeyPair", "KeyName", "dry", "KeyType", "ed25519", "DryRun", "true")
+	r := c.refused("DryRunOperation", c.member, "CreateKeyPair", "KeyName", "dry", "KeyType", "ed25519",
+		"DryRun", "true")
 	require.Equal(t, http.StatusPreconditionFailed, r.status)
 	c.refused("InvalidKeyPair.Duplicate", c.member, "CreateKeyPair", "KeyName", "once", "DryRun", "true")
 	c.refused("UnauthorizedOperation", c.User("reader", c.member.Project), "CreateTags", "DryRun", "true")

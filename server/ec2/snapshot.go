@@ -70,13 +70,6 @@ func viewSnapshot(c *call, s *volumes.Snapshot) snapshotView {
 	return v
 }
 
-func checkDescriptionLength(text string) error {
-	if len([]rune(text)) > 255 {
-		return invalid("A description has at most 255 characters.")
-	}
-	return nil
-}
-
 type createSnapshotInput struct {
 	VolumeID         string `form:",required"`
 	Description      string
@@ -85,7 +78,7 @@ type createSnapshotInput struct {
 
 func createSnapshot(c *call, in *createSnapshotInput) ([]string, error) {
 	v, err := disks.find(c, in.VolumeID)
-	if err := cmp.Or(err, checkDescriptionLength(in.Description)); err != nil {
+	if err := cmp.Or(err, checkDescription(in.Description)); err != nil {
 		return nil, err
 	}
 	s, err := c.Volume.CreateSnapshot(c.ctx, c.caller, volume.SnapshotSpec{VolumeID: v.ID, InUse: true,

@@ -4,6 +4,7 @@ import (
 	"encoding/xml"
 	"net/http"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
 	"github.com/kilonova-cloud/kilonova/server/aws"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/policy"
@@ -18,14 +19,14 @@ func stsService(o *Options) *httpapi.Service {
 	}
 	on := *o
 	on.Enabled = o.Verifier != nil
-	return &httpapi.Service{Name: "sts", Signed: door{&on, claims, map[string]*action{name: {}}},
+	return &httpapi.Service{Name: "sts", Signed: queryAPI{&on, claims, map[string]*action{name: {}}},
 		Errors: faults{sts: true},
 		Routes: []httpapi.Route{{Method: http.MethodGet, Action: name, Handler: callerIdentity,
 			Rule: policy.Fixed("sts:get_caller_identity", policy.Anybody)}}}
 }
 
 func callerIdentity(r *httpapi.Request) (any, error) {
-	account := aws.AccountID(r.Caller.ProjectID)
+	account := ec2s.AccountID(r.Caller.ProjectID)
 	body, err := xml.Marshal(struct {
 		XMLName   xml.Name `xml:"https://sts.amazonaws.com/doc/2011-06-15/ GetCallerIdentityResponse"`
 		ARN       string   `xml:"GetCallerIdentityResult>Arn"`

@@ -81,13 +81,6 @@ func viewSubnet(c *call, s *networks.Subnet) subnetView {
 	return v
 }
 
-func checkZone(c *call, name string) error {
-	if _, ok := zones(c)[name]; !ok {
-		return invalid("Invalid availability zone: [%s]", name)
-	}
-	return nil
-}
-
 // addSubnet makes a network with an IPv4 subnet in a VPC.
 func addSubnet(c *call, vpc structs.RouterID, cidr netip.Prefix, name string, record ec2s.Subnet) (*networks.Subnet,
 	error) {

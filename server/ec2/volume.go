@@ -179,17 +179,6 @@ func deleteVolume(c *call, in *struct {
 	return result(c.Volume.Delete(c.ctx, c.caller, v.ID, volume.DeleteOptions{Retire: true}))
 }
 
-// showCreated returns the answer of an action that creates one resource.
-func showCreated[In, T, V any](k *kind[T], view func(*call, *T) V) func(*call, *In, []string) (V, error) {
-	return func(c *call, _ *In, ids []string) (out V, _ error) {
-		v, err := k.find(c, ids[0])
-		if err != nil {
-			return out, err
-		}
-		return view(c, v), nil
-	}
-}
-
 func init() {
 	create("CreateVolume", volume.RuleCreate, createVolume, showCreated[createVolumeInput](disks, viewVolume)).
 		on(structs.KindQuota, "VolumeLimitExceeded").

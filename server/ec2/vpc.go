@@ -233,11 +233,6 @@ func describeVPCAttribute(c *call, in *struct {
 	return out, nil
 }
 
-// alwaysOff is an attribute that is not supported.
-type alwaysOff struct {
-	Value bool `only:"false"`
-}
-
 func modifyVPCAttribute(c *call, in *struct {
 	VpcID              string `form:",required"`
 	EnableDnsHostnames *setting[bool]

@@ -2,10 +2,8 @@ package ec2
 
 import (
 	"cmp"
-	"maps"
 	"net/netip"
 	"slices"
-	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
@@ -46,15 +44,6 @@ func makeDefaultVPC(c *call) (structs.RouterID, error) {
 		}
 	}
 	return router.ID, nil
-}
-
-// zoneNames returns the zones, those with an enabled host first.
-func zoneNames(c *call) []string {
-	all := zones(c)
-	rank := map[bool]int{false: 1}
-	return slices.SortedFunc(maps.Keys(all), func(a, b string) int {
-		return cmp.Or(rank[all[a]]-rank[all[b]], strings.Compare(a, b))
-	})
 }
 
 // makeDefaultSubnet makes a subnet of the first free /20 of a VPC.

@@ -39,7 +39,8 @@ func TestBatchIsAppliedWholeOrNotAtAll(t *testing.T) {
 
 	require.NoError(t, begin("free").Commit(t.Context(), m))
 	require.NotEmpty(t, TagsOf(m.Store.Snapshot(), first, "p"))
-	_, err := instances.KeypairDelete.Propose(t.Context(), m, &instances.KeypairDeleteRequest{UserID: "u", Name: "first"})
+	_, err := instances.KeypairDelete.Propose(t.Context(), m,
+		&instances.KeypairDeleteRequest{UserID: "u", Name: "first"})
 	require.NoError(t, err)
 	require.Zero(t, tagTable.Len(m.Store.Snapshot()))
 }

@@ -5,6 +5,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -65,8 +66,8 @@ var (
 
 func init() {
 	Taggable("ec2_launch_templates")
-	state.AfterDelete("projects", func(tx *state.Txn, id []string) {
-		for _, t := range slices.Collect(Templates(tx, structs.ProjectID(id[0]))) {
+	identities.OnProjectDelete(func(tx *state.Txn, id structs.ProjectID) {
+		for _, t := range slices.Collect(Templates(tx, id)) {
 			deleteTemplate(tx, t.ID)
 		}
 	})

@@ -275,3 +275,38 @@ func (v *VPC) removeBlock(r state.Reader, block netip.Prefix) error {
 	v.Blocks = slices.DeleteFunc(v.Blocks, func(b netip.Prefix) bool { return b == block })
 	return nil
 }
+
+// SubnetVPC returns the VPC of a subnet, or "": a router of its project with an interface on it. The router with
+// the gateway address comes first.
+func SubnetVPC(r state.Reader, s *networks.Subnet) structs.RouterID {
+	if s.Gateway.IsValid() {
+		if p := networks.AddressOwner(r, s.ID, s.Gateway); p != nil && p.DeviceOwner == networks.OwnerRouterInterface {
+			if v := networks.GetRouter(r, structs.RouterID(p.DeviceID)); v != nil && v.ProjectID == s.ProjectID {
+				return v.ID
+			}
+		}
+	}
+	for v := range networks.ProjectRouters(r, s.ProjectID) {
+		for _, p := range networks.RouterInterfaces(r, v.ID) {
+			for _, ip := range p.FixedIPs {
+				if ip.SubnetID == s.ID {
+					return v.ID
+				}
+			}
+		}
+	}
+	return ""
+}
+
+// PortVPC returns the VPC of a port and the subnet of its first IPv4 address. They are "" and nil for a port
+// outside the VPCs of its project.
+func PortVPC(r state.Reader, p *networks.Port) (structs.RouterID, *networks.Subnet) {
+	for _, ip := range p.FixedIPs {
+		if s := networks.GetSubnet(r, ip.SubnetID); s != nil && ip.Address.Is4() && s.ProjectID == p.ProjectID {
+			if vpc := SubnetVPC(r, s); vpc != "" {
+				return vpc, s
+			}
+		}
+	}
+	return "", nil
+}

@@ -53,7 +53,8 @@ func TestVersion4(t *testing.T) {
 			Headers: Header(map[string]string{"Host": "examplebucket.s3.amazonaws.com", "Range": "bytes=0-9",
 				"x-amz-content-sha256": noBody, "X-Amz-Date": "20130524T000000Z",
 				"Authorization": "AWS4-HMAC-SHA256 " +
-					"Credential=AKIAIOSFODNN7EXAMPLE/20130524/us-east-1/s3/aws4_request,SignedHeaders=host;range;x-amz-content-sha256;x-amz-date,Signature=x"})},
+					"Credential=AKIAIOSFODNN7EXAMPLE/20130524/us-east-1/s3/aws4_request," +
+					"SignedHeaders=host;range;x-amz-content-sha256;x-amz-date,Signature=x"})},
 			"f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41"},
 		"S3 presigned": {docsSecret, Request{Verb: "GET", Path: "/test.txt", BodyHash: "UNSIGNED-PAYLOAD",
 			Headers: Header(map[string]string{"Host": "examplebucket.s3.amazonaws.com"}),

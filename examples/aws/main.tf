@@ -30,7 +30,6 @@ variable "instance_type" { default = "m1.tiny" }
 data "aws_availability_zones" "all" { state = "available" }
 
 data "aws_ami" "image" {
-  owners = ["self"]
   filter {
     name   = "name"
     values = [var.image]

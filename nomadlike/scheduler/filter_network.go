@@ -18,7 +18,7 @@ func (networkFilter) name() string { return "NetworkFilter" }
 
 // applies skips the search for agents in the common case: all hosts can carry tunnels.
 func (networkFilter) applies(q *query) bool {
-	if q.Services != "" || q.Egress {
+	if q.Services != "" || q.EC2 {
 		return true
 	}
 	return len(q.Networks) > 0 && (!q.scheduler.cache.agents.alike || len(q.scheduler.cache.disconnected) > 0 ||
@@ -32,7 +32,7 @@ func (networkFilter) pass(q *query, h *candidate) bool {
 			return false
 		}
 	}
-	if q.Services != "" && a.OnlySwitches() || q.Egress && h.host.Format < fsm.FormatAWS {
+	if q.Services != "" && a.OnlySwitches() || q.EC2 && h.host.Format < fsm.FormatAWS {
 		return false
 	}
 	return len(q.Networks) == 0 || BlockingNetworks(h.host, q.Networks) == nil
@@ -90,8 +90,8 @@ func (networkFilter) why(q *query, h *candidate) string {
 			return why
 		}
 	}
-	if q.Egress && h.host.Format < fsm.FormatAWS {
-		return "the host's agent is too old for the route tables and DHCP options of a VPC"
+	if q.EC2 && h.host.Format < fsm.FormatAWS {
+		return "the host's agent is too old for the route tables, DHCP options or metadata options of EC2"
 	}
 	return NotServed + q.Services
 }

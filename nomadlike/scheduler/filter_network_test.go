@@ -101,7 +101,7 @@ func TestOlderHostsGetNoRestrictedNetworks(t *testing.T) {
 	})
 	place := func(egress bool) instances.Placement {
 		r := small(1)
-		r.Networks, r.Egress = []*networks.Network{{Type: networks.TypeVXLAN}}, egress
+		r.Networks, r.EC2 = []*networks.Network{{Type: networks.TypeVXLAN}}, egress
 		return w.scheduler(t, cache).Place([]Request{r})[0]
 	}
 	require.Equal(t, h.ID, place(false).HostID)

@@ -36,7 +36,7 @@ type Request struct {
 	Move         *Move            // for an instance that already has a host; otherwise nil
 	Networks     []*networks.Network
 	Services     string   // what the instance would miss on a host with networks.Agent.OnlySwitches, or ""
-	Egress       bool     // one of the networks has networks.NeedsEgress
+	EC2          bool     // a network has networks.NeedsEgress, or the metadata options restrict the service
 	Stores       []string // of the instance's volumes; "" is any store
 	// Hardware is nil if any place inside a host will do. With HardwareError no host will.
 	Hardware      *hardware.Request
@@ -58,8 +58,7 @@ func (r *Request) needs(host structs.HostID) instances.Resources {
 }
 
 // RequestOf returns the request for an evaluation, from its operation and instance. It returns
-// false if the operation does not need a host at the moment. commands.PlanApply uses the same rule to
-// recognize stale placements.
+// false if the operation does not need a host at the moment.
 func RequestOf(r state.Reader, e *instances.Evaluation) (Request, bool) {
 	op, ins := instances.GetOperation(r, e.OperationID), instances.GetInstance(r, e.InstanceID)
 	if op == nil || ins == nil || ins.OperationID != op.ID || op.Status != instances.OpRunning ||
@@ -91,7 +90,7 @@ func RequestOf(r state.Reader, e *instances.Evaluation) (Request, bool) {
 		req.Shun = req.Slot.Avoid
 	}
 	req.Services = servicesOf(r, &req)
-	req.Egress = slices.ContainsFunc(req.Networks,
+	req.EC2 = ins.GuestOptions().Restricts() || slices.ContainsFunc(req.Networks,
 		func(n *networks.Network) bool { return networks.NeedsEgress(r, n.ID) })
 	return req, true
 }

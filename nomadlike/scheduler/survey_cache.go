@@ -36,7 +36,7 @@ func (c *Cache) kindOf(q *query) (k kind, exceptions []structs.HostID, ok bool) 
 		case placementCapacity, computeFilter, computeCapabilitiesFilter, metricsFilter, ioOpsFilter,
 			numInstancesFilter, aggregateIoOps, aggregateNumInstances, antiAffinityFilter, pciPassthroughFilter:
 		case networkFilter:
-			needs = strconv.AppendBool(strconv.AppendBool(append(needs, 'r'), q.Services != ""), q.Egress)
+			needs = strconv.AppendBool(strconv.AppendBool(append(needs, 'r'), q.Services != ""), q.EC2)
 			for _, n := range q.Networks {
 				needs = appendString(appendString(append(needs, 'n'), string(n.Type)), n.PhysicalNetwork)
 			}

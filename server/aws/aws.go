@@ -11,7 +11,6 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 	"golang.org/x/time/rate"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/policy"
@@ -120,6 +119,3 @@ func (v *Verifier) rights(s *Signature) (*policy.Token, error) {
 	s.secret = secret
 	return t, nil
 }
-
-// AccountID is ec2s.AccountID.
-func AccountID(project structs.ProjectID) string { return ec2s.AccountID(project) }

@@ -55,6 +55,9 @@ func (a *action) translate(err error) error {
 	if !errors.As(err, &e) || e.Changed {
 		return err
 	}
+	if text := dependencies[networks.Reason(e.Reason)]; text != "" {
+		return refuse("DependencyViolation", "%s", text)
+	}
 	if code := cmp.Or(ec2s.CodeOf(err), networkCodes[networks.Reason(e.Reason)], a.codes[e.Kind],
 		usualCodes[e.Kind]); code != "" {
 		return refuse(code, "%s", downHost.ReplaceAllString(e.Message, "its host is down"))

@@ -70,7 +70,8 @@ var idDigits = regexp.MustCompile(`^([0-9a-f]{8}|[0-9a-f]{17})$`)
 func (k *kind[T]) find(c *call, id string) (*T, error) {
 	digits, ok := strings.CutPrefix(id, k.prefix+"-")
 	if !ok || !idDigits.MatchString(digits) {
-		return nil, refuse("Invalid"+k.errorName+".Malformed", "Invalid id: %q (expecting \"%s-...\")", id, k.prefix)
+		return nil, refuse("Invalid"+k.errorName+".Malformed", "Invalid id: %q (want %s- and 8 or 17 hex digits)", id,
+			k.prefix)
 	}
 	var found *T
 	if k.lookup != nil {

@@ -15,20 +15,26 @@ import (
 
 // networkCodes are the codes for the reasons of the Network service.
 var networkCodes = map[networks.Reason]string{
-	networks.ReasonNetworkInUse:           "DependencyViolation",
-	networks.ReasonSubnetInUse:            "DependencyViolation",
-	networks.ReasonRouterInUse:            "DependencyViolation",
-	networks.ReasonGroupInUse:             "DependencyViolation",
-	networks.ReasonInterfaceHasFloatingIP: "DependencyViolation",
-	networks.ReasonInterfaceHasRoute:      "DependencyViolation",
-	networks.ReasonGatewayHasFloatingIP:   "DependencyViolation",
-	networks.ReasonGatewayNotFound:        "Gateway.NotAttached",
-	networks.ReasonGroupNotFound:          "InvalidGroup.NotFound",
-	networks.ReasonRuleExists:             "InvalidPermission.Duplicate",
-	networks.ReasonRuleRepeated:           "InvalidPermission.Duplicate",
-	networks.ReasonAddressAllocated:       "InvalidIPAddress.InUse",
-	networks.ReasonFloatingIPAssociated:   "Resource.AlreadyAssociated",
+	networks.ReasonGatewayNotFound:      "Gateway.NotAttached",
+	networks.ReasonGroupNotFound:        "InvalidGroup.NotFound",
+	networks.ReasonRuleExists:           "InvalidPermission.Duplicate",
+	networks.ReasonRuleRepeated:         "InvalidPermission.Duplicate",
+	networks.ReasonAddressAllocated:     "InvalidIPAddress.InUse",
+	networks.ReasonFloatingIPAssociated: "Resource.AlreadyAssociated",
 }
+
+// dependencies has the errors of the Network service that are a DependencyViolation, in the words of EC2.
+var dependencies = map[networks.Reason]string{
+	networks.ReasonNetworkInUse:           subnetInUse,
+	networks.ReasonSubnetInUse:            subnetInUse,
+	networks.ReasonInterfaceHasFloatingIP: subnetInUse,
+	networks.ReasonInterfaceHasRoute:      "A route leads to a network interface in the subnet.",
+	networks.ReasonRouterInUse:            "The VPC has subnets.",
+	networks.ReasonGroupInUse:             "An instance or a network interface has the security group.",
+	networks.ReasonGatewayHasFloatingIP:   "The VPC has public addresses of instances, interfaces or NAT gateways.",
+}
+
+const subnetInUse = "The subnet has instances, NAT gateways or other network interfaces."
 
 // createIn creates one resource of the Network service. given names the attributes with rules of their own.
 func createIn[ID ~string, T, S any](c *call, in *network.Collection[ID, T, S], spec S, given ...string) (*T, error) {

@@ -92,7 +92,7 @@ func init() {
 
 func checkZone(c *call, name string) error {
 	if _, ok := zones(c)[name]; !ok {
-		return invalid("Invalid availability zone: [%s]", name)
+		return invalid("Invalid availability zone: [%s] (want %s)", name, strings.Join(zoneNames(c), " or "))
 	}
 	return nil
 }

@@ -185,7 +185,8 @@ func init() {
 		differs("`gp2` and `gp3` are the default type; other names are types of Block Storage. `Encrypted` and " +
 			"`MultiAttachEnabled` need a type that has the feature.")
 	write("DeleteVolume", volume.RuleDelete, deleteVolume).on(structs.KindInvalid, "IncorrectState").
-		differs("A volume with snapshots stays in Block Storage, and in the quota, until the last one is deleted.")
+		differs("A volume with snapshots stays in Block Storage, and in the quota, until the last one is " +
+			"deleted. Using or changing it there undoes its deletion.")
 	type answer struct {
 		Volumes []volumeView `xml:"volumeSet>item"`
 		paged

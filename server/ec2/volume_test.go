@@ -92,15 +92,23 @@ func TestSnapshotsOutliveTheirVolume(t *testing.T) {
 
 func TestRetiredVolumeThatIsUsedAgainStays(t *testing.T) {
 	c := newMachines(t)
-	vol := c.availableVolume("Size", "1")
-	snap := c.completeSnapshot(vol)
-	c.ok(c.member, "DeleteVolume", "VolumeId", vol)
-	v := slices.Collect(volumes.Volumes(c.Core.Stale()))[0]
-	require.NoError(t, c.o.Volume.Extend(t.Context(), c.member.Caller, v.ID, 2, false))
-	c.work()
-	c.ok(c.member, "DeleteSnapshot", "SnapshotId", snap)
-	c.work()
-	require.Equal(t, []string{vol}, c.ok(c.member, "DescribeVolumes").all("volumeId"))
+	for _, use := range []func(structs.VolumeID) error{
+		func(id structs.VolumeID) error { return c.o.Volume.Extend(t.Context(), c.member.Caller, id, 2, false) },
+		func(id structs.VolumeID) error { return c.o.Volume.SetBootable(t.Context(), c.member.Caller, id, true) },
+	} {
+		vol := c.availableVolume("Size", "1")
+		snap := c.completeSnapshot(vol)
+		c.ok(c.member, "DeleteVolume", "VolumeId", vol)
+		v := slices.Collect(volumes.Volumes(c.Core.Stale()))[0]
+		require.Contains(t, *v.ShownDescription(), "Deleted in EC2")
+		require.NoError(t, use(v.ID))
+		c.work()
+		c.ok(c.member, "DeleteSnapshot", "SnapshotId", snap)
+		c.work()
+		require.Equal(t, []string{vol}, c.ok(c.member, "DescribeVolumes").all("volumeId"))
+		c.ok(c.member, "DeleteVolume", "VolumeId", vol)
+		c.work()
+	}
 }
 
 func TestVolumeTypes(t *testing.T) {

@@ -179,14 +179,20 @@ func deleteVPC(c *call, in *struct {
 	if err != nil {
 		return done{}, err
 	}
-	r := c.state()
-	if ec2s.GatewayOf(r, v.ID) != nil || len(ec2s.Tables(r, v)) > 1 ||
-		slices.ContainsFunc(groups.list(c), func(g *networks.SecurityGroup) bool {
-			return g.ID != v.GroupID && ec2s.GroupVPC(r, g.ID) == v.ID
-		}) {
-		return done{}, refuse("DependencyViolation", "The vpc '%s' has dependencies and cannot be deleted.", in.VpcID)
+	var has string
+	switch r := c.state(); {
+	case ec2s.GatewayOf(r, v.ID) != nil:
+		has = "an internet gateway"
+	case len(ec2s.Tables(r, v)) > 1:
+		has = "route tables beside the main one"
+	case slices.ContainsFunc(groups.list(c), func(g *networks.SecurityGroup) bool {
+		return g.ID != v.GroupID && ec2s.GroupVPC(r, g.ID) == v.ID
+	}):
+		has = "security groups beside the default one"
+	default:
+		return result(c.Network.Routers.Delete(c.ctx, c.caller, v.ID, nil))
 	}
-	return result(c.Network.Routers.Delete(c.ctx, c.caller, v.ID, nil))
+	return done{}, refuse("DependencyViolation", "The VPC has %s.", has)
 }
 
 type vpcList struct {

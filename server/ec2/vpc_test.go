@@ -181,7 +181,8 @@ func TestSubnetsOfAVPC(t *testing.T) {
 	for _, step := range [][]string{{"DeleteVpc", "VpcId", s.vpc}, {"DeleteSubnet", "SubnetId", s.public},
 		{"DeleteInternetGateway", "InternetGatewayId", s.igw}, {"DeleteRouteTable", "RouteTableId", s.table},
 		{"DeleteRouteTable", "RouteTableId", c.mainTable(s.vpc)}} {
-		c.no("DependencyViolation", step[0], step[1:]...)
+		message := c.refused("DependencyViolation", c.member, step[0], step[1:]...).first("Message")
+		require.NotRegexp(t, `(?i)router|[0-9a-f]{8}-`, message, "it speaks of the Network API")
 	}
 	c.do("DeleteNetworkInterface", "NetworkInterfaceId", eni.first("networkInterfaceId"))
 	c.do("DeleteSubnet", "SubnetId", s.public)

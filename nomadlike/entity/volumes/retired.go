@@ -11,6 +11,14 @@ import (
 // A store keeps a snapshot with its volume, but in EC2 a snapshot outlives the volume. So EC2 retires a volume
 // that has snapshots, instead of deleting it.
 
+// ShownDescription returns the description, or a notice while the volume is retired.
+func (v *Volume) ShownDescription() *string {
+	if v.Retired {
+		return new("Deleted in EC2. It goes with its last snapshot, unless you change or use it.")
+	}
+	return v.Description
+}
+
 // unused reports whether the status allows a volume to stay retired.
 func (v *Volume) unused() bool {
 	return v.Status == Available || v.Status == Creating || v.Status == Deleting || v.NoData

@@ -45,6 +45,7 @@ var VolumeUpdate = register(320, "volume-update", func(tx *state.Txn, r *UpdateR
 		return nil, err
 	}
 	v.Bootable, v.ReadOnly = *cmp.Or(c.Bootable, &v.Bootable), cmp.Or(c.ReadOnly, v.ReadOnly)
+	v.Retired = false
 	putVolume(tx, v, r.Now)
 	return v, nil
 })

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/server/aws"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/identity/api/awstest"
 	"github.com/kilonova-cloud/kilonova/server/s3"
@@ -123,8 +123,8 @@ func TestGrants(t *testing.T) {
 	c.refused("NotImplemented", c.owner, "PUT /box?acl", "", "X-Amz-Grant-Read", "id=*")
 	c.refused("NotImplemented", c.owner, "PUT /box?acl", "", "X-Amz-Grant-Write", "uri="+allUsers)
 	c.refused("NotImplemented", c.owner, "PUT /box?acl", "", "X-Amz-Acl", "public-read-write")
-	c.ok(c.owner, "GET /box", "", "X-Amz-Expected-Bucket-Owner", aws.AccountID(c.owner.Project))
-	c.refused("AccessDenied", c.owner, "PUT /box/k", "", "X-Amz-Expected-Bucket-Owner", aws.AccountID(partner.Project))
+	c.ok(c.owner, "GET /box", "", "X-Amz-Expected-Bucket-Owner", ec2s.AccountID(c.owner.Project))
+	c.refused("AccessDenied", c.owner, "PUT /box/k", "", "X-Amz-Expected-Bucket-Owner", ec2s.AccountID(partner.Project))
 }
 
 func TestPublicRead(t *testing.T) {

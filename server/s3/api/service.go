@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
 	"github.com/kilonova-cloud/kilonova/server/aws"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/policy"
@@ -141,7 +142,7 @@ func (c *call) checkOwner(header, bucket string) error {
 		return nil
 	}
 	b, err := c.s3.Peek(c.Context(), bucket)
-	if b != nil && want != aws.AccountID(b.ProjectID) {
+	if b != nil && want != ec2s.AccountID(b.ProjectID) {
 		return denied("The bucket belongs to another account than %s.", want)
 	}
 	return err

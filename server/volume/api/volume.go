@@ -72,7 +72,7 @@ func viewVolumeName(r *httpapi.Request, _ state.Reader, v *volumes.Volume) objec
 
 // viewVolume returns a volume as the answers to POST and PUT have it.
 func viewVolume(r *httpapi.Request, rd state.Reader, v *volumes.Volume) object {
-	o := object{"id": v.ID, "name": v.Name, "description": v.Description, "status": v.Status, "size": v.SizeGiB,
+	o := object{"id": v.ID, "name": v.Name, "description": v.ShownDescription(), "status": v.Status, "size": v.SizeGiB,
 		"availability_zone": nullable(v.Zone), "created_at": body.Micros(v.CreatedAt),
 		"updated_at": updatedAt(v.CreatedAt, v.UpdatedAt), "volume_type": v.TypeID,
 		"snapshot_id": nullable(v.Origin.SnapshotID), "source_volid": nullable(v.Origin.VolumeID),

@@ -11,6 +11,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -137,6 +138,9 @@ func TestAWSObjectSurvivesTheLossOfAServer(t *testing.T) {
 		all[fmt.Sprint(i)] = randomObject(size)
 		require.NoError(t, f.put(lost, fmt.Sprint(i), all[fmt.Sprint(i)]))
 	}
+	metrics, err := exec.Command("curl", "-sf", "--noproxy", "*", lost.url()+"/v1/metrics").Output()
+	require.NoError(t, err)
+	require.Regexp(t, `\nkilonova_objects{project="\w+"} 5\n`, string(metrics))
 	lost.kill()
 	require.NoError(t, os.RemoveAll(filepath.Join(lost.dir, "server")))
 	others := slices.DeleteFunc(slices.Clone(f.servers), func(a *agent) bool { return a == lost })

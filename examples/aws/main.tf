@@ -150,6 +150,14 @@ resource "aws_s3_bucket" "assets" {
   force_destroy = true
 }
 
+resource "aws_s3_bucket_public_access_block" "assets" {
+  bucket                  = aws_s3_bucket.assets.id
+  block_public_acls       = true
+  block_public_policy     = true
+  ignore_public_acls      = true
+  restrict_public_buckets = true
+}
+
 resource "aws_s3_object" "page" {
   bucket  = aws_s3_bucket.assets.id
   key     = "index.html"

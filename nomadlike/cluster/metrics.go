@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 )
@@ -39,6 +40,9 @@ var (
 	metricStoreFree     = newDesc("volume_store_free_bytes", "Free room of a volume store.", "host", "store")
 	metricStorePromised = newDesc("volume_store_promised_bytes", "Sum of the sizes of the volumes in a store.", "host",
 		"store")
+
+	metricObjects     = newDesc("objects", "Objects and parts in a project's buckets, as quotas count them.", "project")
+	metricObjectBytes = newDesc("object_bytes", "Bytes in a project's buckets.", "project")
 )
 
 func newDesc(name, help string, labels ...string) *prometheus.Desc {
@@ -55,7 +59,7 @@ func (c collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{metricLeader, metricApplied, metricCommit, metricTerm, metricPeers,
 		metricContact, metricDisk, metricHealthy, metricClock, metricHosts, metricInstances, metricActive,
 		metricPending, metricBroker, metricOldest, metricPlans, metricLeases, metricImages,
-		metricVolumes, metricStoreSize, metricStoreFree, metricStorePromised} {
+		metricVolumes, metricStoreSize, metricStoreFree, metricStorePromised, metricObjects, metricObjectBytes} {
 		ch <- d
 	}
 }
@@ -139,6 +143,10 @@ func collectVolumes(r state.Reader, gauge func(*prometheus.Desc, float64, ...str
 	}
 	for health, n := range byHealth {
 		gauge(metricVolumes, float64(n), string(health))
+	}
+	for project, used := range objects.Usages(r) {
+		gauge(metricObjects, float64(used.Objects), string(project))
+		gauge(metricObjectBytes, float64(used.Bytes), string(project))
 	}
 	for s := range volumes.Pools(r) {
 		gauge(metricStoreSize, float64(s.TotalGiB<<30), s.Host, s.Name)

@@ -106,7 +106,7 @@ func (v *Verifier) rights(s *Signature) (*policy.Token, error) {
 		return nil, err
 	case err != nil || t.ProjectID == "" || s.secret != "" && s.secret != secret:
 		return nil, Errorf(http.StatusForbidden, UnknownKey,
-			"The access key does not exist, or its user has no role in its project.")
+			"The access key does not exist, its user or project is disabled, or the user has no role there.")
 	case s.secret != "":
 		return t, nil
 	case !s.Matches(secret):

@@ -57,7 +57,7 @@ func (s *Service) CreateBucket(ctx context.Context, c policy.Caller, name string
 	}
 	b := objects.Bucket{Name: name, ID: nomadlike.NewUUID(), ProjectID: c.ProjectID, CreatedAt: s.now(), Tags: p.Tags,
 		Grants: withoutOwner(p.Grants, c.ProjectID)}
-	if err := cmp.Or(checkName(name), checkTags(b.Tags, maxBucketTags), checkGrants(r, b.Grants)); err != nil {
+	if err := cmp.Or(checkName(name), checkTags(b.Tags, maxBucketTags), checkGrants(r, &b, b.Grants)); err != nil {
 		return err
 	}
 	_, err = objects.BucketCreate.Propose(ctx, s.core, &objects.BucketCreateRequest{Bucket: b, Limits: s.Limits})
@@ -67,9 +67,10 @@ func (s *Service) CreateBucket(ctx context.Context, c policy.Caller, name string
 // BucketChange has what to change in a bucket. Nil fields stay as they are.
 type BucketChange struct {
 	// Tags returns the new tags. It must not change the old ones.
-	Tags      func(old []objects.Pair) []objects.Pair
-	CORS      *[]objects.CORSRule
-	Lifecycle *Lifecycle
+	Tags        func(old []objects.Pair) []objects.Pair
+	CORS        *[]objects.CORSRule
+	Lifecycle   *Lifecycle
+	PublicBlock **objects.PublicBlock // a pointer to nil removes it
 }
 
 // Lifecycle has the fields of objects.Bucket for expiry.
@@ -87,6 +88,9 @@ func (s *Service) UpdateBucket(ctx context.Context, c policy.Caller, name string
 		if change.CORS != nil {
 			b.CORS = *change.CORS
 		}
+		if change.PublicBlock != nil {
+			b.PublicBlock = *change.PublicBlock
+		}
 		if l := change.Lifecycle; l != nil {
 			b.Expiry, b.Lifecycle = l.Rules, l.Document
 			for _, rule := range l.Rules {
@@ -103,7 +107,7 @@ func (s *Service) UpdateBucket(ctx context.Context, c policy.Caller, name string
 func (s *Service) SetBucketGrants(ctx context.Context, c policy.Caller, name string, grants []objects.Grant) error {
 	return s.updateBucket(ctx, c, WriteACL, name, func(r state.Reader, b *objects.Bucket) error {
 		b.Grants = withoutOwner(grants, b.ProjectID)
-		return checkGrants(r, b.Grants)
+		return checkGrants(r, b, b.Grants)
 	})
 }
 

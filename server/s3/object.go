@@ -106,7 +106,7 @@ func prepare(r state.Reader, c policy.Caller, t Target) (*objects.Bucket, object
 			objects.Grant{ProjectID: c.ProjectID, Permission: objects.FullControl})
 	}
 	return b, t.Properties, cmp.Or(err, checkKey(t.Key), checkHeaders(t.Headers), checkTags(t.Tags, maxObjectTags),
-		checkGrants(r, t.Grants))
+		checkGrants(r, b, t.Grants))
 }
 
 // Put stores an object. It checks what it can before it reads the body.
@@ -210,7 +210,7 @@ func (s *Service) SetTags(ctx context.Context, c policy.Caller, p Path, tags []o
 func (s *Service) SetGrants(ctx context.Context, c policy.Caller, p Path, grants []objects.Grant) error {
 	return s.update(ctx, c, WriteACL, p, func(r state.Reader, b *objects.Bucket, to *objects.Properties) error {
 		to.Grants = withoutOwner(grants, b.ProjectID)
-		return checkGrants(r, to.Grants)
+		return checkGrants(r, b, to.Grants)
 	})
 }
 

@@ -79,7 +79,7 @@ func authorize(r state.Reader, c policy.Caller, a Access, b *objects.Bucket, gra
 		return identity.EnabledProject(r, b.ProjectID) != nil
 	}
 	target := policy.Target{ProjectID: b.ProjectID}
-	if granted(objects.Everyone) {
+	if granted(objects.Everyone) && (b.PublicBlock == nil || !b.PublicBlock.IgnoreGrants) {
 		c.Refused = nil
 		_ = c.Authorize(a.Rule, target) // the route must have asked its rule
 		return nil
@@ -109,8 +109,8 @@ func (s *Service) bucket(ctx context.Context, c policy.Caller, a Access, name st
 	return r, b, err
 }
 
-// checkGrants refuses grants that are not enforced, or name no project.
-func checkGrants(r state.Reader, grants []objects.Grant) error {
+// checkGrants refuses grants in a bucket that are not enforced, are blocked, or name no project.
+func checkGrants(r state.Reader, b *objects.Bucket, grants []objects.Grant) error {
 	if len(grants) > maxGrants {
 		return invalid("MalformedACLError", "An access control list can have %d grants.", maxGrants)
 	}
@@ -121,6 +121,8 @@ func checkGrants(r state.Reader, grants []objects.Grant) error {
 			return invalid("MalformedACLError", "Invalid permission %q.", g.Permission)
 		case g.ProjectID == objects.Everyone && g.Permission != objects.Read:
 			return objects.Refuse(structs.KindNotSupported, "NotImplemented", "Everyone can only be granted READ.")
+		case g.ProjectID == objects.Everyone && b.PublicBlock != nil && b.PublicBlock.RefuseGrants:
+			return objects.Refuse(structs.KindForbidden, "AccessDenied", "The bucket has BlockPublicAcls.")
 		case g.ProjectID != objects.Everyone && identities.GetProject(r, g.ProjectID) == nil:
 			return invalid("InvalidArgument", "Invalid id %q in a grant (want the id of a project).", g.ProjectID)
 		}

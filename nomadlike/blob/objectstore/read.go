@@ -12,7 +12,7 @@ import (
 
 var (
 	errLost = objects.Refuse(structs.KindNotFound, "DataLost",
-		"No server has the data of the object. It can only be deleted or written again.")
+		"No server has the data of the object. An operator may have it in a backup.")
 	errUnreachable = objects.Refuse(structs.KindUnavailable, "ServiceUnavailable",
 		"No server that can be reached has the data of the object. Try again.")
 )

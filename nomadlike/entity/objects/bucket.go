@@ -21,7 +21,17 @@ type Bucket struct {
 	CORS      []CORSRule        `codec:"cors,omitempty"`
 	Expiry    []ExpiryRule      `codec:"exp,omitempty"`
 	// Lifecycle is the document that Expiry is from. Clients compare it with the one that they have sent.
-	Lifecycle string `codec:"doc,omitempty"`
+	Lifecycle   string       `codec:"doc,omitempty"`
+	PublicBlock *PublicBlock `codec:"block,omitempty"`
+}
+
+// PublicBlock keeps a bucket and its objects from being public. The fields for policies always hold, because
+// there are none.
+type PublicBlock struct {
+	RefuseGrants bool `codec:"rg,omitempty"` // new ones to Everyone
+	IgnoreGrants bool `codec:"ig,omitempty"` // all to Everyone
+	RefusePolicy bool `codec:"rp,omitempty"`
+	IgnorePolicy bool `codec:"ip,omitempty"`
 }
 
 // CORSRule lets the pages of other origins send requests.

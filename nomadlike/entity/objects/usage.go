@@ -1,6 +1,8 @@
 package objects
 
 import (
+	"iter"
+
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -37,6 +39,17 @@ func Usage(r state.Reader, project structs.ProjectID) Amount {
 		return u.Used
 	}
 	return Amount{}
+}
+
+// Usages iterates over the projects whose buckets hold something.
+func Usages(r state.Reader) iter.Seq2[structs.ProjectID, Amount] {
+	return func(yield func(structs.ProjectID, Amount) bool) {
+		for u := range usageTable.All(r) {
+			if u.ProjectID != Everyone && !yield(u.ProjectID, u.Used) {
+				return
+			}
+		}
+	}
 }
 
 func exceeded(whose string, limit int64, what string) error {

@@ -40,6 +40,7 @@ func (c *cloud) sample(u awstest.User, request, upload, etag string) *http.Reque
 		"PutBucketLifecycleConfiguration": "<L><Rule><Status>Enabled</Status><Expiration><Days>1</Days></Expiration>" +
 			"</Rule></L>",
 		"CompleteMultipartUpload": completion(etag),
+		"PutPublicAccessBlock":    "<P/>",
 	}[requests[request].name], headers...)
 }
 
@@ -168,7 +169,7 @@ func TestNothingIsAcceptedAndIgnored(t *testing.T) {
 	c.ok(c.owner, "PUT /box/k", "x")
 	for _, line := range []string{"PUT /box?policy", "PUT /box?encryption", "PUT /box?versioning",
 		"PUT /box?object-lock", "PUT /box?website", "PUT /box?replication", "PUT /box?logging", "PUT /box?notification",
-		"GET /box?unknown", "PUT /box?publicAccessBlock", "POST /box/k?select&select-type=2", "PUT /box/k?retention",
+		"GET /box?unknown", "PUT /box?ownershipControls", "POST /box/k?select&select-type=2", "PUT /box/k?retention",
 		"GET /box/k?torrent", "DELETE /box?policy", "DELETE /box/k?acl"} {
 		require.Equal(t, http.StatusNotImplemented, c.refused("NotImplemented", c.owner, line, "").status)
 	}
@@ -316,4 +317,25 @@ func TestAuditNamesTheBucketOfAHost(t *testing.T) {
 	c.refused("AccessDenied", c.User("reader", c.owner.Project), "PUT http://box."+domain+"/key", "")
 	require.Eventually(t, func() bool { return c.audited.Load() != nil }, time.Minute, time.Millisecond)
 	require.Equal(t, "/box/key", c.audited.Load().Path)
+}
+
+func TestPublicAccessBlock(t *testing.T) {
+	c := newCloud(t)
+	const block, page = "/box?publicAccessBlock", "GET http://box." + domain + "/page"
+	set := func(name string) {
+		c.ok(c.owner, "PUT "+block,
+			"<PublicAccessBlockConfiguration><"+name+">true</"+name+"></PublicAccessBlockConfiguration>")
+		require.Equal(t, "true", c.ok(c.owner, "GET "+block, "").first(name))
+	}
+	c.ok(c.owner, "PUT /box/page", "x", "X-Amz-Acl", "public-read")
+	set("BlockPublicAcls")
+	for _, line := range []string{"PUT /box/other", "PUT /box/page?acl", "PUT /box?acl", "POST /box/large?uploads"} {
+		c.refused("AccessDenied", c.owner, line, "", "X-Amz-Acl", "public-read")
+	}
+	c.ok(anonymous, page, "")
+	set("IgnorePublicAcls")
+	c.refused("AccessDenied", anonymous, page, "")
+	c.ok(c.owner, "DELETE "+block, "")
+	c.refused("NoSuchPublicAccessBlockConfiguration", c.owner, "GET "+block, "")
+	c.ok(anonymous, page, "")
 }

@@ -42,7 +42,6 @@ func init() {
 	constant("GetBucketReplication", "replication", nil, unconfigured("ReplicationConfigurationNotFoundError"))
 	constant("GetBucketEncryption", "encryption", nil, unconfigured("ServerSideEncryptionConfigurationNotFoundError"))
 	constant("GetObjectLockConfiguration", "object-lock", nil, unconfigured("ObjectLockConfigurationNotFoundError"))
-	constant("GetPublicAccessBlock", "publicAccessBlock", nil, unconfigured("NoSuchPublicAccessBlockConfiguration"))
 	constant("GetBucketOwnershipControls", "ownershipControls", nil, unconfigured("OwnershipControlsNotFoundError"))
 }
 

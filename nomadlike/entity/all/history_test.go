@@ -14,6 +14,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
@@ -63,6 +64,14 @@ func replay(t *testing.T, log []fsmtest.Entry, seen map[effect]bool) []byte {
 		e.changes = fmt.Sprint(slices.Sorted(maps.Keys(changed)))
 		seen[e] = true
 		fmt.Fprintln(sum, e.result)
+		if fsm.CommandName(e.command) == "batch" {
+			var batch fsm.BatchRequest
+			require.NoError(t, structs.Decode(items[0].Body, &batch))
+			for _, it := range batch.Items {
+				e.command = it.Type
+				seen[e] = true
+			}
+		}
 	}
 	require.NoError(t, store.Snapshot().Persist(sum))
 	return sum.Sum(nil)
@@ -96,7 +105,7 @@ func TestHistoriesDoNotChange(t *testing.T) {
 	require.NotEmpty(t, seen)
 	for _, typ := range fsm.Types() {
 		has := slices.ContainsFunc(slices.Collect(maps.Keys(seen)), func(e effect) bool { return e.command == typ })
-		require.True(t, has, "no history has %s: see \"A log entry type\" in CONTRIBUTING.md", fsm.CommandName(typ))
+		assert.True(t, has, "no history has %s: see \"A log entry type\" in CONTRIBUTING.md", fsm.CommandName(typ))
 	}
 }
 

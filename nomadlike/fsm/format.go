@@ -37,8 +37,10 @@ const (
 	FormatGroups Format = 11
 	// FormatAWS adds batches of commands, the records of EC2, and the buckets and objects of S3.
 	FormatAWS Format = 12
+	// FormatNetworks adds subnet pools, shares, trunks, port forwarding, QoS, DNS names and the CAs of projects.
+	FormatNetworks Format = 13
 	// FormatCurrent is the newest format that this program can apply.
-	FormatCurrent = FormatAWS
+	FormatCurrent = FormatNetworks
 )
 
 // typeFormats has the formats that introduced the types which FormatFirst lacks.

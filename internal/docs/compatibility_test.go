@@ -22,6 +22,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	computeapi "github.com/kilonova-cloud/kilonova/server/compute/api"
+	"github.com/kilonova-cloud/kilonova/server/compute/api/legacy"
 	"github.com/kilonova-cloud/kilonova/server/ec2"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
@@ -50,10 +51,13 @@ type page struct {
 	notes       func(*httpapi.Route) string
 }
 
+func wholeCompute() *compute.Service {
+	return compute.New(nil, compute.Options{Legacy: true}, compute.Services{})
+}
+
 func pages(t *testing.T) []page {
 	return []page{
-		{"compute.md", "Compute", computeapi.Services(compute.New(nil, compute.Options{}, compute.Services{})),
-			computeNotes(t)},
+		{"compute.md", "Compute", computeapi.Services(wholeCompute()), computeNotes(t)},
 		{"identity.md", "Identity", identityapi.Services(nil, nil, identity.Options{}), nil},
 		{"image.md", "Image", imageapi.Services(image.New(nil, image.Options{})), nil},
 		{"network.md", "Network", networkapi.Services(network.New(nil, network.Options{})), nil},
@@ -424,7 +428,7 @@ func computeNotes(t *testing.T) func(*httpapi.Route) string {
 	t.Helper()
 	capabilities, err := libvirt.New(hclog.NewNullLogger()).Capabilities(context.Background())
 	require.NoError(t, err)
-	routes := computeapi.New(compute.New(nil, compute.Options{}, compute.Services{})).Routes
+	routes := computeapi.New(wholeCompute()).Routes
 	methods, used := methodsNeeded(t, routes), map[string]bool{}
 	for i := range routes {
 		used[groupOf(&routes[i])], used[routes[i].Action] = true, true
@@ -434,6 +438,9 @@ func computeNotes(t *testing.T) func(*httpapi.Route) string {
 	}
 	return func(r *httpapi.Route) string {
 		var notes []string
+		if legacy.IsRevived(r) {
+			notes = append(notes, "410 without `server.legacy`")
+		}
 		if lacks := cmp.Or(missingServices[r.Action], missingServices[groupOf(r)]); lacks != "" {
 			notes = append(notes, lacks)
 		}

@@ -38,10 +38,14 @@ type Options struct {
 	Images      Images // Image service; nil is this cluster's own
 	// limits of projects without limits in Keystone; nil is none
 	ImageLimits images.ImageLimits
+	Legacy      bool // the API serves the routes that Nova has removed
 	// SimulationTime is how long a simulation may run; 0 is 30 s.
 	SimulationTime time.Duration
 	Now            func() time.Time // time in commands; nil is time.Now
 }
+
+// ServesLegacy returns Options.Legacy.
+func (s *Service) ServesLegacy() bool { return s.opts.Legacy }
 
 // WithDefaults returns the options with the defaults of those that are not set, except for Images.
 func (o Options) WithDefaults() Options {

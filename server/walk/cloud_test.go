@@ -83,6 +83,7 @@ func newCloud(t *testing.T, overrides string) *cloud {
 	images, nets := image.New(c.core, image.Options{}), network.New(c.core, network.Options{})
 	storage := volume.New(c.core, volume.Options{Images: compute.ClusterImages(images)})
 	computing := compute.New(c.core, compute.Options{Images: compute.ClusterImages(images), Tokens: auth,
+		Legacy: true,
 		ReclaimAfter: time.Hour, OffloadAfter: time.Hour,
 		Consoles: compute.Consoles{BuiltIn: true, TokenTTL: time.Hour, SessionTTL: time.Hour}},
 		compute.ClusterNetworks(c.core, nets, compute.ClusterVolumes(c.core, storage, compute.Services{})))

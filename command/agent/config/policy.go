@@ -20,7 +20,7 @@ var PolicyRules = sync.OnceValue(func() []policy.Entry { return httpapi.PolicyRu
 // allServices returns the services whose rules a policy file may override. Creating them defines
 // their rules.
 func allServices() []*httpapi.Service {
-	return apis.Services(apis.Parts{Compute: compute.New(nil, compute.Options{}, compute.Services{}),
+	return apis.Services(apis.Parts{Compute: compute.New(nil, compute.Options{Legacy: true}, compute.Services{}),
 		Identity: &apis.Identity{}, Image: image.New(nil, image.Options{}),
 		Network: network.New(nil, network.Options{}), Native: native.Options{Metrics: http.NotFoundHandler()}})
 }

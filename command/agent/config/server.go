@@ -78,6 +78,9 @@ type Server struct {
 	// Loads a `policy_file` with unknown rules and attributes as oslo.policy does, and logs a warning for
 	// each: see [Policies](policies.md#files-from-another-cloud).
 	PolicyLenient bool `hcl:"policy_lenient,optional" reload:"true"`
+	// Serves the routes of nova-network and of certificates that Nova has removed, instead of 410. The
+	// [table of routes](compatibility/compute.md) marks them.
+	Legacy bool `hcl:"legacy,optional"`
 	// The region that [EC2 and S3](aws.md) report. Requests may be signed for any. It is the same on every server.
 	AWSRegion string `hcl:"aws_region,optional" default:"us-east-1"`
 

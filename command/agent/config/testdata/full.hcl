@@ -130,6 +130,7 @@ server {
   }
 
   aws_region = "eu-west-1"
+  legacy     = true
 
   ec2 {
     enabled = false

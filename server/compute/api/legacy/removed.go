@@ -2,6 +2,7 @@ package legacy
 
 import (
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
@@ -46,9 +47,31 @@ var removed = []struct{ path, methods, actions string }{
 	{"/servers/{server_id}/os-virtual-interfaces", "GET", ""},
 }
 
-// removedRoutes returns routes that answer 410. They need a token like all routes of Nova: a
+// revivals return the routes of removed that work with the setting legacy, at every microversion. The file of each
+// adds its function. Declare their rules as variables, so that a policy file may name them without the setting.
+var revivals []func(*service) []httpapi.Route
+
+func (s *service) removedRoutes() (routes []httpapi.Route) {
+	if s.ServesLegacy() {
+		for _, revive := range revivals {
+			routes = append(routes, revive(s)...)
+		}
+	}
+	return append(routes, slices.DeleteFunc(goneRoutes(), func(r httpapi.Route) bool { return has(routes, &r) })...)
+}
+
+// IsRevived reports whether a route needs the setting legacy.
+func IsRevived(r *httpapi.Route) bool { return r.Status != http.StatusGone && has(goneRoutes(), r) }
+
+func has(routes []httpapi.Route, r *httpapi.Route) bool {
+	return slices.ContainsFunc(routes, func(o httpapi.Route) bool {
+		return o.Method == r.Method && o.Path == r.Path && o.Action == r.Action
+	})
+}
+
+// goneRoutes returns routes that answer 410. They need a token like all routes of Nova: a
 // request without one gets a 401.
-func removedRoutes() []httpapi.Route {
+func goneRoutes() []httpapi.Route {
 	rule := httpapi.Authenticated("os_compute_api:removed")
 	answer := func(*httpapi.Request) (any, error) { return nil, httpapi.Gone() }
 	var routes []httpapi.Route

@@ -22,7 +22,7 @@ type service struct{ *compute.Service }
 // Routes returns the routes of this package.
 func Routes(c *compute.Service) []httpapi.Route {
 	s := &service{c}
-	return slices.Concat(removedRoutes(), extensionRoutes(extensions), s.imageRoutes(), s.imageMetadataRoutes(),
+	return slices.Concat(s.removedRoutes(), extensionRoutes(extensions), s.imageRoutes(), s.imageMetadataRoutes(),
 		s.volumeRoutes(), s.snapshotRoutes(),
 		s.networkRoutes(), s.floatingIPRoutes(), s.securityGroupRoutes(), baremetalRoutes(), s.assistedSnapshotRoutes(),
 		s.externalEventRoutes())

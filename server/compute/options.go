@@ -44,9 +44,6 @@ type Options struct {
 	Now            func() time.Time // time in commands; nil is time.Now
 }
 
-// ServesLegacy returns Options.Legacy.
-func (s *Service) ServesLegacy() bool { return s.opts.Legacy }
-
 // WithDefaults returns the options with the defaults of those that are not set, except for Images.
 func (o Options) WithDefaults() Options {
 	if o.MaxPerRequest <= 0 {

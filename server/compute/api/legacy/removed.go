@@ -52,7 +52,7 @@ var removed = []struct{ path, methods, actions string }{
 var revivals []func(*service) []httpapi.Route
 
 func (s *service) removedRoutes() (routes []httpapi.Route) {
-	if s.ServesLegacy() {
+	if s.Options.Legacy {
 		for _, revive := range revivals {
 			routes = append(routes, revive(s)...)
 		}

@@ -176,6 +176,9 @@ func (a *Agent) Restore() error {
 		if e := r.External; e != nil && !a.plane.hasDevice(deviceName(gatewayPrefix, e.PortID)) {
 			e.Here = false
 		}
+		r.Forwarded = slices.DeleteFunc(r.Forwarded, func(f networks.HostForwardedIP) bool {
+			return !a.plane.hasDevice(deviceName(floatingPrefix, f.ID))
+		})
 		r.FloatingIPs = slices.DeleteFunc(r.FloatingIPs, func(f networks.HostFloatingIP) bool {
 			return !a.plane.hasDevice(deviceName(floatingPrefix, f.ID))
 		})

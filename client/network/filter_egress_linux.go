@@ -75,6 +75,9 @@ func (e *egress) rules(ipv4 bool) [][]expr.Any {
 		case networks.EgressOpen, networks.EgressNAT:
 			allow(nil)
 		case networks.EgressFloating:
+			if e.forwards {
+				allow(isTranslatedReply())
+			}
 			if allow(isKey(source, toFloating)); !e.last {
 				allowed = append(allowed, slices.Concat(from, isKey(target, toFixed), refuse))
 				allow(nil)

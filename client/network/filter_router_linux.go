@@ -70,6 +70,11 @@ func (n *nat) departureRules(floating *nftables.Set) [][]expr.Any {
 			rules = append(rules, slices.Concat(equal(expr.PayloadBaseNetworkHeader, 12, own.Addr().AsSlice()), pass))
 		}
 	}
+	local := []expr.Any{&expr.Meta{Key: expr.MetaKeyIIF, Register: 1}, &expr.Cmp{Register: 1, Data: native(0)}}
+	for _, own := range n.forwarded {
+		from := equal(expr.PayloadBaseNetworkHeader, 12, own.AsSlice())
+		rules = append(rules, slices.Concat(from, isTranslatedReply(), pass), slices.Concat(from, local, pass))
+	}
 	if !n.snat {
 		refuse = slices.Concat(isVXLAN(), refuse)
 	}

@@ -61,8 +61,9 @@ func (n *nat) agrees(f *conntrack.Flow, floating netip.Addr) bool {
 		return slices.ContainsFunc(n.inside, func(p netip.Prefix) bool { return p.Contains(a) })
 	}
 	source := cmp.Or(floating, n.external)
+	target := n.target(f.TupleOrig.Proto.Protocol, netip.AddrPortFrom(to, f.TupleOrig.Proto.DestinationPort))
 	switch {
-	case sentTo != cmp.Or(n.floating[to], to):
+	case sentTo != target.Addr(), sentTo != to && f.TupleReply.Proto.SourcePort != target.Port():
 		return false
 	case seenFrom == from:
 		return !source.IsValid() || !inside(from) || inside(to)
@@ -151,11 +152,12 @@ func (n *nat) addTables(c *nftables.Conn) error {
 			c.AddRule(&nftables.Rule{Table: table, Chain: made, Exprs: exprs})
 		}
 	}
+	forwards, err := t.addForwards(table, n.forwards)
 	chain("prerouting", nftables.ChainHookPrerouting, nftables.ChainPriorityNATDest,
-		[][]expr.Any{translate(16, toFixed.Name, expr.NATTypeDestNAT)})
+		append(forwards, translate(16, toFixed.Name, expr.NATTypeDestNAT)))
 	chain("postrouting", nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource, n.sourceRules(toFloating.Name))
 	t.guardRouter(n, toFixed)
-	return t.changeFloating(nil, n.floating)
+	return errors.Join(err, t.changeFloating(nil, n.floating))
 }
 
 // sourceRules returns the translations of source addresses: to the floating IP of the sender if it

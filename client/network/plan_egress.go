@@ -15,6 +15,8 @@ type egress struct {
 	inside []destination
 	// last is set on the gateway host. The other hosts do not know all floating IPs, and leave the decision to it.
 	last bool
+	// forwards is set if this host has port forwardings, which work where floating IPs do.
+	forwards bool
 }
 
 // egressSubnet is a subnet with the device of its interface.
@@ -35,7 +37,7 @@ func (b *planner) addEgress(space *namespace, r *networks.HostRouter) {
 		return
 	}
 	e := &space.nat.egress
-	e.last = r.External.Here
+	e.last, e.forwards = r.External.Here, len(space.nat.forwards) > 0
 	for _, i := range r.Interfaces {
 		connected := b.segments[i.NetworkID] != nil
 		for _, a := range i.Addresses {

@@ -53,6 +53,7 @@ type policy struct {
 	incoming string // device; "" for any
 	table    int
 	ipv6     bool
+	mark     uint32 // of the packet; 0 for any
 }
 
 // Addresses of the metadata service.

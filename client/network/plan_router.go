@@ -28,6 +28,9 @@ const (
 type nat struct {
 	// floating has the fixed IP for each floating IP.
 	floating map[netip.Addr]netip.Addr
+	// forwarded has the floating IPs with port forwardings.
+	forwarded []netip.Addr
+	forwards  []forward
 	// external replaces the source address of other packets that leave by the gateway. Invalid
 	// keeps it.
 	external netip.Addr
@@ -280,21 +283,29 @@ func (b *planner) addFloatingIPs(space *namespace, r *networks.HostRouter) {
 	}
 	space.nat.floating = map[netip.Addr]netip.Addr{}
 	for _, f := range r.FloatingIPs {
-		table := tableOf(f.ID)
-		l := link{device: deviceName(floatingPrefix, f.ID), bridge: s.bridge, mac: f.MAC, mtu: s.mtu,
-			addresses: []netip.Prefix{host(f.Address)}, table: table, generation: f.Generation}
-		b.addFence(s, f.Address, f.Generation, f.MAC)
-		s.forwarding[f.MAC] = hop{device: l.device}
-		space.links = append(space.links, l)
-		space.routes = append(space.routes, externalRoutes(s.network, r.External, l.device, table)...)
+		table := b.addFloatingLink(space, r, s, &f)
 		space.policies = append(space.policies, policy{priority: floatingPriority, from: host(f.FixedIP), table: table})
 		space.nat.floating[f.Address] = f.FixedIP
 	}
+	b.addForwarded(space, r, s)
 	if len(r.FloatingIPs) > 0 && !r.External.Here {
 		// The router's own ICMP errors have a floating IP as their source, which the gateway host drops.
 		space.policies = append(space.policies, policy{priority: floatingPriority + 1, incoming: "lo",
 			table: tableOf(r.FloatingIPs[0].ID)})
 	}
+}
+
+// addFloatingLink connects a floating IP to the external network s, and returns its routing table.
+func (b *planner) addFloatingLink(space *namespace, r *networks.HostRouter, s *segment,
+	f *networks.HostFloatingIP) int {
+	table := tableOf(f.ID)
+	l := link{device: deviceName(floatingPrefix, f.ID), bridge: s.bridge, mac: f.MAC, mtu: s.mtu,
+		addresses: []netip.Prefix{host(f.Address)}, table: table, generation: f.Generation}
+	b.addFence(s, f.Address, f.Generation, f.MAC)
+	s.forwarding[f.MAC] = hop{device: l.device}
+	space.links = append(space.links, l)
+	space.routes = append(space.routes, externalRoutes(s.network, r.External, l.device, table)...)
+	return table
 }
 
 // addExtraRoutes adds the routes that users gave to the router. Those with a next hop on the

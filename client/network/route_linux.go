@@ -100,7 +100,8 @@ func syncPolicies(in *space, n *namespace, family int) error {
 	}
 	for i := range old {
 		r := &old[i]
-		known := policy{r.Priority, prefixOf(r.Src), prefixOf(r.Dst), r.IifName, r.Table, family == netlink.FAMILY_V6}
+		known := policy{r.Priority, prefixOf(r.Src), prefixOf(r.Dst), r.IifName, r.Table, family == netlink.FAMILY_V6,
+			r.Mark}
 		if at := slices.Index(want, known); at >= 0 {
 			want = slices.Delete(want, at, at+1)
 			continue
@@ -114,7 +115,7 @@ func syncPolicies(in *space, n *namespace, family int) error {
 	}
 	for _, p := range want {
 		r := netlink.NewRule()
-		r.Family, r.Priority, r.Table, r.IifName = family, p.priority, p.table, p.incoming
+		r.Family, r.Priority, r.Table, r.IifName, r.Mark = family, p.priority, p.table, p.incoming, p.mark
 		if p.from.IsValid() {
 			r.Src = ipNet(p.from)
 		}

@@ -64,7 +64,7 @@ func gatewayMoves(r state.Reader) (moves []networks.RouterGatewayHostRequest) {
 		load[v.GatewayHostID]++
 		h, needed := instances.GetHost(r, v.GatewayHostID), routerNetworks(r, v)
 		if h == nil || h.Status == instances.HostDown || !canRoute(networks.GetAgent(r, h.ID), needed) ||
-			!suits(h, v, needed) {
+			!suits(r, h, v, needed) {
 			misplaced = append(misplaced, v)
 		}
 	}
@@ -78,7 +78,7 @@ func gatewayMoves(r state.Reader) (moves []networks.RouterGatewayHostRequest) {
 		best, needed := structs.HostID(""), routerNetworks(r, v)
 		for _, a := range candidates() {
 			if canRoute(a, needed) && (best == "" || load[a.HostID] < load[best]) &&
-				suits(instances.GetHost(r, a.HostID), v, needed) {
+				suits(r, instances.GetHost(r, a.HostID), v, needed) {
 				best = a.HostID
 			}
 		}
@@ -101,9 +101,11 @@ func routerNetworks(r state.Reader, v *networks.Router) []*networks.Network {
 	return all
 }
 
-// suits reports whether no failed check keeps a host from the networks of a router, and it enforces its Egress.
-func suits(h *instances.Host, v *networks.Router, all []*networks.Network) bool {
-	return scheduler.BlockingNetworks(h, all) == nil && (len(v.Egress) == 0 || h.Format >= fsm.FormatAWS)
+// suits reports whether no failed check keeps a host from the networks of a router, and its agent is new
+// enough for what the router uses.
+func suits(r state.Reader, h *instances.Host, v *networks.Router, all []*networks.Network) bool {
+	return scheduler.BlockingNetworks(h, all) == nil && (len(v.Egress) == 0 || h.Format >= fsm.FormatAWS) &&
+		(h.Format >= fsm.FormatNetworks || !networks.HasForwardings(r, v.ID))
 }
 
 // canRoute reports whether an agent, which may be nil, is enabled, has routers and carries all the networks.

@@ -47,6 +47,8 @@ type (
 	RouterID string
 	// FloatingIPID identifies a floating IP.
 	FloatingIPID string
+	// PortForwardingID identifies forwarded ports of a floating IP.
+	PortForwardingID string
 	// SecurityGroupID identifies a security group.
 	SecurityGroupID string
 	// SecurityGroupRuleID identifies a rule of a security group.

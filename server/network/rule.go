@@ -104,6 +104,10 @@ var rules = defineRules([][2]string{
 	{"create_floatingip:floating_ip_address", CheckAdmin + " or " + CheckManager},
 	{"update_floatingip", members},
 	{"delete_floatingip", members},
+	{"get_floatingip_port_forwarding", CheckAdmin + " or " + CheckParentReader},
+	{"create_floatingip_port_forwarding", CheckAdmin + " or " + CheckParentMember},
+	{"update_floatingip_port_forwarding", CheckAdmin + " or " + CheckParentMember},
+	{"delete_floatingip_port_forwarding", CheckAdmin + " or " + CheckParentMember},
 
 	{"get_security_group", readers + " or rule:shared_security_group"},
 	{"create_security_group", members},

@@ -32,6 +32,7 @@ type Service struct {
 	Ports              *Collection[structs.PortID, networks.Port, networks.PortSpec]
 	Routers            *Collection[structs.RouterID, networks.Router, networks.RouterSpec]
 	FloatingIPs        *Collection[structs.FloatingIPID, networks.FloatingIP, networks.FloatingIPSpec]
+	PortForwardings    *Collection[structs.PortForwardingID, networks.PortForwarding, networks.PortForwarding]
 	SecurityGroups     *Collection[structs.SecurityGroupID, networks.SecurityGroup, networks.SecurityGroup]
 	SecurityGroupRules *Collection[structs.SecurityGroupRuleID, networks.SecurityGroupRule, networks.SecurityGroupRule]
 	AddressGroups      *Collection[structs.AddressGroupID, networks.AddressGroup, networks.AddressGroup]
@@ -48,6 +49,7 @@ func New(core nomadlike.Core, o Options) *Service {
 	s.Ports = newCollection(core, s.portKind())
 	s.Routers = newCollection(core, s.routerKind())
 	s.FloatingIPs = newCollection(core, s.floatingIPKind())
+	s.PortForwardings = newCollection(core, s.portForwardingKind())
 	s.SecurityGroups = newCollection(core, s.securityGroupKind())
 	s.SecurityGroupRules = newCollection(core, s.securityGroupRuleKind())
 	s.AddressGroups = newCollection(core, s.addressGroupKind())

@@ -82,6 +82,9 @@ func RouterNeed(r state.Reader, p *Port) string {
 	if p.ID != "" && len(floatingAddresses(r, p.ID)) > 0 {
 		return "floating IPs"
 	}
+	if p.ID != "" && forwardingTable.First(r, "port", string(p.ID)) != nil {
+		return "port forwardings"
+	}
 	for router := range portTable.Scan(r, "router", string(p.NetworkID), OwnerRouterInterface) {
 		for _, ip := range router.FixedIPs {
 			if s := GetSubnet(r, ip.SubnetID); s != nil && s.Gateway == ip.Address {

@@ -87,9 +87,10 @@ func routerFloatingIPs(r state.Reader, id structs.RouterID) iter.Seq[*FloatingIP
 	return floatingIPTable.Scan(r, "router", string(id))
 }
 
-// FloatingIPStatus returns ACTIVE if the floating IP leads to a port that its host has connected.
+// FloatingIPStatus returns ACTIVE if the floating IP leads to a port that its host has connected, or
+// has port forwardings.
 func FloatingIPStatus(r state.Reader, f *FloatingIP) PortStatus {
-	if p := GetPort(r, f.PortID); p != nil && p.Status == PortActive {
+	if p := GetPort(r, f.PortID); p != nil && p.Status == PortActive || f.Forwards() {
 		return PortActive
 	}
 	return PortDown
@@ -198,6 +199,9 @@ func associate(tx *state.Txn, f *FloatingIP) error {
 			"fixed IPv4 addresses.", p.ID)
 	}
 	f.FixedIP = p.FixedIPs[i].Address
+	if err := checkNoForwarding(tx, f); err != nil {
+		return err
+	}
 	for other := range PortFloatingIPs(tx, p.ID) {
 		if other.ID != f.ID && other.NetworkID == f.NetworkID && other.FixedIP == f.FixedIP {
 			return errorf(ReasonFloatingIPAssociated,
@@ -284,20 +288,23 @@ func DeleteFloatingIP(tx *state.Txn, f *FloatingIP) {
 	if p := GetPort(tx, floatingPortID(f.ID)); p != nil {
 		deletePort(tx, p)
 	}
+	clearForwardings(tx, f.ID)
 	floatingIPTable.Delete(tx, string(f.ID))
 	addUsage(tx, f.ProjectID, QuotaFloatingIP, -1)
 }
 
 // disassociate makes a floating IP lead nowhere.
 func disassociate(tx *state.Txn, old *FloatingIP, now structs.Time) {
+	clearForwardings(tx, old.ID)
 	f := *old
 	f.PortID, f.FixedIP, f.RouterID = "", netip.Addr{}, ""
 	f.changed(now)
 	floatingIPTable.Put(tx, &f)
 }
 
-// dropFloatingIPs disassociates the floating IPs that lead to addresses which a port loses.
+// dropFloatingIPs ends the associations and port forwardings of the addresses that a port loses.
 func dropFloatingIPs(tx *state.Txn, p *Port, keep []FixedIP, now structs.Time) {
+	dropForwardings(tx, p, keep, now)
 	for _, old := range slices.Collect(PortFloatingIPs(tx, p.ID)) {
 		if slices.ContainsFunc(keep, func(ip FixedIP) bool { return ip.Address == old.FixedIP }) {
 			continue

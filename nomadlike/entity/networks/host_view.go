@@ -111,6 +111,7 @@ type HostRouter struct {
 	External    *RouterExternal   `codec:"ext,omitempty"` // nil without a gateway
 	FloatingIPs []HostFloatingIP  `codec:"fip,omitempty"`
 	Egress      []HostEgress      `codec:"eg,omitempty"`
+	Forwarded   []HostForwardedIP `codec:"fwd,omitempty"`
 }
 
 // RouterInterface connects a router to a network.
@@ -415,6 +416,9 @@ func (b *viewBuilder) router(v *Router) HostRouter {
 		h.External.Tunnel = a.Tunnel
 	}
 	for f := range routerFloatingIPs(b.r, v.ID) {
+		if f.Forwards() && h.External.Here {
+			h.addForwarded(b.r, v, f)
+		}
 		host, generation := floatingHost(b.r, v, f)
 		if p := GetPort(b.r, floatingPortID(f.ID)); host == b.host && p != nil && floats(h.Egress, f.FixedIP) {
 			h.FloatingIPs = append(h.FloatingIPs, HostFloatingIP{f.ID, f.Address, p.MAC, f.FixedIP, generation})

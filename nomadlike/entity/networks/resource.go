@@ -47,6 +47,30 @@ func checkIndex(m structs.Meta, index uint64) error {
 	return nil
 }
 
+// DeleteRequest removes a resource.
+type DeleteRequest[ID ~string] struct {
+	ID      ID           `codec:"id"`
+	IfIndex uint64       `codec:"ix,omitempty"` // ModifyIndex that it must have; 0 is any
+	Now     structs.Time `codec:"now"`
+}
+
+// stamp prepares a resource that is new if its ModifyIndex is 0, and else replaces old, which may be nil.
+func stamp[T any, P interface {
+	*T
+	GetMeta() *structs.Meta
+	GetResource() *Resource
+}](v, old P, now structs.Time) error {
+	switch index := v.GetMeta().ModifyIndex; {
+	case old == nil && index == 0:
+		v.GetResource().created(now)
+	case old == nil || old.GetMeta().ModifyIndex != index:
+		return structs.ErrChanged
+	default:
+		v.GetResource().changed(now)
+	}
+	return nil
+}
+
 // derivedID returns the id of something that a command creates as a consequence: a UUID (version 5
 // in form) that depends on the id of its cause and its role alone.
 func derivedID(cause, role string) string {

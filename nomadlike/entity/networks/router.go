@@ -363,6 +363,10 @@ func addPort(tx *state.Txn, v *Router, r *RouterInterfaceRequest) (*Port, error)
 		return nil, errorf(ReasonPortInUse, "Unable to complete operation on port %s for network %s. It has floating "+
 			"IP %s: disassociate it first.", old.ID, old.NetworkID, f.Address)
 	}
+	for f := range PortForwardings(tx, old.ID) {
+		return nil, errorf(ReasonPortInUse, "Unable to complete operation on port %s for network %s. It has port "+
+			"forwarding %s: delete it first.", old.ID, old.NetworkID, f.ID)
+	}
 	for _, ip := range old.FixedIPs {
 		if err := checkInterface(tx, v, GetSubnet(tx, ip.SubnetID)); err != nil {
 			return nil, err
@@ -448,7 +452,7 @@ func interfaceOf(r state.Reader, v *Router, req *RouterInterfaceRequest) (*Port,
 // interfaceIsFree refuses to disconnect a subnet that floating IPs or routes need.
 func interfaceIsFree(r state.Reader, v *Router, s *Subnet) error {
 	for f := range routerFloatingIPs(r, v.ID) {
-		if s.CIDR.Contains(f.FixedIP) {
+		if f.leadsInto(r, s.CIDR) {
 			return errorf(ReasonInterfaceHasFloatingIP,
 				"Router interface for subnet %s on router %s cannot be deleted, as it is required by one or more "+
 					"floating IPs.", s.ID, v.ID)

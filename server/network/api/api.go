@@ -46,12 +46,14 @@ type kinds struct {
 	ports       *resource[structs.PortID, networks.Port, networks.PortSpec]
 	routers     *resource[structs.RouterID, networks.Router, networks.RouterSpec]
 	floatingIPs floatingIPs
+	forwardings *portForwardings
 	groups      *resource[structs.SecurityGroupID, networks.SecurityGroup, networks.SecurityGroup]
 	rules       *groupRules
 	addresses   addressGroups
 }
 
 func newKinds(s *network.Service) kinds {
+	forwardings := newPortForwardings(s)
 	k := kinds{
 		networks: newResource(s.Networks, "network", "networks", "/networks", commonAttributes(s.Networks, true, true),
 			networkAttributes()),
@@ -62,7 +64,8 @@ func newKinds(s *network.Service) kinds {
 		routers: newResource(s.Routers, "router", "routers", "/routers", commonAttributes(s.Routers, true, true),
 			routerAttributes()),
 		floatingIPs: floatingIPs{newResource(s.FloatingIPs, "floatingip", "floatingips", "/floatingips",
-			commonAttributes(s.FloatingIPs, false, true), floatingIPAttributes())},
+			commonAttributes(s.FloatingIPs, false, true), floatingIPAttributes(), forwardingsOf(forwardings))},
+		forwardings: forwardings,
 		rules: newResource(s.SecurityGroupRules, "security_group_rule", "security_group_rules", "/security-group-rules",
 			commonAttributes(s.SecurityGroupRules, false, false), securityGroupRuleAttributes()),
 		addresses: newAddressGroups(s),
@@ -83,6 +86,7 @@ func allRoutes(s *network.Service) []httpapi.Route {
 		k.routers.routes(), k.routers.updateRoute(k.routers.update), k.routers.tagRoutes(),
 		routers{s, k.routers}.actions(),
 		k.floatingIPs.routes(), k.floatingIPs.updateRoute(k.floatingIPs.update), k.floatingIPs.tagRoutes(),
+		k.forwardings.partRoutes(k.forwardings.update),
 		k.groups.routes(), k.groups.updateRoute(k.groups.update), k.groups.tagRoutes(),
 		k.addresses.routes(), k.addresses.updateRoute(k.addresses.update),
 		k.addresses.action("add_addresses", s.AddAddresses), k.addresses.action("remove_addresses", s.RemoveAddresses),

@@ -73,6 +73,11 @@ func (k *resource[ID, T, S]) changes(o map[string]any, allowed use) (set []func(
 	if err := oneProject(o); err != nil {
 		return nil, nil, err
 	}
+	if k.validate != nil {
+		if err := k.validate(o); err != nil {
+			return nil, nil, err
+		}
+	}
 	for _, name := range slices.Sorted(maps.Keys(o)) {
 		a := k.attribute(name)
 		switch {

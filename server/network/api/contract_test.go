@@ -89,6 +89,7 @@ func TestAttributes(t *testing.T) {
 		described(string) map[string]string
 	}{"networks": k.networks, "subnets": k.subnets,
 		"ports": k.ports, "routers": k.routers, "floatingips": k.floatingIPs, "security_groups": k.groups,
+		"port_forwardings":     k.forwardings,
 		"security_group_rules": k.rules, "address_groups": k.addresses}
 	checked := 0
 	for _, want := range table(t, "attributes.tsv") {
@@ -182,6 +183,7 @@ func newWorld(c *cloud) world {
 		path := "/" + strings.ReplaceAll(kind, "_", "-")
 		w.paths[kind] = resourcePaths{path, path + "/" + id}
 	}
+	c.addDataPlane(w, public, n)
 	return w
 }
 

@@ -186,6 +186,9 @@ func (k *resource[ID, T, S]) list(r *httpapi.Request) (any, error) {
 			return nil, err
 		}
 	}
+	if k.parent != nil {
+		q.equal = map[string][]string{network.ParentIndex: {r.Vars[k.parent.variable]}}
+	}
 	wanted := network.Query[T]{Equal: q.equal,
 		Match: func(rd state.Reader, t *T) bool { return k.match(view{rd, r.Caller}, &q, t) }}
 	if first := q.order[0]; first.attribute == k.attribute("id") && !first.descending && !q.reverse {

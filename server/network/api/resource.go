@@ -16,6 +16,8 @@ type resource[ID ~string, T, S any] struct {
 	attributes   []attribute[T, S]
 	byName       map[string]int
 	beforeList   func(*httpapi.Request) error // nil: nothing
+	validate     func(map[string]any) error   // checks attributes of a request together; may be nil
+	parent       *parent[T, S]                // nil unless the path has the id of another resource
 }
 
 // newResource returns the handlers of a kind of resources.
@@ -47,18 +49,18 @@ func (k *resource[ID, T, S]) attribute(name string) *attribute[T, S] {
 func (k *resource[ID, T, S]) routes() []httpapi.Route {
 	one := k.path + "/{id}"
 	return []httpapi.Route{
-		{Method: http.MethodGet, Path: k.path, Rule: network.Rule("get_" + k.name), Handler: k.list},
-		{Method: http.MethodPost, Path: k.path, Rule: network.Rule("create_" + k.name), Status: http.StatusCreated,
+		{Method: http.MethodGet, Path: k.path, Rule: network.Rule("get_" + k.Kind()), Handler: k.list},
+		{Method: http.MethodPost, Path: k.path, Rule: network.Rule("create_" + k.Kind()), Status: http.StatusCreated,
 			Handler: k.create},
-		{Method: http.MethodGet, Path: one, Rule: network.Rule("get_" + k.name), Handler: k.show},
-		{Method: http.MethodDelete, Path: one, Rule: network.Rule("delete_" + k.name), Status: http.StatusNoContent,
+		{Method: http.MethodGet, Path: one, Rule: network.Rule("get_" + k.Kind()), Handler: k.show},
+		{Method: http.MethodDelete, Path: one, Rule: network.Rule("delete_" + k.Kind()), Status: http.StatusNoContent,
 			Handler: k.remove},
 	}
 }
 
 // updateRoute returns the route of changes, which the rules of security groups do not have.
 func (k *resource[ID, T, S]) updateRoute(h httpapi.Handler) []httpapi.Route {
-	return []httpapi.Route{{Method: http.MethodPut, Path: k.path + "/{id}", Rule: network.Rule("update_" + k.name),
+	return []httpapi.Route{{Method: http.MethodPut, Path: k.path + "/{id}", Rule: network.Rule("update_" + k.Kind()),
 		Handler: h}}
 }
 
@@ -119,6 +121,11 @@ func (k *resource[ID, T, S]) create(r *httpapi.Request) (any, error) {
 	items, bulk, err := k.creations(r)
 	if err != nil {
 		return nil, err
+	}
+	if k.parent != nil {
+		for i := range items {
+			k.parent.set(&items[i].Spec, r.Vars[k.parent.variable])
+		}
 	}
 	made, err := k.Create(r.Context(), r.Caller, items)
 	if err != nil {

@@ -183,7 +183,7 @@ func TestSamples(t *testing.T) {
 		r.gone[row["resource"]+"."+row["attribute"]] = !served(row["extension"])
 	}
 	for _, name := range []string{"routers.conntrack_helpers", "routers.enable_ndp_proxy",
-		"floatingips.port_forwardings", "agents.resources_synced"} {
+		"agents.resources_synced"} {
 		r.gone[name] = true
 	}
 	roles := map[string]string{"admin": admin, "member": member, "service": serviceFor}

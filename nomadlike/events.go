@@ -19,7 +19,7 @@ const StoreReachability = "reachability"
 // PortLeavesDevice is the event.Want.ID of the changes of ports that take them from their devices.
 const PortLeavesDevice = "leaves-device"
 
-// Shared is the event.Want.ID of the changes of networks and images that other projects may see, before or
+// Shared is the event.Want.ID of the changes of images that other projects may see, before or
 // after the change.
 const Shared = "shared"
 
@@ -47,6 +47,7 @@ func EventConfig() event.Config {
 			{Table: "rebalance"},
 			{Table: "networks", Keys: eventKeys},
 			{Table: "subnets"},
+			{Table: "network_shares"},
 			{Table: "ports", Keys: eventKeys},
 			{Table: "floating_ips", Keys: eventKeys},
 			{Table: "routers", Keys: eventKeys},
@@ -113,16 +114,13 @@ func eventKeys(e event.Event) (project, id string) {
 	case *images.Image:
 		return string(v.ProjectID), sharedKey(e)
 	case interface{ GetResource() *networks.Resource }:
-		return string(v.GetResource().ProjectID), sharedKey(e)
+		return string(v.GetResource().ProjectID), ""
 	}
 	return "", ""
 }
 
 func sharedKey(e event.Event) string {
 	for _, entity := range [...]any{e.Entity, e.Before} {
-		if n, ok := entity.(*networks.Network); ok && (n.Shared || n.External) {
-			return Shared
-		}
 		if i, ok := entity.(*images.Image); ok && i.Visibility != "private" {
 			return Shared
 		}

@@ -55,6 +55,8 @@ type (
 	SecurityGroupRuleID string
 	// AddressGroupID identifies a list of addresses that rules of security groups can name.
 	AddressGroupID string
+	// ShareID identifies an RBAC policy of the Network service.
+	ShareID string
 )
 
 // ProviderID identifies a resource provider of the Placement API. That of a host is its HostID.

@@ -15,7 +15,7 @@ import (
 // externalNetworks returns the networks that floating IPs come from.
 func (c *clusterNetworks) externalNetworks(ctx context.Context, caller policy.Caller) ([]*networks.Network, error) {
 	_, found, err := c.Service.Networks.List(ctx, caller, network.Query[networks.Network]{
-		Match: func(_ state.Reader, n *networks.Network) bool { return n.External }})
+		Match: func(rd state.Reader, n *networks.Network) bool { return network.ExternalFor(rd, caller, n) }})
 	return found, err
 }
 

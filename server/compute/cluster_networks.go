@@ -122,19 +122,14 @@ func (c *clusterNetworks) onlyNetwork(ctx context.Context, project structs.Proje
 	if err != nil {
 		return nil, err
 	}
-	var own, shared []*networks.Network
+	var own []*networks.Network
 	for n := range networks.ProjectNetworks(rd, project) {
 		if !n.Shared && !n.External {
 			own = append(own, n)
 		}
 	}
-	for n := range networks.PublicNetworks(rd) {
-		if n.Shared {
-			shared = append(shared, n)
-		}
-	}
 	if len(own) == 0 {
-		own = shared
+		own = slices.Collect(networks.NetworkSharing.To(rd, project))
 	}
 	switch {
 	case len(own) > 1:
@@ -157,7 +152,8 @@ func (c *clusterNetworks) connect(ctx context.Context, caller policy.Caller, pro
 	switch {
 	case err != nil:
 		return nil, err
-	case n.External && !n.Shared && n.ProjectID != caller.ProjectID && !caller.Can(RuleExternalNetwork, caller.Own()):
+	case n.External && !networks.NetworkSharing.Allows(rd, n, caller.ProjectID) &&
+		!caller.Can(RuleExternalNetwork, caller.Own()):
 		return nil, forbidden("It is not allowed to create an interface on external network %s", n.ID)
 	case !n.NoSecurity && !hasSubnet(rd, n.ID):
 		return nil, invalid("Network %s requires a subnet in order to boot instances on.", n.ID)

@@ -41,16 +41,21 @@ func (c *clusterNetworks) groupIDs(ctx context.Context, caller policy.Caller,
 	return ids, nil
 }
 
-// groupNamed returns the security group with an id, or that of the caller's project with a name.
+// groupNamed returns the security group with an id, or else the one with a name: of the caller's project,
+// or else among those that are shared with it.
 func (c *clusterNetworks) groupNamed(ctx context.Context, caller policy.Caller,
 	name string) (*networks.SecurityGroup, error) {
 	_, g, err := c.Service.SecurityGroups.Find(ctx, caller, structs.SecurityGroupID(name))
 	if !structs.IsKind(err, structs.KindNotFound) {
 		return g, err
 	}
-	_, found, err := c.Service.SecurityGroups.List(ctx, caller, network.Query[networks.SecurityGroup]{
+	rd, found, err := c.Service.SecurityGroups.List(ctx, caller, network.Query[networks.SecurityGroup]{
 		Equal: map[string][]string{"project_id": {string(caller.ProjectID)}},
 		Match: func(_ state.Reader, g *networks.SecurityGroup) bool { return g.Name == name }})
+	if err == nil && len(found) == 0 {
+		found = slices.Collect(state.Where(networks.GroupSharing.To(rd, caller.ProjectID),
+			func(g *networks.SecurityGroup) bool { return g.Name == name && !g.Default() }))
+	}
 	switch {
 	case err != nil:
 		return nil, err

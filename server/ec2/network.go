@@ -103,12 +103,11 @@ func addressText(a netip.Addr) string {
 // of the default VPC.
 func externalNetwork(c *call) (structs.NetworkID, error) {
 	var all []structs.NetworkID
-	for n := range networks.PublicNetworks(c.state()) {
-		if n.External && n.IsDefault {
+	for n := range networks.ExternalNetworks(c.state(), c.project) {
+		if n.IsDefault {
 			return n.ID, nil
-		} else if n.External {
-			all = append(all, n.ID)
 		}
+		all = append(all, n.ID)
 	}
 	if len(all) == 1 {
 		return all[0], nil

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/compute"
+	"github.com/kilonova-cloud/kilonova/server/network"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
@@ -32,7 +34,7 @@ func (s *Service) resolve(ctx context.Context, caller policy.Caller, rd state.Re
 		g, in := &out.Groups[i], scope{all: &problems}.block("group", i, out.Groups[i].Name)
 		known.resolve(in, &spec.Groups[i], g, cmp.Or(running.Group(g.Name), &jobs.Group{}))
 		if s.Neutron == nil {
-			checkNetworks(in, rd, g)
+			checkNetworks(in, rd, caller, g)
 		} else if len(g.Checks) > 0 {
 			in.add("checks/0", "checks do not work with an external Neutron")
 		} else if err := s.nameDefaultGroups(ctx, caller, known, g); err != nil {
@@ -43,7 +45,7 @@ func (s *Service) resolve(ctx context.Context, caller policy.Caller, rd state.Re
 }
 
 // checkNetworks notes the addresses, floating IPs and checks that the networks of a group do not allow.
-func checkNetworks(in scope, rd state.Reader, g *jobs.Group) {
+func checkNetworks(in scope, rd state.Reader, caller policy.Caller, g *jobs.Group) {
 	for i, n := range g.Networks {
 		found := networks.GetNetwork(rd, n.ID)
 		if found == nil {
@@ -57,7 +59,7 @@ func checkNetworks(in scope, rd state.Reader, g *jobs.Group) {
 				at.add("addresses", "no subnet of the network has the address %s", text)
 			}
 		}
-		if from := networks.GetNetwork(rd, n.FloatingFrom); from != nil && !from.External {
+		if from := networks.GetNetwork(rd, n.FloatingFrom); from != nil && !network.ExternalFor(rd, caller, from) {
 			at.add("floating_ip", "network %.80q is not external", from.Name)
 		}
 		if i == 0 && len(g.Checks) > 0 && !slices.ContainsFunc(subnets,
@@ -178,6 +180,13 @@ func (s *Service) readSecurityGroups(ctx context.Context, caller policy.Caller, 
 		if !g.Default() {
 			found.add(string(g.ID), g.Name)
 		}
+	}
+	own := maps.Clone(found)
+	for g := range networks.GroupSharing.To(rd, caller.ProjectID) {
+		if own[g.Name] == nil {
+			found.add(string(g.ID), g.Name)
+		}
+		found[string(g.ID)] = []string{string(g.ID)}
 	}
 	return nil
 }

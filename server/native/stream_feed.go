@@ -36,6 +36,7 @@ func (f *feed) covers(p structs.ProjectID) bool { return f.all || p == f.caller.
 // they do not wake the stream; views decides on the rest.
 func (f *feed) wants() (wants []event.Want) {
 	project, admin := projectKey(f.caller.ProjectID, f.all), f.caller.IsAdmin()
+	shares := event.Want{Table: "network_shares"}
 	for _, name := range slices.Sorted(maps.Keys(f.tables)) {
 		own, shared := event.Want{Table: name, Project: project}, event.Want{Table: name, ID: nomadlike.Shared}
 		switch {
@@ -47,8 +48,10 @@ func (f *feed) wants() (wants []event.Want) {
 			wants = append(wants, hostRowEvents()...)
 		case (name == "hosts" || name == "drains") && admin:
 			wants = append(wants, event.Want{Table: name})
-		case name == "networks":
-			wants = append(wants, own, shared, event.Want{Table: "subnets"})
+		case name == "networks": // an event does not tell with whom its entity is shared
+			wants = append(wants, event.Want{Table: name}, event.Want{Table: "subnets"}, shares)
+		case name == "security_groups":
+			wants = append(wants, event.Want{Table: name}, shares)
 		case name == "images":
 			wants = append(wants, own, shared, event.Want{Table: "image_members", Project: project})
 		case name == "floating_ips":
@@ -135,6 +138,8 @@ func (l *line) addDependents(e *event.Event) {
 		host(v.HostID)
 	case *images.ImageMember:
 		l.add("images", v.ImageID, func() (any, bool) { return l.sharingChange(l.st, v, e.Deleted) })
+	case *networks.Share:
+		l.addShared(v, e.Before)
 	case *networks.Subnet:
 		if n := networks.GetNetwork(l.st, v.NetworkID); n != nil {
 			l.add("networks", n.ID, func() (any, bool) { return l.resourceChange(l.st, nil, n) })

@@ -117,6 +117,16 @@ func TestStreamOfResources(t *testing.T) {
 	l.expect("networks shared", "id")
 	put("networks", &networks.Network{Resource: networks.Resource{ProjectID: "p2", Name: "secret"}, ID: "shared"})
 	l.expect("-networks shared ", "id", "name")
+	for _, o := range [][3]string{{"networks", "network", "private"}, {"security_groups", "security_group", "other"}} {
+		share := &networks.Share{ID: "s", Type: o[1], ObjectID: o[2], Action: networks.AccessShared, Target: "p3"}
+		change(w.core, "network_shares", nil, share)
+		mine := *share
+		mine.Target = "p1"
+		change(w.core, "network_shares", share, &mine)
+		l.expect(o[0]+" "+o[2]+" p2", "id", "project_id")
+		change(w.core, "network_shares", &mine, nil)
+		l.expect("-"+o[0]+" "+o[2], "id")
+	}
 	put("networks", &networks.Network{Resource: foreign, ID: "external", External: true})
 	l.expect("networks external", "id")
 

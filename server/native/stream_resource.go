@@ -29,7 +29,8 @@ func (f *feed) resource(st state.Reader, entity any) *api.ResourceRow {
 	}
 	switch v := entity.(type) {
 	case *networks.Network:
-		return row(string(v.ID), v.Name, v.ProjectID, "ACTIVE", v.Shared || v.External, n.Networks.Shows(st, c, v))
+		shared := networks.NetworkSharing.With(st, v, c.ProjectID) || networks.ExternalFor(st, v, c.ProjectID)
+		return row(string(v.ID), v.Name, v.ProjectID, "ACTIVE", shared, n.Networks.Shows(st, c, v))
 	case *networks.Port:
 		return row(string(v.ID), v.Name, v.ProjectID, string(v.Status), false, n.Ports.Shows(st, c, v))
 	case *networks.FloatingIP:
@@ -38,7 +39,8 @@ func (f *feed) resource(st state.Reader, entity any) *api.ResourceRow {
 	case *networks.Router:
 		return row(string(v.ID), v.Name, v.ProjectID, "ACTIVE", false, n.Routers.Shows(st, c, v))
 	case *networks.SecurityGroup:
-		return row(string(v.ID), v.Name, v.ProjectID, "", false, n.SecurityGroups.Shows(st, c, v))
+		return row(string(v.ID), v.Name, v.ProjectID, "", networks.GroupSharing.With(st, v, c.ProjectID),
+			n.SecurityGroups.Shows(st, c, v))
 	case *images.Image:
 		shared := v.Visibility == "public" || v.Visibility == "community" || images.ImageShared(st, v, c.ProjectID)
 		return row(string(v.ID), v.Name, v.ProjectID, string(v.Status), shared, image.Shows(st, c, v))
@@ -75,4 +77,30 @@ func (f *feed) sharingChange(st state.Reader, m *images.ImageMember, removed boo
 		return &api.ResourceRow{ID: string(m.ImageID)}, true
 	}
 	return nil, false
+}
+
+// addShared adds the object of a share that concerns the caller, or did so before.
+func (l *line) addShared(v *networks.Share, before any) {
+	concerns := func(v *networks.Share) bool {
+		return v != nil && (v.Target == networks.Everyone || v.Target == l.caller.ProjectID)
+	}
+	if old, _ := before.(*networks.Share); !concerns(v) && !concerns(old) {
+		return
+	}
+	add := func(table string, id, entity any, exists bool) {
+		l.add(table, id, func() (any, bool) {
+			if exists && l.resource(l.st, entity) != nil {
+				return l.resourceChange(l.st, nil, entity)
+			}
+			return &api.ResourceRow{ID: v.ObjectID}, true
+		})
+	}
+	switch v.Type {
+	case "network":
+		n := networks.GetNetwork(l.st, structs.NetworkID(v.ObjectID))
+		add("networks", structs.NetworkID(v.ObjectID), n, n != nil)
+	case "security_group":
+		g := networks.GetSecurityGroup(l.st, structs.SecurityGroupID(v.ObjectID))
+		add("security_groups", structs.SecurityGroupID(v.ObjectID), g, g != nil)
+	}
 }

@@ -20,6 +20,8 @@ func (s *Service) addressGroupKind() kind[structs.AddressGroupID, networks.Addre
 	return kind[structs.AddressGroupID, group, group]{
 		name: "address_group",
 		get:  networks.GetAddressGroup, all: networks.AddressGroups, owned: networks.ProjectAddressGroups,
+		foreign: networks.AddressGroupSharing.To,
+		object:  sharedObject("address_groups:shared", networks.AddressGroupSharing),
 		missing: networks.AddressGroupNotFound,
 		id:      func(g *group) *structs.AddressGroupID { return &g.ID },
 		record:  func(g *group) *group { return g },

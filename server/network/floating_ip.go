@@ -29,7 +29,7 @@ func (s *Service) floatingIPKind() kind[structs.FloatingIPID, networks.FloatingI
 			return &networks.FloatingIPSpec{FloatingIP: *f}
 		},
 		parent: func(rd state.Reader, caller policy.Caller, f *networks.FloatingIP) error {
-			return s.visibleNetwork(rd, caller, f.NetworkID)
+			return s.usableExternal(rd, caller, f.NetworkID)
 		},
 		check: s.checkFloatingIP,
 		create: func(ctx context.Context, list []networks.FloatingIPSpec,

@@ -2,7 +2,6 @@ package network
 
 import (
 	"context"
-	"iter"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
@@ -25,16 +24,14 @@ func (s *Service) networkKind() kind[structs.NetworkID, networks.Network, networ
 	return kind[structs.NetworkID, networks.Network, networks.Network]{
 		name: "network", quota: networks.QuotaNetwork,
 		get: networks.GetNetwork, all: networks.Networks, owned: networks.ProjectNetworks,
-		foreign: func(rd state.Reader, _ structs.ProjectID) iter.Seq[*networks.Network] {
-			return networks.PublicNetworks(rd)
-		},
+		foreign: networks.ForeignNetworks,
 		missing: func(id structs.NetworkID) error {
 			return notFound(networks.ReasonNetworkNotFound, "Network %s could not be found.", id)
 		},
 		id:     func(n *networks.Network) *structs.NetworkID { return &n.ID },
 		record: same,
 		spec:   func(n *networks.Network) *networks.Network { c := *n; return &c },
-		object: func(_ state.Reader, n *networks.Network) policy.Object { return &networkObject{network: n} },
+		object: func(rd state.Reader, n *networks.Network) policy.Object { return &networkObject{rd: rd, network: n} },
 		check:  s.checkNetwork,
 		create: func(ctx context.Context, list []networks.Network, at structs.Time) ([]*networks.Network, error) {
 			return networks.NetworkCreate.Propose(ctx, s.core, &networks.NetworkCreateRequest{Networks: list, Now: at})
@@ -52,6 +49,7 @@ func (s *Service) networkKind() kind[structs.NetworkID, networks.Network, networ
 
 // networkObject is a network as policy rules see it, or a subnet or port with its network.
 type networkObject struct {
+	rd      state.Reader
 	network *networks.Network // nil if it does not exist
 	port    *networks.Port    // nil for a network or subnet
 }
@@ -61,16 +59,19 @@ func (o *networkObject) PolicyAttribute(name string) (value string, present bool
 	if name == "port:device_owner" && o.port != nil {
 		return o.port.DeviceOwner, true
 	}
-	if o.network == nil {
-		return "", false
-	}
-	switch name {
-	case "network:project_id":
+	if name == "network:project_id" && o.network != nil {
 		return string(o.network.ProjectID), true
+	}
+	return "", false
+}
+
+// PolicyFieldFor implements policy.Relative.
+func (o *networkObject) PolicyFieldFor(name string, p structs.ProjectID) (value string, present bool) {
+	switch name {
 	case "networks:shared", "subnets:shared":
-		return policy.Flag(o.network.Shared), true
+		return policy.Flag(networks.NetworkSharing.With(o.rd, o.network, p)), o.network != nil
 	case "networks:router:external", "subnets:router:external":
-		return policy.Flag(o.network.External), true
+		return policy.Flag(networks.ExternalFor(o.rd, o.network, p)), o.network != nil
 	}
 	return "", false
 }
@@ -83,6 +84,7 @@ func (s *Service) visibleNetwork(rd state.Reader, caller policy.Caller, id struc
 
 // checkNetwork validates a network, and chooses its type and MTU if the request does not.
 func (s *Service) checkNetwork(rd state.Reader, _ policy.Caller, old, n *networks.Network, given Given) error {
+	n.Restricted = n.Restricted && n.External
 	if err := checkZones(rd, n.ZoneHints); err != nil {
 		return err
 	}

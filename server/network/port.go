@@ -53,7 +53,7 @@ func (s *Service) portKind() kind[structs.PortID, networks.Port, networks.PortSp
 		record:  func(p *networks.PortSpec) *networks.Port { return &p.Port },
 		spec:    func(p *networks.Port) *networks.PortSpec { return &networks.PortSpec{Port: *p.Copy()} },
 		object: func(rd state.Reader, p *networks.Port) policy.Object {
-			return &networkObject{network: networks.GetNetwork(rd, p.NetworkID), port: p}
+			return &networkObject{rd: rd, network: networks.GetNetwork(rd, p.NetworkID), port: p}
 		},
 		parent: s.checkPortNetwork,
 		check:  s.checkPort,
@@ -114,13 +114,13 @@ func foreignPorts(rd state.Reader, project structs.ProjectID) iter.Seq[*networks
 }
 
 // checkPortNetwork refuses a new port on a network that the caller may not see. An external network
-// is visible to all, but only its owner may connect to it directly.
+// is visible to its users, but they connect to it directly only if it is shared, too.
 func (s *Service) checkPortNetwork(rd state.Reader, caller policy.Caller, p *networks.Port) error {
 	n, err := s.Networks.find(rd, caller, p.NetworkID)
 	if err != nil {
 		return err
 	}
-	if n.External && !n.Shared && n.ProjectID != caller.ProjectID && !anyProject(caller) {
+	if n.External && !networks.NetworkSharing.Allows(rd, n, caller.ProjectID) && !anyProject(caller) {
 		e := structs.Errorf(structs.KindForbidden, "Policy create_port does not allow ports on external network %s.",
 			n.ID)
 		e.Reason = "PolicyNotAuthorized"

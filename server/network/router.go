@@ -42,7 +42,7 @@ func (s *Service) checkRouter(rd state.Reader, caller policy.Caller, old *networ
 	_ Given) error {
 	v := &spec.Router
 	if v.ExternalID != "" && (old == nil || old.ExternalID != v.ExternalID) {
-		if _, err := s.Networks.find(rd, caller, v.ExternalID); err != nil {
+		if err := s.usableExternal(rd, caller, v.ExternalID); err != nil {
 			return err
 		}
 	}

@@ -13,6 +13,7 @@ const (
 	adminOrService = CheckAdmin + " or " + CheckService
 	ownsNetwork    = CheckAdmin + " or " + CheckService + " or " + CheckNetworkMember
 	choosesSubnet  = ownsNetwork + " or rule:shared"
+	choosesTarget  = CheckAdmin + " or not field:rbac_policy:target_tenant=*"
 	choosesDevice  = "not rule:network_device or " + ownsNetwork
 )
 
@@ -117,7 +118,14 @@ var rules = defineRules([][2]string{
 	{"create_security_group_rule", CheckAdmin + " or " + CheckGroupMember},
 	{"delete_security_group_rule", CheckAdmin + " or " + CheckGroupMember},
 
-	{"get_address_group", readers},
+	{"get_rbac_policy", readers},
+	{"create_rbac_policy", members},
+	{"create_rbac_policy:target_tenant", choosesTarget},
+	{"update_rbac_policy", members},
+	{"update_rbac_policy:target_tenant", choosesTarget},
+	{"delete_rbac_policy", members},
+
+	{"get_address_group", readers + " or rule:shared_address_groups"},
 	{"create_address_group", members},
 	{"update_address_group", members},
 	{"delete_address_group", members},

@@ -17,6 +17,7 @@ func (s *Service) securityGroupKind() kind[structs.SecurityGroupID, networks.Sec
 	return kind[structs.SecurityGroupID, networks.SecurityGroup, networks.SecurityGroup]{
 		name: "security_group", quota: networks.QuotaGroup,
 		get: networks.GetSecurityGroup, all: networks.SecurityGroups, owned: networks.ProjectSecurityGroups,
+		foreign: networks.GroupSharing.To, object: sharedObject("security_groups:shared", networks.GroupSharing),
 		missing: func(id structs.SecurityGroupID) error {
 			return notFound(networks.ReasonGroupNotFound, "Security group %s does not exist", id)
 		},

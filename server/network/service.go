@@ -27,6 +27,8 @@ type Service struct {
 	core nomadlike.Core
 	opts Options
 
+	Shares *Collection[structs.ShareID, networks.Share, networks.Share]
+
 	Networks           *Collection[structs.NetworkID, networks.Network, networks.Network]
 	Subnets            *Collection[structs.SubnetID, networks.Subnet, SubnetSpec]
 	Ports              *Collection[structs.PortID, networks.Port, networks.PortSpec]
@@ -44,6 +46,7 @@ func New(core nomadlike.Core, o Options) *Service {
 		o.MTU = 1500
 	}
 	s := &Service{core: core, opts: o}
+	s.Shares = newCollection(core, s.shareKind())
 	s.Networks = newCollection(core, s.networkKind())
 	s.Subnets = newCollection(core, s.subnetKind())
 	s.Ports = newCollection(core, s.portKind())

@@ -55,7 +55,7 @@ func (s *Service) subnetKind() kind[structs.SubnetID, networks.Subnet, SubnetSpe
 		record: func(v *SubnetSpec) *networks.Subnet { return &v.Subnet },
 		spec:   func(v *networks.Subnet) *SubnetSpec { return &SubnetSpec{Subnet: *v} },
 		object: func(rd state.Reader, v *networks.Subnet) policy.Object {
-			return &networkObject{network: networks.GetNetwork(rd, v.NetworkID)}
+			return &networkObject{rd: rd, network: networks.GetNetwork(rd, v.NetworkID)}
 		},
 		parent: func(rd state.Reader, caller policy.Caller, v *networks.Subnet) error {
 			return s.visibleNetwork(rd, caller, v.NetworkID)
@@ -83,7 +83,7 @@ func (s *Service) subnetKind() kind[structs.SubnetID, networks.Subnet, SubnetSpe
 func foreignSubnets(rd state.Reader, p structs.ProjectID) iter.Seq[*networks.Subnet] {
 	return func(yield func(*networks.Subnet) bool) {
 		for _, list := range []iter.Seq[*networks.Network]{
-			networks.ProjectNetworks(rd, p), networks.PublicNetworks(rd)} {
+			networks.ProjectNetworks(rd, p), networks.ForeignNetworks(rd, p)} {
 			for n := range list {
 				for v := range networks.NetworkSubnets(rd, n.ID) {
 					if !yield(v) {

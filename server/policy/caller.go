@@ -63,6 +63,11 @@ type Object interface {
 	PolicyAttribute(name string) (value string, present bool)
 }
 
+// Relative is an Object with further fields, whose values depend on the project of the caller.
+type Relative interface {
+	PolicyFieldFor(name string, project structs.ProjectID) (value string, present bool)
+}
+
 // Flag returns the value of a boolean attribute.
 func Flag(b bool) string {
 	if b {

@@ -80,14 +80,17 @@ func (c *check) holds(who *Caller, what *Target) bool {
 	case compare:
 		return c.equal(who, what)
 	case field:
-		return c.matches(what)
+		return c.matches(who, what)
 	}
 	return false
 }
 
 // matches evaluates a field check. A target without the field does not match.
-func (c *check) matches(what *Target) bool {
+func (c *check) matches(who *Caller, what *Target) bool {
 	value, present := what.attribute(c.name)
+	if r, ok := what.Object.(Relative); ok && !present {
+		value, present = r.PolicyFieldFor(c.name, who.ProjectID)
+	}
 	switch {
 	case !present:
 		return false

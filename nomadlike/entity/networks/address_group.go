@@ -123,6 +123,7 @@ var AddressGroupDelete = fsm.RegisterOnce(160, "address-group-delete",
 		if err := checkIndex(g.Meta, r.IfIndex); err != nil {
 			return fsm.None{}, err
 		}
+		unshare(tx, r.ID)
 		addressGroupTable.Delete(tx, string(r.ID))
 		return fsm.None{}, nil
 	})

@@ -56,6 +56,7 @@ const (
 	ReasonAddressNotInNetwork  Reason = "InvalidIpForNetwork"
 	ReasonAddressNotInSubnet   Reason = "InvalidIpForSubnet"
 	ReasonAddressIsAutomatic   Reason = "AllocationOnAutoAddressSubnet"
+	ReasonInvalidAction        Reason = "InvalidActionForType"
 	ReasonInvalidRoutes        Reason = "InvalidRoutes"
 	ReasonPortMismatch         Reason = "SubnetMismatchForPort"
 	ReasonSecurityNeedsAddress Reason = "PortSecurityAndIPRequiredForSecurityGroups"
@@ -67,7 +68,8 @@ const (
 )
 
 // invalid has the reasons that are structs.KindInvalid.
-var invalid = []Reason{ReasonBadRequest, ReasonInvalidInput, ReasonAddressNotInNetwork, ReasonAddressNotInSubnet,
+var invalid = []Reason{ReasonInvalidAction,
+	ReasonBadRequest, ReasonInvalidInput, ReasonAddressNotInNetwork, ReasonAddressNotInSubnet,
 	ReasonAddressIsAutomatic, ReasonInvalidRoutes, ReasonPortMismatch, ReasonSecurityNeedsAddress}
 
 // kindOf returns the kind of the errors with a reason.

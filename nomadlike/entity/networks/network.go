@@ -31,9 +31,10 @@ type Network struct {
 	Resource
 	ID         structs.NetworkID `codec:"id"`
 	AdminDown  bool              `codec:"down,omitempty"`
-	Shared     bool              `codec:"shared,omitempty"`   // all projects may use it
-	External   bool              `codec:"external,omitempty"` // routers and floating IPs may use it
-	IsDefault  bool              `codec:"default,omitempty"`  // the external network of new topologies
+	Shared     bool              `codec:"shared,omitempty"`                // all projects may use it
+	External   bool              `codec:"external,omitempty"`              // routers and floating IPs may use it
+	Restricted bool              `codec:"restricted,omitempty" since:"13"` // External only by shares
+	IsDefault  bool              `codec:"default,omitempty"`               // the external network of new topologies
 	MTU        int               `codec:"mtu"`
 	NoSecurity bool              `codec:"nosec,omitempty"` // new ports have no port security
 	ZoneHints  []string          `codec:"zones,omitempty"`
@@ -66,7 +67,7 @@ type NetworkDeleteRequest struct {
 
 var networkTable = state.NewTable("networks", func(v *Network) []string { return []string{string(v.ID)} },
 	state.NewIndex("project", func(v *Network, keys *state.Keys) { keys.Add(string(v.ProjectID)) }),
-	state.NewIndex("public", func(v *Network, keys *state.Keys) { // shared or external: visible to all projects
+	state.NewIndex("public", func(v *Network, keys *state.Keys) { // shared with all, or external
 		if !v.Shared && !v.External {
 			return
 		}
@@ -99,7 +100,7 @@ func ProjectNetworks(r state.Reader, p structs.ProjectID) iter.Seq[*Network] {
 	return networkTable.Scan(r, "project", string(p))
 }
 
-// PublicNetworks iterates over the networks that are shared or external.
+// PublicNetworks iterates over the networks that are shared with all projects, or external for any.
 func PublicNetworks(r state.Reader) iter.Seq[*Network] { return networkTable.Scan(r, "public") }
 
 // NetworkCreate creates networks.
@@ -164,16 +165,12 @@ var NetworkUpdate = fsm.RegisterOnce(114, "network-update",
 			return nil, networkNotFound(n.ID)
 		case old.ModifyIndex != n.ModifyIndex:
 			return nil, structs.Changedf("network %s was changed meanwhile", n.ID)
-		case old.External && !n.External && hasPort(tx, n.ID, func(p *Port) bool {
-			return p.DeviceOwner == OwnerRouterGateway || p.DeviceOwner == OwnerFloatingIP
-		}):
+		case old.External && !n.External && hasPort(tx, n.ID, (*Port).leadsOut):
 			return nil, errorf(ReasonExternalNetworkInUse, "External network %s cannot be updated to be made "+
 				"non-external, since it has existing gateway ports. Floating IPs count as such.", n.ID)
-		case old.Shared && !n.Shared && hasPort(tx, n.ID, func(p *Port) bool {
-			return p.ProjectID != n.ProjectID && p.ProjectID != ""
-		}):
-			return nil, errorf(ReasonInvalidSharedSetting,
-				"Unable to reconfigure sharing settings for network %s. Multiple projects are using it.", n.ID)
+		}
+		if err := reopenNetwork(tx, old, n); err != nil {
+			return nil, err
 		}
 		n.changed(r.Now)
 		networkTable.Put(tx, n)
@@ -229,6 +226,7 @@ func deleteNetwork(tx *state.Txn, n *Network) {
 	for _, s := range SubnetsOf(tx, n.ID) {
 		deleteSubnet(tx, s)
 	}
+	unshare(tx, n.ID)
 	networkTable.Delete(tx, string(n.ID))
 	addUsage(tx, n.ProjectID, QuotaNetwork, -1)
 }

@@ -25,6 +25,7 @@ func dropProject(tx *state.Txn, id structs.ProjectID) {
 		deleteRouter(tx, v)
 	}
 	dropAddressGroups(tx, id) // here too, because sweep skips a project that has only address groups
+	dropShares(tx, "target", string(id))
 	quotaTable.Delete(tx, string(id))
 	if u := usageTable.Get(tx, string(id)); u != nil {
 		usageTable.Put(tx, &usage{ProjectID: id, Used: u.Used, Deleted: true})
@@ -81,6 +82,7 @@ func sweep(tx *state.Txn, id structs.ProjectID) {
 func dropAddressGroups(tx *state.Txn, id structs.ProjectID) {
 	for _, g := range slices.Collect(ProjectAddressGroups(tx, id)) {
 		if !addressGroupInUse(tx, g.ID) {
+			unshare(tx, g.ID)
 			addressGroupTable.Delete(tx, string(g.ID))
 		}
 	}

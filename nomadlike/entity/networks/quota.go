@@ -23,7 +23,7 @@ const (
 
 // defaultQuotas are the limits of projects without limits of their own. -1 is unlimited.
 var defaultQuotas = map[string]int64{QuotaNetwork: 100, QuotaSubnet: 100, QuotaPort: 500, QuotaRouter: 10,
-	QuotaFloatingIP: 50, QuotaGroup: 10, QuotaRule: 100, "rbac_policy": 10, "subnetpool": -1, "trunk": -1}
+	QuotaFloatingIP: 50, QuotaGroup: 10, QuotaRule: 100, QuotaShare: 10, "subnetpool": -1, "trunk": -1}
 
 // AbsentQuotas are of resources that the service does not have. Clients set them along with the others. They
 // can be stored from fsm.FormatCertificates on.

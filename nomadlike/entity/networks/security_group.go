@@ -364,6 +364,7 @@ func deleteGroup(tx *state.Txn, g *SecurityGroup) {
 	for _, rule := range rules {
 		deleteRule(tx, rule.ID)
 	}
+	unshare(tx, g.ID)
 	groupTable.Delete(tx, string(g.ID))
 	addUsage(tx, g.ProjectID, QuotaGroup, -1)
 }

@@ -41,6 +41,8 @@ func Services(s *network.Service) []*httpapi.Service {
 
 // kinds are the kinds of resources.
 type kinds struct {
+	shares *resource[structs.ShareID, networks.Share, networks.Share]
+
 	networks    *resource[structs.NetworkID, networks.Network, networks.Network]
 	subnets     *resource[structs.SubnetID, networks.Subnet, network.SubnetSpec]
 	ports       *resource[structs.PortID, networks.Port, networks.PortSpec]
@@ -55,6 +57,7 @@ type kinds struct {
 func newKinds(s *network.Service) kinds {
 	forwardings := newPortForwardings(s)
 	k := kinds{
+		shares: newShares(s),
 		networks: newResource(s.Networks, "network", "networks", "/networks", commonAttributes(s.Networks, true, true),
 			networkAttributes()),
 		subnets: newResource(s.Subnets, "subnet", "subnets", "/subnets", commonAttributes(s.Subnets, true, true),
@@ -80,6 +83,7 @@ func newKinds(s *network.Service) kinds {
 func allRoutes(s *network.Service) []httpapi.Route {
 	k := newKinds(s)
 	return slices.Concat(
+		k.shares.routes(), k.shares.updateRoute(k.shares.update),
 		k.networks.routes(), k.networks.updateRoute(k.networks.update), k.networks.tagRoutes(),
 		k.subnets.routes(), k.subnets.updateRoute(k.subnets.update), k.subnets.tagRoutes(),
 		k.ports.routes(), k.ports.updateRoute(k.ports.update), k.ports.tagRoutes(), bindings{s}.routes(),
@@ -100,7 +104,8 @@ func allRoutes(s *network.Service) []httpapi.Route {
 }
 
 // collections are the first segments of paths that clients spell with hyphens or underscores.
-var collections = map[string]string{"security_groups": "security-groups", "address_groups": "address-groups",
+var collections = map[string]string{"rbac_policies": "rbac-policies",
+	"security_groups": "security-groups", "address_groups": "address-groups",
 	"security_group_rules": "security-group-rules", "availability-zones": "availability_zones"}
 
 // canonicalPath accepts the spellings that Neutron accepts: hyphens for underscores in the names of

@@ -88,7 +88,8 @@ func TestAttributes(t *testing.T) {
 	kinds := map[string]interface {
 		described(string) map[string]string
 	}{"networks": k.networks, "subnets": k.subnets,
-		"ports": k.ports, "routers": k.routers, "floatingips": k.floatingIPs, "security_groups": k.groups,
+		"rbac_policies": k.shares,
+		"ports":         k.ports, "routers": k.routers, "floatingips": k.floatingIPs, "security_groups": k.groups,
 		"port_forwardings":     k.forwardings,
 		"security_group_rules": k.rules, "address_groups": k.addresses}
 	checked := 0
@@ -123,7 +124,7 @@ func TestAttributesOverHTTP(t *testing.T) {
 		if !ok {
 			continue
 		}
-		name, kind := row["attribute"], strings.TrimSuffix(row["resource"], "s")
+		name, kind := row["attribute"], strings.Replace(strings.TrimSuffix(row["resource"], "s"), "policie", "policy", 1)
 		value := fmt.Sprintf(`{"%s": {"%s": {}}}`, kind, name) // an object is valid for none of them
 		if row["create"] == "" || !served(row["extension"]) {
 			c.post(admin, path.all, value).refused(400, "HTTPBadRequest")
@@ -178,6 +179,7 @@ func newWorld(c *cloud) world {
 	rule := c.make(admin, "security_group_rule", `"security_group_id": "`+g+`", "direction": "ingress",
 		"protocol": "tcp", "port_range_min": 22, "port_range_max": 23, "remote_ip_prefix": "192.0.2.0/24"`)
 	w := world{map[string]resourcePaths{}}
+	w.paths["rbac_policies"] = resourcePaths{"/rbac-policies", c.share(admin, "network", n, "shared", "p3")}
 	for kind, id := range map[string]string{"networks": n, "subnets": s, "ports": p, "routers": r, "floatingips": f,
 		"security_groups": g, "security_group_rules": rule, "address_groups": c.make(admin, "address_group", "")} {
 		path := "/" + strings.ReplaceAll(kind, "_", "-")

@@ -176,6 +176,8 @@ func validBody(method, kind, rest string) string {
 	switch {
 	case method == http.MethodGet || method == http.MethodDelete:
 		return ""
+	case kind == "rbac_policies":
+		return `{"rbac_policy": {}}`
 	case rest == "":
 		return `{"` + strings.TrimSuffix(kind, "s") + `": {"description": "x"}}`
 	case strings.HasSuffix(rest, "_addresses"):

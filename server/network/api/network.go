@@ -2,6 +2,7 @@ package api
 
 import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/server/network"
 )
 
 type networkAttribute = attribute[networks.Network, networks.Network]
@@ -15,10 +16,10 @@ func networkAttributes() []networkAttribute {
 			get: func(_ view, n *entity) any { return !n.AdminDown },
 			set: with(inverted, func(n *entity, down bool) { n.AdminDown = down })},
 		{name: "shared", use: creates | updates, def: false, filter: asBool,
-			get: func(_ view, n *entity) any { return n.Shared },
+			get: sharedWithCaller(networks.NetworkSharing),
 			set: with(boolean, func(n *entity, on bool) { n.Shared = on })},
 		{name: "router:external", use: creates | updates, def: false, filter: asBool,
-			get: func(_ view, n *entity) any { return n.External },
+			get: func(v view, n *entity) any { return network.ExternalFor(v, v.caller, n) },
 			set: with(boolean, func(n *entity, on bool) { n.External = on })},
 		{name: "mtu", use: creates | updates | sorts, def: 0, filter: asInt,
 			get: func(_ view, n *entity) any { return n.MTU },

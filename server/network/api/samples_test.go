@@ -16,7 +16,7 @@ import (
 // samples are the recorded requests in an order in which each finds what it refers to.
 var samples = []string{"security-group-list-first", "network-create", "network-create-vlan-admin",
 	"error-400-unknown-attribute", "error-400-unknown-filter", "error-403-policy", "error-404-network",
-	"subnet-create-v4",
+	"subnet-create-v4", "rbac-policy-create",
 	"subnet-create-v6-slaac", "error-412-revision", "network-show-admin", "tags-replace", "network-create-external",
 	"subnet-create-external", "network-list-paged", "security-group-create", "security-group-rule-create",
 	"security-group-rule-create-bulk", "port-create-full", "router-create", "router-add-interface", "router-show-admin",
@@ -178,7 +178,8 @@ func TestSamples(t *testing.T) {
 	c := newCloud(t)
 	c.host("host1")
 	r := &replay{t: t, gone: map[string]bool{}, ids: map[string]string{"6f1d0c5e8b2a4f7d9e3c1b5a7d9f0e21": "p1",
-		"0a9b8c7d6e5f4a3b2c1d0e9f8a7b6c5d": "boss", "3b7d2f6a-5c18-4e90-a2d4-9f0b6c8e1a35": "i-1"}}
+		"0a9b8c7d6e5f4a3b2c1d0e9f8a7b6c5d": "boss", "3b7d2f6a-5c18-4e90-a2d4-9f0b6c8e1a35": "i-1",
+		"c4e2a0f19d7b4c6e8a1f3b5d7c9e0a12": "p2"}}
 	for _, row := range table(t, "attributes.tsv") {
 		r.gone[row["resource"]+"."+row["attribute"]] = !served(row["extension"])
 	}

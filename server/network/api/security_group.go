@@ -30,7 +30,7 @@ func securityGroupAttributes(rules *groupRules) []groupAttribute {
 		{name: "stateful", use: creates | updates, def: true,
 			get: func(_ view, g *entity) any { return !g.Stateless },
 			set: with(inverted, func(g *entity, off bool) { g.Stateless = off })},
-		{name: "shared", filter: asBool, get: func(view, *entity) any { return false }},
+		{name: "shared", filter: asBool, get: sharedWithCaller(networks.GroupSharing)},
 	}
 }
 

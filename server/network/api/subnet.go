@@ -65,12 +65,10 @@ func subnetAttributes() []subnetAttribute {
 			get: func(_ view, s *entity) any { return orNull(s.AddressMode) },
 			set: with(mode, func(s *spec, m networks.IPv6Mode) { s.Subnet.AddressMode = m })},
 		{name: "shared", use: hidden, filter: asBool, get: func(v view, s *entity) any {
-			n := networks.GetNetwork(v, s.NetworkID)
-			return n != nil && n.Shared
+			return networks.NetworkSharing.With(v, networks.GetNetwork(v, s.NetworkID), v.caller.ProjectID)
 		}},
 		{name: "router:external", filter: asBool, get: func(v view, s *entity) any {
-			n := networks.GetNetwork(v, s.NetworkID)
-			return n != nil && n.External
+			return network.ExternalFor(v, v.caller, networks.GetNetwork(v, s.NetworkID))
 		}},
 	}
 }

@@ -97,4 +97,13 @@ export const networks = async (project = projectId()) =>
     (n) => n.project_id === project || n.shared || n["router:external"],
   );
 
+/** Those of the project, and those that are shared with the user's project. */
+export async function usableGroups(project_id = projectId()) {
+  const [own, shared] = await Promise.all([
+    networking<Named>("security-groups", { project_id }),
+    networking<Named>("security-groups", { shared: "true" }),
+  ]);
+  return [...own, ...shared.filter((g) => !own.some(({ id }) => id === g.id))];
+}
+
 export const floatingIPs = (project = projectId()) => networking<FloatingIP>("floatingips", { project_id: project });

@@ -2,8 +2,8 @@
 import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { perform } from "../../api/change";
 import { get, list, query } from "../../api/http";
-import { compute, flavors, type Image, images, keypairs, limits, networking, networks } from "../../api/openstack";
-import { forbidden, me, type Named, projectId } from "../../api/session";
+import { compute, flavors, type Image, images, keypairs, limits, networks, usableGroups } from "../../api/openstack";
+import { forbidden, me, type Named } from "../../api/session";
 import { count, mebibytes } from "../../format";
 import { useLoad } from "../../live/load";
 import { go, href } from "../../router";
@@ -24,7 +24,7 @@ async function readChoices() {
     networks(),
     keypairs(),
     limits(),
-    networking<Named>("security-groups", { project_id: projectId() }),
+    usableGroups(),
     list<Named>(`${compute}/os-server-groups`, "server_groups"),
     get<Zones>(`${compute}/os-availability-zone`),
   ]);

@@ -1,7 +1,16 @@
 // The ports of an instance, with their floating IPs and security groups.
 import { type Change, option, perform } from "../../api/change";
-import { compute, type FloatingIP, floatingIPs, network, networking, networks, type Port } from "../../api/openstack";
-import { type Named, projectId } from "../../api/session";
+import {
+  compute,
+  type FloatingIP,
+  floatingIPs,
+  network,
+  networking,
+  networks,
+  type Port,
+  usableGroups,
+} from "../../api/openstack";
+import { projectId } from "../../api/session";
 import type { Instance } from "../../api/types";
 import { useLoad } from "../../live/load";
 import { Button, Menu } from "../../widgets/button";
@@ -18,7 +27,7 @@ async function read({ id, project_id }: Instance) {
     networking<Port>("ports", { device_id: id }),
     floatingIPs(project_id),
     networks(project_id),
-    networking<Named>("security-groups", { project_id }),
+    usableGroups(project_id),
   ]);
   return { ports, floating, networks: usable, groups };
 }

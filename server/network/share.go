@@ -1,0 +1,103 @@
+package network
+
+import (
+	"context"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/policy"
+)
+
+func (s *Service) shareKind() kind[structs.ShareID, networks.Share, networks.Share] {
+	type share = networks.Share
+	return kind[structs.ShareID, share, share]{
+		name: "rbac_policy", quota: networks.QuotaShare,
+		get: networks.GetShare, all: networks.Shares, owned: networks.ProjectShares,
+		missing: networks.ShareNotFound,
+		id:      func(v *share) *structs.ShareID { return &v.ID },
+		record:  func(v *share) *share { return v },
+		spec:    func(v *share) *share { return new(*v) },
+		object:  func(_ state.Reader, v *share) policy.Object { return shareObject{v} },
+		check:   s.checkShare,
+		create: func(ctx context.Context, list []share, at structs.Time) ([]*share, error) {
+			return networks.ShareCreate.Propose(ctx, s.core, &networks.ShareCreateRequest{Shares: list, Now: at})
+		},
+		update: func(ctx context.Context, v *share, at structs.Time) (*share, error) {
+			return networks.ShareChange.Propose(ctx, s.core, &networks.ShareChangeRequest{ID: v.ID, Target: v.Target,
+				IfIndex: v.ModifyIndex, Now: at})
+		},
+		remove: func(ctx context.Context, _ policy.Caller, id structs.ShareID, ifIndex uint64) error {
+			_, err := networks.ShareChange.Propose(ctx, s.core, &networks.ShareChangeRequest{ID: id, IfIndex: ifIndex,
+				Now: now()})
+			return err
+		},
+	}
+}
+
+// checkShare lets only the owner of an object share it. A share as an external network also needs the right to
+// make a network external.
+func (s *Service) checkShare(rd state.Reader, caller policy.Caller, _, v *networks.Share, _ Given) error {
+	owner, visible, err := networks.ShareObject(rd, v, caller.ProjectID)
+	switch foreign := owner != caller.ProjectID && !anyProject(caller); {
+	case err != nil:
+		return err
+	case foreign && !visible:
+		return networks.ShareObjectNotFound(v)
+	case foreign:
+		return invalidInput("only the project that owns the %s %s can share it", v.Type, v.ObjectID)
+	case v.Target == "":
+		return invalidInput("target_tenant is empty (want the id of a project, or *)")
+	case v.Action == networks.AccessExternal:
+		return caller.Authorize(rules["update_network:router:external"],
+			s.Networks.Target(rd, networks.GetNetwork(rd, structs.NetworkID(v.ObjectID))))
+	}
+	return nil
+}
+
+// shareObject is a share as policy rules see it.
+type shareObject struct{ share *networks.Share }
+
+// PolicyAttribute implements policy.Object.
+func (o shareObject) PolicyAttribute(name string) (value string, present bool) {
+	return string(o.share.Target), name == "rbac_policy:target_tenant" || name == "rbac_policy:target_project"
+}
+
+// sharedObject returns kind.object for resources whose only attribute in policy rules is a flag, such as
+// security_groups:shared, that says whether they are shared with the caller.
+func sharedObject[T any](flag string, s *networks.Sharing[T]) func(state.Reader, *T) policy.Object {
+	return func(rd state.Reader, v *T) policy.Object { return &shared[T]{flag, s, rd, v} }
+}
+
+type shared[T any] struct {
+	flag    string
+	sharing *networks.Sharing[T]
+	rd      state.Reader
+	object  *T
+}
+
+// PolicyAttribute implements policy.Object.
+func (*shared[T]) PolicyAttribute(string) (value string, present bool) { return "", false }
+
+// PolicyFieldFor implements policy.Relative.
+func (o *shared[T]) PolicyFieldFor(name string, p structs.ProjectID) (value string, present bool) {
+	if name != o.flag {
+		return "", false
+	}
+	return policy.Flag(o.sharing.With(o.rd, o.object, p)), true
+}
+
+// ExternalFor reports whether the caller may have gateways and floating IPs on a network, which may be nil.
+func ExternalFor(rd state.Reader, caller policy.Caller, n *networks.Network) bool {
+	return networks.ExternalFor(rd, n, caller.ProjectID) || n != nil && n.External && anyProject(caller)
+}
+
+// usableExternal returns an error if the caller may not see a network, or if it is external only for others. The
+// state machine refuses networks that are not external at all.
+func (s *Service) usableExternal(rd state.Reader, caller policy.Caller, id structs.NetworkID) error {
+	n, err := s.Networks.find(rd, caller, id)
+	if err == nil && n.External && !ExternalFor(rd, caller, n) {
+		return invalid(networks.ReasonBadRequest, "Bad request: Network %s is not an external network.", id)
+	}
+	return err
+}

@@ -43,7 +43,13 @@ func dropSources(device string, offset uint32, subnets []netip.Prefix) (rules []
 func (n *nat) arrivalRules() [][]expr.Any {
 	rules, devices := dropSources(gatewayPrefix, 12, n.inside), []string{floatingPrefix}
 	if n.snat { // without it, instances reach floating IPs on other hosts with their own addresses
-		rules, devices = append(rules, dropSources(floatingPrefix, 12, n.inside)...), append(devices, gatewayPrefix)
+		hidden := slices.DeleteFunc(slices.Clone(n.inside),
+			func(p netip.Prefix) bool { return slices.Contains(n.routed, p) })
+		rules, devices = append(rules, dropSources(floatingPrefix, 12, hidden)...), append(devices, gatewayPrefix)
+	}
+	for _, p := range n.routed {
+		rules = append(rules, slices.Concat(deviceBegins(expr.MetaKeyIIFNAME, gatewayPrefix),
+			within(expr.PayloadBaseNetworkHeader, 16, p), then(expr.VerdictAccept)))
 	}
 	translated := connectionHas(expr.CtKeySTATUS, statusSourceNAT|statusDestinationNAT)
 	for _, device := range devices {
@@ -74,6 +80,13 @@ func (n *nat) departureRules(floating *nftables.Set) [][]expr.Any {
 	for _, own := range n.forwarded {
 		from := equal(expr.PayloadBaseNetworkHeader, 12, own.AsSlice())
 		rules = append(rules, slices.Concat(from, isTranslatedReply(), pass), slices.Concat(from, local, pass))
+	}
+	for _, p := range n.routed { // as without SNAT
+		for _, device := range []string{floatingPrefix, gatewayPrefix} {
+			out := slices.Concat(deviceBegins(expr.MetaKeyOIFNAME, device),
+				within(expr.PayloadBaseNetworkHeader, 12, p))
+			rules = append(rules, slices.Concat(out, isVXLAN(), refuse), slices.Concat(out, pass))
+		}
 	}
 	if !n.snat {
 		refuse = slices.Concat(isVXLAN(), refuse)

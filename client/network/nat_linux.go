@@ -62,6 +62,9 @@ func (n *nat) agrees(f *conntrack.Flow, floating netip.Addr) bool {
 	}
 	source := cmp.Or(floating, n.external)
 	target := n.target(f.TupleOrig.Proto.Protocol, netip.AddrPortFrom(to, f.TupleOrig.Proto.DestinationPort))
+	if sentTo == to && slices.ContainsFunc(n.routed, func(p netip.Prefix) bool { return p.Contains(from) }) {
+		source = floating
+	}
 	switch {
 	case sentTo != target.Addr(), sentTo != to && f.TupleReply.Proto.SourcePort != target.Port():
 		return false
@@ -185,6 +188,10 @@ func (n *nat) sourceRules(floating string) [][]expr.Any {
 			rules = append(rules, append(hairpin(p), &expr.Masq{}))
 		}
 		return rules
+	}
+	for _, p := range n.routed {
+		rules = append(rules, slices.Concat(out(gatewayPrefix), within(expr.PayloadBaseNetworkHeader, 12, p),
+			then(expr.VerdictAccept)))
 	}
 	toExternal := toSource(n.external)
 	rules = append(rules, slices.Concat(out(gatewayPrefix), toExternal))

@@ -36,6 +36,7 @@ type nat struct {
 	external netip.Addr
 	snat     bool           // the router translates sources, on this host or another
 	inside   []netip.Prefix // IPv4 subnets of the router
+	routed   []netip.Prefix // those of inside that keep their addresses in spite of snat
 	inside6  []netip.Prefix
 	gateway  []netip.Prefix // addresses of the gateway, if it is on this host
 	egress   egress
@@ -82,7 +83,7 @@ func (b *planner) addRouter(r *networks.HostRouter) {
 		}
 	}
 	if r.External != nil && len(space.links) > 0 {
-		space.nat.snat = r.External.SNAT
+		space.nat.snat, space.nat.routed = r.External.SNAT, r.External.Routed
 		b.addExternal(&space, r)
 		b.addFloatingIPs(&space, r)
 	}

@@ -57,6 +57,10 @@ type (
 	AddressGroupID string
 	// ShareID identifies an RBAC policy of the Network service.
 	ShareID string
+	// SubnetPoolID identifies a subnet pool.
+	SubnetPoolID string
+	// AddressScopeID identifies an address scope.
+	AddressScopeID string
 )
 
 // ProviderID identifies a resource provider of the Placement API. That of a host is its HostID.

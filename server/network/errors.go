@@ -40,12 +40,6 @@ func ReasonOf(err error) networks.Reason {
 	return ""
 }
 
-// SubnetPoolNotFound returns the error for a subnet pool: there are none.
-func SubnetPoolNotFound(id string) error {
-	return notFound("SubnetPoolNotFound", "Subnet pool %s could not be found: there are no subnet pools, so that a "+
-		"subnet needs a cidr.", id)
-}
-
 // ExtensionNotFound returns the error for an extension that the service does not have.
 func ExtensionNotFound(alias string) error {
 	return notFound("ExtensionNotFound", "Extension with alias %s does not exist", alias)

@@ -33,6 +33,8 @@ var Policy = policy.Register(policy.Service{
 		{Name: "network_device", Check: "field:port:device_owner=~^network:"},
 		{Name: "shared_security_group", Check: "field:security_groups:shared=True"},
 		{Name: "shared_address_groups", Check: "field:address_groups:shared=True"},
+		{Name: "shared_address_scopes", Check: "field:address_scopes:shared=True"},
+		{Name: "shared_subnetpools", Check: "field:subnetpools:shared=True"},
 		{Name: "rule_default_sg", Check: "field:security_group_rules:belongs_to_default_sg=True"},
 	},
 	Attributes: []string{"ext_parent:project_id", "network:project_id", "security_group:project_id"},

@@ -100,12 +100,12 @@ network:
   owner: tenant_id:%(tenant_id)s or tenant_id:%(network:tenant_id)s or rule:ours
   ours: role:member and rule:service_api
   service_api: role:nobody
-  get_subnetpool: field:subnetpools:shared=True
+  get_local_ip: field:subnetpools:shared=True
 `), defaults)
 	require.NoError(t, err)
 	require.Equal(t, "001110", allowed(set, show, plain))
 	require.Equal(t, "100001", allowed(set, list, plain))
-	require.Equal(t, []string{"p.yaml:7: rule get_subnetpool of Neutron has no effect here"}, set.Notes())
+	require.Equal(t, []string{"p.yaml:7: rule get_local_ip of Neutron has no effect here"}, set.Notes())
 
 	for text, want := range map[string]string{
 		"get_trunk: '@'": `p.yaml:1: unknown rule "get_trunk", to which no other rule refers; ` +

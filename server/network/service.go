@@ -27,7 +27,9 @@ type Service struct {
 	core nomadlike.Core
 	opts Options
 
-	Shares *Collection[structs.ShareID, networks.Share, networks.Share]
+	Shares        *Collection[structs.ShareID, networks.Share, networks.Share]
+	SubnetPools   *Collection[structs.SubnetPoolID, networks.SubnetPool, networks.SubnetPool]
+	AddressScopes *Collection[structs.AddressScopeID, networks.AddressScope, networks.AddressScope]
 
 	Networks           *Collection[structs.NetworkID, networks.Network, networks.Network]
 	Subnets            *Collection[structs.SubnetID, networks.Subnet, SubnetSpec]
@@ -47,6 +49,8 @@ func New(core nomadlike.Core, o Options) *Service {
 	}
 	s := &Service{core: core, opts: o}
 	s.Shares = newCollection(core, s.shareKind())
+	s.SubnetPools = newCollection(core, s.subnetPoolKind())
+	s.AddressScopes = newCollection(core, s.addressScopeKind())
 	s.Networks = newCollection(core, s.networkKind())
 	s.Subnets = newCollection(core, s.subnetKind())
 	s.Ports = newCollection(core, s.portKind())

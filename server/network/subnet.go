@@ -36,6 +36,12 @@ type SubnetSpec struct {
 	IPVersion int
 	// AutoGateway and AutoPools choose the gateway address and the pools of a new subnet.
 	AutoGateway, AutoPools bool
+	// DefaultPool takes a new subnet from the default subnet pool of IPVersion.
+	DefaultPool bool
+	// Bits is the prefix length of a subnet from a subnet pool that has no CIDR; 0 is the pool's default.
+	Bits int
+
+	anyPrefix bool // the CIDR is provisional
 }
 
 func (s *Service) subnetKind() kind[structs.SubnetID, networks.Subnet, SubnetSpec] {
@@ -60,11 +66,21 @@ func (s *Service) subnetKind() kind[structs.SubnetID, networks.Subnet, SubnetSpe
 		parent: func(rd state.Reader, caller policy.Caller, v *networks.Subnet) error {
 			return s.visibleNetwork(rd, caller, v.NetworkID)
 		},
-		check: checkSubnet,
+		check: func(rd state.Reader, caller policy.Caller, old *networks.Subnet, v *SubnetSpec, given Given) error {
+			if old == nil {
+				if err := s.choosePool(rd, caller, v); err != nil {
+					return err
+				}
+			}
+			return checkSubnet(rd, caller, old, v, given)
+		},
 		create: func(ctx context.Context, list []SubnetSpec, at structs.Time) ([]*networks.Subnet, error) {
 			request := &networks.SubnetCreateRequest{Now: at}
 			for _, v := range list {
 				request.Subnets = append(request.Subnets, v.Subnet)
+				if v.anyPrefix {
+					request.AnyPrefix = append(request.AnyPrefix, v.Subnet.ID)
+				}
 			}
 			return networks.SubnetCreate.Propose(ctx, s.core, request)
 		},
@@ -107,6 +123,9 @@ func checkSubnet(rd state.Reader, _ policy.Caller, old *networks.Subnet, spec *S
 		}
 		if spec.AutoGateway {
 			v.Gateway = defaultGateway(v.CIDR)
+			if spec.anyPrefix { // as in Neutron, also for IPv6
+				v.Gateway = networks.HostAddresses(v.CIDR).First
+			}
 		}
 		if spec.AutoPools {
 			v.Pools = DefaultPools(v.CIDR, v.Gateway)

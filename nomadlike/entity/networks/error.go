@@ -68,7 +68,8 @@ const (
 )
 
 // invalid has the reasons that are structs.KindInvalid.
-var invalid = []Reason{ReasonInvalidAction,
+var invalid = []Reason{ReasonInvalidAction, ReasonPoolUpdate, ReasonPoolPrefixUpdate, ReasonPoolInUse,
+	ReasonPoolAffinity, ReasonScopeVersion,
 	ReasonBadRequest, ReasonInvalidInput, ReasonAddressNotInNetwork, ReasonAddressNotInSubnet,
 	ReasonAddressIsAutomatic, ReasonInvalidRoutes, ReasonPortMismatch, ReasonSecurityNeedsAddress}
 

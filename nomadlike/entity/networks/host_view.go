@@ -130,6 +130,8 @@ type RouterExternal struct {
 	Addresses []netip.Prefix    `codec:"a"`
 	NextHops  []netip.Addr      `codec:"nh,omitempty"` // gateways of the external subnets
 	SNAT      bool              `codec:"snat,omitempty"`
+	// Routed has the subnets that SNAT leaves out, because they are in the address scope of the external network.
+	Routed []netip.Prefix `codec:"routed,omitempty"`
 	// Here is set on the host that has the external addresses, and translates the addresses of
 	// ports without a floating IP. The other hosts send such packets to Tunnel.
 	Here   bool       `codec:"here,omitempty"`
@@ -404,7 +406,7 @@ func (b *viewBuilder) router(v *Router) HostRouter {
 	}
 	h.External = &RouterExternal{NetworkID: v.ExternalID, PortID: gateway.ID, MAC: gateway.MAC,
 		Addresses: b.prefixes(gateway), SNAT: !v.NoSNAT, Here: v.GatewayHostID == b.host,
-		Reachable: b.reachable(v.ExternalID)}
+		Reachable: b.reachable(v.ExternalID), Routed: routedSubnets(b.r, v)}
 	for s := range NetworkSubnets(b.r, v.ExternalID) {
 		if s.Gateway.IsValid() {
 			h.External.NextHops = append(h.External.NextHops, s.Gateway)

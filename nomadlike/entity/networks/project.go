@@ -25,6 +25,7 @@ func dropProject(tx *state.Txn, id structs.ProjectID) {
 		deleteRouter(tx, v)
 	}
 	dropAddressGroups(tx, id) // here too, because sweep skips a project that has only address groups
+	dropPools(tx, id)
 	dropShares(tx, "target", string(id))
 	quotaTable.Delete(tx, string(id))
 	if u := usageTable.Get(tx, string(id)); u != nil {
@@ -73,6 +74,7 @@ func sweep(tx *state.Txn, id structs.ProjectID) {
 		}
 	}
 	dropAddressGroups(tx, id)
+	dropPools(tx, id)
 	if usageTable.Get(tx, string(id)).none() {
 		usageTable.Delete(tx, string(id))
 	}

@@ -32,11 +32,12 @@ type Route struct {
 type Subnet struct {
 	structs.Meta
 	Resource
-	ID        structs.SubnetID  `codec:"id"`
-	NetworkID structs.NetworkID `codec:"net"`
-	CIDR      netip.Prefix      `codec:"cidr"` // host bits are 0
-	Gateway   netip.Addr        `codec:"gw,omitempty"`
-	Pools     []AddressRange    `codec:"pools,omitempty"` // sorted; without the gateway
+	ID        structs.SubnetID     `codec:"id"`
+	NetworkID structs.NetworkID    `codec:"net"`
+	CIDR      netip.Prefix         `codec:"cidr"` // host bits are 0
+	PoolID    structs.SubnetPoolID `codec:"pool,omitempty" since:"13"`
+	Gateway   netip.Addr           `codec:"gw,omitempty"`
+	Pools     []AddressRange       `codec:"pools,omitempty"` // sorted; without the gateway
 	// NameServers replace the network's own DNS service. The address 0.0.0.0 or :: alone means
 	// none.
 	NameServers []netip.Addr `codec:"dns,omitempty"`
@@ -70,8 +71,10 @@ func (s *Subnet) usable(a netip.Addr) bool {
 
 // SubnetCreateRequest creates all the subnets or none.
 type SubnetCreateRequest struct {
-	Subnets []Subnet     `codec:"s"`
-	Now     structs.Time `codec:"now"`
+	Subnets []Subnet `codec:"s"`
+	// AnyPrefix has the subnets whose CIDRs only give the length of one to choose from their pools.
+	AnyPrefix []structs.SubnetID `codec:"any,omitempty" since:"13"`
+	Now       structs.Time       `codec:"now"`
 }
 
 // SubnetUpdateRequest replaces a subnet. It fails with structs.IsChanged if Subnet.ModifyIndex is
@@ -91,6 +94,11 @@ type SubnetDeleteRequest struct {
 
 var subnetTable = state.NewTable("subnets", func(v *Subnet) []string { return []string{string(v.ID)} },
 	state.NewIndex("network", func(v *Subnet, keys *state.Keys) { keys.Add(string(v.NetworkID)) }),
+	state.NewIndex("pool", func(v *Subnet, keys *state.Keys) {
+		if v.PoolID != "" {
+			keys.Add(string(v.PoolID))
+		}
+	}),
 	state.NewIndex("project", func(v *Subnet, keys *state.Keys) { keys.Add(string(v.ProjectID)) }))
 
 // GetSubnet returns a subnet, or nil.
@@ -122,6 +130,9 @@ var SubnetCreate = fsm.RegisterOnce(118, "subnet-create",
 		var made []*Subnet
 		for i := range r.Subnets {
 			s := &r.Subnets[i]
+			if err := allocate(tx, s, slices.Contains(r.AnyPrefix, s.ID)); err != nil {
+				return nil, err
+			}
 			if err := createSubnet(tx, s, r.Now); err != nil {
 				return nil, err
 			}

@@ -42,6 +42,8 @@ func Services(s *network.Service) []*httpapi.Service {
 // kinds are the kinds of resources.
 type kinds struct {
 	shares *resource[structs.ShareID, networks.Share, networks.Share]
+	pools  subnetPools
+	scopes *addressScopes
 
 	networks    *resource[structs.NetworkID, networks.Network, networks.Network]
 	subnets     *resource[structs.SubnetID, networks.Subnet, network.SubnetSpec]
@@ -57,7 +59,7 @@ type kinds struct {
 func newKinds(s *network.Service) kinds {
 	forwardings := newPortForwardings(s)
 	k := kinds{
-		shares: newShares(s),
+		shares: newShares(s), pools: newSubnetPools(s), scopes: newAddressScopes(s),
 		networks: newResource(s.Networks, "network", "networks", "/networks", commonAttributes(s.Networks, true, true),
 			networkAttributes()),
 		subnets: newResource(s.Subnets, "subnet", "subnets", "/subnets", commonAttributes(s.Subnets, true, true),
@@ -84,6 +86,7 @@ func allRoutes(s *network.Service) []httpapi.Route {
 	k := newKinds(s)
 	return slices.Concat(
 		k.shares.routes(), k.shares.updateRoute(k.shares.update),
+		k.pools.allRoutes(), k.scopes.routes(), k.scopes.updateRoute(k.scopes.update),
 		k.networks.routes(), k.networks.updateRoute(k.networks.update), k.networks.tagRoutes(),
 		k.subnets.routes(), k.subnets.updateRoute(k.subnets.update), k.subnets.tagRoutes(),
 		k.ports.routes(), k.ports.updateRoute(k.ports.update), k.ports.tagRoutes(), bindings{s}.routes(),
@@ -104,7 +107,7 @@ func allRoutes(s *network.Service) []httpapi.Route {
 }
 
 // collections are the first segments of paths that clients spell with hyphens or underscores.
-var collections = map[string]string{"rbac_policies": "rbac-policies",
+var collections = map[string]string{"rbac_policies": "rbac-policies", "address_scopes": "address-scopes",
 	"security_groups": "security-groups", "address_groups": "address-groups",
 	"security_group_rules": "security-group-rules", "availability-zones": "availability_zones"}
 

@@ -75,6 +75,14 @@ func orNull[V ~string](v V) any {
 	return string(v)
 }
 
+// numberOrNull returns a number, or null for nil.
+func numberOrNull(n *int) any {
+	if n == nil {
+		return nil
+	}
+	return *n
+}
+
 // addressOrNull returns an address as a string, or null if it is not valid.
 func addressOrNull(a netip.Addr) any {
 	if !a.IsValid() {
@@ -150,6 +158,10 @@ func compareValues(a, b any) int {
 	switch a := a.(type) {
 	case int:
 		if b, ok := b.(int); ok {
+			return cmp.Compare(a, b)
+		}
+	case prefixLength:
+		if b, ok := b.(prefixLength); ok {
 			return cmp.Compare(a, b)
 		}
 	case string:

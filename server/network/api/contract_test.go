@@ -88,8 +88,8 @@ func TestAttributes(t *testing.T) {
 	kinds := map[string]interface {
 		described(string) map[string]string
 	}{"networks": k.networks, "subnets": k.subnets,
-		"rbac_policies": k.shares,
-		"ports":         k.ports, "routers": k.routers, "floatingips": k.floatingIPs, "security_groups": k.groups,
+		"rbac_policies": k.shares, "subnetpools": k.pools, "address_scopes": k.scopes,
+		"ports": k.ports, "routers": k.routers, "floatingips": k.floatingIPs, "security_groups": k.groups,
 		"port_forwardings":     k.forwardings,
 		"security_group_rules": k.rules, "address_groups": k.addresses}
 	checked := 0
@@ -180,7 +180,10 @@ func newWorld(c *cloud) world {
 		"protocol": "tcp", "port_range_min": 22, "port_range_max": 23, "remote_ip_prefix": "192.0.2.0/24"`)
 	w := world{map[string]resourcePaths{}}
 	w.paths["rbac_policies"] = resourcePaths{"/rbac-policies", c.share(admin, "network", n, "shared", "p3")}
-	for kind, id := range map[string]string{"networks": n, "subnets": s, "ports": p, "routers": r, "floatingips": f,
+	for kind, id := range map[string]string{
+		"subnetpools":    c.make(admin, "subnetpool", `"name": "all", "prefixes": ["10.0.0.0/8"]`),
+		"address_scopes": c.make(admin, "address_scope", `"ip_version": 4`),
+		"networks":       n, "subnets": s, "ports": p, "routers": r, "floatingips": f,
 		"security_groups": g, "security_group_rules": rule, "address_groups": c.make(admin, "address_group", "")} {
 		path := "/" + strings.ReplaceAll(kind, "_", "-")
 		w.paths[kind] = resourcePaths{path, path + "/" + id}

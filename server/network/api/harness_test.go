@@ -211,6 +211,7 @@ func (c *cloud) snapshot() string {
 		slices.Collect(networks.Ports(rd)), slices.Collect(networks.Routers(rd)),
 		slices.Collect(networks.FloatingIPs(rd)), slices.Collect(networks.AddressGroups(rd)),
 		slices.Collect(networks.SecurityGroups(rd)), slices.Collect(networks.SecurityGroupRules(rd)),
+		slices.Collect(networks.SubnetPools(rd)), slices.Collect(networks.AddressScopes(rd)),
 		slices.Collect(networks.Shares(rd)), slices.Collect(networks.Quotas(rd)), networks.QuotaUsage(rd, "p1")})
 	require.NoError(c.t, err)
 	return string(b)

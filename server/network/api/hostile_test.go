@@ -176,6 +176,12 @@ func validBody(method, kind, rest string) string {
 	switch {
 	case method == http.MethodGet || method == http.MethodDelete:
 		return ""
+	case strings.HasSuffix(rest, "_prefixes"):
+		return `{"prefixes": []}`
+	case rest == "/onboard_network_subnets":
+		return `{"network_id": "00000000-0000-0000-0000-000000000000"}`
+	case kind == "address_scopes":
+		return `{"address_scope": {}}`
 	case kind == "rbac_policies":
 		return `{"rbac_policy": {}}`
 	case rest == "":

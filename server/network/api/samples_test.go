@@ -16,7 +16,7 @@ import (
 // samples are the recorded requests in an order in which each finds what it refers to.
 var samples = []string{"security-group-list-first", "network-create", "network-create-vlan-admin",
 	"error-400-unknown-attribute", "error-400-unknown-filter", "error-403-policy", "error-404-network",
-	"subnet-create-v4", "rbac-policy-create",
+	"subnet-create-v4", "rbac-policy-create", "address-scope-create", "subnetpool-create",
 	"subnet-create-v6-slaac", "error-412-revision", "network-show-admin", "tags-replace", "network-create-external",
 	"subnet-create-external", "network-list-paged", "security-group-create", "security-group-rule-create",
 	"security-group-rule-create-bulk", "port-create-full", "router-create", "router-add-interface", "router-show-admin",

@@ -38,12 +38,6 @@ func securityGroupRuleAttributes() []ruleAttribute {
 	type entity = networks.SecurityGroupRule
 	number := pointer(failing(integer(0, 65535), "SecurityGroupInvalidPortValue", "Invalid value for port %s"))
 	prefix := failing(cidrOrAddress, "InvalidCIDR", "Invalid CIDR %s given as IP prefix.")
-	portOrNull := func(n *int) any {
-		if n == nil {
-			return nil
-		}
-		return *n
-	}
 	prefixOrNull := func(p netip.Prefix) any {
 		if !p.IsValid() {
 			return nil
@@ -75,10 +69,10 @@ func securityGroupRuleAttributes() []ruleAttribute {
 			get: func(_ view, r *entity) any { return orNull(r.Protocol) },
 			set: with(protocol, func(r *entity, p string) { r.Protocol = p })},
 		{name: "port_range_min", use: creates | sorts, def: nil, filter: asInt,
-			get: func(_ view, r *entity) any { return portOrNull(r.PortMin) },
+			get: func(_ view, r *entity) any { return numberOrNull(r.PortMin) },
 			set: with(number, func(r *entity, n *int) { r.PortMin = n })},
 		{name: "port_range_max", use: creates | sorts, def: nil, filter: asInt,
-			get: func(_ view, r *entity) any { return portOrNull(r.PortMax) },
+			get: func(_ view, r *entity) any { return numberOrNull(r.PortMax) },
 			set: with(number, func(r *entity, n *int) { r.PortMax = n })},
 		{name: "ethertype", use: creates | sorts, def: "IPv4", filter: exactly,
 			get: func(_ view, r *entity) any {

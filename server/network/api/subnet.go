@@ -26,16 +26,13 @@ func subnetAttributes() []subnetAttribute {
 			get: func(_ view, s *entity) any { return s.CIDR.String() },
 			set: with(optional(cidr), func(s *spec, p netip.Prefix) { s.Subnet.CIDR = p })},
 		{name: "subnetpool_id", use: creates | sorts, def: unset, filter: exactly,
-			get: func(view, *entity) any { return nil },
-			set: func(raw any) (func(*spec), error) {
-				if raw != nil {
-					return nil, network.SubnetPoolNotFound(show(raw))
-				}
-				return func(*spec) {}, nil
-			}},
-		{name: "prefixlen", use: creates | hidden, def: unset, set: func(any) (func(*spec), error) {
-			return nil, network.SubnetPoolNotFound("null")
-		}},
+			get: func(_ view, s *entity) any { return orNull(s.PoolID) },
+			set: with(optional(uuid[structs.SubnetPoolID]),
+				func(s *spec, id structs.SubnetPoolID) { s.Subnet.PoolID = id })},
+		{name: "use_default_subnetpool", use: creates | hidden, def: false,
+			set: with(boolean, func(s *spec, on bool) { s.DefaultPool = on })},
+		{name: "prefixlen", use: creates | hidden, def: unset,
+			set: with(integer(1, 128), func(s *spec, bits int) { s.Bits = bits })},
 		{name: "gateway_ip", use: creates | updates | sorts, def: unset, filter: asAddress,
 			get:    func(_ view, s *entity) any { return addressOrNull(s.Gateway) },
 			set:    with(optional(address), func(s *spec, a netip.Addr) { s.Subnet.Gateway = a }),

@@ -19,7 +19,7 @@ DATE    := $(shell git log -1 --format=%cI 2>/dev/null)
 LDFLAGS := -s -w -X $(MODULE)/version.Commit=$(COMMIT) -X $(MODULE)/version.Date=$(DATE)
 
 # Packages whose tests run other projects' services, and the end-to-end tests that do.
-SERVICES      := ./client/volume/ceph ./server/image/store/s3 ./server/metadata ./server/notification
+SERVICES      := ./client/volume/ceph ./server/image/store/s3 ./server/metadata ./server/network/names ./server/notification
 SERVICE_TESTS := ^Test(With|LikeKeystone|Cinder|Terraform|VolumesInSharedStores|VolumeJobs)
 # The end-to-end tests of work on volumes that needs real guests, Ceph and kills.
 VOLUME_TESTS  := ^Test(VolumeMovesBetween|VolumeBackupChains|GroupSnapshots|Managing|KilledVolumeWork)

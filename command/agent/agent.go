@@ -208,6 +208,9 @@ func (a *agent) start(ctx context.Context) error {
 		a.server.Start(a.gossip)
 	}
 	a.goRun(func() { a.member.Run(ctx) })
+	if err := a.serveNames(ctx); err != nil {
+		return err
+	}
 	if err := a.serveHTTP(ctx); err != nil {
 		return err
 	}
@@ -337,6 +340,9 @@ func (a *agent) newServer() error {
 		return err
 	}
 	if err := a.useNeutron(&cfg); err != nil {
+		return err
+	}
+	if err := a.pushNames(&cfg); err != nil {
 		return err
 	}
 	if a.images, err = imageOptions(&s.Image, a.glance, a.ec2.OpenImport, a.logger.Named("image")); err != nil {

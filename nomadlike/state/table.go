@@ -7,7 +7,10 @@ import (
 
 // Table is one replicated table of entities of type T. Its methods only convert types: each line here
 // is compiled once for every table, and again in the packages that use it.
-type Table[T any] struct{ untyped *table }
+type Table[T any] struct {
+	untyped  *table
+	afterPut []func(*Txn, *T)
+}
 
 // NewTable registers a table and includes it in snapshots. It must be called during the
 // initialization of a package. name and the codec tags of T are part of the snapshot format and
@@ -17,7 +20,7 @@ func NewTable[T any](name string, id func(*T) []string, indexes ...Index[T]) *Ta
 	for _, x := range indexes {
 		t.indexes = append(t.indexes, index(x))
 	}
-	return &Table[T]{t.register()}
+	return &Table[T]{untyped: t.register()}
 }
 
 // Packed lets a table that may grow large pack most of its entities. They then need a quarter of the
@@ -106,7 +109,16 @@ func (t *Table[T]) Changes(r Reader, f *Follower[T]) iter.Seq2[*T, *T] {
 
 // Put stores v and sets its log indexes. v must be a new entity or a copy, because readers share it
 // from now on.
-func (t *Table[T]) Put(tx *Txn, v *T) { t.untyped.put(tx, v) }
+func (t *Table[T]) Put(tx *Txn, v *T) {
+	t.untyped.put(tx, v)
+	for _, hook := range t.afterPut {
+		hook(tx, v)
+	}
+}
+
+// AfterPut has hook called with each entity that Put stores, in the same transaction, for records that
+// follow from the entity. It must be called during the initialization of a package.
+func (t *Table[T]) AfterPut(hook func(*Txn, *T)) { t.afterPut = append(t.afterPut, hook) }
 
 // Delete removes the entity with the given id and returns it, or nil if there is none.
 func (t *Table[T]) Delete(tx *Txn, id ...string) *T {

@@ -163,6 +163,9 @@ func (c *clusterNetworks) connect(ctx context.Context, caller policy.Caller, pro
 	spec := &networks.PortSpec{Port: networks.Port{NetworkID: n.ID, Groups: groups, NoSecurity: n.NoSecurity},
 		DefaultGroup: len(groups) == 0 && !n.NoSecurity}
 	spec.Port.ProjectID, spec.Port.FixedIPs = project, r.Addresses
+	if err := network.CompleteDomain(rd, caller, &spec.Port); err != nil {
+		return nil, err
+	}
 	if r.FixedIP != "" {
 		address, err := netip.ParseAddr(r.FixedIP)
 		if err != nil {

@@ -54,6 +54,9 @@ func (s *Service) floatingIPKind() kind[structs.FloatingIPID, networks.FloatingI
 func (s *Service) checkFloatingIP(rd state.Reader, caller policy.Caller, old *networks.FloatingIP,
 	spec *networks.FloatingIPSpec, _ Given) error {
 	f := &spec.FloatingIP
+	if err := checkFloatingName(rd, caller, f); err != nil {
+		return err
+	}
 	if f.PortID == "" {
 		if f.FixedIP.IsValid() {
 			return FixedIPNeedsPort()

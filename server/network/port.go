@@ -142,6 +142,9 @@ func (s *Service) checkPort(rd state.Reader, caller policy.Caller, old *networks
 		return conflict(networks.ReasonPortInUse, "Unable to complete operation on port %s for network %s. Port "+
 			"already has an attached device %s.", p.ID, p.NetworkID, before.DeviceID)
 	}
+	if err := checkPortName(rd, caller, before, p); err != nil {
+		return err
+	}
 	if err := checkPortLists(rd, caller, before, p); err != nil {
 		return err
 	}

@@ -140,7 +140,7 @@ func (n *network) advertisement(mac string, subnets []*networks.Subnet) advertis
 	if len(servers) > 0 {
 		add(&ndp.RecursiveDNSServer{Lifetime: routerLifetime, Servers: servers})
 	}
-	add(&ndp.DNSSearchList{Lifetime: routerLifetime, DomainNames: []string{n.domain}})
+	add(&ndp.DNSSearchList{Lifetime: routerLifetime, DomainNames: n.searchList()})
 	return a
 }
 

@@ -163,8 +163,8 @@ func (n *network) addOptionsIPv4(reply, request *dhcpv4.DHCPv4, p *networks.Host
 	if servers := n.nameServers(s); len(servers) > 0 {
 		add(dhcpv4.OptDNS(netIPs(servers)...))
 	}
-	add(dhcpv4.OptDomainName(n.domain))
-	add(dhcpv4.OptHostName(hostname(p.Hostname, lease)))
+	add(dhcpv4.OptDomainName(n.searchList()[0]))
+	add(dhcpv4.OptHostName(networks.AddressName(p.Hostname, lease)))
 	for _, o := range slices.Concat(s.DHCPOptions, p.DHCPOptions) {
 		if o.IPVersion != 6 {
 			addPortOptionIPv4(reply, o)

@@ -196,7 +196,7 @@ func (n *network) addOptionsIPv6(reply *dhcpv6.Message, p *networks.HostPort, su
 	if len(servers) > 0 {
 		reply.AddOption(dhcpv6.OptDNS(netIPs(servers)...))
 	}
-	reply.AddOption(dhcpv6.OptDomainSearchList(&rfc1035label.Labels{Labels: []string{n.domain}}))
+	reply.AddOption(dhcpv6.OptDomainSearchList(&rfc1035label.Labels{Labels: n.searchList()}))
 	for _, o := range p.DHCPOptions {
 		if o.IPVersion != 6 {
 			continue

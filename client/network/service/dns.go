@@ -13,6 +13,7 @@ import (
 
 	"github.com/miekg/dns"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/guestdata"
 )
 
@@ -49,14 +50,6 @@ type names struct {
 	addresses map[string][]netip.Addr
 	reverse   map[string]string // names in in-addr.arpa and ip6.arpa
 	groups    map[groupName]members
-}
-
-// hostname returns the name of an address. Ports without an instance are named after the address.
-func hostname(of string, a netip.Addr) string {
-	if of != "" {
-		return of
-	}
-	return "host-" + strings.NewReplacer(".", "-", ":", "-").Replace(a.String())
 }
 
 // hosts iterates over all known addresses of the network, with the host names of instances.
@@ -96,9 +89,13 @@ func (n *network) hosts() iter.Seq2[netip.Addr, string] {
 func (n *network) newNames() *names {
 	all := &names{addresses: map[string][]netip.Addr{}, reverse: map[string]string{}, groups: n.groups()}
 	for a, of := range n.hosts() {
-		host := strings.ToLower(hostname(of, a))
+		host := strings.ToLower(networks.AddressName(of, a))
 		full := host + "." + dns.CanonicalName(n.domain)
 		known := []string{full}
+		if n.Domain != "" { // other names in it are forwarded, because the domain may exist outside, too
+			full = networks.FullName(host, n.Domain)
+			known = append(known, full)
+		}
 		// On a shared network, an instance with the name www.example.org must not get that site's traffic.
 		if !strings.Contains(host, ".") {
 			known = append(known, host+".", host+"."+guestdata.DefaultDomain+".") // as in its metadata

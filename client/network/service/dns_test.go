@@ -175,3 +175,17 @@ func TestLargeGroup(t *testing.T) {
 	require.LessOrEqual(t, reply.Len(), maxDatagram)
 	require.NotEqual(t, first, second[:len(first)])
 }
+
+func TestDomainOfTheNetwork(t *testing.T) {
+	t.Parallel()
+	n := newSample(t, func(n *networks.HostNetwork) { n.Domain = "blue.example.org." })
+	ask := func(name string, kind uint16) *dns.Msg {
+		return n.resolve(new(dns.Msg).SetQuestion(name, kind), addr("10.0.0.11"))
+	}
+	for _, name := range []string{"db.blue.example.org.", "db.openstacklocal.", "db."} {
+		require.Equal(t, "10.0.0.21", ask(name, dns.TypeA).Answer[0].(*dns.A).A.String())
+	}
+	require.Equal(t, "db.blue.example.org.", ask("21.0.0.10.in-addr.arpa.", dns.TypePTR).Answer[0].(*dns.PTR).Ptr)
+	require.Nil(t, ask("mail.blue.example.org.", dns.TypeA), "the host's resolvers may know it")
+	require.Equal(t, []string{"blue.example.org", "openstacklocal"}, n.searchList())
+}

@@ -36,6 +36,14 @@ func newNetwork(n *networks.HostNetwork, routers []networks.HostRouter, domain s
 	return made, nil
 }
 
+// searchList returns the domains of the instances without final dots. The first is the network's own.
+func (n *network) searchList() []string {
+	if n.Domain == "" {
+		return []string{n.domain}
+	}
+	return []string{strings.TrimSuffix(n.Domain, "."), n.domain}
+}
+
 // port returns the port of this host with the MAC address, or nil.
 func (n *network) port(mac string) *networks.HostPort {
 	i := slices.IndexFunc(n.Ports, func(p networks.HostPort) bool { return p.MAC == mac })

@@ -22,7 +22,7 @@ import (
 )
 
 // DefaultDomain is the usual value of Config.Domain, as in Neutron.
-const DefaultDomain = "openstacklocal"
+const DefaultDomain = networks.DefaultDomain
 
 // Config connects a Service to the host.
 type Config struct {

@@ -45,6 +45,9 @@ var refusals = []struct {
 	{"scheduler", strings.TrimSuffix(serverBase, "}\n") + "scheduler {\ndefault_schedule_zone = \"a:b\"\n" +
 		"isolated_images = [\"debian\"]\nmax_attempts = 0\n}\n}",
 		[]string{"max_attempts: invalid value 0", `invalid zone "a:b"`, `invalid image "debian" (want its id`}},
+	{"DNS", strings.TrimSuffix(serverBase, "}\n") + "dns {\naddress = \"ns\"\nrfc2136 \"a\" {\n" +
+		"address = \"a:53\"\nkey_name = \"k\"\nzones = [\"a..b\"]\nsecret = \"?\"\n}\n}\n}",
+		[]string{`invalid address "ns"`, `invalid zone "a..b"`, "invalid secret (want base64"}},
 	{"mode of the rebalancer", strings.TrimSuffix(serverBase, "}\n") + "rebalance { mode = \"on\" }\n}",
 		[]string{`invalid mode "on"`}},
 	{"rebalancer and packing", strings.TrimSuffix(serverBase, "}\n") + "rebalance { mode = \"auto\" }\n" +

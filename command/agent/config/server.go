@@ -97,6 +97,7 @@ type Server struct {
 	Volume        ServerVolume  `hcl:"volume,block"`
 	Identity      Identity      `hcl:"identity,block"`
 	Notifications Notifications `hcl:"notifications,block"`
+	DNS           DNS           `hcl:"dns,block"`
 	Fences        []Fence       `hcl:"fence,block" json:"fences"`
 
 	// ShelvedOffloadAfter is ShelvedOffload as a duration: 0 at once, NeverOffload never.
@@ -199,6 +200,7 @@ func (r *resolver) server() {
 	r.identity()
 	r.image()
 	r.serverNetwork()
+	r.dns()
 	r.serverVolume()
 	if s.Enabled {
 		r.bootstrap()

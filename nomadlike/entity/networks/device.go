@@ -121,6 +121,9 @@ func connect(tx *state.Txn, d Device, wish *DevicePort, order int, now structs.T
 	case old.hasHeldAddress(tx):
 		return nil, errorf(ReasonPortInUse, "Port %s is still in use. %s", old.ID, whyHeld)
 	}
+	if err := d.checkName(old); err != nil {
+		return nil, err
+	}
 	p := old.Copy()
 	d.own(p, wish.Tag, order)
 	bind(tx, p, d.HostID)
@@ -173,7 +176,7 @@ func BindDevice(tx *state.Txn, id structs.InstanceID, host structs.HostID, now s
 func RenameDevice(tx *state.Txn, id structs.InstanceID, hostname string, now structs.Time) {
 	for _, old := range DevicePorts(tx, string(id)) {
 		p := old.Copy()
-		p.Hostname = hostname
+		p.Hostname, p.DNSName = hostname, ""
 		p.changed(now)
 		portTable.Put(tx, p)
 	}
@@ -215,6 +218,7 @@ func ReleasePort(tx *state.Txn, old *Port, remove bool, now structs.Time) {
 	}
 	p := old.Copy()
 	p.DeviceID, p.DeviceOwner, p.Hostname, p.Tag, p.Order, p.Others, p.Member = "", "", "", "", 0, nil, nil
+	p.DNSName = ""
 	bind(tx, p, "")
 	p.changed(now)
 	portTable.Put(tx, p)

@@ -19,6 +19,10 @@ type FloatingIP struct {
 	NetworkID structs.NetworkID    `codec:"net"`
 	Address   netip.Addr           `codec:"a"`
 
+	// DNSName and DNSDomain, which has a final dot, are both set or both "".
+	DNSName   string `codec:"dnsn,omitempty" since:"13"`
+	DNSDomain string `codec:"dnsd,omitempty" since:"13"`
+
 	// PortID is the port that it leads to, and FixedIP the address of that port; "" for none.
 	PortID   structs.PortID   `codec:"port,omitempty"`
 	FixedIP  netip.Addr       `codec:"fixed,omitempty"`
@@ -129,6 +133,9 @@ func CreateFloatingIP(tx *state.Txn, spec *FloatingIPSpec, now structs.Time) (*F
 	case !n.External:
 		return nil, errorf(ReasonBadRequest, "Bad floatingip request: Network %s is not a valid external network.",
 			n.ID)
+	}
+	if err := checkFloatingRecord(tx, &FloatingIP{}, f); err != nil {
+		return nil, err
 	}
 	if err := takeQuota(tx, f.ProjectID, QuotaFloatingIP, 1); err != nil {
 		return nil, err
@@ -258,6 +265,9 @@ var FloatingIPUpdate = fsm.RegisterOnce(143, "floating-ip-update",
 			return nil, floatingIPNotFound(f.ID)
 		case old.ModifyIndex != f.ModifyIndex:
 			return nil, structs.Changedf("floating IP %s was changed meanwhile", f.ID)
+		}
+		if err := checkFloatingRecord(tx, old, f); err != nil {
+			return nil, err
 		}
 		if old.PortID != f.PortID || old.FixedIP != f.FixedIP {
 			if err := associate(tx, f); err != nil {

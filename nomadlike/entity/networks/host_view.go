@@ -30,6 +30,8 @@ type HostNetwork struct {
 	MTU             int               `codec:"mtu"`
 	External        bool              `codec:"ext,omitempty"`
 	Subnets         []Subnet          `codec:"s"` // in the order of their creation
+	// Domain is the DNS domain of the network with a final dot; "" for DefaultDomain.
+	Domain string `codec:"dom,omitempty"`
 	// ServiceMAC and ServiceIPs are those of the port at which each host of the network answers
 	// DHCP, DNS and metadata requests. ServiceMAC is "" if no subnet has DHCP.
 	ServiceMAC string       `codec:"smac,omitempty"`
@@ -221,7 +223,7 @@ func networkSettings(r state.Reader, id structs.NetworkID) (h *HostNetwork, rout
 		return nil, nil
 	}
 	h = &HostNetwork{ID: n.ID, ProjectID: n.ProjectID, Type: n.Type, PhysicalNetwork: n.PhysicalNetwork,
-		SegmentationID: n.SegmentationID, MTU: n.MTU, External: n.External}
+		SegmentationID: n.SegmentationID, MTU: n.MTU, Domain: n.Domain(), External: n.External}
 	for _, s := range SubnetsOf(r, id) {
 		h.Subnets = append(h.Subnets, *s)
 	}
@@ -266,8 +268,8 @@ func (p *Port) onHost(host structs.HostID, floatingIPs []netip.Addr) HostPort {
 	return HostPort{ID: p.ID, ProjectID: p.ProjectID, InstanceID: structs.InstanceID(p.DeviceID),
 		Generation: p.BindingTo(host).Generation, MAC: p.MAC, AdminDown: p.AdminDown, FixedIPs: p.FixedIPs,
 		AddressPairs: p.AddressPairs, Groups: p.Groups, NoSecurity: p.NoSecurity, DHCPOptions: p.DHCPOptions,
-		Hostname: p.Hostname, Inactive: p.Binding.HostID != host, Order: p.Order, Tag: p.Tag, FloatingIPs: floatingIPs,
-		Member: p.Member}
+		Hostname: p.HostName(), Inactive: p.Binding.HostID != host, Order: p.Order, Tag: p.Tag,
+		FloatingIPs: floatingIPs, Member: p.Member}
 }
 
 func floatingAddresses(r state.Reader, id structs.PortID) (all []netip.Addr) {
@@ -279,7 +281,7 @@ func floatingAddresses(r state.Reader, id structs.PortID) (all []netip.Addr) {
 
 // remotePort returns a bound port as the other hosts see it.
 func remotePort(r state.Reader, p *Port) RemotePort {
-	remote := RemotePort{ID: p.ID, MAC: p.MAC, Hostname: p.Hostname}
+	remote := RemotePort{ID: p.ID, MAC: p.MAC, Hostname: p.HostName()}
 	if m := p.Member; m != nil && m.Rank != RankNone {
 		remote.ProjectID, remote.Group, remote.Rank = p.ProjectID, m.Name, m.Rank
 	}

@@ -39,6 +39,8 @@ type Network struct {
 	NoSecurity bool              `codec:"nosec,omitempty"` // new ports have no port security
 	ZoneHints  []string          `codec:"zones,omitempty"`
 
+	DNSDomain string `codec:"dnsd,omitempty" since:"13"` // with a final dot; may have keywords
+
 	Type            NetworkType `codec:"type"`
 	PhysicalNetwork string      `codec:"phys,omitempty"` // of flat and vlan networks
 	SegmentationID  int         `codec:"seg,omitempty"`  // VLAN tag or VXLAN network identifier
@@ -174,6 +176,9 @@ var NetworkUpdate = fsm.RegisterOnce(114, "network-update",
 		}
 		n.changed(r.Now)
 		networkTable.Put(tx, n)
+		if n.DNSDomain != old.DNSDomain || n.External != old.External {
+			recordNetwork(tx, n.ID)
+		}
 		return n, nil
 	})
 

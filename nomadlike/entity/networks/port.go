@@ -72,6 +72,9 @@ type Port struct {
 	VNICType     string                    `codec:"vnic,omitempty"`   // "" is normal
 	Hostname     string                    `codec:"hn,omitempty"`     // of the instance, for DHCP and DNS
 
+	DNSName   string `codec:"dnsn,omitempty" since:"13"` // replaces Hostname
+	DNSDomain string `codec:"dnsd,omitempty" since:"13"` // replaces that of the network; with a final dot
+
 	// Binding is where the port is connected. Others are further bindings, which a live migration
 	// prepares.
 	Binding Binding   `codec:"b"`
@@ -321,6 +324,9 @@ func createPort(tx *state.Txn, spec *PortSpec, now structs.Time) (*Port, error) 
 	if err := takeQuota(tx, p.ProjectID, QuotaPort, 1); err != nil {
 		return nil, err
 	}
+	if err := checkPortRecord(tx, &Port{}, p); err != nil {
+		return nil, err
+	}
 	if err := chooseMAC(tx, p); err != nil {
 		return nil, err
 	}
@@ -538,6 +544,9 @@ func UpdatePort(tx *state.Txn, r *PortUpdateRequest) (*Port, error) {
 		return nil, portNotFound(p.ID)
 	case old.ModifyIndex != p.ModifyIndex:
 		return nil, structs.Changedf("port %s was changed meanwhile", p.ID)
+	}
+	if err := checkPortRecord(tx, old, p); err != nil {
+		return nil, err
 	}
 	if !strings.EqualFold(p.MAC, old.MAC) {
 		if old.Binding.Bound() {

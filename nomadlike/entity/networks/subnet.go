@@ -38,6 +38,8 @@ type Subnet struct {
 	PoolID    structs.SubnetPoolID `codec:"pool,omitempty" since:"13"`
 	Gateway   netip.Addr           `codec:"gw,omitempty"`
 	Pools     []AddressRange       `codec:"pools,omitempty"` // sorted; without the gateway
+	// PublishFixedIPs gives the addresses of ports a DNSRecord.
+	PublishFixedIPs bool `codec:"dnsp,omitempty" since:"13"`
 	// NameServers replace the network's own DNS service. The address 0.0.0.0 or :: alone means
 	// none.
 	NameServers []netip.Addr `codec:"dns,omitempty"`
@@ -207,6 +209,9 @@ var SubnetUpdate = fsm.RegisterOnce(119, "subnet-update",
 		subnetTable.Put(tx, s)
 		if !slices.Equal(old.Pools, s.Pools) {
 			resetFree(tx, s)
+		}
+		if old.PublishFixedIPs != s.PublishFixedIPs {
+			recordNetwork(tx, s.NetworkID)
 		}
 		if old.NoDHCP != s.NoDHCP {
 			updateServicePort(tx, GetNetwork(tx, s.NetworkID), r.Now)

@@ -45,6 +45,9 @@ var exceptions = map[string]string{
 }
 
 func init() {
+	for _, name := range samples { // the recorded cloud has one configured domain for all networks
+		exceptions[name+".port.dns_assignment"], exceptions[name+".ports.dns_assignment"] = "domain", "domain"
+	}
 	for _, name := range []string{"router-create", "router-show-admin", "router-update-routes",
 		"router-add-extraroutes"} {
 		exceptions[name+".router.external_gateway_info.external_fixed_ips.ip_address"] = "chosen by the service"

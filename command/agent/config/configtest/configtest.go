@@ -27,6 +27,7 @@ func FixtureDir(t testing.TB) string {
 		"webhook.url": []byte("https://hooks.example.org/hunter2\n"), "webhook.secret": []byte("hunter2\n"),
 		"amqp.url":          []byte("amqp://nova:hunter2@mq\n"),
 		"keystone-password": []byte("hunter2\n"), "glance-password": []byte("hunter2\n"),
+		"tsig":             []byte("aHVudGVyMg==\n"),
 		"neutron-password": []byte("hunter2\n"), "vendor.json": []byte(`{"token": "hunter2"}`),
 		"cinder-password": []byte("hunter2\n"),
 		"s3.secret":       []byte("hunter2\n"), "policy.yaml": []byte("\"os_compute_api:limits\": \"@\"\n")} {

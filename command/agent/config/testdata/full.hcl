@@ -181,6 +181,44 @@ server {
     metadata_secret_file = "DIR/neutron-password"
   }
 
+  dns {
+    address = "192.0.2.7:53"
+    ttl     = "5m"
+
+    rfc2136 "bind" {
+      address   = "ns.example.org:53"
+      zones     = ["cloud.example.org"]
+      key_name  = "kilonova"
+      algorithm = "hmac-sha512"
+      secret    = "aHVudGVyMg=="
+    }
+
+    rfc2136 "knot" {
+      address     = "ns.example.net:53"
+      zones       = ["example.net"]
+      key_name    = "kilonova"
+      secret_file = "DIR/tsig"
+    }
+
+    ldap "directory" {
+      url           = "ldaps://ldap.example.org"
+      zones         = ["cloud.example.org"]
+      base_dn       = "ou=hosts,dc=example,dc=org"
+      bind_dn       = "cn=kilonova,dc=example,dc=org"
+      password_file = "DIR/neutron-password"
+      ca_file       = "DIR/ca.pem"
+      ipv6          = true
+    }
+
+    ldap "second" {
+      url      = "ldap://ldap.example.net"
+      zones    = ["example.net"]
+      base_dn  = "dc=example,dc=net"
+      bind_dn  = "cn=kilonova,dc=example,dc=net"
+      password = "hunter2"
+    }
+  }
+
   image {
     mode           = "glance"
     endpoint       = "https://glance.example.org:9292"

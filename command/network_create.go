@@ -35,7 +35,8 @@ type networkCreate struct {
 	prefixes                        texts
 	gateway, pool, router, physical string
 	vlan                            int
-	external, shared                bool
+	external, shared, floatingIPs   bool
+	domain                          string
 
 	newRouter string // id of the router, if the command has created it
 }
@@ -53,6 +54,8 @@ func (c *networkCreate) flags(set *flag.FlagSet) {
 	set.StringVar(&c.physical, "physical", "", "`NAME` of the physical network behind it, from bridge_mappings in the "+
 		"configuration of hosts; for administrators")
 	set.IntVar(&c.vlan, "vlan", 0, "VLAN `TAG` on the physical network. Default: untagged")
+	set.BoolVar(&c.floatingIPs, "floating-ips", false, "Give each new instance a floating IP that goes with it")
+	set.StringVar(&c.domain, "domain", "", "DNS domain of the instances, for example example.org, as a `NAME`")
 	set.BoolVar(&c.shared, "shared", false, "Let all projects use the network; for administrators")
 }
 
@@ -138,6 +141,12 @@ func (c *networkCreate) warn(s *session) {
 // ToNetworkCreateMap returns the body of the request.
 func (c *networkCreate) ToNetworkCreateMap() (map[string]any, error) {
 	network := map[string]any{"name": c.name}
+	if c.floatingIPs {
+		network["auto_floating_ip"] = true
+	}
+	if c.domain != "" {
+		network["dns_domain"] = strings.TrimSuffix(c.domain, ".") + "."
+	}
 	if c.shared {
 		network["shared"] = true
 	}

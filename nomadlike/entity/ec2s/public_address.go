@@ -20,6 +20,8 @@ type PublicAddress struct {
 	// InstanceID is the instance that had the port at its launch.
 	InstanceID   structs.InstanceID   `codec:"i"`
 	FloatingIPID structs.FloatingIPID `codec:"f,omitempty"` // the latest one, which may be gone
+	// Lasting marks an address of GiveAtBoot. It needs no VPC, and stays while the instance is off.
+	Lasting bool `codec:"l,omitempty"`
 }
 
 // PublicAddressRequest gives the instance of a port a public address. With Again it does so only if the instance had
@@ -53,7 +55,7 @@ func init() {
 			a.tryToGive(tx, ins.UpdatedAt)
 		case ins.VM == instances.VMDeleted:
 			addressTable.Delete(tx, string(a.PortID)).release(tx)
-		case off(ins):
+		case off(ins) && !a.Lasting:
 			a.release(tx)
 		}
 	})
@@ -100,12 +102,23 @@ func (a *PublicAddress) release(tx *state.Txn) {
 	}
 }
 
+// externalNetwork returns the network that the address comes from, or "".
+func (a *PublicAddress) externalNetwork(r state.Reader, p *networks.Port) structs.NetworkID {
+	if a.Lasting {
+		return networks.ExternalNetworkOf(r, p)
+	}
+	vpc, _ := PortVPC(r, p)
+	if router := networks.GetRouter(r, vpc); router != nil {
+		return router.ExternalID
+	}
+	return ""
+}
+
 // give makes the floating IP, if the instance can have one and has none.
 func (a *PublicAddress) give(tx *state.Txn, now structs.Time) error {
 	p := networks.GetPort(tx, a.PortID)
-	vpc, _ := PortVPC(tx, p)
-	router := networks.GetRouter(tx, vpc)
-	if router == nil || router.ExternalID == "" || p.DeviceID != string(a.InstanceID) {
+	external := a.externalNetwork(tx, p)
+	if external == "" || p.DeviceID != string(a.InstanceID) {
 		return nil
 	}
 	for f := range networks.PortFloatingIPs(tx, p.ID) {
@@ -114,13 +127,17 @@ func (a *PublicAddress) give(tx *state.Txn, now structs.Time) error {
 		}
 	}
 	a.release(tx) // if the Network API has disassociated it
-	f := networks.FloatingIP{NetworkID: router.ExternalID, PortID: p.ID, FixedIP: PrimaryAddress(p),
+	f := networks.FloatingIP{NetworkID: external, PortID: p.ID, FixedIP: PrimaryAddress(p),
 		ID: structs.FloatingIPID(DerivedUUID(string(p.ID), string(a.FloatingIPID), strconv.FormatInt(int64(now), 10)))}
 	f.ProjectID, f.Description = p.ProjectID, "Automatic public address, released when its instance stops"
+	if a.Lasting {
+		f.Description = "Automatic floating IP, released when its instance is deleted"
+	}
 	if _, err := networks.CreateFloatingIP(tx, &networks.FloatingIPSpec{FloatingIP: f}, now); err != nil {
 		return err
 	}
-	addressTable.Put(tx, &PublicAddress{PortID: a.PortID, InstanceID: a.InstanceID, FloatingIPID: f.ID})
+	addressTable.Put(tx, &PublicAddress{PortID: a.PortID, InstanceID: a.InstanceID, FloatingIPID: f.ID,
+		Lasting: a.Lasting})
 	return nil
 }
 
@@ -159,6 +176,9 @@ var PublicAddressGive = fsm.RegisterOnce(522, "ec2-public-address",
 		p := networks.GetPort(tx, r.PortID)
 		if p == nil || InstanceOf(tx, p) == nil {
 			return fsm.None{}, notFound("InvalidNetworkInterfaceID.NotFound", "eni", string(r.PortID))
+		}
+		if has := addressTable.First(tx, "instance", p.DeviceID); has != nil && has.Lasting {
+			return fsm.None{}, nil
 		}
 		a := &PublicAddress{PortID: p.ID, InstanceID: structs.InstanceID(p.DeviceID)}
 		addressTable.Put(tx, a)

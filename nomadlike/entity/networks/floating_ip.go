@@ -247,6 +247,21 @@ func routerBetween(r state.Reader, id structs.SubnetID, external structs.Network
 	return ""
 }
 
+// ExternalNetworkOf returns the external network of the router that is the gateway of a port's first IPv4
+// subnet; "" if there is none.
+func ExternalNetworkOf(r state.Reader, p *Port) structs.NetworkID {
+	i := slices.IndexFunc(p.FixedIPs, func(ip FixedIP) bool { return ip.Address.Is4() })
+	if i < 0 {
+		return ""
+	}
+	if s := GetSubnet(r, p.FixedIPs[i].SubnetID); s.Gateway.IsValid() {
+		if v := routerOf(r, AddressOwner(r, s.ID, s.Gateway)); v != nil {
+			return v.ExternalID
+		}
+	}
+	return ""
+}
+
 // routerOf returns the router that p is an interface of, or nil. p may be nil.
 func routerOf(r state.Reader, p *Port) *Router {
 	if p == nil || p.DeviceOwner != OwnerRouterInterface {

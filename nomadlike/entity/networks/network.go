@@ -40,6 +40,8 @@ type Network struct {
 	ZoneHints  []string          `codec:"zones,omitempty"`
 
 	DNSDomain string `codec:"dnsd,omitempty" since:"13"` // with a final dot; may have keywords
+	// AutoFloatingIP gives each new instance a floating IP that goes with it.
+	AutoFloatingIP bool `codec:"afip,omitempty" since:"13"`
 
 	Type            NetworkType `codec:"type"`
 	PhysicalNetwork string      `codec:"phys,omitempty"` // of flat and vlan networks

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
@@ -66,6 +67,9 @@ func createInstances(tx *state.Txn, r *instances.InstanceCreateRequest,
 	var connected []*networks.Port
 	for i := range min(n, len(ports)) {
 		if connected, err = networks.ConnectDevice(tx, deviceOf(&r.Instances[i]), ports[i], r.Now); err != nil {
+			return nil, err
+		}
+		if err := ec2s.GiveAtBoot(tx, connected, r.Now); err != nil {
 			return nil, err
 		}
 	}

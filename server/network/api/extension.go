@@ -19,6 +19,8 @@ var extensions = []extension{
 		"The agent management extension."},
 	{"allowed-address-pairs", "Allowed Address Pairs", "2013-07-23T10:00:00-00:00",
 		"Provides allowed address pairs."},
+	{"auto-floating-ip", "Floating IPs at boot", "2026-12-30T10:00:00-00:00",
+		"Kilonova's own: a network can give each new instance a floating IP."},
 	{"availability_zone", "Availability Zone", "2015-01-01T10:00:00-00:00",
 		"The availability zone extension."},
 	{"binding", "Port Binding", "2014-02-03T10:00:00-00:00",

@@ -119,6 +119,7 @@ func (r *replay) compare(path, kind string, want, have any) {
 			}
 			r.compare(path+"."+name, inner, value, object[name])
 		}
+		delete(object, "auto_floating_ip") // not of Neutron
 		for name := range object {
 			require.Contains(r.t, want, name, "%s has more than Neutron's", path)
 		}

@@ -18,6 +18,8 @@ func (c *Client) registerHostCalls() {
 	rpc.Handle(c.cfg.RPC, "Client.HostUptime", rpc.ServerOnly, new(uptime).serve)
 	rpc.Handle(c.cfg.RPC, "Client.CacheImage", rpc.ServerOnly, c.cacheImage)
 	rpc.Handle(c.cfg.RPC, "Client.PortWiring", rpc.ServerOnly, c.portWiring)
+	rpc.Handle(c.cfg.RPC, "Client.PingPorts", rpc.ServerOnly, c.pingPorts)
+	rpc.Handle(c.cfg.RPC, "Client.ReplugPorts", rpc.ServerOnly, c.replugPorts)
 	rpc.Handle(c.cfg.RPC, "Client.Diagnostics", rpc.ServerOnly, c.diagnostics)
 	rpc.Handle(c.cfg.RPC, "Client.ConsoleEndpoint", rpc.ServerOnly, c.consoleEndpoint)
 	rpc.Handle(c.cfg.RPC, "Client.MigrationProgress", rpc.ServerOnly, c.migrationProgress)

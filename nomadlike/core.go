@@ -70,6 +70,10 @@ type Core interface {
 	// PortWiring returns how a host has connected a port. It returns KindUnavailable or KindTimeout
 	// if the host does not answer.
 	PortWiring(ctx context.Context, host structs.HostID, port structs.PortID) (*networks.PortWiring, error)
+	// PingPorts returns the ports whose guests answer ARP or NDP, and ReplugPorts has the host connect the ports
+	// anew. They have the same errors, and KindNotSupported on a host without tap devices.
+	PingPorts(ctx context.Context, req *networks.HostPortsRequest) ([]structs.PortID, error)
+	ReplugPorts(ctx context.Context, req *networks.HostPortsRequest) error
 	// Manageable returns the data in a host's store that could become volumes or snapshots, with the same
 	// errors.
 	Manageable(ctx context.Context, req *volumes.ManageableRequest) ([]volumes.Manageable, error)

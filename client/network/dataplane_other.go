@@ -4,6 +4,7 @@ package network
 
 import (
 	"context"
+	"net/netip"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -31,6 +32,12 @@ func (*dataplane) check(map[networks.NetworkType]string) []driver.HostCheck { re
 func (*dataplane) apply(_, _ *plan, _ bool) failures { return failures{wholeHost: errClosed} }
 
 func (*dataplane) replaceTap(structs.PortID, bool) (bool, error) { return false, errClosed }
+
+func (*dataplane) unplugTap(string) error { return errClosed }
+
+func (*dataplane) ping(context.Context, *PortStatus, []netip.Addr) (bool, error) {
+	return false, errClosed
+}
 
 func (*dataplane) isDetached(string) bool { return false }
 

@@ -58,6 +58,15 @@ func (d *dataplane) replaceTap(port structs.PortID, multiqueue bool) (replaced b
 	return true, d.makeTap(port, multiqueue)
 }
 
+// unplugTap takes a tap device off its bridge, which forgets the port's flags and addresses.
+func (d *dataplane) unplugTap(name string) error {
+	l, err := d.host.LinkByName(name)
+	if err != nil {
+		return nil // the next comparison makes it
+	}
+	return errors.Join(d.host.LinkSetDown(l), d.host.LinkSetNoMaster(l))
+}
+
 func isMultiqueue(l netlink.Link) bool {
 	t, ok := l.(*netlink.Tuntap)
 	return ok && t.Flags&netlink.TUNTAP_MULTI_QUEUE != 0

@@ -54,6 +54,21 @@ func (s *Server) HostUptime(ctx context.Context, id structs.HostID) (string, err
 	return resp.Text, nil
 }
 
+// PingPorts asks the host's network agent.
+func (s *Server) PingPorts(ctx context.Context, req *networks.HostPortsRequest) ([]structs.PortID, error) {
+	resp, err := callHost[networks.PingResponse](ctx, s, req.HostID, portWiringTimeout, "Client.PingPorts", req)
+	if err != nil {
+		return nil, err
+	}
+	return resp.Alive, nil
+}
+
+// ReplugPorts asks the host's network agent.
+func (s *Server) ReplugPorts(ctx context.Context, req *networks.HostPortsRequest) error {
+	_, err := callHost[structs.Ack](ctx, s, req.HostID, hostCallTimeout, "Client.ReplugPorts", req)
+	return err
+}
+
 // PortWiring asks the host's network agent.
 func (s *Server) PortWiring(ctx context.Context, host structs.HostID,
 	port structs.PortID) (*networks.PortWiring, error) {

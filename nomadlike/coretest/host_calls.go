@@ -15,6 +15,7 @@ type HostCalls struct {
 	Maintenance func(id structs.HostID, on bool) error
 	Uptime      string // of every host; "" if they cannot tell
 	PortWiring  func(host structs.HostID, port structs.PortID) (*networks.PortWiring, error)
+	Ports       func(*networks.HostPortsRequest) (alive []structs.PortID, err error)
 	Manageable  func(*volumes.ManageableRequest) ([]volumes.Manageable, error)
 }
 
@@ -48,6 +49,20 @@ func (c *Core) PortWiring(_ context.Context, host structs.HostID, port structs.P
 		return &networks.PortWiring{Simulated: true}, nil
 	}
 	return c.HostCalls.PortWiring(host, port)
+}
+
+// PingPorts calls HostCalls.Ports. Without it, no guest answers.
+func (c *Core) PingPorts(_ context.Context, req *networks.HostPortsRequest) ([]structs.PortID, error) {
+	if c.HostCalls.Ports == nil {
+		return nil, nil
+	}
+	return c.HostCalls.Ports(req)
+}
+
+// ReplugPorts is PingPorts without its result.
+func (c *Core) ReplugPorts(ctx context.Context, req *networks.HostPortsRequest) error {
+	_, err := c.PingPorts(ctx, req)
+	return err
 }
 
 // Manageable calls HostCalls.Manageable. Without it, stores have nothing to manage.

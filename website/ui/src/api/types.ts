@@ -171,6 +171,26 @@ export interface RDPConsole {
   preconnection: string;
 }
 
+/** DNSZone is a domain in which projects may publish the names of instances and floating IPs. */
+export interface DNSZone {
+  /** not in requests */
+  name?: string;
+  /** ids, or "*" for all */
+  projects: string[];
+  name_servers?: string[];
+}
+
+/** DNSRecord has the addresses of a port or a floating IP under a name. */
+export interface DNSRecord {
+  name: string;
+  addresses: string[];
+  /** of the port or floating IP */
+  source_id: string;
+  project_id: string;
+  /** why it is not published; "" if it is */
+  problem: string;
+}
+
 /** DrainOptions describe a drain. The zero value has the defaults. */
 export interface DrainOptions {
   /** for disabling the hosts */
@@ -995,6 +1015,16 @@ export interface Adoption {
   flavor?: string;
   /** "" is the guest's, or else the caller's */
   project_id?: string;
+}
+
+/** Liveness says whether the guest of an instance answers ARP or NDP on one of its ports. */
+export interface Liveness {
+  id: string;
+  name: string;
+  project_id: string;
+  alive: boolean;
+  /** why the guest was not asked */
+  problem: string;
 }
 
 /** PlanRequest describes instances for a dry run. FlavorID is required, and so is ImageID unless they

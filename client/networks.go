@@ -120,7 +120,8 @@ func (h *Host) watchViews(ctx context.Context, addr string, epoch uint64,
 	}
 	defer st.Close()
 	session := networks.HostSession{HostID: h.cfg.ID, Epoch: epoch}
-	if err := st.Send(&networks.WatchRequest{HostSession: session, Edits: true, Egress: true}); err != nil {
+	request := networks.WatchRequest{HostSession: session, Edits: true, Egress: true, Restrictions: true}
+	if err := st.Send(&request); err != nil {
 		return err
 	}
 	for view := (&networks.HostView{}); ; { // a new stream begins with everything

@@ -28,8 +28,9 @@ func (h *Host) watchSimulatedNetworks(ctx context.Context, addr string, epoch ui
 	checker := h.newChecker(epoch, h.fakeCheck)
 	defer checker.Close()
 	session, simulated := networks.HostSession{HostID: h.cfg.ID, Epoch: epoch}, h.cfg.Simulated
-	err = st.Send(&networks.WatchRequest{HostSession: session, Edits: true, Egress: true, OnlyChecked: simulated == nil,
-		NoPeers: simulated == nil || !simulated.Peers})
+	err = st.Send(&networks.WatchRequest{HostSession: session, Edits: true, Egress: true, Restrictions: true,
+		OnlyChecked: simulated == nil,
+		NoPeers:     simulated == nil || !simulated.Peers})
 	for err == nil {
 		var own ownPorts
 		if err := st.Recv(&own); err != nil {

@@ -57,17 +57,24 @@ func (c *securityGroupAllow) check() error {
 	if c.protocol != "tcp" && c.protocol != "udp" {
 		return usagef("-port needs -protocol=tcp or -protocol=udp")
 	}
-	first, last, isRange := strings.Cut(strings.Replace(c.port, ":", "-", 1), "-")
+	var err error
+	c.min, c.max, err = parsePorts(c.port)
+	return err
+}
+
+// parsePorts reads the value of -port: a number or a range.
+func parsePorts(text string) (first, last int, _ error) {
+	from, to, isRange := strings.Cut(strings.Replace(text, ":", "-", 1), "-")
 	if !isRange {
-		last = first
+		to = from
 	}
-	var err1, err2 error
-	c.min, err1 = strconv.Atoi(first)
-	c.max, err2 = strconv.Atoi(last)
-	if err1 != nil || err2 != nil || c.min < 1 || c.max > 65535 || c.min > c.max {
-		return usagef("invalid -port %q (want a number from 1 to 65535, or two of them, for example 8000-8099)", c.port)
+	first, err1 := strconv.Atoi(from)
+	last, err2 := strconv.Atoi(to)
+	if err1 != nil || err2 != nil || first < 1 || last > 65535 || first > last {
+		return 0, 0, usagef("invalid -port %q (want a number from 1 to 65535, or two of them, for example 8000-8099)",
+			text)
 	}
-	return nil
+	return first, last, nil
 }
 
 func (c *securityGroupAllow) allow(ctx context.Context, s *session, n *networkClient, args []string) error {

@@ -31,6 +31,7 @@ type dataplane struct {
 	// devices has the links of the host by name, as the last comparison with the kernel found them
 	// and as the agent has changed them since.
 	devices       map[string]netlink.Link
+	hasQdisc      map[int]bool // by index: the device may have a qdisc of the agent
 	served        map[structs.NetworkID]bool
 	announcements map[string]*announcement // pending, by device
 	translations  map[string]loadedNAT     // by namespace
@@ -117,6 +118,7 @@ func (d *dataplane) apply(old, p *plan, current bool) failures {
 			failed.add(s.bridge, d.connectSegment(old.segment(s.network.ID), s, forwarding[s.bridge]))
 		}
 	}
+	d.connectSubports(old, p, taps, failed)
 	d.startTaps(taps, failed)
 	d.serve(old, p, failed)
 	failed.add(upkeep, d.filters.reviewConnections(old, p))
@@ -127,7 +129,7 @@ func (d *dataplane) apply(old, p *plan, current bool) failures {
 // if old is nil. In that case it also reads the devices again.
 func (d *dataplane) startingPoint(old *plan) (map[string]forwardingTable, error) {
 	if old == nil {
-		if err := d.readDevices(); err != nil {
+		if err := errors.Join(d.readDevices(), d.readQdiscs()); err != nil {
 			return nil, err
 		}
 		return d.readForwarding()
@@ -195,6 +197,7 @@ func (d *dataplane) removeDevice(l netlink.Link) error {
 		return fmt.Errorf("remove device %s: %w", name, err)
 	}
 	delete(d.devices, name)
+	delete(d.hasQdisc, l.Attrs().Index)
 	delete(d.announcements, name)
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"sort"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -66,6 +67,7 @@ const (
 	drop    verdict = "drop"
 	jump    verdict = "jump"
 	jumpFor verdict = "goto" // without return
+	setDSCP verdict = "dscp" // changes the packet, which goes on to the next rule
 )
 
 // rule is one rule of a chain.
@@ -73,6 +75,7 @@ type rule struct {
 	match
 	verdict verdict
 	chain   string // to jump to
+	dscp    uint8  // to set
 }
 
 // match is the condition of a rule. Zero values match everything; all others must hold.
@@ -101,6 +104,7 @@ type match struct {
 	ndTarget   netip.Prefix // of a neighbour solicitation or advertisement
 
 	state connState
+	above networks.Rate // of the packets that reach the rule; a single packet is never above it
 }
 
 // portRange has both ends.
@@ -181,7 +185,7 @@ func (m *match) matches(r *ruleset, p *packet) bool {
 		(m.icmpCode == nil || *m.icmpCode == p.icmpCode) &&
 		(!m.arpRequest || p.arpRequest) && within(m.arpSender, p.arpSender) &&
 		(!m.arpTarget.IsValid() || m.arpTarget == p.arpTarget) && within(m.ndTarget, p.ndTarget) &&
-		(m.state == "" || m.state == p.state)
+		(m.state == "" || m.state == p.state) && m.above.PerSecond == 0
 }
 
 // allows reports whether a chain lets the packet pass.

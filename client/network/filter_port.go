@@ -22,6 +22,9 @@ func newRuleset(view *networks.HostView) ruleset {
 		members: map[structs.SecurityGroupID][]netip.Prefix{},
 		local:   map[string]string{}, source: map[string]string{}, egress: map[string]string{},
 		ingress: map[string]string{}}
+	if len(view.Networks) > 0 {
+		r.addProviderRules(view.Networks[0].Drops)
+	}
 	for i := range view.Groups {
 		r.addGroup(&view.Groups[i])
 	}
@@ -30,6 +33,7 @@ func newRuleset(view *networks.HostView) ruleset {
 		r.addUplink(n, view.Routers)
 		for j := range n.Ports {
 			r.addPort(&n.Ports[j], n, view)
+			r.restrictPort(&n.Ports[j])
 		}
 	}
 	for i := range view.Routers {

@@ -117,6 +117,10 @@ func (d *dataplane) makeLink(in *space, l *link, namespace string) error {
 	inner.Attrs().MTU = l.mtu
 	err = errors.Join(d.setMTU(outer, l.mtu), in.LinkSetMTU(inner, l.mtu), d.join(outer, l.bridge, portFlags{}),
 		d.host.LinkSetUp(outer), syncAddresses(in, inner, l), in.LinkSetUp(inner))
+	if l.table != 0 {
+		err = errors.Join(err, d.host.shape(outer, l.bandwidth.ingress, l.mtu),
+			in.shape(inner, l.bandwidth.egress, l.mtu))
+	}
 	if err != nil {
 		return err
 	}

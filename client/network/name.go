@@ -17,12 +17,14 @@ const (
 	routerPrefix   = "knr" // interface of a router
 	gatewayPrefix  = "kng" // router on its external network
 	floatingPrefix = "knf" // floating IP on the external network
+	queuePrefix    = "kni" // limits the bandwidth from an instance
+	subportPrefix  = "knq" // the other end of a subport's device
 	transitPrefix  = "knt" // receives what other hosts send to the router's gateway host
 )
 
 // devicePrefixes has the prefixes of all devices with a name of the agent's own.
 var devicePrefixes = []string{bridgePrefix, vxlanPrefix, vlanPrefix, uplinkPrefix, physicalPrefix, servicePrefix,
-	routerPrefix, gatewayPrefix, floatingPrefix, transitPrefix}
+	routerPrefix, gatewayPrefix, floatingPrefix, transitPrefix, queuePrefix, subportPrefix}
 
 // aliasPrefix begins the alias of every device that the agent makes.
 const aliasPrefix = "kilonova "

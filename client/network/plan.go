@@ -54,6 +54,12 @@ func (p *plan) devices() map[string]bool {
 		}
 		for _, t := range s.taps {
 			names[t.device] = true
+			if t.tag.parent != "" {
+				names[deviceName(subportPrefix, t.port)] = true
+			}
+			if queue := t.queue(); queue != "" {
+				names[queue] = true
+			}
 		}
 	}
 	for i := range p.namespaces {
@@ -103,6 +109,9 @@ type tap struct {
 	bridge string
 	mtu    int
 	flood  bool // the instance may use further MAC addresses
+
+	bandwidth bandwidth
+	tag       tag
 }
 
 // hop is the way to a MAC address: a port of the bridge, and behind a VXLAN uplink the address of
@@ -150,7 +159,7 @@ func (b *planner) newSegment(n *networks.HostNetwork) *segment {
 	for i := range n.Ports {
 		p := &n.Ports[i]
 		s.taps = append(s.taps, tap{device: p.Device(), port: p.ID, bridge: s.bridge, mtu: s.mtu,
-			flood: p.NoSecurity || hasOtherMAC(p)})
+			flood: p.NoSecurity || hasOtherMAC(p), bandwidth: bandwidthOf(p.Limits), tag: tagOf(p)})
 		if p.Inactive {
 			continue // its MAC address is on another host
 		}

@@ -30,12 +30,14 @@ type link struct {
 	table      int                   // has the routes of an external link; 0 for other links
 	announce   bool                  // tells switches regularly where the MAC address is
 	generation uint64                // of external addresses, see fence; 0 for others
+	bandwidth  bandwidth             // of an external link
 }
 
 // sameDevice reports whether the link differs from old, which may be nil, in its neighbours at most.
 func (l *link) sameDevice(old *link) bool {
 	return old != nil && old.bridge == l.bridge && old.mac == l.mac && old.mtu == l.mtu &&
-		slices.Equal(old.addresses, l.addresses) && old.announce == l.announce && old.generation == l.generation
+		slices.Equal(old.addresses, l.addresses) && old.announce == l.announce && old.generation == l.generation &&
+		old.bandwidth == l.bandwidth
 }
 
 // route sends packets to a next hop, or directly to a device if via is invalid.

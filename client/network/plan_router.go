@@ -247,7 +247,8 @@ func (b *planner) addGateway(space *namespace, r *networks.HostRouter) {
 	e := r.External
 	s := b.segments[e.NetworkID]
 	l := link{device: deviceName(gatewayPrefix, e.PortID), bridge: s.bridge, mac: e.MAC, mtu: s.mtu,
-		addresses: withLinkLocal(e.Addresses, e.MAC), table: externalTable, generation: e.Generation}
+		addresses: withLinkLocal(e.Addresses, e.MAC), table: externalTable, generation: e.Generation,
+		bandwidth: bandwidthOf(e.Limits)}
 	s.forwarding[e.MAC] = hop{device: l.device}
 	space.nat.gateway = e.Addresses
 	for _, a := range e.Addresses {
@@ -301,7 +302,8 @@ func (b *planner) addFloatingLink(space *namespace, r *networks.HostRouter, s *s
 	f *networks.HostFloatingIP) int {
 	table := tableOf(f.ID)
 	l := link{device: deviceName(floatingPrefix, f.ID), bridge: s.bridge, mac: f.MAC, mtu: s.mtu,
-		addresses: []netip.Prefix{host(f.Address)}, table: table, generation: f.Generation}
+		addresses: []netip.Prefix{host(f.Address)}, table: table, generation: f.Generation,
+		bandwidth: bandwidthOf(f.Limits)}
 	b.addFence(s, f.Address, f.Generation, f.MAC)
 	s.forwarding[f.MAC] = hop{device: l.device}
 	space.links = append(space.links, l)

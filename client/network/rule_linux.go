@@ -32,6 +32,9 @@ func equalRules(a, b []rule) bool {
 // expressions translates a rule for the bridge table.
 func (r *rule) expressions() []expr.Any {
 	all := r.match.expressions()
+	if r.verdict == setDSCP {
+		return append(all, writeDSCP(r.etherType, r.dscp)...)
+	}
 	kind := map[verdict]expr.VerdictKind{accept: expr.VerdictAccept, drop: expr.VerdictDrop, jump: expr.VerdictJump,
 		jumpFor: expr.VerdictGoto}[r.verdict]
 	return append(all, &expr.Verdict{Kind: kind, Chain: r.chain})
@@ -89,6 +92,9 @@ func (m *match) expressions() []expr.Any {
 	}
 	add(m.arpExpressions()...)
 	add(m.transportExpressions()...)
+	if m.above.PerSecond > 0 {
+		add(overRate(m.above))
+	}
 	switch m.state {
 	case established:
 		add(markIs(markBits, markEstablished)...)
@@ -240,7 +246,7 @@ func strayRules() [][]expr.Any {
 	rules := [][]expr.Any{append(deviceBegins(expr.MetaKeyIIFNAME, bridgePrefix), pass),
 		{from, &expr.Lookup{SourceRegister: 1, SetName: tapSet}, refuse},
 		{from, &expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: []byte("kn")}, pass}}
-	for _, prefix := range without(devicePrefixes, []string{bridgePrefix}) {
+	for _, prefix := range without(devicePrefixes, []string{bridgePrefix, queuePrefix}) {
 		rules = append(rules, append(deviceBegins(expr.MetaKeyIIFNAME, prefix), refuse))
 	}
 	return rules

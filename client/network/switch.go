@@ -120,7 +120,8 @@ func (s *Switches) portsOf(view *networks.HostView) map[switchPortKey]*switchPor
 		n := &view.Networks[i]
 		for j := range n.Ports {
 			p := &n.Ports[j]
-			port := &driver.SwitchPortInterface{Switch: s.cfg.BridgeMappings[n.PhysicalNetwork], Down: p.AdminDown,
+			down := p.AdminDown || n.Restricts(p)
+			port := &driver.SwitchPortInterface{Switch: s.cfg.BridgeMappings[n.PhysicalNetwork], Down: down,
 				Filter: filters.of(p)}
 			if n.Type == networks.TypeVLAN {
 				port.VLAN = n.SegmentationID
@@ -128,7 +129,7 @@ func (s *Switches) portsOf(view *networks.HostView) map[switchPortKey]*switchPor
 			ports[switchPortKey{p.InstanceID, p.ID}] = &switchPort{
 				want: driver.Interface{ID: string(p.ID), MAC: p.MAC, MTU: n.MTU, SwitchPort: port},
 				status: PortStatus{PortBinding: PortBinding{p.ID, p.Generation}, NetworkID: n.ID, Bridge: port.Switch,
-					MAC: p.MAC, MTU: n.MTU, AdminDown: p.AdminDown, Inactive: p.Inactive}}
+					MAC: p.MAC, MTU: n.MTU, AdminDown: down, Inactive: p.Inactive}}
 		}
 	}
 	s.rules = filters.rules

@@ -30,13 +30,23 @@ func (d *dataplane) makeTaps(old, s *segment, failed failures) (made []tap) {
 }
 
 func (d *dataplane) joinTap(t tap) error {
-	if d.devices[t.device] == nil {
-		if err := d.makeTap(t.port, false); err != nil {
-			return err
-		}
+	var err error
+	subport := t.tag.parent != ""
+	if l := d.devices[t.device]; l != nil && (l.Type() == "veth") != subport { // the port has joined or left a trunk
+		err = d.removeDevice(l)
+	}
+	switch {
+	case err != nil || d.devices[t.device] != nil:
+	case subport:
+		err = d.makeSubport(&t)
+	default:
+		err = d.makeTap(t.port, false)
+	}
+	if err != nil {
+		return err
 	}
 	l := d.devices[t.device]
-	return errors.Join(d.setMTU(l, t.mtu), d.join(l, t.bridge, portFlags{flood: t.flood}))
+	return errors.Join(d.setMTU(l, t.mtu), d.shapeTap(l, &t), d.join(l, t.bridge, portFlags{flood: t.flood}))
 }
 
 func (d *dataplane) makeTap(port structs.PortID, multiqueue bool) error {

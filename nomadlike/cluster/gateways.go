@@ -105,7 +105,7 @@ func routerNetworks(r state.Reader, v *networks.Router) []*networks.Network {
 // enough for what the router uses.
 func suits(r state.Reader, h *instances.Host, v *networks.Router, all []*networks.Network) bool {
 	return scheduler.BlockingNetworks(h, all) == nil && (len(v.Egress) == 0 || h.Format >= fsm.FormatAWS) &&
-		(h.Format >= fsm.FormatNetworks || !networks.HasForwardings(r, v.ID))
+		(h.Format >= fsm.FormatNetworks || !v.NeedsNewGateway(r))
 }
 
 // canRoute reports whether an agent, which may be nil, is enabled, has routers and carries all the networks.

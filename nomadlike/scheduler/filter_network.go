@@ -18,7 +18,7 @@ func (networkFilter) name() string { return "NetworkFilter" }
 
 // applies skips the search for agents in the common case: all hosts can carry tunnels.
 func (networkFilter) applies(q *query) bool {
-	if q.Services != "" || q.EC2 {
+	if q.Services != "" || q.EC2 || q.Restriction != "" {
 		return true
 	}
 	return len(q.Networks) > 0 && (!q.scheduler.cache.agents.alike || len(q.scheduler.cache.disconnected) > 0 ||
@@ -32,7 +32,8 @@ func (networkFilter) pass(q *query, h *candidate) bool {
 			return false
 		}
 	}
-	if q.Services != "" && a.OnlySwitches() || q.EC2 && h.host.Format < fsm.FormatAWS {
+	if q.Services != "" && a.OnlySwitches() || q.EC2 && h.host.Format < fsm.FormatAWS ||
+		q.Restriction != "" && h.host.Format < fsm.FormatNetworks {
 		return false
 	}
 	return len(q.Networks) == 0 || BlockingNetworks(h.host, q.Networks) == nil
@@ -92,6 +93,9 @@ func (networkFilter) why(q *query, h *candidate) string {
 	}
 	if q.EC2 && h.host.Format < fsm.FormatAWS {
 		return "the host's agent is too old for the route tables, DHCP options or metadata options of EC2"
+	}
+	if q.Restriction != "" && h.host.Format < fsm.FormatNetworks {
+		return "the host's agent is too old for " + q.Restriction
 	}
 	return NotServed + q.Services
 }

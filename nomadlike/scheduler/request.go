@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strconv"
@@ -37,6 +38,7 @@ type Request struct {
 	Networks     []*networks.Network
 	Services     string   // what the instance would miss on a host with networks.Agent.OnlySwitches, or ""
 	EC2          bool     // a network has networks.NeedsEgress, or the metadata options restrict the service
+	Restriction  string   // networks.Restriction of one of the ports, or ""
 	Stores       []string // of the instance's volumes; "" is any store
 	// Hardware is nil if any place inside a host will do. With HardwareError no host will.
 	Hardware      *hardware.Request
@@ -90,6 +92,9 @@ func RequestOf(r state.Reader, e *instances.Evaluation) (Request, bool) {
 		req.Shun = req.Slot.Avoid
 	}
 	req.Services = servicesOf(r, &req)
+	for _, p := range networks.DevicePorts(r, string(ins.ID)) {
+		req.Restriction = cmp.Or(req.Restriction, networks.Restriction(r, p))
+	}
 	req.EC2 = ins.GuestOptions().Restricts() || slices.ContainsFunc(req.Networks,
 		func(n *networks.Network) bool { return networks.NeedsEgress(r, n.ID) })
 	return req, true

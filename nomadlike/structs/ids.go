@@ -49,6 +49,12 @@ type (
 	FloatingIPID string
 	// PortForwardingID identifies forwarded ports of a floating IP.
 	PortForwardingID string
+	// QoSPolicyID identifies a policy that limits or marks packets.
+	QoSPolicyID string
+	// QoSRuleID identifies a rule of a QoS policy.
+	QoSRuleID string
+	// TrunkID identifies a port with the subports that its VLAN tags lead to.
+	TrunkID string
 	// SecurityGroupID identifies a security group.
 	SecurityGroupID string
 	// SecurityGroupRuleID identifies a rule of a security group.

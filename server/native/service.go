@@ -39,6 +39,8 @@ type Options struct {
 	Jobs *job.Service
 	// Maintenance answers the routes of drains and of the rebalancer.
 	Maintenance *maintenance.Service
+	// ExternalNetworks says that an external Neutron has the ports of instances.
+	ExternalNetworks bool
 	// Version is the version of the program, for /agent/self.
 	Version string
 	// Metrics serves /metrics (promhttp.HandlerFor); nil omits the route. Requests from this
@@ -77,7 +79,7 @@ func Services(o Options) []*httpapi.Service {
 	}
 	s := &service{opts: o, network: network.New(nil, network.Options{})}
 	native := newService("/v1", slices.Concat(s.routes(), s.drainRoutes(), s.rebalanceRoutes(), s.jobRoutes(),
-		certificateRoutes(), dnsRoutes(), s.pingRoutes(), awsRoutes()))
+		s.providerRuleRoutes(), certificateRoutes(), dnsRoutes(), s.pingRoutes(), awsRoutes()))
 	native.Scopes, native.MaxBody = policy.SystemScope, 2*job.MaxBytes
 	return []*httpapi.Service{native}
 }

@@ -31,6 +31,7 @@ var Policy = policy.Register(policy.Service{
 		{Name: "external", Check: "field:networks:router:external=True"},
 		{Name: "external_network", Check: "field:subnets:router:external=True"},
 		{Name: "network_device", Check: "field:port:device_owner=~^network:"},
+		{Name: "shared_qos_policy", Check: "field:policies:shared=True"},
 		{Name: "shared_security_group", Check: "field:security_groups:shared=True"},
 		{Name: "shared_address_groups", Check: "field:address_groups:shared=True"},
 		{Name: "shared_address_scopes", Check: "field:address_scopes:shared=True"},
@@ -68,6 +69,7 @@ const (
 
 	// The project that owns the resource above the target in the path, such as the floating IP of a
 	// port forwarding.
-	CheckParentReader = "(role:reader and rule:ext_parent_owner)"
-	CheckParentMember = "(role:member and rule:ext_parent_owner)"
+	CheckParentReader  = "(role:reader and rule:ext_parent_owner)"
+	CheckParentMember  = "(role:member and rule:ext_parent_owner)"
+	CheckParentManager = "(role:manager and rule:ext_parent_owner)"
 )

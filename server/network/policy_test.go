@@ -90,7 +90,7 @@ func TestDefaultsOfNeutron(t *testing.T) {
 // those of other services, and the other way round.
 func TestPolicyFile(t *testing.T) {
 	t.Parallel()
-	show, list := Policy.Define("get_trunk", "rule:owner"), policy.Define("test:list", "rule:service_api")
+	show, list := Policy.Define("get_ndp_proxy", "rule:owner"), policy.Define("test:list", "rule:service_api")
 	defaults := []policy.Entry{{Block: show.Block(), Name: show.Name(), Check: show.Check()},
 		{Name: list.Name(), Check: list.Check()}}
 	plain := &port{networkProject: "n"}
@@ -108,25 +108,25 @@ network:
 	require.Equal(t, []string{"p.yaml:7: rule get_local_ip of Neutron has no effect here"}, set.Notes())
 
 	for text, want := range map[string]string{
-		"get_trunk: '@'": `p.yaml:1: unknown rule "get_trunk", to which no other rule refers; ` +
+		"get_ndp_proxy: '@'": `p.yaml:1: unknown rule "get_ndp_proxy", to which no other rule refers; ` +
 			`rules of Neutron go into the map "network"`,
-		"service_api: member":                `invalid check "member"`,
-		"get_trunk: tenant_id:%(tenant_id)s": `rules of Neutron go into the map "network"`,
-		"network:\n  get_trnk: '@'":          `p.yaml:2: unknown rule "get_trnk", to which no other rule refers; did you mean "get_trunk"?`,
+		"service_api: member":                    `invalid check "member"`,
+		"get_ndp_proxy: tenant_id:%(tenant_id)s": `rules of Neutron go into the map "network"`,
+		"network:\n  get_ndp_prxy: '@'":          `p.yaml:2: unknown rule "get_ndp_prxy", to which no other rule refers; did you mean "get_ndp_proxy"?`,
 		"network:\n  context_is_admin: '@'": `p.yaml:2: rule network/context_is_admin: all services have the same ` +
 			`administrators`,
-		"network:\n  get_trunk: rule:project_member_api": `rule network/get_trunk: unknown rule "project_member_api"`,
-		"network:\n  get_trunk: field:networks:share=True": `unknown field "networks:share" (want one of ` +
+		"network:\n  get_ndp_proxy: rule:project_member_api": `rule network/get_ndp_proxy: unknown rule "project_member_api"`,
+		"network:\n  get_ndp_proxy: field:networks:share=True": `unknown field "networks:share" (want one of ` +
 			`address_groups:shared, `,
-		"network:\n  get_trunk: field:networks:shared=yes":   `(want field:networks:shared=True or field:networks:shared=False)`,
-		"network:\n  get_trunk: field:port:device_owner=~a(": `invalid regular expression`,
-		"network:\n  get_trunk: field:port:device_owner=":    `invalid value ""`,
-		"network:\n  get_trunk: {a: b}":                      `invalid check`,
+		"network:\n  get_ndp_proxy: field:networks:shared=yes":   `(want field:networks:shared=True or field:networks:shared=False)`,
+		"network:\n  get_ndp_proxy: field:port:device_owner=~a(": `invalid regular expression`,
+		"network:\n  get_ndp_proxy: field:port:device_owner=":    `invalid value ""`,
+		"network:\n  get_ndp_proxy: {a: b}":                      `invalid check`,
 	} {
 		_, err := policy.Parse("p.yaml", []byte(text), defaults)
 		require.ErrorContains(t, err, want, text)
 	}
-	_, err = policy.Parse("p.yaml", []byte("network:\n  # get_trunk: '@'\n"), defaults)
+	_, err = policy.Parse("p.yaml", []byte("network:\n  # get_ndp_proxy: '@'\n"), defaults)
 	require.NoError(t, err)
 }
 

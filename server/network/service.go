@@ -37,6 +37,8 @@ type Service struct {
 	Routers            *Collection[structs.RouterID, networks.Router, networks.RouterSpec]
 	FloatingIPs        *Collection[structs.FloatingIPID, networks.FloatingIP, networks.FloatingIPSpec]
 	PortForwardings    *Collection[structs.PortForwardingID, networks.PortForwarding, networks.PortForwarding]
+	QoSPolicies        *Collection[structs.QoSPolicyID, networks.QoSPolicy, networks.QoSPolicy]
+	Trunks             *Collection[structs.TrunkID, networks.Trunk, networks.Trunk]
 	SecurityGroups     *Collection[structs.SecurityGroupID, networks.SecurityGroup, networks.SecurityGroup]
 	SecurityGroupRules *Collection[structs.SecurityGroupRuleID, networks.SecurityGroupRule, networks.SecurityGroupRule]
 	AddressGroups      *Collection[structs.AddressGroupID, networks.AddressGroup, networks.AddressGroup]
@@ -57,6 +59,8 @@ func New(core nomadlike.Core, o Options) *Service {
 	s.Routers = newCollection(core, s.routerKind())
 	s.FloatingIPs = newCollection(core, s.floatingIPKind())
 	s.PortForwardings = newCollection(core, s.portForwardingKind())
+	s.Trunks = newCollection(core, s.trunkKind())
+	s.addQoS()
 	s.SecurityGroups = newCollection(core, s.securityGroupKind())
 	s.SecurityGroupRules = newCollection(core, s.securityGroupRuleKind())
 	s.AddressGroups = newCollection(core, s.addressGroupKind())

@@ -29,6 +29,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes/volumestest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
@@ -83,7 +84,7 @@ func newCloud(t *testing.T, overrides string) *cloud {
 	images, nets := image.New(c.core, image.Options{}), network.New(c.core, network.Options{})
 	storage := volume.New(c.core, volume.Options{Images: compute.ClusterImages(images)})
 	computing := compute.New(c.core, compute.Options{Images: compute.ClusterImages(images), Tokens: auth,
-		Legacy: true,
+		Legacy:       true,
 		ReclaimAfter: time.Hour, OffloadAfter: time.Hour,
 		Consoles: compute.Consoles{BuiltIn: true, TokenTTL: time.Hour, SessionTTL: time.Hour}},
 		compute.ClusterNetworks(c.core, nets, compute.ClusterVolumes(c.core, storage, compute.Services{})))
@@ -129,7 +130,7 @@ func (c *cloud) addMachines() {
 			return []volumes.Manageable{{Name: "found", SizeGiB: 1}}, nil
 		}}
 	for i := range 3 {
-		h := c.core.AddHost(fmt.Sprint(hostName, i))
+		h := c.core.AddHostOfFormat(fmt.Sprint(hostName, i), fsm.FormatCurrent)
 		_, err := networks.AgentRegister.Propose(c.t.Context(), c.core, &networks.AgentRegisterRequest{
 			Agent: networks.Agent{HostID: h.ID, Host: h.Name, Tunnel: netip.AddrFrom4([4]byte{192, 0, 2, byte(i)})}})
 		require.NoError(c.t, err)

@@ -68,6 +68,7 @@ func Services(p Parts) []*httpapi.Service {
 	all = append(all, ec2.Services(p.EC2)...)
 	all = append(all, s3api.Services(p.S3)...)
 	all = append(all, placementapi.Services()...)
+	p.Native.ExternalNetworks = p.Network == nil
 	all = append(all, native.Services(p.Native)...)
 	return append(all, native.MonitorService(p.Log), native.MembershipService(p.Membership))
 }

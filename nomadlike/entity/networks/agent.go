@@ -92,7 +92,7 @@ func RouterNeed(r state.Reader, p *Port) string {
 			}
 		}
 	}
-	return ""
+	return Restriction(r, p)
 }
 
 // AgentRegisterRequest stores what the agent of a host has found at its start.
@@ -145,12 +145,13 @@ var AgentRegister = fsm.Register(124, "network-agent-register",
 		}
 		PutAgent(tx, a)
 		for _, old := range slices.Collect(HostPorts(tx, a.HostID)) {
+			old = GetPort(tx, old.ID) // a subport may have followed its parent
 			if old.Binding.HostID != a.HostID || old.Binding.Failed == bindingTo(tx, old, a.HostID).Failed {
 				continue
 			}
 			p := old.Copy()
 			bind(tx, p, a.HostID)
-			portTable.Put(tx, p)
+			putBindings(tx, p)
 		}
 		return fsm.None{}, nil
 	})

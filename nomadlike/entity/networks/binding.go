@@ -122,7 +122,7 @@ func ReportPorts(tx *state.Txn, host structs.HostID, reports []PortReport, now s
 			continue
 		}
 		p.changed(now)
-		portTable.Put(tx, p)
+		putBindings(tx, p)
 	}
 }
 
@@ -199,7 +199,7 @@ var BindingCreate = fsm.RegisterOnce(127, "port-binding-create",
 		b.Profile = r.Profile
 		p.Others = append(p.Others, b)
 		p.changed(r.Now)
-		portTable.Put(tx, p)
+		putBindings(tx, p)
 		return &b, nil
 	})
 
@@ -221,7 +221,7 @@ var BindingActivate = fsm.RegisterOnce(128, "port-binding-activate",
 		p := old.Copy()
 		p.activate(i)
 		p.changed(r.Now)
-		portTable.Put(tx, p)
+		putBindings(tx, p)
 		return &p.Binding, nil
 	})
 
@@ -241,6 +241,6 @@ var BindingDelete = fsm.RegisterOnce(129, "port-binding-delete",
 			return fsm.None{}, bindingNotFound(r.PortID, r.HostID)
 		}
 		p.changed(r.Now)
-		portTable.Put(tx, p)
+		putBindings(tx, p)
 		return fsm.None{}, nil
 	})

@@ -31,12 +31,14 @@ func AnyDevice(r state.Reader) bool {
 	return portTable.First(r, "device") != nil || externalTable.First(r, "id") != nil
 }
 
-// DeviceNetworks returns the networks of an instance.
+// DeviceNetworks returns the networks of an instance, with those of its subports.
 func DeviceNetworks(r state.Reader, id structs.InstanceID) []*Network {
 	var all []*Network
 	for _, p := range DevicePorts(r, string(id)) {
-		if n := GetNetwork(r, p.NetworkID); n != nil && !slices.Contains(all, n) {
-			all = append(all, n)
+		for _, p := range append([]*Port{p}, subportsOf(r, p)...) {
+			if n := GetNetwork(r, p.NetworkID); n != nil && !slices.Contains(all, n) {
+				all = append(all, n)
+			}
 		}
 	}
 	return all
@@ -128,7 +130,7 @@ func connect(tx *state.Txn, d Device, wish *DevicePort, order int, now structs.T
 	d.own(p, wish.Tag, order)
 	bind(tx, p, d.HostID)
 	p.changed(now)
-	portTable.Put(tx, p)
+	putBindings(tx, p)
 	return p, nil
 }
 
@@ -137,7 +139,7 @@ func OutliveDevice(tx *state.Txn, old *Port) {
 	if old.OfInstance {
 		p := old.Copy()
 		p.OfInstance = false
-		portTable.Put(tx, p)
+		putBindings(tx, p)
 	}
 }
 
@@ -168,7 +170,7 @@ func BindDevice(tx *state.Txn, id structs.InstanceID, host structs.HostID, now s
 			p.DeviceOwner = OwnerCompute + a.Zone
 		}
 		p.changed(now)
-		portTable.Put(tx, p)
+		putBindings(tx, p)
 	}
 }
 
@@ -178,7 +180,7 @@ func RenameDevice(tx *state.Txn, id structs.InstanceID, hostname string, now str
 		p := old.Copy()
 		p.Hostname, p.DNSName = hostname, ""
 		p.changed(now)
-		portTable.Put(tx, p)
+		putBindings(tx, p)
 	}
 }
 
@@ -192,7 +194,7 @@ func PrepareDevice(tx *state.Txn, id structs.InstanceID, host structs.HostID, no
 		p := old.Copy()
 		p.Others = append(p.Others, bindingTo(tx, p, host))
 		p.changed(now)
-		portTable.Put(tx, p)
+		putBindings(tx, p)
 	}
 }
 
@@ -221,5 +223,5 @@ func ReleasePort(tx *state.Txn, old *Port, remove bool, now structs.Time) {
 	p.DNSName = ""
 	bind(tx, p, "")
 	p.changed(now)
-	portTable.Put(tx, p)
+	putBindings(tx, p)
 }

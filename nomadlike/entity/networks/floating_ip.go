@@ -27,6 +27,8 @@ type FloatingIP struct {
 	PortID   structs.PortID   `codec:"port,omitempty"`
 	FixedIP  netip.Addr       `codec:"fixed,omitempty"`
 	RouterID structs.RouterID `codec:"router,omitempty"`
+	// QoSPolicyID limits the bandwidth of the address.
+	QoSPolicyID structs.QoSPolicyID `codec:"qos,omitempty" since:"13"`
 }
 
 // FloatingIPSpec is a floating IP to be created. An invalid Address is chosen; an invalid FixedIP
@@ -56,6 +58,7 @@ type FloatingIPDeleteRequest struct {
 }
 
 var floatingIPTable = state.NewTable("floating_ips", func(v *FloatingIP) []string { return []string{string(v.ID)} },
+	state.NewIndex("qos", func(v *FloatingIP, keys *state.Keys) { addQoSKey(keys, v.QoSPolicyID) }),
 	state.NewIndex("project", func(v *FloatingIP, keys *state.Keys) { keys.Add(string(v.ProjectID)) }),
 	state.NewIndex("port", func(v *FloatingIP, keys *state.Keys) {
 		if v.PortID != "" {
@@ -160,6 +163,9 @@ func CreateFloatingIP(tx *state.Txn, spec *FloatingIPSpec, now structs.Time) (*F
 			"address other than the gateway).", f.Address)
 	}
 	if err := associate(tx, f); err != nil {
+		return nil, err
+	}
+	if err := checkQoSPolicy(tx, f.QoSPolicyID); err != nil {
 		return nil, err
 	}
 	f.created(now)
@@ -288,6 +294,9 @@ var FloatingIPUpdate = fsm.RegisterOnce(143, "floating-ip-update",
 			if err := associate(tx, f); err != nil {
 				return nil, err
 			}
+		}
+		if err := checkQoSPolicy(tx, f.QoSPolicyID); err != nil {
+			return nil, err
 		}
 		f.changed(r.Now)
 		floatingIPTable.Put(tx, f)

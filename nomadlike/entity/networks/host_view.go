@@ -44,6 +44,9 @@ type HostNetwork struct {
 	// FloodNeighbours is set if ports may use addresses that the state does not know to be theirs,
 	// as with VRRP. Hosts then forward requests for neighbours instead of answering them.
 	FloodNeighbours bool `codec:"fn,omitempty"`
+
+	// Drops are the provider rules. All networks have the same.
+	Drops []Drop `codec:"drops,omitempty"`
 }
 
 // HostPort is a port on the host.
@@ -64,6 +67,9 @@ type HostPort struct {
 	// nothing to or from it yet.
 	Inactive bool    `codec:"in,omitempty"`
 	Member   *Member `codec:"job,omitempty"`
+	Limits   *Limits `codec:"qos,omitempty"`    // nil without any
+	Trunk    bool    `codec:"trunk,omitempty"`  // the port is the parent of a trunk
+	Parent   *Parent `codec:"parent,omitempty"` // of a subport, which has no tap device of its own
 
 	// Order, Tag and FloatingIPs are for the metadata of the instance.
 	Order       int          `codec:"ord,omitempty"` // among the interfaces of the instance
@@ -141,7 +147,8 @@ type RouterExternal struct {
 	// Generation is set with Here. It is higher than that of every host that had the addresses before.
 	Generation uint64 `codec:"gen,omitempty"`
 	// Reachable is set if this host is connected to the external network.
-	Reachable bool `codec:"re,omitempty"`
+	Reachable bool    `codec:"re,omitempty"`
+	Limits    *Limits `codec:"qos,omitempty"` // only the bandwidth applies; may be nil
 }
 
 // HostFloatingIP is a floating IP that this host translates.
@@ -151,7 +158,8 @@ type HostFloatingIP struct {
 	MAC     string               `codec:"m"` // for the external network
 	FixedIP netip.Addr           `codec:"f"`
 	// Generation is higher than that of every host that had the address before.
-	Generation uint64 `codec:"gen,omitempty"`
+	Generation uint64  `codec:"gen,omitempty"`
+	Limits     *Limits `codec:"qos,omitempty"` // only the bandwidth applies; may be nil
 }
 
 // ViewOf returns what the network agent of a host has to build.
@@ -227,6 +235,7 @@ func networkSettings(r state.Reader, id structs.NetworkID) (h *HostNetwork, rout
 	for _, s := range SubnetsOf(r, id) {
 		h.Subnets = append(h.Subnets, *s)
 	}
+	h.Drops = providerDrops(r)
 	h.FloodNeighbours = portTable.First(r, "floods", string(id)) != nil
 	if p := GetPort(r, ServicePortID(id)); p != nil && p.NetworkID == id && p.isServicePort() {
 		h.ServiceMAC, h.ServiceIPs = p.MAC, p.FixedIPs
@@ -250,7 +259,7 @@ func (p *Port) floods() bool {
 // addPort adds a port of an instance, as one of this host or of another.
 func (b *viewBuilder) addPort(h *HostNetwork, p *Port) {
 	if p.boundTo(b.host) {
-		h.Ports = append(h.Ports, p.onHost(b.host, floatingAddresses(b.r, p.ID)))
+		h.Ports = append(h.Ports, p.onHost(b.host, extrasOf(b.r, p)))
 		for _, g := range p.Groups {
 			b.addGroup(g, p.NoSecurity)
 		}
@@ -263,13 +272,24 @@ func (b *viewBuilder) addPort(h *HostNetwork, p *Port) {
 	h.addPeer(remote.Tunnel)
 }
 
+// portExtras is what the host of a port needs from other tables.
+type portExtras struct {
+	floatingIPs []netip.Addr
+	limits      *Limits
+}
+
+func extrasOf(r state.Reader, p *Port) portExtras {
+	return portExtras{floatingIPs: floatingAddresses(r, p.ID), limits: qosLimits(r, qosPolicyOf(r, p))}
+}
+
 // onHost returns the port as a host with a binding sees it.
-func (p *Port) onHost(host structs.HostID, floatingIPs []netip.Addr) HostPort {
+func (p *Port) onHost(host structs.HostID, x portExtras) HostPort {
+	down := p.AdminDown || p.Parent != nil && p.Parent.AdminDown
 	return HostPort{ID: p.ID, ProjectID: p.ProjectID, InstanceID: structs.InstanceID(p.DeviceID),
-		Generation: p.BindingTo(host).Generation, MAC: p.MAC, AdminDown: p.AdminDown, FixedIPs: p.FixedIPs,
+		Generation: p.BindingTo(host).Generation, MAC: p.MAC, AdminDown: down, FixedIPs: p.FixedIPs,
 		AddressPairs: p.AddressPairs, Groups: p.Groups, NoSecurity: p.NoSecurity, DHCPOptions: p.DHCPOptions,
 		Hostname: p.HostName(), Inactive: p.Binding.HostID != host, Order: p.Order, Tag: p.Tag,
-		FloatingIPs: floatingIPs, Member: p.Member}
+		FloatingIPs: x.floatingIPs, Limits: x.limits, Trunk: p.IsParent(), Parent: p.Parent, Member: p.Member}
 }
 
 func floatingAddresses(r state.Reader, id structs.PortID) (all []netip.Addr) {
@@ -408,7 +428,7 @@ func (b *viewBuilder) router(v *Router) HostRouter {
 	}
 	h.External = &RouterExternal{NetworkID: v.ExternalID, PortID: gateway.ID, MAC: gateway.MAC,
 		Addresses: b.prefixes(gateway), SNAT: !v.NoSNAT, Here: v.GatewayHostID == b.host,
-		Reachable: b.reachable(v.ExternalID), Routed: routedSubnets(b.r, v)}
+		Reachable: b.reachable(v.ExternalID), Routed: routedSubnets(b.r, v), Limits: qosLimits(b.r, v.QoSPolicyID)}
 	for s := range NetworkSubnets(b.r, v.ExternalID) {
 		if s.Gateway.IsValid() {
 			h.External.NextHops = append(h.External.NextHops, s.Gateway)
@@ -425,7 +445,8 @@ func (b *viewBuilder) router(v *Router) HostRouter {
 		}
 		host, generation := floatingHost(b.r, v, f)
 		if p := GetPort(b.r, floatingPortID(f.ID)); host == b.host && p != nil && floats(h.Egress, f.FixedIP) {
-			h.FloatingIPs = append(h.FloatingIPs, HostFloatingIP{f.ID, f.Address, p.MAC, f.FixedIP, generation})
+			h.FloatingIPs = append(h.FloatingIPs, HostFloatingIP{f.ID, f.Address, p.MAC, f.FixedIP, generation,
+				qosLimits(b.r, f.QoSPolicyID)})
 		}
 	}
 	return h

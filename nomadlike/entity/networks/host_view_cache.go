@@ -2,6 +2,7 @@ package networks
 
 import (
 	"cmp"
+	"maps"
 	"reflect"
 	"slices"
 
@@ -31,6 +32,8 @@ type viewTables struct {
 	routers     state.Follower[Router]
 	floatingIPs state.Follower[FloatingIP]
 	agents      state.Follower[Agent]
+	drops       state.Follower[ProviderRule]
+	qos         state.Follower[QoSPolicy]
 }
 
 type cursorSet map[*ViewCursor]bool
@@ -38,7 +41,8 @@ type cursorSet map[*ViewCursor]bool
 // ConcernsViews reports whether a change of the state may change the view of a host.
 func ConcernsViews(c state.Change) bool {
 	switch cmp.Or(c.After, c.Before).(type) {
-	case *Port, *Network, *Subnet, *SecurityGroup, *SecurityGroupRule, *Router, *FloatingIP, *Agent:
+	case *Port, *Network, *Subnet, *SecurityGroup, *SecurityGroupRule, *Router, *FloatingIP, *Agent,
+		*ProviderRule, *QoSPolicy:
 		return true
 	}
 	return false
@@ -58,13 +62,22 @@ func (c *ViewCache) Advance(r state.Reader) {
 	c.seen.index = r.Index()
 	u := cacheUpdate{ViewCache: c, r: r}
 	follow(r, portTable, &c.seen.ports, u.port) // first, because the others look at ports
-	follow(r, networkTable, &c.seen.networks, each(func(n *Network) { u.network(n.ID) }))
+	follow(r, networkTable, &c.seen.networks, func(old, now *Network) {
+		u.network(cmp.Or(now, old).ID)
+		if old != nil && now != nil && old.QoSPolicyID != now.QoSPolicyID {
+			u.ownPorts(NetworkPorts(r, now.ID))
+		}
+	})
 	follow(r, subnetTable, &c.seen.subnets, each(func(s *Subnet) { u.network(s.NetworkID) }))
 	follow(r, groupTable, &c.seen.groups, each(func(g *SecurityGroup) { u.group(g.ID) }))
 	follow(r, ruleTable, &c.seen.rules, each(func(v *SecurityGroupRule) { u.group(v.GroupID) }))
 	follow(r, routerTable, &c.seen.routers, each(u.router))
 	follow(r, floatingIPTable, &c.seen.floatingIPs, each(u.floatingIP))
 	follow(r, agentTable, &c.seen.agents, func(old, now *Agent) { u.agent(cmp.Or(now, old).HostID) })
+	follow(r, qosPolicyTable, &c.seen.qos, u.qosPolicy)
+	follow(r, providerRuleTable, &c.seen.drops, func(_, _ *ProviderRule) {
+		u.staleNetworks = slices.AppendSeq(u.staleNetworks, maps.Keys(c.networks)) // order-free: finish sorts them
+	})
 	u.finish()
 }
 
@@ -78,6 +91,8 @@ func (c *ViewCache) begin(r state.Reader) {
 	routerTable.Changes(r, &c.seen.routers)
 	floatingIPTable.Changes(r, &c.seen.floatingIPs)
 	agentTable.Changes(r, &c.seen.agents)
+	providerRuleTable.Changes(r, &c.seen.drops)
+	qosPolicyTable.Changes(r, &c.seen.qos)
 }
 
 func follow[T any](r state.Reader, t *state.Table[T], f *state.Follower[T], changed func(old, now *T)) {

@@ -3,7 +3,6 @@ package networks
 import (
 	"cmp"
 	"maps"
-	"net/netip"
 	"reflect"
 	"slices"
 	"strings"
@@ -35,16 +34,16 @@ type ViewCursor struct {
 // ownPort is a port with a binding to the host that works. It does not refer to the entity, which the
 // state may have packed to save memory.
 type ownPort struct {
-	id          structs.PortID
-	network     structs.NetworkID
-	mac         string
-	floatingIPs []netip.Addr
+	id      structs.PortID
+	network structs.NetworkID
+	mac     string
+	extras  portExtras
 }
 
 // portVersion is a port with what the host needs from other tables.
 type portVersion struct {
 	*Port
-	floatingIPs []netip.Addr
+	extras portExtras
 }
 
 type sentNetwork struct {
@@ -212,10 +211,10 @@ func (v *ViewCursor) updatePorts(r state.Reader) {
 	for _, id := range slices.Sorted(maps.Keys(v.newPorts)) {
 		var now portVersion
 		if p := GetPort(r, id); p != nil && p.boundTo(v.request.HostID) && v.request.wants(p) {
-			now = portVersion{p, floatingAddresses(r, id)}
+			now = portVersion{p, extrasOf(r, p)}
 		}
 		if i, found := v.findPort(v.newPorts[id].NetworkID, v.newPorts[id].MAC); found && v.ports[i].id == id {
-			old := portVersion{v.newPorts[id], v.ports[i].floatingIPs}
+			old := portVersion{v.newPorts[id], v.ports[i].extras}
 			if now.Port != nil && v.samePort(old, now) {
 				continue
 			}
@@ -234,7 +233,7 @@ func (v *ViewCursor) updatePorts(r state.Reader) {
 		n, _ := v.findNetwork(p.NetworkID)
 		// The strings of a port that was packed may keep all of it in memory.
 		v.ports = slices.Insert(v.ports, i, ownPort{structs.PortID(strings.Clone(string(p.ID))), v.networks[n].id,
-			strings.Clone(p.MAC), p.floatingIPs})
+			strings.Clone(p.MAC), p.extras})
 		if e := v.portEdit(p); e != nil {
 			e.Added = append(e.Added, v.hostPort(p))
 		}
@@ -242,7 +241,11 @@ func (v *ViewCursor) updatePorts(r state.Reader) {
 }
 
 func (v *ViewCursor) hostPort(p portVersion) HostPort {
-	return p.onHost(v.request.HostID, p.floatingIPs)
+	h := p.onHost(v.request.HostID, p.extras)
+	if n := v.cache.networks[p.NetworkID]; !v.request.Restrictions && n != nil && n.settings != nil {
+		h.AdminDown = h.AdminDown || n.settings.Restricts(&h)
+	}
+	return h
 }
 
 func (v *ViewCursor) samePort(a, b portVersion) bool {
@@ -437,7 +440,7 @@ func (v *ViewCursor) sendNetwork(r state.Reader, n *sentNetwork, c *ViewMessage)
 	case whole || edit != nil && !v.request.Edits:
 		network := networkMessage{HostNetwork: *shared.settings}
 		for i, _ := v.findPort(n.id, ""); i < len(v.ports) && v.ports[i].network == n.id; i++ {
-			p := portVersion{GetPort(r, v.ports[i].id), v.ports[i].floatingIPs}
+			p := portVersion{GetPort(r, v.ports[i].id), v.ports[i].extras}
 			network.Ports = appendIf(p.listed(), network.Ports, v.hostPort(p))
 		}
 		if peers {

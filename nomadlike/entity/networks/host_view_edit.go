@@ -32,6 +32,8 @@ var (
 
 func sameValue[T comparable](a, b *T) bool { return *a == *b }
 
+func samePointee[T comparable](a, b *T) bool { return a == b || a != nil && b != nil && *a == *b }
+
 // samePort and sameRemote run for every port of a changed network, so they avoid reflection.
 func samePort(a, b *HostPort) bool {
 	return a.ID == b.ID && a.ProjectID == b.ProjectID && a.InstanceID == b.InstanceID && a.MAC == b.MAC &&
@@ -39,7 +41,8 @@ func samePort(a, b *HostPort) bool {
 		a.Inactive == b.Inactive && a.Hostname == b.Hostname && a.Order == b.Order && a.Tag == b.Tag &&
 		slices.Equal(a.FixedIPs, b.FixedIPs) && slices.Equal(a.AddressPairs, b.AddressPairs) &&
 		slices.Equal(a.Groups, b.Groups) && slices.Equal(a.DHCPOptions, b.DHCPOptions) &&
-		slices.Equal(a.FloatingIPs, b.FloatingIPs) && a.Member.equal(b.Member)
+		slices.Equal(a.FloatingIPs, b.FloatingIPs) && a.Member.equal(b.Member) && samePointee(a.Limits, b.Limits) &&
+		a.Trunk == b.Trunk && samePointee(a.Parent, b.Parent)
 }
 
 func sameRemote(a, b *RemotePort) bool {

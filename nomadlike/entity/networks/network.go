@@ -42,6 +42,8 @@ type Network struct {
 	DNSDomain string `codec:"dnsd,omitempty" since:"13"` // with a final dot; may have keywords
 	// AutoFloatingIP gives each new instance a floating IP that goes with it.
 	AutoFloatingIP bool `codec:"afip,omitempty" since:"13"`
+	// QoSPolicyID is for the ports without a policy of their own.
+	QoSPolicyID structs.QoSPolicyID `codec:"qos,omitempty" since:"13"`
 
 	Type            NetworkType `codec:"type"`
 	PhysicalNetwork string      `codec:"phys,omitempty"` // of flat and vlan networks
@@ -70,6 +72,7 @@ type NetworkDeleteRequest struct {
 }
 
 var networkTable = state.NewTable("networks", func(v *Network) []string { return []string{string(v.ID)} },
+	state.NewIndex("qos", func(v *Network, keys *state.Keys) { addQoSKey(keys, v.QoSPolicyID) }),
 	state.NewIndex("project", func(v *Network, keys *state.Keys) { keys.Add(string(v.ProjectID)) }),
 	state.NewIndex("public", func(v *Network, keys *state.Keys) { // shared with all, or external
 		if !v.Shared && !v.External {
@@ -117,6 +120,9 @@ var NetworkCreate = fsm.RegisterOnce(113, "network-create",
 				return nil, err
 			}
 			if err := chooseSegment(tx, n); err != nil {
+				return nil, err
+			}
+			if err := chooseQoSPolicy(tx, n); err != nil {
 				return nil, err
 			}
 			n.created(r.Now)
@@ -174,6 +180,9 @@ var NetworkUpdate = fsm.RegisterOnce(114, "network-update",
 				"non-external, since it has existing gateway ports. Floating IPs count as such.", n.ID)
 		}
 		if err := reopenNetwork(tx, old, n); err != nil {
+			return nil, err
+		}
+		if err := checkQoSPolicy(tx, n.QoSPolicyID); err != nil {
 			return nil, err
 		}
 		n.changed(r.Now)

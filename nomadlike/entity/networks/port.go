@@ -1,6 +1,7 @@
 package networks
 
 import (
+	"cmp"
 	"iter"
 	"net/netip"
 	"slices"
@@ -88,6 +89,11 @@ type Port struct {
 	Tag string `codec:"tag,omitempty"`
 	// Member is constant; nil unless the instance belongs to a service.
 	Member *Member `codec:"job,omitempty" since:"9"`
+	// QoSPolicyID replaces the policy of the network.
+	QoSPolicyID structs.QoSPolicyID `codec:"qos,omitempty" since:"13"`
+	// TrunkID is set on the parent and the subports of a trunk, and Parent on the subports.
+	TrunkID structs.TrunkID `codec:"trunk,omitempty" since:"13"`
+	Parent  *Parent         `codec:"parent,omitempty" since:"13"`
 
 	// Deleted marks a port that was deleted while a guest has its interface. Users no longer see
 	// it, and it has no addresses and passes no packets. It stays bound until it is detached, because
@@ -180,6 +186,7 @@ type PortDeleteRequest struct {
 }
 
 var portTable = state.NewTable("ports", func(v *Port) []string { return []string{string(v.ID)} },
+	state.NewIndex("qos", func(v *Port, keys *state.Keys) { addQoSKey(keys, v.QoSPolicyID) }),
 	state.NewIndex("network", func(v *Port, keys *state.Keys) { keys.Add(string(v.NetworkID), v.MAC) }),
 	state.NewIndex("router", func(v *Port, keys *state.Keys) {
 		if v.router() {
@@ -342,7 +349,7 @@ func createPort(tx *state.Txn, spec *PortSpec, now structs.Time) (*Port, error) 
 		}
 		p.Groups = []structs.SecurityGroupID{DefaultGroupID(p.ProjectID)}
 	}
-	if err := checkGroups(tx, p); err != nil {
+	if err := cmp.Or(checkGroups(tx, p), checkQoSPolicy(tx, p.QoSPolicyID)); err != nil {
 		return nil, err
 	}
 	if p.Status == "" {
@@ -544,6 +551,9 @@ func UpdatePort(tx *state.Txn, r *PortUpdateRequest) (*Port, error) {
 		return nil, portNotFound(p.ID)
 	case old.ModifyIndex != p.ModifyIndex:
 		return nil, structs.Changedf("port %s was changed meanwhile", p.ID)
+	case old.Parent != nil && (p.DeviceID != old.DeviceID || p.DeviceOwner != old.DeviceOwner ||
+		p.Binding.Host != old.Binding.Host):
+		return nil, old.inTrunk()
 	}
 	if err := checkPortRecord(tx, old, p); err != nil {
 		return nil, err
@@ -566,7 +576,7 @@ func UpdatePort(tx *state.Txn, r *PortUpdateRequest) (*Port, error) {
 		}
 		dropFloatingIPs(tx, old, p.FixedIPs, r.Now)
 	}
-	if err := checkGroups(tx, p); err != nil {
+	if err := cmp.Or(checkGroups(tx, p), checkQoSPolicy(tx, p.QoSPolicyID)); err != nil {
 		return nil, err
 	}
 	if b := p.Binding; b.HostID != old.Binding.HostID || b.Host != old.Binding.Host {
@@ -574,7 +584,7 @@ func UpdatePort(tx *state.Txn, r *PortUpdateRequest) (*Port, error) {
 		bindAsAsked(tx, p, b)
 	}
 	p.changed(r.Now)
-	portTable.Put(tx, p)
+	putBindings(tx, p)
 	if v := routerOf(tx, p); v != nil {
 		return p, checkRoutes(tx, v)
 	}
@@ -630,6 +640,8 @@ func portToDelete(rd state.Reader, r *PortDeleteRequest) (*Port, error) {
 	switch {
 	case p == nil || p.Deleted:
 		return nil, portNotFound(r.ID)
+	case p.TrunkID != "":
+		return nil, p.inTrunk()
 	case p.Managed():
 		return nil, errorf(ReasonServicePortInUse, "Port %s cannot be deleted directly via the port API: has "+
 			"device owner %s.", p.ID, p.DeviceOwner)
@@ -639,6 +651,7 @@ func portToDelete(rd state.Reader, r *PortDeleteRequest) (*Port, error) {
 
 // deletePort removes a port and releases its addresses. Floating IPs lead nowhere afterwards.
 func deletePort(tx *state.Txn, p *Port) {
+	dropFromTrunk(tx, p)
 	dropFloatingIPs(tx, p, nil, p.UpdatedAt)
 	releaseAddresses(tx, p)
 	portTable.Delete(tx, string(p.ID))

@@ -300,16 +300,6 @@ func (f *FloatingIP) leadsInto(r state.Reader, p netip.Prefix) bool {
 	return p.Contains(f.FixedIP)
 }
 
-// HasForwardings reports whether a router forwards ports, which hosts before fsm.FormatNetworks cannot do.
-func HasForwardings(r state.Reader, id structs.RouterID) bool {
-	for f := range routerFloatingIPs(r, id) {
-		if f.Forwards() {
-			return true
-		}
-	}
-	return false
-}
-
 // HostForwardedIP is a floating IP with port forwardings, on the gateway host. It has no FixedIP.
 type HostForwardedIP struct {
 	HostFloatingIP
@@ -323,7 +313,7 @@ func (h *HostRouter) addForwarded(r state.Reader, v *Router, f *FloatingIP) {
 		return
 	}
 	ip := HostForwardedIP{HostFloatingIP: HostFloatingIP{ID: f.ID, Address: f.Address, MAC: p.MAC,
-		Generation: max(f.ModifyIndex, v.ModifyIndex)}}
+		Generation: max(f.ModifyIndex, v.ModifyIndex), Limits: qosLimits(r, f.QoSPolicyID)}}
 	for one := range Forwardings(r, f.ID) {
 		if floats(h.Egress, one.FixedIP) {
 			ip.Forwards = append(ip.Forwards, one.Forward)

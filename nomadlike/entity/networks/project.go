@@ -27,6 +27,7 @@ func dropProject(tx *state.Txn, id structs.ProjectID) {
 	dropAddressGroups(tx, id) // here too, because sweep skips a project that has only address groups
 	dropPools(tx, id)
 	dropShares(tx, "target", string(id))
+	dropQoSPolicies(tx, id)
 	quotaTable.Delete(tx, string(id))
 	if u := usageTable.Get(tx, string(id)); u != nil {
 		usageTable.Put(tx, &usage{ProjectID: id, Used: u.Used, Deleted: true})
@@ -58,6 +59,7 @@ func sweep(tx *state.Txn, id structs.ProjectID) {
 	if u := usageTable.Get(tx, string(id)); u == nil || !u.Deleted || identities.GetProject(tx, id) != nil {
 		return
 	}
+	dropTrunks(tx, id)
 	for _, p := range slices.Collect(ProjectPorts(tx, id)) {
 		if !p.inUse() {
 			deletePort(tx, p)
@@ -75,6 +77,7 @@ func sweep(tx *state.Txn, id structs.ProjectID) {
 	}
 	dropAddressGroups(tx, id)
 	dropPools(tx, id)
+	dropQoSPolicies(tx, id)
 	if usageTable.Get(tx, string(id)).none() {
 		usageTable.Delete(tx, string(id))
 	}

@@ -23,7 +23,7 @@ const (
 
 // defaultQuotas are the limits of projects without limits of their own. -1 is unlimited.
 var defaultQuotas = map[string]int64{QuotaNetwork: 100, QuotaSubnet: 100, QuotaPort: 500, QuotaRouter: 10,
-	QuotaFloatingIP: 50, QuotaGroup: 10, QuotaRule: 100, QuotaShare: 10, QuotaSubnetPool: -1, "trunk": -1}
+	QuotaFloatingIP: 50, QuotaGroup: 10, QuotaRule: 100, QuotaShare: 10, QuotaSubnetPool: -1, QuotaTrunk: -1}
 
 // AbsentQuotas are of resources that older servers do not have. Clients set them along with the others. They
 // can be stored from fsm.FormatCertificates on.

@@ -25,6 +25,8 @@ type Router struct {
 
 	ExternalID structs.NetworkID `codec:"ext,omitempty"` // external network of the gateway; "" without one
 	NoSNAT     bool              `codec:"nosnat,omitempty"`
+	// QoSPolicyID limits the bandwidth of the gateway.
+	QoSPolicyID structs.QoSPolicyID `codec:"qos,omitempty" since:"13"`
 	// GatewayHostID is the host that translates the addresses of ports without a floating IP. The
 	// leader chooses it. GatewayGeneration rises with each choice.
 	GatewayHostID     structs.HostID `codec:"gwh,omitempty"`
@@ -82,6 +84,7 @@ type RouterGatewayHostRequest struct {
 }
 
 var routerTable = state.NewTable("routers", func(v *Router) []string { return []string{string(v.ID)} },
+	state.NewIndex("qos", func(v *Router, keys *state.Keys) { addQoSKey(keys, v.QoSPolicyID) }),
 	state.NewIndex("project", func(v *Router, keys *state.Keys) { keys.Add(string(v.ProjectID)) }),
 	state.NewIndex("gateway_host", func(v *Router, keys *state.Keys) {
 		if v.GatewayHostID != "" {
@@ -153,6 +156,9 @@ var RouterCreate = fsm.RegisterOnce(136, "router-create",
 // setGateway makes the gateway port as spec wishes. old is the router as it was.
 func setGateway(tx *state.Txn, old *Router, spec *RouterSpec, now structs.Time) error {
 	v := &spec.Router
+	if err := checkQoSPolicy(tx, v.QoSPolicyID); err != nil {
+		return err
+	}
 	if old.ExternalID == v.ExternalID && !(spec.SetExternal && v.ExternalID != "") {
 		return nil
 	}
@@ -356,6 +362,8 @@ func addPort(tx *state.Txn, v *Router, r *RouterInterfaceRequest) (*Port, error)
 	case old.DeviceID != "":
 		return nil, errorf(ReasonPortInUse, "Unable to complete operation on port %s for network %s. Port already "+
 			"has an attached device %s.", old.ID, old.NetworkID, old.DeviceID)
+	case old.TrunkID != "":
+		return nil, old.inTrunk()
 	case len(old.FixedIPs) == 0:
 		return nil, errorf(ReasonBadRequest, "Bad router request: Router port must have at least one fixed IP.")
 	}

@@ -21,6 +21,8 @@ type WatchRequest struct {
 	Edits bool `codec:"ed,omitempty"` // the client knows NetworkEdit and GroupEdit
 	// Egress says that the client enforces HostRouter.Egress. Otherwise such routers have no gateway in its view.
 	Egress bool `codec:"eg,omitempty"`
+	// Restrictions says that the client knows HostNetwork.Restricts. Otherwise such ports are down in its view.
+	Restrictions bool `codec:"rs,omitempty"`
 	// NoPeers leaves out the ports of other hosts and the members of groups. It is for simulated hosts.
 	NoPeers bool `codec:"np,omitempty"`
 	// OnlyChecked leaves out the host's own ports that have no checks. It is for hosts of the fake driver.

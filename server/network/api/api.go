@@ -51,6 +51,8 @@ type kinds struct {
 	routers     *resource[structs.RouterID, networks.Router, networks.RouterSpec]
 	floatingIPs floatingIPs
 	forwardings *portForwardings
+	qos         qos
+	trunks      trunks
 	groups      *resource[structs.SecurityGroupID, networks.SecurityGroup, networks.SecurityGroup]
 	rules       *groupRules
 	addresses   addressGroups
@@ -71,7 +73,7 @@ func newKinds(s *network.Service) kinds {
 		floatingIPs: floatingIPs{newResource(s.FloatingIPs, "floatingip", "floatingips", "/floatingips",
 			commonAttributes(s.FloatingIPs, false, true), floatingIPAttributes(), floatingIPDNSAttributes(),
 			forwardingsOf(forwardings))},
-		forwardings: forwardings,
+		forwardings: forwardings, qos: newQoS(s), trunks: newTrunks(s),
 		rules: newResource(s.SecurityGroupRules, "security_group_rule", "security_group_rules", "/security-group-rules",
 			commonAttributes(s.SecurityGroupRules, false, false), securityGroupRuleAttributes()),
 		addresses: newAddressGroups(s),
@@ -94,7 +96,7 @@ func allRoutes(s *network.Service) []httpapi.Route {
 		k.routers.routes(), k.routers.updateRoute(k.routers.update), k.routers.tagRoutes(),
 		routers{s, k.routers}.actions(),
 		k.floatingIPs.routes(), k.floatingIPs.updateRoute(k.floatingIPs.update), k.floatingIPs.tagRoutes(),
-		k.forwardings.partRoutes(k.forwardings.update),
+		k.forwardings.partRoutes(k.forwardings.update), k.qos.routes(), k.trunks.allRoutes(),
 		k.groups.routes(), k.groups.updateRoute(k.groups.update), k.groups.tagRoutes(),
 		k.addresses.routes(), k.addresses.updateRoute(k.addresses.update),
 		k.addresses.action("add_addresses", s.AddAddresses), k.addresses.action("remove_addresses", s.RemoveAddresses),
@@ -110,7 +112,8 @@ func allRoutes(s *network.Service) []httpapi.Route {
 // collections are the first segments of paths that clients spell with hyphens or underscores.
 var collections = map[string]string{"rbac_policies": "rbac-policies", "address_scopes": "address-scopes",
 	"security_groups": "security-groups", "address_groups": "address-groups",
-	"security_group_rules": "security-group-rules", "availability-zones": "availability_zones"}
+	"security_group_rules": "security-group-rules", "availability-zones": "availability_zones",
+	"policies": "qos/policies"}
 
 // canonicalPath accepts the spellings that Neutron accepts: hyphens for underscores in the names of
 // collections, a slash at the end, and the suffix .json.

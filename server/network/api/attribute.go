@@ -44,6 +44,7 @@ const (
 	sorts                    // lists can be sorted by it
 	required                 // POST must set it
 	hidden                   // answers do not have it
+	sparse                   // answers do not have it if it is null
 )
 
 // unset is the default of attributes that the service decides, which null does not stand for.

@@ -92,6 +92,10 @@ func TestAttributes(t *testing.T) {
 		"ports": k.ports, "routers": k.routers, "floatingips": k.floatingIPs, "security_groups": k.groups,
 		"port_forwardings":     k.forwardings,
 		"security_group_rules": k.rules, "address_groups": k.addresses}
+	kinds["policies"], kinds["trunks"] = k.qos.policies, k.trunks
+	for name, rules := range k.qos.rules {
+		kinds[string(name)+"_rules"] = rules
+	}
 	checked := 0
 	for _, want := range table(t, "attributes.tsv") {
 		kind := kinds[want["resource"]]

@@ -33,6 +33,8 @@ func floatingIPAttributes() []floatingIPAttribute {
 			set: with(optional(address), func(f *spec, a netip.Addr) { f.FloatingIP.FixedIP = a })},
 		{name: "status", use: sorts, filter: exactly,
 			get: func(v view, f *entity) any { return string(networks.FloatingIPStatus(v, f)) }},
+		qosPolicyID(func(f *spec) *entity { return &f.FloatingIP },
+			func(f *entity) *structs.QoSPolicyID { return &f.QoSPolicyID }),
 		{name: "port_details", get: portDetails},
 	}
 }

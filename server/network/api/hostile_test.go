@@ -186,6 +186,8 @@ func validBody(method, kind, rest string) string {
 		return `{"rbac_policy": {}}`
 	case rest == "":
 		return `{"` + strings.TrimSuffix(kind, "s") + `": {"description": "x"}}`
+	case strings.HasSuffix(rest, "_subports"):
+		return `{"sub_ports": []}`
 	case strings.HasSuffix(rest, "_addresses"):
 		return `{"addresses": []}`
 	case rest == "/tags":

@@ -2,6 +2,7 @@ package api
 
 import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/network"
 )
 
@@ -31,6 +32,8 @@ func networkAttributes() []networkAttribute {
 		{name: "auto_floating_ip", use: creates | updates, def: false, filter: asBool,
 			get: func(_ view, n *entity) any { return n.AutoFloatingIP },
 			set: with(boolean, func(n *entity, on bool) { n.AutoFloatingIP = on })},
+		qosPolicyID(func(n *entity) *entity { return n },
+			func(n *entity) *structs.QoSPolicyID { return &n.QoSPolicyID }),
 		{name: "l2_adjacency", get: func(view, *entity) any { return true }},
 		{name: "port_security_enabled", use: creates | updates, def: true,
 			get: func(_ view, n *entity) any { return !n.NoSecurity },

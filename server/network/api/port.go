@@ -47,6 +47,15 @@ func portAttributes() []portAttribute {
 			}
 			return "immediate"
 		}},
+		qosPolicyID(func(p *spec) *entity { return &p.Port },
+			func(p *entity) *structs.QoSPolicyID { return &p.QoSPolicyID }),
+		{name: "qos_network_policy_id", get: func(v view, p *entity) any {
+			if n := networks.GetNetwork(v, p.NetworkID); n != nil {
+				return orNull(n.QoSPolicyID)
+			}
+			return nil
+		}},
+		{name: "trunk_details", use: sparse, get: trunkDetails},
 		{name: "port_security_enabled", use: creates | updates, def: unset,
 			get: func(_ view, p *entity) any { return !p.NoSecurity },
 			set: with(inverted, func(p *spec, off bool) { p.Port.NoSecurity = off })},

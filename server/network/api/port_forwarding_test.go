@@ -17,6 +17,12 @@ func (c *cloud) addDataPlane(w world, public, inside string) {
 	f := c.make(admin, "floatingip", `"floating_network_id": "`+public+`"`)
 	add("port_forwarding", "port_forwardings", "/floatingips/"+f+"/port_forwardings", `"protocol": "tcp",
 		"internal_port_id": "`+p+`", "internal_ip_address": "10.0.0.251", "internal_port": 22, "external_port": 2222`)
+	add("trunk", "trunks", "/trunks", `"name": "t", "port_id": "`+p+`"`)
+	policy := "/qos/policies/" + add("policy", "policies", "/qos/policies", `"name": "slow"`)
+	for kind, value := range map[string]string{"bandwidth_limit_rule": "max_kbps", "dscp_marking_rule": "dscp_mark",
+		"packet_rate_limit_rule": "max_kpps"} {
+		add(kind, kind+"s", policy+"/"+kind+"s", `"`+value+`": 8`)
+	}
 }
 
 func TestPortForwardings(t *testing.T) {

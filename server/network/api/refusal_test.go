@@ -219,5 +219,5 @@ var refusals = []string{
 	`admin PUT /quotas/p1 400 HTTPBadRequest {"quota": {"cars": 1}}`,
 	`admin DELETE /quotas/p3 404 TenantQuotaNotFound`,
 	`admin GET /agents/<none> 404 AgentNotFound`,
-	`member GET /extensions/trunk 404 ExtensionNotFound`,
+	`member GET /extensions/metering 404 ExtensionNotFound`,
 }

@@ -47,11 +47,17 @@ func (k *resource[ID, T, S]) attribute(name string) *attribute[T, S] {
 
 // routes returns the routes that all kinds have.
 func (k *resource[ID, T, S]) routes() []httpapi.Route {
-	one := k.path + "/{id}"
-	return []httpapi.Route{
+	return append([]httpapi.Route{
 		{Method: http.MethodGet, Path: k.path, Rule: network.Rule("get_" + k.Kind()), Handler: k.list},
 		{Method: http.MethodPost, Path: k.path, Rule: network.Rule("create_" + k.Kind()), Status: http.StatusCreated,
 			Handler: k.create},
+	}, k.itemRoutes()...)
+}
+
+// itemRoutes returns the routes that show and delete one resource.
+func (k *resource[ID, T, S]) itemRoutes() []httpapi.Route {
+	one := k.path + "/{id}"
+	return []httpapi.Route{
 		{Method: http.MethodGet, Path: one, Rule: network.Rule("get_" + k.Kind()), Handler: k.show},
 		{Method: http.MethodDelete, Path: one, Rule: network.Rule("delete_" + k.Kind()), Status: http.StatusNoContent,
 			Handler: k.remove},
@@ -74,7 +80,9 @@ func (k *resource[ID, T, S]) view(v view, t *T, fields []string) map[string]any 
 			!v.caller.Can(a.rule, target) {
 			continue
 		}
-		out[a.name] = a.get(v, t)
+		if value := a.get(v, t); value != nil || a.use&sparse == 0 {
+			out[a.name] = value
+		}
 		if a.name == "project_id" {
 			out["tenant_id"] = out[a.name]
 		}

@@ -23,6 +23,9 @@ func routerAttributes() []routerAttribute {
 			set: with(gateway, func(v *spec, g gatewayWish) {
 				v.Router.ExternalID, v.Router.NoSNAT = g.network, g.noSNAT
 				v.External, v.SetExternal = g.addresses, len(g.addresses) > 0
+				if g.setQoS || g.network == "" {
+					v.Router.QoSPolicyID = g.qos
+				}
 			})},
 		{name: "availability_zones", get: func(v view, r *entity) any {
 			zones := []string{}
@@ -47,7 +50,11 @@ func gatewayInfo(v view, r *networks.Router) any {
 	if p := networks.GatewayPort(v, r.ID); p != nil {
 		ips = fixedIPsOf(p.FixedIPs)
 	}
-	return map[string]any{"network_id": r.ExternalID, "external_fixed_ips": ips, "enable_snat": !r.NoSNAT}
+	info := map[string]any{"network_id": r.ExternalID, "external_fixed_ips": ips, "enable_snat": !r.NoSNAT}
+	if r.QoSPolicyID != "" {
+		info["qos_policy_id"] = r.QoSPolicyID
+	}
+	return info
 }
 
 // gatewayWish is the gateway that a request wants. The zero value is none.
@@ -55,13 +62,15 @@ type gatewayWish struct {
 	network   structs.NetworkID
 	addresses []networks.FixedIP
 	noSNAT    bool
+	qos       structs.QoSPolicyID
+	setQoS    bool // otherwise the gateway keeps its policy
 }
 
 func gateway(raw any) (g gatewayWish, err error) {
 	if o, ok := raw.(map[string]any); raw == nil || ok && len(o) == 0 {
 		return g, nil
 	}
-	o, err := object(raw, "network_id!", "external_fixed_ips", "enable_snat")
+	o, err := object(raw, "network_id!", "external_fixed_ips", "enable_snat", "qos_policy_id")
 	if err != nil {
 		return g, err
 	}
@@ -69,6 +78,10 @@ func gateway(raw any) (g gatewayWish, err error) {
 		return g, err
 	}
 	if g.addresses, err = list(fixedIPWish)(o["external_fixed_ips"]); err != nil {
+		return g, err
+	}
+	_, g.setQoS = o["qos_policy_id"]
+	if g.qos, err = optional(uuid[structs.QoSPolicyID])(o["qos_policy_id"]); err != nil {
 		return g, err
 	}
 	if on, has := o["enable_snat"]; has {

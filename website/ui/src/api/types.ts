@@ -1169,6 +1169,22 @@ export interface PortProblem {
   advice: string;
 }
 
+/** ProviderRule drops packets of all instances, whatever their security groups allow. */
+export interface ProviderRule {
+  name: string;
+  description?: string;
+  /** egress from instances, or ingress to them */
+  direction: string;
+  /** name or number; "" is all */
+  protocol?: string;
+  /** of the destination; 0 is all */
+  port_min?: uint16;
+  /** 0 is PortMin */
+  port_max?: uint16;
+  /** prefix of the other side; "" is all of IPv4 and IPv6 */
+  remote?: string;
+}
+
 /** Peer is a server in the Raft configuration. The fields after Health are empty if it is unreachable. */
 export interface Peer {
   id: string;

@@ -1,0 +1,58 @@
+package network
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+)
+
+func clsact(l netlink.Link) netlink.Qdisc {
+	return &netlink.Clsact{QdiscAttrs: netlink.QdiscAttrs{LinkIndex: l.Attrs().Index, Handle: 0xffff << 16,
+		Parent: netlink.HANDLE_CLSACT}}
+}
+
+// arrivalFilter returns the place of a tc filter for the frames that arrive at a device.
+func arrivalFilter(l netlink.Link, priority uint16) netlink.FilterAttrs {
+	return netlink.FilterAttrs{LinkIndex: l.Attrs().Index, Parent: netlink.HANDLE_MIN_INGRESS, Priority: priority,
+		Protocol: unix.ETH_P_ALL}
+}
+
+// putFilter calls add for the tc filter with a priority, unless the device has one that is right.
+func (d *dataplane) putFilter(l netlink.Link, priority uint16, right func(netlink.Filter) bool,
+	add func(netlink.FilterAttrs) error) error {
+	d.hasQdisc[l.Attrs().Index] = true
+	if err := d.host.QdiscAdd(clsact(l)); err != nil && !errors.Is(err, unix.EEXIST) {
+		return fmt.Errorf("add qdisc clsact to %s (want the kernel module sch_ingress): %w", l.Attrs().Name, err)
+	}
+	all, err := d.host.FilterList(l, netlink.HANDLE_MIN_INGRESS)
+	if err != nil ||
+		slices.ContainsFunc(all, func(f netlink.Filter) bool { return f.Attrs().Priority == priority && right(f) }) {
+		return err
+	}
+	at := arrivalFilter(l, priority)
+	if err := errors.Join(ignoreGone(d.host.FilterDel(&netlink.GenericFilter{FilterAttrs: at})), add(at)); err != nil {
+		return fmt.Errorf("add a tc filter to %s: %w", l.Attrs().Name, err)
+	}
+	return nil
+}
+
+// removeFilters removes some tc filters of a device, and the qdisc with the last one.
+func (d *dataplane) removeFilters(l netlink.Link, unwanted func(priority uint16) bool) error {
+	all, err := d.host.FilterList(l, netlink.HANDLE_MIN_INGRESS)
+	if err != nil {
+		return ignoreGone(err)
+	}
+	if !slices.ContainsFunc(all, func(f netlink.Filter) bool { return !unwanted(f.Attrs().Priority) }) {
+		return ignoreGone(d.host.QdiscDel(clsact(l)))
+	}
+	for _, f := range all {
+		if priority := f.Attrs().Priority; unwanted(priority) {
+			gone := &netlink.GenericFilter{FilterAttrs: arrivalFilter(l, priority)}
+			err = errors.Join(err, ignoreGone(d.host.FilterDel(gone)))
+		}
+	}
+	return err
+}

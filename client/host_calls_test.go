@@ -186,7 +186,12 @@ func TestPortWiring(t *testing.T) {
 		return err == nil
 	})
 	require.Equal(t, &networks.PortWiring{Simulated: true}, p)
-	_, err := w.srv.PortWiring(callContext(t), "nobody", "port")
+	ports := &networks.HostPortsRequest{HostID: n.id, Ports: []networks.PortAddresses{{ID: "port"}}}
+	alive, err := w.srv.PingPorts(callContext(t), ports)
+	require.NoError(t, err)
+	require.Equal(t, []structs.PortID{"port"}, alive)
+	require.NoError(t, w.srv.ReplugPorts(callContext(t), ports))
+	_, err = w.srv.PortWiring(callContext(t), "nobody", "port")
 	require.True(t, structs.IsKind(err, structs.KindNotFound), "%v", err)
 }
 

@@ -1,6 +1,7 @@
 package compute
 
 import (
+	"cmp"
 	"context"
 	"net/netip"
 	"slices"
@@ -9,8 +10,15 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/network"
 	"github.com/kilonova-cloud/kilonova/server/policy"
+)
+
+// Rules that Nova had for the domains of floating IPs.
+var (
+	RuleUpdateDomain = policy.Define("os_compute_api:os-floating-ip-dns:domain:update", policy.Admin)
+	RuleDeleteDomain = policy.Define("os_compute_api:os-floating-ip-dns:domain:delete", policy.Admin)
 )
 
 // DNSEntries shows the names of floating IPs as Nova's entries. Domains have no final dot.
@@ -26,6 +34,35 @@ func (s *Service) DNSEntries() (DNSEntries, error) {
 		return DNSEntries{}, errNotSupported
 	}
 	return DNSEntries{c}, nil
+}
+
+// SetDomain creates a zone, or replaces its projects. It admits one project, or all for "".
+func (d DNSEntries) SetDomain(ctx context.Context, caller policy.Caller, domain string,
+	project structs.ProjectID) (*networks.DNSZone, error) {
+	if err := caller.Authorize(RuleUpdateDomain, caller.Own()); err != nil {
+		return nil, err
+	}
+	rd, err := d.core.Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	z := networks.DNSZone{Name: networks.CanonicalName(domain),
+		Projects: []structs.ProjectID{cmp.Or(project, networks.AllProjects)}}
+	if old := networks.GetDNSZone(rd, z.Name); old != nil {
+		z.NameServers = old.NameServers
+	}
+	_, err = networks.DNSZoneSet.Propose(ctx, d.core, &networks.DNSZoneRequest{Zone: z})
+	return &z, err
+}
+
+// DeleteDomain removes a zone.
+func (d DNSEntries) DeleteDomain(ctx context.Context, caller policy.Caller, domain string) error {
+	if err := caller.Authorize(RuleDeleteDomain, caller.Own()); err != nil {
+		return err
+	}
+	_, err := networks.DNSZoneSet.Propose(ctx, d.core, &networks.DNSZoneRequest{Delete: true,
+		Zone: networks.DNSZone{Name: networks.CanonicalName(domain)}})
+	return err
 }
 
 // inProject returns the floating IPs of the caller's project that match.

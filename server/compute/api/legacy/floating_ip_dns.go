@@ -1,7 +1,6 @@
 package legacy
 
 import (
-	"cmp"
 	"net/http"
 	"net/netip"
 	"strings"
@@ -16,11 +15,8 @@ import (
 
 func init() { revivals = append(revivals, dnsRoutes) }
 
-var (
-	ruleDNS          = httpapi.ReaderOrAdmin("os_compute_api:os-floating-ip-dns") // changes need update_floatingip
-	ruleUpdateDomain = httpapi.Admin("os_compute_api:os-floating-ip-dns:domain:update")
-	ruleDeleteDomain = httpapi.Admin("os_compute_api:os-floating-ip-dns:domain:delete")
-)
+// Changes of entries also need the rule update_floatingip.
+var ruleDNS = httpapi.ReaderOrAdmin("os_compute_api:os-floating-ip-dns")
 
 // A private domain, which had the instances of an availability zone, is the dns_domain of a network.
 var domainSchema = request.Action("domain_entry", `{"type": "object", "additionalProperties": false,
@@ -45,8 +41,9 @@ func dnsRoutes(s *service) []httpapi.Route {
 	return []httpapi.Route{
 		{Method: http.MethodGet, Path: "/os-floating-ip-dns", Rule: ruleDNS, Query: request.NoQuery,
 			Handler: with(listDomains)},
-		{Method: http.MethodPut, Path: domain, Rule: ruleUpdateDomain, Body: domainSchema, Handler: with(setDomain)},
-		{Method: http.MethodDelete, Path: domain, Rule: ruleDeleteDomain, Status: http.StatusAccepted,
+		{Method: http.MethodPut, Path: domain, Rule: compute.RuleUpdateDomain, Body: domainSchema,
+			Handler: with(setDomain)},
+		{Method: http.MethodDelete, Path: domain, Rule: compute.RuleDeleteDomain, Status: http.StatusAccepted,
 			Handler: with(deleteDomain)},
 		{Method: http.MethodGet, Path: entry, Rule: ruleDNS, Query: request.NoQuery, Handler: with(showEntry)},
 		{Method: http.MethodPut, Path: entry, Rule: ruleDNS, Body: entrySchema, Handler: with(setEntry)},
@@ -79,7 +76,7 @@ func listDomains(r *httpapi.Request, _ compute.DNSEntries) (any, error) {
 	return map[string]any{"domain_entries": list}, nil
 }
 
-func setDomain(r *httpapi.Request, _ compute.DNSEntries) (any, error) {
+func setDomain(r *httpapi.Request, entries compute.DNSEntries) (any, error) {
 	in, err := body.Decode[struct {
 		Entry struct {
 			Project structs.ProjectID `json:"project"`
@@ -88,23 +85,15 @@ func setDomain(r *httpapi.Request, _ compute.DNSEntries) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	rd, err := r.Core.Read(r.Context())
+	z, err := entries.SetDomain(r.Context(), r.Caller, r.Vars["id"], in.Entry.Project)
 	if err != nil {
 		return nil, err
 	}
-	z := networks.DNSZone{Name: networks.CanonicalName(r.Vars["id"]),
-		Projects: []structs.ProjectID{cmp.Or(in.Entry.Project, networks.AllProjects)}}
-	if old := networks.GetDNSZone(rd, z.Name); old != nil {
-		z.NameServers = old.NameServers
-	}
-	_, err = networks.DNSZoneSet.Propose(r.Context(), r.Core, &networks.DNSZoneRequest{Zone: z})
-	return map[string]any{"domain_entry": domainView(&z)}, err
+	return map[string]any{"domain_entry": domainView(z)}, nil
 }
 
-func deleteDomain(r *httpapi.Request, _ compute.DNSEntries) (any, error) {
-	_, err := networks.DNSZoneSet.Propose(r.Context(), r.Core, &networks.DNSZoneRequest{Delete: true,
-		Zone: networks.DNSZone{Name: networks.CanonicalName(r.Vars["id"])}})
-	return nil, err
+func deleteDomain(r *httpapi.Request, entries compute.DNSEntries) (any, error) {
+	return nil, entries.DeleteDomain(r.Context(), r.Caller, r.Vars["id"])
 }
 
 func entryView(r *httpapi.Request, e compute.DNSEntry, kind any) map[string]any {

@@ -24,7 +24,7 @@ SERVICE_TESTS := ^Test(With|LikeKeystone|Cinder|Terraform|VolumesInSharedStores|
 # The end-to-end tests of work on volumes that needs real guests, Ceph and kills.
 VOLUME_TESTS  := ^Test(VolumeMovesBetween|VolumeBackupChains|GroupSnapshots|Managing|KilledVolumeWork)
 # The end-to-end tests with real guests, except for TestVolumesOfARealGuest, which has a network too.
-GUEST_TESTS   := (Client|Cluster|Consoles|LifeOfA|Fences|WhileA)RealGuest|^Test(GuestData|JobOfReal|NetworkGuests|RootVolume)
+GUEST_TESTS   := (Client|Cluster|Consoles|LifeOfA|Fences|WhileA)RealGuest|^Test(GuestData|JobOfReal|NetworkGuests|RootVolume|VPN)
 WINE_TESTS    := ^TestWine
 AWS_TESTS     := ^TestAWS
 # The packages that have tests with the build tag aws.

@@ -8,12 +8,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // newNetworkCloud is a cloud with a host that is connected to a physical network.
-func newNetworkCloud(t *testing.T) *cloud {
-	c := newCloud(t)
+func newNetworkCloud(t *testing.T, options ...func(*compute.Options)) *cloud {
+	c := newCloud(t, options...)
 	c.login()
 	host := c.core.AddHost("h1")
 	propose(t, networks.AgentRegister, c.core, &networks.AgentRegisterRequest{Agent: networks.Agent{HostID: host.ID,

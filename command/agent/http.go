@@ -134,7 +134,7 @@ func computeOptions(s *config.Server) compute.Options {
 	return compute.Options{ReclaimAfter: s.ReclaimInterval, OffloadAfter: s.ShelvedOffloadAfter,
 		ResizeToSameHost: s.Scheduler.ResizeToSameHost, DefaultZone: s.Scheduler.DefaultZone,
 		ImageLimits: s.Image.Limits(), Consoles: consoleSettings(s.Consoles),
-		UsagePeriod: usagePeriod(s.Notifications), Legacy: s.Legacy}
+		UsagePeriod: usagePeriod(s.Notifications), Legacy: s.Legacy, VPN: compute.VPN(s.VPN)}
 }
 
 func consoleSettings(c config.Consoles) compute.Consoles {

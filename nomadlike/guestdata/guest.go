@@ -52,6 +52,7 @@ type Guest struct {
 
 	Options instances.MetadataOptions
 	EC2     EC2
+	CRL     string // of the project's CA, if it has one
 
 	// VendorData is the operator's JSON object for all guests. Empty or invalid data is {}.
 	VendorData json.RawMessage

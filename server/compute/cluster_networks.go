@@ -29,6 +29,14 @@ func ClusterNetworks(core nomadlike.Core, n *network.Service, others Services) S
 	return others
 }
 
+// OwnNetworks returns the Network service of this cluster, or nil with an external one.
+func (s Services) OwnNetworks() *network.Service {
+	if c, ok := s.Networks.(*clusterNetworks); ok {
+		return c.Service
+	}
+	return nil
+}
+
 // Networks returns the networks that the caller may see, by name.
 func (c *clusterNetworks) Networks(ctx context.Context, caller policy.Caller) ([]Network, error) {
 	_, found, err := c.Service.Networks.List(ctx, caller, network.Query[networks.Network]{})

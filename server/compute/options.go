@@ -39,10 +39,14 @@ type Options struct {
 	// limits of projects without limits in Keystone; nil is none
 	ImageLimits images.ImageLimits
 	Legacy      bool // the API serves the routes that Nova has removed
+	VPN         VPN
 	// SimulationTime is how long a simulation may run; 0 is 30 s.
 	SimulationTime time.Duration
 	Now            func() time.Time // time in commands; nil is time.Now
 }
+
+// VPN has the names or ids of the image and the flavor for the VPNs of projects.
+type VPN struct{ Image, Flavor string }
 
 // WithDefaults returns the options with the defaults of those that are not set, except for Images.
 func (o Options) WithDefaults() Options {

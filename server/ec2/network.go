@@ -38,11 +38,7 @@ const subnetInUse = "The subnet has instances, NAT gateways or other network int
 
 // createIn creates one resource of the Network service. given names the attributes with rules of their own.
 func createIn[ID ~string, T, S any](c *call, in *network.Collection[ID, T, S], spec S, given ...string) (*T, error) {
-	made, err := in.Create(c.ctx, c.caller, []network.Creation[S]{{Spec: spec, Given: given}})
-	if err != nil {
-		return nil, err
-	}
-	return made[0], nil
+	return in.CreateOne(c.ctx, c.caller, spec, given...)
 }
 
 // updateIn changes a resource of the Network service, which the batch must not have written.

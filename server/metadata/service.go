@@ -77,6 +77,7 @@ func (s *service) find(ctx context.Context, r *http.Request) (*guestdata.Guest, 
 	}
 	g := guestdata.Of(ins, guestdata.Interfaces(rd, ins.ID))
 	g.AddVolumes(rd)
+	g.AddCRL(rd, ins.ProjectID)
 	g.AddEC2(rd, ins, s.AWSRegion)
 	g.Domain = guestdata.DefaultDomain
 	return g, nil

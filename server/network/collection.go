@@ -307,6 +307,16 @@ func (c *Collection[ID, T, S]) Create(ctx context.Context, caller policy.Caller,
 	return c.kind.create(ctx, specs, now())
 }
 
+// CreateOne is Create for one resource.
+func (c *Collection[ID, T, S]) CreateOne(ctx context.Context, caller policy.Caller, spec S,
+	given ...string) (*T, error) {
+	made, err := c.Create(ctx, caller, []Creation[S]{{Spec: spec, Given: given}})
+	if err != nil {
+		return nil, err
+	}
+	return made[0], nil
+}
+
 // ownProject sets the project of a new resource if it has none. Only administrators and services
 // may name another project than their own.
 func ownProject(caller policy.Caller, p *structs.ProjectID) error {

@@ -75,7 +75,8 @@ func newCloud(t *testing.T, overrides string) *cloud {
 		own: {"name": "secret-own"}, foreign: {"name": "secret-foreign"},
 		shared: {"root": ids.AdminToken(), "root_project": string(ids.Admin.DefaultProjectID),
 			"root_user": string(ids.Admin.ID)}}}
-	c.vars[shared]["pem"] = strconv.Quote(signaturetest.New(t, "signer", signaturetest.Options{}).PEM())
+	signer := signaturetest.New(t, "signer", signaturetest.Options{})
+	c.vars[shared]["pem"], c.vars[shared]["csr"] = strconv.Quote(signer.PEM()), strconv.Quote(signer.CSR(t))
 	for _, role := range []string{"reader", "member", "manager", "admin", "service"} {
 		c.vars[shared][role+"_role"] = string(ids.Role(role))
 	}
@@ -84,7 +85,7 @@ func newCloud(t *testing.T, overrides string) *cloud {
 	images, nets := image.New(c.core, image.Options{}), network.New(c.core, network.Options{})
 	storage := volume.New(c.core, volume.Options{Images: compute.ClusterImages(images)})
 	computing := compute.New(c.core, compute.Options{Images: compute.ClusterImages(images), Tokens: auth,
-		Legacy:       true,
+		Legacy: true, VPN: compute.VPN{Image: "vpn", Flavor: "small"},
 		ReclaimAfter: time.Hour, OffloadAfter: time.Hour,
 		Consoles: compute.Consoles{BuiltIn: true, TokenTTL: time.Hour, SessionTTL: time.Hour}},
 		compute.ClusterNetworks(c.core, nets, compute.ClusterVolumes(c.core, storage, compute.Services{})))

@@ -90,6 +90,7 @@ type Server struct {
 	Audit         Audit         `hcl:"audit,block"`
 	Consoles      Consoles      `hcl:"consoles,block"`
 	UI            UI            `hcl:"ui,block"`
+	VPN           VPN           `hcl:"vpn,block"`
 	EC2           EC2           `hcl:"ec2,block"`
 	S3            S3            `hcl:"s3,block"`
 	Image         Image         `hcl:"image,block"`

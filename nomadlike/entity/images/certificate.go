@@ -53,27 +53,36 @@ func NoCertificate(id string) error {
 	return structs.Errorf(structs.KindNotFound, "the project has no certificate %s", id)
 }
 
+// AddCertificate applies a CertificateCreateRequest.
+func AddCertificate(tx *state.Txn, c *Certificate) error {
+	if GetCertificate(tx, c.ProjectID, c.ID) != nil {
+		return structs.Errorf(structs.KindConflict, "the project has a certificate %s already", c.ID)
+	}
+	if n := len(slices.Collect(Certificates(tx, c.ProjectID))); n >= MaxCertificates {
+		return structs.Errorf(structs.KindQuota, "the project has %d certificates, which is the limit", n)
+	}
+	certificateTable.Put(tx, c)
+	return nil
+}
+
+// RemoveCertificate removes a certificate, and reports whether there was one.
+func RemoveCertificate(tx *state.Txn, p structs.ProjectID, id string) bool {
+	return certificateTable.Delete(tx, string(p), id) != nil
+}
+
 // CertificateCreate stores a certificate.
 var CertificateCreate = fsm.RegisterOnce(420, "certificate-create",
 	func(tx *state.Txn, r *CertificateCreateRequest) (*Certificate, error) {
-		c, n := &r.Certificate, 0
-		if GetCertificate(tx, c.ProjectID, c.ID) != nil {
-			return nil, structs.Errorf(structs.KindConflict, "the project has a certificate %s already", c.ID)
+		if err := AddCertificate(tx, &r.Certificate); err != nil {
+			return nil, err
 		}
-		for range Certificates(tx, c.ProjectID) {
-			n++
-		}
-		if n >= MaxCertificates {
-			return nil, structs.Errorf(structs.KindQuota, "the project has %d certificates, which is the limit", n)
-		}
-		certificateTable.Put(tx, c)
-		return c, nil
+		return &r.Certificate, nil
 	}).Since(fsm.FormatCertificates)
 
 // CertificateDelete removes a certificate.
 var CertificateDelete = fsm.RegisterOnce(421, "certificate-delete",
 	func(tx *state.Txn, r *CertificateDeleteRequest) (fsm.None, error) {
-		if certificateTable.Delete(tx, string(r.ProjectID), r.ID) == nil {
+		if !RemoveCertificate(tx, r.ProjectID, r.ID) {
 			return fsm.None{}, NoCertificate(r.ID)
 		}
 		return fsm.None{}, nil

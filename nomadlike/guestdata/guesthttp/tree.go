@@ -72,6 +72,9 @@ func (t *Tree) answer(ctx context.Context, w http.ResponseWriter, r *http.Reques
 		w.Header().Set("Content-Type", "text/plain") // Neutron's proxy fails without it
 		return t.setResult(ctx, guest, r)
 	}
+	if path.Clean(r.URL.Path) == guestdata.CRLPath && guest.CRL != "" {
+		return send(w, &guestdata.Page{ContentType: "application/x-pem-file", Body: []byte(guest.CRL)})
+	}
 	if guest, err = t.VendorData.Add(ctx, guest, guestdata.WantsDynamicVendorData(r.URL.Path)); err != nil {
 		return err
 	}

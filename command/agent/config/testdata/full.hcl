@@ -132,6 +132,11 @@ server {
   aws_region = "eu-west-1"
   legacy     = true
 
+  vpn {
+    image  = "openvpn"
+    flavor = "small"
+  }
+
   ec2 {
     enabled = false
   }

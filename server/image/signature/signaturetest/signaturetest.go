@@ -61,6 +61,13 @@ func (s *Signer) PEM() string {
 	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate.Raw}))
 }
 
+// CSR returns a signing request for the key, in PEM form.
+func (s *Signer) CSR(t testing.TB) string {
+	der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, s.Key)
+	require.NoError(t, err)
+	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der}))
+}
+
 // Sign returns the properties of an image with the data. id is that under which the certificate is stored.
 func (s *Signer) Sign(t testing.TB, id string, hash crypto.Hash, data string) map[string]string {
 	t.Helper()

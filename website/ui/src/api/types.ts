@@ -43,6 +43,39 @@ export interface Duty {
   last_error: string;
 }
 
+/** Authority is the CA of a project. */
+export interface Authority {
+  /** its certificate */
+  pem: string;
+  /** in PEM */
+  crl: string;
+}
+
+/** IssuedCertificate is a certificate of a project's CA. */
+export interface IssuedCertificate {
+  /** a UUID, whose bits are the serial number */
+  id: string;
+  name: string;
+  usage: string;
+  user_id: string;
+  pem: string;
+  created_at: string;
+  not_after: string;
+  revoked_at: string | null;
+}
+
+/** IssueRequest asks a project's CA for a certificate. */
+export interface IssueRequest {
+  /** in PEM; its key, DNS names and IP addresses count */
+  csr: string;
+  /** "" is the common name in CSR */
+  name?: string;
+  /** client, server or signing; "" is client */
+  usage?: string;
+  /** 0 is 365 */
+  days?: number;
+}
+
 /** BundleCertificate is the answer to POST /v1/aws/certificate: the certificate that bundles of images are
  * encrypted for. The first request makes it. */
 export interface BundleCertificate {
@@ -1438,4 +1471,28 @@ export interface VolumeStore {
   /** sum of the sizes of its volumes */
   promised_gib: number;
   volumes: number;
+}
+
+/** VPN is the OpenVPN server of a project. */
+export interface VPN {
+  /** State is pending or running while its instance builds or is active, invalid if a part is gone, or down. */
+  state: string;
+  /** the floating IP, or "" */
+  address: string;
+  /** UDP */
+  port: number;
+  server_name: string;
+  instance_id: string;
+  network_id: string;
+  /** the prefix of their addresses */
+  clients: string;
+  created_at: string;
+}
+
+/** VPNRequest describes a VPN. Every field has a default. */
+export interface VPNRequest {
+  network_id?: string;
+  clients?: string;
+  port?: number;
+  key_name?: string;
 }

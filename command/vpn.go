@@ -1,0 +1,120 @@
+package command
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"io"
+	"net/http"
+
+	"github.com/kilonova-cloud/kilonova/api"
+)
+
+var vpnResource = &resource{word: "vpn", noun: "VPN", api: (*connection).nativeAPI, path: "v1/vpn"}
+
+type vpnView struct {
+	State      string `json:"state"`
+	Address    string `json:"address"`
+	Port       int    `json:"port"`
+	InstanceID string `json:"instance_id"`
+	NetworkID  string `json:"network_id"`
+	Clients    string `json:"clients"`
+}
+
+const vpnProfile = `client
+dev tun
+proto udp4
+remote %s %d
+nobind
+tun-mtu 1300
+remote-cert-tls server
+verify-x509-name %s name
+<ca>
+%s</ca>
+<cert>
+%s</cert>
+<key>
+%s</key>
+`
+
+func init() {
+	r := vpnResource
+	registerParent(groupUse, "vpn", "Reach a private network by OpenVPN", "Manages the project's OpenVPN server.")
+	register(createVPNCommand)
+	register(func() *definition {
+		return r.command(definition{name: "profile", usage: "[options] NAME", min: 1, max: 1,
+			synopsis: "Print a profile for another client",
+			prose: "Prints a profile for OpenVPN with a new key, and a certificate for a year. " +
+				"`kilonova ca revoke NAME` ends it."}, func(ctx context.Context, q *request) error {
+			var v api.VPN
+			if err := q.in.call(ctx, http.MethodGet, r.path, nil, &v); err != nil {
+				return err
+			}
+			return q.printProfile(ctx, v, q.args[0])
+		})
+	})
+	register(func() *definition {
+		return r.command(definition{name: "status", output: true, synopsis: "Show the VPN",
+			prose: "Shows the VPN. It is pending or running while its instance builds or is active, and invalid if " +
+				"one of its parts was deleted."}, func(ctx context.Context, q *request) error {
+			var item record
+			if err := q.in.call(ctx, http.MethodGet, r.path, nil, &item); err != nil {
+				return err
+			}
+			return printDetails[vpnView](q.session, item)
+		})
+	})
+	register(func() *definition {
+		return r.command(definition{name: "delete", synopsis: "Delete the VPN",
+			prose: "Deletes the VPN with its instance and floating IP. The certificates of clients stay valid. " +
+				"There is no confirmation."},
+			func(ctx context.Context, q *request) error { return q.in.call(ctx, http.MethodDelete, r.path, nil, nil) })
+	})
+}
+
+func createVPNCommand() *definition {
+	var req api.VPNRequest
+	var network string
+	return vpnResource.command(definition{name: "create", usage: "[options] NAME", min: 1, max: 1,
+		synopsis: "Start the VPN, and print a profile",
+		prose: "Boots the operator's image for VPNs, forwards a port of a new floating IP to it, and prints the " +
+			"profile of a client called NAME. OpenVPN keeps trying while the guest boots.",
+		flags: func(set *flag.FlagSet) {
+			set.StringVar(&network, "network", "", "The `NETWORK` to reach. Default: the only one with a way out")
+			set.StringVar(&req.Clients, "clients", "", "The `CIDR` of the clients' addresses. Default: 100.96.0.0/24")
+			set.IntVar(&req.Port, "port", 1194, "The UDP `PORT` on the floating IP")
+			set.StringVar(&req.KeyName, "key", "", "The `KEYPAIR` for logins to the instance")
+		},
+		check: func() error { return usageIf(req.Port < 1, "invalid -port %d (want 1 to 65535)", req.Port) },
+	}, func(ctx context.Context, q *request) (err error) {
+		if req.NetworkID, err = q.idOf(ctx, networkResource, network); err != nil {
+			return err
+		}
+		var v api.VPN
+		if err := q.in.call(ctx, http.MethodPost, vpnResource.path, req, &v); err != nil {
+			return err
+		}
+		q.notef("The VPN starts at %s, port %d, in the instance %s.", v.Address, v.Port, v.InstanceID)
+		if err := q.printProfile(ctx, v, q.args[0]); err != nil {
+			return fmt.Errorf("%w; `kilonova vpn profile NAME` tries again", err)
+		}
+		return nil
+	})
+}
+
+func (q *request) printProfile(ctx context.Context, v api.VPN, name string) error {
+	if v.Address == "" {
+		return fmt.Errorf("the VPN is %s: no port is forwarded to it (want it deleted and created again)", v.State)
+	}
+	var root api.Authority
+	if err := q.in.call(ctx, http.MethodGet, "v1/ca", nil, &root); err != nil {
+		return err
+	}
+	c, err := q.issue(ctx, api.IssueRequest{Name: name})
+	if err != nil {
+		return err
+	}
+	return q.print(nil, func(w io.Writer) {
+		fmt.Fprintf(w, vpnProfile, v.Address, v.Port, v.ServerName, root.PEM, c.PEM, c.Key)
+	})
+}

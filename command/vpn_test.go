@@ -1,0 +1,113 @@
+package command
+
+import (
+	"crypto"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/server/compute"
+	"github.com/kilonova-cloud/kilonova/server/image/signature/signaturetest"
+)
+
+// revoked returns the serial numbers in the CRL, which the CA must have signed.
+func revoked(t *testing.T) (serials []string) {
+	rootBlock, _ := pem.Decode([]byte(do(t, "ca root")))
+	root, err := x509.ParseCertificate(rootBlock.Bytes)
+	require.NoError(t, err)
+	block, _ := pem.Decode([]byte(do(t, "ca crl")))
+	crl, err := x509.ParseRevocationList(block.Bytes)
+	require.NoError(t, err)
+	require.NoError(t, crl.CheckSignatureFrom(root))
+	for _, e := range crl.RevokedCertificateEntries {
+		serials = append(serials, e.SerialNumber.String())
+	}
+	return serials
+}
+
+func TestProjectCA(t *testing.T) {
+	c := newNetworkCloud(t)
+	require.Contains(t, refused(t, "ca root"), "has no CA")
+	text := []byte(do(t, "ca issue -usage server web.example.org"))
+	web, err := tls.X509KeyPair(text, text)
+	require.NoError(t, err)
+	root, options := do(t, "ca root"), x509.VerifyOptions{Roots: x509.NewCertPool(), DNSName: "web.example.org"}
+	options.Roots.AppendCertsFromPEM([]byte(root))
+	_, err = web.Leaf.Verify(options)
+	require.NoError(t, err)
+	options.KeyUsages = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
+	_, err = web.Leaf.Verify(options)
+	require.ErrorContains(t, err, "usage")
+
+	signer := signaturetest.New(t, "images", signaturetest.Options{})
+	csr := saved(t, "csr", []byte("\uFEFF"+strings.ReplaceAll(signer.CSR(t), "\n", "\r\n")))
+	id := do(t, "ca issue -t {{.id}} -usage signing -csr "+csr+" images")
+	line := "image create -disk-format raw"
+	for key, value := range signer.Sign(t, id, crypto.SHA256, "a disk") {
+		line += " -property " + key + "=" + value
+	}
+	do(t, line+" signed "+saved(t, "disk", []byte("a disk")))
+	do(t, "instance run -flavor 1 -network none -image signed a")
+	for args, want := range map[string]string{"-usage ca x": "invalid usage", "-days 4000 x": "1 to 3650",
+		"-csr " + saved(t, "root", []byte(root)) + " x": "no signing request",
+		strings.Repeat("x", 65):                         "invalid name"} {
+		require.Contains(t, refused(t, "ca issue "+args), want)
+	}
+
+	require.Empty(t, revoked(t))
+	do(t, "ca revoke web.example.org web.example.org")
+	require.Equal(t, []string{web.Leaf.SerialNumber.String()}, revoked(t))
+	do(t, "ca revoke "+id)
+	require.Len(t, revoked(t), 2)
+	require.Contains(t, refused(t, "instance run -flavor 1 -network none -image signed b"), "has the certificate")
+	do(t, "ca reset")
+	require.Equal(t, "[]", do(t, "ca list -json"))
+	id = do(t, "ca issue -t {{.id}} again")
+	require.NotEqual(t, root, do(t, "ca root"))
+	c.switchProject("other")
+	require.Contains(t, refused(t, "ca revoke "+id), "no certificate")
+}
+
+func TestVPN(t *testing.T) {
+	newNetworkCloud(t, func(o *compute.Options) { o.VPN, o.Legacy = compute.VPN{Image: "disk", Flavor: "1"}, true })
+	require.Contains(t, refused(t, "vpn create me"), "there are 0 networks")
+	do(t, "network create -external -physical provider -cidr 192.0.2.0/24 outside")
+	do(t, "network create -cidr 10.1.0.0/24 -router main web")
+	do(t, "network create -cidr 10.2.0.0/24 alone")
+	everything := func() string {
+		return do(t, "floating-ip list") + do(t, "security-group list") + do(t, "instance list") +
+			do(t, "api GET /network/v2.0/ports?fields=id") +
+			do(t, "api GET /network/v2.0/routers?fields=routes")
+	}
+	before := everything()
+	for args, want := range map[string]string{"-network alone": "is no network of", "-clients 10.1.0.0/16": "overlap",
+		"-clients fd00::/64": "IPv4 prefix", "-key missing": "key"} {
+		require.Contains(t, refused(t, "vpn create "+args+" me"), want)
+	}
+	require.Equal(t, before, everything())
+	require.Contains(t, refused(t, "ca root"), "has no CA")
+
+	require.Regexp(t, `\nremote 192\.0\.2\.\d+ 2000\n`, do(t, "vpn create -port 2000 me"))
+	require.Contains(t, refused(t, "vpn create me"), "already")
+	require.Contains(t, refused(t, "ca reset"), "VPN")
+	instance := do(t, "vpn status -t {{.instance_id}}")
+	const cloudpipe = "/compute/v2.1/os-cloudpipe"
+	send := func(line, body string) string { return do(t, "api -body "+saved(t, "body", []byte(body))+" "+line) }
+	require.Contains(t, send("POST "+cloudpipe, `{"cloudpipe": {}}`), instance)
+	send("PUT "+cloudpipe+"/configure-project", `{"configure_project": {"vpn_ip": "192.0.2.254", "vpn_port": "443"}}`)
+	require.Contains(t, do(t, "api GET "+cloudpipe), `"192.0.2.254"`)
+	require.Contains(t, do(t, "vpn profile you"), "\nremote 192.0.2.254 443\n")
+	require.Contains(t, do(t, "api POST /compute/v2.1/os-certificates"), "PRIVATE KEY")
+	require.Contains(t, do(t, "api GET /compute/v2.1/os-certificates/root"), strings.Split(do(t, "ca root"), "\n")[2])
+
+	do(t, "instance delete "+instance)
+	require.Equal(t, "invalid", do(t, "vpn status -t {{.state}}"))
+	do(t, "vpn delete")
+	require.Contains(t, refused(t, "vpn delete"), "has no VPN")
+	require.Equal(t, before, everything())
+	require.Len(t, revoked(t), 1)
+}

@@ -1,0 +1,54 @@
+package native
+
+import (
+	"net/http"
+	"net/netip"
+
+	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
+	"github.com/kilonova-cloud/kilonova/server/vpn"
+)
+
+var vpnSchema = schema.Must(`{"type": "object", "additionalProperties": false, "properties": {
+	"network_id": {"type": "string"}, "clients": {"type": "string"}, "key_name": {"type": "string"},
+	"port": {"type": "integer", "minimum": 1, "maximum": 65535}}}`)
+
+// vpnRoutes work on the token's project.
+func (s *service) vpnRoutes() []httpapi.Route {
+	of := func(r *httpapi.Request) vpn.Service { return vpn.New(r.Core, s.opts.Compute) }
+	return []httpapi.Route{
+		{Method: http.MethodGet, Path: "/vpn", Rule: vpn.RuleShow, Query: noQuery,
+			Handler: func(r *httpapi.Request) (any, error) { return viewVPN(of(r).Show(r.Context(), r.Caller)) }},
+		{Method: http.MethodPost, Path: "/vpn", Rule: vpn.RuleCreate, Query: noQuery, Body: vpnSchema,
+			Status: http.StatusCreated, Handler: func(r *httpapi.Request) (any, error) { return createVPN(r, of(r)) }},
+		{Method: http.MethodDelete, Path: "/vpn", Rule: vpn.RuleDelete, Query: noQuery, Status: http.StatusNoContent,
+			Handler: func(r *httpapi.Request) (any, error) { return nil, of(r).Delete(r.Context(), r.Caller) }},
+	}
+}
+
+func createVPN(r *httpapi.Request, s vpn.Service) (_ any, err error) {
+	var in api.VPNRequest
+	if err := body.Unmarshal(r.Body, &in); err != nil {
+		return nil, httpapi.BadRequest("invalid request: %v", err)
+	}
+	spec := vpn.Spec{NetworkID: structs.NetworkID(in.NetworkID), Port: uint16(in.Port), KeyName: in.KeyName}
+	if spec.Clients, err = netip.ParsePrefix(in.Clients); err != nil && in.Clients != "" {
+		return nil, httpapi.BadRequest("invalid clients %q (want a prefix such as 100.96.0.0/24)", in.Clients)
+	}
+	return viewVPN(s.Create(r.Context(), r.Caller, spec))
+}
+
+func viewVPN(s vpn.Status, err error) (any, error) {
+	if err != nil {
+		return nil, err
+	}
+	v := api.VPN{State: s.State, Port: int(s.Endpoint.Port()), ServerName: vpn.Name, InstanceID: string(s.InstanceID),
+		NetworkID: string(s.NetworkID), Clients: s.Route.Destination.String(), CreatedAt: s.CreatedAt.Time()}
+	if s.Endpoint.IsValid() {
+		v.Address = s.Endpoint.Addr().String()
+	}
+	return v, nil
+}

@@ -68,8 +68,8 @@ func (a *agent) publicNetwork(ctx context.Context, owner structs.ProjectID, now 
 			return n.ID, nil
 		}
 	}
-	public := networks.Network{ID: structs.NetworkID(uuid.NewString()), External: true, MTU: 1500,
-		Type: networks.TypeFlat, PhysicalNetwork: config.PublicNetwork}
+	public := networks.Network{ID: structs.NetworkID(uuid.NewString()), External: true, IsDefault: true,
+		MTU: 1500, Type: networks.TypeFlat, PhysicalNetwork: config.PublicNetwork}
 	public.ProjectID, public.Name = owner, config.PublicNetwork
 	gateway := netip.MustParsePrefix(cmp.Or(a.config.Client.Network.NATAddress, config.DefaultNATAddress))
 	return public.ID, a.createNetwork(ctx, public, gateway, true, now)

@@ -26,7 +26,7 @@ const attachTimeout = 60 * time.Second
 // AttachInterface adds an interface to an instance, and waits until the guest has it.
 func (c *clusterNetworks) AttachInterface(ctx context.Context, caller policy.Caller, ins *instances.Instance,
 	spec InterfaceSpec) (*Interface, error) {
-	choice, requests := NetworksAuto, []NetworkRequest(nil)
+	choice, requests := NetworksOnly, []NetworkRequest(nil)
 	if spec.PortID != "" || spec.NetworkID != "" {
 		choice, requests = NetworksListed, []NetworkRequest{{PortID: spec.PortID, NetworkID: spec.NetworkID,
 			FixedIP: spec.Address, Tag: spec.Tag}}
@@ -37,6 +37,9 @@ func (c *clusterNetworks) AttachInterface(ctx context.Context, caller policy.Cal
 	}
 	if err != nil {
 		return nil, err
+	}
+	if len(ports) == 0 {
+		return nil, invalid("No specific network was requested and none are available for project %s.", ins.ProjectID)
 	}
 	if err := checkHostCan(ctx, c.core, ins, instances.AbilityNetworks); err != nil {
 		return nil, err

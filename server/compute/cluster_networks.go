@@ -95,16 +95,27 @@ var errAmbiguousNetwork = conflict("Multiple possible networks found, use a Netw
 // unknown network or port is KindNotFound.
 func (c *clusterNetworks) devicePorts(ctx context.Context, caller policy.Caller, project structs.ProjectID,
 	choice NetworkChoice, requests []NetworkRequest, groups []string) ([]networks.DevicePort, error) {
+	var only structs.NetworkID
 	if choice != NetworksListed {
-		only, err := c.onlyNetwork(ctx, project, choice)
-		if err != nil || only == nil {
+		var err error
+		if only, err = c.onlyNetwork(ctx, project); err != nil || only == "" && choice == NetworksOnly {
 			return nil, err
 		}
-		requests = []NetworkRequest{{NetworkID: string(only.ID)}}
 	}
 	ids, err := c.groupIDs(ctx, caller, groups)
 	if err != nil {
 		return nil, err
+	}
+	if only == "" && choice == NetworksAuto {
+		only, err = c.EnsureTopology(ctx, caller, project)
+		if network.ReasonOf(err) != "" || structs.IsKind(err, structs.KindNotSupported) {
+			return nil, invalid("Unable to automatically allocate a network for project %s: %s", project, err)
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	if choice != NetworksListed {
+		requests = []NetworkRequest{{NetworkID: string(only)}}
 	}
 	var ports []networks.DevicePort
 	for _, r := range requests {
@@ -123,12 +134,11 @@ func (c *clusterNetworks) devicePorts(ctx context.Context, caller policy.Caller,
 	return ports, nil
 }
 
-// onlyNetwork returns the network of a project that has one, or else the only shared one.
-func (c *clusterNetworks) onlyNetwork(ctx context.Context, project structs.ProjectID,
-	choice NetworkChoice) (*networks.Network, error) {
+// onlyNetwork returns the network of a project that has one, or else the only shared one, or "".
+func (c *clusterNetworks) onlyNetwork(ctx context.Context, project structs.ProjectID) (structs.NetworkID, error) {
 	rd, err := c.core.Read(ctx)
 	if err != nil {
-		return nil, err
+		return "", err
 	}
 	var own []*networks.Network
 	for n := range networks.ProjectNetworks(rd, project) {
@@ -141,13 +151,11 @@ func (c *clusterNetworks) onlyNetwork(ctx context.Context, project structs.Proje
 	}
 	switch {
 	case len(own) > 1:
-		return nil, errAmbiguousNetwork
+		return "", errAmbiguousNetwork
 	case len(own) == 1:
-		return own[0], nil
-	case choice == NetworksAuto:
-		return nil, invalid("Unable to automatically allocate a network for project %s", project)
+		return own[0].ID, nil
 	}
-	return nil, nil
+	return "", nil
 }
 
 // connect returns the interface for one request.

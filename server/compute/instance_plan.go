@@ -85,7 +85,7 @@ func (s *Service) PlanGroup(ctx context.Context, caller policy.Caller, rd state.
 		return whatif.Group{}, err
 	}
 	spec.MinCount, spec.MaxCount = 1, int64(count)
-	if spec.NetworkChoice == NetworksAuto { // an external Neutron would create a network
+	if spec.NetworkChoice == NetworksAuto { // that could create a network
 		spec.NetworkChoice = NetworksOnly
 	}
 	model, err := s.resolve(ctx, caller, rd, &spec)

@@ -30,7 +30,7 @@ type NetworkChoice string
 // Network choices.
 const (
 	NetworksListed NetworkChoice = ""     // those that the request lists; none if it lists none
-	NetworksAuto   NetworkChoice = "auto" // the only network of the project; an error if it has none
+	NetworksAuto   NetworkChoice = "auto" // the only network of the project; one is created if it has none
 	NetworksOnly   NetworkChoice = "only" // the only network of the project, or none
 )
 

@@ -85,6 +85,9 @@ func (s *Service) visibleNetwork(rd state.Reader, caller policy.Caller, id struc
 // checkNetwork validates a network, and chooses its type and MTU if the request does not.
 func (s *Service) checkNetwork(rd state.Reader, _ policy.Caller, old, n *networks.Network, given Given) error {
 	n.Restricted = n.Restricted && n.External
+	if err := checkDefaultNetwork(rd, n, given); err != nil {
+		return err
+	}
 	if err := checkZones(rd, n.ZoneHints); err != nil {
 		return err
 	}

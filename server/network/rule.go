@@ -139,6 +139,11 @@ var rules = defineRules([][2]string{
 	{"create_address_scope:shared", CheckAdmin},
 	{"update_address_scope:shared", CheckAdmin},
 
+	{"get_auto_allocated_topology", readers},
+	{"delete_auto_allocated_topology", members},
+	{"create_network:is_default", CheckAdmin},
+	{"update_network:is_default", CheckAdmin},
+
 	{"get_rbac_policy", readers},
 	{"create_rbac_policy", members},
 	{"create_rbac_policy:target_tenant", choosesTarget},

@@ -119,6 +119,9 @@ var NetworkCreate = fsm.RegisterOnce(113, "network-create",
 			if err := takeQuota(tx, n.ProjectID, QuotaNetwork, 1); err != nil {
 				return nil, err
 			}
+			if err := checkDefault(tx, n); err != nil {
+				return nil, err
+			}
 			if err := chooseSegment(tx, n); err != nil {
 				return nil, err
 			}
@@ -178,6 +181,9 @@ var NetworkUpdate = fsm.RegisterOnce(114, "network-update",
 		case old.External && !n.External && hasPort(tx, n.ID, (*Port).leadsOut):
 			return nil, errorf(ReasonExternalNetworkInUse, "External network %s cannot be updated to be made "+
 				"non-external, since it has existing gateway ports. Floating IPs count as such.", n.ID)
+		}
+		if err := checkDefault(tx, n); err != nil {
+			return nil, err
 		}
 		if err := reopenNetwork(tx, old, n); err != nil {
 			return nil, err
@@ -243,6 +249,7 @@ func deleteNetwork(tx *state.Txn, n *Network) {
 		deleteSubnet(tx, s)
 	}
 	unshare(tx, n.ID)
+	dropTopology(tx, n)
 	networkTable.Delete(tx, string(n.ID))
 	addUsage(tx, n.ProjectID, QuotaNetwork, -1)
 }

@@ -89,7 +89,7 @@ func allRoutes(s *network.Service) []httpapi.Route {
 	k := newKinds(s)
 	return slices.Concat(
 		k.shares.routes(), k.shares.updateRoute(k.shares.update),
-		k.pools.allRoutes(), k.scopes.routes(), k.scopes.updateRoute(k.scopes.update),
+		k.pools.allRoutes(), k.scopes.routes(), k.scopes.updateRoute(k.scopes.update), topologies{s}.routes(),
 		k.networks.routes(), k.networks.updateRoute(k.networks.update), k.networks.tagRoutes(),
 		k.subnets.routes(), k.subnets.updateRoute(k.subnets.update), k.subnets.tagRoutes(),
 		k.ports.routes(), k.ports.updateRoute(k.ports.update), k.ports.tagRoutes(), bindings{s}.routes(),
@@ -111,7 +111,8 @@ func allRoutes(s *network.Service) []httpapi.Route {
 
 // collections are the first segments of paths that clients spell with hyphens or underscores.
 var collections = map[string]string{"rbac_policies": "rbac-policies", "address_scopes": "address-scopes",
-	"security_groups": "security-groups", "address_groups": "address-groups",
+	"auto_allocated_topology": "auto-allocated-topology",
+	"security_groups":         "security-groups", "address_groups": "address-groups",
 	"security_group_rules": "security-group-rules", "availability-zones": "availability_zones",
 	"policies": "qos/policies"}
 

@@ -21,6 +21,8 @@ var extensions = []extension{
 		"Provides allowed address pairs."},
 	{"auto-floating-ip", "Floating IPs at boot", "2026-12-30T10:00:00-00:00",
 		"Kilonova's own: a network can give each new instance a floating IP."},
+	{"auto-allocated-topology", "Auto Allocated Topology Services", "2016-01-01T10:00:00-00:00",
+		"A network and a router for a project, made on demand."},
 	{"availability_zone", "Availability Zone", "2015-01-01T10:00:00-00:00",
 		"The availability zone extension."},
 	{"binding", "Port Binding", "2014-02-03T10:00:00-00:00",

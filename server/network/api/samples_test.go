@@ -121,7 +121,9 @@ func (r *replay) compare(path, kind string, want, have any) {
 		}
 		delete(object, "auto_floating_ip") // not of Neutron
 		for name := range object {
-			require.Contains(r.t, want, name, "%s has more than Neutron's", path)
+			if name != "is_default" { // Neutron leaves it out of some answers
+				require.Contains(r.t, want, name, "%s has more than Neutron's", path)
+			}
 		}
 	case []any:
 		list, ok := have.([]any)

@@ -144,6 +144,10 @@ var rules = defineRules([][2]string{
 	{"create_network:is_default", CheckAdmin},
 	{"update_network:is_default", CheckAdmin},
 
+	{"get_default_security_group_rule", "role:reader"},
+	{"create_default_security_group_rule", CheckAdmin},
+	{"delete_default_security_group_rule", CheckAdmin},
+
 	{"get_rbac_policy", readers},
 	{"create_rbac_policy", members},
 	{"create_rbac_policy:target_tenant", choosesTarget},

@@ -84,7 +84,7 @@ func (r SecurityGroupRule) Plain() *SecurityGroupRule {
 	return &r
 }
 
-// SecurityGroupCreateRequest creates all the groups or none. Each gets rules that allow all egress.
+// SecurityGroupCreateRequest creates all the groups or none. Each gets the default rules.
 type SecurityGroupCreateRequest struct {
 	Groups []SecurityGroup `codec:"g"`
 	Now    structs.Time    `codec:"now"`
@@ -208,8 +208,8 @@ func DefaultGroupID(p structs.ProjectID) structs.SecurityGroupID {
 	return structs.SecurityGroupID(derivedID(string(p), "default-security-group"))
 }
 
-// ensureDefaultGroup creates the default group of a project if it has none. Its rules allow all
-// egress, and ingress from members of the group. The group and these rules may exceed the quota.
+// ensureDefaultGroup creates the default group of a project if it has none. The group and its first rules
+// may exceed the quota.
 func ensureDefaultGroup(tx *state.Txn, p structs.ProjectID, now structs.Time) error {
 	id := DefaultGroupID(p)
 	if p == "" || GetSecurityGroup(tx, id) != nil {
@@ -217,14 +217,10 @@ func ensureDefaultGroup(tx *state.Txn, p structs.ProjectID, now structs.Time) er
 	}
 	g := &SecurityGroup{ID: id}
 	g.ProjectID, g.Name, g.Description = p, DefaultGroupName, "Default security group"
-	if err := putGroup(tx, g, now); err != nil {
-		return err
-	}
-	return createRules(tx, []SecurityGroupRule{
-		{IPVersion: 4, GroupID: id, RemoteGroupID: id}, {IPVersion: 6, GroupID: id, RemoteGroupID: id}}, now)
+	return putGroup(tx, g, now)
 }
 
-// putGroup creates a group with rules that allow all egress.
+// putGroup creates a group with the default rules.
 func putGroup(tx *state.Txn, g *SecurityGroup, now structs.Time) error {
 	if err := CheckQuota(tx, g.ProjectID, QuotaGroup, 1); err != nil && !g.Default() {
 		return err
@@ -232,8 +228,7 @@ func putGroup(tx *state.Txn, g *SecurityGroup, now structs.Time) error {
 	addUsage(tx, g.ProjectID, QuotaGroup, 1)
 	g.created(now)
 	groupTable.Put(tx, g)
-	return createRules(tx, []SecurityGroupRule{
-		{IPVersion: 4, GroupID: g.ID, Egress: true}, {IPVersion: 6, GroupID: g.ID, Egress: true}}, now)
+	return createRules(tx, firstRules(tx, g), now)
 }
 
 // createRules creates rules. A rule without an id or project gets them from its group.

@@ -41,9 +41,10 @@ func Services(s *network.Service) []*httpapi.Service {
 
 // kinds are the kinds of resources.
 type kinds struct {
-	shares *resource[structs.ShareID, networks.Share, networks.Share]
-	pools  subnetPools
-	scopes *addressScopes
+	shares   *resource[structs.ShareID, networks.Share, networks.Share]
+	defaults *defaultRules
+	pools    subnetPools
+	scopes   *addressScopes
 
 	networks    *resource[structs.NetworkID, networks.Network, networks.Network]
 	subnets     *resource[structs.SubnetID, networks.Subnet, network.SubnetSpec]
@@ -61,7 +62,7 @@ type kinds struct {
 func newKinds(s *network.Service) kinds {
 	forwardings := newPortForwardings(s)
 	k := kinds{
-		shares: newShares(s), pools: newSubnetPools(s), scopes: newAddressScopes(s),
+		shares: newShares(s), pools: newSubnetPools(s), scopes: newAddressScopes(s), defaults: newDefaultRules(s),
 		networks: newResource(s.Networks, "network", "networks", "/networks", commonAttributes(s.Networks, true, true),
 			networkAttributes(), networkDNSAttributes()),
 		subnets: newResource(s.Subnets, "subnet", "subnets", "/subnets", commonAttributes(s.Subnets, true, true),
@@ -90,6 +91,7 @@ func allRoutes(s *network.Service) []httpapi.Route {
 	return slices.Concat(
 		k.shares.routes(), k.shares.updateRoute(k.shares.update),
 		k.pools.allRoutes(), k.scopes.routes(), k.scopes.updateRoute(k.scopes.update), topologies{s}.routes(),
+		k.defaults.routes(),
 		k.networks.routes(), k.networks.updateRoute(k.networks.update), k.networks.tagRoutes(),
 		k.subnets.routes(), k.subnets.updateRoute(k.subnets.update), k.subnets.tagRoutes(),
 		k.ports.routes(), k.ports.updateRoute(k.ports.update), k.ports.tagRoutes(), bindings{s}.routes(),
@@ -111,8 +113,9 @@ func allRoutes(s *network.Service) []httpapi.Route {
 
 // collections are the first segments of paths that clients spell with hyphens or underscores.
 var collections = map[string]string{"rbac_policies": "rbac-policies", "address_scopes": "address-scopes",
-	"auto_allocated_topology": "auto-allocated-topology",
-	"security_groups":         "security-groups", "address_groups": "address-groups",
+	"auto_allocated_topology":      "auto-allocated-topology",
+	"default_security_group_rules": "default-security-group-rules",
+	"security_groups":              "security-groups", "address_groups": "address-groups",
 	"security_group_rules": "security-group-rules", "availability-zones": "availability_zones",
 	"policies": "qos/policies"}
 

@@ -89,7 +89,8 @@ func TestAttributes(t *testing.T) {
 		described(string) map[string]string
 	}{"networks": k.networks, "subnets": k.subnets,
 		"rbac_policies": k.shares, "subnetpools": k.pools, "address_scopes": k.scopes,
-		"ports": k.ports, "routers": k.routers, "floatingips": k.floatingIPs, "security_groups": k.groups,
+		"default_security_group_rules": k.defaults,
+		"ports":                        k.ports, "routers": k.routers, "floatingips": k.floatingIPs, "security_groups": k.groups,
 		"port_forwardings":     k.forwardings,
 		"security_group_rules": k.rules, "address_groups": k.addresses}
 	kinds["policies"], kinds["trunks"] = k.qos.policies, k.trunks

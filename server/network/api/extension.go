@@ -133,6 +133,8 @@ var extensions = []extension{
 		"Availability zone support for router."},
 	{"security-group", "security-group", "2012-10-05T10:00:00-00:00",
 		"The security groups extension."},
+	{"security-groups-default-rules", "Default rules for security groups", "2022-12-19T10:00:00-00:00",
+		"The rules that new security groups get."},
 	{"security-groups-normalized-cidr", "Normalized CIDR field for security group rules", "2020-07-28T10:00:00-00:00",
 		"Add new field with normalized remote_ip_prefix cidr in SG rule."},
 	{"security-groups-remote-address-group", "Address groups in security group rules", "2020-08-25T10:00:00-00:00",

@@ -63,6 +63,8 @@ type (
 	AddressGroupID string
 	// ShareID identifies an RBAC policy of the Network service.
 	ShareID string
+	// SegmentID identifies the segment of a network.
+	SegmentID string
 	// SubnetPoolID identifies a subnet pool.
 	SubnetPoolID string
 	// AddressScopeID identifies an address scope.

@@ -2,6 +2,8 @@ package network
 
 import (
 	"context"
+	"slices"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
@@ -85,6 +87,10 @@ func (s *Service) visibleNetwork(rd state.Reader, caller policy.Caller, id struc
 // checkNetwork validates a network, and chooses its type and MTU if the request does not.
 func (s *Service) checkNetwork(rd state.Reader, _ policy.Caller, old, n *networks.Network, given Given) error {
 	n.Restricted = n.Restricted && n.External
+	if given.Has("segments") && slices.ContainsFunc(given,
+		func(a string) bool { return strings.HasPrefix(a, "provider:") }) {
+		return invalidInput("segments and provider attributes cannot both be set")
+	}
 	if err := checkDefaultNetwork(rd, n, given); err != nil {
 		return err
 	}

@@ -28,6 +28,7 @@ type Service struct {
 	opts Options
 
 	Shares        *Collection[structs.ShareID, networks.Share, networks.Share]
+	Segments      *Collection[structs.SegmentID, Segment, Segment]
 	DefaultRules  *Collection[structs.SecurityGroupRuleID, networks.DefaultRule, networks.DefaultRule]
 	SubnetPools   *Collection[structs.SubnetPoolID, networks.SubnetPool, networks.SubnetPool]
 	AddressScopes *Collection[structs.AddressScopeID, networks.AddressScope, networks.AddressScope]
@@ -52,6 +53,7 @@ func New(core nomadlike.Core, o Options) *Service {
 	}
 	s := &Service{core: core, opts: o}
 	s.Shares = newCollection(core, s.shareKind())
+	s.Segments = newCollection(core, s.segmentKind())
 	s.DefaultRules = newCollection(core, s.defaultRuleKind())
 	s.SubnetPools = newCollection(core, s.subnetPoolKind())
 	s.AddressScopes = newCollection(core, s.addressScopeKind())

@@ -134,6 +134,9 @@ func checkSubnet(rd state.Reader, _ policy.Caller, old *networks.Subnet, spec *S
 	if err := checkModes(v); err != nil {
 		return err
 	}
+	if err := checkSubnetUse(rd, v); err != nil {
+		return err
+	}
 	if err := checkGateway(v); err != nil {
 		return err
 	}

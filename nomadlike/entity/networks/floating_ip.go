@@ -176,7 +176,7 @@ func CreateFloatingIP(tx *state.Txn, spec *FloatingIPSpec, now structs.Time) (*F
 // floatingWish returns the wish for an IPv4 address of the network, from a subnet that has one
 // left.
 func floatingWish(r state.Reader, id structs.NetworkID) []FixedIP {
-	for _, wish := range autoAddresses(r, id, true) {
+	for _, wish := range autoAddresses(r, &Port{NetworkID: id, DeviceOwner: OwnerFloatingIP}, true) {
 		if GetSubnet(r, wish.SubnetID).IPVersion() == 4 {
 			return []FixedIP{wish}
 		}

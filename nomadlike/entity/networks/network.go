@@ -48,6 +48,9 @@ type Network struct {
 	Type            NetworkType `codec:"type"`
 	PhysicalNetwork string      `codec:"phys,omitempty"` // of flat and vlan networks
 	SegmentationID  int         `codec:"seg,omitempty"`  // VLAN tag or VXLAN network identifier
+
+	SegmentName        string `codec:"segname,omitempty" since:"13"`
+	SegmentDescription string `codec:"segdesc,omitempty" since:"13"`
 }
 
 // NetworkCreateRequest creates all the networks or none. A VXLAN network without a SegmentationID
@@ -80,6 +83,7 @@ var networkTable = state.NewTable("networks", func(v *Network) []string { return
 		}
 		keys.Add()
 	}),
+	state.NewIndex("segment_id", func(v *Network, keys *state.Keys) { keys.Add(string(v.SegmentID())) }),
 	state.NewIndex("segment", func(v *Network, keys *state.Keys) {
 		if key := segmentKey(v.Type, v.PhysicalNetwork, v.SegmentationID); key != nil {
 			keys.Add(key...)

@@ -338,7 +338,10 @@ func createPort(tx *state.Txn, spec *PortSpec, now structs.Time) (*Port, error) 
 		return nil, err
 	}
 	if spec.AutoAddresses {
-		p.FixedIPs = autoAddresses(tx, n.ID, p.router())
+		p.FixedIPs = autoAddresses(tx, p, p.router())
+		if err := checkServed(tx, p); err != nil {
+			return nil, err
+		}
 	}
 	if err := chooseAddresses(tx, p, nil); err != nil {
 		return nil, err
@@ -394,9 +397,9 @@ func checkGroups(tx *state.Txn, p *Port) error {
 }
 
 // autoAddresses returns the wish for one IPv4 and one IPv6 address from the pools of the network.
-func autoAddresses(r state.Reader, id structs.NetworkID, router bool) []FixedIP {
+func autoAddresses(r state.Reader, p *Port, router bool) []FixedIP {
 	var v4, v6 *Subnet
-	for _, s := range SubnetsOf(r, id) {
+	for _, s := range subnetsFor(r, p) {
 		best := &v4
 		if s.IPVersion() == 6 {
 			best = &v6
@@ -415,7 +418,7 @@ func autoAddresses(r state.Reader, id structs.NetworkID, router bool) []FixedIP 
 		}
 	}
 	if len(wishes) == 0 && !router {
-		for s := range NetworkSubnets(r, id) {
+		for s := range NetworkSubnets(r, p.NetworkID) {
 			if s.Automatic() {
 				return []FixedIP{{SubnetID: s.ID}}
 			}

@@ -36,8 +36,12 @@ type Subnet struct {
 	NetworkID structs.NetworkID    `codec:"net"`
 	CIDR      netip.Prefix         `codec:"cidr"` // host bits are 0
 	PoolID    structs.SubnetPoolID `codec:"pool,omitempty" since:"13"`
-	Gateway   netip.Addr           `codec:"gw,omitempty"`
-	Pools     []AddressRange       `codec:"pools,omitempty"` // sorted; without the gateway
+	// SegmentID is "", or the only segment of the network.
+	SegmentID structs.SegmentID `codec:"seg,omitempty" since:"13"`
+	// ServiceTypes are the device owners that get addresses without naming the subnet. Empty is all.
+	ServiceTypes []string       `codec:"serves,omitempty" since:"13"`
+	Gateway      netip.Addr     `codec:"gw,omitempty"`
+	Pools        []AddressRange `codec:"pools,omitempty"` // sorted; without the gateway
 	// PublishFixedIPs gives the addresses of ports a DNSRecord.
 	PublishFixedIPs bool `codec:"dnsp,omitempty" since:"13"`
 	// NameServers replace the network's own DNS service. The address 0.0.0.0 or :: alone means

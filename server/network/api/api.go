@@ -42,6 +42,7 @@ func Services(s *network.Service) []*httpapi.Service {
 // kinds are the kinds of resources.
 type kinds struct {
 	shares   *resource[structs.ShareID, networks.Share, networks.Share]
+	segments *segments
 	defaults *defaultRules
 	pools    subnetPools
 	scopes   *addressScopes
@@ -63,6 +64,7 @@ func newKinds(s *network.Service) kinds {
 	forwardings := newPortForwardings(s)
 	k := kinds{
 		shares: newShares(s), pools: newSubnetPools(s), scopes: newAddressScopes(s), defaults: newDefaultRules(s),
+		segments: newSegments(s),
 		networks: newResource(s.Networks, "network", "networks", "/networks", commonAttributes(s.Networks, true, true),
 			networkAttributes(), networkDNSAttributes()),
 		subnets: newResource(s.Subnets, "subnet", "subnets", "/subnets", commonAttributes(s.Subnets, true, true),
@@ -91,7 +93,7 @@ func allRoutes(s *network.Service) []httpapi.Route {
 	return slices.Concat(
 		k.shares.routes(), k.shares.updateRoute(k.shares.update),
 		k.pools.allRoutes(), k.scopes.routes(), k.scopes.updateRoute(k.scopes.update), topologies{s}.routes(),
-		k.defaults.routes(),
+		k.defaults.routes(), k.segments.routes(), k.segments.updateRoute(k.segments.update), availability{s}.routes(),
 		k.networks.routes(), k.networks.updateRoute(k.networks.update), k.networks.tagRoutes(),
 		k.subnets.routes(), k.subnets.updateRoute(k.subnets.update), k.subnets.tagRoutes(),
 		k.ports.routes(), k.ports.updateRoute(k.ports.update), k.ports.tagRoutes(), bindings{s}.routes(),
@@ -114,8 +116,9 @@ func allRoutes(s *network.Service) []httpapi.Route {
 // collections are the first segments of paths that clients spell with hyphens or underscores.
 var collections = map[string]string{"rbac_policies": "rbac-policies", "address_scopes": "address-scopes",
 	"auto_allocated_topology":      "auto-allocated-topology",
-	"default_security_group_rules": "default-security-group-rules",
-	"security_groups":              "security-groups", "address_groups": "address-groups",
+	"default_security_group_rules": "default-security-group-rules", "floatingip-pools": "floatingip_pools",
+	"network_ip_availabilities": "network-ip-availabilities", "service_providers": "service-providers",
+	"security_groups": "security-groups", "address_groups": "address-groups",
 	"security_group_rules": "security-group-rules", "availability-zones": "availability_zones",
 	"policies": "qos/policies"}
 

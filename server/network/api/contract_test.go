@@ -89,8 +89,8 @@ func TestAttributes(t *testing.T) {
 		described(string) map[string]string
 	}{"networks": k.networks, "subnets": k.subnets,
 		"rbac_policies": k.shares, "subnetpools": k.pools, "address_scopes": k.scopes,
-		"default_security_group_rules": k.defaults,
-		"ports":                        k.ports, "routers": k.routers, "floatingips": k.floatingIPs, "security_groups": k.groups,
+		"default_security_group_rules": k.defaults, "segments": k.segments,
+		"ports": k.ports, "routers": k.routers, "floatingips": k.floatingIPs, "security_groups": k.groups,
 		"port_forwardings":     k.forwardings,
 		"security_group_rules": k.rules, "address_groups": k.addresses}
 	kinds["policies"], kinds["trunks"] = k.qos.policies, k.trunks
@@ -129,7 +129,8 @@ func TestAttributesOverHTTP(t *testing.T) {
 		if !ok {
 			continue
 		}
-		name, kind := row["attribute"], strings.Replace(strings.TrimSuffix(row["resource"], "s"), "policie", "policy", 1)
+		name := row["attribute"]
+		kind := strings.Replace(strings.TrimSuffix(row["resource"], "s"), "policie", "policy", 1)
 		value := fmt.Sprintf(`{"%s": {"%s": {}}}`, kind, name) // an object is valid for none of them
 		if row["create"] == "" || !served(row["extension"]) {
 			c.post(admin, path.all, value).refused(400, "HTTPBadRequest")

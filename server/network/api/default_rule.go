@@ -23,12 +23,7 @@ func newDefaultRules(s *network.Service) *defaultRules {
 	}
 	for _, a := range only(securityGroupRuleAttributes(), "remote_group_id", "remote_address_group_id", "direction",
 		"protocol", "port_range_min", "port_range_max", "ethertype", "remote_ip_prefix") {
-		own = append(own, attribute[entity, entity]{name: a.name, use: a.use, def: a.def, filter: a.filter,
-			get: func(v view, r *entity) any { return a.get(v, &r.SecurityGroupRule) },
-			set: func(raw any) (func(*entity), error) {
-				set, err := a.set(raw)
-				return func(r *entity) { set(&r.SecurityGroupRule) }, err
-			}})
+		own = append(own, partOf(a, func(r *entity) *networks.SecurityGroupRule { return &r.SecurityGroupRule }))
 	}
 	k := newResource(s.DefaultRules, "default_security_group_rule", "default_security_group_rules",
 		"/default-security-group-rules", only(commonAttributes(s.DefaultRules, false, false), "id", "project_id"), own)
@@ -39,3 +34,13 @@ func newDefaultRules(s *network.Service) *defaultRules {
 
 // hide leaves to an attribute only that new resources may set it.
 func (a *attribute[T, S]) hide() { a.use, a.filter = creates|hidden, nil }
+
+// partOf makes an attribute of a part one of the whole.
+func partOf[P, T any](a attribute[P, P], part func(*T) *P) attribute[T, T] {
+	return attribute[T, T]{name: a.name, use: a.use, def: a.def, filter: a.filter,
+		get: func(v view, t *T) any { return a.get(v, part(t)) },
+		set: func(raw any) (func(*T), error) {
+			set, err := a.set(raw)
+			return func(t *T) { set(part(t)) }, err
+		}}
+}

@@ -45,6 +45,7 @@ func networkAttributes() []networkAttribute {
 		{name: "availability_zone_hints", use: creates | sorts, def: []string{},
 			get: func(_ view, n *entity) any { return plain(n.ZoneHints) },
 			set: with(unique(text(255)), func(n *entity, zones []string) { n.ZoneHints = zones })},
+		{name: "segments", use: creates | updates, def: unset, set: setSegments}, // shown only if there are several
 		{name: "provider:network_type", use: creates | updates, def: unset, filter: exactly,
 			get: func(_ view, n *entity) any { return string(n.Type) },
 			set: with(oneOf(networks.TypeLocal, networks.TypeFlat, networks.TypeVLAN, networks.TypeVXLAN),

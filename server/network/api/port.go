@@ -25,7 +25,7 @@ func portAttributes() []portAttribute {
 			set: with(inverted, func(p *spec, down bool) { p.Port.AdminDown = down })},
 		{name: "mac_address", use: creates | updates | sorts, def: unset, filter: asMAC,
 			get: func(_ view, p *entity) any { return p.MAC },
-			set: with(unicastMAC, func(p *spec, mac string) { p.Port.MAC = mac })},
+			set: with(portMAC, func(p *spec, mac string) { p.Port.MAC = mac })},
 		{name: "fixed_ips", use: creates | updates, def: unset, filter: asFixedIP,
 			get:    func(_ view, p *entity) any { return fixedIPsOf(p.FixedIPs) },
 			set:    with(list(fixedIPWish), func(p *spec, ips []networks.FixedIP) { p.Port.FixedIPs = ips }),

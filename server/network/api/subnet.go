@@ -3,6 +3,7 @@ package api
 import (
 	"fmt"
 	"net/netip"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -33,6 +34,13 @@ func subnetAttributes() []subnetAttribute {
 			set: with(boolean, func(s *spec, on bool) { s.DefaultPool = on })},
 		{name: "prefixlen", use: creates | hidden, def: unset,
 			set: with(integer(1, 128), func(s *spec, bits int) { s.Bits = bits })},
+		{name: "segment_id", use: creates | updates | sorts, def: nil, filter: exactly,
+			get: func(_ view, s *entity) any { return orNull(s.SegmentID) },
+			set: with(optional(uuid[structs.SegmentID]),
+				func(s *spec, id structs.SegmentID) { s.Subnet.SegmentID = id })},
+		{name: "service_types", use: creates | updates, def: unset,
+			get: func(_ view, s *entity) any { return plain(s.ServiceTypes) },
+			set: with(unique(serviceType), func(s *spec, types []string) { s.Subnet.ServiceTypes = types })},
 		{name: "gateway_ip", use: creates | updates | sorts, def: unset, filter: asAddress,
 			get:    func(_ view, s *entity) any { return addressOrNull(s.Gateway) },
 			set:    with(optional(address), func(s *spec, a netip.Addr) { s.Subnet.Gateway = a }),
@@ -76,6 +84,15 @@ func ipVersion(raw any) (int, error) {
 		_, err = integer(4, 4)(raw)
 	}
 	return n, err
+}
+
+func serviceType(raw any) (string, error) {
+	s, err := text(255)(raw)
+	if err != nil || !strings.HasPrefix(s, networks.OwnerCompute) && !strings.HasPrefix(s, "network:") {
+		return "", typed("InvalidSubnetServiceType", "Subnet service type %s does not correspond to a valid device "+
+			"owner (want compute:ZONE or network:NAME).", raw)
+	}
+	return s, nil
 }
 
 // addressPool is an allocation pool in JSON.

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"net/netip"
 	"slices"
@@ -189,6 +190,15 @@ func unicastMAC(raw any) (string, error) {
 		return "", fmt.Errorf("%s is a multicast MAC address (want an even first byte)", show(raw))
 	}
 	return mac, err
+}
+
+// portMAC is unicastMAC that returns a random address for null.
+func portMAC(raw any) (string, error) {
+	if raw != nil {
+		return unicastMAC(raw)
+	}
+	n := rand.Uint32()
+	return net.HardwareAddr{0xfa, 0x16, 0x3e, byte(n >> 16), byte(n >> 8), byte(n)}.String(), nil
 }
 
 // oneOf accepts some strings.

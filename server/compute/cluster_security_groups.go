@@ -176,9 +176,8 @@ func (c *clusterNetworks) DeleteSecurityGroup(ctx context.Context, caller policy
 	return groupError(c.Service.SecurityGroups.Delete(ctx, caller, structs.SecurityGroupID(id), nil), id)
 }
 
-// CreateSecurityGroupRule allows incoming traffic.
-func (c *clusterNetworks) CreateSecurityGroupRule(ctx context.Context, caller policy.Caller,
-	rule SecurityGroupRule) (*SecurityGroupRule, error) {
+// storedRule is the reverse of ruleOf.
+func storedRule(rule SecurityGroupRule) (networks.SecurityGroupRule, error) {
 	port := func(n *int64) *int {
 		if n == nil || *n < 0 {
 			return nil
@@ -192,12 +191,22 @@ func (c *clusterNetworks) CreateSecurityGroupRule(ctx context.Context, caller po
 	if rule.CIDR != "" {
 		prefix, err := netip.ParsePrefix(rule.CIDR)
 		if err != nil || prefix.Addr().Is4In6() {
-			return nil, invalid("%s is not a valid IP network.", rule.CIDR)
+			return r, invalid("%s is not a valid IP network.", rule.CIDR)
 		}
 		r.RemotePrefix = prefix
 		if prefix.Addr().Is6() {
 			r.IPVersion = 6
 		}
+	}
+	return r, nil
+}
+
+// CreateSecurityGroupRule allows incoming traffic.
+func (c *clusterNetworks) CreateSecurityGroupRule(ctx context.Context, caller policy.Caller,
+	rule SecurityGroupRule) (*SecurityGroupRule, error) {
+	r, err := storedRule(rule)
+	if err != nil {
+		return nil, err
 	}
 	made, err := c.SecurityGroupRules.Create(ctx, caller, []network.Creation[networks.SecurityGroupRule]{{Spec: r}})
 	if err != nil {

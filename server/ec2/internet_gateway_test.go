@@ -3,6 +3,8 @@ package ec2
 import (
 	"testing"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 )
@@ -17,4 +19,11 @@ func TestGatewaysOfRoutersCountTowardsTheLimit(t *testing.T) {
 	vpc, igw := vpcs.id(router), shortID("igw", ec2s.GatewayOf(c.Core.Stale(), router.ID).ID)
 	c.no("InternetGatewayLimitExceeded", "DetachInternetGateway", "InternetGatewayId", igw, "VpcId", vpc)
 	c.no("InternetGatewayLimitExceeded", "CreateTags", "ResourceId.1", igw, "Tag.1.Key", "k")
+}
+
+func TestAddressesComeFromTheDefaultExternalNetwork(t *testing.T) {
+	c := newNetworked(t)
+	chosen := neutron(c, c.admin, c.o.Network.Networks, networks.Network{External: true, IsDefault: true})
+	neutron(c, c.admin, c.o.Network.Subnets, subnetSpec(chosen.ID, "203.0.113.0/24"))
+	require.Contains(t, c.do("AllocateAddress").first("publicIp"), "203.0.113.")
 }

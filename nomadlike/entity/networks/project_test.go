@@ -52,6 +52,14 @@ func TestDeletedProjectLeavesNothingUnused(t *testing.T) {
 		Groups: []AddressGroup{{ID: "offices", Resource: of("p")}}}))
 	require.NoError(t, fsmtest.Propose(m, SecurityGroupRuleCreate, &SecurityGroupRuleCreateRequest{
 		Rules: []SecurityGroupRule{{ID: "rule", GroupID: DefaultGroupID("p"), RemoteAddressGroupID: "offices"}}}))
+	require.NoError(t, fsmtest.Propose(m, AddressScopePut, &AddressScopePutRequest{
+		Scopes: []AddressScope{{ID: "scope", Resource: of("p"), IPVersion: 4}}}))
+	require.NoError(t, fsmtest.Propose(m, SubnetPoolPut, &SubnetPoolPutRequest{Pools: []SubnetPool{{ID: "pool",
+		Resource: of("p"), ScopeID: "scope", Prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}}}))
+	require.NoError(t, fsmtest.Propose(m, SubnetOnboard, &SubnetOnboardRequest{ID: "pool", NetworkID: "used"}))
+	require.NoError(t, fsmtest.Propose(m, ShareCreate, &ShareCreateRequest{Shares: []Share{
+		{ID: "given", Resource: of("p"), Type: "network", ObjectID: "used", Action: AccessShared, Target: "q"},
+		{ID: "got", Resource: of("admins"), Type: "network", ObjectID: "public", Action: AccessShared, Target: "p"}}}))
 
 	require.NoError(t, fsmtest.Propose(m, identities.ProjectDelete, &identities.ProjectDeleteRequest{ID: "p"}))
 	r := m.Store.Snapshot()
@@ -80,5 +88,8 @@ func TestDeletedProjectLeavesNothingUnused(t *testing.T) {
 	r = m.Store.Snapshot()
 	require.Nil(t, GetNetwork(r, "used"))
 	require.Nil(t, GetAddressGroup(r, "offices"))
+	require.Nil(t, GetSubnetPool(r, "pool"))
+	require.Nil(t, GetAddressScope(r, "scope"))
+	require.Nil(t, shareTable.First(r, "id"))
 	require.Nil(t, usageTable.Get(r, "p"))
 }

@@ -2,10 +2,12 @@ package networks
 
 import (
 	"math/big"
+	"net/netip"
 	"slices"
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // AddressUse counts the addresses of subnets, and those in their allocation pools.
@@ -39,7 +41,9 @@ func (s *Subnet) Serves(owner string) bool {
 // subnetsFor returns the subnets of a network that serve a port, in the order of preference.
 func subnetsFor(r state.Reader, p *Port) []*Subnet {
 	all := slices.DeleteFunc(SubnetsOf(r, p.NetworkID), func(s *Subnet) bool { return !s.Serves(p.DeviceOwner) })
-	slices.SortStableFunc(all, func(a, b *Subnet) int { return min(len(b.ServiceTypes), 1) - min(len(a.ServiceTypes), 1) })
+	slices.SortStableFunc(all, func(a, b *Subnet) int {
+		return min(len(b.ServiceTypes), 1) - min(len(a.ServiceTypes), 1)
+	})
 	return all
 }
 
@@ -51,4 +55,17 @@ func checkServed(r state.Reader, p *Port) error {
 			"serves %q.", p.NetworkID, p.DeviceOwner)
 	}
 	return nil
+}
+
+// SomeFreeAddresses returns up to n free addresses of the allocation pools of a subnet.
+func SomeFreeAddresses(r state.Reader, id structs.SubnetID, n int) (all []netip.Addr) {
+	for f := range freeRanges(r, id) {
+		for a := f.First; f.Contains(a); a = a.Next() {
+			if len(all) >= n {
+				return all
+			}
+			all = append(all, a)
+		}
+	}
+	return all
 }

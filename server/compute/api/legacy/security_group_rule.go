@@ -11,16 +11,18 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
 )
 
-// securityGroupRuleBody accepts ports as numbers or as text, like Nova.
 type securityGroupRuleBody struct {
-	Rule struct {
-		ParentID string         `json:"parent_group_id"`
-		SourceID string         `json:"group_id"`
-		Protocol body.FlexText  `json:"ip_protocol"`
-		From     *body.FlexText `json:"from_port"`
-		To       *body.FlexText `json:"to_port"`
-		CIDR     body.FlexText  `json:"cidr"`
-	} `json:"security_group_rule"`
+	Rule ruleBody `json:"security_group_rule"`
+}
+
+// ruleBody accepts ports as numbers or as text, like Nova.
+type ruleBody struct {
+	ParentID string         `json:"parent_group_id"`
+	SourceID string         `json:"group_id"`
+	Protocol body.FlexText  `json:"ip_protocol"`
+	From     *body.FlexText `json:"from_port"`
+	To       *body.FlexText `json:"to_port"`
+	CIDR     body.FlexText  `json:"cidr"`
 }
 
 func (s *service) createSecurityGroupRule(r *httpapi.Request) (any, error) {

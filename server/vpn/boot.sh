@@ -37,12 +37,12 @@ rm -f crl.pem
 user=$(id nobody >/dev/null 2>&1 && echo --user nobody)
 pid=
 while :; do
-	{ curl -fs -m 10 {{.CRL}} || wget -qO- -T 10 {{.CRL}}; } >crl.new 2>/dev/null
+	{ curl -fs -m 10 {{.CRL}} || timeout 10 wget -qO- {{.CRL}}; } >crl.new 2>/dev/null
 	if grep -q 'END X509 CRL' crl.new && ! cmp -s crl.new crl.pem; then
 		mv crl.new crl.pem
 		[ -z "$pid" ] || { kill "$pid" && wait "$pid"; }
 	fi
-	if [ -f crl.pem ] && ! kill -0 "$pid" 2>/dev/null; then
+	if [ -f crl.pem ] && { [ -z "$pid" ] || ! kill -0 "$pid" 2>/dev/null; }; then
 		openvpn --config server.conf $user &
 		pid=$!
 	fi

@@ -24,6 +24,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	computeapi "github.com/kilonova-cloud/kilonova/server/compute/api"
@@ -98,7 +99,7 @@ func clearEnvironment(t *testing.T) {
 	t.Helper()
 	for _, variable := range os.Environ() {
 		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "OS_") ||
-			strings.HasPrefix(name, "KILONOVA_") {
+			strings.HasPrefix(name, "KILONOVA_") && name != fsmtest.RecordVariable {
 			t.Setenv(name, "")
 		}
 	}

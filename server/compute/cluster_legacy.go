@@ -11,14 +11,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
-// OwnNetworkService returns the Network service of the cluster, or nil if instances use another one or none.
-func (s *Service) OwnNetworkService() *network.Service {
-	if c, ok := s.Connector.(*clusterNetworks); ok {
-		return c.Service
-	}
-	return nil
-}
-
 // DefaultRules returns those default rules of a Network service that nova-network's API can show: the rules that
 // let addresses into default groups.
 func DefaultRules(ctx context.Context, caller policy.Caller, n *network.Service) ([]SecurityGroupRule, error) {

@@ -58,13 +58,3 @@ func (s *Service) checkPortForwarding(rd state.Reader, caller policy.Caller, old
 	}
 	return nil
 }
-
-// ForwardPort creates one port forwarding. v needs FloatingIPID, PortID and Forward.
-func (s *Service) ForwardPort(ctx context.Context, caller policy.Caller,
-	v networks.PortForwarding) (*networks.PortForwarding, error) {
-	made, err := s.PortForwardings.Create(ctx, caller, []Creation[networks.PortForwarding]{{Spec: v}})
-	if err != nil {
-		return nil, err
-	}
-	return made[0], nil
-}

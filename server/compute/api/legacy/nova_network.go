@@ -38,7 +38,7 @@ type networkHandler func(*httpapi.Request, *network.Service) (any, error)
 
 func (s *service) withNetworks(h networkHandler) httpapi.Handler {
 	return func(r *httpapi.Request) (any, error) {
-		n := s.OwnNetworkService()
+		n := s.OwnNetworks()
 		if n == nil {
 			return nil, structs.Errorf(structs.KindNotSupported, "This route needs the built-in Network service.")
 		}

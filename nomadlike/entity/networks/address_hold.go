@@ -36,9 +36,9 @@ func AddressHolders(r state.Reader) (ids []structs.InstanceID) {
 	return slices.Compact(ids)
 }
 
-// HoldAddresses keeps the addresses of a port for an instance until FreeAddresses.
+// HoldAddresses keeps the addresses of a port and its subports for an instance until FreeAddresses.
 func HoldAddresses(tx *state.Txn, p *Port, id structs.InstanceID) {
-	for _, ip := range p.FixedIPs {
+	for _, ip := range p.guestAddresses(tx) {
 		holdTable.Put(tx, &addressHold{IP: ip, InstanceID: id})
 	}
 }
@@ -57,9 +57,9 @@ func subnetHolds(r state.Reader, s structs.SubnetID) []*addressHold {
 	return slices.Collect(holdTable.Scan(r, "id", string(s)))
 }
 
-// hasHeldAddress reports whether an address of the port is held.
+// hasHeldAddress reports whether an address of the port or its subports is held.
 func (p *Port) hasHeldAddress(r state.Reader) bool {
-	return slices.ContainsFunc(p.FixedIPs, func(ip FixedIP) bool {
+	return slices.ContainsFunc(p.guestAddresses(r), func(ip FixedIP) bool {
 		return AddressHolder(r, ip.SubnetID, ip.Address) != ""
 	})
 }

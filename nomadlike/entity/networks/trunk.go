@@ -100,6 +100,15 @@ func subportsOf(r state.Reader, p *Port) []*Port {
 	})
 }
 
+// guestAddresses returns the fixed IPs of a port and of its subports.
+func (p *Port) guestAddresses(r state.Reader) []FixedIP {
+	all := slices.Clip(p.FixedIPs)
+	for _, sub := range subportsOf(r, p) {
+		all = append(all, sub.FixedIPs...)
+	}
+	return all
+}
+
 // TrunkStatus returns DOWN, ERROR, BUILD, DEGRADED if a subport has failed, or ACTIVE.
 func TrunkStatus(r state.Reader, v *Trunk) string {
 	parent := GetPort(r, v.PortID)
@@ -227,6 +236,8 @@ func takeSubport(tx *state.Txn, v *Trunk, s Subport, now structs.Time) error {
 	case p.inUse() || p.DeviceID != "":
 		return errorf(ReasonPortInUse, "Unable to complete operation on port %s for network %s. Port already has an "+
 			"attached device %s.", p.ID, p.NetworkID, p.DeviceID)
+	case p.hasHeldAddress(tx):
+		return errorf(ReasonPortInUse, "Port %s is still in use. %s", p.ID, whyHeld)
 	case mtu > most:
 		return errorf(ReasonSubportMTU, "MTU %d of subport %s cannot be greater than MTU %d of trunk %s.", mtu, p.ID,
 			most, v.ID)

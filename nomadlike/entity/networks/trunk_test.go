@@ -2,6 +2,7 @@ package networks
 
 import (
 	"errors"
+	"net/netip"
 	"slices"
 	"testing"
 
@@ -60,4 +61,29 @@ func TestTrunkFollowsItsInstance(t *testing.T) {
 	require.Empty(t, slices.Collect(Ports(r)))
 	require.Nil(t, GetTrunk(r, "trunk"))
 	require.Nil(t, GetQoSPolicy(r, "slow"))
+}
+
+func TestSubportsKeepHeldAddresses(t *testing.T) {
+	t.Parallel()
+	m, at := fsmtest.New(), netip.MustParseAddr
+	require.NoError(t, errors.Join(
+		fsmtest.Propose(m, NetworkCreate, &NetworkCreateRequest{Networks: []Network{{ID: "n", Type: TypeLocal}}}),
+		fsmtest.Propose(m, SubnetCreate, &SubnetCreateRequest{Subnets: []Subnet{{ID: "s", NetworkID: "n", NoDHCP: true,
+			CIDR: netip.MustParsePrefix("10.0.0.0/24"), Pools: []AddressRange{{at("10.0.0.2"), at("10.0.0.9")}}}}}),
+		fsmtest.Propose(m, PortCreate, &PortCreateRequest{Ports: []PortSpec{{Port: Port{ID: "parent", NetworkID: "n"}},
+			{Port: Port{ID: "sub", NetworkID: "n"}, AutoAddresses: true}}})))
+	put := func() error {
+		return fsmtest.Propose(m, TrunkPut, &TrunkPutRequest{Trunks: []Trunk{
+			{ID: "trunk", PortID: "parent", Subports: []Subport{{"sub", 7}}}}})
+	}
+	require.NoError(t, put())
+	m.Write(func(tx *state.Txn) {
+		HoldAddresses(tx, GetPort(tx, "parent"), "lost")
+		_, err := ConnectDevice(tx, Device{ID: "vm"}, []DevicePort{{PortID: "parent"}}, 1)
+		require.ErrorContains(t, err, whyHeld)
+	})
+	require.NoError(t, fsmtest.Propose(m, TrunkDelete, &DeleteRequest[structs.TrunkID]{ID: "trunk"}))
+	require.ErrorContains(t, put(), whyHeld)
+	m.Write(func(tx *state.Txn) { FreeAddresses(tx, "lost") })
+	require.NoError(t, put())
 }

@@ -52,7 +52,16 @@ func (s *Service) checkSubnetPool(rd state.Reader, caller policy.Caller, old, p 
 			"default_prefixlen=%d, max_prefixlen=%d (want them in this order, up to %d).", p.MinBits, p.DefaultBits,
 			p.MaxBits, longest)
 	}
-	if p.ScopeID == "" || old != nil && old.ScopeID == p.ScopeID {
+	if old != nil && old.ScopeID == p.ScopeID && len(networks.PrefixSet(p.Prefixes, old.Prefixes).Ranges()) == 0 {
+		return nil
+	}
+	return s.mayAddToScope(rd, caller, p)
+}
+
+// mayAddToScope refuses further addresses for a pool whose address scope the caller may not use. Routers would
+// send from them without translation.
+func (s *Service) mayAddToScope(rd state.Reader, caller policy.Caller, p *networks.SubnetPool) error {
+	if p.ScopeID == "" {
 		return nil
 	}
 	_, err := s.AddressScopes.find(rd, caller, p.ScopeID)
@@ -97,7 +106,10 @@ func (s *Service) authorizePool(rd state.Reader, caller policy.Caller, action st
 	if err != nil {
 		return nil, err
 	}
-	return p, caller.Authorize(rules[action], s.SubnetPools.Target(rd, p))
+	if err := caller.Authorize(rules[action], s.SubnetPools.Target(rd, p)); err != nil || action == "remove_prefixes" {
+		return p, err
+	}
+	return p, s.mayAddToScope(rd, caller, p)
 }
 
 // OnboardSubnets moves the subnets of a network that have a pool's IP version into the pool, and returns them.

@@ -16,8 +16,11 @@ import (
 // QuotaSubnetPool limits the subnet pools of a project.
 const QuotaSubnetPool = "subnetpool"
 
-// maxPoolPrefixes bounds the work of the state machine for one pool.
-const maxPoolPrefixes = 1000
+// Limits that bound the work of the state machine for one pool.
+const (
+	maxPoolPrefixes  = 1000
+	maxScopePrefixes = 2000
+)
 
 // Reasons of subnet pools. All are structs.KindInvalid.
 const (
@@ -188,8 +191,16 @@ func checkScope(r state.Reader, p *SubnetPool, set *netipx.IPSet) error {
 		return errorf(ReasonScopeVersion, "Illegal subnetpool association: the pool has IPv%d, and address scope %s "+
 			"IPv%d.", p.IPVersion(), scope.ID, scope.IPVersion)
 	}
+	prefixes := len(p.Prefixes)
 	for other := range poolTable.Scan(r, "scope", string(p.ScopeID)) {
-		if i := slices.IndexFunc(other.Prefixes, set.OverlapsPrefix); other.ID != p.ID && i >= 0 {
+		if other.ID == p.ID {
+			continue
+		}
+		if prefixes += len(other.Prefixes); prefixes > maxScopePrefixes {
+			return errorf(ReasonPoolPrefixUpdate, "Illegal update to prefixes: the pools of address scope %s would "+
+				"have too many (want at most %d).", p.ScopeID, maxScopePrefixes)
+		}
+		if i := slices.IndexFunc(other.Prefixes, set.OverlapsPrefix); i >= 0 {
 			return errorf("AddressScopePrefixConflict", "Failed to associate address scope: subnetpools within an "+
 				"address scope must have unique prefixes, and another one has %s.", other.Prefixes[i])
 		}

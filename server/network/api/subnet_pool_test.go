@@ -1,6 +1,8 @@
 package api
 
 import (
+	"fmt"
+	"strings"
 	"sync"
 	"testing"
 
@@ -127,4 +129,38 @@ func TestPoolsInAScope(t *testing.T) {
 	c.delete(member, path).want(204)
 	c.delete(admin, "/address-scopes/"+scope).want(204)
 	require.Empty(t, c.get(admin, "/rbac-policies").list("rbac_policies"))
+}
+
+// The prefixes of a scope are the addresses that routers send from without translation.
+func TestPoolGrowsOnlyWithAccessToItsScope(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	scope := c.make(admin, "address_scope", `"name": "corp", "ip_version": 4`)
+	pool := c.make(admin, "subnetpool", `"name": "p", "project_id": "p1", "prefixes": ["10.64.0.0/16"],
+		"address_scope_id": "`+scope+`"`)
+	n, _ := c.network(member, "blue")
+	path, more := "/subnetpools/"+pool, `{"prefixes": ["10.64.0.0/15"]}`
+	c.refuses(nil, []string{
+		`member PUT ` + path + `/add_prefixes 404 AddressScopeNotFound ` + more,
+		`member PUT ` + path + ` 404 AddressScopeNotFound {"subnetpool": ` + more + `}`,
+		`member PUT ` + path + `/onboard_network_subnets 404 AddressScopeNotFound {"network_id": "` + n + `"}`,
+	})
+	c.put(member, path, `{"subnetpool": {"name": "mine"}}`).want(200)
+	c.put(member, path+"/remove_prefixes", `{"prefixes": ["10.64.0.0/24"]}`).want(200)
+	c.share(admin, "address_scope", scope, "shared", "p1")
+	c.put(member, path+"/add_prefixes", more).want(200)
+}
+
+func TestPrefixesOfAScopeAreBounded(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	scope := c.make(member, "address_scope", `"name": "s", "ip_version": 4`)
+	for pool, status := range []int{201, 201, 400} {
+		var prefixes []string
+		for i := range 700 {
+			prefixes = append(prefixes, fmt.Sprintf(`"10.%d.%d.0/25"`, 10*pool+i/250, i%250))
+		}
+		c.post(member, "/subnetpools", `{"subnetpool": {"name": "p", "address_scope_id": "`+scope+`", "prefixes": [`+
+			strings.Join(prefixes, ",")+`]}}`).want(status)
+	}
 }

@@ -68,6 +68,7 @@ func (s *Service) CheckTopology(ctx context.Context, caller policy.Caller, p str
 
 // EnsureTopology returns the network of a project's topology. If there is none, it creates a network with an IPv4
 // subnet, and with a router if the cloud has a default external network. Concurrent calls return the same network.
+// Only a caller who may create networks can cause the creation.
 func (s *Service) EnsureTopology(ctx context.Context, caller policy.Caller,
 	p structs.ProjectID) (structs.NetworkID, error) {
 	if err := caller.Authorize(rules["get_auto_allocated_topology"], policy.Target{ProjectID: p}); err != nil {
@@ -76,6 +77,10 @@ func (s *Service) EnsureTopology(ctx context.Context, caller policy.Caller,
 	return fsm.Retry(ctx, s.core, func(rd state.Reader) (structs.NetworkID, error) {
 		if v := networks.GetTopology(rd, p); v != nil {
 			return v.NetworkID, nil
+		}
+		if err := s.Networks.authorize(rd, caller, "create",
+			&networks.Network{Resource: networks.Resource{ProjectID: p}}, nil); err != nil {
+			return "", err
 		}
 		inBatch, batch := fsm.Begin(ctx, rd)
 		v, err := s.createTopology(inBatch, rd, caller, p)

@@ -29,8 +29,10 @@ func TestAutoAllocatedTopology(t *testing.T) {
 	c.put(admin, "/quotas/p1", `{"quota": {"router": 0}}`).want(200)
 	c.refuses(nil, []string{`member GET ` + path + ` 409 OverQuota`})
 	c.delete(admin, "/quotas/p1").want(204)
+	c.get(reader, path).refused(403, "PolicyNotAuthorized")
 
 	n := id("").(string)
+	c.get(reader, path).want(200)
 	require.Equal(t, n, id(""))
 	var subnets []any
 	for _, s := range c.get(member, "/subnets?sort_key=name&sort_dir=asc&network_id="+n).list("subnets") {

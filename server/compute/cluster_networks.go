@@ -134,7 +134,8 @@ func (c *clusterNetworks) devicePorts(ctx context.Context, caller policy.Caller,
 	return ports, nil
 }
 
-// onlyNetwork returns the network of a project that has one, or else the only shared one, or "".
+// onlyNetwork returns the network of a project that has one, or else the only one that an administrator has shared
+// with it, or "".
 func (c *clusterNetworks) onlyNetwork(ctx context.Context, project structs.ProjectID) (structs.NetworkID, error) {
 	rd, err := c.core.Read(ctx)
 	if err != nil {
@@ -147,7 +148,8 @@ func (c *clusterNetworks) onlyNetwork(ctx context.Context, project structs.Proje
 		}
 	}
 	if len(own) == 0 {
-		own = slices.Collect(networks.NetworkSharing.To(rd, project))
+		own = slices.Collect(state.Where(networks.NetworkSharing.To(rd, project),
+			func(n *networks.Network) bool { return !networks.Unsolicited(rd, n, project) }))
 	}
 	switch {
 	case len(own) > 1:
@@ -179,6 +181,7 @@ func (c *clusterNetworks) connect(ctx context.Context, caller policy.Caller, pro
 	spec := &networks.PortSpec{Port: networks.Port{NetworkID: n.ID, Groups: groups, NoSecurity: n.NoSecurity},
 		DefaultGroup: len(groups) == 0 && !n.NoSecurity}
 	spec.Port.ProjectID, spec.Port.FixedIPs = project, r.Addresses
+	spec.Entitled = networks.Entitled(rd, &networks.Port{}, &spec.Port)
 	if err := network.CompleteDomain(rd, caller, &spec.Port); err != nil {
 		return nil, err
 	}

@@ -174,3 +174,15 @@ func TestInstanceOfAJobCannotBeProtected(t *testing.T) {
 		}
 	})
 }
+
+func TestNetworkOfAStrangerTakesNoName(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		n := networks.Network{ID: publicID, Type: networks.TypeVXLAN, MTU: 1450,
+			Resource: networks.Resource{ProjectID: "stranger", Name: "private"}}
+		propose(c, networks.NetworkCreate, &networks.NetworkCreateRequest{Networks: []networks.Network{n}})
+		propose(c, networks.ShareCreate, &networks.ShareCreateRequest{Shares: []networks.Share{
+			{ID: "share", Type: "network", ObjectID: publicID, Action: networks.AccessShared, Target: "p"}}})
+		c.run(shopOf(1))
+		require.EqualValues(t, networkID, networks.DevicePorts(c.core.Stale(), string(c.instance(0).ID))[0].NetworkID)
+	})
+}

@@ -135,6 +135,9 @@ func (s *Service) readNames(ctx context.Context, caller policy.Caller, rd state.
 		return nil, err
 	}
 	for _, net := range nets {
+		if networks.Unsolicited(rd, networks.GetNetwork(rd, structs.NetworkID(net.ID)), caller.ProjectID) {
+			net.Name = net.ID // a stranger's network must not take a name
+		}
 		n.networks.add(net.ID, net.Name)
 	}
 	return n, cmp.Or(s.readSecurityGroups(ctx, caller, rd, n.securityGroups),

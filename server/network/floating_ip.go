@@ -54,6 +54,7 @@ func (s *Service) floatingIPKind() kind[structs.FloatingIPID, networks.FloatingI
 func (s *Service) checkFloatingIP(rd state.Reader, caller policy.Caller, old *networks.FloatingIP,
 	spec *networks.FloatingIPSpec, _ Given) error {
 	f := &spec.FloatingIP
+	spec.Entitled = networks.ExternalFor(rd, networks.GetNetwork(rd, f.NetworkID), f.ProjectID)
 	if err := checkFloatingName(rd, caller, f); err != nil {
 		return err
 	}

@@ -61,7 +61,8 @@ func (s *Service) portKind() kind[structs.PortID, networks.Port, networks.PortSp
 			return networks.PortCreate.Propose(ctx, s.core, &networks.PortCreateRequest{Ports: list, Now: at})
 		},
 		update: func(ctx context.Context, p *networks.PortSpec, at structs.Time) (*networks.Port, error) {
-			return networks.PortUpdate.Propose(ctx, s.core, &networks.PortUpdateRequest{Port: p.Port, Now: at})
+			return networks.PortUpdate.Propose(ctx, s.core,
+				&networks.PortUpdateRequest{Port: p.Port, Entitled: p.Entitled, Now: at})
 		},
 		remove: func(ctx context.Context, caller policy.Caller, id structs.PortID, ifIndex uint64) error {
 			_, err := commands.InstancePortDelete.Propose(ctx, s.core, &instances.InstancePortDeleteRequest{
@@ -168,6 +169,7 @@ func (s *Service) checkPort(rd state.Reader, caller policy.Caller, old *networks
 			}
 		}
 	}
+	spec.Entitled = networks.Entitled(rd, before, p)
 	p.AddressPairs = keepNotMember(before.AddressPairs, p.AddressPairs)
 	return checkAddressPairs(p)
 }

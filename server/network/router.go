@@ -45,6 +45,7 @@ func (s *Service) checkRouter(rd state.Reader, caller policy.Caller, old *networ
 		if err := s.usableExternal(rd, caller, v.ExternalID); err != nil {
 			return err
 		}
+		spec.Entitled = networks.ExternalFor(rd, networks.GetNetwork(rd, v.ExternalID), v.ProjectID)
 	}
 	if p := networks.GatewayPort(rd, v.ID); old != nil && p != nil && namesTheSame(spec.External, p.FixedIPs) {
 		spec.SetExternal = false

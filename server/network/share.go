@@ -25,7 +25,7 @@ func (s *Service) shareKind() kind[structs.ShareID, networks.Share, networks.Sha
 		},
 		update: func(ctx context.Context, v *share, at structs.Time) (*share, error) {
 			return networks.ShareChange.Propose(ctx, s.core, &networks.ShareChangeRequest{ID: v.ID, Target: v.Target,
-				IfIndex: v.ModifyIndex, Now: at})
+				ByAdmin: v.ByAdmin, IfIndex: v.ModifyIndex, Now: at})
 		},
 		remove: func(ctx context.Context, _ policy.Caller, id structs.ShareID, ifIndex uint64) error {
 			_, err := networks.ShareChange.Propose(ctx, s.core, &networks.ShareChangeRequest{ID: id, IfIndex: ifIndex,
@@ -39,7 +39,8 @@ func (s *Service) shareKind() kind[structs.ShareID, networks.Share, networks.Sha
 // make a network external.
 func (s *Service) checkShare(rd state.Reader, caller policy.Caller, _, v *networks.Share, _ Given) error {
 	owner, visible, err := networks.ShareObject(rd, v, caller.ProjectID)
-	switch foreign := owner != caller.ProjectID && !anyProject(caller); {
+	v.ByAdmin = anyProject(caller)
+	switch foreign := owner != caller.ProjectID && !v.ByAdmin; {
 	case err != nil:
 		return err
 	case foreign && !visible:

@@ -85,15 +85,15 @@ func PrimaryAddress(p *networks.Port) netip.Addr {
 	return netip.Addr{}
 }
 
-// Automatic reports whether a floating IP belongs to an instance. One that the Network API has led to another port
-// is an elastic IP.
+// Automatic reports whether a floating IP belongs to an instance. One that the Network API has led to another port,
+// or given port forwardings, is an elastic IP.
 func Automatic(r state.Reader, f *networks.FloatingIP) bool {
 	a := addressTable.First(r, "floating_ip", string(f.ID))
 	return a != nil && a.owns(f)
 }
 
 func (a *PublicAddress) owns(f *networks.FloatingIP) bool {
-	return f != nil && (f.PortID == "" || f.PortID == a.PortID)
+	return f != nil && !f.Forwards() && (f.PortID == "" || f.PortID == a.PortID)
 }
 
 func (a *PublicAddress) release(tx *state.Txn) {
@@ -114,7 +114,7 @@ func (a *PublicAddress) externalNetwork(r state.Reader, p *networks.Port) struct
 	return ""
 }
 
-// give makes the floating IP, if the instance can have one and has none.
+// give makes the floating IP, if the instance can have one and has none. Port forwardings count as one.
 func (a *PublicAddress) give(tx *state.Txn, now structs.Time) error {
 	p := networks.GetPort(tx, a.PortID)
 	external := a.externalNetwork(tx, p)
@@ -122,6 +122,11 @@ func (a *PublicAddress) give(tx *state.Txn, now structs.Time) error {
 		return nil
 	}
 	for f := range networks.PortFloatingIPs(tx, p.ID) {
+		if f.FixedIP == PrimaryAddress(p) {
+			return nil
+		}
+	}
+	for f := range networks.PortForwardings(tx, p.ID) {
 		if f.FixedIP == PrimaryAddress(p) {
 			return nil
 		}

@@ -36,6 +36,8 @@ type FloatingIP struct {
 type FloatingIPSpec struct {
 	FloatingIP FloatingIP       `codec:"f"`
 	SubnetID   structs.SubnetID `codec:"s,omitempty"` // to choose the address from; "" for any
+	// Entitled refuses the floating IP unless its network is still ExternalFor the project.
+	Entitled bool `codec:"ent,omitempty" since:"13,drop"`
 }
 
 // FloatingIPCreateRequest creates all the floating IPs or none.
@@ -136,6 +138,8 @@ func CreateFloatingIP(tx *state.Txn, spec *FloatingIPSpec, now structs.Time) (*F
 	case !n.External:
 		return nil, errorf(ReasonBadRequest, "Bad floatingip request: Network %s is not a valid external network.",
 			n.ID)
+	case spec.Entitled && !ExternalFor(tx, n, f.ProjectID):
+		return nil, shareEnded(f.ProjectID)
 	}
 	if err := checkFloatingRecord(tx, &FloatingIP{}, f); err != nil {
 		return nil, err
@@ -254,14 +258,15 @@ func routerBetween(r state.Reader, id structs.SubnetID, external structs.Network
 }
 
 // ExternalNetworkOf returns the external network of the router that is the gateway of a port's first IPv4
-// subnet; "" if there is none.
+// subnet; "" if there is none, or if it is not ExternalFor the project of the port.
 func ExternalNetworkOf(r state.Reader, p *Port) structs.NetworkID {
 	i := slices.IndexFunc(p.FixedIPs, func(ip FixedIP) bool { return ip.Address.Is4() })
 	if i < 0 {
 		return ""
 	}
 	if s := GetSubnet(r, p.FixedIPs[i].SubnetID); s.Gateway.IsValid() {
-		if v := routerOf(r, AddressOwner(r, s.ID, s.Gateway)); v != nil {
+		v := routerOf(r, AddressOwner(r, s.ID, s.Gateway))
+		if v != nil && ExternalFor(r, GetNetwork(r, v.ExternalID), p.ProjectID) {
 			return v.ExternalID
 		}
 	}

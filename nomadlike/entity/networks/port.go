@@ -162,6 +162,8 @@ type PortSpec struct {
 	AutoAddresses bool `codec:"auto,omitempty"`
 	// DefaultGroup puts the port into the default security group of its project.
 	DefaultGroup bool `codec:"dg,omitempty"`
+	// Entitled refuses the port unless it is still Entitled.
+	Entitled bool `codec:"ent,omitempty" since:"13,drop"`
 }
 
 // PortCreateRequest creates all the ports or none.
@@ -173,8 +175,9 @@ type PortCreateRequest struct {
 // PortUpdateRequest replaces a port. It fails with structs.IsChanged if Port.ModifyIndex is out of
 // date. FixedIPs may have wishes as in PortSpec.
 type PortUpdateRequest struct {
-	Port Port         `codec:"p"`
-	Now  structs.Time `codec:"now"`
+	Port     Port         `codec:"p"`
+	Entitled bool         `codec:"ent,omitempty" since:"13,drop"` // as in PortSpec
+	Now      structs.Time `codec:"now"`
 }
 
 // PortDeleteRequest removes a port. A port of a router, a floating IP or the network's own services
@@ -354,6 +357,9 @@ func createPort(tx *state.Txn, spec *PortSpec, now structs.Time) (*Port, error) 
 	}
 	if err := cmp.Or(checkGroups(tx, p), checkQoSPolicy(tx, p.QoSPolicyID)); err != nil {
 		return nil, err
+	}
+	if spec.Entitled && !Entitled(tx, &Port{}, p) {
+		return nil, shareEnded(p.ProjectID)
 	}
 	if p.Status == "" {
 		p.Status = PortDown
@@ -581,6 +587,9 @@ func UpdatePort(tx *state.Txn, r *PortUpdateRequest) (*Port, error) {
 	}
 	if err := cmp.Or(checkGroups(tx, p), checkQoSPolicy(tx, p.QoSPolicyID)); err != nil {
 		return nil, err
+	}
+	if r.Entitled && !Entitled(tx, old, p) {
+		return nil, shareEnded(p.ProjectID)
 	}
 	if b := p.Binding; b.HostID != old.Binding.HostID || b.Host != old.Binding.Host {
 		p.Binding = old.Binding

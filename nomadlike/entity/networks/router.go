@@ -44,6 +44,8 @@ type RouterSpec struct {
 	// the router gets another gateway or SetExternal is set.
 	External    []FixedIP `codec:"ips,omitempty"`
 	SetExternal bool      `codec:"set,omitempty"`
+	// Entitled refuses a new gateway unless its network is still ExternalFor the project.
+	Entitled bool `codec:"ent,omitempty" since:"13,drop"`
 }
 
 // RouterCreateRequest creates all the routers or none.
@@ -180,6 +182,8 @@ func setGateway(tx *state.Txn, old *Router, spec *RouterSpec, now structs.Time) 
 		return networkNotFound(v.ExternalID)
 	case !n.External:
 		return errorf(ReasonBadRequest, "Bad router request: Network %s is not an external network.", n.ID)
+	case spec.Entitled && !ExternalFor(tx, n, v.ProjectID):
+		return shareEnded(v.ProjectID)
 	}
 	for s := range NetworkSubnets(tx, n.ID) {
 		if err := checkOverlap(tx, v, s); err != nil {

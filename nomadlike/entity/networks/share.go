@@ -26,6 +26,7 @@ const (
 	ReasonShareNotFound Reason = "RbacPolicyNotFound"
 	ReasonShareInUse    Reason = "RbacPolicyInUse"
 	ReasonShareExists   Reason = "DuplicateRbacPolicy"
+	ReasonShareEnded    Reason = "RbacPolicyWithdrawn"
 )
 
 // Share lets a project use an object of another one. The Network API calls it an RBAC policy. An object whose own
@@ -38,6 +39,7 @@ type Share struct {
 	ObjectID string            `codec:"obj"`
 	Action   string            `codec:"act"`
 	Target   structs.ProjectID `codec:"to"`
+	ByAdmin  bool              `codec:"adm,omitempty"` // an administrator or a service has chosen the target
 }
 
 // ShareCreateRequest creates all the shares or none.
@@ -51,6 +53,7 @@ type ShareCreateRequest struct {
 type ShareChangeRequest struct {
 	ID      structs.ShareID   `codec:"id"`
 	Target  structs.ProjectID `codec:"to,omitempty"`
+	ByAdmin bool              `codec:"adm,omitempty"`
 	IfIndex uint64            `codec:"ix,omitempty"` // ModifyIndex that it must have; 0 is any
 	Now     structs.Time      `codec:"now"`
 }
@@ -196,7 +199,7 @@ var ShareChange = fsm.RegisterOnce(601, "share-change", func(tx *state.Txn, r *S
 	}
 	dropShares(tx, "object", old.ObjectID, old.Action, string(old.Target))
 	v := *old
-	if v.Target = r.Target; v.Target != "" {
+	if v.Target, v.ByAdmin = r.Target, r.ByAdmin; v.Target != "" {
 		v.changed(r.Now)
 		if err := putShare(tx, &v); err != nil {
 			return nil, err

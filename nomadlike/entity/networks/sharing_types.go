@@ -2,6 +2,7 @@ package networks
 
 import (
 	"iter"
+	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -55,6 +56,35 @@ func ExternalNetworks(r state.Reader, p structs.ProjectID) iter.Seq[*Network] {
 // ForeignNetworks iterates over the networks that are shared with a project in either way. It may repeat them.
 func ForeignNetworks(r state.Reader, p structs.ProjectID) iter.Seq[*Network] {
 	return chain(NetworkSharing.To(r, p), ExternalSharing.To(r, p))
+}
+
+// Unsolicited reports whether a project may use a network, which may be nil, only by a share that no administrator
+// has made. Any project can make such a share, so the network must not be chosen for the project by default.
+func Unsolicited(r state.Reader, n *Network, p structs.ProjectID) bool {
+	if n == nil || n.Shared || n.ProjectID == p || ExternalFor(r, n, p) {
+		return false
+	}
+	v := storedShare(r, string(n.ID), AccessShared, p)
+	return v != nil && !v.ByAdmin
+}
+
+// Entitled reports whether the project of a port may use the network, groups and QoS policy that the port has and
+// old has not. old is empty for a new port.
+func Entitled(r state.Reader, old, p *Port) bool {
+	for _, id := range p.Groups {
+		if !slices.Contains(old.Groups, id) && !GroupSharing.Allows(r, GetSecurityGroup(r, id), p.ProjectID) {
+			return false
+		}
+	}
+	return (old.NetworkID == p.NetworkID || NetworkSharing.Allows(r, GetNetwork(r, p.NetworkID), p.ProjectID)) &&
+		(p.QoSPolicyID == "" || p.QoSPolicyID == old.QoSPolicyID ||
+			QoSSharing.Allows(r, GetQoSPolicy(r, p.QoSPolicyID), p.ProjectID))
+}
+
+// shareEnded returns the error for a request whose project has lost an access since the proposer has checked it.
+// Requests say that there was such an access, because administrators need none.
+func shareEnded(p structs.ProjectID) error {
+	return errorf(ReasonShareEnded, "An object of the request is no longer shared with project %s.", p)
 }
 
 // reopenNetwork makes the shares of a network that is being replaced follow its attributes.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 
 	"github.com/google/nftables/expr"
 	"github.com/vishvananda/netlink"
@@ -85,21 +84,27 @@ func (d *dataplane) readQdiscs() error {
 	return nil
 }
 
+// flavorLimits reports in which directions libvirt limits a tap device for the flavor of its instance. A project
+// must neither replace nor pass these limits.
+func (d *dataplane) flavorLimits(l netlink.Link) (ingress, egress bool, err error) {
+	qdiscs, err := dump(func() ([]netlink.Qdisc, error) { return d.host.QdiscList(l) })
+	for _, q := range qdiscs {
+		ingress, egress = ingress || q.Type() == "htb", egress || q.Type() == "ingress"
+	}
+	return ingress, egress, err
+}
+
 // shapeTap makes the limits of a tap device those of the plan.
 func (d *dataplane) shapeTap(l netlink.Link, t *tap) error {
 	if t.bandwidth == (bandwidth{}) && !d.hasQdisc[l.Attrs().Index] {
 		return nil
 	}
 	d.hasQdisc[l.Attrs().Index] = true
-	qdiscs, err := dump(func() ([]netlink.Qdisc, error) { return d.host.QdiscList(l) })
-	// libvirt adds these qdiscs for the limits of a flavor, which a project must not replace by its own.
-	ofFlavor := func(kind string) bool {
-		return slices.ContainsFunc(qdiscs, func(q netlink.Qdisc) bool { return q.Type() == kind })
-	}
-	if err == nil && !ofFlavor("htb") {
+	ingress, egress, err := d.flavorLimits(l)
+	if err == nil && !ingress {
 		err = d.host.shape(l, t.bandwidth.ingress, t.mtu)
 	}
-	if err != nil || ofFlavor("ingress") {
+	if err != nil || egress {
 		return err
 	}
 	name := t.queue()

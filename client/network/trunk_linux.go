@@ -57,7 +57,14 @@ func (d *dataplane) connectSubport(t *tap) error {
 	if parent == nil || peer == nil {
 		return fmt.Errorf("device %s or %s does not exist", t.tag.parent, name)
 	}
-	err := errors.Join(d.host.sysctls(map[string]int{"ipv6/conf/" + name + "/disable_ipv6": 1}), d.setMTU(peer, t.mtu),
+	_, limited, err := d.flavorLimits(parent)
+	if limited { // the filter of the subport would come before that of the limit
+		err = errors.New("the flavor limits the outbound traffic of the parent port (want a flavor without that limit)")
+	}
+	if err != nil {
+		return err
+	}
+	err = errors.Join(d.host.sysctls(map[string]int{"ipv6/conf/" + name + "/disable_ipv6": 1}), d.setMTU(peer, t.mtu),
 		d.putProgram(peer, 1, t.tag.vlan, addTag, parent),
 		d.putProgram(parent, t.tag.vlan, t.tag.vlan, removeTag, peer))
 	if err != nil {

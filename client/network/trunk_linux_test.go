@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
+	"github.com/vishvananda/netlink"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -83,6 +84,30 @@ func TestTrunk(t *testing.T) {
 	for _, h := range l.hosts {
 		require.NotRegexp(t, "qdisc|"+string(sub.ID[:11]), strings.Join(h.kernel(), " "))
 	}
+}
+
+// The filter of a subport would come before the one with which libvirt limits what a guest sends.
+func TestSubportDoesNotPassTheLimitOfAFlavor(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 1)
+	h, n := l.hosts[0], l.network(networks.Network{}, "10.0.1.0/24")
+	free := func(p *networks.Port) { p.DeviceID, p.DeviceOwner, p.Binding = "", "", networks.Binding{} }
+	parent, sub := l.port(h, n, free), l.port(h, n, free)
+	v := networks.Trunk{ID: structs.TrunkID(uuid.NewString()), PortID: parent.ID}
+	propose(l, networks.TrunkPut, &networks.TrunkPutRequest{Trunks: []networks.Trunk{v}})
+	l.changePort(parent.ID, func(p *networks.Port) { p.DeviceID, p.Binding.HostID = uuid.NewString(), h.id })
+	l.apply()
+	tap, err := h.space.LinkByName(networks.DeviceName(parent.ID))
+	require.NoError(t, err)
+	require.NoError(t, h.space.QdiscAdd(&netlink.Ingress{QdiscAttrs: netlink.QdiscAttrs{LinkIndex: tap.Attrs().Index,
+		Parent: netlink.HANDLE_INGRESS}}))
+	v = *networks.GetTrunk(l.read(), v.ID)
+	v.Subports = []networks.Subport{{PortID: sub.ID, VLAN: 100}}
+	propose(l, networks.TrunkPut, &networks.TrunkPutRequest{Trunks: []networks.Trunk{v}})
+	require.ErrorContains(t, h.agent.Apply(networks.ViewOf(l.read(), h.id)), "the flavor limits")
+	filters, err := h.space.FilterList(tap, netlink.HANDLE_MIN_INGRESS)
+	require.NoError(t, err)
+	require.Empty(t, filters)
 }
 
 // udpFrameTo returns a frame with a UDP packet for a port.

@@ -117,7 +117,7 @@ func (s *Service) createTopology(ctx context.Context, rd state.Reader, caller po
 	for _, pool := range pools {
 		mode := ipv6ModeFor(pool)
 		err := addSubnet(pool.IPVersion(), networks.Subnet{PoolID: pool.ID, RAMode: mode, AddressMode: mode})
-		if err != nil && ReasonOf(err) != networks.ReasonPoolExhausted {
+		if why := ReasonOf(err); err != nil && why != networks.ReasonPoolExhausted && why != networks.ReasonPoolQuota {
 			return nil, err
 		}
 	}

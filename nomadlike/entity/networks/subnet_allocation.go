@@ -9,8 +9,11 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// ReasonPoolExhausted is the refusal of a subnet for which its pool has no free prefix.
-const ReasonPoolExhausted Reason = "SubnetAllocationError"
+// Refusals of a subnet for which its pool has no room.
+const (
+	ReasonPoolExhausted Reason = "SubnetAllocationError"
+	ReasonPoolQuota     Reason = "SubnetPoolQuotaExceeded"
+)
 
 // poolAllocations returns the CIDRs of the subnets of a pool.
 func poolAllocations(r state.Reader, id structs.SubnetPoolID) (all []netip.Prefix) {
@@ -89,7 +92,7 @@ func checkPoolQuota(r state.Reader, p *SubnetPool, s *Subnet) error {
 		}
 	}
 	if used.Cmp(limit) > 0 {
-		return errorf("SubnetPoolQuotaExceeded", "Per-project subnet pool prefix quota exceeded: subnet pool %s "+
+		return errorf(ReasonPoolQuota, "Per-project subnet pool prefix quota exceeded: subnet pool %s "+
 			"allows %d.", p.ID, *p.Quota)
 	}
 	return nil

@@ -49,3 +49,14 @@ func TestAutoAllocatedTopology(t *testing.T) {
 	c.get(member, "/networks/"+n).want(404)
 	require.NotEqual(t, n, id(""))
 }
+
+func TestTopologyBeyondTheQuotaOfAPool(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	public, _ := c.external()
+	c.put(admin, "/networks/"+public, `{"network": {"is_default": true}}`).want(200)
+	c.make(admin, "subnetpool", `"name": "p", "shared": true, "is_default": true, "prefixes": ["10.64.0.0/16"],
+		"default_prefixlen": 24, "default_quota": 16`)
+	c.get(member, "/auto-allocated-topology/p1").want(200)
+	require.Len(t, c.get(member, "/subnets?cidr=10.0.0.0/20").list("subnets"), 1)
+}

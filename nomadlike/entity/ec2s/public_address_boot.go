@@ -16,7 +16,7 @@ func GiveAtBoot(tx *state.Txn, ports []*networks.Port, now structs.Time) error {
 		a := &PublicAddress{PortID: p.ID, InstanceID: structs.InstanceID(p.DeviceID), Lasting: true}
 		if a.externalNetwork(tx, p) == "" {
 			return networks.Errorf(networks.ReasonBadRequest, "Network %s gives each instance a floating IP, but the "+
-				"port has no IPv4 subnet whose router has a gateway on an external network of the project.", p.NetworkID)
+				"port has no IPv4 subnet whose router has an external network for the project.", p.NetworkID)
 		}
 		if old := addressTable.Get(tx, string(p.ID)); old != nil { // of an instance that had the port before
 			old.release(tx)

@@ -36,7 +36,7 @@ type Request struct {
 	Move         *Move            // for an instance that already has a host; otherwise nil
 	Networks     []*networks.Network
 	Services     string   // what the instance would miss on a host with networks.Agent.OnlySwitches, or ""
-	EC2          bool     // a network has networks.NeedsEgress, or the metadata options restrict the service
+	EC2          bool     // the host must know fsm.FormatAWS, to enforce egress modes or metadata options
 	Stores       []string // of the instance's volumes; "" is any store
 	// Hardware is nil if any place inside a host will do. With HardwareError no host will.
 	Hardware      *hardware.Request

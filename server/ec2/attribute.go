@@ -34,7 +34,7 @@ type oneAttribute struct {
 	value            any
 }
 
-// MarshalXML implements xml.Marshaler.
+// MarshalXML writes the id and the value as elements whose names are known only at run time.
 func (a oneAttribute) MarshalXML(e *xml.Encoder, start xml.StartElement) error {
 	element := func(name string) xml.StartElement { return xml.StartElement{Name: xml.Name{Local: name}} }
 	return errors.Join(e.EncodeToken(start), e.EncodeElement(a.id, element(a.idName)),

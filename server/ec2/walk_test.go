@@ -137,7 +137,7 @@ func (w walk) disturb(c networked) {
 	c.work()
 }
 
-// TestRandomActions requires that no action fails inside the server, and that a refused one writes nothing.
+// TestRandomActions checks that no action gets a 5xx, and that a refused action changes no state.
 func TestRandomActions(t *testing.T) {
 	c := newNetworked(t)
 	w, names := walk{rand.New(rand.NewPCG(1, 1)), map[string][]string{}}, slices.Sorted(maps.Keys(actions))

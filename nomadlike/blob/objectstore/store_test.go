@@ -431,9 +431,7 @@ func TestIDsAreNoPaths(t *testing.T) {
 // makeUnreadable replaces a file with one that cannot be opened.
 func makeUnreadable(t *testing.T, s *server, p objects.Piece) {
 	require.NoError(t, os.Remove(s.path(p.Blob)))
-	if err := os.Symlink(s.path(p.Blob), s.path(p.Blob)); err != nil {
-		t.Skip(err)
-	}
+	require.NoError(t, os.Symlink(s.path(p.Blob), s.path(p.Blob)))
 }
 
 func TestUnreadableFileStopsNoRepair(t *testing.T) {

@@ -24,5 +24,5 @@ func DerivedUUID(parts ...string) string {
 	return b[:8] + "-" + b[8:12] + "-" + b[12:16] + "-" + b[16:20] + "-" + b[20:]
 }
 
-// InstanceID returns EC2's id of the instance with a small number.
+// InstanceID formats an instance's Num as its EC2 id, such as i-0000002a.
 func InstanceID(num int64) string { return fmt.Sprintf("i-%08x", num) }

@@ -138,8 +138,8 @@ func (route Route) Leads(r state.Reader, vpc structs.RouterID) bool {
 	return route.extra(r, vpc).NextHop.IsValid()
 }
 
-// Active reports whether the router does what a route says. The Network API can remove an extra route, or change
-// the address that it leads to.
+// Active reports whether the router forwards by this route. A route to an interface becomes inactive
+// when the Network API removes its extra route or changes the interface's address.
 func (route Route) Active(r state.Reader, vpc structs.RouterID) bool {
 	if route.Target.PortID != "" {
 		return slices.Contains(networks.GetRouter(r, vpc).Routes, route.extra(r, vpc))
@@ -387,8 +387,8 @@ func checkRoute(r state.Reader, v *VPC, route Route) error {
 	return nil
 }
 
-// contradicts reports whether the routes of a table send the packets for the route's destination elsewhere. A
-// default route to a gateway yields to one that is more specific.
+// contradicts reports whether a table has another target for the route's destination. Only routes to that
+// very destination count, and routes to interfaces that cover it; the longest prefix decides.
 func (route Route) contradicts(table []Route) bool {
 	best := Route{Target: route.Target}
 	for _, own := range table {

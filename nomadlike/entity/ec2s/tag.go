@@ -14,7 +14,8 @@ import (
 // MaxTags is the most tags that a project gives one resource.
 const MaxTags = 50
 
-// ReservedKey reports whether a key is for the tags that EC2 sets by itself. They do not count towards MaxTags.
+// ReservedKey reports whether a tag key begins with aws:. Only the service sets such tags, and they
+// do not count towards MaxTags.
 func ReservedKey(key string) bool { return strings.HasPrefix(strings.ToLower(key), "aws:") }
 
 // Resource is an entity of any table.

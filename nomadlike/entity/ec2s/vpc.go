@@ -276,8 +276,8 @@ func (v *VPC) removeBlock(r state.Reader, block netip.Prefix) error {
 	return nil
 }
 
-// SubnetVPC returns the VPC of a subnet, or "": a router of its project with an interface on it. The router with
-// the gateway address comes first.
+// SubnetVPC returns the router of the subnet's project that has an interface on the subnet, or "".
+// Of several, it prefers the router with the subnet's gateway address.
 func SubnetVPC(r state.Reader, s *networks.Subnet) structs.RouterID {
 	if s.Gateway.IsValid() {
 		if p := networks.AddressOwner(r, s.ID, s.Gateway); p != nil && p.DeviceOwner == networks.OwnerRouterInterface {

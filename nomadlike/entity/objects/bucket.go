@@ -25,11 +25,11 @@ type Bucket struct {
 	PublicBlock *PublicBlock `codec:"block,omitempty"`
 }
 
-// PublicBlock keeps a bucket and its objects from being public. The fields for policies always hold, because
-// there are none.
+// PublicBlock restricts public access to a bucket and its objects. RefusePolicy and IgnorePolicy
+// need no enforcement, because buckets cannot have policies.
 type PublicBlock struct {
-	RefuseGrants bool `codec:"rg,omitempty"` // new ones to Everyone
-	IgnoreGrants bool `codec:"ig,omitempty"` // all to Everyone
+	RefuseGrants bool `codec:"rg,omitempty"` // new grants to Everyone are refused
+	IgnoreGrants bool `codec:"ig,omitempty"` // grants to Everyone have no effect
 	RefusePolicy bool `codec:"rp,omitempty"`
 	IgnorePolicy bool `codec:"ip,omitempty"`
 }

@@ -27,8 +27,8 @@ type Properties struct {
 // recordUnit is the number of bytes in a record that count as one more object.
 const recordUnit = 2 << 10
 
-// Excess returns how many more objects a record with a key and these properties counts as. So the quota of
-// objects bounds the memory of the servers.
+// Excess returns the extra objects that a large record takes from the quota: one for each full
+// recordUnit of its key and properties. This makes the quota a bound on the servers' memory.
 func (p Properties) Excess(key string) int64 {
 	const framing = 8 // bytes around each pair or grant
 	size := len(key)

@@ -69,8 +69,8 @@ type Volume struct {
 	RevertFailed bool `codec:"rf,omitempty"`
 	// Unmeasured says that the data may be larger than SizeGiB.
 	Unmeasured bool `codec:"um,omitempty"`
-	// Retired says that the volume only holds its snapshots, and is deleted with the last one. Using or
-	// changing the volume ends that.
+	// Retired marks a volume that EC2 keeps only for its snapshots. It is deleted with the last
+	// snapshot. Using or changing the volume clears the mark.
 	Retired bool `codec:"ret,omitempty" since:"12"`
 	// Jobs are executed in their order. LastJob is the number of the newest one.
 	Jobs      []Job        `codec:"j,omitempty"`

@@ -142,7 +142,7 @@ func TestPublicRead(t *testing.T) {
 	require.Len(t, c.ok(anonymous, "GET "+host+"/", "").all("Key"), 2)
 	c.refused("AccessDenied", anonymous, "DELETE "+host+"/public", "")
 	pathStyle := c.request(anonymous, "GET /box/public", "")
-	require.False(t, door{&Options{Service: c.service, Domain: domain}}.Claims(pathStyle))
+	require.False(t, restAPI{&Options{Service: c.service, Domain: domain}}.Claims(pathStyle))
 
 	// The buckets of a deleted project remain, for administrators alone.
 	admin := c.User("admin", "")

@@ -30,7 +30,7 @@ type Options struct {
 
 // Services returns the S3 API.
 func Services(o Options) []*httpapi.Service {
-	s := &httpapi.Service{Name: "s3", Signed: door{&o}, FollowsPolicy: true, Errors: faults{},
+	s := &httpapi.Service{Name: "s3", Signed: restAPI{&o}, FollowsPolicy: true, Errors: faults{},
 		RequestIDHeader: "X-Amz-Request-Id"}
 	for _, name := range slices.Sorted(maps.Keys(actions)) {
 		a := actions[name]
@@ -148,11 +148,11 @@ func (c *call) checkOwner(header, bucket string) error {
 	return err
 }
 
-// door implements httpapi.Signed.
-type door struct{ *Options }
+// restAPI implements httpapi.Signed for S3's requests, whose method, path and query name the action.
+type restAPI struct{ *Options }
 
 // hostBucket returns the bucket that the host of a request names, or "".
-func (d door) hostBucket(r *http.Request) string {
+func (d restAPI) hostBucket(r *http.Request) string {
 	if d.Domain == "" || d.Service == nil {
 		return ""
 	}
@@ -168,7 +168,7 @@ func (d door) hostBucket(r *http.Request) string {
 
 // Claims leaves unsigned requests to the other APIs, unless their host is a bucket's. A form has its signature
 // in the body.
-func (d door) Claims(r *http.Request) bool {
+func (d restAPI) Claims(r *http.Request) bool {
 	if service := aws.ServiceOf(r); service != "" {
 		return service == "s3"
 	}
@@ -176,7 +176,7 @@ func (d door) Claims(r *http.Request) bool {
 	return d.hostBucket(r) != "" || isForm(r) && bucket != "" && !strings.Contains(bucket, "/")
 }
 
-func (d door) Open(r *http.Request) (o httpapi.Opened, err error) {
+func (d restAPI) Open(r *http.Request) (o httpapi.Opened, err error) {
 	if d.Service == nil {
 		return o, notImplemented("This server has no S3 API: its setting server.s3.enabled is false.")
 	}

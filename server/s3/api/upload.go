@@ -158,7 +158,7 @@ type written struct {
 
 func (c *call) written(o s3.Object) written {
 	path := "/" + o.Key
-	if (door{c.Options}).hostBucket(c.Request.Request) == "" {
+	if (restAPI{c.Options}).hostBucket(c.Request.Request) == "" {
 		path = "/" + c.Bucket + path
 	}
 	return written{c.BaseURL + awssign.EscapePath(path), c.Bucket, o.Key, quoted(o.ETag), checksumType(o.Checksum),

@@ -25,13 +25,15 @@ type Config struct {
 	Address string       // scheme://host:port of any agent
 	Token   TokenFunc    // nil sends no token, which only Health, Bootstrap and ResetPassword accept
 	HTTP    *http.Client // nil: http.DefaultClient
+	Region  string       // of a federation, to which the agent forwards the requests; "" is its own
 }
 
 // Client talks to one agent. It is safe for concurrent use.
 type Client struct {
-	base  *url.URL
-	token TokenFunc
-	http  *http.Client
+	base   *url.URL
+	token  TokenFunc
+	http   *http.Client
+	region string
 	// passphrase is set in the copy of the client that sends one request about a snapshot.
 	passphrase string
 }
@@ -42,7 +44,8 @@ func New(c Config) (*Client, error) {
 	if err != nil || base.Host == "" || base.Scheme != "http" && base.Scheme != "https" {
 		return nil, fmt.Errorf("invalid agent address %q (want, for example, http://127.0.0.1:4746)", c.Address)
 	}
-	client := &Client{base: &url.URL{Scheme: base.Scheme, Host: base.Host}, token: c.Token, http: c.HTTP}
+	client := &Client{base: &url.URL{Scheme: base.Scheme, Host: base.Host}, token: c.Token, http: c.HTTP,
+		region: c.Region}
 	if client.http == nil {
 		client.http = http.DefaultClient
 	}
@@ -51,6 +54,13 @@ func New(c Config) (*Client, error) {
 
 // Address returns scheme://host:port of the agent.
 func (c *Client) Address() string { return c.base.String() }
+
+// In returns a client whose requests the agent forwards to a region of its federation.
+func (c *Client) In(region string) *Client {
+	other := *c
+	other.region = region
+	return &other
+}
 
 // Error is an error response of the agent.
 type Error struct {
@@ -178,7 +188,9 @@ func (c *Client) send(ctx context.Context, method, path string, query url.Values
 	if err != nil {
 		return nil, err
 	}
-	to.RawQuery = query.Encode()
+	if to.RawQuery = query.Encode(); c.region != "" && !query.Has("region") {
+		to.RawQuery = strings.TrimPrefix(to.RawQuery+"&region="+url.QueryEscape(c.region), "&")
+	}
 	request, err := http.NewRequestWithContext(ctx, method, to.String(), bytes.NewReader(body))
 	if err != nil {
 		return nil, err

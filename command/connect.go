@@ -32,13 +32,15 @@ const computeMicroversion = "2.90"
 
 // generalFlags choose the agent and the credentials.
 type generalFlags struct {
-	address  string
-	cloud    string
-	caCert   string
-	insecure bool
-	stale    bool
-	debug    bool
-	log      *session // gets the lines of -debug
+	address   string
+	cloud     string
+	region    string
+	ownRegion bool // without explicitRegion, requests to /v1 stay in the region of the address
+	caCert    string
+	insecure  bool
+	stale     bool
+	debug     bool
+	log       *session // gets the lines of -debug
 }
 
 func (g *generalFlags) register(set *flag.FlagSet) {
@@ -50,6 +52,7 @@ func (g *generalFlags) register(set *flag.FlagSet) {
 			g.cloud = name
 			return usageIf(name == "", "want the name of a cloud") // an unset variable must not choose another one
 		})
+	set.StringVar(&g.region, "region", "", "`NAME` of the region. Default: $KILONOVA_REGION, else the cloud's")
 	set.BoolVar(&g.debug, "debug", false, "Print each request's URL, status, id and duration to stderr")
 	set.StringVar(&g.caCert, "ca-cert", "", "`FILE` with the CA certificate to verify the agent with. Default: "+
 		"$OS_CACERT, else the cloud's")
@@ -171,13 +174,10 @@ func (g *generalFlags) connect(ctx context.Context, l *login) (*connection, erro
 		return nil, failed
 	}
 	provider.UserAgent.Prepend("kilonova/" + version.Number())
-	native, err := api.New(api.Config{Address: l.auth.IdentityEndpoint, HTTP: &provider.HTTPClient,
-		Token: tokenFunc(provider)})
-	if err != nil {
-		return nil, err
-	}
-	return &connection{provider: provider, endpoint: l.endpoint, settings: l.settings, native: native,
-		password: l.auth.Password}, nil
+	c := &connection{provider: provider, endpoint: l.endpoint, settings: l.settings, password: l.auth.Password}
+	c.native, err = api.New(api.Config{Address: l.auth.IdentityEndpoint, HTTP: &provider.HTTPClient,
+		Token: tokenFunc(provider), Region: g.chooseRegion(c, l.auth.IdentityEndpoint)})
+	return c, err
 }
 
 // loginAdvice returns a further line for the error of a login, or "".
@@ -264,7 +264,7 @@ func (s *session) anonymous() (*api.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return api.New(api.Config{Address: address, HTTP: new(s.general.httpClient(l.tls))})
+	return api.New(api.Config{Address: address, HTTP: new(s.general.httpClient(l.tls)), Region: s.general.region})
 }
 
 // tlsConfig returns the TLS configuration of the flags and the environment.

@@ -34,10 +34,36 @@ func init() {
 }
 
 type identityBootstrap struct {
-	request             api.BootstrapRequest
-	passwordStdin       bool
-	openrc              bool
-	dataDir, secretFile string
+	request       api.BootstrapRequest
+	passwordStdin bool
+	openrc        bool
+	secret        bootstrapSecret
+}
+
+// bootstrapSecret finds a server and its secret.
+type bootstrapSecret struct{ dataDir, file string }
+
+func (b *bootstrapSecret) flags(set *flag.FlagSet) {
+	set.StringVar(&b.dataDir, "data-dir", "", "`PATH` of the server's data directory. Default: $KILONOVA_DATA_DIR, "+
+		"else /var/lib/kilonova")
+	set.StringVar(&b.file, "secret-file", "", "`FILE` with a copy of the server's bootstrap-secret")
+}
+
+func (b *bootstrapSecret) open(s *session) (_ *api.Client, secret string, _ error) {
+	file := b.file
+	if file == "" {
+		file = filepath.Join(useDataDir(&s.general, b.dataDir), agent.BootstrapSecretFile)
+	}
+	client, err := s.anonymous()
+	if err != nil {
+		return nil, "", err
+	}
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return nil, "", fmt.Errorf("cannot read the bootstrap secret (want a server's -data-dir, or -secret-file): %w",
+			err)
+	}
+	return client, strings.TrimSpace(string(text)), nil
 }
 
 func (c *identityBootstrap) flags(set *flag.FlagSet) {
@@ -45,9 +71,7 @@ func (c *identityBootstrap) flags(set *flag.FlagSet) {
 	set.StringVar(&c.request.ProjectName, "project", "", "`NAME` of the project. Default: admin")
 	set.BoolVar(&c.passwordStdin, "password-stdin", false,
 		"Read the password from a line of stdin instead of generating one")
-	set.StringVar(&c.dataDir, "data-dir", "", "`PATH` of the server's data directory. Default: $KILONOVA_DATA_DIR, "+
-		"else /var/lib/kilonova")
-	set.StringVar(&c.secretFile, "secret-file", "", "`FILE` with a copy of the server's bootstrap-secret")
+	c.secret.flags(set)
 	set.BoolVar(&c.openrc, "openrc", false, "Print the result as an openrc file")
 }
 
@@ -61,19 +85,11 @@ func (c *identityBootstrap) run(ctx context.Context, s *session, _ []string) err
 			return err
 		}
 	}
-	secretFile := c.secretFile
-	if secretFile == "" {
-		secretFile = filepath.Join(useDataDir(&s.general, c.dataDir), agent.BootstrapSecretFile)
-	}
-	client, err := s.anonymous()
+	client, secret, err := c.secret.open(s)
 	if err != nil {
 		return err
 	}
-	secret, err := os.ReadFile(secretFile)
-	if err != nil {
-		return fmt.Errorf("cannot read the bootstrap secret (want a server's -data-dir, or -secret-file): %w", err)
-	}
-	c.request.Secret = strings.TrimSpace(string(secret))
+	c.request.Secret = secret
 	if err := s.protectOutput(); err != nil {
 		return err
 	}

@@ -71,7 +71,7 @@ func (c *connection) open(name string,
 	}
 	if regions := token.regions(); err != nil && c.endpoint.Region != "" && len(regions) > 0 &&
 		!slices.Contains(regions, c.endpoint.Region) {
-		return nil, fmt.Errorf("the cloud has no region %q (want %s in region_name or $OS_REGION_NAME)",
+		return nil, fmt.Errorf("the cloud has no region %q (want %s in -region, region_name or $OS_REGION_NAME)",
 			c.endpoint.Region, strings.Join(regions, " or "))
 	}
 	if err != nil {
@@ -110,7 +110,9 @@ func (c *connection) override(name, project string) (*gophercloud.ServiceClient,
 // tokenFacts is what commands need of the answer to a login.
 type tokenFacts struct {
 	User, Project struct{ ID, Name string }
-	Catalog       []struct{ Endpoints []struct{ Region string } }
+	Catalog       []struct {
+		Endpoints []struct{ ID, Region, URL string }
+	}
 }
 
 func (c *connection) token() (facts tokenFacts) {

@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"flag"
 	"io"
 	"net/http"
 	"slices"
@@ -20,19 +21,22 @@ func init() {
 			duringOutage: true,
 			prose: "Lists the agents in the gossip pool of a server, with their roles, states and RPC " +
 				"addresses. For administrators.",
+			flags: func(set *flag.FlagSet) {
+				set.BoolVar(&c.wan, "wan", false, "List the servers of all regions instead")
+			},
 			run: c.run,
 		}
 	})
 }
 
-type serverMembers struct{}
+type serverMembers struct{ wan bool }
 
-func (*serverMembers) run(ctx context.Context, s *session, _ []string) error {
+func (c *serverMembers) run(ctx context.Context, s *session, _ []string) error {
 	client, err := s.native(ctx)
 	if err != nil {
 		return err
 	}
-	members, err := client.Members(ctx)
+	members, err := pick(c.wan, client.RegionMembers, client.Members)(ctx)
 	if err != nil {
 		return err
 	}

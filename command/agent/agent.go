@@ -25,6 +25,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/objectstore"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
 	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
+	"github.com/kilonova-cloud/kilonova/nomadlike/federation"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/guestdata/guesthttp"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
@@ -38,6 +39,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/native"
 	"github.com/kilonova-cloud/kilonova/server/network/neutron"
 	"github.com/kilonova-cloud/kilonova/server/notification"
+	"github.com/kilonova-cloud/kilonova/server/region"
 	"github.com/kilonova-cloud/kilonova/server/volume/cinder"
 	"github.com/kilonova-cloud/kilonova/version"
 )
@@ -80,6 +82,12 @@ type agent struct {
 	cinder  *cinder.Client                    // external Block Storage service, or nil if this cluster has the volumes
 
 	vendorData *guesthttp.VendorData
+
+	regions *federation.Federation // nil on a pure client
+	link    *region.Link           // likewise
+	// others are the further regions of a development agent, and first is that agent in each of them.
+	others []*agent
+	first  *agent
 
 	jobs    *job.Service  // nil on a pure client
 	hasJobs chan struct{} // closed when jobs is set
@@ -215,6 +223,7 @@ func (a *agent) start(ctx context.Context) error {
 		return err
 	}
 	if a.server != nil {
+		a.goRun(func() { a.regions.Run(ctx) })
 		a.goRun(func() { a.recoverUploads(ctx) })
 		a.goRun(func() { a.objects.Load().Run(ctx) })
 		a.goRun(func() { a.history.Run(ctx, a.server) })
@@ -333,6 +342,7 @@ func (a *agent) newServer() error {
 	a.addDuties(&cfg)
 	a.keepJobs(&cfg)
 	a.keepHosts(&cfg)
+	a.keepRegions(&cfg)
 	if err := a.useGlance(&cfg); err != nil {
 		return err
 	}
@@ -354,6 +364,7 @@ func (a *agent) newServer() error {
 	if a.server, err = cluster.NewServer(cfg, a.rpc, a.pool); err != nil {
 		return err
 	}
+	a.newFederation()
 	return a.openObjects(cfg.DataDir)
 }
 
@@ -417,6 +428,9 @@ func (a *agent) servers() []string {
 // stop stops all parts in the reverse order of their start, except for those that never started.
 // Guests keep running.
 func (a *agent) stop() {
+	for _, other := range a.others {
+		other.stop()
+	}
 	if a.http != nil {
 		if err := a.http.close(); err != nil {
 			a.logger.Warn("closed HTTP connections with unfinished requests", "error", err)
@@ -452,6 +466,9 @@ func (a *agent) stop() {
 		if err := a.server.Close(true); err != nil {
 			a.logger.Error("cannot stop the server cleanly", "error", err)
 		}
+	}
+	if a.regions != nil {
+		a.regions.Close()
 	}
 	if a.pool != nil {
 		a.pool.Close()

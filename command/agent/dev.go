@@ -19,6 +19,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/identity/bootstrap"
 )
@@ -42,12 +43,11 @@ func (a *agent) startDev(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	running := ctx
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	if !settings.GetClusterSettings(r).Bootstrapped {
-		if err := a.fillDev(ctx); err != nil {
-			return fmt.Errorf("cannot fill the development cluster: %w", err)
-		}
+	if err := a.fillDev(ctx, r); err != nil {
+		return fmt.Errorf("cannot fill the development cluster: %w", err)
 	}
 	// An operator may have lowered a quota, for example, so the agent also starts without them.
 	if err := a.fillNetworks(ctx); err != nil {
@@ -68,8 +68,11 @@ func (a *agent) startDev(ctx context.Context) error {
 	if a.client != nil {
 		a.waitForHosts(ctx)
 	}
-	a.sayReady(clouds, a.hasImage(guestImageName))
-	return nil
+	others, err := a.startDevRegions(running)
+	if err == nil {
+		a.sayReady(clouds, others, a.hasImage(guestImageName))
+	}
+	return err
 }
 
 // waitForHosts waits a short time for the hosts to register, so that the first instance finds them.
@@ -103,7 +106,7 @@ func (a *agent) hasImage(name string) bool {
 	return false
 }
 
-func (a *agent) sayReady(clouds string, hasGuest bool) {
+func (a *agent) sayReady(clouds, regions string, hasGuest bool) {
 	steps := FirstInstance()
 	if hasGuest {
 		steps = "  " + Program() + " instance run -flavor m1.tiny -image " + guestImageName + " hello\n"
@@ -118,7 +121,7 @@ func (a *agent) sayReady(clouds string, hasGuest bool) {
 
 Without -data-dir, the next development agent is a new cloud and disconnects the guests of this one.`,
 		a.httpURL(), a.config.Client.Drivers[0], a.config.DataDir, shellescape.Quote(clouds), AdminCloud, steps,
-		a.dashboardBanner(), a.repeatCommand(os.Args[1:], os.Getenv)))
+		regions+a.dashboardBanner(), a.repeatCommand(os.Args[1:], os.Getenv)))
 }
 
 // repeatCommand returns the command that starts this agent again with its data. args are those of
@@ -139,13 +142,34 @@ func (a *agent) repeatCommand(args []string, getenv func(string) string) string 
 	return command
 }
 
-func (a *agent) fillDev(ctx context.Context) error {
+func (a *agent) fillDev(ctx context.Context, r state.Reader) error {
+	if a.first != nil {
+		admin, err := a.joinDev(ctx)
+		if err != nil || settings.GetClusterSettings(r).Bootstrapped {
+			return err
+		}
+		return a.fillRegion(ctx, admin)
+	}
+	if settings.GetClusterSettings(r).Bootstrapped {
+		return nil
+	}
 	now := structs.TimeOf(time.Now())
 	who, err := bootstrap.Request(bootstrap.Options{AdminPassword: devPassword, DemoPassword: devPassword,
 		BcryptCost: 8, Now: now})
 	if err != nil {
 		return err
 	}
+	if err := a.fillRegion(ctx, who.Users[0].DefaultProjectID); err != nil {
+		return err
+	}
+	// This comes last, because it marks the cluster as filled: if the agent is killed before, the
+	// next one starts again.
+	_, err = identities.IdentityUpsert.Propose(ctx, a.server, who)
+	return err
+}
+
+func (a *agent) fillRegion(ctx context.Context, admin structs.ProjectID) error {
+	now := structs.TimeOf(time.Now())
 	for _, f := range Flavors {
 		f.RxTxFactor, f.Public, f.CreatedAt = 1, true, now
 		if _, err := instances.FlavorCreate.Propose(ctx, a.server, &instances.FlavorCreateRequest{
@@ -155,7 +179,6 @@ func (a *agent) fillDev(ctx context.Context) error {
 	}
 	// The administrator's project has no quota. The project demo has the default one, to try quotas
 	// out.
-	admin := who.Users[0].DefaultProjectID
 	if _, err := instances.QuotaSet.Propose(ctx, a.server, &instances.QuotaSetRequest{
 		Quota: instances.Quota{ProjectID: admin, Limits: settings.UnlimitedQuota()}}); err != nil {
 		return err
@@ -168,13 +191,7 @@ func (a *agent) fillDev(ctx context.Context) error {
 		Force: true}); err != nil {
 		return err
 	}
-	if err := a.importGuest(ctx, admin, now); err != nil {
-		return err
-	}
-	// This comes last, because it marks the cluster as filled: if the agent is killed before, the
-	// next one starts again.
-	_, err = identities.IdentityUpsert.Propose(ctx, a.server, who)
-	return err
+	return a.importGuest(ctx, admin, now)
 }
 
 // guestImage returns the path of the guest image that `make guest-image` builds: from the
@@ -201,6 +218,13 @@ func (a *agent) importGuest(ctx context.Context, owner structs.ProjectID, now st
 		Visibility: "public", Status: images.ImageActive,
 		DiskFormat: "qcow2", ContainerFormat: "bare", CreatedAt: now, UpdatedAt: now,
 		Properties: map[string]string{"os_admin_user": "root"}}
+	if a.first != nil { // as a copy would
+		for original := range images.Images(a.first.server.Stale()) {
+			if original.Name == guestImageName {
+				img.ID = original.ID
+			}
+		}
+	}
 	w, err := a.server.Blobs().Create(ctx)
 	if err != nil {
 		return err

@@ -83,6 +83,7 @@ func (a *agent) serveHTTP(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	a.link.Serve(api)
 	handler := a.withDashboard(auth, withIndex(&a.config.Server, api))
 	if a.neutron != nil {
 		handler = metadata.Handler(a.server, metadata.Options{Secret: a.config.Server.Network.MetadataSecret,
@@ -204,6 +205,10 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 		parts.S3 = s3api.Options{Service: a.ec2.Objects, Verifier: a.ec2.Verifier, Region: s.AWSRegion,
 			Domain: s.S3.Domain}
 	}
+	if parts.BootstrapSecret, err = a.bootstrapSecret(); err != nil {
+		return nil, nil, err
+	}
+	parts.Regions, options.Forward = a.regions, a.link.Forward
 	services := apis.Services(parts)
 	handler, err := httpapi.NewHandler(a.server, services, options)
 	return services, withMetricsToken(a.config.Telemetry.Token, scrape, handler), err
@@ -236,6 +241,12 @@ func (a *agent) identityServices() (httpapi.Authenticator, *apis.Identity, error
 		return auth, nil, err
 	}
 	auth, o := token.NewAuthenticator(a.server, nil), a.config.Server.Identity.Options()
+	auth.Copy, o.TokenTTL, o.Endpoints = a.regions, a.config.Server.TokenTTL, a.endpoints()
+	return auth, &apis.Identity{Tokens: auth, Options: o, RedeemResetSecret: a.newResetSecret().redeem}, nil
+}
+
+// endpoints returns this region's part of the catalog.
+func (a *agent) endpoints() []identity.Endpoint {
 	images := identity.Image
 	if a.glance != nil {
 		images.Path = a.config.Server.Image.Endpoint
@@ -248,9 +259,6 @@ func (a *agent) identityServices() (httpapi.Authenticator, *apis.Identity, error
 	if a.cinder != nil {
 		storage.Path, volumeV3.Path = a.config.Server.Volume.Endpoint, a.config.Server.Volume.Endpoint
 	}
-	o.TokenTTL, o.Endpoints = a.config.Server.TokenTTL, []identity.Endpoint{identity.Compute, identity.Identity, images,
-		identity.Placement, networks, storage, volumeV3}
-	secret, err := a.bootstrapSecret()
-	return auth, &apis.Identity{Tokens: auth, Options: o, BootstrapSecret: secret,
-		RedeemResetSecret: a.newResetSecret().redeem}, err
+	return []identity.Endpoint{identity.Compute, identity.Identity, images, identity.Placement, networks, storage,
+		volumeV3}
 }

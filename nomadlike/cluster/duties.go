@@ -9,6 +9,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
@@ -42,7 +43,7 @@ func (s *Server) ensureImplications(ctx context.Context) (func(), error) {
 // rotateTokenKeys adds and removes token keys as determined by nomadlike.RotateTokenKeys.
 func (s *Server) rotateTokenKeys(ctx context.Context) error {
 	req := nomadlike.RotateTokenKeys(slices.Collect(identities.TokenKeys(s.store.Snapshot())), now(), s.cfg.TokenTTL)
-	if req == nil {
+	if req == nil || regions.CopiesIdentities(s.store.Snapshot()) {
 		return nil
 	}
 	_, err := identities.TokenKeyRotate.Propose(ctx, asLeader{s}, req)

@@ -25,7 +25,7 @@ func (s *Server) Health(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
 	defer cancel()
-	index, err := s.secondLooks.ask(ctx) // limits the requests that anonymous callers cause
+	index, err := s.secondLooks.Ask(ctx) // limits the requests that anonymous callers cause
 	if err != nil {
 		return structs.Errorf(structs.KindUnavailable, "the leader is not ready or cannot be reached")
 	}

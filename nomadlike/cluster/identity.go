@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -21,7 +22,7 @@ var authenticates = map[fsm.Type]bool{identities.IdentityUpsert.Type: true, iden
 	identities.DomainWrite.Type: true, identities.DomainDelete.Type: true, identities.TrustDelete.Type: true,
 	identities.ApplicationCredentialDelete.Type: true, identities.AccessRuleDelete.Type: true,
 	identities.CredentialWrite.Type: true, identities.CredentialDelete.Type: true, identities.RoleWrite.Type: true,
-	identities.UserLogin.Type: true}
+	identities.UserLogin.Type: true, regions.Replicate.Type: true, regions.Remove.Type: true}
 
 // identityLeaseTime is the duration of an identityLease, and so the longest time that a lost server
 // delays a change of identities.

@@ -72,7 +72,7 @@ func TestSharedWithPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		var asked []time.Duration
-		s := newShared(secondLookPause, func(context.Context) (time.Time, error) {
+		s := nomadlike.NewCombined(secondLookPause, func(context.Context) (time.Time, error) {
 			asked = append(asked, time.Since(began))
 			return time.Now(), nil
 		})
@@ -81,14 +81,14 @@ func TestSharedWithPause(t *testing.T) {
 			wg.Go(func() {
 				for time.Since(began) < time.Second {
 					at := time.Now()
-					got, err := s.ask(testContext(t))
+					got, err := s.Ask(testContext(t))
 					require.NoError(t, err)
 					require.False(t, got.Before(at))
 				}
 			})
 		}
 		wg.Wait()
-		s.stop()
+		s.Stop()
 		require.LessOrEqual(t, len(asked), int(time.Second/secondLookPause)+2)
 		require.Greater(t, len(asked), 10)
 	})

@@ -126,10 +126,10 @@ type Server struct {
 	node   *consensus.Node
 	gossip *gossip.Pool // nil until Start
 	blobs  *distribution.Store
-	reads  *shared[uint64]
+	reads  *nomadlike.Combined[uint64]
 	// secondLooks is like reads, for the callers of Newer. It limits their requests to the leader
 	// to one per secondLookPause.
-	secondLooks *shared[uint64]
+	secondLooks *nomadlike.Combined[uint64]
 	leaderless  retriers // the reads that wait for a leader
 	turns       turns
 	viewStreams hostStreams // of Network.Watch
@@ -214,8 +214,8 @@ func NewServer(cfg Config, r *rpc.Server, pool *rpc.Pool) (*Server, error) {
 		return nil, err
 	}
 	s.turns = newTurns()
-	s.reads = newShared(0, s.askReadIndex)
-	s.secondLooks = newShared(secondLookPause, s.askReadIndex)
+	s.reads = nomadlike.NewCombined(0, s.askReadIndex)
+	s.secondLooks = nomadlike.NewCombined(secondLookPause, s.askReadIndex)
 	s.registerRPC()
 	if cfg.Raft.Storage == nil { // in the simulator, the state of Go's runtime must not decide anything
 		r.PreferServers(func() bool { id, _ := s.node.Leader(); return id == "" })
@@ -270,8 +270,8 @@ func (s *Server) Close(leave bool) error {
 	}
 	s.cancel()
 	s.wg.Wait()
-	s.reads.stop()
-	s.secondLooks.stop()
+	s.reads.Stop()
+	s.secondLooks.Stop()
 	return s.node.Close()
 }
 
@@ -350,7 +350,7 @@ func (s *Server) Read(ctx context.Context) (state.Reader, error) {
 	defer cancel()
 	for attempt := 0; ; attempt++ {
 		asked := time.Now()
-		ask := s.reads.ask
+		ask := s.reads.Ask
 		if s.node.IsLeader() { // Verify combines the leader's reads
 			ask = s.readIndex
 		}
@@ -450,7 +450,7 @@ func (s *Server) Newer(ctx context.Context, st state.Reader) (state.Reader, bool
 	ctx, cancel := context.WithTimeout(ctx, secondLookTimeout)
 	defer cancel()
 	for attempt := 0; ; attempt++ {
-		index, err := s.secondLooks.ask(ctx)
+		index, err := s.secondLooks.Ask(ctx)
 		if err == nil {
 			if index <= st.Index() || s.store.Wait(ctx, index) != nil {
 				return st, false

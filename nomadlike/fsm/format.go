@@ -39,8 +39,10 @@ const (
 	FormatAWS Format = 12
 	// FormatNetworks adds subnet pools, shares, trunks, port forwarding, QoS, DNS names and the CAs of projects.
 	FormatNetworks Format = 13
+	// FormatRegions adds federations of regions.
+	FormatRegions Format = 14
 	// FormatCurrent is the newest format that this program can apply.
-	FormatCurrent = FormatNetworks
+	FormatCurrent = FormatRegions
 )
 
 // typeFormats has the formats that introduced the types which FormatFirst lacks.
@@ -89,6 +91,17 @@ func Fit(f Format, t Type, body []byte) ([]byte, error) {
 		return nil, needsUpgrade(name+" in "+CommandName(t), f)
 	}
 	return structs.Encode(req)
+}
+
+// FitEntity is Fit for an entity that a command carries in encoded form.
+func FitEntity(f Format, entity any) error {
+	if f >= FormatCurrent {
+		return nil
+	}
+	if name := fitValue(f, reflect.ValueOf(entity)); name != "" {
+		return needsUpgrade(name, f)
+	}
+	return nil
 }
 
 func needsUpgrade(what string, f Format) error {

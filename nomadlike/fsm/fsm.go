@@ -85,6 +85,20 @@ func RegisterOnce[Req, Resp any](typ Type, name string, apply func(*state.Txn, *
 	return Register(typ, name, apply)
 }
 
+// Before has hook run before each command of a type. Its error is the command's, and its writes are undone with the
+// command's. It must be called during the initialization of a package.
+func Before(t Type, hook func(*state.Txn) error) {
+	c := commands[t]
+	apply := c.apply
+	c.apply = func(tx *state.Txn, body []byte) (any, error) {
+		if err := hook(tx); err != nil {
+			return nil, err
+		}
+		return apply(tx, body)
+	}
+	commands[t] = c
+}
+
 // Propose commits a command and returns its result.
 func (c Command[Req, Resp]) Propose(ctx context.Context, p Proposer, req *Req) (Resp, error) {
 	r, _, err := c.ProposeIndex(ctx, p, req)

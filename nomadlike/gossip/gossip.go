@@ -30,6 +30,7 @@ type Config struct {
 	Tags          Tags
 	Snapshot      string // file with the known members, for a restarted agent to rejoin them; "" disables it
 	Local         bool   // shorter timeouts, for agents on one machine
+	WAN           bool   // longer timeouts, for the servers of several regions
 	Logger        hclog.Logger
 	// Transport, if set, replaces the sockets, and messages are not compressed. The simulator has one.
 	Transport memberlist.Transport
@@ -109,6 +110,9 @@ func New(cfg Config) (*Pool, error) {
 	sc.LeavePropagateDelay = 500 * time.Millisecond
 	sc.SnapshotPath, sc.RejoinAfterLeave = cfg.Snapshot, true
 	sc.MemberlistConfig = memberlist.DefaultLANConfig()
+	if cfg.WAN {
+		sc.MemberlistConfig = memberlist.DefaultWANConfig()
+	}
 	if cfg.Local {
 		sc.MemberlistConfig = memberlist.DefaultLocalConfig()
 		sc.LeavePropagateDelay = 100 * time.Millisecond

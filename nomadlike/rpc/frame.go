@@ -25,6 +25,8 @@ const (
 	byteRaft byte = 0x01
 	byteRPC  byte = 0x02
 	byteJoin byte = 0x03
+	// byteRegion comes before TLS, and one of the others follows within it.
+	byteRegion byte = 0x04
 )
 
 const (
@@ -42,6 +44,8 @@ type callHeader struct {
 	TimeoutMS int64  `codec:"t"` // time until the caller's deadline; 0 if it has none
 	// For is the agent whose call a server forwards. It is ignored unless a server sends it.
 	For *Identity `codec:"for,omitempty"`
+	// Region is the caller's, in a call between regions. It is ignored with TLS.
+	Region string `codec:"region,omitempty"`
 }
 
 // replyHeader precedes the result of a unary call, and is the end of a stream.

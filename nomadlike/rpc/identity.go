@@ -22,6 +22,7 @@ type Identity struct {
 	// AnyHost is set for a client's certificate without host ids, unless TLSFiles.VerifyHostID is.
 	AnyHost bool   `codec:"a,omitempty"`
 	Key     string `codec:"k,omitempty"` // Fingerprint of the public key
+	Region  string `codec:"-"`           // of a server of another region
 }
 
 // ActsFor returns KindForbidden unless the agent may act for the host. Servers may act for every

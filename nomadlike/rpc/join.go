@@ -52,16 +52,26 @@ func (s *Server) serveJoin(conn net.Conn) {
 // Join sends req to addr, after the agent there has shown a server's certificate from the CA whose
 // certificate has the Fingerprint pin.
 func Join[Resp any](ctx context.Context, addr, pin string, req any) (*Resp, error) {
+	return join[Resp](ctx, dialTCP, addr, req, func(raw net.Conn) (net.Conn, error) {
+		return tls.Client(raw, &tls.Config{MinVersion: tls.VersionTLS13,
+			InsecureSkipVerify: true, // VerifyConnection checks the chain and the role
+			VerifyConnection:   func(cs tls.ConnectionState) error { return verifyPinned(pin, cs) }}), nil
+	})
+}
+
+func join[Resp any](ctx context.Context, dial Dialer, addr string, req any,
+	secure func(net.Conn) (net.Conn, error)) (*Resp, error) {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
-	raw, err := dialTCP(ctx, addr)
+	raw, err := dial(ctx, addr)
 	if err != nil {
 		return nil, unavailable(addr, err)
 	}
 	context.AfterFunc(ctx, func() { _ = raw.Close() })
-	conn := tls.Client(raw, &tls.Config{MinVersion: tls.VersionTLS13,
-		InsecureSkipVerify: true, // VerifyConnection checks the chain and the role
-		VerifyConnection:   func(cs tls.ConnectionState) error { return verifyPinned(pin, cs) }})
+	conn, err := secure(raw)
+	if err != nil {
+		return nil, unavailable(addr, err)
+	}
 	r, w := bufio.NewReader(conn), bufio.NewWriter(conn)
 	_ = w.WriteByte(byteJoin) // Flush returns the error
 	var reply replyHeader

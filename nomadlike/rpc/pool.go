@@ -32,8 +32,10 @@ type Pool struct {
 	avoided  map[string]time.Time // of the last Avoid, by address
 	closed   bool
 	dialer   Dialer
-	anyAgent bool  // accept the certificate of any agent, not only of servers
-	clients  *Pool // see Clients; nil before its first call
+	anyAgent bool   // accept the certificate of any agent, not only of servers
+	clients  *Pool  // see Clients; nil before its first call
+	region   string // of this agent, in a result of Regions
+	trust    Trust  // likewise
 }
 
 // Dialer opens a connection to the RPC port at addr.
@@ -135,7 +137,16 @@ func (p *Pool) dial(ctx context.Context, addr string, first byte) (net.Conn, err
 	if err != nil {
 		return nil, err
 	}
-	if p.tls != nil {
+	if p.trust != nil {
+		conn, err = p.beginRegion(conn, func(c *tls.Conn) error {
+			_, err := p.trust.peerOf(c)
+			return err
+		})
+		if err != nil {
+			_ = conn.Close()
+			return nil, err
+		}
+	} else if p.tls != nil {
 		tc := tls.Client(conn, p.tls.outgoing(p.anyAgent))
 		if err := tc.HandshakeContext(ctx); err != nil {
 			_ = conn.Close()
@@ -186,7 +197,9 @@ func (p *Pool) connect(addr string, s *session) {
 	defer close(s.ready)
 	conn, err := p.dial(ctx, addr, byteRPC)
 	if err == nil {
-		s.peer, _ = p.tls.peerOf(conn)
+		if s.peer, _ = p.tls.peerOf(conn); p.trust != nil {
+			s.peer, _ = p.trust.peerOf(conn)
+		}
 		s.conn, err = startSession(conn, yamux.Client, func() time.Duration { return p.silence(addr) })
 	}
 	if err != nil {
@@ -201,6 +214,9 @@ func (p *Pool) connect(addr string, s *session) {
 		return
 	}
 	time.AfterFunc(p.idleTime, func() { p.closeIfIdle(addr, s) })
+	if p.trust != nil {
+		go s.conn.watchRegion(func() bool { return p.tls == nil || p.trust.accepts(s.peer) })
+	}
 }
 
 // closeIfIdle closes a session on which no call is running, and none has begun since the last
@@ -291,8 +307,8 @@ func (p *Pool) open(ctx context.Context, addr string, first []byte) (*yamux.Stre
 }
 
 // head encodes the first frames of a call: its header and the values.
-func head(ctx context.Context, method string, values ...any) ([]byte, error) {
-	h := callHeader{Method: method, For: forwardedFor(ctx, method)}
+func (p *Pool) head(ctx context.Context, method string, values ...any) ([]byte, error) {
+	h := callHeader{Method: method, For: forwardedFor(ctx, method), Region: p.region}
 	if dl, ok := ctx.Deadline(); ok {
 		h.TimeoutMS = max(1, time.Until(dl).Milliseconds())
 	}
@@ -318,7 +334,7 @@ func Call[Resp any](ctx context.Context, p *Pool, addr, method string, req any) 
 		p.stopAvoiding(addr)
 		return v.(*Resp), nil
 	}
-	first, err := head(ctx, method, req)
+	first, err := p.head(ctx, method, req)
 	if err != nil {
 		return nil, err
 	}
@@ -345,7 +361,7 @@ func (p *Pool) OpenStream(ctx context.Context, addr, method string) (Stream, err
 	if s := p.localServer(addr); s != nil {
 		return s.StreamLocal(ctx, method)
 	}
-	first, err := head(ctx, method)
+	first, err := p.head(ctx, method)
 	if err != nil {
 		return nil, err
 	}

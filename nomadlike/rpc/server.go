@@ -36,6 +36,7 @@ type handler struct {
 	unary  func(ctx context.Context, request []byte) (any, error)
 	local  func(ctx context.Context, req any) (any, error)
 	stream func(ctx context.Context, s Stream) error
+	conn   func(ctx context.Context, conn net.Conn) // see HandleConn
 
 	mayDelay bool // see AllowDelay
 }
@@ -52,6 +53,8 @@ type Server struct {
 	refusals refusals
 	gate     *gate        // nil without PreferServers
 	sessions atomic.Int64 // number of the open ones
+	regions  *Server      // see Regions; nil without it
+	trust    Trust        // set in the result of Regions
 
 	calls       chan func() // see goReusing
 	idleWorkers atomic.Int64
@@ -176,6 +179,9 @@ func (s *Server) Close() {
 	for c := range conns {
 		_ = c.Close()
 	}
+	if s.regions != nil {
+		s.regions.Close()
+	}
 	s.wg.Wait()
 }
 
@@ -194,15 +200,24 @@ func (s *Server) serveConn(raw net.Conn) {
 	}()
 	_ = raw.SetDeadline(time.Now().Add(handshakeTimeout))
 	conn := raw
+	var first [1]byte
+	if s.regions != nil {
+		if _, err := io.ReadFull(raw, first[:]); err != nil {
+			return
+		} else if first[0] == byteRegion {
+			s.regions.serveRegion(raw)
+			return
+		}
+		conn = &peekedConn{raw, []byte{first[0]}}
+	}
 	if s.tls != nil {
-		tc := tls.Server(raw, s.gate.beforeHandshakes(s.tls.incoming(s.join != nil)))
+		tc := tls.Server(conn, s.gate.beforeHandshakes(s.tls.incoming(s.join != nil)))
 		if err := tc.Handshake(); err != nil {
 			s.logRefusal(raw, "TLS handshake failed", "error", err)
 			return
 		}
 		conn = tc
 	}
-	var first [1]byte
 	if _, err := io.ReadFull(conn, first[:]); err != nil {
 		return
 	}
@@ -247,6 +262,9 @@ func (s *Server) serveSession(conn net.Conn, peer Identity) {
 		return
 	}
 	defer session.Close()
+	if s.trust != nil {
+		go session.watchRegion(func() bool { return s.tls == nil || s.trust.accepts(peer) })
+	}
 	for {
 		stream, err := session.AcceptStream()
 		if err != nil {
@@ -272,7 +290,15 @@ func (s *Server) serveCall(out *output, conn *yamux.Stream, r *bufio.Reader, pee
 	if err := requestLimits(peer).readFrame(r, &call); err != nil {
 		return false
 	}
-	if peer.Server && call.For != nil {
+	if s.trust != nil {
+		if s.tls == nil {
+			peer.Region = call.Region
+		}
+		if !s.trust.accepts(peer) {
+			_ = writeFrames(conn, replyOf(errForeign))
+			return false
+		}
+	} else if peer.Server && call.For != nil {
 		peer = *call.For
 	}
 	h, ok := s.methods[call.Method]
@@ -292,6 +318,13 @@ func (s *Server) serveCall(out *output, conn *yamux.Stream, r *bufio.Reader, pee
 	defer cancel()
 	if !peer.Server {
 		ctx = context.WithValue(ctx, hostCallKey{}, &hostCall{call.Method, peer})
+	}
+	if peer.Region != "" {
+		ctx = context.WithValue(ctx, regionKey{}, peer.Region)
+	}
+	if h.conn != nil {
+		h.conn(ctx, streamConn{conn, r})
+		return false
 	}
 	w := &replyWriter{s, h, out, conn}
 	if h.stream != nil {

@@ -27,6 +27,8 @@ type TLS struct{ pair atomic.Pointer[tlsPair] }
 type tlsPair struct {
 	in, out, anyOut *tls.Config
 	verifyHostID    bool
+	regions         *tls.Config // see regionsConfig
+	cas             [][]byte
 }
 
 // NewTLS returns a configuration from the given files.
@@ -63,18 +65,27 @@ func (t *TLS) Reload(f TLSFiles) error {
 	if cert.Leaf != nil && IdentityOf(cert.Leaf).Server {
 		out.NextProtos = []string{serverProtocol}
 	}
-	t.pair.Store(&tlsPair{in, out, anyOut, f.VerifyHostID})
+	t.pair.Store(&tlsPair{in, out, anyOut, f.VerifyHostID, regionsConfig(cert, pool), certificatesIn(pem)})
 	return nil
 }
 
 // verifyChain checks that a certificate was issued by the CA, whatever its name is.
 func verifyChain(pool *x509.CertPool, cs tls.ConnectionState) error {
+	_, err := chainOf(pool, cs.PeerCertificates)
+	return err
+}
+
+// chainOf returns the certificates from the first of certs to a CA in the pool.
+func chainOf(pool *x509.CertPool, certs []*x509.Certificate) ([]*x509.Certificate, error) {
 	opts := x509.VerifyOptions{Roots: pool, Intermediates: x509.NewCertPool()}
-	for _, c := range cs.PeerCertificates[1:] {
+	for _, c := range certs[1:] {
 		opts.Intermediates.AddCert(c)
 	}
-	_, err := cs.PeerCertificates[0].Verify(opts)
-	return err
+	chains, err := certs[0].Verify(opts)
+	if err != nil {
+		return nil, err
+	}
+	return chains[0], nil
 }
 
 // incoming returns the configuration for a new connection. With join, the caller may have no

@@ -53,7 +53,7 @@ func (c *call) isRefused() bool {
 
 // audit records the request after its response, if it belongs in the audit log.
 func (c *call) audit() {
-	if c.h.opts.Audit == nil {
+	if c.h.opts.Audit == nil || c.forwarded {
 		return
 	}
 	result, byAdministrator := c.result(), c.byAdministrator()

@@ -81,25 +81,26 @@ func NewHandler(core nomadlike.Core, services []*Service, opts Options) (http.Ha
 
 // call is one request on its way through the wrapper.
 type call struct {
-	h        *handler
-	w        *recorder
-	r        *http.Request
-	id       string // req-<uuid>
-	global   string // request id of the client, for the log
-	service  *Service
-	endpoint *endpoint
-	opened   Opened // of a Signed service
-	cutOff   bool   // see Request.CutOff
-	aborted  bool   // the response was cut short
-	vars     map[string]string
-	token    *Token
-	policy   *policy.Set
-	version  Microversion
-	route    string // for metrics
-	started  time.Time
-	request  *Request                    // nil until the route is known
-	refused  atomic.Pointer[policy.Rule] // the last rule that has refused the caller
-	head     []byte                      // of the response to an audited POST
+	h         *handler
+	w         *recorder
+	r         *http.Request
+	id        string // req-<uuid>
+	global    string // request id of the client, for the log
+	service   *Service
+	endpoint  *endpoint
+	opened    Opened // of a Signed service
+	cutOff    bool   // see Request.CutOff
+	aborted   bool   // the response was cut short
+	forwarded bool   // another server has answered
+	vars      map[string]string
+	token     *Token
+	policy    *policy.Set
+	version   Microversion
+	route     string // for metrics
+	started   time.Time
+	request   *Request                    // nil until the route is known
+	refused   atomic.Pointer[policy.Rule] // the last rule that has refused the caller
+	head      []byte                      // of the response to an audited POST
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -212,7 +213,12 @@ func (c *call) serve() {
 		return
 	}
 	c.route = c.endpoint.template
-	err := c.counted(func() error { return c.process(m) })
+	err := c.counted(func() error {
+		if taken, err := c.forward(m); taken {
+			return err
+		}
+		return c.process(m)
+	})
 	if errors.Is(err, errTokenEnded) || errors.Is(err, revocation.ErrRevoked) {
 		c.unauthorized()
 	} else if err != nil {

@@ -53,4 +53,6 @@ type Options struct {
 	MaxRequests int
 	// Audit receives refusals, and changes by administrators; nil: none. It must not block.
 	Audit func(*audit.Record)
+	// Forward lets other regions answer requests; nil: none.
+	Forward Forwarder
 }

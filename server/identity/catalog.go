@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"
@@ -72,29 +72,25 @@ func CatalogServices(st state.Reader, builtin []Endpoint) []*identities.CatalogS
 }
 
 // Endpoints returns all endpoints, those of services in this binary first, with their URLs below
-// root. A record in the state overrides an endpoint of this binary.
+// root. In a federation each region has them, below its own URL. A record in the state overrides an endpoint of
+// this binary.
 func Endpoints(st state.Reader, builtin []Endpoint, root string) []*identities.Endpoint {
-	region := settings.GetClusterSettings(st).Region
+	all := slices.Collect(regions.All(st))
+	if all == nil {
+		all = []*regions.Region{{Name: regions.Own(st), URL: root}}
+	}
 	var out []*identities.Endpoint
 	builtinIDs := map[string]bool{}
-	for _, e := range builtin {
-		url := e.Path
-		if strings.HasPrefix(url, "/") {
-			url = root + url
-		}
-		for _, iface := range Interfaces {
-			id := EndpointID(e, iface, region)
-			builtinIDs[id] = true
-			p := identities.GetEndpoint(st, id)
-			if p == nil {
-				p = &identities.Endpoint{ID: id, ServiceID: ServiceID(e), Interface: iface, RegionID: region, URL: url,
-					Enabled: true}
-			} else if p.URL == "" {
-				own := *p
-				own.URL = url
-				p = &own
+	for _, region := range all {
+		for _, e := range builtin {
+			url := cmp.Or(region.Paths[e.Type], e.Path)
+			if strings.HasPrefix(url, "/") {
+				url = region.URL + url
 			}
-			out = append(out, p)
+			for _, iface := range Interfaces {
+				p := builtinEndpoint(st, e, iface, region.Name, url)
+				out, builtinIDs[p.ID] = append(out, p), true
+			}
 		}
 	}
 	for p := range identities.Endpoints(st) {
@@ -103,6 +99,16 @@ func Endpoints(st state.Reader, builtin []Endpoint, root string) []*identities.E
 		}
 	}
 	return out
+}
+
+func builtinEndpoint(st state.Reader, e Endpoint, iface, region, url string) *identities.Endpoint {
+	p := identities.Endpoint{ID: EndpointID(e, iface, region), ServiceID: ServiceID(e), Interface: iface,
+		RegionID: region, Enabled: true}
+	if stored := identities.GetEndpoint(st, p.ID); stored != nil {
+		p = *stored
+	}
+	p.URL = cmp.Or(p.URL, url)
+	return &p
 }
 
 // Catalog returns the service catalog of a token: the enabled services with those enabled endpoints

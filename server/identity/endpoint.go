@@ -6,7 +6,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/server/policy"
@@ -39,10 +39,14 @@ func (s *Service) FindEndpoint(st state.Reader, root, id string) (*identities.En
 
 // isOwnEndpoint reports whether an endpoint belongs to a service of this binary.
 func (s *Service) isOwnEndpoint(st state.Reader, id string) bool {
-	region := settings.GetClusterSettings(st).Region
-	return slices.ContainsFunc(s.Endpoints, func(e Endpoint) bool {
-		return slices.ContainsFunc(Interfaces, func(iface string) bool { return EndpointID(e, iface, region) == id })
-	})
+	for _, region := range regions.Names(st) {
+		for _, e := range s.Endpoints {
+			if slices.ContainsFunc(Interfaces, func(iface string) bool { return EndpointID(e, iface, region) == id }) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // CreateEndpoint adds an endpoint to the catalog.

@@ -5,7 +5,6 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -45,8 +44,7 @@ func (s *Service) checkLimited(st state.Reader, serviceID, regionID, target stri
 	if _, err := s.FindCatalogService(st, serviceID); err != nil {
 		return Missing("service_id", target)
 	}
-	if regionID != "" && regionID != settings.GetClusterSettings(st).Region &&
-		identities.GetRegion(st, regionID) == nil {
+	if regionID != "" && !identities.IsBuiltinRegion(st, regionID) && identities.GetRegion(st, regionID) == nil {
 		return Missing("region_id", target)
 	}
 	return nil

@@ -6,7 +6,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -20,11 +20,13 @@ var (
 	RuleDeleteRegion = policy.Define("identity:delete_region", Admin)
 )
 
-// Regions returns all regions. The cluster's own region is first and exists without a record.
+// Regions returns all regions. Those of the federation, or the cluster's own, are first and exist without a record.
 func Regions(st state.Reader) []*identities.Region {
 	var out []*identities.Region
-	if own := settings.GetClusterSettings(st).Region; own != "" && identities.GetRegion(st, own) == nil {
-		out = append(out, &identities.Region{ID: own})
+	for _, name := range regions.Names(st) {
+		if name != "" && identities.GetRegion(st, name) == nil {
+			out = append(out, &identities.Region{ID: name})
+		}
 	}
 	for v := range identities.Regions(st) {
 		out = append(out, v)
@@ -57,7 +59,7 @@ func (s *Service) CreateRegion(ctx context.Context, caller policy.Caller,
 	if err != nil {
 		return nil, err
 	}
-	if x.ID == settings.GetClusterSettings(st).Region {
+	if identities.IsBuiltinRegion(st, x.ID) {
 		return nil, structs.Errorf(structs.KindConflict,
 			"Conflict occurred attempting to store region - Duplicate ID, %s.", x.ID)
 	}
@@ -97,7 +99,7 @@ func (s *Service) DeleteRegion(ctx context.Context, caller policy.Caller, id str
 	if err != nil {
 		return err
 	}
-	if id == settings.GetClusterSettings(st).Region {
+	if identities.IsBuiltinRegion(st, id) {
 		return structs.Errorf(structs.KindForbidden,
 			"Unable to delete region %s because it or its child regions have associated endpoints.", id)
 	}

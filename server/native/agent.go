@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
@@ -21,12 +22,14 @@ func (s *service) self(r *httpapi.Request) (any, error) {
 	return v, nil
 }
 
-func members(r *httpapi.Request) (any, error) {
+func members(r *httpapi.Request) (any, error) { return viewMembers(r.Core.Members()), nil }
+
+func viewMembers(all []nomadlike.Member) any {
 	out := []api.Member{}
-	for _, m := range r.Core.Members() {
+	for _, m := range all {
 		out = append(out, api.Member{Name: m.Name, Addr: m.Addr, Role: m.Role, Status: m.Status, Tags: m.Tags})
 	}
-	return map[string]any{"members": out}, nil
+	return map[string]any{"members": out}
 }
 
 func forceLeave(r *httpapi.Request) (any, error) { return nil, r.Core.ForceLeave(r.Vars["name"]) }

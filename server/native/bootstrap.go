@@ -41,9 +41,8 @@ func bootstrap(r *httpapi.Request, secret string) (any, error) {
 	if err := body.Unmarshal(r.Body, &in); err != nil {
 		return nil, structs.Errorf(structs.KindInvalid, "Malformed request body")
 	}
-	if secret == "" || subtle.ConstantTimeCompare([]byte(in.Secret), []byte(secret)) != 1 {
-		return nil, structs.Errorf(structs.KindForbidden,
-			"invalid secret (want the content of the file bootstrap-secret in the data directory of this server)")
+	if err := checkBootstrapSecret(in.Secret, secret); err != nil {
+		return nil, err
 	}
 	st, err := r.Core.Read(r.Context())
 	if err != nil {
@@ -73,6 +72,14 @@ func bootstrap(r *httpapi.Request, secret string) (any, error) {
 		return nil, err
 	}
 	return out, nil
+}
+
+func checkBootstrapSecret(given, secret string) error {
+	if secret == "" || subtle.ConstantTimeCompare([]byte(given), []byte(secret)) != 1 {
+		return structs.Errorf(structs.KindForbidden,
+			"invalid secret (want the content of the file bootstrap-secret in the data directory of this server)")
+	}
+	return nil
 }
 
 // newPassword returns a password of 26 letters and digits with 128 random bits.

@@ -29,6 +29,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes/volumestest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/federation"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/compute"
@@ -89,9 +90,13 @@ func newCloud(t *testing.T, overrides string) *cloud {
 		ReclaimAfter: time.Hour, OffloadAfter: time.Hour,
 		Consoles: compute.Consoles{BuiltIn: true, TokenTTL: time.Hour, SessionTTL: time.Hour}},
 		compute.ClusterNetworks(c.core, nets, compute.ClusterVolumes(c.core, storage, compute.Services{})))
+	regions := federation.New(federation.Config{Region: "RegionOne", RPCAddr: "127.0.0.1:1",
+		Logger: hclog.NewNullLogger()}, c.core)
+	t.Cleanup(regions.Close)
 	c.services = apis.Services(apis.Parts{Core: c.core, Compute: computing, Image: images, Network: nets,
-		Volume: storage,
-		Identity: &apis.Identity{Tokens: auth, BootstrapSecret: "bootstrap", Options: identity.Options{
+		Volume:  storage,
+		Regions: regions, BootstrapSecret: "bootstrap",
+		Identity: &apis.Identity{Tokens: auth, Options: identity.Options{
 			Passwords: ids.Passwords, TokenTTL: time.Hour, Endpoints: []identity.Endpoint{identity.Compute}}},
 		Native: native.Options{Auth: auth, Compute: computing, ReadJob: jobfile.ReadPlain,
 			Jobs:        job.New(c.core, job.Options{Compute: computing, Network: nets, Tokens: auth}),

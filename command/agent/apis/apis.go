@@ -6,6 +6,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/federation"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	computeapi "github.com/kilonova-cloud/kilonova/server/compute/api"
 	"github.com/kilonova-cloud/kilonova/server/ec2"
@@ -37,13 +38,15 @@ type Parts struct {
 	S3         s3api.Options
 	Log        hclog.InterceptLogger // the log that /v1/agent/monitor streams
 	Membership native.Membership
+	Regions    *federation.Federation
+	// BootstrapSecret creates the first administrator, or joins other regions.
+	BootstrapSecret string
 }
 
 // Identity has the parts of the built-in Identity service.
 type Identity struct {
-	Tokens          *token.Authenticator
-	Options         identity.Options
-	BootstrapSecret string
+	Tokens  *token.Authenticator
+	Options identity.Options
 	// RedeemResetSecret reports whether a secret allows a password reset. If it is nil, none does.
 	RedeemResetSecret func(secret string) bool
 }
@@ -53,7 +56,7 @@ func Services(p Parts) []*httpapi.Service {
 	all := computeapi.Services(p.Compute)
 	if i := p.Identity; i != nil {
 		all = append(all, identityapi.Services(p.Core, i.Tokens, i.Options)...)
-		all = append(all, native.BootstrapService(i.BootstrapSecret,
+		all = append(all, native.BootstrapService(p.BootstrapSecret,
 			native.PasswordResetRoute(i.Options, i.RedeemResetSecret)))
 	}
 	if p.Network != nil {
@@ -70,5 +73,6 @@ func Services(p Parts) []*httpapi.Service {
 	all = append(all, placementapi.Services()...)
 	p.Native.ExternalNetworks = p.Network == nil
 	all = append(all, native.Services(p.Native)...)
+	all = append(all, native.RegionServices(p.Regions, p.BootstrapSecret)...)
 	return append(all, native.MonitorService(p.Log), native.MembershipService(p.Membership))
 }

@@ -63,10 +63,13 @@ type Config struct {
 	// TempDataDir is set when -dev created DataDir for this run. Nothing removes the directory,
 	// because guests may outlive the agent.
 	TempDataDir bool `json:"temp_data_dir"`
+	// DevRegions are the further agents of -dev -regions.
+	DevRegions []*Config `json:"-"`
 
 	HTTP   Endpoint `json:"http"`
 	RPC    Endpoint `json:"rpc"`
 	Serf   Endpoint `json:"serf"`
+	WAN    Endpoint `json:"wan"`
 	Gossip Gossip   `json:"gossip"` // of the enabled roles together: one process is one Serf member
 
 	Files []string `json:"files"` // configuration files in the order in which they were read
@@ -109,6 +112,9 @@ type Ports struct {
 	RPC int `hcl:"rpc,optional" default:"4747"`
 	// Serf, TCP and UDP.
 	Serf int `hcl:"serf,optional" default:"4748"`
+	// Serf among the servers of all [regions](regions.md), TCP and UDP, at the address of Serf. Only
+	// a server whose cluster is in a federation opens it.
+	WAN int `hcl:"wan,optional" default:"4749" min:"0" max:"65535"`
 }
 
 // Addresses is the addresses block.
@@ -129,6 +135,8 @@ type Advertise struct {
 	RPC string `hcl:"rpc,optional" unset:"the address that it listens on"`
 	// `HOST` or `HOST:PORT` that other agents reach Serf at.
 	Serf string `hcl:"serf,optional" unset:"the address that it listens on"`
+	// IP address at which other [regions](regions.md) reach this server's ports `rpc` and `wan`.
+	WAN string `hcl:"wan,optional" unset:"those of rpc and serf"`
 }
 
 // Telemetry is the telemetry block.

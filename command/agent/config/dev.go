@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/command/ca"
@@ -23,7 +24,8 @@ func (f *Flags) checkDev(problems *Problems) {
 		for _, one := range []struct {
 			name  string
 			given bool
-		}{{"-driver", f.Driver != ""}, {"-hosts", f.Hosts != 0 || f.noHosts}, {"-tls", f.TLS}} {
+		}{{"-driver", f.Driver != ""}, {"-hosts", f.Hosts != 0 || f.noHosts}, {"-tls", f.TLS},
+			{"-regions", f.Regions != 0}} {
 			if one.given {
 				problems.add(one.name, "needs -dev (want client and tls blocks in a file of -config otherwise)")
 			}
@@ -32,6 +34,9 @@ func (f *Flags) checkDev(problems *Problems) {
 	}
 	if f.Driver != "" && f.Driver != "libvirt" && f.Driver != "fake" {
 		problems.add("-driver", "invalid driver %q (want libvirt or fake)", f.Driver)
+	}
+	if f.Regions < 0 || f.Regions > 1+len(devRegions) {
+		problems.add("-regions", "invalid number %d (want 1 to %d)", f.Regions, 1+len(devRegions))
 	}
 	if f.Hosts < 0 {
 		problems.add("-hosts", "invalid number %d (want 0 or more)", f.Hosts)
@@ -96,6 +101,31 @@ func (f *Flags) prepareDev(l *loader) (undo func()) {
 		}
 	}
 	return undo
+}
+
+var devRegions = []string{"RegionTwo", "RegionThree", "RegionFour", "RegionFive"}
+
+// loadDevRegions gives the first region of -dev the configurations of the others.
+func (f Flags) loadDevRegions(first *Config) error {
+	for i, name := range devRegions[:max(0, f.Regions-1)] {
+		other := f
+		other.Regions, other.Driver = 0, "fake"
+		other.settings = append(slices.Clone(f.settings), setting{"region", name, "-regions"},
+			setting{"data_dir", filepath.Join(first.DataDir, "regions", name), "-regions"})
+		for service, port := range map[string]int{"http": first.Ports.HTTP, "rpc": first.Ports.RPC,
+			"serf": first.Ports.Serf, "wan": first.Ports.WAN} { // order-free: each has its own setting
+			if service == "wan" && strings.HasSuffix(first.WAN.Bind, ":0") {
+				port = 0
+			}
+			other.settings = append(other.settings, setting{"ports." + service, port + min(port, 1)*10*(i+1), "-regions"})
+		}
+		c, err := Load(other)
+		if err != nil {
+			return err
+		}
+		first.DevRegions = append(first.DevRegions, c)
+	}
+	return nil
 }
 
 // devTLS turns on TLS for HTTP and RPC, with certificates in dir. It keeps those that an earlier

@@ -41,6 +41,24 @@ func (r *resolver) endpoints() {
 			}
 		}
 	}
+	r.wan()
+}
+
+// wan gives the port among regions the addresses of Serf. The kernel chooses both ports, or none.
+func (r *resolver) wan() {
+	c := r.config
+	port := strconv.Itoa(c.Ports.WAN)
+	if c.Ports.Serf == 0 && !r.isSet("ports.wan") {
+		port = "0"
+	}
+	bind, _, _ := net.SplitHostPort(c.Serf.Bind)
+	host, _, _ := net.SplitHostPort(c.Serf.Advertise)
+	if ip := net.ParseIP(c.Advertise.WAN); ip != nil && !ip.IsUnspecified() {
+		host = c.Advertise.WAN
+	} else if c.Advertise.WAN != "" {
+		r.errorf("advertise.wan", "invalid IP address %q (want one that other regions reach)", c.Advertise.WAN)
+	}
+	c.WAN = Endpoint{net.JoinHostPort(bind, port), net.JoinHostPort(host, port)}
 }
 
 func (r *resolver) ip(path, text string) {

@@ -13,11 +13,12 @@ import (
 
 // Flags is the agent's command line. NewFlagSet fills it; the zero value is an agent without flags.
 type Flags struct {
-	Paths  []string // -config, files and directories in their order
-	Dev    bool
-	Driver string // -driver, of -dev: libvirt, fake, or "" for what the machine can do
-	Hosts  int    // -hosts, of -dev
-	TLS    bool   // -tls, of -dev
+	Paths   []string // -config, files and directories in their order
+	Dev     bool
+	Driver  string // -driver, of -dev: libvirt, fake, or "" for what the machine can do
+	Hosts   int    // -hosts, of -dev
+	TLS     bool   // -tls, of -dev
+	Regions int    // -regions, of -dev
 
 	noHosts bool // -hosts 0
 
@@ -53,6 +54,8 @@ func NewFlagSet() (*flag.FlagSet, *Flags) {
 		f.noHosts = f.Hosts == 0
 		return nil
 	})
+	set.IntVar(&f.Regions, "regions", 0, "With -dev: run `N` regions, up to 5. The further ones have the fake driver, "+
+		"and ports that are higher by 10 each")
 	set.BoolVar(&f.TLS, "tls", false, "With -dev: create a CA and certificates in the data directory, and use TLS for "+
 		"HTTP and RPC")
 

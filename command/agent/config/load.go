@@ -75,6 +75,10 @@ func Load(f Flags) (*Config, error) {
 		l.problems.sort()
 		return nil, l.problems
 	}
+	if err := f.loadDevRegions(l.config); err != nil {
+		undo()
+		return nil, err
+	}
 	return l.config, nil
 }
 

@@ -17,6 +17,7 @@ import (
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/providers"
+	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/work/commands"

@@ -4,7 +4,6 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -118,8 +117,7 @@ var EndpointWrite = fsm.RegisterOnce(84, "endpoint-write",
 		if !r.Known && GetCatalogService(tx, e.ServiceID) == nil {
 			return fsm.None{}, expecting("endpoint service_id", "service table")
 		}
-		if e.RegionID != "" && e.RegionID != settings.GetClusterSettings(tx).Region &&
-			GetRegion(tx, e.RegionID) == nil {
+		if e.RegionID != "" && !IsBuiltinRegion(tx, e.RegionID) && GetRegion(tx, e.RegionID) == nil {
 			return fsm.None{}, expecting("endpoint region_id", "region table")
 		}
 		PutEndpoint(tx, e)

@@ -147,8 +147,7 @@ var RegisteredLimitsWrite = fsm.RegisterOnce(100, "registered-limits-write",
 			if err := checkVersion(old, r.Index); err != nil {
 				return fsm.None{}, err
 			}
-			if l.RegionID != "" && l.RegionID != settings.GetClusterSettings(tx).Region &&
-				GetRegion(tx, l.RegionID) == nil {
+			if l.RegionID != "" && !IsBuiltinRegion(tx, l.RegionID) && GetRegion(tx, l.RegionID) == nil {
 				return fsm.None{}, expecting("region_id", "registered_limit")
 			}
 			for other := range RegisteredLimitsOfService(tx, l.ServiceID) {

@@ -237,6 +237,11 @@ func dropProject(tx *state.Txn, id structs.ProjectID) {
 		DeleteEndpointFilter(tx, f)
 	}
 	DeleteProject(tx, id)
+	ProjectDeleted(tx, id)
+}
+
+// ProjectDeleted runs the functions of OnProjectDelete.
+func ProjectDeleted(tx *state.Txn, id structs.ProjectID) {
 	for _, f := range projectDeleted {
 		f(tx, id)
 	}

@@ -36,6 +36,12 @@ type RegionDeleteRequest struct {
 var regionTable = state.NewTable("regions", func(v *Region) []string { return []string{v.ID} },
 	state.NewIndex("parent", func(v *Region, keys *state.Keys) { keys.Add(v.ParentID) }))
 
+// IsBuiltinRegion reports whether a region exists without a record: the cluster's own, or one in the table of the
+// package regions.
+func IsBuiltinRegion(r state.Reader, id string) bool {
+	return id == settings.GetClusterSettings(r).Region || state.Has(r, "federated_regions", id)
+}
+
 // GetRegion returns a region by id, or nil.
 func GetRegion(r state.Reader, id string) *Region { return regionTable.Get(r, id) }
 
@@ -64,8 +70,7 @@ var RegionWrite = fsm.RegisterOnce(80, "region-write", func(tx *state.Txn, r *Re
 	if err := checkVersion(old, r.Index); err != nil {
 		return fsm.None{}, err
 	}
-	own := settings.GetClusterSettings(tx).Region
-	for above := v.ParentID; above != "" && above != own; {
+	for above := v.ParentID; above != "" && !IsBuiltinRegion(tx, above); {
 		if above == v.ID {
 			return fsm.None{}, structs.Errorf(structs.KindInvalid,
 				"The specified parent region %s would create a circular region hierarchy.", v.ParentID)

@@ -175,7 +175,9 @@ func (s *service) subjectToken(r *httpapi.Request) (*policy.Token, error) {
 		return nil, httpapi.NotFound("No token in the request")
 	}
 	t, err := s.auth.Verify(text)
-	if err != nil {
+	if structs.IsKind(err, structs.KindUnavailable) {
+		return nil, err
+	} else if err != nil {
 		return nil, httpapi.NotFound("Failed to validate token")
 	}
 	return t, r.Authorize(r.Route.Rule, policy.Target{Attributes: map[string]string{

@@ -51,6 +51,9 @@ type cached struct {
 // Authenticator verifies and signs tokens with the state of this server. It asks the leader only
 // before it refuses a token that may be newer than this state. Safe for concurrent use.
 type Authenticator struct {
+	// Copy is set before the first use if the identities can be those of another region.
+	Copy Copy
+
 	core  nomadlike.Core
 	now   func() time.Time
 	cache [cacheShards]*lru.Cache[tokenHash, *cached]
@@ -79,7 +82,7 @@ func (a *Authenticator) Verify(token string) (*policy.Token, error) {
 	if err != nil {
 		return nil, err
 	}
-	return v.token, nil
+	return a.unlessOutdated(v.token)
 }
 
 // Recheck returns a token that Verify has accepted as it is now, ignoring its expiry. It implements
@@ -127,9 +130,13 @@ func (a *Authenticator) verify(token string) (verified, error) {
 	st := a.core.Stale()
 	c, err := check(st, token, now)
 	if err != nil && !finallyInvalid(st, token, now) {
-		if r, newer := a.core.Newer(context.Background(), st); newer {
+		r, behind := a.newer(st)
+		if r.Index() > st.Index() {
 			st = r
 			c, err = check(st, token, now)
+		}
+		if err != nil && behind != nil && unseal(st, token) == nil {
+			return verified{}, behind // it may have a key that this region has missed
 		}
 	}
 	if err != nil {

@@ -56,6 +56,9 @@ func (s *Service) issue(ctx context.Context, st state.Reader, c claims) (*Issued
 		}
 		return nil, err
 	}
+	if _, err := s.auth.unlessOutdated(t); err != nil {
+		return nil, err
+	}
 	text, err := s.auth.sign(st, c)
 	if err != nil {
 		return nil, err

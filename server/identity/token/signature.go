@@ -90,9 +90,8 @@ func (a *Authenticator) AccessKey(access string) (secret string, t *policy.Token
 	st, now := a.core.Stale(), structs.TimeOf(a.now())
 	c := identities.GetCredential(st, identity.EC2CredentialID(access))
 	if c == nil {
-		if newer, ok := a.core.Newer(context.Background(), st); ok {
-			st, c = newer, identities.GetCredential(newer, identity.EC2CredentialID(access))
-		}
+		st, _ = a.newer(st)
+		c = identities.GetCredential(st, identity.EC2CredentialID(access))
 	}
 	if c == nil || !identity.IsEC2(c) || identity.EC2KeysOf(c).Secret == "" {
 		return "", nil, cmp.Or(ready(st), error(structs.Errorf(structs.KindNotFound, "EC2 access key not found.")))
@@ -104,7 +103,9 @@ func (a *Authenticator) AccessKey(access string) (secret string, t *policy.Token
 	claimed := claims{user: b.User, project: b.Project, trust: b.Trust, appCred: b.AppCred, methods: b.Methods,
 		issued: now, expires: math.MaxInt64}
 	claimed.stamp = claimed.stampIn(st)
-	t, err = bind(st, claimed, now)
+	if t, err = bind(st, claimed, now); err == nil {
+		t, err = a.unlessOutdated(t)
+	}
 	return identity.EC2KeysOf(c).Secret, t, err
 }
 

@@ -1,4 +1,4 @@
-package cluster
+package nomadlike
 
 import (
 	"context"
@@ -7,10 +7,10 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// shared combines concurrent calls of a function. A result is only shared by callers that were
+// Combined combines concurrent calls of a function. A result is only shared by callers that were
 // waiting before the function was called. A caller that joined a running call could miss a write
 // that was acknowledged after the call had begun.
-type shared[T any] struct {
+type Combined[T any] struct {
 	queue  chan chan result[T] // one channel for each waiting caller
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -22,21 +22,22 @@ type result[T any] struct {
 	err   error
 }
 
-// newShared returns a shared call of f. After each call it waits for pause, so that callers in
-// between share the next one. The caller must call stop.
-func newShared[T any](pause time.Duration, f func(context.Context) (T, error)) *shared[T] {
-	s := &shared[T]{queue: make(chan chan result[T], 4096), done: make(chan struct{})}
+// NewCombined returns a combined call of f. After each call it waits for pause, so that callers in
+// between share the next one. The caller must call Stop.
+func NewCombined[T any](pause time.Duration, f func(context.Context) (T, error)) *Combined[T] {
+	s := &Combined[T]{queue: make(chan chan result[T], 4096), done: make(chan struct{})}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	go s.run(pause, f)
 	return s
 }
 
-func (s *shared[T]) stop() {
+// Stop ends the running call and waits for it.
+func (s *Combined[T]) Stop() {
 	s.cancel()
 	<-s.done
 }
 
-func (s *shared[T]) run(pause time.Duration, f func(context.Context) (T, error)) {
+func (s *Combined[T]) run(pause time.Duration, f func(context.Context) (T, error)) {
 	defer close(s.done)
 	for {
 		var waiting []chan result[T]
@@ -72,8 +73,8 @@ func (s *shared[T]) run(pause time.Duration, f func(context.Context) (T, error))
 	}
 }
 
-// ask returns the result of a call that begins after ask.
-func (s *shared[T]) ask(ctx context.Context) (T, error) {
+// Ask returns the result of a call that begins after Ask.
+func (s *Combined[T]) Ask(ctx context.Context) (T, error) {
 	var zero T
 	c := make(chan result[T], 1)
 	select {

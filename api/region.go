@@ -1,0 +1,89 @@
+package api
+
+import (
+	"context"
+	"net/url"
+)
+
+// Region is a cluster in a federation, or one that is alone.
+type Region struct {
+	Name string `json:"name"`
+	URL  string `json:"url"`
+	// Local is set for the region that has answered.
+	Local         bool   `json:"local"`
+	Authoritative bool   `json:"authoritative"`
+	Status        string `json:"status"` // up or down
+	// LagMS is 0 if the region has the newest identities, and else at least the time since it has had them.
+	LagMS int64 `json:"lag_ms"`
+	// CACertificates has the region's CAs in PEM. They verify its URL unless the operator has other certificates.
+	CACertificates string `json:"ca_certificates"`
+	// Reason says why it is down, and Servers has their RPC addresses. Both are for administrators.
+	Reason  string   `json:"reason,omitempty"`
+	Servers []string `json:"servers,omitempty"`
+}
+
+// RegionTokenRequest describes a new token for a region.
+type RegionTokenRequest struct {
+	Region     string `json:"region"`                // that is to join
+	URL        string `json:"url,omitempty"`         // of the authoritative region; the first token needs it
+	TTLSeconds int64  `json:"ttl_seconds,omitempty"` // 0 is an hour
+}
+
+// RegionToken lets one cluster join as a region.
+type RegionToken struct {
+	Region    string `json:"region"`
+	Token     string `json:"token"`
+	ExpiresAt Time   `json:"expires_at"`
+}
+
+// RegionJoinRequest makes a cluster join.
+type RegionJoinRequest struct {
+	Secret string `json:"secret"` // the content of the file bootstrap-secret of the server
+	Token  string `json:"token"`
+	URL    string `json:"url,omitempty"` // of the joining region; the first join needs it
+}
+
+// Promotion is the result of PromoteRegion.
+type Promotion struct {
+	Region string `json:"region"`
+	// HandedOver is set if the former authoritative region has answered, so that no change is lost.
+	HandedOver bool `json:"handed_over"`
+}
+
+// Regions asks all regions for their status.
+func (c *Client) Regions(ctx context.Context) ([]Region, error) {
+	return list[Region](ctx, c, "/v1/regions", nil, "regions")
+}
+
+// RegionMembers returns the servers of all regions.
+func (c *Client) RegionMembers(ctx context.Context) ([]Member, error) {
+	return list[Member](ctx, c, "/v1/federation/members", nil, "members")
+}
+
+// CreateRegionToken creates a token. The first one makes the cluster the authoritative region.
+func (c *Client) CreateRegionToken(ctx context.Context, request RegionTokenRequest) (token RegionToken, err error) {
+	err = c.put(ctx, "/v1/federation/tokens", request, &token)
+	return token, err
+}
+
+// JoinRegions makes the cluster a region of the token's federation, and returns it. It needs no credentials.
+func (c *Client) JoinRegions(ctx context.Context, request RegionJoinRequest) (region Region, err error) {
+	err = c.put(ctx, "/v1/federation/join", request, &region)
+	return region, err
+}
+
+// SetRegionURL changes the address of a region in the catalog.
+func (c *Client) SetRegionURL(ctx context.Context, name, address string) error {
+	return c.put(ctx, "/v1/regions/"+url.PathEscape(name), map[string]string{"url": address}, new(Region))
+}
+
+// RemoveRegion takes a region out of the federation. All users must log in again.
+func (c *Client) RemoveRegion(ctx context.Context, name string) error {
+	return c.remove(ctx, "/v1/regions/"+url.PathEscape(name), false)
+}
+
+// PromoteRegion makes the region the authoritative one.
+func (c *Client) PromoteRegion(ctx context.Context) (p Promotion, err error) {
+	err = c.put(ctx, "/v1/federation/promote", struct{}{}, &p)
+	return p, err
+}

@@ -1,0 +1,37 @@
+package agent
+
+import (
+	"context"
+	"net"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
+	"github.com/kilonova-cloud/kilonova/nomadlike/federation"
+	"github.com/kilonova-cloud/kilonova/server/region"
+	"github.com/kilonova-cloud/kilonova/version"
+)
+
+// keepRegions adds the leader's duty in a federation. Duties start after newFederation.
+func (a *agent) keepRegions(cfg *cluster.Config) {
+	cfg.Duties = append(cfg.Duties, backgroundDuty("regions", func(ctx context.Context, l cluster.Lead) {
+		a.regions.Lead(ctx, l)
+	}))
+}
+
+// newFederation lets other regions call this server.
+func (a *agent) newFederation() {
+	c := a.config
+	cfg := federation.Config{Name: c.Name, Region: c.Region, Version: version.Get().Version, RPCAddr: a.rpcAddr,
+		GossipBind: c.WAN.Bind, GossipAdvertise: serfAdvertise(c.WAN), Paths: map[string]string{},
+		Keystone: c.Server.Identity.Keystone.AuthURL != "", MaxAge: c.Server.MaxIdentityAge, TLS: a.tls,
+		Logger: a.logger}
+	if c.Advertise.WAN != "" {
+		_, port, _ := net.SplitHostPort(a.rpcAddr)
+		cfg.RPCAddr = net.JoinHostPort(c.Advertise.WAN, port)
+	}
+	for _, e := range a.endpoints() {
+		cfg.Paths[e.Type] = e.Path
+	}
+	a.regions = federation.New(cfg, a.server)
+	a.regions.Register(a.rpc, a.pool)
+	a.link = region.NewLink(a.server, a.regions, a.logger.Named("http"))
+}

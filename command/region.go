@@ -1,0 +1,211 @@
+package command
+
+import (
+	"cmp"
+	"context"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/server/identity"
+)
+
+func init() {
+	registerParent(groupOperate, "region", "Join clusters as regions",
+		"Joins clusters into a federation, whose regions share users and the catalog.")
+	registerParent(groupNone, "region token", "Let a cluster join as a region", "Creates the tokens of `region join`.")
+	register(regionTokenCreate)
+	register(regionJoin)
+	register(regionList)
+	register(regionPromote)
+	register(func() *definition {
+		return &definition{name: "region remove", usage: "[options] NAME", synopsis: "Take a region out", agent: true,
+			min: 1, max: 1,
+			prose: "Removes a region from the federation. Its instances keep running. The keys that it knows are " +
+				"replaced, so all users must log in again. For administrators.",
+			run: func(ctx context.Context, s *session, args []string) error {
+				return s.changeRegion(ctx, args[0], "Removed: region %s. All users must log in again.",
+					func(c *api.Client) error { return c.RemoveRegion(ctx, args[0]) })
+			}}
+	})
+	register(func() *definition {
+		return &definition{name: "region set-url", usage: "[options] NAME URL", synopsis: "Change a region's address",
+			agent: true, min: 2, max: 2,
+			prose: "Changes the URL of a region's endpoints in the catalog. For administrators.",
+			run: func(ctx context.Context, s *session, args []string) error {
+				return s.changeRegion(ctx, args[0], "Changed: region %s.",
+					func(c *api.Client) error { return c.SetRegionURL(ctx, args[0], args[1]) })
+			}}
+	})
+}
+
+func (s *session) changeRegion(ctx context.Context, name, done string, change func(*api.Client) error) error {
+	if name == "" {
+		return usagef("empty name (want one from `kilonova region list`)")
+	}
+	client, err := s.native(ctx)
+	if err == nil {
+		err = change(client)
+	}
+	if err == nil {
+		s.notef(done, name)
+	}
+	return err
+}
+
+func regionTokenCreate() *definition {
+	var request api.RegionTokenRequest
+	var ttl time.Duration
+	return &definition{name: "region token create", usage: "[options] NAME", synopsis: "Create a token for a region",
+		agent: true, output: true, min: 1, max: 1,
+		prose: "Prints a token with which one cluster joins as the region NAME. The first token makes this cluster " +
+			"the authoritative region. The servers of every region can act as any user in all regions. For " +
+			"administrators. On a server of the new cluster:\n\n" +
+			"    sudo kilonova region join -url https://west.example:4746 TOKEN",
+		flags: func(set *flag.FlagSet) {
+			set.StringVar(&request.URL, "url", "", "`URL` at which users reach the authoritative region. The first "+
+				"token needs it")
+			set.DurationVar(&ttl, "ttl", time.Hour, "`DURATION` until the token expires")
+		},
+		run: func(ctx context.Context, s *session, args []string) error {
+			if ttl < time.Second || ttl > 365*day {
+				return usagef("invalid -ttl %s (want 1s to 8760h)", ttl)
+			}
+			if err := s.protectOutput(); err != nil {
+				return err
+			}
+			client, err := s.native(ctx)
+			if err != nil {
+				return err
+			}
+			request.Region, request.TTLSeconds = args[0], int64(ttl.Seconds())
+			token, err := client.CreateRegionToken(ctx, request)
+			if err != nil {
+				return err
+			}
+			return s.print(token, func(w io.Writer) {
+				fmt.Fprintln(w, token.Token)
+				s.notef("The token admits region %s until %s.", token.Region, moment(token.ExpiresAt.Time))
+			})
+		}}
+}
+
+func regionJoin() *definition {
+	var request api.RegionJoinRequest
+	var secret bootstrapSecret
+	return &definition{name: "region join", usage: "[options] TOKEN", synopsis: "Make this cluster a region",
+		agent: true, output: true, min: 1, max: 1,
+		prose: "Joins the federation of a token from `region token create`, and waits for its users. It takes the " +
+			"place of `identity bootstrap`: run it on a server of a new cluster, as a user who can read its data " +
+			"directory. It can be repeated. With - the token comes from stdin.",
+		flags: func(set *flag.FlagSet) {
+			set.StringVar(&request.URL, "url", "", "`URL` at which users reach this region. The first join needs it")
+			secret.flags(set)
+		},
+		run: func(ctx context.Context, s *session, args []string) (err error) {
+			if request.Token = args[0]; request.Token == "-" {
+				if request.Token, err = s.passwordLine(); err != nil {
+					return err
+				}
+			}
+			var client *api.Client
+			if client, request.Secret, err = secret.open(s); err != nil {
+				return err
+			}
+			region, err := client.JoinRegions(ctx, request)
+			if err != nil {
+				return err
+			}
+			return s.print(region, func(io.Writer) { s.notef("Joined: region %s at %s.", region.Name, region.URL) })
+		}}
+}
+
+func regionList() *definition {
+	var cas bool
+	return &definition{name: "region list", usage: "[options]", synopsis: "List the regions", agent: true, output: true,
+		prose: "Asks all regions for their status. Lag is the time for which a region may have missed changes of " +
+			"identities.",
+		flags: func(set *flag.FlagSet) {
+			set.BoolVar(&cas, "ca", false, "Print the CA certificates of all regions, as a file for -ca-cert and "+
+				"$OS_CACERT")
+		},
+		run: func(ctx context.Context, s *session, _ []string) error {
+			client, err := s.native(ctx)
+			if err != nil {
+				return err
+			}
+			all, err := client.Regions(ctx)
+			if err != nil {
+				return err
+			}
+			return s.print(all, func(w io.Writer) {
+				rows, certificates := [][]string{{"Name", "URL", "Status", "Authoritative", "Lag", "Reason"}}, ""
+				for _, r := range all {
+					lag := (time.Duration(r.LagMS+999) * time.Millisecond).Truncate(time.Second).String()
+					rows = append(rows, []string{r.Name, r.URL, r.Status, pick(r.Authoritative, "yes", ""),
+						pick(r.Status == "up" && !r.Authoritative, lag, ""), r.Reason})
+					certificates += r.CACertificates
+				}
+				if cas {
+					fmt.Fprintln(w, strings.TrimSpace(certificates))
+				} else {
+					table(w, rows)
+				}
+			})
+		}}
+}
+
+func regionPromote() *definition {
+	return &definition{name: "region promote", usage: "[options]", synopsis: "Make a region the authoritative one",
+		agent: true, output: true,
+		prose: "Makes the region of -region or -address the authoritative one. If the present one answers, it hands " +
+			"over and nothing is lost. If not, its changes of identities that this region has missed are lost, also " +
+			"when it returns. For administrators.",
+		run: func(ctx context.Context, s *session, _ []string) error {
+			s.general.ownRegion = s.general.explicitAddress() != ""
+			client, err := s.native(ctx)
+			if err != nil {
+				return err
+			}
+			p, err := client.PromoteRegion(ctx)
+			if err != nil {
+				return err
+			}
+			return s.print(p, func(io.Writer) {
+				s.notef("Region %s is authoritative.%s", p.Region, pick(p.HandedOver, "", " The former one did not "+
+					"answer. If it is lost for good, run `kilonova region remove` for it."))
+			})
+		}}
+}
+
+// explicitRegion returns the region from the flag or the environment, or "".
+func (g *generalFlags) explicitRegion() string { return cmp.Or(g.region, os.Getenv("KILONOVA_REGION")) }
+
+// chooseRegion sets the region of the catalog's endpoints, and returns the one to name in requests to /v1. That is
+// "" outside a federation, because older servers refuse the parameter.
+func (g *generalFlags) chooseRegion(c *connection, authURL string) string {
+	token, federated := c.token(), map[string]string{}
+	for _, entry := range token.Catalog {
+		for _, e := range entry.Endpoints {
+			if e.ID == identity.EndpointID(identity.Identity, "public", e.Region) {
+				federated[strings.TrimSuffix(e.URL, identity.Identity.Path)] = e.Region
+			}
+		}
+	}
+	if name := g.explicitRegion(); name != "" {
+		c.endpoint.Region = name
+		return pick(slices.Equal(token.regions(), []string{name}), "", name)
+	}
+	if len(federated) < 2 || g.ownRegion {
+		return ""
+	}
+	if to, err := parseAddress(authURL); err == nil {
+		c.endpoint.Region = cmp.Or(c.endpoint.Region, federated[to.Scheme+"://"+to.Host], token.regions()[0])
+	}
+	return c.endpoint.Region
+}

@@ -1,0 +1,129 @@
+// Package regions stores what a cluster knows of the federation of regions to which it belongs, and its copy of the
+// identities of the authoritative region.
+package regions
+
+import (
+	"cmp"
+	"reflect"
+	"slices"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// Federation is the record of all regions together. A cluster has one or none.
+type Federation struct {
+	structs.Meta
+	ID      string  `codec:"id"`
+	Version Version `codec:"version"`
+	// GossipKey encrypts the pool of the servers of all regions.
+	GossipKey []byte `codec:"key" json:"-"`
+	// Keystone is set if an external Keystone has the identities. The regions then share their own records only.
+	Keystone bool `codec:"keystone,omitempty"`
+}
+
+// Version names a state of the shared tables.
+type Version struct {
+	Epoch     uint64 `codec:"epoch"`     // counts the promotions
+	Authority string `codec:"authority"` // the region that changes the shared tables
+	Serial    uint64 `codec:"serial"`    // counts its changes
+}
+
+// Compare orders versions by their claims to be the truth: the higher epoch wins, then the lower name.
+func (v Version) Compare(other Version) int {
+	return cmp.Or(cmp.Compare(v.Epoch, other.Epoch), cmp.Compare(other.Authority, v.Authority))
+}
+
+// Includes reports whether v is other or a later version.
+func (v Version) Includes(other Version) bool {
+	return cmp.Or(v.Compare(other), cmp.Compare(v.Serial, other.Serial)) >= 0
+}
+
+// PromoteRequest makes a region the authoritative one. It is KindConflict if the epoch is not From.
+type PromoteRequest struct {
+	Name string `codec:"name"`
+	From uint64 `codec:"from"`
+}
+
+const only = "federation" // the id in a table with one record
+
+var federationTable = state.NewTable("federation", func(*Federation) []string { return []string{only} })
+
+// GetFederation returns the federation, or nil for a cluster that is alone.
+func GetFederation(r state.Reader) *Federation { return federationTable.Get(r, only) }
+
+// Own returns the name of this cluster's region.
+func Own(r state.Reader) string { return settings.GetClusterSettings(r).Region }
+
+// Followed returns the authoritative region if that is another one than this, or else "".
+func Followed(r state.Reader) string {
+	if f := GetFederation(r); f != nil && f.Version.Authority != Own(r) {
+		return f.Version.Authority
+	}
+	return ""
+}
+
+// CopiesIdentities reports whether another region has the original of this cluster's identities.
+func CopiesIdentities(r state.Reader) bool { return Followed(r) != "" && !GetFederation(r).Keystone }
+
+// change makes f a command that only the authoritative region, or a cluster that is alone, applies.
+func change[Req, Resp any](f func(*state.Txn, *Req) (Resp, error)) func(*state.Txn, *Req) (Resp, error) {
+	return func(tx *state.Txn, r *Req) (resp Resp, err error) {
+		if err = requireAuthority(tx); err == nil {
+			resp, err = f(tx, r)
+			countChange(tx)
+		}
+		return resp, err
+	}
+}
+
+func requireAuthority(r state.Reader) error {
+	if authority := Followed(r); authority != "" {
+		return structs.Errorf(structs.KindUnavailable, "this needs the authoritative region %s, and region %s did "+
+			"not reach it: nothing was changed", authority, Own(r))
+	}
+	return nil
+}
+
+func countChange(tx *state.Txn) {
+	if f := GetFederation(tx); f != nil && Followed(tx) == "" {
+		next := *f
+		next.Version.Serial++
+		federationTable.Put(tx, &next)
+	}
+}
+
+// A copy of identities takes only revocations, which reach the original later, and counts of failed logins.
+func init() {
+	for _, t := range fsm.Types() {
+		if reflect.TypeOf(fsm.NewRequest(t)).Elem().PkgPath() != reflect.TypeFor[identities.User]().PkgPath() {
+			continue
+		}
+		local := slices.Contains([]fsm.Type{identities.TokenRevoke.Type, identities.UserLogin.Type}, t)
+		fsm.Before(t, func(tx *state.Txn) error {
+			if !local && CopiesIdentities(tx) {
+				return requireAuthority(tx)
+			}
+			countChange(tx)
+			return nil
+		})
+	}
+}
+
+// Promote begins a new epoch. In the authoritative region it hands over: the other one learns of it with the last
+// change before it.
+var Promote = fsm.RegisterOnce(700, "region-promote", func(tx *state.Txn, r *PromoteRequest) (fsm.None, error) {
+	if _, err := Find(tx, r.Name); err != nil {
+		return fsm.None{}, err
+	}
+	f := *GetFederation(tx)
+	if f.Version.Epoch != r.From {
+		return fsm.None{}, structs.Errorf(structs.KindConflict, "region %s was promoted meanwhile", f.Version.Authority)
+	}
+	f.Version.Epoch, f.Version.Authority = r.From+1, r.Name
+	federationTable.Put(tx, &f)
+	return fsm.None{}, nil
+}).Since(fsm.FormatRegions)

@@ -1,0 +1,191 @@
+package federation
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+)
+
+const (
+	// compareAfter is the life of a stream. The next comparison undoes what this region has counted by itself.
+	compareAfter = 10 * time.Minute
+	// agePause is the longest time between two entries that record the age of a copy without changes.
+	agePause = 10 * time.Second
+	// maxLost limits the lines about the changes that a former authority loses.
+	maxLost = 1000
+)
+
+var errRestart = errors.New("the stream begins again")
+
+// follow copies the shared tables from the source until that changes.
+func (f *Federation) follow(ctx context.Context, l Leader) error {
+	source := f.source()
+	if source == "" {
+		return nil
+	}
+	server, err := f.Reach(ctx, source)
+	if down := new(DownError); errors.As(err, &down) {
+		return errors.Join(err, down.Cause)
+	} else if err != nil {
+		return err
+	}
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error {
+		for began := time.Now(); f.source() == source && time.Since(began) < compareAfter && sleep(ctx, repeatPause); {
+		}
+		return errRestart
+	})
+	g.Go(func() error {
+		s, err := f.pool.OpenStream(server.verified(ctx), server.addr, "Region.Identities")
+		if err != nil {
+			return err
+		}
+		defer s.Close()
+		if err := s.Send(&fromCopy{Sums: sumsOf(l.Stale())}); err != nil {
+			return err
+		}
+		g.Go(func() error { return sendRevocations(ctx, l, s) })
+		for {
+			if err := f.takeChange(ctx, l, s, source); err != nil {
+				return err
+			}
+		}
+	})
+	if err := g.Wait(); !errors.Is(err, errRestart) {
+		return err
+	}
+	return nil
+}
+
+func sumsOf(st state.Reader) (list [][]byte) {
+	var own sums
+	for _, table := range regions.GetFederation(st).Shared() {
+		for row := range state.Rows(st, table) {
+			own.add(row)
+		}
+	}
+	for i := range own {
+		list = append(list, own[i][:])
+	}
+	return list
+}
+
+// sendRevocations sends all revocations, and then each new one. The source ignores those that it has.
+func sendRevocations(ctx context.Context, l Leader, s rpc.Stream) error {
+	var seen state.RowFollower
+	for {
+		var fresh []identities.Revocation
+		ws := state.NewWatchSet()
+		for row := range seen.Changes(l.Stale().Watching(ws), regions.Revocations) {
+			_, _ = row.Rewritten(func(entity any) error { // it is this program's own row
+				fresh = append(fresh, *entity.(*identities.Revocation))
+				return nil
+			})
+		}
+		for part := range slices.Chunk(fresh, 1000) {
+			if err := s.Send(&fromCopy{Revocations: part}); err != nil {
+				return err
+			}
+		}
+		if err := ws.Wait(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// takeChange receives one change and commits it.
+func (f *Federation) takeChange(ctx context.Context, l Leader, s rpc.Stream, source string) error {
+	var received []state.Row
+	var m fromOriginal
+	for !m.Last {
+		m = fromOriginal{}
+		if err := s.Recv(&m); err != nil {
+			return err
+		}
+		received = append(received, m.Rows...)
+	}
+	st, at := l.Stale(), now()
+	rows, err := changesOf(st, received, m.Buckets)
+	if err != nil {
+		return err
+	}
+	pause := agePause
+	if f.cfg.MaxAge > 0 {
+		pause = min(pause, f.cfg.MaxAge/4)
+	}
+	if len(rows) == 0 && at.Sub(regions.CopiedAt(st)).Abs() < pause {
+		return nil
+	}
+	all, change := parts(rows), nomadlike.NewHexID()
+	for i, part := range all {
+		req := &regions.ReplicateRequest{Change: change, Number: i, Rows: part}
+		if i == len(all)-1 {
+			req.At = at
+		}
+		if _, err := regions.Replicate.Propose(ctx, l, req); err != nil {
+			return err
+		}
+	}
+	if regions.Followed(st) == "" {
+		f.logLost(st, source, rows)
+	}
+	return nil
+}
+
+// changesOf returns the rows that st must write to equal the source, which has no others in the buckets. Tables
+// that this program does not know are left out.
+func changesOf(st state.Reader, received []state.Row, buckets []byte) (rows []state.Row, err error) {
+	shared, format := regions.GetFederation(st).Shared(), settings.GetClusterSettings(st).Format
+	kept := make(map[string]bool, len(received))
+	for _, row := range received {
+		if !slices.Contains(shared, row.Table) {
+			continue
+		}
+		if row, err = row.Rewritten(func(entity any) error { return fsm.FitEntity(format, entity) }); err != nil {
+			return nil, err
+		}
+		if kept[keyOf(row)] = true; !bytes.Equal(row.In(st), row.Value) {
+			rows = append(rows, row)
+		}
+	}
+	if len(buckets) > 0 {
+		for _, table := range shared {
+			for row := range state.Rows(st, table) {
+				if !kept[keyOf(row)] && slices.Contains(buckets, bucketOf(row)) {
+					rows = append(rows, state.Row{Table: table, ID: row.ID})
+				}
+			}
+		}
+	}
+	return slices.DeleteFunc(rows, func(row state.Row) bool {
+		return row.Table == regions.Revocations && len(row.Value) == 0
+	}), nil
+}
+
+// logLost lists how a former authority's tables st differed from those of the promoted region.
+func (f *Federation) logLost(st state.Reader, source string, rows []state.Row) {
+	f.logger.Warn("another region was promoted, its identities have replaced those of this one", "from", source,
+		"differences", len(rows))
+	for _, row := range rows[:min(len(rows), maxLost)] {
+		effect := "replaced"
+		if len(row.Value) == 0 {
+			effect = "removed"
+		} else if len(row.In(st)) == 0 {
+			effect = "added"
+		}
+		f.logger.Warn("record "+effect, "table", row.Table, "id", strings.Join(row.ID, "/"))
+	}
+}

@@ -90,7 +90,7 @@ func typeScript(e ast.Expr) string {
 	switch name := types.ExprString(e); name {
 	case "bool":
 		return "boolean"
-	case "int", "int32", "int64", "uint32", "uint64", "float64":
+	case "int", "int32", "int64", "uint16", "uint32", "uint64", "float64":
 		return "number"
 	case "[]byte", "time.Time":
 		return "string"

@@ -32,7 +32,8 @@ func (d *dataplane) makeTaps(old, s *segment, failed failures) (made []tap) {
 func (d *dataplane) joinTap(t tap) error {
 	var err error
 	subport := t.tag.parent != ""
-	if l := d.devices[t.device]; l != nil && (l.Type() == "veth") != subport { // the port has joined or left a trunk
+	left := !subport && d.devices[deviceName(subportPrefix, t.port)] != nil // its trunk
+	if l := d.devices[t.device]; l != nil && (left || subport && l.Type() != "veth") {
 		err = d.removeDevice(l)
 	}
 	switch {

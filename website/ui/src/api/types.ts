@@ -1211,9 +1211,9 @@ export interface ProviderRule {
   /** name or number; "" is all */
   protocol?: string;
   /** of the destination; 0 is all */
-  port_min?: uint16;
+  port_min?: number;
   /** 0 is PortMin */
-  port_max?: uint16;
+  port_max?: number;
   /** prefix of the other side; "" is all of IPv4 and IPv6 */
   remote?: string;
 }

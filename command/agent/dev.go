@@ -53,12 +53,13 @@ func (a *agent) startDev(ctx context.Context) error {
 	if err := a.fillNetworks(ctx); err != nil {
 		a.ui.Warn("Cannot create the networks of the development cluster: " + err.Error())
 	}
-	ca := ""
-	if a.config.TLS.HTTP {
-		ca = a.config.TLS.CAFile
-		if a.config.TLS.CertFile == "" {
-			ca = a.files().CA()
-		}
+	others, err := a.startDevRegions(running)
+	if err != nil {
+		return err
+	}
+	ca, err := a.devCA()
+	if err != nil {
+		return err
 	}
 	clouds, err := writeClouds(a.config.DataDir, a.httpURL()+"/identity/v3", a.config.Region, ca, "ca.pem",
 		[]credential{{AdminCloud, "admin", devPassword, "admin"}, {"kilonova-demo", "demo", devPassword, "demo"}})
@@ -68,11 +69,8 @@ func (a *agent) startDev(ctx context.Context) error {
 	if a.client != nil {
 		a.waitForHosts(ctx)
 	}
-	others, err := a.startDevRegions(running)
-	if err == nil {
-		a.sayReady(clouds, others, a.hasImage(guestImageName))
-	}
-	return err
+	a.sayReady(clouds, others, a.hasImage(guestImageName))
+	return nil
 }
 
 // waitForHosts waits a short time for the hosts to register, so that the first instance finds them.

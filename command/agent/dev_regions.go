@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/hashicorp/cli"
 
+	"github.com/kilonova-cloud/kilonova/internal/secretfile"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -31,6 +33,31 @@ func (a *agent) startDevRegions(ctx context.Context) (banner string, _ error) {
 		banner += "\n"
 	}
 	return banner, nil
+}
+
+// devCA returns the file with which users verify the APIs of all regions, or "" without HTTPS.
+func (a *agent) devCA() (string, error) {
+	file := func(a *agent) string {
+		if a.config.TLS.CertFile == "" {
+			return a.files().CA()
+		}
+		return a.config.TLS.CAFile
+	}
+	if !a.config.TLS.HTTP {
+		return "", nil
+	} else if a.others == nil || file(a) == "" {
+		return file(a), nil
+	}
+	var all []byte
+	for _, one := range append([]*agent{a}, a.others...) {
+		text, err := os.ReadFile(file(one))
+		if err != nil {
+			return "", err
+		}
+		all = append(all, text...)
+	}
+	path := filepath.Join(a.config.DataDir, "regions", "ca.pem")
+	return path, secretfile.Install(path, all)
 }
 
 // joinDev makes a further region of a development agent join the first, and returns the administrator's project.

@@ -26,14 +26,14 @@ func RegionServices(f *federation.Federation, secret string) []*httpapi.Service 
 	}
 	const url = `"url": {"type": "string"}`
 	all := newService("/v1/regions", []httpapi.Route{
-		{Method: http.MethodGet, Rule: httpapi.Authenticated("kilonova:regions:list"), Query: noQuery, Handler: h.list},
+		{Method: http.MethodGet, Rule: httpapi.Authenticated("kilonova:regions:list"), Handler: h.list},
 		{Method: put, Path: "/{name}", Rule: admin("kilonova:regions:update"), Handler: h.update,
 			Body: object(`"url"`, url)},
 		{Method: http.MethodDelete, Path: "/{name}", Rule: admin("kilonova:regions:remove"), Query: noQuery,
 			Status:  http.StatusNoContent,
 			Handler: func(r *httpapi.Request) (any, error) { return nil, f.Remove(r.Context(), r.Vars["name"]) }}})
 	whole := newService("/v1/federation", []httpapi.Route{
-		{Method: http.MethodGet, Path: "/members", Rule: admin("kilonova:federation:members"), Query: noQuery,
+		{Method: http.MethodGet, Path: "/members", Rule: admin("kilonova:federation:members"),
 			Handler: func(*httpapi.Request) (any, error) { return viewMembers(f.Members()), nil }},
 		{Method: put, Path: "/tokens", Rule: admin("kilonova:federation:create_token"), Handler: h.createToken,
 			Body: object(`"region"`, url+`, "region": {"type": "string"},

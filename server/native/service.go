@@ -186,5 +186,6 @@ func worksCutOff(r *http.Request) bool {
 		"volume-stores", "rebalance", "jobs"}, under):
 		return httpapi.WantsStale(r)
 	}
-	return slices.ContainsFunc([]string{"agent/", "status/", "operator/raft/peers", "metrics"}, under)
+	return slices.ContainsFunc([]string{"agent/", "status/", "operator/raft/peers", "metrics", "federation/members"},
+		under)
 }

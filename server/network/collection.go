@@ -44,10 +44,12 @@ type kind[ID ~string, T, S any] struct {
 	// parent checks that the caller may see what a new resource is a part of. nil: nothing.
 	parent func(state.Reader, policy.Caller, *T) error
 	// check completes and validates the request. old is nil for a new resource.
-	check  func(state.Reader, policy.Caller, *T, *S, Given) error
-	create func(context.Context, []S, structs.Time) ([]*T, error)
-	update func(context.Context, *S, structs.Time) (*T, error)
-	remove func(ctx context.Context, caller policy.Caller, id ID, ifIndex uint64) error
+	check func(state.Reader, policy.Caller, *T, *S, Given) error
+	// borrows, unless nil, returns the shared objects that a resource needs. See borrowedIn.
+	borrows func(state.Reader, *T) networks.Borrowed
+	create  func(context.Context, []S, structs.Time) ([]*T, error)
+	update  func(context.Context, *S, structs.Time) (*T, error)
+	remove  func(ctx context.Context, caller policy.Caller, id ID, ifIndex uint64) error
 }
 
 // Given has the names of the attributes that a request sets to other values than their defaults,
@@ -304,7 +306,7 @@ func (c *Collection[ID, T, S]) Create(ctx context.Context, caller policy.Caller,
 		}
 		specs[i] = items[i].Spec
 	}
-	return c.kind.create(ctx, specs, now())
+	return c.kind.create(c.borrowing(ctx, rd, specs...), specs, now())
 }
 
 // CreateOne is Create for one resource.
@@ -395,7 +397,7 @@ func (c *Collection[ID, T, S]) Update(ctx context.Context, caller policy.Caller,
 		if err := c.kind.check(rd, caller, old, s, change.Given); err != nil {
 			return nil, err
 		}
-		return c.kind.update(ctx, s, now())
+		return c.kind.update(c.borrowing(ctx, rd, *s), s, now())
 	})
 }
 

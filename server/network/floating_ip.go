@@ -35,11 +35,11 @@ func (s *Service) floatingIPKind() kind[structs.FloatingIPID, networks.FloatingI
 		create: func(ctx context.Context, list []networks.FloatingIPSpec,
 			at structs.Time) ([]*networks.FloatingIP, error) {
 			return networks.FloatingIPCreate.Propose(ctx, s.core, &networks.FloatingIPCreateRequest{FloatingIPs: list,
-				Now: at})
+				Borrowed: borrowedIn(ctx), Now: at})
 		},
 		update: func(ctx context.Context, f *networks.FloatingIPSpec, at structs.Time) (*networks.FloatingIP, error) {
 			return networks.FloatingIPUpdate.Propose(ctx, s.core, &networks.FloatingIPUpdateRequest{
-				FloatingIP: f.FloatingIP, Now: at})
+				FloatingIP: f.FloatingIP, Borrowed: borrowedIn(ctx), Now: at})
 		},
 		remove: func(ctx context.Context, _ policy.Caller, id structs.FloatingIPID, ifIndex uint64) error {
 			_, err := networks.FloatingIPDelete.Propose(ctx, s.core, &networks.FloatingIPDeleteRequest{ID: id,

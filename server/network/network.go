@@ -36,10 +36,12 @@ func (s *Service) networkKind() kind[structs.NetworkID, networks.Network, networ
 		object: func(rd state.Reader, n *networks.Network) policy.Object { return &networkObject{rd: rd, network: n} },
 		check:  s.checkNetwork,
 		create: func(ctx context.Context, list []networks.Network, at structs.Time) ([]*networks.Network, error) {
-			return networks.NetworkCreate.Propose(ctx, s.core, &networks.NetworkCreateRequest{Networks: list, Now: at})
+			return networks.NetworkCreate.Propose(ctx, s.core, &networks.NetworkCreateRequest{Networks: list,
+				Borrowed: borrowedIn(ctx), Now: at})
 		},
 		update: func(ctx context.Context, n *networks.Network, at structs.Time) (*networks.Network, error) {
-			return networks.NetworkUpdate.Propose(ctx, s.core, &networks.NetworkUpdateRequest{Network: *n, Now: at})
+			return networks.NetworkUpdate.Propose(ctx, s.core, &networks.NetworkUpdateRequest{Network: *n,
+				Borrowed: borrowedIn(ctx), Now: at})
 		},
 		remove: func(ctx context.Context, _ policy.Caller, id structs.NetworkID, ifIndex uint64) error {
 			_, err := networks.NetworkDelete.Propose(ctx, s.core, &networks.NetworkDeleteRequest{ID: id,

@@ -74,6 +74,9 @@ func (s *Service) QoSRules(prefix string, t networks.QoSRuleType) *QoSRules {
 func withQoS[ID ~string, T, S any](s *Service, k kind[ID, T, S], of func(*T) structs.QoSPolicyID,
 	checkHosts func(state.Reader, *T) error) kind[ID, T, S] {
 	check := k.check
+	k.borrows = func(rd state.Reader, v *T) networks.Borrowed {
+		return networks.QoSSharing.Borrow(rd, string(of(v)), common(v).ProjectID)
+	}
 	k.check = func(rd state.Reader, caller policy.Caller, old *T, spec *S, given Given) error {
 		v := k.record(spec)
 		if err := check(rd, caller, old, spec, given); err != nil || of(v) == "" || old != nil && of(old) == of(v) {

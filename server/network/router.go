@@ -25,10 +25,12 @@ func (s *Service) routerKind() kind[structs.RouterID, networks.Router, networks.
 		spec:   func(v *networks.Router) *networks.RouterSpec { return &networks.RouterSpec{Router: *v} },
 		check:  s.checkRouter,
 		create: func(ctx context.Context, list []networks.RouterSpec, at structs.Time) ([]*networks.Router, error) {
-			return networks.RouterCreate.Propose(ctx, s.core, &networks.RouterCreateRequest{Routers: list, Now: at})
+			return networks.RouterCreate.Propose(ctx, s.core, &networks.RouterCreateRequest{Routers: list,
+				Borrowed: borrowedIn(ctx), Now: at})
 		},
 		update: func(ctx context.Context, v *networks.RouterSpec, at structs.Time) (*networks.Router, error) {
-			return networks.RouterUpdate.Propose(ctx, s.core, &networks.RouterUpdateRequest{RouterSpec: *v, Now: at})
+			return networks.RouterUpdate.Propose(ctx, s.core, &networks.RouterUpdateRequest{RouterSpec: *v,
+				Borrowed: borrowedIn(ctx), Now: at})
 		},
 		remove: func(ctx context.Context, _ policy.Caller, id structs.RouterID, ifIndex uint64) error {
 			_, err := networks.RouterDelete.Propose(ctx, s.core, &networks.RouterDeleteRequest{ID: id, IfIndex: ifIndex,

@@ -91,10 +91,14 @@ func (s *Service) securityGroupRuleKind() kind[structs.SecurityGroupRuleID, netw
 			normalizeRule(r)
 			return checkRule(r)
 		},
+		borrows: func(rd state.Reader, r *networks.SecurityGroupRule) networks.Borrowed {
+			return append(networks.GroupSharing.Borrow(rd, string(r.RemoteGroupID), r.ProjectID),
+				networks.AddressGroupSharing.Borrow(rd, string(r.RemoteAddressGroupID), r.ProjectID)...)
+		},
 		create: func(ctx context.Context, list []networks.SecurityGroupRule,
 			at structs.Time) ([]*networks.SecurityGroupRule, error) {
 			return networks.SecurityGroupRuleCreate.Propose(ctx, s.core, &networks.SecurityGroupRuleCreateRequest{
-				Rules: list, Now: at})
+				Rules: list, Borrowed: borrowedIn(ctx), Now: at})
 		},
 		remove: func(ctx context.Context, _ policy.Caller, id structs.SecurityGroupRuleID, ifIndex uint64) error {
 			_, err := networks.SecurityGroupRuleDelete.Propose(ctx, s.core, &networks.SecurityGroupRuleDeleteRequest{
@@ -107,6 +111,7 @@ func (s *Service) securityGroupRuleKind() kind[structs.SecurityGroupRuleID, netw
 // ReplaceRules gives rules other conditions and descriptions, for a caller who may delete and create them.
 func (s *Service) ReplaceRules(ctx context.Context, caller policy.Caller, list []networks.SecurityGroupRule) error {
 	c, checked := s.SecurityGroupRules, make([]networks.SecurityGroupRule, len(list))
+	var borrowed networks.Borrowed
 	for i, r := range list {
 		rd, old, err := c.Find(ctx, caller, r.ID)
 		if err != nil {
@@ -116,10 +121,11 @@ func (s *Service) ReplaceRules(ctx context.Context, caller policy.Caller, list [
 		if err := cmp.Or(c.authorize(rd, caller, "delete", old, nil), c.allowCreate(rd, caller, &item)); err != nil {
 			return err
 		}
-		checked[i] = item.Spec
+		checked[i], item.Spec.ProjectID = item.Spec, old.ProjectID
+		borrowed = append(borrowed, c.kind.borrows(rd, &item.Spec)...)
 	}
 	_, err := networks.SecurityGroupRuleReplace.Propose(ctx, s.core, &networks.SecurityGroupRuleCreateRequest{
-		Rules: checked, Now: now()})
+		Rules: checked, Borrowed: borrowed, Now: now()})
 	return err
 }
 

@@ -56,6 +56,26 @@ func (s *Service) checkShare(rd state.Reader, caller policy.Caller, _, v *networ
 	return nil
 }
 
+type borrowedKey struct{}
+
+// borrowing returns the context for kind.create and kind.update of resources that were checked against rd.
+func (c *Collection[ID, T, S]) borrowing(ctx context.Context, rd state.Reader, specs ...S) context.Context {
+	if c.kind.borrows == nil {
+		return ctx
+	}
+	var all networks.Borrowed
+	for i := range specs {
+		all = append(all, c.kind.borrows(rd, c.kind.record(&specs[i]))...)
+	}
+	return context.WithValue(ctx, borrowedKey{}, all)
+}
+
+// borrowedIn returns the shares that the state machine has to check again.
+func borrowedIn(ctx context.Context) networks.Borrowed {
+	all, _ := ctx.Value(borrowedKey{}).(networks.Borrowed)
+	return all
+}
+
 // shareObject is a share as policy rules see it.
 type shareObject struct{ share *networks.Share }
 

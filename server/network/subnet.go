@@ -74,8 +74,11 @@ func (s *Service) subnetKind() kind[structs.SubnetID, networks.Subnet, SubnetSpe
 			}
 			return checkSubnet(rd, caller, old, v, given)
 		},
+		borrows: func(rd state.Reader, v *networks.Subnet) networks.Borrowed {
+			return networks.PoolSharing.Borrow(rd, string(v.PoolID), v.ProjectID)
+		},
 		create: func(ctx context.Context, list []SubnetSpec, at structs.Time) ([]*networks.Subnet, error) {
-			request := &networks.SubnetCreateRequest{Now: at}
+			request := &networks.SubnetCreateRequest{Borrowed: borrowedIn(ctx), Now: at}
 			for _, v := range list {
 				request.Subnets = append(request.Subnets, v.Subnet)
 				if v.anyPrefix {

@@ -16,7 +16,8 @@ import (
 func (s *Service) subnetPoolKind() kind[structs.SubnetPoolID, networks.SubnetPool, networks.SubnetPool] {
 	type pool = networks.SubnetPool
 	put := func(ctx context.Context, list []pool, at structs.Time) ([]*pool, error) {
-		return networks.SubnetPoolPut.Propose(ctx, s.core, &networks.SubnetPoolPutRequest{Pools: list, Now: at})
+		return networks.SubnetPoolPut.Propose(ctx, s.core, &networks.SubnetPoolPutRequest{Pools: list,
+			Borrowed: borrowedIn(ctx), Now: at})
 	}
 	return kind[structs.SubnetPoolID, pool, pool]{
 		name: "subnetpool", quota: networks.QuotaSubnetPool,
@@ -27,7 +28,10 @@ func (s *Service) subnetPoolKind() kind[structs.SubnetPoolID, networks.SubnetPoo
 		record:  func(p *pool) *pool { return p },
 		spec:    func(p *pool) *pool { return new(*p) },
 		check:   s.checkSubnetPool,
-		create:  put, update: putOne(put),
+		borrows: func(rd state.Reader, p *pool) networks.Borrowed {
+			return networks.ScopeSharing.Borrow(rd, string(p.ScopeID), p.ProjectID)
+		},
+		create: put, update: putOne(put),
 		remove: removeBy(s, networks.SubnetPoolDelete),
 	}
 }

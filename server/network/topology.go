@@ -173,7 +173,7 @@ func (c *Collection[ID, T, S]) createImplied(ctx context.Context, caller policy.
 	if err := c.kind.check(rd, caller, nil, &spec, nil); err != nil {
 		return nil, err
 	}
-	made, err := c.kind.create(ctx, []S{spec}, now())
+	made, err := c.kind.create(c.borrowing(ctx, rd, spec), []S{spec}, now())
 	if err != nil {
 		return nil, err
 	}

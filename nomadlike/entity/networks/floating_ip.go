@@ -43,6 +43,7 @@ type FloatingIPSpec struct {
 // FloatingIPCreateRequest creates all the floating IPs or none.
 type FloatingIPCreateRequest struct {
 	FloatingIPs []FloatingIPSpec `codec:"f"`
+	Borrowed    Borrowed         `codec:"bor,omitempty" since:"13,drop"`
 	Now         structs.Time     `codec:"now"`
 }
 
@@ -50,6 +51,7 @@ type FloatingIPCreateRequest struct {
 // FloatingIP.ModifyIndex is out of date.
 type FloatingIPUpdateRequest struct {
 	FloatingIP FloatingIP   `codec:"f"`
+	Borrowed   Borrowed     `codec:"bor,omitempty" since:"13,drop"`
 	Now        structs.Time `codec:"now"`
 }
 
@@ -117,6 +119,9 @@ func floatingIPNotFound(id structs.FloatingIPID) error {
 // FloatingIPCreate creates floating IPs.
 var FloatingIPCreate = fsm.RegisterOnce(142, "floating-ip-create",
 	func(tx *state.Txn, r *FloatingIPCreateRequest) ([]*FloatingIP, error) {
+		if err := r.Borrowed.check(tx); err != nil {
+			return nil, err
+		}
 		var made []*FloatingIP
 		for i := range r.FloatingIPs {
 			f, err := CreateFloatingIP(tx, &r.FloatingIPs[i], r.Now)
@@ -284,6 +289,9 @@ func routerOf(r state.Reader, p *Port) *Router {
 // FloatingIPUpdate replaces a floating IP.
 var FloatingIPUpdate = fsm.RegisterOnce(143, "floating-ip-update",
 	func(tx *state.Txn, r *FloatingIPUpdateRequest) (*FloatingIP, error) {
+		if err := r.Borrowed.check(tx); err != nil {
+			return nil, err
+		}
 		f := &r.FloatingIP
 		old := GetFloatingIP(tx, f.ID)
 		switch {

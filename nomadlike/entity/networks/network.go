@@ -57,14 +57,16 @@ type Network struct {
 // gets a free one.
 type NetworkCreateRequest struct {
 	Networks []Network    `codec:"n"`
+	Borrowed Borrowed     `codec:"bor,omitempty" since:"13,drop"`
 	Now      structs.Time `codec:"now"`
 }
 
 // NetworkUpdateRequest replaces a network. It fails with structs.IsChanged if Network.ModifyIndex
 // is out of date.
 type NetworkUpdateRequest struct {
-	Network Network      `codec:"n"`
-	Now     structs.Time `codec:"now"`
+	Network  Network      `codec:"n"`
+	Borrowed Borrowed     `codec:"bor,omitempty" since:"13,drop"`
+	Now      structs.Time `codec:"now"`
 }
 
 // NetworkDeleteRequest removes a network with its subnets and the ports of its own services. Any
@@ -117,6 +119,9 @@ func PublicNetworks(r state.Reader) iter.Seq[*Network] { return networkTable.Sca
 // NetworkCreate creates networks.
 var NetworkCreate = fsm.RegisterOnce(113, "network-create",
 	func(tx *state.Txn, r *NetworkCreateRequest) ([]*Network, error) {
+		if err := r.Borrowed.check(tx); err != nil {
+			return nil, err
+		}
 		var made []*Network
 		for i := range r.Networks {
 			n := &r.Networks[i]
@@ -175,6 +180,9 @@ func chooseSegment(tx *state.Txn, n *Network) error {
 // NetworkUpdate replaces a network.
 var NetworkUpdate = fsm.RegisterOnce(114, "network-update",
 	func(tx *state.Txn, r *NetworkUpdateRequest) (*Network, error) {
+		if err := r.Borrowed.check(tx); err != nil {
+			return nil, err
+		}
 		n := &r.Network
 		old := GetNetwork(tx, n.ID)
 		switch {

@@ -50,15 +50,17 @@ type RouterSpec struct {
 
 // RouterCreateRequest creates all the routers or none.
 type RouterCreateRequest struct {
-	Routers []RouterSpec `codec:"r"`
-	Now     structs.Time `codec:"now"`
+	Routers  []RouterSpec `codec:"r"`
+	Borrowed Borrowed     `codec:"bor,omitempty" since:"13,drop"`
+	Now      structs.Time `codec:"now"`
 }
 
 // RouterUpdateRequest replaces a router. It fails with structs.IsChanged if Router.ModifyIndex is
 // out of date.
 type RouterUpdateRequest struct {
 	RouterSpec
-	Now structs.Time `codec:"now"`
+	Borrowed Borrowed     `codec:"bor,omitempty" since:"13,drop"`
+	Now      structs.Time `codec:"now"`
 }
 
 // RouterDeleteRequest removes a router with its gateway. ReasonRouterInUse: it has interfaces.
@@ -138,6 +140,9 @@ func interfaceSubnets(r state.Reader, id structs.RouterID) iter.Seq2[*Port, *Sub
 // RouterCreate creates routers.
 var RouterCreate = fsm.RegisterOnce(136, "router-create",
 	func(tx *state.Txn, r *RouterCreateRequest) ([]*Router, error) {
+		if err := r.Borrowed.check(tx); err != nil {
+			return nil, err
+		}
 		var made []*Router
 		for i := range r.Routers {
 			spec := &r.Routers[i]
@@ -225,6 +230,9 @@ func gatewayIsFree(r state.Reader, v *Router) error {
 // RouterUpdate replaces a router.
 var RouterUpdate = fsm.RegisterOnce(137, "router-update",
 	func(tx *state.Txn, r *RouterUpdateRequest) (*Router, error) {
+		if err := r.Borrowed.check(tx); err != nil {
+			return nil, err
+		}
 		v := &r.Router
 		old := GetRouter(tx, v.ID)
 		switch {

@@ -107,8 +107,9 @@ type SecurityGroupDeleteRequest struct {
 
 // SecurityGroupRuleCreateRequest creates all the rules or none.
 type SecurityGroupRuleCreateRequest struct {
-	Rules []SecurityGroupRule `codec:"r"`
-	Now   structs.Time        `codec:"now"`
+	Rules    []SecurityGroupRule `codec:"r"`
+	Borrowed Borrowed            `codec:"bor,omitempty" since:"13,drop"`
+	Now      structs.Time        `codec:"now"`
 }
 
 // SecurityGroupRuleDeleteRequest removes a rule.
@@ -381,6 +382,9 @@ func deleteRule(tx *state.Txn, id structs.SecurityGroupRuleID) {
 // SecurityGroupRuleCreate creates rules.
 var SecurityGroupRuleCreate = fsm.RegisterOnce(134, "security-group-rule-create",
 	func(tx *state.Txn, r *SecurityGroupRuleCreateRequest) ([]*SecurityGroupRule, error) {
+		if err := r.Borrowed.check(tx); err != nil {
+			return nil, err
+		}
 		if err := createRules(tx, r.Rules, r.Now); err != nil {
 			return nil, err
 		}
@@ -394,6 +398,9 @@ var SecurityGroupRuleCreate = fsm.RegisterOnce(134, "security-group-rule-create"
 // SecurityGroupRuleReplace gives rules that exist other conditions and descriptions. They keep their ids.
 var SecurityGroupRuleReplace = fsm.RegisterOnce(505, "security-group-rule-replace",
 	func(tx *state.Txn, r *SecurityGroupRuleCreateRequest) (fsm.None, error) {
+		if err := r.Borrowed.check(tx); err != nil {
+			return fsm.None{}, err
+		}
 		for i := range r.Rules {
 			rule := &r.Rules[i]
 			old := GetSecurityGroupRule(tx, rule.ID)

@@ -82,6 +82,36 @@ func (s *Sharing[T]) Allows(r state.Reader, v *T, p structs.ProjectID) bool {
 	return v != nil && resourceOf(v).ProjectID == p || s.With(r, v, p)
 }
 
+// Borrowed has the shared objects that a request needs. The request fails with ReasonShareEnded if a project has lost
+// its access since the proposer has checked it.
+type Borrowed []SharedUse
+
+// SharedUse is the use of an object by a project with which it is shared.
+type SharedUse struct {
+	Type      string            `codec:"type"`
+	ObjectID  string            `codec:"obj"`
+	ProjectID structs.ProjectID `codec:"p"`
+}
+
+// Borrow returns the use of an object by a project, or nil if the project needs no share or has none, as in the
+// request of an administrator. id may be "".
+func (s *Sharing[T]) Borrow(r state.Reader, id string, p structs.ProjectID) Borrowed {
+	if v := s.table.Get(r, id); s.With(r, v, p) && resourceOf(v).ProjectID != p {
+		return Borrowed{{s.kind, id, p}}
+	}
+	return nil
+}
+
+func (b Borrowed) check(r state.Reader) error {
+	for _, u := range b {
+		s := sharingOf(&Share{Type: u.Type, Action: AccessShared})
+		if s == nil || !s.admits(r, u.ObjectID, u.ProjectID) {
+			return shareEnded(u.ProjectID)
+		}
+	}
+	return nil
+}
+
 // To iterates over the objects that are shared with a project, each once.
 func (s *Sharing[T]) To(r state.Reader, p structs.ProjectID) iter.Seq[*T] {
 	return func(yield func(*T) bool) {

@@ -80,6 +80,7 @@ type SubnetCreateRequest struct {
 	Subnets []Subnet `codec:"s"`
 	// AnyPrefix has the subnets whose CIDRs only give the length of one to choose from their pools.
 	AnyPrefix []structs.SubnetID `codec:"any,omitempty" since:"13"`
+	Borrowed  Borrowed           `codec:"bor,omitempty" since:"13,drop"`
 	Now       structs.Time       `codec:"now"`
 }
 
@@ -133,6 +134,9 @@ func SubnetsOf(r state.Reader, id structs.NetworkID) []*Subnet {
 // SubnetCreate creates subnets.
 var SubnetCreate = fsm.RegisterOnce(118, "subnet-create",
 	func(tx *state.Txn, r *SubnetCreateRequest) ([]*Subnet, error) {
+		if err := r.Borrowed.check(tx); err != nil {
+			return nil, err
+		}
 		var made []*Subnet
 		for i := range r.Subnets {
 			s := &r.Subnets[i]

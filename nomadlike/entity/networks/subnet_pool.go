@@ -54,8 +54,9 @@ func (p *SubnetPool) IPVersion() int { return (&Subnet{CIDR: p.Prefixes[0]}).IPV
 // SubnetPoolPutRequest creates the pools whose ModifyIndex is 0 and replaces the others, all or none. It fails
 // with structs.IsChanged if a ModifyIndex is out of date.
 type SubnetPoolPutRequest struct {
-	Pools []SubnetPool `codec:"p"`
-	Now   structs.Time `codec:"now"`
+	Pools    []SubnetPool `codec:"p"`
+	Borrowed Borrowed     `codec:"bor,omitempty"`
+	Now      structs.Time `codec:"now"`
 }
 
 // SubnetOnboardRequest moves a network's subnets of the pool's IP version into a pool, which gets their prefixes.
@@ -133,6 +134,9 @@ func PrefixSet(add, remove []netip.Prefix) *netipx.IPSet {
 // SubnetPoolPut creates or replaces subnet pools.
 var SubnetPoolPut = fsm.RegisterOnce(604, "subnet-pool-put",
 	func(tx *state.Txn, r *SubnetPoolPutRequest) ([]*SubnetPool, error) {
+		if err := r.Borrowed.check(tx); err != nil {
+			return nil, err
+		}
 		var all []*SubnetPool
 		for i := range r.Pools {
 			if err := putPool(tx, &r.Pools[i], r.Now); err != nil {

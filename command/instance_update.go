@@ -56,9 +56,12 @@ func (c *instanceUpdate) flags(set *flag.FlagSet) {
 
 func (c *instanceUpdate) ask(ctx context.Context, q *request, i record) (err error) {
 	for n, group := range slices.Concat(c.join, c.leave) {
-		id, err := q.idOf(ctx, securityGroupResource, group)
+		joins := n < len(c.join)
+		if !joins || idPrefix.MatchString(group) { // the Compute API gives no name to the shared group of a stranger
+			group, err = q.idOf(ctx, securityGroupResource, group)
+		}
 		if err == nil {
-			err = q.act(ctx, i, pick(n < len(c.join), "addSecurityGroup", "removeSecurityGroup"), object{"name": id})
+			err = q.act(ctx, i, pick(joins, "addSecurityGroup", "removeSecurityGroup"), object{"name": group})
 		}
 		if err != nil {
 			return err

@@ -42,7 +42,7 @@ func (c *clusterNetworks) groupIDs(ctx context.Context, caller policy.Caller,
 }
 
 // groupNamed returns the security group with an id, or else the one with a name: of the caller's project,
-// or else among those that are shared with it.
+// or else among those that an administrator has shared with it.
 func (c *clusterNetworks) groupNamed(ctx context.Context, caller policy.Caller,
 	name string) (*networks.SecurityGroup, error) {
 	_, g, err := c.Service.SecurityGroups.Find(ctx, caller, structs.SecurityGroupID(name))
@@ -54,7 +54,9 @@ func (c *clusterNetworks) groupNamed(ctx context.Context, caller policy.Caller,
 		Match: func(_ state.Reader, g *networks.SecurityGroup) bool { return g.Name == name }})
 	if err == nil && len(found) == 0 {
 		found = slices.Collect(state.Where(networks.GroupSharing.To(rd, caller.ProjectID),
-			func(g *networks.SecurityGroup) bool { return g.Name == name && !g.Default() }))
+			func(g *networks.SecurityGroup) bool {
+				return g.Name == name && !g.Default() && !networks.GroupSharing.Unsolicited(rd, g, caller.ProjectID)
+			}))
 	}
 	switch {
 	case err != nil:

@@ -62,6 +62,17 @@ func TestShareOfAStrangerChoosesNoNetwork(t *testing.T) {
 	c.boot("bob", "named", 202, `"networks": [{"uuid": "<net>"}]`)
 }
 
+func TestGroupOfAStrangerTakesNoName(t *testing.T) {
+	t.Parallel()
+	c := newNetworkCloud(t)
+	c.shareWithBob("network", "net", "access_as_shared")
+	c.make("web", `alice POST /v2.0/security-groups 201 {"security_group": {"name": "web"}}`)
+	c.call(`alice POST /v2.0/rbac-policies 201 {"rbac_policy": {"object_type": "security_group", "object_id": "<web>",
+		"action": "access_as_shared", "target_tenant": "` + apitest.BobProject + `"}}`)
+	c.boot("bob", "vm", 400, `"security_groups": [{"name": "web"}]`)
+	c.boot("bob", "vm", 202, `"security_groups": [{"name": "<web>"}]`)
+}
+
 // newFloatingCloud has a router from <net> to <ext>, and floating IPs at boot.
 func newFloatingCloud(t *testing.T) *networkCloud {
 	c := newNetworkCloud(t)

@@ -186,3 +186,17 @@ func TestNetworkOfAStrangerTakesNoName(t *testing.T) {
 		require.EqualValues(t, networkID, networks.DevicePorts(c.core.Stale(), string(c.instance(0).ID))[0].NetworkID)
 	})
 }
+
+func TestGroupOfAStrangerTakesNoName(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		propose(c, networks.SecurityGroupCreate, &networks.SecurityGroupCreateRequest{Groups: []networks.SecurityGroup{
+			{ID: publicID, Resource: networks.Resource{ProjectID: "stranger", Name: "db"}}}})
+		propose(c, networks.ShareCreate, &networks.ShareCreateRequest{Shares: []networks.Share{
+			{ID: "share", Type: "security_group", ObjectID: publicID, Action: networks.AccessShared, Target: "p"}}})
+		spec := shopOf(1)
+		spec.Groups[0].Networks[0].SecurityGroups = []string{"db"}
+		require.ErrorContains(t, c.submit(alice, spec), `"db"`)
+		spec.Groups[0].Networks[0].SecurityGroups = []string{publicID}
+		c.run(spec)
+	})
+}

@@ -186,7 +186,7 @@ func (s *Service) readSecurityGroups(ctx context.Context, caller policy.Caller, 
 	}
 	own := maps.Clone(found)
 	for g := range networks.GroupSharing.To(rd, caller.ProjectID) {
-		if own[g.Name] == nil {
+		if own[g.Name] == nil && !networks.GroupSharing.Unsolicited(rd, g, caller.ProjectID) {
 			found.add(string(g.ID), g.Name)
 		}
 		found[string(g.ID)] = []string{string(g.ID)}

@@ -82,6 +82,13 @@ func (s *Sharing[T]) Allows(r state.Reader, v *T, p structs.ProjectID) bool {
 	return v != nil && resourceOf(v).ProjectID == p || s.With(r, v, p)
 }
 
+// Unsolicited reports whether a project may use an object only by a share that no administrator has made. Any project
+// can make such a share, so the object must not answer to its name.
+func (s *Sharing[T]) Unsolicited(r state.Reader, v *T, p structs.ProjectID) bool {
+	share := storedShare(r, s.id(v), s.action, p)
+	return share != nil && !share.ByAdmin && resourceOf(v).ProjectID != p && !s.With(r, v, "")
+}
+
 // Borrowed has the shared objects that a request needs. The request fails with ReasonShareEnded if a project has lost
 // its access since the proposer has checked it.
 type Borrowed []SharedUse

@@ -61,11 +61,7 @@ func ForeignNetworks(r state.Reader, p structs.ProjectID) iter.Seq[*Network] {
 // Unsolicited reports whether a project may use a network, which may be nil, only by a share that no administrator
 // has made. Any project can make such a share, so the network must not be chosen for the project by default.
 func Unsolicited(r state.Reader, n *Network, p structs.ProjectID) bool {
-	if n == nil || n.Shared || n.ProjectID == p || ExternalFor(r, n, p) {
-		return false
-	}
-	v := storedShare(r, string(n.ID), AccessShared, p)
-	return v != nil && !v.ByAdmin
+	return n != nil && !ExternalFor(r, n, p) && NetworkSharing.Unsolicited(r, n, p)
 }
 
 // Entitled reports whether the project of a port may use the network, groups and QoS policy that the port has and

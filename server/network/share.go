@@ -1,6 +1,7 @@
 package network
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
@@ -27,17 +28,23 @@ func (s *Service) shareKind() kind[structs.ShareID, networks.Share, networks.Sha
 			return networks.ShareChange.Propose(ctx, s.core, &networks.ShareChangeRequest{ID: v.ID, Target: v.Target,
 				ByAdmin: v.ByAdmin, IfIndex: v.ModifyIndex, Now: at})
 		},
-		remove: func(ctx context.Context, _ policy.Caller, id structs.ShareID, ifIndex uint64) error {
-			_, err := networks.ShareChange.Propose(ctx, s.core, &networks.ShareChangeRequest{ID: id, IfIndex: ifIndex,
+		remove: func(ctx context.Context, caller policy.Caller, id structs.ShareID, ifIndex uint64) error {
+			rd, v, err := s.Shares.Find(ctx, caller, id)
+			if err != nil {
+				return err
+			}
+			if err := s.authorizeReach(rd, caller, v); err != nil {
+				return err
+			}
+			_, err = networks.ShareChange.Propose(ctx, s.core, &networks.ShareChangeRequest{ID: id, IfIndex: ifIndex,
 				Now: now()})
 			return err
 		},
 	}
 }
 
-// checkShare lets only the owner of an object share it. A share as an external network also needs the right to
-// make a network external.
-func (s *Service) checkShare(rd state.Reader, caller policy.Caller, _, v *networks.Share, _ Given) error {
+// checkShare lets only the owner of an object share it.
+func (s *Service) checkShare(rd state.Reader, caller policy.Caller, old, v *networks.Share, _ Given) error {
 	owner, visible, err := networks.ShareObject(rd, v, caller.ProjectID)
 	v.ByAdmin = anyProject(caller)
 	switch foreign := owner != caller.ProjectID && !v.ByAdmin; {
@@ -49,11 +56,23 @@ func (s *Service) checkShare(rd state.Reader, caller policy.Caller, _, v *networ
 		return invalidInput("only the project that owns the %s %s can share it", v.Type, v.ObjectID)
 	case v.Target == "":
 		return invalidInput("target_tenant is empty (want the id of a project, or *)")
-	case v.Action == networks.AccessExternal:
-		return caller.Authorize(rules["update_network:router:external"],
-			s.Networks.Target(rd, networks.GetNetwork(rd, structs.NetworkID(v.ObjectID))))
 	}
-	return nil
+	return s.authorizeReach(rd, caller, cmp.Or(old, v))
+}
+
+// authorizeReach applies the rules for a share with all projects, and for one as an external network. They also
+// guard its removal, which changes the attribute shared or router:external.
+func (s *Service) authorizeReach(rd state.Reader, caller policy.Caller, v *networks.Share) error {
+	if v.Target == networks.Everyone {
+		if err := caller.Authorize(rules["create_rbac_policy:target_tenant"], s.Shares.Target(rd, v)); err != nil {
+			return err
+		}
+	}
+	if v.Action != networks.AccessExternal {
+		return nil
+	}
+	return caller.Authorize(rules["update_network:router:external"],
+		s.Networks.Target(rd, networks.GetNetwork(rd, structs.NetworkID(v.ObjectID))))
 }
 
 type borrowedKey struct{}

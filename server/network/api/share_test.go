@@ -122,6 +122,23 @@ func TestExternalNetworkOfSomeProjects(t *testing.T) {
 	c.make(member, "router", gateway)
 }
 
+// The attributes shared and router:external are for administrators, and so are the policies that stand for them.
+func TestMemberKeepsTheSharesOfAdministrators(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	n, _ := c.network(member, "blue")
+	c.put(admin, "/networks/"+n, `{"network": {"shared": true}}`).want(200)
+	all := c.onlyShare("target_tenant=*")
+	external := c.post(admin, "/rbac-policies", `{"rbac_policy": {"project_id": "p1", "object_type": "network",
+		"object_id": "`+n+`", "action": "access_as_external", "target_tenant": "p2"}}`).want(201).json("rbac_policy")
+	c.refuses(nil, []string{
+		`member DELETE ` + all + ` 403 PolicyNotAuthorized`,
+		`member PUT ` + all + ` 403 PolicyNotAuthorized {"rbac_policy": {"target_tenant": "p2"}}`,
+		`member DELETE /rbac-policies/` + external["id"].(string) + ` 403 PolicyNotAuthorized`,
+	})
+	c.delete(admin, all).want(204)
+}
+
 func TestSharedGroups(t *testing.T) {
 	t.Parallel()
 	c := newCloud(t)

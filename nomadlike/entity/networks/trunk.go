@@ -141,6 +141,13 @@ var TrunkPut = fsm.RegisterOnce(638, "trunk-put", func(tx *state.Txn, r *TrunkPu
 	return made, nil
 }).Since(fsm.FormatNetworks)
 
+var subportRemoved []func(tx *state.Txn, parent, subport *Port)
+
+// OnSubportRemove registers a function that TrunkPut calls before a subport leaves its trunk. Call it from init.
+func OnSubportRemove(f func(tx *state.Txn, parent, subport *Port)) {
+	subportRemoved = append(subportRemoved, f)
+}
+
 func putTrunk(tx *state.Txn, v *Trunk, now structs.Time) error {
 	old := GetTrunk(tx, v.ID)
 	if err := cmp.Or(stamp(v, old, now), checkSubports(v)); err != nil {
@@ -157,6 +164,9 @@ func putTrunk(tx *state.Txn, v *Trunk, now structs.Time) error {
 	}
 	for _, s := range old.Subports {
 		if !slices.Contains(v.Subports, s) {
+			for _, f := range subportRemoved {
+				f(tx, GetPort(tx, v.PortID), GetPort(tx, s.PortID))
+			}
 			leaveTrunk(tx, s.PortID, now)
 		}
 	}

@@ -72,6 +72,14 @@ func detachDeletedPortsOn(tx *state.Txn, host structs.HostID, now structs.Time) 
 	}
 }
 
+func init() {
+	networks.OnSubportRemove(func(tx *state.Txn, parent, subport *networks.Port) {
+		if parent.Binding.HostID != "" {
+			holdAddresses(tx, instances.GetInstance(tx, structs.InstanceID(parent.DeviceID)), subport)
+		}
+	})
+}
+
 // holdAddresses keeps the addresses of ports that an instance is about to lose, if its guest may go on
 // using them. ins may be nil.
 func holdAddresses(tx *state.Txn, ins *instances.Instance, ports ...*networks.Port) {

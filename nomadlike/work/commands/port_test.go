@@ -116,3 +116,27 @@ func TestDeleteOfPortOnDownHostHoldsAddress(t *testing.T) {
 	w.backAll()
 	require.NoError(t, w.createPort("any", netip.Addr{}))
 }
+
+func TestSubportRemovedOnDownHostHoldsAddress(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	w.mustStart(w.useSubnet(), instances.OpDelete)
+	w.settle()
+	require.NoError(t, w.createPort("tagged", madeAddress))
+	v := networks.Trunk{ID: "trunk", PortID: "given", Subports: []networks.Subport{{PortID: "tagged", VLAN: 7}}}
+	commit(w, networks.TrunkPut, &networks.TrunkPutRequest{Trunks: []networks.Trunk{v}})
+	_, err := w.createConnected(networks.DevicePort{PortID: "given"})
+	require.NoError(t, err)
+	w.settle()
+	w.lose(firstHost)
+	v = *networks.GetTrunk(w.Store.Snapshot(), "trunk")
+	v.Subports = nil
+	commit(w, networks.TrunkPut, &networks.TrunkPutRequest{Trunks: []networks.Trunk{v}})
+	_, err = w.createConnected(networks.DevicePort{PortID: "tagged"})
+	require.ErrorContains(t, err, "may still use it")
+	commit(w, commands.InstancePortDelete, &instances.InstancePortDeleteRequest{
+		PortDeleteRequest: networks.PortDeleteRequest{ID: "tagged"}})
+	require.ErrorContains(t, w.createPort("same", madeAddress), "may still use it")
+	w.backAll()
+	require.NoError(t, w.createPort("same", madeAddress))
+}

@@ -58,6 +58,17 @@ func (z *DNSZone) Admits(p structs.ProjectID) bool {
 	return slices.Contains(z.Projects, AllProjects) || slices.Contains(z.Projects, p)
 }
 
+// dropFromZones takes a deleted project out of the zones that name it, and withdraws its names there.
+func dropFromZones(tx *state.Txn, id structs.ProjectID) {
+	named := func(z *DNSZone) bool { return slices.Contains(z.Projects, id) }
+	for _, old := range slices.Collect(state.Where(DNSZones(tx), named)) {
+		z := *old
+		z.Projects = slices.DeleteFunc(slices.Clone(z.Projects), func(p structs.ProjectID) bool { return p == id })
+		dnsZoneTable.Put(tx, &z)
+		settle(tx, slices.Collect(dnsRecordTable.Scan(tx, "tree", treeKey(z.Name)...)))
+	}
+}
+
 func (z *DNSZone) check() error {
 	switch {
 	case !ValidDNSName(z.Name):

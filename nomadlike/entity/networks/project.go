@@ -27,6 +27,8 @@ func dropProject(tx *state.Txn, id structs.ProjectID) {
 	dropAddressGroups(tx, id) // here too, because sweep skips a project that has only address groups
 	dropPools(tx, id)
 	dropShares(tx, "target", string(id))
+	handOverShares(tx, id)
+	dropFromZones(tx, id)
 	dropQoSPolicies(tx, id)
 	quotaTable.Delete(tx, string(id))
 	if u := usageTable.Get(tx, string(id)); u != nil {

@@ -93,3 +93,22 @@ func TestDeletedProjectLeavesNothingUnused(t *testing.T) {
 	require.Nil(t, shareTable.First(r, "id"))
 	require.Nil(t, usageTable.Get(r, "p"))
 }
+
+func TestSharesAndZonesForgetADeletedProject(t *testing.T) {
+	t.Parallel()
+	m := fsmtest.New()
+	m.Write(func(tx *state.Txn) { identities.PutProject(tx, &identities.Project{ID: "p"}) })
+	require.NoError(t, fsmtest.Propose(m, NetworkCreate, &NetworkCreateRequest{Networks: []Network{
+		{ID: "n", Resource: Resource{ProjectID: "owner"}, Type: TypeVXLAN}}}))
+	require.NoError(t, fsmtest.Propose(m, ShareCreate, &ShareCreateRequest{Shares: []Share{{ID: "share",
+		Resource: Resource{ProjectID: "p"}, Type: "network", ObjectID: "n", Action: AccessShared, Target: "q"}}}))
+	require.NoError(t, fsmtest.Propose(m, DNSZoneSet, &DNSZoneRequest{
+		Zone: DNSZone{Name: "example.org.", Projects: []structs.ProjectID{"p", "q"}}}))
+
+	require.NoError(t, fsmtest.Propose(m, identities.ProjectDelete, &identities.ProjectDeleteRequest{ID: "p"}))
+	r := m.Store.Snapshot()
+	require.Equal(t, []structs.ProjectID{"q"}, GetDNSZone(r, "example.org.").Projects)
+	require.EqualValues(t, "owner", GetShare(r, "share").ProjectID, "q keeps its access")
+	require.EqualValues(t, 1, QuotaUsage(r, "owner")[QuotaShare])
+	require.Nil(t, usageTable.Get(r, "p"))
+}

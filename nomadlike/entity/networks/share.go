@@ -162,6 +162,19 @@ func dropShares(tx *state.Txn, index string, prefix ...string) {
 	}
 }
 
+// handOverShares gives the shares that a deleted project has of the objects of others to their owners. Administrators
+// make such shares, and their targets may depend on them.
+func handOverShares(tx *state.Txn, id structs.ProjectID) {
+	for _, old := range slices.Collect(shareTable.Scan(tx, "project", string(id))) {
+		v := *old
+		if v.ProjectID, _ = sharingOf(old).owner(tx, v.ObjectID); v.ProjectID != id {
+			shareTable.Put(tx, &v)
+			addUsage(tx, id, QuotaShare, -1)
+			addUsage(tx, v.ProjectID, QuotaShare, 1)
+		}
+	}
+}
+
 // unshare removes the shares of an object that is being deleted.
 func unshare[ID ~string](tx *state.Txn, id ID) { dropShares(tx, "object", string(id)) }
 

@@ -22,6 +22,7 @@ func Checks(cfg Config) []driver.HostCheck {
 	if modules.Blocks != "" {
 		return []driver.HostCheck{modules}
 	}
+	modules = withPortFeatures(modules, inScratch(probePortFeatures))
 	host, err := openSpace(cfg.Namespace)
 	if err != nil {
 		return []driver.HostCheck{modules, notTried(err)}
@@ -43,7 +44,27 @@ func (d *dataplane) check(missing map[networks.NetworkType]string) []driver.Host
 	if err := (bridgeFilter{}).load(); err != nil { // it was unloaded
 		return []driver.HostCheck{checkModules(missingAll(err.Error()))}
 	}
-	return append([]driver.HostCheck{checkModules(missing)}, d.crossings.check(d.cfg.BridgeMappings)...)
+	var err error
+	if !d.hasPortFeatures {
+		err = inScratch(probePortFeatures)
+		d.hasPortFeatures = err == nil
+	}
+	return append([]driver.HostCheck{withPortFeatures(checkModules(missing), err)},
+		d.crossings.check(d.cfg.BridgeMappings)...)
+}
+
+// withPortFeatures adds the result of probePortFeatures to CheckModules. A failure blocks nothing, because other
+// ports work.
+func withPortFeatures(c driver.HostCheck, err error) driver.HostCheck {
+	switch {
+	case err == nil && c.Passed:
+		c.Text += ", and what QoS policies and trunks need"
+	case c.Passed:
+		c.Passed, c.Text, c.Cure = false, err.Error(), bridgeFilter{}.cure()
+	case err != nil:
+		c.Text += "; " + err.Error()
+	}
+	return c
 }
 
 func notTried(err error) driver.HostCheck {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"github.com/vishvananda/netlink"
 
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
@@ -69,6 +70,24 @@ func TestBridgeCheckAgreesWithFloatingIP(t *testing.T) {
 	h.shell("nft flush ruleset")
 	h.restart(func(*Config) {})
 	h.shell("! ip link | grep -e -check -e -agent")
+}
+
+func TestModulesOfQoSAndTrunksAreChecked(t *testing.T) {
+	t.Parallel()
+	h := newLab(t, 1).hosts[0]
+	require.NoError(t, inScratch(probePortFeatures))
+	require.Equal(t, Checks(h.cfg)[0], h.agent.Checks()[0])
+	err := inScratch(func(in *space) error { // a device of another type has the name of the queue
+		require.NoError(t, in.LinkAdd(&netlink.Bridge{
+			LinkAttrs: netlink.LinkAttrs{Name: deviceName(queuePrefix, scratchPort)}}))
+		return probePortFeatures(in)
+	})
+	for _, missing := range []map[networks.NetworkType]string{nil, {networks.TypeVLAN: "no VLAN"}} {
+		c := withPortFeatures(checkModules(missing), err)
+		require.False(t, c.Passed)
+		require.Empty(t, c.Blocks)
+		require.Contains(t, c.Text, "want the kernel module ifb")
+	}
 }
 
 func TestBridgesThatCannotBeTried(t *testing.T) {

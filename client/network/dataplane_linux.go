@@ -27,6 +27,8 @@ type dataplane struct {
 	filters filters
 	// crossings may be used while a change is applied.
 	crossings *crossings
+	// hasPortFeatures is true once probePortFeatures has passed. Only check uses it.
+	hasPortFeatures bool
 
 	// devices has the links of the host by name, as the last comparison with the kernel found them
 	// and as the agent has changed them since.

@@ -59,7 +59,8 @@ func (m bridgeFilter) load() error {
 }
 
 // forbids matches a line of modprobe.d that keeps a module of networks from loading, for Go and for sed.
-const forbids = `^[[:space:]]*install[[:space:]]+(br[-_]netfilter|bridge|veth|tun|vxlan|8021q)[[:space:]]`
+const forbids = `^[[:space:]]*install[[:space:]]+(br[-_]netfilter|bridge|veth|tun|vxlan|8021q|ifb|` +
+	`sch[-_](tbf|ingress)|cls[-_](u32|bpf)|act[-_]mirred|nft[-_]limit)[[:space:]]`
 
 // cure returns the commands after which the modules of networks can be loaded.
 func (m bridgeFilter) cure() string {

@@ -47,7 +47,9 @@ func (h *Host) connect(ctx context.Context, w *instances.Work, step instances.St
 	if slices.ContainsFunc(w.Interfaces, instances.Interface.External) {
 		return nil, h.connectExternal(ctx, w, step)
 	}
-	return h.connectPorts(ctx, w.Interfaces, runner.Multiqueue(w, step))
+	mode := network.TapMode{Multiqueue: runner.Multiqueue(w, step)}
+	mode.LimitedIngress, mode.LimitedEgress = runner.InterfaceLimits(w, step)
+	return h.connectPorts(ctx, w.Interfaces, mode)
 }
 
 // bindingsOf returns the bindings of interfaces to this host, or an error if one has failed.
@@ -63,7 +65,7 @@ func bindingsOf(interfaces []instances.Interface) (bindings []network.PortBindin
 
 // connectPorts waits until the network agent has connected the interfaces.
 func (h *Host) connectPorts(ctx context.Context, interfaces []instances.Interface,
-	multiqueue bool) ([]networks.PortReport, error) {
+	mode network.TapMode) ([]networks.PortReport, error) {
 	bindings, err := bindingsOf(interfaces)
 	if err != nil || len(bindings) == 0 {
 		return nil, err
@@ -77,7 +79,7 @@ func (h *Host) connectPorts(ctx context.Context, interfaces []instances.Interfac
 	}
 	wired, err := h.network.Wired(ctx, bindings)
 	if err == nil {
-		err = h.network.SetMultiqueue(bindings, multiqueue)
+		err = h.network.SetTapMode(bindings, mode)
 	}
 	if err == nil {
 		wired, err = h.network.Wired(ctx, bindings) // a device may have been replaced

@@ -197,11 +197,19 @@ func (a *Agent) Check() error {
 	return a.compare(false)
 }
 
-// SetMultiqueue gives the tap devices of connected ports several queues, or one. The kernel fixes
-// this when a device is made, and a hypervisor can only open a device in its mode. A device in the
-// other mode is therefore replaced, which disconnects a guest that still uses it. Wired tells
-// whether the new device is connected.
-func (a *Agent) SetMultiqueue(ports []PortBinding, multiqueue bool) error {
+// TapMode is what a guest needs of its tap devices.
+type TapMode struct {
+	// Multiqueue asks for several queues. The kernel fixes this when a device is made, and a hypervisor can only
+	// open a device in its mode.
+	Multiqueue bool
+	// LimitedIngress and LimitedEgress leave a direction to the hypervisor, which limits it for the flavor.
+	// libvirt does not start a guest if another qdisc has the place of its own.
+	LimitedIngress, LimitedEgress bool
+}
+
+// SetTapMode prepares the tap devices of connected ports for a guest. A device with the other number of queues is
+// replaced, which disconnects a guest that still uses it. Wired tells whether the new device is connected.
+func (a *Agent) SetTapMode(ports []PortBinding, mode TapMode) error {
 	a.build.Lock()
 	defer a.build.Unlock()
 	if a.plane == nil {
@@ -210,8 +218,9 @@ func (a *Agent) SetMultiqueue(ports []PortBinding, multiqueue bool) error {
 	var errs []error
 	changed := false
 	for _, p := range ports {
-		replaced, err := a.plane.replaceTap(p.PortID, multiqueue)
-		errs, changed = append(errs, err), changed || replaced
+		replaced, err := a.plane.replaceTap(p.PortID, mode.Multiqueue)
+		marked, markErr := a.plane.markLimits(p.PortID, mode)
+		errs, changed = append(errs, err, markErr), changed || replaced || marked
 		if cancel := a.awaited[p.PortID]; replaced && cancel != nil {
 			cancel() // it listens on the old device
 			delete(a.awaited, p.PortID)
@@ -227,10 +236,10 @@ func (a *Agent) SetMultiqueue(ports []PortBinding, multiqueue bool) error {
 func (a *Agent) maintain(plane *dataplane) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	var deleted <-chan struct{}
+	var deleted, unshaped <-chan struct{}
 	var regular, retry, announce <-chan time.Time
 	if a.cfg.CheckInterval > 0 {
-		deleted, regular = plane.watch(ctx), time.Tick(a.cfg.CheckInterval)
+		deleted, unshaped, regular = plane.watch(ctx), plane.watchShapers(ctx), time.Tick(a.cfg.CheckInterval)
 	}
 	for {
 		select {
@@ -247,6 +256,8 @@ func (a *Agent) maintain(plane *dataplane) {
 				a.cfg.Logger.Warn("another program deleted the filters of ports, loading them again")
 				a.repair()
 			}
+		case <-unshaped:
+			a.repair()
 		case <-retry:
 			retry = nil
 			a.repair()

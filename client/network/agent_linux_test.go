@@ -185,7 +185,8 @@ func TestMultiqueue(t *testing.T) {
 	a, open, closed := l.port(h, n, nil), l.port(h, n, nil), l.port(h, n, inGroup(l.group(false)))
 	l.apply()
 	for _, multiqueue := range []bool{true, true, false} {
-		require.NoError(t, h.agent.SetMultiqueue([]PortBinding{{PortID: open.ID}, {PortID: closed.ID}}, multiqueue))
+		require.NoError(t, h.agent.SetTapMode([]PortBinding{{PortID: open.ID}, {PortID: closed.ID}},
+			TapMode{Multiqueue: multiqueue}))
 		h.restart(func(*Config) {})
 		l.apply()
 		link, err := h.space.LinkByName(networks.DeviceName(open.ID))

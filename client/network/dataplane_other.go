@@ -33,6 +33,8 @@ func (*dataplane) apply(_, _ *plan, _ bool) failures { return failures{wholeHost
 
 func (*dataplane) replaceTap(structs.PortID, bool) (bool, error) { return false, errClosed }
 
+func (*dataplane) markLimits(structs.PortID, TapMode) (bool, error) { return false, errClosed }
+
 func (*dataplane) unplugTap(string) error { return errClosed }
 
 func (*dataplane) ping(context.Context, *PortStatus, []netip.Addr) (bool, error) {
@@ -48,6 +50,8 @@ func (*dataplane) isFenced() bool { return false }
 func (*dataplane) announce() bool { return false }
 
 func (*dataplane) watch(context.Context) <-chan struct{} { return nil }
+
+func (*dataplane) watchShapers(context.Context) <-chan struct{} { return nil }
 
 func (*dataplane) awaitFrame(context.Context, string) error { return errClosed }
 

@@ -36,7 +36,7 @@ func (a *Agent) Plug(ctx context.Context, p *ExternalPort) error {
 	create := func() error { return makeTap(name, &a.cfg, p.Multiqueue, find) }
 	if err = find(); isNoLink(err) {
 		err = host.inside(create)
-	} else if err == nil && isMultiqueue(l) != p.Multiqueue { // see SetMultiqueue
+	} else if err == nil && isMultiqueue(l) != p.Multiqueue { // see TapMode
 		if err = host.unplug(ctx, l); err == nil {
 			err = host.inside(create)
 		}

@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"strings"
 
 	"github.com/google/nftables/expr"
 	"github.com/vishvananda/netlink"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // burstsPerSecond gives a limit without a burst that of a tenth of a second.
@@ -84,9 +86,32 @@ func (d *dataplane) readQdiscs() error {
 	return nil
 }
 
-// flavorLimits reports in which directions libvirt limits a tap device for the flavor of its instance. A project
-// must neither replace nor pass these limits.
+// The alias of a tap device ends with these marks for the limits of its TapMode, so that they outlast the agent.
+const (
+	limitedIngressMark = " flavor-ingress"
+	limitedEgressMark  = " flavor-egress"
+)
+
+// markLimits records the limits of a mode in the tap device of a port.
+func (d *dataplane) markLimits(port structs.PortID, mode TapMode) (changed bool, err error) {
+	name, alias := networks.DeviceName(port), "port "+string(port)
+	if mode.LimitedIngress {
+		alias += limitedIngressMark
+	}
+	if mode.LimitedEgress {
+		alias += limitedEgressMark
+	}
+	if l := d.devices[name]; l == nil || l.Attrs().Alias == aliasPrefix+alias {
+		return false, nil
+	}
+	return true, d.adopt(name, alias)
+}
+
+// flavorLimits reports in which directions libvirt limits a tap device for the flavor of its instance, or is going
+// to. A project must neither replace nor pass these limits. The qdiscs tell of guests that an older agent has started.
 func (d *dataplane) flavorLimits(l netlink.Link) (ingress, egress bool, err error) {
+	alias := l.Attrs().Alias
+	ingress, egress = strings.Contains(alias, limitedIngressMark), strings.Contains(alias, limitedEgressMark)
 	qdiscs, err := dump(func() ([]netlink.Qdisc, error) { return d.host.QdiscList(l) })
 	for _, q := range qdiscs {
 		ingress, egress = ingress || q.Type() == "htb", egress || q.Type() == "ingress"
@@ -104,8 +129,11 @@ func (d *dataplane) shapeTap(l netlink.Link, t *tap) error {
 	if err == nil && !ingress {
 		err = d.host.shape(l, t.bandwidth.ingress, t.mtu)
 	}
-	if err != nil || egress {
+	if err != nil {
 		return err
+	}
+	if egress { // the kernel refuses to delete libvirt's qdisc as clsact
+		return ignoreGone(d.host.QdiscDel(clsact(l)))
 	}
 	name := t.queue()
 	if name == "" {

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -16,6 +17,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -94,6 +96,40 @@ func TestPortBandwidth(t *testing.T) {
 	limit("")
 	require.Equal(t, before, h.kernel(), "a new agent removes the limits of the old one")
 	one.reaches(l, two.address)
+}
+
+// The commands are those of libvirt at the start of a guest whose flavor limits the outbound traffic.
+func TestFlavorLimitsAPortWithAPolicy(t *testing.T) {
+	t.Parallel()
+	testtool.Need(t, "tc")
+	l := newLab(t, 1)
+	h, n := l.hosts[0], l.network(networks.Network{}, "10.0.0.0/24")
+	policy := l.qosPolicy(tenMbit(false), tenMbit(true))
+	p := l.port(h, n, func(p *networks.Port) { p.QoSPolicyID = policy })
+	l.apply()
+	dev, ports := " dev "+networks.DeviceName(p.ID), []PortBinding{{PortID: p.ID}}
+	unload := "tc qdisc del" + dev + " root || true; tc qdisc del" + dev + " ingress || true; "
+	h.shell(unload + "! tc qdisc add" + dev + " ingress")
+
+	require.NoError(t, h.agent.SetTapMode(ports, TapMode{LimitedEgress: true}))
+	h.restart(func(cfg *Config) { cfg.CheckInterval = time.Hour })
+	l.apply()
+	tap, err := h.space.LinkByName(networks.DeviceName(p.ID))
+	require.NoError(t, err)
+	qdiscs := func() (types []string) {
+		all, _ := h.space.QdiscList(tap)
+		for _, q := range all {
+			types = append(types, q.Type())
+		}
+		return types
+	}
+	h.shell(unload + "tc qdisc add" + dev + " ingress")
+	require.Eventually(t, func() bool { return slices.Equal(qdiscs(), []string{"tbf", "ingress"}) }, time.Minute,
+		10*time.Millisecond, "the policy limits the other direction")
+
+	h.shell(unload)
+	require.NoError(t, h.agent.SetTapMode(ports, TapMode{}))
+	require.Equal(t, []string{"tbf", "clsact"}, qdiscs(), "a flavor without limits")
 }
 
 func TestExternalBandwidth(t *testing.T) {

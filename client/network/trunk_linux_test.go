@@ -108,6 +108,14 @@ func TestSubportDoesNotPassTheLimitOfAFlavor(t *testing.T) {
 	filters, err := h.space.FilterList(tap, netlink.HANDLE_MIN_INGRESS)
 	require.NoError(t, err)
 	require.Empty(t, filters)
+
+	require.NoError(t, h.space.QdiscDel(&netlink.Ingress{QdiscAttrs: netlink.QdiscAttrs{LinkIndex: tap.Attrs().Index,
+		Parent: netlink.HANDLE_INGRESS}}))
+	require.NoError(t, h.agent.Check())
+	require.NoError(t, h.agent.SetTapMode([]PortBinding{{PortID: parent.ID}}, TapMode{LimitedEgress: true}))
+	require.ErrorContains(t, h.agent.Check(), "the flavor limits", "before the guest starts")
+	require.NoError(t, h.space.QdiscAdd(&netlink.Ingress{QdiscAttrs: netlink.QdiscAttrs{LinkIndex: tap.Attrs().Index,
+		Parent: netlink.HANDLE_INGRESS}}))
 }
 
 // udpFrameTo returns a frame with a UDP packet for a port.

@@ -23,15 +23,24 @@ func queuesOf(f *instances.Flavor, ins *instances.Instance) int {
 	return hardware.Input{VCPUs: f.VCPUs, Specs: f.ExtraSpecs, Props: ins.ImageProps}.InterfaceQueues()
 }
 
+// startedFlavor returns the flavor of the guest that a step starts.
+func startedFlavor(w *instances.Work, step instances.StepName) *instances.Flavor {
+	if m := w.Migration; m != nil && step == instances.StepBoot {
+		return &m.NewFlavor
+	} else if m != nil && step == instances.StepReturn {
+		return &m.OldFlavor
+	}
+	return &w.Instance.Flavor
+}
+
 // Multiqueue reports whether the guest that a step starts needs tap devices with several queues.
 func Multiqueue(w *instances.Work, step instances.StepName) bool {
-	flavor := &w.Instance.Flavor
-	if m := w.Migration; m != nil && step == instances.StepBoot {
-		flavor = &m.NewFlavor
-	} else if m != nil && step == instances.StepReturn {
-		flavor = &m.OldFlavor
-	}
-	return queuesOf(flavor, w.Instance) > 1
+	return queuesOf(startedFlavor(w, step), w.Instance) > 1
+}
+
+// InterfaceLimits reports in which directions the driver limits the interfaces of the guest that a step starts.
+func InterfaceLimits(w *instances.Work, step instances.StepName) (inbound, outbound bool) {
+	return hardware.Input{Specs: startedFlavor(w, step).ExtraSpecs}.InterfaceLimits()
 }
 
 // interfaceRequest returns the driver's request about the interface that the operation attaches or

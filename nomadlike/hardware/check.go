@@ -216,6 +216,13 @@ func (in Input) EncryptsMemory() bool { return (&parser{Input: in}).agreed("mem_
 // maxQueues is the most queues that Linux gives a tap device.
 const maxQueues = 256
 
+// InterfaceLimits reports in which directions the flavor limits the bandwidth of each network interface.
+func (in Input) InterfaceLimits() (inbound, outbound bool) {
+	p := &parser{Input: in}
+	limits := func(way string) bool { return number(p.value(p.Specs, "quota:vif_"+way+"_average")) > 0 }
+	return limits("inbound"), limits("outbound")
+}
+
 // InterfaceQueues returns the number of queues of each network interface, or 0 without multiqueue.
 func (in Input) InterfaceQueues() int {
 	p := &parser{Input: in}

@@ -137,6 +137,14 @@ func TestInterfaceQueues(t *testing.T) {
 	require.Zero(t, queues(4, "hw:vif_multiqueue_enabled=false"))
 }
 
+func TestInterfaceLimits(t *testing.T) {
+	t.Parallel()
+	inbound, outbound := Input{Specs: map[string]string{"quota:vif_inbound_average": "0",
+		"quota:vif_outbound_average": "128"}}.InterfaceLimits()
+	require.False(t, inbound)
+	require.True(t, outbound)
+}
+
 func TestTraits(t *testing.T) {
 	t.Parallel()
 	in := input(`os:secure_boot=required hw_firmware_type=uefi hw:tpm_version=2.0 hw_tpm_model=tpm-crb hw:usb_model=none

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -110,4 +111,21 @@ func TestVPN(t *testing.T) {
 	require.Contains(t, refused(t, "vpn delete"), "has no VPN")
 	require.Equal(t, before, everything())
 	require.Len(t, revoked(t), 1)
+}
+
+func TestVPNNeedsNoDefaults(t *testing.T) {
+	newNetworkCloud(t, func(o *compute.Options) { o.VPN = compute.VPN{Image: "disk", Flavor: "1"} })
+	const v2 = " /network/v2.0/"
+	for _, id := range regexp.MustCompile(`[0-9a-f-]{36}`).FindAllString(
+		do(t, "api GET"+v2+"default-security-group-rules?fields=id"), -1) {
+		do(t, "api DELETE"+v2+"default-security-group-rules/"+id)
+	}
+	do(t, "network create -external -physical provider -cidr 192.0.2.0/24 outside")
+	id := do(t, "network create -t {{.id}} -cidr 10.1.0.0/24 -router main web")
+	do(t, "api -body "+saved(t, "body", []byte(`{"network": {"port_security_enabled": false}}`))+" PUT"+v2+
+		"networks/"+id)
+	do(t, "vpn create me")
+	require.Contains(t, do(t, "api GET"+v2+"ports?name=kilonova-vpn&fields=port_security_enabled"), "true")
+	require.Contains(t, do(t, "api GET"+v2+"security-groups?name=kilonova-vpn"), `"egress"`)
+	do(t, "vpn delete")
 }

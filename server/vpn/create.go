@@ -22,6 +22,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/authority"
 	"github.com/kilonova-cloud/kilonova/server/compute"
+	"github.com/kilonova-cloud/kilonova/server/network"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
@@ -161,22 +162,27 @@ func checkClients(r state.Reader, router *networks.Router, clients netip.Prefix)
 }
 
 // connect makes the port, and routes the clients' addresses to it. As its address pair they are members of the
-// default security group, and of the VPN's own.
+// default security group, and of the VPN's own. The port has port security also if its network has none.
 func (s Service) connect(ctx context.Context, c policy.Caller, v *authorities.VPN, at site) error {
 	named := networks.Resource{Name: Name, Description: "of the project's VPN"}
 	group, err := s.Network.SecurityGroups.CreateOne(ctx, c, networks.SecurityGroup{Resource: named})
 	if err != nil {
 		return err
 	}
-	if _, err := s.Network.SecurityGroupRules.CreateOne(ctx, c, networks.SecurityGroupRule{GroupID: group.ID,
-		IPVersion: 4, Protocol: "udp", PortMin: new(openVPNPort), PortMax: new(openVPNPort)}); err != nil {
-		return err
+	// Administrators choose the rules that a new group has, so it may lack these or have them already.
+	for _, rule := range []networks.SecurityGroupRule{{Egress: true},
+		{Protocol: "udp", PortMin: new(openVPNPort), PortMax: new(openVPNPort)}} {
+		rule.GroupID, rule.IPVersion = group.ID, 4
+		_, err := s.Network.SecurityGroupRules.CreateOne(ctx, c, rule)
+		if err != nil && network.ReasonOf(err) != networks.ReasonRuleExists {
+			return err
+		}
 	}
 	port, err := s.Network.Ports.CreateOne(ctx, c, networks.PortSpec{Port: networks.Port{Resource: named,
 		NetworkID: v.NetworkID, FixedIPs: []networks.FixedIP{{SubnetID: at.subnet.ID}},
 		Groups:       []structs.SecurityGroupID{networks.DefaultGroupID(c.ProjectID), group.ID},
 		AddressPairs: []networks.AddressPair{{Prefix: v.Route.Destination}}}},
-		"fixed_ips", "security_groups", "allowed_address_pairs")
+		"fixed_ips", "security_groups", "allowed_address_pairs", "port_security_enabled")
 	if err != nil {
 		return err
 	}

@@ -57,7 +57,7 @@ func (d *directory) search(filter string, values ...any) ([]*ldap.Entry, error) 
 }
 
 func (d *directory) list(zone string) (records, error) {
-	entries, err := d.search("(&(description=%s)(dc=*.%s))", d.mark, strings.TrimSuffix(zone, "."))
+	entries, err := d.search("(&(description=%s)(|(dc=*.%s)(dc=%[2]s)))", d.mark, strings.TrimSuffix(zone, "."))
 	have := records{}
 	for _, e := range entries {
 		name := e.GetEqualFoldAttributeValue("dc") + "."

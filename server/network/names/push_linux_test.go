@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -165,6 +166,9 @@ func TestBIND(t *testing.T) {
 mail A 192.0.2.25
 other A 192.0.2.9
 _kilonova.other TXT "kilonova=two" "192.0.2.9"
+; The operator has deleted the addresses of this name, but not their marks.
+_kilonova.web TXT "kilonova=one" "10.0.0.5"
+_kilonova.web TXT "kilonova=one" "fd00::5"
 `)
 	d.args = append(d.args, "-g", "-n", "1", "-c", d.write("named.conf", fmt.Sprintf(`
 options { directory "DIR"; pid-file none; session-keyfile none; listen-on port %s { %s; }; listen-on-v6 { none; };
@@ -225,6 +229,14 @@ rootpw "`+secret+`"
 	sink := LDAP{URL: "ldap://" + d.address, BindDN: user, Password: secret, BaseDN: base, IPv6: true}
 	wrong := sink
 	wrong.Password = wrongSecret
+	conn, err := sink.open(t.Context(), "kilonova=three")
+	require.NoError(t, err)
+	const top = "top.example.org."
+	want := records{top: {netip.MustParseAddr("10.0.0.1")}}
+	require.NoError(t, conn.replace(top, top, nil, want[top]))
+	have, err := conn.list(top)
+	require.NoError(t, err)
+	require.Equal(t, want, have, "a name that is one of the sink's zones")
 	testSink(t, d, sink, wrong, func(name string) (all []string) {
 		c, err := ldap.DialURL(sink.URL)
 		if err != nil {

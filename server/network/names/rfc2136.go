@@ -62,7 +62,7 @@ func (u *updater) list(zone string) (records, error) {
 	if err != nil {
 		return nil, err
 	}
-	have := records{}
+	have, served := records{}, records{}
 	for part := range parts {
 		if part.Error != nil {
 			err = fmt.Errorf("transfer the zone (want a key with allow-transfer): %w", part.Error)
@@ -73,7 +73,15 @@ func (u *updater) list(zone string) (records, error) {
 				if a, err := netip.ParseAddr(t.Txt[1]); err == nil {
 					have[name] = append(have[name], a)
 				}
+			} else if kind := r.Header().Rrtype; !marked && (kind == dns.TypeA || kind == dns.TypeAAAA) {
+				a, _ := netip.ParseAddr(dns.Field(r, 1))
+				served[name] = append(served[name], a)
 			}
+		}
+	}
+	for name, marked := range have {
+		if slices.ContainsFunc(marked, func(a netip.Addr) bool { return !slices.Contains(served[name], a) }) {
+			have[name] = append(marked, netip.Addr{}) // differs from all wanted ones, so the name is written again
 		}
 	}
 	return have, err
@@ -90,6 +98,9 @@ func (u *updater) replace(zone, name string, old, next []netip.Addr) error {
 			&dns.ANY{Hdr: dns.RR_Header{Name: markLabel + name}}})
 	}
 	for _, a := range old {
+		if !a.IsValid() {
+			continue
+		}
 		m.Used([]dns.RR{mark(a)}) // fails if the operator or another leader has changed the name
 		if !slices.Contains(next, a) {
 			m.Remove([]dns.RR{addressRecord(name, a, 0), mark(a)})

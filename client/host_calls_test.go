@@ -190,7 +190,8 @@ func TestPortWiring(t *testing.T) {
 	alive, err := w.srv.PingPorts(callContext(t), ports)
 	require.NoError(t, err)
 	require.Equal(t, []structs.PortID{"port"}, alive)
-	require.NoError(t, w.srv.ReplugPorts(callContext(t), ports))
+	ports.InstanceID = "missing"
+	require.ErrorContains(t, w.srv.ReplugPorts(callContext(t), ports), "not on this host", "the driver resets links")
 	_, err = w.srv.PortWiring(callContext(t), "nobody", "port")
 	require.True(t, structs.IsKind(err, structs.KindNotFound), "%v", err)
 }

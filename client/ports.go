@@ -2,10 +2,13 @@ package client
 
 import (
 	"context"
+	"errors"
 
 	"github.com/kilonova-cloud/kilonova/client/network"
+	"github.com/kilonova-cloud/kilonova/client/runner"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
 // networkOf returns the network agent of a host, which is nil with the fake driver.
@@ -37,11 +40,23 @@ func (c *Client) pingPorts(ctx context.Context, req *networks.HostPortsRequest) 
 	return resp, nil
 }
 
-// replugPorts serves Client.ReplugPorts.
-func (c *Client) replugPorts(_ context.Context, req *networks.HostPortsRequest) (*structs.Ack, error) {
+// replugPorts serves Client.ReplugPorts. The links come last, so that the guest's requests find DHCP.
+func (c *Client) replugPorts(ctx context.Context, req *networks.HostPortsRequest) (*structs.Ack, error) {
 	a, err := c.networkOf(req.HostID)
 	if a != nil {
 		err = a.Replug(req.Ports)
 	}
-	return &structs.Ack{}, err
+	if err != nil {
+		return nil, err
+	}
+	h, err := c.hostOf(req.HostID)
+	if err != nil {
+		return nil, err
+	}
+	if d, ok := h.driver.(driver.LinkResetter); ok {
+		if err := d.ResetLinks(ctx, string(req.InstanceID)); err != nil && !errors.Is(err, driver.ErrNotSupported) {
+			return nil, runner.Translate(err)
+		}
+	}
+	return &structs.Ack{}, nil
 }

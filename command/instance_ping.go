@@ -23,7 +23,7 @@ func init() {
 			name: "instance reset-network", usage: "[options] INSTANCE", synopsis: "Plug the ports of an instance anew",
 			agent: true, min: 1, max: 1, run: resetNetwork,
 			prose: "Has the host take the instance's ports off their bridges and connect them again. The guest keeps " +
-				"running, and sees no change of its links. For administrators.",
+				"running, and loses its links for 3 seconds, so that it asks DHCP again. For administrators.",
 		}
 	})
 }

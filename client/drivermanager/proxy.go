@@ -236,6 +236,11 @@ func (d *Driver) UpdateInterface(ctx context.Context, req *driver.InterfaceReque
 	return d.act(ctx, func(c *driver.Client) error { return c.UpdateInterface(ctx, req) })
 }
 
+// ResetLinks implements driver.LinkResetter.
+func (d *Driver) ResetLinks(ctx context.Context, instanceID string) error {
+	return d.act(ctx, func(c *driver.Client) error { return c.ResetLinks(ctx, instanceID) })
+}
+
 // CheckMigrateDestination implements driver.Driver.
 func (d *Driver) CheckMigrateDestination(ctx context.Context,
 	req *driver.MigrateRequest) (*driver.MigrateCheck, error) {

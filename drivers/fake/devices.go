@@ -246,6 +246,16 @@ func (d *Driver) UpdateInterface(ctx context.Context, req *driver.InterfaceReque
 	})
 }
 
+// ResetLinks implements driver.LinkResetter.
+func (d *Driver) ResetLinks(ctx context.Context, instanceID string) error {
+	return d.do(ctx, "reset_links", instanceID, func() error {
+		if g := d.guests[instanceID]; g == nil || g.State != stateDefined {
+			return missing(instanceID)
+		}
+		return nil
+	})
+}
+
 // Interfaces returns the interfaces of a guest, which must not be changed.
 func (d *Driver) Interfaces(instanceID string) []driver.Interface {
 	d.mu.Lock()

@@ -144,7 +144,7 @@ func (d *Driver) Capabilities(context.Context) (*driver.Capabilities, error) {
 		Name:                Name,
 		Version:             version,
 		ImageFormats:        config.ImageFormats,
-		Methods:             append(driver.OptionalMethods(), driver.MethodUpdateInterface),
+		Methods:             append(driver.OptionalMethods(), driver.MethodUpdateInterface, driver.MethodResetLinks),
 		InterfaceKinds:      config.InterfaceKinds,
 		VolumeKinds:         config.VolumeKinds,
 		MigrationNeedsImage: config.MigrationNeedsImage,

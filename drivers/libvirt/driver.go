@@ -121,7 +121,7 @@ func (d *Driver) Capabilities(context.Context) (*driver.Capabilities, error) {
 		Name:           Name,
 		Version:        Version,
 		ImageFormats:   []string{"qcow2", "raw"},
-		Methods:        slices.Clone(optional),
+		Methods:        append(slices.Clone(optional), driver.MethodResetLinks),
 		InterfaceKinds: []driver.InterfaceKind{driver.InterfaceTap},
 		VolumeKinds: []driver.VolumeKind{
 			driver.VolumeFile, driver.VolumeBlock, driver.VolumeNBD, driver.VolumeRBD, driver.VolumeISCSI,

@@ -1,11 +1,13 @@
 package libvirt
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
 
 	golibvirt "github.com/digitalocean/go-libvirt"
+	"libvirt.org/go/libvirtxml"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -70,6 +72,52 @@ func (d *Driver) DetachInterface(ctx context.Context, req *driver.InterfaceReque
 		}
 	}
 	return err
+}
+
+// linkDownTime is long enough for the network managers of guests to notice the loss of a link.
+const linkDownTime = 3 * time.Second
+
+// ResetLinks implements driver.LinkResetter. The definition stays as it is, so a guest whose driver was killed in
+// the middle has its links after its next start, or after another call.
+func (d *Driver) ResetLinks(ctx context.Context, instanceID string) error {
+	h, unlock, err := d.begin(ctx, instanceID)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	g, err := h.mustFind(ctx, instanceID)
+	if err != nil {
+		return err
+	}
+	if p, err := h.power(ctx, g); err != nil || !p.on() {
+		return err
+	}
+	live, err := h.liveXML(ctx, g)
+	if err != nil || len(live.Devices.Interfaces) == 0 {
+		return err
+	}
+	set := func(ctx context.Context, state string) (first error) {
+		for _, nic := range live.Devices.Interfaces {
+			nic.Link = &libvirtxml.DomainInterfaceLink{State: state}
+			text, err := nic.Marshal()
+			if err == nil {
+				err = do(ctx, h.link, describe("set a link "+state+" in", g.id), func(s *session) error {
+					return s.DomainUpdateDeviceFlags(g.domain, text, golibvirt.DomainDeviceModifyLive)
+				})
+			}
+			first = cmp.Or(first, err)
+		}
+		return first
+	}
+	if err = set(ctx, "down"); err == nil {
+		select {
+		case <-time.After(linkDownTime):
+		case <-ctx.Done():
+		}
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
+	defer cancel()
+	return cmp.Or(set(ctx, "up"), err)
 }
 
 // device returns an interface or volume of the guest, or nil.

@@ -37,7 +37,23 @@ func checkDevices(s *session) {
 		if s.has(driver.MethodUpdateInterface) {
 			s.updateInterface()
 		}
+		if s.has(driver.MethodResetLinks) {
+			s.resetLinks()
+		}
 	}
+}
+
+// resetLinks resets the links of a guest that runs, and of one that is off. The suite cannot see the links.
+func (s *session) resetLinks() {
+	nic, spec := s.h.Interface(s.tb), s.spec(true)
+	spec.Interfaces = []driver.Interface{nic}
+	at := s.deviceOf(s.createAs(spec), nic.ID)
+	for _, power := range []driver.PowerState{driver.PowerRunning, driver.PowerShutdown} {
+		require.NoError(s, s.d.ResetLinks(s.call(), spec.InstanceID), "ResetLinks in power state %d", power)
+		require.Equal(s, at, s.deviceOf(s.wantPower(spec.InstanceID, power), nic.ID), "the interface stays")
+		require.NoError(s, s.d.Stop(s.call(), stopReq(again(spec), 0)))
+	}
+	require.ErrorIs(s, s.d.ResetLinks(s.call(), id()), driver.ErrNotFound, "the links of a missing guest")
 }
 
 // updateInterface changes the filter of a switch port. The suite cannot see what the port passes.

@@ -48,6 +48,9 @@ func (c *Capabilities) checkMethods(d Driver) error {
 	if _, ok := d.(InterfaceUpdater); ok {
 		known = append(known, MethodUpdateInterface)
 	}
+	if _, ok := d.(LinkResetter); ok {
+		known = append(known, MethodResetLinks)
+	}
 	for i, m := range c.Methods {
 		if !slices.Contains(known, m) {
 			return wrong("capabilities", fmt.Sprintf("Methods[%d]", i), m,

@@ -15,6 +15,7 @@ const hostKey = "kilonova-host"
 var (
 	_ Driver           = (*Client)(nil)
 	_ InterfaceUpdater = (*Client)(nil)
+	_ LinkResetter     = (*Client)(nil)
 
 	empty = &driverpb.Empty{}
 )

@@ -2,6 +2,8 @@ package driver
 
 import (
 	"context"
+
+	"github.com/kilonova-cloud/kilonova/plugins/driver/proto"
 )
 
 // AttachInterface implements Driver.
@@ -22,5 +24,11 @@ func (c *Client) DetachInterface(ctx context.Context, req *InterfaceRequest) err
 // UpdateInterface implements InterfaceUpdater. It is ErrNotSupported if the driver is none.
 func (c *Client) UpdateInterface(ctx context.Context, req *InterfaceRequest) error {
 	_, err := c.pb.UpdateInterface(c.outgoing(ctx), interfaceRequestToProto(req))
+	return fromWire(ctx, err)
+}
+
+// ResetLinks implements LinkResetter. It is ErrNotSupported for a driver without that interface.
+func (c *Client) ResetLinks(ctx context.Context, instanceID string) error {
+	_, err := c.pb.ResetLinks(c.outgoing(ctx), &driverpb.InstanceID{InstanceId: instanceID})
 	return fromWire(ctx, err)
 }

@@ -230,6 +230,11 @@ func (e *echo) UpdateInterface(_ context.Context, req *InterfaceRequest) error {
 	return nil
 }
 
+func (e *echo) ResetLinks(_ context.Context, instanceID string) error {
+	e.note("ResetLinks", instanceID)
+	return nil
+}
+
 func (e *echo) CheckMigrateDestination(_ context.Context, req *MigrateRequest) (*MigrateCheck, error) {
 	e.note("CheckMigrateDestination", req)
 	return filled[*MigrateCheck](), nil

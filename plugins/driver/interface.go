@@ -110,6 +110,15 @@ type InterfaceUpdater interface {
 	UpdateInterface(ctx context.Context, req *InterfaceRequest) error
 }
 
+// LinkResetter is a Driver that can make a guest lose the links of its interfaces. It names ResetLinks in
+// Capabilities.Methods.
+type LinkResetter interface {
+	// ResetLinks takes the links of all interfaces down for a few seconds and then up, so that the guest asks
+	// DHCP again. It brings them up also if ctx ends. The call belongs to no operation, and changes nothing for a
+	// guest that is off. A missing guest is ErrNotFound.
+	ResetLinks(ctx context.Context, instanceID string) error
+}
+
 // AttachedDevice is how a guest sees one of its volumes or interfaces. The Compute API shows it to
 // users, and the guest reads it in its metadata.
 type AttachedDevice struct {

@@ -8,6 +8,9 @@ import (
 // MethodUpdateInterface is the name that an InterfaceUpdater adds to Capabilities.Methods.
 const MethodUpdateInterface = "UpdateInterface"
 
+// MethodResetLinks is the name that a LinkResetter adds to Capabilities.Methods.
+const MethodResetLinks = "ResetLinks"
+
 // OptionalMethods returns the names of the Driver methods that a driver may lack, sorted: those of
 // Unsupported. Beside them, only the methods of optional interfaces belong in Capabilities.Methods.
 func OptionalMethods() []string {

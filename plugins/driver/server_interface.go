@@ -42,3 +42,13 @@ func (s *hosts) UpdateInterface(ctx context.Context, in *driverpb.InterfaceReque
 		return updater.UpdateInterface(ctx, req)
 	})
 }
+
+func (s *hosts) ResetLinks(ctx context.Context, in *driverpb.InstanceID) (*driverpb.Empty, error) {
+	return act(ctx, s, guest(in), func(d Driver) error {
+		resetter, ok := d.(LinkResetter)
+		if !ok {
+			return Errorf(KindNotSupported, "this driver does not support %s", MethodResetLinks)
+		}
+		return resetter.ResetLinks(ctx, in.InstanceId)
+	})
+}

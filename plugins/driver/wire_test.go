@@ -121,6 +121,19 @@ func filteredPort() *SwitchPortInterface {
 	return &SwitchPortInterface{Switch: "external", Down: true, Filter: filter}
 }
 
+func TestResetLinks(t *testing.T) {
+	t.Parallel()
+	reset := func(d Driver) error {
+		client := NewClient(dial(t, func(hclog.Logger) Driver { return d }), "")
+		require.NoError(t, client.Configure(t.Context(), &Configuration{}))
+		return client.ResetLinks(t.Context(), "i")
+	}
+	e := &echo{}
+	require.NoError(t, reset(e))
+	require.Equal(t, call{MethodResetLinks, []any{"i"}}, e.calls[len(e.calls)-1])
+	require.ErrorIs(t, reset(struct{ Driver }{e}), ErrNotSupported)
+}
+
 // TestUpdateInterface: the method exists only for a driver that has the optional interface, and no
 // other driver gets a filter.
 func TestUpdateInterface(t *testing.T) {

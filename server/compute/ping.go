@@ -120,7 +120,7 @@ func portAddresses(rd state.Reader, ins *instances.Instance) (all []networks.Por
 	return all
 }
 
-// ResetNetwork has the host of an instance plug its ports anew, and waits for that.
+// ResetNetwork has the host of an instance plug its ports anew and reset the links of its guest, and waits for that.
 func (s *Service) ResetNetwork(ctx context.Context, caller policy.Caller, id structs.InstanceID) error {
 	rd, ins, err := s.Instance(ctx, caller, RuleResetNetwork, id)
 	switch {
@@ -133,7 +133,8 @@ func (s *Service) ResetNetwork(ctx context.Context, caller policy.Caller, id str
 	case len(networks.ExternalPorts(rd, id)) > 0:
 		return errNotSupported
 	}
-	err = s.core.ReplugPorts(ctx, &networks.HostPortsRequest{HostID: ins.HostID, Ports: portAddresses(rd, ins)})
+	err = s.core.ReplugPorts(ctx, &networks.HostPortsRequest{HostID: ins.HostID, InstanceID: id,
+		Ports: portAddresses(rd, ins)})
 	if err != nil && !caller.IsAdmin() {
 		return structs.Errorf(structs.KindOf(err), "The ports of instance %s cannot be plugged anew.", ins.ID)
 	}

@@ -10,6 +10,8 @@ import (
 type HostPortsRequest struct {
 	HostID structs.HostID  `codec:"h"`
 	Ports  []PortAddresses `codec:"p"`
+	// InstanceID is the guest whose links Client.ReplugPorts resets.
+	InstanceID structs.InstanceID `codec:"i,omitempty"`
 }
 
 // PortAddresses is a port with its fixed IPs.

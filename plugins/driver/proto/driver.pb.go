@@ -6250,7 +6250,7 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x16HostMaintenanceRequest\x12\x0e\n" +
 	"\x02on\x18\x01 \x01(\bR\x02on2V\n" +
 	"\x06Plugin\x12L\n" +
-	"\bDescribe\x12\x19.kilonova.driver.v1.Empty\x1a%.kilonova.driver.v1.PluginDescription2\x8c%\n" +
+	"\bDescribe\x12\x19.kilonova.driver.v1.Empty\x1a%.kilonova.driver.v1.PluginDescription2\xd5%\n" +
 	"\x06Driver\x12L\n" +
 	"\tConfigure\x12$.kilonova.driver.v1.ConfigureRequest\x1a\x19.kilonova.driver.v1.Empty\x12S\n" +
 	"\fCapabilities\x12\x19.kilonova.driver.v1.Empty\x1a(.kilonova.driver.v1.CapabilitiesResponse\x12S\n" +
@@ -6293,7 +6293,9 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\fUnmountShare\x12 .kilonova.driver.v1.ShareRequest\x1a\x19.kilonova.driver.v1.Empty\x12[\n" +
 	"\x0fAttachInterface\x12$.kilonova.driver.v1.InterfaceRequest\x1a\".kilonova.driver.v1.AttachedDevice\x12R\n" +
 	"\x0fDetachInterface\x12$.kilonova.driver.v1.InterfaceRequest\x1a\x19.kilonova.driver.v1.Empty\x12R\n" +
-	"\x0fUpdateInterface\x12$.kilonova.driver.v1.InterfaceRequest\x1a\x19.kilonova.driver.v1.Empty\x12_\n" +
+	"\x0fUpdateInterface\x12$.kilonova.driver.v1.InterfaceRequest\x1a\x19.kilonova.driver.v1.Empty\x12G\n" +
+	"\n" +
+	"ResetLinks\x12\x1e.kilonova.driver.v1.InstanceID\x1a\x19.kilonova.driver.v1.Empty\x12_\n" +
 	"\x17CheckMigrateDestination\x12\".kilonova.driver.v1.MigrateRequest\x1a .kilonova.driver.v1.MigrateCheck\x12Z\n" +
 	"\x12CheckMigrateSource\x12\".kilonova.driver.v1.MigrateRequest\x1a .kilonova.driver.v1.MigrateCheck\x12Q\n" +
 	"\x10PrepareMigration\x12\".kilonova.driver.v1.MigrateRequest\x1a\x19.kilonova.driver.v1.Empty\x12X\n" +
@@ -6522,87 +6524,89 @@ var file_proto_driver_proto_depIdxs = []int32{
 	57,  // 105: kilonova.driver.v1.Driver.AttachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
 	57,  // 106: kilonova.driver.v1.Driver.DetachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
 	57,  // 107: kilonova.driver.v1.Driver.UpdateInterface:input_type -> kilonova.driver.v1.InterfaceRequest
-	58,  // 108: kilonova.driver.v1.Driver.CheckMigrateDestination:input_type -> kilonova.driver.v1.MigrateRequest
-	58,  // 109: kilonova.driver.v1.Driver.CheckMigrateSource:input_type -> kilonova.driver.v1.MigrateRequest
-	58,  // 110: kilonova.driver.v1.Driver.PrepareMigration:input_type -> kilonova.driver.v1.MigrateRequest
-	58,  // 111: kilonova.driver.v1.Driver.LiveMigrate:input_type -> kilonova.driver.v1.MigrateRequest
-	19,  // 112: kilonova.driver.v1.Driver.ForceCompleteMigration:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 113: kilonova.driver.v1.Driver.AbortMigration:input_type -> kilonova.driver.v1.InstanceRef
-	58,  // 114: kilonova.driver.v1.Driver.FinishMigration:input_type -> kilonova.driver.v1.MigrateRequest
-	58,  // 115: kilonova.driver.v1.Driver.RollbackMigration:input_type -> kilonova.driver.v1.MigrateRequest
-	58,  // 116: kilonova.driver.v1.Driver.ExportDisks:input_type -> kilonova.driver.v1.MigrateRequest
-	58,  // 117: kilonova.driver.v1.Driver.ImportDisks:input_type -> kilonova.driver.v1.MigrateRequest
-	63,  // 118: kilonova.driver.v1.Driver.ConsoleOutput:input_type -> kilonova.driver.v1.ConsoleOutputRequest
-	65,  // 119: kilonova.driver.v1.Driver.ConsoleEndpoint:input_type -> kilonova.driver.v1.ConsoleEndpointRequest
-	19,  // 120: kilonova.driver.v1.Driver.Diagnostics:input_type -> kilonova.driver.v1.InstanceRef
-	0,   // 121: kilonova.driver.v1.Driver.VolumeUsage:input_type -> kilonova.driver.v1.Empty
-	0,   // 122: kilonova.driver.v1.Driver.HostStats:input_type -> kilonova.driver.v1.Empty
-	18,  // 123: kilonova.driver.v1.Driver.BackingFiles:input_type -> kilonova.driver.v1.InstanceID
-	76,  // 124: kilonova.driver.v1.Driver.HostPower:input_type -> kilonova.driver.v1.HostPowerRequest
-	77,  // 125: kilonova.driver.v1.Driver.HostMaintenance:input_type -> kilonova.driver.v1.HostMaintenanceRequest
-	75,  // 126: kilonova.driver.v1.Driver.SetLease:input_type -> kilonova.driver.v1.LeaseRequest
-	1,   // 127: kilonova.driver.v1.Plugin.Describe:output_type -> kilonova.driver.v1.PluginDescription
-	0,   // 128: kilonova.driver.v1.Driver.Configure:output_type -> kilonova.driver.v1.Empty
-	4,   // 129: kilonova.driver.v1.Driver.Capabilities:output_type -> kilonova.driver.v1.CapabilitiesResponse
-	5,   // 130: kilonova.driver.v1.Driver.Fingerprint:output_type -> kilonova.driver.v1.FingerprintResponse
-	17,  // 131: kilonova.driver.v1.Driver.Events:output_type -> kilonova.driver.v1.Event
-	44,  // 132: kilonova.driver.v1.Driver.Create:output_type -> kilonova.driver.v1.InstanceStatus
-	0,   // 133: kilonova.driver.v1.Driver.Destroy:output_type -> kilonova.driver.v1.Empty
-	45,  // 134: kilonova.driver.v1.Driver.List:output_type -> kilonova.driver.v1.InstanceList
-	44,  // 135: kilonova.driver.v1.Driver.Inspect:output_type -> kilonova.driver.v1.InstanceStatus
-	44,  // 136: kilonova.driver.v1.Driver.Recover:output_type -> kilonova.driver.v1.InstanceStatus
-	44,  // 137: kilonova.driver.v1.Driver.Rebuild:output_type -> kilonova.driver.v1.InstanceStatus
-	0,   // 138: kilonova.driver.v1.Driver.Resize:output_type -> kilonova.driver.v1.Empty
-	0,   // 139: kilonova.driver.v1.Driver.RevertResize:output_type -> kilonova.driver.v1.Empty
-	0,   // 140: kilonova.driver.v1.Driver.ConfirmResize:output_type -> kilonova.driver.v1.Empty
-	0,   // 141: kilonova.driver.v1.Driver.Redefine:output_type -> kilonova.driver.v1.Empty
-	0,   // 142: kilonova.driver.v1.Driver.Rescue:output_type -> kilonova.driver.v1.Empty
-	0,   // 143: kilonova.driver.v1.Driver.Unrescue:output_type -> kilonova.driver.v1.Empty
-	0,   // 144: kilonova.driver.v1.Driver.Start:output_type -> kilonova.driver.v1.Empty
-	0,   // 145: kilonova.driver.v1.Driver.Stop:output_type -> kilonova.driver.v1.Empty
-	0,   // 146: kilonova.driver.v1.Driver.Reboot:output_type -> kilonova.driver.v1.Empty
-	0,   // 147: kilonova.driver.v1.Driver.Pause:output_type -> kilonova.driver.v1.Empty
-	0,   // 148: kilonova.driver.v1.Driver.Unpause:output_type -> kilonova.driver.v1.Empty
-	0,   // 149: kilonova.driver.v1.Driver.Suspend:output_type -> kilonova.driver.v1.Empty
-	0,   // 150: kilonova.driver.v1.Driver.Resume:output_type -> kilonova.driver.v1.Empty
-	0,   // 151: kilonova.driver.v1.Driver.TriggerCrashDump:output_type -> kilonova.driver.v1.Empty
-	0,   // 152: kilonova.driver.v1.Driver.SetAdminPassword:output_type -> kilonova.driver.v1.Empty
-	0,   // 153: kilonova.driver.v1.Driver.Quiesce:output_type -> kilonova.driver.v1.Empty
-	0,   // 154: kilonova.driver.v1.Driver.Unquiesce:output_type -> kilonova.driver.v1.Empty
-	43,  // 155: kilonova.driver.v1.Driver.AttachVolume:output_type -> kilonova.driver.v1.AttachedDevice
-	0,   // 156: kilonova.driver.v1.Driver.DetachVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 157: kilonova.driver.v1.Driver.SwapVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 158: kilonova.driver.v1.Driver.ExtendVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 159: kilonova.driver.v1.Driver.Snapshot:output_type -> kilonova.driver.v1.Empty
-	0,   // 160: kilonova.driver.v1.Driver.VolumeSnapshotCreate:output_type -> kilonova.driver.v1.Empty
-	0,   // 161: kilonova.driver.v1.Driver.VolumeSnapshotDelete:output_type -> kilonova.driver.v1.Empty
-	55,  // 162: kilonova.driver.v1.Driver.VolumeConnector:output_type -> kilonova.driver.v1.VolumeConnectorResponse
-	0,   // 163: kilonova.driver.v1.Driver.MountShare:output_type -> kilonova.driver.v1.Empty
-	0,   // 164: kilonova.driver.v1.Driver.UnmountShare:output_type -> kilonova.driver.v1.Empty
-	43,  // 165: kilonova.driver.v1.Driver.AttachInterface:output_type -> kilonova.driver.v1.AttachedDevice
-	0,   // 166: kilonova.driver.v1.Driver.DetachInterface:output_type -> kilonova.driver.v1.Empty
-	0,   // 167: kilonova.driver.v1.Driver.UpdateInterface:output_type -> kilonova.driver.v1.Empty
-	59,  // 168: kilonova.driver.v1.Driver.CheckMigrateDestination:output_type -> kilonova.driver.v1.MigrateCheck
-	59,  // 169: kilonova.driver.v1.Driver.CheckMigrateSource:output_type -> kilonova.driver.v1.MigrateCheck
-	0,   // 170: kilonova.driver.v1.Driver.PrepareMigration:output_type -> kilonova.driver.v1.Empty
-	60,  // 171: kilonova.driver.v1.Driver.LiveMigrate:output_type -> kilonova.driver.v1.MigrateProgress
-	0,   // 172: kilonova.driver.v1.Driver.ForceCompleteMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 173: kilonova.driver.v1.Driver.AbortMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 174: kilonova.driver.v1.Driver.FinishMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 175: kilonova.driver.v1.Driver.RollbackMigration:output_type -> kilonova.driver.v1.Empty
-	62,  // 176: kilonova.driver.v1.Driver.ExportDisks:output_type -> kilonova.driver.v1.DiskFiles
-	0,   // 177: kilonova.driver.v1.Driver.ImportDisks:output_type -> kilonova.driver.v1.Empty
-	64,  // 178: kilonova.driver.v1.Driver.ConsoleOutput:output_type -> kilonova.driver.v1.ConsoleOutputResponse
-	66,  // 179: kilonova.driver.v1.Driver.ConsoleEndpoint:output_type -> kilonova.driver.v1.ConsoleEndpointResponse
-	67,  // 180: kilonova.driver.v1.Driver.Diagnostics:output_type -> kilonova.driver.v1.DiagnosticsResponse
-	71,  // 181: kilonova.driver.v1.Driver.VolumeUsage:output_type -> kilonova.driver.v1.VolumeUsages
-	74,  // 182: kilonova.driver.v1.Driver.HostStats:output_type -> kilonova.driver.v1.HostStatsResponse
-	73,  // 183: kilonova.driver.v1.Driver.BackingFiles:output_type -> kilonova.driver.v1.FilePaths
-	0,   // 184: kilonova.driver.v1.Driver.HostPower:output_type -> kilonova.driver.v1.Empty
-	0,   // 185: kilonova.driver.v1.Driver.HostMaintenance:output_type -> kilonova.driver.v1.Empty
-	0,   // 186: kilonova.driver.v1.Driver.SetLease:output_type -> kilonova.driver.v1.Empty
-	127, // [127:187] is the sub-list for method output_type
-	67,  // [67:127] is the sub-list for method input_type
+	18,  // 108: kilonova.driver.v1.Driver.ResetLinks:input_type -> kilonova.driver.v1.InstanceID
+	58,  // 109: kilonova.driver.v1.Driver.CheckMigrateDestination:input_type -> kilonova.driver.v1.MigrateRequest
+	58,  // 110: kilonova.driver.v1.Driver.CheckMigrateSource:input_type -> kilonova.driver.v1.MigrateRequest
+	58,  // 111: kilonova.driver.v1.Driver.PrepareMigration:input_type -> kilonova.driver.v1.MigrateRequest
+	58,  // 112: kilonova.driver.v1.Driver.LiveMigrate:input_type -> kilonova.driver.v1.MigrateRequest
+	19,  // 113: kilonova.driver.v1.Driver.ForceCompleteMigration:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 114: kilonova.driver.v1.Driver.AbortMigration:input_type -> kilonova.driver.v1.InstanceRef
+	58,  // 115: kilonova.driver.v1.Driver.FinishMigration:input_type -> kilonova.driver.v1.MigrateRequest
+	58,  // 116: kilonova.driver.v1.Driver.RollbackMigration:input_type -> kilonova.driver.v1.MigrateRequest
+	58,  // 117: kilonova.driver.v1.Driver.ExportDisks:input_type -> kilonova.driver.v1.MigrateRequest
+	58,  // 118: kilonova.driver.v1.Driver.ImportDisks:input_type -> kilonova.driver.v1.MigrateRequest
+	63,  // 119: kilonova.driver.v1.Driver.ConsoleOutput:input_type -> kilonova.driver.v1.ConsoleOutputRequest
+	65,  // 120: kilonova.driver.v1.Driver.ConsoleEndpoint:input_type -> kilonova.driver.v1.ConsoleEndpointRequest
+	19,  // 121: kilonova.driver.v1.Driver.Diagnostics:input_type -> kilonova.driver.v1.InstanceRef
+	0,   // 122: kilonova.driver.v1.Driver.VolumeUsage:input_type -> kilonova.driver.v1.Empty
+	0,   // 123: kilonova.driver.v1.Driver.HostStats:input_type -> kilonova.driver.v1.Empty
+	18,  // 124: kilonova.driver.v1.Driver.BackingFiles:input_type -> kilonova.driver.v1.InstanceID
+	76,  // 125: kilonova.driver.v1.Driver.HostPower:input_type -> kilonova.driver.v1.HostPowerRequest
+	77,  // 126: kilonova.driver.v1.Driver.HostMaintenance:input_type -> kilonova.driver.v1.HostMaintenanceRequest
+	75,  // 127: kilonova.driver.v1.Driver.SetLease:input_type -> kilonova.driver.v1.LeaseRequest
+	1,   // 128: kilonova.driver.v1.Plugin.Describe:output_type -> kilonova.driver.v1.PluginDescription
+	0,   // 129: kilonova.driver.v1.Driver.Configure:output_type -> kilonova.driver.v1.Empty
+	4,   // 130: kilonova.driver.v1.Driver.Capabilities:output_type -> kilonova.driver.v1.CapabilitiesResponse
+	5,   // 131: kilonova.driver.v1.Driver.Fingerprint:output_type -> kilonova.driver.v1.FingerprintResponse
+	17,  // 132: kilonova.driver.v1.Driver.Events:output_type -> kilonova.driver.v1.Event
+	44,  // 133: kilonova.driver.v1.Driver.Create:output_type -> kilonova.driver.v1.InstanceStatus
+	0,   // 134: kilonova.driver.v1.Driver.Destroy:output_type -> kilonova.driver.v1.Empty
+	45,  // 135: kilonova.driver.v1.Driver.List:output_type -> kilonova.driver.v1.InstanceList
+	44,  // 136: kilonova.driver.v1.Driver.Inspect:output_type -> kilonova.driver.v1.InstanceStatus
+	44,  // 137: kilonova.driver.v1.Driver.Recover:output_type -> kilonova.driver.v1.InstanceStatus
+	44,  // 138: kilonova.driver.v1.Driver.Rebuild:output_type -> kilonova.driver.v1.InstanceStatus
+	0,   // 139: kilonova.driver.v1.Driver.Resize:output_type -> kilonova.driver.v1.Empty
+	0,   // 140: kilonova.driver.v1.Driver.RevertResize:output_type -> kilonova.driver.v1.Empty
+	0,   // 141: kilonova.driver.v1.Driver.ConfirmResize:output_type -> kilonova.driver.v1.Empty
+	0,   // 142: kilonova.driver.v1.Driver.Redefine:output_type -> kilonova.driver.v1.Empty
+	0,   // 143: kilonova.driver.v1.Driver.Rescue:output_type -> kilonova.driver.v1.Empty
+	0,   // 144: kilonova.driver.v1.Driver.Unrescue:output_type -> kilonova.driver.v1.Empty
+	0,   // 145: kilonova.driver.v1.Driver.Start:output_type -> kilonova.driver.v1.Empty
+	0,   // 146: kilonova.driver.v1.Driver.Stop:output_type -> kilonova.driver.v1.Empty
+	0,   // 147: kilonova.driver.v1.Driver.Reboot:output_type -> kilonova.driver.v1.Empty
+	0,   // 148: kilonova.driver.v1.Driver.Pause:output_type -> kilonova.driver.v1.Empty
+	0,   // 149: kilonova.driver.v1.Driver.Unpause:output_type -> kilonova.driver.v1.Empty
+	0,   // 150: kilonova.driver.v1.Driver.Suspend:output_type -> kilonova.driver.v1.Empty
+	0,   // 151: kilonova.driver.v1.Driver.Resume:output_type -> kilonova.driver.v1.Empty
+	0,   // 152: kilonova.driver.v1.Driver.TriggerCrashDump:output_type -> kilonova.driver.v1.Empty
+	0,   // 153: kilonova.driver.v1.Driver.SetAdminPassword:output_type -> kilonova.driver.v1.Empty
+	0,   // 154: kilonova.driver.v1.Driver.Quiesce:output_type -> kilonova.driver.v1.Empty
+	0,   // 155: kilonova.driver.v1.Driver.Unquiesce:output_type -> kilonova.driver.v1.Empty
+	43,  // 156: kilonova.driver.v1.Driver.AttachVolume:output_type -> kilonova.driver.v1.AttachedDevice
+	0,   // 157: kilonova.driver.v1.Driver.DetachVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 158: kilonova.driver.v1.Driver.SwapVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 159: kilonova.driver.v1.Driver.ExtendVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 160: kilonova.driver.v1.Driver.Snapshot:output_type -> kilonova.driver.v1.Empty
+	0,   // 161: kilonova.driver.v1.Driver.VolumeSnapshotCreate:output_type -> kilonova.driver.v1.Empty
+	0,   // 162: kilonova.driver.v1.Driver.VolumeSnapshotDelete:output_type -> kilonova.driver.v1.Empty
+	55,  // 163: kilonova.driver.v1.Driver.VolumeConnector:output_type -> kilonova.driver.v1.VolumeConnectorResponse
+	0,   // 164: kilonova.driver.v1.Driver.MountShare:output_type -> kilonova.driver.v1.Empty
+	0,   // 165: kilonova.driver.v1.Driver.UnmountShare:output_type -> kilonova.driver.v1.Empty
+	43,  // 166: kilonova.driver.v1.Driver.AttachInterface:output_type -> kilonova.driver.v1.AttachedDevice
+	0,   // 167: kilonova.driver.v1.Driver.DetachInterface:output_type -> kilonova.driver.v1.Empty
+	0,   // 168: kilonova.driver.v1.Driver.UpdateInterface:output_type -> kilonova.driver.v1.Empty
+	0,   // 169: kilonova.driver.v1.Driver.ResetLinks:output_type -> kilonova.driver.v1.Empty
+	59,  // 170: kilonova.driver.v1.Driver.CheckMigrateDestination:output_type -> kilonova.driver.v1.MigrateCheck
+	59,  // 171: kilonova.driver.v1.Driver.CheckMigrateSource:output_type -> kilonova.driver.v1.MigrateCheck
+	0,   // 172: kilonova.driver.v1.Driver.PrepareMigration:output_type -> kilonova.driver.v1.Empty
+	60,  // 173: kilonova.driver.v1.Driver.LiveMigrate:output_type -> kilonova.driver.v1.MigrateProgress
+	0,   // 174: kilonova.driver.v1.Driver.ForceCompleteMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 175: kilonova.driver.v1.Driver.AbortMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 176: kilonova.driver.v1.Driver.FinishMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 177: kilonova.driver.v1.Driver.RollbackMigration:output_type -> kilonova.driver.v1.Empty
+	62,  // 178: kilonova.driver.v1.Driver.ExportDisks:output_type -> kilonova.driver.v1.DiskFiles
+	0,   // 179: kilonova.driver.v1.Driver.ImportDisks:output_type -> kilonova.driver.v1.Empty
+	64,  // 180: kilonova.driver.v1.Driver.ConsoleOutput:output_type -> kilonova.driver.v1.ConsoleOutputResponse
+	66,  // 181: kilonova.driver.v1.Driver.ConsoleEndpoint:output_type -> kilonova.driver.v1.ConsoleEndpointResponse
+	67,  // 182: kilonova.driver.v1.Driver.Diagnostics:output_type -> kilonova.driver.v1.DiagnosticsResponse
+	71,  // 183: kilonova.driver.v1.Driver.VolumeUsage:output_type -> kilonova.driver.v1.VolumeUsages
+	74,  // 184: kilonova.driver.v1.Driver.HostStats:output_type -> kilonova.driver.v1.HostStatsResponse
+	73,  // 185: kilonova.driver.v1.Driver.BackingFiles:output_type -> kilonova.driver.v1.FilePaths
+	0,   // 186: kilonova.driver.v1.Driver.HostPower:output_type -> kilonova.driver.v1.Empty
+	0,   // 187: kilonova.driver.v1.Driver.HostMaintenance:output_type -> kilonova.driver.v1.Empty
+	0,   // 188: kilonova.driver.v1.Driver.SetLease:output_type -> kilonova.driver.v1.Empty
+	128, // [128:189] is the sub-list for method output_type
+	67,  // [67:128] is the sub-list for method input_type
 	67,  // [67:67] is the sub-list for extension type_name
 	67,  // [67:67] is the sub-list for extension extendee
 	0,   // [0:67] is the sub-list for field type_name

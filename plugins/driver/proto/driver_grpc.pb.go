@@ -172,6 +172,7 @@ const (
 	Driver_AttachInterface_FullMethodName         = "/kilonova.driver.v1.Driver/AttachInterface"
 	Driver_DetachInterface_FullMethodName         = "/kilonova.driver.v1.Driver/DetachInterface"
 	Driver_UpdateInterface_FullMethodName         = "/kilonova.driver.v1.Driver/UpdateInterface"
+	Driver_ResetLinks_FullMethodName              = "/kilonova.driver.v1.Driver/ResetLinks"
 	Driver_CheckMigrateDestination_FullMethodName = "/kilonova.driver.v1.Driver/CheckMigrateDestination"
 	Driver_CheckMigrateSource_FullMethodName      = "/kilonova.driver.v1.Driver/CheckMigrateSource"
 	Driver_PrepareMigration_FullMethodName        = "/kilonova.driver.v1.Driver/PrepareMigration"
@@ -239,6 +240,7 @@ type DriverClient interface {
 	AttachInterface(ctx context.Context, in *InterfaceRequest, opts ...grpc.CallOption) (*AttachedDevice, error)
 	DetachInterface(ctx context.Context, in *InterfaceRequest, opts ...grpc.CallOption) (*Empty, error)
 	UpdateInterface(ctx context.Context, in *InterfaceRequest, opts ...grpc.CallOption) (*Empty, error)
+	ResetLinks(ctx context.Context, in *InstanceID, opts ...grpc.CallOption) (*Empty, error)
 	CheckMigrateDestination(ctx context.Context, in *MigrateRequest, opts ...grpc.CallOption) (*MigrateCheck, error)
 	CheckMigrateSource(ctx context.Context, in *MigrateRequest, opts ...grpc.CallOption) (*MigrateCheck, error)
 	PrepareMigration(ctx context.Context, in *MigrateRequest, opts ...grpc.CallOption) (*Empty, error)
@@ -686,6 +688,16 @@ func (c *driverClient) UpdateInterface(ctx context.Context, in *InterfaceRequest
 	return out, nil
 }
 
+func (c *driverClient) ResetLinks(ctx context.Context, in *InstanceID, opts ...grpc.CallOption) (*Empty, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Empty)
+	err := c.cc.Invoke(ctx, Driver_ResetLinks_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *driverClient) CheckMigrateDestination(ctx context.Context, in *MigrateRequest, opts ...grpc.CallOption) (*MigrateCheck, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(MigrateCheck)
@@ -931,6 +943,7 @@ type DriverServer interface {
 	AttachInterface(context.Context, *InterfaceRequest) (*AttachedDevice, error)
 	DetachInterface(context.Context, *InterfaceRequest) (*Empty, error)
 	UpdateInterface(context.Context, *InterfaceRequest) (*Empty, error)
+	ResetLinks(context.Context, *InstanceID) (*Empty, error)
 	CheckMigrateDestination(context.Context, *MigrateRequest) (*MigrateCheck, error)
 	CheckMigrateSource(context.Context, *MigrateRequest) (*MigrateCheck, error)
 	PrepareMigration(context.Context, *MigrateRequest) (*Empty, error)
@@ -1079,6 +1092,9 @@ func (UnimplementedDriverServer) DetachInterface(context.Context, *InterfaceRequ
 }
 func (UnimplementedDriverServer) UpdateInterface(context.Context, *InterfaceRequest) (*Empty, error) {
 	return nil, status.Error(codes.Unimplemented, "method UpdateInterface not implemented")
+}
+func (UnimplementedDriverServer) ResetLinks(context.Context, *InstanceID) (*Empty, error) {
+	return nil, status.Error(codes.Unimplemented, "method ResetLinks not implemented")
 }
 func (UnimplementedDriverServer) CheckMigrateDestination(context.Context, *MigrateRequest) (*MigrateCheck, error) {
 	return nil, status.Error(codes.Unimplemented, "method CheckMigrateDestination not implemented")
@@ -1864,6 +1880,24 @@ func _Driver_UpdateInterface_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Driver_ResetLinks_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(InstanceID)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DriverServer).ResetLinks(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Driver_ResetLinks_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DriverServer).ResetLinks(ctx, req.(*InstanceID))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Driver_CheckMigrateDestination_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(MigrateRequest)
 	if err := dec(in); err != nil {
@@ -2357,6 +2391,10 @@ var Driver_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "UpdateInterface",
 			Handler:    _Driver_UpdateInterface_Handler,
+		},
+		{
+			MethodName: "ResetLinks",
+			Handler:    _Driver_ResetLinks_Handler,
 		},
 		{
 			MethodName: "CheckMigrateDestination",

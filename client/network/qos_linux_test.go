@@ -15,7 +15,9 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"github.com/vishvananda/netlink"
 
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
@@ -130,6 +132,21 @@ func TestFlavorLimitsAPortWithAPolicy(t *testing.T) {
 	h.shell(unload)
 	require.NoError(t, h.agent.SetTapMode(ports, TapMode{}))
 	require.Equal(t, []string{"tbf", "clsact"}, qdiscs(), "a flavor without limits")
+}
+
+func TestOneOfTwoFiltersIsRemoved(t *testing.T) {
+	t.Parallel()
+	newLab(t, 1)
+	require.NoError(t, inScratch(func(in *space) error {
+		require.NoError(t, probePortFeatures(in)) // leaves the filters of a limit and of a subport
+		l, err := in.LinkByName("kn0")
+		require.NoError(t, err)
+		d := &dataplane{host: in}
+		require.NoError(t, d.removeFilters(l, func(priority uint16) bool { return priority == queuePriority }))
+		left, err := in.FilterList(l, netlink.HANDLE_MIN_INGRESS)
+		assert.Len(t, left, 1)
+		return err
+	}))
 }
 
 func TestExternalBandwidth(t *testing.T) {

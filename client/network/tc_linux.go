@@ -33,7 +33,10 @@ func (d *dataplane) putFilter(l netlink.Link, priority uint16, right func(netlin
 		return err
 	}
 	at := arrivalFilter(l, priority)
-	if err := errors.Join(ignoreGone(d.host.FilterDel(&netlink.GenericFilter{FilterAttrs: at})), add(at)); err != nil {
+	if i := slices.IndexFunc(all, func(f netlink.Filter) bool { return f.Attrs().Priority == priority }); i >= 0 {
+		err = ignoreGone(d.host.FilterDel(&netlink.GenericFilter{FilterAttrs: at, FilterType: all[i].Type()}))
+	}
+	if err := errors.Join(err, add(at)); err != nil {
 		return fmt.Errorf("add a tc filter to %s: %w", l.Attrs().Name, err)
 	}
 	return nil
@@ -50,7 +53,8 @@ func (d *dataplane) removeFilters(l netlink.Link, unwanted func(priority uint16)
 	}
 	for _, f := range all {
 		if priority := f.Attrs().Priority; unwanted(priority) {
-			gone := &netlink.GenericFilter{FilterAttrs: arrivalFilter(l, priority)}
+			// The kernel deletes a filter only if the request has its type.
+			gone := &netlink.GenericFilter{FilterAttrs: arrivalFilter(l, priority), FilterType: f.Type()}
 			err = errors.Join(err, ignoreGone(d.host.FilterDel(gone)))
 		}
 	}

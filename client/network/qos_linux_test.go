@@ -8,14 +8,18 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"github.com/vishvananda/netlink"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -94,6 +98,55 @@ func TestPortBandwidth(t *testing.T) {
 	limit("")
 	require.Equal(t, before, h.kernel(), "a new agent removes the limits of the old one")
 	one.reaches(l, two.address)
+}
+
+// The commands are those of libvirt at the start of a guest whose flavor limits the outbound traffic.
+func TestFlavorLimitsAPortWithAPolicy(t *testing.T) {
+	t.Parallel()
+	testtool.Need(t, "tc")
+	l := newLab(t, 1)
+	h, n := l.hosts[0], l.network(networks.Network{}, "10.0.0.0/24")
+	policy := l.qosPolicy(tenMbit(false), tenMbit(true))
+	p := l.port(h, n, func(p *networks.Port) { p.QoSPolicyID = policy })
+	l.apply()
+	dev, ports := " dev "+networks.DeviceName(p.ID), []PortBinding{{PortID: p.ID}}
+	unload := "tc qdisc del" + dev + " root || true; tc qdisc del" + dev + " ingress || true; "
+	h.shell(unload + "! tc qdisc add" + dev + " ingress")
+
+	require.NoError(t, h.agent.SetTapMode(ports, TapMode{LimitedEgress: true}))
+	h.restart(func(cfg *Config) { cfg.CheckInterval = time.Hour })
+	l.apply()
+	tap, err := h.space.LinkByName(networks.DeviceName(p.ID))
+	require.NoError(t, err)
+	qdiscs := func() (types []string) {
+		all, _ := h.space.QdiscList(tap)
+		for _, q := range all {
+			types = append(types, q.Type())
+		}
+		return types
+	}
+	h.shell(unload + "tc qdisc add" + dev + " ingress")
+	require.Eventually(t, func() bool { return slices.Equal(qdiscs(), []string{"tbf", "ingress"}) }, time.Minute,
+		10*time.Millisecond, "the policy limits the other direction")
+
+	h.shell(unload)
+	require.NoError(t, h.agent.SetTapMode(ports, TapMode{}))
+	require.Equal(t, []string{"tbf", "clsact"}, qdiscs(), "a flavor without limits")
+}
+
+func TestOneOfTwoFiltersIsRemoved(t *testing.T) {
+	t.Parallel()
+	newLab(t, 1)
+	require.NoError(t, inScratch(func(in *space) error {
+		require.NoError(t, probePortFeatures(in)) // leaves the filters of a limit and of a subport
+		l, err := in.LinkByName("kn0")
+		require.NoError(t, err)
+		d := &dataplane{host: in}
+		require.NoError(t, d.removeFilters(l, func(priority uint16) bool { return priority == queuePriority }))
+		left, err := in.FilterList(l, netlink.HANDLE_MIN_INGRESS)
+		assert.Len(t, left, 1)
+		return err
+	}))
 }
 
 func TestExternalBandwidth(t *testing.T) {

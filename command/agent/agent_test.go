@@ -50,7 +50,7 @@ func TestBannerSaysHowToContinue(t *testing.T) {
 	ui := cli.NewMockUi()
 	a := &agent{ui: ui, config: &config.Config{DataDir: "my data", TempDataDir: true}}
 	a.config.Client.Drivers = []string{"libvirt"}
-	a.sayReady("clouds.yaml", false)
+	a.sayReady("clouds.yaml", "", false)
 	require.Contains(t, ui.OutputWriter.String(), "image create debian-13")
 	for _, absent := range []string{"%!", guestImageName, "make "} {
 		require.NotContains(t, ui.OutputWriter.String(), absent)

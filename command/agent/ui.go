@@ -3,7 +3,9 @@ package agent
 import (
 	"net/http"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/identity"
 	"github.com/kilonova-cloud/kilonova/server/identity/keystone"
 	"github.com/kilonova-cloud/kilonova/server/identity/token"
 	"github.com/kilonova-cloud/kilonova/server/ui"
@@ -20,10 +22,24 @@ func (a *agent) withDashboard(auth httpapi.Authenticator, apis http.Handler) htt
 	a.http.dashboard = ui.New(ui.Options{API: apis, Tokens: auth, Keystone: external,
 		Codes: token.NewAuthenticator(a.server, nil), Policy: a.policy.live, SessionTTL: s.UI.SessionTTL,
 		Dir: s.UI.Dir, TrustForwarded: len(s.API.TrustedProxies) > 0,
-		Region: a.config.Region, Version: version.Get().Version, Logger: a.logger.Named("ui"),
+		Region: a.config.Region, Others: a.otherRegions, Version: version.Get().Version,
+		Logger: a.logger.Named("ui"),
 		Services: ui.Services{Identity: external == nil, Image: a.glance == nil, Network: a.neutron == nil,
 			Volume: a.cinder == nil}}, apis)
 	return a.http.dashboard
+}
+
+func (a *agent) otherRegions() (all []ui.Region) {
+	st := a.server.Stale()
+	for r := range regions.All(st) {
+		serves := func(e identity.Endpoint) bool { return r.Paths[e.Type] == e.Path }
+		if r.Name != a.config.Region {
+			all = append(all, ui.Region{Name: r.Name, URL: r.URL, Services: ui.Services{
+				Identity: !regions.GetFederation(st).Keystone, Image: serves(identity.Image),
+				Network: serves(identity.Network), Volume: serves(identity.BlockStorage)}})
+		}
+	}
+	return all
 }
 
 // dashboardBanner returns the lines of a development agent's banner that lead to the dashboard.

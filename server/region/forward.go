@@ -36,15 +36,26 @@ func (l *Link) Forward(r *http.Request, s *httpapi.Service, route string, _ map[
 	return nil, nil
 }
 
-// takeRegion removes the parameter region from a request to /v1. It returns its value if that is another region.
+type chosenKey struct{}
+
+// Choose returns a context whose request goes to a region, whichever API it is for.
+func Choose(ctx context.Context, region string) context.Context {
+	return context.WithValue(ctx, chosenKey{}, region)
+}
+
+// takeRegion removes the parameter region from a request to /v1. It returns the chosen region, if that is
+// another one.
 func (l *Link) takeRegion(r *http.Request, s *httpapi.Service) (string, error) {
-	if s.Name != "native" || !strings.Contains(r.URL.RawQuery, "region") {
-		return "", nil
+	var names []string
+	if s.Name == "native" && strings.Contains(r.URL.RawQuery, "region") {
+		names = r.URL.Query()["region"]
+		r.URL.RawQuery = strings.Join(slices.DeleteFunc(strings.Split(r.URL.RawQuery, "&"), func(pair string) bool {
+			return pair == "region" || strings.HasPrefix(pair, "region=")
+		}), "&")
 	}
-	names := r.URL.Query()["region"]
-	r.URL.RawQuery = strings.Join(slices.DeleteFunc(strings.Split(r.URL.RawQuery, "&"), func(pair string) bool {
-		return pair == "region" || strings.HasPrefix(pair, "region=")
-	}), "&")
+	if chosen, ok := r.Context().Value(chosenKey{}).(string); ok {
+		names = append(names, chosen)
+	}
 	if names = slices.Compact(names); len(names) > 1 {
 		return "", httpapi.BadRequest("the request names several regions (want one)")
 	}

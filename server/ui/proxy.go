@@ -3,22 +3,30 @@ package ui
 import (
 	"net/http"
 	"strings"
+
+	"github.com/kilonova-cloud/kilonova/server/region"
 )
 
 // secretHeaders carry credentials. The proxy passes them in neither direction.
 var secretHeaders = []string{"Cookie", "Set-Cookie", "Authorization", "X-Auth-Token", "X-Subject-Token",
 	"X-Service-Token", "Openstack-Auth-Receipt"}
 
-// proxy passes a request below /ui/api to the APIs, with the session's token. The request keeps its
-// address, context and body, so limits and the audit log see the browser, and nothing is buffered.
+// proxy passes a request below /ui/api to the APIs, or below /ui/api/@REGION to those of a region, with the
+// session's token. The request keeps its address, context and body, so limits and the audit log see the browser,
+// and nothing is buffered.
 func (h *Handler) proxy(w http.ResponseWriter, r *http.Request) error {
 	text := h.cookieToken(r)
 	if text == "" {
 		return errNoSession
 	}
-	inner := r.Clone(r.Context())
-	inner.URL.Path = strings.TrimPrefix(r.URL.Path, apiPrefix)
-	inner.URL.RawPath = strings.TrimPrefix(r.URL.RawPath, apiPrefix)
+	ctx, root := r.Context(), apiPrefix
+	if rest, ok := strings.CutPrefix(r.URL.Path, apiPrefix+"/@"); ok {
+		name, _, _ := strings.Cut(rest, "/")
+		ctx, root = region.Choose(ctx, name), apiPrefix+"/@"+name
+	}
+	inner := r.Clone(ctx)
+	inner.URL.Path = strings.TrimPrefix(r.URL.Path, root)
+	inner.URL.RawPath = strings.TrimPrefix(r.URL.RawPath, root)
 	inner.RequestURI = inner.URL.RequestURI()
 	for _, name := range secretHeaders {
 		inner.Header.Del(name)

@@ -21,6 +21,7 @@ type session struct {
 	AuthURL   string    `json:"auth_url"`
 	Version   string    `json:"version"`
 	Services  Services  `json:"services"`
+	Others    []Region  `json:"other_regions,omitempty"`
 }
 
 // cookieName has the port, because browsers share cookies between the ports of a host, and those
@@ -64,6 +65,9 @@ func (h *Handler) describe(r *http.Request, text string) (*session, error) {
 	s := &session{User: named{string(t.UserID), t.UserName}, Roles: append([]string{}, t.Roles...),
 		Admin: t.Caller(h.o.Policy.Set()).IsAdmin(), Region: h.o.Region, ExpiresAt: t.ExpiresAt.Time().UTC(),
 		AuthURL: h.authURL(r), Version: h.o.Version, Services: h.o.Services}
+	if h.o.Others != nil {
+		s.Others = h.o.Others()
+	}
 	// A policy or an access rule can forbid the list.
 	if s.Projects, err = h.projects(r, text); err != nil &&
 		!hasStatus(err, http.StatusUnauthorized, http.StatusForbidden) {

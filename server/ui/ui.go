@@ -45,7 +45,9 @@ type Options struct {
 	TrustForwarded  bool
 	Region, Version string
 	Services        Services
-	Logger          hclog.Logger
+	// Others returns the other regions of the federation; nil has none.
+	Others func() []Region
+	Logger hclog.Logger
 }
 
 // Services says which services this server serves itself.
@@ -54,6 +56,13 @@ type Services struct {
 	Image    bool `json:"image"`
 	Network  bool `json:"network"`
 	Volume   bool `json:"volume"`
+}
+
+// Region is another region that the dashboard can show.
+type Region struct {
+	Name     string   `json:"name"`
+	URL      string   `json:"url"`
+	Services Services `json:"services"`
 }
 
 // Handler serves the paths below /ui.

@@ -38,6 +38,7 @@ export class Cloud {
   constructor(
     private readonly hosts: number,
     settings: string,
+    private readonly regions = 1,
   ) {
     writeFileSync(join(this.dir, "test.hcl"), settings);
   }
@@ -46,7 +47,7 @@ export class Cloud {
     const files = process.env.KILONOVA_UI_DIR ? ["-ui-dir", process.env.KILONOVA_UI_DIR] : [];
     const own = ["-data-dir", join(this.dir, "data"), "-bind", this.ip, "-config", join(this.dir, "test.hcl")];
     const flags = ["-dev", "-driver", "fake", "-name", "host", "-hosts", `${this.hosts}`, ...own, ...files];
-    this.agent = spawn(program, ["agent", ...flags]);
+    this.agent = spawn(program, ["agent", ...flags, "-regions", `${this.regions}`]);
     await this.read(this.agent, "is ready");
   }
 

@@ -10,6 +10,8 @@ interface Fixtures {
   hosts: number;
   /** The agent's configuration file, for test.use. */
   settings: string;
+  /** The number of regions, for test.use. */
+  regions: number;
   cloud: Cloud;
   /** Logs in with the password kilonova, and opens a path below /ui/. */
   open: (user: string, path?: string) => Promise<void>;
@@ -19,8 +21,9 @@ interface Fixtures {
 export const test = base.extend<Fixtures>({
   hosts: [3, { option: true }],
   settings: ["", { option: true }],
-  cloud: async ({ hosts, settings }, use) => {
-    const cloud = new Cloud(hosts, settings);
+  regions: [1, { option: true }],
+  cloud: async ({ hosts, settings, regions }, use) => {
+    const cloud = new Cloud(hosts, settings, regions);
     try {
       await cloud.start();
       await use(cloud);

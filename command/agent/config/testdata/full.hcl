@@ -132,6 +132,8 @@ server {
   aws_region = "eu-west-1"
   legacy     = true
 
+  max_identity_age = "24h"
+
   vpn {
     image  = "openvpn"
     flavor = "small"
@@ -424,6 +426,7 @@ ports {
   http = 5746
   rpc  = 5747
   serf = 5748
+  wan  = 5749
 }
 
 addresses {
@@ -436,6 +439,7 @@ advertise {
   http = "api.example.org"
   rpc  = "10.0.0.6:6747"
   serf = "[fd00::6]:6748"
+  wan  = "198.51.100.6"
 }
 
 telemetry {

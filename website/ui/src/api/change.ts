@@ -1,6 +1,7 @@
 // A change is what a button does. "Copy as" writes the same object as commands.
 import { signal } from "@preact/signals";
-import { type ApiRequest, headersOf, send } from "./http";
+import { type ApiRequest, elsewhere, headersOf, send } from "./http";
+import { me, regions } from "./session";
 
 /** The arguments of a command. false leaves one out, and a list is inserted. */
 export type Words = (string | false | undefined | string[])[];
@@ -58,7 +59,7 @@ function curl(request: ApiRequest): string {
     ["-X", request.method],
     headers,
     body,
-    location.origin + request.path,
+    (elsewhere.value?.url ?? location.origin) + request.path,
   ]);
 }
 
@@ -67,7 +68,10 @@ export function scriptsOf(change: Change): Record<string, string> {
   const scripts: Record<string, string> = {};
   const pipe = change.input ? `printf %s ${quote(change.input)} | ` : "";
   for (const program of ["kilonova", "openstack"] as const) {
-    if (change[program]) scripts[program] = change[program].map((words) => pipe + line(program, words)).join("\n");
+    const name = quote(me().region);
+    const inRegion = { kilonova: `KILONOVA_REGION=${name} kilonova`, openstack: `openstack --os-region-name=${name}` };
+    const start = regions.value.length > 1 ? inRegion[program] : program;
+    if (change[program]) scripts[program] = change[program].map((words) => pipe + line(start, words)).join("\n");
   }
   if (!change.follow && change.requests.length > 0) {
     const login = `: "\${OS_TOKEN:=$(openstack token issue -f value -c id)}"`;

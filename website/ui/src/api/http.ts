@@ -1,7 +1,12 @@
 // Requests to the APIs. The server takes the token from a cookie that no script can read.
 import { signal } from "@preact/signals";
 
-export const apiRoot = "/ui/api";
+export const ownRoot = "/ui/api";
+
+/** The region that this tab shows, if that is not the server's own. It is set before the first page. */
+export const elsewhere = signal<{ name: string; url: string } | undefined>(undefined);
+
+export const apiRoot = () => (elsewhere.peek() ? `${ownRoot}/@${elsewhere.peek()?.name}` : ownRoot);
 
 export interface ApiRequest {
   method: "GET" | "POST" | "PUT" | "PATCH" | "DELETE";
@@ -63,18 +68,18 @@ export function errorOf(status: number, text: string, requestId: string | null):
 export const unreachable = () => new ApiError("The server cannot be reached.", 0);
 
 /** Sends a request, and throws an ApiError unless it succeeds. */
-export async function respond(request: ApiRequest, root = apiRoot): Promise<Response> {
+export async function respond(request: ApiRequest, root = apiRoot()): Promise<Response> {
   const { method, path, body, signal } = request;
   const options = { method, signal, headers: { Accept: "application/json", ...headersOf(request) } };
   const response = await fetch(root + path, { ...options, body: JSON.stringify(body) }).catch((error: unknown) => {
     throw signal?.aborted ? error : unreachable();
   });
   if (response.ok) return response;
-  if (response.status === 401 && root === apiRoot) expired.value = true;
+  if (response.status === 401 && root.startsWith(ownRoot)) expired.value = true;
   throw errorOf(response.status, await response.text(), response.headers.get("X-Openstack-Request-Id"));
 }
 
-export async function send<T = unknown>(request: ApiRequest, root = apiRoot): Promise<T> {
+export async function send<T = unknown>(request: ApiRequest, root = apiRoot()): Promise<T> {
   const text = await (await respond(request, root)).text();
   return (text ? JSON.parse(text) : undefined) as T;
 }

@@ -1,6 +1,6 @@
 // Who is logged in, and what the policy lets them do.
 import { signal } from "@preact/signals";
-import { expired, get, send } from "./http";
+import { elsewhere, expired, get, ownRoot, send } from "./http";
 
 export interface Named {
   id: string;
@@ -18,6 +18,7 @@ export interface Session {
   auth_url: string;
   version: string;
   services: Record<"identity" | "image" | "network" | "volume", boolean>;
+  other_regions?: { name: string; url: string; services: Session["services"] }[];
 }
 
 export type Credentials = Record<string, string>;
@@ -44,13 +45,33 @@ tabs.onmessage = ({ data }: MessageEvent<string>) => {
   else expired.value = false;
 };
 
+/** The names of all regions. */
+export const regions = signal<string[]>([]);
+
+/** Each tab keeps its region, and a new one begins with the last choice. */
+export function changeRegion(name: string) {
+  for (const storage of [sessionStorage, localStorage]) storage.setItem("region", name);
+  location.assign(location.pathname.split("/", 3).join("/"));
+}
+
+/** Returns the session with the region that this tab has chosen. */
+function inRegion(own: Session): Session {
+  const others = own.other_regions ?? [];
+  const wanted = sessionStorage.getItem("region") ?? localStorage.getItem("region");
+  const other = others.find(({ name }) => name === wanted);
+  regions.value = [own.region, ...others.map(({ name }) => name)].sort();
+  elsewhere.value = other;
+  sessionStorage.setItem("region", other?.name ?? own.region);
+  return other ? { ...own, region: other.name, services: other.services } : own;
+}
+
 function begin(next: Session | null) {
   tabs.postMessage(identityOf(next));
   if (session.value && identityOf(next) !== identityOf(session.value)) {
     location.assign(location.pathname.split("/", 3).join("/")); // the list, since its items are others
     return;
   }
-  session.value = next;
+  session.value = next && inRegion(next);
   expired.value = false;
   get<{ rules: Record<string, boolean> }>("/v1/policy/allowed").then(
     (answer) => {
@@ -60,15 +81,15 @@ function begin(next: Session | null) {
   );
 }
 
-export const resume = async () => begin(await get<Session>("/session"));
+export const resume = async () => begin(await send<Session>({ method: "GET", path: "/session" }, ownRoot));
 
 export const logIn = async (body: Credentials) =>
   begin(await send<Session>({ method: "POST", path: "/session", body }, "/ui"));
 
 export const changeProject = async (id: string) =>
-  begin(await send<Session>({ method: "PUT", path: "/session", body: { project_id: id } }));
+  begin(await send<Session>({ method: "PUT", path: "/session", body: { project_id: id } }, ownRoot));
 
 export async function logOut() {
-  await send({ method: "DELETE", path: "/session" });
+  await send({ method: "DELETE", path: "/session" }, ownRoot);
   begin(null);
 }

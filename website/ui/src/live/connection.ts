@@ -38,13 +38,13 @@ function workerUrl(): string {
   return trustedTypes.createPolicy("kilonova", { createScriptURL }).createScriptURL("");
 }
 
-export function connect({ admin, user, project, version }: Session) {
-  const url = `${apiRoot}/v1/event/stream?view=row&every=250ms${admin ? "&all_projects=true" : ""}`;
+export function connect({ admin, user, project, region, version }: Session) {
+  const url = `${apiRoot()}/v1/event/stream?view=row&every=250ms${admin ? "&all_projects=true" : ""}`;
   if (typeof SharedWorker === "undefined") {
     followWhileVisible(url);
     return;
   }
-  const { port } = new SharedWorker(workerUrl(), { name: version, type: "module" });
+  const { port } = new SharedWorker(workerUrl(), { name: `${version} ${region}`, type: "module" });
   const hello: Hello = { url, owner: `${user.id}/${project?.id}/${admin}` };
   port.onmessage = ({ data }: MessageEvent<Message>) => receive(data);
   port.postMessage(hello);

@@ -1,7 +1,7 @@
 // What is around every page.
 import { useEffect, useErrorBoundary, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { expired } from "../api/http";
-import { changeProject, logOut, me } from "../api/session";
+import { changeProject, changeRegion, logOut, me, regions } from "../api/session";
 import { clock } from "../format";
 import { connect, lostSince } from "../live/connection";
 import { href, segments } from "../router";
@@ -32,7 +32,18 @@ function Header() {
       <a class="brand" href={href()}>
         <img src="/ui/icon.svg" alt="" /> <span>Kilonova</span>
       </a>
-      <span class="region">{region} · project</span>
+      {regions.value.length > 1 ? (
+        <Menu text={region}>
+          <small>Regions</small>
+          {regions.value.map((name) => (
+            <Button key={name} off={busy} onClick={() => changeRegion(name)}>
+              {name}
+            </Button>
+          ))}
+        </Menu>
+      ) : (
+        <span class="region">{region} · project</span>
+      )}
       <Menu text={project?.name ?? "No project"}>
         <small>Projects</small>
         {projects.map(({ id, name }) => (

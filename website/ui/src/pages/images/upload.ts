@@ -24,7 +24,7 @@ addEventListener("beforeunload", (event) => {
 
 addEventListener("pagehide", () => {
   for (const id of Object.keys(uploads.value)) {
-    void fetch(`${apiRoot}${image}/images/${id}`, { method: "DELETE", keepalive: true });
+    void fetch(`${apiRoot()}${image}/images/${id}`, { method: "DELETE", keepalive: true });
   }
 });
 
@@ -47,7 +47,7 @@ function transfer({ id, name }: Named, file: File) {
       if (request.status < 300) resolve();
       else reject(errorOf(request.status, request.responseText, request.getResponseHeader("X-Openstack-Request-Id")));
     };
-    request.open("PUT", `${apiRoot}${image}/images/${id}/file`);
+    request.open("PUT", `${apiRoot()}${image}/images/${id}/file`);
     request.setRequestHeader("Content-Type", "application/octet-stream");
     request.setRequestHeader("Accept", "application/json");
     request.send(file);

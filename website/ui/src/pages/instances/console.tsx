@@ -1,6 +1,6 @@
 // The consoles are documents of their own, so what a guest sends never shares one with the dashboard.
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
-import { send } from "../../api/http";
+import { elsewhere, send } from "../../api/http";
 import { compute } from "../../api/openstack";
 import type { Console as Answer, Instance } from "../../api/types";
 import { words } from "../../format";
@@ -9,11 +9,11 @@ import { parameter, setParameter } from "../../router";
 import { Button } from "../../widgets/button";
 import { Await, Card, Empty } from "../../widgets/page";
 
-/** Asks for a URL, and takes it from this server whatever address the cloud publishes. */
+/** Asks for a URL, and takes one of this server's region from it, whatever address the cloud publishes. */
 async function pageOf(id: string, protocol: string): Promise<string> {
   const { url } = await send<Answer>({ method: "POST", path: `/v1/instances/${id}/consoles`, body: { protocol } });
   const { pathname, search } = new URL(url);
-  return pathname + search;
+  return elsewhere.value ? url : pathname + search;
 }
 
 export function Console({ instance: { id, name, vm_state, task_state, generation } }: { instance: Instance }) {
@@ -51,7 +51,15 @@ export function Console({ instance: { id, name, vm_state, task_state, generation
   return (
     <Card title={protocol === "vnc" ? "Screen" : "Serial line"} tools={tools}>
       {running ? (
-        <Await {...page}>{(url) => <iframe key={url} class="console" title={`Console of ${name}`} src={url} />}</Await>
+        <Await {...page}>
+          {(url) =>
+            elsewhere.value ? (
+              <Empty text="The console of another region opens in its own window." />
+            ) : (
+              <iframe key={url} class="console" title={`Console of ${name}`} src={url} />
+            )
+          }
+        </Await>
       ) : (
         <Empty text={`The console opens when the guest runs. Its state: ${words(task_state || vm_state)}.`} />
       )}

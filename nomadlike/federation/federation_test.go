@@ -1,0 +1,255 @@
+package federation
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// deletedProjects has the projects for which the hooks of other domains have run, with the region.
+var deletedProjects sync.Map
+
+func init() {
+	identities.OnProjectDelete(func(tx *state.Txn, id structs.ProjectID) {
+		deletedProjects.Store(regions.Own(tx)+"/"+string(id), true)
+	})
+}
+
+// site is a region of one server without Raft.
+type site struct {
+	*Federation
+	*coretest.Core
+	t    testing.TB
+	stop func()
+}
+
+func newSite(t testing.TB, name string, keystone bool) *site {
+	s := &site{Core: coretest.New(), t: t}
+	c := *settings.GetClusterSettings(s.Stale())
+	c.Region, c.ClusterID = name, nomadlike.NewUUID()
+	require.NoError(t, fsmtest.Propose(s.Core, settings.ClusterSettingsSet, &settings.ClusterSettingsRequest{Settings: c}))
+	server, err := rpc.NewServer("127.0.0.1:0", nil, hclog.NewNullLogger())
+	require.NoError(t, err)
+	s.Federation = New(Config{Name: "one", Region: name, RPCAddr: server.Addr().String(), GossipBind: "127.0.0.1:0",
+		Keystone: keystone, Logger: hclog.NewNullLogger()}, s.Core)
+	s.Register(server, rpc.NewPool(nil))
+	ctx, cancel := context.WithCancel(context.Background())
+	var wg sync.WaitGroup
+	wg.Go(server.Serve)
+	wg.Go(func() { s.Run(ctx) })
+	wg.Go(func() { s.Lead(ctx, s.Core) })
+	s.stop = sync.OnceFunc(func() {
+		cancel()
+		server.Close()
+		wg.Wait()
+		s.Close()
+	})
+	t.Cleanup(s.stop)
+	return s
+}
+
+// newAuthority returns the region east with users.
+func newAuthority(t testing.TB, users int) *site {
+	s := newSite(t, "east", false)
+	req := &identities.IdentityUpsertRequest{Bootstrap: true, Domains: []identities.Domain{{ID: "default"}}}
+	for i := range users {
+		req.Users = append(req.Users, identities.User{ID: structs.UserID(nomadlike.NewHexID()), DomainID: "default",
+			Name: fmt.Sprint("user-", i), Enabled: true})
+	}
+	require.NoError(t, fsmtest.Propose(s.Core, identities.IdentityUpsert, req))
+	return s
+}
+
+func (s *site) token(name string) string {
+	text, _, err := s.CreateToken(s.t.Context(), name, "https://east.example", time.Hour)
+	require.NoError(s.t, err)
+	return text
+}
+
+func (s *site) join(token string) error {
+	return s.Federation.Join(s.t.Context(), token, "https://other.example/")
+}
+
+func (s *site) addProject(id structs.ProjectID) error {
+	return fsmtest.Propose(s.Core, identities.ProjectWrite, &identities.ProjectWriteRequest{
+		Project: identities.Project{ID: id, Name: string(id), DomainID: "default"}})
+}
+
+func (s *site) await(what string, done func(state.Reader) bool) {
+	s.t.Helper()
+	ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
+	defer cancel()
+	_, err := await(ctx, s.Stale, done)
+	require.NoError(s.t, err, what)
+}
+
+func (s *site) rows() (all []state.Row) {
+	st := s.Stale()
+	for _, table := range state.TablesOf[identities.User]() {
+		all = slices.AppendSeq(all, state.Rows(st, table))
+	}
+	return all
+}
+
+func TestCopy(t *testing.T) {
+	t.Parallel()
+	east, west := newAuthority(t, 3000), newSite(t, "west", false) // they need several parts
+	require.NoError(t, fsmtest.Propose(west.Core, identities.TokenKeyRotate,
+		&identities.TokenKeyRotateRequest{Key: nomadlike.NewTokenKey(1)}))
+	require.NoError(t, west.join(east.token("west")))
+	require.Equal(t, east.rows(), west.rows())
+	require.True(t, settings.GetClusterSettings(west.Stale()).Bootstrapped)
+
+	require.ErrorContains(t, west.addProject("refused"), "authoritative region east")
+	require.NoError(t, east.addProject("shop"))
+	require.NoError(t, west.CatchUp(t.Context()))
+	require.NotNil(t, identities.GetProject(west.Stale(), "shop"))
+	require.NoError(t, fsmtest.Propose(east.Core, identities.ProjectDelete, &identities.ProjectDeleteRequest{ID: "shop"}))
+	require.NoError(t, west.CatchUp(t.Context()))
+	_, ran := deletedProjects.Load("west/shop")
+	require.True(t, ran)
+
+	require.NoError(t, fsmtest.Propose(west.Core, identities.TokenRevoke, &identities.TokenRevokeRequest{
+		Revocation: identities.Revocation{AuditID: "a", ExpiresAt: now().Add(time.Hour)}}))
+	east.await("the revocation", func(st state.Reader) bool { return identities.Revoked(st, "a") })
+	require.NoError(t, west.CatchUp(t.Context()))
+	require.Equal(t, east.rows(), west.rows())
+	for r := range identities.Revocations(west.Stale()) {
+		require.Equal(t, r.CreateIndex, r.ModifyIndex, "a code counts as used twice if its revocation is written again")
+	}
+}
+
+func TestJoinRefusals(t *testing.T) {
+	t.Parallel()
+	east, west := newAuthority(t, 1), newSite(t, "west", false)
+	for want, in := range map[string][2]string{"name of this region": {"east", "https://a"}, "URL of region": {"west", ""},
+		"invalid region \"a.b\"": {"a.b", "https://a"}, "invalid region \"any\"": {"any", "https://a"},
+		"invalid URL": {"west", "https://a/identity"}} {
+		_, _, err := east.CreateToken(t.Context(), in[0], in[1], time.Hour)
+		require.ErrorContains(t, err, want)
+	}
+	require.Nil(t, regions.GetFederation(east.Stale()))
+	replaced, token := east.token("west"), east.token("west")
+	used := newSite(t, "west", false)
+	require.NoError(t, fsmtest.Propose(used.Core, identities.IdentityUpsert, &identities.IdentityUpsertRequest{Bootstrap: true}))
+	require.ErrorContains(t, west.join(token[:40]), "invalid token")
+	require.ErrorContains(t, west.join(replaced), "was used or replaced")
+	require.ErrorContains(t, used.join(token), "cannot be merged")
+	require.ErrorContains(t, newSite(t, "north", false).join(token), "the token is for region west")
+	require.ErrorContains(t, newSite(t, "west", true).join(token), "external Keystone")
+	require.NoError(t, west.join(token+"\r\n"))
+	require.NoError(t, west.join(token), "a join can be repeated")
+	twin := newSite(t, "west", false)
+	require.ErrorContains(t, twin.join(token), "was used or replaced")
+	require.ErrorContains(t, twin.join(east.token("west")), "another cluster is region west")
+	require.Nil(t, regions.GetFederation(twin.Stale()))
+
+	ca := func(name string) error {
+		return fsmtest.Propose(east.Core, regions.Update, &regions.UpdateRequest{
+			Region: regions.Region{Name: name, CAs: [][]byte{[]byte("the same")}}})
+	}
+	west.stop()
+	require.NoError(t, ca("west"))
+	require.ErrorContains(t, ca("east"), "the same CA")
+}
+
+func TestKeystoneSharesOnlyRegions(t *testing.T) {
+	t.Parallel()
+	east, west := newSite(t, "east", true), newSite(t, "west", true)
+	require.NoError(t, fsmtest.Propose(west.Core, identities.TokenKeyRotate,
+		&identities.TokenKeyRotateRequest{Key: nomadlike.NewTokenKey(1)}))
+	require.NoError(t, west.join(east.token("west")))
+	require.NoError(t, east.SetURL(t.Context(), "west", "https://new.example"))
+	require.NoError(t, west.CatchUp(t.Context()))
+	require.Equal(t, "https://new.example", regions.Get(west.Stale(), "west").URL)
+	require.Len(t, west.rows(), 1)
+	require.Empty(t, east.rows())
+}
+
+func TestPromoteAndRemove(t *testing.T) {
+	t.Parallel()
+	east, west, north := newAuthority(t, 1), newSite(t, "west", false), newSite(t, "north", false)
+	require.NoError(t, west.join(east.token("west")))
+	require.NoError(t, north.join(east.token("north")))
+	require.NoError(t, east.addProject("last"))
+	handedOver, err := west.Promote(t.Context())
+	require.NoError(t, err)
+	require.True(t, handedOver)
+	require.NotNil(t, identities.GetProject(west.Stale(), "last"))
+	require.ErrorContains(t, east.addProject("late"), "authoritative region west")
+
+	north.await("the promotion", func(st state.Reader) bool { return regions.Followed(st) == "west" })
+	west.stop()
+	for _, s := range []*site{north, east} {
+		require.NoError(t, fsmtest.Propose(s.Core, regions.Promote, &regions.PromoteRequest{Name: s.Own(), From: 2}))
+	}
+	require.NoError(t, east.addProject("won"))
+	north.await("the lower name wins", func(st state.Reader) bool { return identities.GetProject(st, "won") != nil })
+	require.ErrorContains(t, east.Remove(t.Context(), "east"), "is the authoritative one")
+	require.NoError(t, east.Remove(t.Context(), "north"))
+	require.Error(t, north.CatchUp(t.Context()))
+	require.Empty(t, slices.Collect(identities.TokenKeys(north.Stale())), "it gets no new key")
+	handedOver, err = north.Promote(t.Context())
+	require.NoError(t, err)
+	require.False(t, handedOver)
+}
+
+// No reader sees a part of a change, and the parts of two leaders are not mixed.
+func TestStagedChange(t *testing.T) {
+	t.Parallel()
+	east, west := newAuthority(t, 1), newSite(t, "west", false)
+	require.NoError(t, west.join(east.token("west")))
+	west.stop()
+	require.NoError(t, east.addProject("shop"))
+	rows := slices.Collect(state.Rows(east.Stale(), "projects"))
+	part := func(change string, number int, at structs.Time, rows ...state.Row) error {
+		return fsmtest.Propose(west.Core, regions.Replicate,
+			&regions.ReplicateRequest{Change: change, Number: number, Rows: rows, At: at})
+	}
+	require.NoError(t, part("a", 0, 0, rows...))
+	require.ErrorContains(t, part("b", 1, 1), "is missing")
+	require.ErrorContains(t, part("a", 2, 1), "is missing")
+	require.ErrorContains(t, part("a", 1, 1, state.Row{Table: "hosts", ID: []string{"x"}}), "do not share")
+	require.Nil(t, identities.GetProject(west.Stale(), "shop"))
+	require.NoError(t, part("a", 1, 1))
+	require.NotNil(t, identities.GetProject(west.Stale(), "shop"))
+	for _, p := range parts(slices.Repeat(rows, 50_000)) {
+		encoded, err := structs.Encode(&regions.ReplicateRequest{Rows: p})
+		require.NoError(t, err)
+		require.Less(t, len(encoded), fsm.MaxEntryBytes/2)
+	}
+}
+
+// BenchmarkJoin reports the time for a new region to copy 100,000 users, against that for 10,000.
+func BenchmarkJoin(b *testing.B) {
+	small, large := newAuthority(b, 10_000), newAuthority(b, 100_000)
+	took := map[*site]time.Duration{}
+	for i := 0; b.Loop(); i++ {
+		for _, east := range []*site{small, large} {
+			west := newSite(b, fmt.Sprint("west", i), false)
+			token, began := east.token(west.Own()), time.Now()
+			require.NoError(b, west.join(token))
+			took[east] += time.Since(began)
+			west.stop()
+		}
+	}
+	b.ReportMetric(took[large].Seconds()/float64(b.N), "s/100k")
+	b.ReportMetric(took[large].Seconds()/took[small].Seconds(), "100k/10k")
+}

@@ -81,8 +81,7 @@ func (r *benchRegion) loads() map[string]func(int) error {
 	token, disk := header.Get("X-Subject-Token"), filepath.Join(r.dir, "disk.raw")
 	require.NoError(r.b, os.WriteFile(disk, make([]byte, 512), 0o600))
 	r.run("flavor", "create", "-id", "small", "-memory", "64", "-disk", "1", "small")
-	r.run("api", "-data", `{"quota_set": {"instances": -1, "cores": -1, "ram": -1}}`, "PUT",
-		"/compute/v2.1/os-quota-sets/"+r.run("project", "list", "-t", "{{range .}}{{.ID}}{{end}}"))
+	r.run("quota", "set", "admin", "instances=-1", "cores=-1", "ram=-1")
 	create := fmt.Sprintf(`{"server": {"name": "a", "flavorRef": "small", "imageRef": %q, "networks": "none"}}`,
 		r.run("image", "create", "-t", "{{.ID}}", "base", disk))
 	request := func(method, path, body string) func(int) error {

@@ -87,8 +87,12 @@ func newRegionWorld(t *testing.T, large, server string) *world {
 		}
 	}
 	for _, r := range all {
-		r.await("voters", func() error { return r.has(len(r.servers), `"voter": true`, "operator", "raft", "list-peers", "-json") })
-		r.await("servers in gossip", func() error { return r.has(2+len(w.named(large).servers), "alive", "server", "members", "-wan") })
+		r.await("voters", func() error {
+			return r.has(len(r.servers), `"voter": true`, "operator", "raft", "list-peers", "-json")
+		})
+		r.await("servers in gossip", func() error {
+			return r.has(2+len(w.named(large).servers), "alive", "server", "members", "-wan")
+		})
 	}
 	return w
 }

@@ -148,7 +148,8 @@ func TestJoinRefusals(t *testing.T) {
 	require.Nil(t, regions.GetFederation(east.Stale()))
 	replaced, token := east.token("west"), east.token("west")
 	used := newSite(t, "west", false)
-	require.NoError(t, fsmtest.Propose(used.Core, identities.IdentityUpsert, &identities.IdentityUpsertRequest{Bootstrap: true}))
+	require.NoError(t, fsmtest.Propose(used.Core, identities.IdentityUpsert,
+		&identities.IdentityUpsertRequest{Bootstrap: true}))
 	require.ErrorContains(t, west.join(token[:40]), "invalid token")
 	require.ErrorContains(t, west.join(replaced), "was used or replaced")
 	require.ErrorContains(t, used.join(token), "cannot be merged")

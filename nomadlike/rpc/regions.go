@@ -120,7 +120,8 @@ func (t Trust) peerOf(conn net.Conn) (Identity, error) {
 // accepts reports whether the peer's region and CA are still in the federation.
 func (t Trust) accepts(peer Identity) bool {
 	cas, known := t()[peer.Region]
-	return known && (peer.Key == "" || slices.ContainsFunc(cas, func(ca []byte) bool { return Fingerprint(ca) == peer.Key }))
+	signed := func(ca []byte) bool { return Fingerprint(ca) == peer.Key }
+	return known && (peer.Key == "" || slices.ContainsFunc(cas, signed))
 }
 
 // serveRegion serves a connection after its byteRegion.

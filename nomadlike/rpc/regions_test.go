@@ -36,7 +36,8 @@ func TestRegionsReachOnlyTheirMethods(t *testing.T) {
 	Handle(regions, "Region.Who", ServerOnly, who)
 	HandleConn(regions, "Region.Echo", func(_ context.Context, conn net.Conn) { _, _ = io.Copy(conn, conn) })
 	go s.Serve()
-	addr, trustEast := s.Addr().String(), func() map[string][][]byte { return map[string][][]byte{"east": {east.cert.Raw}} }
+	addr := s.Addr().String()
+	trustEast := func() map[string][][]byte { return map[string][][]byte{"east": {east.cert.Raw}} }
 	pool := func(a *authority, name string, asRegion bool) *Pool {
 		files := a.issue(t, name)
 		files.CA = east.issue(t, "unused").CA // so that the caller does not give up by itself

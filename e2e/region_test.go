@@ -4,8 +4,10 @@ package e2e
 
 import (
 	"bufio"
+	"crypto/rand"
 	"encoding/base32"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -114,6 +116,11 @@ func checkForwarding(t *testing.T, w *world, admin string) {
 	require.NoError(t, east.has(3, "west-", "host", "status", "-region", "west"))
 	require.Contains(t, east.must(400, admin, "GET", "/v1/hosts?region=mars", "").body, "want east or north or west")
 	east.must(401, "", "GET", "/v1/hosts?region=west", "")
+	chunked, err := w.client.Post(west.url()+tokensPath, "application/json",
+		io.LimitReader(rand.Reader, 200_000))
+	require.NoError(t, err)
+	require.NoError(t, chunked.Body.Close())
+	require.Equal(t, 413, chunked.StatusCode)
 	east.addUser(admin, "member")
 	east.must(403, east.login("member"), "GET", "/v1/hosts?region=west", "")
 	west.await("the audit log has the client's address", func() error {

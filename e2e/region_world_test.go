@@ -166,8 +166,9 @@ func (r *cloudRegion) addServer(server string, args ...string) {
 	r.wire.ip("-n", r.space, "addr", "add", r.inner(n)+"/16", "dev", "wan")
 	config := filepath.Join(a.dir, "agent.hcl")
 	require.NoError(r.t, os.WriteFile(config, fmt.Appendf(nil, "name = %q\nregion = %q\ndata_dir = %q\n"+
-		"bind_addr = %q\naddresses { http = %q }\nserver {\n %s\n}\nclient {\n enabled = true\n drivers = [\"fake\"]\n}\n",
-		a.name, r.name, a.dir, r.inner(n), a.ip, server), 0o600))
+		"bind_addr = %q\naddresses { http = %q }\nserver {\n %s\n}\n"+
+		"client {\n enabled = true\n drivers = [\"fake\"]\n}\n",
+		a.name, r.name, a.dir, r.inner(n), a.ip, "raft_multiplier = 2\n"+server), 0o600))
 	a.args, r.servers = append(args, "-config", config), append(r.servers, a)
 	a.start()
 	r.t.Cleanup(a.cleanup)

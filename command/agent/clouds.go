@@ -83,13 +83,13 @@ func (v *invoker) write(path string, data []byte) error {
 
 // writeClouds writes clouds.yaml and openrc into dir, and returns the path of clouds.yaml.
 // Both hold passwords: only the user who called sudo can read them, or else the agent's user. The former
-// also gets a copy of caFile there, named caCopy.
-func writeClouds(dir, authURL, region, caFile, caCopy string, creds []credential) (string, error) {
+// also gets a copy of caFile there, named caCopy. others are further regions.
+func writeClouds(dir, authURL, region, caFile, caCopy string, creds []credential, others ...string) (string, error) {
 	v, err := whoCalledSudo(os.Geteuid(), os.Getenv)
 	if err != nil {
 		return "", err
 	}
-	return writeCloudsFor(v, dir, authURL, region, caFile, caCopy, creds)
+	return writeCloudsFor(v, dir, authURL, region, caFile, caCopy, creds, others...)
 }
 
 // WriteAdminClouds writes clouds.yaml and openrc for the user admin into dir, as writeClouds does.
@@ -99,7 +99,8 @@ func WriteAdminClouds(dir, authURL, region, caFile, password string) error {
 	return err
 }
 
-func writeCloudsFor(v *invoker, dir, authURL, region, caFile, caCopy string, creds []credential) (string, error) {
+func writeCloudsFor(v *invoker, dir, authURL, region, caFile, caCopy string, creds []credential,
+	others ...string) (string, error) {
 	if err := v.admit(dir); err != nil {
 		return "", err
 	}
@@ -120,6 +121,9 @@ func writeCloudsFor(v *invoker, dir, authURL, region, caFile, caCopy string, cre
 				"project_name":     c.project,
 				"user_domain_name": "Default", "project_domain_name": "Default"},
 			"region_name": region, "identity_api_version": 3, "interface": "public",
+		}
+		if others != nil { // the SDK of OpenStack refuses a region that is not listed
+			cloud["regions"] = append([]string{region}, others...)
 		}
 		if caFile != "" {
 			cloud["cacert"] = caFile

@@ -61,8 +61,13 @@ func (a *agent) startDev(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	var names []string
+	for _, c := range a.config.DevRegions {
+		names = append(names, c.Region)
+	}
 	clouds, err := writeClouds(a.config.DataDir, a.httpURL()+"/identity/v3", a.config.Region, ca, "ca.pem",
-		[]credential{{AdminCloud, "admin", devPassword, "admin"}, {"kilonova-demo", "demo", devPassword, "demo"}})
+		[]credential{{AdminCloud, "admin", devPassword, "admin"}, {"kilonova-demo", "demo", devPassword, "demo"}},
+		names...)
 	if err != nil {
 		return err
 	}

@@ -68,7 +68,8 @@ func newSite(t testing.TB, name string, keystone bool) *site {
 // newAuthority returns the region east with users.
 func newAuthority(t testing.TB, users int) *site {
 	s := newSite(t, "east", false)
-	req := &identities.IdentityUpsertRequest{Bootstrap: true, Domains: []identities.Domain{{ID: "default"}}}
+	req := &identities.IdentityUpsertRequest{Bootstrap: true,
+		Domains: []identities.Domain{{ID: "default", Enabled: true}}}
 	for i := range users {
 		req.Users = append(req.Users, identities.User{ID: structs.UserID(nomadlike.NewHexID()), DomainID: "default",
 			Name: fmt.Sprint("user-", i), Enabled: true})

@@ -15,13 +15,16 @@ func (c *call) forward(m *methodRoutes) (taken bool, _ error) {
 	if c.h.opts.Forward == nil {
 		return false, nil
 	}
-	r := c.r
+	r, body := c.r, &forwardedBody{ReadCloser: c.r.Body, c: c, raw: m.raw}
 	if c.hasBody() {
 		copied := *r // net/http needs the original body in its request
-		copied.Body, r = forwardedBody{r.Body, c, m.raw}, &copied
+		copied.Body, r = body, &copied
 	}
 	answer, err := c.h.opts.Forward(r, c.service, c.route, c.vars)
 	if answer == nil {
+		if body.err != nil {
+			err = c.bodyError(body.err)
+		}
 		return err != nil, err
 	}
 	defer answer.Body.Close()
@@ -40,20 +43,27 @@ func (c *call) forward(m *methodRoutes) (taken bool, _ error) {
 	return true, nil
 }
 
-// forwardedBody has the deadlines that the route itself would set.
+// forwardedBody has the deadlines and the limit that the route itself would set.
 type forwardedBody struct {
 	io.ReadCloser
-	c   *call
-	raw bool
+	c    *call
+	raw  bool
+	size int64
+	err  error // of the client
 }
 
-func (b forwardedBody) Read(p []byte) (int, error) {
+func (b *forwardedBody) Read(p []byte) (int, error) {
 	if b.raw {
 		_ = b.c.w.control.SetReadDeadline(time.Now().Add(b.c.h.opts.BodyTimeout))
 	}
 	n, err := b.ReadCloser.Read(p)
+	if b.size += int64(n); !b.raw && b.size > b.c.service.maxBody() {
+		n, err = 0, &http.MaxBytesError{}
+	}
 	if err == io.EOF {
 		b.c.endBody()
+	} else {
+		b.err = err
 	}
 	return n, err
 }

@@ -82,7 +82,7 @@ type Server struct {
 	// [table of routes](compatibility/compute.md) marks them.
 	Legacy bool `hcl:"legacy,optional"`
 	// Time without contact to the authoritative [region](regions.md#failures) after which this one serves only
-	// administrators of the system. `0s` means no limit.
+	// administrators of the system: at least `5s`. `0s` means no limit.
 	MaxIdentityAge time.Duration `hcl:"max_identity_age,optional" default:"0s" min:"0s"`
 	// The region that [EC2 and S3](aws.md) report. Requests may be signed for any. It is the same on every server.
 	AWSRegion string `hcl:"aws_region,optional" default:"us-east-1"`

@@ -12,6 +12,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/server/authority"
@@ -39,14 +40,21 @@ func init() {
 	r := issuedResource
 	registerParent(groupUse, "ca", "Issue certificates with the project's CA",
 		"Manages the project's own CA, which its VPN trusts. For the cluster's CA, see `kilonova tls`.")
-	register(func() *definition { return listCommand[issuedView](r, "Lists the certificates that the CA has issued.") })
+	register(func() *definition {
+		return listCommand[issuedView](r, "Lists the certificates that the CA has issued.")
+	})
 	register(issueCommand)
 	register(func() *definition {
 		return r.command(definition{name: "revoke", usage: "[options] ID|NAME...", min: 1, max: -1,
-			synopsis: "Revoke certificates", prose: "Adds certificates to the CRL, for good."},
+			synopsis: "Revoke certificates", prose: "Adds certificates to the CRL, for good. A name stands for all " +
+				"certificates that have it."},
 			func(ctx context.Context, q *request) error {
 				q.destroys = true
-				return q.each(ctx, r, q.args, func(item record) error {
+				asked, err := q.withNamesakes(ctx, r, q.args)
+				if err != nil {
+					return err
+				}
+				return q.each(ctx, r, asked, func(item record) error {
 					err := q.in.call(ctx, http.MethodPut, r.at(item.text("id"), "revoke"), nil, nil)
 					if err == nil {
 						q.notef("Revoked: %s.", r.label(item))
@@ -73,8 +81,29 @@ func init() {
 		return r.command(definition{name: "reset", synopsis: "Delete the CA",
 			prose: "Deletes the CA with its key and its list of certificates. The next certificate makes a new CA. " +
 				"There is no confirmation."},
-			func(ctx context.Context, q *request) error { return q.in.call(ctx, http.MethodDelete, "v1/ca", nil, nil) })
+			func(ctx context.Context, q *request) error {
+				return q.in.call(ctx, http.MethodDelete, "v1/ca", nil, nil)
+			})
 	})
+}
+
+// withNamesakes replaces each name that several items have by their ids. An id goes before a name.
+func (q *request) withNamesakes(ctx context.Context, r *resource, asked []string) (out []string, err error) {
+	all, err := r.list(ctx, q.in, nil, false)
+	for _, word := range asked {
+		var ids []string
+		for _, item := range all {
+			if strings.EqualFold(item.text(r.idKey), word) {
+				ids = nil
+				break
+			}
+			if item.text(r.nameKey) == word {
+				ids = append(ids, item.text(r.idKey))
+			}
+		}
+		out = append(out, pick(len(ids) > 1, ids, []string{word})...)
+	}
+	return out, err
 }
 
 func issueCommand() *definition {

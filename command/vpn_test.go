@@ -129,3 +129,16 @@ func TestVPNNeedsNoDefaults(t *testing.T) {
 	require.Contains(t, do(t, "api GET"+v2+"security-groups?name=kilonova-vpn"), `"egress"`)
 	do(t, "vpn delete")
 }
+
+func TestRevokeAllOfAName(t *testing.T) {
+	newNetworkCloud(t)
+	first := do(t, "ca issue -t {{.id}} bob")
+	for _, name := range []string{"bob", "bob", "alice", first, first} {
+		do(t, "ca issue "+name)
+	}
+	do(t, "ca revoke "+first)
+	require.Len(t, revoked(t), 1)
+	do(t, "ca revoke bob")
+	require.Len(t, revoked(t), 3)
+	require.Contains(t, refused(t, "ca revoke carol"), "no certificate")
+}

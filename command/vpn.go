@@ -56,7 +56,8 @@ func init() {
 	register(func() *definition {
 		return r.command(definition{name: "status", output: true, synopsis: "Show the VPN",
 			prose: "Shows the VPN. It is pending or running while its instance builds or is active, and invalid if " +
-				"one of its parts was deleted."}, func(ctx context.Context, q *request) error {
+				"one of its parts was deleted or its certificate revoked. Otherwise it is down, as with a stopped " +
+				"instance."}, func(ctx context.Context, q *request) error {
 			var item record
 			if err := q.in.call(ctx, http.MethodGet, r.path, nil, &item); err != nil {
 				return err
@@ -68,7 +69,9 @@ func init() {
 		return r.command(definition{name: "delete", synopsis: "Delete the VPN",
 			prose: "Deletes the VPN with its instance and floating IP. The certificates of clients stay valid. " +
 				"There is no confirmation."},
-			func(ctx context.Context, q *request) error { return q.in.call(ctx, http.MethodDelete, r.path, nil, nil) })
+			func(ctx context.Context, q *request) error {
+				return q.in.call(ctx, http.MethodDelete, r.path, nil, nil)
+			})
 	})
 }
 
@@ -103,8 +106,9 @@ func createVPNCommand() *definition {
 }
 
 func (q *request) printProfile(ctx context.Context, v api.VPN, name string) error {
-	if v.Address == "" {
-		return fmt.Errorf("the VPN is %s: no port is forwarded to it (want it deleted and created again)", v.State)
+	if v.State == "invalid" {
+		return fmt.Errorf("the VPN is invalid: %s (want it deleted and created again)", pick(v.Address == "",
+			"no port is forwarded to it", "its instance was deleted or its certificate revoked"))
 	}
 	var root api.Authority
 	if err := q.in.call(ctx, http.MethodGet, "v1/ca", nil, &root); err != nil {

@@ -142,3 +142,22 @@ func TestRevokeAllOfAName(t *testing.T) {
 	require.Len(t, revoked(t), 3)
 	require.Contains(t, refused(t, "ca revoke carol"), "no certificate")
 }
+
+// newVPNCloud has all that a VPN needs.
+func newVPNCloud(t *testing.T) {
+	newNetworkCloud(t, func(o *compute.Options) { o.VPN = compute.VPN{Image: "disk", Flavor: "1"} })
+	do(t, "network create -external -physical provider -cidr 192.0.2.0/24 outside")
+	do(t, "network create -cidr 10.1.0.0/24 -router main web")
+}
+
+func TestInvalidVPNGivesNoProfile(t *testing.T) {
+	newVPNCloud(t)
+	for _, breaks := range []string{"ca revoke kilonova-vpn", "instance delete kilonova-vpn"} {
+		do(t, "vpn create me")
+		do(t, breaks)
+		before := do(t, "ca list")
+		require.Contains(t, refused(t, "vpn profile you"), "the VPN is invalid")
+		require.Equal(t, before, do(t, "ca list"))
+		do(t, "vpn delete")
+	}
+}

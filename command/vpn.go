@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/server/authority"
 )
 
 var vpnResource = &resource{word: "vpn", noun: "VPN", api: (*connection).nativeAPI, path: "v1/vpn"}
@@ -90,11 +92,17 @@ func createVPNCommand() *definition {
 		},
 		check: func() error { return usageIf(req.Port < 1, "invalid -port %d (want 1 to 65535)", req.Port) },
 	}, func(ctx context.Context, q *request) (err error) {
+		if err := authority.CheckName(q.args[0]); err != nil {
+			return err
+		}
 		if req.NetworkID, err = q.idOf(ctx, networkResource, network); err != nil {
 			return err
 		}
 		var v api.VPN
 		if err := q.in.call(ctx, http.MethodPost, vpnResource.path, req, &v); err != nil {
+			if network == "" && strings.Contains(err.Error(), " networks of the project ") {
+				return fmt.Errorf("%w; -network names the one to reach", err)
+			}
 			return err
 		}
 		q.notef("The VPN starts at %s, port %d, in the instance %s.", v.Address, v.Port, v.InstanceID)

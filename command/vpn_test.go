@@ -161,3 +161,13 @@ func TestInvalidVPNGivesNoProfile(t *testing.T) {
 		do(t, "vpn delete")
 	}
 }
+
+func TestVPNMistakes(t *testing.T) {
+	newVPNCloud(t)
+	for _, name := range []string{"", "a\nb", strings.Repeat("x", 65)} {
+		require.Contains(t, run(t, "vpn", "create", name).err, "invalid name")
+	}
+	require.Contains(t, refused(t, "vpn status"), "has no VPN")
+	do(t, "network create -cidr 10.2.0.0/24 -router main db")
+	require.Regexp(t, "there are 2 networks.*-network", refused(t, "vpn create me"))
+}

@@ -62,13 +62,22 @@ func FromCSR(text string) (Request, error) {
 		Addresses: csr.IPAddresses}, nil
 }
 
+// CheckName returns KindInvalid if a certificate cannot have the common name.
+func CheckName(name string) error {
+	if name == "" || utf8.RuneCountInString(name) > maxName || strings.ContainsFunc(name, unicode.IsControl) {
+		return invalid("invalid name %q (want 1 to %d printable characters)", name, maxName)
+	}
+	return nil
+}
+
 func (r Request) template(now time.Time) (*x509.Certificate, error) {
+	if err := CheckName(r.Name); err != nil {
+		return nil, err
+	}
 	usage, known := extendedUsages[cmp.Or(r.Usage, authorities.Client)]
 	switch {
 	case !known:
 		return nil, invalid("invalid usage %q (want client, server or signing)", r.Usage)
-	case r.Name == "" || utf8.RuneCountInString(r.Name) > maxName || strings.ContainsFunc(r.Name, unicode.IsControl):
-		return nil, invalid("invalid name %q (want 1 to %d printable characters)", r.Name, maxName)
 	case r.Days < 0 || r.Days > MaxDays:
 		return nil, invalid("invalid number of days %d (want 1 to %d)", r.Days, MaxDays)
 	}

@@ -10,7 +10,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"strings"
 
@@ -143,15 +142,9 @@ func (q *request) issue(ctx context.Context, req api.IssueRequest) (c issued, er
 		if err != nil {
 			return c, err
 		}
-		var csr x509.CertificateRequest
-		if ip := net.ParseIP(req.Name); req.Usage == "server" && ip != nil {
-			csr.IPAddresses = []net.IP{ip}
-		} else if req.Usage == "server" {
-			csr.DNSNames = []string{req.Name}
-		}
-		der, err := x509.CreateCertificateRequest(rand.Reader, &csr, key)
+		der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, key)
 		if err != nil {
-			return c, fmt.Errorf("invalid name of a server: %w", err)
+			return c, err
 		}
 		req.CSR = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der}))
 		c.Key = authority.KeyPEM(key)

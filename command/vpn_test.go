@@ -171,3 +171,21 @@ func TestVPNMistakes(t *testing.T) {
 	do(t, "network create -cidr 10.2.0.0/24 -router main db")
 	require.Regexp(t, "there are 2 networks.*-network", refused(t, "vpn create me"))
 }
+
+func TestNamesOfAServer(t *testing.T) {
+	newNetworkCloud(t)
+	csr := saved(t, "csr", []byte(signaturetest.New(t, "other", signaturetest.Options{}).CSR(t)))
+	for _, line := range []string{"ca issue -usage server ", "ca issue -usage server -csr " + csr + " "} {
+		for name, host := range map[string]string{"Web.example.org": "web.example.org", "192.0.2.1": "192.0.2.1",
+			"fd00::1": "fd00::1", "*.example.org": "a.example.org"} {
+			block, _ := pem.Decode([]byte(do(t, line+name)))
+			c, err := x509.ParseCertificate(block.Bytes)
+			require.NoError(t, err)
+			require.NoError(t, c.VerifyHostname(host))
+		}
+		for _, name := range []string{"a b", "a..b", "a.", "ä", "*"} {
+			require.Contains(t, run(t, append(strings.Fields(line), name)...).err, "invalid name of a server")
+		}
+	}
+	require.Zero(t, run(t, "ca", "issue", "a b").code)
+}

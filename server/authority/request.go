@@ -8,12 +8,14 @@ import (
 	"crypto/x509/pkix"
 	"encoding/pem"
 	"net"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
 	"unicode/utf8"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/authorities"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -23,7 +25,7 @@ type Request struct {
 	Usage     authorities.Usage // "" is authorities.Client
 	Days      int               // 0 is a year
 	PublicKey crypto.PublicKey
-	// DNSNames and Addresses are the alternative names.
+	// DNSNames and Addresses are the alternative names. Those of a server also get Name.
 	DNSNames  []string
 	Addresses []net.IP
 }
@@ -81,10 +83,33 @@ func (r Request) template(now time.Time) (*x509.Certificate, error) {
 	case r.Days < 0 || r.Days > MaxDays:
 		return nil, invalid("invalid number of days %d (want 1 to %d)", r.Days, MaxDays)
 	}
+	if r.Usage == authorities.Server {
+		if err := r.nameHost(); err != nil {
+			return nil, err
+		}
+	}
 	return &x509.Certificate{Subject: pkix.Name{CommonName: r.Name}, NotBefore: now.Add(-backdate),
 		NotAfter: now.AddDate(0, 0, cmp.Or(r.Days, 365)).Truncate(time.Second), BasicConstraintsValid: true,
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{usage}, DNSNames: r.DNSNames,
 		IPAddresses: r.Addresses}, nil
+}
+
+// nameHost adds the common name to the alternative names, because TLS clients read only those, and checks them.
+func (r *Request) nameHost() error {
+	ip := net.ParseIP(r.Name)
+	switch {
+	case ip != nil && !slices.ContainsFunc(r.Addresses, ip.Equal):
+		r.Addresses = append([]net.IP{ip}, r.Addresses...)
+	case ip == nil && !slices.ContainsFunc(r.DNSNames, func(n string) bool { return strings.EqualFold(n, r.Name) }):
+		r.DNSNames = append([]string{r.Name}, r.DNSNames...)
+	}
+	for _, name := range r.DNSNames {
+		if !networks.ValidDNSName(strings.ToLower(strings.TrimPrefix(name, "*.")) + ".") {
+			return invalid(`invalid name of a server %.80q (want an IP address, or a host name such as `+
+				`"web.example.org" or "*.example.org")`, name)
+		}
+	}
+	return nil
 }
 
 func invalid(format string, args ...any) error {

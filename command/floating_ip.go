@@ -1,15 +1,19 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/netip"
 	"slices"
 	"strings"
 
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/extensions/layer3/floatingips"
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/ports"
+
+	"github.com/kilonova-cloud/kilonova/api"
 )
 
 var floatingIPResource = newResource(resource{word: "floating-ip", noun: "floating IP",
@@ -19,10 +23,68 @@ var floatingIPResource = newResource(resource{word: "floating-ip", noun: "floati
 func init() {
 	register(func() *definition {
 		d := deleteCommand(floatingIPResource, "Detaches floating IPs and gives their addresses back. Other projects "+
-			"can get the addresses then.", nil)
+			"can get the addresses then. Their port forwardings are deleted with them. The address of the project's "+
+			"VPN is refused.", deleteFloatingIP)
 		d.usage = "[options] ADDRESS|ID..."
 		return d
 	})
+}
+
+func deleteFloatingIP(ctx context.Context, q *request, item record) error {
+	forwardings, err := forwardingsOf(item)
+	if err != nil {
+		return err
+	}
+	if len(forwardings) > 0 && q.isOfVPN(ctx, item) {
+		return errors.New("the project's VPN has this address (want `kilonova vpn delete`, which gives it back)")
+	}
+	if err = floatingIPResource.remove(ctx, q.in, item); err == nil && len(forwardings) > 0 {
+		q.notef("Deleted: port forwardings %s.", printable(cellText(forwardings)))
+	}
+	return err
+}
+
+// isOfVPN reports whether a floating IP leads to the project's VPN. A cloud that does not tell has none.
+func (q *request) isOfVPN(ctx context.Context, floating record) bool {
+	in, err := q.nativeAPI()
+	var v api.VPN
+	return err == nil && in.call(ctx, http.MethodGet, vpnResource.path, nil, &v) == nil &&
+		v.Address == floating.text("floating_ip_address")
+}
+
+// forwardingView is a port forwarding as the command line prints it.
+type forwardingView struct {
+	Protocol     string `json:"protocol"`
+	External     string `json:"external_port_range"` // FIRST:LAST
+	Internal     string `json:"internal_port_range"`
+	FixedAddress string `json:"internal_ip_address"`
+	PortID       string `json:"internal_port_id"`
+}
+
+// String returns, for example, "tcp 2222 to 10.1.0.5:22".
+func (f forwardingView) String() string {
+	ports := func(text string) string { return strings.Join(slices.Compact(strings.Split(text, ":")), "-") }
+	return fmt.Sprintf("%s %s to %s:%s", f.Protocol, ports(f.External), f.FixedAddress, ports(f.Internal))
+}
+
+// forwardingsOf returns the port forwardings of a floating IP.
+func forwardingsOf(floating record) ([]forwardingView, error) {
+	var in struct {
+		All []struct {
+			forwardingView
+			// A Neutron without ranges has only these.
+			ExternalPort int `json:"external_port"`
+			InternalPort int `json:"internal_port"`
+		} `json:"port_forwardings"`
+	}
+	err := floating.into(&in)
+	var all []forwardingView
+	for _, f := range in.All {
+		f.External = cmp.Or(f.External, fmt.Sprintf("%d:%[1]d", f.ExternalPort))
+		f.Internal = cmp.Or(f.Internal, fmt.Sprintf("%d:%[1]d", f.InternalPort))
+		all = append(all, f.forwardingView)
+	}
+	return all, err
 }
 
 // floatingIPView is a floating IP as the command line prints it.
@@ -35,11 +97,13 @@ type floatingIPView struct {
 	NetworkID    string `json:"network_id"`
 	Status       string `json:"status"`
 	ProjectID    string `json:"project_id"`
+
+	Forwardings []forwardingView `json:"port_forwardings"`
 }
 
 func viewFloatingIP(f *floatingips.FloatingIP, instance string) floatingIPView {
 	return floatingIPView{ID: f.ID, Address: f.FloatingIP, FixedAddress: f.FixedIP, PortID: f.PortID,
-		Instance:  instance,
+		Instance: instance, Forwardings: []forwardingView{},
 		NetworkID: f.FloatingNetworkID, Status: f.Status, ProjectID: f.ProjectID}
 }
 
@@ -53,11 +117,11 @@ func (n *networkClient) floatingIPs(ctx context.Context,
 }
 
 // findFloatingIP returns the floating IP with an address or id.
-func (n *networkClient) findFloatingIP(ctx context.Context, asked string) (*floatingips.FloatingIP, error) {
+func (n *networkClient) findFloatingIP(ctx context.Context, asked string) (record, error) {
 	if address, err := netip.ParseAddr(asked); err == nil {
 		asked = address.String()
 	}
-	return findAs[floatingips.FloatingIP](ctx, floatingIPResource, n.service, asked)
+	return floatingIPResource.find(ctx, n.service, asked)
 }
 
 // interfaceHelp describes the flag that selects a port for choosePort.

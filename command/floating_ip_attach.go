@@ -48,7 +48,7 @@ func (c *floatingIPAttach) run(ctx context.Context, s *session, args []string) e
 	if err != nil {
 		return err
 	}
-	attached, err := floatingips.Update(ctx, n.ServiceClient, floating.ID,
+	attached, err := floatingips.Update(ctx, n.ServiceClient, floating.text("id"),
 		floatingips.UpdateOpts{PortID: &port}).Extract()
 	if err != nil {
 		return friendly(err)

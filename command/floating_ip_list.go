@@ -1,9 +1,12 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"io"
+	"net/url"
+	"slices"
 
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/extensions/layer3/floatingips"
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/ports"
@@ -17,7 +20,7 @@ func init() {
 		return &definition{
 			name: "floating-ip list", usage: "[options]", synopsis: "List floating IPs", agent: true, output: true,
 			flags: c.flags, run: c.run,
-			prose: "Lists the floating IPs of the project.",
+			prose: "Lists the floating IPs of the project, with their port forwardings.",
 		}
 	})
 }
@@ -40,7 +43,8 @@ func (c *floatingIPList) run(ctx context.Context, s *session, _ []string) error 
 	if c.allProjects {
 		n.project = ""
 	}
-	all, err := n.floatingIPs(ctx, floatingips.ListOpts{ProjectID: n.project})
+	all, err := floatingIPResource.list(ctx, n.service, pick(n.project == "", nil,
+		url.Values{"project_id": {n.project}}), true)
 	if err != nil {
 		return err
 	}
@@ -53,11 +57,24 @@ func (c *floatingIPList) run(ctx context.Context, s *session, _ []string) error 
 		instances[p.ID] = p.Instance
 	}
 	views := make([]floatingIPView, len(all))
-	rows := [][]string{{"ID", "Address", "Status", "Instance", "Fixed address"}}
-	for i := range all {
-		v := viewFloatingIP(&all[i], instances[all[i].PortID])
+	rows := [][]string{{"ID", "Address", "Status", "Instance", "Fixed address", "Port forwardings"}}
+	for i, item := range all {
+		var f floatingips.FloatingIP
+		forwardings, err := forwardingsOf(item)
+		if err := cmp.Or(err, item.into(&f)); err != nil {
+			return err
+		}
+		v := viewFloatingIP(&f, instances[f.PortID])
+		v.Forwardings = append(v.Forwardings, forwardings...)
+		var names []string
+		for _, one := range forwardings {
+			if name := instances[one.PortID]; name != "" && !slices.Contains(names, name) {
+				names = append(names, name)
+			}
+		}
 		views[i] = v
-		rows = append(rows, []string{v.ID, v.Address, v.Status, v.Instance, v.FixedAddress})
+		rows = append(rows, []string{v.ID, v.Address, v.Status, cmp.Or(v.Instance, joined(names)), v.FixedAddress,
+			cellText(forwardings)})
 	}
 	return s.print(views, func(w io.Writer) { table(w, rows) })
 }

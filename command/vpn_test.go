@@ -189,3 +189,21 @@ func TestNamesOfAServer(t *testing.T) {
 	}
 	require.Zero(t, run(t, "ca", "issue", "a b").code)
 }
+
+func TestFloatingIPsWithForwardings(t *testing.T) {
+	newVPNCloud(t)
+	do(t, "vpn create me")
+	address := do(t, "vpn status -t {{.address}}")
+	require.Regexp(t, address+` +ACTIVE +kilonova-vpn +- +udp 1194 to [\d.]+:1194`, do(t, "floating-ip list"))
+	require.Contains(t, refused(t, "floating-ip detach "+address), "forwards udp 1194")
+	require.Contains(t, refused(t, "floating-ip delete "+address), "kilonova vpn delete")
+
+	target := do(t, "floating-ip list -t {{range.}}{{range.port_forwardings}}"+
+		`"internal_port_id":"{{.internal_port_id}}","internal_ip_address":"{{.internal_ip_address}}"{{end}}{{end}}`)
+	id := do(t, "floating-ip create -t {{.id}}")
+	do(t, "api -body "+saved(t, "body", []byte(`{"port_forwarding": {"protocol": "tcp", "internal_port": 80,
+		"external_port_range": "8000:8009", `+target+`}}`))+" POST /network/v2.0/floatingips/"+id+"/port_forwardings")
+	r := run(t, "floating-ip", "delete", id)
+	require.Zero(t, r.code, r.err)
+	require.Contains(t, r.err, "port forwardings tcp 8000-8009 to 10.1.0.")
+}

@@ -169,14 +169,6 @@ func (n *networkClient) findRouter(ctx context.Context, asked string) (*routers.
 	return findAs[routers.Router](ctx, routerResource, n.service, asked)
 }
 
-func (n *networkClient) securityGroups(ctx context.Context, options groups.ListOpts) ([]groups.SecGroup, error) {
-	pages, err := groups.List(n.ServiceClient, options).AllPages(ctx)
-	if err != nil {
-		return nil, friendly(err)
-	}
-	return groups.ExtractGroups(pages)
-}
-
 func (n *networkClient) findSecurityGroup(ctx context.Context, asked string) (*groups.SecGroup, error) {
 	return findAs[groups.SecGroup](ctx, securityGroupResource, n.service, asked)
 }

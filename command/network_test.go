@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
-	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/compute"
 )
 
 // newNetworkCloud is a cloud with a host that is connected to a physical network.
@@ -219,4 +219,18 @@ func TestNetworkMistakes(t *testing.T) {
 		require.Contains(t, run(t, strings.Fields(line)...).err, want)
 	}
 	require.Empty(t, run(t, "network", "create", "-cidr", "fd00:4::/64", "c").err)
+}
+
+func TestSharedSecurityGroupsAreListed(t *testing.T) {
+	c := newNetworkCloud(t)
+	id := do(t, "security-group create -t {{.id}} common")
+	do(t, "security-group create private")
+	do(t, "api -body "+saved(t, "body", []byte(`{"rbac_policy": {"object_type": "security_group", "object_id": "`+id+
+		`", "action": "access_as_shared", "target_tenant": "other"}}`))+" POST /network/v2.0/rbac-policies")
+	c.switchProject("other")
+	list := do(t, "security-group list")
+	require.Contains(t, list, "common")
+	require.Contains(t, list, "default")
+	require.NotContains(t, list, "private")
+	require.Contains(t, do(t, "security-group list -all-projects"), "private")
 }

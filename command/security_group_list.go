@@ -22,8 +22,8 @@ func init() {
 			name: "security-group list", usage: "[options]", synopsis: "List security groups", agent: true,
 			output: true,
 			flags:  c.flags, run: networkCommand(c.run),
-			prose: "Lists the security groups of the project and what they let in. Everything else that comes in is " +
-				"dropped, except replies.",
+			prose: "Lists the security groups of the project and those shared with it, and what they let in. " +
+				"Everything else that comes in is dropped, except replies.",
 		}
 	})
 }
@@ -97,15 +97,19 @@ func (c *securityGroupList) run(ctx context.Context, s *session, n *networkClien
 	if c.allProjects {
 		n.project = ""
 	}
-	all, err := n.securityGroups(ctx, groups.ListOpts{ProjectID: n.project})
+	all, err := securityGroupResource.list(ctx, n.service, nil, true)
 	if err != nil {
 		return err
 	}
 	names := map[string]string{}
 	views := make([]securityGroupView, len(all))
-	for i := range all {
-		views[i], names[all[i].ID] = viewSecurityGroup(&all[i]), all[i].Name
-		n.nameAddressGroups(ctx, all[i].Rules, names)
+	for i, item := range all {
+		var g groups.SecGroup
+		if err := item.into(&g); err != nil {
+			return err
+		}
+		views[i], names[g.ID] = viewSecurityGroup(&g), g.Name
+		n.nameAddressGroups(ctx, g.Rules, names)
 	}
 	rows := [][]string{{"ID", "Name", "Lets in"}}
 	for i := range views {

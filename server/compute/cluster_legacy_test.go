@@ -85,6 +85,27 @@ func TestLegacyNetworks(t *testing.T) {
 	c.call(`admin DELETE /os-networks/<new> 202`)
 }
 
+func TestLegacyNetworkWithOneBound(t *testing.T) {
+	t.Parallel()
+	c := newNovaNetworkCloud(t)
+	const network = ` {"network": {"label": "n", "cidr": "10.9.0.0/24", `
+	pool := func(first, last string) string { return `{"start":"10.9.0.` + first + `","end":"10.9.0.` + last + `"}` }
+	for fields, want := range map[string]string{
+		`"allowed_start": "10.9.0.10"`:                      pool("10", "254"),
+		`"allowed_end": "10.9.0.20"`:                        pool("2", "20"),
+		`"allowed_end": "10.9.0.20", "gateway": "10.9.0.5"`: pool("1", "4") + "," + pool("6", "20"),
+	} {
+		c.make("n", `admin POST /os-networks 200`+network+fields+`}}`)
+		require.JSONEq(t, `{"subnets": [{"allocation_pools": [`+want+`]}]}`,
+			c.call(`admin GET /v2.0/subnets?network_id=<n>&fields=allocation_pools 200`))
+	}
+	require.NotContains(t, c.call(`admin POST /os-networks 400`+network+`"allowed_start": "10.8.0.1"}}`), "invalid IP")
+	answer := c.call(`admin POST /os-networks 200` + network + `"gateway": "10.9.0.5", "dns1": "192.0.2.53"}}`)
+	for _, want := range []string{`"gateway":"10.9.0.5"`, `"dns1":"192.0.2.53"`, `"netmask":"255.255.255.0"`} {
+		require.Contains(t, answer, want)
+	}
+}
+
 func TestLegacyDefaultRules(t *testing.T) {
 	t.Parallel()
 	c := newNovaNetworkCloud(t)

@@ -2,8 +2,10 @@ package legacy
 
 import (
 	"cmp"
+	"net"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strconv"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
@@ -99,6 +101,9 @@ func (b *networkBody) subnets() (all []network.Creation[network.SubnetSpec], err
 			err = httpapi.BadRequest("%.80q is not a valid IP network (want cidr, cidr_v6 or both).", cidr)
 		}
 		v.Name, v.Gateway, v.NoDHCP = in.Label, address(gateway), in.DHCP != nil && !*in.DHCP
+		if err == nil && v.Pools != nil {
+			v.Pools = completePool(&v)
+		}
 		all = append(all, network.Creation[network.SubnetSpec]{Spec: network.SubnetSpec{Subnet: v, IPVersion: version,
 			AutoGateway: gateway == "", AutoPools: v.Pools == nil}})
 	}
@@ -120,6 +125,39 @@ func (b *networkBody) subnets() (all []network.Creation[network.SubnetSpec], err
 	return all, err
 }
 
+// completePool returns the pools for one that may lack an end. It then reaches to that end of the subnet, without
+// the gateway.
+func completePool(v *networks.Subnet) []networks.AddressRange {
+	asked, hosts := v.Pools[0], networks.HostAddresses(v.CIDR.Masked())
+	if asked.First.IsValid() && asked.Last.IsValid() {
+		return v.Pools
+	}
+	whole := networks.AddressRange{First: cmp.Or(asked.First, hosts.First), Last: cmp.Or(asked.Last, hosts.Last)}
+	gateway := cmp.Or(v.Gateway, hosts.First)
+	if !hosts.Contains(cmp.Or(asked.First, asked.Last)) || !whole.Contains(gateway) || whole.First == whole.Last {
+		return []networks.AddressRange{whole} // the service refuses a wrong one
+	}
+	return slices.DeleteFunc([]networks.AddressRange{{First: whole.First, Last: gateway.Prev()},
+		{First: gateway.Next(), Last: whole.Last}}, func(p networks.AddressRange) bool { return p.Last.Less(p.First) })
+}
+
+// describeSubnet fills the fields of a subnet into a networkView.
+func describeSubnet(v map[string]any, s *networks.Subnet) {
+	var gateway any
+	if s.Gateway.IsValid() {
+		gateway = s.Gateway
+	}
+	if s.IPVersion() == 6 {
+		v["cidr_v6"], v["gateway_v6"], v["netmask_v6"] = s.CIDR, gateway, strconv.Itoa(s.CIDR.Bits())
+		return
+	}
+	v["cidr"], v["gateway"], v["broadcast"] = s.CIDR, gateway, networks.LastAddress(s.CIDR)
+	v["netmask"] = net.IP(net.CIDRMask(s.CIDR.Bits(), 32)).String()
+	for i, server := range s.NameServers {
+		v["dns"+strconv.Itoa(i+1)] = server
+	}
+}
+
 func createNetwork(r *httpapi.Request, n *network.Service) (any, error) {
 	b, err := body.Decode[networkBody](r)
 	if err != nil {
@@ -137,7 +175,16 @@ func createNetwork(r *httpapi.Request, n *network.Service) (any, error) {
 		return nil, err
 	}
 	v := networkView(r, &compute.Network{ID: string(made.ID), Name: made.Name})
-	v["cidr"], v["cidr_v6"] = textOrNull(in.CIDR), textOrNull(in.CIDR6)
+	rd, err := r.Core.Read(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range networks.SubnetsOf(rd, made.ID) {
+		describeSubnet(v, s)
+	}
+	if r.Caller.IsAdmin() {
+		v["mtu"], v["project_id"], v["enable_dhcp"] = made.MTU, made.ProjectID, in.DHCP == nil || *in.DHCP
+	}
 	return map[string]any{"network": v}, nil
 }
 

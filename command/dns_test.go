@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/server/compute"
 )
 
 func TestDNSZonesAndFloatingIPsAtBoot(t *testing.T) {
@@ -22,4 +24,14 @@ func TestDNSZonesAndFloatingIPsAtBoot(t *testing.T) {
 	require.Equal(t, 2, run(t, "dns", "set-zone", "example.org").code)
 	do(t, "dns delete-zone example.org")
 	require.Contains(t, refused(t, "dns delete-zone example.org"), "does not exist")
+}
+
+func TestZonesNeedKnownProjects(t *testing.T) {
+	newNetworkCloud(t, func(o *compute.Options) { o.Legacy = true })
+	for path, body := range map[string]string{"/v1/dns/zones": `{"projects": ["*", "nope"]}`,
+		"/compute/v2.1/os-floating-ip-dns": `{"domain_entry": {"scope": "public", "project": "nope"}}`} {
+		r := run(t, "api", "-body", saved(t, "body", []byte(body)), "PUT", path+"/example.org")
+		require.Contains(t, r.out+r.err, "unknown project")
+	}
+	require.Equal(t, "[]", do(t, "dns zones -json"))
 }

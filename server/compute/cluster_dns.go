@@ -48,6 +48,9 @@ func (d DNSEntries) SetDomain(ctx context.Context, caller policy.Caller, domain 
 	}
 	z := networks.DNSZone{Name: networks.CanonicalName(domain),
 		Projects: []structs.ProjectID{cmp.Or(project, networks.AllProjects)}}
+	if err := network.CheckZoneProjects(rd, caller, &z); err != nil {
+		return nil, err
+	}
 	if old := networks.GetDNSZone(rd, z.Name); old != nil {
 		z.NameServers = old.NameServers
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
+	"github.com/kilonova-cloud/kilonova/server/network"
 )
 
 var zoneSchema = schema.Must(`{"type": "object", "additionalProperties": false, "required": ["projects"],
@@ -67,7 +68,14 @@ func setZone(r *httpapi.Request) (any, error) {
 	for _, ns := range in.NameServers {
 		z.NameServers = append(z.NameServers, networks.CanonicalName(ns))
 	}
-	_, err := networks.DNSZoneSet.Propose(r.Context(), r.Core, &networks.DNSZoneRequest{Zone: z})
+	rd, err := r.Core.Read(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	if err := network.CheckZoneProjects(rd, r.Caller, &z); err != nil {
+		return nil, err
+	}
+	_, err = networks.DNSZoneSet.Propose(r.Context(), r.Core, &networks.DNSZoneRequest{Zone: z})
 	return viewZone(&z, ""), err
 }
 

@@ -91,3 +91,17 @@ func checkFloatingName(rd state.Reader, caller policy.Caller, f *networks.Floati
 	}
 	return nil
 }
+
+// CheckZoneProjects returns KindInvalid if a zone names a project that does not exist. The projects of an external
+// Keystone, whose users are not in the state either, cannot be checked.
+func CheckZoneProjects(rd state.Reader, caller policy.Caller, z *networks.DNSZone) error {
+	if identities.GetUser(rd, caller.UserID) == nil {
+		return nil
+	}
+	for _, p := range z.Projects {
+		if p != networks.AllProjects && identities.GetProject(rd, p) == nil {
+			return structs.Errorf(structs.KindInvalid, "unknown project %q (want the id of a project)", p)
+		}
+	}
+	return nil
+}

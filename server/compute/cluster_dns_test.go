@@ -92,7 +92,11 @@ func TestLegacyDNS(t *testing.T) {
 	require.JSONEq(t, `{"domain_entries": [{"domain": "example.org", "scope": "public", "availability_zone": null,
 		"project": "`+apitest.AliceProject+`"}]}`, c.call("alice GET /os-floating-ip-dns 200"))
 	require.JSONEq(t, `{"domain_entries": []}`, c.call("bob GET /os-floating-ip-dns 200"))
-	set("bob", "www", "403", "7")
+	require.Contains(t, set("bob", "www", "403", "7"), `in zone example.org."`)
+	require.Contains(t, c.call(`bob POST /v2.0/floatingips 403 {"floatingip": {"floating_network_id": "<ext>",
+		"dns_name": "www", "dns_domain": "example.org."}}`), `in zone example.org."`)
+	require.Contains(t, c.call(`alice PUT /v2.0/networks/<net> 400 {"network": {"dns_domain": "a b."}}`), "want labels")
+	require.Contains(t, c.call(`alice PUT /v2.0/networks/<net> 400 {"network": {"dns_domain": "a"}}`), "a final dot")
 	set("reader", "www", "403", "5")
 	set("alice", "www", "404", "7")
 	set("alice", "a_b", "400", "5")

@@ -24,8 +24,13 @@ func dnsName(raw any) (string, error) {
 func dnsDomain(raw any) (string, error) {
 	domain, err := text(networks.MaxDNSName - 2)(raw)
 	domain = strings.ToLower(domain)
-	if err == nil && domain != "" && !networks.ValidDNSName(network.ExpandDomain(domain, "a", "a", "a", "a")) {
-		err = fmt.Errorf(`%s is not a valid DNS domain (want a final dot, as in "example.org.")`, show(raw))
+	if plain := network.ExpandDomain(domain, "a", "a", "a", "a"); err == nil && domain != "" &&
+		!networks.ValidDNSName(plain) {
+		want := "labels of up to 63 letters, digits and dashes"
+		if networks.ValidDNSName(plain + ".") {
+			want = "a final dot"
+		}
+		err = fmt.Errorf(`%s is not a valid DNS domain (want %s, as in "example.org.")`, show(raw), want)
 	}
 	return domain, err
 }

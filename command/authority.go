@@ -21,12 +21,12 @@ var issuedResource = newResource(resource{word: "ca", noun: "certificate", api: 
 	path: "v1/ca/certificates", many: "certificates", byName: unfiltered})
 
 type issuedView struct {
-	ID        string `json:"id" column:"ID"`
-	Name      string `json:"name" column:"Name"`
-	Usage     string `json:"usage" column:"Usage"`
-	UserID    string `json:"user_id"`
-	NotAfter  string `json:"not_after" column:"Expires"`
-	RevokedAt string `json:"revoked_at" column:"Revoked"`
+	ID        string   `json:"id" column:"ID"`
+	Name      string   `json:"name" column:"Name"`
+	Usage     string   `json:"usage" column:"Usage"`
+	UserID    string   `json:"user_id"`
+	NotAfter  timeText `json:"not_after" column:"Expires"`
+	RevokedAt timeText `json:"revoked_at" column:"Revoked"`
 }
 
 // issued is a new certificate. It has a key if the command has made one.
@@ -81,7 +81,11 @@ func init() {
 			prose: "Deletes the CA with its key and its list of certificates. The next certificate makes a new CA. " +
 				"There is no confirmation."},
 			func(ctx context.Context, q *request) error {
-				return q.in.call(ctx, http.MethodDelete, "v1/ca", nil, nil)
+				err := q.in.call(ctx, http.MethodDelete, "v1/ca", nil, nil)
+				if err == nil {
+					q.notef("Deleted: the project's CA.")
+				}
+				return err
 			})
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"flag"
 	"io"
+	"slices"
 
 	"github.com/kilonova-cloud/kilonova/api"
 )
@@ -52,9 +53,12 @@ func (c *instancePing) run(ctx context.Context, s *session, args []string) error
 		return err
 	}
 	return s.print(all, func(w io.Writer) {
-		rows := [][]string{{"ID", "Name", "Alive", "Problem"}}
+		rows := [][]string{{"ID", "Name", "Alive", "Project", "Problem"}}
 		for _, v := range all {
-			rows = append(rows, []string{shortID(v.ID), v.Name, pick(v.Alive, "yes", "no"), v.Problem})
+			rows = append(rows, []string{v.ID, v.Name, pick(v.Alive, "yes", "no"), v.ProjectID, v.Problem})
+		}
+		for i := 0; i < len(rows) && !c.allProjects; i++ {
+			rows[i] = slices.Delete(rows[i], 3, 4)
 		}
 		table(w, rows)
 	})
@@ -69,5 +73,8 @@ func resetNetwork(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	return connection.native.ResetNetwork(ctx, id)
+	if err = connection.native.ResetNetwork(ctx, id); err == nil {
+		s.notef("Reset: the network of instance %s.", printable(args[0]))
+	}
+	return err
 }

@@ -22,13 +22,14 @@ func TestPingAndResetNetwork(t *testing.T) {
 	require.Regexp(t, `^10\.1\.0\.`, asked.Ports[0].Addresses[0].String())
 	require.Contains(t, do(t, "instance ping -json one"), `"alive": true`)
 	asked = nil
-	do(t, "instance reset-network one")
+	require.Contains(t, run(t, "instance", "reset-network", "one").err, "Reset: ")
 	require.Len(t, asked.Ports, 1)
 
 	c.core.HostCalls.Ports = func(*networks.HostPortsRequest) ([]structs.PortID, error) {
 		return nil, structs.Errorf(structs.KindConflict, "no bridge")
 	}
-	require.Regexp(t, `one +no +its host does not answer`, do(t, "instance ping -all-projects"))
+	require.Regexp(t, `[0-9a-f-]{36} +one +no +`+string(c.admin.Projects[0].ID)+` +its host does not answer`,
+		do(t, "instance ping -all-projects"))
 	require.Contains(t, refused(t, "instance reset-network one"), "no bridge")
 	require.Equal(t, 2, run(t, "instance", "ping", "-all-projects", "one").code)
 }

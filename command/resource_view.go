@@ -118,3 +118,11 @@ func cellText(value any) string {
 type size int64
 
 func (n size) String() string { return byteSize(int64(n)) }
+
+// timeText is a time in the form of RFC 3339, or "". Tables show it to the second.
+type timeText string
+
+func (t timeText) String() string {
+	parsed, err := time.Parse(time.RFC3339, string(t))
+	return pick(err == nil, moment(parsed), string(t))
+}

@@ -72,7 +72,11 @@ func init() {
 			prose: "Deletes the VPN with its instance and floating IP. The certificates of clients stay valid. " +
 				"There is no confirmation."},
 			func(ctx context.Context, q *request) error {
-				return q.in.call(ctx, http.MethodDelete, r.path, nil, nil)
+				err := q.in.call(ctx, http.MethodDelete, r.path, nil, nil)
+				if err == nil {
+					q.notef("Deleted: the project's VPN.")
+				}
+				return err
 			})
 	})
 }

@@ -65,7 +65,8 @@ func TestProjectCA(t *testing.T) {
 	do(t, "ca revoke "+id)
 	require.Len(t, revoked(t), 2)
 	require.Contains(t, refused(t, "instance run -flavor 1 -network none -image signed b"), "has the certificate")
-	do(t, "ca reset")
+	require.Regexp(t, `( +\d{4}-\d\d-\d\d \d\d:\d\d:\d\dZ){2}\n`, do(t, "ca list"))
+	require.Contains(t, run(t, "ca", "reset").err, "Deleted: ")
 	require.Equal(t, "[]", do(t, "ca list -json"))
 	id = do(t, "ca issue -t {{.id}} again")
 	require.NotEqual(t, root, do(t, "ca root"))
@@ -107,7 +108,7 @@ func TestVPN(t *testing.T) {
 
 	do(t, "instance delete "+instance)
 	require.Equal(t, "invalid", do(t, "vpn status -t {{.state}}"))
-	do(t, "vpn delete")
+	require.Contains(t, run(t, "vpn", "delete").err, "Deleted: ")
 	require.Contains(t, refused(t, "vpn delete"), "has no VPN")
 	require.Equal(t, before, everything())
 	require.Len(t, revoked(t), 1)

@@ -225,7 +225,7 @@ func (c *shell) try(command string) (string, error) {
 		login = "root@" + login
 	}
 	args := []string{"-i", c.key, "-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile=/dev/null",
-		"-o", "LogLevel=ERROR", "-o", "BatchMode=yes", "-o", "ConnectTimeout=5"}
+		"-o", "LogLevel=ERROR", "-o", "BatchMode=yes", "-o", "ConnectTimeout=5", "-o", "ServerAliveInterval=5"}
 	if c.through != "" {
 		args = append(args, "-o", "ProxyCommand=ssh "+strings.Join(args, " ")+" -W %h:%p root@"+c.through)
 	}

@@ -132,8 +132,8 @@ func (d *dataplane) shapeTap(l netlink.Link, t *tap) error {
 	if err != nil {
 		return err
 	}
-	if egress { // the kernel refuses to delete libvirt's qdisc as clsact
-		return ignoreGone(d.host.QdiscDel(clsact(l)))
+	if egress {
+		return d.removeClsact(l)
 	}
 	name := t.queue()
 	if name == "" {

@@ -128,6 +128,8 @@ func TestFlavorLimitsAPortWithAPolicy(t *testing.T) {
 	h.shell(unload + "tc qdisc add" + dev + " ingress")
 	require.Eventually(t, func() bool { return slices.Equal(qdiscs(), []string{"tbf", "ingress"}) }, time.Minute,
 		10*time.Millisecond, "the policy limits the other direction")
+	require.NoError(t, h.agent.Check())
+	require.Equal(t, []string{"tbf", "ingress"}, qdiscs(), "a repair keeps the flavor's limit")
 
 	h.shell(unload)
 	require.NoError(t, h.agent.SetTapMode(ports, TapMode{}))

@@ -14,6 +14,17 @@ func clsact(l netlink.Link) netlink.Qdisc {
 		Parent: netlink.HANDLE_CLSACT}}
 }
 
+// removeClsact looks first, because the deletion would also take libvirt's ingress qdisc, which has the same place.
+func (d *dataplane) removeClsact(l netlink.Link) error {
+	qdiscs, err := dump(func() ([]netlink.Qdisc, error) { return d.host.QdiscList(l) })
+	for _, q := range qdiscs {
+		if q.Type() == "clsact" {
+			return ignoreGone(d.host.QdiscDel(q))
+		}
+	}
+	return ignoreGone(err)
+}
+
 // arrivalFilter returns the place of a tc filter for the frames that arrive at a device.
 func arrivalFilter(l netlink.Link, priority uint16) netlink.FilterAttrs {
 	return netlink.FilterAttrs{LinkIndex: l.Attrs().Index, Parent: netlink.HANDLE_MIN_INGRESS, Priority: priority,
@@ -49,7 +60,7 @@ func (d *dataplane) removeFilters(l netlink.Link, unwanted func(priority uint16)
 		return ignoreGone(err)
 	}
 	if !slices.ContainsFunc(all, func(f netlink.Filter) bool { return !unwanted(f.Attrs().Priority) }) {
-		return ignoreGone(d.host.QdiscDel(clsact(l)))
+		return d.removeClsact(l)
 	}
 	for _, f := range all {
 		if priority := f.Attrs().Priority; unwanted(priority) {

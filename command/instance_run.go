@@ -26,7 +26,7 @@ func init() {
 			flags: c.flags, run: c.run,
 			prose: "Creates an instance and waits until it is ACTIVE. It shows the steps on the way, and fails " +
 				"with the reason if the instance cannot be built. An interrupt ends only the waiting, not " +
-				"the build.",
+				"the build. With -region any, it takes the cloud's region if that has room, and else another one.",
 		}
 	})
 }
@@ -106,6 +106,13 @@ func (c *instanceRun) run(ctx context.Context, s *session, args []string) error 
 	if c.count < 1 {
 		return usagef("invalid -count %d (want at least 1)", c.count)
 	}
+	anywhere := ""
+	if s.general.region == "any" {
+		anywhere, s.general.region = s.general.region, ""
+		if c.dryRun {
+			return usagef("-dry-run conflicts with -region any (want the name of a region)")
+		}
+	}
 	connection, compute, options, err := c.prepare(ctx, s, args[0])
 	if err != nil {
 		return err
@@ -116,7 +123,7 @@ func (c *instanceRun) run(ctx context.Context, s *session, args []string) error 
 	}
 	var hints servers.SchedulerHintOptsBuilder
 	request := planRequest(options, c.key)
-	if all := given(object{"on_partition": c.onPartition, "group": group}); len(all) > 0 {
+	if all := given(object{"on_partition": c.onPartition, "group": group, "region": anywhere}); len(all) > 0 {
 		request.Hints, hints = all, servers.SchedulerHintOpts{AdditionalProperties: all}
 	}
 	if c.count > 1 {
@@ -136,11 +143,22 @@ func (c *instanceRun) run(ctx context.Context, s *session, args []string) error 
 	if c.count > 1 {
 		return s.runMany(ctx, connection, compute, body, hints, c.detach)
 	}
-	created, err := servers.Create(ctx, compute, body, hints).Extract()
+	created, err := s.createInstances(ctx, connection, compute, body, hints).Extract()
 	if err != nil {
 		return nameFlags(friendly(err))
 	}
 	return s.finish(ctx, connection, compute, created.ID, goal{"build", "ACTIVE"}, c.detach)
+}
+
+// createInstances sends the request. If the cloud has chosen a region, the connection follows the events there.
+func (s *session) createInstances(ctx context.Context, c *connection, compute *gophercloud.ServiceClient,
+	body servers.CreateOptsBuilder, hints servers.SchedulerHintOptsBuilder) servers.CreateResult {
+	result := servers.Create(ctx, compute, body, hints)
+	if region := result.Header.Get("X-Kilonova-Region"); region != "" {
+		s.notef("Region: %s", printable(region))
+		c.native = c.native.In(region)
+	}
+	return result
 }
 
 // nameFlags says in the errors of Nova what to do with the command line.

@@ -37,7 +37,7 @@ func (r reservation) ToServerListQuery() (string, error) { return "?reservation_
 func (s *session) runMany(ctx context.Context, c *connection, compute *gophercloud.ServiceClient,
 	body servers.CreateOptsBuilder, hints servers.SchedulerHintOptsBuilder, detach bool) error {
 	var made reservation
-	if err := servers.Create(ctx, compute, reserving{body}, hints).Result.ExtractInto(&made); err != nil {
+	if err := s.createInstances(ctx, c, compute, reserving{body}, hints).Result.ExtractInto(&made); err != nil {
 		return nameFlags(friendly(err))
 	}
 	pages, err := servers.List(compute, made).AllPages(ctx)

@@ -19,6 +19,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/audit"
 	"github.com/kilonova-cloud/kilonova/server/aws"
 	"github.com/kilonova-cloud/kilonova/server/compute"
+	computeapi "github.com/kilonova-cloud/kilonova/server/compute/api"
 	"github.com/kilonova-cloud/kilonova/server/console"
 	"github.com/kilonova-cloud/kilonova/server/ec2"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
@@ -32,6 +33,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/metadata"
 	"github.com/kilonova-cloud/kilonova/server/native"
 	"github.com/kilonova-cloud/kilonova/server/network"
+	"github.com/kilonova-cloud/kilonova/server/region"
 	s3api "github.com/kilonova-cloud/kilonova/server/s3/api"
 	"github.com/kilonova-cloud/kilonova/version"
 )
@@ -176,7 +178,9 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 	}
 	others, own := a.networkServices()
 	others, storage := a.volumeServices(&co, others)
+	co.Regions = region.Peers{Federation: a.regions}
 	computing := compute.New(a.server, co, others)
+	a.link.Compute = compute.LocalPeer{Service: computing, Policy: a.policy.live, Render: computeapi.Render}
 	parts := apis.Parts{Core: a.server, Compute: computing, Identity: identities, Network: own, Volume: storage,
 		Log: a.logger, Membership: a.member, Native: native.Options{Auth: auth, Version: version.Get().Version,
 			Compute:       computing,

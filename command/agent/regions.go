@@ -15,6 +15,9 @@ func (a *agent) keepRegions(cfg *cluster.Config) {
 	cfg.Duties = append(cfg.Duties, backgroundDuty("regions", func(ctx context.Context, l cluster.Lead) {
 		a.regions.Lead(ctx, l)
 	}))
+	cfg.Duties = append(cfg.Duties, backgroundDuty("pointers", func(ctx context.Context, l cluster.Lead) {
+		a.link.KeepPointers(ctx, l)
+	}))
 }
 
 // newFederation lets other regions call this server.

@@ -45,7 +45,7 @@ func (c *clusterNetworks) Networks(ctx context.Context, caller policy.Caller) ([
 	}
 	list := make([]Network, len(found))
 	for i, n := range found {
-		list[i] = Network{ID: string(n.ID), Name: n.Name}
+		list[i] = Network{ID: string(n.ID), Name: n.Name, ProjectID: n.ProjectID}
 	}
 	return list, nil
 }

@@ -60,6 +60,8 @@ type CreateSpec struct {
 	AccessIPv4      string
 	AccessIPv6      string
 	Hints           map[string]any // for the scheduler; values as encoding/json decodes them
+
+	regional regionFields
 }
 
 // Created describes new instances.
@@ -95,6 +97,9 @@ func (s *Service) Create(ctx context.Context, caller policy.Caller, spec CreateS
 	model.connected, err = s.Connector.Connect(ctx, caller, spec.NetworkChoice, spec.Networks, spec.SecurityGroups,
 		spec.MaxCount)
 	if err != nil {
+		return nil, err
+	}
+	if err := spec.regional.apply(model, spec.MaxCount); err != nil {
 		return nil, err
 	}
 	ids, err := s.createAll(ctx, caller, rd, model, spec.MinCount, spec.MaxCount)
@@ -259,6 +264,7 @@ type template struct {
 	disks     []volumes.DiskSpec
 	password  string // of the guests' administrator
 	slot      *instances.SlotRef
+	regionFields
 }
 
 // propose commits instances that are copies of the template.
@@ -343,10 +349,13 @@ func (t *template) perCommand(n int64) (int64, error) {
 func (s *Service) createRequest(caller policy.Caller, model *template, from, n int64,
 	numbered bool) *instances.InstanceCreateRequest {
 	now := s.Time()
-	req := &instances.InstanceCreateRequest{Now: now, Slot: model.slot}
+	req := &instances.InstanceCreateRequest{Now: now, Slot: model.slot, NoRoom: model.noRoom}
 	for i := from; i < from+n; i++ {
 		ins := *model.Instance
 		ins.ID, ins.LaunchIndex = structs.InstanceID(nomadlike.NewClusteredUUID()), int(i)
+		if o := model.order; o != nil {
+			req.Order, ins.ID = o.ID, o.Instances[i]
+		}
 		if numbered {
 			ins.Name = fmt.Sprintf("%s-%d", model.Name, i+1)
 		}

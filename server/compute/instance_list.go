@@ -34,22 +34,7 @@ type InstanceQuery struct {
 // Instances returns a page of the instances that the caller may list, and the state that they are from.
 func (s *Service) Instances(ctx context.Context, caller policy.Caller,
 	q InstanceQuery) (state.Reader, []*instances.Instance, error) {
-	rule := RuleList
-	if q.Detail {
-		rule = RuleListDetail
-	}
-	if err := caller.Authorize(rule, caller.Own()); err != nil {
-		return nil, nil, err
-	}
-	rd, err := s.core.Read(ctx)
-	if err != nil {
-		return nil, nil, err
-	}
-	f, err := newInstanceFilter(caller, rd, &q)
-	if err != nil {
-		return nil, nil, err
-	}
-	order, err := newInstanceOrder(caller, rd, &q)
+	rd, f, order, err := s.prepareList(ctx, caller, &q)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -61,6 +46,28 @@ func (s *Service) Instances(ctx context.Context, caller policy.Caller,
 	}
 	found := f.page(ctx, rd, order, marker, q.Limit)
 	return rd, found, state.Interrupted(ctx)
+}
+
+// prepareList authorizes a query, and returns its filter and order.
+func (s *Service) prepareList(ctx context.Context, caller policy.Caller,
+	q *InstanceQuery) (state.Reader, *instanceFilter, *instanceOrder, error) {
+	rule := RuleList
+	if q.Detail {
+		rule = RuleListDetail
+	}
+	if err := caller.Authorize(rule, caller.Own()); err != nil {
+		return nil, nil, nil, err
+	}
+	rd, err := s.core.Read(ctx)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	f, err := newInstanceFilter(caller, rd, q)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	order, err := newInstanceOrder(caller, rd, q)
+	return rd, f, order, err
 }
 
 // page returns the first limit instances after marker, which may be nil, in the given order.
@@ -86,9 +93,13 @@ func (f *instanceFilter) page(ctx context.Context, rd state.Reader, order *insta
 func (f *instanceFilter) marker(caller policy.Caller, rd state.Reader,
 	id structs.InstanceID) (*instances.Instance, error) {
 	i := instances.GetInstance(rd, id)
-	if i == nil || i.ProjectID != caller.ProjectID && !f.allProjects &&
-		!caller.Can(policy.SeeProject, policy.Target{ProjectID: i.ProjectID}) {
+	if i == nil || !f.mayMark(caller, i) {
 		return nil, invalid("marker [%s] not found", id)
 	}
 	return i, nil
+}
+
+func (f *instanceFilter) mayMark(caller policy.Caller, i *instances.Instance) bool {
+	return i.ProjectID == caller.ProjectID || f.allProjects ||
+		caller.Can(policy.SeeProject, policy.Target{ProjectID: i.ProjectID})
 }

@@ -40,6 +40,7 @@ type Options struct {
 	ImageLimits images.ImageLimits
 	Legacy      bool // the API serves the routes that Nova has removed
 	VPN         VPN
+	Regions     Regions // needed in a federation, and to found one
 	// SimulationTime is how long a simulation may run; 0 is 30 s.
 	SimulationTime time.Duration
 	Now            func() time.Time // time in commands; nil is time.Now

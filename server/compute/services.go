@@ -31,7 +31,10 @@ type PortEvents interface {
 }
 
 // Network is a network that an instance can be connected to.
-type Network struct{ ID, Name string }
+type Network struct {
+	ID, Name  string
+	ProjectID structs.ProjectID // set in lists
+}
 
 // Networks lists networks and finds one by its id.
 type Networks interface {

@@ -22,8 +22,9 @@ const (
 )
 
 // Forward is a httpapi.Forwarder. It sends changes of what regions share to the authoritative one, and a request
-// with the parameter region to that region.
-func (l *Link) Forward(r *http.Request, s *httpapi.Service, route string, _ map[string]string) (*http.Response, error) {
+// with the parameter region to that region, and one for an instance with a pointer to its region.
+func (l *Link) Forward(r *http.Request, s *httpapi.Service, route string,
+	vars map[string]string) (*http.Response, error) {
 	named, err := l.takeRegion(r, s)
 	switch {
 	case err != nil || Forwarded(r.Context()):
@@ -33,7 +34,7 @@ func (l *Link) Forward(r *http.Request, s *httpapi.Service, route string, _ map[
 	case named != "":
 		return l.Send(named, r)
 	}
-	return nil, nil
+	return l.followPointer(r, s, route, vars)
 }
 
 // takeRegion removes the parameter region from a request to /v1. It returns its value if that is another region.
@@ -59,11 +60,18 @@ func (l *Link) takeRegion(r *http.Request, s *httpapi.Service) (string, error) {
 
 // sharedRoutes change the records of regions.
 var sharedRoutes = []string{"/v1/federation/tokens", "/v1/regions/{name}", "/compute/v2.1/os-cells",
-	"/compute/v2.1/os-cells/{name}"}
+	"/compute/v2.1/os-cells/{id}", "/compute/v2/os-cells", "/compute/v2/os-cells/{id}"}
 
 func changesShared(r *http.Request, s *httpapi.Service, route string) bool {
 	return r.Method != http.MethodGet && r.Method != http.MethodHead &&
-		(s.Name == "identity" || slices.Contains(sharedRoutes, route))
+		(s.Name == "identity" || slices.Contains(sharedRoutes, route) && !isGone(s, route))
+}
+
+// isGone reports whether a route answers 410 in this region, whatever the authoritative one would do.
+func isGone(s *httpapi.Service, route string) bool {
+	return slices.ContainsFunc(s.Routes, func(r httpapi.Route) bool {
+		return r.Status == http.StatusGone && s.Prefix+r.Path == route
+	})
 }
 
 // toAuthority leaves the request to this region if the authoritative one is down. The state machine then refuses

@@ -20,6 +20,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/federation"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/compute"
 )
 
 // Link is both ends of the method Region.HTTP, whose calls have one HTTP request each. Safe for concurrent use.
@@ -27,6 +28,9 @@ type Link struct {
 	core    nomadlike.Core
 	regions *federation.Federation
 	logger  hclog.Logger
+
+	// Compute answers the calls about instances. It must be set before Serve.
+	Compute compute.LocalPeer
 
 	api   http.Handler
 	ready chan struct{} // closed when api is set
@@ -36,6 +40,7 @@ type Link struct {
 func NewLink(core nomadlike.Core, f *federation.Federation, logger hclog.Logger) *Link {
 	l := &Link{core: core, regions: f, logger: logger, ready: make(chan struct{})}
 	f.HandleConn("Region.HTTP", l.serveConn)
+	l.handleInstances()
 	return l
 }
 

@@ -279,6 +279,10 @@ type InstanceCreateRequest struct {
 	Slot *SlotRef `codec:"slot,omitempty" since:"9"`
 	// Keys has a random key for each instance, or is empty; see Instance.NeedsKey.
 	Keys [][]byte `codec:"keys,omitempty" since:"11,drop"`
+	// Order is that of another region, which gets its receipt. If it has one, the error is KindConflict.
+	Order string `codec:"order,omitempty" since:"14"`
+	// NoRoom, if set, is the error with which the builds fail at once.
+	NoRoom string `codec:"noroom,omitempty" since:"14"`
 }
 
 // SlotRef names a slot of a job in the project of a request.

@@ -76,7 +76,7 @@ func createInstances(tx *state.Txn, r *instances.InstanceCreateRequest,
 	if r.Slot != nil {
 		return ids, jobs.Fill(tx, *r.Slot, &r.Instances[n-1], connected)
 	}
-	return ids, nil
+	return ids, applyRegionFields(tx, r, n)
 }
 
 // InstanceConnectedCreate makes instances with their build operations, evaluations and ports.

@@ -57,7 +57,8 @@ func Services(c *compute.Service) []*httpapi.Service {
 func routes(c *compute.Service) []httpapi.Route {
 	s := &service{c}
 	servers := s.serverRoutes()
-	return slices.Concat(servers, volumesBoot(servers), s.resourceRoutes(), legacy.Routes(c), versionRoutes())
+	return s.withPointers(slices.Concat(servers, volumesBoot(servers), s.resourceRoutes(), legacy.Routes(c),
+		versionRoutes()))
 }
 
 // lastVolumesBoot is the last microversion with /os-volumes_boot, an alias of /servers.

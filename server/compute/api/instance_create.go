@@ -92,7 +92,7 @@ func (s *service) createInstances(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	created, err := s.Create(r.Context(), r.Caller, *spec)
+	created, region, err := s.CreateInRegion(r.Context(), r.Caller, *spec)
 	if errors.Is(err, compute.ErrNoNetworks) {
 		advice := "leave networks out"
 		if r.Version >= 37 {
@@ -102,6 +102,9 @@ func (s *service) createInstances(r *httpapi.Request) (any, error) {
 	}
 	if err != nil {
 		return nil, err
+	}
+	if region != "" {
+		r.Writer.Header().Set(regionHeader, region)
 	}
 	if body.Server.ReservationOnly {
 		return map[string]string{"reservation_id": created.ReservationID}, nil

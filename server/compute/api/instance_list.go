@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/compute"
@@ -25,11 +24,11 @@ func (s *service) listInstances(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	rd, found, err := s.Instances(r.Context(), r.Caller, q)
+	page, err := s.MergedInstances(r.Context(), r.Caller, q, viewOf(r, ""))
 	if err != nil {
 		return nil, err
 	}
-	if q.Detail && len(found) > shortPage {
+	if q.Detail && len(page.Instances) > shortPage {
 		select {
 		case encoders <- struct{}{}:
 			defer func() { <-encoders }()
@@ -39,7 +38,7 @@ func (s *service) listInstances(r *httpapi.Request) (any, error) {
 	if err := state.Interrupted(r.Context()); err != nil {
 		return nil, err
 	}
-	return encodeInstances(r, rd, found, p, q.Detail), nil
+	return encodeInstances(r, page, p, q.Detail), nil
 }
 
 // filtersSince has the microversions from which users may use a filter.
@@ -97,9 +96,11 @@ var encoders = make(chan struct{}, runtime.GOMAXPROCS(0))
 // shortPage is the number of instances up to which a page does not wait for encoders.
 const shortPage = 10
 
-func encodeInstances(r *httpapi.Request, rd state.Reader, found []*instances.Instance, p httpapi.Page,
-	detail bool) json.RawMessage {
-	w := newViewer(r, rd)
+func encodeInstances(r *httpapi.Request, page *compute.Page, p httpapi.Page, detail bool) json.RawMessage {
+	w, found := newViewer(r, page.State), page.Instances
+	if page.Cut {
+		p.Limit = len(found)
+	}
 	b := append(make([]byte, 0, 4096), `{"servers":[`...)
 	for n, i := range found {
 		if len(b) > maxPageBytes {
@@ -109,11 +110,7 @@ func encodeInstances(r *httpapi.Request, rd state.Reader, found []*instances.Ins
 		if n > 0 {
 			b = append(b, ',')
 		}
-		if detail {
-			b = w.appendDetail(b, i, shapeDetail)
-		} else {
-			b = w.appendBasic(b, i)
-		}
+		b = w.appendListed(b, i, detail, page.Foreign[i.ID])
 		if n == 0 { // assume that the others are at most a tenth larger
 			b = slices.Grow(b, min(len(b)*(len(found)-1)*11/10, maxPageBytes+len(b))+256)
 		}

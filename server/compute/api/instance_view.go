@@ -18,6 +18,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
+	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
 // shape selects one of Nova's detailed views of an instance.
@@ -57,13 +58,17 @@ type hostKey struct {
 }
 
 func newViewer(r *httpapi.Request, rd state.Reader) *viewer {
+	return viewerFor(r.Caller, rd, viewOf(r, r.RootURL()))
+}
+
+func viewerFor(caller policy.Caller, rd state.Reader, v compute.View) *viewer {
 	open := func(href string) string {
 		return strings.TrimSuffix(string(body.AppendString(nil, href)), `"`)
 	}
-	return &viewer{version: r.Version, admin: r.Caller.IsAdmin(), extended: r.Can(ruleExtended, r.Caller.Own()),
-		status: r.Can(ruleHostStatus, r.Caller.Own()), rd: rd, self: open(r.Self("servers", "")),
-		bookmark: open(r.Bookmark("servers", "")),
-		image:    open(r.Bookmark("images", "")), flavor: open(r.Bookmark("flavors", "")),
+	return &viewer{version: httpapi.Microversion(v.Version), admin: caller.IsAdmin(),
+		extended: caller.Can(ruleExtended, caller.Own()), status: caller.Can(ruleHostStatus, caller.Own()), rd: rd,
+		self: open(v.Self + "servers/"), bookmark: open(v.Bookmark + "servers/"),
+		image: open(v.Bookmark + "images/"), flavor: open(v.Bookmark + "flavors/"),
 		hosts: map[structs.HostID]*instances.Host{}, hostIDs: map[hostKey]string{},
 		connected: networks.AnyDevice(rd), hasVolumes: volumes.AnyDisk(rd)}
 }

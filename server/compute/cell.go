@@ -108,6 +108,9 @@ func (s *Service) CreateCell(ctx context.Context, caller policy.Caller, name, ur
 	if err != nil {
 		return "", err
 	}
+	if s.Regions == nil {
+		return "", errNotSupported
+	}
 	if regions.GetFederation(rd) != nil {
 		url = ""
 	}

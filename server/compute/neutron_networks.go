@@ -38,7 +38,7 @@ func (c *neutronNetworks) Networks(ctx context.Context, caller policy.Caller) ([
 	found, err := neutron.List[neutron.Network](ctx, c.as(caller), nil)
 	list := make([]Network, len(found))
 	for i, n := range found {
-		list[i] = Network{ID: n.ID, Name: n.Name}
+		list[i] = Network{ID: n.ID, Name: n.Name, ProjectID: structs.ProjectID(n.ProjectID)}
 	}
 	return list, err
 }

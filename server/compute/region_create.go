@@ -88,7 +88,8 @@ func checkPortable(spec *CreateSpec) error {
 	case slices.ContainsFunc(spec.Networks, func(n NetworkRequest) bool { return n.PortID != "" }):
 		return invalid(format, "Ports")
 	case slices.ContainsFunc(spec.Devices, func(d BlockDevice) bool {
-		return !d.Suppressed && (d.DestinationType == "volume" || d.SourceType == "volume" || d.SourceType == "snapshot")
+		return !d.Suppressed &&
+			(d.DestinationType == "volume" || d.SourceType == "volume" || d.SourceType == "snapshot")
 	}):
 		return invalid(format, "Volumes")
 	case spec.Hints["group"] != nil:

@@ -257,7 +257,8 @@ func (m *merger) ask(ctx context.Context, region string, q *ForeignQuery) (found
 
 // part returns the instances of one region, with reduced records for those that it cannot show. last is the end of
 // a page that was cut.
-func (m *merger) part(ctx context.Context, region string, pointers []*regions.Pointer) (found []*Foreign, last *Foreign) {
+func (m *merger) part(ctx context.Context, region string,
+	pointers []*regions.Pointer) (found []*Foreign, last *Foreign) {
 	var ids strings.Builder
 	for _, p := range pointers {
 		ids.WriteString(string(p.ID) + " ")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/whatif"
@@ -145,8 +146,13 @@ func (p LocalPeer) Room(ctx context.Context, o *regions.Order) (*Room, error) {
 	return p.Service.room(ctx, caller, spec)
 }
 
-// Create implements Peer.
+// Create implements Peer. A repetition waits for the call that still runs, which may be making ports in a Neutron.
 func (p LocalPeer) Create(ctx context.Context, o *regions.Order) (*regions.Receipt, error) {
+	receipt, err, _ := p.Service.receiving.Do(o.ID, func() (any, error) { return p.create(ctx, o) })
+	return receipt.(*regions.Receipt), err
+}
+
+func (p LocalPeer) create(ctx context.Context, o *regions.Order) (*regions.Receipt, error) {
 	s := p.Service
 	answered := func() (*regions.Receipt, error) {
 		rd, err := s.core.Read(ctx)
@@ -162,6 +168,10 @@ func (p LocalPeer) Create(ctx context.Context, o *regions.Order) (*regions.Recei
 		return receipt, err
 	}
 	caller, spec, err := p.open(ctx, o)
+	if err == nil && networks.GetExternalDevice(s.core.Stale(), string(o.Instances[0])) != nil {
+		// A second attempt would add to the ports of the first, or lose its own with them.
+		err = conflict("The creation of the ports was interrupted. Try again.")
+	}
 	if err == nil {
 		_, err = s.Create(ctx, caller, spec)
 	}

@@ -3,6 +3,8 @@ package compute
 import (
 	"context"
 
+	"golang.org/x/sync/singleflight"
+
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -20,7 +22,8 @@ type Service struct {
 	Services
 	core        nomadlike.Core
 	signatures  *signature.Verifier
-	simulations chan struct{} // has an element for each that runs
+	simulations chan struct{}      // has an element for each that runs
+	receiving   singleflight.Group // by the id of another region's order
 }
 
 // New returns the service of a cluster. A service that is nil in the other services does not exist

@@ -58,7 +58,8 @@ func (l *Link) handleInstances() {
 	handlePeer(l, "Region.Capacities", compute.LocalPeer.Capacities)
 }
 
-func handlePeer[Req, Resp any](l *Link, method string, h func(compute.LocalPeer, context.Context, *Req) (*Resp, error)) {
+func handlePeer[Req, Resp any](l *Link, method string,
+	h func(compute.LocalPeer, context.Context, *Req) (*Resp, error)) {
 	federation.Handle(l.regions, method, func(ctx context.Context, _ string, req *Req) (*Resp, error) {
 		select {
 		case <-l.ready:

@@ -44,6 +44,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/native"
 	"github.com/kilonova-cloud/kilonova/server/network"
 	"github.com/kilonova-cloud/kilonova/server/policy"
+	"github.com/kilonova-cloud/kilonova/server/region"
 	"github.com/kilonova-cloud/kilonova/server/volume"
 )
 
@@ -85,14 +86,14 @@ func newCloud(t *testing.T, overrides string) *cloud {
 	auth := token.NewAuthenticator(c.core, nil)
 	images, nets := image.New(c.core, image.Options{}), network.New(c.core, network.Options{})
 	storage := volume.New(c.core, volume.Options{Images: compute.ClusterImages(images)})
-	computing := compute.New(c.core, compute.Options{Images: compute.ClusterImages(images), Tokens: auth,
-		Legacy: true, VPN: compute.VPN{Image: "vpn", Flavor: "small"},
-		ReclaimAfter: time.Hour, OffloadAfter: time.Hour,
-		Consoles: compute.Consoles{BuiltIn: true, TokenTTL: time.Hour, SessionTTL: time.Hour}},
-		compute.ClusterNetworks(c.core, nets, compute.ClusterVolumes(c.core, storage, compute.Services{})))
 	regions := federation.New(federation.Config{Region: "RegionOne", RPCAddr: "127.0.0.1:1",
 		Logger: hclog.NewNullLogger()}, c.core)
 	t.Cleanup(regions.Close)
+	computing := compute.New(c.core, compute.Options{Images: compute.ClusterImages(images), Tokens: auth,
+		Legacy: true, VPN: compute.VPN{Image: "vpn", Flavor: "small"}, Regions: region.Peers{Federation: regions},
+		ReclaimAfter: time.Hour, OffloadAfter: time.Hour,
+		Consoles: compute.Consoles{BuiltIn: true, TokenTTL: time.Hour, SessionTTL: time.Hour}},
+		compute.ClusterNetworks(c.core, nets, compute.ClusterVolumes(c.core, storage, compute.Services{})))
 	c.services = apis.Services(apis.Parts{Core: c.core, Compute: computing, Image: images, Network: nets,
 		Volume:  storage,
 		Regions: regions, BootstrapSecret: "bootstrap",

@@ -94,8 +94,8 @@ func (s *service) withPointers(routes []httpapi.Route) []httpapi.Route {
 			case i == nil:
 				return nil, err
 			case !show || r.Version < reducedSince:
-				return nil, structs.Errorf(structs.KindUnavailable, "Instance %s is in region %s, which does not answer.",
-					i.ID, region)
+				return nil, structs.Errorf(structs.KindUnavailable,
+					"Instance %s is in region %s, which does not answer.", i.ID, region)
 			}
 			err = r.Authorize(route.Rule, policy.Target{ProjectID: i.ProjectID, UserID: i.UserID})
 			return newViewer(r, r.Core.Stale()).showReduced(i), err

@@ -50,8 +50,9 @@ type ForeignQuery struct {
 
 // ForeignPage is the answer to a ForeignQuery.
 type ForeignPage struct {
-	Items [][]byte `codec:"items"` // each an encoded Foreign: RPC limits the number of values
-	Cut   bool     `codec:"cut"`   // the page was too large to reach its limit
+	Items   [][]byte `codec:"items"`   // each an encoded Foreign: RPC limits the number of values
+	Cut     bool     `codec:"cut"`     // the page was too large to reach its limit
+	Unknown string   `codec:"unknown"` // those of IDs without a record, with spaces
 }
 
 // listRequest is ForeignQuery.Request in JSON.
@@ -144,18 +145,22 @@ func (p LocalPeer) List(ctx context.Context, asked *ForeignQuery) (*ForeignPage,
 	if asked.Locate {
 		q.Match = func(i *instances.Instance) bool { return l.filter.mayMark(caller, i) }
 	}
-	found := q.Page(func(yield func(*instances.Instance) bool) {
-		for id := range strings.FieldsSeq(asked.IDs) {
-			if i := instances.GetInstance(l.State, structs.InstanceID(id)); i != nil && !yield(i) {
-				return
-			}
+	var known []*instances.Instance
+	var unknown []string
+	for id := range strings.FieldsSeq(asked.IDs) {
+		if i := instances.GetInstance(l.State, structs.InstanceID(id)); i != nil {
+			known = append(known, i)
+		} else {
+			unknown = append(unknown, id)
 		}
-	})
+	}
+	found := q.Page(slices.Values(known))
 	if own := regions.Get(l.State, regions.Own(l.State)); own != nil {
 		req.View.Self, req.View.Bookmark = own.URL+req.View.Self, own.URL+req.View.Bookmark
 	}
 	texts := p.Render(caller, l.State, req.View, found)
-	page := &ForeignPage{Items: make([][]byte, len(texts)), Cut: len(texts) < len(found)}
+	page := &ForeignPage{Items: make([][]byte, len(texts)), Cut: len(texts) < len(found),
+		Unknown: strings.Join(unknown, " ")}
 	for n, text := range texts {
 		f := foreignOf(l.State, found[n])
 		f.JSON = text
@@ -228,31 +233,32 @@ func (m *merger) findMarker(ctx context.Context, caller policy.Caller, id struct
 }
 
 // ask returns the page of one region.
-func (m *merger) ask(ctx context.Context, region string, q *ForeignQuery) (found []*Foreign, cut bool, err error) {
+func (m *merger) ask(ctx context.Context, region string, q *ForeignQuery) (found []*Foreign, _ *ForeignPage,
+	err error) {
 	if region == m.down {
-		return nil, false, structs.Errorf(structs.KindUnavailable, "region %s does not answer", region)
+		return nil, nil, structs.Errorf(structs.KindUnavailable, "region %s does not answer", region)
 	}
 	if q.Request, err = json.Marshal(m.request); err != nil {
-		return nil, false, err
+		return nil, nil, err
 	}
 	peer, err := m.s.Regions.Peer(ctx, region)
 	if err != nil {
-		return nil, false, err
+		return nil, nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	page, err := peer.List(ctx, q)
 	if err != nil {
-		return nil, false, err
+		return nil, nil, err
 	}
 	for _, item := range page.Items {
 		f := new(Foreign)
 		if structs.Decode(item, f) != nil || f.Instance == nil || !json.Valid(f.JSON) {
-			return nil, false, structs.Errorf(structs.KindInternal, "region %s has sent an invalid list", region)
+			return nil, nil, structs.Errorf(structs.KindInternal, "region %s has sent an invalid list", region)
 		}
 		found = append(found, f)
 	}
-	return found, page.Cut && found != nil, nil
+	return found, page, nil
 }
 
 // part returns the instances of one region, with reduced records for those that it cannot show. last is the end of
@@ -269,8 +275,8 @@ func (m *merger) part(ctx context.Context, region string,
 			q.After = foreignOf(m.State, m.marker)
 		}
 	}
-	found, cut, err := m.ask(ctx, region, q)
-	if cut {
+	found, page, err := m.ask(ctx, region, q)
+	if len(found) > 0 && page.Cut {
 		last = found[len(found)-1]
 	}
 	if !m.request.View.Reduced || !m.order.natural || m.filter.deleted || filters(&m.request.Query) {
@@ -278,8 +284,7 @@ func (m *merger) part(ctx context.Context, region string,
 	}
 	for _, p := range pointers {
 		// Without an answer to its order, a region that is up may lack the instance.
-		if err == nil && (p.Order == "" ||
-			slices.ContainsFunc(found, func(f *Foreign) bool { return f.Instance.ID == p.ID })) {
+		if err == nil && (p.Order == "" || !strings.Contains(page.Unknown, string(p.ID))) {
 			continue
 		}
 		if i := reduced(p); m.filter.selects(i) {

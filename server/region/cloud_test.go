@@ -140,6 +140,7 @@ func (c *cloud) count() (n int) {
 func (c *cloud) list(user, version, query string) (names []string) {
 	c.TB.Helper()
 	for path := "/servers/detail?" + query; path != ""; {
+		require.Less(c.TB, len(names), 100, "the pages do not end")
 		page := c.want(200, user, version, "GET", path, nil)
 		for _, s := range page["servers"].([]any) {
 			name, ok := s.(object)["name"].(string)

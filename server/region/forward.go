@@ -27,8 +27,10 @@ func (l *Link) Forward(r *http.Request, s *httpapi.Service, route string,
 	vars map[string]string) (*http.Response, error) {
 	named, err := l.takeRegion(r, s)
 	switch {
-	case err != nil || Forwarded(r.Context()):
+	case err != nil:
 		return nil, err
+	case Forwarded(r.Context()): // the region of an instance has no pointer to it, so this ends
+		return l.followPointer(r, s, route, vars)
 	case changesShared(r, s, route):
 		return l.toAuthority(r)
 	case named != "":

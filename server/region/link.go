@@ -50,7 +50,7 @@ func (l *Link) Serve(api http.Handler) {
 	close(l.ready)
 }
 
-// Forwarded reports whether another region has sent the request of a context. It must not be sent on.
+// Forwarded reports whether another region has sent the request of a context. Only a pointer sends it on.
 func Forwarded(ctx context.Context) bool { return rpc.CallerRegion(ctx) != "" }
 
 func (l *Link) serveConn(ctx context.Context, conn net.Conn) {

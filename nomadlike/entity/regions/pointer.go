@@ -99,22 +99,23 @@ var OrderCreate = fsm.RegisterOnce(720, "region-order-create",
 	}).Since(fsm.FormatRegions)
 
 // OrderSettle records the answer to an order. A second answer has no effect.
-var OrderSettle = fsm.Register(721, "region-order-settle", func(tx *state.Txn, r *OrderSettleRequest) (fsm.None, error) {
-	o := orderTable.Delete(tx, r.Receipt.ID)
-	if o == nil {
-		return fsm.None{}, nil
-	}
-	for n, id := range o.Instances {
-		if old := GetPointer(tx, id); old != nil && n < r.Receipt.Count {
-			p := *old
-			p.Order, p.CreatedAt, p.Num = "", r.Receipt.At, r.Receipt.FirstNum+int64(n)
-			pointerTable.Put(tx, &p)
-		} else {
-			pointerTable.Delete(tx, string(id))
+var OrderSettle = fsm.Register(721, "region-order-settle",
+	func(tx *state.Txn, r *OrderSettleRequest) (fsm.None, error) {
+		o := orderTable.Delete(tx, r.Receipt.ID)
+		if o == nil {
+			return fsm.None{}, nil
 		}
-	}
-	return fsm.None{}, nil
-}).Since(fsm.FormatRegions)
+		for n, id := range o.Instances {
+			if old := GetPointer(tx, id); old != nil && n < r.Receipt.Count {
+				p := *old
+				p.Order, p.CreatedAt, p.Num = "", r.Receipt.At, r.Receipt.FirstNum+int64(n)
+				pointerTable.Put(tx, &p)
+			} else {
+				pointerTable.Delete(tx, string(id))
+			}
+		}
+		return fsm.None{}, nil
+	}).Since(fsm.FormatRegions)
 
 // PointerDelete removes pointers.
 var PointerDelete = fsm.Register(722, "instance-pointer-delete",

@@ -50,9 +50,10 @@ func PutReceipt(tx *state.Txn, r *Receipt) error {
 }
 
 // OrderRefuse returns the receipt that counts: an earlier one, or else the refusal.
-var OrderRefuse = fsm.Register(723, "region-order-refuse", func(tx *state.Txn, r *OrderRefuseRequest) (*Receipt, error) {
-	if first := GetReceipt(tx, r.Receipt.ID); first != nil {
-		return first, nil
-	}
-	return &r.Receipt, PutReceipt(tx, &r.Receipt)
-}).Since(fsm.FormatRegions)
+var OrderRefuse = fsm.Register(723, "region-order-refuse",
+	func(tx *state.Txn, r *OrderRefuseRequest) (*Receipt, error) {
+		if first := GetReceipt(tx, r.Receipt.ID); first != nil {
+			return first, nil
+		}
+		return &r.Receipt, PutReceipt(tx, &r.Receipt)
+	}).Since(fsm.FormatRegions)

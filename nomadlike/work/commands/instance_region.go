@@ -18,6 +18,11 @@ func applyRegionFields(tx *state.Txn, r *instances.InstanceCreateRequest, n int)
 		endEvaluation(tx, &instances.Placement{EvaluationID: r.Evaluations[i].ID}, instances.EvalFailed, r.Now)
 		advance(tx, instances.Outcome{OperationID: op.ID, Step: op.Step, Attempt: op.Attempt,
 			Generation: op.Generation, Error: r.NoRoom, ErrorKind: structs.KindNoCapacity}, r.Now)
+		if failed := instances.GetInstance(tx, op.InstanceID).Copy(); failed.Fault != nil {
+			fault := *failed.Fault
+			fault.Public, failed.Fault = r.NoRoom, &fault // it names no hosts
+			instances.PutInstance(tx, failed)
+		}
 	}
 	return nil
 }

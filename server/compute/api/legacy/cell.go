@@ -31,7 +31,7 @@ func init() { revivals = append(revivals, (*service).cellRoutes) }
 func (s *service) cellRoutes() []httpapi.Route {
 	const all, one = "/os-cells", "/os-cells/{id}"
 	get := func(path string, h httpapi.Handler) httpapi.Route {
-		return httpapi.Route{Method: http.MethodGet, Path: path, Rule: compute.RuleCells, Query: anyQuery, Handler: h}
+		return httpapi.Route{Method: http.MethodGet, Path: path, Rule: compute.RuleCells, Handler: h}
 	}
 	return []httpapi.Route{get(all, s.listCells), get(all+"/detail", s.listCells), get(all+"/info", s.showOwnCell),
 		get(one, s.showCell), get(all+"/capacities", s.showCapacities), get(one+"/capacities", s.showCapacities),

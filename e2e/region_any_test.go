@@ -58,7 +58,7 @@ func TestRegionAny(t *testing.T) {
 			"Content-Type", "application/octet-stream")
 	}
 	north.must(200, admin, "PUT", "/compute/v2.1/os-quota-sets/"+
-		east.run("project", "list", "-t", `{{range .}}{{.ID}}{{end}}`), `{"quota_set": {"instances": -1, "cores": -1}}`)
+		east.run("project", "list", "-t", `{{range .}}{{.id}}{{end}}`), `{"quota_set": {"instances": -1, "cores": -1}}`)
 
 	west.run("instance", "run", "-region", "any", "-flavor", "small", "-image", "base", "-count", "2", "cli")
 	require.Contains(t, west.run("instance", "status", "cli-1"), "ACTIVE")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net/netip"
 	"sync/atomic"
 	"testing"
 
@@ -11,8 +12,10 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/federation"
@@ -82,10 +85,14 @@ func newClouds(t *testing.T, room ...int64) (east, north, west *cloud) {
 			ID: structs.FlavorID(name), Name: "small", VCPUs: 1, MemoryMiB: 512, RootGiB: 10, Public: true}})
 		apitest.Propose(t, core, images.ImageUpsert, &images.ImageUpsertRequest{Create: true,
 			Image: images.Image{ID: imageID, Status: images.ImageActive, Visibility: "public"}})
-		apitest.Propose(t, core, commands.HostRegister, &instances.HostRegisterRequest{Host: instances.Host{
+		host := apitest.Propose(t, core, commands.HostRegister, &instances.HostRegisterRequest{Host: instances.Host{
 			ID: structs.HostID(nomadlike.NewUUID()), Name: name + "-1", Zone: "nova", Session: "s", Driver: "fake",
 			DriverHealthy: true, HypervisorType: "fake", Architectures: []string{"x86_64"},
 			Total: instances.Resources{VCPUs: 100, MemoryMiB: 100 << 10, DiskGiB: 10*room[n] + 5}}})
+		core.Write(func(tx *state.Txn) {
+			networks.PutAgent(tx, &networks.Agent{HostID: host.ID, Tunnel: netip.MustParseAddr("192.0.2.1")})
+			identities.PutProject(tx, &identities.Project{ID: apitest.AliceProject, Name: "alice", DomainID: "default"})
+		})
 		nets := network.New(core, network.Options{})
 		o := apitest.Options{Options: compute.Options{Regions: all, Tokens: apitest.Users, Legacy: true},
 			Others: compute.ClusterNetworks(core, nets, compute.Services{}), Extra: networkapi.Services(nets)}

@@ -22,6 +22,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/compute/api/apitest"
 	"github.com/kilonova-cloud/kilonova/server/policy"
+	"github.com/kilonova-cloud/kilonova/server/revocation"
 )
 
 func count(n int) object { return object{"min_count": n, "max_count": n} }
@@ -85,6 +86,7 @@ func TestRequestTravels(t *testing.T) {
 		"tags": []string{"t"}, "networks": []object{{"uuid": ids[east][0]}},
 		"security_groups": []object{{"name": ids[east][1]}}})
 	i := west.instance(id)
+	require.NotNil(t, i, east.want(200, "alice", "2.90", "GET", "/servers/"+id, nil))
 	require.Equal(t, []any{structs.FlavorID("west"), "k", []string{key.(object)["public_key"].(string)}, "hi", "1",
 		[]string{"t"}}, []any{i.Flavor.ID, i.KeyName, i.PublicKeys, string(i.UserData), i.Metadata["m"], i.Tags})
 	require.Equal(t, ids[west][0], compute.InterfacesOf(west.Core.Stale(), i.ID)[0].NetworkID)
@@ -184,6 +186,39 @@ func TestLostAnswers(t *testing.T) {
 		require.NoError(t, err)
 	}
 	require.Equal(t, 2, west.count())
+}
+
+// expired verifies no token, and knows whether the rights of one still hold.
+type expired struct {
+	apitest.Tokens
+	revoked error
+}
+
+func (e expired) Recheck(t *policy.Token) (*policy.Token, error) { return t, e.revoked }
+
+func TestOrderOutlastsItsToken(t *testing.T) {
+	east, _, west := newClouds(t, 0, 0, 9)
+	west.Service.Tokens = expired{}
+	require.NotNil(t, west.instance(east.run("a", "west", nil)))
+	west.Service.Tokens = expired{revoked: revocation.ErrRevoked}
+	east.want(403, "alice", "2.90", "POST", "/servers", east.request("b", object{"region": "west"}, nil))
+
+	west.Service.Tokens = expired{} // with a Keystone, no region may claim a user
+	join := regions.JoinRequest{Federation: *regions.GetFederation(west.Core.Stale())}
+	join.Federation.Keystone = true
+	apitest.Propose(t, west.Core, regions.Join, &join)
+	east.want(403, "alice", "2.90", "POST", "/servers", east.request("c", object{"region": "west"}, nil))
+	require.Equal(t, []int{1, 1}, []int{west.count(), east.pointers()})
+}
+
+func TestReceiptsExpire(t *testing.T) {
+	_, _, west := newClouds(t, 0, 0, 0)
+	for _, day := range []int{1, 20, 32} {
+		apitest.Propose(t, west.Core, regions.OrderRefuse, &regions.OrderRefuseRequest{Receipt: regions.Receipt{
+			ID: fmt.Sprint(day), At: structs.Time(0).Add(time.Duration(day) * 24 * time.Hour)}})
+	}
+	require.Nil(t, regions.GetReceipt(west.Core.Stale(), "1"))
+	require.NotNil(t, regions.GetReceipt(west.Core.Stale(), "20"))
 }
 
 func TestMergedLists(t *testing.T) {

@@ -240,6 +240,12 @@ func TestMergedLists(t *testing.T) {
 			require.Equal(t, want, strings.Join(east.list("alice", "2.90", query+limit), " "), query+limit)
 		}
 	}
+	for key := range strings.FieldsSeq("updated_at launched_at instance_type_id power_state uuid vm_state hostname " +
+		"availability_zone config_drive display_description locked image_ref auto_disk_config") {
+		whole := east.list("alice", "2.90", "sort_key="+key)
+		require.Len(t, whole, 7)
+		require.Equal(t, whole, east.list("alice", "2.90", "limit=1&sort_key="+key), key)
+	}
 	require.Equal(t, strings.Fields("bob c e d a g f b"),
 		east.list("admin", "2.90", "all_tenants=1&sort_key=node&sort_dir=asc&limit=2"))
 	require.Equal(t, []string{"bob"}, east.list("bob", "2.1", ""))

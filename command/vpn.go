@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/server/authority"
 )
 
 var vpnResource = &resource{word: "vpn", noun: "VPN", api: (*connection).nativeAPI, path: "v1/vpn"}
@@ -56,7 +58,8 @@ func init() {
 	register(func() *definition {
 		return r.command(definition{name: "status", output: true, synopsis: "Show the VPN",
 			prose: "Shows the VPN. It is pending or running while its instance builds or is active, and invalid if " +
-				"one of its parts was deleted."}, func(ctx context.Context, q *request) error {
+				"one of its parts was deleted or its certificate revoked. Otherwise it is down, as with a stopped " +
+				"instance."}, func(ctx context.Context, q *request) error {
 			var item record
 			if err := q.in.call(ctx, http.MethodGet, r.path, nil, &item); err != nil {
 				return err
@@ -68,7 +71,13 @@ func init() {
 		return r.command(definition{name: "delete", synopsis: "Delete the VPN",
 			prose: "Deletes the VPN with its instance and floating IP. The certificates of clients stay valid. " +
 				"There is no confirmation."},
-			func(ctx context.Context, q *request) error { return q.in.call(ctx, http.MethodDelete, r.path, nil, nil) })
+			func(ctx context.Context, q *request) error {
+				err := q.in.call(ctx, http.MethodDelete, r.path, nil, nil)
+				if err == nil {
+					q.notef("Deleted: the project's VPN.")
+				}
+				return err
+			})
 	})
 }
 
@@ -87,11 +96,17 @@ func createVPNCommand() *definition {
 		},
 		check: func() error { return usageIf(req.Port < 1, "invalid -port %d (want 1 to 65535)", req.Port) },
 	}, func(ctx context.Context, q *request) (err error) {
+		if err := authority.CheckName(q.args[0]); err != nil {
+			return err
+		}
 		if req.NetworkID, err = q.idOf(ctx, networkResource, network); err != nil {
 			return err
 		}
 		var v api.VPN
 		if err := q.in.call(ctx, http.MethodPost, vpnResource.path, req, &v); err != nil {
+			if network == "" && strings.Contains(err.Error(), " networks of the project ") {
+				return fmt.Errorf("%w; -network names the one to reach", err)
+			}
 			return err
 		}
 		q.notef("The VPN starts at %s, port %d, in the instance %s.", v.Address, v.Port, v.InstanceID)
@@ -103,8 +118,9 @@ func createVPNCommand() *definition {
 }
 
 func (q *request) printProfile(ctx context.Context, v api.VPN, name string) error {
-	if v.Address == "" {
-		return fmt.Errorf("the VPN is %s: no port is forwarded to it (want it deleted and created again)", v.State)
+	if v.State == "invalid" {
+		return fmt.Errorf("the VPN is invalid: %s (want it deleted and created again)", pick(v.Address == "",
+			"no port is forwarded to it", "its instance was deleted or its certificate revoked"))
 	}
 	var root api.Authority
 	if err := q.in.call(ctx, http.MethodGet, "v1/ca", nil, &root); err != nil {

@@ -78,7 +78,7 @@ type Server struct {
 	// Loads a `policy_file` with unknown rules and attributes as oslo.policy does, and logs a warning for
 	// each: see [Policies](policies.md#files-from-another-cloud).
 	PolicyLenient bool `hcl:"policy_lenient,optional" reload:"true"`
-	// Serves the routes of nova-network and of certificates that Nova has removed, instead of 410. The
+	// Serves the routes of nova-network, cells and certificates that Nova has removed, instead of 410. The
 	// [table of routes](compatibility/compute.md) marks them.
 	Legacy bool `hcl:"legacy,optional"`
 	// Time without contact to the authoritative [region](regions.md#failures) after which this one serves only

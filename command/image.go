@@ -34,7 +34,7 @@ func viewImage(i *images.Image) imageView {
 
 func init() {
 	registerParent(groupUse, "image", "Upload, list and delete images",
-		"Uploads disk images, and lists and deletes the images of the cloud.")
+		"Uploads disk images, copies them to other regions, and lists and deletes the images of the cloud.")
 	register(func() *definition {
 		return listCommand[imageView](imageResource, "Lists the images that the project may use.")
 	})

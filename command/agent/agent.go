@@ -355,7 +355,8 @@ func (a *agent) newServer() error {
 	if err := a.pushNames(&cfg); err != nil {
 		return err
 	}
-	if a.images, err = imageOptions(&s.Image, a.glance, a.ec2.OpenImport, a.logger.Named("image")); err != nil {
+	a.images, err = imageOptions(&s.Image, a.glance, a.ec2.OpenImport, laterLink{a}, a.logger.Named("image"))
+	if err != nil {
 		return err
 	}
 	cfg.ImageSource = a.images.Stores.OpenElsewhere

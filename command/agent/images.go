@@ -18,7 +18,7 @@ import (
 )
 
 // imageOptions returns the options of the Image service.
-func imageOptions(conf *config.Image, external *glance.Client, objects importer.Objects,
+func imageOptions(conf *config.Image, external *glance.Client, objects importer.Objects, regions image.Regions,
 	logger hclog.Logger) (image.Options, error) {
 	var others []store.Store
 	if external != nil {
@@ -38,7 +38,7 @@ func imageOptions(conf *config.Image, external *glance.Client, objects importer.
 		return image.Options{}, err
 	}
 	o := image.Options{Logger: logger, Limits: conf.Limits(), Stores: stores, ImportMethods: conf.ImportMethods,
-		TaskTTL: conf.TaskTTL, Objects: objects,
+		TaskTTL: conf.TaskTTL, Objects: objects, Regions: regions,
 		Fetch: fetch.New(fetch.Options{Rules: conf.WebDownload.Rules()})}
 	o.Imports = image.NewImports(o)
 	return o, nil

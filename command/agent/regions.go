@@ -34,4 +34,5 @@ func (a *agent) newFederation() {
 	a.regions = federation.New(cfg, a.server)
 	a.regions.Register(a.rpc, a.pool)
 	a.link = region.NewLink(a.server, a.regions, a.logger.Named("http"))
+	a.link.ServeBlobs(a.openImageData)
 }

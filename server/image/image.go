@@ -20,6 +20,11 @@ import (
 // building needs only get_image: the servers send the data to hosts themselves, so download_image
 // applies to downloads through the Image API alone.
 func (s *Service) Show(ctx context.Context, caller policy.Caller, id structs.ImageID) (*images.Image, error) {
+	for _, i := range assumed(ctx) {
+		if i.ID == id {
+			return i, nil
+		}
+	}
 	_, i, err := s.find(ctx, caller, RuleShow, id, noImage(id))
 	return i, err
 }
@@ -95,6 +100,11 @@ func (s *Service) All(ctx context.Context, caller policy.Caller, also structs.Im
 		return nil, err
 	}
 	return func(yield func(*images.Image) bool) {
+		for _, i := range assumed(ctx) {
+			if !yield(i) {
+				return
+			}
+		}
 		for i := range images.Images(rd) {
 			found := !i.Hidden && InDefaultList(caller.ProjectID, i) && a.listed(rd, i, images.ImageMemberAccepted) ||
 				i.ID == also && a.visible(rd, i) && a.mayShow(i)

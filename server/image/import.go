@@ -17,7 +17,7 @@ import (
 // ImportSpec describes an import. At most one of Store, Stores and AllStores may be set; without
 // them the data goes to the default store.
 type ImportSpec struct {
-	Method    string               // images.ImportDirect, ImportDownload or ImportCopy
+	Method    string               // images.ImportDirect, ImportDownload, ImportCopy or ImportRegion
 	URI       string               // for ImportDownload
 	Object    *images.ObjectSource // for ImportDownload, instead of URI; ImportMethods do not apply to it
 	Store     string
@@ -27,6 +27,10 @@ type ImportSpec struct {
 	// active with the first store that has the data.
 	AllMustSucceed bool
 	Request        string // JSON that the task shows as its input
+	// Region and RegionImageID name the source of ImportRegion.
+	Region, RegionImageID string
+
+	source *images.Image // that image, if its region has authorized the download already
 }
 
 // Import begins an import and returns once it is recorded as a task. The engine in Options.Imports
@@ -55,6 +59,10 @@ func (s *Service) Import(ctx context.Context, caller policy.Caller, id structs.I
 		(spec.URI == "" || s.opts.Fetch.Check(spec.URI) != nil) {
 		return invalid("URI for web-download does not pass filtering: %s", cmp.Or(spec.URI, "None"))
 	}
+	source, err := s.sourceOf(ctx, caller, &spec)
+	if err != nil {
+		return err
+	}
 	at := structs.TimeOf(time.Now())
 	t := images.ImageTask{ID: structs.ImageTaskID(nomadlike.NewUUID()), ImageID: i.ID, ProjectID: caller.ProjectID,
 		UserID: caller.UserID, RequestID: caller.RequestID,
@@ -62,9 +70,17 @@ func (s *Service) Import(ctx context.Context, caller policy.Caller, id structs.I
 		AllMust: spec.AllMustSucceed, Object: spec.Object,
 		Body: spec.Request, ServerID: s.core.Cluster().ServerID,
 		CreatedAt: at, UpdatedAt: at, ExpireAfter: int64(s.opts.TaskTTL)}
+	if source != nil {
+		t.Source = &images.RegionSource{Region: spec.Region, SHA512: source.SHA512, Size: source.Size}
+	}
 	_, err = update(ctx, s.core, i.ID, noImage(i.ID), func(_ state.Reader, i *images.Image) error {
 		if err := a.importable(spec.Method, i); err != nil {
 			return err
+		}
+		if source != nil {
+			if err := s.inherit(i, source); err != nil {
+				return err
+			}
 		}
 		i.TaskID = t.ID
 		if spec.Method != images.ImportCopy {
@@ -91,10 +107,11 @@ func (a access) importable(method string, i *images.Image) error {
 		return conflict("Image with status active cannot be target for import")
 	case i.Status != images.ImageActive && copies:
 		return conflict("Only images with status active can be targeted for copying")
-	case i.Status != images.ImageQueued && method == images.ImportDownload:
+	case i.Status != images.ImageQueued && (method == images.ImportDownload || method == images.ImportRegion):
 		return conflict("Image needs to be in 'queued' state to use '%s' method", method)
 	case method == images.ImportDirect && (i.Status != images.ImageUploading || !i.Staged()):
 		return conflict("Image needs to be staged before 'glance-direct' method can be used")
+	case method == images.ImportRegion: // the source has the formats
 	case i.ContainerFormat == "":
 		return conflict("'container_format' needs to be set before import")
 	case i.DiskFormat == "":

@@ -32,13 +32,15 @@ type Options struct {
 	UploadIdle time.Duration
 	// Stores keep the data of images; nil is the servers' own store alone.
 	Stores *store.Set
-	// ImportMethods are the methods that clients may use; nil is glance-direct, web-download and
-	// copy-image (enabled_import_methods).
+	// ImportMethods are the methods that clients may use; nil is glance-direct, web-download,
+	// copy-image and glance-download (enabled_import_methods).
 	ImportMethods []string
 	// Fetch downloads images for web-download; nil applies Glance's default restrictions.
 	Fetch Fetcher
 	// Objects opens disks in the object storage; nil refuses their imports.
 	Objects importer.Objects
+	// Regions reaches the images of other regions; nil refuses their imports.
+	Regions Regions
 	// TaskTTL is how long the record of a finished import is kept; 0 is 48 hours
 	// (task_time_to_live).
 	TaskTTL time.Duration
@@ -62,7 +64,7 @@ func NewImports(o Options) *importer.Engine {
 	defaults(&o)
 	limits := o.Limits
 	return importer.New(importer.Options{Logger: o.Logger, Stores: o.Stores, Fetch: o.Fetch, MaxSize: o.MaxSize,
-		Lease: o.TaskLease, Objects: o.Objects,
+		Lease: o.TaskLease, Objects: o.Objects, Regions: o.Regions,
 		Limits: func(rd state.Reader, p structs.ProjectID) images.ImageLimits {
 			return images.GetImageLimits(rd, p, limits)
 		}})
@@ -105,7 +107,7 @@ func defaults(o *Options) {
 		o.Stores, _ = store.NewSet("")
 	}
 	if o.ImportMethods == nil {
-		o.ImportMethods = []string{images.ImportDirect, images.ImportDownload, images.ImportCopy}
+		o.ImportMethods = []string{images.ImportDirect, images.ImportDownload, images.ImportCopy, images.ImportRegion}
 	}
 	if o.Fetch == nil {
 		o.Fetch = fetch.New(fetch.Options{Rules: fetch.Defaults()})

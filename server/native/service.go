@@ -19,6 +19,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/fence"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/image"
 	"github.com/kilonova-cloud/kilonova/server/job"
 	"github.com/kilonova-cloud/kilonova/server/maintenance"
 	"github.com/kilonova-cloud/kilonova/server/network"
@@ -37,6 +38,8 @@ type Options struct {
 	Compute *compute.Service
 	// Jobs answers the routes that change jobs.
 	Jobs *job.Service
+	// Images copies images from other regions; nil with an external Glance.
+	Images *image.Service
 	// Maintenance answers the routes of drains and of the rebalancer.
 	Maintenance *maintenance.Service
 	// ExternalNetworks says that an external Neutron has the ports of instances.
@@ -80,7 +83,7 @@ func Services(o Options) []*httpapi.Service {
 	s := &service{opts: o, network: network.New(nil, network.Options{})}
 	native := newService("/v1", slices.Concat(s.routes(), s.drainRoutes(), s.rebalanceRoutes(), s.jobRoutes(),
 		s.providerRuleRoutes(), certificateRoutes(), dnsRoutes(), s.pingRoutes(), awsRoutes(), authorityRoutes(),
-		s.vpnRoutes()))
+		s.vpnRoutes(), s.imageCopyRoutes()))
 	native.Scopes, native.MaxBody = policy.SystemScope, 2*job.MaxBytes
 	return []*httpapi.Service{native}
 }

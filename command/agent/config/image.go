@@ -44,7 +44,7 @@ type Image struct {
 	VerifyInterval time.Duration `hcl:"verify_interval,optional" default:"168h" min:"0s"`
 
 	// Import methods that users may choose; `[]` disables imports.
-	ImportMethods []string `hcl:"enabled_import_methods,optional" default:"glance-direct,web-download,copy-image"`
+	ImportMethods []string `hcl:"enabled_import_methods,optional" default:"glance-direct,web-download,copy-image,glance-download"`
 	// How long the record of a finished import is kept.
 	TaskTTL time.Duration `hcl:"task_time_to_live,optional" default:"48h" min:"1m"`
 	// Store for data of requests that name none: `servers`, or the name of an `s3` block.
@@ -107,7 +107,7 @@ func (r *resolver) image() {
 	default:
 		r.errorf(imagePath+".mode", `invalid mode %q (want "builtin" or "glance")`, i.Mode)
 	}
-	methods := []string{images.ImportDirect, images.ImportDownload, images.ImportCopy}
+	methods := []string{images.ImportDirect, images.ImportDownload, images.ImportCopy, images.ImportRegion}
 	for n, m := range i.ImportMethods {
 		if !slices.Contains(methods, m) || slices.Contains(i.ImportMethods[:n], m) {
 			r.errorf(imagePath+".enabled_import_methods", "unknown or duplicate method %q (want some of %s)", m,

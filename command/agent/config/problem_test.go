@@ -164,14 +164,14 @@ var refusals = []struct {
 			`6,5: server.image.image_size_total: invalid value -2 (want -1 or more)`,
 		}},
 	{"imports and stores", "data_dir = \"DIR/data\"\nserver {\n  enabled = true\n  bootstrap_expect = 1\n  image " +
-		"{\n    enabled_import_methods = [\"glance-download\"]\n    task_time_to_live = \"1s\"\n    default_store " +
+		"{\n    enabled_import_methods = [\"glance-upload\"]\n    task_time_to_live = \"1s\"\n    default_store " +
 		"= \"none\"\n" +
 		"    web_download {\n      allowed_schemes = [\"ftp\"]\n      allowed_hosts = [\"0x7f.1\"]\n      " +
 		"disallowed_ports = [0]\n      allowed_networks = [\"10.1.2.3/8\"]\n    }\n" +
 		"    s3 \"servers\" {\n      endpoint = \"s3.example.org\"\n      secret_key = \"hunter2\"\n    }\n  }\n}",
 		[]string{
 			`7,5: server.image.task_time_to_live: invalid value 1s (want 1m or more)`,
-			`6,5: server.image.enabled_import_methods: unknown or duplicate method "glance-download"`,
+			`6,5: server.image.enabled_import_methods: unknown or duplicate method "glance-upload"`,
 			`10,7: server.image.web_download.allowed_schemes: invalid scheme "ftp" (want http or https)`,
 			`11,7: server.image.web_download.allowed_hosts: invalid host "0x7f.1"`,
 			`12,7: server.image.web_download.disallowed_ports: invalid port 0 (want 1 to 65535)`,

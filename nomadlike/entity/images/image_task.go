@@ -33,7 +33,8 @@ func (s ImageTaskStatus) Ended() bool { return s == ImageTaskSuccess || s == Ima
 const (
 	ImportDirect   = "glance-direct" // staged before
 	ImportDownload = "web-download"
-	ImportCopy     = "copy-image" // from one store to others
+	ImportCopy     = "copy-image"      // from one store to others
+	ImportRegion   = "glance-download" // from an image of another region
 )
 
 // ImageTask is an import as the API shows it: what was asked for, and what came of it. While it has
@@ -60,6 +61,15 @@ type ImageTask struct {
 	ExpireAfter int64               `codec:"ttl"`               // nanoseconds from its end
 	// Object, if set, is where a download gets the data instead of URI.
 	Object *ObjectSource `codec:"obj,omitempty" since:"12"`
+	// Source is where ImportRegion gets the data.
+	Source *RegionSource `codec:"src,omitempty" since:"14"`
+}
+
+// RegionSource is data whose download another region has authorized.
+type RegionSource struct {
+	Region string `codec:"r"`
+	SHA512 string `codec:"h"`
+	Size   int64  `codec:"n"`
 }
 
 // ObjectSource is a disk in the cluster's object storage.

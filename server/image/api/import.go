@@ -45,6 +45,11 @@ func decodeImport(text []byte) (image.ImportSpec, error) {
 	if raw := method["uri"]; raw != nil && json.Unmarshal(raw, &spec.URI) != nil {
 		return spec, httpapi.BadRequest("URI for web-download does not pass filtering: %s", raw)
 	}
+	for name, to := range map[string]*string{"glance_region": &spec.Region, "glance_image_id": &spec.RegionImageID} {
+		if raw := method[name]; raw != nil && json.Unmarshal(raw, to) != nil {
+			return spec, httpapi.BadRequest("'glance_region' and 'glance_image_id' must be strings")
+		}
+	}
 	if raw := body["stores"]; raw != nil && (json.Unmarshal(raw, &spec.Stores) != nil || len(spec.Stores) == 0) {
 		return spec, httpapi.BadRequest("'stores' must be a list of at least one store's id")
 	}

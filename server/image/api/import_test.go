@@ -129,7 +129,7 @@ func TestStageAndImport(t *testing.T) {
 	t.Parallel()
 	c := newCloud(t, nil)
 	a := c.post(member, `{"name": "x"}`).want(t, 201)
-	require.Equal(t, []string{"glance-direct,web-download,copy-image", "servers"},
+	require.Equal(t, []string{"glance-direct,web-download,copy-image,glance-download", "servers"},
 		[]string{a.Header.Get("OpenStack-image-import-methods"), a.Header.Get("OpenStack-image-store-ids")})
 	id := a.json(t)["id"].(string)
 	c.doImport(member, id, direct).want(t, 409, "Image needs to be staged before 'glance-direct' method can be used")
@@ -180,7 +180,7 @@ func TestImportRequests(t *testing.T) {
 		{`{}`, "requires a 'method' field", 400}, {`{"method": 5}`, "requires a 'method' field", 400},
 		{`{"method": null}`, "requires a 'method' field", 400},
 		{`{"method": {}}`, "requires a 'name' field", 400},
-		{`{"method": {"name": "glance-download"}}`, "Unknown import method name 'glance-download'.", 400},
+		{`{"method": {"name": "glance-upload"}}`, "Unknown import method name 'glance-upload'.", 400},
 		{`{"method": {"name": 7}}`, "Unknown import method name '7'.", 400},
 		{`{"method": {"name": "web-download"}, "all_stores": 1}`, "'all_stores' must be boolean value only", 400},
 		{`{"method": {"name": "web-download"}, "all_stores_must_succeed": "yes"}`,

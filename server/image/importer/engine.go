@@ -36,6 +36,7 @@ type Options struct {
 	Stores  *store.Set
 	Fetch   Fetcher
 	Objects Objects // may be nil
+	Regions Regions // may be nil
 	MaxSize int64   // maximum size of an image in bytes
 	Limits  func(rd state.Reader, p structs.ProjectID) images.ImageLimits
 	// Period is the interval at which the leader removes expired records of imports; 0 is 10 s.

@@ -142,7 +142,7 @@ func (j *job) run(ctx context.Context) error {
 		return j.copy(ctx, i)
 	}
 	if !i.Staged() {
-		if j.task.Method != images.ImportDownload {
+		if j.task.Method != images.ImportDownload && j.task.Source == nil {
 			return structs.Errorf(structs.KindConflict, "the image has no staged data")
 		}
 		if i, err = j.download(ctx, i); err != nil {
@@ -159,6 +159,8 @@ func (j *job) run(ctx context.Context) error {
 
 func (j *job) open(ctx context.Context) (io.ReadCloser, int64, error) {
 	switch {
+	case j.task.Source != nil:
+		return j.openRegion(ctx)
 	case j.task.Object == nil:
 		return j.opts.Fetch.Open(ctx, j.task.URI)
 	case j.opts.Objects == nil:
@@ -194,6 +196,10 @@ func (j *job) download(ctx context.Context, i *images.Image) (*images.Image, err
 	sums, err := j.receive(ctx, io.LimitReader(r, j.opts.MaxSize+1))
 	if err != nil {
 		return nil, err
+	}
+	if from := j.task.Source; from != nil && from.SHA512 != sums.SHA512 {
+		return nil, structs.Errorf(structs.KindInvalid, "The data from region %s does not have the image's SHA-512.",
+			from.Region)
 	}
 	if _, err := j.core.Blobs().Spread(ctx, sums.SHA512); err != nil {
 		return nil, err

@@ -1,0 +1,123 @@
+package image
+
+import (
+	"context"
+	"encoding/json"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/policy"
+)
+
+// CopyFrom creates an image with the id, name and properties of one in another region, and begins to import its
+// data. It does nothing if this region has that data under the id, or is importing it. Another image with the id is
+// KindConflict.
+func (s *Service) CopyFrom(ctx context.Context, caller policy.Caller, region string, id structs.ImageID) error {
+	from, err := s.remote(caller, region)
+	if err != nil {
+		return err
+	}
+	source, err := from.describe(ctx, string(id))
+	if err != nil {
+		return err
+	}
+	want := copyFor(caller, source)
+	request, _ := json.Marshal(map[string]any{"method": map[string]any{"name": images.ImportRegion,
+		"glance_region": region, "glance_image_id": want.ID}}) // it has only texts
+	for try := 0; try < 4; try++ { // a conflict is a step that a concurrent copy has taken
+		var rd state.Reader
+		if rd, err = s.core.Read(ctx); err != nil {
+			return err
+		}
+		have := images.GetImage(rd, want.ID)
+		if err := checkCopy(rd, caller, have, want); err != nil || have != nil && have.Status != images.ImageQueued {
+			return err
+		}
+		if have == nil {
+			_, err = s.Create(ctx, caller, want.ID, attributesOf(want))
+		}
+		if err == nil {
+			err = s.Import(ctx, caller, want.ID, ImportSpec{Method: images.ImportRegion, Region: region,
+				AllMustSucceed: true, Request: string(request), source: source})
+		}
+		if !structs.IsKind(err, structs.KindConflict) {
+			break
+		}
+	}
+	return err
+}
+
+// copyFor returns the image that a caller's copy of source becomes.
+func copyFor(caller policy.Caller, source *images.Image) *images.Image {
+	i := source.Copy()
+	if !caller.IsAdmin() {
+		i.ProjectID, i.Visibility = caller.ProjectID, "private"
+	}
+	return i
+}
+
+func attributesOf(i *images.Image) map[string]any {
+	all := map[string]any{"name": i.Name, "owner": string(i.ProjectID), "visibility": i.Visibility, "tags": i.Tags,
+		"min_disk": i.MinDiskGiB, "min_ram": i.MinMemoryMiB, "os_hidden": i.Hidden, "disk_format": i.DiskFormat,
+		"container_format": i.ContainerFormat}
+	for name, value := range i.Properties {
+		all[name] = value
+	}
+	return all
+}
+
+// checkCopy returns KindConflict unless have is nil, the copy want, or an unfinished one. An image without data must
+// have the right owner: otherwise a project could take the id in advance, and would get the data.
+func checkCopy(rd state.Reader, caller policy.Caller, have, want *images.Image) error {
+	if have == nil {
+		return nil
+	}
+	task := images.GetImageTask(rd, have.TaskID)
+	switch {
+	case !Shows(rd, caller, have) || !have.HasData() && have.ProjectID != want.ProjectID:
+		return conflict("In region %s, an image of another project has the id %s.", regions.Own(rd), want.ID)
+	case have.HasData() && have.SHA512 == want.SHA512, have.Status == images.ImageQueued,
+		task != nil && task.Source != nil && task.Source.SHA512 == want.SHA512:
+		return nil
+	}
+	return conflict("In region %s, an image with other data has the id %s.", regions.Own(rd), want.ID)
+}
+
+// PlanCopy returns the image that CopyFrom would make of one with a name or id in another region. It returns nil if
+// that region has no such image, or if this one has its data under the id.
+func (s *Service) PlanCopy(ctx context.Context, caller policy.Caller, region, name string) (*images.Image, error) {
+	from, err := s.remote(caller, region)
+	if err != nil {
+		return nil, err
+	}
+	source, err := from.find(ctx, name)
+	if structs.IsKind(err, structs.KindNotFound) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	rd, err := s.core.Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	have, want := images.GetImage(rd, source.ID), copyFor(caller, source)
+	if err := checkCopy(rd, caller, have, want); err != nil || have != nil && have.HasData() {
+		return nil, err
+	}
+	return want, authorizeCreate(access{caller}, attributesOf(want))
+}
+
+type assumedKey struct{}
+
+// Assume returns a context in which Show and All also return the results of PlanCopy. It is for plans, which change
+// nothing.
+func Assume(ctx context.Context, copies []*images.Image) context.Context {
+	return context.WithValue(ctx, assumedKey{}, copies)
+}
+
+func assumed(ctx context.Context) []*images.Image {
+	copies, _ := ctx.Value(assumedKey{}).([]*images.Image)
+	return copies
+}

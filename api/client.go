@@ -62,6 +62,9 @@ func (c *Client) In(region string) *Client {
 	return &other
 }
 
+// Region returns the region that the client names in its requests, or "".
+func (c *Client) Region() string { return c.region }
+
 // Error is an error response of the agent.
 type Error struct {
 	Status    int    `json:"-"`    // of HTTP

@@ -36,6 +36,8 @@ type Job struct {
 	// Run is the run that a submission has started, or else the newest one.
 	Run        *Run `json:"run,omitempty"`
 	NextLaunch Time `json:"next_launch,omitzero"`
+	// Rollout is set if a rollout has made the last submission.
+	Rollout *RolloutMark `json:"rollout,omitempty"`
 	// Index is the log index of the answer, for WatchJob.
 	Index uint64 `json:"index,omitempty"`
 }

@@ -16,6 +16,8 @@ type JobPlan struct {
 	PeakInstances int64  `json:"peak_instances"`
 	InstanceQuota int64  `json:"instance_quota"`
 	QuotaError    string `json:"quota_error,omitempty"`
+	// Copies has the ids of the images that PlanJobWithCopies has assumed.
+	Copies []string `json:"copies,omitempty"`
 }
 
 // JobChange is a difference between two files. A group that is added or removed has no attribute.

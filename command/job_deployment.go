@@ -12,7 +12,8 @@ func init() {
 		synopsis, prose string
 	}{
 		{api.Promote, "Continue a deployment after its canaries",
-			"Lets a deployment change the other slots of the groups whose canaries are available. " + followProse},
+			"Lets a deployment change the other slots of the groups whose canaries are available. " +
+				regionsProse + " " + followProse},
 		{api.Pause, "Pause a deployment",
 			"Lets a deployment change no further slot, and stops its deadlines. Changes that have begun go on."},
 		{api.Resume, "Continue a paused deployment", "Continues a paused deployment. " + followProse},
@@ -27,6 +28,13 @@ func init() {
 				run: func(ctx context.Context, s *session, args []string) error {
 					if err := f.open(ctx, s, args[0]); err != nil {
 						return err
+					}
+					if c.order == api.Promote {
+						if all, err := s.findRegionalJobs(ctx, f.client, args[0]); err != nil {
+							return err
+						} else if all != nil {
+							return all.promote(ctx, f.detach)
+						}
 					}
 					j, err := f.client.OrderDeployment(ctx, args[0], c.order)
 					return f.follow(ctx, j, err)

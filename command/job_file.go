@@ -35,6 +35,9 @@ func (c *jobFile) readChecked(s *session, path string, offline bool) (*jobfile.F
 	if err != nil {
 		return nil, err
 	}
+	if f.Rollout != nil {
+		return f, s.mistakes(f.Explain(job.ValidateRollout(f.Rollout)))
+	}
 	if problems := job.Validate(&f.Spec); len(problems) > 0 && (offline || !job.Sendable(&f.Spec)) {
 		return nil, s.mistakes(f.Explain(problems))
 	}

@@ -22,7 +22,8 @@ func init() {
 			name: "job plan", usage: "[options] FILE", synopsis: "Show what a job file would change", agent: true,
 			output: true, min: 1, max: 1, flags: c.flags, run: c.run, complete: complete.PredictFiles("*"),
 			prose: "Shows what `kilonova job run` would do, and whether that fits on the hosts and in the quotas; " +
-				"- is stdin. It changes and reserves nothing. The exit code is 1 if it does not fit.",
+				"- is stdin. It changes and reserves nothing. The exit code is 1 if it does not fit. " +
+				"A job with a block multiregion is planned in all its regions, or in that of -region.",
 		}
 	})
 }
@@ -46,6 +47,9 @@ func (c *jobPlan) run(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
+	if f.Rollout != nil {
+		return c.planRegions(ctx, s, client, f)
+	}
 	p, err := client.PlanJob(ctx, &f.Spec)
 	if err != nil {
 		return s.refusal(f, err)
@@ -65,6 +69,9 @@ func writeJobPlan(w io.Writer, p *api.JobPlan) {
 	say := func(format string, args ...any) { _, _ = fmt.Fprintln(w, printable(fmt.Sprintf(format, args...))) }
 	for _, c := range p.Changes {
 		say("%s", changeLine(c))
+	}
+	for _, id := range p.Copies {
+		say("+ image %s, as a copy", id)
 	}
 	var sum api.GroupPlan
 	for _, g := range p.Groups {

@@ -17,7 +17,7 @@ func init() {
 			name: "job status", usage: "[options] JOB", synopsis: "Show a job and its slots", agent: true, output: true,
 			min: 1, max: 1, run: runJobStatus,
 			prose: "Shows the groups of a job, and each slot with its state, its addresses, and the reason if it is " +
-				"not available. The instance of a slot has the slot's name.",
+				"not available. The instance of a slot has the slot's name. " + regionsProse,
 		}
 	})
 }
@@ -40,6 +40,11 @@ func runJobStatus(ctx context.Context, s *session, args []string) error {
 	client, err := s.jobClient(ctx, args[0])
 	if err != nil {
 		return err
+	}
+	if all, err := s.findRegionalJobs(ctx, client, args[0]); err != nil {
+		return err
+	} else if all != nil {
+		return all.status(ctx)
 	}
 	var status jobStatus
 	if status.Job, err = client.Job(ctx, args[0]); err != nil {

@@ -17,7 +17,7 @@ func init() {
 			output: true, min: 1, max: 1, flags: c.flags, run: c.run,
 			prose: "Deletes the instances of a job with their local disks, and cancels its runs. The slots keep " +
 				"their " +
-				"addresses and volumes for the next `kilonova job run`. " + followProse,
+				"addresses and volumes for the next `kilonova job run`. " + regionsProse + " " + followProse,
 		}
 	})
 }
@@ -39,6 +39,11 @@ func (c *jobStop) run(ctx context.Context, s *session, args []string) error {
 	}
 	if err := c.open(ctx, s, args[0]); err != nil {
 		return err
+	}
+	if all, err := s.findRegionalJobs(ctx, c.client, args[0]); err != nil {
+		return err
+	} else if all != nil {
+		return all.stop(ctx, c.options, c.detach)
 	}
 	slots, err := c.client.JobSlots(ctx, args[0])
 	if err == nil {

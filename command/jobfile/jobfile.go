@@ -33,14 +33,18 @@ type Input struct {
 	Vars     map[string]string
 	VarFiles []string
 	Getenv   func(string) (string, bool)
-	plain    bool // see ReadPlain
+	plain    bool           // see ReadPlain
+	region   hcl.Attributes // the vars of a block region, which come before all other values
 }
 
 // File is a job that was read.
 type File struct {
-	Spec  api.JobSpec
-	name  string
-	block *hcl.Block // nil for the JSON of the API
+	Spec api.JobSpec // with only its name if Rollout is set
+	// Rollout is set for a job with a block multiregion.
+	Rollout     *api.RolloutSpec
+	name        string
+	block       *hcl.Block // nil for the JSON of the API
+	multiregion *hcl.Block
 }
 
 var fileSchema = &hcl.BodySchema{Blocks: []hcl.BlockHeaderSchema{{Type: "job", LabelNames: []string{"name"}},
@@ -76,18 +80,29 @@ func Read(in Input) (*File, error) {
 // isRequest reports whether a text is the JSON of the API.
 func isRequest(text []byte) bool {
 	var top map[string]json.RawMessage
-	return json.Unmarshal(text, &top) == nil && top["groups"] != nil
+	return json.Unmarshal(text, &top) == nil && (top["groups"] != nil || top["regions"] != nil)
 }
 
 func (f *File) decodeRequest(text []byte) error {
-	var anyCase api.JobSpec
+	var top struct{ Regions json.RawMessage }
+	if json.Unmarshal(text, &top) != nil || top.Regions == nil {
+		return decodeExactly(f.name, text, &f.Spec)
+	}
+	f.Rollout = &api.RolloutSpec{}
+	err := decodeExactly(f.name, text, f.Rollout)
+	f.Spec.Name = f.Rollout.Name
+	return err
+}
+
+func decodeExactly[T any](name string, text []byte, to *T) error {
+	var anyCase T
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&anyCase); err != nil {
-		return fmt.Errorf("%s: %w", f.name, err)
+		return fmt.Errorf("%s: %w", name, err)
 	}
-	if err := body.Unmarshal(text, &f.Spec); err != nil || !reflect.DeepEqual(f.Spec, anyCase) {
-		return fmt.Errorf("%s: a field's name is not in lower case", f.name)
+	if err := body.Unmarshal(text, to); err != nil || !reflect.DeepEqual(*to, anyCase) {
+		return fmt.Errorf("%s: a field's name is not in lower case", name)
 	}
 	return nil
 }
@@ -103,18 +118,26 @@ func (f *File) decode(text []byte, in Input) hcl.Diagnostics {
 		return diags
 	}
 	content, diags := top.Content(fileSchema)
-	scope := &hcl.EvalContext{Functions: functions(filepath.Dir(in.Path))}
-	diags = append(diags, setVariables(scope, content.Blocks.OfType("variable"), in)...)
-	diags = append(diags, setLocals(scope, content.Blocks.OfType("locals"))...)
+	scope, ofScope := newScope(content, in)
 	blocks := content.Blocks.OfType("job")
 	if len(blocks) == 0 {
-		return append(diags, mistake(top.MissingItemRange(), `missing block job "NAME" { ... }`))
+		return append(append(diags, ofScope...), mistake(top.MissingItemRange(), `missing block job "NAME" { ... }`))
 	}
 	for _, extra := range blocks[1:] {
 		diags = append(diags, mistake(extra.DefRange, "a second job (want one in a file)"))
 	}
 	f.block, f.Spec.Name = blocks[0], blocks[0].Labels[0]
-	return append(diags, gohcl.DecodeBody(f.block.Body, scope, &f.Spec)...)
+	if own, rest, _ := f.block.Body.PartialContent(multiregionSchema); len(own.Blocks) > 0 {
+		return append(diags, f.decodeRegions(content, own.Blocks, rest, in)...)
+	}
+	return append(append(diags, ofScope...), gohcl.DecodeBody(f.block.Body, scope, &f.Spec)...)
+}
+
+// newScope evaluates the variables and locals of a file.
+func newScope(content *hcl.BodyContent, in Input) (*hcl.EvalContext, hcl.Diagnostics) {
+	scope := &hcl.EvalContext{Functions: functions(filepath.Dir(in.Path))}
+	diags := setVariables(scope, content.Blocks.OfType("variable"), in)
+	return scope, append(diags, setLocals(scope, content.Blocks.OfType("locals"))...)
 }
 
 // parse parses HCL, or its JSON syntax if the text is an object.

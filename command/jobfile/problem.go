@@ -32,14 +32,15 @@ func (f *File) Explain(problems []api.Problem) error {
 
 // report returns the mistakes of the evaluation, and those of the values that it has reached.
 func (f *File) report(diags hcl.Diagnostics) error {
-	// An unknown value follows from a mistake in a variable, which is reported there.
-	all := slices.DeleteFunc(slices.Clone(diags), func(d *hcl.Diagnostic) bool {
-		return strings.HasSuffix(d.Detail, "value must be known")
-	})
+	all := slices.DeleteFunc(slices.Clone(diags), followsFromVariable)
 	if f.block == nil {
 		return join(diags)
 	}
-	for _, p := range job.Validate(&f.Spec) {
+	var problems job.Problems
+	if f.multiregion == nil { // the regions may not have been evaluated
+		problems = job.Validate(&f.Spec)
+	}
+	for _, p := range problems {
 		at := f.locate(p.Path)
 		samePlace := func(d *hcl.Diagnostic) bool { return d.Subject != nil && d.Subject.Overlaps(at) }
 		if !slices.ContainsFunc(diags, samePlace) {
@@ -50,6 +51,11 @@ func (f *File) report(diags hcl.Diagnostics) error {
 		return join(diags)
 	}
 	return join(all)
+}
+
+// followsFromVariable selects the unknown values. Their mistake is in a variable, and is reported there.
+func followsFromVariable(d *hcl.Diagnostic) bool {
+	return strings.HasSuffix(d.Detail, "value must be known")
 }
 
 func join(diags hcl.Diagnostics) error {
@@ -77,6 +83,12 @@ func (f *File) locate(path string) hcl.Range {
 	block, t := f.block, reflect.TypeFor[api.JobSpec]()
 	if block == nil {
 		return hcl.Range{Filename: f.name + "#" + path}
+	}
+	if f.multiregion != nil {
+		var found bool
+		if path, found = cutRegionJob(path); !found {
+			return f.locateInMultiregion(path)
+		}
 	}
 	for parts := strings.Split(path, "/")[1:]; len(parts) > 0; parts = parts[1:] {
 		field := fieldNamed(t, parts[0])

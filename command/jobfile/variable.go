@@ -18,6 +18,7 @@ var variableSchema = &hcl.BodySchema{Attributes: []hcl.AttributeSchema{{Name: "t
 // setVariables sets var in a scope. A variable with a mistake gets an unknown value.
 func setVariables(scope *hcl.EvalContext, blocks hcl.Blocks, in Input) hcl.Diagnostics {
 	given, diags := readVarFiles(in.VarFiles)
+	maps.Copy(given, in.region)
 	values := map[string]cty.Value{}
 	for _, block := range blocks {
 		name := block.Labels[0]
@@ -64,7 +65,7 @@ func readVarFiles(paths []string) (given hcl.Attributes, diags hcl.Diagnostics) 
 	return given, diags
 }
 
-// valueOf returns the value of a variable: that of a flag, a file, the environment, or the default.
+// valueOf returns the value of a variable: that of a region, a flag, a file, the environment, or the default.
 func valueOf(scope *hcl.EvalContext, block *hcl.Block, inFile *hcl.Attribute, in Input) (cty.Value, hcl.Diagnostics) {
 	name, t := block.Labels[0], cty.DynamicPseudoType
 	content, diags := block.Body.Content(variableSchema)
@@ -74,6 +75,7 @@ func valueOf(scope *hcl.EvalContext, block *hcl.Block, inFile *hcl.Attribute, in
 		diags = append(diags, problems...)
 	}
 	text, isFlag := in.Vars[name]
+	isFlag = isFlag && in.region[name] == nil
 	inEnv := false
 	if !isFlag && inFile == nil && in.Getenv != nil {
 		text, inEnv = in.Getenv("KILONOVA_VAR_" + name)

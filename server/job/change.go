@@ -19,7 +19,18 @@ import (
 // the quota has no room for is KindQuota. checkIndex is that of a plan, "0" for a new job, or "".
 func (s *Service) Run(ctx context.Context, caller policy.Caller, spec *api.JobSpec, checkIndex string) (run uint64,
 	err error) {
+	return s.RunMarked(ctx, caller, spec, checkIndex, nil)
+}
+
+// RunMarked is Run for a rollout, or with a nil mark for none. It does nothing if the job has the mark, so that a
+// rollout can repeat a submission whose answer was lost.
+func (s *Service) RunMarked(ctx context.Context, caller policy.Caller, spec *api.JobSpec, checkIndex string,
+	mark *jobs.RolloutMark) (run uint64, err error) {
 	err = s.change(ctx, caller, RuleRun, func(rd state.Reader) error {
+		if j, _ := Find(rd, caller, spec.Name); mark != nil && j != nil && j.Rollout != nil && j.Rollout.ID == mark.ID {
+			run = j.Rollout.Run
+			return nil
+		}
 		sub, err := s.prepare(ctx, caller, rd, spec)
 		switch {
 		case err != nil:
@@ -32,6 +43,7 @@ func (s *Service) Run(ctx context.Context, caller policy.Caller, spec *api.JobSp
 		if run = 0; sub.version.RunsAtOnce() {
 			run = sub.job.LastRun + 1
 		}
+		sub.mark(mark, run)
 		return s.submit(ctx, caller, rd, sub)
 	})
 	return run, err

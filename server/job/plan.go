@@ -13,22 +13,39 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/whatif"
+	"github.com/kilonova-cloud/kilonova/server/image"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
 // Plan says what Run would do, and changes nothing. It has the errors of Run, except that a job which
 // exceeds a quota only does not fit.
-func (s *Service) Plan(ctx context.Context, caller policy.Caller, spec *api.JobSpec) (p *api.JobPlan, err error) {
+func (s *Service) Plan(ctx context.Context, caller policy.Caller, spec *api.JobSpec) (*api.JobPlan, error) {
+	return s.PlanWithCopies(ctx, caller, spec, "")
+}
+
+// PlanWithCopies is Plan as if the images that this region lacks had been copied from another one, unless that is "".
+func (s *Service) PlanWithCopies(ctx context.Context, caller policy.Caller, spec *api.JobSpec,
+	region string) (p *api.JobPlan, err error) {
 	if err := caller.Authorize(RulePlan, caller.Own()); err != nil {
 		return nil, err
 	}
+	copies, err := s.missingImages(ctx, caller, spec, region)
+	if err != nil {
+		return nil, err
+	}
+	ctx = image.Assume(ctx, copies)
 	err = s.Compute.Simulate(nomadlike.WithReadScope(ctx), func(ctx context.Context, sim *whatif.Simulation) error {
+		copied, err := simulateCopies(ctx, sim, copies)
+		if err != nil {
+			return err
+		}
 		rd := sim.State()
 		sub, err := s.prepare(ctx, caller, rd, spec)
 		if err != nil {
 			return err
 		}
 		p = s.plan(rd, sub)
+		p.Copies = copied
 		sim.IgnoreIO() // slots wait for that
 		if err := s.rehearse(ctx, caller, sim, sub, p); err != nil && ctx.Err() == nil {
 			return err

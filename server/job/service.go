@@ -8,12 +8,14 @@ package job
 
 import (
 	"context"
+	"net/http"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/compute"
+	"github.com/kilonova-cloud/kilonova/server/image"
 	"github.com/kilonova-cloud/kilonova/server/network"
 	"github.com/kilonova-cloud/kilonova/server/network/neutron"
 	"github.com/kilonova-cloud/kilonova/server/policy"
@@ -49,6 +51,11 @@ type Options struct {
 	Tokens revocation.Rechecker
 	Issuer Issuer
 	Trusts Trusts
+	// Images is the cloud's own Image service, or nil. Transport reaches the regions of a federation, and Signer
+	// makes the tokens of a rollout's owner for them; it is nil with an external Keystone.
+	Images    *image.Service
+	Transport func(region string) http.RoundTripper
+	Signer    Issuer
 	// Policy has the rules in force; nil means the defaults.
 	Policy *policy.Live
 }

@@ -31,7 +31,7 @@ func (s *service) jobRoutes() []httpapi.Route {
 		{Method: get, Path: "/jobs/{name}/deployments", Rule: show, Query: listQuery, Handler: listDeployments},
 		{Method: get, Path: "/jobs/{name}/runs", Rule: show, Query: listQuery, Handler: listRuns},
 		{Method: put, Path: "/jobs/{name}", Rule: job.RuleRun, Query: runQuery, Body: jobSchema, Handler: s.runJob},
-		{Method: put, Path: "/jobs/{name}/plan", Rule: job.RulePlan, Query: noQuery, Body: jobSchema,
+		{Method: put, Path: "/jobs/{name}/plan", Rule: job.RulePlan, Query: jobPlanQuery, Body: jobSchema,
 			Handler: s.planJob},
 		{Method: put, Path: "/job-file", Rule: job.RulePlan, Query: noQuery, Body: jobFileSchema, Handler: s.parseJob},
 		jobAction("scale", job.RuleScale, s.scaleJob, "count"),
@@ -104,6 +104,7 @@ var (
 	jobsQuery = querySchema(paging +
 		`"project": {"type": "string"}, "all_projects": {"type": "string", "enum": ["true", "false", ""]},`)
 	runQuery = schema.Must(`{"type": "object", "additionalProperties": false, "properties": {
+		"rollout": {"type": "string", "maxLength": 2000, "pattern": "^[0-9a-f-]{36}(@[^@]+){2,17}$"},
 		"check_index": {"type": "string", "pattern": "^(0|[0-9]+:[0-9a-f]{8})?$"}}}`)
 	purgeQuery = schema.Must(`{"type": "object", "additionalProperties": false, "properties": {
 		"purge": {"type": "string", "enum": ["true", "false", ""]},
@@ -239,7 +240,7 @@ func (s *service) planJob(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.opts.Jobs.Plan(r.Context(), r.Caller, spec)
+	return s.opts.Jobs.PlanWithCopies(r.Context(), r.Caller, spec, r.Query().Get("images_from"))
 }
 
 func (s *service) runJob(r *httpapi.Request) (any, error) {
@@ -247,7 +248,7 @@ func (s *service) runJob(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	number, err := s.opts.Jobs.Run(r.Context(), r.Caller, spec, r.Query().Get("check_index"))
+	number, err := s.opts.Jobs.RunMarked(r.Context(), r.Caller, spec, r.Query().Get("check_index"), markOf(r))
 	if err != nil {
 		return nil, err
 	}

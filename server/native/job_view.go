@@ -20,6 +20,7 @@ func viewJob(j *jobs.Job) *api.Job {
 func viewWholeJob(st state.Reader, j *jobs.Job) *api.Job {
 	v, version, available := viewJob(j), jobs.CurrentVersion(st, j), map[string]int{}
 	v.Index, v.Type, v.Slots, v.Status = st.Index(), "service", map[string]int{}, job.Status(st, j)
+	v.Rollout = viewMark(j.Rollout)
 	v.NextLaunch.Time = job.NextLaunch(j, version, time.Now())
 	if d := jobs.CurrentDeployment(st, j); d != nil {
 		v.Deployment = viewDeployment(d)

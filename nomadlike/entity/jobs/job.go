@@ -75,6 +75,8 @@ type Job struct {
 	// LastRun is the number of its newest run, and LastLaunch the scheduled time of the newest periodic one.
 	LastRun    uint64       `codec:"run,omitempty"`
 	LastLaunch structs.Time `codec:"launch,omitempty"`
+	// Rollout is set if a rollout has made the last submission.
+	Rollout *RolloutMark `codec:"ro,omitempty" since:"14"`
 }
 
 // DeletesVolumes reports whether the volumes of the job's slots are to be deleted.
@@ -262,6 +264,9 @@ func dropProject(tx *state.Txn, id structs.ProjectID) {
 			slotTable.Delete(tx, s.id()...)
 		}
 		deleteJob(tx, j.Key)
+	}
+	for r := range rolloutTable.Scan(tx, "id", string(id)) {
+		rolloutTable.Delete(tx, string(id), r.Job)
 	}
 }
 

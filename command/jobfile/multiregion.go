@@ -1,0 +1,125 @@
+package jobfile
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/hashicorp/hcl/v2"
+	"github.com/hashicorp/hcl/v2/gohcl"
+	"github.com/zclconf/go-cty/cty"
+
+	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
+)
+
+var multiregionSchema = &hcl.BodySchema{Blocks: []hcl.BlockHeaderSchema{{Type: "multiregion"}}}
+
+type multiregionBlock struct {
+	MaxParallel *int   `hcl:"max_parallel,optional"`
+	OnFailure   string `hcl:"on_failure,optional"`
+	Regions     []struct {
+		Name string         `hcl:"name,label"`
+		Vars *hcl.Attribute `hcl:"vars,optional"`
+	} `hcl:"region,block"`
+}
+
+// decodeRegions evaluates a file once for each region. job is the body of its job without the blocks multiregion.
+func (f *File) decodeRegions(file *hcl.BodyContent, blocks hcl.Blocks, job hcl.Body, in Input) hcl.Diagnostics {
+	f.multiregion = blocks[0]
+	if in.plain {
+		return hcl.Diagnostics{mistake(blocks[0].DefRange, "a job with a block multiregion needs `kilonova job run`")}
+	} else if len(blocks) > 1 {
+		return hcl.Diagnostics{mistake(blocks[1].DefRange, "a second block multiregion (want one in a job)")}
+	}
+	// A variable may get its value from the regions alone, so the mistakes of this scope matter only to the block.
+	common, ofScope := newScope(file, in)
+	var block multiregionBlock
+	diags := gohcl.DecodeBody(blocks[0].Body, common, &block)
+	if n := len(block.Regions); !diags.HasErrors() && (n == 0 || n > regions.Max) {
+		return hcl.Diagnostics{mistake(blocks[0].DefRange, "the job has %d regions (want 1 to %d)", n, regions.Max)}
+	}
+	vars := make([]hcl.Attributes, len(block.Regions))
+	for i, r := range block.Regions {
+		var problems hcl.Diagnostics
+		vars[i], problems = regionVariables(r.Vars, common)
+		diags = append(diags, problems...)
+	}
+	if diags.HasErrors() {
+		if slices.ContainsFunc(diags, followsFromVariable) {
+			return append(diags, ofScope...)
+		}
+		return diags
+	}
+	f.Rollout = &api.RolloutSpec{Name: f.Spec.Name, MaxParallel: block.MaxParallel, OnFailure: block.OnFailure}
+	seen := map[string]bool{}
+	for i, r := range block.Regions {
+		in.region = vars[i]
+		spec := api.JobSpec{Name: f.Spec.Name}
+		scope, problems := newScope(file, in)
+		for _, d := range append(problems, gohcl.DecodeBody(job, scope, &spec)...) {
+			if text := d.Error(); !seen[text] { // most mistakes are the same in each region
+				seen[text], d.Detail = true, fmt.Sprintf("region %q: %s", r.Name, d.Detail)
+				diags = append(diags, d)
+			}
+		}
+		f.Rollout.Regions = append(f.Rollout.Regions, api.RegionSpec{Name: r.Name, Job: spec})
+	}
+	return diags
+}
+
+// regionVariables returns the elements of the attribute vars of a region, which may be nil.
+func regionVariables(vars *hcl.Attribute, scope *hcl.EvalContext) (hcl.Attributes, hcl.Diagnostics) {
+	if vars == nil {
+		return nil, nil
+	}
+	value, diags := vars.Expr.Value(scope)
+	at := vars.Expr.Range()
+	switch t := value.Type(); {
+	case diags.HasErrors():
+		return nil, diags
+	case !value.IsWhollyKnown():
+		return nil, hcl.Diagnostics{mistake(at, "value must be known")}
+	case value.IsNull() || !t.IsObjectType() && !t.IsMapType():
+		return nil, hcl.Diagnostics{mistake(at, "invalid vars (want a map, such as { count = 2 })")}
+	}
+	all := hcl.Attributes{}
+	value.ForEachElement(func(key, element cty.Value) (stop bool) {
+		all[key.AsString()] = &hcl.Attribute{Name: key.AsString(), Expr: hcl.StaticExpr(element, at), NameRange: at}
+		return false
+	})
+	return all, nil
+}
+
+var regionJobPath = regexp.MustCompile(`^/regions/\d+/job`)
+
+// cutRegionJob returns the part of a JSON pointer into a rollout that is below the job of a region.
+func cutRegionJob(path string) (string, bool) {
+	prefix := regionJobPath.FindString(path)
+	return path[len(prefix):], prefix != ""
+}
+
+// locateInMultiregion returns the place of a JSON pointer into a rollout that is outside the jobs.
+func (f *File) locateInMultiregion(path string) hcl.Range {
+	schema, _ := gohcl.ImpliedBodySchema(&multiregionBlock{})
+	content, _, _ := f.multiregion.Body.PartialContent(schema)
+	parts := append(strings.Split(path, "/"), "", "")
+	if a := content.Attributes[parts[1]]; a != nil {
+		return a.Expr.Range()
+	}
+	if i, err := strconv.Atoi(parts[2]); err == nil && i >= 0 && i < len(content.Blocks) {
+		return content.Blocks[i].LabelRanges[0]
+	}
+	return f.multiregion.DefRange
+}
+
+// InRegion returns the problems of the job of the i-th region as those of the whole file, for Explain.
+func (f *File) InRegion(i int, problems []api.Problem) (all []api.Problem) {
+	for _, p := range problems {
+		all = append(all, api.Problem{Path: fmt.Sprintf("/regions/%d/job%s", i, p.Path),
+			Message: fmt.Sprintf("region %q: %s", f.Rollout.Regions[i].Name, p.Message)})
+	}
+	return all
+}

@@ -1,0 +1,249 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/api"
+)
+
+// One world serves images and jobs. East, which has three servers, is the source and leads the rollouts.
+func TestRegionImagesAndJobs(t *testing.T) {
+	t.Parallel()
+	w := newRegionWorld(t, "east", "")
+	for _, r := range w.all() {
+		r.run("flavor", "create", "-memory", "64", "-disk", "1", "small")
+	}
+	w.upload("base", 512)
+	checkImageCopy(t, w)
+	checkRollout(t, w)
+	checkRolloutFailures(t, w)
+	checkRolloutWithKills(t, w)
+}
+
+func (w *world) all() []*cloudRegion { return []*cloudRegion{w.east, w.west, w.north} }
+
+// upload gives east an image with random data, and returns its id.
+func (w *world) upload(name string, size int) string {
+	data := make([]byte, size)
+	_, _ = rand.Read(data[min(size-16, 1<<16):]) // it begins with no known header
+	require.NoError(w.t, os.WriteFile(filepath.Join(w.dir, name), data, 0o600))
+	return w.east.run("image", "create", "-disk-format", "raw", "-property", "team=shop", "-t", "{{.id}}", name, name)
+}
+
+// awaitStaged waits until the region's only server has received a number of bytes of an image.
+func (r *cloudRegion) awaitStaged(least int64) {
+	r.t.Helper()
+	r.await("a part of the image", func() error {
+		missing := errors.New("too little has arrived")
+		_ = filepath.WalkDir(r.servers[0].dir, func(path string, d fs.DirEntry, _ error) error {
+			if info, err := os.Stat(path); err == nil && strings.Contains(path, "/staging/") && info.Size() >= least {
+				missing = nil
+			}
+			return nil
+		})
+		return missing
+	})
+}
+
+func checkImageCopy(t *testing.T, w *world) {
+	east, west, north := w.east, w.west, w.north
+	id, admin := w.upload("large", 48<<20), east.login("admin")
+	require.ErrorContains(t, second(east.try("image", "copy", "-to", "mars", "large")), "want east or north or west")
+	require.Contains(t, east.run("image", "copy", "-detach", "-to", "west", "large"), "importing in west")
+	west.awaitStaged(2 << 20)
+	west.cut(true)
+	awaitOutput(west.servers[0], "region does not answer")
+	east.restart(east.leader())
+	west.cut(false)
+	awaitOutput(west.servers[0], "image transfer resumed")
+	west.restart(west.servers[0])
+	west.leader()
+	east.await("the copy", func() error { return east.has(1, "active in west", "image", "copy", "-to", "west", "large") })
+	const facts = "{{.id}} {{.name}} {{.checksum}} {{.owner}}"
+	require.Equal(t, east.run("image", "status", "-t", facts, "large"), west.run("image", "status", "-t", facts, "large"))
+	require.Contains(t, west.must(200, admin, "GET", "/image/v2/images/"+id, "").body, `"shop"`)
+	tasks := west.must(200, admin, "GET", "/image/v2/images/"+id+"/tasks", "").body
+	require.Equal(t, 1, strings.Count(tasks, "api_image_import"), tasks)
+
+	// The stock client imports into an image of its own, and the copy outlives its source.
+	east.run("image", "delete", "large")
+	mine := strings.Split(north.must(201, admin, "POST", "/image/v2/images",
+		`{"name": "mine", "disk_format": "raw", "container_format": "bare"}`).header.Get("Location"), "/images/")[1]
+	stock := &stock{t: t, quick: true, env: north.env()}
+	stock.run("image", "import", "--method", "glance-download", "--remote-region", "west", "--remote-image", id, mine)
+	north.await("the import", func() error {
+		return north.has(1, west.run("image", "status", "-t", "{{.checksum}}", "large"), "image", "status", "mine")
+	})
+}
+
+// writeShop writes shop.hcl, with 2 slots in east and 1 in west and in north. The arguments are further lines.
+func (w *world) writeShop(multiregion, west, group, update string) {
+	require.NoError(w.t, os.WriteFile(filepath.Join(w.dir, "shop.hcl"), fmt.Appendf(nil, `
+variable "count" { default = 1 }
+variable "flavor" { default = "small" }
+variable "image" { default = "base" }
+variable "healthy" { default = "0s" }
+job "shop" {
+  multiregion {
+    %s
+    region "east" { vars = { count = 2 } }
+    region "west" { vars = { %s } }
+    region "north" {}
+  }
+  group "web" {
+    count  = var.count
+    flavor = var.flavor
+    image  = var.image
+    %s
+    update {
+      min_healthy_time = var.healthy
+      %s
+    }
+  }
+}`, multiregion, west, group, update), 0o600))
+}
+
+// awaitRollout waits until east's rollout and its regions have these statuses, and returns it.
+func (w *world) awaitRollout(want string) (r api.Rollout) {
+	w.t.Helper()
+	var token string
+	w.east.await("a login", func() error {
+		a := w.east.tryLogin(byPassword("admin", worldPassword))
+		token = a.header.Get("X-Subject-Token")
+		return a.is(201)
+	})
+	w.east.await("the rollout", func() error {
+		a := w.east.send(token, "GET", "/v1/jobs/shop/rollout", "")
+		r = api.Rollout{}
+		_ = json.Unmarshal([]byte(a.body), &r) // the statuses are compared
+		got := r.Status
+		for _, region := range r.Regions {
+			got += " " + region.Status
+		}
+		if got != want {
+			return fmt.Errorf("want %s: %s", want, a.body)
+		}
+		return nil
+	})
+	return r
+}
+
+// requireShops compares the version and the number of instances in east, west and north.
+func (w *world) requireShops(want string) {
+	w.t.Helper()
+	var got []string
+	for _, r := range w.all() {
+		version, err := r.try("job", "status", "-region", r.name, "-t", "{{.job.version}}", "shop")
+		if err != nil {
+			require.ErrorContains(w.t, err, `no job "shop"`)
+			version = "0"
+		}
+		got = append(got, "v"+version+"x"+r.run("instance", "list", "-t", "{{len .}}"))
+	}
+	require.Equal(w.t, want, strings.Join(got, " "))
+}
+
+func requireExit(t *testing.T, code int, text string, err error) {
+	t.Helper()
+	exit, ok := errors.AsType[*exec.ExitError](err)
+	require.True(t, ok, "want exit code %d: %v", code, err)
+	require.Equal(t, code, exit.ExitCode(), err)
+	require.ErrorContains(t, err, text)
+}
+
+func checkRollout(t *testing.T, w *world) {
+	east, west, north := w.east, w.west, w.north
+	w.writeShop("", `flavor = "smal"`, "", "")
+	requireExit(t, 1, `shop.hcl:15,14: region "west": group "web": flavor "smal" not found`,
+		second(east.try("job", "plan", "shop.hcl")))
+	requireExit(t, 1, `region west: group "web": flavor "smal" not found`, second(east.try("job", "run", "shop.hcl")))
+	require.NoError(t, north.has(0, "base", "image", "list"))
+	w.requireShops("v0x0 v0x0 v0x0")
+
+	w.writeShop("", "", "", "")
+	require.NoError(t, east.has(2, ", as a copy", "job", "plan", "shop.hcl"))
+	require.NoError(t, east.has(1, ", as a copy", "job", "plan", "-region", "west", "shop.hcl"))
+	index := east.run("job", "plan", "-t", "{{.check_index}}", "shop.hcl")
+	require.Contains(t, east.run("job", "run", "-check-index", index, "shop.hcl"), "rollout successful")
+	w.requireShops("v1x2 v1x1 v1x1")
+	require.Equal(t, east.run("image", "status", "-t", "{{.id}}", "base"),
+		north.run("image", "status", "-t", "{{.id}}", "base"))
+	requireExit(t, 1, "plan again", second(east.try("job", "run", "-check-index", index, "shop.hcl")))
+	require.NoError(t, north.has(3, "shop-web-0", "job", "status", "shop"))
+	require.NoError(t, north.has(1, "shop-web-0", "job", "status", "-region", "west", "shop"))
+
+	// Canaries wait in two regions at a time, and any region promotes them.
+	w.writeShop("max_parallel = 2", "", `user_data = "two"`, "canary = 1")
+	requireExit(t, 3, "kilonova job promote shop", second(east.try("job", "run", "shop.hcl")))
+	w.awaitRollout("deploying waiting waiting ready")
+	requireExit(t, 3, "kilonova job promote shop", second(west.try("job", "promote", "shop")))
+	w.awaitRollout("deploying successful successful waiting")
+	require.Contains(t, east.run("job", "promote", "shop"), "rollout successful")
+	w.requireShops("v2x2 v2x1 v2x1")
+}
+
+func checkRolloutFailures(t *testing.T, w *world) {
+	east, west := w.east, w.west
+	// West fails. East goes back to its canary's version without a promotion, and north never begins.
+	w.writeShop(`on_failure = "revert"`, `healthy = "2m"`, `user_data = "three"`, "")
+	east.run("job", "run", "-detach", "shop.hcl")
+	w.awaitRollout("deploying successful deploying ready")
+	west.await("the submission", func() error { return second(west.try("job", "fail", "-detach", "shop")) })
+	require.Contains(t, w.awaitRollout("failed reverted reverted ready").Reason, "region west: deployment failed")
+	w.requireShops("v4x2 v4x1 v2x1")
+	require.NoError(t, east.has(1, "copy of 2", "job", "history", "shop"))
+
+	// West is cut off after the plans. It repairs its job alone, and east keeps its new version.
+	w.writeShop("", "", `user_data = "five"`, "canary = 1\nprogress_deadline = \"12s\"")
+	requireExit(t, 3, "job promote", second(east.try("job", "run", "shop.hcl")))
+	west.cut(true)
+	east.run("job", "promote", "-region", "east", "shop")
+	lost := west.run("instance", "list", "-t", "{{range .}}{{.id}}{{end}}")
+	west.run("instance", "delete", lost)
+	require.Contains(t, w.awaitRollout("failed successful failed ready").Reason, "region west: unreachable for 12s")
+	require.NotEqual(t, lost, west.run("instance", "list", "-t", "{{range .}}{{.id}}{{end}}"))
+	out, err := east.try("job", "status", "shop")
+	requireExit(t, 1, "region west does not answer", err)
+	require.Equal(t, 2, strings.Count(out, "shop-web-0"), out)
+	west.cut(false)
+	w.requireShops("v5x2 v4x1 v2x1")
+}
+
+func checkRolloutWithKills(t *testing.T, w *world) {
+	east, west, north := w.east, w.west, w.north
+	w.upload("next", 16<<20)
+	w.writeShop("", "", "", "")
+	east.run("job", "run", "-detach", "-var", "image=next", "-var", "healthy=4s", "shop.hcl")
+	for _, at := range []struct {
+		statuses string
+		killed   *cloudRegion
+	}{{"copying ready copying copying", east}, {"deploying successful deploying ready", west},
+		{"deploying successful successful deploying", east}} {
+		w.awaitRollout(at.statuses)
+		at.killed.restart(at.killed.leader())
+	}
+	w.awaitRollout("successful successful successful successful")
+	w.requireShops("v6x2 v5x1 v3x1")
+
+	// A stop ends the rollout before it reaches the other regions.
+	w.writeShop("", "", "", "canary = 1")
+	requireExit(t, 3, "job promote", second(east.try("job", "run", "shop.hcl")))
+	require.Contains(t, north.run("job", "stop", "shop"), "rollout cancelled")
+	w.requireShops("v7x0 v5x0 v3x0")
+	west.run("job", "stop", "-purge", "shop")
+	w.requireShops("v0x0 v0x0 v0x0")
+	requireExit(t, 1, `no job "shop"`, second(east.try("job", "status", "shop")))
+}

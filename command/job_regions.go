@@ -137,7 +137,8 @@ func (a *regionalJobs) printBriefly() error {
 	return a.print(a.regionsStatus, func(w io.Writer) {
 		for _, r := range a.Regions {
 			if j := r.Job; j != nil {
-				_, _ = fmt.Fprintf(w, "%s  %s  version %d  %s: %s\n", a.name, r.Name, j.Version, j.Status, slotCounts(j))
+				_, _ = fmt.Fprintf(w, "%s  %s  version %d  %s: %s\n", a.name, r.Name, j.Version, j.Status,
+					slotCounts(j))
 			}
 		}
 		if a.Rollout != nil {

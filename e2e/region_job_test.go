@@ -71,19 +71,23 @@ func checkImageCopy(t *testing.T, w *world) {
 	awaitOutput(west.servers[0], "image transfer resumed")
 	west.restart(west.servers[0])
 	west.leader()
-	east.await("the copy", func() error { return east.has(1, "active in west", "image", "copy", "-to", "west", "large") })
+	east.await("the copy", func() error {
+		return east.has(1, "active in west", "image", "copy", "-to", "west", "large")
+	})
 	const facts = "{{.id}} {{.name}} {{.checksum}} {{.owner}}"
-	require.Equal(t, east.run("image", "status", "-t", facts, "large"), west.run("image", "status", "-t", facts, "large"))
+	require.Equal(t, east.run("image", "status", "-t", facts, "large"),
+		west.run("image", "status", "-t", facts, "large"))
 	require.Contains(t, west.must(200, admin, "GET", "/image/v2/images/"+id, "").body, `"shop"`)
 	tasks := west.must(200, admin, "GET", "/image/v2/images/"+id+"/tasks", "").body
 	require.Equal(t, 1, strings.Count(tasks, "api_image_import"), tasks)
 
-	// The stock client imports into an image of its own, and the copy outlives its source.
+	// Glance's method imports into an image with another id, and the copy outlives its source.
 	east.run("image", "delete", "large")
 	mine := strings.Split(north.must(201, admin, "POST", "/image/v2/images",
 		`{"name": "mine", "disk_format": "raw", "container_format": "bare"}`).header.Get("Location"), "/images/")[1]
-	stock := &stock{t: t, quick: true, env: north.env()}
-	stock.run("image", "import", "--method", "glance-download", "--remote-region", "west", "--remote-image", id, mine)
+	north.must(202, admin, "POST", "/image/v2/images/"+mine+"/import", fmt.Sprintf(`{"method": {"name": `+
+		`"glance-download", "glance_region": "west", "glance_image_id": %q, "glance_service_interface": "public"}}`,
+		id))
 	north.await("the import", func() error {
 		return north.has(1, west.run("image", "status", "-t", "{{.checksum}}", "large"), "image", "status", "mine")
 	})

@@ -40,7 +40,8 @@ func TestEachRegionHasItsVariables(t *testing.T) {
 	request, err := json.Marshal(want)
 	require.NoError(t, err)
 	for _, text := range []string{inRegions, string(request), `{"variable": {"n": {}}, "job": {"shop": {"multiregion":
-		{"max_parallel": 2, "on_failure": "revert", "region": {"east": {"vars": {"n": 12}}, "west": {"vars": {"n": 4}}}},
+		{"max_parallel": 2, "on_failure": "revert",
+		"region": {"east": {"vars": {"n": 12}}, "west": {"vars": {"n": 4}}}},
 		"group": {"web": {"count": "${var.n}", "flavor": "small", "image": "base"}}}}}`} {
 		f, err := read(text, Input{})
 		require.NoError(t, err, text)

@@ -12,10 +12,11 @@ import (
 )
 
 func (s *service) imageCopyRoutes() []httpapi.Route {
+	const path = "/image-copies/{id}"
 	return []httpapi.Route{
-		{Method: http.MethodGet, Path: "/image-copies/{id}", Rule: httpapi.ReaderOrAdmin("kilonova:image_copies:show"),
+		{Method: http.MethodGet, Path: path, Rule: httpapi.ReaderOrAdmin("kilonova:image_copies:show"),
 			Query: noQuery, Handler: s.showImageCopy},
-		{Method: http.MethodPut, Path: "/image-copies/{id}", Rule: httpapi.MemberOrAdmin("kilonova:image_copies:create"),
+		{Method: http.MethodPut, Path: path, Rule: httpapi.MemberOrAdmin("kilonova:image_copies:create"),
 			Query: noQuery, Body: schemaOf[api.ImageCopyRequest]("from"), Handler: s.copyImage}}
 }
 

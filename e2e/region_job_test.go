@@ -31,6 +31,7 @@ func TestRegionImagesAndJobs(t *testing.T) {
 	checkRollout(t, w)
 	checkRolloutFailures(t, w)
 	checkRolloutWithKills(t, w)
+	checkBatchRollout(t, w)
 }
 
 func (w *world) all() []*cloudRegion { return []*cloudRegion{w.east, w.west, w.north} }
@@ -93,17 +94,17 @@ func checkImageCopy(t *testing.T, w *world) {
 	})
 }
 
-// writeShop writes shop.hcl, with 2 slots in east and 1 in west and in north. The arguments are further lines.
+// writeShop writes shop.hcl, with 3 slots in east and 2 in west and in north. The arguments are further lines.
 func (w *world) writeShop(multiregion, west, group, update string) {
 	require.NoError(w.t, os.WriteFile(filepath.Join(w.dir, "shop.hcl"), fmt.Appendf(nil, `
-variable "count" { default = 1 }
+variable "count" { default = 2 }
 variable "flavor" { default = "small" }
 variable "image" { default = "base" }
 variable "healthy" { default = "0s" }
 job "shop" {
   multiregion {
     %s
-    region "east" { vars = { count = 2 } }
+    region "east" { vars = { count = 3 } }
     region "west" { vars = { %s } }
     region "north" {}
   }
@@ -182,7 +183,7 @@ func checkRollout(t *testing.T, w *world) {
 	require.NoError(t, east.has(1, ", as a copy", "job", "plan", "-region", "west", "shop.hcl"))
 	index := east.run("job", "plan", "-t", "{{.check_index}}", "shop.hcl")
 	require.Contains(t, east.run("job", "run", "-check-index", index, "shop.hcl"), "rollout successful")
-	w.requireShops("v1x2 v1x1 v1x1")
+	w.requireShops("v1x3 v1x2 v1x2")
 	require.Equal(t, east.run("image", "status", "-t", "{{.id}}", "base"),
 		north.run("image", "status", "-t", "{{.id}}", "base"))
 	requireExit(t, 1, "plan again", second(east.try("job", "run", "-check-index", index, "shop.hcl")))
@@ -196,7 +197,7 @@ func checkRollout(t *testing.T, w *world) {
 	requireExit(t, 3, "kilonova job promote shop", second(west.try("job", "promote", "shop")))
 	w.awaitRollout("deploying successful successful waiting")
 	require.Contains(t, east.run("job", "promote", "shop"), "rollout successful")
-	w.requireShops("v2x2 v2x1 v2x1")
+	w.requireShops("v2x3 v2x2 v2x2")
 }
 
 func checkRolloutFailures(t *testing.T, w *world) {
@@ -207,7 +208,7 @@ func checkRolloutFailures(t *testing.T, w *world) {
 	w.awaitRollout("deploying successful deploying ready")
 	west.await("the submission", func() error { return second(west.try("job", "fail", "-detach", "shop")) })
 	require.Contains(t, w.awaitRollout("failed reverted reverted ready").Reason, "region west: deployment failed")
-	w.requireShops("v4x2 v4x1 v2x1")
+	w.requireShops("v4x3 v4x2 v2x2")
 	require.NoError(t, east.has(1, "copy of 2", "job", "history", "shop"))
 
 	// West is cut off after the plans. It repairs its job alone, and east keeps its new version.
@@ -215,22 +216,26 @@ func checkRolloutFailures(t *testing.T, w *world) {
 	requireExit(t, 3, "job promote", second(east.try("job", "run", "shop.hcl")))
 	west.cut(true)
 	east.run("job", "promote", "-region", "east", "shop")
-	lost := west.run("instance", "list", "-t", "{{range .}}{{.id}}{{end}}")
+	lost := west.run("instance", "list", "-t", "{{(index . 0).id}}")
 	west.run("instance", "delete", lost)
 	require.Contains(t, w.awaitRollout("failed successful failed ready").Reason, "region west: unreachable for 12s")
-	require.NotEqual(t, lost, west.run("instance", "list", "-t", "{{range .}}{{.id}}{{end}}"))
-	out, err := east.try("job", "status", "shop")
-	requireExit(t, 1, "region west does not answer", err)
-	require.Equal(t, 2, strings.Count(out, "shop-web-0"), out)
+	require.NoError(t, west.has(0, lost, "instance", "list"))
+	out, err := west.try("job", "status", "shop")
+	requireExit(t, 1, "region east does not answer", err)
+	require.Contains(t, out, "shop-web-0")
 	west.cut(false)
-	w.requireShops("v5x2 v4x1 v2x1")
+	w.requireShops("v5x3 v4x2 v2x2")
 }
 
 func checkRolloutWithKills(t *testing.T, w *world) {
 	east, west, north := w.east, w.west, w.north
 	w.upload("next", 16<<20)
 	w.writeShop("", "", "", "")
-	east.run("job", "run", "-detach", "-var", "image=next", "-var", "healthy=4s", "shop.hcl")
+	east.addUser(east.login("admin"), "ann")
+	member := east.command("job", "run", "-detach", "-var", "image=next", "-var", "healthy=2s", "shop.hcl")
+	member.Env = append(member.Env, "OS_USERNAME=ann")
+	out, err := member.CombinedOutput()
+	require.NoError(t, err, "%s", out)
 	for _, at := range []struct {
 		statuses string
 		killed   *cloudRegion
@@ -240,7 +245,7 @@ func checkRolloutWithKills(t *testing.T, w *world) {
 		at.killed.restart(at.killed.leader())
 	}
 	w.awaitRollout("successful successful successful successful")
-	w.requireShops("v6x2 v5x1 v3x1")
+	w.requireShops("v6x3 v5x2 v3x2")
 
 	// A stop ends the rollout before it reaches the other regions.
 	w.writeShop("", "", "", "canary = 1")
@@ -250,4 +255,24 @@ func checkRolloutWithKills(t *testing.T, w *world) {
 	west.run("job", "stop", "-purge", "shop")
 	w.requireShops("v0x0 v0x0 v0x0")
 	requireExit(t, 1, `no job "shop"`, second(east.try("job", "status", "shop")))
+}
+
+// A run fails in the first region, whose new job is then stopped. Another region leads the rollout.
+func checkBatchRollout(t *testing.T, w *world) {
+	require.NoError(t, os.WriteFile(filepath.Join(w.dir, "sum.hcl"), []byte(`job "sum" {
+  type = "batch"
+  multiregion {
+    on_failure = "revert"
+    region "west" {}
+    region "east" {}
+  }
+  group "all" {
+    flavor = "small"
+    image  = "base"
+    batch { timeout = "1s" }
+  }
+}`), 0o600))
+	requireExit(t, 1, "region west: run 1 is failed", second(w.east.try("job", "run", "-region", "north", "sum.hcl")))
+	require.Equal(t, "north stopped none", w.west.run("job", "status", "-t",
+		`{{.rollout.region}}{{range .regions}} {{with .job}}{{.goal}}{{else}}none{{end}}{{end}}`, "sum"))
 }

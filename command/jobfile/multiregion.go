@@ -15,6 +15,9 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 )
 
+// plainRegions refuses a file on a server, where each region would multiply the time of its evaluation.
+const plainRegions = "a job in several regions needs `kilonova job run`"
+
 var multiregionSchema = &hcl.BodySchema{Blocks: []hcl.BlockHeaderSchema{{Type: "multiregion"}}}
 
 type multiregionBlock struct {
@@ -30,7 +33,7 @@ type multiregionBlock struct {
 func (f *File) decodeRegions(file *hcl.BodyContent, blocks hcl.Blocks, job hcl.Body, in Input) hcl.Diagnostics {
 	f.multiregion = blocks[0]
 	if in.plain {
-		return hcl.Diagnostics{mistake(blocks[0].DefRange, "a job with a block multiregion needs `kilonova job run`")}
+		return hcl.Diagnostics{mistake(blocks[0].DefRange, plainRegions)}
 	} else if len(blocks) > 1 {
 		return hcl.Diagnostics{mistake(blocks[1].DefRange, "a second block multiregion (want one in a job)")}
 	}

@@ -51,8 +51,10 @@ func TestEachRegionHasItsVariables(t *testing.T) {
 		Input{Vars: map[string]string{"count": "1", "large": "5"}})
 	require.NoError(t, err)
 	require.Equal(t, []api.RegionSpec{region("east", 10), region("west", 2)}, f.Rollout.Regions)
-	_, err = ReadPlain(api.JobFile{Text: "job \"a\" {\n multiregion {}\n}"})
-	require.ErrorContains(t, err, "needs `kilonova job run`")
+	for _, text := range []string{"job \"a\" {\n multiregion {}\n}", string(request)} {
+		_, err = ReadPlain(api.JobFile{Text: text})
+		require.ErrorContains(t, err, "needs `kilonova job run`")
+	}
 }
 
 func TestMistakesOfRegions(t *testing.T) {

@@ -37,6 +37,9 @@ func ReadPlain(in api.JobFile) (*api.JobSpec, error) {
 	if err != nil {
 		return nil, err
 	}
+	if f.Rollout != nil {
+		return nil, errors.New(plainRegions)
+	}
 	return &f.Spec, nil
 }
 

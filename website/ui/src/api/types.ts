@@ -498,6 +498,23 @@ export interface PasswordReset {
   password?: string;
 }
 
+/** ImageCopy is an image that a region has copied from another one, or is copying. */
+export interface ImageCopy {
+  id: string;
+  name: string;
+  owner: string;
+  visibility: string;
+  /** Status is the image's: importing, and then active, or queued after a failure. */
+  status: string;
+  /** why it is queued */
+  reason?: string;
+}
+
+/** ImageCopyRequest names the region that has an image. */
+export interface ImageCopyRequest {
+  from: string;
+}
+
 /** Index is the answer to GET /, which needs no token. */
 export interface Index {
   apis: API[];
@@ -608,6 +625,8 @@ export interface Job {
   /** Run is the run that a submission has started, or else the newest one. */
   run?: Run;
   next_launch?: Time;
+  /** Rollout is set if a rollout has made the last submission. */
+  rollout?: RolloutMark;
   /** Index is the log index of the answer, for WatchJob. */
   index?: number;
 }
@@ -756,6 +775,8 @@ export interface JobPlan {
   peak_instances: number;
   instance_quota: number;
   quota_error?: string;
+  /** Copies has the ids of the images that PlanJobWithCopies has assumed. */
+  copies?: string[];
 }
 
 /** JobChange is a difference between two files. A group that is added or removed has no attribute. */
@@ -787,6 +808,65 @@ export interface GroupPlan {
   reason?: string;
   /** new instances on each, for administrators */
   hosts?: Record<string, number>;
+}
+
+/** RolloutSpec is a job file with a block multiregion, evaluated for each region. */
+export interface RolloutSpec {
+  name: string;
+  /** regions that deploy at one time; the default is 1 */
+  max_parallel?: number;
+  /** stop, which is the default, or revert */
+  on_failure?: string;
+  regions: RegionSpec[];
+}
+
+/** RegionSpec is the job of one region. */
+export interface RegionSpec {
+  name: string;
+  /** as for RunPlannedJob */
+  check_index?: string;
+  job: JobSpec;
+}
+
+/** Rollout submits a job to several regions in order. */
+export interface Rollout {
+  id: string;
+  job: string;
+  project_id: string;
+  /** as whom it acts */
+  user_id: string;
+  /** whose leader runs it */
+  region: string;
+  /** Status is planning, copying, deploying or reverting, and then successful, failed or cancelled. */
+  status: string;
+  reason: string;
+  max_parallel: number;
+  on_failure: string;
+  regions: RolloutRegion[];
+  created_at: Time;
+  updated_at: Time;
+}
+
+/** RolloutRegion says how far a rollout has come in a region. */
+export interface RolloutRegion {
+  name: string;
+  /** Status is planning, planned, copying, ready, deploying, waiting, successful, failed, reverting or reverted. */
+  status: string;
+  reason: string;
+  /** that the submission has given to the region's job */
+  version?: number;
+}
+
+/** RolloutMark is what a job in any region knows of the rollout that has submitted it. */
+export interface RolloutMark {
+  id: string;
+  /** that has the rollout */
+  region: string;
+  regions: string[];
+  /** of the job after the submission */
+  version: number;
+  /** that the submission has started */
+  run?: number;
 }
 
 /** JobSpec is a job file with its variables and functions evaluated. website/docs/job-file.md
@@ -1301,6 +1381,57 @@ export interface LoadChange {
   host: string;
   load_before: number;
   load_after: number;
+}
+
+/** Region is a cluster in a federation, or one that is alone. */
+export interface Region {
+  name: string;
+  url: string;
+  /** Local is set for the region that has answered. */
+  local: boolean;
+  authoritative: boolean;
+  /** up or down */
+  status: string;
+  /** LagMS is 0 if the region has the newest identities, and else at least the time since it has had them. */
+  lag_ms: number;
+  /** CACertificates has the region's CAs in PEM. They verify its URL unless the operator has other certificates. */
+  ca_certificates: string;
+  /** Reason says why it is down, and Servers has their RPC addresses. Both are for administrators. */
+  reason?: string;
+  servers?: string[];
+}
+
+/** RegionTokenRequest describes a new token for a region. */
+export interface RegionTokenRequest {
+  /** that is to join */
+  region: string;
+  /** of the authoritative region; the first token needs it */
+  url?: string;
+  /** 0 is an hour */
+  ttl_seconds?: number;
+}
+
+/** RegionToken lets one cluster join as a region. */
+export interface RegionToken {
+  region: string;
+  token: string;
+  expires_at: Time;
+}
+
+/** RegionJoinRequest makes a cluster join. */
+export interface RegionJoinRequest {
+  /** the content of the file bootstrap-secret of the server */
+  secret: string;
+  token: string;
+  /** of the joining region; the first join needs it */
+  url?: string;
+}
+
+/** Promotion is the result of PromoteRegion. */
+export interface Promotion {
+  region: string;
+  /** HandedOver is set if the former authoritative region has answered, so that no change is lost. */
+  handed_over: boolean;
 }
 
 /** InstanceRow is the short form of an instance, for long lists. */

@@ -10,8 +10,8 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/server/authority"
@@ -21,12 +21,12 @@ var issuedResource = newResource(resource{word: "ca", noun: "certificate", api: 
 	path: "v1/ca/certificates", many: "certificates", byName: unfiltered})
 
 type issuedView struct {
-	ID        string `json:"id" column:"ID"`
-	Name      string `json:"name" column:"Name"`
-	Usage     string `json:"usage" column:"Usage"`
-	UserID    string `json:"user_id"`
-	NotAfter  string `json:"not_after" column:"Expires"`
-	RevokedAt string `json:"revoked_at" column:"Revoked"`
+	ID        string   `json:"id" column:"ID"`
+	Name      string   `json:"name" column:"Name"`
+	Usage     string   `json:"usage" column:"Usage"`
+	UserID    string   `json:"user_id"`
+	NotAfter  timeText `json:"not_after" column:"Expires"`
+	RevokedAt timeText `json:"revoked_at" column:"Revoked"`
 }
 
 // issued is a new certificate. It has a key if the command has made one.
@@ -39,14 +39,21 @@ func init() {
 	r := issuedResource
 	registerParent(groupUse, "ca", "Issue certificates with the project's CA",
 		"Manages the project's own CA, which its VPN trusts. For the cluster's CA, see `kilonova tls`.")
-	register(func() *definition { return listCommand[issuedView](r, "Lists the certificates that the CA has issued.") })
+	register(func() *definition {
+		return listCommand[issuedView](r, "Lists the certificates that the CA has issued.")
+	})
 	register(issueCommand)
 	register(func() *definition {
 		return r.command(definition{name: "revoke", usage: "[options] ID|NAME...", min: 1, max: -1,
-			synopsis: "Revoke certificates", prose: "Adds certificates to the CRL, for good."},
+			synopsis: "Revoke certificates", prose: "Adds certificates to the CRL, for good. A name stands for all " +
+				"certificates that have it."},
 			func(ctx context.Context, q *request) error {
 				q.destroys = true
-				return q.each(ctx, r, q.args, func(item record) error {
+				asked, err := q.withNamesakes(ctx, r, q.args)
+				if err != nil {
+					return err
+				}
+				return q.each(ctx, r, asked, func(item record) error {
 					err := q.in.call(ctx, http.MethodPut, r.at(item.text("id"), "revoke"), nil, nil)
 					if err == nil {
 						q.notef("Revoked: %s.", r.label(item))
@@ -73,8 +80,33 @@ func init() {
 		return r.command(definition{name: "reset", synopsis: "Delete the CA",
 			prose: "Deletes the CA with its key and its list of certificates. The next certificate makes a new CA. " +
 				"There is no confirmation."},
-			func(ctx context.Context, q *request) error { return q.in.call(ctx, http.MethodDelete, "v1/ca", nil, nil) })
+			func(ctx context.Context, q *request) error {
+				err := q.in.call(ctx, http.MethodDelete, "v1/ca", nil, nil)
+				if err == nil {
+					q.notef("Deleted: the project's CA.")
+				}
+				return err
+			})
 	})
+}
+
+// withNamesakes replaces each name that several items have by their ids. An id goes before a name.
+func (q *request) withNamesakes(ctx context.Context, r *resource, asked []string) (out []string, err error) {
+	all, err := r.list(ctx, q.in, nil, false)
+	for _, word := range asked {
+		var ids []string
+		for _, item := range all {
+			if strings.EqualFold(item.text(r.idKey), word) {
+				ids = nil
+				break
+			}
+			if item.text(r.nameKey) == word {
+				ids = append(ids, item.text(r.idKey))
+			}
+		}
+		out = append(out, pick(len(ids) > 1, ids, []string{word})...)
+	}
+	return out, err
 }
 
 func issueCommand() *definition {
@@ -114,15 +146,9 @@ func (q *request) issue(ctx context.Context, req api.IssueRequest) (c issued, er
 		if err != nil {
 			return c, err
 		}
-		var csr x509.CertificateRequest
-		if ip := net.ParseIP(req.Name); req.Usage == "server" && ip != nil {
-			csr.IPAddresses = []net.IP{ip}
-		} else if req.Usage == "server" {
-			csr.DNSNames = []string{req.Name}
-		}
-		der, err := x509.CreateCertificateRequest(rand.Reader, &csr, key)
+		der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, key)
 		if err != nil {
-			return c, fmt.Errorf("invalid name of a server: %w", err)
+			return c, err
 		}
 		req.CSR = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der}))
 		c.Key = authority.KeyPEM(key)

@@ -65,7 +65,8 @@ func TestProjectCA(t *testing.T) {
 	do(t, "ca revoke "+id)
 	require.Len(t, revoked(t), 2)
 	require.Contains(t, refused(t, "instance run -flavor 1 -network none -image signed b"), "has the certificate")
-	do(t, "ca reset")
+	require.Regexp(t, `( +\d{4}-\d\d-\d\d \d\d:\d\d:\d\dZ){2}\n`, do(t, "ca list"))
+	require.Contains(t, run(t, "ca", "reset").err, "Deleted: ")
 	require.Equal(t, "[]", do(t, "ca list -json"))
 	id = do(t, "ca issue -t {{.id}} again")
 	require.NotEqual(t, root, do(t, "ca root"))
@@ -107,7 +108,7 @@ func TestVPN(t *testing.T) {
 
 	do(t, "instance delete "+instance)
 	require.Equal(t, "invalid", do(t, "vpn status -t {{.state}}"))
-	do(t, "vpn delete")
+	require.Contains(t, run(t, "vpn", "delete").err, "Deleted: ")
 	require.Contains(t, refused(t, "vpn delete"), "has no VPN")
 	require.Equal(t, before, everything())
 	require.Len(t, revoked(t), 1)
@@ -128,4 +129,82 @@ func TestVPNNeedsNoDefaults(t *testing.T) {
 	require.Contains(t, do(t, "api GET"+v2+"ports?name=kilonova-vpn&fields=port_security_enabled"), "true")
 	require.Contains(t, do(t, "api GET"+v2+"security-groups?name=kilonova-vpn"), `"egress"`)
 	do(t, "vpn delete")
+}
+
+func TestRevokeAllOfAName(t *testing.T) {
+	newNetworkCloud(t)
+	first := do(t, "ca issue -t {{.id}} bob")
+	for _, name := range []string{"bob", "bob", "alice", first, first} {
+		do(t, "ca issue "+name)
+	}
+	do(t, "ca revoke "+first)
+	require.Len(t, revoked(t), 1)
+	do(t, "ca revoke bob")
+	require.Len(t, revoked(t), 3)
+	require.Contains(t, refused(t, "ca revoke carol"), "no certificate")
+}
+
+// newVPNCloud has all that a VPN needs.
+func newVPNCloud(t *testing.T) {
+	newNetworkCloud(t, func(o *compute.Options) { o.VPN = compute.VPN{Image: "disk", Flavor: "1"} })
+	do(t, "network create -external -physical provider -cidr 192.0.2.0/24 outside")
+	do(t, "network create -cidr 10.1.0.0/24 -router main web")
+}
+
+func TestInvalidVPNGivesNoProfile(t *testing.T) {
+	newVPNCloud(t)
+	for _, breaks := range []string{"ca revoke kilonova-vpn", "instance delete kilonova-vpn"} {
+		do(t, "vpn create me")
+		do(t, breaks)
+		before := do(t, "ca list")
+		require.Contains(t, refused(t, "vpn profile you"), "the VPN is invalid")
+		require.Equal(t, before, do(t, "ca list"))
+		do(t, "vpn delete")
+	}
+}
+
+func TestVPNMistakes(t *testing.T) {
+	newVPNCloud(t)
+	for _, name := range []string{"", "a\nb", strings.Repeat("x", 65)} {
+		require.Contains(t, run(t, "vpn", "create", name).err, "invalid name")
+	}
+	require.Contains(t, refused(t, "vpn status"), "has no VPN")
+	do(t, "network create -cidr 10.2.0.0/24 -router main db")
+	require.Regexp(t, "there are 2 networks.*-network", refused(t, "vpn create me"))
+}
+
+func TestNamesOfAServer(t *testing.T) {
+	newNetworkCloud(t)
+	csr := saved(t, "csr", []byte(signaturetest.New(t, "other", signaturetest.Options{}).CSR(t)))
+	for _, line := range []string{"ca issue -usage server ", "ca issue -usage server -csr " + csr + " "} {
+		for name, host := range map[string]string{"Web.example.org": "web.example.org", "192.0.2.1": "192.0.2.1",
+			"fd00::1": "fd00::1", "*.example.org": "a.example.org"} {
+			block, _ := pem.Decode([]byte(do(t, line+name)))
+			c, err := x509.ParseCertificate(block.Bytes)
+			require.NoError(t, err)
+			require.NoError(t, c.VerifyHostname(host))
+		}
+		for _, name := range []string{"a b", "a..b", "a.", "ä", "*"} {
+			require.Contains(t, run(t, append(strings.Fields(line), name)...).err, "invalid name of a server")
+		}
+	}
+	require.Zero(t, run(t, "ca", "issue", "a b").code)
+}
+
+func TestFloatingIPsWithForwardings(t *testing.T) {
+	newVPNCloud(t)
+	do(t, "vpn create me")
+	address := do(t, "vpn status -t {{.address}}")
+	require.Regexp(t, address+` +ACTIVE +kilonova-vpn +- +udp 1194 to [\d.]+:1194`, do(t, "floating-ip list"))
+	require.Contains(t, refused(t, "floating-ip detach "+address), "forwards udp 1194")
+	require.Contains(t, refused(t, "floating-ip delete "+address), "kilonova vpn delete")
+
+	target := do(t, "floating-ip list -t {{range.}}{{range.port_forwardings}}"+
+		`"internal_port_id":"{{.internal_port_id}}","internal_ip_address":"{{.internal_ip_address}}"{{end}}{{end}}`)
+	id := do(t, "floating-ip create -t {{.id}}")
+	do(t, "api -body "+saved(t, "body", []byte(`{"port_forwarding": {"protocol": "tcp", "internal_port": 80,
+		"external_port_range": "8000:8009", `+target+`}}`))+" POST /network/v2.0/floatingips/"+id+"/port_forwardings")
+	r := run(t, "floating-ip", "delete", id)
+	require.Zero(t, r.code, r.err)
+	require.Contains(t, r.err, "port forwardings tcp 8000-8009 to 10.1.0.")
 }

@@ -2,6 +2,7 @@ package network
 
 import (
 	"cmp"
+	"errors"
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
@@ -90,4 +91,29 @@ func checkFloatingName(rd state.Reader, caller policy.Caller, f *networks.Floati
 			"with the domain)", full, networks.MaxDNSName)
 	}
 	return nil
+}
+
+// CheckZoneProjects returns KindInvalid if a zone names a project that does not exist. The projects of an external
+// Keystone, whose users are not in the state either, cannot be checked.
+func CheckZoneProjects(rd state.Reader, caller policy.Caller, z *networks.DNSZone) error {
+	if identities.GetUser(rd, caller.UserID) == nil {
+		return nil
+	}
+	for _, p := range z.Projects {
+		if p != networks.AllProjects && identities.GetProject(rd, p) == nil {
+			return structs.Errorf(structs.KindInvalid, "unknown project %q (want the id of a project)", p)
+		}
+	}
+	return nil
+}
+
+// WithOneDot returns err, but the refusal of a zone without the full stop that follows the zone's final dot.
+func WithOneDot(err error) error {
+	var e *structs.Error
+	if !errors.As(err, &e) || ReasonOf(e) != networks.ReasonZoneRefuses || !strings.HasSuffix(e.Message, "..") {
+		return err
+	}
+	short := *e
+	short.Message = strings.TrimSuffix(e.Message, ".")
+	return &short
 }

@@ -83,7 +83,7 @@ func (r *benchRegion) loads() map[string]func(int) error {
 	r.run("flavor", "create", "-id", "small", "-memory", "64", "-disk", "1", "small")
 	r.run("quota", "set", "admin", "instances=-1", "cores=-1", "ram=-1")
 	create := fmt.Sprintf(`{"server": {"name": "a", "flavorRef": "small", "imageRef": %q, "networks": "none"}}`,
-		r.run("image", "create", "-t", "{{.ID}}", "base", disk))
+		r.run("image", "create", "-t", "{{.id}}", "base", disk))
 	request := func(method, path, body string) func(int) error {
 		return func(int) error {
 			_, _, err := r.send(token, method, path, body)

@@ -177,7 +177,7 @@ func TestRegionCutOff(t *testing.T) {
 	seed := []byte("12345678901234567890")
 	west.must(201, admin, "POST", "/identity/v3/credentials", fmt.Sprintf(`{"credential": {"type": "totp", `+
 		`"user_id": %q, "blob": %q}}`, ids["totp"], base32.StdEncoding.EncodeToString(seed)))
-	project := west.run("project", "list", "-t", `{{range .}}{{.ID}}{{end}}`)
+	project := west.run("project", "list", "-t", `{{range .}}{{.id}}{{end}}`)
 	trust := west.must(201, ann, "POST", "/identity/v3/OS-TRUST/trusts", fmt.Sprintf(`{"trust": {"trustor_user_id": %q, `+
 		`"trustee_user_id": %q, "project_id": %q, "roles": [{"name": "member"}], "impersonation": false, `+
 		`"remaining_uses": 3}}`, ids["ann"], ids["disabled"], project)).id()

@@ -147,6 +147,9 @@ var Join = fsm.RegisterOnce(705, "region-join", func(tx *state.Txn, r *JoinReque
 	if err := requireHeritage(Heritage(tx), &r.Federation); err != nil {
 		return fsm.None{}, err
 	}
+	if f, v := GetFederation(tx), r.Federation.Version; f != nil && f.Version.Compare(v) == 0 && f.Version.Includes(v) {
+		return fsm.None{}, nil // a member that joins again has copied its admission already
+	}
 	r.Federation.Version.Serial = 0
 	federationTable.Put(tx, &r.Federation)
 	for i := range r.Regions {

@@ -18,7 +18,7 @@ func addressesOfPorts(ports ...*networks.Port) (all []networks.PortAddresses) {
 	return all
 }
 
-// TestPing asks guests whose group has no rules.
+// TestPing shows that guests answer a ping even if their security group allows no traffic.
 func TestPing(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 1)

@@ -31,7 +31,7 @@ func arrivalFilter(l netlink.Link, priority uint16) netlink.FilterAttrs {
 		Protocol: unix.ETH_P_ALL}
 }
 
-// putFilter calls add for the tc filter with a priority, unless the device has one that is right.
+// putFilter makes sure that a device has a tc filter at a priority. It calls add unless right accepts an existing one.
 func (d *dataplane) putFilter(l netlink.Link, priority uint16, right func(netlink.Filter) bool,
 	add func(netlink.FilterAttrs) error) error {
 	d.hasQdisc[l.Attrs().Index] = true

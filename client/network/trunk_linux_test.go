@@ -35,7 +35,7 @@ func TestTrunk(t *testing.T) {
 	l.apply()
 	g, neighbour, peer := here.boot(parent), here.boot(a), there.boot(b)
 	own := sub.FixedIPs[0].Address
-	// Frames keep their order, so one that is dropped would arrive before the next.
+	// Frames arrive in order: a frame that passed by mistake would be seen before the expected one.
 	check := func(g *guest, round string) {
 		t.Helper()
 		eventually(t, func() bool { // a new device needs a moment

@@ -50,7 +50,7 @@ const (
 	Invalid = "invalid" // one of its parts is gone
 )
 
-// Status is a VPN with what has become of its parts.
+// Status is a VPN's record with the current state of its resources.
 type Status struct {
 	*authorities.VPN
 	State    string

@@ -58,7 +58,7 @@ func listCloudpipes(r *httpapi.Request) (any, error) {
 	return map[string]any{"cloudpipes": all}, nil
 }
 
-// createCloudpipe returns the instance of a project's VPN, which it makes if there is none.
+// createCloudpipe creates a project's VPN unless it exists, and returns its instance.
 func (s *service) createCloudpipe(r *httpapi.Request) (any, error) {
 	in, err := body.Decode[struct {
 		Cloudpipe struct {

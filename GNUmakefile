@@ -25,6 +25,8 @@ SERVICE_TESTS := ^Test(With|LikeKeystone|Cinder|Terraform|VolumesInSharedStores|
 VOLUME_TESTS  := ^Test(VolumeMovesBetween|VolumeBackupChains|GroupSnapshots|Managing|KilledVolumeWork)
 # The end-to-end tests with real guests, except for TestVolumesOfARealGuest, which has a network too.
 GUEST_TESTS   := (Client|Cluster|Consoles|LifeOfA|Fences|WhileA)RealGuest|^Test(GuestData|JobOfReal|NetworkGuests|RootVolume|VPN)
+# The end-to-end tests of regions in network namespaces, except for TestRegionsConnected.
+REGION_TESTS  := ^TestRegion[A-Z]
 WINE_TESTS    := ^TestWine
 AWS_TESTS     := ^TestAWS
 # The packages that have tests with the build tag aws.
@@ -115,7 +117,7 @@ fuzz: ## Run each fuzz target for a while (FUZZTIME=1m, PKG=./server/compute/api
 
 .PHONY: e2e
 e2e: build ## Test the built binary end to end, with one real guest and against the last release (root; after make deps)
-	$(GO_E2E) -timeout 30m -skip '$(SERVICE_TESTS)|$(GUEST_TESTS)|$(VOLUME_TESTS)|$(WINE_TESTS)|$(AWS_TESTS)' ./e2e $(ARGS)
+	$(GO_E2E) -timeout 30m -skip '$(SERVICE_TESTS)|$(GUEST_TESTS)|$(VOLUME_TESTS)|$(REGION_TESTS)|$(WINE_TESTS)|$(AWS_TESTS)' ./e2e $(ARGS)
 
 PLAYWRIGHT := KILONOVA_BIN=$(CURDIR)/bin/kilonova scripts/ui-tools playwright test
 .PHONY: e2e-ui
@@ -149,6 +151,10 @@ e2e-volumes: build ## Install Ceph, and test groups, moves and backups of volume
 	scripts/deps/install services
 	$(GO_E2E) -timeout 60m -run '$(VOLUME_TESTS)' ./e2e $(ARGS)
 	$(GO_RACE) -count=1 -timeout 20m -run InCeph ./drivers/libvirt -ceph
+
+.PHONY: e2e-regions
+e2e-regions: build ## Test three regions with broken links and killed leaders (root; after make deps)
+	$(GO_E2E) -timeout 30m -run '$(REGION_TESTS)' ./e2e $(ARGS)
 
 .PHONY: e2e-aws
 e2e-aws: build ## Install the clients of AWS, and test EC2 and S3 with them, with its Go SDK and with real guests (root)

@@ -292,10 +292,13 @@ func (r *cloudRegion) must(status int, token, method, path, body string, header 
 	return a
 }
 
-// tryLogin logs in to the project admin. identity is that member of the request.
+// loginBody asks for a token of the project admin. identity is that member of the request.
+func loginBody(identity string) string {
+	return `{"auth": {"identity": ` + identity + `, "scope": {"project": {"name": "admin", "domain": {"id": "default"}}}}}`
+}
+
 func (r *cloudRegion) tryLogin(identity string) answer {
-	return r.send("", "POST", "/identity/v3/auth/tokens", `{"auth": {"identity": `+identity+
-		`, "scope": {"project": {"name": "admin", "domain": {"id": "default"}}}}}`)
+	return r.send("", "POST", tokensPath, loginBody(identity))
 }
 
 func byPassword(user, password string) string {

@@ -108,17 +108,17 @@ func sendRevocations(ctx context.Context, l Leader, s rpc.Stream) error {
 
 // takeChange receives one change and commits it.
 func (f *Federation) takeChange(ctx context.Context, l Leader, s rpc.Stream, source string) error {
-	var received []state.Row
+	var received [][]state.Row
 	var m fromOriginal
 	for !m.Last {
 		m = fromOriginal{}
 		if err := s.Recv(&m); err != nil {
 			return err
 		}
-		received = append(received, m.Rows...)
+		received = append(received, m.Rows)
 	}
 	st, at := l.Stale(), now()
-	rows, err := changesOf(st, received, m.Buckets)
+	rows, err := changesOf(st, slices.Concat(received...), m.Buckets)
 	if err != nil {
 		return err
 	}
@@ -146,10 +146,10 @@ func (f *Federation) takeChange(ctx context.Context, l Leader, s rpc.Stream, sou
 }
 
 // changesOf returns the rows that st must write to equal the source, which has no others in the buckets. Tables
-// that this program does not know are left out.
+// that this program does not know are left out. It overwrites received.
 func changesOf(st state.Reader, received []state.Row, buckets []byte) (rows []state.Row, err error) {
 	shared, format := regions.GetFederation(st).Shared(), settings.GetClusterSettings(st).Format
-	kept := make(map[string]bool, len(received))
+	kept, rows := make(map[string]bool, len(received)), received[:0]
 	for _, row := range received {
 		if !slices.Contains(shared, row.Table) {
 			continue

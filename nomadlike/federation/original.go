@@ -54,15 +54,15 @@ const (
 )
 
 // parts groups rows. It returns at least one part.
-func parts(rows []state.Row) [][]state.Row {
-	all, bytes := [][]state.Row{nil}, 0
-	for _, row := range rows {
+func parts(rows []state.Row) (all [][]state.Row) {
+	first, bytes := 0, 0
+	for i, row := range rows {
 		if bytes >= partBytes {
-			all, bytes = append(all, nil), 0
+			all, first, bytes = append(all, rows[first:i]), i, 0
 		}
-		all[len(all)-1], bytes = append(all[len(all)-1], row), bytes+len(row.Value)+len(keyOf(row))+16
+		bytes += len(row.Value) + len(keyOf(row)) + 16
 	}
-	return all
+	return append(all, rows[first:])
 }
 
 // rpcIdentities sends this region's shared tables. That may be a copy: the caller decides whose it takes.

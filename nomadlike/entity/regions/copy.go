@@ -83,7 +83,7 @@ func applyReplicate(tx *state.Txn, r *ReplicateRequest) (fsm.None, error) {
 	if old == nil {
 		return fsm.None{}, structs.Errorf(structs.KindConflict, "this cluster has joined no regions")
 	}
-	if err := writeRows(tx, old.Shared(), append(takeStaged(tx), r.Rows...)); err != nil {
+	if err := writeRows(tx, old.Shared(), slices.Concat(append(takeStaged(tx), r.Rows)...)); err != nil {
 		return fsm.None{}, err
 	}
 	// The second case is a change that was on its way while this region was promoted.
@@ -100,12 +100,12 @@ func applyReplicate(tx *state.Txn, r *ReplicateRequest) (fsm.None, error) {
 	return fsm.None{}, nil
 }
 
-func takeStaged(tx *state.Txn) (rows []state.Row) {
+func takeStaged(tx *state.Txn) (parts [][]state.Row) {
 	for _, p := range slices.Collect(stagedTable.All(tx)) {
-		rows = append(rows, p.Rows...)
+		parts = append(parts, p.Rows)
 		stagedTable.Delete(tx, fmt.Sprintf("%08d", p.Number))
 	}
-	return rows
+	return parts
 }
 
 func writeRows(tx *state.Txn, shared []string, rows []state.Row) error {

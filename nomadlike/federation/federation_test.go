@@ -3,6 +3,7 @@ package federation
 import (
 	"context"
 	"fmt"
+	"runtime"
 	"slices"
 	"sync"
 	"testing"
@@ -246,6 +247,7 @@ func BenchmarkJoin(b *testing.B) {
 	for i := 0; b.Loop(); i++ {
 		for _, east := range []*site{small, large} {
 			west := newSite(b, fmt.Sprint("west", i), false)
+			runtime.GC() // or this copy would pay for the one before
 			token, began := east.token(west.Own()), time.Now()
 			require.NoError(b, west.join(token))
 			took[east] += time.Since(began)

@@ -2,6 +2,7 @@ package federation
 
 import (
 	"context"
+	"errors"
 	"net"
 	"slices"
 	"time"
@@ -95,7 +96,7 @@ func (f *Federation) status(ctx context.Context, region string) (*status, error)
 		status *status
 		err    error
 	}
-	addrs := f.addresses(r)
+	addrs, err := f.addresses(r), errors.New("its record has no server")
 	answers := make(chan answer, len(addrs))
 	for asked, failed := 0, 0; failed < len(addrs); {
 		var next <-chan time.Time

@@ -44,7 +44,8 @@ func (f *Federation) follow(ctx context.Context, l Leader) error {
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
-		for began := time.Now(); f.source() == source && time.Since(began) < compareAfter && sleep(ctx, repeatPause); {
+		for began := time.Now(); ctx.Err() == nil && f.source() == source && time.Since(began) < compareAfter; {
+			sleep(ctx, repeatPause)
 		}
 		return errRestart
 	})
@@ -57,7 +58,9 @@ func (f *Federation) follow(ctx context.Context, l Leader) error {
 		if err := s.Send(&fromCopy{Sums: sumsOf(l.Stale())}); err != nil {
 			return err
 		}
-		g.Go(func() error { return sendRevocations(ctx, l, s) })
+		if !f.cfg.Keystone {
+			g.Go(func() error { return sendRevocations(ctx, l, s) })
+		}
 		for {
 			if err := f.takeChange(ctx, l, s, source); err != nil {
 				return err

@@ -153,13 +153,12 @@ func (f *Federation) repeat(ctx context.Context, what string, step func(context.
 	}
 }
 
-// sleep returns false if ctx has ended.
-func sleep(ctx context.Context, d time.Duration) bool {
+// sleep returns early if ctx ends.
+func sleep(ctx context.Context, d time.Duration) {
 	select {
 	case <-time.After(d):
 	case <-ctx.Done():
 	}
-	return ctx.Err() == nil
 }
 
 func now() structs.Time { return structs.TimeOf(time.Now()) }

@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testport"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
@@ -38,17 +40,37 @@ type site struct {
 	*coretest.Core
 	t    testing.TB
 	stop func()
+	// losesJoin fails the command Join, as if the leader were lost after the admission.
+	losesJoin atomic.Bool
 }
 
-func newSite(t testing.TB, name string, keystone bool) *site {
+// siteCore is the Core of a site's Federation.
+type siteCore struct {
+	*coretest.Core
+	losesJoin *atomic.Bool
+}
+
+func (c siteCore) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64, any, error) {
+	if typ == regions.Join.Type && c.losesJoin.Load() {
+		return 0, nil, structs.Errorf(structs.KindUnavailable, "no leader")
+	}
+	return c.Core.Propose(ctx, typ, body)
+}
+
+// newSite starts a region. peers are further servers in its Raft, which do not gossip.
+func newSite(t testing.TB, name string, keystone bool, peers ...string) *site {
 	s := &site{Core: coretest.New(), t: t}
 	c := *settings.GetClusterSettings(s.Stale())
 	c.Region, c.ClusterID = name, nomadlike.NewUUID()
-	require.NoError(t, fsmtest.Propose(s.Core, settings.ClusterSettingsSet, &settings.ClusterSettingsRequest{Settings: c}))
+	require.NoError(t, fsmtest.Propose(s.Core, settings.ClusterSettingsSet,
+		&settings.ClusterSettingsRequest{Settings: c}))
 	server, err := rpc.NewServer("127.0.0.1:0", nil, hclog.NewNullLogger())
 	require.NoError(t, err)
+	for _, addr := range append(peers, server.Addr().String()) {
+		s.Info.Peers = append(s.Info.Peers, nomadlike.Peer{Addr: addr})
+	}
 	s.Federation = New(Config{Name: "one", Region: name, RPCAddr: server.Addr().String(), GossipBind: "127.0.0.1:0",
-		Keystone: keystone, Logger: hclog.NewNullLogger()}, s.Core)
+		Keystone: keystone, Logger: hclog.NewNullLogger()}, siteCore{s.Core, &s.losesJoin})
 	s.Register(server, rpc.NewPool(nil))
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -122,7 +144,8 @@ func TestCopy(t *testing.T) {
 	require.NoError(t, east.addProject("shop"))
 	require.NoError(t, west.CatchUp(t.Context()))
 	require.NotNil(t, identities.GetProject(west.Stale(), "shop"))
-	require.NoError(t, fsmtest.Propose(east.Core, identities.ProjectDelete, &identities.ProjectDeleteRequest{ID: "shop"}))
+	require.NoError(t, fsmtest.Propose(east.Core, identities.ProjectDelete,
+		&identities.ProjectDeleteRequest{ID: "shop"}))
 	require.NoError(t, west.CatchUp(t.Context()))
 	_, ran := deletedProjects.Load("west/shop")
 	require.True(t, ran)
@@ -140,9 +163,9 @@ func TestCopy(t *testing.T) {
 func TestJoinRefusals(t *testing.T) {
 	t.Parallel()
 	east, west := newAuthority(t, 1), newSite(t, "west", false)
-	for want, in := range map[string][2]string{"name of this region": {"east", "https://a"}, "URL of region": {"west", ""},
-		"invalid region \"a.b\"": {"a.b", "https://a"}, "invalid region \"any\"": {"any", "https://a"},
-		"invalid URL": {"west", "https://a/identity"}} {
+	for want, in := range map[string][2]string{"name of this region": {"east", "https://a"},
+		"URL of region": {"west", ""}, "invalid URL": {"west", "https://a/identity"},
+		"invalid region \"a.b\"": {"a.b", "https://a"}, "invalid region \"any\"": {"any", "https://a"}} {
 		_, _, err := east.CreateToken(t.Context(), in[0], in[1], time.Hour)
 		require.ErrorContains(t, err, want)
 	}
@@ -177,11 +200,14 @@ func TestKeystoneSharesOnlyRegions(t *testing.T) {
 	east, west := newSite(t, "east", true), newSite(t, "west", true)
 	require.NoError(t, fsmtest.Propose(west.Core, identities.TokenKeyRotate,
 		&identities.TokenKeyRotateRequest{Key: nomadlike.NewTokenKey(1)}))
+	require.NoError(t, fsmtest.Propose(west.Core, identities.TokenRevoke, &identities.TokenRevokeRequest{
+		Revocation: identities.Revocation{AuditID: "a used link", ExpiresAt: now().Add(time.Hour)}}))
 	require.NoError(t, west.join(east.token("west")))
+	require.ErrorContains(t, east.SetURL(t.Context(), "west", ""), "invalid URL")
 	require.NoError(t, east.SetURL(t.Context(), "west", "https://new.example"))
 	require.NoError(t, west.CatchUp(t.Context()))
 	require.Equal(t, "https://new.example", regions.Get(west.Stale(), "west").URL)
-	require.Len(t, west.rows(), 1)
+	require.Len(t, west.rows(), 2)
 	require.Empty(t, east.rows())
 }
 
@@ -211,6 +237,96 @@ func TestPromoteAndRemove(t *testing.T) {
 	handedOver, err = north.Promote(t.Context())
 	require.NoError(t, err)
 	require.False(t, handedOver)
+}
+
+// A region that has handed over has a fresh copy, and takes over again if the new authority is lost at once.
+func TestPromoteAfterHandOver(t *testing.T) {
+	t.Parallel()
+	east, west := newAuthority(t, 1), newSite(t, "west", false)
+	require.NoError(t, west.join(east.token("west")))
+	west.stop()
+	_, err := east.rpcHandOver(t.Context(), "west", &regions.PromoteRequest{From: 1})
+	require.NoError(t, err)
+	require.WithinDuration(t, time.Now(), regions.CopiedAt(east.Stale()).Time(), time.Minute)
+	handedOver, err := east.Promote(t.Context())
+	require.NoError(t, err)
+	require.False(t, handedOver)
+	require.NoError(t, east.addProject("shop"))
+}
+
+// A removed region that has promoted itself does not replace the identities of the others when it returns.
+func TestReturnOfAPromotedRegion(t *testing.T) {
+	t.Parallel()
+	east, west := newAuthority(t, 1), newSite(t, "west", false)
+	require.NoError(t, west.join(east.token("west")))
+	require.NoError(t, east.Remove(t.Context(), "west"))
+	_, err := west.Promote(t.Context())
+	require.NoError(t, err)
+	require.NoError(t, east.addProject("kept"))
+	require.NoError(t, west.addProject("lost"))
+	claim, token := regions.GetFederation(west.Stale()).Version, east.token("west")
+
+	west.losesJoin.Store(true)
+	require.ErrorContains(t, west.join(token), "no leader")
+	require.Positive(t, regions.GetFederation(east.Stale()).Version.Compare(claim))
+	east.Federation.Survey(t.Context())
+	require.Empty(t, east.source())
+	west.await("the identities of east", func(st state.Reader) bool { return identities.GetProject(st, "kept") != nil })
+	require.Nil(t, identities.GetProject(west.Stale(), "lost"))
+}
+
+// A region that has joined a later epoch is no source before it has that epoch's identities.
+func TestPendingRegionIsNotFollowed(t *testing.T) {
+	t.Parallel()
+	east, west := newAuthority(t, 1), newSite(t, "west", false)
+	require.NoError(t, west.join(east.token("west")))
+	later := *regions.GetFederation(west.Stale())
+	later.Version = regions.Version{Epoch: 2, Authority: "north", Serial: 7}
+	require.NoError(t, fsmtest.Propose(west.Core, regions.Join, &regions.JoinRequest{Federation: later}))
+	require.NoError(t, east.Federation.Survey(t.Context())[1].Err)
+	require.Empty(t, east.source())
+
+	server, err := east.Reach(t.Context(), "west")
+	require.NoError(t, err)
+	s, err := east.pool.OpenStream(t.Context(), server.addr, "Region.Identities")
+	require.NoError(t, err)
+	defer s.Close()
+	require.NoError(t, s.Send(&fromCopy{}))
+	require.ErrorContains(t, s.Recv(&fromOriginal{}), "has not copied the identities yet")
+}
+
+// The other regions know every server, even if a firewall blocks the gossip.
+func TestServersWithoutGossip(t *testing.T) {
+	t.Parallel()
+	silent := testport.Reserve(t)
+	east, west := newAuthority(t, 1), newSite(t, "west", false, silent)
+	require.NoError(t, west.join(east.token("west")))
+	east.await("the gossip address of the leader", func(st state.Reader) bool {
+		return regions.Get(st, "west").Servers[0].Gossip != ""
+	})
+	require.Contains(t, regions.Get(east.Stale(), "west").Servers, regions.Server{RPC: silent})
+	require.NoError(t, west.CatchUp(t.Context()))
+	before := regions.Get(east.Stale(), "west").ModifyIndex
+	require.NoError(t, west.publish(t.Context()))
+	require.Equal(t, before, regions.Get(east.Stale(), "west").ModifyIndex, "a complete record is not written again")
+}
+
+// The hierarchy of the catalog's regions may have members, and a removed one leaves no endless chain of parents.
+func TestMembersAsParents(t *testing.T) {
+	t.Parallel()
+	east, west := newAuthority(t, 1), newSite(t, "west", false)
+	require.NoError(t, west.join(east.token("west")))
+	write := func(s *site, id, parent string) error {
+		return fsmtest.Propose(s.Core, identities.RegionWrite,
+			&identities.RegionWriteRequest{Region: identities.Region{ID: id, ParentID: parent}})
+	}
+	require.NoError(t, write(east, "rack", "west"))
+	require.ErrorContains(t, write(east, "west", "rack"), "circular")
+	require.NoError(t, write(east, "east", "east")) // released programs accept it
+	_, err := west.Promote(t.Context())
+	require.NoError(t, err)
+	require.NoError(t, west.Remove(t.Context(), "east"))
+	require.NoError(t, write(west, "room", "east"))
 }
 
 // No reader sees a part of a change, and the parts of two leaders are not mixed.

@@ -85,10 +85,32 @@ func (f *Federation) Members() (all []nomadlike.Member) {
 func (f *Federation) describe() regions.Region {
 	r := regions.Region{Name: f.cfg.Region, Paths: f.cfg.Paths, Servers: f.aliveIn(f.cfg.Region)}
 	r.CAs, _ = f.cfg.TLS.CAs()
-	if r.Servers == nil {
-		r.Servers = []regions.Server{{RPC: f.cfg.RPCAddr}}
+	// Gossip is only a hint: a firewall may block it, and the other regions must survive the loss of this server.
+	for _, addr := range f.peers() {
+		if s := (regions.Server{RPC: addr}); !listed(r.Servers, s) {
+			r.Servers = append(r.Servers, s)
+		}
 	}
 	return r
+}
+
+// peers returns the RPC addresses of this region's servers in Raft. If other regions reach this server at another
+// address, as behind NAT, it returns only that.
+func (f *Federation) peers() (addrs []string) {
+	for _, p := range f.core.Cluster().Peers {
+		addrs = append(addrs, p.Addr)
+	}
+	if !slices.Contains(addrs, f.cfg.RPCAddr) {
+		return []string{f.cfg.RPCAddr}
+	}
+	return addrs
+}
+
+// listed reports whether a server in the list has all addresses that s has.
+func listed(servers []regions.Server, s regions.Server) bool {
+	return slices.ContainsFunc(servers, func(other regions.Server) bool {
+		return other == s || s.Gossip == "" && other.RPC == s.RPC
+	})
 }
 
 // publish corrects this region's record if it lacks a server, or has other CAs or endpoints. A server that has
@@ -96,10 +118,10 @@ func (f *Federation) describe() regions.Region {
 func (f *Federation) publish(ctx context.Context) error {
 	st := f.core.Stale()
 	is, want := regions.Get(st, f.cfg.Region), f.describe()
-	if is == nil || f.gossip.Load() == nil {
+	if is == nil {
 		return nil
 	}
-	missing := func(s regions.Server) bool { return !slices.Contains(is.Servers, s) }
+	missing := func(s regions.Server) bool { return !listed(is.Servers, s) }
 	if !slices.ContainsFunc(want.Servers, missing) && maps.Equal(is.Paths, want.Paths) &&
 		slices.EqualFunc(is.CAs, want.CAs, slices.Equal) {
 		return nil

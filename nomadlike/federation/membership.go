@@ -44,11 +44,11 @@ func checkName(name string) error {
 	return nil
 }
 
-// cleanURL returns scheme://host, or "" for "".
+// cleanURL returns scheme://host, and refuses a URL with other parts.
 func cleanURL(text string) (string, error) {
 	u, err := url.Parse(strings.TrimSuffix(text, "/"))
-	if text != "" && (err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" ||
-		*u != url.URL{Scheme: u.Scheme, Host: u.Host} || len(text) > 255) {
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" ||
+		*u != (url.URL{Scheme: u.Scheme, Host: u.Host}) || len(text) > 255 {
 		return "", structs.Errorf(structs.KindInvalid, "invalid URL (want the scheme, host and port at which users "+
 			"reach the region, for example https://west.example:4746)")
 	}
@@ -59,11 +59,12 @@ func cleanURL(text string) (string, error) {
 func (f *Federation) own(st state.Reader, address string) (r regions.Region, err error) {
 	r = f.describe()
 	r.ClusterID = settings.GetClusterSettings(st).ClusterID
-	if r.URL, err = cleanURL(address); err != nil {
-		return r, err
-	}
-	if old := regions.Get(st, r.Name); old != nil {
-		r.URL = cmp.Or(r.URL, old.URL)
+	if address != "" {
+		if r.URL, err = cleanURL(address); err != nil {
+			return r, err
+		}
+	} else if old := regions.Get(st, r.Name); old != nil {
+		r.URL = old.URL
 	}
 	switch addr, _ := netip.ParseAddrPort(f.cfg.RPCAddr); {
 	case r.Name != regions.Own(st):
@@ -115,7 +116,7 @@ func (f *Federation) CreateToken(ctx context.Context, name, address string, ttl 
 // SetURL changes the address at which users reach a region.
 func (f *Federation) SetURL(ctx context.Context, name, address string) (err error) {
 	r := regions.Region{Name: name}
-	if r.URL, err = cleanURL(cmp.Or(address, "none")); err == nil {
+	if r.URL, err = cleanURL(address); err == nil {
 		_, err = regions.Update.Propose(ctx, f.core, &regions.UpdateRequest{Region: r})
 	}
 	return err
@@ -149,6 +150,9 @@ func (f *Federation) Join(ctx context.Context, text, address string) error {
 		return structs.Errorf(structs.KindNotSupported, "regions need a newer log format: upgrade every server")
 	}
 	req := &joinRequest{t.Secret, regions.Applicant{Keystone: f.cfg.Keystone, Federation: regions.Heritage(st)}}
+	if joined(st) {
+		req.Applicant.Version = regions.GetFederation(st).Version
+	}
 	if req.Applicant.Region, err = f.own(st, address); err != nil {
 		return err
 	}
@@ -250,7 +254,7 @@ func (f *Federation) Promote(ctx context.Context) (handedOver bool, _ error) {
 }
 
 func (f *Federation) rpcHandOver(ctx context.Context, from string, req *regions.PromoteRequest) (*structs.Ack, error) {
-	req.Name = from
+	req.Name, req.Now = from, now()
 	_, err := regions.Promote.Propose(ctx, f.core, req)
 	return &structs.Ack{}, err
 }

@@ -86,6 +86,9 @@ func (f *Federation) sendChanges(ctx context.Context, s rpc.Stream, copied [][]b
 		if regions.Get(st, rpc.CallerRegion(ctx)) == nil { // this state has the keys that it must not get
 			return structs.Errorf(structs.KindForbidden, "the region was removed")
 		}
+		if regions.GetFederation(st).Version.Pending() {
+			return structs.Errorf(structs.KindUnavailable, "region %s has not copied the identities yet", f.cfg.Region)
+		}
 		var rows []state.Row
 		var buckets []byte
 		ws := state.NewWatchSet()

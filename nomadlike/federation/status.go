@@ -112,7 +112,7 @@ func (f *Federation) source() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for r := range regions.All(st) {
-		if claim, ok := f.claims[r.Name]; ok && claim.Compare(best) > 0 {
+		if claim, ok := f.claims[r.Name]; ok && !claim.Pending() && claim.Compare(best) > 0 {
 			source, best = r.Name, claim
 		}
 	}

@@ -32,6 +32,10 @@ type Version struct {
 	Serial    uint64 `codec:"serial"`    // counts its changes
 }
 
+// Pending reports whether the region has joined, but has not copied the shared tables since. Its tables are then
+// empty or outdated, whatever the epoch says.
+func (v Version) Pending() bool { return v.Serial == 0 }
+
 // Compare orders versions by their claims to be the truth: the higher epoch wins, then the lower name.
 func (v Version) Compare(other Version) int {
 	return cmp.Or(cmp.Compare(v.Epoch, other.Epoch), cmp.Compare(other.Authority, v.Authority))
@@ -44,8 +48,9 @@ func (v Version) Includes(other Version) bool {
 
 // PromoteRequest makes a region the authoritative one. It is KindConflict if the epoch is not From.
 type PromoteRequest struct {
-	Name string `codec:"name"`
-	From uint64 `codec:"from"`
+	Name string       `codec:"name"`
+	From uint64       `codec:"from"`
+	Now  structs.Time `codec:"now"`
 }
 
 const only = "federation" // the id in a table with one record
@@ -123,7 +128,11 @@ var Promote = fsm.RegisterOnce(700, "region-promote", func(tx *state.Txn, r *Pro
 	if f.Version.Epoch != r.From {
 		return fsm.None{}, structs.Errorf(structs.KindConflict, "region %s was promoted meanwhile", f.Version.Authority)
 	}
-	f.Version.Epoch, f.Version.Authority = r.From+1, r.Name
+	if Followed(tx) == "" { // the original becomes a complete copy
+		ageTable.Put(tx, &copyAge{At: r.Now})
+	}
+	takeStaged(tx)
+	f.Version = Version{Epoch: r.From + 1, Authority: r.Name, Serial: f.Version.Serial + 1}
 	federationTable.Put(tx, &f)
 	return fsm.None{}, nil
 }).Since(fsm.FormatRegions)

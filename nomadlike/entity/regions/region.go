@@ -82,7 +82,8 @@ func Find(r state.Reader, name string) (*Region, error) {
 func put(tx *state.Txn, v *Region) error {
 	for other := range All(tx) {
 		for _, ca := range other.CAs {
-			if other.Name != v.Name && slices.ContainsFunc(v.CAs, func(own []byte) bool { return bytes.Equal(own, ca) }) {
+			same := func(own []byte) bool { return bytes.Equal(own, ca) }
+			if other.Name != v.Name && slices.ContainsFunc(v.CAs, same) {
 				return structs.Errorf(structs.KindConflict, "regions %s and %s trust the same CA (want one for each)",
 					v.Name, other.Name)
 			}

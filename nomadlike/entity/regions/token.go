@@ -33,7 +33,9 @@ type Applicant struct {
 	Keystone bool   `codec:"keystone,omitempty"`
 	// Federation is the id of the one whose identities it has. A cluster with identities of its own has its id here.
 	Federation string `codec:"federation,omitempty"`
-	Key        string `codec:"key"` // a checksum of its id and CAs
+	// Version is that of its shared tables, if it has been a member.
+	Version Version `codec:"version"`
+	Key     string  `codec:"key"` // a checksum of its id and CAs
 }
 
 // AdmitRequest adds a region, or replaces its record if it is the same cluster.
@@ -138,6 +140,11 @@ var Admit = fsm.RegisterOnce(704, "region-admit", func(tx *state.Txn, r *AdmitRe
 	t := *tokenTable.Get(tx, r.Hash)
 	t.UsedBy = r.Applicant.Key
 	tokenTable.Put(tx, &t)
+	// All regions would follow a removed one that has promoted itself, until it has committed Join.
+	if f := *GetFederation(tx); r.Applicant.Version.Compare(f.Version) > 0 {
+		f.Version.Epoch = r.Applicant.Version.Epoch + 1
+		federationTable.Put(tx, &f)
+	}
 	countChange(tx)
 	return fsm.None{}, put(tx, &r.Applicant.Region)
 }).Since(fsm.FormatRegions)
@@ -150,7 +157,7 @@ var Join = fsm.RegisterOnce(705, "region-join", func(tx *state.Txn, r *JoinReque
 	if f, v := GetFederation(tx), r.Federation.Version; f != nil && f.Version.Compare(v) == 0 && f.Version.Includes(v) {
 		return fsm.None{}, nil // a member that joins again has copied its admission already
 	}
-	r.Federation.Version.Serial = 0
+	r.Federation.Version.Serial = 0 // see Version.Pending
 	federationTable.Put(tx, &r.Federation)
 	for i := range r.Regions {
 		regionTable.Put(tx, &r.Regions[i])

@@ -70,16 +70,20 @@ var RegionWrite = fsm.RegisterOnce(80, "region-write", func(tx *state.Txn, r *Re
 	if err := checkVersion(old, r.Index); err != nil {
 		return fsm.None{}, err
 	}
-	for above := v.ParentID; above != "" && !IsBuiltinRegion(tx, above); {
+	// The own region may be in a cycle, which the other regions of a federation copy.
+	seen := []string{"", settings.GetClusterSettings(tx).Region}
+	for above := v.ParentID; !slices.Contains(seen, above); {
 		if above == v.ID {
 			return fsm.None{}, structs.Errorf(structs.KindInvalid,
 				"The specified parent region %s would create a circular region hierarchy.", v.ParentID)
 		}
 		parent := GetRegion(tx, above)
-		if parent == nil {
+		if parent == nil && IsBuiltinRegion(tx, above) {
+			break
+		} else if parent == nil {
 			return fsm.None{}, notFound("region", above)
 		}
-		above = parent.ParentID
+		seen, above = append(seen, above), parent.ParentID
 	}
 	PutRegion(tx, v)
 	return fsm.None{}, nil

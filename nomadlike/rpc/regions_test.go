@@ -35,6 +35,7 @@ func TestRegionsReachOnlyTheirMethods(t *testing.T) {
 	Handle(s, "Raft.Propose", ServerOnly, who)
 	Handle(regions, "Region.Who", ServerOnly, who)
 	HandleConn(regions, "Region.Echo", func(_ context.Context, conn net.Conn) { _, _ = io.Copy(conn, conn) })
+	HandleConn(regions, "Region.Panic", func(context.Context, net.Conn) { panic("a bug") })
 	go s.Serve()
 	addr := s.Addr().String()
 	trustEast := func() map[string][][]byte { return map[string][][]byte{"east": {east.cert.Raw}} }
@@ -75,7 +76,12 @@ func TestRegionsReachOnlyTheirMethods(t *testing.T) {
 		}
 	}
 
-	conn, err := foreign.OpenConn(t.Context(), addr, "Region.Echo")
+	conn, err := foreign.OpenConn(t.Context(), addr, "Region.Panic")
+	require.NoError(t, err)
+	_, err = conn.Read(make([]byte, 1))
+	require.ErrorIs(t, err, io.EOF, "a panic ends only its call")
+
+	conn, err = foreign.OpenConn(t.Context(), addr, "Region.Echo")
 	require.NoError(t, err)
 	_, err = conn.Write([]byte("x"))
 	require.NoError(t, err)

@@ -323,7 +323,7 @@ func (s *Server) serveCall(out *output, conn *yamux.Stream, r *bufio.Reader, pee
 		ctx = context.WithValue(ctx, regionKey{}, peer.Region)
 	}
 	if h.conn != nil {
-		h.conn(ctx, streamConn{conn, r})
+		_ = s.guard(call.Method, func() error { h.conn(ctx, streamConn{conn, r}); return nil }) // it logs a panic
 		return false
 	}
 	w := &replyWriter{s, h, out, conn}

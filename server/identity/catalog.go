@@ -94,7 +94,7 @@ func Endpoints(st state.Reader, builtin []Endpoint, root string) []*identities.E
 		}
 	}
 	for p := range identities.Endpoints(st) {
-		if !builtinIDs[p.ID] {
+		if !builtinIDs[p.ID] && p.URL != "" { // an override without a URL remains of a removed region
 			out = append(out, p)
 		}
 	}

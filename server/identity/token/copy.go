@@ -22,7 +22,7 @@ type Copy interface {
 // catchUpWait is how long a token that would be refused waits for the authoritative region.
 const catchUpWait = 1500 * time.Millisecond
 
-// newer is Core.Newer that also asks the authoritative region. behind says that that has failed.
+// newer is Core.Newer that also asks the authoritative region. behind is the error of that request.
 func (a *Authenticator) newer(st state.Reader) (_ state.Reader, behind error) {
 	st, _ = a.core.Newer(context.Background(), st)
 	if a.Copy == nil {

@@ -90,8 +90,10 @@ func (a *Authenticator) AccessKey(access string) (secret string, t *policy.Token
 	st, now := a.core.Stale(), structs.TimeOf(a.now())
 	c := identities.GetCredential(st, identity.EC2CredentialID(access))
 	if c == nil {
-		st, _ = a.newer(st)
-		c = identities.GetCredential(st, identity.EC2CredentialID(access))
+		st, err = a.newer(st)
+		if c = identities.GetCredential(st, identity.EC2CredentialID(access)); c == nil && err != nil {
+			return "", nil, err // this region may have missed the key
+		}
 	}
 	if c == nil || !identity.IsEC2(c) || identity.EC2KeysOf(c).Secret == "" {
 		return "", nil, cmp.Or(ready(st), error(structs.Errorf(structs.KindNotFound, "EC2 access key not found.")))

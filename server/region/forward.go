@@ -21,19 +21,19 @@ const (
 	copyWait = 5 * time.Second
 )
 
-// Forward is a httpapi.Forwarder. It sends changes of what regions share to the authoritative one, and a request
-// with the parameter region to that region, and one for an instance with a pointer to its region.
+// Forward is a httpapi.Forwarder. Changes of shared tables go to the authoritative region, requests that name a
+// region go there, and requests for an instance follow its pointer.
 func (l *Link) Forward(r *http.Request, s *httpapi.Service, route string,
 	vars map[string]string) (*http.Response, error) {
 	named, err := l.takeRegion(r, s)
 	switch {
 	case err != nil:
 		return nil, err
-	case Forwarded(r.Context()): // the region of an instance has no pointer to it, so this ends
+	case forwarded(r.Context()): // the region of an instance has no pointer to it, so this ends
 		return l.followPointer(r, s, route, vars)
 	case changesShared(r, s, route):
 		return l.toAuthority(r)
-	case named != "":
+	case named != "" && s.Name != "identity": // only this server's copy is known to have the caller's changes
 		return l.Send(named, r)
 	}
 	return l.followPointer(r, s, route, vars)

@@ -21,6 +21,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/compute"
+	"github.com/kilonova-cloud/kilonova/server/identity/token"
 )
 
 // Link is both ends of the method Region.HTTP, whose calls have one HTTP request each. Safe for concurrent use.
@@ -50,8 +51,11 @@ func (l *Link) Serve(api http.Handler) {
 	close(l.ready)
 }
 
-// Forwarded reports whether another region has sent the request of a context. Only a pointer sends it on.
-func Forwarded(ctx context.Context) bool { return rpc.CallerRegion(ctx) != "" }
+// lifetimeHeader carries token.Lifetime, with which the dashboard logs in. Clients cannot set it.
+const lifetimeHeader = "X-Kilonova-Token-Lifetime"
+
+// forwarded reports whether another region has sent the request of a context. Only a pointer sends it on.
+func forwarded(ctx context.Context) bool { return rpc.CallerRegion(ctx) != "" }
 
 func (l *Link) serveConn(ctx context.Context, conn net.Conn) {
 	select {
@@ -77,6 +81,9 @@ func (l *Link) answer(w http.ResponseWriter, r *http.Request) {
 	r.Header.Del("X-Forwarded-Host")
 	r.Header.Del("X-Forwarded-Proto")
 	l.asOwn(r)
+	if life, err := time.ParseDuration(r.Header.Get(lifetimeHeader)); err == nil {
+		r = r.WithContext(token.WithLifetime(r.Context(), life))
+	}
 	l.api.ServeHTTP(w, r)
 }
 
@@ -133,6 +140,10 @@ func send(server federation.Server, region string, r *http.Request) (answer *htt
 	r.Host, r.Close = region, true
 	r.Header.Set("X-Forwarded-For", client)
 	r.Header.Del("Expect")
+	r.Header.Del(lifetimeHeader)
+	if life, ok := token.Lifetime(ctx); ok {
+		r.Header.Set(lifetimeHeader, life.String())
+	}
 	conn, err := server.Open(ctx, "Region.HTTP")
 	if err == nil {
 		err = r.Write(conn)

@@ -17,7 +17,7 @@ type transport struct {
 	region string
 }
 
-func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
+func (t transport) RoundTrip(r *http.Request) (_ *http.Response, err error) {
 	l := t.link
 	if t.region != l.regions.Own() {
 		return l.Send(t.region, r)
@@ -31,6 +31,13 @@ func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if own.RequestURI = r.URL.RequestURI(); own.Body == nil {
 		own.Body = http.NoBody
 	}
+	defer func() { // no http.Server is above this call
+		if p := recover(); p == http.ErrAbortHandler {
+			err = structs.Errorf(structs.KindUnavailable, "region %s has cut its answer short", t.region)
+		} else if p != nil {
+			panic(p)
+		}
+	}()
 	w := &bufferedAnswer{header: http.Header{}, status: http.StatusOK}
 	l.answer(w, own)
 	return &http.Response{StatusCode: w.status, Header: w.header, Body: io.NopCloser(&w.body), Request: r,

@@ -72,6 +72,12 @@ func WithLifetime(ctx context.Context, life time.Duration) context.Context {
 	return context.WithValue(ctx, lifetimeKey{}, life)
 }
 
+// Lifetime returns the argument of WithLifetime, if ctx has one.
+func Lifetime(ctx context.Context) (time.Duration, bool) {
+	life, ok := ctx.Value(lifetimeKey{}).(time.Duration)
+	return life, ok
+}
+
 // attempt checks a login with one state.
 type attempt struct {
 	*Service
@@ -135,7 +141,7 @@ func newerStateMayHelp(err error) bool {
 
 // run authenticates the user, determines the scope and issues the token.
 func (a *attempt) run() (*Issued, error) {
-	life, ok := a.ctx.Value(lifetimeKey{}).(time.Duration)
+	life, ok := Lifetime(a.ctx)
 	if !ok {
 		life = a.users.TokenTTL
 	}

@@ -230,13 +230,13 @@ func (a *agent) bootstrapSecret() (string, error) {
 }
 
 // withMetricsToken serves the metrics to requests with the bearer token, without the Identity
-// service, which needs a leader. All other requests go to next.
+// service, which needs a leader. All other requests go to next, also those that name a region.
 func withMetricsToken(token string, metrics, next http.Handler) http.Handler {
 	if token == "" || metrics == nil {
 		return next
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == http.MethodGet && r.URL.Path == "/v1/metrics" &&
+		if r.Method == http.MethodGet && r.URL.Path == "/v1/metrics" && !r.URL.Query().Has("region") &&
 			subtle.ConstantTimeCompare([]byte(r.Header.Get("Authorization")), []byte("Bearer "+token)) == 1 {
 			metrics.ServeHTTP(w, r)
 			return

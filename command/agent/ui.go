@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/identity"
 	"github.com/kilonova-cloud/kilonova/server/identity/keystone"
@@ -19,24 +20,24 @@ func (a *agent) withDashboard(auth httpapi.Authenticator, apis http.Handler) htt
 		return apis
 	}
 	external, _ := auth.(*keystone.Authenticator)
+	services := ui.Services{Identity: external == nil, Image: a.glance == nil, Network: a.neutron == nil,
+		Volume: a.cinder == nil}
 	a.http.dashboard = ui.New(ui.Options{API: apis, Tokens: auth, Keystone: external,
 		Codes: token.NewAuthenticator(a.server, nil), Policy: a.policy.live, SessionTTL: s.UI.SessionTTL,
 		Dir: s.UI.Dir, TrustForwarded: len(s.API.TrustedProxies) > 0,
-		Region: a.config.Region, Others: a.otherRegions, Version: version.Get().Version,
-		Logger: a.logger.Named("ui"),
-		Services: ui.Services{Identity: external == nil, Image: a.glance == nil, Network: a.neutron == nil,
-			Volume: a.cinder == nil}}, apis)
+		Region: a.config.Region, Version: version.Get().Version, Logger: a.logger.Named("ui"), Services: services,
+		Others: func() []ui.Region { return otherRegions(a.server.Stale(), services) }}, apis)
 	return a.http.dashboard
 }
 
-func (a *agent) otherRegions() (all []ui.Region) {
-	st := a.server.Stale()
+// otherRegions lists a service only if own has it too, because a server forwards only the routes that it has.
+func otherRegions(st state.Reader, own ui.Services) (all []ui.Region) {
 	for r := range regions.All(st) {
 		serves := func(e identity.Endpoint) bool { return r.Paths[e.Type] == e.Path }
-		if r.Name != a.config.Region {
-			all = append(all, ui.Region{Name: r.Name, URL: r.URL, Services: ui.Services{
-				Identity: !regions.GetFederation(st).Keystone, Image: serves(identity.Image),
-				Network: serves(identity.Network), Volume: serves(identity.BlockStorage)}})
+		if r.Name != regions.Own(st) {
+			all = append(all, ui.Region{Name: r.Name, URL: r.URL, Services: ui.Services{Identity: own.Identity,
+				Image: own.Image && serves(identity.Image), Network: own.Network && serves(identity.Network),
+				Volume: own.Volume && serves(identity.BlockStorage)}})
 		}
 	}
 	return all

@@ -15,7 +15,23 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/command/agent/config/configtest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
+	"github.com/kilonova-cloud/kilonova/server/identity"
+	"github.com/kilonova-cloud/kilonova/server/ui"
 )
+
+func TestDashboardOffersServicesOfBothRegions(t *testing.T) {
+	t.Parallel()
+	core := coretest.New()
+	paths := map[string]string{identity.Image.Type: identity.Image.Path, identity.Network.Type: identity.Network.Path,
+		identity.BlockStorage.Type: "https://cinder.example/v3"}
+	require.NoError(t, fsmtest.Propose(core, regions.Join, &regions.JoinRequest{
+		Regions: []regions.Region{{Name: "west", Paths: paths}}}))
+	require.Equal(t, []ui.Region{{Name: "west", Services: ui.Services{Identity: true, Image: true}}},
+		otherRegions(core.Stale(), ui.Services{Identity: true, Image: true, Volume: true}))
+}
 
 func TestBannerHasALinkToTheDashboard(t *testing.T) {
 	t.Parallel()

@@ -114,10 +114,12 @@ func (f Flags) loadDevRegions(first *Config) error {
 			setting{"data_dir", filepath.Join(first.DataDir, "regions", name), "-regions"})
 		for service, port := range map[string]int{"http": first.Ports.HTTP, "rpc": first.Ports.RPC,
 			"serf": first.Ports.Serf, "wan": first.Ports.WAN} { // order-free: each has its own setting
-			if service == "wan" && strings.HasSuffix(first.WAN.Bind, ":0") {
-				port = 0
+			if port == 0 || service == "wan" && strings.HasSuffix(first.WAN.Bind, ":0") {
+				port = 0 // the kernel chooses
+			} else {
+				port += 10 * (i + 1)
 			}
-			other.settings = append(other.settings, setting{"ports." + service, port + min(port, 1)*10*(i+1), "-regions"})
+			other.settings = append(other.settings, setting{"ports." + service, port, "-regions"})
 		}
 		c, err := Load(other)
 		if err != nil {

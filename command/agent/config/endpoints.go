@@ -58,9 +58,6 @@ func (r *resolver) wan() {
 	} else if c.Advertise.WAN != "" {
 		r.errorf("advertise.wan", "invalid IP address %q (want one that other regions reach)", c.Advertise.WAN)
 	}
-	if age := c.Server.MaxIdentityAge; age > 0 && age < 5*time.Second {
-		r.errorf("server.max_identity_age", "invalid duration %s (want at least 5s, or 0s for no limit)", age)
-	}
 	c.WAN = Endpoint{net.JoinHostPort(bind, port), net.JoinHostPort(host, port)}
 }
 

@@ -307,6 +307,12 @@ var refusals = []struct {
 		"\"/no/policy.yaml\"\n}", []string{
 		`5,2: server.policy_file: policy file: open /no/policy.yaml: no such file or directory`,
 	}},
+	{"regions", "data_dir = \"DIR/data\"\nadvertise {\n wan = \"west.example\"\n}\nserver {\n enabled = true\n " +
+		"bootstrap_expect = 1\n max_identity_age = \"1s\"\n}",
+		[]string{
+			`3,2: advertise.wan: invalid IP address "west.example"`,
+			`8,2: server.max_identity_age: invalid duration 1s (want at least 5s`,
+		}},
 	{"short durations", "data_dir = \"DIR/data\"\nserver {\n enabled = true\n bootstrap_expect = 1\n token_ttl = " +
 		"\"1s\"\n lease_ttl = \"4s\"\n heartbeat_interval = \"3s\"\n}",
 		[]string{

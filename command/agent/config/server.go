@@ -178,6 +178,9 @@ func (r *resolver) server() {
 	s := &r.config.Server
 	r.shelvedOffload()
 	r.pciAliases(&s.Scheduler)
+	if age := s.MaxIdentityAge; age > 0 && age < 5*time.Second {
+		r.errorf("server.max_identity_age", "invalid duration %s (want at least 5s, or 0s for no limit)", age)
+	}
 	if !r.isSet("server.heartbeat_interval") {
 		s.HeartbeatInterval = s.LeaseTTL / 3
 	}

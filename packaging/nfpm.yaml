@@ -32,6 +32,7 @@ contents:
   - {src: firewalld/services/kilonova-cluster.xml, dst: /usr/lib/firewalld/services/kilonova-cluster.xml}
   - {src: firewalld/services/kilonova-host.xml, dst: /usr/lib/firewalld/services/kilonova-host.xml}
   - {src: firewalld/services/kilonova-migration.xml, dst: /usr/lib/firewalld/services/kilonova-migration.xml}
+  - {src: firewalld/services/kilonova-regions.xml, dst: /usr/lib/firewalld/services/kilonova-regions.xml}
   - {src: firewalld/zones/kilonova.xml, dst: /usr/lib/firewalld/zones/kilonova.xml}
   - {src: ufw/kilonova, dst: /etc/ufw/applications.d/kilonova, type: config, packager: deb}
   - {src: systemd/kilonova-forward.service, dst: /usr/lib/systemd/system/kilonova-forward.service}

@@ -64,7 +64,9 @@ func allPorts(c *config.Config) []Port {
 	one := func(service, protocol string, port int) Port { return Port{service, protocol, port, port} }
 	return []Port{one("kilonova-api", "tcp", c.Ports.HTTP), one("kilonova-cluster", "tcp", c.Ports.RPC),
 		one("kilonova-cluster", "tcp", c.Ports.Serf), one("kilonova-cluster", "udp", c.Ports.Serf), VXLAN,
-		{"kilonova-host", "tcp", c.Client.Volumes.MinPort, c.Client.Volumes.MaxPort}, Libvirt, Migration}
+		{"kilonova-host", "tcp", c.Client.Volumes.MinPort, c.Client.Volumes.MaxPort}, Libvirt, Migration,
+		one("kilonova-regions", "tcp", c.Ports.RPC), one("kilonova-regions", "tcp", c.Ports.WAN),
+		one("kilonova-regions", "udp", c.Ports.WAN)}
 }
 
 // libvirtCertificate exists on hosts that are prepared for live migration.
@@ -90,6 +92,8 @@ func NeedsOf(c *config.Config) Needs {
 			return !c.Server.Enabled || !exposed(c.HTTP)
 		case "kilonova-cluster":
 			return !exposed(c.RPC) && !exposed(c.Serf)
+		case "kilonova-regions": // the operator opens them to the servers of a federation
+			return true
 		case "kilonova-host":
 			return !amongHosts || p != VXLAN && !c.Client.Volumes.Enabled
 		}

@@ -247,7 +247,8 @@ func (s *session) native(ctx context.Context) (*api.Client, error) {
 	return c.native, nil
 }
 
-// anonymous returns a client of the agent's own API without credentials.
+// anonymous returns a client of the agent's own API without credentials. It ignores the default region, because its
+// callers send a secret of the server at the address.
 func (s *session) anonymous() (*api.Client, error) {
 	c := &cloudSettings{origin: fromEnvironment}
 	address, err := s.general.explicitAddress(), error(nil)

@@ -3,12 +3,12 @@ package command
 import (
 	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/api"
@@ -110,7 +110,7 @@ func regionJoin() *definition {
 		run: func(ctx context.Context, s *session, args []string) (err error) {
 			if request.Token = args[0]; request.Token == "-" {
 				if request.Token, err = s.passwordLine(); err != nil {
-					return err
+					return usagef("no token on stdin (want the line from `kilonova region token create`)")
 				}
 			}
 			var client *api.Client
@@ -135,6 +135,9 @@ func regionList() *definition {
 				"$OS_CACERT")
 		},
 		run: func(ctx context.Context, s *session, _ []string) error {
+			if cas && (s.output.json || s.output.template != "") {
+				return usagef("-ca conflicts with -json and -t (want only one of them)")
+			}
 			client, err := s.native(ctx)
 			if err != nil {
 				return err
@@ -143,21 +146,30 @@ func regionList() *definition {
 			if err != nil {
 				return err
 			}
+			if cas {
+				return s.printCAs(all)
+			}
 			return s.print(all, func(w io.Writer) {
-				rows, certificates := [][]string{{"Name", "URL", "Status", "Authoritative", "Lag", "Reason"}}, ""
+				rows := [][]string{{"Name", "URL", "Status", "Authoritative", "Lag", "Reason"}}
 				for _, r := range all {
 					lag := (time.Duration(r.LagMS+999) * time.Millisecond).Truncate(time.Second).String()
 					rows = append(rows, []string{r.Name, r.URL, r.Status, pick(r.Authoritative, "yes", ""),
 						pick(r.Status == "up" && !r.Authoritative, lag, ""), r.Reason})
-					certificates += r.CACertificates
 				}
-				if cas {
-					fmt.Fprintln(w, strings.TrimSpace(certificates))
-				} else {
-					table(w, rows)
-				}
+				table(w, rows)
 			})
 		}}
+}
+
+func (s *session) printCAs(all []api.Region) error {
+	var certificates string
+	for _, r := range all {
+		certificates += r.CACertificates
+	}
+	if certificates == "" {
+		return errors.New("no region has published a CA (want a federation with TLS for RPC)")
+	}
+	return s.print(all, func(w io.Writer) { fmt.Fprint(w, certificates) })
 }
 
 func regionPromote() *definition {
@@ -189,11 +201,16 @@ func (g *generalFlags) explicitRegion() string { return cmp.Or(g.region, os.Gete
 // chooseRegion sets the region of the catalog's endpoints, and returns the one to name in requests to /v1. That is
 // "" outside a federation, because older servers refuse the parameter.
 func (g *generalFlags) chooseRegion(c *connection, authURL string) string {
-	token, federated := c.token(), map[string]string{}
+	token, members, atAddress := c.token(), 0, ""
+	to, err := parseAddress(authURL)
 	for _, entry := range token.Catalog {
 		for _, e := range entry.Endpoints {
-			if e.ID == identity.EndpointID(identity.Identity, "public", e.Region) {
-				federated[strings.TrimSuffix(e.URL, identity.Identity.Path)] = e.Region
+			if e.ID != identity.EndpointID(identity.Identity, "public", e.Region) {
+				continue
+			}
+			members++
+			if err == nil && e.URL == to.Scheme+"://"+to.Host+identity.Identity.Path {
+				atAddress = cmp.Or(atAddress, e.Region)
 			}
 		}
 	}
@@ -201,11 +218,9 @@ func (g *generalFlags) chooseRegion(c *connection, authURL string) string {
 		c.endpoint.Region = name
 		return pick(slices.Equal(token.regions(), []string{name}), "", name)
 	}
-	if len(federated) < 2 || g.ownRegion {
+	if members < 2 || g.ownRegion {
 		return ""
 	}
-	if to, err := parseAddress(authURL); err == nil {
-		c.endpoint.Region = cmp.Or(c.endpoint.Region, federated[to.Scheme+"://"+to.Host], token.regions()[0])
-	}
+	c.endpoint.Region = cmp.Or(c.endpoint.Region, atAddress, token.regions()[0])
 	return c.endpoint.Region
 }

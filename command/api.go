@@ -76,9 +76,16 @@ func (c *apiRequest) run(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	r, err := http.NewRequestWithContext(ctx, strings.ToUpper(args[0]), connection.native.Address()+path, body)
+	root, err := connection.rootOf(ctx, path)
+	if err != nil {
+		return err
+	}
+	r, err := http.NewRequestWithContext(ctx, strings.ToUpper(args[0]), root+path, body)
 	if err != nil {
 		return usagef("%v", err)
+	}
+	if region := connection.native.Region(); region != "" && isNative(path) && !r.URL.Query().Has("region") {
+		r.URL.RawQuery = strings.TrimPrefix(r.URL.RawQuery+"&region="+url.QueryEscape(region), "&")
 	}
 	r.Header.Set("X-Auth-Token", connection.provider.Token())
 	r.Header.Set("Accept", "application/json")
@@ -97,6 +104,17 @@ func (c *apiRequest) run(ctx context.Context, s *session, args []string) error {
 	}
 	defer response.Body.Close()
 	return c.print(s, response)
+}
+
+func isNative(path string) bool { return strings.HasPrefix(path+"/", "/v1/") }
+
+// rootOf returns the scheme and host that serve a path in the chosen region.
+func (c *connection) rootOf(ctx context.Context, path string) (string, error) {
+	if c.native.Region() == "" || isNative(path) {
+		return c.native.Address(), nil
+	}
+	own, err := c.ownRegion(ctx)
+	return own.URL, err
 }
 
 var imageData = regexp.MustCompile(`^/image/v2/images/[^/]+/(file|stage)$`)

@@ -32,15 +32,14 @@ const computeMicroversion = "2.90"
 
 // generalFlags choose the agent and the credentials.
 type generalFlags struct {
-	address   string
-	cloud     string
-	region    string
-	ownRegion bool // without explicitRegion, requests to /v1 stay in the region of the address
-	caCert    string
-	insecure  bool
-	stale     bool
-	debug     bool
-	log       *session // gets the lines of -debug
+	address  string
+	cloud    string
+	region   string
+	caCert   string
+	insecure bool
+	stale    bool
+	debug    bool
+	log      *session // gets the lines of -debug
 }
 
 func (g *generalFlags) register(set *flag.FlagSet) {
@@ -52,7 +51,8 @@ func (g *generalFlags) register(set *flag.FlagSet) {
 			g.cloud = name
 			return usageIf(name == "", "want the name of a cloud") // an unset variable must not choose another one
 		})
-	set.StringVar(&g.region, "region", "", "`NAME` of the region. Default: $KILONOVA_REGION, else the cloud's")
+	set.StringVar(&g.region, "region", "", "`NAME` of the region. Default: $KILONOVA_REGION, else that of -address, "+
+		"else the cloud's")
 	set.BoolVar(&g.debug, "debug", false, "Print each request's URL, status, id and duration to stderr")
 	set.StringVar(&g.caCert, "ca-cert", "", "`FILE` with the CA certificate to verify the agent with. Default: "+
 		"$OS_CACERT, else the cloud's")
@@ -176,7 +176,7 @@ func (g *generalFlags) connect(ctx context.Context, l *login) (*connection, erro
 	provider.UserAgent.Prepend("kilonova/" + version.Number())
 	c := &connection{provider: provider, endpoint: l.endpoint, settings: l.settings, password: l.auth.Password}
 	c.native, err = api.New(api.Config{Address: l.auth.IdentityEndpoint, HTTP: &provider.HTTPClient,
-		Token: tokenFunc(provider), Region: g.chooseRegion(c, l.auth.IdentityEndpoint)})
+		Token: tokenFunc(provider), Region: g.chooseRegion(ctx, c, l.auth.IdentityEndpoint)})
 	return c, err
 }
 

@@ -23,7 +23,7 @@ func init() {
 			flags: func(set *flag.FlagSet) {
 				p.register(set)
 				set.BoolVar(&force, "force", false, "Restore it even if it has running operations, most of "+
-					"which then fail, or if it replaces the instances of another cluster")
+					"which then fail, or if it replaces the instances of another cluster or the users of all regions")
 			},
 			run: func(ctx context.Context, s *session, args []string) error {
 				passphrase, err := p.read()

@@ -9,7 +9,10 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strings"
 	"time"
+
+	"github.com/gophercloud/gophercloud/v2"
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/server/identity"
@@ -179,7 +182,6 @@ func regionPromote() *definition {
 			"over and nothing is lost. If not, its changes of identities that this region has missed are lost, also " +
 			"when it returns. For administrators.",
 		run: func(ctx context.Context, s *session, _ []string) error {
-			s.general.ownRegion = s.general.explicitAddress() != ""
 			client, err := s.native(ctx)
 			if err != nil {
 				return err
@@ -200,7 +202,7 @@ func (g *generalFlags) explicitRegion() string { return cmp.Or(g.region, os.Gete
 
 // chooseRegion sets the region of the catalog's endpoints, and returns the one to name in requests to /v1. That is
 // "" outside a federation, because older servers refuse the parameter.
-func (g *generalFlags) chooseRegion(c *connection, authURL string) string {
+func (g *generalFlags) chooseRegion(ctx context.Context, c *connection, authURL string) string {
 	token, members, atAddress := c.token(), 0, ""
 	to, err := parseAddress(authURL)
 	for _, entry := range token.Catalog {
@@ -218,9 +220,35 @@ func (g *generalFlags) chooseRegion(c *connection, authURL string) string {
 		c.endpoint.Region = name
 		return pick(slices.Equal(token.regions(), []string{name}), "", name)
 	}
-	if members < 2 || g.ownRegion {
+	if members < 2 {
 		return ""
 	}
 	c.endpoint.Region = cmp.Or(c.endpoint.Region, atAddress, token.regions()[0])
-	return c.endpoint.Region
+	if g.explicitAddress() == "" || err != nil {
+		return c.endpoint.Region
+	}
+	// All requests stay at the named server: a restore must not go to the cloud's region, nor a list to a lost server.
+	locate := c.provider.EndpointLocator
+	c.provider.EndpointLocator = func(opts gophercloud.EndpointOpts) (string, error) {
+		own, err := c.ownRegion(ctx)
+		if err != nil {
+			return "", err
+		}
+		opts.Region = own.Name
+		url, err := locate(opts)
+		if path, ok := strings.CutPrefix(url, own.URL+"/"); ok {
+			url = to.Scheme + "://" + to.Host + "/" + path
+		}
+		return url, err
+	}
+	return ""
+}
+
+// ownRegion returns the region that answers the requests to /v1.
+func (c *connection) ownRegion(ctx context.Context) (api.Region, error) {
+	all, err := c.native.Regions(ctx)
+	if i := slices.IndexFunc(all, func(r api.Region) bool { return r.Local }); i >= 0 {
+		return all[i], nil
+	}
+	return api.Region{}, cmp.Or(err, errors.New("the server is in none of its regions (want -region)"))
 }

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"fmt"
 	"net/http/httptest"
 	"os"
 	"strings"
@@ -105,6 +106,10 @@ func TestRegionCommands(t *testing.T) {
 	require.Contains(t, runRegion(t, 0, "list -json"), `"authoritative": true`)
 	require.Contains(t, runRegion(t, ExitFailed, "list -region mars"), "want east or west")
 	require.Contains(t, runRegion(t, ExitFailed, "set-url west west.example"), "invalid URL")
+	require.Contains(t, runRegion(t, ExitFailed, "set-url west", east.url), "is the URL of region east")
+	require.Contains(t, runRegion(t, ExitFailed, "token create north -url https://n.example"), "want no -url")
+	require.Contains(t, runRegion(t, ExitFailed, "token create West"), "there is a region west")
+	require.Contains(t, runRegion(t, 0, "set-url west", west.url+"/"), "Changed: region west")
 	require.Contains(t, runRegion(t, ExitFailed, "remove east"), "is the authoritative one")
 
 	t.Setenv("OS_REGION_NAME", "east")
@@ -129,8 +134,12 @@ func TestRegionOfACommand(t *testing.T) {
 	require.Equal(t, "west", answering("-address", west.url))
 	t.Setenv("OS_REGION_NAME", "west")
 	require.Equal(t, "west", answering())
-	require.Contains(t, runRegion(t, 0, "set-url west", east.url), "Changed: region west")
-	require.Equal(t, "west", answering(), "regions may have one URL for logins")
+	require.Equal(t, "east", answering("-address", east.url))
+	for path, want := range map[string]string{"/identity/v3": west.url + "/identity/v3",
+		"/v1/regions": `"url": "` + west.url + `",\s+"local": true`} {
+		require.Regexp(t, want, run(t, "api", "GET", path).out)
+		require.Contains(t, fmt.Sprint(run(t, "api", "-region", "mars", "GET", path)), "want east or west")
+	}
 	t.Setenv("KILONOVA_REGION", "east")
 	require.Equal(t, "east", answering())
 	require.Equal(t, "west", answering("-region", "west"))

@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"crypto/rand"
 	"encoding/base32"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -72,6 +73,10 @@ func TestRegionsConnected(t *testing.T) {
 		"OS_PASSWORD=", "OS_USER_DOMAIN_NAME=")}
 	require.Contains(t, stock.run("--os-region-name", "west", "server", "list"), "there")
 	require.NotContains(t, stock.run("server", "list"), "there")
+	// An address comes before the cloud's region, also if the catalog has another server.
+	for list, name := range map[string]string{"instance": "there", "flavor": "small"} {
+		require.NoError(t, east.has(1, name, list, "list", "-address", "https://"+west.servers[2].ip+":4746"))
+	}
 
 	for i := range 5 { // a write is seen where it was made, and a new user's token everywhere
 		name := fmt.Sprint("user-", i)
@@ -96,6 +101,18 @@ func TestRegionsConnected(t *testing.T) {
 	east.addUser(admin, "after-promotion")
 	north.await("the new user", func() error { return north.has(1, "after-promotion", "user", "list") })
 	require.ErrorContains(t, second(west.try("region", "remove", "west")), "is the authoritative one")
+
+	// Only a region that follows is restored without force, and it copies the newer identities again.
+	require.NoError(t, os.WriteFile(filepath.Join(w.dir, "phrase"), []byte(worldPassword), 0o600))
+	snapshot := func(r *cloudRegion, verb, file string) error {
+		return second(r.try("operator", "snapshot", verb, "-passphrase-file", "phrase", file))
+	}
+	require.NoError(t, errors.Join(snapshot(east, "save", "east.snap"), snapshot(west, "save", "west.snap")))
+	west.addUser(admin, "after-backup")
+	require.ErrorContains(t, snapshot(west, "restore", "west.snap"), "This region is authoritative")
+	require.ErrorContains(t, snapshot(north, "restore", "east.snap"), `is of region "east"`)
+	require.NoError(t, snapshot(east, "restore", "east.snap"))
+	east.await("the newer user", func() error { return east.has(1, "after-backup", "user", "list") })
 
 	// A removed region learns no new keys, and may return with a token.
 	east.run("region", "remove", "north")

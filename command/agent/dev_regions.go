@@ -64,6 +64,11 @@ func (a *agent) devCA() (string, error) {
 func (a *agent) joinDev(ctx context.Context) (structs.ProjectID, error) {
 	if regions.Followed(a.first.server.Stale()) == "" && (regions.GetFederation(a.server.Stale()) == nil ||
 		regions.Followed(a.server.Stale()) == a.first.config.Region) { // no other one was promoted
+		if regions.GetFederation(a.first.server.Stale()) != nil {
+			if err := a.first.regions.SetURL(ctx, a.first.config.Region, a.first.httpURL()); err != nil {
+				return "", err
+			}
+		}
 		token, _, err := a.first.regions.CreateToken(ctx, a.config.Region, a.first.httpURL(), time.Minute)
 		if err == nil {
 			err = a.regions.Join(ctx, token, a.httpURL())

@@ -102,13 +102,13 @@ func newAuthority(t testing.TB, users int) *site {
 }
 
 func (s *site) token(name string) string {
-	text, _, err := s.CreateToken(s.t.Context(), name, "https://east.example", time.Hour)
+	text, _, err := s.CreateToken(s.t.Context(), name, "https://"+s.Own()+".example", time.Hour)
 	require.NoError(s.t, err)
 	return text
 }
 
 func (s *site) join(token string) error {
-	return s.Federation.Join(s.t.Context(), token, "https://other.example/")
+	return s.Federation.Join(s.t.Context(), token, "https://"+s.Own()+".example/")
 }
 
 func (s *site) addProject(id structs.ProjectID) error {

@@ -1,12 +1,15 @@
 package native
 
 import (
+	"fmt"
 	"io"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/backup"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 )
@@ -48,13 +51,8 @@ func restoreSnapshot(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := checkSameCluster(r, f); err != nil {
+	if err := checkRestore(r, f); err != nil {
 		return nil, err
-	}
-	if f.Running > 0 && !flag(r, "force") {
-		return nil, httpapi.Statusf(http.StatusConflict, "The snapshot has running operations (%d). Most would "+
-			"fail, and their instances may need repair: use another snapshot, or force the restore.",
-			f.Running)
 	}
 	content, err := f.Open(r.Header.Get(passphraseHeader))
 	if err != nil {
@@ -67,20 +65,36 @@ func restoreSnapshot(r *httpapi.Request) (any, error) {
 	return map[string]uint64{"index": index}, err
 }
 
-// checkSameCluster protects a cluster that is in use from a wrong file or address. A new cluster has no
-// instances, and takes any snapshot.
-func checkSameCluster(r *httpapi.Request, f *backup.File) error {
+// checkRestore protects a cluster that is in use from a wrong file or address. A new cluster has no instances, and
+// takes any snapshot. The refusal names all that force would accept.
+func checkRestore(r *httpapi.Request, f *backup.File) error {
 	st, err := r.Core.Read(r.Context())
 	if err != nil {
 		return err
 	}
-	own := settings.GetClusterSettings(st).ClusterID
-	if own == f.ClusterID || flag(r, "force") {
+	federated := len(regions.Names(st)) > 1
+	if federated && f.Region != regions.Own(st) {
+		return httpapi.Statusf(http.StatusConflict, "The snapshot is of region %.64q, and this is region %s: check the "+
+			"file and -region.", f.Region, regions.Own(st))
+	}
+	var risks []string
+	if own := settings.GetClusterSettings(st).ClusterID; own != f.ClusterID {
+		for range instances.AllInstances(st) {
+			risks = append(risks, fmt.Sprintf("The snapshot is of another cluster (%s). This one (%s) would lose all its "+
+				"instances and users: check the file and the address, or force the restore.", f.ClusterID, own))
+			break
+		}
+	}
+	if f.Running > 0 {
+		risks = append(risks, fmt.Sprintf("The snapshot has running operations (%d). Most would fail, and their "+
+			"instances may need repair: use another snapshot, or force the restore.", f.Running))
+	}
+	if federated && regions.Followed(st) == "" {
+		risks = append(risks, "This region is authoritative. All regions would go back to the snapshot's users and "+
+			"projects, and trust regions that were removed since: promote another region first, or force the restore.")
+	}
+	if risks == nil || flag(r, "force") {
 		return nil
 	}
-	for range instances.AllInstances(st) {
-		return httpapi.Statusf(http.StatusConflict, "The snapshot is of another cluster (%s). This one (%s) would "+
-			"lose all its instances and users: check the file and the address, or force the restore.", f.ClusterID, own)
-	}
-	return nil
+	return httpapi.Statusf(http.StatusConflict, "%s", strings.Join(risks, " "))
 }

@@ -87,8 +87,8 @@ func change[Req, Resp any](f func(*state.Txn, *Req) (Resp, error)) func(*state.T
 
 func requireAuthority(r state.Reader) error {
 	if authority := Followed(r); authority != "" {
-		return structs.Errorf(structs.KindUnavailable, "this needs the authoritative region %s, and region %s did "+
-			"not reach it: nothing was changed", authority, Own(r))
+		return structs.Errorf(structs.KindUnavailable, "only the authoritative region %s can do this, and the "+
+			"request has stayed in region %s: nothing was changed", authority, Own(r))
 	}
 	return nil
 }

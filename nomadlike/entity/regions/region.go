@@ -33,8 +33,8 @@ type Server struct {
 	Gossip string `codec:"gossip"` // "" until it has opened the port
 }
 
-// UpdateRequest replaces the fields of a region that are set. An unknown region is KindNotFound, and a CA of
-// another region KindConflict.
+// UpdateRequest replaces the fields of a region that are set. An unknown region is KindNotFound, and a CA or
+// URL of another region KindConflict.
 type UpdateRequest struct {
 	Region Region `codec:"region"`
 }
@@ -78,9 +78,14 @@ func Find(r state.Reader, name string) (*Region, error) {
 		strings.Join(Names(r), " or "))
 }
 
-// put refuses a shared CA, because each of the two clusters would take the other's servers for its own.
+// put refuses a shared CA, because each of the two clusters would take the other's servers for its own, and a shared
+// URL, at which users would create their instances in the wrong region.
 func put(tx *state.Txn, v *Region) error {
 	for other := range All(tx) {
+		if other.Name != v.Name && strings.EqualFold(other.URL, v.URL) {
+			return structs.Errorf(structs.KindConflict, "%s is the URL of region %s (want that of region %s)", v.URL,
+				other.Name, v.Name)
+		}
 		for _, ca := range other.CAs {
 			same := func(own []byte) bool { return bytes.Equal(own, ca) }
 			if other.Name != v.Name && slices.ContainsFunc(v.CAs, same) {

@@ -2,6 +2,7 @@ package regions
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -71,6 +72,11 @@ var TokenCreate = fsm.RegisterOnce(703, "region-token-create",
 		if GetFederation(tx) == nil {
 			federationTable.Put(tx, &r.Federation)
 		}
+		if old := Get(tx, r.Own.Name); old != nil && old.URL != r.Own.URL && regionTable.Len(tx) > 1 {
+			return fsm.None{}, structs.Errorf(structs.KindConflict, "the authoritative region %s has the URL %s (want "+
+				"no -url: the new region names its own when it joins, and `kilonova region set-url` changes one)",
+				old.Name, old.URL)
+		}
 		if err := put(tx, &r.Own); err != nil {
 			return fsm.None{}, err
 		}
@@ -80,6 +86,12 @@ var TokenCreate = fsm.RegisterOnce(703, "region-token-create",
 	})).Since(fsm.FormatRegions)
 
 func requireRoom(r state.Reader, name string) error {
+	for other := range All(r) {
+		if other.Name != name && strings.EqualFold(other.Name, name) {
+			return structs.Errorf(structs.KindConflict, "there is a region %s (want that spelling, or another name)",
+				other.Name)
+		}
+	}
 	if Get(r, name) == nil && regionTable.Len(r) >= Max {
 		return structs.Errorf(structs.KindConflict, "a federation has at most %d regions", Max)
 	}

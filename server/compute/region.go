@@ -112,7 +112,7 @@ func hintedRegion(caller policy.Caller, rd state.Reader, hints map[string]any) (
 		}
 		name = cell
 	}
-	if name != "" && name != federation.Any && name != regions.Own(rd) {
+	if name != "" && name != federation.Any {
 		if _, err := regions.Find(rd, name); err != nil {
 			return "", invalid("%s", err)
 		}

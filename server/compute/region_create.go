@@ -37,17 +37,24 @@ type regionFields struct {
 }
 
 // CreateInRegion is Create in the region that the hints region and target_cell choose. It also returns that region,
-// or "" without such a hint. If the answer of another region is lost, it succeeds, and the leader repeats the order.
+// or "" without such a hint. A cluster in no federation ignores them, like all hints that it does not know. If the
+// answer of another region is lost, it succeeds, and the leader repeats the order.
 func (s *Service) CreateInRegion(ctx context.Context, caller policy.Caller, spec CreateSpec) (*Created, string, error) {
-	if _, named := spec.Hints["region"]; !named && spec.Hints["target_cell"] == nil {
+	here := func(name string) (*Created, string, error) {
 		created, err := s.Create(ctx, caller, spec)
-		return created, "", err
+		return created, name, err
 	}
-	if err := cmp.Or(caller.Authorize(RuleCreate, caller.Own()), spec.Validate(), s.checkCounts(&spec)); err != nil {
-		return nil, "", err
+	if _, named := spec.Hints["region"]; !named && spec.Hints["target_cell"] == nil {
+		return here("")
 	}
 	rd, err := s.core.Read(ctx)
 	if err != nil {
+		return nil, "", err
+	}
+	if regions.GetFederation(rd) == nil {
+		return here("")
+	}
+	if err := cmp.Or(caller.Authorize(RuleCreate, caller.Own()), spec.Validate(), s.checkCounts(&spec)); err != nil {
 		return nil, "", err
 	}
 	own := regions.Own(rd)
@@ -58,9 +65,8 @@ func (s *Service) CreateInRegion(ctx context.Context, caller policy.Caller, spec
 	if err != nil {
 		return nil, "", err
 	}
-	if region == own || regions.GetFederation(rd) == nil {
-		created, err := s.Create(ctx, caller, spec)
-		return created, own, err
+	if region == own {
+		return here(own)
 	}
 	req, created, err := s.newOrder(ctx, caller, rd, spec)
 	if err != nil {
@@ -74,8 +80,7 @@ func (s *Service) CreateInRegion(ctx context.Context, caller policy.Caller, spec
 	}
 	if to.peer == nil {
 		spec.regional.noRoom = to.Reason
-		created, err = s.Create(ctx, caller, spec)
-		return created, own, err
+		return here(own)
 	}
 	req.Order.Region = to.region
 	return created, to.region, s.placeOrder(ctx, to.peer, req, created)

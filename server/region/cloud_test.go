@@ -81,10 +81,7 @@ func newClouds(t *testing.T, room ...int64) (east, north, west *cloud) {
 			settings.PutClusterSettings(tx, &s)
 		})
 		apitest.Propose(t, core, regions.Join, &join)
-		apitest.Propose(t, core, instances.FlavorCreate, &instances.FlavorCreateRequest{Flavor: instances.Flavor{
-			ID: structs.FlavorID(name), Name: "small", VCPUs: 1, MemoryMiB: 512, RootGiB: 10, Public: true}})
-		apitest.Propose(t, core, images.ImageUpsert, &images.ImageUpsertRequest{Create: true,
-			Image: images.Image{ID: imageID, Status: images.ImageActive, Visibility: "public"}})
+		addFlavorAndImage(t, core, name)
 		host := apitest.Propose(t, core, commands.HostRegister, &instances.HostRegisterRequest{Host: instances.Host{
 			ID: structs.HostID(nomadlike.NewUUID()), Name: name + "-1", Zone: "nova", Session: "s", Driver: "fake",
 			DriverHealthy: true, HypervisorType: "fake", Architectures: []string{"x86_64"},
@@ -100,6 +97,13 @@ func newClouds(t *testing.T, room ...int64) (east, north, west *cloud) {
 			LocalPeer: compute.LocalPeer{Service: compute.New(core, o.Options, o.Others), Render: computeapi.Render}}
 	}
 	return all.byName["east"], all.byName["north"], all.byName["west"]
+}
+
+func addFlavorAndImage(t *testing.T, core *coretest.Core, flavorID string) {
+	apitest.Propose(t, core, instances.FlavorCreate, &instances.FlavorCreateRequest{Flavor: instances.Flavor{
+		ID: structs.FlavorID(flavorID), Name: "small", VCPUs: 1, MemoryMiB: 512, RootGiB: 10, Public: true}})
+	apitest.Propose(t, core, images.ImageUpsert, &images.ImageUpsertRequest{Create: true,
+		Image: images.Image{ID: imageID, Status: images.ImageActive, Visibility: "public"}})
 }
 
 type object = map[string]any

@@ -132,10 +132,22 @@ func TestHints(t *testing.T) {
 		require.Equal(t, region, resp.Header.Get("X-Kilonova-Region"), "%s", text)
 	}
 	require.Equal(t, []int{1, 2}, []int{east.count(), west.count()})
+}
 
-	alone := &cloud{Cloud: apitest.New(t, nil, apitest.Options{})}
-	require.Contains(t, fmt.Sprint(alone.want(400, "alice", "2.90", "POST", "/servers",
-		east.request("a", object{"region": "west"}, nil))), "has joined no others")
+func TestLoneClusterIgnoresHints(t *testing.T) {
+	t.Parallel()
+	alone := &cloud{Cloud: apitest.New(t, nil, apitest.Options{}), name: "alone"}
+	addFlavorAndImage(t, alone.Core, alone.name)
+	group := alone.want(200, "alice", "2.90", "POST", "/os-server-groups",
+		object{"server_group": object{"name": "g", "policy": "affinity"}})["server_group"].(object)["id"]
+	all := []object{{"region": "west"}, {"region": []int{1, 2}}, {"region": nil}, {"target_cell": "top!west"},
+		{"region": "any", "group": group}}
+	for _, hints := range all {
+		resp, text := alone.Do("alice", "2.90", "POST", "/servers", alone.request("a", hints, nil))
+		require.Equal(t, 202, resp.StatusCode, "%v: %s", hints, text)
+		require.Empty(t, resp.Header.Get("X-Kilonova-Region"))
+	}
+	require.Equal(t, len(all), alone.count())
 }
 
 // lead runs the leader's duty until the test ends.

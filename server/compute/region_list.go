@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -187,6 +186,7 @@ func (s *Service) MergedInstances(ctx context.Context, caller policy.Caller, q I
 	if err != nil {
 		return nil, err
 	}
+	v.Reduced = v.Reduced && !l.filter.deleted && allowsReduced(caller, &q)
 	m := &merger{listing: l, s: s, request: listRequest{User: credentialsOf(caller), Query: q, View: v}}
 	if f := instances.GetFlavor(l.State, structs.FlavorID(q.Filters["flavor"])); f != nil {
 		m.request.Flavor = f.Name
@@ -279,7 +279,7 @@ func (m *merger) part(ctx context.Context, region string,
 	if len(found) > 0 && page.Cut {
 		last = found[len(found)-1]
 	}
-	if !m.request.View.Reduced || !m.order.natural || m.filter.deleted || filters(&m.request.Query) {
+	if !m.request.View.Reduced {
 		return found, last
 	}
 	for _, p := range pointers {
@@ -294,13 +294,23 @@ func (m *merger) part(ctx context.Context, region string,
 	return found, last
 }
 
-// filters reports whether a query selects by more than the project. As in Nova, it then gets no reduced records.
-func filters(q *InstanceQuery) bool {
-	return len(q.Statuses) > 0 || q.ChangesSince != 0 || q.ChangesBefore != 0 ||
-		slices.ContainsFunc(slices.Collect(maps.Keys(q.Filters)), func(key string) bool {
-			return key != "all_tenants" && slices.Contains(userFilters, key) || exactColumns[key] != nil ||
-				regexColumns[key] != nil
-		})
+// allowsReduced reports whether a query gets reduced records. As in Nova (api-guide, Handling Down Cells), one that
+// sorts, sets a limit, or selects by more than the project does not. Unlike there, a marker keeps them, because they
+// have their places in all pages instead of leading the first.
+func allowsReduced(caller policy.Caller, q *InstanceQuery) bool {
+	allFilters := caller.Can(RuleAllFilters, caller.Own())
+	for key := range q.Filters {
+		switch key {
+		case "all_tenants", "project_id", "tenant_id", "deleted", "marker":
+		case "limit", "sort_key", "sort_dir", "status", "changes-since", "changes-before":
+			return false
+		default:
+			if allFilters || slices.Contains(userFilters, key) {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 func (m *merger) merge(ctx context.Context) {

@@ -166,7 +166,7 @@ func TestLostAnswers(t *testing.T) {
 	lost, shown := east.run("lost", "west", nil), east.run("shown", "west", nil)
 	refused := east.run("refused", "west", object{"availability_zone": "none"})
 	require.Equal(t, []string{"UNKNOWN", "UNKNOWN", "UNKNOWN", "made-2", "made-1"},
-		east.list("alice", "2.69", "limit=2"))
+		east.list("alice", "2.69", ""))
 	east.want(200, "admin", "2.1", "POST", "/os-cells/sync_instances", object{})
 	require.Equal(t, 5, east.pointers())
 	orders := slices.Collect(regions.Orders(east.Core.Stale()))
@@ -327,12 +327,18 @@ func TestReducedRecords(t *testing.T) {
 		require.Equal(t, keysOf(sample(t, "servers/v"+c[0]+"/"+c[2])),
 			keysOf(east.want(200, "alice", c[0], "GET", c[1], nil)))
 	}
-	for _, query := range []string{"", "limit=1", "limit=2&deleted=False"} {
+	for _, query := range []string{"", "deleted=False", "host=any", "unknown=1"} { // users cannot use these filters
 		require.Equal(t, strings.Fields("UNKNOWN c UNKNOWN UNKNOWN a"), east.list("alice", "2.69", query))
 	}
-	require.Len(t, east.list("admin", "2.69", "all_tenants=1&deleted=False"), 5)
-	for query, version := range map[string]string{"": "2.68", "name=.": "2.69", "sort_key=display_name": "2.69"} {
-		require.Equal(t, []string{"c", "a"}, east.list("alice", version, query))
+	require.Equal(t, strings.Fields("c UNKNOWN UNKNOWN a"), east.list("alice", "2.69", "marker="+id))
+	for query, want := range map[string]int{"deleted=False": 5, "project_id=" + apitest.AliceProject: 5,
+		"project_id=" + apitest.BobProject: 0, "deleted=True": 0, "unknown=1": 2} {
+		require.Len(t, east.list("admin", "2.69", "all_tenants=1&"+query), want, query)
+	}
+	require.Equal(t, []string{"c", "a"}, east.list("alice", "2.68", ""))
+	for _, query := range []string{"name=.", "status=BUILD", "changes-since=2000-01-01T00:00:00Z", "limit=1",
+		"sort_key=display_name", "sort_key=created_at", "sort_dir=desc"} {
+		require.Equal(t, []string{"c", "a"}, east.list("alice", "2.69", query), query)
 	}
 	east.want(503, "alice", "2.69", "GET", "/servers?sort_key=display_name&marker="+id, nil)
 	east.want(503, "alice", "2.68", "GET", "/servers/"+id, nil)

@@ -82,6 +82,16 @@ func (s *Service) Unreached(caller policy.Caller, id structs.InstanceID) (*insta
 	return reduced(p), p.Region
 }
 
+// Sees reports whether the user of a token may see an instance to which this region has a pointer.
+func (p LocalPeer) Sees(token string, id structs.InstanceID) bool {
+	claims, err := p.Service.Tokens.Verify(token)
+	if err != nil {
+		return false
+	}
+	i, _ := p.Service.Unreached(claims.Caller(p.Policy.Set()), id)
+	return i != nil
+}
+
 // reduced returns what a pointer knows of its instance.
 func reduced(p *regions.Pointer) *instances.Instance {
 	return &instances.Instance{ID: p.ID, Num: p.Num, ProjectID: p.ProjectID, UserID: p.UserID, Flavor: p.Flavor,

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/federation"
+	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
@@ -83,19 +84,30 @@ func (l *Link) KeepPointers(ctx context.Context, leader federation.Leader) {
 var instanceRoutes = regexp.MustCompile(`^(/compute/v2(\.1)?/(servers|os-volumes_boot)|/v1/instances)/\{`)
 
 // followPointer sends a request for an instance of another region there. If that region is down, the Compute API of
-// this one answers from the pointer.
+// this one answers from the pointer. A request that has made its one hop gets the name of the region instead.
 func (l *Link) followPointer(r *http.Request, s *httpapi.Service, route string,
 	vars map[string]string) (answer *http.Response, _ error) {
 	if s.Name != "compute" && s.Name != "native" || regions.GetFederation(l.core.Stale()) == nil ||
 		!instanceRoutes.MatchString(route) {
 		return nil, nil
 	}
-	region, err := l.Compute.Service.Locate(r.Context(), structs.InstanceID(cmp.Or(vars["server_id"], vars["id"])))
-	if region != "" {
+	id := structs.InstanceID(cmp.Or(vars["server_id"], vars["id"]))
+	region, err := l.Compute.Service.Locate(r.Context(), id)
+	if region != "" && rpc.CallerRegion(r.Context()) == "" {
 		answer, err = l.Send(region, r)
 	}
-	if s.Name == "compute" && errors.As(err, new(*federation.DownError)) {
-		return nil, nil
+	switch down := errors.As(err, new(*federation.DownError)); {
+	case answer != nil || region == "" && !down:
+		return answer, err
+	case down && s.Name == "compute" || !l.Compute.Sees(r.Header.Get("X-Auth-Token"), id):
+		return nil, nil // others must not learn that the instance exists
+	case err != nil:
+		return nil, err
+	case s.Name == "compute": // its URLs cannot name a region
+		return nil, httpapi.Conflict("Instance %s is in region %s (want a request to that region).", id, region)
 	}
-	return answer, err
+	query := r.URL.Query()
+	query.Set("region", region)
+	return &http.Response{StatusCode: http.StatusTemporaryRedirect, Body: http.NoBody,
+		Header: http.Header{"Location": {"?" + query.Encode()}}}, nil
 }

@@ -180,7 +180,8 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 	others, storage := a.volumeServices(&co, others)
 	co.Regions = region.Peers{Federation: a.regions}
 	computing := compute.New(a.server, co, others)
-	a.link.Compute = compute.LocalPeer{Service: computing, Policy: a.policy.live, Render: computeapi.Render}
+	a.link.Compute = compute.LocalPeer{Service: computing, Policy: a.policy.live, Render: computeapi.Render,
+		Audit: computeapi.Auditor(a.audit.Write)}
 	parts := apis.Parts{Core: a.server, Compute: computing, Identity: identities, Network: own, Volume: storage,
 		Log: a.logger, Membership: a.member, Native: native.Options{Auth: auth, Version: version.Get().Version,
 			Compute:       computing,

@@ -3,6 +3,7 @@ package compute
 import (
 	"context"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
@@ -49,6 +50,16 @@ type LocalPeer struct {
 	Service *Service
 	Policy  *policy.Live // nil is the default rules
 	Render  Renderer
+	Audit   func(Attempt)
+}
+
+// Attempt is the outcome of an attempt to create the instances of an order for a user with a valid token.
+type Attempt struct {
+	Caller  policy.Caller
+	Address string // of the client, as the other region has seen it
+	Started time.Time
+	First   structs.InstanceID
+	Err     error
 }
 
 // credentials name the user for whom another region calls.
@@ -82,7 +93,7 @@ func (p LocalPeer) caller(ctx context.Context, c credentials) (policy.Caller, er
 	}
 	caller := token.Caller(p.Policy.Set())
 	caller.Token, caller.RequestID = policy.NewSecret(c.Token), c.RequestID
-	caller.WrongScope = !policy.Scope(0).Accepts(&caller)
+	caller.WrongScope, caller.Refused = !policy.Scope(0).Accepts(&caller), new(atomic.Pointer[policy.Rule])
 	return caller, nil
 }
 

@@ -23,7 +23,8 @@ const searchTime = 2 * time.Second
 // orderRequest is regions.Order.Request in JSON. Regions of different versions exchange it, so the names of its
 // fields, and of those of CreateSpec, must stay.
 type orderRequest struct {
-	User credentials `json:"user"`
+	User    credentials `json:"user"`
+	Address string      `json:"address"` // of the client, for the audit log
 	// Spec has names instead of the ids of the flavor, networks and security groups, and the public key.
 	Spec          CreateSpec `json:"spec"`
 	ReservationID string     `json:"reservation_id"`
@@ -38,8 +39,10 @@ type regionFields struct {
 
 // CreateInRegion is Create in the region that the hints region and target_cell choose. It also returns that region,
 // or "" without such a hint. A cluster in no federation ignores them, like all hints that it does not know. If the
-// answer of another region is lost, it succeeds, and the leader repeats the order.
-func (s *Service) CreateInRegion(ctx context.Context, caller policy.Caller, spec CreateSpec) (*Created, string, error) {
+// answer of another region is lost, it succeeds, and the leader repeats the order. That region audits the client's
+// address.
+func (s *Service) CreateInRegion(ctx context.Context, caller policy.Caller, address string,
+	spec CreateSpec) (*Created, string, error) {
 	here := func(name string) (*Created, string, error) {
 		created, err := s.Create(ctx, caller, spec)
 		return created, name, err
@@ -68,7 +71,7 @@ func (s *Service) CreateInRegion(ctx context.Context, caller policy.Caller, spec
 	if region == own {
 		return here(own)
 	}
-	req, created, err := s.newOrder(ctx, caller, rd, spec)
+	req, created, err := s.newOrder(ctx, caller, address, rd, spec)
 	if err != nil {
 		return nil, "", err
 	}
@@ -104,7 +107,7 @@ func checkPortable(spec *CreateSpec) error {
 }
 
 // newOrder returns the order for a spec, without its region, and the answer if all instances are created.
-func (s *Service) newOrder(ctx context.Context, caller policy.Caller, rd state.Reader,
+func (s *Service) newOrder(ctx context.Context, caller policy.Caller, address string, rd state.Reader,
 	spec CreateSpec) (*regions.OrderCreateRequest, *Created, error) {
 	if caller.ProjectID == "" {
 		return nil, nil, forbidden("Policy doesn't allow %s to be performed.", RuleCreate.Name())
@@ -126,7 +129,7 @@ func (s *Service) newOrder(ctx context.Context, caller policy.Caller, rd state.R
 	for range spec.MaxCount {
 		created.IDs = append(created.IDs, structs.InstanceID(nomadlike.NewClusteredUUID()))
 	}
-	request, err := json.Marshal(orderRequest{credentialsOf(caller), spec, created.ReservationID})
+	request, err := json.Marshal(orderRequest{credentialsOf(caller), address, spec, created.ReservationID})
 	return &regions.OrderCreateRequest{
 		Order: regions.Order{ID: nomadlike.NewUUID(), Instances: created.IDs, Request: request, CreatedAt: s.Time()},
 		Pointer: regions.Pointer{ProjectID: caller.ProjectID, UserID: caller.UserID, Flavor: *flavor,

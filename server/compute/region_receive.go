@@ -87,20 +87,20 @@ func (s *Service) room(ctx context.Context, caller policy.Caller, spec CreateSpe
 	}
 }
 
-// open returns the user of an order, and its spec with the ids of this region.
-func (p LocalPeer) open(ctx context.Context, o *regions.Order) (caller policy.Caller, _ CreateSpec, err error) {
-	var req orderRequest
+// open returns the user of an order, and its request with the ids of this region. After an error the caller is
+// authenticated if the token is valid.
+func (p LocalPeer) open(ctx context.Context, o *regions.Order) (caller policy.Caller, req orderRequest, err error) {
 	d := json.NewDecoder(bytes.NewReader(o.Request))
 	d.UseNumber() // hints keep all digits
 	if d.Decode(&req) != nil || len(o.Instances) == 0 || int64(len(o.Instances)) != req.Spec.MaxCount ||
 		slices.ContainsFunc(o.Instances, func(id structs.InstanceID) bool { return !IsUUID(string(id)) }) {
-		return caller, req.Spec, invalid("invalid order (want a request, and an id for each of its instances)")
+		return caller, req, invalid("invalid order (want a request, and an id for each of its instances)")
 	}
 	if caller, err = p.caller(ctx, req.User); err == nil {
 		err = p.Service.useIDs(ctx, caller, &req.Spec)
 	}
 	req.Spec.regional = regionFields{order: o, reservation: req.ReservationID}
-	return caller, req.Spec, err
+	return caller, req, err
 }
 
 // useIDs replaces the names of the flavor and the networks by their ids.
@@ -139,11 +139,11 @@ func (s *Service) useIDs(ctx context.Context, caller policy.Caller, spec *Create
 
 // Room implements Peer.
 func (p LocalPeer) Room(ctx context.Context, o *regions.Order) (*Room, error) {
-	caller, spec, err := p.open(ctx, o)
+	caller, req, err := p.open(ctx, o)
 	if err != nil {
 		return noRoom(err)
 	}
-	return p.Service.room(ctx, caller, spec)
+	return p.Service.room(ctx, caller, req.Spec)
 }
 
 // Create implements Peer. A repetition waits for the call that still runs, which may be making ports in a Neutron.
@@ -167,13 +167,17 @@ func (p LocalPeer) create(ctx context.Context, o *regions.Order) (*regions.Recei
 	if receipt, err := answered(); receipt != nil || err != nil {
 		return receipt, err
 	}
-	caller, spec, err := p.open(ctx, o)
+	started := time.Now()
+	caller, req, err := p.open(ctx, o)
 	if err == nil && networks.GetExternalDevice(s.core.Stale(), string(o.Instances[0])) != nil {
 		// A second attempt would add to the ports of the first, or lose its own with them.
 		err = conflict("The creation of the ports was interrupted. Try again.")
 	}
 	if err == nil {
-		_, err = s.Create(ctx, caller, spec)
+		_, err = s.Create(ctx, caller, req.Spec)
+	}
+	if caller.Authenticated {
+		p.Audit(Attempt{caller, req.Address, started, o.Instances[0], err})
 	}
 	if err == nil {
 		if receipt, err := answered(); receipt != nil || err != nil {

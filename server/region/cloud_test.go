@@ -22,6 +22,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
+	"github.com/kilonova-cloud/kilonova/server/audit"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	computeapi "github.com/kilonova-cloud/kilonova/server/compute/api"
 	"github.com/kilonova-cloud/kilonova/server/compute/api/apitest"
@@ -94,7 +95,8 @@ func newClouds(t *testing.T, room ...int64) (east, north, west *cloud) {
 		o := apitest.Options{Options: compute.Options{Regions: all, Tokens: apitest.Users, Legacy: true},
 			Others: compute.ClusterNetworks(core, nets, compute.Services{}), Extra: networkapi.Services(nets)}
 		all.byName[name] = &cloud{Cloud: apitest.New(t, core, o), name: name,
-			LocalPeer: compute.LocalPeer{Service: compute.New(core, o.Options, o.Others), Render: computeapi.Render}}
+			LocalPeer: compute.LocalPeer{Service: compute.New(core, o.Options, o.Others), Render: computeapi.Render,
+				Audit: computeapi.Auditor(func(*audit.Record) {})}}
 	}
 	return all.byName["east"], all.byName["north"], all.byName["west"]
 }

@@ -19,7 +19,9 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/audit"
 	"github.com/kilonova-cloud/kilonova/server/compute"
+	computeapi "github.com/kilonova-cloud/kilonova/server/compute/api"
 	"github.com/kilonova-cloud/kilonova/server/compute/api/apitest"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 	"github.com/kilonova-cloud/kilonova/server/revocation"
@@ -148,6 +150,35 @@ func TestLoneClusterIgnoresHints(t *testing.T) {
 		require.Empty(t, resp.Header.Get("X-Kilonova-Region"))
 	}
 	require.Equal(t, len(all), alone.count())
+}
+
+func TestOrdersAreAudited(t *testing.T) {
+	east, _, west := newClouds(t, 0, 0, 9)
+	records := make(chan *audit.Record, 10)
+	west.Audit = computeapi.Auditor(func(r *audit.Record) { records <- r })
+	order := func(status int, user string, more object) object {
+		return east.want(status, user, "2.90", "POST", "/servers", east.request("a", object{"region": "west"}, more))
+	}
+	next := func() string {
+		require.Len(t, records, 1)
+		r := <-records
+		return fmt.Sprintln(r.Caller.UserID, r.Address, r.Method, r.Path, r.Rule, r.Status, r.Result, r.Created)
+	}
+	const request = " 127.0.0.1 POST /compute/v2.1/servers "
+	west.mute.Store(true)
+	id := order(202, "admin", nil)["server"].(object)["id"].(string)
+	west.mute.Store(false)
+	_, err := east.Service.Locate(t.Context(), structs.InstanceID(id)) // repeats the order
+	require.NoError(t, err)
+	require.Equal(t, apitest.AdminUser+request+"os_compute_api:servers:create 202 done "+id+"\n", next())
+	order(400, "admin", object{"availability_zone": "none"})
+	require.Equal(t, apitest.AdminUser+request+"os_compute_api:servers:create 400 failed \n", next())
+
+	order(202, "alice", nil)
+	require.Empty(t, records, "a member's instances are recorded in no region")
+	west.Service.Tokens = apitest.Tokens{"alice": apitest.Users["reader"]}
+	order(403, "alice", nil)
+	require.Equal(t, apitest.BobUser+request+"os_compute_api:servers:create 403 refused \n", next())
 }
 
 // lead runs the leader's duty until the test ends.

@@ -92,7 +92,7 @@ func (s *service) createInstances(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	created, region, err := s.CreateInRegion(r.Context(), r.Caller, *spec)
+	created, region, err := s.CreateInRegion(r.Context(), r.Caller, r.RemoteAddr, *spec)
 	if errors.Is(err, compute.ErrNoNetworks) {
 		advice := "leave networks out"
 		if r.Version >= 37 {

@@ -3,11 +3,13 @@ package api
 import (
 	"cmp"
 	"encoding/json"
+	"net/http"
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/audit"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
@@ -37,6 +39,17 @@ func Render(caller policy.Caller, rd state.Reader, v compute.View, all []*instan
 		}
 	}
 	return texts
+}
+
+// Auditor returns the compute.LocalPeer.Audit that records an order like the request that it comes from.
+func Auditor(write func(*audit.Record)) func(compute.Attempt) {
+	service := newService("compute", Prefix, nil)
+	route := &httpapi.Route{Method: http.MethodPost, Path: "/servers", Rule: compute.RuleCreate,
+		Status: http.StatusAccepted}
+	return func(a compute.Attempt) {
+		httpapi.Relayed{Service: service, Route: route, Caller: a.Caller, Address: a.Address, Started: a.Started,
+			Created: string(a.First), Err: a.Err}.Audit(write)
+	}
 }
 
 // appendListed appends an element of a list. foreign is nil for an instance of this region.

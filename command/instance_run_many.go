@@ -48,6 +48,10 @@ func (s *session) runMany(ctx context.Context, c *connection, compute *gopherclo
 	if err != nil {
 		return fmt.Errorf("list the new instances: %w", err)
 	}
+	if len(all) == 0 { // a filtered list leaves out the instances of a region that does not answer
+		return fmt.Errorf("the request was accepted as reservation %s, but its instances are not listed yet; see "+
+			"`kilonova instance list` before you repeat it", printable(made.ID))
+	}
 	// The names differ only in their numbers.
 	slices.SortFunc(all, func(a, b servers.Server) int {
 		return cmp.Or(len(a.Name)-len(b.Name), cmp.Compare(a.Name, b.Name))

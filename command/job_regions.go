@@ -123,11 +123,11 @@ func (a *regionalJobs) belongs(r *regionalJob) bool {
 func (a *regionalJobs) failure() error {
 	var all []error
 	if a.RolloutError != "" {
-		all = append(all, fmt.Errorf("the rollout in region %s: %s", a.home, printable(a.RolloutError)))
+		all = append(all, fmt.Errorf("the rollout in region %s: %s", printable(a.home), printable(a.RolloutError)))
 	}
 	for _, r := range a.Regions {
 		if r.Error != "" {
-			all = append(all, fmt.Errorf("region %s: %s", r.Name, printable(r.Error)))
+			all = append(all, fmt.Errorf("region %s: %s", printable(r.Name), printable(r.Error)))
 		}
 	}
 	return errors.Join(all...)

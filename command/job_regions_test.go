@@ -34,3 +34,11 @@ func TestRegionCommandsInALoneCluster(t *testing.T) {
 		require.Equal(t, ExitUsage, run(t, strings.Fields(line)...).code, line)
 	}
 }
+
+// Any member of the project can put these names into the mark of a job.
+func TestNamesOfRegionsHaveNoControls(t *testing.T) {
+	t.Parallel()
+	a := regionalJobs{home: "a\x1b[2J", regionsStatus: regionsStatus{RolloutError: "unknown",
+		Regions: []*regionalJob{{Name: "b\x1b[2J", Error: "unknown"}}}}
+	require.NotContains(t, a.failure().Error(), "\x1b")
+}

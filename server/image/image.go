@@ -21,7 +21,7 @@ import (
 // applies to downloads through the Image API alone.
 func (s *Service) Show(ctx context.Context, caller policy.Caller, id structs.ImageID) (*images.Image, error) {
 	for _, i := range assumed(ctx) {
-		if i.ID == id {
+		if i.ID == id && Shows(s.core.Stale(), caller, i) {
 			return i, nil
 		}
 	}
@@ -100,18 +100,17 @@ func (s *Service) All(ctx context.Context, caller policy.Caller, also structs.Im
 		return nil, err
 	}
 	return func(yield func(*images.Image) bool) {
-		for _, i := range assumed(ctx) {
-			if !yield(i) {
-				return
-			}
-		}
-		for i := range images.Images(rd) {
+		offer := func(i *images.Image) bool {
 			found := !i.Hidden && InDefaultList(caller.ProjectID, i) && a.listed(rd, i, images.ImageMemberAccepted) ||
 				i.ID == also && a.visible(rd, i) && a.mayShow(i)
-			if found && !yield(i) {
+			return !found || yield(i)
+		}
+		for _, i := range assumed(ctx) {
+			if !offer(i) {
 				return
 			}
 		}
+		images.Images(rd)(offer)
 	}, nil
 }
 

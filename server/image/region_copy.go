@@ -111,8 +111,8 @@ func (s *Service) PlanCopy(ctx context.Context, caller policy.Caller, region, na
 
 type assumedKey struct{}
 
-// Assume returns a context in which Show and All also return the results of PlanCopy. It is for plans, which change
-// nothing.
+// Assume returns a context in which Show and All also return the results of PlanCopy to callers who would see
+// them. It is for plans, which change nothing.
 func Assume(ctx context.Context, copies []*images.Image) context.Context {
 	return context.WithValue(ctx, assumedKey{}, copies)
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -124,16 +125,20 @@ func TestImportFromARegionChecksTheData(t *testing.T) {
 	fails("qcow2")
 }
 
+func callerOf(t *testing.T, token string) policy.Caller {
+	claims, err := tokens{}.Verify(token)
+	require.NoError(t, err)
+	caller := claims.Caller(nil)
+	caller.Token = policy.NewSecret(token)
+	return caller
+}
+
 func TestCopyFromARegion(t *testing.T) {
 	t.Parallel()
 	west, east, id := twoRegions(t)
 	service := image.New(west.core, image.Options{Regions: east})
 	copyAs := func(token string) error {
-		claims, err := tokens{}.Verify(token)
-		require.NoError(t, err)
-		caller := claims.Caller(nil)
-		caller.Token = policy.NewSecret(token)
-		return service.CopyFrom(t.Context(), caller, "east", structs.ImageID(id))
+		return service.CopyFrom(t.Context(), callerOf(t, token), "east", structs.ImageID(id))
 	}
 	remove := func() { west.do(admin, "DELETE", "/v2/images/"+id, nil).want(t, 204) }
 	east.patch(admin, id, `[{"op": "replace", "path": "/visibility", "value": "public"}]`).want(t, 200)
@@ -157,4 +162,21 @@ func TestCopyFromARegion(t *testing.T) {
 	require.ErrorContains(t, copyAs(admin), "an image of another project has the id")
 	west.put(other, id, []byte("different")).want(t, 204)
 	require.ErrorContains(t, copyAs(other), "an image with other data has the id")
+}
+
+// An administrator's copy keeps its owner, and a job uses images with the rights of a member.
+func TestAssumedCopyIsOnlyForThoseWhoWouldSeeIt(t *testing.T) {
+	t.Parallel()
+	west, east, id := twoRegions(t)
+	service := image.New(west.core, image.Options{Regions: east})
+	planned, err := service.PlanCopy(t.Context(), callerOf(t, admin), "east", id)
+	require.NoError(t, err)
+	ctx := image.Assume(t.Context(), []*images.Image{planned})
+	for token, want := range map[string]bool{member: true, other: false} {
+		_, err := service.Show(ctx, callerOf(t, token), planned.ID)
+		require.Equal(t, want, err == nil, token)
+		all, err := service.All(ctx, callerOf(t, token), "")
+		require.NoError(t, err)
+		require.Equal(t, want, slices.Contains(slices.Collect(all), planned), token)
+	}
 }

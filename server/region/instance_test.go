@@ -363,7 +363,7 @@ func TestReducedRecords(t *testing.T) {
 	}
 	require.Equal(t, strings.Fields("c UNKNOWN UNKNOWN a"), east.list("alice", "2.69", "marker="+id))
 	for query, want := range map[string]int{"deleted=False": 5, "project_id=" + apitest.AliceProject: 5,
-		"project_id=" + apitest.BobProject: 0, "deleted=True": 0, "unknown=1": 2} {
+		"project_id=" + apitest.BobProject: 0, "deleted=True": 0, "display_name=.": 2} {
 		require.Len(t, east.list("admin", "2.69", "all_tenants=1&"+query), want, query)
 	}
 	require.Equal(t, []string{"c", "a"}, east.list("alice", "2.68", ""))

@@ -249,6 +249,7 @@ func TestOrderOutlastsItsToken(t *testing.T) {
 	west.Service.Tokens = expired{} // with a Keystone, no region may claim a user
 	join := regions.JoinRequest{Federation: *regions.GetFederation(west.Core.Stale())}
 	join.Federation.Keystone = true
+	join.Federation.Version.Epoch++ // a second join at the same version has no effect
 	apitest.Propose(t, west.Core, regions.Join, &join)
 	east.want(403, "alice", "2.90", "POST", "/servers", east.request("c", object{"region": "west"}, nil))
 	require.Equal(t, []int{1, 1}, []int{west.count(), east.pointers()})

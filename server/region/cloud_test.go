@@ -22,6 +22,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
+	"github.com/kilonova-cloud/kilonova/server/audit"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	computeapi "github.com/kilonova-cloud/kilonova/server/compute/api"
 	"github.com/kilonova-cloud/kilonova/server/compute/api/apitest"
@@ -81,10 +82,7 @@ func newClouds(t *testing.T, room ...int64) (east, north, west *cloud) {
 			settings.PutClusterSettings(tx, &s)
 		})
 		apitest.Propose(t, core, regions.Join, &join)
-		apitest.Propose(t, core, instances.FlavorCreate, &instances.FlavorCreateRequest{Flavor: instances.Flavor{
-			ID: structs.FlavorID(name), Name: "small", VCPUs: 1, MemoryMiB: 512, RootGiB: 10, Public: true}})
-		apitest.Propose(t, core, images.ImageUpsert, &images.ImageUpsertRequest{Create: true,
-			Image: images.Image{ID: imageID, Status: images.ImageActive, Visibility: "public"}})
+		addFlavorAndImage(t, core, name)
 		host := apitest.Propose(t, core, commands.HostRegister, &instances.HostRegisterRequest{Host: instances.Host{
 			ID: structs.HostID(nomadlike.NewUUID()), Name: name + "-1", Zone: "nova", Session: "s", Driver: "fake",
 			DriverHealthy: true, HypervisorType: "fake", Architectures: []string{"x86_64"},
@@ -97,9 +95,17 @@ func newClouds(t *testing.T, room ...int64) (east, north, west *cloud) {
 		o := apitest.Options{Options: compute.Options{Regions: all, Tokens: apitest.Users, Legacy: true},
 			Others: compute.ClusterNetworks(core, nets, compute.Services{}), Extra: networkapi.Services(nets)}
 		all.byName[name] = &cloud{Cloud: apitest.New(t, core, o), name: name,
-			LocalPeer: compute.LocalPeer{Service: compute.New(core, o.Options, o.Others), Render: computeapi.Render}}
+			LocalPeer: compute.LocalPeer{Service: compute.New(core, o.Options, o.Others), Render: computeapi.Render,
+				Audit: computeapi.Auditor(func(*audit.Record) {})}}
 	}
 	return all.byName["east"], all.byName["north"], all.byName["west"]
+}
+
+func addFlavorAndImage(t *testing.T, core *coretest.Core, flavorID string) {
+	apitest.Propose(t, core, instances.FlavorCreate, &instances.FlavorCreateRequest{Flavor: instances.Flavor{
+		ID: structs.FlavorID(flavorID), Name: "small", VCPUs: 1, MemoryMiB: 512, RootGiB: 10, Public: true}})
+	apitest.Propose(t, core, images.ImageUpsert, &images.ImageUpsertRequest{Create: true,
+		Image: images.Image{ID: imageID, Status: images.ImageActive, Visibility: "public"}})
 }
 
 type object = map[string]any

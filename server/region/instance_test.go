@@ -19,7 +19,9 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/audit"
 	"github.com/kilonova-cloud/kilonova/server/compute"
+	computeapi "github.com/kilonova-cloud/kilonova/server/compute/api"
 	"github.com/kilonova-cloud/kilonova/server/compute/api/apitest"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 	"github.com/kilonova-cloud/kilonova/server/revocation"
@@ -132,10 +134,51 @@ func TestHints(t *testing.T) {
 		require.Equal(t, region, resp.Header.Get("X-Kilonova-Region"), "%s", text)
 	}
 	require.Equal(t, []int{1, 2}, []int{east.count(), west.count()})
+}
 
-	alone := &cloud{Cloud: apitest.New(t, nil, apitest.Options{})}
-	require.Contains(t, fmt.Sprint(alone.want(400, "alice", "2.90", "POST", "/servers",
-		east.request("a", object{"region": "west"}, nil))), "has joined no others")
+func TestLoneClusterIgnoresHints(t *testing.T) {
+	t.Parallel()
+	alone := &cloud{Cloud: apitest.New(t, nil, apitest.Options{}), name: "alone"}
+	addFlavorAndImage(t, alone.Core, alone.name)
+	group := alone.want(200, "alice", "2.90", "POST", "/os-server-groups",
+		object{"server_group": object{"name": "g", "policy": "affinity"}})["server_group"].(object)["id"]
+	all := []object{{"region": "west"}, {"region": []int{1, 2}}, {"region": nil}, {"target_cell": "top!west"},
+		{"region": "any", "group": group}}
+	for _, hints := range all {
+		resp, text := alone.Do("alice", "2.90", "POST", "/servers", alone.request("a", hints, nil))
+		require.Equal(t, 202, resp.StatusCode, "%v: %s", hints, text)
+		require.Empty(t, resp.Header.Get("X-Kilonova-Region"))
+	}
+	require.Equal(t, len(all), alone.count())
+}
+
+func TestOrdersAreAudited(t *testing.T) {
+	east, _, west := newClouds(t, 0, 0, 9)
+	records := make(chan *audit.Record, 10)
+	west.Audit = computeapi.Auditor(func(r *audit.Record) { records <- r })
+	order := func(status int, user string, more object) object {
+		return east.want(status, user, "2.90", "POST", "/servers", east.request("a", object{"region": "west"}, more))
+	}
+	next := func() string {
+		require.Len(t, records, 1)
+		r := <-records
+		return fmt.Sprintln(r.Caller.UserID, r.Address, r.Method, r.Path, r.Rule, r.Status, r.Result, r.Created)
+	}
+	const request = " 127.0.0.1 POST /compute/v2.1/servers "
+	west.mute.Store(true)
+	id := order(202, "admin", nil)["server"].(object)["id"].(string)
+	west.mute.Store(false)
+	_, err := east.Service.Locate(t.Context(), structs.InstanceID(id)) // repeats the order
+	require.NoError(t, err)
+	require.Equal(t, apitest.AdminUser+request+"os_compute_api:servers:create 202 done "+id+"\n", next())
+	order(400, "admin", object{"availability_zone": "none"})
+	require.Equal(t, apitest.AdminUser+request+"os_compute_api:servers:create 400 failed \n", next())
+
+	order(202, "alice", nil)
+	require.Empty(t, records, "a member's instances are recorded in no region")
+	west.Service.Tokens = apitest.Tokens{"alice": apitest.Users["reader"]}
+	order(403, "alice", nil)
+	require.Equal(t, apitest.BobUser+request+"os_compute_api:servers:create 403 refused \n", next())
 }
 
 // lead runs the leader's duty until the test ends.
@@ -154,7 +197,7 @@ func TestLostAnswers(t *testing.T) {
 	lost, shown := east.run("lost", "west", nil), east.run("shown", "west", nil)
 	refused := east.run("refused", "west", object{"availability_zone": "none"})
 	require.Equal(t, []string{"UNKNOWN", "UNKNOWN", "UNKNOWN", "made-2", "made-1"},
-		east.list("alice", "2.69", "limit=2"))
+		east.list("alice", "2.69", ""))
 	east.want(200, "admin", "2.1", "POST", "/os-cells/sync_instances", object{})
 	require.Equal(t, 5, east.pointers())
 	orders := slices.Collect(regions.Orders(east.Core.Stale()))
@@ -206,6 +249,7 @@ func TestOrderOutlastsItsToken(t *testing.T) {
 	west.Service.Tokens = expired{} // with a Keystone, no region may claim a user
 	join := regions.JoinRequest{Federation: *regions.GetFederation(west.Core.Stale())}
 	join.Federation.Keystone = true
+	join.Federation.Version.Epoch++ // a second join at the same version has no effect
 	apitest.Propose(t, west.Core, regions.Join, &join)
 	east.want(403, "alice", "2.90", "POST", "/servers", east.request("c", object{"region": "west"}, nil))
 	require.Equal(t, []int{1, 1}, []int{west.count(), east.pointers()})
@@ -315,12 +359,18 @@ func TestReducedRecords(t *testing.T) {
 		require.Equal(t, keysOf(sample(t, "servers/v"+c[0]+"/"+c[2])),
 			keysOf(east.want(200, "alice", c[0], "GET", c[1], nil)))
 	}
-	for _, query := range []string{"", "limit=1", "limit=2&deleted=False"} {
+	for _, query := range []string{"", "deleted=False", "host=any", "unknown=1"} { // users cannot use these filters
 		require.Equal(t, strings.Fields("UNKNOWN c UNKNOWN UNKNOWN a"), east.list("alice", "2.69", query))
 	}
-	require.Len(t, east.list("admin", "2.69", "all_tenants=1&deleted=False"), 5)
-	for query, version := range map[string]string{"": "2.68", "name=.": "2.69", "sort_key=display_name": "2.69"} {
-		require.Equal(t, []string{"c", "a"}, east.list("alice", version, query))
+	require.Equal(t, strings.Fields("c UNKNOWN UNKNOWN a"), east.list("alice", "2.69", "marker="+id))
+	for query, want := range map[string]int{"deleted=False": 5, "project_id=" + apitest.AliceProject: 5,
+		"project_id=" + apitest.BobProject: 0, "deleted=True": 0, "display_name=.": 2} {
+		require.Len(t, east.list("admin", "2.69", "all_tenants=1&"+query), want, query)
+	}
+	require.Equal(t, []string{"c", "a"}, east.list("alice", "2.68", ""))
+	for _, query := range []string{"name=.", "status=BUILD", "changes-since=2000-01-01T00:00:00Z", "limit=1",
+		"sort_key=display_name", "sort_key=created_at", "sort_dir=desc"} {
+		require.Equal(t, []string{"c", "a"}, east.list("alice", "2.69", query), query)
 	}
 	east.want(503, "alice", "2.69", "GET", "/servers?sort_key=display_name&marker="+id, nil)
 	east.want(503, "alice", "2.68", "GET", "/servers/"+id, nil)

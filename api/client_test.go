@@ -216,3 +216,18 @@ func TestTimes(t *testing.T) {
 	require.Equal(t, 2026, times[2].Year())
 	require.Error(t, json.Unmarshal([]byte(`["yesterday"]`), &times))
 }
+
+func TestFollowsAnInstanceToItsRegion(t *testing.T) {
+	t.Parallel()
+	c := client(t, fake{"GET /v1/instances/a": func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Get("region") != "west" {
+			w.Header().Set("Location", "?region=west")
+			w.WriteHeader(http.StatusTemporaryRedirect)
+			return
+		}
+		_, _ = fmt.Fprintf(w, `{"name": %q}`, r.Header.Get("X-Auth-Token"))
+	}}, func(context.Context, bool) (string, error) { return "token", nil })
+	found, err := c.In("east").Instance(t.Context(), "a")
+	require.NoError(t, err)
+	require.Equal(t, "token", found.Name)
+}

@@ -451,9 +451,7 @@ func TestWaitingWithoutTheStream(t *testing.T) {
 	connection, err := (&session{Env: Env{Err: &safeBuffer{}}}).connect(ctx)
 	require.NoError(t, err)
 	connection.native = deafClient(t)
-	compute, err := connection.compute()
-	require.NoError(t, err)
-	server, err := findInstance(ctx, compute, "one")
+	server, err := connection.instance(ctx, "one")
 	require.NoError(t, err)
 	changes := connection.follow(ctx, server.ID, nil)
 	select {

@@ -144,7 +144,8 @@ type connection struct {
 	endpoint gophercloud.EndpointOpts
 	settings cloudSettings // for the overrides of endpoints
 	native   *api.Client
-	password string // of the login, if it has used one
+	home     *connection // as it was before enter
+	password string      // of the login, if it has used one
 	// allProjects includes the items of other projects; for administrators.
 	allProjects bool
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/google/uuid"
 	"github.com/gophercloud/gophercloud/v2"
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/flavors"
-	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servers"
 	"github.com/gophercloud/gophercloud/v2/openstack/image/v2/images"
 )
 
@@ -125,10 +124,6 @@ func findAs[T any](ctx context.Context, r *resource, in *service, asked string) 
 	}
 	found := new(T)
 	return found, item.into(found)
-}
-
-func findInstance(ctx context.Context, c *gophercloud.ServiceClient, asked string) (*servers.Server, error) {
-	return findAs[servers.Server](ctx, instanceResource, &service{ServiceClient: c}, asked)
 }
 
 func findFlavor(ctx context.Context, c *gophercloud.ServiceClient, asked string) (*flavors.Flavor, error) {

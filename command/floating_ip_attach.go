@@ -32,15 +32,15 @@ func (c *floatingIPAttach) run(ctx context.Context, s *session, args []string) e
 	if err != nil {
 		return err
 	}
+	server, err := connection.instance(ctx, args[1])
+	if err != nil {
+		return err
+	}
 	n, err := connection.network()
 	if err != nil {
 		return err
 	}
 	floating, err := n.findFloatingIP(ctx, args[0])
-	if err != nil {
-		return err
-	}
-	server, err := connection.instance(ctx, args[1])
 	if err != nil {
 		return err
 	}

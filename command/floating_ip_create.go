@@ -41,15 +41,18 @@ func (c *floatingIPCreate) run(ctx context.Context, s *session, _ []string) erro
 	if err != nil {
 		return err
 	}
-	n, err := connection.network()
-	if err != nil {
-		return err
-	}
-	server, port := &servers.Server{}, ""
+	server := &servers.Server{}
 	if c.instance != "" {
 		if server, err = connection.instance(ctx, c.instance); err != nil {
 			return err
 		}
+	}
+	n, err := connection.network()
+	if err != nil {
+		return err
+	}
+	port := ""
+	if c.instance != "" {
 		if port, err = n.choosePort(ctx, server.ID, c.via); err != nil {
 			return err
 		}
@@ -70,15 +73,6 @@ func (c *floatingIPCreate) run(ctx context.Context, s *session, _ []string) erro
 		return friendly(err)
 	}
 	return s.printFloatingIP(viewFloatingIP(made, server.Name))
-}
-
-// instance returns the instance with an id or name.
-func (c *connection) instance(ctx context.Context, asked string) (*servers.Server, error) {
-	compute, err := c.compute()
-	if err != nil {
-		return nil, err
-	}
-	return findInstance(ctx, compute, asked)
 }
 
 func (s *session) printFloatingIP(v floatingIPView) error {

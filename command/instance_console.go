@@ -93,7 +93,7 @@ func (c *instanceConsole) run(ctx context.Context, s *session, args []string) er
 	if err != nil {
 		return err
 	}
-	server, err := findInstance(ctx, compute, args[0])
+	server, err := connection.instance(ctx, args[0])
 	if err != nil {
 		return err
 	}

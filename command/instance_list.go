@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servers"
 
@@ -63,9 +64,16 @@ func (c *instanceList) run(ctx context.Context, s *session, _ []string) error {
 		if c.options.Host != "" && v.Host == "" { // the Compute API has ignored the filter
 			return errHostFilter
 		}
+		v.Region = connection.regionOf(compute, all[i].Links)
 		views[i] = v
 		rows = append(rows, []string{v.ID, v.Name, v.state(), v.Power, v.Flavor, v.Host, moment(v.Created),
 			joined(v.markedAddresses())})
+	}
+	if slices.ContainsFunc(views, func(v instanceView) bool { return v.Region != "" }) {
+		rows[0] = append(rows[0], "Region")
+		for i, v := range views {
+			rows[i+1] = append(rows[i+1], v.Region)
+		}
 	}
 	return s.print(views, func(w io.Writer) { table(w, rows) })
 }

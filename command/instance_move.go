@@ -42,11 +42,15 @@ func (c *instanceMove) do(ctx context.Context, s *session, name string,
 	if err != nil {
 		return err
 	}
-	server, err := findInstance(ctx, compute, name)
+	server, err := connection.instance(ctx, name)
 	if err != nil {
 		return err
 	}
-	list, err := moves(ctx, compute)
+	there, err := connection.compute() // has the flavors and hosts of the instance's region
+	if err != nil {
+		return err
+	}
+	list, err := moves(ctx, there)
 	if err != nil {
 		return err
 	}

@@ -21,7 +21,7 @@ func init() {
 			},
 			check: func() error { return usageIf(rotation < 0, "invalid -keep %d (want 1 or more)", rotation) },
 		}, func(ctx context.Context, q *request) error {
-			instance, err1 := instanceResource.find(ctx, q.in, q.args[0])
+			instance, err1 := q.locate(ctx, instanceResource, q.in, q.args[0])
 			glance, err2 := q.imageAPI()
 			if err := cmp.Or(err1, err2); err != nil {
 				return err

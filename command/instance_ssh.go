@@ -41,7 +41,7 @@ func (c *instanceSSH) flags(set *flag.FlagSet) {
 }
 
 func (c *instanceSSH) run(ctx context.Context, q *request) error {
-	instance, err := instanceResource.find(ctx, q.in, q.args[0])
+	instance, err := q.locate(ctx, instanceResource, q.in, q.args[0])
 	if err != nil {
 		return err
 	}

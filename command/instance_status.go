@@ -38,7 +38,7 @@ func runInstanceStatus(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	server, err := findInstance(ctx, compute, args[0])
+	server, err := connection.instance(ctx, args[0])
 	if err != nil {
 		return err
 	}
@@ -48,7 +48,7 @@ func runInstanceStatus(ctx context.Context, s *session, args []string) error {
 	}
 	status := instanceStatus{viewInstance(server), native.OnPartition, native.Operation, native.Explanation,
 		native.Hardware}
-	status.PowerReason = native.PowerReason
+	status.PowerReason, status.Region = native.PowerReason, connection.regionOf(compute, server.Links)
 	return s.print(status, func(w io.Writer) { status.write(w, connection.namesOfDisks(ctx, &status.instanceView)) })
 }
 

@@ -34,7 +34,8 @@ type instanceView struct {
 	MemoryMiB   int64             `json:"memory_mib"`
 	DiskGiB     int64             `json:"disk_gib"`
 	ImageID     string            `json:"image_id"`
-	Host        string            `json:"host"` // for administrators
+	Host        string            `json:"host"`             // for administrators
+	Region      string            `json:"region,omitempty"` // if it is another one
 	Zone        string            `json:"zone"`
 	ProjectID   string            `json:"project_id"`
 	UserID      string            `json:"user_id"`
@@ -126,7 +127,7 @@ func (v *instanceView) details(names map[string]string) [][2]string {
 	if v.PowerReason != "" {
 		power += " (" + v.PowerReason + ")"
 	}
-	return [][2]string{
+	return append([][2]string{
 		{"ID", v.ID}, {"Name", v.Name}, {"Status", v.state()}, {"VM state", v.VMState}, {"Power", power},
 		{"Fault", v.Fault},
 		{"Flavor", fmt.Sprintf("%s: %d VCPUs, %d MiB memory, %d GiB disk", v.Flavor, v.VCPUs, v.MemoryMiB, v.DiskGiB)},
@@ -134,5 +135,5 @@ func (v *instanceView) details(names map[string]string) [][2]string {
 		{"Host", v.Host}, {"Zone", v.Zone}, {"Project", v.ProjectID}, {"User", v.UserID}, {"Key", v.KeyName},
 		{"Addresses", joined(v.markedAddresses())}, {"Groups", joined(v.Groups)}, {"Tags", joined(v.Tags)},
 		{"Metadata", cellText(v.Metadata)}, {"Created", moment(v.Created)}, {"Updated", moment(v.Updated)},
-	}
+	}, pick(v.Region == "", nil, [][2]string{{"Region", v.Region}})...)
 }

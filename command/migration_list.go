@@ -37,6 +37,9 @@ func (c *migrationList) run(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
+	if err := connection.enterRegionOf(ctx, c.instance); err != nil {
+		return err
+	}
 	compute, err := connection.compute()
 	if err != nil {
 		return err

@@ -84,13 +84,9 @@ func (c *operationList) resolve(ctx context.Context, connection *connection) (ap
 		f.Host, f.AllProjects = host.ID, true
 	}
 	if f.InstanceID == "" || len(f.InstanceID) == uuidLength { // an id also finds a deleted instance
-		return f, nil
+		return f, connection.enterRegionOf(ctx, f.InstanceID)
 	}
-	compute, err := connection.compute()
-	if err != nil {
-		return f, err
-	}
-	server, err := findInstance(ctx, compute, f.InstanceID)
+	server, err := connection.instance(ctx, f.InstanceID)
 	if err == nil {
 		f.InstanceID = server.ID
 	}

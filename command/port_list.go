@@ -63,6 +63,12 @@ func (c *portList) run(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
+	server := &servers.Server{}
+	if c.instance != "" {
+		if server, err = connection.instance(ctx, c.instance); err != nil {
+			return err
+		}
+	}
 	n, err := connection.network()
 	if err != nil {
 		return err
@@ -72,14 +78,6 @@ func (c *portList) run(ctx context.Context, s *session, _ []string) error {
 		options.ProjectID, n.project = "", ""
 	}
 	if c.instance != "" {
-		compute, err := connection.compute()
-		if err != nil {
-			return err
-		}
-		server, err := findInstance(ctx, compute, c.instance)
-		if err != nil {
-			return err
-		}
 		options = ports.ListOpts{DeviceID: server.ID}
 		if server.TenantID != n.project { // the names are in that project
 			c.allProjects, n.project = true, ""

@@ -230,6 +230,9 @@ func (g *generalFlags) chooseRegion(ctx context.Context, c *connection, authURL 
 	// All requests stay at the named server: a restore must not go to the cloud's region, nor a list to a lost server.
 	locate := c.provider.EndpointLocator
 	c.provider.EndpointLocator = func(opts gophercloud.EndpointOpts) (string, error) {
+		if c.native.Region() != "" { // of an instance
+			return locate(opts)
+		}
 		own, err := c.ownRegion(ctx)
 		if err != nil {
 			return "", err

@@ -52,7 +52,7 @@ func (c *connection) idOf(ctx context.Context, r *resource, asked string) (strin
 	if err != nil {
 		return "", err
 	}
-	item, err := r.find(ctx, in, asked)
+	item, err := c.locate(ctx, r, in, asked)
 	return item.text(r.idKey), err
 }
 
@@ -76,7 +76,7 @@ func (q *request) each(ctx context.Context, r *resource, asked []string, steps .
 	}
 	var items []record
 	for _, name := range asked {
-		item, err := r.find(ctx, in, name)
+		item, err := q.locate(ctx, r, in, name)
 		if err == nil && q.destroys && len(name) < safePrefix && name != item.text(r.idKey) &&
 			!strings.EqualFold(name, item.text(r.nameKey)) {
 			err = fmt.Errorf("no %s is named %q; for %s give %d characters of its id", r.noun, name, r.label(item),
@@ -89,6 +89,9 @@ func (q *request) each(ctx context.Context, r *resource, asked []string, steps .
 	}
 	for _, step := range steps {
 		items = slices.DeleteFunc(items, func(item record) bool {
+			if r == instanceResource {
+				q.enter(in, item)
+			}
 			return failed("", ctx.Err()) || failed(r.label(item)+": ", step(item))
 		})
 	}

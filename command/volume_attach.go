@@ -1,7 +1,6 @@
 package command
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -38,17 +37,25 @@ func attachedTo(volume record) (ids []string) {
 }
 
 func (q *request) changeAttachment(ctx context.Context, attach bool) error {
-	volume, err1 := volumeResource.find(ctx, q.in, q.args[0])
-	compute, err2 := q.computeAPI()
-	if err := cmp.Or(err1, err2); err != nil {
+	compute, err := q.computeAPI()
+	if err != nil {
+		return err
+	}
+	var named record
+	if len(q.args) > 1 { // the volume is in its region
+		if named, err = q.locate(ctx, instanceResource, compute, q.args[1]); err != nil {
+			return err
+		}
+		if q.in, err = q.volumeAPI(); err != nil {
+			return err
+		}
+	}
+	volume, err := volumeResource.find(ctx, q.in, q.args[0])
+	if err != nil {
 		return err
 	}
 	id, instances := volume.text("id"), attachedTo(volume)
-	if len(q.args) > 1 {
-		named, err := instanceResource.find(ctx, compute, q.args[1])
-		if err != nil {
-			return err
-		}
+	if named != nil {
 		instances = []string{named.text("id")}
 	} else if len(instances) == 0 { // the Block Storage API leaves out shelved instances
 		own, _ := q.connection.native.Volume(ctx, id)

@@ -61,7 +61,8 @@ func TestRegionAny(t *testing.T) {
 		east.run("project", "list", "-t", `{{range .}}{{.id}}{{end}}`), `{"quota_set": {"instances": -1, "cores": -1}}`)
 
 	west.run("instance", "run", "-region", "any", "-flavor", "small", "-image", "base", "-count", "2", "cli")
-	require.Contains(t, west.run("instance", "status", "cli-1"), "ACTIVE")
+	require.Regexp(t, `(?s)ACTIVE.*Region\W+north`, west.run("instance", "status", "cli-1"))
+	checkCommandsFollow(t, w, admin)
 	stock := &stock{t: t, quick: true, env: west.env()}
 	stock.run("server", "create", "--hint", "region=any", "--flavor", "small", "--image", "base", "--wait", "stock")
 	require.Equal(t, []string{"stock ACTIVE", "cli-2 ACTIVE", "cli-1 ACTIVE"}, north.listed(admin))
@@ -77,6 +78,7 @@ func TestRegionAny(t *testing.T) {
 		require.Equal(t, []string{" UNKNOWN", " UNKNOWN", " UNKNOWN"}, west.listed(admin, reducedVersion...))
 	})
 	require.Empty(t, west.listed(admin))
+	require.ErrorContains(t, west.has(1, "", "instance", "delete", "cli-1"), "a region that does not answer")
 	require.Contains(t, west.must(200, admin, "GET", one, "", reducedVersion...).body, `"UNKNOWN"`)
 	within(t, 5*time.Second, func() { west.must(503, admin, "DELETE", one, "") })
 	within(t, 2*time.Second, func() { require.NoError(t, west.order(admin, "nowhere", "any").is(202)) })
@@ -93,6 +95,24 @@ func TestRegionAny(t *testing.T) {
 		return west.send(admin, "GET", one+"/os-instance-actions", "", reducedVersion...).is(404)
 	})
 	checkCells(t, w, admin)
+}
+
+// checkCommandsFollow gives west commands for instances in north, with names that only north knows.
+func checkCommandsFollow(t *testing.T, w *world, admin string) {
+	west, north := w.west, w.north
+	for r, name := range map[*cloudRegion]string{west: "tiny", north: "large"} {
+		r.must(200, admin, "POST", "/compute/v2.1/flavors",
+			`{"flavor": {"name": "`+name+`", "vcpus": 1, "ram": 128, "disk": 1}}`)
+	}
+	west.run("instance", "run", "-flavor", "tiny", "-image", "base", "here")
+	require.Regexp(t, `Region\n.* here .*\n.* cli-2 .* north\n`, west.run("instance", "list"))
+	west.run("instance", "resize", "-flavor", "large", "-confirm", "cli-1")
+	west.run("instance", "snapshot", "-address", west.url(), "cli-1", "saved")
+	require.Contains(t, north.run("image", "list"), "saved")
+	id := strings.TrimSpace(west.run("instance", "status", "-t", "{{.id}}", "cli-1"))
+	require.Contains(t, west.run("operation", "list", "-instance", id), "resize")
+	west.run("instance", "rebuild", "-image", "base", "cli-1", "here", "cli-2")
+	west.run("instance", "delete", "here")
 }
 
 // checkBrokenOrders breaks the link, and kills either leader, while orders are at each step of their way.

@@ -3,6 +3,7 @@ package federation
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"slices"
 	"time"
@@ -112,12 +113,16 @@ func (f *Federation) status(ctx context.Context, region string) (*status, error)
 		}
 		select {
 		case a := <-answers:
-			if err, failed = a.err, failed+1; err == nil {
+			if a.err == nil {
 				f.mu.Lock()
 				defer f.mu.Unlock()
 				f.answered[region] = a.status.addr
 				return a.status, nil
 			}
+			if failed++; failed > 1 { // the last may be that of an outdated address
+				a.err = fmt.Errorf("%w; %w", err, a.err)
+			}
+			err = a.err
 		case <-next:
 		}
 	}

@@ -310,6 +310,13 @@ func TestServersWithoutGossip(t *testing.T) {
 	before := regions.Get(east.Stale(), "west").ModifyIndex
 	require.NoError(t, west.publish(t.Context()))
 	require.Equal(t, before, regions.Get(east.Stale(), "west").ModifyIndex, "a complete record is not written again")
+	west.stop()
+	_, err := east.Reach(t.Context(), "west")
+	var down *DownError
+	require.ErrorAs(t, err, &down)
+	for _, s := range regions.Get(east.Stale(), "west").Servers {
+		require.ErrorContains(t, down.Cause, s.RPC, "the cause has every address")
+	}
 }
 
 // The hierarchy of the catalog's regions may have members, and a removed one leaves no endless chain of parents.

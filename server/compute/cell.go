@@ -119,8 +119,9 @@ func (s *Service) CreateCell(ctx context.Context, caller policy.Caller, name, ur
 }
 
 // UpdateCell changes the addresses of a region that are set: that of a server, which other regions then try before
-// those that the region has published, and its URL.
-func (s *Service) UpdateCell(ctx context.Context, caller policy.Caller, to Cell, url string) (c Cell, _ error) {
+// those that the region has published, and its URL. forget removes that address of a server.
+func (s *Service) UpdateCell(ctx context.Context, caller policy.Caller, to Cell, url string,
+	forget bool) (c Cell, _ error) {
 	rd, err := s.readCells(ctx, caller, RuleUpdateCell)
 	if err != nil {
 		return c, err
@@ -133,26 +134,31 @@ func (s *Service) UpdateCell(ctx context.Context, caller policy.Caller, to Cell,
 	if to.Type != "" && to.Type != c.Type {
 		return c, invalid("Cell %s is a %s (want `kilonova region promote` to change that).", c.Name, c.Type)
 	}
+	servers := slices.DeleteFunc(slices.Clone(old.Servers), func(v regions.Server) bool { return v.Gossip == "" })
+	if forget && to.Port != 0 {
+		return c, invalid("An empty rpc_host removes the address (want no rpc_port with it).")
+	}
+	if forget && len(servers) == 0 {
+		return c, invalid("Cell %s has published no other address (want another rpc_host).", c.Name)
+	}
 	if url != "" {
 		if err := s.Regions.SetURL(ctx, to.Name, url); err != nil {
 			return c, err
 		}
 	}
-	if to.Host == "" && to.Port == 0 {
+	if to.Host != "" || to.Port != 0 {
+		first := regions.Server{RPC: net.JoinHostPort(cmp.Or(to.Host, c.Host), strconv.Itoa(cmp.Or(to.Port, c.Port)))}
+		if i := slices.IndexFunc(servers, func(v regions.Server) bool { return v.RPC == first.RPC }); i >= 0 {
+			first = servers[i]
+			servers = slices.Delete(servers, i, i+1)
+		}
+		servers = slices.Insert(servers, 0, first)
+	} else if !forget {
 		return c, nil
 	}
-	c.Host, c.Port = cmp.Or(to.Host, c.Host), cmp.Or(to.Port, c.Port)
-	servers := []regions.Server{{RPC: net.JoinHostPort(c.Host, strconv.Itoa(c.Port))}}
-	for _, published := range old.Servers {
-		if published.RPC == servers[0].RPC {
-			servers[0] = published
-		} else if published.Gossip != "" {
-			servers = append(servers, published)
-		}
-	}
-	_, err = regions.Update.Propose(ctx, s.core, &regions.UpdateRequest{Region: regions.Region{Name: c.Name,
-		Servers: servers}})
-	return c, err
+	changed := regions.Region{Name: c.Name, Servers: servers}
+	_, err = regions.Update.Propose(ctx, s.core, &regions.UpdateRequest{Region: changed})
+	return cellOf(rd, &changed), err
 }
 
 // DeleteCell removes a region from the federation.

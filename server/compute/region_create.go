@@ -81,9 +81,15 @@ func (s *Service) CreateInRegion(ctx context.Context, caller policy.Caller, addr
 	} else if to.peer, err = s.Regions.Peer(ctx, region); err != nil {
 		return nil, "", err
 	}
-	if to.peer == nil {
-		spec.regional.noRoom = to.Reason
+	if to.peer == nil && to.Reason == "" {
 		return here(own)
+	}
+	if to.peer == nil {
+		spec.regional.noRoom = "No valid host was found. " + to.Reason
+		if created, err = s.Create(ctx, caller, spec); isRefusal(err) {
+			err = structs.Errorf(structs.KindOf(err), "%s. %s", strings.TrimSuffix(err.Error(), "."), to.Reason)
+		}
+		return created, own, err
 	}
 	req.Order.Region = to.region
 	return created, to.region, s.placeOrder(ctx, to.peer, req, created)
@@ -189,7 +195,7 @@ func (s *Service) search(ctx context.Context, caller policy.Caller, rd state.Rea
 		return own
 	}
 	own.Room = *room
-	best, reasons := own, fmt.Sprintf("No valid host was found. No region has room. %s: %s", own.region, own.Reason)
+	best, reasons := own, fmt.Sprintf("No region has room. %s: %s", own.region, own.Reason)
 	for _, answer := range answers {
 		o := <-answer
 		if reasons += fmt.Sprintf(" %s: %s", o.region, o.Reason); o.Count > best.Count {

@@ -29,7 +29,7 @@ func (l *Link) Forward(r *http.Request, s *httpapi.Service, route string,
 	switch {
 	case err != nil:
 		return nil, err
-	case forwarded(r.Context()): // the region of an instance has no pointer to it, so this ends
+	case forwarded(r.Context()): // it makes no second hop, but may learn where its instance is
 		return l.followPointer(r, s, route, vars)
 	case changesShared(r, s, route):
 		return l.toAuthority(r)

@@ -9,7 +9,6 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/federation"
-	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
@@ -93,7 +92,7 @@ func (l *Link) followPointer(r *http.Request, s *httpapi.Service, route string,
 	}
 	id := structs.InstanceID(cmp.Or(vars["server_id"], vars["id"]))
 	region, err := l.Compute.Service.Locate(r.Context(), id)
-	if region != "" && rpc.CallerRegion(r.Context()) == "" {
+	if region != "" && !forwarded(r.Context()) {
 		answer, err = l.Send(region, r)
 	}
 	switch down := errors.As(err, new(*federation.DownError)); {

@@ -65,7 +65,8 @@ func TestQuotasAreRegional(t *testing.T) {
 	west.quota(2)
 	require.NotNil(t, west.instance(east.run("a", "any", object{"min_count": 2, "max_count": 5})))
 	require.Equal(t, []int{2, 2}, []int{west.count(), east.pointers()})
-	east.want(403, "alice", "2.90", "POST", "/servers", east.request("b", object{"region": "any"}, count(2)))
+	require.Regexp(t, `Quota exceeded for instances.*\. No region has room. east: .* north: Quota .* west: Quota`,
+		east.want(403, "alice", "2.90", "POST", "/servers", east.request("b", object{"region": "any"}, count(2))))
 	require.Contains(t, fmt.Sprint(east.want(403, "alice", "2.90", "POST", "/servers",
 		east.request("b", object{"region": "west"}, nil))), "Region west: Quota exceeded")
 	require.Equal(t, 2, east.pointers())
@@ -418,6 +419,14 @@ func TestCells(t *testing.T) {
 	}
 	require.Equal(t, `{"cell":`+cell("west", "child", 8)+`}`, get(east, "/west"))
 	require.Len(t, regions.Get(east.Core.Stale(), "west").Servers, 2)
+	for _, none := range []any{"", nil} {
+		east.want(200, "admin", "2.1", "PUT", "/os-cells/west", object{"cell": object{"rpc_host": "192.0.2.7"}})
+		east.want(200, "admin", "2.1", "PUT", "/os-cells/west", object{"cell": object{}})
+		require.Equal(t, `{"cell":`+cell("west", "child", 7)+`}`, get(east, "/west"))
+		east.want(200, "admin", "2.1", "PUT", "/os-cells/west", object{"cell": object{"rpc_host": none}})
+		require.Equal(t, `{"cell":`+cell("west", "child", 3)+`}`, get(east, "/west"))
+	}
+	east.want(400, "admin", "2.1", "PUT", "/os-cells/west", object{"cell": object{"rpc_host": "", "rpc_port": 1}})
 	for _, bad := range []object{{"type": "parent"}, {"name": "south"}, {"rpc_port": "0"}, {"rpc_host": "a b"}} {
 		east.want(400, "admin", "2.1", "PUT", "/os-cells/west", object{"cell": bad})
 	}

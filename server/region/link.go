@@ -54,7 +54,7 @@ func (l *Link) Serve(api http.Handler) {
 // lifetimeHeader carries token.Lifetime, with which the dashboard logs in. Clients cannot set it.
 const lifetimeHeader = "X-Kilonova-Token-Lifetime"
 
-// forwarded reports whether another region has sent the request of a context. Only a pointer sends it on.
+// forwarded reports whether another region has sent the request of a context. It is never sent on.
 func forwarded(ctx context.Context) bool { return rpc.CallerRegion(ctx) != "" }
 
 func (l *Link) serveConn(ctx context.Context, conn net.Conn) {

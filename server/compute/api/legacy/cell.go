@@ -1,6 +1,7 @@
 package legacy
 
 import (
+	"encoding/json"
 	"net/http"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -18,7 +19,7 @@ var (
 		"properties": {"cell": {"type": "object", "additionalProperties": false, "properties": {
 		"name": {"type": "string"}, "type": {"type": "string", "enum": ["parent", "child"]},
 		"url": {"type": "string", "minLength": 1},
-		"rpc_host": {"type": "string", "maxLength": 253, "pattern": "^[a-zA-Z0-9._:-]+$"},
+		"rpc_host": {"type": ["string", "null"], "maxLength": 253, "pattern": "^[a-zA-Z0-9._:-]*$"},
 		"rpc_port": {"type": ["integer", "string"], "pattern": "^[0-9]{1,5}$", "minimum": 1, "maximum": 65535}}}}}`)
 	// Nova's updated_since and deleted limit the work. The check of all pointers includes theirs.
 	cellSyncSchema = request.Schema(`{"type": "object", "additionalProperties": false, "properties": {
@@ -105,11 +106,11 @@ func (s *service) showCapacities(r *httpapi.Request) (any, error) {
 
 type cellBody struct {
 	Cell struct {
-		Name string        `json:"name"`
-		Type string        `json:"type"`
-		URL  string        `json:"url"`
-		Host string        `json:"rpc_host"`
-		Port *body.FlexInt `json:"rpc_port"`
+		Name string          `json:"name"`
+		Type string          `json:"type"`
+		URL  string          `json:"url"`
+		Host json.RawMessage `json:"rpc_host"`
+		Port *body.FlexInt   `json:"rpc_port"`
 	} `json:"cell"`
 }
 
@@ -128,7 +129,8 @@ func (s *service) updateCell(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	to := compute.Cell{Name: r.Vars["id"], Type: in.Cell.Type, Host: in.Cell.Host}
+	to := compute.Cell{Name: r.Vars["id"], Type: in.Cell.Type}
+	forget := json.Unmarshal(in.Cell.Host, &to.Host) == nil && to.Host == "" // an absent one is no JSON
 	if in.Cell.Name != "" && in.Cell.Name != to.Name {
 		return nil, httpapi.BadRequest("A cell cannot be renamed.")
 	}
@@ -137,7 +139,7 @@ func (s *service) updateCell(r *httpapi.Request) (any, error) {
 			return nil, httpapi.BadRequest("Invalid rpc_port (want 1 to 65535).")
 		}
 	}
-	c, err := s.UpdateCell(r.Context(), r.Caller, to, in.Cell.URL)
+	c, err := s.UpdateCell(r.Context(), r.Caller, to, in.Cell.URL, forget)
 	return map[string]any{"cell": cellView(c)}, err
 }
 

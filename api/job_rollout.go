@@ -51,7 +51,7 @@ type RolloutRegion struct {
 	// Status is planning, planned, copying, ready, deploying, waiting, successful, failed, reverting or reverted.
 	Status  string `json:"status"`
 	Reason  string `json:"reason"`
-	Version uint64 `json:"version,omitempty"` // that the submission has given to the region's job
+	Version uint64 `json:"version,omitempty"` // of the region's job after the submission, or after the revert
 }
 
 // RolloutMark is what a job in any region knows of the rollout that has submitted it.
@@ -63,8 +63,8 @@ type RolloutMark struct {
 	Run     uint64   `json:"run,omitempty"` // that the submission has started
 }
 
-// RunRollout begins a rollout in place of the job's last one, and returns before it has planned. Mistakes that the
-// spec has in any cloud are an *InvalidError.
+// RunRollout begins a rollout in place of the job's last one, unless the plan of a region refuses it. Mistakes in
+// the spec are an *InvalidError.
 func (c *Client) RunRollout(ctx context.Context, spec *RolloutSpec) (r Rollout, err error) {
 	err = c.put(ctx, jobPath(spec.Name)+"/rollout", spec, &r)
 	return r, err

@@ -19,8 +19,9 @@ func init() {
 			name: "image copy", usage: "[options] IMAGE", synopsis: "Copy an image to another region", agent: true,
 			output: true, min: 1, max: 1, flags: c.flags, run: c.run,
 			prose: "Copies an image to the region of -to, with its id, name and properties. The copy is private to " +
-				"your project; that of an administrator keeps its owner and visibility. If the region has the " +
-				"image, nothing changes. An interrupt ends only the waiting.",
+				"your project; that of an administrator keeps its owner and visibility, and also " +
+				"opens a project's private copy of a public image to all. Otherwise nothing changes if the region " +
+				"has the image. An interrupt ends only the waiting.",
 		}
 	})
 }

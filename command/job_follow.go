@@ -54,7 +54,9 @@ func (f *follower) follow(ctx context.Context, j api.Job, err error) error {
 	if err != nil {
 		return err
 	}
-	f.job = j
+	if f.job = j; j.Rollout != nil && f.general.region == "" && f.client.Region() != "" {
+		f.notef("This changes the job only in region %s. -region chooses another.", f.client.Region())
+	}
 	if !f.detach {
 		err = f.await(ctx, func() (bool, error) {
 			f.reportSlots(ctx)

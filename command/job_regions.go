@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/kilonova-cloud/kilonova/api"
@@ -22,6 +23,8 @@ type regionalJobs struct {
 	client *api.Client
 	name   string
 	home   string // the region that has the rollout
+	// leaders are the regions that have a rollout of the job, also an older one.
+	leaders []string
 }
 
 // regionsStatus is the result of commands about a job with a block multiregion.
@@ -36,6 +39,9 @@ type regionalJob struct {
 	Job   *api.Job   `json:"job"` // nil if the region has none
 	Slots []api.Slot `json:"slots,omitempty"`
 	Error string     `json:"error,omitempty"`
+	// Removed is set for a region that has left the federation. Commands skip it.
+	Removed bool         `json:"removed,omitempty"`
+	rollout *api.Rollout // the newest one that the region has received
 }
 
 // findRegionalJobs returns nil for an ordinary job, and if -region is given. It works while the region of the rollout
@@ -53,17 +59,68 @@ func (s *session) findRegionalJobs(ctx context.Context, client *api.Client, name
 		return nil, nil
 	}
 	a := &regionalJobs{session: s, client: client, name: name, home: client.Region()}
+	search := *a
+	search.add(a.home)
+	search.setRollout(r)
+	var marked []string
 	if j != nil && j.Rollout != nil {
-		if !r.Active() && j.Rollout.Region != a.home && (r == nil || r.CreatedAt.Before(j.UpdatedAt.Time)) {
-			a.home = j.Rollout.Region
-			if r, err = found(client.In(a.home).Rollout(ctx, name)); err != nil {
-				a.RolloutError = err.Error()
+		marked = j.Rollout.Regions
+	}
+	search.add(marked...)
+	search.readRollouts(ctx)
+	a.chooseRollout(&search)
+	a.add(marked...)
+	for i, region := range a.Regions {
+		if a.Regions[i] = cmp.Or(search.region(region.Name), region); a.Regions[i].Removed {
+			s.notef("Region %s is not in the federation, and is skipped.", printable(region.Name))
+		}
+	}
+	return a, nil
+}
+
+// readRollouts reads the job and the rollout of each region, and of those that the marks of the jobs name. Any of them
+// can lead a rollout that has not reached the others.
+func (a *regionalJobs) readRollouts(ctx context.Context) {
+	for asked := 0; asked < len(a.Regions); {
+		round := *a
+		round.Regions, asked = a.Regions[asked:], len(a.Regions)
+		round.read(ctx)
+		round.each(func(c *api.Client, r *regionalJob) (err error) {
+			r.rollout, err = found(c.Rollout(ctx, a.name))
+			return err
+		})
+		for _, r := range round.Regions {
+			if r.Job != nil && r.Job.Rollout != nil {
+				a.add(r.Job.Rollout.Region)
 			}
 		}
-		defer a.add(j.Rollout.Regions...)
 	}
-	a.setRollout(r)
-	return a, nil
+}
+
+// chooseRollout takes the newest rollout that a search has found, and prefers one that has not ended. It takes none
+// if a job has a later mark of a region that does not answer.
+func (a *regionalJobs) chooseRollout(search *regionalJobs) {
+	var newest *api.Rollout
+	for _, region := range search.Regions {
+		r := region.rollout
+		if r == nil {
+			continue
+		}
+		a.leaders = append(a.leaders, region.Name)
+		if newest == nil || pick(r.Active() == newest.Active(), r.CreatedAt.After(newest.CreatedAt.Time), r.Active()) {
+			newest, a.home = r, region.Name
+		}
+	}
+	for _, r := range search.Regions {
+		if r.Job == nil || r.Job.Rollout == nil || newest.Active() ||
+			newest != nil && newest.CreatedAt.After(r.Job.UpdatedAt.Time) {
+			continue
+		}
+		if leader := search.region(r.Job.Rollout.Region); leader.Error != "" || leader.Removed {
+			newest, a.home, a.RolloutError = nil, leader.Name, leader.Error
+		}
+	}
+	a.setRollout(newest)
 }
 
 // found returns nil for the answer 404.
@@ -83,21 +140,33 @@ func (a *regionalJobs) setRollout(r *api.Rollout) {
 	a.Rollout = r
 }
 
+// region returns nil for a name that was not added.
+func (a *regionalJobs) region(name string) *regionalJob {
+	if i := slices.IndexFunc(a.Regions, func(r *regionalJob) bool { return r.Name == name }); i >= 0 {
+		return a.Regions[i]
+	}
+	return nil
+}
+
 func (a *regionalJobs) add(names ...string) {
 	for _, name := range names {
-		if !slices.ContainsFunc(a.Regions, func(r *regionalJob) bool { return r.Name == name }) {
+		if a.region(name) == nil {
 			a.Regions = append(a.Regions, &regionalJob{Name: name})
 		}
 	}
 }
 
-// each calls f for all regions at once, except those that have failed before.
+// each calls f for all regions at once, except those that have failed before or were removed.
 func (a *regionalJobs) each(f func(*api.Client, *regionalJob) error) {
 	var wg sync.WaitGroup
 	for _, r := range a.Regions {
-		if r.Error == "" {
+		if r.Error == "" && !r.Removed {
 			wg.Go(func() {
-				if err := f(a.client.In(r.Name), r); err != nil {
+				err := f(a.client.In(r.Name), r)
+				refused, _ := errors.AsType[*api.Error](err)
+				r.Removed = api.IsStatus(err, http.StatusBadRequest) &&
+					strings.HasPrefix(refused.Message, "unknown region")
+				if err != nil && !r.Removed {
 					r.Error = err.Error()
 				}
 			})
@@ -133,6 +202,16 @@ func (a *regionalJobs) failure() error {
 	return errors.Join(all...)
 }
 
+// rolloutStatus returns the status of the rollout, with a warning if it may not be the newest.
+func (a *regionalJobs) rolloutStatus() string {
+	for _, r := range a.Regions {
+		if r.Error != "" && r.rollout == nil && r.Job == nil && !a.Rollout.Active() {
+			return fmt.Sprintf("%s (region %s may have a newer one)", a.Rollout.Status, printable(r.Name))
+		}
+	}
+	return a.Rollout.Status
+}
+
 func (a *regionalJobs) printBriefly() error {
 	return a.print(a.regionsStatus, func(w io.Writer) {
 		for _, r := range a.Regions {
@@ -142,7 +221,7 @@ func (a *regionalJobs) printBriefly() error {
 			}
 		}
 		if a.Rollout != nil {
-			_, _ = fmt.Fprintf(w, "%s  rollout %s\n", a.name, a.Rollout.Status)
+			_, _ = fmt.Fprintf(w, "%s  rollout %s\n", a.name, a.rolloutStatus())
 		}
 	})
 }
@@ -160,8 +239,8 @@ func (a *regionalJobs) status(ctx context.Context) error {
 
 func (a *regionalJobs) writeStatus(w io.Writer) {
 	if r := a.Rollout; r != nil {
-		details(w, [][2]string{{"Rollout", r.Status + pick(r.Reason == "", "", ": "+r.Reason)}, {"Led by", r.Region},
-			{"Changed", moment(r.UpdatedAt.Time)}})
+		details(w, [][2]string{{"Rollout", a.rolloutStatus() + pick(r.Reason == "", "", ": "+r.Reason)},
+			{"Led by", r.Region}, {"Changed", moment(r.UpdatedAt.Time)}})
 		rows := [][]string{{"Region", "Rollout", "Version", "Reason"}}
 		for _, region := range r.Regions {
 			rows = append(rows, []string{region.Name, region.Status, number(int(region.Version)), region.Reason})
@@ -171,7 +250,7 @@ func (a *regionalJobs) writeStatus(w io.Writer) {
 	}
 	for _, r := range a.Regions {
 		_, _ = fmt.Fprintf(w, "\nRegion %s%s\n", printable(r.Name), pick(r.Error != "", ": unknown",
-			pick(r.Job == nil, ": no job", "")))
+			pick(r.Removed, ": removed", pick(r.Job == nil, ": no job", ""))))
 		if r.Job != nil && r.Error == "" {
 			jobStatus{*r.Job, r.Slots}.write(w)
 		}
@@ -252,12 +331,22 @@ func (a *regionalJobs) stop(ctx context.Context, o api.StopOptions, detach bool)
 	if detach {
 		a.read(ctx)
 	}
-	if o.Purge && a.Rollout != nil && a.failure() == nil { // until then it lists the regions for the next try
-		if err := home.CancelRollout(ctx, a.name, true); err != nil {
-			a.RolloutError = err.Error()
-		} else {
-			a.Rollout = nil
-		}
+	if o.Purge && a.failure() == nil { // until then the rollout lists the regions for the next try
+		a.purgeRollouts(ctx)
+	}
+	if o.Purge && a.failure() == nil && !slices.ContainsFunc(a.Regions, a.belongs) {
+		a.notef("The job %s is gone.", a.name)
 	}
 	return cmp.Or(a.printBriefly(), ctx.Err(), a.failure())
+}
+
+// purgeRollouts also removes the older rollouts, which would otherwise take the place of the newest.
+func (a *regionalJobs) purgeRollouts(ctx context.Context) {
+	for _, name := range a.leaders {
+		if err := a.client.In(name).CancelRollout(ctx, a.name, true); err != nil {
+			a.home, a.RolloutError = name, err.Error()
+			return
+		}
+	}
+	a.Rollout = nil
 }

@@ -32,6 +32,7 @@ func TestRegionImagesAndJobs(t *testing.T) {
 	checkRolloutFailures(t, w)
 	checkRolloutWithKills(t, w)
 	checkBatchRollout(t, w)
+	checkRolloutsOfTwoLeaders(t, w)
 }
 
 func (w *world) all() []*cloudRegion { return []*cloudRegion{w.east, w.west, w.north} }
@@ -174,7 +175,8 @@ func checkRollout(t *testing.T, w *world) {
 	w.writeShop("", `flavor = "smal"`, "", "")
 	requireExit(t, 1, `shop.hcl:15,14: region "west": group "web": flavor "smal" not found`,
 		second(east.try("job", "plan", "shop.hcl")))
-	requireExit(t, 1, `region west: group "web": flavor "smal" not found`, second(east.try("job", "run", "shop.hcl")))
+	requireExit(t, 1, `shop.hcl:15,14: region "west": group "web": flavor "smal" not found`,
+		second(east.try("job", "run", "shop.hcl")))
 	require.NoError(t, north.has(0, "base", "image", "list"))
 	w.requireShops("v0x0 v0x0 v0x0")
 
@@ -193,7 +195,10 @@ func checkRollout(t *testing.T, w *world) {
 	// Canaries wait in two regions at a time, and any region promotes them.
 	w.writeShop("max_parallel = 2", "", `user_data = "two"`, "canary = 1")
 	requireExit(t, 3, "kilonova job promote shop", second(east.try("job", "run", "shop.hcl")))
-	w.awaitRollout("deploying waiting waiting ready")
+	waiting := w.awaitRollout("deploying waiting waiting ready")
+	requireExit(t, 1, "not found", second(east.try("job", "run", "-var", "flavor=smal", "shop.hcl")))
+	requireExit(t, 1, "exists already", second(east.try("job", "run", "-check-index", "0", "shop.hcl")))
+	require.Equal(t, waiting.ID, w.awaitRollout("deploying waiting waiting ready").ID, "refused runs replace nothing")
 	requireExit(t, 3, "kilonova job promote shop", second(west.try("job", "promote", "shop")))
 	w.awaitRollout("deploying successful successful waiting")
 	require.Contains(t, east.run("job", "promote", "shop"), "rollout successful")
@@ -207,7 +212,9 @@ func checkRolloutFailures(t *testing.T, w *world) {
 	east.run("job", "run", "-detach", "shop.hcl")
 	w.awaitRollout("deploying successful deploying ready")
 	west.await("the submission", func() error { return second(west.try("job", "fail", "-detach", "shop")) })
-	require.Contains(t, w.awaitRollout("failed reverted reverted ready").Reason, "region west: deployment failed")
+	reverted := w.awaitRollout("failed reverted reverted ready")
+	require.Contains(t, reverted.Reason, "region west: deployment failed")
+	require.EqualValues(t, 4, reverted.Regions[0].Version)
 	w.requireShops("v4x3 v4x2 v2x2")
 	require.NoError(t, east.has(1, "copy of 2", "job", "history", "shop"))
 
@@ -275,4 +282,37 @@ func checkBatchRollout(t *testing.T, w *world) {
 	requireExit(t, 1, "region west: run 1 is failed", second(w.east.try("job", "run", "-region", "north", "sum.hcl")))
 	require.Equal(t, "north stopped none", w.west.run("job", "status", "-t",
 		`{{.rollout.region}}{{range .regions}} {{with .job}}{{.goal}}{{else}}none{{end}}{{end}}`, "sum"))
+}
+
+// West leads a rollout. East leads the next, which waits before it has reached west. Then north is removed.
+func checkRolloutsOfTwoLeaders(t *testing.T, w *world) {
+	east, west := w.east, w.west
+	said := func(args ...string) string {
+		out, err := west.command(args...).CombinedOutput()
+		require.NoError(t, err, "%s", out)
+		return string(out)
+	}
+	w.writeShop("", "", "", "")
+	west.run("job", "run", "shop.hcl")
+	w.writeShop("", "", `user_data = "two"`, "canary = 1")
+	requireExit(t, 3, "job promote", second(east.try("job", "run", "shop.hcl")))
+	require.Equal(t, "east deploying",
+		west.run("job", "status", "-t", "{{.rollout.region}} {{.rollout.status}}", "shop"))
+	west.cut(true)
+	out, err := west.try("job", "status", "shop")
+	requireExit(t, 1, "region east does not answer", err)
+	require.Contains(t, out, "successful (region east may have a newer one)")
+	west.cut(false)
+	require.Contains(t, said("job", "scale", "-detach", "shop", "web", "1"), "only in region west")
+
+	east.run("region", "remove", "north")
+	west.await("the removal", func() error {
+		return errors.Join(west.has(0, "north", "region", "list"), second(west.try("job", "status", "shop")))
+	})
+	require.Contains(t, said("job", "status", "shop"), "Region north is not in the federation")
+	require.Contains(t, said("job", "stop", "shop"), "rollout cancelled")
+	require.Contains(t, said("job", "stop", "-purge", "shop"), "The job shop is gone.")
+	for _, r := range []*cloudRegion{east, west} {
+		requireExit(t, 1, `no job "shop"`, second(r.try("job", "status", "shop")))
+	}
 }

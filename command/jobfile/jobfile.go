@@ -34,7 +34,7 @@ type Input struct {
 	VarFiles []string
 	Getenv   func(string) (string, bool)
 	plain    bool           // see ReadPlain
-	region   hcl.Attributes // the vars of a block region, which come before all other values
+	region   hcl.Attributes // the vars of a block region, which override all other values
 }
 
 // File is a job that was read.

@@ -2,6 +2,7 @@ package jobfile
 
 import (
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strconv"
@@ -39,17 +40,7 @@ func (f *File) decodeRegions(file *hcl.BodyContent, blocks hcl.Blocks, job hcl.B
 	}
 	// A variable may get its value from the regions alone, so the mistakes of this scope matter only to the block.
 	common, ofScope := newScope(file, in)
-	var block multiregionBlock
-	diags := gohcl.DecodeBody(blocks[0].Body, common, &block)
-	if n := len(block.Regions); !diags.HasErrors() && (n == 0 || n > regions.Max) {
-		return hcl.Diagnostics{mistake(blocks[0].DefRange, "the job has %d regions (want 1 to %d)", n, regions.Max)}
-	}
-	vars := make([]hcl.Attributes, len(block.Regions))
-	for i, r := range block.Regions {
-		var problems hcl.Diagnostics
-		vars[i], problems = regionVariables(r.Vars, common)
-		diags = append(diags, problems...)
-	}
+	block, vars, diags := f.decodeMultiregion(common)
 	if diags.HasErrors() {
 		if slices.ContainsFunc(diags, followsFromVariable) {
 			return append(diags, ofScope...)
@@ -57,7 +48,7 @@ func (f *File) decodeRegions(file *hcl.BodyContent, blocks hcl.Blocks, job hcl.B
 		return diags
 	}
 	f.Rollout = &api.RolloutSpec{Name: f.Spec.Name, MaxParallel: block.MaxParallel, OnFailure: block.OnFailure}
-	seen := map[string]bool{}
+	seen, diags := map[string]bool{}, f.ignoredVariables(file, vars, in)
 	for i, r := range block.Regions {
 		in.region = vars[i]
 		spec := api.JobSpec{Name: f.Spec.Name}
@@ -69,6 +60,40 @@ func (f *File) decodeRegions(file *hcl.BodyContent, blocks hcl.Blocks, job hcl.B
 			}
 		}
 		f.Rollout.Regions = append(f.Rollout.Regions, api.RegionSpec{Name: r.Name, Job: spec})
+	}
+	return diags
+}
+
+// decodeMultiregion returns the block multiregion, and the vars of each of its regions.
+func (f *File) decodeMultiregion(scope *hcl.EvalContext) (block multiregionBlock, vars []hcl.Attributes,
+	diags hcl.Diagnostics) {
+	diags = gohcl.DecodeBody(f.multiregion.Body, scope, &block)
+	if n := len(block.Regions); !diags.HasErrors() && (n == 0 || n > regions.Max) {
+		return block, nil, diags.Append(
+			mistake(f.multiregion.DefRange, "the job has %d regions (want 1 to %d)", n, regions.Max))
+	}
+	for _, r := range block.Regions {
+		own, problems := regionVariables(r.Vars, scope)
+		vars, diags = append(vars, own), append(diags, problems...)
+	}
+	return block, vars, diags
+}
+
+// ignoredVariables refuses the values of -var and -var-file that all regions replace, unless the block multiregion
+// depends on them: it then cannot be evaluated while they are unknown.
+func (f *File) ignoredVariables(file *hcl.BodyContent, vars []hcl.Attributes, in Input) (diags hcl.Diagnostics) {
+	inFiles, _ := readVarFiles(in.VarFiles) // newScope reports the mistakes
+	for _, name := range slices.Sorted(maps.Keys(vars[0])) {
+		if _, isFlag := in.Vars[name]; !isFlag && inFiles[name] == nil ||
+			slices.ContainsFunc(vars, func(own hcl.Attributes) bool { return own[name] == nil }) {
+			continue
+		}
+		at := vars[0][name].NameRange
+		in.region = hcl.Attributes{name: {Name: name, Expr: hcl.StaticExpr(cty.DynamicVal, at)}}
+		scope, _ := newScope(file, in)
+		if _, _, problems := f.decodeMultiregion(scope); !problems.HasErrors() {
+			diags = append(diags, mistake(at, "the vars of every region set %q, so -var and -var-file cannot", name))
+		}
 	}
 	return diags
 }

@@ -2,6 +2,8 @@ package jobfile
 
 import (
 	"encoding/json"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -54,6 +56,19 @@ func TestEachRegionHasItsVariables(t *testing.T) {
 	for _, text := range []string{"job \"a\" {\n multiregion {}\n}", string(request)} {
 		_, err = ReadPlain(api.JobFile{Text: text})
 		require.ErrorContains(t, err, "needs `kilonova job run`")
+	}
+}
+
+func TestValueThatAllRegionsReplaceIsRefused(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), "vars.hcl")
+	require.NoError(t, os.WriteFile(path, []byte("count = 5"), 0o600))
+	for _, in := range []Input{{Vars: map[string]string{"count": "5"}}, {VarFiles: []string{path}}} {
+		_, err := read(inRegions, in)
+		require.EqualError(t, err, `stdin:8,28: the vars of every region set "count", so -var and -var-file cannot`)
+		f, err := read(strings.Replace(inRegions, "count = 2", "count = local.twice", 1), in)
+		require.NoError(t, err)
+		require.Equal(t, 20, *f.Rollout.Regions[1].Job.Groups[0].Count)
 	}
 }
 

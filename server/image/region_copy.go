@@ -3,6 +3,8 @@ package image
 import (
 	"context"
 	"encoding/json"
+	"fmt"
+	"maps"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
@@ -12,8 +14,8 @@ import (
 )
 
 // CopyFrom creates an image with the id, name and properties of one in another region, and begins to import its
-// data. It does nothing if this region has that data under the id, or is importing it. Another image with the id is
-// KindConflict.
+// data. If this region has that data under the id, or is importing it, it does nothing, unless opens says so.
+// Another image with the id is KindConflict.
 func (s *Service) CopyFrom(ctx context.Context, caller policy.Caller, region string, id structs.ImageID) error {
 	from, err := s.remote(caller, region)
 	if err != nil {
@@ -32,7 +34,10 @@ func (s *Service) CopyFrom(ctx context.Context, caller policy.Caller, region str
 			return err
 		}
 		have := images.GetImage(rd, want.ID)
-		if err := checkCopy(rd, caller, have, want); err != nil || have != nil && have.Status != images.ImageQueued {
+		if opens(have, want) {
+			return s.openCopy(ctx, caller, want)
+		}
+		if err := checkCopy(rd, caller, have, source); err != nil || have != nil && have.Status != images.ImageQueued {
 			return err
 		}
 		if have == nil {
@@ -68,25 +73,63 @@ func attributesOf(i *images.Image) map[string]any {
 	return all
 }
 
-// checkCopy returns KindConflict unless have is nil, the copy want, or an unfinished one. An image without data must
-// have the right owner: otherwise a project could take the id in advance, and would get the data.
-func checkCopy(rd state.Reader, caller policy.Caller, have, want *images.Image) error {
+// reach orders the visibilities by the projects that can use an image.
+var reach = map[string]int{"private": 0, "shared": 1, "community": 2, "public": 3}
+
+func forAll(i *images.Image) bool { return reach[i.Visibility] >= reach["community"] }
+
+// opens reports whether have, which may be nil, has the data of want, and would reach more projects with its owner and
+// visibility and lose none. The copy that a member wants is private, so it opens nothing.
+func opens(have, want *images.Image) bool {
+	return have != nil && have.HasData() && have.SHA512 == want.SHA512 && have.DiskFormat == want.DiskFormat &&
+		have.ContainerFormat == want.ContainerFormat && reach[want.Visibility] > reach[have.Visibility] &&
+		(have.ProjectID == want.ProjectID || forAll(want))
+}
+
+// openCopy gives an existing copy the owner and visibility of want. One of another project also gets the other
+// attributes, because that project could have set a kernel of its own, for example.
+func (s *Service) openCopy(ctx context.Context, caller policy.Caller, want *images.Image) error {
+	_, err := s.edit(ctx, caller, RuleModify, want.ID, noImage(want.ID), func(i *images.Image) error {
+		if !opens(i, want) {
+			return errUnchanged
+		}
+		if i.ProjectID != want.ProjectID {
+			i.ProjectID, i.Name, i.Tags, i.Hidden = want.ProjectID, want.Name, want.Tags, want.Hidden
+			i.MinDiskGiB, i.MinMemoryMiB, i.Protected = want.MinDiskGiB, want.MinMemoryMiB, false
+			maps.DeleteFunc(i.Properties, func(name, _ string) bool { return IsProperty(name) })
+			for name, value := range want.Properties {
+				i.SetProperty(name, value)
+			}
+		}
+		return apply(access{caller}, i, Change{Op: Replace, Name: "visibility", Value: want.Visibility})
+	})
+	return err
+}
+
+// checkCopy returns KindConflict unless have is nil, the caller's copy of source, or an unfinished one. An image
+// without data must have the right owner: otherwise a project could take the id in advance, and would get the data.
+func checkCopy(rd state.Reader, caller policy.Caller, have, source *images.Image) error {
 	if have == nil {
 		return nil
 	}
-	task := images.GetImageTask(rd, have.TaskID)
+	task, want, own := images.GetImageTask(rd, have.TaskID), copyFor(caller, source), regions.Own(rd)
+	serves := have.HasData() && (forAll(have) || have.ProjectID == "" || images.ImageShared(rd, have, want.ProjectID))
 	switch {
-	case !Shows(rd, caller, have) || !have.HasData() && have.ProjectID != want.ProjectID:
-		return conflict("In region %s, an image of another project has the id %s.", regions.Own(rd), want.ID)
+	case !Shows(rd, caller, have) || have.ProjectID != want.ProjectID && !serves:
+		remedy := "That project or an administrator can delete it."
+		if forAll(source) && opens(have, source) {
+			remedy = fmt.Sprintf("An administrator opens it to all with `kilonova image copy -to %s %s`.", own, want.ID)
+		}
+		return conflict("In region %s, an image of another project has the id %s. %s", own, want.ID, remedy)
 	case have.HasData() && have.SHA512 == want.SHA512, have.Status == images.ImageQueued,
 		task != nil && task.Source != nil && task.Source.SHA512 == want.SHA512:
 		return nil
 	}
-	return conflict("In region %s, an image with other data has the id %s.", regions.Own(rd), want.ID)
+	return conflict("In region %s, an image with other data has the id %s.", own, want.ID)
 }
 
 // PlanCopy returns the image that CopyFrom would make of one with a name or id in another region. It returns nil if
-// that region has no such image, or if this one has its data under the id.
+// that region has no such image, or if CopyFrom would do nothing.
 func (s *Service) PlanCopy(ctx context.Context, caller policy.Caller, region, name string) (*images.Image, error) {
 	from, err := s.remote(caller, region)
 	if err != nil {
@@ -103,8 +146,10 @@ func (s *Service) PlanCopy(ctx context.Context, caller policy.Caller, region, na
 		return nil, err
 	}
 	have, want := images.GetImage(rd, source.ID), copyFor(caller, source)
-	if err := checkCopy(rd, caller, have, want); err != nil || have != nil && have.HasData() {
-		return nil, err
+	if !opens(have, want) {
+		if err := checkCopy(rd, caller, have, source); err != nil || have != nil && have.HasData() {
+			return nil, err
+		}
 	}
 	return want, authorizeCreate(access{caller}, attributesOf(want))
 }

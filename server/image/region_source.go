@@ -35,6 +35,13 @@ type remote struct {
 	transport http.RoundTripper
 }
 
+// ImportMethods returns the enabled methods, without glance-download in a cluster that is in no federation.
+func (s *Service) ImportMethods() []string {
+	return slices.DeleteFunc(slices.Clone(s.opts.ImportMethods), func(method string) bool {
+		return method == images.ImportRegion && regions.GetFederation(s.core.Stale()) == nil
+	})
+}
+
 // remote returns KindInvalid for an unknown region.
 func (s *Service) remote(caller policy.Caller, region string) (*remote, error) {
 	if _, err := regions.Find(s.core.Stale(), region); err != nil {

@@ -4,7 +4,10 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"regexp"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/api"
@@ -71,8 +74,8 @@ func parseRollout(spec *api.RolloutSpec) (out jobs.Rollout, problems Problems) {
 	return out, problems
 }
 
-// RunRollout stores a rollout in place of the job's last one, for the leader to run as the caller. Mistakes in the
-// spec are KindInvalid, with all Problems in the chain.
+// RunRollout stores a rollout in place of the job's last one, for the leader to run as the caller, if the plans of all
+// regions accept it. Mistakes in the spec are KindInvalid, with all Problems in the chain.
 func (s *Service) RunRollout(ctx context.Context, caller policy.Caller, spec *api.RolloutSpec) error {
 	if err := caller.Authorize(RuleRun, caller.Own()); err != nil {
 		return err
@@ -99,10 +102,52 @@ func (s *Service) RunRollout(ctx context.Context, caller policy.Caller, spec *ap
 		return conflict("a rollout needs the built-in Identity service (want a file without multiregion, and " +
 			"`kilonova job run -region` for each region)")
 	}
+	if err := s.planTargets(ctx, caller, regions.Own(rd), r.Targets); err != nil {
+		return err
+	}
 	r.Key, r.Owner = jobs.Key{ProjectID: caller.ProjectID, Job: spec.Name}, owner
 	r.ID, r.CreatedAt = nomadlike.NewUUID(), s.Compute.Time()
 	_, err = jobs.RolloutPut.Propose(ctx, s.core, &jobs.RolloutPutRequest{Rollout: r})
 	return err
+}
+
+// planTargets returns the refusals of the regions, so that a refused rollout replaces no other. The leader plans
+// again, because the rollout before may change the jobs until it has ended.
+func (s *Service) planTargets(request context.Context, caller policy.Caller, home string, targets []jobs.Target) error {
+	// The call to the own region is a request of its own, which must not inherit the values of this one.
+	ctx, cancel := context.WithTimeout(context.Background(), stepTimeout)
+	defer cancel()
+	defer context.AfterFunc(request, cancel)()
+	errs := make([]error, len(targets))
+	var wg sync.WaitGroup
+	for i := range targets {
+		c := &regionCall{RegionProgress: &jobs.RegionProgress{}, target: &targets[i],
+			mark: api.RolloutMark{Region: home}}
+		c.open(s.Transport(c.target.Region), caller.Token.Reveal())
+		wg.Go(func() { errs[i] = c.plan(ctx) })
+	}
+	wg.Wait()
+	var problems Problems
+	var reasons []string
+	kind := structs.KindUnavailable
+	for i, err := range errs {
+		if invalid, ok := errors.AsType[*api.InvalidError](err); ok {
+			for _, p := range invalid.Problems {
+				scope{all: &problems}.block("region", i, targets[i].Region).add("job"+p.Path, "%s", p.Message)
+			}
+		} else if err != nil {
+			reason, final := explainCall(err)
+			if reasons = append(reasons, "region "+targets[i].Region+": "+reason); final {
+				kind = structs.KindConflict
+			}
+		}
+	}
+	if len(problems) > 0 {
+		return structs.Errorf(structs.KindInvalid, "%w", problems)
+	} else if len(reasons) > 0 {
+		return structs.Errorf(kind, "%s", strings.Join(reasons, "; "))
+	}
+	return nil
 }
 
 // CancelRollout asks the leader to end the rollout of a job, or with purge removes one that has ended.

@@ -3,6 +3,7 @@ package job
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -21,6 +22,14 @@ type regionCall struct {
 	target *jobs.Target
 	spec   *api.JobSpec
 	mark   api.RolloutMark
+}
+
+// open sets the client and the spec.
+func (c *regionCall) open(transport http.RoundTripper, token string) {
+	c.client, _ = api.New(api.Config{Address: "http://region", // the transport ignores it
+		HTTP:  &http.Client{Transport: transport},
+		Token: func(context.Context, bool) (string, error) { return token, nil }})
+	_ = json.Unmarshal(c.target.Spec, &c.spec) // parseRollout has written it
 }
 
 // finalError is a failure of a step that a repetition would not change.
@@ -187,6 +196,6 @@ func (c *regionCall) revert(ctx context.Context) error {
 	default:
 		return finalErrorf("deployment %s: %s", d.Status, d.Reason)
 	}
-	c.Stage = jobs.StageReverted
+	c.Stage, c.Version = jobs.StageReverted, j.Version
 	return nil
 }

@@ -3,9 +3,7 @@ package job
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
-	"net/http"
 	"reflect"
 	"slices"
 	"sync"
@@ -132,10 +130,7 @@ func (d *rolloutDriver) take(ctx context.Context, c *regionCall, step func(conte
 	silentSince *time.Time) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	c.client, _ = api.New(api.Config{Address: "http://region", // the transport ignores it
-		HTTP:  &http.Client{Transport: d.Transport(c.target.Region)},
-		Token: func(context.Context, bool) (string, error) { return token, nil }})
-	_ = json.Unmarshal(c.target.Spec, &c.spec) // parseRollout has written it
+	c.open(d.Transport(c.target.Region), token)
 	began := time.Now()
 	c.Reason = ""
 	err := step(ctx)

@@ -70,6 +70,7 @@ type RegionProgress struct {
 	Copies     []string `codec:"copies,omitempty"`
 	Before     uint64   `codec:"before,omitempty"`
 	// Begun is committed before the submission is sent. Version and Run are from its answer.
+	// In StageReverted, Version is that of the job after the revert.
 	Begun   bool   `codec:"begun,omitempty"`
 	Version uint64 `codec:"v,omitempty"`
 	Run     uint64 `codec:"run,omitempty"`

@@ -102,8 +102,7 @@ func TestGophercloud(t *testing.T) {
 	require.True(t, gophercloud.ResponseCodeIs(err, http.StatusNotFound), "%v", err)
 	info, err := imageimport.Get(ctx, client).Extract()
 	require.NoError(t, err)
-	require.Equal(t, []string{"glance-direct", "web-download", "copy-image", "glance-download"},
-		info.ImportMethods.Value)
+	require.Equal(t, []string{"glance-direct", "web-download", "copy-image"}, info.ImportMethods.Value)
 }
 
 func TestGophercloudImport(t *testing.T) {
@@ -113,8 +112,7 @@ func TestGophercloudImport(t *testing.T) {
 	i, err := images.Create(ctx, client, images.CreateOpts{
 		Name: "imported", DiskFormat: "raw", ContainerFormat: "bare"}).Extract()
 	require.NoError(t, err)
-	require.Equal(t, []string{"glance-direct", "web-download", "copy-image", "glance-download"},
-		i.OpenStackImageImportMethods)
+	require.Equal(t, []string{"glance-direct", "web-download", "copy-image"}, i.OpenStackImageImportMethods)
 	require.Equal(t, []string{"servers"}, i.OpenStackImageStoreIDs)
 	require.NoError(t, imagedata.Stage(ctx, client, i.ID, bytes.NewReader([]byte("staged"))).ExtractErr())
 	require.NoError(t, imageimport.Create(ctx, client, i.ID, imageimport.CreateOpts{

@@ -26,8 +26,8 @@ func (s *service) create(r *httpapi.Request) (any, error) {
 	}
 	h := r.Writer.Header()
 	h.Set("Location", r.Self("images", string(i.ID)))
-	if len(s.opts.ImportMethods) > 0 {
-		h.Set("OpenStack-image-import-methods", strings.Join(s.opts.ImportMethods, ","))
+	if methods := s.images.ImportMethods(); len(methods) > 0 {
+		h.Set("OpenStack-image-import-methods", strings.Join(methods, ","))
 	}
 	h.Set("OpenStack-image-store-ids", strings.Join(s.opts.Stores.IDs(), ","))
 	h.Set(image.RoomHeader, strconv.FormatInt(s.images.Room(i.ProjectID), 10))

@@ -37,7 +37,7 @@ func TestSchemasAndInfo(t *testing.T) {
 	require.Contains(t, s["properties"], "os_hash_value")
 	s = c.get(member, "/v2/schemas/images").want(t, 200).json(t)
 	require.Equal(t, "images", s["name"])
-	require.Equal(t, []any{"glance-direct", "web-download", "copy-image", "glance-download"},
+	require.Equal(t, []any{"glance-direct", "web-download", "copy-image"},
 		c.get(member, "/v2/info/import").want(t, 200).json(t)["import-methods"].(map[string]any)["value"])
 	require.Equal(t, []any{object{"id": "servers", "description": "The servers' own disks", "default": "true"}},
 		c.get(member, "/v2/info/stores").want(t, 200).json(t)["stores"])

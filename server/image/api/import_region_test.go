@@ -164,6 +164,53 @@ func TestCopyFromARegion(t *testing.T) {
 	require.ErrorContains(t, copyAs(other), "an image with other data has the id")
 }
 
+func TestAdministratorOpensAPrivateCopy(t *testing.T) {
+	t.Parallel()
+	west, east, id := twoRegions(t)
+	service := image.New(west.core, image.Options{Regions: east})
+	copyAs := func(token string) error {
+		return service.CopyFrom(t.Context(), callerOf(t, token), "east", structs.ImageID(id))
+	}
+	show := func(visibility string) {
+		east.patch(admin, id, `[{"op": "replace", "path": "/visibility", "value": "`+visibility+`"}]`).want(t, 200)
+	}
+	stored := func() string {
+		i := west.stored(id)
+		return fmt.Sprint(i.ProjectID, " ", i.Visibility, " ", i.Name, " ", i.Properties["hw_disk_bus"],
+			i.Properties["own"])
+	}
+	show("public")
+	require.NoError(t, copyAs(other))
+	west.waitFor(id, "active")
+	west.patch(other, id, `[{"op": "replace", "path": "/name", "value": "mine"},
+		{"op": "add", "path": "/own", "value": "!"}]`).want(t, 200)
+	require.ErrorContains(t, copyAs(member), "`kilonova image copy -to "+regions.Own(west.core.Stale())+" "+id+"`")
+
+	show("shared") // the project of the copy would lose it
+	require.ErrorContains(t, copyAs(admin), "can delete it")
+	require.Equal(t, "p2 private mine scsi!", stored())
+
+	show("public")
+	planned, err := service.PlanCopy(t.Context(), callerOf(t, admin), "east", id)
+	require.NoError(t, err)
+	_, err = service.Show(image.Assume(t.Context(), []*images.Image{planned}), callerOf(t, member), planned.ID)
+	require.NoError(t, err)
+	for _, token := range []string{admin, member, other} {
+		require.NoError(t, copyAs(token))
+		require.Equal(t, "p1 public base scsi", stored())
+	}
+	show("private")
+	require.NoError(t, copyAs(admin))
+	require.Equal(t, "p1 public base scsi", stored())
+}
+
+func TestFederationOffersItsImportMethod(t *testing.T) {
+	t.Parallel()
+	west, _, _ := twoRegions(t)
+	west.get(member, "/v2/info/import").want(t, 200, "glance-download")
+	require.Contains(t, west.post(member, rawImage).Header.Get("OpenStack-image-import-methods"), "glance-download")
+}
+
 // An administrator's copy keeps its owner, and a job uses images with the rights of a member.
 func TestAssumedCopyIsOnlyForThoseWhoWouldSeeIt(t *testing.T) {
 	t.Parallel()

@@ -129,7 +129,7 @@ func TestStageAndImport(t *testing.T) {
 	t.Parallel()
 	c := newCloud(t, nil)
 	a := c.post(member, `{"name": "x"}`).want(t, 201)
-	require.Equal(t, []string{"glance-direct,web-download,copy-image,glance-download", "servers"},
+	require.Equal(t, []string{"glance-direct,web-download,copy-image", "servers"},
 		[]string{a.Header.Get("OpenStack-image-import-methods"), a.Header.Get("OpenStack-image-store-ids")})
 	id := a.json(t)["id"].(string)
 	c.doImport(member, id, direct).want(t, 409, "Image needs to be staged before 'glance-direct' method can be used")

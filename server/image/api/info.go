@@ -9,7 +9,7 @@ import (
 // importInfo answers GET /v2/info/import.
 func (s *service) importInfo(*httpapi.Request) (any, error) {
 	return object{"import-methods": object{"description": "Import methods available.", "type": "array",
-		"value": s.opts.ImportMethods}}, nil
+		"value": s.images.ImportMethods()}}, nil
 }
 
 // storesInfo answers GET /v2/info/stores.

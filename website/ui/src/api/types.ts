@@ -853,7 +853,7 @@ export interface RolloutRegion {
   /** Status is planning, planned, copying, ready, deploying, waiting, successful, failed, reverting or reverted. */
   status: string;
   reason: string;
-  /** that the submission has given to the region's job */
+  /** of the region's job after the submission, or after the revert */
   version?: number;
 }
 

@@ -69,7 +69,8 @@ func (f *Federation) own(st state.Reader, address string) (r regions.Region, err
 	switch addr, _ := netip.ParseAddrPort(f.cfg.RPCAddr); {
 	case r.Name != regions.Own(st):
 		return r, structs.Errorf(structs.KindConflict, "the cluster was founded as region %s, and this server has "+
-			"the setting region = %q (want the same, or a new cluster with an empty data directory)", regions.Own(st), r.Name)
+			"the setting region = %q (want the same, or a new cluster with an empty data directory)",
+			regions.Own(st), r.Name)
 	case r.URL == "":
 		return r, structs.Errorf(structs.KindInvalid, "the URL of region %s is missing (want -url with the address "+
 			"at which users reach it)", r.Name)

@@ -41,8 +41,10 @@ const (
 	FormatNetworks Format = 13
 	// FormatRegions adds federations of regions.
 	FormatRegions Format = 14
+	// FormatRemaining adds the attestation of hosts, builds of guest agents, and further changes of instances.
+	FormatRemaining Format = 15
 	// FormatCurrent is the newest format that this program can apply.
-	FormatCurrent = FormatRegions
+	FormatCurrent = FormatRemaining
 )
 
 // typeFormats has the formats that introduced the types which FormatFirst lacks.

@@ -212,7 +212,7 @@ func (c *Client) send(ctx context.Context, method, path string, query url.Values
 		}
 		request.Header.Set("X-Auth-Token", token)
 	}
-	response, err := c.http.Do(request)
+	response, err := Retry(request, c.http.Do)
 	if err != nil {
 		return nil, explain(c.base, err)
 	}

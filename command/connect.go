@@ -166,7 +166,9 @@ func (g *generalFlags) connect(ctx context.Context, l *login) (*connection, erro
 	if err := l.redirect(g.explicitAddress()); err != nil {
 		return nil, err
 	}
-	provider, err := config.NewProviderClient(ctx, l.auth, config.WithHTTPClient(g.httpClient(l.tls)))
+	client := g.httpClient(l.tls)
+	retrying := http.Client{Transport: retryTransport{client.Transport}} // the native client retries by itself
+	provider, err := config.NewProviderClient(ctx, l.auth, config.WithHTTPClient(retrying))
 	if err != nil {
 		failed := fmt.Errorf("log in at %s: %w%s", l.auth.IdentityEndpoint, friendly(err), g.loginAdvice(l, err))
 		if gophercloud.ResponseCodeIs(err, http.StatusUnauthorized) {
@@ -176,7 +178,7 @@ func (g *generalFlags) connect(ctx context.Context, l *login) (*connection, erro
 	}
 	provider.UserAgent.Prepend("kilonova/" + version.Number())
 	c := &connection{provider: provider, endpoint: l.endpoint, settings: l.settings, password: l.auth.Password}
-	c.native, err = api.New(api.Config{Address: l.auth.IdentityEndpoint, HTTP: &provider.HTTPClient,
+	c.native, err = api.New(api.Config{Address: l.auth.IdentityEndpoint, HTTP: &client,
 		Token: tokenFunc(provider), Region: g.chooseRegion(ctx, c, l.auth.IdentityEndpoint)})
 	return c, err
 }
@@ -289,6 +291,19 @@ func (g *generalFlags) httpClient(config *tls.Config) http.Client {
 		client.Transport = staleTransport{client.Transport}
 	}
 	return client
+}
+
+// retryTransport waits and repeats requests that a rate limit has refused.
+type retryTransport struct{ next http.RoundTripper }
+
+// RoundTrip implements http.RoundTripper.
+func (t retryTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	return api.Retry(r, t.next.RoundTrip)
+}
+
+// CloseIdleConnections lets http.Client reach the transport below.
+func (t retryTransport) CloseIdleConnections() {
+	(&http.Client{Transport: t.next}).CloseIdleConnections()
 }
 
 // refusal is an error response with the message of the API. It wraps the error of the SDK, which has

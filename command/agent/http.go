@@ -81,6 +81,7 @@ func (a *agent) serveHTTP(ctx context.Context) error {
 	if err := a.openAudit(); err != nil {
 		return err
 	}
+	a.http.rates.Set(a.config.Server.API.RateLimits)
 	services, api, err := a.handler(auth, identities)
 	if err != nil {
 		return err
@@ -197,7 +198,7 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 		parts.Image = images
 	}
 	options := httpapi.Options{Logger: a.logger.Named("http"), Auth: auth, Metrics: counts, Policy: a.policy.live,
-		Audit: a.audit.Write, MaxPerUser: a.config.Server.API.MaxRequestsPerUser,
+		Audit: a.audit.Write, MaxPerUser: a.config.Server.API.MaxRequestsPerUser, Rates: &a.http.rates,
 		MaxRequests: a.config.Server.API.Connections(), TrustForwarded: len(a.config.Server.API.TrustedProxies) > 0}
 	if k := &a.config.Server.Identity.Keystone; k.AuthURL != "" {
 		options.AuthURL = k.AuthURL

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/connlimit"
 	"github.com/kilonova-cloud/kilonova/server/ui"
 )
@@ -26,6 +27,7 @@ type httpServer struct {
 	cancel   context.CancelFunc         // ends every request's context
 	tls      atomic.Pointer[tls.Config] // for new connections; nil without TLS
 
+	rates     httpapi.RateLimiter
 	dashboard *ui.Handler // nil if it is disabled
 
 	mu    sync.Mutex

@@ -29,6 +29,9 @@ func (a *agent) parts(next *config.Config) []part {
 	if a.server != nil {
 		parts = append(parts, part{config.ReloadablePaths("server.scheduler"), a.reloadScheduler})
 	}
+	if a.http != nil {
+		parts = append(parts, part{config.ReloadablePaths("server.api"), a.reloadRateLimits})
+	}
 	if a.maintenance != nil {
 		parts = append(parts, part{config.ReloadablePaths("server.rebalance"), a.reloadRebalance})
 	}
@@ -118,6 +121,11 @@ func (a *agent) reloadScheduler(ctx context.Context, next *config.Config) error 
 		return err
 	}
 	a.goRun(func() { a.applyScheduler(ctx, s) })
+	return nil
+}
+
+func (a *agent) reloadRateLimits(_ context.Context, next *config.Config) error {
+	a.http.rates.Set(next.Server.API.RateLimits)
 	return nil
 }
 

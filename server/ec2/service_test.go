@@ -77,6 +77,15 @@ func TestVersion2(t *testing.T) {
 	}
 }
 
+func TestRateLimits(t *testing.T) {
+	var rates httpapi.RateLimiter
+	rates.Set(map[string]int{http.MethodGet: 1})
+	c := newCloud(t, func(o *httpapi.Options) { o.Rates = &rates })
+	c.ok(c.member, "DescribeRegions")
+	require.Equal(t, http.StatusServiceUnavailable, c.refused("RequestLimitExceeded", c.member, "DescribeRegions").status)
+	c.ok(c.admin, "DescribeRegions")
+}
+
 func TestFailuresOfAnAddressAreThrottled(t *testing.T) {
 	c := newCloud(t)
 	wrong := c.member

@@ -32,6 +32,8 @@ type Fault struct {
 	RequestID string
 	Version   Microversion // of the request; 0 if it is not known yet
 	Accept    string       // the request's Accept header
+	// RetryAfter is the number of seconds until a rate limit allows the request, or 0.
+	RetryAfter int
 	// Versions are the supported microversions if the requested one is not among them, else nil.
 	Versions *Versioning
 }
@@ -76,8 +78,8 @@ type fault struct {
 func (NamedErrors) Body(f *Fault, h http.Header) any {
 	v := fault{Code: f.Status, Message: f.Message}
 	if f.Status == http.StatusRequestEntityTooLarge || f.Status == http.StatusTooManyRequests {
-		h.Set("Retry-After", "0")
-		v.RetryAfter = "0"
+		v.RetryAfter = strconv.Itoa(f.RetryAfter)
+		h.Set("Retry-After", v.RetryAfter)
 	}
 	return map[string]fault{cmp.Or(faultNames[f.Status], "computeFault"): v}
 }
@@ -130,7 +132,7 @@ var (
 )
 
 // retryAfter is the time after which clients should repeat a request that was answered with 429 or
-// 503.
+// 503, unless a rate limit gives another.
 const retryAfter = 1 * time.Second
 
 // statusOf returns the HTTP status of an error. It is the only place that maps kinds to statuses.
@@ -222,7 +224,7 @@ func writeFault(w http.ResponseWriter, format Errors, f *Fault) error {
 	h.Set("Content-Type", "application/json; charset=UTF-8")
 	h.Del("Location")
 	if f.Status == http.StatusServiceUnavailable || f.Status == http.StatusTooManyRequests {
-		h.Set("Retry-After", strconv.Itoa(int(retryAfter.Seconds())))
+		h.Set("Retry-After", strconv.Itoa(cmp.Or(f.RetryAfter, int(retryAfter.Seconds()))))
 	}
 	f.Message = clip.Middle(f.Message, maxMessage)
 	body := format.Body(f, h)

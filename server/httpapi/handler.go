@@ -49,6 +49,9 @@ func NewHandler(core nomadlike.Core, services []*Service, opts Options) (http.Ha
 	if h.opts.BodyTimeout <= 0 {
 		h.opts.BodyTimeout = bodyTimeout
 	}
+	if h.opts.Rates == nil {
+		h.opts.Rates = &RateLimiter{}
+	}
 	h.opts.PublicURL = strings.TrimRight(opts.PublicURL, "/")
 	prefixes, routed := map[string]string{}, []*Service{}
 	for _, s := range services {
@@ -213,7 +216,7 @@ func (c *call) serve() {
 		return
 	}
 	c.route = c.endpoint.template
-	err := c.counted(func() error {
+	err := c.counted(c.r.Method, func() error {
 		if taken, err := c.forward(m); taken {
 			return err
 		}
@@ -226,9 +229,12 @@ func (c *call) serve() {
 	}
 }
 
-// counted calls serve as one of the user's requests in progress.
-func (c *call) counted(serve func() error) error {
+// counted calls serve as one of the user's requests in progress, within the rate limit of the method.
+func (c *call) counted(method string, serve func() error) error {
 	if c.token != nil {
+		if err := c.h.opts.Rates.take(c.token, method); err != nil {
+			return err
+		}
 		if err := c.h.requests.take(c.token, 1); err != nil {
 			return err
 		}
@@ -358,6 +364,9 @@ func (c *call) fault(err error) {
 	var e *structs.Error
 	if errors.As(err, &e) {
 		f.Reason = e.Reason
+	}
+	if limited, ok := errors.AsType[rateError](err); ok {
+		f.RetryAfter = limited.retryAfter
 	}
 	var se *StatusError
 	if errors.As(err, &se) {

@@ -51,6 +51,8 @@ type Options struct {
 	// MaxRequests is how many requests the server can serve at the same time, of which no domain gets
 	// all; 0 is any number.
 	MaxRequests int
+	// Rates limits the requests of each user by method; nil: no limits.
+	Rates *RateLimiter
 	// Audit receives refusals, and changes by administrators; nil: none. It must not block.
 	Audit func(*audit.Record)
 	// Forward lets other regions answer requests; nil: none.

@@ -1,8 +1,12 @@
 package config
 
 import (
+	"maps"
 	"net/netip"
+	"slices"
+	"strings"
 
+	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/connlimit"
 )
 
@@ -16,12 +20,22 @@ type API struct {
 	// Requests of one user that this server works on at the same time, including streams and blocking
 	// queries. Further ones get 429.
 	MaxRequestsPerUser int `hcl:"max_requests_per_user,optional" default:"256" min:"1"`
+	// Requests per minute that each user may send to this server, by method, such as
+	// `{ GET = 600, POST = 60 }`. Further ones get 429. See [rate limits](api-security.md#rate-limits).
+	RateLimits map[string]int `hcl:"rate_limits,optional" unset:"no limits" reload:"true"`
 	// Addresses or networks of load balancers and console proxies, such as `["10.0.0.0/29"]`. The
 	// server believes their `X-Forwarded-For`, `X-Forwarded-Proto` and `X-Forwarded-Host`.
 	TrustedProxies []string `hcl:"trusted_proxies,optional"`
 }
 
 func (r *resolver) api() {
+	limits := r.config.Server.API.RateLimits
+	for _, method := range slices.Sorted(maps.Keys(limits)) {
+		if !slices.Contains(httpapi.RateMethods, method) || limits[method] < 1 {
+			r.errorf("server.api.rate_limits", "invalid limit %s = %d (want at least 1 for one of %s)", method,
+				limits[method], strings.Join(httpapi.RateMethods, ", "))
+		}
+	}
 	for _, text := range r.config.Server.API.TrustedProxies {
 		if !parseNetwork(text).IsValid() {
 			r.errorf("server.api.trusted_proxies", `invalid address %q (want, for example, "10.0.0.1" or "10.0.0.0/29")`,

@@ -48,6 +48,8 @@ var refusals = []struct {
 	{"DNS", strings.TrimSuffix(serverBase, "}\n") + "dns {\naddress = \"ns\"\nrfc2136 \"a\" {\n" +
 		"address = \"a:53\"\nkey_name = \"k\"\nzones = [\"a..b\"]\nsecret = \"?\"\n}\n}\n}",
 		[]string{`invalid address "ns"`, `invalid zone "a..b"`, "invalid secret (want base64"}},
+	{"rate limits", strings.TrimSuffix(serverBase, "}\n") + "api { rate_limits = { GET = 0, get = 1 } }\n}",
+		[]string{"invalid limit GET = 0", "invalid limit get = 1"}},
 	{"mode of the rebalancer", strings.TrimSuffix(serverBase, "}\n") + "rebalance { mode = \"on\" }\n}",
 		[]string{`invalid mode "on"`}},
 	{"rebalancer and packing", strings.TrimSuffix(serverBase, "}\n") + "rebalance { mode = \"auto\" }\n" +

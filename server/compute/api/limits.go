@@ -2,6 +2,7 @@ package api
 
 import (
 	"net/http"
+	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -17,8 +18,7 @@ func (s *service) limitsRoutes() []httpapi.Route {
 	}
 }
 
-// showLimits is GET /limits: a project's limits and what it uses of them. Nova's rate limits are
-// long gone.
+// showLimits is GET /limits: a project's limits and what it uses of them.
 func (s *service) showLimits(r *httpapi.Request) (any, error) {
 	project := r.Token.ProjectID
 	if v := r.Query()["tenant_id"]; len(v) > 0 {
@@ -52,5 +52,18 @@ func (s *service) showLimits(r *httpapi.Request) (any, error) {
 			absolute[k] = v
 		}
 	}
-	return map[string]any{"limits": map[string]any{"rate": []any{}, "absolute": absolute}}, nil
+	return map[string]any{"limits": map[string]any{"rate": rateLimits(r), "absolute": absolute}}, nil
+}
+
+// rateLimits returns the caller's rate limits in the form that Nova had while it enforced them.
+func rateLimits(r *httpapi.Request) []any {
+	var limits []any
+	for _, l := range r.RateLimits() {
+		limits = append(limits, map[string]any{"verb": l.Method, "value": l.PerMinute, "remaining": l.Remaining,
+			"unit": "MINUTE", "next-available": l.Next.UTC().Format(time.RFC3339)})
+	}
+	if limits == nil {
+		return []any{}
+	}
+	return []any{map[string]any{"uri": "*", "regex": ".*", "limit": limits}}
 }

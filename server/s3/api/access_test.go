@@ -339,3 +339,11 @@ func TestPublicAccessBlock(t *testing.T) {
 	c.refused("NoSuchPublicAccessBlockConfiguration", c.owner, "GET "+block, "")
 	c.ok(anonymous, page, "")
 }
+
+func TestRateLimits(t *testing.T) {
+	c := newCloud(t)
+	c.rates.Set(map[string]int{http.MethodPost: 1})
+	c.ok(c.owner, "PUT /box/a", "1")
+	require.Equal(t, "SlowDown", c.do(c.owner, "PUT /box/b", "1").first("Code"))
+	require.Equal(t, "NoSuchKey", c.do(c.owner, "GET /box/b", "").first("Code"))
+}

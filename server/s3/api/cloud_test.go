@@ -35,6 +35,7 @@ const domain = "s3.test"
 // cloud is the API on one server. The owner has the bucket "box".
 type cloud struct {
 	*awstest.Cloud
+	rates   httpapi.RateLimiter
 	t       *testing.T
 	dir     string
 	service *s3.Service
@@ -69,7 +70,7 @@ func startCloud(t *testing.T, options ...func(*objects.Limits)) *cloud {
 		set(&limits)
 	}
 	c.service = s3.New(c.Core, store, s3.Options{Limits: limits, Now: c.Now})
-	c.Start(httpapi.Options{Audit: func(r *audit.Record) { c.audited.Store(r) }},
+	c.Start(httpapi.Options{Rates: &c.rates, Audit: func(r *audit.Record) { c.audited.Store(r) }},
 		Services(Options{Service: c.service, Verifier: c.Verifier, Region: "us-east-1", Domain: domain})...)
 	c.client = &http.Client{
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },

@@ -98,6 +98,7 @@ server {
     max_connections             = 5000
     max_connections_per_address = 50
     max_requests_per_user       = 40
+    rate_limits                 = { GET = 600, POST = 60 }
     trusted_proxies             = ["10.0.0.0/29", "10.0.1.1"]
   }
 

@@ -1,0 +1,75 @@
+package agent
+
+import (
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+// reply is a response with its whole body.
+type reply struct {
+	status int
+	header http.Header
+	body   string
+}
+
+// request sends "METHOD /path" to the agent. Header lines are "Name: value".
+func (r *rigged) request(line, body string, header ...string) reply {
+	method, path, _ := strings.Cut(line, " ")
+	request, err := http.NewRequestWithContext(r.Context(), method, r.httpURL()+path, strings.NewReader(body))
+	require.NoError(r, err)
+	request.Close = true
+	for _, h := range header {
+		name, value, _ := strings.Cut(h, ": ")
+		request.Header.Set(name, value)
+	}
+	response, err := http.DefaultClient.Do(request)
+	require.NoError(r, err)
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	require.NoError(r, err)
+	return reply{response.StatusCode, response.Header, string(text)}
+}
+
+// tokenOf returns the header line with a token for the user's own project.
+func (r *rigged) tokenOf(user string) string {
+	named := `"name": "` + user + `", "domain": {"id": "default"}`
+	got := r.request("POST /identity/v3/auth/tokens", `{"auth": {"scope": {"project": {`+named+`}}, "identity":
+		{"methods": ["password"], "password": {"user": {`+named+`, "password": "`+devPassword+`"}}}}}`)
+	require.Equal(r, http.StatusCreated, got.status, got.body)
+	return "X-Auth-Token: " + got.header.Get("X-Subject-Token")
+}
+
+func TestRateLimitsFollowReloads(t *testing.T) {
+	t.Parallel()
+	r := startAgent(t, ``)
+	demo := r.tokenOf("demo")
+	require.Contains(t, r.request("GET /compute/v2.1/limits", "", demo).body, `"rate":[]`)
+	require.Contains(t, r.hangup("server {\n api { rate_limits = { GET = 1, POST = 5 } }\n}"),
+		"applied=server.api.rate_limits")
+	assert.Regexp(t, `"rate":\[{"limit":\[{"next-available":"20[^"]+Z","remaining":0,"unit":"MINUTE","value":1,`+
+		`"verb":"GET"},{[^}]+"remaining":5,[^}]+"POST"}],"regex":"\.\*","uri":"\*"}]`,
+		r.request("GET /compute/v2.1/limits", "", demo).body)
+	for path, form := range map[string]string{
+		"/compute/v2.1/servers":  `^{"overLimit":{"code":429,.*"retryAfter":"[1-6]\d"`,
+		"/volume/v3/volumes":     `^{"overLimit":`,
+		"/identity/v3/regions":   `^{"error":{"code":429`,
+		"/network/v2.0/networks": `^{"NeutronError":.*HTTPTooManyRequests`,
+		"/image/v2/images":       `429 Too Many Requests`,
+		"/placement/traits":      `^{"errors":`,
+		"/v1/instances":          `"kind":"busy"`,
+	} {
+		got := r.request("GET "+path, "", demo, "Accept: application/json")
+		assert.Equal(t, http.StatusTooManyRequests, got.status, path)
+		assert.Regexp(t, form, got.body)
+		assert.Contains(t, got.body, "Only 1 GET request(s) can be made every minute.")
+		assert.Regexp(t, `^[1-6]\d$`, got.header.Get("Retry-After"), path)
+	}
+	require.Equal(t, http.StatusOK, r.request("GET /compute/v2.1/servers", "", r.tokenOf("admin")).status)
+	r.hangup(``)
+	require.Equal(t, http.StatusOK, r.request("GET /compute/v2.1/servers", "", demo).status)
+}

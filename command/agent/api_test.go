@@ -73,3 +73,36 @@ func TestRateLimitsFollowReloads(t *testing.T) {
 	r.hangup(``)
 	require.Equal(t, http.StatusOK, r.request("GET /compute/v2.1/servers", "", demo).status)
 }
+
+func TestAllowedOrigins(t *testing.T) {
+	t.Parallel()
+	const portal, allow = "https://portal.example.org", "Access-Control-Allow-Origin"
+	r := startAgent(t, "server {\n api { allowed_origins = [\""+portal+"\"] }\n}")
+	preflight := func(path, origin string) reply {
+		return r.request("OPTIONS "+path, "", "Origin: "+origin, "Access-Control-Request-Method: DELETE",
+			"Access-Control-Request-Headers: content-type,openstack-api-version,x-auth-token")
+	}
+	got := preflight("/compute/v2.1/servers/1", portal)
+	require.Equal(t, http.StatusNoContent, got.status)
+	require.Equal(t, portal, got.header.Get(allow))
+	require.Empty(t, preflight("/compute/v2.1/servers/1", portal+".example.net").header.Get(allow))
+
+	demo := r.tokenOf("demo")
+	for _, path := range []string{"/identity/v3/auth/tokens", "/compute/v2.1/servers/missing"} {
+		got = r.request("GET "+path, "", "Origin: "+portal, demo, strings.Replace(demo, "Auth", "Subject", 1))
+		assert.Equal(t, portal, got.header.Get(allow))
+		assert.Contains(t, got.header.Get("Access-Control-Expose-Headers"), "X-Subject-Token")
+		assert.Contains(t, got.header.Values("Vary"), "Origin")
+		assert.Empty(t, got.header.Get("Access-Control-Allow-Credentials"))
+	}
+
+	_, code, _ := strings.Cut(r.http.dashboard.LocalLink("admin", devPassword), "#code=")
+	session, _, _ := strings.Cut(r.request("POST /ui/session", `{"code":"`+code+`"}`).header.Get("Set-Cookie"), ";")
+	cookie := "Cookie: " + session
+	require.Equal(t, http.StatusOK, r.request("GET /ui/api/v1/hosts", "", cookie).status)
+	got = r.request("GET /ui/api/v1/hosts", "", cookie, "Origin: "+portal)
+	require.Equal(t, http.StatusForbidden, got.status)
+	require.Empty(t, got.header.Get(allow))
+	require.Empty(t, preflight("/ui/api/v1/hosts", portal).header.Get(allow))
+	require.Equal(t, http.StatusUnauthorized, r.request("GET /v1/hosts", "", cookie, "Origin: "+portal).status)
+}

@@ -87,7 +87,8 @@ func (a *agent) serveHTTP(ctx context.Context) error {
 		return err
 	}
 	a.link.Serve(api)
-	handler := a.withDashboard(auth, withIndex(&a.config.Server, api))
+	handler := a.withDashboard(auth, httpapi.AllowOrigins(a.config.Server.API.AllowedOrigins,
+		withIndex(&a.config.Server, api)))
 	if a.neutron != nil {
 		handler = metadata.Handler(a.server, metadata.Options{Secret: a.config.Server.Network.MetadataSecret,
 			VendorData: a.vendorData, AWSRegion: a.config.Server.AWSRegion,

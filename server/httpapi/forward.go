@@ -31,6 +31,9 @@ func (c *call) forward(m *methodRoutes) (taken bool, _ error) {
 	c.forwarded = true
 	answer.Header.Del("Connection")
 	for name, values := range answer.Header { // order-free: each is set
+		if name == "Vary" {
+			values = append(values, c.w.Header()[name]...)
+		}
 		c.w.Header()[name] = values
 	}
 	c.w.WriteHeader(answer.StatusCode)

@@ -3,6 +3,7 @@ package config
 import (
 	"maps"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -23,12 +24,25 @@ type API struct {
 	// Requests per minute that each user may send to this server, by method, such as
 	// `{ GET = 600, POST = 60 }`. Further ones get 429. See [rate limits](api-security.md#rate-limits).
 	RateLimits map[string]int `hcl:"rate_limits,optional" unset:"no limits" reload:"true"`
+	// Origins whose pages may [call the APIs](api-security.md#pages-of-other-origins) with a token, such
+	// as `["https://portal.example.org"]`.
+	AllowedOrigins []string `hcl:"allowed_origins,optional"`
 	// Addresses or networks of load balancers and console proxies, such as `["10.0.0.0/29"]`. The
 	// server believes their `X-Forwarded-For`, `X-Forwarded-Proto` and `X-Forwarded-Host`.
 	TrustedProxies []string `hcl:"trusted_proxies,optional"`
 }
 
+// webOrigin matches an origin as browsers send it. There is no wildcard, because a browser on a server's
+// machine reaches the routes that need no token there.
+var webOrigin = regexp.MustCompile(`^https?://([A-Za-z0-9._-]+|\[[0-9a-f:]+])(:[0-9]+)?$`)
+
 func (r *resolver) api() {
+	for _, text := range r.config.Server.API.AllowedOrigins {
+		if !webOrigin.MatchString(text) {
+			r.errorf("server.api.allowed_origins", `invalid origin %q (want, for example, "https://portal.example.org")`,
+				text)
+		}
+	}
 	limits := r.config.Server.API.RateLimits
 	for _, method := range slices.Sorted(maps.Keys(limits)) {
 		if !slices.Contains(httpapi.RateMethods, method) || limits[method] < 1 {

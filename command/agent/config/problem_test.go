@@ -50,6 +50,8 @@ var refusals = []struct {
 		[]string{`invalid address "ns"`, `invalid zone "a..b"`, "invalid secret (want base64"}},
 	{"rate limits", strings.TrimSuffix(serverBase, "}\n") + "api { rate_limits = { GET = 0, get = 1 } }\n}",
 		[]string{"invalid limit GET = 0", "invalid limit get = 1"}},
+	{"origins", strings.TrimSuffix(serverBase, "}\n") + "api { allowed_origins = [\"*\", \"https://a/\"] }\n}",
+		[]string{`invalid origin "*"`, `invalid origin "https://a/"`}},
 	{"mode of the rebalancer", strings.TrimSuffix(serverBase, "}\n") + "rebalance { mode = \"on\" }\n}",
 		[]string{`invalid mode "on"`}},
 	{"rebalancer and packing", strings.TrimSuffix(serverBase, "}\n") + "rebalance { mode = \"auto\" }\n" +

@@ -41,7 +41,7 @@ func (s *service) login(r *httpapi.Request) (any, error) {
 func partialLoginReply(r *httpapi.Request, e *token.PartialLoginError) httpapi.Reply {
 	h := r.Writer.Header()
 	h.Set(receiptHeader, e.Receipt)
-	h.Set("Vary", "X-Auth-Token")
+	h.Add("Vary", "X-Auth-Token")
 	return httpapi.Reply{Status: http.StatusUnauthorized, Body: map[string]any{
 		"receipt": map[string]any{"methods": e.Methods, "expires_at": resource.Time(e.ExpiresAt),
 			"issued_at": resource.Time(e.IssuedAt),

@@ -163,7 +163,7 @@ func (s *service) viewToken(r *httpapi.Request, st state.Reader, t *policy.Token
 func (s *service) issuedReply(r *httpapi.Request, issued *token.Issued) any {
 	h := r.Writer.Header()
 	h.Set(subjectHeader, issued.Text)
-	h.Set("Vary", "X-Auth-Token")
+	h.Add("Vary", "X-Auth-Token")
 	return s.viewToken(r, issued.State, issued.Token)
 }
 
@@ -194,7 +194,7 @@ func (s *service) validateToken(r *httpapi.Request) (any, error) {
 	}
 	h := r.Writer.Header()
 	h.Set(subjectHeader, r.Header.Get(subjectHeader))
-	h.Set("Vary", "X-Auth-Token")
+	h.Add("Vary", "X-Auth-Token")
 	return s.viewToken(r, r.Core.Stale(), t), nil
 }
 

@@ -99,6 +99,7 @@ server {
     max_connections_per_address = 50
     max_requests_per_user       = 40
     rate_limits                 = { GET = 600, POST = 60 }
+    allowed_origins             = ["https://portal.example.org"]
     trusted_proxies             = ["10.0.0.0/29", "10.0.1.1"]
   }
 

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"strconv"
 	"time"
 )
 
@@ -55,10 +56,25 @@ func (c *Client) debugPart(ctx context.Context, path string, query url.Values, k
 		}
 		return json.MarshalIndent(items, "", "  ")
 	}
+	return c.getBytes(ctx, path, query)
+}
+
+func (c *Client) getBytes(ctx context.Context, path string, query url.Values) ([]byte, error) {
 	response, err := c.do(ctx, http.MethodGet, path, query, nil)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = response.Body.Close() }()
 	return io.ReadAll(response.Body)
+}
+
+// Profile returns the profile cpu, heap or goroutine for go tool pprof, or stacks as text. It is of the client
+// that runs the host with this id or name, or of the server if host is "". seconds is the length of cpu, from 1
+// to 999. For administrators.
+func (c *Client) Profile(ctx context.Context, host, name string, seconds int) ([]byte, error) {
+	path := "/v1/agent"
+	if host != "" {
+		path = "/v1/hosts/" + url.PathEscape(host)
+	}
+	return c.getBytes(ctx, path+"/pprof/"+url.PathEscape(name), url.Values{"seconds": {strconv.Itoa(seconds)}})
 }

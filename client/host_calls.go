@@ -6,6 +6,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/runner"
 	"github.com/kilonova-cloud/kilonova/nomadlike/consolestream"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/profile"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -16,6 +17,7 @@ func (c *Client) registerHostCalls() {
 	rpc.Handle(c.cfg.RPC, "Client.HostPower", rpc.ServerOnly, c.hostPower)
 	rpc.Handle(c.cfg.RPC, "Client.HostMaintenance", rpc.ServerOnly, c.hostMaintenance)
 	rpc.Handle(c.cfg.RPC, "Client.HostUptime", rpc.ServerOnly, new(uptime).serve)
+	rpc.Handle(c.cfg.RPC, "Client.Profile", rpc.ServerOnly, profile.Take)
 	rpc.Handle(c.cfg.RPC, "Client.CacheImage", rpc.ServerOnly, c.cacheImage)
 	rpc.Handle(c.cfg.RPC, "Client.PortWiring", rpc.ServerOnly, c.portWiring)
 	rpc.Handle(c.cfg.RPC, "Client.PingPorts", rpc.ServerOnly, c.pingPorts)

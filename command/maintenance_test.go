@@ -177,6 +177,18 @@ func TestOperatorDebug(t *testing.T) {
 	require.NoFileExists(t, "member.tgz")
 }
 
+func TestOperatorProfile(t *testing.T) {
+	c, _ := newMovers(t, nil)
+	ok(t, "goroutine profile: total", "operator", "profile", "-host", "h2", "stacks")
+	ok(t, "heap.pprof", "operator", "profile", "heap")
+	require.FileExists(t, "heap.pprof")
+	fails(t, "Host h9 could not be found", "operator", "profile", "-host", "h9", "heap")
+	fails(t, "There is no profile", "operator", "profile", "cmdline")
+	require.Equal(t, ExitUsage, run(t, "operator", "profile", "-seconds", "0", "cpu").code)
+	c.becomeMember()
+	fails(t, "kilonova:hosts:profile", "operator", "profile", "-host", "h2", "heap")
+}
+
 // unpack returns the files of a compressed tar archive by their base names.
 func unpack(t *testing.T, path string) map[string]string {
 	data, err := os.ReadFile(path)

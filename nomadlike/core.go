@@ -12,6 +12,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/profile"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -65,6 +66,8 @@ type Core interface {
 	// does not answer.
 	HostPower(ctx context.Context, id structs.HostID, action string) error
 	HostMaintenance(ctx context.Context, id structs.HostID, on bool) error
+	// HostProfile returns a profile of the agent that runs a host.
+	HostProfile(ctx context.Context, host structs.HostID, req *profile.Request) (*profile.Profile, error)
 	// HostUptime returns what the program uptime prints on a host.
 	HostUptime(ctx context.Context, host structs.HostID) (string, error)
 	// PortWiring returns how a host has connected a port. It returns KindUnavailable or KindTimeout

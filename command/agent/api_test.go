@@ -106,3 +106,13 @@ func TestAllowedOrigins(t *testing.T) {
 	require.Empty(t, preflight("/ui/api/v1/hosts", portal).header.Get(allow))
 	require.Equal(t, http.StatusUnauthorized, r.request("GET /v1/hosts", "", cookie, "Origin: "+portal).status)
 }
+
+func TestProfilesOfClients(t *testing.T) {
+	t.Parallel()
+	r := startAgent(t, ``)
+	admin, get := r.tokenOf("admin"), "GET /v1/hosts/"+r.host().Name+"/pprof/"
+	require.Regexp(t, `profile\.Take.*\n#.*nomadlike/rpc\.`, r.request(get+"stacks", "", admin).body)
+	got := r.request(get+"cpu?seconds=1", "", admin)
+	require.True(t, strings.HasPrefix(got.body, "\x1f\x8b"), "want gzip: %s", got.body)
+	require.Equal(t, http.StatusNotFound, r.request(get+"cmdline", "", admin).status)
+}

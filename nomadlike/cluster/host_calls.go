@@ -6,6 +6,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/profile"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -52,6 +53,12 @@ func (s *Server) HostUptime(ctx context.Context, id structs.HostID) (string, err
 		return "", err
 	}
 	return resp.Text, nil
+}
+
+// HostProfile asks the host's client.
+func (s *Server) HostProfile(ctx context.Context, id structs.HostID, req *profile.Request) (*profile.Profile, error) {
+	timeout := hostCallTimeout + time.Duration(req.Seconds)*time.Second
+	return callHost[profile.Profile](ctx, s, id, timeout, "Client.Profile", req)
 }
 
 // PingPorts asks the host's network agent.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/profile"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -33,6 +34,11 @@ func (c *Core) HostMaintenance(_ context.Context, id structs.HostID, on bool) er
 		return structs.Errorf(structs.KindNotSupported, "the driver does not have HostMaintenance")
 	}
 	return c.HostCalls.Maintenance(id, on)
+}
+
+// HostProfile returns a profile of this process.
+func (c *Core) HostProfile(ctx context.Context, _ structs.HostID, req *profile.Request) (*profile.Profile, error) {
+	return profile.Take(ctx, req)
 }
 
 // HostUptime returns HostCalls.Uptime.

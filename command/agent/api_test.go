@@ -116,3 +116,11 @@ func TestProfilesOfClients(t *testing.T) {
 	require.True(t, strings.HasPrefix(got.body, "\x1f\x8b"), "want gzip: %s", got.body)
 	require.Equal(t, http.StatusNotFound, r.request(get+"cmdline", "", admin).status)
 }
+
+func TestCoverageNeedsItsBuild(t *testing.T) {
+	t.Parallel()
+	r := startAgent(t, ``)
+	got := r.request("POST /v1/agent/coverage", "", r.tokenOf("admin"))
+	require.Equal(t, http.StatusNotImplemented, got.status)
+	require.Contains(t, got.body, "go build -cover")
+}

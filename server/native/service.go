@@ -99,6 +99,8 @@ func (s *service) routes() []httpapi.Route {
 		{Method: get, Path: "/agent/health", Rule: httpapi.Anyone, Handler: health},
 		{Method: get, Path: "/agent/pprof/{name}", Rule: admin("kilonova:agent:profile"), Query: profileQuery,
 			Handler: agentProfile, Raw: true},
+		{Method: http.MethodPost, Path: "/agent/coverage", Rule: admin("kilonova:agent:coverage"),
+			Handler: takeCoverage},
 		{Method: http.MethodPut, Path: "/agent/join", Rule: admin("kilonova:agent:join"), Body: joinSchema,
 			Handler: join},
 		{Method: get, Path: "/status/leader", Rule: admin("kilonova:status:show"), Handler: leader},

@@ -248,7 +248,7 @@ generate: ## Generate code anew (needs protoc; see plugins/driver/generate.go)
 
 .PHONY: docs
 docs: ## Write the generated pages and tables of website/docs again
-	go test -count=1 -run '^Test(CompatibilityPages|ConfigurationPage|DriverMethods)$$' ./internal/docs -rewrite
+	go test -count=1 -run '^Test(CompatibilityPages|FieldPages|ConfigurationPage|DriverMethods)$$' ./internal/docs -rewrite
 	go test -count=1 -run '^(TestDefaultsAreStated|TestFullFixtureReachesTheConfig)$$' ./command/agent/config -rewrite
 	go test -count=1 -run '^TestReferencePage$$' ./command -rewrite
 	go test -count=1 -run '^TestTypeScript$$' ./api -rewrite

@@ -50,7 +50,8 @@ func (s *Schema) Changes(lo, hi Microversion) []Change {
 // schemaKey describes a key in all alternatives of a schema.
 type schemaKey struct {
 	required, object, closed bool
-	rest                     string // other keywords
+	rest                     string   // other keywords
+	values                   []string // describes each alternative
 }
 
 func (s *Schema) keysAt(at Microversion) map[string]schemaKey {
@@ -63,6 +64,9 @@ func (s *Schema) keysAt(at Microversion) map[string]schemaKey {
 func collectKeys(keys map[string]schemaKey, path string, node map[string]any, required bool) {
 	k := keys[path]
 	k.required = k.required || required
+	if text := describe(node); text != "" && !slices.Contains(k.values, text) {
+		k.values = append(k.values, text)
+	}
 	rest := map[string]any{}
 	for word, v := range node {
 		switch word {

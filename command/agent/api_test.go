@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"encoding/xml"
 	"io"
 	"net/http"
 	"strings"
@@ -123,4 +124,40 @@ func TestCoverageNeedsItsBuild(t *testing.T) {
 	got := r.request("POST /v1/agent/coverage", "", r.tokenOf("admin"))
 	require.Equal(t, http.StatusNotImplemented, got.status)
 	require.Contains(t, got.body, "go build -cover")
+}
+
+func TestXML(t *testing.T) {
+	t.Parallel()
+	const sends, accepts = "Content-Type: application/xml", "Accept: application/json;q=0.5, application/xml"
+	r := startAgent(t, "server {\n api { xml = true }\n}")
+	demo := r.tokenOf("demo")
+	got := r.request("POST /compute/v2/os-server-groups.xml", `<server_group name="a&lt;b">
+		<policies json:type="array"><policy>affinity</policy></policies></server_group>`, demo, sends)
+	require.Equal(t, http.StatusOK, got.status, got.body)
+	require.Equal(t, "application/xml; charset=UTF-8", got.header.Get("Content-Type"))
+	require.Contains(t, got.header.Values("Vary"), "Accept")
+	var group struct {
+		Name     string   `xml:"name"`
+		Policies []string `xml:"policies>item"`
+	}
+	require.NoError(t, xml.Unmarshal([]byte(got.body), &group))
+	require.Equal(t, []string{"a<b", "affinity"}, append([]string{group.Name}, group.Policies...))
+	require.Contains(t, r.request("GET /compute/v2/os-server-groups", "", demo, accepts).body, "<name>a&lt;b</name>")
+	require.Contains(t, r.request("GET /compute/v2/os-server-groups", "", demo).body, `"name":"a<b"`)
+	require.Contains(t, r.request("GET /compute/v2.xml", "").body, "<id>v2.0</id>")
+
+	for body, want := range map[string]string{
+		`<!DOCTYPE a [<!ENTITY e "x">]><keypair name="&e;"/>`: "<badRequest .*DTDs and entities",
+		strings.Repeat("<a>", 33):                             "<badRequest .*32 levels",
+		"<keypair/>" + strings.Repeat(" ", 112<<10):           "<overLimit ",
+		`<keypair name=""/>`:                                  "<badRequest .*Invalid input for field/attribute name",
+	} {
+		assert.Regexp(t, want, r.request("POST /compute/v2/os-keypairs", body, demo, sends, accepts).body)
+	}
+	require.Equal(t, http.StatusUnauthorized, r.request("POST /compute/v2/os-keypairs", "<", sends).status)
+	require.Equal(t, http.StatusUnsupportedMediaType,
+		r.request("POST /compute/v2.1/os-keypairs", `<keypair name="a"/>`, demo, sends).status)
+
+	off := startAgent(t, ``)
+	require.Equal(t, http.StatusNotFound, off.request("GET /compute/v2/servers.xml", "", off.tokenOf("demo")).status)
 }

@@ -87,8 +87,11 @@ func (a *agent) serveHTTP(ctx context.Context) error {
 		return err
 	}
 	a.link.Serve(api)
-	handler := a.withDashboard(auth, httpapi.AllowOrigins(a.config.Server.API.AllowedOrigins,
-		withIndex(&a.config.Server, api)))
+	handler := withIndex(&a.config.Server, api)
+	if a.config.Server.API.XML {
+		handler = httpapi.WithXML(computeapi.LegacyPrefix, handler)
+	}
+	handler = a.withDashboard(auth, httpapi.AllowOrigins(a.config.Server.API.AllowedOrigins, handler))
 	if a.neutron != nil {
 		handler = metadata.Handler(a.server, metadata.Options{Secret: a.config.Server.Network.MetadataSecret,
 			VendorData: a.vendorData, AWSRegion: a.config.Server.AWSRegion,

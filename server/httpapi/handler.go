@@ -262,11 +262,14 @@ func (c *call) routed() *http.Request {
 	return &r
 }
 
+// defaultMaxBody is Nova's limit for a body, in bytes.
+const defaultMaxBody = 114688
+
 func (s *Service) maxBody() int64 {
 	if s.MaxBody > 0 {
 		return s.MaxBody
 	}
-	return 114688
+	return defaultMaxBody
 }
 
 // authenticate sets the caller's token. It writes the response and returns false if the token is

@@ -55,6 +55,8 @@ func (c *call) bodyError(err error) error {
 	switch {
 	case errors.As(err, &tooLarge):
 		return errTooLarge
+	case errors.As(err, new(*StatusError)): // of xmlBody
+		return err
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return Statusf(http.StatusRequestTimeout, "The request body did not arrive within %s.", c.h.opts.BodyTimeout)
 	}

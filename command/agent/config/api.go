@@ -27,6 +27,8 @@ type API struct {
 	// Origins whose pages may [call the APIs](api-security.md#pages-of-other-origins) with a token, such
 	// as `["https://portal.example.org"]`.
 	AllowedOrigins []string `hcl:"allowed_origins,optional"`
+	// Accept and send [XML](api.md#xml) on `/compute/v2`.
+	XML bool `hcl:"xml,optional"`
 	// Addresses or networks of load balancers and console proxies, such as `["10.0.0.0/29"]`. The
 	// server believes their `X-Forwarded-For`, `X-Forwarded-Proto` and `X-Forwarded-Host`.
 	TrustedProxies []string `hcl:"trusted_proxies,optional"`

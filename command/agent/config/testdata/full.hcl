@@ -100,6 +100,7 @@ server {
     max_requests_per_user       = 40
     rate_limits                 = { GET = 600, POST = 60 }
     allowed_origins             = ["https://portal.example.org"]
+    xml                         = true
     trusted_proxies             = ["10.0.0.0/29", "10.0.1.1"]
   }
 

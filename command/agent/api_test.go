@@ -161,3 +161,24 @@ func TestXML(t *testing.T) {
 	off := startAgent(t, ``)
 	require.Equal(t, http.StatusNotFound, off.request("GET /compute/v2/servers.xml", "", off.tokenOf("demo")).status)
 }
+
+func TestTranslatedErrors(t *testing.T) {
+	t.Parallel()
+	const german = "Accept-Language: de-DE, en;q=0.5"
+	r := startAgent(t, ``)
+	demo := r.tokenOf("demo")
+	for _, c := range []struct{ path, token, language, message string }{
+		{"/compute/v2.1/flavors/none", demo, "de", "Die Variante none wurde nicht gefunden."},
+		{"/compute/v2.1/os-services", demo, "de", "Die Richtlinie erlaubt os_compute_api:os-services:list nicht."},
+		{"/network/v2.0/networks/none", demo, "de", "Das Netzwerk none wurde nicht gefunden."},
+		{"/v1/hosts", "X-Auth-Token: wrong", "de", "Die Anfrage erfordert eine Authentifizierung."},
+		{"/compute/v2.1/servers?sort_dir=up", demo, "en", "Unknown sort direction"},
+	} {
+		got := r.request("GET "+c.path, "", c.token, german)
+		assert.Contains(t, got.body, c.message)
+		assert.Equal(t, c.language, got.header.Get("Content-Language"), c.path)
+		assert.Contains(t, got.header.Values("Vary"), "Accept-Language")
+	}
+	require.Contains(t, r.request("POST /ui/session", `{"user": "demo", "password": "wrong"}`, german).body,
+		"requires authentication")
+}

@@ -17,6 +17,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/connlimit"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/messages"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 	"github.com/kilonova-cloud/kilonova/server/revocation"
 )
@@ -344,8 +345,8 @@ func (c *call) unauthorized() {
 	if format == nil {
 		format = TokenErrors{}
 	}
-	c.wrote(writeFault(c.w, format, &Fault{Status: http.StatusUnauthorized, Kind: structs.KindUnauthorized,
-		Message: "The request you have made requires authentication.", RequestID: c.id}))
+	c.writeFault(format, &Fault{Status: http.StatusUnauthorized, Kind: structs.KindUnauthorized,
+		Message: "The request you have made requires authentication.", RequestID: c.id})
 }
 
 // fault answers with an error. If the response has begun already, it only logs the error.
@@ -388,6 +389,17 @@ func (c *call) fault(err error) {
 		if c.w.Header().Get("WWW-Authenticate") == "" && (c.service == nil || c.service.Signed == nil) {
 			c.w.Header().Set("WWW-Authenticate", c.challenge())
 		}
+	}
+	c.writeFault(format, f)
+}
+
+// writeFault writes an error in the language that the client prefers. AWS has errors in English only.
+func (c *call) writeFault(format Errors, f *Fault) {
+	if c.service == nil || c.service.Signed == nil {
+		var language string
+		f.Message, language = messages.Translate(f.Message, strings.Join(c.r.Header.Values("Accept-Language"), ","))
+		c.w.Header().Set("Content-Language", language)
+		c.w.Header().Add("Vary", "Accept-Language")
 	}
 	c.wrote(writeFault(c.w, format, f))
 }

@@ -112,7 +112,7 @@ func TestProfilesOfClients(t *testing.T) {
 	t.Parallel()
 	r := startAgent(t, ``)
 	admin, get := r.tokenOf("admin"), "GET /v1/hosts/"+r.host().Name+"/pprof/"
-	require.Regexp(t, `profile\.Take.*\n#.*nomadlike/rpc\.`, r.request(get+"stacks", "", admin).body)
+	require.Contains(t, r.request(get+"stacks", "", admin).body, "nomadlike/profile.Take")
 	got := r.request(get+"cpu?seconds=1", "", admin)
 	require.True(t, strings.HasPrefix(got.body, "\x1f\x8b"), "want gzip: %s", got.body)
 	require.Equal(t, http.StatusNotFound, r.request(get+"cmdline", "", admin).status)

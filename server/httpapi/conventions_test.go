@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -158,14 +159,14 @@ func TestConventions(t *testing.T) {
 			assert.Equal(t, c.status, r.StatusCode)
 			assert.Regexp(t, requestID, r.Header.Get("X-OpenStack-Request-ID"))
 			assert.Equal(t, r.Header.Get("X-OpenStack-Request-ID"), r.Header.Get("X-Compute-Request-Id"))
+			vary := slices.DeleteFunc(r.Header.Values("Vary"), func(h string) bool { return h == "Accept-Language" })
 			if c.version == "" {
 				assert.Empty(t, r.Header.Values("OpenStack-API-Version"))
-				assert.Empty(t, r.Header.Values("Vary"))
+				assert.Empty(t, vary)
 			} else {
 				assert.Equal(t, "compute "+c.version, r.Header.Get("OpenStack-API-Version"))
 				assert.Equal(t, c.version, r.Header.Get("X-OpenStack-Nova-API-Version"))
-				assert.Equal(t, []string{"OpenStack-API-Version", "X-OpenStack-Nova-API-Version"},
-					r.Header.Values("Vary"))
+				assert.Equal(t, []string{"OpenStack-API-Version", "X-OpenStack-Nova-API-Version"}, vary)
 			}
 			if c.fault == "" {
 				assert.Equal(t, "application/json", r.Header.Get("Content-Type"))

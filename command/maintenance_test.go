@@ -179,7 +179,7 @@ func TestOperatorDebug(t *testing.T) {
 
 func TestOperatorProfile(t *testing.T) {
 	c, _ := newMovers(t, nil)
-	ok(t, "goroutine profile: total", "operator", "profile", "-host", "h2", "stacks")
+	require.Contains(t, do(t, "operator profile -host h2 stacks"), "goroutine profile: total")
 	ok(t, "heap.pprof", "operator", "profile", "heap")
 	require.FileExists(t, "heap.pprof")
 	fails(t, "Host h9 could not be found", "operator", "profile", "-host", "h9", "heap")

@@ -82,7 +82,8 @@ func TestRateLimits(t *testing.T) {
 	rates.Set(map[string]int{http.MethodGet: 1})
 	c := newCloud(t, func(o *httpapi.Options) { o.Rates = &rates })
 	c.ok(c.member, "DescribeRegions")
-	require.Equal(t, http.StatusServiceUnavailable, c.refused("RequestLimitExceeded", c.member, "DescribeRegions").status)
+	refusal := c.refused("RequestLimitExceeded", c.member, "DescribeRegions")
+	require.Equal(t, http.StatusServiceUnavailable, refusal.status)
 	c.ok(c.admin, "DescribeRegions")
 }
 

@@ -178,6 +178,7 @@ func TestAccess(t *testing.T) {
 		{"/event/stream?table=token_keys", 401, 400, 400}, {"/event/stream?table=users", 401, 400, 400},
 		{"/event/stream?all_projects=true&table=hosts", 401, 403, -1},
 		{"/agent/pprof/heap", 401, 403, 200}, {"/agent/pprof/cpu?seconds=1", 401, 403, 200},
+		{"/hosts/missing/pprof/heap", 401, 403, 404},
 		{"/agent/pprof/cpu?seconds=0", 401, 400, 400}, {"/agent/pprof/cmdline", 401, 403, 404},
 		{"/history", 401, 403, 200}, {"/policy/allowed", 401, 200, 200}, {"/hosts?view=columns", 401, 403, 200},
 		{"/orphans", 401, 403, 200}, {"/volume-stores", 401, 403, 200},

@@ -21,8 +21,10 @@ var german []byte
 // languages has the language of the source first. Each other one has a catalogue.
 var (
 	languages  = []language.Tag{language.English, language.German}
-	catalogues = map[language.Tag]func() []entry{language.German: sync.OnceValue(func() []entry { return load(german) })}
-	matcher    = language.NewMatcher(languages)
+	catalogues = map[language.Tag]func() []entry{
+		language.German: sync.OnceValue(func() []entry { return load(german) }),
+	}
+	matcher = language.NewMatcher(languages)
 )
 
 // entry is a message of a catalogue. Both formats have the same number of verbs.

@@ -24,11 +24,13 @@ SERVICE_TESTS := ^Test(With|LikeKeystone|Cinder|Terraform|VolumesInSharedStores|
 # The end-to-end tests of work on volumes that needs real guests, Ceph and kills.
 VOLUME_TESTS  := ^Test(VolumeMovesBetween|VolumeBackupChains|GroupSnapshots|Managing|KilledVolumeWork)
 # The end-to-end tests with real guests, except for TestVolumesOfARealGuest, which has a network too.
-GUEST_TESTS   := (Client|Cluster|Consoles|LifeOfA|Fences|WhileA)RealGuest|^Test(GuestData|JobOfReal|NetworkGuests|RootVolume|VPN)
+GUEST_TESTS   := (Client|Cluster|Consoles|LifeOfA|Fences|WhileA)RealGuest|^Test(BareMetal|GuestData|JobOfReal|NetworkGuests|RootVolume|VPN)
 # The end-to-end tests of regions in network namespaces, except for TestRegionsConnected.
 REGION_TESTS  := ^TestRegion[A-Z]
 WINE_TESTS    := ^TestWine
 AWS_TESTS     := ^TestAWS
+# The drivers that are programs of their own.
+DRIVERS       := $(addprefix ./,$(wildcard drivers/*/kilonova-driver-*))
 # The packages that have tests with the build tag aws.
 AWS_SDK       := ./server/ec2 ./server/s3/api
 # Many unit tests wait for elections or processes, and would leave a processor idle.
@@ -55,6 +57,10 @@ console: ## Build the dashboard and the pages of consoles, which the binary embe
 build: console ## Build bin/kilonova
 	go build -ldflags '$(LDFLAGS)' -o bin/kilonova .
 
+.PHONY: drivers
+drivers: ## Build the drivers that are programs of their own, as bin/kilonova-driver-NAME
+	go build -ldflags '$(LDFLAGS)' -o bin/ $(DRIVERS)
+
 TARGETS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 .PHONY: package
 package: console ## Build packages, archives and SHA256SUMS in build/package (TARGETS=linux/amd64)
@@ -67,6 +73,10 @@ windows: ## Build bin/kilonova.exe
 .PHONY: guest-image
 guest-image: ## Build the test guest, build/guest-image/disk.qcow2
 	scripts/guest-image/build build/guest-image
+
+.PHONY: redfish-medium
+redfish-medium: ## Build the medium that deploys bare metal, build/redfish-medium.iso
+	scripts/redfish-medium/build build/redfish-medium.iso
 
 .PHONY: dev
 dev: ## Install what is needed, build, and run a development agent (ARGS='-http-addr ...')

@@ -456,6 +456,9 @@ func (h *Host) doRegister(ctx context.Context, fp *driver.Fingerprint, epoch uin
 		h.checkSwitches(fp))
 	host.Attributes = system.addTo(host.Attributes)
 	facts, stores, sent := h.networkFacts(), h.volumes.RecentFacts(ctx), time.Now()
+	if host.BareMetal() {
+		facts.MAC = fp.Attributes[driver.AttributeMAC]
+	}
 	resp, err := call[instances.HostRegisterResponse](ctx, h.c, "Host.Register", &instances.HostRegisterRequest{
 		Host: host, Network: &facts, Stores: &stores})
 	if err != nil {

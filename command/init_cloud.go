@@ -166,7 +166,7 @@ const hostTimeout = 3 * time.Minute
 
 // awaitHost waits until the next commands find this machine's host ready, unless it is disabled.
 func (c *firstCloud) awaitHost(ctx context.Context) error {
-	if !c.conf.Client.Enabled || c.conf.Client.SimulatedHosts > 0 {
+	if !c.conf.Client.Enabled || c.conf.Client.SimulatedHosts > 0 || len(c.conf.Client.Hosts) > 0 {
 		return nil
 	}
 	for deadline := time.Now().Add(hostTimeout); ; {

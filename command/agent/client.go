@@ -30,8 +30,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/version"
 )
 
-// newClient creates the hosts of this agent: this machine, or the configured number of simulated
-// ones.
+// newClient creates the hosts of this agent: this machine, or the simulated or remote ones of
+// its configuration.
 func (a *agent) newClient() error {
 	c := a.config.Client
 	if len(c.Drivers) == 0 {
@@ -123,13 +123,14 @@ func (a *agent) addHost(driverName string, l localHost) error {
 		ResumeGuests: a.config.Client.ResumeGuests, FakeChecks: driverName == "fake",
 		Reserved: a.config.Client.Reserved.Resources(), Physical: a.physicalNetworks(),
 		Offer: a.config.Client.Offer, External: a.externalVolumes()},
-		func(h *client.Host) driver.Driver { return a.drivers.open(l.simulated, h) })
-	if l.simulated == "" {
+		func(h *client.Host) driver.Driver { return a.drivers.open(l.forDriver, h) })
+	if l.forDriver == "" {
 		a.host = h
 	}
-	d := a.drivers.drivers[l.simulated]
+	d := a.drivers.drivers[l.forDriver]
 	caps := a.drivers.kinds(d)
-	switches := network.HasOnlySwitches(caps)
+	// Taps of this machine are of no use to remote hosts. A driver that wants them fails a check.
+	switches := network.HasOnlySwitches(caps) || len(a.config.Client.Hosts) > 0
 	if !switches || slices.Contains(caps.VolumeKinds, driver.VolumeNBD) {
 		a.addStores(h, l.id, driverName)
 	}
@@ -165,7 +166,7 @@ func (s *driverSet) kinds(d driver.Driver) *driver.Capabilities {
 	switch {
 	case err == nil:
 		return caps
-	case s.name == config.HyperV:
+	case s.name == config.HyperV || len(s.a.config.Client.Hosts) > 0:
 		return &driver.Capabilities{InterfaceKinds: []driver.InterfaceKind{driver.InterfaceSwitchPort}}
 	}
 	s.a.logger.Warn("the driver has not named its kinds of interfaces, assuming taps", "error", err)
@@ -177,7 +178,7 @@ type driverSet struct {
 	a       *agent
 	name    string
 	plugin  *drivermanager.Plugin
-	drivers map[string]*drivermanager.Driver // by simulated host
+	drivers map[string]*drivermanager.Driver // by localHost.forDriver
 }
 
 func newDriverSet(a *agent, name string) (*driverSet, error) {

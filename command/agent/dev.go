@@ -91,7 +91,7 @@ func (a *agent) waitForHosts(ctx context.Context) {
 				up++
 			}
 		}
-		if up >= max(1, a.config.Client.SimulatedHosts) {
+		if up >= max(1, len(a.hosts)) {
 			return
 		}
 		if _, _, err := sub.Next(ctx); err != nil {

@@ -36,7 +36,7 @@ func persistentID(path string) (string, error) {
 type localHost struct {
 	id        structs.HostID
 	name      string
-	simulated string // its name for the driver; "" for this machine
+	forDriver string // its name for the driver; "" for this machine
 	idFile    string
 	prefix    string // of the paths of its other files
 }
@@ -49,6 +49,8 @@ func (a *agent) localHosts() (hosts []localHost, err error) {
 	case !c.Enabled || a.hosts != nil:
 	case c.SimulatedHosts > 0:
 		a.hosts, err = simulatedHosts(filepath.Join(c.StateDir, "hosts"), a.config.Name, c.SimulatedHosts)
+	case len(c.Hosts) > 0:
+		a.hosts, err = namedHosts(filepath.Join(c.StateDir, "remote-hosts"), c.Hosts)
 	default:
 		id, err := persistentID(a.hostIDFile())
 		if err != nil {
@@ -59,16 +61,24 @@ func (a *agent) localHosts() (hosts []localHost, err error) {
 	return a.hosts, err
 }
 
-// simulatedHosts returns n hosts whose ids follow from one file in dir. A host keeps an id that is in a
+// simulatedHosts returns n hosts with their files in dir.
+func simulatedHosts(dir, agentName string, n int) ([]localHost, error) {
+	names := make([]string, n)
+	for i := range names {
+		names[i] = fmt.Sprintf("%s-%d", agentName, i+1)
+	}
+	return namedHosts(dir, names)
+}
+
+// namedHosts returns hosts whose ids follow from one file in dir. A host keeps an id that is in a
 // file with its name, as earlier versions wrote it.
-func simulatedHosts(dir, agentName string, n int) (hosts []localHost, err error) {
+func namedHosts(dir string, names []string) (hosts []localHost, err error) {
 	common := filepath.Join(dir, "id")
 	space, err := persistentID(common)
 	if err != nil {
 		return nil, err
 	}
-	for i := 1; i <= n; i++ {
-		name := fmt.Sprintf("%s-%d", agentName, i)
+	for _, name := range names {
 		h := localHost{derivedID(uuid.MustParse(space), name), name, name, common, filepath.Join(dir, name)}
 		if _, err := os.Stat(h.prefix); err == nil {
 			id, err := persistentID(h.prefix)

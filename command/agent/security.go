@@ -142,7 +142,7 @@ func (a *agent) useCertifiedHostID(file string) error {
 // useHostID gives a new host the id that source names. It fails if the host has another one.
 func (a *agent) useHostID(id structs.HostID, source string) error {
 	c, file := a.config.Client, a.hostIDFile()
-	if !c.Enabled || c.SimulatedHosts > 1 || a.hosts != nil {
+	if !c.Enabled || c.SimulatedHosts > 1 || len(c.Hosts) > 0 || a.hosts != nil {
 		return nil
 	}
 	if c.SimulatedHosts == 1 {

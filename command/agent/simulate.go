@@ -166,7 +166,7 @@ func agentsFor(first *agent, n int) (agents []*agent) {
 	hosts := make([]localHost, n)
 	for i := range hosts {
 		name := fmt.Sprintf("%s-%d", first.config.Name, i+1)
-		hosts[i] = localHost{name: name, simulated: name, id: derivedID(uuid.NameSpaceDNS, name)}
+		hosts[i] = localHost{name: name, forDriver: name, id: derivedID(uuid.NameSpaceDNS, name)}
 	}
 	if first.config.TLS.Auto {
 		n = hostsPerCertificate

@@ -373,7 +373,7 @@ const noConsoles = "400 unless that console is enabled"
 var missingServices = map[string]string{
 	"`/os-assisted-volume-snapshots`": "always refused: the stores take snapshots without the hypervisor",
 	"`/servers/{id}/shares`":          "no Shared File System service",
-	"`/os-baremetal-nodes`":           "no Bare Metal service",
+	"`/os-baremetal-nodes`":           "changes are always refused, as in Nova",
 	"os-getRDPConsole":                "always 400: Nova has removed RDP", "os-getSPICEConsole": noConsoles,
 	"os-getSerialConsole": noConsoles, "os-getVNCConsole": noConsoles,
 	"`/servers/{id}/remote-consoles`": noConsoles,

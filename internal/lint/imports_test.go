@@ -66,6 +66,28 @@ func TestHyperVSimulatorIsOnlyForTests(t *testing.T) {
 	report(t, findings, "Only tests may import "+simulator+", so that it is never linked into kilonova:")
 }
 
+// A driver with a directory kilonova-driver-NAME is a program of its own, as that of a third party is.
+func TestSeparateDriversUseOnlyTheSDK(t *testing.T) {
+	var separate, findings []string
+	for _, s := range sources(t) {
+		if driver, _, ok := strings.Cut(s.dir(), "/kilonova-driver-"); ok && firstFolder(driver) == "drivers" {
+			separate = append(separate, driver)
+		}
+	}
+	require.NotEmpty(t, separate)
+	for _, driver := range separate {
+		within := func(dir string) bool { return strings.HasPrefix(dir+"/", driver+"/") }
+		for _, s := range sources(t) {
+			for _, imported := range ours(s) {
+				if !s.test && within(s.dir()) != within(imported) && firstFolder(imported) != "plugins" {
+					findings = append(findings, s.path+" imports "+imported)
+				}
+			}
+		}
+	}
+	report(t, findings, "A driver that is a program of its own imports only plugins, and only tests import it:")
+}
+
 // serviceOf returns the service that a directory belongs to, such as server/compute for
 // server/compute/api/request, and whether the directory is part of its HTTP API. Services are the
 // directories of server that have a directory api: their other packages can be called from Go

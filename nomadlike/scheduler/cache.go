@@ -29,6 +29,7 @@ type candidate struct {
 	class     int32                 // number of its class in this cache
 	up        bool                  // Host.Schedulable
 	measured  bool                  // has the metrics that the settings weigh
+	bareMetal bool                  // Host.BareMetal
 	adjusted  bool                  // operators have set inventories
 	metric    float64               // weighted sum of the metrics
 }
@@ -195,6 +196,7 @@ func (c *Cache) setHost(i int, host *instances.Host) {
 	h := &c.hosts[i]
 	h.host = host
 	h.up, _ = host.Schedulable()
+	h.bareMetal = host.BareMetal()
 	if delete(c.disconnected, host.ID); host.Blocking(instances.AbilityNetworks) != nil {
 		c.disconnected[host.ID] = true
 	}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 )
 
 // requestedHost selects the host that was requested by name, ignoring case. Nova uses the in_tree
@@ -69,6 +71,9 @@ func (placementTraits) refuse(p *profile, h *candidate) string {
 			return "has the forbidden trait " + t
 		}
 	}
+	if h.bareMetal && !slices.Contains(p.required, instances.TraitBareMetal) {
+		return "is bare metal, and the flavor does not require the trait " + instances.TraitBareMetal
+	}
 	return ""
 }
 
@@ -84,10 +89,16 @@ func (placementCapacity) applies(*query) bool { return true }
 func (placementCapacity) pass(q *query, h *candidate) bool {
 	r := q.needs(h.host.ID)
 	return r.VCPUs <= h.free.VCPUs && r.MemoryMiB <= h.free.MemoryMiB && r.DiskGiB <= h.free.DiskGiB &&
-		(!h.adjusted && q.extras == nil || q.inventoryRefuses(h) == "")
+		!h.taken() && (!h.adjusted && q.extras == nil || q.inventoryRefuses(h) == "")
 }
 
+// taken reports whether the host is bare metal and has its instance.
+func (h *candidate) taken() bool { return h.bareMetal && h.instances > 0 }
+
 func (placementCapacity) why(q *query, h *candidate) string {
+	if h.taken() {
+		return "another instance has the machine"
+	}
 	if why := q.inventoryRefuses(h); why != "" {
 		return why
 	}

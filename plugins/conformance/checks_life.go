@@ -1,6 +1,7 @@
 package conformance
 
 import (
+	"context"
 	"slices"
 
 	"github.com/stretchr/testify/require"
@@ -27,18 +28,20 @@ func checkCreate(s *session) {
 	require.ErrorIs(s, err, driver.ErrConflict, "Create of a guest that another operation made")
 	require.Equal(s, spec.MemoryMiB, s.inspect(spec.InstanceID).MemoryMiB, "the refused Create changes nothing")
 
-	off := s.spec(false)
-	off.Files = someFiles
-	s.createAs(off)
-	s.createAs(off)
-	require.Equal(s, driver.PowerShutdown, s.inspect(off.InstanceID).Power)
-	require.Len(s, s.listed(), 2)
-
 	// A guest that was stopped since is not started by a late repetition of the call that made it.
 	require.NoError(s, s.d.Stop(s.call(), stopReq(again(spec), 0)))
 	st, err = s.d.Create(s.call(), spec)
 	require.NoError(s, err)
 	require.Equal(s, driver.PowerShutdown, st.Power, "Create repeated after Stop")
+
+	s.makeRoom(spec)
+	others := len(s.listed())
+	off := s.spec(false)
+	off.Files = someFiles
+	s.createAs(off)
+	s.createAs(off)
+	require.Equal(s, driver.PowerShutdown, s.inspect(off.InstanceID).Power)
+	require.Len(s, s.listed(), others+1)
 }
 
 // someFiles are refused by no driver, whether it can put files into guests or not. What became of
@@ -63,8 +66,9 @@ func checkDestroy(s *session) {
 	spec.OperationID, spec.Generation = id(), spec.Generation+1
 	s.createAs(spec)
 
+	s.makeRoom(spec)
 	off := s.create(false)
-	require.NoError(s, s.d.Destroy(s.call(), &driver.DestroyRequest{InstanceRef: *again(off), DestroyDisks: true}))
+	s.destroy(off)
 	require.NotContains(s, s.listed(), off.InstanceID)
 }
 
@@ -172,7 +176,32 @@ func (s *session) refusesStale(spec *driver.InstanceSpec) {
 	require.Equal(s, before.StartedAt, after.StartedAt, "a refused call has no effect")
 }
 
+// checkRestartOfOne is checkRestart with one guest in each state in turn.
+func checkRestartOfOne(s *session) {
+	spec := s.create(true)
+	for range 2 { // running, then stopped
+		before := s.inspect(spec.InstanceID)
+		s.restart()
+		require.Equal(s, before.Power, s.listed()[spec.InstanceID].Power)
+		for _, call := range []func(context.Context, *driver.InstanceSpec) (*driver.InstanceStatus, error){
+			s.d.Recover, s.d.Create} {
+			st, err := call(s.call(), spec)
+			require.NoError(s, err)
+			require.Equal(s, before, st, "neither Recover nor a repeated Create changes the guest")
+		}
+		require.NoError(s, s.d.Stop(s.call(), stopReq(again(spec), 0)))
+	}
+	s.destroy(spec)
+	s.restart()
+	_, err := s.d.Recover(s.call(), spec)
+	require.ErrorIs(s, err, driver.ErrNotFound)
+}
+
 func checkRestart(s *session) {
+	if s.h.OneGuest {
+		checkRestartOfOne(s)
+		return
+	}
 	running, stopped, gone := s.create(true), s.create(true), s.create(true)
 	require.NoError(s, s.d.Stop(s.call(), stopReq(again(stopped), 0)))
 	require.NoError(s, s.d.Destroy(s.call(), &driver.DestroyRequest{InstanceRef: *again(gone), DestroyDisks: true}))

@@ -145,8 +145,10 @@ func checkConsole(s *session) {
 }
 
 func checkEvents(s *session) {
-	first, second := s.create(true), s.create(true)
+	first := s.create(true)
 	s.offWithEvent(first)
+	s.makeRoom(first)
+	second := s.create(true)
 	s.restart()
 	s.offWithEvent(second)
 }
@@ -306,7 +308,10 @@ func checkLease(s *session) {
 	if !s.has("SetLease") {
 		return
 	}
-	stop, keep := s.create(true), s.create(true)
+	stop, keep := s.create(true), s.spec(true)
+	if !s.h.OneGuest {
+		s.createAs(keep)
+	}
 	lease := func(remaining time.Duration, instances ...string) {
 		s.Helper()
 		require.NoError(s, s.d.SetLease(s.call(), &driver.LeaseRequest{Remaining: remaining, StopInstances: instances}))
@@ -316,8 +321,10 @@ func checkLease(s *session) {
 	lease(time.Hour, keep.InstanceID, stop.InstanceID) // replaces the first
 	lease(moment, stop.InstanceID, "conformance-no-guest")
 	s.wantPower(stop.InstanceID, driver.PowerShutdown)
-	require.Equal(s, driver.PowerRunning, s.inspect(keep.InstanceID).Power,
-		"a guest that the lease does not name runs on")
+	if !s.h.OneGuest {
+		require.Equal(s, driver.PowerRunning, s.inspect(keep.InstanceID).Power,
+			"a guest that the lease does not name runs on")
+	}
 
 	lease(time.Hour, stop.InstanceID)
 	require.NoError(s, s.d.Start(s.call(), again(stop)), "a new lease")

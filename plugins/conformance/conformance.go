@@ -60,6 +60,9 @@ type Harness struct {
 	Grace time.Duration
 	// Parallel is how many guests exist at once in the Concurrency part. 0 is 16.
 	Parallel int
+	// OneGuest says that the host takes one guest at a time, as bare metal does, and refuses another
+	// with ErrExhausted. The suite then destroys a guest before it makes the next.
+	OneGuest bool
 	// Repeat is how often a call that failed with a retryable error is repeated, as the agent does. A
 	// live migration that failed is rolled back and begun anew as often. It is for a harness that
 	// injects faults.

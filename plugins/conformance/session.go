@@ -55,7 +55,9 @@ func newSessionFor(t tester, tb testing.TB, h *Harness) *session {
 	if h.DataDir == "" {
 		h.DataDir = tb.TempDir()
 	}
-	if h.Parallel == 0 {
+	if h.OneGuest {
+		h.Parallel = 1
+	} else if h.Parallel == 0 {
 		h.Parallel = 16
 	}
 	if h.Logger == nil {
@@ -183,6 +185,21 @@ func (s *session) createAs(spec *driver.InstanceSpec) *driver.InstanceStatus {
 	}
 	require.Equal(s, want, st.Power, "power state after Create with PowerOn %v", spec.PowerOn)
 	return st
+}
+
+// makeRoom destroys a guest if the host takes no second one.
+func (s *session) makeRoom(spec *driver.InstanceSpec) {
+	s.Helper()
+	if s.h.OneGuest {
+		_, err := s.d.Create(s.call(), s.spec(false))
+		require.ErrorIs(s, err, driver.ErrExhausted, "a second guest on a host for one")
+		s.destroy(spec)
+	}
+}
+
+func (s *session) destroy(spec *driver.InstanceSpec) {
+	s.Helper()
+	require.NoError(s, s.d.Destroy(s.call(), &driver.DestroyRequest{InstanceRef: *again(spec), DestroyDisks: true}))
 }
 
 // again is a ref of a new operation on a guest.

@@ -87,11 +87,17 @@ type hostDriver struct {
 	timer      LeaseTimer // for a Driver without SetLease
 }
 
-func (s *hosts) driver(ctx context.Context) *hostDriver {
-	host := ""
+// HostName returns the host of a call, from the context that a method of Driver gets: a name of the
+// agent's client.hosts, or "" for the agent's own machine. All hosts get the same Configuration.
+func HostName(ctx context.Context) string {
 	if v := metadata.ValueFromIncomingContext(ctx, hostKey); len(v) > 0 {
-		host = v[0]
+		return v[0]
 	}
+	return ""
+}
+
+func (s *hosts) driver(ctx context.Context) *hostDriver {
+	host := HostName(ctx)
 	if d, ok := s.drivers.Load(host); ok {
 		return d.(*hostDriver)
 	}

@@ -36,6 +36,9 @@ type Client struct {
 	// With `drivers = ["fake"]`: number of hosts to simulate in one process, named `NAME-1`,
 	// `NAME-2` and so on. 0 means one host, this machine.
 	SimulatedHosts int `hcl:"simulated_hosts,optional" min:"0"`
+	// Hosts that the driver controls from this machine, which is then no host itself, for example
+	// [bare metal](bare-metal.md). For a driver of its own program that has only switch ports.
+	Hosts []string `hcl:"hosts,optional"`
 	// File system of new [config drives](guest-data.md): `iso9660`, a CD-ROM, or `vfat`, a disk
 	// (not with `hyperv`).
 	ConfigDriveFormat string `hcl:"config_drive_format,optional" default:"iso9660"`
@@ -161,7 +164,7 @@ type Reserved struct {
 	// Processors.
 	VCPUs int `hcl:"vcpus,optional" min:"0" reload:"true"`
 	// Memory in MiB.
-	MemoryMiB int `hcl:"memory_mib,optional" unset:"512, or 0 with the fake driver" min:"0" reload:"true"`
+	MemoryMiB int `hcl:"memory_mib,optional" unset:"512, or 0 with hosts or the fake driver" min:"0" reload:"true"`
 	// Disk in GiB.
 	DiskGiB int `hcl:"disk_gib,optional" min:"0" reload:"true"`
 }
@@ -229,6 +232,7 @@ func (r *resolver) client() {
 		r.drivers()
 		r.network(&c.Network)
 		r.hyperV(c)
+		r.hosts(c)
 		r.veNCrypt(c.VeNCrypt)
 	}
 	r.volumes(c)
@@ -283,7 +287,8 @@ func (r *resolver) network(n *Network) {
 	}
 	mapped := n.BridgeMappings[PublicNetwork] != ""
 	drivers := r.config.Client.Drivers
-	if r.config.Dev && !mapped && !slices.Contains(drivers, HyperV) && !r.isSet("client.network.nat_address") {
+	gateway := !slices.Contains(drivers, HyperV) && len(r.config.Client.Hosts) == 0
+	if r.config.Dev && !mapped && gateway && !r.isSet("client.network.nat_address") {
 		n.NATAddress = DefaultNATAddress
 	}
 	switch nat := n.NAT(); {
@@ -325,6 +330,29 @@ func (r *resolver) hyperV(c *Client) {
 	}
 	if len(c.Volumes.Ceph)+len(c.Volumes.NFS) > 0 {
 		r.errorf("client.volumes", "a host with the driver hyperv has no volume stores (want no ceph and nfs blocks)")
+	}
+}
+
+// hosts checks the names of remote hosts, and refuses the settings that are about this machine.
+func (r *resolver) hosts(c *Client) {
+	const path = "client.hosts"
+	if len(c.Hosts) == 0 {
+		return
+	}
+	for i, name := range c.Hosts {
+		same := func(other string) bool { return strings.EqualFold(name, other) }
+		if name == "id" { // the hosts' files are beside the one of their ids
+			r.errorf(path, "the name %q is reserved (want another one)", name)
+		} else if !nameForm.MatchString(name) || slices.ContainsFunc(c.Hosts[:i], same) {
+			r.errorf(path, "invalid name %q (want letters, digits, dots, dashes and underscores, and each name once)",
+				name)
+		}
+	}
+	if slices.ContainsFunc(c.Drivers, func(name string) bool { return slices.Contains(r.system.drivers, name) }) {
+		r.errorf(path, "the built-in drivers control only this machine (want another driver, for example redfish)")
+	}
+	if c.Network.NATAddress != "" || c.Network.TunnelAddress != "" || c.CPUMetrics {
+		r.errorf(path, "conflicts with nat_address, tunnel_address and cpu_metrics (want them on other agents)")
 	}
 }
 

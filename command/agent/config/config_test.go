@@ -39,8 +39,8 @@ func TestFullFixtureSetsEverySetting(t *testing.T) {
 		set[withoutLabels(path)] = true
 	}
 	eachSetting("", reflect.ValueOf(l.config).Elem(), func(path string, _ reflect.StructField, _ reflect.Value) {
-		require.True(t, set[withoutLabels(path)], "testdata/full.hcl does not set %s: add it with a value that is not "+
-			"the default", path)
+		require.True(t, set[withoutLabels(path)] || path == "client.hosts", // conflicts with simulated_hosts
+			"testdata/full.hcl does not set %s: add it with a value that is not the default", path)
 	})
 }
 
@@ -72,7 +72,7 @@ func TestFullFixtureReachesTheConfig(t *testing.T) {
 	// What the fixture cannot tell apart: roles that -dev has too, what no setting says, and settings
 	// that conflict with others.
 	require.ElementsMatch(t, []string{"server.enabled", "client.enabled", "temp_data_dir",
-		"tls.auto", "telemetry.token_file"},
+		"client.hosts", "tls.auto", "telemetry.token_file"},
 		except(same, "tls.verify_server_hostname"))
 	require.Equal(t, "server.north.kilonova", conf.ServerName())
 	require.Equal(t, []string{"-v"}, conf.Plugin("acme").Args)

@@ -13,7 +13,8 @@ const reservedMemoryMiB = 512
 
 // hardware resolves what the client offers to guests.
 func (r *resolver) hardware(c *Client) {
-	if c.Enabled && !r.isSet("client.reserved.memory_mib") && !slices.Contains(c.Drivers, "fake") {
+	if c.Enabled && !r.isSet("client.reserved.memory_mib") && !slices.Contains(c.Drivers, "fake") &&
+		len(c.Hosts) == 0 {
 		c.Reserved.MemoryMiB = reservedMemoryMiB
 	}
 	o := &c.Offer

@@ -63,7 +63,7 @@ var refusals = []struct {
 		"bridge_mappings = { public = \"br0\" }\n}\n}", []string{`7,1: client.network.nat_address: conflicts`}},
 	{"unknown key in a block", serverBase + "client {\n  enable = true\n}",
 		[]string{
-			`7,3: client: An argument named "enable" is not expected here. Did you mean "enabled"? Known here: ceph_key_files, config_drive_format, cpu_dedicated_set, cpu_metrics, cpu_shared_set, device_spec, drivers, enabled, encrypt, mediated_types, resume_guests_state_on_host_boot, retry_interval, retry_join, retry_max_attempts, simulated_hosts, state_dir, network { }, reserved { }, vencrypt { }, volumes { }.`,
+			`7,3: client: An argument named "enable" is not expected here. Did you mean "enabled"? Known here: ceph_key_files, config_drive_format, cpu_dedicated_set, cpu_metrics, cpu_shared_set, device_spec, drivers, enabled, encrypt, hosts, mediated_types, resume_guests_state_on_host_boot, retry_interval, retry_join, retry_max_attempts, simulated_hosts, state_dir, network { }, reserved { }, vencrypt { }, volumes { }.`,
 		}},
 	{"unknown block", serverBase + "clinet { }",
 		[]string{
@@ -343,6 +343,12 @@ var refusals = []struct {
 	{"simulated hosts of libvirt", "data_dir = \"DIR/data\"\nclient {\n enabled = true\n retry_join = [\"a\"]\n " +
 		"simulated_hosts = 2\n}", []string{
 		`5,2: client.simulated_hosts: only the fake driver simulates hosts (want drivers = ["fake"])`,
+	}},
+	{"hosts of libvirt", "data_dir = \"DIR/data\"\nclient {\n enabled = true\n retry_join = [\"a\"]\n " +
+		"hosts = [\"m\", \"M\"]\n cpu_metrics = true\n}", []string{
+		`5,2: client.hosts: invalid name "M" (want letters, digits, dots, dashes and underscores, and each name once)`,
+		`5,2: client.hosts: the built-in drivers control only this machine (want another driver, for example redfish)`,
+		`5,2: client.hosts: conflicts with nat_address, tunnel_address and cpu_metrics (want them on other agents)`,
 	}},
 	{"unknown driver", "data_dir = \"DIR/data\"\nclient {\n enabled = true\n retry_join = [\"a\"]\n drivers = " +
 		"[\"xen\", \"fake\", \"fake\"]\n}",

@@ -238,6 +238,9 @@ const (
 )
 
 func (h *Host) defaultRatio(class string, s *settings.ClusterSettings) float64 {
+	if h.Whole(s) {
+		return 1
+	}
 	ratio, filter := s.CPURatio, FilterAggregateCore
 	switch class {
 	case ClassMemory:

@@ -222,6 +222,8 @@ type OperationArgs struct {
 	PriorImage *PriorImage `codec:"pimg,omitempty" since:"10"`
 	// Confirm makes a resize, which must be that of a stopped instance, confirm itself.
 	Confirm bool `codec:"cfm,omitempty" since:"12"`
+	// BareMetal gives each step the time that such a host needs to write its disk.
+	BareMetal bool `codec:"bm,omitempty" since:"15"`
 }
 
 // PriorImage has the fields of an instance that describe its image before a rebuild. It is constant.

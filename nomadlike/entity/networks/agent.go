@@ -25,6 +25,8 @@ type Agent struct {
 	// Missing says why the host cannot carry a type of network. The host can carry the other types.
 	Missing   map[NetworkType]string `codec:"miss,omitempty"`
 	StartedAt structs.Time           `codec:"at"`
+	// MAC is that of a bare metal machine, whose port takes it.
+	MAC string `codec:"mac,omitempty" since:"15,drop"`
 	// AdminDown and Description are an administrator's. A new start of the agent keeps them.
 	AdminDown   bool   `codec:"down,omitempty"`
 	Description string `codec:"desc,omitempty"`
@@ -33,7 +35,7 @@ type Agent struct {
 // SameFacts reports whether two records of an agent say the same of the host and its networks.
 func (a *Agent) SameFacts(o *Agent) bool {
 	return a.HostID == o.HostID && a.Host == o.Host && a.Zone == o.Zone && a.Tunnel == o.Tunnel &&
-		slices.Equal(a.Physical, o.Physical) && maps.Equal(a.Missing, o.Missing)
+		slices.Equal(a.Physical, o.Physical) && maps.Equal(a.Missing, o.Missing) && a.MAC == o.MAC
 }
 
 // Carries reports whether the host can connect a port to the network.

@@ -39,11 +39,27 @@ func (p *Port) newestBinding() uint64 {
 
 // bind connects a port, which is the caller's copy, to a host, or to none if host is "".
 func bind(r state.Reader, p *Port, host structs.HostID) {
+	borrowMAC(r, p, host)
 	profile := p.Binding.Profile
 	p.Binding = bindingTo(r, p, host)
 	p.Binding.Profile = profile
 	if p.Status == PortActive || p.Status == PortError {
 		p.Status = PortDown
+	}
+}
+
+// borrowMAC gives a port the MAC address of the bare metal machine that it is about to be bound to, and
+// its own again when it leaves. If another port has the machine's, the driver refuses this one.
+func borrowMAC(r state.Reader, p *Port, host structs.HostID) {
+	if p.OwnMAC != "" && p.Binding.HostID != host {
+		if p.MAC, p.OwnMAC = p.OwnMAC, ""; chooseMAC(r, p) != nil { // taken meanwhile
+			p.MAC = ""
+			_ = chooseMAC(r, p) // finds a free one
+		}
+	}
+	if a := GetAgent(r, host); a != nil && a.MAC != "" &&
+		portTable.First(r, "network", string(p.NetworkID), a.MAC) == nil {
+		p.MAC, p.OwnMAC = a.MAC, cmp.Or(p.OwnMAC, p.MAC)
 	}
 }
 

@@ -95,6 +95,9 @@ type Port struct {
 	TrunkID structs.TrunkID `codec:"trunk,omitempty" since:"13"`
 	Parent  *Parent         `codec:"parent,omitempty" since:"13"`
 
+	// OwnMAC is the port's address while MAC is that of the bare metal machine of Binding.
+	OwnMAC string `codec:"omac,omitempty" since:"15"`
+
 	// Deleted marks a port that was deleted while a guest has its interface. Users no longer see
 	// it, and it has no addresses and passes no packets. It stays bound until it is detached, because
 	// the guest can neither resume nor migrate without the tap device.
@@ -373,9 +376,9 @@ func createPort(tx *state.Txn, spec *PortSpec, now structs.Time) (*Port, error) 
 }
 
 // chooseMAC gives the port a free MAC address, or checks that its own is free in the network.
-func chooseMAC(tx *state.Txn, p *Port) error {
+func chooseMAC(r state.Reader, p *Port) error {
 	taken := func(mac string) bool {
-		other := portTable.First(tx, "network", string(p.NetworkID), mac)
+		other := portTable.First(r, "network", string(p.NetworkID), mac)
 		return other != nil && other.ID != p.ID
 	}
 	if p.MAC != "" {

@@ -79,7 +79,11 @@ func applyPlacement(tx *state.Txn, settings *settings.ClusterSettings, p *instan
 	if why := h.UnitsRefuse(want.resources); why != "" {
 		return instances.PlacementResult{Reason: why}
 	}
-	used := instances.GetHostUsage(tx, h.ID).Used
+	usage := instances.GetHostUsage(tx, h.ID)
+	if h.Whole(settings) && usage.Instances > 0 {
+		return instances.PlacementResult{Reason: "another placement took the machine"}
+	}
+	used := usage.Used
 	if h.ID == ins.HostID { // a resize where it is
 		had := ins.Assignment(tx)
 		want = want.with(&ins.Flavor, had, heldExtras(tx, ins, h.ID))
@@ -96,8 +100,13 @@ func applyPlacement(tx *state.Txn, settings *settings.ClusterSettings, p *instan
 func place(tx *state.Txn, ins *instances.Instance, op *instances.Operation, h *instances.Host, want share,
 	now structs.Time) {
 	ins.RaiseGeneration(tx)
+	cluster := settings.GetClusterSettings(tx)
+	if whole := h.Whole(cluster); whole != op.Args.BareMetal {
+		op = op.Copy()
+		op.Args.BareMetal = whole
+	}
 	op = operation.Placed(op, h.ID, ins.Generation, now)
-	op.MaxPlacements = settings.GetClusterSettings(tx).MaxAttempts
+	op.MaxPlacements = cluster.MaxAttempts
 	step, _ := operation.Lookup(op)
 	ins.Task, ins.UpdatedAt = step.Task, now
 	switch {

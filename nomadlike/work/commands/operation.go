@@ -229,6 +229,10 @@ func set[T any](dst *T, v *T) {
 
 func begin(tx *state.Txn, old *instances.Instance, op instances.Operation,
 	now structs.Time) (structs.OperationID, error) {
+	if operation.Of(op.Kind).Builds {
+		h := instances.GetHost(tx, old.HostID)
+		op.Args.BareMetal = h != nil && h.Whole(settings.GetClusterSettings(tx))
+	}
 	op, err := operation.Begin(op, old.HostID, old.Generation, now)
 	if err != nil {
 		return "", err

@@ -11,11 +11,17 @@ import (
 // noSteps is the table of an unknown kind.
 var noSteps steps.Table
 
+// bareMetalDeadline allows for a machine's self-test, the boot of a medium and the copy of an image.
+const bareMetalDeadline = time.Hour
+
 // workOf returns the operation as work for the engine.
 func workOf(op *instances.Operation) steps.Work {
 	w := steps.Work{Table: &noSteps, Progress: &op.Progress, Grace: StopTimeout(op)}
 	if t := tableOf(op); t != nil {
 		w.Table = &t.engine
+	}
+	if op.Args.BareMetal {
+		w.Least = bareMetalDeadline
 	}
 	return w
 }

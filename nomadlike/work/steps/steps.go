@@ -186,6 +186,8 @@ type Work struct {
 	*Progress
 	// Grace is added to the deadline of graceful steps. It is the time for a guest to shut down.
 	Grace time.Duration
+	// Least replaces the deadlines of steps that are shorter.
+	Least time.Duration
 }
 
 // Current returns the present step, which is an undoing step if the status is Undoing. It returns
@@ -255,7 +257,7 @@ func (p *Progress) HostOf(on Place) structs.HostID {
 // Limit returns the time limit for one attempt at the step.
 func (w Work) Limit(s Step) time.Duration {
 	if s.Graceful {
-		return s.Deadline + w.Grace
+		return max(s.Deadline+w.Grace, w.Least)
 	}
-	return s.Deadline
+	return max(s.Deadline, w.Least)
 }

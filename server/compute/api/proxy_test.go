@@ -229,7 +229,7 @@ func TestProxiesWithoutServices(t *testing.T) {
 	c.says(404, "Floating IP pool not found.", "alice", "", "POST", "/os-floating-ips", nil)
 	c.says(404, "Security group "+id+" not found.", "alice", "", "GET", "/os-security-groups/"+id, nil)
 	c.says(400, "Security group id should be uuid", "alice", "", "GET", "/os-security-groups/7", nil)
-	c.says(501, "Ironic client unavailable, cannot access Ironic.", "admin", "", "GET", "/os-baremetal-nodes", nil)
+	c.says(404, "Node "+id+" could not be found.", "admin", "", "GET", "/os-baremetal-nodes/"+id, nil)
 	c.says(400, "Please use Ironic command node-create", "alice", "", "POST", "/os-baremetal-nodes", `{}`)
 	c.says(400, "Please use Ironic command port-delete", "alice", "", "POST", "/os-baremetal-nodes/1/action",
 		`{"remove_interface": {}}`)

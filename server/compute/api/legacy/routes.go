@@ -24,8 +24,8 @@ func Routes(c *compute.Service) []httpapi.Route {
 	s := &service{c}
 	return slices.Concat(s.removedRoutes(), extensionRoutes(extensions), s.imageRoutes(), s.imageMetadataRoutes(),
 		s.volumeRoutes(), s.snapshotRoutes(),
-		s.networkRoutes(), s.floatingIPRoutes(), s.securityGroupRoutes(), baremetalRoutes(), s.assistedSnapshotRoutes(),
-		s.externalEventRoutes())
+		s.networkRoutes(), s.floatingIPRoutes(), s.securityGroupRoutes(), s.baremetalRoutes(),
+		s.assistedSnapshotRoutes(), s.externalEventRoutes())
 }
 
 // until sets the last microversion of routes.

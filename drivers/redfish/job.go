@@ -1,0 +1,173 @@
+package redfish
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// maxBoots is how often the BMC may refuse to boot the medium before a job fails.
+const maxBoots = 3
+
+// run polls the BMC and advances the machine's job, until ctx ends.
+func (d *Driver) run(ctx context.Context) {
+	refusals := 0
+	for {
+		problem := ""
+		if err := d.poll(ctx, &refusals); ctx.Err() != nil {
+			return
+		} else if err != nil {
+			problem = d.presentable(err.Error())
+		}
+		d.mu.Lock()
+		if problem != "" && problem != d.problem {
+			d.logger.Warn("cannot control the machine", "error", problem)
+		}
+		d.problem = problem
+		d.publish()
+		d.mu.Unlock()
+		select {
+		case <-d.wake:
+		case <-time.After(time.Duration(d.settings().PollInterval)):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// poke makes run poll at once.
+func (d *Driver) poke() {
+	select {
+	case d.wake <- struct{}{}:
+	default:
+	}
+}
+
+// connect dials the BMC, and reads the inventory if the settings are new. It refuses another machine
+// than that of the record, whose disks may have anything. The caller holds the lock.
+func (d *Driver) connect(ctx context.Context) (*bmc, error) {
+	d.mu.Lock()
+	c, system, known := d.config, d.record.System, d.readWith == d.config
+	d.mu.Unlock()
+	b, err := dial(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	if system != "" && system != b.system.UUID {
+		return nil, fmt.Errorf("the BMC has the system %q instead of %s; if the machine was replaced, remove %s "+
+			"and restart the agent", b.system.UUID, system, d.recordPath())
+	}
+	if !known {
+		h, err := b.hardware(c.machine)
+		if err != nil {
+			return nil, err
+		}
+		d.mu.Lock()
+		d.hardware, d.readWith = h, c
+		d.mu.Unlock()
+	}
+	return b, nil
+}
+
+// poll takes the machine's next step. refusals counts the failed boots of the present job.
+func (d *Driver) poll(ctx context.Context, refusals *int) error {
+	unlock, err := d.lock(ctx)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	b, err := d.connect(ctx)
+	if err != nil {
+		return err
+	}
+	r, _ := d.current()
+	switch {
+	case r.Stage == stageUnknown && b.isOff(): // one that runs may be in use
+		defer d.poke()
+		return d.update(func(r *record) { *r = record{System: b.system.UUID, Stage: stageWiping} })
+	case r.Stage == stageActive:
+		return d.observe(b, r.Guest)
+	case r.Stage != stageWiping && r.Stage != stageDeploying:
+		return nil
+	case r.Job.Result != "":
+		return d.finish(b, r.Job.Result)
+	case r.Job.Deadline.IsZero():
+		if err = d.boot(b); err != nil && ctx.Err() == nil {
+			if *refusals++; *refusals < maxBoots {
+				return err
+			}
+			err = d.finish(b, d.presentable(err.Error()))
+		}
+		*refusals = 0
+		return err
+	case b.isOff():
+		return d.finish(b, "the machine was switched off before the medium had finished")
+	case time.Now().Before(r.Job.Deadline):
+		return nil
+	case r.Job.Begun:
+		return d.finish(b, "the medium has not finished within write_timeout")
+	}
+	return d.finish(b, "the medium has not called within boot_timeout; the machine's screen may show why")
+}
+
+// observe notes that a guest was switched on or off by others.
+func (d *Driver) observe(b *bmc, g guest) error {
+	if b.isOff() == g.StartedAt.IsZero() {
+		return nil
+	}
+	if err := d.notePower(b); err != nil || g.Hidden {
+		return err
+	}
+	e := &driver.Event{InstanceID: g.InstanceID, Type: driver.EventStarted, Time: time.Now()}
+	if b.isOff() {
+		e.Type = driver.EventStopped
+	}
+	d.events.Publish(e)
+	return nil
+}
+
+// boot starts the medium. Each start has a token of its own, so that an earlier one cannot report.
+func (d *Driver) boot(b *bmc) error {
+	c, token := d.settings(), rand.Text()
+	slot, err := findJobSlot(c.Medium)
+	if err != nil {
+		return err
+	}
+	if err := d.update(func(r *record) { r.Job = job{Token: token, Slot: slot, Image: r.Job.Image} }); err != nil {
+		return err
+	}
+	if err := b.bootMedium(jobURL(c, token) + "/" + mediumFile); err != nil {
+		return err
+	}
+	return d.update(func(r *record) {
+		if !r.Job.Begun {
+			r.Job.Deadline = time.Now().Add(time.Duration(c.BootTimeout))
+		}
+	})
+}
+
+// finish ends the job. A failure is recorded even if the BMC does not park the machine.
+func (d *Driver) finish(b *bmc, result string) error {
+	parked := b.park()
+	if parked != nil && (result == resultOK || b.ctx.Err() != nil) {
+		return parked
+	}
+	err := d.update(func(r *record) {
+		succeeded, failed := stageActive, stageDeployFailed
+		if r.Stage == stageWiping {
+			succeeded, failed = stageAvailable, stageWipeFailed
+		}
+		if r.Stage, r.Job = succeeded, (job{}); result != resultOK {
+			r.Stage, r.Failure = failed, result
+		}
+	})
+	if err == nil {
+		err = os.RemoveAll(d.drivePath()) // it may have passwords
+	}
+	return cmp.Or(err, parked)
+}

@@ -1,0 +1,164 @@
+package redfish
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// stage is where a machine is between two users. The values are Ironic's provision states.
+type stage string
+
+const (
+	stageUnknown      stage = "enroll"
+	stageWiping       stage = "cleaning"
+	stageWipeFailed   stage = "clean failed"
+	stageAvailable    stage = "available" // only a wipe that has reported success leads here
+	stageDeploying    stage = "deploying"
+	stageDeployFailed stage = "deploy failed"
+	stageActive       stage = "active"
+)
+
+// record is all that the driver remembers of a machine. It is written before it takes effect.
+type record struct {
+	System  string `json:"system"` // UUID that the BMC had when the record was begun
+	Stage   stage  `json:"stage"`
+	Failure string `json:"failure,omitempty"` // of the last job
+	Guest   guest  `json:"guest,omitzero"`
+	Job     job    `json:"job,omitzero"` // in stageWiping and stageDeploying
+}
+
+// guest is the instance that has the machine.
+type guest struct {
+	InstanceID  string    `json:"instance_id"`
+	OperationID string    `json:"operation_id"`
+	Generation  uint64    `json:"generation"`
+	VCPUs       int       `json:"vcpus"`
+	MemoryMiB   int64     `json:"memory_mib"`
+	PortID      string    `json:"port_id,omitempty"`
+	MAC         string    `json:"mac,omitempty"`
+	StartedAt   time.Time `json:"started_at,omitzero"` // zero while its system does not run
+	Finished    bool      `json:"finished,omitempty"`  // the call of OperationID has succeeded
+	Hidden      bool      `json:"hidden,omitempty"`    // destroyed, but for its disk
+}
+
+// job is one run of the medium.
+type job struct {
+	Token    string    `json:"token"` // secret in its URLs
+	Slot     int64     `json:"slot"`  // see findJobSlot
+	Image    string    `json:"image,omitempty"`
+	Deadline time.Time `json:"deadline,omitzero"` // zero until the machine was started
+	Begun    bool      `json:"begun,omitempty"`   // the medium has called
+	Result   string    `json:"result,omitempty"`  // resultOK, or what went wrong
+}
+
+const resultOK = "ok"
+
+// unwiped returns why a machine without a guest cannot be given out, or "".
+func (r *record) unwiped() string {
+	switch {
+	case r.Stage == stageUnknown:
+		return "the machine is new to the driver, which wipes it once it is switched off"
+	case r.Stage == stageWiping:
+		return "the disks are being wiped"
+	case r.Stage == stageWipeFailed:
+		return "the wipe has failed, and a reload of the agent repeats it: " + r.Failure
+	case r.Guest.Hidden:
+		return "the disk of instance " + r.Guest.InstanceID + " is kept"
+	}
+	return ""
+}
+
+func (r *record) status() *driver.InstanceStatus {
+	g := &r.Guest
+	st := &driver.InstanceStatus{InstanceID: g.InstanceID, OperationID: g.OperationID, Generation: g.Generation,
+		VCPUs: g.VCPUs, MemoryMiB: g.MemoryMiB, StartedAt: g.StartedAt, Power: driver.PowerRunning}
+	if g.StartedAt.IsZero() {
+		st.Power = driver.PowerShutdown
+	}
+	if r.Stage == stageDeployFailed {
+		st.Damage = "the deployment has failed: " + r.Failure
+	}
+	if g.PortID != "" {
+		st.Devices = []driver.AttachedDevice{{ID: g.PortID, Name: g.MAC}}
+	}
+	return st
+}
+
+func (d *Driver) recordPath() string { return filepath.Join(d.dir, "record.json") }
+
+// drivePath is that of the driver's copy of the config drive, which exists during a deployment.
+func (d *Driver) drivePath() string { return filepath.Join(d.dir, "config-drive") }
+
+func readRecord(path string) (r record, err error) {
+	raw, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return record{Stage: stageUnknown}, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(raw, &r)
+	}
+	if err != nil {
+		return r, fmt.Errorf("read %s: %w", path, err)
+	}
+	return r, nil
+}
+
+// current returns the present record, and a channel that closes when it changes.
+func (d *Driver) current() (record, <-chan struct{}) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.record, d.changed
+}
+
+// update changes the record, unless it cannot be stored.
+func (d *Driver) update(change func(*record)) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	next := d.record
+	if change(&next); next == d.record {
+		return nil
+	}
+	raw, err := json.Marshal(next)
+	if err == nil {
+		err = writeFile(d.recordPath(), raw)
+	}
+	if err != nil {
+		return fmt.Errorf("store the state of the machine: %w", err)
+	}
+	if next.Stage != d.record.Stage {
+		d.logger.Info("machine changed its stage", "stage", next.Stage, "failure", next.Failure)
+	}
+	d.record = next
+	close(d.changed)
+	d.changed = make(chan struct{})
+	d.publish()
+	return nil
+}
+
+// writeFile replaces a file that only its owner reads. A loss of power leaves the old or the new one,
+// and after the return the new one: an older record could call a used machine available.
+func writeFile(path string, data []byte) error {
+	f, err := os.OpenFile(path+".new", os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(data)
+	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	if err := os.Rename(f.Name(), path); err != nil {
+		return err
+	}
+	dir, err := os.Open(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}

@@ -163,7 +163,7 @@ func newMetalRack(t *testing.T, w *wire, dir string) *metalRack {
 	r.agent = newDev(t, "-config", conf)
 	r.stock = newStock(t, r.agent, "kilonova-admin")
 	r.quick = true
-	r.cloud = adminOf(t, r.agent)
+	r.cloud = login(t, r.agent.url(), "admin", "kilonova", "admin")
 	return r
 }
 

@@ -228,6 +228,8 @@ var hostSamples = []sampleRow{
 	{"os-hypervisors", "", "hypervisors-statistics-resp", "200 GET /os-hypervisors/statistics", nil, looseLoad},
 	{"os-hypervisors", "", "hypervisors-uptime-resp", "200 GET /os-hypervisors/{hypervisor}/uptime", (*world).upHost,
 		"id uptime"},
+	{"os-baremetal-nodes", "", "baremetal-node-list-resp", "200 GET /os-baremetal-nodes", (*world).nodes, ""},
+	{"os-baremetal-nodes", "", "baremetal-node-get-resp", "200 GET /os-baremetal-nodes/{node}", (*world).nodes, ""},
 	{"os-availability-zone", "", "availability-zone-list-resp", "200 GET /os-availability-zone", nil, ""},
 	{"os-availability-zone", "", "availability-zone-detail-resp", "200 GET /os-availability-zone/detail", nil,
 		"updated_at"},
@@ -566,6 +568,19 @@ func (w *world) twoServers() {
 	for range 2 {
 		w.boot("admin", map[string]any{"imageRef": sampleImage})
 	}
+}
+
+// nodes adds two machines of bare metal, of which one has an instance.
+func (w *world) nodes() {
+	for _, name := range []string{"m1", "m2"} {
+		h := *w.host(name, name)
+		h.Traits, h.Total = []string{instances.TraitBareMetal}, instances.Resources{VCPUs: 2, MemoryMiB: 1024, DiskGiB: 10}
+		h.Attributes = map[string]string{instances.AttributeProvisionState: "active"}
+		w.vars["node"] = string(w.setHost(h).ID)
+	}
+	w.cloud.want(200, "admin", "2.1", "POST", "/flavors/1/os-extra_specs",
+		`{"extra_specs": {"trait:`+instances.TraitBareMetal+`": "required"}}`)
+	w.boot("admin", map[string]any{"imageRef": sampleImage, "flavorRef": "1", "availability_zone": "nova:m2"})
 }
 
 func (w *world) upHost() {

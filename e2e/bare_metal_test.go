@@ -223,7 +223,8 @@ func TestBareMetal(t *testing.T) {
 	r.openstack("image create --disk-format raw no-disk --file", userData)
 	r.openstack("keypair create mine --public-key", dir+"/key.pub")
 	r.openstack("flavor create --ram 128 --disk 1 --property trait:CUSTOM_BARE_METAL=required metal")
-	r.openstack("network create --disable-port-security --provider-network-type flat --provider-physical-network lab lab")
+	r.openstack("network create --disable-port-security --provider-network-type flat " +
+		"--provider-physical-network lab lab")
 	r.openstack(fmt.Sprintf("subnet create --network lab --no-dhcp --subnet-range %[1]s.0/24 "+
 		"--allocation-pool start=%[1]s.100,end=%[1]s.200 lab", w.net))
 	own := r.openstack("port create --network lab -f value -c mac_address m1")

@@ -95,7 +95,8 @@ func (b *bmc) powerOn() error { return b.reset(schema.OnResetType, schema.OnPowe
 
 // powerOff gives the machine's system the time grace to shut down, and then cuts the power.
 func (b *bmc) powerOff(grace time.Duration) error {
-	if grace > 0 {
+	known := b.system.SupportedResetTypes // empty if the BMC does not say
+	if grace > 0 && (len(known) == 0 || slices.Contains(known, schema.GracefulShutdownResetType)) {
 		err := b.reset(schema.GracefulShutdownResetType, schema.OffPowerState, grace)
 		if !errors.Is(err, errPowerUnchanged) {
 			return err

@@ -148,7 +148,7 @@ func TestRefusedSpecs(t *testing.T) {
 		"swap":                    func(s *spec) { s.SwapMiB = 1 },
 		"encrypted":               func(s *spec) { s.Key = []byte("k") },
 		"larger than the machine": func(s *spec) { s.VCPUs = 3 },
-		"more than one port":      func(s *spec) { s.Interfaces = []driver.Interface{port(testMAC, 0), port(testMAC, 0)} },
+		"more than one port":      func(s *spec) { s.Interfaces = make([]driver.Interface, 2) },
 		"the flat one":            func(s *spec) { s.Interfaces = []driver.Interface{port(testMAC, 7)} },
 		"has the MAC address":     func(s *spec) { s.Interfaces = []driver.Interface{port("fa:16:3e:00:00:01", 0)} },
 	} {
@@ -186,6 +186,7 @@ func TestInvalidSettings(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	type values = map[string]any
+	same := values{"url": "https://bmc.example"}
 	machine := func(key, value string) values {
 		m := values{"url": "https://bmc.example"}
 		m[key] = value
@@ -198,7 +199,7 @@ func TestInvalidSettings(t *testing.T) {
 		"conflicts":            {"insecure_skip_verify": true},
 		"username or password": {"password": ""},
 		"no machine":           {"machines": values{"m2": values{}}},
-		"than that of m2":      {"machines": values{"m1": values{"url": "https://b"}, "m2": values{"url": "https://b"}}},
+		"than that of m2":      {"machines": values{"m1": same, "m2": same}},
 		"invalid url":          machine("url", "https://root:s3cret@bmc.example"),
 		"invalid mac":          machine("mac", "52:54"),
 		"invalid disk_serial":  machine("disk_serial", "a b"),

@@ -149,8 +149,8 @@ func (d *Driver) medium(f *os.File, r jobRequest) (io.ReaderAt, error) {
 	}
 	// No value has a character that a shell would interpret.
 	return withJob(f, r.record.Job.Slot, fmt.Sprintf("action=%s\nurl=%s\npin=%s\nmac=%s\naddress=%s\ngateway=%s\n"+
-		"disk_serial=%s\ndisk_count=%d\nimage_size=%d\n", action, jobURL(c, r.record.Job.Token), r.pin, h.mac, m.Address,
-		m.Gateway, m.DiskSerial, h.disks, size))
+		"disk_serial=%s\ndisk_count=%d\nimage_size=%d\n", action, jobURL(c, r.record.Job.Token), r.pin, h.mac,
+		m.Address, m.Gateway, m.DiskSerial, h.disks, size))
 }
 
 // serveReport stores a report before it answers, so that the medium repeats one that is lost.

@@ -14,6 +14,7 @@ func TestBareMetalTakesOneInstanceThatAsksForIt(t *testing.T) {
 	h.Traits = []string{instances.TraitBareMetal}
 	w.put(h)
 	requests := []Request{small(1), small(2), small(3)}
+	requests[0].ImageProps = map[string]string{"trait:" + instances.TraitBareMetal: "required"}
 	requests[1].require(instances.TraitBareMetal)
 	requests[2].require(instances.TraitBareMetal)
 	placed := w.scheduler(t, NewCache()).Place(requests)

@@ -71,7 +71,7 @@ func (placementTraits) refuse(p *profile, h *candidate) string {
 			return "has the forbidden trait " + t
 		}
 	}
-	if h.bareMetal && !slices.Contains(p.required, instances.TraitBareMetal) {
+	if h.bareMetal && !p.bareMetal {
 		return "is bare metal, and the flavor does not require the trait " + instances.TraitBareMetal
 	}
 	return ""

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/providers"
 	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
@@ -21,6 +22,7 @@ type profile struct {
 	devices      []hardware.Trait // traits that the guest's devices need
 	extras       []providers.Need // resource classes that clients do not report
 	image        imageNeeds
+	bareMetal    bool // the flavor asks for it; an image, which any user can make, cannot
 
 	// For the aggregate filters. The fields are empty unless a filter that uses them is enabled and
 	// an aggregate has the metadata for it.
@@ -153,6 +155,7 @@ func propertyMatters(key string) bool {
 func (c *Cache) parseProfile(r *Request) *profile {
 	p := &profile{zone: r.Zone, image: parseImageNeeds(r.ImageProps),
 		devices: hardware.Traits(r.ExtraSpecs, r.ImageProps)}
+	p.bareMetal = r.ExtraSpecs["trait:"+instances.TraitBareMetal] == "required"
 	var groups map[string]*providers.Need
 	p.extras, groups = parseNeeds(r.ExtraSpecs)
 	// order-free: a host has to meet all of the requirements

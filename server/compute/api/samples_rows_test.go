@@ -572,15 +572,14 @@ func (w *world) twoServers() {
 
 // nodes adds two machines of bare metal, of which one has an instance.
 func (w *world) nodes() {
-	for _, name := range []string{"m1", "m2"} {
-		h := *w.host(name, name)
-		h.Traits, h.Total = []string{instances.TraitBareMetal}, instances.Resources{VCPUs: 2, MemoryMiB: 1024, DiskGiB: 10}
-		h.Attributes = map[string]string{instances.AttributeProvisionState: "active"}
-		w.vars["node"] = string(w.setHost(h).ID)
+	for _, n := range []string{"2", "1"} { // Drive chooses the host with the lowest id
+		w.vars["node"] = "00000000-0000-4000-8000-00000000000" + n
+		w.setHost(instances.Host{ID: structs.HostID(w.vars["node"]), Name: "m" + n, Zone: "nova", DriverHealthy: true,
+			Traits:     []string{instances.TraitBareMetal},
+			Total:      instances.Resources{VCPUs: 2, MemoryMiB: 1024, DiskGiB: 10},
+			Attributes: map[string]string{instances.AttributeProvisionState: "active"}})
 	}
-	w.cloud.want(200, "admin", "2.1", "POST", "/flavors/1/os-extra_specs",
-		`{"extra_specs": {"trait:`+instances.TraitBareMetal+`": "required"}}`)
-	w.boot("admin", map[string]any{"imageRef": sampleImage, "flavorRef": "1", "availability_zone": "nova:m2"})
+	w.boot("admin", map[string]any{"imageRef": sampleImage})
 }
 
 func (w *world) upHost() {

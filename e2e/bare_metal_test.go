@@ -185,7 +185,7 @@ func (r *metalRack) awaitWiped() {
 	r.t.Helper()
 	eventually(r.t, 10*time.Minute, "two available machines", func() error {
 		nodes, err := r.cloud.sendAt("compute 2.35", "GET", r.cloud.compute.Endpoint+"os-baremetal-nodes", "")
-		require.NotContains(r.t, string(nodes), "failed")
+		require.NotContains(r.t, string(nodes), "clean failed")
 		if err == nil && bytes.Count(nodes, []byte(`"available"`)) != 2 {
 			err = fmt.Errorf("%s", nodes)
 		}

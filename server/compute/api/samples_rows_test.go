@@ -228,6 +228,8 @@ var hostSamples = []sampleRow{
 	{"os-hypervisors", "", "hypervisors-statistics-resp", "200 GET /os-hypervisors/statistics", nil, looseLoad},
 	{"os-hypervisors", "", "hypervisors-uptime-resp", "200 GET /os-hypervisors/{hypervisor}/uptime", (*world).upHost,
 		"id uptime"},
+	{"os-baremetal-nodes", "", "baremetal-node-list-resp", "200 GET /os-baremetal-nodes", (*world).nodes, ""},
+	{"os-baremetal-nodes", "", "baremetal-node-get-resp", "200 GET /os-baremetal-nodes/{node}", (*world).nodes, ""},
 	{"os-availability-zone", "", "availability-zone-list-resp", "200 GET /os-availability-zone", nil, ""},
 	{"os-availability-zone", "", "availability-zone-detail-resp", "200 GET /os-availability-zone/detail", nil,
 		"updated_at"},
@@ -566,6 +568,18 @@ func (w *world) twoServers() {
 	for range 2 {
 		w.boot("admin", map[string]any{"imageRef": sampleImage})
 	}
+}
+
+// nodes adds two machines of bare metal, of which one has an instance.
+func (w *world) nodes() {
+	for _, n := range []string{"2", "1"} { // Drive chooses the host with the lowest id
+		w.vars["node"] = "00000000-0000-4000-8000-00000000000" + n
+		w.setHost(instances.Host{ID: structs.HostID(w.vars["node"]), Name: "m" + n, Zone: "nova", DriverHealthy: true,
+			Traits:     []string{instances.TraitBareMetal},
+			Total:      instances.Resources{VCPUs: 2, MemoryMiB: 1024, DiskGiB: 10},
+			Attributes: map[string]string{instances.AttributeProvisionState: "active"}})
+	}
+	w.boot("admin", map[string]any{"imageRef": sampleImage})
 }
 
 func (w *world) upHost() {

@@ -542,12 +542,18 @@ func SpecOf(w instances.Work) *driver.InstanceSpec {
 		spec.MachineType = ins.Machine.Type
 	}
 	spec.Placement = placementOf(w)
+	spec.Labels = driver.InstanceLabels{FlavorID: string(ins.Flavor.ID), FlavorName: ins.Flavor.Name,
+		UserName: w.UserName, ProjectName: w.ProjectName, CreatedAt: ins.CreatedAt.Time()}
 	for _, d := range ins.EphemeralDisks() {
 		spec.EphemeralGiB += d.GiB
 		spec.EphemeralDisks = append(spec.EphemeralDisks, driver.EphemeralDisk{GiB: d.GiB, FileSystem: d.FileSystem})
 	}
 	for _, i := range w.Interfaces {
 		spec.Interfaces = append(spec.Interfaces, interfaceOf(ins, i))
+		for _, ip := range i.FixedIPs {
+			spec.Labels.FixedIPs = append(spec.Labels.FixedIPs,
+				driver.FixedIP{InterfaceID: string(i.PortID), Address: ip.Address.String()})
+		}
 	}
 	return spec
 }

@@ -76,7 +76,12 @@ func (h *host) plan(ctx context.Context, def definition) (*domain.Plan, error) {
 	} else if spec.Image != nil {
 		meta.Image = spec.Image.ID
 	}
-	plan.Metadata, err = meta.marshal()
+	own, err := meta.marshal()
+	if err != nil {
+		return nil, err
+	}
+	nova, err := novaMetadata(&spec, meta.Image)
+	plan.Metadata = own + nova
 	return plan, err
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/internal/oldfault"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/lease"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
@@ -423,6 +424,12 @@ func changedWork(r state.Reader, open []*instances.Operation, since uint64) []in
 func workOf(r state.Reader, op *instances.Operation, ins *instances.Instance, host structs.HostID) instances.Work {
 	w := instances.Work{Operation: op, Instance: ins, Interfaces: instances.InterfacesOn(r, ins.ID, host)}
 	w.SetHardware(r, host)
+	if u := identities.GetUser(r, ins.UserID); u != nil {
+		w.UserName = u.Name
+	}
+	if p := identities.GetProject(r, ins.ProjectID); p != nil {
+		w.ProjectName = p.Name
+	}
 	image := ins.ImageID // also where no step asks for it: a host that lost the file fetches it again
 	var attaching structs.VolumeID
 	if op != nil {

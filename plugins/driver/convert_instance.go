@@ -41,6 +41,7 @@ func specToProto(in *InstanceSpec) *driverpb.InstanceSpec {
 		ImageProperties: in.ImageProperties,
 		MachineType:     in.MachineType,
 		HypervisorName:  in.HypervisorName,
+		Labels:          labelsToProto(&in.Labels),
 		Kernel:          imageToProto(in.Kernel),
 		Ramdisk:         imageToProto(in.Ramdisk),
 	}
@@ -56,6 +57,7 @@ func specFromProto(in *driverpb.InstanceSpec) *InstanceSpec {
 		Hostname:        in.Hostname,
 		ProjectID:       in.ProjectId,
 		UserID:          in.UserId,
+		Labels:          labelsFromProto(in.Labels),
 		VCPUs:           int(in.Vcpus),
 		MemoryMiB:       in.MemoryMib,
 		RootGiB:         in.RootGib,
@@ -270,4 +272,20 @@ func consoleOutputFromProto(in *driverpb.ConsoleOutputRequest) *ConsoleOutputReq
 		InstanceID: in.InstanceId,
 		Lines:      int(in.Lines),
 	}
+}
+
+func labelsToProto(in *InstanceLabels) *driverpb.InstanceLabels {
+	return &driverpb.InstanceLabels{FlavorId: in.FlavorID, FlavorName: in.FlavorName, UserName: in.UserName,
+		ProjectName: in.ProjectName, CreatedAt: timeToProto(in.CreatedAt),
+		FixedIps: valuesToProto(in.FixedIPs, func(ip *FixedIP) *driverpb.FixedIP {
+			return &driverpb.FixedIP{InterfaceId: ip.InterfaceID, Address: ip.Address}
+		})}
+}
+
+func labelsFromProto(in *driverpb.InstanceLabels) InstanceLabels {
+	return InstanceLabels{FlavorID: in.GetFlavorId(), FlavorName: in.GetFlavorName(), UserName: in.GetUserName(),
+		ProjectName: in.GetProjectName(), CreatedAt: timeFromProto(in.GetCreatedAt()),
+		FixedIPs: valuesFromProto(in.GetFixedIps(), func(ip *driverpb.FixedIP) *FixedIP {
+			return &FixedIP{InterfaceID: ip.GetInterfaceId(), Address: ip.GetAddress()}
+		})}
 }

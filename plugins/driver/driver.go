@@ -284,6 +284,7 @@ type InstanceSpec struct {
 	Hostname  string
 	ProjectID string
 	UserID    string
+	Labels    InstanceLabels
 
 	VCPUs        int
 	MemoryMiB    int64

@@ -80,6 +80,9 @@ type Work struct {
 	SharedCPUs map[int]string `codec:"cpus,omitempty"`
 	// Key is that of the instance's local disks and TPM, or nil. Never store or log it.
 	Key []byte `codec:"key,omitempty"`
+	// UserName and ProjectName are those of the instance's owner, or "" if the state lacks them.
+	UserName    string `codec:"un,omitempty"`
+	ProjectName string `codec:"pn,omitempty"`
 }
 
 // Interface connects an instance to a network through a port.
@@ -94,6 +97,8 @@ type Interface struct {
 	// VIF is set for a port of an external Network service. The host must ask a server to bind it
 	// before a guest uses it.
 	VIF *networks.VIF `codec:"v,omitempty"`
+
+	FixedIPs []networks.FixedIP `codec:"ips,omitempty"`
 }
 
 // External reports whether the port belongs to an external Network service.
@@ -124,7 +129,8 @@ func InterfacesOn(r state.Reader, id structs.InstanceID, host structs.HostID) []
 		if b == nil {
 			continue
 		}
-		i := Interface{PortID: p.ID, Generation: b.Generation, MAC: p.MAC, Tag: p.Tag, Failed: b.Failed}
+		i := Interface{PortID: p.ID, Generation: b.Generation, MAC: p.MAC, Tag: p.Tag, Failed: b.Failed,
+			FixedIPs: p.FixedIPs}
 		if n := networks.GetNetwork(r, p.NetworkID); n != nil {
 			i.MTU = n.MTU
 		}
@@ -138,7 +144,7 @@ func ExternalInterfaces(ports []networks.ExternalPort) []Interface {
 	var all []Interface
 	for i := range ports {
 		p := &ports[i]
-		all = append(all, Interface{PortID: p.ID, MAC: p.MAC, MTU: p.MTU, Tag: p.Tag, VIF: &p.VIF})
+		all = append(all, Interface{PortID: p.ID, MAC: p.MAC, MTU: p.MTU, Tag: p.Tag, VIF: &p.VIF, FixedIPs: p.FixedIPs})
 	}
 	return all
 }

@@ -20,8 +20,8 @@ import (
 
 // Check tests this machine for a configuration, as a running driver does for its fingerprint. It
 // changes nothing, and works with or without such a driver. The checks are libvirt, kvm, security,
-// disk and, if it is used, multipath; only libvirt and disk remain while libvirt does not answer. It
-// may take as long as call_timeout and kvm_probe_timeout together.
+// disk and, if they are used, aarch64 and multipath; only libvirt and disk remain while libvirt does
+// not answer. It may take as long as call_timeout and kvm_probe_timeout together.
 func Check(ctx context.Context, config *driver.Configuration) []driver.HostCheck {
 	cfg, err := ParseConfig(config)
 	if err = cmp.Or(checkSystem(), err); err != nil {
@@ -62,6 +62,9 @@ func (h *host) checks(ctx context.Context) (checks []driver.HostCheck, healthy b
 		daemon.Text += ", but libvirt-guests is disabled, so a shutdown of the host cuts the power of its guests"
 	}
 	checks = []driver.HostCheck{daemon, known.kvm, h.checkSecurity(known), disk}
+	if len(h.cfg.EmulatedArchitectures) > 0 && known.kvm.Blocks == "" {
+		checks = append(checks, checkAArch64(h.root, known))
+	}
 	if h.cfg.Multipath {
 		checks = append(checks, h.checkMultipath(ctx))
 	}

@@ -43,6 +43,8 @@ type Config struct {
 	domain.Settings
 	// Emulator is QEMU's path. Default: the one that libvirt names.
 	Emulator string `json:"emulator"`
+	// EmulatedArchitectures are those that the host emulates beside its own: aarch64.
+	EmulatedArchitectures []string `json:"emulated_architectures"`
 	// QemuImg is the program that makes overlays. Default: qemu-img, found in PATH.
 	QemuImg string `json:"qemu_img"`
 	// InstancesDir holds a folder for each instance. Default: instances, in the driver's data
@@ -186,6 +188,11 @@ func (c *Config) check() error {
 		if !slices.Contains(choice.allowed, choice.value) {
 			return invalid("%s %q is not known; it may be %s", choice.key, choice.value,
 				strings.TrimPrefix(strings.Join(choice.allowed, ", "), ", "))
+		}
+	}
+	for _, arch := range c.EmulatedArchitectures {
+		if arch != domain.AArch64 {
+			return invalid("invalid emulated_architectures entry %q (want %s)", arch, domain.AArch64)
 		}
 	}
 	if err := c.Settings.Check(string(c.VirtType)); err != nil {

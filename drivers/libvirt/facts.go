@@ -24,6 +24,7 @@ type facts struct {
 	cpu                         driver.CPUInfo // of the host
 	guestFeatures               []string       // that a guest's processor has, by libvirt's names
 	host                        domain.Host
+	aarch64Machines             []string
 	hardwareTraits              []string
 	securityModels              []string // such as apparmor
 
@@ -64,6 +65,11 @@ func (h *host) readFacts(ctx context.Context, s *session) (*facts, error) {
 	f.emulator, f.host.Emulator, f.host.Libvirt = caps.Path, caps.Path, f.libvirtVersion
 	if err := readHardware(ctx, s, cfg, caps, &f.host); err != nil {
 		return nil, err
+	}
+	if slices.Contains(cfg.EmulatedArchitectures, domain.AArch64) {
+		if f.host.AArch64, err = readAArch64(ctx, s, &f.host, f.aarch64Machines); err != nil {
+			return nil, err
+		}
 	}
 	f.hardwareTraits = domain.Traits(&f.host, &cfg.Settings)
 	if cfg.ImagesType != "qcow2" && cfg.ImagesType != "raw" { // encrypted disks are files, whose room is not reported
@@ -108,6 +114,11 @@ func (f *facts) readHost(text string) error {
 		}
 	}
 	for _, guest := range caps.Guests {
+		if guest.Arch.Name == domain.AArch64 {
+			for _, machine := range guest.Arch.Machines {
+				f.aarch64Machines = append(f.aarch64Machines, machine.Name)
+			}
+		}
 		if guest.Arch.Name != domain.Arch {
 			continue
 		}

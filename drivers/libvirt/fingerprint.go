@@ -70,6 +70,9 @@ func (h *host) fingerprint(ctx context.Context) *driver.Fingerprint {
 		f.HypervisorVersion = int64(known.qemuVersion)
 		f.CPU = known.cpu
 		f.Traits = hostTraits(known)
+		if known.host.AArch64 != nil {
+			f.Architectures = append(f.Architectures, domain.AArch64)
+		}
 		f.Attributes["driver.libvirt.version"] = versionText(known.libvirtVersion)
 		f.Attributes["driver.libvirt.qemu_version"] = versionText(known.qemuVersion)
 		f.Attributes["driver.libvirt.emulator"] = known.emulator

@@ -54,9 +54,11 @@ func (d *Driver) PrepareMigration(ctx context.Context, req *driver.MigrateReques
 // checkCompatible refuses a guest that would notice the difference between its host and this one.
 func (h *host) checkCompatible(ctx context.Context, s *source) error {
 	platform, _, err := h.platform(ctx)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
+	}
+	arch, platform := platform.ForMachine(s.Machine)
+	switch {
 	case s.VirtType != platform.VirtType:
 		return conflict("the guest runs on %s, and this host has virt_type %s", s.VirtType, platform.VirtType)
 	case !slices.Contains(platform.Machines, s.Machine):
@@ -64,7 +66,7 @@ func (h *host) checkCompatible(ctx context.Context, s *source) error {
 	case s.QEMU/1000 > h.lastFacts().qemuVersion/1000:
 		return conflict("the guest has every processor feature of QEMU %s, and this host's QEMU is older; upgrade it",
 			versionText(s.QEMU))
-	case s.CPU == "":
+	case s.CPU == "" || arch != domain.Arch: // every emulator has the one model of aarch64
 		return nil
 	}
 	err = do(ctx, h.link, "compare the processors", func(c *session) error {

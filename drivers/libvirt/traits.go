@@ -49,6 +49,9 @@ func hostTraits(f *facts) []string {
 			traits[old] = true
 		}
 	}
+	if f.host.AArch64 != nil {
+		traits["COMPUTE_ARCH_AARCH64"] = true
+	}
 	if f.cpu.Threads > 1 {
 		traits["HW_CPU_HYPERTHREADING"] = true
 	}

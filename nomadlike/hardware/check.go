@@ -68,7 +68,7 @@ func unsupported(key string) string {
 	case key == "accel:device_profile":
 		return "attaches accelerators; use " + aliasSpec + " or resources:VGPU"
 	case key == "hw_emulation_architecture":
-		return "emulates another architecture"
+		return "reads it; name the guest's architecture in hw_architecture"
 	case key == "hw_ephemeral_encryption_secret_uuid":
 		return "reads encrypted images"
 	}

@@ -46,7 +46,8 @@ func (b *builder) addSerialPorts() {
 
 // addScreen gives the guest a display, ways to see it, and input devices.
 func (b *builder) addScreen() {
-	video := libvirtxml.DomainVideoModel{Type: cmp.Or(b.image("hw_video_model").model(b.Host, videoModels), "vga")}
+	video := libvirtxml.DomainVideoModel{Type: cmp.Or(b.image("hw_video_model").model(b.Host, videoModels),
+		b.byArch("vga", "virtio"))}
 	video.VRam = b.videoMemoryKiB(video.Type)
 	if video.Type != "none" {
 		video.Heads = 1

@@ -46,7 +46,7 @@ func (b *builder) addUSB() {
 	for range ports {
 		b.devices.RedirDevs = append(b.devices.RedirDevs, libvirtxml.DomainRedirDev{Bus: "usb", Source: spiceChannel()})
 	}
-	if model == "" {
+	if model = cmp.Or(model, b.byArch("", "qemu-xhci")); model == "" { // virt has no default
 		return
 	}
 	controller := libvirtxml.DomainController{Type: "usb", Index: new(uint(0)), Model: model}

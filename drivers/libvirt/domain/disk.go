@@ -102,11 +102,11 @@ func (b *builder) cdBus() string {
 	if bus := b.booted("hw_cdrom_bus").model(b.Host, cdBuses); bus != "" {
 		return bus
 	}
-	if b.q35() {
-		return "sata"
-	}
-	return "ide"
+	return defaultCDBus[familyOf(b.machine())]
 }
+
+// defaultCDBus has the bus of CD drives for each family of machines.
+var defaultCDBus = map[string]string{familyPC: "ide", familyQ35: "sata", FamilyVirt: "scsi"}
 
 // rescueDevice returns whether the rescue disk is a CD, and its bus, or "" for the usual one.
 func (b *builder) rescueDevice() (cd bool, bus string) {

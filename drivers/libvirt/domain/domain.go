@@ -22,6 +22,7 @@ const AliasPrefix = "ua-"
 type builder struct {
 	*Plan
 	*request
+	arch    string
 	domain  *libvirtxml.Domain
 	devices *libvirtxml.DomainDeviceList
 	notes   notes
@@ -30,11 +31,13 @@ type builder struct {
 // Build returns the guest's domain. Errors are ErrInvalid, and name the extra spec or image property
 // that cannot be met.
 func (p *Plan) Build() (*libvirtxml.Domain, error) {
-	b := &builder{Plan: p, request: newRequest(p), devices: &libvirtxml.DomainDeviceList{Emulator: p.Host.Emulator}}
+	b := &builder{Plan: p, request: newRequest(p)}
+	b.chooseArch()
+	b.devices = &libvirtxml.DomainDeviceList{Emulator: b.Host.Emulator}
 	// A guest in S3 or S4 would look stopped or hung, and the API has no call that wakes it.
 	noSleep := &libvirtxml.DomainPMPolicy{Enabled: "no"}
 	b.domain = &libvirtxml.Domain{
-		Type:       p.Host.VirtType,
+		Type:       b.Host.VirtType,
 		Name:       p.Name,
 		UUID:       p.Spec.InstanceID,
 		Memory:     &libvirtxml.DomainMemory{Value: uint(p.Spec.MemoryMiB), Unit: "MiB"},
@@ -65,6 +68,7 @@ func (p *Plan) Build() (*libvirtxml.Domain, error) {
 	b.addMemoryBacking()
 	b.addHostDevices()
 	// The remaining steps depend on the devices above.
+	b.fitAArch64()
 	b.addUSB()
 	b.addFirmware()
 	b.addKernel()
@@ -97,9 +101,6 @@ func (b *builder) smbios() *libvirtxml.DomainSysInfoSMBIOS {
 
 // refuseUnsupported refuses the promises that the driver cannot keep on any host.
 func (b *builder) refuseUnsupported() {
-	for _, key := range []string{"hw_architecture", "architecture"} {
-		b.image(key).oneOf(Arch, "amd64", "x86-64", "x64", "i386", "i486", "i586", "i686")
-	}
 	b.image("hw_emulation_architecture").oneOf(Arch, "amd64", "x86-64")
 	b.image("hw_vm_mode").or(b.image("vm_mode")).oneOf("hvm", "hv", "baremetal")
 	if v := b.flavor("hw:pmem"); v.given() {

@@ -10,7 +10,7 @@ import (
 
 func (b *builder) firmwareType() (v value, uefi bool) {
 	v = b.booted("hw_firmware_type")
-	return v, v.oneOf("bios", "uefi") == "uefi"
+	return v, v.oneOf("bios", "uefi") == "uefi" || b.arch == AArch64
 }
 
 // secureBootMode returns required, optional, disabled or "", and the key that says so.
@@ -39,7 +39,7 @@ func (b *builder) requireUEFI(v value) {
 
 func (b *builder) addFirmware() {
 	os := &libvirtxml.DomainOS{
-		Type:   &libvirtxml.DomainOSType{Arch: Arch, Machine: b.machine(), Type: "hvm"},
+		Type:   &libvirtxml.DomainOSType{Arch: b.arch, Machine: b.machine(), Type: "hvm"},
 		SMBios: &libvirtxml.DomainSMBios{Mode: "sysinfo"},
 	}
 	b.domain.OS = os
@@ -110,7 +110,8 @@ func (b *builder) addKernel() {
 	if os.Cmdline != "" {
 		return
 	}
-	os.Cmdline = fmt.Sprintf("root=%s console=tty0 console=ttyS0 console=hvc0", b.rootDevice())
+	os.Cmdline = fmt.Sprintf("root=%s console=tty0 console=%s console=hvc0", b.rootDevice(),
+		b.byArch("ttyS0", "ttyAMA0"))
 	if !b.Host.kvm() {
 		os.Cmdline += " no_timer_check"
 	}

@@ -14,8 +14,10 @@ const (
 	familyQ35 = "q35"
 )
 
-// IsMachineType says whether the name is of a machine that this driver can lay out devices for.
-func IsMachineType(name string) bool { return familyOf(name) != "" }
+// IsMachineType says whether the name is of an x86 machine that this driver can lay out devices for.
+func IsMachineType(name string) bool {
+	return familyOf(name) == familyPC || familyOf(name) == familyQ35
+}
 
 func familyOf(machine string) string {
 	switch {
@@ -23,6 +25,8 @@ func familyOf(machine string) string {
 		return familyPC
 	case machine == familyQ35 || strings.HasPrefix(machine, "pc-q35-"):
 		return familyQ35
+	case machine == FamilyVirt || strings.HasPrefix(machine, "virt-"):
+		return FamilyVirt
 	}
 	return ""
 }
@@ -37,6 +41,9 @@ func (b *builder) neededFamily() (family string, cause value) {
 		}
 		family, cause = needed, v
 	}
+	if b.arch == AArch64 {
+		need(FamilyVirt, b.image("hw_architecture").or(b.image("architecture")))
+	}
 	if v, mode := b.secureBootMode(); mode == "required" {
 		need(familyQ35, v)
 	}
@@ -46,7 +53,7 @@ func (b *builder) neededFamily() (family string, cause value) {
 	if v := b.iommuModel(); v.given() {
 		need(familyQ35, v)
 	}
-	if v, uefi := b.firmwareType(); uefi && len(b.Host.UEFI) == 1 {
+	if v, uefi := b.firmwareType(); uefi && family != FamilyVirt && len(b.Host.UEFI) == 1 {
 		need(b.Host.UEFI[0], v)
 	}
 	for _, v := range []value{b.booted("hw_disk_bus"), b.booted("hw_cdrom_bus"), b.rescueImage("hw_rescue_bus")} {
@@ -64,8 +71,9 @@ func (b *builder) machine() string {
 	if v := b.image("hw_machine_type"); v.given() {
 		asked := familyOf(v.text)
 		switch {
-		case asked == "" || !b.Host.hasMachine(v.text):
-			b.fail("%s is not supported (want pc, q35, or a versioned name of them that this host's QEMU has)", v)
+		case asked == "" || asked == FamilyVirt && b.arch != AArch64 || !b.Host.hasMachine(v.text):
+			b.fail("%s is not supported (want %s that this host's QEMU has)", v,
+				b.byArch("pc, q35, or a versioned name of them", "virt, or a versioned name of it"))
 		case family != "" && family != asked:
 			cause.refuse("it needs machine type %s, and conflicts with %s", family, v)
 		}
@@ -74,7 +82,9 @@ func (b *builder) machine() string {
 		}
 		return b.keptMachine(asked, asked)
 	}
-	family = cmp.Or(family, familyOf(b.Spec.MachineType))
+	if IsMachineType(b.Spec.MachineType) { // not that of an aarch64 guest which a rebuild replaces
+		family = cmp.Or(family, familyOf(b.Spec.MachineType))
+	}
 	if _, uefi := b.firmwareType(); family == "" && uefi {
 		family = familyQ35
 	}
@@ -97,10 +107,10 @@ func (b *builder) keptMachine(family, fallback string) string {
 
 func (b *builder) q35() bool { return familyOf(b.machine()) == familyQ35 }
 
-// addRootPorts gives a q35 guest a port for each PCI Express device and spare ones, because ports
+// addRootPorts gives a q35 or virt guest a port for each PCI Express device and spare ones, because ports
 // cannot be added while it runs. libvirt adds a port if the count here is too low.
 func (b *builder) addRootPorts() {
-	if !b.q35() {
+	if familyOf(b.machine()) == familyPC {
 		return
 	}
 	d := b.devices

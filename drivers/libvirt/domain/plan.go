@@ -8,7 +8,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
-// Arch is the architecture of every guest.
+// Arch is the architecture of the host, and of every guest whose image names no other.
 const Arch = "x86_64"
 
 // Names of the files in Plan.Dir that a domain refers to.
@@ -57,13 +57,15 @@ type Host struct {
 	MissingProtocols []string
 	Libvirt          uint64 // version: major*1e6 + minor*1e3 + micro
 
-	UEFI              []string // the machine families with such firmware: pc, q35
+	UEFI              []string // the machine families with such firmware: pc, q35, virt
 	SecureBoot        bool     // q35 has firmware with enrolled keys
 	StatelessFirmware bool
 	TPMVersions       []string // that swtpm can emulate
 	SPICE             bool
 	HyperV            []string // enlightenments, by libvirt's names; nil if not known
 	SEV               SEV
+
+	AArch64 *Host // what the emulator of that architecture offers; nil if the host does not use one
 }
 
 // SEV describes the memory encryption of a host.

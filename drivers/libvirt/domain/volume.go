@@ -75,7 +75,7 @@ type volumeOptions struct {
 	host            *Host
 	instanceID      string
 	diskBus, cdBus  string // for a volume that names none
-	q35             bool
+	family          string // of the machine
 	ioThread, iommu bool
 }
 
@@ -89,7 +89,7 @@ func (b *builder) addVolumes(diskBus, cdBus string) {
 		diskBus = cmp.Or(root.Bus, diskBus)
 	}
 	options := volumeOptions{host: b.Host, instanceID: b.Spec.InstanceID, diskBus: diskBus, cdBus: cdBus,
-		q35: b.q35(), ioThread: *b.Settings.DiskIOThread}
+		family: familyOf(b.machine()), ioThread: *b.Settings.DiskIOThread}
 	seen := map[string]bool{}
 	for i := range b.Spec.Volumes {
 		v := &b.Spec.Volumes[i]
@@ -121,11 +121,10 @@ func (b *builder) addVolumes(diskBus, cdBus string) {
 // VolumeFor returns the disk that adds a volume to a guest that is defined already. It has the name
 // that the volume asks for if that is free, and no place in the boot order. Errors: ErrInvalid.
 func VolumeFor(d *libvirtxml.Domain, host *Host, v *driver.Volume) (*libvirtxml.DomainDisk, error) {
-	options := volumeOptions{host: host, instanceID: d.UUID, cdBus: "ide",
-		q35: familyOf(d.OS.Type.Machine) == familyQ35, ioThread: d.IOThreads > 0, iommu: d.LaunchSecurity != nil}
-	if options.q35 {
-		options.cdBus = "sata"
-	}
+	family := familyOf(d.OS.Type.Machine)
+	options := volumeOptions{instanceID: d.UUID, family: family, cdBus: defaultCDBus[family],
+		ioThread: d.IOThreads > 0, iommu: d.LaunchSecurity != nil}
+	_, options.host = host.ForMachine(d.OS.Type.Machine)
 	names := targets{}
 	for _, disk := range d.Devices.Disks {
 		names[disk.Target.Dev] = true
@@ -221,8 +220,8 @@ func (o volumeOptions) check(v *driver.Volume, disk *libvirtxml.DomainDisk) erro
 	case buses[bus] == "" || !o.host.hasDevice(buses[bus]):
 		return invalid("volume %s: bus %q is not supported (want one that this host's QEMU has of %s)", v.ID, bus,
 			strings.Join(slices.Sorted(maps.Keys(buses)), ", "))
-	case bus == "ide" && o.q35:
-		return invalid("volume %s: machine type q35 has no IDE (want sata)", v.ID)
+	case bus == "ide" && o.family != familyPC:
+		return invalid("volume %s: machine type %s has no IDE (want sata)", v.ID, o.family)
 	case v.ReadOnly && !v.CDROM && (bus == "ide" || bus == "sata"):
 		return invalid("volume %s: a hard disk on %s cannot be read-only (want virtio, scsi or usb)", v.ID, bus)
 	case disk.Driver.Type != "raw" && (disk.Driver.Type != "qcow2" || v.Shared):

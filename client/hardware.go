@@ -54,7 +54,7 @@ func offeredDevice(from driver.HostDevice, offer *hardware.Offer) (hardware.Devi
 			return d, true
 		}
 	}
-	return d, hardware.Selects(offer.Devices, &d)
+	return offer.Whole(d)
 }
 
 // warnOfMissingCPUs logs processors of the settings that the host does not have.

@@ -67,27 +67,32 @@ func bindingsOf(interfaces []instances.Interface) (bindings []network.PortBindin
 func (h *Host) connectPorts(ctx context.Context, interfaces []instances.Interface,
 	mode network.TapMode) ([]networks.PortReport, error) {
 	bindings, err := bindingsOf(interfaces)
-	if err != nil || len(bindings) == 0 {
+	if err != nil {
 		return nil, err
 	}
-	if h.network == nil {
-		var reports []networks.PortReport
-		for _, b := range bindings {
+	var reports []networks.PortReport
+	var taps []network.PortBinding
+	for i, b := range bindings {
+		if h.network == nil || interfaces[i].Direct { // there is nothing to build
 			reports = append(reports, (&network.PortStatus{PortBinding: b}).Report())
+		} else {
+			taps = append(taps, b)
 		}
+	}
+	if len(taps) == 0 {
 		return reports, nil
 	}
-	wired, err := h.network.Wired(ctx, bindings)
+	wired, err := h.network.Wired(ctx, taps)
 	if err == nil {
-		err = h.network.SetTapMode(bindings, mode)
+		err = h.network.SetTapMode(taps, mode)
 	}
 	if err == nil {
-		wired, err = h.network.Wired(ctx, bindings) // a device may have been replaced
+		wired, err = h.network.Wired(ctx, taps) // a device may have been replaced
 	}
 	if err != nil {
 		return nil, structs.Errorf(structs.KindUnavailable, "%w", err)
 	}
-	return portReports(wired), nil
+	return append(reports, portReports(wired)...), nil
 }
 
 // watchNetworks receives the networks of the host from the server at addr, and builds them.

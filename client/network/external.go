@@ -1,6 +1,8 @@
 package network
 
 import (
+	"path"
+
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -35,7 +37,11 @@ func (p *ExternalPort) check() error {
 			"openvswitch for Neutron's agent)")
 	case p.VIF.Type == vifTap || p.VIF.Type == vifBridge || p.VIF.Type == vifOVS:
 		return nil
+	case p.VIF.Type == networks.VIFVhostUser && path.IsAbs(p.VIF.Socket):
+		return nil
+	case p.VIF.Type == networks.VIFVhostUser:
+		return structs.Errorf(structs.KindInvalid, "invalid vhostuser_socket %q (want an absolute path)", p.VIF.Socket)
 	}
-	return structs.Errorf(structs.KindNotSupported, "the interface type %q is not supported (want ovs, bridge or tap)",
-		p.VIF.Type)
+	return structs.Errorf(structs.KindNotSupported,
+		"the interface type %q is not supported (want ovs, bridge, tap or vhostuser)", p.VIF.Type)
 }

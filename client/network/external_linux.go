@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"path"
 	"strconv"
 
 	"github.com/vishvananda/netlink"
@@ -18,6 +19,9 @@ import (
 func (a *Agent) Plug(ctx context.Context, p *ExternalPort) error {
 	if err := p.check(); err != nil {
 		return err
+	}
+	if p.VIF.Type == networks.VIFVhostUser {
+		return p.plugVhostUser(ctx)
 	}
 	host, err := openSpace(a.cfg.Namespace)
 	if err != nil {
@@ -79,6 +83,18 @@ func (s *space) joinBridge(l netlink.Link, name string) error {
 	return errors.Join(s.LinkSetUp(bridge), s.LinkSetMaster(l, bridge))
 }
 
+// plugVhostUser adds the port to Open vSwitch. Other switches make their end of the socket themselves.
+func (p *ExternalPort) plugVhostUser(ctx context.Context) error {
+	if !p.VIF.PlugOVS {
+		return nil
+	}
+	kind := []string{"type=dpdkvhostuser"} // Open vSwitch names the socket after the port
+	if p.VIF.Server {
+		kind = []string{"type=dpdkvhostuserclient", "options:vhost-server-path=" + strconv.Quote(p.VIF.Socket)}
+	}
+	return ovs(ctx, append(p.addToOVS(path.Base(p.VIF.Socket)), kind...)...)
+}
+
 // addToOVS returns the arguments of ovs-vsctl that add the device to a bridge. Neutron's agent
 // finds the port by iface-id.
 func (p *ExternalPort) addToOVS(device string) []string {
@@ -104,6 +120,9 @@ func ovs(ctx context.Context, args ...string) error {
 
 // Unplug removes the device of an external port. It succeeds if there is none.
 func (a *Agent) Unplug(ctx context.Context, p *ExternalPort) error {
+	if p.VIF.PlugOVS {
+		return ovs(ctx, "--if-exists", "del-port", path.Base(p.VIF.Socket))
+	}
 	host, err := openSpace(a.cfg.Namespace)
 	if err != nil {
 		return err

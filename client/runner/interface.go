@@ -13,10 +13,22 @@ import (
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
-// interfaceOf returns an interface for the driver. The network agent has made the tap device.
-func interfaceOf(ins *instances.Instance, i instances.Interface) driver.Interface {
-	return driver.Interface{ID: string(i.PortID), MAC: i.MAC, MTU: i.MTU,
-		Tap: &driver.TapInterface{Device: networks.DeviceName(i.PortID), Queues: queuesOf(&ins.Flavor, ins)}}
+// interfaceOf returns an interface for the driver. The network agent has made a tap device. A direct port for
+// which the instance holds no virtual function gets no kind, which drivers refuse.
+func interfaceOf(w *instances.Work, i instances.Interface) driver.Interface {
+	nic := driver.Interface{ID: string(i.PortID), MAC: i.MAC, MTU: i.MTU}
+	queues := queuesOf(&w.Instance.Flavor, w.Instance)
+	switch {
+	case i.Direct:
+		if address := w.Hardware.For(&w.Instance.Flavor).FunctionOf(nic.ID); address != "" {
+			nic.HostDevice = &driver.HostDeviceInterface{Address: address, VLAN: i.VLAN}
+		}
+	case i.External() && i.VIF.Type == networks.VIFVhostUser:
+		nic.VhostUser = &driver.VhostUserInterface{Socket: i.VIF.Socket, Server: i.VIF.Server, Queues: queues}
+	default:
+		nic.Tap = &driver.TapInterface{Device: networks.DeviceName(i.PortID), Queues: queues}
+	}
+	return nic
 }
 
 func queuesOf(f *instances.Flavor, ins *instances.Instance) int {
@@ -51,7 +63,7 @@ func (j *job) interfaceRequest() (*driver.InterfaceRequest, error) {
 	if i < 0 {
 		return nil, structs.Errorf(structs.KindNotFound, "port %s was removed from the instance", id)
 	}
-	nic := j.r.withPort(j.work.Instance.ID, interfaceOf(j.work.Instance, j.work.Interfaces[i]))
+	nic := j.r.withPort(j.work.Instance.ID, interfaceOf(&j.work, j.work.Interfaces[i]))
 	return &driver.InterfaceRequest{InstanceRef: *j.ref(), Interface: nic}, nil
 }
 

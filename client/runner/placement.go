@@ -42,7 +42,9 @@ func placementOf(w instances.Work) *driver.Placement {
 		p.PageSizeKiB = a.PageSizeKiB
 	}
 	for _, d := range a.Devices {
-		p.Devices = append(p.Devices, driver.PlacedDevice{Address: d.Address, MediatedType: d.MediatedType})
+		if d.PortID == "" { // the others are interfaces
+			p.Devices = append(p.Devices, driver.PlacedDevice{Address: d.Address, MediatedType: d.MediatedType})
+		}
 	}
 	return p
 }

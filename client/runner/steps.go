@@ -525,7 +525,7 @@ func (j *job) files() []driver.File {
 }
 
 // SpecOf converts an instance to the specification for a driver. It does not set Image, Files and
-// Volumes, and its interfaces are taps.
+// Volumes, and its interfaces are never switch ports.
 func SpecOf(w instances.Work) *driver.InstanceSpec {
 	ins := w.Instance
 	spec := &driver.InstanceSpec{
@@ -549,7 +549,7 @@ func SpecOf(w instances.Work) *driver.InstanceSpec {
 		spec.EphemeralDisks = append(spec.EphemeralDisks, driver.EphemeralDisk{GiB: d.GiB, FileSystem: d.FileSystem})
 	}
 	for _, i := range w.Interfaces {
-		spec.Interfaces = append(spec.Interfaces, interfaceOf(ins, i))
+		spec.Interfaces = append(spec.Interfaces, interfaceOf(&w, i))
 		for _, ip := range i.FixedIPs {
 			spec.Labels.FixedIPs = append(spec.Labels.FixedIPs,
 				driver.FixedIP{InterfaceID: string(i.PortID), Address: ip.Address.String()})

@@ -118,11 +118,13 @@ var optional = []string{
 // fingerprint.
 func (d *Driver) Capabilities(context.Context) (*driver.Capabilities, error) {
 	return &driver.Capabilities{
-		Name:           Name,
-		Version:        Version,
-		ImageFormats:   []string{"qcow2", "raw"},
-		Methods:        append(slices.Clone(optional), driver.MethodResetLinks),
-		InterfaceKinds: []driver.InterfaceKind{driver.InterfaceTap},
+		Name:         Name,
+		Version:      Version,
+		ImageFormats: []string{"qcow2", "raw"},
+		Methods:      append(slices.Clone(optional), driver.MethodResetLinks),
+		InterfaceKinds: []driver.InterfaceKind{
+			driver.InterfaceTap, driver.InterfaceVhostUser, driver.InterfaceHostDevice,
+		},
 		VolumeKinds: []driver.VolumeKind{
 			driver.VolumeFile, driver.VolumeBlock, driver.VolumeNBD, driver.VolumeRBD, driver.VolumeISCSI,
 			driver.VolumeNFS,

@@ -28,6 +28,13 @@ func (d *Driver) AttachInterface(ctx context.Context, req *driver.InterfaceReque
 	if device := g.device(nic.ID); device != nil {
 		return device, nil
 	}
+	defined, err := h.liveXML(ctx, g)
+	if err != nil {
+		return nil, err
+	}
+	if err := domain.CheckInterface(defined, nic, g.nicModel); err != nil {
+		return nil, err
+	}
 	err = h.changeInterface(ctx, g, nic, "attach interface "+nic.ID+" to",
 		func(s *session, text string, flags uint32) error {
 			return s.DomainAttachDeviceFlags(g.domain, text, flags)

@@ -174,7 +174,7 @@ func checkSpec(spec *driver.InstanceSpec) error {
 		if _, err := net.ParseMAC(nic.MAC); err != nil {
 			return invalid("interface %s: MAC address %q is not valid", nic.ID, nic.MAC)
 		}
-		if nic.Tap == nil || nic.Tap.Device == "" {
+		if nic.VhostUser == nil && nic.HostDevice == nil && (nic.Tap == nil || nic.Tap.Device == "") {
 			return invalid("interface %s has no tap device", nic.ID)
 		}
 	}

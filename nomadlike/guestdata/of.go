@@ -94,6 +94,10 @@ func Interfaces(r state.Reader, id structs.InstanceID) []Interface {
 		for _, ip := range p.FixedIPs {
 			i.Subnets = append(i.Subnets, *networks.GetSubnet(r, ip.SubnetID))
 		}
+		if p.Direct() { // the host's DHCP service does not hear it
+			i = WithoutDHCP([]Interface{i})[0]
+			i.Device, i.Type = "", "hw_veb"
+		}
 		for f := range networks.PortFloatingIPs(r, p.ID) {
 			i.FloatingIPs = append(i.FloatingIPs, f.Address)
 		}

@@ -30,6 +30,17 @@ type AssignedDevice struct {
 	Address      string `codec:"a"`
 	Parent       string `codec:"p,omitempty"`
 	MediatedType string `codec:"m,omitempty"`
+	PortID       string `codec:"port,omitempty" since:"15"` // of the network port that a virtual function serves
+}
+
+// FunctionOf returns the address of the virtual function of a port, or "". a may be nil.
+func (a *Assignment) FunctionOf(portID string) string {
+	for i := 0; a != nil && i < len(a.Devices); i++ {
+		if a.Devices[i].PortID == portID {
+			return a.Devices[i].Address
+		}
+	}
+	return ""
 }
 
 // SharedCPUs returns how many processors of the guest float, and whether any is pinned.

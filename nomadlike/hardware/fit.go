@@ -93,7 +93,7 @@ func (f *fitter) withPages(size int64) (*Assignment, error) {
 		return nil, why
 	}
 	var devices []AssignedDevice
-	if len(f.Devices) > 0 || f.VGPUs > 0 {
+	if f.needsDevices() {
 		if chosen, devices = f.nearDevices(cells, chosen, among); chosen == nil {
 			return nil, errors.New("no NUMA cells with room have the requested devices")
 		}

@@ -19,7 +19,7 @@ func (r *Request) CheckAliases(aliases map[string][]Selector) error {
 
 // FitDevices returns an error if the host lacks free devices for the request, in whichever cells.
 func FitDevices(r *Request, t *Topology, u *Usage, rules Rules) error {
-	if len(r.Devices) == 0 && r.VGPUs == 0 {
+	if !r.needsDevices() {
 		return nil
 	}
 	if err := r.CheckAliases(rules.Aliases); err != nil {
@@ -34,6 +34,9 @@ func FitDevices(r *Request, t *Topology, u *Usage, rules Rules) error {
 	}
 	if r.VGPUs > 0 {
 		wants = append(wants, fmt.Sprint("VGPU:", r.VGPUs))
+	}
+	for _, p := range r.Ports {
+		wants = append(wants, "a direct port on physical network "+p.Physical)
 	}
 	return fmt.Errorf("too few free devices for %s", strings.Join(wants, ", "))
 }
@@ -78,6 +81,9 @@ func nextSet(set []int, n int) bool {
 // do not matter. With strict, preferences count as requirements.
 func (f *fitter) devices(cells []int, strict bool) []AssignedDevice {
 	var wants [][]Selector // for each device to choose; nil for a mediated one
+	for _, p := range f.Ports {
+		wants = append(wants, []Selector{{Physical: p.Physical}})
+	}
 	for _, d := range f.Devices {
 		wants = append(wants, slices.Repeat([][]Selector{f.rules.Aliases[d.Alias]}, d.Count)...)
 	}
@@ -95,9 +101,12 @@ func (f *fitter) devices(cells []int, strict bool) []AssignedDevice {
 		chosen := match(len(wants), offers, suits)
 		var all []AssignedDevice
 		parent := -1
-		for _, i := range chosen {
+		for w, i := range chosen {
 			d := free[i]
 			all = append(all, AssignedDevice{Address: d.Address, Parent: d.Parent, MediatedType: d.MediatedType})
+			if w < len(f.Ports) {
+				all[w].PortID = f.Ports[w].ID
+			}
 			if d.MediatedType == "" && slices.ContainsFunc(chosen, childOf(i)) {
 				parent = i
 			}

@@ -28,6 +28,7 @@ type Request struct {
 	Devices      []DeviceRequest
 	Affinity     string // overrides the NUMA policy of the aliases
 	VGPUs        int
+	Ports        []PortRequest
 
 	keepThreads int // see Like; 0 for a free choice
 }
@@ -51,6 +52,28 @@ type DeviceRequest struct {
 	Alias string
 	Count int
 }
+
+// PortRequest asks for a virtual function on a physical network.
+type PortRequest struct {
+	ID       string // of the network port
+	Physical string
+}
+
+// WithPorts returns the request of an instance that also has such ports. r may be nil, and so is the result if
+// the instance then needs nothing.
+func (r *Request) WithPorts(ports []PortRequest) (*Request, error) {
+	if len(ports) == 0 {
+		return r, nil
+	}
+	if len(ports) > maxDevices {
+		return nil, fmt.Errorf("%d ports have the vnic_type direct (want at most %d)", len(ports), maxDevices)
+	}
+	with := *cmp.Or(r, &Request{})
+	with.Ports = ports
+	return &with, nil
+}
+
+func (r *Request) needsDevices() bool { return len(r.Devices)+r.VGPUs+len(r.Ports) > 0 }
 
 // maxDevices limits the devices of an instance, and with them the work of Fit.
 const maxDevices = 64

@@ -48,6 +48,8 @@ type Device struct {
 	// into Slots virtual ones.
 	MediatedType string `codec:"m,omitempty"`
 	Slots        int    `codec:"n,omitempty"`
+	// Physical is the physical network of a virtual function that ports may use, or "".
+	Physical string `codec:"phys,omitempty" since:"15,drop"`
 }
 
 // Dedicated returns the dedicated processors of the cell.
@@ -155,6 +157,17 @@ func (o *Offer) Cell(id int, cpus []int, siblings [][]int, pages []Pages) Cell {
 	return c
 }
 
+// Whole returns a device as the first selector of Devices that matches offers it, or false. A selector
+// with a physical network matches only virtual functions.
+func (o *Offer) Whole(d Device) (Device, bool) {
+	for _, s := range o.Devices {
+		if d.Physical = s.Physical; s.Matches(&d) && (s.Physical == "" || d.Type == "vf") {
+			return d, true
+		}
+	}
+	return Device{}, false
+}
+
 // Selector selects devices. An empty field matches all.
 type Selector struct {
 	Vendor  string `codec:"v,omitempty"`
@@ -162,6 +175,8 @@ type Selector struct {
 	Address string `codec:"a,omitempty"` // may have the wildcards of path.Match
 	Type    string `codec:"t,omitempty"` // pci, pf or vf
 	Policy  string `codec:"n,omitempty"` // NUMA policy of an alias; "" is legacy
+	// Physical is a physical network. In an Offer it does not select devices, but says where they lead.
+	Physical string `codec:"phys,omitempty" since:"15"`
 }
 
 const numaPolicies = "required preferred legacy socket"
@@ -172,8 +187,8 @@ func ParseSelectors(text string) (all []Selector, err error) {
 	for one := range strings.SplitSeq(text, ";") {
 		var s Selector
 		for pair := range strings.SplitSeq(one, ",") {
-			key, value, _ := strings.Cut(strings.ToLower(strings.TrimSpace(pair)), "=")
-			if want := s.set(key, value); want != "" {
+			key, value, _ := strings.Cut(strings.TrimSpace(pair), "=")
+			if want := s.set(strings.ToLower(key), value); want != "" {
 				return nil, fmt.Errorf("invalid %q in the device selector %q (want %s)", pair, text, want)
 			}
 		}
@@ -183,7 +198,8 @@ func ParseSelectors(text string) (all []Selector, err error) {
 }
 
 // set sets a field. If key or value is invalid, it returns what is accepted.
-func (s *Selector) set(key, value string) (want string) {
+func (s *Selector) set(key, text string) (want string) {
+	value := strings.ToLower(text)
 	hex := len(value) == 4 && strings.Trim(value, "0123456789abcdef") == ""
 	valid := false
 	switch key {
@@ -200,8 +216,10 @@ func (s *Selector) set(key, value string) (want string) {
 	case "numa_policy":
 		s.Policy, want = value, "required, preferred, legacy or socket"
 		valid = slices.Contains(strings.Fields(numaPolicies), value)
+	case "physical_network":
+		s.Physical, valid, want = text, text != "", "the name of a physical network"
 	default:
-		want = "vendor_id=, product_id=, address=, device_type= or numa_policy="
+		want = "vendor_id=, product_id=, address=, device_type=, physical_network= or numa_policy="
 	}
 	if valid {
 		return ""
@@ -212,7 +230,7 @@ func (s *Selector) set(key, value string) (want string) {
 // Matches reports whether the selector selects a device.
 func (s Selector) Matches(d *Device) bool {
 	if s.Vendor != "" && s.Vendor != d.Vendor || s.Product != "" && s.Product != d.Product ||
-		s.Type != "" && s.Type != d.Type {
+		s.Type != "" && s.Type != d.Type || s.Physical != "" && s.Physical != d.Physical {
 		return false
 	}
 	if s.Address == "" {

@@ -1,7 +1,10 @@
 package scheduler
 
 import (
+	"errors"
+
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
@@ -11,6 +14,27 @@ import (
 // HardwareOf returns what an instance with a flavor needs inside its next host, or nil. A live
 // migration keeps the shape that the guest has. op may be nil.
 func HardwareOf(r state.Reader, ins *instances.Instance, f *instances.Flavor,
+	op *instances.Operation) (*hardware.Request, error) {
+	want, err := flavorHardware(r, ins, f, op)
+	if err != nil {
+		return want, err
+	}
+	var ports []hardware.PortRequest
+	for _, p := range networks.DevicePorts(r, string(ins.ID)) {
+		if !p.Direct() || !settings.Reached(r, fsm.FormatRemaining) {
+			continue
+		}
+		if why := networks.DirectRefusal(r, p); why != "" {
+			return nil, errors.New(why)
+		}
+		ports = append(ports, hardware.PortRequest{ID: string(p.ID),
+			Physical: networks.GetNetwork(r, p.NetworkID).PhysicalNetwork})
+	}
+	return want.WithPorts(ports)
+}
+
+// flavorHardware is HardwareOf without the ports.
+func flavorHardware(r state.Reader, ins *instances.Instance, f *instances.Flavor,
 	op *instances.Operation) (*hardware.Request, error) {
 	want, err := hardware.Parse(f.HardwareInput(ins.ImageProps))
 	if want == nil && err == nil || !settings.Reached(r, fsm.FormatGuests) {

@@ -88,6 +88,10 @@ func (c *clusterNetworks) checkHostCarries(ctx context.Context, ins *instances.I
 	if wish.New != nil {
 		p = &wish.New.Port
 	}
+	if p != nil && p.Direct() {
+		return invalid("Port %s has the vnic_type direct, and an instance gets virtual functions only when it is "+
+			"placed on a host. Name the port when you create the instance.", p.ID)
+	}
 	if !a.OnlySwitches() || p == nil {
 		return nil
 	}

@@ -101,6 +101,10 @@ func (v *portView) addBinding(ctx context.Context, core nomadlike.Core, st state
 			"see why: kilonova host status "+host.Name)
 		return
 	}
+	if p.Direct() { // the network agent has no part in it
+		here.Connected = b.Wired
+		return
+	}
 	for _, c := range host.FailedChecks {
 		// A loss on the bridge of a physical network is only a warning, but explains a silent floating IP.
 		if c.Blocks != instances.AbilityNetworks && c.Name != instances.CheckBridge &&

@@ -99,8 +99,8 @@ func TestPortProblems(t *testing.T) {
 			problem: "node1 cannot connect the port: the host has no address for tunnels", advice: "restart its agent"},
 		"vnic type": {agent: &networks.Agent{Tunnel: tunnel.Tunnel}, port: func(w *world, p *networks.Port) {
 			w.onHost(p)
-			p.VNICType = "direct"
-		}, problem: "vnic_type direct", advice: "vnic_type normal"},
+			p.VNICType = "macvtap"
+		}, problem: "vnic_type macvtap", advice: "vnic_type normal"},
 		"host down": {agent: &networks.Agent{Tunnel: tunnel.Tunnel}, port: bound, prepare: func(w *world) {
 			require.NoError(w.t, fsmtest.Propose(w.core, commands.HostStatus, &instances.HostStatusRequest{
 				Changes: []instances.HostStatusChange{

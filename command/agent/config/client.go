@@ -51,7 +51,8 @@ type Client struct {
 	// Processors that all other instances share.
 	CPUSharedSet string `hcl:"cpu_shared_set,optional" unset:"all that are not dedicated"`
 	// PCI devices that instances can be given, for example `["vendor_id=10de,product_id=1db4"]`.
-	// Other keys are `address`, which may have wildcards, and `device_type`.
+	// Other keys are `address`, which may have wildcards, and `device_type`. With
+	// `physical_network=NAME` an entry offers virtual functions to SR-IOV ports on that network.
 	DeviceSpec []string `hcl:"device_spec,optional"`
 	// Types of mediated devices (vGPUs), each with the devices to make them on, selected as in
 	// `device_spec`: `{ nvidia-35 = "address=0000:84:00.0" }`.

@@ -27,8 +27,12 @@ func (r *resolver) hardware(c *Client) {
 		o.Devices = append(o.Devices, r.hostDevices("client.device_spec", text)...)
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.MediatedTypes)) {
-		o.Mediated = append(o.Mediated, hardware.Mediated{Type: name,
-			Devices: r.hostDevices("client.mediated_types", c.MediatedTypes[name])})
+		devices := r.hostDevices("client.mediated_types", c.MediatedTypes[name])
+		if slices.ContainsFunc(devices, func(s hardware.Selector) bool { return s.Physical != "" }) {
+			r.errorf("client.mediated_types", "invalid device selector %q (want physical_network only in device_spec)",
+				c.MediatedTypes[name])
+		}
+		o.Mediated = append(o.Mediated, hardware.Mediated{Type: name, Devices: devices})
 	}
 }
 

@@ -54,8 +54,8 @@ func (b *builder) addHostDevices() {
 		return
 	}
 	for _, placed := range b.Spec.Placement.Devices {
-		parts := pciAddress.FindStringSubmatch(placed.Address)
-		if parts == nil || placed.MediatedType != "" && !mediatedType.MatchString(placed.MediatedType) {
+		address := parsePCI(placed.Address)
+		if address == nil || placed.MediatedType != "" && !mediatedType.MatchString(placed.MediatedType) {
 			b.fail("invalid device %q of type %q in the placement (want a PCI address such as 0000:03:00.0)",
 				placed.Address, placed.MediatedType)
 			return
@@ -63,15 +63,10 @@ func (b *builder) addHostDevices() {
 		if placed.MediatedType != "" {
 			continue
 		}
-		part := func(i int) *uint {
-			n, _ := strconv.ParseUint(parts[i], 16, 32) // the pattern has checked it
-			return new(uint(n))
-		}
 		// With managed, libvirt binds the device to vfio-pci and gives it back afterwards.
 		b.devices.Hostdevs = append(b.devices.Hostdevs, libvirtxml.DomainHostdev{Managed: "yes",
-			SubsysPCI: &libvirtxml.DomainHostdevSubsysPCI{Source: &libvirtxml.DomainHostdevSubsysPCISource{
-				Address: &libvirtxml.DomainAddressPCI{Domain: part(1), Bus: part(2), Slot: part(3), Function: part(4)},
-			}}})
+			SubsysPCI: &libvirtxml.DomainHostdevSubsysPCI{
+				Source: &libvirtxml.DomainHostdevSubsysPCISource{Address: address}}})
 	}
 	b.notes.Mediated = MediatedDevices(b.Spec)
 	for _, device := range b.notes.Mediated {
@@ -81,4 +76,17 @@ func (b *builder) addHostDevices() {
 					Address: &libvirtxml.DomainAddressMDev{UUID: device.UUID},
 				}}})
 	}
+}
+
+// parsePCI returns nil for text that is no PCI address.
+func parsePCI(text string) *libvirtxml.DomainAddressPCI {
+	parts := pciAddress.FindStringSubmatch(text)
+	if parts == nil {
+		return nil
+	}
+	part := func(i int) *uint {
+		n, _ := strconv.ParseUint(parts[i], 16, 32) // the pattern has checked it
+		return new(uint(n))
+	}
+	return &libvirtxml.DomainAddressPCI{Domain: part(1), Bus: part(2), Slot: part(3), Function: part(4)}
 }

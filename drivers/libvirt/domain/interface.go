@@ -29,7 +29,7 @@ type nicOptions struct {
 // nicModelName translates VMware's name of a model, which Nova also accepts.
 func nicModelName(name string) string { return strings.Replace(name, "VirtualVmxnet3", "vmxnet3", 1) }
 
-// addInterfaces attaches to taps that the agent made; libvirt neither creates nor removes them.
+// addInterfaces adds the interfaces. Their taps are the agent's; libvirt neither creates nor removes them.
 func (b *builder) addInterfaces() {
 	model := b.image("hw_vif_model")
 	model.text = nicModelName(model.text)
@@ -49,6 +49,7 @@ func (b *builder) addInterfaces() {
 			b.fail("interface %s: model %q is not supported (want one that this host's QEMU has of %s)", nic.ID,
 				nic.Model, strings.Join(slices.Sorted(maps.Keys(nicModels)), ", "))
 		}
+		b.err = cmp.Or(b.err, options.check(&nic))
 		b.devices.Interfaces = append(b.devices.Interfaces, options.device(&nic))
 	}
 	b.checkMultiqueue(options.Model)
@@ -61,7 +62,7 @@ func (b *builder) checkMultiqueue(model string) {
 	if !v.isTrue() || b.Spec.VCPUs == 1 || cmp.Or(model, "virtio") != "virtio" {
 		return
 	}
-	single := func(nic driver.Interface) bool { return nic.Tap.Queues < 2 }
+	single := func(nic driver.Interface) bool { return nic.Tap != nil && nic.Tap.Queues < 2 }
 	if slices.ContainsFunc(b.Spec.Interfaces, single) {
 		v.refuse("the tap devices of this host have one queue")
 	}
@@ -103,38 +104,101 @@ func Interface(nic *driver.Interface, model string) libvirtxml.DomainInterface {
 // InterfaceFor is Interface for a guest that is defined already. The device gets the model, limits
 // and options that the guest's flavor and image asked for.
 func InterfaceFor(d *libvirtxml.Domain, nic *driver.Interface, model string) libvirtxml.DomainInterface {
+	return optionsOf(d, model).device(nic)
+}
+
+// CheckInterface returns an ErrInvalid if a guest that is defined already cannot get an interface.
+func CheckInterface(d *libvirtxml.Domain, nic *driver.Interface, model string) error {
+	running, shared := d.ID != nil, d.MemoryBacking != nil && d.MemoryBacking.MemoryAccess != nil
+	if nic.VhostUser != nil && running && !shared { // otherwise the next start brings a new definition
+		return invalid("interface %s: vhost-user needs shared memory, which a guest has only if it was started with "+
+			"such an interface; stop the instance first", nic.ID)
+	}
+	return optionsOf(d, model).check(nic)
+}
+
+func optionsOf(d *libvirtxml.Domain, model string) *nicOptions {
 	options := cmp.Or(readNotes(d).Interface, &nicOptions{})
 	options.Model = cmp.Or(options.Model, model)
-	return options.device(nic)
+	return options
+}
+
+// check refuses an interface that cannot have the options.
+func (o nicOptions) check(nic *driver.Interface) error {
+	switch {
+	case nic.Tap != nil:
+	case nic.VhostUser == nil && nic.HostDevice == nil:
+		return invalid("interface %s has no tap device, vhost-user socket or virtual function", nic.ID)
+	case o.Bandwidth != nil:
+		return invalid("interface %s: the flavor's quota:vif_* can limit only tap devices", nic.ID)
+	case nic.VhostUser != nil && o.model(nic) != "virtio":
+		return invalid("interface %s: vhost-user needs the model virtio, not %s", nic.ID, o.model(nic))
+	}
+	return nil
+}
+
+func (o nicOptions) model(nic *driver.Interface) string {
+	if own := nicModelName(nic.Model); nicModels[own] != "" {
+		return own
+	}
+	return cmp.Or(o.Model, "virtio")
 }
 
 func (o nicOptions) device(nic *driver.Interface) libvirtxml.DomainInterface {
-	model := cmp.Or(o.Model, "virtio")
-	if own := nicModelName(nic.Model); nicModels[own] != "" {
-		model = own
-	}
-	device := libvirtxml.DomainInterface{
-		MAC:       &libvirtxml.DomainInterfaceMAC{Address: nic.MAC},
-		Source:    &libvirtxml.DomainInterfaceSource{Ethernet: &libvirtxml.DomainInterfaceSourceEthernet{}},
-		Target:    &libvirtxml.DomainInterfaceTarget{Dev: nic.Tap.Device, Managed: "no"},
-		Model:     &libvirtxml.DomainInterfaceModel{Type: model},
-		Bandwidth: o.Bandwidth,
-	}
+	device := libvirtxml.DomainInterface{MAC: &libvirtxml.DomainInterfaceMAC{Address: nic.MAC}}
 	if nic.ID != "" {
 		device.Alias = &libvirtxml.DomainAlias{Name: AliasPrefix + nic.ID}
 	}
-	if model != "virtio" {
+	queues := 0
+	switch {
+	case nic.HostDevice != nil:
+		connectFunction(&device, nic.HostDevice)
+		return device
+	case nic.VhostUser != nil:
+		device.Source, queues = vhostUserSource(nic.VhostUser), nic.VhostUser.Queues
+	case nic.Tap != nil:
+		device.Source = &libvirtxml.DomainInterfaceSource{Ethernet: &libvirtxml.DomainInterfaceSourceEthernet{}}
+		device.Target = &libvirtxml.DomainInterfaceTarget{Dev: nic.Tap.Device, Managed: "no"}
+		device.Bandwidth, queues = o.Bandwidth, nic.Tap.Queues
+	}
+	if device.Model = (&libvirtxml.DomainInterfaceModel{Type: o.model(nic)}); device.Model.Type != "virtio" {
 		return device
 	}
 	tuning := libvirtxml.DomainInterfaceDriver{Packed: o.Packed, IOMMU: o.IOMMU}
-	if nic.Tap.Queues > 1 {
-		tuning.Queues = uint(nic.Tap.Queues)
+	if queues > 1 {
+		tuning.Queues = uint(queues)
 	}
 	if tuning != (libvirtxml.DomainInterfaceDriver{}) {
 		device.Driver = &tuning
 	}
-	if nic.MTU > 0 {
+	if nic.MTU > 0 && nic.Tap != nil { // libvirt cannot set that of other kinds
 		device.MTU = &libvirtxml.DomainInterfaceMTU{Size: uint(nic.MTU)}
 	}
 	return device
+}
+
+// connectFunction has libvirt bind a virtual function to vfio-pci, and set its MAC address and VLAN in the
+// physical function. libvirt restores all three when the guest lets go.
+func connectFunction(device *libvirtxml.DomainInterface, function *driver.HostDeviceInterface) {
+	device.Managed = "yes"
+	device.Source = &libvirtxml.DomainInterfaceSource{Hostdev: &libvirtxml.DomainInterfaceSourceHostdev{
+		PCI: &libvirtxml.DomainHostdevSubsysPCISource{Address: parsePCI(function.Address)}}}
+	if function.VLAN != 0 {
+		device.VLan = &libvirtxml.DomainInterfaceVLan{
+			Tags: []libvirtxml.DomainInterfaceVLanTag{{ID: uint(function.VLAN)}}}
+	}
+}
+
+func vhostUserSource(v *driver.VhostUserInterface) *libvirtxml.DomainInterfaceSource {
+	socket := &libvirtxml.DomainChardevSourceUNIX{Path: v.Socket, Mode: "server"}
+	if !v.Server { // the guest then outlasts a restart of the switch
+		socket.Mode = "client"
+		socket.Reconnect = &libvirtxml.DomainChardevSourceReconnect{Enabled: "yes", Timeout: new(uint(1))}
+	}
+	return &libvirtxml.DomainInterfaceSource{VHostUser: &libvirtxml.DomainInterfaceSourceVHostUser{
+		Chardev: &libvirtxml.DomainChardevSource{UNIX: socket}}}
+}
+
+func (b *builder) hasInterface(kind driver.InterfaceKind) bool {
+	return slices.ContainsFunc(b.Spec.Interfaces, func(nic driver.Interface) bool { return nic.Kind() == kind })
 }

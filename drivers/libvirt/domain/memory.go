@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"libvirt.org/go/libvirtxml"
+
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
 const smallPageKiB = 4
@@ -14,6 +16,12 @@ func (b *builder) addMemoryBacking() {
 	if p := b.Spec.Placement; p != nil && p.PageSizeKiB > smallPageKiB {
 		backing.MemoryHugePages = &libvirtxml.DomainMemoryHugepages{
 			Hugepages: []libvirtxml.DomainMemoryHugepage{{Size: uint(p.PageSizeKiB), Unit: "KiB"}},
+		}
+	}
+	if b.hasInterface(driver.InterfaceVhostUser) { // the switch reads and writes the guest's buffers
+		backing.MemoryAccess = &libvirtxml.DomainMemoryAccess{Mode: "shared"}
+		if backing.MemoryHugePages == nil {
+			backing.MemorySource = &libvirtxml.DomainMemorySource{Type: "memfd"}
 		}
 	}
 	locked := b.agreed("locked_memory")
@@ -36,7 +44,7 @@ func (b *builder) addMemoryBacking() {
 func (b *builder) addBalloon() {
 	balloon := &libvirtxml.DomainMemBalloon{Model: "virtio", AutoDeflate: "on"}
 	// Huge, locked and device-mapped pages cannot go back to the host.
-	if b.domain.MemoryBacking == nil && len(b.devices.Hostdevs) == 0 {
+	if b.domain.MemoryBacking == nil && len(b.devices.Hostdevs) == 0 && !b.hasInterface(driver.InterfaceHostDevice) {
 		balloon.FreePageReporting = "on"
 	}
 	// Each report interrupts the guest.

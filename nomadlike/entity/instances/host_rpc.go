@@ -97,6 +97,10 @@ type Interface struct {
 	// VIF is set for a port of an external Network service. The host must ask a server to bind it
 	// before a guest uses it.
 	VIF *networks.VIF `codec:"v,omitempty"`
+	// Direct says that the port is a virtual function of Work.Hardware, which tags frames with VLAN unless that
+	// is 0.
+	Direct bool `codec:"d,omitempty"`
+	VLAN   int  `codec:"vlan,omitempty"`
 
 	FixedIPs []networks.FixedIP `codec:"ips,omitempty"`
 }
@@ -133,6 +137,9 @@ func InterfacesOn(r state.Reader, id structs.InstanceID, host structs.HostID) []
 			FixedIPs: p.FixedIPs}
 		if n := networks.GetNetwork(r, p.NetworkID); n != nil {
 			i.MTU = n.MTU
+			if i.Direct = p.Direct(); i.Direct {
+				i.VLAN = int(n.SegmentationID)
+			}
 		}
 		all = append(all, i)
 	}

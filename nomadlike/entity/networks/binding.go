@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -22,7 +23,9 @@ func bindingTo(r state.Reader, p *Port, host structs.HostID) Binding {
 		return b
 	}
 	b.Host, b.Failed = a.Host, a.Refuses(GetNetwork(r, p.NetworkID))
-	if p.VNICType != "" {
+	if p.Direct() && settings.Reached(r, fsm.FormatRemaining) { // the instance's claim has the virtual function
+		b.Failed = DirectRefusal(r, p)
+	} else if p.VNICType != "" {
 		b.Failed = "the host has no devices for vnic_type " + p.VNICType + " (want normal)"
 	}
 	return b

@@ -31,12 +31,13 @@ func AnyDevice(r state.Reader) bool {
 	return portTable.First(r, "device") != nil || externalTable.First(r, "id") != nil
 }
 
-// DeviceNetworks returns the networks of an instance, with those of its subports.
+// DeviceNetworks returns the networks that the agent of an instance's host has to carry, with those of its
+// subports.
 func DeviceNetworks(r state.Reader, id structs.InstanceID) []*Network {
 	var all []*Network
 	for _, p := range DevicePorts(r, string(id)) {
 		for _, p := range append([]*Port{p}, subportsOf(r, p)...) {
-			if n := GetNetwork(r, p.NetworkID); n != nil && !slices.Contains(all, n) {
+			if n := GetNetwork(r, p.NetworkID); n != nil && !p.Direct() && !slices.Contains(all, n) {
 				all = append(all, n)
 			}
 		}

@@ -66,12 +66,20 @@ type ExternalGroup struct {
 	Name string                  `codec:"n"`
 }
 
+// VIFVhostUser is the type of a port of a switch in user space.
+const VIFVhostUser = "vhostuser"
+
 // VIF says how the host connects a port: Neutron's binding:vif_type and the parts of
 // binding:vif_details that the host needs.
 type VIF struct {
 	Type   string `codec:"t,omitempty"`
 	Bridge string `codec:"b,omitempty"` // bridge_name
 	Hybrid bool   `codec:"h,omitempty"` // ovs_hybrid_plug
+
+	// Socket, Server and PlugOVS are set for the type vhostuser.
+	Socket  string `codec:"s,omitempty" since:"15"`   // vhostuser_socket
+	Server  bool   `codec:"srv,omitempty" since:"15"` // vhostuser_mode: the hypervisor listens
+	PlugOVS bool   `codec:"ovs,omitempty" since:"15"` // vhostuser_ovs_plug
 }
 
 var externalTable = state.NewTable("external-devices", func(v *ExternalDevice) []string { return []string{v.ID} },

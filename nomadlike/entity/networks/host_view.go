@@ -200,10 +200,10 @@ type viewBuilder struct {
 	noEgress bool // the host would ignore HostRouter.Egress
 }
 
-// boundTo reports whether the port has a binding to the host that works.
+// boundTo reports whether the port has a binding that the host's network agent has to build.
 func (p *Port) boundTo(host structs.HostID) bool {
 	here := p.BindingTo(host)
-	return here != nil && here.Bound()
+	return here != nil && here.Bound() && !p.Direct()
 }
 
 // addNetwork adds a network with its routers, and the networks behind these.
@@ -249,7 +249,7 @@ func networkSettings(r state.Reader, id structs.NetworkID) (h *HostNetwork, rout
 func (p *Port) isServicePort() bool { return p.ownService() && p.ID == ServicePortID(p.NetworkID) }
 
 // listed reports whether views have the port among the own or remote ports of its network.
-func (p *Port) listed() bool { return !p.isServicePort() && !p.ServesDevice() }
+func (p *Port) listed() bool { return !p.isServicePort() && !p.ServesDevice() && !p.Direct() }
 
 // floods reports whether an instance may use other addresses on the port than its fixed IPs.
 func (p *Port) floods() bool {

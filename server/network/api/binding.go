@@ -9,7 +9,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/network"
 )
 
-// vnicNormal is the only vnic_type that hosts can connect. It is stored as "".
+// vnicNormal is the vnic_type of tap devices. It is stored as "".
 const vnicNormal = "normal"
 
 // vnicType accepts the types of Neutron.
@@ -30,22 +30,25 @@ func vnicOf(t string) string {
 }
 
 // vifType returns the type of the device by which a host connects a port.
-func vifType(b *networks.Binding) string {
+func vifType(b *networks.Binding, vnic string) string {
 	switch {
 	case b.Failed != "":
 		return "binding_failed"
 	case b.Host == "" || b.Left:
 		return "unbound"
+	case vnic == networks.VNICDirect:
+		return "hw_veb"
 	}
 	return "tap"
 }
 
-// vifDetails tells Compute that the host's network agent filters the traffic of the port.
-func vifDetails(b *networks.Binding) any {
-	if vifType(b) != "tap" {
+// vifDetails tells Compute whether the host's network agent filters the traffic of the port.
+func vifDetails(b *networks.Binding, vnic string) any {
+	kind := vifType(b, vnic)
+	if kind != "tap" && kind != "hw_veb" {
 		return struct{}{}
 	}
-	return map[string]any{"port_filter": true, "connectivity": "l2", "bound_drivers": map[string]string{
+	return map[string]any{"port_filter": kind == "tap", "connectivity": "l2", "bound_drivers": map[string]string{
 		"0": "kilonova"}}
 }
 
@@ -53,8 +56,8 @@ func bindingAttributes() []portAttribute {
 	type entity = networks.Port
 	type spec = networks.PortSpec
 	return []portAttribute{
-		{name: "binding:vif_type", get: func(_ view, p *entity) any { return vifType(&p.Binding) }},
-		{name: "binding:vif_details", get: func(_ view, p *entity) any { return vifDetails(&p.Binding) }},
+		{name: "binding:vif_type", get: func(_ view, p *entity) any { return vifType(&p.Binding, p.VNICType) }},
+		{name: "binding:vif_details", get: func(_ view, p *entity) any { return vifDetails(&p.Binding, p.VNICType) }},
 		{name: "binding:vnic_type", use: creates | updates, def: vnicNormal,
 			get: func(_ view, p *entity) any { return vnicOf(p.VNICType) },
 			set: with(vnicType, func(p *spec, t string) { p.Port.VNICType = t })},
@@ -91,8 +94,9 @@ func bindingView(b *network.Binding) map[string]any {
 	if b.Active {
 		status = "ACTIVE"
 	}
-	return map[string]any{"host": b.Host, "vif_type": vifType(&b.Binding), "vif_details": vifDetails(&b.Binding),
-		"vnic_type": vnicOf(b.VNICType), "profile": profileOf(&b.Binding), "status": status}
+	return map[string]any{"host": b.Host, "vif_type": vifType(&b.Binding, b.VNICType),
+		"vif_details": vifDetails(&b.Binding, b.VNICType),
+		"vnic_type":   vnicOf(b.VNICType), "profile": profileOf(&b.Binding), "status": status}
 }
 
 func wrapBinding(b *network.Binding, err error) (any, error) {

@@ -79,6 +79,9 @@ func (s *surroundings) describe(p *Port) networks.ExternalPort {
 	e := networks.ExternalPort{ID: structs.PortID(p.ID), NetworkID: structs.NetworkID(p.NetworkID), MAC: p.MAC,
 		Status: networks.PortStatus(p.Status),
 		VIF:    networks.VIF{Type: p.VIFType, Bridge: p.VIFDetails.Bridge, Hybrid: value(p.VIFDetails.Hybrid)}}
+	if d := p.VIFDetails; p.VIFType == networks.VIFVhostUser {
+		e.VIF.Socket, e.VIF.Server, e.VIF.PlugOVS = d.Socket, d.Mode != "client", d.PlugOVS
+	}
 	if e.VIF.Bridge == "" { // Neutron leaves out the usual names
 		e.VIF.Bridge = usualBridge(p)
 	}
@@ -111,7 +114,7 @@ func (s *surroundings) describe(p *Port) networks.ExternalPort {
 // usualBridge returns the name that Neutron's agents give the bridge of a port, or "".
 func usualBridge(p *Port) string {
 	switch {
-	case p.VIFType == "ovs":
+	case p.VIFType == "ovs" || p.VIFDetails.PlugOVS:
 		return "br-int"
 	case p.VIFType == "bridge" && len(p.NetworkID) >= 11:
 		return "brq" + p.NetworkID[:11]

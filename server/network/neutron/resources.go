@@ -76,6 +76,10 @@ func (p *Port) Secure() bool { return p.PortSecurity == nil || *p.PortSecurity }
 type VIFDetails struct {
 	Bridge string `json:"bridge_name"`
 	Hybrid *bool  `json:"ovs_hybrid_plug"`
+
+	Socket  string `json:"vhostuser_socket"`
+	Mode    string `json:"vhostuser_mode"` // of the hypervisor: client, or by default server
+	PlugOVS bool   `json:"vhostuser_ovs_plug"`
 }
 
 // Profile is the binding:profile of a port.

@@ -213,3 +213,28 @@ func TestOrphansAfterRestore(t *testing.T) {
 	}
 	f.awaitCLI("0", "{{.used.memory_mib}}", "host", "status", b.name)
 }
+
+// The fence agent also starts a host that is down.
+func TestHostPowerActions(t *testing.T) {
+	t.Parallel()
+	log := filepath.Join(t.TempDir(), "log")
+	f, _ := newFenceFleet(t, 15*time.Second, fmt.Sprintf(`fence "client-1" {
+		type = "command"
+		command = ["/bin/false"]
+		power_command = ["/bin/sh", "-c", "echo $KILONOVA_POWER_ACTION $KILONOVA_FENCE_HOST >>%s"]
+	}
+	`, log))
+	host := f.clients[0]
+	f.awaitCLI("true", "{{.schedulable}}", "host", "status", host.name)
+	ask := func(action string) {
+		_, err := f.cloud.sendAt("compute 2.42", "GET", f.cloud.compute.ServiceURL("os-hosts", host.name, action), "")
+		require.NoError(t, err)
+	}
+	ask("reboot")
+	ask("shutdown")
+	host.kill()
+	ask("startup")
+	actions, err := os.ReadFile(log)
+	require.NoError(t, err)
+	require.Equal(t, "reboot client-1\nshutdown client-1\nstartup client-1\n", string(actions))
+}

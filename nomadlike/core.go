@@ -59,7 +59,7 @@ type Core interface {
 	ConsoleEndpoint(ctx context.Context, ins *instances.Instance, kind string) (*instances.ConsoleEndpoint, error)
 	// MigrationProgress returns the progress of a live migration from its source host.
 	MigrationProgress(ctx context.Context, m *instances.Migration) (*instances.MigrationProgress, error)
-	// HostPower makes a host's driver execute action on the host itself: "startup", "shutdown" or
+	// HostPower makes a host's fence agent, or else its driver, execute "startup", "shutdown" or
 	// "reboot". HostMaintenance starts or ends the host's maintenance mode. Both return
 	// KindNotSupported if the driver cannot do it, and KindUnavailable or KindTimeout if the host
 	// does not answer.

@@ -19,7 +19,13 @@ func fenceDevices(blocks []config.Fence) (fence.Devices, error) {
 		if err != nil {
 			return nil, fmt.Errorf("server.fence %q: %w", f.Name, err)
 		}
-		devices[f.Name] = fence.Device{Agent: agent, Type: f.Type, Timeout: f.Timeout, Automatic: f.Automatic}
+		d := fence.Device{Agent: agent, Type: f.Type, Timeout: f.Timeout, Automatic: f.Automatic}
+		if len(f.PowerCommand) > 0 {
+			d.Switch = fence.Command{Host: f.Name, Args: f.PowerCommand}
+		} else if f.Type != "command" { // that program cuts the power, whatever the action
+			d.Switch, _ = agent.(fence.Switch)
+		}
+		devices[f.Name] = d
 	}
 	return devices, nil
 }

@@ -448,7 +448,8 @@ func computeNotes(t *testing.T) func(*httpapi.Route) string {
 		if m := methods[key]; len(m) > 0 {
 			note := "driver: `" + strings.Join(m, "`, `") + "`"
 			if slices.ContainsFunc(m, func(one string) bool { return !slices.Contains(capabilities.Methods, one) }) {
-				note += "; not with libvirt yet"
+				note += cmp.Or(map[string]string{"HostPower": ", or a [fence agent](../fencing.md#power-actions)"}[m[0]],
+					"; not with libvirt yet")
 			}
 			notes = append(notes, note)
 		}

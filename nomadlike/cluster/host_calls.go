@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/fence"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
@@ -31,8 +32,12 @@ func callHost[Resp any](ctx context.Context, s *Server, id structs.HostID, timeo
 	return rpc.Call[Resp](s.ToHost(ctx, id), s.pool.Clients(), h.RPCAddr, method, req)
 }
 
-// HostPower asks the host's driver.
+// HostPower uses the host's fence agent, which also reaches a host that is off. Without one it asks the driver.
 func (s *Server) HostPower(ctx context.Context, id structs.HostID, action string) error {
+	if h := instances.GetHost(s.store.Snapshot(), id); h != nil && s.cfg.Fences[h.Name].Switch != nil {
+		s.logger.Info("host power action", "host", h.Name, "action", action)
+		return s.cfg.Fences[h.Name].Power(ctx, h.Name, fence.Action(action))
+	}
 	_, err := callHost[structs.Ack](ctx, s, id, hostCallTimeout, "Client.HostPower", &instances.HostPowerRequest{
 		HostID: id, Action: action})
 	return err

@@ -36,14 +36,19 @@ func (s *Service) DeleteHost(ctx context.Context, caller policy.Caller, id struc
 	return err
 }
 
-// PowerHost makes a host's driver start, stop or reboot the host itself. action is startup,
+// PowerHost makes a host's fence agent or driver start, stop or reboot the host. action is startup,
 // shutdown or reboot.
 func (s *Service) PowerHost(ctx context.Context, caller policy.Caller, rule *policy.Rule, h *instances.Host,
 	action string) error {
 	if err := caller.Authorize(rule, caller.Own()); err != nil {
 		return err
 	}
-	return hostCallError(h, s.core.HostPower(ctx, h.ID, action))
+	err := s.core.HostPower(ctx, h.ID, action)
+	if structs.IsKind(err, structs.KindNotSupported) {
+		return structs.Errorf(structs.KindNotSupported, "%s Host %s needs a fence block of the type ipmi or redfish, "+
+			"or with a power_command.", errNotSupported, h.Name)
+	}
+	return hostCallError(h, err)
 }
 
 // SetHostMaintenance makes a host's driver begin or end maintenance.

@@ -28,6 +28,9 @@ type Fence struct {
 	// For `command`, the absolute path of a program and its arguments. It gets the host's name in
 	// `KILONOVA_FENCE_HOST`, and must exit with 0 only if the host is off. It is never shown.
 	Command []string `hcl:"command,optional" json:"-"`
+	// The absolute path and arguments of a program for the power actions of `/os-hosts`, in place of the
+	// controller. It also gets `startup`, `shutdown` or `reboot` in `KILONOVA_POWER_ACTION`. It is never shown.
+	PowerCommand []string `hcl:"power_command,optional" json:"-"`
 	// Time limit of one attempt.
 	Timeout time.Duration `hcl:"timeout,optional" default:"1m" min:"1s"`
 	// The leader cuts the power when the host is lost, without `kilonova host fence`. That also ends
@@ -42,6 +45,9 @@ func (r *resolver) fences() {
 		f.Password = r.secret(own, "password", f.Password, f.PasswordFile)
 		if f.CAFile != "" {
 			r.absolute(JoinPath(own, "ca_file"), f.CAFile)
+		}
+		if len(f.PowerCommand) > 0 {
+			r.absolute(JoinPath(own, "power_command"), f.PowerCommand[0])
 		}
 		switch f.Type {
 		case "ipmi":

@@ -1,5 +1,6 @@
 // Package fence cuts the power of lost hosts, and records the proof that lets their instances move.
-// The agents for management controllers are in package bmc.
+// The same devices start, shut down and reboot hosts for operators. The agents for management
+// controllers are in package bmc.
 package fence
 
 import (
@@ -22,6 +23,7 @@ type Agent interface {
 // Device is the fence agent of a host with its settings.
 type Device struct {
 	Agent
+	Switch    Switch // nil if the device can only cut the power
 	Type      string // recorded as the method of the fence
 	Timeout   time.Duration
 	Automatic bool // the leader fences the host when it is lost

@@ -52,8 +52,9 @@ server {
   }
 
   fence "host-3" {
-    type    = "command"
-    command = ["/usr/local/bin/pdu-off", "7"]
+    type          = "command"
+    command       = ["/usr/local/bin/pdu-off", "7"]
+    power_command = ["/usr/local/bin/pdu-power", "7"]
   }
 
   scheduler {

@@ -9,6 +9,8 @@ import (
 	"github.com/bougou/go-ipmi/pkg/client"
 	"github.com/bougou/go-ipmi/pkg/command/chassis"
 	"github.com/bougou/go-ipmi/pkg/types"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/fence"
 )
 
 // IPMI is a fence agent for IPMI 2.0 over LAN. The user needs the privilege level operator.
@@ -19,6 +21,15 @@ type IPMI struct {
 
 // PowerOff implements fence.Agent.
 func (a IPMI) PowerOff(ctx context.Context) error {
+	return a.session(ctx, func(c *controller) error { return powerOff(ctx, c.isOff, c.cut) })
+}
+
+// Power implements fence.Switch. A reboot waits until the host has shut down, and starts it.
+func (a IPMI) Power(ctx context.Context, action fence.Action) error {
+	return a.session(ctx, func(c *controller) error { return c.power(ctx, action) })
+}
+
+func (a IPMI) session(ctx context.Context, use func(*controller) error) error {
 	host, port := a.Address, 623
 	if h, p, err := net.SplitHostPort(a.Address); err == nil {
 		if port, err = strconv.Atoi(p); err != nil {
@@ -36,11 +47,16 @@ func (a IPMI) PowerOff(ctx context.Context) error {
 	if c.Connect(ctx) != nil { // the library's errors quote hashes of the password
 		return fmt.Errorf("no IPMI 2.0 session with %s (check the address, the user and the password)", a.Address)
 	}
-	return powerOff(ctx, func() (bool, error) {
-		status, err := c.GetChassisStatus(ctx)
-		return err == nil && !status.PowerIsOn, err
-	}, func() error {
-		_, err := c.ChassisControl(ctx, chassis.ChassisControlPowerDown)
-		return err
-	})
+	control := func(command chassis.ChassisControl) func() error {
+		return func() error {
+			_, err := c.ChassisControl(ctx, command)
+			return err
+		}
+	}
+	return use(&controller{cut: control(chassis.ChassisControlPowerDown), on: control(chassis.ChassisControlPowerUp),
+		shutDown: control(chassis.ChassisControlSoftShutdown),
+		isOff: func() (bool, error) {
+			status, err := c.GetChassisStatus(ctx)
+			return err == nil && !status.PowerIsOn, err
+		}})
 }

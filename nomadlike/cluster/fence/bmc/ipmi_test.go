@@ -6,12 +6,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
+	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/fence"
 )
 
 const ipmiConfig = `name "bmc"
@@ -37,8 +39,9 @@ func startIPMISim(t *testing.T, dir string) (address string) {
 	for name, text := range map[string]string{
 		"lan.conf": fmt.Sprintf(ipmiConfig, ip),
 		"commands": "mc_setbmc 0x20\nmc_add 0x20 0 no-device-sdrs 1 1 1 0x9f 1 1\nmc_enable 0x20\n",
-		"chassis":  `if [ "$1" = set ]; then printf %s "$3" >power; else echo "power:$(cat power)"; fi`,
-		"power":    "1",
+		"chassis": `[ "$1" = set ] || { echo "power:$(cat power)"; exit; }
+			echo "$2 $3" >>log; if [ "$2" = shutdown ]; then printf 0; else printf %s "$3"; fi >power`,
+		"power": "1",
 	} {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
@@ -53,7 +56,15 @@ func TestIPMI(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	a := IPMI{Address: startIPMISim(t, dir), Username: "fencer", Password: "secret"}
-	require.Eventually(t, func() bool { return a.PowerOff(t.Context()) == nil }, testwait.Timeout, pollPause)
+	require.Eventually(t, func() bool { return a.Power(t.Context(), fence.Startup) == nil }, testwait.Timeout, pollPause)
+	for _, action := range operatorActions {
+		require.NoError(t, a.Power(t.Context(), action), action)
+	}
+	log, err := os.ReadFile(filepath.Join(dir, "log"))
+	require.NoError(t, err)
+	require.Equal(t, strings.Repeat("shutdown 1\npower 1\n", 3), string(log))
+
+	require.NoError(t, a.PowerOff(t.Context()))
 	power, err := os.ReadFile(filepath.Join(dir, "power"))
 	require.NoError(t, err)
 	require.Equal(t, "0", string(power))

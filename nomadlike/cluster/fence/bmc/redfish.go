@@ -10,6 +10,8 @@ import (
 
 	"github.com/stmcginnis/gofish"
 	"github.com/stmcginnis/gofish/redfish"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/fence"
 )
 
 // Redfish is a fence agent for the Redfish API.
@@ -21,6 +23,15 @@ type Redfish struct {
 
 // PowerOff implements fence.Agent.
 func (a Redfish) PowerOff(ctx context.Context) error {
+	return a.session(ctx, func(c *controller) error { return powerOff(ctx, c.isOff, c.cut) })
+}
+
+// Power implements fence.Switch.
+func (a Redfish) Power(ctx context.Context, action fence.Action) error {
+	return a.session(ctx, func(c *controller) error { return c.power(ctx, action) })
+}
+
+func (a Redfish) session(ctx context.Context, use func(*controller) error) error {
 	u, err := url.Parse(a.URL)
 	if err != nil {
 		return err
@@ -36,11 +47,15 @@ func (a Redfish) PowerOff(ctx context.Context) error {
 			return err
 		}
 	}
-	var system *redfish.ComputerSystem
-	return powerOff(ctx, func() (bool, error) {
+	var system *redfish.ComputerSystem // isOff is always called first
+	reset := func(kind redfish.ResetType) func() error { return func() error { return system.Reset(kind) } }
+	control := &controller{cut: reset(redfish.ForceOffResetType), on: reset(redfish.OnResetType),
+		shutDown: reset(redfish.GracefulShutdownResetType), reboot: reset(redfish.GracefulRestartResetType)}
+	control.isOff = func() (bool, error) {
 		system, err = redfish.GetComputerSystem(c, u.Path)
 		return err == nil && system.PowerState == redfish.OffPowerState, err
-	}, func() error { return system.Reset(redfish.ForceOffResetType) })
+	}
+	return use(control)
 }
 
 // onlySystem returns the path of the controller's system. It does not guess among several.

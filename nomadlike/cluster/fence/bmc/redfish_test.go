@@ -11,12 +11,15 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/fence"
 )
 
 // redfishSim is a Redfish service whose systems need a moment to power off.
 type redfishSim struct {
-	mu    sync.Mutex
-	power map[string]string // by the path of the system
+	mu     sync.Mutex
+	power  map[string]string // by the path of the system
+	resets []string
 }
 
 func (s *redfishSim) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -37,11 +40,14 @@ func (s *redfishSim) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_ = json.NewEncoder(w).Encode(map[string]any{"Members": members, "Members@odata.count": len(members)})
 	case reset:
 		var body struct{ ResetType string }
-		if json.NewDecoder(r.Body).Decode(&body) != nil || body.ResetType != "ForceOff" || s.power[system] != "On" {
+		err := json.NewDecoder(r.Body).Decode(&body)
+		next := map[string]string{"On ForceOff": "PoweringOff", "On GracefulShutdown": "Off", "Off On": "On",
+			"On GracefulRestart": "On"}[s.power[system]+" "+body.ResetType]
+		if err != nil || next == "" {
 			http.Error(w, "{}", http.StatusConflict)
 			return
 		}
-		s.power[system] = "PoweringOff"
+		s.power[system], s.resets = next, append(s.resets, body.ResetType)
 		w.WriteHeader(http.StatusNoContent)
 	default:
 		fmt.Fprintf(w, `{"@odata.id": %q, "PowerState": %q, "Actions": {"#ComputerSystem.Reset": {"target": %q}}}`,
@@ -81,6 +87,23 @@ func TestRedfish(t *testing.T) {
 	a.URL += two
 	require.NoError(t, a.PowerOff(t.Context()))
 	require.Equal(t, map[string]string{one: "On", two: "Off"}, sim.swap(nil))
+}
+
+// operatorActions has each action for a host that is on and for one that is off. It begins with the power on.
+var operatorActions = []fence.Action{fence.Startup, fence.Reboot, fence.Shutdown, fence.Shutdown, fence.Startup,
+	fence.Shutdown, fence.Reboot}
+
+func TestRedfishPower(t *testing.T) {
+	t.Parallel()
+	sim := &redfishSim{power: map[string]string{"/redfish/v1/Systems/1": "On"}}
+	srv := httptest.NewTLSServer(sim)
+	a := Redfish{URL: srv.URL, Username: "fencer", Password: "secret",
+		TLS: srv.Client().Transport.(*http.Transport).TLSClientConfig}
+	for _, action := range operatorActions {
+		require.NoError(t, a.Power(t.Context(), action), action)
+	}
+	srv.Close()
+	require.Equal(t, []string{"GracefulRestart", "GracefulShutdown", "On", "GracefulShutdown", "On"}, sim.resets)
 }
 
 func TestAcknowledgementIsNoProof(t *testing.T) {

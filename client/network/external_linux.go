@@ -2,12 +2,15 @@ package network
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"path"
 	"strconv"
+	"strings"
 
 	"github.com/vishvananda/netlink"
 
@@ -107,15 +110,21 @@ func (p *ExternalPort) addToOVS(device string) []string {
 	return args
 }
 
-// ovs runs ovs-vsctl, which waits at most 30 s for Open vSwitch.
 func ovs(ctx context.Context, args ...string) error {
+	_, err := askOVS(ctx, args...)
+	return err
+}
+
+// askOVS runs ovs-vsctl, which waits at most 30 s for Open vSwitch, and returns its output.
+func askOVS(ctx context.Context, args ...string) (string, error) {
 	var text bytes.Buffer
-	cmd := exec.CommandContext(ctx, "ovs-vsctl", append([]string{"--timeout=30", "--"}, args...)...)
+	cmd := exec.CommandContext(ctx, "ovs-vsctl", append([]string{"--timeout=30", "--bare", "--"}, args...)...)
 	cmd.Stderr = &text
-	if err := cmd.Run(); err != nil {
-		return fmt.Errorf("ovs-vsctl %s: %w: %s", args[1], err, bytes.TrimSpace(text.Bytes()))
+	output, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("ovs-vsctl %s: %w: %s", args[1], err, bytes.TrimSpace(text.Bytes()))
 	}
-	return nil
+	return string(output), nil
 }
 
 // Unplug removes the device of an external port. It succeeds if there is none.
@@ -149,13 +158,25 @@ func (a *Agent) UnplugAll(ctx context.Context, id structs.InstanceID) error {
 	if err != nil {
 		return err
 	}
-	var errs []error
+	errs := []error{unplugVhostUser(ctx, id)}
 	for _, l := range links {
 		if l.Attrs().Alias == externalAlias+string(id) {
 			errs = append(errs, host.unplug(ctx, l))
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// unplugVhostUser removes the vhost-user ports of an instance, if Open vSwitch runs. They have no device.
+func unplugVhostUser(ctx context.Context, id structs.InstanceID) error {
+	if _, err := os.Stat(path.Join(cmp.Or(os.Getenv("OVS_RUNDIR"), "/run/openvswitch"), "db.sock")); err != nil {
+		return nil
+	}
+	names, err := askOVS(ctx, "--columns=name", "find", "Interface", "external-ids:vm-uuid="+string(id), `type!=""`)
+	for name := range strings.FieldsSeq(names) {
+		err = errors.Join(err, ovs(ctx, "--if-exists", "del-port", name))
+	}
+	return err
 }
 
 // ovsDevice is the master of all devices in bridges of Open vSwitch.

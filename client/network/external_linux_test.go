@@ -5,7 +5,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testovs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 func TestExternalPorts(t *testing.T) {
@@ -64,4 +66,29 @@ func TestExternalPortsInOVS(t *testing.T) {
 	require.ErrorContains(t, p.check(), "firewall_driver")
 	p.VIF = networks.VIF{Type: "hw_veb"}
 	require.ErrorContains(t, p.check(), `interface type "hw_veb" is not supported`)
+}
+
+// The test is not parallel, because ovs-vsctl finds the switch by the environment.
+func TestVhostUserPortsInOVS(t *testing.T) {
+	sw := testovs.Start(t, "../..")
+	t.Setenv("OVS_RUNDIR", string(sw))
+	a := newLab(t, 1).hosts[0].agent
+	port := func(name string, server bool) *ExternalPort {
+		p := &ExternalPort{InstanceID: "i1", PortID: structs.PortID("port-" + name), MAC: "fa:16:3e:00:00:01",
+			VIF: networks.VIF{Type: "vhostuser", Bridge: "br-int", Socket: string(sw) + "/" + name, Server: server,
+				PlugOVS: true}}
+		for range 2 {
+			require.NoError(t, a.Plug(t.Context(), p))
+		}
+		require.Equal(t, "[]\n"+string(p.PortID), sw.Control(t, "get", "Interface", name, "error", "external-ids:iface-id"))
+		return p
+	}
+	listening, connecting := port("vhu1", true), port("vhu2", false)
+	require.Equal(t, `"`+listening.VIF.Socket+`"`, sw.Control(t, "get", "Interface", "vhu1", "options:vhost-server-path"))
+	require.FileExists(t, connecting.VIF.Socket)
+	require.NoError(t, a.Unplug(t.Context(), listening))
+	require.NoError(t, a.UnplugAll(t.Context(), "i2"))
+	require.Equal(t, "vhu2", sw.Control(t, "list-ports", "br-int"))
+	require.NoError(t, a.UnplugAll(t.Context(), "i1"))
+	require.Empty(t, sw.Control(t, "list-ports", "br-int"))
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
 func TestOutcomesHaveVIFEvents(t *testing.T) {
@@ -44,4 +45,12 @@ func TestOutcomesHaveVIFEvents(t *testing.T) {
 		}
 		require.Equal(t, test.want, got, test.kind)
 	}
+}
+
+func TestVhostUserInterface(t *testing.T) {
+	t.Parallel()
+	spec := SpecOf(instances.Work{Instance: &instances.Instance{}, Interfaces: []instances.Interface{{PortID: "p",
+		VIF: &networks.VIF{Type: networks.VIFVhostUser, Socket: "/run/vhu", Server: true}}}})
+	require.Equal(t, []driver.Interface{{ID: "p",
+		VhostUser: &driver.VhostUserInterface{Socket: "/run/vhu", Server: true}}}, spec.Interfaces)
 }

@@ -151,7 +151,8 @@ func ExternalInterfaces(ports []networks.ExternalPort) []Interface {
 	var all []Interface
 	for i := range ports {
 		p := &ports[i]
-		all = append(all, Interface{PortID: p.ID, MAC: p.MAC, MTU: p.MTU, Tag: p.Tag, VIF: &p.VIF, FixedIPs: p.FixedIPs})
+		all = append(all, Interface{PortID: p.ID, MAC: p.MAC, MTU: p.MTU, Tag: p.Tag, VIF: &p.VIF,
+			FixedIPs: p.FixedIPs})
 	}
 	return all
 }

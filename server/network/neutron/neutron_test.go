@@ -61,7 +61,8 @@ func TestBind(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, list, 2)
 	require.Equal(t, instances.Interface{PortID: structs.PortID(h.made), MAC: list[0].MAC, MTU: 1450, Tag: "first",
-		VIF: &networks.VIF{Type: "ovs", Bridge: "br-int"}}, list[0])
+		VIF: &networks.VIF{Type: "ovs", Bridge: "br-int"}, FixedIPs: list[0].FixedIPs}, list[0])
+	require.Len(t, list[0].FixedIPs, 1)
 	p := h.server.Get("ports", h.given)
 	require.Equal(t, []any{"i1", "compute:nova", "host-1"},
 		[]any{p["device_id"], p["device_owner"], p["binding:host_id"]})

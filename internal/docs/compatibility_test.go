@@ -447,9 +447,11 @@ func computeNotes(t *testing.T) func(*httpapi.Route) string {
 		key := strings.Replace(routeKey(r), "/os-volumes_boot/", "/servers/", 1)
 		if m := methods[key]; len(m) > 0 {
 			note := "driver: `" + strings.Join(m, "`, `") + "`"
-			if slices.ContainsFunc(m, func(one string) bool { return !slices.Contains(capabilities.Methods, one) }) {
-				note += cmp.Or(map[string]string{"HostPower": ", or a [fence agent](../fencing.md#power-actions)"}[m[0]],
-					"; not with libvirt yet")
+			lacks := func(one string) bool { return !slices.Contains(capabilities.Methods, one) }
+			if m[0] == "HostPower" {
+				note += ", or a [fence agent](../fencing.md#power-actions)"
+			} else if slices.ContainsFunc(m, lacks) {
+				note += "; not with libvirt yet"
 			}
 			notes = append(notes, note)
 		}

@@ -56,7 +56,8 @@ func TestIPMI(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	a := IPMI{Address: startIPMISim(t, dir), Username: "fencer", Password: "secret"}
-	require.Eventually(t, func() bool { return a.Power(t.Context(), fence.Startup) == nil }, testwait.Timeout, pollPause)
+	require.Eventually(t, func() bool { return a.Power(t.Context(), fence.Startup) == nil },
+		testwait.Timeout, pollPause)
 	for _, action := range operatorActions {
 		require.NoError(t, a.Power(t.Context(), action), action)
 	}
